@@ -59,8 +59,8 @@ B := build/$(cc_name)$(if $(SAN),-san)
 PG_CONFIG ?= pg_config
 PGXS := $(wildcard $(shell $(PG_CONFIG) --pgxs 2>/dev/null))
 
-core_src := $(wildcard src/core/*.c src/store/*.c)
-pg_src := $(wildcard src/pg/*.c)
+core_src := $(wildcard src/core/*/*.c src/store/*.c)
+pg_src := $(wildcard src/pg/*/*.c)
 bin_src := $(wildcard src/bin/*.c)
 test_src := $(wildcard test/lib/*.c test/unit/*.c test/fuzz/*.c test/sim/*.c)
 
@@ -91,7 +91,7 @@ else
 core_opt := -g -O2 -fstack-protector-strong -D_FORTIFY_SOURCE=2
 endif
 core_flags := -std=c11 $(core_opt) -fPIC -fno-omit-frame-pointer $(warnings) $(COPT)
-test_flags := $(core_flags) $(addprefix -I,src/core src/store test/lib test/unit test/fuzz test/sim)
+test_flags := $(core_flags) $(addprefix -I,src test/lib test/unit test/fuzz test/sim)
 
 SHLIB_LINK += $(core_lib) $(core_libs) -Wl,--exclude-libs,$(notdir $(core_lib))
 
@@ -104,7 +104,7 @@ override with_llvm := $(if $(filter command,$(firstword $(origin with_llvm))),$(
 include $(PGXS)
 
 # PostgreSQL's headers are not ours to warn about, and its gcc-only flags are not for clang.
-pg_cppflags := $(patsubst -I/%,-isystem /%,$(filter-out -I. -I./,$(CPPFLAGS))) -Isrc/pg -Isrc/store -Isrc/core
+pg_cppflags := $(patsubst -I/%,-isystem /%,$(filter-out -I. -I./,$(CPPFLAGS))) -Isrc
 pg_cflags := $(filter-out -W% $(if $(filter clang,$(cc_name)),-fexcess-precision=%),$(CFLAGS))
 version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
 pg_flags := -std=c11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(warnings) $(COPT) $(pg_cppflags)
@@ -168,15 +168,15 @@ $(B)/link.flags: FORCE
 
 $(B)/src/core/%.o: src/core/%.c $(B)/compile.flags
 	@mkdir -p $(@D)
-	$(call compile,$(core_flags) -Wconversion -Isrc/core)
+	$(call compile,$(core_flags) -Wconversion -Isrc)
 
 $(B)/src/store/%.o: src/store/%.c $(B)/compile.flags
 	@mkdir -p $(@D)
-	$(call compile,$(core_flags) -Wconversion -Isrc/core -Isrc/store)
+	$(call compile,$(core_flags) -Wconversion -Isrc)
 
 $(B)/src/bin/%.o: src/bin/%.c $(B)/compile.flags
 	@mkdir -p $(@D)
-	$(call compile,$(core_flags) -Isrc/core -Isrc/store)
+	$(call compile,$(core_flags) -Isrc)
 
 $(B)/src/pg/%.o: src/pg/%.c $(B)/compile.flags
 	@mkdir -p $(@D)
@@ -184,7 +184,7 @@ $(B)/src/pg/%.o: src/pg/%.c $(B)/compile.flags
 
 $(B)/src/pg/%.bc: src/pg/%.c
 	@mkdir -p $(@D)
-	$(COMPILE.c.bc) -Isrc/pg -Isrc/store -Isrc/core -o $@ $<
+	$(COMPILE.c.bc) -Isrc -o $@ $<
 
 $(B)/test/%.o: test/%.c $(B)/compile.flags
 	@mkdir -p $(@D)
@@ -201,8 +201,8 @@ $(test_lib): $(call objects,$(test_help))
 $(patsubst %.c,$(B)/%,$(test_main)): %: %.o $(test_lib) $(core_lib)
 	$(CC) $(core_flags) -o $@ $(filter %.o,$^) $(test_lib) $(core_lib) $(core_libs) -lpthread -lm
 
-# The simulator's test of itself: files that can have deliberate faults, compiled with them (qc_mutant.h).
-mutants := $(patsubst %.c,$(B)/mutant/%.o,$(if $(test_src),$(shell grep -lw QC_MUTATED src/core/*.c test/sim/*.c)))
+# The simulator's test of itself: files that can have deliberate faults, compiled with them (core/base/mutant.h).
+mutants := $(patsubst %.c,$(B)/mutant/%.o,$(if $(test_src),$(shell grep -lw QC_MUTATED src/core/*/*.c test/sim/*.c)))
 $(B)/test/sim/sim_mutants: $(mutants)
 
 $(B)/mutant/%.o: %.c $(B)/compile.flags

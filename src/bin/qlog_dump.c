@@ -4,7 +4,7 @@
  *
  * Everything else is in qlog_dump_*.c, which tests link too.
  */
-#include "qlog_dump.h"
+#include "bin/qlog_dump.h"
 
 int
 main(int argc, char **argv)

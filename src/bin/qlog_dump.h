@@ -2,28 +2,28 @@
  * qlog_dump.h
  *		What the parts of qlog_dump share: options, counters, and each other's entry points.
  *
- * Main takes the options (qlog_dump_options.c) and picks what to read (qlog_dump_main.c); a directory is walked log by log
- * (qlog_dump_dir.c), a log file record by record (qlog_dump_file.c), each record is checked and printed
- * (qlog_dump_record.c), and what several logs say about one entry is compared at the end
- * (qlog_dump_parts.c).  Other files are printed by qlog_dump_other.c.
+ * Main takes the options (options.c) and picks what to read (run.c); a directory is walked log by log
+ * (dir.c), a log file record by record (file.c), each record is checked and printed
+ * (record.c), and what several logs say about one entry is compared at the end
+ * (parts.c).  Other files are printed by other.c.
  *
- * What a directory holds in short is said by qlog_dump_summary.c, which reads the checkpoint through qlog_dump_rows.c;
- * records are shown as they come by qlog_dump_follow.c.
+ * What a directory holds in short is said by summary.c, which reads the checkpoint through checkpoint.c;
+ * records are shown as they come by follow.c.
  *
  * Read-only: of the I/O table only open, close, read, size and list are called.
  */
-#ifndef QLOG_DUMP_H
-#define QLOG_DUMP_H
+#ifndef BIN_QLOG_DUMP_H
+#define BIN_QLOG_DUMP_H
 
-#include "qc_effect.h"
-#include "qc_error.h"
-#include "qc_io_posix.h"
-#include "qc_mount.h"
-#include "qc_site.h"
-#include "qc_logfile.h"
-#include "qc_record.h"
-#include "qc_snapshot.h"
-#include "qlog_dump_row.h"
+#include "bin/output.h"
+#include "core/base/error.h"
+#include "core/checkpoint/snapshot.h"
+#include "core/dir/io_posix.h"
+#include "core/dir/mount.h"
+#include "core/dir/site.h"
+#include "core/format/effect.h"
+#include "core/format/logfile.h"
+#include "core/format/record.h"
 
 /* exit codes */
 #define DUMP_EXIT_CLEAN		0
@@ -176,10 +176,10 @@ typedef struct DumpFile
 /* The salt of a log file that was read whole; what is left of one that recovery has cut is asked by its own records. */
 extern void dump_find_salt(const Dump *dump, DumpFile *file, uint64_t log, uint64_t file_id);
 
-/* qlog_dump_options.c */
+/* options.c */
 extern DumpParsed dump_parse(int argc, char **argv, DumpOptions *options, FILE *out, FILE *errors);
 
-/* qlog_dump_main.c: the whole program; returns its exit code. */
+/* run.c: the whole program; returns its exit code. */
 extern int	dump_main(int argc, char **argv, FILE *out, FILE *errors);
 extern bool dump_limit_reached(const Dump *dump);
 
@@ -199,11 +199,11 @@ extern void dump_damage(Dump *dump, DumpStats *stats, const char *path, uint64_t
 /* Are lines printed that are neither damage nor the result?  Not with --quiet, --stats, --verify. */
 extern bool dump_shows_lines(const Dump *dump);
 
-/* qlog_dump_dir.c: a data directory, or what is left of one. */
+/* dir.c: a data directory, or what is left of one. */
 extern void dump_directory(Dump *dump);
 
 /*
- * qlog_dump_file.c: a log file with its header; file_id 0 = any.  later tells whether a later file of the log
+ * file.c: a log file with its header; file_id 0 = any.  later tells whether a later file of the log
  * holds a record (NULL: there is none), which makes bytes that are no record damage instead of a torn tail.
  * Returns the length of the written part.
  */
@@ -216,7 +216,7 @@ extern void dump_cut_file(Dump *dump, DumpLog *log, const DumpFile *file);
 /* Does a log file hold any record?  Its header may be damaged. */
 extern bool dump_holds_record(const DumpFile *file);
 
-/* qlog_dump_record.c: check one decoded record, count it, print it when the filters let it pass. */
+/* record.c: check one decoded record, count it, print it when the filters let it pass. */
 extern void dump_record(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t position,
 						const QcRecord *record);
 extern const char *dump_kind_name(QcKind kind);
@@ -224,7 +224,7 @@ extern const char *dump_kind_name(QcKind kind);
 /* Print the effects of an entry as a list of the open row. */
 extern void dump_effects(DumpRow *row, QcReader effects, uint32_t count);
 
-/* qlog_dump_parts.c: parts of entries over several logs. */
+/* parts.c: parts of entries over several logs. */
 extern DumpParts *dump_parts_create(void);
 extern void dump_parts_free(DumpParts *parts);
 
@@ -239,13 +239,13 @@ extern void dump_parts_add(DumpParts *parts, const QcRecord *record);
 extern void dump_parts_compare(Dump *dump);
 
 /*
- * qlog_dump_other.c: files that are not logs.  An index is compared with its log file, whose written part is
+ * other.c: files that are not logs.  An index is compared with its log file, whose written part is
  * log_length, unless that is NULL.  A text file that is missing is passed over.
  */
 extern void dump_index(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file,
 					   uint64_t log_length);
 
-/* qlog_dump_hashes.c: the same for a .qhsh. */
+/* hashes.c: the same for a .qhsh. */
 extern void dump_hashes(Dump *dump, const DumpFile *file, uint64_t file_id,
 						const DumpFile *log_file, uint64_t log_length);
 
@@ -261,17 +261,17 @@ extern const DumpDerived dump_derived[DUMP_DERIVED];
 extern void dump_stash(Dump *dump, const DumpFile *file);
 extern void dump_text_file(Dump *dump, const char *path);
 
-/* qlog_dump_summary.c: what is in a directory, without reading its logs. */
+/* summary.c: what is in a directory, without reading its logs. */
 extern void dump_summary(Dump *dump);
 
 /* Check all snapshots, and show them unless --verify. */
 extern void dump_snapshots(Dump *dump);
 
-/* qlog_dump_follow.c: records of a directory as they come, until a signal or the limit. */
+/* follow.c: records of a directory as they come, until a signal or the limit. */
 extern void dump_follow(Dump *dump);
 
 /*
- * qlog_dump_rows.c: rows of the checkpoint store (QC_BUSY: a server uses it), of a snapshot, or of whichever is newest and can be
+ * checkpoint.c: rows of the checkpoint store (QC_BUSY: a server uses it), of a snapshot, or of whichever is newest and can be
  * read.	 To be freed also after an error.
  */
 extern QcStatus dump_rows_store(Dump *dump, DumpRows *rows, QcError *err);
@@ -280,9 +280,9 @@ extern QcStatus dump_rows_snapshot(Dump *dump, uint64_t seq, DumpRows *rows, QcS
 extern QcStatus dump_rows_newest(Dump *dump, DumpRows *rows, QcError *err);
 extern void dump_rows_free(DumpRows *rows);
 
-/* qlog_dump_stats.c */
+/* stats.c */
 extern void dump_stats_add(DumpStats *to, const DumpStats *from);
 extern void dump_stats_record(DumpStats *stats, const QcRecord *record);
 extern void dump_stats_print(Dump *dump, const char *type, const DumpLog *log, const DumpStats *stats);
 
-#endif							/* QLOG_DUMP_H */
+#endif							/* BIN_QLOG_DUMP_H */

@@ -13,9 +13,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "../../src/bin/qlog_dump.h"
-#include "qc_record.h"
-#include "qc_utf8.h"
+#include "bin/qlog_dump.h"
+#include "core/base/utf8.h"
+#include "core/format/record.h"
 #include "sample.h"
 
 #define AS_LOG		0

@@ -5,7 +5,7 @@
  */
 #include "fuzz.h"
 
-#include "qc_entry.h"
+#include "core/format/entry.h"
 #include "sample.h"
 
 #include <stdlib.h>

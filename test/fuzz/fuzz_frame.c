@@ -4,7 +4,7 @@
  */
 #include "fuzz.h"
 
-#include "qc_frame.h"
+#include "core/format/frame.h"
 #include "sample.h"
 
 #include <stdlib.h>

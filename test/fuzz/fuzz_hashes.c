@@ -6,8 +6,8 @@
  */
 #include "fuzz.h"
 
-#include "qc_derived.h"
-#include "qc_hashes.h"
+#include "core/format/derived.h"
+#include "core/read/hashes.h"
 #include "sample.h"
 
 /* Make the head agree with the bytes there are. */

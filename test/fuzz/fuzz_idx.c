@@ -7,8 +7,8 @@
  */
 #include "fuzz.h"
 
-#include "qc_logfile.h"
-#include "qc_record.h"
+#include "core/format/logfile.h"
+#include "core/format/record.h"
 #include "sample.h"
 
 #include <stdlib.h>

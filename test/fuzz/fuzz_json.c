@@ -5,7 +5,7 @@
  */
 #include "fuzz.h"
 #include "json_grammar.h"
-#include "qc_json.h"
+#include "core/base/json.h"
 
 #include <string.h>
 

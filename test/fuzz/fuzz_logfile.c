@@ -4,7 +4,7 @@
  */
 #include "fuzz.h"
 
-#include "qc_logfile.h"
+#include "core/format/logfile.h"
 #include "sample.h"
 
 int

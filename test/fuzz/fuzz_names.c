@@ -5,7 +5,7 @@
  */
 #include "fuzz.h"
 
-#include "qc_logfile.h"
+#include "core/format/logfile.h"
 
 #include <string.h>
 

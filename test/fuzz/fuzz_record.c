@@ -7,7 +7,7 @@
  */
 #include "fuzz.h"
 
-#include "qc_record.h"
+#include "core/format/record.h"
 #include "sample.h"
 
 #include <stdlib.h>

@@ -7,8 +7,8 @@
 #include "fuzz.h"
 
 #include "../sim/sim_disk.h"
-#include "qc_record.h"
-#include "qc_snapshot.h"
+#include "core/checkpoint/snapshot.h"
+#include "core/format/record.h"
 #include "sample.h"
 
 #include <stdlib.h>

@@ -8,7 +8,7 @@
 #include "fuzz.h"
 
 #include "../sim/sim_disk.h"
-#include "qc_verify.h"
+#include "core/read/verify.h"
 #include "sample.h"
 
 #include <stdlib.h>

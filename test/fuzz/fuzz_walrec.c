@@ -7,9 +7,9 @@
  */
 #include "fuzz.h"
 
-#include "qc_entry.h"
-#include "qc_record.h"
-#include "qc_walrec.h"
+#include "core/format/entry.h"
+#include "core/format/record.h"
+#include "core/format/walrec.h"
 #include "sample.h"
 
 #include <stdlib.h>

@@ -6,8 +6,8 @@
  */
 #include "sample.h"
 
-#include "qc_hashes.h"
-#include "qc_snapshot.h"
+#include "core/checkpoint/snapshot.h"
+#include "core/read/hashes.h"
 
 #include <assert.h>
 #include <stdlib.h>

@@ -9,12 +9,12 @@
 #ifndef SAMPLE_H
 #define SAMPLE_H
 
-#include "qc_effect.h"
-#include "qc_entry.h"
-#include "qc_frame.h"
-#include "qc_logfile.h"
-#include "qc_record.h"
-#include "qc_walrec.h"
+#include "core/format/effect.h"
+#include "core/format/entry.h"
+#include "core/format/frame.h"
+#include "core/format/logfile.h"
+#include "core/format/record.h"
+#include "core/format/walrec.h"
 
 #define SAMPLE_MAX	4096		/* no example is larger */
 #define SAMPLE_ITEMS 2			/* items of an effect that has any */

@@ -16,7 +16,7 @@ my $write = @ARGV && $ARGV[0] eq '--write' && shift @ARGV;
 my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc');
 my $dir = tempdir(CLEANUP => 1);
 
-my @sources = map { glob } map { ("src/$_/*.[ch]") } qw(core store pg bin);
+my @sources = map { glob } map { ("src/$_/*.[ch]") } qw(core/* store pg/* bin);
 push @sources, map { glob "test/$_/*.[ch]" } qw(lib unit fuzz sim);
 my @files = @ARGV ? @ARGV : @sources;
 
@@ -144,7 +144,7 @@ if (!grep { -x "$_/pg_bsd_indent" } split /:/, $ENV{PATH})
 }
 
 # PostgreSQL has types with everyday names ("text"), which are names of variables elsewhere.
-my @shell = glob "$build/src/pg/*.o";
+my @shell = glob "$build/src/pg/*/*.o";
 my @other = grep { -f && !m{/src/pg/} } "$build/libqlogcore.a", glob("$build/{src,test}/*/*.o");
 my @known = (own_types(), foreign_types(@other));
 spew("$dir/types", join("\n", sort @known) . "\n");

@@ -13,7 +13,7 @@ check() {
   local header=${!#} out
   number=$((number + 1))
   if out=$("$cc" -std=c11 -Wall -Wextra -Werror -fsyntax-only "${@:1:$#-1}" -x c - 2>&1 \
-    <<<"${prelude}#include \"$(basename "$header")\""); then
+    <<<"${prelude}#include \"${header#src/}\""); then
     echo "ok $number - $header compiles alone"
   else
     failed=1
@@ -23,15 +23,14 @@ check() {
 }
 
 prelude=
-for header in src/core/*.h; do [ ! -e "$header" ] || check -Isrc/core "$header"; done
-for header in src/store/*.h; do [ ! -e "$header" ] || check -Isrc/core -Isrc/store "$header"; done
+for header in src/core/*/*.h src/store/*.h; do check -Isrc "$header"; done
 
 # Source files of the shell include postgres.h before anything else.
 prelude=$'#include "postgres.h"\n'
 flags=$("$make" -s PG_CONFIG="${PG_CONFIG:-pg_config}" CC="$cc" show-pg-flags 2>/dev/null |
   sed "s/-DQLOG_VERSION=[^ ]*//")
 if [ -n "$flags" ]; then
-  for header in src/pg/*.h; do [ ! -e "$header" ] || check $flags "$header"; done
+  for header in src/pg/*/*.h; do check $flags "$header"; done
 fi
 echo "1..$number"
 exit "$failed"

@@ -178,24 +178,24 @@ my $libc = qr{<(?:assert|ctype|dirent|errno|fcntl|inttypes|limits|pthread|signal
 	|stdalign|stdbool|stddef|stdint|stdio|stdlib|string|time|unistd|getopt|sys/\w+|linux/\w+)\.h>}x;
 
 rule('core includes libc, xxhash, zstd and itself only',
-	wrong_includes(\@core, qr{^(?:$libc|<xxhash\.h>|<zstd(?:_errors)?\.h>|"qc_\w+\.h")$}));
+	wrong_includes(\@core, qr{^(?:$libc|<xxhash\.h>|<zstd(?:_errors)?\.h>|"core/\w+/\w+\.h")$}));
 rule('store includes libc, xxhash, lmdb, the core and itself only',
-	wrong_includes(\@store, qr{^(?:$libc|<xxhash\.h>|<lmdb\.h>|"(?:\.\./core/)?q[cs]_\w+\.h")$}));
+	wrong_includes(\@store, qr{^(?:$libc|<xxhash\.h>|<lmdb\.h>|"(?:core/\w+|store)/\w+\.h")$}));
 rule('programs of src/bin include no header of PostgreSQL or of the shell',
-	wrong_includes(\@bin, qr{^(?:$libc|<xxhash\.h>|<zstd\.h>|"(?:q[cs]_|qlog_dump)\w*\.h")$}));
+	wrong_includes(\@bin, qr{^(?:$libc|<xxhash\.h>|<zstd\.h>|"(?:core/\w+|store|bin)/\w+\.h")$}));
 rule('only src/store includes lmdb.h',
 	map { my $f = $_; map { "$f:$_->[0]" } grep { $_->[1] =~ /[<"\/]lmdb\.h/ } includes_of($f) }
 	grep { !m{^src/store/} } @c);
-rule('functions (fn_*) do not include workers (wrk_*)',
-	map { my $f = $_; map { "$f:$_->[0]: $_->[1]" } grep { $_->[1] =~ /wrk_/ } includes_of($f) }
-	grep { base($_) =~ /^fn_/ } @pg);
-rule('only qlog_compat.h tests PG_VERSION_NUM',
-	matches(qr/\b(PG_VERSION_NUM)\b/, [ except(\@c, 'qlog_compat.h') ]));
+rule('SQL functions do not include workers',
+	map { my $f = $_; map { "$f:$_->[0]: $_->[1]" } grep { $_->[1] =~ m{pg/worker/} } includes_of($f) }
+	grep { m{/sql/(?!qlog\.c)} } @pg);
+rule('only compat.h tests PG_VERSION_NUM',
+	matches(qr/\b(PG_VERSION_NUM)\b/, [ except(\@c, 'compat.h') ]));
 
 # A function that looks at core statuses and also names an SQLSTATE maps one to the other.
 {
 	my @found;
-	foreach my $file (except(\@pg, 'qlog_report.c'))
+	foreach my $file (except(\@pg, 'report.c'))
 	{
 		my @lines = split /\n/, code_of($file);
 		foreach my $function (functions_of($file))
@@ -208,7 +208,7 @@ rule('only qlog_compat.h tests PG_VERSION_NUM',
 			push @found, "$file:$_[1]" if $_[0] =~ /\bQC_E?[A-Z]+\b.*\bERRCODE_\w+/;
 		});
 	}
-	rule('only qlog_report.c maps statuses of the core to SQLSTATEs', @found);
+	rule('only report.c maps statuses of the core to SQLSTATEs', @found);
 }
 
 # ------------------------------------------------------------------------------------------------
@@ -222,11 +222,11 @@ rule('no subtransaction of our own, which would fill the cache of those of Postg
 	matches(qr/\b(BeginInternalSubTransaction|SPI_exec\w*)\s*\(/, \@pg));
 rule('no libc allocation in src/pg',
 	matches(qr/(?<![\w.>])((?:malloc|calloc|realloc|free|strdup|strndup|asprintf)\s*\()/, \@pg));
-rule('files are opened in qlog_io.c and qlog_stash.c only',
+rule('files are opened in io.c and stash.c only',
 	matches(qr/(?<![\w.>])((?:fopen|fdopen|open|openat|creat)\s*\()/,
-		[ except(\@pg, 'qlog_io.c', 'qlog_stash.c') ]));
-rule('functions (fn_*) raise with an SQLSTATE, not with elog(ERROR)',
-	matches(qr/\b(elog\s*\(\s*(?:ERROR|FATAL|PANIC))/, [ grep { base($_) =~ /^fn_/ } @pg ]));
+		[ except(\@pg, 'io.c', 'stash.c') ]));
+rule('SQL functions raise with an SQLSTATE, not with elog(ERROR)',
+	matches(qr/\b(elog\s*\(\s*(?:ERROR|FATAL|PANIC))/, [ grep { m{/sql/(?!qlog\.c)} } @pg ]));
 rule('the core does not end the process or jump',
 	matches(qr/(?<![\w.>])((?:abort|exit|_exit|longjmp|siglongjmp|raise|kill)\s*\()/, [ @core, @store ]));
 rule('comments are /* */', matches(qr{(//)}, \@c));
@@ -482,7 +482,7 @@ rule('no return or goto out of PG_TRY',
 			{
 				my $state = $sqlstate{$name} or die "unknown $name in $file\n";
 				push @undocumented, "$file:$number: $state" unless $state eq '00000' || $table =~ /\b$state\b/;
-				push @unsaid, "$file:$number: $state" if $file =~ m{/fn_} && !grep { /\b$state\b/ } @own;
+				push @unsaid, "$file:$number: $state" if $file =~ m{/sql/} && !grep { /\b$state\b/ } @own;
 			}
 		});
 	}

@@ -4,7 +4,7 @@
 # the process. Prints TAP. Needs the build (make objects).
 #
 # symbols.allow lists what is allowed: a line "NAME..." for every object file of the library, a
-# line "OBJECT: NAME..." for one of them (OBJECT without .o). A * stands for anything.
+# line "OBJECT: NAME..." for one of them (FILE or ROOM/FILE, without .o). A * stands for anything.
 
 use strict;
 use warnings;
@@ -28,12 +28,12 @@ sub rule
 # The symbols of each object file: object => type => [names].
 sub symbols_of
 {
-	my ($file) = @_;
+	my (@files) = @_;
 	my %found;
-	foreach my $line (split /\n/, `nm -A -P $file 2>/dev/null`)
+	foreach my $line (split /\n/, `nm -A -P @files 2>/dev/null`)
 	{
-		next unless $line =~ /^\S+?(?:\[(.+)\.o\])?: (\S+) (\w)/;
-		push @{ $found{ defined $1 ? $1 : '' }{$3} }, $2 =~ s/@.*//r;
+		next unless $line =~ m{(\w+/\w+)\.o: (\S+) (\w)};
+		push @{ $found{$1}{$3} }, $2 =~ s/@.*//r;
 	}
 	return %found;
 }
@@ -50,14 +50,14 @@ open(my $list, '<', dirname($0) . '/symbols.allow') or die "no list of symbols: 
 while (my $line = <$list>)
 {
 	$line =~ s/#.*//;
-	my ($object, $names) = $line =~ /^(?:([\w*]+):)?(.*)/;
-	push @for_object, [ pattern_of($object), pattern_of(split ' ', $names) ] if defined $object;
+	my ($object, $names) = $line =~ /^(?:([\w*\/]+):)?(.*)/;
+	push @for_object, [ pattern_of($object, "*/$object"), pattern_of(split ' ', $names) ] if defined $object;
 	push @everywhere, split ' ', $names unless defined $object;
 }
 close $list;
 my $everywhere = pattern_of(@everywhere);
 
-my %objects = symbols_of($library);
+my %objects = symbols_of(map { "$build/$_" =~ s/c$/o/r } glob 'src/core/*/*.c src/store/*.c');
 my (%defined, @unknown, @global);
 foreach my $object (values %objects)
 {

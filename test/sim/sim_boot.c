@@ -7,8 +7,8 @@
  */
 #include "sim_server.h"
 
-#include "qc_rows.h"
-#include "qc_walrec.h"
+#include "core/checkpoint/rows.h"
+#include "core/format/walrec.h"
 
 #include <errno.h>
 #include <stdlib.h>

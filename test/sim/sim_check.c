@@ -4,8 +4,8 @@
  */
 #include "sim_server.h"
 
-#include "qc_group.h"
-#include "qc_purge.h"
+#include "core/delivery/group.h"
+#include "core/delivery/purge.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -3,13 +3,13 @@
  *		Clients of a simulated server: transactions that push, pop, acknowledge, reject, create and drop queues, together
  *		with table changes or without, and roll back now and then.
  *
- * The steps of src/pg/qlog_xact.c and qlog_commit.c.
+ * The steps of src/pg/commit/xact.c and pg/commit/commit.c.
  */
 #include "sim_work.h"
 
-#include "qc_frame.h"
-#include "qc_lease.h"
-#include "qc_order.h"
+#include "core/commit/order.h"
+#include "core/delivery/lease.h"
+#include "core/format/frame.h"
 #include "sim_payload.h"
 
 #include <assert.h>

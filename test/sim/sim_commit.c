@@ -6,9 +6,9 @@
  */
 #include "sim_server.h"
 
-#include "qc_mutant.h"
-#include "qc_order.h"
-#include "qc_walrec.h"
+#include "core/base/mutant.h"
+#include "core/commit/order.h"
+#include "core/format/walrec.h"
 
 #include <assert.h>
 

@@ -2,13 +2,13 @@
  * sim_delay.c
  *		Delayed messages of a simulated server: those that are due enter their partitions; clients take some back before.
  *
- * The steps of src/pg/wrk_delay.c, one message at a time, and fn_cancel.c.
+ * The steps of src/pg/worker/delay.c, one message at a time, and pg/sql/cancel.c.
  */
 #include "sim_server.h"
 
-#include "qc_delay.h"
-#include "qc_frame.h"
-#include "qc_lane.h"
+#include "core/delivery/delay.h"
+#include "core/delivery/lane.h"
+#include "core/format/frame.h"
 #include "sim_payload.h"
 
 #include <string.h>

@@ -24,7 +24,7 @@
 
 #include <stdio.h>
 
-#include "../../src/core/qc_io.h"
+#include "core/base/io.h"
 
 #define SIM_CRASHED		10001	/* no errno value: the power is gone */
 #define SIM_SECTOR_SIZE	512

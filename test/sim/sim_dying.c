@@ -2,12 +2,12 @@
  * sim_dying.c
  *		Messages of a simulated server that have come back too often go to the dead letters.
  *
- * The steps of src/pg/wrk_dying.c and qlog_death.c, one message at a time.
+ * The steps of src/pg/worker/exhausted.c and pg/message/dead_letter.c, one message at a time.
  */
 #include "sim_server.h"
 
-#include "qc_cursor.h"
-#include "qc_purge.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/purge.h"
 #include "sim_payload.h"
 
 #include <string.h>

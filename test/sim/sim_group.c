@@ -3,13 +3,13 @@
  *		Clients of a simulated server change consumer groups and purge; pops look at partitions that their group has not looked
  *		at.
  *
- * The steps of src/pg/fn_group.c, fn_purge.c and qlog_group.c.
+ * The steps of src/pg/sql/group.c, pg/sql/purge.c and pg/message/group.c.
  */
 #include "sim_server.h"
 
-#include "qc_cursor.h"
-#include "qc_group.h"
-#include "qc_purge.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/group.h"
+#include "core/delivery/purge.h"
 
 #define POSITION_MAX 30
 

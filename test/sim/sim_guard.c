@@ -2,11 +2,11 @@
  * sim_guard.c
  *		Guards, joint commits that guard themselves, and PostgreSQL's own checkpointer.
  *
- * The steps of src/pg/wrk_guard.c and qlog_guard.c.
+ * The steps of src/pg/worker/guard.c and pg/commit/guard.c.
  */
 #include "sim_server.h"
 
-#include "qc_walrec.h"
+#include "core/format/walrec.h"
 
 #include <assert.h>
 #include <string.h>

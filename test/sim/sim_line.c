@@ -9,10 +9,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_apply.h"
-#include "qc_entry.h"
-#include "qc_plan.h"
-#include "qc_rows.h"
+#include "core/apply/apply.h"
+#include "core/checkpoint/rows.h"
+#include "core/commit/plan.h"
+#include "core/format/entry.h"
 
 #define SEGMENT		65536
 #define STATE		(4u << 20)

@@ -14,8 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_index.h"
-#include "qc_read.h"
+#include "core/read/read.h"
+#include "core/state/index.h"
 
 #define ROUNDS	14
 

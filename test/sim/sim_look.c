@@ -5,12 +5,12 @@
  */
 #include "sim_server.h"
 
-#include "qc_cursor.h"
-#include "qc_group.h"
-#include "qc_lane.h"
-#include "qc_lease.h"
-#include "qc_purge.h"
-#include "qc_timer.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/group.h"
+#include "core/delivery/lane.h"
+#include "core/delivery/lease.h"
+#include "core/delivery/purge.h"
+#include "core/state/timer.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /*
  * sim_mutants.c
- *		Would the simulation notice? Twenty deliberate faults of the core (qc_mutant.h), one test for each: the simulation
+ *		Would the simulation notice? Twenty deliberate faults of the core (core/base/mutant.h), one test for each: the simulation
  *		finds it within a few seeds, and finds nothing in the same seed without the fault.
  *
  * Linked with copies of those core files that can have the faults, in place of the core's own.
@@ -12,7 +12,7 @@
 
 #include "sim_scenario.h"
 
-#include "qc_mutant.h"
+#include "core/base/mutant.h"
 #include "unit.h"
 
 #include <stdio.h>

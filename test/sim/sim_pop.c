@@ -4,11 +4,11 @@
  */
 #include "sim_server.h"
 
-#include "qc_cursor.h"
-#include "qc_group.h"
-#include "qc_index.h"
-#include "qc_lease.h"
-#include "qc_wait.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/group.h"
+#include "core/delivery/lease.h"
+#include "core/state/index.h"
+#include "core/state/wait.h"
 #include "sim_payload.h"
 
 #include <assert.h>
@@ -82,7 +82,7 @@ read_message(SimProc *p, const SimPlace *place, bool anew, QcMessage *message, i
 	return status;
 }
 
-/* As src/pg/qlog_fetch.c: what is not where it was noted is looked for again, as long as files change. */
+/* As src/pg/message/fetch.c: what is not where it was noted is looked for again, as long as files change. */
 static bool
 find_message(SimProc *p, const SimPlace *place, QcMessage *message, int64_t *created_at)
 {

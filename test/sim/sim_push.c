@@ -4,8 +4,8 @@
  */
 #include "sim_work.h"
 
-#include "qc_delay.h"
-#include "qc_frame.h"
+#include "core/delivery/delay.h"
+#include "core/format/frame.h"
 #include "sim_payload.h"
 
 #include <assert.h>

@@ -2,13 +2,13 @@
  * sim_reclaim.c
  *		qlog's reclaim worker in a simulated server: files of which nothing is needed go, others are written anew.
  *
- * The hooks are those of src/pg/wrk_reclaim.c.	 Segments are small here, so every byte pays.  Others run wherever the state lock is given
+ * The hooks are those of src/pg/worker/reclaim.c.	 Segments are small here, so every byte pays.  Others run wherever the state lock is given
  * up, and between the steps on the disk.
  */
 #include "sim_server.h"
 
-#include "qc_live.h"
-#include "qc_reclaim.h"
+#include "core/space/live.h"
+#include "core/space/reclaim.h"
 
 #ifdef SIM_SANITIZED
 
@@ -197,7 +197,7 @@ sim_reclaim_main(SimProc *p)
 		QcReclaimBudget budget = {.files = 1 + (uint32_t) sim_below(w, 20), .us = INT64_MAX, .rewrites = 1};
 		QcReclaimReport result;
 
-		/* As src/pg/wrk_reclaim.c: passes grow while work is left. */
+		/* As src/pg/worker/reclaim.c: passes grow while work is left. */
 		if (w->config.ages)
 			budget = (QcReclaimBudget) {.files = 256 * growth, .us = INT64_MAX, .rewrites = growth};
 		sim_arena_reset(&p->arena);

@@ -2,14 +2,14 @@
  * sim_retain.c
  *		Retention in a simulated server: messages that are done go, and sometimes old ones that nobody has read.
  *
- * The steps of src/pg/wrk_retention.c.	 How old messages are is not simulated: where an age decides, the edge is drawn by lot,
+ * The steps of src/pg/worker/retention.c.	 How old messages are is not simulated: where an age decides, the edge is drawn by lot,
  * as if a search had found it.
  */
 #include "sim_server.h"
 
-#include "qc_cursor.h"
-#include "qc_purge.h"
-#include "qc_retain_pass.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/purge.h"
+#include "core/space/retain_pass.h"
 
 #define READ_MAX	24			/* unread messages that one step takes */
 #define NOTES_MAX	8			/* partitions: segments are small here */

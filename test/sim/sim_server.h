@@ -25,13 +25,13 @@
 #ifndef SIM_SERVER_H
 #define SIM_SERVER_H
 
-#include "qc_apply.h"
-#include "qc_plan.h"
-#include "qc_read.h"
-#include "qc_reclaim.h"
-#include "qc_recover.h"
-#include "qc_rows.h"
-#include "qc_snapshot.h"
+#include "core/apply/apply.h"
+#include "core/checkpoint/rows.h"
+#include "core/checkpoint/snapshot.h"
+#include "core/commit/plan.h"
+#include "core/read/read.h"
+#include "core/recover/recover.h"
+#include "core/space/reclaim.h"
 #include "sim_fiber.h"
 #include "sim_store.h"
 #include "sim_world.h"

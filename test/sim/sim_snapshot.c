@@ -2,14 +2,14 @@
  * sim_snapshot.c
  *		Snapshots of a simulated server: taken by qlog's checkpointer, and what a start makes of them when the checkpoint is lost.
  *
- * The steps of src/pg/wrk_snapshot.c and wrk_load.c.	Everything on the disk is a numbered step, so a crash may come anywhere; rows
+ * The steps of src/pg/worker/snapshot.c and pg/worker/load.c.	Everything on the disk is a numbered step, so a crash may come anywhere; rows
  * are copied while others run.
  */
 #include "sim_server.h"
 
-#include "qc_dir.h"
-#include "qc_mutant.h"
-#include "qc_snapshot.h"
+#include "core/base/mutant.h"
+#include "core/checkpoint/snapshot.h"
+#include "core/dir/dir.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -7,7 +7,7 @@
  */
 #include "sim_store.h"
 
-#include "../../src/store/qs_backend.h"
+#include "store/backend.h"
 #include "sim_content.h"
 
 #include <assert.h>

@@ -1,6 +1,6 @@
 /*
  * sim_store.h
- *		The checkpoint store in the memory of the simulated disk, behind the functions of qs_store.h.
+ *		The checkpoint store in the memory of the simulated disk, behind the functions of store/store.h.
  *
  * A batch is applied in one numbered step of the disk (SIM_OP_SWAP): a power failure in or around
  * it leaves the old rows or the new ones.  The rows belong to the disk: they survive qs_close,
@@ -9,7 +9,7 @@
 #ifndef SIM_STORE_H
 #define SIM_STORE_H
 
-#include "../../src/store/qs_store.h"
+#include "store/store.h"
 #include "sim_disk.h"
 
 /*

@@ -2,14 +2,14 @@
  * sim_upkeep.c
  *		qlog's checkpointer in a simulated server: checkpoints, expired leases, dropped queues, room ahead.
  *
- * The steps of src/pg/wrk_checkpoint.c and wrk_upkeep.c.
+ * The steps of src/pg/worker/checkpoint.c and pg/worker/upkeep.c.
  */
 #include "sim_server.h"
 
-#include "qc_catalog.h"
-#include "qc_group.h"
-#include "qc_lease.h"
-#include "qc_timer.h"
+#include "core/apply/catalog.h"
+#include "core/delivery/group.h"
+#include "core/delivery/lease.h"
+#include "core/state/timer.h"
 
 #include <stdlib.h>
 

@@ -1,10 +1,10 @@
 /*
  * sim_wait.c
- *		Invariants of waiting (qc_wait.h), looked at after every step of a process, when the state lock is free.
+ *		Invariants of waiting (core/state/wait.h), looked at after every step of a process, when the state lock is free.
  */
 #include "sim_server.h"
 
-#include "qc_wait.h"
+#include "core/state/wait.h"
 
 #include <string.h>
 

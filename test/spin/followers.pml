@@ -1,6 +1,6 @@
 /*
  * followers.pml
- *		A model of the list of followers of group commit (src/pg/qlog_leader.c).
+ *		A model of the list of followers of group commit (src/pg/shared/leader.c).
  *
  * Processes fill entries and make them durable: each leads, or lists itself and sleeps on its semaphore.	Every access to
  * shared memory is one step, what only one process can reach goes with it.  A wake-up that is lost is a state from which nothing goes on.  Compile-time choice: VARIANT

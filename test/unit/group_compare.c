@@ -4,9 +4,9 @@
  */
 #include "group_compare.h"
 
-#include "qc_glance.h"
-#include "qc_group.h"
-#include "qc_purge.h"
+#include "core/delivery/group.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/view.h"
 
 typedef struct Compare
 {

@@ -7,7 +7,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "qc_effect.h"
+#include "core/format/effect.h"
 
 uint64_t
 model_stable(const Model *m, int partition)

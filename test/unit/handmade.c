@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_entry.h"
-#include "qc_log.h"
-#include "qc_salt.h"
+#include "core/dir/salt.h"
+#include "core/format/entry.h"
+#include "core/state/log.h"
 
 static void
 must(bool held, const char *what)

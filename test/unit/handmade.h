@@ -10,11 +10,11 @@
 #define HANDMADE_H
 
 #include "../sim/sim_disk.h"
-#include "qc_dir.h"
-#include "qc_effect.h"
-#include "qc_read.h"
-#include "qc_record.h"
-#include "qc_walrec.h"
+#include "core/dir/dir.h"
+#include "core/format/effect.h"
+#include "core/format/record.h"
+#include "core/format/walrec.h"
+#include "core/read/read.h"
 
 #define HAND_LOGS		16
 #define HAND_RECORD_MAX 4096

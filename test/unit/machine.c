@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_log.h"
+#include "core/state/log.h"
 
 #define SEGMENT		(64u << 20)
 #define RING_BYTES	(8u << 20)

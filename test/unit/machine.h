@@ -10,12 +10,12 @@
 
 #include "recovery.h"
 
-#include "qc_apply.h"
-#include "qc_cursor.h"
-#include "qc_lane.h"
-#include "qc_lease.h"
-#include "qc_plan.h"
-#include "qc_rows.h"
+#include "core/apply/apply.h"
+#include "core/checkpoint/rows.h"
+#include "core/commit/plan.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/lane.h"
+#include "core/delivery/lease.h"
 
 #define MACHINE_OPS 64
 

@@ -4,11 +4,11 @@
  */
 #include "portrait.h"
 
-#include "qc_cursor.h"
-#include "qc_group.h"
-#include "qc_lane.h"
-#include "qc_lease.h"
-#include "qc_purge.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/group.h"
+#include "core/delivery/lane.h"
+#include "core/delivery/lease.h"
+#include "core/delivery/purge.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

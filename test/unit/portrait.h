@@ -8,7 +8,7 @@
 #ifndef PORTRAIT_H
 #define PORTRAIT_H
 
-#include "qc_state.h"
+#include "core/state/state.h"
 
 /* Text in malloc'ed memory.  The state lock of the real world would be exclusive: stale partitions are brought up to date. */
 extern char *portrait(QcState *st);

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_dir.h"
-#include "qc_rows.h"
+#include "core/checkpoint/rows.h"
+#include "core/dir/dir.h"
 
 Reclaiming	rec;
 

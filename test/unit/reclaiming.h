@@ -9,7 +9,7 @@
 #define RECLAIMING_H
 
 #include "fixture.h"
-#include "qc_reclaim.h"
+#include "core/space/reclaim.h"
 
 typedef struct Reclaiming
 {

@@ -10,8 +10,8 @@
 
 #include <xxhash.h>
 
-#include "qc_cursor.h"
-#include "qc_rows.h"
+#include "core/checkpoint/rows.h"
+#include "core/delivery/cursor.h"
 
 #define STATE_BYTES		(4u * 1024 * 1024)
 #define INDEX_BYTES		(1u * 1024 * 1024)

@@ -6,8 +6,8 @@
 #define RECOVERY_H
 
 #include "handmade.h"
-#include "qc_read.h"
-#include "qc_recover.h"
+#include "core/read/read.h"
+#include "core/recover/recover.h"
 #include "unit.h"
 
 #define RUN_XIDS	64

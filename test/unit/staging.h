@@ -7,7 +7,7 @@
 #ifndef STAGING_H
 #define STAGING_H
 
-#include "qc_plan.h"
+#include "core/commit/plan.h"
 
 #define STAGED_MAX 16
 

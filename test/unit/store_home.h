@@ -6,7 +6,7 @@
 #define STORE_HOME_H
 
 #include "../sim/sim_store.h"
-#include "qs_store.h"
+#include "store/store.h"
 
 #define MIB ((uint64_t) 1024 * 1024)
 

@@ -7,10 +7,10 @@
 
 #include <string.h>
 
-#include "qc_alter.h"
-#include "qc_catalog.h"
-#include "qc_index.h"
-#include "qc_volume.h"
+#include "core/apply/alter.h"
+#include "core/apply/catalog.h"
+#include "core/delivery/volume.h"
+#include "core/state/index.h"
 
 static Machine m;
 

@@ -1,13 +1,13 @@
 /*
  * test_answer.c
- *		Remembered answers (qc_answer.h): found while they are in the ring, replaced oldest first, kept by checkpoints.
+ *		Remembered answers (core/state/acked.h): found while they are in the ring, replaced oldest first, kept by checkpoints.
  */
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_answer.h"
-#include "qc_batch.h"
-#include "qc_rows.h"
+#include "core/checkpoint/rows.h"
+#include "core/format/row_batch.h"
+#include "core/state/acked.h"
 #include "unit.h"
 
 static QcState *

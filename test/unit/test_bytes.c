@@ -2,7 +2,7 @@
  * test_bytes.c
  *		The bounds-checked cursor.
  */
-#include "qc_bytes.h"
+#include "core/base/bytes.h"
 #include "unit.h"
 
 static void

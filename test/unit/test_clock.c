@@ -1,6 +1,6 @@
 /*
  * test_clock.c
- *		A wall clock that is wrong and is set (qc_clock.h): what is told of times, in retention, dedup windows and retries too, over
+ *		A wall clock that is wrong and is set (core/state/clock.h): what is told of times, in retention, dedup windows and retries too, over
  *		a checkpoint.
  */
 #include "machine.h"
@@ -8,10 +8,10 @@
 
 #include <string.h>
 
-#include "qc_catalog.h"
-#include "qc_clock.h"
-#include "qc_dedup.h"
-#include "qc_retain_pass.h"
+#include "core/apply/catalog.h"
+#include "core/space/retain_pass.h"
+#include "core/state/clock.h"
+#include "core/state/dedup.h"
 #include "unit.h"
 
 #define SECOND	INT64_C(1000000)

@@ -3,7 +3,7 @@
  *		Which positions have been seen: against a model of bits, in small and large arrays.
  */
 #include "../sim/sim_random.h"
-#include "qc_cover.h"
+#include "core/base/intervals.h"
 #include "unit.h"
 
 #include <stdlib.h>

@@ -1,13 +1,13 @@
 /*
  * test_dedup.c
- *		Dedup ids (qc_dedup.h): claims, their entries' fate, the window, a full memory, queues that go away.
+ *		Dedup ids (core/state/dedup.h): claims, their entries' fate, the window, a full memory, queues that go away.
  */
 #include "machine.h"
 
 #include <string.h>
 
-#include "qc_catalog.h"
-#include "qc_dedup.h"
+#include "core/apply/catalog.h"
+#include "core/state/dedup.h"
 #include "unit.h"
 
 #define WINDOW	INT64_C(3600000000)

@@ -1,11 +1,11 @@
 /*
  * test_delay.c
- *		Delayed messages (qc_delay.h): their timers, their order, clocks that are set, firing, cancelling, checkpoints.
+ *		Delayed messages (core/delivery/delay.h): their timers, their order, clocks that are set, firing, cancelling, checkpoints.
  */
 #include "machine.h"
 
-#include "qc_delay.h"
-#include "qc_timer.h"
+#include "core/delivery/delay.h"
+#include "core/state/timer.h"
 #include "unit.h"
 
 #define SECOND	INT64_C(1000000)

@@ -4,8 +4,8 @@
  *		both layouts, sweeping.
  */
 #include "../sim/sim_disk.h"
-#include "qc_dir.h"
-#include "qc_log.h"
+#include "core/dir/dir.h"
+#include "core/state/log.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_dirx.h"
-#include "qc_read.h"
+#include "core/read/merged_index.h"
+#include "core/read/read.h"
 #include "sample.h"
 #include "unit.h"
 

@@ -15,13 +15,13 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "../../src/bin/qlog_dump.h"
+#include "bin/qlog_dump.h"
 #include "handmade.h"
-#include "qc_hashes.h"
-#include "qc_io_posix.h"
-#include "qc_read.h"
-#include "qc_snapshot.h"
-#include "qs_store.h"
+#include "core/checkpoint/snapshot.h"
+#include "core/dir/io_posix.h"
+#include "core/read/hashes.h"
+#include "core/read/read.h"
+#include "store/store.h"
 #include "sample.h"
 #include "unit.h"
 

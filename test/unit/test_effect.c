@@ -2,7 +2,7 @@
  * test_effect.c
  *		Effects: every kind of the list there and back, damage, unknown kinds and versions.
  */
-#include "qc_effect.h"
+#include "core/format/effect.h"
 #include "sample.h"
 #include "unit.h"
 

@@ -2,7 +2,7 @@
  * test_entry.c
  *		Log entries: head, list of logs, validation of the whole payload.
  */
-#include "qc_entry.h"
+#include "core/format/entry.h"
 #include "sample.h"
 #include "unit.h"
 

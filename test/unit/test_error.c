@@ -2,7 +2,7 @@
  * test_error.c
  *		The error record of the core.
  */
-#include "qc_error.h"
+#include "core/base/error.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -2,7 +2,7 @@
  * test_frame.c
  *		Message frames: every combination of fields, damage, hashes.
  */
-#include "qc_frame.h"
+#include "core/format/frame.h"
 #include "sample.h"
 #include "unit.h"
 

@@ -5,8 +5,8 @@
  */
 #include "machine.h"
 
-#include "qc_group.h"
-#include "qc_purge.h"
+#include "core/delivery/group.h"
+#include "core/delivery/purge.h"
 
 #include <string.h>
 

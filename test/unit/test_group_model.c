@@ -13,9 +13,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_group.h"
-#include "qc_order.h"
-#include "qc_purge.h"
+#include "core/commit/order.h"
+#include "core/delivery/group.h"
+#include "core/delivery/purge.h"
 
 #define SEEDS		150
 #define STEPS		500

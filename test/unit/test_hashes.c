@@ -7,10 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_dedup.h"
-#include "qc_dedup_rebuild.h"
-#include "qc_hashes.h"
-#include "qc_rewrite.h"
+#include "core/read/hashes.h"
+#include "core/recover/dedup_rebuild.h"
+#include "core/space/rewrite.h"
+#include "core/state/dedup.h"
 #include "sample.h"
 
 #define SAMPLE_FILE	1

@@ -2,8 +2,8 @@
  * test_idx.c
  *		The .qidx index of a closed log file.
  */
-#include "qc_logfile.h"
-#include "qc_record.h"
+#include "core/format/logfile.h"
+#include "core/format/record.h"
 #include "sample.h"
 #include "sim_random.h"
 #include "unit.h"

@@ -4,7 +4,7 @@
  */
 #define _GNU_SOURCE
 #include "../sim/sim_disk.h"
-#include "qc_io_posix.h"
+#include "core/dir/io_posix.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -4,7 +4,7 @@
  *		deep nesting.
  */
 #include "json_grammar.h"
-#include "qc_json.h"
+#include "core/base/json.h"
 #include "unit.h"
 
 #include <stdio.h>

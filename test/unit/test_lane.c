@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "qc_catalog.h"
+#include "core/apply/catalog.h"
 
 #define LANE 200
 

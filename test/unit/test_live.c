@@ -6,12 +6,12 @@
 
 #include <string.h>
 
-#include "qc_catalog.h"
-#include "qc_dedup.h"
-#include "qc_effect.h"
-#include "qc_live.h"
-#include "qc_logfile.h"
-#include "qc_purge.h"
+#include "core/apply/catalog.h"
+#include "core/delivery/purge.h"
+#include "core/format/effect.h"
+#include "core/format/logfile.h"
+#include "core/space/live.h"
+#include "core/state/dedup.h"
 
 #define LANE	200
 #define MAX		16

@@ -4,7 +4,7 @@
  */
 #include "../sim/sim_random.h"
 #include "handmade.h"
-#include "qc_log.h"
+#include "core/state/log.h"
 #include "unit.h"
 
 #include <errno.h>

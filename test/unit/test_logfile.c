@@ -2,7 +2,7 @@
  * test_logfile.c
  *		File header, paths, and the names of files, logs, queues and groups.
  */
-#include "qc_logfile.h"
+#include "core/format/logfile.h"
 #include "sample.h"
 #include "unit.h"
 

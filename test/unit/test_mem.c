@@ -4,7 +4,7 @@
  */
 #include <stdlib.h>
 
-#include "qc_mem.h"
+#include "core/state/mem.h"
 #include "unit.h"
 
 /* As many objects of the class as there is room for; their refs are put. */

@@ -4,7 +4,7 @@
  */
 #include "staging.h"
 
-#include "qc_record.h"
+#include "core/format/record.h"
 #include "unit.h"
 
 #include <stdlib.h>

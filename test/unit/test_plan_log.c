@@ -6,10 +6,10 @@
 #include "fixture.h"
 #include "staging.h"
 
-#include "qc_apply.h"
-#include "qc_index.h"
-#include "qc_record.h"
-#include "qc_walrec.h"
+#include "core/apply/apply.h"
+#include "core/format/record.h"
+#include "core/format/walrec.h"
+#include "core/state/index.h"
 
 #include <errno.h>
 #include <stdio.h>

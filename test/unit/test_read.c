@@ -3,8 +3,8 @@
  *		Reading messages by place, finding places in files, and .qidx files.
  */
 #include "handmade.h"
-#include "qc_read.h"
-#include "qc_scan.h"
+#include "core/read/read.h"
+#include "core/read/scan.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_dir.h"
+#include "core/dir/dir.h"
 
 #define GONE UINT64_MAX
 

@@ -2,7 +2,7 @@
  * test_record.c
  *		Records: the golden vector, every kind, truncation, bit flips, compression.
  */
-#include "qc_record.h"
+#include "core/format/record.h"
 #include "sample.h"
 #include "sim_random.h"
 #include "unit.h"

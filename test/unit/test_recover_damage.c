@@ -4,8 +4,8 @@
  *		and epochs.
  */
 #include "fixture.h"
-#include "qc_apply.h"
-#include "qc_cursor.h"
+#include "core/apply/apply.h"
+#include "core/delivery/cursor.h"
 
 #include <stdlib.h>
 

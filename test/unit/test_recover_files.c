@@ -5,7 +5,7 @@
  */
 #include "fixture.h"
 
-#include "qc_catalog.h"
+#include "core/apply/catalog.h"
 
 #include <string.h>
 

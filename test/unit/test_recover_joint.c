@@ -3,7 +3,7 @@
  *		Recovery of joint entries that stand in the log: which decision counts, and who is asked.
  */
 #include "fixture_stash.h"
-#include "qc_apply.h"
+#include "core/apply/apply.h"
 
 #include <string.h>
 

@@ -4,9 +4,9 @@
  */
 #include "fixture_stash.h"
 
-#include "qc_entry.h"
-#include "qc_record.h"
-#include "qc_scan.h"
+#include "core/format/entry.h"
+#include "core/format/record.h"
+#include "core/read/scan.h"
 
 #define SECOND	(RUN_EPOCH + 1)
 #define THIRD	(RUN_EPOCH + 2)

@@ -6,7 +6,7 @@
  * Two shared logs, four queues: 1 and 3 in log 2, 2 and 4 in log 1.
  */
 #include "fixture.h"
-#include "qc_catalog.h"
+#include "core/apply/catalog.h"
 
 #define SHARDS 2
 

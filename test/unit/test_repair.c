@@ -9,9 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_cursor.h"
-#include "qc_lane.h"
-#include "qc_repair.h"
+#include "core/apply/repair.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/lane.h"
 
 static Machine m;
 

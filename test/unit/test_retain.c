@@ -10,10 +10,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "qc_catalog.h"
-#include "qc_group.h"
-#include "qc_retain_pass.h"
-#include "qc_volume.h"
+#include "core/apply/catalog.h"
+#include "core/delivery/group.h"
+#include "core/delivery/volume.h"
+#include "core/space/retain_pass.h"
 
 #define ALL UINT64_MAX
 

@@ -4,8 +4,8 @@
  */
 #include "machine.h"
 
-#include "qc_purge.h"
-#include "qc_timer.h"
+#include "core/delivery/purge.h"
+#include "core/state/timer.h"
 
 #define LANE 200
 #define ORDERED 150				/* a named partition of queue 1 */

@@ -5,7 +5,7 @@
  */
 #include "../sim/sim_disk.h"
 #include "../sim/sim_random.h"
-#include "qc_ring.h"
+#include "core/commit/ring.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "machine.h"
-#include "qc_catalog.h"
-#include "qc_log.h"
+#include "core/apply/catalog.h"
+#include "core/state/log.h"
 #include "sim_random.h"
 
 #define ROUNDS		60

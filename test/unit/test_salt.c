@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "qc_resync.h"
-#include "qc_salt.h"
+#include "core/dir/salt.h"
+#include "core/read/resync.h"
 
 #define DATA_SIZE	2400
 

@@ -3,7 +3,7 @@
  *		Reading logs record by record: clean ends, torn ends, holes, damage, rolls, and finding the way back.
  */
 #include "handmade.h"
-#include "qc_scan.h"
+#include "core/read/scan.h"
 #include "unit.h"
 
 #include <string.h>

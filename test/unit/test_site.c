@@ -7,9 +7,9 @@
  * what is asked of it.
  */
 #include "../sim/sim_disk.h"
-#include "qc_dir.h"
-#include "qc_log.h"
-#include "qc_mount.h"
+#include "core/dir/dir.h"
+#include "core/dir/mount.h"
+#include "core/state/log.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -4,8 +4,8 @@
  *		happens while it is made, and the newest ones are kept.
  */
 #include "../sim/sim_disk.h"
-#include "qc_dir.h"
-#include "qc_snapshot.h"
+#include "core/checkpoint/snapshot.h"
+#include "core/dir/dir.h"
 #include "sample.h"
 #include "unit.h"
 

@@ -5,9 +5,9 @@
  */
 #include "machine.h"
 
-#include "qc_catalog.h"
-#include "qc_log.h"
-#include "qc_timer.h"
+#include "core/apply/catalog.h"
+#include "core/state/log.h"
+#include "core/state/timer.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,14 +1,14 @@
 /*
  * test_steps.c
- *		Work under the state lock: objects that are visited (qc_steps.h), with many messages in whatever state.
+ *		Work under the state lock: objects that are visited (core/state/steps.h), with many messages in whatever state.
  *
  * Each test would take a time that grows with the square of the number of messages if something were found by walking.
  */
 #include "machine.h"
 
-#include "qc_delay.h"
-#include "qc_steps.h"
-#include "qc_timer.h"
+#include "core/delivery/delay.h"
+#include "core/state/steps.h"
+#include "core/state/timer.h"
 
 #define N			10000
 #define PER_MESSAGE 60			/* a few times log2(N), whatever the order */

@@ -4,7 +4,7 @@
  */
 #include "machine.h"
 
-#include "qc_timer.h"
+#include "core/state/timer.h"
 
 #define HOUR_US (INT64_C(3600) * 1000000)
 

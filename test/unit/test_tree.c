@@ -8,8 +8,8 @@
 
 #include "machine.h"
 
-#include "qc_steps.h"
-#include "qc_tree.h"
+#include "core/state/steps.h"
+#include "core/state/tree.h"
 
 #define N 20000
 

@@ -4,8 +4,8 @@
  *		mending keeps the bytes and leaves a file without findings, whatever happens meanwhile.
  */
 #include "handmade.h"
-#include "qc_read.h"
-#include "qc_verify.h"
+#include "core/read/read.h"
+#include "core/read/verify.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -3,8 +3,8 @@
  *		Waiting: who is woken, by what, and how often; no wake-up is lost, whatever happens in whatever order.
  */
 #include "../sim/sim_random.h"
-#include "qc_group.h"
-#include "qc_timer.h"
+#include "core/delivery/group.h"
+#include "core/state/timer.h"
 #include "unit.h"
 #include "waiting.h"
 

@@ -2,9 +2,9 @@
  * test_walrec.c
  *		Bodies of WAL records, and records of the stash file.
  */
-#include "qc_entry.h"
-#include "qc_record.h"
-#include "qc_walrec.h"
+#include "core/format/entry.h"
+#include "core/format/record.h"
+#include "core/format/walrec.h"
 #include "sample.h"
 #include "unit.h"
 

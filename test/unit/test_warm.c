@@ -3,9 +3,9 @@
  *		Filling the memory index after a start: everything below the mark is found in memory again, and there is no hole.
  */
 #include "fixture.h"
-#include "qc_index.h"
-#include "qc_retain.h"
-#include "qc_warm.h"
+#include "core/delivery/retain.h"
+#include "core/read/warm.h"
+#include "core/state/index.h"
 
 #define RECORDS	1000			/* of two messages each, about 100 bytes: more than 64 KiB */
 #define MESSAGES (RECORDS * 2)

@@ -4,9 +4,9 @@
  */
 #include "waiting.h"
 
-#include "qc_catalog.h"
-#include "qc_lease.h"
-#include "qc_timer.h"
+#include "core/apply/catalog.h"
+#include "core/delivery/lease.h"
+#include "core/state/timer.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,14 +1,14 @@
 /*
  * waiting.h
- *		A state with one queue, for the tests of waiting: what happens to messages, and the invariants of qc_wait.h.
+ *		A state with one queue, for the tests of waiting: what happens to messages, and the invariants of core/state/wait.h.
  */
 #ifndef WAITING_H
 #define WAITING_H
 
-#include "qc_apply.h"
-#include "qc_cursor.h"
-#include "qc_state.h"
-#include "qc_wait.h"
+#include "core/apply/apply.h"
+#include "core/delivery/cursor.h"
+#include "core/state/state.h"
+#include "core/state/wait.h"
 
 #define WAITING_QUEUE		1
 #define WAITING_DEFAULT		10	/* id of the default partition; the named ones follow */
@@ -59,7 +59,7 @@ extern void waiting_pass(Waiting *w, int64_t us);
 /* The lock is released: set latches.	Returns how many processes were woken. */
 extern uint32_t waiting_unlock(Waiting *w);
 
-/* NULL, or which invariant of qc_wait.h does not hold. */
+/* NULL, or which invariant of core/state/wait.h does not hold. */
 extern const char *waiting_check(Waiting *w);
 
 #endif							/* WAITING_H */

@@ -1,0 +1,116 @@
+/*
+ * salt.c
+ *		Salts of log files (contract in salt.h).
+ */
+#include "core/dir/salt.h"
+
+/* the streaming state is taken by value */
+#define XXH_STATIC_LINKING_ONLY
+#include <xxhash.h>
+
+#define CHECKED_FROM	12		/* first byte of a record that its checksum covers */
+
+uint64_t
+qc_file_salt(uint64_t directory_id, uint64_t log, uint64_t file)
+{
+	uint8_t		bytes[24];
+	uint64_t	salt;
+
+	if (directory_id == 0)
+		return 0;
+	qc_store_u64(bytes, directory_id);
+	qc_store_u64(bytes + 8, log);
+	qc_store_u64(bytes + 16, file);
+	salt = qc_digest(bytes, sizeof(bytes));
+	return salt != 0 ? salt : 1;
+}
+
+/* The salt under which the first record of the file is intact; false when there is no telling. */
+static bool
+first_record_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt)
+{
+	uint8_t		buf[4096];
+	uint64_t	at = QC_FILE_HEADER_SIZE;
+	uint64_t	left;
+	size_t		done;
+	XXH3_state_t state;
+
+	if (qc_files_read(files, log, file, at, buf, QC_RECORD_HEADER_SIZE, NULL) != QC_OK ||
+		qc_record_peek(buf, QC_RECORD_HEADER_SIZE, &left, NULL) != QC_OK)
+		return false;
+	*salt = qc_load_u64(buf + 4);
+	XXH3_INITSTATE(&state);
+	(void) XXH3_64bits_reset(&state);
+	at += CHECKED_FROM;
+	for (left -= CHECKED_FROM; left > 0; at += done, left -= done)
+	{
+		done = left < sizeof(buf) ? (size_t) left : sizeof(buf);
+		if (qc_files_read(files, log, file, at, buf, done, NULL) != QC_OK)
+			return false;
+		(void) XXH3_64bits_update(&state, buf, done);
+	}
+	*salt ^= XXH3_64bits_digest(&state);
+	return true;
+}
+
+/*
+ * What the header says, unless it cannot be read or says neither of what it may say in this directory: then the first record tells
+ * which of the two it is.  Final is what stands in a file with records: the header is written once more with the first one.
+ */
+static QcStatus
+find_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *final, QcError *err)
+{
+	uint64_t	derived = qc_file_salt(files->directory_id, log, file);
+	uint8_t		bytes[QC_FILE_HEADER_SIZE + 4];
+	QcFileHeader header;
+	uint64_t	first;
+	QcStatus	status = qc_files_read(files, log, file, 0, bytes, sizeof(bytes), err);
+
+	if (status != QC_OK)
+		return status;
+	*salt = qc_load_u64(bytes + 24);
+	*final = qc_load_u32(bytes + QC_FILE_HEADER_SIZE) != 0;
+	if (qc_file_header_decode(bytes, sizeof(bytes), &header, NULL) == QC_OK &&
+		(derived == 0 || *salt == derived || *salt == 0))
+		return QC_OK;
+	if (first_record_salt(files, log, file, &first) && (first == derived || first == 0 || first == *salt))
+		*salt = first;
+	else if (derived != 0)
+		*salt = derived;
+	return QC_OK;
+}
+
+QcStatus
+qc_files_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, QcError *err)
+{
+	QcOpenFile *slot = qc_files_slot(files, log, file);
+	bool		final;
+	QcStatus	status;
+
+	if (slot != NULL && slot->salted)
+	{
+		*salt = slot->salt;
+		return QC_OK;
+	}
+	status = find_salt(files, log, file, salt, &final, err);
+	slot = qc_files_slot(files, log, file);
+	if (status == QC_OK && final && slot != NULL)
+	{
+		slot->salted = true;
+		slot->salt = *salt;
+	}
+	return status;
+}
+
+QcStatus
+qc_files_decode(QcFiles *files, uint64_t log, uint64_t file, const uint8_t *buf, size_t avail,
+				QcRecord *record, QcError *err)
+{
+	uint64_t	salt;
+	uint64_t	size;
+	QcStatus	status = qc_record_peek(buf, avail, &size, err);
+
+	if (status == QC_OK)
+		status = qc_files_salt(files, log, file, &salt, err);
+	return status == QC_OK ? qc_record_decode_salted(buf, avail, salt, record, err) : status;
+}

@@ -1,0 +1,118 @@
+/*
+ * clock.c
+ *		What order rests on, and what time rests on (clock.h).
+ */
+#include "core/state/clock.h"
+
+#define BACK_US		INT64_C(1000000)	/* a smaller step back is not followed */
+#define FORWARD_US	INT64_C(60000000)	/* a smaller step forward is none, but drift, or a long
+										 * idle time */
+#define DAY_US		INT64_C(86400000000)
+
+/* The clock has been set back to `now`. */
+static void
+set_back(QcState *st, int64_t now)
+{
+	QcClock    *clock = &st->clock;
+
+	clock->back_at = now;
+	clock->back_us = st->last_created_at - now;
+
+	/* Of the clock that was wrong it is known since when when this server has seen it set. */
+	clock->wrong_from = clock->run_from != 0 ? clock->run_from : st->last_created_at;
+	if (clock->ahead_at > now)
+		clock->behind_from = clock->behind_to = clock->ahead_at = 0;
+	clock->run_from = now;
+	st->last_created_at = now;
+}
+
+void
+qc_clock_replay(QcState *st, int64_t created_at)
+{
+	if (created_at < st->last_created_at - BACK_US)
+		set_back(st, created_at);
+	else if (created_at > st->last_created_at)
+		st->last_created_at = created_at;
+}
+
+void
+qc_clock_look(QcState *st, int64_t now, int64_t monotonic)
+{
+	QcClock    *clock = &st->clock;
+	int64_t		offset = now - monotonic;
+
+	if (!clock->running || offset - clock->offset <= FORWARD_US)
+		return;
+
+	/*
+	 * What was told since the clock ran like that, up to here.	 If it was set back before, that
+	 * was the mistake.
+	 */
+	clock->behind_from = clock->run_from;
+	clock->behind_to = st->last_created_at;
+	clock->ahead_at = now;
+	clock->run_from = now;
+	clock->back_at = clock->back_us = clock->wrong_from = 0;
+	clock->offset = offset;
+}
+
+int64_t
+qc_clock_take(QcState *st, int64_t now, int64_t monotonic)
+{
+	QcClock    *clock = &st->clock;
+	int64_t		offset = now - monotonic;
+
+	qc_clock_look(st, now, monotonic);
+	if (now < st->last_created_at - BACK_US)
+	{
+		set_back(st, now);
+
+		/* A server that runs knows by how much, whatever time has passed since the newest entry. */
+		if (clock->running)
+			clock->back_us = clock->offset - offset;
+	}
+	else if (now > st->last_created_at)
+		st->last_created_at = now;
+	if (!clock->running)
+		clock->run_from = now;
+	clock->running = 1;
+	clock->offset = offset;
+	return st->last_created_at;
+}
+
+void
+qc_clock_loaded(QcState *st, int64_t now)
+{
+	if (now < st->last_created_at - BACK_US)
+		set_back(st, now);
+}
+
+int64_t
+qc_clock_told(const QcState *st, int64_t at, int64_t now)
+{
+	const QcClock *clock = &st->clock;
+
+	if (at > now)
+		at = clock->back_at != 0 ? clock->back_at : now;
+	else if (clock->ahead_at != 0 && at >= clock->behind_from && at <= clock->behind_to)
+		at = clock->ahead_at;
+	return at < now ? at : now;
+}
+
+int64_t
+qc_clock_earliest(const QcState *st, int64_t since)
+{
+	const QcClock *clock = &st->clock;
+
+	return clock->ahead_at != 0 && clock->ahead_at >= since && clock->behind_from < since ?
+		clock->behind_from : since;
+}
+
+int64_t
+qc_clock_due(const QcState *st, int64_t due)
+{
+	const QcClock *clock = &st->clock;
+
+	/* A retry of the right clock that is so late cannot be told from one of the wrong clock. */
+	return clock->back_us >= DAY_US && due >= clock->wrong_from ? due - clock->back_us : due;
+}

@@ -1,0 +1,336 @@
+/*
+ * guard.c
+ *		The steps of a guard's cycle, and a committing backend that goes through them itself.
+ */
+#include "pg/commit/guard.h"
+
+#include "access/xlog.h"
+#include "access/xloginsert.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/latch.h"
+#include "storage/proc.h"
+#include "utils/memutils.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/orphan.h"
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/commit/dependency.h"
+#include "pg/commit/rmgr.h"
+
+#include "core/format/walrec.h"
+
+#define INSERT_SPINS 1000
+
+/*
+ * By process: the seq that it has reserved and whose WAL record it is about to insert, 0 = none.  Set under the state lock, so that whoever
+ * has read the newest seq under it sees all up to there.
+ */
+static pg_atomic_uint64 *inserting;
+
+static int
+nprocs(void)
+{
+	return MaxBackends + NUM_AUXILIARY_PROCS;
+}
+
+Size
+qlog_guard_size(void)
+{
+	return mul_size((Size) nprocs(), sizeof(pg_atomic_uint64));
+}
+
+void
+qlog_guard_init(void *block, bool fresh)
+{
+	inserting = block;
+	for (int i = 0; fresh && i < nprocs(); i++)
+		pg_atomic_init_u64(&inserting[i], 0);
+}
+
+/* Of a committing backend that is its own guard. */
+static QlogConfirm own_confirm;
+
+QcStatus
+qlog_confirm_credit(QlogConfirm *confirm, uint32 decisions, QcError *err)
+{
+	QcDecision	decision = {0};
+	QcConfirm	fixed = {0};
+
+	if (confirm->small.plan.credited)
+		return QC_OK;
+	if (confirm->buffer == NULL)
+	{
+		confirm->effect_max = qc_effect_size(QC_EFFECT_CONFIRM, &fixed, 0);
+		if (decisions > 0)
+			confirm->effect_max += qc_effect_size(QC_EFFECT_DECISION, &decision, decisions);
+		confirm->buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(confirm->effect_max));
+	}
+	qc_plan_small(&confirm->small, confirm->buffer, confirm->effect_max);
+	return qlog_credit(&confirm->small.plan, err);
+}
+
+void
+qlog_confirm_release(QlogConfirm *confirm)
+{
+	if (!confirm->small.plan.credited)
+		return;
+	qlog_lock_state();
+	qc_plan_uncredit(qlog_state, &confirm->small.plan);
+	qlog_unlock_state();
+}
+
+void
+qlog_guard_flag(bool set)
+{
+	if (set)
+		MyProc->delayChkptFlags |= DELAY_CHKPT_START;
+	else
+		MyProc->delayChkptFlags &= ~DELAY_CHKPT_START;
+}
+
+/*
+ * Is there an entry up to seq whose WAL record is not inserted, that of a transaction or one that commits by itself?  Its process is
+ * about to do so.
+ */
+static bool
+insert_pending(uint64 seq)
+{
+	for (int i = 0; i < nprocs(); i++)
+	{
+		uint64		pending = pg_atomic_read_u64(&inserting[i]);
+
+		if (pending != 0 && pending <= seq)
+			return true;
+	}
+	return false;
+}
+
+void
+qlog_guard_wait_inserted(uint64 seq)
+{
+	int			pause_us = 10;
+
+	for (int i = 0; insert_pending(seq); i++)
+	{
+		if (i < 10)
+		{
+			for (int spin = 0; spin < INSERT_SPINS; spin++)
+				pg_spin_delay();
+			continue;
+		}
+		qlog_orphan_waiting = 1;
+		pg_usleep(pause_us);
+		pause_us = Min(pause_us * 2, 1000);
+	}
+	qlog_orphan_waiting = 0;
+}
+
+XLogRecPtr
+qlog_guard_barrier(uint64 seq)
+{
+	QcWalMark	mark = {.directory = qlog_state->directory_id, .epoch = qc_epoch(qlog_state), .seq = seq};
+	XLogRecPtr	lsn;
+
+	QLOG_STOP("guard-before-barrier");
+	lsn = qlog_wal_barrier(&mark);
+	XLogFlush(lsn);
+	qlog_lock_state();
+	if (seq > qlog_shared->barrier_seq)
+		qlog_shared->barrier_seq = seq;
+	qlog_unlock_state();
+	QLOG_STOP("guard-after-barrier");
+	return lsn;
+}
+
+/* Encode decisions and, with seq, a confirm, and reserve.	State lock. */
+static uint32
+reserve_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 decisions)
+{
+	QcConfirm	fixed = {.seq = seq, .timeline = qlog_shared->timeline, .lsn = lsn};
+	QcWriter	w = qc_plan_small_writer(&confirm->small);
+	uint32		n = 0;
+
+	if (decisions > 0)
+		n = qc_open_decisions(qlog_state, qlog_shared->timeline, lsn, decisions, &w);
+	qc_effect_put(&w, QC_EFFECT_CONFIRM, &fixed, 0);
+	qc_plan_small_done(&confirm->small, &w, n > 0 ? 2 : 1);
+	qlog_reserve_locked(&confirm->small.plan);
+	return n;
+}
+
+uint32
+qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 decisions)
+{
+	QcPlan	   *plan = &confirm->small.plan;
+	uint32		n;
+
+	START_CRIT_SECTION();
+	qlog_lock_for(plan);
+	n = reserve_confirm(confirm, seq, lsn, decisions);
+	qlog_unlock_state();
+	qlog_fill(plan);
+	END_CRIT_SECTION();
+	qlog_flush(plan->seq);
+	qlog_lock_state();
+	if (seq > qlog_shared->confirmed_durable)
+		qlog_shared->confirmed_durable = seq;
+	qlog_unlock_state();
+	QLOG_STOP("guard-after-confirm");
+	return n;
+}
+
+/* QlogChoose: decisions whose commit records are flushed. */
+static bool
+put_decisions(void *context, QcSmallPlan *small)
+{
+	QcWriter	w = qc_plan_small_writer(small);
+	uint32	   *n = context;
+
+	*n = qc_open_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
+						   QLOG_DECISIONS_MAX, &w);
+	if (*n > 0)
+		qc_plan_small_done(small, &w, 1);
+	return *n > 0;
+}
+
+QcStatus
+qlog_decisions_log(bool all, QcError *err)
+{
+	static uint8 *buffer = NULL;
+	QcDecision	decision = {0};
+	size_t		size = qc_effect_size(QC_EFFECT_DECISION, &decision, QLOG_DECISIONS_MAX);
+	QcStatus	status;
+	uint32		n;
+
+	if (buffer == NULL)
+		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(size));
+	pg_atomic_write_u32(&qlog_shared->decisions_called, 0);
+
+	/* Those of asynchronous commits cannot be logged before. */
+	qlog_rest_flush_wal();
+	do
+	{
+		QcSmallPlan small;
+
+		qc_plan_small(&small, buffer, size);
+		n = 0;
+		status = qlog_try_submit(&small, put_decisions, &n, err);
+	} while (all && status == QC_OK && n == QLOG_DECISIONS_MAX);
+	return status;
+}
+
+void
+qlog_decisions_help(void)
+{
+	QcError		err;
+
+	/* Without room in the log the commit itself says so, if it needs any. */
+	qc_error_clear(&err);
+	if (*(volatile uint32 *) &qlog_state->ndecided >= QLOG_DECISIONS_HELP)
+		(void) qlog_decisions_log(false, &err);
+}
+
+/* Many decisions wait: call the guard in office, once. */
+static void
+call_to_log(void)
+{
+	int			office = *(volatile int *) &qlog_shared->guard_office;
+
+	if (*(volatile uint32 *) &qlog_state->ndecided < QLOG_DECISIONS_CALL || office < 0 ||
+		pg_atomic_read_u32(&qlog_shared->decisions_called) != 0 ||
+		pg_atomic_exchange_u32(&qlog_shared->decisions_called, 1) != 0)
+		return;
+	qlog_worker_wake((QlogWorkerKind) office);
+}
+
+void
+qlog_guard_wake(void)
+{
+	call_to_log();
+	if (pg_atomic_read_u32(&qlog_shared->joint_work) != 0 ||
+		pg_atomic_exchange_u32(&qlog_shared->joint_work, 1) != 0)
+		return;
+	for (int i = QLOG_WORKER_GUARD_1; i <= QLOG_WORKER_GUARD_2; i++)
+		qlog_worker_wake((QlogWorkerKind) i);
+}
+
+/* A backend that exits gives its standing credit back. */
+static void
+release_at_exit(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	qlog_confirm_release(&own_confirm);
+}
+
+/*
+ * Whether a guard's flag stands is known only when the entry is reserved, and then nothing may fail any more: so every
+ * backend with joint work holds the credit for a confirm of its own.
+ */
+QcStatus
+qlog_guard_try_prepare(QcError *err)
+{
+	static bool registered = false;
+	QcStatus	status;
+
+	if (pg_atomic_read_u32(&qlog_shared->confirm_short) != 0)
+		return qc_error_set(err, QC_NOSPACE,
+							"the log has no room for the records that allow PostgreSQL to complete its checkpoints");
+	status = qlog_confirm_credit(&own_confirm, QLOG_DECISIONS_OWN, err);
+	if (status == QC_OK && !registered)
+	{
+		registered = true;
+		before_shmem_exit(release_at_exit, 0);
+	}
+	return status;
+}
+
+void
+qlog_guard_prepare(void)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	if (qlog_guard_try_prepare(&err) != QC_OK)
+		qlog_report(ERROR, &err, "could not commit queue work together with tables");
+}
+
+bool
+qlog_guard_reserve_locked(QcPlan *plan)
+{
+	bool		own = qlog_shared->nguards == 0;
+
+	Assert(own_confirm.small.plan.credited);
+	if (own)
+		qlog_guard_flag(true);
+	qlog_reserve_locked(plan);
+	pg_atomic_write_u64(&inserting[QLOG_PROC_NUMBER()], plan->seq);
+	qlog_shared->joint_seq = plan->seq;
+	return own;
+}
+
+void
+qlog_guard_inserted(QcPlan *plan, bool own)
+{
+	XLogRecPtr	lsn;
+
+	pg_write_barrier();
+	pg_atomic_write_u64(&inserting[QLOG_PROC_NUMBER()], 0);
+	if (!own)
+		return;
+
+	/*
+	 * Nobody relies on this flag but this entry; the confirm says more than that, so it waits for
+	 * the others.
+	 */
+	qlog_guard_wait_inserted(plan->seq);
+	lsn = qlog_guard_barrier(plan->seq);
+	(void) qlog_guard_confirm(&own_confirm, plan->seq, lsn, QLOG_DECISIONS_OWN);
+	qlog_lock_state();
+	qlog_guard_flag(false);
+	qlog_unlock_state();
+	qlog_guard_wake();
+}

@@ -1,0 +1,201 @@
+/*
+ * parts.c
+ *		The entries of a transaction that needs several.
+ */
+#include "pg/commit/parts.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/commit/commit.h"
+#include "pg/commit/dedup.h"
+#include "pg/commit/guard.h"
+#include "pg/commit/stage.h"
+
+#define PARTS_FIRST 16
+
+/* Open entries of the parts that are logged, in stage memory. */
+static QcRef *parts;
+static uint32 nparts;
+static uint32 maxparts;
+static QcPlan *current;			/* part that is about to be logged */
+
+/* How much of a hold of the state lock the operation takes. */
+static uint64
+weight(const QlogStaged *staged)
+{
+	const QcOp *op = &staged->op;
+
+	switch (op->kind)
+	{
+		case QC_OP_PUSH:
+			return 1 + op->frames_len / QC_RECORD_RAW_TARGET;
+		case QC_OP_DELAY:
+			return 1 + op->count + op->frames_len / QC_RECORD_RAW_TARGET;
+		default:
+			return 2;			/* a partition with its cursors */
+	}
+}
+
+static uint64
+bytes_of(const QcOp *op)
+{
+	return op->frames_len + (uint64) op->count * QC_HASH_SIZE + op->effect_len;
+}
+
+bool
+qlog_parts_first(uint32 op)
+{
+	const QlogStaged *staged = &qlog_stage.ops[op];
+
+	return !qlog_staged_messages(staged) && staged->effect != QC_EFFECT_PARTITION_CREATE;
+}
+
+bool
+qlog_parts_needed(const uint32 *ops, uint32 nops)
+{
+	uint64		total = 0;
+	uint64		bytes = 0;
+
+	/* With a rollback to a savepoint little may be left of what went to the file. */
+	if (qlog_stage.nspilled > 0)
+		return true;
+	for (uint32 i = 0; i < nops; i++)
+	{
+		const QlogStaged *staged = &qlog_stage.ops[ops[i]];
+
+		if (qlog_parts_first(ops[i]))
+			continue;
+		total += weight(staged);
+		bytes += bytes_of(&staged->op);
+		if (total > QLOG_PART_WEIGHT || bytes > QLOG_PART_BYTES)
+			return true;
+	}
+	return false;
+}
+
+/* Operations of one part. */
+typedef struct Part
+{
+	QcOp	   *ops;
+	uint32		nops;
+	uint64		weight;
+	uint64		bytes;
+	bool		catalog;
+} Part;
+
+/* Take operations from *at on, as many as a part may have and one at least; their messages come into memory. */
+static Part
+take_part(const uint32 *ops, uint32 nops, uint32 *at)
+{
+	Part		part = {.ops = palloc(QLOG_PART_WEIGHT * sizeof(QcOp))};
+
+	for (; *at < nops && part.nops < QLOG_PART_WEIGHT; (*at)++)
+	{
+		const QlogStaged *staged = &qlog_stage.ops[ops[*at]];
+
+		if (qlog_parts_first(ops[*at]))
+			continue;
+		if (part.nops > 0 && (part.weight + weight(staged) > QLOG_PART_WEIGHT ||
+							  part.bytes + bytes_of(&staged->op) > QLOG_PART_BYTES))
+			break;
+		part.weight += weight(staged);
+		part.bytes += bytes_of(&staged->op);
+		part.catalog = part.catalog || !qlog_staged_messages(staged);
+		part.ops[part.nops++] = qlog_stage_read(ops[*at]);
+	}
+	return part;
+}
+
+static void *
+plan_alloc(void *context, size_t size)
+{
+	return MemoryContextAllocExtended(context, size, MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
+}
+
+/* Room to remember one more part, before it is logged. */
+static void
+make_room(void)
+{
+	if (parts == NULL)
+	{
+		maxparts = PARTS_FIRST;
+		parts = MemoryContextAlloc(qlog_stage_context(), maxparts * sizeof(QcRef));
+	}
+	if (nparts < maxparts)
+		return;
+	parts = repalloc_huge(parts, (Size) maxparts * 2 * sizeof(QcRef));
+	maxparts *= 2;
+}
+
+/* Plan and log one part, in the current memory context. upto: number of the operation behind it. */
+static void
+log_part(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, uint16 flags)
+{
+	QcPlan	   *plan = palloc(sizeof(QcPlan));
+	QcError		err;
+
+	qc_error_clear(&err);
+	make_room();
+	if (qc_plan_build(plan, part->ops, part->nops, xid, flags, qlog_segment_bytes(), plan_alloc,
+					  CurrentMemoryContext, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not commit queue work");
+	plan->pid = (uint32) MyProcPid;
+	plan->defined_by = first;
+	qlog_dedup_attach(plan, upto);
+	current = plan;
+	qlog_commit_pre(plan);
+	qlog_dedup_reserved();
+	parts[nparts++] = plan->open;
+	current = NULL;
+	QLOG_STOP("between-parts");
+}
+
+void
+qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, QlogPartFlags flags)
+{
+	MemoryContext context = AllocSetContextCreate(qlog_stage_context(), "qlog part",
+												  ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(context);
+	uint32		at = 0;
+
+	for (;;)
+	{
+		Part		part;
+
+		CHECK_FOR_INTERRUPTS();
+		part = take_part(ops, nops, &at);
+		if (part.nops == 0)
+			break;
+		log_part(&part, at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
+				 flags(xid, part.bytes, part.catalog));
+		MemoryContextReset(context);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(context);
+}
+
+void
+qlog_parts_settle(bool committed)
+{
+	Assert(!committed || current == NULL);
+	if (current != NULL)
+		qlog_commit_abort(current);
+	for (uint32 i = 0; i < nparts; i++)
+	{
+		qlog_settle(parts[committed ? i : nparts - 1 - i], committed,
+					committed ? XactLastCommitEnd : 0);
+		if (committed)
+			QLOG_STOP("commit-event-between-parts");
+	}
+	if (nparts > 0)
+		qlog_guard_wake();
+	parts = NULL;
+	nparts = maxparts = 0;
+	current = NULL;
+}

@@ -1,0 +1,97 @@
+/*
+ * root.c
+ *		Making and judging the data directory and its sites (contract in root.h).
+ */
+#include "pg/shared/root.h"
+
+#include <limits.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/file_perm.h"
+#include "miscadmin.h"
+#include "storage/fd.h"
+
+#include "pg/base/settings.h"
+#include "pg/shared/io.h"
+
+bool
+qlog_root_in_pgdata(const char *path)
+{
+	char		at[MAXPGPATH];
+	char		real[PATH_MAX];
+	char		pgdata[PATH_MAX];
+	size_t		len;
+
+	strlcpy(at, path, sizeof(at));
+	while (realpath(at, real) == NULL)
+	{
+		char	   *slash = strrchr(at, '/');
+
+		if (errno != ENOENT || slash == NULL || slash == at)
+			return false;
+		*slash = '\0';
+	}
+	if (realpath(DataDir, pgdata) == NULL)
+		return false;
+	len = strlen(pgdata);
+	return strncmp(real, pgdata, len) == 0 && (real[len] == '/' || real[len] == '\0');
+}
+
+/* Is what stands there a directory that is ours alone? */
+static QcStatus
+judge(const char *path, QcError *err)
+{
+	struct stat st;
+
+	if (stat(path, &st) != 0)
+		return qc_error_sys(err, errno, path, "could not look at directory");
+	if (!S_ISDIR(st.st_mode))
+		return qc_error_sys(err, ENOTDIR, path, "could not open directory");
+	if (st.st_uid != geteuid())
+		return qc_error_at(err, QC_IO, path, UINT64_MAX, "directory belongs to user id %u, the server runs as %u",
+						   (unsigned) st.st_uid, (unsigned) geteuid());
+	if ((st.st_mode & PG_MODE_MASK_GROUP) != 0 && !qlog_root_in_pgdata(path))
+		return qc_error_at(err, QC_IO, path, UINT64_MAX,
+						   "directory has the mode %04o, outside PGDATA it must be 0700 or 0750",
+						   (unsigned) (st.st_mode & 07777));
+	return QC_OK;
+}
+
+/* Make a directory unless it is there, durably. */
+static QcStatus
+make_private(const char *path, QcError *err)
+{
+	char		parent[MAXPGPATH];
+	int			rc;
+
+	if (MakePGDirectory(path) != 0)
+		return errno == EEXIST ? judge(path, err) :
+			qc_error_sys(err, errno, path, "could not create directory");
+	strlcpy(parent, path, sizeof(parent));
+	get_parent_directory(parent);
+	rc = qlog_io_sync_absolute(parent);
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, parent, "could not sync directory");
+}
+
+QcStatus
+qlog_root_make(QcError *err)
+{
+	char		identity[MAXPGPATH];
+	struct stat st;
+	bool		made;
+	QcStatus	status = make_private(qlog_directory(), err);
+
+	snprintf(identity, sizeof(identity), "%s/IDENTITY", qlog_directory());
+	made = status == QC_OK && lstat(identity, &st) == 0;
+	for (QcSite site = 0; site < QC_SITES && status == QC_OK; site++)
+	{
+		const char *path = qlog_site(site);
+
+		/* One that has been made before and is not there may be on a disk that is not mounted. */
+		if (path[0] != '\0')
+			status = made ? judge(path, err) : make_private(path, err);
+	}
+	return status;
+}

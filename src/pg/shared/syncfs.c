@@ -1,0 +1,163 @@
+/*
+ * syncfs.c
+ *		Syncing whole file systems (contract in syncfs.h).
+ */
+#include "pg/shared/syncfs.h"
+
+#include <sys/stat.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "storage/fd.h"
+#include "utils/wait_event.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/fault.h"
+#include "pg/base/settings.h"
+#include "pg/shared/io.h"
+
+#ifdef HAVE_SYNCFS
+
+/* The data directory and the journal; the checkpoint's site holds no log. */
+#define PARTS 2
+
+typedef struct Held
+{
+	int			fd;				/* -1 = none */
+	dev_t		device;
+} Held;
+
+static Held held[PARTS] = {{.fd = -1}, {.fd = -1}};
+
+/* "" = it lies in the data directory. */
+static const char *
+part_directory(int part)
+{
+	return part == 0 ? qlog_directory() : qlog_site(QC_SITE_JOURNAL);
+}
+
+/* Open a directory, or the nearest one above it that is there. */
+static int
+open_nearest(const char *path)
+{
+	char		at[MAXPGPATH];
+	int			fd;
+
+	strlcpy(at, path, sizeof(at));
+	while ((fd = qlog_io_open_directory(at)) < 0)
+	{
+		char	   *slash = strrchr(at, '/');
+
+		if (errno != ENOENT || slash == NULL || slash == at)
+			return -1;
+		*slash = '\0';
+	}
+	return fd;
+}
+
+void
+qlog_syncfs_hold(void)
+{
+	for (int part = 0; part < PARTS; part++)
+	{
+		const char *directory = part_directory(part);
+		struct stat st;
+		int			fd = directory[0] == '\0' ? -1 : open_nearest(directory);
+
+		if (fd >= 0 && fstat(fd, &st) == 0 && (held[part].fd < 0 || held[part].device != st.st_dev))
+		{
+			/* After a crash of a backend nobody runs, and recovery syncs all that it finds. */
+			if (held[part].fd >= 0)
+				close(held[part].fd);
+			else
+				ReserveExternalFD();
+			held[part] = (Held) {.fd = fd, .device = st.st_dev};
+		}
+		else if (fd >= 0)
+			close(fd);
+	}
+}
+
+/* It does from Linux 5.8 on. */
+bool
+qlog_syncfs_reliable(void)
+{
+	static int	known = -1;
+	struct utsname name;
+	int			major = 0;
+	int			minor = 0;
+
+	if (known < 0)
+		known = uname(&name) == 0 && strcmp(name.sysname, "Linux") == 0 &&
+			sscanf(name.release, "%d.%d", &major, &minor) == 2 &&
+			(major > 5 || (major == 5 && minor >= 8));
+	return known == 1;
+}
+
+/* A descriptor from before anybody wrote there; -1 = there is none. */
+static int
+descriptor(const char *directory)
+{
+	struct stat st;
+
+	if (stat(directory, &st) != 0)
+		return -1;
+	for (int part = 0; part < PARTS; part++)
+	{
+		if (held[part].fd >= 0 && held[part].device == st.st_dev)
+			return held[part].fd;
+	}
+	return -1;
+}
+
+int
+qlog_syncfs(void)
+{
+	int			fds[PARTS];
+	int			rc = 0;
+
+	if (!enableFsync)
+		return 0;
+	if (!qlog_syncfs_reliable())
+		return ENOSYS;
+	for (int part = 0; part < PARTS; part++)
+	{
+		const char *directory = part_directory(part);
+
+		fds[part] = directory[0] == '\0' ? -1 : descriptor(directory);
+		if (directory[0] != '\0' && fds[part] < 0)
+			return ENOSYS;
+	}
+	rc = qlog_fault(QLOG_FAULT_SYNC);
+	pgstat_report_wait_start(QLOG_WAIT_EVENT("QlogSync"));
+	for (int part = 0; part < PARTS && rc == 0; part++)
+	{
+		if (fds[part] >= 0 && (part == 0 || fds[part] != fds[0]) && syncfs(fds[part]) != 0)
+			rc = errno;
+	}
+	pgstat_report_wait_end();
+	return rc;
+}
+
+#else
+
+void
+qlog_syncfs_hold(void)
+{
+}
+
+bool
+qlog_syncfs_reliable(void)
+{
+	return false;
+}
+
+int
+qlog_syncfs(void)
+{
+	return ENOSYS;
+}
+
+#endif

@@ -1,0 +1,42 @@
+/*
+ * qlog.c
+ *		_PG_init: settings, shared memory, resource manager, hooks, workers.	Nothing else.
+ *
+ * Loading the library later than at start must work (pg_upgrade --check does it): then only the settings that can still
+ * be defined are, and every function raises 55000.
+ */
+#include "postgres.h"
+
+#include "fmgr.h"
+#include "miscadmin.h"
+
+#include "pg/base/settings.h"
+#include "pg/catalog/drop_owned.h"
+#include "pg/catalog/hooks.h"
+#include "pg/commit/rmgr.h"
+#include "pg/commit/xact.h"
+#include "pg/shared/shmem.h"
+#include "pg/worker/duty.h"
+
+PG_MODULE_MAGIC;
+
+extern void _PG_init(void);
+
+void
+_PG_init(void)
+{
+	qlog_guc_init();
+	if (!process_shared_preload_libraries_in_progress)
+		return;
+	qlog_shmem_init();
+	qlog_rmgr_init();
+	qlog_xact_init();
+	qlog_hooks_init();
+	qlog_owned_init();
+
+	/* pg_upgrade starts both clusters without anybody to serve. */
+	if (IsBinaryUpgrade)
+		return;
+	qlog_worker_room();
+	qlog_launcher_register();
+}

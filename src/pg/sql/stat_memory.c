@@ -1,0 +1,57 @@
+/*
+ * stat_memory.c
+ *		The view qlog_stat_memory: which kinds of objects have the memory of the state.
+ */
+#include "postgres.h"
+
+#include "funcapi.h"
+#include "utils/builtins.h"
+#include "utils/formatting.h"
+
+#include "pg/base/args.h"
+#include "pg/shared/shmem.h"
+
+PG_FUNCTION_INFO_V1(qlog_stat_memory);
+
+/* All kinds as they are at one moment. */
+static void
+note_use(QcClassUse use[QC_CLASS_COUNT], uint64 limit[QC_BUDGET_COUNT])
+{
+	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	for (int i = 0; i < QC_CLASS_COUNT; i++)
+		qc_mem_class_use(&qlog_state->mem, (QcClass) i, &use[i]);
+	for (int i = 0; i < QC_BUDGET_COUNT; i++)
+		limit[i] = qlog_state->mem.total[i];
+	LWLockRelease(&qlog_shared->state_lock);
+}
+
+Datum
+qlog_stat_memory(PG_FUNCTION_ARGS)
+{
+	static const char *const settings[QC_BUDGET_COUNT] = {
+		[QC_BUDGET_STATE] = "qlog.state_memory",
+		[QC_BUDGET_INDEX] = "qlog.index_memory",
+		[QC_BUDGET_DEDUP] = "qlog.dedup_memory"
+	};
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	QcClassUse	use[QC_CLASS_COUNT];
+	uint64		limit[QC_BUDGET_COUNT];
+
+	qlog_enter_read("qlog_stat_memory");
+	InitMaterializedSRF(fcinfo, 0);
+	note_use(use, limit);
+	for (int i = 0; i < QC_CLASS_COUNT; i++)
+	{
+		Datum		values[6];
+		bool		nulls[6] = {false};
+
+		values[0] = CStringGetTextDatum(asc_tolower(use[i].name, strlen(use[i].name)));
+		values[1] = CStringGetTextDatum(settings[use[i].budget]);
+		values[2] = Int64GetDatum((int64) use[i].objects);
+		values[3] = Int64GetDatum((int64) use[i].bytes);
+		values[4] = Int64GetDatum((int64) (use[i].page_bytes / QC_PAGE_SIZE));
+		values[5] = Int64GetDatum((int64) limit[use[i].budget]);
+		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+	}
+	return (Datum) 0;
+}

@@ -1,0 +1,218 @@
+/*
+ * duty.c
+ *		A process of qlog and its duties: taking them, doing them in turn, giving them up.
+ *
+ * The launcher writes down each duty's home.  A process takes the duties whose home it is as soon as nobody has them, and
+ * gives those up whose home has become another, between two steps: so a duty never has two processes.
+ *
+ * Duties are numbered by urgency.  One that takes long yields now and then, to those with lower numbers: a checkpoint that
+ * reclaim waits for is taken within reclaim's wait, and leases run out in time while a scrub goes on.
+ */
+#include "pg/worker/duty.h"
+
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "postmaster/bgworker.h"
+#include "postmaster/interrupt.h"
+#include "storage/ipc.h"
+#include "storage/latch.h"
+#include "storage/proc.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/orphan.h"
+#include "pg/shared/disk.h"
+
+PGDLLEXPORT void qlog_duties_main(Datum arg);
+
+static const QlogDutyStep steps[QLOG_WORKER_COUNT] = {
+	[QLOG_WORKER_CHECKPOINTER] = qlog_checkpointer_step,
+	[QLOG_WORKER_TIMER] = qlog_timer_step,
+	[QLOG_WORKER_SWEEPER] = qlog_sweeper_step,
+	[QLOG_WORKER_RETENTION] = qlog_retention_step,
+	[QLOG_WORKER_RECLAIM] = qlog_reclaim_step,
+	[QLOG_WORKER_SCRUB] = qlog_scrub_step
+};
+
+static QlogWorkerKind self;		/* this process */
+static int	running = QLOG_WORKER_COUNT;	/* duty whose step is going on */
+
+static void
+wake_process(int process)
+{
+	const QlogProcess *other = &qlog_shared->processes[process];
+
+	if (process < QLOG_WORKER_COUNT && other->pid != 0)
+		SetLatch(&ProcGlobal->allProcs[other->pgprocno].procLatch);
+}
+
+void
+qlog_processes_wake(void)
+{
+	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
+		wake_process(i);
+}
+
+int64
+qlog_duty_left(int64 due)
+{
+	int64		left = due - qlog_monotonic();
+
+	return left <= 0 ? 0 : left / 1000 + 1;
+}
+
+/* However the process ends, its rows say that nobody does their work, and the launcher looks at once. */
+static void
+leave(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
+	{
+		QlogWorker *row = &qlog_shared->workers[i];
+
+		if (row->pid != MyProcPid)
+			continue;
+		row->pid = 0;
+		row->ended = true;
+		strlcpy(row->state, "gone", sizeof(row->state));
+	}
+	qlog_shared->processes[self].pid = 0;
+	wake_process(QLOG_WORKER_CHECKPOINTER);
+}
+
+bool
+qlog_process_begin(QlogWorkerKind process)
+{
+	QlogProcess *own = &qlog_shared->processes[process];
+	bool		first;
+
+	self = process;
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
+	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
+	BackgroundWorkerUnblockSignals();
+	BackgroundWorkerInitializeConnection(NULL, NULL, 0);
+	qlog_lock_state();
+	first = own->pid == 0;
+	if (first)
+	{
+		own->pgprocno = QLOG_PROC_NUMBER();
+		own->pid = MyProcPid;
+	}
+	qlog_unlock_state();
+	if (!first)
+		return false;
+	before_shmem_exit(leave, 0);
+	(void) qlog_disk_entitle(true);
+	qlog_orphan_watch();
+	wake_process(QLOG_WORKER_CHECKPOINTER);
+	return true;
+}
+
+bool
+qlog_duty_take(QlogWorkerKind duty)
+{
+	QlogWorker *row = &qlog_shared->workers[duty];
+
+	if (row->pid != 0)
+		return row->pid == MyProcPid;
+	if (row->ended && (row->passes > 0 || row->last_error[0] != '\0'))
+		row->restarts++;
+	row->ended = false;
+	row->pgprocno = QLOG_PROC_NUMBER();
+	strlcpy(row->state, "idle", sizeof(row->state));
+	if (row->lacking)
+		row->last_error[0] = '\0';
+	row->lacking = false;
+	pg_write_barrier();
+	row->pid = MyProcPid;
+	return true;
+}
+
+/*
+ * Has this process the duty now?	Homes change, and duties are taken, under the state lock, so that nobody takes one
+ * that has just got another home.
+ */
+static bool
+held(int duty)
+{
+	QlogWorker *row = &qlog_shared->workers[duty];
+	int			home = (int) pg_atomic_read_u32(&qlog_shared->homes[duty]);
+
+	if ((home == (int) self) == (row->pid == MyProcPid))
+		return home == (int) self;
+	qlog_lock_state();
+	home = (int) pg_atomic_read_u32(&qlog_shared->homes[duty]);
+	if (home == (int) self)
+		(void) qlog_duty_take((QlogWorkerKind) duty);
+	else if (row->pid == MyProcPid)
+	{
+		strlcpy(row->state, "moving", sizeof(row->state));
+		row->pid = 0;
+	}
+	qlog_unlock_state();
+	if (home != (int) self)
+		wake_process(home);
+	return row->pid == MyProcPid;
+}
+
+static int64
+do_step(int duty)
+{
+	int			outer = running;
+	int64		again;
+
+	running = duty;
+	again = steps[duty] (&qlog_shared->workers[duty]);
+	running = outer;
+	return again;
+}
+
+void
+qlog_duty_yield(int64 timeout_ms)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	int64		again = timeout_ms;
+
+	Assert(!IsTransactionState());
+	for (int i = 0; i < running && running < QLOG_WORKER_COUNT; i++)
+	{
+		if (qlog_shared->workers[i].pid == MyProcPid && !qlog_worker_shutdown())
+			again = qlog_sooner(again, do_step(i));
+	}
+	if (self == QLOG_WORKER_CHECKPOINTER)
+		again = qlog_sooner(again, qlog_launch());
+	MemoryContextSwitchTo(caller);
+	if (again > 0)
+		qlog_worker_sleep((long) again);
+	else
+		qlog_worker_interrupts();
+}
+
+void
+qlog_duties_run(QlogWorkerKind process)
+{
+	while (!qlog_worker_shutdown())
+	{
+		int64		again = process == QLOG_WORKER_CHECKPOINTER ? qlog_launch() : -1;
+
+		for (int i = 0; i < QLOG_WORKER_COUNT && !qlog_worker_shutdown(); i++)
+		{
+			if (steps[i] != NULL && held(i))
+				again = qlog_sooner(again, do_step(i));
+		}
+		if (again != 0 && !qlog_worker_shutdown())
+			qlog_worker_sleep((long) Min(again, INT_MAX));
+		else
+			qlog_worker_interrupts();
+	}
+}
+
+/* A process that was started by the launcher, which does so when the gate is open. */
+void
+qlog_duties_main(Datum arg)
+{
+	if (!qlog_process_begin((QlogWorkerKind) DatumGetInt32(arg)))
+		proc_exit(0);
+	qlog_duties_run(self);
+	proc_exit(1);
+}

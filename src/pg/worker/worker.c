@@ -1,0 +1,104 @@
+/*
+ * worker.c
+ *		What qlog's background workers have in common.
+ */
+#include "pg/worker/worker.h"
+
+#include "miscadmin.h"
+#include "postmaster/interrupt.h"
+#include "storage/ipc.h"
+#include "storage/latch.h"
+#include "storage/procsignal.h"
+#include "utils/guc.h"
+#include "utils/ps_status.h"
+#include "utils/timestamp.h"
+
+#include "pg/base/compat.h"
+#include "pg/shared/invalidation.h"
+
+#define SERVER_WORKERS	8		/* PostgreSQL's default of max_worker_processes */
+
+void
+qlog_worker_room(void)
+{
+	char		number[12];
+
+	snprintf(number, sizeof(number), "%d", SERVER_WORKERS + QLOG_WORKER_COUNT);
+	SetConfigOption("max_worker_processes", number, PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
+}
+
+void
+qlog_worker_state(QlogWorker *worker, const char *state)
+{
+	strlcpy(worker->state, state, sizeof(worker->state));
+	set_ps_display(state);
+}
+
+/* What the row says of an error. */
+static void
+error_text(char text[QLOG_WORKER_ERROR_MAX], const QcError *err, const char *what)
+{
+	char		reason[600];
+
+	qc_error_format(err, reason, sizeof(reason));
+	snprintf(text, QLOG_WORKER_ERROR_MAX, "%s: %s", what, reason);
+}
+
+bool
+qlog_worker_told(const QlogWorker *worker, const QcError *err, const char *what)
+{
+	char text[	QLOG_WORKER_ERROR_MAX];
+
+	error_text(text, err, what);
+	return strcmp(text, worker->last_error) == 0;
+}
+
+void
+qlog_worker_error(QlogWorker *worker, const QcError *err, const char *what)
+{
+	char text[	QLOG_WORKER_ERROR_MAX];
+
+	if (err == NULL)
+	{
+		worker->last_error[0] = '\0';
+		return;
+	}
+	error_text(text, err, what);
+	if (strcmp(text, worker->last_error) == 0)
+		return;
+	strlcpy(worker->last_error, text, sizeof(worker->last_error));
+	ereport(WARNING,
+			(errmsg("qlog: %s", text),
+			 errhint("The worker tries again; qlog_stat_workers shows when it has succeeded.")));
+}
+
+void
+qlog_worker_interrupts(void)
+{
+	qlog_gone_follow();
+	if (ProcSignalBarrierPending)
+		ProcessProcSignalBarrier();
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
+}
+
+void
+qlog_worker_sleep(long timeout_ms)
+{
+	int			events = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH;
+
+	if (timeout_ms >= 0)
+		events |= WL_TIMEOUT;
+	(void) WaitLatch(MyLatch, events, timeout_ms, QLOG_WAIT_EVENT("QlogWorkerMain"));
+	ResetLatch(MyLatch);
+	qlog_worker_interrupts();
+}
+
+bool
+qlog_worker_shutdown(void)
+{
+	return ShutdownRequestPending;
+}
