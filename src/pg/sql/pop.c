@@ -62,6 +62,37 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_pop);
 
+/*
+ * The states of one attempt to take a lease (pop_take).  Each of the first five names the next step; the others
+ * are the outcomes.
+ *
+ *	 MEASURE -> LEASE -> LEASED			the usual way
+ *	 MEASURE or LEASE -> MAKE_GROUP, SCAN or RACED -> MEASURE
+ *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
+ */
+typedef enum PopState
+{
+	POP_MEASURE,				/* find out how many messages fit into max_bytes */
+	POP_LEASE,					/* choose messages and log their delivery */
+	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
+	POP_SCAN,					/* the group must scan more partitions first */
+	POP_RACED,					/* another pop took the measured messages or the lease id */
+
+	POP_LEASED,					/* the lease is logged */
+	POP_EMPTY,					/* there is nothing to deliver */
+	POP_DROPPED,				/* the queue has been dropped */
+	POP_DAMAGED					/* the queue is out of service */
+} PopState;
+
+/* Has this call helped its group to scan the partitions in which the group has no cursor yet? */
+typedef enum PopScan
+{
+	POP_SCAN_NOT_YET,
+	POP_SCAN_HELPED,
+	POP_SCAN_NO_MEMORY			/* the last scan found no state memory for cursors */
+} PopScan;
+
+/* The name of a partition, copied under the state lock. */
 typedef struct PopName
 {
 	uint64		partition;
@@ -69,9 +100,10 @@ typedef struct PopName
 	char text[	QLOG_NAME_MAX];
 } PopName;
 
+/* One call of queue_pop. */
 typedef struct Pop
 {
-	/* What is asked for. */
+	/* The arguments. */
 	QlogName	name;
 	QlogQueue	queue;
 	QlogName	group;
@@ -83,18 +115,18 @@ typedef struct Pop
 	int64		lease_us;
 	bool		auto_ack;
 	int64		wait_us;		/* 0 = look once */
-	bool		may_wait;		/* when nothing is found */
 
-	/* What was found, under the state lock. */
+	/* Progress. */
+	bool		may_wait;		/* join the waiters if nothing is found */
+	PopScan		scan;
+	uint32		races;			/* how often this attempt has been in POP_RACED */
+	uint32		limit;			/* messages to take at most: batch, or fewer for max_bytes */
+	bool		measured;		/* the messages in spots are the only ones to take */
+
+	/* The findings, noted under the state lock. */
+	PopState	found;
 	uint64		lease;
-	bool		again;			/* the lease id was taken, or others took what was measured */
-	bool		no_group;		/* there is no such group: it must be made */
-	bool		unscanned;		/* the group must look at partitions first */
-	bool		looked;			/* ... and has done so once */
-	bool		no_room;		/* ... and found no state memory for it */
 	uint64		group_id;
-	bool		dropped;
-	bool		damaged;
 	uint64		damage_file;
 	uint64		damage_position;
 	int64		created_at;
@@ -107,15 +139,10 @@ typedef struct Pop
 								 * them */
 	uint32		nnames;
 
-	/* Memory for it. */
+	/* Memory for the log entry. */
 	QcSmallPlan *small;
 	uint8	   *buffer;
 	size_t		effect_max;
-
-	/* Under a limit of bytes: what was measured, and must be what is taken. */
-	bool		look;
-	uint64		look_seq;		/* newest entry of then: written out before messages are read */
-	uint32		nmeasured;		/* 0 = take whatever is there */
 } Pop;
 
 /* max_partitions and max_bytes. */
@@ -161,37 +188,9 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 		pop->lease_us = qlog_lease_us(PG_GETARG_INTERVAL_P(ARG_LEASE));
 }
 
-/* What is asked for as the state has it now; false = the queue cannot be popped from.  State lock. */
-static bool
-make_request(Pop *pop, QcPopRequest *request)
-{
-	*request = (QcPopRequest)
-	{
-		.batch = pop->nmeasured > 0 ? pop->nmeasured : pop->batch,
-		.max_partitions = pop->max_partitions, .look = pop->look
-	};
-	request->queue = qc_queue_by_id(qlog_state, pop->queue.id);
-	pop->dropped = request->queue == NULL || request->queue->state == QC_QUEUE_DEAD;
-	if (pop->dropped)
-		return false;
-	pop->damaged = request->queue->damaged;
-	pop->damage_file = request->queue->damage_file;
-	pop->damage_position = request->queue->damage_position;
-	request->group = qc_group_by_name(qlog_state, request->queue, pop->group.text,
-									  pop->group.len);
-	pop->no_group = request->group == NULL;
-	if (pop->damaged || pop->no_group)
-		return false;
-	pop->group_id = request->group->id;
-	if (pop->by_partition)
-		request->partition = qc_partition_by_name(qlog_state, request->queue, pop->partition.text,
-												  pop->partition.len);
-	return true;
-}
-
 /* Are there partitions among those asked for that the group has not looked at?	State lock. */
 static bool
-has_unscanned(const Pop *pop, const QcPopRequest *request)
+pop_has_unscanned(const Pop *pop, const QcPopRequest *request)
 {
 	const QcPartition *partition = request->partition;
 
@@ -204,7 +203,7 @@ has_unscanned(const Pop *pop, const QcPopRequest *request)
 
 /* Nothing was found: wait for something, or be done with waiting.	 State lock. */
 static void
-found_nothing(const Pop *pop, const QcPopRequest *request)
+pop_found_nothing(const Pop *pop, const QcPopRequest *request)
 {
 	QcWaitFor	what = {.group = request->group, .partition = request->partition,
 		.weight = pop->batch};
@@ -222,7 +221,7 @@ found_nothing(const Pop *pop, const QcPopRequest *request)
 
 /* Could a batch of so many messages hold more of other partitions? */
 static bool
-has_place(const Pop *pop, const QcPopRequest *request, uint32 messages)
+pop_has_place(const Pop *pop, const QcPopRequest *request, uint32 messages)
 {
 	uint32		partitions = 0;
 
@@ -234,49 +233,69 @@ has_place(const Pop *pop, const QcPopRequest *request, uint32 messages)
 }
 
 /*
- * Must the group look at partitions before this batch is taken?  Every pop looks further once, so that old messages are not
- * kept waiting by new ones; after that, as long as what is ready does not fill the batch.	Each look is a hold of its own.
- * State lock.
+ * Must the group scan partitions before this batch is taken?  Every pop scans once, so that new messages do not
+ * keep old ones waiting.  After that it scans for as long as the ready messages do not fill the batch.  State lock.
  */
 static bool
-must_look(Pop *pop, QcPopRequest *request)
+pop_must_scan(Pop *pop, const QcPopRequest *request)
 {
-	uint32		messages;
+	QcPopRequest trial = *request;
 
-	if (pop->by_partition || pop->no_room || !has_unscanned(pop, request))
-		return !pop->looked && has_unscanned(pop, request);
-	if (!pop->looked || request->group->nready < request->batch)
+	if (!pop_has_unscanned(pop, request))
+		return false;
+	if (pop->scan == POP_SCAN_NOT_YET)
 		return true;
-	request->look = true;
-	messages = qc_pop_choose(qlog_state, request, pop->runs, pop->max_runs, &pop->nruns);
-	request->look = pop->look;
-	return has_place(pop, request, messages);
+	if (pop->by_partition || pop->scan == POP_SCAN_NO_MEMORY)
+		return false;
+	if (request->group->nready < request->batch)
+		return true;
+	trial.look = true;
+	return pop_has_place(pop, request,
+						 qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns));
 }
 
-/* Choose runs of messages; false = nothing to deliver.	 State lock. */
-static bool
-choose_runs(Pop *pop)
+/*
+ * Choose up to pop->limit messages into pop->runs.  Returns POP_LEASE if there are any, otherwise the state that
+ * says why not.  A dry run leaves the order of the ready partitions alone, so that the next run finds the same
+ * messages.  State lock.
+ */
+static PopState
+pop_choose(Pop *pop, bool dry_run)
 {
-	QcPopRequest request;
+	QcQueue    *queue = qc_queue_by_id(qlog_state, pop->queue.id);
+	QcPopRequest request = {.queue = queue, .batch = pop->limit,
+		.max_partitions = pop->max_partitions, .look = dry_run};
 
-	pop->unscanned = false;
-	if (!make_request(pop, &request))
-		return false;
-	pop->unscanned = must_look(pop, &request);
-	if (pop->unscanned)
-		return false;
+	Assert(pop->limit >= 1 && pop->limit <= pop->batch);
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		return POP_DROPPED;
+	if (queue->damaged)
+	{
+		pop->damage_file = queue->damage_file;
+		pop->damage_position = queue->damage_position;
+		return POP_DAMAGED;
+	}
+	request.group = qc_group_by_name(qlog_state, queue, pop->group.text, pop->group.len);
+	if (request.group == NULL)
+		return POP_MAKE_GROUP;
+	pop->group_id = request.group->id;
+	if (pop->by_partition)
+		request.partition = qc_partition_by_name(qlog_state, queue, pop->partition.text,
+												 pop->partition.len);
+	if (pop_must_scan(pop, &request))
+		return POP_SCAN;
 	if ((!pop->by_partition || request.partition != NULL) &&
 		qc_pop_choose(qlog_state, &request, pop->runs, pop->max_runs, &pop->nruns) > 0)
-		return true;
-	pop->unscanned = has_unscanned(pop, &request);
-	if (!pop->unscanned)
-		found_nothing(pop, &request);
-	return false;
+		return POP_LEASE;
+	if (pop_has_unscanned(pop, &request))
+		return POP_SCAN;
+	pop_found_nothing(pop, &request);
+	return POP_EMPTY;
 }
 
 /* Note where the chosen messages are.	State lock. */
 static void
-note_runs(Pop *pop)
+pop_note_runs(Pop *pop)
 {
 	pop->nspots = 0;
 	for (uint32 i = 0; i < pop->nruns; i++)
@@ -290,28 +309,15 @@ note_runs(Pop *pop)
 }
 
 /*
- * How many of the messages that a pop would take now stay within max_bytes, one at least; 0 = there is none.  They are
- * read before anything is leased, so that none is charged with an attempt for being too large.  What cannot be read weighs
- * nothing: that it is delivered is what brings it to the dead letters.
+ * Read the messages in pop->spots and count how many fit into max_bytes; the first one always does.  An
+ * unreadable message weighs nothing, because only its deliveries bring it to the dead letters.  No lock.
  */
 static uint32
-measure(Pop *pop)
+pop_count_fitting(const Pop *pop)
 {
 	uint64		bytes = 0;
 	uint32		n = 0;
 
-	pop->look = true;
-	pop->nmeasured = 0;
-	qlog_lock_state();
-	if (choose_runs(pop))
-		note_runs(pop);
-	else
-		pop->nspots = 0;
-	pop->look_seq = qlog_state->seq;
-	qlog_unlock_state();
-	pop->look = false;
-	if (pop->nspots > 0)
-		qlog_write(pop->look_seq);
 	while (n < pop->nspots)
 	{
 		QcMessage	message;
@@ -332,14 +338,47 @@ measure(Pop *pop)
 	return n;
 }
 
-/* Are the chosen messages those that were measured? State lock. */
+/*
+ * POP_MEASURE: set pop->limit.  With max_bytes the messages are read before they are leased, so that none is
+ * charged with an attempt for being too large.  If other pops keep taking them first, settle for a single
+ * message, which may have any size.
+ */
+static PopState
+pop_measure(Pop *pop)
+{
+	PopState	next;
+	uint64		seq;
+
+	pop->limit = pop->batch;
+	pop->measured = false;
+	if (pop->max_bytes == 0)
+		return POP_LEASE;
+	if (pop->races >= MEASURE_TRIES)
+	{
+		pop->limit = 1;
+		return POP_LEASE;
+	}
+	qlog_lock_state();
+	next = pop_choose(pop, true);
+	if (next == POP_LEASE)
+		pop_note_runs(pop);
+	seq = qlog_state->seq;
+	qlog_unlock_state();
+	if (next != POP_LEASE)
+		return next;
+	qlog_write(seq);
+	pop->limit = pop_count_fitting(pop);
+	pop->measured = true;
+	return POP_LEASE;
+}
+
+/* Are the chosen messages the ones that were measured? State lock. */
 static bool
-as_measured(const Pop *pop)
+pop_as_measured(const Pop *pop)
 {
 	uint32		n = 0;
 
-	if (pop->nmeasured == 0)
-		return true;
+	Assert(pop->measured);
 	for (uint32 i = 0; i < pop->nruns; i++)
 	{
 		for (uint32 k = 0; k < pop->runs[i].count; k++, n++)
@@ -352,22 +391,22 @@ as_measured(const Pop *pop)
 	return true;
 }
 
-/* QlogChoose: what will be delivered, encoded as an effect. */
-static bool
-choose(void *context, QcSmallPlan *small)
+/* Choose the messages and encode their delivery.  Returns POP_LEASED if it is to be logged.  State lock. */
+static PopState
+pop_put_delivery(Pop *pop)
 {
-	Pop		   *pop = context;
 	QcDeliver	deliver = {.lease = pop->lease, .queue = pop->queue.id, .lease_us = (uint64) pop->lease_us};
-	QcWriter	w;
+	QcWriter	w = qc_plan_small_writer(pop->small);
+	PopState	next;
 
-	pop->again = qc_lease_listed(qlog_state, pop->lease) != NULL;
-	if (pop->again || !choose_runs(pop))
-		return false;
-	pop->again = !as_measured(pop);
-	if (pop->again)
-		return false;
+	if (qc_lease_listed(qlog_state, pop->lease) != NULL)
+		return POP_RACED;
+	next = pop_choose(pop, false);
+	if (next != POP_LEASE)
+		return next;
+	if (pop->measured && !pop_as_measured(pop))
+		return POP_RACED;
 	deliver.group = pop->group_id;
-	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_DELIVER, &deliver, pop->nruns);
 	for (uint32 i = 0; i < pop->nruns; i++)
 	{
@@ -376,13 +415,24 @@ choose(void *context, QcSmallPlan *small)
 
 		qc_effect_put_item(&w, QC_EFFECT_DELIVER, &item);
 	}
-	qc_plan_small_done(small, &w, 1);
-	return true;
+	qc_plan_small_done(pop->small, &w, 1);
+	return POP_LEASED;
+}
+
+/* QlogChoose */
+static bool
+pop_chosen(void *context, QcSmallPlan *small)
+{
+	Pop		   *pop = context;
+
+	(void) small;
+	pop->found = pop_put_delivery(pop);
+	return pop->found == POP_LEASED;
 }
 
 /* Remember the name of a partition whose messages follow. State lock. */
 static void
-note_name(Pop *pop, const QcPartition *partition)
+pop_note_name(Pop *pop, const QcPartition *partition)
 {
 	PopName    *name = &pop->names[pop->nnames++];
 
@@ -393,11 +443,13 @@ note_name(Pop *pop, const QcPartition *partition)
 }
 
 /*
- * QlogReserved: the lease exists; note it, and where its messages are.  The search for a new message
- * begins where the one before it was found; what is delivered again has been found before.
+ * The lease exists now: hand it to the transaction, and note where its messages are.  State lock.
+ *
+ * This walks the slots and not pop->runs because each slot keeps its place in the memory index, for the
+ * answer and for a later delivery.  The search for a new message begins where the previous one was found.
  */
 static void
-done(void *context, const QcPlan *plan)
+pop_note_lease(void *context, const QcPlan *plan)
 {
 	Pop		   *pop = context;
 	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
@@ -414,7 +466,7 @@ done(void *context, const QcPlan *plan)
 		if (cursor->partition != QC_REF(qlog_state, partition))
 		{
 			partition = QC_AT(qlog_state, QcPartition, cursor->partition);
-			note_name(pop, partition);
+			pop_note_name(pop, partition);
 		}
 		Assert(pop->nspots < pop->batch);
 		if (slot->attempt == 1 || slot->hint == 0)
@@ -426,9 +478,9 @@ done(void *context, const QcPlan *plan)
 	qc_wait_popped(qlog_state, qlog_process(), QC_AT(qlog_state, QcGroup, lease->group), true);
 }
 
-/* Memory for whatever will be found. */
+/* Allocate room for the largest possible delivery: nothing can be allocated under the state lock. */
 static void
-make_room(Pop *pop)
+pop_allocate(Pop *pop)
 {
 	QcDeliver	nothing = {0};
 
@@ -441,90 +493,107 @@ make_room(Pop *pop)
 	pop->buffer = palloc(QC_SMALL_BUFFER(pop->effect_max));
 }
 
-/* Without state memory for more cursors what is ready is taken; when that is nothing, memory is what it lacks. */
+/* POP_LEASE: choose messages and log their delivery in one hold of the state lock, then write the entry out. */
+static PopState
+pop_lease(Pop *pop)
+{
+	QcPlan	   *plan = &pop->small->plan;
+
+	pop->lease = qlog_random();
+	qc_plan_small(pop->small, pop->buffer, pop->effect_max);
+	plan->pid = plan->owner = (uint32) MyProcPid;
+	plan->needs.nslots = pop->limit;
+	plan->needs.nleases = 1;
+	if (qlog_submit(pop->small, pop_chosen, pop_note_lease, pop) != 0)
+		qlog_write(plan->seq);
+	return pop->found;
+}
+
+/*
+ * POP_SCAN: give the group cursors in more partitions.  If state memory is full, the pop makes do with the
+ * messages that are ready.  If there are none it comes here again, and then the lack of memory is an error.
+ */
 static void
-look_further(Pop *pop)
+pop_scan(Pop *pop)
 {
 	const QlogName *partition = pop->by_partition ? &pop->partition : NULL;
+	bool		scanned = true;
 
-	if (pop->no_room)
+	if (pop->scan == POP_SCAN_NO_MEMORY)
 		qlog_group_look(&pop->queue, pop->group, partition);
-	pop->no_room = !pop->no_room && !qlog_group_try_look(&pop->queue, pop->group, partition);
-}
-
-/* Make the group that was missing, or let it look further; false = there is nothing to prepare. */
-static bool
-prepare_group(Pop *pop)
-{
-	if (pop->dropped || pop->damaged || (!pop->no_group && !pop->unscanned))
-		return false;
-	if (pop->no_group)
-		qlog_group_make(&pop->queue, pop->name, pop->group);
 	else
-		look_further(pop);
-	pop->looked = pop->unscanned;
-	return true;
+		scanned = qlog_group_try_look(&pop->queue, pop->group, partition);
+	pop->scan = scanned ? POP_SCAN_HELPED : POP_SCAN_NO_MEMORY;
 }
 
-/* Take the lease.	false = nothing to deliver; then the process is listed when it may wait. */
+/*
+ * One attempt to take a lease: go from state to state until there is an outcome.  No lock is held between two
+ * states.  Returns false if there is nothing to deliver; a pop that may wait is then listed as a waiter.
+ */
 static bool
-take_lease(Pop *pop)
+pop_take(Pop *pop)
 {
-	QcSmallPlan *small = pop->small;
-	uint32		batch = pop->batch;
-	uint64		seq = 0;
+	PopState	state = POP_MEASURE;
 
 	qlog_hold_prepare();
-	pop->again = true;
-	for (int tries = 0; seq == 0 && (pop->again || prepare_group(pop)); tries += pop->again)
+	pop->races = 0;
+	for (;;)
 	{
-		CHECK_FOR_INTERRUPTS();
-		pop->again = false;
-
-		/* A single message may always be taken, whatever its size: when others are too quick. */
-		if (pop->max_bytes > 0)
+		switch (state)
 		{
-			pop->nmeasured = tries < MEASURE_TRIES ? measure(pop) : 0;
-			if (tries == MEASURE_TRIES)
-				pop->batch = 1;
-			else if (tries < MEASURE_TRIES && pop->nmeasured == 0)
-				continue;
+			case POP_MEASURE:
+				CHECK_FOR_INTERRUPTS();
+				state = pop_measure(pop);
+				break;
+			case POP_LEASE:
+				state = pop_lease(pop);
+				break;
+			case POP_MAKE_GROUP:
+				qlog_group_make(&pop->queue, pop->name, pop->group);
+				pop->scan = POP_SCAN_NOT_YET;
+				state = POP_MEASURE;
+				break;
+			case POP_SCAN:
+				pop_scan(pop);
+				state = POP_MEASURE;
+				break;
+			case POP_RACED:
+				pop->races++;
+				state = POP_MEASURE;
+				break;
+			case POP_LEASED:
+				return true;
+			case POP_EMPTY:
+				return false;
+			case POP_DROPPED:
+				ereport(ERROR,
+						(errcode(ERRCODE_UNDEFINED_OBJECT),
+						 errmsg("queue \"%.*s\" was dropped", QLOG_NAME(pop->name))));
+				break;
+			case POP_DAMAGED:
+				qlog_refuse_damaged(pop->name, pop->queue.log, pop->damage_file,
+									pop->damage_position);
+				break;
 		}
-		pop->lease = qlog_random();
-		qc_plan_small(small, pop->buffer, pop->effect_max);
-		small->plan.pid = small->plan.owner = (uint32) MyProcPid;
-		small->plan.needs.nslots = pop->batch;
-		small->plan.needs.nleases = 1;
-		seq = qlog_submit(small, choose, done, pop);
 	}
-	if (pop->damaged)
-		qlog_refuse_damaged(pop->name, pop->queue.log, pop->damage_file, pop->damage_position);
-	if (pop->dropped)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("queue \"%.*s\" was dropped", QLOG_NAME(pop->name))));
-	if (seq != 0)
-		qlog_write(seq);
-	pop->batch = batch;
-	return seq != 0;
 }
 
 /* Take the lease, waiting for something to take.	false = nothing came in time. */
 static bool
-wait_and_take(Pop *pop)
+pop_wait_and_take(Pop *pop)
 {
 	int64		deadline;
 	volatile bool taken = false;
 
 	if (pop->wait_us == 0)
-		return take_lease(pop);
+		return pop_take(pop);
 	deadline = qlog_wait_begin(pop->wait_us);
 	PG_TRY();
 	{
 		for (;;)
 		{
 			pop->may_wait = qlog_monotonic() < deadline;
-			taken = take_lease(pop);
+			taken = pop_take(pop);
 			if (taken || !pop->may_wait)
 				break;
 			(void) qlog_wait_sleep(deadline);
@@ -544,7 +613,7 @@ wait_and_take(Pop *pop)
  * noted.
  */
 static void
-put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread)
+pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	const PopName *name = pop->names;
@@ -592,12 +661,12 @@ put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread)
 
 /* Return what was leased.	Messages that cannot be read are left out: an error only when there is nothing else. */
 static void
-return_rows(FunctionCallInfo fcinfo, Pop *pop)
+pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 {
 	uint8	   *ids = palloc(pop->nspots * QC_ID_SIZE);
 	QlogUnread	unread = {0};
 
-	put_rows(fcinfo, pop, ids, &unread);
+	pop_put_rows(fcinfo, pop, ids, &unread);
 	if (unread.n > 0)
 	{
 		qlog_unread_give_back(&unread, &pop->queue, pop->lease);
@@ -610,7 +679,7 @@ return_rows(FunctionCallInfo fcinfo, Pop *pop)
 
 /* Acknowledge with the transaction what is returned. */
 static void
-ack_at_commit(const Pop *pop)
+pop_ack_at_commit(const Pop *pop)
 {
 	QlogLease	lease = {.nspots = pop->nspots, .spots = pop->spots};
 	QcAckItem  *ranges;
@@ -630,12 +699,12 @@ queue_pop(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 
 	/* Nobody has committed anything into a queue, or for a group, that only this transaction sees. */
-	make_room(pop);
-	if (qlog_group_may_pop(&pop->queue, pop->group) && wait_and_take(pop))
+	pop_allocate(pop);
+	if (qlog_group_may_pop(&pop->queue, pop->group) && pop_wait_and_take(pop))
 	{
-		return_rows(fcinfo, pop);
+		pop_return_rows(fcinfo, pop);
 		if (pop->auto_ack)
-			ack_at_commit(pop);
+			pop_ack_at_commit(pop);
 	}
 	PG_RETURN_NULL();
 }
