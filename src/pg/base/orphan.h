@@ -10,7 +10,7 @@
  *
  * Costs nothing while the postmaster lives.  Where the platform has no such signal nothing is done.
  *
- * Callers: every process that logs something (pg/commit/commit.c, pg/worker/worker.c).
+ * Callers: every process that logs something (pg/commit/append.c, pg/worker/worker.c).
  */
 #ifndef QLOG_BASE_ORPHAN_H
 #define QLOG_BASE_ORPHAN_H

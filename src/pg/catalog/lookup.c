@@ -17,6 +17,7 @@
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"
 #include "pg/commit/commit.h"
+#include "pg/commit/room.h"
 
 #include "core/delivery/volume.h"
 
@@ -236,12 +237,6 @@ qlog_queue_level(const QlogQueue *queue)
 	return level >= 0 ? (int) level : qlog_compression_level;
 }
 
-static void *
-plan_alloc(void *context, size_t size)
-{
-	return MemoryContextAllocExtended(context, size, MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
-}
-
 void
 qlog_submit_catalog(QcEffectKind kind, const void *fixed)
 {
@@ -255,12 +250,11 @@ qlog_submit_catalog(QcEffectKind kind, const void *fixed)
 	qc_writer_init(&w, bytes, size);
 	qc_effect_put(&w, kind, fixed, 0);
 	qc_error_clear(&err);
-	if (qc_plan_build(plan, &op, 1, 0, QC_ENTRY_CARRIED, (uint64) qlog_segment_size * 1024 * 1024,
-					  plan_alloc, CurrentMemoryContext, &err) != QC_OK)
+	if (qlog_plan_build(plan, &op, 1, 0, QC_ENTRY_CARRIED, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not log the creation");
 	plan->immediate = true;
 	plan->pid = (uint32) MyProcPid;
-	(void) qlog_submit_plan(plan, true);
+	qlog_commit_in_wal(plan);
 }
 
 /* Ids for a new queue, which are never used again whatever becomes of it. */

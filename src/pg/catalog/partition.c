@@ -11,8 +11,8 @@
 
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"
-#include "pg/commit/commit.h"
 #include "pg/shared/in_use.h"
+#include "pg/shared/shmem.h"
 
 #include "core/delivery/delay.h"
 

@@ -13,8 +13,8 @@
 #include "utils/memutils.h"
 #include "utils/wait_event.h"
 
-#include "pg/commit/commit.h"
 #include "pg/commit/dependency.h"
+#include "pg/commit/flush.h"
 #include "pg/shared/shmem.h"
 
 #include "core/state/dedup.h"

@@ -9,7 +9,7 @@
 
 #include "access/xlog.h"
 
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 
 void
 qlog_rest_visible_joint(uint64 lsn)

@@ -16,7 +16,7 @@
  *
  * Only who consumes rests on anything: a push alone never waits for others.
  *
- * Callers: xact.c, dedup.c; commit.c tells what is visible.
+ * Callers: xact.c, dedup.c; append.c tells what is visible.
  */
 #ifndef QLOG_COMMIT_DEPENDENCY_H
 #define QLOG_COMMIT_DEPENDENCY_H

@@ -9,7 +9,7 @@
  * A failed sync, or a write that fails where nothing may be raised, is PANIC: the files are in an unknown state, and
  * recovery finds out what was durable.
  */
-#include "pg/shared/leader.h"
+#include "pg/commit/flush.h"
 
 #include "miscadmin.h"
 #include "storage/latch.h"
@@ -20,7 +20,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
-#include "pg/commit/commit.h"
+#include "pg/shared/leader.h"
 #include "pg/shared/syncfs.h"
 
 #define FILES_AT_ONCE	256
@@ -244,8 +244,8 @@ qlog_flush(uint64 seq)
 		lead_group(seq, 0);
 }
 
-void
-qlog_flush_and_settle(uint64 seq, QcRef open)
+bool
+qlog_flush_settling(uint64 seq, QcRef open)
 {
 	switch (qlog_leader_join(seq, open))
 	{
@@ -253,9 +253,9 @@ qlog_flush_and_settle(uint64 seq, QcRef open)
 			lead_group(seq, open);
 			break;
 		case QLOG_FLUSH_DURABLE:
-			qlog_settle(open, true, 0);
-			break;
+			return false;
 		case QLOG_FLUSH_SETTLED:
 			break;
 	}
+	return true;
 }

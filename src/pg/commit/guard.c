@@ -17,7 +17,9 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/commit/append.h"
 #include "pg/commit/dependency.h"
+#include "pg/commit/flush.h"
 #include "pg/commit/rmgr.h"
 
 #include "core/format/walrec.h"
@@ -69,17 +71,13 @@ qlog_confirm_credit(QlogConfirm *confirm, uint32 decisions, QcError *err)
 		confirm->buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(confirm->effect_max));
 	}
 	qc_plan_small(&confirm->small, confirm->buffer, confirm->effect_max);
-	return qlog_credit(&confirm->small.plan, err);
+	return qlog_append_try_prepare(&confirm->small.plan, err);
 }
 
 void
 qlog_confirm_release(QlogConfirm *confirm)
 {
-	if (!confirm->small.plan.credited)
-		return;
-	qlog_lock_state();
-	qc_plan_uncredit(qlog_state, &confirm->small.plan);
-	qlog_unlock_state();
+	qlog_append_cancel(&confirm->small.plan);
 }
 
 void
@@ -157,7 +155,7 @@ reserve_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 decisio
 		n = qc_open_decisions(qlog_state, qlog_shared->timeline, lsn, decisions, &w);
 	qc_effect_put(&w, QC_EFFECT_CONFIRM, &fixed, 0);
 	qc_plan_small_done(&confirm->small, &w, n > 0 ? 2 : 1);
-	qlog_reserve_locked(&confirm->small.plan);
+	qlog_append_reserve(&confirm->small.plan);
 	return n;
 }
 
@@ -167,12 +165,9 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 	QcPlan	   *plan = &confirm->small.plan;
 	uint32		n;
 
-	START_CRIT_SECTION();
-	qlog_lock_for(plan);
+	qlog_append_resume(plan);
 	n = reserve_confirm(confirm, seq, lsn, decisions);
-	qlog_unlock_state();
-	qlog_fill(plan);
-	END_CRIT_SECTION();
+	(void) qlog_append_end(plan);
 	qlog_flush(plan->seq);
 	qlog_lock_state();
 	if (seq > qlog_shared->confirmed_durable)
@@ -180,20 +175,6 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 	qlog_unlock_state();
 	QLOG_STOP("guard-after-confirm");
 	return n;
-}
-
-/* QlogChoose: decisions whose commit records are flushed. */
-static bool
-put_decisions(void *context, QcSmallPlan *small)
-{
-	QcWriter	w = qc_plan_small_writer(small);
-	uint32	   *n = context;
-
-	*n = qc_open_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
-						   QLOG_DECISIONS_MAX, &w);
-	if (*n > 0)
-		qc_plan_small_done(small, &w, 1);
-	return *n > 0;
 }
 
 QcStatus
@@ -209,16 +190,27 @@ qlog_decisions_log(bool all, QcError *err)
 		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(size));
 	pg_atomic_write_u32(&qlog_shared->decisions_called, 0);
 
-	/* Those of asynchronous commits cannot be logged before. */
+	/* A decision may be logged only after its commit record is flushed. */
 	qlog_rest_flush_wal();
 	do
 	{
 		QcSmallPlan small;
+		QcWriter	w;
 
 		qc_plan_small(&small, buffer, size);
-		n = 0;
-		status = qlog_try_submit(&small, put_decisions, &n, err);
-	} while (all && status == QC_OK && n == QLOG_DECISIONS_MAX);
+		status = qlog_append_try_begin(&small.plan, err);
+		if (status != QC_OK)
+			break;
+		w = qc_plan_small_writer(&small);
+		n = qc_open_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
+							  QLOG_DECISIONS_MAX, &w);
+		if (n > 0)
+		{
+			qc_plan_small_done(&small, &w, 1);
+			qlog_append_reserve(&small.plan);
+		}
+		(void) qlog_append_end(&small.plan);
+	} while (all && n == QLOG_DECISIONS_MAX);
 	return status;
 }
 
@@ -306,7 +298,7 @@ qlog_guard_reserve_locked(QcPlan *plan)
 	Assert(own_confirm.small.plan.credited);
 	if (own)
 		qlog_guard_flag(true);
-	qlog_reserve_locked(plan);
+	qlog_append_reserve(plan);
 	pg_atomic_write_u64(&inserting[QLOG_PROC_NUMBER()], plan->seq);
 	qlog_shared->joint_seq = plan->seq;
 	return own;

@@ -13,7 +13,7 @@
 #ifndef QLOG_COMMIT_GUARD_H
 #define QLOG_COMMIT_GUARD_H
 
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
 
 #include "access/xlogdefs.h"
 

@@ -112,12 +112,6 @@ take_part(const uint32 *ops, uint32 nops, uint32 *at)
 	return part;
 }
 
-static void *
-plan_alloc(void *context, size_t size)
-{
-	return MemoryContextAllocExtended(context, size, MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
-}
-
 /* Room to remember one more part, before it is logged. */
 static void
 make_room(void)
@@ -142,8 +136,7 @@ log_part(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, uint16 
 
 	qc_error_clear(&err);
 	make_room();
-	if (qc_plan_build(plan, part->ops, part->nops, xid, flags, qlog_segment_bytes(), plan_alloc,
-					  CurrentMemoryContext, &err) != QC_OK)
+	if (qlog_plan_build(plan, part->ops, part->nops, xid, flags, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
 	plan->pid = (uint32) MyProcPid;
 	plan->defined_by = first;

@@ -1,11 +1,11 @@
 /*
  * room.c
- *		Credits: waiting for, and making, the room that an entry needs before it is reserved.
+ *		Making the room in the logs that an entry needs before it is reserved.
  *
  * Everything here may be interrupted between two steps and holds nothing meanwhile.	Room in a log is made under the
  * extend lock, which only those wait for who lack room themselves.
  */
-#include "pg/commit/commit.h"
+#include "pg/commit/room.h"
 
 #include "miscadmin.h"
 #include "storage/condition_variable.h"
@@ -85,36 +85,6 @@ qlog_extend(const QcExtend *extend, bool entitled, QcError *err)
 	LWLockRelease(&qlog_shared->extend_lock);
 	ConditionVariableBroadcast(&qlog_shared->extend_cv);
 	return status;
-}
-
-QcStatus
-qlog_make_room(const QcPlan *plan, QcLack lack, const QcExtend *extend, QcError *err)
-{
-	if (lack == QC_LACK_LOG)
-		return qlog_extend(extend, !plan->grows, err);
-	return qlog_write_noerror(qlog_newest_seq(), err) ? QC_OK : err->code;
-}
-
-QcStatus
-qlog_credit(QcPlan *plan, QcError *err)
-{
-	for (;;)
-	{
-		QcLack		lack;
-		QcExtend	extend;
-		QcStatus	status;
-
-		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state();
-		status = qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), &lack, &extend,
-								err);
-		qlog_unlock_state();
-		if (status != QC_BUSY)
-			return status;
-		status = qlog_make_room(plan, lack, &extend, err);
-		if (status != QC_OK)
-			return status;
-	}
 }
 
 /* What was made of a log that is not to be goes again; where that fails, the next start retires the directory. */

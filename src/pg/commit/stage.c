@@ -704,8 +704,9 @@ is_named(const QlogChange *change, QlogName name)
 }
 
 void *
-qlog_stage_alloc(size_t size)
+qlog_stage_alloc(void *unused, size_t size)
 {
+	(void) unused;
 	return arena_try(&plans, MAXALIGN(size));
 }
 

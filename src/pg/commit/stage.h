@@ -168,8 +168,8 @@ extern QcOp qlog_stage_read(uint32 number);
 /* Memory that lives until the end of the transaction, made at first use. */
 extern MemoryContext qlog_stage_context(void);
 
-/* Memory for the plan, until the end of the transaction; NULL when there is none.	Never raises. */
-extern void *qlog_stage_alloc(size_t size);
+/* QcAlloc: memory for the plan, until the end of the transaction; NULL when there is none.	Never raises. */
+extern void *qlog_stage_alloc(void *unused, size_t size);
 
 /*
  * All of these may raise 54000 when qlog.max_transaction_bytes would be exceeded, or when a record of the transaction would

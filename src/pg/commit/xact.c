@@ -18,6 +18,7 @@
 #include "pg/commit/dedup.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/parts.h"
+#include "pg/commit/room.h"
 #include "pg/commit/stage.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/shared/backup.h"
@@ -39,13 +40,6 @@ static bool catalog_changed;	/* by that plan */
 static uint64 *leases;
 static uint32 nleases;
 static uint32 npinned;
-
-static void *
-plan_alloc(void *context, size_t size)
-{
-	(void) context;
-	return qlog_stage_alloc(size);
-}
 
 static int
 compare_u64(const void *a, const void *b)
@@ -452,7 +446,7 @@ log_plan(const uint32 *numbers, uint32 n, uint64 xid)
 	plan = MemoryContextAlloc(qlog_stage_context(), sizeof(QcPlan));
 	qc_error_clear(&err);
 	if (qc_plan_build(plan, ops, nops, xid, entry_flags(xid, qlog_stage.bytes, catalog_changed),
-					  (uint64) qlog_segment_size * 1024 * 1024, plan_alloc, NULL, &err) != QC_OK)
+					  qlog_segment_bytes(), qlog_stage_alloc, NULL, &err) != QC_OK)
 	{
 		plan = NULL;
 		qlog_report(ERROR, &err, "could not commit queue work");
@@ -550,7 +544,7 @@ rollback(void)
 		qlog_commit_abort(plan);
 	qlog_dedup_end(plan_begun && !in_parts && plan->seq != 0);
 	if (order != NULL)
-		qlog_submit_cancel(order);
+		qlog_append_cancel(&order->plan);
 	unpin_leases();
 	abandon_logs();
 	qlog_hold_abort(0);

@@ -8,8 +8,8 @@
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
+#include "pg/commit/append.h"
 #include "pg/commit/blame.h"
-#include "pg/commit/commit.h"
 #include "pg/commit/stage.h"
 
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
@@ -69,7 +69,7 @@ make_hold(uint32 max)
 	hold->messages = MemoryContextAlloc(context, max * sizeof(uint32));
 	hold->buffer = MemoryContextAlloc(context, QC_SMALL_BUFFER(room));
 	qc_plan_small(&hold->small, hold->buffer, room);
-	qlog_submit_hold(&hold->small);
+	qlog_append_prepare(&hold->small.plan);
 	return hold;
 }
 
@@ -112,7 +112,7 @@ qlog_hold_prepare(void)
 	{
 		memcpy(hold->leases + hold->n, holds[i]->leases, holds[i]->n * sizeof(uint64));
 		hold->n += holds[i]->n;
-		qlog_submit_cancel(&holds[i]->small);
+		qlog_append_cancel(&holds[i]->small.plan);
 		drop_hold(holds[i]);
 	}
 	holds[from] = hold;
@@ -156,7 +156,7 @@ end_hold(Hold *hold, const End *end)
 
 	if (hold->n == 0)
 	{
-		qlog_submit_cancel(&hold->small);
+		qlog_append_cancel(&hold->small.plan);
 		return;
 	}
 	w = qc_plan_small_writer(&hold->small);
@@ -172,7 +172,7 @@ end_hold(Hold *hold, const End *end)
 			qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 	}
 	qc_plan_small_done(&hold->small, &w, hold->n);
-	(void) qlog_submit_held(&hold->small);
+	(void) qlog_append(&hold->small.plan);
 }
 
 void

@@ -12,7 +12,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/report.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/damage/damage.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/logfiles.h"

@@ -9,7 +9,8 @@
 
 #include "pg/base/report.h"
 #include "pg/catalog/namelock.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
 #include "pg/message/position.h"
 
 #include "core/delivery/group.h"
@@ -250,7 +251,7 @@ log_found(const QcSeek *seek, const QcSeekItem *items, uint32 n)
 	qc_plan_small_done(&small, &w, 1);
 	small.plan.needs.nsought = n;
 	small.plan.pid = (uint32) MyProcPid;
-	qlog_flush(qlog_submit(&small, NULL, NULL, NULL));
+	qlog_flush(qlog_append(&small.plan));
 }
 
 /* Read where the group begins in these partitions. */

@@ -6,7 +6,7 @@
 
 #include "miscadmin.h"
 
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/shmem.h"
 

@@ -7,7 +7,8 @@
 #include "miscadmin.h"
 
 #include "pg/base/report.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
 #include "pg/damage/damage.h"
 
 #include "core/delivery/lease.h"
@@ -77,11 +78,13 @@ delay_us(const QlogUnread *unread, const QcOptions *options)
 	return (uint64) Min(most, (int64) WAIT_US << Min(unread->attempt - 1, DOUBLINGS_MAX));
 }
 
-/* QlogChoose: each of them, which is charged, and then what stands behind them in ordered partitions. */
+/*
+ * Encode a nack of each unreadable message, which charges it with an attempt, and then of the messages
+ * behind it in ordered partitions.  Returns false if the lease is gone.  State lock.
+ */
 static bool
-choose(void *context, QcSmallPlan *small)
+unreadable_put_nack(const GiveBack *give, QcSmallPlan *small)
 {
-	const GiveBack *give = context;
 	const QlogUnread *unread = give->unread;
 	QcWriter	w;
 
@@ -116,7 +119,10 @@ qlog_unread_give_back(QlogUnread *unread, const QlogQueue *queue, uint64 lease)
 
 	qc_plan_small(small, palloc(QC_SMALL_BUFFER(size)), size);
 	small->plan.pid = (uint32) MyProcPid;
-	seq = qlog_submit(small, choose, NULL, &give);
+	qlog_append_begin(&small->plan);
+	if (unreadable_put_nack(&give, small))
+		qlog_append_reserve(&small->plan);
+	seq = qlog_append_end(&small->plan);
 	if (seq != 0)
 		qlog_write(seq);
 }

@@ -13,7 +13,8 @@
 #include "pg/base/report.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/shmem.h"
 
@@ -79,11 +80,10 @@ find_candidate(Cancel *cancel)
 	return found;
 }
 
-/* QlogChoose: it may have been moved or cancelled meanwhile. */
+/* Encode the cancellation; false if the message was moved or cancelled meanwhile.  State lock. */
 static bool
-choose(void *context, QcSmallPlan *small)
+cancel_put(Cancel *cancel, QcSmallPlan *small)
 {
-	Cancel	   *cancel = context;
 	QcCancel	effect = {.lane = cancel->lane, .position = cancel->spot.position};
 	QcWriter	w;
 
@@ -106,7 +106,10 @@ submit(Cancel *cancel)
 
 	qc_plan_small(small, palloc(QC_SMALL_BUFFER(size)), size);
 	small->plan.pid = (uint32) MyProcPid;
-	seq = qlog_submit(small, choose, NULL, cancel);
+	qlog_append_begin(&small->plan);
+	if (cancel_put(cancel, small))
+		qlog_append_reserve(&small->plan);
+	seq = qlog_append_end(&small->plan);
 	if (seq == 0)
 		return false;
 	qlog_flush(seq);

@@ -19,7 +19,7 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/partition.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/group.h"
 #include "pg/shared/shmem.h"

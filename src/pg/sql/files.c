@@ -12,7 +12,7 @@
 #include "utils/builtins.h"
 
 #include "pg/base/args.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/io.h"

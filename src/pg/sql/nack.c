@@ -13,7 +13,8 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
 #include "pg/commit/stage.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/lease.h"
@@ -66,10 +67,10 @@ answerable(Answer *answer)
 	return answer->pinned ? NULL : lease;
 }
 
+/* Encode the nack; false if the lease cannot be answered now.  State lock. */
 static bool
-choose_nack(void *context, QcSmallPlan *small)
+choose_nack(Answer *answer, QcSmallPlan *small)
 {
-	Answer	   *answer = context;
 	QcWriter	w;
 
 	if (answerable(answer) == NULL)
@@ -91,10 +92,10 @@ choose_nack(void *context, QcSmallPlan *small)
 	return true;
 }
 
+/* Encode the renewal; false if the lease cannot be answered now.  State lock. */
 static bool
-choose_renew(void *context, QcSmallPlan *small)
+choose_renew(Answer *answer, QcSmallPlan *small)
 {
-	Answer	   *answer = context;
 	QcWriter	w;
 
 	if (answerable(answer) == NULL)
@@ -105,19 +106,21 @@ choose_renew(void *context, QcSmallPlan *small)
 	return true;
 }
 
+/* Reserve the answer, and note its time and how many messages the lease has lost by it.  State lock. */
 static void
-done(void *context, const QcPlan *plan)
+nack_reserve(Answer *answer, QcPlan *plan)
 {
-	Answer	   *answer = context;
-	QcLease    *lease = qc_lease_by_id(qlog_state, answer->lease);
+	QcLease    *lease;
 
+	qlog_append_reserve(plan);
+	lease = qc_lease_by_id(qlog_state, answer->lease);
 	answer->at = plan->created_at;
 	answer->nslots -= lease == NULL ? 0 : lease->nslots;
 }
 
 /* Log the answer and write it out.	 false = the lease is gone. */
 static bool
-submit(Answer *answer, size_t effect_size, QlogChoose choose)
+submit(Answer *answer, size_t effect_size, bool (*choose) (Answer *, QcSmallPlan *))
 {
 	QcSmallPlan *small = palloc(sizeof(QcSmallPlan));
 	uint64		seq;
@@ -125,7 +128,10 @@ submit(Answer *answer, size_t effect_size, QlogChoose choose)
 	qc_plan_small(small, MemoryContextAllocHuge(CurrentMemoryContext, QC_SMALL_BUFFER(effect_size)),
 				  effect_size);
 	small->plan.pid = (uint32) MyProcPid;
-	seq = qlog_submit(small, choose, done, answer);
+	qlog_append_begin(&small->plan);
+	if (choose(answer, small))
+		nack_reserve(answer, &small->plan);
+	seq = qlog_append_end(&small->plan);
 	if (answer->pinned)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
@@ -174,11 +180,10 @@ note_deaths(Answer *answer, const QlogLease *lease)
 	}
 }
 
-/* QlogCheck: is the lease as it was looked at, and can what was noted die?	State lock. */
+/* Is the lease as it was looked at, and can what was noted die?	State lock. */
 static bool
-still_answerable(void *context)
+still_answerable(Answer *answer)
 {
-	Answer	   *answer = context;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, answer->deaths->queue);
 
 	if (answerable(answer) == NULL || answer->nslots != answer->held ||
@@ -215,12 +220,6 @@ put_nack(const Answer *answer, const QlogLease *lease, QcOp *op)
 	{
 		.kind = QC_OP_EFFECT, .effect = bytes, .effect_len = size
 	};
-}
-
-static void *
-plan_alloc(void *context, size_t size)
-{
-	return MemoryContextAllocExtended(context, size, MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
 }
 
 /*
@@ -266,12 +265,15 @@ nack_with_deaths(Answer *answer, const QlogLease *lease)
 	answer->deaths->reason = answer->nack.reason;
 	put_nack(answer, lease, &ops[0]);
 	if (qlog_deaths_ops(answer->deaths, ops + 1, &err) != QC_OK ||
-		qc_plan_build(plan, ops, answer->deaths->n + 1, 0, 0, qlog_segment_bytes(), plan_alloc,
-					  CurrentMemoryContext, &err) != QC_OK)
+		qlog_plan_build(plan, ops, answer->deaths->n + 1, 0, 0, &err) != QC_OK)
 		return false;
 	plan->immediate = true;
 	plan->pid = (uint32) MyProcPid;
-	if (qlog_try_plan(plan, still_answerable, done, answer, &err) != QC_OK || plan->seq == 0)
+	if (qlog_append_try_begin(plan, &err) != QC_OK)
+		return false;
+	if (still_answerable(answer))
+		nack_reserve(answer, plan);
+	if (qlog_append_end(plan) == 0)
 		return false;
 	qlog_write(plan->seq);
 	return true;

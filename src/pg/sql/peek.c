@@ -15,7 +15,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/catalog/lookup.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/message/position.h"
 #include "pg/shared/shmem.h"

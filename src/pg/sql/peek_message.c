@@ -16,7 +16,7 @@
 
 #include "pg/base/uuid.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/invalidation.h"
 #include "pg/shared/shmem.h"

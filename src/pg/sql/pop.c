@@ -22,7 +22,8 @@
 #include "pg/base/settings.h"
 #include "pg/base/uuid.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/fetch.h"
 #include "pg/message/group.h"
@@ -124,7 +125,6 @@ typedef struct Pop
 	bool		measured;		/* the messages in spots are the only ones to take */
 
 	/* The findings, noted under the state lock. */
-	PopState	found;
 	uint64		lease;
 	uint64		group_id;
 	uint64		damage_file;
@@ -419,17 +419,6 @@ pop_put_delivery(Pop *pop)
 	return POP_LEASED;
 }
 
-/* QlogChoose */
-static bool
-pop_chosen(void *context, QcSmallPlan *small)
-{
-	Pop		   *pop = context;
-
-	(void) small;
-	pop->found = pop_put_delivery(pop);
-	return pop->found == POP_LEASED;
-}
-
 /* Remember the name of a partition whose messages follow. State lock. */
 static void
 pop_note_name(Pop *pop, const QcPartition *partition)
@@ -449,9 +438,8 @@ pop_note_name(Pop *pop, const QcPartition *partition)
  * answer and for a later delivery.  The search for a new message begins where the previous one was found.
  */
 static void
-pop_note_lease(void *context, const QcPlan *plan)
+pop_note_lease(Pop *pop, const QcPlan *plan)
 {
-	Pop		   *pop = context;
 	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
 	QcPartition *partition = NULL;
 
@@ -498,15 +486,23 @@ static PopState
 pop_lease(Pop *pop)
 {
 	QcPlan	   *plan = &pop->small->plan;
+	PopState	next;
 
 	pop->lease = qlog_random();
 	qc_plan_small(pop->small, pop->buffer, pop->effect_max);
 	plan->pid = plan->owner = (uint32) MyProcPid;
 	plan->needs.nslots = pop->limit;
 	plan->needs.nleases = 1;
-	if (qlog_submit(pop->small, pop_chosen, pop_note_lease, pop) != 0)
+	qlog_append_begin(plan);
+	next = pop_put_delivery(pop);
+	if (next == POP_LEASED)
+	{
+		qlog_append_reserve(plan);
+		pop_note_lease(pop, plan);
+	}
+	if (qlog_append_end(plan) != 0)
 		qlog_write(plan->seq);
-	return pop->found;
+	return next;
 }
 
 /*

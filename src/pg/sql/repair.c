@@ -22,7 +22,8 @@
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
 #include "pg/damage/damage.h"
 #include "pg/damage/refused_start.h"
 #include "pg/damage/verify.h"
@@ -148,7 +149,7 @@ log_lost(Repair *repair, const QlogMissing *missing, uint32 n)
 		qc_effect_put_item(&w, QC_EFFECT_LOST, &item);
 	}
 	qc_plan_small_done(&small, &w, 1);
-	repair->seq = qlog_submit(&small, NULL, NULL, NULL);
+	repair->seq = qlog_append(&small.plan);
 	pfree(buffer);
 }
 
@@ -243,7 +244,7 @@ log_end(Repair *repair)
 	w = qc_plan_small_writer(&small);
 	qc_effect_put(&w, QC_EFFECT_REPAIR, &effect, 0);
 	qc_plan_small_done(&small, &w, 1);
-	qlog_flush(qlog_submit(&small, NULL, NULL, NULL));
+	qlog_flush(qlog_append(&small.plan));
 }
 
 static void

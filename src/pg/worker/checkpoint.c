@@ -27,7 +27,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
 #include "pg/damage/refused_start.h"
 #include "pg/shared/backup.h"

@@ -15,6 +15,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 
 #include "core/delivery/delay.h"
@@ -199,12 +200,6 @@ put_copies(Moving *moving, QcOp *ops, QcError *err)
 	return QC_OK;
 }
 
-static void *
-plan_alloc(void *context, size_t size)
-{
-	return MemoryContextAllocExtended(context, size, MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
-}
-
 /* Read and log what was noted; the messages stay where they are when that fails. */
 static QcStatus
 move(Moving *moving, uint64 seq, QcError *err)
@@ -221,11 +216,10 @@ move(Moving *moving, uint64 seq, QcError *err)
 	if (status != QC_OK)
 		return status;
 	nops = moving->n + put_fires(moving, ops + moving->n);
-	status = qc_plan_build(plan, ops, nops, 0, QC_ENTRY_CARRIED, qlog_segment_bytes(),
-						   plan_alloc, CurrentMemoryContext, err);
+	status = qlog_plan_build(plan, ops, nops, 0, QC_ENTRY_CARRIED, err);
 	if (status != QC_OK)
 		return status;
-	status = qlog_try_in_wal(plan, still_due, moving, err);
+	status = qlog_commit_try_in_wal(plan, still_due, moving, err);
 	if (status == QC_OK && plan->seq != 0)
 		QLOG_STOP("delay-after-log");
 	return status;

@@ -15,7 +15,7 @@
 #include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
 #include "pg/message/dead_letter.h"
 
 #include "core/delivery/cursor.h"
@@ -88,11 +88,10 @@ collect(QlogDeaths *deaths, bool *stuck)
 	return deaths->queue != 0;
 }
 
-/* QlogCheck: is the head of the list still what was noted? State lock. */
+/* Is the head of the list still as it was noted?  State lock. */
 static bool
-still_dying(void *context)
+still_dying(const QlogDeaths *deaths)
 {
-	const QlogDeaths *deaths = context;
 	QcSlot	   *slot = QC_AT(qlog_state, QcSlot, qlog_state->dying.head);
 
 	if (!qlog_deaths_hold(deaths))
@@ -166,12 +165,6 @@ make_lane(QlogDeaths *deaths, QcError *err)
 	return made;
 }
 
-static void *
-plan_alloc(void *context, size_t size)
-{
-	return MemoryContextAllocExtended(context, size, MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
-}
-
 /* Read and log what was noted; the messages stay where they are when that fails. */
 static QcStatus
 bury(QlogDeaths *deaths, QcError *err)
@@ -182,13 +175,16 @@ bury(QlogDeaths *deaths, QcError *err)
 
 	QLOG_STOP("dying-after-read");
 	if (status == QC_OK)
-		status = qc_plan_build(plan, ops, deaths->n, 0, 0, qlog_segment_bytes(), plan_alloc,
-							   CurrentMemoryContext, err);
+		status = qlog_plan_build(plan, ops, deaths->n, 0, 0, err);
 	if (status != QC_OK)
 		return status;
 	plan->immediate = true;
-	status = qlog_try_plan(plan, still_dying, NULL, deaths, err);
-	if (status == QC_OK && plan->seq != 0)
+	status = qlog_append_try_begin(plan, err);
+	if (status != QC_OK)
+		return status;
+	if (still_dying(deaths))
+		qlog_append_reserve(plan);
+	if (qlog_append_end(plan) != 0)
 		QLOG_STOP("dying-after-log");
 	return status;
 }

@@ -15,7 +15,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/settings.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/shared/io.h"
 
 #include "core/read/hashes.h"

@@ -14,7 +14,8 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/in_use.h"
 #include "pg/worker/duty.h"
@@ -257,11 +258,10 @@ keep_pushed_to(QcRetainStep *step)
 	}
 }
 
-/* QlogChoose: what of the notes still goes. */
+/* Judge the notes again and encode the removals that still hold; false if none does.  State lock. */
 static bool
-put_step(void *context, QcSmallPlan *small)
+put_step(QcRetainStep *step, QcSmallPlan *small)
 {
-	QcRetainStep *step = context;
 	QcWriter	w = qc_plan_small_writer(small);
 	uint32		effects;
 
@@ -284,15 +284,20 @@ log_step(QcRetainStep *step, QcError *err)
 		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(QC_RETAIN_EFFECTS));
 	qc_plan_small(&small, buffer, QC_RETAIN_EFFECTS);
 	small.plan.needs.npending = step->nranges;
-	status = qlog_try_resting(&small, put_step, step, err);
-	if (status != QC_FULL || step->nranges == 0)
+	status = qlog_append_try_begin(&small.plan, err);
+	if (status == QC_FULL && step->nranges > 0)
+	{
+		/* Do without the ranges: moving the starts needs no memory, and gives some back. */
+		qc_error_clear(err);
+		small.plan.needs.npending = step->nranges = 0;
+		status = qlog_append_try_begin(&small.plan, err);
+	}
+	if (status != QC_OK)
 		return status;
-
-	/* Starts need no memory; they give some back. */
-	qc_error_clear(err);
-	step->nranges = 0;
-	qc_plan_small(&small, buffer, QC_RETAIN_EFFECTS);
-	return qlog_try_resting(&small, put_step, step, err);
+	if (put_step(step, &small))
+		qlog_append_reserve(&small.plan);
+	(void) qlog_append_end_dependent(&small.plan);
+	return QC_OK;
 }
 
 /* Find out and log what the next partitions lose; false = they were the last ones. */

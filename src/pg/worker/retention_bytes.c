@@ -11,7 +11,7 @@
 
 #include "utils/memutils.h"
 
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/worker/duty.h"
 

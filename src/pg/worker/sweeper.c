@@ -28,7 +28,7 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/alter.h"
 #include "pg/catalog/list.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
 
 #define MISSING_MAX 1024		/* per scan; more are found by the next ones */
 
@@ -163,11 +163,10 @@ typedef struct Sweep
 	const Missing *missing;		/* by both scans */
 } Sweep;
 
-/* QlogChoose: drop the queue. */
+/* Encode the drop of the queue; false if there is nothing to do.  State lock. */
 static bool
-choose_drop(void *context, QcSmallPlan *small)
+choose_drop(const Sweep *sweep, QcSmallPlan *small)
 {
-	const Sweep *sweep = context;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, sweep->queue);
 	QcQueueDrop drop = {.queue = sweep->queue};
 	QcWriter	w;
@@ -209,11 +208,13 @@ put_grants(const Sweep *sweep, const QcQueue *queue, Oid owner, QcWriter *w)
 	return n;
 }
 
-/* QlogChoose: the queue without the roles that are missing.	 A queue that is being altered comes with the next scan. */
+/*
+ * Encode the definition of the queue without the missing roles.  A queue that is being altered is left to
+ * the next scan.  State lock.
+ */
 static bool
-choose_alter(void *context, QcSmallPlan *small)
+choose_alter(const Sweep *sweep, QcSmallPlan *small)
 {
-	const Sweep *sweep = context;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, sweep->queue);
 	uint8		options[QC_OPTIONS_ENCODED_MAX];
 	QcQueueAlter alter = {.queue = sweep->queue};
@@ -241,7 +242,7 @@ choose_alter(void *context, QcSmallPlan *small)
 
 /* Log what choose finds to do; false = nothing, or it could not be logged. */
 static bool
-submit(QlogWorker *worker, Sweep *sweep, QlogChoose choose, size_t room)
+submit(QlogWorker *worker, Sweep *sweep, bool (*choose) (const Sweep *, QcSmallPlan *), size_t room)
 {
 	static uint8 *buffer = NULL;
 	QcSmallPlan small;
@@ -265,12 +266,14 @@ submit(QlogWorker *worker, Sweep *sweep, QlogChoose choose, size_t room)
 		for (int i = 0; i < 4; i++)
 			small.plan.needs.names[i] = 1;
 	}
-	if (qlog_try_submit(&small, choose, sweep, &err) != QC_OK)
+	if (qlog_append_try_begin(&small.plan, &err) != QC_OK)
 	{
 		qlog_worker_error(worker, &err, "could not sweep a queue");
 		return false;
 	}
-	if (small.plan.seq == 0)
+	if (choose(sweep, &small))
+		qlog_append_reserve(&small.plan);
+	if (qlog_append_end(&small.plan) == 0)
 		return false;
 	pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
 	return true;

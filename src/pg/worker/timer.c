@@ -14,7 +14,7 @@
 
 #include "utils/memutils.h"
 
-#include "pg/commit/commit.h"
+#include "pg/commit/append.h"
 #include "pg/worker/duty.h"
 
 #include "core/delivery/delay.h"
@@ -38,9 +38,8 @@ typedef struct Expired
 
 /* Put a release for each lease that is still over now: it may have been answered since the timer fired. */
 static bool
-put_releases(void *context, QcSmallPlan *small)
+put_releases(Expired *expired, QcSmallPlan *small)
 {
-	Expired    *expired = context;
 	QcWriter	w = qc_plan_small_writer(small);
 	int64		now = qlog_monotonic();
 	uint64		messages = 0;
@@ -84,11 +83,14 @@ release(QlogWorker *worker, Expired *expired)
 	for (; expired->from < expired->n; expired->from = expired->to)
 	{
 		qc_plan_small(&small, buffer, room);
-		if (qlog_try_submit(&small, put_releases, expired, &err) != QC_OK)
+		if (qlog_append_try_begin(&small.plan, &err) != QC_OK)
 		{
 			qlog_worker_error(worker, &err, "could not release expired leases");
 			return;
 		}
+		if (put_releases(expired, &small))
+			qlog_append_reserve(&small.plan);
+		(void) qlog_append_end(&small.plan);
 	}
 	qlog_worker_error(worker, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 
 
 #include "pg/base/settings.h"
-#include "pg/commit/commit.h"
+#include "pg/commit/room.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/invalidation.h"
 

@@ -9,7 +9,7 @@
 
 #include "utils/memutils.h"
 
-#include "pg/commit/commit.h"
+#include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/io.h"
 
