@@ -66,16 +66,14 @@ only_buries(const QcPlan *plan)
 static bool
 only_makes_lanes(const QcPlan *plan)
 {
-	QcEntry		entry;
-	QcEffect	effect;
-
-	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions == 0 ||
-		qc_entry_decode(plan->payload, plan->payload_len, &entry, NULL) != QC_OK)
+	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions == 0)
 		return false;
-	while (qc_effect_get(&entry.effects, &effect, NULL) == QC_OK)
+	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
-		if (effect.kind != QC_EFFECT_PARTITION_CREATE ||
-			effect.u.partition_create.lane != QC_LANE_DEAD)
+		const QcEffect *effect = &plan->effects[i];
+
+		if (effect->kind != QC_EFFECT_PARTITION_CREATE ||
+			effect->u.partition_create.lane != QC_LANE_DEAD)
 			return false;
 	}
 	return true;
@@ -158,17 +156,14 @@ removed_meanwhile(QcError *err)
 static QcStatus
 check_targets(QcState *st, const QcPlan *plan, QcError *err)
 {
-	QcEntry		entry;
-	QcEffect	effect;
-
-	if (plan->needs.ntimers == 0 ||
-		qc_entry_decode(plan->payload, plan->payload_len, &entry, NULL) != QC_OK)
+	if (plan->needs.ntimers == 0)
 		return QC_OK;
-	while (qc_effect_get(&entry.effects, &effect, NULL) == QC_OK)
+	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
-		uint64_t	target = effect.u.delay.partition;
+		const QcEffect *effect = &plan->effects[i];
+		uint64_t	target = effect->u.delay.partition;
 
-		if (effect.kind == QC_EFFECT_DELAY && qc_partition_by_id(st, target) == NULL &&
+		if (effect->kind == QC_EFFECT_DELAY && qc_partition_by_id(st, target) == NULL &&
 			!makes_partition(plan, target))
 			return removed_meanwhile(err);
 	}
@@ -200,14 +195,10 @@ typedef void (*EffectVisitor) (QcState *st, const QcEffect *effect, void *contex
 static void
 each_catalog_effect(QcState *st, const QcPlan *plan, EffectVisitor visit, void *context)
 {
-	QcEntry		entry;
-	QcEffect	effect;
-
-	if ((plan->needs.npartitions == 0 && plan->needs.ngroups == 0 && !plan->ordered) ||
-		qc_entry_decode(plan->payload, plan->payload_len, &entry, NULL) != QC_OK)
+	if (plan->needs.npartitions == 0 && plan->needs.ngroups == 0 && !plan->ordered)
 		return;
-	while (qc_effect_get(&entry.effects, &effect, NULL) == QC_OK)
-		visit(st, &effect, context);
+	for (uint32_t i = 0; i < plan->neffects; i++)
+		visit(st, &plan->effects[i], context);
 }
 
 /* With no credit outstanding whoever takes one from now on counts every group there is, or will be. */
@@ -455,6 +446,8 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	QcWants		wants;
 
 	assert(!plan->credited);
+	assert(plan->effects != NULL ||
+		   plan->needs.npartitions + plan->needs.ngroups + plan->needs.ntimers == 0);
 	*lack = QC_LACK_NOTHING;
 	if (status == QC_OK)
 		status = check_targets(st, plan, err);

@@ -8,31 +8,18 @@
 
 #include "core/delivery/purge.h"
 
-/* Next purge effect of a plan's entry; false = there is none. */
-static bool
-next_purge(QcEntry *entry, QcEffect *effect)
-{
-	while (qc_effect_get(&entry->effects, effect, NULL) == QC_OK)
-	{
-		if (effect->kind == QC_EFFECT_PURGE)
-			return true;
-	}
-	return false;
-}
-
 size_t
 qc_order_size(const QcPlan *plan, uint32_t transactions)
 {
 	QcDecision	decision = {0};
 	QcPurge		purge = {0};
 	size_t		size = qc_effect_size(QC_EFFECT_DECISION, &decision, 1);
-	QcEntry		entry;
-	QcEffect	effect;
 
-	if (qc_entry_decode(plan->payload, plan->payload_len, &entry, NULL) != QC_OK)
-		return size;
-	while (next_purge(&entry, &effect))
-		size += qc_effect_size(QC_EFFECT_PURGE, &purge, transactions);
+	for (uint32_t i = 0; i < plan->neffects; i++)
+	{
+		if (plan->effects[i].kind == QC_EFFECT_PURGE)
+			size += qc_effect_size(QC_EFFECT_PURGE, &purge, transactions);
+	}
 	return size;
 }
 
@@ -41,18 +28,19 @@ qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn, Q
 {
 	QcDecision	decision = {.timeline = timeline};
 	QcDecisionItem item = {.seq = plan->seq, .lsn = lsn, .committed = 1};
-	QcEntry		entry;
-	QcEffect	effect;
-	QcStatus	status = qc_entry_decode(plan->payload, plan->payload_len, &entry, NULL);
 	uint32_t	n = 0;
 
-	assert(plan->ordered && plan->xid != 0 && status == QC_OK);
-	while (status == QC_OK && next_purge(&entry, &effect))
+	assert(plan->ordered && plan->xid != 0);
+	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
-		QcPurge		purge = effect.u.purge;
-		const QcQueue *queue = qc_queue_by_id(st, purge.queue);
+		QcPurge		purge;
+		const QcQueue *queue;
 
+		if (plan->effects[i].kind != QC_EFFECT_PURGE)
+			continue;
+		purge = plan->effects[i].u.purge;
 		purge.entry = plan->seq;
+		queue = qc_queue_by_id(st, purge.queue);
 		if (queue == NULL)
 			continue;
 		qc_purge_put(st, queue, &purge, w);

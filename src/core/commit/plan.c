@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/commit/plan_int.h"
 #include "core/format/record.h"
 
 /* Everything qc_plan_build carries from step to step. */
@@ -401,6 +402,25 @@ put_delay(Builder *b, uint32_t n, QcWriter *w)
 	plan->neffects++;
 }
 
+/* Decode the payload into plan->effects.  This also checks the effects that the caller has encoded. */
+static QcStatus
+plan_decode(Builder *b, QcError *err)
+{
+	QcPlan	   *plan = b->plan;
+	QcReader	r = qc_plan_effect_reader(plan);
+	QcStatus	status = QC_OK;
+
+	plan->effects = take(b, plan->neffects, sizeof(QcEffect));
+	if (plan->effects == NULL)
+		return no_memory(err);
+	for (uint32_t i = 0; i < plan->neffects && status == QC_OK; i++)
+		status = qc_effect_get(&r, &plan->effects[i], err);
+	if (status == QC_END || (status == QC_OK && qc_reader_left(&r) > 0))
+		return qc_error_set(err, QC_DAMAGED, "an operation does not hold exactly one effect");
+	return status;
+}
+
+/* Encode the entry, with its effects in the order that QcPlan.effects describes. */
 static QcStatus
 build_payload(Builder *b, QcError *err)
 {
@@ -437,7 +457,7 @@ build_payload(Builder *b, QcError *err)
 	}
 	assert(!w.full && w.len == cap && plan->neffects == plan->nappends + b->nother);
 	plan->payload_len = w.len;
-	return QC_OK;
+	return plan_decode(b, err);
 }
 
 static void
@@ -511,30 +531,25 @@ count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 	}
 }
 
-static QcStatus
-plan_needs(QcPlan *plan, QcError *err)
+/* Count the state objects that the plan needs, and find out whether it grows queues or is ordered. */
+static void
+plan_needs(QcPlan *plan)
 {
-	QcEntry		entry;
-	QcEffect	effect;
-	QcStatus	status;
-
 	plan->needs.nindex = plan->nrecords;
 	plan->needs.npending = plan->nappends;
-	if (plan->payload == NULL)
-		return QC_OK;
-	status = qc_entry_decode(plan->payload, plan->payload_len, &entry, err);
-	while (status == QC_OK && (status = qc_effect_get(&entry.effects, &effect, err)) == QC_OK)
+	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
-		count_needs(&plan->needs, &effect);
-		plan->grows = plan->grows || effect.kind == QC_EFFECT_QUEUE_CREATE ||
-			(effect.kind == QC_EFFECT_PARTITION_CREATE && effect.u.partition_create.lane != QC_LANE_DEAD);
+		const QcEffect *effect = &plan->effects[i];
+
+		count_needs(&plan->needs, effect);
+		plan->grows = plan->grows || effect->kind == QC_EFFECT_QUEUE_CREATE ||
+			(effect->kind == QC_EFFECT_PARTITION_CREATE && effect->u.partition_create.lane != QC_LANE_DEAD);
 		plan->ordered = plan->ordered ||
-			(plan->xid != 0 && (effect.kind == QC_EFFECT_QUEUE_ALTER ||
-								effect.kind == QC_EFFECT_GROUP_CREATE ||
-								effect.kind == QC_EFFECT_GROUP_DROP ||
-								effect.kind == QC_EFFECT_SEEK || effect.kind == QC_EFFECT_PURGE));
+			(plan->xid != 0 && (effect->kind == QC_EFFECT_QUEUE_ALTER ||
+								effect->kind == QC_EFFECT_GROUP_CREATE ||
+								effect->kind == QC_EFFECT_GROUP_DROP ||
+								effect->kind == QC_EFFECT_SEEK || effect->kind == QC_EFFECT_PURGE));
 	}
-	return status == QC_END ? QC_OK : status;
 }
 
 static int
@@ -551,22 +566,20 @@ static QcStatus
 note_made(Builder *b, QcError *err)
 {
 	QcPlan	   *plan = b->plan;
-	QcEntry		entry;
-	QcEffect	effect;
 
 	if (plan->needs.nqueues + plan->needs.npartitions == 0)
 		return QC_OK;
 	plan->made = take(b, plan->needs.nqueues + plan->needs.npartitions, sizeof(uint64_t));
 	if (plan->made == NULL)
 		return no_memory(err);
-	if (qc_entry_decode(plan->payload, plan->payload_len, &entry, err) != QC_OK)
-		return QC_DAMAGED;
-	while (qc_effect_get(&entry.effects, &effect, NULL) == QC_OK)
+	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
-		if (effect.kind == QC_EFFECT_QUEUE_CREATE)
-			plan->made[plan->nmade++] = effect.u.queue_create.default_partition;
-		else if (effect.kind == QC_EFFECT_PARTITION_CREATE)
-			plan->made[plan->nmade++] = effect.u.partition_create.partition;
+		const QcEffect *effect = &plan->effects[i];
+
+		if (effect->kind == QC_EFFECT_QUEUE_CREATE)
+			plan->made[plan->nmade++] = effect->u.queue_create.default_partition;
+		else if (effect->kind == QC_EFFECT_PARTITION_CREATE)
+			plan->made[plan->nmade++] = effect->u.partition_create.partition;
 	}
 	qsort(plan->made, plan->nmade, sizeof(uint64_t), compare_ids);
 	return QC_OK;
@@ -631,10 +644,10 @@ qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64_t xid, uint16_t
 	status = build_records(&b, err);
 	if (status == QC_OK && !plan->solo)
 		status = build_payload(&b, err);
-	if (status == QC_OK)
-		status = plan_needs(plan, err);
-	if (status == QC_OK)
-		status = note_made(&b, err);
+	if (status != QC_OK)
+		return status;
+	plan_needs(plan);
+	status = note_made(&b, err);
 	if (status == QC_OK)
 		plan_space(plan, segment_size);
 	return status;

@@ -132,6 +132,13 @@ typedef struct QcPlan
 								 * for solo */
 	size_t		payload_len;
 	uint32_t	neffects;
+
+	/*
+	 * The effects of the payload, decoded by qc_plan_build so that nothing is decoded under the
+	 * state lock: the QC_OP_EFFECT operations, then one for each of appends, then one for each of
+	 * deads.  NULL for a solo plan, which has no payload, and for a small one.
+	 */
+	QcEffect   *effects;
 	uint32_t	nparts;			/* at most: records, entry or stubs, and a file header for every
 								 * roll */
 	uint64_t	bytes;			/* of all of them */
@@ -186,7 +193,8 @@ extern void qc_plan_carry(QcPlan *plan);
 
 /*
  * A plan of a few effects for q0, e.g. a delivery, in the caller's memory: no allocation.	The effects may be
- * encoded under the state lock after the credit.  Set plan.needs before the credit when they make objects.
+ * encoded under the state lock after the credit.  Set plan.needs before the credit if they make objects.
+ * The credit does not see the effects, so they must not make partitions or groups, nor delay messages.
  */
 typedef struct QcSmallPlan
 {

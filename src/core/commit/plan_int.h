@@ -11,6 +11,17 @@
 
 #include "core/commit/plan.h"
 
+/* A reader over the encoded effects of a plan that has a payload. */
+static inline QcReader
+qc_plan_effect_reader(const QcPlan *plan)
+{
+	size_t		head = QC_ENTRY_HEAD_SIZE(plan->nlogs);
+	QcReader	r;
+
+	qc_reader_init(&r, plan->payload + head, plan->payload_len - head);
+	return r;
+}
+
 /* Numbers of state objects, by class. */
 typedef struct QcWants
 {

@@ -69,37 +69,60 @@ place_append(Placer *p, QcPlanAppend *append)
 	}
 }
 
-/* Positions of every append, into the payload too. */
+/* Give each append its positions, and write them into the effects that name them, encoded and decoded. */
 static void
-take_firsts(QcState *st, QcPlan *plan)
+sequence_take_positions(QcState *st, QcPlan *plan)
 {
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		QcPlanAppend *append = &plan->appends[a];
 		QcPartition *partition = qc_partition_by_id(st, append->partition);
+		QcEffect   *effect;
 
 		append->first = partition == NULL ? 0 : partition->next;
-		if (plan->payload != NULL)
-			qc_store_u64(plan->payload + append->first_at, append->first);
+		if (plan->solo)
+			continue;
+		effect = &plan->effects[plan->neffects - plan->ndeads - plan->nappends + a];
+		assert(effect->kind == QC_EFFECT_APPEND && effect->u.append.partition == append->partition);
+		effect->u.append.first = append->first;
+		qc_store_u64(plan->payload + append->first_at, append->first);
 	}
 	for (uint32_t d = 0; d < plan->ndeads; d++)
 	{
-		QcPlanDead *dead = &plan->deads[d];
+		const QcPlanDead *dead = &plan->deads[d];
+		QcEffect   *effect = &plan->effects[plan->neffects - plan->ndeads + d];
+		uint64_t	position = plan->appends[dead->append].first + dead->index;
 
-		qc_store_u64(plan->payload + dead->position_at,
-					 plan->appends[dead->append].first + dead->index);
+		assert(effect->kind == QC_EFFECT_DEAD || effect->kind == QC_EFFECT_DELAY);
+		if (effect->kind == QC_EFFECT_DEAD)
+			effect->u.dead.lane_position = position;
+		else
+			effect->u.delay.first = position;
+		qc_store_u64(plan->payload + dead->position_at, position);
 	}
 }
 
+/* Apply one effect; the credit has made sure that it fits the state. */
 static void
-apply_plan(QcState *st, QcPlan *plan, const QcApply *apply)
+sequence_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect)
 {
-	QcEntry		entry;
-	QcEffect	effect;
 	QcError		err;
-	QcStatus	status;
+	QcStatus	status = qc_apply_effect(st, apply, effect, &err);
 
-	if (plan->payload == NULL)
+	assert(status == QC_OK);
+	(void) status;
+}
+
+/*
+ * Apply the effects of the plan.  A solo plan implies its one append.  A small plan has no memory for a decoded
+ * list and is often encoded in this very hold of the lock, so its effects are decoded here, for the only time.
+ */
+static void
+sequence_apply(QcState *st, const QcPlan *plan, const QcApply *apply)
+{
+	QcEffect	effect;
+
+	if (plan->solo)
 	{
 		const QcPlanAppend *append = &plan->appends[0];
 
@@ -109,18 +132,22 @@ apply_plan(QcState *st, QcPlan *plan, const QcApply *apply)
 		{
 			append->partition, append->log, append->first, append->count, append->nrecords
 		};
-		status = qc_apply_effect(st, apply, &effect, &err);
-		assert(status == QC_OK);
-		return;
+		sequence_apply_effect(st, apply, &effect);
 	}
-	status = qc_entry_decode(plan->payload, plan->payload_len, &entry, &err);
-	assert(status == QC_OK);
-	while ((status = qc_effect_get(&entry.effects, &effect, &err)) == QC_OK)
+	else if (plan->effects != NULL)
 	{
-		status = qc_apply_effect(st, apply, &effect, &err);
-		assert(status == QC_OK);
+		for (uint32_t i = 0; i < plan->neffects; i++)
+			sequence_apply_effect(st, apply, &plan->effects[i]);
 	}
-	assert(status == QC_END);
+	else
+	{
+		QcReader	r = qc_plan_effect_reader(plan);
+		uint32_t	n = 0;
+
+		for (; qc_effect_get(&r, &effect, NULL) == QC_OK; n++)
+			sequence_apply_effect(st, apply, &effect);
+		assert(n == plan->neffects && qc_reader_left(&r) == 0);
+	}
 }
 
 void
@@ -137,12 +164,12 @@ qc_plan_reserve(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, 
 	plan->created_at = apply.created_at = qc_clock_take(st, now, monotonic);
 	plan->epoch = qc_epoch(st);
 	before = qc_credit_use(st, plan);
-	take_firsts(st, plan);
+	sequence_take_positions(st, plan);
 	(void) qc_apply_begin(st, &apply);
 	plan->open = apply.open;
 	if (plan->open != 0)
 		QC_AT(st, QcOpen, plan->open)->carried = (plan->flags & QC_ENTRY_CARRIED) != 0;
-	apply_plan(st, plan, &apply);
+	sequence_apply(st, plan, &apply);
 	for (uint32_t i = 0; i < plan->ndedups; i++)
 		qc_dedup_reserved(st, QC_AT(st, QcOpen, plan->open), plan->dedups[i], plan->created_at);
 

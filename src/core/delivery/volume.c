@@ -202,23 +202,20 @@ queue_of(QcState *st, const QcPlanAppend *append, uint8_t *lane)
 static void
 limits_of(const QcPlan *plan, const QcQueue *queue, uint8_t *flags, uint64_t *max_bytes)
 {
-	QcEntry		entry;
-	QcEffect	effect;
 	QcOptions	options;
 
 	if (plan->defined_by != NULL)
 		plan = plan->defined_by;
 	*flags = queue->flags;
 	*max_bytes = (uint64_t) queue->options.value[QC_OPT_MAX_BYTES];
-	if (plan->needs.nalters == 0 ||
-		qc_entry_decode(plan->payload, plan->payload_len, &entry, NULL) != QC_OK)
+	if (plan->needs.nalters == 0)
 		return;
-	while (qc_effect_get(&entry.effects, &effect, NULL) == QC_OK &&
-		   effect.kind != QC_EFFECT_APPEND)
+	for (uint32_t i = 0; i < plan->neffects && plan->effects[i].kind != QC_EFFECT_APPEND; i++)
 	{
-		const QcQueueAlter *alter = &effect.u.queue_alter;
+		const QcEffect *effect = &plan->effects[i];
+		const QcQueueAlter *alter = &effect->u.queue_alter;
 
-		if (effect.kind != QC_EFFECT_QUEUE_ALTER || alter->queue != queue->id ||
+		if (effect->kind != QC_EFFECT_QUEUE_ALTER || alter->queue != queue->id ||
 			qc_options_get(alter->options.bytes, alter->options.len, &options, NULL) != QC_OK)
 			continue;
 		*flags &= alter->flags;
