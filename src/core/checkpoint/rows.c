@@ -28,37 +28,6 @@ store_be64(uint8_t *at, uint64_t value)
 		at[i] = (uint8_t) (value >> (56 - 8 * i));
 }
 
-/*
- * What came with a version: mark 2: answers; 3: mistakes of the clock; queue 2: flags, altered_seq, ACL; 3: next_group, purges, last_dedup,
- * deduplicated; 4: messages dropped; 5: lanes, pushed_count, pushed_bytes; 6: unread; 7: kept; 8: first_position; group 2: state and counters; 3: volume;
- * partition 2: start, purges, bytes, last_push; 3: bytes of what is pending; 4: of ranges, what they are and since when; lease 2: messages taken, acknowledged; 3:
- * delivered; cursor 2: sought; 3: why a message came back; 4: how often uncharged, and alone; open entry 2: new definitions of queues; 3: delivered and lane
- * of an item.
- */
-uint8_t
-qc_row_version(uint8_t kind)
-{
-	switch (kind)
-	{
-		case QC_ROW_QUEUE:
-			return 8;
-		case QC_ROW_PARTITION:
-		case QC_ROW_CURSOR:
-			return 4;
-		case QC_ROW_GROUP:
-		case QC_ROW_LEASE:
-		case QC_ROW_OPEN:
-			return 3;
-		case QC_ROW_MARK:
-			return 3;
-		case QC_ROW_LOG:
-		case QC_ROW_LANE_ITEM:
-			return 1;
-		default:
-			return 0;
-	}
-}
-
 /* Which row: its kind and up to two ids. */
 typedef struct Key
 {
@@ -86,9 +55,9 @@ begin_row(Dump *d, const Key *key)
 {
 	uint8_t		encoded[KEY_MAX];
 
-	assert(qc_row_version(key->kind) > 0);
+	assert(key->kind >= QC_ROW_MARK && key->kind <= QC_ROW_LANE_ITEM);
 	qc_batch_put(d->batch, encoded, encode_key(encoded, key), NULL, 0);
-	qc_put_u8(d->batch, qc_row_version(key->kind));
+	qc_put_u8(d->batch, QC_ROW_VERSION);
 	return d->batch->len - 1;
 }
 

@@ -26,7 +26,6 @@ typedef struct Row
 {
 	QcState    *st;
 	QcReader	value;
-	uint8_t		version;
 	uint64_t	id1;
 	uint64_t	id2;
 } Row;
@@ -117,10 +116,9 @@ load_mark(Row *row, QcError *err)
 		st->epochs[i].first_seq = qc_get_u64(r);
 		st->epochs[i].timeline = qc_get_u32(r);
 	}
-	if (row->version >= 2 && load_answers(row, err) != QC_OK)
+	if (load_answers(row, err) != QC_OK)
 		return err->code;
-	if (row->version >= 3)
-		load_clock(r, &st->clock);
+	load_clock(r, &st->clock);
 	return QC_OK;
 }
 
@@ -160,36 +158,28 @@ get_grants(Row *row, QcRef *first, uint32_t *ngrants, QcError *err)
 	return QC_OK;
 }
 
-/* What versions 2 to 8 of the row have brought. */
+/* The part of a queue's row behind its options: flags, ACL, more counters. */
 static QcStatus
 load_definition(Row *row, QcQueue *queue, QcError *err)
 {
 	QcStatus	status;
 
-	if (row->version < 2)
-		return QC_OK;
 	queue->flags = qc_get_u8(&row->value);
 	queue->altered_seq = qc_get_u64(&row->value);
 	status = get_grants(row, &queue->grants, &queue->ngrants, err);
-	if (status != QC_OK || row->version < 3)
+	if (status != QC_OK)
 		return status;
 	queue->next_group = qc_get_u32(&row->value);
 	queue->purges = qc_get_u32(&row->value);
 	queue->last_dedup = (int64_t) qc_get_u64(&row->value);
 	queue->deduplicated = qc_get_u64(&row->value);
-	if (row->version >= 4)
-		queue->dropped = qc_get_u64(&row->value);
-	if (row->version < 5)
-		return QC_OK;
+	queue->dropped = qc_get_u64(&row->value);
 	queue->lanes = get_volume(&row->value);
 	queue->pushed_count = qc_get_u64(&row->value);
 	queue->pushed_bytes = qc_get_u64(&row->value);
-	if (row->version >= 6)
-		queue->unread = qc_get_u64(&row->value);
-	if (row->version >= 7)
-		queue->kept = get_volume(&row->value);
-	if (row->version >= 8)
-		queue->first_position = qc_get_u64(&row->value);
+	queue->unread = qc_get_u64(&row->value);
+	queue->kept = get_volume(&row->value);
+	queue->first_position = qc_get_u64(&row->value);
 	return QC_OK;
 }
 
@@ -265,17 +255,13 @@ load_group(Row *row, QcError *err)
 	if (group == NULL)
 		return full(err);
 	group->dead_partition = dead;
-	group->state = QC_GROUP_LIVE;
-	if (row->version < 2)
-		return QC_OK;
 
 	/* What is dead is found by the rows that still refer to it. */
 	group->state = qc_get_u8(r);
 	group->acked = qc_get_u64(r);
 	group->redelivered = qc_get_u64(r);
 	group->last_pop = (int64_t) qc_get_u64(r);
-	if (row->version >= 3)
-		group->volume = get_volume(r);
+	group->volume = get_volume(r);
 	return group->state > QC_GROUP_DEAD ? broken("state of a group", err) : QC_OK;
 }
 
@@ -290,12 +276,8 @@ load_aborted(Row *row, QcPartition *partition, QcError *err)
 		return full(err);
 	range->first = qc_get_u64(&row->value);
 	range->count = qc_get_u32(&row->value);
-	range->at = row->st->last_created_at;
-	if (row->version >= 4)
-	{
-		range->gone = qc_get_u8(&row->value);
-		range->at = (int64_t) qc_get_u64(&row->value);
-	}
+	range->gone = qc_get_u8(&row->value);
+	range->at = (int64_t) qc_get_u64(&row->value);
 	qc_range_append(st, partition, ref);
 	return QC_OK;
 }
@@ -313,7 +295,7 @@ load_pending(Row *row, QcPartition *partition, QcError *err)
 	pending->first = qc_get_u64(&row->value);
 	pending->count = qc_get_u32(&row->value);
 	pending->settled = qc_get_u8(&row->value);
-	pending->bytes = row->version < 3 ? 0 : qc_get_u64(&row->value);
+	pending->bytes = qc_get_u64(&row->value);
 	QC_AT(st, QcQueue, partition->queue)->open_bytes += pending->bytes;
 	pending->partition = QC_REF(st, partition);
 	qc_list_append(st, &partition->pending, ref, offsetof(QcPending, of_partition));
@@ -348,9 +330,7 @@ load_partition(Row *row, QcError *err)
 			return broken("partition ranges", err);
 		status = kind == 1 ? load_aborted(row, partition, err) : load_pending(row, partition, err);
 	}
-	partition->last_push = queue->last_push;
-	partition->purges = 0;
-	if (status != QC_OK || row->version < 2)
+	if (status != QC_OK)
 		return status;
 	partition->start = qc_get_u64(r);
 	partition->purges = qc_get_u32(r);
@@ -379,13 +359,9 @@ load_lease(Row *row, QcError *err)
 	if (lease->pin_seq == QC_PIN_PROMISED)
 		lease->pin_seq = 0;		/* that transaction did not live to reserve its entry */
 	lease->committed = qc_get_u8(r);
-	if (row->version >= 2)
-	{
-		lease->taken = qc_get_u32(r);
-		lease->acked = qc_get_u32(r);
-	}
-	if (row->version >= 3)
-		lease->delivered = qc_get_u64(r);
+	lease->taken = qc_get_u32(r);
+	lease->acked = qc_get_u32(r);
+	lease->delivered = qc_get_u64(r);
 	return QC_OK;
 }
 
@@ -411,9 +387,9 @@ load_slots(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 	uint64_t	lease_id = qc_get_u64(r);
 	uint32_t	attempt = qc_get_u32(r);
 	int64_t		due = (int64_t) qc_get_u64(r);
-	uint8_t		cause = row->version >= 3 ? qc_get_u8(r) : 0;
-	uint8_t		spared = row->version >= 4 ? qc_get_u8(r) : 0;
-	uint8_t		alone = row->version >= 4 ? qc_get_u8(r) : 0;
+	uint8_t		cause = qc_get_u8(r);
+	uint8_t		spared = qc_get_u8(r);
+	uint8_t		alone = qc_get_u8(r);
 	QcLease    *lease = lease_id == 0 ? NULL : lease_of_group(st, lease_id, cursor->group);
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
@@ -466,7 +442,7 @@ load_cursor(Row *row, QcError *err)
 	cursor->fetch = qc_get_u64(&row->value);
 	while (status == QC_OK && (count = qc_get_u32(&row->value)) != 0)
 		status = load_slots(row, cursor, count, err);
-	if (status == QC_OK && row->version >= 2)
+	if (status == QC_OK)
 		cursor->sought = qc_get_u64(&row->value);
 	return status;
 }
@@ -503,11 +479,10 @@ open_item(Row *row, QcOpen *open, QcError *err)
 	item->first = qc_get_u64(r);
 	item->count = qc_get_u32(r);
 	item->group = qc_get_u32(r);
-	item->delivered = row->version < 3 ? UINT64_MAX : qc_get_u64(r);
+	item->delivered = qc_get_u64(r);
 
 	/* qc_lane_bind makes it the message */
-	if (row->version >= 3)
-		item->lane_item = QC_REF(st, qc_partition_by_id(st, qc_get_u64(r)));
+	item->lane_item = QC_REF(st, qc_partition_by_id(st, qc_get_u64(r)));
 	item->next = open->items;
 	open->items = ref;
 	return QC_OK;
@@ -633,8 +608,7 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 		return qc_error_set(err, QC_VERSION, "unknown kind of checkpoint row");
 	if (key_len != key_lens[kind] || value_len < 1)
 		return broken("key", err);
-	row.version = value[0];
-	if (row.version == 0 || row.version > qc_row_version(key[0]))
+	if (value[0] != QC_ROW_VERSION)
 		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u", value[0]);
 	row.id1 = key_len > 1 ? load_be64(key + 1) : 0;
 	row.id2 = key_len > 9 ? load_be64(key + 9) : 0;
