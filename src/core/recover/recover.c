@@ -278,9 +278,24 @@ explain(QcRecovery *rc)
 	r->give_up_seq = granted;
 }
 
-/* All steps in order.  Files are changed from "retire" on. */
+/* The step "stash": gather all that the two passes over the logs start from. */
 static QcStatus
-run(QcRecovery *rc, QcError *err)
+recover_gather(QcRecovery *rc, QcError *err)
+{
+	QcStatus	status = qc_recover_read_stash(rc, err);
+
+	if (status == QC_OK)
+		status = find_logs(rc, err);
+	if (status != QC_OK)
+		return status;
+	rc->decisions.base = rc->r->mark + 1;
+	settle_checkpoint(rc);
+	return QC_OK;
+}
+
+/* Check that the checkpoint suits the directory, then run the steps that recover.h describes. */
+static QcStatus
+recover_steps(QcRecovery *rc, QcError *err)
 {
 	static const struct
 	{
@@ -288,6 +303,7 @@ run(QcRecovery *rc, QcError *err)
 		QcStatus	(*run) (QcRecovery *rc, QcError *err);
 	}			steps[] =
 	{
+		{"stash", recover_gather},
 		{"end", qc_recover_find_end},
 		{"replay", qc_recover_replay},
 		{"judge", qc_recover_judge_stash},
@@ -302,16 +318,6 @@ run(QcRecovery *rc, QcError *err)
 
 	if (status == QC_OK)
 		status = check_shards(rc->r->st, err);
-	if (status == QC_OK)
-		status = qc_recover_tick(rc, "stash", 0, 0, err);
-	if (status == QC_OK)
-		status = qc_recover_read_stash(rc, err);
-	if (status == QC_OK)
-		status = find_logs(rc, err);
-	if (status != QC_OK)
-		return status;
-	rc->decisions.base = rc->r->mark + 1;
-	settle_checkpoint(rc);
 	for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]) && status == QC_OK; i++)
 	{
 		status = qc_recover_tick(rc, steps[i].phase, 0, 0, err);
@@ -339,7 +345,7 @@ qc_recover(QcRecover *r, QcError *err)
 	r->changed = r->refused = false;
 	r->given_seq = r->given_entries = r->given_logs = 0;
 	r->foreign_seq = 0;
-	status = run(&rc, err);
+	status = recover_steps(&rc, err);
 	qc_merge_end(&rc);
 	free(rc.logs);
 	free(rc.heap);

@@ -2,26 +2,29 @@
  * recover.h
  *		Start: from checkpoint rows and logs to the state that may serve (doc/protocol.md, R1 to R10).
  *
- *	 1. stash		read, with the epochs that it tells of (lineage.c).  A checkpoint that reaches to the first seq of
- *					one that it does not know is of another line: QC_HISTORY and foreign_seq, and the caller begins
- *					with an older one
- *	 2. logs		the checkpoint's logs must exist; others are unfinished creations (-> *.dead)
- *	 3. end			one pass over every log's tail from the mark: M = max(mark, largest durable_seq seen in any
- *					checksummed record, behind damage too); seqs in (mark, M] are required, E = first missing or
- *					incomplete seq above M.  Logs that reach to the first seq of an epoch that they do not know are of
- *					another line from there on: then E is that seq
- *	 4. replay		complete entries in seq order through qc_apply_effect
- *	 5. cut			every record with seq >= E, bytes kept in <file>.cut.<seq>, files re-zeroed; all files from the mark
- *					on are synced
- *	 6. restore		carried entries of the stash with seq >= E are appended again, those that begin epochs and those
- *					that rolled back too; missing seqs below the largest that the WAL tells of become void entries, one for each
- *					range, gaps in positions aborted ranges
- *	 7. epoch		a new one, its WAL record flushed first, when anything was cut, restored or voided, when the
- *					stash holds any seq >= E, on a new timeline, or in a copy
- *	 8. decide		joint entries without a counting decision: in the stash or at or below the confirmed seq ->
- *					the commit log is asked; otherwise aborted.	 The verdicts are logged
- *	 9. release		leases whose pop has no commit marker
- *	10. sync		everything recovered; only then the caller removes the stash and opens the gate
+ * These are the steps, under the names and in the order of recover_steps in recover.c.  Files change from "retire" on.
+ *
+ *	 stash		Read the stash and the epochs in it, and find the logs; those of the checkpoint must exist.  A checkpoint
+ *				that reaches the first seq of an epoch unknown to it is of another lineage: the result is QC_HISTORY
+ *				with foreign_seq, and the caller tries an older checkpoint.
+ *	 end		Read the tail of every log from the mark on.  M is the larger of the mark and the largest durable_seq in
+ *				any checksummed record, also behind damage; the seqs in (mark, M] are required.  The end E is the first
+ *				missing or incomplete seq above M, or the first seq of an epoch that the logs reach without knowing it.
+ *	 replay		Apply the complete entries below E in the order of their seqs.
+ *	 judge		Find out which entries of the stash count, and whether an entry that the logs lack had committed.
+ *	 retire		Rename the log directories that the state does not know, unfinished creations, to *.dead.
+ *	 cut		Remove every record with seq >= E.  The bytes are kept in <file>.cut.<seq> and zeroed in the file.
+ *	 settle		Tell the state where each log ends and which files are ready for it.
+ *	 sync		Sync all files from the mark on.
+ *	 restore	Append again the carried entries of the stash with seq >= E, including those that begin epochs or rolled
+ *				back.  Missing seqs below the largest one in the WAL become void entries, one for each range, and gaps
+ *				in positions become aborted ranges.
+ *	 decide		Decide the joint entries that have no decision that counts: by the commit log if they are in the stash
+ *				or confirmed, otherwise as aborted.  Begin a new epoch, its WAL record flushed first, if anything was
+ *				cut, restored or voided, if the stash holds a seq >= E, on a new timeline, or in a copy.  Log the
+ *				verdicts, release the leases whose pop did not commit, and make all this durable.
+ *
+ * Only then does the caller remove the stash and open the gate.
  *
  * Nothing is written when nothing has to be changed.  Any number of crashes in between changes nothing in the
  * result.  Runs in one process, before anything is served; allocates.
@@ -49,9 +52,8 @@ typedef struct QcRecoverHooks
 	QcStatus	(*random) (void *context, uint64_t *value, QcError *err);
 
 	/*
-	 * Called at the beginning of every step ("stash", "end", "replay", "judge", "retire", "cut",
-	 * "settle", "sync", "restore", "decide") and often within; returning false ends recovery with
-	 * QC_INTERRUPTED.
+	 * Called at the beginning of every step, with its name, and often within it.  Returning false
+	 * ends recovery with QC_INTERRUPTED.
 	 */
 	bool		(*progress) (void *context, const char *phase, uint64_t done, uint64_t total);
 
