@@ -17,7 +17,7 @@
 #
 # Variables: DEPS=build (install no more than make demo does; for parts of make test that need no more), CC=clang, PG_CONFIG=..., SAN=1 (address and undefined behaviour sanitizers, core and its
 # tests only), WERROR=1 (warnings are errors, as in make test), COPT=... (more compiler flags), with_llvm=yes (bitcode,
-# off by default).
+# off by default), DEBUG=1 (more assertions, and holds of the state lock are measured, as in make test).
 
 EXTENSION = qlog
 MODULE_big = qlog
@@ -53,8 +53,9 @@ CC = gcc
 endif
 cc_name := $(if $(findstring clang,$(notdir $(CC))),clang,gcc)
 
-# Objects of each compiler, with and without sanitizers, live apart.
-B := build/$(cc_name)$(if $(SAN),-san)
+# Objects of each compiler, with and without sanitizers and debug checks, live apart.
+debug := $(filter 1,$(DEBUG))
+B := build/$(cc_name)$(if $(debug),-debug)$(if $(SAN),-san)
 
 PG_CONFIG ?= pg_config
 PGXS := $(wildcard $(shell $(PG_CONFIG) --pgxs 2>/dev/null))
@@ -90,6 +91,9 @@ core_opt := -g -O1 -fsanitize=address,undefined -fno-sanitize-recover=all
 else
 core_opt := -g -O2 -fstack-protector-strong -D_FORTIFY_SOURCE=2
 endif
+ifdef debug
+core_opt += -DQLOG_DEBUG
+endif
 core_flags := -std=c11 $(core_opt) -fPIC -fno-omit-frame-pointer $(warnings) $(COPT)
 test_flags := $(core_flags) $(addprefix -I,src test/lib test/unit test/fuzz test/sim)
 
@@ -108,6 +112,11 @@ pg_cppflags := $(patsubst -I/%,-isystem /%,$(filter-out -I. -I./,$(CPPFLAGS))) -
 pg_cflags := $(filter-out -W% $(if $(filter clang,$(cc_name)),-fexcess-precision=%),$(CFLAGS))
 version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
 pg_flags := -std=c11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(warnings) $(COPT) $(pg_cppflags)
+
+# PostgreSQL lets an extension check its own Assert() in a server that was built without assertions.
+ifdef debug
+pg_flags += -DQLOG_DEBUG -DUSE_ASSERT_CHECKING=1
+endif
 override CFLAGS := $(pg_cflags)
 
 qlog.so: $(core_lib) $(B)/link.flags
@@ -215,8 +224,9 @@ $(B)/test/unit/test_dump $(B)/test/fuzz/fuzz_dump: $(filter-out %/qlog_dump.o,$(
 $(B)/src/bin/qlog_dump: $(call objects,$(bin_src)) $(core_lib)
 	$(CC) $(core_flags) -o $@ $(filter %.o,$^) $(core_lib) $(core_libs)
 
-src/bin/qlog_dump: $(B)/src/bin/qlog_dump
-	cp $< $@
+# The copy may be a newer one from another tree of objects.
+src/bin/qlog_dump: $(B)/src/bin/qlog_dump FORCE
+	@cmp -s $< $@ || cp $< $@
 
 -include $(patsubst %.o,%.d,$(call objects,$(core_src) $(pg_src) $(bin_src) $(test_src)) $(mutants))
 
@@ -261,7 +271,7 @@ reference: deps
 	@PG_CONFIG='$(PG_CONFIG)' test/docs/reference.sh
 
 indent: deps
-	@$(MAKE) --no-print-directory -s -j2 objects
+	@$(MAKE) --no-print-directory -s -j2 DEBUG=1 objects
 	@CC='$(CC)' test/lint/format.pl --write
 
 qlog_dump: src/bin/qlog_dump

@@ -4,7 +4,7 @@
 # with --write (make indent) it rewrites the files. Further arguments are the files to look at.
 #
 # pg_bsd_indent must know which names are types. Ours are found in the sources; those of libc and
-# PostgreSQL in the debug information of the objects, so a build comes first (make objects).
+# PostgreSQL in the debug information of the objects, so a build comes first (make DEBUG=1 objects).
 
 use strict;
 use warnings;
@@ -13,7 +13,7 @@ use File::Temp qw(tempdir);
 my @options = qw(-bad -bap -bbb -bc -bl -cli1 -cp33 -cdb -nce -d0 -di12 -nfc1 -i4 -l100 -lp -lpl
   -nip -npro -sac -tpg -ts4);
 my $write = @ARGV && $ARGV[0] eq '--write' && shift @ARGV;
-my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc');
+my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc') . '-debug';
 my $dir = tempdir(CLEANUP => 1);
 
 my @sources = map { glob } map { ("src/$_/*.[ch]") } qw(core/* store pg/* bin);

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # What the core library and the module need from outside and show to it, as nm sees it. The core
 # must link into programs that have no PostgreSQL, allocate nothing while serving, and never end
-# the process. Prints TAP. Needs the build (make objects).
+# the process. Prints TAP. Needs the build (make DEBUG=1 objects).
 #
 # symbols.allow lists what is allowed: a line "NAME..." for every object file of the library, a
 # line "OBJECT: NAME..." for one of them (FILE or ROOM/FILE, without .o). A * stands for anything.
@@ -10,7 +10,7 @@ use strict;
 use warnings;
 use File::Basename qw(dirname);
 
-my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc');
+my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc') . '-debug';
 my $library = "$build/libqlogcore.a";
 my $module = 'qlog.so';
 my ($test_number, $failures) = (0, 0);

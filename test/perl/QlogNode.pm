@@ -137,6 +137,20 @@ sub poll_sql
 	return $found || croak "gave up waiting for: $sql";
 }
 
+# The holds of the state lock since the previous call or the start of the server: a hash for each calling function, the one with
+# most steps first. Needs a debug build.
+sub lock_holds
+{
+	my ($self) = @_;
+	my @columns = qw(caller holds slow_holds steps cpu_us);
+	my $rows = $self->sql(q{
+		create function pg_temp.holds(out caller text, out holds int8, out slow_holds int8, out steps int8, out cpu_us int8)
+			returns setof record language c as 'qlog', 'qlog_debug_holds';
+		select * from pg_temp.holds() order by steps desc});
+
+	return map { my %row; @row{@columns} = split /\|/; \%row } split /\n/, $rows;
+}
+
 # Waits until a backend waits in the named wait event.
 sub poll_wait_event
 {

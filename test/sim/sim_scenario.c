@@ -314,13 +314,18 @@ sim_program(const char *name)
 #else
 	const char *compiler = "gcc";
 #endif
+#ifdef QLOG_DEBUG
+	const char *debug = "-debug";
+#else
+	const char *debug = "";
+#endif
 #ifdef SIM_SANITIZED
 	const char *sanitized = "-san";
 #else
 	const char *sanitized = "";
 #endif
 
-	(void) snprintf(path, sizeof(path), "build/%s%s/test/sim/%s", compiler, sanitized, name);
+	(void) snprintf(path, sizeof(path), "build/%s%s%s/test/sim/%s", compiler, debug, sanitized, name);
 	return path;
 }
 

@@ -731,6 +731,7 @@ apply_partition_drop(QcState *st, const QcApply *apply, const QcEffect *effect, 
 QcStatus
 qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
+	qc_assert_exclusive(st);
 	switch (effect->kind)
 	{
 		case QC_EFFECT_APPEND:

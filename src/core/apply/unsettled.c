@@ -366,6 +366,7 @@ qc_open_settle(QcState *st, QcOpen *open, bool committed, uint64_t lsn, int64_t 
 {
 	QcRef		next;
 
+	qc_assert_exclusive(st);
 	assert(open->decided == UNDECIDED);
 	qc_open_turn(st, open);
 	for (QcRef ref = committed ? open->items : 0; ref != 0; ref = QC_AT(st, QcOpenItem, ref)->next)

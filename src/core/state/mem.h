@@ -20,6 +20,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "core/state/debug.h"
+
 typedef uint32_t QcRef;
 
 #define QC_REF_UNIT		16
@@ -100,6 +102,7 @@ typedef struct QcMem
 	uint64_t	left[QC_BUDGET_COUNT];	/* bytes that may still be given to classes */
 	uint64_t	spare;			/* of the state budget: not for promises, so that recovery finds
 								 * room for what was live */
+	QcHold	   *hold;			/* set in the shared state of a debug build, otherwise NULL */
 	QcPool		pools[QC_CLASS_COUNT];
 } QcMem;
 
@@ -160,9 +163,14 @@ extern QcClass qc_mem_name_class(size_t len);
 /* Bytes of a budget in use by live objects and its whole size. */
 extern void qc_mem_usage(const QcMem *mem, QcBudget budget, uint64_t *used, uint64_t *limit);
 
+/* The object that a ref names.  Every walk over the state comes through here, so this is where a debug build counts steps. */
 static inline void *
 qc_mem_at(const QcMem *mem, QcRef ref)
 {
+#ifdef QLOG_DEBUG
+	if (mem->hold != NULL)
+		mem->hold->steps++;
+#endif
 	return ref == 0 ? NULL : (void *) ((uintptr_t) mem + (uintptr_t) ref * QC_REF_UNIT);
 }
 

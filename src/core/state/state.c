@@ -122,6 +122,7 @@ qc_table_bucket(QcState *st, QcTable *table, uint64_t hash)
 {
 	QcRef	   *buckets = (QcRef *) ((uintptr_t) st + (uintptr_t) table->buckets);
 
+	qc_assert_locked(st);
 	return &buckets[hash & (table->nbuckets - 1)];
 }
 
@@ -331,6 +332,7 @@ qc_list_insert(QcState *st, QcList *list, QcRef after, QcRef ref, size_t offset)
 	QcLink	   *link = link_at(st, ref, offset);
 	QcRef		next = after == 0 ? list->head : link_at(st, after, offset)->next;
 
+	qc_assert_exclusive(st);
 	link->prev = after;
 	link->next = next;
 	if (after == 0)
@@ -360,6 +362,7 @@ qc_list_remove(QcState *st, QcList *list, QcRef ref, size_t offset)
 {
 	QcLink	   *link = link_at(st, ref, offset);
 
+	qc_assert_exclusive(st);
 	if (link->prev == 0)
 	{
 		assert(list->head == ref);
@@ -398,6 +401,7 @@ qc_dirty_of(QcState *st, QcClass class, QcRef ref)
 void
 qc_mark_dirty(QcState *st, QcClass class, QcRef ref, QcDirty *dirty)
 {
+	qc_assert_exclusive(st);
 	if (dirty->flags & QC_DIRTY_LISTED)
 		return;
 	dirty->flags |= QC_DIRTY_LISTED;

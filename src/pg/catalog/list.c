@@ -39,7 +39,7 @@ list(Oid database, Oid role, uint32 spare, uint32 *n)
 		ids = MemoryContextAllocHuge(CurrentMemoryContext,
 									 ((Size) max + spare) * sizeof(uint64));
 		found = 0;
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
 			 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
 		{
@@ -49,7 +49,7 @@ list(Oid database, Oid role, uint32 spare, uint32 *n)
 				ids[found] = queue->id;
 			found++;
 		}
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_unlock_state();
 	} while (found > max);
 	*n = found;
 	return ids;
@@ -95,7 +95,7 @@ qlog_list_get(uint64 id, QlogListed *listed)
 		listed->npartitions = 1;
 	else
 	{
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		queue = qc_queue_by_id(qlog_state, id);
 		if (queue != NULL)
 		{
@@ -106,7 +106,7 @@ qlog_list_get(uint64 id, QlogListed *listed)
 			listed->damage_file = queue->damage_file;
 			listed->damage_position = queue->damage_position;
 		}
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_unlock_state();
 		if (queue == NULL)
 			return false;
 	}

@@ -83,7 +83,7 @@ read_queue(const QlogName *name, uint64 id, QlogQueue *queue)
 			items = palloc(nitems * sizeof(QcQueueAlterItem));
 			max = nitems;
 		}
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		from = find_queue(name, id);
 		found = from != NULL;
 		nitems = found ? from->ngrants : 0;
@@ -92,7 +92,7 @@ read_queue(const QlogName *name, uint64 id, QlogQueue *queue)
 			describe(from, queue);
 			copy_grants(from, items);
 		}
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_unlock_state();
 	} while (nitems > max);
 	if (found && (queue->flags & QC_QUEUE_HAS_ACL) != 0)
 	{
@@ -115,12 +115,12 @@ check_queue(uint64 scope, QlogName name, QlogNamed *named)
 	bool		same;
 	bool		altered = false;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	found = find_queue(by_name, named->queue.id);
 	same = found != NULL && found->id == named->queue.id;
 	if (same)
 		altered = found->altered_seq != named->queue.altered_seq;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (!altered)
 		return same;
 	if (!read_queue(by_name, named->queue.id, &now) || now.id != named->queue.id)
@@ -353,10 +353,10 @@ check_full(const QlogQueue *queue, QlogName name)
 	uint64		bytes;
 	QcQueue    *found;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	bytes = found == NULL ? 0 : qc_volume_queue(qlog_state, found);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (bytes >= max)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
@@ -429,10 +429,10 @@ qlog_queue_hold(const QlogQueue *queue, QlogName name)
 
 	(void) LockAcquire(&database, RowExclusiveLock, false, false);
 	(void) LockAcquire(&tag, RowShareLock, false, false);
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	live = found != NULL && found->state == QC_QUEUE_LIVE;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (!live)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),

@@ -27,13 +27,13 @@ read_partition(uint64 queue_id, QlogName name, uint8 lane)
 	QcPartition *partition = NULL;
 	uint64		id;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL)
 		partition = lane == QC_LANE_DELAY ? qc_delay_lane(qlog_state, queue) :
 			qc_partition_by_name(qlog_state, queue, name.text, name.len);
 	id = partition == NULL ? 0 : partition->id;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return id;
 }
 
@@ -166,7 +166,7 @@ read_lane_group(uint64 queue_id, QlogName name, uint64 group_id, LaneGroup *foun
 
 	found->live = false;
 	found->lane = 0;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL && queue->state == QC_QUEUE_LIVE && queue->name_len == name.len &&
 		memcmp(qc_name_at(qlog_state, queue->name), name.text, name.len) == 0)
@@ -178,7 +178,7 @@ read_lane_group(uint64 queue_id, QlogName name, uint64 group_id, LaneGroup *foun
 		found->name_len = group->name_len;
 		memcpy(found->name, qc_name_at(qlog_state, group->name), group->name_len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 }
 
 /*

@@ -83,9 +83,9 @@ qlog_newest_seq(void)
 {
 	uint64		seq;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	seq = qlog_state->seq;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return seq;
 }
 

@@ -112,10 +112,10 @@ qlog_damage_belongs(uint64 log, uint64 id)
 	const QcPartition *partition;
 	bool		belongs;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
 	belongs = partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->log_id == log;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return belongs;
 }
 
@@ -144,9 +144,9 @@ qlog_damage_needs(const QlogLost *lost)
 {
 	bool		needed;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	needed = needs(lost);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return needed;
 }
 
@@ -173,7 +173,7 @@ queues_of(const QlogLost *lost, uint32 nlost, Named *names)
 {
 	uint32		n = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (uint32 i = 0; i < nlost && n < QUEUES_MAX; i++)
 	{
 		const QcPartition *partition = needs(&lost[i]) ? qc_partition_by_id(qlog_state, lost[i].partition) : NULL;
@@ -185,7 +185,7 @@ queues_of(const QlogLost *lost, uint32 nlost, Named *names)
 		if (!named)
 			take_name(&names[n++], queue);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 
@@ -224,7 +224,7 @@ queue_of_log(uint64 log, Named *name, bool *out)
 	uint32		n = 0;
 
 	*out = false;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
 		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
 	{
@@ -234,7 +234,7 @@ queue_of_log(uint64 log, Named *name, bool *out)
 		*out |= queue->damaged != 0;
 		take_name(name, queue);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n == 1;
 }
 
@@ -244,7 +244,7 @@ queue_of_partition(uint64 id, Named *name, bool *out)
 {
 	const QcPartition *partition;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
 	if (partition != NULL)
 	{
@@ -253,7 +253,7 @@ queue_of_partition(uint64 id, Named *name, bool *out)
 		*out = queue->damaged != 0;
 		take_name(name, queue);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return partition != NULL && name->len > 0;
 }
 
@@ -290,7 +290,7 @@ damaged_queues(uint64 *after, QlogDamageNote *notes, uint32 max)
 	uint32		n = 0;
 	QcQueue    *queue;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL && n < max;
 		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
 	{
@@ -303,7 +303,7 @@ damaged_queues(uint64 *after, QlogDamageNote *notes, uint32 max)
 			.position = queue->damage_position, .needed = true, .text = "queue is out of service"
 		};
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 

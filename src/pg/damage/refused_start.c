@@ -42,7 +42,7 @@ qlog_refusal_names(uint64 id, char *queue, uint16 *queue_len, char *name, uint16
 	const QcPartition *partition;
 	bool		known = false;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
 	if (partition != NULL)
 	{
@@ -53,7 +53,7 @@ qlog_refusal_names(uint64 id, char *queue, uint16 *queue_len, char *name, uint16
 		if (known)
 			memcpy(queue, qc_name_at(qlog_state, of->name), of->name_len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	*name_len = known ? qlog_verify_partition(id, name) : 0;
 	return known;
 }

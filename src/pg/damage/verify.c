@@ -146,13 +146,13 @@ find_tail(QlogVerify *v, uint64 log_id)
 	const QcLog *log;
 	uint64		seq;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	log = qc_log_by_id(qlog_state, log_id);
 	v->log = log_id;
 	v->file = log == NULL ? 0 : log->file;
 	v->tail = log == NULL ? 0 : log->tail;
 	seq = qlog_state->seq;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (v->file != 0)
 		qlog_write(seq);
 	return v->file != 0;
@@ -186,10 +186,10 @@ is_active(uint64 log_id, uint64 file)
 	const QcLog *log;
 	bool		active;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	log = qc_log_by_id(qlog_state, log_id);
 	active = log != NULL && log->file == file;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return active;
 }
 
@@ -398,7 +398,7 @@ step(Walk *w)
 
 	w->n = 0;
 	w->budget = ITEMS_MAX;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, w->queue);
 	for (int i = 0; queue != NULL && i < PARTITIONS_MAX; i++)
 	{
@@ -412,7 +412,7 @@ step(Walk *w)
 		if (w->inside)
 			break;
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return partition != NULL;
 }
 
@@ -438,14 +438,14 @@ look(QlogVerify *v, uint64 id, uint64 p)
 	QcError		err;
 	QcStatus	status;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
 	needed = partition != NULL &&
 		(partition->lane != QC_LANE_NONE ? qc_lane_find(qlog_state, partition, p) != NULL :
 		 p >= qc_partition_start(qlog_state, partition) && qc_skip_aborted(qlog_state, partition, p) == p);
 	if (needed)
 		qlog_spot_note(partition, p, 0, &hint, &spot);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	CHECK_FOR_INTERRUPTS();
 	if (!needed)
 		return LOOK_GONE;
@@ -548,7 +548,7 @@ qlog_verify_partition(uint64 id, char *name)
 	const QcPartition *partition;
 	uint16		len = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
 	if (partition != NULL && partition->lane != QC_LANE_NONE)
 	{
@@ -560,7 +560,7 @@ qlog_verify_partition(uint64 id, char *name)
 		len = partition->name_len;
 		memcpy(name, qc_name_at(qlog_state, partition->name), len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return len;
 }
 

@@ -172,9 +172,9 @@ is_there(const QlogSpot *spot)
 {
 	bool		there;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	there = qc_live_position(qlog_state, spot->partition, spot->position);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return there;
 }
 

@@ -23,13 +23,13 @@ read_group(uint64 queue_id, QlogName name, uint64 *id)
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL)
 		group = qc_group_by_name(qlog_state, queue, name.text, name.len);
 	if (group != NULL)
 		*id = group->id;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return group != NULL;
 }
 
@@ -105,11 +105,11 @@ qlog_group_check_room(const QlogQueue *queue, QlogName queue_name)
 	QcQueue    *found;
 	int64		n = qlog_stage_count_groups(queue->id);
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	if (found != NULL)
 		n += found->ngroups;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (queue->own)
 		n++;					/* its default group */
 	if (n >= QC_GROUPS_MAX)

@@ -318,7 +318,7 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 	uint64		queue_id = 0;
 	int64		count = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	answer = qc_answer_find(qlog_state, id);
 	queue = answer == NULL ? NULL : qc_queue_by_id(qlog_state, answer->queue);
 	if (queue != NULL && queue->database == MyDatabaseId && queue->state != QC_QUEUE_DEAD)
@@ -328,7 +328,7 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 		queue_name.len = queue->name_len;
 		memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (count == 0 || !qlog_queue_by_id(queue_id, &asked))
 		return 0;
 	qlog_acl_check(&asked, QLOG_POP, queue_name);

@@ -32,7 +32,7 @@ time_at(uint64 partition_id, uint64 *p, uint64 high)
 	uint64		seq;
 	bool		found = false;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, partition_id);
 	seq = qlog_state->seq;
 	if (partition != NULL)
@@ -42,7 +42,7 @@ time_at(uint64 partition_id, uint64 *p, uint64 high)
 		if (found)
 			qlog_spot_note(partition, *p, 0, &hint, &spot);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (!found)
 	{
 		*p = high;

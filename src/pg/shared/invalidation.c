@@ -121,12 +121,12 @@ qlog_gone_follow(void)
 
 	if (likely(count == followed))
 		return;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	count = pg_atomic_read_u64(&gone->count);
 	n = count - followed;
 	for (uint64 i = 0; i < n && n <= RING_MAX; i++)
 		noted[i] = gone->ring[(followed + i) % RING_MAX];
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (n > RING_MAX)
 	{
 		qc_files_close(qlog_files());

@@ -120,6 +120,7 @@ init_shared(void)
 	LWLockInitialize(&qlog_shared->disk_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->floor_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->damage_lock, LWLockNewTrancheId());
+	qlog_meter_init(&qlog_shared->meter);
 	qlog_shared->sync_tranche = LWLockNewTrancheId();
 	pg_atomic_init_u32(&qlog_shared->gate, QLOG_GATE_STARTING);
 	pg_atomic_init_u32(&qlog_shared->failed_starts, 0);

@@ -27,6 +27,7 @@
 #include "core/dir/file_cache.h"
 #include "core/read/read.h"
 #include "core/state/state.h"
+#include "pg/shared/lock_meter.h"
 
 /* May functions work?	Only the checkpointer worker moves it. */
 typedef enum QlogGate
@@ -223,6 +224,9 @@ typedef struct QlogShared
 	uint32		ndamage;
 	QlogDamageNote damage[QLOG_DAMAGE_MAX];
 	QlogVerifying verifying[QLOG_VERIFYING_MAX];
+#ifdef QLOG_DEBUG
+	QlogMeter	meter;
+#endif
 } QlogShared;
 
 extern QlogShared *qlog_shared; /* NULL when the library was not preloaded */
@@ -250,7 +254,16 @@ extern void qlog_gate_check(void);
 /* Have a worker look again, if it is there. */
 extern void qlog_worker_wake(QlogWorkerKind kind);
 
-#define qlog_lock_state()	LWLockAcquire(&qlog_shared->state_lock, LW_EXCLUSIVE)
+/* Take the state lock, to change the state or to read it.  qlog_unlock_state() ends either hold. */
+#define qlog_lock_state() \
+	(LWLockAcquire(&qlog_shared->state_lock, LW_EXCLUSIVE), \
+	 qlog_meter_begin(QC_LOCKED_EXCLUSIVE, __FILE__, __func__))
+#define qlog_lock_state_shared() \
+	(LWLockAcquire(&qlog_shared->state_lock, LW_SHARED), \
+	 qlog_meter_begin(QC_LOCKED_SHARED, __FILE__, __func__))
+
+/* Release the lock and wake nobody; only for the two functions below. */
+#define qlog_release_state() (qlog_meter_end(), LWLockRelease(&qlog_shared->state_lock))
 
 /*
  * Give the exclusive lock up.	What was done under it may have woken waiters, whose latches are set after, and may have to
@@ -264,7 +277,7 @@ qlog_unlock_state(void)
 	if (unlikely(qlog_state->wakes.head != 0 || qlog_state->alarm != 0))
 		qlog_wake_and_unlock();
 	else
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_release_state();
 }
 
 /* Clocks for the core: wall (microseconds since the Unix epoch) and monotonic. */

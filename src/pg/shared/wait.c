@@ -38,7 +38,7 @@ qlog_wake_and_unlock(void)
 	/* A reader may come in between; it is for the writer to go on. */
 	if (!LWLockHeldByMeInMode(&qlog_shared->state_lock, LW_EXCLUSIVE))
 	{
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_release_state();
 		return;
 	}
 	for (;;)
@@ -46,7 +46,7 @@ qlog_wake_and_unlock(void)
 		n = qc_wakes_take(qlog_state, qlog_monotonic(), processes, WAKES_AT_ONCE);
 		alarm = alarm || qlog_state->alarm != 0;
 		qlog_state->alarm = 0;
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_release_state();
 		for (uint32 i = 0; i < n; i++)
 			SetLatch(&ProcGlobal->allProcs[processes[i]].procLatch);
 		if (n < WAKES_AT_ONCE)

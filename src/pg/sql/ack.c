@@ -107,14 +107,14 @@ partition_of(const QlogSpot *spot, char name[QLOG_NAME_MAX])
 	QlogName	result = {name, 0};
 	QcPartition *partition;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, spot->partition);
 	if (partition != NULL)
 	{
 		result.len = partition->name_len;
 		memcpy(name, qc_name_at(qlog_state, partition->name), partition->name_len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return result;
 }
 

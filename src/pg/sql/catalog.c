@@ -199,7 +199,7 @@ copy_group_names(uint64 id, GroupName *names)
 	uint32		n = 0;
 	const QcQueue *queue;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, id);
 	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
 		 group != NULL; group = QC_AT(qlog_state, QcGroup, group->next))
@@ -211,7 +211,7 @@ copy_group_names(uint64 id, GroupName *names)
 		names[n].len = group->name_len;
 		memcpy(names[n++].text, qc_name_at(qlog_state, group->name), group->name_len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 

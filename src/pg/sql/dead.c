@@ -98,7 +98,7 @@ look_on(Walk *walk, uint64 *seq)
 	QcRef		hint = 0;
 
 	walk->n = 0;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	lane = qc_partition_by_id(qlog_state, walk->lane);
 	item = lane == NULL ? NULL : qc_lane_seek(qlog_state, lane, walk->next, walk->hint);
 	for (uint32 looked = 0; item != NULL && looked < STEP; looked++)
@@ -117,7 +117,7 @@ look_on(Walk *walk, uint64 *seq)
 		item = QC_AT(qlog_state, QcLaneItem, item->of_lane.next);
 	}
 	*seq = qlog_state->seq;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return item != NULL;
 }
 
@@ -158,7 +158,7 @@ letter_groups(uint64 queue_id, uint32 *n)
 	QcQueue    *queue;
 
 	*n = 0;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	for (QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
 		 group != NULL && *n < QC_GROUPS_MAX; group = QC_AT(qlog_state, QcGroup, group->next))
@@ -173,7 +173,7 @@ letter_groups(uint64 queue_id, uint32 *n)
 		memcpy(groups[*n].name, qc_name_at(qlog_state, group->name), group->name_len);
 		(*n)++;
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return groups;
 }
 
@@ -185,14 +185,14 @@ partition_datum(uint64 id, bool *null)
 	uint16		len = 0;
 	QcPartition *partition;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
 	if (partition != NULL)
 	{
 		len = partition->name_len;
 		memcpy(name, qc_name_at(qlog_state, partition->name), len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	*null = partition == NULL;
 	return qlog_text_datum(name, len);
 }
@@ -339,12 +339,12 @@ lane_of(const QlogQueue *queue, QlogName group_name)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("consumer group \"%.*s\" does not exist", QLOG_NAME(group_name))));
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	object = qc_queue_by_id(qlog_state, queue->id);
 	group = object == NULL ? NULL : qc_group_by_name(qlog_state, object, group_name.text, group_name.len);
 	if (group != NULL)
 		lane = group->dead_partition;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return lane;
 }
 
@@ -408,10 +408,10 @@ find_target(const Removal *removal, const Letter *letter, const QcMessage *messa
 	QcPartition *partition;
 	bool		there;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, letter->target);
 	there = partition != NULL && partition->lane == QC_LANE_NONE;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (message->flags & QC_FRAME_DEAD)
 		name = (QlogName) {(const char *) message->partition, message->partition_len};
 	qlog_partition_for_push(&removal->queue, removal->name, there ? (QlogName) {"", 0} : name,

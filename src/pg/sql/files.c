@@ -61,7 +61,7 @@ collect(uint32 *n)
 	{
 		uint32		need = qlog_state->shards + 1;
 
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		if (need < max)
 			list_staying(logs);
 		for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
@@ -84,7 +84,7 @@ collect(uint32 *n)
 			}
 			need++;
 		}
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_unlock_state();
 		if (need <= max)
 		{
 			*n = need;
@@ -153,14 +153,14 @@ static void
 share(void *context)
 {
 	(void) context;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 }
 
 static void
 unlock(void *context)
 {
 	(void) context;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 }
 
 static const QcStateLock state_lock = {NULL, share, share, unlock};

@@ -219,7 +219,7 @@ find_partition(const Subject *subject, QlogName name, uint64 *low, uint64 *high)
 	*low = *high = 0;
 	if (queue->own)
 		id = name.len == 0 ? queue->default_partition : qlog_stage_find_partition(queue->id, name);
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	if (found != NULL)
 		partition = qc_partition_by_name(qlog_state, found, name.text, name.len);
@@ -229,7 +229,7 @@ find_partition(const Subject *subject, QlogName name, uint64 *low, uint64 *high)
 		*low = qc_partition_start(qlog_state, partition);
 		*high = partition->next;
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),

@@ -284,7 +284,7 @@ peek_partition(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 		peek->at = qlog_position_at(peek->current, peek->at, peek->stable, peek->from_time);
 	while (peek->left > 0 && peek->at < peek->stable)
 	{
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		note_messages(peek);
 		qlog_unlock_state();
 		qlog_write(peek->seq);
@@ -302,7 +302,7 @@ refuse_damaged(const Peek *peek)
 	uint64		file = 0;
 	uint64		position = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, peek->queue.id);
 	damaged = queue != NULL && queue->damaged;
 	if (damaged)
@@ -310,7 +310,7 @@ refuse_damaged(const Peek *peek)
 		file = queue->damage_file;
 		position = queue->damage_position;
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (damaged)
 		qlog_refuse_damaged(peek->name, peek->queue.log, file, position);
 }
@@ -332,7 +332,7 @@ queue_peek(PG_FUNCTION_ARGS)
 	do
 	{
 		CHECK_FOR_INTERRUPTS();
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		find_partition(peek);
 		qlog_unlock_state();
 		if (peek->current != 0)

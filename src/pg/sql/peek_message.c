@@ -103,7 +103,7 @@ is_visible(Search *search, uint64 partition_id, uint64 position, const QcLocatio
 	QcQueue    *queue;
 	bool		visible = false;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, partition_id);
 	queue = partition == NULL ? NULL : QC_AT(qlog_state, QcQueue, partition->queue);
 	if (queue == NULL || queue->id != search->queue.id)
@@ -122,7 +122,7 @@ is_visible(Search *search, uint64 partition_id, uint64 position, const QcLocatio
 		search->spot.position = position;
 		search->spot.location = *location;
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return visible;
 }
 

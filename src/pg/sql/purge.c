@@ -49,11 +49,11 @@ count_queue(uint64 queue_id)
 	QcQueue    *queue;
 	uint64		n = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL)
 		n = qc_purge_count_queue(qlog_state, queue);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 

@@ -97,10 +97,10 @@ is_damaged(uint64 id)
 	const QcQueue *queue;
 	bool		damaged;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, id);
 	damaged = queue != NULL && queue->damaged;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return damaged;
 }
 

@@ -92,7 +92,7 @@ copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
 {
 	uint32		copied = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (uint32 i = 0; i < n; i++)
 	{
 		QcQueue    *queue = qc_queue_by_id(qlog_state, ids[i]);
@@ -101,7 +101,7 @@ copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
 			(queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING))
 			copy_queue(queue, &rows[copied++]);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return copied;
 }
 
@@ -277,7 +277,7 @@ copy_leases(LeaseWalk *walk)
 	uint32		n = 0;
 
 	walk->nrows = 0;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (lease = go_on(walk); lease != NULL && n < STEP; lease = QC_AT(qlog_state, QcLease, lease->all.next))
 	{
 		walk->last[n++] = lease->id;
@@ -290,7 +290,7 @@ copy_leases(LeaseWalk *walk)
 			!qc_lease_gone(qlog_state, lease) && lease->nslots > 0)
 			copy_lease(lease, &walk->rows[walk->nrows++]);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	walk->nlast = n;
 	return n > 0;
 }
@@ -398,14 +398,14 @@ qlog_stat_log(PG_FUNCTION_ARGS)
 	qlog_enter_read("qlog_stat_log");
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_disk_figures(&space, &reserve, &refused);
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	counters = counters_now();
 	reset_at = qlog_shared->reset_at;
 	checkpoint_seq = qlog_state->checkpoint_seq;
 	unlogged = qlog_state->ndecided;
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 		qc_mem_usage(&qlog_state->mem, (QcBudget) i, &used[i], &limit[i]);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	values[0] = Int64GetDatum((int64) counters.entries);
 	values[1] = Int64GetDatum((int64) counters.bytes);
 	values[2] = Int64GetDatum((int64) counters.fsyncs);

@@ -108,7 +108,7 @@ copy_groups(uint64 id, QueueName *name, GroupRow *rows)
 	const QcQueue *queue;
 	uint32		n = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = copy_name(id, name);
 	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
 		 group != NULL && n < QC_GROUPS_MAX; group = QC_AT(qlog_state, QcGroup, group->next))
@@ -116,7 +116,7 @@ copy_groups(uint64 id, QueueName *name, GroupRow *rows)
 		if (group->state == QC_GROUP_LIVE)
 			copy_group(group, &rows[n++]);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 
@@ -216,7 +216,7 @@ copy_partitions(uint64 id, uint64 after, QueueName *name, PartitionRow *rows)
 	const QcPartition *partition = NULL;
 	uint32		n = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = copy_name(id, name);
 	if (queue != NULL && after == 0)
 		partition = QC_AT(qlog_state, QcPartition, queue->partitions.head);
@@ -228,7 +228,7 @@ copy_partitions(uint64 id, uint64 after, QueueName *name, PartitionRow *rows)
 		if (partition->lane == QC_LANE_NONE)
 			copy_partition(queue, partition, &rows[n++]);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 

@@ -17,12 +17,12 @@ PG_FUNCTION_INFO_V1(qlog_stat_memory);
 static void
 note_use(QcClassUse use[QC_CLASS_COUNT], uint64 limit[QC_BUDGET_COUNT])
 {
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 		qc_mem_class_use(&qlog_state->mem, (QcClass) i, &use[i]);
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 		limit[i] = qlog_state->mem.total[i];
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 }
 
 Datum

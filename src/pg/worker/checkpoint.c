@@ -116,9 +116,9 @@ dirty_rows(void)
 {
 	uint32		n;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	n = qlog_state->ndirty;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 
@@ -153,9 +153,9 @@ dump(QcError *err)
 	if (batch.nremoved == 0)
 		batch.nremoved = qlog_upkeep_removable(batch.removed, REMOVE_MAX);
 	status = dump_ahead(err);
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	want = qc_rows_estimate(qlog_state) * 2;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	while (status == QC_OK && (status = grow(want, err)) == QC_OK)
 	{
 		status = dump_part(false, err);
@@ -351,7 +351,7 @@ dirty(bool *urgent)
 	bool		waits;
 	bool		ready;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	qc_log_removal(qlog_state, &waits, &ready);
 	found = ready || qlog_state->ndirty > 0 || qlog_state->seq != qlog_state->checkpoint_seq ||
 		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || is_asked();
@@ -359,7 +359,7 @@ dirty(bool *urgent)
 		qlog_state->counters.bytes - bytes_seen > (uint64) qlog_checkpoint_bytes * 1024 * 1024;
 	if (*urgent)
 		bytes_seen = qlog_state->counters.bytes;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (waits)
 		qlog_snapshot_wish();
 	return found;
@@ -522,6 +522,7 @@ start(QlogWorker *worker)
 		/* Logs that go on in new files do so for every start from now on. */
 		while (qlog_shared->refusal.logs > 0 && !checkpoint(worker) && !qlog_worker_shutdown())
 			qlog_worker_sleep(RETRY_MS);
+		qlog_meter_watch(qlog_state);
 		qlog_gate_set(QLOG_GATE_READY, NULL);
 		return;
 	}

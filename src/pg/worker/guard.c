@@ -122,9 +122,9 @@ work_left(void)
 {
 	bool		left;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	left = work_left_locked();
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return left;
 }
 

@@ -47,7 +47,7 @@ static void
 share(void *context)
 {
 	(void) context;
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 }
 
 static void
@@ -84,9 +84,9 @@ is_stored(uint64 stamp)
 {
 	bool		is;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	is = qc_rows_is_stored(qlog_state, stamp);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return is;
 }
 

@@ -55,7 +55,7 @@ time_at(uint64 partition_id, uint64 *p, uint64 high, QcRef *hint, int64 *at)
 	QlogSpot	spot;
 	bool		found = false;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, partition_id);
 	if (partition != NULL)
 	{
@@ -64,7 +64,7 @@ time_at(uint64 partition_id, uint64 *p, uint64 high, QcRef *hint, int64 *at)
 		if (found)
 			qlog_spot_note(partition, *p, 0, hint, &spot);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (found)
 	{
 		if (!qlog_fetch_time(&spot, at))
@@ -173,14 +173,14 @@ write_report(Report *report)
 	QcQueue    *queue;
 	int			len = -1;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, report->queue);
 	if (queue != NULL && queue->name != 0)
 	{
 		len = queue->name_len;
 		memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	if (len >= 0)
 		ereport(LOG,
 				(errmsg("qlog: retention has removed %llu messages of queue \"%.*s\" that not every consumer group had finished",

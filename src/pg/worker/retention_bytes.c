@@ -65,7 +65,7 @@ look_up(Count *count)
 	QcQueue    *queue;
 	bool		found;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, count->queue);
 	found = queue != NULL && queue->state == QC_QUEUE_LIVE &&
 		queue->options.value[QC_OPT_RETENTION_BYTES] != QC_FOREVER;
@@ -74,7 +74,7 @@ look_up(Count *count)
 		count->log = queue->log_id;
 		count->limit = (uint64) queue->options.value[QC_OPT_RETENTION_BYTES];
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return found;
 }
 
@@ -131,10 +131,10 @@ flush_batch(Count *count)
 {
 	bool		kept[BATCH];
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (uint32 i = 0; i < count->nbatch; i++)
 		kept[i] = is_kept(count, &count->batch[i]);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	for (uint32 i = 0; i < count->nbatch; i++)
 	{
 		if (kept[i] && count->only_file == 0)

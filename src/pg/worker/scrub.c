@@ -166,11 +166,11 @@ active_file(uint64 id, uint64 *active)
 {
 	const QcLog *log;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	log = qc_log_by_id(qlog_state, id);
 	if (log != NULL)
 		*active = log->file;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return log != NULL;
 }
 
@@ -180,7 +180,7 @@ queues_of(uint64 log, uint64 from, uint64 *ids)
 {
 	uint32		n = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	if (qlog_state->shards == 0 && log >= from)
 		ids[n++] = log;
 	for (const QcQueue *queue = qlog_state->shards == 0 ? NULL : QC_AT(qlog_state, QcQueue, qlog_state->queues.head);
@@ -190,7 +190,7 @@ queues_of(uint64 log, uint64 from, uint64 *ids)
 		if (queue->log_id == log && queue->id >= from && queue->state != QC_QUEUE_DEAD)
 			ids[n++] = queue->id;
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 
@@ -319,9 +319,9 @@ pass(Scrub *scrub)
 	scrub->bytes = 0;
 	do
 	{
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		n = qc_log_ids(qlog_state, &at, ids, LOGS_MAX);
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_unlock_state();
 		for (uint32 i = 0; i < n && !qlog_worker_shutdown(); i++)
 		{
 			MemoryContextReset(scrub->seen.context);

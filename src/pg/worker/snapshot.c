@@ -56,9 +56,9 @@ qlog_start_floor(void)
 {
 	uint64		floor;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	floor = qc_start_floor(qlog_state);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return floor;
 }
 
@@ -132,10 +132,10 @@ log_bytes(uint64 *mark)
 {
 	uint64		bytes;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	bytes = qlog_state->counters.bytes;
 	*mark = qlog_state->checkpoint_seq;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return bytes;
 }
 

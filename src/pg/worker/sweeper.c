@@ -147,11 +147,11 @@ scan(Missing *missing)
 		const QcQueue *queue;
 
 		CHECK_FOR_INTERRUPTS();
-		LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+		qlog_lock_state_shared();
 		queue = qc_queue_by_id(qlog_state, ids[i]);
 		if (queue != NULL)
 			look_at(queue, &databases, &roles, missing);
-		LWLockRelease(&qlog_shared->state_lock);
+		qlog_unlock_state();
 	}
 	CommitTransactionCommand();
 }
@@ -368,9 +368,9 @@ any_queue(void)
 {
 	bool		any;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	any = qlog_state->queues.head != 0;
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return any;
 }
 

@@ -115,10 +115,10 @@ wants_more(uint64 id, QcExtend *extend)
 	const QcLog *log;
 	bool		wants;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	log = qc_log_by_id(qlog_state, id);
 	wants = log != NULL && wants_room(log, extend);
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return wants;
 }
 
@@ -128,9 +128,9 @@ count_grown(void)
 {
 	uint32		n;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	n = qlog_state->nlisted[QC_LOGS_GROWN];
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	return n;
 }
 

@@ -34,7 +34,7 @@ note_logs(uint32 max)
 {
 	uint32		n = 0;
 
-	LWLockAcquire(&qlog_shared->state_lock, LW_SHARED);
+	qlog_lock_state_shared();
 	for (QcLog *log = QC_AT(qlog_state, QcLog, qlog_state->logs); log != NULL;
 		 log = QC_AT(qlog_state, QcLog, log->next))
 	{
@@ -43,7 +43,7 @@ note_logs(uint32 max)
 		if (qc_warm_wanted(log, &warm) && n++ < max)
 			warming.logs[n - 1] = warm;
 	}
-	LWLockRelease(&qlog_shared->state_lock);
+	qlog_unlock_state();
 	warming.nlogs = n;
 	return n <= max;
 }

@@ -1,0 +1,98 @@
+/*
+ * lock_meter.c
+ *		Measuring holds of the state lock in a debug build.
+ */
+#include "pg/shared/lock_meter.h"
+
+#ifdef QLOG_DEBUG
+
+#include <time.h>
+
+#define SLOW_US 1000
+
+static QlogMeter *meter;
+
+/* The current hold of this process. */
+static QcHold hold;
+static const char *hold_file;
+static const char *hold_function;	/* NULL = there is none */
+static uint64 hold_began_us;	/* 0 = it is not timed */
+
+/* CPU time of this thread, which stands still while a busy machine runs others. */
+static uint64
+meter_cpu_us(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+	return (uint64) now.tv_sec * 1000000 + (uint64) now.tv_nsec / 1000;
+}
+
+/* The row of a function, or the free row that it will get.  The caller holds the mutex. */
+static QlogMeterRow *
+meter_row(const char *function)
+{
+	uint64		i = qc_hash_id((uintptr_t) function) % QLOG_METER_CALLERS;
+
+	while (meter->rows[i].function != NULL && meter->rows[i].function != function)
+		i = (i + 1) % QLOG_METER_CALLERS;
+	return &meter->rows[i];
+}
+
+void
+qlog_meter_init(QlogMeter *shared)
+{
+	meter = shared;
+	SpinLockInit(&meter->mutex);
+}
+
+void
+qlog_meter_watch(QcState *st)
+{
+	st->mem.hold = &hold;
+}
+
+void
+qlog_meter_begin(QcLockMode mode, const char *file, const char *function)
+{
+	hold.mode = mode;
+	hold.steps = 0;
+	hold_file = file;
+	hold_function = function;
+	hold_began_us = meter->timing ? meter_cpu_us() : 0;
+}
+
+/* Holders of the shared lock come here at the same time, hence the mutex. */
+void
+qlog_meter_end(void)
+{
+	QlogMeterRow *row;
+	uint64		cpu_us;
+
+	hold.mode = QC_UNLOCKED;
+	if (hold_function == NULL)
+		return;
+	cpu_us = hold_began_us == 0 ? 0 : meter_cpu_us() - hold_began_us;
+	SpinLockAcquire(&meter->mutex);
+	row = meter_row(hold_function);
+	row->file = hold_file;
+	row->function = hold_function;
+	row->holds++;
+	row->slow_holds += cpu_us > SLOW_US;
+	row->max_steps = Max(row->max_steps, hold.steps);
+	row->max_cpu_us = Max(row->max_cpu_us, cpu_us);
+	SpinLockRelease(&meter->mutex);
+	hold_function = NULL;
+}
+
+void
+qlog_meter_take(QlogMeterRow rows[QLOG_METER_CALLERS])
+{
+	SpinLockAcquire(&meter->mutex);
+	memcpy(rows, meter->rows, sizeof(meter->rows));
+	memset(meter->rows, 0, sizeof(meter->rows));
+	meter->timing = true;
+	SpinLockRelease(&meter->mutex);
+}
+
+#endif							/* QLOG_DEBUG */

@@ -1,0 +1,63 @@
+/*
+ * lock_meter.h
+ *		In a debug build: how this process holds the state lock, and the longest hold of each calling function.
+ *
+ * The wrappers of the state lock call in here.  In a normal build these calls compile to nothing.
+ */
+#ifndef QLOG_SHARED_LOCK_METER_H
+#define QLOG_SHARED_LOCK_METER_H
+
+#include "postgres.h"
+
+#include "storage/spin.h"
+
+#include "core/state/state.h"
+
+#ifdef QLOG_DEBUG
+
+#define QLOG_METER_CALLERS 512	/* well above the number of functions that take the lock */
+
+/* The holds of one function.  The strings are constants of the library, which all processes map at one address. */
+typedef struct QlogMeterRow
+{
+	const char *file;
+	const char *function;		/* NULL = the row is free */
+	uint64		holds;
+	uint64		slow_holds;		/* that took more than a millisecond of CPU time */
+	uint64		max_steps;
+	uint64		max_cpu_us;		/* not necessarily of the hold with most steps */
+} QlogMeterRow;
+
+/* In shared memory.  Reading the CPU clock is a system call, so holds are not timed until a test asks for it. */
+typedef struct QlogMeter
+{
+	slock_t		mutex;			/* guards the rows */
+	bool		timing;
+	QlogMeterRow rows[QLOG_METER_CALLERS];	/* a hash table by function */
+} QlogMeter;
+
+/* Set up a zeroed meter, in the postmaster. */
+extern void qlog_meter_init(QlogMeter *shared);
+
+/* Recovery is over and the state is about to be shared: its lock assertions are checked from now on. */
+extern void qlog_meter_watch(QcState *st);
+
+/* The named function has just taken the state lock. */
+extern void qlog_meter_begin(QcLockMode mode, const char *file, const char *function);
+
+/* The state lock is about to be released.  Never raises. */
+extern void qlog_meter_end(void);
+
+/* Copy all rows, free ones included, and begin to measure anew. */
+extern void qlog_meter_take(QlogMeterRow rows[QLOG_METER_CALLERS]);
+
+#else
+
+#define qlog_meter_init(shared) ((void) 0)
+#define qlog_meter_watch(st) ((void) 0)
+#define qlog_meter_begin(mode, file, function) ((void) 0)
+#define qlog_meter_end() ((void) 0)
+
+#endif							/* QLOG_DEBUG */
+
+#endif							/* QLOG_SHARED_LOCK_METER_H */

@@ -1,0 +1,47 @@
+/*
+ * debug.c
+ *		SQL functions of a debug build.  They are no part of the extension: a test declares them (test/perl/QlogNode.pm).
+ */
+#include "postgres.h"
+
+#ifdef QLOG_DEBUG
+
+#include "funcapi.h"
+#include "utils/builtins.h"
+
+#include "pg/shared/lock_meter.h"
+#include "pg/shared/shmem.h"
+
+PG_FUNCTION_INFO_V1(qlog_debug_holds);
+
+/*
+ * One row for each function that has held the state lock, in any process, since the previous call or the start of the
+ * server.  CPU time is measured from the first call on.
+ */
+Datum
+qlog_debug_holds(PG_FUNCTION_ARGS)
+{
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	QlogMeterRow *rows = palloc(QLOG_METER_CALLERS * sizeof(QlogMeterRow));
+
+	qlog_gate_check();
+	InitMaterializedSRF(fcinfo, 0);
+	qlog_meter_take(rows);
+	for (const QlogMeterRow *row = rows; row < rows + QLOG_METER_CALLERS; row++)
+	{
+		Datum		values[5];
+		bool		nulls[5] = {false};
+
+		if (row->function == NULL)
+			continue;
+		values[0] = CStringGetTextDatum(psprintf("%s:%s", row->file, row->function));
+		values[1] = Int64GetDatum((int64) row->holds);
+		values[2] = Int64GetDatum((int64) row->slow_holds);
+		values[3] = Int64GetDatum((int64) row->max_steps);
+		values[4] = Int64GetDatum((int64) row->max_cpu_us);
+		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+	}
+	return (Datum) 0;
+}
+
+#endif							/* QLOG_DEBUG */
