@@ -14,25 +14,6 @@
 #include "core/format/entry.h"
 #include "core/format/frame.h"
 
-const char *
-dump_kind_name(QcKind kind)
-{
-	switch (kind)
-	{
-		case QC_KIND_MESSAGES:
-			return "messages";
-		case QC_KIND_ENTRY:
-			return "entry";
-		case QC_KIND_STUB:
-			return "stub";
-		case QC_KIND_PAD:
-			return "pad";
-		case QC_KIND_SOLO:
-			return "solo";
-	}
-	return "unknown";
-}
-
 static bool
 holds_messages(const QcRecord *record)
 {

@@ -1,6 +1,6 @@
 /*
  * run.c
- *		Running qlog_dump: which path is what, and what all parts report through.
+ *		Running qlog_dump: which path is what.
  *
  * The I/O table is rooted at the directory given, or at the one that holds the file given.  A file is told by
  * its name: r<number>.qlog and any other name is a log file, *.qidx an index, *.qhsh its dedup ids, *.cut.* bytes that recovery cut
@@ -21,90 +21,6 @@
 #define PATH_SIZE 4096
 
 /* ---- what the other parts use ---- */
-
-bool
-dump_limit_reached(const Dump *dump)
-{
-	return !dump->options.verify && dump->shown >= dump->options.limit;
-}
-
-bool
-dump_shows_lines(const Dump *dump)
-{
-	return !dump->options.quiet && !dump->options.stats && !dump->options.verify;
-}
-
-void
-dump_fail(Dump *dump, const QcError *err)
-{
-	char		text[1024];
-
-	qc_error_format(err, text, sizeof(text));
-	fprintf(dump->errors, "qlog_dump: %s\n", text);
-	dump->failed = true;
-}
-
-void
-dump_damage(Dump *dump, DumpStats *stats, const char *path, uint64_t position, uint64_t bytes,
-			const char *reason)
-{
-	DumpRow    *row = &dump->row;
-
-	stats->damages++;
-	dump_row_begin(row, "damage");
-	dump_row_word(row, "path", path);
-	if (position != UINT64_MAX)
-		dump_row_u64(row, "at", position);
-	if (bytes > 0)
-		dump_row_u64(row, "bytes", bytes);
-	dump_row_word(row, "reason", reason);
-	dump_row_end(row);
-}
-
-/* The content of an open file. */
-static QcStatus
-read_whole(const QcIo *io, QcHandle handle, const char *path, DumpFile *file, QcError *err)
-{
-	uint64_t	size;
-	size_t		done = 0;
-	int			rc = io->size(io->context, handle, &size);
-
-	if (rc != 0)
-		return qc_error_sys(err, rc, path, "could not get the size of file");
-	file->bytes = size < SIZE_MAX ? malloc((size_t) size + 1) : NULL;
-	if (file->bytes == NULL)
-		return qc_error_at(err, QC_FULL, path, UINT64_MAX, "out of memory");
-	rc = io->read(io->context, handle, file->bytes, (size_t) size, 0, &done);
-	if (rc != 0)
-	{
-		free(file->bytes);
-		file->bytes = NULL;
-		return qc_error_sys(err, rc, path, "could not read file");
-	}
-	file->len = done;
-	return QC_OK;
-}
-
-QcStatus
-dump_read_file(Dump *dump, const char *path, DumpFile *file, QcError *err)
-{
-	const QcIo *io = dump->io;
-	QcHandle	handle;
-	QcStatus	status;
-	int			rc = io->open(io->context, path, 0, &handle);
-
-	*file = (DumpFile)
-	{
-		.path = path
-	};
-	if (rc == ENOENT)
-		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "file does not exist");
-	if (rc != 0)
-		return qc_error_sys(err, rc, path, "could not open file");
-	status = read_whole(io, handle, path, file, err);
-	io->close(io->context, handle);
-	return status;
-}
 
 /* ---- one file ---- */
 

@@ -8,6 +8,7 @@
 #include "sim_server.h"
 
 #include "core/checkpoint/rows.h"
+#include "core/dir/whole_file.h"
 #include "core/format/walrec.h"
 
 #include <errno.h>

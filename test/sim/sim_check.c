@@ -6,6 +6,7 @@
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -6,6 +6,7 @@
  */
 #include "sim_server.h"
 
+#include "core/delivery/attempt.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
 #include "sim_payload.h"

@@ -10,6 +10,8 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
+#include "core/state/range.h"
 
 #define POSITION_MAX 30
 

@@ -13,6 +13,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/commit/plan.h"
 #include "core/format/entry.h"
+#include "core/format/walrec.h"
 
 #define SEGMENT		65536
 #define STATE		(4u << 20)

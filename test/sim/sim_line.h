@@ -16,6 +16,11 @@
 #include "../unit/recovery.h"
 #include "sim_world.h"
 
+#include "core/base/error.h"
+#include "core/commit/ring.h"
+#include "core/recover/recover.h"
+#include "core/state/state.h"
+
 #define LINE_NODES		4		/* the last one is a backup that nobody starts; copies of it are */
 #define LINE_TIMELINES	24
 #define LINE_TXNS		600

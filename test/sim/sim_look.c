@@ -6,10 +6,12 @@
 #include "sim_server.h"
 
 #include "core/delivery/cursor.h"
+#include "core/delivery/due.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 #include "core/state/timer.h"
 
 #include <stdlib.h>

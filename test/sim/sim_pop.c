@@ -7,6 +7,8 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/pop.h"
+#include "core/delivery/standing.h"
 #include "core/state/index.h"
 #include "core/state/wait.h"
 #include "sim_payload.h"

@@ -10,6 +10,7 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
 #include "core/space/retain_pass.h"
+#include "core/state/range.h"
 
 #define READ_MAX	24			/* unread messages that one step takes */
 #define NOTES_MAX	8			/* partitions: segments are small here */

@@ -7,6 +7,8 @@
 #include "sim_server.h"
 
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
+#include "core/delivery/due.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
 #include "core/state/timer.h"

@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/io.h"
+
 int
 write_at(SimDisk *disk, const char *path, uint64_t position, const void *bytes, size_t len,
 		 bool sync)

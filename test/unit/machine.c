@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/delivery/flight.h"
+#include "core/delivery/pop.h"
 #include "core/state/log.h"
 
 #define SEGMENT		(64u << 20)

@@ -9,6 +9,8 @@
 #include "core/delivery/lane.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
+#include "core/state/range.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

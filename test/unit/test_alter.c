@@ -9,6 +9,7 @@
 
 #include "core/apply/alter.h"
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 #include "core/delivery/volume.h"
 #include "core/state/index.h"
 

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 #include "core/state/dedup.h"
 #include "unit.h"
 

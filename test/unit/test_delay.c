@@ -5,6 +5,7 @@
 #include "machine.h"
 
 #include "core/delivery/delay.h"
+#include "core/delivery/due.h"
 #include "core/state/timer.h"
 #include "unit.h"
 

@@ -5,6 +5,7 @@
  */
 #include "../sim/sim_disk.h"
 #include "core/dir/dir.h"
+#include "core/dir/whole_file.h"
 #include "core/state/log.h"
 #include "unit.h"
 

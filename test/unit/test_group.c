@@ -5,8 +5,11 @@
  */
 #include "machine.h"
 
+#include "core/apply/sweep.h"
 #include "core/delivery/group.h"
+#include "core/delivery/pop.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 
 #include <string.h>
 

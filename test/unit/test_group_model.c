@@ -13,9 +13,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/apply/sweep.h"
 #include "core/commit/order.h"
 #include "core/delivery/group.h"
+#include "core/delivery/pop.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 
 #define SEEDS		150
 #define STEPS		500

@@ -6,6 +6,7 @@
 #include "fixture.h"
 #include "core/apply/apply.h"
 #include "core/delivery/cursor.h"
+#include "core/delivery/flight.h"
 
 #include <stdlib.h>
 

@@ -6,6 +6,7 @@
 #include "fixture.h"
 
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 
 #include <string.h>
 

@@ -7,6 +7,7 @@
  */
 #include "fixture.h"
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 
 #define SHARDS 2
 

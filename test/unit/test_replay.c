@@ -14,13 +14,16 @@
 
 #include "core/apply/apply.h"
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 #include "core/checkpoint/rows.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/pop.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 #include "sim_random.h"
 
 #include <stdio.h>

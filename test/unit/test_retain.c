@@ -11,9 +11,12 @@
 #include <string.h>
 
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 #include "core/delivery/group.h"
+#include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 #include "core/space/retain_pass.h"
+#include "core/state/range.h"
 
 #define ALL UINT64_MAX
 

@@ -4,6 +4,7 @@
  */
 #include "machine.h"
 
+#include "core/delivery/due.h"
 #include "core/delivery/purge.h"
 #include "core/state/timer.h"
 

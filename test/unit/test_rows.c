@@ -8,6 +8,7 @@
 
 #include "machine.h"
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 #include "core/state/log.h"
 #include "sim_random.h"
 

@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/io.h"
+
 /* ---- data ---- */
 
 static void

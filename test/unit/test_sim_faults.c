@@ -8,6 +8,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "core/base/io.h"
+
 static void
 test_no_space(void)
 {

@@ -6,6 +6,7 @@
 #include "../sim/sim_disk.h"
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/dir.h"
+#include "core/dir/whole_file.h"
 #include "sample.h"
 #include "unit.h"
 

@@ -6,7 +6,12 @@
 #include "machine.h"
 
 #include "core/apply/catalog.h"
+#include "core/apply/deliver.h"
+#include "core/apply/sweep.h"
+#include "core/delivery/due.h"
+#include "core/delivery/pop.h"
 #include "core/state/log.h"
+#include "core/state/range.h"
 #include "core/state/timer.h"
 
 #include <stdio.h>

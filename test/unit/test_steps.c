@@ -7,6 +7,7 @@
 #include "machine.h"
 
 #include "core/delivery/delay.h"
+#include "core/delivery/due.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"
 

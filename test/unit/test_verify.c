@@ -4,6 +4,7 @@
  *		mending keeps the bytes and leaves a file without findings, whatever happens meanwhile.
  */
 #include "handmade.h"
+#include "core/dir/whole_file.h"
 #include "core/read/read.h"
 #include "core/read/verify.h"
 #include "unit.h"

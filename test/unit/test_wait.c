@@ -4,6 +4,7 @@
  */
 #include "../sim/sim_random.h"
 #include "core/delivery/group.h"
+#include "core/delivery/standing.h"
 #include "core/state/timer.h"
 #include "unit.h"
 #include "waiting.h"

@@ -5,7 +5,9 @@
 #include "waiting.h"
 
 #include "core/apply/catalog.h"
+#include "core/delivery/due.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/pop.h"
 #include "core/state/timer.h"
 
 #include <stdlib.h>

@@ -8,15 +8,9 @@
 #include <string.h>
 
 #include "core/apply/catalog.h"
-#include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
 #include "core/state/wait.h"
-
-static QcRef
-take(QcState *st, QcClass class, bool promised)
-{
-	return promised ? qc_mem_alloc_reserved(&st->mem, class) : qc_mem_alloc(&st->mem, class);
-}
 
 static QcStatus
 full(QcError *err)
@@ -28,7 +22,7 @@ bool
 qc_grant_add(QcState *st, QcRef *first, uint32_t *ngrants, const QcQueueAlterItem *item,
 			 bool promised)
 {
-	QcRef		ref = take(st, QC_CLASS_GRANT, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_GRANT, promised);
 	QcRef	   *at = first;
 
 	if (ref == 0)
@@ -60,7 +54,7 @@ QcStatus
 qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool promised, QcRef *alter,
 			  QcError *err)
 {
-	QcRef		ref = take(st, QC_CLASS_ALTER, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_ALTER, promised);
 	QcAlter    *made = QC_AT(st, QcAlter, ref);
 	QcStatus	status;
 
@@ -70,7 +64,7 @@ qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool promis
 	made->owner = fields->owner;
 	made->flags = fields->flags;
 	made->name_len = fields->name.len;
-	made->name = take(st, qc_mem_name_class(fields->name.len), promised);
+	made->name = qc_mem_take(&st->mem, qc_mem_name_class(fields->name.len), promised);
 	status = made->name == 0 ? full(err) :
 		qc_options_get(fields->options.bytes, fields->options.len, &made->options, err);
 	if (status != QC_OK)

@@ -9,13 +9,17 @@
 
 #include "core/apply/alter.h"
 #include "core/apply/catalog.h"
+#include "core/apply/deliver.h"
 #include "core/apply/repair.h"
+#include "core/apply/sweep.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
+#include "core/delivery/standing.h"
+#include "core/delivery/visible.h"
 
 #define OF_PARTITION offsetof(QcPending, of_partition)
 

@@ -22,22 +22,13 @@ extern QcQueue *qc_queue_load(QcState *st, uint64_t id, uint32_t database, const
 extern QcPartition *qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name,
 									  uint8_t lane);
 
-/* Copy a name into an object of its class; 0 when full. */
-extern QcRef qc_name_put(QcState *st, const QcStr *name, bool promised);
-
 /* The partition is about to be removed, and its queue is not: no partition that is made from now on begins before its end. */
 extern void qc_partition_outlive(QcState *st, const QcPartition *partition);
-
-/* Free a partition without entries that are not settled, with its cursors, or the items of a lane; false = the budget is used up. */
-extern bool qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget);
 
 /* The queue is dropped: its name is free at once, its rows are freed by qc_queue_sweep. */
 extern void qc_queue_kill(QcState *st, QcQueue *queue);
 
 /* Swap the queue's name with *name, a name object; both stay in use.	The new one is known from now on. */
 extern void qc_queue_rename(QcState *st, QcQueue *queue, QcRef *name, uint16_t *name_len);
-
-/* Free up to budget rows of dropped queues; true = more to do. */
-extern bool qc_queue_sweep(QcState *st, uint32_t budget);
 
 #endif							/* QC_APPLY_CATALOG_H */

@@ -14,12 +14,16 @@
 #include "core/checkpoint/rows.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
+#include "core/delivery/standing.h"
 #include "core/state/acked.h"
 #include "core/state/clock.h"
+#include "core/state/range.h"
 #include "core/state/timer.h"
 
 typedef struct Row
@@ -350,7 +354,7 @@ load_lease(Row *row, QcError *err)
 
 	if (r->bad || group == NULL)
 		return broken("lease", err);
-	lease = qc_lease_load(row->st, row->id1, queue, group);
+	lease = qc_lease_make(row->st, row->id1, queue, group, false);
 	if (lease == NULL)
 		return full(err);
 	lease->lease_us = (int64_t) qc_get_u64(r);
@@ -776,7 +780,7 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 		qc_lane_bind(st, QC_AT(st, QcOpen, ref));
 	for (QcRef ref = st->leases.head; ref != 0; ref = QC_AT(st, QcLease, ref)->all.next)
 	{
-		if (!qc_lease_start(st, QC_AT(st, QcLease, ref), monotonic))
+		if (!qc_lease_start(st, QC_AT(st, QcLease, ref), monotonic, false))
 			return full(err);
 	}
 	loaded_is_clean(st);

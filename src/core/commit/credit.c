@@ -9,8 +9,10 @@
 #include <assert.h>
 #include <string.h>
 
+#include "core/commit/admit.h"
 #include "core/commit/plan_int.h"
 #include "core/delivery/group.h"
+#include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 #include "core/state/index.h"
 

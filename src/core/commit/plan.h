@@ -17,11 +17,12 @@
 #define QC_COMMIT_PLAN_H
 
 #include "core/commit/ring.h"
+#include "core/dir/file_cache.h"
+#include "core/dir/log_files.h"
 #include "core/format/effect.h"
 #include "core/format/entry.h"
 #include "core/format/frame.h"
-
-#define QC_RECORD_RAW_TARGET 65536
+#include "core/format/record.h"
 
 /* Returns NULL when there is no memory; never jumps. */
 typedef void *(*QcAlloc) (void *context, size_t size);

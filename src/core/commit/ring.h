@@ -18,6 +18,7 @@
 
 #include <stdatomic.h>
 
+#include "core/dir/file_cache.h"
 #include "core/state/log.h"
 
 typedef struct QcPart

@@ -37,8 +37,7 @@ qc_lane_find(QcState *st, const QcPartition *lane, uint64_t position)
 QcLaneItem *
 qc_lane_add(QcState *st, QcPartition *lane, uint64_t position, bool promised)
 {
-	QcRef		ref = promised ? qc_mem_alloc_reserved(&st->mem, QC_CLASS_LANE_ITEM) :
-		qc_mem_alloc(&st->mem, QC_CLASS_LANE_ITEM);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_LANE_ITEM, promised);
 	QcLaneItem *item = QC_AT(st, QcLaneItem, ref);
 	QcRef	   *bucket = bucket_of(st, lane, position);
 

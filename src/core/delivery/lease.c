@@ -11,8 +11,9 @@
 #include <assert.h>
 #include <stddef.h>
 
-#include "core/delivery/group.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"
 
@@ -20,11 +21,10 @@
 #define ALL			offsetof(QcLease, all)
 #define OF_GROUP	offsetof(QcLease, of_group)
 
-static QcLease *
-create(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool promised)
+QcLease *
+qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool promised)
 {
-	QcRef		ref = promised ? qc_mem_alloc_reserved(&st->mem, QC_CLASS_LEASE) :
-		qc_mem_alloc(&st->mem, QC_CLASS_LEASE);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_LEASE, promised);
 	QcLease    *lease = QC_AT(st, QcLease, ref);
 	QcRef	   *bucket = qc_table_bucket(st, &st->lease_ids, qc_hash_id(id));
 
@@ -42,26 +42,13 @@ create(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool promised)
 	return lease;
 }
 
-/* Let the lease run for its time from now on; false = no memory, only for a lease that has no timer yet. */
-static bool
-start_clock(QcState *st, QcLease *lease, int64_t monotonic, bool promised)
+bool
+qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool promised)
 {
 	int64_t		when = lease->lease_us > INT64_MAX - monotonic ? INT64_MAX :
 		monotonic + lease->lease_us;
 
 	return qc_timer_arm_lease(st, lease, when, monotonic, promised);
-}
-
-bool
-qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic)
-{
-	return start_clock(st, lease, monotonic, false);
-}
-
-QcLease *
-qc_lease_load(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group)
-{
-	return create(st, id, queue, group, false);
 }
 
 void
@@ -98,105 +85,13 @@ qc_lease_end_if_empty(QcState *st, QcLease *lease)
 	return true;
 }
 
-/*
- * Would a delivery of this position pass over messages?  Live, none does; a replay does not follow one that came after a
- * seek which is not part of this server's history: what it passes over would never be delivered.
- */
-static bool
-skips(const QcPartition *partition, const QcCursor *cursor, uint64_t position)
-{
-	return position > cursor->fetch && cursor->fetch < partition->stable;
-}
-
-/* One run of a delivery. */
-static QcStatus
-deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverItem *run,
-			QcError *err)
-{
-	QcPartition *partition = qc_partition_by_id(st, run->partition);
-	QcGroup    *group = QC_AT(st, QcGroup, lease->group);
-	QcCursor   *cursor;
-	uint32_t	used;
-
-	if (partition == NULL)
-		return qc_error_set(err, QC_DAMAGED, "delivery from unknown partition %llu",
-							(unsigned long long) run->partition);
-	cursor = qc_group_cursor(st, group, partition, false, &used);
-	if (cursor == NULL)
-		return qc_error_set(err, apply->recovering ? QC_FULL : QC_DAMAGED,
-							"group %llu does not stand in partition %llu",
-							(unsigned long long) group->id, (unsigned long long) run->partition);
-	for (uint32_t i = 0; i < run->count; i++)
-	{
-		uint64_t	position = run->first + i;
-		QcSlot	   *slot;
-
-		if (apply->recovering && skips(partition, cursor, position))
-			continue;
-		slot = qc_cursor_take(st, cursor, position, run->attempt, !apply->recovering);
-		if (slot == NULL && apply->recovering)
-			continue;
-		if (slot == NULL)
-			return qc_error_set(err, QC_DAMAGED,
-								"delivery of position %llu of partition %llu does not fit the state",
-								(unsigned long long) position,
-								(unsigned long long) run->partition);
-		group->redelivered += run->attempt > 1;
-		qc_lease_attach(st, lease, slot);
-	}
-	qc_cursor_refresh(st, cursor);
-	return QC_OK;
-}
-
-QcStatus
-qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
-				 const QcApply *apply, QcError *err)
-{
-	QcQueue    *queue = qc_queue_by_id(st, deliver->queue);
-	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(st, queue, deliver->group);
-	QcLease    *lease;
-
-	if (group == NULL)
-		return qc_error_set(err, QC_NOTFOUND, "delivery to unknown queue %llu or group %llu",
-							(unsigned long long) deliver->queue,
-							(unsigned long long) deliver->group);
-	if (qc_lease_listed(st, deliver->lease) != NULL)
-		return qc_error_set(err, QC_EXISTS, "lease id is in use");
-	lease = create(st, deliver->lease, queue, group, !apply->recovering);
-	if (lease == NULL)
-		return qc_error_set(err, QC_FULL, "state memory is full");
-	lease->owner = apply->owner;
-	lease->lease_us = (int64_t) deliver->lease_us;
-	lease->leased_at = apply->created_at;
-	lease->delivered = apply->seq;
-	if (!start_clock(st, lease, apply->monotonic, !apply->recovering))
-		return qc_error_set(err, QC_FULL, "state memory is full");
-	for (uint32_t i = 0; i < effect->nitems; i++)
-	{
-		QcDeliverItem run;
-		QcStatus	status;
-
-		qc_effect_item(effect, i, &run);
-		status = deliver_run(st, apply, lease, &run, err);
-		if (status != QC_OK)
-			return status;
-	}
-	lease->taken = lease->nslots;
-	queue->popped += lease->nslots;
-	queue->last_pop = group->last_pop = apply->created_at;
-	qc_dirty_queue(st, queue);
-	qc_dirty_group(st, group);
-	(void) qc_lease_end_if_empty(st, lease);
-	return QC_OK;
-}
-
 void
 qc_lease_commit(QcState *st, QcLease *lease, int64_t monotonic)
 {
 	lease->owner = 0;
 	lease->committed = 1;
 	qc_dirty_lease(st, lease);
-	(void) start_clock(st, lease, monotonic, false);
+	(void) qc_lease_start(st, lease, monotonic, false);
 }
 
 void
@@ -204,7 +99,7 @@ qc_lease_renew(QcState *st, QcLease *lease, int64_t lease_us, int64_t monotonic)
 {
 	lease->lease_us = lease_us;
 	qc_dirty_lease(st, lease);
-	(void) start_clock(st, lease, monotonic, false);
+	(void) qc_lease_start(st, lease, monotonic, false);
 }
 
 void
@@ -220,7 +115,7 @@ qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic)
 {
 	lease->pin_seq = 0;
 	qc_dirty_lease(st, lease);
-	(void) start_clock(st, lease, monotonic, false);
+	(void) qc_lease_start(st, lease, monotonic, false);
 }
 
 /* Take the slot out of its lease. */

@@ -9,12 +9,8 @@
 #ifndef QC_DELIVERY_LEASE_H
 #define QC_DELIVERY_LEASE_H
 
-#include "core/apply/apply.h"
-#include "core/delivery/cursor.h"
-
-/* Deliver: new lease over these runs.	QC_FULL, QC_EXISTS, QC_DAMAGED. */
-extern QcStatus qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
-								 const QcApply *apply, QcError *err);
+#include "core/delivery/attempt.h"
+#include "core/state/state.h"
 
 /* The pop's transaction committed: the lease runs from now on. */
 extern void qc_lease_commit(QcState *st, QcLease *lease, int64_t monotonic);
@@ -60,12 +56,13 @@ extern void qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic);
 extern QcSlot *qc_lease_slot(QcState *st, const QcLease *lease, const QcPartition *partition,
 							 uint64_t position);
 
-/*
- * Load from a checkpoint row: an empty lease (NULL = full), slots attached one by one, then its clock started
- * (false = full).
- */
-extern QcLease *qc_lease_load(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group);
+/* Make an empty lease.  Returns NULL if the state memory is full. */
+extern QcLease *qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool promised);
+
+/* Add a leased message to the lease. */
 extern void qc_lease_attach(QcState *st, QcLease *lease, QcSlot *slot);
-extern bool qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic);
+
+/* Let the lease run for its time from now on.  Fails only if there is no memory for its first timer. */
+extern bool qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool promised);
 
 #endif							/* QC_DELIVERY_LEASE_H */

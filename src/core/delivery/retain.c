@@ -6,10 +6,13 @@
 
 #include <assert.h>
 
-#include "core/delivery/cursor.h"
-#include "core/delivery/group.h"
+#include "core/delivery/attempt.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
+#include "core/delivery/standing.h"
 #include "core/state/log.h"
+#include "core/state/range.h"
 #include "core/state/steps.h"
 
 /* Messages that are visible at [from, end). */
@@ -112,4 +115,16 @@ qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t en
 	uncount(st, partition, first, end);
 	qc_range_add(st, partition, first, end, true, promised);
 	move_cursors(st, partition);
+}
+
+void
+qc_retain_next_queue(QcState *st)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, st->retain_queue);
+
+	if (queue == NULL)
+		return;
+	st->retain_queue = queue->all.next;
+	queue = QC_AT(st, QcQueue, st->retain_queue);
+	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
 }

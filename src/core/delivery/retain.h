@@ -58,4 +58,7 @@ extern void qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
 extern void qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end,
 							bool promised);
 
+/* The walk goes on with the next queue: its present one goes away, or is done. */
+extern void qc_retain_next_queue(QcState *st);
+
 #endif							/* QC_DELIVERY_RETAIN_H */

@@ -5,10 +5,11 @@
 #include "core/delivery/retain.h"
 
 #include "core/base/mutant.h"
-#include "core/commit/plan.h"
-#include "core/delivery/cursor.h"
-#include "core/delivery/group.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
+#include "core/format/record.h"
+#include "core/state/range.h"
 
 #define SLOTS_MAX 4096			/* looked at by one judgement, all groups together */
 

@@ -7,7 +7,9 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 #include "core/state/index.h"
+#include "core/state/range.h"
 
 uint64_t
 qc_glance_ready(QcState *st, const QcGroup *group, const QcPartition *partition)

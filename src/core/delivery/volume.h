@@ -13,7 +13,7 @@
 #ifndef QC_DELIVERY_VOLUME_H
 #define QC_DELIVERY_VOLUME_H
 
-#include "core/commit/plan.h"
+#include "core/state/state.h"
 
 /* A record of the entry seq, which was just applied, is in the partition. */
 extern void qc_volume_add(QcState *st, QcPartition *partition, uint64_t seq, uint64_t bytes);
@@ -30,11 +30,7 @@ extern uint64_t qc_volume_queue(const QcState *st, const QcQueue *queue);
 /* What it keeps in its partitions, finished or not: what retention_bytes limits.	Shared lock is enough. */
 extern uint64_t qc_volume_kept(const QcQueue *queue);
 
-/*
- * Promise room for the plan's messages in their queues, or nothing: QC_PAUSED, QC_OVERFLOW.	 What the entry itself changes
- * of a queue counts, and what it makes is not limited yet.	Messages that a queue only moves within itself always may.
- */
-extern QcStatus qc_volume_promise(QcState *st, const QcPlan *plan, QcError *err);
-extern void qc_volume_unpromise(QcState *st, const QcPlan *plan);
+/* Bring the byte counts of a queue in line with its numbers of messages. */
+extern void qc_volume_level(QcState *st, QcQueue *queue);
 
 #endif							/* QC_DELIVERY_VOLUME_H */

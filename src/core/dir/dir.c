@@ -17,8 +17,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/dir/file_cache.h"
+#include "core/dir/log_files.h"
 #include "core/dir/text_file.h"
-#include "core/state/log.h"
+#include "core/dir/whole_file.h"
 
 #define IDENTITY_PATH	"IDENTITY"
 #define IDENTITY_TMP	"IDENTITY.tmp"
@@ -27,94 +29,6 @@
 #define FLOOR_PATH		"FLOOR"
 
 /* ---- small files ---- */
-
-/* Directory part of a path; "" is the data directory. */
-static void
-parent_of(char out[QC_PATH_MAX], const char *path)
-{
-	const char *slash = strrchr(path, '/');
-
-	(void) snprintf(out, QC_PATH_MAX, "%.*s", slash == NULL ? 0 : (int) (slash - path), path);
-}
-
-static QcStatus
-sync_parent(const QcIo *io, const char *path, QcError *err)
-{
-	char		parent[QC_PATH_MAX];
-	int			rc;
-
-	parent_of(parent, path);
-	rc = io->sync_directory(io->context, parent);
-	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not sync the directory of");
-}
-
-/*
- * Write a file that nobody reads yet, over what an earlier attempt left (whose name must not go meanwhile: it may be
- * what tells of the attempt), and sync it.
- */
-static QcStatus
-write_new(const QcIo *io, const char *path, const void *bytes, size_t len, QcError *err)
-{
-	QcIoSlice	slice = {bytes, len};
-	QcHandle	handle;
-	int			rc = io->open(io->context, path, QC_OPEN_WRITE | QC_OPEN_CREATE, &handle);
-
-	if (rc == EEXIST)
-		rc = io->open(io->context, path, QC_OPEN_WRITE, &handle);
-	if (rc != 0)
-		return qc_error_sys(err, rc, path, "could not create file");
-	rc = io->truncate(io->context, handle, 0);
-	if (rc == 0)
-		rc = io->write(io->context, handle, &slice, 1, 0);
-	if (rc == 0)
-		rc = io->sync(io->context, handle);
-	io->close(io->context, handle);
-	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not write file");
-}
-
-static QcStatus
-rename_synced(const QcIo *io, const char *from, const char *to, QcError *err)
-{
-	int			rc = io->rename(io->context, from, to);
-
-	if (rc != 0)
-		return qc_error_sys(err, rc, from, "could not rename file");
-	return sync_parent(io, to, err);
-}
-
-QcStatus
-qc_dir_write_file(const QcIo *io, const char *path, const void *bytes, size_t len, QcError *err)
-{
-	char		tmp[QC_PATH_MAX + 8];
-	QcStatus	status;
-
-	(void) snprintf(tmp, sizeof(tmp), "%s.tmp", path);
-	status = write_new(io, tmp, bytes, len, err);
-	return status == QC_OK ? rename_synced(io, tmp, path, err) : status;
-}
-
-QcStatus
-qc_dir_read_file(const QcIo *io, const char *path, void *buf, size_t cap, size_t *len, QcError *err)
-{
-	QcHandle	handle;
-	uint64_t	size = 0;
-	int			rc = io->open(io->context, path, 0, &handle);
-
-	*len = 0;
-	if (rc == ENOENT)
-		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "file does not exist");
-	if (rc != 0)
-		return qc_error_sys(err, rc, path, "could not open file");
-	rc = io->size(io->context, handle, &size);
-	if (rc == 0 && size <= cap)
-		rc = io->read(io->context, handle, buf, (size_t) size, 0, len);
-	io->close(io->context, handle);
-	if (rc != 0)
-		return qc_error_sys(err, rc, path, "could not read file");
-	if (size > cap)
-		return qc_error_at(err, QC_LIMIT, path, UINT64_MAX, "file is larger than %zu bytes", cap);
-	return QC_OK;
-}
 
 /* ---- IDENTITY, LANES, marker ---- */
 
@@ -348,7 +262,7 @@ remove_blank_log(const QcIo *io, QcLayout layout, uint64_t log, QcError *err)
 	qc_path_log(path, layout, log);
 	if (rc == 0)
 		rc = io->remove_directory(io->context, path);
-	return rc == 0 ? sync_parent(io, path, err) : qc_error_sys(err, rc, path, "could not remove");
+	return rc == 0 ? qc_dir_sync_parent(io, path, err) : qc_error_sys(err, rc, path, "could not remove");
 }
 
 /* SHARDS goes last, as it is what tells the logs of the creation from others. */
@@ -359,7 +273,7 @@ remove_shards(const QcIo *io, QcError *err)
 
 	if (rc == ENOENT)
 		return QC_OK;
-	return rc == 0 ? sync_parent(io, SHARDS_PATH, err) :
+	return rc == 0 ? qc_dir_sync_parent(io, SHARDS_PATH, err) :
 		qc_error_sys(err, rc, SHARDS_PATH, "could not remove");
 }
 
@@ -417,7 +331,7 @@ make_directories(const QcIo *io, QcError *err)
 		if (rc != 0 && rc != EEXIST)
 			return qc_error_sys(err, rc, names[i], "could not create directory");
 	}
-	return sync_parent(io, "qlog", err);
+	return qc_dir_sync_parent(io, "qlog", err);
 }
 
 /* The logs that stay as long as the directory. */
@@ -442,9 +356,9 @@ create(const QcIo *io, const QcDirChoice *choice, const QcIdentity *identity, Qc
 	char		text[QC_TEXT_MAX];
 	QcStatus	status;
 
-	status = write_new(io, IDENTITY_TMP, text, identity_text(text, identity), err);
+	status = qc_dir_write_new(io, IDENTITY_TMP, text, identity_text(text, identity), err);
 	if (status == QC_OK)
-		status = sync_parent(io, IDENTITY_TMP, err);
+		status = qc_dir_sync_parent(io, IDENTITY_TMP, err);
 	if (status == QC_OK)
 		status = make_directories(io, err);
 	if (status == QC_OK)
@@ -458,7 +372,7 @@ create(const QcIo *io, const QcDirChoice *choice, const QcIdentity *identity, Qc
 		status = make_logs(io, identity, err);
 	if (status == QC_OK)
 		status = write_marker(io, identity->node_id, err);
-	return status == QC_OK ? rename_synced(io, IDENTITY_TMP, IDENTITY_PATH, err) : status;
+	return status == QC_OK ? qc_dir_rename(io, IDENTITY_TMP, IDENTITY_PATH, err) : status;
 }
 
 /* The layout was chosen when the directory was made. */
@@ -509,7 +423,7 @@ check_complete(const QcIo *io, uint64_t system_identifier, const QcDirChoice *ch
 	free(files);
 
 	/* Whoever renamed these files may have died before it could sync the directory. */
-	return status == QC_OK ? sync_parent(io, IDENTITY_PATH, err) : status;
+	return status == QC_OK ? qc_dir_sync_parent(io, IDENTITY_PATH, err) : status;
 }
 
 QcStatus

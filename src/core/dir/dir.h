@@ -11,7 +11,6 @@
 #ifndef QC_DIR_DIR_H
 #define QC_DIR_DIR_H
 
-#include "core/dir/file_cache.h"
 #include "core/dir/site.h"
 
 #define QC_DIR_VERSION 1
@@ -70,13 +69,5 @@ extern QcStatus qc_dir_logs(const QcIo *io, QcLayout layout, uint64_t **logs, ui
 /* File ids in a log directory, sorted, malloc'ed by the callee. */
 extern QcStatus qc_dir_files(const QcIo *io, QcLayout layout, uint64_t log, uint64_t **files,
 							 uint32_t *nfiles, QcError *err);
-
-/* Write a small file so that after a crash it is old or new: tmp, sync, rename, sync directory. */
-extern QcStatus qc_dir_write_file(const QcIo *io, const char *path, const void *bytes, size_t len,
-								  QcError *err);
-
-/* Read a small file whole; QC_MISSING when absent, QC_LIMIT when larger than cap. */
-extern QcStatus qc_dir_read_file(const QcIo *io, const char *path, void *buf, size_t cap, size_t *len,
-								 QcError *err);
 
 #endif							/* QC_DIR_DIR_H */

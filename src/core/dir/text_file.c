@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "core/dir/dir.h"
+#include "core/dir/whole_file.h"
 
 /* Split off one line; false at the end of the text.  Its key and value are terminated in place. */
 static bool

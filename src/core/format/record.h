@@ -156,4 +156,7 @@ extern QcStatus qc_record_check_frames(const QcRecord *record, QcReader frames, 
 /* XXH3_64bits with seed 0: the only digest of files other than dedup hashes. */
 extern uint64_t qc_digest(const void *bytes, size_t len);
 
+/* A message record is closed once its frames have this many bytes. */
+#define QC_RECORD_RAW_TARGET 65536
+
 #endif							/* QC_FORMAT_RECORD_H */

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "core/dir/dir.h"
+#include "core/dir/whole_file.h"
 #include "core/format/derived.h"
 
 #define SEALED_SIZE (QC_DERIVED_HEAD_SIZE + QC_HASHES_CELL) /* head and seal */

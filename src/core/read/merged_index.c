@@ -15,6 +15,7 @@
 
 #include "core/base/array.h"
 #include "core/dir/dir.h"
+#include "core/dir/whole_file.h"
 #include "core/format/derived.h"
 #include "core/read/read.h"
 

@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include "core/dir/dir.h"
+#include "core/dir/whole_file.h"
 #include "core/read/hashes.h"
 #include "core/read/scan.h"
 

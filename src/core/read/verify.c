@@ -12,6 +12,7 @@
 
 #include "core/dir/dir.h"
 #include "core/dir/salt.h"
+#include "core/dir/whole_file.h"
 #include "core/format/entry.h"
 #include "core/read/scan.h"
 

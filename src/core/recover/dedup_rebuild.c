@@ -19,6 +19,7 @@
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/log.h"
+#include "core/state/range.h"
 
 /* The partition that a delayed message is for; false when it is there already, or was cancelled. */
 static bool

@@ -8,6 +8,7 @@
 
 #include "core/base/mutant.h"
 #include "core/delivery/cursor.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/purge.h"
 #include "core/format/effect.h"

@@ -3,6 +3,7 @@
  *		Inside reclaim: what its files share (reclaim.h is the contract).
  *
  *	 reclaim.c		the pass; which logs and files are looked at
+ *	 reclaim_seen.c	looking at a file, and the notes on it
  *	 reclaim_act.c	what was found is done: waiting, deleting, rewriting
  *	 reclaim_seal.c	closing the active file early
  */
@@ -103,5 +104,14 @@ extern QcStatus qc_reclaim_act(QcReclaimPass *pass, QcError *err);
 
 /* Close the active file early when that is due and worth it. */
 extern QcStatus qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err);
+
+/* Find or make the notes on a log. */
+extern QcStatus qc_reclaim_remember_log(QcReclaim *r, uint64_t log, QcLogSeen **made, QcError *err);
+
+/* Drop the notes on a log. */
+extern void qc_reclaim_forget_log(QcReclaim *r, uint64_t log);
+
+/* Drop the notes on all files of a log but the listed ones. */
+extern void qc_reclaim_keep_files(QcLogSeen *seen, const uint64_t *files, uint32_t n);
 
 #endif							/* QC_SPACE_RECLAIM_INT_H */

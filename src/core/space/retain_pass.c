@@ -154,18 +154,6 @@ qc_retain_begin(QcState *st)
 	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
 }
 
-void
-qc_retain_next_queue(QcState *st)
-{
-	QcQueue    *queue = QC_AT(st, QcQueue, st->retain_queue);
-
-	if (queue == NULL)
-		return;
-	st->retain_queue = queue->all.next;
-	queue = QC_AT(st, QcQueue, st->retain_queue);
-	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
-}
-
 /* Is the queue one whose messages may go now? */
 static bool
 is_open(const QcQueue *queue)

@@ -18,8 +18,8 @@
 #ifndef QC_SPACE_RETAIN_PASS_H
 #define QC_SPACE_RETAIN_PASS_H
 
-#include "core/commit/plan.h"
 #include "core/delivery/retain.h"
+#include "core/format/effect.h"
 
 #define QC_RETAIN_LOOK		500 /* partitions that a step looks at */
 #define QC_RETAIN_STEP		64	/* ... and notes */
@@ -97,8 +97,5 @@ extern uint32_t qc_retain_put(QcState *st, QcRetainStep *step, QcWriter *w);
  */
 extern void qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed,
 							int64_t before);
-
-/* The walk goes on with the next queue: its present one goes away, or is done. */
-extern void qc_retain_next_queue(QcState *st);
 
 #endif							/* QC_SPACE_RETAIN_PASS_H */

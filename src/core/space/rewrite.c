@@ -14,6 +14,7 @@
 #include "core/base/mutant.h"
 #include "core/dir/dir.h"
 #include "core/dir/salt.h"
+#include "core/dir/whole_file.h"
 
 #define WINDOW			(1024u * 1024)	/* read and written at a time */
 #define SYNC_BYTES		(4u * 1024 * 1024)	/* synced at a time, so that no sync of others waits

@@ -17,8 +17,7 @@ static QcIndexEntry *
 make(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
 	 uint64_t file, uint64_t position, uint32_t size, bool promised)
 {
-	QcRef		ref = promised ? qc_mem_alloc_reserved(&st->mem, QC_CLASS_INDEX) :
-		qc_mem_alloc(&st->mem, QC_CLASS_INDEX);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_INDEX, promised);
 	QcIndexEntry *entry = QC_AT(st, QcIndexEntry, ref);
 
 	if (entry == NULL)

@@ -11,16 +11,13 @@
  * the rest of the active file, or all of them into the files ahead, where each may waste up to the
  * largest outstanding record.
  *
- * State lock: everything except qc_log_create_files and qc_log_extend_io, which do I/O.
+ * All functions need the state lock.  The I/O is in core/dir/log_files.h.
  */
 #ifndef QC_STATE_LOG_H
 #define QC_STATE_LOG_H
 
-#include "core/dir/file_cache.h"
+#include "core/dir/log_files.h"
 #include "core/state/state.h"
-
-#define QC_EXTEND_MIN	65536
-#define QC_EXTEND_MAX	(16u * 1024 * 1024)
 
 typedef struct QcLog
 {
@@ -65,17 +62,6 @@ typedef struct QcPlace
 	uint64_t	position;
 	bool		rolled;			/* first record of its file: the header's first_seq must be written */
 } QcPlace;
-
-/* What somebody has to zero-fill before a credit can be given. */
-typedef struct QcExtend
-{
-	uint64_t	log;
-	uint64_t	file;
-	uint64_t	from;			/* 0 with create */
-	uint64_t	to;
-	uint64_t	least;			/* the smallest `to` that the credit needs, 0 = made ahead of need */
-	bool		create;
-} QcExtend;
 
 extern QcLog *qc_log_by_id(QcState *st, uint64_t id);
 
@@ -129,12 +115,6 @@ extern void qc_log_removal(QcState *st, bool *waits, bool *ready);
 extern void qc_log_abandon(QcState *st, QcLog *log);
 
 /*
- * Rename the directories to *.dead, sync their parents, unlink their files.	 No lock.  What fails is left, an unknown directory,
- * which the next start retires; the first failure is reported.
- */
-extern QcStatus qc_log_remove_files(QcFiles *files, const uint64_t *logs, uint32_t n, QcError *err);
-
-/*
  * The active file is closed though it has room, and the next one, which exists and is empty, becomes active.  false = not now:
  * nothing stands in the active one, there is no next one, or credits outstanding would not fit.
  */
@@ -164,17 +144,6 @@ extern void qc_log_uncredit(QcState *st, QcLog *log, uint64_t bytes);
 /* Take the next place for a record of this size out of the credit: cannot fail. */
 extern QcPlace qc_log_place(QcState *st, QcLog *log, uint64_t size, uint64_t segment_size);
 
-/* Zero-fill and sync (and create) as told; no lock held.	What was done of it is undone as far as possible when it fails. */
-extern QcStatus qc_log_extend_io(QcFiles *files, const QcExtend *extend, QcError *err);
 extern void qc_log_extended(QcState *st, const QcExtend *extend, uint64_t segment_size);
-
-/* Make the directory of a log, and those above it, synced; *existed = it was there. */
-extern QcStatus qc_log_make_directory(QcFiles *files, uint64_t log, bool *existed, QcError *err);
-
-/*
- * Make the directory of a new log with its first file (header, `allocated` zero-filled bytes), all of
- * it synced.  What an earlier unfinished attempt left is renamed to *.dead.
- */
-extern QcStatus qc_log_create_files(QcFiles *files, uint64_t log, uint64_t allocated, QcError *err);
 
 #endif							/* QC_STATE_LOG_H */

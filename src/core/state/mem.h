@@ -181,4 +181,11 @@ qc_mem_ref(const QcMem *mem, const void *object)
 		(QcRef) (((uintptr_t) object - (uintptr_t) mem) / QC_REF_UNIT);
 }
 
+/* Allocate an object out of a promise, or else out of free memory, which may fail with 0. */
+static inline QcRef
+qc_mem_take(QcMem *mem, QcClass class, bool promised)
+{
+	return promised ? qc_mem_alloc_reserved(mem, class) : qc_mem_alloc(mem, class);
+}
+
 #endif							/* QC_STATE_MEM_H */

@@ -9,7 +9,6 @@
 
 #include <xxhash.h>
 
-#include "core/delivery/cursor.h"
 #include "core/format/effect.h"
 #include "core/state/acked.h"
 #include "core/state/index.h"
@@ -124,15 +123,6 @@ qc_table_bucket(QcState *st, QcTable *table, uint64_t hash)
 
 	qc_assert_locked(st);
 	return &buckets[hash & (table->nbuckets - 1)];
-}
-
-uint64_t
-qc_hash_id(uint64_t id)
-{
-	id ^= id >> 33;
-	id *= UINT64_C(0xff51afd7ed558ccd);
-	id ^= id >> 33;
-	return id;
 }
 
 uint64_t
@@ -420,4 +410,38 @@ qc_free_row(QcState *st, QcClass class, QcRef ref, QcDirty *dirty)
 	}
 	dirty->flags |= QC_DIRTY_DELETED;
 	qc_mark_dirty(st, class, ref, dirty);
+}
+
+void
+qc_table_link(QcState *st, QcTable *table, uint64_t hash, QcRef ref, QcRef *next)
+{
+	QcRef	   *bucket = qc_table_bucket(st, table, hash);
+
+	*next = *bucket;
+	*bucket = ref;
+	table->count++;
+}
+
+void
+qc_table_unlink(QcState *st, QcTable *table, uint64_t hash, QcRef ref, size_t next_offset)
+{
+	QcRef	   *at = qc_table_bucket(st, table, hash);
+
+	while (*at != ref)
+	{
+		assert(*at != 0);
+		at = (QcRef *) ((uintptr_t) qc_mem_at(&st->mem, *at) + next_offset);
+	}
+	*at = *(QcRef *) ((uintptr_t) qc_mem_at(&st->mem, ref) + next_offset);
+	table->count--;
+}
+
+QcRef
+qc_name_put(QcState *st, const QcStr *name, bool promised)
+{
+	QcRef		ref = qc_mem_take(&st->mem, qc_mem_name_class(name->len), promised);
+
+	if (ref != 0 && name->len > 0)
+		memcpy(qc_mem_at(&st->mem, ref), name->bytes, name->len);
+	return ref;
 }

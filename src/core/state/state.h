@@ -30,8 +30,7 @@
 #ifndef QC_STATE_STATE_H
 #define QC_STATE_STATE_H
 
-#include "core/base/error.h"
-#include "core/base/io.h"
+#include "core/format/effect.h"
 #include "core/format/options.h"
 #include "core/state/mem.h"
 
@@ -757,7 +756,32 @@ extern void qc_list_insert(QcState *st, QcList *list, QcRef after, QcRef ref, si
 
 /* Hash tables, by ids and by (id, name). */
 extern QcRef *qc_table_bucket(QcState *st, QcTable *table, uint64_t hash);
-extern uint64_t qc_hash_id(uint64_t id);
 extern uint64_t qc_hash_name(uint64_t scope, const char *name, size_t len);
+
+/* How many messages more may be leased from the cursor. */
+static inline uint32_t
+qc_cursor_room(const QcState *st, const QcCursor *cursor)
+{
+	return st->max_slots > cursor->nleased ? st->max_slots - cursor->nleased : 0;
+}
+
+/* Put an object into a table; next is its chain field. */
+extern void qc_table_link(QcState *st, QcTable *table, uint64_t hash, QcRef ref, QcRef *next);
+
+/* Take an object out of a table; its chain field stands at byte next_offset. */
+extern void qc_table_unlink(QcState *st, QcTable *table, uint64_t hash, QcRef ref, size_t next_offset);
+
+/* Copy a name into an object of its class; 0 when full. */
+extern QcRef qc_name_put(QcState *st, const QcStr *name, bool promised);
+
+/* Spread the bits of an id over a hash value. */
+static inline uint64_t
+qc_hash_id(uint64_t id)
+{
+	id ^= id >> 33;
+	id *= UINT64_C(0xff51afd7ed558ccd);
+	id ^= id >> 33;
+	return id;
+}
 
 #endif							/* QC_STATE_STATE_H */

@@ -10,15 +10,11 @@
 #include <assert.h>
 #include <stddef.h>
 
-#include "core/delivery/cursor.h"
-#include "core/delivery/delay.h"
-#include "core/delivery/purge.h"
 #include "core/state/steps.h"
 #include "core/state/tree.h"
 #include "core/state/wait.h"
 
 #define LINK offsetof(QcTimer, link)
-#define REARM_US INT64_C(1000000)
 
 static void
 wheel_put(QcState *st, QcTimer *timer)
@@ -62,8 +58,7 @@ start(QcState *st, QcTimer *timer, int64_t when, int64_t monotonic)
 static QcRef
 arm(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t monotonic, bool promised)
 {
-	QcRef		ref = promised ? qc_mem_alloc_reserved(&st->mem, QC_CLASS_TIMER) :
-		qc_mem_alloc(&st->mem, QC_CLASS_TIMER);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_TIMER, promised);
 	QcTimer    *timer = QC_AT(st, QcTimer, ref);
 
 	if (timer == NULL)
@@ -142,8 +137,7 @@ qc_timer_take(QcState *st, QcLaneItem *item, bool promised)
 {
 	QcTimer    *timer;
 
-	item->timer = promised ? qc_mem_alloc_reserved(&st->mem, QC_CLASS_TIMER) :
-		qc_mem_alloc(&st->mem, QC_CLASS_TIMER);
+	item->timer = qc_mem_take(&st->mem, QC_CLASS_TIMER, promised);
 	timer = QC_AT(st, QcTimer, item->timer);
 	if (timer == NULL)
 		return false;
@@ -220,47 +214,6 @@ cascade(QcState *st, uint32_t budget, uint32_t *moved)
 	return true;
 }
 
-/* Fire one timer; true when it was a lease that is over, whose id is put. */
-static bool
-fire(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired)
-{
-	QcLease    *lease;
-	bool		held;
-
-	if (timer->kind == QC_TIMER_ITEM)
-	{
-		qc_delay_due(st, QC_AT(st, QcLaneItem, timer->target), monotonic);
-		return false;
-	}
-	if (timer->kind == QC_TIMER_SLOT)
-	{
-		QcSlot	   *slot = QC_AT(st, QcSlot, timer->target);
-		QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, slot->cursor)->partition);
-
-		if (qc_partition_stale(st, partition))
-		{
-			/* A purge has taken the slot, and this timer tells that it is in no list. */
-			qc_partition_touch(st, partition);
-			return false;
-		}
-		qc_timer_disarm(st, &slot->timer);
-		qc_slot_due(st, slot);
-		return false;
-	}
-	lease = QC_AT(st, QcLease, timer->target);
-	held = lease->owner != 0 || lease->pin_seq != 0;
-	*expired = lease->id;
-
-	/*
-	 * It keeps its timer, which is not armed anew: that could set wheel_tick while the wheel
-	 * turns.
-	 */
-	qc_list_remove(st, &st->wheel[timer->level][timer->bucket], lease->timer, LINK);
-	timer->tick = tick_of(held ? INT64_MAX : monotonic + REARM_US);
-	wheel_put(st, timer);
-	return !held;
-}
-
 /* First tick at or above wheel_tick at which a timer fires or a bucket is moved down; UINT64_MAX = never. */
 static uint64_t
 next_tick(QcState *st)
@@ -304,46 +257,6 @@ skip_empty(QcState *st, uint64_t now)
 	st->wheel_tick = next <= now ? next : now + 1;
 }
 
-uint32_t
-qc_timers_step(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *fired,
-			   uint64_t *expired, uint32_t max)
-{
-	uint64_t	now = (uint64_t) monotonic / QC_TICK_US;
-	uint32_t	n = 0;
-
-	*fired = 0;
-	qc_claims_run(st, monotonic);
-	while (st->ntimers > 0 && st->wheel_tick <= now)
-	{
-		QcList	   *list = &st->wheel[0][st->wheel_tick & (QC_WHEEL_SIZE - 1)];
-
-		/* What begins here comes down first: empty is only what remains empty then. */
-		if (!cascade(st, budget, fired))
-			return n;
-		while (list->head != 0)
-		{
-			if (n == max || *fired == budget)
-				return n;
-			qc_step(st);
-			if (fire(st, QC_AT(st, QcTimer, list->head), monotonic, &expired[n]))
-				n++;
-			(*fired)++;
-		}
-		st->wheel_tick++;
-		if (falling(st) == NULL)
-			skip_empty(st, now);
-	}
-	return n;
-}
-
-uint32_t
-qc_timers_run(QcState *st, int64_t monotonic, uint64_t *expired, uint32_t max)
-{
-	uint32_t	fired;
-
-	return qc_timers_step(st, monotonic, UINT32_MAX, &fired, expired, max);
-}
-
 int64_t
 qc_timers_next(QcState *st)
 {
@@ -367,4 +280,34 @@ qc_timers_awake(QcState *st)
 {
 	st->rest_until = INT64_MIN;
 	st->alarm = 0;
+}
+
+QcTimer *
+qc_timer_first_due(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *moved)
+{
+	uint64_t	now = (uint64_t) monotonic / QC_TICK_US;
+
+	while (st->ntimers > 0 && st->wheel_tick <= now)
+	{
+		QcList	   *list = &st->wheel[0][st->wheel_tick & (QC_WHEEL_SIZE - 1)];
+
+		/* The buckets that begin at this tick come down first, as they may fill the list. */
+		if (!cascade(st, budget, moved))
+			return NULL;
+		if (list->head != 0)
+			return QC_AT(st, QcTimer, list->head);
+		st->wheel_tick++;
+		if (falling(st) == NULL)
+			skip_empty(st, now);
+	}
+	return NULL;
+}
+
+void
+qc_timer_postpone(QcState *st, QcTimer *timer, int64_t when)
+{
+	/* Arming it anew could set wheel_tick while the wheel turns. */
+	qc_list_remove(st, &st->wheel[timer->level][timer->bucket], QC_REF(st, timer), LINK);
+	timer->tick = tick_of(when);
+	wheel_put(st, timer);
 }

@@ -31,17 +31,6 @@ extern void qc_timer_item_due(QcState *st, QcLaneItem *item);
 extern void qc_timer_disarm(QcState *st, QcRef *timer);
 
 /*
- * Fire what is due: waiting slots become deliverable; leases whose time is over are returned (at most max ids)
- * for the caller to log a release for each.  Such a lease is armed again a second later, so that a caller that
- * fails loses nothing.	One that is owned or pinned cannot expire: its clock starts anew when that ends.
- */
-extern uint32_t qc_timers_run(QcState *st, int64_t monotonic, uint64_t *expired, uint32_t max);
-
-/* As qc_timers_run, but fires, or moves down the wheel, at most `budget` timers; *fired tells how many it were. */
-extern uint32_t qc_timers_step(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *fired,
-							   uint64_t *expired, uint32_t max);
-
-/*
  * The one who runs the timers goes to sleep, until the time returned (as qc_timers_next).  From now on QcState.alarm is
  * set by whatever has to be looked at earlier; the one who sees it before giving up the state lock clears it and wakes
  * the sleeper.
@@ -63,5 +52,15 @@ qc_timers_call(QcState *st, int64_t when)
 
 /* When qc_timers_run should be called next, INT64_MAX when no timer is armed; may be early, never late. */
 extern int64_t qc_timers_next(QcState *st);
+
+/*
+ * Turn the wheel to the first timer that is due, and return it.  The caller must disarm or postpone
+ * it.  Timers that move down a level are added to *moved.  Returns NULL if no timer is due, or if
+ * *moved has reached the budget.
+ */
+extern QcTimer *qc_timer_first_due(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *moved);
+
+/* Move a timer that is on the wheel to a later time. */
+extern void qc_timer_postpone(QcState *st, QcTimer *timer, int64_t when);
 
 #endif							/* QC_STATE_TIMER_H */

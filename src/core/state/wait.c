@@ -11,7 +11,6 @@
 #include <assert.h>
 #include <stddef.h>
 
-#include "core/delivery/cursor.h"
 #include "core/format/effect.h"
 #include "core/state/timer.h"
 

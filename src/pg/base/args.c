@@ -11,9 +11,10 @@
 #include "utils/jsonfuncs.h"
 
 #include "pg/base/compat.h"
-#include "pg/shared/shmem.h"
 
 #include "core/base/json.h"
+#include "core/format/logfile.h"
+#include "core/format/options.h"
 
 /* Queue names that begin so are kept for qlog itself. */
 #define RESERVED_PREFIX "qlog."
@@ -29,29 +30,6 @@ qlog_encoding_check(void)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("queues need a database with encoding UTF8"),
 				 errdetail("The encoding of this database is %s.", GetDatabaseEncodingName())));
-}
-
-void
-qlog_enter_read(const char *function)
-{
-	if (qlog_shared == NULL)
-		qlog_gate_check();
-	PreventCommandDuringRecovery(function);
-	qlog_encoding_check();
-	qlog_gate_check();
-}
-
-void
-qlog_enter(const char *function)
-{
-	if (qlog_shared != NULL)
-	{
-		PreventCommandIfReadOnly(function);
-
-		/* What a parallel worker stages or leases would be nobody's when it ends. */
-		PreventCommandIfParallelMode(function);
-	}
-	qlog_enter_read(function);
 }
 
 void

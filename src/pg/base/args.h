@@ -26,15 +26,6 @@ typedef struct QlogName
 /* For "%.*s" in messages. */
 #define QLOG_NAME(name) (int) (name).len, (name).text
 
-/*
- * A function that changes queues begins: 55000 when not preloaded, 25006 on a standby or in a read-only transaction,
- * 25000 in a parallel worker, 0A000 in a database that is not UTF8, 57P03 when qlog is still recovering after qlog.recovery_wait.
- */
-extern void qlog_enter(const char *function);
-
-/* As qlog_enter for a function that only looks: allowed in read-only transactions. */
-extern void qlog_enter_read(const char *function);
-
 /* 0A000 unless the encoding of the database is UTF8. */
 extern void qlog_encoding_check(void);
 
@@ -83,23 +74,5 @@ extern Interval *qlog_interval_make(int64 us);
 
 /* The same error as a cast to json when text is not JSON. */
 extern void qlog_json_check(const char *text, int len);
-
-/* Between the core's clock (microseconds since the Unix epoch) and PostgreSQL's. */
-#define QLOG_EPOCH_DIFFERENCE \
-	((int64) (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
-
-static inline TimestampTz
-qlog_timestamptz(int64 unix_us)
-{
-	return unix_us - QLOG_EPOCH_DIFFERENCE;
-}
-
-/* The last years that PostgreSQL knows lie beyond the core's: they are the end of its time. */
-static inline int64
-qlog_unix_us(TimestampTz instant)
-{
-	return instant > PG_INT64_MAX - QLOG_EPOCH_DIFFERENCE ? PG_INT64_MAX :
-		instant + QLOG_EPOCH_DIFFERENCE;
-}
 
 #endif							/* QLOG_BASE_ARGS_H */

@@ -9,6 +9,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/args.h"
+#include "pg/base/times.h"
 
 static inline Datum
 qlog_text_datum(const void *bytes, size_t len)

@@ -12,8 +12,8 @@
 #include "utils/guc.h"
 
 #include "pg/base/fault.h"
+#include "pg/base/platform.h"
 #include "pg/base/stop.h"
-#include "pg/shared/syncfs.h"
 
 #include "core/dir/dir.h"
 

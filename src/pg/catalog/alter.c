@@ -8,6 +8,7 @@
 #include "utils/array.h"
 #include "utils/memutils.h"
 
+#include "pg/base/times.h"
 #include "pg/catalog/namelock.h"
 #include "pg/shared/shmem.h"
 

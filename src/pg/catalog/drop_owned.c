@@ -17,6 +17,7 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
 #include "pg/commit/xact_leases.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 static ProcessUtility_hook_type previous_hook = NULL;

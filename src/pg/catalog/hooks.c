@@ -24,6 +24,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/shared/backup.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 static object_access_hook_type previous_hook = NULL;

@@ -14,9 +14,11 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/base/times.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/room.h"
+#include "pg/shared/open_files.h"
 
 /* The newest entry of this process. */
 static uint64 last_seq;

@@ -14,10 +14,12 @@
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
 #include "pg/commit/flush.h"
+#include "pg/base/times.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/rmgr.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/disk.h"
+#include "pg/shared/open_files.h"
 
 #include "core/commit/order.h"
 

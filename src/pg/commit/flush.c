@@ -21,6 +21,8 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/shared/leader.h"
+#include "pg/base/times.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/syncfs.h"
 
 #define FILES_AT_ONCE	256

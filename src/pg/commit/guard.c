@@ -15,13 +15,14 @@
 #include "pg/base/compat.h"
 #include "pg/base/orphan.h"
 #include "pg/base/report.h"
-#include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/commit/append.h"
+#include "pg/commit/commit.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/rmgr.h"
 
+#include "core/apply/apply.h"
 #include "core/format/walrec.h"
 
 #define INSERT_SPINS 1000
@@ -78,15 +79,6 @@ void
 qlog_confirm_release(QlogConfirm *confirm)
 {
 	qlog_append_cancel(&confirm->small.plan);
-}
-
-void
-qlog_guard_flag(bool set)
-{
-	if (set)
-		MyProc->delayChkptFlags |= DELAY_CHKPT_START;
-	else
-		MyProc->delayChkptFlags &= ~DELAY_CHKPT_START;
 }
 
 /*

@@ -67,9 +67,6 @@ extern QcStatus qlog_decisions_log(bool all, QcError *err);
 /* A joint commit begins, and nothing is held: log a batch when too many wait. */
 extern void qlog_decisions_help(void);
 
-/* Set or clear the flag of this process.  State lock. */
-extern void qlog_guard_flag(bool set);
-
 /* Wait until every entry up to seq that goes to the WAL has its record inserted: only then may a barrier say so. */
 extern void qlog_guard_wait_inserted(uint64 seq);
 

@@ -15,6 +15,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/shared/disk.h"
+#include "pg/shared/open_files.h"
 
 #define EXTEND_WAIT_MS 100		/* after which the lock is tried again, called or not */
 

@@ -14,6 +14,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
+#include "pg/base/times.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/dedup.h"
 #include "pg/commit/dependency.h"
@@ -22,8 +23,9 @@
 #include "pg/commit/stage.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/shared/backup.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/in_use.h"
-#include "pg/shared/invalidation.h"
+#include "pg/shared/open_files.h"
 
 #include "core/delivery/lease.h"
 
@@ -574,12 +576,12 @@ on_transaction(XactEvent event, void *arg)
 			break;
 		case XACT_EVENT_COMMIT:
 			commit();
-			qlog_gone_follow();
+			qlog_files_catch_up();
 			qlog_backup_follow();
 			break;
 		case XACT_EVENT_ABORT:
 			rollback();
-			qlog_gone_follow();
+			qlog_files_catch_up();
 			qlog_backup_follow();
 			break;
 		case XACT_EVENT_PRE_PREPARE:

@@ -10,6 +10,8 @@
 
 #include "pg/base/args.h"
 #include "pg/base/row.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/open_files.h"
 
 #include "core/apply/repair.h"
 #include "core/delivery/lane.h"

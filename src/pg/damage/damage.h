@@ -3,7 +3,7 @@
  *		Damaged places and missing messages that were found since the server started.
  *
  * Damage concerns the messages that stood there, and nobody else: their queue goes on, and each of them is given up when a consumer
- * comes to it (pg/message/unreadable.h), or by qlog_repair.	A queue goes out of service (QcQueue.damaged) only where a start cannot tell how
+ * comes to it (pg/damage/unreadable.h), or by qlog_repair.	A queue goes out of service (QcQueue.damaged) only where a start cannot tell how
  * far its state is right.	The list here is for the view qlog_damage; the scrub worker makes it anew.
  *
  * Callers: pg/worker/scrub.c, pg/sql/pop.c, pg/sql/repair.c, pg/sql/verify.c.

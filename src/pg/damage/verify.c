@@ -16,6 +16,7 @@
 #include "pg/damage/damage.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/logfiles.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/snapshot.h"
 
 #include "core/delivery/lane.h"

@@ -11,6 +11,8 @@
 #include "utils/builtins.h"
 
 #include "pg/base/args.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/open_files.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_progress_verify);
 

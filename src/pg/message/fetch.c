@@ -11,6 +11,7 @@
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/shared/invalidation.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
 
 #include "core/space/live.h"
@@ -60,30 +61,29 @@ qlog_fetch_cache(QcReadCache *made)
 	qc_read_init(made, qlog_files(), cache_alloc, cache_release, NULL);
 }
 
+/* Drop the cached record and the last search result if they come from this file. */
+static void
+fetch_forget(uint64 log, uint64 file)
+{
+	if (log == QLOG_ALL_LOGS)
+		qc_read_end(&cache);
+	else
+		qc_read_forget(&cache, log, file);
+	if (log == QLOG_ALL_LOGS ||
+		(searched.location.log == log && (file == 0 || searched.location.file == file)))
+		searched.location.file = 0;
+}
+
 static void
 prepare_cache(void)
 {
 	if (!cache_ready)
+	{
 		qlog_fetch_cache(&cache);
+		qlog_files_on_forget(fetch_forget);
+	}
 	cache_ready = true;
-	qlog_gone_follow();
-}
-
-void
-qlog_fetch_forget(uint64 log, uint64 file)
-{
-	if (cache_ready)
-		qc_read_forget(&cache, log, file);
-	if (searched.location.log == log && (file == 0 || searched.location.file == file))
-		searched.location.file = 0;
-}
-
-void
-qlog_fetch_forget_all(void)
-{
-	if (cache_ready)
-		qc_read_end(&cache);
-	searched.location.file = 0;
+	qlog_files_catch_up();
 }
 
 /* A closed file was found without a good .qidx: have it made.	While another request stands, the next search tries again. */
@@ -206,8 +206,7 @@ qlog_fetch_try(const QlogSpot *spot, QcMessage *message, int64 *created_at, QcEr
 		}
 		again = true;
 		location = NULL;
-		qc_files_forget(qlog_files(), spot->location.log, 0);
-		qlog_fetch_forget(spot->location.log, 0);
+		qlog_files_forget(spot->location.log, 0);
 	}
 }
 
@@ -307,8 +306,7 @@ qlog_fetch_time(const QlogSpot *spot, int64 *created_at)
 	if (!read_header(spot, spot->location.file == 0 ? NULL : &spot->location, header))
 	{
 		/* Its file may have been rewritten since the place was noted. */
-		qc_files_forget(qlog_files(), spot->location.log, 0);
-		qlog_fetch_forget(spot->location.log, 0);
+		qlog_files_forget(spot->location.log, 0);
 		if (!read_header(spot, NULL, header))
 			return false;
 	}

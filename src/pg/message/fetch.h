@@ -58,10 +58,6 @@ extern bool qlog_fetch_walk(QcReadWalk *walk, uint64 *partition, QcLocation *loc
 /* As qlog_fetch; false = the message is gone, purged or expired since its place was noted. */
 extern bool qlog_fetch_if_there(const QlogSpot *spot, QcMessage *message, int64 *created_at);
 
-/* Forget what is remembered of a file of a log (0 = all of its files), or everything (pg/shared/invalidation.h). */
-extern void qlog_fetch_forget(uint64 log, uint64 file);
-extern void qlog_fetch_forget_all(void);
-
 /* size bytes of a record, from `at` on, unchecked.	false = its file was removed or rewritten; 58030 when they cannot be read. */
 extern bool qlog_fetch_bytes(const QcLocation *location, uint64 at, void *bytes, Size size);
 

@@ -15,6 +15,7 @@
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 
 /* The group's id in the state; false = there is no such group. */
 static bool

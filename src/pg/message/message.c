@@ -8,6 +8,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/commit/dedup.h"

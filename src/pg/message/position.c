@@ -7,10 +7,12 @@
 #include "miscadmin.h"
 
 #include "pg/commit/flush.h"
+#include "pg/base/times.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/cursor.h"
+#include "core/state/range.h"
 
 int64
 qlog_position_time(TimestampTz instant)

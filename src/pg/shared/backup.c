@@ -22,8 +22,8 @@
 #include <unistd.h>
 
 #include "pg/base/settings.h"
-#include "pg/commit/guard.h"
 #include "pg/shared/root.h"
+#include "pg/shared/shmem.h"
 
 #include "core/dir/dir.h"
 

@@ -18,6 +18,7 @@
 
 #include "pg/base/fault.h"
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/shared/shmem.h"
 
 #define LOOK_US		1000000		/* between two measurements */

@@ -12,7 +12,6 @@
 #include "storage/sinval.h"
 
 #include "pg/base/compat.h"
-#include "pg/message/fetch.h"
 #include "pg/shared/shmem.h"
 
 #define RING_MAX	64			/* who is further behind forgets everything */
@@ -101,26 +100,15 @@ qlog_gone_opened(void)
 		publish(followed + 1);
 }
 
-static bool
-has_files(void)
-{
-	const QcFiles *files = qlog_files();
-
-	for (int i = 0; i < QC_FILES_MAX; i++)
-		if (files->open[i].file != 0)
-			return true;
-	return false;
-}
-
-void
-qlog_gone_follow(void)
+bool
+qlog_gone_receive(QlogForgetFile forget)
 {
 	Noted		noted[RING_MAX];
 	uint64		count = pg_atomic_read_u64(&gone->count);
 	uint64		n;
 
 	if (likely(count == followed))
-		return;
+		return false;
 	qlog_lock_state_shared();
 	count = pg_atomic_read_u64(&gone->count);
 	n = count - followed;
@@ -128,17 +116,17 @@ qlog_gone_follow(void)
 		noted[i] = gone->ring[(followed + i) % RING_MAX];
 	qlog_unlock_state();
 	if (n > RING_MAX)
-	{
-		qc_files_close(qlog_files());
-		qlog_fetch_forget_all();
-	}
+		forget(QLOG_ALL_LOGS, 0);
 	for (uint64 i = 0; i < n && n <= RING_MAX; i++)
-	{
-		qc_files_forget(qlog_files(), noted[i].log, noted[i].file);
-		qlog_fetch_forget(noted[i].log, noted[i].file);
-	}
+		forget(noted[i].log, noted[i].file);
 	followed = count;
-	publish(has_files() ? followed + 1 : 0);
+	return true;
+}
+
+void
+qlog_gone_caught_up(bool has_files)
+{
+	publish(has_files ? followed + 1 : 0);
 }
 
 /* Our own workers look when they wake. */

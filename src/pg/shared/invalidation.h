@@ -27,10 +27,17 @@ extern uint64 qlog_gone_count(void);
 /* This process opens a file. */
 extern void qlog_gone_opened(void);
 
-/* Let go of what was noted since the last call.  Holds no lock of qlog's; never raises. */
-extern void qlog_gone_follow(void);
-
 /* Wake the processes that are behind and may have files open. */
 extern void qlog_gone_wake(void);
+
+/* Let go of a file of a log.  File 0 means all its files, and QLOG_ALL_LOGS every log. */
+typedef void (*QlogForgetFile) (uint64 log, uint64 file);
+#define QLOG_ALL_LOGS PG_UINT64_MAX
+
+/* Call forget for each file noted since the last call; false if there was none.  Takes the state lock. */
+extern bool qlog_gone_receive(QlogForgetFile forget);
+
+/* Tell reclaim that this process has caught up, and whether it still has files open. */
+extern void qlog_gone_caught_up(bool has_files);
 
 #endif							/* QLOG_SHARED_INVALIDATION_H */

@@ -14,6 +14,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/orphan.h"
+#include "pg/base/times.h"
 
 #include "core/apply/apply.h"
 

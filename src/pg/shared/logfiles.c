@@ -8,6 +8,7 @@
 
 #include "pg/base/report.h"
 #include "pg/shared/io.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
 
 /* Ids while the directory is read; nothing in here may raise. */

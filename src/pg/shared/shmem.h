@@ -24,8 +24,6 @@
 #include "utils/timestamp.h"
 
 #include "core/commit/ring.h"
-#include "core/dir/file_cache.h"
-#include "core/read/read.h"
 #include "core/state/state.h"
 #include "pg/shared/lock_meter.h"
 
@@ -236,21 +234,6 @@ extern QcRing *qlog_ring;
 /* The configuration of the block: what the checkpointer worker lays out anew before each recovery. */
 extern void qlog_shmem_reset(void);
 
-/* Set the gate and wake who waits for it; the error belongs to QLOG_GATE_FAILED. */
-extern void qlog_gate_set(QlogGate gate, const QcError *err);
-
-/* Of this process, made at first use. */
-extern QcFiles *qlog_files(void);
-
-/* Called by _PG_init while preloading: chains shmem_request_hook and shmem_startup_hook. */
-extern void qlog_shmem_init(void);
-
-/*
- * Wait up to qlog.recovery_wait until functions may work.	55000 when not preloaded (HINT), 57P03 when still
- * recovering, the gate's error when it failed.	 Interruptible.
- */
-extern void qlog_gate_check(void);
-
 /* Have a worker look again, if it is there. */
 extern void qlog_worker_wake(QlogWorkerKind kind);
 
@@ -280,14 +263,22 @@ qlog_unlock_state(void)
 		qlog_release_state();
 }
 
-/* Clocks for the core: wall (microseconds since the Unix epoch) and monotonic. */
-extern int64 qlog_now(void);
-extern int64 qlog_monotonic(void);
-
 /* The wall clock, for who judges ages: looks whether it was set.  State lock. */
 extern int64 qlog_now_looked(void);
 
 /* When it was, as far as is known, that the wall clock told `at` (core/state/clock.h). */
 extern int64 qlog_told(int64 at);
+
+/* Bytes of QlogShared, the state and the ring together. */
+extern Size qlog_shmem_size(void);
+
+/* Find the three, under AddinShmemInitLock.  Returns true if they were new and have been laid out. */
+extern bool qlog_shmem_attach(void);
+
+/* The duty is done nowhere at present. */
+#define QLOG_NOWHERE	QLOG_WORKER_COUNT
+
+/* Set or clear this process's DELAY_CHKPT_START, which holds back checkpoints of PostgreSQL. */
+extern void qlog_guard_flag(bool set);
 
 #endif							/* QLOG_SHARED_SHMEM_H */

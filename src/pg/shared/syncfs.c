@@ -5,7 +5,6 @@
 #include "pg/shared/syncfs.h"
 
 #include <sys/stat.h>
-#include <sys/utsname.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
@@ -15,6 +14,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/fault.h"
+#include "pg/base/platform.h"
 #include "pg/base/settings.h"
 #include "pg/shared/io.h"
 
@@ -80,22 +80,6 @@ qlog_syncfs_hold(void)
 	}
 }
 
-/* It does from Linux 5.8 on. */
-bool
-qlog_syncfs_reliable(void)
-{
-	static int	known = -1;
-	struct utsname name;
-	int			major = 0;
-	int			minor = 0;
-
-	if (known < 0)
-		known = uname(&name) == 0 && strcmp(name.sysname, "Linux") == 0 &&
-			sscanf(name.release, "%d.%d", &major, &minor) == 2 &&
-			(major > 5 || (major == 5 && minor >= 8));
-	return known == 1;
-}
-
 /* A descriptor from before anybody wrote there; -1 = there is none. */
 static int
 descriptor(const char *directory)
@@ -146,12 +130,6 @@ qlog_syncfs(void)
 void
 qlog_syncfs_hold(void)
 {
-}
-
-bool
-qlog_syncfs_reliable(void)
-{
-	return false;
 }
 
 int

@@ -20,7 +20,4 @@ extern void qlog_syncfs_hold(void);
  */
 extern int	qlog_syncfs(void);
 
-/* Can it be used: would it report failed write-back? */
-extern bool qlog_syncfs_reliable(void);
-
 #endif							/* QLOG_SHARED_SYNCFS_H */

@@ -15,6 +15,7 @@
 #include "storage/proc.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/times.h"
 
 #define WAKES_AT_ONCE 64
 

@@ -14,6 +14,7 @@
 #include "pg/catalog/partition.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/lease.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 /* Arguments. */

@@ -14,6 +14,7 @@
 #include "pg/catalog/alter.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/options.h"
+#include "pg/shared/gate.h"
 
 /* Arguments behind the queue. */
 enum

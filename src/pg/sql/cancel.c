@@ -11,11 +11,13 @@
 #include "utils/uuid.h"
 
 #include "pg/base/report.h"
+#include "pg/base/times.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/delay.h"

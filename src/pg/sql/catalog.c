@@ -15,9 +15,12 @@
 #include "utils/jsonb.h"
 #include "utils/lsyscache.h"
 
+#include "pg/base/times.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/options.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/group.h"

@@ -7,6 +7,7 @@
 #include "fmgr.h"
 
 #include "pg/base/args.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/snapshot.h"
 
 PG_FUNCTION_INFO_V1(qlog_checkpoint);

@@ -22,6 +22,7 @@
 #include "pg/commit/flush.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/group.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/lane.h"

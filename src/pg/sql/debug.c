@@ -9,6 +9,7 @@
 #include "funcapi.h"
 #include "utils/builtins.h"
 
+#include "pg/shared/gate.h"
 #include "pg/shared/lock_meter.h"
 #include "pg/shared/shmem.h"
 

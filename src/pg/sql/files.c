@@ -13,10 +13,13 @@
 
 #include "pg/base/args.h"
 #include "pg/commit/flush.h"
+#include "pg/base/times.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/backup.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/io.h"
 #include "pg/shared/logfiles.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
 
 #include "core/format/record.h"

@@ -13,6 +13,7 @@
 #include "utils/builtins.h"
 
 #include "pg/catalog/alter.h"
+#include "pg/shared/gate.h"
 
 /* Arguments. */
 enum

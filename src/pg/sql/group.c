@@ -12,9 +12,11 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "pg/base/times.h"
 #include "pg/catalog/namelock.h"
 #include "pg/message/group.h"
 #include "pg/message/position.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/purge.h"

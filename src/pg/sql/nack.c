@@ -11,6 +11,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/commit/append.h"
@@ -18,6 +19,7 @@
 #include "pg/commit/stage.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/lease.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 /* Arguments. */

@@ -18,11 +18,14 @@
 #include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/message/position.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
+#include "core/state/range.h"
 
 /* Arguments. */
 enum

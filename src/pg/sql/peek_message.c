@@ -18,12 +18,15 @@
 #include "pg/catalog/lookup.h"
 #include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/invalidation.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/cursor.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/purge.h"
+#include "core/state/range.h"
 
 /* Arguments. */
 enum

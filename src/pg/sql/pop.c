@@ -20,20 +20,24 @@
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/base/uuid.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/xact_leases.h"
+#include "pg/damage/unreadable.h"
 #include "pg/message/fetch.h"
 #include "pg/message/group.h"
 #include "pg/message/lease.h"
-#include "pg/message/unreadable.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
+#include "core/delivery/pop.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 
 /* Arguments. */
 enum

@@ -8,6 +8,7 @@
 #include "fmgr.h"
 
 #include "pg/catalog/lookup.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/purge.h"

@@ -19,6 +19,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/message.h"
+#include "pg/shared/gate.h"
 
 /* Arguments of queue_push_batch. */
 enum

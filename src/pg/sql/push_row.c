@@ -20,6 +20,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/message.h"
+#include "pg/shared/gate.h"
 
 PG_FUNCTION_INFO_V1(queue_push_row);
 

@@ -13,6 +13,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/options.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 /* Arguments. */

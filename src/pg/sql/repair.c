@@ -27,6 +27,8 @@
 #include "pg/damage/damage.h"
 #include "pg/damage/refused_start.h"
 #include "pg/damage/verify.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/snapshot.h"
 #include "pg/sql/repair_start.h"
 

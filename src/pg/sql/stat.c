@@ -19,6 +19,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/disk.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/view.h"

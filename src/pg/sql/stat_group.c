@@ -16,10 +16,12 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/fetch.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
 #include "core/delivery/view.h"
 #include "core/format/effect.h"
 

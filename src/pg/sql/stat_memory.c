@@ -9,6 +9,7 @@
 #include "utils/formatting.h"
 
 #include "pg/base/args.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_memory);

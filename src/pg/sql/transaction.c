@@ -21,6 +21,7 @@
 #include "pg/catalog/partition.h"
 #include "pg/message/lease.h"
 #include "pg/message/message.h"
+#include "pg/shared/gate.h"
 
 PG_FUNCTION_INFO_V1(queue_transaction);
 

@@ -14,7 +14,9 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/damage/verify.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/io.h"
+#include "pg/shared/open_files.h"
 
 #include "core/checkpoint/snapshot.h"
 

@@ -14,12 +14,15 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
+#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/group.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
 
 #include "core/delivery/group.h"
+#include "core/delivery/standing.h"
 
 /* Arguments. */
 enum

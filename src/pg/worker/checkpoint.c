@@ -28,10 +28,12 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/commit/flush.h"
+#include "pg/base/times.h"
 #include "pg/commit/guard.h"
 #include "pg/damage/refused_start.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/disk.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/io.h"
 #include "pg/shared/low_water.h"
 #include "pg/shared/snapshot.h"
@@ -40,6 +42,8 @@
 
 #include "core/checkpoint/rows.h"
 #include "core/dir/dir.h"
+
+#include "store/store.h"
 
 #define BATCH_MIN		(1024 * 1024)
 #define DIRTY_MAX		20000	/* rows from which a checkpoint is taken early */
@@ -54,7 +58,6 @@
 #define DISK_MS			1000	/* between looks at a disk that had no room */
 #define WHAT_FAILED		"could not recover"
 
-PGDLLEXPORT void qlog_checkpointer_main(Datum arg);
 
 /* A dump that is not stored yet. */
 typedef struct Batch
@@ -474,9 +477,8 @@ tell_last_seq(void)
 	(void) qlog_guard_barrier(seq);
 }
 
-/* What a shutdown finds unstored is stored then: the next start need not replay it. */
-static void
-last_checkpoint(QlogWorker *worker)
+void
+qlog_checkpointer_end(QlogWorker *worker)
 {
 	bool		urgent;
 
@@ -556,13 +558,11 @@ resume(QlogWorker *worker)
 		qlog_checkpoint_failed(worker, &err, "could not open the checkpoint store");
 }
 
-void
-qlog_checkpointer_main(Datum arg)
+bool
+qlog_checkpointer_begin(void)
 {
 	QlogWorker *worker = &qlog_shared->workers[QLOG_WORKER_CHECKPOINTER];
 
-	if (!qlog_process_begin((QlogWorkerKind) DatumGetInt32(arg)))
-		proc_exit(1);
 	(void) qlog_duty_take(QLOG_WORKER_CHECKPOINTER);
 	before_shmem_exit(leave, 0);
 	pg_atomic_write_u32(&qlog_shared->leaving, 0);
@@ -570,10 +570,5 @@ qlog_checkpointer_main(Datum arg)
 		resume(worker);
 	else
 		start(worker);
-	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
-	{
-		qlog_duties_run(QLOG_WORKER_CHECKPOINTER);
-		last_checkpoint(worker);
-	}
-	proc_exit(1);
+	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
 }

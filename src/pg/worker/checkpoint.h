@@ -5,11 +5,11 @@
 #ifndef QLOG_WORKER_CHECKPOINT_H
 #define QLOG_WORKER_CHECKPOINT_H
 
-#include "pg/worker/worker.h"
-
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/dir.h"
 #include "store/store.h"
+
+#include "pg/shared/shmem.h"
 
 /*
  * recover.c: open the directory, load the checkpoint, recover, open the gate.	The store stays open.  QC_OK, or why
@@ -82,5 +82,11 @@ extern bool qlog_upkeep_warm(QlogWorker *worker);
  */
 extern uint32 qlog_upkeep_removable(uint64 *logs, uint32 max);
 extern void qlog_upkeep_remove(QlogWorker *worker, const uint64 *logs, uint32 n);
+
+/* Recover the queues, or take over from an earlier checkpointer.  Returns whether the gate is open. */
+extern bool qlog_checkpointer_begin(void);
+
+/* Store a last checkpoint at shutdown, so that the next start has nothing to replay. */
+extern void qlog_checkpointer_end(QlogWorker *worker);
 
 #endif							/* QLOG_WORKER_CHECKPOINT_H */

@@ -14,6 +14,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/base/times.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/flush.h"
 #include "pg/message/fetch.h"

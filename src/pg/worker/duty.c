@@ -20,37 +20,13 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/orphan.h"
+#include "pg/base/times.h"
 #include "pg/shared/disk.h"
+#include "pg/worker/worker.h"
 
-PGDLLEXPORT void qlog_duties_main(Datum arg);
-
-static const QlogDutyStep steps[QLOG_WORKER_COUNT] = {
-	[QLOG_WORKER_CHECKPOINTER] = qlog_checkpointer_step,
-	[QLOG_WORKER_TIMER] = qlog_timer_step,
-	[QLOG_WORKER_SWEEPER] = qlog_sweeper_step,
-	[QLOG_WORKER_RETENTION] = qlog_retention_step,
-	[QLOG_WORKER_RECLAIM] = qlog_reclaim_step,
-	[QLOG_WORKER_SCRUB] = qlog_scrub_step
-};
-
+static const QlogDutyStep *steps;	/* by duty */
 static QlogWorkerKind self;		/* this process */
 static int	running = QLOG_WORKER_COUNT;	/* duty whose step is going on */
-
-static void
-wake_process(int process)
-{
-	const QlogProcess *other = &qlog_shared->processes[process];
-
-	if (process < QLOG_WORKER_COUNT && other->pid != 0)
-		SetLatch(&ProcGlobal->allProcs[other->pgprocno].procLatch);
-}
-
-void
-qlog_processes_wake(void)
-{
-	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
-		wake_process(i);
-}
 
 int64
 qlog_duty_left(int64 due)
@@ -77,7 +53,7 @@ leave(int code, Datum arg)
 		strlcpy(row->state, "gone", sizeof(row->state));
 	}
 	qlog_shared->processes[self].pid = 0;
-	wake_process(QLOG_WORKER_CHECKPOINTER);
+	qlog_process_wake(QLOG_WORKER_CHECKPOINTER);
 }
 
 bool
@@ -104,7 +80,7 @@ qlog_process_begin(QlogWorkerKind process)
 	before_shmem_exit(leave, 0);
 	(void) qlog_disk_entitle(true);
 	qlog_orphan_watch();
-	wake_process(QLOG_WORKER_CHECKPOINTER);
+	qlog_process_wake(QLOG_WORKER_CHECKPOINTER);
 	return true;
 }
 
@@ -151,7 +127,7 @@ held(int duty)
 	}
 	qlog_unlock_state();
 	if (home != (int) self)
-		wake_process(home);
+		qlog_process_wake(home);
 	return row->pid == MyProcPid;
 }
 
@@ -189,11 +165,12 @@ qlog_duty_yield(int64 timeout_ms)
 }
 
 void
-qlog_duties_run(QlogWorkerKind process)
+qlog_duties_run(const QlogDutyStep *table)
 {
+	steps = table;
 	while (!qlog_worker_shutdown())
 	{
-		int64		again = process == QLOG_WORKER_CHECKPOINTER ? qlog_launch() : -1;
+		int64		again = self == QLOG_WORKER_CHECKPOINTER ? qlog_launch() : -1;
 
 		for (int i = 0; i < QLOG_WORKER_COUNT && !qlog_worker_shutdown(); i++)
 		{
@@ -205,14 +182,4 @@ qlog_duties_run(QlogWorkerKind process)
 		else
 			qlog_worker_interrupts();
 	}
-}
-
-/* A process that was started by the launcher, which does so when the gate is open. */
-void
-qlog_duties_main(Datum arg)
-{
-	if (!qlog_process_begin((QlogWorkerKind) DatumGetInt32(arg)))
-		proc_exit(0);
-	qlog_duties_run(self);
-	proc_exit(1);
 }

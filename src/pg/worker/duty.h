@@ -10,10 +10,7 @@
 #ifndef QLOG_WORKER_DUTY_H
 #define QLOG_WORKER_DUTY_H
 
-#include "pg/worker/worker.h"
-
-/* The duty is done nowhere at present. */
-#define QLOG_NOWHERE	QLOG_WORKER_COUNT
+#include "pg/shared/shmem.h"
 
 /*
  * The step of a duty: what is due now.	 Returns in how many milliseconds it wants to be called again, 0 = at once, -1 =
@@ -47,16 +44,13 @@ extern bool qlog_process_begin(QlogWorkerKind process);
 extern bool qlog_duty_take(QlogWorkerKind duty);
 
 /* Do the duties whose home is this process, until the server wants it to end. */
-extern void qlog_duties_run(QlogWorkerKind process);
+extern void qlog_duties_run(const QlogDutyStep *table);
 
 /*
  * For a duty that takes long: let those go first that are more urgent and have the same process, and sleep for this long
  * otherwise.  Called outside of transactions, holding no lock and nothing that another duty may take away.
  */
 extern void qlog_duty_yield(int64 timeout_ms);
-
-/* Have all processes look at the homes. */
-extern void qlog_processes_wake(void);
 
 /* launch.c: have processes started, and duties find their home.	 Milliseconds until it is to be called again. */
 extern int64 qlog_launch(void);
@@ -69,8 +63,5 @@ extern void qlog_launcher_register(void);
 
 /* launch.c: at the start of the server: is there a place for the first process?	 Otherwise qlog cannot serve. */
 extern void qlog_launch_check(void);
-
-/* Raise that there was none, if that is so. */
-extern void qlog_launch_refuse(void);
 
 #endif							/* QLOG_WORKER_DUTY_H */

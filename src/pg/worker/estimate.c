@@ -10,9 +10,12 @@
 
 #include "utils/memutils.h"
 
+#include "pg/base/times.h"
 #include "pg/message/group.h"
+#include "pg/worker/worker.h"
 
 #include "core/delivery/group.h"
+#include "core/delivery/standing.h"
 
 #define PAUSE_US INT64CONST(10000000)	/* after what failed */
 

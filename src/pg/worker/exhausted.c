@@ -13,11 +13,13 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/commit/append.h"
 #include "pg/message/dead_letter.h"
 
+#include "core/delivery/attempt.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
 

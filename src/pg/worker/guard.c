@@ -29,7 +29,9 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/commit/guard.h"
+#include "pg/worker/worker.h"
 
 #define RETRY_MS	1000
 #define RELIEF_MS	200			/* how long a relief may take to come */

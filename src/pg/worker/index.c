@@ -16,7 +16,10 @@
 
 #include "pg/base/settings.h"
 #include "pg/commit/flush.h"
+#include "pg/base/times.h"
 #include "pg/shared/io.h"
+#include "pg/shared/open_files.h"
+#include "pg/worker/worker.h"
 
 #include "core/read/hashes.h"
 #include "core/read/merged_index.h"

@@ -19,6 +19,8 @@
 #include "utils/memutils.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/times.h"
+#include "pg/worker/worker.h"
 
 #define RESTART_SECONDS 1
 #define OTHERS		4			/* places that are left to others, as long as we have as many */
@@ -240,16 +242,4 @@ qlog_launch_check(void)
 			(errmsg("qlog: %s", row->last_error),
 			 errdetail("Queues cannot be used until the server is restarted with room for at least one worker of qlog."),
 			 errhint("Raise \"max_worker_processes\", and list qlog first in \"shared_preload_libraries\".")));
-}
-
-void
-qlog_launch_refuse(void)
-{
-	if (qlog_shared->no_launcher)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("qlog is out of service"),
-				 errdetail("There was no place for its background worker when the server started: \"max_worker_processes\" is %d.",
-						   max_worker_processes),
-				 errhint("Raise \"max_worker_processes\", list qlog first in \"shared_preload_libraries\", and restart the server.")));
 }

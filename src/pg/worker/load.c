@@ -15,10 +15,13 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/base/times.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/io.h"
 
 #include "core/checkpoint/rows.h"
+
+#include "store/store.h"
 
 void
 qlog_store_path(char path[MAXPGPATH])

@@ -19,11 +19,13 @@
 #include "pg/base/stop.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/room.h"
+#include "pg/base/times.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/invalidation.h"
 #include "pg/shared/low_water.h"
 #include "pg/shared/snapshot.h"
+#include "pg/worker/worker.h"
 
 #include "core/checkpoint/rows.h"
 #include "core/space/reclaim.h"

@@ -24,14 +24,18 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/base/times.h"
 #include "pg/commit/rmgr.h"
 #include "pg/damage/refused_start.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/copy_check.h"
 #include "pg/shared/io.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/root.h"
 #include "pg/shared/syncfs.h"
+#include "pg/worker/worker.h"
 
+#include "core/dir/whole_file.h"
 #include "core/recover/dedup_rebuild.h"
 #include "core/recover/recover.h"
 

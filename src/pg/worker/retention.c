@@ -13,6 +13,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
@@ -22,6 +23,7 @@
 
 #include "core/delivery/cursor.h"
 #include "core/space/retain_pass.h"
+#include "core/state/range.h"
 
 #define STRIDE_MAX	4096		/* positions between two looks at the age of a message */
 #define LOOKS_MAX	512			/* for one edge; what is beyond is for the next pass */

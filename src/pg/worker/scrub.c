@@ -17,10 +17,13 @@
 
 #include "pg/base/args.h"
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/damage/damage.h"
 #include "pg/damage/verify.h"
 #include "pg/shared/logfiles.h"
+#include "pg/shared/open_files.h"
 #include "pg/shared/snapshot.h"
+#include "pg/worker/worker.h"
 
 #include "core/state/log.h"
 

@@ -1,6 +1,6 @@
 /*
  * snapshot.c
- *		The checkpointer worker's snapshots (core/checkpoint/snapshot.h), and those who wait for them.
+ *		The checkpointer worker's snapshots (core/checkpoint/snapshot.h).
  *
  * A snapshot is a copy of the rows of the store, read in one transaction of LMDB, so it needs no lock and nobody waits for
  * it.  It is written beside and gets its name, and older ones go, while no base backup runs.  The new one is there before an
@@ -12,18 +12,19 @@
 #include "storage/procsignal.h"
 #include "utils/memutils.h"
 
-#include "pg/base/args.h"
 #include "pg/base/compat.h"
 #include "pg/base/fault.h"
-#include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/base/times.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/io.h"
-#include "pg/shared/snapshot.h"
+#include "pg/worker/worker.h"
 
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/dir.h"
+
+#include "store/store.h"
 
 #define WISH_MS			1000	/* between two snapshots that somebody waits for to have space back */
 #define COST_FACTOR		20		/* and at least this many times as long as the last one took */
@@ -50,25 +51,6 @@ static Taken last;
 static QcSnapshotWriter *writer;
 
 /* ---- the floor ---- */
-
-uint64
-qlog_start_floor(void)
-{
-	uint64		floor;
-
-	qlog_lock_state_shared();
-	floor = qc_start_floor(qlog_state);
-	qlog_unlock_state();
-	return floor;
-}
-
-void
-qlog_snapshot_wish(void)
-{
-	if (pg_atomic_exchange_u32(&qlog_shared->snapshot_wish, 1) == 0 &&
-		pg_atomic_exchange_u32(&qlog_shared->resting, 0) != 0)
-		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
-}
 
 /* The oldest snapshot kept holds the floor; before there is one nothing may go, unless none is wanted. */
 static void
@@ -307,65 +289,10 @@ qlog_snapshot_take(QlogWorker *worker, QsStore *store)
 	answer(asked);
 }
 
-/* ---- asking for one ---- */
-
 void
 qlog_checkpoint_failed(QlogWorker *worker, const QcError *err, const char *what)
 {
 	qlog_worker_error(worker, err, what);
 	pg_atomic_fetch_add_u32(&qlog_shared->checkpoint_failures, 1);
 	ConditionVariableBroadcast(&qlog_shared->checkpoint_cv);
-}
-
-/* Something failed since: what is asked for cannot be had now. */
-static void
-raise_failure(uint32 failures)
-{
-	QlogWorker	worker = qlog_shared->workers[QLOG_WORKER_CHECKPOINTER];
-
-	if (pg_atomic_read_u32(&qlog_shared->checkpoint_failures) == failures)
-		return;
-	worker.last_error[sizeof(worker.last_error) - 1] = '\0';
-	ereport(ERROR,
-			(errcode(ERRCODE_IO_ERROR),
-			 errmsg("the checkpoint could not be taken"),
-			 worker.last_error[0] == '\0' ? 0 : errdetail("%s.", worker.last_error)));
-}
-
-/* Wait until *done has reached the number. */
-static void
-wait_for(pg_atomic_uint32 *done, uint32 number)
-{
-	uint32		failures = pg_atomic_read_u32(&qlog_shared->checkpoint_failures);
-
-	ConditionVariablePrepareToSleep(&qlog_shared->checkpoint_cv);
-	while ((int32) (pg_atomic_read_u32(done) - number) < 0)
-	{
-		ConditionVariableSleep(&qlog_shared->checkpoint_cv, QLOG_WAIT_EVENT("QlogCheckpoint"));
-		raise_failure(failures);
-	}
-	ConditionVariableCancelSleep();
-}
-
-static uint32
-ask(pg_atomic_uint32 *asked)
-{
-	uint32		number = pg_atomic_add_fetch_u32(asked, 1);
-
-	pg_atomic_write_u32(&qlog_shared->resting, 0);
-	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
-	return number;
-}
-
-uint64
-qlog_checkpoint_now(bool snapshot)
-{
-	uint64		mark;
-
-	wait_for(&qlog_shared->checkpoints_done, ask(&qlog_shared->checkpoints_asked));
-	(void) log_bytes(&mark);
-	if (!snapshot)
-		return mark;
-	wait_for(&qlog_shared->snapshots_done, ask(&qlog_shared->snapshots_asked));
-	return pg_atomic_read_u64(&qlog_shared->snapshot_mark);
 }

@@ -5,6 +5,7 @@
 #include "pg/worker/start_retry.h"
 
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/damage/refused_start.h"
 #include "pg/shared/io.h"
 #include "pg/shared/root.h"

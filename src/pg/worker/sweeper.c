@@ -26,9 +26,11 @@
 #include "utils/memutils.h"
 
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/catalog/alter.h"
 #include "pg/catalog/list.h"
 #include "pg/commit/append.h"
+#include "pg/worker/worker.h"
 
 #define MISSING_MAX 1024		/* per scan; more are found by the next ones */
 

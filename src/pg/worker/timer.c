@@ -15,9 +15,11 @@
 #include "utils/memutils.h"
 
 #include "pg/commit/append.h"
+#include "pg/base/times.h"
 #include "pg/worker/duty.h"
 
 #include "core/delivery/delay.h"
+#include "core/delivery/due.h"
 #include "core/delivery/lease.h"
 #include "core/state/timer.h"
 

@@ -10,10 +10,14 @@
 
 #include "pg/base/settings.h"
 #include "pg/commit/room.h"
+#include "pg/base/times.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/invalidation.h"
+#include "pg/shared/open_files.h"
+#include "pg/worker/worker.h"
 
 #include "core/apply/catalog.h"
+#include "core/apply/sweep.h"
 #include "core/delivery/group.h"
 #include "core/state/dedup.h"
 

@@ -14,7 +14,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/compat.h"
-#include "pg/shared/invalidation.h"
+#include "pg/shared/open_files.h"
 
 #define SERVER_WORKERS	8		/* PostgreSQL's default of max_worker_processes */
 
@@ -75,7 +75,7 @@ qlog_worker_error(QlogWorker *worker, const QcError *err, const char *what)
 void
 qlog_worker_interrupts(void)
 {
-	qlog_gone_follow();
+	qlog_files_catch_up();
 	if (ProcSignalBarrierPending)
 		ProcessProcSignalBarrier();
 	if (ConfigReloadPending)
@@ -101,4 +101,20 @@ bool
 qlog_worker_shutdown(void)
 {
 	return ShutdownRequestPending;
+}
+
+void
+qlog_process_wake(int process)
+{
+	const QlogProcess *other = &qlog_shared->processes[process];
+
+	if (process < QLOG_WORKER_COUNT && other->pid != 0)
+		SetLatch(&ProcGlobal->allProcs[other->pgprocno].procLatch);
+}
+
+void
+qlog_processes_wake(void)
+{
+	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
+		qlog_process_wake(i);
 }

@@ -34,4 +34,10 @@ extern void qlog_worker_interrupts(void);
 /* SIGTERM has come. */
 extern bool qlog_worker_shutdown(void);
 
+/* Set the latch of a process of qlog, if it runs. */
+extern void qlog_process_wake(int process);
+
+/* Have all processes look at the homes. */
+extern void qlog_processes_wake(void);
+
 #endif							/* QLOG_WORKER_WORKER_H */

@@ -9,8 +9,8 @@
  *
  * Caller: pg/sql/pop.c.
  */
-#ifndef QLOG_MESSAGE_UNREADABLE_H
-#define QLOG_MESSAGE_UNREADABLE_H
+#ifndef QLOG_DAMAGE_UNREADABLE_H
+#define QLOG_DAMAGE_UNREADABLE_H
 
 #include "pg/commit/stage.h"
 #include "pg/message/fetch.h"
@@ -59,4 +59,4 @@ extern void qlog_unread_note(QlogUnread *unread, const QlogQueue *queue, const Q
 /* Give back what was noted of this lease of the current transaction. */
 extern void qlog_unread_give_back(QlogUnread *unread, const QlogQueue *queue, uint64 lease);
 
-#endif							/* QLOG_MESSAGE_UNREADABLE_H */
+#endif							/* QLOG_DAMAGE_UNREADABLE_H */

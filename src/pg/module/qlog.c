@@ -15,8 +15,9 @@
 #include "pg/catalog/hooks.h"
 #include "pg/commit/rmgr.h"
 #include "pg/commit/xact.h"
-#include "pg/shared/shmem.h"
+#include "pg/module/startup.h"
 #include "pg/worker/duty.h"
+#include "pg/worker/worker.h"
 
 PG_MODULE_MAGIC;
 

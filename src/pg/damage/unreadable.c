@@ -2,7 +2,7 @@
  * unreadable.c
  *		Noting and giving back messages that cannot be read.
  */
-#include "pg/message/unreadable.h"
+#include "pg/damage/unreadable.h"
 
 #include "miscadmin.h"
 

@@ -1,0 +1,102 @@
+/*
+ * deliver.c
+ *		The deliver effect: the messages that a pop has chosen become a lease.
+ */
+#include "core/apply/deliver.h"
+
+#include "core/delivery/attempt.h"
+#include "core/delivery/lease.h"
+#include "core/delivery/ready.h"
+#include "core/delivery/standing.h"
+
+/*
+ * Would a delivery of this position pass over messages?  Live, none does; a replay does not follow one that came after a
+ * seek which is not part of this server's history: what it passes over would never be delivered.
+ */
+static bool
+skips(const QcPartition *partition, const QcCursor *cursor, uint64_t position)
+{
+	return position > cursor->fetch && cursor->fetch < partition->stable;
+}
+
+/* One run of a delivery. */
+static QcStatus
+deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverItem *run,
+			QcError *err)
+{
+	QcPartition *partition = qc_partition_by_id(st, run->partition);
+	QcGroup    *group = QC_AT(st, QcGroup, lease->group);
+	QcCursor   *cursor;
+	uint32_t	used;
+
+	if (partition == NULL)
+		return qc_error_set(err, QC_DAMAGED, "delivery from unknown partition %llu",
+							(unsigned long long) run->partition);
+	cursor = qc_group_cursor(st, group, partition, false, &used);
+	if (cursor == NULL)
+		return qc_error_set(err, apply->recovering ? QC_FULL : QC_DAMAGED,
+							"group %llu does not stand in partition %llu",
+							(unsigned long long) group->id, (unsigned long long) run->partition);
+	for (uint32_t i = 0; i < run->count; i++)
+	{
+		uint64_t	position = run->first + i;
+		QcSlot	   *slot;
+
+		if (apply->recovering && skips(partition, cursor, position))
+			continue;
+		slot = qc_cursor_take(st, cursor, position, run->attempt, !apply->recovering);
+		if (slot == NULL && apply->recovering)
+			continue;
+		if (slot == NULL)
+			return qc_error_set(err, QC_DAMAGED,
+								"delivery of position %llu of partition %llu does not fit the state",
+								(unsigned long long) position,
+								(unsigned long long) run->partition);
+		group->redelivered += run->attempt > 1;
+		qc_lease_attach(st, lease, slot);
+	}
+	qc_cursor_refresh(st, cursor);
+	return QC_OK;
+}
+
+QcStatus
+qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
+				 const QcApply *apply, QcError *err)
+{
+	QcQueue    *queue = qc_queue_by_id(st, deliver->queue);
+	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(st, queue, deliver->group);
+	QcLease    *lease;
+
+	if (group == NULL)
+		return qc_error_set(err, QC_NOTFOUND, "delivery to unknown queue %llu or group %llu",
+							(unsigned long long) deliver->queue,
+							(unsigned long long) deliver->group);
+	if (qc_lease_listed(st, deliver->lease) != NULL)
+		return qc_error_set(err, QC_EXISTS, "lease id is in use");
+	lease = qc_lease_make(st, deliver->lease, queue, group, !apply->recovering);
+	if (lease == NULL)
+		return qc_error_set(err, QC_FULL, "state memory is full");
+	lease->owner = apply->owner;
+	lease->lease_us = (int64_t) deliver->lease_us;
+	lease->leased_at = apply->created_at;
+	lease->delivered = apply->seq;
+	if (!qc_lease_start(st, lease, apply->monotonic, !apply->recovering))
+		return qc_error_set(err, QC_FULL, "state memory is full");
+	for (uint32_t i = 0; i < effect->nitems; i++)
+	{
+		QcDeliverItem run;
+		QcStatus	status;
+
+		qc_effect_item(effect, i, &run);
+		status = deliver_run(st, apply, lease, &run, err);
+		if (status != QC_OK)
+			return status;
+	}
+	lease->taken = lease->nslots;
+	queue->popped += lease->nslots;
+	queue->last_pop = group->last_pop = apply->created_at;
+	qc_dirty_queue(st, queue);
+	qc_dirty_group(st, group);
+	(void) qc_lease_end_if_empty(st, lease);
+	return QC_OK;
+}

@@ -1,0 +1,250 @@
+/*
+ * sweep.c
+ *		Freeing the objects of dropped queues, groups and partitions, a few at a time.
+ */
+#include "core/apply/sweep.h"
+
+#include <assert.h>
+#include <stddef.h>
+
+#include "core/apply/alter.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/lane.h"
+#include "core/delivery/lease.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/retain.h"
+#include "core/state/dedup.h"
+#include "core/state/index.h"
+#include "core/state/log.h"
+#include "core/state/range.h"
+
+#define ALL			offsetof(QcQueue, all)
+#define OF_QUEUE	offsetof(QcPartition, of_queue)
+
+#define SLOTS_PER_ROW 16		/* of a cursor that is freed: so many cost as much as a row */
+
+/* Scans of groups, and sweeps of dead ones, that have come as far as this partition go on behind it. */
+static void
+move_scans(QcState *st, const QcPartition *partition, QcRef first)
+{
+	for (QcGroup *group = QC_AT(st, QcGroup, first); group != NULL;
+		 group = QC_AT(st, QcGroup, group->next))
+	{
+		if (group->scan == QC_REF(st, partition))
+			group->scan = partition->of_queue.next;
+	}
+}
+
+bool
+qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+	QcRef		ref = QC_REF(st, partition);
+	QcRef		next;
+
+	if (*budget == 0 || !qc_lane_sweep(st, partition, budget))
+		return false;
+	*budget -= *budget > 0;
+	qc_partition_touch(st, partition);
+	move_scans(st, partition, queue->groups);
+	move_scans(st, partition, st->dead_groups);
+	if (st->retain_partition == ref)
+		st->retain_partition = partition->of_queue.next;
+	if (partition->lane == QC_LANE_NONE)
+		queue->visible -= partition->visible;
+	for (QcRef c = partition->cursors; c != 0; c = next)
+	{
+		next = QC_AT(st, QcCursor, c)->next;
+		qc_cursor_free(st, QC_AT(st, QcCursor, c));
+	}
+	partition->cursors = 0;
+	qc_range_free(st, partition);
+	qc_log_died(st, queue);
+	qc_index_forget(st, partition);
+	qc_table_unlink(st, &st->partition_names,
+				  qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
+				  ref, offsetof(QcPartition, name_next));
+	qc_table_unlink(st, &st->partition_ids, qc_hash_id(partition->id), ref,
+				  offsetof(QcPartition, id_next));
+	qc_list_remove(st, &queue->partitions, ref, OF_QUEUE);
+	queue->npartitions -= partition->lane == QC_LANE_NONE;
+	qc_mem_free(&st->mem, qc_mem_name_class(partition->name_len), partition->name);
+	partition->name = 0;
+	qc_free_row(st, QC_CLASS_PARTITION, ref, &partition->dirty);
+	return true;
+}
+
+/* Take the group's cursor out of a partition and free it; returns what that cost. */
+static uint32_t
+free_cursor(QcState *st, QcPartition *partition, const QcGroup *group)
+{
+	QcRef		of_group = QC_REF(st, group);
+	QcRef	   *at = &partition->cursors;
+	QcCursor   *cursor;
+	uint32_t	cost;
+
+	qc_partition_touch(st, partition);
+	while ((cursor = QC_AT(st, QcCursor, *at)) != NULL && cursor->group != of_group)
+		at = &cursor->next;
+	if (cursor == NULL)
+		return 1;
+	cost = 1 + cursor->nslots / SLOTS_PER_ROW;
+	*at = cursor->next;
+	qc_cursor_free(st, cursor);
+	return cost;
+}
+
+/* The group's dead letters go with it; false = an entry that adds to them is not settled. */
+static bool
+free_lane(QcState *st, QcGroup *group, uint32_t *budget)
+{
+	QcPartition *lane = qc_partition_by_id(st, group->dead_partition);
+	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
+
+	if (lane == NULL)
+		return true;
+	if (lane->pending.head != 0 || queue->pins > 0)
+		return false;
+	return qc_partition_free(st, lane, budget);
+}
+
+void
+qc_group_free(QcState *st, QcGroup *group)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
+	QcRef		lease;
+
+	/* What a seek ended stays listed until its time is over. */
+	while ((lease = group->leases.head) != 0)
+		qc_lease_destroy(st, QC_AT(st, QcLease, lease));
+	group->deleted_queue_id = queue->id;
+	if (group->name != 0)
+		qc_mem_free(&st->mem, qc_mem_name_class(group->name_len), group->name);
+	group->name = 0;
+	qc_free_row(st, QC_CLASS_GROUP, QC_REF(st, group), &group->dirty);
+}
+
+/* Free rows of one dead group; true = nothing but the group itself is left. */
+static bool
+sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
+{
+	QcPartition *partition;
+
+	while ((partition = QC_AT(st, QcPartition, group->scan)) != NULL)
+	{
+		uint32_t	cost = free_cursor(st, partition, group);
+
+		group->scan = partition->of_queue.next;
+		*budget -= cost < *budget ? cost : *budget;
+		if (*budget == 0)
+			return false;
+	}
+	return free_lane(st, group, budget);
+}
+
+bool
+qc_group_sweep(QcState *st, uint32_t budget)
+{
+	QcRef	   *at = &st->dead_groups;
+
+	while (*at != 0)
+	{
+		QcGroup    *group = QC_AT(st, QcGroup, *at);
+
+		/* A queue that goes away takes its groups along. */
+		if (QC_AT(st, QcQueue, group->queue)->state == QC_QUEUE_DEAD ||
+			!sweep_group(st, group, &budget))
+		{
+			if (budget == 0)
+				return true;
+			at = &group->next;
+			continue;
+		}
+		*at = group->next;
+		qc_group_free(st, group);
+	}
+	return false;
+}
+
+void
+qc_group_free_dead(QcState *st, const QcQueue *queue)
+{
+	QcRef	   *at = &st->dead_groups;
+	QcRef		of_queue = QC_REF(st, queue);
+
+	while (*at != 0)
+	{
+		QcGroup    *group = QC_AT(st, QcGroup, *at);
+
+		if (group->queue != of_queue)
+		{
+			at = &group->next;
+			continue;
+		}
+		*at = group->next;
+		qc_group_free(st, group);
+	}
+}
+
+static void
+queue_free(QcState *st, QcQueue *queue)
+{
+	QcRef		ref = QC_REF(st, queue);
+	QcLog	   *log = QC_AT(st, QcLog, queue->log);
+	QcRef		next;
+
+	if (log != NULL)
+	{
+		assert(log->nqueues > 0);
+		if (--log->nqueues == 0)
+			qc_log_abandon(st, log);
+	}
+
+	for (QcRef g = queue->groups; g != 0; g = next)
+	{
+		next = QC_AT(st, QcGroup, g)->next;
+		qc_group_free(st, QC_AT(st, QcGroup, g));
+	}
+	queue->groups = 0;
+	qc_group_free_dead(st, queue);
+	qc_grants_free(st, queue->grants);
+	queue->grants = 0;
+	qc_table_unlink(st, &st->queue_ids, qc_hash_id(queue->id), ref, offsetof(QcQueue, id_next));
+	if (st->retain_queue == ref)
+		qc_retain_next_queue(st);
+	qc_list_remove(st, &st->queues, ref, ALL);
+	qc_mem_free(&st->mem, qc_mem_name_class(queue->name_len), queue->name);
+	queue->name = 0;
+	qc_free_row(st, QC_CLASS_QUEUE, ref, &queue->dirty);
+}
+
+bool
+qc_queue_sweep(QcState *st, uint32_t budget)
+{
+	QcRef	   *at = &st->dead_queues;
+
+	while (*at != 0)
+	{
+		QcQueue    *queue = QC_AT(st, QcQueue, *at);
+		QcPartition *partition;
+
+		if (qc_dedup_free_all(st, queue, budget))
+			return true;
+		while ((partition = QC_AT(st, QcPartition, queue->partitions.head)) != NULL &&
+			   partition->pending.head == 0 && queue->pins == 0)
+		{
+			if (!qc_partition_free(st, partition, &budget))
+				return true;
+		}
+
+		/* An open entry or a credit still points at a partition: come back when it is gone. */
+		if (partition != NULL || queue->pins > 0)
+		{
+			at = &queue->name_next;
+			continue;
+		}
+		*at = queue->name_next;
+		queue_free(st, queue);
+	}
+	return false;
+}

@@ -1,0 +1,30 @@
+/*
+ * sweep.h
+ *		Freeing the objects of dropped queues, groups and partitions, a few at a time.
+ *
+ * A drop only marks its queue or group as dead, so it costs the same whatever the size. A worker
+ * then calls these functions with a budget that bounds each hold of the lock.
+ *
+ * All functions need the state lock.
+ */
+#ifndef QC_APPLY_SWEEP_H
+#define QC_APPLY_SWEEP_H
+
+#include "core/state/state.h"
+
+/* Free a partition without entries that are not settled, with its cursors, or the items of a lane; false = the budget is used up. */
+extern bool qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget);
+
+/* Free the group object: no cursor is left. */
+extern void qc_group_free(QcState *st, QcGroup *group);
+
+/* Free up to budget rows of dead groups; true = more to do. */
+extern bool qc_group_sweep(QcState *st, uint32_t budget);
+
+/* Free the dead groups of a queue whose partitions are gone. */
+extern void qc_group_free_dead(QcState *st, const QcQueue *queue);
+
+/* Free up to budget rows of dropped queues; true = more to do. */
+extern bool qc_queue_sweep(QcState *st, uint32_t budget);
+
+#endif							/* QC_APPLY_SWEEP_H */

@@ -1,0 +1,76 @@
+/*
+ * due.c
+ *		What happens when a timer fires: a lease expires, or a retry or a delayed message comes due.
+ */
+#include "core/delivery/due.h"
+
+#include "core/delivery/attempt.h"
+#include "core/delivery/delay.h"
+#include "core/delivery/purge.h"
+#include "core/state/steps.h"
+#include "core/state/timer.h"
+#include "core/state/wait.h"
+
+#define REARM_US INT64_C(1000000)
+
+/* Fire one timer; true when it was a lease that is over, whose id is put. */
+static bool
+fire(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired)
+{
+	QcLease    *lease;
+	bool		held;
+
+	if (timer->kind == QC_TIMER_ITEM)
+	{
+		qc_delay_due(st, QC_AT(st, QcLaneItem, timer->target), monotonic);
+		return false;
+	}
+	if (timer->kind == QC_TIMER_SLOT)
+	{
+		QcSlot	   *slot = QC_AT(st, QcSlot, timer->target);
+		QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, slot->cursor)->partition);
+
+		if (qc_partition_stale(st, partition))
+		{
+			/* A purge has taken the slot, and this timer tells that it is in no list. */
+			qc_partition_touch(st, partition);
+			return false;
+		}
+		qc_timer_disarm(st, &slot->timer);
+		qc_slot_due(st, slot);
+		return false;
+	}
+	lease = QC_AT(st, QcLease, timer->target);
+	held = lease->owner != 0 || lease->pin_seq != 0;
+	*expired = lease->id;
+	qc_timer_postpone(st, timer, held ? INT64_MAX : monotonic + REARM_US);
+	return !held;
+}
+
+uint32_t
+qc_timers_run(QcState *st, int64_t monotonic, uint64_t *expired, uint32_t max)
+{
+	uint32_t	fired;
+
+	return qc_timers_step(st, monotonic, UINT32_MAX, &fired, expired, max);
+}
+
+uint32_t
+qc_timers_step(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *fired,
+			   uint64_t *expired, uint32_t max)
+{
+	QcTimer    *timer;
+	uint32_t	n = 0;
+
+	*fired = 0;
+	qc_claims_run(st, monotonic);
+	while ((timer = qc_timer_first_due(st, monotonic, budget, fired)) != NULL &&
+		   n < max && *fired < budget)
+	{
+		qc_step(st);
+		if (fire(st, timer, monotonic, &expired[n]))
+			n++;
+		(*fired)++;
+	}
+	return n;
+}

@@ -1,0 +1,43 @@
+/*
+ * pop.h
+ *		Choosing the messages that a pop takes.
+ *
+ * A pop takes cursors from the head of the ready list (ready.h) and moves them to its tail, so its
+ * cost depends on the batch alone. The choice becomes a lease when its deliver effect is applied.
+ *
+ * All functions need the state lock.
+ */
+#ifndef QC_DELIVERY_POP_H
+#define QC_DELIVERY_POP_H
+
+#include "core/state/state.h"
+
+/* One run of a delivery, as the deliver effect lists it. */
+typedef struct QcRun
+{
+	uint64_t	partition;
+	uint64_t	first;
+	uint32_t	count;
+	uint32_t	attempt;		/* of this delivery, 1 = first */
+} QcRun;
+
+typedef struct QcPopRequest
+{
+	QcQueue    *queue;
+	QcGroup    *group;
+	QcPartition *partition;		/* NULL = any */
+	uint32_t	batch;			/* messages at most */
+	uint32_t	max_partitions;
+	bool		look;			/* nothing will be taken: the order of the ready list stays */
+} QcPopRequest;
+
+/*
+ * Choose what to deliver without changing anything but the order of the ready list (not even that for a look: the same
+ * request then finds the same messages again).  *nruns runs (at most max_runs) are put, *nruns set; returns the number
+ * of messages, 0 = nothing to deliver now.  Only deliverable cursors stand in the ready list, so the cost depends on the
+ * batch alone.
+ */
+extern uint32_t qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs,
+							  uint32_t max_runs, uint32_t *nruns);
+
+#endif							/* QC_DELIVERY_POP_H */

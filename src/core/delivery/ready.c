@@ -1,0 +1,103 @@
+/*
+ * ready.c
+ *		The ready list of a consumer group: the cursors that have something to deliver now.
+ */
+#include "core/delivery/ready.h"
+
+#include <assert.h>
+#include <stddef.h>
+
+#include "core/state/steps.h"
+#include "core/state/wait.h"
+
+#define OF_LEASE	offsetof(QcSlot, of_lease)
+
+#define READY		offsetof(QcCursor, ready)
+
+static bool
+deliverable(const QcState *st, const QcCursor *cursor)
+{
+	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
+	bool		fresh = cursor->fetch < partition->stable;
+
+	if (qc_cursor_room(st, cursor) == 0)
+		return false;
+	if (!qc_partition_ordered(st, partition))
+		return cursor->retry.head != 0 || fresh;
+	if (cursor->nleased > 0)
+		return false;
+	if (cursor->slots.head != 0)
+		return QC_AT(st, QcSlot, cursor->slots.head)->state == QC_SLOT_RETRY;
+	return fresh;
+}
+
+/* Lists of groups and queues that are gone were emptied at once: their cursors stand in none. */
+static bool
+listless(const QcState *st, const QcGroup *group)
+{
+	return group->state == QC_GROUP_DEAD ||
+		QC_AT(st, QcQueue, group->queue)->state == QC_QUEUE_DEAD;
+}
+
+void
+qc_cursor_refresh(QcState *st, QcCursor *cursor)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+	QcRef		ref = QC_REF(st, cursor);
+	uint32_t	ready;
+
+	if (listless(st, group))
+		return;
+	ready = deliverable(st, cursor);
+	if (ready != cursor->is_ready)
+	{
+		if (ready)
+			qc_list_append(st, &group->ready, ref, READY);
+		else
+			qc_list_remove(st, &group->ready, ref, READY);
+		cursor->is_ready = ready;
+	}
+
+	/* Ready before, it may have more than before. */
+	if (ready && group->nlisted > 0)
+		qc_wake(st, group, cursor);
+}
+
+void
+qc_cursor_reorder(QcState *st, QcCursor *cursor, bool ordered)
+{
+	for (QcRef ref = cursor->slots.head; ref != 0; ref = QC_AT(st, QcSlot, ref)->of_cursor.next)
+	{
+		qc_step(st);
+		if (QC_AT(st, QcSlot, ref)->state != QC_SLOT_RETRY)
+			continue;
+		if (ordered)
+			qc_list_remove(st, &cursor->retry, ref, OF_LEASE);
+		else
+			qc_list_append(st, &cursor->retry, ref, OF_LEASE);
+	}
+	assert(!ordered || cursor->retry.head == 0);
+	qc_dirty_cursor(st, cursor);
+}
+
+void
+qc_cursor_rotate(QcState *st, QcCursor *cursor)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+	QcRef		ref = QC_REF(st, cursor);
+
+	if (!cursor->is_ready || group->ready.tail == ref)
+		return;
+	qc_list_remove(st, &group->ready, ref, READY);
+	qc_list_append(st, &group->ready, ref, READY);
+}
+
+void
+qc_cursor_unlist(QcState *st, QcCursor *cursor)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+	if (cursor->is_ready && !listless(st, group))
+		qc_list_remove(st, &group->ready, QC_REF(st, cursor), READY);
+	cursor->is_ready = 0;
+}

@@ -1,0 +1,30 @@
+/*
+ * ready.h
+ *		The ready list of a consumer group: the cursors that have something to deliver now.
+ *
+ * A cursor is in the list exactly if a pop could take a message from it. A pop therefore never
+ * looks at an idle partition. Any code that changes a cursor calls qc_cursor_refresh afterwards.
+ *
+ * All functions need the state lock.
+ */
+#ifndef QC_DELIVERY_READY_H
+#define QC_DELIVERY_READY_H
+
+#include "core/state/state.h"
+
+/* Recompute membership in the ready list. */
+extern void qc_cursor_refresh(QcState *st, QcCursor *cursor);
+
+/*
+ * The cursor's partition is about to be delivered in order, or not any more: what waits in its retry list goes by
+ * position, or the other way round.	Live leases go on.	The caller changes the option, then refreshes the cursor.
+ */
+extern void qc_cursor_reorder(QcState *st, QcCursor *cursor, bool ordered);
+
+/* Move a ready cursor to the end of the list, so that other partitions get their turn. */
+extern void qc_cursor_rotate(QcState *st, QcCursor *cursor);
+
+/* Take a cursor that is about to be freed out of the list. */
+extern void qc_cursor_unlist(QcState *st, QcCursor *cursor);
+
+#endif							/* QC_DELIVERY_READY_H */

@@ -1,0 +1,257 @@
+/*
+ * standing.c
+ *		Where a consumer group stands in a partition: start rules, first cursors and seeks.
+ */
+#include "core/delivery/standing.h"
+
+#include <assert.h>
+
+#include "core/base/mutant.h"
+#include "core/delivery/cursor.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
+#include "core/state/range.h"
+
+void
+qc_group_stop_scanning(QcState *st, QcGroup *group)
+{
+	assert(group->unscanned == 0);
+	if (group->start == QC_START_NEW)
+		return;
+	QC_AT(st, QcQueue, group->queue)->nscanning--;
+	group->start = QC_START_NEW;
+	group->scan = 0;
+	qc_dirty_group(st, group);
+}
+
+bool
+qc_group_lacks(QcState *st, const QcPartition *partition, const QcGroup *group)
+{
+	const QcCursor *cursor = qc_cursor_of(st, partition, group);
+
+	return cursor == NULL || cursor->fetch == QC_UNSET;
+}
+
+bool
+qc_group_start(const QcGroup *group, const QcPartition *partition, uint64_t *position)
+{
+	switch (group->start)
+	{
+		case QC_START_OLDEST:
+			*position = partition->start;
+			return true;
+		case QC_START_POSITION:
+			*position = (uint64_t) group->start_at;
+			return true;
+		case QC_START_TIME:
+			*position = partition->next;
+			return partition->start == partition->next ||
+				partition->last_push < group->start_at;
+		default:
+			*position = partition->next;
+			return true;
+	}
+}
+
+uint32_t
+qc_groups_lacking(QcState *st, const QcPartition *partition)
+{
+	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
+	uint32_t	n = 0;
+
+	if (partition->lane != QC_LANE_NONE || partition->group_changes == queue->group_changes)
+		return 0;
+	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(st, QcGroup, group->next))
+		n += group->state == QC_GROUP_LIVE && qc_cursor_of(st, partition, group) == NULL;
+	return n;
+}
+
+bool
+qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool promised)
+{
+	QcCursor   *cursor;
+
+	if (qc_cursor_of(st, partition, group) != NULL)
+		return true;
+	cursor = QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, promised));
+	if (cursor == NULL)
+		return false;
+	cursor->fetch = QC_UNSET;
+	return true;
+}
+
+/* Nearest position that the partition has. */
+static uint64_t
+clamp(const QcPartition *partition, uint64_t position)
+{
+	if (position < partition->start)
+		return partition->start;
+	return position > partition->next ? partition->next : position;
+}
+
+/* Put a cursor that has no position there. */
+static void
+set_position(QcState *st, QcPartition *partition, QcCursor *cursor, uint64_t position)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+	cursor->fetch = qc_skip_aborted(st, partition, clamp(partition, position));
+	cursor->hint = 0;
+	group->nready += qc_partition_count(st, partition, cursor->fetch);
+	qc_dirty_cursor(st, cursor);
+	qc_cursor_refresh(st, cursor);
+}
+
+bool
+qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position, bool promised)
+{
+	assert(qc_group_lacks(st, partition, group) && partition->lane == QC_LANE_NONE);
+	qc_partition_touch(st, partition);
+	if (!qc_group_prepare(st, group, partition, promised))
+		return false;
+	if (qc_group_scanning(group))
+	{
+		assert(group->unscanned >= partition->visible);
+		group->unscanned -= partition->visible;
+	}
+	set_position(st, partition, qc_cursor_of(st, partition, group), position);
+	return true;
+}
+
+QcCursor *
+qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool promised, uint32_t *used)
+{
+	QcCursor   *cursor = qc_cursor_of(st, partition, group);
+	uint64_t	position;
+
+	*used = 0;
+	qc_partition_touch(st, partition);
+	if (cursor != NULL && cursor->fetch != QC_UNSET)
+		return cursor;
+	if (group->state != QC_GROUP_LIVE || !qc_group_start(group, partition, &position))
+		return NULL;
+	*used = cursor == NULL;
+	if (!qc_group_place(st, group, partition, position, promised))
+		return NULL;
+	return qc_cursor_of(st, partition, group);
+}
+
+void
+qc_groups_follow(QcState *st, QcPartition *partition, bool promised)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+	bool		all = true;
+
+	qc_partition_touch(st, partition);
+	if (partition->group_changes == queue->group_changes || partition->lane != QC_LANE_NONE ||
+		QC_MUTATED(QC_MUTANT_GROUP_FOLLOWS_LATE))
+		return;
+	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(st, QcGroup, group->next))
+	{
+		uint32_t	used;
+
+		if (group->state == QC_GROUP_LIVE)
+			all = qc_group_cursor(st, group, partition, promised, &used) != NULL && all;
+	}
+
+	/*
+	 * One that stands where only the messages can tell has to be looked at again: these messages
+	 * may be gone before it is told, and then it begins with the next push.
+	 */
+	if (!all)
+		return;
+	partition->group_changes = queue->group_changes;
+	qc_dirty_partition(st, partition);
+}
+
+void
+qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position, uint64_t seq)
+{
+	QcCursor   *cursor;
+
+	qc_partition_touch(st, partition);
+	cursor = qc_cursor_of(st, partition, group);
+	if (cursor == NULL || cursor->fetch == QC_UNSET)
+	{
+		if (!qc_group_place(st, group, partition, position, false))
+			return;
+		cursor = qc_cursor_of(st, partition, group);
+	}
+	else
+	{
+		qc_cursor_clear(st, cursor);
+		group->nready -= qc_partition_count(st, partition, cursor->fetch);
+		set_position(st, partition, cursor, position);
+	}
+	cursor->sought = seq;
+}
+
+uint32_t
+qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX], uint32_t *nasked)
+{
+	QcPartition *partition = QC_AT(st, QcPartition, group->scan);
+	QcRef		held = 0;		/* first partition that must be asked */
+	uint32_t	made = 0;
+
+	*nasked = 0;
+	for (uint32_t n = 0; partition != NULL && n < QC_POP_UNSCANNED_MAX; n++)
+	{
+		uint32_t	used = 0;
+
+		qc_partition_touch(st, partition);
+		if (partition->lane == QC_LANE_NONE && partition->start < partition->next &&
+			qc_group_cursor(st, group, partition, true, &used) == NULL)
+		{
+			if (held == 0)
+				held = QC_REF(st, partition);
+			asked[(*nasked)++] = partition->id;
+		}
+		made += used;
+		partition = QC_AT(st, QcPartition, partition->of_queue.next);
+	}
+	group->scan = held != 0 ? held : QC_REF(st, partition);
+	if (group->scan == 0)
+		qc_group_stop_scanning(st, group);
+	return made;
+}
+
+/* A group of the queue whose lag is an upper bound only. */
+static const QcGroup *
+estimating_group(const QcState *st, const QcQueue *queue)
+{
+	const QcGroup *group = queue->nscanning == 0 || queue->state == QC_QUEUE_DEAD ? NULL :
+		QC_AT(st, QcGroup, queue->groups);
+
+	while (group != NULL && !qc_group_estimates(group))
+		group = QC_AT(st, QcGroup, group->next);
+	return group;
+}
+
+bool
+qc_group_next_estimate(QcState *st, uint64_t after, uint64_t *queue_id, uint64_t *group_id)
+{
+	bool		any = false;
+	bool		found = false;
+
+	if (st->estimates == 0)
+		return false;
+	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
+		 queue = QC_AT(st, QcQueue, queue->all.next))
+	{
+		const QcGroup *group = estimating_group(st, queue);
+
+		any = any || group != NULL;
+		if (group == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ||
+			(found && queue->id <= after))
+			continue;
+		found = true;
+		*queue_id = queue->id;
+		*group_id = group->id;
+		if (queue->id > after)
+			return true;
+	}
+	st->estimates = any;
+	return found;
+}

@@ -1,0 +1,101 @@
+/*
+ * visible.c
+ *		Pushed messages become visible, in each partition over a prefix of settled entries.
+ */
+#include "core/delivery/visible.h"
+
+#include <assert.h>
+#include <stddef.h>
+
+#include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
+#include "core/delivery/standing.h"
+#include "core/delivery/volume.h"
+#include "core/state/range.h"
+
+#define OF_PARTITION offsetof(QcPending, of_partition)
+
+/* Messages of a partition that a group has not looked at became visible. */
+static void
+count_unscanned(QcState *st, const QcPartition *partition, uint64_t count)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+
+	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && queue->nscanning > 0;
+		 group = QC_AT(st, QcGroup, group->next))
+	{
+		if (qc_group_scanning(group) && qc_group_lacks(st, partition, group))
+			group->unscanned += count;
+	}
+}
+
+/* Messages of [first, end); recovery may know of some already that retention has removed. */
+static uint64_t
+messages(const QcState *st, const QcPartition *partition, uint64_t first, uint64_t end)
+{
+	return end - first - qc_range_covered(st, partition, first, end);
+}
+
+/* Count a range that became visible for each cursor; what recovery has delivered already is not ready. */
+static void
+count_visible(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
+{
+	uint64_t	n;
+
+	if (first < partition->start)
+		first = partition->start;
+	if (first >= end)
+		return;
+	n = messages(st, partition, first, end);
+	partition->visible += n;
+	if (partition->lane != 0)
+		return;
+	QC_AT(st, QcQueue, partition->queue)->visible += n;
+	count_unscanned(st, partition, n);
+	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
+		 cursor = QC_AT(st, QcCursor, cursor->next))
+	{
+		uint64_t	from = cursor->fetch > first ? cursor->fetch : first;
+
+		if (from < end)
+			QC_AT(st, QcGroup, cursor->group)->nready += messages(st, partition, from, end);
+	}
+}
+
+void
+qc_partition_advance(QcState *st, QcPartition *partition)
+{
+	QcRef		ref;
+
+	qc_partition_touch(st, partition);
+	while ((ref = partition->pending.head) != 0)
+	{
+		QcPending	pending = *QC_AT(st, QcPending, ref);
+		uint64_t	end = pending.first + pending.count;
+
+		if (pending.settled == 0)
+			break;
+		assert(pending.first == partition->stable);
+		partition->stable = end;
+		qc_list_remove(st, &partition->pending, ref, OF_PARTITION);
+		qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
+		qc_volume_settled(st, partition, &pending);
+		if (pending.settled == 1)
+			count_visible(st, partition, pending.first, end);
+		else
+			qc_range_add(st, partition, pending.first, end, false, false);
+	}
+	qc_dirty_partition(st, partition);
+	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
+		 cursor = QC_AT(st, QcCursor, cursor->next))
+	{
+		uint64_t	fetch = cursor->fetch;
+
+		if (fetch == QC_UNSET)
+			continue;
+		cursor->fetch = qc_skip_aborted(st, partition, cursor->fetch);
+		if (cursor->fetch != fetch)
+			qc_dirty_cursor(st, cursor);
+		qc_cursor_refresh(st, cursor);
+	}
+}

@@ -1,0 +1,312 @@
+/*
+ * log_files.c
+ *		The files of a log: created, zero-filled and removed.
+ */
+#include "core/dir/log_files.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/dir/salt.h"
+
+/* Write zeros over [from, to). */
+static int
+zero_fill(QcFiles *files, QcHandle handle, uint64_t from, uint64_t to)
+{
+	static const uint8_t zeros[65536];
+
+	while (from < to)
+	{
+		QcIoSlice	slices[16];
+		int			n = 0;
+		uint64_t	at = from;
+		int			rc;
+
+		while (n < 16 && from < to)
+		{
+			size_t		len = to - from < sizeof(zeros) ? (size_t) (to - from) : sizeof(zeros);
+
+			slices[n++] = (QcIoSlice)
+			{
+				zeros, len
+			};
+			from += len;
+		}
+		rc = files->io->write(files->io->context, handle, slices, n, at);
+		if (rc != 0)
+			return rc;
+	}
+	return 0;
+}
+
+/*
+ * A file that stands where a new one is to be made may go only when it is what an attempt that failed half way has left:
+ * nothing but zeros behind the header.
+ */
+static QcStatus
+remove_leftover(const QcIo *io, const char *path, QcError *err)
+{
+	uint8_t		buf[16384];
+	uint64_t	at = QC_FILE_HEADER_SIZE;
+	size_t		done = 0;
+	QcHandle	handle;
+	int			rc = io->open(io->context, path, 0, &handle);
+
+	if (rc != 0)
+		return qc_error_sys(err, rc, path, "could not open log file");
+	do
+	{
+		rc = io->read(io->context, handle, buf, sizeof(buf), at, &done);
+		for (size_t i = 0; i < done && rc == 0; i++)
+		{
+			if (buf[i] == 0)
+				continue;
+			io->close(io->context, handle);
+			return qc_error_at(err, QC_DAMAGED, path, at + i,
+							   "log file holds something where there should be none yet");
+		}
+		at += done;
+	}
+	while (rc == 0 && done > 0);
+	io->close(io->context, handle);
+	if (rc == 0)
+		rc = io->unlink(io->context, path);
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not remove log file");
+}
+
+/* Create the file with a header that says it is not taken yet. */
+static QcStatus
+create_file(QcFiles *files, uint64_t log, uint64_t file, uint64_t first_seq, uint64_t allocated,
+			QcError *err)
+{
+	const QcIo *io = files->io;
+	QcFileHeader header = {file, first_seq, qc_file_salt(files->directory_id, log, file)};
+	uint8_t		bytes[QC_FILE_HEADER_SIZE];
+	QcIoSlice	slice = {bytes, sizeof(bytes)};
+	char		path[QC_PATH_MAX];
+	char		directory[QC_PATH_MAX];
+	QcHandle	handle;
+	int			rc;
+
+	qc_path_file(path, files->layout, log, file, "qlog");
+	qc_path_log(directory, files->layout, log);
+	rc = io->open(io->context, path, QC_OPEN_WRITE | QC_OPEN_CREATE, &handle);
+	if (rc == EEXIST)
+	{
+		QcStatus	status = remove_leftover(io, path, err);
+
+		if (status != QC_OK)
+			return status;
+		rc = io->open(io->context, path, QC_OPEN_WRITE | QC_OPEN_CREATE, &handle);
+	}
+	if (rc != 0)
+		return qc_error_sys(err, rc, path, "could not create log file");
+	qc_file_header_encode(bytes, &header);
+	rc = io->write(io->context, handle, &slice, 1, 0);
+	if (rc == 0)
+		rc = zero_fill(files, handle, QC_FILE_HEADER_SIZE, allocated);
+	if (rc == 0)
+		rc = io->sync(io->context, handle);
+	io->close(io->context, handle);
+	if (rc == 0)
+		rc = io->sync_directory(io->context, directory);
+	if (rc == 0)
+		return QC_OK;
+
+	/* What cannot go now is removed by the next attempt. */
+	(void) io->unlink(io->context, path);
+	return qc_error_sys(err, rc, path, "could not write log file");
+}
+
+QcStatus
+qc_log_extend_io(QcFiles *files, const QcExtend *extend, QcError *err)
+{
+	const QcIo *io = files->io;
+	char		path[QC_PATH_MAX];
+	QcHandle	handle;
+	QcStatus	status;
+	int			rc;
+
+	if (extend->create)
+		return create_file(files, extend->log, extend->file, QC_FIRST_SEQ_AHEAD, extend->to, err);
+	status = qc_files_get(files, extend->log, extend->file, true, &handle, err);
+	if (status != QC_OK)
+		return status;
+	rc = zero_fill(files, handle, extend->from, extend->to);
+	if (rc == 0)
+		rc = io->sync(io->context, handle);
+	else
+		(void) io->truncate(io->context, handle, extend->from);
+	qc_path_file(path, files->layout, extend->log, extend->file, "qlog");
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not extend log file");
+}
+
+/* Make one directory of a path and sync its parent; one that exists is fine unless it must be new. */
+static QcStatus
+make_one(const QcIo *io, const char *path, bool *existed, QcError *err)
+{
+	char		parent[QC_PATH_MAX];
+	char	   *slash;
+	int			rc = io->make_directory(io->context, path);
+
+	*existed = rc == EEXIST;
+	if (rc != 0 && rc != EEXIST)
+		return qc_error_sys(err, rc, path, "could not create directory");
+	(void) snprintf(parent, sizeof(parent), "%s", path);
+	slash = strrchr(parent, '/');
+	if (slash != NULL)
+		*slash = '\0';
+	rc = io->sync_directory(io->context, slash == NULL ? "" : parent);
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not sync its parent directory");
+}
+
+/* Collects one name at a time: a directory must not change while it is listed. */
+typedef struct FirstName
+{
+	char		name[QC_PATH_MAX];
+	bool		found;
+} FirstName;
+
+static bool
+take_first(void *context, const char *name, bool is_directory)
+{
+	FirstName  *first = context;
+
+	if (is_directory || strlen(name) >= sizeof(first->name))
+		return true;
+	(void) snprintf(first->name, sizeof(first->name), "%s", name);
+	first->found = true;
+	return false;
+}
+
+/* Unlink the files of a retired directory and the directory; one that does not exist is fine. */
+static QcStatus
+remove_tree(const QcIo *io, const char *path, QcError *err)
+{
+	int			rc;
+
+	for (;;)
+	{
+		FirstName	first = {"", false};
+		char		file[2 * QC_PATH_MAX + 8];
+
+		rc = io->list(io->context, path, take_first, &first);
+		if (rc == ENOENT)
+			return QC_OK;
+		if (rc != 0 || !first.found)
+			break;
+		(void) snprintf(file, sizeof(file), "%s/%s", path, first.name);
+		rc = io->unlink(io->context, file);
+		if (rc != 0)
+			break;
+	}
+	if (rc == 0)
+		rc = io->remove_directory(io->context, path);
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not remove directory");
+}
+
+/*
+ * Rename a directory away; what an earlier attempt renamed is removed first.  It may be gone already, as a snapshot that the start
+ * began with still named it.
+ */
+static QcStatus
+retire(const QcIo *io, const char *path, QcError *err)
+{
+	char		dead[QC_PATH_MAX + 8];
+	QcStatus	status;
+	int			rc;
+
+	(void) snprintf(dead, sizeof(dead), "%s.dead", path);
+	status = remove_tree(io, dead, err);
+	if (status != QC_OK)
+		return status;
+	rc = io->rename(io->context, path, dead);
+	return rc == 0 || rc == ENOENT ? QC_OK : qc_error_sys(err, rc, path, "could not rename");
+}
+
+static QcStatus
+first(QcStatus before, QcStatus status)
+{
+	return before == QC_OK ? status : before;
+}
+
+/* The directory that holds the log's. */
+static void
+parent_of(char out[QC_PATH_MAX], const QcFiles *files, uint64_t log)
+{
+	qc_path_log(out, files->layout, log);
+	*strrchr(out, '/') = '\0';
+}
+
+QcStatus
+qc_log_remove_files(QcFiles *files, const uint64_t *logs, uint32_t n, QcError *err)
+{
+	char		path[QC_PATH_MAX];
+	char		synced[QC_PATH_MAX] = "";
+	char		dead[QC_PATH_MAX + 8];
+	QcStatus	failed = QC_OK;
+
+	for (uint32_t i = 0; i < n; i++)
+	{
+		qc_files_forget(files, logs[i], 0);
+		qc_path_log(path, files->layout, logs[i]);
+		failed = first(failed, retire(files->io, path, failed == QC_OK ? err : NULL));
+	}
+	for (uint32_t i = 0; i < n; i++)
+	{
+		int			rc;
+
+		parent_of(path, files, logs[i]);
+		if (strcmp(path, synced) == 0)
+			continue;
+		rc = files->io->sync_directory(files->io->context, path);
+		if (rc != 0)
+			return qc_error_sys(err, rc, path, "could not sync directory");
+		memcpy(synced, path, sizeof(synced));
+	}
+	for (uint32_t i = 0; i < n; i++)
+	{
+		qc_path_log(path, files->layout, logs[i]);
+		(void) snprintf(dead, sizeof(dead), "%s.dead", path);
+		failed = first(failed, remove_tree(files->io, dead, failed == QC_OK ? err : NULL));
+	}
+	return failed;
+}
+
+QcStatus
+qc_log_make_directory(QcFiles *files, uint64_t log, bool *existed, QcError *err)
+{
+	char		path[QC_PATH_MAX];
+	char		prefix[QC_PATH_MAX];
+	QcStatus	status = QC_OK;
+
+	qc_path_log(path, files->layout, log);
+	for (char *slash = strchr(path, '/'); slash != NULL && status == QC_OK;
+		 slash = strchr(slash + 1, '/'))
+	{
+		(void) snprintf(prefix, sizeof(prefix), "%.*s", (int) (slash - path), path);
+		status = make_one(files->io, prefix, existed, err);
+	}
+	return status == QC_OK ? make_one(files->io, path, existed, err) : status;
+}
+
+QcStatus
+qc_log_create_files(QcFiles *files, uint64_t log, uint64_t allocated, QcError *err)
+{
+	char		path[QC_PATH_MAX];
+	bool		existed;
+	QcStatus	status = qc_log_make_directory(files, log, &existed, err);
+
+	qc_path_log(path, files->layout, log);
+	if (status == QC_OK && existed)
+	{
+		status = retire(files->io, path, err);
+		if (status == QC_OK)
+			status = make_one(files->io, path, &existed, err);
+	}
+	if (status != QC_OK)
+		return status;
+	return create_file(files, log, 1, QC_FIRST_SEQ_AHEAD, allocated, err);
+}

@@ -1,0 +1,96 @@
+/*
+ * whole_file.c
+ *		Small files that are read whole, and replaced so that a crash leaves the old or the new one.
+ */
+#include "core/dir/whole_file.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/format/logfile.h"
+
+/* Directory part of a path; "" is the data directory. */
+static void
+parent_of(char out[QC_PATH_MAX], const char *path)
+{
+	const char *slash = strrchr(path, '/');
+
+	(void) snprintf(out, QC_PATH_MAX, "%.*s", slash == NULL ? 0 : (int) (slash - path), path);
+}
+
+QcStatus
+qc_dir_sync_parent(const QcIo *io, const char *path, QcError *err)
+{
+	char		parent[QC_PATH_MAX];
+	int			rc;
+
+	parent_of(parent, path);
+	rc = io->sync_directory(io->context, parent);
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not sync the directory of");
+}
+
+QcStatus
+qc_dir_write_new(const QcIo *io, const char *path, const void *bytes, size_t len, QcError *err)
+{
+	QcIoSlice	slice = {bytes, len};
+	QcHandle	handle;
+	int			rc = io->open(io->context, path, QC_OPEN_WRITE | QC_OPEN_CREATE, &handle);
+
+	if (rc == EEXIST)
+		rc = io->open(io->context, path, QC_OPEN_WRITE, &handle);
+	if (rc != 0)
+		return qc_error_sys(err, rc, path, "could not create file");
+	rc = io->truncate(io->context, handle, 0);
+	if (rc == 0)
+		rc = io->write(io->context, handle, &slice, 1, 0);
+	if (rc == 0)
+		rc = io->sync(io->context, handle);
+	io->close(io->context, handle);
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not write file");
+}
+
+QcStatus
+qc_dir_rename(const QcIo *io, const char *from, const char *to, QcError *err)
+{
+	int			rc = io->rename(io->context, from, to);
+
+	if (rc != 0)
+		return qc_error_sys(err, rc, from, "could not rename file");
+	return qc_dir_sync_parent(io, to, err);
+}
+
+QcStatus
+qc_dir_write_file(const QcIo *io, const char *path, const void *bytes, size_t len, QcError *err)
+{
+	char		tmp[QC_PATH_MAX + 8];
+	QcStatus	status;
+
+	(void) snprintf(tmp, sizeof(tmp), "%s.tmp", path);
+	status = qc_dir_write_new(io, tmp, bytes, len, err);
+	return status == QC_OK ? qc_dir_rename(io, tmp, path, err) : status;
+}
+
+QcStatus
+qc_dir_read_file(const QcIo *io, const char *path, void *buf, size_t cap, size_t *len, QcError *err)
+{
+	QcHandle	handle;
+	uint64_t	size = 0;
+	int			rc = io->open(io->context, path, 0, &handle);
+
+	*len = 0;
+	if (rc == ENOENT)
+		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "file does not exist");
+	if (rc != 0)
+		return qc_error_sys(err, rc, path, "could not open file");
+	rc = io->size(io->context, handle, &size);
+	if (rc == 0 && size <= cap)
+		rc = io->read(io->context, handle, buf, (size_t) size, 0, len);
+	io->close(io->context, handle);
+	if (rc != 0)
+		return qc_error_sys(err, rc, path, "could not read file");
+	if (size > cap)
+		return qc_error_at(err, QC_LIMIT, path, UINT64_MAX, "file is larger than %zu bytes", cap);
+	return QC_OK;
+}

@@ -1,0 +1,182 @@
+/*
+ * reclaim_seen.c
+ *		Looking at a closed file, and the notes that reclaim keeps on it from one pass to the next.
+ */
+#include "core/space/reclaim_int.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/search.h"
+
+static uint32_t
+log_index(const QcReclaim *r, uint64_t log)
+{
+	return QC_LOWER_BOUND(r->logs, r->nlogs, QcLogSeen, log, log);
+}
+
+QcLogSeen *
+qc_reclaim_log(QcReclaim *r, uint64_t log)
+{
+	uint32_t	at = log_index(r, log);
+
+	return at < r->nlogs && r->logs[at].log == log ? &r->logs[at] : NULL;
+}
+
+QcStatus
+qc_reclaim_remember_log(QcReclaim *r, uint64_t log, QcLogSeen **made, QcError *err)
+{
+	uint32_t	at = log_index(r, log);
+	QcStatus	status = QC_OK;
+
+	if (at == r->nlogs || r->logs[at].log != log)
+	{
+		status = qc_array_grow(&r->logs, &r->cap_logs, r->nlogs + 1, sizeof(QcLogSeen), err);
+		if (status != QC_OK)
+			return status;
+		memmove(&r->logs[at + 1], &r->logs[at], (r->nlogs - at) * sizeof(QcLogSeen));
+		r->nlogs++;
+		r->logs[at] = (QcLogSeen) {.log = log};
+	}
+	*made = &r->logs[at];
+	return status;
+}
+
+void
+qc_reclaim_forget_log(QcReclaim *r, uint64_t log)
+{
+	uint32_t	at = log_index(r, log);
+
+	if (at == r->nlogs || r->logs[at].log != log)
+		return;
+	free(r->logs[at].files);
+	r->nlogs--;
+	memmove(&r->logs[at], &r->logs[at + 1], (r->nlogs - at) * sizeof(QcLogSeen));
+}
+
+static uint32_t
+file_index(const QcLogSeen *seen, uint64_t file)
+{
+	return QC_LOWER_BOUND(seen->files, seen->nfiles, QcFileSeen, file, file);
+}
+
+QcStatus
+qc_reclaim_file(QcLogSeen *seen, uint64_t file, QcFileSeen **made, QcError *err)
+{
+	uint32_t	at = file_index(seen, file);
+	QcStatus	status = QC_OK;
+
+	if (at == seen->nfiles || seen->files[at].file != file)
+	{
+		status = qc_array_grow(&seen->files, &seen->cap_files, seen->nfiles + 1,
+							   sizeof(QcFileSeen), err);
+		if (status != QC_OK)
+			return status;
+		memmove(&seen->files[at + 1], &seen->files[at],
+				(seen->nfiles - at) * sizeof(QcFileSeen));
+		seen->nfiles++;
+		memset(&seen->files[at], 0, sizeof(QcFileSeen));
+		seen->files[at].file = file;
+	}
+	*made = &seen->files[at];
+	return status;
+}
+
+void
+qc_reclaim_keep_files(QcLogSeen *seen, const uint64_t *files, uint32_t n)
+{
+	uint32_t	kept = 0;
+
+	for (uint32_t i = 0, at = 0; i < seen->nfiles; i++)
+	{
+		while (at < n && files[at] < seen->files[i].file)
+			at++;
+		if (at < n && files[at] == seen->files[i].file)
+			seen->files[kept++] = seen->files[i];
+	}
+	seen->nfiles = kept;
+}
+
+void
+qc_reclaim_end(QcReclaim *r)
+{
+	for (uint32_t i = 0; i < r->nlogs; i++)
+		free(r->logs[i].files);
+	free(r->logs);
+	r->logs = NULL;
+	r->nlogs = r->cap_logs = r->at = r->skip = 0;
+}
+
+bool
+qc_reclaim_goes_on(QcReclaimPass *pass, const char *phase, uint64_t done, uint64_t total)
+{
+	const QcReclaimHooks *hooks = &pass->r->hooks;
+
+	if (!pass->stopped && !hooks->go_on(hooks->context, phase, done, total))
+		pass->stopped = true;
+	return !pass->stopped;
+}
+
+bool
+qc_reclaim_log_lives(QcReclaim *r, uint64_t id)
+{
+	const QcLog *log;
+	bool		lives;
+
+	qc_reclaim_share(r);
+	log = qc_log_by_id(r->st, id);
+	lives = log != NULL && (log->nqueues > 0 || qc_log_stays(r->st->shards, id));
+	qc_reclaim_unlock(r);
+	return lives;
+}
+
+/*
+ * A file that has no right index gets one: what is deleted must have been proven to hold nothing.  So does one that has zeros behind
+ * its records, as they go when the index is made.
+ */
+static QcStatus
+look_checked(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
+{
+	QcStatus	status = qc_look_at(&pass->look, log, file, pass->now, err);
+
+	/* Its zeros were given back while it was read. */
+	if (status == QC_SHORT)
+		status = qc_look_at(&pass->look, log, file, pass->now, err);
+	if (status != QC_OK || (pass->look.checked && pass->look.size == pass->look.length))
+		return status;
+	status = qc_read_build_idx(pass->r->cache->files, log, file, err);
+
+	/* Another process may have made it at the same moment; that one does. */
+	if (status != QC_OK && qc_read_idx_right(pass->r->cache->files, log, file))
+		status = QC_OK;
+	if (status == QC_OK)
+		status = qc_look_at(&pass->look, log, file, pass->now, err);
+	if (status == QC_OK && !pass->look.checked)
+		status = qc_error_set(err, QC_DAMAGED, "the index that was just made does not fit its log file");
+	return status;
+}
+
+QcStatus
+qc_reclaim_look(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
+{
+	const QcReclaimHooks *hooks = &pass->r->hooks;
+	QcLogSeen  *seen = qc_reclaim_log(pass->r, log);
+	QcFileSeen *known;
+	QcStatus	status = look_checked(pass, log, file, err);
+
+	pass->report->looked++;
+	if (status == QC_OK || status == QC_FULL)
+		return status;
+	if (status == QC_MISSING || !qc_reclaim_log_lives(pass->r, log))
+		return QC_NOTFOUND;
+	pass->report->bad++;
+	if (err != NULL)
+		hooks->report(hooks->context, err);
+	if (seen != NULL && qc_reclaim_file(seen, file, &known, NULL) == QC_OK)
+	{
+		known->bad = true;
+		known->dead = false;
+		known->looked_at = qc_reclaim_clock(pass->r);
+	}
+	return QC_DAMAGED;
+}

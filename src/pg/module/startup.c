@@ -1,0 +1,79 @@
+/*
+ * startup.c
+ *		Asking the server for shared memory, and laying out the part of each room.
+ */
+#include "pg/module/startup.h"
+
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/shmem.h"
+
+#include "pg/commit/guard.h"
+#include "pg/shared/backup.h"
+#include "pg/shared/in_use.h"
+#include "pg/shared/invalidation.h"
+#include "pg/shared/leader.h"
+#include "pg/shared/shmem.h"
+#include "pg/shared/syncfs.h"
+#include "pg/worker/duty.h"
+
+/* A piece of shared memory that one file owns. */
+typedef struct SharedPiece
+{
+	const char *name;			/* in pg_shmem_allocations */
+	Size		(*size) (void);
+	void		(*attach) (void *block, bool fresh);
+} SharedPiece;
+
+static const SharedPiece pieces[] = {
+	{"qlog followers", qlog_leader_size, qlog_leader_init},
+	{"qlog removed files", qlog_gone_size, qlog_gone_init},
+	{"qlog partitions pushed to", qlog_pushing_size, qlog_pushing_init},
+	{"qlog inserts", qlog_guard_size, qlog_guard_init}
+};
+
+static shmem_request_hook_type previous_request_hook = NULL;
+static shmem_startup_hook_type previous_startup_hook = NULL;
+
+static void
+shmem_request(void)
+{
+	if (previous_request_hook != NULL)
+		previous_request_hook();
+	RequestAddinShmemSpace(qlog_shmem_size());
+	for (size_t i = 0; i < lengthof(pieces); i++)
+		RequestAddinShmemSpace(MAXALIGN(pieces[i].size()));
+}
+
+/* Lay out all pieces, after the checks that must precede redo and the first write to a log. */
+static void
+shmem_startup(void)
+{
+	if (previous_startup_hook != NULL)
+		previous_startup_hook();
+	if (!IsUnderPostmaster)
+	{
+		qlog_backup_restored();
+		qlog_syncfs_hold();
+	}
+	LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
+	for (size_t i = 0; i < lengthof(pieces); i++)
+	{
+		bool		found;
+		void	   *block = ShmemInitStruct(pieces[i].name, pieces[i].size(), &found);
+
+		pieces[i].attach(block, !found);
+	}
+	if (qlog_shmem_attach())
+		qlog_launch_check();
+	LWLockRelease(AddinShmemInitLock);
+}
+
+void
+qlog_shmem_init(void)
+{
+	previous_request_hook = shmem_request_hook;
+	shmem_request_hook = shmem_request;
+	previous_startup_hook = shmem_startup_hook;
+	shmem_startup_hook = shmem_startup;
+}

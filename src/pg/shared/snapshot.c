@@ -1,0 +1,84 @@
+/*
+ * snapshot.c
+ *		Asking the checkpointer for a checkpoint or a snapshot, and waiting for it.
+ */
+#include "pg/shared/snapshot.h"
+
+#include "pg/base/compat.h"
+#include "pg/shared/shmem.h"
+
+#include "core/state/state.h"
+
+uint64
+qlog_start_floor(void)
+{
+	uint64		floor;
+
+	qlog_lock_state_shared();
+	floor = qc_start_floor(qlog_state);
+	qlog_unlock_state();
+	return floor;
+}
+
+void
+qlog_snapshot_wish(void)
+{
+	if (pg_atomic_exchange_u32(&qlog_shared->snapshot_wish, 1) == 0 &&
+		pg_atomic_exchange_u32(&qlog_shared->resting, 0) != 0)
+		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+}
+
+/* Something failed since: what is asked for cannot be had now. */
+static void
+raise_failure(uint32 failures)
+{
+	QlogWorker	worker = qlog_shared->workers[QLOG_WORKER_CHECKPOINTER];
+
+	if (pg_atomic_read_u32(&qlog_shared->checkpoint_failures) == failures)
+		return;
+	worker.last_error[sizeof(worker.last_error) - 1] = '\0';
+	ereport(ERROR,
+			(errcode(ERRCODE_IO_ERROR),
+			 errmsg("the checkpoint could not be taken"),
+			 worker.last_error[0] == '\0' ? 0 : errdetail("%s.", worker.last_error)));
+}
+
+/* Wait until *done has reached the number. */
+static void
+wait_for(pg_atomic_uint32 *done, uint32 number)
+{
+	uint32		failures = pg_atomic_read_u32(&qlog_shared->checkpoint_failures);
+
+	ConditionVariablePrepareToSleep(&qlog_shared->checkpoint_cv);
+	while ((int32) (pg_atomic_read_u32(done) - number) < 0)
+	{
+		ConditionVariableSleep(&qlog_shared->checkpoint_cv, QLOG_WAIT_EVENT("QlogCheckpoint"));
+		raise_failure(failures);
+	}
+	ConditionVariableCancelSleep();
+}
+
+static uint32
+ask(pg_atomic_uint32 *asked)
+{
+	uint32		number = pg_atomic_add_fetch_u32(asked, 1);
+
+	pg_atomic_write_u32(&qlog_shared->resting, 0);
+	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+	return number;
+}
+
+uint64
+qlog_checkpoint_now(bool snapshot)
+{
+	uint64		mark;
+
+	wait_for(&qlog_shared->checkpoints_done, ask(&qlog_shared->checkpoints_asked));
+	qlog_lock_state_shared();
+	mark = qlog_state->checkpoint_seq;
+	qlog_unlock_state();
+	if (!snapshot)
+		return mark;
+	wait_for(&qlog_shared->snapshots_done, ask(&qlog_shared->snapshots_asked));
+	return pg_atomic_read_u64(&qlog_shared->snapshot_mark);
+}
