@@ -2,11 +2,10 @@
  * stage.c
  *		Lists of staged operations and the stack of subtransaction levels over them.
  *
- * Frames, hashes and effects stand in arenas: rows of chunks that are filled from the front and cut from the back.
+ * Frames, hashes and effects stand in arenas (arena.h).
  * A push to the same partition as the one before it, in the same subtransaction, only makes that operation longer,
  * so a batch of messages is one operation.	Messages beyond MEMORY_MAX go to a temporary file, in their order, and only the
- * operations stay in memory.  Each arena keeps one chunk between transactions: blocks of this size would
- * otherwise go back to the kernel, and come from it page by page, with every transaction.
+ * operations stay in memory.
  */
 #include "pg/commit/stage.h"
 
@@ -15,44 +14,22 @@
 #include "utils/memutils.h"
 
 #include "pg/base/settings.h"
+#include "pg/commit/arena.h"
 #include "pg/commit/new_partitions.h"
 #include "pg/commit/parts.h"
 #include "pg/commit/spill.h"
+#include "pg/commit/stage_int.h"
 #include "pg/commit/xact_leases.h"
 
 #include "core/format/record.h"
 
 #define CONTEXT_SIZE	32768	/* kept between transactions */
 #define CHUNK_MIN		4096
-#define CHUNK_MAX		(1024 * 1024)
 #define MEMORY_MAX		(16 * 1024 * 1024)	/* messages that stay in memory */
 #define DELAYED_MAX		500		/* messages of one operation: its effect is applied in one hold of
 								 * the state lock */
-#define CHUNK_KEPT		(256 * 1024)	/* largest one that is kept between transactions */
 
-typedef struct Chunk
-{
-	struct Chunk *previous;
-	size_t		size;
-	size_t		used;
-	/* bytes follow */
-} Chunk;
-
-#define CHUNK_BYTES(chunk) ((uint8 *) ((chunk) + 1))
-
-typedef struct Arena
-{
-	Chunk	   *top;
-	size_t		first_size;		/* of the first chunk; each next one is twice as large */
-} Arena;
-
-/* Where a list stood when a subtransaction staged its first thing. */
-typedef struct Mark
-{
-	Chunk	   *chunk;
-	size_t		used;
-} Mark;
-
+/* Where each list stood when a subtransaction first staged something. */
 typedef struct Level
 {
 	int			nest_level;
@@ -66,21 +43,20 @@ typedef struct Level
 	uint64		bytes;
 	uint64		memory;
 	uint64		effect_bytes;
-	Mark		frames;
-	Mark		hashes;
-	Mark		effects;
+	QlogArenaMark frames;
+	QlogArenaMark hashes;
+	QlogArenaMark effects;
 } Level;
 
 QlogStage	qlog_stage;
 
 static MemoryContext context;
 static bool context_used;
-static MemoryContext arena_context; /* of all chunks, made with the first one */
-static Arena frames = {NULL, CHUNK_MIN};
-static Arena hashes = {NULL, CHUNK_MIN / 4};
-static Arena effects = {NULL, CHUNK_MIN / 4};	/* and dead letters: what never goes to the file */
+static QlogArena frames = {NULL, CHUNK_MIN};
+static QlogArena hashes = {NULL, CHUNK_MIN / 4};
+static QlogArena effects = {NULL, CHUNK_MIN / 4};	/* and dead letters: what never goes to the file */
 static uint64 memory;			/* bytes of frames and hashes */
-static Arena plans = {NULL, CHUNK_MIN};
+static QlogArena plans = {NULL, CHUNK_MIN};
 static Level *levels;
 static uint32 nlevels;
 static uint32 maxlevels;
@@ -95,9 +71,8 @@ qlog_stage_context(void)
 	return context;
 }
 
-/* Room for one more element in an array of n; returns the array. */
-static void *
-grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first)
+void *
+qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first)
 {
 	if (n < *max)
 		return array;
@@ -110,111 +85,6 @@ grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first)
 	array = repalloc_huge(array, (Size) *max * 2 * size);
 	*max *= 2;
 	return array;
-}
-
-/* Could size bytes be put directly behind `end`? */
-static bool
-arena_follows(const Arena *arena, const uint8 *end, size_t size)
-{
-	const Chunk *top = arena->top;
-
-	return top != NULL && end == CHUNK_BYTES(top) + top->used && size <= top->size - top->used;
-}
-
-/* A chunk on top of the arena that has room for size bytes; NULL = no memory. */
-static Chunk *
-arena_grow(Arena *arena, size_t size)
-{
-	Chunk	   *top = arena->top;
-	size_t		next = top == NULL ? arena->first_size : Min(top->size * 2, CHUNK_MAX);
-	Chunk	   *chunk;
-
-	/* Raises at most for the first operation ever staged, never for a plan. */
-	if (arena_context == NULL)
-		arena_context = AllocSetContextCreate(TopMemoryContext, "qlog staged", ALLOCSET_SMALL_SIZES);
-	next = Max(next, size);
-	chunk = MemoryContextAllocExtended(arena_context, sizeof(Chunk) + next,
-									   MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
-	if (chunk == NULL)
-		return NULL;
-	chunk->previous = top;
-	chunk->size = next;
-	chunk->used = 0;
-	arena->top = chunk;
-	return chunk;
-}
-
-/* NULL = no memory. */
-static uint8 *
-arena_try(Arena *arena, size_t size)
-{
-	Chunk	   *top = arena->top;
-	uint8	   *bytes;
-
-	if (top == NULL || size > top->size - top->used)
-		top = arena_grow(arena, size);
-	if (top == NULL)
-		return NULL;
-	bytes = CHUNK_BYTES(top) + top->used;
-	top->used += size;
-	return bytes;
-}
-
-static uint8 *
-arena_take(Arena *arena, size_t size)
-{
-	uint8	   *bytes = arena_try(arena, size);
-
-	if (bytes == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_OUT_OF_MEMORY),
-				 errmsg("out of memory"),
-				 errdetail("Queue work of the transaction needs %zu bytes more.", size)));
-	return bytes;
-}
-
-static Mark
-arena_mark(const Arena *arena)
-{
-	Mark		mark = {arena->top, arena->top == NULL ? 0 : arena->top->used};
-
-	return mark;
-}
-
-static void
-arena_cut(Arena *arena, Mark mark)
-{
-	while (arena->top != mark.chunk)
-	{
-		Chunk	   *chunk = arena->top;
-
-		arena->top = chunk->previous;
-		pfree(chunk);
-	}
-	if (mark.chunk != NULL)
-		mark.chunk->used = mark.used;
-}
-
-/* Empty the arena; its newest chunk that is not too large stays. */
-static void
-arena_reset(Arena *arena)
-{
-	while (arena->top != NULL && (arena->top->previous != NULL || arena->top->size > CHUNK_KEPT))
-	{
-		Chunk	   *chunk = arena->top;
-		Chunk	   *previous = chunk->previous;
-
-		if (previous != NULL && chunk->size <= CHUNK_KEPT)
-		{
-			chunk->previous = previous->previous;
-			pfree(previous);
-			continue;
-		}
-		arena->top = previous;
-		pfree(chunk);
-	}
-	if (arena->top != NULL)
-		arena->top->used = 0;
 }
 
 /* Level of the current subtransaction, opened at its first use. */
@@ -231,7 +101,7 @@ enter(void)
 	if (nlevels > 0 && levels[nlevels - 1].nest_level == nest_level)
 		return &levels[nlevels - 1];
 	Assert(nlevels == 0 || levels[nlevels - 1].nest_level < nest_level);
-	levels = grow(levels, nlevels, &maxlevels, sizeof(Level), 4);
+	levels = qlog_stage_grow(levels, nlevels, &maxlevels, sizeof(Level), 4);
 	level = &levels[nlevels];
 	level->nest_level = nest_level;
 	level->nops = qlog_stage.nops;
@@ -244,9 +114,9 @@ enter(void)
 	level->bytes = qlog_stage.bytes;
 	level->memory = memory;
 	level->effect_bytes = qlog_stage.effect_bytes;
-	level->frames = arena_mark(&frames);
-	level->hashes = arena_mark(&hashes);
-	level->effects = arena_mark(&effects);
+	level->frames = qlog_arena_mark(&frames);
+	level->hashes = qlog_arena_mark(&hashes);
+	level->effects = qlog_arena_mark(&effects);
 	nlevels++;
 	return level;
 }
@@ -297,6 +167,13 @@ enter_with(uint64 bytes, uint64 effect_bytes)
 	return level;
 }
 
+void
+qlog_stage_charge(uint64 bytes)
+{
+	(void) enter_with(bytes, 0);
+	qlog_stage.bytes += bytes;
+}
+
 /* A record of this message alone must fit into half a log file, as none spans two.	 Returns the size of its frame. */
 static uint64
 check_frame(const QcMessage *message)
@@ -320,7 +197,7 @@ add_op(uint64 queue, QcOpKind kind, uint64 partition)
 {
 	QlogStaged *staged;
 
-	qlog_stage.ops = grow(qlog_stage.ops, qlog_stage.nops, &qlog_stage.maxops, sizeof(QlogStaged),
+	qlog_stage.ops = qlog_stage_grow(qlog_stage.ops, qlog_stage.nops, &qlog_stage.maxops, sizeof(QlogStaged),
 						  8);
 	staged = &qlog_stage.ops[qlog_stage.nops++];
 	memset(staged, 0, sizeof(*staged));
@@ -363,8 +240,8 @@ open_push(const Level *level, const QlogTarget *target, bool moved, size_t size)
 	op = &qlog_stage.ops[qlog_stage.nops - 1].op;
 	if (qlog_stage.ops[qlog_stage.nops - 1].alone || !same_target(op, target) || op->moved != moved ||
 		op->level != target->level || (target->lane != 0 && op->count >= DELAYED_MAX) ||
-		!arena_follows(&frames, op->frames + op->frames_len, size) ||
-		!arena_follows(&hashes, op->hashes + (size_t) op->count * QC_HASH_SIZE, QC_HASH_SIZE))
+		!qlog_arena_follows(&frames, op->frames + op->frames_len, size) ||
+		!qlog_arena_follows(&hashes, op->hashes + (size_t) op->count * QC_HASH_SIZE, QC_HASH_SIZE))
 		return NULL;
 	return op;
 }
@@ -405,12 +282,12 @@ spill(void)
 			qlog_stage.ops[i].op.frames = qlog_stage.ops[i].op.hashes = NULL;
 	}
 	qlog_stage.nspilled = qlog_stage.nops;
-	arena_reset(&frames);
-	arena_reset(&hashes);
+	qlog_arena_reset(&frames);
+	qlog_arena_reset(&hashes);
 	memory = 0;
 	for (uint32 i = 0; i < nlevels; i++)
 	{
-		levels[i].frames = levels[i].hashes = (Mark) {NULL, 0};
+		levels[i].frames = levels[i].hashes = (QlogArenaMark) {NULL, 0};
 		levels[i].memory = 0;
 	}
 }
@@ -434,10 +311,10 @@ qlog_stage_read(uint32 number)
 
 /* Encode frame and hash behind those of op, or as the first ones of it. */
 static void
-put_message(Arena *arena, QcOp *op, const QcMessage *message, size_t size)
+put_message(QlogArena *arena, QcOp *op, const QcMessage *message, size_t size)
 {
-	uint8	   *frame = arena_take(arena, size);
-	uint8	   *hash = arena_take(arena == &frames ? &hashes : arena, QC_HASH_SIZE);
+	uint8	   *frame = qlog_arena_take(arena, size);
+	uint8	   *hash = qlog_arena_take(arena == &frames ? &hashes : arena, QC_HASH_SIZE);
 	QcWriter	w;
 
 	qc_writer_init(&w, frame, size);
@@ -487,18 +364,6 @@ qlog_stage_moved(const QlogTarget *target, const QcMessage *message)
 	stage_message(target, message, true);
 }
 
-/* Remember positions of a lease that end with the transaction. */
-static void
-add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
-{
-	qlog_stage.done = grow(qlog_stage.done, qlog_stage.ndone, &qlog_stage.maxdone,
-						   sizeof(QlogDone), 16);
-	qlog_stage.done[qlog_stage.ndone++] = (QlogDone)
-	{
-		lease, partition, first, count
-	};
-}
-
 void
 qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, bool strict)
 {
@@ -508,7 +373,7 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 	(void) enter_with(size + QC_HASH_SIZE + sizeof(QlogDedup), 0);
 	if (memory + size > MEMORY_MAX)
 		spill();
-	qlog_stage.dedups = grow(qlog_stage.dedups, qlog_stage.ndedups, &qlog_stage.maxdedups,
+	qlog_stage.dedups = qlog_stage_grow(qlog_stage.dedups, qlog_stage.ndedups, &qlog_stage.maxdedups,
 							 sizeof(QlogDedup), 8);
 	put_message(&frames, add_push(target), message, size);
 	qlog_stage.ops[qlog_stage.nops - 1].alone = true;
@@ -524,7 +389,7 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 }
 
 void
-qlog_stage_dead(const QcDead *dead, const QlogTarget *lane, const QcMessage *message)
+qlog_stage_letter(const QcDead *dead, const QlogTarget *lane, const QcMessage *message)
 {
 	uint64		size = check_frame(message);
 	uint64		effect = qc_effect_size(QC_EFFECT_DEAD, dead, 0);
@@ -532,12 +397,11 @@ qlog_stage_dead(const QcDead *dead, const QlogTarget *lane, const QcMessage *mes
 	uint8	   *reason;
 
 	(void) enter_with(size + QC_HASH_SIZE + dead->reason.len, effect);
-	add_done(dead->lease, dead->partition, dead->position, 1);
 	op = add_op(lane->queue, QC_OP_DEAD, lane->partition);
 	op->log = lane->log;
 	op->level = lane->level;
 	op->dead = *dead;
-	reason = arena_take(&effects, dead->reason.len);
+	reason = qlog_arena_take(&effects, dead->reason.len);
 	if (dead->reason.len > 0)
 		memcpy(reason, dead->reason.bytes, dead->reason.len);
 	op->dead.reason.bytes = reason;
@@ -556,68 +420,11 @@ add_effect(uint64 queue, size_t size, bool splits)
 	(void) enter_with(size, splits ? 0 : size);
 	op = add_op(queue, QC_OP_EFFECT, 0);
 	op->effect_len = size;
-	op->effect = arena_take(&effects, size);
+	op->effect = qlog_arena_take(&effects, size);
 	qlog_stage.bytes += size;
 	qlog_stage.effect_bytes += splits ? 0 : size;
 	qc_writer_init(&w, unconstify(uint8 *, op->effect), size);
 	return w;
-}
-
-void
-qlog_stage_drop(const QcDead *dead)
-{
-	QcWriter	w = add_effect(0, qc_effect_size(QC_EFFECT_DEAD, dead, 0), false);
-
-	Assert(dead->lane == 0);
-	qc_effect_put(&w, QC_EFFECT_DEAD, dead, 0);
-	add_done(dead->lease, dead->partition, dead->position, 1);
-	Assert(!w.full);
-}
-
-/* Remember that these letters are taken. */
-static void
-add_taken(uint64 lane, uint64 first, uint32 count)
-{
-	qlog_stage.taken = grow(qlog_stage.taken, qlog_stage.ntaken, &qlog_stage.maxtaken,
-							sizeof(QlogTaken), 8);
-	qlog_stage.taken[qlog_stage.ntaken++] = (QlogTaken)
-	{
-		lane, first, count
-	};
-}
-
-void
-qlog_stage_redrive(uint64 lane, const QcRedriveItem *ranges, uint32 nranges)
-{
-	QcRedrive	redrive = {.lane = lane};
-
-	qlog_stage_items(0, QC_EFFECT_REDRIVE, &redrive, ranges, sizeof(*ranges), nranges);
-	for (uint32 i = 0; i < nranges; i++)
-		add_taken(lane, ranges[i].first, ranges[i].count);
-}
-
-void
-qlog_stage_purge_dead(uint64 lane, const QcPurgeDeadItem *ranges, uint32 nranges)
-{
-	QcPurgeDead purge = {.lane = lane};
-
-	qlog_stage_items(0, QC_EFFECT_PURGE_DEAD, &purge, ranges, sizeof(*ranges), nranges);
-	for (uint32 i = 0; i < nranges; i++)
-		add_taken(lane, ranges[i].first, ranges[i].count);
-}
-
-bool
-qlog_stage_is_taken(uint64 lane, uint64 position)
-{
-	for (uint32 i = qlog_stage.ntaken; i-- > 0;)
-	{
-		const QlogTaken *taken = &qlog_stage.taken[i];
-
-		if (taken->lane == lane && position >= taken->first &&
-			position - taken->first < taken->count)
-			return true;
-	}
-	return false;
 }
 
 void
@@ -642,206 +449,11 @@ qlog_stage_items(uint64 queue, QcEffectKind kind, const void *fixed, const void 
 	Assert(!w.full);
 }
 
-void
-qlog_stage_alter(const QcQueueAlter *alter, const QcQueueAlterItem *items, uint32 nitems)
-{
-	QcWriter	w = add_effect(alter->queue, qc_effect_size(QC_EFFECT_QUEUE_ALTER, alter, nitems),
-							   false);
-
-	qc_effect_put(&w, QC_EFFECT_QUEUE_ALTER, alter, nitems);
-	for (uint32 i = 0; i < nitems; i++)
-		qc_effect_put_item(&w, QC_EFFECT_QUEUE_ALTER, &items[i]);
-	Assert(!w.full);
-	qlog_stage.ops[qlog_stage.nops - 1].effect = QC_EFFECT_QUEUE_ALTER;
-}
-
-void
-qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges)
-{
-	QcAck		ack = {.lease = lease, .group = group};
-	QcWriter	w = add_effect(0, qc_effect_size(QC_EFFECT_ACK, &ack, nranges), false);
-
-	qc_effect_put(&w, QC_EFFECT_ACK, &ack, nranges);
-	for (uint32 i = 0; i < nranges; i++)
-	{
-		qc_effect_put_item(&w, QC_EFFECT_ACK, &ranges[i]);
-		add_done(lease, ranges[i].partition, ranges[i].first, ranges[i].count);
-	}
-	Assert(!w.full);
-}
-
-void
-qlog_stage_repeated(uint64 lease)
-{
-	(void) enter_with(sizeof(QlogDone), 0);
-	add_done(lease, 0, 0, 0);
-	qlog_stage.bytes += sizeof(QlogDone);
-}
-
-void
-qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, uint64 partition, QlogName name)
-{
-	QlogChange *change;
-
-	(void) enter_with(sizeof(QlogChange), 0);
-	if (kind == QLOG_CHANGE_PARTITION)
-		qlog_made_note(queue->id, name, qlog_stage.nchanges);
-	qlog_stage.changes = grow(qlog_stage.changes, qlog_stage.nchanges, &qlog_stage.maxchanges,
-							  sizeof(QlogChange), 4);
-	change = &qlog_stage.changes[qlog_stage.nchanges++];
-	change->kind = kind;
-	change->queue = *queue;
-	change->partition = partition;
-	change->name_len = name.len;
-	memcpy(change->name, name.text, name.len);
-	qlog_stage.bytes += sizeof(QlogChange);
-}
-
-static bool
-is_named(const QlogChange *change, QlogName name)
-{
-	return change->name_len == name.len && memcmp(change->name, name.text, name.len) == 0;
-}
-
 void *
 qlog_stage_alloc(void *unused, size_t size)
 {
 	(void) unused;
-	return arena_try(&plans, MAXALIGN(size));
-}
-
-const QlogChange *
-qlog_stage_find_queue(QlogName name)
-{
-	for (uint32 i = qlog_stage.nchanges; i-- > 0;)
-	{
-		const QlogChange *change = &qlog_stage.changes[i];
-
-		if (change->kind != QLOG_CHANGE_PARTITION && is_named(change, name))
-			return change;
-	}
-	return NULL;
-}
-
-const QlogChange *
-qlog_stage_find_queue_id(uint64 id)
-{
-	for (uint32 i = qlog_stage.nchanges; i-- > 0;)
-	{
-		const QlogChange *change = &qlog_stage.changes[i];
-
-		if (change->kind != QLOG_CHANGE_PARTITION && change->kind != QLOG_CHANGE_RENAMED &&
-			change->queue.id == id)
-			return change;
-	}
-	return NULL;
-}
-
-uint64
-qlog_stage_find_partition(uint64 queue, QlogName name)
-{
-	uint32		number;
-
-	/* Behind the noted one there may be none, but before it, with two names of one hash. */
-	if (!qlog_made_find(queue, name, &number))
-		return 0;
-	for (uint32 i = Min(number + 1, qlog_stage.nchanges); i-- > 0;)
-	{
-		const QlogChange *change = &qlog_stage.changes[i];
-
-		if (change->kind == QLOG_CHANGE_PARTITION && change->queue.id == queue &&
-			is_named(change, name))
-			return change->partition;
-	}
-	return 0;
-}
-
-void
-qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own, QlogName name)
-{
-	QlogGroupChange *change;
-
-	(void) enter_with(sizeof(QlogGroupChange), 0);
-	qlog_stage.groups = grow(qlog_stage.groups, qlog_stage.ngroups, &qlog_stage.maxgroups,
-							 sizeof(QlogGroupChange), 4);
-	change = &qlog_stage.groups[qlog_stage.ngroups++];
-	change->kind = kind;
-	change->queue = queue;
-	change->group = group;
-	change->own = own;
-	change->name_len = name.len;
-	memcpy(change->name, name.text, name.len);
-	qlog_stage.bytes += sizeof(QlogGroupChange);
-}
-
-const QlogGroupChange *
-qlog_stage_find_group(uint64 queue, QlogName name)
-{
-	for (uint32 i = qlog_stage.ngroups; i-- > 0;)
-	{
-		const QlogGroupChange *change = &qlog_stage.groups[i];
-
-		if (change->queue == queue && change->name_len == name.len &&
-			memcmp(change->name, name.text, name.len) == 0)
-			return change;
-	}
-	return NULL;
-}
-
-int64
-qlog_stage_count_groups(uint64 queue)
-{
-	int64		n = 0;
-
-	for (uint32 i = 0; i < qlog_stage.ngroups; i++)
-	{
-		const QlogGroupChange *change = &qlog_stage.groups[i];
-
-		if (change->queue == queue)
-			n += change->kind == QLOG_GROUP_CREATED ? 1 :
-				change->kind == QLOG_GROUP_DROPPED ? -1 : 0;
-	}
-	return n;
-}
-
-uint64
-qlog_stage_next_group(uint64 queue)
-{
-	uint64		id = QC_DEFAULT_GROUP + 1;
-
-	for (uint32 i = 0; i < qlog_stage.ngroups; i++)
-	{
-		if (qlog_stage.groups[i].queue == queue && qlog_stage.groups[i].group >= id)
-			id = qlog_stage.groups[i].group + 1;
-	}
-	return id;
-}
-
-bool
-qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position)
-{
-	for (uint32 i = qlog_stage.ndone; i-- > 0;)
-	{
-		const QlogDone *done = &qlog_stage.done[i];
-
-		if (done->lease == lease && done->partition == partition && position >= done->first &&
-			position - done->first < done->count)
-			return true;
-	}
-	return false;
-}
-
-uint64
-qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position)
-{
-	for (uint32 i = 0; i < qlog_stage.ndone; i++)
-	{
-		const QlogDone *done = &qlog_stage.done[i];
-
-		if (done->lease == lease && done->partition == partition && done->first > position)
-			return done->first;
-	}
-	return 0;
+	return qlog_arena_try(&plans, MAXALIGN(size));
 }
 
 void
@@ -875,9 +487,9 @@ qlog_stage_subabort(int nest_level)
 	qlog_stage.effect_bytes = level->effect_bytes;
 	qlog_stage.nspilled = Min(qlog_stage.nspilled, qlog_stage.nops);
 	memory = level->memory;
-	arena_cut(&frames, level->frames);
-	arena_cut(&hashes, level->hashes);
-	arena_cut(&effects, level->effects);
+	qlog_arena_cut(&frames, level->frames);
+	qlog_arena_cut(&hashes, level->hashes);
+	qlog_arena_cut(&effects, level->effects);
 	qlog_hold_abort(level->nholds);
 }
 
@@ -889,10 +501,10 @@ qlog_stage_reset(void)
 	qlog_made_reset();
 	memory = 0;
 	memset(&qlog_stage, 0, sizeof(qlog_stage));
-	arena_reset(&frames);
-	arena_reset(&hashes);
-	arena_reset(&effects);
-	arena_reset(&plans);
+	qlog_arena_reset(&frames);
+	qlog_arena_reset(&hashes);
+	qlog_arena_reset(&effects);
+	qlog_arena_reset(&plans);
 	levels = NULL;
 	nlevels = maxlevels = 0;
 	if (context_used)

@@ -1,0 +1,23 @@
+/*
+ * stage_int.h
+ *		The functions that the files behind stage.h share.
+ *
+ *	 stage.c			subtransaction levels, limits, the list of operations and their messages
+ *	 stage_answer.c		acknowledgements and dead letters
+ *	 stage_catalog.c	changes of queues, partitions and groups
+ */
+#ifndef QLOG_COMMIT_STAGE_INT_H
+#define QLOG_COMMIT_STAGE_INT_H
+
+#include "pg/commit/stage.h"
+
+/* Make room for one more element in an array of n, which starts with room for `first`.  Returns the array. */
+extern void *qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first);
+
+/* Enter the current subtransaction and count bytes against the transaction's limit.  May raise 25000, 54000. */
+extern void qlog_stage_charge(uint64 bytes);
+
+/* Stage the operation that copies a message into a lane of dead letters. */
+extern void qlog_stage_letter(const QcDead *dead, const QlogTarget *lane, const QcMessage *message);
+
+#endif							/* QLOG_COMMIT_STAGE_INT_H */
