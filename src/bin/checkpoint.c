@@ -96,7 +96,7 @@ take_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 		room = read_queue(rows, key_id(key), &r);
 	else if (key[0] == QC_ROW_PARTITION && key_len == 9)
 		room = read_partition(rows, key_id(key), &r);
-	return room ? QC_OK : qc_error_set(err, QC_FULL, "out of memory");
+	return room ? QC_OK : qc_error_no_memory(err);
 }
 
 /* Does a server hold the directory? */

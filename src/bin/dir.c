@@ -6,6 +6,7 @@
  */
 #include "bin/qlog_dump.h"
 
+#include "core/base/search.h"
 #include "core/dir/text_file.h"
 
 #include <stdlib.h>
@@ -181,15 +182,6 @@ dump_stash_of_directory(Dump *dump)
 	free(file.bytes);
 }
 
-static int
-compare_ids(const void *a, const void *b)
-{
-	uint64_t	x = *(const uint64_t *) a;
-	uint64_t	y = *(const uint64_t *) b;
-
-	return x < y ? -1 : x > y;
-}
-
 /* Only records of this queue: its log, and of that, when it has others too, its partitions. */
 static void
 select_queue(Dump *dump, const DumpRows *rows, const DumpQueue *queue, uint64_t *partitions)
@@ -207,7 +199,7 @@ select_queue(Dump *dump, const DumpRows *rows, const DumpQueue *queue, uint64_t 
 		if (rows->partitions[i].queue == queue->id)
 			partitions[n++] = rows->partitions[i].id;
 	}
-	qsort(partitions, n, sizeof(uint64_t), compare_ids);
+	qsort(partitions, n, sizeof(uint64_t), qc_compare_u64);
 	options->queue_id = queue->id;
 	options->partitions = partitions;
 	options->npartitions = n;

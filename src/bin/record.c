@@ -36,7 +36,7 @@ unpack(Dump *dump, const QcRecord *record, QcReader *frames, QcError *err)
 		uint8_t    *more = realloc(dump->raw, size);
 
 		if (more == NULL)
-			return qc_error_set(err, QC_FULL, "out of memory");
+			return qc_error_no_memory(err);
 		dump->raw = more;
 		dump->raw_cap = size;
 	}

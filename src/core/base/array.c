@@ -23,7 +23,7 @@ qc_array_grow(void *array, uint32_t *cap, uint32_t need, size_t item, QcError *e
 	memcpy(&old, array, sizeof(old));
 	new = realloc(old, more * item);
 	if (new == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	memcpy(array, &new, sizeof(new));
 	*cap = more;
 	return QC_OK;

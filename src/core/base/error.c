@@ -47,6 +47,12 @@ qc_error_set(QcError *err, QcStatus code, const char *format,...)
 }
 
 QcStatus
+qc_error_no_memory(QcError *err)
+{
+	return qc_error_set(err, QC_FULL, "out of memory");
+}
+
+QcStatus
 qc_error_at(QcError *err, QcStatus code, const char *file, uint64_t position,
 			const char *format,...)
 {

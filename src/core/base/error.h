@@ -62,6 +62,9 @@ extern void qc_error_clear(QcError *err);
 extern QcStatus qc_error_set(QcError *err, QcStatus code, const char *format,...)
 			__attribute__((format(printf, 3, 4)));
 
+/* An allocation has failed: QC_FULL, "out of memory". */
+extern QcStatus qc_error_no_memory(QcError *err);
+
 /* As qc_error_set, naming a file and a byte position in it. */
 extern QcStatus qc_error_at(QcError *err, QcStatus code, const char *file, uint64_t position,
 							const char *format,...) __attribute__((format(printf, 5, 6)));

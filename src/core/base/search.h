@@ -37,4 +37,21 @@ qc_lower_bound(const void *items, uint32_t n, size_t size, size_t offset, uint64
 #define QC_LOWER_BOUND(items, n, type, field, key) \
 	qc_lower_bound((items), (n), sizeof(type), offsetof(type, field), (key))
 
+/* The same for an array of uint64_t. */
+static inline uint32_t
+qc_lower_bound_u64(const uint64_t *items, uint32_t n, uint64_t key)
+{
+	return qc_lower_bound(items, n, sizeof(uint64_t), 0, key);
+}
+
+/* Ascending order of uint64_t, for qsort and bsearch. */
+static inline int
+qc_compare_u64(const void *a, const void *b)
+{
+	uint64_t	x = *(const uint64_t *) a;
+	uint64_t	y = *(const uint64_t *) b;
+
+	return (x > y) - (x < y);
+}
+
 #endif							/* QC_BASE_SEARCH_H */

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "core/commit/admit.h"
+#include "core/base/search.h"
 #include "core/commit/plan_int.h"
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
@@ -129,18 +130,8 @@ append_queue(QcState *st, const QcPlanAppend *append)
 static bool
 makes_partition(const QcPlan *plan, uint64_t partition)
 {
-	uint32_t	low = 0;
-	uint32_t	high = plan->nmade;
+	uint32_t	low = qc_lower_bound_u64(plan->made, plan->nmade, partition);
 
-	while (low < high)
-	{
-		uint32_t	middle = (low + high) / 2;
-
-		if (plan->made[middle] < partition)
-			low = middle + 1;
-		else
-			high = middle;
-	}
 	return low < plan->nmade && plan->made[low] == partition;
 }
 

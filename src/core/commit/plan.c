@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/search.h"
 #include "core/commit/plan_int.h"
 #include "core/format/record.h"
 
@@ -35,12 +36,6 @@ typedef struct Builder
 	size_t		staging_cap;
 } Builder;
 
-static QcStatus
-no_memory(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "out of memory");
-}
-
 static void *
 take(Builder *b, size_t n, size_t size)
 {
@@ -62,7 +57,7 @@ allocate(Builder *b, QcError *err)
 	b->op_append = take(b, b->nops, sizeof(uint32_t));
 	b->op_index = take(b, b->nops, sizeof(uint32_t));
 	if (b->table == NULL || b->next_op == NULL || b->op_append == NULL || b->op_index == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	memset(b->table, 0xff, slots * sizeof(uint32_t));
 	slots = b->npushes < QC_ENTRY_PARTITIONS_MAX ? b->npushes : QC_ENTRY_PARTITIONS_MAX;
 	b->plan->appends = take(b, slots, sizeof(QcPlanAppend));
@@ -76,7 +71,7 @@ allocate(Builder *b, QcError *err)
 	if (b->plan->appends == NULL || b->first_op == NULL || b->last_op == NULL ||
 		b->raw_len == NULL || b->plan->logs == NULL || b->plan->log_bytes == NULL ||
 		b->plan->log_record == NULL || b->plan->deads == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	return QC_OK;
 }
 
@@ -151,18 +146,8 @@ collect_logs(QcPlan *plan)
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		uint64_t	log = plan->appends[a].log;
-		uint32_t	low = 0;
-		uint32_t	high = plan->nlogs;
+		uint32_t	low = qc_lower_bound_u64(plan->logs, plan->nlogs, log);
 
-		while (low < high)
-		{
-			uint32_t	middle = (low + high) / 2;
-
-			if (plan->logs[middle] < log)
-				low = middle + 1;
-			else
-				high = middle;
-		}
 		if (low < plan->nlogs && plan->logs[low] == log)
 			continue;
 		memmove(&plan->logs[low + 1], &plan->logs[low],
@@ -175,25 +160,6 @@ collect_logs(QcPlan *plan)
 		plan->logs[0] = 0;
 		plan->nlogs = 1;
 	}
-}
-
-static uint32_t
-log_index(const QcPlan *plan, uint64_t log)
-{
-	uint32_t	low = 0;
-	uint32_t	high = plan->nlogs;
-
-	while (high - low > 1)
-	{
-		uint32_t	middle = (low + high) / 2;
-
-		if (plan->logs[middle] <= log)
-			low = middle;
-		else
-			high = middle;
-	}
-	assert(plan->logs[low] == log);
-	return low;
 }
 
 /* Where the cutter stands: op, byte and message in it. */
@@ -291,14 +257,14 @@ build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut *cut
 			b->staging = take(b, b->staging_cap, 1);
 		}
 		if (b->staging == NULL)
-			return no_memory(err);
+			return qc_error_no_memory(err);
 		gather(b, from, cut, b->staging, b->staging + cut->len);
 		frames = b->staging;
 		hashes = b->staging + cut->len;
 	}
 	record->bytes = take(b, cap, 1);
 	if (record->bytes == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	status = qc_record_build_message(record->bytes, cap, b->plan->solo, append->partition,
 									 cut->count, hashes, frames, cut->len, op->level, &size, err);
 	record->size = (uint32_t) size;
@@ -317,14 +283,15 @@ build_records(Builder *b, QcError *err)
 		max += (size_t) (2 * b->raw_len[a] / QC_RECORD_RAW_TARGET) + 1;
 	plan->records = take(b, max, sizeof(QcPlanRecord));
 	if (plan->records == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		QcPlanAppend *append = &plan->appends[a];
 		Cutter		cutter = {b->first_op[a], 0, 0};
 
 		append->record = plan->nrecords;
-		append->log_index = log_index(plan, append->log);
+		append->log_index = qc_lower_bound_u64(plan->logs, plan->nlogs, append->log);
+		assert(plan->logs[append->log_index] == append->log);
 		while (cutter.op != UINT32_MAX)
 		{
 			Cutter		from = cutter;
@@ -412,7 +379,7 @@ plan_decode(Builder *b, QcError *err)
 
 	plan->effects = take(b, plan->neffects, sizeof(QcEffect));
 	if (plan->effects == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < plan->neffects && status == QC_OK; i++)
 		status = qc_effect_get(&r, &plan->effects[i], err);
 	if (status == QC_END || (status == QC_OK && qc_reader_left(&r) > 0))
@@ -431,7 +398,7 @@ build_payload(Builder *b, QcError *err)
 	QcWriter	w;
 
 	if (buffer == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	plan->payload = buffer + QC_RECORD_HEADER_SIZE;
 	qc_writer_init(&w, plan->payload, cap);
 	qc_entry_put_head(&w, plan->flags, 0, plan->xid, plan->logs, plan->nlogs,
@@ -552,15 +519,6 @@ plan_needs(QcPlan *plan)
 	}
 }
 
-static int
-compare_ids(const void *a, const void *b)
-{
-	uint64_t	x = *(const uint64_t *) a;
-	uint64_t	y = *(const uint64_t *) b;
-
-	return (x > y) - (x < y);
-}
-
 /* The partitions that the plan makes: messages may go there although nobody knows them yet. */
 static QcStatus
 note_made(Builder *b, QcError *err)
@@ -571,7 +529,7 @@ note_made(Builder *b, QcError *err)
 		return QC_OK;
 	plan->made = take(b, plan->needs.nqueues + plan->needs.npartitions, sizeof(uint64_t));
 	if (plan->made == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
 		const QcEffect *effect = &plan->effects[i];
@@ -581,7 +539,7 @@ note_made(Builder *b, QcError *err)
 		else if (effect->kind == QC_EFFECT_PARTITION_CREATE)
 			plan->made[plan->nmade++] = effect->u.partition_create.partition;
 	}
-	qsort(plan->made, plan->nmade, sizeof(uint64_t), compare_ids);
+	qsort(plan->made, plan->nmade, sizeof(uint64_t), qc_compare_u64);
 	return QC_OK;
 }
 

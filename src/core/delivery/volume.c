@@ -6,6 +6,7 @@
 
 #include <assert.h>
 
+#include "core/delivery/standing.h"
 #include "core/state/index.h"
 
 /* The share n / of of bytes, rounded down; all of them when n = of. */
@@ -31,13 +32,6 @@ adjusted(const QcQueue *queue, QcVolume volume, uint64_t n)
 	return volume.bytes + queue->pushed_bytes / queue->pushed_count * (n - volume.count);
 }
 
-/* Messages that are visible and not done in the group. */
-static uint64_t
-left_in(const QcGroup *group)
-{
-	return group->nready + group->nleased + group->nwaiting + group->unscanned;
-}
-
 /* Dead and delayed messages. */
 static uint64_t
 in_lanes(const QcQueue *queue)
@@ -53,7 +47,7 @@ qc_volume_queue(const QcState *st, const QcQueue *queue)
 	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
-		uint64_t	bytes = adjusted(queue, group->volume, left_in(group));
+		uint64_t	bytes = adjusted(queue, group->volume, qc_group_lag(group));
 
 		if (group->state == QC_GROUP_LIVE && bytes > most)
 			most = bytes;
@@ -81,9 +75,9 @@ qc_volume_level(QcState *st, QcQueue *queue)
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
-		if (group->volume.count != left_in(group))
+		if (group->volume.count != qc_group_lag(group))
 		{
-			set(&group->volume, queue, left_in(group));
+			set(&group->volume, queue, qc_group_lag(group));
 			qc_dirty_group(st, group);
 		}
 	}

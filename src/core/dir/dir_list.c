@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "core/base/array.h"
+#include "core/base/search.h"
 
 #define NAME_SIZE	256
 #define DEPTH_MAX	8			/* directories below one that is swept */
@@ -62,7 +63,7 @@ list_names(const QcIo *io, const char *path, Names *names, QcError *err)
 	free(names->names);
 	names->names = NULL;
 	if (names->failed)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	if (rc == ENOENT)
 		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "directory does not exist");
 	return qc_error_sys(err, rc, path, "could not list directory");
@@ -169,15 +170,6 @@ walk_logs(Logs *logs, const char *directory, int depth, QcError *err)
 	return status;
 }
 
-static int
-compare_ids(const void *a, const void *b)
-{
-	uint64_t	left = *(const uint64_t *) a;
-	uint64_t	right = *(const uint64_t *) b;
-
-	return left < right ? -1 : left > right;
-}
-
 static QcStatus
 find_logs(Logs *logs, const QcIo *io, QcLayout layout, QcError *err)
 {
@@ -193,7 +185,7 @@ find_logs(Logs *logs, const QcIo *io, QcLayout layout, QcError *err)
 		logs->ids = NULL;
 	}
 	else if (logs->count > 0)
-		qsort(logs->ids, logs->count, sizeof(uint64_t), compare_ids);
+		qsort(logs->ids, logs->count, sizeof(uint64_t), qc_compare_u64);
 	return status;
 }
 
@@ -227,7 +219,7 @@ qc_dir_files(const QcIo *io, QcLayout layout, uint64_t log, uint64_t **files, ui
 	if (*files == NULL)
 	{
 		free(names.names);
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	}
 	for (size_t i = 0; i < names.count; i++)
 	{
@@ -237,7 +229,7 @@ qc_dir_files(const QcIo *io, QcLayout layout, uint64_t log, uint64_t **files, ui
 			(*files)[(*nfiles)++] = id;
 	}
 	free(names.names);
-	qsort(*files, *nfiles, sizeof(uint64_t), compare_ids);
+	qsort(*files, *nfiles, sizeof(uint64_t), qc_compare_u64);
 	return QC_OK;
 }
 

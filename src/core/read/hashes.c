@@ -18,12 +18,6 @@
 
 static const QcDerived hashes_kind = {"QQHSH1\0", QC_HASHES_CELL, "dedup ids"};
 
-static QcStatus
-no_memory(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "out of memory");
-}
-
 /* ---- making one ---- */
 
 /* Room for so many cells more. */
@@ -37,10 +31,10 @@ grow(QcHashesBuild *build, uint64_t more, QcError *err)
 	if (build->bytes != NULL && need <= build->cap)
 		return QC_OK;
 	if (cap >= UINT32_MAX)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	bytes = realloc(build->bytes, SEALED_SIZE + (size_t) cap * QC_HASHES_CELL);
 	if (bytes == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	build->bytes = bytes;
 	build->cap = (uint32_t) cap;
 	return QC_OK;
@@ -65,7 +59,7 @@ unpack(QcHashesBuild *build, const QcRecord *record, QcReader *frames, QcError *
 		build->raw_cap = 0;
 		build->raw = malloc(len);
 		if (build->raw == NULL)
-			return no_memory(err);
+			return qc_error_no_memory(err);
 		build->raw_cap = len;
 	}
 	if (status == QC_OK)
@@ -315,7 +309,7 @@ qc_hashes_read(QcFiles *files, uint64_t log, uint64_t file, uint8_t **bytes, siz
 	/* The head was checked, and with it the size: it was written so. */
 	*bytes = malloc((size_t) size);
 	if (*bytes == NULL)
-		status = no_memory(err);
+		status = qc_error_no_memory(err);
 	else if (io->read(io->context, handle, *bytes, (size_t) size, 0, &done) != 0 || done != size)
 		status = qc_error_set(err, QC_DAMAGED, "dedup ids cannot be read");
 	else

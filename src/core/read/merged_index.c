@@ -24,12 +24,6 @@
 
 static const QcDerived dirx_kind = {"QQDIR1\0", QC_DIRX_CELL, "directory"};
 
-static QcStatus
-no_memory(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "out of memory");
-}
-
 /* ---- names ---- */
 
 static uint64_t
@@ -220,7 +214,7 @@ read_whole(const QcIo *io, const char *path, uint8_t **bytes, size_t *len, size_
 	if (io->size(io->context, handle, &size) != 0 || size < QC_DERIVED_HEAD_SIZE || size > max)
 		status = QC_NOTFOUND;
 	else if ((*bytes = malloc((size_t) size)) == NULL)
-		status = no_memory(err);
+		status = qc_error_no_memory(err);
 	else if (!read_exactly(io, handle, 0, *bytes, (size_t) size))
 		status = QC_NOTFOUND;
 	io->close(io->context, handle);
@@ -339,7 +333,7 @@ take(Merge *merge, Part *part, size_t max_bytes, QcError *err)
 			return QC_LIMIT;
 		bytes = realloc(merge->bytes, HEAD_SIZE + (size_t) cap * QC_DIRX_CELL);
 		if (bytes == NULL)
-			return no_memory(err);
+			return qc_error_no_memory(err);
 		merge->bytes = bytes;
 		merge->cap = cap;
 	}
@@ -386,7 +380,7 @@ build(const QcDirxMake *make, const QcDirx *dirx, QcError *err)
 	QcStatus	status = read_parts(make, dirx, &merge, err);
 
 	if (status == QC_OK && (merge.bytes = malloc(HEAD_SIZE)) == NULL)
-		status = no_memory(err);
+		status = qc_error_no_memory(err);
 	while (status == QC_OK && (part = next_part(&merge)) != NULL)
 		status = take(&merge, part, make->max_bytes, err);
 	if (status == QC_OK)
@@ -456,7 +450,7 @@ list_all(QcFiles *files, uint64_t log, List *list, QcError *err)
 	qc_path_log(path, files->layout, log);
 	rc = files->io->list(files->io->context, path, note_dirx, list);
 	if (list->status != QC_OK)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not list log directory");
 }
 

@@ -62,7 +62,7 @@ ensure(QcReadCache *cache, uint8_t **buffer, size_t *cap, size_t size, QcError *
 	*cap = 0;
 	*buffer = cache->alloc(cache->alloc_context, size);
 	if (*buffer == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	*cap = size;
 	return QC_OK;
 }

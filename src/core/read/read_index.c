@@ -25,12 +25,6 @@
 
 _Static_assert(sizeof(QcIdxEntry) == QC_IDX_ENTRY_SIZE, "entries are encoded where they were collected");
 
-static QcStatus
-no_memory(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "out of memory");
-}
-
 /* ---- bytes of a log file, read through a window ---- */
 
 typedef struct Hop
@@ -54,7 +48,7 @@ hop_open(Hop *hop, QcReadCache *cache, uint64_t log, uint64_t file, QcError *err
 	if (cache->hop == NULL)
 		cache->hop = cache->alloc(cache->alloc_context, HOP_WINDOW);
 	if (cache->hop == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	return qc_files_size(cache->files, log, file, false, &hop->file_size, err);
 }
 
@@ -124,7 +118,7 @@ grow_index(QcReadCache *cache, QcReadIndex *index, QcError *err)
 		return QC_OK;
 	more = cache->alloc(cache->alloc_context, cap);
 	if (more == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	if (index->bytes != NULL)
 	{
 		memcpy(more, index->bytes, index->cap);
@@ -174,7 +168,7 @@ encode_index(QcReadCache *cache, QcReadIndex *index, uint64_t file, QcError *err
 		return QC_OK;
 	entries = cache->alloc(cache->alloc_context, size);
 	if (entries == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	memcpy(entries, index->bytes + QC_IDX_HEADER_SIZE, size);
 	qc_idx_encode(index->bytes, file, index->length, entries, index->count);
 	cache->release(cache->alloc_context, entries);
@@ -248,7 +242,7 @@ make_room(QcReadCache *cache, QcReadIndex *index, size_t size, QcError *err)
 	index->cap = 0;
 	index->bytes = cache->alloc(cache->alloc_context, size);
 	if (index->bytes == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	index->cap = size;
 	return QC_OK;
 }
@@ -583,7 +577,7 @@ note_record(Entries *list, const QcScan *scan, QcError *err)
 		QcIdxEntry *more = realloc(list->entries, cap * sizeof(QcIdxEntry));
 
 		if (more == NULL)
-			return no_memory(err);
+			return qc_error_no_memory(err);
 		list->entries = more;
 		list->cap = cap;
 	}
@@ -697,7 +691,7 @@ write_idx(QcFiles *files, uint64_t log, uint64_t file, Entries *list, QcError *e
 	QcStatus	status;
 
 	if (bytes == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	qc_idx_encode(bytes, file, list->length, list->entries, list->count);
 	status = write_derived(files, log, file, "qidx", bytes, size, err);
 	free(bytes);

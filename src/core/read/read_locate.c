@@ -17,12 +17,6 @@
 
 #include "core/read/merged_index.h"
 
-static QcStatus
-no_memory(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "out of memory");
-}
-
 /* ---- the files of a log ---- */
 
 typedef struct FileList
@@ -107,7 +101,7 @@ list_files(FileList *list, uint64_t log, QcError *err)
 	qc_path_log(path, list->cache->files->layout, log);
 	rc = io->list(io->context, path, add_file, list);
 	if (list->failed)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	if (rc == ENOENT)
 		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "log directory does not exist");
 	if (rc != 0)

@@ -67,7 +67,7 @@ window(QcScan *scan, uint64_t position, size_t len, const uint8_t **bytes, QcErr
 		uint8_t    *more = realloc(scan->buf, want);
 
 		if (more == NULL)
-			return qc_error_set(err, QC_FULL, "out of memory");
+			return qc_error_no_memory(err);
 		scan->buf = more;
 		scan->buf_cap = want;
 	}

@@ -44,7 +44,7 @@ check_messages(Looking *look, const QcRecord *record, QcError *err)
 		uint8_t    *more = realloc(look->raw, size);
 
 		if (more == NULL)
-			return qc_error_set(err, QC_FULL, "out of memory");
+			return qc_error_no_memory(err);
 		look->raw = more;
 		look->raw_cap = size;
 	}
@@ -123,12 +123,12 @@ take(Looking *look, QcError *err)
 	else if (v->deep && record->kind == QC_KIND_ENTRY)
 		status = check_entry(record, &why);
 	if (status == QC_FULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	if (status != QC_OK)
 		return report(look, look->scan.position, 0, record->seq, record->seq, why.text, err);
 	if (messages && v->record != NULL &&
 		!v->record(v->context, record->partition, record->first, record->count))
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	return QC_OK;
 }
 
@@ -420,7 +420,7 @@ qc_verify_mend(QcFiles *files, const QcFinding *finding, int64_t now, QcError *e
 		return qc_error_at(err, QC_INVALID, path, finding->position, "place cannot be mended");
 	bytes = malloc(len);
 	if (bytes == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	status = qc_files_read(files, finding->log, finding->file, finding->position, bytes, len, err);
 	if (status == QC_OK)
 		status = keep_bytes(files, finding, path, bytes, len, err);

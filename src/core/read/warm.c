@@ -42,7 +42,7 @@ qc_warm_load(QcWarm *warm, QcReadCache *cache, QcError *err)
 	warm->cache = cache;
 	warm->entries = cache->alloc(cache->alloc_context, index->count * sizeof(QcIdxEntry));
 	if (warm->entries == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < index->count; i++)
 	{
 		QcIdxEntry *entry = &warm->entries[warm->left];

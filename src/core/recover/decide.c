@@ -10,6 +10,7 @@
  * seq) and the commit log says so.  Otherwise it is aborted without asking: its xid may have been handed out again.
  */
 #include "core/recover/recover_int.h"
+#include "core/base/search.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -37,7 +38,7 @@ reach(QcDecisions *decisions, uint64_t seq, QcError *err)
 		nbits *= 2;
 	bits = realloc(decisions->bits, (size_t) (nbits / 8));
 	if (bits == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	memset(bits + decisions->nbits / 8, 0, (size_t) ((nbits - decisions->nbits) / 8));
 	decisions->bits = bits;
 	decisions->nbits = nbits;
@@ -131,20 +132,11 @@ qc_decisions_prove(QcRecovery *rc, QcError *err)
 	return status;
 }
 
-static int
-compare_seqs(const void *a, const void *b)
-{
-	uint64_t	left = *(const uint64_t *) a;
-	uint64_t	right = *(const uint64_t *) b;
-
-	return left < right ? -1 : left > right;
-}
-
 static bool
 is_proven(const QcDecisions *decisions, uint64_t seq)
 {
 	return decisions->nproven > 0 &&
-		bsearch(&seq, decisions->proven, decisions->nproven, sizeof(uint64_t), compare_seqs) != NULL;
+		bsearch(&seq, decisions->proven, decisions->nproven, sizeof(uint64_t), qc_compare_u64) != NULL;
 }
 
 /* Is this seq decided again, behind `at` and below the end? */
@@ -206,7 +198,7 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 	QcRef		next;
 
 	if (rc->decisions.nproven > 1)
-		qsort(rc->decisions.proven, rc->decisions.nproven, sizeof(uint64_t), compare_seqs);
+		qsort(rc->decisions.proven, rc->decisions.nproven, sizeof(uint64_t), qc_compare_u64);
 	for (QcRef ref = st->opens.head; ref != 0; ref = next)
 	{
 		QcOpen	   *open = QC_AT(st, QcOpen, ref);

@@ -58,7 +58,7 @@ carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
 	QcStatus	status;
 
 	if (body == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	qc_writer_init(&w, body, (size_t) size);
 	qc_plan_wal_put(r->st, plan, &w);
 	assert(!w.full && w.len == size);
@@ -82,7 +82,7 @@ log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epo
 	QcStatus	status;
 
 	if (buffer == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	qc_plan_small(&small, buffer, effects_max);
 	small.plan.flags = epoch != 0 ? QC_ENTRY_CARRIED : 0;
 	status = credit(rc, &small.plan, err);

@@ -193,7 +193,7 @@ open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
 		return QC_OK;
 	tail->scan = calloc(1, sizeof(QcScan));
 	if (tail->scan == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	status = qc_scan_begin(tail->scan, rc->r->files, tail->log, tail->start_file,
 						   tail->start_position, &why);
 	if (status == QC_MISSING && next_file(rc, tail))
@@ -229,7 +229,7 @@ qc_merge_begin(QcRecovery *rc, QcError *err)
 	free(rc->heap);
 	rc->heap = malloc((rc->nlogs + 1) * sizeof(uint32_t));
 	if (rc->heap == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
 		status = open_tail(rc, i, err);
 	return status;

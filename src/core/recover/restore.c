@@ -83,7 +83,7 @@ add_stubs(Pieces *pieces, const QcRecord *record, const QcEntry *entry, QcError 
 	free(pieces->stubs);
 	pieces->stubs = malloc((size_t) entry->nlogs * QC_STUB_SIZE);
 	if (pieces->stubs == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	for (uint32_t i = 1; i < entry->nlogs && status == QC_OK; i++)
 	{
 		uint8_t    *stub = pieces->stubs + (size_t) i * QC_STUB_SIZE;

@@ -33,7 +33,7 @@ add_run(QcRecovery *rc, const QcBundleRecord *record, QcError *err)
 		return QC_OK;
 	more = realloc(cover->ranges, cap * sizeof(QcCoverRange));
 	if (more == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	cover->ranges = more;
 	cover->cap = cap;
 	(void) qc_cover_add(cover, record->partition, record->first, end);

@@ -234,7 +234,7 @@ qc_look_at(QcLook *look, uint64_t log, uint64_t file, int64_t now, QcError *err)
 		look->answers = malloc(look->index->count);
 		look->answers_cap = look->answers == NULL ? 0 : look->index->count;
 		if (look->answers == NULL)
-			return qc_error_set(err, QC_FULL, "out of memory");
+			return qc_error_no_memory(err);
 	}
 	return judge_all(look, now, err);
 }

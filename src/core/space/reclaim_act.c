@@ -385,7 +385,7 @@ qc_reclaim_act(QcReclaimPass *pass, QcError *err)
 		return QC_OK;
 	copies = calloc(pass->partly.n + 1, sizeof(QcRewrite));
 	if (copies == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	if (!wait_stored(pass, &moment))
 	{
 		give_up(pass, copies);

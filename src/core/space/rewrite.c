@@ -41,12 +41,6 @@ typedef struct Copy
 	void	   *pause_context;
 } Copy;
 
-static QcStatus
-no_memory(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "out of memory");
-}
-
 static int
 compare_positions(const void *a, const void *b)
 {
@@ -64,7 +58,7 @@ collect(Copy *copy, QcError *err)
 
 	copy->entries = malloc((size_t) (look->live_records + 1) * sizeof(QcIdxEntry));
 	if (copy->entries == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < look->index->count; i++)
 	{
 		const uint8_t *at = look->index->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE;
@@ -133,7 +127,7 @@ get(Copy *copy, uint64_t position, size_t len, const uint8_t **bytes, QcError *e
 		if (copy->in == NULL)
 		{
 			copy->in_cap = 0;
-			return no_memory(err);
+			return qc_error_no_memory(err);
 		}
 	}
 	if (position < copy->in_at || position + len > copy->in_at + copy->in_len)
@@ -237,7 +231,7 @@ encode_idx(Copy *copy, QcError *err)
 	rewrite->idx_len = QC_IDX_HEADER_SIZE + (size_t) copy->n * QC_IDX_ENTRY_SIZE;
 	rewrite->idx = malloc(rewrite->idx_len);
 	if (rewrite->idx == NULL)
-		return no_memory(err);
+		return qc_error_no_memory(err);
 	qc_idx_encode(rewrite->idx, rewrite->file, rewrite->new_size, copy->entries, copy->n);
 	return QC_OK;
 }
@@ -294,7 +288,7 @@ qc_rewrite_copy(QcRewrite *rewrite, const QcLook *look, QcRewritePause pause, vo
 	rewrite->has_hashes = qc_hashes_usable(rewrite->files, look->log, look->file);
 	tmp_path(copy.path, rewrite->files, look->log, look->file);
 	copy.out = malloc(WINDOW);
-	status = copy.out == NULL ? no_memory(err) : collect(&copy, err);
+	status = copy.out == NULL ? qc_error_no_memory(err) : collect(&copy, err);
 	if (status == QC_OK)
 		status = make_file(&copy, err);
 	free(copy.in);

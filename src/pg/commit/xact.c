@@ -27,6 +27,7 @@
 #include "pg/shared/in_use.h"
 #include "pg/shared/open_files.h"
 
+#include "core/base/search.h"
 #include "core/delivery/lease.h"
 
 #define PIN_BUDGET 256			/* leases pinned per hold of the state lock */
@@ -42,15 +43,6 @@ static bool catalog_changed;	/* by that plan */
 static uint64 *leases;
 static uint32 nleases;
 static uint32 npinned;
-
-static int
-compare_u64(const void *a, const void *b)
-{
-	uint64		x = *(const uint64 *) a;
-	uint64		y = *(const uint64 *) b;
-
-	return x < y ? -1 : x > y;
-}
 
 /* By lease, partition, position. */
 static int
@@ -101,8 +93,8 @@ dropped_queues(void)
 	}
 	if (dropped.nall > 0)
 	{
-		qsort(dropped.all, dropped.nall, sizeof(uint64), compare_u64);
-		qsort(dropped.own, dropped.nown, sizeof(uint64), compare_u64);
+		qsort(dropped.all, dropped.nall, sizeof(uint64), qc_compare_u64);
+		qsort(dropped.own, dropped.nown, sizeof(uint64), qc_compare_u64);
 	}
 	return dropped;
 }
@@ -110,7 +102,7 @@ dropped_queues(void)
 static bool
 contains(const uint64 *ids, uint32 n, uint64 id)
 {
-	return n > 0 && bsearch(&id, ids, n, sizeof(uint64), compare_u64) != NULL;
+	return n > 0 && bsearch(&id, ids, n, sizeof(uint64), qc_compare_u64) != NULL;
 }
 
 /* Does the operation remain when the transaction drops these queues? */
@@ -133,7 +125,7 @@ compare_alters(const void *a, const void *b)
 {
 	uint32		x = *(const uint32 *) a;
 	uint32		y = *(const uint32 *) b;
-	int			c = compare_u64(&qlog_stage.ops[x].queue, &qlog_stage.ops[y].queue);
+	int			c = qc_compare_u64(&qlog_stage.ops[x].queue, &qlog_stage.ops[y].queue);
 
 	return c != 0 ? c : (x > y) - (x < y);
 }

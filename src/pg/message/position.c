@@ -14,6 +14,9 @@
 #include "core/delivery/cursor.h"
 #include "core/state/range.h"
 
+#define STRIDE_MAX	4096		/* positions between two probes of a search near low */
+#define PROBES_MAX	512			/* of one such search */
+
 int64
 qlog_position_time(TimestampTz instant)
 {
@@ -22,58 +25,100 @@ qlog_position_time(TimestampTz instant)
 	return TIMESTAMP_IS_NOEND(instant) ? PG_INT64_MAX : qlog_unix_us(instant);
 }
 
-/* When the first message of [*p, high) was pushed; *p is moved to it, to high when there is none. */
-static int64
-time_at(uint64 partition_id, uint64 *p, uint64 high)
+/* Note the place of the first message in [p, search->high); false if there is none.  Takes the state lock, shared. */
+static bool
+position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogSpot *spot)
 {
 	QcPartition *partition;
-	QcRef		hint = 0;
-	QlogSpot	spot;
-	QcMessage	message;
-	int64_t		created_at;
-	uint64		seq;
-	bool		found = false;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, partition_id);
-	seq = qlog_state->seq;
-	if (partition != NULL)
-	{
-		*p = qc_skip_aborted(qlog_state, partition, *p);
-		found = *p < high;
-		if (found)
-			qlog_spot_note(partition, *p, 0, &hint, &spot);
-	}
+	partition = qc_partition_by_id(qlog_state, search->partition);
+	p = partition == NULL ? search->high : qc_skip_aborted(qlog_state, partition, p);
+	if (p < search->high)
+		qlog_spot_note(partition, p, 0, hint, spot);
 	qlog_unlock_state();
-	if (!found)
-	{
-		*p = high;
-		return 0;
-	}
-	qlog_write(seq);
+	return p < search->high;
+}
 
-	/* One that has gone meanwhile is older than all that are left. */
-	return qlog_fetch_if_there(&spot, &message, &created_at) ? qlog_told(created_at) : PG_INT64_MIN;
+/* Read when a message was pushed; false if that cannot be told. */
+typedef bool (*PositionClock) (const QlogSpot *spot, int64 *time);
+
+/* PositionClock that checks the record, and raises for damage.  A message that has gone is older than all others. */
+static bool
+position_time_checked(const QlogSpot *spot, int64 *time)
+{
+	QcMessage	message;
+
+	qlog_write(qlog_newest_seq());
+	*time = qlog_fetch_if_there(spot, &message, time) ? qlog_told(*time) : PG_INT64_MIN;
+	return true;
+}
+
+/* PositionClock that reads only the header of the record. */
+static bool
+position_time_of_header(const QlogSpot *spot, int64 *time)
+{
+	if (!qlog_fetch_time(spot, time))
+		return false;
+	*time = qlog_told(*time);
+	return true;
+}
+
+/* Narrow the search by the first message from p on; false if its time cannot be told.  No lock. */
+static bool
+position_probe(QlogPositionSearch *search, uint64 p, QcRef *hint, PositionClock read_time)
+{
+	QlogSpot	spot;
+	int64		time;
+
+	Assert(search->low <= p && p < search->high);
+	if (!position_locate(search, p, hint, &spot))
+		search->high = p;
+	else if (!read_time(&spot, &time))
+		return false;
+	else if (time < search->time)
+		search->low = spot.position + 1;
+	else
+	{
+		search->high = p;
+		search->high_time = time;
+	}
+	return true;
 }
 
 uint64
 qlog_position_at(uint64 partition, uint64 low, uint64 high, int64 time)
 {
-	uint64		end = high;
+	QlogPositionSearch s = {.partition = partition, .time = time, .low = low, .high = high};
 
-	/* Below low everything is older; at high and above nothing is. */
-	while (low < high)
+	while (s.low < s.high)
 	{
-		uint64		middle = low + (high - low) / 2;
-		uint64		p = middle;
-		int64		pushed_at;
+		QcRef		hint = 0;
 
 		CHECK_FOR_INTERRUPTS();
-		pushed_at = time_at(partition, &p, end);
-		if (p < end && pushed_at < time)
-			low = p + 1;
-		else
-			high = middle;
+		(void) position_probe(&s, s.low + (s.high - s.low) / 2, &hint, position_time_checked);
 	}
-	return low;
+	return s.low;
+}
+
+/* Take strides that double until one goes too far, then halve. */
+bool
+qlog_position_search_near(QlogPositionSearch *search)
+{
+	QcRef		hint = 0;
+	uint64		stride = 1;
+	bool		striding = true;
+
+	for (int i = 0; i < PROBES_MAX && search->low < search->high; i++)
+	{
+		uint64		low = search->low;
+		uint64		width = search->high - low;
+		uint64		p = low + (striding ? Min(stride, width) - 1 : width / 2);
+
+		if (!position_probe(search, p, &hint, position_time_of_header))
+			return false;
+		striding = striding && search->low > low;
+		stride = Min(stride * 2, STRIDE_MAX);
+	}
+	return true;
 }

@@ -9,6 +9,7 @@
 #include "pg/base/report.h"
 #include "pg/shared/io.h"
 #include "pg/shared/open_files.h"
+#include "core/base/search.h"
 #include "pg/shared/shmem.h"
 
 /* Ids while the directory is read; nothing in here may raise. */
@@ -48,15 +49,6 @@ note_file(void *context, const char *name, bool is_directory)
 	return true;
 }
 
-static int
-compare_u64(const void *a, const void *b)
-{
-	uint64		x = *(const uint64 *) a;
-	uint64		y = *(const uint64 *) b;
-
-	return x < y ? -1 : x > y;
-}
-
 uint64 *
 qlog_log_files(uint64 log, uint32 *n)
 {
@@ -79,6 +71,6 @@ qlog_log_files(uint64 log, uint32 *n)
 	}
 	*n = rc == 0 ? files.n : 0;
 	if (*n > 0)
-		qsort(files.ids, *n, sizeof(uint64), compare_u64);
+		qsort(files.ids, *n, sizeof(uint64), qc_compare_u64);
 	return files.ids;
 }

@@ -216,7 +216,7 @@ read_stash(uint8 **bytes, size_t *len, QcError *err)
 	*bytes = MemoryContextAllocExtended(TopMemoryContext, (Size) st.st_size + 1,
 										MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
 	if (*bytes == NULL)
-		return qc_error_set(err, QC_FULL, "out of memory");
+		return qc_error_no_memory(err);
 	return qc_dir_read_file(qlog_io(), QC_STASH_PATH, *bytes, (size_t) st.st_size, len, err);
 }
 

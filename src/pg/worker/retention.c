@@ -18,6 +18,7 @@
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
+#include "pg/message/position.h"
 #include "pg/shared/in_use.h"
 #include "pg/worker/duty.h"
 
@@ -25,8 +26,6 @@
 #include "core/space/retain_pass.h"
 #include "core/state/range.h"
 
-#define STRIDE_MAX	4096		/* positions between two looks at the age of a message */
-#define LOOKS_MAX	512			/* for one edge; what is beyond is for the next pass */
 #define QUIET_US	(60 * USECS_PER_SEC)	/* a server without work is looked at so often */
 #define REPORT_US	(60 * USECS_PER_SEC)	/* between two lines about the same queue */
 #define REPORTS_MAX 64
@@ -49,88 +48,18 @@ static uint32 nfull = 0;
 
 /* ---- ages ---- */
 
-/* When the first message of [*p, high) was pushed; *p is moved to it, to high when there is none. */
-static bool
-time_at(uint64 partition_id, uint64 *p, uint64 high, QcRef *hint, int64 *at)
-{
-	QcPartition *partition;
-	QlogSpot	spot;
-	bool		found = false;
-
-	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, partition_id);
-	if (partition != NULL)
-	{
-		*p = qc_skip_aborted(qlog_state, partition, *p);
-		found = *p < high;
-		if (found)
-			qlog_spot_note(partition, *p, 0, hint, &spot);
-	}
-	qlog_unlock_state();
-	if (found)
-	{
-		if (!qlog_fetch_time(&spot, at))
-			return false;
-		*at = qlog_told(*at);
-		return true;
-	}
-	*p = high;
-	return true;
-}
-
-/* What is known of an edge while it is looked for: below low all messages are older, at high (if it is one) none is. */
-typedef struct Search
-{
-	uint64		partition;
-	int64		before;
-	uint64		low;
-	uint64		high;
-	int64		at;				/* time of the message at high; 0 = it is the end */
-	QcRef		hint;
-} Search;
-
-/* Look at position p; false = its age cannot be told. */
-static bool
-look(Search *s, uint64 p)
-{
-	uint64		found = p;
-	int64		at;
-
-	if (!time_at(s->partition, &found, s->high, &s->hint, &at))
-		return false;
-	if (found < s->high && at < s->before)
-		s->low = found + 1;
-	else
-	{
-		s->at = found < s->high ? at : s->at;
-		s->high = p;
-	}
-	return true;
-}
-
-/* Strides that double, then halves: it costs as much as there is to remove. */
+/* Find the first message that is not too old.  If the search stops early, the next pass goes on from there. */
 static bool
 find_edge(QcRetainEdge *edge, const QcRetainNote *note)
 {
-	Search		s = {.partition = note->partition, .before = edge->before, .low = note->low,
+	QlogPositionSearch s = {.partition = note->partition, .time = edge->before, .low = note->low,
 		.high = note->high};
-	uint64		stride = 1;
-	uint32		looks = 0;
-	bool		beyond = true;
 
-	while (s.low < s.high && looks++ < LOOKS_MAX)
-	{
-		uint64		low = s.low;
-		uint64		p = beyond ? low + Min(stride - 1, s.high - low - 1) : low + (s.high - low) / 2;
-
-		if (!look(&s, p))
-			return false;
-		beyond = beyond && s.low > low;
-		stride = Min(stride * 2, STRIDE_MAX);
-	}
+	if (!qlog_position_search_near(&s))
+		return false;
 	edge->found = true;
 	edge->position = s.low;
-	edge->at = s.low < s.high ? 0 : s.at == 0 ? edge->before : s.at;
+	edge->at = s.low < s.high ? 0 : s.high_time == 0 ? edge->before : s.high_time;
 	return true;
 }
 
