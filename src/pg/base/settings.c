@@ -22,7 +22,6 @@
 bool		qlog_allow_gap = false;
 bool		qlog_auto_create = true;
 int			qlog_buffers = 16 * MB_IN_KB;
-int			qlog_checkpoint_bytes = 256;
 int			qlog_checkpoint_max_size = 16384;
 int			qlog_checkpoint_timeout = 1000;
 int			qlog_commit_delay = 0;
@@ -57,7 +56,6 @@ int			qlog_snapshot_interval = 300;
 int			qlog_sweep_naptime = 60;
 int			qlog_state_memory = 256 * MB_IN_KB;
 int			qlog_sync_method = QLOG_SYNC_AUTO;
-bool		qlog_track_timing = true;
 int			qlog_wal_carry = QLOG_WAL_CARRY_JOINT;
 int			qlog_wal_payload_limit = 8192;
 
@@ -115,16 +113,12 @@ static const BoolSetting bools[] = {
 	{"qlog.auto_create", "Creates a queue when the first message is pushed to it.",
 	&qlog_auto_create, PGC_SUSET},
 	{"qlog.drop_page_cache", "Log files leave the system's cache when they are closed.",
-	&qlog_drop_page_cache, PGC_SIGHUP},
-	{"qlog.track_timing", "Measures how long syncs of the log take.",
-	&qlog_track_timing, PGC_SUSET}
+	&qlog_drop_page_cache, PGC_SIGHUP}
 };
 
 static const IntSetting ints[] = {
 	{"qlog.buffers", "Shared memory between reserving an entry and writing it to the log files.",
 	&qlog_buffers, 1 * MB_IN_KB, 1024 * MB_IN_KB, PGC_POSTMASTER, GUC_UNIT_KB},
-	{"qlog.checkpoint_bytes", "Log bytes after which the state is written to the checkpoint store.",
-	&qlog_checkpoint_bytes, 1, 1024 * 1024, PGC_SIGHUP, GUC_UNIT_MB},
 	{"qlog.checkpoint_max_size", "Largest size of the checkpoint store; pushes are refused while it is full.",
 	&qlog_checkpoint_max_size, 1, 1024 * 1024 * 16, PGC_SIGHUP, GUC_UNIT_MB},
 	{"qlog.checkpoint_timeout", "Time between writes of the state to the checkpoint store.",

@@ -25,7 +25,6 @@ typedef enum QlogSyncMethod
 extern bool qlog_allow_gap;
 extern bool qlog_auto_create;
 extern int	qlog_buffers;		/* kB */
-extern int	qlog_checkpoint_bytes;	/* MB */
 extern int	qlog_checkpoint_max_size;	/* MB */
 extern int	qlog_checkpoint_timeout;	/* ms */
 extern int	qlog_commit_delay;	/* microseconds */
@@ -61,7 +60,6 @@ extern int	qlog_sweep_naptime; /* s */
 extern int	qlog_state_memory;	/* kB */
 extern int	qlog_sync_method;	/* QlogSyncMethod */
 extern int	qlog_retention_naptime; /* ms */
-extern bool qlog_track_timing;
 extern int	qlog_wal_carry;		/* QlogWalCarry */
 extern int	qlog_wal_payload_limit; /* bytes */
 

@@ -183,13 +183,12 @@ lead(uint64 seq, QlogFlushWork *work)
 	uint64		synced;
 	static QcDirtyFile files[FILES_AT_ONCE];
 	uint64		before = qc_ring_durable(qlog_ring);
-	int64		start = 0;
+	int64		start;
 	bool		more;
 	uint32		n = write_and_take(seq, files, &synced, &more);
 
 	QLOG_STOP("after-write-before-sync");
-	if (qlog_track_timing)
-		start = qlog_monotonic();
+	start = qlog_monotonic();
 	sync_files(files, n, work);
 	while (more)
 	{
@@ -202,8 +201,7 @@ lead(uint64 seq, QlogFlushWork *work)
 		n = write_and_take(seq, files, &later, &more);
 		sync_files(files, n, work);
 	}
-	if (qlog_track_timing)
-		work->us = qlog_monotonic() - start;
+	work->us = qlog_monotonic() - start;
 	work->entries = synced - before;
 	QLOG_STOP("after-sync");
 	qc_ring_publish(qlog_ring, synced);

@@ -45,6 +45,9 @@
 
 #include "store/store.h"
 
+/* So much log brings a checkpoint ahead of qlog.checkpoint_timeout, which bounds the replay after a crash. */
+#define CHECKPOINT_BYTES (UINT64CONST(256) * 1024 * 1024)
+
 #define BATCH_MIN		(1024 * 1024)
 #define DIRTY_MAX		20000	/* rows from which a checkpoint is taken early */
 #define SLICE_ROWS		400		/* dumped ahead under one hold of the state lock */
@@ -359,7 +362,7 @@ dirty(bool *urgent)
 	found = ready || qlog_state->ndirty > 0 || qlog_state->seq != qlog_state->checkpoint_seq ||
 		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || is_asked();
 	*urgent = is_asked() || qlog_state->ndirty > DIRTY_MAX ||
-		qlog_state->counters.bytes - bytes_seen > (uint64) qlog_checkpoint_bytes * 1024 * 1024;
+		qlog_state->counters.bytes - bytes_seen > CHECKPOINT_BYTES;
 	if (*urgent)
 		bytes_seen = qlog_state->counters.bytes;
 	qlog_unlock_state();
