@@ -374,11 +374,26 @@ test_ahead_of_nothing(void)
 	machine_end(&m);
 }
 
+/* A row is refused unless it has the one version that there is. */
+static void
+test_other_versions(void)
+{
+	uint8_t		key[9] = {QC_ROW_LOG, [8] = 77};
+	uint8_t		value[17] = {[1] = 1, [9] = QC_FILE_HEADER_SIZE};
+
+	machine_begin(&m);
+	for (value[0] = 0; value[0] <= 8; value[0]++)
+		CHECK_U64(qc_rows_load(m.st, key, sizeof(key), value, sizeof(value), &m.err),
+				  value[0] == 1 ? QC_OK : QC_VERSION);
+	machine_end(&m);
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_made_again);
 	UNIT_RUN(test_ahead);
 	UNIT_RUN(test_ahead_of_nothing);
+	UNIT_RUN(test_other_versions);
 	return unit_end();
 }
