@@ -1,15 +1,36 @@
 /*
  * arena.c
- *		Making and freeing the chunks of arenas.
+ *		The memory of staged work: its context, and the chunks of arenas.
  */
 #include "pg/commit/arena.h"
 
 #include "utils/memutils.h"
 
+#define CONTEXT_SIZE	32768	/* kept between transactions */
 #define CHUNK_MAX		(1024 * 1024)
 #define CHUNK_KEPT		(256 * 1024)	/* the largest chunk that outlives a reset */
 
 static MemoryContext arena_context; /* of all chunks, made with the first one */
+static MemoryContext context;
+static bool context_used;
+
+MemoryContext
+qlog_stage_context(void)
+{
+	if (context == NULL)
+		context = AllocSetContextCreate(TopMemoryContext, "qlog transaction", 0, CONTEXT_SIZE,
+										ALLOCSET_DEFAULT_MAXSIZE);
+	context_used = true;
+	return context;
+}
+
+void
+qlog_stage_context_reset(void)
+{
+	if (context_used)
+		MemoryContextReset(context);
+	context_used = false;
+}
 
 /* Chunks double in size up to CHUNK_MAX; a larger request gets a chunk of its own size. */
 QlogChunk *

@@ -1,13 +1,20 @@
 /*
  * arena.h
- *		Backend memory that is filled from the front and cut from the back, in a row of chunks.
+ *		The backend memory of staged work: a context for lists, and arenas for bytes.
  *
- * Bytes never move, and consecutive requests lie side by side as long as the chunk has room.
+ * An arena is a row of chunks that is filled from the front and cut from the back.
+ * Its bytes never move, and consecutive requests lie side by side as long as the chunk has room.
  */
 #ifndef QLOG_COMMIT_ARENA_H
 #define QLOG_COMMIT_ARENA_H
 
 #include "postgres.h"
+
+/* Memory that lives until the end of the transaction, made at first use. */
+extern MemoryContext qlog_stage_context(void);
+
+/* The transaction has ended: empty that context. */
+extern void qlog_stage_context_reset(void);
 
 /* The head of a chunk; its bytes follow. */
 typedef struct QlogChunk

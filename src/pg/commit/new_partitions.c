@@ -6,7 +6,7 @@
 
 #include "utils/hsearch.h"
 
-#include "pg/commit/stage.h"
+#include "pg/commit/arena.h"
 
 #include "core/state/state.h"
 

@@ -14,7 +14,6 @@
 #include "utils/memutils.h"
 
 #include "pg/base/settings.h"
-#include "pg/commit/arena.h"
 #include "pg/commit/new_partitions.h"
 #include "pg/commit/parts.h"
 #include "pg/commit/spill.h"
@@ -23,7 +22,6 @@
 
 #include "core/format/record.h"
 
-#define CONTEXT_SIZE	32768	/* kept between transactions */
 #define CHUNK_MIN		4096
 #define MEMORY_MAX		(16 * 1024 * 1024)	/* messages that stay in memory */
 #define DELAYED_MAX		500		/* messages of one operation: its effect is applied in one hold of
@@ -50,8 +48,6 @@ typedef struct Level
 
 QlogStage	qlog_stage;
 
-static MemoryContext context;
-static bool context_used;
 static QlogArena frames = {NULL, CHUNK_MIN};
 static QlogArena hashes = {NULL, CHUNK_MIN / 4};
 static QlogArena effects = {NULL, CHUNK_MIN / 4};	/* and dead letters: what never goes to the file */
@@ -60,16 +56,6 @@ static QlogArena plans = {NULL, CHUNK_MIN};
 static Level *levels;
 static uint32 nlevels;
 static uint32 maxlevels;
-
-MemoryContext
-qlog_stage_context(void)
-{
-	if (context == NULL)
-		context = AllocSetContextCreate(TopMemoryContext, "qlog transaction", 0, CONTEXT_SIZE,
-										ALLOCSET_DEFAULT_MAXSIZE);
-	context_used = true;
-	return context;
-}
 
 void *
 qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first)
@@ -507,7 +493,5 @@ qlog_stage_reset(void)
 	qlog_arena_reset(&plans);
 	levels = NULL;
 	nlevels = maxlevels = 0;
-	if (context_used)
-		MemoryContextReset(context);
-	context_used = false;
+	qlog_stage_context_reset();
 }

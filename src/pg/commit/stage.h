@@ -15,6 +15,7 @@
 
 #include "utils/acl.h"
 
+#include "pg/commit/arena.h"
 #include "pg/commit/spill.h"
 
 #include "core/commit/plan.h"
@@ -164,9 +165,6 @@ extern QlogStage qlog_stage;
 
 /* The operation with this number, its messages read back into the current memory context if need be.	May raise. */
 extern QcOp qlog_stage_read(uint32 number);
-
-/* Memory that lives until the end of the transaction, made at first use. */
-extern MemoryContext qlog_stage_context(void);
 
 /* QcAlloc: memory for the plan, until the end of the transaction; NULL when there is none.	Never raises. */
 extern void *qlog_stage_alloc(void *unused, size_t size);

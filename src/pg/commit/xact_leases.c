@@ -9,8 +9,8 @@
 #include "utils/memutils.h"
 
 #include "pg/commit/append.h"
+#include "pg/commit/arena.h"
 #include "pg/commit/blame.h"
-#include "pg/commit/stage.h"
 
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
 #define LEASES_MAX	1024		/* of one credit, which is used up under one hold of the state lock */
@@ -83,9 +83,8 @@ drop_hold(Hold *hold)
 }
 
 void
-qlog_hold_prepare(void)
+qlog_hold_prepare(uint32 below)
 {
-	uint32		below = qlog_stage_enter();
 	uint32		from;
 	uint32		n = 0;
 	Hold	   *hold;

@@ -13,8 +13,11 @@
 
 #include "postgres.h"
 
-/* Make sure that one more lease of the current subtransaction can be held. May wait, may raise 53100, 53200. */
-extern void qlog_hold_prepare(void);
+/*
+ * Make sure that one more lease of the current subtransaction can be held.  below is the number of credits
+ * of the outer subtransactions, as qlog_stage_enter returns it.  May wait, may raise 53100, 53200.
+ */
+extern void qlog_hold_prepare(uint32 below);
 
 /* Hold this lease: cannot fail, after qlog_hold_prepare. May be called under the state lock. */
 extern void qlog_hold_add(uint64 lease);

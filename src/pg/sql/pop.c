@@ -535,7 +535,7 @@ pop_take(Pop *pop)
 {
 	PopState	state = POP_MEASURE;
 
-	qlog_hold_prepare();
+	qlog_hold_prepare(qlog_stage_enter());
 	pop->races = 0;
 	for (;;)
 	{
