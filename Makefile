@@ -25,7 +25,7 @@ DATA = $(wildcard sql/qlog--*.sql)
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
 # fails when one is missing here.
-REGRESS = install names options queue_create queue_drop auto_create queue_push push_batch push_batch_json push_limits dedup delay \
+REGRESS = install names options queue_create queue_drop auto_create queue_push push_batch push_batch_json push_limits dedup delay ttl queue_cancel \
 	queue_pop pop_limits consumer_groups queue_subscribe queue_seek queue_purge stat_groups plans pop_wait queue_wait pop_rollback queue_ack repeated_ack queue_nack queue_release queue_reject retry failures dead_letters queue_renew lease_expiry queue_peek peek_message \
 	queue_set queue_rename queue_pause max_bytes grants every_function roles definitions \
 	queue_transaction savepoints triggers statements parallel push_row joint prepare time_zones footprint null_arguments read_only privileges \
@@ -36,7 +36,7 @@ VALGRIND_REGRESS = install queue_push push_batch queue_pop pop_wait queue_wait p
 	queue_reject retry dead_letters queue_peek queue_transaction joint views
 
 # Those that run in servers with shared logs and with hierarchical directories as well.
-LAYOUT_REGRESS = install queue_create queue_drop push_batch dedup delay queue_pop queue_seek queue_purge retry dead_letters \
+LAYOUT_REGRESS = install queue_create queue_drop push_batch dedup delay ttl queue_cancel queue_pop queue_seek queue_purge retry dead_letters \
 	queue_peek queue_transaction joint savepoints drop_database
 
 ISOLATION = $(basename $(notdir $(wildcard test/isolation/specs/*.spec)))

@@ -9,7 +9,7 @@ SELECT queue_create('every'), queue_subscribe('every', 'g');
 SELECT queue_owner('every', 'regress_qlog_owner'), queue_grant('every', 'regress_qlog_push', 'push'), queue_grant('every', 'regress_qlog_pop', 'pop'),
 	queue_grant('every', 'regress_qlog_manage', 'manage');
 SELECT count(*) FROM queue_push_batch('every', ARRAY['"secret"', '2', '3'], ARRAY['p', NULL, NULL]);
-SELECT queue_push('every', '4', deliver_at => now() + interval '1 h') AS later \gset
+SELECT queue_push('every', '4', deliver_at => now() + interval '1 h') AS later, queue_push('every', '5', delay => '1 h') AS stays \gset
 SELECT queue_reject(lease_id) FROM queue_pop('every', partition => 'p');
 SELECT lease_id, message_id FROM queue_pop('every', 1, partition => '') \gset
 
@@ -38,6 +38,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('manage', 'queue_unsubscribe', 'SELECT queue_unsubscribe(''every'', ''g'')'),
 	('manage', 'queue_seek', 'SELECT queue_seek(''every'', ''g'', to_end => true)'),
 	('manage', 'queue_purge', 'SELECT queue_purge(''every'')'),
+	('manage', 'queue_cancel_delayed', 'SELECT queue_cancel_delayed(''every'', ''p'')'),
 	('manage', 'queue_redrive', 'SELECT queue_redrive(''every'')'),
 	('manage', 'queue_purge_dead', 'SELECT queue_purge_dead(''every'')'),
 	('owner', 'queue_drop', 'SELECT queue_drop(''every'')'),

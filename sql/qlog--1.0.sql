@@ -81,44 +81,52 @@ COMMENT ON FUNCTION queue_definitions() IS
 -- Push
 
 CREATE FUNCTION queue_push(queue text, payload text, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL) RETURNS uuid
+                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, text, text, text, json, timestamptz) IS
-'Adds a message whose payload is JSON text, stored byte for byte; it can be popped from COMMIT on. The queue (with qlog.auto_create) and the partition are made when they are missing, at once. partition: NULL or '''' is the default partition, where consumers compete; a named one is delivered in order. headers: JSON shown with the message. dedup_id: up to 1024 bytes; when a message with the same one was pushed to the same partition within the dedup_window of the queue, nothing is stored, and the id of that message is returned; at COMMIT it waits for a transaction that is committing the same one. deliver_at: the message enters its partition at this time; NULL = at COMMIT, or after the "delay" of the queue. Messages that wait enter in the order of their times, each as a new message of then. Returns the message id. Errors: 22P02 not JSON, 54000 over qlog.max_message_size or qlog.max_transaction_bytes, 42704 no such queue, 42501, 22004 NULL queue or payload, 22023 empty or long dedup_id or infinite deliver_at, 53400 qlog.dedup_memory full (at COMMIT), 53100 disk full, 53200 qlog.state_memory full, 25006 read-only.';
+COMMENT ON FUNCTION queue_push(text, text, text, text, json, timestamptz, interval, interval) IS
+'Adds a message whose payload is JSON text, stored byte for byte; it can be popped from COMMIT on. The queue (with qlog.auto_create) and the partition are made when they are missing, at once. partition: NULL or '''' is the default partition, where consumers compete; a named one is delivered in order. headers: JSON shown with the message. dedup_id: up to 1024 bytes; when a message with the same one was pushed to the same partition within the dedup_window of the queue, nothing is stored, and the id of that message is returned; at COMMIT it waits for a transaction that is committing the same one. deliver_at: the message enters its partition at this time; NULL = at COMMIT, or after the "delay" of the queue. delay: the same as an interval from the call, 0 to 36,500 days, a day being 24 hours and a month 30 days; 0 overrides the option of the queue. Messages that wait enter in the order of their times, each as a new message of then. ttl: the time to live, above 0 and up to 36,500 days, counted from the call or, for a delayed message, from its due time; NULL = no limit. After it no pop returns the message, which is counted as dropped in qlog_stat_queues. Returns the message id. Errors: 22P02 not JSON, 54000 over qlog.max_message_size or qlog.max_transaction_bytes, 42704 no such queue, 42501, 22004 NULL queue or payload, 22023 empty or long dedup_id, infinite deliver_at, delay or ttl out of range, or both deliver_at and delay, 53400 qlog.dedup_memory full (at COMMIT), 53100 disk full, 53200 qlog.state_memory full, 25006 read-only.';
 
 CREATE FUNCTION queue_push(queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL) RETURNS uuid
+                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, json, text, text, json, timestamptz) IS
+COMMENT ON FUNCTION queue_push(text, json, text, text, json, timestamptz, interval, interval) IS
 'As queue_push(text, text): the json is stored byte for byte.';
 
 CREATE FUNCTION queue_push(queue text, payload jsonb, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL) RETURNS uuid
+                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, jsonb, text, text, json, timestamptz) IS
+COMMENT ON FUNCTION queue_push(text, jsonb, text, text, json, timestamptz, interval, interval) IS
 'As queue_push(text, text): the jsonb is stored as it prints.';
 
 CREATE FUNCTION queue_push(queue text, payload bytea, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL) RETURNS uuid
+                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, bytea, text, text, json, timestamptz) IS
+COMMENT ON FUNCTION queue_push(text, bytea, text, text, json, timestamptz, interval, interval) IS
 'As queue_push(text, text) for bytes: they come back in payload_bytes, with payload NULL.';
 
 CREATE FUNCTION queue_push_batch(queue text, payloads text[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
-                                 headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL) RETURNS SETOF uuid
+                                 headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                 delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch(text, text[], text[], text[], text[], timestamptz) IS
-'Adds many messages, in the order of the array, at COMMIT; all or none. Each payload is JSON text. partitions, dedup_ids, headers: NULL, or as many elements as payloads, a NULL element meaning the default partition, no dedup id, no headers. Returns the message ids in input order. Errors as queue_push, and 22004 for a NULL payload, 22023 for arrays of other lengths or dimensions, 54000 for more than 4096 partitions in one transaction.';
+COMMENT ON FUNCTION queue_push_batch(text, text[], text[], text[], text[], timestamptz, interval, interval) IS
+'Adds many messages, in the order of the array, at COMMIT; all or none. Each payload is JSON text. partitions, dedup_ids, headers: NULL, or as many elements as payloads, a NULL element meaning the default partition, no dedup id, no headers. deliver_at, delay, ttl: as in queue_push, for all of the messages. Returns the message ids in input order. Errors as queue_push, and 22004 for a NULL payload, 22023 for arrays of other lengths or dimensions, 54000 for more than 4096 partitions in one transaction.';
 
 CREATE FUNCTION queue_push_batch_bytea(queue text, payloads bytea[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
-                                       headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL) RETURNS SETOF uuid
+                                       headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                       delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_bytea(text, bytea[], text[], text[], text[], timestamptz) IS
+COMMENT ON FUNCTION queue_push_batch_bytea(text, bytea[], text[], text[], text[], timestamptz, interval, interval) IS
 'As queue_push_batch, for payloads that are bytes.';
 
-CREATE FUNCTION queue_push_batch_json(queue text, payloads json, partition text DEFAULT NULL, headers json DEFAULT NULL) RETURNS SETOF uuid
+CREATE FUNCTION queue_push_batch_json(queue text, payloads json, partition text DEFAULT NULL, headers json DEFAULT NULL,
+                                      deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
+                                      ttl interval DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_json' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_json(text, json, text, json) IS
+COMMENT ON FUNCTION queue_push_batch_json(text, json, text, json, timestamptz, interval, interval) IS
 'As queue_push_batch, for one JSON array: each element becomes a message, as its bytes stand in the array without the white space around them. partition, headers: for all of them; NULL = the default partition, no headers. A JSON null is a message; an empty array is none. Returns the message ids in input order. Errors: 22023 not an array, and those of queue_push.';
 
 CREATE FUNCTION queue_push_row() RETURNS trigger
@@ -129,7 +137,12 @@ COMMENT ON FUNCTION queue_push_row() IS
 CREATE FUNCTION queue_cancel(queue text, message_id uuid) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_cancel' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_cancel(text, uuid) IS
-'Takes back a delayed message that has not entered its partition yet: at once, whatever becomes of the transaction. Its dedup id can be pushed again. Returns true, or false when there is no such message waiting: it has entered its partition, was cancelled, or its push has not been committed. Needs the privilege push. Errors: 42704, 42501, 22004 NULL argument, 25006.';
+'Takes back a message that no consumer holds: a delayed one, a ready one, or one that waits for a retry. It is gone for all consumer groups, at once and durably, whatever becomes of the transaction. Its dedup id can be pushed again. Returns true, or false if a consumer of any group holds the message, every group has finished it, it was cancelled before, or its push has not been committed. A delayed message is found in memory; any other id is searched for in the log, as by queue_peek_message(). Needs the privilege push. Errors: 42704, 42501, 22004 NULL argument, XX001 the search met damage, 53100, 53200, 25006.';
+
+CREATE FUNCTION queue_cancel_delayed(queue text, partition text DEFAULT NULL) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_cancel_delayed' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_cancel_delayed(text, text) IS
+'Purges the delayed messages of a queue, which qlog_delayed_messages lists. Like queue_cancel() it acts at once and durably, whatever becomes of the transaction, and frees their dedup ids. It works in slices, so a call that is interrupted may have cancelled some. Messages that are committed during the call, or enter their partition before it reaches them, stay. partition: NULL = all, '''' = the default one. Returns how many messages were cancelled. Needs the privilege manage. Errors: 42704 no such queue, 42501, 22004 NULL queue, 42602, 42622 name, 53100, 53200, 25006.';
 
 -- Pop and its answers
 
@@ -204,7 +217,7 @@ COMMENT ON FUNCTION queue_peek_message(text, uuid) IS
 CREATE FUNCTION queue_transaction(operations jsonb) RETURNS jsonb
 AS 'MODULE_PATHNAME', 'queue_transaction' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_transaction(jsonb) IS
-'Pushes and acknowledgements over any queues in one call, all or nothing, at COMMIT. operations: an array of {"op": "push", "queue": ..., "payload": ..., "partition": ..., "headers": ..., "dedup_id": ..., "deliver_at": ...} and {"op": "ack", "lease_id": "...", "message_ids": [...]}; a lease id may be a string, since JSON numbers lose digits in many clients. Returns an array with a result for each: {"op": "push", "message_id": ...} or {"op": "ack", "acked": n}. Errors: 22023 naming the operation, 23505 when a dedup id has been pushed before, QL001 when an ack names a lease that is gone, or a message that its lease does not hold: the DETAIL says which operation, and none of them is done; and those of queue_push and queue_ack.';
+'Pushes and acknowledgements over any queues in one call, all or nothing, at COMMIT. operations: an array of {"op": "push", "queue": ..., "payload": ..., "partition": ..., "headers": ..., "dedup_id": ..., "deliver_at": ..., "delay": ..., "ttl": ...} and {"op": "ack", "lease_id": "...", "message_ids": [...]}; a lease id may be a string, since JSON numbers lose digits in many clients. Returns an array with a result for each: {"op": "push", "message_id": ...} or {"op": "ack", "acked": n}. Errors: 22023 naming the operation, 23505 when a dedup id has been pushed before, QL001 when an ack names a lease that is gone, or a message that its lease does not hold: the DETAIL says which operation, and none of them is done; and those of queue_push and queue_ack.';
 
 -- Consumer groups
 
@@ -248,7 +261,7 @@ AS 'MODULE_PATHNAME', 'qlog_stat_queues' LANGUAGE C VOLATILE PARALLEL UNSAFE ROW
 COMMENT ON FUNCTION qlog_stat_queues() IS 'Rows of the view qlog_stat_queues.';
 CREATE VIEW qlog_stat_queues AS SELECT * FROM qlog_stat_queues();
 COMMENT ON VIEW qlog_stat_queues IS
-'Counters of the queues that the role may use. Messages now, summed over the consumer groups: ready, leased, delayed (given back with a retry time that has not come; once each those pushed for later), dead. Since the queue was made: pushed, popped (deliveries), acked, nacked, expired, deduplicated (pushes that a dedup id answered). oldest_ready_age: age of the message that the next pop takes first. bytes: size of its log, which it may share (qlog.shards). last_push: the last message written, also one that was due or became a dead letter. waiting: sessions that wait in queue_pop() or queue_wait() now; wakeups: how often one of them was woken since the server started. live_bytes: of messages that are not done, dead letters included, and of what is about to be committed: what the option max_bytes limits. Exact while messages come in and when none is left, an estimate in between. dropped: messages that retry_limit or queue_reject() took out of a queue with the option dead_letters off, removed_unread: those that the options retention and retention_bytes removed before every consumer group had finished them (as the group counts that is furthest behind), both since it was made. Cheap enough to be read every second.';
+'Counters of the queues that the role may use. Messages now, summed over the consumer groups: ready, leased, delayed (given back with a retry time that has not come; once each those pushed for later), dead. Since the queue was made: pushed, popped (deliveries), acked, nacked, expired, deduplicated (pushes that a dedup id answered). oldest_ready_age: age of the message that the next pop takes first. bytes: size of its log, which it may share (qlog.shards). last_push: the last message written, also one that was due or became a dead letter. waiting: sessions that wait in queue_pop() or queue_wait() now; wakeups: how often one of them was woken since the server started. live_bytes: of messages that are not done, dead letters included, and of what is about to be committed: what the option max_bytes limits. Exact while messages come in and when none is left, an estimate in between. dropped: messages that retry_limit or queue_reject() took out of a queue with the option dead_letters off, and messages that a pop found past their ttl, once for each consumer group; removed_unread: those that the options retention and retention_bytes removed before every consumer group had finished them (as the group counts that is furthest behind), both since it was made. Cheap enough to be read every second.';
 
 CREATE FUNCTION qlog_stat_partitions(OUT queue text, OUT partition text, OUT first_position bigint, OUT next_position bigint,
                                      OUT ready bigint, OUT bytes bigint, OUT last_push timestamptz, OUT blocked_by_pid int,
@@ -284,6 +297,16 @@ COMMENT ON FUNCTION qlog_dead_letters() IS 'Rows of the view qlog_dead_letters.'
 CREATE VIEW qlog_dead_letters AS SELECT * FROM qlog_dead_letters();
 COMMENT ON VIEW qlog_dead_letters IS
 'Dead letters of queues that the role may use, oldest first in each consumer group (the default one is named by the empty string). partition and position: where the message was. attempts: how often it was delivered. reason: what its consumer said in queue_reject() or queue_nack(), otherwise what happened to it. died_at: when it became a dead letter. payload, payload_bytes, headers: NULL for roles without the privilege pop. A message whose record was damaged is here without id and payload, and reason tells the file and the place. Reads every letter of these queues.';
+
+CREATE FUNCTION qlog_delayed_messages(OUT queue text, OUT partition text, OUT message_id uuid, OUT pushed_at timestamptz,
+                                      OUT deliver_at timestamptz, OUT expires_at timestamptz, OUT dedup_id text, OUT payload json,
+                                      OUT payload_bytes bytea, OUT headers json) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_delayed_messages' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1000;
+COMMENT ON FUNCTION qlog_delayed_messages() IS 'Rows of the view qlog_delayed_messages.';
+CREATE VIEW qlog_delayed_messages AS SELECT * FROM qlog_delayed_messages();
+COMMENT ON VIEW qlog_delayed_messages IS
+'Committed messages that were pushed for later and have not entered their partition yet, in the queues that the role may use, in the order of their commits. Messages that wait for a retry are not listed. deliver_at: when the message is due. expires_at: when its ttl is over, NULL = never. dedup_id, payload, payload_bytes, headers: NULL for roles without the privilege pop. A message whose record is damaged has only queue, partition and deliver_at. Reads every delayed message of these queues, in slices, so it is no snapshot.';
+GRANT SELECT ON qlog_delayed_messages TO PUBLIC;
 
 CREATE FUNCTION qlog_stat_log(OUT entries bigint, OUT bytes bigint, OUT fsyncs bigint, OUT fsync_time double precision,
                               OUT group_size_avg double precision, OUT group_size_max bigint, OUT waits bigint, OUT durable_seq bigint,

@@ -87,6 +87,8 @@ print_message(Dump *dump, uint64_t position, const QcMessage *message)
 		dump_row_string(row, "from_partition", message->partition, message->partition_len);
 		dump_row_string(row, "reason", message->reason, message->reason_len);
 	}
+	if (message->flags & QC_FRAME_EXPIRES)
+		dump_row_time(row, "expires_at", message->expires_at);
 	if (as_hex)
 		dump_row_hex(row, "data_hex", message->data, message->data_len);
 	else

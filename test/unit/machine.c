@@ -108,6 +108,8 @@ put_frames(Machine *m, QcOp *op, uint32_t count)
 	for (uint32_t i = 0; i < count; i++)
 	{
 		message.id[0] = ++counter;
+		if (op->kind == QC_OP_DELAY)
+			qc_store_u32(message.id + QC_ID_SIZE - 4, m->next_hash++);
 		qc_frame_put(&w, &message);
 		qc_frame_hash(&message, hashes + (size_t) i * QC_HASH_SIZE);
 	}

@@ -32,6 +32,7 @@ typedef struct Machine
 	QcError		err;
 	QcOp		ops[MACHINE_OPS];	/* of the entry that is being put together */
 	uint32_t	nops;
+	uint32_t	next_hash;		/* qc_id_hash of the next delayed message */
 	void	   *memory[1024];	/* what plans and ops were given */
 	uint32_t	nmemory;
 } Machine;

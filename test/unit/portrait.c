@@ -84,7 +84,7 @@ draw_lane(QcState *st, Paper *paper, const QcPartition *partition)
 
 		say(paper, "      message %" PRIu64 " state %u reason %u of %" PRIu64 " %" PRIu64
 			" attempt %u\n", item->position, item->state, item->reason, item->target, item->origin,
-			item->attempt);
+			partition->lane == QC_LANE_DEAD ? item->attempt : 0);
 	}
 }
 

@@ -44,6 +44,8 @@ check_same(const QcMessage *a, const QcMessage *b)
 		CHECK_BYTES(a->producer, a->producer_len, b->producer, b->producer_len);
 	if (a->flags & QC_FRAME_HEADERS)
 		CHECK_BYTES(a->headers, a->headers_len, b->headers, b->headers_len);
+	if (a->flags & QC_FRAME_EXPIRES)
+		CHECK(a->expires_at == b->expires_at);
 	if (a->flags & QC_FRAME_DEAD)
 	{
 		CHECK_BYTES(a->partition, a->partition_len, b->partition, b->partition_len);
@@ -102,6 +104,7 @@ test_every_combination_of_flags(void)
 		size_t		len;
 
 		message.flags = (uint8_t) flags;
+		message.expires_at = INT64_C(0x0102030405060708);
 		len = encode(&message, buf, sizeof(buf));
 		CHECK_U64(decode(buf, len, &decoded), QC_OK);
 		check_same(&decoded, &message);

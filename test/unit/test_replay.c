@@ -18,6 +18,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
+#include "core/delivery/discard.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/lease.h"
@@ -551,6 +552,21 @@ scan(QcQueue *queue, QcGroup *group)
 	log_at_once();
 }
 
+/* The first run that a pop has chosen has expired, or its last message is cancelled. */
+static void
+discard_run(const QcDeliver *deliver, const QcRun *chosen, bool leased)
+{
+	QcExpire	expire = {leased ? deliver->lease : 0, deliver->group};
+	QcExpireItem item = {chosen->partition, chosen->first, chosen->count, 0};
+	QcCancel	cancel = {chosen->partition, chosen->first + chosen->count - 1};
+
+	if (below(2) == 0 && qc_discard_may_cancel(run.st, cancel.lane, cancel.position))
+		stage_effect(QC_EFFECT_CANCEL, &cancel, NULL, 0, 0);
+	else
+		stage_effect(QC_EFFECT_EXPIRE, &expire, &item, sizeof(item), 1);
+	log_at_once();
+}
+
 static void
 pop_something(uint64_t lease)
 {
@@ -571,6 +587,11 @@ pop_something(uint64_t lease)
 	deliver.group = request.group->id;
 	if (qc_pop_choose(run.st, &request, runs, 8, &nruns) == 0)
 		return;
+	if (below(6) == 0)
+	{
+		discard_run(&deliver, &runs[0], false);
+		return;
+	}
 	for (uint32_t i = 0; i < nruns; i++)
 		items[i] = (QcDeliverItem)
 	{
@@ -579,6 +600,8 @@ pop_something(uint64_t lease)
 	stage_effect(QC_EFFECT_DELIVER, &deliver, items, sizeof(items[0]), nruns);
 	stage_needs(request.batch, 1);
 	log_at_once();
+	if (below(8) == 0)
+		discard_run(&deliver, &runs[0], true);
 	stage_effect(QC_EFFECT_POP_COMMIT, &commit, NULL, 0, 0);
 	log_at_once();
 }

@@ -13,6 +13,7 @@
 #include "core/apply/repair.h"
 #include "core/apply/sweep.h"
 #include "core/delivery/delay.h"
+#include "core/delivery/discard.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lane.h"
 #include "core/delivery/lease.h"
@@ -788,7 +789,9 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 			apply_fire(st, apply, effect);
 			return QC_OK;
 		case QC_EFFECT_CANCEL:
-			qc_delay_remove(st, effect->u.cancel.lane, effect->u.cancel.position);
+			return qc_discard_cancel(st, &effect->u.cancel, !apply->recovering, err);
+		case QC_EFFECT_EXPIRE:
+			qc_discard_expired(st, effect);
 			return QC_OK;
 		case QC_EFFECT_WATERMARK:
 			return apply_watermark(st, apply, effect, err);

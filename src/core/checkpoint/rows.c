@@ -456,7 +456,7 @@ put_lane_item(Dump *d, QcRef ref)
 	qc_put_u8(w, item->reason);
 	qc_put_u64(w, item->target);
 	qc_put_u64(w, item->origin);
-	qc_put_u32(w, item->attempt);
+	qc_put_u32(w, QC_AT(st, QcPartition, item->lane)->lane == QC_LANE_DEAD ? item->attempt : 0);
 	qc_put_u32(w, item->hash);
 }
 

@@ -585,7 +585,7 @@ load_lane_item(Row *row, QcError *err)
 	qc_lane_aim(st, item, qc_get_u64(r));
 	item->origin = qc_get_u64(r);
 	item->attempt = qc_get_u32(r);
-	item->hash = qc_get_u32(r);
+	qc_lane_set_hash(st, item, qc_get_u32(r));
 	lane->nitems += state == QC_LANE_ITEM_LIVE;
 	if (state == QC_LANE_ITEM_LIVE && lane->lane == QC_LANE_DELAY)
 	{

@@ -485,6 +485,9 @@ count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 		case QC_EFFECT_PURGE:
 			needs->nitems++;
 			break;
+		case QC_EFFECT_CANCEL:
+			needs->npending++;
+			break;
 		case QC_EFFECT_GONE:
 		case QC_EFFECT_LOST:
 			needs->npending += effect->nitems;

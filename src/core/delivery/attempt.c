@@ -62,6 +62,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	}
 	slot->state = QC_SLOT_LEASED;
 	slot->attempt = attempt;
+	slot->expires_at = 0;
 	qc_cursor_leased(st, cursor, 1);
 	qc_dirty_cursor(st, cursor);
 	return slot;
@@ -130,6 +131,10 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcSlot *slot, const QcReturn *
 		delay = charge(queue, slot, how);
 	else
 		slot->attempt -= slot->attempt > 0;
+
+	/* A message must not hold up its partition beyond its time to live. */
+	if (slot->expires_at != 0 && delay > slot->expires_at - how->now)
+		delay = slot->expires_at - how->now;
 	slot->state = QC_SLOT_WAITING;
 	slot->due = how->now + delay;
 	cursor->nwaiting++;

@@ -33,7 +33,7 @@ qc_delay_add(QcState *st, const QcEffect *effect, bool promised, QcError *err)
 		qc_effect_item(effect, i, &fields);
 		qc_lane_aim(st, item, delay->partition);
 		item->origin = (uint64_t) delay->due;
-		item->hash = fields.hash;
+		qc_lane_set_hash(st, item, fields.hash);
 	}
 	return QC_OK;
 }

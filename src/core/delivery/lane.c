@@ -67,6 +67,87 @@ qc_lane_aim(QcState *st, QcLaneItem *item, uint64_t target)
 		partition->aimed++;
 }
 
+static QcRef *
+lane_hash_bucket(QcState *st, uint32_t hash)
+{
+	return qc_table_bucket(st, &st->delayed_ids, qc_hash_id(hash));
+}
+
+/* Dead letters are not entered: they keep their attempts in the place of the link. */
+void
+qc_lane_set_hash(QcState *st, QcLaneItem *item, uint32_t hash)
+{
+	QcRef	   *bucket = lane_hash_bucket(st, hash);
+
+	item->hash = hash;
+	if (QC_AT(st, QcPartition, item->lane)->lane != QC_LANE_DELAY)
+		return;
+	item->hash_next = *bucket;
+	*bucket = QC_REF(st, item);
+	st->delayed_ids.count++;
+}
+
+/* Take an item of a delay lane out of the table of ids.  It is not there if recovery ran out of memory while making it. */
+static void
+lane_forget_hash(QcState *st, const QcLaneItem *item)
+{
+	QcRef	   *at = lane_hash_bucket(st, item->hash);
+
+	while (*at != 0 && *at != QC_REF(st, item))
+		at = &QC_AT(st, QcLaneItem, *at)->hash_next;
+	if (*at == 0)
+		return;
+	*at = item->hash_next;
+	st->delayed_ids.count--;
+}
+
+/* Hashes are random bits that the server draws, so a chain has about five items if the state memory holds nothing else. */
+QcLaneItem *
+qc_lane_by_hash(QcState *st, const QcPartition *lane, uint32_t hash, uint64_t from)
+{
+	QcLaneItem *found = NULL;
+
+	for (QcLaneItem *item = QC_AT(st, QcLaneItem, *lane_hash_bucket(st, hash)); item != NULL;
+		 item = QC_AT(st, QcLaneItem, item->hash_next))
+	{
+		qc_step(st);
+		if (item->hash == hash && item->lane == QC_REF(st, lane) && item->position >= from &&
+			item->state == QC_LANE_ITEM_LIVE && (found == NULL || item->position < found->position))
+			found = item;
+	}
+	return found;
+}
+
+/* The walk follows the list.  If the item at which it stopped has left, it tries the positions behind that one in turn. */
+uint32_t
+qc_lane_slice(QcState *st, const QcPartition *lane, uint64_t *position, QcLaneItem **items,
+			  uint32_t max)
+{
+	QcLaneItem *item = QC_AT(st, QcLaneItem, lane->items.head);
+	uint32_t	n = 0;
+
+	if (item == NULL || QC_AT(st, QcLaneItem, lane->items.tail)->position < *position)
+		*position = QC_LANE_END;
+	else if (item->position > *position)
+		*position = item->position;
+	for (uint32_t step = 0; step < max && *position != QC_LANE_END; step++)
+	{
+		qc_step(st);
+		if (item == NULL || item->position != *position)
+			item = qc_lane_find(st, lane, *position);
+		if (item == NULL)
+		{
+			(*position)++;
+			continue;
+		}
+		if (item->state == QC_LANE_ITEM_LIVE)
+			items[n++] = item;
+		item = QC_AT(st, QcLaneItem, item->of_lane.next);
+		*position = item == NULL ? QC_LANE_END : item->position;
+	}
+	return n;
+}
+
 /* Count a live item that comes (1) or goes (-1). */
 static void
 count(QcState *st, QcPartition *lane, int change)
@@ -100,6 +181,8 @@ destroy(QcState *st, QcLaneItem *item)
 		at = &QC_AT(st, QcLaneItem, *at)->next;
 	*at = item->next;
 	st->lane_items.count--;
+	if (lane->lane == QC_LANE_DELAY)
+		lane_forget_hash(st, item);
 	qc_timer_disarm(st, &item->timer);
 	qc_list_remove(st, &lane->items, ref, OF_LANE);
 	qc_log_died(st, QC_AT(st, QcQueue, lane->queue));

@@ -25,6 +25,21 @@ extern void qc_lane_aim(QcState *st, QcLaneItem *item, uint64_t target);
 /* The item at a position of a lane, in whatever state; NULL = there is none. */
 extern QcLaneItem *qc_lane_find(QcState *st, const QcPartition *lane, uint64_t position);
 
+/* Give a new item the hash of its message id (qc_id_hash), once. */
+extern void qc_lane_set_hash(QcState *st, QcLaneItem *item, uint32_t hash);
+
+/* The first live item of a delay lane with this hash, at or above a position; NULL = there is none.  Takes constant time. */
+extern QcLaneItem *qc_lane_by_hash(QcState *st, const QcPartition *lane, uint32_t hash,
+								   uint64_t from);
+
+/*
+ * One slice of a walk over a lane: put live items from *position on into `items`, in at most max steps, and return their number,
+ * which may be 0.  *position becomes the place to go on from, or QC_LANE_END.  The lane may change between two slices.
+ */
+#define QC_LANE_END UINT64_MAX
+extern uint32_t qc_lane_slice(QcState *st, const QcPartition *lane, uint64_t *position,
+							  QcLaneItem **items, uint32_t max);
+
 /* The item's entry is settled: it counts from now on, or it never was. */
 extern void qc_lane_settle(QcState *st, QcLaneItem *item, bool committed);
 

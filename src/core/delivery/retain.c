@@ -128,3 +128,12 @@ qc_retain_next_queue(QcState *st)
 	queue = QC_AT(st, QcQueue, st->retain_queue);
 	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
 }
+
+void
+qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool promised)
+{
+	qc_partition_touch(st, partition);
+	uncount(st, partition, position, position + 1);
+	qc_range_add(st, partition, position, position + 1, false, promised);
+	move_cursors(st, partition);
+}

@@ -61,4 +61,10 @@ extern void qc_retain_range(QcState *st, QcPartition *partition, uint64_t first,
 /* The walk goes on with the next queue: its present one goes away, or is done. */
 extern void qc_retain_next_queue(QcState *st);
 
+/*
+ * Remove one message as if its push had been rolled back, so that a start does not find its dedup id again.  The position may
+ * lie below the start.  Needs one range object.
+ */
+extern void qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool promised);
+
 #endif							/* QC_DELIVERY_RETAIN_H */

@@ -52,7 +52,9 @@
  * delay		the messages from `first` on that were appended to the delay lane, one for each item, are for the
  *				partition at `due` (microseconds since the Unix epoch); hash: of the message id, to find it by.
  * fire			these messages of the delay lane are due: their copies were appended in the same entry.
- * cancel		this message of the delay lane is not to be delivered.
+ * cancel		this message is not to be delivered.  `lane` names a delay lane or an ordinary partition.
+ * expire		the time to live of these messages is over, so they are done for the group.  lease: the lease under which a pop
+ *				has just taken them, 0 = none.  Messages under any other lease stay.
  * watermark	messages of these partitions below `start` have been removed by retention; unread: how many of them a group
  *				had not finished.  What is leased stays with its consumer.
  * gone			the same for [first, first + count), above the start.
@@ -120,6 +122,8 @@
 		U64(lane), U64(position)) \
 	EFFECT(25, CANCEL, cancel, QcCancel, \
 		U64(lane) U64(position), QC_NO_ITEMS) \
+	EFFECT(26, EXPIRE, expire, QcExpire, \
+		U64(lease) U64(group), U64(partition) U64(first) U32(count)) \
 	EFFECT(28, WATERMARK, watermark, QcWatermark, \
 		U64(queue), U64(partition) U64(start) U64(unread)) \
 	EFFECT(29, GONE, gone, QcGone, \

@@ -23,6 +23,8 @@ qc_frame_size(const QcMessage *message)
 		size += 4 + (uint64_t) message->headers_len;
 	if (message->flags & QC_FRAME_DEAD)
 		size += 4 + (uint64_t) message->partition_len + message->reason_len;
+	if (message->flags & QC_FRAME_EXPIRES)
+		size += 8;
 	size += message->data_len;
 	return size - 4 > UINT32_MAX ? 0 : size;
 }
@@ -56,6 +58,8 @@ qc_frame_put(QcWriter *w, const QcMessage *message)
 		qc_put_str16(w, message->partition, message->partition_len);
 		qc_put_str16(w, message->reason, message->reason_len);
 	}
+	if (message->flags & QC_FRAME_EXPIRES)
+		qc_put_u64(w, (uint64_t) message->expires_at);
 	qc_put_bytes(w, message->data, message->data_len);
 }
 
@@ -88,6 +92,8 @@ get_body(QcReader *r, QcMessage *message, QcError *err)
 		message->partition = qc_get_str16(r, &message->partition_len);
 		message->reason = qc_get_str16(r, &message->reason_len);
 	}
+	if (message->flags & QC_FRAME_EXPIRES)
+		message->expires_at = (int64_t) qc_get_u64(r);
 	message->data_len = (uint32_t) qc_reader_left(r);
 	message->data = qc_get_bytes(r, message->data_len);
 	if (r->bad)

@@ -11,6 +11,7 @@
  *	 u32 + n	headers (JSON text), only with QC_FRAME_HEADERS
  *	 u16 + n	name of the partition that it comes from, only with QC_FRAME_DEAD
  *	 u16 + n	why it died, only with QC_FRAME_DEAD
+ *	 i64		end of its time to live, only with QC_FRAME_EXPIRES
  *	 rest		data: JSON text in UTF-8, or bytes with QC_FRAME_BINARY
  */
 #ifndef QC_FORMAT_FRAME_H
@@ -25,7 +26,8 @@
 #define QC_FRAME_HEADERS	8
 #define QC_FRAME_BINARY		16
 #define QC_FRAME_DEAD		32	/* a dead letter */
-#define QC_FRAME_FLAGS_ALL	63
+#define QC_FRAME_EXPIRES	64	/* it has a time to live */
+#define QC_FRAME_FLAGS_ALL	127
 #define QC_FRAME_LEN_MIN	19
 #define QC_ID_SIZE			16
 #define QC_HASH_SIZE		16
@@ -46,6 +48,7 @@ typedef struct QcMessage
 	uint16_t	partition_len;
 	const uint8_t *reason;
 	uint16_t	reason_len;
+	int64_t		expires_at;		/* wall clock, microseconds since the Unix epoch */
 	const uint8_t *data;
 	uint32_t	data_len;
 } QcMessage;

@@ -115,7 +115,7 @@ walk(QcState *st, QcIndexEntry *entry, uint64_t position)
  * of its cursors stand.
  */
 static QcIndexEntry *
-search(QcState *st, const QcPartition *partition, uint64_t position, QcRef hint)
+index_start(QcState *st, const QcPartition *partition, uint64_t position, QcRef hint)
 {
 	QcIndexEntry *head = QC_AT(st, QcIndexEntry, partition->index.head);
 	QcIndexEntry *start = valid_hint(st, partition, hint);
@@ -127,7 +127,27 @@ search(QcState *st, const QcPartition *partition, uint64_t position, QcRef hint)
 	start = nearer(start, QC_AT(st, QcIndexEntry, partition->index.tail), position);
 	if (cursor != NULL)
 		start = nearer(start, valid_hint(st, partition, cursor->hint), position);
-	return walk(st, start, position);
+	return start;
+}
+
+/* The walk is over at the last entry that does not begin behind the position. */
+bool
+qc_index_approach(QcState *st, const QcPartition *partition, uint64_t position, QcRef *hint,
+				  uint32_t steps)
+{
+	QcIndexEntry *entry = index_start(st, partition, position, *hint);
+
+	for (; entry != NULL && steps > 0; steps--)
+	{
+		QcIndexEntry *next = QC_AT(st, QcIndexEntry, entry->of_partition.next);
+
+		*hint = QC_REF(st, entry);
+		if (entry->first > position)
+			entry = QC_AT(st, QcIndexEntry, entry->of_partition.prev);
+		else
+			entry = next != NULL && next->first <= position ? next : NULL;
+	}
+	return entry == NULL;
 }
 
 bool
@@ -135,7 +155,7 @@ qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hin
 			  QcLocation *location)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
-	QcIndexEntry *entry = search(st, partition, position, *hint);
+	QcIndexEntry *entry = walk(st, index_start(st, partition, position, *hint), position);
 
 	location->log = queue->log_id;
 	location->file = 0;

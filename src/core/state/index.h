@@ -56,6 +56,13 @@ extern bool qc_index_find(QcState *st, QcPartition *partition, uint64_t position
 						  QcLocation *location);
 
 /*
+ * Move *hint towards the record of a position by at most `steps` entries (2 or more).  true = qc_index_find with this hint now
+ * needs no long walk.  The lock may be released between two calls.
+ */
+extern bool qc_index_approach(QcState *st, const QcPartition *partition, uint64_t position,
+							  QcRef *hint, uint32_t steps);
+
+/*
  * About the size of a message: its record's, shared evenly. hint as in qc_index_find, but nothing is searched: 0 = not
  * known.
  */

@@ -163,7 +163,8 @@ typedef struct QcQueue
 	uint64_t	dead;			/* messages in dead lanes */
 	uint64_t	delayed;		/* messages in the delay lane */
 	uint64_t	deduplicated;	/* pushes that a dedup id answered */
-	uint64_t	dropped;		/* messages that would be dead letters, with dead_letters off */
+	uint64_t	dropped;		/* messages that would be dead letters, with dead_letters off, and
+								 * messages whose time to live was over */
 	uint64_t	unread;			/* messages that retention has removed before every group had
 								 * finished them */
 	int64_t		last_push;
@@ -305,7 +306,11 @@ typedef struct QcLaneItem
 	uint64_t	target;			/* partition id: dead, where it comes from; delayed, where it goes;
 								 * deleted: the lane's id */
 	uint64_t	origin;			/* dead: position there; delayed: due, wall clock microseconds */
-	uint32_t	attempt;		/* dead: deliveries */
+	union
+	{
+		uint32_t	attempt;	/* dead: deliveries */
+		QcRef		hash_next;	/* delayed: in its bucket of QcState.delayed_ids */
+	};
 	uint32_t	hash;			/* delayed: of the message id */
 	QcRef		timer;			/* delayed */
 	QcDirty		dirty;
@@ -360,7 +365,12 @@ typedef struct QcSlot
 								 * done */
 	uint8_t		spared;			/* how often it has come back without being charged, at most
 								 * QC_SPARED_MAX */
-	int64_t		due;			/* QC_SLOT_WAITING: wall clock, microseconds */
+	union
+	{
+		int64_t		due;		/* QC_SLOT_WAITING: wall clock, microseconds */
+		int64_t		expires_at; /* QC_SLOT_LEASED: the end of its time to live, 0 = none is known;
+								 * never stored */
+	};
 	QcTreeLink	tree;			/* of the cursor */
 } QcSlot;
 
@@ -580,6 +590,7 @@ typedef struct QcState
 	QcTable		lease_ids;
 	QcTable		log_ids;
 	QcTable		lane_items;		/* by lane and position */
+	QcTable		delayed_ids;	/* items of delay lanes, by the hash of their message id */
 	QcTable		dedups;			/* dedup.h */
 	uint64_t	dedup_queue;	/* whose old ones are freed next, 0 = the first one's */
 

@@ -45,6 +45,7 @@ typedef struct QlogTarget
 	int64		dedup_us;		/* window within which dedup ids count, 0 = they do not */
 	uint64		lane;			/* delay lane to wait in; 0 = deliver now */
 	int64		due;			/* with lane: until when, microseconds since the Unix epoch */
+	int64		expires_at;		/* end of the time to live, on the same clock; 0 = none */
 } QlogTarget;
 
 /* A catalog change that only this transaction sees until it commits. */

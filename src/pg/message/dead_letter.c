@@ -82,9 +82,12 @@ qlog_deaths_hold(const QlogDeaths *deaths)
 void
 qlog_dead_frame(QcMessage *message, QlogName partition, QcStr reason)
 {
-	QcMessage	letter = *message;
+	QcMessage	letter;
 	uint64		size;
 
+	/* A dead letter has no time to live: it would mostly be over before anybody redrives it. */
+	message->flags &= (uint8) ~QC_FRAME_EXPIRES;
+	letter = *message;
 	letter.flags |= QC_FRAME_DEAD;
 	letter.partition = (const uint8_t *) partition.text;
 	letter.partition_len = partition.len;

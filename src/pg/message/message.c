@@ -4,6 +4,7 @@
  */
 #include "pg/message/message.h"
 
+#include "common/int.h"
 #include "utils/builtins.h"
 
 #include "pg/base/compat.h"
@@ -16,6 +17,7 @@
 #include "pg/shared/shmem.h"
 
 #define DEDUP_ID_MAX 1024
+#define INTERVAL_MAX (36500 * QC_DAY)	/* of delay and ttl */
 
 static void
 check_size(const QlogPayload *payload)
@@ -45,22 +47,44 @@ qlog_payload_dedup(QlogPayload *payload, Datum dedup_id)
 	payload->dedup_len = (uint16) len;
 }
 
+/* When a message that is pushed now is due; never before now. */
+static int64
+message_due(const QlogQueue *queue, const NullableDatum *times, int64 now)
+{
+	bool		absolute = times != NULL && !times[QLOG_TIME_DELIVER_AT].isnull;
+	bool		relative = times != NULL && !times[QLOG_TIME_DELAY].isnull;
+	TimestampTz at;
+
+	if (absolute && relative)
+		qlog_arg_invalid("delay", "It cannot be given together with \"deliver_at\".");
+	if (relative)
+		return now + qlog_interval_us(DatumGetIntervalP(times[QLOG_TIME_DELAY].value), "delay", 0,
+									  INTERVAL_MAX);
+	if (!absolute)
+		return now + queue->options.value[QC_OPT_DELAY];
+	at = DatumGetTimestampTz(times[QLOG_TIME_DELIVER_AT].value);
+	if (TIMESTAMP_IS_NOEND(at))
+		qlog_arg_invalid("deliver_at", "It must be finite.");
+	return TIMESTAMP_IS_NOBEGIN(at) ? now : Max(now, qlog_unix_us(at));
+}
+
+/* The time to live counts from the due time, so that a delay does not use it up. */
 void
-qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDatum *deliver_at,
+qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDatum *times,
 				  QlogTarget *target)
 {
-	int64		delay = queue->options.value[QC_OPT_DELAY];
 	int64		now = qlog_now();
 
 	target->lane = 0;
-	target->due = now + delay;
-	if (!deliver_at->isnull)
+	target->due = message_due(queue, times, now);
+	target->expires_at = 0;
+	if (times != NULL && !times[QLOG_TIME_TTL].isnull)
 	{
-		TimestampTz at = DatumGetTimestampTz(deliver_at->value);
+		int64		ttl = qlog_interval_us(DatumGetIntervalP(times[QLOG_TIME_TTL].value), "ttl", 1,
+										   INTERVAL_MAX);
 
-		if (TIMESTAMP_IS_NOEND(at))
-			qlog_arg_invalid("deliver_at", "It must be finite.");
-		target->due = TIMESTAMP_IS_NOBEGIN(at) ? now : qlog_unix_us(at);
+		if (pg_add_s64_overflow(target->due, ttl, &target->expires_at))
+			target->expires_at = PG_INT64_MAX;
 	}
 	if (target->due > now)
 		target->lane = qlog_delay_lane(queue, queue_name);
@@ -98,6 +122,9 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 		message.headers = (const uint8_t *) payload->headers;
 		message.headers_len = payload->headers_len;
 	}
+	if (target->expires_at != 0)
+		message.flags |= QC_FRAME_EXPIRES;
+	message.expires_at = target->expires_at;
 	message.data = (const uint8_t *) payload->data;
 	message.data_len = payload->len;
 	qlog_uuid_make(message.id);

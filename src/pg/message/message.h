@@ -30,12 +30,22 @@ typedef struct QlogPayload
 extern void qlog_push(const QlogTarget *target, const QlogPayload *payload,
 					  uint8 id[QLOG_UUID_SIZE]);
 
+/* The arguments of a push that concern time.  They follow each other in this order in every SQL function. */
+enum
+{
+	QLOG_TIME_DELIVER_AT,		/* timestamptz */
+	QLOG_TIME_DELAY,			/* interval */
+	QLOG_TIME_TTL,				/* interval */
+	QLOG_TIME_COUNT
+};
+
 /*
- * Let the messages for this target wait until deliver_at, or, when it is NULL, for the option "delay" of the queue.  What
- * is due already does not wait.	22023 for infinity.
+ * Set when the messages for this target are due and when they expire.  times: QLOG_TIME_COUNT arguments, or NULL if the caller
+ * has none.  Without deliver_at and delay, the option "delay" of the queue applies.  A message that is due already does not wait.
+ * 22023 for an infinite time, an interval out of range, or both deliver_at and delay.
  */
 extern void qlog_delay_target(const QlogQueue *queue, QlogName queue_name,
-							  const NullableDatum *deliver_at, QlogTarget *target);
+							  const NullableDatum *times, QlogTarget *target);
 
 /* Take a dedup id out of a text datum, detoasted into the current context when it must be.  22023 when empty or too long. */
 extern void qlog_payload_dedup(QlogPayload *payload, Datum dedup_id);

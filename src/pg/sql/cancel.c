@@ -1,9 +1,9 @@
 /*
  * cancel.c
- *		queue_cancel: a delayed message that has not entered its partition yet is not to be delivered.
+ *		queue_cancel and queue_cancel_delayed: messages that nobody holds are not to be delivered.
  *
- * In force at once: whether the message is still waiting can only be said of a moment.  The lane's items are asked for 32
- * bits of the id, in steps, and what seems to be it is read, without any lock.
+ * Both are in force at once, because a message that waits now may be delivered before the transaction ends.  Messages are found
+ * and read without the state lock.  Whether they may still be cancelled is decided in the hold that logs the entry.
  */
 #include "postgres.h"
 
@@ -16,11 +16,14 @@
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
+#include "pg/message/delayed.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/gate.h"
+#include "pg/message/search.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/delay.h"
+#include "core/delivery/discard.h"
 #include "core/delivery/lane.h"
 #include "core/state/dedup.h"
 
@@ -28,148 +31,239 @@
 enum
 {
 	ARG_QUEUE,
-	ARG_MESSAGE_ID
+	ARG_MESSAGE_ID,
+	ARG_PARTITION = ARG_MESSAGE_ID	/* of queue_cancel_delayed */
 };
 
-#define ITEMS_STEP 512			/* asked per hold of the lock */
-
 PG_FUNCTION_INFO_V1(queue_cancel);
+PG_FUNCTION_INFO_V1(queue_cancel_delayed);
 
+/* A message that is to be cancelled. */
+typedef struct CancelItem
+{
+	QcCancel	effect;
+	uint64		dedup_partition;	/* in which its dedup id counts; 0 = it has none */
+	uint8		hash[QC_HASH_SIZE];
+	uint8		id[QC_ID_SIZE];
+} CancelItem;
+
+/* One call, and the messages of its next entry. */
 typedef struct Cancel
 {
-	uint64		queue;
-	uint32		hash;
-	uint64		lane;			/* id */
-	uint64		at;				/* position to go on with */
-	QlogSpot	spot;			/* what seems to be it */
-	uint64		target;
-	uint64		seq;			/* newest entry of then */
+	QlogQueue	queue;
+	uint64		seq;			/* of its last entry, 0 = none yet */
+	uint32		n;
+	CancelItem	items[QLOG_DELAYED_SLICE];
 } Cancel;
 
-/* Look at a step of items; true = one has the hash.  lane is 0 when the last one has been asked. */
+/* Add a message to the next entry.  target: the partition that it was pushed to.  message: NULL if it is damaged. */
+static void
+cancel_add(Cancel *cancel, const QlogSpot *spot, uint64 target, const QcMessage *message)
+{
+	CancelItem *item = &cancel->items[cancel->n++];
+
+	Assert(cancel->n <= lengthof(cancel->items));
+	item->effect = (QcCancel) {.lane = spot->partition, .position = spot->position};
+	item->dedup_partition = 0;
+	if (message == NULL || message->dedup_len == 0)
+		return;
+	item->dedup_partition = target;
+	qc_frame_hash(message, item->hash);
+	memcpy(item->id, message->id, QC_ID_SIZE);
+}
+
+/* Read a delayed message and add it, unless it has another id than this one (NULL = any).  A damaged one cannot be asked. */
+static void
+cancel_add_delayed(Cancel *cancel, const QlogSpot *spot, uint64 target, const uint8 *id)
+{
+	QcMessage	message;
+	int64		created_at;
+	QcError		err;
+	QcStatus	status = qlog_fetch_try(spot, &message, &created_at, &err);
+
+	if (qlog_fetch_lost(status))
+		cancel_add(cancel, spot, target, NULL);
+	else if (status != QC_OK && status != QC_NOTFOUND)
+		qlog_report(ERROR, &err, "could not read a message");
+	else if (status == QC_OK && (id == NULL || memcmp(message.id, id, QC_ID_SIZE) == 0))
+		cancel_add(cancel, spot, target, &message);
+}
+
+/* Keep and encode the messages that may still be cancelled.  A shared log also holds those of other queues.  State lock. */
 static bool
-find_candidate(Cancel *cancel)
+cancel_put(Cancel *cancel, QcSmallPlan *small)
+{
+	QcWriter	w = qc_plan_small_writer(small);
+	uint32		n = 0;
+
+	for (uint32 i = 0; i < cancel->n; i++)
+	{
+		CancelItem	item = cancel->items[i];
+		const QcPartition *partition = qc_partition_by_id(qlog_state, item.effect.lane);
+
+		if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
+			!qc_discard_may_cancel(qlog_state, item.effect.lane, item.effect.position))
+			continue;
+		qc_effect_put(&w, QC_EFFECT_CANCEL, &item.effect, 0);
+		cancel->items[n++] = item;
+	}
+	cancel->n = n;
+	if (n > 0)
+		qc_plan_small_done(small, &w, n);
+	return n > 0;
+}
+
+/* Free the dedup id of a cancelled message.  The entry is made durable first, so that no crash keeps both it and its successor. */
+static void
+cancel_forget_dedup(const Cancel *cancel, const CancelItem *item)
+{
+	qlog_flush(cancel->seq);
+	qlog_lock_state();
+	qc_dedup_forget(qlog_state, item->dedup_partition, item->hash, item->id, qlog_now(),
+					cancel->queue.options.value[QC_OPT_DEDUP_WINDOW]);
+	qlog_unlock_state();
+}
+
+/*
+ * Log the entry and return how many messages it has cancelled.  At most one of them may stand in an ordinary partition, where it
+ * leaves a range.  That nobody holds it may rest on an acknowledgement whose commit record is not flushed yet.
+ */
+static uint32
+cancel_submit(Cancel *cancel)
+{
+	QcCancel	effect = {0};
+	size_t		size = cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0);
+	QcSmallPlan small;
+	uint8	   *buffer;
+	uint32		n;
+
+	if (cancel->n == 0)
+		return 0;
+	buffer = palloc(QC_SMALL_BUFFER(size));
+	qc_plan_small(&small, buffer, size);
+	small.plan.pid = (uint32) MyProcPid;
+	small.plan.needs.npending = 1;
+	qlog_append_begin(&small.plan);
+	if (cancel_put(cancel, &small))
+		qlog_append_reserve(&small.plan);
+	(void) qlog_append_end_dependent(&small.plan);
+	pfree(buffer);
+	cancel->seq = Max(cancel->seq, small.plan.seq);
+	for (n = 0; n < cancel->n; n++)
+	{
+		if (cancel->items[n].dedup_partition != 0)
+			cancel_forget_dedup(cancel, &cancel->items[n]);
+	}
+	cancel->n = 0;
+	return n;
+}
+
+/* Find the first delayed message at or above a position whose id has this hash.  Takes the state lock, shared. */
+static bool
+cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogSpot *spot, uint64 *target)
 {
 	QcQueue    *queue;
 	QcPartition *lane;
 	QcLaneItem *item;
-	bool		found = false;
 	QcRef		hint = 0;
 
-	qlog_lock_state();
-	queue = qc_queue_by_id(qlog_state, cancel->queue);
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, cancel->queue.id);
 	lane = queue == NULL ? NULL : qc_delay_lane(qlog_state, queue);
-	item = lane == NULL ? NULL : qc_lane_find(qlog_state, lane, cancel->at);
-	if (item == NULL && lane != NULL)
-		item = qc_lane_seek(qlog_state, lane, cancel->at, 0);
-	cancel->lane = 0;
-	for (int n = 0; item != NULL && !found; n++, item = QC_AT(qlog_state, QcLaneItem, item->of_lane.next))
+	item = lane == NULL ? NULL : qc_lane_by_hash(qlog_state, lane, hash, from);
+	if (item != NULL)
 	{
-		cancel->lane = lane->id;
-		cancel->at = item->position;
-		if (n == ITEMS_STEP)
-			break;
-		cancel->at++;
-		found = item->state == QC_LANE_ITEM_LIVE && item->hash == cancel->hash;
-		if (found)
-		{
-			cancel->target = item->target;
-			qlog_spot_note(lane, item->position, 0, &hint, &cancel->spot);
-		}
+		*target = item->target;
+		qlog_spot_note(lane, item->position, 0, NULL, spot);
 	}
-	cancel->seq = qlog_state->seq;
 	qlog_unlock_state();
-	return found;
+	if (item != NULL)
+		qlog_delayed_locate(spot, &hint);
+	return item != NULL;
 }
 
-/* Encode the cancellation; false if the message was moved or cancelled meanwhile.  State lock. */
+/* Cancel the message if it waits in the delay lane.  The lane knows only 32 bits of each id, so candidates are read. */
 static bool
-cancel_put(Cancel *cancel, QcSmallPlan *small)
+cancel_in_lane(Cancel *cancel, const uint8 *id)
 {
-	QcCancel	effect = {.lane = cancel->lane, .position = cancel->spot.position};
-	QcWriter	w;
+	QlogSpot	spot;
+	uint64		target;
 
-	if (!qc_delay_waits(qlog_state, cancel->lane, cancel->spot.position))
-		return false;
-	w = qc_plan_small_writer(small);
-	qc_effect_put(&w, QC_EFFECT_CANCEL, &effect, 0);
-	qc_plan_small_done(small, &w, 1);
-	return true;
+	for (uint64 from = 0; cancel_find_delayed(cancel, qc_id_hash(id), from, &spot, &target);
+		 from = spot.position + 1)
+	{
+		qlog_write(qlog_newest_seq());
+		cancel_add_delayed(cancel, &spot, target, id);
+		if (cancel_submit(cancel) > 0)
+			return true;
+	}
+	return false;
 }
 
-/* Log the cancellation; false = the message has left the lane. */
+/* QlogSearchVisit: cancel this copy of the message if it waits in an ordinary partition. */
 static bool
-submit(Cancel *cancel)
+cancel_in_partition(void *context, const QlogSpot *spot, const QcMessage *message)
 {
-	QcSmallPlan *small = palloc(sizeof(QcSmallPlan));
-	QcCancel	effect = {0};
-	size_t		size = qc_effect_size(QC_EFFECT_CANCEL, &effect, 0);
-	uint64		seq;
+	const QcPartition *partition;
+	bool		ordinary;
 
-	qc_plan_small(small, palloc(QC_SMALL_BUFFER(size)), size);
-	small->plan.pid = (uint32) MyProcPid;
-	qlog_append_begin(&small->plan);
-	if (cancel_put(cancel, small))
-		qlog_append_reserve(&small->plan);
-	seq = qlog_append_end(&small->plan);
-	if (seq == 0)
-		return false;
-	qlog_flush(seq);
-	return true;
-}
-
-/* The same dedup id may be pushed again. */
-static void
-forget_dedup(const QlogQueue *queue, const Cancel *cancel, const uint8 *hash, const uint8 *id)
-{
-	qlog_lock_state();
-	qc_dedup_forget(qlog_state, cancel->target, hash, id, qlog_now(),
-					queue->options.value[QC_OPT_DEDUP_WINDOW]);
+	qlog_lock_state_shared();
+	partition = qc_partition_by_id(qlog_state, spot->partition);
+	ordinary = partition != NULL && partition->lane == QC_LANE_NONE;
 	qlog_unlock_state();
+	if (ordinary)
+		cancel_add(context, spot, spot->partition, message);
+	return cancel_submit(context) > 0;
 }
 
+/* The lane is asked first, because a message only moves from there to its partition. */
 Datum
 queue_cancel(PG_FUNCTION_ARGS)
 {
-	Cancel		cancel = {0};
-	QlogQueue	queue;
-	pg_uuid_t  *id;
+	Cancel	   *cancel = palloc0(sizeof(Cancel));
+	const uint8 *id;
 
 	qlog_enter("queue_cancel()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_MESSAGE_ID, "message_id");
-	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_PUSH, &queue);
-	id = PG_GETARG_UUID_P(ARG_MESSAGE_ID);
-	cancel.queue = queue.id;
-	cancel.hash = qc_id_hash(id->data);
-	do
+	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_PUSH, &cancel->queue);
+	id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
+	if (cancel->queue.own ||
+		(!cancel_in_lane(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
+		PG_RETURN_BOOL(false);
+	qlog_flush(cancel->seq);
+	PG_RETURN_BOOL(true);
+}
+
+/* One entry for each slice of the lane, and one sync at the end. */
+Datum
+queue_cancel_delayed(PG_FUNCTION_ARGS)
+{
+	Cancel	   *cancel = palloc0(sizeof(Cancel));
+	QlogName	only = {NULL, 0};
+	QlogDelayedWalk *walk;
+	int64		cancelled = 0;
+
+	qlog_enter("queue_cancel_delayed()");
+	qlog_require(fcinfo, ARG_QUEUE, "queue");
+	if (!PG_ARGISNULL(ARG_PARTITION))
+		only = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
+	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_MANAGE, &cancel->queue);
+	walk = qlog_delayed_begin(cancel->queue.id);
+	while (qlog_delayed_next(walk))
 	{
-		QcMessage	message;
-		int64_t		created_at;
-		QcError		err;
-		bool		lost;
-		uint8		hash[QC_HASH_SIZE];
+		for (uint32 i = 0; i < walk->n; i++)
+		{
+			const QlogDelayed *delayed = &walk->messages[i];
 
-		CHECK_FOR_INTERRUPTS();
-		if (!find_candidate(&cancel))
-			continue;
-		qlog_write(cancel.seq);
-		lost = qlog_fetch_try(&cancel.spot, &message, &created_at, &err) != QC_OK;
-		if (lost && err.code == QC_NOTFOUND)
-			continue;			/* it has left the lane meanwhile */
-		if (lost && !qlog_fetch_lost(err.code))
-			qlog_report(ERROR, &err, "could not read a message");
-
-		/* Of one that cannot be read its hash is all that is left. */
-		if (!lost && memcmp(message.id, id->data, QC_ID_SIZE) != 0)
-			continue;
-		if (!submit(&cancel))
-			break;
-		if (!lost)
-			qc_frame_hash(&message, hash);
-		if (!lost && message.dedup_len > 0)
-			forget_dedup(&queue, &cancel, hash, id->data);
-		PG_RETURN_BOOL(true);
-	} while (cancel.lane != 0);
-	PG_RETURN_BOOL(false);
+			CHECK_FOR_INTERRUPTS();
+			if (only.text == NULL ||
+				(only.len == delayed->target_len && memcmp(only.text, delayed->target_name, only.len) == 0))
+				cancel_add_delayed(cancel, &delayed->spot, delayed->target, NULL);
+		}
+		cancelled += cancel_submit(cancel);
+	}
+	if (cancelled > 0)
+		qlog_flush(cancel->seq);
+	PG_RETURN_INT64(cancelled);
 }

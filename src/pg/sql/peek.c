@@ -19,6 +19,7 @@
 #include "pg/message/fetch.h"
 #include "pg/message/position.h"
 #include "pg/shared/gate.h"
+#include "pg/message/ttl.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/cursor.h"
@@ -255,7 +256,7 @@ note_messages(Peek *peek)
 
 /* Read the noted messages and put them as rows. */
 static void
-put_rows(ReturnSetInfo *rsinfo, const Peek *peek, MemoryContext row)
+put_rows(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 {
 	QlogName	partition = {peek->current_name, peek->current_name_len};
 	MemoryContext caller = MemoryContextSwitchTo(row);
@@ -271,6 +272,9 @@ put_rows(ReturnSetInfo *rsinfo, const Peek *peek, MemoryContext row)
 		CHECK_FOR_INTERRUPTS();
 		if (!qlog_fetch_if_there(spot, &message, &created_at))
 			continue;			/* purged meanwhile, as if it had been before */
+		if (!peek->all && qlog_ttl_is_over(&message))
+			continue;
+		peek->left--;
 		qlog_message_row(spot, &message, created_at, partition, values, nulls);
 		nulls[QLOG_COLUMN_ATTEMPT] = spot->attempt == ATTEMPT_UNKNOWN;
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
@@ -292,7 +296,6 @@ peek_partition(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 		qlog_unlock_state();
 		qlog_write(peek->seq);
 		put_rows(rsinfo, peek, row);
-		peek->left -= peek->nspots;
 	}
 }
 

@@ -31,6 +31,7 @@
 #include "pg/message/group.h"
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
+#include "pg/message/ttl.h"
 #include "pg/shared/wait.h"
 
 #include "core/delivery/cursor.h"
@@ -449,7 +450,7 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 
 	qlog_hold_add(pop->lease);
 	pop->created_at = plan->created_at;
-	pop->nspots = 0;
+	pop->nspots = pop->nnames = 0;
 	for (QcSlot *slot = QC_AT(qlog_state, QcSlot, lease->slots.head); slot != NULL;
 		 slot = QC_AT(qlog_state, QcSlot, slot->of_lease.next))
 	{
@@ -613,7 +614,7 @@ pop_wait_and_take(Pop *pop)
  * noted.
  */
 static void
-pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread)
+pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread, QlogTtl *ttl)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	const PopName *name = pop->names;
@@ -646,6 +647,8 @@ pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread)
 		}
 		if (qlog_unread_passes(unread, &spot))
 			continue;
+		if ((message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(ttl, &spot, &message))
+			continue;
 		caller = MemoryContextSwitchTo(row);
 		memcpy(ids + (size_t) n * QC_ID_SIZE, message.id, QC_ID_SIZE);
 		qlog_message_row(&spot, &message, created_at, (QlogName) {name->text, name->len}, values,
@@ -665,8 +668,10 @@ pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 {
 	uint8	   *ids = palloc(pop->nspots * QC_ID_SIZE);
 	QlogUnread	unread = {0};
+	QlogTtl		ttl = {.lease = pop->lease, .group = pop->group_id, .max = pop->nspots};
 
-	pop_put_rows(fcinfo, pop, ids, &unread);
+	pop_put_rows(fcinfo, pop, ids, &unread, &ttl);
+	qlog_ttl_finish(&ttl);
 	if (unread.n > 0)
 	{
 		qlog_unread_give_back(&unread, &pop->queue, pop->lease);
@@ -675,6 +680,26 @@ pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 					"could not read a message");
 	}
 	qlog_lease_remember(pop->lease, pop->spots, ids, pop->nspots);
+	pfree(ids);
+}
+
+/* Take a lease and return its messages, again and again while all of them have expired.  false = nothing came in time. */
+static bool
+pop_deliver(FunctionCallInfo fcinfo, Pop *pop)
+{
+	int64		deadline = pop->wait_us == 0 ? 0 : qlog_monotonic() + pop->wait_us;
+
+	while (pop_wait_and_take(pop))
+	{
+		pop_return_rows(fcinfo, pop);
+		if (pop->nspots > 0)
+			return true;
+		qlog_ttl_sweep(pop->queue.id, pop->group_id, pop->by_partition ? pop->names[0].partition : 0);
+		pop->wait_us = deadline - qlog_monotonic();
+		pop->wait_us = Max(pop->wait_us, 0);
+		pop->may_wait = false;
+	}
+	return false;
 }
 
 /* Acknowledge with the transaction what is returned. */
@@ -700,11 +725,7 @@ queue_pop(PG_FUNCTION_ARGS)
 
 	/* Nobody has committed anything into a queue, or for a group, that only this transaction sees. */
 	pop_allocate(pop);
-	if (qlog_group_may_pop(&pop->queue, pop->group) && pop_wait_and_take(pop))
-	{
-		pop_return_rows(fcinfo, pop);
-		if (pop->auto_ack)
-			pop_ack_at_commit(pop);
-	}
+	if (qlog_group_may_pop(&pop->queue, pop->group) && pop_deliver(fcinfo, pop) && pop->auto_ack)
+		pop_ack_at_commit(pop);
 	PG_RETURN_NULL();
 }

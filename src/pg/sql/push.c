@@ -25,7 +25,7 @@ enum
 	ARG_PARTITION,
 	ARG_DEDUP_ID,
 	ARG_HEADERS,
-	ARG_DELIVER_AT
+	ARG_TIMES					/* deliver_at, delay, ttl */
 };
 
 PG_FUNCTION_INFO_V1(queue_push_text);
@@ -65,7 +65,7 @@ finish_push(FunctionCallInfo fcinfo, QlogPayload *payload)
 		qlog_payload_dedup(payload, fcinfo->args[ARG_DEDUP_ID].value);
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
-	qlog_delay_target(&queue, name, &fcinfo->args[ARG_DELIVER_AT], &target);
+	qlog_delay_target(&queue, name, &fcinfo->args[ARG_TIMES], &target);
 	qlog_push(&target, payload, id->data);
 	PG_RETURN_UUID_P(id);
 }

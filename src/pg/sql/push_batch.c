@@ -29,7 +29,7 @@ enum
 	ARG_PARTITIONS,
 	ARG_DEDUP_IDS,
 	ARG_HEADERS,
-	ARG_DELIVER_AT
+	ARG_TIMES					/* deliver_at, delay, ttl */
 };
 
 /* Arguments of queue_push_batch_json. */
@@ -38,7 +38,8 @@ enum
 	JSON_ARG_QUEUE,
 	JSON_ARG_PAYLOADS,
 	JSON_ARG_PARTITION,
-	JSON_ARG_HEADERS
+	JSON_ARG_HEADERS,
+	JSON_ARG_TIMES
 };
 
 #define INTERRUPT_EVERY 256
@@ -108,7 +109,7 @@ typedef struct Batch
 	Elements	partitions;
 	Elements	dedup_ids;
 	Elements	headers;
-	NullableDatum deliver_at;
+	const NullableDatum *times;
 	bool		binary;
 } Batch;
 
@@ -160,7 +161,7 @@ push_all(const Batch *batch, Ids *ids)
 {
 	QlogTarget	target = {0};
 
-	qlog_delay_target(&batch->queue, batch->name, &batch->deliver_at, &target);
+	qlog_delay_target(&batch->queue, batch->name, batch->times, &target);
 	for (int i = 0; i < batch->payloads.n; i++)
 	{
 		if (i % INTERRUPT_EVERY == 0)
@@ -176,7 +177,7 @@ push_all(const Batch *batch, Ids *ids)
 static Ids *
 push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 {
-	Batch		batch = {.binary = binary, .deliver_at = fcinfo->args[ARG_DELIVER_AT]};
+	Batch		batch = {.binary = binary, .times = &fcinfo->args[ARG_TIMES]};
 	Ids		   *ids;
 
 	qlog_enter(binary ? "queue_push_batch_bytea()" : "queue_push_batch()");
@@ -296,7 +297,6 @@ push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 	QlogName	partition = {"", 0};
 	QlogQueue	queue;
 	QlogTarget	target;
-	NullableDatum none = {.isnull = true};
 	text	   *array;
 	const char *p;
 	const char *end;
@@ -323,7 +323,7 @@ push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 		qlog_arg_invalid("payloads", "It must be a JSON array.");
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
-	qlog_delay_target(&queue, name, &none, &target);
+	qlog_delay_target(&queue, name, &fcinfo->args[JSON_ARG_TIMES], &target);
 	return push_elements(&target, p + 1, end, payload, result_context);
 }
 

@@ -136,7 +136,6 @@ queue_push_row(PG_FUNCTION_ARGS)
 	QlogName	partition = {"", 0};
 	QlogQueue	queue;
 	QlogTarget	target;
-	NullableDatum none = {.isnull = true};
 	uint8		id[QLOG_UUID_SIZE];
 	int			nest_level;
 
@@ -165,7 +164,7 @@ queue_push_row(PG_FUNCTION_ARGS)
 	payload.len = (uint32) message.len;
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
-	qlog_delay_target(&queue, name, &none, &target);
+	qlog_delay_target(&queue, name, NULL, &target);
 	qlog_push(&target, &payload, id);
 	return PointerGetDatum(NULL);
 }

@@ -35,19 +35,21 @@ typedef enum Member
 	MEMBER_HEADERS,
 	MEMBER_DEDUP_ID,
 	MEMBER_DELIVER_AT,
+	MEMBER_DELAY,
+	MEMBER_TTL,
 	MEMBER_LEASE_ID,
 	MEMBER_MESSAGE_IDS,
 	MEMBER_COUNT
 } Member;
 
 static const char *const member_names[MEMBER_COUNT] = {
-	"op", "queue", "payload", "partition", "headers", "dedup_id", "deliver_at", "lease_id",
-	"message_ids"
+	"op", "queue", "payload", "partition", "headers", "dedup_id", "deliver_at", "delay", "ttl",
+	"lease_id", "message_ids"
 };
 
 #define PUSH_MEMBERS ((1 << MEMBER_OP) | (1 << MEMBER_QUEUE) | (1 << MEMBER_PAYLOAD) | \
 					  (1 << MEMBER_PARTITION) | (1 << MEMBER_HEADERS) | (1 << MEMBER_DEDUP_ID) | \
-					  (1 << MEMBER_DELIVER_AT))
+					  (1 << MEMBER_DELIVER_AT) | (1 << MEMBER_DELAY) | (1 << MEMBER_TTL))
 #define ACK_MEMBERS ((1 << MEMBER_OP) | (1 << MEMBER_LEASE_ID) | (1 << MEMBER_MESSAGE_IDS))
 
 /* One operation taken apart. */
@@ -129,14 +131,20 @@ string_member(const Operation *operation, Member member)
 													value->val.string.len));
 }
 
-/* A member that must be a string with a time, as a timestamptz datum. */
-static Datum
-instant_member(const Operation *operation, Member member)
+/* An optional member that must be a string, converted by the input function of timestamptz or interval. */
+static NullableDatum
+time_member(const Operation *operation, Member member, PGFunction input)
 {
-	char	   *value = TextDatumGetCString(string_member(operation, member));
+	NullableDatum result = {.isnull = !is_given(operation, member)};
 
-	return DirectFunctionCall3(timestamptz_in, CStringGetDatum(value),
-							   ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+	if (!result.isnull)
+	{
+		char	   *value = TextDatumGetCString(string_member(operation, member));
+
+		result.value = DirectFunctionCall3(input, CStringGetDatum(value),
+										   ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+	}
+	return result;
 }
 
 /* A member of any kind printed as JSON. */
@@ -208,7 +216,7 @@ run_push(Operation *operation, StringInfo result)
 	QlogName	partition = {"", 0};
 	QlogQueue	queue;
 	QlogTarget	target;
-	NullableDatum deliver_at;
+	NullableDatum times[QLOG_TIME_COUNT];
 	pg_uuid_t	id;
 
 	if ((operation->present & (1u << MEMBER_PAYLOAD)) == 0)
@@ -216,9 +224,9 @@ run_push(Operation *operation, StringInfo result)
 	if (is_given(operation, MEMBER_DEDUP_ID))
 		qlog_payload_dedup(&payload, string_member(operation, MEMBER_DEDUP_ID));
 	payload.strict = true;
-	deliver_at.isnull = !is_given(operation, MEMBER_DELIVER_AT);
-	if (!deliver_at.isnull)
-		deliver_at.value = instant_member(operation, MEMBER_DELIVER_AT);
+	times[QLOG_TIME_DELIVER_AT] = time_member(operation, MEMBER_DELIVER_AT, timestamptz_in);
+	times[QLOG_TIME_DELAY] = time_member(operation, MEMBER_DELAY, interval_in);
+	times[QLOG_TIME_TTL] = time_member(operation, MEMBER_TTL, interval_in);
 	if (is_given(operation, MEMBER_PARTITION))
 		partition = qlog_partition_name(string_member(operation, MEMBER_PARTITION));
 	payload.data = printed_member(operation, MEMBER_PAYLOAD, &payload.len);
@@ -226,7 +234,7 @@ run_push(Operation *operation, StringInfo result)
 		payload.headers = printed_member(operation, MEMBER_HEADERS, &payload.headers_len);
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
-	qlog_delay_target(&queue, name, &deliver_at, &target);
+	qlog_delay_target(&queue, name, times, &target);
 	qlog_push(&target, &payload, id.data);
 	appendStringInfo(result, "{\"op\": \"push\", \"message_id\": \"%s\"}",
 					 DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(&id))));

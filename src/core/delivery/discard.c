@@ -1,0 +1,144 @@
+/*
+ * discard.c
+ *		Messages that end without being delivered (discard.h).
+ */
+#include "core/delivery/discard.h"
+
+#include "core/delivery/cursor.h"
+#include "core/delivery/delay.h"
+#include "core/delivery/flight.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/retain.h"
+#include "core/delivery/standing.h"
+#include "core/state/range.h"
+
+/* Is the position still ahead of the group?  If only the times of the messages could tell, the answer is yes. */
+static bool
+discard_is_ahead(const QcGroup *group, const QcPartition *partition, const QcCursor *cursor,
+				 uint64_t position)
+{
+	uint64_t	start;
+
+	if (cursor != NULL && cursor->fetch != QC_UNSET)
+		return position >= cursor->fetch;
+	return !qc_group_start(group, partition, &start) || position >= start;
+}
+
+/* A message that was purged under a lease and then came back lies below the start: only its slot tells of it. */
+bool
+qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
+{
+	QcPartition *partition = qc_partition_by_id(st, partition_id);
+	const QcQueue *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
+	bool		visible;
+	bool		wanted;
+
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		return false;
+	if (partition->lane != QC_LANE_NONE)
+		return partition->lane == QC_LANE_DELAY && qc_delay_waits(st, partition_id, position);
+	qc_partition_touch(st, partition);
+	visible = position >= partition->start && position < partition->stable &&
+		qc_skip_aborted(st, partition, position) == position;
+	wanted = visible && queue->ngroups == 0;
+	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(st, QcGroup, group->next))
+	{
+		const QcCursor *cursor = qc_cursor_of(st, partition, group);
+		const QcSlot *slot = cursor == NULL ? NULL : qc_cursor_slot(st, cursor, position);
+
+		if (group->state != QC_GROUP_LIVE)
+			continue;
+		if (slot != NULL && slot->state == QC_SLOT_LEASED)
+			return false;
+		if (slot != NULL || (visible && discard_is_ahead(group, partition, cursor, position)))
+			wanted = true;
+	}
+	return wanted;
+}
+
+/* A replay may not know the partition any more, because a later entry has dropped it. */
+QcStatus
+qc_discard_cancel(QcState *st, const QcCancel *cancel, bool promised, QcError *err)
+{
+	QcPartition *partition = qc_partition_by_id(st, cancel->lane);
+
+	if (partition == NULL || partition->lane != QC_LANE_NONE)
+		qc_delay_remove(st, cancel->lane, cancel->position);
+	else if (cancel->position >= partition->next)
+		return qc_error_set(err, QC_DAMAGED, "a message behind the end of partition %llu is cancelled",
+							(unsigned long long) cancel->lane);
+	else if (QC_AT(st, QcQueue, partition->queue)->state != QC_QUEUE_DEAD)
+		qc_retain_undo(st, partition, cancel->position, promised);
+	return QC_OK;
+}
+
+/* End an expired message that has been delivered before, or is being delivered under this lease.  false = it is not ours. */
+static bool
+discard_slot(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_id)
+{
+	const QcSlot *slot = qc_cursor_slot(st, cursor, position);
+	QcLease    *lease = slot == NULL ? NULL : QC_AT(st, QcLease, slot->lease);
+
+	if (slot == NULL || (lease != NULL && lease->id != lease_id))
+		return false;
+
+	/* The consumer never sees it, so an ack of the others acknowledges the whole lease. */
+	if (lease != NULL)
+		lease->taken--;
+	return qc_cursor_done(st, cursor, position, 1);
+}
+
+/*
+ * End an expired message that was never delivered.  While serving, the cursor stands at it.  In a replay, positions of an entry
+ * whose rollback is logged only later may lie in between: they are passed over, as a delivery does.  Visible messages never are.
+ */
+static bool
+discard_fresh(QcState *st, QcCursor *cursor, uint64_t position)
+{
+	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
+
+	if ((position > cursor->fetch && cursor->fetch < partition->stable) ||
+		qc_skip_aborted(st, partition, position) != position)
+		return false;
+	cursor->fetch = position;
+	return qc_cursor_done(st, cursor, position, 1);
+}
+
+/* One item of an expire effect.  A replay may not know its partition or group any more. */
+static void
+discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range)
+{
+	QcPartition *partition = qc_partition_by_id(st, range->partition);
+	QcQueue    *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
+	QcGroup    *group;
+	QcCursor   *cursor;
+	uint32_t	used;
+
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD || partition->lane != QC_LANE_NONE)
+		return;
+	group = qc_group_by_id(st, queue, expire->group);
+	cursor = group == NULL ? NULL : qc_group_cursor(st, group, partition, false, &used);
+	if (cursor == NULL)
+		return;
+	for (uint64_t p = range->first; p - range->first < range->count && p < partition->next; p++)
+	{
+		if (p < cursor->fetch)
+			queue->dropped += discard_slot(st, cursor, p, expire->lease);
+		else if (expire->lease == 0)
+			queue->dropped += discard_fresh(st, cursor, p);
+	}
+	qc_dirty_queue(st, queue);
+}
+
+void
+qc_discard_expired(QcState *st, const QcEffect *effect)
+{
+	for (uint32_t i = 0; i < effect->nitems; i++)
+	{
+		QcExpireItem range;
+
+		qc_effect_item(effect, i, &range);
+		discard_range(st, &effect->u.expire, &range);
+	}
+}

@@ -1,0 +1,31 @@
+/*
+ * discard.h
+ *		Messages that end without being delivered: cancelled ones, and those whose time to live is over.
+ *
+ * A cancelled message is gone for all groups at once.  An expired message is done for one group, when a pop of that group
+ * comes to it.  The time to live stands in the message's frame only, so the state pays nothing for it.
+ *
+ * All functions need the state lock, exclusively.
+ */
+#ifndef QC_DELIVERY_DISCARD_H
+#define QC_DELIVERY_DISCARD_H
+
+#include "core/format/effect.h"
+#include "core/state/state.h"
+
+/*
+ * May the message be cancelled now?  It must wait in a delay lane, or be visible in an ordinary partition, where no consumer
+ * may hold it and some group must still want it.  In a queue without groups every visible message counts as wanted.
+ */
+extern bool qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position);
+
+/* Apply a cancel effect.  promised: a range object was promised.  QC_DAMAGED if the partition has no such position. */
+extern QcStatus qc_discard_cancel(QcState *st, const QcCancel *cancel, bool promised, QcError *err);
+
+/*
+ * Apply an expire effect, and count its messages in QcQueue.dropped.  Messages that others have taken or finished meanwhile are
+ * passed over.  Without a lease the effect must list the messages as a pop would have taken them, with no seek since.
+ */
+extern void qc_discard_expired(QcState *st, const QcEffect *effect);
+
+#endif							/* QC_DELIVERY_DISCARD_H */

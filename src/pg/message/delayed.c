@@ -1,0 +1,91 @@
+/*
+ * delayed.c
+ *		Walking over the delayed messages of a queue (delayed.h).
+ */
+#include "pg/message/delayed.h"
+
+#include "miscadmin.h"
+
+#include "pg/commit/flush.h"
+#include "pg/shared/shmem.h"
+
+#include "core/delivery/delay.h"
+#include "core/delivery/lane.h"
+#include "core/state/index.h"
+
+#define INDEX_STEPS 1024		/* entries of the memory index per hold of the state lock */
+
+/* The index has one entry for each commit, so the way to a message can be long. */
+void
+qlog_delayed_locate(QlogSpot *spot, QcRef *hint)
+{
+	bool		near = false;
+
+	while (!near)
+	{
+		QcPartition *lane;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		lane = qc_partition_by_id(qlog_state, spot->partition);
+		near = lane == NULL || qc_index_approach(qlog_state, lane, spot->position, hint, INDEX_STEPS);
+		if (near && lane != NULL)
+			qlog_spot_note(lane, spot->position, 0, hint, spot);
+		qlog_unlock_state();
+	}
+}
+
+QlogDelayedWalk *
+qlog_delayed_begin(uint64 queue)
+{
+	QlogDelayedWalk *walk = palloc(sizeof(QlogDelayedWalk));
+
+	walk->queue = queue;
+	walk->next = 0;
+	walk->end = QC_LANE_END;
+	walk->hint = 0;
+	return walk;
+}
+
+/* Copy one slice, which may be empty.  The first slice fixes the end of the walk.  State lock, at least shared. */
+static void
+delayed_copy_slice(QlogDelayedWalk *walk)
+{
+	QcQueue    *queue = qc_queue_by_id(qlog_state, walk->queue);
+	QcPartition *lane = queue == NULL ? NULL : qc_delay_lane(qlog_state, queue);
+	QcLaneItem *items[QLOG_DELAYED_SLICE];
+	uint32		n = lane == NULL ? 0 : qc_lane_slice(qlog_state, lane, &walk->next, items, lengthof(items));
+
+	walk->end = lane == NULL ? 0 : Min(walk->end, lane->next);
+	for (uint32 i = 0; i < n && items[i]->position < walk->end; i++)
+	{
+		QlogDelayed *delayed = &walk->messages[walk->n++];
+		const QcPartition *target = qc_partition_by_id(qlog_state, items[i]->target);
+
+		qlog_spot_note(lane, items[i]->position, 0, NULL, &delayed->spot);
+		delayed->due = (int64) items[i]->origin;
+		delayed->target = items[i]->target;
+		delayed->target_len = target == NULL ? 0 : target->name_len;
+		if (target != NULL)
+			memcpy(delayed->target_name, qc_name_at(qlog_state, target->name), target->name_len);
+	}
+}
+
+/* The youngest messages may still be in the buffer only, so it is written out. */
+bool
+qlog_delayed_next(QlogDelayedWalk *walk)
+{
+	walk->n = 0;
+	while (walk->n == 0 && walk->next < walk->end)
+	{
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		delayed_copy_slice(walk);
+		qlog_unlock_state();
+	}
+	for (uint32 i = 0; i < walk->n; i++)
+		qlog_delayed_locate(&walk->messages[i].spot, &walk->hint);
+	if (walk->n > 0)
+		qlog_write(qlog_newest_seq());
+	return walk->n > 0;
+}

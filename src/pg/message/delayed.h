@@ -1,0 +1,42 @@
+/*
+ * delayed.h
+ *		Walking over the delayed messages of a queue, a slice at a time, in the order of their commits.
+ */
+#ifndef QLOG_MESSAGE_DELAYED_H
+#define QLOG_MESSAGE_DELAYED_H
+
+#include "pg/message/fetch.h"
+
+#define QLOG_DELAYED_SLICE 256	/* messages per hold of the state lock */
+
+/* A copy of the state's knowledge of a delayed message.  The message may have left its lane since. */
+typedef struct QlogDelayed
+{
+	QlogSpot	spot;			/* in the lane */
+	int64		due;			/* microseconds since the Unix epoch */
+	uint64		target;			/* the partition that it will enter, and its name */
+	uint16		target_len;
+	char		target_name[QLOG_NAME_MAX];
+} QlogDelayed;
+
+/* A walk and its current slice. */
+typedef struct QlogDelayedWalk
+{
+	uint64		queue;
+	uint64		next;			/* position in the lane */
+	uint64		end;			/* messages from here on were pushed after the walk began */
+	QcRef		hint;			/* into the memory index */
+	uint32		n;
+	QlogDelayed messages[QLOG_DELAYED_SLICE];
+} QlogDelayedWalk;
+
+/* Find the record of a spot that was noted without a hint.  *hint: 0, or that of the last call.  Takes the state lock, shared. */
+extern void qlog_delayed_locate(QlogSpot *spot, QcRef *hint);
+
+/* Begin a walk, palloc'ed. */
+extern QlogDelayedWalk *qlog_delayed_begin(uint64 queue);
+
+/* Copy the next slice, whose messages can then be read; false = the walk is over.  Takes the state lock, shared. */
+extern bool qlog_delayed_next(QlogDelayedWalk *walk);
+
+#endif							/* QLOG_MESSAGE_DELAYED_H */

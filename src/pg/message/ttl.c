@@ -1,0 +1,214 @@
+/*
+ * ttl.c
+ *		The time to live of messages, as pops enforce it (ttl.h).
+ */
+#include "pg/message/ttl.h"
+
+#include "miscadmin.h"
+
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
+
+#include "core/delivery/lease.h"
+#include "core/delivery/pop.h"
+
+#define SLICE_FIRST	4			/* messages of a sweep's first slice; each further one has twice as
+								 * many */
+#define SLICE_MAX	512			/* messages per hold of the state lock */
+
+/* A message that is delivered before its time to live is over. */
+typedef struct TtlLiving
+{
+	uint64		partition;
+	uint64		position;
+	int64		expires_at;
+} TtlLiving;
+
+/* The place of a sweep, and room for one slice. */
+typedef struct TtlSweep
+{
+	uint64		queue;
+	uint64		partition;		/* 0 = any */
+	QcRun		runs[SLICE_MAX];
+	QlogSpot	spots[SLICE_MAX];
+} TtlSweep;
+
+/* Expired neighbours become one range. */
+bool
+qlog_ttl_note(QlogTtl *ttl, const QlogSpot *spot, const QcMessage *message)
+{
+	QcExpireItem *last;
+
+	Assert((message->flags & QC_FRAME_EXPIRES) != 0 && ttl->nexpired + ttl->nliving < ttl->max);
+	if (ttl->expired == NULL)
+	{
+		ttl->expired = palloc(ttl->max * sizeof(QcExpireItem));
+		ttl->living = palloc(ttl->max * sizeof(TtlLiving));
+	}
+	if (!qlog_ttl_is_over(message))
+	{
+		ttl->living[ttl->nliving++] = (TtlLiving) {spot->partition, spot->position, message->expires_at};
+		return false;
+	}
+	last = ttl->nexpired == 0 ? NULL : &ttl->expired[ttl->nexpired - 1];
+	if (last != NULL && last->partition == spot->partition && last->first + last->count == spot->position)
+		last->count++;
+	else
+		ttl->expired[ttl->nexpired++] = (QcExpireItem) {spot->partition, spot->position, 1, 0};
+	return true;
+}
+
+/* Has a seek moved the group in this partition since the messages were chosen, or is either of them gone?  State lock. */
+static bool
+ttl_was_sought(const QlogTtl *ttl, uint64 partition_id)
+{
+	QcPartition *partition = qc_partition_by_id(qlog_state, partition_id);
+	QcGroup    *group = partition == NULL ? NULL :
+		qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), ttl->group);
+	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
+
+	return cursor == NULL || cursor->sought > ttl->seq;
+}
+
+/* Encode the effect that ends the expired messages; false = there is nothing to log.  State lock. */
+static bool
+ttl_put(const QlogTtl *ttl, QcSmallPlan *small)
+{
+	QcExpire	expire = {.lease = ttl->lease, .group = ttl->group};
+	QcWriter	w = qc_plan_small_writer(small);
+
+	qc_effect_put(&w, QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
+	for (uint32 i = 0; i < ttl->nexpired; i++)
+	{
+		if (ttl->lease == 0 && ttl_was_sought(ttl, ttl->expired[i].partition))
+			return false;
+		qc_effect_put_item(&w, QC_EFFECT_EXPIRE, &ttl->expired[i]);
+	}
+	qc_plan_small_done(small, &w, 1);
+	return true;
+}
+
+/* Log the end of the expired messages.  It is in force at once, whatever becomes of the transaction. */
+static void
+ttl_submit(QlogTtl *ttl)
+{
+	QcExpire	expire = {0};
+	size_t		size = qc_effect_size(QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
+	uint8	   *buffer = palloc(QC_SMALL_BUFFER(size));
+	QcSmallPlan small;
+
+	qc_plan_small(&small, buffer, size);
+	small.plan.pid = (uint32) MyProcPid;
+	qlog_append_begin(&small.plan);
+	if (ttl_put(ttl, &small))
+		qlog_append_reserve(&small.plan);
+	(void) qlog_append_end(&small.plan);
+	pfree(buffer);
+}
+
+/* Tell the slots of n leased messages when these expire, so that none waits longer for a retry.  Takes the state lock. */
+static void
+ttl_mark_slots(uint64 lease_id, const TtlLiving *living, uint32 n)
+{
+	QcLease    *lease;
+
+	qlog_lock_state();
+	lease = qc_lease_by_id(qlog_state, lease_id);
+	for (uint32 i = 0; lease != NULL && i < n; i++)
+	{
+		QcPartition *partition = qc_partition_by_id(qlog_state, living[i].partition);
+		QcSlot	   *slot = partition == NULL ? NULL :
+			qc_lease_slot(qlog_state, lease, partition, living[i].position);
+
+		if (slot != NULL)
+			slot->expires_at = living[i].expires_at;
+	}
+	qlog_unlock_state();
+}
+
+void
+qlog_ttl_finish(QlogTtl *ttl)
+{
+	if (ttl->expired == NULL)
+		return;
+	if (ttl->nexpired > 0)
+		ttl_submit(ttl);
+	for (uint32 i = 0; ttl->lease != 0 && i < ttl->nliving; i += SLICE_MAX)
+		ttl_mark_slots(ttl->lease, ttl->living + i, Min(ttl->nliving - i, SLICE_MAX));
+	pfree(ttl->expired);
+	pfree(ttl->living);
+}
+
+/* Note the places of the messages that a pop of ttl->max would take now, and return their number.  State lock. */
+static uint32
+ttl_look(TtlSweep *sweep, QlogTtl *ttl)
+{
+	QcPopRequest request = {.batch = ttl->max, .max_partitions = ttl->max, .look = true};
+	uint32		nruns;
+	uint32		n = 0;
+
+	ttl->seq = qlog_state->seq;
+	request.queue = qc_queue_by_id(qlog_state, sweep->queue);
+	if (request.queue == NULL || request.queue->state == QC_QUEUE_DEAD || request.queue->damaged)
+		return 0;
+	request.group = qc_group_by_id(qlog_state, request.queue, ttl->group);
+	request.partition = qc_partition_by_id(qlog_state, sweep->partition);
+	if (request.group == NULL || (request.partition == NULL && sweep->partition != 0))
+		return 0;
+	(void) qc_pop_choose(qlog_state, &request, sweep->runs, SLICE_MAX, &nruns);
+	for (uint32 i = 0; i < nruns; i++)
+	{
+		QcPartition *partition = qc_partition_by_id(qlog_state, sweep->runs[i].partition);
+		QcCursor   *cursor = qc_cursor_of(qlog_state, partition, request.group);
+
+		for (uint32 k = 0; k < sweep->runs[i].count; k++)
+			qlog_spot_note(partition, sweep->runs[i].first + k, 0, &cursor->hint, &sweep->spots[n++]);
+	}
+	return n;
+}
+
+/* Sweep up to max messages; true = all that were found had expired.  A message that cannot be read is left to the pop. */
+static bool
+ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
+{
+	QlogTtl		ttl = {.group = group, .max = max};
+	uint32		n;
+	bool		expired;
+
+	qlog_lock_state();
+	n = ttl_look(sweep, &ttl);
+	qlog_unlock_state();
+	qlog_write(ttl.seq);
+	expired = n > 0;
+	for (uint32 i = 0; i < n && expired; i++)
+	{
+		QcMessage	message;
+		int64		created_at;
+		QcError		err;
+
+		CHECK_FOR_INTERRUPTS();
+		expired = qlog_fetch_try(&sweep->spots[i], &message, &created_at, &err) == QC_OK &&
+			(message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(&ttl, &sweep->spots[i], &message);
+	}
+	qlog_ttl_finish(&ttl);
+	return expired;
+}
+
+/*
+ * A long sweep is made durable.  Otherwise a later acknowledgement could survive it in the WAL, and recovery would need a slot
+ * for each message that the sweep had passed.
+ */
+void
+qlog_ttl_sweep(uint64 queue, uint64 group, uint64 partition)
+{
+	TtlSweep   *sweep = palloc(sizeof(TtlSweep));
+	uint32		max = SLICE_FIRST;
+
+	sweep->queue = queue;
+	sweep->partition = partition;
+	while (ttl_sweep_slice(sweep, group, max))
+		max = Min(2 * max, SLICE_MAX);
+	if (max == SLICE_MAX)
+		qlog_flush(qlog_newest_seq());
+	pfree(sweep);
+}
