@@ -71,13 +71,15 @@ $node->kill9_everything;
 $node->start;
 is($node->sql($there), $expected, 'killed: rows, pushes and what waits are as before');
 
-# No guard at all.
+# No guard at all. They start only after recovery, so wait for both before stopping them.
+$node->wait_until(sub { $node->pids_named(qr/postgres:.*qlog guard/) == 2 }, 'both guards');
 $node->freeze('qlog guard');
-joint(500);
-$before = $node->sql($used);
-joint(500);
+joint(1000);
 cmp_ok($node->sql($waiting), '<', $call, 'without guards every commit logs earlier ones');
-cmp_ok($node->sql($used) - $before, '<', 100_000, 'and memory does not grow');
+
+# Finished leases and entries keep their memory until the next checkpoint. 4,000 waiting decisions would keep 320 kB for good.
+$node->poll_sql("select ($used) < 100000");
+pass('and their memory comes back');
 $node->thaw;
 
 done_testing();
