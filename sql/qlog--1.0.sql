@@ -256,30 +256,39 @@ CREATE FUNCTION qlog_stat_queues(OUT queue text, OUT ready bigint, OUT leased bi
                                  OUT pushed bigint, OUT popped bigint, OUT acked bigint, OUT nacked bigint, OUT expired bigint,
                                  OUT deduplicated bigint, OUT oldest_ready_age interval, OUT bytes bigint,
                                  OUT last_push timestamptz, OUT last_pop timestamptz, OUT waiting bigint, OUT wakeups bigint,
-                                 OUT live_bytes bigint, OUT dropped bigint, OUT removed_unread bigint) RETURNS SETOF record
+                                 OUT live_bytes bigint, OUT dropped bigint, OUT removed_unread bigint,
+                                 OUT blocked bigint, OUT depth bigint) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_stat_queues' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_stat_queues() IS 'Rows of the view qlog_stat_queues.';
 CREATE VIEW qlog_stat_queues AS SELECT * FROM qlog_stat_queues();
 COMMENT ON VIEW qlog_stat_queues IS
-'Counters of the queues that the role may use. Messages now, summed over the consumer groups: ready, leased, delayed (given back with a retry time that has not come; once each those pushed for later), dead. Since the queue was made: pushed, popped (deliveries), acked, nacked, expired, deduplicated (pushes that a dedup id answered). oldest_ready_age: age of the message that the next pop takes first. bytes: size of its log, which it may share (qlog.shards). last_push: the last message written, also one that was due or became a dead letter. waiting: sessions that wait in queue_pop() or queue_wait() now; wakeups: how often one of them was woken since the server started. live_bytes: of messages that are not done, dead letters included, and of what is about to be committed: what the option max_bytes limits. Exact while messages come in and when none is left, an estimate in between. dropped: messages that retry_limit or queue_reject() took out of a queue with the option dead_letters off, and messages that a pop found past their ttl, once for each consumer group; removed_unread: those that the options retention and retention_bytes removed before every consumer group had finished them (as the group counts that is furthest behind), both since it was made. Cheap enough to be read every second.';
+'Counters of the queues that the role may use. depth: unfinished messages of the consumer group that is furthest behind, so a message counts once however many groups read it; without dead letters and messages pushed for later. Messages now, summed over the consumer groups: ready (a pop finds them now), blocked (they are due, but their partition delivers nothing at the moment: qlog_blocked_partitions says why), leased, delayed (given back with a retry time that has not come; once each those pushed for later), dead. Since the queue was made: pushed, popped (deliveries), acked, nacked, expired, deduplicated (pushes that a dedup id answered). oldest_ready_age: age of the message that the next pop takes first. bytes: size of its log, which it may share (qlog.shards). last_push: the last message written, also one that was due or became a dead letter. waiting: sessions that wait in queue_pop() or queue_wait() now; wakeups: how often one of them was woken since the server started. live_bytes: of messages that are not done, dead letters included, and of what is about to be committed: what the option max_bytes limits. Exact while messages come in and when none is left, an estimate in between. dropped: messages that retry_limit or queue_reject() took out of a queue with the option dead_letters off, and messages that a pop found past their ttl, once for each consumer group; removed_unread: those that the options retention and retention_bytes removed before every consumer group had finished them (as the group counts that is furthest behind), both since it was made. Cheap enough to be read every second.';
 
 CREATE FUNCTION qlog_stat_partitions(OUT queue text, OUT partition text, OUT first_position bigint, OUT next_position bigint,
                                      OUT ready bigint, OUT bytes bigint, OUT last_push timestamptz, OUT blocked_by_pid int,
-                                     OUT blocked_since timestamptz) RETURNS SETOF record
+                                     OUT blocked_since timestamptz, OUT blocked bigint) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_stat_partitions' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1000;
 COMMENT ON FUNCTION qlog_stat_partitions() IS 'Rows of the view qlog_stat_partitions.';
 CREATE VIEW qlog_stat_partitions AS SELECT * FROM qlog_stat_partitions();
 COMMENT ON VIEW qlog_stat_partitions IS
-'Partitions of the queues that the role may use; the default one is named by the empty string. first_position: the lowest position that is kept, to which queue_seek() can go back; next_position: that of the next message. ready: messages that wait, summed over the consumer groups. bytes: of all its message records since it was made. blocked_by_pid, blocked_since: the process and time of a transaction that has logged messages, has not finished its commit and holds up the messages pushed to the partition after them; NULL = there is none, or it is from before a crash and about to be decided.';
+'Partitions of the queues that the role may use; the default one is named by the empty string. first_position: the lowest position that is kept, to which queue_seek() can go back; next_position: that of the next message. ready: messages that a pop finds now; blocked: messages that are due but held up (see qlog_blocked_partitions); both are summed over the consumer groups. bytes: of all its message records since it was made. blocked_by_pid, blocked_since: the process and time of a transaction that has logged messages, has not finished its commit and holds up the messages pushed to the partition after them; NULL = there is none, or it is from before a crash and about to be decided.';
 
 CREATE FUNCTION qlog_stat_consumer_groups(OUT queue text, OUT consumer_group text, OUT lag bigint, OUT leased bigint,
                                           OUT oldest_unacked_age interval, OUT acked bigint, OUT redelivered bigint,
-                                          OUT last_pop timestamptz, OUT full_partitions bigint) RETURNS SETOF record
+                                          OUT last_pop timestamptz, OUT full_partitions bigint, OUT ready bigint, OUT blocked bigint) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_stat_consumer_groups' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_stat_consumer_groups() IS 'Rows of the view qlog_stat_consumer_groups.';
 CREATE VIEW qlog_stat_consumer_groups AS SELECT * FROM qlog_stat_consumer_groups();
 COMMENT ON VIEW qlog_stat_consumer_groups IS
-'Consumer groups of the queues that the role may use; the default one is named by the empty string. lag: messages that the group has not finished (dead letters are finished, delayed messages have not come): exact, but for the first moments of a group that begins at a time or was sought to one or to a position, when everything counts in partitions that have not been looked at yet. leased: of these, held by consumers. oldest_unacked_age: age of the oldest of them, exact for queues of up to 64 partitions, otherwise of what its next pop takes first or of its oldest lease. acked: messages acknowledged, redelivered: deliveries after the first one of a message, both since the group was made. last_pop: its last delivery. full_partitions: partitions of which it has qlog.max_leases_per_cursor messages leased: until some of these are finished, nothing new is delivered from them. Costs the same whatever the number of partitions.';
+'Consumer groups of the queues that the role may use; the default one is named by the empty string. lag: messages that the group has not finished (dead letters are finished, delayed messages have not come): exact, but for the first moments of a group that begins at a time or was sought to one or to a position, when everything counts in partitions that have not been looked at yet. Of these, leased are held by consumers, ready are found by a pop now, blocked are due but held up (see qlog_blocked_partitions), and the rest wait for a retry. oldest_unacked_age: age of the oldest of them, exact for queues of up to 64 partitions, otherwise of what its next pop takes first or of its oldest lease. acked: messages acknowledged, redelivered: deliveries after the first one of a message, both since the group was made. last_pop: its last delivery. full_partitions: partitions of which it has qlog.max_leases_per_cursor messages leased: until some of these are finished, nothing new is delivered from them. Costs the same whatever the number of partitions.';
+
+CREATE FUNCTION qlog_blocked_partitions(OUT queue text, OUT consumer_group text, OUT partition text, OUT reason text,
+                                        OUT blocked_until timestamptz, OUT messages bigint, OUT lease_id bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_blocked_partitions' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_blocked_partitions() IS 'Rows of the view qlog_blocked_partitions.';
+CREATE VIEW qlog_blocked_partitions AS SELECT * FROM qlog_blocked_partitions();
+COMMENT ON VIEW qlog_blocked_partitions IS
+'Why a pop finds nothing although messages wait: one row for each such partition and consumer group of the queues that the role may use. The default partition and group are named by the empty string. reason: pause (pops of the queue are paused), lease (the partition is ordered and a consumer holds an earlier message), retry (the next message waits for its retry time), order (an earlier message is still being committed, or is on its way to the dead letters), limit (qlog.max_leases_per_cursor messages are leased). blocked_until: when the lease expires or the retry is due; NULL if no time ends the wait, as with a lease whose transaction is open. Only the first 1,024 messages in work of a partition are looked at, so a retry may come earlier. messages: how many wait, without those behind an unfinished commit. lease_id: the lease that is in the way; NULL for other reasons, and for a role that may only push. Walks over all partitions.';
 
 CREATE FUNCTION qlog_leases(OUT lease_id bigint, OUT queue text, OUT consumer_group text, OUT partition text, OUT messages bigint,
                             OUT pid int, OUT leased_at timestamptz, OUT leased_until timestamptz, OUT in_transaction boolean) RETURNS SETOF record
@@ -397,6 +406,7 @@ CREATE VIEW qlog_metrics AS
 SELECT 'qlog_queue_' || m.name AS metric, jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value
 FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('ready', q.ready::double precision), ('leased', q.leased), ('delayed', q.delayed), ('dead', q.dead),
+     ('blocked', q.blocked), ('depth', q.depth),
      ('pushed_total', q.pushed), ('popped_total', q.popped), ('acked_total', q.acked), ('nacked_total', q.nacked),
      ('expired_total', q.expired), ('deduplicated_total', q.deduplicated), ('dropped_total', q.dropped),
      ('removed_unread_total', q.removed_unread), ('waiting', q.waiting), ('wakeups_total', q.wakeups),
@@ -409,6 +419,7 @@ SELECT 'qlog_group_' || m.name,
        jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value
 FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
+     ('ready', g.ready), ('blocked', g.blocked),
      ('full_partitions', g.full_partitions), ('oldest_unacked_age_seconds', extract(epoch FROM g.oldest_unacked_age)),
      ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop))) AS m (name, value)
 WHERE m.value IS NOT NULL
@@ -442,5 +453,5 @@ GRANT EXECUTE ON FUNCTION qlog_verify(text, boolean), qlog_stat_progress_verify(
 GRANT SELECT ON qlog_stat_progress_verify, qlog_damage TO pg_monitor;
 REVOKE ALL ON FUNCTION qlog_checkpoint(boolean), qlog_stat_reset() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION qlog_checkpoint(boolean) TO pg_checkpoint;
-GRANT SELECT ON qlog_queues, qlog_stat_queues, qlog_stat_partitions, qlog_stat_consumer_groups, qlog_leases, qlog_dead_letters TO PUBLIC;
+GRANT SELECT ON qlog_queues, qlog_stat_queues, qlog_stat_partitions, qlog_stat_consumer_groups, qlog_blocked_partitions, qlog_leases, qlog_dead_letters TO PUBLIC;
 GRANT SELECT ON qlog_stat_log, qlog_stat_memory, qlog_stat_workers, qlog_files, qlog_stat_progress_reclaim, qlog_metrics TO pg_monitor;

@@ -160,6 +160,7 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 {
 	QcState    *st = found->st;
 	uint64_t	ready = 0;
+	uint64_t	offered = 0;
 	uint64_t	leased = 0;
 	uint64_t	waiting = 0;
 	uint64_t	unscanned = 0;
@@ -178,11 +179,15 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 			continue;
 		}
 		counts = count_slots(found, cursor);
-		ready += counts.retry + count_fresh(found, partition, cursor);
+		expect(found, "ready messages of a cursor", cursor->nready,
+			   counts.retry + count_fresh(found, partition, cursor));
+		ready += cursor->nready;
+		offered += cursor->is_ready ? cursor->nready : 0;
 		leased += counts.leased;
 		waiting += counts.waiting;
 	}
 	expect(found, "ready messages of a group", group->nready, ready);
+	expect(found, "messages that a pop finds", group->noffered, offered);
 	expect(found, "leased messages of a group", group->nleased, leased);
 	expect(found, "waiting messages of a group", group->nwaiting, waiting);
 	expect(found, "messages that a group has not looked at", group->unscanned, unscanned);

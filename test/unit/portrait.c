@@ -228,6 +228,7 @@ portrait(QcState *st)
 typedef struct Counts
 {
 	uint64_t	ready;
+	uint64_t	offered;
 	uint64_t	leased;
 	uint64_t	waiting;
 	uint64_t	unscanned;
@@ -282,15 +283,18 @@ group_counts(QcState *st, const QcQueue *queue, const QcGroup *group)
 		if (!qc_group_lacks(st, partition, group))
 		{
 			const QcCursor *cursor = qc_cursor_of(st, partition, group);
+			uint64_t	before = counts.ready;
 
 			count_slots(st, cursor, &counts);
 			counts.full += cursor->nleased >= st->max_slots;
 			counts.ready += count_visible(st, partition, cursor->fetch);
+			counts.offered += cursor->is_ready ? counts.ready - before : 0;
 		}
 		else if (group->start != QC_START_NEW)
 			counts.unscanned += count_visible(st, partition, 0);
 	}
 	good = fits("ready", queue->id, group->id, group->nready, counts.ready);
+	good = fits("offered", queue->id, group->id, group->noffered, counts.offered) && good;
 	good = fits("leased", queue->id, group->id, group->nleased, counts.leased) && good;
 	good = fits("waiting", queue->id, group->id, group->nwaiting, counts.waiting) && good;
 	good = fits("full", queue->id, group->id, group->nfull, counts.full) && good;

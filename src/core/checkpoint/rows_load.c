@@ -672,7 +672,7 @@ derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t no
 		QcCursor   *cursor = QC_AT(st, QcCursor, c);
 		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
-		group->nready += qc_partition_count(st, partition, cursor->fetch);
+		qc_cursor_add_ready(st, cursor, (int64_t) qc_partition_count(st, partition, cursor->fetch));
 
 		/* What stays when it is taken from all of them has no cursor. */
 		if (cursor->fetch != QC_UNSET && qc_group_scanning(group))

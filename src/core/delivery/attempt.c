@@ -20,7 +20,6 @@
 QcSlot *
 qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt, bool promised)
 {
-	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	bool		ordered = qc_partition_ordered(st, partition);
 	QcSlot	   *slot;
@@ -57,8 +56,8 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	if (slot->state == QC_SLOT_RETRY || position < partition->stable)
 	{
 		/* A retry slot is counted wherever it stands; a fresh one once it is visible. */
-		assert(group->nready > 0);
-		group->nready--;
+		assert(cursor->nready > 0);
+		qc_cursor_add_ready(st, cursor, -1);
 	}
 	slot->state = QC_SLOT_LEASED;
 	slot->attempt = attempt;
@@ -197,7 +196,7 @@ qc_slot_due(QcState *st, QcSlot *slot)
 	slot->state = QC_SLOT_RETRY;
 	if (!qc_partition_ordered(st, partition))
 		qc_list_append(st, &cursor->retry, QC_REF(st, slot), OF_LEASE);
-	group->nready++;
+	qc_cursor_add_ready(st, cursor, 1);
 	qc_dirty_cursor(st, cursor);
 	qc_cursor_refresh(st, cursor);
 }
@@ -223,7 +222,7 @@ qc_cursor_finish(QcState *st, QcCursor *cursor, QcSlot *slot)
 		if (!qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
 			qc_list_remove(st, &cursor->retry, ref, OF_LEASE);
 		if (group->nready > 0)
-			group->nready--;
+			qc_cursor_add_ready(st, cursor, -1);
 	}
 	if (slot->position < QC_AT(st, QcPartition, cursor->partition)->start)
 		qc_log_died(st, QC_AT(st, QcQueue, QC_AT(st, QcPartition, cursor->partition)->queue));

@@ -7,7 +7,8 @@
  *	 nleased + nwaiting <= nslots; an unordered cursor's remaining slots are exactly its retry list;
  *	 a dying slot counts as waiting and stands in QcState.dying unless it has a timer;
  *	 is_ready <=> deliverable(cursor), and then the cursor is in its group's ready list;
- *	 group->nready counts visible messages at or above fetch plus slots in state RETRY;
+ *	 nready counts visible messages at or above fetch plus slots in state RETRY; the group sums it over all its cursors
+ *	 (nready) and over those of the ready list (noffered);
  *	 none of this holds for a partition that has not seen a purge of its queue yet: whoever comes here touches it first
  *	 (purge.h).
  */
@@ -121,7 +122,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 		if (slot == NULL)
 			return false;
 		if (cursor->fetch < partition->stable && group->nready > 0)
-			group->nready--;
+			qc_cursor_add_ready(st, cursor, -1);
 		cursor->fetch = qc_skip_aborted(st, partition, cursor->fetch + 1);
 		slot->state = QC_SLOT_WAITING;
 		cursor->nwaiting++;
@@ -135,7 +136,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 		if (p >= cursor->fetch)
 		{
 			if (p < partition->stable && group->nready > 0)
-				group->nready--;
+				qc_cursor_add_ready(st, cursor, -1);
 			cursor->fetch = qc_skip_aborted(st, partition, p + 1);
 			continue;
 		}

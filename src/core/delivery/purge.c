@@ -67,6 +67,7 @@ follow(QcState *st, QcPartition *partition, uint64_t bound)
 	{
 		/* The purge has emptied the lists. */
 		cursor->is_ready = 0;
+		cursor->nready = 0;
 		cursor->ready.prev = cursor->ready.next = 0;
 	}
 	drop_below(st, partition, bound);
@@ -147,7 +148,7 @@ qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
 	{
 		/* Start rules stay: they tell where a group stands among messages that are spared. */
 		group->ready.head = group->ready.tail = 0;
-		group->nready = group->nwaiting = group->unscanned = 0;
+		group->nready = group->noffered = group->nwaiting = group->unscanned = 0;
 	}
 	queue->visible = 0;
 	queue->purges++;
@@ -160,8 +161,9 @@ qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
 static void
 count_waiting(QcState *st, const QcPartition *partition, QcGroup *group, bool add)
 {
-	const QcCursor *cursor = qc_cursor_of(st, partition, group);
+	QcCursor   *cursor = qc_cursor_of(st, partition, group);
 	uint64_t	sign = add ? 1 : UINT64_MAX;
+	uint64_t	ready;
 
 	if (cursor == NULL || cursor->fetch == QC_UNSET)
 	{
@@ -169,8 +171,9 @@ count_waiting(QcState *st, const QcPartition *partition, QcGroup *group, bool ad
 			group->unscanned += sign * partition->visible;
 		return;
 	}
-	group->nready += sign * (qc_partition_count(st, partition, cursor->fetch) + cursor->nslots -
-							 cursor->nleased - cursor->nwaiting);
+	ready = qc_partition_count(st, partition, cursor->fetch) + cursor->nslots - cursor->nleased -
+		cursor->nwaiting;
+	qc_cursor_add_ready(st, cursor, (int64_t) (sign * ready));
 	group->nwaiting += sign * cursor->nwaiting;
 }
 

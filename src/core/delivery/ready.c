@@ -56,6 +56,7 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 		else
 			qc_list_remove(st, &group->ready, ref, READY);
 		cursor->is_ready = ready;
+		group->noffered += ready ? cursor->nready : -cursor->nready;
 	}
 
 	/* Ready before, it may have more than before. */
@@ -98,6 +99,9 @@ qc_cursor_unlist(QcState *st, QcCursor *cursor)
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
 	if (cursor->is_ready && !listless(st, group))
+	{
 		qc_list_remove(st, &group->ready, QC_REF(st, cursor), READY);
+		group->noffered -= cursor->nready;
+	}
 	cursor->is_ready = 0;
 }

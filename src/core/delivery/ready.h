@@ -27,4 +27,16 @@ extern void qc_cursor_rotate(QcState *st, QcCursor *cursor);
 /* Take a cursor that is about to be freed out of the list. */
 extern void qc_cursor_unlist(QcState *st, QcCursor *cursor);
 
+/* Change the number of undelivered messages of a cursor, and the sums that its group keeps of it. */
+static inline void
+qc_cursor_add_ready(QcState *st, QcCursor *cursor, int64_t by)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+	cursor->nready += (uint64_t) by;
+	group->nready += (uint64_t) by;
+	if (cursor->is_ready)
+		group->noffered += (uint64_t) by;
+}
+
 #endif							/* QC_DELIVERY_READY_H */

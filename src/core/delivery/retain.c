@@ -56,7 +56,7 @@ uncount(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
 		uint64_t	from = cursor->fetch > first ? cursor->fetch : first;
 
 		finish_slots(st, cursor, first, end);
-		QC_AT(st, QcGroup, cursor->group)->nready -= visible_in(st, partition, from, end);
+		qc_cursor_add_ready(st, cursor, -(int64_t) visible_in(st, partition, from, end));
 	}
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && queue->nscanning > 0;
 		 group = QC_AT(st, QcGroup, group->next))

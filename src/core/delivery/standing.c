@@ -94,11 +94,9 @@ clamp(const QcPartition *partition, uint64_t position)
 static void
 set_position(QcState *st, QcPartition *partition, QcCursor *cursor, uint64_t position)
 {
-	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
-
 	cursor->fetch = qc_skip_aborted(st, partition, clamp(partition, position));
 	cursor->hint = 0;
-	group->nready += qc_partition_count(st, partition, cursor->fetch);
+	qc_cursor_add_ready(st, cursor, (int64_t) qc_partition_count(st, partition, cursor->fetch));
 	qc_dirty_cursor(st, cursor);
 	qc_cursor_refresh(st, cursor);
 }
@@ -182,7 +180,7 @@ qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t posi
 	else
 	{
 		qc_cursor_clear(st, cursor);
-		group->nready -= qc_partition_count(st, partition, cursor->fetch);
+		qc_cursor_add_ready(st, cursor, -(int64_t) cursor->nready);
 		set_position(st, partition, cursor, position);
 	}
 	cursor->sought = seq;

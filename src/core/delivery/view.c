@@ -7,12 +7,15 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
 #include "core/delivery/standing.h"
+#include "core/state/clock.h"
 #include "core/state/index.h"
 #include "core/state/range.h"
 
-uint64_t
-qc_glance_ready(QcState *st, const QcGroup *group, const QcPartition *partition)
+/* Messages of the partition that the group could take now, or after the messages before them. */
+static uint64_t
+view_undelivered(QcState *st, const QcGroup *group, const QcPartition *partition)
 {
 	const QcCursor *cursor = qc_cursor_of(st, partition, group);
 	uint64_t	start;
@@ -21,12 +24,116 @@ qc_glance_ready(QcState *st, const QcGroup *group, const QcPartition *partition)
 	if (qc_partition_stale(st, partition))
 		return 0;
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
-		return qc_partition_count(st, partition, cursor->fetch) + cursor->nslots - cursor->nleased -
-			cursor->nwaiting;
+		return cursor->nready;
 	if (!qc_group_scanning(group))
 		return 0;
 	return qc_group_start(group, partition, &start) ? qc_partition_count(st, partition, start) :
 		partition->visible;
+}
+
+static bool
+view_paused(QcState *st, const QcGroup *group)
+{
+	return (QC_AT(st, QcQueue, group->queue)->flags & QC_QUEUE_NO_POP) != 0;
+}
+
+void
+qc_glance_group(QcState *st, const QcGroup *group, QcBacklog *sum)
+{
+	uint64_t	ready = view_paused(st, group) ? 0 : group->noffered + group->unscanned;
+
+	sum->ready += ready;
+	sum->blocked += group->nready + group->unscanned - ready;
+}
+
+void
+qc_glance_partition(QcState *st, const QcGroup *group, const QcPartition *partition, QcBacklog *sum)
+{
+	uint64_t	n = view_undelivered(st, group, partition);
+
+	if (!view_paused(st, group) &&
+		(qc_group_lacks(st, partition, group) || qc_cursor_of(st, partition, group)->is_ready))
+		sum->ready += n;
+	else
+		sum->blocked += n;
+}
+
+uint64_t
+qc_glance_depth(QcState *st, const QcQueue *queue)
+{
+	uint64_t	depth = queue->ngroups == 0 ? queue->visible : 0;
+
+	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(st, QcGroup, group->next))
+	{
+		if (group->state == QC_GROUP_LIVE && qc_group_lag(group) > depth)
+			depth = qc_group_lag(group);
+	}
+	return depth;
+}
+
+/* An ordered cursor waits for the lease of its first leased slot.  A lease inside a transaction has no end yet. */
+static void
+view_lease(QcState *st, const QcCursor *cursor, int64_t wall_offset, QcBlock *block)
+{
+	const QcSlot *slot = QC_AT(st, QcSlot, cursor->slots.head);
+	const QcLease *lease;
+
+	assert(cursor->nleased > 0);
+	block->reason = QC_BLOCK_LEASE;
+	for (int n = 1; slot->lease == 0 && n < QC_GLANCE_SLOTS; n++)
+		slot = QC_AT(st, QcSlot, slot->of_cursor.next);
+	lease = QC_AT(st, QcLease, slot->lease);
+	if (lease == NULL)
+		return;
+	block->lease = lease->id;
+	if (lease->owner == 0 && lease->pin_seq == 0)
+		block->until = lease->deadline + wall_offset;
+}
+
+/* The cursor waits for the earliest retry time among its first `slots` slots. */
+static void
+view_retry(QcState *st, const QcCursor *cursor, int slots, QcBlock *block)
+{
+	block->reason = QC_BLOCK_RETRY;
+	for (const QcSlot *slot = QC_AT(st, QcSlot, cursor->slots.head); slot != NULL && slots-- > 0;
+		 slot = QC_AT(st, QcSlot, slot->of_cursor.next))
+	{
+		int64_t		due = qc_clock_due(st, slot->due);
+
+		if (slot->state == QC_SLOT_WAITING && (block->until == 0 || due < block->until))
+			block->until = due;
+	}
+}
+
+QcBlock
+qc_glance_block(QcState *st, const QcGroup *group, const QcPartition *partition, int64_t wall_offset)
+{
+	const QcCursor *cursor = qc_group_lacks(st, partition, group) || qc_partition_stale(st, partition) ?
+		NULL : qc_cursor_of(st, partition, group);
+	QcBlock		block = {.reason = QC_BLOCK_NONE};
+
+	block.messages = view_undelivered(st, group, partition) + (cursor == NULL ? 0 : cursor->nwaiting);
+	if (block.messages == 0)
+		block.reason = qc_glance_blocker(st, partition) == NULL ? QC_BLOCK_NONE : QC_BLOCK_ORDER;
+	else if (view_paused(st, group))
+		block.reason = QC_BLOCK_PAUSE;
+	else if (cursor == NULL || cursor->is_ready)
+		return block;
+	else if (qc_cursor_room(st, cursor) == 0)
+		block.reason = QC_BLOCK_LIMIT;
+	else if (!qc_partition_ordered(st, partition))
+		view_retry(st, cursor, QC_GLANCE_SLOTS, &block);
+	else if (cursor->nleased > 0)
+		view_lease(st, cursor, wall_offset, &block);
+	else
+	{
+		/* A first message without a retry time is dying. */
+		view_retry(st, cursor, 1, &block);
+		if (block.until == 0)
+			block.reason = QC_BLOCK_ORDER;
+	}
+	return block;
 }
 
 static void
@@ -66,7 +173,7 @@ first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcGlance *fi
 		at_slot(st, cursor, slot, first);
 		return true;
 	}
-	if (qc_glance_ready(st, group, partition) == 0)
+	if (view_undelivered(st, group, partition) == 0)
 		return false;
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
 	{

@@ -10,6 +10,7 @@
 #include "core/state/state.h"
 
 #define QC_GLANCE_PARTITIONS	64	/* looked at for a message that no list leads to */
+#define QC_GLANCE_SLOTS			1024	/* looked at for the lease or retry that blocks */
 
 /* A message that a group has not finished. */
 typedef struct QcGlance
@@ -19,8 +20,47 @@ typedef struct QcGlance
 	QcRef		hint;			/* where the search for its record begins */
 } QcGlance;
 
-/* Messages of the partition that a pop of the group could take now or after those before them. */
-extern uint64_t qc_glance_ready(QcState *st, const QcGroup *group, const QcPartition *partition);
+/* Messages that are due and have not been delivered. */
+typedef struct QcBacklog
+{
+	uint64_t	ready;			/* a pop finds them now */
+	uint64_t	blocked;		/* their partition delivers nothing at the moment */
+} QcBacklog;
+
+/* Why a partition delivers nothing to a group, although it has messages that no consumer holds. */
+typedef enum QcBlockReason
+{
+	QC_BLOCK_NONE,
+	QC_BLOCK_PAUSE,				/* pops of the queue are paused */
+	QC_BLOCK_LEASE,				/* it is ordered, and a consumer holds an earlier message */
+	QC_BLOCK_RETRY,				/* the next message waits for its retry time */
+	QC_BLOCK_ORDER,				/* an earlier message is being committed, or is dying */
+	QC_BLOCK_LIMIT				/* max_leases_per_cursor messages are leased */
+} QcBlockReason;
+
+/* The obstacle in one partition, for one group. */
+typedef struct QcBlock
+{
+	QcBlockReason reason;
+	uint64_t	messages;		/* visible, unfinished and not leased */
+	uint64_t	lease;			/* id, with QC_BLOCK_LEASE; otherwise 0 */
+	int64_t		until;			/* wall clock, microseconds; 0 = no time ends it */
+} QcBlock;
+
+/* Add the backlog of a live group, or its backlog in one partition, to *sum. */
+extern void qc_glance_group(QcState *st, const QcGroup *group, QcBacklog *sum);
+extern void qc_glance_partition(QcState *st, const QcGroup *group, const QcPartition *partition,
+								QcBacklog *sum);
+
+/* Unfinished messages of the group that is furthest behind; all messages kept if the queue has no group. */
+extern uint64_t qc_glance_depth(QcState *st, const QcQueue *queue);
+
+/*
+ * Why a pop of the group finds nothing in the partition.  wall_offset is the wall clock minus the monotonic one.  Only the
+ * first QC_GLANCE_SLOTS messages in flight are looked at, so a retry may come earlier than `until` says.
+ */
+extern QcBlock qc_glance_block(QcState *st, const QcGroup *group, const QcPartition *partition,
+							   int64_t wall_offset);
 
 /* The message that the group's next pop takes first; false = there is none among what is looked at. */
 extern bool qc_glance_next(QcState *st, const QcGroup *group, QcGlance *next);

@@ -58,7 +58,7 @@ count_visible(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
 		uint64_t	from = cursor->fetch > first ? cursor->fetch : first;
 
 		if (from < end)
-			QC_AT(st, QcGroup, cursor->group)->nready += messages(st, partition, from, end);
+			qc_cursor_add_ready(st, cursor, (int64_t) messages(st, partition, from, end));
 	}
 }
 

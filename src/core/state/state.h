@@ -218,6 +218,7 @@ typedef struct QcGroup
 	QcList		ready;			/* cursors with something to deliver */
 	QcList		leases;			/* oldest first */
 	uint64_t	nready;			/* messages visible and not delivered, retries included */
+	uint64_t	noffered;		/* of these, in cursors of the ready list: a pop finds them now */
 	uint64_t	nleased;		/* messages */
 	uint64_t	nwaiting;		/* messages that wait for a retry time, or are dying */
 	uint64_t	nfull;			/* cursors with max_slots leased, from which nothing new is
@@ -327,6 +328,7 @@ typedef struct QcCursor
 	uint32_t	nleased;		/* slots under a lease */
 	uint32_t	nwaiting;		/* slots that wait for a retry time, or are dying */
 	uint64_t	fetch;			/* next position never delivered; deleted: partition id */
+	uint64_t	nready;			/* its share of QcGroup.nready */
 	QcList		slots;			/* by position */
 	QcRef		slot_tree;		/* the same, to find one */
 	QcList		retry;			/* default partition: slots that can be taken again, FIFO */

@@ -33,14 +33,15 @@ PG_FUNCTION_INFO_V1(qlog_stat_workers);
 PG_FUNCTION_INFO_V1(qlog_stat_reset);
 
 #define STEP 256				/* objects copied per hold of the lock */
-#define QUEUE_COLUMNS_MAX 20
+#define QUEUE_COLUMNS_MAX 24
 
 /* What is copied of a queue. */
 typedef struct QueueRow
 {
 	QcQueue		queue;
 	char		name[QLOG_NAME_MAX];
-	uint64		ready;
+	QcBacklog	backlog;
+	uint64		depth;
 	uint64		leased;
 	uint64		waiting;
 	uint64		nwaiters;		/* processes that wait for messages */
@@ -71,11 +72,13 @@ copy_queue(const QcQueue *queue, QueueRow *row)
 
 	row->queue = *queue;
 	memcpy(row->name, qc_name_at(qlog_state, queue->name), queue->name_len);
-	row->ready = row->leased = row->waiting = row->nwaiters = row->wakeups = 0;
+	row->backlog = (QcBacklog) {0};
+	row->depth = qc_glance_depth(qlog_state, queue);
+	row->leased = row->waiting = row->nwaiters = row->wakeups = 0;
 	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(qlog_state, QcGroup, group->next))
 	{
-		row->ready += group->nready + group->unscanned;
+		qc_glance_group(qlog_state, group, &row->backlog);
 		row->leased += group->nleased;
 		row->waiting += group->nwaiting;
 		row->nwaiters += group->nlisted;
@@ -157,7 +160,7 @@ form_stat(const QueueRow *row, Datum *values, bool *nulls)
 	const QcQueue *queue = &row->queue;
 
 	values[0] = qlog_text_datum(row->name, queue->name_len);
-	values[1] = Int64GetDatum((int64) row->ready);
+	values[1] = Int64GetDatum((int64) row->backlog.ready);
 	values[2] = Int64GetDatum((int64) row->leased);
 	values[3] = Int64GetDatum((int64) row->waiting);
 	values[4] = Int64GetDatum((int64) queue->dead);
@@ -176,6 +179,8 @@ form_stat(const QueueRow *row, Datum *values, bool *nulls)
 	values[17] = Int64GetDatum((int64) row->live_bytes);
 	values[18] = Int64GetDatum((int64) queue->dropped);
 	values[19] = Int64GetDatum((int64) queue->unread);
+	values[20] = Int64GetDatum((int64) row->backlog.blocked);
+	values[21] = Int64GetDatum((int64) row->depth);
 }
 
 Datum

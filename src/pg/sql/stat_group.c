@@ -27,6 +27,7 @@
 
 PG_FUNCTION_INFO_V1(qlog_stat_consumer_groups);
 PG_FUNCTION_INFO_V1(qlog_stat_partitions);
+PG_FUNCTION_INFO_V1(qlog_blocked_partitions);
 
 #define STEP 64					/* partitions copied per hold of the lock */
 
@@ -41,9 +42,11 @@ typedef struct QueueName
 
 typedef struct GroupRow
 {
+	uint64		id;
 	uint16		name_len;
 	char		name[QLOG_NAME_MAX];
 	uint64		lag;
+	QcBacklog	backlog;
 	uint64		leased;
 	uint64		acked;
 	uint64		redelivered;
@@ -60,7 +63,8 @@ typedef struct PartitionRow
 	char		name[QLOG_NAME_MAX];
 	uint64		first;
 	uint64		next;
-	uint64		ready;
+	QcBacklog	backlog;		/* of all groups */
+	QcBlock		block;			/* of the group that was asked for */
 	uint64		bytes;
 	int64		last_push;
 	bool		blocked;
@@ -91,7 +95,10 @@ copy_group(const QcGroup *group, GroupRow *row)
 
 	row->name_len = group->name_len;
 	memcpy(row->name, qc_name_at(qlog_state, group->name), group->name_len);
+	row->id = group->id;
 	row->lag = qc_group_lag(group);
+	row->backlog = (QcBacklog) {0};
+	qc_glance_group(qlog_state, group, &row->backlog);
 	row->leased = group->nleased;
 	row->acked = group->acked;
 	row->redelivered = group->redelivered;
@@ -142,8 +149,8 @@ oldest_age(const GroupRow *row, int64 now, bool *null)
 static void
 put_group(ReturnSetInfo *result, const QueueName *queue, const GroupRow *row, int64 now)
 {
-	Datum		values[9];
-	bool		nulls[9] = {false};
+	Datum		values[11];
+	bool		nulls[11] = {false};
 
 	values[0] = qlog_text_datum(queue->name, queue->name_len);
 	values[1] = qlog_text_datum(row->name, row->name_len);
@@ -154,6 +161,8 @@ put_group(ReturnSetInfo *result, const QueueName *queue, const GroupRow *row, in
 	values[6] = Int64GetDatum((int64) row->redelivered);
 	values[7] = qlog_instant_datum(row->last_pop, &nulls[7]);
 	values[8] = Int64GetDatum((int64) row->full);
+	values[9] = Int64GetDatum((int64) row->backlog.ready);
+	values[10] = Int64GetDatum((int64) row->backlog.blocked);
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
@@ -182,9 +191,10 @@ qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* State lock. */
+/* Copy a partition, with the obstacle for one group, or (NULL) with the backlog of all groups.  State lock. */
 static void
-copy_partition(const QcQueue *queue, const QcPartition *partition, PartitionRow *row)
+copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRow *only,
+			   PartitionRow *row)
 {
 	const QcOpen *blocker = qc_glance_blocker(qlog_state, partition);
 
@@ -193,12 +203,17 @@ copy_partition(const QcQueue *queue, const QcPartition *partition, PartitionRow 
 	memcpy(row->name, qc_name_at(qlog_state, partition->name), partition->name_len);
 	row->first = qc_partition_start(qlog_state, partition);
 	row->next = partition->next;
-	row->ready = 0;
+	row->backlog = (QcBacklog) {0};
+	row->block.reason = QC_BLOCK_NONE;
 	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(qlog_state, QcGroup, group->next))
 	{
-		if (group->state == QC_GROUP_LIVE)
-			row->ready += qc_glance_ready(qlog_state, group, partition);
+		if (group->state != QC_GROUP_LIVE)
+			continue;
+		if (only == NULL)
+			qc_glance_partition(qlog_state, group, partition, &row->backlog);
+		else if (group->id == only->id)
+			row->block = qc_glance_block(qlog_state, group, partition, qlog_now() - qlog_monotonic());
 	}
 	row->bytes = partition->bytes;
 	row->last_push = partition->last_push;
@@ -212,7 +227,7 @@ copy_partition(const QcQueue *queue, const QcPartition *partition, PartitionRow 
  * out.	 Partitions are in the list as long as their queue lives.
  */
 static uint32
-copy_partitions(uint64 id, uint64 after, QueueName *name, PartitionRow *rows)
+copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *name, PartitionRow *rows)
 {
 	const QcQueue *queue;
 	const QcPartition *partition = NULL;
@@ -228,7 +243,7 @@ copy_partitions(uint64 id, uint64 after, QueueName *name, PartitionRow *rows)
 		 partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next))
 	{
 		if (partition->lane == QC_LANE_NONE)
-			copy_partition(queue, partition, &rows[n++]);
+			copy_partition(queue, partition, only, &rows[n++]);
 	}
 	qlog_unlock_state();
 	return n;
@@ -237,19 +252,20 @@ copy_partitions(uint64 id, uint64 after, QueueName *name, PartitionRow *rows)
 static void
 put_partition(ReturnSetInfo *result, const QueueName *queue, const PartitionRow *row)
 {
-	Datum		values[9];
-	bool		nulls[9] = {false};
+	Datum		values[10];
+	bool		nulls[10] = {false};
 
 	values[0] = qlog_text_datum(queue->name, queue->name_len);
 	values[1] = qlog_text_datum(row->name, row->name_len);
 	values[2] = Int64GetDatum((int64) row->first);
 	values[3] = Int64GetDatum((int64) row->next);
-	values[4] = Int64GetDatum((int64) row->ready);
+	values[4] = Int64GetDatum((int64) row->backlog.ready);
 	values[5] = Int64GetDatum((int64) row->bytes);
 	values[6] = qlog_instant_datum(row->last_push, &nulls[6]);
 	values[7] = Int32GetDatum((int32) row->blocker);
 	nulls[7] = !row->blocked || row->blocker == 0;
 	values[8] = qlog_instant_datum(row->blocked_since, &nulls[8]);
+	values[9] = Int64GetDatum((int64) row->backlog.blocked);
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
@@ -261,7 +277,7 @@ put_partitions(ReturnSetInfo *result, uint64 id, PartitionRow *rows)
 	uint64		after = 0;
 	uint32		n;
 
-	while ((n = copy_partitions(id, after, &name, rows)) > 0)
+	while ((n = copy_partitions(id, after, NULL, &name, rows)) > 0)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (!qlog_queue_seen(id, name.owner, name.flags))
@@ -285,5 +301,77 @@ qlog_stat_partitions(PG_FUNCTION_ARGS)
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
 		put_partitions(result, ids[i], rows);
+	return (Datum) 0;
+}
+
+/* Put a row of qlog_blocked_partitions. */
+static void
+stat_put_block(ReturnSetInfo *result, const QueueName *queue, const GroupRow *group,
+			   const PartitionRow *row, bool shows_leases)
+{
+	static const char *const reasons[] = {
+		[QC_BLOCK_PAUSE] = "pause",
+		[QC_BLOCK_LEASE] = "lease",
+		[QC_BLOCK_RETRY] = "retry",
+		[QC_BLOCK_ORDER] = "order",
+		[QC_BLOCK_LIMIT] = "limit",
+	};
+	Datum		values[7];
+	bool		nulls[7] = {false};
+
+	values[0] = qlog_text_datum(queue->name, queue->name_len);
+	values[1] = qlog_text_datum(group->name, group->name_len);
+	values[2] = qlog_text_datum(row->name, row->name_len);
+	values[3] = CStringGetTextDatum(reasons[row->block.reason]);
+	values[4] = qlog_instant_datum(row->block.until, &nulls[4]);
+	values[5] = Int64GetDatum((int64) row->block.messages);
+	values[6] = Int64GetDatum((int64) row->block.lease);
+	nulls[6] = row->block.lease == 0 || !shows_leases;
+	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+}
+
+/* Put a row for each partition of the queue that delivers nothing to the group.  rows is room for STEP partitions. */
+static void
+stat_put_blocks(ReturnSetInfo *result, uint64 id, const GroupRow *group, PartitionRow *rows)
+{
+	QueueName	name;
+	uint32		n;
+
+	for (uint64 after = 0; (n = copy_partitions(id, after, group, &name, rows)) > 0; after = rows[n - 1].id)
+	{
+		bool		shows_leases = qlog_queue_shows_leases(id, name.owner, name.flags);
+
+		CHECK_FOR_INTERRUPTS();
+		for (uint32 i = 0; i < n; i++)
+		{
+			if (rows[i].block.reason != QC_BLOCK_NONE)
+				stat_put_block(result, &name, group, &rows[i], shows_leases);
+		}
+	}
+}
+
+/* The view walks over the partitions once for each group, so that a hold of the lock does not grow with the groups. */
+Datum
+qlog_blocked_partitions(PG_FUNCTION_ARGS)
+{
+	GroupRow   *groups = palloc(QC_GROUPS_MAX * sizeof(GroupRow));
+	PartitionRow *rows = palloc(STEP * sizeof(PartitionRow));
+	QueueName	name;
+	uint64	   *ids;
+	uint32		nids;
+
+	qlog_enter_read("qlog_blocked_partitions");
+	InitMaterializedSRF(fcinfo, 0);
+	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
+	for (uint32 i = 0; i < nids; i++)
+	{
+		uint32		n = copy_groups(ids[i], &name, groups);
+
+		CHECK_FOR_INTERRUPTS();
+		if (n == 0 || !qlog_queue_seen(ids[i], name.owner, name.flags))
+			continue;
+		for (uint32 k = 0; k < n; k++)
+			stat_put_blocks((ReturnSetInfo *) fcinfo->resultinfo, ids[i], &groups[k], rows);
+	}
 	return (Datum) 0;
 }
