@@ -317,6 +317,13 @@ COMMENT ON VIEW qlog_delayed_messages IS
 'Committed messages that were pushed for later and have not entered their partition yet, in the queues that the role may use, in the order of their commits. Messages that wait for a retry are not listed. deliver_at: when the message is due. expires_at: when its ttl is over, NULL = never. dedup_id, payload, payload_bytes, headers: NULL for roles without the privilege pop. A message whose record is damaged has only queue, partition and deliver_at. Reads every delayed message of these queues, in slices, so it is no snapshot.';
 GRANT SELECT ON qlog_delayed_messages TO PUBLIC;
 
+CREATE FUNCTION qlog_stat_server(OUT state text, OUT stash_bytes bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_server' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION qlog_stat_server() IS 'The row of the view qlog_stat_server.';
+CREATE VIEW qlog_stat_server AS SELECT * FROM qlog_stat_server();
+COMMENT ON VIEW qlog_stat_server IS
+'Whether qlog serves; the view answers at once in every state. state: ready, starting, standby, or out of service (qlog_stat_workers says why). stash_bytes: queue work from the WAL that a standby keeps for its promotion; NULL if the file cannot be examined. For members of pg_monitor.';
+
 CREATE FUNCTION qlog_stat_log(OUT entries bigint, OUT bytes bigint, OUT fsyncs bigint, OUT fsync_time double precision,
                               OUT group_size_avg double precision, OUT group_size_max bigint, OUT waits bigint, OUT durable_seq bigint,
                               OUT checkpoint_seq bigint, OUT checkpoints bigint, OUT state_memory_used bigint, OUT state_memory_limit bigint,
@@ -402,7 +409,15 @@ COMMENT ON FUNCTION qlog_checkpoint(boolean) IS
 
 -- For exporters
 
+-- The subquery on "server" is evaluated before its branch, so the functions that would raise are not called.
 CREATE VIEW qlog_metrics AS
+WITH server AS MATERIALIZED (SELECT * FROM qlog_stat_server())
+SELECT 'qlog_server_' || m.name AS metric, '{}'::jsonb AS labels, m.value
+FROM server AS s CROSS JOIN LATERAL (VALUES
+     ('up', (s.state = 'ready')::int::double precision), ('standby', (s.state = 'standby')::int),
+     ('stash_bytes', s.stash_bytes)) AS m (name, value)
+WHERE m.value IS NOT NULL
+UNION ALL
 SELECT 'qlog_queue_' || m.name AS metric, jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value
 FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('ready', q.ready::double precision), ('leased', q.leased), ('delayed', q.delayed), ('dead', q.dead),
@@ -413,7 +428,7 @@ FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('oldest_ready_age_seconds', extract(epoch FROM q.oldest_ready_age)), ('bytes', q.bytes), ('live_bytes', q.live_bytes),
      ('last_push_timestamp_seconds', extract(epoch FROM q.last_push)),
      ('last_pop_timestamp_seconds', extract(epoch FROM q.last_pop))) AS m (name, value)
-WHERE m.value IS NOT NULL
+WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
 UNION ALL
 SELECT 'qlog_group_' || m.name,
        jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value
@@ -422,7 +437,7 @@ FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('ready', g.ready), ('blocked', g.blocked),
      ('full_partitions', g.full_partitions), ('oldest_unacked_age_seconds', extract(epoch FROM g.oldest_unacked_age)),
      ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop))) AS m (name, value)
-WHERE m.value IS NOT NULL
+WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
 UNION ALL
 SELECT 'qlog_log_' || m.name, '{}', m.value
 FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
@@ -434,7 +449,7 @@ FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
      ('index_memory_limit_bytes', l.index_memory_limit), ('disk_free_bytes', l.disk_free),
      ('disk_reserve_bytes', l.disk_reserve), ('pushes_refused', l.pushes_refused::int),
      ('unlogged_decisions', l.unlogged_decisions)) AS m (name, value)
-WHERE m.value IS NOT NULL
+WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
 UNION ALL
 SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value
 FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
@@ -443,15 +458,15 @@ FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
      ('last_pass_timestamp_seconds', extract(epoch FROM w.last_pass_at))) AS m (name, value)
 WHERE m.value IS NOT NULL;
 COMMENT ON VIEW qlog_metrics IS
-'What the views qlog_stat_queues and qlog_stat_consumer_groups (of this database), qlog_stat_log and qlog_stat_workers (of the server) tell, one figure a row, for any exporter. metric: qlog_queue_*, qlog_group_*, qlog_log_* or qlog_worker_*; those that end with _total only grow, until a restart or for ever, as the view says. labels: database and queue, consumer_group (empty = the default one), or role. value: messages, bytes, seconds, Unix times, or 1 and 0 for yes and no; what the view has no value for is left out. For members of pg_monitor. Cheap enough to be read every second.';
+'What the views qlog_stat_queues and qlog_stat_consumer_groups (of this database), qlog_stat_server, qlog_stat_log and qlog_stat_workers (of the server) tell, one figure a row, for any exporter. On a standby, during the start and out of service, qlog_server_up is 0 and only qlog_server_* and qlog_worker_* are shown. metric: qlog_server_*, qlog_queue_*, qlog_group_*, qlog_log_* or qlog_worker_*; those that end with _total only grow, until a restart or for ever, as the view says. labels: database and queue, consumer_group (empty = the default one), or role. value: messages, bytes, seconds, Unix times, or 1 and 0 for yes and no; what the view has no value for is left out. For members of pg_monitor. Cheap enough to be read every second.';
 
 -- What concerns the whole server is for monitoring roles.
-REVOKE ALL ON FUNCTION qlog_stat_log(), qlog_stat_memory(), qlog_stat_workers(), qlog_files(), qlog_stat_progress_reclaim() FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION qlog_stat_log(), qlog_stat_memory(), qlog_stat_workers(), qlog_files(), qlog_stat_progress_reclaim() TO pg_monitor;
+REVOKE ALL ON FUNCTION qlog_stat_server(), qlog_stat_log(), qlog_stat_memory(), qlog_stat_workers(), qlog_files(), qlog_stat_progress_reclaim() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_stat_server(), qlog_stat_log(), qlog_stat_memory(), qlog_stat_workers(), qlog_files(), qlog_stat_progress_reclaim() TO pg_monitor;
 REVOKE ALL ON FUNCTION qlog_verify(text, boolean), qlog_repair(text, boolean), qlog_stat_progress_verify(), qlog_damage() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION qlog_verify(text, boolean), qlog_stat_progress_verify(), qlog_damage() TO pg_monitor;
 GRANT SELECT ON qlog_stat_progress_verify, qlog_damage TO pg_monitor;
 REVOKE ALL ON FUNCTION qlog_checkpoint(boolean), qlog_stat_reset() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION qlog_checkpoint(boolean) TO pg_checkpoint;
 GRANT SELECT ON qlog_queues, qlog_stat_queues, qlog_stat_partitions, qlog_stat_consumer_groups, qlog_blocked_partitions, qlog_leases, qlog_dead_letters TO PUBLIC;
-GRANT SELECT ON qlog_stat_log, qlog_stat_memory, qlog_stat_workers, qlog_files, qlog_stat_progress_reclaim, qlog_metrics TO pg_monitor;
+GRANT SELECT ON qlog_stat_server, qlog_stat_log, qlog_stat_memory, qlog_stat_workers, qlog_files, qlog_stat_progress_reclaim, qlog_metrics TO pg_monitor;

@@ -53,6 +53,11 @@ $node->wait_for_catchup($standby);
 is($standby->sqlstate("select * from queue_peek('q')"), '25006', 'nothing is served on a standby');
 my $size = stash_size();
 cmp_ok($size, '>', 2000000, 'its stash holds the joint work');
+is( $standby->sql(q{select metric, least(value, 2000000) from qlog_metrics where metric !~ '^qlog_worker_' order by 1}),
+	"qlog_server_standby|1\nqlog_server_stash_bytes|2000000\nqlog_server_up|0",
+	'an exporter is told that this is a standby, and the size of its stash');
+is($node->sql(q{select metric, value from qlog_metrics where metric ~ '^qlog_server_' order by 1}),
+	"qlog_server_standby|0\nqlog_server_stash_bytes|0\nqlog_server_up|1", 'and that the primary serves');
 
 # Restarts read the stash again; a crash in the middle of a record leaves a torn tail.
 $standby->restart;
