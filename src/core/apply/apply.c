@@ -263,6 +263,7 @@ apply_leave(QcState *st, const QcApply *apply, const QcEffect *effect, uint64_t 
 		if (effect->kind == QC_EFFECT_REDRIVE)
 		{
 			qc_effect_item(effect, i, &redrive);
+			item.kind = QC_OPEN_REDRIVE;
 			item.first = redrive.first;
 			item.count = redrive.count;
 		}

@@ -85,6 +85,30 @@ qc_open_turn(QcState *st, QcOpen *open)
 	open->items = items;
 }
 
+/*
+ * Redriven letters were counted when they were pushed.  Their copies look like any push and may stand in later entries of
+ * the transaction, so as many of the next messages go uncounted.  This way the counter never goes back.
+ */
+static void
+open_expect_copies(QcState *st, const QcOpenItem *item)
+{
+	const QcPartition *lane = qc_partition_by_id(st, item->partition);
+
+	if (lane == NULL)
+		return;
+	QC_AT(st, QcQueue, lane->queue)->recounted += item->count;
+	qc_dirty_queue(st, QC_AT(st, QcQueue, lane->queue));
+}
+
+static void
+open_count_pushed(QcQueue *queue, uint64_t count)
+{
+	uint64_t	copies = count < queue->recounted ? count : queue->recounted;
+
+	queue->recounted -= copies;
+	queue->pushed += count - copies;
+}
+
 /* Settle the positions that the entry took. */
 static void
 settle_pendings(QcState *st, QcOpen *open, bool committed)
@@ -100,7 +124,7 @@ settle_pendings(QcState *st, QcOpen *open, bool committed)
 		next = pending->of_open;
 		pending->settled = committed ? COMMITTED : ABORTED;
 		if (committed && partition->lane != QC_LANE_DEAD && !open->moved)
-			queue->pushed += pending->count;
+			open_count_pushed(queue, pending->count);
 		for (QcRef c = committed ? 0 : partition->cursors; c != 0;
 			 c = QC_AT(st, QcCursor, c)->next)
 			qc_cursor_void(st, QC_AT(st, QcCursor, c), pending->first, pending->count);
@@ -300,7 +324,7 @@ qc_open_settle_item(QcState *st, const QcOpenItem *item, bool committed,
 			qc_delay_settle(st, lane, item->first, item->count, committed, monotonic);
 		return;
 	}
-	if (item->kind == QC_OPEN_LANE_LEAVE)
+	if (item->kind == QC_OPEN_LANE_LEAVE || item->kind == QC_OPEN_REDRIVE)
 	{
 		QcPartition *lane = committed ? qc_partition_by_id(st, item->partition) : NULL;
 
@@ -376,6 +400,8 @@ qc_open_settle(QcState *st, QcOpen *open, bool committed, uint64_t lsn, int64_t 
 	{
 		if (QC_AT(st, QcOpenItem, ref)->kind == QC_OPEN_PURGE)
 			settle_purge(st, QC_AT(st, QcOpenItem, ref));
+		else if (QC_AT(st, QcOpenItem, ref)->kind == QC_OPEN_REDRIVE)
+			open_expect_copies(st, QC_AT(st, QcOpenItem, ref));
 	}
 	settle_pendings(st, open, committed);
 	qc_dedup_settle(st, open, committed);

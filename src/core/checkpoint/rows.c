@@ -192,7 +192,7 @@ put_queue(Dump *d, QcRef ref)
 	qc_put_u8(w, queue->damaged);
 	qc_put_u64(w, queue->damage_file);
 	qc_put_u64(w, queue->damage_position);
-	qc_put_u64(w, queue->pushed);
+	qc_put_u64(w, queue->pushed - queue->recounted);
 	qc_put_u64(w, queue->popped);
 	qc_put_u64(w, queue->acked);
 	qc_put_u64(w, queue->nacked);

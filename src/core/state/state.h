@@ -156,6 +156,8 @@ typedef struct QcQueue
 	QcDirty		dirty;
 	QcOptions	options;
 	uint64_t	pushed;
+	uint64_t	recounted;		/* copies of redriven letters that are about to be settled and
+								 * must not add to pushed; a checkpoint subtracts them from it */
 	uint64_t	popped;			/* deliveries */
 	uint64_t	acked;
 	uint64_t	nacked;
@@ -443,7 +445,8 @@ typedef enum QcOpenItemKind
 	QC_OPEN_DROP,				/* as QC_OPEN_DEAD, without a copy: dead_letters is off */
 	QC_OPEN_DELAY,				/* partition, first, count: of a delay lane, whose messages begin
 								 * to wait */
-	QC_OPEN_LANE_LEAVE			/* messages of a lane, which partition names, leave it */
+	QC_OPEN_LANE_LEAVE,			/* messages of a lane, which partition names, leave it */
+	QC_OPEN_REDRIVE				/* the same, and their copies return to the same queue */
 } QcOpenItemKind;
 
 typedef struct QcOpenItem

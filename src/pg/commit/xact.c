@@ -199,13 +199,16 @@ changes_catalog(void)
 	return false;
 }
 
-/* Are letters redriven?	What consumes them may survive in the WAL alone, and would leave them to be redriven again. */
+/*
+ * May letters have been redriven, to whichever queue?  The transaction that consumes their copies may survive in the WAL
+ * alone, and would leave them to be redriven again.
+ */
 static bool
 moves_letters(void)
 {
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
-		if (qlog_stage.ops[i].op.moved)
+		if (qlog_stage.ntaken > 0 && qlog_stage.ops[i].op.kind == QC_OP_PUSH)
 			return true;
 	}
 	return false;

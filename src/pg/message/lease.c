@@ -185,9 +185,8 @@ qlog_ids_given(FunctionCallInfo fcinfo, int n)
 	return true;
 }
 
-/* The ids of a uuid[] without NULLs, sorted; *n of them. */
-static uint8 *
-sorted_ids(Datum message_ids, uint32 *n)
+uint8 *
+qlog_ids_sorted(Datum message_ids, uint32 *n)
 {
 	ArrayType  *array = DatumGetArrayTypeP(message_ids);
 	Datum	   *values;
@@ -203,9 +202,8 @@ sorted_ids(Datum message_ids, uint32 *n)
 	return ids;
 }
 
-/* Which of the ids is this one?	 -1 = none. */
-static int64
-find_id(const uint8 *id, const uint8 *ids, uint32 nids)
+int64
+qlog_ids_find(const uint8 *id, const uint8 *ids, uint32 nids)
 {
 	const uint8 *found = id == NULL ? NULL : bsearch(id, ids, nids, QC_ID_SIZE, compare_ids);
 
@@ -234,7 +232,7 @@ const uint8 *
 qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 {
 	uint32		nids = 0;
-	uint8	   *ids = by_id ? sorted_ids(message_ids, &nids) : NULL;
+	uint8	   *ids = by_id ? qlog_ids_sorted(message_ids, &nids) : NULL;
 	bool	   *met = MemoryContextAllocExtended(CurrentMemoryContext, (Size) nids + 1,
 												 MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
 	uint32		at = 0;
@@ -250,7 +248,7 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 			int64		which;
 
 			CHECK_FOR_INTERRUPTS();
-			which = find_id(nids == 0 ? NULL : id_of(lease->id, spot, &at, &message), ids, nids);
+			which = qlog_ids_find(nids == 0 ? NULL : id_of(lease->id, spot, &at, &message), ids, nids);
 			if (which < 0)
 				continue;
 			met[which] = true;
@@ -294,7 +292,7 @@ static int64
 count_ids(Datum message_ids)
 {
 	uint32		nids;
-	uint8	   *ids = sorted_ids(message_ids, &nids);
+	uint8	   *ids = qlog_ids_sorted(message_ids, &nids);
 	int64		distinct = 0;
 
 	for (uint32 i = 0; i < nids; i++)

@@ -33,6 +33,12 @@ extern bool qlog_lease_look(uint64 id, bool read, QlogLease *lease);
 /* Is the n-th argument, message_ids, given?	 22004 when it holds a NULL. */
 extern bool qlog_ids_given(FunctionCallInfo fcinfo, int n);
 
+/* The ids of a uuid[] without NULLs, sorted and palloc'ed: *n times 16 bytes. */
+extern uint8 *qlog_ids_sorted(Datum message_ids, uint32 *n);
+
+/* The index of an id (which may be NULL) among sorted ids; -1 if it is not there. */
+extern int64 qlog_ids_find(const uint8 *id, const uint8 *ids, uint32 nids);
+
 /*
  * Keep only the messages with these ids (a uuid[] datum without NULLs) and those that this transaction has not answered already; reads
  * the messages unless they were popped by this session just before.  by_id = false: all of them.  Returns one of the ids that

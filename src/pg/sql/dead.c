@@ -14,6 +14,7 @@
 #include "utils/memutils.h"
 #include "utils/uuid.h"
 
+#include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
@@ -23,6 +24,7 @@
 #include "pg/message/dead_letter.h"
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
+#include "pg/message/lease.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/lane.h"
@@ -32,7 +34,10 @@ enum
 {
 	ARG_QUEUE,
 	ARG_CONSUMER_GROUP,
-	ARG_BATCH					/* of queue_redrive */
+	ARG_BATCH,					/* of queue_redrive, as the next two */
+	ARG_REDRIVE_IDS,
+	ARG_TO_QUEUE,
+	ARG_PURGE_IDS = ARG_BATCH	/* of queue_purge_dead */
 };
 
 /* Columns of the view. */
@@ -321,6 +326,10 @@ typedef struct Removal
 	QlogQueue	queue;
 	QlogName	name;
 	uint64		lane;			/* 0 = there are no letters */
+	QlogQueue	to;				/* of a redrive: the queue that gets the copies */
+	QlogName	to_name;
+	uint8	   *ids;			/* the letters that are meant, sorted; NULL = all */
+	uint32		nids;
 	uint32		nranges;
 	uint32		maxranges;
 	QcRedriveItem *ranges;
@@ -351,7 +360,7 @@ lane_of(const QlogQueue *queue, QlogName group_name)
 
 /* Find the lane and lock it to the end of the transaction: 42501 without the privilege, 42704. */
 static void
-begin_removal(FunctionCallInfo fcinfo, const char *function, Removal *removal)
+begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Removal *removal)
 {
 	QlogName	group;
 	uint64		before;
@@ -360,6 +369,8 @@ begin_removal(FunctionCallInfo fcinfo, const char *function, Removal *removal)
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	removal->name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
+	removal->ids = qlog_ids_given(fcinfo, ids_arg) ?
+		qlog_ids_sorted(PG_GETARG_DATUM(ids_arg), &removal->nids) : NULL;
 	qlog_queue_get(removal->name, QLOG_MANAGE, &removal->queue);
 	removal->lane = lane_of(&removal->queue, group);
 	removal->nranges = 0;
@@ -373,6 +384,45 @@ begin_removal(FunctionCallInfo fcinfo, const char *function, Removal *removal)
 		qlog_lock_lane(before);
 		removal->lane = lane_of(&removal->queue, group);
 	} while (removal->lane != before);
+}
+
+/* Does the call mean this letter?  Its id stands in its record only, so a letter that is damaged cannot be named. */
+static bool
+dead_is_named(const Removal *removal, const Letter *letter)
+{
+	QcMessage	message;
+	int64		created_at;
+	QcError		err;
+
+	CHECK_FOR_INTERRUPTS();
+	if (removal->ids == NULL)
+		return true;
+	if (removal->nids == 0 || letter->cause == QC_DEAD_UNREADABLE)
+		return false;
+	if (qlog_fetch_try(&letter->spot, &message, &created_at, &err) == QC_OK)
+		return qlog_ids_find(message.id, removal->ids, removal->nids) >= 0;
+	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
+		qlog_report(ERROR, &err, "could not read a message");
+	return false;
+}
+
+/*
+ * Find the queue that gets the copies.  Another queue takes them as it takes a push, but it is never created on the way.
+ * The payloads can be read there, so the role must be allowed to read them here.
+ */
+static void
+dead_find_destination(FunctionCallInfo fcinfo, Removal *removal)
+{
+	removal->to = removal->queue;
+	removal->to_name = removal->name;
+	if (PG_ARGISNULL(ARG_TO_QUEUE))
+		return;
+	removal->to_name = qlog_queue_name(PG_GETARG_DATUM(ARG_TO_QUEUE));
+	qlog_queue_require(removal->to_name, &removal->to);
+	if (removal->to.id == removal->queue.id)
+		return;
+	qlog_acl_check(&removal->queue, QLOG_POP, removal->name);
+	qlog_queue_for_push(removal->to_name, &removal->to);
 }
 
 /* One letter more. */
@@ -400,25 +450,19 @@ add_letter(Removal *removal, const Letter *letter)
 	};
 }
 
-/* Where a letter goes back to: its partition, or one of the same name when that is gone. */
+/* A letter goes to the partition with the name of its own partition.  The frame of a very large letter lacks that name. */
 static void
 find_target(const Removal *removal, const Letter *letter, const QcMessage *message,
 			QlogTarget *target)
 {
-	QlogName	name = {"", 0};
-	QcPartition *partition;
-	bool		there;
+	QlogName	name;
+	bool		gone;
 
-	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, letter->target);
-	there = partition != NULL && partition->lane == QC_LANE_NONE;
-	qlog_unlock_state();
 	if (message->flags & QC_FRAME_DEAD)
 		name = (QlogName) {(const char *) message->partition, message->partition_len};
-	qlog_partition_for_push(&removal->queue, removal->name, there ? (QlogName) {"", 0} : name,
-							target);
-	if (there)
-		target->partition = letter->target;
+	else
+		name = qlog_partition_name(partition_datum(letter->target, &gone));
+	qlog_partition_for_push(&removal->to, removal->to_name, name, target);
 }
 
 /* Stage the copy of one letter.  false = it holds nothing that could be delivered. */
@@ -435,7 +479,10 @@ redrive_letter(const Removal *removal, const Letter *letter)
 		return false;
 	find_target(removal, letter, &message, &target);
 	message.flags &= (uint8) ~QC_FRAME_DEAD;
-	qlog_stage_moved(&target, &message);
+	if (removal->to.id == removal->queue.id)
+		qlog_stage_moved(&target, &message);
+	else
+		qlog_stage_message(&target, &message);
 	return true;
 }
 
@@ -450,13 +497,15 @@ queue_redrive(PG_FUNCTION_ARGS)
 
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
-	begin_removal(fcinfo, "queue_redrive()", &removal);
+	begin_removal(fcinfo, "queue_redrive()", ARG_REDRIVE_IDS, &removal);
+	dead_find_destination(fcinfo, &removal);
 	walk = removal.lane == 0 ? NULL : begin_walk(removal.lane);
 	while (walk != NULL && moved < batch && next_letters(walk))
 	{
 		for (uint32 i = 0; i < walk->n && moved < batch; i++)
 		{
-			CHECK_FOR_INTERRUPTS();
+			if (!dead_is_named(&removal, &walk->letters[i]))
+				continue;
 			if (!redrive_letter(&removal, &walk->letters[i]))
 			{
 				lost++;
@@ -466,7 +515,9 @@ queue_redrive(PG_FUNCTION_ARGS)
 			moved++;
 		}
 	}
-	if (moved > 0)
+	if (moved > 0 && removal.to.id != removal.queue.id)
+		qlog_stage_purge_dead(removal.lane, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
+	else if (moved > 0)
 		qlog_stage_redrive(removal.lane, removal.ranges, removal.nranges);
 	if (lost > 0)
 		ereport(WARNING,
@@ -485,13 +536,17 @@ queue_purge_dead(PG_FUNCTION_ARGS)
 	Walk	   *walk;
 
 	StaticAssertStmt(sizeof(QcPurgeDeadItem) == sizeof(QcRedriveItem), "ranges of two kinds");
-	begin_removal(fcinfo, "queue_purge_dead()", &removal);
+	begin_removal(fcinfo, "queue_purge_dead()", ARG_PURGE_IDS, &removal);
 	walk = removal.lane == 0 ? NULL : begin_walk(removal.lane);
 	while (walk != NULL && next_letters(walk))
 	{
 		for (uint32 i = 0; i < walk->n; i++)
+		{
+			if (!dead_is_named(&removal, &walk->letters[i]))
+				continue;
 			add_letter(&removal, &walk->letters[i]);
-		purged += walk->n;
+			purged++;
+		}
 	}
 	if (purged > 0)
 		qlog_stage_purge_dead(removal.lane, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
