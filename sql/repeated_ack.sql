@@ -71,6 +71,24 @@ SELECT queue_ack(:g);
 SELECT lease_id AS h FROM queue_pop('again 2', 1, auto_ack => true) \gset
 SELECT queue_ack(:h);
 
+-- The ack of a part can be repeated with the same ids, while the lease runs and after it has ended.
+SELECT array_agg(id) AS ids FROM queue_push_batch('again part', ARRAY['1', '2', '3', '4']) id \gset
+SELECT DISTINCT lease_id AS part FROM queue_pop('again part', 4) \gset
+SELECT queue_ack(:part, (:'ids'::uuid[])[1:2]);
+SELECT queue_ack(:part, (:'ids'::uuid[])[1:2]), queue_ack(:part, (:'ids'::uuid[])[2:2] || (:'ids'::uuid[])[1:2], strict => true);
+\set VERBOSITY sqlstate
+BEGIN;
+INSERT INTO work SELECT queue_ack(:part, (:'ids'::uuid[])[1:2]);
+COMMIT;
+BEGIN;
+SELECT queue_ack(:part, (:'ids'::uuid[])[3:3]);
+ROLLBACK;
+SELECT queue_nack(:part);
+SELECT queue_ack(:part, (:'ids'::uuid[])[1:2]) AS repeated, queue_ack(:part, (:'ids'::uuid[])[3:3]) AS lost, queue_ack(:part) AS whole;
+SELECT queue_ack(:part, (:'ids'::uuid[])[3:3], strict => true);
+\set VERBOSITY default
+SELECT ready, leased, acked FROM depth WHERE queue = 'again part';
+
 -- Only for those who may use the queue; gone with it.
 CREATE ROLE qlog_stranger;
 SET ROLE qlog_stranger;

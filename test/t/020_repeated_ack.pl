@@ -17,12 +17,19 @@ sub pop_two
 	return $node->sql("select lease_id from queue_pop('q', 2) group by 1");
 }
 
+# A part of a lease is acknowledged, and the rest stays leased over all restarts.
+my ($id) = split /\n/, $node->sql("select queue_push_batch('part', array['1', '2'])");
+my $part = $node->sql("select distinct lease_id from queue_pop('part', 2, lease => '1 h')");
+my $ack_part = "select queue_ack($part, '{$id}', strict => true)";
+$node->sql($ack_part);
+
 # Behind the mark: the kill comes before the next checkpoint, or just after it; both must do.
 my $first = pop_two();
 is($node->sql("select queue_ack($first)"), 2, 'acknowledged');
 $node->kill9_everything;
 $node->start;
 is($node->sql("select queue_ack($first)"), 2, 'and again after a crash');
+is($node->sql($ack_part), 1, 'the ack of a part as well');
 
 # Before the mark: a clean shutdown checkpoints.
 my $second = pop_two();
@@ -30,6 +37,7 @@ is($node->sql("begin; insert into work values (1); select queue_ack($second); co
 $node->restart;
 is($node->sql("select queue_ack($second)"), 2, 'and again after a restart');
 is($node->sql("select queue_ack($first)"), 2, 'the older one as well');
+is($node->sql($ack_part), 1, 'and the ack of a part');
 is($node->sqlstate("begin; insert into work values (2); select queue_ack($second); commit"),
 	'QL002', 'but not with other work');
 is($node->sql('select count(*) from work'), 1, 'which did not happen');

@@ -202,6 +202,15 @@ apply_ack(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *er
 	return QC_OK;
 }
 
+static QcStatus
+apply_receipt(QcState *st, const QcApply *apply, const QcReceipt *receipt, QcError *err)
+{
+	QcOpenItem	item = {.kind = QC_OPEN_RECEIPT, .lease = receipt->lease, .partition = receipt->key,
+		.first = receipt->queue, .count = receipt->count};
+
+	return add_item(st, apply, &item, err);
+}
+
 /* The copy in the dead lane; *ref = 0: the message is dropped, or a later entry has dropped the lane (recovery). */
 static QcStatus
 add_dead(QcState *st, const QcApply *apply, const QcDead *dead, QcRef *ref, QcError *err)
@@ -752,6 +761,8 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 			return apply_lease(st, apply, effect);
 		case QC_EFFECT_ACK:
 			return apply_ack(st, apply, effect, err);
+		case QC_EFFECT_RECEIPT:
+			return apply_receipt(st, apply, &effect->u.receipt, err);
 		case QC_EFFECT_NACK:
 			return apply_nack(st, apply, effect);
 		case QC_EFFECT_DEAD:

@@ -184,6 +184,14 @@ settle_ack(QcState *st, const QcOpenItem *item)
 		qc_dirty_group(st, group);
 }
 
+/* Remember the ack of a part, after all acks of its entry.  A lease that is now acknowledged whole answers for its parts. */
+static void
+open_keep_receipt(QcState *st, const QcOpenItem *item)
+{
+	if (item->partition != 0 && qc_answer_find(st, item->lease) == NULL)
+		qc_answer_remember(st, item->partition, item->first, item->count);
+}
+
 /* A live group of the queue. */
 static QcGroup *
 live_group(QcState *st, const QcQueue *queue, uint64_t id)
@@ -411,6 +419,8 @@ qc_open_settle(QcState *st, QcOpen *open, bool committed, uint64_t lsn, int64_t 
 	{
 		if (is_group_item(QC_AT(st, QcOpenItem, ref)))
 			settle_group_item(st, QC_AT(st, QcOpenItem, ref), committed);
+		else if (committed && QC_AT(st, QcOpenItem, ref)->kind == QC_OPEN_RECEIPT)
+			open_keep_receipt(st, QC_AT(st, QcOpenItem, ref));
 	}
 	unpin(st, open, monotonic);
 	for (QcRef ref = open->items; ref != 0; ref = next)

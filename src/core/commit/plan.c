@@ -453,6 +453,7 @@ count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 			needs->nlane_items += effect->nitems;
 			needs->ntimers += effect->nitems;
 			break;
+		case QC_EFFECT_RECEIPT:
 		case QC_EFFECT_QUEUE_DROP:
 			needs->nitems++;
 			break;

@@ -61,6 +61,7 @@
  * partition_drop these partitions were empty and idle, and are removed.
  * lost			a repair has found these messages unreadable: they are gone, whoever holds them, from lanes too.
  * repair		the queue is in service again.
+ * receipt		a call has acknowledged `count` messages, a part of the lease; a repetition finds it by `key` (qc_answer.h).
  * void			seqs [first, first + count), of which the first is the entry's own, stand for entries that this server
  *				does not have and nobody was told of; nothing else stands in the entry.
  */
@@ -134,6 +135,8 @@
 		U64(queue), U64(partition) U64(first) U32(count)) \
 	EFFECT(35, REPAIR, repair, QcRepair, \
 		U64(queue), QC_NO_ITEMS) \
+	EFFECT(38, RECEIPT, receipt, QcReceipt, \
+		U64(lease) U64(queue) U64(key) U32(count), QC_NO_ITEMS) \
 	EFFECT(39, VOID, void_range, QcVoid, \
 		U64(first) U64(count), QC_NO_ITEMS)
 

@@ -5,6 +5,10 @@
 #include "core/state/acked.h"
 
 #include <assert.h>
+#include <string.h>
+#include <xxhash.h>
+
+#include "qc_frame.h"
 
 #define BYTES_PER_ANSWER	512 /* of state memory: about as many answers as leases fit */
 #define ANSWERS_MIN			1024
@@ -80,6 +84,19 @@ qc_answer_remember(QcState *st, uint64_t lease, uint64_t queue, uint32_t count)
 	};
 	*bucket = (uint32_t) (st->nanswers & (st->answers_max - 1)) + 1;
 	st->nanswers++;
+}
+
+uint64_t
+qc_answer_key(uint64_t lease, const uint8_t *ids, uint32_t nids)
+{
+	uint64_t	key = ~lease;
+
+	for (uint32_t i = 0; i < nids; i++, ids += QC_ID_SIZE)
+	{
+		if (i == 0 || memcmp(ids - QC_ID_SIZE, ids, QC_ID_SIZE) != 0)
+			key = XXH3_64bits_withSeed(ids, QC_ID_SIZE, key);
+	}
+	return key | UINT64_C(1) << 63;
 }
 
 const QcAnswer *

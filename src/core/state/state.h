@@ -446,7 +446,8 @@ typedef enum QcOpenItemKind
 	QC_OPEN_DELAY,				/* partition, first, count: of a delay lane, whose messages begin
 								 * to wait */
 	QC_OPEN_LANE_LEAVE,			/* messages of a lane, which partition names, leave it */
-	QC_OPEN_REDRIVE				/* the same, and their copies return to the same queue */
+	QC_OPEN_REDRIVE,			/* the same, and their copies return to the same queue */
+	QC_OPEN_RECEIPT				/* partition: key (no partition has such an id), first: queue id */
 } QcOpenItemKind;
 
 typedef struct QcOpenItem

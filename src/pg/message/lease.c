@@ -60,6 +60,7 @@ look(uint64 id, bool find, QlogLease *lease, char *name, uint32 max)
 	memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	lease->queue_name.len = queue->name_len;
 	lease->group = QC_AT(qlog_state, QcGroup, found->group)->id;
+	lease->taken = found->taken;
 	lease->nspots = found->nslots;
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
 		return LOOK_FOREIGN;
@@ -301,13 +302,24 @@ count_ids(Datum message_ids)
 	return distinct;
 }
 
+/* The key under which an ack with these arguments is remembered. */
+static uint64
+lease_receipt_key(uint64 id, bool by_id, Datum message_ids)
+{
+	uint32		nids = 0;
+	uint8	   *ids = by_id ? qlog_ids_sorted(message_ids, &nids) : NULL;
+
+	return qc_answer_key(id, ids, nids);
+}
+
 /*
- * The answer to an acknowledgement of a lease that is gone: when it was acknowledged whole, and is remembered, the count of
- * then (of the ids that are given, at most); otherwise 0.
+ * Answer an ack of messages that the lease does not hold.  If the same call has committed before, or the lease was
+ * acknowledged whole, this returns the count of then (at most the number of ids given), otherwise 0.
  */
 static int64
 repeated_ack(uint64 id, bool by_id, Datum message_ids)
 {
+	uint64		key = lease_receipt_key(id, by_id, message_ids);
 	const QcAnswer *answer;
 	QcQueue    *queue;
 	char		name[QLOG_NAME_MAX];
@@ -317,7 +329,9 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 	int64		count = 0;
 
 	qlog_lock_state_shared();
-	answer = qc_answer_find(qlog_state, id);
+	answer = qc_answer_find(qlog_state, key);
+	if (answer == NULL)
+		answer = qc_answer_find(qlog_state, id);
 	queue = answer == NULL ? NULL : qc_queue_by_id(qlog_state, answer->queue);
 	if (queue != NULL && queue->database == MyDatabaseId && queue->state != QC_QUEUE_DEAD)
 	{
@@ -337,17 +351,21 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 	return count;
 }
 
-/* Stage the acknowledgement of what was selected. */
+/* Stage the acknowledgement of the selected messages, with a receipt if they are only a part of the delivery. */
 static int64
-stage_ack(const QlogLease *lease)
+stage_ack(const QlogLease *lease, bool by_id, Datum message_ids)
 {
-	QcAckItem  *ranges;
 	uint32		nranges;
+	QcAckItem  *ranges = qlog_lease_ranges(lease, &nranges);
 
-	if (lease->nspots == 0)
-		return 0;
-	ranges = qlog_lease_ranges(lease, &nranges);
 	qlog_stage_ack(lease->id, lease->group, ranges, nranges);
+	if (lease->nspots < lease->taken)
+	{
+		QcReceipt	receipt = {.lease = lease->id, .queue = lease->queue.id,
+			.key = lease_receipt_key(lease->id, by_id, message_ids), .count = lease->nspots};
+
+		qlog_stage_effect(0, QC_EFFECT_RECEIPT, &receipt);
+	}
 	return lease->nspots;
 }
 
@@ -359,7 +377,8 @@ qlog_lease_ack(uint64 id, bool by_id, Datum message_ids)
 	if (!qlog_lease_look(id, by_id && !qlog_lease_remembered(id), &lease))
 		return repeated_ack(id, by_id, message_ids);
 	(void) qlog_lease_select(&lease, by_id, message_ids);
-	return stage_ack(&lease);
+	return lease.nspots == 0 ? repeated_ack(id, by_id, message_ids) :
+		stage_ack(&lease, by_id, message_ids);
 }
 
 /* QL001: the lease does not hold this message, or (NULL) any. */
@@ -384,18 +403,17 @@ int64
 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 {
 	QlogLease	lease;
-	const uint8 *missing;
+	const uint8 *missing = NULL;
+	int64		count;
 
-	if (!qlog_lease_look(id, by_id && !qlog_lease_remembered(id), &lease))
+	if (qlog_lease_look(id, by_id && !qlog_lease_remembered(id), &lease))
 	{
-		int64		count = repeated_ack(id, by_id, message_ids);
-
-		if (count == 0 || (by_id && count < count_ids(message_ids)))
-			refuse(id, NULL, who);
-		return count;
+		missing = qlog_lease_select(&lease, by_id, message_ids);
+		if (missing == NULL && lease.nspots > 0)
+			return stage_ack(&lease, by_id, message_ids);
 	}
-	missing = qlog_lease_select(&lease, by_id, message_ids);
-	if (missing != NULL || lease.nspots == 0)
+	count = repeated_ack(id, by_id, message_ids);
+	if (count == 0 || (by_id && count < count_ids(message_ids)))
 		refuse(id, missing, who);
-	return stage_ack(&lease);
+	return count;
 }

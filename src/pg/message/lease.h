@@ -19,6 +19,7 @@ typedef struct QlogLease
 	uint64		group;
 	QlogQueue	queue;
 	QlogName	queue_name;
+	uint32		taken;			/* messages that were delivered under it */
 	uint32		nspots;
 	QlogSpot   *spots;			/* its messages in the order of their delivery */
 } QlogLease;
@@ -51,7 +52,7 @@ extern QcAckItem *qlog_lease_ranges(const QlogLease *lease, uint32 *nranges);
 
 /*
  * Stage the acknowledgement of the lease, or of the messages with these ids.	 Returns how many messages are meant; when
- * the lease is gone, the count of its acknowledgement if that is remembered (nothing is staged but the duty of the
+ * it holds none of them, the count of their acknowledgement if that is remembered (nothing is staged but the duty of the
  * transaction to have no other work), otherwise 0.
  */
 extern int64 qlog_lease_ack(uint64 id, bool by_id, Datum message_ids);
