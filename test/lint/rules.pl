@@ -471,6 +471,8 @@ rule('no return or goto out of PG_TRY',
 	{
 		$sqlstate{$1} = $2 =~ tr/A-Z0-9//cdr if /^#define (ERRCODE_\w+) MAKE_SQLSTATE\(([^)]*)\)/;
 	}
+	my $ours = join '', map { text_of($_) } grep { /errcodes\.h$/ } @tracked;
+	$sqlstate{$1} = $2 =~ tr/A-Z0-9//cdr while $ours =~ /^#define (QLOG_ERRCODE_\w+)\s+MAKE_SQLSTATE\(([^)]*)\)/mg;
 	$comment{$1} .= " $2" while $sql =~ /COMMENT ON (?:FUNCTION|PROCEDURE) (\w+)\([^)]*\) IS\s*'((?:[^']|'')*)'/g;
 	push @{ $functions{ $2 // $1 } }, $1
 	  while $sql =~ /CREATE (?:FUNCTION|PROCEDURE) (\w+)\([^;]*?AS 'MODULE_PATHNAME'(?:, '(\w+)')?/gs;
@@ -480,7 +482,7 @@ rule('no return or goto out of PG_TRY',
 
 		each_line(code_of($file), sub {
 			my ($line, $number) = @_;
-			foreach my $name ($line =~ /\b(ERRCODE_\w+)/g)
+			foreach my $name ($line =~ /\b((?:QLOG_)?ERRCODE_\w+)/g)
 			{
 				my $state = $sqlstate{$name} or die "unknown $name in $file\n";
 				push @undocumented, "$file:$number: $state" unless $state eq '00000' || $table =~ /\b$state\b/;
@@ -491,7 +493,7 @@ rule('no return or goto out of PG_TRY',
 	foreach my $name (sort keys %comment)
 	{
 		push @unlisted, "$name: $_"
-		  foreach grep { $table !~ /\b$_\b/ } $comment{$name} =~ /\b((?:[02-4]\d|2[BD]|5[3-8]|22|XX)[0-9A-Z]{3})\b(?! bytes| groups)/g;
+		  foreach grep { $table !~ /\b$_\b/ } $comment{$name} =~ /\b((?:[02-4]\d|2[BD]|5[3-8]|22|QL|XX)[0-9A-Z]{3})\b(?! bytes| groups)/g;
 	}
 	rule('each SQLSTATE that is raised stands in doc/contract.md', @undocumented);
 	rule('each SQLSTATE that a function raises stands in its COMMENT', @unsaid);

@@ -34,7 +34,11 @@ is($node->sql($ack_part), 1, 'the ack of a part as well');
 # Before the mark: a clean shutdown checkpoints.
 my $second = pop_two();
 is($node->sql("begin; insert into work values (1); select queue_ack($second); commit"), 2, 'acknowledged with a row');
+my ($before, $mark) = ($node->sql('select now()'), -s $node->logfile);
 $node->restart;
+is($node->sql("select leased_until > timestamptz '$before' + '1 h' from qlog_leases"), 't', 'a restart gives a lease its whole time again');
+$node->wait_until(sub { $node->log_contains('qlog: 1 lease from before the start runs for its whole time again', $mark) },
+	'the server log to say so');
 is($node->sql("select queue_ack($second)"), 2, 'and again after a restart');
 is($node->sql("select queue_ack($first)"), 2, 'the older one as well');
 is($node->sql($ack_part), 1, 'and the ack of a part');

@@ -135,10 +135,16 @@ makes_partition(const QcPlan *plan, uint64_t partition)
 	return low < plan->nmade && plan->made[low] == partition;
 }
 
-/*
- * A queue was dropped after messages for it had been staged; or an idle partition was removed, which the caller may keep from
- * happening.
- */
+/* Has the queue been dropped?  The answer must not depend on whether its rows have been freed yet. */
+static bool
+credit_queue_dropped(QcState *st, uint64_t id)
+{
+	const QcQueue *queue = qc_queue_by_id(st, id);
+
+	return id != 0 && (queue == NULL || queue->state == QC_QUEUE_DEAD);
+}
+
+/* An idle partition was removed after messages for it had been staged, which the caller may keep from happening. */
 static QcStatus
 removed_meanwhile(QcError *err)
 {
@@ -172,9 +178,9 @@ check_appends(QcState *st, const QcPlan *plan, QcError *err)
 
 		if (queue == NULL && makes_partition(plan, plan->appends[a].partition))
 			continue;
-		if (queue == NULL)
+		if (queue == NULL && !credit_queue_dropped(st, plan->appends[a].queue))
 			return removed_meanwhile(err);
-		if (queue->state == QC_QUEUE_DEAD)
+		if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 			return qc_error_set(err, QC_NOTFOUND, "queue has been dropped");
 		if (queue->damaged)
 			return qc_error_set(err, QC_DAMAGED, "queue is out of service");

@@ -92,7 +92,7 @@ append_of(Builder *b, const QcOp *op)
 		return UINT32_MAX;
 	plan->appends[plan->nappends] = (QcPlanAppend)
 	{
-		.partition = op->partition, .log = op->log, .moved = true
+		.partition = op->partition, .log = op->log, .queue = op->queue, .moved = true
 	};
 	b->first_op[plan->nappends] = UINT32_MAX;
 	b->raw_len[plan->nappends] = 0;

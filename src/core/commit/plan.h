@@ -40,6 +40,7 @@ typedef struct QcOp
 {
 	QcOpKind	kind;
 	uint64_t	partition;		/* where the frames go */
+	uint64_t	queue;			/* of that partition, for errors; 0 = not told */
 	uint64_t	log;
 	uint32_t	count;			/* frames */
 	const uint8_t *frames;		/* encoded, concatenated */
@@ -66,6 +67,7 @@ typedef struct QcPlanAppend
 {
 	uint64_t	partition;
 	uint64_t	log;
+	uint64_t	queue;			/* as QcOp.queue */
 	uint32_t	log_index;		/* in QcPlan.logs */
 	uint32_t	count;
 	uint32_t	record;			/* first of its records */

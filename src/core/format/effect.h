@@ -61,7 +61,7 @@
  * partition_drop these partitions were empty and idle, and are removed.
  * lost			a repair has found these messages unreadable: they are gone, whoever holds them, from lanes too.
  * repair		the queue is in service again.
- * receipt		a call has acknowledged `count` messages, a part of the lease; a repetition finds it by `key` (qc_answer.h).
+ * receipt		a call has acknowledged `count` messages, a part of the lease; a repetition finds it by `key` (acked.h).
  * void			seqs [first, first + count), of which the first is the entry's own, stand for entries that this server
  *				does not have and nobody was told of; nothing else stands in the entry.
  */

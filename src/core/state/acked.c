@@ -8,7 +8,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "qc_frame.h"
+#include "core/format/frame.h"
 
 #define BYTES_PER_ANSWER	512 /* of state memory: about as many answers as leases fit */
 #define ANSWERS_MIN			1024

@@ -187,7 +187,7 @@ add_op(uint64 queue, QcOpKind kind, uint64 partition)
 						  8);
 	staged = &qlog_stage.ops[qlog_stage.nops++];
 	memset(staged, 0, sizeof(*staged));
-	staged->queue = queue;
+	staged->queue = staged->op.queue = queue;
 	staged->op.kind = kind;
 	staged->op.partition = partition;
 	return &staged->op;

@@ -310,6 +310,7 @@ pin_lease(uint64 id, const QlogDone *done, uint32 ndone)
 	uint64		wanted = 0;
 
 	if (lease == NULL || lease->pin_seq != 0 ||
+		QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
 		(lease->owner != 0 && lease->owner != (uint32) MyProcPid))
 		return false;
 	for (uint32 i = 0; i < ndone; i++)
@@ -320,7 +321,10 @@ pin_lease(uint64 id, const QlogDone *done, uint32 ndone)
 	return true;
 }
 
-/* Check and pin every lease that the transaction acknowledges from. */
+/*
+ * Check and pin every lease that the transaction acknowledges from.  If another commit has pinned one, wait for its outcome:
+ * it may fail, or answer other messages.  All pin in ascending order, so these waits cannot form a cycle.
+ */
 static void
 pin_leases(void)
 {
@@ -336,9 +340,10 @@ pin_leases(void)
 	while (at < ndone)
 	{
 		bool		lost = false;
+		bool		busy;
 
 		qlog_lock_state();
-		for (uint32 budget = PIN_BUDGET; at < ndone && budget > 0 && !lost; budget--)
+		for (uint32 budget = PIN_BUDGET; at < ndone && budget > 0; budget--)
 		{
 			uint32		end = at;
 
@@ -346,12 +351,16 @@ pin_leases(void)
 				end++;
 			leases[nleases] = done[at].lease;
 			lost = !pin_lease(leases[nleases], done + at, end - at);
-			if (!lost)
-				npinned = ++nleases;
+			if (lost)
+				break;
+			npinned = ++nleases;
 			at = end;
 		}
+		busy = lost && qlog_lease_pinned(done[at].lease);
 		qlog_unlock_state();
-		if (lost)
+		if (busy)
+			qlog_lease_await(done[at].lease);
+		else if (lost)
 			lost_lease();
 	}
 }

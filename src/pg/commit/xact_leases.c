@@ -6,12 +6,15 @@
 
 #include "miscadmin.h"
 #include "storage/ipc.h"
+#include "storage/latch.h"
 #include "utils/memutils.h"
+#include "utils/wait_event.h"
 
 #include "pg/commit/append.h"
 #include "pg/commit/arena.h"
 #include "pg/commit/blame.h"
 
+#define AWAIT_MS_MAX	50		/* between two looks at a pinned lease */
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
 #define LEASES_MAX	1024		/* of one credit, which is used up under one hold of the state lock */
 
@@ -236,4 +239,29 @@ qlog_hold_forget(void)
 	Assert(nholds == 0);
 	holds = NULL;
 	maxholds = 0;
+}
+
+bool
+qlog_lease_pinned(uint64 id)
+{
+	const QcLease *lease = qc_lease_by_id(qlog_state, id);
+
+	return lease != NULL && lease->pin_seq != 0;
+}
+
+/* This wait is rare and mostly lasts one sync, so it polls: commits need not look for anybody to wake. */
+void
+qlog_lease_await(uint64 id)
+{
+	bool		pinned = true;
+
+	for (long ms = 1; pinned; ms = Min(ms + 1, AWAIT_MS_MAX))
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		pinned = qlog_lease_pinned(id);
+		qlog_unlock_state();
+	}
 }

@@ -37,4 +37,10 @@ extern void qlog_hold_commit(void);
 /* Forget the list, whose memory goes away; everything has ended before. */
 extern void qlog_hold_forget(void);
 
+/* Is a transaction committing an answer to the lease?  State lock. */
+extern bool qlog_lease_pinned(uint64 id);
+
+/* Wait until no transaction is committing an answer to the lease.  No lock may be held; interrupts end the wait. */
+extern void qlog_lease_await(uint64 id);
+
 #endif							/* QLOG_COMMIT_XACT_LEASES_H */

@@ -3,6 +3,7 @@
  *		queue_nack, queue_release, queue_renew: answers that take effect at once, and stay when the transaction rolls back.
  *
  * Each is an entry of its own; the lease is checked again under the same hold of the state lock that reserves it.
+ * If another transaction is committing an answer to the lease, the call waits for the outcome and begins anew.
  */
 #include "postgres.h"
 
@@ -17,6 +18,7 @@
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/stage.h"
+#include "pg/commit/xact_leases.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
@@ -120,7 +122,7 @@ nack_reserve(Answer *answer, QcPlan *plan)
 	answer->nslots -= lease == NULL ? 0 : lease->nslots;
 }
 
-/* Log the answer and write it out.	 false = the lease is gone. */
+/* Log the answer and write it out.	 false = the lease is gone, or pinned. */
 static bool
 submit(Answer *answer, size_t effect_size, bool (*choose) (Answer *, QcSmallPlan *))
 {
@@ -134,14 +136,23 @@ submit(Answer *answer, size_t effect_size, bool (*choose) (Answer *, QcSmallPlan
 	if (choose(answer, small))
 		nack_reserve(answer, &small->plan);
 	seq = qlog_append_end(&small->plan);
-	if (answer->pinned)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("lease " INT64_FORMAT " is being acknowledged by another transaction",
-						(int64) answer->lease)));
 	if (seq == 0)
 		return false;
 	qlog_write(seq);
+	return true;
+}
+
+/* If the answer has failed because the lease was pinned, wait for that commit and return true: try again. */
+static bool
+nack_waited(Answer *answer)
+{
+	if (!answer->pinned)
+		return false;
+
+	/* This raises if our own transaction is committing, which would wait for itself. */
+	(void) qlog_stage_enter();
+	qlog_lease_await(answer->lease);
+	answer->pinned = false;
 	return true;
 }
 
@@ -313,7 +324,7 @@ refuse_taken_along(const Answer *answer, const QlogLease *lease)
 
 /* Give the messages back that are named, all without names.  How many; 0 = the lease is gone, or holds none of them. */
 static int64
-give_back(FunctionCallInfo fcinfo, Answer *answer)
+nack_try(FunctionCallInfo fcinfo, Answer *answer)
 {
 	bool		by_id = qlog_ids_given(fcinfo, ARG_MESSAGE_IDS);
 	QlogLease	lease;
@@ -333,6 +344,19 @@ give_back(FunctionCallInfo fcinfo, Answer *answer)
 		return answer->nslots;
 	return submit(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), choose_nack) ?
 		answer->nslots : 0;
+}
+
+/* The same, once no other transaction is committing an answer to the lease. */
+static int64
+give_back(FunctionCallInfo fcinfo, Answer *answer)
+{
+	int64		count;
+
+	do
+	{
+		count = nack_try(fcinfo, answer);
+	} while (nack_waited(answer));
+	return count;
 }
 
 /* How long what is given back waits. */
@@ -385,7 +409,10 @@ queue_renew(PG_FUNCTION_ARGS)
 	if (PG_ARGISNULL(ARG_LEASE))
 		lease_us = lease.queue.options.value[QC_OPT_LEASE];
 	answer.renew.lease_us = (uint64) lease_us;
-	if (!submit(&answer, qc_effect_size(QC_EFFECT_RENEW, &answer.renew, 0), choose_renew))
-		PG_RETURN_NULL();
+	while (!submit(&answer, qc_effect_size(QC_EFFECT_RENEW, &answer.renew, 0), choose_renew))
+	{
+		if (!nack_waited(&answer))
+			PG_RETURN_NULL();
+	}
 	PG_RETURN_TIMESTAMPTZ(qlog_timestamptz(answer.at + lease_us));
 }

@@ -369,6 +369,8 @@ rebuild_dedups(QlogWorker *worker, QcError *err)
 static void
 log_ready(const QcRecover *recover, int64 began)
 {
+	uint32		leases = qlog_state->lease_ids.count;
+
 	qlog_shared->recovery_us = (uint64) (qlog_monotonic() - began);
 	ereport(LOG,
 			(errmsg("qlog: ready after %.1f ms: " UINT64_FORMAT " entries replayed from " UINT64_FORMAT
@@ -376,6 +378,13 @@ log_ready(const QcRecover *recover, int64 began)
 					(double) qlog_shared->recovery_us / 1000.0, recover->replayed, recover->mark,
 					recover->restored, recover->voided, recover->committed, recover->aborted,
 					recover->cut_bytes)));
+	if (leases > 0)
+		ereport(LOG,
+				(errmsg_plural("qlog: %u lease from before the start runs for its whole time again",
+							   "qlog: %u leases from before the start run for their whole time again",
+							   leases, leases),
+				 errdetail("Consumers could neither answer nor renew while the server was down."),
+				 errhint("The view qlog_leases shows the leases, and queue_release() ends one at once.")));
 }
 
 /* A message must fit into half a log file (pg/commit/stage.c), whatever the other setting says. */
