@@ -83,7 +83,7 @@ SELECT queue_reject(lease_id) FROM queue_pop('dead full');
 SELECT queue_set('dead full', 'max_bytes', '10');
 SELECT queue_pause('dead full');
 SELECT queue_redrive('dead full');
-SELECT ready, dead FROM depth WHERE queue = 'dead full';
+SELECT ready, blocked, dead FROM depth WHERE queue = 'dead full';
 
 -- Removed for good.
 SELECT count(*) FROM queue_push_batch('dead purge', ARRAY['1', '2', '3']);

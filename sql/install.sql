@@ -46,4 +46,4 @@ EXCEPTION WHEN OTHERS THEN
 END $$;
 
 -- What a queue holds.
-CREATE VIEW depth AS SELECT queue, ready, leased, delayed, dead, acked FROM qlog_stat_queues;
+CREATE VIEW depth AS SELECT queue, ready, blocked, leased, delayed, dead, acked FROM qlog_stat_queues;

@@ -27,7 +27,7 @@ SELECT outcome(format('SELECT queue_nack(%s, retry_after => %L)', :lease_id, '2 
 SELECT count(*) FROM queue_push_batch('nack lane', ARRAY['1', '2', '3', '4', '5'], array_fill('lane'::text, ARRAY[5]));
 SELECT lease_id, array_agg(message_id ORDER BY "position") AS ids FROM queue_pop('nack lane', 4) GROUP BY lease_id \gset
 SELECT queue_nack(:lease_id, (:'ids'::uuid[])[3:3]);
-SELECT ready, leased FROM depth WHERE queue = 'nack lane';
+SELECT ready, blocked, leased FROM depth WHERE queue = 'nack lane';
 -- The lane is taken until the rest is answered; then it goes on where the nack was. Only the lowest is charged.
 SELECT count(*) FROM queue_pop('nack lane', 10);
 SELECT queue_ack(:lease_id);

@@ -4,7 +4,7 @@ SELECT partition, "position", attempt, payload, lease_id <> 0 AS lease, leased_u
 -- Ordered: the rest of that partition waits, the other one does not.
 SELECT partition, "position", payload FROM queue_pop('pop', 10);
 SELECT count(*) FROM queue_pop('pop', 10);
-SELECT queue, ready, leased FROM depth WHERE queue = 'pop';
+SELECT queue, ready, blocked, leased FROM depth WHERE queue = 'pop';
 SELECT count(*) AS leases, sum(messages) AS messages FROM qlog_leases WHERE queue = 'pop';
 
 -- One row at a time by default; by name of the partition.

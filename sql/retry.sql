@@ -123,7 +123,7 @@ SELECT count(*) FROM queue_push_batch('retry order', ARRAY['4', '5'], array_fill
 SELECT lease_id FROM queue_pop('retry order', 10) LIMIT 1 \gset
 SELECT queue_nack(:lease_id, retry_after => '1 h');
 SELECT count(*) FROM queue_pop('retry order', 10);
-SELECT ready, leased, delayed, dead, acked FROM depth WHERE queue = 'retry order';
+SELECT ready, blocked, leased, delayed, dead, acked FROM depth WHERE queue = 'retry order';
 
 -- dead_letters off: dropped, and counted.
 SELECT queue_create('retry drop', '{"retry_limit": 0, "dead_letters": false}');

@@ -113,7 +113,7 @@ $node->sql(
 	      begin perform consume('a'); exception when raise_exception then null; end;
 	      begin perform consume('b'); exception when raise_exception then null; end;
 	    end loop;
-	    exit when (select count(*) from done) = before and (select sum(ready) from qlog_stat_queues) = 0;
+	    exit when (select count(*) from done) = before and (select sum(ready + blocked) from qlog_stat_queues) = 0;
 	    commit;
 	  end loop;
 	end $$});
@@ -128,7 +128,7 @@ is( $node->sql(
 		q{select count(*) from (select "position" <= lag("position") over (partition by queue, partition order by seq) as back
 		from done where partition <> '') x where back}),
 	'0', 'named partitions were done in order');
-is($node->sql('select sum(ready + leased) from qlog_stat_queues'), '0', 'nothing is left in the queues');
+is($node->sql('select sum(depth) from qlog_stat_queues'), '0', 'nothing is left in the queues');
 cmp_ok($node->sql('select count(*) from done'), '>', 100, 'and it was not nothing');
 $node->stop;
 

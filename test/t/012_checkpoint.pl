@@ -17,7 +17,7 @@ $node->sql(qq{
 
 sub counts
 {
-	return $node->sql("select pushed || ' pushed, ' || ready || ' ready' from qlog_stat_queues where queue = 'q'")
+	return $node->sql("select pushed || ' pushed, ' || ready + blocked || ' ready' from qlog_stat_queues where queue = 'q'")
 	  . ', ' . $node->sql('select count(*) from qlog_leases') . ' leases';
 }
 

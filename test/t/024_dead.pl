@@ -222,10 +222,25 @@ foreach my $case ('queue-only after-reserve', 'queue-only after-fill', 'joint af
 		  from qlog_stat_queues where queue = 'back'});
 	is($ready + $dead, 100, "redrive killed: $case: none is lost, none is there twice");
 	is($ids, 100, "redrive killed: $case: they are those that were pushed");
+	is($node->sql("select pushed from qlog_stat_queues where queue = 'back'"), 100, "redrive killed: $case: each counts as pushed once");
 	is($ready % 10, 0, "redrive killed: $case: all of a transaction or nothing");
 }
 is($node->sql("select sum(n) <= (select ready from qlog_stat_queues where queue = 'back') from moved"), 't',
 	'what the table says was moved');
+
+# Sent to another queue: a letter is in exactly one of the two, on either side of the commit record.
+$node->sql("select queue_create('elsewhere')");
+foreach my $case ([ 'after-wal-insert', 0 ], [ 'commit-event-before-settle', 10 ])
+{
+	my ($point, $sent) = @$case;
+	my $dead = $node->sql("select dead from qlog_stat_queues where queue = 'back'") - $sent;
+	my $handle = $node->stop_at($point, "select queue_redrive('back', batch => 10, to_queue => 'elsewhere')");
+
+	crash();
+	eval { $handle->finish };
+	is($node->sql("select dead, pushed from qlog_stat_queues where queue in ('back', 'elsewhere') order by queue"),
+		"$dead|100\n0|$sent", "redrive to another queue killed $point: $sent letters have moved");
+}
 
 # Damaged: it becomes a letter that says so, holds up nobody behind it, and cannot be moved back.
 {

@@ -56,6 +56,8 @@ is(contents(), $contents, 'dry run: nothing has changed');
 $node->sql('create role nobody');
 is($node->sqlstate('set role nobody; select * from qlog_repair(NULL)'), '42501', 'not for everybody');
 is($node->sqlstate("select * from queue_peek('b')"), 'XX001', 'the start is still refused');
+is($node->sql(q{select state, value from qlog_stat_server, qlog_metrics where metric !~ 'worker|standby|stash'}),
+	'out of service|0', 'an exporter is told so');
 
 my $mark = -s $node->logfile;
 $rows = $node->sql('select queue, partition, first_position, messages, action from qlog_repair(NULL, false)');

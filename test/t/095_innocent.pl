@@ -143,6 +143,7 @@ is($node->sql(q{select delayed || ' ' || full_partitions from qlog_stat_queues q
 	'40 0', 'forty messages wait for a retry, and fill nothing');
 is($node->sql(q{select count(*) from queue_pop('waiting', 100)}), 10, 'others are delivered, as many as may be leased');
 is($node->sql(q{select full_partitions from qlog_stat_consumer_groups where queue = 'waiting'}), 1, 'which is seen');
+is($node->sql(q{select reason, messages from qlog_blocked_partitions where queue = 'waiting'}), 'limit|40', 'and given as the reason');
 
 $node->stop;
 done_testing();

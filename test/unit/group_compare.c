@@ -108,8 +108,10 @@ compare_glances(Compare *c, const QcGroup *group, int g)
 	for (int k = 0; k < MODEL_PARTITIONS; k++)
 	{
 		const QcPartition *p = qc_partition_by_id(c->st, group_partition_id(k));
+		QcBacklog	backlog = {0};
 
-		(void) expect(c, "messages of a partition that are ready", qc_glance_ready(c->st, group, p),
+		qc_glance_partition(c->st, group, p, &backlog);
+		(void) expect(c, "messages of a partition that are due", backlog.ready + backlog.blocked,
 					  count_ready(c->model, g, k, &first[k]));
 		if (first[k] < lowest)
 			lowest = first[k];

@@ -317,7 +317,7 @@ test_leave(void)
 		CHECK((item_at(2) == NULL) == committed);
 		expect_item(0, QC_LANE_ITEM_LIVE, 0);
 		expect_item(3, QC_LANE_ITEM_LIVE, 3);
-		CHECK_U64(qc_queue_by_id(m.st, 1)->pushed, redrive && committed ? 7 : 5);
+		CHECK_U64(qc_queue_by_id(m.st, 1)->pushed, 5);
 		machine_reload(&m);
 		CHECK_U64(objects(), committed ? 2 : 4);
 		machine_end(&m);
