@@ -202,9 +202,9 @@ test_slices(void)
 	end();
 }
 
-/* The record of a message is approached from the nearer end of the index, in bounded slices. */
+/* The record of a message is found in the middle of the index without a hint. */
 static void
-test_approach(void)
+test_locate(void)
 {
 	QcPartition *lane = NULL;
 
@@ -214,9 +214,9 @@ test_approach(void)
 	for (uint64_t position = 15; position <= 24; position += 9)
 	{
 		QcRef		hint = 0;
+		QcLocation	location;
 
-		CHECK(!qc_index_approach(m.st, lane, position, &hint, 10));
-		CHECK(qc_index_approach(m.st, lane, position, &hint, 10));
+		CHECK(qc_index_find(m.st, lane, position, &hint, &location));
 		CHECK_U64(QC_AT(m.st, QcIndexEntry, hint)->first, position);
 	}
 	end();
@@ -231,6 +231,6 @@ main(void)
 	UNIT_RUN(test_retry_ends_with_ttl);
 	UNIT_RUN(test_find_by_hash);
 	UNIT_RUN(test_slices);
-	UNIT_RUN(test_approach);
+	UNIT_RUN(test_locate);
 	return unit_end();
 }

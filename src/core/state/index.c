@@ -3,16 +3,38 @@
  *		The memory index of message records.
  *
  * Invariant: the entries of a partition are in ascending, disjoint ranges of positions, and those of a log in the
- * order in which the records stand in its files, without a hole from (index_file, index_position) on.
+ * order in which the records stand in its files, without a hole from (index_file, index_position) on.  All records of a
+ * partition are in the log of its queue, so the oldest entry of a log is also the first one of its partition.
  */
 #include "core/state/index.h"
 
 #include <assert.h>
 #include <stddef.h>
 
-#define OF_PARTITION	offsetof(QcIndexEntry, of_partition)
+#include "core/state/tree.h"
+
 #define OF_LOG			offsetof(QcIndexEntry, of_log)
 
+static int
+index_compare(const QcState *st, QcRef a, QcRef b)
+{
+	uint64_t	x = QC_AT(st, QcIndexEntry, a)->first;
+	uint64_t	y = QC_AT(st, QcIndexEntry, b)->first;
+
+	return x != y ? (x > y) - (x < y) : (a > b) - (a < b);
+}
+
+static bool
+index_before(const QcState *st, QcRef ref, uint64_t position)
+{
+	const QcIndexEntry *entry = QC_AT(st, QcIndexEntry, ref);
+
+	return entry->first + entry->count <= position;
+}
+
+static const QcTreeKind index_tree = {offsetof(QcIndexEntry, tree), index_compare, index_before};
+
+/* A new entry that is in the partition's tree and in no list yet; NULL if the budget is full. */
 static QcIndexEntry *
 make(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
 	 uint64_t file, uint64_t position, uint32_t size, bool promised)
@@ -29,7 +51,8 @@ make(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t c
 	entry->file = (uint32_t) file;
 	entry->position = (uint32_t) position;
 	entry->size = size;
-	entry->log = QC_REF(st, log);
+	qc_assert(QC_AT(st, QcQueue, partition->queue)->log == QC_REF(st, log));
+	(void) qc_tree_insert(st, &index_tree, &partition->index_tree, ref);
 	log->nindexed++;
 	return entry;
 }
@@ -42,7 +65,11 @@ qc_index_add(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, ui
 
 	if (entry == NULL)
 		return false;
-	qc_list_append(st, &partition->index, QC_REF(st, entry), OF_PARTITION);
+	if (partition->index.tail == 0)
+		partition->index.head = QC_REF(st, entry);
+	else
+		QC_AT(st, QcIndexEntry, partition->index.tail)->next = QC_REF(st, entry);
+	partition->index.tail = QC_REF(st, entry);
 	qc_list_append(st, &log->index, QC_REF(st, entry), OF_LOG);
 	return true;
 }
@@ -55,7 +82,10 @@ qc_index_add_older(QcState *st, QcLog *log, QcPartition *partition, uint64_t fir
 
 	if (entry == NULL)
 		return false;
-	qc_list_prepend(st, &partition->index, QC_REF(st, entry), OF_PARTITION);
+	entry->next = partition->index.head;
+	partition->index.head = QC_REF(st, entry);
+	if (entry->next == 0)
+		partition->index.tail = partition->index.head;
 	qc_list_prepend(st, &log->index, QC_REF(st, entry), OF_LOG);
 	return true;
 }
@@ -84,70 +114,20 @@ qc_index_message_size(const QcState *st, const QcPartition *partition, uint64_t 
 	return entry != NULL && holds(entry, position) ? entry->size / entry->count : 0;
 }
 
-static uint64_t
-distance(const QcIndexEntry *entry, uint64_t position)
-{
-	return entry->first > position ? entry->first - position : position - entry->first;
-}
-
-/* Take the other entry when it is nearer. */
+/* The entry that holds a position, or NULL.  Readers mostly go on where they were, so the tree is asked last. */
 static QcIndexEntry *
-nearer(QcIndexEntry *entry, QcIndexEntry *other, uint64_t position)
+index_search(QcState *st, const QcPartition *partition, uint64_t position, QcRef hint)
 {
-	if (other == NULL || (entry != NULL && distance(entry, position) <= distance(other, position)))
-		return entry;
-	return other;
-}
-
-/* Walk along the partition's chain to the entry that holds the position; NULL when there is none. */
-static QcIndexEntry *
-walk(QcState *st, QcIndexEntry *entry, uint64_t position)
-{
-	while (entry != NULL && entry->first > position)
-		entry = QC_AT(st, QcIndexEntry, entry->of_partition.prev);
-	while (entry != NULL && entry->first <= position && !holds(entry, position))
-		entry = QC_AT(st, QcIndexEntry, entry->of_partition.next);
-	return entry != NULL && holds(entry, position) ? entry : NULL;
-}
-
-/*
- * Begin at whatever is nearest: the hint, either end of the chain, or where the deliveries of one
- * of its cursors stand.
- */
-static QcIndexEntry *
-index_start(QcState *st, const QcPartition *partition, uint64_t position, QcRef hint)
-{
-	QcIndexEntry *head = QC_AT(st, QcIndexEntry, partition->index.head);
-	QcIndexEntry *start = valid_hint(st, partition, hint);
-	QcCursor   *cursor = QC_AT(st, QcCursor, partition->cursors);
+	const QcIndexEntry *head = QC_AT(st, QcIndexEntry, partition->index.head);
+	QcIndexEntry *entry = valid_hint(st, partition, hint);
 
 	if (head == NULL || position < head->first)
 		return NULL;
-	start = nearer(start, head, position);
-	start = nearer(start, QC_AT(st, QcIndexEntry, partition->index.tail), position);
-	if (cursor != NULL)
-		start = nearer(start, valid_hint(st, partition, cursor->hint), position);
-	return start;
-}
-
-/* The walk is over at the last entry that does not begin behind the position. */
-bool
-qc_index_approach(QcState *st, const QcPartition *partition, uint64_t position, QcRef *hint,
-				  uint32_t steps)
-{
-	QcIndexEntry *entry = index_start(st, partition, position, *hint);
-
-	for (; entry != NULL && steps > 0; steps--)
-	{
-		QcIndexEntry *next = QC_AT(st, QcIndexEntry, entry->of_partition.next);
-
-		*hint = QC_REF(st, entry);
-		if (entry->first > position)
-			entry = QC_AT(st, QcIndexEntry, entry->of_partition.prev);
-		else
-			entry = next != NULL && next->first <= position ? next : NULL;
-	}
-	return entry == NULL;
+	if (entry != NULL && !holds(entry, position))
+		entry = QC_AT(st, QcIndexEntry, entry->next);
+	if (entry == NULL || !holds(entry, position))
+		entry = QC_AT(st, QcIndexEntry, qc_tree_seek(st, &index_tree, partition->index_tree, position, NULL));
+	return entry != NULL && holds(entry, position) ? entry : NULL;
 }
 
 bool
@@ -155,7 +135,7 @@ qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hin
 			  QcLocation *location)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
-	QcIndexEntry *entry = walk(st, index_start(st, partition, position, *hint), position);
+	QcIndexEntry *entry = index_search(st, partition, position, *hint);
 
 	location->log = queue->log_id;
 	location->file = 0;
@@ -169,7 +149,6 @@ qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hin
 		return false;
 	}
 	*hint = QC_REF(st, entry);
-	location->log = QC_AT(st, QcLog, entry->log)->id;
 	location->file = entry->file;
 	location->position = entry->position;
 	location->size = entry->size;
@@ -178,13 +157,19 @@ qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hin
 	return true;
 }
 
+/* Free the first entry of a partition. */
 static void
 drop(QcState *st, QcIndexEntry *entry)
 {
 	QcRef		ref = QC_REF(st, entry);
-	QcLog	   *log = QC_AT(st, QcLog, entry->log);
+	QcPartition *partition = QC_AT(st, QcPartition, entry->partition);
+	QcLog	   *log = QC_AT(st, QcLog, QC_AT(st, QcQueue, partition->queue)->log);
 
-	qc_list_remove(st, &QC_AT(st, QcPartition, entry->partition)->index, ref, OF_PARTITION);
+	assert(partition->index.head == ref);
+	partition->index.head = entry->next;
+	if (entry->next == 0)
+		partition->index.tail = 0;
+	qc_tree_remove(st, &index_tree, &partition->index_tree, ref);
 	qc_list_remove(st, &log->index, ref, OF_LOG);
 	log->nindexed--;
 

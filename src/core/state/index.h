@@ -19,8 +19,8 @@ typedef struct QcIndexEntry
 	uint32_t	file;			/* number in the name */
 	uint32_t	position;		/* in the file */
 	uint32_t	size;			/* whole record */
-	QcRef		log;
-	QcLink		of_partition;	/* by position */
+	QcRef		next;			/* of the partition, by position */
+	QcTreeLink	tree;			/* of the partition */
 	QcLink		of_log;			/* by age */
 } QcIndexEntry;
 
@@ -48,19 +48,12 @@ extern bool qc_index_add_older(QcState *st, QcLog *log, QcPartition *partition, 
 							   uint32_t count, uint64_t file, uint64_t position, uint32_t size);
 
 /*
- * Find the record of a position.  The search begins at *hint, which may be stale or 0, when that is
- * nearer than the ends of the chain and the cursor; it is set to what was found (0 otherwise).
+ * Find the record of a position.  That takes constant time if it is the record of *hint or the next one, otherwise
+ * about log n steps.  *hint may be stale or 0; it is set to the entry that was found, or to 0.
  * false = not in memory; *location then names only the log and where to search at the most.
  */
 extern bool qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hint,
 						  QcLocation *location);
-
-/*
- * Move *hint towards the record of a position by at most `steps` entries (2 or more).  true = qc_index_find with this hint now
- * needs no long walk.  The lock may be released between two calls.
- */
-extern bool qc_index_approach(QcState *st, const QcPartition *partition, uint64_t position,
-							  QcRef *hint, uint32_t steps);
 
 /*
  * About the size of a message: its record's, shared evenly. hint as in qc_index_find, but nothing is searched: 0 = not

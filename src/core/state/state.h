@@ -255,6 +255,7 @@ typedef struct QcPartition
 	QcRef		name_next;		/* chain in (queue, name) table */
 	QcRef		id_next;
 	QcLink		of_queue;
+	QcRef		index_tree;		/* the entries of `index`, to find one */
 	uint64_t	start;			/* lowest position kept; leases from before a purge may lie below */
 	uint64_t	next;			/* position that the next message gets */
 	uint64_t	stable;			/* below it everything is settled */

@@ -13,26 +13,17 @@
 #include "core/delivery/lane.h"
 #include "core/state/index.h"
 
-#define INDEX_STEPS 1024		/* entries of the memory index per hold of the state lock */
-
-/* The index has one entry for each commit, so the way to a message can be long. */
 void
 qlog_delayed_locate(QlogSpot *spot, QcRef *hint)
 {
-	bool		near = false;
+	QcPartition *lane;
 
-	while (!near)
-	{
-		QcPartition *lane;
-
-		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state_shared();
-		lane = qc_partition_by_id(qlog_state, spot->partition);
-		near = lane == NULL || qc_index_approach(qlog_state, lane, spot->position, hint, INDEX_STEPS);
-		if (near && lane != NULL)
-			qlog_spot_note(lane, spot->position, 0, hint, spot);
-		qlog_unlock_state();
-	}
+	CHECK_FOR_INTERRUPTS();
+	qlog_lock_state_shared();
+	lane = qc_partition_by_id(qlog_state, spot->partition);
+	if (lane != NULL)
+		qlog_spot_note(lane, spot->position, 0, hint, spot);
+	qlog_unlock_state();
 }
 
 QlogDelayedWalk *

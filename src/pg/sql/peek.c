@@ -23,6 +23,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/cursor.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
@@ -229,7 +230,7 @@ note_messages(Peek *peek)
 	}
 	standing = stand(partition);
 	if (standing.cursor != NULL)
-		slot = there(&standing, standing.cursor->slots.head);
+		slot = there(&standing, QC_REF(qlog_state, qc_cursor_seek(qlog_state, standing.cursor, peek->at)));
 	while (peek->at < peek->stable && peek->nspots < Min(peek->left, MESSAGES_STEP))
 	{
 		uint64		p = qc_skip_aborted(qlog_state, partition, peek->at);
