@@ -21,8 +21,6 @@
 #define ALL			offsetof(QcQueue, all)
 #define OF_QUEUE	offsetof(QcPartition, of_queue)
 
-#define SLOTS_PER_ROW 16		/* of a cursor that is freed: so many cost as much as a row */
-
 /* Scans of groups, and sweeps of dead ones, that have come as far as this partition go on behind it. */
 static void
 move_scans(QcState *st, const QcPartition *partition, QcRef first)
@@ -35,6 +33,18 @@ move_scans(QcState *st, const QcPartition *partition, QcRef first)
 	}
 }
 
+/* Free the objects of which a partition may have any number; true if none is left. */
+static bool
+sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
+{
+	for (QcRef ref = partition->cursors; ref != 0; ref = QC_AT(st, QcCursor, ref)->next)
+	{
+		if (!qc_cursor_sweep(st, QC_AT(st, QcCursor, ref), budget))
+			return false;
+	}
+	return qc_lane_sweep(st, partition, budget) && qc_index_forget(st, partition, budget);
+}
+
 bool
 qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 {
@@ -42,7 +52,7 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	QcRef		ref = QC_REF(st, partition);
 	QcRef		next;
 
-	if (*budget == 0 || !qc_lane_sweep(st, partition, budget))
+	if (*budget == 0 || !sweep_contents(st, partition, budget))
 		return false;
 	*budget -= *budget > 0;
 	qc_partition_touch(st, partition);
@@ -56,11 +66,11 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	{
 		next = QC_AT(st, QcCursor, c)->next;
 		qc_cursor_free(st, QC_AT(st, QcCursor, c));
+		*budget -= next != 0 && *budget > 0;
 	}
 	partition->cursors = 0;
 	qc_range_free(st, partition);
 	qc_log_died(st, queue);
-	qc_index_forget(st, partition);
 	qc_table_unlink(st, &st->partition_names,
 				  qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
 				  ref, offsetof(QcPartition, name_next));
@@ -74,24 +84,24 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	return true;
 }
 
-/* Take the group's cursor out of a partition and free it; returns what that cost. */
-static uint32_t
-free_cursor(QcState *st, QcPartition *partition, const QcGroup *group)
+/* Take the group's cursor out of a partition and free it; false if the budget was not enough for its slots. */
+static bool
+sweep_cursor(QcState *st, QcPartition *partition, const QcGroup *group, uint32_t *budget)
 {
 	QcRef		of_group = QC_REF(st, group);
 	QcRef	   *at = &partition->cursors;
 	QcCursor   *cursor;
-	uint32_t	cost;
 
 	qc_partition_touch(st, partition);
 	while ((cursor = QC_AT(st, QcCursor, *at)) != NULL && cursor->group != of_group)
 		at = &cursor->next;
 	if (cursor == NULL)
-		return 1;
-	cost = 1 + cursor->nslots / SLOTS_PER_ROW;
+		return true;
+	if (!qc_cursor_sweep(st, cursor, budget))
+		return false;
 	*at = cursor->next;
 	qc_cursor_free(st, cursor);
-	return cost;
+	return true;
 }
 
 /* The group's dead letters go with it; false = an entry that adds to them is not settled. */
@@ -108,15 +118,33 @@ free_lane(QcState *st, QcGroup *group, uint32_t *budget)
 	return qc_partition_free(st, lane, budget);
 }
 
+/* Free the leases of a group that has no cursors left: a seek has emptied them.  True if none is left. */
+static bool
+sweep_leases(QcState *st, QcGroup *group, uint32_t *budget)
+{
+	for (; group->leases.head != 0 && *budget > 0; (*budget)--)
+		qc_lease_destroy(st, QC_AT(st, QcLease, group->leases.head));
+	return group->leases.head == 0;
+}
+
+/* The same for each group of a list that belongs to the queue. */
+static bool
+sweep_queue_leases(QcState *st, const QcQueue *queue, QcRef first, uint32_t *budget)
+{
+	for (QcGroup *group = QC_AT(st, QcGroup, first); group != NULL; group = QC_AT(st, QcGroup, group->next))
+	{
+		if (group->queue == QC_REF(st, queue) && !sweep_leases(st, group, budget))
+			return false;
+	}
+	return true;
+}
+
 void
 qc_group_free(QcState *st, QcGroup *group)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
-	QcRef		lease;
 
-	/* What a seek ended stays listed until its time is over. */
-	while ((lease = group->leases.head) != 0)
-		qc_lease_destroy(st, QC_AT(st, QcLease, lease));
+	assert(group->leases.head == 0);
 	group->deleted_queue_id = queue->id;
 	if (group->name != 0)
 		qc_mem_free(&st->mem, qc_mem_name_class(group->name_len), group->name);
@@ -132,14 +160,14 @@ sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
 
 	while ((partition = QC_AT(st, QcPartition, group->scan)) != NULL)
 	{
-		uint32_t	cost = free_cursor(st, partition, group);
-
+		if (!sweep_cursor(st, partition, group, budget))
+			return false;
 		group->scan = partition->of_queue.next;
-		*budget -= cost < *budget ? cost : *budget;
+		*budget -= *budget > 0;
 		if (*budget == 0)
 			return false;
 	}
-	return free_lane(st, group, budget);
+	return sweep_leases(st, group, budget) && free_lane(st, group, budget);
 }
 
 bool
@@ -243,6 +271,9 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 			at = &queue->name_next;
 			continue;
 		}
+		if (!sweep_queue_leases(st, queue, queue->groups, &budget) ||
+			!sweep_queue_leases(st, queue, st->dead_groups, &budget))
+			return true;
 		*at = queue->name_next;
 		queue_free(st, queue);
 	}

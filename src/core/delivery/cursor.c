@@ -55,17 +55,23 @@ drop_slot(QcState *st, QcCursor *cursor, QcSlot *slot)
 	(void) qc_lease_end_if_empty(st, lease);
 }
 
+bool
+qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget)
+{
+	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
+	for (; cursor->slots.head != 0 && *budget > 0; (*budget)--)
+		drop_slot(st, cursor, QC_AT(st, QcSlot, cursor->slots.head));
+	return cursor->slots.head == 0;
+}
+
 void
 qc_cursor_free(QcState *st, QcCursor *cursor)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	QcRef		ref;
 
-	qc_partition_touch(st, partition);
+	assert(cursor->slots.head == 0);
 	qc_cursor_unlist(st, cursor);
-	while ((ref = cursor->slots.head) != 0)
-		drop_slot(st, cursor, QC_AT(st, QcSlot, ref));
 	cursor->fetch = partition->id;
 	cursor->nslots = (uint32_t) group->id;
 	qc_free_row(st, QC_CLASS_CURSOR, QC_REF(st, cursor), &cursor->dirty);

@@ -28,7 +28,10 @@ extern bool qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32
 /* Positions that hold no message after all (their entry was undone): end what recovery had delivered of them. */
 extern void qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count);
 
-/* A partition or queue goes away: free the cursor with its slots (leases that become empty end). */
+/* Free up to *budget slots of a cursor that goes away, and count them off; true if none is left.  Emptied leases end. */
+extern bool qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget);
+
+/* Free a cursor that qc_cursor_sweep has just found empty. */
 extern void qc_cursor_free(QcState *st, QcCursor *cursor);
 
 #endif							/* QC_DELIVERY_CURSOR_H */

@@ -234,9 +234,10 @@ qc_index_evict_file(QcState *st, QcLog *log, uint64_t file, uint32_t n)
 	return true;
 }
 
-void
-qc_index_forget(QcState *st, QcPartition *partition)
+bool
+qc_index_forget(QcState *st, QcPartition *partition, uint32_t *budget)
 {
-	while (partition->index.head != 0)
+	for (; partition->index.head != 0 && *budget > 0; (*budget)--)
 		drop(st, QC_AT(st, QcIndexEntry, partition->index.head));
+	return partition->index.head == 0;
 }

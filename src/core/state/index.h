@@ -71,7 +71,7 @@ extern bool qc_index_evict(QcState *st, uint32_t n);
  */
 extern bool qc_index_evict_file(QcState *st, QcLog *log, uint64_t file, uint32_t n);
 
-/* Drop the entries of a partition that goes away. */
-extern void qc_index_forget(QcState *st, QcPartition *partition);
+/* Drop up to *budget entries of a partition that goes away, and count them off; true if none is left. */
+extern bool qc_index_forget(QcState *st, QcPartition *partition, uint32_t *budget);
 
 #endif							/* QC_STATE_INDEX_H */

@@ -24,7 +24,7 @@
 #define LOOK_US		50000		/* between looks at what logs are in use */
 #define LOOK_LOGS	200			/* looked at under one hold of the state lock */
 #define BUSY_LOOKS	3			/* looks in a row that have found a log grown */
-#define SWEEP_ROWS	1000		/* rows of dropped queues freed per hold of the state lock */
+#define SWEEP_ROWS	500			/* objects of dropped queues freed per hold of the state lock */
 
 bool
 qlog_upkeep_dropped(void)
