@@ -6,7 +6,11 @@
 
 #include <assert.h>
 
+#include "core/delivery/attempt.h"
+#include "core/delivery/flight.h"
+#include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
 
 size_t
 qc_order_size(const QcPlan *plan, uint32_t transactions)
@@ -50,4 +54,110 @@ qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn, Q
 	qc_effect_put_item(w, QC_EFFECT_DECISION, &item);
 	assert(!w->full);
 	return n + 1;
+}
+
+/* The unordered partition that an item purges or seeks in, or NULL. */
+static QcPartition *
+order_partition(QcState *st, const QcOpenItem *item)
+{
+	uint64_t	id = item->partition;
+	QcPartition *partition;
+
+	if (item->kind != QC_OPEN_PURGE && item->kind != QC_OPEN_SEEK)
+		return NULL;
+	if (id == 0)
+	{
+		const QcQueue *queue = qc_queue_by_id(st, item->first);
+
+		id = queue == NULL ? 0 : queue->default_partition_id;
+	}
+	partition = qc_partition_by_id(st, id);
+	return partition == NULL || qc_partition_ordered(st, partition) ? NULL : partition;
+}
+
+/*
+ * The next cursor in which the item has slots to free, or NULL; moves *ahead to it.  Cursors come and go between two holds,
+ * so they are taken in the order of their groups' ids.
+ */
+static QcCursor *
+order_next_cursor(QcState *st, const QcOpenItem *item, QcOrderAhead *ahead)
+{
+	QcPartition *partition = order_partition(st, item);
+	QcCursor   *next = NULL;
+	uint64_t	lowest = UINT64_MAX;
+
+	if (partition == NULL)
+		return NULL;
+	qc_partition_touch(st, partition);
+	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
+		 cursor = QC_AT(st, QcCursor, cursor->next))
+	{
+		uint64_t	id = QC_AT(st, QcGroup, cursor->group)->id;
+		bool		frees = item->kind == QC_OPEN_SEEK ? id == item->group && cursor->nslots > 0 :
+			cursor->nslots > cursor->nleased;
+
+		if (frees && id >= ahead->group && id < lowest)
+		{
+			next = cursor;
+			lowest = id;
+		}
+	}
+	if (next != NULL && (lowest != ahead->group || ahead->end == 0))
+		*ahead = (QcOrderAhead) {ahead->done, lowest, 0, next->fetch};
+	return next;
+}
+
+/* Look at the next slots of a cursor.  A seek frees all of them, a purge those that are not leased. */
+static void
+order_free_slots(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
+{
+	QcSlot	   *slot = qc_cursor_seek(st, cursor, ahead->position);
+
+	cursor->seeking |= seek;
+	for (; slot != NULL && budget > 0; budget--)
+	{
+		QcSlot	   *next = QC_AT(st, QcSlot, slot->of_cursor.next);
+
+		if (slot->lease == 0)
+			qc_cursor_finish(st, cursor, slot);
+		else if (seek)
+			qc_lease_drop(st, QC_AT(st, QcLease, slot->lease), slot);
+		slot = next;
+	}
+	qc_cursor_refresh(st, cursor);
+	if (slot != NULL && slot->position < ahead->end)
+		ahead->position = slot->position;
+	else
+		*ahead = (QcOrderAhead) {.done = ahead->done, .group = ahead->group + 1};
+}
+
+bool
+qc_order_ahead(QcState *st, const QcOpen *open, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget)
+{
+	QcRef		ref = ahead->done == 0 ? open->items : QC_AT(st, QcOpenItem, ahead->done)->next;
+
+	qc_assert_exclusive(st);
+	for (; ref != 0 && budget > 0; budget--)
+	{
+		const QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+		QcCursor   *cursor = order_next_cursor(st, item, ahead);
+
+		/* A few slots are left to the decision, so that a small purge or seek takes effect at one moment. */
+		if (cursor != NULL && cursor->nslots <= budget)
+			*ahead = (QcOrderAhead) {.done = ahead->done, .group = ahead->group + 1};
+		else if (cursor != NULL)
+		{
+			/* From now on a checkpoint is of use only in a history that has this commit. */
+			if (lsn > st->commit_lsn)
+				st->commit_lsn = lsn;
+			order_free_slots(st, cursor, item->kind == QC_OPEN_SEEK, ahead, budget);
+			return true;
+		}
+		else
+		{
+			*ahead = (QcOrderAhead) {.done = ref};
+			ref = item->next;
+		}
+	}
+	return ref != 0;
 }

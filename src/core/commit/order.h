@@ -26,4 +26,23 @@ extern size_t qc_order_size(const QcPlan *plan, uint32_t transactions);
 extern uint32_t qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn,
 							 QcWriter *w);
 
+/* How far qc_order_ahead has come; all zero at first. */
+typedef struct QcOrderAhead
+{
+	QcRef		done;			/* last item of the entry that is dealt with */
+	uint64_t	group;			/* for the next item, so are the groups with a lower id */
+	uint64_t	position;		/* and the slots of this group below this position */
+	uint64_t	end;			/* its fetch when its turn came; 0 = it has not come */
+} QcOrderAhead;
+
+/*
+ * Free up to `budget` of the slots that the purges and seeks of a committed entry are about to free, so that its decision is a
+ * short hold.  Returns true if there may be more.  lsn is the end of the commit record, which is flushed.  State lock.
+ *
+ * Nothing is logged.  A replay frees the same slots at the decision, and a checkpoint in between holds the open entry, which
+ * recovery then settles as committed.  Ordered partitions are left alone: a pop must not find a gap in them, and they do not
+ * gather more slots than one batch.
+ */
+extern bool qc_order_ahead(QcState *st, const QcOpen *open, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget);
+
 #endif							/* QC_COMMIT_ORDER_H */

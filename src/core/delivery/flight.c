@@ -108,7 +108,7 @@ qc_slot_unlist_dying(QcState *st, QcSlot *slot)
 void
 qc_cursor_drop_waiting(QcState *st, QcCursor *cursor)
 {
-	for (QcRef ref = cursor->slots.head; ref != 0;)
+	for (QcRef ref = cursor->slots.head; ref != 0 && cursor->nslots > cursor->nleased;)
 	{
 		QcSlot	   *slot = QC_AT(st, QcSlot, ref);
 		QcRef		next = slot->of_cursor.next;

@@ -41,7 +41,7 @@ reach_of(QcState *st, const QcPartition *partition, const QcGroup *group)
 	uint64_t	position;
 
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
-		position = cursor->fetch;
+		position = cursor->seeking ? partition->start : cursor->fetch;
 	else if (!qc_group_start(group, partition, &position))
 		position = partition->start;
 	return position < partition->stable ? position : partition->stable;

@@ -184,6 +184,7 @@ qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t posi
 		set_position(st, partition, cursor, position);
 	}
 	cursor->sought = seq;
+	cursor->seeking = 0;
 }
 
 uint32_t

@@ -337,6 +337,8 @@ typedef struct QcCursor
 	QcList		retry;			/* default partition: slots that can be taken again, FIFO */
 	QcLink		ready;			/* in the group's ready list */
 	uint32_t	is_ready;
+	uint32_t	seeking;		/* a committed seek is freeing its slots, so a message without a
+								 * slot need not be done (qc_order_ahead); never stored */
 	QcRef		hint;			/* index entry of `fetch`, may be stale: checked on use */
 	uint64_t	sought;			/* seq that set the position; deliveries before it are void */
 	QcDirty		dirty;

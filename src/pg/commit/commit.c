@@ -23,6 +23,8 @@
 
 #include "core/commit/order.h"
 
+#define AHEAD_SLOTS 500			/* freed per hold of the state lock */
+
 /* Allocate the body of the plan's WAL record, while an error is still possible. */
 static uint8 *
 commit_wal_body(const QcPlan *plan, uint64 *len)
@@ -174,6 +176,26 @@ qlog_commit_order(const QcPlan *plan)
 	return order;
 }
 
+/* Free most of the slots that a committed purge or seek frees, in short holds of the state lock.  Never raises. */
+static void
+commit_free_ahead(const QcPlan *plan)
+{
+	QcOrderAhead ahead = {0};
+
+	for (;;)
+	{
+		bool		more;
+
+		qlog_lock_state();
+		more = qc_order_ahead(qlog_state, QC_AT(qlog_state, QcOpen, plan->open), XactLastCommitEnd,
+							  &ahead, AHEAD_SLOTS);
+		qlog_unlock_state();
+		if (!more)
+			return;
+		QLOG_STOP("commit-event-between-slices");
+	}
+}
+
 /*
  * Log the decision, which settles the entry.  It is durable before the commit returns: what others commit afterwards may
  * survive a crash in the WAL alone, and recovery would settle this entry behind it.
@@ -183,6 +205,7 @@ commit_settle_in_order(QcPlan *plan, QcSmallPlan *order)
 {
 	QcWriter	w;
 
+	commit_free_ahead(plan);
 	qlog_append_resume(&order->plan);
 	w = qc_plan_small_writer(order);
 	qc_plan_small_done(order, &w, qc_order_put(qlog_state, plan, qlog_shared->timeline,
