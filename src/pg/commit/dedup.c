@@ -150,11 +150,11 @@ qlog_dedup_refuse(const QcMessage *message)
 			 errdetail("A message with this id has been pushed to the same partition within the dedup window; none of the operations was done.")));
 }
 
-/* Give all claims back.  State lock. */
+/* Give back up to CLAIMS_STEP claims that no entry has taken over.  State lock. */
 static void
 unclaim(void)
 {
-	while (nclaims > nreserved)
+	for (int n = 0; n < CLAIMS_STEP && nclaims > nreserved; n++)
 		qc_dedup_unclaim(qlog_state, claims[--nclaims]);
 }
 
@@ -292,7 +292,7 @@ qlog_dedup_end(bool reserved)
 {
 	bool		wake = nclaims > 0;
 
-	if (!reserved && nclaims > nreserved)
+	while (!reserved && nclaims > nreserved)
 	{
 		qlog_lock_state();
 		unclaim();

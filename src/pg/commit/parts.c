@@ -16,6 +16,7 @@
 #include "pg/commit/dedup.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/stage.h"
+#include "pg/shared/shmem.h"
 
 #define PARTS_FIRST 16
 
@@ -24,6 +25,7 @@ static QcRef *parts;
 static uint32 nparts;
 static uint32 maxparts;
 static QcPlan *current;			/* part that is about to be logged */
+static bool removals_apart;		/* answers and removals of letters may stand in any part */
 
 /* How much of a hold of the state lock the operation takes. */
 static uint64
@@ -38,7 +40,8 @@ weight(const QlogStaged *staged)
 		case QC_OP_DELAY:
 			return 1 + op->count + op->frames_len / QC_RECORD_RAW_TARGET;
 		default:
-			return 2;			/* a partition with its cursors */
+			/* A partition with its cursors, or a removal. */
+			return 2 + staged->removes;
 	}
 }
 
@@ -53,7 +56,44 @@ qlog_parts_first(uint32 op)
 {
 	const QlogStaged *staged = &qlog_stage.ops[op];
 
-	return !qlog_staged_messages(staged) && staged->effect != QC_EFFECT_PARTITION_CREATE;
+	return !qlog_staged_messages(staged) && staged->effect != QC_EFFECT_PARTITION_CREATE &&
+		!(removals_apart && staged->removes > 0);
+}
+
+/*
+ * Should answers and removals of letters be spread over parts?  If so, the answers to each lease are tied together, because a
+ * lease is pinned by one entry.
+ *
+ * They stay in one entry if they are few, or all for one lease.  They also stay with any change of the catalog, whose order
+ * with them matters.  And they must get through on a full disk, where joint commits may be refused.
+ */
+static bool
+parts_spread_removals(const uint32 *ops, uint32 nops)
+{
+	uint64		total = 0;
+	bool		divisible = qlog_stage.ntaken > 0;
+
+	for (uint32 i = 0; i < nops; i++)
+	{
+		const QlogStaged *staged = &qlog_stage.ops[ops[i]];
+
+		if (staged->removes > 0)
+			total += weight(staged);
+		else if (!qlog_staged_messages(staged))
+			return false;
+	}
+	if (total <= QLOG_PART_REMOVALS || pg_atomic_read_u32(&qlog_shared->confirm_short) != 0)
+		return false;
+	for (uint32 i = 0; i < qlog_stage.ndone; i++)
+	{
+		const QlogDone *done = &qlog_stage.done[i];
+
+		Assert(done->count > 0);
+		CHECK_FOR_INTERRUPTS();
+		qlog_stage.ops[done->op].tied_to = qlog_stage_last_answer(done->lease);
+		divisible = divisible || done->lease != qlog_stage.done[0].lease;
+	}
+	return divisible;
 }
 
 bool
@@ -61,6 +101,8 @@ qlog_parts_needed(const uint32 *ops, uint32 nops)
 {
 	uint64		total = 0;
 	uint64		bytes = 0;
+
+	removals_apart = parts_spread_removals(ops, nops);
 
 	/* With a rollback to a savepoint little may be left of what went to the file. */
 	if (qlog_stage.nspilled > 0)
@@ -89,24 +131,36 @@ typedef struct Part
 	bool		catalog;
 } Part;
 
-/* Take operations from *at on, as many as a part may have and one at least; their messages come into memory. */
+/*
+ * Take either removals or other operations from *at on: as many as a part may have, one at least, and all that are tied to
+ * them.  Their messages come into memory.
+ */
 static Part
-take_part(const uint32 *ops, uint32 nops, uint32 *at)
+take_part(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 {
-	Part		part = {.ops = palloc(QLOG_PART_WEIGHT * sizeof(QcOp))};
+	Size		room = QLOG_PART_WEIGHT;
+	Part		part = {.ops = palloc(room * sizeof(QcOp))};
+	uint32		tied_to = 0;
 
-	for (; *at < nops && part.nops < QLOG_PART_WEIGHT; (*at)++)
+	for (; *at < nops; (*at)++)
 	{
 		const QlogStaged *staged = &qlog_stage.ops[ops[*at]];
 
-		if (qlog_parts_first(ops[*at]))
+		if (qlog_parts_first(ops[*at]) || (staged->removes > 0) != removals)
 			continue;
-		if (part.nops > 0 && (part.weight + weight(staged) > QLOG_PART_WEIGHT ||
-							  part.bytes + bytes_of(&staged->op) > QLOG_PART_BYTES))
+		if (part.nops > 0 && ops[*at] > tied_to &&
+			(part.weight + weight(staged) > QLOG_PART_WEIGHT ||
+			 part.bytes + bytes_of(&staged->op) > QLOG_PART_BYTES))
 			break;
+		if (part.nops == room)
+		{
+			room *= 2;
+			part.ops = repalloc_huge(part.ops, room * sizeof(QcOp));
+		}
+		tied_to = Max(tied_to, staged->tied_to);
 		part.weight += weight(staged);
 		part.bytes += bytes_of(&staged->op);
-		part.catalog = part.catalog || !qlog_staged_messages(staged);
+		part.catalog = part.catalog || staged->effect == QC_EFFECT_PARTITION_CREATE;
 		part.ops[part.nops++] = qlog_stage_read(ops[*at]);
 	}
 	return part;
@@ -127,7 +181,7 @@ make_room(void)
 	maxparts *= 2;
 }
 
-/* Plan and log one part, in the current memory context. upto: number of the operation behind it. */
+/* Plan and log one part, in the current memory context. It takes the dedup ids of operations below `upto`. */
 static void
 log_part(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, uint16 flags)
 {
@@ -155,6 +209,7 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 	MemoryContext context = AllocSetContextCreate(qlog_stage_context(), "qlog part",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
+	bool		removals = removals_apart;
 	uint32		at = 0;
 
 	for (;;)
@@ -162,10 +217,17 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 		Part		part;
 
 		CHECK_FOR_INTERRUPTS();
-		part = take_part(ops, nops, &at);
+		part = take_part(ops, nops, removals, &at);
+		if (part.nops == 0 && removals)
+		{
+			/* Once more from the beginning, for the messages. */
+			removals = false;
+			at = 0;
+			continue;
+		}
 		if (part.nops == 0)
 			break;
-		log_part(&part, at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
+		log_part(&part, removals ? 0 : at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
 				 flags(xid, part.bytes, part.catalog));
 		MemoryContextReset(context);
 	}

@@ -7,6 +7,7 @@
  * becomes a joint one, whatever it has done to tables, and is logged at PRE_COMMIT in parts, one after the other:
  *
  *	 first		what must stand together: answers, dead letters, the catalog of queues and groups (xact.c)
+ *	 removals	instead of the first, if there are many and the catalog is not changed: answers, and letters that leave
  *	 others		new partitions of own queues, and messages, in the order of the calls
  *
  * Each part is an entry as any other, reserved, filled and put into the WAL before the next one is planned, so memory is
@@ -25,6 +26,7 @@
 #include "core/commit/plan.h"
 
 #define QLOG_PART_WEIGHT 1000	/* appends, records, delayed messages, new partitions */
+#define QLOG_PART_REMOVALS 4000 /* weight of answers and leaving letters that one entry may still hold */
 #define QLOG_PART_BYTES (16 * 1024 * 1024)
 
 /* Do these operations (numbers in qlog_stage) need more than one entry? */

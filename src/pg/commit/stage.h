@@ -92,6 +92,7 @@ typedef struct QlogDone
 	uint64		partition;
 	uint64		first;
 	uint32		count;
+	uint32		op;				/* number of the operation that answers them */
 } QlogDone;
 
 /* Dead letters, by their positions in a lane, that leave it. */
@@ -108,13 +109,15 @@ typedef struct QlogStaged
 	QcOp		op;
 	uint64		queue;
 	QcEffectKind effect;		/* of an effect without items, and of queue_alter */
+	uint32		removes;		/* messages that it answers, or takes out of a lane */
+	uint32		tied_to;		/* number of a later operation that must be in the same entry */
 	bool		superseded;		/* by a later queue_alter */
 	bool		alone;			/* one message with a dedup id: no other one is put behind it */
 	bool		dropped;		/* a message with this dedup id has come first */
 	QlogSpilled spilled;		/* its frames, and its hashes behind them, when it has left memory */
 } QlogStaged;
 
-/* Is it messages and nothing else? Only these go to a file, and only these may stand in any entry of the transaction. */
+/* Is it messages and nothing else? Only these go to a file. */
 static inline bool
 qlog_staged_messages(const QlogStaged *staged)
 {
@@ -145,6 +148,8 @@ typedef struct QlogStage
 	QlogDone   *done;
 	uint32		ndone;
 	uint32		maxdone;
+	uint32		nindexed;		/* so many of `done` are known to done_index */
+	struct HTAB *done_index;	/* by lease (stage_answer.c); NULL = not made yet */
 	QlogTaken  *taken;
 	uint32		ntaken;
 	uint32		maxtaken;
@@ -205,6 +210,18 @@ extern void qlog_stage_moved(const QlogTarget *target, const QcMessage *message)
 extern void qlog_stage_redrive(uint64 lane, const QcRedriveItem *ranges, uint32 nranges);
 extern void qlog_stage_purge_dead(uint64 lane, const QcPurgeDeadItem *ranges, uint32 nranges);
 
+/*
+ * Has this transaction acknowledged or rejected the position of the lease already?  This function and the next two may
+ * allocate.  They must not be called under the state lock, nor after PRE_COMMIT has sorted the answers.
+ */
+extern bool qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position);
+
+/* A position of the lease behind this one that ends with the transaction; 0 = none. */
+extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position);
+
+/* The number of the last operation that answers the lease; there must be one. */
+extern uint32 qlog_stage_last_answer(uint64 lease);
+
 /* Has this transaction taken the dead letter out of the lane already? */
 extern bool qlog_stage_is_taken(uint64 lane, uint64 position);
 
@@ -240,12 +257,6 @@ extern int64 qlog_stage_count_groups(uint64 queue);
 
 /* An id for a group of a queue that this transaction makes. */
 extern uint64 qlog_stage_next_group(uint64 queue);
-
-/* Has this transaction acknowledged or rejected the position of the lease already? */
-extern bool qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position);
-
-/* A position of the lease behind this one that ends with the transaction; 0 = none. */
-extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position);
 
 /* Open a level for the current subtransaction unless it has one; returns the leases held below it. */
 extern uint32 qlog_stage_enter(void);

@@ -6,7 +6,20 @@
  */
 #include "pg/commit/stage_int.h"
 
-/* Remember positions of a lease that end with the transaction. */
+#include "utils/hsearch.h"
+
+#define LETTERS_MAX 1000		/* that one operation takes out of a lane */
+#define INDEX_FROM 32			/* fewer answers are searched without an index */
+
+/* All answers to a lease lie at [first, end) of qlog_stage.done.  Other answers may lie there too. */
+typedef struct AnswerSpan
+{
+	uint64		lease;
+	uint32		first;
+	uint32		end;
+} AnswerSpan;
+
+/* Remember positions of a lease that end with the transaction, through the newest operation. */
 static void
 stage_add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
 {
@@ -14,8 +27,10 @@ stage_add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
 						   sizeof(QlogDone), 16);
 	qlog_stage.done[qlog_stage.ndone++] = (QlogDone)
 	{
-		lease, partition, first, count
+		lease, partition, first, count, qlog_stage.nops - 1
 	};
+	if (count > 0)
+		qlog_stage.ops[qlog_stage.nops - 1].removes += count;
 }
 
 void
@@ -50,15 +65,54 @@ qlog_stage_repeated(uint64 lease)
 	stage_add_done(lease, 0, 0, 0);
 }
 
+/* Add the newest answers to the index.  A rollback to a savepoint takes nothing out: it only leaves spans too wide. */
+static void
+stage_index_done(void)
+{
+	if (qlog_stage.done_index == NULL)
+	{
+		HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(AnswerSpan),
+			.hcxt = qlog_stage_context()};
+
+		qlog_stage.done_index = hash_create("qlog answered leases", INDEX_FROM, &control,
+											HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	}
+	for (; qlog_stage.nindexed < qlog_stage.ndone; qlog_stage.nindexed++)
+	{
+		uint32		i = qlog_stage.nindexed;
+		bool		found;
+		AnswerSpan *span = hash_search(qlog_stage.done_index, &qlog_stage.done[i].lease, HASH_ENTER, &found);
+
+		span->first = found ? Min(span->first, i) : i;
+		span->end = i + 1;
+	}
+}
+
+/* Where to look for the answers to a lease; end <= first if there are none. */
+static AnswerSpan
+stage_span(uint64 lease)
+{
+	const AnswerSpan *span;
+
+	if (qlog_stage.ndone < INDEX_FROM)
+		return (AnswerSpan) {lease, 0, qlog_stage.ndone};
+	stage_index_done();
+	span = hash_search(qlog_stage.done_index, &lease, HASH_FIND, NULL);
+	if (span == NULL)
+		return (AnswerSpan) {lease, 0, 0};
+	return (AnswerSpan) {lease, span->first, Min(span->end, qlog_stage.ndone)};
+}
+
 bool
 qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position)
 {
-	for (uint32 i = qlog_stage.ndone; i-- > 0;)
+	AnswerSpan	span = stage_span(lease);
+
+	for (uint32 i = span.end; i-- > span.first;)
 	{
 		const QlogDone *done = &qlog_stage.done[i];
 
-		if (done->lease == lease && done->partition == partition && position >= done->first &&
-			position - done->first < done->count)
+		if (position - done->first < done->count && done->lease == lease && done->partition == partition)
 			return true;
 	}
 	return false;
@@ -67,7 +121,9 @@ qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position)
 uint64
 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position)
 {
-	for (uint32 i = 0; i < qlog_stage.ndone; i++)
+	AnswerSpan	span = stage_span(lease);
+
+	for (uint32 i = span.first; i < span.end; i++)
 	{
 		const QlogDone *done = &qlog_stage.done[i];
 
@@ -75,6 +131,16 @@ qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position)
 			return done->first;
 	}
 	return 0;
+}
+
+uint32
+qlog_stage_last_answer(uint64 lease)
+{
+	uint32		i = stage_span(lease).end - 1;
+
+	while (qlog_stage.done[i].lease != lease)
+		i--;
+	return qlog_stage.done[i].op;
 }
 
 /* Remember that these letters are taken. */
@@ -89,14 +155,29 @@ stage_add_taken(uint64 lane, uint64 first, uint32 count)
 	};
 }
 
+/* Stage the removal of a range of letters, as operations that each fit into a short hold of the state lock. */
+static void
+stage_letters(QcEffectKind kind, const void *fixed, uint64 lane, uint64 first, uint32 count)
+{
+	for (uint64 at = 0; at < count; at += LETTERS_MAX)
+	{
+		uint32		n = (uint32) Min(count - at, LETTERS_MAX);
+		QcRedriveItem redrive = {.first = first + at, .count = n};
+		QcPurgeDeadItem purge = {.first = first + at, .count = n};
+
+		qlog_stage_items(0, kind, fixed, kind == QC_EFFECT_REDRIVE ? (void *) &redrive : (void *) &purge, 0, 1);
+		qlog_stage.ops[qlog_stage.nops - 1].removes = n;
+	}
+	stage_add_taken(lane, first, count);
+}
+
 void
 qlog_stage_redrive(uint64 lane, const QcRedriveItem *ranges, uint32 nranges)
 {
 	QcRedrive	redrive = {.lane = lane};
 
-	qlog_stage_items(0, QC_EFFECT_REDRIVE, &redrive, ranges, sizeof(*ranges), nranges);
 	for (uint32 i = 0; i < nranges; i++)
-		stage_add_taken(lane, ranges[i].first, ranges[i].count);
+		stage_letters(QC_EFFECT_REDRIVE, &redrive, lane, ranges[i].first, ranges[i].count);
 }
 
 void
@@ -104,9 +185,8 @@ qlog_stage_purge_dead(uint64 lane, const QcPurgeDeadItem *ranges, uint32 nranges
 {
 	QcPurgeDead purge = {.lane = lane};
 
-	qlog_stage_items(0, QC_EFFECT_PURGE_DEAD, &purge, ranges, sizeof(*ranges), nranges);
 	for (uint32 i = 0; i < nranges; i++)
-		stage_add_taken(lane, ranges[i].first, ranges[i].count);
+		stage_letters(QC_EFFECT_PURGE_DEAD, &purge, lane, ranges[i].first, ranges[i].count);
 }
 
 bool

@@ -30,7 +30,7 @@
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
 
-#define PIN_BUDGET 256			/* leases pinned per hold of the state lock */
+#define PIN_BUDGET 500			/* leases or messages per hold of the state lock; a lease is not divided */
 
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
 static QcPlan *plan;
@@ -278,7 +278,7 @@ count_held(const QcLease *lease, const QlogDone *done, uint32 ndone)
 	{
 		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, slot->cursor);
 		QlogDone	key = {lease->id, QC_AT(qlog_state, QcPartition, cursor->partition)->id,
-			slot->position, 1};
+			slot->position, 1, 0};
 		uint32		low = 0;
 		uint32		high = ndone;
 
@@ -343,8 +343,9 @@ pin_leases(void)
 		bool		busy;
 
 		qlog_lock_state();
-		for (uint32 budget = PIN_BUDGET; at < ndone && budget > 0; budget--)
+		for (uint32 messages = 0; at < ndone && messages < PIN_BUDGET;)
 		{
+			const QcLease *lease = qc_lease_by_id(qlog_state, done[at].lease);
 			uint32		end = at;
 
 			while (end < ndone && done[end].lease == done[at].lease)
@@ -354,6 +355,7 @@ pin_leases(void)
 			if (lost)
 				break;
 			npinned = ++nleases;
+			messages += lease->nslots;
 			at = end;
 		}
 		busy = lost && qlog_lease_pinned(done[at].lease);
@@ -369,17 +371,18 @@ pin_leases(void)
 static void
 unpin_leases(void)
 {
-	if (npinned == 0)
-		return;
-	qlog_lock_state();
-	for (uint32 i = 0; i < npinned; i++)
+	for (uint32 from = 0; from < npinned; from += PIN_BUDGET)
 	{
-		QcLease    *lease = qc_lease_by_id(qlog_state, leases[i]);
+		qlog_lock_state();
+		for (uint32 i = from; i < Min(npinned, from + PIN_BUDGET); i++)
+		{
+			QcLease    *lease = qc_lease_by_id(qlog_state, leases[i]);
 
-		if (lease != NULL && lease->pin_seq == QC_PIN_PROMISED)
-			qc_lease_unpin(qlog_state, lease, qlog_monotonic());
+			if (lease != NULL && lease->pin_seq == QC_PIN_PROMISED)
+				qc_lease_unpin(qlog_state, lease, qlog_monotonic());
+		}
+		qlog_unlock_state();
 	}
-	qlog_unlock_state();
 	npinned = 0;
 }
 
@@ -448,7 +451,10 @@ log_plan(const uint32 *numbers, uint32 n, uint64 xid)
 	QcError		err;
 
 	if (nops == 0)
+	{
+		pin_leases();			/* for the answers in the other parts */
 		return;
+	}
 	plan = MemoryContextAlloc(qlog_stage_context(), sizeof(QcPlan));
 	qc_error_clear(&err);
 	if (qc_plan_build(plan, ops, nops, xid, entry_flags(xid, qlog_stage.bytes, catalog_changed),
@@ -544,6 +550,8 @@ commit(void)
 static void
 rollback(void)
 {
+	/* First, while all pins are ours: an entry that is undone frees its leases for others to pin. */
+	unpin_leases();
 	if (in_parts)
 		qlog_parts_settle(false);
 	if (plan_begun)
@@ -551,7 +559,6 @@ rollback(void)
 	qlog_dedup_end(plan_begun && !in_parts && plan->seq != 0);
 	if (order != NULL)
 		qlog_append_cancel(&order->plan);
-	unpin_leases();
 	abandon_logs();
 	qlog_hold_abort(0);
 	end_transaction();

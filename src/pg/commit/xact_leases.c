@@ -17,12 +17,14 @@
 #define AWAIT_MS_MAX	50		/* between two looks at a pinned lease */
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
 #define LEASES_MAX	1024		/* of one credit, which is used up under one hold of the state lock */
+#define MESSAGES_MAX 1000		/* a credit takes no further lease once it covers so many messages */
 
 typedef struct Hold
 {
 	QcSmallPlan small;
 	uint32		max;
 	uint32		n;
+	uint32		delivered;		/* messages of all its leases when they were taken */
 	uint64	   *leases;			/* max of them */
 	uint32	   *messages;		/* held by each of them at the end */
 	uint8	   *buffer;
@@ -90,10 +92,12 @@ qlog_hold_prepare(uint32 below)
 {
 	uint32		from;
 	uint32		n = 0;
+	uint32		delivered = 0;
 	Hold	   *hold;
 
 	ending = ending_batch = false;
-	if (nholds > below && holds[nholds - 1]->n < holds[nholds - 1]->max)
+	if (nholds > below && holds[nholds - 1]->n < holds[nholds - 1]->max &&
+		holds[nholds - 1]->delivered < MESSAGES_MAX)
 		return;
 	if (holds == NULL)
 	{
@@ -107,9 +111,14 @@ qlog_hold_prepare(uint32 below)
 	}
 
 	/* A larger credit takes the place of this subtransaction's last ones, which are used up. */
-	for (from = nholds; from > below && n + holds[from - 1]->n <= LEASES_MAX / 2; from--)
+	for (from = nholds; from > below && n + holds[from - 1]->n <= LEASES_MAX / 2 &&
+		 delivered + holds[from - 1]->delivered < MESSAGES_MAX; from--)
+	{
 		n += holds[from - 1]->n;
+		delivered += holds[from - 1]->delivered;
+	}
 	hold = make_hold(Max(n * 2, LEASES_FIRST));
+	hold->delivered = delivered;
 	for (uint32 i = from; i < nholds; i++)
 	{
 		memcpy(hold->leases + hold->n, holds[i]->leases, holds[i]->n * sizeof(uint64));
@@ -122,12 +131,13 @@ qlog_hold_prepare(uint32 below)
 }
 
 void
-qlog_hold_add(uint64 lease)
+qlog_hold_add(uint64 lease, uint32 messages)
 {
 	Hold	   *hold = holds[nholds - 1];
 
 	Assert(hold->n < hold->max);
 	hold->leases[hold->n++] = lease;
+	hold->delivered += messages;
 }
 
 /* Keep only leases that exist, and note what they hold: acknowledged ones have ended. */

@@ -20,7 +20,7 @@
 extern void qlog_hold_prepare(uint32 below);
 
 /* Hold this lease: cannot fail, after qlog_hold_prepare. May be called under the state lock. */
-extern void qlog_hold_add(uint64 lease);
+extern void qlog_hold_add(uint64 lease, uint32 messages);
 
 /* Credits in use: where a subtransaction begins. */
 extern uint32 qlog_hold_count(void);

@@ -448,7 +448,7 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
 	QcPartition *partition = NULL;
 
-	qlog_hold_add(pop->lease);
+	qlog_hold_add(pop->lease, lease->nslots);
 	pop->created_at = plan->created_at;
 	pop->nspots = pop->nnames = 0;
 	for (QcSlot *slot = QC_AT(qlog_state, QcSlot, lease->slots.head); slot != NULL;
