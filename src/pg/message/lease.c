@@ -21,6 +21,7 @@
 
 #define SPOTS_FIRST		128
 #define REMEMBER_MAX	10000
+#define NAMED_MAX		SPOTS_FIRST /* messages that are looked up one by one */
 
 /* Ids of the last delivery of this session. */
 typedef struct Remembered
@@ -34,6 +35,15 @@ static uint64 remembered_lease;
 static Remembered *remembered;
 static uint32 nremembered;
 static uint32 maxremembered;
+static uint16 remembered_by_id[REMEMBER_MAX];	/* indexes into `remembered`, in the order of the ids */
+static bool remembered_sorted;	/* ... which is made at first use */
+
+/* Some messages of the remembered delivery. */
+typedef struct Named
+{
+	uint32		n;
+	uint16		indexes[NAMED_MAX]; /* into `remembered`, ascending */
+} Named;
 
 /* What a look under the state lock found. */
 typedef enum Look
@@ -44,9 +54,26 @@ typedef enum Look
 	LOOK_OK
 } Look;
 
-/* Note every message of the lease; max: room in spots; find: where their records are, too. */
+/* Note those of the named messages that the lease still holds.  State lock. */
+static void
+lease_note_named(const QcLease *found, const Named *named, QlogLease *lease)
+{
+	lease->nspots = 0;
+	for (uint32 i = 0; i < named->n; i++)
+	{
+		const Remembered *message = &remembered[named->indexes[i]];
+		QcPartition *partition = qc_partition_by_id(qlog_state, message->partition);
+		const QcSlot *slot = partition == NULL ? NULL :
+			qc_lease_slot(qlog_state, found, partition, message->position);
+
+		if (slot != NULL)
+			qlog_spot_note(partition, slot->position, slot->attempt, NULL, &lease->spots[lease->nspots++]);
+	}
+}
+
+/* Note the named messages of the lease, or (NULL) all; max: room in spots; find: where their records are, too. */
 static Look
-look(uint64 id, bool find, QlogLease *lease, char *name, uint32 max)
+look(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uint32 max)
 {
 	QcLease    *found = qc_lease_by_id(qlog_state, id);
 	QcQueue    *queue;
@@ -64,6 +91,11 @@ look(uint64 id, bool find, QlogLease *lease, char *name, uint32 max)
 	lease->nspots = found->nslots;
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
 		return LOOK_FOREIGN;
+	if (named != NULL)
+	{
+		lease_note_named(found, named, lease);
+		return LOOK_OK;
+	}
 	if (found->nslots > max)
 		return LOOK_ROOM;
 	lease->nspots = 0;
@@ -78,8 +110,9 @@ look(uint64 id, bool find, QlogLease *lease, char *name, uint32 max)
 	return LOOK_OK;
 }
 
-bool
-qlog_lease_look(uint64 id, bool read, QlogLease *lease)
+/* As qlog_lease_look, for the named messages only unless `named` is NULL. */
+static bool
+lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
 {
 	char	   *name = palloc(QLOG_NAME_MAX);
 	uint32		max = SPOTS_FIRST;
@@ -92,7 +125,7 @@ qlog_lease_look(uint64 id, bool read, QlogLease *lease)
 	{
 		lease->spots = MemoryContextAllocHuge(CurrentMemoryContext, (Size) max * sizeof(QlogSpot));
 		qlog_lock_state();
-		result = look(id, read, lease, name, max);
+		result = look(id, read, named, lease, name, max);
 		qlog_unlock_state();
 		if (result == LOOK_ROOM)
 		{
@@ -112,10 +145,17 @@ qlog_lease_look(uint64 id, bool read, QlogLease *lease)
 	return true;
 }
 
+bool
+qlog_lease_look(uint64 id, bool read, QlogLease *lease)
+{
+	return lease_look_at(id, read, NULL, lease);
+}
+
 void
 qlog_lease_remember(uint64 lease, const QlogSpot *spots, const uint8 *ids, uint32 n)
 {
 	remembered_lease = 0;
+	remembered_sorted = false;
 	if (n > REMEMBER_MAX)
 		return;
 	if (n > maxremembered)
@@ -351,6 +391,81 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 	return count;
 }
 
+static int
+lease_compare_remembered(const void *a, const void *b)
+{
+	return compare_ids(remembered[*(const uint16 *) a].id, remembered[*(const uint16 *) b].id);
+}
+
+static int
+lease_compare_indexes(const void *a, const void *b)
+{
+	return *(const uint16 *) a - *(const uint16 *) b;
+}
+
+/* Add the remembered messages with this id; redriven copies share one.  False if there is none, or no room. */
+static bool
+lease_add_named(const uint8 *id, Named *named)
+{
+	uint32		before = named->n;
+	uint32		low = 0;
+	uint32		high = nremembered;
+
+	while (low < high)
+	{
+		uint32		middle = (low + high) / 2;
+
+		if (compare_ids(remembered[remembered_by_id[middle]].id, id) < 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	for (; low < nremembered && compare_ids(remembered[remembered_by_id[low]].id, id) == 0; low++)
+	{
+		if (named->n == NAMED_MAX)
+			return false;
+		named->indexes[named->n++] = remembered_by_id[low];
+	}
+	return named->n > before;
+}
+
+/* Find the messages with these ids in the remembered delivery.  False if they are many, or an id is not among them. */
+static bool
+lease_find_named(Datum message_ids, Named *named)
+{
+	uint32		nids;
+	uint8	   *ids = qlog_ids_sorted(message_ids, &nids);
+
+	if (nids > NAMED_MAX)
+		return false;
+	if (!remembered_sorted)
+	{
+		for (uint32 i = 0; i < nremembered; i++)
+			remembered_by_id[i] = (uint16) i;
+		qsort(remembered_by_id, nremembered, sizeof(uint16), lease_compare_remembered);
+		remembered_sorted = true;
+	}
+	named->n = 0;
+	for (const uint8 *id = ids; id < ids + nids * QC_ID_SIZE; id += QC_ID_SIZE)
+	{
+		if ((id == ids || compare_ids(id - QC_ID_SIZE, id) != 0) && !lease_add_named(id, named))
+			return false;
+	}
+	qsort(named->indexes, named->n, sizeof(uint16), lease_compare_indexes);
+	return true;
+}
+
+/* Look at a lease.  A consumer that acknowledges its batch one by one must not copy the whole lease each time. */
+static bool
+lease_look_for_ack(uint64 id, bool by_id, Datum message_ids, QlogLease *lease)
+{
+	Named		named;
+	bool		known = qlog_lease_remembered(id);
+	bool		few = by_id && known && lease_find_named(message_ids, &named);
+
+	return lease_look_at(id, by_id && !known, few ? &named : NULL, lease);
+}
+
 /* Stage the acknowledgement of the selected messages, with a receipt if they are only a part of the delivery. */
 static int64
 stage_ack(const QlogLease *lease, bool by_id, Datum message_ids)
@@ -374,7 +489,7 @@ qlog_lease_ack(uint64 id, bool by_id, Datum message_ids)
 {
 	QlogLease	lease;
 
-	if (!qlog_lease_look(id, by_id && !qlog_lease_remembered(id), &lease))
+	if (!lease_look_for_ack(id, by_id, message_ids, &lease))
 		return repeated_ack(id, by_id, message_ids);
 	(void) qlog_lease_select(&lease, by_id, message_ids);
 	return lease.nspots == 0 ? repeated_ack(id, by_id, message_ids) :
@@ -406,7 +521,7 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 	const uint8 *missing = NULL;
 	int64		count;
 
-	if (qlog_lease_look(id, by_id && !qlog_lease_remembered(id), &lease))
+	if (lease_look_for_ack(id, by_id, message_ids, &lease))
 	{
 		missing = qlog_lease_select(&lease, by_id, message_ids);
 		if (missing == NULL && lease.nspots > 0)
