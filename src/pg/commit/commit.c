@@ -193,6 +193,7 @@ commit_free_ahead(const QcPlan *plan)
 		if (!more)
 			return;
 		QLOG_STOP("commit-event-between-slices");
+		qlog_yield_state();
 	}
 }
 

@@ -243,6 +243,8 @@ qlog_parts_settle(bool committed)
 		qlog_commit_abort(current);
 	for (uint32 i = 0; i < nparts; i++)
 	{
+		if (i > 0)
+			qlog_yield_state();
 		qlog_settle(parts[committed ? i : nparts - 1 - i], committed,
 					committed ? XactLastCommitEnd : 0);
 		if (committed)

@@ -364,6 +364,8 @@ pin_leases(void)
 			qlog_lease_await(done[at].lease);
 		else if (lost)
 			lost_lease();
+		if (at < ndone)
+			qlog_yield_state();
 	}
 }
 

@@ -224,6 +224,8 @@ qlog_hold_abort(uint32 from)
 	while (nholds > from)
 	{
 		end_hold(holds[nholds - 1], &end);
+		if (nholds > from + 1 && holds[nholds - 1]->delivered >= MESSAGES_MAX / 2)
+			qlog_yield_state();
 		drop_hold(holds[nholds - 1]);
 		nholds--;
 	}

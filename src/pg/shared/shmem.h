@@ -263,6 +263,16 @@ qlog_unlock_state(void)
 		qlog_release_state();
 }
 
+/*
+ * Call this between two slices of a long piece of work.  An LWLock is not fair: a process that takes it again at once is
+ * quicker than the waiters that it has just woken, and to them the slices are one long hold.  Never raises.
+ */
+static inline void
+qlog_yield_state(void)
+{
+	pg_usleep(100);
+}
+
 /* The wall clock, for who judges ages: looks whether it was set.  State lock. */
 extern int64 qlog_now_looked(void);
 

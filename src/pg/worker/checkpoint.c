@@ -52,7 +52,6 @@
 #define DIRTY_MAX		20000	/* rows from which a checkpoint is taken early */
 #define SLICE_ROWS		400		/* dumped ahead under one hold of the state lock */
 #define SLICE_BYTES		65536	/* free in the batch when slices begin */
-#define SLICE_PAUSE_US	200		/* for those who wait for the lock */
 #define COPY_ROWS		800		/* dirty rows that the consistent copy may begin with ... */
 #define PASSES_MAX		20		/* ... unless this many passes have not brought it down to them */
 #define REMOVE_MAX		256		/* logs removed per checkpoint */
@@ -140,7 +139,7 @@ dump_ahead(QcError *err)
 		{
 			if (status == QC_SHORT)
 				status = grow(batch.cap + 1, err);
-			pg_usleep(SLICE_PAUSE_US);
+			qlog_yield_state();
 		}
 		if (status == QC_END)
 			status = QC_OK;

@@ -35,6 +35,8 @@ qlog_upkeep_dropped(void)
 	more = qlog_state->dead_queues != 0 && qc_queue_sweep(qlog_state, SWEEP_ROWS);
 	more = (qlog_state->dead_groups != 0 && qc_group_sweep(qlog_state, SWEEP_ROWS)) || more;
 	qlog_unlock_state();
+	if (more)
+		qlog_yield_state();
 	return more;
 }
 
