@@ -6,8 +6,10 @@
  */
 #include "machine.h"
 
+#include "core/commit/order.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/due.h"
+#include "core/delivery/retain.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"
 
@@ -220,6 +222,36 @@ test_undone_ranges(void)
 	machine_end(&m);
 }
 
+/* A seek frees its slots in slices.  Meanwhile retention must not take their messages for finished ones. */
+static void
+test_seek_ahead(void)
+{
+	QcSeek		seek = {.mode = QC_SEEK_SET, .queue = 1, .group = QC_DEFAULT_GROUP};
+	QcSeekItem	item = {.partition = 101, .position = 5};
+	QcRetainBounds bounds = {.done_to = N};
+	QcRetainVerdict verdict;
+	QcOrderAhead ahead = {0};
+	QcOpen	   *open;
+
+	begin();
+	machine_push(&m, 1, 101, N);
+	CHECK_U64(machine_pop(&m, 1, 101, 1, N, true), N);
+	machine_op_effect(&m, QC_EFFECT_SEEK, &seek, &item, sizeof(item), 1);
+	open = machine_log(&m, 1000, false, NULL);
+	took("delivery", PER_MESSAGE * N);
+	while (qc_order_ahead(m.st, open, 4711, &ahead, 100))
+		took("a slice", PER_MESSAGE * 100);
+	CHECK(machine_slot(&m, 101, N / 2) == NULL);
+	CHECK_U64(m.st->commit_lsn, 4711);
+	CHECK(!qc_retain_judge(m.st, qc_partition_by_id(m.st, 101), &bounds, &verdict));
+	machine_settle(&m, open, true);
+	took("the decision", PER_MESSAGE * 100);
+	CHECK(qc_retain_judge(m.st, qc_partition_by_id(m.st, 101), &bounds, &verdict));
+	CHECK_U64(verdict.start, 5);
+	CHECK_U64(machine_pop(&m, 1, 101, 2, N, true), N - 5);
+	machine_end(&m);
+}
+
 int
 main(void)
 {
@@ -229,5 +261,6 @@ main(void)
 	UNIT_RUN(test_overdue);
 	UNIT_RUN(test_one_moment);
 	UNIT_RUN(test_undone_ranges);
+	UNIT_RUN(test_seek_ahead);
 	return unit_end();
 }

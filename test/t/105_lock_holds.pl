@@ -1,0 +1,203 @@
+# The longest hold of the state lock does not grow with the number of messages, leases or partitions.
+#
+# Each scene runs some work and then reads the meter of the debug build, which covers the workers too. The limits are in steps and
+# are the same at every size. CPU times are only reported.
+#
+# QLOG_HOLDS (20000; a multiple of 10000) is the number of objects. A million takes about ten minutes and 1 GB of memory.
+
+use strict;
+use warnings;
+
+use List::Util qw(max min sum);
+use QlogNode;
+use Test::More;
+use Time::HiRes qw(time);
+
+my $n = $ENV{QLOG_HOLDS} || 20_000;
+my $batch = 500;
+my $node = QlogNode->started('holds',
+	conf => [ 'qlog.state_memory = ' . (32_768 + int($n * 0.7)), 'qlog.index_memory = 128MB', 'qlog.segment_size = 256MB',
+		'qlog.checkpoint_timeout = ' . ($n / 1000), 'qlog.recovery_wait = 300s',
+		'synchronous_commit = off', 'fsync = off', 'log_statement = none' ]);
+
+# Steps of a hold that changes a slice of objects, and of one that only reads a slice.
+my $slice = 100_000;
+my $look = 10_000;
+
+$node->sql(qq{
+	create procedure fill(q text, n int, part text default null) language sql as \$\$
+		select queue_create(q, '{"retry_limit": -1, "lease": "1h"}');
+		select count(queue_push(q, i::text, part)) from generate_series(1, n) i \$\$;
+	create function take(q text, n int, batch int default $batch, grp text default null, lease interval default null)
+		returns setof bigint language sql as \$\$
+		select (select min(lease_id) from queue_pop(q, batch + 0 * i, grp, lease => lease)) from generate_series(1, n / batch) i \$\$});
+
+# Checks the holds since the previous check against a limit, and returns them. A limit below $slice does not apply to the workers,
+# which may still be busy with the previous scene.
+#
+# The checkpoint has a scene of its own. In the others its last hold depends on how much a backend changes while the checkpointer
+# waits for a processor.
+sub check_holds
+{
+	my ($name, $limit, $began) = @_;
+	my @all = $node->lock_holds;
+	my @dumps = grep { $_->{caller} =~ m{worker/checkpoint} } @all;
+	my @holds = grep { $_->{caller} !~ m{worker/checkpoint} } @all;
+	my ($slowest) = sort { $b->{cpu_us} <=> $a->{cpu_us} } @holds;
+	my @over = grep { $_->{steps} > ($_->{caller} =~ m{/worker/} ? max($limit, $slice) : $limit) } @holds;
+
+	ok($holds[0]{steps} > 0 && !@over, "$name: holds are short") or diag(map { "$_->{caller}: $_->{steps} steps\n" } @over);
+	diag(sprintf('%s: %.1f s; %d steps in %s; %d us in %s; %d of %d holds above 1 ms; checkpoint %d us',
+			$name, time - $began, $holds[0]{steps}, $holds[0]{caller}, $slowest->{cpu_us}, $slowest->{caller},
+			sum(map { $_->{slow_holds} } @holds), sum(map { $_->{holds} } @holds), max(0, map { $_->{cpu_us} } @dumps)))
+	  if $ENV{QLOG_HOLDS};
+	return @all;
+}
+
+# scene(NAME, SQL, OUTPUT, limit => STEPS, until => SQL): runs the SQL, waits until the workers have made the condition true, and
+# checks the output and the holds.
+sub scene
+{
+	my ($name, $sql, $output, %params) = @_;
+
+	# The guard logs decisions through the same functions as a backend, so let it finish first.
+	$node->poll_sql(objects('open', 0)) if ($params{limit} || $slice) < $slice;
+	$node->lock_holds;
+	my $began = time;
+	is($node->sql($sql) =~ s/^\s+|\s+$//gr, $output, $name);
+	$node->poll_sql($params{until}) if $params{until};
+	return check_holds($name, $params{limit} || $slice, $began);
+}
+
+sub stat_of { return "select $_[0] from qlog_stat_queues where queue = 'q'"; }
+sub objects { return "select objects = $_[1] from qlog_stat_memory where kind = '$_[0]'"; }
+
+# Drops all queues and waits until their objects are freed.
+sub drop_scene
+{
+	scene("drop with $_[0]", 'select bool_and(queue_drop(queue)) from qlog_queues', 't', until => objects('queue', 0));
+	return;
+}
+
+# ---- One lease of the largest size. It is delivered and answered in one hold each, at a cost per message. ----
+
+my @whole = (limit => 100 * 10_000);
+$node->sql("call fill('q', 10000, 'p')");
+scene('an ordered batch of 10000 is delivered again',
+	"select queue_nack(l) from take('q', 10000, 10000) l; select count(*), max(attempt) from queue_pop('q', 10000)", "10000\n10000|2", @whole);
+$node->sql("call fill('r', 10000)");
+scene('nack of every second id of 10000',
+	"select queue_nack(min(lease_id), array_agg(message_id)) from queue_pop('r', 10000) where position % 2 = 1", 5000, @whole);
+$node->sql("call fill('s', 10000)");
+my @acks = scene('acks one by one', "select sum(queue_ack(lease_id, array[message_id])) from queue_pop('s', 10000)", 10000, @whole);
+cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{message/lease} } @acks), '<', 200, 'an ack looks only at the message that it names');
+drop_scene('large leases');
+
+# ---- Many slots of one cursor. ----
+
+my $take = "select count(l) * $batch from take('q', $n) l";
+my $retry = "select sum(queue_nack(l, retry_after => '1h')) from take('q', $n) l";
+my $rewind = "select queue_seek('q', '', '', 0)";
+
+$node->sql("call fill('q', $n)");
+scene('seek of a partition with leased messages', "$take; $rewind;" . stat_of('ready, leased'), "$n\n\n$n|0");
+scene('seek of a group with leased messages', "$take; select queue_seek('q', '', to_position => 0)", $n, until => objects('slot', 0));
+scene('unsubscribe with leased messages',
+	"select queue_subscribe('q', 'g', 'oldest'); select count(l) * $batch from take('q', $n, grp => 'g') l; select queue_unsubscribe('q', 'g')",
+	"t\n$n\nt", until => objects('slot', 0));
+scene('rollback of pops', "begin; $take; rollback;" . stat_of('ready, leased'), "$n\n$n|0");
+$node->sql($rewind);
+scene('expiry', "select count(l) * $batch from take('q', $n, lease => '1s') l", $n, until => stat_of("expired = $n"));
+$node->sql($rewind);
+scene('acks in one transaction', "select sum(queue_ack(l)) from take('q', $n) l;" . stat_of('ready, leased'), "$n\n0|0");
+$node->sql($rewind);
+scene('nacks', $retry, $n);
+scene('peek at the last slot', "select position + 1 from queue_peek('q', '', $n - 1)", $n, limit => $look);
+scene('purge of waiting retries', "select queue_purge('q'); select count(*) from queue_pop('q', partition => '');" . objects('slot', 0), "$n\n0\nt");
+$node->sql("select count(queue_push('q', i::text)) from generate_series(1, $n) i; $take");
+scene('purge that leaves leased messages', "select queue_purge('q', '');" . stat_of('leased'), "0\n$n", limit => $look);
+drop_scene('slots');
+
+# ---- Many leases. ----
+
+$node->sql("call fill('q', $n)");
+scene('leases of one message', "select count(l) from take('q', $n, 1) l", $n);
+scene('qlog_leases', 'select count(*) from qlog_leases', $n, limit => $look);
+scene('acks of half the leases', "select sum(queue_ack(lease_id)) from (select * from qlog_leases limit $n / 2) l;" . stat_of('leased'),
+	$n / 2 . "\n" . $n / 2);
+scene('seek that empties the leases', "$rewind;" . stat_of('leased'), 0);
+drop_scene('leases');
+
+# ---- Many partitions. ----
+
+$node->sql("select queue_create('q')");
+scene('push to new partitions', "select count(queue_push('q', '1', i::text)) from generate_series(1, $n) i", $n);
+scene('views of partitions', 'select sum(ready) from qlog_stat_partitions; select lag from qlog_stat_consumer_groups', "$n\n$n");
+scene('seek and purge of partitions', "select queue_seek('q', '', to_position => 0); select queue_purge('q')", $n, until => objects('group', 1));
+drop_scene('partitions');
+
+# ---- Many dead letters. ----
+
+my $reject = "select sum(queue_reject(l)) from take('q', $n) l";
+
+$node->sql("call fill('q', $n)");
+scene('rejections in one transaction', $reject, $n);
+scene('qlog_dead_letters', 'select count(*) from qlog_dead_letters', $n, limit => $look);
+scene('redrive', "select queue_redrive('q', batch => $n);" . stat_of('ready, dead'), "$n\n$n|0");
+$node->sql($reject);
+scene('purge of dead letters', "select queue_purge_dead('q');" . stat_of('dead'), "$n\n0");
+drop_scene('an emptied lane');
+
+# ---- Many delayed messages. ----
+
+my $all_due = "select sum(ready) = $n from qlog_stat_queues";
+
+$node->sql("select queue_create('q')");
+$node->freeze('qlog checkpointer');
+scene('commit of delayed messages', "select count(queue_push('q', '1', deliver_at => now() + '1 day')) from generate_series(1, $n)", $n);
+$node->thaw;
+my $began = time;
+$node->sql('select qlog_checkpoint();' . stat_of('delayed'));
+my ($dump) = grep { $_->{caller} =~ m{worker/checkpoint} } check_holds('checkpoint of delayed messages', $slice, $began);
+cmp_ok($dump->{steps}, '<', 20_000, 'the checkpoint copies the rows in slices');
+drop_scene('delayed messages');
+
+# On a slow machine the last messages may be due when they are pushed. The checks hold all the same.
+my $soon = "now() + interval '1 s' * (1 + $n / 100000)";
+
+$node->sql("select queue_create('q' || i) from generate_series(0, 3) i");
+scene('delayed messages of four queues, due at one moment',
+	"select count(queue_push('q' || i % 4, '1', deliver_at => $soon)) from generate_series(1, $n) i", $n, until => $all_due);
+drop_scene('four queues');
+
+# Each message is a record of its own, and they fall due in a scattered order while the server is down.
+$node->sql("select queue_create('q')");
+my $wait = 2 + $n / 20_000;
+my $due = time + $wait;
+$node->sql(qq{do \$\$ begin for i in 1 .. $n loop
+	perform queue_push('q', '1', deliver_at => to_timestamp($due) + i::bigint * 7919 % $n * interval '1 us'); commit; end loop; end \$\$});
+$node->stop;
+$node->wait_until(sub { time > $due + $n / 1e6 }, 'the due times');
+$node->start;
+$began = time;
+$node->sql(stat_of('ready'));
+check_holds('start with overdue messages', $slice, $began);
+$node->poll_sql($all_due);
+check_holds('overdue messages', $slice, $began);
+drop_scene('records in the memory index');
+
+# ---- Undone ranges. PostgreSQL refuses these tables at COMMIT, after qlog has given the push its position. ----
+
+my $ranges = min($n / 50, 5000);
+
+$node->sql("select queue_create('q')");
+$node->psql('postgres', q{
+	begin; select queue_push('q', '0');
+	create temp table a(i int primary key) on commit delete rows; create temp table b(i int references a); commit;
+	select queue_push('q', '1');} x $ranges, on_error_stop => 0, stdout => \my $out, stderr => \my $err);
+scene('a seek over undone ranges', "select queue_seek('q', '', '', 2 * $ranges - 2)", '');
+scene('a pop behind undone ranges', "select position + 1 from queue_pop('q')", 2 * $ranges, limit => 250);
+
+$node->stop;
+
+done_testing();
