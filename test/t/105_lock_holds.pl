@@ -111,6 +111,9 @@ scene('expiry', "select count(l) * $batch from take('q', $n, lease => '1s') l", 
 $node->sql($rewind);
 scene('acks in one transaction', "select sum(queue_ack(l)) from take('q', $n) l;" . stat_of('ready, leased'), "$n\n0|0");
 $node->sql($rewind);
+scene('acks of a part of each lease', "select sum((select queue_ack(min(lease_id), array_agg(message_id)) from queue_pop('q', $batch + 0 * i)
+	where position % 10 > 0)) from generate_series(1, $n / $batch) i", $n * 0.9);
+$node->sql($rewind);
 scene('nacks', $retry, $n);
 scene('peek at the last slot', "select position + 1 from queue_peek('q', '', $n - 1)", $n, limit => $look);
 scene('purge of waiting retries', "select queue_purge('q'); select count(*) from queue_pop('q', partition => '');" . objects('slot', 0), "$n\n0\nt");

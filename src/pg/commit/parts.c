@@ -51,13 +51,20 @@ bytes_of(const QcOp *op)
 	return op->frames_len + (uint64) op->count * QC_HASH_SIZE + op->effect_len;
 }
 
+/* Is it an answer, the receipt that follows an answer, or a removal of letters? */
+static bool
+parts_is_removal(const QlogStaged *staged)
+{
+	return staged->removes > 0 || staged->effect == QC_EFFECT_RECEIPT;
+}
+
 bool
 qlog_parts_first(uint32 op)
 {
 	const QlogStaged *staged = &qlog_stage.ops[op];
 
 	return !qlog_staged_messages(staged) && staged->effect != QC_EFFECT_PARTITION_CREATE &&
-		!(removals_apart && staged->removes > 0);
+		!(removals_apart && parts_is_removal(staged));
 }
 
 /*
@@ -77,7 +84,7 @@ parts_spread_removals(const uint32 *ops, uint32 nops)
 	{
 		const QlogStaged *staged = &qlog_stage.ops[ops[i]];
 
-		if (staged->removes > 0)
+		if (parts_is_removal(staged))
 			total += weight(staged);
 		else if (!qlog_staged_messages(staged))
 			return false;
@@ -146,9 +153,9 @@ take_part(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 	{
 		const QlogStaged *staged = &qlog_stage.ops[ops[*at]];
 
-		if (qlog_parts_first(ops[*at]) || (staged->removes > 0) != removals)
+		if (qlog_parts_first(ops[*at]) || parts_is_removal(staged) != removals)
 			continue;
-		if (part.nops > 0 && ops[*at] > tied_to &&
+		if (part.nops > 0 && ops[*at] > tied_to && staged->effect != QC_EFFECT_RECEIPT &&
 			(part.weight + weight(staged) > QLOG_PART_WEIGHT ||
 			 part.bytes + bytes_of(&staged->op) > QLOG_PART_BYTES))
 			break;
