@@ -195,6 +195,44 @@ test_retention(void)
 	machine_end(&m);
 }
 
+/* A reader's clock may be a little behind the newest entry.  An old correction must not make that entry old. */
+static void
+test_newer_than_the_reader(void)
+{
+	int64_t		fresh;
+
+	begin();
+	m.now -= 10 * SECOND;
+	(void) pushed();
+	go_on(30 * DAY);
+	fresh = pushed();
+	CHECK_U64((uint64_t) qc_clock_told(m.st, fresh, fresh - 1), (uint64_t) (fresh - 1));
+
+	/* The same holds after a second step back, which no entry has noticed yet. */
+	m.now -= 10 * SECOND;
+	CHECK_U64((uint64_t) told(fresh), (uint64_t) m.now);
+	machine_end(&m);
+}
+
+/* A time in the future goes on ageing after a later step forward, such as the pause of a virtual machine. */
+static void
+test_ahead_then_paused(void)
+{
+	int64_t		wrong;
+	int64_t		resumed;
+
+	begin();
+	m.now += YEARS;
+	wrong = pushed();
+	m.now -= YEARS;
+	(void) pushed();
+	m.now += 100 * SECOND;
+	resumed = pushed();
+	go_on(DAY);
+	CHECK_U64((uint64_t) told(wrong), (uint64_t) resumed);
+	machine_end(&m);
+}
+
 int
 main(void)
 {
@@ -203,5 +241,7 @@ main(void)
 	UNIT_RUN(test_behind);
 	UNIT_RUN(test_set_while_down);
 	UNIT_RUN(test_retention);
+	UNIT_RUN(test_newer_than_the_reader);
+	UNIT_RUN(test_ahead_then_paused);
 	return unit_end();
 }

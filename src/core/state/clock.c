@@ -91,9 +91,14 @@ int64_t
 qc_clock_told(const QcState *st, int64_t at, int64_t now)
 {
 	const QcClock *clock = &st->clock;
+	int64_t		set_at = clock->back_at != 0 ? clock->back_at : clock->ahead_at;
 
+	/*
+	 * Only a time beyond the newest entry stems from before the clock was set.  Any other time
+	 * beyond `now` is fresh: the caller may have read the clock before that entry was made.
+	 */
 	if (at > now)
-		at = clock->back_at != 0 ? clock->back_at : now;
+		at = set_at != 0 && at > st->last_created_at ? set_at : now;
 	else if (clock->ahead_at != 0 && at >= clock->behind_from && at <= clock->behind_to)
 		at = clock->ahead_at;
 	return at < now ? at : now;
