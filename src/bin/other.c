@@ -244,7 +244,8 @@ dump_stash(Dump *dump, const DumpFile *file)
 		dump_stashed(dump, file, at, size, &stashed);
 		dump->shown++;
 	}
-	if (status == QC_VERSION)
+	if (status == QC_VERSION ||
+		(status != QC_OK && qc_stash_damage_end(file->bytes, file->len, (size_t) at, salt) != 0))
 		dump_damage(dump, &dump->total, file->path, at, 0, err.text);
 	else if (status == QC_SHORT || status == QC_DAMAGED)
 	{

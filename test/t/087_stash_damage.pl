@@ -39,6 +39,13 @@ is(substr($before, 0, 8), 'QNSTASH2', 'a stash has a salt');
 my $third = index $before, '"number" : 3';
 cmp_ok($third, '>', 0, 'the third message is in it');
 QlogNode::patch($stash, $third + 1, 'N');
+
+# Neither a damaged salt nor damage to the last record, a barrier, may look like a torn tail.
+foreach my $at (10, length($before) - 1)
+{
+	substr($before, $at, 1) ^= "\x01";
+	QlogNode::patch($stash, $at, substr($before, $at, 1));
+}
 my $mark = -s $standby->logfile;
 $standby->start;
 joint($_) foreach 6, 7;
@@ -47,11 +54,13 @@ is($standby->sql('select count(*) from t'), '7', 'replay goes on');
 $standby->stop;
 my $after = slurp_file($stash);
 substr($before, $third + 1, 1) = 'N';
-is(substr($after, 0, length $before), $before, 'nothing was cut');
+my $header = 56;
+ok(substr($after, $header, length($before) - $header) eq substr($before, $header), 'nothing was cut');
 cmp_ok(length $after, '>', length $before, 'what came later stands behind it');
 like(slurp_file($standby->logfile, $mark), qr/WARNING:.*file ".*replication\/stash" is damaged at byte (\d+)/, 'the server log tells the place');
 my ($place) = slurp_file($standby->logfile, $mark) =~ /stash" is damaged at byte (\d+)/;
 cmp_ok($place, '<', $third, 'which is the beginning of the record');
+command_checks_all([ 'qlog_dump', $stash ], 2, [qr/^damage.*at=$place\b/m], [], 'qlog_dump calls it damage');
 
 # A record that was not completed is cut all the same.
 append_to_file($stash, 'half a record');

@@ -111,6 +111,52 @@ test_stash_damaged_in_the_middle(void)
 	hand_end(&hand);
 }
 
+/* Make a salted and synced stash of one committed entry, as redo leaves it. */
+static void
+make_synced_stash(void)
+{
+	const uint64_t salt = UINT64_C(0x0123456789abcdef);
+
+	stash_fixture_begin();
+	qc_stash_put_begin(stash.bytes, salt);
+	stash.len = QC_STASH_BEGIN_SIZE;
+	put_push(3, 70, 0, 2);
+	hand_stash_entry(&stash, &hand, &entry, 1, 800);
+	qc_stash_salt(stash.bytes + QC_STASH_BEGIN_SIZE, salt);
+	qc_stash_put_field(stash.bytes + QC_STASH_SYNCED_AT, stash.len);
+	server_commits(&server, 70);
+}
+
+/* Whichever byte of a synced stash is damaged, either the entry is found or the start is refused. */
+static void
+test_stash_damaged_anywhere(void)
+{
+	for (size_t at = 0; at == 0 || at < stash.len; at++)
+	{
+		make_synced_stash();
+		stash.bytes[at] ^= '1' ^ '2';
+		if (at < QC_STASH_MAGIC_SIZE || at >= QC_STASH_BEGIN_SIZE)
+		{
+			run_refused(&hand, &server, &options, QC_DAMAGED, QC_STASH_PATH,
+						at < QC_STASH_MAGIC_SIZE ? 0 : QC_STASH_BEGIN_SIZE);
+			options.allow_gap = true;
+		}
+		if (recovers())
+		{
+			CHECK_U64(run.r.committed, at < QC_STASH_BEGIN_SIZE);
+			CHECK(run.r.stash_damaged == options.allow_gap);
+		}
+		fixture_end();
+	}
+
+	/* A copy that ends before the synced size is merely torn. */
+	make_synced_stash();
+	stash.len--;
+	if (recovers())
+		CHECK_U64(run.r.committed, 0);
+	fixture_end();
+}
+
 /* ---- restoring ---- */
 
 /* A committed entry that only the WAL has, over two logs: byte for byte where it would have been. */
@@ -427,6 +473,7 @@ main(void)
 	UNIT_RUN(test_stash_of_other_directory);
 	UNIT_RUN(test_stash_torn_anywhere);
 	UNIT_RUN(test_stash_damaged_in_the_middle);
+	UNIT_RUN(test_stash_damaged_anywhere);
 	UNIT_RUN(test_restore);
 	UNIT_RUN(test_restore_over_lost_ones);
 	UNIT_RUN(test_restore_ack_beyond_next);

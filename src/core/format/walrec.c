@@ -192,16 +192,69 @@ qc_stash_put_head(uint8_t head[QC_STASH_HEAD_SIZE], const QcStashRecord *record)
 	qc_store_u64(head + 24, stash_digest(head, record->body, record->body_len));
 }
 
+void
+qc_stash_put_field(uint8_t field[QC_STASH_FIELD_SIZE], uint64_t value)
+{
+	qc_store_u64(field, value);
+	qc_store_u64(field + 8, XXH3_64bits(field, 8));
+}
+
+/* Read a number of the header; false if its checksum is wrong. */
+static bool
+stash_get_field(const uint8_t *field, uint64_t *value)
+{
+	*value = qc_load_u64(field);
+	return qc_load_u64(field + 8) == XXH3_64bits(field, 8);
+}
+
+/* The salt is stored twice because no record can be read without it. */
+void
+qc_stash_put_begin(uint8_t begin[QC_STASH_BEGIN_SIZE], uint64_t salt)
+{
+	memcpy(begin, QC_STASH_SALTED, QC_STASH_MAGIC_SIZE);
+	qc_stash_put_field(begin + QC_STASH_MAGIC_SIZE, salt);
+	qc_stash_put_field(begin + QC_STASH_MAGIC_SIZE + QC_STASH_FIELD_SIZE, salt);
+	qc_stash_put_field(begin + QC_STASH_SYNCED_AT, 0);
+}
+
 size_t
 qc_stash_begin(const uint8_t *buf, size_t len, uint64_t *salt)
 {
+	/* Look for a salt first: one damaged byte can turn one magic into the other. */
+	if (len >= QC_STASH_BEGIN_SIZE &&
+		(stash_get_field(buf + QC_STASH_MAGIC_SIZE, salt) ||
+		 stash_get_field(buf + QC_STASH_MAGIC_SIZE + QC_STASH_FIELD_SIZE, salt)))
+		return memcmp(buf, QC_STASH_SALTED, QC_STASH_MAGIC_SIZE) == 0 ? QC_STASH_BEGIN_SIZE : 0;
 	*salt = 0;
 	if (len >= QC_STASH_MAGIC_SIZE && memcmp(buf, QC_STASH_MAGIC, QC_STASH_MAGIC_SIZE) == 0)
 		return QC_STASH_MAGIC_SIZE;
-	if (len < QC_STASH_BEGIN_SIZE || memcmp(buf, QC_STASH_SALTED, QC_STASH_MAGIC_SIZE) != 0)
-		return 0;
-	*salt = qc_load_u64(buf + QC_STASH_MAGIC_SIZE);
-	return QC_STASH_BEGIN_SIZE;
+	return 0;
+}
+
+uint64_t
+qc_stash_synced(const uint8_t *buf, size_t len)
+{
+	uint64_t	synced;
+
+	return len >= QC_STASH_BEGIN_SIZE && stash_get_field(buf + QC_STASH_SYNCED_AT, &synced) ? synced : 0;
+}
+
+size_t
+qc_stash_damage_end(const uint8_t *buf, size_t len, size_t at, uint64_t salt)
+{
+	uint64_t	synced = qc_stash_synced(buf, len);
+
+	for (size_t i = at + 1; i + QC_STASH_HEAD_SIZE <= len; i++)
+	{
+		QcStashRecord record;
+		size_t		size;
+
+		/* The cheap test comes first: a checksum at every byte would take too long. */
+		if (qc_stash_plausible(buf + i, len - i) &&
+			qc_stash_get_salted(buf + i, len - i, salt, &record, &size, NULL) == QC_OK)
+			return i;
+	}
+	return at < synced && synced <= len ? len : 0;
 }
 
 void

@@ -11,7 +11,8 @@
  *	 barrier	u16 version, u16 zero, u64 directory id, u64 epoch, u64 S
  *	 epoch		as a carried entry: the one that begins the epoch, with the epoch's first seq as its own
  *
- * Stash file: magic "QNSTASH2" and u64 salt, a random number (or "QNSTASH1", no salt), then per record: u32 body length, u32 record type, u32 timeline,
+ * Stash file: magic "QNSTASH2", a random salt twice and the synced size, each a u64 followed by its XXH3_64
+ * (or "QNSTASH1" alone), then per record: u32 body length, u32 record type, u32 timeline,
  * u32 zero, u64 end LSN, u64 XXH3_64 of the 24 bytes before and the body, XOR salt; body.  A torn tail ends it;
  * the same (type, timeline, LSN) again is a repeated redo and counts once.
  */
@@ -29,7 +30,9 @@
 #define QC_STASH_MAGIC			"QNSTASH1"
 #define QC_STASH_MAGIC_SIZE		8
 #define QC_STASH_SALTED			"QNSTASH2"
-#define QC_STASH_BEGIN_SIZE		16	/* magic and salt */
+#define QC_STASH_FIELD_SIZE		16	/* a number of the header and its checksum */
+#define QC_STASH_SYNCED_AT		(QC_STASH_MAGIC_SIZE + 2 * QC_STASH_FIELD_SIZE)
+#define QC_STASH_BEGIN_SIZE		(QC_STASH_SYNCED_AT + QC_STASH_FIELD_SIZE)
 #define QC_STASH_HEAD_SIZE		32
 
 typedef enum QcWalKind
@@ -90,8 +93,26 @@ typedef struct QcStashRecord
 	uint32_t	body_len;
 } QcStashRecord;
 
-/* Where the first record of a stash begins, and the salt of all; 0 = this is none. */
+/* Write the header of an empty stash. */
+extern void qc_stash_put_begin(uint8_t begin[QC_STASH_BEGIN_SIZE], uint64_t salt);
+
+/* Write a number of the header with its checksum. */
+extern void qc_stash_put_field(uint8_t field[QC_STASH_FIELD_SIZE], uint64_t value);
+
+/* Return the offset of the first record.  If the header is short or damaged, return 0; *salt is then a guess. */
 extern size_t qc_stash_begin(const uint8_t *buf, size_t len, uint64_t *salt);
+
+/*
+ * Return the number of bytes that the header says were synced, or 0 if it does not say.  No record below that
+ * size can be torn, unless the file is shorter: it is then a copy that was taken while the stash grew.
+ */
+extern uint64_t qc_stash_synced(const uint8_t *buf, size_t len);
+
+/*
+ * Judge the bad record at offset `at` of a whole stash.  Return 0 if it is a torn tail.  Otherwise it is damage,
+ * and the result is the offset of the next intact record, or len.
+ */
+extern size_t qc_stash_damage_end(const uint8_t *buf, size_t len, size_t at, uint64_t salt);
 
 /* Salt a head that qc_stash_put_head has written. */
 extern void qc_stash_salt(uint8_t head[QC_STASH_HEAD_SIZE], uint64_t salt);

@@ -25,23 +25,6 @@ damaged(QcStatus code, uint64_t position, const QcError *why, QcError *err)
 	return qc_error_at(err, code, QC_STASH_PATH, position, "%s", why->text);
 }
 
-/* The next intact record behind this place; 0 = there is none. */
-static size_t
-record_behind(const QcRecover *r, size_t at, uint64_t salt)
-{
-	for (size_t i = at + 1; i + QC_STASH_HEAD_SIZE <= r->stash_len; i++)
-	{
-		QcStashRecord record;
-		size_t		size;
-
-		/* cheap tests first: a checksum over the rest of the stash at every byte would never end */
-		if (qc_stash_plausible(r->stash + i, r->stash_len - i) &&
-			qc_stash_get_salted(r->stash + i, r->stash_len - i, salt, &record, &size, NULL) == QC_OK)
-			return i;
-	}
-	return 0;
-}
-
 static QcStatus
 add_entry(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 {
@@ -178,7 +161,7 @@ read_records(QcRecovery *rc, QcError *err)
 			return damaged(status, at, &why, err);
 		if (status != QC_OK)
 		{
-			size_t		next = record_behind(r, at, salt);
+			size_t		next = qc_stash_damage_end(r->stash, r->stash_len, at, salt);
 
 			if (next == 0)
 				return QC_OK;
@@ -259,8 +242,13 @@ qc_recover_read_stash(QcRecovery *rc, QcError *err)
 	if (r->stash == NULL || r->stash_len < QC_STASH_MAGIC_SIZE)
 		return qc_line_check_mark(rc, err);
 	if (qc_stash_begin(r->stash, r->stash_len, &salt) == 0)
-		return r->stash_len < QC_STASH_BEGIN_SIZE ? qc_line_check_mark(rc, err) :
-			qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, 0, "file does not begin as a stash");
+	{
+		if (r->stash_len < QC_STASH_BEGIN_SIZE)
+			return qc_line_check_mark(rc, err);
+		if (!r->allow_gap)
+			return qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, 0, "file does not begin as a stash");
+		rc->r->stash_damaged = true;
+	}
 	status = read_records(rc, err);
 	return status == QC_OK ? qc_line_check_mark(rc, err) : status;
 }

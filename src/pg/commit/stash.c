@@ -160,9 +160,26 @@ tell_damage(off_t from, off_t to)
 	ereport(WARNING,
 			(errcode(ERRCODE_DATA_CORRUPTED),
 			 errmsg("qlog: file \"%s\" is damaged at byte %lld", stash_path, (long long) from),
-			 errdetail("%lld bytes are no records, and records stand behind them. Nothing is cut, and redo goes on.",
+			 errdetail("%lld bytes cannot be read as records. Nothing is cut, and redo goes on.",
 					   (long long) (to - from)),
 			 errhint("Queues will refuse to open after the promotion of this server: make it anew from a base backup, or let \"qlog.allow_gap\" give up what is missing.")));
+}
+
+/*
+ * Record in the header that `size` bytes are on disk, so that damage to the last of them is not taken for a torn
+ * tail.  The number is a lower bound: this write needs no sync, and its failure does no harm.
+ */
+static void
+stash_note_synced(off_t size)
+{
+	uint8		field[QC_STASH_FIELD_SIZE];
+
+	/* Without a salt, the header is either absent or damaged. */
+	if (stash_salt == 0)
+		return;
+	qc_stash_put_field(field, (uint64) size);
+	if (pg_pwrite(stash_fd, field, sizeof(field), QC_STASH_SYNCED_AT) < 0)
+		elog(DEBUG1, "could not write the header of file \"%s\": %m", stash_path);
 }
 
 static bool
@@ -180,16 +197,17 @@ intact_size(off_t file_size)
 {
 	Window		w = {.cap = WINDOW_SIZE, .size = file_size};
 	off_t		size = 0;
+	off_t		synced;
 
 	w.buf = MemoryContextAllocHuge(CurrentMemoryContext, w.cap);
 	w.len = read_at(w.buf, w.cap, 0);
 	w.at = qc_stash_begin(w.buf, w.len, &stash_salt);
+	synced = (off_t) qc_stash_synced(w.buf, w.len);
 	if (w.at == 0)
 	{
 		if (w.len >= QC_STASH_BEGIN_SIZE && !is_blank(w.buf, w.len))
 		{
 			tell_damage(0, QC_STASH_BEGIN_SIZE);
-			stash_salt = qc_load_u64(w.buf + QC_STASH_MAGIC_SIZE);
 			size = file_size;
 		}
 		pfree(w.buf);
@@ -205,6 +223,18 @@ intact_size(off_t file_size)
 		if (bad >= file_size || !search(&w))
 			break;
 		tell_damage(bad, w.position + (off_t) w.at);
+	}
+	if (synced > file_size)
+	{
+		/* This copy was taken while the stash grew.  Its header must not vouch for new bytes. */
+		stash_note_synced(0);
+		if (pg_fsync(stash_fd) != 0)
+			fail("sync");
+	}
+	else if (size < synced)
+	{
+		tell_damage(size, synced);
+		size = synced;
 	}
 	pfree(w.buf);
 	return size;
@@ -248,8 +278,7 @@ begin_file(void)
 		ereport(FATAL,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("could not generate a random number")));
-	memcpy(begin, QC_STASH_SALTED, QC_STASH_MAGIC_SIZE);
-	qc_store_u64(begin + QC_STASH_MAGIC_SIZE, stash_salt);
+	qc_stash_put_begin(begin, stash_salt);
 	write_all(begin, sizeof(begin));
 }
 
@@ -316,6 +345,7 @@ qlog_stash_sync(void)
 		return;
 	if (pg_fsync(stash_fd) != 0)
 		fail("sync");
+	stash_note_synced(stash_end);
 }
 
 void
