@@ -122,7 +122,8 @@ dump_find_salt(const Dump *dump, DumpFile *file, uint64_t log, uint64_t file_id)
 		uint64_t	second;
 
 		/* Nothing else tells: what two records agree on, or all that there is. */
-		if (begin + size == file->len || qc_load_u32(file->bytes + begin + size) == 0 ||
+		if (file->len - (begin + size) < sizeof(uint32_t) ||
+			qc_load_u32(file->bytes + begin + size) == 0 ||
 			(salt_at(file, begin + size, &size, &second) && second == first))
 			file->salt = first;
 	}

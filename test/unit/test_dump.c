@@ -313,6 +313,30 @@ torn_tail(void)
 	end();
 }
 
+/* Cut bytes have no header, so their salt is guessed.  The guess must not read past their end. */
+static void
+cut_bytes_end_inside_a_length(void)
+{
+	uint8_t		record[HAND_RECORD_MAX];
+	size_t		size;
+
+	begin(QC_LAYOUT_FLAT);
+	copy_out();
+	size = hand_message(&hand, record, true, 6, 101, 4, 1);
+	qc_record_salt(record, 12345);
+	memset(record + size, 0x7f, 3);
+	for (size_t extra = 0; extra <= 3; extra++)
+	{
+		FILE	   *cut = fopen(ROOT "/bytes.cut", "wb");
+
+		CHECK_U64(fwrite(record, 1, size + extra, cut), size + extra);
+		fclose(cut);
+		(void) DUMP(ROOT "/bytes.cut");
+		CHECK_U64(occurrences(" seq=6 "), 1);
+	}
+	end();
+}
+
 static void
 damage_in_the_middle(void)
 {
@@ -816,6 +840,7 @@ main(void)
 	UNIT_RUN(both_layouts_are_found);
 	UNIT_RUN(filters);
 	UNIT_RUN(torn_tail);
+	UNIT_RUN(cut_bytes_end_inside_a_length);
 	UNIT_RUN(damage_in_the_middle);
 	UNIT_RUN(damage_before_a_later_file);
 	UNIT_RUN(missing_file);
