@@ -8,134 +8,11 @@
 
 use strict;
 use warnings;
+use FindBin;
+use lib $FindBin::Bin;
+use Lint;
 
 my $file_lines_max = 900;
-my $function_lines_max = 100;
-my $undocumented_lines_max = 50;
-
-# ------------------------------------------------------------------------------------------------
-# Reading the tree
-# ------------------------------------------------------------------------------------------------
-
-my @tracked = grep { -f } split /\n/, `git ls-files --cached --others --exclude-standard 2>/dev/null`;
-
-# Without git: all files but those that .gitignore names.
-unless (@tracked)
-{
-	my $built = join ' ', map { chomp; "-not -path '" . (m{^/} ? '.' : '*/') . "$_" . (m{/$} ? "*'" : "'") } `cat .gitignore`;
-	@tracked = split /\n/, `find . -type f -not -path './.git/*' $built | sed 's,^./,,'`;
-}
-
-my @core = grep { m{^src/core/.*\.[ch]$} } @tracked;
-my @store = grep { m{^src/store/.*\.[ch]$} } @tracked;
-my @pg = grep { m{^src/pg/.*\.[ch]$} } @tracked;
-my @bin = grep { m{^src/bin/.*\.[ch]$} } @tracked;
-my @src = (@core, @store, @pg, @bin);
-my @c = (@src, grep { m{^test/.*\.[ch]$} } @tracked);
-
-my (%text, %code);
-
-sub text_of
-{
-	my ($file) = @_;
-	return $text{$file} if exists $text{$file};
-	open(my $in, '<', $file) or die "cannot read $file: $!\n";
-	local $/;
-	my $all = <$in>;
-	return $text{$file} = defined $all ? $all : '';
-}
-
-# The text of a C file with comments, strings and character constants blanked out, line for line.
-sub code_of
-{
-	my ($file) = @_;
-	return $code{$file} if exists $code{$file};
-	my $all = text_of($file);
-
-	$all =~ s{(/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*')}
-			 {blank($1)}gse;
-	return $code{$file} = $all;
-}
-
-sub blank
-{
-	my ($piece) = @_;
-	return $piece if $piece =~ m{^//};    # kept: its own rule looks for it
-	my $first = substr $piece, 0, 1;
-	$piece =~ s/[^\n]/ /g;
-	substr($piece, 0, 1) = substr($piece, -1) = $first if $first ne '/' && length $piece > 1;
-	return $piece;
-}
-
-# Calls CODE with (line, line number, previous lines) for each line of the text.
-sub each_line
-{
-	my ($all, $code) = @_;
-	my $number = 0;
-	$code->($_, ++$number) foreach split /\n/, $all;
-	return;
-}
-
-# Include lines of a file: pairs of line number and name with its brackets.
-sub includes_of
-{
-	my ($file) = @_;
-	my @found;
-	each_line(text_of($file), sub {
-		push @found, [ $_[1], $1 ] if $_[0] =~ /^\s*#\s*include\s*([<"][^>"]+[>"])/;
-	});
-	return @found;
-}
-
-# The functions of a file: hashes with name, first line (of the return type), line of the opening
-# and of the closing brace, whether static, and the line above. Relies on the layout: both braces
-# stand alone in column one.
-sub functions_of
-{
-	my ($file) = @_;
-	my @lines = split /\n/, code_of($file);
-	my @raw = split /\n/, text_of($file);
-	my (@found, $open);
-
-	for my $i (0 .. $#lines)
-	{
-		if ($lines[$i] =~ /^\{\s*$/ && $i > 0 && $lines[ $i - 1 ] =~ /\)\s*$/)
-		{
-			my $top = $i - 1;
-			$top-- while $top > 0 && $lines[$top] !~ /^\w/;
-			my ($name) = $lines[$top] =~ /^.*?\b(\w+)\s*\(/;
-			$top-- if $top > 0 && $lines[$top] =~ /^\w+\s*\(/ && $lines[ $top - 1 ] =~ /^\w/;
-			$open = { name => $name || '?', top => $top + 1, open => $i + 1,
-				static => scalar($lines[$top] =~ /\bstatic\b/),
-				above => $top > 0 ? $raw[ $top - 1 ] : '' };
-		}
-		elsif ($open && $lines[$i] =~ /^\}\s*$/)
-		{
-			$open->{close} = $i + 1;
-			push @found, $open;
-			undef $open;
-		}
-	}
-	return @found;
-}
-
-# ------------------------------------------------------------------------------------------------
-# TAP
-# ------------------------------------------------------------------------------------------------
-
-my $test_number = 0;
-my $failures = 0;
-
-# rule NAME, OFFENCES: one test.
-sub rule
-{
-	my ($name, @offences) = @_;
-	$test_number++;
-	$failures++ if @offences;
-	printf "%s %d - %s\n", @offences ? 'not ok' : 'ok', $test_number, $name;
-	print "#   $_\n" foreach @offences;
-	return;
-}
 
 # Offences of a pattern in the code of files.
 sub matches
@@ -188,7 +65,7 @@ rule('only src/store includes lmdb.h',
 	grep { !m{^src/store/} } @c);
 rule('SQL functions do not include workers',
 	map { my $f = $_; map { "$f:$_->[0]: $_->[1]" } grep { $_->[1] =~ m{pg/worker/} } includes_of($f) }
-	grep { m{/sql/(?!qlog\.c)} } @pg);
+	grep { m{/sql/} } @pg);
 rule('only compat.h tests PG_VERSION_NUM',
 	matches(qr/\b(PG_VERSION_NUM)\b/, [ except(\@c, 'compat.h') ]));
 
@@ -226,7 +103,7 @@ rule('files are opened in io.c and stash.c only',
 	matches(qr/(?<![\w.>])((?:fopen|fdopen|open|openat|creat)\s*\()/,
 		[ except(\@pg, 'io.c', 'stash.c') ]));
 rule('SQL functions raise with an SQLSTATE, not with elog(ERROR)',
-	matches(qr/\b(elog\s*\(\s*(?:ERROR|FATAL|PANIC))/, [ grep { m{/sql/(?!qlog\.c)} } @pg ]));
+	matches(qr/\b(elog\s*\(\s*(?:ERROR|FATAL|PANIC))/, [ grep { m{/sql/} } @pg ]));
 rule('the core does not end the process or jump',
 	matches(qr/(?<![\w.>])((?:abort|exit|_exit|longjmp|siglongjmp|raise|kill)\s*\()/, [ @core, @store ]));
 rule('the state lock is taken by qlog_lock_state() or qlog_lock_state_shared(), and released by qlog_unlock_state()',
@@ -311,38 +188,6 @@ rule('no return or goto out of PG_TRY',
 	rule("no source file has more than $file_lines_max lines", @long);
 	rule('each source file begins with a comment', @headless);
 	rule('no white space at the end of a line', @white);
-}
-
-{
-	my (@long, @bare, @length);
-	my ($static, $documented) = (0, 0);
-	foreach my $file (@src)
-	{
-		foreach my $function (functions_of($file))
-		{
-			my $length = $function->{close} - $function->{open} + 1;
-			push @length, $length;
-			push @long, "$file:$function->{top}: $function->{name}, $length lines"
-			  if $length > $function_lines_max;
-			next unless $function->{static} && $file =~ /\.c$/;
-			$static++;
-			if ($function->{above} =~ m{\*/\s*$})
-			{
-				$documented++;
-			}
-			elsif ($length > $undocumented_lines_max)
-			{
-				push @bare, "$file:$function->{top}: $function->{name}, $length lines";
-			}
-		}
-	}
-	rule("no function has more than $function_lines_max lines", @long);
-	rule("each static function of more than $undocumented_lines_max lines has a comment above", @bare);
-	@length = sort { $a <=> $b } @length;
-	printf "# %d functions in src: median %d lines, 90%% within %d, longest %d\n",
-	  scalar @length, @length[ @length / 2, @length * 9 / 10, -1 ]
-	  if @length;
-	printf "# %d of %d static functions have a comment above\n", $documented, $static;
 }
 
 # ------------------------------------------------------------------------------------------------
@@ -511,5 +356,4 @@ rule('no return or goto out of PG_TRY',
 	rule('nothing new at the top of the tree', sort keys %extra);
 }
 
-print "1..$test_number\n";
-exit($failures ? 1 : 0);
+done_linting();

@@ -8,22 +8,13 @@
 
 use strict;
 use warnings;
-use File::Basename qw(dirname);
+use FindBin;
+use lib $FindBin::Bin;
+use Lint;
 
 my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc') . '-debug';
 my $library = "$build/libqlogcore.a";
 my $module = 'qlog.so';
-my ($test_number, $failures) = (0, 0);
-
-sub rule
-{
-	my ($name, @offences) = @_;
-	$test_number++;
-	$failures++ if @offences;
-	printf "%s %d - %s\n", @offences ? 'not ok' : 'ok', $test_number, $name;
-	print "#   $_\n" foreach @offences;
-	return;
-}
 
 # The symbols of each object file: object => type => [names].
 sub symbols_of
@@ -46,7 +37,7 @@ sub pattern_of
 }
 
 my (@everywhere, @for_object);
-open(my $list, '<', dirname($0) . '/symbols.allow') or die "no list of symbols: $!\n";
+open(my $list, '<', "$FindBin::Bin/symbols.allow") or die "no list of symbols: $!\n";
 while (my $line = <$list>)
 {
 	$line =~ s/#.*//;
@@ -90,5 +81,4 @@ if (-f $module)
 	rule('the module does not show the core to the server',
 		grep { /^q[cs]_/ } map { (split ' ')[0] } @shown);
 }
-print "1..$test_number\n";
-exit($failures ? 1 : 0);
+done_linting();
