@@ -5,7 +5,7 @@
 #   make demo       the tour on real input, in a private server
 #   make test       everything that is tested; make test TESTS="unit regress" or TESTS=push for a part
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
-#   make unit|fuzz|sim|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
+#   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites (root, an hour)
 #   make bench      the measurements, in a private server; make bench CASES="push joint" for a part
 #   make reference  write doc/reference.md from the COMMENTs of the extension
@@ -234,7 +234,7 @@ src/bin/qlog_dump: $(B)/src/bin/qlog_dump FORCE
 # What people type
 # ---------------------------------------------------------------------------------------------
 
-stages := unit fuzz sim spin clang lint regress isolation layouts tap valgrind
+stages := unit fuzz sim sanitized spin clang lint regress isolation layouts tap valgrind
 run_tests := MAKE='$(MAKE)' CC='$(CC)' PG_CONFIG='$(PG_CONFIG)' REGRESS='$(REGRESS)' \
 	VALGRIND_REGRESS='$(VALGRIND_REGRESS)' LAYOUT_REGRESS='$(LAYOUT_REGRESS)' LAYOUT='$(LAYOUT)' test/run
 
