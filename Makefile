@@ -63,7 +63,7 @@ PGXS := $(wildcard $(shell $(PG_CONFIG) --pgxs 2>/dev/null))
 core_src := $(wildcard src/core/*/*.c src/store/*.c)
 pg_src := $(wildcard src/pg/*/*.c)
 bin_src := $(wildcard src/bin/*.c)
-test_src := $(wildcard test/lib/*.c test/unit/*.c test/fuzz/*.c test/sim/*.c)
+test_src := $(wildcard test/lib/*.c test/unit/*.c test/unit/support/*.c test/fuzz/*.c test/sim/*.c)
 
 # A test program is a source file with a main(); the other ones are helpers of all of them.
 has_main := ^(int[[:space:]]+)?main[(]
@@ -95,7 +95,7 @@ ifdef debug
 core_opt += -DQLOG_DEBUG
 endif
 core_flags := -std=c11 $(core_opt) -fPIC -fno-omit-frame-pointer $(warnings) $(COPT)
-test_flags := $(core_flags) $(addprefix -I,src test/lib test/unit test/fuzz test/sim)
+test_flags := $(core_flags) $(addprefix -I,src test/lib test/unit/support test/fuzz test/sim)
 
 SHLIB_LINK += $(core_lib) $(core_libs) -Wl,--exclude-libs,$(notdir $(core_lib))
 

@@ -80,7 +80,7 @@ report_gap(const LogFiles *files, DumpStats *stats, uint64_t first, uint64_t end
 	char		path[QC_PATH_MAX];
 
 	qc_path_file(path, files->layout, files->log, first, "qlog");
-	if (files->dump->floor == 0)
+	if (files->dump->low_water == 0)
 		dump_damage(files->dump, stats, path, UINT64_MAX, 0, "log file is missing");
 	else if (dump_shows_lines(files->dump))
 	{
@@ -295,10 +295,10 @@ dump_directory(Dump *dump)
 
 	dump->directory_id = directory_id(dump);
 
-	if (qc_dir_read_floor(dump->io, &dump->floor, &err) != QC_OK)
+	if (qc_dir_read_low_water(dump->io, &dump->low_water, &err) != QC_OK)
 	{
 		dump_damage(dump, &dump->total, "FLOOR", UINT64_MAX, 0, err.text);
-		dump->floor = UINT64_MAX;
+		dump->low_water = UINT64_MAX;
 	}
 	if (dump->options.queue != NULL && !find_queue(dump, &partitions))
 		dump->failed = true;

@@ -26,8 +26,8 @@ print_kinds(DumpRow *row, const DumpRows *rows)
 		{QC_ROW_PARTITION, "partitions"},
 		{QC_ROW_LEASE, "leases"},
 		{QC_ROW_CURSOR, "cursors"},
-		{QC_ROW_OPEN, "open_entries"},
-		{QC_ROW_LANE_ITEM, "lane_messages"}
+		{QC_ROW_UNSETTLED, "open_entries"},
+		{QC_ROW_SIDE_ITEM, "lane_messages"}
 	};
 
 	dump_row_u64(row, "seq", rows->seq);

@@ -312,12 +312,12 @@ run_recovery(SimServer *server)
 	size_t		stash_max = stash_size(p);
 	uint8_t    *stash = sim_alloc(stash_max + 1);
 	size_t		stash_len = 0;
-	uint64_t	floor = 0;
+	uint64_t	low_water = 0;
 	uint64_t	snapshot = 0;
-	QcStatus	status = qc_dir_read_floor(&p->io, &floor, &p->err);
+	QcStatus	status = qc_dir_read_low_water(&p->io, &low_water, &p->err);
 
 	if (status == QC_OK)
-		status = qc_snapshot_oldest(&p->io, floor, &snapshot, &p->err);
+		status = qc_snapshot_oldest(&p->io, low_water, &snapshot, &p->err);
 	if (status == QC_OK)
 		status = qc_dir_read_file(&p->io, QC_STASH_PATH, stash, stash_max, &stash_len, &p->err);
 	if (status == QC_OK || status == QC_MISSING)
@@ -327,7 +327,7 @@ run_recovery(SimServer *server)
 			.st = server->st, .ring = server->ring, .files = &p->files,
 			.segment_size = w->config.segment, .stash = status == QC_OK ? stash : NULL,
 			.stash_len = stash_len, .timeline = SIM_TIMELINE, .redo_end = server->redo_end,
-			.copied = server->identity.copied, .floor = floor, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
+			.copied = server->identity.copied, .low_water = low_water, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
 			.hooks =
 			{
 			server, in_history, xid_committed, new_epoch, draw, progress, NULL, NULL

@@ -34,31 +34,31 @@ expect(Found *found, const char *what, uint64_t actual, uint64_t expected)
 /* What a cursor counts. */
 typedef struct CursorCounts
 {
-	uint32_t	slots;
+	uint32_t	flights;
 	uint32_t	leased;
 	uint32_t	waiting;
 	uint32_t	retry;
 } CursorCounts;
 
 static CursorCounts
-count_slots(Found *found, const QcCursor *cursor)
+count_flights(Found *found, const QcCursor *cursor)
 {
 	QcState    *st = found->st;
 	CursorCounts counts = {0};
 	uint64_t	above = 0;
 
-	for (QcSlot *slot = QC_AT(st, QcSlot, cursor->slots.head); slot != NULL;
-		 slot = QC_AT(st, QcSlot, slot->of_cursor.next))
+	for (QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head); flight != NULL;
+		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 	{
-		if (slot->position < above || slot->position >= cursor->fetch)
-			expect(found, "a slot's position", slot->position, above);
-		above = slot->position + 1;
-		counts.slots++;
-		counts.leased += slot->state == QC_SLOT_LEASED;
-		counts.waiting += slot->state == QC_SLOT_WAITING || slot->state == QC_SLOT_DYING;
-		counts.retry += slot->state == QC_SLOT_RETRY;
-		if ((slot->state == QC_SLOT_LEASED) != (slot->lease != 0))
-			expect(found, "the lease of a slot", slot->lease, 0);
+		if (flight->position < above || flight->position >= cursor->fetch)
+			expect(found, "a slot's position", flight->position, above);
+		above = flight->position + 1;
+		counts.flights++;
+		counts.leased += flight->state == QC_FLIGHT_LEASED;
+		counts.waiting += flight->state == QC_FLIGHT_WAITING || flight->state == QC_FLIGHT_EXHAUSTED;
+		counts.retry += flight->state == QC_FLIGHT_RETRY;
+		if ((flight->state == QC_FLIGHT_LEASED) != (flight->lease != 0))
+			expect(found, "the lease of a slot", flight->lease, 0);
 	}
 	return counts;
 }
@@ -84,10 +84,10 @@ check_cursor(Found *found, QcCursor *cursor)
 {
 	QcState    *st = found->st;
 	const QcGroup *group = QC_AT(st, QcGroup, cursor->group);
-	CursorCounts counts = count_slots(found, cursor);
+	CursorCounts counts = count_flights(found, cursor);
 	uint32_t	listed = 0;
 
-	expect(found, "slots of a cursor", cursor->nslots, counts.slots);
+	expect(found, "slots of a cursor", cursor->nflights, counts.flights);
 	expect(found, "leased slots of a cursor", cursor->nleased, counts.leased);
 	expect(found, "waiting slots of a cursor", cursor->nwaiting, counts.waiting);
 	for (QcRef ref = group->ready.head; ref != 0; ref = QC_AT(st, QcCursor, ref)->ready.next)
@@ -96,11 +96,11 @@ check_cursor(Found *found, QcCursor *cursor)
 	/* Lists of what is gone were emptied at once. */
 	if (group->state != QC_GROUP_DEAD && QC_AT(st, QcQueue, group->queue)->state != QC_QUEUE_DEAD)
 		expect(found, "a cursor's place in the ready list", listed, cursor->is_ready);
-	found->n[QC_CLASS_SLOT] += counts.slots;
+	found->n[QC_CLASS_FLIGHT] += counts.flights;
 	found->n[QC_CLASS_CURSOR]++;
 }
 
-/* Messages of a lane, in order of position. */
+/* Messages of a side queue, in order of position. */
 static void
 check_lane(Found *found, const QcPartition *partition)
 {
@@ -110,17 +110,17 @@ check_lane(Found *found, const QcPartition *partition)
 
 	for (QcRef ref = partition->items.head; ref != 0;)
 	{
-		const QcLaneItem *item = QC_AT(st, QcLaneItem, ref);
+		const QcSideItem *item = QC_AT(st, QcSideItem, ref);
 
-		expect(found, "the lane of a message", item->lane, QC_REF(st, partition));
+		expect(found, "the lane of a message", item->side, QC_REF(st, partition));
 		if (item->position < next || item->position >= partition->next)
 			expect(found, "the position of a message in a lane", item->position, next);
 		next = item->position + 1;
-		live += item->state == QC_LANE_ITEM_LIVE;
-		ref = item->of_lane.next;
+		live += item->state == QC_SIDE_ITEM_LIVE;
+		ref = item->of_side.next;
 	}
-	expect(found, "messages of a lane", partition->lane == QC_LANE_NONE ? 0 : partition->nitems, live);
-	if (partition->lane == QC_LANE_DEAD)
+	expect(found, "messages of a lane", partition->side == QC_SIDE_NONE ? 0 : partition->nitems, live);
+	if (partition->side == QC_SIDE_DEAD)
 		found->dead += live;
 }
 
@@ -131,7 +131,7 @@ check_partition(Found *found, QcPartition *partition)
 	uint64_t	end = partition->stable;
 	QcCursor	all = {.fetch = partition->start};
 
-	if (partition->lane == QC_LANE_NONE)
+	if (partition->side == QC_SIDE_NONE)
 	{
 		expect(found, "visible messages of a partition", partition->visible,
 			   count_fresh(found, partition, &all));
@@ -171,14 +171,14 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 		const QcCursor *cursor = qc_cursor_of(st, partition, group);
 		CursorCounts counts;
 
-		if (partition->lane != QC_LANE_NONE)
+		if (partition->side != QC_SIDE_NONE)
 			continue;
 		if (qc_group_lacks(st, partition, group))
 		{
 			unscanned += qc_group_scanning(group) ? partition->visible : 0;
 			continue;
 		}
-		counts = count_slots(found, cursor);
+		counts = count_flights(found, cursor);
 		expect(found, "ready messages of a cursor", cursor->nready,
 			   counts.retry + count_fresh(found, partition, cursor));
 		ready += cursor->nready;
@@ -204,7 +204,7 @@ check_queue(Found *found, QcQueue *queue)
 	{
 		qc_partition_touch(st, QC_AT(st, QcPartition, ref));
 		check_partition(found, QC_AT(st, QcPartition, ref));
-		n += QC_AT(st, QcPartition, ref)->lane == QC_LANE_NONE;
+		n += QC_AT(st, QcPartition, ref)->side == QC_SIDE_NONE;
 	}
 	expect(found, "partitions of a queue", queue->npartitions, n);
 	expect(found, "dead letters of a queue", queue->dead, found->dead);
@@ -230,9 +230,9 @@ check_leases(Found *found)
 	{
 		uint32_t	n = 0;
 
-		for (QcRef ref = lease->slots.head; ref != 0; ref = QC_AT(st, QcSlot, ref)->of_lease.next)
+		for (QcRef ref = lease->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_lease.next)
 			n++;
-		expect(found, "slots of a lease", lease->nslots, n);
+		expect(found, "slots of a lease", lease->nflights, n);
 		if (lease->timer == 0)
 			expect(found, "timers of a lease", 0, 1);
 		found->n[QC_CLASS_LEASE]++;
@@ -246,20 +246,20 @@ check_opens(Found *found)
 	QcState    *st = found->st;
 	uint32_t	ndecided = 0;
 
-	for (QcOpen *open = QC_AT(st, QcOpen, st->opens.head); open != NULL;
-		 open = QC_AT(st, QcOpen, open->all.next))
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		for (QcRef ref = open->items; ref != 0; ref = QC_AT(st, QcOpenItem, ref)->next)
-			found->n[QC_CLASS_OPEN_ITEM]++;
-		found->n[QC_CLASS_OPEN]++;
+		for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
+			found->n[QC_CLASS_UNSETTLED_ITEM]++;
+		found->n[QC_CLASS_UNSETTLED]++;
 	}
-	for (QcOpen *open = QC_AT(st, QcOpen, st->decided.head); open != NULL;
-		 open = QC_AT(st, QcOpen, open->all.next))
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->decided.head); unsettled != NULL;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
 		ndecided++;
-		found->n[QC_CLASS_OPEN]++;
+		found->n[QC_CLASS_UNSETTLED]++;
 	}
-	expect(found, "open entries", st->nopens, found->n[QC_CLASS_OPEN]);
+	expect(found, "open entries", st->nunsettled, found->n[QC_CLASS_UNSETTLED]);
 	expect(found, "decided entries", st->ndecided, ndecided);
 }
 
@@ -276,7 +276,7 @@ check_promises(Found *found)
 	QcState    *st = found->st;
 
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
-		expect(found, class_names[i], st->mem.pools[i].nreserved, 0);
+		expect(found, class_names[i], st->mem.pools[i].ncredited, 0);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL; log = QC_AT(st, QcLog, log->next))
 		expect(found, "a credit in a log", log->credit, 0);
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
@@ -288,7 +288,7 @@ bool
 sim_check(SimServer *server, bool idle)
 {
 	/* classes whose objects all hang on something that was walked through */
-	static const QcClass counted[] = {QC_CLASS_SLOT, QC_CLASS_PENDING, QC_CLASS_OPEN_ITEM};
+	static const QcClass counted[] = {QC_CLASS_FLIGHT, QC_CLASS_PENDING, QC_CLASS_UNSETTLED_ITEM};
 	Found		found = {.server = server, .st = server->st, .good = true};
 	QcState    *st = server->st;
 

@@ -121,16 +121,16 @@ change_happens(void *context, SimProc *p)
 
 /* ---- answers ---- */
 
-/* The dead lane of a group, made when it is not there and nobody changes the group; 0 = not to be had. */
+/* The dead side queue of a group, made when it is not there and nobody changes the group; 0 = not to be had. */
 static uint64_t
 dead_lane(SimWork *work, const SimHeld *held)
 {
 	uint32_t	name = held->name;
 	const QcQueue *queue = sim_find_queue(work, name);
-	QcPartitionCreate create = {.lane = QC_LANE_DEAD, .group = held->group_id,
+	QcPartitionCreate create = {.side = QC_SIDE_DEAD, .group = held->group_id,
 		.name = {(const uint8_t *) "*", 1}};
 	const QcGroup *group;
-	uint64_t	lane = 0;
+	uint64_t	side = 0;
 
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE)
 		return 0;
@@ -144,17 +144,17 @@ dead_lane(SimWork *work, const SimHeld *held)
 	work->server->group_locks[name][held->group] = work->p;
 	create.queue = queue->id;
 	if (sim_make_partition(work, name, &create))
-		lane = create.partition;
+		side = create.partition;
 	work->server->group_locks[name][held->group] = NULL;
-	return lane;
+	return side;
 }
 
 /* Stage the copy of a rejected message. */
 static void
-stage_dead(SimWork *work, const SimReply *reply, uint64_t lane, uint64_t log)
+stage_dead(SimWork *work, const SimReply *reply, uint64_t side, uint64_t log)
 {
 	SimOracle  *o = work->w->oracle;
-	const SimMessage *m = &o->messages[reply->spot.message];
+	const SimMessage *m = &o->messages[reply->damage.message];
 	uint32_t	size = SIM_PAYLOAD_MIN + 20;
 	uint8_t    *data = sim_arena_take(&work->p->arena, size);
 	uint8_t    *bytes = sim_arena_take(&work->p->arena, size + 64);
@@ -163,7 +163,7 @@ stage_dead(SimWork *work, const SimReply *reply, uint64_t lane, uint64_t log)
 	QcWriter	frame;
 
 	/* The copy tells which message it is; its other bytes do not matter here. */
-	sim_payload_put(data, size, m->txn, reply->spot.message - o->txns[m->txn].first_message, false);
+	sim_payload_put(data, size, m->txn, reply->damage.message - o->txns[m->txn].first_message, false);
 	memcpy(message.id, data, QC_ID_SIZE);
 	qc_writer_init(&frame, bytes, size + 64);
 	qc_frame_put(&frame, &message);
@@ -171,13 +171,13 @@ stage_dead(SimWork *work, const SimReply *reply, uint64_t lane, uint64_t log)
 	work->bytes += frame.len;
 	work->ops[work->nops] = (QcOp)
 	{
-		.kind = QC_OP_DEAD, .partition = lane, .log = log, .count = 1, .frames = bytes,
+		.kind = QC_OP_DEAD, .partition = side, .log = log, .count = 1, .frames = bytes,
 		.frames_len = frame.len, .hashes = hash
 	};
 	work->ops[work->nops++].dead = (QcDead)
 	{
-		.lease = reply->held->lease, .group = reply->held->group_id, .partition = reply->spot.partition,
-		.position = reply->spot.position, .attempt = reply->spot.attempt,
+		.lease = reply->held->lease, .group = reply->held->group_id, .partition = reply->damage.partition,
+		.position = reply->damage.position, .attempt = reply->damage.attempt,
 		.cause = QC_DEAD_REJECTED
 	};
 }
@@ -195,7 +195,7 @@ stage_acks(SimWork *work, SimHeld *held, bool all)
 		if (all || sim_chance(work->w, 50))
 			work->replies[work->nreplies++] = (SimReply)
 		{
-			held, held->spots[i]
+			held, held->damages[i]
 		};
 	}
 	if (work->nreplies == first)
@@ -204,10 +204,10 @@ stage_acks(SimWork *work, SimHeld *held, bool all)
 				 qc_effect_size(QC_EFFECT_ACK, &ack, work->nreplies - first), &writer);
 	for (uint32_t i = first; i < work->nreplies; i++)
 	{
-		const SimSpot *spot = &work->replies[i].spot;
-		QcAckItem	item = {.partition = spot->partition, .first = spot->position, .count = 1};
+		const SimSpot *damage = &work->replies[i].damage;
+		QcAckItem	item = {.partition = damage->partition, .first = damage->position, .count = 1};
 
-		sim_oracle_answer(work->w->oracle, work->txn, spot->message, held->group, false);
+		sim_oracle_answer(work->w->oracle, work->txn, damage->message, held->group, false);
 		qc_effect_put_item(&writer, QC_EFFECT_ACK, &item);
 	}
 }
@@ -216,12 +216,12 @@ stage_acks(SimWork *work, SimHeld *held, bool all)
 static void
 stage_rejects(SimWork *work, SimHeld *held)
 {
-	uint64_t	lane = dead_lane(work, held);
+	uint64_t	side = dead_lane(work, held);
 	const QcQueue *queue = sim_find_queue(work, held->name);
 
-	/* Others ran while the lane was made. */
+	/* Others ran while the side queue was made. */
 	sim_held_refresh(work->p, held);
-	if (lane == 0 || queue == NULL || held->lease == 0 ||
+	if (side == 0 || queue == NULL || held->lease == 0 ||
 		work->server->queues[held->name] != held->queue)
 		return;
 	for (uint32_t i = 0; i < held->n; i++)
@@ -232,11 +232,11 @@ stage_rejects(SimWork *work, SimHeld *held)
 			continue;
 		*reply = (SimReply)
 		{
-			held, held->spots[i]
+			held, held->damages[i]
 		};
 		work->nreplies++;
-		sim_oracle_answer(work->w->oracle, work->txn, reply->spot.message, held->group, true);
-		stage_dead(work, reply, lane, queue->log_id);
+		sim_oracle_answer(work->w->oracle, work->txn, reply->damage.message, held->group, true);
+		stage_dead(work, reply, side, queue->log_id);
 	}
 }
 
@@ -295,17 +295,17 @@ pin_leases(SimWork *work)
 	{
 		const SimReply *reply = &work->replies[i];
 		QcLease    *lease = qc_lease_by_id(st, reply->held->lease);
-		const QcPartition *partition = qc_partition_by_id(st, reply->spot.partition);
+		const QcPartition *partition = qc_partition_by_id(st, reply->damage.partition);
 		bool		mine = work->npinned > 0 &&
 			work->pinned[work->npinned - 1] == reply->held->lease;
 
 		if (lease == NULL || partition == NULL || (!mine && lease->pin_seq != 0) ||
 			(lease->owner != 0 && lease->owner != work->p->number) ||
-			qc_lease_slot(st, lease, partition, reply->spot.position) == NULL)
+			qc_lease_flight(st, lease, partition, reply->damage.position) == NULL)
 			return false;
 		if (mine)
 			continue;
-		qc_lease_pin(st, lease, QC_PIN_PROMISED);
+		qc_lease_pin(st, lease, QC_PIN_CREDITED);
 		work->pinned[work->npinned++] = lease->id;
 	}
 	return true;
@@ -318,7 +318,7 @@ unpin_leases(SimWork *work)
 	{
 		QcLease    *lease = qc_lease_by_id(work->server->st, work->pinned[i]);
 
-		if (lease != NULL && lease->pin_seq == QC_PIN_PROMISED)
+		if (lease != NULL && lease->pin_seq == QC_PIN_CREDITED)
 			qc_lease_unpin(work->server->st, lease, work->w->monotonic);
 	}
 	work->npinned = 0;

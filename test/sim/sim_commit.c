@@ -197,7 +197,7 @@ static void
 reserve(SimProc *p, QcPlan *plan)
 {
 	sim_wait_room(p, plan);
-	qc_plan_reserve(p->server->st, p->server->ring, plan, p->world->config.segment, p->world->now,
+	qc_plan_sequence(p->server->st, p->server->ring, plan, p->world->config.segment, p->world->now,
 					p->world->monotonic);
 }
 
@@ -220,7 +220,7 @@ sim_append(SimProc *p, QcPlan *plan)
 void
 sim_settle(SimProc *p, QcPlan *plan, bool committed, uint64_t lsn)
 {
-	qc_open_settle(p->server->st, QC_AT(p->server->st, QcOpen, plan->open), committed, lsn,
+	qc_settle(p->server->st, QC_AT(p->server->st, QcUnsettled, plan->unsettled), committed, lsn,
 				   p->world->monotonic);
 }
 
@@ -234,7 +234,7 @@ sim_settle_in_order(SimProc *p, const QcPlan *plan, uint64_t lsn, QcSmallPlan *o
 	w = qc_plan_small_writer(order);
 	qc_plan_small_done(order, &w,
 					   qc_order_put(p->server->st, plan, SIM_TIMELINE, lsn, &w));
-	qc_plan_reserve(p->server->st, p->server->ring, &order->plan, p->world->config.segment,
+	qc_plan_sequence(p->server->st, p->server->ring, &order->plan, p->world->config.segment,
 					p->world->now, p->world->monotonic);
 	done(context, p);
 	fill(p, &order->plan);

@@ -134,7 +134,7 @@ sim_disk_count(const SimDisk *disk, SimOp op)
 uint64_t
 sim_disk_opens(const SimDisk *disk)
 {
-	return disk->opens;
+	return disk->unsettled;
 }
 
 uint64_t

@@ -7,7 +7,7 @@
 #include "sim_server.h"
 
 #include "core/delivery/delay.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/format/frame.h"
 #include "sim_payload.h"
 
@@ -16,17 +16,17 @@
 #define PUT_OFF_US 20000
 #define CLOCK_STEP 1000
 
-/* The message of a lane, as it was pushed. */
+/* The message of a side queue, as it was pushed. */
 static bool
-read_delayed(SimProc *p, uint64_t lane_id, uint64_t position, SimSeen *seen)
+read_delayed(SimProc *p, uint64_t side_id, uint64_t position, SimSeen *seen)
 {
-	QcPartition *lane = qc_partition_by_id(p->server->st, lane_id);
+	QcPartition *side = qc_partition_by_id(p->server->st, side_id);
 	QcRef		hint = 0;
 	SimPlace	place;
 
-	if (lane == NULL)
+	if (side == NULL)
 		return false;
-	sim_place(p->server->st, lane, position, 0, &hint, &place);
+	sim_place(p->server->st, side, position, 0, &hint, &place);
 	return sim_write(p, p->server->st->seq) && sim_read(p, &place, seen);
 }
 
@@ -53,11 +53,11 @@ put_copy(SimProc *p, const QcDelayed *delayed, uint64_t log, const SimSeen *seen
 	};
 }
 
-/* The effect that takes it out of its lane. */
+/* The effect that takes it out of its side queue. */
 static void
 put_fire(SimProc *p, const QcDelayed *delayed, QcOp *op)
 {
-	QcFire		fire = {.lane = delayed->lane};
+	QcFire		fire = {.side = delayed->side};
 	QcFireItem	item = {.position = delayed->position};
 	size_t		size = qc_effect_size(QC_EFFECT_FIRE, &fire, 1);
 	uint8_t    *bytes = sim_arena_take(&p->arena, size);
@@ -89,7 +89,7 @@ move(SimProc *p, const QcDelayed *delayed, uint64_t log, const SimSeen *seen)
 	if (sim_credit(p, plan) != QC_OK)
 		return false;
 	sim_wait_room(p, plan);
-	if (!qc_delay_waits(p->server->st, delayed->lane, delayed->position) ||
+	if (!qc_delay_waits(p->server->st, delayed->side, delayed->position) ||
 		qc_partition_by_id(p->server->st, delayed->target) == NULL)
 	{
 		qc_plan_uncredit(p->server->st, plan);
@@ -114,18 +114,18 @@ sim_move_delayed(SimProc *p)
 	if (w->crashed || sim_world_failed(w) || qc_delay_next(st, &delayed, 1) == 0)
 		return false;
 	log = qc_queue_by_id(st, delayed.queue)->log_id;
-	if (read_delayed(p, delayed.lane, delayed.position, &seen))
+	if (read_delayed(p, delayed.side, delayed.position, &seen))
 		moved = move(p, &delayed, log, &seen);
 	else
 	{
 		/* A dropped queue keeps none of its messages. */
 		queue = qc_queue_by_id(st, delayed.queue);
 		if (!w->allow_damage && !w->crashed && !sim_disk_failed(p) && queue != NULL &&
-			queue->state == QC_QUEUE_LIVE && qc_delay_waits(st, delayed.lane, delayed.position))
+			queue->state == QC_QUEUE_LIVE && qc_delay_waits(st, delayed.side, delayed.position))
 			sim_broken(p, "reading a delayed message");
 	}
 	if (!moved)
-		qc_delay_put_off(st, delayed.lane, delayed.position, w->monotonic + PUT_OFF_US, w->monotonic);
+		qc_delay_put_off(st, delayed.side, delayed.position, w->monotonic + PUT_OFF_US, w->monotonic);
 	return true;
 }
 
@@ -133,7 +133,7 @@ sim_move_delayed(SimProc *p)
 
 typedef struct Cancel
 {
-	uint64_t	lane;
+	uint64_t	side;
 	uint64_t	position;
 	uint32_t	message;		/* the oracle's number */
 } Cancel;
@@ -143,10 +143,10 @@ static bool
 choose_cancel(void *context, SimProc *p, QcSmallPlan *small)
 {
 	const Cancel *cancel = context;
-	QcCancel	effect = {.lane = cancel->lane, .position = cancel->position};
+	QcCancel	effect = {.side = cancel->side, .position = cancel->position};
 	QcWriter	w;
 
-	if (!qc_delay_waits(p->server->st, cancel->lane, cancel->position))
+	if (!qc_delay_waits(p->server->st, cancel->side, cancel->position))
 		return false;
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_CANCEL, &effect, 0);
@@ -163,18 +163,18 @@ sim_cancel(SimProc *p, uint32_t name)
 	size_t		room = qc_effect_size(QC_EFFECT_CANCEL, &effect, 0);
 	const QcQueue *queue = server->queues[name] == SIM_NONE ? NULL :
 		qc_queue_by_id(server->st, p->world->oracle->queues[server->queues[name]].id);
-	const QcPartition *lane = queue == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ? NULL :
-		qc_delay_lane(server->st, queue);
-	const QcLaneItem *item = lane == NULL ? NULL : QC_AT(server->st, QcLaneItem, lane->items.head);
+	const QcPartition *side = queue == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ? NULL :
+		qc_delay_side(server->st, queue);
+	const QcSideItem *item = side == NULL ? NULL : QC_AT(server->st, QcSideItem, side->items.head);
 	QcSmallPlan *small;
 	Cancel		cancel;
 	SimSeen		seen;
 
-	if (item == NULL || item->state != QC_LANE_ITEM_LIVE)
+	if (item == NULL || item->state != QC_SIDE_ITEM_LIVE)
 		return;
-	cancel.lane = lane->id;
+	cancel.side = side->id;
 	cancel.position = item->position;
-	if (!read_delayed(p, cancel.lane, cancel.position, &seen))
+	if (!read_delayed(p, cancel.side, cancel.position, &seen))
 		return;
 	cancel.message = sim_oracle_find(p->world->oracle, seen.txn, seen.index);
 	small = sim_arena_take(&p->arena, sizeof(QcSmallPlan));

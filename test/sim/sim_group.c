@@ -269,12 +269,12 @@ sim_group_look(SimProc *p, uint64_t queue_id, uint32_t group_number)
 	int64_t		time;
 
 	if (group == NULL || !qc_group_scanning(group) ||
-		!qc_mem_reserve(&st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS))
+		!qc_mem_credit(&st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS))
 		return;
 	seek.group = group->id;
 	time = group->start_at;
 	made = qc_group_scan(st, group, asked, &n);
-	qc_mem_unreserve(&st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - made);
+	qc_mem_uncredit(&st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - made);
 	for (uint32_t i = 0; i < n; i++)
 	{
 		items[i] = (QcSeekItem)

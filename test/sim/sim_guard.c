@@ -72,7 +72,7 @@ confirm(SimProc *p, uint64_t seq, uint64_t lsn, uint32_t decisions)
 
 	sim_wait_room(p, &p->confirm.small.plan);
 	if (decisions > 0)
-		n = qc_open_decisions(server->st, SIM_TIMELINE, lsn, decisions, &w);
+		n = qc_unsettled_decisions(server->st, SIM_TIMELINE, lsn, decisions, &w);
 	qc_effect_put(&w, QC_EFFECT_CONFIRM, &fixed, 0);
 	qc_plan_small_done(&p->confirm.small, &w, n > 0 ? 2 : 1);
 	sim_append(p, &p->confirm.small.plan);
@@ -106,7 +106,7 @@ sim_guard_reserve(SimProc *p, QcPlan *plan)
 	own = server->nguards == 0;
 	if (own)
 		p->delay = true;
-	qc_plan_reserve(server->st, server->ring, plan, p->world->config.segment, p->world->now,
+	qc_plan_sequence(server->st, server->ring, plan, p->world->config.segment, p->world->now,
 					p->world->monotonic);
 	p->inserting = plan->seq;
 	server->joint_seq = plan->seq;

@@ -156,7 +156,7 @@ line_copy(LineNode *to, const LineNode *from)
 	to->lsn = from->lsn;
 	to->redo = from->redo;
 	to->copied = true;
-	to->floor = from->floor;
+	to->low_water = from->low_water;
 	to->hand = from->hand;
 	to->hand.disk = sim_disk_copy(from->hand.disk);
 	to->hand.io = sim_disk_io(to->hand.disk);
@@ -312,7 +312,7 @@ static QcStatus
 recover(Opening *o, const LineRows *from)
 {
 	LineNode   *node = o->node;
-	QcStateConfig config = {.state_bytes = STATE, .index_bytes = INDEX, .dedup_bytes = 64u << 10, .max_slots = 100};
+	QcStateConfig config = {.state_bytes = STATE, .index_bytes = INDEX, .dedup_bytes = 64u << 10, .max_leased = 100};
 	QcStatus	status;
 
 	close_state(node);
@@ -328,7 +328,7 @@ recover(Opening *o, const LineRows *from)
 	{
 		.st = node->st, .ring = node->ring, .files = &node->hand.files, .segment_size = SEGMENT,
 		.stash = node->stash_len == 0 ? NULL : node->stash, .stash_len = node->stash_len,
-		.timeline = o->timeline, .redo_end = o->redo_end, .copied = node->copied, .floor = node->floor,
+		.timeline = o->timeline, .redo_end = o->redo_end, .copied = node->copied, .low_water = node->low_water,
 		.now = 2000000, .monotonic = 5000,
 		.hooks =
 		{
@@ -346,10 +346,10 @@ older(const LineNode *node, uint64_t seq, bool *nothing)
 	{
 		const LineRows *rows = &node->snapshots[i];
 
-		if (rows->there && rows->mark < seq && rows->mark >= node->floor)
+		if (rows->there && rows->mark < seq && rows->mark >= node->low_water)
 			return rows;
 	}
-	*nothing = node->floor == 0;
+	*nothing = node->low_water == 0;
 	return NULL;
 }
 
@@ -439,13 +439,13 @@ flush(Line *line, LineNode *node)
 		return;
 	}
 	qc_ring_publish(node->ring, seq);
-	for (QcRef ref = node->st->opens.head; ref != 0; ref = next)
+	for (QcRef ref = node->st->unsettled.head; ref != 0; ref = next)
 	{
-		QcOpen	   *open = QC_AT(node->st, QcOpen, ref);
+		QcUnsettled	   *unsettled = QC_AT(node->st, QcUnsettled, ref);
 
-		next = open->all.next;
-		if (open->xid == 0 && open->decided == 0)
-			qc_open_settle(node->st, open, true, 0, 5000);
+		next = unsettled->all.next;
+		if (unsettled->xid == 0 && unsettled->decided == 0)
+			qc_settle(node->st, unsettled, true, 0, 5000);
 	}
 }
 
@@ -479,7 +479,7 @@ log_plan(LineNode *node, QcPlan *plan)
 
 	if (status != QC_OK)
 		return status;
-	qc_plan_reserve(node->st, node->ring, plan, SEGMENT, 2000000, 5000);
+	qc_plan_sequence(node->st, node->ring, plan, SEGMENT, 2000000, 5000);
 	return qc_plan_fill(node->st, node->ring, plan, &node->hand.files, &node->err);
 }
 
@@ -528,7 +528,7 @@ commit(Line *line, LineNode *node, const QcPlan *plan, uint32_t txn, Memory *mem
 		return;					/* neither has come yet, when the server dies */
 	if (committed)
 		lsn = insert(line, node, 0, txn, plan->xid, NULL, 0);
-	qc_open_settle(node->st, QC_AT(node->st, QcOpen, plan->open), committed, committed ? lsn : 0, 5000);
+	qc_settle(node->st, QC_AT(node->st, QcUnsettled, plan->unsettled), committed, committed ? lsn : 0, 5000);
 }
 
 void
@@ -585,10 +585,10 @@ line_guard(Line *line, LineNode *node)
 	if (status == QC_OK)
 	{
 		w = qc_plan_small_writer(&small);
-		decisions = qc_open_decisions(node->st, node->timeline, confirm.lsn, DECISIONS, &w);
+		decisions = qc_unsettled_decisions(node->st, node->timeline, confirm.lsn, DECISIONS, &w);
 		qc_effect_put(&w, QC_EFFECT_CONFIRM, &confirm, 0);
 		qc_plan_small_done(&small, &w, decisions > 0 ? 2 : 1);
-		qc_plan_reserve(node->st, node->ring, &small.plan, SEGMENT, 2000000, 5000);
+		qc_plan_sequence(node->st, node->ring, &small.plan, SEGMENT, 2000000, 5000);
 		status = qc_plan_fill(node->st, node->ring, &small.plan, &node->hand.files, &node->err);
 	}
 	if (status != QC_OK)

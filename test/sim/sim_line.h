@@ -13,7 +13,7 @@
 #ifndef SIM_LINE_H
 #define SIM_LINE_H
 
-#include "../unit/recovery.h"
+#include "../unit/support/recovery.h"
 #include "sim_world.h"
 
 #include "core/base/error.h"
@@ -88,7 +88,7 @@ typedef struct LineNode
 	size_t		stash_cap;
 	LineRows	store;
 	LineRows	snapshots[LINE_SNAPSHOTS];	/* newest first */
-	uint64_t	floor;
+	uint64_t	low_water;
 
 	/* of a primary */
 	void	   *block;

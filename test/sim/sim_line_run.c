@@ -142,7 +142,7 @@ static bool
 judge_refusal(Line *line, const LineNode *node)
 {
 	line->refused++;
-	if (node->err.code == QC_HISTORY && node->floor > 0)
+	if (node->err.code == QC_HISTORY && node->low_water > 0)
 		return true;
 	if (node->err.code == QC_DAMAGED && line->mixed && strstr(node->err.text, "the entry appends at") != NULL)
 		return true;
@@ -344,7 +344,7 @@ step(Line *line)
 		line_copy(&line->nodes[LINE_NODES - 1], primary);
 	}
 	else if (sim_chance(line->w, 20) && primary->snapshots[1].there)
-		primary->floor = primary->snapshots[1].mark;
+		primary->low_water = primary->snapshots[1].mark;
 	else
 		return restore(line);
 	return !sim_world_failed(line->w);

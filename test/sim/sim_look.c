@@ -8,7 +8,7 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/due.h"
 #include "core/delivery/group.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
@@ -60,7 +60,7 @@ typedef struct Standing
 	bool		there;
 	bool		known;			/* where it stands */
 	uint64_t	position;
-	const QcSlot *slot;			/* the next one */
+	const QcFlight *flight;			/* the next one */
 } Standing;
 
 static void
@@ -72,7 +72,7 @@ find_standing(QcState *st, const QcPartition *partition, const QcGroup *group, S
 	if (!qc_group_lacks(st, partition, group))
 	{
 		standing->position = cursor->fetch;
-		standing->slot = QC_AT(st, QcSlot, cursor->slots.head);
+		standing->flight = QC_AT(st, QcFlight, cursor->flights.head);
 	}
 	else
 		standing->known = qc_group_start(group, partition, &standing->position);
@@ -92,7 +92,7 @@ find_standings(QcState *st, const QcPartition *partition, Standing *standings)
 
 	memset(standings, 0, SIM_GROUPS * sizeof(Standing));
 	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups);
-		 group != NULL && partition->lane == QC_LANE_NONE;
+		 group != NULL && partition->side == QC_SIDE_NONE;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
 		if (group->state == QC_GROUP_LIVE)
@@ -103,14 +103,14 @@ find_standings(QcState *st, const QcPartition *partition, Standing *standings)
 /* What the group shows of this position, for which it has the slot or none. */
 static void
 show(const Look *look, const QcPartition *partition, uint64_t position, const Standing *standing,
-	 const QcSlot *slot, SimShown *shown)
+	 const QcFlight *flight, SimShown *shown)
 {
 	const QcQueue *queue = QC_AT(look->server->st, QcQueue, partition->queue);
 
-	shown->attempt = slot == NULL ? 0 : slot->attempt;
-	shown->spared = slot == NULL ? 0 : slot->spared;
-	if (slot != NULL)
-		shown->state = slot->state == QC_SLOT_LEASED ? SIM_LEASED : SIM_READY;
+	shown->attempt = flight == NULL ? 0 : flight->attempt;
+	shown->spared = flight == NULL ? 0 : flight->spared;
+	if (flight != NULL)
+		shown->state = flight->state == QC_FLIGHT_LEASED ? SIM_LEASED : SIM_READY;
 	else if (!standing->there || !standing->known)
 		shown->state = SIM_UNKNOWN;
 	else
@@ -120,24 +120,24 @@ show(const Look *look, const QcPartition *partition, uint64_t position, const St
 	 * In order, a message that comes back behind another one that failed is not charged; the queue
 	 * may have been ordered.
 	 */
-	if (slot != NULL && slot->state != QC_SLOT_LEASED &&
+	if (flight != NULL && flight->state != QC_FLIGHT_LEASED &&
 		(qc_partition_ordered(look->server->st, partition) || queue->altered_seq != 0))
 		shown->attempt++;
 }
 
 /* Take the slots of a position out of the standings. */
 static bool
-take_slots(QcState *st, Standing *standings, uint64_t position, const QcSlot **slots)
+take_flights(QcState *st, Standing *standings, uint64_t position, const QcFlight **flights)
 {
 	bool		any = false;
 
 	for (uint32_t g = 0; g < SIM_GROUPS; g++)
 	{
-		slots[g] = NULL;
-		if (standings[g].slot == NULL || standings[g].slot->position != position)
+		flights[g] = NULL;
+		if (standings[g].flight == NULL || standings[g].flight->position != position)
 			continue;
-		slots[g] = standings[g].slot;
-		standings[g].slot = QC_AT(st, QcSlot, slots[g]->of_cursor.next);
+		flights[g] = standings[g].flight;
+		standings[g].flight = QC_AT(st, QcFlight, flights[g]->of_cursor.next);
 		any = true;
 	}
 	return any;
@@ -186,8 +186,8 @@ look_through(Look *look, QcPartition *partition)
 							  (unsigned long long) partition->next);
 	for (uint64_t position = 0; position < partition->stable; position++)
 	{
-		const QcSlot *slots[SIM_GROUPS];
-		bool		in_flight = take_slots(st, standings, position, slots);
+		const QcFlight *flights[SIM_GROUPS];
+		bool		in_flight = take_flights(st, standings, position, flights);
 		SimSeen    *seen;
 
 		while (range != NULL && range->first + range->count <= position)
@@ -200,27 +200,27 @@ look_through(Look *look, QcPartition *partition)
 		if (!look_at(look, partition, position, &hint, seen))
 			return false;
 		for (uint32_t g = 0; g < SIM_GROUPS; g++)
-			show(look, partition, position, &standings[g], slots[g], &seen->shown[g]);
+			show(look, partition, position, &standings[g], flights[g], &seen->shown[g]);
 	}
 	return true;
 }
 
 /* Messages that wait for their time. */
 static bool
-look_at_delayed(Look *look, QcPartition *lane)
+look_at_delayed(Look *look, QcPartition *side)
 {
 	QcState    *st = look->server->st;
 	QcRef		hint = 0;
 
-	if (lane->stable != lane->next)
+	if (side->stable != side->next)
 		return sim_world_fail(look->server->world, "a lane is blocked");
-	for (QcRef ref = lane->items.head; ref != 0; ref = QC_AT(st, QcLaneItem, ref)->of_lane.next)
+	for (QcRef ref = side->items.head; ref != 0; ref = QC_AT(st, QcSideItem, ref)->of_side.next)
 	{
-		const QcLaneItem *item = QC_AT(st, QcLaneItem, ref);
+		const QcSideItem *item = QC_AT(st, QcSideItem, ref);
 
-		if (item->state != QC_LANE_ITEM_LIVE)
+		if (item->state != QC_SIDE_ITEM_LIVE)
 			return sim_world_fail(look->server->world, "a message in a delay lane does not wait");
-		if (!look_at(look, lane, item->position, &hint, add_seen(look)))
+		if (!look_at(look, side, item->position, &hint, add_seen(look)))
 			return false;
 	}
 	return true;
@@ -228,27 +228,27 @@ look_at_delayed(Look *look, QcPartition *lane)
 
 /* The dead letters of a group. */
 static bool
-look_at_letters(Look *look, QcPartition *lane)
+look_at_letters(Look *look, QcPartition *side)
 {
 	QcState    *st = look->server->st;
-	const QcQueue *queue = QC_AT(st, QcQueue, lane->queue);
-	const QcGroup *group = qc_group_by_id(st, queue, lane->group);
+	const QcQueue *queue = QC_AT(st, QcQueue, side->queue);
+	const QcGroup *group = qc_group_by_id(st, queue, side->group);
 	QcRef		hint = 0;
 
 	if (group == NULL || group->state != QC_GROUP_LIVE)
 		return true;			/* they go with it */
-	if (group->dead_partition != lane->id)
+	if (group->dead_partition != side->id)
 		return sim_world_fail(look->server->world, "a lane belongs to a group that has another one");
-	if (lane->stable != lane->next)
+	if (side->stable != side->next)
 		return sim_world_fail(look->server->world, "a lane is blocked");
-	for (QcRef ref = lane->items.head; ref != 0; ref = QC_AT(st, QcLaneItem, ref)->of_lane.next)
+	for (QcRef ref = side->items.head; ref != 0; ref = QC_AT(st, QcSideItem, ref)->of_side.next)
 	{
-		const QcLaneItem *letter = QC_AT(st, QcLaneItem, ref);
+		const QcSideItem *letter = QC_AT(st, QcSideItem, ref);
 		SimSeen    *seen = add_seen(look);
 
-		if (letter->state != QC_LANE_ITEM_LIVE)
+		if (letter->state != QC_SIDE_ITEM_LIVE)
 			return sim_world_fail(look->server->world, "a message in a dead lane is no dead letter");
-		if (!look_at(look, lane, letter->position, &hint, seen))
+		if (!look_at(look, side, letter->position, &hint, seen))
 			return false;
 		seen->group = group_number(st, group);
 		seen->attempt = letter->attempt;
@@ -294,8 +294,8 @@ look_at_queue(Look *look, QcQueue *queue)
 		 partition != NULL && !shown->damaged;
 		 partition = QC_AT(st, QcPartition, partition->of_queue.next))
 	{
-		if (partition->lane == QC_LANE_DEAD ? look_at_letters(look, partition) :
-			partition->lane == QC_LANE_DELAY ? look_at_delayed(look, partition) :
+		if (partition->side == QC_SIDE_DEAD ? look_at_letters(look, partition) :
+			partition->side == QC_SIDE_DELAY ? look_at_delayed(look, partition) :
 			look_through(look, partition))
 			continue;
 		if (!may_be_damaged(look))

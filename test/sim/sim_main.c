@@ -47,7 +47,7 @@ typedef struct Share
 	double		until;
 } Share;
 
-/* ---- dying ---- */
+/* ---- exhausted ---- */
 
 /* What is told when the program dies: which seed it was at. */
 static char epitaph[400];

@@ -100,7 +100,7 @@ typedef struct SimUse
 	/* while a crash is judged */
 	SimSeenState state;
 	bool		untold;			/* it was delivered, and nobody was told of it */
-	uint8_t		seen_dead;		/* times in the group's dead lane, rejected */
+	uint8_t		seen_dead;		/* times in the group's dead side queue, rejected */
 	uint8_t		seen_died;		/* ... and there because it came back too often */
 	uint8_t		answered;		/* there is an answer of a transaction that is there */
 	uint8_t		excused;		/* ... of before a late seek, which may count or not */
@@ -122,11 +122,11 @@ typedef struct SimMessage
 	bool		cancelling;
 	bool		cancelled;		/* ... and its client was told */
 	uint8_t		seen;			/* while a crash is judged: times in its partition */
-	uint8_t		waiting;		/* ... and in the delay lane */
+	uint8_t		waiting;		/* ... and in the delay side queue */
 	bool		removed;		/* by retention, in this life of the server */
 	bool		unread;			/* ... though a group had not done it */
 	bool		gone;			/* ... for sure */
-	bool		letter;			/* somebody has asked for a copy of it in a dead lane */
+	bool		letter;			/* somebody has asked for a copy of it in a dead side queue */
 	uint32_t	bytes;			/* of what was pushed, and which messages went in one push with it: */
 	uint32_t	batch;			/* they have the same number */
 	int64_t		pushed_at;		/* when that was asked for */
@@ -139,7 +139,7 @@ typedef struct SimAnswer
 	uint32_t	message;
 	uint32_t	group;
 	uint64_t	delivered;		/* when the delivery that it answers was told */
-	bool		dead;			/* rejected: a copy stands in the dead lane */
+	bool		dead;			/* rejected: a copy stands in the dead side queue */
 } SimAnswer;
 
 /* Where a group stands: as these changes of it say, SIM_NONE = at the first message. */
@@ -255,7 +255,7 @@ typedef struct SimSeen
 	int64_t		at;
 	uint32_t	attempt;		/* delivered or dead */
 	uint32_t	group;			/* ... of this group */
-	bool		died;			/* in the dead lane: not rejected, it came back too often */
+	bool		died;			/* in the dead side queue: not rejected, it came back too often */
 	SimShown	shown[SIM_GROUPS];	/* in its own place, after a crash */
 } SimSeen;
 

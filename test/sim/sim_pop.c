@@ -61,8 +61,8 @@ sim_place(QcState *st, QcPartition *partition, uint64_t position, uint32_t attem
 	{
 		.queue = QC_AT(st, QcQueue, partition->queue)->id, .partition = partition->id,
 		.position = position, .attempt = attempt,
-		.number = partition->lane == QC_LANE_DEAD ? SIM_DEAD_LANE :
-		partition->lane == QC_LANE_DELAY ? SIM_DELAY_LANE :
+		.number = partition->side == QC_SIDE_DEAD ? SIM_DEAD_LANE :
+		partition->side == QC_SIDE_DELAY ? SIM_DELAY_LANE :
 		sim_name_number(qc_name_at(st, partition->name), partition->name_len)
 	};
 	if (!qc_index_find(st, partition, position, hint, &place->location))
@@ -234,14 +234,14 @@ note_delivery(void *context, SimProc *p)
 	QcState    *st = p->server->st;
 	const QcLease *lease = qc_lease_by_id(st, pop->lease);
 
-	for (QcSlot *slot = QC_AT(st, QcSlot, lease->slots.head); slot != NULL;
-		 slot = QC_AT(st, QcSlot, slot->of_lease.next))
+	for (QcFlight *flight = QC_AT(st, QcFlight, lease->flights.head); flight != NULL;
+		 flight = QC_AT(st, QcFlight, flight->of_lease.next))
 	{
-		const QcCursor *cursor = QC_AT(st, QcCursor, slot->cursor);
+		const QcCursor *cursor = QC_AT(st, QcCursor, flight->cursor);
 
 		assert(pop->nplaces < SIM_POP_MAX);
-		sim_place(st, QC_AT(st, QcPartition, cursor->partition), slot->position, slot->attempt,
-				  &slot->hint, &pop->places[pop->nplaces++]);
+		sim_place(st, QC_AT(st, QcPartition, cursor->partition), flight->position, flight->attempt,
+				  &flight->hint, &pop->places[pop->nplaces++]);
 	}
 	pop->moment = sim_oracle_pops(p->world->oracle);
 	qc_wait_popped(st, p->number, QC_AT(st, QcGroup, lease->group), true);
@@ -296,7 +296,7 @@ receive(SimProc *p, const Pop *pop, SimHeld *held)
 		return false;
 	held->n = pop->nplaces;
 	for (uint32_t i = 0; i < held->n; i++)
-		held->spots[i] = (SimSpot)
+		held->damages[i] = (SimSpot)
 	{
 		messages[i], pop->places[i].partition, pop->places[i].position, pop->places[i].attempt
 	};
@@ -321,7 +321,7 @@ wait_and_take(SimProc *p, Pop *pop, uint32_t patience)
 		pop->listed = false;
 		qc_plan_small(small, buffer, room);
 		small->plan.owner = small->plan.pid = p->number;
-		small->plan.needs.nslots = pop->batch;
+		small->plan.needs.nflights = pop->batch;
 		small->plan.needs.nleases = 1;
 		taken = sim_submit(p, small, choose_delivery, note_delivery, pop);
 		if (taken || !pop->listed)
@@ -388,10 +388,10 @@ sim_held_refresh(SimProc *p, SimHeld *held)
 
 	for (uint32_t i = 0; i < held->n && lease != NULL; i++)
 	{
-		const QcPartition *partition = qc_partition_by_id(st, held->spots[i].partition);
+		const QcPartition *partition = qc_partition_by_id(st, held->damages[i].partition);
 
-		if (partition != NULL && qc_lease_slot(st, lease, partition, held->spots[i].position) != NULL)
-			held->spots[n++] = held->spots[i];
+		if (partition != NULL && qc_lease_flight(st, lease, partition, held->damages[i].position) != NULL)
+			held->damages[n++] = held->damages[i];
 	}
 	held->n = n;
 	if (lease == NULL)
@@ -421,7 +421,7 @@ put_ends(SimClient *client, QcWriter *w, bool committed)
 			held->lease = 0;
 			continue;
 		}
-		release.messages = lease->nslots;
+		release.messages = lease->nflights;
 		n++;
 		if (committed)
 		{
@@ -431,7 +431,7 @@ put_ends(SimClient *client, QcWriter *w, bool committed)
 		}
 		qc_effect_put(w, QC_EFFECT_RELEASE, &release, 0);
 		for (uint32_t k = 0; k < held->n; k++)
-			sim_oracle_given_back(o, held->delivery, held->spots[k].message, held->group);
+			sim_oracle_given_back(o, held->delivery, held->damages[k].message, held->group);
 		held->lease = 0;
 	}
 	return n;
@@ -479,18 +479,18 @@ answerable(const SimProc *p, const SimHeld *held)
 
 /* Tell the oracle what a nack gives back: in a partition that is delivered in order everything above, too. */
 static void
-tell_nack(SimProc *p, const SimHeld *held, const SimSpot *spot)
+tell_nack(SimProc *p, const SimHeld *held, const SimSpot *damage)
 {
 	QcState    *st = p->server->st;
-	const QcPartition *partition = qc_partition_by_id(st, spot->partition);
+	const QcPartition *partition = qc_partition_by_id(st, damage->partition);
 	bool		ordered = partition != NULL && qc_partition_ordered(st, partition);
 
 	for (uint32_t i = 0; i < held->n; i++)
 	{
-		const SimSpot *other = &held->spots[i];
+		const SimSpot *other = &held->damages[i];
 
-		if (other == spot || (ordered && other->partition == spot->partition &&
-							  other->position > spot->position))
+		if (other == damage || (ordered && other->partition == damage->partition &&
+							  other->position > damage->position))
 			sim_oracle_given_back(p->world->oracle, held->delivery, other->message, held->group);
 	}
 }
@@ -509,11 +509,11 @@ choose_nack(void *context, SimProc *p, QcSmallPlan *small)
 	qc_effect_put(&w, QC_EFFECT_NACK, &nack, held->n - answer->from);
 	for (uint32_t i = answer->from; i < held->n; i++)
 	{
-		QcNackItem	item = {.partition = held->spots[i].partition,
-			.first = held->spots[i].position, .count = 1};
+		QcNackItem	item = {.partition = held->damages[i].partition,
+			.first = held->damages[i].position, .count = 1};
 
 		qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
-		tell_nack(p, held, &held->spots[i]);
+		tell_nack(p, held, &held->damages[i]);
 	}
 	qc_plan_small_done(small, &w, 1);
 	return true;

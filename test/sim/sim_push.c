@@ -165,7 +165,7 @@ sim_find_partition(SimWork *work, uint32_t name, uint32_t partition, SimTarget *
 {
 	QcState    *st = work->server->st;
 	const QcQueue *queue = sim_find_queue(work, name);
-	QcPartitionCreate create = {.lane = QC_LANE_NONE, .name = sim_partition_name(partition)};
+	QcPartitionCreate create = {.side = QC_SIDE_NONE, .name = sim_partition_name(partition)};
 	const QcPartition *found;
 
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged)
@@ -263,30 +263,30 @@ sim_stage_push(SimWork *work, const SimTarget *target)
 		.frames = frames.buf, .frames_len = frames.len, .hashes = hashes,
 		.level = sim_chance(w, 50) ? 1 : 0
 	};
-	if (target->lane == 0)
+	if (target->side == 0)
 		return;
 	work->ops[work->nops - 1].kind = QC_OP_DELAY;
-	work->ops[work->nops - 1].partition = target->lane;
+	work->ops[work->nops - 1].partition = target->side;
 	work->ops[work->nops - 1].delay.partition = target->id;
 	work->ops[work->nops - 1].delay.due = target->due;
 }
 
-/* Messages for later: into the delay lane of the queue, which is made when it is not there. */
+/* Messages for later: into the delay side queue of the queue, which is made when it is not there. */
 static void
 delay_target(SimWork *work, SimTarget *target)
 {
 	const QcQueue *queue = qc_queue_by_id(work->server->st, work->w->oracle->queues[target->queue].id);
-	const QcPartition *lane = queue == NULL ? NULL : qc_delay_lane(work->server->st, queue);
-	QcPartitionCreate create = {.lane = QC_LANE_DELAY, .name = {(const uint8_t *) "\001delay", 6}};
+	const QcPartition *side = queue == NULL ? NULL : qc_delay_side(work->server->st, queue);
+	QcPartitionCreate create = {.side = QC_SIDE_DELAY, .name = {(const uint8_t *) "\001delay", 6}};
 
 	if (queue == NULL || target->queue == work->created)
 		return;
 	create.queue = queue->id;
-	if (lane != NULL)
-		target->lane = lane->id;
+	if (side != NULL)
+		target->side = side->id;
 	else if (sim_make_partition(work, work->w->oracle->queues[target->queue].name, &create))
-		target->lane = create.partition;
-	if (target->lane != 0)
+		target->side = create.partition;
+	if (target->side != 0)
 		target->due = work->w->now + 1 + (int64_t) sim_below(work->w, 1u << sim_below(work->w, 20));
 }
 

@@ -62,11 +62,11 @@ stored(void *context, uint64_t stamp)
 }
 
 static uint64_t
-floor_now(void *context)
+low_water_now(void *context)
 {
 	SimProc    *p = context;
 
-	return qc_start_floor(p->server->st);
+	return qc_low_water(p->server->st);
 }
 
 QcStatus
@@ -75,16 +75,16 @@ sim_raise_floor(SimProc *p, uint64_t seq)
 	uint64_t	old;
 	QcStatus	status;
 
-	sim_lock(p, &p->server->floor_lock);
-	status = qc_dir_read_floor(&p->io, &old, &p->err);
+	sim_lock(p, &p->server->low_water_lock);
+	status = qc_dir_read_low_water(&p->io, &old, &p->err);
 	if (status == QC_OK && seq > old)
-		status = qc_dir_write_floor(&p->io, seq, &p->err);
-	sim_unlock(p, &p->server->floor_lock);
+		status = qc_dir_write_low_water(&p->io, seq, &p->err);
+	sim_unlock(p, &p->server->low_water_lock);
 	return status;
 }
 
 static QcStatus
-raise_floor(void *context, uint64_t seq, QcError *err)
+raise_low_water(void *context, uint64_t seq, QcError *err)
 {
 	SimProc    *p = context;
 	QcStatus	status = sim_raise_floor(p, seq);
@@ -175,7 +175,7 @@ set_up(QcReclaim *r, SimProc *p)
 		},
 		.hooks =
 		{
-		p, written, stored, floor_now, raise_floor, keep_out, let_in, extend, changed, report, go_on, step,
+		p, written, stored, low_water_now, raise_low_water, keep_out, let_in, extend, changed, report, go_on, step,
 				monotonic
 		},
 		.segment_size = p->world->config.segment, .gain = 64

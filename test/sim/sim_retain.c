@@ -69,7 +69,7 @@ choose_unread(SimProc *p, Retain *retain)
 		for (QcPartition *partition = QC_AT(st, QcPartition, queue->partitions.head);
 			 partition != NULL; partition = QC_AT(st, QcPartition, partition->of_queue.next))
 		{
-			if (retain->step.n > 0 || partition->lane != QC_LANE_NONE || queue->damaged ||
+			if (retain->step.n > 0 || partition->side != QC_SIDE_NONE || queue->damaged ||
 				partition->start >= partition->stable || (n > 0 && n-- > 0))
 				continue;
 			*note = (QcRetainNote)
@@ -157,10 +157,10 @@ settled_for_good(const SimProc *p)
 {
 	QcState    *st = p->server->st;
 
-	for (const QcOpen *open = QC_AT(st, QcOpen, st->decided.head); open != NULL;
-		 open = QC_AT(st, QcOpen, open->all.next))
+	for (const QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->decided.head); unsettled != NULL;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		if (open->decided == 1 && open->lsn > sim_wal_flushed(&p->world->wal))
+		if (unsettled->decided == 1 && unsettled->lsn > sim_wal_flushed(&p->world->wal))
 			return false;
 	}
 	return true;
@@ -184,7 +184,7 @@ put_step(void *context, SimProc *p, QcSmallPlan *small)
 		QcPartition *partition = qc_partition_by_id(st, retain->step.notes[i].partition);
 
 		if (partition != NULL)
-			partition->done_floor = partition->any_floor = 0;
+			partition->done_low_water = partition->any_low_water = 0;
 	}
 	effects = qc_retain_put(st, &retain->step, &w);
 	if (effects == 0)

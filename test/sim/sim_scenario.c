@@ -155,7 +155,7 @@ churn(SimConfig *c)
 	c->segment = 65536;
 	c->ring = 262144;
 	c->index = 524288;
-	c->max_slots = 1000;
+	c->max_leased = 1000;
 	c->joint = 20;
 	c->weak = c->catalog = c->groups = c->stranger = c->several = 0;
 	c->rollback = 5;

@@ -347,7 +347,7 @@ state_config(const SimWorld *world)
 	return (QcStateConfig)
 	{
 		.state_bytes = world->config.state, .index_bytes = world->config.index,
-			.max_slots = world->config.max_slots, .max_waiters = SIM_PROCS
+			.max_leased = world->config.max_leased, .max_waiters = SIM_PROCS
 	};
 }
 

@@ -133,7 +133,7 @@ struct SimServer
 	SimProc    *write_lock;
 	SimProc    *sync_lock;
 	SimProc    *extend_lock;
-	SimProc    *floor_lock;
+	SimProc    *low_water_lock;
 	SimProc    *name_locks[SIM_NAMES_MAX];
 	bool		making[SIM_NAMES_MAX];	/* a partition, which others may use only when the WAL has
 										 * its record */
@@ -346,7 +346,7 @@ typedef struct SimHeld
 	uint64_t	group_id;
 	bool		own;			/* of the transaction that runs */
 	uint32_t	n;
-	SimSpot		spots[SIM_POP_MAX];
+	SimSpot		damages[SIM_POP_MAX];
 } SimHeld;
 
 typedef struct SimClient

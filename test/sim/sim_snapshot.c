@@ -18,7 +18,7 @@
 
 /* Before there is a snapshot nothing may go, unless none is wanted. */
 static void
-hold_floor(SimServer *server, uint64_t oldest)
+hold_low_water(SimServer *server, uint64_t oldest)
 {
 	if (oldest == UINT64_MAX && server->world->config.snapshot > 0)
 		oldest = 0;
@@ -28,14 +28,14 @@ hold_floor(SimServer *server, uint64_t oldest)
 static QcStatus
 trim(SimProc *p, uint32_t kept)
 {
-	uint64_t	floor;
+	uint64_t	low_water;
 	uint64_t	oldest;
-	QcStatus	status = qc_dir_read_floor(&p->io, &floor, &p->err);
+	QcStatus	status = qc_dir_read_low_water(&p->io, &low_water, &p->err);
 
 	if (status == QC_OK)
-		status = qc_snapshot_trim(&p->io, kept, floor, &oldest, &p->err);
+		status = qc_snapshot_trim(&p->io, kept, low_water, &oldest, &p->err);
 	if (status == QC_OK)
-		hold_floor(p->server, oldest);
+		hold_low_water(p->server, oldest);
 	return status;
 }
 
@@ -50,7 +50,7 @@ sim_snapshot_start(SimProc *p)
 		status = qc_snapshot_list(&p->io, seqs, &n, &p->err);
 	if (status != QC_OK)
 		return status;
-	hold_floor(p->server, n > 0 ? seqs[n - 1] : UINT64_MAX);
+	hold_low_water(p->server, n > 0 ? seqs[n - 1] : UINT64_MAX);
 	p->server->snapshot_last = n > 0 ? seqs[0] : 0;
 	return QC_OK;
 }
@@ -154,10 +154,10 @@ sim_snapshot_needed(SimProc *p)
 	const QcState *st = p->server->st;
 	uint64_t	seqs[QC_SNAPSHOT_LIST_MAX];
 	uint32_t	n = 0;
-	uint64_t	floor = 0;
+	uint64_t	low_water = 0;
 
 	return qc_snapshot_list(&p->io, seqs, &n, &p->err) == QC_OK && n > 0 &&
-		qc_dir_read_floor(&p->io, &floor, &p->err) == QC_OK && (st->seq == 0 || st->seq < floor);
+		qc_dir_read_low_water(&p->io, &low_water, &p->err) == QC_OK && (st->seq == 0 || st->seq < low_water);
 }
 
 QcStatus
@@ -166,15 +166,15 @@ sim_snapshot_load(SimProc *p)
 	SimServer  *server = p->server;
 	uint64_t	seqs[QC_SNAPSHOT_LIST_MAX];
 	uint32_t	n = 0;
-	uint64_t	floor = 0;
+	uint64_t	low_water = 0;
 	QcSnapshotHead head;
-	QcStatus	status = qc_dir_read_floor(&p->io, &floor, &p->err);
+	QcStatus	status = qc_dir_read_low_water(&p->io, &low_water, &p->err);
 
 	if (status == QC_OK)
 		status = qc_snapshot_list(&p->io, seqs, &n, &p->err);
 	if (status != QC_OK)
 		return status;
-	if (n == 0 || seqs[0] < floor)
+	if (n == 0 || seqs[0] < low_water)
 		return qc_error_set(&p->err, QC_MISSING, "the newest snapshot is below the floor");
 	sim_trace(p->world->oracle, "begins with the snapshot at entry %llu", (unsigned long long) seqs[0]);
 	p->world->totals.snapshots++;

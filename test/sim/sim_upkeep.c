@@ -112,7 +112,7 @@ sim_checkpoint(SimProc *p)
 	if (status == QC_OK)
 		status = put_batch(p);
 	if (status == QC_OK && server->batch.nlogs > 0)
-		status = sim_raise_floor(p, qc_start_floor(server->st));
+		status = sim_raise_floor(p, qc_low_water(server->st));
 	if (status == QC_OK)
 		remove_logs(p);
 	else
@@ -144,7 +144,7 @@ put_releases(void *context, SimProc *p, QcSmallPlan *small)
 		if (lease == NULL || lease->owner != 0 || lease->pin_seq != 0 ||
 			lease->deadline > p->world->monotonic)
 			continue;
-		release.messages = lease->nslots;
+		release.messages = lease->nflights;
 		qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
 	}

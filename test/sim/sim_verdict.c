@@ -89,7 +89,7 @@ match_letter(SimOracle *o, SimMessage *m, const SimSeen *seen)
 	return true;
 }
 
-/* Is the message in its own place, or in a dead lane of its queue? */
+/* Is the message in its own place, or in a dead side queue of its queue? */
 static bool
 match_message(SimOracle *o, const SimSeen *seen)
 {
@@ -610,7 +610,7 @@ judge_use(SimOracle *o, uint32_t number, uint32_t group, bool lossy)
 	return true;
 }
 
-/* A message is in the delay lane: what is durable of it is that it never was anywhere else. */
+/* A message is in the delay side queue: what is durable of it is that it never was anywhere else. */
 static bool
 judge_waiting(SimOracle *o, SimMessage *m, uint32_t index, bool lossy)
 {

@@ -14,13 +14,13 @@ count_messages(const QcState *st, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, partition->aborted.head);
-	uint64_t	room = st->max_slots > cursor->nslots ? st->max_slots - cursor->nslots : 0;
+	uint64_t	room = st->max_leased > cursor->nflights ? st->max_leased - cursor->nflights : 0;
 	uint64_t	fresh = 0;
 	uint64_t	retry = 0;
 
-	for (QcSlot *slot = QC_AT(st, QcSlot, cursor->slots.head); slot != NULL;
-		 slot = QC_AT(st, QcSlot, slot->of_cursor.next))
-		retry += slot->state == QC_SLOT_RETRY;
+	for (QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head); flight != NULL;
+		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+		retry += flight->state == QC_FLIGHT_RETRY;
 	for (uint64_t p = cursor->fetch; p < partition->stable && fresh < room; p++)
 	{
 		while (range != NULL && range->first + range->count <= p)
@@ -35,7 +35,7 @@ typedef struct Waits
 {
 	uint32_t	listed;
 	uint32_t	any;			/* of these, those that wait for any partition */
-	uint64_t	claims;
+	uint64_t	turns;
 	uint64_t	weight;
 } Waits;
 
@@ -56,7 +56,7 @@ count_waits(SimServer *server, const QcGroup *group)
 			waits.any += waiter->partition_hash == 0;
 			continue;
 		}
-		waits.claims++;
+		waits.turns++;
 		waits.weight += waiter->weight;
 	}
 	return waits;
@@ -70,8 +70,8 @@ check_group(SimServer *server, const QcGroup *group)
 	uint64_t	ordered = 0;
 	uint64_t	competing = 0;
 
-	if (waits.listed != group->nlisted || waits.claims != group->nclaims ||
-		waits.weight != group->claims_weight)
+	if (waits.listed != group->nlisted || waits.turns != group->nturns ||
+		waits.weight != group->turns_weight)
 		return sim_world_fail(server->world, "waiters of a group are miscounted");
 	if (waits.any == 0)
 		return true;
@@ -83,7 +83,7 @@ check_group(SimServer *server, const QcGroup *group)
 		else
 			competing += count_messages(st, cursor);
 	}
-	if (ordered > 0 ? ordered + competing <= waits.claims : competing <= waits.weight)
+	if (ordered > 0 ? ordered + competing <= waits.turns : competing <= waits.weight)
 		return true;
 	return sim_world_fail(server->world, "somebody waits, something is deliverable, and nobody was woken for it");
 }

@@ -18,7 +18,7 @@
 typedef struct SimReply
 {
 	SimHeld    *held;
-	SimSpot		spot;
+	SimSpot		damage;
 } SimReply;
 
 /* A transaction under way. */
@@ -60,7 +60,7 @@ typedef struct SimTarget
 	uint32_t	queue;			/* the oracle's number */
 	uint32_t	partition;		/* number */
 	uint64_t	id;				/* of the partition */
-	uint64_t	lane;			/* 0 = not delayed */
+	uint64_t	side;			/* 0 = not delayed */
 	int64_t		due;
 	uint64_t	log;
 } SimTarget;

@@ -68,7 +68,7 @@ choose_config(SimWorld *w)
 	c->ring = ONE_OF(w, 8192, 16384, 65536);
 	c->state = 2 * 1024 * 1024;
 	c->index = ONE_OF(w, 65536, 524288);
-	c->max_slots = ONE_OF(w, 3, 20, 1000);
+	c->max_leased = ONE_OF(w, 3, 20, 1000);
 	c->guards = ONE_OF(w, 0, 2, 2, 2);
 	c->joint = ONE_OF(w, 0, 20, 50, 90);
 	c->weak = ONE_OF(w, 0, 0, 10, 50);

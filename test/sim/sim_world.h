@@ -26,7 +26,7 @@ typedef struct SimConfig
 	uint64_t	ring;
 	uint64_t	state;			/* bytes of state memory */
 	uint64_t	index;
-	uint32_t	max_slots;
+	uint32_t	max_leased;
 	uint32_t	guards;			/* 0 = joint commits guard themselves */
 	uint32_t	joint;			/* per cent of transactions that change a table */
 	uint32_t	weak;			/* ... that commit asynchronously */

@@ -61,7 +61,7 @@ put_alter(uint64_t id, const Change *change)
 					  change->nitems);
 }
 
-static QcOpen *
+static QcUnsettled *
 alter(uint64_t id, uint64_t xid, const Change *change)
 {
 	put_alter(id, change);
@@ -96,9 +96,9 @@ expect_nothing_left(uint32_t grants)
 {
 	CHECK_U64(objects(QC_CLASS_ALTER), 0);
 	CHECK_U64(objects(QC_CLASS_GRANT), grants);
-	CHECK_U64(objects(QC_CLASS_OPEN_ITEM), 0);
-	CHECK_U64(m.st->mem.pools[QC_CLASS_ALTER].nreserved, 0);
-	CHECK_U64(m.st->mem.pools[QC_CLASS_GRANT].nreserved, 0);
+	CHECK_U64(objects(QC_CLASS_UNSETTLED_ITEM), 0);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_ALTER].ncredited, 0);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_GRANT].ncredited, 0);
 }
 
 static const QcQueueAlterItem three[] = {{.grantee = 10, .grantor = 10, .privileges = 7},
@@ -158,14 +158,14 @@ static void
 test_in_force_when_settled(void)
 {
 	Change		change = whole_change();
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
-	open = alter(1, 0, &change);
+	unsettled = alter(1, 0, &change);
 	expect_name(1, "queue 1");
 	CHECK_U64(queue(1)->owner, 10);
 	CHECK_U64(queue(1)->nalters, 1);
-	machine_settle(&m, open, true);
+	machine_settle(&m, unsettled, true);
 	expect_whole();
 	CHECK_U64(queue(1)->nalters, 0);
 	expect_nothing_left(3);
@@ -203,7 +203,7 @@ test_open_over_a_checkpoint(void)
 		machine_reload(&m);
 		CHECK_U64(queue(1)->nalters, 1);
 		expect_name(1, "queue 1");
-		machine_settle(&m, qc_open_by_seq(m.st, seq), committed);
+		machine_settle(&m, qc_unsettled_by_seq(m.st, seq), committed);
 		CHECK_U64(queue(1)->nalters, 0);
 		if (committed)
 			expect_whole();
@@ -221,8 +221,8 @@ test_newest_entry_stays(void)
 {
 	Change		first = no_change();
 	Change		second = no_change();
-	QcOpen	   *a;
-	QcOpen	   *b;
+	QcUnsettled	   *a;
+	QcUnsettled	   *b;
 
 	first.owner = 20;
 	second.owner = 21;
@@ -291,13 +291,13 @@ test_dropped_meanwhile(void)
 {
 	QcQueueDrop drop = {.queue = 1};
 	Change		change = whole_change();
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
-	open = alter(1, 60, &change);
+	unsettled = alter(1, 60, &change);
 	machine_op_effect(&m, QC_EFFECT_QUEUE_DROP, &drop, NULL, 0, 0);
 	machine_settle(&m, machine_log(&m, 61, false, NULL), true);
-	machine_settle(&m, open, true);
+	machine_settle(&m, unsettled, true);
 	expect_no_name("another name, which is longer than the one that it replaces");
 	(void) qc_queue_sweep(m.st, 1000);
 	CHECK(queue(1) == NULL);
@@ -326,14 +326,14 @@ test_no_room(void)
 	/* every class has its page */
 	begin();
 	machine_settle(&m, alter(1, 69, &change), false);
-	while (qc_mem_reserve(&m.st->mem, QC_CLASS_GRANT, 1, QC_URGENCY_EMPTIES))
+	while (qc_mem_credit(&m.st->mem, QC_CLASS_GRANT, 1, QC_URGENCY_EMPTIES))
 		taken++;
 	seq = m.st->seq;
 	put_alter(1, &change);
 	CHECK(machine_log(&m, 70, false, &status) == NULL);
 	CHECK_U64(status, QC_FULL);
 	CHECK_U64(m.st->seq, seq);
-	qc_mem_unreserve(&m.st->mem, QC_CLASS_GRANT, taken);
+	qc_mem_uncredit(&m.st->mem, QC_CLASS_GRANT, taken);
 	expect_nothing_left(0);
 	machine_settle(&m, alter(1, 71, &change), true);
 	expect_whole();
@@ -386,7 +386,7 @@ test_ordered_switch(void)
 	machine_reload(&m);
 	CHECK_U64(cursor()->is_ready, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 10, 3, true), 3);
-	CHECK(machine_slot(&m, 101, 0) != NULL && machine_slot(&m, 101, 3) != NULL);
+	CHECK(machine_flight(&m, 101, 0) != NULL && machine_flight(&m, 101, 3) != NULL);
 	CHECK_U64(machine_pop(&m, 1, 101, 11, 6, true), 0);
 
 	/* competing again: what comes back is found, and so is what is new */
@@ -416,12 +416,12 @@ static QcStatus
 try_push(uint64_t partition, uint32_t count)
 {
 	QcStatus	status;
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	machine_op_push(&m, partition, 1, count);
-	open = machine_log(&m, 0, false, &status);
-	if (open != NULL)
-		machine_settle(&m, open, true);
+	unsettled = machine_log(&m, 0, false, &status);
+	if (unsettled != NULL)
+		machine_settle(&m, unsettled, true);
 	return status;
 }
 
@@ -429,15 +429,15 @@ static void
 test_pauses(void)
 {
 	begin();
-	machine_partition(&m, 1, 201, "p", QC_LANE_NONE);
-	machine_partition(&m, 1, 200, "", QC_LANE_DEAD);
+	machine_partition(&m, 1, 201, "p", QC_SIDE_NONE);
+	machine_partition(&m, 1, 200, "", QC_SIDE_DEAD);
 	machine_push(&m, 1, 101, 2);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 1, true), 1);
 	set_limit(QC_QUEUE_NO_PUSH | QC_QUEUE_NO_POP, QC_FOREVER);
 	CHECK_U64(try_push(101, 1), QC_PAUSED);
 	CHECK_U64(try_push(201, 1), QC_PAUSED);
 	CHECK_U64(machine_pop(&m, 1, 101, 8, 1, true), 0);
-	CHECK_U64(queue(1)->promised_bytes, 0);
+	CHECK_U64(queue(1)->credited_bytes, 0);
 
 	/* a message may still die, and move within the queue */
 	CHECK_U64(try_push(200, 1), QC_OK);
@@ -467,10 +467,10 @@ test_volume(void)
 	uint64_t	one;
 	uint64_t	ten;
 	uint64_t	all;
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
-	machine_partition(&m, 1, 200, "", QC_LANE_DEAD);
+	machine_partition(&m, 1, 200, "", QC_SIDE_DEAD);
 	CHECK_U64(qc_volume_queue(m.st, queue(1)), 0);
 	one = record_bytes(1);
 	ten = record_bytes(10);
@@ -479,14 +479,14 @@ test_volume(void)
 
 	/* open entries count, aborted ones no more */
 	machine_op_push(&m, 101, 1, 10);
-	open = machine_log(&m, 30, false, NULL);
+	unsettled = machine_log(&m, 30, false, NULL);
 	all = qc_partition_by_id(m.st, 101)->bytes;
 	CHECK(all > one + ten);
 	CHECK_U64(qc_volume_queue(m.st, queue(1)), all);
 	machine_reload(&m);
 	CHECK_U64(qc_volume_queue(m.st, queue(1)), all);
-	open = qc_open_by_seq(m.st, m.st->seq);
-	machine_settle(&m, open, false);
+	unsettled = qc_unsettled_by_seq(m.st, m.st->seq);
+	machine_settle(&m, unsettled, false);
 	CHECK_U64(qc_volume_queue(m.st, queue(1)), one + ten);
 
 	/* leased messages are not done; done ones go, the last one with everything */
@@ -521,7 +521,7 @@ test_volume_of_known_records(void)
 	ten = record_bytes(10);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 1, true), 1);
 	CHECK(qc_index_find(m.st, qc_partition_by_id(m.st, 101), 0, &hint, &location));
-	machine_slot(&m, 101, 0)->hint = hint;
+	machine_flight(&m, 101, 0)->hint = hint;
 	machine_ack(&m, 7, 101, 0, 1);
 	CHECK_U64(qc_volume_queue(m.st, queue(1)), ten);
 	CHECK(one > ten / 10);
@@ -536,15 +536,15 @@ test_max_bytes(void)
 	QcStatus	status;
 
 	begin();
-	machine_partition(&m, 1, 201, "p", QC_LANE_NONE);
-	machine_partition(&m, 1, 200, "", QC_LANE_DEAD);
+	machine_partition(&m, 1, 201, "p", QC_SIDE_NONE);
+	machine_partition(&m, 1, 200, "", QC_SIDE_DEAD);
 	one = record_bytes(1);
 	set_limit(0, (int64_t) (2 * one));
 	CHECK_U64(try_push(101, 1), QC_OK);
 	CHECK_U64(try_push(101, 1), QC_OVERFLOW);
 	CHECK_U64(try_push(201, 1), QC_OVERFLOW);
 	CHECK_U64(try_push(200, 1), QC_OK);
-	CHECK_U64(queue(1)->promised_bytes, 0);
+	CHECK_U64(queue(1)->credited_bytes, 0);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 2, true), 2);
 	machine_ack(&m, 7, 101, 0, 2);
 
@@ -553,7 +553,7 @@ test_max_bytes(void)
 	machine_op_push(&m, 201, 1, 10);
 	CHECK(machine_log(&m, 0, false, &status) == NULL);
 	CHECK_U64(status, QC_OVERFLOW);
-	CHECK_U64(queue(1)->promised_bytes, 0);
+	CHECK_U64(queue(1)->credited_bytes, 0);
 
 	/* ... unless the entry itself raises the limit */
 	change.options.set = 1u << QC_OPT_MAX_BYTES;

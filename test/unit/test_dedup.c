@@ -67,17 +67,17 @@ state_of(uint64_t partition, uint32_t n)
 }
 
 /* A push of one message whose claim goes to its entry, which stays open. */
-static QcOpen *
+static QcUnsettled *
 push_claimed(uint64_t queue, uint64_t partition, uint32_t n)
 {
 	QcRef		ref = claim(partition, n);
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	machine_op_push(&m, partition, queue, 1);
-	open = machine_log(&m, 77, false, NULL);
+	unsettled = machine_log(&m, 77, false, NULL);
 	if (CHECK(ref != 0))
-		qc_dedup_reserved(m.st, open, ref, m.now);
-	return open;
+		qc_dedup_sequenced(m.st, unsettled, ref, m.now);
+	return unsettled;
 }
 
 static void
@@ -124,13 +124,13 @@ test_partitions(void)
 static void
 test_fate(void)
 {
-	QcOpen	   *first;
-	QcOpen	   *second;
+	QcUnsettled	   *first;
+	QcUnsettled	   *second;
 
 	begin();
 	first = push_claimed(1, Q1_PARTITION, 1);
 	second = push_claimed(1, Q1_PARTITION, 2);
-	CHECK_U64(state_of(Q1_PARTITION, 1), QC_DEDUP_OPEN);
+	CHECK_U64(state_of(Q1_PARTITION, 1), QC_DEDUP_UNSETTLED);
 	CHECK_U64(find(Q1_PARTITION, 1)->seq, first->seq);
 	machine_settle(&m, second, false);
 	CHECK(find(Q1_PARTITION, 2) == NULL);
@@ -214,18 +214,18 @@ static void
 test_drop(void)
 {
 	QcQueueDrop drop = {.queue = 1};
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
 	for (uint32_t n = 0; n < 100; n++)
 		machine_settle(&m, push_claimed(1, Q1_PARTITION, n), true);
 	machine_settle(&m, push_claimed(2, 102, 0), true);
-	open = push_claimed(1, Q1_PARTITION, 100);
+	unsettled = push_claimed(1, Q1_PARTITION, 100);
 	machine_op_effect(&m, QC_EFFECT_QUEUE_DROP, &drop, NULL, 0, 0);
 	(void) machine_log(&m, 0, true, NULL);
 	while (qc_queue_sweep(m.st, 10))
 		 /* a few at a time */ ;
-	machine_settle(&m, open, true);
+	machine_settle(&m, unsettled, true);
 	while (qc_queue_sweep(m.st, 10))
 		 /* now the partition can go, too */ ;
 	CHECK(qc_queue_by_id(m.st, 1) == NULL);
@@ -239,7 +239,7 @@ static void
 test_late_entry(void)
 {
 	uint8_t		id[QC_ID_SIZE];
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 	QcRef		ref;
 
 	begin();
@@ -247,9 +247,9 @@ test_late_entry(void)
 	ref = claim(Q1_PARTITION, 1);
 	machine_go_on(&m, WINDOW / 2);
 	machine_op_push(&m, Q1_PARTITION, 1, 1);
-	open = machine_log(&m, 77, false, NULL);
-	qc_dedup_reserved(m.st, open, ref, m.now);
-	machine_settle(&m, open, true);
+	unsettled = machine_log(&m, 77, false, NULL);
+	qc_dedup_sequenced(m.st, unsettled, ref, m.now);
+	machine_settle(&m, unsettled, true);
 	CHECK_U64(qc_dedup_time(id, m.now), m.now - WINDOW / 2);
 	CHECK_U64(qc_dedup_time(id, 5), 5);
 	machine_go_on(&m, WINDOW / 2 - 1);

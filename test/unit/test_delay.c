@@ -23,11 +23,11 @@ begin(void)
 	machine_begin(&m);
 	m.st->wall_offset = m.now - m.monotonic;
 	machine_queue(&m, 1, NULL);
-	machine_partition(&m, 1, LANE, "", QC_LANE_DELAY);
+	machine_partition(&m, 1, LANE, "", QC_SIDE_DELAY);
 }
 
 /* Push count messages that are due in so many microseconds; the entry stays open. */
-static QcOpen *
+static QcUnsettled *
 delay(uint32_t count, int64_t in)
 {
 	machine_op_delay(&m, LANE, 1, count, TARGET, m.now + in);
@@ -61,7 +61,7 @@ ndue(void)
 static void
 fire(uint32_t n)
 {
-	QcFire		effect = {.lane = LANE};
+	QcFire		effect = {.side = LANE};
 	QcFireItem	items[DUE_MAX];
 
 	(void) ndue();
@@ -109,7 +109,7 @@ test_due(void)
 	fire(1);
 	CHECK_U64(m.st->ndelayed, 0);
 	CHECK_U64(m.st->ntimers, 0);
-	CHECK_U64(m.st->lane_items.count, 0);
+	CHECK_U64(m.st->side_items.count, 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->pushed, 3);
 	machine_end(&m);
 }
@@ -135,27 +135,27 @@ test_order(void)
 static void
 test_open(void)
 {
-	QcOpen	   *open;
-	QcOpen	   *undone;
+	QcUnsettled	   *unsettled;
+	QcUnsettled	   *undone;
 
 	begin();
-	open = delay(2, SECOND);
+	unsettled = delay(2, SECOND);
 	undone = delay(3, SECOND);
 	go_on(2 * SECOND);
 	CHECK_U64(ndue(), 0);
 	CHECK_U64(m.st->ndelayed, 0);
 	machine_settle(&m, undone, false);
-	machine_settle(&m, open, true);
+	machine_settle(&m, unsettled, true);
 	go_on(20000);
 	CHECK_U64(ndue(), 2);
-	CHECK_U64(m.st->lane_items.count, 2);
+	CHECK_U64(m.st->side_items.count, 2);
 	machine_end(&m);
 }
 
 static void
 test_cancel(void)
 {
-	QcCancel	cancel = {.lane = LANE, .position = 0};
+	QcCancel	cancel = {.side = LANE, .position = 0};
 
 	begin();
 	delay_settled(2, SECOND);
@@ -218,7 +218,7 @@ test_clock(void)
 static void
 test_reload(void)
 {
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
 	delay_settled(2, SECOND);
@@ -232,12 +232,12 @@ test_reload(void)
 	CHECK_U64(ndue(), 2);
 	CHECK_U64(due[0].target, TARGET);
 	fire(1);
-	open = delay(1, SECOND);
+	unsettled = delay(1, SECOND);
 	machine_reload(&m);
-	open = qc_open_by_seq(m.st, m.st->seq);
+	unsettled = qc_unsettled_by_seq(m.st, m.st->seq);
 	CHECK_U64(m.st->ndelayed, 2);
-	if (CHECK(open != NULL))
-		machine_settle(&m, open, true);
+	if (CHECK(unsettled != NULL))
+		machine_settle(&m, unsettled, true);
 	CHECK_U64(m.st->ndelayed, 3);
 	go_on(200 * SECOND);
 	CHECK_U64(ndue(), 3);

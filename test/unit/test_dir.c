@@ -549,24 +549,24 @@ test_floor(void)
 
 	begin();
 	CHECK_U64(open_dir(QC_LAYOUT_FLAT, &identity), QC_OK);
-	CHECK_U64(qc_dir_read_floor(io, &seq, &err), QC_OK);
+	CHECK_U64(qc_dir_read_low_water(io, &seq, &err), QC_OK);
 	CHECK_U64(seq, 0);
-	CHECK_U64(qc_dir_write_floor(io, 12, &err), QC_OK);
+	CHECK_U64(qc_dir_write_low_water(io, 12, &err), QC_OK);
 	for (uint64_t step = 1; step <= 6; step++)
 	{
 		sim_disk_crash_at(disk, sim_disk_steps(disk) + step, SIM_MIDDLE);
-		(void) qc_dir_write_floor(io, UINT64_MAX, &err);
+		(void) qc_dir_write_low_water(io, UINT64_MAX, &err);
 		sim_disk_reboot(disk, SIM_RANDOM, SIM_RANDOM);
-		CHECK_U64(qc_dir_read_floor(io, &seq, &err), QC_OK);
+		CHECK_U64(qc_dir_read_low_water(io, &seq, &err), QC_OK);
 		CHECK(seq == 12 || seq == UINT64_MAX);
-		CHECK_U64(qc_dir_write_floor(io, 12, &err), QC_OK);
+		CHECK_U64(qc_dir_write_low_water(io, 12, &err), QC_OK);
 	}
 	CHECK_U64(qc_dir_sweep(io, QC_LAYOUT_FLAT, &strays, &err), QC_OK);
 	CHECK_U64(strays, 0);
 	replace_file("FLOOR", "");
-	CHECK_U64(qc_dir_read_floor(io, &seq, &err), QC_DAMAGED);
+	CHECK_U64(qc_dir_read_low_water(io, &seq, &err), QC_DAMAGED);
 	replace_file("FLOOR", "format_version = 1\nseq = x\n");
-	CHECK_U64(qc_dir_read_floor(io, &seq, &err), QC_DAMAGED);
+	CHECK_U64(qc_dir_read_low_water(io, &seq, &err), QC_DAMAGED);
 	end();
 }
 

@@ -23,7 +23,7 @@ begin(void)
 	machine_begin(&m);
 	m.st->wall_offset = m.now - m.monotonic;
 	machine_queue(&m, 1, NULL);
-	machine_partition(&m, 1, LANE, "", QC_LANE_DELAY);
+	machine_partition(&m, 1, LANE, "", QC_SIDE_DELAY);
 }
 
 /* The counts are right, and a checkpoint keeps the state. */
@@ -52,7 +52,7 @@ log_effect(QcEffectKind kind, const void *fixed, const void *item, size_t item_s
 static bool
 cancel(uint64_t partition, uint64_t position)
 {
-	QcCancel	effect = {.lane = partition, .position = position};
+	QcCancel	effect = {.side = partition, .position = position};
 
 	if (!qc_discard_may_cancel(m.st, partition, position))
 		return false;
@@ -98,9 +98,9 @@ test_cancel_in_partition(void)
 	CHECK(!cancel(PARTITION, 0) && !cancel(PARTITION, 1) && !cancel(PARTITION, 7));
 	CHECK(cancel(PARTITION, 2) && cancel(PARTITION, 3) && cancel(PARTITION, 5));
 	CHECK(!cancel(PARTITION, 2) && !cancel(PARTITION, 5));
-	CHECK(machine_slot(&m, PARTITION, 2) == NULL);
+	CHECK(machine_flight(&m, PARTITION, 2) == NULL);
 	CHECK_U64(machine_pop(&m, 1, PARTITION, 8, 10, true), 2);
-	CHECK(machine_slot(&m, PARTITION, 4) != NULL && machine_slot(&m, PARTITION, 6) != NULL);
+	CHECK(machine_flight(&m, PARTITION, 4) != NULL && machine_flight(&m, PARTITION, 6) != NULL);
 	end();
 }
 
@@ -114,7 +114,7 @@ test_expire(void)
 	CHECK_U64(expire(0, 0, 5), 3);
 	CHECK_U64(machine_pop(&m, 1, PARTITION, 8, 10, true), 2);
 	CHECK_U64(expire(8, 1, 5), 4);
-	CHECK(machine_slot(&m, PARTITION, 1) != NULL);
+	CHECK(machine_flight(&m, PARTITION, 1) != NULL);
 	CHECK_U64(qc_lease_by_id(m.st, 8)->taken, 1);
 	CHECK_U64(expire(8, 6, 1), 5);
 	CHECK(qc_lease_by_id(m.st, 8) == NULL);
@@ -125,16 +125,16 @@ test_expire(void)
 static void
 test_expire_behind_undecided(void)
 {
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
 	machine_op_push(&m, PARTITION, 1, 3);
-	open = machine_log(&m, 0, false, NULL);
+	unsettled = machine_log(&m, 0, false, NULL);
 	machine_push(&m, 1, PARTITION, 3);
 	CHECK_U64(expire(0, 3, 2), 2);
-	machine_settle(&m, open, false);
+	machine_settle(&m, unsettled, false);
 	CHECK_U64(machine_pop(&m, 1, PARTITION, 8, 10, true), 1);
-	CHECK(machine_slot(&m, PARTITION, 5) != NULL);
+	CHECK(machine_flight(&m, PARTITION, 5) != NULL);
 	end();
 }
 
@@ -142,14 +142,14 @@ static void
 test_retry_ends_with_ttl(void)
 {
 	begin_with_every_kind();
-	machine_slot(&m, PARTITION, 1)->expires_at = m.now + HOUR / 2;
+	machine_flight(&m, PARTITION, 1)->expires_at = m.now + HOUR / 2;
 	retry_in_an_hour(7, 1);
-	CHECK(machine_slot(&m, PARTITION, 1)->due == m.now + HOUR / 2);
-	CHECK(machine_slot(&m, PARTITION, 2)->due >= m.now + HOUR);
+	CHECK(machine_flight(&m, PARTITION, 1)->due == m.now + HOUR / 2);
+	CHECK(machine_flight(&m, PARTITION, 2)->due >= m.now + HOUR);
 	end();
 }
 
-/* Push delayed messages whose hashes count up from this one; returns the lane. */
+/* Push delayed messages whose hashes count up from this one; returns the side queue. */
 static QcPartition *
 delay(uint32_t count, uint32_t hash)
 {
@@ -163,22 +163,22 @@ delay(uint32_t count, uint32_t hash)
 static void
 test_find_by_hash(void)
 {
-	QcPartition *lane;
+	QcPartition *side;
 
 	begin();
 	(void) delay(2000, 0);
 	machine_reload(&m);
-	lane = delay(1, 77);
+	side = delay(1, 77);
 	for (uint32_t hash = 0; hash < 2000; hash++)
 	{
 		uint64_t	steps = m.st->steps;
 
-		CHECK(qc_lane_by_hash(m.st, lane, hash, 0) == qc_lane_find(m.st, lane, hash));
+		CHECK(qc_side_by_hash(m.st, side, hash, 0) == qc_side_find(m.st, side, hash));
 		CHECK(m.st->steps - steps <= 10);
 	}
-	CHECK_U64(qc_lane_by_hash(m.st, lane, 77, 78)->position, 2000);
+	CHECK_U64(qc_side_by_hash(m.st, side, 77, 78)->position, 2000);
 	CHECK(cancel(LANE, 77) && cancel(LANE, 2000));
-	CHECK(qc_lane_by_hash(m.st, lane, 77, 0) == NULL);
+	CHECK(qc_side_by_hash(m.st, side, 77, 0) == NULL);
 	CHECK_U64(m.st->delayed_ids.count, 1999);
 	end();
 }
@@ -187,18 +187,18 @@ test_find_by_hash(void)
 static void
 test_slices(void)
 {
-	QcPartition *lane;
-	QcLaneItem *items[4];
+	QcPartition *side;
+	QcSideItem *items[4];
 	uint64_t	position = 0;
 
 	begin();
-	lane = delay(12, 0);
-	CHECK_U64(qc_lane_slice(m.st, lane, &position, items, 4), 4);
+	side = delay(12, 0);
+	CHECK_U64(qc_side_slice(m.st, side, &position, items, 4), 4);
 	for (uint64_t p = 4; p < 10; p++)
 		CHECK(cancel(LANE, p));
-	CHECK_U64(qc_lane_slice(m.st, lane, &position, items, 4), 0);
-	CHECK_U64(qc_lane_slice(m.st, lane, &position, items, 4), 2);
-	CHECK(items[0]->position == 10 && items[1]->position == 11 && position == QC_LANE_END);
+	CHECK_U64(qc_side_slice(m.st, side, &position, items, 4), 0);
+	CHECK_U64(qc_side_slice(m.st, side, &position, items, 4), 2);
+	CHECK(items[0]->position == 10 && items[1]->position == 11 && position == QC_SIDE_END);
 	end();
 }
 
@@ -206,17 +206,17 @@ test_slices(void)
 static void
 test_locate(void)
 {
-	QcPartition *lane = NULL;
+	QcPartition *side = NULL;
 
 	begin();
 	for (uint32_t i = 0; i < 40; i++)
-		lane = delay(1, i);
+		side = delay(1, i);
 	for (uint64_t position = 15; position <= 24; position += 9)
 	{
 		QcRef		hint = 0;
 		QcLocation	location;
 
-		CHECK(qc_index_find(m.st, lane, position, &hint, &location));
+		CHECK(qc_index_find(m.st, side, position, &hint, &location));
 		CHECK_U64(QC_AT(m.st, QcIndexEntry, hint)->first, position);
 	}
 	end();

@@ -503,7 +503,7 @@ make_floor(uint64_t seq)
 	QcError		err;
 
 	CHECK_U64(qc_io_posix_open(&posix, ROOT), 0);
-	CHECK_U64(qc_dir_write_floor(&posix.io, seq, &err), QC_OK);
+	CHECK_U64(qc_dir_write_low_water(&posix.io, seq, &err), QC_OK);
 	qc_io_posix_close(&posix);
 }
 

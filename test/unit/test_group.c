@@ -51,9 +51,9 @@ scan(QcGroup *group)
 	uint32_t	n;
 	uint32_t	used;
 
-	CHECK(qc_mem_reserve(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS));
+	CHECK(qc_mem_credit(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS));
 	used = qc_group_scan(m.st, group, asked, &n);
-	qc_mem_unreserve(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - used);
+	qc_mem_uncredit(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - used);
 	return n;
 }
 
@@ -99,13 +99,13 @@ test_purge_keeps_undecided(void)
 	for (int before = 0; before < 2; before++)
 	{
 		QcGroup    *group;
-		QcOpen	   *open;
+		QcUnsettled	   *unsettled;
 
 		machine_begin(&m);
 		machine_queue(&m, 1, NULL);
 		machine_push(&m, 1, 101, 2);
 		machine_op_push(&m, 101, 1, 3);
-		open = machine_log(&m, 7, false, NULL);
+		unsettled = machine_log(&m, 7, false, NULL);
 		group = make_group(1, QC_START_OLDEST, 0);
 		CHECK_U64(qc_group_lag(group), 2);
 		purge_queue();
@@ -113,7 +113,7 @@ test_purge_keeps_undecided(void)
 		CHECK_U64(partition(101)->start, 2);
 		if (before)
 			CHECK_U64(scan(group), 0);
-		machine_settle(&m, open, true);
+		machine_settle(&m, unsettled, true);
 		CHECK_U64(qc_group_lag(group), 3);
 		if (!before)
 			CHECK_U64(scan(group), 0);
@@ -165,11 +165,11 @@ test_checkpoint_of_dead_group(void)
 	CHECK(qc_lease_by_id(m.st, 77) == NULL);
 	machine_reload(&m);
 	CHECK(qc_lease_by_id(m.st, 77) == NULL);
-	CHECK_U64(qc_lease_by_id(m.st, 78)->nslots, 1);
+	CHECK_U64(qc_lease_by_id(m.st, 78)->nflights, 1);
 	CHECK(qc_group_by_id(m.st, queue(), 1) == NULL);
 	while (qc_group_sweep(m.st, 100))
 		;
-	CHECK_U64(m.st->mem.pools[QC_CLASS_SLOT].nused, 1);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_FLIGHT].nused, 1);
 	CHECK_U64(m.st->lease_ids.count, 1);
 	machine_reload(&m);
 	CHECK_U64(m.st->lease_ids.count, 1);
@@ -199,8 +199,8 @@ test_lowest_is_charged(void)
 			(void) machine_log(&m, 0, true, NULL);
 		}
 		CHECK_U64(machine_pop(&m, 1, 101, 77, 2, true), 2);
-		CHECK_U64(machine_slot(&m, 101, 1)->attempt, 2);
-		CHECK_U64(machine_slot(&m, 101, 3)->attempt, 2);
+		CHECK_U64(machine_flight(&m, 101, 1)->attempt, 2);
+		CHECK_U64(machine_flight(&m, 101, 3)->attempt, 2);
 		machine_ack(&m, 70, 101, 0, 1);
 		machine_ack(&m, 70, 101, 2, 1);
 		queue()->options.set |= 1u << QC_OPT_ORDERED;
@@ -210,8 +210,8 @@ test_lowest_is_charged(void)
 			machine_reload(&m);
 		machine_op_effect(&m, QC_EFFECT_RELEASE, &release, NULL, 0, 0);
 		(void) machine_log(&m, 0, true, NULL);
-		CHECK_U64(machine_slot(&m, 101, 1)->attempt, 2);
-		CHECK_U64(machine_slot(&m, 101, 3)->attempt, 1);
+		CHECK_U64(machine_flight(&m, 101, 1)->attempt, 2);
+		CHECK_U64(machine_flight(&m, 101, 3)->attempt, 1);
 		machine_end(&m);
 	}
 }

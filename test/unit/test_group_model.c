@@ -68,7 +68,7 @@ typedef struct Held
 
 static Machine m;
 static Model model;
-static Open opens[OPENS];
+static Open unsettled[OPENS];
 static Held held[LEASES];
 static GroupLog journal;
 static uint32_t random_state;
@@ -120,13 +120,13 @@ log_now(QcPlan *plan)
 /* Log one immediate effect. */
 static void
 log_effect(QcEffectKind kind, const void *fixed, const void *items, size_t item_size, uint32_t n,
-		   uint32_t slots)
+		   uint32_t flights)
 {
 	QcPlan		plan;
 
 	machine_op_effect(&m, kind, fixed, items, item_size, n);
 	group_log_build(&journal, &plan, 0, true);
-	plan.needs.nslots = slots;
+	plan.needs.nflights = flights;
 	plan.needs.nleases = kind == QC_EFFECT_DELIVER;
 	log_now(&plan);
 }
@@ -151,8 +151,8 @@ purge_model(int partition)
 	uint32_t	kept[GROUP_LOG_MAX];
 	uint32_t	n = 0;
 
-	for (QcOpen *open = QC_AT(m.st, QcOpen, m.st->opens.head); open != NULL;
-		 open = QC_AT(m.st, QcOpen, open->all.next))
+	for (QcUnsettled *open = QC_AT(m.st, QcUnsettled, m.st->unsettled.head); open != NULL;
+		 open = QC_AT(m.st, QcUnsettled, open->all.next))
 	{
 		if (open->xid != 0 && open->decided == 0)
 			kept[n++] = (uint32_t) open->seq;
@@ -187,7 +187,7 @@ forget_held(void)
 	{
 		const QcLease *lease = held[i].id == 0 ? NULL : qc_lease_by_id(m.st, held[i].id);
 
-		if (lease == NULL || lease->nslots == 0)
+		if (lease == NULL || lease->nflights == 0)
 			held[i].id = 0;
 	}
 }
@@ -226,7 +226,7 @@ settle(Open *o, bool committed)
 	if (committed && o->plan.ordered)
 		settle_in_order(o);
 	else
-		qc_open_settle(m.st, QC_AT(m.st, QcOpen, o->open), committed, committed ? m.st->seq : 0,
+		qc_settle(m.st, QC_AT(m.st, QcUnsettled, o->open), committed, committed ? m.st->seq : 0,
 					   m.monotonic);
 	end_open(o);
 }
@@ -242,7 +242,7 @@ log_decisions(void)
 	qc_plan_small(small, group_log_take(&journal, QC_SMALL_BUFFER(size)), size);
 	group_log_credit(&journal, &small->plan);
 	w = qc_plan_small_writer(small);
-	if (qc_open_decisions(m.st, 1, UINT64_MAX, 100, &w) == 0)
+	if (qc_unsettled_decisions(m.st, 1, UINT64_MAX, 100, &w) == 0)
 	{
 		qc_plan_uncredit(m.st, &small->plan);
 		return;
@@ -258,10 +258,10 @@ free_open(void)
 {
 	for (int i = 0; i < OPENS; i++)
 	{
-		if (!opens[i].used)
+		if (!unsettled[i].used)
 		{
-			memset(&opens[i], 0, sizeof(opens[i]));
-			return &opens[i];
+			memset(&unsettled[i], 0, sizeof(unsettled[i]));
+			return &unsettled[i];
 		}
 	}
 	return NULL;
@@ -272,7 +272,7 @@ static void
 reserve_open(Open *o)
 {
 	group_log_reserve(&journal, &o->plan);
-	o->open = o->plan.open;
+	o->open = o->plan.unsettled;
 	o->seq = o->plan.seq;
 	for (int i = 0; i < o->npushes; i++)
 		model_push(&model, o->pushed[i], 2, (uint32_t) o->seq, m.now);
@@ -335,8 +335,8 @@ pick_group(bool alive)
 		return -1;
 	for (int i = 0; i < OPENS; i++)
 	{
-		if (opens[i].used && opens[i].change != CHANGE_NONE && opens[i].change != CHANGE_PURGE &&
-			opens[i].group == g)
+		if (unsettled[i].used && unsettled[i].change != CHANGE_NONE && unsettled[i].change != CHANGE_PURGE &&
+			unsettled[i].group == g)
 			return -1;
 	}
 	return g;
@@ -462,9 +462,9 @@ look(int g)
 
 	if (!qc_group_scanning(group))
 		return;
-	(void) qc_mem_reserve(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS);
+	(void) qc_mem_credit(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS);
 	made = qc_group_scan(m.st, group, asked, &nasked);
-	qc_mem_unreserve(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - made);
+	qc_mem_uncredit(&m.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - made);
 	for (uint32_t i = 0; i < nasked; i++)
 	{
 		items[i].partition = asked[i];
@@ -593,7 +593,7 @@ give_back(void)
 	if (h == NULL)
 		return;
 	effect.lease = h->id;
-	effect.messages = qc_lease_by_id(m.st, h->id)->nslots;
+	effect.messages = qc_lease_by_id(m.st, h->id)->nflights;
 	log_effect(QC_EFFECT_RELEASE, &effect, NULL, 0, 0, 0);
 	model_give_back(&model, h->group, effect.lease);
 	forget_held();
@@ -603,14 +603,14 @@ give_back(void)
 static void
 bury(void)
 {
-	for (QcRef ref = m.st->dying.head; ref != 0; ref = QC_AT(m.st, QcSlot, ref)->of_lease.next)
+	for (QcRef ref = m.st->exhausted.head; ref != 0; ref = QC_AT(m.st, QcFlight, ref)->of_lease.next)
 	{
-		const QcSlot *slot = QC_AT(m.st, QcSlot, ref);
-		const QcCursor *cursor = QC_AT(m.st, QcCursor, slot->cursor);
+		const QcFlight *flight = QC_AT(m.st, QcFlight, ref);
+		const QcCursor *cursor = QC_AT(m.st, QcCursor, flight->cursor);
 		const QcGroup *group = QC_AT(m.st, QcGroup, cursor->group);
 		const QcPartition *partition = QC_AT(m.st, QcPartition, cursor->partition);
 		QcDead		effect = {.group = group->id, .partition = partition->id,
-			.position = slot->position, .attempt = slot->attempt};
+			.position = flight->position, .attempt = flight->attempt};
 		int			g = 0;
 
 		if (group->state != QC_GROUP_LIVE || qc_partition_stale(m.st, partition))
@@ -626,7 +626,7 @@ bury(void)
 static void
 settle_one(void)
 {
-	Open	   *o = &opens[draw(OPENS)];
+	Open	   *o = &unsettled[draw(OPENS)];
 
 	if (o->used && o->seq == 0)
 		reserve_open(o);
@@ -647,12 +647,12 @@ decide_model(bool *coins)
 	for (int i = 0; i < OPENS; i++)
 	{
 		coins[i] = draw(2) == 0;
-		if (opens[i].seq == 0)
-			opens[i].used = false;
-		if (opens[i].used && opens[i].xid == 0)
+		if (unsettled[i].seq == 0)
+			unsettled[i].used = false;
+		if (unsettled[i].used && unsettled[i].xid == 0)
 		{
-			settle_model(&opens[i], true);
-			opens[i].used = false;
+			settle_model(&unsettled[i], true);
+			unsettled[i].used = false;
 		}
 	}
 }
@@ -669,8 +669,8 @@ note_verdicts(Verdict *verdicts)
 {
 	uint32_t	n = 0;
 
-	for (QcOpen *open = QC_AT(m.st, QcOpen, m.st->decided.head); open != NULL;
-		 open = QC_AT(m.st, QcOpen, open->all.next))
+	for (QcUnsettled *open = QC_AT(m.st, QcUnsettled, m.st->decided.head); open != NULL;
+		 open = QC_AT(m.st, QcUnsettled, open->all.next))
 		verdicts[n++] = (Verdict)
 	{
 		open->seq, open->decided == 1
@@ -689,10 +689,10 @@ decide(uint64_t seq, const bool *coins, const Verdict *verdicts, uint32_t nverdi
 	}
 	for (int i = 0; i < OPENS; i++)
 	{
-		if (!opens[i].used || opens[i].seq != seq)
+		if (!unsettled[i].used || unsettled[i].seq != seq)
 			continue;
-		settle_model(&opens[i], coins[i]);
-		opens[i].used = false;
+		settle_model(&unsettled[i], coins[i]);
+		unsettled[i].used = false;
 		return coins[i];
 	}
 	return expect("an entry that nobody knows", seq, 0);
@@ -702,13 +702,13 @@ decide(uint64_t seq, const bool *coins, const Verdict *verdicts, uint32_t nverdi
 static void
 decide_state(const bool *coins, const Verdict *verdicts, uint32_t nverdicts)
 {
-	for (QcRef ref = m.st->opens.head; ref != 0;)
+	for (QcRef ref = m.st->unsettled.head; ref != 0;)
 	{
-		QcOpen	   *open = QC_AT(m.st, QcOpen, ref);
+		QcUnsettled	   *open = QC_AT(m.st, QcUnsettled, ref);
 
 		ref = open->all.next;
 		if (open->decided == 0)
-			qc_open_settle(m.st, open, decide(open->seq, coins, verdicts, nverdicts), m.st->seq,
+			qc_settle(m.st, open, decide(open->seq, coins, verdicts, nverdicts), m.st->seq,
 						   m.monotonic);
 	}
 }
@@ -737,7 +737,7 @@ begin(void)
 	QcOptions	options = {.set = 1u << QC_OPT_RETRY_LIMIT};
 
 	memset(&model, 0, sizeof(model));
-	memset(opens, 0, sizeof(opens));
+	memset(unsettled, 0, sizeof(unsettled));
 	memset(held, 0, sizeof(held));
 	next_xid = 1000;
 	good = true;
@@ -751,7 +751,7 @@ begin(void)
 		char		name[16];
 
 		(void) snprintf(name, sizeof(name), "p%d", k);
-		machine_partition(&m, 1, group_partition_id(k), name, QC_LANE_NONE);
+		machine_partition(&m, 1, group_partition_id(k), name, QC_SIDE_NONE);
 	}
 	for (int g = 1; g < MODEL_GROUPS; g++)
 		model.groups[g].id = UINT64_MAX;
@@ -796,18 +796,18 @@ check_promises(void)
 {
 	for (int i = 0; i < OPENS; i++)
 	{
-		if (opens[i].used && opens[i].seq == 0)
-			reserve_open(&opens[i]);
-		if (opens[i].used)
-			settle(&opens[i], true);
+		if (unsettled[i].used && unsettled[i].seq == 0)
+			reserve_open(&unsettled[i]);
+		if (unsettled[i].used)
+			settle(&unsettled[i], true);
 	}
 	log_decisions();
 	while (qc_group_sweep(m.st, 100))
 		;
 	compare(true);
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
-		(void) expect("promised objects", m.st->mem.pools[i].nreserved, 0);
-	(void) expect("groups on their way", queue()->coming + queue()->creating, 0);
+		(void) expect("promised objects", m.st->mem.pools[i].ncredited, 0);
+	(void) expect("groups on their way", queue()->credited_groups + queue()->creating, 0);
 	(void) expect("dead groups", m.st->dead_groups, 0);
 }
 

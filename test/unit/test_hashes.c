@@ -373,7 +373,7 @@ test_since(void)
 	uint64_t	digest;
 	QcReadCache *cache = &run.cache;
 	uint32_t	damaged;
-	uint64_t	opens;
+	uint64_t	unsettled;
 
 	begin();
 	for (uint64_t file = 1; file <= 2; file++)
@@ -387,10 +387,10 @@ test_since(void)
 	qc_queue_by_id(run.st, 1)->options.value[QC_OPT_DEDUP_WINDOW] =
 		NOW - (hand.clock + 3 + 2 * RECORDS + 1) + 1;
 	qc_queue_by_id(run.st, 1)->last_dedup = NOW;
-	opens = sim_disk_opens(hand.disk);
+	unsettled = sim_disk_opens(hand.disk);
 	CHECK_U64(qc_dedup_rebuild(run.st, cache, NOW, &damaged, &err), QC_OK);
-	opens = sim_disk_opens(hand.disk) - opens;
-	CHECK(opens <= 4);
+	unsettled = sim_disk_opens(hand.disk) - unsettled;
+	CHECK(unsettled <= 4);
 	run_end(&run);
 	end();
 }
@@ -411,7 +411,7 @@ test_look_and_rewrite(void)
 	uint64_t	digest;
 	uint64_t	reads[2];
 	uint32_t	needed[2];
-	QcLook		look;
+	QcLiveness		look;
 	QcRewrite	rewrite;
 	uint8_t    *made;
 	uint8_t    *anew;
@@ -420,14 +420,14 @@ test_look_and_rewrite(void)
 	begin();
 	(void) rebuild(NULL, hand.clock + 3 + RECORDS + 2, &digest);
 	qc_partition_by_id(run.st, 101)->start = 3 * IN_FILE;
-	qc_look_init(&look, run.st, &run.cache, &lock);
+	qc_liveness_init(&look, run.st, &run.cache, &lock);
 	CHECK_U64(qc_read_build_idx(&hand.files, 1, 2, &err), QC_OK);
 	for (int i = 0; i < 2; i++)
 	{
 		if (i == 1)
 			CHECK_U64(qc_read_build(&hand.files, 1, 2, QC_BUILD_HASHES, &err), QC_OK);
 		reads[i] = sim_disk_count(hand.disk, SIM_OP_READ);
-		CHECK_U64(qc_look_at(&look, 1, 2, NOW, &err), QC_OK);
+		CHECK_U64(qc_liveness_scan(&look, 1, 2, NOW, &err), QC_OK);
 		reads[i] = sim_disk_count(hand.disk, SIM_OP_READ) - reads[i];
 		needed[i] = look.live_records;
 		CHECK_U64(look.held, QC_LIVE_DEDUP);
@@ -446,7 +446,7 @@ test_look_and_rewrite(void)
 	CHECK_U64(len[0], 48 + (1 + (RECORDS - 2) * (1 + MESSAGES)) * QC_HASHES_CELL);
 	free(made);
 	free(anew);
-	qc_look_end(&look);
+	qc_liveness_end(&look);
 	run_end(&run);
 	end();
 }

@@ -96,7 +96,7 @@ static void
 test_stale(void)
 {
 	begin();
-	machine_partition(&m, 1, 102, "p", QC_LANE_NONE);
+	machine_partition(&m, 1, 102, "p", QC_SIDE_NONE);
 	machine_push(&m, 1, 102, 4);
 	purge(0);
 	CHECK(qc_partition_stale(m.st, qc_partition_by_id(m.st, 102)));
@@ -143,18 +143,18 @@ test_held_and_stale(void)
 static void
 test_aborted(void)
 {
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
 	machine_push(&m, 1, 101, 2);
 	machine_op_push(&m, 101, 1, 3);
-	open = machine_log(&m, 70, false, NULL);
+	unsettled = machine_log(&m, 70, false, NULL);
 	machine_push(&m, 1, 101, 2);
 	record(101, 0, 2);
 	record(101, 2, 5);
 	record(101, 5, 7);
 	expect("mmm");
-	machine_settle(&m, open, false);
+	machine_settle(&m, unsettled, false);
 	expect("m-m");
 	nentries = 0;
 	record(101, 2, 4);
@@ -167,11 +167,11 @@ static void
 test_lanes(void)
 {
 	QcDead		dead = {.lease = 7, .group = QC_DEFAULT_GROUP, .partition = 101, .position = 0, .attempt = 1,
-		.lane = LANE, .cause = QC_DEAD_REJECTED};
+		.side = LANE, .cause = QC_DEAD_REJECTED};
 
 	begin();
-	machine_partition(&m, 1, LANE, "", QC_LANE_DEAD);
-	machine_partition(&m, 1, LANE + 1, "", QC_LANE_DELAY);
+	machine_partition(&m, 1, LANE, "", QC_SIDE_DEAD);
+	machine_partition(&m, 1, LANE + 1, "", QC_SIDE_DELAY);
 	machine_push(&m, 1, 101, 2);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 1, true), 1);
 	machine_op_dead(&m, &dead, 1);
@@ -181,10 +181,10 @@ test_lanes(void)
 	record(LANE, 0, 1);
 	record(LANE + 1, 0, 3);
 	expect("Dl");
-	qc_lane_remove(m.st, qc_lane_find(m.st, qc_partition_by_id(m.st, LANE), 0));
-	qc_lane_remove_range(m.st, qc_partition_by_id(m.st, LANE + 1), 0, 2);
+	qc_side_remove(m.st, qc_side_find(m.st, qc_partition_by_id(m.st, LANE), 0));
+	qc_side_remove_range(m.st, qc_partition_by_id(m.st, LANE + 1), 0, 2);
 	expect("-l");
-	qc_lane_remove_range(m.st, qc_partition_by_id(m.st, LANE + 1), 2, 1);
+	qc_side_remove_range(m.st, qc_partition_by_id(m.st, LANE + 1), 2, 1);
 	expect("--");
 	machine_end(&m);
 }

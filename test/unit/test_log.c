@@ -25,7 +25,7 @@ static QcError err;
 static void
 begin(uint64_t seed)
 {
-	QcStateConfig config = {.state_bytes = 4u << 20, .index_bytes = 1u << 20, .max_slots = 100};
+	QcStateConfig config = {.state_bytes = 4u << 20, .index_bytes = 1u << 20, .max_leased = 100};
 
 	hand_begin(&hand, QC_LAYOUT_FLAT, seed);
 	(void) hand_log(&hand, 1);
@@ -107,13 +107,13 @@ typedef struct Promise
 
 /* Use a promise, by its largest record or a random part; the place follows the last one or begins a later file. */
 static void
-use_promise(Promise *promised, bool whole, uint64_t *random, QcPlace *last, uint64_t *last_size)
+use_promise(Promise *credited, bool whole, uint64_t *random, QcPlace *last, uint64_t *last_size)
 {
-	uint64_t	most = promised->left < promised->record ? promised->left : promised->record;
+	uint64_t	most = credited->left < credited->record ? credited->left : credited->record;
 	uint64_t	size = whole ? most : 1 + sim_random_below(random, most);
 	QcPlace		place = qc_log_place(st, the_log(), size, SMALL);
 
-	promised->left -= size;
+	credited->left -= size;
 	CHECK(place.file >= last->file && place.file <= the_log()->last_file);
 	CHECK_U64(place.position, place.file > last->file ? QC_FILE_HEADER_SIZE :
 			  last->position + *last_size);
@@ -142,7 +142,7 @@ test_promises_are_kept(void)
 	for (uint64_t seed = 1; seed <= 60; seed++)
 	{
 		uint64_t	random = seed;
-		Promise		promises[PROMISES] = {{0, 0}};
+		Promise		credits[PROMISES] = {{0, 0}};
 		uint64_t	largest = SMALL / (2 + seed / 3 % 5);
 		QcPlace		last = {1, QC_FILE_HEADER_SIZE, false};
 		uint64_t	last_size = 0;
@@ -150,24 +150,24 @@ test_promises_are_kept(void)
 		begin(seed);
 		for (int i = 0; i < 1500; i++)
 		{
-			Promise    *promised = &promises[sim_random_below(&random, PROMISES)];
+			Promise    *credited = &credits[sim_random_below(&random, PROMISES)];
 
 			if (i / 250 % 2 == 1)
 			{
-				if (promised->left > 0)
-					use_promise(promised, seed % 3 != 0, &random, &last, &last_size);
+				if (credited->left > 0)
+					use_promise(credited, seed % 3 != 0, &random, &last, &last_size);
 				continue;
 			}
-			if (promised->left > 0)
+			if (credited->left > 0)
 				continue;
-			promised->record = choose_record(seed, largest, &random);
-			promised->left = promised->record * (1 + sim_random_below(&random, 3));
-			if (!promise(promised->left, promised->record, SMALL))
+			credited->record = choose_record(seed, largest, &random);
+			credited->left = credited->record * (1 + sim_random_below(&random, 3));
+			if (!promise(credited->left, credited->record, SMALL))
 				break;
 		}
 		CHECK(last.file > 5);
 		for (int i = 0; i < PROMISES; i++)
-			qc_log_uncredit(st, the_log(), promises[i].left);
+			qc_log_uncredit(st, the_log(), credits[i].left);
 		CHECK_U64(the_log()->credit, 0);
 		end();
 	}

@@ -61,7 +61,7 @@ test_idle_partitions(void)
 		char		name[32];
 
 		snprintf(name, sizeof(name), "partition %010llu", (unsigned long long) i);
-		machine_partition(&m, 1, FIRST + i, name, QC_LANE_NONE);
+		machine_partition(&m, 1, FIRST + i, name, QC_SIDE_NONE);
 		machine_push(&m, 1, FIRST + i, 1);
 		if (!CHECK_U64(machine_pop(&m, 1, FIRST + i, i + 1, 1, true), 1))
 			break;

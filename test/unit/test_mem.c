@@ -30,7 +30,7 @@ test_pages_return(void)
 		[QC_BUDGET_STATE] = PAGES * QC_PAGE_SIZE,[QC_BUDGET_INDEX] = QC_PAGE_SIZE,
 		[QC_BUDGET_DEDUP] = QC_PAGE_SIZE
 	};
-	static const QcClass classes[] = {QC_CLASS_TIMER, QC_CLASS_PARTITION, QC_CLASS_LANE_ITEM, QC_CLASS_QUEUE};
+	static const QcClass classes[] = {QC_CLASS_TIMER, QC_CLASS_PARTITION, QC_CLASS_SIDE_ITEM, QC_CLASS_QUEUE};
 	static QcRef refs[PAGES * QC_PAGE_SIZE / 32 + 1];
 	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
 	QcMem	   *mem = malloc(size);
@@ -69,16 +69,16 @@ test_pages_return(void)
 	}
 
 	/* a promise keeps its pages, and nothing else does */
-	CHECK(qc_mem_reserve(mem, QC_CLASS_SLOT, 3 * QC_PAGE_SIZE / 64, QC_URGENCY_EMPTIES));
+	CHECK(qc_mem_credit(mem, QC_CLASS_FLIGHT, 3 * QC_PAGE_SIZE / 64, QC_URGENCY_EMPTIES));
 	n = fill(mem, QC_CLASS_PARTITION, refs);
 	CHECK_U64(n, (PAGES - 3) * (QC_PAGE_SIZE / 176));
 	for (uint32_t i = 0; i < 3 * QC_PAGE_SIZE / 64; i++)
 	{
-		if (qc_mem_alloc_reserved(mem, QC_CLASS_SLOT) == 0)
+		if (qc_mem_alloc_credited(mem, QC_CLASS_FLIGHT) == 0)
 			CHECK(false);
 	}
-	CHECK_U64(qc_mem_alloc(mem, QC_CLASS_SLOT), 0);
-	CHECK(!qc_mem_reserve(mem, QC_CLASS_SLOT, 5000, QC_URGENCY_EMPTIES));
+	CHECK_U64(qc_mem_alloc(mem, QC_CLASS_FLIGHT), 0);
+	CHECK(!qc_mem_credit(mem, QC_CLASS_FLIGHT, 5000, QC_URGENCY_EMPTIES));
 	qc_mem_usage(mem, QC_BUDGET_STATE, &used, &limit);
 	CHECK_U64(used, 3 * QC_PAGE_SIZE + (uint64_t) n * 176);
 	free(mem);
@@ -98,19 +98,19 @@ test_fullest_page(void)
 	uint32_t	n;
 
 	qc_mem_init(mem, size, sizeof(QcMem), budgets);
-	n = fill(mem, QC_CLASS_SLOT, refs);
+	n = fill(mem, QC_CLASS_FLIGHT, refs);
 
 	/* ten pages keep three quarters of their objects, the others one of sixteen */
 	for (uint32_t i = 0; i < n; i++)
 	{
 		if (i < n * 10 / 32 ? i % 4 == 0 : i % 16 != 0)
-			qc_mem_free(mem, QC_CLASS_SLOT, refs[i]);
+			qc_mem_free(mem, QC_CLASS_FLIGHT, refs[i]);
 		else if (i >= n * 10 / 32)
 			refs[i] = 0;
 	}
 	for (uint32_t i = 0; i < 10 * 256; i++)
 	{
-		if (qc_mem_alloc(mem, QC_CLASS_SLOT) / 4096 >= refs[1] / 4096 + 10)
+		if (qc_mem_alloc(mem, QC_CLASS_FLIGHT) / 4096 >= refs[1] / 4096 + 10)
 			CHECK(false);
 	}
 	free(mem);

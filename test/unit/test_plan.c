@@ -227,7 +227,7 @@ test_needs(void)
 	CHECK_U64(plan.needs.ngroups, 1);
 	CHECK_U64(plan.needs.nalters, 1);
 	CHECK_U64(plan.needs.ngrants, 2);
-	CHECK_U64(plan.needs.nlane_items, 1);
+	CHECK_U64(plan.needs.nside_items, 1);
 	CHECK_U64(plan.needs.nitems, 6);
 
 	/* names of the new queue, its partition and its group, of partition, group and queue */

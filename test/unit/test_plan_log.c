@@ -83,7 +83,7 @@ static void
 expect_no_promises(void)
 {
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
-		CHECK_U64(run.st->mem.pools[i].nreserved, 0);
+		CHECK_U64(run.st->mem.pools[i].ncredited, 0);
 	for (QcLog *log = QC_AT(run.st, QcLog, run.st->logs); log != NULL;
 		 log = QC_AT(run.st, QcLog, log->next))
 		CHECK_U64(log->credit, 0);
@@ -98,7 +98,7 @@ reserve(void)
 {
 	if (!qc_plan_has_room(run.ring, &plan))
 		CHECK_U64(qc_ring_write(run.st, run.ring, run.r.files, &err), QC_OK);
-	qc_plan_reserve(run.st, run.ring, &plan, segment, CLOCK, CLOCK);
+	qc_plan_sequence(run.st, run.ring, &plan, segment, CLOCK, CLOCK);
 }
 
 static void
@@ -117,7 +117,7 @@ commit(void)
 	reserve();
 	CHECK_U64(qc_plan_fill(run.st, run.ring, &plan, run.r.files, &err), QC_OK);
 	write_out();
-	qc_open_settle(run.st, QC_AT(run.st, QcOpen, plan.open), true, 0, CLOCK);
+	qc_settle(run.st, QC_AT(run.st, QcUnsettled, plan.unsettled), true, 0, CLOCK);
 	stage_done();
 }
 
@@ -177,9 +177,9 @@ test_credit_gives_back(void)
 	CHECK(plan.credited);
 	CHECK_U64(qc_log_by_id(run.st, 1)->credit, plan.log_bytes[0]);
 	CHECK_U64(qc_log_by_id(run.st, 2)->credit, plan.log_bytes[1]);
-	CHECK_U64(run.st->mem.pools[QC_CLASS_PENDING].nreserved, 2);
-	CHECK_U64(run.st->mem.pools[QC_CLASS_OPEN].nreserved, 1);
-	CHECK_U64(run.st->mem.pools[QC_CLASS_QUEUE].nreserved, 1);
+	CHECK_U64(run.st->mem.pools[QC_CLASS_PENDING].ncredited, 2);
+	CHECK_U64(run.st->mem.pools[QC_CLASS_UNSETTLED].ncredited, 1);
+	CHECK_U64(run.st->mem.pools[QC_CLASS_QUEUE].ncredited, 1);
 	CHECK_U64(qc_queue_by_id(run.st, 1)->pins, 1);
 	qc_plan_uncredit(run.st, &plan);
 	CHECK(!plan.credited);
@@ -370,11 +370,11 @@ test_reserve(void)
 	stage_push(101, 1, 6, 1, 100);
 	CHECK_U64(build(0, 0, segment), QC_OK);
 	(void) credit(&plan);
-	qc_plan_reserve(run.st, run.ring, &plan, segment, CLOCK - 1000000, CLOCK);
+	qc_plan_sequence(run.st, run.ring, &plan, segment, CLOCK - 1000000, CLOCK);
 	CHECK(plan.created_at >= before);
 	CHECK_U64(qc_plan_fill(run.st, run.ring, &plan, run.r.files, &err), QC_OK);
 	write_out();
-	qc_open_settle(run.st, QC_AT(run.st, QcOpen, plan.open), true, 0, CLOCK);
+	qc_settle(run.st, QC_AT(run.st, QcUnsettled, plan.unsettled), true, 0, CLOCK);
 	expect_positions(&run, 1, 7, 7);
 	expect_positions(&run, 2, 3, 3);
 	for (uint64_t i = 0; i < 7; i++)
@@ -454,7 +454,7 @@ test_big(void)
 	write_out();
 	CHECK_U64(sim_disk_count(hand.disk, SIM_OP_WRITE), writes);
 	CHECK(run.ring->dirty_logs != 0);
-	qc_open_settle(run.st, QC_AT(run.st, QcOpen, plan.open), true, 0, CLOCK);
+	qc_settle(run.st, QC_AT(run.st, QcUnsettled, plan.unsettled), true, 0, CLOCK);
 	expect_number(1, 101, 3, 3);
 	expect_number(2, 102, 1, 11);
 	expect_recovered();
@@ -470,21 +470,21 @@ test_big(void)
 	end();
 }
 
-/* The positions of copies in a lane are known when the entry is reserved. */
+/* The positions of copies in a side queue are known when the entry is reserved. */
 static void
 test_dead(void)
 {
-	QcPartitionCreate lane = {.partition = 500, .queue = 1, .lane = QC_LANE_DEAD};
+	QcPartitionCreate side = {.partition = 500, .queue = 1, .side = QC_SIDE_DEAD};
 	QcEntry		decoded;
 	QcEffect	effect;
 	uint32_t	found = 0;
 
 	begin();
-	lane.name = (QcStr)
+	side.name = (QcStr)
 	{
 		(const uint8_t *) "*", 1
 	};
-	stage_effect(QC_EFFECT_PARTITION_CREATE, &lane, NULL, 0, 0);
+	stage_effect(QC_EFFECT_PARTITION_CREATE, &side, NULL, 0, 0);
 	commit();
 	stage_push(101, 1, 0, 5, 50);
 	commit();
@@ -501,15 +501,15 @@ test_dead(void)
 	{
 		if (effect.kind != QC_EFFECT_DEAD)
 			continue;
-		CHECK_U64(effect.u.dead.lane, 500);
+		CHECK_U64(effect.u.dead.side, 500);
 		CHECK_U64(effect.u.dead.position, found == 0 ? 2 : 4);
-		CHECK_U64(effect.u.dead.lane_position, 1 + found);
+		CHECK_U64(effect.u.dead.side_position, 1 + found);
 		found++;
 	}
 	CHECK_U64(found, 2);
 	CHECK_U64(qc_plan_fill(run.st, run.ring, &plan, run.r.files, &err), QC_OK);
 	write_out();
-	qc_open_settle(run.st, QC_AT(run.st, QcOpen, plan.open), true, 0, CLOCK);
+	qc_settle(run.st, QC_AT(run.st, QcUnsettled, plan.unsettled), true, 0, CLOCK);
 	CHECK_U64(qc_queue_by_id(run.st, 1)->dead, 3);
 	expect_number(1, 500, 2, 4);
 	expect_recovered();
@@ -538,10 +538,10 @@ test_small(void)
 	qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 	qc_plan_small_done(&small, &w, 2);
 	tail = qc_log_by_id(run.st, 0)->tail;
-	qc_plan_reserve(run.st, run.ring, &small.plan, segment, CLOCK, CLOCK);
+	qc_plan_sequence(run.st, run.ring, &small.plan, segment, CLOCK, CLOCK);
 	CHECK_U64(qc_log_by_id(run.st, 0)->tail - tail,
 			  QC_RECORD_HEADER_SIZE + QC_ENTRY_HEAD_SIZE(1) + 2 * one);
-	CHECK_U64(small.plan.open, 0);
+	CHECK_U64(small.plan.unsettled, 0);
 	CHECK_U64(qc_plan_fill(run.st, run.ring, &small.plan, run.r.files, &err), QC_OK);
 	write_out();
 	expect_no_promises();

@@ -581,10 +581,10 @@ test_lost_together(void)
 
 			for (uint32_t i = 0; i < leases; i++)
 			{
-				const QcSlot *slot = qc_cursor_slot(run.st, cursor, i);
+				const QcFlight *flight = qc_cursor_flight(run.st, cursor, i);
 
-				CHECK(slot != NULL && slot->lease == 0 && slot->attempt == 0 && slot->spared == 1);
-				CHECK(slot != NULL && slot->alone == (leases > 1));
+				CHECK(flight != NULL && flight->lease == 0 && flight->attempt == 0 && flight->spared == 1);
+				CHECK(flight != NULL && flight->alone == (leases > 1));
 			}
 			expect_stable(NULL);
 		}

@@ -194,10 +194,10 @@ static void
 test_below_the_floor(void)
 {
 	Rows		rows = {0};
-	RunOptions	with = {.rows = &rows, .floor = 6};
-	RunOptions	without = {.floor = 6};
-	RunOptions	copied = {.copied = true, .floor = 6};
-	RunOptions	copied_with = {.rows = &rows, .copied = true, .floor = 6};
+	RunOptions	with = {.rows = &rows, .low_water = 6};
+	RunOptions	without = {.low_water = 6};
+	RunOptions	copied = {.copied = true, .low_water = 6};
+	RunOptions	copied_with = {.rows = &rows, .copied = true, .low_water = 6};
 
 	fixture_begin();
 	put_four();
@@ -232,7 +232,7 @@ expect_raised(uint64_t snapshot, uint64_t expected)
 	{
 		Rows		rows = {0};
 		RunOptions	options = {.rows = &rows, .snapshot = snapshot};
-		uint64_t	floor = 0;
+		uint64_t	low_water = 0;
 
 		fixture_begin();
 		put_four();
@@ -255,9 +255,9 @@ expect_raised(uint64_t snapshot, uint64_t expected)
 				sim_disk_reboot(hand.disk, SIM_RANDOM, SIM_RANDOM);
 				restart();
 			}
-			CHECK_U64(qc_dir_read_floor(hand.io, &floor, &run.err), QC_OK);
-			CHECK(floor == expected || hand_size(&hand, "qlog/q9/r00000001.qlog") == HAND_ALLOCATED);
-			CHECK(step > 0 || (floor == expected &&
+			CHECK_U64(qc_dir_read_low_water(hand.io, &low_water, &run.err), QC_OK);
+			CHECK(low_water == expected || hand_size(&hand, "qlog/q9/r00000001.qlog") == HAND_ALLOCATED);
+			CHECK(step > 0 || (low_water == expected &&
 							   hand_size(&hand, "qlog/q9.dead/r00000001.qlog") == HAND_ALLOCATED));
 		}
 		rows_free(&rows);
@@ -403,7 +403,7 @@ test_closed_early_and_gone(void)
 	for (uint64_t how = 0; how < 3; how++)
 	{
 		Rows		rows = {0};
-		RunOptions	options = {.rows = &rows, .floor = floors[how]};
+		RunOptions	options = {.rows = &rows, .low_water = floors[how]};
 		uint64_t	above = how == 2;
 
 		fixture_begin();

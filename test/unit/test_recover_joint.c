@@ -320,7 +320,7 @@ test_joint_ack(void)
 			if (lease != NULL)
 			{
 				CHECK_U64(lease->pin_seq, 0);
-				CHECK_U64(lease->nslots, 3);
+				CHECK_U64(lease->nflights, 3);
 			}
 			expect_logged();
 		}

@@ -1,6 +1,6 @@
 /*
  * test_repair.c
- *		What a repair does to the state: lost messages are gone whoever holds them, from lanes too, the queue serves again; over
+ *		What a repair does to the state: lost messages are gone whoever holds them, from side queues too, the queue serves again; over
  *		a checkpoint.
  */
 #include "machine.h"
@@ -11,7 +11,7 @@
 
 #include "core/apply/repair.h"
 #include "core/delivery/cursor.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 
 static Machine m;
 
@@ -67,8 +67,8 @@ test_waiting(void)
 	CHECK_U64(group()->nready, 4);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->visible, 4);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 10, true), 4);
-	CHECK(machine_slot(&m, 101, 2) != NULL && machine_slot(&m, 101, 3) != NULL);
-	CHECK(machine_slot(&m, 101, 7) != NULL && machine_slot(&m, 101, 8) != NULL);
+	CHECK(machine_flight(&m, 101, 2) != NULL && machine_flight(&m, 101, 3) != NULL);
+	CHECK(machine_flight(&m, 101, 7) != NULL && machine_flight(&m, 101, 8) != NULL);
 
 	/* again: nothing is left to lose */
 	lose(101, 0, 2);
@@ -87,7 +87,7 @@ test_leased(void)
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 3, true), 3);
 	CHECK_U64(machine_pop(&m, 1, 101, 8, 2, true), 2);
 	lose(101, 1, 4);
-	CHECK_U64(qc_lease_by_id(m.st, 7)->nslots, 1);
+	CHECK_U64(qc_lease_by_id(m.st, 7)->nflights, 1);
 	CHECK(qc_lease_by_id(m.st, 8) == NULL);
 	CHECK_U64(group()->nleased, 1);
 	machine_ack(&m, 7, 101, 0, 1);

@@ -20,7 +20,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/group.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
 #include "core/delivery/purge.h"
@@ -95,7 +95,7 @@ log_staged(uint64_t xid, bool immediate)
 		CHECK_U64(status, QC_LIMIT);
 		return false;
 	}
-	qc_plan_reserve(run.st, run.ring, &plan, run.r.segment_size, CLOCK, CLOCK);
+	qc_plan_sequence(run.st, run.ring, &plan, run.r.segment_size, CLOCK, CLOCK);
 	CHECK_U64(qc_plan_fill(run.st, run.ring, &plan, run.r.files, &err), QC_OK);
 	CHECK_U64(qc_ring_write(run.st, run.ring, run.r.files, &err), QC_OK);
 	return true;
@@ -128,7 +128,7 @@ decide(uint32_t i, bool committed)
 	}
 	stage_effect(QC_EFFECT_DECISION, &decision, &item, sizeof(item), 1);
 	log_at_once();
-	CHECK(qc_open_by_seq(run.st, item.seq) == NULL);
+	CHECK(qc_unsettled_by_seq(run.st, item.seq) == NULL);
 	play.nopen--;
 	play.open[i] = play.open[play.nopen];
 	play.purges[i] = play.purges[play.nopen];
@@ -178,7 +178,7 @@ log_any(void)
 	if (below(2) == 0)
 		(void) log_joint();
 	else if (log_staged(0, false))
-		qc_open_settle(run.st, QC_AT(run.st, QcOpen, plan.open), true, 0, CLOCK);
+		qc_settle(run.st, QC_AT(run.st, QcUnsettled, plan.unsettled), true, 0, CLOCK);
 }
 
 /* ---- choosing ---- */
@@ -207,7 +207,7 @@ some_partition(const QcQueue *queue)
 	QcPartition *partition = play.npartitions == 0 ? NULL :
 		qc_partition_by_id(run.st, play.partitions[below(play.npartitions)]);
 
-	if (partition == NULL || partition->lane != QC_LANE_NONE ||
+	if (partition == NULL || partition->side != QC_SIDE_NONE ||
 		QC_AT(run.st, QcQueue, partition->queue) != queue)
 		return qc_partition_by_id(run.st, queue->default_partition_id);
 	return partition;
@@ -269,9 +269,9 @@ create_partition(void)
 		return;
 	create.queue = queue->id;
 	create.name = name_of("p", create.partition);
-	if (qc_delay_lane(run.st, queue) == NULL && below(3) == 0)
+	if (qc_delay_side(run.st, queue) == NULL && below(3) == 0)
 	{
-		create.lane = QC_LANE_DELAY;
+		create.side = QC_SIDE_DELAY;
 		create.name = (QcStr)
 		{
 			(const uint8_t *) "\001delay", 6
@@ -279,7 +279,7 @@ create_partition(void)
 	}
 	else if (group->dead_partition == 0 && below(2) == 0)
 	{
-		create.lane = QC_LANE_DEAD;
+		create.side = QC_SIDE_DEAD;
 		create.group = group->id;
 		create.name = (QcStr)
 		{
@@ -451,26 +451,26 @@ static void
 delay_something(void)
 {
 	QcQueue    *queue = some_queue();
-	QcPartition *lane = queue == NULL ? NULL : qc_delay_lane(run.st, queue);
+	QcPartition *side = queue == NULL ? NULL : qc_delay_side(run.st, queue);
 
-	if (lane == NULL)
+	if (side == NULL)
 		return;
-	stage_push(lane->id, queue->log_id, 0, 1 + (uint32_t) below(3), 20);
+	stage_push(side->id, queue->log_id, 0, 1 + (uint32_t) below(3), 20);
 	staged[nstaged - 1].kind = QC_OP_DELAY;
 	staged[nstaged - 1].delay.partition = some_partition(queue)->id;
 	staged[nstaged - 1].delay.due = CLOCK + 1000000 + (int64_t) below(1000000);
 	log_any();
 }
 
-/* A message that is in a lane for good; NULL = there is none. */
-static QcLaneItem *
-some_item(const QcPartition *lane)
+/* A message that is in a side queue for good; NULL = there is none. */
+static QcSideItem *
+some_item(const QcPartition *side)
 {
-	QcLaneItem *item = lane == NULL ? NULL : QC_AT(run.st, QcLaneItem, lane->items.head);
+	QcSideItem *item = side == NULL ? NULL : QC_AT(run.st, QcSideItem, side->items.head);
 
-	for (uint64_t n = below(3); item != NULL && n > 0 && item->of_lane.next != 0; n--)
-		item = QC_AT(run.st, QcLaneItem, item->of_lane.next);
-	return item != NULL && item->state == QC_LANE_ITEM_LIVE ? item : NULL;
+	for (uint64_t n = below(3); item != NULL && n > 0 && item->of_side.next != 0; n--)
+		item = QC_AT(run.st, QcSideItem, item->of_side.next);
+	return item != NULL && item->state == QC_SIDE_ITEM_LIVE ? item : NULL;
 }
 
 /* A delayed message is moved into its partition, or cancelled. */
@@ -478,15 +478,15 @@ static void
 fire_something(void)
 {
 	QcQueue    *queue = some_queue();
-	QcPartition *lane = queue == NULL ? NULL : qc_delay_lane(run.st, queue);
-	const QcLaneItem *item = some_item(lane);
+	QcPartition *side = queue == NULL ? NULL : qc_delay_side(run.st, queue);
+	const QcSideItem *item = some_item(side);
 	QcFire		fire = {0};
 	QcFireItem	moved = {0};
 	QcCancel	cancel = {0};
 
 	if (item == NULL)
 		return;
-	fire.lane = cancel.lane = lane->id;
+	fire.side = cancel.side = side->id;
 	moved.position = cancel.position = item->position;
 	if (below(3) == 0)
 		stage_effect(QC_EFFECT_CANCEL, &cancel, NULL, 0, 0);
@@ -505,8 +505,8 @@ use_dead(void)
 {
 	QcQueue    *queue = some_queue();
 	QcGroup    *group = queue == NULL ? NULL : some_group(queue);
-	QcPartition *lane = group == NULL ? NULL : qc_partition_by_id(run.st, group->dead_partition);
-	const QcLaneItem *item = some_item(lane);
+	QcPartition *side = group == NULL ? NULL : qc_partition_by_id(run.st, group->dead_partition);
+	const QcSideItem *item = some_item(side);
 	QcRedrive	redrive = {0};
 	QcRedriveItem back = {0};
 	QcPurgeDead purge = {0};
@@ -514,7 +514,7 @@ use_dead(void)
 
 	if (item == NULL)
 		return;
-	redrive.lane = purge.lane = lane->id;
+	redrive.side = purge.side = side->id;
 	back.first = gone.first = item->position;
 	back.count = gone.count = 1;
 	if (below(2) == 0)
@@ -525,7 +525,7 @@ use_dead(void)
 		stage_effect(QC_EFFECT_REDRIVE, &redrive, &back, sizeof(back), 1);
 	}
 	if (log_staged(0, false))
-		qc_open_settle(run.st, QC_AT(run.st, QcOpen, plan.open), true, 0, CLOCK);
+		qc_settle(run.st, QC_AT(run.st, QcUnsettled, plan.unsettled), true, 0, CLOCK);
 }
 
 /* As pops do: look at partitions that the group has not looked at; a rule that only the messages can answer is logged. */
@@ -538,9 +538,9 @@ scan(QcQueue *queue, QcGroup *group)
 	uint32_t	n;
 	uint32_t	used;
 
-	CHECK(qc_mem_reserve(&run.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS));
+	CHECK(qc_mem_credit(&run.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS));
 	used = qc_group_scan(run.st, group, asked, &n);
-	qc_mem_unreserve(&run.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - used);
+	qc_mem_uncredit(&run.st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX - used);
 	if (n == 0)
 		return;
 	for (uint32_t i = 0; i < n; i++)
@@ -560,7 +560,7 @@ discard_run(const QcDeliver *deliver, const QcRun *chosen, bool leased)
 	QcExpireItem item = {chosen->partition, chosen->first, chosen->count, 0};
 	QcCancel	cancel = {chosen->partition, chosen->first + chosen->count - 1};
 
-	if (below(2) == 0 && qc_discard_may_cancel(run.st, cancel.lane, cancel.position))
+	if (below(2) == 0 && qc_discard_may_cancel(run.st, cancel.side, cancel.position))
 		stage_effect(QC_EFFECT_CANCEL, &cancel, NULL, 0, 0);
 	else
 		stage_effect(QC_EFFECT_EXPIRE, &expire, &item, sizeof(item), 1);
@@ -612,19 +612,19 @@ answer(QcLease *lease)
 {
 	QcQueue    *queue = QC_AT(run.st, QcQueue, lease->queue);
 	QcGroup    *group = QC_AT(run.st, QcGroup, lease->group);
-	const QcSlot *slot = QC_AT(run.st, QcSlot, lease->slots.head);
+	const QcFlight *flight = QC_AT(run.st, QcFlight, lease->flights.head);
 	uint64_t	partition = QC_AT(run.st, QcPartition,
-								  QC_AT(run.st, QcCursor, slot->cursor)->partition)->id;
+								  QC_AT(run.st, QcCursor, flight->cursor)->partition)->id;
 	QcAck		ack = {lease->id, group->id};
-	QcAckItem	item = {partition, slot->position, 1, 0};
+	QcAckItem	item = {partition, flight->position, 1, 0};
 
 	if (group->dead_partition != 0 && below(3) == 0)
 	{
-		stage_dead(group->dead_partition, queue->log_id, slot->position);
+		stage_dead(group->dead_partition, queue->log_id, flight->position);
 		staged[nstaged - 1].dead.lease = lease->id;
 		staged[nstaged - 1].dead.group = group->id;
 		staged[nstaged - 1].dead.partition = partition;
-		staged[nstaged - 1].dead.attempt = slot->attempt;
+		staged[nstaged - 1].dead.attempt = flight->attempt;
 	}
 	else
 		stage_effect(QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
@@ -634,11 +634,11 @@ answer(QcLease *lease)
 static void
 give_back(const QcLease *lease)
 {
-	const QcSlot *slot = QC_AT(run.st, QcSlot, lease->slots.head);
+	const QcFlight *flight = QC_AT(run.st, QcFlight, lease->flights.head);
 	const QcPartition *partition = QC_AT(run.st, QcPartition,
-										 QC_AT(run.st, QcCursor, slot->cursor)->partition);
+										 QC_AT(run.st, QcCursor, flight->cursor)->partition);
 	QcNack		nack = {.lease = lease->id, .delay_us = below(3) == 0 ? 3600000000u : 0};
-	QcNackItem	item = {partition->id, slot->position, 1, 0};
+	QcNackItem	item = {partition->id, flight->position, 1, 0};
 	QcRelease	release = {.lease = lease->id};
 	QcRenew		renew = {lease->id, 1000000 + below(5) * 1000000};
 
@@ -672,7 +672,7 @@ use_lease(void)
 		pop_something(*held = ++play.lease);
 	else if (lease->pin_seq != 0 || QC_AT(run.st, QcQueue, lease->queue)->state != QC_QUEUE_LIVE)
 		return;
-	else if (lease->slots.head == 0)
+	else if (lease->flights.head == 0)
 	{
 		/* a seek has taken its messages: its time runs out */
 		stage_effect(QC_EFFECT_RELEASE, &over, NULL, 0, 0);
@@ -760,7 +760,7 @@ expect_same(const char *want, const Rows *rows, const char *what)
 static void
 expect_rows(const Rows *rows)
 {
-	QcStateConfig config = {.state_bytes = 4u << 20, .index_bytes = 1u << 20, .max_slots = 8};
+	QcStateConfig config = {.state_bytes = 4u << 20, .index_bytes = 1u << 20, .max_leased = 8};
 	void	   *block = malloc(qc_state_size(&config));
 	QcState    *st = qc_state_init(block, &config);
 	char	   *want = portrait(run.st);

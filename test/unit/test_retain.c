@@ -218,7 +218,7 @@ test_dying_message_stays(void)
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 2, true), 2);
 	nack(7, 101, 1, 1);
 	machine_ack(&m, 7, 101, 0, 1);
-	CHECK_U64(machine_slot(&m, 101, 1)->state, QC_SLOT_DYING);
+	CHECK_U64(machine_flight(&m, 101, 1)->state, QC_FLIGHT_EXHAUSTED);
 	CHECK(judge(101, ALL, ALL));
 	CHECK_U64(verdict.start, 1);
 	CHECK_U64(verdict.ranges[0].first, 2);
@@ -229,17 +229,17 @@ test_dying_message_stays(void)
 static void
 test_open_entry_stays(void)
 {
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
 	machine_push(&m, 1, 101, 2);
 	machine_op_push(&m, 101, 1, 2);
-	open = machine_log(&m, 60, false, NULL);
+	unsettled = machine_log(&m, 60, false, NULL);
 	machine_push(&m, 1, 101, 2);
 	CHECK(judge(101, ALL, ALL));
 	CHECK_U64(verdict.start, 2);
 	CHECK_U64(verdict.unread, 2);
-	machine_settle(&m, open, false);
+	machine_settle(&m, unsettled, false);
 	CHECK(judge(101, ALL, ALL));
 	CHECK_U64(verdict.start, 6);
 	CHECK_U64(verdict.unread, 4);
@@ -301,20 +301,20 @@ test_removing_below(void)
 	CHECK_U64(queue(1)->visible, 7);
 	CHECK_U64(queue(1)->unread, 2);
 	CHECK_U64(old->unscanned, 7);
-	CHECK(machine_slot(&m, 101, 0) != NULL);
-	CHECK(machine_slot(&m, 101, 1) == NULL);
+	CHECK(machine_flight(&m, 101, 0) != NULL);
+	CHECK(machine_flight(&m, 101, 1) == NULL);
 	expect_stored();
 	CHECK_U64(queue(1)->unread, 2);
 
 	/* what was leased goes on, though its place is gone */
 	machine_ack(&m, 7, 101, 0, 1);
-	CHECK(machine_slot(&m, 101, 0) == NULL);
+	CHECK(machine_flight(&m, 101, 0) == NULL);
 
 	/* never delivered: passed over */
 	below(101, 6, 2);
 	CHECK_U64(qc_group_default(m.st, queue(1))->nready, 4);
 	CHECK_U64(machine_pop(&m, 1, 101, 8, 10, true), 4);
-	CHECK(machine_slot(&m, 101, 6) != NULL);
+	CHECK(machine_flight(&m, 101, 6) != NULL);
 
 	/* to the end, and never back */
 	below(101, 10, 0);
@@ -323,7 +323,7 @@ test_removing_below(void)
 	CHECK_U64(partition(101)->start, 10);
 	machine_push(&m, 1, 101, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 9, 10, true), 1);
-	CHECK(machine_slot(&m, 101, 10) != NULL);
+	CHECK(machine_flight(&m, 101, 10) != NULL);
 	expect_stored();
 	end();
 }
@@ -341,9 +341,9 @@ test_removing_a_range(void)
 	expect_stored();
 	CHECK_U64(qc_skip_aborted(m.st, partition(101), 4), 7);
 	CHECK_U64(machine_pop(&m, 1, 101, 8, 10, true), 5);
-	CHECK(machine_slot(&m, 101, 3) != NULL);
-	CHECK(machine_slot(&m, 101, 4) == NULL);
-	CHECK(machine_slot(&m, 101, 7) != NULL);
+	CHECK(machine_flight(&m, 101, 3) != NULL);
+	CHECK(machine_flight(&m, 101, 4) == NULL);
+	CHECK(machine_flight(&m, 101, 7) != NULL);
 
 	/* neighbours become one, on either side and in the middle */
 	gone(101, 8, 1, 0);
@@ -393,8 +393,8 @@ test_decided_later(void)
 {
 	QcAck		ack = {.lease = 7, .group = QC_DEFAULT_GROUP};
 	QcAckItem	item = {.partition = 101, .first = 0, .count = 2};
-	QcOpen	   *pushed;
-	QcOpen	   *answered;
+	QcUnsettled	   *pushed;
+	QcUnsettled	   *answered;
 
 	begin();
 	machine_push(&m, 1, 101, 3);
@@ -405,16 +405,16 @@ test_decided_later(void)
 	pushed = machine_log(&m, 81, false, NULL);
 	below(101, 2, 0);
 	gone(101, 4, 2, 0);
-	CHECK(machine_slot(&m, 101, 0) != NULL);
+	CHECK(machine_flight(&m, 101, 0) != NULL);
 	CHECK_U64(partition(101)->visible, 1);
 	machine_settle(&m, answered, true);
-	CHECK(machine_slot(&m, 101, 0) == NULL);
+	CHECK(machine_flight(&m, 101, 0) == NULL);
 	machine_settle(&m, pushed, true);
 	CHECK_U64(partition(101)->visible, 3);
 	CHECK_U64(qc_group_default(m.st, queue(1))->nready, 3);
 	CHECK_U64(machine_pop(&m, 1, 101, 9, 10, true), 3);
-	CHECK(machine_slot(&m, 101, 2) != NULL && machine_slot(&m, 101, 3) != NULL &&
-		  machine_slot(&m, 101, 6) != NULL);
+	CHECK(machine_flight(&m, 101, 2) != NULL && machine_flight(&m, 101, 3) != NULL &&
+		  machine_flight(&m, 101, 6) != NULL);
 	end();
 }
 
@@ -547,7 +547,7 @@ put(void)
 		return 0;
 	}
 	qc_plan_small_done(&small, &w, effects);
-	qc_plan_reserve(m.st, m.ring, &small.plan, 64u << 20, m.now, m.monotonic);
+	qc_plan_sequence(m.st, m.ring, &small.plan, 64u << 20, m.now, m.monotonic);
 	return effects;
 }
 
@@ -591,7 +591,7 @@ test_walk_in_steps(void)
 		char		name[20];
 
 		(void) snprintf(name, sizeof(name), "p%u", (unsigned) i);
-		machine_partition(&m, 1 + i % 2, 1000 + i, name, QC_LANE_NONE);
+		machine_partition(&m, 1 + i % 2, 1000 + i, name, QC_SIDE_NONE);
 		machine_push(&m, 1 + i % 2, 1000 + i, 1);
 		CHECK_U64(machine_pop(&m, 1 + i % 2, 1000 + i, 5000 + i, 1, true), 1);
 		if (i % 3 == 0)
@@ -718,7 +718,7 @@ static void
 begin_idle(void)
 {
 	begin_with(QC_OPT_PARTITION_IDLE, QC_HOUR);
-	machine_partition(&m, 1, 300, "p", QC_LANE_NONE);
+	machine_partition(&m, 1, 300, "p", QC_SIDE_NONE);
 	machine_push(&m, 1, 300, 2);
 	machine_go_on(&m, QC_HOUR);
 	consume(300, 7);
@@ -746,9 +746,9 @@ test_idle_partition_goes(void)
 	machine_go_on(&m, QC_DAY);
 	CHECK_U64(look() + look(), 0);
 	/* positions of the name go on, for others as well */
-	machine_partition(&m, 1, 301, "p", QC_LANE_NONE);
+	machine_partition(&m, 1, 301, "p", QC_SIDE_NONE);
 	machine_push(&m, 1, 301, 3);
-	machine_partition(&m, 1, 302, "q", QC_LANE_NONE);
+	machine_partition(&m, 1, 302, "q", QC_SIDE_NONE);
 	CHECK_U64(partition(301)->next, 5);
 	CHECK_U64(partition(302)->next, 2);
 	expect_stored();
@@ -764,10 +764,10 @@ static void
 test_what_keeps_a_partition(void)
 {
 	QcDead		dead = {.group = QC_DEFAULT_GROUP, .partition = 300, .position = 2, .attempt = 1,
-		.lane = 400, .cause = QC_DEAD_REJECTED};
-	QcPurgeDead purged = {.lane = 400};
+		.side = 400, .cause = QC_DEAD_REJECTED};
+	QcPurgeDead purged = {.side = 400};
 	QcPurgeDeadItem range = {.first = 0, .count = 1};
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin_idle();
 	machine_go_on(&m, QC_SECOND);
@@ -782,7 +782,7 @@ test_what_keeps_a_partition(void)
 	CHECK_U64(look() + look(), 0);
 
 	/* its dead letter */
-	machine_partition(&m, 1, 400, "", QC_LANE_DEAD);
+	machine_partition(&m, 1, 400, "", QC_SIDE_DEAD);
 	dead.lease = 8;
 	machine_op_dead(&m, &dead, 1);
 	machine_settle(&m, machine_log(&m, 0, false, NULL), true);
@@ -803,11 +803,11 @@ test_what_keeps_a_partition(void)
 
 	/* an entry whose decision is not in the log */
 	machine_op_push(&m, 101, 1, 1);
-	open = machine_log(&m, 60, false, NULL);
+	unsettled = machine_log(&m, 60, false, NULL);
 	CHECK_U64(look() + look(), 0);
-	machine_settle(&m, open, true);
+	machine_settle(&m, unsettled, true);
 	CHECK_U64(look(), 0);
-	qc_open_forget(m.st, open);
+	qc_unsettled_forget(m.st, unsettled);
 	CHECK_U64(look(), 1);
 	CHECK_U64(put(), 1);
 	CHECK(partition(300) == NULL);
@@ -819,7 +819,7 @@ static void
 test_partition_never_used(void)
 {
 	begin_with(QC_OPT_PARTITION_IDLE, QC_HOUR);
-	machine_partition(&m, 1, 300, "p", QC_LANE_NONE);
+	machine_partition(&m, 1, 300, "p", QC_SIDE_NONE);
 	CHECK_U64(look() + look(), 0);
 	machine_go_on(&m, QC_HOUR / 2);
 	CHECK_U64(look() + look(), 0);
@@ -838,7 +838,7 @@ test_staged_for_a_partition_that_goes(void)
 	QcStatus	status;
 
 	begin_idle();
-	machine_partition(&m, 1, 500, "", QC_LANE_DELAY);
+	machine_partition(&m, 1, 500, "", QC_SIDE_DELAY);
 	machine_go_on(&m, QC_SECOND);
 	CHECK_U64(look() + look(), 1);
 	CHECK_U64(put(), 1);
@@ -858,16 +858,16 @@ test_impossible_drops(void)
 {
 	QcPartitionDrop drop = {.queue = 1};
 	QcPartitionDropItem item = {.partition = 101};
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
 	expect_refused(QC_EFFECT_PARTITION_DROP, &drop, &item, QC_DAMAGED);
-	machine_partition(&m, 1, 300, "p", QC_LANE_NONE);
+	machine_partition(&m, 1, 300, "p", QC_SIDE_NONE);
 	machine_op_push(&m, 300, 1, 1);
-	open = machine_log(&m, 60, false, NULL);
+	unsettled = machine_log(&m, 60, false, NULL);
 	item.partition = 300;
 	expect_refused(QC_EFFECT_PARTITION_DROP, &drop, &item, QC_DAMAGED);
-	machine_settle(&m, open, true);
+	machine_settle(&m, unsettled, true);
 	item.partition = 77;
 	expect_refused(QC_EFFECT_PARTITION_DROP, &drop, &item, QC_OK);
 	end();

@@ -14,7 +14,7 @@
 
 static Machine m;
 
-/* Queue 1 with these options, a named partition, a dead lane, and n messages in the partition. */
+/* Queue 1 with these options, a named partition, a dead side queue, and n messages in the partition. */
 static void
 begin(int64_t limit, int64_t delay, int64_t delay_max, uint64_t partition, uint32_t n)
 {
@@ -27,8 +27,8 @@ begin(int64_t limit, int64_t delay, int64_t delay_max, uint64_t partition, uint3
 	options.value[QC_OPT_RETRY_DELAY] = delay;
 	options.value[QC_OPT_RETRY_DELAY_MAX] = delay_max;
 	machine_queue(&m, 1, &options);
-	machine_partition(&m, 1, ORDERED, "p", QC_LANE_NONE);
-	machine_partition(&m, 1, LANE, "", QC_LANE_DEAD);
+	machine_partition(&m, 1, ORDERED, "p", QC_SIDE_NONE);
+	machine_partition(&m, 1, LANE, "", QC_SIDE_DEAD);
 	machine_push(&m, 1, partition, n);
 }
 
@@ -36,7 +36,7 @@ static void
 release(uint64_t lease, uint8_t reason)
 {
 	QcRelease	effect = {.lease = lease, .delay_us = QC_DELAY_RULE, .reason = reason,
-		.messages = qc_lease_by_id(m.st, lease)->nslots};
+		.messages = qc_lease_by_id(m.st, lease)->nflights};
 
 	machine_op_effect(&m, QC_EFFECT_RELEASE, &effect, NULL, 0, 0);
 	(void) machine_log(&m, 0, true, NULL);
@@ -52,12 +52,12 @@ nack(uint64_t lease, uint64_t partition, uint64_t first, uint32_t count, uint64_
 	(void) machine_log(&m, 0, true, NULL);
 }
 
-/* What the mover logs for a dying message; lane 0 drops it. */
+/* What the mover logs for a exhausted message; side queue 0 drops it. */
 static void
 move(uint64_t partition, uint64_t position, uint64_t to)
 {
 	QcDead		dead = {.group = QC_DEFAULT_GROUP, .partition = partition, .position = position,
-		.attempt = 1, .lane = to, .cause = QC_DEAD_EXPIRED};
+		.attempt = 1, .side = to, .cause = QC_DEAD_EXPIRED};
 
 	if (to != 0)
 		machine_op_dead(&m, &dead, 1);
@@ -67,14 +67,14 @@ move(uint64_t partition, uint64_t position, uint64_t to)
 }
 
 static void
-expect_slot(uint64_t partition, uint64_t position, QcSlotState state, uint32_t attempt)
+expect_flight(uint64_t partition, uint64_t position, QcFlightState state, uint32_t attempt)
 {
-	const QcSlot *slot = machine_slot(&m, partition, position);
+	const QcFlight *flight = machine_flight(&m, partition, position);
 
-	if (!CHECK(slot != NULL))
+	if (!CHECK(flight != NULL))
 		return;
-	CHECK_U64(slot->state, state);
-	CHECK_U64(slot->attempt, attempt);
+	CHECK_U64(flight->state, state);
+	CHECK_U64(flight->attempt, attempt);
 }
 
 /* Let the time of whatever waits come. */
@@ -89,11 +89,11 @@ pass(int64_t us)
 }
 
 static uint32_t
-dying(void)
+exhausted(void)
 {
 	uint32_t	n = 0;
 
-	for (QcRef ref = m.st->dying.head; ref != 0; ref = QC_AT(m.st, QcSlot, ref)->of_lease.next)
+	for (QcRef ref = m.st->exhausted.head; ref != 0; ref = QC_AT(m.st, QcFlight, ref)->of_lease.next)
 		n++;
 	return n;
 }
@@ -117,16 +117,16 @@ test_limit(void)
 		for (uint32_t attempt = 1; attempt <= 3; attempt++)
 		{
 			CHECK_U64(machine_pop(&m, 1, 101, attempt, 1, true), 1);
-			expect_slot(101, 0, QC_SLOT_LEASED, attempt);
+			expect_flight(101, 0, QC_FLIGHT_LEASED, attempt);
 			if (way < 2)
 				release(attempt, reasons[way]);
 			else
 				nack(attempt, 101, 0, 1, QC_DELAY_RULE);
-			expect_slot(101, 0, attempt < 3 ? QC_SLOT_RETRY : QC_SLOT_DYING, attempt);
+			expect_flight(101, 0, attempt < 3 ? QC_FLIGHT_RETRY : QC_FLIGHT_EXHAUSTED, attempt);
 		}
-		CHECK_U64(machine_slot(&m, 101, 0)->cause, causes[way]);
+		CHECK_U64(machine_flight(&m, 101, 0)->cause, causes[way]);
 		CHECK_U64(machine_pop(&m, 1, 0, 9, 1, true), 0);
-		CHECK_U64(dying(), 1);
+		CHECK_U64(exhausted(), 1);
 		CHECK_U64(group()->nready, 0);
 		CHECK_U64(group()->nwaiting, 1);
 		machine_end(&m);
@@ -142,7 +142,7 @@ test_no_limit(void)
 		CHECK_U64(machine_pop(&m, 1, 101, attempt, 1, true), 1);
 		release(attempt, QC_RELEASE_EXPIRED);
 	}
-	expect_slot(101, 0, QC_SLOT_RETRY, 50);
+	expect_flight(101, 0, QC_FLIGHT_RETRY, 50);
 	machine_end(&m);
 }
 
@@ -152,9 +152,9 @@ test_limit_of_zero(void)
 	begin(0, 0, SECOND, 101, 2);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 2, true), 2);
 	release(1, QC_RELEASE_EXPIRED);
-	expect_slot(101, 0, QC_SLOT_DYING, 1);
-	expect_slot(101, 1, QC_SLOT_DYING, 1);
-	CHECK_U64(dying(), 2);
+	expect_flight(101, 0, QC_FLIGHT_EXHAUSTED, 1);
+	expect_flight(101, 1, QC_FLIGHT_EXHAUSTED, 1);
+	CHECK_U64(exhausted(), 2);
 	machine_end(&m);
 }
 
@@ -169,12 +169,12 @@ test_delay_doubles(void)
 	{
 		CHECK_U64(machine_pop(&m, 1, 101, i + 1, 1, true), 1);
 		release(i + 1, QC_RELEASE_ABORT);
-		CHECK_U64(machine_slot(&m, 101, 0)->due, m.now + delays[i] * SECOND);
+		CHECK_U64(machine_flight(&m, 101, 0)->due, m.now + delays[i] * SECOND);
 		CHECK_U64(machine_pop(&m, 1, 101, 99, 1, true), 0);
 		pass(delays[i] * SECOND - 1);
-		expect_slot(101, 0, QC_SLOT_WAITING, i + 1);
+		expect_flight(101, 0, QC_FLIGHT_WAITING, i + 1);
 		pass(1);
-		expect_slot(101, 0, QC_SLOT_RETRY, i + 1);
+		expect_flight(101, 0, QC_FLIGHT_RETRY, i + 1);
 	}
 	machine_end(&m);
 }
@@ -185,7 +185,7 @@ test_delay_above_its_cap(void)
 	begin(-1, 10 * SECOND, 3 * SECOND, 101, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 1, true), 1);
 	release(1, QC_RELEASE_ABORT);
-	CHECK_U64(machine_slot(&m, 101, 0)->due, m.now + 3 * SECOND);
+	CHECK_U64(machine_flight(&m, 101, 0)->due, m.now + 3 * SECOND);
 	machine_end(&m);
 }
 
@@ -196,10 +196,10 @@ test_delay_of_a_nack(void)
 	begin(-1, SECOND, 5 * SECOND, 101, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 1, true), 1);
 	nack(1, 101, 0, 1, 0);
-	expect_slot(101, 0, QC_SLOT_RETRY, 1);
+	expect_flight(101, 0, QC_FLIGHT_RETRY, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 2, 1, true), 1);
 	nack(2, 101, 0, 1, 77 * SECOND);
-	CHECK_U64(machine_slot(&m, 101, 0)->due, m.now + 77 * SECOND);
+	CHECK_U64(machine_flight(&m, 101, 0)->due, m.now + 77 * SECOND);
 	machine_end(&m);
 }
 
@@ -211,24 +211,24 @@ test_ordered_charges_the_lowest(void)
 	CHECK_U64(machine_pop(&m, 1, ORDERED, 1, 4, true), 4);
 	machine_ack(&m, 1, ORDERED, 0, 1);
 	release(1, QC_RELEASE_EXPIRED);
-	CHECK(machine_slot(&m, ORDERED, 0) == NULL);
-	expect_slot(ORDERED, 1, QC_SLOT_WAITING, 1);
-	expect_slot(ORDERED, 2, QC_SLOT_RETRY, 0);
-	expect_slot(ORDERED, 3, QC_SLOT_RETRY, 0);
+	CHECK(machine_flight(&m, ORDERED, 0) == NULL);
+	expect_flight(ORDERED, 1, QC_FLIGHT_WAITING, 1);
+	expect_flight(ORDERED, 2, QC_FLIGHT_RETRY, 0);
+	expect_flight(ORDERED, 3, QC_FLIGHT_RETRY, 0);
 
 	/* nothing overtakes it */
 	CHECK_U64(machine_pop(&m, 1, 0, 2, 4, true), 0);
 	pass(SECOND);
 	CHECK_U64(machine_pop(&m, 1, 0, 2, 4, true), 3);
-	expect_slot(ORDERED, 1, QC_SLOT_LEASED, 2);
-	expect_slot(ORDERED, 2, QC_SLOT_LEASED, 1);
-	expect_slot(ORDERED, 3, QC_SLOT_LEASED, 1);
+	expect_flight(ORDERED, 1, QC_FLIGHT_LEASED, 2);
+	expect_flight(ORDERED, 2, QC_FLIGHT_LEASED, 1);
+	expect_flight(ORDERED, 3, QC_FLIGHT_LEASED, 1);
 
 	/* given back from the middle on: the lowest one named is charged */
 	nack(2, ORDERED, 2, QC_NACK_REST, QC_DELAY_RULE);
-	expect_slot(ORDERED, 1, QC_SLOT_LEASED, 2);
-	expect_slot(ORDERED, 2, QC_SLOT_WAITING, 1);
-	expect_slot(ORDERED, 3, QC_SLOT_RETRY, 0);
+	expect_flight(ORDERED, 1, QC_FLIGHT_LEASED, 2);
+	expect_flight(ORDERED, 2, QC_FLIGHT_WAITING, 1);
+	expect_flight(ORDERED, 3, QC_FLIGHT_RETRY, 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->nacked, 2);
 	machine_end(&m);
 }
@@ -246,30 +246,30 @@ test_release_before_the_decision(void)
 
 	for (uint32_t messages = 2; messages <= 3; messages++)
 	{
-		QcOpen	   *open;
+		QcUnsettled	   *unsettled;
 
 		begin(3, 0, SECOND, ORDERED, 3);
 		CHECK_U64(machine_pop(&m, 1, ORDERED, 1, 3, true), 3);
 		machine_op_effect(&m, QC_EFFECT_ACK, &ack, &first, sizeof(first), 1);
-		open = machine_log(&m, 30, false, NULL);
+		unsettled = machine_log(&m, 30, false, NULL);
 		effect.messages = messages;
 		machine_op_effect(&m, QC_EFFECT_RELEASE, &effect, NULL, 0, 0);
 		(void) machine_log(&m, 0, true, NULL);
 
 		/* two were left, so it had committed; three, so it had not */
-		expect_slot(ORDERED, 0, QC_SLOT_RETRY, messages == 2 ? 0 : 1);
-		expect_slot(ORDERED, 1, QC_SLOT_RETRY, messages == 2 ? 1 : 0);
-		expect_slot(ORDERED, 2, QC_SLOT_RETRY, 0);
+		expect_flight(ORDERED, 0, QC_FLIGHT_RETRY, messages == 2 ? 0 : 1);
+		expect_flight(ORDERED, 1, QC_FLIGHT_RETRY, messages == 2 ? 1 : 0);
+		expect_flight(ORDERED, 2, QC_FLIGHT_RETRY, 0);
 		CHECK_U64(qc_queue_by_id(m.st, 1)->expired, messages);
-		machine_settle(&m, open, messages == 2);
-		CHECK((machine_slot(&m, ORDERED, 0) == NULL) == (messages == 2));
+		machine_settle(&m, unsettled, messages == 2);
+		CHECK((machine_flight(&m, ORDERED, 0) == NULL) == (messages == 2));
 		machine_end(&m);
 	}
 }
 
 /* With no retry at all, a failing message takes none of those behind it along. */
 /* A transaction that acknowledges one message of lease 7, not settled. */
-static QcOpen *
+static QcUnsettled *
 acknowledge(uint64_t xid, uint64_t partition, uint64_t position)
 {
 	QcAck		ack = {.lease = 7, .group = QC_DEFAULT_GROUP};
@@ -287,8 +287,8 @@ static void
 expect_release_after_rollback(uint64_t partition)
 {
 	QcRelease	effect = {.lease = 7, .reason = QC_RELEASE_EXPIRED, .messages = 2};
-	QcOpen	   *first;
-	QcOpen	   *second;
+	QcUnsettled	   *first;
+	QcUnsettled	   *second;
 
 	begin(-1, 0, 0, partition, 3);
 	CHECK_U64(machine_pop(&m, 1, partition, 7, 3, true), 3);
@@ -298,9 +298,9 @@ expect_release_after_rollback(uint64_t partition)
 	(void) machine_log(&m, 0, true, NULL);
 	machine_settle(&m, first, false);
 	machine_settle(&m, second, true);
-	expect_slot(partition, 0, QC_SLOT_RETRY, 1);
-	CHECK(machine_slot(&m, partition, 1) == NULL);
-	expect_slot(partition, 2, QC_SLOT_RETRY, 1);
+	expect_flight(partition, 0, QC_FLIGHT_RETRY, 1);
+	CHECK(machine_flight(&m, partition, 1) == NULL);
+	expect_flight(partition, 2, QC_FLIGHT_RETRY, 1);
 	machine_end(&m);
 }
 
@@ -317,14 +317,14 @@ test_ordered_limit_of_zero(void)
 	begin(0, 0, SECOND, ORDERED, 3);
 	CHECK_U64(machine_pop(&m, 1, ORDERED, 1, 3, true), 3);
 	release(1, QC_RELEASE_EXPIRED);
-	expect_slot(ORDERED, 0, QC_SLOT_DYING, 1);
-	expect_slot(ORDERED, 1, QC_SLOT_RETRY, 0);
-	CHECK_U64(dying(), 1);
+	expect_flight(ORDERED, 0, QC_FLIGHT_EXHAUSTED, 1);
+	expect_flight(ORDERED, 1, QC_FLIGHT_RETRY, 0);
+	CHECK_U64(exhausted(), 1);
 	CHECK_U64(machine_pop(&m, 1, 0, 2, 3, true), 0);
 	move(ORDERED, 0, LANE);
-	CHECK(machine_slot(&m, ORDERED, 0) == NULL);
+	CHECK(machine_flight(&m, ORDERED, 0) == NULL);
 	CHECK_U64(machine_pop(&m, 1, 0, 2, 3, true), 2);
-	expect_slot(ORDERED, 1, QC_SLOT_LEASED, 1);
+	expect_flight(ORDERED, 1, QC_FLIGHT_LEASED, 1);
 	machine_end(&m);
 }
 
@@ -337,19 +337,19 @@ test_lease_over_two_partitions(void)
 		{.partition = ORDERED + 1, .first = 0, .count = 2, .attempt = 1}};
 
 	begin(0, 0, SECOND, ORDERED, 2);
-	machine_partition(&m, 1, ORDERED + 1, "q", QC_LANE_NONE);
+	machine_partition(&m, 1, ORDERED + 1, "q", QC_SIDE_NONE);
 	machine_push(&m, 1, ORDERED + 1, 2);
 	machine_op_effect(&m, QC_EFFECT_DELIVER, &deliver, runs, sizeof(runs[0]), 2);
 	(void) machine_log(&m, 0, true, NULL);
 	release(5, QC_RELEASE_EXPIRED);
-	expect_slot(ORDERED, 0, QC_SLOT_DYING, 1);
-	expect_slot(ORDERED, 1, QC_SLOT_RETRY, 0);
-	expect_slot(ORDERED + 1, 0, QC_SLOT_DYING, 1);
-	expect_slot(ORDERED + 1, 1, QC_SLOT_RETRY, 0);
+	expect_flight(ORDERED, 0, QC_FLIGHT_EXHAUSTED, 1);
+	expect_flight(ORDERED, 1, QC_FLIGHT_RETRY, 0);
+	expect_flight(ORDERED + 1, 0, QC_FLIGHT_EXHAUSTED, 1);
+	expect_flight(ORDERED + 1, 1, QC_FLIGHT_RETRY, 0);
 	machine_end(&m);
 }
 
-/* Where order does not count, a dying message holds up nobody. */
+/* Where order does not count, a exhausted message holds up nobody. */
 static void
 test_others_go_on(void)
 {
@@ -357,15 +357,15 @@ test_others_go_on(void)
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 1, true), 1);
 	release(1, QC_RELEASE_EXPIRED);
 	CHECK_U64(machine_pop(&m, 1, 101, 2, 5, true), 2);
-	CHECK(machine_slot(&m, 101, 1)->state == QC_SLOT_LEASED);
-	CHECK(machine_slot(&m, 101, 2)->state == QC_SLOT_LEASED);
+	CHECK(machine_flight(&m, 101, 1)->state == QC_FLIGHT_LEASED);
+	CHECK(machine_flight(&m, 101, 2)->state == QC_FLIGHT_LEASED);
 	machine_end(&m);
 }
 
 static void
 test_move_counts(void)
 {
-	QcPartition *lane;
+	QcPartition *side;
 
 	begin(0, 0, SECOND, 101, 2);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 2, true), 2);
@@ -374,16 +374,16 @@ test_move_counts(void)
 	/* not the head of the list, then the head */
 	move(101, 1, LANE);
 	move(101, 0, LANE);
-	lane = qc_partition_by_id(m.st, LANE);
-	CHECK_U64(dying(), 0);
-	CHECK_U64(lane->nitems, 2);
-	CHECK_U64(qc_lane_seek(m.st, lane, 0, 0)->origin, 1);
-	CHECK_U64(qc_lane_seek(m.st, lane, 1, 0)->origin, 0);
-	CHECK_U64(qc_lane_seek(m.st, lane, 1, 0)->reason, QC_DEAD_EXPIRED);
+	side = qc_partition_by_id(m.st, LANE);
+	CHECK_U64(exhausted(), 0);
+	CHECK_U64(side->nitems, 2);
+	CHECK_U64(qc_side_seek(m.st, side, 0, 0)->origin, 1);
+	CHECK_U64(qc_side_seek(m.st, side, 1, 0)->origin, 0);
+	CHECK_U64(qc_side_seek(m.st, side, 1, 0)->reason, QC_DEAD_EXPIRED);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->dead, 2);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->dropped, 0);
 	CHECK_U64(group()->nwaiting, 0);
-	CHECK_U64(m.st->mem.pools[QC_CLASS_SLOT].nused, 0);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_FLIGHT].nused, 0);
 	machine_end(&m);
 }
 
@@ -394,8 +394,8 @@ test_drop_counts(void)
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 1, true), 1);
 	release(1, QC_RELEASE_EXPIRED);
 	move(101, 0, 0);
-	CHECK(machine_slot(&m, 101, 0) == NULL);
-	CHECK_U64(dying(), 0);
+	CHECK(machine_flight(&m, 101, 0) == NULL);
+	CHECK_U64(exhausted(), 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->dead, 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->dropped, 1);
 	machine_reload(&m);
@@ -403,7 +403,7 @@ test_drop_counts(void)
 	machine_end(&m);
 }
 
-/* Attempts, causes and due times are in the checkpoint; who is dying follows from them. */
+/* Attempts, causes and due times are in the checkpoint; who is exhausted follows from them. */
 static void
 test_checkpoint(void)
 {
@@ -415,13 +415,13 @@ test_checkpoint(void)
 	nack(2, 101, 1, 1, 10 * SECOND);
 	release(2, QC_RELEASE_EXPIRED);
 	machine_reload(&m);
-	expect_slot(101, 0, QC_SLOT_DYING, 2);
-	CHECK_U64(machine_slot(&m, 101, 0)->cause, QC_DEAD_EXPIRED);
-	expect_slot(101, 1, QC_SLOT_WAITING, 1);
-	CHECK_U64(machine_slot(&m, 101, 1)->cause, QC_DEAD_NACKED);
-	CHECK_U64(machine_slot(&m, 101, 1)->due, m.now + 10 * SECOND);
-	expect_slot(101, 2, QC_SLOT_WAITING, 1);
-	CHECK_U64(dying(), 1);
+	expect_flight(101, 0, QC_FLIGHT_EXHAUSTED, 2);
+	CHECK_U64(machine_flight(&m, 101, 0)->cause, QC_DEAD_EXPIRED);
+	expect_flight(101, 1, QC_FLIGHT_WAITING, 1);
+	CHECK_U64(machine_flight(&m, 101, 1)->cause, QC_DEAD_NACKED);
+	CHECK_U64(machine_flight(&m, 101, 1)->due, m.now + 10 * SECOND);
+	expect_flight(101, 2, QC_FLIGHT_WAITING, 1);
+	CHECK_U64(exhausted(), 1);
 	CHECK_U64(group()->nwaiting, 3);
 
 	/* the limit is another one now */
@@ -429,7 +429,7 @@ test_checkpoint(void)
 	qc_queue_by_id(m.st, 1)->options.set |= 1u << QC_OPT_RETRY_LIMIT;
 	qc_dirty_queue(m.st, qc_queue_by_id(m.st, 1));
 	machine_reload(&m);
-	CHECK_U64(dying(), 3);
+	CHECK_U64(exhausted(), 3);
 	machine_end(&m);
 }
 
@@ -440,17 +440,17 @@ test_defer(void)
 	begin(0, 0, SECOND, 101, 2);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 2, true), 2);
 	release(1, QC_RELEASE_EXPIRED);
-	CHECK(qc_slot_defer(m.st, machine_slot(&m, 101, 0), SECOND, m.monotonic));
-	CHECK_U64(dying(), 1);
-	CHECK(m.st->dying.head == QC_REF(m.st, machine_slot(&m, 101, 1)));
+	CHECK(qc_flight_defer(m.st, machine_flight(&m, 101, 0), SECOND, m.monotonic));
+	CHECK_U64(exhausted(), 1);
+	CHECK(m.st->exhausted.head == QC_REF(m.st, machine_flight(&m, 101, 1)));
 	pass(SECOND);
-	CHECK_U64(dying(), 2);
-	expect_slot(101, 0, QC_SLOT_DYING, 1);
+	CHECK_U64(exhausted(), 2);
+	expect_flight(101, 0, QC_FLIGHT_EXHAUSTED, 1);
 
 	/* deferred again, and moved all the same */
-	CHECK(qc_slot_defer(m.st, machine_slot(&m, 101, 0), SECOND, m.monotonic));
+	CHECK(qc_flight_defer(m.st, machine_flight(&m, 101, 0), SECOND, m.monotonic));
 	move(101, 0, LANE);
-	CHECK(machine_slot(&m, 101, 0) == NULL);
+	CHECK(machine_flight(&m, 101, 0) == NULL);
 	CHECK_U64(m.st->ntimers, 0);
 	machine_end(&m);
 }
@@ -470,13 +470,13 @@ test_defer_and_purge(void)
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 1, true), 1);
 	CHECK_U64(machine_pop(&m, 2, 102, 2, 1, true), 1);
 	release(1, QC_RELEASE_EXPIRED);
-	CHECK(qc_slot_defer(m.st, machine_slot(&m, 101, 0), SECOND, m.monotonic));
+	CHECK(qc_flight_defer(m.st, machine_flight(&m, 101, 0), SECOND, m.monotonic));
 	release(2, QC_RELEASE_EXPIRED);
 	qc_purge_queue(m.st, qc_queue_by_id(m.st, 1), NULL);
 	pass(SECOND);
-	CHECK(machine_slot(&m, 101, 0) == NULL);
-	CHECK_U64(dying(), 1);
-	CHECK(m.st->dying.head == QC_REF(m.st, machine_slot(&m, 102, 0)));
+	CHECK(machine_flight(&m, 101, 0) == NULL);
+	CHECK_U64(exhausted(), 1);
+	CHECK(m.st->exhausted.head == QC_REF(m.st, machine_flight(&m, 102, 0)));
 	CHECK_U64(m.st->ntimers, 0);
 	machine_end(&m);
 }
@@ -493,8 +493,8 @@ test_replay_under_another_limit(void)
 	release(1, QC_RELEASE_EXPIRED);
 	machine_op_effect(&m, QC_EFFECT_DELIVER, &deliver, &run, sizeof(run), 1);
 	(void) machine_log(&m, 0, true, NULL);
-	expect_slot(101, 0, QC_SLOT_LEASED, 2);
-	CHECK_U64(dying(), 0);
+	expect_flight(101, 0, QC_FLIGHT_LEASED, 2);
+	CHECK_U64(exhausted(), 0);
 	CHECK_U64(group()->nwaiting, 0);
 	CHECK_U64(group()->nready, 0);
 	CHECK_U64(group()->nleased, 1);
@@ -508,11 +508,11 @@ test_revive(void)
 	begin(0, 0, SECOND, 101, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 1, true), 1);
 	release(1, QC_RELEASE_EXPIRED);
-	qc_slot_revive(m.st, machine_slot(&m, 101, 0));
-	CHECK_U64(dying(), 0);
+	qc_flight_revive(m.st, machine_flight(&m, 101, 0));
+	CHECK_U64(exhausted(), 0);
 	CHECK_U64(group()->nready, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 2, 1, true), 1);
-	expect_slot(101, 0, QC_SLOT_LEASED, 2);
+	expect_flight(101, 0, QC_FLIGHT_LEASED, 2);
 	machine_end(&m);
 }
 

@@ -70,7 +70,7 @@ typedef struct Spot
 
 /* Reserve an entry with these parts; it is complete but for qc_ring_fill. */
 static QcRingEntry *
-take(uint64_t seq, const Spot *spots, uint32_t n)
+take(uint64_t seq, const Spot *damages, uint32_t n)
 {
 	uint64_t	bytes = 0;
 	uint64_t	need;
@@ -79,7 +79,7 @@ take(uint64_t seq, const Spot *spots, uint32_t n)
 	bool		big;
 
 	for (uint32_t i = 0; i < n; i++)
-		bytes += spots[i].size;
+		bytes += damages[i].size;
 	need = qc_ring_need(ring, n, bytes, &big);
 	CHECK(!big && qc_ring_has_room(ring, need));
 	qc_ring_touch(ring, need);
@@ -88,20 +88,20 @@ take(uint64_t seq, const Spot *spots, uint32_t n)
 	{
 		qc_ring_parts(entry)[i] = (QcPart)
 		{
-			.log = QC_REF(st, qc_log_by_id(st, spots[i].log)), .size = spots[i].size,
-			.file = spots[i].file, .position = spots[i].position, .offset = offset,
-			.written = spots[i].written
+			.log = QC_REF(st, qc_log_by_id(st, damages[i].log)), .size = damages[i].size,
+			.file = damages[i].file, .position = damages[i].position, .offset = offset,
+			.written = damages[i].written
 		};
-		memset(qc_ring_bytes(entry) + offset, spots[i].byte, spots[i].size);
-		offset += spots[i].size;
+		memset(qc_ring_bytes(entry) + offset, damages[i].byte, damages[i].size);
+		offset += damages[i].size;
 	}
 	return entry;
 }
 
 static void
-put(uint64_t seq, const Spot *spots, uint32_t n)
+put(uint64_t seq, const Spot *damages, uint32_t n)
 {
-	qc_ring_fill(take(seq, spots, n));
+	qc_ring_fill(take(seq, damages, n));
 }
 
 static uint64_t
@@ -188,12 +188,12 @@ test_one_write_per_log(void)
 	begin(RING, 3);
 	for (uint32_t i = 0; i < 6; i++)
 	{
-		Spot		spots[2] = {
+		Spot		damages[2] = {
 			{1 + i % 3, 1, 32 + i / 3 * 40, 40, (uint8_t) ('a' + i), false},
 			{1 + (i + 1) % 3, 1, 200 + i / 3 * 8, 8, (uint8_t) ('A' + i), false}
 		};
 
-		put(i + 1, spots, 2);
+		put(i + 1, damages, 2);
 	}
 	before = sim_disk_count(disk, SIM_OP_WRITE);
 	CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_OK);
@@ -242,7 +242,7 @@ test_many_pieces(void)
 static void
 test_many_logs(void)
 {
-	static Spot spots[LOGS_MAX];
+	static Spot damages[LOGS_MAX];
 
 	begin(131072, LOGS_MAX);
 	for (uint32_t i = 0; i < LOGS_MAX; i++)
@@ -253,12 +253,12 @@ test_many_logs(void)
 		};
 
 		put(i + 1, pair, 2);
-		spots[i] = (Spot)
+		damages[i] = (Spot)
 		{
 			1 + i, 1, 72, 20, (uint8_t) (201 + i % 50), false
 		};
 	}
-	put(LOGS_MAX + 1, spots, LOGS_MAX);
+	put(LOGS_MAX + 1, damages, LOGS_MAX);
 	put(LOGS_MAX + 2, &(Spot) {1, 1, 92, 20, 'z', false}, 1);
 	CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_OK);
 	CHECK_U64(written_seq(), LOGS_MAX + 2);
@@ -297,14 +297,14 @@ test_write_fails(void)
 {
 	for (uint64_t nth = 1; nth <= 3; nth++)
 	{
-		Spot		spots[3] = {
+		Spot		damages[3] = {
 			{1, 1, 32, 100, 'a', false}, {2, 1, 32, 100, 'b', false}, {3, 1, 32, 100, 'c', false}
 		};
 		uint64_t	written;
 
 		begin(RING, 3);
 		written = atomic_load(&ring->written);
-		put(1, spots, 3);
+		put(1, damages, 3);
 		sim_disk_fail(disk, SIM_OP_WRITE, nth, EIO);
 		CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_IO);
 		CHECK_U64(err.sys_errno, EIO);
@@ -334,7 +334,7 @@ test_around(void)
 	begin(1024, 2);
 	for (;;)
 	{
-		Spot		spots[2];
+		Spot		damages[2];
 		uint32_t	n = 1 + (uint32_t) sim_random_below(&random, 2);
 		uint64_t	bytes = 0;
 		bool		big;
@@ -343,7 +343,7 @@ test_around(void)
 		{
 			uint64_t	size = 1 + sim_random_below(&random, n == 2 ? 15 : 60);
 
-			spots[i] = (Spot)
+			damages[i] = (Spot)
 			{
 				1 + i, 1, position[i], (uint32_t) size, (uint8_t) (1 + seq % 250), false
 			};
@@ -355,10 +355,10 @@ test_around(void)
 			CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_OK);
 		for (uint32_t i = 0; i < n; i++)
 		{
-			memset(expected[i] + position[i], spots[i].byte, spots[i].size);
-			position[i] += spots[i].size;
+			memset(expected[i] + position[i], damages[i].byte, damages[i].size);
+			position[i] += damages[i].size;
 		}
-		put(++seq, spots, n);
+		put(++seq, damages, n);
 	}
 	CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_OK);
 	CHECK_U64(written_seq(), seq);
@@ -392,7 +392,7 @@ static void
 test_take_dirty(void)
 {
 	QcDirtyFile dirty[16];
-	Spot		spots[4] = {
+	Spot		damages[4] = {
 		{1, 2, 32, 8, 'a', false}, {1, 1, 32, 8, 'b', false}, {2, 1, 32, 8, 'c', false},
 		{3, 2, 32, 8, 'd', false}
 	};
@@ -402,7 +402,7 @@ test_take_dirty(void)
 	bool		more;
 
 	begin(RING, 3);
-	put(1, spots, 4);
+	put(1, damages, 4);
 	CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_OK);
 	n = qc_ring_take_dirty(st, ring, dirty, 2, &seq, &more);
 	CHECK_U64(n, 2);

@@ -109,7 +109,7 @@ log_plan(QcPlan *plan)
 	if (!qc_plan_has_room(run.ring, plan))
 		CHECK_U64(qc_ring_write(run.st, run.ring, run.r.files, &run.err), QC_OK);
 	CHECK(qc_plan_has_room(run.ring, plan));
-	qc_plan_reserve(run.st, run.ring, plan, run.r.segment_size, CLOCK, CLOCK);
+	qc_plan_sequence(run.st, run.ring, plan, run.r.segment_size, CLOCK, CLOCK);
 	CHECK_U64(qc_plan_fill(run.st, run.ring, plan, run.r.files, &run.err), QC_OK);
 }
 
@@ -151,7 +151,7 @@ static void
 test_standing_credits(void)
 {
 	Held	   *held = malloc(HELD * sizeof(Held));
-	uint64_t	promised = 0;
+	uint64_t	credited = 0;
 	uint64_t	seq;
 
 	fixture_begin();
@@ -163,10 +163,10 @@ test_standing_credits(void)
 			qc_plan_small(&held[i].small, held[i].buffer, held_effects());
 			if (!take_credit(&held[i].small.plan))
 				return;
-			promised += held[i].small.plan.ring_need;
+			credited += held[i].small.plan.ring_need;
 			push_one();
 		}
-		CHECK(promised > 8 * run.ring->size);
+		CHECK(credited > 8 * run.ring->size);
 		CHECK_U64(run.st->seq, seq + HELD);
 
 		/* In any order; some are given back. */

@@ -57,7 +57,7 @@ test_made_again(void)
 	CHECK(qc_lease_by_id(m.st, 77) != NULL);
 	expect_reload();
 	CHECK(qc_lease_by_id(m.st, 77) != NULL);
-	CHECK_U64(qc_lease_by_id(m.st, 77)->nslots, 2);
+	CHECK_U64(qc_lease_by_id(m.st, 77)->nflights, 2);
 
 	/* And the other way round: what is gone in the end has no row. */
 	release(77);
@@ -77,7 +77,7 @@ typedef struct Play
 	uint64_t	queues;			/* made so far; ids 1 .. queues */
 	uint64_t	partitions;		/* made so far; ids from 1001 on */
 	uint64_t	home[1000];		/* queue of each */
-	uint64_t	lanes[QUEUES_MAX + 1];	/* dead lane of a queue */
+	uint64_t	sides[QUEUES_MAX + 1];	/* dead side queue of a queue */
 	QcRef		open[OPENS_MAX];	/* not settled */
 	uint64_t	seq[OPENS_MAX];
 	uint32_t	nopen;
@@ -115,9 +115,9 @@ settle_one(bool committed)
 {
 	uint32_t	i = (uint32_t) below(play.nopen);
 
-	machine_settle(&m, QC_AT(m.st, QcOpen, play.open[i]), committed);
-	if (QC_AT(m.st, QcOpen, play.open[i])->seq == play.seq[i])
-		qc_open_forget(m.st, QC_AT(m.st, QcOpen, play.open[i]));
+	machine_settle(&m, QC_AT(m.st, QcUnsettled, play.open[i]), committed);
+	if (QC_AT(m.st, QcUnsettled, play.open[i])->seq == play.seq[i])
+		qc_unsettled_forget(m.st, QC_AT(m.st, QcUnsettled, play.open[i]));
 	play.open[i] = play.open[--play.nopen];
 	play.seq[i] = play.seq[play.nopen];
 }
@@ -126,10 +126,10 @@ settle_one(bool committed)
 static void
 log_joint(void)
 {
-	QcOpen	   *open = machine_log(&m, 7, false, NULL);
+	QcUnsettled	   *unsettled = machine_log(&m, 7, false, NULL);
 
-	play.open[play.nopen] = QC_REF(m.st, open);
-	play.seq[play.nopen++] = open->seq;
+	play.open[play.nopen] = QC_REF(m.st, unsettled);
+	play.seq[play.nopen++] = unsettled->seq;
 	if (play.nopen == OPENS_MAX)
 		settle_one(below(3) > 0);
 }
@@ -144,14 +144,14 @@ make_something(void)
 		machine_queue(&m, ++play.queues, NULL);
 	else if (queue != 0 && play.partitions < 1000)
 	{
-		bool		lane = play.lanes[queue] == NO_LANE && below(2) == 0;
+		bool		side = play.sides[queue] == NO_LANE && below(2) == 0;
 
 		(void) snprintf(name, sizeof(name), "p%llu", (unsigned long long) play.partitions);
-		machine_partition(&m, queue, 1001 + play.partitions, lane ? "" : name,
-						  lane ? QC_LANE_DEAD : QC_LANE_NONE);
-		if (lane)
-			play.lanes[queue] = 1001 + play.partitions;
-		play.home[play.partitions++] = lane ? 0 : queue;
+		machine_partition(&m, queue, 1001 + play.partitions, side ? "" : name,
+						  side ? QC_SIDE_DEAD : QC_SIDE_NONE);
+		if (side)
+			play.sides[queue] = 1001 + play.partitions;
+		play.home[play.partitions++] = side ? 0 : queue;
 	}
 }
 
@@ -189,7 +189,7 @@ use_lease(void)
 	uint64_t	id = 1 + below(LEASES);
 	QcLease    *lease = qc_lease_by_id(m.st, id);
 	uint64_t	queue = lease == NULL ? live_queue() : QC_AT(m.st, QcQueue, lease->queue)->id;
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 	uint64_t	partition;
 
 	if (queue == 0 || (lease != NULL && lease->pin_seq != 0))
@@ -199,21 +199,21 @@ use_lease(void)
 		(void) machine_pop(&m, queue, 0, id, 1 + (uint32_t) below(4), below(2) == 0);
 		return;
 	}
-	slot = QC_AT(m.st, QcSlot, lease->slots.head);
-	partition = QC_AT(m.st, QcPartition, QC_AT(m.st, QcCursor, slot->cursor)->partition)->id;
+	flight = QC_AT(m.st, QcFlight, lease->flights.head);
+	partition = QC_AT(m.st, QcPartition, QC_AT(m.st, QcCursor, flight->cursor)->partition)->id;
 	if (below(3) == 0)
 		release(id);
-	else if (qc_queue_by_id(m.st, queue)->state == QC_QUEUE_LIVE && play.lanes[queue] != NO_LANE &&
+	else if (qc_queue_by_id(m.st, queue)->state == QC_QUEUE_LIVE && play.sides[queue] != NO_LANE &&
 			 below(2) == 0)
 	{
-		QcDead		dead = {.lease = id, .partition = partition, .position = slot->position,
-			.attempt = 1, .lane = play.lanes[queue], .cause = QC_DEAD_REJECTED};
+		QcDead		dead = {.lease = id, .partition = partition, .position = flight->position,
+			.attempt = 1, .side = play.sides[queue], .cause = QC_DEAD_REJECTED};
 
 		machine_op_dead(&m, &dead, queue);
 		log_joint();
 	}
 	else
-		machine_ack(&m, id, partition, slot->position, 1);
+		machine_ack(&m, id, partition, flight->position, 1);
 }
 
 static void
@@ -253,14 +253,14 @@ mark_all(void)
 			for (QcRef c = partition->cursors; c != 0; c = QC_AT(m.st, QcCursor, c)->next)
 				qc_dirty_cursor(m.st, QC_AT(m.st, QcCursor, c));
 			for (QcRef i = partition->items.head; i != 0;
-				 i = QC_AT(m.st, QcLaneItem, i)->of_lane.next)
-				qc_dirty_lane_item(m.st, QC_AT(m.st, QcLaneItem, i));
+				 i = QC_AT(m.st, QcSideItem, i)->of_side.next)
+				qc_dirty_side_item(m.st, QC_AT(m.st, QcSideItem, i));
 		}
 	}
 	for (QcRef l = m.st->leases.head; l != 0; l = QC_AT(m.st, QcLease, l)->all.next)
 		qc_dirty_lease(m.st, QC_AT(m.st, QcLease, l));
-	for (QcRef o = m.st->opens.head; o != 0; o = QC_AT(m.st, QcOpen, o)->all.next)
-		qc_dirty_open(m.st, QC_AT(m.st, QcOpen, o));
+	for (QcRef o = m.st->unsettled.head; o != 0; o = QC_AT(m.st, QcUnsettled, o)->all.next)
+		qc_dirty_unsettled(m.st, QC_AT(m.st, QcUnsettled, o));
 	for (QcLog *log = QC_AT(m.st, QcLog, m.st->logs); log != NULL;
 		 log = QC_AT(m.st, QcLog, log->next))
 		qc_dirty_log(m.st, log);

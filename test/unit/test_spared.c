@@ -10,7 +10,7 @@
 
 static Machine m;
 
-/* Queue 1 with this limit, a named partition, a dead lane, and a batch of messages in the partition. */
+/* Queue 1 with this limit, a named partition, a dead side queue, and a batch of messages in the partition. */
 static void
 begin(int64_t limit, int64_t delay, uint64_t partition)
 {
@@ -22,8 +22,8 @@ begin(int64_t limit, int64_t delay, uint64_t partition)
 	options.value[QC_OPT_RETRY_LIMIT] = limit;
 	options.value[QC_OPT_RETRY_DELAY] = delay;
 	machine_queue(&m, 1, &options);
-	machine_partition(&m, 1, ORDERED, "p", QC_LANE_NONE);
-	machine_partition(&m, 1, LANE, "", QC_LANE_DEAD);
+	machine_partition(&m, 1, ORDERED, "p", QC_SIDE_NONE);
+	machine_partition(&m, 1, LANE, "", QC_SIDE_DEAD);
 	machine_push(&m, 1, partition, BATCH);
 }
 
@@ -31,7 +31,7 @@ begin(int64_t limit, int64_t delay, uint64_t partition)
 static void
 release(uint64_t lease, uint8_t reason)
 {
-	uint32_t	n = qc_lease_by_id(m.st, lease)->nslots;
+	uint32_t	n = qc_lease_by_id(m.st, lease)->nflights;
 	QcRelease	effect = {.lease = lease, .delay_us = QC_DELAY_RULE, .reason = reason,
 		.messages = n, .batch = n > 1};
 
@@ -51,14 +51,14 @@ hand_back(uint64_t lease, uint64_t partition, uint32_t count, uint64_t delay)
 }
 
 static void
-expect_slot(uint64_t partition, uint64_t position, QcSlotState state, uint32_t attempt)
+expect_flight(uint64_t partition, uint64_t position, QcFlightState state, uint32_t attempt)
 {
-	const QcSlot *slot = machine_slot(&m, partition, position);
+	const QcFlight *flight = machine_flight(&m, partition, position);
 
-	if (!CHECK(slot != NULL))
+	if (!CHECK(flight != NULL))
 		return;
-	CHECK_U64(slot->state, state);
-	CHECK_U64(slot->attempt, attempt);
+	CHECK_U64(flight->state, state);
+	CHECK_U64(flight->attempt, attempt);
 }
 
 /* The only message that a pop of many takes. */
@@ -67,7 +67,7 @@ pop_alone(uint64_t lease)
 {
 	if (!CHECK_U64(machine_pop(&m, 1, 0, lease, 100, true), 1))
 		return 0;
-	return QC_AT(m.st, QcSlot, qc_lease_by_id(m.st, lease)->slots.head)->position;
+	return QC_AT(m.st, QcFlight, qc_lease_by_id(m.st, lease)->flights.head)->position;
 }
 
 static void
@@ -89,7 +89,7 @@ expect_one_death(uint64_t partition, int64_t limit)
 	begin(limit, 0, partition);
 	CHECK_U64(machine_pop(&m, 1, partition, lease, BATCH, true), BATCH);
 	release(lease, QC_RELEASE_ABORT);
-	CHECK_U64(m.st->dying.head, 0);
+	CHECK_U64(m.st->exhausted.head, 0);
 	for (uint32_t done = 0; done < BATCH - 1;)
 	{
 		uint64_t	position = pop_alone(++lease);
@@ -98,9 +98,9 @@ expect_one_death(uint64_t partition, int64_t limit)
 		{
 			release(lease, QC_RELEASE_ABORT);
 			failures++;
-			if (m.st->dying.head == 0)
+			if (m.st->exhausted.head == 0)
 				continue;
-			CHECK_U64(QC_AT(m.st, QcSlot, m.st->dying.head)->position, 4);
+			CHECK_U64(QC_AT(m.st, QcFlight, m.st->exhausted.head)->position, 4);
 			break;
 		}
 		acknowledge(lease, partition, position);
@@ -127,7 +127,7 @@ test_alone_ends_a_batch(void)
 	begin(-1, 0, 101);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, 2, true), 2);
 	release(1, QC_RELEASE_EXPIRED);
-	CHECK_U64(machine_slot(&m, 101, 0)->alone, 1);
+	CHECK_U64(machine_flight(&m, 101, 0)->alone, 1);
 	machine_push(&m, 1, ORDERED, 2);
 	CHECK_U64(pop_alone(2), 0);
 	CHECK_U64(machine_pop(&m, 1, 101, 3, 100, true), 1);
@@ -136,7 +136,7 @@ test_alone_ends_a_batch(void)
 	/* It stays so: a failure of its own does not make it sociable. */
 	release(2, QC_RELEASE_CONFLICT);
 	release(4, QC_RELEASE_ABORT);
-	CHECK_U64(machine_slot(&m, 101, 0)->alone, 1);
+	CHECK_U64(machine_flight(&m, 101, 0)->alone, 1);
 	for (uint64_t lease = 5; lease < 5 + BATCH - 1; lease++)
 		CHECK_U64(machine_pop(&m, 1, 101, lease, 100, true), 1);
 	CHECK_U64(machine_pop(&m, 1, 0, 20, 100, true), 2);
@@ -154,12 +154,12 @@ test_spared(uint8_t reason)
 	{
 		CHECK_U64(machine_pop(&m, 1, 101, lease, 1, true), 1);
 		release(lease, reason);
-		expect_slot(101, 0, QC_SLOT_RETRY, 0);
-		CHECK_U64(machine_slot(&m, 101, 0)->spared, lease);
+		expect_flight(101, 0, QC_FLIGHT_RETRY, 0);
+		CHECK_U64(machine_flight(&m, 101, 0)->spared, lease);
 	}
 	CHECK_U64(machine_pop(&m, 1, 101, lease, 1, true), 1);
 	release(lease, reason);
-	expect_slot(101, 0, QC_SLOT_WAITING, 1);
+	expect_flight(101, 0, QC_FLIGHT_WAITING, 1);
 	machine_end(&m);
 }
 
@@ -181,12 +181,12 @@ test_batch_is_bounded(void)
 		QcRelease	effect = {.lease = lease, .delay_us = QC_DELAY_RULE, .reason = QC_RELEASE_ABORT,
 			.messages = 1, .batch = 1};
 
-		CHECK_U64(m.st->dying.head, 0);
+		CHECK_U64(m.st->exhausted.head, 0);
 		CHECK_U64(machine_pop(&m, 1, 101, lease, 1, true), 1);
 		machine_op_effect(&m, QC_EFFECT_RELEASE, &effect, NULL, 0, 0);
 		(void) machine_log(&m, 0, true, NULL);
 	}
-	CHECK(m.st->dying.head != 0);
+	CHECK(m.st->exhausted.head != 0);
 	machine_end(&m);
 }
 
@@ -202,16 +202,16 @@ test_handed_back(void)
 		CHECK_U64(machine_pop(&m, 1, 101, lease, 1, true), 1);
 		hand_back(lease, 101, 1, 0);
 	}
-	expect_slot(101, 0, QC_SLOT_RETRY, 0);
-	CHECK_U64(machine_slot(&m, 101, 0)->spared, 0);
+	expect_flight(101, 0, QC_FLIGHT_RETRY, 0);
+	CHECK_U64(machine_flight(&m, 101, 0)->spared, 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->nacked, 0);
 	machine_end(&m);
 
 	begin(0, 0, ORDERED);
 	CHECK_U64(machine_pop(&m, 1, ORDERED, lease, 3, true), 3);
 	hand_back(lease, ORDERED, QC_NACK_REST, QC_SECOND);
-	expect_slot(ORDERED, 0, QC_SLOT_WAITING, 0);
-	expect_slot(ORDERED, 1, QC_SLOT_RETRY, 0);
+	expect_flight(ORDERED, 0, QC_FLIGHT_WAITING, 0);
+	expect_flight(ORDERED, 1, QC_FLIGHT_RETRY, 0);
 	CHECK_U64(machine_pop(&m, 1, ORDERED, lease + 1, 3, true), 0);
 	machine_end(&m);
 }
@@ -221,7 +221,7 @@ static void
 test_waiting_is_no_work(void)
 {
 	begin(-1, 0, 101);
-	m.st->max_slots = 4;
+	m.st->max_leased = 4;
 	for (uint64_t lease = 1; lease <= BATCH; lease++)
 	{
 		QcNack		effect = {.lease = lease, .delay_us = QC_SECOND};
@@ -250,9 +250,9 @@ test_checkpoint(void)
 	machine_reload(&m);
 	for (uint64_t position = 0; position < 2; position++)
 	{
-		expect_slot(101, position, QC_SLOT_RETRY, 0);
-		CHECK_U64(machine_slot(&m, 101, position)->spared, 1);
-		CHECK_U64(machine_slot(&m, 101, position)->alone, 1);
+		expect_flight(101, position, QC_FLIGHT_RETRY, 0);
+		CHECK_U64(machine_flight(&m, 101, position)->spared, 1);
+		CHECK_U64(machine_flight(&m, 101, position)->alone, 1);
 	}
 	CHECK_U64(pop_alone(2), 0);
 	machine_end(&m);

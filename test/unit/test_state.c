@@ -75,7 +75,7 @@ nack(uint64_t id, uint64_t from, uint64_t first, uint32_t count, uint64_t delay_
 }
 
 /* An acknowledgement that is not settled. */
-static QcOpen *
+static QcUnsettled *
 open_ack(uint64_t xid, uint64_t id, uint64_t of, uint64_t first, uint32_t count)
 {
 	QcAck		ack = {.lease = id, .group = QC_DEFAULT_GROUP};
@@ -85,7 +85,7 @@ open_ack(uint64_t xid, uint64_t id, uint64_t of, uint64_t first, uint32_t count)
 	return machine_log(&m, xid, false, NULL);
 }
 
-static QcOpen *
+static QcUnsettled *
 open_push(uint64_t to, uint64_t log, uint32_t count)
 {
 	machine_op_push(&m, to, log, count);
@@ -93,14 +93,14 @@ open_push(uint64_t to, uint64_t log, uint32_t count)
 }
 
 static void
-settle(QcOpen *open, bool committed)
+settle(QcUnsettled *unsettled, bool committed)
 {
-	uint64_t	seq = open->seq;
+	uint64_t	seq = unsettled->seq;
 
-	machine_settle(&m, open, committed);
-	open = qc_open_decided(m.st, seq);
-	if (open != NULL)
-		qc_open_forget(m.st, open);
+	machine_settle(&m, unsettled, committed);
+	unsettled = qc_unsettled_decided(m.st, seq);
+	if (unsettled != NULL)
+		qc_unsettled_forget(m.st, unsettled);
 }
 
 /* Time passes: leases that are over are released; returns their number. */
@@ -124,13 +124,13 @@ expect_held(uint64_t id, uint64_t of, uint64_t first, uint32_t count, uint32_t a
 {
 	if (!CHECK(lease(id) != NULL))
 		return;
-	CHECK_U64(lease(id)->nslots, count);
+	CHECK_U64(lease(id)->nflights, count);
 	for (uint32_t i = 0; i < count; i++)
 	{
-		const QcSlot *slot = qc_lease_slot(m.st, lease(id), partition(of), first + i);
+		const QcFlight *flight = qc_lease_flight(m.st, lease(id), partition(of), first + i);
 
-		if (CHECK(slot != NULL))
-			CHECK_U64(slot->attempt, attempt);
+		if (CHECK(flight != NULL))
+			CHECK_U64(flight->attempt, attempt);
 	}
 }
 
@@ -157,7 +157,7 @@ ordered_queue(uint64_t id)
 
 /* ---- queues ---- */
 
-static QcOpen *
+static QcUnsettled *
 open_create(uint64_t id, const char *name)
 {
 	QcQueueCreate create = {.queue = id, .database = 5, .owner = 10, .log = id,
@@ -172,7 +172,7 @@ open_create(uint64_t id, const char *name)
 	return machine_log(&m, 7, false, NULL);
 }
 
-static QcOpen *
+static QcUnsettled *
 open_drop(uint64_t id)
 {
 	QcQueueDrop drop = {.queue = id};
@@ -193,13 +193,13 @@ by_name(uint32_t database, const char *name)
 static void
 test_queue_life(void)
 {
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	machine_begin(&m);
-	open = open_create(1, "a");
+	unsettled = open_create(1, "a");
 	CHECK_U64(by_name(5, "a"), 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->state, QC_QUEUE_CREATING);
-	settle(open, false);
+	settle(unsettled, false);
 	CHECK_U64(by_name(5, "a"), 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->state, QC_QUEUE_DEAD);
 	CHECK(!qc_queue_sweep(m.st, 1000));
@@ -213,10 +213,10 @@ test_queue_life(void)
 	CHECK(partition(102) != NULL);
 	CHECK(partition(102) == qc_partition_by_name(m.st, qc_queue_by_id(m.st, 2), "", 0));
 
-	open = open_drop(2);
+	unsettled = open_drop(2);
 	CHECK_U64(qc_queue_by_id(m.st, 2)->state, QC_QUEUE_DROPPING);
 	CHECK_U64(by_name(5, "a"), 2);
-	settle(open, false);
+	settle(unsettled, false);
 	CHECK_U64(qc_queue_by_id(m.st, 2)->state, QC_QUEUE_LIVE);
 	settle(open_drop(2), true);
 	CHECK_U64(by_name(5, "a"), 0);
@@ -237,8 +237,8 @@ static void
 test_sweep(void)
 {
 	static const QcClass classes[] = {QC_CLASS_QUEUE, QC_CLASS_GROUP, QC_CLASS_PARTITION,
-		QC_CLASS_CURSOR, QC_CLASS_SLOT, QC_CLASS_LEASE, QC_CLASS_PENDING, QC_CLASS_INDEX,
-		QC_CLASS_TIMER, QC_CLASS_NAME32, QC_CLASS_OPEN, QC_CLASS_OPEN_ITEM};
+		QC_CLASS_CURSOR, QC_CLASS_FLIGHT, QC_CLASS_LEASE, QC_CLASS_PENDING, QC_CLASS_INDEX,
+		QC_CLASS_TIMER, QC_CLASS_NAME32, QC_CLASS_UNSETTLED, QC_CLASS_UNSETTLED_ITEM};
 	uint32_t	rounds = 0;
 
 	machine_begin(&m);
@@ -248,7 +248,7 @@ test_sweep(void)
 		char		name[16];
 
 		(void) snprintf(name, sizeof(name), "p%llu", (unsigned long long) i);
-		machine_partition(&m, 1, 200 + i, name, QC_LANE_NONE);
+		machine_partition(&m, 1, 200 + i, name, QC_SIDE_NONE);
 		machine_push(&m, 1, 200 + i, 3);
 	}
 	settle(open_push(200, 1, 2), false);
@@ -278,15 +278,15 @@ test_sweep(void)
 static void
 test_drop_waits(void)
 {
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
-	open = open_push(101, 1, 2);
+	unsettled = open_push(101, 1, 2);
 	settle(open_drop(1), true);
 	CHECK(!qc_queue_sweep(m.st, 1000));
 	CHECK(qc_queue_by_id(m.st, 1) != NULL);
-	settle(open, true);
+	settle(unsettled, true);
 	CHECK(!qc_queue_sweep(m.st, 1000));
 	CHECK(qc_queue_by_id(m.st, 1) == NULL);
 	machine_end(&m);
@@ -298,7 +298,7 @@ test_drop_waits(void)
 static void
 test_visible_in_order(void)
 {
-	QcOpen	   *open[4];
+	QcUnsettled	   *open[4];
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
@@ -318,7 +318,7 @@ test_visible_in_order(void)
 	CHECK_U64(partition(101)->stable, 8);
 	expect_counts(1, 8, 0, 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->pushed, 8);
-	CHECK_U64(m.st->nopens, 0);
+	CHECK_U64(m.st->nunsettled, 0);
 	machine_end(&m);
 }
 
@@ -326,7 +326,7 @@ test_visible_in_order(void)
 static void
 test_aborted(void)
 {
-	QcOpen	   *open[6];
+	QcUnsettled	   *open[6];
 	const QcAbortedRange *range;
 
 	machine_begin(&m);
@@ -352,8 +352,8 @@ test_aborted(void)
 	CHECK_U64(qc_skip_aborted(m.st, partition(101), 11), 12);
 	expect_counts(1, 6, 0, 0);
 	CHECK_U64(machine_pop(&m, 1, 101, 77, 5, true), 5);
-	CHECK(machine_slot(&m, 101, 1) != NULL && machine_slot(&m, 101, 2) == NULL);
-	CHECK(machine_slot(&m, 101, 8) != NULL && machine_slot(&m, 101, 9) == NULL);
+	CHECK(machine_flight(&m, 101, 1) != NULL && machine_flight(&m, 101, 2) == NULL);
+	CHECK(machine_flight(&m, 101, 8) != NULL && machine_flight(&m, 101, 9) == NULL);
 	CHECK_U64(machine_pop(&m, 1, 101, 78, 5, true), 1);
 	CHECK_U64(cursor_of(101)->fetch, 12);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->pushed, 6);
@@ -372,8 +372,8 @@ test_turns(void)
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
-	machine_partition(&m, 1, 201, "a", QC_LANE_NONE);
-	machine_partition(&m, 1, 202, "b", QC_LANE_NONE);
+	machine_partition(&m, 1, 201, "a", QC_SIDE_NONE);
+	machine_partition(&m, 1, 202, "b", QC_SIDE_NONE);
 	machine_push(&m, 1, 201, 2);
 	machine_push(&m, 1, 202, 5);
 	machine_push(&m, 1, 101, 1);
@@ -410,10 +410,10 @@ test_turns(void)
 
 /* Not more in flight than qlog.max_leases_per_cursor allows; what comes back is not held up by that. */
 static void
-test_slots_limit(void)
+test_flights_limit(void)
 {
 	machine_begin(&m);
-	m.st->max_slots = 3;
+	m.st->max_leased = 3;
 	machine_queue(&m, 1, NULL);
 	machine_push(&m, 1, 101, 10);
 	CHECK_U64(machine_pop(&m, 1, 101, 77, 10, true), 3);
@@ -424,8 +424,8 @@ test_slots_limit(void)
 	expect_held(78, 101, 3, 1, 1);
 	release(77, QC_RELEASE_ABORT);
 	CHECK_U64(machine_pop(&m, 1, 101, 79, 10, true), 2);
-	CHECK(qc_lease_slot(m.st, lease(79), partition(101), 0) != NULL);
-	CHECK(qc_lease_slot(m.st, lease(79), partition(101), 2) != NULL);
+	CHECK(qc_lease_flight(m.st, lease(79), partition(101), 0) != NULL);
+	CHECK(qc_lease_flight(m.st, lease(79), partition(101), 2) != NULL);
 	machine_end(&m);
 }
 
@@ -447,9 +447,9 @@ test_ordered(void)
 	CHECK(lease(77) == NULL);
 	expect_counts(1, 5, 0, 0);
 	CHECK_U64(machine_pop(&m, 1, 101, 78, 3, true), 3);
-	CHECK_U64(machine_slot(&m, 101, 1)->attempt, 2);
-	CHECK_U64(machine_slot(&m, 101, 2)->attempt, 1);
-	CHECK_U64(machine_slot(&m, 101, 3)->attempt, 1);
+	CHECK_U64(machine_flight(&m, 101, 1)->attempt, 2);
+	CHECK_U64(machine_flight(&m, 101, 2)->attempt, 1);
+	CHECK_U64(machine_flight(&m, 101, 3)->attempt, 1);
 
 	/* a delay of the lowest, which alone is charged with it, holds up everything */
 	nack(78, 101, 1, QC_NACK_REST, (uint64_t) QC_SECOND);
@@ -460,7 +460,7 @@ test_ordered(void)
 	CHECK_U64(pass(QC_SECOND), 0);
 	expect_counts(1, 5, 0, 0);
 	CHECK_U64(machine_pop(&m, 1, 101, 79, 10, true), 5);
-	CHECK_U64(machine_slot(&m, 101, 1)->attempt, 3);
+	CHECK_U64(machine_flight(&m, 101, 1)->attempt, 3);
 	machine_ack(&m, 79, 101, 1, 5);
 	CHECK(lease(79) == NULL);
 	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 6);
@@ -493,7 +493,7 @@ test_acks(void)
 	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 6);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->acked, 6);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->popped, 6);
-	CHECK_U64(m.st->mem.pools[QC_CLASS_SLOT].nused, 0);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_FLIGHT].nused, 0);
 	CHECK_U64(m.st->ntimers, 0);
 	machine_end(&m);
 }
@@ -504,13 +504,13 @@ test_lease_of_many(void)
 {
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
-	machine_partition(&m, 1, 201, "a", QC_LANE_NONE);
+	machine_partition(&m, 1, 201, "a", QC_SIDE_NONE);
 	machine_push(&m, 1, 101, 1);
 	machine_push(&m, 1, 201, 2);
 	CHECK_U64(machine_pop(&m, 1, 101, 77, 1, true), 1);
 	CHECK_U64(machine_pop(&m, 1, 201, 78, 2, true), 2);
 	CHECK_U64(qc_lease_done(m.st, lease(78), partition(101), 0, 1), 0);
-	CHECK(qc_lease_slot(m.st, lease(78), partition(101), 0) == NULL);
+	CHECK(qc_lease_flight(m.st, lease(78), partition(101), 0) == NULL);
 	nack(78, 101, 0, 1, 0);
 	expect_held(78, 201, 0, 2, 1);
 	expect_held(77, 101, 0, 1, 1);
@@ -519,8 +519,8 @@ test_lease_of_many(void)
 	expect_counts(1, 2, 1, 0);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->nacked, 2);
 	CHECK_U64(machine_pop(&m, 1, 0, 79, 5, true), 2);
-	CHECK_U64(machine_slot(&m, 201, 0)->attempt, 2);
-	CHECK_U64(machine_slot(&m, 201, 1)->attempt, 1);
+	CHECK_U64(machine_flight(&m, 201, 0)->attempt, 2);
+	CHECK_U64(machine_flight(&m, 201, 1)->attempt, 1);
 	CHECK_U64(group_of(1)->redelivered, 1);
 	machine_end(&m);
 }
@@ -531,7 +531,7 @@ test_lease_clock(void)
 {
 	QcRenew		renew = {.lease = 77, .lease_us = (uint64_t) (3 * MINUTE)};
 	QcPopCommit commit = {.lease = 77};
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
@@ -548,11 +548,11 @@ test_lease_clock(void)
 	expect_held(77, 101, 0, 2, 1);
 
 	/* an open acknowledgement of one keeps both */
-	open = open_ack(9, 77, 101, 0, 1);
-	CHECK_U64(lease(77)->pin_seq, open->seq);
+	unsettled = open_ack(9, 77, 101, 0, 1);
+	CHECK_U64(lease(77)->pin_seq, unsettled->seq);
 	CHECK_U64(pass(60 * MINUTE), 0);
 	expect_held(77, 101, 0, 2, 1);
-	settle(open, false);
+	settle(unsettled, false);
 	CHECK_U64(lease(77)->pin_seq, 0);
 	CHECK_U64(pass(3 * MINUTE - QC_SECOND), 0);
 	CHECK_U64(pass(2 * QC_SECOND), 1);
@@ -570,8 +570,8 @@ test_lease_clock(void)
 static void
 test_two_answers(void)
 {
-	QcOpen	   *first;
-	QcOpen	   *second;
+	QcUnsettled	   *first;
+	QcUnsettled	   *second;
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
@@ -600,8 +600,8 @@ test_retry(void)
 	nack(77, 101, 1, 1, (uint64_t) (5 * QC_SECOND));
 	CHECK(lease(77) == NULL);
 	expect_counts(1, 1, 0, 2);
-	CHECK_U64(machine_slot(&m, 101, 0)->state, QC_SLOT_WAITING);
-	CHECK_U64(machine_slot(&m, 101, 0)->due, m.now + 10 * QC_SECOND);
+	CHECK_U64(machine_flight(&m, 101, 0)->state, QC_FLIGHT_WAITING);
+	CHECK_U64(machine_flight(&m, 101, 0)->due, m.now + 10 * QC_SECOND);
 	CHECK_U64(machine_pop(&m, 1, 101, 78, 9, true), 1);
 	expect_held(78, 101, 2, 1, 1);
 	(void) pass(6 * QC_SECOND);
@@ -680,29 +680,29 @@ test_urgency(void)
 	qc_mem_init(mem, size, sizeof(QcMem), budgets);
 	spare = mem->spare / QC_PAGE_SIZE;
 	CHECK(spare >= 4 && spare <= 32);
-	for (n = 0; qc_mem_reserve(mem, QC_CLASS_SLOT, per_page, QC_URGENCY_ADDS); n++)
+	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_ADDS); n++)
 		;
 	CHECK_U64(n, 128 - spare);
-	for (n = 0; qc_mem_reserve(mem, QC_CLASS_SLOT, per_page, QC_URGENCY_DELIVERS); n++)
+	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_DELIVERS); n++)
 		;
 	CHECK_U64(n, spare - (spare / 2));
-	for (n = 0; qc_mem_reserve(mem, QC_CLASS_SLOT, per_page, QC_URGENCY_EMPTIES); n++)
+	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_EMPTIES); n++)
 		;
 	CHECK_U64(n, spare / 2 - (spare + 15) / 16);
 
 	/* a promise is whole or none, and belongs to nobody else */
-	CHECK_U64(mem->pools[QC_CLASS_SLOT].nreserved, mem->pools[QC_CLASS_SLOT].nfree);
-	CHECK(qc_mem_alloc(mem, QC_CLASS_SLOT) != 0);
-	qc_mem_unreserve(mem, QC_CLASS_SLOT, 5);
-	CHECK(qc_mem_reserve(mem, QC_CLASS_SLOT, 5, QC_URGENCY_ADDS));
-	CHECK(!qc_mem_reserve(mem, QC_CLASS_SLOT, per_page + 1, QC_URGENCY_ADDS));
+	CHECK_U64(mem->pools[QC_CLASS_FLIGHT].ncredited, mem->pools[QC_CLASS_FLIGHT].nfree);
+	CHECK(qc_mem_alloc(mem, QC_CLASS_FLIGHT) != 0);
+	qc_mem_uncredit(mem, QC_CLASS_FLIGHT, 5);
+	CHECK(qc_mem_credit(mem, QC_CLASS_FLIGHT, 5, QC_URGENCY_ADDS));
+	CHECK(!qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page + 1, QC_URGENCY_ADDS));
 
 	/* recovery and promised objects take all there is */
 	for (n = 0; qc_mem_alloc(mem, QC_CLASS_QUEUE) != 0; n++)
 		;
 	CHECK(n > 0);
 	CHECK_U64(mem->left[QC_BUDGET_STATE], 0);
-	CHECK(qc_mem_alloc_reserved(mem, QC_CLASS_SLOT) != 0);
+	CHECK(qc_mem_alloc_credited(mem, QC_CLASS_FLIGHT) != 0);
 
 	/* the other budgets are their own */
 	CHECK(qc_mem_alloc(mem, QC_CLASS_INDEX) != 0);
@@ -782,7 +782,7 @@ main(void)
 	UNIT_RUN(test_visible_in_order);
 	UNIT_RUN(test_aborted);
 	UNIT_RUN(test_turns);
-	UNIT_RUN(test_slots_limit);
+	UNIT_RUN(test_flights_limit);
 	UNIT_RUN(test_ordered);
 	UNIT_RUN(test_acks);
 	UNIT_RUN(test_lease_of_many);

@@ -33,8 +33,8 @@ begin(void)
 	options.set = 1u << QC_OPT_RETRY_LIMIT;
 	options.value[QC_OPT_RETRY_LIMIT] = -1;
 	machine_queue(&m, 1, &options);
-	machine_partition(&m, 1, ORDERED, "p", QC_LANE_NONE);
-	machine_partition(&m, 1, LANE, "", QC_LANE_DELAY);
+	machine_partition(&m, 1, ORDERED, "p", QC_SIDE_NONE);
+	machine_partition(&m, 1, LANE, "", QC_SIDE_DELAY);
 	mark = m.st->steps;
 }
 
@@ -69,7 +69,7 @@ test_ordered_redelivery(void)
 	nack(1, ORDERED, 0, QC_NACK_REST);
 	took("nack", PER_MESSAGE * N);
 	CHECK(qc_lease_by_id(m.st, 1) == NULL);
-	CHECK_U64(machine_slot(&m, ORDERED, N - 1)->state, QC_SLOT_RETRY);
+	CHECK_U64(machine_flight(&m, ORDERED, N - 1)->state, QC_FLIGHT_RETRY);
 	took("looking at a slot", PER_MESSAGE);
 	machine_push(&m, 1, ORDERED, 10);
 	CHECK_U64(machine_pop(&m, 1, ORDERED, 2, N, true), N);
@@ -89,7 +89,7 @@ test_single_answers(void)
 	for (uint64_t p = 1; p < N; p += 2)
 		nack(1, 101, p, 1);
 	took("nack of every other message", 2 * PER_MESSAGE * N);
-	CHECK_U64(qc_lease_by_id(m.st, 1)->nslots, N / 2);
+	CHECK_U64(qc_lease_by_id(m.st, 1)->nflights, N / 2);
 	for (uint64_t p = N; p > 0; p -= 2)
 		machine_ack(&m, 1, 101, p - 2, 1);
 	took("acknowledgements from the last one on", 2 * PER_MESSAGE * N);
@@ -231,20 +231,20 @@ test_seek_ahead(void)
 	QcRetainBounds bounds = {.done_to = N};
 	QcRetainVerdict verdict;
 	QcOrderAhead ahead = {0};
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	begin();
 	machine_push(&m, 1, 101, N);
 	CHECK_U64(machine_pop(&m, 1, 101, 1, N, true), N);
 	machine_op_effect(&m, QC_EFFECT_SEEK, &seek, &item, sizeof(item), 1);
-	open = machine_log(&m, 1000, false, NULL);
+	unsettled = machine_log(&m, 1000, false, NULL);
 	took("delivery", PER_MESSAGE * N);
-	while (qc_order_ahead(m.st, open, 4711, &ahead, 100))
+	while (qc_order_ahead(m.st, unsettled, 4711, &ahead, 100))
 		took("a slice", PER_MESSAGE * 100);
-	CHECK(machine_slot(&m, 101, N / 2) == NULL);
+	CHECK(machine_flight(&m, 101, N / 2) == NULL);
 	CHECK_U64(m.st->commit_lsn, 4711);
 	CHECK(!qc_retain_judge(m.st, qc_partition_by_id(m.st, 101), &bounds, &verdict));
-	machine_settle(&m, open, true);
+	machine_settle(&m, unsettled, true);
 	took("the decision", PER_MESSAGE * 100);
 	CHECK(qc_retain_judge(m.st, qc_partition_by_id(m.st, 101), &bounds, &verdict));
 	CHECK_U64(verdict.start, 5);

@@ -20,8 +20,8 @@ static QcRef root;
 static int
 compare(const QcState *st, QcRef a, QcRef b)
 {
-	uint64_t	x = QC_AT(st, QcSlot, a)->position;
-	uint64_t	y = QC_AT(st, QcSlot, b)->position;
+	uint64_t	x = QC_AT(st, QcFlight, a)->position;
+	uint64_t	y = QC_AT(st, QcFlight, b)->position;
 
 	return (x > y) - (x < y);
 }
@@ -29,10 +29,10 @@ compare(const QcState *st, QcRef a, QcRef b)
 static bool
 before(const QcState *st, QcRef a, uint64_t key)
 {
-	return QC_AT(st, QcSlot, a)->position < key;
+	return QC_AT(st, QcFlight, a)->position < key;
 }
 
-static const QcTreeKind kind = {offsetof(QcSlot, tree), compare, before};
+static const QcTreeKind kind = {offsetof(QcFlight, tree), compare, before};
 
 /* Objects at positions 0, 10, 20, ..., in no tree. */
 static void
@@ -42,8 +42,8 @@ begin(void)
 	root = 0;
 	for (uint64_t i = 0; i < N; i++)
 	{
-		refs[i] = qc_mem_alloc(&m.st->mem, QC_CLASS_SLOT);
-		QC_AT(m.st, QcSlot, refs[i])->position = i * 10;
+		refs[i] = qc_mem_alloc(&m.st->mem, QC_CLASS_FLIGHT);
+		QC_AT(m.st, QcFlight, refs[i])->position = i * 10;
 	}
 }
 

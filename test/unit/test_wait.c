@@ -222,10 +222,10 @@ an_unused_wake_up_is_passed_on(void)
 }
 
 static void
-a_claim_ends_in_time(void)
+a_turn_ends_in_time(void)
 {
 	waiting_begin(&w);
-	CHECK_U64(qc_claims_next(w.st), INT64_MAX);
+	CHECK_U64(qc_turns_next(w.st), INT64_MAX);
 	list(0, 3, ANY, 1);
 	CHECK_U64(qc_timers_rest(w.st), INT64_MAX);
 
@@ -233,17 +233,17 @@ a_claim_ends_in_time(void)
 	waiting_push(&w, 0, 1);
 	expect_woken(1);
 	CHECK(w.st->alarm);
-	CHECK_U64(qc_timers_rest(w.st), w.now + QC_CLAIM_US);
-	CHECK_U64(qc_claims_next(w.st), w.now + QC_CLAIM_US);
-	waiting_pass(&w, QC_CLAIM_US - 1);
+	CHECK_U64(qc_timers_rest(w.st), w.now + QC_TURN_US);
+	CHECK_U64(qc_turns_next(w.st), w.now + QC_TURN_US);
+	waiting_pass(&w, QC_TURN_US - 1);
 	expect_woken(0);
 	waiting_pass(&w, 1);
 	expect_woken(1);
-	waiting_pass(&w, QC_CLAIM_US);
+	waiting_pass(&w, QC_TURN_US);
 	expect_woken(1);
-	waiting_pass(&w, QC_CLAIM_US);
+	waiting_pass(&w, QC_TURN_US);
 	expect_woken(0);
-	CHECK_U64(qc_claims_next(w.st), INT64_MAX);
+	CHECK_U64(qc_turns_next(w.st), INT64_MAX);
 	waiting_end(&w);
 }
 
@@ -258,7 +258,7 @@ who_is_told(void)
 	CHECK(!waiting_tell(&w, 1));
 	CHECK(!waiting_tell(&w, 2));
 	expect_woken(0);
-	waiting_pass(&w, QC_CLAIM_US);
+	waiting_pass(&w, QC_TURN_US);
 	expect_woken(1);
 	CHECK(waiting_tell(&w, 1));
 	expect_woken(0);
@@ -279,7 +279,7 @@ who_is_told(void)
 }
 
 static void
-pops_elsewhere_end_claims_of_the_told(void)
+pops_elsewhere_end_turns_of_the_told(void)
 {
 	waiting_begin(&w);
 	waiting_push(&w, 0, 3);
@@ -292,7 +292,7 @@ pops_elsewhere_end_claims_of_the_told(void)
 	expect_woken(0);
 	waiting_push(&w, 0, 1);
 	expect_woken(1);
-	CHECK_U64(w.group->nclaims, 3);
+	CHECK_U64(w.group->nturns, 3);
 	waiting_end(&w);
 }
 
@@ -322,7 +322,7 @@ a_paused_queue_wakes_nobody(void)
 	w.queue->flags = QC_QUEUE_NO_POP;
 	CHECK(!waiting_tell(&w, 5));
 	list(0, 3, ANY, 1);
-	waiting_pass(&w, QC_CLAIM_US);
+	waiting_pass(&w, QC_TURN_US);
 	CHECK_U64(waiting_unlock(&w), 0);
 	waiting_end(&w);
 }
@@ -354,7 +354,7 @@ a_group_that_has_not_looked(void)
 
 	/* What it finds wakes the others. */
 	list(3, 4, ANY, 1);
-	CHECK(qc_mem_reserve(&w.st->mem, QC_CLASS_CURSOR, WAITING_PARTITIONS, QC_URGENCY_DELIVERS));
+	CHECK(qc_mem_credit(&w.st->mem, QC_CLASS_CURSOR, WAITING_PARTITIONS, QC_URGENCY_DELIVERS));
 	(void) qc_group_scan(w.st, w.group, asked, &nasked);
 	CHECK_U64(nasked, 0);
 	CHECK_U64(w.group->unscanned, 0);
@@ -375,7 +375,7 @@ a_dropped_queue_wakes_all(void)
 	waiting_drop(&w);
 	CHECK_U64(waiting_unlock(&w), 8);
 	expect_latches(1, 8);
-	CHECK_U64(w.group->nlisted + w.group->nclaims, 0);
+	CHECK_U64(w.group->nlisted + w.group->nturns, 0);
 	for (uint32_t i = 0; i < WAITING_PROCESSES; i++)
 	{
 		qc_wait_end(w.st, i);
@@ -531,7 +531,7 @@ come_to_rest(Chaos *chaos)
 				look(chaos, i, false);
 			(void) waiting_unlock(&w);
 		}
-		waiting_pass(&w, QC_CLAIM_US / 2);
+		waiting_pass(&w, QC_TURN_US / 2);
 		(void) waiting_unlock(&w);
 	}
 }
@@ -560,7 +560,7 @@ chaos_of(const void *seed)
 	CHECK_STR(broken == NULL ? "" : broken, "");
 
 	/* No claim is left that could hide what is deliverable from who waits for anything. */
-	CHECK_U64(w.group->nclaims, 0);
+	CHECK_U64(w.group->nturns, 0);
 	CHECK(w.group->waiters.head == 0 || w.group->ready.head == 0);
 	waiting_end(&w);
 }
@@ -575,9 +575,9 @@ main(void)
 	UNIT_RUN(only_what_is_visible_wakes);
 	UNIT_RUN(waiters_for_one_partition);
 	UNIT_RUN(an_unused_wake_up_is_passed_on);
-	UNIT_RUN(a_claim_ends_in_time);
+	UNIT_RUN(a_turn_ends_in_time);
 	UNIT_RUN(who_is_told);
-	UNIT_RUN(pops_elsewhere_end_claims_of_the_told);
+	UNIT_RUN(pops_elsewhere_end_turns_of_the_told);
 	UNIT_RUN(a_paused_queue_wakes_nobody);
 	UNIT_RUN(a_group_that_has_not_looked);
 	UNIT_RUN(a_dropped_queue_wakes_all);

@@ -20,9 +20,9 @@ full(QcError *err)
 
 bool
 qc_grant_add(QcState *st, QcRef *first, uint32_t *ngrants, const QcQueueAlterItem *item,
-			 bool promised)
+			 bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_GRANT, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_GRANT, credited);
 	QcRef	   *at = first;
 
 	if (ref == 0)
@@ -51,10 +51,10 @@ qc_grants_free(QcState *st, QcRef first)
 }
 
 QcStatus
-qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool promised, QcRef *alter,
+qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool credited, QcRef *alter,
 			  QcError *err)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_ALTER, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_ALTER, credited);
 	QcAlter    *made = QC_AT(st, QcAlter, ref);
 	QcStatus	status;
 
@@ -64,7 +64,7 @@ qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool promis
 	made->owner = fields->owner;
 	made->flags = fields->flags;
 	made->name_len = fields->name.len;
-	made->name = qc_mem_take(&st->mem, qc_mem_name_class(fields->name.len), promised);
+	made->name = qc_mem_take(&st->mem, qc_mem_name_class(fields->name.len), credited);
 	status = made->name == 0 ? full(err) :
 		qc_options_get(fields->options.bytes, fields->options.len, &made->options, err);
 	if (status != QC_OK)
@@ -79,10 +79,10 @@ qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool promis
 }
 
 QcStatus
-qc_alter_from_effect(QcState *st, const QcEffect *effect, uint64_t seq, bool promised, QcRef *alter,
+qc_alter_from_effect(QcState *st, const QcEffect *effect, uint64_t seq, bool credited, QcRef *alter,
 					 QcError *err)
 {
-	QcStatus	status = qc_alter_make(st, &effect->u.queue_alter, seq, promised, alter, err);
+	QcStatus	status = qc_alter_make(st, &effect->u.queue_alter, seq, credited, alter, err);
 	QcAlter    *made;
 
 	if (status != QC_OK)
@@ -93,7 +93,7 @@ qc_alter_from_effect(QcState *st, const QcEffect *effect, uint64_t seq, bool pro
 		QcQueueAlterItem item;
 
 		qc_effect_item(effect, i, &item);
-		if (!qc_grant_add(st, &made->grants, &made->ngrants, &item, promised))
+		if (!qc_grant_add(st, &made->grants, &made->ngrants, &item, credited))
 		{
 			qc_alter_discard(st, *alter);
 			return full(err);

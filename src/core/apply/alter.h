@@ -16,17 +16,17 @@
  * Make the definition out of the effect's fields (its ACL is added with qc_alter_grant).  promised: the objects were
  * promised by qc_plan_credit.	QC_FULL, or QC_VERSION for an option that is not known.
  */
-extern QcStatus qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool promised,
+extern QcStatus qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool credited,
 							  QcRef *alter, QcError *err);
 
 /* Add an element to an ACL, behind the last one. false = state memory is full. */
 extern bool qc_grant_add(QcState *st, QcRef *first, uint32_t *ngrants,
-						 const QcQueueAlterItem *item, bool promised);
+						 const QcQueueAlterItem *item, bool credited);
 extern void qc_grants_free(QcState *st, QcRef first);
 
 /* As qc_alter_make with the ACL that the effect lists. */
 extern QcStatus qc_alter_from_effect(QcState *st, const QcEffect *effect, uint64_t seq,
-									 bool promised, QcRef *alter, QcError *err);
+									 bool credited, QcRef *alter, QcError *err);
 
 /*
  * The definition comes into force, unless a newer one is, and the QcAlter is freed.	Switching `ordered` costs a step per

@@ -15,7 +15,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/group.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
@@ -27,7 +27,7 @@
 static QcRef
 take(QcState *st, const QcApply *apply, QcClass class)
 {
-	return apply->recovering ? qc_mem_alloc(&st->mem, class) : qc_mem_alloc_reserved(&st->mem, class);
+	return apply->recovering ? qc_mem_alloc(&st->mem, class) : qc_mem_alloc_credited(&st->mem, class);
 }
 
 static QcStatus
@@ -58,10 +58,10 @@ take_positions(QcState *st, const QcApply *apply, QcPartition *partition, uint32
 	partition->next += count;
 	if (settled == 0)
 	{
-		QcOpen	   *open = QC_AT(st, QcOpen, apply->open);
+		QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
 
-		pending->of_open = open->pendings;
-		open->pendings = ref;
+		pending->of_unsettled = unsettled->pendings;
+		unsettled->pendings = ref;
 		qc_dirty_partition(st, partition);
 	}
 	else
@@ -117,7 +117,7 @@ apply_append(QcState *st, const QcApply *apply, const QcAppend *append, QcError 
 	qc_groups_follow(st, partition, !apply->recovering);
 	partition->idle_seq = 0;
 	if (partition->visible == 0 && partition->pending.head == 0)
-		partition->done_floor = partition->any_floor = apply->created_at;
+		partition->done_low_water = partition->any_low_water = apply->created_at;
 	queue->last_push = partition->last_push = apply->created_at;
 	if (apply->recovering)
 		queue->last_dedup = apply->created_at;	/* or may have been: the messages are not read */
@@ -139,21 +139,21 @@ apply_aborted(QcState *st, const QcApply *apply, const QcAborted *aborted, QcErr
 }
 
 static QcStatus
-add_item(QcState *st, const QcApply *apply, const QcOpenItem *model, QcError *err)
+add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *model, QcError *err)
 {
-	QcRef		ref = take(st, apply, QC_CLASS_OPEN_ITEM);
-	QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
-	QcOpen	   *open = QC_AT(st, QcOpen, apply->open);
+	QcRef		ref = take(st, apply, QC_CLASS_UNSETTLED_ITEM);
+	QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
+	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
 	QcLease    *lease;
 
 	if (item == NULL)
 		return full(err);
 	*item = *model;
-	item->next = open->items;
-	open->items = ref;
+	item->next = unsettled->items;
+	unsettled->items = ref;
 	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);
 	item->delivered = lease == NULL ? UINT64_MAX : lease->delivered;
-	if (lease != NULL && (lease->pin_seq == 0 || lease->pin_seq == QC_PIN_PROMISED ||
+	if (lease != NULL && (lease->pin_seq == 0 || lease->pin_seq == QC_PIN_CREDITED ||
 						  lease->pin_seq == apply->seq))
 		qc_lease_pin(st, lease, apply->seq);
 	return QC_OK;
@@ -184,7 +184,7 @@ apply_ack(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *er
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcAckItem	range;
-		QcOpenItem	item = {.kind = QC_OPEN_ACK};
+		QcUnsettledItem	item = {.kind = QC_UNSETTLED_ACK};
 		QcStatus	status;
 
 		qc_effect_item(effect, i, &range);
@@ -205,34 +205,34 @@ apply_ack(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *er
 static QcStatus
 apply_receipt(QcState *st, const QcApply *apply, const QcReceipt *receipt, QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_RECEIPT, .lease = receipt->lease, .partition = receipt->key,
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_RECEIPT, .lease = receipt->lease, .partition = receipt->key,
 		.first = receipt->queue, .count = receipt->count};
 
 	return add_item(st, apply, &item, err);
 }
 
-/* The copy in the dead lane; *ref = 0: the message is dropped, or a later entry has dropped the lane (recovery). */
+/* The copy in the dead side queue; *ref = 0: the message is dropped, or a later entry has dropped the side queue (recovery). */
 static QcStatus
 add_dead(QcState *st, const QcApply *apply, const QcDead *dead, QcRef *ref, QcError *err)
 {
-	QcPartition *lane = qc_partition_by_id(st, dead->lane);
-	QcLaneItem *item;
+	QcPartition *side = qc_partition_by_id(st, dead->side);
+	QcSideItem *item;
 
 	*ref = 0;
-	if (dead->lane == 0)
+	if (dead->side == 0)
 		return QC_OK;
-	if (lane == NULL)
-		return unknown_partition(st, apply, dead->lane, err);
-	if (dead->lane_position >= lane->next ||
-		(lane->items.tail != 0 &&
-		 QC_AT(st, QcLaneItem, lane->items.tail)->position >= dead->lane_position))
+	if (side == NULL)
+		return unknown_partition(st, apply, dead->side, err);
+	if (dead->side_position >= side->next ||
+		(side->items.tail != 0 &&
+		 QC_AT(st, QcSideItem, side->items.tail)->position >= dead->side_position))
 		return qc_error_set(err, QC_DAMAGED, "dead letter at position %llu does not follow in lane %llu",
-							(unsigned long long) dead->lane_position,
-							(unsigned long long) dead->lane);
-	item = qc_lane_add(st, lane, dead->lane_position, !apply->recovering);
+							(unsigned long long) dead->side_position,
+							(unsigned long long) dead->side);
+	item = qc_side_add(st, side, dead->side_position, !apply->recovering);
 	if (item == NULL)
 		return full(err);
-	qc_lane_aim(st, item, dead->partition);
+	qc_side_aim(st, item, dead->partition);
 	item->origin = dead->position;
 	item->attempt = dead->attempt;
 	item->reason = dead->cause;
@@ -243,36 +243,36 @@ add_dead(QcState *st, const QcApply *apply, const QcDead *dead, QcRef *ref, QcEr
 static QcStatus
 apply_dead(QcState *st, const QcApply *apply, const QcDead *dead, QcError *err)
 {
-	QcOpenItem	item = {.kind = dead->lane == 0 ? QC_OPEN_DROP : QC_OPEN_DEAD, .lease = dead->lease,
+	QcUnsettledItem	item = {.kind = dead->side == 0 ? QC_UNSETTLED_DROP : QC_UNSETTLED_DEAD, .lease = dead->lease,
 		.partition = dead->partition, .first = dead->position, .count = 1,
 		.group = (uint32_t) dead->group, .delivered = UINT64_MAX};
 	QcStatus	status = reach_answered(st, apply, dead->partition, dead->position, 1, err);
 
 	if (status == QC_OK)
-		status = add_dead(st, apply, dead, &item.lane_item, err);
+		status = add_dead(st, apply, dead, &item.side_item, err);
 	if (status == QC_OK && apply->immediate)
 	{
-		qc_open_settle_item(st, &item, true, apply->monotonic);
+		qc_settle_item(st, &item, true, apply->monotonic);
 		return QC_OK;
 	}
 	return status == QC_OK ? add_item(st, apply, &item, err) : status;
 }
 
-/* Dead letters leave their lane when the entry is settled; the items of both effects are alike. */
+/* Dead letters leave their side queue when the entry is settled; the items of both effects are alike. */
 static QcStatus
-apply_leave(QcState *st, const QcApply *apply, const QcEffect *effect, uint64_t lane, QcError *err)
+apply_leave(QcState *st, const QcApply *apply, const QcEffect *effect, uint64_t side, QcError *err)
 {
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcRedriveItem redrive;
 		QcPurgeDeadItem purge;
-		QcOpenItem	item = {.kind = QC_OPEN_LANE_LEAVE, .partition = lane};
+		QcUnsettledItem	item = {.kind = QC_UNSETTLED_SIDE_LEAVE, .partition = side};
 		QcStatus	status;
 
 		if (effect->kind == QC_EFFECT_REDRIVE)
 		{
 			qc_effect_item(effect, i, &redrive);
-			item.kind = QC_OPEN_REDRIVE;
+			item.kind = QC_UNSETTLED_REDRIVE;
 			item.first = redrive.first;
 			item.count = redrive.count;
 		}
@@ -293,7 +293,7 @@ static QcStatus
 apply_delay(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
 	const QcDelay *delay = &effect->u.delay;
-	QcOpenItem	item = {.kind = QC_OPEN_DELAY, .partition = delay->lane, .first = delay->first,
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_DELAY, .partition = delay->side, .first = delay->first,
 		.count = effect->nitems};
 	QcStatus	status = qc_delay_add(st, effect, !apply->recovering, err);
 
@@ -304,14 +304,14 @@ static void
 apply_fire(QcState *st, const QcApply *apply, const QcEffect *effect)
 {
 	/* Live, it is settled at once, and nothing is counted. */
-	if (apply->open != 0)
-		QC_AT(st, QcOpen, apply->open)->moved = 1;
+	if (apply->unsettled != 0)
+		QC_AT(st, QcUnsettled, apply->unsettled)->moved = 1;
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcFireItem	item;
 
 		qc_effect_item(effect, i, &item);
-		qc_delay_remove(st, effect->u.fire.lane, item.position);
+		qc_delay_remove(st, effect->u.fire.side, item.position);
 	}
 }
 
@@ -394,17 +394,17 @@ apply_decision(QcState *st, const QcApply *apply, const QcEffect *effect)
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcDecisionItem item;
-		QcOpen	   *open;
+		QcUnsettled	   *unsettled;
 
 		qc_effect_item(effect, i, &item);
-		open = qc_open_decided(st, item.seq);
-		if (open == NULL)
-			open = qc_open_by_seq(st, item.seq);
-		if (open == NULL || open->xid == 0)
+		unsettled = qc_unsettled_decided(st, item.seq);
+		if (unsettled == NULL)
+			unsettled = qc_unsettled_by_seq(st, item.seq);
+		if (unsettled == NULL || unsettled->xid == 0)
 			continue;
-		if (open->decided == 0)
-			qc_open_settle(st, open, item.committed != 0, item.lsn, apply->monotonic);
-		qc_open_forget(st, open);
+		if (unsettled->decided == 0)
+			qc_settle(st, unsettled, item.committed != 0, item.lsn, apply->monotonic);
+		qc_unsettled_forget(st, unsettled);
 	}
 	return QC_OK;
 }
@@ -439,7 +439,7 @@ apply_epoch(QcState *st, const QcEpoch *epoch)
 static QcStatus
 apply_queue_create(QcState *st, const QcApply *apply, const QcQueueCreate *create, QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_QUEUE_CREATE, .partition = create->queue};
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_QUEUE_CREATE, .partition = create->queue};
 	QcStatus	status;
 
 	if (qc_queue_by_id(st, create->queue) != NULL)
@@ -455,7 +455,7 @@ apply_queue_create(QcState *st, const QcApply *apply, const QcQueueCreate *creat
 static QcStatus
 apply_queue_drop(QcState *st, const QcApply *apply, uint64_t id, QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_QUEUE_DROP, .partition = id};
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_QUEUE_DROP, .partition = id};
 	QcQueue    *queue = qc_queue_by_id(st, id);
 
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
@@ -474,7 +474,7 @@ apply_queue_drop(QcState *st, const QcApply *apply, uint64_t id, QcError *err)
 static QcStatus
 apply_queue_alter(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_QUEUE_ALTER, .partition = effect->u.queue_alter.queue};
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_QUEUE_ALTER, .partition = effect->u.queue_alter.queue};
 	QcQueue    *queue = qc_queue_by_id(st, item.partition);
 	QcStatus	status;
 
@@ -522,7 +522,7 @@ is_decided(const QcApply *apply)
 static QcStatus
 apply_group_create(QcState *st, const QcApply *apply, const QcGroupCreate *create, QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_GROUP_CREATE, .partition = create->queue,
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_GROUP_CREATE, .partition = create->queue,
 		.group = (uint32_t) create->group};
 	QcQueue    *queue = group_queue(st, create->queue);
 	QcGroup    *group;
@@ -546,7 +546,7 @@ apply_group_create(QcState *st, const QcApply *apply, const QcGroupCreate *creat
 static QcStatus
 apply_group_drop(QcState *st, const QcApply *apply, const QcGroupDrop *drop, QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_GROUP_DROP, .partition = drop->queue,
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_GROUP_DROP, .partition = drop->queue,
 		.group = (uint32_t) drop->group};
 
 	assert(!is_decided(apply));
@@ -558,7 +558,7 @@ static QcStatus
 apply_seek_group(QcState *st, const QcApply *apply, const QcSeek *seek, QcQueue *queue,
 				 QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_GROUP_SEEK, .partition = seek->queue,
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_GROUP_SEEK, .partition = seek->queue,
 		.first = seek->successor, .group = (uint32_t) seek->group};
 
 	if (qc_group_by_id(st, queue, seek->successor) != NULL)
@@ -576,7 +576,7 @@ static QcStatus
 apply_seek_item(QcState *st, const QcApply *apply, const QcSeek *seek, QcGroup *group,
 				const QcSeekItem *place, QcError *err)
 {
-	QcOpenItem	item = {.kind = QC_OPEN_SEEK, .partition = place->partition,
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_SEEK, .partition = place->partition,
 		.first = place->position, .group = (uint32_t) seek->group};
 	QcPartition *partition = qc_partition_by_id(st, place->partition);
 
@@ -621,31 +621,31 @@ static void
 purge_now(QcState *st, QcQueue *queue, const QcEffect *effect)
 {
 	const QcPurge *purge = &effect->u.purge;
-	QcOpen	   *open = qc_open_by_seq(st, purge->entry);
+	QcUnsettled	   *unsettled = qc_unsettled_by_seq(st, purge->entry);
 	QcPartition *partition = qc_partition_by_id(st, purge->partition);
 
 	if (partition != NULL)
 		qc_purge_partition(st, partition, effect);
 	else if (purge->partition == 0)
 		qc_purge_queue(st, queue, effect);
-	for (QcRef ref = open == NULL ? 0 : open->items; ref != 0;)
+	for (QcRef ref = unsettled == NULL ? 0 : unsettled->items; ref != 0;)
 	{
-		QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 
-		if (item->kind == QC_OPEN_PURGE && item->first == purge->queue &&
+		if (item->kind == QC_UNSETTLED_PURGE && item->first == purge->queue &&
 			item->partition == purge->partition)
-			item->kind = QC_OPEN_NOTHING;
+			item->kind = QC_UNSETTLED_NOTHING;
 		ref = item->next;
 	}
-	if (open != NULL)
-		qc_dirty_open(st, open);
+	if (unsettled != NULL)
+		qc_dirty_unsettled(st, unsettled);
 }
 
 static QcStatus
 apply_purge(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
 	const QcPurge *purge = &effect->u.purge;
-	QcOpenItem	item = {.kind = QC_OPEN_PURGE, .partition = purge->partition,
+	QcUnsettledItem	item = {.kind = QC_UNSETTLED_PURGE, .partition = purge->partition,
 		.first = purge->queue};
 	QcQueue    *queue = group_queue(st, purge->queue);
 
@@ -728,7 +728,7 @@ apply_partition_drop(QcState *st, const QcApply *apply, const QcEffect *effect, 
 		partition = qc_partition_by_id(st, item.partition);
 		if (partition == NULL)
 			status = unknown_partition(st, apply, item.partition, err);
-		else if (partition->pending.head != 0 || partition->lane != QC_LANE_NONE ||
+		else if (partition->pending.head != 0 || partition->side != QC_SIDE_NONE ||
 				 QC_REF(st, partition) == queue->default_partition)
 			status = qc_error_set(err, QC_DAMAGED, "partition %llu is removed, and is not empty",
 								  (unsigned long long) item.partition);
@@ -790,9 +790,9 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 		case QC_EFFECT_SEEK:
 			return apply_seek(st, apply, effect, err);
 		case QC_EFFECT_REDRIVE:
-			return apply_leave(st, apply, effect, effect->u.redrive.lane, err);
+			return apply_leave(st, apply, effect, effect->u.redrive.side, err);
 		case QC_EFFECT_PURGE_DEAD:
-			return apply_leave(st, apply, effect, effect->u.purge_dead.lane, err);
+			return apply_leave(st, apply, effect, effect->u.purge_dead.side, err);
 		case QC_EFFECT_PURGE:
 			return apply_purge(st, apply, effect, err);
 		case QC_EFFECT_DELAY:

@@ -31,7 +31,7 @@ typedef struct QcApply
 	bool		recovering;		/* leases of unknown fate and unknown partitions are tolerated */
 	bool		immediate;		/* settle at once */
 	uint32_t	pid;			/* of the backend, for views */
-	QcRef		open;			/* the entry's open object, 0 = immediate */
+	QcRef		unsettled;			/* the entry's open object, 0 = immediate */
 } QcApply;
 
 /*
@@ -53,30 +53,30 @@ extern QcStatus qc_apply_effect(QcState *st, const QcApply *apply, const QcEffec
  * aborted ranges and its leases are as before.  lsn = end of the commit record, 0 for queue-only.
  * A joint entry stays listed, decided, until its decision is logged; others are forgotten.
  */
-extern void qc_open_settle(QcState *st, QcOpen *open, bool committed, uint64_t lsn,
+extern void qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn,
 						   int64_t monotonic);
 
 /* Settle one item of an entry, on its own: what an immediate entry does. */
-extern void qc_open_settle_item(QcState *st, const QcOpenItem *item, bool committed,
+extern void qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 								int64_t monotonic);
 
 /*
  * Turn round the lists of an open entry, which grow at their heads: partitions become ready, and groups are changed, in
  * the order of the calls.
  */
-extern void qc_open_turn(QcState *st, QcOpen *open);
+extern void qc_unsettled_turn(QcState *st, QcUnsettled *unsettled);
 
 /* A decided joint entry, in no list, joins those whose decisions are to be logged. */
-extern void qc_open_list_decided(QcState *st, QcOpen *open);
+extern void qc_unsettled_list_decided(QcState *st, QcUnsettled *unsettled);
 
 /* Drop an open entry whose decision stands in the log. */
-extern void qc_open_forget(QcState *st, QcOpen *open);
+extern void qc_unsettled_forget(QcState *st, QcUnsettled *unsettled);
 
 /*
  * Encode a decision effect for decided entries whose LSN is <= flushed (aborted ones always), at most max, the oldest first;
  * looks at no more than 2 x max of them.	Returns the number of items put, 0 = nothing to log.  State lock.
  */
-extern uint32_t qc_open_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_t max,
+extern uint32_t qc_unsettled_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_t max,
 								  QcWriter *w);
 
 #endif							/* QC_APPLY_APPLY_H */

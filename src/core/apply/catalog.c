@@ -25,9 +25,9 @@ full(QcError *err)
 }
 
 static QcQueue *
-queue_make(QcState *st, uint64_t id, uint32_t database, const QcStr *name, bool promised)
+queue_make(QcState *st, uint64_t id, uint32_t database, const QcStr *name, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_QUEUE, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_QUEUE, credited);
 	QcQueue    *queue = QC_AT(st, QcQueue, ref);
 
 	if (queue == NULL)
@@ -35,7 +35,7 @@ queue_make(QcState *st, uint64_t id, uint32_t database, const QcStr *name, bool 
 	queue->id = id;
 	queue->database = database;
 	queue->name_len = name->len;
-	queue->name = qc_name_put(st, name, promised);
+	queue->name = qc_name_put(st, name, credited);
 	if (queue->name == 0)
 	{
 		qc_mem_free(&st->mem, QC_CLASS_QUEUE, ref);
@@ -60,21 +60,21 @@ qc_queue_load(QcState *st, uint64_t id, uint32_t database, const QcStr *name)
 }
 
 static QcPartition *
-partition_make(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t lane,
-			   bool promised)
+partition_make(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side,
+			   bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_PARTITION, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_PARTITION, credited);
 	QcPartition *partition = QC_AT(st, QcPartition, ref);
 
 	if (partition == NULL)
 		return NULL;
 	partition->id = id;
 	partition->queue = QC_REF(st, queue);
-	partition->lane = lane;
-	if (lane == QC_LANE_DELAY)
+	partition->side = side;
+	if (side == QC_SIDE_DELAY)
 		queue->delay_partition = id;
 	partition->name_len = name->len;
-	partition->name = qc_name_put(st, name, promised);
+	partition->name = qc_name_put(st, name, credited);
 	if (partition->name == 0)
 	{
 		qc_mem_free(&st->mem, QC_CLASS_PARTITION, ref);
@@ -85,7 +85,7 @@ partition_make(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint
 				&partition->name_next);
 	qc_table_link(st, &st->partition_ids, qc_hash_id(id), ref, &partition->id_next);
 	qc_list_append(st, &queue->partitions, ref, OF_QUEUE);
-	queue->npartitions += lane == QC_LANE_NONE;
+	queue->npartitions += side == QC_SIDE_NONE;
 	partition->purges = queue->purges;
 	if (st->next_partition_id <= id)
 		st->next_partition_id = id + 1;
@@ -94,20 +94,20 @@ partition_make(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint
 }
 
 QcPartition *
-qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t lane)
+qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side)
 {
-	return partition_make(st, id, queue, name, lane, false);
+	return partition_make(st, id, queue, name, side, false);
 }
 
 /* A cursor for each group of the queue: a new partition's first message reaches all of them. */
 static bool
-add_cursors(QcState *st, QcQueue *queue, QcPartition *partition, bool promised)
+add_cursors(QcState *st, QcQueue *queue, QcPartition *partition, bool credited)
 {
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
 		QcCursor   *cursor = group->state != QC_GROUP_LIVE ? NULL :
-			QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, promised));
+			QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, credited));
 
 		if (cursor != NULL)
 			cursor->fetch = partition->start;
@@ -120,10 +120,10 @@ add_cursors(QcState *st, QcQueue *queue, QcPartition *partition, bool promised)
 
 QcStatus
 qc_queue_create(QcState *st, const QcQueueCreate *create, int64_t created_at, bool live,
-				bool promised, QcError *err)
+				bool credited, QcError *err)
 {
 	static const QcStr no_name = {NULL, 0};
-	QcQueue    *queue = queue_make(st, create->queue, create->database, &create->name, promised);
+	QcQueue    *queue = queue_make(st, create->queue, create->database, &create->name, credited);
 	QcPartition *partition;
 	QcGroup    *group;
 	QcLog	   *log;
@@ -140,23 +140,23 @@ qc_queue_create(QcState *st, const QcQueueCreate *create, int64_t created_at, bo
 		return status;
 
 	/* Every partition that the queue will ever have comes after it. */
-	group = qc_group_make(st, queue, QC_DEFAULT_GROUP, &no_name, QC_START_NEW, 0, promised);
+	group = qc_group_make(st, queue, QC_DEFAULT_GROUP, &no_name, QC_START_NEW, 0, credited);
 	if (group == NULL)
 		return full(err);
 	qc_group_open(st, group);
 	queue->default_partition_id = create->default_partition;
-	partition = partition_make(st, create->default_partition, queue, &no_name, QC_LANE_NONE,
-							   promised);
-	if (partition == NULL || !add_cursors(st, queue, partition, promised))
+	partition = partition_make(st, create->default_partition, queue, &no_name, QC_SIDE_NONE,
+							   credited);
+	if (partition == NULL || !add_cursors(st, queue, partition, credited))
 		return full(err);
 	queue->default_partition = QC_REF(st, partition);
 
 	/* Live, the log was added before the entry; in recovery its true extent is found later. */
 	log = qc_log_by_id(st, create->log);
 	if (log == NULL)
-		log = qc_log_add(st, create->log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, promised);
-	else if (promised)
-		qc_mem_unreserve(&st->mem, QC_CLASS_LOG, 1);
+		log = qc_log_add(st, create->log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, credited);
+	else if (credited)
+		qc_mem_uncredit(&st->mem, QC_CLASS_LOG, 1);
 	if (log == NULL)
 		return full(err);
 	log->nqueues++;
@@ -180,7 +180,7 @@ qc_partition_outlive(QcState *st, const QcPartition *partition)
 }
 
 QcStatus
-qc_partition_create(QcState *st, const QcPartitionCreate *create, bool promised, QcError *err)
+qc_partition_create(QcState *st, const QcPartitionCreate *create, bool credited, QcError *err)
 {
 	QcQueue    *queue = qc_queue_by_id(st, create->queue);
 	QcPartition *partition;
@@ -191,16 +191,16 @@ qc_partition_create(QcState *st, const QcPartitionCreate *create, bool promised,
 							(unsigned long long) create->queue);
 
 	/* Recovery, or a standby: its name is free in truth, only what removed it was lost. */
-	before = create->lane != QC_LANE_NONE ? NULL :
+	before = create->side != QC_SIDE_NONE ? NULL :
 		qc_partition_by_name(st, queue, (const char *) create->name.bytes, create->name.len);
 	if (before != NULL)
 		qc_partition_outlive(st, before);
-	partition = partition_make(st, create->partition, queue, &create->name, create->lane, promised);
+	partition = partition_make(st, create->partition, queue, &create->name, create->side, credited);
 	if (partition == NULL)
 		return full(err);
-	if (create->lane == QC_LANE_NONE)
+	if (create->side == QC_SIDE_NONE)
 		partition->start = partition->next = partition->stable = queue->first_position;
-	if (create->lane == QC_LANE_DEAD)
+	if (create->side == QC_SIDE_DEAD)
 	{
 		QcGroup    *group = qc_group_by_id(st, queue, create->group);
 
@@ -211,8 +211,8 @@ qc_partition_create(QcState *st, const QcPartitionCreate *create, bool promised,
 			qc_dirty_group(st, group);
 		}
 	}
-	else if (create->lane == QC_LANE_NONE)
-		return add_cursors(st, queue, partition, promised) ? QC_OK : full(err);
+	else if (create->side == QC_SIDE_NONE)
+		return add_cursors(st, queue, partition, credited) ? QC_OK : full(err);
 	return QC_OK;
 }
 

@@ -13,14 +13,14 @@
 
 /* Make a queue (state CREATING or LIVE) with its default group and default partition. */
 extern QcStatus qc_queue_create(QcState *st, const QcQueueCreate *create, int64_t created_at,
-								bool live, bool promised, QcError *err);
-extern QcStatus qc_partition_create(QcState *st, const QcPartitionCreate *create, bool promised,
+								bool live, bool credited, QcError *err);
+extern QcStatus qc_partition_create(QcState *st, const QcPartitionCreate *create, bool credited,
 									QcError *err);
 
 /* Only the object and its tables, for loading rows: no cursors, no default partition. */
 extern QcQueue *qc_queue_load(QcState *st, uint64_t id, uint32_t database, const QcStr *name);
 extern QcPartition *qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name,
-									  uint8_t lane);
+									  uint8_t side);
 
 /* The partition is about to be removed, and its queue is not: no partition that is made from now on begins before its end. */
 extern void qc_partition_outlive(QcState *st, const QcPartition *partition);

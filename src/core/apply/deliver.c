@@ -40,20 +40,20 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 	for (uint32_t i = 0; i < run->count; i++)
 	{
 		uint64_t	position = run->first + i;
-		QcSlot	   *slot;
+		QcFlight	   *flight;
 
 		if (apply->recovering && skips(partition, cursor, position))
 			continue;
-		slot = qc_cursor_take(st, cursor, position, run->attempt, !apply->recovering);
-		if (slot == NULL && apply->recovering)
+		flight = qc_cursor_take(st, cursor, position, run->attempt, !apply->recovering);
+		if (flight == NULL && apply->recovering)
 			continue;
-		if (slot == NULL)
+		if (flight == NULL)
 			return qc_error_set(err, QC_DAMAGED,
 								"delivery of position %llu of partition %llu does not fit the state",
 								(unsigned long long) position,
 								(unsigned long long) run->partition);
 		group->redelivered += run->attempt > 1;
-		qc_lease_attach(st, lease, slot);
+		qc_lease_attach(st, lease, flight);
 	}
 	qc_cursor_refresh(st, cursor);
 	return QC_OK;
@@ -92,8 +92,8 @@ qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
 		if (status != QC_OK)
 			return status;
 	}
-	lease->taken = lease->nslots;
-	queue->popped += lease->nslots;
+	lease->taken = lease->nflights;
+	queue->popped += lease->nflights;
 	queue->last_pop = group->last_pop = apply->created_at;
 	qc_dirty_queue(st, queue);
 	qc_dirty_group(st, group);

@@ -5,24 +5,24 @@
 #include "core/apply/repair.h"
 
 #include "core/delivery/cursor.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
 
 /* The messages are gone, and so is what cursors and leases hold of them. */
 static void
-lose(QcState *st, QcPartition *partition, const QcLostItem *item, bool promised)
+lose(QcState *st, QcPartition *partition, const QcLostItem *item, bool credited)
 {
-	if (partition->lane != QC_LANE_NONE)
+	if (partition->side != QC_SIDE_NONE)
 	{
-		qc_lane_remove_range(st, partition, item->first, item->count);
+		qc_side_remove_range(st, partition, item->first, item->count);
 		return;
 	}
 	qc_partition_touch(st, partition);
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 		qc_cursor_void(st, cursor, item->first, item->count);
-	qc_retain_range(st, partition, item->first, item->first + item->count, promised);
+	qc_retain_range(st, partition, item->first, item->first + item->count, credited);
 	qc_dirty_partition(st, partition);
 }
 

@@ -9,7 +9,7 @@
 
 #include "core/apply/alter.h"
 #include "core/delivery/cursor.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
@@ -42,7 +42,7 @@ sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
 		if (!qc_cursor_sweep(st, QC_AT(st, QcCursor, ref), budget))
 			return false;
 	}
-	return qc_lane_sweep(st, partition, budget) && qc_index_forget(st, partition, budget);
+	return qc_side_sweep(st, partition, budget) && qc_index_forget(st, partition, budget);
 }
 
 bool
@@ -60,7 +60,7 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	move_scans(st, partition, st->dead_groups);
 	if (st->retain_partition == ref)
 		st->retain_partition = partition->of_queue.next;
-	if (partition->lane == QC_LANE_NONE)
+	if (partition->side == QC_SIDE_NONE)
 		queue->visible -= partition->visible;
 	for (QcRef c = partition->cursors; c != 0; c = next)
 	{
@@ -70,14 +70,14 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	}
 	partition->cursors = 0;
 	qc_range_free(st, partition);
-	qc_log_died(st, queue);
+	qc_log_note_removal(st, queue);
 	qc_table_unlink(st, &st->partition_names,
 				  qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
 				  ref, offsetof(QcPartition, name_next));
 	qc_table_unlink(st, &st->partition_ids, qc_hash_id(partition->id), ref,
 				  offsetof(QcPartition, id_next));
 	qc_list_remove(st, &queue->partitions, ref, OF_QUEUE);
-	queue->npartitions -= partition->lane == QC_LANE_NONE;
+	queue->npartitions -= partition->side == QC_SIDE_NONE;
 	qc_mem_free(&st->mem, qc_mem_name_class(partition->name_len), partition->name);
 	partition->name = 0;
 	qc_free_row(st, QC_CLASS_PARTITION, ref, &partition->dirty);
@@ -106,16 +106,16 @@ sweep_cursor(QcState *st, QcPartition *partition, const QcGroup *group, uint32_t
 
 /* The group's dead letters go with it; false = an entry that adds to them is not settled. */
 static bool
-free_lane(QcState *st, QcGroup *group, uint32_t *budget)
+free_side(QcState *st, QcGroup *group, uint32_t *budget)
 {
-	QcPartition *lane = qc_partition_by_id(st, group->dead_partition);
+	QcPartition *side = qc_partition_by_id(st, group->dead_partition);
 	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
 
-	if (lane == NULL)
+	if (side == NULL)
 		return true;
-	if (lane->pending.head != 0 || queue->pins > 0)
+	if (side->pending.head != 0 || queue->pins > 0)
 		return false;
-	return qc_partition_free(st, lane, budget);
+	return qc_partition_free(st, side, budget);
 }
 
 /* Free the leases of a group that has no cursors left: a seek has emptied them.  True if none is left. */
@@ -167,7 +167,7 @@ sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
 		if (*budget == 0)
 			return false;
 	}
-	return sweep_leases(st, group, budget) && free_lane(st, group, budget);
+	return sweep_leases(st, group, budget) && free_side(st, group, budget);
 }
 
 bool

@@ -12,7 +12,7 @@
 
 #include "core/state/state.h"
 
-/* Free a partition without entries that are not settled, with its cursors, or the items of a lane; false = the budget is used up. */
+/* Free a partition without entries that are not settled, with its cursors, or the items of a side queue; false = the budget is used up. */
 extern bool qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget);
 
 /* Free the group object: no cursor is left. */

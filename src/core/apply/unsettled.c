@@ -16,7 +16,7 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/group.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
@@ -24,7 +24,7 @@
 #include "core/state/acked.h"
 #include "core/state/dedup.h"
 
-#define ALL offsetof(QcOpen, all)
+#define ALL offsetof(QcUnsettled, all)
 
 enum
 {
@@ -36,53 +36,53 @@ enum
 bool
 qc_apply_begin(QcState *st, QcApply *apply)
 {
-	QcOpen	   *open;
+	QcUnsettled	   *unsettled;
 
 	st->seq = apply->seq;
-	apply->open = 0;
+	apply->unsettled = 0;
 	if (apply->immediate)
 		return true;
-	apply->open = apply->recovering ? qc_mem_alloc(&st->mem, QC_CLASS_OPEN) :
-		qc_mem_alloc_reserved(&st->mem, QC_CLASS_OPEN);
-	open = QC_AT(st, QcOpen, apply->open);
-	if (open == NULL)
+	apply->unsettled = apply->recovering ? qc_mem_alloc(&st->mem, QC_CLASS_UNSETTLED) :
+		qc_mem_alloc_credited(&st->mem, QC_CLASS_UNSETTLED);
+	unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
+	if (unsettled == NULL)
 		return false;
-	open->seq = apply->seq;
-	open->xid = apply->xid;
-	open->pid = apply->pid;
-	open->since = apply->created_at;
-	qc_list_append(st, &st->opens, apply->open, ALL);
-	st->nopens++;
-	qc_dirty_open(st, open);
+	unsettled->seq = apply->seq;
+	unsettled->xid = apply->xid;
+	unsettled->pid = apply->pid;
+	unsettled->since = apply->created_at;
+	qc_list_append(st, &st->unsettled, apply->unsettled, ALL);
+	st->nunsettled++;
+	qc_dirty_unsettled(st, unsettled);
 	return true;
 }
 
 /* The lists grow at their heads. */
 void
-qc_open_turn(QcState *st, QcOpen *open)
+qc_unsettled_turn(QcState *st, QcUnsettled *unsettled)
 {
 	QcRef		pendings = 0;
 	QcRef		items = 0;
 	QcRef		next;
 
-	for (QcRef ref = open->pendings; ref != 0; ref = next)
+	for (QcRef ref = unsettled->pendings; ref != 0; ref = next)
 	{
 		QcPending  *pending = QC_AT(st, QcPending, ref);
 
-		next = pending->of_open;
-		pending->of_open = pendings;
+		next = pending->of_unsettled;
+		pending->of_unsettled = pendings;
 		pendings = ref;
 	}
-	for (QcRef ref = open->items; ref != 0; ref = next)
+	for (QcRef ref = unsettled->items; ref != 0; ref = next)
 	{
-		QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 
 		next = item->next;
 		item->next = items;
 		items = ref;
 	}
-	open->pendings = pendings;
-	open->items = items;
+	unsettled->pendings = pendings;
+	unsettled->items = items;
 }
 
 /*
@@ -90,14 +90,14 @@ qc_open_turn(QcState *st, QcOpen *open)
  * the transaction, so as many of the next messages go uncounted.  This way the counter never goes back.
  */
 static void
-open_expect_copies(QcState *st, const QcOpenItem *item)
+open_expect_copies(QcState *st, const QcUnsettledItem *item)
 {
-	const QcPartition *lane = qc_partition_by_id(st, item->partition);
+	const QcPartition *side = qc_partition_by_id(st, item->partition);
 
-	if (lane == NULL)
+	if (side == NULL)
 		return;
-	QC_AT(st, QcQueue, lane->queue)->recounted += item->count;
-	qc_dirty_queue(st, QC_AT(st, QcQueue, lane->queue));
+	QC_AT(st, QcQueue, side->queue)->recounted += item->count;
+	qc_dirty_queue(st, QC_AT(st, QcQueue, side->queue));
 }
 
 static void
@@ -111,19 +111,19 @@ open_count_pushed(QcQueue *queue, uint64_t count)
 
 /* Settle the positions that the entry took. */
 static void
-settle_pendings(QcState *st, QcOpen *open, bool committed)
+settle_pendings(QcState *st, QcUnsettled *unsettled, bool committed)
 {
 	QcRef		next;
 
-	for (QcRef ref = open->pendings; ref != 0; ref = next)
+	for (QcRef ref = unsettled->pendings; ref != 0; ref = next)
 	{
 		QcPending  *pending = QC_AT(st, QcPending, ref);
 		QcPartition *partition = QC_AT(st, QcPartition, pending->partition);
 		QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
-		next = pending->of_open;
+		next = pending->of_unsettled;
 		pending->settled = committed ? COMMITTED : ABORTED;
-		if (committed && partition->lane != QC_LANE_DEAD && !open->moved)
+		if (committed && partition->side != QC_SIDE_DEAD && !unsettled->moved)
 			open_count_pushed(queue, pending->count);
 		for (QcRef c = committed ? 0 : partition->cursors; c != 0;
 			 c = QC_AT(st, QcCursor, c)->next)
@@ -131,12 +131,12 @@ settle_pendings(QcState *st, QcOpen *open, bool committed)
 		qc_dirty_queue(st, queue);
 		qc_partition_advance(st, partition);
 	}
-	open->pendings = 0;
+	unsettled->pendings = 0;
 }
 
 /* Positions of a lease become done, with or without the lease (whose delivery recovery may have lost). */
 static void
-settle_ack(QcState *st, const QcOpenItem *item)
+settle_ack(QcState *st, const QcUnsettledItem *item)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 	QcLease    *lease = qc_lease_by_id(st, item->lease);
@@ -152,10 +152,10 @@ settle_ack(QcState *st, const QcOpenItem *item)
 	if (lease != NULL)
 	{
 		n = qc_lease_done(st, lease, partition, item->first, item->count);
-		if (item->kind == QC_OPEN_ACK)
+		if (item->kind == QC_UNSETTLED_ACK)
 			lease->acked += n;
-		if (lease->nslots == 0 && lease->acked == lease->taken)
-			qc_answer_remember(st, lease->id, queue->id, lease->acked);
+		if (lease->nflights == 0 && lease->acked == lease->taken)
+			qc_acked_remember(st, lease->id, queue->id, lease->acked);
 		(void) qc_lease_end_if_empty(st, lease);
 	}
 	group = qc_group_by_id(st, queue, item->group);
@@ -166,18 +166,18 @@ settle_ack(QcState *st, const QcOpenItem *item)
 	if (cursor != NULL &&
 		(item->delivered >= cursor->sought || QC_MUTATED(QC_MUTANT_ANSWER_AFTER_SEEK)))
 	{
-		if (item->kind == QC_OPEN_ACK)
+		if (item->kind == QC_UNSETTLED_ACK)
 			(void) qc_cursor_done(st, cursor, item->first, item->count);
 		else
 			qc_cursor_dead(st, cursor, item->first);
 	}
-	if (item->kind == QC_OPEN_ACK)
+	if (item->kind == QC_UNSETTLED_ACK)
 	{
 		queue->acked += item->count;
 		if (group != NULL)
 			group->acked += item->count;
 	}
-	if (item->kind == QC_OPEN_DROP)
+	if (item->kind == QC_UNSETTLED_DROP)
 		queue->dropped++;
 	qc_dirty_queue(st, queue);
 	if (group != NULL)
@@ -186,10 +186,10 @@ settle_ack(QcState *st, const QcOpenItem *item)
 
 /* Remember the ack of a part, after all acks of its entry.  A lease that is now acknowledged whole answers for its parts. */
 static void
-open_keep_receipt(QcState *st, const QcOpenItem *item)
+open_keep_receipt(QcState *st, const QcUnsettledItem *item)
 {
-	if (item->partition != 0 && qc_answer_find(st, item->lease) == NULL)
-		qc_answer_remember(st, item->partition, item->first, item->count);
+	if (item->partition != 0 && qc_acked_find(st, item->lease) == NULL)
+		qc_acked_remember(st, item->partition, item->first, item->count);
 }
 
 /* A live group of the queue. */
@@ -203,15 +203,15 @@ live_group(QcState *st, const QcQueue *queue, uint64_t id)
 
 /* A group that is on its way comes to live, or does not. */
 static void
-settle_new_group(QcState *st, QcQueue *queue, const QcOpenItem *item, bool committed)
+settle_new_group(QcState *st, QcQueue *queue, const QcUnsettledItem *item, bool committed)
 {
-	bool		seek = item->kind == QC_OPEN_GROUP_SEEK;
+	bool		seek = item->kind == QC_UNSETTLED_GROUP_SEEK;
 	QcGroup    *group = qc_group_by_id(st, queue, seek ? item->first : item->group);
 	QcGroup    *old = seek ? live_group(st, queue, item->group) : NULL;
 
 	/* Recovery promises nothing. */
-	if (queue->coming > 0)
-		queue->coming--;
+	if (queue->credited_groups > 0)
+		queue->credited_groups--;
 	if (queue->creating > 0 && !seek)
 		queue->creating--;
 	if (group == NULL || group->state != QC_GROUP_CREATING)
@@ -225,7 +225,7 @@ settle_new_group(QcState *st, QcQueue *queue, const QcOpenItem *item, bool commi
 }
 
 static void
-settle_seek(QcState *st, const QcOpenItem *item)
+settle_seek(QcState *st, const QcUnsettledItem *item)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 	QcGroup    *group = partition == NULL ? NULL :
@@ -236,20 +236,20 @@ settle_seek(QcState *st, const QcOpenItem *item)
 }
 
 static bool
-is_group_item(const QcOpenItem *item)
+is_group_item(const QcUnsettledItem *item)
 {
-	return item->kind == QC_OPEN_GROUP_CREATE || item->kind == QC_OPEN_GROUP_DROP ||
-		item->kind == QC_OPEN_GROUP_SEEK || item->kind == QC_OPEN_SEEK;
+	return item->kind == QC_UNSETTLED_GROUP_CREATE || item->kind == QC_UNSETTLED_GROUP_DROP ||
+		item->kind == QC_UNSETTLED_GROUP_SEEK || item->kind == QC_UNSETTLED_SEEK;
 }
 
 /* What an entry does to groups, in the order in which it was asked for. */
 static void
-settle_group_item(QcState *st, const QcOpenItem *item, bool committed)
+settle_group_item(QcState *st, const QcUnsettledItem *item, bool committed)
 {
 	QcQueue    *queue;
 	QcGroup    *group;
 
-	if (item->kind == QC_OPEN_SEEK)
+	if (item->kind == QC_UNSETTLED_SEEK)
 	{
 		if (committed)
 			settle_seek(st, item);
@@ -258,7 +258,7 @@ settle_group_item(QcState *st, const QcOpenItem *item, bool committed)
 	queue = qc_queue_by_id(st, item->partition);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return;
-	if (item->kind == QC_OPEN_GROUP_CREATE || item->kind == QC_OPEN_GROUP_SEEK)
+	if (item->kind == QC_UNSETTLED_GROUP_CREATE || item->kind == QC_UNSETTLED_GROUP_SEEK)
 	{
 		settle_new_group(st, queue, item, committed);
 		return;
@@ -273,7 +273,7 @@ settle_group_item(QcState *st, const QcOpenItem *item, bool committed)
  * decided yet either, as well as the messages of its own entry.
  */
 static void
-settle_purge(QcState *st, const QcOpenItem *item)
+settle_purge(QcState *st, const QcUnsettledItem *item)
 {
 	QcQueue    *queue = qc_queue_by_id(st, item->first);
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
@@ -288,7 +288,7 @@ settle_purge(QcState *st, const QcOpenItem *item)
 
 /* The definition replaces the queue's, which may be gone by now. */
 static void
-settle_alter(QcState *st, const QcOpenItem *item, bool committed)
+settle_alter(QcState *st, const QcUnsettledItem *item, bool committed)
 {
 	QcQueue    *queue = qc_queue_by_id(st, item->partition);
 
@@ -305,13 +305,13 @@ settle_alter(QcState *st, const QcOpenItem *item, bool committed)
 
 /* Does the item end positions of a lease? */
 static bool
-answers(const QcOpenItem *item)
+answers(const QcUnsettledItem *item)
 {
-	return item->kind == QC_OPEN_ACK || item->kind == QC_OPEN_DEAD || item->kind == QC_OPEN_DROP;
+	return item->kind == QC_UNSETTLED_ACK || item->kind == QC_UNSETTLED_DEAD || item->kind == QC_UNSETTLED_DROP;
 }
 
 void
-qc_open_settle_item(QcState *st, const QcOpenItem *item, bool committed,
+qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 					int64_t monotonic)
 {
 	QcQueue    *queue;
@@ -320,37 +320,37 @@ qc_open_settle_item(QcState *st, const QcOpenItem *item, bool committed,
 	{
 		if (committed)
 			settle_ack(st, item);
-		if (item->lane_item != 0)
-			qc_lane_settle(st, QC_AT(st, QcLaneItem, item->lane_item), committed);
+		if (item->side_item != 0)
+			qc_side_settle(st, QC_AT(st, QcSideItem, item->side_item), committed);
 		return;
 	}
-	if (item->kind == QC_OPEN_DELAY)
+	if (item->kind == QC_UNSETTLED_DELAY)
 	{
-		QcPartition *lane = qc_partition_by_id(st, item->partition);
+		QcPartition *side = qc_partition_by_id(st, item->partition);
 
-		if (lane != NULL)
-			qc_delay_settle(st, lane, item->first, item->count, committed, monotonic);
+		if (side != NULL)
+			qc_delay_settle(st, side, item->first, item->count, committed, monotonic);
 		return;
 	}
-	if (item->kind == QC_OPEN_LANE_LEAVE || item->kind == QC_OPEN_REDRIVE)
+	if (item->kind == QC_UNSETTLED_SIDE_LEAVE || item->kind == QC_UNSETTLED_REDRIVE)
 	{
-		QcPartition *lane = committed ? qc_partition_by_id(st, item->partition) : NULL;
+		QcPartition *side = committed ? qc_partition_by_id(st, item->partition) : NULL;
 
-		if (lane != NULL)
-			qc_lane_remove_range(st, lane, item->first, item->count);
+		if (side != NULL)
+			qc_side_remove_range(st, side, item->first, item->count);
 		return;
 	}
-	if (item->kind == QC_OPEN_QUEUE_ALTER)
+	if (item->kind == QC_UNSETTLED_QUEUE_ALTER)
 	{
 		settle_alter(st, item, committed);
 		return;
 	}
-	if (item->kind != QC_OPEN_QUEUE_CREATE && item->kind != QC_OPEN_QUEUE_DROP)
+	if (item->kind != QC_UNSETTLED_QUEUE_CREATE && item->kind != QC_UNSETTLED_QUEUE_DROP)
 		return;
 	queue = qc_queue_by_id(st, item->partition);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return;
-	if ((item->kind == QC_OPEN_QUEUE_CREATE) == committed)
+	if ((item->kind == QC_UNSETTLED_QUEUE_CREATE) == committed)
 	{
 		queue->state = QC_QUEUE_LIVE;
 		qc_dirty_queue(st, queue);
@@ -361,128 +361,128 @@ qc_open_settle_item(QcState *st, const QcOpenItem *item, bool committed,
 
 /* Leases that the entry pinned and that still hold something run again. */
 static void
-unpin(QcState *st, const QcOpen *open, int64_t monotonic)
+unpin(QcState *st, const QcUnsettled *unsettled, int64_t monotonic)
 {
-	for (QcRef ref = open->items; ref != 0; ref = QC_AT(st, QcOpenItem, ref)->next)
+	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
-		QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 		QcLease    *lease = NULL;
 
 		if (answers(item))
 			lease = qc_lease_by_id(st, item->lease);
-		if (lease != NULL && lease->pin_seq == open->seq)
+		if (lease != NULL && lease->pin_seq == unsettled->seq)
 			qc_lease_unpin(st, lease, monotonic);
 	}
 }
 
 /* Entries that were logged later have mostly been decided later, so its place is near the end. */
 void
-qc_open_list_decided(QcState *st, QcOpen *open)
+qc_unsettled_list_decided(QcState *st, QcUnsettled *unsettled)
 {
 	QcRef		after = st->decided.tail;
 
-	while (after != 0 && QC_AT(st, QcOpen, after)->seq > open->seq)
-		after = QC_AT(st, QcOpen, after)->all.prev;
-	qc_list_insert(st, &st->decided, after, QC_REF(st, open), ALL);
+	while (after != 0 && QC_AT(st, QcUnsettled, after)->seq > unsettled->seq)
+		after = QC_AT(st, QcUnsettled, after)->all.prev;
+	qc_list_insert(st, &st->decided, after, QC_REF(st, unsettled), ALL);
 	st->ndecided++;
 }
 
 /* A joint entry has been decided, in memory: it stays until the log says so too. */
 static void
-wait_for_log(QcState *st, QcOpen *open)
+wait_for_log(QcState *st, QcUnsettled *unsettled)
 {
-	qc_list_remove(st, &st->opens, QC_REF(st, open), ALL);
-	qc_open_list_decided(st, open);
-	qc_dirty_open(st, open);
+	qc_list_remove(st, &st->unsettled, QC_REF(st, unsettled), ALL);
+	qc_unsettled_list_decided(st, unsettled);
+	qc_dirty_unsettled(st, unsettled);
 }
 
 void
-qc_open_settle(QcState *st, QcOpen *open, bool committed, uint64_t lsn, int64_t monotonic)
+qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int64_t monotonic)
 {
 	QcRef		next;
 
 	qc_assert_exclusive(st);
-	assert(open->decided == UNDECIDED);
-	qc_open_turn(st, open);
-	for (QcRef ref = committed ? open->items : 0; ref != 0; ref = QC_AT(st, QcOpenItem, ref)->next)
+	assert(unsettled->decided == UNDECIDED);
+	qc_unsettled_turn(st, unsettled);
+	for (QcRef ref = committed ? unsettled->items : 0; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
-		if (QC_AT(st, QcOpenItem, ref)->kind == QC_OPEN_PURGE)
-			settle_purge(st, QC_AT(st, QcOpenItem, ref));
-		else if (QC_AT(st, QcOpenItem, ref)->kind == QC_OPEN_REDRIVE)
-			open_expect_copies(st, QC_AT(st, QcOpenItem, ref));
+		if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_PURGE)
+			settle_purge(st, QC_AT(st, QcUnsettledItem, ref));
+		else if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_REDRIVE)
+			open_expect_copies(st, QC_AT(st, QcUnsettledItem, ref));
 	}
-	settle_pendings(st, open, committed);
-	qc_dedup_settle(st, open, committed);
-	for (QcRef ref = open->items; ref != 0; ref = QC_AT(st, QcOpenItem, ref)->next)
-		qc_open_settle_item(st, QC_AT(st, QcOpenItem, ref), committed, monotonic);
-	for (QcRef ref = open->items; ref != 0; ref = QC_AT(st, QcOpenItem, ref)->next)
+	settle_pendings(st, unsettled, committed);
+	qc_dedup_settle(st, unsettled, committed);
+	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
+		qc_settle_item(st, QC_AT(st, QcUnsettledItem, ref), committed, monotonic);
+	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
-		if (is_group_item(QC_AT(st, QcOpenItem, ref)))
-			settle_group_item(st, QC_AT(st, QcOpenItem, ref), committed);
-		else if (committed && QC_AT(st, QcOpenItem, ref)->kind == QC_OPEN_RECEIPT)
-			open_keep_receipt(st, QC_AT(st, QcOpenItem, ref));
+		if (is_group_item(QC_AT(st, QcUnsettledItem, ref)))
+			settle_group_item(st, QC_AT(st, QcUnsettledItem, ref), committed);
+		else if (committed && QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_RECEIPT)
+			open_keep_receipt(st, QC_AT(st, QcUnsettledItem, ref));
 	}
-	unpin(st, open, monotonic);
-	for (QcRef ref = open->items; ref != 0; ref = next)
+	unpin(st, unsettled, monotonic);
+	for (QcRef ref = unsettled->items; ref != 0; ref = next)
 	{
-		next = QC_AT(st, QcOpenItem, ref)->next;
-		qc_mem_free(&st->mem, QC_CLASS_OPEN_ITEM, ref);
+		next = QC_AT(st, QcUnsettledItem, ref)->next;
+		qc_mem_free(&st->mem, QC_CLASS_UNSETTLED_ITEM, ref);
 	}
-	open->items = 0;
-	open->decided = committed ? COMMITTED : ABORTED;
-	open->lsn = committed ? lsn : 0;
+	unsettled->items = 0;
+	unsettled->decided = committed ? COMMITTED : ABORTED;
+	unsettled->lsn = committed ? lsn : 0;
 	if (committed && lsn > st->commit_lsn)
 		st->commit_lsn = lsn;
-	if (open->xid == 0)
-		qc_open_forget(st, open);
+	if (unsettled->xid == 0)
+		qc_unsettled_forget(st, unsettled);
 	else
-		wait_for_log(st, open);
+		wait_for_log(st, unsettled);
 }
 
 void
-qc_open_forget(QcState *st, QcOpen *open)
+qc_unsettled_forget(QcState *st, QcUnsettled *unsettled)
 {
-	bool		decided = open->decided != UNDECIDED && open->xid != 0;
+	bool		decided = unsettled->decided != UNDECIDED && unsettled->xid != 0;
 
-	assert(open->pendings == 0 && open->items == 0);
-	qc_list_remove(st, decided ? &st->decided : &st->opens, QC_REF(st, open), ALL);
-	st->nopens--;
+	assert(unsettled->pendings == 0 && unsettled->items == 0);
+	qc_list_remove(st, decided ? &st->decided : &st->unsettled, QC_REF(st, unsettled), ALL);
+	st->nunsettled--;
 	st->ndecided -= decided;
-	qc_free_row(st, QC_CLASS_OPEN, QC_REF(st, open), &open->dirty);
+	qc_free_row(st, QC_CLASS_UNSETTLED, QC_REF(st, unsettled), &unsettled->dirty);
 }
 
 static bool
-loggable(const QcOpen *open, uint64_t flushed)
+loggable(const QcUnsettled *unsettled, uint64_t flushed)
 {
-	return open->decided == ABORTED || (open->decided == COMMITTED && open->lsn <= flushed);
+	return unsettled->decided == ABORTED || (unsettled->decided == COMMITTED && unsettled->lsn <= flushed);
 }
 
 uint32_t
-qc_open_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_t max, QcWriter *w)
+qc_unsettled_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_t max, QcWriter *w)
 {
 	QcDecision	decision = {.timeline = timeline};
 	uint32_t	seen = 0;
 	uint32_t	n = 0;
 
 	/* Those whose commit records are not flushed are the newest ones, mostly. */
-	for (QcOpen *open = QC_AT(st, QcOpen, st->decided.head);
-		 open != NULL && n < max && seen < 2 * max; open = QC_AT(st, QcOpen, open->all.next))
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->decided.head);
+		 unsettled != NULL && n < max && seen < 2 * max; unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		n += loggable(open, flushed);
+		n += loggable(unsettled, flushed);
 		seen++;
 	}
 	if (n == 0)
 		return 0;
 	qc_effect_put(w, QC_EFFECT_DECISION, &decision, n);
 	max = n;
-	for (QcOpen *open = QC_AT(st, QcOpen, st->decided.head); open != NULL && max > 0;
-		 open = QC_AT(st, QcOpen, open->all.next))
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->decided.head); unsettled != NULL && max > 0;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		QcDecisionItem item = {.seq = open->seq, .lsn = open->lsn};
+		QcDecisionItem item = {.seq = unsettled->seq, .lsn = unsettled->lsn};
 
-		if (!loggable(open, flushed))
+		if (!loggable(unsettled, flushed))
 			continue;
-		item.committed = open->decided == COMMITTED;
+		item.committed = unsettled->decided == COMMITTED;
 		qc_effect_put_item(w, QC_EFFECT_DECISION, &item);
 		max--;
 	}

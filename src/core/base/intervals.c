@@ -10,8 +10,8 @@
 static int
 compare(const void *a, const void *b)
 {
-	const QcCoverRange *x = a;
-	const QcCoverRange *y = b;
+	const QcInterval *x = a;
+	const QcInterval *y = b;
 
 	if (x->partition != y->partition)
 		return x->partition < y->partition ? -1 : 1;
@@ -19,17 +19,17 @@ compare(const void *a, const void *b)
 }
 
 void
-qc_cover_sort(QcCover *cover)
+qc_intervals_sort(QcIntervals *cover)
 {
 	size_t		kept = 0;
 
 	if (cover->n == 0)
 		return;
-	qsort(cover->ranges, cover->n, sizeof(QcCoverRange), compare);
+	qsort(cover->ranges, cover->n, sizeof(QcInterval), compare);
 	for (size_t i = 1; i < cover->n; i++)
 	{
-		QcCoverRange *last = &cover->ranges[kept];
-		const QcCoverRange *next = &cover->ranges[i];
+		QcInterval *last = &cover->ranges[kept];
+		const QcInterval *next = &cover->ranges[i];
 
 		if (next->partition == last->partition && next->first <= last->end)
 			last->end = next->end > last->end ? next->end : last->end;
@@ -41,9 +41,9 @@ qc_cover_sort(QcCover *cover)
 }
 
 bool
-qc_cover_add(QcCover *cover, uint64_t partition, uint64_t first, uint64_t end)
+qc_intervals_add(QcIntervals *cover, uint64_t partition, uint64_t first, uint64_t end)
 {
-	QcCoverRange *last = cover->n > 0 ? &cover->ranges[cover->n - 1] : NULL;
+	QcInterval *last = cover->n > 0 ? &cover->ranges[cover->n - 1] : NULL;
 
 	assert(first < end);
 	if (last != NULL && last->partition == partition && last->end == first)
@@ -54,13 +54,13 @@ qc_cover_add(QcCover *cover, uint64_t partition, uint64_t first, uint64_t end)
 	}
 	if (cover->n == cover->cap)
 	{
-		qc_cover_sort(cover);
+		qc_intervals_sort(cover);
 
 		/* When that does not help much it would soon be done again. */
 		if (cover->n >= cover->cap - cover->cap / 4)
 			return false;
 	}
-	cover->ranges[cover->n++] = (QcCoverRange)
+	cover->ranges[cover->n++] = (QcInterval)
 	{
 		partition, first, end
 	};
@@ -69,7 +69,7 @@ qc_cover_add(QcCover *cover, uint64_t partition, uint64_t first, uint64_t end)
 
 /* Index of the first range of the partition that ends above p. */
 static size_t
-seek(const QcCover *cover, uint64_t partition, uint64_t p)
+seek(const QcIntervals *cover, uint64_t partition, uint64_t p)
 {
 	size_t		low = 0;
 	size_t		high = cover->n;
@@ -77,7 +77,7 @@ seek(const QcCover *cover, uint64_t partition, uint64_t p)
 	while (low < high)
 	{
 		size_t		middle = low + (high - low) / 2;
-		const QcCoverRange *range = &cover->ranges[middle];
+		const QcInterval *range = &cover->ranges[middle];
 
 		if (range->partition < partition || (range->partition == partition && range->end <= p))
 			low = middle + 1;
@@ -88,10 +88,10 @@ seek(const QcCover *cover, uint64_t partition, uint64_t p)
 }
 
 uint64_t
-qc_cover_gap(const QcCover *cover, uint64_t partition, uint64_t first, uint64_t end, uint64_t *to)
+qc_intervals_gap(const QcIntervals *cover, uint64_t partition, uint64_t first, uint64_t end, uint64_t *to)
 {
 	size_t		at = seek(cover, partition, first);
-	const QcCoverRange *range = at < cover->n && cover->ranges[at].partition == partition ?
+	const QcInterval *range = at < cover->n && cover->ranges[at].partition == partition ?
 		&cover->ranges[at] : NULL;
 
 	*to = end;

@@ -12,28 +12,28 @@
 #include <stddef.h>
 #include <stdint.h>
 
-typedef struct QcCoverRange
+typedef struct QcInterval
 {
 	uint64_t	partition;
 	uint64_t	first;
 	uint64_t	end;
-} QcCoverRange;
+} QcInterval;
 
-typedef struct QcCover
+typedef struct QcIntervals
 {
-	QcCoverRange *ranges;
+	QcInterval *ranges;
 	size_t		n;
 	size_t		cap;
-} QcCover;
+} QcIntervals;
 
 /* Add a range; false = no room, also after making them few: give a larger array and add it again. */
-extern bool qc_cover_add(QcCover *cover, uint64_t partition, uint64_t first, uint64_t end);
+extern bool qc_intervals_add(QcIntervals *cover, uint64_t partition, uint64_t first, uint64_t end);
 
 /* Sort, and make one of those that touch or overlap.  Before the first question. */
-extern void qc_cover_sort(QcCover *cover);
+extern void qc_intervals_sort(QcIntervals *cover);
 
 /* First position in [first, end) that was not seen, and in *to where that gap ends; end when all were. */
-extern uint64_t qc_cover_gap(const QcCover *cover, uint64_t partition, uint64_t first, uint64_t end,
+extern uint64_t qc_intervals_gap(const QcIntervals *cover, uint64_t partition, uint64_t first, uint64_t end,
 							 uint64_t *to);
 
 #endif							/* QC_BASE_INTERVALS_H */

@@ -55,7 +55,7 @@ begin_row(Dump *d, const Key *key)
 {
 	uint8_t		encoded[KEY_MAX];
 
-	assert(key->kind >= QC_ROW_MARK && key->kind <= QC_ROW_LANE_ITEM);
+	assert(key->kind >= QC_ROW_MARK && key->kind <= QC_ROW_SIDE_ITEM);
 	qc_batch_put(d->batch, encoded, encode_key(encoded, key), NULL, 0);
 	qc_put_u8(d->batch, QC_ROW_VERSION);
 	return d->batch->len - 1;
@@ -111,10 +111,10 @@ dump_mark(Dump *d)
 		qc_put_u64(w, st->epochs[i].first_seq);
 		qc_put_u32(w, st->epochs[i].timeline);
 	}
-	qc_put_u32(w, qc_answers_stored(st));
-	for (uint32_t i = 0; i < qc_answers_stored(st); i++)
+	qc_put_u32(w, qc_acked_count_stored(st));
+	for (uint32_t i = 0; i < qc_acked_count_stored(st); i++)
 	{
-		const QcAnswer *answer = qc_answer_stored(st, i);
+		const QcAckedLease *answer = qc_acked_stored(st, i);
 
 		qc_put_u64(w, answer->lease);
 		qc_put_u64(w, answer->queue);
@@ -210,7 +210,7 @@ put_queue(Dump *d, QcRef ref)
 	qc_put_u64(w, (uint64_t) queue->last_dedup);
 	qc_put_u64(w, queue->deduplicated);
 	qc_put_u64(w, queue->dropped);
-	put_volume(w, &queue->lanes);
+	put_volume(w, &queue->sides);
 	qc_put_u64(w, queue->pushed_count);
 	qc_put_u64(w, queue->pushed_bytes);
 	qc_put_u64(w, queue->unread);
@@ -261,7 +261,7 @@ put_partition(Dump *d, QcRef ref)
 	QcWriter   *w = d->batch;
 
 	qc_put_u64(w, QC_AT(st, QcQueue, partition->queue)->id);
-	qc_put_u8(w, partition->lane);
+	qc_put_u8(w, partition->side);
 	qc_put_u32(w, partition->group);
 	qc_put_u64(w, partition->next);
 	qc_put_u64(w, partition->stable);
@@ -318,11 +318,11 @@ put_lease(Dump *d, QcRef ref)
 
 /* May slot b be written in the same run as the slots before it, the last of which is a? */
 static bool
-same_run(const QcSlot *a, const QcSlot *b)
+same_run(const QcFlight *a, const QcFlight *b)
 {
 	return b->position == a->position + 1 && b->lease == a->lease && b->attempt == a->attempt &&
 		b->cause == a->cause && b->spared == a->spared && b->alone == a->alone &&
-		b->state == a->state && (b->state != QC_SLOT_WAITING || b->due == a->due);
+		b->state == a->state && (b->state != QC_FLIGHT_WAITING || b->due == a->due);
 }
 
 static Key
@@ -331,7 +331,7 @@ cursor_key(QcState *st, QcRef ref)
 	const QcCursor *cursor = QC_AT(st, QcCursor, ref);
 
 	if (cursor->dirty.flags & QC_DIRTY_DELETED)
-		return (Key) {QC_ROW_CURSOR, 2, cursor->fetch, cursor->nslots};
+		return (Key) {QC_ROW_CURSOR, 2, cursor->fetch, cursor->nflights};
 	return (Key)
 	{
 		QC_ROW_CURSOR, 2, QC_AT(st, QcPartition, cursor->partition)->id,
@@ -345,30 +345,30 @@ put_cursor(Dump *d, QcRef ref)
 	QcState    *st = d->st;
 	QcCursor   *cursor = QC_AT(st, QcCursor, ref);
 	QcWriter   *w = d->batch;
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 
 	qc_put_u64(w, cursor->fetch);
-	slot = QC_AT(st, QcSlot, cursor->slots.head);
-	while (slot != NULL)
+	flight = QC_AT(st, QcFlight, cursor->flights.head);
+	while (flight != NULL)
 	{
-		const QcSlot *first = slot;
+		const QcFlight *first = flight;
 		uint32_t	count = 1;
-		QcSlot	   *next;
+		QcFlight	   *next;
 
-		while ((next = QC_AT(st, QcSlot, slot->of_cursor.next)) != NULL && same_run(slot, next))
+		while ((next = QC_AT(st, QcFlight, flight->of_cursor.next)) != NULL && same_run(flight, next))
 		{
-			slot = next;
+			flight = next;
 			count++;
 		}
 		qc_put_u32(w, count);
 		qc_put_u64(w, first->position);
 		qc_put_u64(w, first->lease == 0 ? 0 : QC_AT(st, QcLease, first->lease)->id);
 		qc_put_u32(w, first->attempt);
-		qc_put_u64(w, first->state == QC_SLOT_WAITING ? (uint64_t) first->due : 0);
+		qc_put_u64(w, first->state == QC_FLIGHT_WAITING ? (uint64_t) first->due : 0);
 		qc_put_u8(w, first->cause);
 		qc_put_u8(w, first->spared);
 		qc_put_u8(w, first->alone);
-		slot = next;
+		flight = next;
 	}
 	qc_put_u32(w, 0);
 	qc_put_u64(w, cursor->sought);
@@ -377,7 +377,7 @@ put_cursor(Dump *d, QcRef ref)
 static Key
 open_key(QcState *st, QcRef ref)
 {
-	return (Key) {QC_ROW_OPEN, 1, QC_AT(st, QcOpen, ref)->seq, 0};
+	return (Key) {QC_ROW_UNSETTLED, 1, QC_AT(st, QcUnsettled, ref)->seq, 0};
 }
 
 /* The definition that the entry gives to a queue. */
@@ -394,26 +394,26 @@ put_alter(Dump *d, uint64_t queue, const QcAlter *alter)
 }
 
 static void
-put_open(Dump *d, QcRef ref)
+put_unsettled(Dump *d, QcRef ref)
 {
 	QcState    *st = d->st;
-	QcOpen	   *open = QC_AT(st, QcOpen, ref);
+	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
 	QcWriter   *w = d->batch;
 
-	qc_put_u64(w, open->xid);
-	qc_put_u64(w, open->lsn);
-	qc_put_u8(w, open->decided);
-	qc_put_u8(w, open->carried);
-	for (QcRef r = open->pendings; r != 0; r = QC_AT(st, QcPending, r)->of_open)
+	qc_put_u64(w, unsettled->xid);
+	qc_put_u64(w, unsettled->lsn);
+	qc_put_u8(w, unsettled->decided);
+	qc_put_u8(w, unsettled->carried);
+	for (QcRef r = unsettled->pendings; r != 0; r = QC_AT(st, QcPending, r)->of_unsettled)
 	{
 		qc_put_u8(w, 1);
 		qc_put_u64(w, QC_AT(st, QcPartition, QC_AT(st, QcPending, r)->partition)->id);
 	}
-	for (QcRef r = open->items; r != 0; r = QC_AT(st, QcOpenItem, r)->next)
+	for (QcRef r = unsettled->items; r != 0; r = QC_AT(st, QcUnsettledItem, r)->next)
 	{
-		const QcOpenItem *item = QC_AT(st, QcOpenItem, r);
+		const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, r);
 
-		if (item->kind == QC_OPEN_QUEUE_ALTER)
+		if (item->kind == QC_UNSETTLED_QUEUE_ALTER)
 		{
 			put_alter(d, item->partition, QC_AT(st, QcAlter, item->alter));
 			continue;
@@ -426,37 +426,37 @@ put_open(Dump *d, QcRef ref)
 		qc_put_u32(w, item->count);
 		qc_put_u32(w, item->group);
 		qc_put_u64(w, item->delivered);
-		qc_put_u64(w, item->lane_item == 0 ? 0 :
-				   QC_AT(st, QcPartition, QC_AT(st, QcLaneItem, item->lane_item)->lane)->id);
+		qc_put_u64(w, item->side_item == 0 ? 0 :
+				   QC_AT(st, QcPartition, QC_AT(st, QcSideItem, item->side_item)->side)->id);
 	}
 	qc_put_u8(w, 0);
 }
 
 static Key
-lane_item_key(QcState *st, QcRef ref)
+side_item_key(QcState *st, QcRef ref)
 {
-	const QcLaneItem *item = QC_AT(st, QcLaneItem, ref);
+	const QcSideItem *item = QC_AT(st, QcSideItem, ref);
 	bool		deleted = (item->dirty.flags & QC_DIRTY_DELETED) != 0;
 
 	return (Key)
 	{
-		QC_ROW_LANE_ITEM, 2,
-			deleted ? item->target : QC_AT(st, QcPartition, item->lane)->id, item->position
+		QC_ROW_SIDE_ITEM, 2,
+			deleted ? item->target : QC_AT(st, QcPartition, item->side)->id, item->position
 	};
 }
 
 static void
-put_lane_item(Dump *d, QcRef ref)
+put_side_item(Dump *d, QcRef ref)
 {
 	QcState    *st = d->st;
-	QcLaneItem *item = QC_AT(st, QcLaneItem, ref);
+	QcSideItem *item = QC_AT(st, QcSideItem, ref);
 	QcWriter   *w = d->batch;
 
 	qc_put_u8(w, item->state);
 	qc_put_u8(w, item->reason);
 	qc_put_u64(w, item->target);
 	qc_put_u64(w, item->origin);
-	qc_put_u32(w, QC_AT(st, QcPartition, item->lane)->lane == QC_LANE_DEAD ? item->attempt : 0);
+	qc_put_u32(w, QC_AT(st, QcPartition, item->side)->side == QC_SIDE_DEAD ? item->attempt : 0);
 	qc_put_u32(w, item->hash);
 }
 
@@ -475,8 +475,8 @@ static const RowType row_types[] = {
 	{QC_CLASS_PARTITION, partition_key, put_partition},
 	{QC_CLASS_LEASE, lease_key, put_lease},
 	{QC_CLASS_CURSOR, cursor_key, put_cursor},
-	{QC_CLASS_OPEN, open_key, put_open},
-	{QC_CLASS_LANE_ITEM, lane_item_key, put_lane_item},
+	{QC_CLASS_UNSETTLED, open_key, put_unsettled},
+	{QC_CLASS_SIDE_ITEM, side_item_key, put_side_item},
 };
 
 #define ROW_TYPES (sizeof(row_types) / sizeof(row_types[0]))
@@ -497,7 +497,7 @@ has_row(QcState *st, const RowType *type, QcRef ref)
 	const QcLog *log;
 
 	if (type->class != QC_CLASS_LOG)
-		return type->class != QC_CLASS_OPEN || !QC_MUTATED(QC_MUTANT_MARK_PAST_UNDECIDED);
+		return type->class != QC_CLASS_UNSETTLED || !QC_MUTATED(QC_MUTANT_MARK_PAST_UNDECIDED);
 	log = QC_AT(st, QcLog, ref);
 	return qc_log_stays(st->shards, log->id) || log->nqueues > 0 ||
 		(log->dirty.flags & QC_DIRTY_STORED) != 0 || log->dropped_seq != 0;
@@ -680,7 +680,7 @@ qc_rows_ahead(QcState *st, QcWriter *batch, uint32_t max_rows, QcError *err)
 uint64_t
 qc_rows_estimate(const QcState *st)
 {
-	return 16384 + (uint64_t) st->ndirty * 300 + (uint64_t) st->nopens * 300;
+	return 16384 + (uint64_t) st->ndirty * 300 + (uint64_t) st->nunsettled * 300;
 }
 
 QcStatus

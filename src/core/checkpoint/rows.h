@@ -18,7 +18,7 @@
  *	 'A'					the mark: seq, counters, epochs
  *	 'B' log				file and position of the first record above the mark
  *	 'C' queue	'D' queue group	 'E' partition	'F' lease  'G' partition group (cursor)	 'H' seq (open entry)
- *	 'I' lane position (message in a lane)
+ *	 'I' side queue position (message in a side queue)
  */
 #ifndef QC_CHECKPOINT_ROWS_H
 #define QC_CHECKPOINT_ROWS_H
@@ -34,8 +34,8 @@
 #define QC_ROW_PARTITION	'E'
 #define QC_ROW_LEASE		'F'
 #define QC_ROW_CURSOR		'G'
-#define QC_ROW_OPEN			'H'
-#define QC_ROW_LANE_ITEM	'I'
+#define QC_ROW_UNSETTLED			'H'
+#define QC_ROW_SIDE_ITEM	'I'
 
 /* The format of all rows; a row of any other version is refused. */
 #define QC_ROW_VERSION		1

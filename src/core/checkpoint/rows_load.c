@@ -16,7 +16,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/group.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
@@ -71,7 +71,7 @@ load_answers(Row *row, QcError *err)
 	QcReader   *r = &row->value;
 	uint32_t	n = qc_get_u32(r);
 
-	if (r->bad || n > QC_ANSWERS_STORED)
+	if (r->bad || n > QC_ACKED_STORED)
 		return broken("answers", err);
 	for (uint32_t i = 0; i < n; i++)
 	{
@@ -81,7 +81,7 @@ load_answers(Row *row, QcError *err)
 
 		if (r->bad || lease == 0)
 			return broken("answers", err);
-		qc_answer_remember(row->st, lease, queue, count);
+		qc_acked_remember(row->st, lease, queue, count);
 	}
 	return QC_OK;
 }
@@ -178,7 +178,7 @@ load_definition(Row *row, QcQueue *queue, QcError *err)
 	queue->last_dedup = (int64_t) qc_get_u64(&row->value);
 	queue->deduplicated = qc_get_u64(&row->value);
 	queue->dropped = qc_get_u64(&row->value);
-	queue->lanes = get_volume(&row->value);
+	queue->sides = get_volume(&row->value);
 	queue->pushed_count = qc_get_u64(&row->value);
 	queue->pushed_bytes = qc_get_u64(&row->value);
 	queue->unread = qc_get_u64(&row->value);
@@ -300,7 +300,7 @@ load_pending(Row *row, QcPartition *partition, QcError *err)
 	pending->count = qc_get_u32(&row->value);
 	pending->settled = qc_get_u8(&row->value);
 	pending->bytes = qc_get_u64(&row->value);
-	QC_AT(st, QcQueue, partition->queue)->open_bytes += pending->bytes;
+	QC_AT(st, QcQueue, partition->queue)->unsettled_bytes += pending->bytes;
 	pending->partition = QC_REF(st, partition);
 	qc_list_append(st, &partition->pending, ref, offsetof(QcPending, of_partition));
 	return QC_OK;
@@ -311,7 +311,7 @@ load_partition(Row *row, QcError *err)
 {
 	QcReader   *r = &row->value;
 	QcQueue    *queue = qc_queue_by_id(row->st, qc_get_u64(r));
-	uint8_t		lane = qc_get_u8(r);
+	uint8_t		side = qc_get_u8(r);
 	uint32_t	group = qc_get_u32(r);
 	uint64_t	next = qc_get_u64(r);
 	uint64_t	stable = qc_get_u64(r);
@@ -322,7 +322,7 @@ load_partition(Row *row, QcError *err)
 
 	if (r->bad || queue == NULL)
 		return broken("partition", err);
-	partition = qc_partition_load(row->st, row->id1, queue, &name, lane);
+	partition = qc_partition_load(row->st, row->id1, queue, &name, side);
 	if (partition == NULL)
 		return full(err);
 	partition->group = group;
@@ -360,7 +360,7 @@ load_lease(Row *row, QcError *err)
 	lease->lease_us = (int64_t) qc_get_u64(r);
 	lease->leased_at = (int64_t) qc_get_u64(r);
 	lease->pin_seq = qc_get_u64(r);
-	if (lease->pin_seq == QC_PIN_PROMISED)
+	if (lease->pin_seq == QC_PIN_CREDITED)
 		lease->pin_seq = 0;		/* that transaction did not live to reserve its entry */
 	lease->committed = qc_get_u8(r);
 	lease->taken = qc_get_u32(r);
@@ -383,7 +383,7 @@ lease_of_group(QcState *st, uint64_t id, QcRef group)
 
 /* A run of slots with the same lease, attempt and state. */
 static QcStatus
-load_slots(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
+load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
@@ -401,26 +401,26 @@ load_slots(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 		return broken("slots", err);
 	for (uint32_t i = 0; i < count; i++)
 	{
-		QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_SLOT);
-		QcSlot	   *slot = QC_AT(st, QcSlot, ref);
+		QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_FLIGHT);
+		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
 
-		if (slot == NULL)
+		if (flight == NULL)
 			return full(err);
-		slot->position = position + i;
-		slot->attempt = attempt;
-		slot->due = due;
-		slot->cause = cause;
-		slot->spared = spared;
-		slot->alone = alone;
-		qc_cursor_append(st, cursor, slot);
+		flight->position = position + i;
+		flight->attempt = attempt;
+		flight->due = due;
+		flight->cause = cause;
+		flight->spared = spared;
+		flight->alone = alone;
+		qc_cursor_append(st, cursor, flight);
 		if (lease != NULL)
 		{
-			slot->state = QC_SLOT_LEASED;
-			qc_lease_attach(st, lease, slot);
+			flight->state = QC_FLIGHT_LEASED;
+			qc_lease_attach(st, lease, flight);
 			qc_cursor_leased(st, cursor, 1);
 			continue;
 		}
-		slot->state = QC_SLOT_WAITING;
+		flight->state = QC_FLIGHT_WAITING;
 		cursor->nwaiting++;
 		group->nwaiting++;
 	}
@@ -445,35 +445,35 @@ load_cursor(Row *row, QcError *err)
 		return full(err);
 	cursor->fetch = qc_get_u64(&row->value);
 	while (status == QC_OK && (count = qc_get_u32(&row->value)) != 0)
-		status = load_slots(row, cursor, count, err);
+		status = load_flights(row, cursor, count, err);
 	if (status == QC_OK)
 		cursor->sought = qc_get_u64(&row->value);
 	return status;
 }
 
 static QcStatus
-open_pending(Row *row, QcOpen *open, QcError *err)
+open_pending(Row *row, QcUnsettled *unsettled, QcError *err)
 {
 	QcState    *st = row->st;
 	QcPartition *partition = qc_partition_by_id(st, qc_get_u64(&row->value));
 	QcRef		ref = partition == NULL ? 0 : partition->pending.head;
 
-	while (ref != 0 && QC_AT(st, QcPending, ref)->seq != open->seq)
+	while (ref != 0 && QC_AT(st, QcPending, ref)->seq != unsettled->seq)
 		ref = QC_AT(st, QcPending, ref)->of_partition.next;
 	if (ref == 0)
 		return broken("pending entry", err);
-	QC_AT(st, QcPending, ref)->of_open = open->pendings;
-	open->pendings = ref;
+	QC_AT(st, QcPending, ref)->of_unsettled = unsettled->pendings;
+	unsettled->pendings = ref;
 	return QC_OK;
 }
 
 static QcStatus
-open_item(Row *row, QcOpen *open, QcError *err)
+open_item(Row *row, QcUnsettled *unsettled, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
-	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_OPEN_ITEM);
-	QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_UNSETTLED_ITEM);
+	QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 
 	if (item == NULL)
 		return full(err);
@@ -485,23 +485,23 @@ open_item(Row *row, QcOpen *open, QcError *err)
 	item->group = qc_get_u32(r);
 	item->delivered = qc_get_u64(r);
 
-	/* qc_lane_bind makes it the message */
-	item->lane_item = QC_REF(st, qc_partition_by_id(st, qc_get_u64(r)));
-	item->next = open->items;
-	open->items = ref;
+	/* qc_side_bind makes it the message */
+	item->side_item = QC_REF(st, qc_partition_by_id(st, qc_get_u64(r)));
+	item->next = unsettled->items;
+	unsettled->items = ref;
 	return QC_OK;
 }
 
 /* The definition that the entry gives to a queue, which may be gone already. */
 static QcStatus
-open_alter(Row *row, QcOpen *open, QcError *err)
+open_alter(Row *row, QcUnsettled *unsettled, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
 	QcQueueAlter fields = {.queue = qc_get_u64(r)};
 	QcQueue    *queue = qc_queue_by_id(st, fields.queue);
-	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_OPEN_ITEM);
-	QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_UNSETTLED_ITEM);
+	QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 	QcAlter    *alter;
 	QcStatus	status;
 
@@ -513,84 +513,84 @@ open_alter(Row *row, QcOpen *open, QcError *err)
 	fields.options = get_name(r);
 	if (r->bad)
 		return broken("new definition of a queue", err);
-	status = qc_alter_make(st, &fields, open->seq, false, &item->alter, err);
+	status = qc_alter_make(st, &fields, unsettled->seq, false, &item->alter, err);
 	if (status != QC_OK)
 		return status;
 	alter = QC_AT(st, QcAlter, item->alter);
-	item->kind = QC_OPEN_QUEUE_ALTER;
+	item->kind = QC_UNSETTLED_QUEUE_ALTER;
 	item->partition = fields.queue;
-	item->next = open->items;
-	open->items = ref;
+	item->next = unsettled->items;
+	unsettled->items = ref;
 	if (queue != NULL)
 		queue->nalters++;
 	return get_grants(row, &alter->grants, &alter->ngrants, err);
 }
 
 static QcStatus
-open_part(Row *row, QcOpen *open, uint8_t kind, QcError *err)
+open_part(Row *row, QcUnsettled *unsettled, uint8_t kind, QcError *err)
 {
 	if (row->value.bad || kind > 3)
 		return broken("open entry", err);
 	if (kind == 3)
-		return open_alter(row, open, err);
-	return kind == 1 ? open_pending(row, open, err) : open_item(row, open, err);
+		return open_alter(row, unsettled, err);
+	return kind == 1 ? open_pending(row, unsettled, err) : open_item(row, unsettled, err);
 }
 
 static QcStatus
-load_open(Row *row, QcError *err)
+load_unsettled(Row *row, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
-	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_OPEN);
-	QcOpen	   *open = QC_AT(st, QcOpen, ref);
+	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_UNSETTLED);
+	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
 	QcStatus	status = QC_OK;
 	uint8_t		kind;
 
-	if (open == NULL)
+	if (unsettled == NULL)
 		return full(err);
-	open->seq = row->id1;
-	open->xid = qc_get_u64(r);
-	open->lsn = qc_get_u64(r);
-	open->decided = qc_get_u8(r);
-	open->carried = qc_get_u8(r);
-	if (open->decided != 0)
-		qc_open_list_decided(st, open);
+	unsettled->seq = row->id1;
+	unsettled->xid = qc_get_u64(r);
+	unsettled->lsn = qc_get_u64(r);
+	unsettled->decided = qc_get_u8(r);
+	unsettled->carried = qc_get_u8(r);
+	if (unsettled->decided != 0)
+		qc_unsettled_list_decided(st, unsettled);
 	else
-		qc_list_append(st, &st->opens, ref, offsetof(QcOpen, all));
-	st->nopens++;
-	qc_dirty_open(st, open);
+		qc_list_append(st, &st->unsettled, ref, offsetof(QcUnsettled, all));
+	st->nunsettled++;
+	qc_dirty_unsettled(st, unsettled);
 	while (status == QC_OK && (kind = qc_get_u8(r)) != 0)
-		status = open_part(row, open, kind, err);
-	qc_open_turn(st, open);
+		status = open_part(row, unsettled, kind, err);
+	qc_unsettled_turn(st, unsettled);
 	return status;
 }
 
 static QcStatus
-load_lane_item(Row *row, QcError *err)
+load_side_item(Row *row, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
-	QcPartition *lane = qc_partition_by_id(st, row->id1);
+	QcPartition *side = qc_partition_by_id(st, row->id1);
 	uint8_t		state = qc_get_u8(r);
-	QcLaneItem *item;
+	QcSideItem *item;
 
-	if (r->bad || lane == NULL || lane->lane == QC_LANE_NONE || state < QC_LANE_ITEM_OPEN ||
-		state > QC_LANE_ITEM_GONE)
+	if (r->bad || side == NULL || side->side == QC_SIDE_NONE || state < QC_SIDE_ITEM_UNSETTLED ||
+		state > QC_SIDE_ITEM_GONE)
 		return broken("message in a lane", err);
-	item = qc_lane_add(st, lane, row->id2, false);
+	item = qc_side_add(st, side, row->id2, false);
 	if (item == NULL)
 		return full(err);
 	item->state = state;
 	item->reason = qc_get_u8(r);
-	qc_lane_aim(st, item, qc_get_u64(r));
+	qc_side_aim(st, item, qc_get_u64(r));
 	item->origin = qc_get_u64(r);
 	item->attempt = qc_get_u32(r);
-	qc_lane_set_hash(st, item, qc_get_u32(r));
-	lane->nitems += state == QC_LANE_ITEM_LIVE;
-	if (state == QC_LANE_ITEM_LIVE && lane->lane == QC_LANE_DELAY)
+	qc_side_set_hash(st, item, qc_get_u32(r));
+	side->nitems += state == QC_SIDE_ITEM_LIVE;
+	if (state == QC_SIDE_ITEM_LIVE && side->side == QC_SIDE_DELAY)
 	{
 		st->ndelayed++;
-		QC_AT(st, QcQueue, lane->queue)->delayed++;
+		QC_AT(st, QcQueue, side->queue)->delayed++;
 	}
 	return QC_OK;
 }
@@ -601,7 +601,7 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 {
 	static QcStatus (*const loaders[]) (Row *row, QcError *err) = {
 		load_mark, load_log, load_queue, load_group, load_partition, load_lease, load_cursor,
-		load_open, load_lane_item
+		load_unsettled, load_side_item
 	};
 	static const size_t key_lens[] = {1, 9, 9, 17, 9, 9, 17, 9, 17};
 	Row			row = {.st = st};
@@ -623,22 +623,22 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 	return status;
 }
 
-/* Slots without a lease wait for their time, can be taken again now, or are dying. */
+/* Slots without a lease wait for their time, can be taken again now, or are exhausted. */
 static bool
 wake_slots(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t now, int64_t monotonic)
 {
-	for (QcRef ref = cursor->slots.head; ref != 0; ref = QC_AT(st, QcSlot, ref)->of_cursor.next)
+	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
-		QcSlot	   *slot = QC_AT(st, QcSlot, ref);
+		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
 
-		if (slot->state != QC_SLOT_WAITING)
+		if (flight->state != QC_FLIGHT_WAITING)
 			continue;
-		slot->due = qc_clock_due(st, slot->due);
-		if (qc_queue_exhausted(queue, slot->attempt))
-			slot->state = QC_SLOT_DYING;
-		if (slot->state == QC_SLOT_DYING || slot->due <= now)
-			qc_slot_due(st, slot);
-		else if (!qc_timer_arm_slot(st, slot, monotonic + (slot->due - now), monotonic, false))
+		flight->due = qc_clock_due(st, flight->due);
+		if (qc_queue_exhausted(queue, flight->attempt))
+			flight->state = QC_FLIGHT_EXHAUSTED;
+		if (flight->state == QC_FLIGHT_EXHAUSTED || flight->due <= now)
+			qc_flight_due(st, flight);
+		else if (!qc_timer_arm_flight(st, flight, monotonic + (flight->due - now), monotonic, false))
 			return false;
 	}
 	return true;
@@ -665,7 +665,7 @@ derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t no
 		return true;
 	}
 	partition->visible = qc_partition_all(st, partition);
-	if (partition->lane == QC_LANE_NONE)
+	if (partition->side == QC_SIDE_NONE)
 		queue->visible += partition->visible;
 	for (QcRef c = partition->cursors; c != 0; c = QC_AT(st, QcCursor, c)->next)
 	{
@@ -766,18 +766,18 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 	for (QcRef ref = st->queues.head; ref != 0;)
 	{
 		QcQueue    *queue = QC_AT(st, QcQueue, ref);
-		QcPartition *lane = qc_delay_lane(st, queue);
+		QcPartition *side = qc_delay_side(st, queue);
 		QcStatus	status;
 
-		if (lane != NULL && !qc_delay_loaded(st, lane, monotonic))
+		if (side != NULL && !qc_delay_loaded(st, side, monotonic))
 			return full(err);
 		ref = queue->all.next;
 		status = derive_queue(st, queue, now, monotonic, err);
 		if (status != QC_OK)
 			return status;
 	}
-	for (QcRef ref = st->opens.head; ref != 0; ref = QC_AT(st, QcOpen, ref)->all.next)
-		qc_lane_bind(st, QC_AT(st, QcOpen, ref));
+	for (QcRef ref = st->unsettled.head; ref != 0; ref = QC_AT(st, QcUnsettled, ref)->all.next)
+		qc_side_bind(st, QC_AT(st, QcUnsettled, ref));
 	for (QcRef ref = st->leases.head; ref != 0; ref = QC_AT(st, QcLease, ref)->all.next)
 	{
 		if (!qc_lease_start(st, QC_AT(st, QcLease, ref), monotonic, false))

@@ -327,13 +327,13 @@ qc_snapshot_list(const QcIo *io, uint64_t seqs[QC_SNAPSHOT_LIST_MAX], uint32_t *
 }
 
 QcStatus
-qc_snapshot_oldest(const QcIo *io, uint64_t floor, uint64_t *oldest, QcError *err)
+qc_snapshot_oldest(const QcIo *io, uint64_t low_water, uint64_t *oldest, QcError *err)
 {
 	uint64_t	seqs[QC_SNAPSHOT_LIST_MAX];
 	uint32_t	n;
 	QcStatus	status = qc_snapshot_list(io, seqs, &n, err);
 
-	while (n > 0 && seqs[n - 1] < floor)
+	while (n > 0 && seqs[n - 1] < low_water)
 		n--;
 	*oldest = n == 0 ? 0 : seqs[n - 1];
 	return status;
@@ -362,7 +362,7 @@ remove_one(const QcIo *io, uint64_t seq, QcError *err)
 }
 
 QcStatus
-qc_snapshot_trim(const QcIo *io, uint32_t kept, uint64_t floor, uint64_t *oldest, QcError *err)
+qc_snapshot_trim(const QcIo *io, uint32_t kept, uint64_t low_water, uint64_t *oldest, QcError *err)
 {
 	uint64_t	seqs[QC_SNAPSHOT_LIST_MAX];
 	uint32_t	n;
@@ -372,7 +372,7 @@ qc_snapshot_trim(const QcIo *io, uint32_t kept, uint64_t floor, uint64_t *oldest
 	*oldest = UINT64_MAX;
 	for (uint32_t i = 0; i < n && status == QC_OK; i++)
 	{
-		if (i < kept && seqs[i] >= floor)
+		if (i < kept && seqs[i] >= low_water)
 		{
 			*oldest = seqs[i];
 			continue;

@@ -4,7 +4,7 @@
  *
  * A start uses one when the checkpoint store is damaged or gone, or, in a copy of the directory, does not fit the logs.  It then
  * replays what lies behind the snapshot's mark, so nothing that this needs may be taken away while the snapshot is kept
- * (qc_start_floor).
+ * (qc_low_water).
  *
  * File snapshots/s<mark>.qsnap: a head of 64 bytes, then rows in the order of their keys.
  *	 head	magic "QQSNAP1\0", directory id, mark, created at (microseconds since the Unix epoch), number of rows, sum of
@@ -107,13 +107,13 @@ extern QcStatus qc_snapshot_list(const QcIo *io, uint64_t seqs[QC_SNAPSHOT_LIST_
 								 QcError *err);
 
 /* Mark of the oldest snapshot that is not below the floor, with which a start is possible; 0 = there is none. */
-extern QcStatus qc_snapshot_oldest(const QcIo *io, uint64_t floor, uint64_t *oldest, QcError *err);
+extern QcStatus qc_snapshot_oldest(const QcIo *io, uint64_t low_water, uint64_t *oldest, QcError *err);
 
 /*
  * Remove all but the newest `kept`, and those below `floor`, with which no start is possible any more.	*oldest: mark of the
  * oldest one left, UINT64_MAX = there is none.
  */
-extern QcStatus qc_snapshot_trim(const QcIo *io, uint32_t kept, uint64_t floor, uint64_t *oldest,
+extern QcStatus qc_snapshot_trim(const QcIo *io, uint32_t kept, uint64_t low_water, uint64_t *oldest,
 								 QcError *err);
 
 /*

@@ -21,11 +21,11 @@ append_bytes(const QcPlan *plan, const QcPlanAppend *append)
 
 /* The partition's queue; NULL for one that this very entry makes. */
 static QcQueue *
-queue_of(QcState *st, const QcPlanAppend *append, uint8_t *lane)
+queue_of(QcState *st, const QcPlanAppend *append, uint8_t *side)
 {
 	QcPartition *partition = qc_partition_by_id(st, append->partition);
 
-	*lane = partition == NULL ? QC_LANE_NONE : partition->lane;
+	*side = partition == NULL ? QC_SIDE_NONE : partition->side;
 	return partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
 }
 
@@ -80,49 +80,49 @@ admit(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t bytes, QcE
 
 /* Take back the promises for the plan's first n appends. */
 static void
-unpromise(QcState *st, const QcPlan *plan, uint32_t n)
+uncredit(QcState *st, const QcPlan *plan, uint32_t n)
 {
 	for (uint32_t a = 0; a < n; a++)
 	{
 		uint64_t	bytes = append_bytes(plan, &plan->appends[a]);
-		uint8_t		lane;
-		QcQueue    *queue = queue_of(st, &plan->appends[a], &lane);
+		uint8_t		side;
+		QcQueue    *queue = queue_of(st, &plan->appends[a], &side);
 
 		if (queue == NULL)
 			continue;
-		assert(queue->promised_bytes >= bytes);
-		queue->promised_bytes -= bytes;
+		assert(queue->credited_bytes >= bytes);
+		queue->credited_bytes -= bytes;
 	}
 }
 
 QcStatus
-qc_volume_promise(QcState *st, const QcPlan *plan, QcError *err)
+qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err)
 {
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		const QcPlanAppend *append = &plan->appends[a];
 		uint64_t	bytes = append_bytes(plan, append);
-		uint8_t		lane;
-		QcQueue    *queue = queue_of(st, append, &lane);
+		uint8_t		side;
+		QcQueue    *queue = queue_of(st, append, &side);
 		QcStatus	status = QC_OK;
 
 		if (queue == NULL)
 			continue;
 		qc_volume_level(st, queue);
-		if (!append->moved && lane != QC_LANE_DEAD)
+		if (!append->moved && side != QC_SIDE_DEAD)
 			status = admit(st, plan, queue, bytes, err);
 		if (status != QC_OK)
 		{
-			unpromise(st, plan, a);
+			uncredit(st, plan, a);
 			return status;
 		}
-		queue->promised_bytes += bytes;
+		queue->credited_bytes += bytes;
 	}
 	return QC_OK;
 }
 
 void
-qc_volume_unpromise(QcState *st, const QcPlan *plan)
+qc_volume_uncredit(QcState *st, const QcPlan *plan)
 {
-	unpromise(st, plan, plan->nappends);
+	uncredit(st, plan, plan->nappends);
 }

@@ -13,7 +13,7 @@
  * Promise room for the plan's messages in their queues, or nothing: QC_PAUSED, QC_OVERFLOW.	 What the entry itself changes
  * of a queue counts, and what it makes is not limited yet.	Messages that a queue only moves within itself always may.
  */
-extern QcStatus qc_volume_promise(QcState *st, const QcPlan *plan, QcError *err);
-extern void qc_volume_unpromise(QcState *st, const QcPlan *plan);
+extern QcStatus qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err);
+extern void qc_volume_uncredit(QcState *st, const QcPlan *plan);
 
 #endif							/* QC_COMMIT_ADMIT_H */

@@ -29,15 +29,15 @@ wants_of(const QcPlan *plan)
 	memset(&wants, 0, sizeof(wants));
 	wants.n[QC_CLASS_INDEX] = needs->nindex;
 	wants.n[QC_CLASS_PENDING] = needs->npending;
-	wants.n[QC_CLASS_OPEN] = plan->immediate ? 0 : 1;
-	wants.n[QC_CLASS_OPEN_ITEM] = needs->nitems;
-	wants.n[QC_CLASS_LANE_ITEM] = needs->nlane_items;
+	wants.n[QC_CLASS_UNSETTLED] = plan->immediate ? 0 : 1;
+	wants.n[QC_CLASS_UNSETTLED_ITEM] = needs->nitems;
+	wants.n[QC_CLASS_SIDE_ITEM] = needs->nside_items;
 	wants.n[QC_CLASS_QUEUE] = needs->nqueues;
 	wants.n[QC_CLASS_LOG] = needs->nqueues;
 	wants.n[QC_CLASS_GROUP] = needs->nqueues + needs->ngroups;
 	wants.n[QC_CLASS_PARTITION] = needs->nqueues + needs->npartitions;
 	wants.n[QC_CLASS_CURSOR] = needs->nqueues + needs->ncursors + needs->nspare + needs->nsought;
-	wants.n[QC_CLASS_SLOT] = needs->nslots;
+	wants.n[QC_CLASS_FLIGHT] = needs->nflights;
 	wants.n[QC_CLASS_LEASE] = needs->nleases;
 	wants.n[QC_CLASS_TIMER] = needs->nleases + needs->ntimers;
 	wants.n[QC_CLASS_ALTER] = needs->nalters;
@@ -51,7 +51,7 @@ static void
 give_back(QcState *st, const QcWants *wants, int classes)
 {
 	for (int i = 0; i < classes; i++)
-		qc_mem_unreserve(&st->mem, (QcClass) i, wants->n[i]);
+		qc_mem_uncredit(&st->mem, (QcClass) i, wants->n[i]);
 }
 
 /* Are all messages of the plan dead letters, each of which takes the place of a message that was in flight? */
@@ -65,9 +65,9 @@ only_buries(const QcPlan *plan)
 	return plan->ndeads > 0 && messages == plan->ndeads;
 }
 
-/* Does the entry make lanes of dead letters and nothing else?  Answers may need one, and a group has one at most. */
+/* Does the entry make side queues of dead letters and nothing else?  Answers may need one, and a group has one at most. */
 static bool
-only_makes_lanes(const QcPlan *plan)
+only_makes_sides(const QcPlan *plan)
 {
 	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions == 0)
 		return false;
@@ -76,7 +76,7 @@ only_makes_lanes(const QcPlan *plan)
 		const QcEffect *effect = &plan->effects[i];
 
 		if (effect->kind != QC_EFFECT_PARTITION_CREATE ||
-			effect->u.partition_create.lane != QC_LANE_DEAD)
+			effect->u.partition_create.side != QC_SIDE_DEAD)
 			return false;
 	}
 	return true;
@@ -86,7 +86,7 @@ only_makes_lanes(const QcPlan *plan)
 static QcUrgency
 urgency_of(const QcPlan *plan)
 {
-	if (only_buries(plan) || only_makes_lanes(plan))
+	if (only_buries(plan) || only_makes_sides(plan))
 		return QC_URGENCY_DELIVERS;
 	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
 		(plan->needs.ngroups > 0 && plan->needs.names[0] + plan->needs.names[1] +
@@ -96,11 +96,11 @@ urgency_of(const QcPlan *plan)
 }
 
 static QcStatus
-promise_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *err)
+credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *err)
 {
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
-		while (!qc_mem_reserve(&st->mem, (QcClass) i, wants->n[i], urgency))
+		while (!qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency))
 		{
 			uint32_t	evict = wants->n[i] > INDEX_EVICT_MIN ? wants->n[i] : INDEX_EVICT_MIN;
 
@@ -206,8 +206,8 @@ release_spare(QcState *st)
 {
 	if (st->npins > 0)
 		return;
-	qc_mem_unreserve(&st->mem, QC_CLASS_CURSOR, st->spare_cursors);
-	st->spare_cursors = 0;
+	qc_mem_uncredit(&st->mem, QC_CLASS_CURSOR, st->credited_cursors);
+	st->credited_cursors = 0;
 }
 
 static void
@@ -250,7 +250,7 @@ announce_effect(QcState *st, const QcEffect *effect, void *context)
 	queue = qc_queue_by_id(st, create ? effect->u.group_create.queue : effect->u.seek.queue);
 	if (queue == NULL)
 		return;
-	queue->coming += one;
+	queue->credited_groups += one;
 	queue->creating += create ? one : 0;
 }
 
@@ -262,7 +262,7 @@ announce_groups(QcState *st, const QcPlan *plan, bool on)
 }
 
 static QcStatus
-promise_logs(QcState *st, const QcPlan *plan, uint64_t segment_size, QcExtend *extend, QcError *err)
+credit_logs(QcState *st, const QcPlan *plan, uint64_t segment_size, QcExtend *extend, QcError *err)
 {
 	for (uint32_t l = 0; l < plan->nlogs; l++)
 	{
@@ -306,13 +306,13 @@ count_effect(QcState *st, const QcEffect *effect, void *context)
 	QcQueue    *queue;
 
 	if (effect->kind != QC_EFFECT_PARTITION_CREATE ||
-		effect->u.partition_create.lane != QC_LANE_NONE)
+		effect->u.partition_create.side != QC_SIDE_NONE)
 		return;
 
 	/* A queue of this very entry has its default group only. */
 	queue = qc_queue_by_id(st, effect->u.partition_create.queue);
 	count->now += queue == NULL ? 1 : queue->ngroups;
-	count->later += queue == NULL ? 0 : queue->coming;
+	count->later += queue == NULL ? 0 : queue->credited_groups;
 }
 
 static CursorCount
@@ -324,10 +324,10 @@ count_cursors(QcState *st, const QcPlan *plan)
 	{
 		QcPartition *partition = qc_partition_by_id(st, plan->appends[a].partition);
 
-		if (partition == NULL || partition->lane != QC_LANE_NONE)
+		if (partition == NULL || partition->side != QC_SIDE_NONE)
 			continue;
 		count.now += qc_groups_lacking(st, partition);
-		count.later += QC_AT(st, QcQueue, partition->queue)->coming;
+		count.later += QC_AT(st, QcQueue, partition->queue)->credited_groups;
 	}
 	each_catalog_effect(st, plan, count_effect, &count);
 	return count;
@@ -393,16 +393,16 @@ check_groups(QcState *st, QcPlan *plan, QcError *err)
 static void
 settle_cursors(QcState *st, QcPlan *plan)
 {
-	uint32_t	promised = plan->needs.ncursors;
+	uint32_t	credited = plan->needs.ncursors;
 	uint32_t	needed = count_cursors(st, plan).now;
 
-	if (needed > promised)
+	if (needed > credited)
 	{
-		assert(st->spare_cursors >= needed - promised);
-		st->spare_cursors -= needed - promised;
+		assert(st->credited_cursors >= needed - credited);
+		st->credited_cursors -= needed - credited;
 		plan->needs.ncursors = needed;
 	}
-	st->spare_cursors += plan->needs.nspare;
+	st->credited_cursors += plan->needs.nspare;
 	plan->needs.nspare = 0;
 	release_spare(st);
 }
@@ -466,14 +466,14 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		return QC_BUSY;
 	}
 	wants = wants_of(plan);
-	status = promise_objects(st, &wants, urgency_of(plan), err);
+	status = credit_objects(st, &wants, urgency_of(plan), err);
 	if (status != QC_OK)
 		return status;
-	status = promise_logs(st, plan, segment_size, extend, err);
+	status = credit_logs(st, plan, segment_size, extend, err);
 	*lack = status == QC_BUSY ? QC_LACK_LOG : QC_LACK_NOTHING;
 	if (status == QC_OK)
 	{
-		status = qc_volume_promise(st, plan, err);
+		status = qc_volume_credit(st, plan, err);
 		if (status != QC_OK)
 			release_logs(st, plan);
 	}
@@ -495,7 +495,7 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 
 	assert(plan->credited && plan->seq == 0);
 	pin_queues(st, plan, false);
-	qc_volume_unpromise(st, plan);
+	qc_volume_uncredit(st, plan);
 	announce_groups(st, plan, false);
 	release_logs(st, plan);
 	give_back(st, &wants, QC_CLASS_COUNT);
@@ -504,12 +504,12 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 
 /* Promises that stand before the plan uses its own. */
 static QcWants
-promises(const QcState *st)
+credits(const QcState *st)
 {
 	QcWants		standing;
 
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
-		standing.n[i] = st->mem.pools[i].nreserved;
+		standing.n[i] = st->mem.pools[i].ncredited;
 	return standing;
 }
 
@@ -521,10 +521,10 @@ give_back_unused(QcState *st, const QcPlan *plan, const QcWants *before)
 
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
-		uint32_t	used = before->n[i] - st->mem.pools[i].nreserved;
+		uint32_t	used = before->n[i] - st->mem.pools[i].ncredited;
 
 		assert(used <= wants.n[i]);
-		qc_mem_unreserve(&st->mem, (QcClass) i, wants.n[i] - used);
+		qc_mem_uncredit(&st->mem, (QcClass) i, wants.n[i] - used);
 	}
 }
 
@@ -533,10 +533,10 @@ qc_credit_use(QcState *st, QcPlan *plan)
 {
 	settle_cursors(st, plan);
 	pin_queues(st, plan, false);
-	qc_volume_unpromise(st, plan);
+	qc_volume_uncredit(st, plan);
 	if (plan->xid == 0)
 		announce_groups(st, plan, false);
-	return promises(st);
+	return credits(st);
 }
 
 void

@@ -35,7 +35,7 @@ seal(QcPlan *plan, uint64_t durable)
 						 plan->nlogs, plan->epoch, plan->created_at);
 }
 
-/* Copies parts one after the other, in the order in which qc_plan_reserve placed them. */
+/* Copies parts one after the other, in the order in which qc_plan_sequence placed them. */
 typedef struct Filler
 {
 	QcPlan	   *plan;

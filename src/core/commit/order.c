@@ -58,12 +58,12 @@ qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn, Q
 
 /* The unordered partition that an item purges or seeks in, or NULL. */
 static QcPartition *
-order_partition(QcState *st, const QcOpenItem *item)
+order_partition(QcState *st, const QcUnsettledItem *item)
 {
 	uint64_t	id = item->partition;
 	QcPartition *partition;
 
-	if (item->kind != QC_OPEN_PURGE && item->kind != QC_OPEN_SEEK)
+	if (item->kind != QC_UNSETTLED_PURGE && item->kind != QC_UNSETTLED_SEEK)
 		return NULL;
 	if (id == 0)
 	{
@@ -80,7 +80,7 @@ order_partition(QcState *st, const QcOpenItem *item)
  * so they are taken in the order of their groups' ids.
  */
 static QcCursor *
-order_next_cursor(QcState *st, const QcOpenItem *item, QcOrderAhead *ahead)
+order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
 {
 	QcPartition *partition = order_partition(st, item);
 	QcCursor   *next = NULL;
@@ -93,8 +93,8 @@ order_next_cursor(QcState *st, const QcOpenItem *item, QcOrderAhead *ahead)
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		uint64_t	id = QC_AT(st, QcGroup, cursor->group)->id;
-		bool		frees = item->kind == QC_OPEN_SEEK ? id == item->group && cursor->nslots > 0 :
-			cursor->nslots > cursor->nleased;
+		bool		frees = item->kind == QC_UNSETTLED_SEEK ? id == item->group && cursor->nflights > 0 :
+			cursor->nflights > cursor->nleased;
 
 		if (frees && id >= ahead->group && id < lowest)
 		{
@@ -109,48 +109,48 @@ order_next_cursor(QcState *st, const QcOpenItem *item, QcOrderAhead *ahead)
 
 /* Look at the next slots of a cursor.  A seek frees all of them, a purge those that are not leased. */
 static void
-order_free_slots(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
+order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
 {
-	QcSlot	   *slot = qc_cursor_seek(st, cursor, ahead->position);
+	QcFlight	   *flight = qc_cursor_seek(st, cursor, ahead->position);
 
 	cursor->seeking |= seek;
-	for (; slot != NULL && budget > 0; budget--)
+	for (; flight != NULL && budget > 0; budget--)
 	{
-		QcSlot	   *next = QC_AT(st, QcSlot, slot->of_cursor.next);
+		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
-		if (slot->lease == 0)
-			qc_cursor_finish(st, cursor, slot);
+		if (flight->lease == 0)
+			qc_cursor_finish(st, cursor, flight);
 		else if (seek)
-			qc_lease_drop(st, QC_AT(st, QcLease, slot->lease), slot);
-		slot = next;
+			qc_lease_drop(st, QC_AT(st, QcLease, flight->lease), flight);
+		flight = next;
 	}
 	qc_cursor_refresh(st, cursor);
-	if (slot != NULL && slot->position < ahead->end)
-		ahead->position = slot->position;
+	if (flight != NULL && flight->position < ahead->end)
+		ahead->position = flight->position;
 	else
 		*ahead = (QcOrderAhead) {.done = ahead->done, .group = ahead->group + 1};
 }
 
 bool
-qc_order_ahead(QcState *st, const QcOpen *open, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget)
+qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget)
 {
-	QcRef		ref = ahead->done == 0 ? open->items : QC_AT(st, QcOpenItem, ahead->done)->next;
+	QcRef		ref = ahead->done == 0 ? unsettled->items : QC_AT(st, QcUnsettledItem, ahead->done)->next;
 
 	qc_assert_exclusive(st);
 	for (; ref != 0 && budget > 0; budget--)
 	{
-		const QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+		const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 		QcCursor   *cursor = order_next_cursor(st, item, ahead);
 
 		/* A few slots are left to the decision, so that a small purge or seek takes effect at one moment. */
-		if (cursor != NULL && cursor->nslots <= budget)
+		if (cursor != NULL && cursor->nflights <= budget)
 			*ahead = (QcOrderAhead) {.done = ahead->done, .group = ahead->group + 1};
 		else if (cursor != NULL)
 		{
 			/* From now on a checkpoint is of use only in a history that has this commit. */
 			if (lsn > st->commit_lsn)
 				st->commit_lsn = lsn;
-			order_free_slots(st, cursor, item->kind == QC_OPEN_SEEK, ahead, budget);
+			order_free_flights(st, cursor, item->kind == QC_UNSETTLED_SEEK, ahead, budget);
 			return true;
 		}
 		else

@@ -43,6 +43,6 @@ typedef struct QcOrderAhead
  * recovery then settles as committed.  Ordered partitions are left alone: a pop must not find a gap in them, and they do not
  * gather more slots than one batch.
  */
-extern bool qc_order_ahead(QcState *st, const QcOpen *open, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget);
+extern bool qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget);
 
 #endif							/* QC_COMMIT_ORDER_H */

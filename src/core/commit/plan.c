@@ -331,8 +331,8 @@ put_dead(Builder *b, uint32_t op, QcWriter *w)
 	QcDead		dead = b->ops[op].dead;
 	size_t		rest = 1 + 2 + (size_t) dead.reason.len;	/* cause and reason */
 
-	dead.lane = b->ops[op].partition;
-	dead.lane_position = 0;
+	dead.side = b->ops[op].partition;
+	dead.side_position = 0;
 	qc_effect_put(w, QC_EFFECT_DEAD, &dead, 0);
 	plan->deads[plan->ndeads++] = (QcPlanDead)
 	{
@@ -350,10 +350,10 @@ put_delay(Builder *b, uint32_t n, QcWriter *w)
 	QcDelay		delay = op->delay;
 	size_t		at = 0;
 
-	delay.lane = op->partition;
+	delay.side = op->partition;
 	delay.first = 0;
 
-	/* body: lane, first */
+	/* body: side queue, first */
 	plan->deads[plan->ndeads++] = (QcPlanDead)
 	{
 		w->len + QC_EFFECT_HEAD_SIZE + 8, b->op_append[n], b->op_index[n]
@@ -446,11 +446,11 @@ count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 			break;
 		case QC_EFFECT_DEAD:
 			needs->nitems++;
-			needs->nlane_items += effect->u.dead.lane != 0;
+			needs->nside_items += effect->u.dead.side != 0;
 			break;
 		case QC_EFFECT_DELAY:
 			needs->nitems++;
-			needs->nlane_items += effect->nitems;
+			needs->nside_items += effect->nitems;
 			needs->ntimers += effect->nitems;
 			break;
 		case QC_EFFECT_RECEIPT:
@@ -514,7 +514,7 @@ plan_needs(QcPlan *plan)
 
 		count_needs(&plan->needs, effect);
 		plan->grows = plan->grows || effect->kind == QC_EFFECT_QUEUE_CREATE ||
-			(effect->kind == QC_EFFECT_PARTITION_CREATE && effect->u.partition_create.lane != QC_LANE_DEAD);
+			(effect->kind == QC_EFFECT_PARTITION_CREATE && effect->u.partition_create.side != QC_SIDE_DEAD);
 		plan->ordered = plan->ordered ||
 			(plan->xid != 0 && (effect->kind == QC_EFFECT_QUEUE_ALTER ||
 								effect->kind == QC_EFFECT_GROUP_CREATE ||

@@ -6,10 +6,10 @@
  *						compresses, encodes the entry with positions still zero
  *	 2. qc_plan_credit	state lock: promises log space and state objects; what is lacking is named, and
  *						the caller makes room without the lock and tries again
- *	 3. qc_plan_reserve	state lock, once qc_plan_has_room: seq, positions, places; applies the effects.
+ *	 3. qc_plan_sequence	state lock, once qc_plan_has_room: seq, positions, places; applies the effects.
  *						Cannot fail.
  *	 4. qc_plan_fill	no lock: copies into the ring, seals checksums.  Cannot fail.
- *	 5. flush (ring.h), then qc_open_settle (qc_open.h)
+ *	 5. flush (ring.h), then qc_settle (qc_open.h)
  *
  * The simulator and the PostgreSQL shell use exactly these steps.
  */
@@ -31,8 +31,8 @@ typedef void *(*QcAlloc) (void *context, size_t size);
 typedef enum QcOpKind
 {
 	QC_OP_PUSH,					/* frames into a partition */
-	QC_OP_DELAY,				/* frames into a delay lane, for a partition later */
-	QC_OP_DEAD,					/* a push into a dead lane that ends a leased position */
+	QC_OP_DELAY,				/* frames into a delay side queue, for a partition later */
+	QC_OP_DEAD,					/* a push into a dead side queue that ends a leased position */
 	QC_OP_EFFECT				/* any other effect, encoded already */
 } QcOpKind;
 
@@ -48,8 +48,8 @@ typedef struct QcOp
 	const uint8_t *hashes;		/* count x 16 bytes */
 	int			level;			/* zstd, 0 = off */
 	bool		moved;			/* PUSH: the queue has the messages already, elsewhere */
-	QcDead		dead;			/* DEAD: lane and lane_position are filled in here */
-	QcDelay		delay;			/* DELAY: lane and first are filled in here */
+	QcDead		dead;			/* DEAD: side queue and side_position are filled in here */
+	QcDelay		delay;			/* DELAY: side queue and first are filled in here */
 	const uint8_t *effect;		/* EFFECT: one encoded effect */
 	size_t		effect_len;
 } QcOp;
@@ -77,7 +77,7 @@ typedef struct QcPlanAppend
 	uint64_t	first;			/* set by the reservation */
 } QcPlanAppend;
 
-/* A dead or delay effect whose lane position is known only at the reservation. */
+/* A dead or delay effect whose side queue position is known only at the reservation. */
 typedef struct QcPlanDead
 {
 	size_t		position_at;	/* where that position stands in the payload */
@@ -91,7 +91,7 @@ typedef struct QcPlanNeeds
 	uint32_t	nindex;
 	uint32_t	npending;
 	uint32_t	nitems;			/* open items */
-	uint32_t	nlane_items;
+	uint32_t	nside_items;
 	uint32_t	ntimers;		/* of delayed messages */
 	uint32_t	nqueues;		/* queue_create effects (queue, default partition, group, names
 								 * ...) */
@@ -102,7 +102,7 @@ typedef struct QcPlanNeeds
 	uint32_t	nspare;			/* ... cursors for others' pushes, whose credit is older than a new
 								 * group */
 	uint32_t	nsought;		/* cursors of partitions that are sought */
-	uint32_t	nslots;			/* deliver */
+	uint32_t	nflights;			/* deliver */
 	uint32_t	nleases;
 	uint32_t	nalters;
 	uint32_t	ngrants;
@@ -119,7 +119,7 @@ typedef struct QcPlan
 	bool		ordered;		/* its decision must be logged in the hold of the lock that settles
 								 * it */
 	bool		grows;			/* brings new messages, queues or partitions (other than dead
-								 * lanes): what a full disk refuses */
+								 * side queues): what a full disk refuses */
 	uint32_t	pid;			/* of the backend, for views */
 	uint32_t	owner;			/* deliver: as QcApply.owner */
 
@@ -170,7 +170,7 @@ typedef struct QcPlan
 	uint64_t	seq;
 	uint64_t	epoch;
 	int64_t		created_at;
-	QcRef		open;			/* 0 when immediate */
+	QcRef		unsettled;			/* 0 when immediate */
 	QcRingEntry *entry;
 } QcPlan;
 
@@ -240,7 +240,7 @@ extern bool qc_plan_has_room(const QcRing *ring, const QcPlan *plan);
  * Reserve and apply.  now: wall clock, microseconds; monotonic: for deadlines.  State lock; room in the ring;
  * credit held, which it uses up.
  */
-extern void qc_plan_reserve(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
+extern void qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 							int64_t now, int64_t monotonic);
 
 /*

@@ -95,7 +95,7 @@ sequence_take_positions(QcState *st, QcPlan *plan)
 
 		assert(effect->kind == QC_EFFECT_DEAD || effect->kind == QC_EFFECT_DELAY);
 		if (effect->kind == QC_EFFECT_DEAD)
-			effect->u.dead.lane_position = position;
+			effect->u.dead.side_position = position;
 		else
 			effect->u.delay.first = position;
 		qc_store_u64(plan->payload + dead->position_at, position);
@@ -151,7 +151,7 @@ sequence_apply(QcState *st, const QcPlan *plan, const QcApply *apply)
 }
 
 void
-qc_plan_reserve(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, int64_t now,
+qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, int64_t now,
 				int64_t monotonic)
 {
 	QcApply		apply = {.seq = st->seq + 1, .xid = plan->xid, .monotonic = monotonic,
@@ -166,12 +166,12 @@ qc_plan_reserve(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, 
 	before = qc_credit_use(st, plan);
 	sequence_take_positions(st, plan);
 	(void) qc_apply_begin(st, &apply);
-	plan->open = apply.open;
-	if (plan->open != 0)
-		QC_AT(st, QcOpen, plan->open)->carried = (plan->flags & QC_ENTRY_CARRIED) != 0;
+	plan->unsettled = apply.unsettled;
+	if (plan->unsettled != 0)
+		QC_AT(st, QcUnsettled, plan->unsettled)->carried = (plan->flags & QC_ENTRY_CARRIED) != 0;
 	sequence_apply(st, plan, &apply);
 	for (uint32_t i = 0; i < plan->ndedups; i++)
-		qc_dedup_reserved(st, QC_AT(st, QcOpen, plan->open), plan->dedups[i], plan->created_at);
+		qc_dedup_sequenced(st, QC_AT(st, QcUnsettled, plan->unsettled), plan->dedups[i], plan->created_at);
 
 	plan->entry = qc_ring_take(ring, plan->ring_need, plan->seq, plan->nparts);
 	placer.parts = qc_ring_parts(plan->entry);

@@ -15,63 +15,63 @@
 #include "core/state/range.h"
 #include "core/state/timer.h"
 
-#define OF_LEASE	offsetof(QcSlot, of_lease)
+#define OF_LEASE	offsetof(QcFlight, of_lease)
 
-QcSlot *
-qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt, bool promised)
+QcFlight *
+qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt, bool credited)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	bool		ordered = qc_partition_ordered(st, partition);
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 
 	if (position >= cursor->fetch)
 	{
-		slot = qc_slot_make(st, cursor, position, promised);
-		if (slot == NULL)
+		flight = qc_flight_make(st, cursor, position, credited);
+		if (flight == NULL)
 			return NULL;
-		slot->hint = cursor->hint;
-		slot->state = QC_SLOT_LEASED;
+		flight->hint = cursor->hint;
+		flight->state = QC_FLIGHT_LEASED;
 		cursor->fetch = qc_skip_aborted(st, partition, position + 1);
 	}
 	else
 	{
-		if (promised)
-			qc_mem_unreserve(&st->mem, QC_CLASS_SLOT, 1);
-		slot = ordered ? NULL : QC_AT(st, QcSlot, cursor->retry.head);
-		if (slot == NULL || slot->position != position)
-			slot = qc_cursor_slot(st, cursor, position);
-		if (slot == NULL || slot->lease != 0)
+		if (credited)
+			qc_mem_uncredit(&st->mem, QC_CLASS_FLIGHT, 1);
+		flight = ordered ? NULL : QC_AT(st, QcFlight, cursor->retry.head);
+		if (flight == NULL || flight->position != position)
+			flight = qc_cursor_flight(st, cursor, position);
+		if (flight == NULL || flight->lease != 0)
 			return NULL;
 		/* Only a replay, on a later clock or with another retry_limit, finds it not due. */
-		if (slot->state == QC_SLOT_WAITING)
+		if (flight->state == QC_FLIGHT_WAITING)
 		{
-			qc_timer_disarm(st, &slot->timer);
-			qc_slot_due(st, slot);
+			qc_timer_disarm(st, &flight->timer);
+			qc_flight_due(st, flight);
 		}
-		if (slot->state == QC_SLOT_DYING)
-			qc_slot_revive(st, slot);
+		if (flight->state == QC_FLIGHT_EXHAUSTED)
+			qc_flight_revive(st, flight);
 		if (!ordered)
-			qc_list_remove(st, &cursor->retry, QC_REF(st, slot), OF_LEASE);
+			qc_list_remove(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
 	}
-	if (slot->state == QC_SLOT_RETRY || position < partition->stable)
+	if (flight->state == QC_FLIGHT_RETRY || position < partition->stable)
 	{
 		/* A retry slot is counted wherever it stands; a fresh one once it is visible. */
 		assert(cursor->nready > 0);
 		qc_cursor_add_ready(st, cursor, -1);
 	}
-	slot->state = QC_SLOT_LEASED;
-	slot->attempt = attempt;
-	slot->expires_at = 0;
+	flight->state = QC_FLIGHT_LEASED;
+	flight->attempt = attempt;
+	flight->expires_at = 0;
 	qc_cursor_leased(st, cursor, 1);
 	qc_dirty_cursor(st, cursor);
-	return slot;
+	return flight;
 }
 
 /* The slot has just left its lease: undo the counts of qc_cursor_take. */
 static void
-unlease(QcState *st, QcCursor *cursor, QcSlot *slot)
+unlease(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
-	if (slot->state == QC_SLOT_LEASED)
+	if (flight->state == QC_FLIGHT_LEASED)
 		qc_cursor_leased(st, cursor, -1);
 }
 
@@ -97,85 +97,85 @@ delay_by_rule(const QcQueue *queue, uint32_t attempt)
 
 /* Charge the slot with the delivery that has failed, or not (QcCharge); returns how long it waits. */
 static int64_t
-charge(const QcQueue *queue, QcSlot *slot, const QcReturn *how)
+charge(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
 {
 	int64_t		delay = how->delay_us;
 	bool		spares = how->charge == QC_CHARGE_SPARES ||
-		(how->batch && qc_queue_exhausted(queue, slot->attempt));
+		(how->batch && qc_queue_exhausted(queue, flight->attempt));
 
-	if (how->charge == QC_CHARGE_NOT || (spares && slot->spared < QC_SPARED_MAX))
+	if (how->charge == QC_CHARGE_NOT || (spares && flight->spared < QC_SPARED_MAX))
 	{
 		if (how->charge == QC_CHARGE_SPARES && delay == (int64_t) QC_DELAY_RULE)
 			delay = 0;
 		if (how->charge != QC_CHARGE_NOT)
-			slot->spared++;
-		slot->attempt -= slot->attempt > 0;
+			flight->spared++;
+		flight->attempt -= flight->attempt > 0;
 	}
-	return delay == (int64_t) QC_DELAY_RULE ? delay_by_rule(queue, slot->attempt) : delay;
+	return delay == (int64_t) QC_DELAY_RULE ? delay_by_rule(queue, flight->attempt) : delay;
 }
 
 void
-qc_cursor_put_back(QcState *st, QcCursor *cursor, QcSlot *slot, const QcReturn *how, bool charged)
+qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcReturn *how, bool charged)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, QC_AT(st, QcPartition, cursor->partition)->queue);
 	int64_t		delay = 0;
 
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
-	unlease(st, cursor, slot);
-	slot->lease = 0;
-	slot->cause = how->cause;
+	unlease(st, cursor, flight);
+	flight->lease = 0;
+	flight->cause = how->cause;
 	if (how->batch)
-		slot->alone = 1;
+		flight->alone = 1;
 	if (charged)
-		delay = charge(queue, slot, how);
+		delay = charge(queue, flight, how);
 	else
-		slot->attempt -= slot->attempt > 0;
+		flight->attempt -= flight->attempt > 0;
 
 	/* A message must not hold up its partition beyond its time to live. */
-	if (slot->expires_at != 0 && delay > slot->expires_at - how->now)
-		delay = slot->expires_at - how->now;
-	slot->state = QC_SLOT_WAITING;
-	slot->due = how->now + delay;
+	if (flight->expires_at != 0 && delay > flight->expires_at - how->now)
+		delay = flight->expires_at - how->now;
+	flight->state = QC_FLIGHT_WAITING;
+	flight->due = how->now + delay;
 	cursor->nwaiting++;
 	QC_AT(st, QcGroup, cursor->group)->nwaiting++;
 	qc_dirty_cursor(st, cursor);
-	if (charged && qc_queue_exhausted(queue, slot->attempt))
+	if (charged && qc_queue_exhausted(queue, flight->attempt))
 	{
-		slot->state = QC_SLOT_DYING;
-		qc_slot_list_dying(st, slot);
+		flight->state = QC_FLIGHT_EXHAUSTED;
+		qc_flight_list_exhausted(st, flight);
 	}
 
 	/* No memory for a timer: rather too early than never. */
 	else if (delay <= 0 ||
-			 !qc_timer_arm_slot(st, slot, how->monotonic + delay, how->monotonic, false))
-		qc_slot_due(st, slot);
+			 !qc_timer_arm_flight(st, flight, how->monotonic + delay, how->monotonic, false))
+		qc_flight_due(st, flight);
 }
 
 bool
-qc_slot_defer(QcState *st, QcSlot *slot, int64_t delay_us, int64_t monotonic)
+qc_flight_defer(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monotonic)
 {
-	assert(slot->state == QC_SLOT_DYING && slot->timer == 0);
-	qc_list_remove(st, &st->dying, QC_REF(st, slot), OF_LEASE);
+	assert(flight->state == QC_FLIGHT_EXHAUSTED && flight->timer == 0);
+	qc_list_remove(st, &st->exhausted, QC_REF(st, flight), OF_LEASE);
 
-	if (qc_timer_arm_slot(st, slot, monotonic + delay_us, monotonic, false))
+	if (qc_timer_arm_flight(st, flight, monotonic + delay_us, monotonic, false))
 		return true;
-	qc_list_append(st, &st->dying, QC_REF(st, slot), OF_LEASE);
+	qc_list_append(st, &st->exhausted, QC_REF(st, flight), OF_LEASE);
 	return false;
 }
 
 void
-qc_slot_revive(QcState *st, QcSlot *slot)
+qc_flight_revive(QcState *st, QcFlight *flight)
 {
-	assert(slot->state == QC_SLOT_DYING);
-	qc_slot_unlist_dying(st, slot);
-	slot->state = QC_SLOT_WAITING;
-	qc_slot_due(st, slot);
+	assert(flight->state == QC_FLIGHT_EXHAUSTED);
+	qc_flight_unlist_exhausted(st, flight);
+	flight->state = QC_FLIGHT_WAITING;
+	qc_flight_due(st, flight);
 }
 
 void
-qc_slot_due(QcState *st, QcSlot *slot)
+qc_flight_due(QcState *st, QcFlight *flight)
 {
-	QcCursor   *cursor = QC_AT(st, QcCursor, slot->cursor);
+	QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 
@@ -185,47 +185,47 @@ qc_slot_due(QcState *st, QcSlot *slot)
 		qc_partition_touch(st, partition);
 		return;
 	}
-	if (slot->state == QC_SLOT_DYING)
+	if (flight->state == QC_FLIGHT_EXHAUSTED)
 	{
-		qc_slot_list_dying(st, slot);
+		qc_flight_list_exhausted(st, flight);
 		return;
 	}
-	assert(slot->state == QC_SLOT_WAITING && cursor->nwaiting > 0 && group->nwaiting > 0);
+	assert(flight->state == QC_FLIGHT_WAITING && cursor->nwaiting > 0 && group->nwaiting > 0);
 	cursor->nwaiting--;
 	group->nwaiting--;
-	slot->state = QC_SLOT_RETRY;
+	flight->state = QC_FLIGHT_RETRY;
 	if (!qc_partition_ordered(st, partition))
-		qc_list_append(st, &cursor->retry, QC_REF(st, slot), OF_LEASE);
+		qc_list_append(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
 	qc_cursor_add_ready(st, cursor, 1);
 	qc_dirty_cursor(st, cursor);
 	qc_cursor_refresh(st, cursor);
 }
 
 void
-qc_cursor_finish(QcState *st, QcCursor *cursor, QcSlot *slot)
+qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
-	QcRef		ref = QC_REF(st, slot);
+	QcRef		ref = QC_REF(st, flight);
 
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
-	qc_volume_done(st, cursor, slot);
-	unlease(st, cursor, slot);
-	if (slot->state == QC_SLOT_WAITING || slot->state == QC_SLOT_DYING)
+	qc_volume_done(st, cursor, flight);
+	unlease(st, cursor, flight);
+	if (flight->state == QC_FLIGHT_WAITING || flight->state == QC_FLIGHT_EXHAUSTED)
 	{
 		cursor->nwaiting--;
 		group->nwaiting--;
 	}
-	if (slot->state == QC_SLOT_DYING)
-		qc_slot_unlist_dying(st, slot);
-	if (slot->state == QC_SLOT_RETRY)
+	if (flight->state == QC_FLIGHT_EXHAUSTED)
+		qc_flight_unlist_exhausted(st, flight);
+	if (flight->state == QC_FLIGHT_RETRY)
 	{
 		if (!qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
 			qc_list_remove(st, &cursor->retry, ref, OF_LEASE);
 		if (group->nready > 0)
 			qc_cursor_add_ready(st, cursor, -1);
 	}
-	if (slot->position < QC_AT(st, QcPartition, cursor->partition)->start)
-		qc_log_died(st, QC_AT(st, QcQueue, QC_AT(st, QcPartition, cursor->partition)->queue));
-	qc_slot_free(st, cursor, slot);
+	if (flight->position < QC_AT(st, QcPartition, cursor->partition)->start)
+		qc_log_note_removal(st, QC_AT(st, QcQueue, QC_AT(st, QcPartition, cursor->partition)->queue));
+	qc_flight_free(st, cursor, flight);
 	qc_dirty_cursor(st, cursor);
 }

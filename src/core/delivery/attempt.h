@@ -42,34 +42,34 @@ typedef struct QcReturn
  * Give position to a lease: its retry slot is taken over, or, when position is at or above `fetch`, a new slot is
  * made and fetch moves behind it.  NULL = state memory is full (never when slots were promised).
  */
-extern QcSlot *qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt,
-							  bool promised);
+extern QcFlight *qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt,
+							  bool credited);
 
 /* Is the limit of deliveries used up for a message that has come back so often? */
 extern bool qc_queue_exhausted(const QcQueue *queue, uint32_t attempt);
 
 /*
- * Put a slot that lost its lease back, to be taken after the delay, or dying when the queue's retry_limit is used up.
+ * Put a slot that lost its lease back, to be taken after the delay, or exhausted when the queue's retry_limit is used up.
  * charged = false: whatever `how` says, this delivery does not count, and there is no delay (ordered partitions: what
  * stood behind the message that failed).
  */
-extern void qc_cursor_put_back(QcState *st, QcCursor *cursor, QcSlot *slot, const QcReturn *how,
+extern void qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcReturn *how,
 							   bool charged);
 
 /*
- * A dying slot cannot be moved now: it comes back into QcState.dying after a while.	false = no memory for that: it stays
+ * A exhausted slot cannot be moved now: it comes back into QcState.exhausted after a while.	false = no memory for that: it stays
  * there, behind all others.
  */
-extern bool qc_slot_defer(QcState *st, QcSlot *slot, int64_t delay_us, int64_t monotonic);
+extern bool qc_flight_defer(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monotonic);
 
-/* A dying slot need not die: the option has changed.  It can be taken again. */
-extern void qc_slot_revive(QcState *st, QcSlot *slot);
+/* A exhausted slot need not die: the option has changed.  It can be taken again. */
+extern void qc_flight_revive(QcState *st, QcFlight *flight);
 
 /* The time of a waiting or a deferred slot has come (called by the timer wheel). */
-extern void qc_slot_due(QcState *st, QcSlot *slot);
+extern void qc_flight_due(QcState *st, QcFlight *flight);
 
 /* The message is done: free its slot, which has no lease any more. */
-extern void qc_cursor_finish(QcState *st, QcCursor *cursor, QcSlot *slot);
+extern void qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight);
 
 /* One of its slots is leased now (1), or not any more (-1). */
 static inline void
@@ -78,10 +78,10 @@ qc_cursor_leased(QcState *st, QcCursor *cursor, int by)
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
 	assert(by > 0 || (cursor->nleased > 0 && group->nleased > 0));
-	group->nfull -= cursor->nleased >= st->max_slots;
+	group->nfull -= cursor->nleased >= st->max_leased;
 	cursor->nleased += (uint32_t) by;
 	group->nleased += (uint64_t) by;
-	group->nfull += cursor->nleased >= st->max_slots;
+	group->nfull += cursor->nleased >= st->max_leased;
 }
 
 #endif							/* QC_DELIVERY_ATTEMPT_H */

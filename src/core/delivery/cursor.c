@@ -5,7 +5,7 @@
  * Invariants:
  *	 slots are in ascending order of position, all below `fetch`, and each stands in slot_tree as well;
  *	 nleased + nwaiting <= nslots; an unordered cursor's remaining slots are exactly its retry list;
- *	 a dying slot counts as waiting and stands in QcState.dying unless it has a timer;
+ *	 a exhausted slot counts as waiting and stands in QcState.exhausted unless it has a timer;
  *	 is_ready <=> deliverable(cursor), and then the cursor is in its group's ready list;
  *	 nready counts visible messages at or above fetch plus slots in state RETRY; the group sums it over all its cursors
  *	 (nready) and over those of the ready list (noffered);
@@ -25,9 +25,9 @@
 #include "core/state/steps.h"
 
 QcRef
-qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool promised)
+qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_CURSOR, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_CURSOR, credited);
 	QcCursor   *cursor = QC_AT(st, QcCursor, ref);
 
 	if (cursor == NULL)
@@ -42,16 +42,16 @@ qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool promi
 
 /* End whatever holds this slot. */
 static void
-drop_slot(QcState *st, QcCursor *cursor, QcSlot *slot)
+drop_flight(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
-	QcLease    *lease = QC_AT(st, QcLease, slot->lease);
+	QcLease    *lease = QC_AT(st, QcLease, flight->lease);
 
 	if (lease == NULL)
 	{
-		qc_cursor_finish(st, cursor, slot);
+		qc_cursor_finish(st, cursor, flight);
 		return;
 	}
-	qc_lease_drop(st, lease, slot);
+	qc_lease_drop(st, lease, flight);
 	(void) qc_lease_end_if_empty(st, lease);
 }
 
@@ -59,9 +59,9 @@ bool
 qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget)
 {
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
-	for (; cursor->slots.head != 0 && *budget > 0; (*budget)--)
-		drop_slot(st, cursor, QC_AT(st, QcSlot, cursor->slots.head));
-	return cursor->slots.head == 0;
+	for (; cursor->flights.head != 0 && *budget > 0; (*budget)--)
+		drop_flight(st, cursor, QC_AT(st, QcFlight, cursor->flights.head));
+	return cursor->flights.head == 0;
 }
 
 void
@@ -70,10 +70,10 @@ qc_cursor_free(QcState *st, QcCursor *cursor)
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 
-	assert(cursor->slots.head == 0);
+	assert(cursor->flights.head == 0);
 	qc_cursor_unlist(st, cursor);
 	cursor->fetch = partition->id;
-	cursor->nslots = (uint32_t) group->id;
+	cursor->nflights = (uint32_t) group->id;
 	qc_free_row(st, QC_CLASS_CURSOR, QC_REF(st, cursor), &cursor->dirty);
 }
 
@@ -82,32 +82,32 @@ qc_cursor_clear(QcState *st, QcCursor *cursor)
 {
 	QcRef		ref;
 
-	while ((ref = cursor->slots.head) != 0)
+	while ((ref = cursor->flights.head) != 0)
 	{
-		QcSlot	   *slot = QC_AT(st, QcSlot, ref);
-		QcLease    *lease = QC_AT(st, QcLease, slot->lease);
+		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcLease    *lease = QC_AT(st, QcLease, flight->lease);
 
 		if (lease != NULL)
-			qc_lease_drop(st, lease, slot);
+			qc_lease_drop(st, lease, flight);
 		else
-			qc_cursor_finish(st, cursor, slot);
+			qc_cursor_finish(st, cursor, flight);
 	}
 }
 
 void
 qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 {
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
-	slot = qc_cursor_seek(st, cursor, first);
-	while (slot != NULL && slot->position < first + count)
+	flight = qc_cursor_seek(st, cursor, first);
+	while (flight != NULL && flight->position < first + count)
 	{
-		QcSlot	   *next = QC_AT(st, QcSlot, slot->of_cursor.next);
+		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
-		drop_slot(st, cursor, slot);
-		slot = next;
+		drop_flight(st, cursor, flight);
+		flight = next;
 	}
 }
 
@@ -123,21 +123,21 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 	/* What the lost delivery skipped was in other consumers' hands: it can be taken again. */
 	while (cursor->fetch < first)
 	{
-		QcSlot	   *slot = qc_slot_make(st, cursor, cursor->fetch, false);
+		QcFlight	   *flight = qc_flight_make(st, cursor, cursor->fetch, false);
 
-		if (slot == NULL)
+		if (flight == NULL)
 			return false;
 		if (cursor->fetch < partition->stable && group->nready > 0)
 			qc_cursor_add_ready(st, cursor, -1);
 		cursor->fetch = qc_skip_aborted(st, partition, cursor->fetch + 1);
-		slot->state = QC_SLOT_WAITING;
+		flight->state = QC_FLIGHT_WAITING;
 		cursor->nwaiting++;
 		group->nwaiting++;
-		qc_slot_due(st, slot);
+		qc_flight_due(st, flight);
 	}
 	for (uint64_t p = first; p < end; p++)
 	{
-		QcSlot	   *slot;
+		QcFlight	   *flight;
 
 		if (p >= cursor->fetch)
 		{
@@ -146,9 +146,9 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 			cursor->fetch = qc_skip_aborted(st, partition, p + 1);
 			continue;
 		}
-		slot = qc_cursor_slot(st, cursor, p);
-		if (slot != NULL)
-			drop_slot(st, cursor, slot);
+		flight = qc_cursor_flight(st, cursor, p);
+		if (flight != NULL)
+			drop_flight(st, cursor, flight);
 	}
 	qc_dirty_cursor(st, cursor);
 	qc_cursor_refresh(st, cursor);
@@ -158,14 +158,14 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 void
 qc_cursor_dead(QcState *st, QcCursor *cursor, uint64_t position)
 {
-	QcSlot	   *slot = QC_AT(st, QcSlot, st->dying.head);
+	QcFlight	   *flight = QC_AT(st, QcFlight, st->exhausted.head);
 
 	/* They are moved from the head of the list on: mostly no search is needed. */
-	if (slot == NULL || slot->position != position || slot->cursor != QC_REF(st, cursor))
+	if (flight == NULL || flight->position != position || flight->cursor != QC_REF(st, cursor))
 	{
 		(void) qc_cursor_done(st, cursor, position, 1);
 		return;
 	}
-	qc_cursor_finish(st, cursor, slot);
+	qc_cursor_finish(st, cursor, flight);
 	qc_cursor_refresh(st, cursor);
 }

@@ -13,7 +13,7 @@
 extern void qc_cursor_dead(QcState *st, QcCursor *cursor, uint64_t position);
 
 /* A new cursor of (partition, group) at the partition's first position; 0 = full. */
-extern QcRef qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool promised);
+extern QcRef qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool credited);
 
 /* Free all slots, end leases of them without an answer; a lease that holds nothing more stays until its time is over. */
 extern void qc_cursor_clear(QcState *st, QcCursor *cursor);

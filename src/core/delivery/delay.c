@@ -6,41 +6,41 @@
 
 #include <assert.h>
 
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/state/timer.h"
 
 #define CLOCK_STEP_US INT64_C(250000)	/* the clocks may drift apart by this much */
 
 QcPartition *
-qc_delay_lane(QcState *st, const QcQueue *queue)
+qc_delay_side(QcState *st, const QcQueue *queue)
 {
 	return queue->delay_partition == 0 ? NULL : qc_partition_by_id(st, queue->delay_partition);
 }
 
 QcStatus
-qc_delay_add(QcState *st, const QcEffect *effect, bool promised, QcError *err)
+qc_delay_add(QcState *st, const QcEffect *effect, bool credited, QcError *err)
 {
 	const QcDelay *delay = &effect->u.delay;
-	QcPartition *lane = qc_partition_by_id(st, delay->lane);
+	QcPartition *side = qc_partition_by_id(st, delay->side);
 
-	for (uint32_t i = 0; lane != NULL && i < effect->nitems; i++)
+	for (uint32_t i = 0; side != NULL && i < effect->nitems; i++)
 	{
-		QcLaneItem *item = qc_lane_add(st, lane, delay->first + i, promised);
+		QcSideItem *item = qc_side_add(st, side, delay->first + i, credited);
 		QcDelayItem fields;
 
-		if (item == NULL || !qc_timer_take(st, item, promised))
+		if (item == NULL || !qc_timer_take(st, item, credited))
 			return qc_error_set(err, QC_FULL, "state memory is full");
 		qc_effect_item(effect, i, &fields);
-		qc_lane_aim(st, item, delay->partition);
+		qc_side_aim(st, item, delay->partition);
 		item->origin = (uint64_t) delay->due;
-		qc_lane_set_hash(st, item, fields.hash);
+		qc_side_set_hash(st, item, fields.hash);
 	}
 	return QC_OK;
 }
 
 /* Let the timer run; a due time in the past is one of now. */
 static void
-arm(QcState *st, QcLaneItem *item, int64_t monotonic)
+arm(QcState *st, QcSideItem *item, int64_t monotonic)
 {
 	int64_t		due = (int64_t) item->origin;
 	int64_t		when = due > INT64_MAX / 2 ? INT64_MAX / 2 : due - st->wall_offset;
@@ -49,62 +49,62 @@ arm(QcState *st, QcLaneItem *item, int64_t monotonic)
 }
 
 void
-qc_delay_settle(QcState *st, QcPartition *lane, uint64_t first, uint32_t count, bool committed,
+qc_delay_settle(QcState *st, QcPartition *side, uint64_t first, uint32_t count, bool committed,
 				int64_t monotonic)
 {
 	for (uint32_t i = 0; i < count; i++)
 	{
-		QcLaneItem *item = qc_lane_find(st, lane, first + i);
-		bool		live = item != NULL && item->state == QC_LANE_ITEM_OPEN && committed;
+		QcSideItem *item = qc_side_find(st, side, first + i);
+		bool		live = item != NULL && item->state == QC_SIDE_ITEM_UNSETTLED && committed;
 
 		if (item != NULL)
-			qc_lane_settle(st, item, committed);
+			qc_side_settle(st, item, committed);
 		if (live)
 			arm(st, item, monotonic);
 	}
 }
 
-static QcLaneItem *
-find(QcState *st, uint64_t lane_id, uint64_t position)
+static QcSideItem *
+find(QcState *st, uint64_t side_id, uint64_t position)
 {
-	QcPartition *lane = qc_partition_by_id(st, lane_id);
+	QcPartition *side = qc_partition_by_id(st, side_id);
 
-	return lane == NULL ? NULL : qc_lane_find(st, lane, position);
+	return side == NULL ? NULL : qc_side_find(st, side, position);
 }
 
 void
-qc_delay_remove(QcState *st, uint64_t lane, uint64_t position)
+qc_delay_remove(QcState *st, uint64_t side, uint64_t position)
 {
-	QcLaneItem *item = find(st, lane, position);
+	QcSideItem *item = find(st, side, position);
 
 	if (item != NULL)
-		qc_lane_remove(st, item);
+		qc_side_remove(st, item);
 }
 
 bool
-qc_delay_waits(QcState *st, uint64_t lane, uint64_t position)
+qc_delay_waits(QcState *st, uint64_t side, uint64_t position)
 {
-	QcLaneItem *item = find(st, lane, position);
+	QcSideItem *item = find(st, side, position);
 
-	return item != NULL && item->state == QC_LANE_ITEM_LIVE;
+	return item != NULL && item->state == QC_SIDE_ITEM_LIVE;
 }
 
 bool
-qc_delay_loaded(QcState *st, QcPartition *lane, int64_t monotonic)
+qc_delay_loaded(QcState *st, QcPartition *side, int64_t monotonic)
 {
-	for (QcLaneItem *item = QC_AT(st, QcLaneItem, lane->items.head); item != NULL;
-		 item = QC_AT(st, QcLaneItem, item->of_lane.next))
+	for (QcSideItem *item = QC_AT(st, QcSideItem, side->items.head); item != NULL;
+		 item = QC_AT(st, QcSideItem, item->of_side.next))
 	{
 		if (!qc_timer_take(st, item, false))
 			return false;
-		if (item->state == QC_LANE_ITEM_LIVE)
+		if (item->state == QC_SIDE_ITEM_LIVE)
 			arm(st, item, monotonic);
 	}
 	return true;
 }
 
 void
-qc_delay_due(QcState *st, QcLaneItem *item, int64_t monotonic)
+qc_delay_due(QcState *st, QcSideItem *item, int64_t monotonic)
 {
 	/* The wall clock was set back, and that has not been noticed yet. */
 	if ((int64_t) item->origin - st->wall_offset > monotonic)
@@ -121,29 +121,29 @@ qc_delay_next(QcState *st, QcDelayed *delayed, uint32_t max)
 	for (QcTimer *timer = QC_AT(st, QcTimer, st->due.head); timer != NULL && n < max;
 		 timer = QC_AT(st, QcTimer, timer->link.next))
 	{
-		const QcLaneItem *item = QC_AT(st, QcLaneItem, timer->target);
-		QcPartition *lane = QC_AT(st, QcPartition, item->lane);
-		const QcQueue *queue = QC_AT(st, QcQueue, lane->queue);
+		const QcSideItem *item = QC_AT(st, QcSideItem, timer->target);
+		QcPartition *side = QC_AT(st, QcPartition, item->side);
+		const QcQueue *queue = QC_AT(st, QcQueue, side->queue);
 		QcRef		hint = 0;
 
 		delayed[n].queue = queue->id;
-		delayed[n].lane = lane->id;
+		delayed[n].side = side->id;
 		delayed[n].position = item->position;
 		delayed[n].target = item->target;
 		delayed[n].due = (int64_t) item->origin;
 		delayed[n].location.log = queue->log_id;
-		(void) qc_index_find(st, lane, item->position, &hint, &delayed[n].location);
+		(void) qc_index_find(st, side, item->position, &hint, &delayed[n].location);
 		n++;
 	}
 	return n;
 }
 
 void
-qc_delay_put_off(QcState *st, uint64_t lane, uint64_t position, int64_t when, int64_t monotonic)
+qc_delay_put_off(QcState *st, uint64_t side, uint64_t position, int64_t when, int64_t monotonic)
 {
-	QcLaneItem *item = find(st, lane, position);
+	QcSideItem *item = find(st, side, position);
 
-	if (item != NULL && item->state == QC_LANE_ITEM_LIVE)
+	if (item != NULL && item->state == QC_SIDE_ITEM_LIVE)
 		qc_timer_arm_item(st, item, when, monotonic);
 }
 
@@ -155,13 +155,13 @@ qc_delay_any(const QcState *st)
 
 /* Arm timers of a queue anew, from the last item on; false = the budget was not enough. */
 static bool
-arm_anew(QcState *st, QcPartition *lane, int64_t monotonic, uint32_t *budget)
+arm_anew(QcState *st, QcPartition *side, int64_t monotonic, uint32_t *budget)
 {
-	QcLaneItem *item = qc_lane_find(st, lane, st->clock_position);
+	QcSideItem *item = qc_side_find(st, side, st->clock_position);
 
 	if (item == NULL)
-		item = qc_lane_seek(st, lane, st->clock_position, 0);
-	for (; item != NULL; item = QC_AT(st, QcLaneItem, item->of_lane.next))
+		item = qc_side_seek(st, side, st->clock_position, 0);
+	for (; item != NULL; item = QC_AT(st, QcSideItem, item->of_side.next))
 	{
 		if (*budget == 0)
 		{
@@ -169,7 +169,7 @@ arm_anew(QcState *st, QcPartition *lane, int64_t monotonic, uint32_t *budget)
 			return false;
 		}
 		(*budget)--;
-		if (item->state == QC_LANE_ITEM_LIVE && qc_timer_waits(st, item))
+		if (item->state == QC_SIDE_ITEM_LIVE && qc_timer_waits(st, item))
 			arm(st, item, monotonic);
 	}
 	st->clock_position = 0;
@@ -192,9 +192,9 @@ qc_delay_clock(QcState *st, int64_t now, int64_t monotonic, uint32_t budget)
 	}
 	while (queue != NULL)
 	{
-		QcPartition *lane = qc_delay_lane(st, queue);
+		QcPartition *side = qc_delay_side(st, queue);
 
-		if (budget == 0 || (lane != NULL && !arm_anew(st, lane, monotonic, &budget)))
+		if (budget == 0 || (side != NULL && !arm_anew(st, side, monotonic, &budget)))
 		{
 			st->clock_queue = queue->id;
 			return true;

@@ -35,8 +35,8 @@ qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
 
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return false;
-	if (partition->lane != QC_LANE_NONE)
-		return partition->lane == QC_LANE_DELAY && qc_delay_waits(st, partition_id, position);
+	if (partition->side != QC_SIDE_NONE)
+		return partition->side == QC_SIDE_DELAY && qc_delay_waits(st, partition_id, position);
 	qc_partition_touch(st, partition);
 	visible = position >= partition->start && position < partition->stable &&
 		qc_skip_aborted(st, partition, position) == position;
@@ -45,13 +45,13 @@ qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
 		 group = QC_AT(st, QcGroup, group->next))
 	{
 		const QcCursor *cursor = qc_cursor_of(st, partition, group);
-		const QcSlot *slot = cursor == NULL ? NULL : qc_cursor_slot(st, cursor, position);
+		const QcFlight *flight = cursor == NULL ? NULL : qc_cursor_flight(st, cursor, position);
 
 		if (group->state != QC_GROUP_LIVE)
 			continue;
-		if (slot != NULL && slot->state == QC_SLOT_LEASED)
+		if (flight != NULL && flight->state == QC_FLIGHT_LEASED)
 			return false;
-		if (slot != NULL || (visible && discard_is_ahead(group, partition, cursor, position)))
+		if (flight != NULL || (visible && discard_is_ahead(group, partition, cursor, position)))
 			wanted = true;
 	}
 	return wanted;
@@ -59,28 +59,28 @@ qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
 
 /* A replay may not know the partition any more, because a later entry has dropped it. */
 QcStatus
-qc_discard_cancel(QcState *st, const QcCancel *cancel, bool promised, QcError *err)
+qc_discard_cancel(QcState *st, const QcCancel *cancel, bool credited, QcError *err)
 {
-	QcPartition *partition = qc_partition_by_id(st, cancel->lane);
+	QcPartition *partition = qc_partition_by_id(st, cancel->side);
 
-	if (partition == NULL || partition->lane != QC_LANE_NONE)
-		qc_delay_remove(st, cancel->lane, cancel->position);
+	if (partition == NULL || partition->side != QC_SIDE_NONE)
+		qc_delay_remove(st, cancel->side, cancel->position);
 	else if (cancel->position >= partition->next)
 		return qc_error_set(err, QC_DAMAGED, "a message behind the end of partition %llu is cancelled",
-							(unsigned long long) cancel->lane);
+							(unsigned long long) cancel->side);
 	else if (QC_AT(st, QcQueue, partition->queue)->state != QC_QUEUE_DEAD)
-		qc_retain_undo(st, partition, cancel->position, promised);
+		qc_retain_undo(st, partition, cancel->position, credited);
 	return QC_OK;
 }
 
 /* End an expired message that has been delivered before, or is being delivered under this lease.  false = it is not ours. */
 static bool
-discard_slot(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_id)
+discard_flight(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_id)
 {
-	const QcSlot *slot = qc_cursor_slot(st, cursor, position);
-	QcLease    *lease = slot == NULL ? NULL : QC_AT(st, QcLease, slot->lease);
+	const QcFlight *flight = qc_cursor_flight(st, cursor, position);
+	QcLease    *lease = flight == NULL ? NULL : QC_AT(st, QcLease, flight->lease);
 
-	if (slot == NULL || (lease != NULL && lease->id != lease_id))
+	if (flight == NULL || (lease != NULL && lease->id != lease_id))
 		return false;
 
 	/* The consumer never sees it, so an ack of the others acknowledges the whole lease. */
@@ -115,7 +115,7 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range)
 	QcCursor   *cursor;
 	uint32_t	used;
 
-	if (queue == NULL || queue->state == QC_QUEUE_DEAD || partition->lane != QC_LANE_NONE)
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD || partition->side != QC_SIDE_NONE)
 		return;
 	group = qc_group_by_id(st, queue, expire->group);
 	cursor = group == NULL ? NULL : qc_group_cursor(st, group, partition, false, &used);
@@ -124,7 +124,7 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range)
 	for (uint64_t p = range->first; p - range->first < range->count && p < partition->next; p++)
 	{
 		if (p < cursor->fetch)
-			queue->dropped += discard_slot(st, cursor, p, expire->lease);
+			queue->dropped += discard_flight(st, cursor, p, expire->lease);
 		else if (expire->lease == 0)
 			queue->dropped += discard_fresh(st, cursor, p);
 	}

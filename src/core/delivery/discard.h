@@ -14,13 +14,13 @@
 #include "core/state/state.h"
 
 /*
- * May the message be cancelled now?  It must wait in a delay lane, or be visible in an ordinary partition, where no consumer
+ * May the message be cancelled now?  It must wait in a delay side queue, or be visible in an ordinary partition, where no consumer
  * may hold it and some group must still want it.  In a queue without groups every visible message counts as wanted.
  */
 extern bool qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position);
 
 /* Apply a cancel effect.  promised: a range object was promised.  QC_DAMAGED if the partition has no such position. */
-extern QcStatus qc_discard_cancel(QcState *st, const QcCancel *cancel, bool promised, QcError *err);
+extern QcStatus qc_discard_cancel(QcState *st, const QcCancel *cancel, bool credited, QcError *err);
 
 /*
  * Apply an expire effect, and count its messages in QcQueue.dropped.  Messages that others have taken or finished meanwhile are

@@ -22,13 +22,13 @@ fire(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired)
 
 	if (timer->kind == QC_TIMER_ITEM)
 	{
-		qc_delay_due(st, QC_AT(st, QcLaneItem, timer->target), monotonic);
+		qc_delay_due(st, QC_AT(st, QcSideItem, timer->target), monotonic);
 		return false;
 	}
-	if (timer->kind == QC_TIMER_SLOT)
+	if (timer->kind == QC_TIMER_FLIGHT)
 	{
-		QcSlot	   *slot = QC_AT(st, QcSlot, timer->target);
-		QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, slot->cursor)->partition);
+		QcFlight	   *flight = QC_AT(st, QcFlight, timer->target);
+		QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, flight->cursor)->partition);
 
 		if (qc_partition_stale(st, partition))
 		{
@@ -36,8 +36,8 @@ fire(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired)
 			qc_partition_touch(st, partition);
 			return false;
 		}
-		qc_timer_disarm(st, &slot->timer);
-		qc_slot_due(st, slot);
+		qc_timer_disarm(st, &flight->timer);
+		qc_flight_due(st, flight);
 		return false;
 	}
 	lease = QC_AT(st, QcLease, timer->target);
@@ -63,7 +63,7 @@ qc_timers_step(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *fired,
 	uint32_t	n = 0;
 
 	*fired = 0;
-	qc_claims_run(st, monotonic);
+	qc_turns_run(st, monotonic);
 	while ((timer = qc_timer_first_due(st, monotonic, budget, fired)) != NULL &&
 		   n < max && *fired < budget)
 	{

@@ -11,114 +11,114 @@
 #include "core/state/timer.h"
 #include "core/state/tree.h"
 
-#define OF_LEASE	offsetof(QcSlot, of_lease)
+#define OF_LEASE	offsetof(QcFlight, of_lease)
 
-#define OF_CURSOR	offsetof(QcSlot, of_cursor)
+#define OF_CURSOR	offsetof(QcFlight, of_cursor)
 
 static int
-compare_slots(const QcState *st, QcRef a, QcRef b)
+compare_flights(const QcState *st, QcRef a, QcRef b)
 {
-	uint64_t	x = QC_AT(st, QcSlot, a)->position;
-	uint64_t	y = QC_AT(st, QcSlot, b)->position;
+	uint64_t	x = QC_AT(st, QcFlight, a)->position;
+	uint64_t	y = QC_AT(st, QcFlight, b)->position;
 
 	return (x > y) - (x < y);
 }
 
 static bool
-slot_before(const QcState *st, QcRef slot, uint64_t position)
+flight_before(const QcState *st, QcRef flight, uint64_t position)
 {
-	return QC_AT(st, QcSlot, slot)->position < position;
+	return QC_AT(st, QcFlight, flight)->position < position;
 }
 
-static const QcTreeKind slot_tree = {offsetof(QcSlot, tree), compare_slots, slot_before};
+static const QcTreeKind flight_tree = {offsetof(QcFlight, tree), compare_flights, flight_before};
 
-QcSlot *
+QcFlight *
 qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position)
 {
-	QcSlot	   *first = QC_AT(st, QcSlot, cursor->slots.head);
+	QcFlight	   *first = QC_AT(st, QcFlight, cursor->flights.head);
 
 	/* What is answered, or delivered again, is mostly what comes first. */
 	if (first == NULL || first->position >= position)
 		return first;
-	return QC_AT(st, QcSlot, qc_tree_seek(st, &slot_tree, cursor->slot_tree, position, NULL));
+	return QC_AT(st, QcFlight, qc_tree_seek(st, &flight_tree, cursor->flight_tree, position, NULL));
 }
 
-QcSlot *
-qc_cursor_slot(QcState *st, const QcCursor *cursor, uint64_t position)
+QcFlight *
+qc_cursor_flight(QcState *st, const QcCursor *cursor, uint64_t position)
 {
-	QcSlot	   *slot = qc_cursor_seek(st, cursor, position);
+	QcFlight	   *flight = qc_cursor_seek(st, cursor, position);
 
-	return slot != NULL && slot->position == position ? slot : NULL;
+	return flight != NULL && flight->position == position ? flight : NULL;
 }
 
 void
-qc_cursor_append(QcState *st, QcCursor *cursor, QcSlot *slot)
+qc_cursor_append(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
-	QcRef		ref = QC_REF(st, slot);
+	QcRef		ref = QC_REF(st, flight);
 
-	assert(cursor->slots.tail == 0 ||
-		   QC_AT(st, QcSlot, cursor->slots.tail)->position < slot->position);
-	slot->cursor = QC_REF(st, cursor);
-	qc_list_append(st, &cursor->slots, ref, OF_CURSOR);
-	(void) qc_tree_insert(st, &slot_tree, &cursor->slot_tree, ref);
+	assert(cursor->flights.tail == 0 ||
+		   QC_AT(st, QcFlight, cursor->flights.tail)->position < flight->position);
+	flight->cursor = QC_REF(st, cursor);
+	qc_list_append(st, &cursor->flights, ref, OF_CURSOR);
+	(void) qc_tree_insert(st, &flight_tree, &cursor->flight_tree, ref);
 	qc_cursor_count(st, cursor, 1);
 }
 
-QcSlot *
-qc_slot_make(QcState *st, QcCursor *cursor, uint64_t position, bool promised)
+QcFlight *
+qc_flight_make(QcState *st, QcCursor *cursor, uint64_t position, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_SLOT, promised);
-	QcSlot	   *slot = QC_AT(st, QcSlot, ref);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_FLIGHT, credited);
+	QcFlight	   *flight = QC_AT(st, QcFlight, ref);
 
-	if (slot == NULL)
+	if (flight == NULL)
 		return NULL;
-	slot->position = position;
-	qc_cursor_append(st, cursor, slot);
-	return slot;
+	flight->position = position;
+	qc_cursor_append(st, cursor, flight);
+	return flight;
 }
 
 void
-qc_slot_free(QcState *st, QcCursor *cursor, QcSlot *slot)
+qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
-	QcRef		ref = QC_REF(st, slot);
+	QcRef		ref = QC_REF(st, flight);
 
-	qc_timer_disarm(st, &slot->timer);
-	qc_tree_remove(st, &slot_tree, &cursor->slot_tree, ref);
-	qc_list_remove(st, &cursor->slots, ref, OF_CURSOR);
+	qc_timer_disarm(st, &flight->timer);
+	qc_tree_remove(st, &flight_tree, &cursor->flight_tree, ref);
+	qc_list_remove(st, &cursor->flights, ref, OF_CURSOR);
 	qc_cursor_count(st, cursor, -1);
-	qc_mem_free(&st->mem, QC_CLASS_SLOT, ref);
+	qc_mem_free(&st->mem, QC_CLASS_FLIGHT, ref);
 }
 
 void
-qc_slot_list_dying(QcState *st, QcSlot *slot)
+qc_flight_list_exhausted(QcState *st, QcFlight *flight)
 {
-	qc_list_append(st, &st->dying, QC_REF(st, slot), OF_LEASE);
+	qc_list_append(st, &st->exhausted, QC_REF(st, flight), OF_LEASE);
 	qc_timers_call(st, INT64_MIN);
 }
 
 void
-qc_slot_unlist_dying(QcState *st, QcSlot *slot)
+qc_flight_unlist_exhausted(QcState *st, QcFlight *flight)
 {
-	if (slot->timer != 0)
-		qc_timer_disarm(st, &slot->timer);
+	if (flight->timer != 0)
+		qc_timer_disarm(st, &flight->timer);
 	else
-		qc_list_remove(st, &st->dying, QC_REF(st, slot), OF_LEASE);
+		qc_list_remove(st, &st->exhausted, QC_REF(st, flight), OF_LEASE);
 }
 
 void
 qc_cursor_drop_waiting(QcState *st, QcCursor *cursor)
 {
-	for (QcRef ref = cursor->slots.head; ref != 0 && cursor->nslots > cursor->nleased;)
+	for (QcRef ref = cursor->flights.head; ref != 0 && cursor->nflights > cursor->nleased;)
 	{
-		QcSlot	   *slot = QC_AT(st, QcSlot, ref);
-		QcRef		next = slot->of_cursor.next;
+		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcRef		next = flight->of_cursor.next;
 
 		qc_step(st);
-		if (slot->state != QC_SLOT_LEASED)
+		if (flight->state != QC_FLIGHT_LEASED)
 		{
-			if (slot->state == QC_SLOT_DYING)
-				qc_slot_unlist_dying(st, slot);
-			qc_slot_free(st, cursor, slot);
+			if (flight->state == QC_FLIGHT_EXHAUSTED)
+				qc_flight_unlist_exhausted(st, flight);
+			qc_flight_free(st, cursor, flight);
 		}
 		ref = next;
 	}

@@ -14,25 +14,25 @@
 #include "core/state/state.h"
 
 /* The first slot at or above a position, NULL = there is none. */
-extern QcSlot *qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position);
+extern QcFlight *qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position);
 
 /* The slot of a position, of any lease; NULL when it is done or not delivered. */
-extern QcSlot *qc_cursor_slot(QcState *st, const QcCursor *cursor, uint64_t position);
+extern QcFlight *qc_cursor_flight(QcState *st, const QcCursor *cursor, uint64_t position);
 
 /* Put a new slot, whose position is set, behind all others of the cursor. */
-extern void qc_cursor_append(QcState *st, QcCursor *cursor, QcSlot *slot);
+extern void qc_cursor_append(QcState *st, QcCursor *cursor, QcFlight *flight);
 
 /* Make a slot behind all others of the cursor.  Returns NULL if the state memory is full. */
-extern QcSlot *qc_slot_make(QcState *st, QcCursor *cursor, uint64_t position, bool promised);
+extern QcFlight *qc_flight_make(QcState *st, QcCursor *cursor, uint64_t position, bool credited);
 
 /* Take a slot out of its cursor and free it, with its timer. */
-extern void qc_slot_free(QcState *st, QcCursor *cursor, QcSlot *slot);
+extern void qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight);
 
 /* Queue an exhausted message for its move to the dead letters, and call the timer worker. */
-extern void qc_slot_list_dying(QcState *st, QcSlot *slot);
+extern void qc_flight_list_exhausted(QcState *st, QcFlight *flight);
 
 /* Take an exhausted message out of that queue, or away from the timer that would put it there. */
-extern void qc_slot_unlist_dying(QcState *st, QcSlot *slot);
+extern void qc_flight_unlist_exhausted(QcState *st, QcFlight *flight);
 
 /* Free the slots that no lease holds; the group's counts no longer hold them. */
 extern void qc_cursor_drop_waiting(QcState *st, QcCursor *cursor);
@@ -42,7 +42,7 @@ static inline void
 qc_cursor_count(QcState *st, QcCursor *cursor, int by)
 {
 	(void) st;
-	cursor->nslots += (uint32_t) by;
+	cursor->nflights += (uint32_t) by;
 }
 
 #endif							/* QC_DELIVERY_FLIGHT_H */

@@ -18,16 +18,16 @@
 
 QcGroup *
 qc_group_make(QcState *st, QcQueue *queue, uint64_t id, const QcStr *name, uint8_t start,
-			  int64_t start_at, bool promised)
+			  int64_t start_at, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_GROUP, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_GROUP, credited);
 	QcGroup    *group = QC_AT(st, QcGroup, ref);
 
 	if (group == NULL)
 		return NULL;
 	if (name != NULL)
 	{
-		group->name = qc_name_put(st, name, promised);
+		group->name = qc_name_put(st, name, credited);
 		group->name_len = name->len;
 	}
 	if (name != NULL && group->name == 0)
@@ -112,7 +112,7 @@ qc_group_kill(QcState *st, QcGroup *group)
 void
 qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor)
 {
-	QcPartition *lane = qc_partition_by_id(st, group->dead_partition);
+	QcPartition *side = qc_partition_by_id(st, group->dead_partition);
 
 	successor->name = group->name;
 	successor->name_len = group->name_len;
@@ -123,10 +123,10 @@ qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor)
 	successor->last_pop = group->last_pop;
 	successor->dead_partition = group->dead_partition;
 	group->dead_partition = 0;
-	if (lane != NULL)
+	if (side != NULL)
 	{
-		lane->group = (uint32_t) successor->id;
-		qc_dirty_partition(st, lane);
+		side->group = (uint32_t) successor->id;
+		qc_dirty_partition(st, side);
 	}
 	qc_group_kill(st, group);
 	qc_group_open(st, successor);

@@ -30,7 +30,7 @@
 
 /* A group in state CREATING; name NULL: that of the group whose place it will take.  NULL = full. */
 extern QcGroup *qc_group_make(QcState *st, QcQueue *queue, uint64_t id, const QcStr *name,
-							  uint8_t start, int64_t start_at, bool promised);
+							  uint8_t start, int64_t start_at, bool credited);
 
 /* It is there from now on: its start rule holds as of this moment. */
 extern void qc_group_open(QcState *st, QcGroup *group);

@@ -17,14 +17,14 @@
 #include "core/state/steps.h"
 #include "core/state/timer.h"
 
-#define OF_LEASE	offsetof(QcSlot, of_lease)
+#define OF_LEASE	offsetof(QcFlight, of_lease)
 #define ALL			offsetof(QcLease, all)
 #define OF_GROUP	offsetof(QcLease, of_group)
 
 QcLease *
-qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool promised)
+qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_LEASE, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_LEASE, credited);
 	QcLease    *lease = QC_AT(st, QcLease, ref);
 	QcRef	   *bucket = qc_table_bucket(st, &st->lease_ids, qc_hash_id(id));
 
@@ -43,20 +43,20 @@ qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool pro
 }
 
 bool
-qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool promised)
+qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool credited)
 {
 	int64_t		when = lease->lease_us > INT64_MAX - monotonic ? INT64_MAX :
 		monotonic + lease->lease_us;
 
-	return qc_timer_arm_lease(st, lease, when, monotonic, promised);
+	return qc_timer_arm_lease(st, lease, when, monotonic, credited);
 }
 
 void
-qc_lease_attach(QcState *st, QcLease *lease, QcSlot *slot)
+qc_lease_attach(QcState *st, QcLease *lease, QcFlight *flight)
 {
-	slot->lease = QC_REF(st, lease);
-	qc_list_append(st, &lease->slots, QC_REF(st, slot), OF_LEASE);
-	lease->nslots++;
+	flight->lease = QC_REF(st, lease);
+	qc_list_append(st, &lease->flights, QC_REF(st, flight), OF_LEASE);
+	lease->nflights++;
 }
 
 void
@@ -65,7 +65,7 @@ qc_lease_destroy(QcState *st, QcLease *lease)
 	QcRef		ref = QC_REF(st, lease);
 	QcRef	   *at = qc_table_bucket(st, &st->lease_ids, qc_hash_id(lease->id));
 
-	assert(lease->nslots == 0);
+	assert(lease->nflights == 0);
 	while (*at != ref)
 		at = &QC_AT(st, QcLease, *at)->id_next;
 	*at = lease->id_next;
@@ -79,7 +79,7 @@ qc_lease_destroy(QcState *st, QcLease *lease)
 bool
 qc_lease_end_if_empty(QcState *st, QcLease *lease)
 {
-	if (lease->nslots > 0)
+	if (lease->nflights > 0)
 		return false;
 	qc_lease_destroy(st, lease);
 	return true;
@@ -105,7 +105,7 @@ qc_lease_renew(QcState *st, QcLease *lease, int64_t lease_us, int64_t monotonic)
 void
 qc_lease_pin(QcState *st, QcLease *lease, uint64_t seq)
 {
-	assert(lease->pin_seq == 0 || lease->pin_seq == QC_PIN_PROMISED || lease->pin_seq == seq);
+	assert(lease->pin_seq == 0 || lease->pin_seq == QC_PIN_CREDITED || lease->pin_seq == seq);
 	lease->pin_seq = seq;
 	qc_dirty_lease(st, lease);
 }
@@ -120,17 +120,17 @@ qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic)
 
 /* Take the slot out of its lease. */
 static void
-detach(QcState *st, QcLease *lease, QcSlot *slot)
+detach(QcState *st, QcLease *lease, QcFlight *flight)
 {
-	assert(slot->lease == QC_REF(st, lease) && lease->nslots > 0);
-	qc_list_remove(st, &lease->slots, QC_REF(st, slot), OF_LEASE);
-	lease->nslots--;
-	slot->lease = 0;
+	assert(flight->lease == QC_REF(st, lease) && lease->nflights > 0);
+	qc_list_remove(st, &lease->flights, QC_REF(st, flight), OF_LEASE);
+	lease->nflights--;
+	flight->lease = 0;
 	qc_dirty_lease(st, lease);
 }
 
 /* The first slot of the lease's group in a partition at or above a position, of whatever lease; NULL = there is none. */
-static QcSlot *
+static QcFlight *
 seek(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
 {
 	QcCursor   *cursor = qc_cursor_of(st, partition, QC_AT(st, QcGroup, lease->group));
@@ -140,61 +140,61 @@ seek(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t p
 
 /* Lowest position among the slots of one cursor that stand together in the lease's list, from this one on. */
 static uint64_t
-lowest_of(QcState *st, const QcSlot *slot)
+lowest_of(QcState *st, const QcFlight *flight)
 {
-	uint64_t	lowest = slot->position;
-	QcRef		of_cursor = slot->cursor;
+	uint64_t	lowest = flight->position;
+	QcRef		of_cursor = flight->cursor;
 
-	for (; slot != NULL && slot->cursor == of_cursor; slot = QC_AT(st, QcSlot, slot->of_lease.next))
+	for (; flight != NULL && flight->cursor == of_cursor; flight = QC_AT(st, QcFlight, flight->of_lease.next))
 	{
 		qc_step(st);
-		lowest = slot->position < lowest ? slot->position : lowest;
+		lowest = flight->position < lowest ? flight->position : lowest;
 	}
 	return lowest;
 }
 
 /* How many of these positions, which an open entry answers for, the lease still holds. */
 static uint32_t
-count_held(QcState *st, const QcLease *lease, const QcOpenItem *item)
+count_held(QcState *st, const QcLease *lease, const QcUnsettledItem *item)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcSlot	   *slot = partition == NULL ? NULL : seek(st, lease, partition, item->first);
+	QcFlight	   *flight = partition == NULL ? NULL : seek(st, lease, partition, item->first);
 	uint32_t	n = 0;
 
-	for (; slot != NULL && slot->position - item->first < item->count;
-		 slot = QC_AT(st, QcSlot, slot->of_cursor.next))
+	for (; flight != NULL && flight->position - item->first < item->count;
+		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 	{
 		qc_step(st);
-		n += slot->lease == QC_REF(st, lease);
+		n += flight->lease == QC_REF(st, lease);
 	}
 	return n;
 }
 
 /* Give those of these positions back that the lease still holds. */
 static void
-put_answered(QcState *st, QcLease *lease, const QcOpenItem *item, const QcReturn *how, bool charged)
+put_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item, const QcReturn *how, bool charged)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcSlot	   *slot = NULL;
+	QcFlight	   *flight = NULL;
 
 	if (partition != NULL)
 	{
 		qc_partition_touch(st, partition);
-		slot = seek(st, lease, partition, item->first);
+		flight = seek(st, lease, partition, item->first);
 	}
-	while (slot != NULL && slot->position - item->first < item->count)
+	while (flight != NULL && flight->position - item->first < item->count)
 	{
-		QcSlot	   *next = QC_AT(st, QcSlot, slot->of_cursor.next);
+		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
-		if (slot->lease == QC_REF(st, lease))
+		if (flight->lease == QC_REF(st, lease))
 		{
-			QcCursor   *cursor = QC_AT(st, QcCursor, slot->cursor);
+			QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 
-			detach(st, lease, slot);
-			qc_cursor_put_back(st, cursor, slot, how, charged);
+			detach(st, lease, flight);
+			qc_cursor_put_back(st, cursor, flight, how, charged);
 			qc_cursor_refresh(st, cursor);
 		}
-		slot = next;
+		flight = next;
 	}
 }
 
@@ -210,14 +210,14 @@ release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 
 	for (int pass = 0; pass < 2; pass++)
 	{
-		bool		rolled_back = answered > lease->nslots - messages;
+		bool		rolled_back = answered > lease->nflights - messages;
 
-		for (QcOpen *open = QC_AT(st, QcOpen, st->opens.head); open != NULL;
-			 open = QC_AT(st, QcOpen, open->all.next))
+		for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
+			 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 		{
-			for (QcRef ref = open->items; ref != 0; ref = QC_AT(st, QcOpenItem, ref)->next)
+			for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 			{
-				const QcOpenItem *item = QC_AT(st, QcOpenItem, ref);
+				const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 
 				qc_step(st);
 				if (item->lease != lease->id)
@@ -239,24 +239,24 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 	uint64_t	lowest = 0;
 	QcRef		ref;
 
-	if (messages < lease->nslots)
+	if (messages < lease->nflights)
 		release_answered(st, lease, messages, how);
 	if (how->cause == QC_DEAD_EXPIRED)
 	{
-		queue->expired += lease->nslots;
+		queue->expired += lease->nflights;
 		qc_dirty_queue(st, queue);
 	}
 
 	/* Partition by partition, in the order of the delivery, which need not be that of positions. */
-	while ((ref = lease->slots.head) != 0)
+	while ((ref = lease->flights.head) != 0)
 	{
-		QcSlot	   *slot = QC_AT(st, QcSlot, ref);
-		QcCursor   *cursor = QC_AT(st, QcCursor, slot->cursor);
+		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 
 		if (cursor != last)
-			lowest = lowest_of(st, slot);
-		detach(st, lease, slot);
-		qc_cursor_put_back(st, cursor, slot, how, slot->position == lowest ||
+			lowest = lowest_of(st, flight);
+		detach(st, lease, flight);
+		qc_cursor_put_back(st, cursor, flight, how, flight->position == lowest ||
 						   !qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)));
 		qc_cursor_refresh(st, cursor);
 		last = cursor;
@@ -274,24 +274,24 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	uint64_t	end = rest ? UINT64_MAX : first + count;
 	QcRef		of_lease = QC_REF(st, lease);
 	QcCursor   *cursor;
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 	uint32_t	n = 0;
 
 	qc_partition_touch(st, partition);
-	slot = seek(st, lease, partition, first);
-	cursor = slot == NULL ? NULL : QC_AT(st, QcCursor, slot->cursor);
-	while (slot != NULL && slot->position < end)
+	flight = seek(st, lease, partition, first);
+	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
+	while (flight != NULL && flight->position < end)
 	{
-		QcSlot	   *next = QC_AT(st, QcSlot, slot->of_cursor.next);
+		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
-		if (slot->lease == of_lease)
+		if (flight->lease == of_lease)
 		{
-			detach(st, lease, slot);
-			qc_cursor_put_back(st, cursor, slot, how, !rest || slot->position == first);
+			detach(st, lease, flight);
+			qc_cursor_put_back(st, cursor, flight, how, !rest || flight->position == first);
 			n++;
 		}
-		slot = next;
+		flight = next;
 	}
 	if (n > 0)
 		qc_cursor_refresh(st, cursor);
@@ -306,24 +306,24 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 {
 	QcRef		of_lease = QC_REF(st, lease);
 	QcCursor   *cursor;
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 	uint32_t	n = 0;
 
 	qc_partition_touch(st, partition);
-	slot = seek(st, lease, partition, first);
-	cursor = slot == NULL ? NULL : QC_AT(st, QcCursor, slot->cursor);
-	while (slot != NULL && slot->position - first < count)
+	flight = seek(st, lease, partition, first);
+	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
+	while (flight != NULL && flight->position - first < count)
 	{
-		QcSlot	   *next = QC_AT(st, QcSlot, slot->of_cursor.next);
+		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
-		if (slot->lease == of_lease)
+		if (flight->lease == of_lease)
 		{
-			detach(st, lease, slot);
-			qc_cursor_finish(st, cursor, slot);
+			detach(st, lease, flight);
+			qc_cursor_finish(st, cursor, flight);
 			n++;
 		}
-		slot = next;
+		flight = next;
 	}
 	if (n > 0)
 		qc_cursor_refresh(st, cursor);
@@ -331,17 +331,17 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 }
 
 void
-qc_lease_drop(QcState *st, QcLease *lease, QcSlot *slot)
+qc_lease_drop(QcState *st, QcLease *lease, QcFlight *flight)
 {
-	detach(st, lease, slot);
-	qc_cursor_finish(st, QC_AT(st, QcCursor, slot->cursor), slot);
+	detach(st, lease, flight);
+	qc_cursor_finish(st, QC_AT(st, QcCursor, flight->cursor), flight);
 }
 
-QcSlot *
-qc_lease_slot(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
+QcFlight *
+qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
 {
-	QcSlot	   *slot = seek(st, lease, partition, position);
+	QcFlight	   *flight = seek(st, lease, partition, position);
 
-	return slot != NULL && slot->position == position && slot->lease == QC_REF(st, lease) ? slot :
+	return flight != NULL && flight->position == position && flight->lease == QC_REF(st, lease) ? flight :
 		NULL;
 }

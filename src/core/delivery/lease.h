@@ -36,7 +36,7 @@ extern uint32_t qc_lease_done(QcState *st, QcLease *lease, QcPartition *partitio
 							  uint32_t count);
 
 /* This message of the lease is done, whatever its cursor has come to; does not end the lease. */
-extern void qc_lease_drop(QcState *st, QcLease *lease, QcSlot *slot);
+extern void qc_lease_drop(QcState *st, QcLease *lease, QcFlight *flight);
 
 /* Free a lease without slots. */
 extern void qc_lease_destroy(QcState *st, QcLease *lease);
@@ -45,24 +45,24 @@ extern void qc_lease_destroy(QcState *st, QcLease *lease);
 extern bool qc_lease_end_if_empty(QcState *st, QcLease *lease);
 
 /*
- * An open entry acknowledges from the lease, or that entry was undone.  QC_PIN_PROMISED: a transaction that commits holds
+ * An open entry acknowledges from the lease, or that entry was undone.  QC_PIN_CREDITED: a transaction that commits holds
  * it until its entry, which takes the pin over, has a seq; never stored.
  */
-#define QC_PIN_PROMISED UINT64_MAX
+#define QC_PIN_CREDITED UINT64_MAX
 extern void qc_lease_pin(QcState *st, QcLease *lease, uint64_t seq);
 extern void qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic);
 
 /* The slot of a position in a lease; NULL when the lease does not hold it. */
-extern QcSlot *qc_lease_slot(QcState *st, const QcLease *lease, const QcPartition *partition,
+extern QcFlight *qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition,
 							 uint64_t position);
 
 /* Make an empty lease.  Returns NULL if the state memory is full. */
-extern QcLease *qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool promised);
+extern QcLease *qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool credited);
 
 /* Add a leased message to the lease. */
-extern void qc_lease_attach(QcState *st, QcLease *lease, QcSlot *slot);
+extern void qc_lease_attach(QcState *st, QcLease *lease, QcFlight *flight);
 
 /* Let the lease run for its time from now on.  Fails only if there is no memory for its first timer. */
-extern bool qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool promised);
+extern bool qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool credited);
 
 #endif							/* QC_DELIVERY_LEASE_H */

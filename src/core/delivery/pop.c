@@ -48,15 +48,15 @@ choose_run(Chosen *chosen, uint64_t partition, uint64_t first, uint64_t count, u
  * batch, and so is the first one of the next.	false = this is the end of the batch.
  */
 static bool
-choose_slot(Chosen *chosen, uint64_t partition, const QcSlot *slot)
+choose_flight(Chosen *chosen, uint64_t partition, const QcFlight *flight)
 {
-	if (slot->alone)
+	if (flight->alone)
 	{
 		chosen->closed = true;
 		if (chosen->count > 0)
 			return false;
 	}
-	return choose_run(chosen, partition, slot->position, 1, slot->attempt + 1) > 0 && !slot->alone;
+	return choose_run(chosen, partition, flight->position, 1, flight->attempt + 1) > 0 && !flight->alone;
 }
 
 /* Messages never delivered, from fetch on, `room` of them at most. */
@@ -79,18 +79,18 @@ choose_fresh(QcState *st, const QcCursor *cursor, Chosen *chosen, uint32_t room)
 	}
 }
 
-/* In order: slots first, and nothing behind one that still waits, or is dying. */
+/* In order: slots first, and nothing behind one that still waits, or is exhausted. */
 static void
 choose_ordered(QcState *st, const QcCursor *cursor, Chosen *chosen)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	QcSlot	   *slot = QC_AT(st, QcSlot, cursor->slots.head);
+	QcFlight	   *flight = QC_AT(st, QcFlight, cursor->flights.head);
 	uint32_t	room = qc_cursor_room(st, cursor);
 
-	for (; slot != NULL && room > 0; slot = QC_AT(st, QcSlot, slot->of_cursor.next), room--)
+	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next), room--)
 	{
 		qc_step(st);
-		if (slot->state != QC_SLOT_RETRY || !choose_slot(chosen, partition->id, slot))
+		if (flight->state != QC_FLIGHT_RETRY || !choose_flight(chosen, partition->id, flight))
 			return;
 	}
 	choose_fresh(st, cursor, chosen, room);
@@ -100,13 +100,13 @@ static void
 choose_unordered(QcState *st, const QcCursor *cursor, Chosen *chosen)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	QcSlot	   *slot = QC_AT(st, QcSlot, cursor->retry.head);
+	QcFlight	   *flight = QC_AT(st, QcFlight, cursor->retry.head);
 	uint32_t	room = qc_cursor_room(st, cursor);
 
-	for (; slot != NULL && room > 0; slot = QC_AT(st, QcSlot, slot->of_lease.next), room--)
+	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_lease.next), room--)
 	{
 		qc_step(st);
-		if (!choose_slot(chosen, partition->id, slot))
+		if (!choose_flight(chosen, partition->id, flight))
 			return;
 	}
 	choose_fresh(st, cursor, chosen, room);

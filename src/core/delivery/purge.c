@@ -44,7 +44,7 @@ drop_below(QcState *st, QcPartition *partition, uint64_t bound)
 	if (partition->start < bound)
 		partition->start = bound;
 	qc_range_trim(st, partition);
-	qc_log_died(st, QC_AT(st, QcQueue, partition->queue));
+	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
 	partition->visible = qc_partition_all(st, partition);
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
@@ -81,9 +81,9 @@ qc_partition_follow_purge(QcState *st, QcPartition *partition)
 }
 
 static bool
-is_undecided(const QcOpen *open)
+is_undecided(const QcUnsettled *unsettled)
 {
-	return open != NULL && open->xid != 0 && open->decided == 0;
+	return unsettled != NULL && unsettled->xid != 0 && unsettled->decided == 0;
 }
 
 /* Do the entry's messages survive the purge? */
@@ -91,7 +91,7 @@ static bool
 is_kept(QcState *st, const QcEffect *kept, uint64_t seq)
 {
 	if (kept == NULL)
-		return is_undecided(qc_open_by_seq(st, seq));
+		return is_undecided(qc_unsettled_by_seq(st, seq));
 	for (uint32_t i = 0; i < kept->nitems; i++)
 	{
 		QcPurgeItem item;
@@ -118,12 +118,12 @@ bound_of(QcState *st, const QcPartition *partition, const QcEffect *kept)
 static void
 spare(QcState *st, const QcQueue *queue, const QcEffect *kept)
 {
-	for (QcOpen *open = QC_AT(st, QcOpen, st->opens.head); open != NULL;
-		 open = QC_AT(st, QcOpen, open->all.next))
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		QcRef		ref = open->pendings != 0 && is_kept(st, kept, open->seq) ? open->pendings : 0;
+		QcRef		ref = unsettled->pendings != 0 && is_kept(st, kept, unsettled->seq) ? unsettled->pendings : 0;
 
-		for (; ref != 0; ref = QC_AT(st, QcPending, ref)->of_open)
+		for (; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
 		{
 			QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition);
 
@@ -137,10 +137,10 @@ void
 qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
 {
 	/* What a purge before this one took is gone, whatever this one spares. */
-	for (QcOpen *open = QC_AT(st, QcOpen, st->opens.head); open != NULL;
-		 open = QC_AT(st, QcOpen, open->all.next))
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		for (QcRef ref = open->pendings; ref != 0; ref = QC_AT(st, QcPending, ref)->of_open)
+		for (QcRef ref = unsettled->pendings; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
 			qc_partition_touch(st, QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition));
 	}
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
@@ -152,7 +152,7 @@ qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
 	}
 	queue->visible = 0;
 	queue->purges++;
-	qc_log_died(st, queue);
+	qc_log_note_removal(st, queue);
 	qc_dirty_queue(st, queue);
 	spare(st, queue, kept);
 }
@@ -171,7 +171,7 @@ count_waiting(QcState *st, const QcPartition *partition, QcGroup *group, bool ad
 			group->unscanned += sign * partition->visible;
 		return;
 	}
-	ready = qc_partition_count(st, partition, cursor->fetch) + cursor->nslots - cursor->nleased -
+	ready = qc_partition_count(st, partition, cursor->fetch) + cursor->nflights - cursor->nleased -
 		cursor->nwaiting;
 	qc_cursor_add_ready(st, cursor, (int64_t) (sign * ready));
 	group->nwaiting += sign * cursor->nwaiting;
@@ -196,14 +196,14 @@ qc_purge_partition(QcState *st, QcPartition *partition, const QcEffect *kept)
 
 /* Has the entry, which is not decided, messages in the queue? */
 static bool
-is_spared(QcState *st, const QcQueue *queue, const QcOpen *open)
+is_spared(QcState *st, const QcQueue *queue, const QcUnsettled *unsettled)
 {
 	QcRef		of_queue = QC_REF(st, queue);
-	QcRef		ref = is_undecided(open) ? open->pendings : 0;
+	QcRef		ref = is_undecided(unsettled) ? unsettled->pendings : 0;
 
 	while (ref != 0 &&
 		   QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition)->queue != of_queue)
-		ref = QC_AT(st, QcPending, ref)->of_open;
+		ref = QC_AT(st, QcPending, ref)->of_unsettled;
 	return ref != 0;
 }
 
@@ -212,16 +212,16 @@ qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *
 {
 	uint32_t	n = 0;
 
-	for (QcOpen *open = QC_AT(st, QcOpen, st->opens.head); open != NULL;
-		 open = QC_AT(st, QcOpen, open->all.next))
-		n += is_spared(st, queue, open);
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
+		n += is_spared(st, queue, unsettled);
 	qc_effect_put(w, QC_EFFECT_PURGE, purge, n);
-	for (QcOpen *open = QC_AT(st, QcOpen, st->opens.head); open != NULL;
-		 open = QC_AT(st, QcOpen, open->all.next))
+	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
+		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		QcPurgeItem item = {.seq = open->seq};
+		QcPurgeItem item = {.seq = unsettled->seq};
 
-		if (is_spared(st, queue, open))
+		if (is_spared(st, queue, unsettled))
 			qc_effect_put_item(w, QC_EFFECT_PURGE, &item);
 	}
 }
@@ -260,7 +260,7 @@ qc_purge_count_partition(QcState *st, QcPartition *partition)
 		if (cursor == NULL || cursor->fetch == QC_UNSET)
 			n = qc_group_scanning(group) ? partition->visible : 0;
 		else
-			n = qc_partition_count(st, partition, cursor->fetch) + cursor->nslots - cursor->nleased;
+			n = qc_partition_count(st, partition, cursor->fetch) + cursor->nflights - cursor->nleased;
 		if (n > most)
 			most = n;
 	}

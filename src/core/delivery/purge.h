@@ -23,7 +23,7 @@
 static inline bool
 qc_partition_stale(const QcState *st, const QcPartition *partition)
 {
-	return partition->lane == 0 &&
+	return partition->side == 0 &&
 		partition->purges != QC_AT(st, QcQueue, partition->queue)->purges;
 }
 

@@ -10,7 +10,7 @@
 #include "core/state/steps.h"
 #include "core/state/wait.h"
 
-#define OF_LEASE	offsetof(QcSlot, of_lease)
+#define OF_LEASE	offsetof(QcFlight, of_lease)
 
 #define READY		offsetof(QcCursor, ready)
 
@@ -26,8 +26,8 @@ deliverable(const QcState *st, const QcCursor *cursor)
 		return cursor->retry.head != 0 || fresh;
 	if (cursor->nleased > 0)
 		return false;
-	if (cursor->slots.head != 0)
-		return QC_AT(st, QcSlot, cursor->slots.head)->state == QC_SLOT_RETRY;
+	if (cursor->flights.head != 0)
+		return QC_AT(st, QcFlight, cursor->flights.head)->state == QC_FLIGHT_RETRY;
 	return fresh;
 }
 
@@ -67,10 +67,10 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 void
 qc_cursor_reorder(QcState *st, QcCursor *cursor, bool ordered)
 {
-	for (QcRef ref = cursor->slots.head; ref != 0; ref = QC_AT(st, QcSlot, ref)->of_cursor.next)
+	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
 		qc_step(st);
-		if (QC_AT(st, QcSlot, ref)->state != QC_SLOT_RETRY)
+		if (QC_AT(st, QcFlight, ref)->state != QC_FLIGHT_RETRY)
 			continue;
 		if (ordered)
 			qc_list_remove(st, &cursor->retry, ref, OF_LEASE);

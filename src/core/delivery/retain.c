@@ -28,18 +28,18 @@ visible_in(const QcState *st, const QcPartition *partition, uint64_t from, uint6
 
 /* Slots at [first, end) that no lease holds are done. */
 static void
-finish_slots(QcState *st, QcCursor *cursor, uint64_t first, uint64_t end)
+finish_flights(QcState *st, QcCursor *cursor, uint64_t first, uint64_t end)
 {
-	QcSlot	   *slot = qc_cursor_seek(st, cursor, first);
+	QcFlight	   *flight = qc_cursor_seek(st, cursor, first);
 
-	while (slot != NULL && slot->position < end)
+	while (flight != NULL && flight->position < end)
 	{
-		QcSlot	   *next = QC_AT(st, QcSlot, slot->of_cursor.next);
+		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
-		if (slot->state != QC_SLOT_LEASED)
-			qc_cursor_finish(st, cursor, slot);
-		slot = next;
+		if (flight->state != QC_FLIGHT_LEASED)
+			qc_cursor_finish(st, cursor, flight);
+		flight = next;
 	}
 }
 
@@ -55,7 +55,7 @@ uncount(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
 	{
 		uint64_t	from = cursor->fetch > first ? cursor->fetch : first;
 
-		finish_slots(st, cursor, first, end);
+		finish_flights(st, cursor, first, end);
 		qc_cursor_add_ready(st, cursor, -(int64_t) visible_in(st, partition, from, end));
 	}
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && queue->nscanning > 0;
@@ -98,14 +98,14 @@ qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
 		return;
 	uncount(st, partition, 0, start);
 	partition->start = start;
-	qc_log_died(st, QC_AT(st, QcQueue, partition->queue));
+	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
 	qc_range_trim(st, partition);
 	move_cursors(st, partition);
 	qc_dirty_partition(st, partition);
 }
 
 void
-qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool promised)
+qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool credited)
 {
 	qc_partition_touch(st, partition);
 	if (first < partition->start)
@@ -113,7 +113,7 @@ qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t en
 	if (first >= end)
 		return;
 	uncount(st, partition, first, end);
-	qc_range_add(st, partition, first, end, true, promised);
+	qc_range_add(st, partition, first, end, true, credited);
 	move_cursors(st, partition);
 }
 
@@ -130,10 +130,10 @@ qc_retain_next_queue(QcState *st)
 }
 
 void
-qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool promised)
+qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool credited)
 {
 	qc_partition_touch(st, partition);
 	uncount(st, partition, position, position + 1);
-	qc_range_add(st, partition, position, position + 1, false, promised);
+	qc_range_add(st, partition, position, position + 1, false, credited);
 	move_cursors(st, partition);
 }

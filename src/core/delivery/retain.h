@@ -8,7 +8,7 @@
  *
  * A message goes when every live group of its queue has finished it, or, read or not, when it is past an age or behind a
  * number of bytes.  It never goes while its entry is undecided, while a consumer holds it, or while it is on its way to the
- * dead letters; lanes are not touched at all.	A replay may find acknowledgements that are decided only later in the log, and
+ * dead letters; side queues are not touched at all.	A replay may find acknowledgements that are decided only later in the log, and
  * so leases on what is gone: they stay until then.	That holds because what is settled cannot be lost without what follows it in
  * the log: the caller makes joint commits synchronous, so that their commit records are durable before they are settled.
  *
@@ -56,7 +56,7 @@ extern bool qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainB
 /* Messages below start are gone, those of [first, end) are. Leases stay. */
 extern void qc_retain_below(QcState *st, QcPartition *partition, uint64_t start);
 extern void qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end,
-							bool promised);
+							bool credited);
 
 /* The walk goes on with the next queue: its present one goes away, or is done. */
 extern void qc_retain_next_queue(QcState *st);
@@ -65,6 +65,6 @@ extern void qc_retain_next_queue(QcState *st);
  * Remove one message as if its push had been rolled back, so that a start does not find its dedup id again.  The position may
  * lie below the start.  Needs one range object.
  */
-extern void qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool promised);
+extern void qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool credited);
 
 #endif							/* QC_DELIVERY_RETAIN_H */

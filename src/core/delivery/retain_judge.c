@@ -11,14 +11,14 @@
 #include "core/format/record.h"
 #include "core/state/range.h"
 
-#define SLOTS_MAX 4096			/* looked at by one judgement, all groups together */
+#define FLIGHTS_MAX 4096			/* looked at by one judgement, all groups together */
 
 /* What a group has not finished of a partition: its slots, and everything from `reach` on. */
 typedef struct Standing
 {
 	QcGroup    *group;
 	uint64_t	reach;
-	QcRef		slot;			/* next one to look at; those before it lie below */
+	QcRef		flight;			/* next one to look at; those before it lie below */
 } Standing;
 
 typedef struct Judge
@@ -65,7 +65,7 @@ begin(Judge *j, const QcRetainBounds *bounds)
 			continue;
 		standing->group = group;
 		standing->reach = reach_of(j->st, j->partition, group);
-		standing->slot = cursor == NULL ? 0 : cursor->slots.head;
+		standing->flight = cursor == NULL ? 0 : cursor->flights.head;
 		if (standing->reach < j->done_to)
 			j->done_to = standing->reach;
 		j->n++;
@@ -78,30 +78,30 @@ begin(Judge *j, const QcRetainBounds *bounds)
 
 /* Does the slot keep its message? */
 static bool
-keeps(const Judge *j, const QcSlot *slot)
+keeps(const Judge *j, const QcFlight *flight)
 {
 	if (QC_MUTATED(QC_MUTANT_RETAIN_HELD))
 		return false;
-	return slot->position >= j->any_to || slot->state == QC_SLOT_LEASED ||
-		slot->state == QC_SLOT_DYING;
+	return flight->position >= j->any_to || flight->state == QC_FLIGHT_LEASED ||
+		flight->state == QC_FLIGHT_EXHAUSTED;
 }
 
 /* First position of a group's slots at or above p that is kept, `end` when there is none below. */
 static uint64_t
 next_of_group(Judge *j, Standing *standing, uint64_t p, uint64_t end)
 {
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 
-	while ((slot = QC_AT(j->st, QcSlot, standing->slot)) != NULL && slot->position < end)
+	while ((flight = QC_AT(j->st, QcFlight, standing->flight)) != NULL && flight->position < end)
 	{
-		if (slot->position >= p && keeps(j, slot))
-			return slot->position;
+		if (flight->position >= p && keeps(j, flight))
+			return flight->position;
 
 		/* Too many: as if this one were kept. */
 		if (j->budget == 0)
-			return slot->position < p ? p : slot->position;
+			return flight->position < p ? p : flight->position;
 		j->budget--;
-		standing->slot = slot->of_cursor.next;
+		standing->flight = flight->of_cursor.next;
 	}
 	return end;
 }
@@ -129,12 +129,12 @@ waiting(Judge *j, const QcGroup *group, uint64_t from, uint64_t end)
 	const QcCursor *cursor = qc_cursor_of(j->st, j->partition, group);
 	uint64_t	n = 0;
 
-	for (const QcSlot *slot = cursor == NULL ? NULL : qc_cursor_seek(j->st, cursor, from);
-		 slot != NULL && slot->position < end && j->count_budget > 0;
-		 slot = QC_AT(j->st, QcSlot, slot->of_cursor.next))
+	for (const QcFlight *flight = cursor == NULL ? NULL : qc_cursor_seek(j->st, cursor, from);
+		 flight != NULL && flight->position < end && j->count_budget > 0;
+		 flight = QC_AT(j->st, QcFlight, flight->of_cursor.next))
 	{
 		j->count_budget--;
-		n += slot->state != QC_SLOT_LEASED;
+		n += flight->state != QC_FLIGHT_LEASED;
 	}
 	return n;
 }
@@ -202,8 +202,8 @@ bool
 qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bounds,
 				QcRetainVerdict *verdict)
 {
-	Judge		j = {.st = st, .partition = partition, .budget = SLOTS_MAX,
-		.count_budget = SLOTS_MAX};
+	Judge		j = {.st = st, .partition = partition, .budget = FLIGHTS_MAX,
+		.count_budget = FLIGHTS_MAX};
 	uint64_t	end;
 	uint64_t	kept;
 

@@ -59,7 +59,7 @@ qc_groups_lacking(QcState *st, const QcPartition *partition)
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 	uint32_t	n = 0;
 
-	if (partition->lane != QC_LANE_NONE || partition->group_changes == queue->group_changes)
+	if (partition->side != QC_SIDE_NONE || partition->group_changes == queue->group_changes)
 		return 0;
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
@@ -68,13 +68,13 @@ qc_groups_lacking(QcState *st, const QcPartition *partition)
 }
 
 bool
-qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool promised)
+qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool credited)
 {
 	QcCursor   *cursor;
 
 	if (qc_cursor_of(st, partition, group) != NULL)
 		return true;
-	cursor = QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, promised));
+	cursor = QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, credited));
 	if (cursor == NULL)
 		return false;
 	cursor->fetch = QC_UNSET;
@@ -102,11 +102,11 @@ set_position(QcState *st, QcPartition *partition, QcCursor *cursor, uint64_t pos
 }
 
 bool
-qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position, bool promised)
+qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position, bool credited)
 {
-	assert(qc_group_lacks(st, partition, group) && partition->lane == QC_LANE_NONE);
+	assert(qc_group_lacks(st, partition, group) && partition->side == QC_SIDE_NONE);
 	qc_partition_touch(st, partition);
-	if (!qc_group_prepare(st, group, partition, promised))
+	if (!qc_group_prepare(st, group, partition, credited))
 		return false;
 	if (qc_group_scanning(group))
 	{
@@ -118,7 +118,7 @@ qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t pos
 }
 
 QcCursor *
-qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool promised, uint32_t *used)
+qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool credited, uint32_t *used)
 {
 	QcCursor   *cursor = qc_cursor_of(st, partition, group);
 	uint64_t	position;
@@ -130,19 +130,19 @@ qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool promis
 	if (group->state != QC_GROUP_LIVE || !qc_group_start(group, partition, &position))
 		return NULL;
 	*used = cursor == NULL;
-	if (!qc_group_place(st, group, partition, position, promised))
+	if (!qc_group_place(st, group, partition, position, credited))
 		return NULL;
 	return qc_cursor_of(st, partition, group);
 }
 
 void
-qc_groups_follow(QcState *st, QcPartition *partition, bool promised)
+qc_groups_follow(QcState *st, QcPartition *partition, bool credited)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 	bool		all = true;
 
 	qc_partition_touch(st, partition);
-	if (partition->group_changes == queue->group_changes || partition->lane != QC_LANE_NONE ||
+	if (partition->group_changes == queue->group_changes || partition->side != QC_SIDE_NONE ||
 		QC_MUTATED(QC_MUTANT_GROUP_FOLLOWS_LATE))
 		return;
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
@@ -151,7 +151,7 @@ qc_groups_follow(QcState *st, QcPartition *partition, bool promised)
 		uint32_t	used;
 
 		if (group->state == QC_GROUP_LIVE)
-			all = qc_group_cursor(st, group, partition, promised, &used) != NULL && all;
+			all = qc_group_cursor(st, group, partition, credited, &used) != NULL && all;
 	}
 
 	/*
@@ -200,7 +200,7 @@ qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX],
 		uint32_t	used = 0;
 
 		qc_partition_touch(st, partition);
-		if (partition->lane == QC_LANE_NONE && partition->start < partition->next &&
+		if (partition->side == QC_SIDE_NONE && partition->start < partition->next &&
 			qc_group_cursor(st, group, partition, true, &used) == NULL)
 		{
 			if (held == 0)

@@ -23,21 +23,21 @@ extern bool qc_group_start(const QcGroup *group, const QcPartition *partition, u
 extern uint32_t qc_groups_lacking(QcState *st, const QcPartition *partition);
 
 /* A cursor that is not placed, unless there is one; false = full. */
-extern bool qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool promised);
+extern bool qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool credited);
 
 /* Place the cursor of a group that lacks one; clamped to the positions that the partition has.  false = full. */
 extern bool qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position,
-						   bool promised);
+						   bool credited);
 
 /*
  * The cursor of a group in a partition, made by the start rule when it lacks one.  NULL: only the messages can tell, or
  * (not promised) state memory is full.  Uses up one promised cursor at most; *used says how many.
  */
-extern QcCursor *qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool promised,
+extern QcCursor *qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool credited,
 								 uint32_t *used);
 
 /* A push comes to the partition: cursors for the groups that lack one, where the rule can be answered. */
-extern void qc_groups_follow(QcState *st, QcPartition *partition, bool promised);
+extern void qc_groups_follow(QcState *st, QcPartition *partition, bool credited);
 
 /* Set the position of a group in a partition, whose leases of it end; seq: of the entry that does so. */
 extern void qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position,

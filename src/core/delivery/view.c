@@ -38,7 +38,7 @@ view_paused(QcState *st, const QcGroup *group)
 }
 
 void
-qc_glance_group(QcState *st, const QcGroup *group, QcBacklog *sum)
+qc_view_group(QcState *st, const QcGroup *group, QcBacklog *sum)
 {
 	uint64_t	ready = view_paused(st, group) ? 0 : group->noffered + group->unscanned;
 
@@ -47,7 +47,7 @@ qc_glance_group(QcState *st, const QcGroup *group, QcBacklog *sum)
 }
 
 void
-qc_glance_partition(QcState *st, const QcGroup *group, const QcPartition *partition, QcBacklog *sum)
+qc_view_partition(QcState *st, const QcGroup *group, const QcPartition *partition, QcBacklog *sum)
 {
 	uint64_t	n = view_undelivered(st, group, partition);
 
@@ -59,7 +59,7 @@ qc_glance_partition(QcState *st, const QcGroup *group, const QcPartition *partit
 }
 
 uint64_t
-qc_glance_depth(QcState *st, const QcQueue *queue)
+qc_view_depth(QcState *st, const QcQueue *queue)
 {
 	uint64_t	depth = queue->ngroups == 0 ? queue->visible : 0;
 
@@ -76,14 +76,14 @@ qc_glance_depth(QcState *st, const QcQueue *queue)
 static void
 view_lease(QcState *st, const QcCursor *cursor, int64_t wall_offset, QcBlock *block)
 {
-	const QcSlot *slot = QC_AT(st, QcSlot, cursor->slots.head);
+	const QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head);
 	const QcLease *lease;
 
 	assert(cursor->nleased > 0);
 	block->reason = QC_BLOCK_LEASE;
-	for (int n = 1; slot->lease == 0 && n < QC_GLANCE_SLOTS; n++)
-		slot = QC_AT(st, QcSlot, slot->of_cursor.next);
-	lease = QC_AT(st, QcLease, slot->lease);
+	for (int n = 1; flight->lease == 0 && n < QC_VIEW_SLOTS; n++)
+		flight = QC_AT(st, QcFlight, flight->of_cursor.next);
+	lease = QC_AT(st, QcLease, flight->lease);
 	if (lease == NULL)
 		return;
 	block->lease = lease->id;
@@ -93,21 +93,21 @@ view_lease(QcState *st, const QcCursor *cursor, int64_t wall_offset, QcBlock *bl
 
 /* The cursor waits for the earliest retry time among its first `slots` slots. */
 static void
-view_retry(QcState *st, const QcCursor *cursor, int slots, QcBlock *block)
+view_retry(QcState *st, const QcCursor *cursor, int flights, QcBlock *block)
 {
 	block->reason = QC_BLOCK_RETRY;
-	for (const QcSlot *slot = QC_AT(st, QcSlot, cursor->slots.head); slot != NULL && slots-- > 0;
-		 slot = QC_AT(st, QcSlot, slot->of_cursor.next))
+	for (const QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head); flight != NULL && flights-- > 0;
+		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 	{
-		int64_t		due = qc_clock_due(st, slot->due);
+		int64_t		due = qc_clock_due(st, flight->due);
 
-		if (slot->state == QC_SLOT_WAITING && (block->until == 0 || due < block->until))
+		if (flight->state == QC_FLIGHT_WAITING && (block->until == 0 || due < block->until))
 			block->until = due;
 	}
 }
 
 QcBlock
-qc_glance_block(QcState *st, const QcGroup *group, const QcPartition *partition, int64_t wall_offset)
+qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, int64_t wall_offset)
 {
 	const QcCursor *cursor = qc_group_lacks(st, partition, group) || qc_partition_stale(st, partition) ?
 		NULL : qc_cursor_of(st, partition, group);
@@ -115,7 +115,7 @@ qc_glance_block(QcState *st, const QcGroup *group, const QcPartition *partition,
 
 	block.messages = view_undelivered(st, group, partition) + (cursor == NULL ? 0 : cursor->nwaiting);
 	if (block.messages == 0)
-		block.reason = qc_glance_blocker(st, partition) == NULL ? QC_BLOCK_NONE : QC_BLOCK_ORDER;
+		block.reason = qc_view_blocker(st, partition) == NULL ? QC_BLOCK_NONE : QC_BLOCK_ORDER;
 	else if (view_paused(st, group))
 		block.reason = QC_BLOCK_PAUSE;
 	else if (cursor == NULL || cursor->is_ready)
@@ -123,12 +123,12 @@ qc_glance_block(QcState *st, const QcGroup *group, const QcPartition *partition,
 	else if (qc_cursor_room(st, cursor) == 0)
 		block.reason = QC_BLOCK_LIMIT;
 	else if (!qc_partition_ordered(st, partition))
-		view_retry(st, cursor, QC_GLANCE_SLOTS, &block);
+		view_retry(st, cursor, QC_VIEW_SLOTS, &block);
 	else if (cursor->nleased > 0)
 		view_lease(st, cursor, wall_offset, &block);
 	else
 	{
-		/* A first message without a retry time is dying. */
+		/* A first message without a retry time is exhausted. */
 		view_retry(st, cursor, 1, &block);
 		if (block.until == 0)
 			block.reason = QC_BLOCK_ORDER;
@@ -137,18 +137,18 @@ qc_glance_block(QcState *st, const QcGroup *group, const QcPartition *partition,
 }
 
 static void
-at_slot(QcState *st, const QcCursor *cursor, const QcSlot *slot, QcGlance *glance)
+at_flight(QcState *st, const QcCursor *cursor, const QcFlight *flight, QcView *view)
 {
-	*glance = (QcGlance)
+	*view = (QcView)
 	{
-		QC_AT(st, QcPartition, cursor->partition), slot->position, slot->hint
+		QC_AT(st, QcPartition, cursor->partition), flight->position, flight->hint
 	};
 }
 
 static void
-at_fetch(QcState *st, const QcCursor *cursor, QcGlance *glance)
+at_fetch(QcState *st, const QcCursor *cursor, QcView *view)
 {
-	*glance = (QcGlance)
+	*view = (QcView)
 	{
 		QC_AT(st, QcPartition, cursor->partition), cursor->fetch, cursor->hint
 	};
@@ -156,21 +156,21 @@ at_fetch(QcState *st, const QcCursor *cursor, QcGlance *glance)
 
 /* The first message of the partition that the group has not finished. */
 static bool
-first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcGlance *first)
+first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcView *first)
 {
 	const QcCursor *cursor = qc_cursor_of(st, partition, group);
-	const QcSlot *slot = cursor == NULL ? NULL : QC_AT(st, QcSlot, cursor->slots.head);
+	const QcFlight *flight = cursor == NULL ? NULL : QC_AT(st, QcFlight, cursor->flights.head);
 	uint64_t	position;
 
 	/* Of a partition that a purge has emptied, only leases are left. */
 	if (qc_partition_stale(st, partition))
 	{
-		while (slot != NULL && slot->state != QC_SLOT_LEASED)
-			slot = QC_AT(st, QcSlot, slot->of_cursor.next);
+		while (flight != NULL && flight->state != QC_FLIGHT_LEASED)
+			flight = QC_AT(st, QcFlight, flight->of_cursor.next);
 	}
-	if (slot != NULL)
+	if (flight != NULL)
 	{
-		at_slot(st, cursor, slot, first);
+		at_flight(st, cursor, flight, first);
 		return true;
 	}
 	if (view_undelivered(st, group, partition) == 0)
@@ -184,7 +184,7 @@ first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcGlance *fi
 	/* Where only the messages can tell, it is no older than the first one. */
 	if (!qc_group_start(group, partition, &position) || position < partition->start)
 		position = partition->start;
-	*first = (QcGlance)
+	*first = (QcView)
 	{
 		partition, qc_skip_aborted(st, partition, position), 0
 	};
@@ -193,7 +193,7 @@ first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcGlance *fi
 
 /* Was a's record written before b's?  What is not in memory is older than what is. */
 static bool
-is_before(QcState *st, const QcGlance *a, const QcGlance *b)
+is_before(QcState *st, const QcView *a, const QcView *b)
 {
 	QcLocation	of_a = {0};
 	QcLocation	of_b = {0};
@@ -207,18 +207,18 @@ is_before(QcState *st, const QcGlance *a, const QcGlance *b)
 
 /* The oldest one among the first partitions from this one on. */
 static bool
-look(QcState *st, const QcGroup *group, QcRef from, QcGlance *oldest)
+look(QcState *st, const QcGroup *group, QcRef from, QcView *oldest)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, from);
 	bool		found = false;
 
-	for (int n = 0; partition != NULL && n < QC_GLANCE_PARTITIONS;
+	for (int n = 0; partition != NULL && n < QC_VIEW_PARTITIONS;
 		 partition = QC_AT(st, QcPartition, partition->of_queue.next))
 	{
-		QcGlance	first;
+		QcView	first;
 
-		n += partition->lane == QC_LANE_NONE;
-		if (partition->lane != QC_LANE_NONE || !first_of(st, group, partition, &first))
+		n += partition->side == QC_SIDE_NONE;
+		if (partition->side != QC_SIDE_NONE || !first_of(st, group, partition, &first))
 			continue;
 		if (!found || is_before(st, &first, oldest))
 			*oldest = first;
@@ -228,17 +228,17 @@ look(QcState *st, const QcGroup *group, QcRef from, QcGlance *oldest)
 }
 
 bool
-qc_glance_next(QcState *st, const QcGroup *group, QcGlance *next)
+qc_view_next(QcState *st, const QcGroup *group, QcView *next)
 {
 	const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head);
-	const QcSlot *slot;
+	const QcFlight *flight;
 
 	if (cursor == NULL)
 		return group->unscanned > 0 && look(st, group, group->scan, next);
-	slot = QC_AT(st, QcSlot, cursor->retry.head != 0 ? cursor->retry.head :
-				 cursor->nleased == 0 ? cursor->slots.head : 0);
-	if (slot != NULL)
-		at_slot(st, cursor, slot, next);
+	flight = QC_AT(st, QcFlight, cursor->retry.head != 0 ? cursor->retry.head :
+				 cursor->nleased == 0 ? cursor->flights.head : 0);
+	if (flight != NULL)
+		at_flight(st, cursor, flight, next);
 	else
 		at_fetch(st, cursor, next);
 	return true;
@@ -246,44 +246,44 @@ qc_glance_next(QcState *st, const QcGroup *group, QcGlance *next)
 
 /* The lowest message in flight where the group's oldest lease is. */
 static bool
-oldest_leased(QcState *st, const QcGroup *group, QcGlance *oldest)
+oldest_leased(QcState *st, const QcGroup *group, QcView *oldest)
 {
 	const QcLease *lease = QC_AT(st, QcLease, group->leases.head);
-	const QcSlot *slot;
+	const QcFlight *flight;
 
 	/* Those that a seek or a purge has emptied wait for their time. */
-	for (int n = 0; lease != NULL && lease->nslots == 0 && n < QC_GLANCE_PARTITIONS; n++)
+	for (int n = 0; lease != NULL && lease->nflights == 0 && n < QC_VIEW_PARTITIONS; n++)
 		lease = QC_AT(st, QcLease, lease->of_group.next);
-	if (lease == NULL || lease->nslots == 0)
+	if (lease == NULL || lease->nflights == 0)
 		return false;
-	slot = QC_AT(st, QcSlot, lease->slots.head);
+	flight = QC_AT(st, QcFlight, lease->flights.head);
 	return first_of(st, group, QC_AT(st, QcPartition,
-									 QC_AT(st, QcCursor, slot->cursor)->partition), oldest);
+									 QC_AT(st, QcCursor, flight->cursor)->partition), oldest);
 }
 
 uint32_t
-qc_glance_oldest(QcState *st, const QcGroup *group, QcGlance oldest[3])
+qc_view_oldest(QcState *st, const QcGroup *group, QcView oldest[3])
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, group->queue);
 	uint32_t	n = 0;
 
 	if (qc_group_lag(group) == 0)
 		return 0;
-	if (queue->npartitions <= QC_GLANCE_PARTITIONS)
+	if (queue->npartitions <= QC_VIEW_PARTITIONS)
 		return look(st, group, queue->partitions.head, oldest);
-	n += qc_glance_next(st, group, &oldest[n]);
+	n += qc_view_next(st, group, &oldest[n]);
 	n += oldest_leased(st, group, &oldest[n]);
 	if (n == 0 || group->nwaiting > 0)
 		n += look(st, group, queue->partitions.head, &oldest[n]);
 	return n;
 }
 
-const QcOpen *
-qc_glance_blocker(QcState *st, const QcPartition *partition)
+const QcUnsettled *
+qc_view_blocker(QcState *st, const QcPartition *partition)
 {
 	const QcPending *pending = QC_AT(st, QcPending, partition->pending.head);
 
 	if (pending == NULL || pending->first + pending->count == partition->next)
 		return NULL;
-	return qc_open_by_seq(st, pending->seq);
+	return qc_unsettled_by_seq(st, pending->seq);
 }

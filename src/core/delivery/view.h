@@ -9,16 +9,16 @@
 
 #include "core/state/state.h"
 
-#define QC_GLANCE_PARTITIONS	64	/* looked at for a message that no list leads to */
-#define QC_GLANCE_SLOTS			1024	/* looked at for the lease or retry that blocks */
+#define QC_VIEW_PARTITIONS	64	/* looked at for a message that no list leads to */
+#define QC_VIEW_SLOTS			1024	/* looked at for the lease or retry that blocks */
 
 /* A message that a group has not finished. */
-typedef struct QcGlance
+typedef struct QcView
 {
 	QcPartition *partition;
 	uint64_t	position;
 	QcRef		hint;			/* where the search for its record begins */
-} QcGlance;
+} QcView;
 
 /* Messages that are due and have not been delivered. */
 typedef struct QcBacklog
@@ -34,7 +34,7 @@ typedef enum QcBlockReason
 	QC_BLOCK_PAUSE,				/* pops of the queue are paused */
 	QC_BLOCK_LEASE,				/* it is ordered, and a consumer holds an earlier message */
 	QC_BLOCK_RETRY,				/* the next message waits for its retry time */
-	QC_BLOCK_ORDER,				/* an earlier message is being committed, or is dying */
+	QC_BLOCK_ORDER,				/* an earlier message is being committed, or is exhausted */
 	QC_BLOCK_LIMIT				/* max_leases_per_cursor messages are leased */
 } QcBlockReason;
 
@@ -48,34 +48,34 @@ typedef struct QcBlock
 } QcBlock;
 
 /* Add the backlog of a live group, or its backlog in one partition, to *sum. */
-extern void qc_glance_group(QcState *st, const QcGroup *group, QcBacklog *sum);
-extern void qc_glance_partition(QcState *st, const QcGroup *group, const QcPartition *partition,
+extern void qc_view_group(QcState *st, const QcGroup *group, QcBacklog *sum);
+extern void qc_view_partition(QcState *st, const QcGroup *group, const QcPartition *partition,
 								QcBacklog *sum);
 
 /* Unfinished messages of the group that is furthest behind; all messages kept if the queue has no group. */
-extern uint64_t qc_glance_depth(QcState *st, const QcQueue *queue);
+extern uint64_t qc_view_depth(QcState *st, const QcQueue *queue);
 
 /*
  * Why a pop of the group finds nothing in the partition.  wall_offset is the wall clock minus the monotonic one.  Only the
- * first QC_GLANCE_SLOTS messages in flight are looked at, so a retry may come earlier than `until` says.
+ * first QC_VIEW_SLOTS messages in flight are looked at, so a retry may come earlier than `until` says.
  */
-extern QcBlock qc_glance_block(QcState *st, const QcGroup *group, const QcPartition *partition,
+extern QcBlock qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition,
 							   int64_t wall_offset);
 
 /* The message that the group's next pop takes first; false = there is none among what is looked at. */
-extern bool qc_glance_next(QcState *st, const QcGroup *group, QcGlance *next);
+extern bool qc_view_next(QcState *st, const QcGroup *group, QcView *next);
 
 /*
- * Messages of which one is the oldest that the group has not finished, up to 3.  With QC_GLANCE_PARTITIONS partitions or
+ * Messages of which one is the oldest that the group has not finished, up to 3.  With QC_VIEW_PARTITIONS partitions or
  * fewer it is exact.  With more it is the older of what the next pop takes first and of the first one of the oldest lease;
- * where neither tells, or messages wait for a retry, the oldest among the first QC_GLANCE_PARTITIONS partitions as well.
+ * where neither tells, or messages wait for a retry, the oldest among the first QC_VIEW_PARTITIONS partitions as well.
  * Returns how many; 0 = the group has none, or they lie behind these partitions.
  */
-extern uint32_t qc_glance_oldest(QcState *st, const QcGroup *group, QcGlance oldest[3]);
+extern uint32_t qc_view_oldest(QcState *st, const QcGroup *group, QcView oldest[3]);
 
 /*
  * The entry that is not settled and holds up what was pushed to the partition after it; NULL = nothing is held up.
  */
-extern const QcOpen *qc_glance_blocker(QcState *st, const QcPartition *partition);
+extern const QcUnsettled *qc_view_blocker(QcState *st, const QcPartition *partition);
 
 #endif							/* QC_DELIVERY_VIEW_H */

@@ -48,7 +48,7 @@ count_visible(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
 		return;
 	n = messages(st, partition, first, end);
 	partition->visible += n;
-	if (partition->lane != 0)
+	if (partition->side != 0)
 		return;
 	QC_AT(st, QcQueue, partition->queue)->visible += n;
 	count_unscanned(st, partition, n);

@@ -34,7 +34,7 @@ adjusted(const QcQueue *queue, QcVolume volume, uint64_t n)
 
 /* Dead and delayed messages. */
 static uint64_t
-in_lanes(const QcQueue *queue)
+in_sides(const QcQueue *queue)
 {
 	return queue->dead + queue->delayed;
 }
@@ -52,8 +52,8 @@ qc_volume_queue(const QcState *st, const QcQueue *queue)
 		if (group->state == QC_GROUP_LIVE && bytes > most)
 			most = bytes;
 	}
-	return most + adjusted(queue, queue->lanes, in_lanes(queue)) + queue->open_bytes +
-		queue->promised_bytes;
+	return most + adjusted(queue, queue->sides, in_sides(queue)) + queue->unsettled_bytes +
+		queue->credited_bytes;
 }
 
 uint64_t
@@ -86,9 +86,9 @@ qc_volume_level(QcState *st, QcQueue *queue)
 		set(&queue->kept, queue, queue->visible);
 		qc_dirty_queue(st, queue);
 	}
-	if (queue->lanes.count != in_lanes(queue))
+	if (queue->sides.count != in_sides(queue))
 	{
-		set(&queue->lanes, queue, in_lanes(queue));
+		set(&queue->sides, queue, in_sides(queue));
 		qc_dirty_queue(st, queue);
 	}
 }
@@ -99,10 +99,10 @@ count(QcState *st, const QcPartition *partition, uint64_t messages, uint64_t byt
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
-	if (partition->lane != QC_LANE_NONE)
+	if (partition->side != QC_SIDE_NONE)
 	{
-		queue->lanes.count += messages;
-		queue->lanes.bytes += bytes;
+		queue->sides.count += messages;
+		queue->sides.bytes += bytes;
 		qc_dirty_queue(st, queue);
 		return;
 	}
@@ -133,7 +133,7 @@ qc_volume_add(QcState *st, QcPartition *partition, uint64_t seq, uint64_t bytes)
 		return;
 	}
 	pending->bytes += bytes;
-	QC_AT(st, QcQueue, partition->queue)->open_bytes += bytes;
+	QC_AT(st, QcQueue, partition->queue)->unsettled_bytes += bytes;
 	qc_dirty_partition(st, partition);
 }
 
@@ -142,14 +142,14 @@ qc_volume_settled(QcState *st, QcPartition *partition, const QcPending *pending)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
-	assert(queue->open_bytes >= pending->bytes);
-	queue->open_bytes -= pending->bytes;
+	assert(queue->unsettled_bytes >= pending->bytes);
+	queue->unsettled_bytes -= pending->bytes;
 	if (pending->settled == 1)
 		count(st, partition, pending->count, pending->bytes);
 }
 
 void
-qc_volume_done(QcState *st, const QcCursor *cursor, const QcSlot *slot)
+qc_volume_done(QcState *st, const QcCursor *cursor, const QcFlight *flight)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcVolume   *volume = &group->volume;
@@ -157,8 +157,8 @@ qc_volume_done(QcState *st, const QcCursor *cursor, const QcSlot *slot)
 
 	if (volume->count == 0)
 		return;
-	bytes = qc_index_message_size(st, QC_AT(st, QcPartition, cursor->partition), slot->position,
-								  slot->hint);
+	bytes = qc_index_message_size(st, QC_AT(st, QcPartition, cursor->partition), flight->position,
+								  flight->hint);
 	if (bytes == 0)
 		bytes = volume->bytes / volume->count;
 	volume->count--;

@@ -24,9 +24,9 @@
 
 #define IDENTITY_PATH	"IDENTITY"
 #define IDENTITY_TMP	"IDENTITY.tmp"
-#define LANES_PATH		"qlog/LANES"
+#define LAYOUT_PATH		"qlog/LANES"
 #define SHARDS_PATH		"qlog/SHARDS"
-#define FLOOR_PATH		"FLOOR"
+#define LOW_WATER_PATH		"FLOOR"
 
 /* ---- small files ---- */
 
@@ -54,10 +54,10 @@ read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcError *e
 }
 
 static QcStatus
-read_lanes(const QcIo *io, QcLayout *layout, QcError *err)
+read_layout(const QcIo *io, QcLayout *layout, QcError *err)
 {
 	QcTextField fields[1] = {{.key = "layout"}};
-	QcStatus	status = qc_text_read(io, LANES_PATH, fields, 1, err);
+	QcStatus	status = qc_text_read(io, LAYOUT_PATH, fields, 1, err);
 
 	if (status != QC_OK)
 		return status;
@@ -69,7 +69,7 @@ read_lanes(const QcIo *io, QcLayout *layout, QcError *err)
 			return QC_OK;
 		}
 	}
-	return qc_text_damaged(LANES_PATH, err);
+	return qc_text_damaged(LAYOUT_PATH, err);
 }
 
 /* Without the file each queue has its own log. */
@@ -111,26 +111,26 @@ read_marker(const QcIo *io, QcIdentity *identity, QcError *err)
 }
 
 QcStatus
-qc_dir_read_floor(const QcIo *io, uint64_t *seq, QcError *err)
+qc_dir_read_low_water(const QcIo *io, uint64_t *seq, QcError *err)
 {
 	QcTextField fields[1] = {{.key = "seq"}};
 	bool		missing;
-	QcStatus	status = qc_text_read(io, FLOOR_PATH, fields, 1, err);
+	QcStatus	status = qc_text_read(io, LOW_WATER_PATH, fields, 1, err);
 
 	*seq = 0;
 	status = qc_text_or_missing(status, &missing, err);
 	if (status != QC_OK || missing)
 		return status;
-	return qc_text_number(fields[0].value, seq) ? QC_OK : qc_text_damaged(FLOOR_PATH, err);
+	return qc_text_number(fields[0].value, seq) ? QC_OK : qc_text_damaged(LOW_WATER_PATH, err);
 }
 
 QcStatus
-qc_dir_write_floor(const QcIo *io, uint64_t seq, QcError *err)
+qc_dir_write_low_water(const QcIo *io, uint64_t seq, QcError *err)
 {
 	char		lines[64];
 
 	(void) snprintf(lines, sizeof(lines), "seq = %" PRIu64 "\n", seq);
-	return qc_text_write(io, FLOOR_PATH, lines, err);
+	return qc_text_write(io, LOW_WATER_PATH, lines, err);
 }
 
 static size_t
@@ -153,12 +153,12 @@ write_marker(const QcIo *io, uint64_t node, QcError *err)
 }
 
 static QcStatus
-write_lanes(const QcIo *io, QcLayout layout, QcError *err)
+write_layout(const QcIo *io, QcLayout layout, QcError *err)
 {
 	char		lines[64];
 
 	(void) snprintf(lines, sizeof(lines), "layout = %s\n", layout_name(layout));
-	return qc_text_write(io, LANES_PATH, lines, err);
+	return qc_text_write(io, LAYOUT_PATH, lines, err);
 }
 
 static QcStatus
@@ -296,7 +296,7 @@ undo_unfinished(const QcIo *io, QcLayout layout, QcError *err)
 	uint64_t   *logs;
 	uint32_t	nlogs;
 	uint32_t	shards = 0;
-	QcStatus	status = read_lanes(io, &layout, err);
+	QcStatus	status = read_layout(io, &layout, err);
 
 	if (status == QC_MISSING)
 		status = QC_OK;
@@ -362,7 +362,7 @@ create(const QcIo *io, const QcDirChoice *choice, const QcIdentity *identity, Qc
 	if (status == QC_OK)
 		status = make_directories(io, err);
 	if (status == QC_OK)
-		status = write_lanes(io, identity->layout, err);
+		status = write_layout(io, identity->layout, err);
 	if (status == QC_OK)
 		status = write_shards(io, identity->shards, err);
 	if (status == QC_OK)
@@ -379,14 +379,14 @@ create(const QcIo *io, const QcDirChoice *choice, const QcIdentity *identity, Qc
 static QcStatus
 check_layout(const QcIo *io, const QcDirChoice *choice, QcIdentity *identity, QcError *err)
 {
-	QcStatus	status = read_lanes(io, &identity->layout, err);
+	QcStatus	status = read_layout(io, &identity->layout, err);
 
 	if (status == QC_OK)
 		status = read_shards(io, &identity->shards, err);
 	if (status != QC_OK)
 		return status;
 	if (identity->layout != choice->layout)
-		return qc_error_at(err, QC_CONFLICT, LANES_PATH, UINT64_MAX,
+		return qc_error_at(err, QC_CONFLICT, LAYOUT_PATH, UINT64_MAX,
 						   "directory has the %s layout, the %s one was asked for",
 						   layout_name(identity->layout), layout_name(choice->layout));
 	if (identity->shards != choice->shards)

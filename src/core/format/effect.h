@@ -32,7 +32,7 @@
  * nack			these ranges can be delivered again delay_us after the entry's created_at; a count of
  *				QC_NACK_REST: everything that the lease holds of the partition from first on.  spared: 1 = the deliveries
  *				do not count, as their consumer has only handed the messages back.
- * dead			a message moved to the dead lane: copy at lane/lane_position (appended in the same entry); lane 0: it is
+ * dead			a message moved to the dead side queue: copy at side queue/lane_position (appended in the same entry); side queue 0: it is
  *				dropped.  The lease it is taken from, 0 = it had none any more.
  * renew		the lease runs for lease_us from now on.
  * decision		verdicts on joint entries; lsn is the end of the commit record (0 when aborted).
@@ -47,19 +47,19 @@
  * purge		messages of the partition (0 = of every one) are gone, but for those leased and those of the
  *				entries listed, which are not decided.  entry: the one that asked for it; 0 = this one does,
  *				and another purge effect that names it follows when it is decided.
- * redrive		these dead letters leave their lane; copies of them stand in partitions (appended in the same entry).
+ * redrive		these dead letters leave their side queue; copies of them stand in partitions (appended in the same entry).
  * purge_dead	these dead letters are gone.
- * delay		the messages from `first` on that were appended to the delay lane, one for each item, are for the
+ * delay		the messages from `first` on that were appended to the delay side queue, one for each item, are for the
  *				partition at `due` (microseconds since the Unix epoch); hash: of the message id, to find it by.
- * fire			these messages of the delay lane are due: their copies were appended in the same entry.
- * cancel		this message is not to be delivered.  `lane` names a delay lane or an ordinary partition.
+ * fire			these messages of the delay side queue are due: their copies were appended in the same entry.
+ * cancel		this message is not to be delivered.  `side queue` names a delay side queue or an ordinary partition.
  * expire		the time to live of these messages is over, so they are done for the group.  lease: the lease under which a pop
  *				has just taken them, 0 = none.  Messages under any other lease stay.
  * watermark	messages of these partitions below `start` have been removed by retention; unread: how many of them a group
  *				had not finished.  What is leased stays with its consumer.
  * gone			the same for [first, first + count), above the start.
  * partition_drop these partitions were empty and idle, and are removed.
- * lost			a repair has found these messages unreadable: they are gone, whoever holds them, from lanes too.
+ * lost			a repair has found these messages unreadable: they are gone, whoever holds them, from side queues too.
  * repair		the queue is in service again.
  * receipt		a call has acknowledged `count` messages, a part of the lease; a repetition finds it by `key` (acked.h).
  * void			seqs [first, first + count), of which the first is the entry's own, stand for entries that this server
@@ -84,7 +84,7 @@
 	EFFECT(7, NACK, nack, QcNack, \
 		U64(lease) U64(delay_us) U8(spared) STR(reason), U64(partition) U64(first) U32(count)) \
 	EFFECT(8, DEAD, dead, QcDead, \
-		U64(lease) U64(group) U64(partition) U64(position) U32(attempt) U64(lane) U64(lane_position) U8(cause) STR(reason), \
+		U64(lease) U64(group) U64(partition) U64(position) U32(attempt) U64(side) U64(side_position) U8(cause) STR(reason), \
 		QC_NO_ITEMS) \
 	EFFECT(9, RENEW, renew, QcRenew, \
 		U64(lease) U64(lease_us), QC_NO_ITEMS) \
@@ -100,7 +100,7 @@
 	EFFECT(14, QUEUE_DROP, queue_drop, QcQueueDrop, \
 		U64(queue), QC_NO_ITEMS) \
 	EFFECT(15, PARTITION_CREATE, partition_create, QcPartitionCreate, \
-		U64(partition) U64(queue) U8(lane) U64(group) STR(name), QC_NO_ITEMS) \
+		U64(partition) U64(queue) U8(side) U64(group) STR(name), QC_NO_ITEMS) \
 	EFFECT(16, GROUP_CREATE, group_create, QcGroupCreate, \
 		U64(group) U64(queue) U8(start) I64(start_at) STR(name), QC_NO_ITEMS) \
 	EFFECT(17, QUEUE_ALTER, queue_alter, QcQueueAlter, \
@@ -114,15 +114,15 @@
 	EFFECT(20, PURGE, purge, QcPurge, \
 		U64(queue) U64(partition) U64(entry), U64(seq)) \
 	EFFECT(21, REDRIVE, redrive, QcRedrive, \
-		U64(lane), U64(first) U32(count)) \
+		U64(side), U64(first) U32(count)) \
 	EFFECT(22, PURGE_DEAD, purge_dead, QcPurgeDead, \
-		U64(lane), U64(first) U32(count)) \
+		U64(side), U64(first) U32(count)) \
 	EFFECT(23, DELAY, delay, QcDelay, \
-		U64(lane) U64(first) U64(partition) I64(due), U32(hash)) \
+		U64(side) U64(first) U64(partition) I64(due), U32(hash)) \
 	EFFECT(24, FIRE, fire, QcFire, \
-		U64(lane), U64(position)) \
+		U64(side), U64(position)) \
 	EFFECT(25, CANCEL, cancel, QcCancel, \
-		U64(lane) U64(position), QC_NO_ITEMS) \
+		U64(side) U64(position), QC_NO_ITEMS) \
 	EFFECT(26, EXPIRE, expire, QcExpire, \
 		U64(lease) U64(group), U64(partition) U64(first) U32(count)) \
 	EFFECT(28, WATERMARK, watermark, QcWatermark, \
@@ -170,10 +170,10 @@
 #define QC_QUEUE_HAS_ACL	4	/* privileges are what the ACL says; otherwise the owner has all of
 								 * them */
 
-/* values of QcPartitionCreate.lane */
-#define QC_LANE_NONE		0	/* an ordinary partition */
-#define QC_LANE_DEAD		1	/* dead letters of one group */
-#define QC_LANE_DELAY		2	/* delayed messages */
+/* values of QcPartitionCreate.side queue */
+#define QC_SIDE_NONE		0	/* an ordinary partition */
+#define QC_SIDE_DEAD		1	/* dead letters of one group */
+#define QC_SIDE_DELAY		2	/* delayed messages */
 
 /* values of QcGroupCreate.start and QcSeek.start */
 #define QC_START_OLDEST		0	/* the oldest message kept */

@@ -20,41 +20,41 @@
 
 #include "core/dir/file_cache.h"
 
-#define QC_DIRX_CELL	32
-#define QC_DIRX_FAN		4		/* parts that become one */
-#define QC_DIRX_LEVELS	15		/* 4^15 files */
+#define QC_MERGED_CELL	32
+#define QC_MERGED_FAN		4		/* parts that become one */
+#define QC_MERGED_LEVELS	15		/* 4^15 files */
 
 /* The files of a directory: level 1 has 4, level 2 16, ... */
-typedef struct QcDirx
+typedef struct QcMergedIndex
 {
 	uint32_t	level;
 	uint64_t	first;
 	uint64_t	last;
-} QcDirx;
+} QcMergedIndex;
 
 /* The one of this level that has a place for the file. */
-extern QcDirx qc_dirx_of(uint32_t level, uint64_t file);
+extern QcMergedIndex qc_merged_of(uint32_t level, uint64_t file);
 
 /* "qlog/q7/dirx-00000005-00000008.qdx" */
-extern void qc_dirx_path(char out[QC_PATH_MAX], QcLayout layout, uint64_t log, const QcDirx *dirx);
+extern void qc_merged_path(char out[QC_PATH_MAX], QcLayout layout, uint64_t log, const QcMergedIndex *merged);
 
 /* Exact match of such a name; false for every stray. */
-extern bool qc_dirx_parse(const char *name, QcDirx *dirx);
+extern bool qc_merged_parse(const char *name, QcMergedIndex *merged);
 
-typedef enum QcDirxAnswer
+typedef enum QcMergedAnswer
 {
-	QC_DIRX_NONE,				/* there is none, or it cannot be used */
-	QC_DIRX_HERE,				/* the file is said to hold the position */
-	QC_DIRX_EARLIER,			/* not in these files and not in later ones */
-	QC_DIRX_ELSEWHERE			/* not in these files */
-} QcDirxAnswer;
+	QC_MERGED_NONE,				/* there is none, or it cannot be used */
+	QC_MERGED_HERE,				/* the file is said to hold the position */
+	QC_MERGED_EARLIER,			/* not in these files and not in later ones */
+	QC_MERGED_ELSEWHERE			/* not in these files */
+} QcMergedAnswer;
 
 /* Ask one directory; cells are not checked, as their checksum covers all of them. */
-extern QcDirxAnswer qc_dirx_ask(const QcFiles *files, uint64_t log, const QcDirx *dirx,
+extern QcMergedAnswer qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged,
 								uint64_t partition, uint64_t position, uint64_t *file);
 
 /* What is made, and within which bounds. */
-typedef struct QcDirxMake
+typedef struct QcMergedMake
 {
 	QcFiles    *files;
 	uint64_t	log;
@@ -65,18 +65,18 @@ typedef struct QcDirxMake
 								 * file */
 	bool		(*go_on) (void *context);	/* asked before each one; false = stop */
 	void	   *context;
-} QcDirxMake;
+} QcMergedMake;
 
 /*
  * Make all directories that can be made, and take their parts away.  Files without an index that fits get none, as long as they
  * stand.	 QC_END: go_on said no.
  */
-extern QcStatus qc_dirx_make(const QcDirxMake *make, QcError *err);
+extern QcStatus qc_merged_make(const QcMergedMake *make, QcError *err);
 
 /* Remove those over files that are all older than the log's oldest one. */
-extern QcStatus qc_dirx_trim(QcFiles *files, uint64_t log, uint64_t first_file, QcError *err);
+extern QcStatus qc_merged_trim(QcFiles *files, uint64_t log, uint64_t first_file, QcError *err);
 
 /* Remove all that have a place for this file: its content is not what it was. */
-extern QcStatus qc_dirx_forget(QcFiles *files, uint64_t log, uint64_t file, QcError *err);
+extern QcStatus qc_merged_forget(QcFiles *files, uint64_t log, uint64_t file, QcError *err);
 
 #endif							/* QC_READ_MERGED_INDEX_H */

@@ -60,7 +60,7 @@ typedef struct QcReadCache
 								 * missing or wrong, if it is closed; for the caller to note and to
 								 * reset */
 	uint64_t	lacking_file;	/* 0 = none */
-	bool		lacking_dirx;	/* not its .qidx but a directory over it (merged_index.h) */
+	bool		lacking_merged;	/* not its .qidx but a directory over it (merged_index.h) */
 } QcReadCache;
 
 extern void qc_read_init(QcReadCache *cache, QcFiles *files, QcAlloc alloc,

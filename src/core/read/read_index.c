@@ -493,7 +493,7 @@ qc_read_refresh(QcReadCache *cache, QcReadIndex *index, uint64_t log, uint64_t f
 		{
 			cache->lacking_log = log;
 			cache->lacking_file = file;
-			cache->lacking_dirx = false;
+			cache->lacking_merged = false;
 		}
 	}
 	return status;

@@ -247,9 +247,9 @@ typedef struct Cover
 
 /* The files of a directory that is not there. */
 static void
-note_singles(Cover *cover, const QcDirx *dirx)
+note_singles(Cover *cover, const QcMergedIndex *merged)
 {
-	for (uint64_t file = dirx->first; file <= dirx->last; file++)
+	for (uint64_t file = merged->first; file <= merged->last; file++)
 	{
 		if (file < cover->from || file > cover->last)
 			continue;
@@ -260,34 +260,34 @@ note_singles(Cover *cover, const QcDirx *dirx)
 	}
 }
 
-/* Ask a directory, or what is below it; *file: as qc_dirx_ask. */
-static QcDirxAnswer
-ask_dirx(Cover *cover, uint32_t level, uint64_t first, uint64_t *file)
+/* Ask a directory, or what is below it; *file: as qc_merged_ask. */
+static QcMergedAnswer
+ask_merged(Cover *cover, uint32_t level, uint64_t first, uint64_t *file)
 {
-	QcDirx		dirx = qc_dirx_of(level, first);
-	QcDirxAnswer answer;
-	uint64_t	each = (dirx.last - dirx.first + 1) / QC_DIRX_FAN;
+	QcMergedIndex		merged = qc_merged_of(level, first);
+	QcMergedAnswer answer;
+	uint64_t	each = (merged.last - merged.first + 1) / QC_MERGED_FAN;
 
-	if (dirx.last < cover->from || dirx.first > cover->last)
-		return QC_DIRX_ELSEWHERE;
-	answer = qc_dirx_ask(cover->s->cache->files, cover->s->log, &dirx, cover->s->partition,
+	if (merged.last < cover->from || merged.first > cover->last)
+		return QC_MERGED_ELSEWHERE;
+	answer = qc_merged_ask(cover->s->cache->files, cover->s->log, &merged, cover->s->partition,
 						 cover->s->position, file);
-	cover->answers += answer != QC_DIRX_NONE;
-	if (answer != QC_DIRX_NONE)
+	cover->answers += answer != QC_MERGED_NONE;
+	if (answer != QC_MERGED_NONE)
 		return answer;
 	if (level == 1)
-		note_singles(cover, &dirx);
+		note_singles(cover, &merged);
 	if (++cover->misses > MISSES_MAX)
 		cover->scattered = true;
-	for (uint64_t at = dirx.first; level > 1 && at <= dirx.last; at += each)
+	for (uint64_t at = merged.first; level > 1 && at <= merged.last; at += each)
 	{
 		if (cover->scattered)
-			return QC_DIRX_EARLIER;
-		answer = ask_dirx(cover, level - 1, at, file);
-		if (answer != QC_DIRX_ELSEWHERE)
+			return QC_MERGED_EARLIER;
+		answer = ask_merged(cover, level - 1, at, file);
+		if (answer != QC_MERGED_ELSEWHERE)
 			return answer;
 	}
-	return QC_DIRX_ELSEWHERE;
+	return QC_MERGED_ELSEWHERE;
 }
 
 /* Files of before are asked first when this process has just been there. */
@@ -324,9 +324,9 @@ search_cover(Search *s, uint64_t from, uint64_t last, QcIdxSide *side, bool *sur
 			return status;
 	}
 	*side = QC_IDX_NOWHERE;
-	while (level < QC_DIRX_LEVELS && qc_dirx_of(level, 1).last < last)
+	while (level < QC_MERGED_LEVELS && qc_merged_of(level, 1).last < last)
 		level++;
-	if (ask_dirx(&cover, level, 1, &file) == QC_DIRX_HERE)
+	if (ask_merged(&cover, level, 1, &file) == QC_MERGED_HERE)
 	{
 		status = ask(s, file, side, err);
 		if (status != QC_OK || *side == QC_IDX_HERE)
@@ -408,7 +408,7 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
 		{
 			cache->lacking_log = log;
 			cache->lacking_file = s.file;
-			cache->lacking_dirx = true;
+			cache->lacking_merged = true;
 		}
 	}
 	if (status == QC_OK)

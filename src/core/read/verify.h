@@ -69,7 +69,7 @@ extern bool qc_verify_mendable(const QcFinding *finding);
 /*
  * Mend a damaged place so that the records behind it are reached: its bytes are kept in "<file>.bad.<position>", durably, then
  * a pad record (or the header that belongs there) takes their place.  QC_INVALID: it is not mendable; nothing is changed.	 May
- * be repeated after a crash.  No start may need an entry that stood there (qc_start_floor).
+ * be repeated after a crash.  No start may need an entry that stood there (qc_low_water).
  */
 extern QcStatus qc_verify_mend(QcFiles *files, const QcFinding *finding, int64_t now, QcError *err);
 

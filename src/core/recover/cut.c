@@ -111,7 +111,7 @@ drop_derived(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 		if (error != 0 && error != ENOENT)
 			return qc_error_sys(err, error, path, "could not remove index");
 	}
-	return qc_dirx_forget(rc->r->files, log, file, err);
+	return qc_merged_forget(rc->r->files, log, file, err);
 }
 
 /* Where the last byte that is not zero ends; `from` when there is none behind it. */
@@ -426,23 +426,23 @@ newest_record(QcRecovery *rc, uint64_t log, uint64_t *seq, QcError *err)
  * of them not, or should that not be known, it is none any more.
  */
 static QcStatus
-raise_floor(QcRecovery *rc, const QcLogTail *tail, QcError *err)
+raise_low_water(QcRecovery *rc, const QcLogTail *tail, QcError *err)
 {
 	const QcRecover *r = rc->r;
 	uint64_t	to = r->mark;
 	uint64_t	newest;
 	QcStatus	status;
 
-	if (tail->start_file != 0 || to <= r->floor)
+	if (tail->start_file != 0 || to <= r->low_water)
 		return QC_OK;
 	if (r->snapshot != 0 && r->snapshot < to &&
 		newest_record(rc, tail->log, &newest, NULL) == QC_OK && newest <= r->snapshot)
 		to = r->snapshot;
-	if (to <= r->floor)
+	if (to <= r->low_water)
 		return QC_OK;
-	status = qc_dir_write_floor(r->files->io, to, err);
+	status = qc_dir_write_low_water(r->files->io, to, err);
 	if (status == QC_OK)
-		rc->r->floor = to;
+		rc->r->low_water = to;
 	return status;
 }
 
@@ -461,7 +461,7 @@ qc_recover_retire(QcRecovery *rc, QcError *err)
 		 */
 		if (tail->gone || tail->last_seq != 0 || qc_recover_log(rc, tail) != NULL)
 			continue;
-		status = raise_floor(rc, tail, err);
+		status = raise_low_water(rc, tail, err);
 		if (status == QC_OK)
 			status = retire(rc, tail, err);
 	}

@@ -161,33 +161,33 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcDecisionItem item;
-		QcOpen	   *open;
+		QcUnsettled	   *unsettled;
 
 		qc_effect_item(effect, i, &item);
-		open = qc_open_decided(st, item.seq);
-		if (open == NULL)
-			open = qc_open_by_seq(st, item.seq);
-		if (open == NULL || open->xid == 0 || !counts(rc, effect, &item) ||
+		unsettled = qc_unsettled_decided(st, item.seq);
+		if (unsettled == NULL)
+			unsettled = qc_unsettled_by_seq(st, item.seq);
+		if (unsettled == NULL || unsettled->xid == 0 || !counts(rc, effect, &item) ||
 			overridden(rc, item.seq, at))
 			continue;
-		if (open->decided == 0)
-			qc_open_settle(st, open, item.committed != 0, item.lsn, rc->r->monotonic);
-		qc_open_forget(st, open);
+		if (unsettled->decided == 0)
+			qc_settle(st, unsettled, item.committed != 0, item.lsn, rc->r->monotonic);
+		qc_unsettled_forget(st, unsettled);
 	}
 }
 
 /* Was the WAL record of this entry durable, and does the commit log know its transaction as committed? */
 static QcStatus
-verdict(const QcRecovery *rc, const QcOpen *open, bool *committed, QcError *err)
+verdict(const QcRecovery *rc, const QcUnsettled *unsettled, bool *committed, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
-	const QcStashEntry *stashed = qc_recover_stashed(rc, open->seq);
+	const QcStashEntry *stashed = qc_recover_stashed(rc, unsettled->seq);
 
-	*committed = is_proven(&rc->decisions, open->seq);
+	*committed = is_proven(&rc->decisions, unsettled->seq);
 	if (*committed)
 		return QC_OK;
-	if ((stashed != NULL && stashed->wal.xid == open->xid) || open->seq <= rc->r->st->confirmed_seq)
-		return hooks->xid_committed(hooks->context, open->xid, committed, err);
+	if ((stashed != NULL && stashed->wal.xid == unsettled->xid) || unsettled->seq <= rc->r->st->confirmed_seq)
+		return hooks->xid_committed(hooks->context, unsettled->xid, committed, err);
 	return QC_OK;
 }
 
@@ -199,21 +199,21 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 
 	if (rc->decisions.nproven > 1)
 		qsort(rc->decisions.proven, rc->decisions.nproven, sizeof(uint64_t), qc_compare_u64);
-	for (QcRef ref = st->opens.head; ref != 0; ref = next)
+	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
 	{
-		QcOpen	   *open = QC_AT(st, QcOpen, ref);
+		QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
 		bool		committed;
 		QcStatus	status;
 
-		next = open->all.next;
-		if (open->xid == 0 || open->decided != 0)
+		next = unsettled->all.next;
+		if (unsettled->xid == 0 || unsettled->decided != 0)
 			continue;
-		status = verdict(rc, open, &committed, err);
+		status = verdict(rc, unsettled, &committed, err);
 		if (status != QC_OK)
 			return status;
 		rc->r->committed += committed;
 		rc->r->aborted += !committed;
-		qc_open_settle(st, open, committed, rc->r->redo_end, rc->r->monotonic);
+		qc_settle(st, unsettled, committed, rc->r->redo_end, rc->r->monotonic);
 	}
 	return QC_OK;
 }

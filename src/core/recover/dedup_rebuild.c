@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #include "core/delivery/cursor.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/dir/dir.h"
 #include "core/read/hashes.h"
 #include "core/state/clock.h"
@@ -23,9 +23,9 @@
 
 /* The partition that a delayed message is for; false when it is there already, or was cancelled. */
 static bool
-delayed_target(QcState *st, const QcPartition *lane, uint64_t position, uint64_t *target)
+delayed_target(QcState *st, const QcPartition *side, uint64_t position, uint64_t *target)
 {
-	const QcLaneItem *item = qc_lane_find(st, lane, position);
+	const QcSideItem *item = qc_side_find(st, side, position);
 
 	if (item == NULL)
 		return false;
@@ -68,7 +68,7 @@ may_count(QcState *st, const QcPartition *partition, uint64_t p, uint64_t *targe
 {
 	*target = partition->id;
 	return p < partition->stable &&
-		(partition->lane != QC_LANE_DELAY || delayed_target(st, partition, p, target));
+		(partition->side != QC_SIDE_DELAY || delayed_target(st, partition, p, target));
 }
 
 /* Enter the dedup ids of one record, whose messages are read. */
@@ -108,7 +108,7 @@ concerned(QcState *st, uint64_t id)
 	QcPartition *partition = qc_partition_by_id(st, id);
 	const QcQueue *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
 
-	return queue == NULL || !queue->dedup_rebuilt || partition->lane == QC_LANE_DEAD || queue->damaged ||
+	return queue == NULL || !queue->dedup_rebuilt || partition->side == QC_SIDE_DEAD || queue->damaged ||
 		queue->state == QC_QUEUE_DEAD ? NULL : partition;
 }
 

@@ -35,14 +35,14 @@ typedef struct EndSearch
 static void
 set_hard(EndSearch *search, uint64_t seq, const char *why, const char *path, uint64_t position)
 {
-	const QcSpot *spot = qc_merge_suspect(search->rc, seq);
+	const QcDamagedPlace *damage = qc_merge_suspect(search->rc, seq);
 
 	assert(search->hard == QC_NO_SEQ);
 	search->hard = seq;
-	if (spot != NULL)
-		(void) qc_error_at(&search->hard_error, QC_DAMAGED, spot->fault.file,
-						   spot->fault.position, "entry %" PRIu64 " was durable and is damaged: %s",
-						   seq, spot->fault.text);
+	if (damage != NULL)
+		(void) qc_error_at(&search->hard_error, QC_DAMAGED, damage->fault.file,
+						   damage->fault.position, "entry %" PRIu64 " was durable and is damaged: %s",
+						   seq, damage->fault.text);
 	else
 		(void) qc_error_at(&search->hard_error, QC_DAMAGED, path, position,
 						   "entry %" PRIu64 " was durable and is not whole: %s", seq, why);
@@ -122,7 +122,7 @@ is_elsewhere(const QcRecovery *rc, const QcWhole *whole)
 	if (whole->solo)
 		return false;
 	while (qc_effect_get(&r, &effect, NULL) == QC_OK)
-		if (effect.kind == QC_EFFECT_EPOCH && !qc_line_has_timeline(rc, effect.u.epoch.timeline))
+		if (effect.kind == QC_EFFECT_EPOCH && !qc_lineage_has_timeline(rc, effect.u.epoch.timeline))
 			return true;
 	return false;
 }
@@ -167,7 +167,7 @@ judge_bundle(EndSearch *search, QcError *err)
 		set_hard(search, search->expected, "it is given up", path, position);
 		return QC_OK;
 	}
-	parts_at = qc_line_parts_at(rc, seq);
+	parts_at = qc_lineage_parts_at(rc, seq);
 	if (parts_at != QC_NO_SEQ)
 		return end_line(search, parts_at, err);
 	status = qc_bundle_judge(rc, &state, &whole, &why, err);
@@ -187,7 +187,7 @@ judge_bundle(EndSearch *search, QcError *err)
 		set_hard(search, seq, why, path, position);
 		return QC_OK;
 	}
-	if (is_elsewhere(rc, &whole) || qc_line_parts_at(rc, whole.last) != QC_NO_SEQ)
+	if (is_elsewhere(rc, &whole) || qc_lineage_parts_at(rc, whole.last) != QC_NO_SEQ)
 		return end_line(search, seq, err);
 	search->expected = whole.last + 1;
 	if (state == QC_BUNDLE_DAMAGED)
@@ -203,11 +203,11 @@ look_at_bundle(EndSearch *search, QcError *err)
 
 	if (status == QC_OK && search->foreign)
 	{
-		qc_give_note_confirms(search->rc);
+		qc_salvage_note_confirms(search->rc);
 		status = qc_decisions_prove(search->rc, err);
 	}
 	else if (status == QC_OK && search->hard != QC_NO_SEQ && search->rc->bundle.seq >= search->hard)
-		status = qc_give_note(search->rc, err);
+		status = qc_salvage_note(search->rc, err);
 	return status;
 }
 
@@ -254,7 +254,7 @@ give_up(EndSearch *search, QcError *err)
 {
 	QcRecover  *r = search->rc->r;
 
-	qc_give_tell(search->rc, search->hard);
+	qc_salvage_tell(search->rc, search->hard);
 	if (search->hard == r->give_up_seq)
 	{
 		r->required = search->hard - 1;
@@ -270,7 +270,7 @@ give_up(EndSearch *search, QcError *err)
 static QcStatus
 lost_logs(QcRecovery *rc, QcStatus status, QcError *err)
 {
-	QcStatus	judged = qc_give_judge_logs(rc, status == QC_OK ? err : NULL);
+	QcStatus	judged = qc_salvage_judge_logs(rc, status == QC_OK ? err : NULL);
 
 	return status == QC_OK ? judged : status;
 }

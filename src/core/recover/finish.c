@@ -96,7 +96,7 @@ log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epo
 		else
 		{
 			qc_plan_small_done(&small, &w, *put);
-			qc_plan_reserve(r->st, r->ring, &small.plan, r->segment_size, r->now, r->monotonic);
+			qc_plan_sequence(r->st, r->ring, &small.plan, r->segment_size, r->now, r->monotonic);
 			if (epoch != 0)
 				small.plan.epoch = epoch;
 			status = qc_plan_fill(r->st, r->ring, &small.plan, r->files, err);
@@ -216,7 +216,7 @@ releases_max(const QcRecovery *rc)
 static uint32_t
 put_decisions(QcRecovery *rc, QcWriter *w)
 {
-	return qc_open_decisions(rc->r->st, rc->r->timeline, UINT64_MAX, decisions_max(rc), w) > 0;
+	return qc_unsettled_decisions(rc->r->st, rc->r->timeline, UINT64_MAX, decisions_max(rc), w) > 0;
 }
 
 /* Did its pop never commit, as far as is known? */
@@ -241,7 +241,7 @@ put_releases(QcRecovery *rc, QcWriter *w)
 		 lease = QC_AT(st, QcLease, lease->all.next))
 	{
 		QcRelease	release = {.lease = lease->id, .delay_us = QC_DELAY_RULE,
-			.reason = QC_RELEASE_LOST, .messages = lease->nslots, .batch = rc->nreleased > 1};
+			.reason = QC_RELEASE_LOST, .messages = lease->nflights, .batch = rc->nreleased > 1};
 
 		if (!is_lost(st, lease))
 			continue;
@@ -275,7 +275,7 @@ count_lost(QcState *st, bool *any)
 	{
 		if (!is_lost(st, lease))
 			continue;
-		messages += lease->nslots;
+		messages += lease->nflights;
 		*any = true;
 	}
 	return messages;
@@ -291,7 +291,7 @@ qc_recover_finish(QcRecovery *rc, QcError *err)
 	(void) qc_ring_init(r->ring, r->ring->size, r->st->seq);
 	if (needs_epoch(rc))
 		status = begin_epoch(rc, err);
-	if (status == QC_OK && r->st->nopens > 0)
+	if (status == QC_OK && r->st->nunsettled > 0)
 		status = log_all(rc, put_decisions,
 						 qc_effect_size(QC_EFFECT_DECISION, NULL, decisions_max(rc)), err);
 	rc->nreleased = count_lost(r->st, &lost);

@@ -23,13 +23,13 @@
 /* ---- epochs of the stash ---- */
 
 QcStatus
-qc_line_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err)
+qc_lineage_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err)
 {
-	QcLine	   *line = &rc->line;
-	QcStatus	status = qc_array_grow(&line->epochs, &line->cap, line->count + 1, sizeof(QcLineEpoch), err);
+	QcLineage	   *line = &rc->line;
+	QcStatus	status = qc_array_grow(&line->epochs, &line->cap, line->count + 1, sizeof(QcLineageEpoch), err);
 
 	if (status == QC_OK)
-		line->epochs[line->count++] = (QcLineEpoch)
+		line->epochs[line->count++] = (QcLineageEpoch)
 	{
 		epoch->epoch, epoch->first_seq, lsn, epoch->timeline
 	};
@@ -39,23 +39,23 @@ qc_line_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err)
 static int
 compare_lsn(const void *a, const void *b)
 {
-	const QcLineEpoch *left = a;
-	const QcLineEpoch *right = b;
+	const QcLineageEpoch *left = a;
+	const QcLineageEpoch *right = b;
 
 	return left->lsn < right->lsn ? -1 : left->lsn > right->lsn;
 }
 
 /* In the order of the WAL, each once, without those that a later one has put an end to. */
 static void
-sort_line(QcLine *line)
+sort_line(QcLineage *line)
 {
 	uint32_t	n = 0;
 
 	if (line->count > 1)
-		qsort(line->epochs, line->count, sizeof(QcLineEpoch), compare_lsn);
+		qsort(line->epochs, line->count, sizeof(QcLineageEpoch), compare_lsn);
 	for (uint32_t i = 0; i < line->count; i++)
 	{
-		QcLineEpoch epoch = line->epochs[i];
+		QcLineageEpoch epoch = line->epochs[i];
 
 		if (n > 0 && line->epochs[n - 1].epoch == epoch.epoch)
 			continue;
@@ -79,7 +79,7 @@ knows(const QcState *st, uint64_t epoch)
 
 /* The oldest epochs are forgotten once there are too many. */
 static bool
-is_forgotten(const QcState *st, const QcLineEpoch *epoch)
+is_forgotten(const QcState *st, const QcLineageEpoch *epoch)
 {
 	return st->nepochs == QC_EPOCHS_MAX && epoch->first_seq < st->epochs[0].first_seq;
 }
@@ -94,7 +94,7 @@ foreign(QcRecovery *rc, uint64_t seq, QcError *err)
 }
 
 bool
-qc_line_has_timeline(const QcRecovery *rc, uint32_t timeline)
+qc_lineage_has_timeline(const QcRecovery *rc, uint32_t timeline)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 
@@ -102,15 +102,15 @@ qc_line_has_timeline(const QcRecovery *rc, uint32_t timeline)
 }
 
 QcStatus
-qc_line_check_mark(QcRecovery *rc, QcError *err)
+qc_lineage_check_mark(QcRecovery *rc, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	const QcState *st = rc->r->st;
-	QcLine	   *line = &rc->line;
+	QcLineage	   *line = &rc->line;
 
 	sort_line(line);
 	for (uint32_t i = 0; i < st->nepochs; i++)
-		if (!qc_line_has_timeline(rc, st->epochs[i].timeline))
+		if (!qc_lineage_has_timeline(rc, st->epochs[i].timeline))
 			return foreign(rc, st->epochs[i].first_seq, err);
 	if (st->nepochs > 0 && st->commit_lsn > 0 && st->epochs[st->nepochs - 1].timeline != 0 &&
 		!hooks->in_history(hooks->context, st->epochs[st->nepochs - 1].timeline, st->commit_lsn))
@@ -118,7 +118,7 @@ qc_line_check_mark(QcRecovery *rc, QcError *err)
 	line->next = 0;
 	while (line->next < line->count && line->epochs[line->next].first_seq <= rc->r->mark)
 	{
-		const QcLineEpoch *epoch = &line->epochs[line->next++];
+		const QcLineageEpoch *epoch = &line->epochs[line->next++];
 
 		if (!knows(st, epoch->epoch) && !is_forgotten(st, epoch) && !QC_MUTATED(QC_MUTANT_MARK_OF_ANY_LINE))
 			return foreign(rc, epoch->first_seq, err);
@@ -140,13 +140,13 @@ holds_epoch(const QcBundle *bundle, uint64_t epoch)
 }
 
 uint64_t
-qc_line_parts_at(QcRecovery *rc, uint64_t last)
+qc_lineage_parts_at(QcRecovery *rc, uint64_t last)
 {
-	QcLine	   *line = &rc->line;
+	QcLineage	   *line = &rc->line;
 
 	for (; line->next < line->count && line->epochs[line->next].first_seq <= last; line->next++)
 	{
-		const QcLineEpoch *epoch = &line->epochs[line->next];
+		const QcLineageEpoch *epoch = &line->epochs[line->next];
 
 		/*
 		 * its entry may be what damage has made unreadable: that is for whoever looks for what is
@@ -162,7 +162,7 @@ qc_line_parts_at(QcRecovery *rc, uint64_t last)
 /* ---- afterwards ---- */
 
 QcStatus
-qc_line_learn(QcRecovery *rc, QcError *err)
+qc_lineage_learn(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = QC_OK;
 

@@ -84,31 +84,31 @@ close_scan(QcLogTail *tail)
 
 /* Note the bad place that the scan has ended at. */
 static QcStatus
-note_spot(QcRecovery *rc, uint32_t log_index, QcError *err)
+note_damage(QcRecovery *rc, uint32_t log_index, QcError *err)
 {
 	QcLogTail  *tail = &rc->logs[log_index];
 	QcScanProbe probe;
-	QcSpot	   *spot;
+	QcDamagedPlace	   *damage;
 	QcStatus	status = qc_scan_probe(tail->scan, &probe, err);
 
 	if (status == QC_OK)
-		status = qc_array_grow(&rc->spots, &rc->cap_spots, rc->nspots + 1, sizeof(QcSpot), err);
+		status = qc_array_grow(&rc->damages, &rc->cap_damages, rc->ndamages + 1, sizeof(QcDamagedPlace), err);
 	if (status != QC_OK)
 		return status;
-	spot = &rc->spots[rc->nspots++];
-	memset(spot, 0, sizeof(*spot));
-	spot->log_index = log_index;
-	spot->file = qc_scan_file(tail->scan);
-	spot->position = tail->scan->position;
-	spot->size = probe.size;
-	spot->after = tail->last_seq;
-	spot->before = QC_NO_SEQ;
+	damage = &rc->damages[rc->ndamages++];
+	memset(damage, 0, sizeof(*damage));
+	damage->log_index = log_index;
+	damage->file = qc_scan_file(tail->scan);
+	damage->position = tail->scan->position;
+	damage->size = probe.size;
+	damage->after = tail->last_seq;
+	damage->before = QC_NO_SEQ;
 
 	/* the system log holds no messages */
-	spot->message = probe.reaches && tail->log != 0 &&
+	damage->message = probe.reaches && tail->log != 0 &&
 		(probe.kind == QC_KIND_MESSAGES || probe.kind == QC_KIND_SOLO);
-	spot->solo = spot->message && probe.kind == QC_KIND_SOLO;
-	spot->fault = tail->scan->fault;
+	damage->solo = damage->message && probe.kind == QC_KIND_SOLO;
+	damage->fault = tail->scan->fault;
 	return QC_OK;
 }
 
@@ -117,7 +117,7 @@ static QcStatus
 advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
 {
 	QcLogTail  *tail = &rc->logs[log_index];
-	uint32_t	first_spot = rc->nspots;
+	uint32_t	first_damage = rc->ndamages;
 	QcStatus	status = qc_scan_next(tail->scan, err);
 
 	*head = false;
@@ -125,7 +125,7 @@ advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
 	{
 		bool		torn = tail->scan->end == QC_SCAN_TORN || QC_MUTATED(QC_MUTANT_STOP_AT_DAMAGE);
 
-		status = note_spot(rc, log_index, err);
+		status = note_damage(rc, log_index, err);
 		if (status != QC_OK)
 			return status;
 		if (torn)
@@ -145,8 +145,8 @@ advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
 	}
 	if (status != QC_OK)
 		return status;
-	for (uint32_t i = first_spot; i < rc->nspots; i++)
-		rc->spots[i].before = tail->scan->record.seq;
+	for (uint32_t i = first_damage; i < rc->ndamages; i++)
+		rc->damages[i].before = tail->scan->record.seq;
 	*head = true;
 	return QC_OK;
 }
@@ -163,7 +163,7 @@ next_file(QcRecovery *rc, QcLogTail *tail)
 	uint32_t	n;
 	uint64_t	next = 0;
 
-	if (!tail->known || rc->r->mark > rc->r->floor ||
+	if (!tail->known || rc->r->mark > rc->r->low_water ||
 		qc_dir_files(rc->r->files->io, rc->r->files->layout, tail->log, &files, &n, NULL) != QC_OK)
 		return false;
 	for (uint32_t i = 0; i < n && next == 0; i++)
@@ -209,7 +209,7 @@ open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
 				*err = why;
 			return status;
 		}
-		qc_give_log(rc, tail, &why);
+		qc_salvage_log(rc, tail, &why);
 		return QC_OK;
 	}
 	tail->scan->last_seq = rc->r->mark;
@@ -224,7 +224,7 @@ qc_merge_begin(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
-	rc->nspots = 0;
+	rc->ndamages = 0;
 	rc->nheap = 0;
 	free(rc->heap);
 	rc->heap = malloc((rc->nlogs + 1) * sizeof(uint32_t));
@@ -295,19 +295,19 @@ take_run(QcRecovery *rc, uint32_t log_index, uint64_t seq, QcError *err)
 
 /* Damaged message records stand before the end of their part, so the record behind them tells their seq. */
 static void
-assign_spots(QcRecovery *rc)
+assign_damages(QcRecovery *rc)
 {
-	for (uint32_t i = 0; i < rc->nspots; i++)
+	for (uint32_t i = 0; i < rc->ndamages; i++)
 	{
-		const QcSpot *spot = &rc->spots[i];
+		const QcDamagedPlace *damage = &rc->damages[i];
 		QcBundlePart *part = rc->bundle.parts;
 
-		if (!spot->message || spot->solo || spot->before != rc->bundle.seq)
+		if (!damage->message || damage->solo || damage->before != rc->bundle.seq)
 			continue;
-		while (part->log_index != spot->log_index)
+		while (part->log_index != damage->log_index)
 			part++;
 		part->ndamaged++;
-		part->spot = i;
+		part->damage = i;
 	}
 }
 
@@ -325,31 +325,31 @@ qc_merge_next(QcRecovery *rc, QcError *err)
 	if (status != QC_OK)
 		return status;
 	qc_bundle_sort(&rc->bundle);
-	assign_spots(rc);
+	assign_damages(rc);
 	return QC_OK;
 }
 
 /* Could the spot have held this entry? */
 static bool
-spans(const QcSpot *spot, uint64_t seq)
+spans(const QcDamagedPlace *damage, uint64_t seq)
 {
-	return spot->after < seq && seq < spot->before;
+	return damage->after < seq && seq < damage->before;
 }
 
-QcSpot *
+QcDamagedPlace *
 qc_merge_excuse(QcRecovery *rc, uint64_t seq)
 {
-	QcSpot	   *best = NULL;
+	QcDamagedPlace	   *best = NULL;
 	QcLogTail  *tail;
 
-	for (uint32_t i = 0; i < rc->nspots; i++)
+	for (uint32_t i = 0; i < rc->ndamages; i++)
 	{
-		QcSpot	   *spot = &rc->spots[i];
+		QcDamagedPlace	   *damage = &rc->damages[i];
 
 		/* the one that can serve the fewest other entries */
-		if (spot->solo && !spot->used && spans(spot, seq) &&
-			(best == NULL || spot->before < best->before))
-			best = spot;
+		if (damage->solo && !damage->used && spans(damage, seq) &&
+			(best == NULL || damage->before < best->before))
+			best = damage;
 	}
 	if (best == NULL)
 		return NULL;
@@ -367,15 +367,15 @@ qc_merge_excuse(QcRecovery *rc, uint64_t seq)
 	return best;
 }
 
-const QcSpot *
+const QcDamagedPlace *
 qc_merge_suspect(const QcRecovery *rc, uint64_t seq)
 {
-	for (uint32_t i = 0; i < rc->nspots; i++)
+	for (uint32_t i = 0; i < rc->ndamages; i++)
 	{
-		const QcSpot *spot = &rc->spots[i];
+		const QcDamagedPlace *damage = &rc->damages[i];
 
-		if (spot->after <= seq && seq <= spot->before)
-			return spot;
+		if (damage->after <= seq && seq <= damage->before)
+			return damage;
 	}
 	return NULL;
 }

@@ -99,7 +99,7 @@ missing_log(QcRecovery *rc, uint64_t log, const char *who, QcError *err)
 	}
 	status = qc_recover_add_tail(rc, log, true, 0, 0, err);
 	if (status == QC_OK)
-		qc_give_log(rc, qc_recover_tail(rc, log), &why);
+		qc_salvage_log(rc, qc_recover_tail(rc, log), &why);
 	return status;
 }
 
@@ -153,13 +153,13 @@ check_shards(const QcState *st, QcError *err)
 
 /* What lies below the floor cannot be rebuilt: logs that it needs are gone. */
 static QcStatus
-check_floor(const QcRecover *r, QcError *err)
+check_low_water(const QcRecover *r, QcError *err)
 {
-	if (r->mark >= r->floor)
+	if (r->mark >= r->low_water)
 		return QC_OK;
 	return qc_error_at(err, QC_MISSING, "FLOOR", UINT64_MAX,
 					   "logs that entries up to %" PRIu64 " need have been removed, and the checkpoint ends at %" PRIu64,
-					   r->floor, r->mark);
+					   r->low_water, r->mark);
 }
 
 static QcStatus
@@ -184,16 +184,16 @@ settle_checkpoint(QcRecovery *rc)
 	QcState    *st = rc->r->st;
 	QcRef		next;
 
-	for (QcRef ref = st->opens.head; ref != 0; ref = next)
+	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
 	{
-		QcOpen	   *open = QC_AT(st, QcOpen, ref);
+		QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
 
-		next = open->all.next;
-		if (open->xid == 0)
-			qc_open_settle(st, open, true, 0, rc->r->monotonic);
+		next = unsettled->all.next;
+		if (unsettled->xid == 0)
+			qc_settle(st, unsettled, true, 0, rc->r->monotonic);
 	}
-	if (qc_open_oldest(st) != 0 && qc_open_oldest(st) < rc->decisions.base)
-		rc->decisions.base = qc_open_oldest(st);
+	if (qc_unsettled_oldest(st) != 0 && qc_unsettled_oldest(st) < rc->decisions.base)
+		rc->decisions.base = qc_unsettled_oldest(st);
 }
 
 /* Decide what is undecided, and log that with everything else that the new epoch begins with. */
@@ -257,7 +257,7 @@ recover_steps(QcRecovery *rc, QcError *err)
 		{"restore", qc_recover_restore},
 		{"decide", decide_and_finish},
 	};
-	QcStatus	status = check_floor(rc->r, err);
+	QcStatus	status = check_low_water(rc->r, err);
 
 	if (status == QC_OK)
 		status = check_shards(rc->r->st, err);
@@ -292,7 +292,7 @@ qc_recover(QcRecover *r, QcError *err)
 	qc_merge_end(&rc);
 	free(rc.logs);
 	free(rc.heap);
-	free(rc.spots);
+	free(rc.damages);
 	free(rc.bundle.parts);
 	free(rc.bundle.records);
 	free(rc.bundle.bytes);

@@ -83,7 +83,7 @@ typedef struct QcRecover
 								 * wherever that point is in the history */
 	bool		copied;			/* the directory is a copy: durable_seq counts nothing, cut at the
 								 * first gap */
-	uint64_t	floor;			/* qc_dir_read_floor: refused when the mark is below it; raised
+	uint64_t	low_water;			/* qc_dir_read_low_water: refused when the mark is below it; raised
 								 * when an old log goes */
 	uint64_t	snapshot;		/* qc_snapshot_oldest: the floor is not raised above it; 0 = none */
 	bool		allow_gap;		/* a committed referenced entry may be missing */

@@ -51,7 +51,7 @@ typedef struct QcLogTail
 } QcLogTail;
 
 /* A place where a record should stand and none does. */
-typedef struct QcSpot
+typedef struct QcDamagedPlace
 {
 	uint32_t	log_index;
 	uint64_t	file;
@@ -64,7 +64,7 @@ typedef struct QcSpot
 	bool		solo;			/* ... and that it was a whole entry */
 	bool		used;			/* ... and it stands for an entry that is missing */
 	QcError		fault;
-} QcSpot;
+} QcDamagedPlace;
 
 /* A message record of a bundle. */
 typedef struct QcBundleRecord
@@ -86,7 +86,7 @@ typedef struct QcBundlePart
 	uint32_t	nrecords;
 	uint32_t	matched;		/* of these, named by append effects so far */
 	uint32_t	ndamaged;		/* message records that are damaged */
-	uint32_t	spot;			/* one of these */
+	uint32_t	damage;			/* one of these */
 	uint8_t		end;			/* QC_KIND_ENTRY, QC_KIND_STUB, QC_KIND_SOLO; QC_KIND_PAD = it has
 								 * no end */
 	bool		is_void;		/* belongs to an epoch that had ended below its seq */
@@ -123,22 +123,22 @@ typedef struct QcEpochList
 } QcEpochList;
 
 /* An epoch that the stash tells of. */
-typedef struct QcLineEpoch
+typedef struct QcLineageEpoch
 {
 	uint64_t	epoch;
 	uint64_t	first_seq;
 	uint64_t	lsn;			/* of its WAL record's end */
 	uint32_t	timeline;
-} QcLineEpoch;
+} QcLineageEpoch;
 
-typedef struct QcLine
+typedef struct QcLineage
 {
 	uint32_t	count;
 	uint32_t	cap;
-	QcLineEpoch *epochs;		/* sorted: LSN and first seq ascend */
+	QcLineageEpoch *epochs;		/* sorted: LSN and first seq ascend */
 	uint32_t	above;			/* the first that begins above the mark */
 	uint32_t	next;			/* pass 1: the first that the logs have not come to */
-} QcLine;
+} QcLineage;
 
 /* Decisions seen in pass 1, to find those that a later one overrides. */
 typedef struct QcRedecision
@@ -189,19 +189,19 @@ typedef struct QcRecovery
 	QcLogTail  *logs;			/* by id, those made while restoring at the end */
 	uint32_t	nheap;
 	uint32_t   *heap;			/* logs with a record to be taken, by its seq */
-	uint32_t	nspots;
-	uint32_t	cap_spots;
-	QcSpot	   *spots;
+	uint32_t	ndamages;
+	uint32_t	cap_damages;
+	QcDamagedPlace	   *damages;
 	QcBundle	bundle;			/* the one being looked at */
 	QcEpochList epochs;
-	QcLine		line;
+	QcLineage		line;
 	QcDecisions decisions;
 	QcStash		stash;
 	uint64_t	durable_seq;	/* largest one seen */
 	bool		cut;			/* something was cut */
 	bool		live_stash;		/* the stash holds a seq at or above the end */
 	uint64_t	new_epoch;		/* the one that recovery begins */
-	QcCover		given;			/* messages of entries given up */
+	QcIntervals		given;			/* messages of entries given up */
 	uint64_t	given_last;		/* the last of these that was seen */
 	uint64_t	confirmed;		/* largest confirmed seq that they tell of */
 	uint64_t	nreleased;		/* messages that come back together, as their pops never committed */
@@ -243,10 +243,10 @@ extern QcStatus qc_merge_next(QcRecovery *rc, QcError *err);
 extern void qc_merge_end(QcRecovery *rc);
 
 /* Let a damaged solo record stand for the missing entry; NULL when there is none that can. */
-extern QcSpot *qc_merge_excuse(QcRecovery *rc, uint64_t seq);
+extern QcDamagedPlace *qc_merge_excuse(QcRecovery *rc, uint64_t seq);
 
 /* The damaged place that may have held the entry, NULL when there is none. */
-extern const QcSpot *qc_merge_suspect(const QcRecovery *rc, uint64_t seq);
+extern const QcDamagedPlace *qc_merge_suspect(const QcRecovery *rc, uint64_t seq);
 
 /* ---- bundle ---- */
 
@@ -304,45 +304,45 @@ extern bool qc_epochs_live(const QcEpochList *list, uint64_t epoch, uint64_t seq
 /* ---- lineage ---- */
 
 /* The stash tells of this epoch. */
-extern QcStatus qc_line_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err);
+extern QcStatus qc_lineage_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err);
 
 /* All are known: does the checkpoint belong to their line?	QC_HISTORY: it does not. */
-extern QcStatus qc_line_check_mark(QcRecovery *rc, QcError *err);
+extern QcStatus qc_lineage_check_mark(QcRecovery *rc, QcError *err);
 
 /*
  * Pass 1 has come to rc->bundle, whose seqs end with last.	The first seq of an epoch up to there that the logs do not know;
  * QC_NO_SEQ = there is none.
  */
-extern uint64_t qc_line_parts_at(QcRecovery *rc, uint64_t last);
+extern uint64_t qc_lineage_parts_at(QcRecovery *rc, uint64_t last);
 
 /* Is the timeline (0 = unknown) in this server's history? */
-extern bool qc_line_has_timeline(const QcRecovery *rc, uint32_t timeline);
+extern bool qc_lineage_has_timeline(const QcRecovery *rc, uint32_t timeline);
 
 /* After replay: add these epochs to those of state and logs. */
-extern QcStatus qc_line_learn(QcRecovery *rc, QcError *err);
+extern QcStatus qc_lineage_learn(QcRecovery *rc, QcError *err);
 
 /* ---- giving up ---- */
 
 /* rc->bundle belongs to what is given up. */
-extern QcStatus qc_give_note(QcRecovery *rc, QcError *err);
+extern QcStatus qc_salvage_note(QcRecovery *rc, QcError *err);
 
 /* Report it: entries from seq on. */
-extern void qc_give_tell(QcRecovery *rc, uint64_t seq);
+extern void qc_salvage_tell(QcRecovery *rc, uint64_t seq);
 
 /* ... or is of another line: what it confirms of entries in front still counts. */
-extern void qc_give_note_confirms(QcRecovery *rc);
+extern void qc_salvage_note_confirms(QcRecovery *rc);
 
 /* After replay: confirms that were given up, or cut as another line's, still count for what is left. */
-extern void qc_give_confirmed(QcRecovery *rc);
+extern void qc_salvage_confirmed(QcRecovery *rc);
 
 /* A log that the checkpoint knows cannot be read from there on.	Nothing is read of it. */
-extern void qc_give_log(QcRecovery *rc, QcLogTail *tail, const QcError *why);
+extern void qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why);
 
 /* Are the lost logs those that may be given up? */
-extern QcStatus qc_give_judge_logs(QcRecovery *rc, QcError *err);
+extern QcStatus qc_salvage_judge_logs(QcRecovery *rc, QcError *err);
 
 /* Let a lost log go on in a new file. */
-extern QcStatus qc_give_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err);
+extern QcStatus qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err);
 
 /* ---- steps ---- */
 

@@ -153,7 +153,7 @@ qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err)
 	if (!qc_apply_begin(st, &apply))
 		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	if (!whole->solo)
-		QC_AT(st, QcOpen, apply.open)->carried = (whole->entry.flags & QC_ENTRY_CARRIED) != 0;
+		QC_AT(st, QcUnsettled, apply.unsettled)->carried = (whole->entry.flags & QC_ENTRY_CARRIED) != 0;
 	status = apply_effects(rc, &apply, whole, err);
 	if (status != QC_OK)
 	{
@@ -163,7 +163,7 @@ qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err)
 		return status;
 	}
 	if (apply.xid == 0)
-		qc_open_settle(st, QC_AT(st, QcOpen, apply.open), true, 0, apply.monotonic);
+		qc_settle(st, QC_AT(st, QcUnsettled, apply.unsettled), true, 0, apply.monotonic);
 	move_tails(rc);
 	index_bundle(rc);
 	return QC_OK;
@@ -173,28 +173,28 @@ qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err)
 
 /* Put a queue out of service. */
 static void
-damage_queue(QcRecovery *rc, QcQueue *queue, const QcSpot *spot)
+damage_queue(QcRecovery *rc, QcQueue *queue, const QcDamagedPlace *damage)
 {
 	if (queue->damaged || queue->state == QC_QUEUE_DEAD)
 		return;
 	queue->damaged = 1;
-	queue->damage_file = spot->file;
-	queue->damage_position = spot->position;
+	queue->damage_file = damage->file;
+	queue->damage_position = damage->position;
 	qc_dirty_queue(rc->r->st, queue);
 	rc->r->damaged_queues++;
 }
 
 /* All queues of the damaged place's log: it may have held a message of any. */
 static void
-damage_queues(QcRecovery *rc, const QcSpot *spot)
+damage_queues(QcRecovery *rc, const QcDamagedPlace *damage)
 {
 	QcState    *st = rc->r->st;
-	uint64_t	log = rc->logs[spot->log_index].log;
+	uint64_t	log = rc->logs[damage->log_index].log;
 
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 		if (queue->log_id == log)
-			damage_queue(rc, queue, spot);
+			damage_queue(rc, queue, damage);
 }
 
 /* The part of the bundle in a log; NULL = none, or one that is void. */
@@ -244,7 +244,7 @@ damage_of_bundle(QcRecovery *rc, const QcEntry *entry)
 		part = part_in(&rc->bundle, append->log);
 		partition = qc_partition_by_id(rc->r->st, append->partition);
 		if (part != NULL && partition != NULL && !holds_all(&rc->bundle, part, append))
-			damage_queue(rc, QC_AT(rc->r->st, QcQueue, partition->queue), &rc->spots[part->spot]);
+			damage_queue(rc, QC_AT(rc->r->st, QcQueue, partition->queue), &rc->damages[part->damage]);
 	}
 }
 
@@ -256,14 +256,14 @@ pass_damaged(QcRecovery *rc, uint64_t seq)
 
 	while (st->seq + 1 < seq)
 	{
-		QcSpot	   *spot = qc_merge_excuse(rc, st->seq + 1);
+		QcDamagedPlace	   *damage = qc_merge_excuse(rc, st->seq + 1);
 
 		/* pass 1 has found one for each */
-		assert(spot != NULL);
-		if (spot == NULL)
+		assert(damage != NULL);
+		if (damage == NULL)
 			return;
 		st->seq++;
-		damage_queues(rc, spot);
+		damage_queues(rc, damage);
 	}
 }
 
@@ -317,6 +317,6 @@ qc_recover_replay(QcRecovery *rc, QcError *err)
 
 	qc_merge_end(rc);
 	if (status == QC_OK && (rc->r->given_seq != 0 || rc->r->foreign_seq != 0))
-		qc_give_confirmed(rc);
+		qc_salvage_confirmed(rc);
 	return status;
 }

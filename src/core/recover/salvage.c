@@ -24,19 +24,19 @@
 static QcStatus
 add_run(QcRecovery *rc, const QcBundleRecord *record, QcError *err)
 {
-	QcCover    *cover = &rc->given;
+	QcIntervals    *cover = &rc->given;
 	uint64_t	end = record->first + record->count;
 	size_t		cap = cover->cap * 2 + 1024;
-	QcCoverRange *more;
+	QcInterval *more;
 
-	if (record->count == 0 || qc_cover_add(cover, record->partition, record->first, end))
+	if (record->count == 0 || qc_intervals_add(cover, record->partition, record->first, end))
 		return QC_OK;
-	more = realloc(cover->ranges, cap * sizeof(QcCoverRange));
+	more = realloc(cover->ranges, cap * sizeof(QcInterval));
 	if (more == NULL)
 		return qc_error_no_memory(err);
 	cover->ranges = more;
 	cover->cap = cap;
-	(void) qc_cover_add(cover, record->partition, record->first, end);
+	(void) qc_intervals_add(cover, record->partition, record->first, end);
 	return QC_OK;
 }
 
@@ -62,44 +62,44 @@ note_confirms(QcRecovery *rc, const QcBundlePart *part)
 }
 
 void
-qc_give_note_confirms(QcRecovery *rc)
+qc_salvage_note_confirms(QcRecovery *rc)
 {
 	for (uint32_t i = 0; i < rc->bundle.nparts; i++)
 		note_confirms(rc, &rc->bundle.parts[i]);
 }
 
 QcStatus
-qc_give_note(QcRecovery *rc, QcError *err)
+qc_salvage_note(QcRecovery *rc, QcError *err)
 {
 	const QcBundle *bundle = &rc->bundle;
 	QcStatus	status = QC_OK;
 
 	rc->given_last = bundle->seq;
-	qc_give_note_confirms(rc);
+	qc_salvage_note_confirms(rc);
 	for (uint32_t i = 0; i < bundle->nrecords && status == QC_OK; i++)
 		status = add_run(rc, &bundle->records[i], err);
 	return status;
 }
 
 void
-qc_give_tell(QcRecovery *rc, uint64_t seq)
+qc_salvage_tell(QcRecovery *rc, uint64_t seq)
 {
 	QcRecover  *r = rc->r;
 	uint64_t	last = rc->given_last > r->required ? rc->given_last : r->required;
 
 	r->given_seq = seq;
 	r->given_entries = last >= seq ? last - seq + 1 : 1;
-	qc_cover_sort(&rc->given);
+	qc_intervals_sort(&rc->given);
 	for (size_t i = 0; i < rc->given.n && r->hooks.given_up != NULL; i++)
 	{
-		const QcCoverRange *range = &rc->given.ranges[i];
+		const QcInterval *range = &rc->given.ranges[i];
 
 		r->hooks.given_up(r->hooks.context, range->partition, range->first, range->end);
 	}
 }
 
 void
-qc_give_confirmed(QcRecovery *rc)
+qc_salvage_confirmed(QcRecovery *rc)
 {
 	QcState    *st = rc->r->st;
 	uint64_t	confirmed = rc->confirmed < rc->r->end ? rc->confirmed : rc->r->end - 1;
@@ -112,7 +112,7 @@ qc_give_confirmed(QcRecovery *rc)
 /* ---- logs ---- */
 
 void
-qc_give_log(QcRecovery *rc, QcLogTail *tail, const QcError *why)
+qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why)
 {
 	if (rc->nlost++ == 0)
 		rc->lost_error = *why;
@@ -122,7 +122,7 @@ qc_give_log(QcRecovery *rc, QcLogTail *tail, const QcError *why)
 }
 
 QcStatus
-qc_give_judge_logs(QcRecovery *rc, QcError *err)
+qc_salvage_judge_logs(QcRecovery *rc, QcError *err)
 {
 	QcRecover  *r = rc->r;
 
@@ -150,7 +150,7 @@ damage_queues(QcRecovery *rc, const QcLog *log)
 }
 
 QcStatus
-qc_give_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err)
+qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err)
 {
 	QcExtend	extend = {.log = log->id, .file = log->file + 1, .to = QC_EXTEND_MIN, .create = true};
 	bool		existed;

@@ -87,7 +87,7 @@ add_epoch(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 		return status;
 	status = find_epoch(&wal, &epoch, err);
 	if (status == QC_OK)
-		status = qc_line_add(rc, &epoch, record->end_lsn, err);
+		status = qc_lineage_add(rc, &epoch, record->end_lsn, err);
 	if (status != QC_OK || QC_MUTATED(QC_MUTANT_EPOCH_NOT_CARRIED))
 		return status;
 	return add_entry(rc, record, err);
@@ -240,23 +240,23 @@ qc_recover_read_stash(QcRecovery *rc, QcError *err)
 
 	/* A stash that did not get as far as its magic holds nothing. */
 	if (r->stash == NULL || r->stash_len < QC_STASH_MAGIC_SIZE)
-		return qc_line_check_mark(rc, err);
+		return qc_lineage_check_mark(rc, err);
 	if (qc_stash_begin(r->stash, r->stash_len, &salt) == 0)
 	{
 		if (r->stash_len < QC_STASH_BEGIN_SIZE)
-			return qc_line_check_mark(rc, err);
+			return qc_lineage_check_mark(rc, err);
 		if (!r->allow_gap)
 			return qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, 0, "file does not begin as a stash");
 		rc->r->stash_damaged = true;
 	}
 	status = read_records(rc, err);
-	return status == QC_OK ? qc_line_check_mark(rc, err) : status;
+	return status == QC_OK ? qc_lineage_check_mark(rc, err) : status;
 }
 
 QcStatus
 qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 {
-	QcStatus	status = qc_line_learn(rc, err);
+	QcStatus	status = qc_lineage_learn(rc, err);
 
 	for (uint32_t i = 0; i < rc->stash.nbarriers; i++)
 	{

@@ -170,7 +170,7 @@ qc_recover_settle_logs(QcRecovery *rc, QcError *err)
 		if (tail != NULL && !tail->gone && tail->start_file != 0)
 			status = settle_log(rc, tail, log, err);
 		else if (tail != NULL && tail->lost)
-			status = qc_give_renew_log(rc, tail, log, err);
+			status = qc_salvage_renew_log(rc, tail, log, err);
 		else if (rc->r->copied && log->nqueues > 0 && tail == NULL)
 			status = make_log(rc, log, err);
 		else if (log->nqueues > 0 || qc_log_stays(st->shards, log->id))

@@ -14,7 +14,7 @@
 #define HASHES_MAX		256		/* dedup hashes asked for at a time */
 
 void
-qc_look_init(QcLook *look, QcState *st, QcReadCache *cache, const QcStateLock *lock)
+qc_liveness_init(QcLiveness *look, QcState *st, QcReadCache *cache, const QcStateLock *lock)
 {
 	memset(look, 0, sizeof(*look));
 	look->st = st;
@@ -23,7 +23,7 @@ qc_look_init(QcLook *look, QcState *st, QcReadCache *cache, const QcStateLock *l
 }
 
 void
-qc_look_end(QcLook *look)
+qc_liveness_end(QcLiveness *look)
 {
 	free(look->answers);
 	look->answers = NULL;
@@ -49,7 +49,7 @@ qc_live_name(QcLive live)
 
 /* The whole index, loaded anew, so that what was checked before says nothing. */
 static QcStatus
-load_index(QcLook *look, QcError *err)
+load_index(QcLiveness *look, QcError *err)
 {
 	QcReadCache *cache = look->cache;
 	QcReadIndex *index;
@@ -77,14 +77,14 @@ load_index(QcLook *look, QcError *err)
 }
 
 static const uint8_t *
-entry_at(const QcLook *look, uint32_t i)
+entry_at(const QcLiveness *look, uint32_t i)
 {
 	return look->index->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE;
 }
 
 /* Is one of a record's dedup ids within the window? */
 static bool
-dedup_needed(QcLook *look, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
+dedup_needed(QcLiveness *look, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
 			 int64_t now)
 {
 	bool		needed;
@@ -97,7 +97,7 @@ dedup_needed(QcLook *look, uint64_t partition, const uint8_t *hashes, size_t str
 
 /* Ask about the dedup ids of one record, which is read for it. */
 static QcStatus
-ask_record(QcLook *look, uint32_t i, int64_t now, QcError *err)
+ask_record(QcLiveness *look, uint32_t i, int64_t now, QcError *err)
 {
 	uint8_t		hashes[HASHES_MAX * QC_HASH_SIZE];
 	QcIdxEntry	entry;
@@ -121,7 +121,7 @@ ask_record(QcLook *look, uint32_t i, int64_t now, QcError *err)
 
 /* The entry of a record of the .qhsh, if it is one of those to be asked about. */
 static bool
-find_asked(const QcLook *look, const QcHashesRecord *record, uint32_t *i)
+find_asked(const QcLiveness *look, const QcHashesRecord *record, uint32_t *i)
 {
 	QcIdxEntry	entry;
 
@@ -135,7 +135,7 @@ find_asked(const QcLook *look, const QcHashesRecord *record, uint32_t *i)
 
 /* Answer with the .qhsh: what it does not list has no dedup ids.	 QC_NOTFOUND: there is none to answer with. */
 static QcStatus
-ask_hashes(QcLook *look, int64_t now, QcError *err)
+ask_hashes(QcLiveness *look, int64_t now, QcError *err)
 {
 	uint8_t    *bytes;
 	size_t		len;
@@ -166,7 +166,7 @@ ask_hashes(QcLook *look, int64_t now, QcError *err)
 
 /* Have all that is to be asked about answered. */
 static QcStatus
-ask_dedup(QcLook *look, int64_t now, QcError *err)
+ask_dedup(QcLiveness *look, int64_t now, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
@@ -183,7 +183,7 @@ ask_dedup(QcLook *look, int64_t now, QcError *err)
 }
 
 static void
-count(QcLook *look, uint32_t i)
+count(QcLiveness *look, uint32_t i)
 {
 	QcIdxEntry	entry;
 
@@ -197,7 +197,7 @@ count(QcLook *look, uint32_t i)
 }
 
 static QcStatus
-judge_all(QcLook *look, int64_t now, QcError *err)
+judge_all(QcLiveness *look, int64_t now, QcError *err)
 {
 	uint32_t	n = look->index->count;
 	QcStatus	status = QC_OK;
@@ -216,7 +216,7 @@ judge_all(QcLook *look, int64_t now, QcError *err)
 }
 
 QcStatus
-qc_look_at(QcLook *look, uint64_t log, uint64_t file, int64_t now, QcError *err)
+qc_liveness_scan(QcLiveness *look, uint64_t log, uint64_t file, int64_t now, QcError *err)
 {
 	QcStatus	status;
 

@@ -22,7 +22,7 @@ typedef struct QcStateLock
 	void		(*unlock) (void *context);	/* either of them */
 } QcStateLock;
 
-typedef struct QcLook
+typedef struct QcLiveness
 {
 	QcState    *st;
 	QcReadCache *cache;
@@ -40,16 +40,16 @@ typedef struct QcLook
 	QcLive		held;			/* why the first of these is needed; QC_LIVE_NOT = none is */
 	uint8_t    *answers;		/* QcLive of each entry of the index */
 	size_t		answers_cap;
-} QcLook;
+} QcLiveness;
 
-extern void qc_look_init(QcLook *look, QcState *st, QcReadCache *cache, const QcStateLock *lock);
-extern void qc_look_end(QcLook *look);
+extern void qc_liveness_init(QcLiveness *look, QcState *st, QcReadCache *cache, const QcStateLock *lock);
+extern void qc_liveness_end(QcLiveness *look);
 
 /*
  * Look at a file. now: wall clock, microseconds.  QC_DAMAGED: its records cannot be followed to the end; QC_MISSING: it is gone;
  * QC_FULL: no memory.
  */
-extern QcStatus qc_look_at(QcLook *look, uint64_t log, uint64_t file, int64_t now, QcError *err);
+extern QcStatus qc_liveness_scan(QcLiveness *look, uint64_t log, uint64_t file, int64_t now, QcError *err);
 
 /* Name of an answer, for views: "messages", "dedup ids", ...; NULL for QC_LIVE_NOT. */
 extern const char *qc_live_name(QcLive live);

@@ -9,7 +9,7 @@
 #include "core/base/mutant.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/format/effect.h"
 #include "core/format/logfile.h"
@@ -53,13 +53,13 @@ is_held(Judge *j, uint64_t first, uint64_t end)
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, j->partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
-		const QcSlot *slot = qc_cursor_seek(st, cursor, first);
+		const QcFlight *flight = qc_cursor_seek(st, cursor, first);
 
 		j->steps++;
-		for (; slot != NULL && slot->position < end; slot = QC_AT(st, QcSlot, slot->of_cursor.next))
+		for (; flight != NULL && flight->position < end; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 		{
 			j->steps++;
-			if ((slot->state == QC_SLOT_LEASED || !j->stale))
+			if ((flight->state == QC_FLIGHT_LEASED || !j->stale))
 				return true;
 		}
 	}
@@ -123,13 +123,13 @@ judge_ordinary(Judge *j, const QcIdxEntry *entry)
 }
 
 static QcLive
-judge_lane(Judge *j, const QcIdxEntry *entry)
+judge_side(Judge *j, const QcIdxEntry *entry)
 {
 	for (uint64_t p = entry->first; p < entry->end; p++)
 	{
 		j->steps++;
-		if (qc_lane_find(j->st, j->partition, p) != NULL)
-			return j->partition->lane == QC_LANE_DEAD ? QC_LIVE_DEAD_LETTER : QC_LIVE_DELAYED;
+		if (qc_side_find(j->st, j->partition, p) != NULL)
+			return j->partition->side == QC_SIDE_DEAD ? QC_LIVE_DEAD_LETTER : QC_LIVE_DELAYED;
 	}
 	return QC_LIVE_NOT;
 }
@@ -151,7 +151,7 @@ judge(Judge *j, const QcIdxEntry *entry)
 		return QC_LIVE_DAMAGED;
 	if (entry->end > j->partition->next)
 		return QC_LIVE_UNKNOWN;
-	return j->partition->lane == QC_LANE_NONE ? judge_ordinary(j, entry) : judge_lane(j, entry);
+	return j->partition->side == QC_SIDE_NONE ? judge_ordinary(j, entry) : judge_side(j, entry);
 }
 
 uint32_t

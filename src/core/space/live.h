@@ -3,7 +3,7 @@
  *		Is a record still needed?  What the state says about the messages in it.
  *
  * What is gone is in the state, never only on the disk: a position is gone below its partition's start unless somebody holds it,
- * in an aborted range, in a lane when no item is left of it, and with its partition.  The disk may lack only what the state
+ * in an aborted range, in a side queue when no item is left of it, and with its partition.  The disk may lack only what the state
  * calls gone, in a checkpoint that is stored (qc_rows_stored); so nobody asks for what was taken away.
  *
  * When in doubt a record is needed: positions that the state has not given out, partitions that it does not know and that were

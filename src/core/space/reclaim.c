@@ -27,7 +27,7 @@ budget_left(const QcReclaimPass *pass)
 static void
 note_look(QcReclaimPass *pass, QcFileSeen *known)
 {
-	const QcLook *look = &pass->look;
+	const QcLiveness *look = &pass->look;
 	int64_t		now = qc_reclaim_clock(pass->r);
 	uint64_t	last = 0;
 
@@ -68,7 +68,7 @@ is_known(QcReclaimPass *pass, const QcFileSeen *known)
 		return true;
 
 	/* It was held by the floor, or others came first. */
-	if (known->due && known->closed_by <= r->hooks.floor(r->hooks.context))
+	if (known->due && known->closed_by <= r->hooks.low_water(r->hooks.context))
 		return false;
 	qc_reclaim_share(r);
 	(void) qc_live_judge(r->st, known->witness, 1, pass->now, &answer, 1);
@@ -91,7 +91,7 @@ list_file(QcReclaimList *list, const QcReclaimFile *file, QcError *err)
 
 /* The file that was just looked at. */
 static QcStatus
-list_looked(QcReclaimList *list, const QcLook *look, uint64_t gain, QcError *err)
+list_looked(QcReclaimList *list, const QcLiveness *look, uint64_t gain, QcError *err)
 {
 	QcReclaimFile file = {look->log, look->file, look->size, look->length, gain};
 
@@ -138,7 +138,7 @@ pays(const QcReclaimPass *pass, const QcLogSeen *seen, const QcFileSeen *known, 
 	 uint64_t *gain)
 {
 	const QcReclaim *r = pass->r;
-	const QcLook *look = &pass->look;
+	const QcLiveness *look = &pass->look;
 	uint64_t	needed = QC_FILE_HEADER_SIZE + look->live_bytes;
 	bool		calm;
 
@@ -226,7 +226,7 @@ view_log(QcReclaim *r, uint64_t id, QcLogView *view)
 		view->tail = log->tail;
 		view->allocated = log->allocated;
 		view->last_file = log->last_file;
-		view->deaths = log->deaths;
+		view->removals = log->removals;
 		view->first_file = log->first_file;
 		view->seq = r->st->seq;
 		view->shared = r->st->shards > 0;
@@ -252,14 +252,14 @@ note_first_file(QcReclaim *r, uint64_t id, uint64_t first)
 static QcStatus
 begin_at(QcReclaim *r, QcLogSeen *seen, const QcLogView *view, uint64_t first, QcError *err)
 {
-	uint64_t	begin = qc_dirx_of(1, first).first;
+	uint64_t	begin = qc_merged_of(1, first).first;
 	QcStatus	status;
 
 	/* None ends between two beginnings of the smallest ones. */
 	note_first_file(r, view->log, first);
 	if (begin == seen->trimmed)
 		return QC_OK;
-	status = qc_dirx_trim(r->cache->files, view->log, first, err);
+	status = qc_merged_trim(r->cache->files, view->log, first, err);
 	if (status == QC_OK)
 		seen->trimmed = begin;
 	return status;
@@ -320,7 +320,7 @@ look_through(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcErro
 	qc_reclaim_keep_files(seen, files, n);
 	status = begin_at(r, seen, view, n == 0 ? view->active : files[0], err);
 	if (seen->next == 0)
-		seen->round_deaths = view->deaths;
+		seen->round_removals = view->removals;
 	if (status == QC_OK)
 		status = consider_files(pass, seen, view, files, n, err);
 	free(files);
@@ -335,7 +335,7 @@ look_through(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcErro
 		return status;
 	seen->next = 0;
 	seen->complete = pass->dead.n + pass->partly.n == ndead;
-	seen->deaths = seen->round_deaths;
+	seen->removals = seen->round_removals;
 	seen->looked_at = qc_reclaim_clock(r);
 	return QC_OK;
 }
@@ -381,7 +381,7 @@ consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 	if (view.active > 1)
 		status = sweep(pass, seen, &view, err);
 	if (status == QC_OK && view.active > view.first_file && view.active > 1 &&
-		(!seen->complete || seen->deaths != view.deaths ||
+		(!seen->complete || seen->removals != view.removals ||
 		 now - seen->looked_at >= r->again_us * LOG_AGAIN))
 		status = look_through(pass, seen, &view, err);
 	if (status == QC_OK)
@@ -450,7 +450,7 @@ qc_reclaim_pass(QcReclaim *r, const QcReclaimBudget *budget, int64_t now, QcRecl
 
 	memset(report, 0, sizeof(*report));
 	pass.began = qc_reclaim_clock(r);
-	qc_look_init(&pass.look, r->st, r->cache, &r->lock);
+	qc_liveness_init(&pass.look, r->st, r->cache, &r->lock);
 	status = consider_logs(&pass, err);
 	if (status == QC_END)
 	{
@@ -459,7 +459,7 @@ qc_reclaim_pass(QcReclaim *r, const QcReclaimBudget *budget, int64_t now, QcRecl
 	}
 	if (status == QC_OK && !pass.stopped)
 		status = qc_reclaim_act(&pass, err);
-	qc_look_end(&pass.look);
+	qc_liveness_end(&pass.look);
 	free(pass.dead.files);
 	free(pass.partly.files);
 	return status;

@@ -48,10 +48,10 @@ typedef struct QcReclaimHooks
 	bool		(*stored) (void *context, uint64_t stamp);
 
 	/* Entries up to this seq are not needed by any checkpoint or snapshot that is kept. */
-	uint64_t	(*floor) (void *context);
+	uint64_t	(*low_water) (void *context);
 
-	/* As qc_dir_write_floor, by whoever else raises it too. */
-	QcStatus	(*raise_floor) (void *context, uint64_t seq, QcError *err);
+	/* As qc_dir_write_low_water, by whoever else raises it too. */
+	QcStatus	(*raise_low_water) (void *context, uint64_t seq, QcError *err);
 
 	/* No base backup runs and none that begins copies a file before let_in; false = one runs. */
 	bool		(*keep_out) (void *context);
@@ -96,12 +96,12 @@ typedef struct QcFileSeen
 typedef struct QcLogSeen
 {
 	uint64_t	log;
-	uint64_t	deaths;			/* of the log when it was looked through last */
-	uint64_t	round_deaths;	/* ... when the look began that may take several passes */
+	uint64_t	removals;			/* of the log when it was looked through last */
+	uint64_t	round_removals;	/* ... when the look began that may take several passes */
 	uint64_t	trimmed;		/* directories over files that are all below this one were removed */
 	uint64_t	active;
 	int64_t		active_since;	/* monotonic: when something was first seen in it */
-	uint64_t	seal_deaths;	/* of the log when closing it early was last thought of */
+	uint64_t	seal_removals;	/* of the log when closing it early was last thought of */
 	int64_t		looked_at;
 	uint64_t	next;			/* file to go on with, 0 = from the first */
 	bool		complete;		/* looked through since deaths, and nothing is left to do */

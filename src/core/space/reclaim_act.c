@@ -64,7 +64,7 @@ typedef struct Moment
 {
 	uint64_t	seq;
 	uint64_t	stamp;
-	uint64_t	floor;
+	uint64_t	low_water;
 } Moment;
 
 static Moment
@@ -81,7 +81,7 @@ take_moment(QcReclaim *r)
 
 /* Is the first record of the next file at or below the floor?	Then all of this one are. */
 static bool
-next_is_below(QcReclaim *r, const QcReclaimFile *file, uint64_t floor)
+next_is_below(QcReclaim *r, const QcReclaimFile *file, uint64_t low_water)
 {
 	uint64_t   *files;
 	uint64_t	next = 0;
@@ -98,7 +98,7 @@ next_is_below(QcReclaim *r, const QcReclaimFile *file, uint64_t floor)
 	if (next == 0 ||
 		qc_scan_begin(&scan, r->cache->files, file->log, next, QC_FILE_HEADER_SIZE, NULL) != QC_OK)
 		return false;
-	below = qc_scan_next(&scan, NULL) == QC_OK && scan.record.seq <= floor;
+	below = qc_scan_next(&scan, NULL) == QC_OK && scan.record.seq <= low_water;
 	qc_scan_end(&scan);
 	return below;
 }
@@ -110,10 +110,10 @@ is_below(QcReclaimPass *pass, const QcReclaimFile *file, const Moment *moment)
 	QcLogSeen  *seen = qc_reclaim_log(pass->r, file->log);
 	QcFileSeen *known;
 
-	if (moment->seq <= moment->floor ||
+	if (moment->seq <= moment->low_water ||
 		(seen != NULL && qc_reclaim_file(seen, file->file, &known, NULL) == QC_OK &&
-		 known->closed_by != 0 && known->closed_by <= moment->floor) ||
-		next_is_below(pass->r, file, moment->floor))
+		 known->closed_by != 0 && known->closed_by <= moment->low_water) ||
+		next_is_below(pass->r, file, moment->low_water))
 		return true;
 	pass->report->held++;
 	return false;
@@ -157,8 +157,8 @@ delete_batch(QcReclaimPass *pass, const QcReclaimFile *files, uint32_t n, const 
 		postpone(pass, files[0].log);
 		return QC_OK;
 	}
-	status = r->hooks.raise_floor(r->hooks.context, moment->seq < moment->floor ? moment->seq :
-								  moment->floor, err);
+	status = r->hooks.raise_low_water(r->hooks.context, moment->seq < moment->low_water ? moment->seq :
+								  moment->low_water, err);
 	tell_step(r, "floor");
 	if (status == QC_OK)
 		status = qc_remove_files(r->cache->files, files[0].log, ids, n, r->hooks.step,
@@ -284,8 +284,8 @@ publish(QcReclaimPass *pass, QcRewrite *copy, const Moment *moment, QcError *err
 		qc_rewrite_drop(copy);
 		return QC_OK;
 	}
-	status = r->hooks.raise_floor(r->hooks.context, moment->seq < moment->floor ? moment->seq :
-								  moment->floor, err);
+	status = r->hooks.raise_low_water(r->hooks.context, moment->seq < moment->low_water ? moment->seq :
+								  moment->low_water, err);
 	if (status == QC_OK)
 		status = qc_rewrite_publish(copy, r->hooks.step, r->hooks.context, err);
 	else
@@ -349,11 +349,11 @@ wait_stored(QcReclaimPass *pass, Moment *moment)
 	if (pass->stopped)
 		return false;
 	if (QC_MUTATED(QC_MUTANT_RECLAIM_EARLY))
-		moment->floor = moment->seq;
+		moment->low_water = moment->seq;
 	else if (!r->hooks.stored(r->hooks.context, moment->stamp))
 		return false;
 	else
-		moment->floor = r->hooks.floor(r->hooks.context);
+		moment->low_water = r->hooks.low_water(r->hooks.context);
 	tell_step(r, "stored");
 	return true;
 }

@@ -39,7 +39,7 @@ typedef struct QcLogView
 	uint64_t	tail;
 	uint64_t	allocated;
 	uint64_t	last_file;
-	uint64_t	deaths;
+	uint64_t	removals;
 	uint64_t	first_file;
 	uint64_t	seq;			/* of the state then */
 	bool		shared;			/* by several queues */
@@ -53,7 +53,7 @@ typedef struct QcReclaimPass
 	QcReclaimReport *report;
 	int64_t		now;
 	int64_t		began;			/* monotonic */
-	QcLook		look;
+	QcLiveness		look;
 	QcReclaimList dead;			/* by log, then by number */
 	QcReclaimList partly;		/* best first */
 	bool		stopped;		/* the caller said so */

@@ -44,7 +44,7 @@ gain_of(QcReclaimPass *pass, const QcLogView *view, uint64_t *gain, QcError *err
 	{
 		if (!pass->r->hooks.write(pass->r->hooks.context, view->seq))
 			return QC_MISSING;
-		status = qc_look_at(&pass->look, view->log, view->active, pass->now, err);
+		status = qc_liveness_scan(&pass->look, view->log, view->active, pass->now, err);
 		pass->report->looked++;
 		if (status == QC_OK)
 			kept += pass->look.live_bytes;
@@ -65,12 +65,12 @@ qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcE
 	if (r->seal_us == 0 || view->tail == QC_FILE_HEADER_SIZE ||
 		view->allocated < next_size(r) + r->gain ||
 		qc_reclaim_clock(r) - seen->active_since < r->seal_us ||
-		(view->log != 0 && seen->seal_deaths == view->deaths))
+		(view->log != 0 && seen->seal_removals == view->removals))
 		return QC_OK;
 	status = gain_of(pass, view, &gain, err);
 	if (status != QC_OK)
 		return status == QC_MISSING ? QC_OK : status;
-	seen->seal_deaths = view->deaths;
+	seen->seal_removals = view->removals;
 	if (gain < r->gain)
 		return QC_OK;
 
@@ -81,7 +81,7 @@ qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcE
 	status = make_next(r, view, err);
 	if (status != QC_OK)
 	{
-		seen->seal_deaths = view->deaths - 1;
+		seen->seal_removals = view->removals - 1;
 		return status;
 	}
 	tell_step(r, "seal-next");
@@ -92,7 +92,7 @@ qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcE
 	qc_reclaim_unlock(r);
 	tell_step(r, "sealed");
 	if (!sealed)
-		seen->seal_deaths = view->deaths - 1;
+		seen->seal_removals = view->removals - 1;
 	pass->report->sealed += sealed;
 	pass->report->more |= sealed;
 	return QC_OK;

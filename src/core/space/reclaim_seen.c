@@ -137,11 +137,11 @@ qc_reclaim_log_lives(QcReclaim *r, uint64_t id)
 static QcStatus
 look_checked(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
 {
-	QcStatus	status = qc_look_at(&pass->look, log, file, pass->now, err);
+	QcStatus	status = qc_liveness_scan(&pass->look, log, file, pass->now, err);
 
 	/* Its zeros were given back while it was read. */
 	if (status == QC_SHORT)
-		status = qc_look_at(&pass->look, log, file, pass->now, err);
+		status = qc_liveness_scan(&pass->look, log, file, pass->now, err);
 	if (status != QC_OK || (pass->look.checked && pass->look.size == pass->look.length))
 		return status;
 	status = qc_read_build_idx(pass->r->cache->files, log, file, err);
@@ -150,7 +150,7 @@ look_checked(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
 	if (status != QC_OK && qc_read_idx_right(pass->r->cache->files, log, file))
 		status = QC_OK;
 	if (status == QC_OK)
-		status = qc_look_at(&pass->look, log, file, pass->now, err);
+		status = qc_liveness_scan(&pass->look, log, file, pass->now, err);
 	if (status == QC_OK && !pass->look.checked)
 		status = qc_error_set(err, QC_DAMAGED, "the index that was just made does not fit its log file");
 	return status;

@@ -40,18 +40,18 @@ ages_of(const QcQueue *queue, int64_t now)
  * be.	floor: as in the partition.
  */
 static uint64_t
-bound_of(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t floor, int64_t now)
+bound_of(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
 {
 	int64_t		last_push = qc_clock_told(st, partition->last_push, now);
 
-	if (floor != 0)
-		floor = qc_clock_told(st, floor, now);
+	if (low_water != 0)
+		low_water = qc_clock_told(st, low_water, now);
 	edge->search = false;
 	if (edge->before == INT64_MIN)
 		return 0;
 	if (edge->before == INT64_MAX || last_push < edge->before)
 		return UINT64_MAX;
-	if (floor != 0 && floor + (now - edge->before) / QC_RETAIN_SLACK >= edge->before)
+	if (low_water != 0 && low_water + (now - edge->before) / QC_RETAIN_SLACK >= edge->before)
 		return 0;
 	edge->search = true;
 	return UINT64_MAX;
@@ -69,7 +69,7 @@ is_empty(const QcState *st, const QcPartition *partition)
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
-		if (cursor->slots.head != 0)
+		if (cursor->flights.head != 0)
 			return false;
 	}
 	return true;
@@ -80,8 +80,8 @@ static bool
 is_idle(const QcState *st, const QcQueue *queue, const QcPartition *partition, int64_t now)
 {
 	int64_t		idle = queue->options.value[QC_OPT_PARTITION_IDLE];
-	int64_t		since = partition->last_push > partition->done_floor ? partition->last_push :
-		partition->done_floor;
+	int64_t		since = partition->last_push > partition->done_low_water ? partition->last_push :
+		partition->done_low_water;
 
 	since = qc_clock_told(st, since, now);
 	return idle < now && since < now - idle &&
@@ -93,7 +93,7 @@ static void
 look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
-	uint64_t	oldest = qc_open_oldest(st);
+	uint64_t	oldest = qc_unsettled_oldest(st);
 
 	/* With a longer time it makes no difference when the next walk is. */
 	if (QC_REF(st, partition) != queue->default_partition &&
@@ -101,8 +101,8 @@ look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
 		step->aged = true;
 
 	/* Made, and nothing was ever pushed: its time begins now. */
-	if (partition->last_push == 0 && partition->done_floor == 0)
-		partition->done_floor = step->now;
+	if (partition->last_push == 0 && partition->done_low_water == 0)
+		partition->done_low_water = step->now;
 	if (!is_idle(st, queue, partition, step->now) || !is_empty(st, partition))
 		return;
 	if (partition->idle_seq == 0)
@@ -132,8 +132,8 @@ look_at(QcState *st, QcRetainStep *step, QcPartition *partition, const Ages *age
 	note->done.before = ages->done_before;
 	note->any.before = ages->any_before;
 	note->done.found = note->any.found = false;
-	bounds.done_to = bound_of(st, partition, &note->done, partition->done_floor, step->now);
-	bounds.any_to = bound_of(st, partition, &note->any, partition->any_floor, step->now);
+	bounds.done_to = bound_of(st, partition, &note->done, partition->done_low_water, step->now);
+	bounds.any_to = bound_of(st, partition, &note->any, partition->any_low_water, step->now);
 	if ((bounds.done_to == 0 && bounds.any_to == 0) ||
 		!qc_retain_judge(st, partition, &bounds, verdict))
 		return;
@@ -200,7 +200,7 @@ look_in(QcState *st, QcRetainStep *step, QcQueue *queue)
 		QcPartition *partition = QC_AT(st, QcPartition, st->retain_partition);
 
 		step->looked++;
-		if (partition->lane == QC_LANE_NONE)
+		if (partition->side == QC_SIDE_NONE)
 			look_at(st, step, partition, &ages);
 		st->retain_partition = partition->of_queue.next;
 	}
@@ -228,9 +228,9 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 
 /* The bound of an edge now that it was looked for, as far as it needed to be. */
 static uint64_t
-settled_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t floor, int64_t now)
+settled_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
 {
-	uint64_t	bound = bound_of(st, partition, edge, floor, now);
+	uint64_t	bound = bound_of(st, partition, edge, low_water, now);
 
 	if (!edge->search)
 		return bound;
@@ -253,15 +253,15 @@ judge_again(QcState *st, QcRetainStep *step, uint32_t i)
 	if (note->drop)
 		return is_idle(st, QC_AT(st, QcQueue, partition->queue), partition, step->now) &&
 			is_empty(st, partition);
-	bounds.done_to = settled_bound(st, partition, &note->done, partition->done_floor, step->now);
-	bounds.any_to = settled_bound(st, partition, &note->any, partition->any_floor, step->now);
+	bounds.done_to = settled_bound(st, partition, &note->done, partition->done_low_water, step->now);
+	bounds.any_to = settled_bound(st, partition, &note->any, partition->any_low_water, step->now);
 	goes = qc_retain_judge(st, partition, &bounds, verdict);
 
 	/* What is left below the edges is in somebody's hands. */
 	if (note->done.found && !verdict->more)
-		partition->done_floor = note->done.at;
+		partition->done_low_water = note->done.at;
 	if (note->any.found && !verdict->more)
-		partition->any_floor = note->any.at;
+		partition->any_low_water = note->any.at;
 	return goes;
 }
 

@@ -7,7 +7,7 @@
  * partition is judged again.
  *
  * How old a message is says the time of its record.	So that a partition is not searched at every turn, it remembers how old
- * the oldest message can be at most (done_floor, any_floor), and a search waits until a 32nd of the age has passed beyond.
+ * the oldest message can be at most (done_low_water, any_low_water), and a search waits until a 32nd of the age has passed beyond.
  *
  * A partition that has been empty for the partition_idle of its queue goes as a whole, unless something refers to it: a lease,
  * a delayed message, a dead letter, a dedup id within its window.	A replay must find all that was ever in it decided: so it

@@ -24,7 +24,7 @@
 typedef struct Copy
 {
 	QcRewrite  *rewrite;
-	const QcLook *look;
+	const QcLiveness *look;
 	QcIdxEntry *entries;		/* needed ones, by position in the old file, later in the new one */
 	uint32_t	n;
 	QcHandle	handle;
@@ -54,7 +54,7 @@ compare_positions(const void *a, const void *b)
 static QcStatus
 collect(Copy *copy, QcError *err)
 {
-	const QcLook *look = copy->look;
+	const QcLiveness *look = copy->look;
 
 	copy->entries = malloc((size_t) (look->live_records + 1) * sizeof(QcIdxEntry));
 	if (copy->entries == NULL)
@@ -114,7 +114,7 @@ put(Copy *copy, const uint8_t *bytes, size_t len, QcError *err)
 static QcStatus
 get(Copy *copy, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
 {
-	const QcLook *look = copy->look;
+	const QcLiveness *look = copy->look;
 	size_t		want = len > WINDOW ? len : WINDOW;
 	QcStatus	status;
 
@@ -162,7 +162,7 @@ note_hashes(QcRewrite *rewrite, uint64_t position, const uint8_t *bytes, const Q
 static QcStatus
 copy_record(Copy *copy, QcIdxEntry *entry, QcError *err)
 {
-	const QcLook *look = copy->look;
+	const QcLiveness *look = copy->look;
 	size_t		size = (size_t) entry->len + 4;
 	const uint8_t *bytes;
 	char		path[QC_PATH_MAX];
@@ -274,7 +274,7 @@ forget(QcRewrite *rewrite)
 }
 
 QcStatus
-qc_rewrite_copy(QcRewrite *rewrite, const QcLook *look, QcRewritePause pause, void *pause_context,
+qc_rewrite_copy(QcRewrite *rewrite, const QcLiveness *look, QcRewritePause pause, void *pause_context,
 				QcError *err)
 {
 	Copy		copy = {.rewrite = rewrite, .look = look, .pause = pause, .pause_context = pause_context};

@@ -36,7 +36,7 @@ typedef bool (*QcRewritePause) (void *context);
  * Write what the look calls needed into the new file.	QC_DAMAGED: a needed record is damaged, nothing stands ready;
  * QC_INTERRUPTED: pause said no.
  */
-extern QcStatus qc_rewrite_copy(QcRewrite *rewrite, const QcLook *look, QcRewritePause pause,
+extern QcStatus qc_rewrite_copy(QcRewrite *rewrite, const QcLiveness *look, QcRewritePause pause,
 								void *pause_context, QcError *err);
 
 /* Put the new file in the old one's place, and what is derived from it. The caller's caches are to forget the file. */

@@ -26,37 +26,37 @@ ring_size(uint64_t state_bytes)
 }
 
 uint64_t
-qc_answers_size(uint64_t state_bytes)
+qc_acked_size(uint64_t state_bytes)
 {
-	return ring_size(state_bytes) * (uint64_t) (sizeof(QcAnswer) + sizeof(uint32_t));
+	return ring_size(state_bytes) * (uint64_t) (sizeof(QcAckedLease) + sizeof(uint32_t));
 }
 
 void
-qc_answers_init(QcState *st, uint64_t at, uint64_t state_bytes)
+qc_acked_init(QcState *st, uint64_t at, uint64_t state_bytes)
 {
-	st->answers = at;
-	st->answers_max = ring_size(state_bytes);
+	st->acked_leases = at;
+	st->acked_max = ring_size(state_bytes);
 	st->nanswers = 0;
 }
 
-static QcAnswer *
+static QcAckedLease *
 answer_at(const QcState *st, uint64_t n)
 {
-	return (QcAnswer *) ((uintptr_t) st + (uintptr_t) st->answers) + (n & (st->answers_max - 1));
+	return (QcAckedLease *) ((uintptr_t) st + (uintptr_t) st->acked_leases) + (n & (st->acked_max - 1));
 }
 
 static uint32_t *
 bucket_of(const QcState *st, uint64_t lease)
 {
-	uint32_t   *buckets = (uint32_t *) ((uintptr_t) st + (uintptr_t) st->answers +
-										st->answers_max * sizeof(QcAnswer));
+	uint32_t   *buckets = (uint32_t *) ((uintptr_t) st + (uintptr_t) st->acked_leases +
+										st->acked_max * sizeof(QcAckedLease));
 
-	return &buckets[qc_hash_id(lease) & (st->answers_max - 1)];
+	return &buckets[qc_hash_id(lease) & (st->acked_max - 1)];
 }
 
 /* Take an answer that is to be replaced out of its bucket. */
 static void
-forget(QcState *st, const QcAnswer *answer)
+forget(QcState *st, const QcAckedLease *answer)
 {
 	uint32_t	self = (uint32_t) (answer - answer_at(st, 0)) + 1;
 	uint32_t   *at = bucket_of(st, answer->lease);
@@ -70,24 +70,24 @@ forget(QcState *st, const QcAnswer *answer)
 }
 
 void
-qc_answer_remember(QcState *st, uint64_t lease, uint64_t queue, uint32_t count)
+qc_acked_remember(QcState *st, uint64_t lease, uint64_t queue, uint32_t count)
 {
-	QcAnswer   *answer = answer_at(st, st->nanswers);
+	QcAckedLease   *answer = answer_at(st, st->nanswers);
 	uint32_t   *bucket = bucket_of(st, lease);
 
 	assert(lease != 0);
 	if (answer->lease != 0)
 		forget(st, answer);
-	*answer = (QcAnswer)
+	*answer = (QcAckedLease)
 	{
 		lease, queue, count, *bucket
 	};
-	*bucket = (uint32_t) (st->nanswers & (st->answers_max - 1)) + 1;
+	*bucket = (uint32_t) (st->nanswers & (st->acked_max - 1)) + 1;
 	st->nanswers++;
 }
 
 uint64_t
-qc_answer_key(uint64_t lease, const uint8_t *ids, uint32_t nids)
+qc_acked_key(uint64_t lease, const uint8_t *ids, uint32_t nids)
 {
 	uint64_t	key = ~lease;
 
@@ -99,12 +99,12 @@ qc_answer_key(uint64_t lease, const uint8_t *ids, uint32_t nids)
 	return key | UINT64_C(1) << 63;
 }
 
-const QcAnswer *
-qc_answer_find(const QcState *st, uint64_t lease)
+const QcAckedLease *
+qc_acked_find(const QcState *st, uint64_t lease)
 {
 	for (uint32_t n = *bucket_of(st, lease); n != 0;)
 	{
-		const QcAnswer *answer = answer_at(st, n - 1);
+		const QcAckedLease *answer = answer_at(st, n - 1);
 
 		if (answer->lease == lease)
 			return answer;
@@ -114,13 +114,13 @@ qc_answer_find(const QcState *st, uint64_t lease)
 }
 
 uint32_t
-qc_answers_stored(const QcState *st)
+qc_acked_count_stored(const QcState *st)
 {
-	return st->nanswers < QC_ANSWERS_STORED ? (uint32_t) st->nanswers : QC_ANSWERS_STORED;
+	return st->nanswers < QC_ACKED_STORED ? (uint32_t) st->nanswers : QC_ACKED_STORED;
 }
 
-const QcAnswer *
-qc_answer_stored(const QcState *st, uint32_t n)
+const QcAckedLease *
+qc_acked_stored(const QcState *st, uint32_t n)
 {
-	return answer_at(st, st->nanswers - qc_answers_stored(st) + n);
+	return answer_at(st, st->nanswers - qc_acked_count_stored(st) + n);
 }

@@ -1,15 +1,13 @@
 /*
  * debug.h
- *		Checks that only a debug build makes (make DEBUG=1, which defines QLOG_DEBUG).
- *
- * assert() is checked in every build, so it is for cheap conditions whose failure could damage data.  The macros here compile
- * to nothing in a normal build.  Their arguments must have no side effects.
+ *		Assertions that the state lock is held, which only a debug build checks.
  */
 #ifndef QC_STATE_DEBUG_H
 #define QC_STATE_DEBUG_H
 
-#include <assert.h>
 #include <stdint.h>
+
+#include "core/base/assertion.h"
 
 typedef enum QcLockMode
 {
@@ -30,12 +28,6 @@ typedef struct QcHold
 	QcLockMode	mode;
 	uint64_t	steps;			/* refs followed since the lock was taken (qc_mem_at) */
 } QcHold;
-
-#ifdef QLOG_DEBUG
-#define qc_assert(condition) assert(condition)
-#else
-#define qc_assert(condition) ((void) sizeof(!(condition)))
-#endif
 
 /* This process may read the state: it holds the state lock in either mode, or is the only owner. */
 #define qc_assert_locked(st) \

@@ -42,9 +42,9 @@ int64_t
 qc_dedup_since(const QcQueue *queue, int64_t now)
 {
 	int64_t		since = now - queue->options.value[QC_OPT_DEDUP_WINDOW] + 1;
-	int64_t		floor = queue->options.value[QC_OPT_DEDUP_SINCE];
+	int64_t		low_water = queue->options.value[QC_OPT_DEDUP_SINCE];
 
-	return since > floor ? since : floor;
+	return since > low_water ? since : low_water;
 }
 
 QcDedup *
@@ -112,17 +112,17 @@ qc_dedup_time(const uint8_t *id, int64_t created_at)
 }
 
 void
-qc_dedup_reserved(QcState *st, QcOpen *open, QcRef ref, int64_t created_at)
+qc_dedup_sequenced(QcState *st, QcUnsettled *unsettled, QcRef ref, int64_t created_at)
 {
 	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
 	QcPartition *partition = qc_partition_by_id(st, dedup->partition);
 
 	assert(dedup->state == QC_DEDUP_CLAIMED);
-	dedup->state = QC_DEDUP_OPEN;
-	dedup->seq = open->seq & UINT64_C(0x3fffffffffffffff);
+	dedup->state = QC_DEDUP_UNSETTLED;
+	dedup->seq = unsettled->seq & UINT64_C(0x3fffffffffffffff);
 	dedup->pushed_at = qc_dedup_time(dedup->id, created_at);
-	dedup->link = open->dedups;
-	open->dedups = ref;
+	dedup->link = unsettled->dedups;
+	unsettled->dedups = ref;
 	if (partition != NULL)
 		qc_dedup_note(st, QC_AT(st, QcQueue, partition->queue), created_at);
 }
@@ -170,23 +170,23 @@ settled(QcState *st, QcQueue *queue, QcRef ref)
 }
 
 void
-qc_dedup_settle(QcState *st, QcOpen *open, bool committed)
+qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed)
 {
 	QcRef		next;
 
-	for (QcRef ref = open->dedups; ref != 0; ref = next)
+	for (QcRef ref = unsettled->dedups; ref != 0; ref = next)
 	{
 		QcDedup    *dedup = QC_AT(st, QcDedup, ref);
 		QcPartition *partition = qc_partition_by_id(st, dedup->partition);
 
-		assert(dedup->state == QC_DEDUP_OPEN);
+		assert(dedup->state == QC_DEDUP_UNSETTLED);
 		next = dedup->link;
 		if (committed && partition != NULL)
 			settled(st, QC_AT(st, QcQueue, partition->queue), ref);
 		else
 			destroy(st, ref);
 	}
-	open->dedups = 0;
+	unsettled->dedups = 0;
 }
 
 static void

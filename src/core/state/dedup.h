@@ -21,7 +21,7 @@
 typedef enum QcDedupState
 {
 	QC_DEDUP_CLAIMED,			/* by a transaction that has not reserved yet */
-	QC_DEDUP_OPEN,				/* its entry is not settled */
+	QC_DEDUP_UNSETTLED,				/* its entry is not settled */
 	QC_DEDUP_SETTLED
 } QcDedupState;
 
@@ -57,14 +57,14 @@ extern void qc_dedup_unclaim(QcState *st, QcRef ref);
 extern int64_t qc_dedup_time(const uint8_t *id, int64_t created_at);
 
 /* The claiming transaction's entry has been reserved: the claim belongs to it now. */
-extern void qc_dedup_reserved(QcState *st, QcOpen *open, QcRef ref, int64_t created_at);
+extern void qc_dedup_sequenced(QcState *st, QcUnsettled *unsettled, QcRef ref, int64_t created_at);
 
 /* The message of a settled entry was cancelled: its id can be pushed again. */
 extern void qc_dedup_forget(QcState *st, uint64_t partition, const uint8_t *hash,
 							const uint8_t *id, int64_t now, int64_t window);
 
 /* The open entry is settled. */
-extern void qc_dedup_settle(QcState *st, QcOpen *open, bool committed);
+extern void qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed);
 
 /*
  * May a start want to know the dedup ids of a file of this log, all of whose records were made by `newest`?

@@ -37,9 +37,9 @@ static const QcTreeKind index_tree = {offsetof(QcIndexEntry, tree), index_compar
 /* A new entry that is in the partition's tree and in no list yet; NULL if the budget is full. */
 static QcIndexEntry *
 make(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
-	 uint64_t file, uint64_t position, uint32_t size, bool promised)
+	 uint64_t file, uint64_t position, uint32_t size, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_INDEX, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_INDEX, credited);
 	QcIndexEntry *entry = QC_AT(st, QcIndexEntry, ref);
 
 	if (entry == NULL)
@@ -59,9 +59,9 @@ make(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t c
 
 bool
 qc_index_add(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
-			 uint64_t file, uint64_t position, uint32_t size, bool promised)
+			 uint64_t file, uint64_t position, uint32_t size, bool credited)
 {
-	QcIndexEntry *entry = make(st, log, partition, first, count, file, position, size, promised);
+	QcIndexEntry *entry = make(st, log, partition, first, count, file, position, size, credited);
 
 	if (entry == NULL)
 		return false;

@@ -41,7 +41,7 @@ typedef struct QcLocation
 /* Add a record out of promised entries (or false when none was promised and the budget is full). */
 extern bool qc_index_add(QcState *st, QcLog *log, QcPartition *partition, uint64_t first,
 						 uint32_t count, uint64_t file, uint64_t position, uint32_t size,
-						 bool promised);
+						 bool credited);
 
 /* Put older records, descending by position, below what the index holds of this log. */
 extern bool qc_index_add_older(QcState *st, QcLog *log, QcPartition *partition, uint64_t first,

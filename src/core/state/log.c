@@ -14,9 +14,9 @@
 
 QcLog *
 qc_log_add(QcState *st, uint64_t id, uint64_t file, uint64_t tail, uint64_t allocated,
-		   bool promised)
+		   bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_LOG, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_LOG, credited);
 	QcLog	   *log = QC_AT(st, QcLog, ref);
 	QcRef	   *bucket;
 
@@ -113,7 +113,7 @@ qc_log_remove_next(QcState *st)
 		uint64_t	id = log->id;
 
 		/* Those behind it were dropped later. */
-		if (qc_start_floor(st) < log->dropped_seq && !QC_MUTATED(QC_MUTANT_REMOVE_EARLY))
+		if (qc_low_water(st) < log->dropped_seq && !QC_MUTATED(QC_MUTANT_REMOVE_EARLY))
 			return 0;
 
 		/* dirty_first belongs to the write lock; a stale read only postpones the removal. */
@@ -131,8 +131,8 @@ qc_log_removal(QcState *st, bool *waits, bool *ready)
 	const QcLog *first = qc_log_listed(st, QC_LOGS_DROPPED);
 	const QcLog *last = QC_AT(st, QcLog, st->log_lists[QC_LOGS_DROPPED].tail);
 
-	*ready = first != NULL && first->dropped_seq <= qc_start_floor(st);
-	*waits = last != NULL && last->dropped_seq > qc_start_floor(st);
+	*ready = first != NULL && first->dropped_seq <= qc_low_water(st);
+	*waits = last != NULL && last->dropped_seq > qc_low_water(st);
 }
 
 uint32_t

@@ -50,7 +50,7 @@ typedef struct QcLog
 	uint32_t	grown;			/* ... and how many looks in a row have found it grown */
 	uint64_t	dropped_seq;	/* its last queue went away at this seq: removable once the mark is
 								 * there */
-	uint64_t	deaths;			/* grows when messages in it are gone: reclaim looks again */
+	uint64_t	removals;			/* grows when messages in it are gone: reclaim looks again */
 	uint64_t	first_file;		/* no file below it exists, as far as reclaim knows */
 	QcDirty		dirty;
 } QcLog;
@@ -99,16 +99,16 @@ QC_MARK_DIRTY(log, QcLog, LOG)
  * that this entry can take credit in it.	NULL when the state memory is full.
  */
 extern QcLog *qc_log_add(QcState *st, uint64_t id, uint64_t file, uint64_t tail, uint64_t allocated,
-						 bool promised);
+						 bool credited);
 
 /*
  * Take a log that nothing needs any more out of the state: its queues are gone, no credit stands, and
- * qc_start_floor has passed dropped_seq.  Its row is deleted by the next dump; only after that dump is stored
+ * qc_low_water has passed dropped_seq.  Its row is deleted by the next dump; only after that dump is stored
  * may the directory be removed.  0 = there is none.  Its id is returned.
  */
 extern uint64_t qc_log_remove_next(QcState *st);
 
-/* Is there a log whose queues are gone: one that waits for qc_start_floor, and one that does not? */
+/* Is there a log whose queues are gone: one that waits for qc_low_water, and one that does not? */
 extern void qc_log_removal(QcState *st, bool *waits, bool *ready);
 
 /* A log whose creation was undone before any queue used it; one that stays does. */
@@ -125,12 +125,12 @@ extern uint32_t qc_log_ids(QcState *st, uint32_t *at, uint64_t *ids, uint32_t ma
 
 /* Messages of the queue are gone. */
 static inline void
-qc_log_died(QcState *st, const QcQueue *queue)
+qc_log_note_removal(QcState *st, const QcQueue *queue)
 {
 	QcLog	   *log = QC_AT(st, QcLog, queue->log);
 
 	if (log != NULL)
-		log->deaths++;
+		log->removals++;
 }
 
 /*

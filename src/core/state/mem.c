@@ -142,7 +142,7 @@ static uint32_t
 pages_to_spare(const QcMem *mem, QcClass class)
 {
 	const QcPool *pool = &mem->pools[class];
-	uint32_t	pages = (pool->nfree - pool->nreserved) / class_info[class].per_page;
+	uint32_t	pages = (pool->nfree - pool->ncredited) / class_info[class].per_page;
 
 	return pages < pool->nempty ? pages : pool->nempty;
 }
@@ -216,26 +216,26 @@ add_page(QcMem *mem, QcClass class, uint64_t spare)
 }
 
 bool
-qc_mem_reserve(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
+qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
 {
 	QcPool	   *pool = &mem->pools[class];
 
-	while (pool->nfree - pool->nreserved < n)
+	while (pool->nfree - pool->ncredited < n)
 	{
 		if (!add_page(mem, class, mem->spare / QC_URGENCY_ADDS * urgency))
 			return false;
 	}
-	pool->nreserved += n;
+	pool->ncredited += n;
 	return true;
 }
 
 void
-qc_mem_unreserve(QcMem *mem, QcClass class, uint32_t n)
+qc_mem_uncredit(QcMem *mem, QcClass class, uint32_t n)
 {
 	QcPool	   *pool = &mem->pools[class];
 
-	assert(pool->nreserved >= n);
-	pool->nreserved -= n;
+	assert(pool->ncredited >= n);
+	pool->ncredited -= n;
 }
 
 uint64_t
@@ -247,7 +247,7 @@ qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urge
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
 		const QcPool *pool = &mem->pools[i];
-		uint32_t	have = pool->nfree - pool->nreserved;
+		uint32_t	have = pool->nfree - pool->ncredited;
 
 		if (class_info[i].budget != QC_BUDGET_STATE)
 			continue;
@@ -320,15 +320,15 @@ qc_mem_alloc(QcMem *mem, QcClass class)
 {
 	QcPool	   *pool = &mem->pools[class];
 
-	if (pool->nfree == pool->nreserved && !add_page(mem, class, 0))
+	if (pool->nfree == pool->ncredited && !add_page(mem, class, 0))
 		return 0;
 	return pop_free(mem, class);
 }
 
 QcRef
-qc_mem_alloc_reserved(QcMem *mem, QcClass class)
+qc_mem_alloc_credited(QcMem *mem, QcClass class)
 {
-	qc_mem_unreserve(mem, class, 1);
+	qc_mem_uncredit(mem, class, 1);
 	return pop_free(mem, class);
 }
 

@@ -9,7 +9,7 @@
  * goes to whatever class of its budget lacks one.  The index and the dedup ids have budgets of their
  * own, where a page stays with its class; a ref into others that may be stale is asked about first (qc_mem_is).
  * Every class draws its pages from a budget; a full budget is an error of the caller before anything
- * is logged (doc/protocol.md, C2): what must not fail later is reserved first with qc_mem_reserve.
+ * is logged (doc/protocol.md, C2): what must not fail later is reserved first with qc_mem_credit.
  *
  * Everything here is called with the state lock held.
  */
@@ -34,11 +34,11 @@ typedef uint32_t QcRef;
 	CLASS(PARTITION, 176, STATE) \
 	CLASS(CURSOR, 112, STATE) \
 	CLASS(LEASE, 128, STATE) \
-	CLASS(SLOT, 64, STATE) \
+	CLASS(FLIGHT, 64, STATE) \
 	CLASS(PENDING, 48, STATE) \
-	CLASS(OPEN, 80, STATE) \
-	CLASS(OPEN_ITEM, 64, STATE) \
-	CLASS(LANE_ITEM, 64, STATE) \
+	CLASS(UNSETTLED, 80, STATE) \
+	CLASS(UNSETTLED_ITEM, 64, STATE) \
+	CLASS(SIDE_ITEM, 64, STATE) \
 	CLASS(LOG, 256, STATE) \
 	CLASS(TIMER, 32, STATE) \
 	CLASS(ALTER, 192, STATE) \
@@ -88,7 +88,7 @@ typedef struct QcPool
 	uint32_t	npages;
 	uint32_t	nempty;			/* of these, without objects */
 	uint32_t	nfree;
-	uint32_t	nreserved;		/* of the free ones, promised */
+	uint32_t	ncredited;		/* of the free ones, promised */
 	uint32_t	nused;
 } QcPool;
 
@@ -126,8 +126,8 @@ typedef enum QcUrgency
 } QcUrgency;
 
 /* Promise n objects; false = the budget is full and nothing is promised. */
-extern bool qc_mem_reserve(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency);
-extern void qc_mem_unreserve(QcMem *mem, QcClass class, uint32_t n);
+extern bool qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency);
+extern void qc_mem_uncredit(QcMem *mem, QcClass class, uint32_t n);
 
 /* How large the state budget would have to be for these promises, given one by one, n[class] of each class. */
 extern uint64_t qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urgency);
@@ -136,7 +136,7 @@ extern uint64_t qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT]
 extern QcRef qc_mem_alloc(QcMem *mem, QcClass class);
 
 /* A zeroed object out of those promised: cannot fail. */
-extern QcRef qc_mem_alloc_reserved(QcMem *mem, QcClass class);
+extern QcRef qc_mem_alloc_credited(QcMem *mem, QcClass class);
 extern void qc_mem_free(QcMem *mem, QcClass class, QcRef ref);
 
 /*
@@ -183,9 +183,9 @@ qc_mem_ref(const QcMem *mem, const void *object)
 
 /* Allocate an object out of a promise, or else out of free memory, which may fail with 0. */
 static inline QcRef
-qc_mem_take(QcMem *mem, QcClass class, bool promised)
+qc_mem_take(QcMem *mem, QcClass class, bool credited)
 {
-	return promised ? qc_mem_alloc_reserved(mem, class) : qc_mem_alloc(mem, class);
+	return credited ? qc_mem_alloc_credited(mem, class) : qc_mem_alloc(mem, class);
 }
 
 #endif							/* QC_STATE_MEM_H */

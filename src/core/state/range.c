@@ -166,10 +166,10 @@ merge_from(QcState *st, QcPartition *partition, QcRef ref)
 /* A new range behind prev (0 = the head), made one with its neighbours; returns what is there now. */
 static QcRef
 insert_behind(QcState *st, QcPartition *partition, QcRef prev, const QcAbortedRange *model,
-			  bool promised)
+			  bool credited)
 {
-	QcRef		ref = promised && st->mem.pools[QC_CLASS_PENDING].nreserved > 0 ?
-		qc_mem_alloc_reserved(&st->mem, QC_CLASS_PENDING) :
+	QcRef		ref = credited && st->mem.pools[QC_CLASS_PENDING].ncredited > 0 ?
+		qc_mem_alloc_credited(&st->mem, QC_CLASS_PENDING) :
 		qc_mem_alloc(&st->mem, QC_CLASS_PENDING);
 	QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
 	QcRef	   *at = prev == 0 ? &partition->aborted.head : &QC_AT(st, QcAbortedRange, prev)->next;
@@ -190,7 +190,7 @@ insert_behind(QcState *st, QcPartition *partition, QcRef prev, const QcAbortedRa
 
 void
 qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool gone,
-			 bool promised)
+			 bool credited)
 {
 	QcRef		prev;
 	QcRef		ref = seek(st, partition, first, &prev);
@@ -210,11 +210,11 @@ qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, 
 		}
 		assert(stop - first <= UINT32_MAX);
 		model.count = (uint32_t) (stop - first);
-		prev = insert_behind(st, partition, prev, &model, promised);
+		prev = insert_behind(st, partition, prev, &model, credited);
 		ref = QC_AT(st, QcAbortedRange, prev)->next;
 		first = stop;
 	}
-	qc_log_died(st, QC_AT(st, QcQueue, partition->queue));
+	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
 	qc_dirty_partition(st, partition);
 }
 

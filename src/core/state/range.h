@@ -33,7 +33,7 @@ extern bool qc_range_undone(const QcState *st, const QcPartition *partition, uin
  * is in a range already stays there.  Needs one object when nothing of it is; promised: it was.
  */
 extern void qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool gone,
-						 bool promised);
+						 bool credited);
 
 /* A range that was loaded from a row, behind all others. */
 extern void qc_range_append(QcState *st, QcPartition *partition, QcRef ref);

@@ -21,12 +21,12 @@ _Static_assert(sizeof(QcGroup) <= 256, "group");
 _Static_assert(sizeof(QcPartition) <= 176, "partition");
 _Static_assert(sizeof(QcCursor) <= 112, "cursor");
 _Static_assert(sizeof(QcLease) <= 128, "lease");
-_Static_assert(sizeof(QcSlot) <= 64, "slot");
+_Static_assert(sizeof(QcFlight) <= 64, "slot");
 _Static_assert(sizeof(QcPending) <= 48, "pending");
 _Static_assert(sizeof(QcAbortedRange) <= 48, "aborted");
-_Static_assert(sizeof(QcOpen) <= 80, "open");
-_Static_assert(sizeof(QcOpenItem) <= 64, "open item");
-_Static_assert(sizeof(QcLaneItem) <= 64, "lane item");
+_Static_assert(sizeof(QcUnsettled) <= 80, "open");
+_Static_assert(sizeof(QcUnsettledItem) <= 64, "open item");
+_Static_assert(sizeof(QcSideItem) <= 64, "lane item");
 _Static_assert(sizeof(QcLog) <= 256, "log");
 _Static_assert(sizeof(QcTimer) <= 32, "timer");
 _Static_assert(sizeof(QcAlter) <= 192, "alter");
@@ -63,7 +63,7 @@ fixed_size(const QcStateConfig *config)
 	for (int i = 0; i < QC_TABLES; i++)
 		bytes += (uint64_t) sizes[i] * sizeof(QcRef);
 	bytes += (uint64_t) config->max_waiters * sizeof(QcWaiter);
-	return bytes + qc_answers_size(config->state_bytes);
+	return bytes + qc_acked_size(config->state_bytes);
 }
 
 uint64_t
@@ -92,7 +92,7 @@ qc_state_init(void *block, const QcStateConfig *config)
 	tables[3] = &st->partition_ids;
 	tables[4] = &st->lease_ids;
 	tables[5] = &st->log_ids;
-	tables[6] = &st->lane_items;
+	tables[6] = &st->side_items;
 	tables[7] = &st->delayed_ids;
 	tables[8] = &st->dedups;
 	table_sizes(config, sizes);
@@ -107,12 +107,12 @@ qc_state_init(void *block, const QcStateConfig *config)
 	st->waiters = at;
 	st->nwaiters = config->max_waiters;
 	at += (uint64_t) st->nwaiters * sizeof(QcWaiter);
-	assert(at % sizeof(uint64_t) == 0 && at + qc_answers_size(config->state_bytes) == fixed);
-	qc_answers_init(st, at, config->state_bytes);
+	assert(at % sizeof(uint64_t) == 0 && at + qc_acked_size(config->state_bytes) == fixed);
+	qc_acked_init(st, at, config->state_bytes);
 	st->rest_until = INT64_MIN;
 	st->next_queue_id = 1;
 	st->next_partition_id = 1;
-	st->max_slots = config->max_slots != 0 ? config->max_slots : QC_SLOTS_MAX;
+	st->max_leased = config->max_leased != 0 ? config->max_leased : QC_FLIGHTS_MAX;
 	st->index_bytes_limit = config->index_bytes;
 	return st;
 }
@@ -171,7 +171,7 @@ qc_partition_by_name(QcState *st, const QcQueue *queue, const char *name, size_t
 	{
 		QcPartition *partition = QC_AT(st, QcPartition, ref);
 
-		if (partition->queue == of_queue && partition->lane == QC_LANE_NONE &&
+		if (partition->queue == of_queue && partition->side == QC_SIDE_NONE &&
 			partition->name_len == len && memcmp(qc_name_at(st, partition->name), name, len) == 0)
 			return partition;
 		ref = partition->name_next;
@@ -259,45 +259,45 @@ qc_log_by_id(QcState *st, uint64_t id)
 	return log;
 }
 
-static QcOpen *
+static QcUnsettled *
 find_open(QcState *st, const QcList *list, uint64_t seq)
 {
-	QcOpen	   *open = QC_AT(st, QcOpen, list->head);
+	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, list->head);
 
-	while (open != NULL && open->seq < seq)
-		open = QC_AT(st, QcOpen, open->all.next);
-	return open != NULL && open->seq == seq ? open : NULL;
+	while (unsettled != NULL && unsettled->seq < seq)
+		unsettled = QC_AT(st, QcUnsettled, unsettled->all.next);
+	return unsettled != NULL && unsettled->seq == seq ? unsettled : NULL;
 }
 
-QcOpen *
-qc_open_by_seq(QcState *st, uint64_t seq)
+QcUnsettled *
+qc_unsettled_by_seq(QcState *st, uint64_t seq)
 {
 	/* Few: one per backend that is committing. */
-	return find_open(st, &st->opens, seq);
+	return find_open(st, &st->unsettled, seq);
 }
 
-QcOpen *
-qc_open_decided(QcState *st, uint64_t seq)
+QcUnsettled *
+qc_unsettled_decided(QcState *st, uint64_t seq)
 {
 	/* Decisions are logged from the head of the list on. */
 	return find_open(st, &st->decided, seq);
 }
 
 uint64_t
-qc_open_oldest(QcState *st)
+qc_unsettled_oldest(QcState *st)
 {
-	const QcOpen *open = QC_AT(st, QcOpen, st->opens.head);
-	const QcOpen *decided = QC_AT(st, QcOpen, st->decided.head);
+	const QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head);
+	const QcUnsettled *decided = QC_AT(st, QcUnsettled, st->decided.head);
 
-	if (open == NULL || decided == NULL)
-		return open != NULL ? open->seq : decided != NULL ? decided->seq : 0;
-	return open->seq < decided->seq ? open->seq : decided->seq;
+	if (unsettled == NULL || decided == NULL)
+		return unsettled != NULL ? unsettled->seq : decided != NULL ? decided->seq : 0;
+	return unsettled->seq < decided->seq ? unsettled->seq : decided->seq;
 }
 
 uint64_t
 qc_cursor_committed(const QcState *st, const QcCursor *cursor)
 {
-	const QcSlot *first = QC_AT(st, QcSlot, cursor->slots.head);
+	const QcFlight *first = QC_AT(st, QcFlight, cursor->flights.head);
 
 	return first != NULL ? first->position : cursor->fetch;
 }
@@ -381,8 +381,8 @@ qc_dirty_of(QcState *st, QcClass class, QcRef ref)
 		[QC_CLASS_PARTITION] = offsetof(QcPartition, dirty),
 		[QC_CLASS_LEASE] = offsetof(QcLease, dirty),
 		[QC_CLASS_CURSOR] = offsetof(QcCursor, dirty),
-		[QC_CLASS_OPEN] = offsetof(QcOpen, dirty),
-		[QC_CLASS_LANE_ITEM] = offsetof(QcLaneItem, dirty),
+		[QC_CLASS_UNSETTLED] = offsetof(QcUnsettled, dirty),
+		[QC_CLASS_SIDE_ITEM] = offsetof(QcSideItem, dirty),
 	};
 
 	return offsets[class] == 0 ? NULL :
@@ -438,9 +438,9 @@ qc_table_unlink(QcState *st, QcTable *table, uint64_t hash, QcRef ref, size_t ne
 }
 
 QcRef
-qc_name_put(QcState *st, const QcStr *name, bool promised)
+qc_name_put(QcState *st, const QcStr *name, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, qc_mem_name_class(name->len), promised);
+	QcRef		ref = qc_mem_take(&st->mem, qc_mem_name_class(name->len), credited);
 
 	if (ref != 0 && name->len > 0)
 		memcpy(qc_mem_at(&st->mem, ref), name->bytes, name->len);

@@ -16,7 +16,7 @@
  *	 cursor = (partition, group) -> slots, one per message between the cursor and `fetch` that is not
  *			  acknowledged, in order of position
  *	 lease -> its slots; open entry -> its pending entries and items
- *	 lane (a hidden partition of dead or delayed messages, without cursors) -> lane items
+ *	 side queue (a hidden partition of dead or delayed messages, without cursors) -> side queue items
  *
  * A position p of a partition is, for a cursor: done (below `fetch`, no slot, or in an aborted range),
  * in flight (a slot), or not delivered (at or above `fetch`).  There are no acknowledged ranges: what
@@ -41,7 +41,7 @@
 #define QC_UNSET				UINT64_MAX	/* QcCursor.fetch: not placed yet, as if there were no
 											 * cursor */
 #define QC_ENTRY_PARTITIONS_MAX 4096
-#define QC_SLOTS_MAX			1000000 /* default of max_leases_per_cursor */
+#define QC_FLIGHTS_MAX			1000000 /* default of max_leases_per_cursor */
 #define QC_SPARED_MAX			16	/* returns of a message that are not charged to it
 									 * (core/delivery/cursor.h) */
 #define QC_WHEEL_LEVELS			4
@@ -111,7 +111,7 @@ typedef struct QcQueue
 	uint64_t	id;
 	uint64_t	log_id;
 	uint64_t	default_partition_id;
-	uint64_t	delay_partition;	/* id of the delay lane, 0 = none yet */
+	uint64_t	delay_partition;	/* id of the delay side queue, 0 = none yet */
 	int64_t		created_at;
 	uint32_t	database;
 	uint32_t	owner;
@@ -134,7 +134,7 @@ typedef struct QcQueue
 	QcRef		default_partition;
 	QcList		partitions;
 	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
-	uint32_t	npartitions;	/* without lanes */
+	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
 	uint32_t	nscanning;		/* of these, with partitions they have not looked at */
 	uint64_t	first_position; /* of partitions that are made: no partition of it that was removed
@@ -143,14 +143,14 @@ typedef struct QcQueue
 	uint32_t	group_changes;	/* groups that came to live so far, see QcPartition.group_changes */
 	uint32_t	purges;			/* of the whole queue so far, see QcPartition.purges */
 	uint32_t	creating;		/* groups promised by credits that have not come to live */
-	uint32_t	coming;			/* ... those that replace another one included */
+	uint32_t	credited_groups;			/* ... those that replace another one included */
 	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
 								 * stay */
 	uint64_t	visible;		/* messages kept in ordinary partitions */
-	QcVolume	lanes;			/* messages in hidden lanes */
+	QcVolume	sides;			/* messages in hidden side queues */
 	QcVolume	kept;			/* messages kept in ordinary partitions, finished or not */
-	uint64_t	open_bytes;		/* of messages that are not settled */
-	uint64_t	promised_bytes; /* of messages that hold a credit */
+	uint64_t	unsettled_bytes;		/* of messages that are not settled */
+	uint64_t	credited_bytes; /* of messages that hold a credit */
 	uint64_t	pushed_count;	/* messages ever visible, and their bytes: what an average one has */
 	uint64_t	pushed_bytes;
 	QcDirty		dirty;
@@ -162,8 +162,8 @@ typedef struct QcQueue
 	uint64_t	acked;
 	uint64_t	nacked;
 	uint64_t	expired;
-	uint64_t	dead;			/* messages in dead lanes */
-	uint64_t	delayed;		/* messages in the delay lane */
+	uint64_t	dead;			/* messages in dead side queues */
+	uint64_t	delayed;		/* messages in the delay side queue */
 	uint64_t	deduplicated;	/* pushes that a dedup id answered */
 	uint64_t	dropped;		/* messages that would be dead letters, with dead_letters off, and
 								 * messages whose time to live was over */
@@ -222,8 +222,8 @@ typedef struct QcGroup
 	uint64_t	nready;			/* messages visible and not delivered, retries included */
 	uint64_t	noffered;		/* of these, in cursors of the ready list: a pop finds them now */
 	uint64_t	nleased;		/* messages */
-	uint64_t	nwaiting;		/* messages that wait for a retry time, or are dying */
-	uint64_t	nfull;			/* cursors with max_slots leased, from which nothing new is
+	uint64_t	nwaiting;		/* messages that wait for a retry time, or are exhausted */
+	uint64_t	nfull;			/* cursors with max_leased leased, from which nothing new is
 								 * delivered */
 	uint64_t	unscanned;		/* messages of partitions without cursor; 0 with QC_START_NEW */
 	uint64_t	acked;
@@ -231,16 +231,16 @@ typedef struct QcGroup
 	int64_t		last_pop;
 	QcVolume	volume;			/* of the messages that are visible and not done */
 	QcRef		scan;			/* partition to look at next; dead: to free the cursor of next */
-	uint64_t	dead_partition; /* id of the dead lane, 0 = none yet */
+	uint64_t	dead_partition; /* id of the dead side queue, 0 = none yet */
 	QcDirty		dirty;
 
 	/* Waiting (wait.h), never stored. */
 	QcList		waiters;		/* for any partition, first come first */
-	QcList		claims;			/* processes that were woken and have not popped yet */
+	QcList		turns;			/* processes that were woken and have not popped yet */
 	uint32_t	nlisted;		/* waiters, those for one partition included */
 	uint32_t	nlisted_one;	/* those for one partition, which stand in buckets */
-	uint32_t	nclaims;
-	uint64_t	claims_weight;
+	uint32_t	nturns;
+	uint64_t	turns_weight;
 	uint64_t	wakeups;		/* since the start of the server */
 } QcGroup;
 
@@ -250,7 +250,7 @@ typedef struct QcPartition
 	QcRef		queue;
 	QcRef		name;
 	uint16_t	name_len;
-	uint8_t		lane;			/* QC_LANE_* */
+	uint8_t		side;			/* QC_LANE_* */
 	uint8_t		unused;
 	QcRef		name_next;		/* chain in (queue, name) table */
 	QcRef		id_next;
@@ -271,44 +271,44 @@ typedef struct QcPartition
 	QcRef		cursors;		/* through QcCursor.next */
 	QcList		index;			/* QcIndexEntry chain, by position */
 	QcDirty		dirty;
-	uint32_t	group;			/* QC_LANE_DEAD: the group whose dead letters these are */
+	uint32_t	group;			/* QC_SIDE_DEAD: the group whose dead letters these are */
 	union
 	{
-		uint32_t	nitems;		/* of a lane: messages in it */
-		uint32_t	aimed;		/* of others: messages in lanes that are for it, or come from it */
+		uint32_t	nitems;		/* of a side queue: messages in it */
+		uint32_t	aimed;		/* of others: messages in side queues that are for it, or come from it */
 	};
-	QcList		items;			/* of a lane: QcLaneItem, by position */
+	QcList		items;			/* of a side queue: QcSideItem, by position */
 
 	/*
 	 * Of what was pushed before these times nothing is left that could go by its age: finished, or
 	 * whatever it is.  Microseconds since the Unix epoch, 0 = not known; never stored.
 	 */
-	int64_t		done_floor;
-	int64_t		any_floor;
+	int64_t		done_low_water;
+	int64_t		any_low_water;
 	uint64_t	idle_seq;		/* no entry after this one has touched it, 0 = not known; never
 								 * stored */
 } QcPartition;
 
-typedef enum QcLaneState
+typedef enum QcSideState
 {
-	QC_LANE_ITEM_OPEN = 1,		/* of an entry that is not settled: nobody sees it */
-	QC_LANE_ITEM_LIVE,
-	QC_LANE_ITEM_GONE			/* removed by a later entry before its own was settled (recovery) */
-} QcLaneState;
+	QC_SIDE_ITEM_UNSETTLED = 1,		/* of an entry that is not settled: nobody sees it */
+	QC_SIDE_ITEM_LIVE,
+	QC_SIDE_ITEM_GONE			/* removed by a later entry before its own was settled (recovery) */
+} QcSideState;
 
 /*
- * A message in a lane: dead, or delayed.  Its record stands at `position` of the lane.  The first field tells a live
+ * A message in a side queue: dead, or delayed.  Its record stands at `position` of the side queue.  The first field tells a live
  * object from a freed one, whose first bytes never name a partition.
  */
-typedef struct QcLaneItem
+typedef struct QcSideItem
 {
-	QcRef		lane;
-	uint8_t		state;			/* QcLaneState */
+	QcRef		side;
+	uint8_t		state;			/* QcSideState */
 	uint8_t		reason;			/* dead: QC_DEAD_* */
 	uint16_t	unused;
 	uint64_t	position;
 	uint64_t	target;			/* partition id: dead, where it comes from; delayed, where it goes;
-								 * deleted: the lane's id */
+								 * deleted: the side queue's id */
 	uint64_t	origin;			/* dead: position there; delayed: due, wall clock microseconds */
 	union
 	{
@@ -318,22 +318,22 @@ typedef struct QcLaneItem
 	uint32_t	hash;			/* delayed: of the message id */
 	QcRef		timer;			/* delayed */
 	QcDirty		dirty;
-	QcLink		of_lane;
-	QcRef		next;			/* in its bucket, by lane and position */
-} QcLaneItem;
+	QcLink		of_side;
+	QcRef		next;			/* in its bucket, by side queue and position */
+} QcSideItem;
 
 typedef struct QcCursor
 {
 	QcRef		partition;
 	QcRef		group;
 	QcRef		next;			/* cursor of the partition's next group */
-	uint32_t	nslots;			/* deleted: group id */
+	uint32_t	nflights;			/* deleted: group id */
 	uint32_t	nleased;		/* slots under a lease */
-	uint32_t	nwaiting;		/* slots that wait for a retry time, or are dying */
+	uint32_t	nwaiting;		/* slots that wait for a retry time, or are exhausted */
 	uint64_t	fetch;			/* next position never delivered; deleted: partition id */
 	uint64_t	nready;			/* its share of QcGroup.nready */
-	QcList		slots;			/* by position */
-	QcRef		slot_tree;		/* the same, to find one */
+	QcList		flights;			/* by position */
+	QcRef		flight_tree;		/* the same, to find one */
 	QcList		retry;			/* default partition: slots that can be taken again, FIFO */
 	QcLink		ready;			/* in the group's ready list */
 	uint32_t	is_ready;
@@ -344,18 +344,18 @@ typedef struct QcCursor
 	QcDirty		dirty;
 } QcCursor;
 
-typedef enum QcSlotState
+typedef enum QcFlightState
 {
-	QC_SLOT_LEASED,
-	QC_SLOT_RETRY,				/* can be taken now */
-	QC_SLOT_WAITING,			/* a timer makes it QC_SLOT_RETRY */
-	QC_SLOT_DYING				/* has come back more often than retry_limit allows: not delivered
-								 * again, waits for its way to the dead letters, in QcState.dying
+	QC_FLIGHT_LEASED,
+	QC_FLIGHT_RETRY,				/* can be taken now */
+	QC_FLIGHT_WAITING,			/* a timer makes it QC_FLIGHT_RETRY */
+	QC_FLIGHT_EXHAUSTED				/* has come back more often than retry_limit allows: not delivered
+								 * again, waits for its way to the dead letters, in QcState.exhausted
 								 * or for a timer that puts it there again.  Derived from attempt
 								 * and option, not stored. */
-} QcSlotState;
+} QcFlightState;
 
-typedef struct QcSlot
+typedef struct QcFlight
 {
 	uint64_t	position;
 	QcRef		cursor;
@@ -364,9 +364,9 @@ typedef struct QcSlot
 								 * back */
 	QcRef		hint;			/* index entry */
 	QcLink		of_cursor;
-	QcLink		of_lease;		/* or of the cursor's retry list, or of QcState.dying */
+	QcLink		of_lease;		/* or of the cursor's retry list, or of QcState.exhausted */
 	QcRef		timer;
-	uint8_t		state;			/* QcSlotState */
+	uint8_t		state;			/* QcFlightState */
 	uint8_t		cause;			/* QC_DEAD_*: why it came back last */
 	uint8_t		alone;			/* it was in a batch that failed: handed out by itself until it is
 								 * done */
@@ -374,12 +374,12 @@ typedef struct QcSlot
 								 * QC_SPARED_MAX */
 	union
 	{
-		int64_t		due;		/* QC_SLOT_WAITING: wall clock, microseconds */
-		int64_t		expires_at; /* QC_SLOT_LEASED: the end of its time to live, 0 = none is known;
+		int64_t		due;		/* QC_FLIGHT_WAITING: wall clock, microseconds */
+		int64_t		expires_at; /* QC_FLIGHT_LEASED: the end of its time to live, 0 = none is known;
 								 * never stored */
 	};
 	QcTreeLink	tree;			/* of the cursor */
-} QcSlot;
+} QcFlight;
 
 typedef struct QcLease
 {
@@ -387,8 +387,8 @@ typedef struct QcLease
 	QcRef		id_next;
 	QcRef		queue;
 	QcRef		group;
-	QcList		slots;
-	uint32_t	nslots;
+	QcList		flights;
+	uint32_t	nflights;
 	uint32_t	owner;			/* backend whose transaction took it; 0 = its pop has committed */
 	uint64_t	pin_seq;		/* open entry that acknowledges from it; 0 = none */
 	int64_t		lease_us;
@@ -414,7 +414,7 @@ typedef struct QcPending
 	uint8_t		unused[3];
 	QcRef		partition;
 	QcLink		of_partition;
-	QcRef		of_open;		/* next one of the same entry */
+	QcRef		of_unsettled;		/* next one of the same entry */
 	uint64_t	bytes;			/* of their records */
 } QcPending;
 
@@ -432,60 +432,60 @@ typedef struct QcAbortedRange
 	QcTreeLink	tree;			/* of the partition */
 } QcAbortedRange;
 
-typedef enum QcOpenItemKind
+typedef enum QcUnsettledItemKind
 {
-	QC_OPEN_ACK,				/* positions of a lease become done */
-	QC_OPEN_DEAD,				/* one position becomes done; its copy is in the dead lane */
-	QC_OPEN_QUEUE_CREATE,
-	QC_OPEN_QUEUE_DROP,
-	QC_OPEN_QUEUE_ALTER,		/* alter: the new definition */
-	QC_OPEN_GROUP_CREATE,		/* partition: queue id */
-	QC_OPEN_GROUP_DROP,			/* partition: queue id */
-	QC_OPEN_GROUP_SEEK,			/* partition: queue id, first: id of the group that takes its place */
-	QC_OPEN_SEEK,				/* partition, first: position */
-	QC_OPEN_PURGE,				/* partition: id or 0, first: queue id */
-	QC_OPEN_NOTHING,			/* done already */
-	QC_OPEN_DROP,				/* as QC_OPEN_DEAD, without a copy: dead_letters is off */
-	QC_OPEN_DELAY,				/* partition, first, count: of a delay lane, whose messages begin
+	QC_UNSETTLED_ACK,				/* positions of a lease become done */
+	QC_UNSETTLED_DEAD,				/* one position becomes done; its copy is in the dead side queue */
+	QC_UNSETTLED_QUEUE_CREATE,
+	QC_UNSETTLED_QUEUE_DROP,
+	QC_UNSETTLED_QUEUE_ALTER,		/* alter: the new definition */
+	QC_UNSETTLED_GROUP_CREATE,		/* partition: queue id */
+	QC_UNSETTLED_GROUP_DROP,			/* partition: queue id */
+	QC_UNSETTLED_GROUP_SEEK,			/* partition: queue id, first: id of the group that takes its place */
+	QC_UNSETTLED_SEEK,				/* partition, first: position */
+	QC_UNSETTLED_PURGE,				/* partition: id or 0, first: queue id */
+	QC_UNSETTLED_NOTHING,			/* done already */
+	QC_UNSETTLED_DROP,				/* as QC_UNSETTLED_DEAD, without a copy: dead_letters is off */
+	QC_UNSETTLED_DELAY,				/* partition, first, count: of a delay side queue, whose messages begin
 								 * to wait */
-	QC_OPEN_LANE_LEAVE,			/* messages of a lane, which partition names, leave it */
-	QC_OPEN_REDRIVE,			/* the same, and their copies return to the same queue */
-	QC_OPEN_RECEIPT				/* partition: key (no partition has such an id), first: queue id */
-} QcOpenItemKind;
+	QC_UNSETTLED_SIDE_LEAVE,			/* messages of a side queue, which partition names, leave it */
+	QC_UNSETTLED_REDRIVE,			/* the same, and their copies return to the same queue */
+	QC_UNSETTLED_RECEIPT				/* partition: key (no partition has such an id), first: queue id */
+} QcUnsettledItemKind;
 
-typedef struct QcOpenItem
+typedef struct QcUnsettledItem
 {
 	QcRef		next;
-	uint32_t	kind;			/* QcOpenItemKind */
+	uint32_t	kind;			/* QcUnsettledItemKind */
 	uint64_t	lease;			/* id */
 	uint64_t	partition;		/* id; for queue items the queue's id */
 	uint64_t	first;
 	uint32_t	count;
 	uint32_t	group;			/* id */
-	QcRef		lane_item;		/* QC_OPEN_DEAD: the copy; 0 = there is none */
+	QcRef		side_item;		/* QC_UNSETTLED_DEAD: the copy; 0 = there is none */
 	QcRef		alter;			/* QcAlter */
 	uint64_t	delivered;		/* ACK, DEAD: as in the lease, UINT64_MAX = there was none */
-} QcOpenItem;
+} QcUnsettledItem;
 
 /* An entry that is applied but not settled. */
-typedef struct QcOpen
+typedef struct QcUnsettled
 {
 	uint64_t	seq;
 	uint64_t	xid;			/* 0 = queue-only: settled by durability */
 	uint64_t	lsn;			/* decided: end of the commit record, 0 = aborted */
-	QcRef		pendings;		/* through QcPending.of_open */
+	QcRef		pendings;		/* through QcPending.of_unsettled */
 	QcRef		items;
 	QcLink		all;			/* by seq: in QcState.opens, or decided */
 	uint8_t		decided;		/* 0 open, 1 committed, 2 aborted; kept until the decision is
 								 * logged */
 	uint8_t		carried;
 	uint8_t		moved;			/* recovery: its messages were in the queue before, in the delay
-								 * lane */
+								 * side queue */
 	uint32_t	pid;			/* of its backend, for views; 0 after recovery */
 	int64_t		since;			/* created_at, for views; 0 after recovery */
 	QcRef		dedups;			/* through QcDedup.link */
 	QcDirty		dirty;
-} QcOpen;
+} QcUnsettled;
 
 typedef struct QcTimer
 {
@@ -502,7 +502,7 @@ typedef struct QcTimer
 typedef enum QcTimerKind
 {
 	QC_TIMER_LEASE,
-	QC_TIMER_SLOT,
+	QC_TIMER_FLIGHT,
 	QC_TIMER_ITEM
 } QcTimerKind;
 
@@ -589,7 +589,7 @@ typedef struct QcState
 	uint32_t	shards;			/* shared logs of the directory, 0 = each queue has its own
 								 * (log.h) */
 	uint32_t	nepochs;
-	uint32_t	max_slots;		/* qlog.max_leases_per_cursor */
+	uint32_t	max_leased;		/* qlog.max_leases_per_cursor */
 	QcEpochRow	epochs[QC_EPOCHS_MAX];	/* oldest first; the last is current */
 
 	QcTable		queue_names;
@@ -598,15 +598,15 @@ typedef struct QcState
 	QcTable		partition_ids;
 	QcTable		lease_ids;
 	QcTable		log_ids;
-	QcTable		lane_items;		/* by lane and position */
-	QcTable		delayed_ids;	/* items of delay lanes, by the hash of their message id */
+	QcTable		side_items;		/* by side queue and position */
+	QcTable		delayed_ids;	/* items of delay side queues, by the hash of their message id */
 	QcTable		dedups;			/* dedup.h */
 	uint64_t	dedup_queue;	/* whose old ones are freed next, 0 = the first one's */
 
 	QcList		queues;
 	QcList		leases;
-	QcList		dying;			/* slots to be moved to the dead letters, through of_lease */
-	QcList		opens;			/* entries that are not settled, by seq */
+	QcList		exhausted;			/* slots to be moved to the dead letters, through of_lease */
+	QcList		unsettled;			/* entries that are not settled, by seq */
 	QcList		decided;		/* joint ones whose decision is not logged yet, by seq */
 	QcRef		logs;			/* all logs, through QcLog.next */
 	QcList		log_lists[QC_LOGS_LISTS];	/* some of them */
@@ -616,19 +616,19 @@ typedef struct QcState
 	QcRef		dead_groups;	/* dropped or replaced, rows left to free; through QcGroup.next */
 	uint32_t	estimates;		/* 1 = there may be a group whose lag is an upper bound only */
 	uint32_t	npins;			/* sum of QcQueue.pins */
-	uint32_t	spare_cursors;	/* promised for pushes whose credit is older than a group */
+	uint32_t	credited_cursors;	/* promised for pushes whose credit is older than a group */
 
 	/* Dirty rows, deleted ones included, one list per class of objects that have rows. */
 	QcRef		dirty[QC_CLASS_COUNT];
 	QcRowsPass	pass;
 	uint32_t	ndirty;			/* rows in these lists and those of the pass */
-	uint32_t	nopens;			/* in both lists of open entries */
+	uint32_t	nunsettled;			/* in both lists of open entries */
 	uint32_t	ndecided;		/* in the second one */
 
 	/* Acknowledged leases that are remembered (acked.h). */
-	uint64_t	answers;		/* byte offset in the block */
+	uint64_t	acked_leases;		/* byte offset in the block */
 	uint64_t	nanswers;		/* ever remembered */
-	uint32_t	answers_max;
+	uint32_t	acked_max;
 
 	/*
 	 * Whoever runs the timers sleeps until `rest_until`; `alarm` = somebody armed an earlier one:
@@ -642,7 +642,7 @@ typedef struct QcState
 	QcList		wheel[QC_WHEEL_LEVELS][QC_WHEEL_SIZE];
 
 	/* Delayed messages (core/delivery/delay.h). */
-	uint64_t	ndelayed;		/* live messages in delay lanes */
+	uint64_t	ndelayed;		/* live messages in delay side queues */
 	QcList		due;			/* timers of those that are due, by due time */
 	QcRef		due_tree;		/* the same, to find a place in it */
 	int64_t		wall_offset;	/* wall minus monotonic clock, with which timers were armed */
@@ -661,7 +661,7 @@ typedef struct QcState
 	uint64_t	waiters;		/* byte offset in the block of nwaiters nodes, one per process */
 	uint32_t	nwaiters;
 	QcList		wakes;			/* woken, latch not set yet; empty whenever the lock is free */
-	QcList		claims;			/* woken before, oldest first */
+	QcList		turns;			/* woken before, oldest first */
 	QcList		wait_buckets[QC_WAIT_BUCKETS];	/* waiters for one partition */
 
 	uint64_t	index_bytes_limit;
@@ -676,7 +676,7 @@ typedef struct QcStateConfig
 {
 	uint64_t	state_bytes;
 	uint64_t	index_bytes;
-	uint32_t	max_slots;
+	uint32_t	max_leased;
 	uint32_t	max_waiters;	/* processes that may wait */
 	uint64_t	dedup_bytes;
 } QcStateConfig;
@@ -701,11 +701,11 @@ extern QcCursor *qc_cursor_of(QcState *st, const QcPartition *partition, const Q
 /* A lease whose group is dead only waits to be freed: the first does not find it, the second does. */
 extern QcLease *qc_lease_by_id(QcState *st, uint64_t id);
 extern QcLease *qc_lease_listed(QcState *st, uint64_t id);
-extern QcOpen *qc_open_by_seq(QcState *st, uint64_t seq);	/* not settled */
-extern QcOpen *qc_open_decided(QcState *st, uint64_t seq);	/* decided, and not logged */
+extern QcUnsettled *qc_unsettled_by_seq(QcState *st, uint64_t seq);	/* not settled */
+extern QcUnsettled *qc_unsettled_decided(QcState *st, uint64_t seq);	/* decided, and not logged */
 
 /* The oldest entry that a recovery could still have to settle, 0 = there is none. */
-extern uint64_t qc_open_oldest(QcState *st);
+extern uint64_t qc_unsettled_oldest(QcState *st);
 
 static inline uint64_t
 qc_epoch(const QcState *st)
@@ -718,7 +718,7 @@ qc_epoch(const QcState *st)
  * any more, and a log file may be changed or removed when a later file of its log begins with an entry up to it.
  */
 static inline uint64_t
-qc_start_floor(const QcState *st)
+qc_low_water(const QcState *st)
 {
 	return st->snapshot_seq < st->checkpoint_seq ? st->snapshot_seq : st->checkpoint_seq;
 }
@@ -760,8 +760,8 @@ QC_MARK_DIRTY(group, QcGroup, GROUP)
 QC_MARK_DIRTY(partition, QcPartition, PARTITION)
 QC_MARK_DIRTY(cursor, QcCursor, CURSOR)
 QC_MARK_DIRTY(lease, QcLease, LEASE)
-QC_MARK_DIRTY(open, QcOpen, OPEN)
-QC_MARK_DIRTY(lane_item, QcLaneItem, LANE_ITEM)
+QC_MARK_DIRTY(unsettled, QcUnsettled, UNSETTLED)
+QC_MARK_DIRTY(side_item, QcSideItem, SIDE_ITEM)
 
 /* Free an object that has a row: at once, or by the next dump when its row must be deleted first. */
 extern void qc_free_row(QcState *st, QcClass class, QcRef ref, QcDirty *dirty);
@@ -782,7 +782,7 @@ extern uint64_t qc_hash_name(uint64_t scope, const char *name, size_t len);
 static inline uint32_t
 qc_cursor_room(const QcState *st, const QcCursor *cursor)
 {
-	return st->max_slots > cursor->nleased ? st->max_slots - cursor->nleased : 0;
+	return st->max_leased > cursor->nleased ? st->max_leased - cursor->nleased : 0;
 }
 
 /* Put an object into a table; next is its chain field. */
@@ -792,7 +792,7 @@ extern void qc_table_link(QcState *st, QcTable *table, uint64_t hash, QcRef ref,
 extern void qc_table_unlink(QcState *st, QcTable *table, uint64_t hash, QcRef ref, size_t next_offset);
 
 /* Copy a name into an object of its class; 0 when full. */
-extern QcRef qc_name_put(QcState *st, const QcStr *name, bool promised);
+extern QcRef qc_name_put(QcState *st, const QcStr *name, bool credited);
 
 /* Spread the bits of an id over a hash value. */
 static inline uint64_t

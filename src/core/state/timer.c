@@ -56,9 +56,9 @@ start(QcState *st, QcTimer *timer, int64_t when, int64_t monotonic)
 }
 
 static QcRef
-arm(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t monotonic, bool promised)
+arm(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t monotonic, bool credited)
 {
-	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_TIMER, promised);
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_TIMER, credited);
 	QcTimer    *timer = QC_AT(st, QcTimer, ref);
 
 	if (timer == NULL)
@@ -70,34 +70,34 @@ arm(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t monotonic
 }
 
 bool
-qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic, bool promised)
+qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic, bool credited)
 {
 	qc_timer_disarm(st, &lease->timer);
-	lease->timer = arm(st, QC_REF(st, lease), QC_TIMER_LEASE, when, monotonic, promised);
+	lease->timer = arm(st, QC_REF(st, lease), QC_TIMER_LEASE, when, monotonic, credited);
 	lease->deadline = when;
 	return lease->timer != 0;
 }
 
 bool
-qc_timer_arm_slot(QcState *st, QcSlot *slot, int64_t when, int64_t monotonic, bool promised)
+qc_timer_arm_flight(QcState *st, QcFlight *flight, int64_t when, int64_t monotonic, bool credited)
 {
-	qc_timer_disarm(st, &slot->timer);
-	slot->timer = arm(st, QC_REF(st, slot), QC_TIMER_SLOT, when, monotonic, promised);
-	return slot->timer != 0;
+	qc_timer_disarm(st, &flight->timer);
+	flight->timer = arm(st, QC_REF(st, flight), QC_TIMER_FLIGHT, when, monotonic, credited);
+	return flight->timer != 0;
 }
 
 /* Those that are due: by due time, then by position, then by queue, as the log has them. */
 static int
 compare_due(const QcState *st, QcRef a, QcRef b)
 {
-	const QcLaneItem *x = QC_AT(st, QcLaneItem, QC_AT(st, QcTimer, a)->target);
-	const QcLaneItem *y = QC_AT(st, QcLaneItem, QC_AT(st, QcTimer, b)->target);
+	const QcSideItem *x = QC_AT(st, QcSideItem, QC_AT(st, QcTimer, a)->target);
+	const QcSideItem *y = QC_AT(st, QcSideItem, QC_AT(st, QcTimer, b)->target);
 
 	if (x->origin != y->origin)
 		return (int64_t) x->origin < (int64_t) y->origin ? -1 : 1;
 	if (x->position != y->position)
 		return x->position < y->position ? -1 : 1;
-	return (x->lane > y->lane) - (x->lane < y->lane);
+	return (x->side > y->side) - (x->side < y->side);
 }
 
 static const QcTreeKind due_tree = {offsetof(QcTimer, tree), compare_due, NULL};
@@ -133,11 +133,11 @@ qc_timer_disarm(QcState *st, QcRef *timer)
 }
 
 bool
-qc_timer_take(QcState *st, QcLaneItem *item, bool promised)
+qc_timer_take(QcState *st, QcSideItem *item, bool credited)
 {
 	QcTimer    *timer;
 
-	item->timer = qc_mem_take(&st->mem, QC_CLASS_TIMER, promised);
+	item->timer = qc_mem_take(&st->mem, QC_CLASS_TIMER, credited);
 	timer = QC_AT(st, QcTimer, item->timer);
 	if (timer == NULL)
 		return false;
@@ -148,7 +148,7 @@ qc_timer_take(QcState *st, QcLaneItem *item, bool promised)
 }
 
 void
-qc_timer_arm_item(QcState *st, QcLaneItem *item, int64_t when, int64_t monotonic)
+qc_timer_arm_item(QcState *st, QcSideItem *item, int64_t when, int64_t monotonic)
 {
 	QcTimer    *timer = QC_AT(st, QcTimer, item->timer);
 
@@ -157,13 +157,13 @@ qc_timer_arm_item(QcState *st, QcLaneItem *item, int64_t when, int64_t monotonic
 }
 
 bool
-qc_timer_waits(QcState *st, const QcLaneItem *item)
+qc_timer_waits(QcState *st, const QcSideItem *item)
 {
 	return QC_AT(st, QcTimer, item->timer)->level < QC_WHEEL_LEVELS;
 }
 
 void
-qc_timer_item_due(QcState *st, QcLaneItem *item)
+qc_timer_item_due(QcState *st, QcSideItem *item)
 {
 	QcTimer    *timer = QC_AT(st, QcTimer, item->timer);
 	QcRef		after;
@@ -262,7 +262,7 @@ qc_timers_next(QcState *st)
 {
 	uint64_t	next = next_tick(st);
 	int64_t		timer = next == UINT64_MAX ? INT64_MAX : (int64_t) (next * QC_TICK_US);
-	int64_t		claim = qc_claims_next(st);
+	int64_t		claim = qc_turns_next(st);
 
 	return timer < claim ? timer : claim;
 }

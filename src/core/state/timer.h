@@ -11,21 +11,21 @@
 
 /*
  * Arm; the target's `timer` field is set.  Rounds up to the next tick.	false = state memory is full (only when
- * no timer was promised: promised = true takes it out of what qc_mem_reserve promised).
+ * no timer was promised: promised = true takes it out of what qc_mem_credit promised).
  */
 extern bool qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic,
-							   bool promised);
-extern bool qc_timer_arm_slot(QcState *st, QcSlot *slot, int64_t when, int64_t monotonic,
-							  bool promised);
+							   bool credited);
+extern bool qc_timer_arm_flight(QcState *st, QcFlight *flight, int64_t when, int64_t monotonic,
+							  bool credited);
 
 /*
  * Timers of delayed messages (core/delivery/delay.h), which exist as long as these: taken (false = full), put on the wheel, from there
  * into the list of those that are due.
  */
-extern bool qc_timer_take(QcState *st, QcLaneItem *item, bool promised);
-extern void qc_timer_arm_item(QcState *st, QcLaneItem *item, int64_t when, int64_t monotonic);
-extern bool qc_timer_waits(QcState *st, const QcLaneItem *item);
-extern void qc_timer_item_due(QcState *st, QcLaneItem *item);
+extern bool qc_timer_take(QcState *st, QcSideItem *item, bool credited);
+extern void qc_timer_arm_item(QcState *st, QcSideItem *item, int64_t when, int64_t monotonic);
+extern bool qc_timer_waits(QcState *st, const QcSideItem *item);
+extern void qc_timer_item_due(QcState *st, QcSideItem *item);
 
 /* Disarm if armed, and free it. */
 extern void qc_timer_disarm(QcState *st, QcRef *timer);

@@ -39,9 +39,9 @@ bucket(QcState *st, QcRef group, uint64_t hash)
 }
 
 static bool
-is_claim(const QcWaiter *waiter)
+is_turn(const QcWaiter *waiter)
 {
-	return waiter->state == QC_WAITER_CLAIMED || waiter->state == QC_WAITER_TOLD;
+	return waiter->state == QC_WAITER_HAS_TURN || waiter->state == QC_WAITER_TOLD;
 }
 
 /* ---- what is deliverable, and what of it is covered ---- */
@@ -66,7 +66,7 @@ competing_messages(const QcState *st, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	const QcGroup *group = QC_AT(st, QcGroup, cursor->group);
-	uint64_t	retry = cursor->nslots - cursor->nleased - cursor->nwaiting;
+	uint64_t	retry = cursor->nflights - cursor->nleased - cursor->nwaiting;
 	uint64_t	room = qc_cursor_room(st, cursor);
 	uint64_t	fresh = partition->stable > cursor->fetch ? partition->stable - cursor->fetch : 0;
 	uint64_t	n = retry + fresh < room ? retry + fresh : room;
@@ -83,7 +83,7 @@ covered(QcState *st, const QcGroup *group)
 
 	if (is_paused(st, group))
 		return true;
-	if (ordered > group->nclaims)
+	if (ordered > group->nturns)
 		return false;
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->ready.next))
@@ -92,7 +92,7 @@ covered(QcState *st, const QcGroup *group)
 			ordered++;
 		else
 			competing += competing_messages(st, cursor);
-		if (ordered > 0 ? ordered + competing > group->nclaims : competing > group->claims_weight)
+		if (ordered > 0 ? ordered + competing > group->nturns : competing > group->turns_weight)
 			return false;
 	}
 	return true;
@@ -109,11 +109,11 @@ covered_one(QcState *st, const QcGroup *group, const QcCursor *cursor)
 
 	if (!cursor->is_ready || is_paused(st, group))
 		return true;
-	for (const QcWaiter *claim = QC_AT(st, QcWaiter, group->claims.head);
-		 claim != NULL && taken < messages; claim = QC_AT(st, QcWaiter, claim->of_group.next))
+	for (const QcWaiter *turn = QC_AT(st, QcWaiter, group->turns.head);
+		 turn != NULL && taken < messages; turn = QC_AT(st, QcWaiter, turn->of_group.next))
 	{
-		if (claim->partition == partition->id)
-			taken += ordered ? 1 : claim->weight;
+		if (turn->partition == partition->id)
+			taken += ordered ? 1 : turn->weight;
 	}
 	return taken >= messages;
 }
@@ -153,15 +153,15 @@ wake(QcState *st, QcGroup *group, QcWaiter *waiter)
 
 /* Give an idle node a claim.  partition: of one that waits for it alone, else 0. */
 static void
-make_claim(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition, QcWaiterState state)
+make_turn(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition, QcWaiterState state)
 {
 	assert(waiter->state == QC_WAITER_IDLE);
 	waiter->group = QC_REF(st, group);
 	waiter->partition = partition;
 	waiter->state = state;
-	qc_list_append(st, &group->claims, QC_REF(st, waiter), OF_GROUP);
-	group->nclaims++;
-	group->claims_weight += waiter->weight;
+	qc_list_append(st, &group->turns, QC_REF(st, waiter), OF_GROUP);
+	group->nturns++;
+	group->turns_weight += waiter->weight;
 }
 
 /* The claim's clock runs from now on. */
@@ -169,30 +169,30 @@ static void
 start_clock(QcState *st, QcWaiter *waiter, int64_t monotonic)
 {
 	waiter->since = monotonic;
-	qc_list_append(st, &st->claims, QC_REF(st, waiter), OF_ALL);
-	qc_timers_call(st, monotonic + QC_CLAIM_US);
+	qc_list_append(st, &st->turns, QC_REF(st, waiter), OF_ALL);
+	qc_timers_call(st, monotonic + QC_TURN_US);
 }
 
 static void
-drop_claim(QcState *st, QcWaiter *waiter)
+drop_turn(QcState *st, QcWaiter *waiter)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
 
-	assert(is_claim(waiter) && group->nclaims > 0);
-	qc_list_remove(st, &group->claims, QC_REF(st, waiter), OF_GROUP);
+	assert(is_turn(waiter) && group->nturns > 0);
+	qc_list_remove(st, &group->turns, QC_REF(st, waiter), OF_GROUP);
 	if (!waiter->in_wakes)
-		qc_list_remove(st, &st->claims, QC_REF(st, waiter), OF_ALL);
-	group->nclaims--;
-	group->claims_weight -= waiter->weight;
+		qc_list_remove(st, &st->turns, QC_REF(st, waiter), OF_ALL);
+	group->nturns--;
+	group->turns_weight -= waiter->weight;
 	waiter->group = 0;
 	waiter->state = QC_WAITER_IDLE;
 }
 
 static void
-wake_with_claim(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition)
+wake_with_turn(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition)
 {
 	unlist(st, waiter);
-	make_claim(st, group, waiter, partition, QC_WAITER_CLAIMED);
+	make_turn(st, group, waiter, partition, QC_WAITER_HAS_TURN);
 	wake(st, group, waiter);
 }
 
@@ -217,7 +217,7 @@ wake_for_one(QcState *st, QcGroup *group, const QcCursor *cursor)
 			continue;
 		if (covered_one(st, group, cursor))
 			return;
-		wake_with_claim(st, group, waiter, partition->id);
+		wake_with_turn(st, group, waiter, partition->id);
 	}
 }
 
@@ -227,7 +227,7 @@ qc_wake(QcState *st, QcGroup *group, QcCursor *cursor)
 	if (cursor != NULL && group->nlisted_one > 0)
 		wake_for_one(st, group, cursor);
 	while (group->waiters.head != 0 && !covered(st, group))
-		wake_with_claim(st, group, QC_AT(st, QcWaiter, group->waiters.head), 0);
+		wake_with_turn(st, group, QC_AT(st, QcWaiter, group->waiters.head), 0);
 }
 
 /* A claim of the group, for this partition (0 = any), has ended: others may have to come in its place. */
@@ -242,12 +242,12 @@ restore(QcState *st, QcGroup *group, uint64_t partition)
 
 /* End a claim and wake who must come in its place. */
 static void
-end_claim(QcState *st, QcWaiter *waiter)
+end_turn(QcState *st, QcWaiter *waiter)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
 	uint64_t	partition = waiter->partition;
 
-	drop_claim(st, waiter);
+	drop_turn(st, waiter);
 	restore(st, group, partition);
 }
 
@@ -282,8 +282,8 @@ qc_wait_group_gone(QcState *st, QcGroup *group)
 	QcRef		ref;
 
 	wake_listed(st, group, false);
-	while ((ref = group->claims.head) != 0)
-		drop_claim(st, QC_AT(st, QcWaiter, ref));
+	while ((ref = group->turns.head) != 0)
+		drop_turn(st, QC_AT(st, QcWaiter, ref));
 }
 
 /* ---- what processes say ---- */
@@ -296,8 +296,8 @@ qc_wait_end(QcState *st, uint32_t process)
 	waiter->woken = 0;
 	if (waiter->state == QC_WAITER_LISTED)
 		unlist(st, waiter);
-	else if (is_claim(waiter))
-		end_claim(st, waiter);
+	else if (is_turn(waiter))
+		end_turn(st, waiter);
 }
 
 void
@@ -330,14 +330,14 @@ end_told(QcState *st, QcGroup *group, uint32_t max)
 {
 	QcRef		next;
 
-	for (QcRef ref = group->claims.head; ref != 0 && max > 0; ref = next)
+	for (QcRef ref = group->turns.head; ref != 0 && max > 0; ref = next)
 	{
 		QcWaiter   *waiter = QC_AT(st, QcWaiter, ref);
 
 		next = waiter->of_group.next;
 		if (waiter->state != QC_WAITER_TOLD)
 			continue;
-		drop_claim(st, waiter);
+		drop_turn(st, waiter);
 		max--;
 	}
 }
@@ -350,7 +350,7 @@ qc_wait_popped(QcState *st, uint32_t process, QcGroup *group, bool took)
 
 	if (mine)
 		qc_wait_end(st, process);
-	if (group->nclaims == 0)
+	if (group->nturns == 0)
 		return;
 	if (!is_deliverable(st, group))
 		end_told(st, group, UINT32_MAX);
@@ -364,8 +364,8 @@ qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t monotonic)
 	QcWaiter   *waiter = qc_waiter(st, process);
 	QcWaitFor	what = {.group = group, .weight = 1};
 
-	if (is_claim(waiter) && waiter->group == QC_REF(st, group) && is_deliverable(st, group))
-		drop_claim(st, waiter);
+	if (is_turn(waiter) && waiter->group == QC_REF(st, group) && is_deliverable(st, group))
+		drop_turn(st, waiter);
 	else
 	{
 		qc_wait_end(st, process);
@@ -378,7 +378,7 @@ qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t monotonic)
 	waiter->woken = 0;
 	waiter->partition_hash = 0;
 	waiter->weight = 1;
-	make_claim(st, group, waiter, 0, QC_WAITER_TOLD);
+	make_turn(st, group, waiter, 0, QC_WAITER_TOLD);
 	if (!waiter->in_wakes)
 		start_clock(st, waiter, monotonic);
 	return true;
@@ -397,7 +397,7 @@ qc_wakes_take(QcState *st, int64_t monotonic, uint32_t *processes, uint32_t max)
 
 		qc_list_remove(st, &st->wakes, st->wakes.head, OF_ALL);
 		waiter->in_wakes = 0;
-		if (is_claim(waiter))
+		if (is_turn(waiter))
 			start_clock(st, waiter, monotonic);
 		processes[n++] = (uint32_t) (waiter - qc_waiter(st, 0));
 	}
@@ -405,22 +405,22 @@ qc_wakes_take(QcState *st, int64_t monotonic, uint32_t *processes, uint32_t max)
 }
 
 void
-qc_claims_run(QcState *st, int64_t monotonic)
+qc_turns_run(QcState *st, int64_t monotonic)
 {
-	while (st->claims.head != 0)
+	while (st->turns.head != 0)
 	{
-		QcWaiter   *oldest = QC_AT(st, QcWaiter, st->claims.head);
+		QcWaiter   *oldest = QC_AT(st, QcWaiter, st->turns.head);
 
-		if (monotonic - oldest->since < QC_CLAIM_US)
+		if (monotonic - oldest->since < QC_TURN_US)
 			return;
-		end_claim(st, oldest);
+		end_turn(st, oldest);
 	}
 }
 
 int64_t
-qc_claims_next(const QcState *st)
+qc_turns_next(const QcState *st)
 {
-	const QcWaiter *oldest = QC_AT(st, QcWaiter, st->claims.head);
+	const QcWaiter *oldest = QC_AT(st, QcWaiter, st->turns.head);
 
-	return oldest == NULL ? INT64_MAX : oldest->since + QC_CLAIM_US;
+	return oldest == NULL ? INT64_MAX : oldest->since + QC_TURN_US;
 }

@@ -12,10 +12,10 @@
  * Invariant, whenever the state lock is free:
  *	 (1) a waiter for any partition is listed => the group's claims cover what is deliverable in the group;
  *	 (2) a waiter for one partition is listed => the claims for that partition cover what is deliverable in it;
- *	 (3) a claim ends when its process has popped, at the latest QC_CLAIM_US after the wake-up; then (1) and (2) are
+ *	 (3) a claim ends when its process has popped, at the latest QC_TURN_US after the wake-up; then (1) and (2) are
  *		 restored by waking the next ones.
  * Therefore no wake-up is lost: while something is deliverable and somebody waits for it, somebody else is awake and on
- * his way, or the next one is woken after QC_CLAIM_US.
+ * his way, or the next one is woken after QC_TURN_US.
  *
  * "Cover": an ordered partition is one delivery, whoever takes it; in the competing partition a claim takes as many
  * messages as its process asks for (its weight).  When both kinds are deliverable a claim counts for one, since nobody
@@ -33,13 +33,13 @@
 
 #include "core/state/state.h"
 
-#define QC_CLAIM_US INT64_C(50000)
+#define QC_TURN_US INT64_C(50000)
 
 typedef enum QcWaiterState
 {
 	QC_WAITER_IDLE,
 	QC_WAITER_LISTED,			/* sleeps, or is about to */
-	QC_WAITER_CLAIMED,			/* was woken and will look */
+	QC_WAITER_HAS_TURN,			/* was woken and will look */
 	QC_WAITER_TOLD				/* its client was told to pop, in this session or in another one */
 } QcWaiterState;
 
@@ -110,9 +110,9 @@ extern void qc_wait_group_gone(QcState *st, QcGroup *group);
 extern uint32_t qc_wakes_take(QcState *st, int64_t monotonic, uint32_t *processes, uint32_t max);
 
 /* End the claims whose time is over (called by the timers). */
-extern void qc_claims_run(QcState *st, int64_t monotonic);
+extern void qc_turns_run(QcState *st, int64_t monotonic);
 
 /* When the next claim's time will be over, INT64_MAX when there is none. */
-extern int64_t qc_claims_next(const QcState *st);
+extern int64_t qc_turns_next(const QcState *st);
 
 #endif							/* QC_STATE_WAIT_H */

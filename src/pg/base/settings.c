@@ -260,7 +260,7 @@ define_strings(void)
 }
 
 void
-qlog_guc_init(void)
+qlog_settings_init(void)
 {
 	for (size_t i = 0; i < lengthof(bools); i++)
 	{

@@ -64,7 +64,7 @@ extern int	qlog_wal_carry;		/* QlogWalCarry */
 extern int	qlog_wal_payload_limit; /* bytes */
 
 /* Define them all; postmaster-level ones only while preloading. */
-extern void qlog_guc_init(void);
+extern void qlog_settings_init(void);
 
 /* qlog.segment_size in bytes. */
 static inline uint64

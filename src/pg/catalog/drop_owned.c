@@ -126,7 +126,7 @@ on_utility(PlannedStmt *planned, const char *text, bool read_only_tree,
 
 	if (IsA(planned->utilityStmt, TransactionStmt) &&
 		((const TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_ROLLBACK)
-		qlog_hold_ending();
+		qlog_xact_leases_ending();
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
 	if (ours && in_service())
@@ -134,7 +134,7 @@ on_utility(PlannedStmt *planned, const char *text, bool read_only_tree,
 }
 
 void
-qlog_owned_init(void)
+qlog_drop_owned_init(void)
 {
 	previous_hook = ProcessUtility_hook;
 	ProcessUtility_hook = on_utility;

@@ -420,7 +420,7 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 }
 
 void
-qlog_queue_hold(const QlogQueue *queue, QlogName name)
+qlog_queue_lock(const QlogQueue *queue, QlogName name)
 {
 	LOCKTAG		database = qlog_tag_database(MyDatabaseId);
 	LOCKTAG		tag = qlog_tag_queue_id(queue->id);
@@ -440,7 +440,7 @@ qlog_queue_hold(const QlogQueue *queue, QlogName name)
 }
 
 void
-qlog_queue_release(const QlogQueue *queue)
+qlog_queue_unlock(const QlogQueue *queue)
 {
 	LOCKTAG		database = qlog_tag_database(MyDatabaseId);
 	LOCKTAG		tag = qlog_tag_queue_id(queue->id);

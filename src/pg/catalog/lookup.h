@@ -43,8 +43,8 @@ extern int	qlog_queue_level(const QlogQueue *queue);
  * Lock a committed queue so that nobody drops it while something is added to it, whose entry could not be applied then.
  * 42704 when it is gone.
  */
-extern void qlog_queue_hold(const QlogQueue *queue, QlogName name);
-extern void qlog_queue_release(const QlogQueue *queue);
+extern void qlog_queue_lock(const QlogQueue *queue, QlogName name);
+extern void qlog_queue_unlock(const QlogQueue *queue);
 
 /* Log one catalog effect at once, in the WAL too. */
 extern void qlog_submit_catalog(QcEffectKind kind, const void *fixed);

@@ -16,7 +16,7 @@ typedef enum LockClass
 	LOCK_PARTITION,
 	LOCK_GROUP,
 	LOCK_QUEUE_ID,
-	LOCK_LANE
+	LOCK_SIDE
 } LockClass;
 
 static LOCKTAG
@@ -102,9 +102,9 @@ qlog_lock_queue(const QlogQueue *queue)
 }
 
 void
-qlog_lock_lane(uint64 lane)
+qlog_lock_side(uint64 side)
 {
-	LOCKTAG		tag = lock_tag(LOCK_LANE, MyDatabaseId, lane);
+	LOCKTAG		tag = lock_tag(LOCK_SIDE, MyDatabaseId, side);
 
 	(void) LockAcquire(&tag, ExclusiveLock, false, false);
 }

@@ -36,7 +36,7 @@ extern void qlog_group_unlock(uint64 queue, QlogName name);
 /* Nobody else creates or drops a queue of the database until the transaction ends. */
 extern void qlog_lock_database(Oid database);
 
-/* Nobody else takes dead letters out of the lane until the transaction ends. */
-extern void qlog_lock_lane(uint64 lane);
+/* Nobody else takes dead letters out of the side queue until the transaction ends. */
+extern void qlog_lock_side(uint64 side);
 
 #endif							/* QLOG_CATALOG_NAMELOCK_H */

@@ -169,10 +169,10 @@ qlog_append_cancel(QcPlan *plan)
 }
 
 void
-qlog_append_reserve(QcPlan *plan)
+qlog_append_sequence(QcPlan *plan)
 {
 	Assert(CritSectionCount > 0 && LWLockHeldByMeInMode(&qlog_shared->state_lock, LW_EXCLUSIVE));
-	qc_plan_reserve(qlog_state, qlog_ring, plan, qlog_segment_bytes(), qlog_now(),
+	qc_plan_sequence(qlog_state, qlog_ring, plan, qlog_segment_bytes(), qlog_now(),
 					qlog_monotonic());
 }
 
@@ -210,7 +210,7 @@ append_end(QcPlan *plan, bool dependent)
 	if (plan->seq != 0)
 	{
 		if (dependent)
-			qlog_rest_flush_wal();
+			qlog_dependency_flush_wal();
 		append_fill(plan);
 	}
 	END_CRIT_SECTION();
@@ -236,17 +236,17 @@ qlog_append(QcPlan *plan)
 		qlog_append_resume(plan);
 	else
 		qlog_append_begin(plan);
-	qlog_append_reserve(plan);
+	qlog_append_sequence(plan);
 	return qlog_append_end(plan);
 }
 
 void
-qlog_settle(QcRef open, bool committed, uint64 lsn)
+qlog_settle(QcRef unsettled, bool committed, uint64 lsn)
 {
 	qlog_lock_state();
 	if (committed && lsn != 0)
-		qlog_rest_visible_joint(lsn);
-	qc_open_settle(qlog_state, QC_AT(qlog_state, QcOpen, open), committed, lsn, qlog_monotonic());
+		qlog_dependency_visible_joint(lsn);
+	qc_settle(qlog_state, QC_AT(qlog_state, QcUnsettled, unsettled), committed, lsn, qlog_monotonic());
 	qlog_unlock_state();
 }
 
@@ -254,12 +254,12 @@ qlog_settle(QcRef open, bool committed, uint64 lsn)
 void
 qlog_settle_queue_only(const QcPlan *plan, bool sync)
 {
-	Assert(plan->xid == 0 && plan->open != 0);
-	if (sync && qlog_flush_settling(plan->seq, plan->open))
+	Assert(plan->xid == 0 && plan->unsettled != 0);
+	if (sync && qlog_flush_settling(plan->seq, plan->unsettled))
 		return;
 	qlog_lock_state();
 	if (!sync)
-		qlog_rest_visible_loose(plan->seq);
-	qc_open_settle(qlog_state, QC_AT(qlog_state, QcOpen, plan->open), true, 0, qlog_monotonic());
+		qlog_dependency_visible_loose(plan->seq);
+	qc_settle(qlog_state, QC_AT(qlog_state, QcUnsettled, plan->unsettled), true, 0, qlog_monotonic());
 	qlog_unlock_state();
 }

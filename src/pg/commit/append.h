@@ -8,7 +8,7 @@
  *
  *		qlog_append_begin(plan);
  *		if (the state still calls for the entry)
- *			qlog_append_reserve(plan);
+ *			qlog_append_sequence(plan);
  *		seq = qlog_append_end(plan);
  *
  * 2. Prepared, for an entry that is due where nothing may fail (the end of a transaction's leases, a guard's
@@ -40,7 +40,7 @@ extern void qlog_append_begin(QcPlan *plan);
 extern QcStatus qlog_append_try_begin(QcPlan *plan, QcError *err);
 
 /* Give the entry its seq and its places, and apply its effects.  Cannot fail. */
-extern void qlog_append_reserve(QcPlan *plan);
+extern void qlog_append_sequence(QcPlan *plan);
 
 /*
  * Release the state lock, fill the entry and return its seq.  The entry is not yet in the files (flush.h).  If the
@@ -68,7 +68,7 @@ extern void qlog_append_resume(const QcPlan *plan);
 extern void qlog_append_cancel(QcPlan *plan);
 
 /* Settle an entry.  lsn is the end of PostgreSQL's commit record, or 0.  Takes the state lock; never raises. */
-extern void qlog_settle(QcRef open, bool committed, uint64 lsn);
+extern void qlog_settle(QcRef unsettled, bool committed, uint64 lsn);
 
 /* Settle a queue-only entry as committed; if sync is set, make it durable first.  Never raises. */
 extern void qlog_settle_queue_only(const QcPlan *plan, bool sync);

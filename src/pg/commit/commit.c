@@ -51,7 +51,7 @@ commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
 
 	if (status == QC_OK && (check == NULL || check(context)))
 	{
-		bool		own = qlog_guard_reserve_locked(plan);
+		bool		own = qlog_guard_sequence_locked(plan);
 
 		/* Guards wait for the WAL record of a reserved entry, so the critical section goes on. */
 		START_CRIT_SECTION();
@@ -135,7 +135,7 @@ qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *context, QcError *er
 	MemoryContextSwitchTo(caller);
 	status = commit_append(plan, check, context, err);
 	if (status == QC_OK && plan->seq != 0)
-		qlog_settle(plan->open, true, 0);
+		qlog_settle(plan->unsettled, true, 0);
 	CommitTransactionCommand();
 	MemoryContextSwitchTo(caller);
 	return status;
@@ -187,7 +187,7 @@ commit_free_ahead(const QcPlan *plan)
 		bool		more;
 
 		qlog_lock_state();
-		more = qc_order_ahead(qlog_state, QC_AT(qlog_state, QcOpen, plan->open), XactLastCommitEnd,
+		more = qc_order_ahead(qlog_state, QC_AT(qlog_state, QcUnsettled, plan->unsettled), XactLastCommitEnd,
 							  &ahead, AHEAD_SLOTS);
 		qlog_unlock_state();
 		if (!more)
@@ -211,7 +211,7 @@ commit_settle_in_order(QcPlan *plan, QcSmallPlan *order)
 	w = qc_plan_small_writer(order);
 	qc_plan_small_done(order, &w, qc_order_put(qlog_state, plan, qlog_shared->timeline,
 											   XactLastCommitEnd, &w));
-	qlog_append_reserve(&order->plan);
+	qlog_append_sequence(&order->plan);
 	(void) qlog_append_end(&order->plan);
 	QLOG_STOP("commit-event-after-decision");
 	qlog_flush(order->plan.seq);
@@ -226,7 +226,7 @@ qlog_commit_event(QcPlan *plan, QcSmallPlan *order)
 		if (order != NULL)
 			commit_settle_in_order(plan, order);
 		else
-			qlog_settle(plan->open, true, XactLastCommitEnd);
+			qlog_settle(plan->unsettled, true, XactLastCommitEnd);
 		qlog_guard_wake();
 		return;
 	}
@@ -240,7 +240,7 @@ qlog_commit_abort(QcPlan *plan)
 {
 	if (plan->seq != 0)
 	{
-		qlog_settle(plan->open, false, 0);
+		qlog_settle(plan->unsettled, false, 0);
 		qlog_guard_wake();
 	}
 	else

@@ -43,7 +43,7 @@ static QcRef *claims = NULL;
 static uint32 nclaims = 0;
 static uint32 *claim_ops;		/* operation of each, ascending */
 static uint32 nattached;		/* the first so many have a plan ... */
-static uint32 nreserved;		/* ... and so many an entry */
+static uint32 ncredited;		/* ... and so many an entry */
 
 static OwnKey
 key_of(uint64 partition, const uint8 *hash)
@@ -95,7 +95,7 @@ static void
 flush_twin(uint64 seq)
 {
 	qlog_flush(seq);
-	qlog_rest_flush();
+	qlog_dependency_flush();
 }
 
 bool
@@ -154,7 +154,7 @@ qlog_dedup_refuse(const QcMessage *message)
 static void
 unclaim(void)
 {
-	for (int n = 0; n < CLAIMS_STEP && nclaims > nreserved; n++)
+	for (int n = 0; n < CLAIMS_STEP && nclaims > ncredited; n++)
 		qc_dedup_unclaim(qlog_state, claims[--nclaims]);
 }
 
@@ -248,7 +248,7 @@ qlog_dedup_claim(void)
 	claims = MemoryContextAllocHuge(qlog_stage_context(), (Size) qlog_stage.ndedups * sizeof(QcRef));
 	claim_ops = MemoryContextAllocHuge(qlog_stage_context(),
 									   (Size) qlog_stage.ndedups * sizeof(uint32));
-	nclaims = nattached = nreserved = 0;
+	nclaims = nattached = ncredited = 0;
 	result = claim_all(&seq);
 	if (result == CLAIM_BUSY)
 	{
@@ -282,9 +282,9 @@ qlog_dedup_attach(QcPlan *plan, uint32 upto)
 }
 
 void
-qlog_dedup_reserved(void)
+qlog_dedup_sequenced(void)
 {
-	nreserved = nattached;
+	ncredited = nattached;
 }
 
 void
@@ -292,13 +292,13 @@ qlog_dedup_end(bool reserved)
 {
 	bool		wake = nclaims > 0;
 
-	while (!reserved && nclaims > nreserved)
+	while (!reserved && nclaims > ncredited)
 	{
 		qlog_lock_state();
 		unclaim();
 		qlog_unlock_state();
 	}
-	nclaims = nattached = nreserved = 0;
+	nclaims = nattached = ncredited = 0;
 	if (wake)
 		ConditionVariableBroadcast(&qlog_shared->dedup_cv);
 }

@@ -32,7 +32,7 @@ extern void qlog_dedup_claim(void);
  * after each that it is reserved.
  */
 extern void qlog_dedup_attach(QcPlan *plan, uint32 upto);
-extern void qlog_dedup_reserved(void);
+extern void qlog_dedup_sequenced(void);
 
 /*
  * End of the transaction.	reserved: all claims have gone to an entry, which is settled; otherwise those that have not are given

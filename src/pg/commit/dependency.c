@@ -12,27 +12,27 @@
 #include "pg/commit/flush.h"
 
 void
-qlog_rest_visible_joint(uint64 lsn)
+qlog_dependency_visible_joint(uint64 lsn)
 {
 	if (lsn > pg_atomic_read_u64(&qlog_shared->visible_lsn))
 		pg_atomic_write_u64(&qlog_shared->visible_lsn, lsn);
 }
 
 void
-qlog_rest_visible_loose(uint64 seq)
+qlog_dependency_visible_loose(uint64 seq)
 {
 	if (seq > pg_atomic_read_u64(&qlog_shared->visible_loose))
 		pg_atomic_write_u64(&qlog_shared->visible_loose, seq);
 }
 
 bool
-qlog_rest_wal_pending(void)
+qlog_dependency_wal_pending(void)
 {
 	return pg_atomic_read_u64(&qlog_shared->visible_lsn) > GetFlushRecPtr(NULL);
 }
 
 void
-qlog_rest_flush_log(void)
+qlog_dependency_flush_log(void)
 {
 	uint64		seq = pg_atomic_read_u64(&qlog_shared->visible_loose);
 
@@ -41,15 +41,15 @@ qlog_rest_flush_log(void)
 }
 
 void
-qlog_rest_flush_wal(void)
+qlog_dependency_flush_wal(void)
 {
-	if (qlog_rest_wal_pending())
+	if (qlog_dependency_wal_pending())
 		XLogFlush(pg_atomic_read_u64(&qlog_shared->visible_lsn));
 }
 
 void
-qlog_rest_flush(void)
+qlog_dependency_flush(void)
 {
-	qlog_rest_flush_log();
-	qlog_rest_flush_wal();
+	qlog_dependency_flush_log();
+	qlog_dependency_flush_wal();
 }

@@ -24,21 +24,21 @@
 #include "pg/shared/shmem.h"
 
 /* An entry has been settled as committed, or is about to be: joint with the end of its commit record.	State lock. */
-extern void qlog_rest_visible_joint(uint64 lsn);
+extern void qlog_dependency_visible_joint(uint64 lsn);
 
 /* ... of queue work alone, which is not durable. */
-extern void qlog_rest_visible_loose(uint64 seq);
+extern void qlog_dependency_visible_loose(uint64 seq);
 
 /* Is there a commit record of a visible entry that is not in the WAL on disk? */
-extern bool qlog_rest_wal_pending(void);
+extern bool qlog_dependency_wal_pending(void);
 
 /* Everything that is visible by now is durable in our log. Never raises. */
-extern void qlog_rest_flush_log(void);
+extern void qlog_dependency_flush_log(void);
 
 /* ... and in the WAL. */
-extern void qlog_rest_flush(void);
+extern void qlog_dependency_flush(void);
 
 /* ... in the WAL alone.	Callable in a critical section. */
-extern void qlog_rest_flush_wal(void);
+extern void qlog_dependency_flush_wal(void);
 
 #endif							/* QLOG_COMMIT_DEPENDENCY_H */

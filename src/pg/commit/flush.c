@@ -221,7 +221,7 @@ delay_commit(void)
 
 /* Lead: PANIC is what any failure becomes, and nothing is raised before the office has ended. */
 static void
-lead_group(uint64 seq, QcRef open)
+lead_group(uint64 seq, QcRef unsettled)
 {
 	QlogFlushWork work = {0};
 
@@ -233,7 +233,7 @@ lead_group(uint64 seq, QcRef open)
 		QLOG_STOP("before-flush");
 		lead(seq, &work);
 	}
-	qlog_leader_end(open, &work);
+	qlog_leader_end(unsettled, &work);
 	END_CRIT_SECTION();
 }
 
@@ -245,12 +245,12 @@ qlog_flush(uint64 seq)
 }
 
 bool
-qlog_flush_settling(uint64 seq, QcRef open)
+qlog_flush_settling(uint64 seq, QcRef unsettled)
 {
-	switch (qlog_leader_join(seq, open))
+	switch (qlog_leader_join(seq, unsettled))
 	{
 		case QLOG_FLUSH_LEADS:
-			lead_group(seq, open);
+			lead_group(seq, unsettled);
 			break;
 		case QLOG_FLUSH_DURABLE:
 			return false;

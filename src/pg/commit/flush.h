@@ -25,7 +25,7 @@ extern void qlog_flush(uint64 seq);
  * The same, and the leader of the group commit settles the entry as committed.  Returns false if the entry was
  * durable already, so that no leader saw it: then the caller must settle it.
  */
-extern bool qlog_flush_settling(uint64 seq, QcRef open);
+extern bool qlog_flush_settling(uint64 seq, QcRef unsettled);
 
 /* An entry has been filled: wake the process that waits to write it out, if there is one. */
 extern void qlog_filled(void);

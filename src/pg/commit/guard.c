@@ -144,10 +144,10 @@ reserve_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 decisio
 	uint32		n = 0;
 
 	if (decisions > 0)
-		n = qc_open_decisions(qlog_state, qlog_shared->timeline, lsn, decisions, &w);
+		n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, lsn, decisions, &w);
 	qc_effect_put(&w, QC_EFFECT_CONFIRM, &fixed, 0);
 	qc_plan_small_done(&confirm->small, &w, n > 0 ? 2 : 1);
-	qlog_append_reserve(&confirm->small.plan);
+	qlog_append_sequence(&confirm->small.plan);
 	return n;
 }
 
@@ -183,7 +183,7 @@ qlog_decisions_log(bool all, QcError *err)
 	pg_atomic_write_u32(&qlog_shared->decisions_called, 0);
 
 	/* A decision may be logged only after its commit record is flushed. */
-	qlog_rest_flush_wal();
+	qlog_dependency_flush_wal();
 	do
 	{
 		QcSmallPlan small;
@@ -194,12 +194,12 @@ qlog_decisions_log(bool all, QcError *err)
 		if (status != QC_OK)
 			break;
 		w = qc_plan_small_writer(&small);
-		n = qc_open_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
+		n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
 							  QLOG_DECISIONS_MAX, &w);
 		if (n > 0)
 		{
 			qc_plan_small_done(&small, &w, 1);
-			qlog_append_reserve(&small.plan);
+			qlog_append_sequence(&small.plan);
 		}
 		(void) qlog_append_end(&small.plan);
 	} while (all && n == QLOG_DECISIONS_MAX);
@@ -283,14 +283,14 @@ qlog_guard_prepare(void)
 }
 
 bool
-qlog_guard_reserve_locked(QcPlan *plan)
+qlog_guard_sequence_locked(QcPlan *plan)
 {
 	bool		own = qlog_shared->nguards == 0;
 
 	Assert(own_confirm.small.plan.credited);
 	if (own)
 		qlog_guard_flag(true);
-	qlog_append_reserve(plan);
+	qlog_append_sequence(plan);
 	pg_atomic_write_u64(&inserting[QLOG_PROC_NUMBER()], plan->seq);
 	qlog_shared->joint_seq = plan->seq;
 	return own;

@@ -53,7 +53,7 @@ extern QcStatus qlog_guard_try_prepare(QcError *err);
  * Reserve the plan; sets the flag of this process when no guard's stands, and returns whether it did.	State lock,
  * critical section.
  */
-extern bool qlog_guard_reserve_locked(QcPlan *plan);
+extern bool qlog_guard_sequence_locked(QcPlan *plan);
 
 /* The WAL record is inserted.	own: what qlog_guard_reserve returned.	Critical section. */
 extern void qlog_guard_inserted(QcPlan *plan, bool own);

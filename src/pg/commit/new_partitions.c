@@ -19,7 +19,7 @@ typedef struct Made
 static HTAB *made;
 
 void
-qlog_made_note(uint64 queue, QlogName name, uint32 change)
+qlog_new_partitions_note(uint64 queue, QlogName name, uint32 change)
 {
 	uint64		hash = qc_hash_name(queue, name.text, name.len);
 	Made	   *entry;
@@ -37,7 +37,7 @@ qlog_made_note(uint64 queue, QlogName name, uint32 change)
 }
 
 bool
-qlog_made_find(uint64 queue, QlogName name, uint32 *change)
+qlog_new_partitions_find(uint64 queue, QlogName name, uint32 *change)
 {
 	uint64		hash = qc_hash_name(queue, name.text, name.len);
 	const Made *entry = made == NULL ? NULL : hash_search(made, &hash, HASH_FIND, NULL);
@@ -48,7 +48,7 @@ qlog_made_find(uint64 queue, QlogName name, uint32 *change)
 }
 
 void
-qlog_made_reset(void)
+qlog_new_partitions_reset(void)
 {
 	made = NULL;
 }

@@ -11,12 +11,12 @@
 #include "pg/base/args.h"
 
 /* The change with this number makes the partition. */
-extern void qlog_made_note(uint64 queue, QlogName name, uint32 change);
+extern void qlog_new_partitions_note(uint64 queue, QlogName name, uint32 change);
 
 /* The newest change noted for it, or for another name with its hash; false = there is none. */
-extern bool qlog_made_find(uint64 queue, QlogName name, uint32 *change);
+extern bool qlog_new_partitions_find(uint64 queue, QlogName name, uint32 *change);
 
 /* The transaction has ended; the memory goes with it. */
-extern void qlog_made_reset(void);
+extern void qlog_new_partitions_reset(void);
 
 #endif							/* QLOG_COMMIT_NEW_PARTITIONS_H */

@@ -204,8 +204,8 @@ log_part(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, uint16 
 	qlog_dedup_attach(plan, upto);
 	current = plan;
 	qlog_commit_pre(plan);
-	qlog_dedup_reserved();
-	parts[nparts++] = plan->open;
+	qlog_dedup_sequenced();
+	parts[nparts++] = plan->unsettled;
 	current = NULL;
 	QLOG_STOP("between-parts");
 }

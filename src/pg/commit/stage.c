@@ -96,7 +96,7 @@ enter(void)
 	level->ndedups = qlog_stage.ndedups;
 	level->nchanges = qlog_stage.nchanges;
 	level->ngroups = qlog_stage.ngroups;
-	level->nholds = qlog_hold_count();
+	level->nholds = qlog_xact_leases_count();
 	level->bytes = qlog_stage.bytes;
 	level->memory = memory;
 	level->effect_bytes = qlog_stage.effect_bytes;
@@ -196,10 +196,10 @@ add_op(uint64 queue, QcOpKind kind, uint64 partition)
 static QcOp *
 add_push(const QlogTarget *target)
 {
-	QcOp	   *op = add_op(target->queue, target->lane == 0 ? QC_OP_PUSH : QC_OP_DELAY,
-							target->lane == 0 ? target->partition : target->lane);
+	QcOp	   *op = add_op(target->queue, target->side == 0 ? QC_OP_PUSH : QC_OP_DELAY,
+							target->side == 0 ? target->partition : target->side);
 
-	op->delay.partition = target->lane == 0 ? 0 : target->partition;
+	op->delay.partition = target->side == 0 ? 0 : target->partition;
 	op->delay.due = target->due;
 	op->log = target->log;
 	op->level = target->level;
@@ -209,9 +209,9 @@ add_push(const QlogTarget *target)
 static bool
 same_target(const QcOp *op, const QlogTarget *target)
 {
-	if (target->lane == 0)
+	if (target->side == 0)
 		return op->kind == QC_OP_PUSH && op->partition == target->partition;
-	return op->kind == QC_OP_DELAY && op->partition == target->lane &&
+	return op->kind == QC_OP_DELAY && op->partition == target->side &&
 		op->delay.partition == target->partition && op->delay.due == target->due;
 }
 
@@ -225,7 +225,7 @@ open_push(const Level *level, const QlogTarget *target, bool moved, size_t size)
 		return NULL;
 	op = &qlog_stage.ops[qlog_stage.nops - 1].op;
 	if (qlog_stage.ops[qlog_stage.nops - 1].alone || !same_target(op, target) || op->moved != moved ||
-		op->level != target->level || (target->lane != 0 && op->count >= DELAYED_MAX) ||
+		op->level != target->level || (target->side != 0 && op->count >= DELAYED_MAX) ||
 		!qlog_arena_follows(&frames, op->frames + op->frames_len, size) ||
 		!qlog_arena_follows(&hashes, op->hashes + (size_t) op->count * QC_HASH_SIZE, QC_HASH_SIZE))
 		return NULL;
@@ -375,7 +375,7 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 }
 
 void
-qlog_stage_letter(const QcDead *dead, const QlogTarget *lane, const QcMessage *message)
+qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *message)
 {
 	uint64		size = check_frame(message);
 	uint64		effect = qc_effect_size(QC_EFFECT_DEAD, dead, 0);
@@ -383,9 +383,9 @@ qlog_stage_letter(const QcDead *dead, const QlogTarget *lane, const QcMessage *m
 	uint8	   *reason;
 
 	(void) enter_with(size + QC_HASH_SIZE + dead->reason.len, effect);
-	op = add_op(lane->queue, QC_OP_DEAD, lane->partition);
-	op->log = lane->log;
-	op->level = lane->level;
+	op = add_op(side->queue, QC_OP_DEAD, side->partition);
+	op->log = side->log;
+	op->level = side->level;
 	op->dead = *dead;
 	reason = qlog_arena_take(&effects, dead->reason.len);
 	if (dead->reason.len > 0)
@@ -477,15 +477,15 @@ qlog_stage_subabort(int nest_level)
 	qlog_arena_cut(&frames, level->frames);
 	qlog_arena_cut(&hashes, level->hashes);
 	qlog_arena_cut(&effects, level->effects);
-	qlog_hold_abort(level->nholds);
+	qlog_xact_leases_abort(level->nholds);
 }
 
 void
 qlog_stage_reset(void)
 {
-	qlog_hold_forget();
+	qlog_xact_leases_forget();
 	qlog_spill_reset();
-	qlog_made_reset();
+	qlog_new_partitions_reset();
 	memory = 0;
 	memset(&qlog_stage, 0, sizeof(qlog_stage));
 	qlog_arena_reset(&frames);

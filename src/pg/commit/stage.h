@@ -43,8 +43,8 @@ typedef struct QlogTarget
 	uint64		log;
 	int			level;			/* zstd, 0 = off */
 	int64		dedup_us;		/* window within which dedup ids count, 0 = they do not */
-	uint64		lane;			/* delay lane to wait in; 0 = deliver now */
-	int64		due;			/* with lane: until when, microseconds since the Unix epoch */
+	uint64		side;			/* delay side queue to wait in; 0 = deliver now */
+	int64		due;			/* with side queue: until when, microseconds since the Unix epoch */
 	int64		expires_at;		/* end of the time to live, on the same clock; 0 = none */
 } QlogTarget;
 
@@ -95,10 +95,10 @@ typedef struct QlogDone
 	uint32		op;				/* number of the operation that answers them */
 } QlogDone;
 
-/* Dead letters, by their positions in a lane, that leave it. */
+/* Dead letters, by their positions in a side queue, that leave it. */
 typedef struct QlogTaken
 {
-	uint64		lane;
+	uint64		side;
 	uint64		first;
 	uint32		count;
 } QlogTaken;
@@ -109,7 +109,7 @@ typedef struct QlogStaged
 	QcOp		op;
 	uint64		queue;
 	QcEffectKind effect;		/* of an effect without items, and of queue_alter */
-	uint32		removes;		/* messages that it answers, or takes out of a lane */
+	uint32		removes;		/* messages that it answers, or takes out of a side queue */
 	uint32		tied_to;		/* number of a later operation that must be in the same entry */
 	bool		superseded;		/* by a later queue_alter */
 	bool		alone;			/* one message with a dedup id: no other one is put behind it */
@@ -193,22 +193,22 @@ extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, 
  */
 extern void qlog_stage_repeated(uint64 lease);
 
-/* The message goes to the lane and the leased position ends; lane and lane_position of dead are filled in here. */
-extern void qlog_stage_dead(const QcDead *dead, const QlogTarget *lane, const QcMessage *message);
+/* The message goes to the side queue and the leased position ends; side queue and side_position of dead are filled in here. */
+extern void qlog_stage_dead(const QcDead *dead, const QlogTarget *side, const QcMessage *message);
 
 /* An effect with items; queue: whose ops it belongs to. */
 extern void qlog_stage_items(uint64 queue, QcEffectKind kind, const void *fixed, const void *items,
 							 size_t item_size, uint32 nitems);
 
-/* The leased position ends and its message is dropped: dead->lane is 0. */
+/* The leased position ends and its message is dropped: dead->side queue is 0. */
 extern void qlog_stage_drop(const QcDead *dead);
 
 /* As a push of a message that the queue has already, elsewhere: neither pauses nor max_bytes hold it up. */
 extern void qlog_stage_moved(const QlogTarget *target, const QcMessage *message);
 
-/* Dead letters leave their lane, into partitions (copies have been staged) or for good. */
-extern void qlog_stage_redrive(uint64 lane, const QcRedriveItem *ranges, uint32 nranges);
-extern void qlog_stage_purge_dead(uint64 lane, const QcPurgeDeadItem *ranges, uint32 nranges);
+/* Dead letters leave their side queue, into partitions (copies have been staged) or for good. */
+extern void qlog_stage_redrive(uint64 side, const QcRedriveItem *ranges, uint32 nranges);
+extern void qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges);
 
 /*
  * Has this transaction acknowledged or rejected the position of the lease already?  This function and the next two may
@@ -222,8 +222,8 @@ extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 posi
 /* The number of the last operation that answers the lease; there must be one. */
 extern uint32 qlog_stage_last_answer(uint64 lease);
 
-/* Has this transaction taken the dead letter out of the lane already? */
-extern bool qlog_stage_is_taken(uint64 lane, uint64 position);
+/* Has this transaction taken the dead letter out of the side queue already? */
+extern bool qlog_stage_is_taken(uint64 side, uint64 position);
 
 /* Any effect without items; queue: whose ops it belongs to. */
 extern void qlog_stage_effect(uint64 queue, QcEffectKind kind, const void *fixed);

@@ -8,7 +8,7 @@
 
 #include "utils/hsearch.h"
 
-#define LETTERS_MAX 1000		/* that one operation takes out of a lane */
+#define LETTERS_MAX 1000		/* that one operation takes out of a side queue */
 #define INDEX_FROM 32			/* fewer answers are searched without an index */
 
 /* All answers to a lease lie at [first, end) of qlog_stage.done.  Other answers may lie there too. */
@@ -44,16 +44,16 @@ qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nrang
 }
 
 void
-qlog_stage_dead(const QcDead *dead, const QlogTarget *lane, const QcMessage *message)
+qlog_stage_dead(const QcDead *dead, const QlogTarget *side, const QcMessage *message)
 {
-	qlog_stage_letter(dead, lane, message);
+	qlog_stage_letter(dead, side, message);
 	stage_add_done(dead->lease, dead->partition, dead->position, 1);
 }
 
 void
 qlog_stage_drop(const QcDead *dead)
 {
-	Assert(dead->lane == 0);
+	Assert(dead->side == 0);
 	qlog_stage_items(0, QC_EFFECT_DEAD, dead, NULL, 0, 0);
 	stage_add_done(dead->lease, dead->partition, dead->position, 1);
 }
@@ -145,19 +145,19 @@ qlog_stage_last_answer(uint64 lease)
 
 /* Remember that these letters are taken. */
 static void
-stage_add_taken(uint64 lane, uint64 first, uint32 count)
+stage_add_taken(uint64 side, uint64 first, uint32 count)
 {
 	qlog_stage.taken = qlog_stage_grow(qlog_stage.taken, qlog_stage.ntaken, &qlog_stage.maxtaken,
 							sizeof(QlogTaken), 8);
 	qlog_stage.taken[qlog_stage.ntaken++] = (QlogTaken)
 	{
-		lane, first, count
+		side, first, count
 	};
 }
 
 /* Stage the removal of a range of letters, as operations that each fit into a short hold of the state lock. */
 static void
-stage_letters(QcEffectKind kind, const void *fixed, uint64 lane, uint64 first, uint32 count)
+stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, uint32 count)
 {
 	for (uint64 at = 0; at < count; at += LETTERS_MAX)
 	{
@@ -168,35 +168,35 @@ stage_letters(QcEffectKind kind, const void *fixed, uint64 lane, uint64 first, u
 		qlog_stage_items(0, kind, fixed, kind == QC_EFFECT_REDRIVE ? (void *) &redrive : (void *) &purge, 0, 1);
 		qlog_stage.ops[qlog_stage.nops - 1].removes = n;
 	}
-	stage_add_taken(lane, first, count);
+	stage_add_taken(side, first, count);
 }
 
 void
-qlog_stage_redrive(uint64 lane, const QcRedriveItem *ranges, uint32 nranges)
+qlog_stage_redrive(uint64 side, const QcRedriveItem *ranges, uint32 nranges)
 {
-	QcRedrive	redrive = {.lane = lane};
+	QcRedrive	redrive = {.side = side};
 
 	for (uint32 i = 0; i < nranges; i++)
-		stage_letters(QC_EFFECT_REDRIVE, &redrive, lane, ranges[i].first, ranges[i].count);
+		stage_letters(QC_EFFECT_REDRIVE, &redrive, side, ranges[i].first, ranges[i].count);
 }
 
 void
-qlog_stage_purge_dead(uint64 lane, const QcPurgeDeadItem *ranges, uint32 nranges)
+qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges)
 {
-	QcPurgeDead purge = {.lane = lane};
+	QcPurgeDead purge = {.side = side};
 
 	for (uint32 i = 0; i < nranges; i++)
-		stage_letters(QC_EFFECT_PURGE_DEAD, &purge, lane, ranges[i].first, ranges[i].count);
+		stage_letters(QC_EFFECT_PURGE_DEAD, &purge, side, ranges[i].first, ranges[i].count);
 }
 
 bool
-qlog_stage_is_taken(uint64 lane, uint64 position)
+qlog_stage_is_taken(uint64 side, uint64 position)
 {
 	for (uint32 i = qlog_stage.ntaken; i-- > 0;)
 	{
 		const QlogTaken *taken = &qlog_stage.taken[i];
 
-		if (taken->lane == lane && position >= taken->first &&
+		if (taken->side == side && position >= taken->first &&
 			position - taken->first < taken->count)
 			return true;
 	}

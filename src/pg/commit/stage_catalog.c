@@ -22,7 +22,7 @@ qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, uint64 partition,
 
 	qlog_stage_charge(sizeof(QlogChange));
 	if (kind == QLOG_CHANGE_PARTITION)
-		qlog_made_note(queue->id, name, qlog_stage.nchanges);
+		qlog_new_partitions_note(queue->id, name, qlog_stage.nchanges);
 	qlog_stage.changes = qlog_stage_grow(qlog_stage.changes, qlog_stage.nchanges, &qlog_stage.maxchanges,
 							  sizeof(QlogChange), 4);
 	change = &qlog_stage.changes[qlog_stage.nchanges++];
@@ -72,7 +72,7 @@ qlog_stage_find_partition(uint64 queue, QlogName name)
 	uint32		number;
 
 	/* Behind the noted one there may be none, but before it, with two names of one hash. */
-	if (!qlog_made_find(queue, name, &number))
+	if (!qlog_new_partitions_find(queue, name, &number))
 		return 0;
 	for (uint32 i = Min(number + 1, qlog_stage.nchanges); i-- > 0;)
 	{

@@ -17,7 +17,7 @@ extern void *qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, ui
 /* Enter the current subtransaction and count bytes against the transaction's limit.  May raise 25000, 54000. */
 extern void qlog_stage_charge(uint64 bytes);
 
-/* Stage the operation that copies a message into a lane of dead letters. */
-extern void qlog_stage_letter(const QcDead *dead, const QlogTarget *lane, const QcMessage *message);
+/* Stage the operation that copies a message into a side queue of dead letters. */
+extern void qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *message);
 
 #endif							/* QLOG_COMMIT_STAGE_INT_H */

@@ -273,12 +273,12 @@ count_held(const QcLease *lease, const QlogDone *done, uint32 ndone)
 {
 	uint64		n = 0;
 
-	for (QcSlot *slot = QC_AT(qlog_state, QcSlot, lease->slots.head); slot != NULL;
-		 slot = QC_AT(qlog_state, QcSlot, slot->of_lease.next))
+	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head); flight != NULL;
+		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
 	{
-		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, slot->cursor);
+		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
 		QlogDone	key = {lease->id, QC_AT(qlog_state, QcPartition, cursor->partition)->id,
-			slot->position, 1, 0};
+			flight->position, 1, 0};
 		uint32		low = 0;
 		uint32		high = ndone;
 
@@ -293,7 +293,7 @@ count_held(const QcLease *lease, const QlogDone *done, uint32 ndone)
 				high = middle;
 		}
 		if (low > 0 && done[low - 1].partition == key.partition &&
-			slot->position - done[low - 1].first < done[low - 1].count)
+			flight->position - done[low - 1].first < done[low - 1].count)
 			n++;
 	}
 	return n;
@@ -317,7 +317,7 @@ pin_lease(uint64 id, const QlogDone *done, uint32 ndone)
 		wanted += done[i].count;
 	if (count_held(lease, done, ndone) != wanted)
 		return false;
-	qc_lease_pin(qlog_state, lease, QC_PIN_PROMISED);
+	qc_lease_pin(qlog_state, lease, QC_PIN_CREDITED);
 	return true;
 }
 
@@ -355,7 +355,7 @@ pin_leases(void)
 			if (lost)
 				break;
 			npinned = ++nleases;
-			messages += lease->nslots;
+			messages += lease->nflights;
 			at = end;
 		}
 		busy = lost && qlog_lease_pinned(done[at].lease);
@@ -380,7 +380,7 @@ unpin_leases(void)
 		{
 			QcLease    *lease = qc_lease_by_id(qlog_state, leases[i]);
 
-			if (lease != NULL && lease->pin_seq == QC_PIN_PROMISED)
+			if (lease != NULL && lease->pin_seq == QC_PIN_CREDITED)
 				qc_lease_unpin(qlog_state, lease, qlog_monotonic());
 		}
 		qlog_unlock_state();
@@ -413,7 +413,7 @@ refuse_repeated(void)
 static bool
 consumes(void)
 {
-	return qlog_stage.ndone > 0 || qlog_hold_count() > 0 || moves_letters();
+	return qlog_stage.ndone > 0 || qlog_xact_leases_count() > 0 || moves_letters();
 }
 
 /*
@@ -426,12 +426,12 @@ commit_xid(void)
 	bool		rests = consumes();
 
 	if (qlog_wal_carry == QLOG_WAL_CARRY_ALL || moves_letters() ||
-		(rests && qlog_rest_wal_pending()))
+		(rests && qlog_dependency_wal_pending()))
 		(void) GetTopTransactionId();
 	if (!FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
 		return 0;
 	if (rests && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
-		qlog_rest_flush_log();
+		qlog_dependency_flush_log();
 	return U64FromFullTransactionId(GetTopFullTransactionIdIfAny());
 }
 
@@ -440,7 +440,7 @@ static void
 commit_nothing(void)
 {
 	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && consumes())
-		qlog_rest_flush();
+		qlog_dependency_flush();
 }
 
 /* Build the plan of the only entry, or of the first of several, and take what it needs; a joint one is logged here. */
@@ -530,7 +530,7 @@ end_transaction(void)
 	leases = NULL;
 	nleases = npinned = 0;
 	qlog_dedup_forget();
-	qlog_pushing_end();
+	qlog_in_use_end();
 	qlog_stage_reset();
 }
 
@@ -545,7 +545,7 @@ commit(void)
 	qlog_dedup_end(plan_begun && !in_parts);
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
-	qlog_hold_commit();
+	qlog_xact_leases_commit();
 	end_transaction();
 }
 
@@ -562,14 +562,14 @@ rollback(void)
 	if (order != NULL)
 		qlog_append_cancel(&order->plan);
 	abandon_logs();
-	qlog_hold_abort(0);
+	qlog_xact_leases_abort(0);
 	end_transaction();
 }
 
 static void
 refuse_prepare(void)
 {
-	if (qlog_stage.nops > 0 || qlog_hold_count() > 0)
+	if (qlog_stage.nops > 0 || qlog_xact_leases_count() > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot PREPARE a transaction that has used queues"),

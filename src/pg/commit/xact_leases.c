@@ -47,7 +47,7 @@ static bool ending;
 static bool ending_batch;		/* ... and gave or give several messages back */
 
 uint32
-qlog_hold_count(void)
+qlog_xact_leases_count(void)
 {
 	return nholds;
 }
@@ -88,7 +88,7 @@ drop_hold(Hold *hold)
 }
 
 void
-qlog_hold_prepare(uint32 below)
+qlog_xact_leases_prepare(uint32 below)
 {
 	uint32		from;
 	uint32		n = 0;
@@ -131,7 +131,7 @@ qlog_hold_prepare(uint32 below)
 }
 
 void
-qlog_hold_add(uint64 lease, uint32 messages)
+qlog_xact_leases_add(uint64 lease, uint32 messages)
 {
 	Hold	   *hold = holds[nholds - 1];
 
@@ -153,7 +153,7 @@ forget_ended(Hold *hold)
 
 		if (lease == NULL)
 			continue;
-		hold->messages[n] = lease->nslots;
+		hold->messages[n] = lease->nflights;
 		hold->leases[n++] = hold->leases[i];
 	}
 	qlog_unlock_state();
@@ -188,7 +188,7 @@ end_hold(Hold *hold, const End *end)
 }
 
 void
-qlog_hold_ending(void)
+qlog_xact_leases_ending(void)
 {
 	ending = true;
 	ending_batch = false;
@@ -211,7 +211,7 @@ is_batch(uint32 from)
 
 /* Nothing can be raised here; an interrupt would leave the rest unreleased. */
 void
-qlog_hold_abort(uint32 from)
+qlog_xact_leases_abort(uint32 from)
 {
 	End			end = {.commit = false};
 
@@ -233,7 +233,7 @@ qlog_hold_abort(uint32 from)
 }
 
 void
-qlog_hold_commit(void)
+qlog_xact_leases_commit(void)
 {
 	End			end = {.commit = true};
 
@@ -246,7 +246,7 @@ qlog_hold_commit(void)
 }
 
 void
-qlog_hold_forget(void)
+qlog_xact_leases_forget(void)
 {
 	Assert(nholds == 0);
 	holds = NULL;

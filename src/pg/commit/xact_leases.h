@@ -17,25 +17,25 @@
  * Make sure that one more lease of the current subtransaction can be held.  below is the number of credits
  * of the outer subtransactions, as qlog_stage_enter returns it.  May wait, may raise 53100, 53200.
  */
-extern void qlog_hold_prepare(uint32 below);
+extern void qlog_xact_leases_prepare(uint32 below);
 
-/* Hold this lease: cannot fail, after qlog_hold_prepare. May be called under the state lock. */
-extern void qlog_hold_add(uint64 lease, uint32 messages);
+/* Hold this lease: cannot fail, after qlog_xact_leases_prepare. May be called under the state lock. */
+extern void qlog_xact_leases_add(uint64 lease, uint32 messages);
 
 /* Credits in use: where a subtransaction begins. */
-extern uint32 qlog_hold_count(void);
+extern uint32 qlog_xact_leases_count(void);
 
 /* ROLLBACK: all that the transaction holds is about to come back, and comes back together, whatever savepoints it was taken in. */
-extern void qlog_hold_ending(void);
+extern void qlog_xact_leases_ending(void);
 
 /* Release the leases of all credits from this one on.	Never raises. */
-extern void qlog_hold_abort(uint32 from);
+extern void qlog_xact_leases_abort(uint32 from);
 
 /* The transaction has committed: what is still leased now runs for its time.  Never raises. */
-extern void qlog_hold_commit(void);
+extern void qlog_xact_leases_commit(void);
 
 /* Forget the list, whose memory goes away; everything has ended before. */
-extern void qlog_hold_forget(void);
+extern void qlog_xact_leases_forget(void);
 
 /* Is a transaction committing an answer to the lease?  State lock. */
 extern bool qlog_lease_pinned(uint64 id);

@@ -14,7 +14,7 @@
 #include "pg/shared/open_files.h"
 
 #include "core/apply/repair.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
@@ -131,9 +131,9 @@ needs(const QlogLost *lost)
 
 	if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->state == QC_QUEUE_DEAD)
 		return false;
-	if (partition->lane != QC_LANE_NONE)
+	if (partition->side != QC_SIDE_NONE)
 	{
-		while (p < end && qc_lane_find(qlog_state, partition, p) == NULL)
+		while (p < end && qc_side_find(qlog_state, partition, p) == NULL)
 			p++;
 		return p < end;
 	}

@@ -12,32 +12,32 @@
 #define LOGGED_MAX	100			/* runs of messages that are told one by one */
 
 void
-qlog_refusal_begin(QcRecover *recover)
+qlog_refused_start_begin(QcRecover *recover)
 {
-	QlogRefusal *refusal = &qlog_shared->refusal;
+	QlogRefusedStart *refused_start = &qlog_shared->refused_start;
 
-	if (pg_atomic_exchange_u32(&qlog_shared->refusal_granted, 0) != 0)
+	if (pg_atomic_exchange_u32(&qlog_shared->refused_start_granted, 0) != 0)
 	{
-		recover->give_up_seq = refusal->seq;
-		recover->give_up_logs = refusal->logs;
+		recover->give_up_seq = refused_start->seq;
+		recover->give_up_logs = refused_start->logs;
 	}
-	memset(refusal, 0, sizeof(*refusal));
+	memset(refused_start, 0, sizeof(*refused_start));
 }
 
 void
-qlog_refusal_run(void *context, uint64_t partition, uint64_t first, uint64_t end)
+qlog_refused_start_run(void *context, uint64_t partition, uint64_t first, uint64_t end)
 {
-	QlogRefusal *refusal = &qlog_shared->refusal;
+	QlogRefusedStart *refused_start = &qlog_shared->refused_start;
 
 	(void) context;
-	refusal->messages += end - first;
-	if (refusal->nruns < QLOG_REFUSAL_RUNS)
-		refusal->runs[refusal->nruns] = (QlogRun) {partition, first, end};
-	refusal->nruns++;
+	refused_start->messages += end - first;
+	if (refused_start->nruns < QLOG_REFUSED_START_RUNS)
+		refused_start->runs[refused_start->nruns] = (QlogRun) {partition, first, end};
+	refused_start->nruns++;
 }
 
 bool
-qlog_refusal_names(uint64 id, char *queue, uint16 *queue_len, char *name, uint16 *name_len)
+qlog_refused_start_names(uint64 id, char *queue, uint16 *queue_len, char *name, uint16 *name_len)
 {
 	const QcPartition *partition;
 	bool		known = false;
@@ -60,30 +60,30 @@ qlog_refusal_names(uint64 id, char *queue, uint16 *queue_len, char *name, uint16
 
 /* Nothing goes silently. */
 static void
-tell(const QlogRefusal *refusal)
+tell(const QlogRefusedStart *refused_start)
 {
 	char		queue[QLOG_NAME_MAX];
 	char		name[QLOG_NAME_MAX];
 	uint16		queue_len;
 	uint16		name_len;
 
-	if (refusal->logs > 0)
+	if (refused_start->logs > 0)
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("qlog: %u logs go on in new files, as their old ones were missing", refusal->logs),
+				 errmsg("qlog: %u logs go on in new files, as their old ones were missing", refused_start->logs),
 				 errhint("Their queues are out of service until qlog_repair(queue) is called.")));
-	if (refusal->seq != 0)
+	if (refused_start->seq != 0)
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("qlog: " UINT64_FORMAT " entries from " UINT64_FORMAT " on were given up, with " UINT64_FORMAT " messages",
-						refusal->entries, refusal->seq, refusal->messages),
+						refused_start->entries, refused_start->seq, refused_start->messages),
 				 errdetail("Their bytes are kept in files *.cut." UINT64_FORMAT " beside the logs; joint work that the WAL holds was restored.",
-						   refusal->seq)));
-	for (uint32 i = 0; i < Min(refusal->nruns, LOGGED_MAX); i++)
+						   refused_start->seq)));
+	for (uint32 i = 0; i < Min(refused_start->nruns, LOGGED_MAX); i++)
 	{
-		const QlogRun *run = &refusal->runs[i];
+		const QlogRun *run = &refused_start->runs[i];
 
-		if (qlog_refusal_names(run->partition, queue, &queue_len, name, &name_len))
+		if (qlog_refused_start_names(run->partition, queue, &queue_len, name, &name_len))
 			ereport(LOG,
 					(errmsg("qlog: given up: queue \"%.*s\", partition \"%.*s\", positions " UINT64_FORMAT " to " UINT64_FORMAT,
 							(int) queue_len, queue, (int) name_len, name, run->first, run->end - 1)));
@@ -95,33 +95,33 @@ tell(const QlogRefusal *refusal)
 }
 
 void
-qlog_refusal_end(const QcRecover *recover, QcStatus status)
+qlog_refused_start_end(const QcRecover *recover, QcStatus status)
 {
-	QlogRefusal *refusal = &qlog_shared->refusal;
+	QlogRefusedStart *refused_start = &qlog_shared->refused_start;
 
-	refusal->seq = recover->given_seq;
-	refusal->entries = recover->given_entries;
-	refusal->logs = recover->given_logs;
-	refusal->possible = status != QC_OK && recover->refused;
+	refused_start->seq = recover->given_seq;
+	refused_start->entries = recover->given_entries;
+	refused_start->logs = recover->given_logs;
+	refused_start->possible = status != QC_OK && recover->refused;
 	if (status == QC_OK)
-		tell(refusal);
+		tell(refused_start);
 }
 
 bool
-qlog_refusal_stands(void)
+qlog_refused_start_stands(void)
 {
 	return qlog_shared != NULL && pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FAILED;
 }
 
 bool
-qlog_refusal_granted(void)
+qlog_refused_start_granted(void)
 {
-	return pg_atomic_read_u32(&qlog_shared->refusal_granted) != 0;
+	return pg_atomic_read_u32(&qlog_shared->refused_start_granted) != 0;
 }
 
 void
-qlog_refusal_grant(void)
+qlog_refused_start_grant(void)
 {
-	pg_atomic_write_u32(&qlog_shared->refusal_granted, 1);
+	pg_atomic_write_u32(&qlog_shared->refused_start_granted, 1);
 	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
 }

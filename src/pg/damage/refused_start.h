@@ -16,24 +16,24 @@
 #include "core/recover/recover.h"
 
 /* A start begins: put what was granted into *recover and take the grant back. */
-extern void qlog_refusal_begin(QcRecover *recover);
+extern void qlog_refused_start_begin(QcRecover *recover);
 
 /* A QcRecoverHooks.given_up. */
-extern void qlog_refusal_run(void *context, uint64_t partition, uint64_t first, uint64_t end);
+extern void qlog_refused_start_run(void *context, uint64_t partition, uint64_t first, uint64_t end);
 
 /* It has ended: note what it reports, and tell the server's log what was given up. */
-extern void qlog_refusal_end(const QcRecover *recover, QcStatus status);
+extern void qlog_refused_start_end(const QcRecover *recover, QcStatus status);
 
 /* Is the gate closed by a start that could give something up? */
-extern bool qlog_refusal_stands(void);
+extern bool qlog_refused_start_stands(void);
 
 /* Has it been granted, so that a start is due? */
-extern bool qlog_refusal_granted(void);
+extern bool qlog_refused_start_granted(void);
 
 /* Grant what stands there and wake the checkpointer. */
-extern void qlog_refusal_grant(void);
+extern void qlog_refused_start_grant(void);
 
 /* Copy a partition's queue and name (at most QLOG_NAME_MAX bytes each, which have room); false = the state does not know it. */
-extern bool qlog_refusal_names(uint64 partition, char *queue, uint16 *queue_len, char *name, uint16 *name_len);
+extern bool qlog_refused_start_names(uint64 partition, char *queue, uint16 *queue_len, char *name, uint16 *name_len);
 
 #endif							/* QLOG_DAMAGE_REFUSED_START_H */

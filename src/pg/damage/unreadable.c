@@ -21,45 +21,45 @@
 typedef struct GiveBack
 {
 	QcNack		nack;
-	const QlogUnread *unread;
+	const QlogUnreadable *unread;
 } GiveBack;
 
 /* Is this the first one of an ordered partition? */
 static bool
-begins_ordered(const QlogUnread *unread, const QlogQueue *queue, uint64 partition)
+begins_ordered(const QlogUnreadable *unread, const QlogQueue *queue, uint64 partition)
 {
 	return partition != unread->ordered &&
 		(partition != queue->default_partition || queue->options.value[QC_OPT_ORDERED] != 0);
 }
 
 void
-qlog_unread_note(QlogUnread *unread, const QlogQueue *queue, const QlogSpot *spot,
+qlog_unreadable_note(QlogUnreadable *unread, const QlogQueue *queue, const QlogLocation *loc,
 				 const QcError *err)
 {
-	QlogUnreadItem item = {.partition = spot->partition, .position = spot->position,
-		.ordered = begins_ordered(unread, queue, spot->partition)};
+	QlogUnreadableItem item = {.partition = loc->partition, .position = loc->position,
+		.ordered = begins_ordered(unread, queue, loc->partition)};
 
 	if (!qlog_fetch_lost(err->code))
 		qlog_report(ERROR, err, "could not read a message");
-	qlog_damage_met(spot->location.log, err);
+	qlog_damage_met(loc->location.log, err);
 	if (unread->n == 0)
 		unread->err = *err;
-	unread->attempt = Max(unread->attempt, spot->attempt);
+	unread->attempt = Max(unread->attempt, loc->attempt);
 	if (item.ordered)
 	{
 		unread->nordered++;
-		unread->ordered = spot->partition;
+		unread->ordered = loc->partition;
 		unread->passed = false;
 	}
 	if (unread->items == NULL)
 	{
 		unread->max = ITEMS_FIRST;
-		unread->items = palloc(unread->max * sizeof(QlogUnreadItem));
+		unread->items = palloc(unread->max * sizeof(QlogUnreadableItem));
 	}
 	else if (unread->n == unread->max)
 	{
 		unread->max *= 2;
-		unread->items = repalloc(unread->items, unread->max * sizeof(QlogUnreadItem));
+		unread->items = repalloc(unread->items, unread->max * sizeof(QlogUnreadableItem));
 	}
 	unread->items[unread->n++] = item;
 }
@@ -69,7 +69,7 @@ qlog_unread_note(QlogUnread *unread, const QlogQueue *queue, const QlogSpot *spo
  * be all that small pops ever meet.
  */
 static uint64
-delay_us(const QlogUnread *unread, const QcOptions *options)
+delay_us(const QlogUnreadable *unread, const QcOptions *options)
 {
 	int64		most = Max(options->value[QC_OPT_RETRY_DELAY_MAX], WAIT_US);
 
@@ -85,7 +85,7 @@ delay_us(const QlogUnread *unread, const QcOptions *options)
 static bool
 unreadable_put_nack(const GiveBack *give, QcSmallPlan *small)
 {
-	const QlogUnread *unread = give->unread;
+	const QlogUnreadable *unread = give->unread;
 	QcWriter	w;
 
 	if (qc_lease_by_id(qlog_state, give->nack.lease) == NULL)
@@ -96,7 +96,7 @@ unreadable_put_nack(const GiveBack *give, QcSmallPlan *small)
 	{
 		for (uint32 i = 0; i < unread->n; i++)
 		{
-			const QlogUnreadItem *item = &unread->items[i];
+			const QlogUnreadableItem *item = &unread->items[i];
 			QcNackItem	range = {.partition = item->partition, .first = item->position,
 				.count = pass == 0 ? 1 : QC_NACK_REST};
 
@@ -109,7 +109,7 @@ unreadable_put_nack(const GiveBack *give, QcSmallPlan *small)
 }
 
 void
-qlog_unread_give_back(QlogUnread *unread, const QlogQueue *queue, uint64 lease)
+qlog_unreadable_give_back(QlogUnreadable *unread, const QlogQueue *queue, uint64 lease)
 {
 	GiveBack	give = {.nack = {.lease = lease, .delay_us = delay_us(unread, &queue->options)},
 		.unread = unread};
@@ -121,7 +121,7 @@ qlog_unread_give_back(QlogUnread *unread, const QlogQueue *queue, uint64 lease)
 	small->plan.pid = (uint32) MyProcPid;
 	qlog_append_begin(&small->plan);
 	if (unreadable_put_nack(&give, small))
-		qlog_append_reserve(&small->plan);
+		qlog_append_sequence(&small->plan);
 	seq = qlog_append_end(&small->plan);
 	if (seq != 0)
 		qlog_write(seq);

@@ -15,48 +15,48 @@
 #include "pg/commit/stage.h"
 #include "pg/message/fetch.h"
 
-typedef struct QlogUnreadItem
+typedef struct QlogUnreadableItem
 {
 	uint64		partition;
 	uint64		position;
 	bool		ordered;		/* the first one of an ordered partition: nothing behind it is
 								 * returned */
-} QlogUnreadItem;
+} QlogUnreadableItem;
 
-typedef struct QlogUnread
+typedef struct QlogUnreadable
 {
 	uint32		n;				/* messages that could not be read */
 	uint32		nordered;
 	uint32		max;
-	QlogUnreadItem *items;
+	QlogUnreadableItem *items;
 	uint32		attempt;		/* the highest of theirs */
 	uint64		ordered;		/* ordered partition in which nothing more is returned; 0 = none */
 	bool		passed;			/* ... and something behind could be read */
 	QcError		err;			/* about the first one */
-} QlogUnread;
+} QlogUnreadable;
 
 /* Is this message given back whatever is in it, so that it need not be read? */
 static inline bool
-qlog_unread_skips(const QlogUnread *unread, const QlogSpot *spot)
+qlog_unreadable_skips(const QlogUnreadable *unread, const QlogLocation *loc)
 {
-	return unread->passed && unread->ordered == spot->partition;
+	return unread->passed && unread->ordered == loc->partition;
 }
 
 /* Is this message, which could be read, given back with one before it? */
 static inline bool
-qlog_unread_passes(QlogUnread *unread, const QlogSpot *spot)
+qlog_unreadable_passes(QlogUnreadable *unread, const QlogLocation *loc)
 {
-	if (unread->ordered != spot->partition)
+	if (unread->ordered != loc->partition)
 		return false;
 	unread->passed = true;
 	return true;
 }
 
 /* Note a message that qlog_fetch_try could not read; raises when it is only out of reach for the moment. */
-extern void qlog_unread_note(QlogUnread *unread, const QlogQueue *queue, const QlogSpot *spot,
+extern void qlog_unreadable_note(QlogUnreadable *unread, const QlogQueue *queue, const QlogLocation *loc,
 							 const QcError *err);
 
 /* Give back what was noted of this lease of the current transaction. */
-extern void qlog_unread_give_back(QlogUnread *unread, const QlogQueue *queue, uint64 lease);
+extern void qlog_unreadable_give_back(QlogUnreadable *unread, const QlogQueue *queue, uint64 lease);
 
 #endif							/* QLOG_DAMAGE_UNREADABLE_H */

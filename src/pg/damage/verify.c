@@ -19,14 +19,14 @@
 #include "pg/shared/open_files.h"
 #include "pg/shared/snapshot.h"
 
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
 
 #define GAPS_MAX		256		/* found in one hold of the lock */
 #define PARTITIONS_MAX	64		/* looked at in one hold */
-#define ITEMS_MAX		512		/* of a lane, in one hold */
+#define ITEMS_MAX		512		/* of a side queue, in one hold */
 #define LOOKS_MAX		1000	/* second looks one by one */
 
 void
@@ -35,13 +35,13 @@ qlog_verify_begin(QlogVerify *verify, bool deep, const char *what)
 	memset(verify, 0, sizeof(*verify));
 	verify->deep = deep;
 	verify->context = CurrentMemoryContext;
-	verify->progress = qlog_verifying_begin(what);
+	verify->progress = qlog_verify_progress_begin(what);
 }
 
 void
 qlog_verify_end(QlogVerify *verify)
 {
-	qlog_verifying_end(verify->progress);
+	qlog_verify_progress_end(verify->progress);
 	verify->progress = NULL;
 }
 
@@ -89,12 +89,12 @@ bool
 qlog_verify_record(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {
 	QlogVerify *v = context;
-	QcCoverRange *more;
+	QcInterval *more;
 	size_t		cap = v->cover.cap * 2 + 4096;
 
-	if (count == 0 || qc_cover_add(&v->cover, partition, first, first + count))
+	if (count == 0 || qc_intervals_add(&v->cover, partition, first, first + count))
 		return true;
-	more = MemoryContextAllocExtended(v->context, cap * sizeof(QcCoverRange),
+	more = MemoryContextAllocExtended(v->context, cap * sizeof(QcInterval),
 									  MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
 	if (more == NULL)
 	{
@@ -103,12 +103,12 @@ qlog_verify_record(void *context, uint64_t partition, uint64_t first, uint32_t c
 	}
 	if (v->cover.ranges != NULL)
 	{
-		memcpy(more, v->cover.ranges, v->cover.n * sizeof(QcCoverRange));
+		memcpy(more, v->cover.ranges, v->cover.n * sizeof(QcInterval));
 		pfree(v->cover.ranges);
 	}
 	v->cover.ranges = more;
 	v->cover.cap = cap;
-	return qc_cover_add(&v->cover, partition, first, first + count);
+	return qc_intervals_add(&v->cover, partition, first, first + count);
 }
 
 static bool
@@ -261,14 +261,14 @@ first_seq(uint64 log, uint64 file)
 bool
 qlog_verify_gap(uint64 log, const uint64 *files, uint32 n, uint32 *at, QcFinding *finding)
 {
-	uint64		floor = log == 0 && *at < n ? qlog_start_floor() : 0;
+	uint64		low_water = log == 0 && *at < n ? qlog_low_water() : 0;
 
 	for (; log == 0 && *at + 1 < n; (*at)++)
 	{
 		uint64		next = files[*at + 1];
 		uint64		seq = next == files[*at] + 1 ? 0 : first_seq(log, next);
 
-		if (seq <= floor + 1)
+		if (seq <= low_water + 1)
 			continue;
 		memset(finding, 0, sizeof(*finding));
 		finding->file = next - 1;
@@ -307,7 +307,7 @@ qlog_verify_log(QlogVerify *v, uint64 log)
 	for (uint32 i = 0; i < n; i++)
 		verify_file(v, ids[i]);
 	note_gaps(v, ids, n);
-	qc_cover_sort(&v->cover);
+	qc_intervals_sort(&v->cover);
 }
 
 /* ---- messages of a queue ---- */
@@ -348,7 +348,7 @@ walk_messages(Walk *w, QcPartition *partition)
 		end = Min(qc_range_next(qlog_state, partition, p), partition->stable);
 		if (p >= end)
 			break;
-		gap = qc_cover_gap(&w->v->cover, partition->id, p, end, &to);
+		gap = qc_intervals_gap(&w->v->cover, partition->id, p, end, &to);
 		if (gap < end)
 			note_gap(w, partition, gap, to);
 		p = gap < end ? to : end;
@@ -358,9 +358,9 @@ walk_messages(Walk *w, QcPartition *partition)
 }
 
 static bool
-walk_lane(Walk *w, QcPartition *lane)
+walk_side(Walk *w, QcPartition *side)
 {
-	QcLaneItem *item = qc_lane_seek(qlog_state, lane, w->position, 0);
+	QcSideItem *item = qc_side_seek(qlog_state, side, w->position, 0);
 
 	while (item != NULL && w->n < GAPS_MAX && w->budget > 0)
 	{
@@ -368,10 +368,10 @@ walk_lane(Walk *w, QcPartition *lane)
 
 		w->budget--;
 		w->position = item->position + 1;
-		if (item->state == QC_LANE_ITEM_LIVE &&
-			qc_cover_gap(&w->v->cover, lane->id, item->position, item->position + 1, &to) == item->position)
-			note_gap(w, lane, item->position, item->position + 1);
-		item = QC_AT(qlog_state, QcLaneItem, item->of_lane.next);
+		if (item->state == QC_SIDE_ITEM_LIVE &&
+			qc_intervals_gap(&w->v->cover, side->id, item->position, item->position + 1, &to) == item->position)
+			note_gap(w, side, item->position, item->position + 1);
+		item = QC_AT(qlog_state, QcSideItem, item->of_side.next);
 	}
 	return item == NULL;
 }
@@ -409,7 +409,7 @@ step(Walk *w)
 		if (partition->id != w->partition)
 			w->position = 0;
 		w->partition = partition->id;
-		w->inside = !(partition->lane == QC_LANE_NONE ? walk_messages(w, partition) : walk_lane(w, partition));
+		w->inside = !(partition->side == QC_SIDE_NONE ? walk_messages(w, partition) : walk_side(w, partition));
 		if (w->inside)
 			break;
 	}
@@ -431,7 +431,7 @@ static Look
 look(QlogVerify *v, uint64 id, uint64 p)
 {
 	QcPartition *partition;
-	QlogSpot	spot;
+	QlogLocation	loc;
 	QcMessage	message;
 	QcRef		hint = 0;
 	int64		created_at;
@@ -442,18 +442,18 @@ look(QlogVerify *v, uint64 id, uint64 p)
 	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
 	needed = partition != NULL &&
-		(partition->lane != QC_LANE_NONE ? qc_lane_find(qlog_state, partition, p) != NULL :
+		(partition->side != QC_SIDE_NONE ? qc_side_find(qlog_state, partition, p) != NULL :
 		 p >= qc_partition_start(qlog_state, partition) && qc_skip_aborted(qlog_state, partition, p) == p);
 	if (needed)
-		qlog_spot_note(partition, p, 0, &hint, &spot);
+		qlog_locate(partition, p, 0, &hint, &loc);
 	qlog_unlock_state();
 	CHECK_FOR_INTERRUPTS();
 	if (!needed)
 		return LOOK_GONE;
-	if (v != NULL && (spot.location.file > v->file ||
-					  (spot.location.file == v->file && spot.location.position >= v->tail)))
+	if (v != NULL && (loc.location.file > v->file ||
+					  (loc.location.file == v->file && loc.location.position >= v->tail)))
 		return LOOK_NEW;
-	status = qlog_fetch_try(&spot, &message, &created_at, &err);
+	status = qlog_fetch_try(&loc, &message, &created_at, &err);
 	if (status == QC_DAMAGED || status == QC_MISSING)
 		return LOOK_MISSING;
 	if (v != NULL && !v->forgiving && status != QC_OK)
@@ -545,16 +545,16 @@ qlog_verify_queue(QlogVerify *v, uint64 queue)
 uint16
 qlog_verify_partition(uint64 id, char *name)
 {
-	static const char *const lanes[] = {"", "(dead letters)", "(delayed messages)"};
+	static const char *const sides[] = {"", "(dead letters)", "(delayed messages)"};
 	const QcPartition *partition;
 	uint16		len = 0;
 
 	qlog_lock_state_shared();
 	partition = qc_partition_by_id(qlog_state, id);
-	if (partition != NULL && partition->lane != QC_LANE_NONE)
+	if (partition != NULL && partition->side != QC_SIDE_NONE)
 	{
-		len = (uint16) strlen(lanes[partition->lane]);
-		memcpy(name, lanes[partition->lane], len);
+		len = (uint16) strlen(sides[partition->side]);
+		memcpy(name, sides[partition->side], len);
 	}
 	else if (partition != NULL && partition->name != 0)
 	{

@@ -24,7 +24,7 @@ typedef struct QlogMissing
 typedef struct QlogVerify
 {
 	bool		deep;
-	QlogVerifying *progress;	/* may be NULL */
+	QlogVerifyProgress *progress;	/* may be NULL */
 
 	/* What was found, palloc'ed, of the last log or queue. */
 	QcFinding  *findings;
@@ -38,7 +38,7 @@ typedef struct QlogVerify
 	uint64		log;
 	uint64		file;
 	uint64		tail;
-	QcCover		cover;
+	QcIntervals		cover;
 	MemoryContext context;		/* of all of it */
 	bool		failed;			/* no memory, in a callback */
 	bool		forgiving;		/* what cannot be read for the moment is no error */
@@ -59,7 +59,7 @@ extern void qlog_verify_queue(QlogVerify *verify, uint64 queue);
 /* A file of the system log is gone that a start would read: it, and what stands behind it; false = none is. */
 extern bool qlog_verify_gap(uint64 log, const uint64 *files, uint32 n, uint32 *at, QcFinding *finding);
 
-/* Name of a partition (of a lane: what it is), at most QLOG_NAME_MAX bytes, which have room; returns its length. */
+/* Name of a partition (of a side queue: what it is), at most QLOG_NAME_MAX bytes, which have room; returns its length. */
 extern uint16 qlog_verify_partition(uint64 partition, char *name);
 
 /*

@@ -20,10 +20,10 @@ PG_FUNCTION_INFO_V1(qlog_stat_progress_verify);
 static void
 release_all(void)
 {
-	for (int i = 0; i < QLOG_VERIFYING_MAX; i++)
+	for (int i = 0; i < QLOG_VERIFY_PROGRESS_MAX; i++)
 	{
-		if (qlog_shared->verifying[i].pid == MyProcPid)
-			qlog_shared->verifying[i].pid = 0;
+		if (qlog_shared->verify_progress[i].pid == MyProcPid)
+			qlog_shared->verify_progress[i].pid = 0;
 	}
 }
 
@@ -43,11 +43,11 @@ release_at_end(XactEvent event, void *arg)
 		release_all();
 }
 
-QlogVerifying *
-qlog_verifying_begin(const char *what)
+QlogVerifyProgress *
+qlog_verify_progress_begin(const char *what)
 {
 	static bool registered = false;
-	QlogVerifying *found = NULL;
+	QlogVerifyProgress *found = NULL;
 
 	if (!registered)
 	{
@@ -56,10 +56,10 @@ qlog_verifying_begin(const char *what)
 	}
 	registered = true;
 	LWLockAcquire(&qlog_shared->damage_lock, LW_EXCLUSIVE);
-	for (int i = 0; i < QLOG_VERIFYING_MAX && found == NULL; i++)
+	for (int i = 0; i < QLOG_VERIFY_PROGRESS_MAX && found == NULL; i++)
 	{
-		if (qlog_shared->verifying[i].pid == 0)
-			found = &qlog_shared->verifying[i];
+		if (qlog_shared->verify_progress[i].pid == 0)
+			found = &qlog_shared->verify_progress[i];
 	}
 	if (found != NULL)
 	{
@@ -73,7 +73,7 @@ qlog_verifying_begin(const char *what)
 }
 
 void
-qlog_verifying_end(QlogVerifying *progress)
+qlog_verify_progress_end(QlogVerifyProgress *progress)
 {
 	if (progress != NULL)
 		progress->pid = 0;
@@ -87,9 +87,9 @@ qlog_stat_progress_verify(PG_FUNCTION_ARGS)
 	if (qlog_shared == NULL)
 		qlog_gate_check();
 	InitMaterializedSRF(fcinfo, 0);
-	for (int i = 0; i < QLOG_VERIFYING_MAX; i++)
+	for (int i = 0; i < QLOG_VERIFY_PROGRESS_MAX; i++)
 	{
-		QlogVerifying p = qlog_shared->verifying[i];
+		QlogVerifyProgress p = qlog_shared->verify_progress[i];
 		Datum		values[9];
 		bool		nulls[9] = {false};
 		char		path[QC_PATH_MAX];

@@ -11,7 +11,7 @@
 #include "pg/shared/shmem.h"
 
 /* Take a slot of this process; NULL when all are taken: then the work goes on unseen.	what: "verify". */
-extern QlogVerifying *qlog_verifying_begin(const char *what);
-extern void qlog_verifying_end(QlogVerifying *progress);
+extern QlogVerifyProgress *qlog_verify_progress_begin(const char *what);
+extern void qlog_verify_progress_end(QlogVerifyProgress *progress);
 
 #endif							/* QLOG_DAMAGE_VERIFY_PROGRESS_H */

@@ -38,45 +38,45 @@ qlog_dead_reason(uint8 cause)
 }
 
 void
-qlog_deaths_begin(QlogDeaths *deaths, const QcQueue *queue, const QcGroup *group)
+qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const QcGroup *group)
 {
 	int64		level = queue->options.value[QC_OPT_COMPRESSION_LEVEL];
 
-	deaths->queue = queue->id;
-	deaths->group = group->id;
-	deaths->log = queue->log_id;
-	deaths->database = queue->database;
-	deaths->name_len = queue->name_len;
-	memcpy(deaths->name, qc_name_at(qlog_state, queue->name), queue->name_len);
-	deaths->level = level >= 0 ? (int) level : qlog_compression_level;
-	deaths->keep = queue->options.value[QC_OPT_DEAD_LETTERS] != 0;
-	deaths->lane = group->dead_partition;
-	deaths->reason = (QcStr) {NULL, 0};
-	deaths->n = 0;
+	letters->queue = queue->id;
+	letters->group = group->id;
+	letters->log = queue->log_id;
+	letters->database = queue->database;
+	letters->name_len = queue->name_len;
+	memcpy(letters->name, qc_name_at(qlog_state, queue->name), queue->name_len);
+	letters->level = level >= 0 ? (int) level : qlog_compression_level;
+	letters->keep = queue->options.value[QC_OPT_DEAD_LETTERS] != 0;
+	letters->side = group->dead_partition;
+	letters->reason = (QcStr) {NULL, 0};
+	letters->n = 0;
 }
 
 void
-qlog_deaths_add(QlogDeaths *deaths, QcPartition *partition, uint64 position, uint32 attempt,
+qlog_letters_add(QlogLetters *letters, QcPartition *partition, uint64 position, uint32 attempt,
 				uint8 cause, QcRef *hint)
 {
-	QlogDying  *dying = &deaths->dying[deaths->n++];
+	QlogExhausted  *exhausted = &letters->exhausted[letters->n++];
 
-	Assert(deaths->n <= QLOG_DEATHS_MAX);
-	qlog_spot_note(partition, position, attempt, hint, &dying->spot);
-	dying->cause = cause;
-	dying->partition_len = partition->name_len;
-	memcpy(dying->partition, qc_name_at(qlog_state, partition->name), partition->name_len);
+	Assert(letters->n <= QLOG_LETTERS_MAX);
+	qlog_locate(partition, position, attempt, hint, &exhausted->loc);
+	exhausted->cause = cause;
+	exhausted->partition_len = partition->name_len;
+	memcpy(exhausted->partition, qc_name_at(qlog_state, partition->name), partition->name_len);
 }
 
 bool
-qlog_deaths_hold(const QlogDeaths *deaths)
+qlog_letters_still_due(const QlogLetters *letters)
 {
-	const QcQueue *queue = qc_queue_by_id(qlog_state, deaths->queue);
+	const QcQueue *queue = qc_queue_by_id(qlog_state, letters->queue);
 	const QcGroup *group = queue == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ? NULL :
-		qc_group_by_id(qlog_state, queue, deaths->group);
+		qc_group_by_id(qlog_state, queue, letters->group);
 
-	return group != NULL && group->state == QC_GROUP_LIVE && (queue->options.value[QC_OPT_DEAD_LETTERS] != 0) == deaths->keep &&
-		(!deaths->keep || group->dead_partition == deaths->lane);
+	return group != NULL && group->state == QC_GROUP_LIVE && (queue->options.value[QC_OPT_DEAD_LETTERS] != 0) == letters->keep &&
+		(!letters->keep || group->dead_partition == letters->side);
 }
 
 void
@@ -115,41 +115,41 @@ qlog_dead_lost(QcMessage *message, QlogName partition, const QcError *reading)
 
 /* Read one message and make its letter. */
 static QcStatus
-read_letter(const QlogDeaths *deaths, QlogDying *dying, QcMessage *message, QcError *err)
+read_letter(const QlogLetters *letters, QlogExhausted *exhausted, QcMessage *message, QcError *err)
 {
-	QlogName	partition = {dying->partition, dying->partition_len};
+	QlogName	partition = {exhausted->partition, exhausted->partition_len};
 	int64		created_at;
-	QcStatus	status = qlog_fetch_try(&dying->spot, message, &created_at, err);
+	QcStatus	status = qlog_fetch_try(&exhausted->loc, message, &created_at, err);
 
 	if (status == QC_OK)
 		status = qlog_fetch_movable(message, err);
 	if (status == QC_OK)
-		qlog_dead_frame(message, partition, deaths->reason.bytes != NULL ? deaths->reason :
-						qlog_dead_reason(dying->cause));
+		qlog_dead_frame(message, partition, letters->reason.bytes != NULL ? letters->reason :
+						qlog_dead_reason(exhausted->cause));
 	if (!qlog_fetch_lost(status))
 		return status;
 	qlog_dead_lost(message, partition, err);
-	dying->cause = QC_DEAD_UNREADABLE;
+	exhausted->cause = QC_DEAD_UNREADABLE;
 	return QC_OK;
 }
 
 static QcDead
-dead_effect(const QlogDeaths *deaths, const QlogDying *dying)
+dead_effect(const QlogLetters *letters, const QlogExhausted *exhausted)
 {
 	return (QcDead)
 	{
-		.group = deaths->group, .partition = dying->spot.partition,
-			.position = dying->spot.position, .attempt = dying->spot.attempt,
-			.lane = deaths->keep ? deaths->lane : 0, .cause = dying->cause,
-			.reason = deaths->reason
+		.group = letters->group, .partition = exhausted->loc.partition,
+			.position = exhausted->loc.position, .attempt = exhausted->loc.attempt,
+			.side = letters->keep ? letters->side : 0, .cause = exhausted->cause,
+			.reason = letters->reason
 	};
 }
 
 /* The message is dropped: an effect alone. */
 static void
-put_drop(const QlogDeaths *deaths, const QlogDying *dying, QcOp *op)
+put_drop(const QlogLetters *letters, const QlogExhausted *exhausted, QcOp *op)
 {
-	QcDead		dead = dead_effect(deaths, dying);
+	QcDead		dead = dead_effect(letters, exhausted);
 	size_t		size = qc_effect_size(QC_EFFECT_DEAD, &dead, 0);
 	uint8	   *bytes = palloc(size);
 	QcWriter	w;
@@ -162,9 +162,9 @@ put_drop(const QlogDeaths *deaths, const QlogDying *dying, QcOp *op)
 	};
 }
 
-/* The letter, into the lane.  Returns its bytes. */
+/* The letter, into the side queue.  Returns its bytes. */
 static uint64
-put_letter(const QlogDeaths *deaths, const QlogDying *dying, const QcMessage *message, QcOp *op)
+put_letter(const QlogLetters *letters, const QlogExhausted *exhausted, const QcMessage *message, QcOp *op)
 {
 	uint64		size = qc_frame_size(message);
 	uint8	   *bytes = MemoryContextAllocHuge(CurrentMemoryContext, size + QC_HASH_SIZE);
@@ -175,43 +175,43 @@ put_letter(const QlogDeaths *deaths, const QlogDying *dying, const QcMessage *me
 	qc_frame_hash(message, bytes + size);
 	*op = (QcOp)
 	{
-		.kind = QC_OP_DEAD, .partition = deaths->lane, .log = deaths->log, .count = 1,
-		.frames = bytes, .frames_len = size, .hashes = bytes + size, .level = deaths->level,
-		.dead = dead_effect(deaths, dying)
+		.kind = QC_OP_DEAD, .partition = letters->side, .log = letters->log, .count = 1,
+		.frames = bytes, .frames_len = size, .hashes = bytes + size, .level = letters->level,
+		.dead = dead_effect(letters, exhausted)
 	};
 	return size;
 }
 
 QcStatus
-qlog_deaths_ops(QlogDeaths *deaths, QcOp *ops, QcError *err)
+qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 {
 	uint64		bytes = 0;
 
-	for (uint32 i = 0; i < deaths->n; i++)
+	for (uint32 i = 0; i < letters->n; i++)
 	{
 		QcMessage	message;
 		QcStatus	status = QC_OK;
 
-		if (!deaths->keep)
+		if (!letters->keep)
 		{
-			put_drop(deaths, &deaths->dying[i], &ops[i]);
+			put_drop(letters, &letters->exhausted[i], &ops[i]);
 			continue;
 		}
 		if (bytes < BYTES_MAX)
-			status = read_letter(deaths, &deaths->dying[i], &message, err);
+			status = read_letter(letters, &letters->exhausted[i], &message, err);
 		if (status != QC_OK && i == 0)
 		{
 			/* One that does not fit holds up no other. */
 			if (status == QC_LIMIT)
-				deaths->n = 1;
+				letters->n = 1;
 			return status;
 		}
 		if (status != QC_OK || bytes >= BYTES_MAX)
 		{
-			deaths->n = i;
+			letters->n = i;
 			break;
 		}
-		bytes += put_letter(deaths, &deaths->dying[i], &message, &ops[i]);
+		bytes += put_letter(letters, &letters->exhausted[i], &message, &ops[i]);
 	}
 	return QC_OK;
 }

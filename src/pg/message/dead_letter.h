@@ -2,12 +2,12 @@
  * dead_letter.h
  *		Messages that have come back once too often: from their partition to the dead letters, outside of any transaction.
  *
- * One entry holds, per message, the copy in the dead lane of its group and the effect that ends it where it was.	The
+ * One entry holds, per message, the copy in the dead side queue of its group and the effect that ends it where it was.	The
  * messages are noted under the state lock and read without it; the entry is reserved only when what was noted still
  * holds.  So a crash, or a process that ends, at any moment leaves a message either due or dead, never both, never
  * neither.
  *
- * Callers: pg/worker/exhausted.c for whatever is dying; pg/sql/nack.c for what its caller gives back; pg/sql/ack.c makes the same letters.
+ * Callers: pg/worker/exhausted.c for whatever is exhausted; pg/sql/nack.c for what its caller gives back; pg/sql/ack.c makes the same letters.
  */
 #ifndef QLOG_MESSAGE_DEAD_LETTER_H
 #define QLOG_MESSAGE_DEAD_LETTER_H
@@ -16,19 +16,19 @@
 
 #include "core/commit/plan.h"
 
-#define QLOG_DEATHS_MAX 64		/* messages that are moved by one entry */
+#define QLOG_LETTERS_MAX 64		/* messages that are moved by one entry */
 
 /* One of them, noted under the state lock. */
-typedef struct QlogDying
+typedef struct QlogExhausted
 {
-	QlogSpot	spot;			/* attempt: how often it has been delivered */
+	QlogLocation	loc;			/* attempt: how often it has been delivered */
 	uint8		cause;			/* QC_DEAD_* */
 	uint16		partition_len;
 	char		partition[QLOG_NAME_MAX];
-} QlogDying;
+} QlogExhausted;
 
 /* Messages of one queue and group that die together. */
-typedef struct QlogDeaths
+typedef struct QlogLetters
 {
 	uint64		queue;
 	uint64		group;
@@ -38,32 +38,32 @@ typedef struct QlogDeaths
 	char		name[QLOG_NAME_MAX];
 	int			level;			/* zstd */
 	bool		keep;			/* option dead_letters; otherwise they are dropped */
-	uint64		lane;			/* 0 = the group has none yet */
+	uint64		side;			/* 0 = the group has none yet */
 	QcStr		reason;			/* what the consumer said; bytes NULL = nothing */
 	uint32		n;
-	QlogDying	dying[QLOG_DEATHS_MAX];
-} QlogDeaths;
+	QlogExhausted	exhausted[QLOG_LETTERS_MAX];
+} QlogLetters;
 
 /* Note queue and group.	State lock, at least shared. */
-extern void qlog_deaths_begin(QlogDeaths *deaths, const QcQueue *queue, const QcGroup *group);
+extern void qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const QcGroup *group);
 
-/* Note a message.	hint: as qlog_spot_note. */
-extern void qlog_deaths_add(QlogDeaths *deaths, QcPartition *partition, uint64 position,
+/* Note a message.	hint: as qlog_locate. */
+extern void qlog_letters_add(QlogLetters *letters, QcPartition *partition, uint64 position,
 							uint32 attempt, uint8 cause, QcRef *hint);
 
 /*
  * Is what was noted of queue and group still so, and does the queue take entries?	State lock.  The caller knows about
  * the messages.
  */
-extern bool qlog_deaths_hold(const QlogDeaths *deaths);
+extern bool qlog_letters_still_due(const QlogLetters *letters);
 
 /*
- * Read the messages and put the operations that move them into ops (QLOG_DEATHS_MAX of them), fewer messages (deaths->n)
+ * Read the messages and put the operations that move them into ops (QLOG_LETTERS_MAX of them), fewer messages (deaths->n)
  * when these are large.	Memory is palloc'ed.  One that is damaged gets a letter that says so; when reading fails for
  * another reason, the ones before it are moved, and if there are none that reason is returned; deaths->n is 1 when it
  * concerns the first message alone (QC_LIMIT).
  */
-extern QcStatus qlog_deaths_ops(QlogDeaths *deaths, QcOp *ops, QcError *err);
+extern QcStatus qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err);
 
 /*
  * The frame of a dead letter is the message's with the name of its partition and the reason, unless it would then be too

@@ -10,19 +10,19 @@
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/delay.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/state/index.h"
 
 void
-qlog_delayed_locate(QlogSpot *spot, QcRef *hint)
+qlog_delayed_locate(QlogLocation *loc, QcRef *hint)
 {
-	QcPartition *lane;
+	QcPartition *side;
 
 	CHECK_FOR_INTERRUPTS();
 	qlog_lock_state_shared();
-	lane = qc_partition_by_id(qlog_state, spot->partition);
-	if (lane != NULL)
-		qlog_spot_note(lane, spot->position, 0, hint, spot);
+	side = qc_partition_by_id(qlog_state, loc->partition);
+	if (side != NULL)
+		qlog_locate(side, loc->position, 0, hint, loc);
 	qlog_unlock_state();
 }
 
@@ -33,7 +33,7 @@ qlog_delayed_begin(uint64 queue)
 
 	walk->queue = queue;
 	walk->next = 0;
-	walk->end = QC_LANE_END;
+	walk->end = QC_SIDE_END;
 	walk->hint = 0;
 	return walk;
 }
@@ -43,17 +43,17 @@ static void
 delayed_copy_slice(QlogDelayedWalk *walk)
 {
 	QcQueue    *queue = qc_queue_by_id(qlog_state, walk->queue);
-	QcPartition *lane = queue == NULL ? NULL : qc_delay_lane(qlog_state, queue);
-	QcLaneItem *items[QLOG_DELAYED_SLICE];
-	uint32		n = lane == NULL ? 0 : qc_lane_slice(qlog_state, lane, &walk->next, items, lengthof(items));
+	QcPartition *side = queue == NULL ? NULL : qc_delay_side(qlog_state, queue);
+	QcSideItem *items[QLOG_DELAYED_SLICE];
+	uint32		n = side == NULL ? 0 : qc_side_slice(qlog_state, side, &walk->next, items, lengthof(items));
 
-	walk->end = lane == NULL ? 0 : Min(walk->end, lane->next);
+	walk->end = side == NULL ? 0 : Min(walk->end, side->next);
 	for (uint32 i = 0; i < n && items[i]->position < walk->end; i++)
 	{
 		QlogDelayed *delayed = &walk->messages[walk->n++];
 		const QcPartition *target = qc_partition_by_id(qlog_state, items[i]->target);
 
-		qlog_spot_note(lane, items[i]->position, 0, NULL, &delayed->spot);
+		qlog_locate(side, items[i]->position, 0, NULL, &delayed->loc);
 		delayed->due = (int64) items[i]->origin;
 		delayed->target = items[i]->target;
 		delayed->target_len = target == NULL ? 0 : target->name_len;
@@ -75,7 +75,7 @@ qlog_delayed_next(QlogDelayedWalk *walk)
 		qlog_unlock_state();
 	}
 	for (uint32 i = 0; i < walk->n; i++)
-		qlog_delayed_locate(&walk->messages[i].spot, &walk->hint);
+		qlog_delayed_locate(&walk->messages[i].loc, &walk->hint);
 	if (walk->n > 0)
 		qlog_write(qlog_newest_seq());
 	return walk->n > 0;

@@ -9,10 +9,10 @@
 
 #define QLOG_DELAYED_SLICE 256	/* messages per hold of the state lock */
 
-/* A copy of the state's knowledge of a delayed message.  The message may have left its lane since. */
+/* A copy of the state's knowledge of a delayed message.  The message may have left its side queue since. */
 typedef struct QlogDelayed
 {
-	QlogSpot	spot;			/* in the lane */
+	QlogLocation	loc;			/* in the side queue */
 	int64		due;			/* microseconds since the Unix epoch */
 	uint64		target;			/* the partition that it will enter, and its name */
 	uint16		target_len;
@@ -23,7 +23,7 @@ typedef struct QlogDelayed
 typedef struct QlogDelayedWalk
 {
 	uint64		queue;
-	uint64		next;			/* position in the lane */
+	uint64		next;			/* position in the side queue */
 	uint64		end;			/* messages from here on were pushed after the walk began */
 	QcRef		hint;			/* into the memory index */
 	uint32		n;
@@ -31,7 +31,7 @@ typedef struct QlogDelayedWalk
 } QlogDelayedWalk;
 
 /* Find the record of a spot that was noted without a hint.  *hint: 0, or that of the last call.  Takes the state lock, shared. */
-extern void qlog_delayed_locate(QlogSpot *spot, QcRef *hint);
+extern void qlog_delayed_locate(QlogLocation *loc, QcRef *hint);
 
 /* Begin a walk, palloc'ed. */
 extern QlogDelayedWalk *qlog_delayed_begin(uint64 queue);

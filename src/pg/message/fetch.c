@@ -42,17 +42,17 @@ cache_release(void *context, void *buffer)
 }
 
 void
-qlog_spot_note(QcPartition *partition, uint64 position, uint32 attempt, QcRef *hint, QlogSpot *spot)
+qlog_locate(QcPartition *partition, uint64 position, uint32 attempt, QcRef *hint, QlogLocation *loc)
 {
-	spot->partition = partition->id;
-	spot->position = position;
-	spot->attempt = attempt;
-	spot->location.file = 0;
-	spot->location.last_file = 0;
-	spot->location.first_file = 0;
-	spot->location.log = QC_AT(qlog_state, QcQueue, partition->queue)->log_id;
+	loc->partition = partition->id;
+	loc->position = position;
+	loc->attempt = attempt;
+	loc->location.file = 0;
+	loc->location.last_file = 0;
+	loc->location.first_file = 0;
+	loc->location.log = QC_AT(qlog_state, QcQueue, partition->queue)->log_id;
 	if (hint != NULL)
-		(void) qc_index_find(qlog_state, partition, position, hint, &spot->location);
+		(void) qc_index_find(qlog_state, partition, position, hint, &loc->location);
 }
 
 void
@@ -104,7 +104,7 @@ ask_for_index(void)
 	{
 		qlog_shared->lacking_log = cache.lacking_log;
 		qlog_shared->lacking_file = cache.lacking_file;
-		qlog_shared->lacking_dirx = cache.lacking_dirx;
+		qlog_shared->lacking_merged = cache.lacking_merged;
 	}
 	qlog_unlock_state();
 	if (asked || !closed)
@@ -115,16 +115,16 @@ ask_for_index(void)
 
 /* Search the files of the log for a record that the memory index does not hold. */
 static QcStatus
-search(const QlogSpot *spot, const QcLocation **location, QcError *err)
+search(const QlogLocation *loc, const QcLocation **location, QcError *err)
 {
 	QcStatus	status;
-	uint64		from = spot->location.first_file;
+	uint64		from = loc->location.first_file;
 
 	*location = &searched.location;
-	if (searched.location.file != 0 && searched.partition == spot->partition &&
-		spot->position >= searched.location.first)
+	if (searched.location.file != 0 && searched.partition == loc->partition &&
+		loc->position >= searched.location.first)
 	{
-		if (spot->position - searched.location.first < searched.location.count)
+		if (loc->position - searched.location.first < searched.location.count)
 			return QC_OK;
 
 		/*
@@ -134,26 +134,26 @@ search(const QlogSpot *spot, const QcLocation **location, QcError *err)
 		from = searched.location.file;
 	}
 	searched.location.file = 0;
-	status = qc_read_locate(&cache, spot->location.log, spot->partition, spot->position, from,
-							spot->location.last_file, &searched.location, err);
+	status = qc_read_locate(&cache, loc->location.log, loc->partition, loc->position, from,
+							loc->location.last_file, &searched.location, err);
 	ask_for_index();
-	searched.partition = spot->partition;
+	searched.partition = loc->partition;
 	if (status != QC_OK)
 		searched.location.file = 0;
 	return status;
 }
 
 static QcStatus
-read_message(const QlogSpot *spot, const QcLocation *location, QcMessage *message, int64 *created_at,
+read_message(const QlogLocation *loc, const QcLocation *location, QcMessage *message, int64 *created_at,
 			 QcError *err)
 {
 	QcStatus	status = QC_OK;
 
 	qc_error_clear(err);
 	if (location == NULL)
-		status = search(spot, &location, err);
+		status = search(loc, &location, err);
 	if (status == QC_OK)
-		status = qc_read_message(&cache, location, spot->partition, spot->position, message,
+		status = qc_read_message(&cache, location, loc->partition, loc->position, message,
 								 created_at, err);
 	return status;
 }
@@ -168,12 +168,12 @@ may_be_moved(QcStatus status)
 
 /* Does the state still say that the message is there? */
 static bool
-is_there(const QlogSpot *spot)
+is_there(const QlogLocation *loc)
 {
 	bool		there;
 
 	qlog_lock_state_shared();
-	there = qc_live_position(qlog_state, spot->partition, spot->position);
+	there = qc_live_position(qlog_state, loc->partition, loc->position);
 	qlog_unlock_state();
 	return there;
 }
@@ -183,30 +183,30 @@ is_there(const QlogSpot *spot)
  * again, with nothing of the log remembered, as long as files change; only then it is damage.
  */
 QcStatus
-qlog_fetch_try(const QlogSpot *spot, QcMessage *message, int64 *created_at, QcError *err)
+qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at, QcError *err)
 {
-	const QcLocation *location = spot->location.file == 0 ? NULL : &spot->location;
+	const QcLocation *location = loc->location.file == 0 ? NULL : &loc->location;
 	bool		again = false;
 
 	for (;;)
 	{
-		uint64		count = qlog_gone_count();
+		uint64		count = qlog_inval_count();
 		QcStatus	status;
 
 		prepare_cache();
-		status = read_message(spot, location, message, created_at, err);
+		status = read_message(loc, location, message, created_at, err);
 		if (!may_be_moved(status))
 			return status;
-		if (!is_there(spot))
+		if (!is_there(loc))
 			return qc_error_set(err, QC_NOTFOUND, "the message is gone");
-		if (again && count == qlog_gone_count())
+		if (again && count == qlog_inval_count())
 		{
 			/* The state says that it is there. */
 			return status == QC_NOTFOUND ? (err->code = QC_DAMAGED) : status;
 		}
 		again = true;
 		location = NULL;
-		qlog_files_forget(spot->location.log, 0);
+		qlog_files_forget(loc->location.log, 0);
 	}
 }
 
@@ -230,10 +230,10 @@ qlog_fetch_movable(const QcMessage *message, QcError *err)
 
 /* false = it is gone. */
 static bool
-fetch(const QlogSpot *spot, QcMessage *message, int64 *created_at)
+fetch(const QlogLocation *loc, QcMessage *message, int64 *created_at)
 {
 	QcError		err;
-	QcStatus	status = qlog_fetch_try(spot, message, created_at, &err);
+	QcStatus	status = qlog_fetch_try(loc, message, created_at, &err);
 
 	if (status != QC_OK && status != QC_NOTFOUND)
 		qlog_report(ERROR, &err, "could not read a message");
@@ -241,9 +241,9 @@ fetch(const QlogSpot *spot, QcMessage *message, int64 *created_at)
 }
 
 void
-qlog_fetch(const QlogSpot *spot, QcMessage *message, int64 *created_at)
+qlog_fetch(const QlogLocation *loc, QcMessage *message, int64 *created_at)
 {
-	if (!fetch(spot, message, created_at))
+	if (!fetch(loc, message, created_at))
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("a message was removed while it was read"),
@@ -251,9 +251,9 @@ qlog_fetch(const QlogSpot *spot, QcMessage *message, int64 *created_at)
 }
 
 bool
-qlog_fetch_if_there(const QlogSpot *spot, QcMessage *message, int64 *created_at)
+qlog_fetch_if_there(const QlogLocation *loc, QcMessage *message, int64 *created_at)
 {
-	return fetch(spot, message, created_at);
+	return fetch(loc, message, created_at);
 }
 
 bool
@@ -287,27 +287,27 @@ qlog_fetch_bytes(const QcLocation *location, uint64 at, void *bytes, Size size)
 
 /* The header of the record that holds the message; false when another one, or none, stands there. */
 static bool
-read_header(const QlogSpot *spot, const QcLocation *location, uint8 *header)
+read_header(const QlogLocation *loc, const QcLocation *location, uint8 *header)
 {
 	QcError		err;
 
-	return (location != NULL || search(spot, &location, &err) == QC_OK) &&
+	return (location != NULL || search(loc, &location, &err) == QC_OK) &&
 		qc_files_read(qlog_files(), location->log, location->file, location->position, header,
 					  QC_RECORD_HEADER_SIZE, &err) == QC_OK &&
-		qc_record_is_of(header, spot->partition, spot->position);
+		qc_record_is_of(header, loc->partition, loc->position);
 }
 
 bool
-qlog_fetch_time(const QlogSpot *spot, int64 *created_at)
+qlog_fetch_time(const QlogLocation *loc, int64 *created_at)
 {
 	uint8		header[QC_RECORD_HEADER_SIZE];
 
 	prepare_cache();
-	if (!read_header(spot, spot->location.file == 0 ? NULL : &spot->location, header))
+	if (!read_header(loc, loc->location.file == 0 ? NULL : &loc->location, header))
 	{
 		/* Its file may have been rewritten since the place was noted. */
-		qlog_files_forget(spot->location.log, 0);
-		if (!read_header(spot, NULL, header))
+		qlog_files_forget(loc->location.log, 0);
+		if (!read_header(loc, NULL, header))
 			return false;
 	}
 	*created_at = qc_record_created_at(header);
@@ -328,7 +328,7 @@ qlog_refuse_damaged(const QlogName queue, uint64 log, uint64 file, uint64 positi
 }
 
 void
-qlog_message_row(const QlogSpot *spot, const QcMessage *message, int64 created_at,
+qlog_message_row(const QlogLocation *loc, const QcMessage *message, int64 created_at,
 				 QlogName partition, Datum *values, bool *nulls)
 {
 	pg_uuid_t  *id = palloc(sizeof(pg_uuid_t));
@@ -343,8 +343,8 @@ qlog_message_row(const QlogSpot *spot, const QcMessage *message, int64 created_a
 	nulls[QLOG_COLUMN_DEDUP_ID] = message->dedup_len == 0;
 	values[QLOG_COLUMN_MESSAGE_ID] = UUIDPGetDatum(id);
 	values[QLOG_COLUMN_PARTITION] = qlog_text_datum(partition.text, partition.len);
-	values[QLOG_COLUMN_POSITION] = Int64GetDatum((int64) spot->position);
-	values[QLOG_COLUMN_ATTEMPT] = Int32GetDatum((int32) spot->attempt);
+	values[QLOG_COLUMN_POSITION] = Int64GetDatum((int64) loc->position);
+	values[QLOG_COLUMN_ATTEMPT] = Int32GetDatum((int32) loc->attempt);
 	values[payload] = qlog_text_datum(message->data, message->data_len);
 	if (!nulls[QLOG_COLUMN_HEADERS])
 		values[QLOG_COLUMN_HEADERS] = qlog_text_datum(message->headers, message->headers_len);

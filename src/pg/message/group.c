@@ -129,7 +129,7 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 
 	if (!may_make(queue))
 		qlog_group_missing(name);
-	qlog_queue_hold(queue, queue_name);
+	qlog_queue_lock(queue, queue_name);
 	qlog_group_lock(queue->id, name);
 	if (!read_group(queue->id, name, &id))
 	{
@@ -140,7 +140,7 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create);
 	}
 	qlog_group_unlock(queue->id, name);
-	qlog_queue_release(queue);
+	qlog_queue_unlock(queue);
 }
 
 /* A partition whose messages must be asked where the group begins. */
@@ -198,16 +198,16 @@ look_at_next(QcGroup *group, Questions *questions)
 static bool
 look(QcGroup *group, QcPartition *partition, QcUrgency urgency, Questions *questions)
 {
-	uint32		promised = partition == NULL ? QC_POP_UNSCANNED_MAX : 1;
+	uint32		credited = partition == NULL ? QC_POP_UNSCANNED_MAX : 1;
 	uint32		used;
 
-	if (!qc_mem_reserve(&qlog_state->mem, QC_CLASS_CURSOR, promised, urgency))
+	if (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, credited, urgency))
 		return false;
 	questions->group = group->id;
 	questions->time = group->start_at;
 	used = partition != NULL ? look_at_one(group, partition, questions) :
 		look_at_next(group, questions);
-	qc_mem_unreserve(&qlog_state->mem, QC_CLASS_CURSOR, promised - used);
+	qc_mem_uncredit(&qlog_state->mem, QC_CLASS_CURSOR, credited - used);
 	return true;
 }
 

@@ -58,16 +58,16 @@ typedef enum Look
 static void
 lease_note_named(const QcLease *found, const Named *named, QlogLease *lease)
 {
-	lease->nspots = 0;
+	lease->nlocs = 0;
 	for (uint32 i = 0; i < named->n; i++)
 	{
 		const Remembered *message = &remembered[named->indexes[i]];
 		QcPartition *partition = qc_partition_by_id(qlog_state, message->partition);
-		const QcSlot *slot = partition == NULL ? NULL :
-			qc_lease_slot(qlog_state, found, partition, message->position);
+		const QcFlight *flight = partition == NULL ? NULL :
+			qc_lease_flight(qlog_state, found, partition, message->position);
 
-		if (slot != NULL)
-			qlog_spot_note(partition, slot->position, slot->attempt, NULL, &lease->spots[lease->nspots++]);
+		if (flight != NULL)
+			qlog_locate(partition, flight->position, flight->attempt, NULL, &lease->locs[lease->nlocs++]);
 	}
 }
 
@@ -78,7 +78,7 @@ look(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uin
 	QcLease    *found = qc_lease_by_id(qlog_state, id);
 	QcQueue    *queue;
 
-	if (found == NULL || found->nslots == 0)
+	if (found == NULL || found->nflights == 0)
 		return LOOK_NOTHING;
 	queue = QC_AT(qlog_state, QcQueue, found->queue);
 	if (queue->database != MyDatabaseId || queue->state == QC_QUEUE_DEAD)
@@ -88,7 +88,7 @@ look(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uin
 	lease->queue_name.len = queue->name_len;
 	lease->group = QC_AT(qlog_state, QcGroup, found->group)->id;
 	lease->taken = found->taken;
-	lease->nspots = found->nslots;
+	lease->nlocs = found->nflights;
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
 		return LOOK_FOREIGN;
 	if (named != NULL)
@@ -96,16 +96,16 @@ look(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uin
 		lease_note_named(found, named, lease);
 		return LOOK_OK;
 	}
-	if (found->nslots > max)
+	if (found->nflights > max)
 		return LOOK_ROOM;
-	lease->nspots = 0;
-	for (QcSlot *slot = QC_AT(qlog_state, QcSlot, found->slots.head); slot != NULL;
-		 slot = QC_AT(qlog_state, QcSlot, slot->of_lease.next))
+	lease->nlocs = 0;
+	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, found->flights.head); flight != NULL;
+		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
 	{
-		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, slot->cursor);
+		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
 
-		qlog_spot_note(QC_AT(qlog_state, QcPartition, cursor->partition), slot->position,
-					   slot->attempt, find ? &slot->hint : NULL, &lease->spots[lease->nspots++]);
+		qlog_locate(QC_AT(qlog_state, QcPartition, cursor->partition), flight->position,
+					   flight->attempt, find ? &flight->hint : NULL, &lease->locs[lease->nlocs++]);
 	}
 	return LOOK_OK;
 }
@@ -123,14 +123,14 @@ lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
 	lease->queue_name.text = name;
 	do
 	{
-		lease->spots = MemoryContextAllocHuge(CurrentMemoryContext, (Size) max * sizeof(QlogSpot));
+		lease->locs = MemoryContextAllocHuge(CurrentMemoryContext, (Size) max * sizeof(QlogLocation));
 		qlog_lock_state();
 		result = look(id, read, named, lease, name, max);
 		qlog_unlock_state();
 		if (result == LOOK_ROOM)
 		{
-			pfree(lease->spots);
-			max = lease->nspots + SPOTS_FIRST;
+			pfree(lease->locs);
+			max = lease->nlocs + SPOTS_FIRST;
 		}
 	} while (result == LOOK_ROOM);
 	if (result == LOOK_NOTHING || !qlog_queue_by_id(lease->queue.id, &lease->queue))
@@ -152,7 +152,7 @@ qlog_lease_look(uint64 id, bool read, QlogLease *lease)
 }
 
 void
-qlog_lease_remember(uint64 lease, const QlogSpot *spots, const uint8 *ids, uint32 n)
+qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n)
 {
 	remembered_lease = 0;
 	remembered_sorted = false;
@@ -169,8 +169,8 @@ qlog_lease_remember(uint64 lease, const QlogSpot *spots, const uint8 *ids, uint3
 	}
 	for (uint32 i = 0; i < n; i++)
 	{
-		remembered[i].partition = spots[i].partition;
-		remembered[i].position = spots[i].position;
+		remembered[i].partition = locs[i].partition;
+		remembered[i].position = locs[i].position;
 		memcpy(remembered[i].id, ids + (size_t) i * QC_ID_SIZE, QC_ID_SIZE);
 	}
 	nremembered = n;
@@ -188,7 +188,7 @@ qlog_lease_remembered(uint64 lease)
  * lists are in the order of the delivery, so one walk over them is enough.
  */
 static const uint8 *
-id_of(uint64 lease, const QlogSpot *spot, uint32 *at, QcMessage *message)
+id_of(uint64 lease, const QlogLocation *loc, uint32 *at, QcMessage *message)
 {
 	int64_t		created_at;
 	QcError		err;
@@ -199,11 +199,11 @@ id_of(uint64 lease, const QlogSpot *spot, uint32 *at, QcMessage *message)
 		{
 			const Remembered *r = &remembered[(*at)++];
 
-			if (r->partition == spot->partition && r->position == spot->position)
+			if (r->partition == loc->partition && r->position == loc->position)
 				return r->id;
 		}
 	}
-	if (qlog_fetch_try(spot, message, &created_at, &err) == QC_OK)
+	if (qlog_fetch_try(loc, message, &created_at, &err) == QC_OK)
 		return message->id;
 	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
 		qlog_report(ERROR, &err, "could not read a message");
@@ -279,9 +279,9 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 	uint32		at = 0;
 	uint32		n = 0;
 
-	for (uint32 i = 0; i < lease->nspots; i++)
+	for (uint32 i = 0; i < lease->nlocs; i++)
 	{
-		const QlogSpot *spot = &lease->spots[i];
+		const QlogLocation *loc = &lease->locs[i];
 		QcMessage	message;
 
 		if (by_id)
@@ -289,16 +289,16 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 			int64		which;
 
 			CHECK_FOR_INTERRUPTS();
-			which = qlog_ids_find(nids == 0 ? NULL : id_of(lease->id, spot, &at, &message), ids, nids);
+			which = qlog_ids_find(nids == 0 ? NULL : id_of(lease->id, loc, &at, &message), ids, nids);
 			if (which < 0)
 				continue;
 			met[which] = true;
 		}
-		if (qlog_stage_is_done(lease->id, spot->partition, spot->position))
+		if (qlog_stage_is_done(lease->id, loc->partition, loc->position))
 			continue;
-		lease->spots[n++] = *spot;
+		lease->locs[n++] = *loc;
 	}
-	lease->nspots = n;
+	lease->nlocs = n;
 	return first_missing(ids, nids, met);
 }
 
@@ -306,21 +306,21 @@ QcAckItem *
 qlog_lease_ranges(const QlogLease *lease, uint32 *nranges)
 {
 	QcAckItem  *ranges = MemoryContextAllocHuge(CurrentMemoryContext,
-												(Size) lease->nspots * sizeof(QcAckItem) + 1);
+												(Size) lease->nlocs * sizeof(QcAckItem) + 1);
 	uint32		n = 0;
 
-	for (uint32 i = 0; i < lease->nspots; i++)
+	for (uint32 i = 0; i < lease->nlocs; i++)
 	{
-		const QlogSpot *spot = &lease->spots[i];
+		const QlogLocation *loc = &lease->locs[i];
 
-		if (n > 0 && ranges[n - 1].partition == spot->partition &&
-			ranges[n - 1].first + ranges[n - 1].count == spot->position)
+		if (n > 0 && ranges[n - 1].partition == loc->partition &&
+			ranges[n - 1].first + ranges[n - 1].count == loc->position)
 		{
 			ranges[n - 1].count++;
 			continue;
 		}
-		ranges[n].partition = spot->partition;
-		ranges[n].first = spot->position;
+		ranges[n].partition = loc->partition;
+		ranges[n].first = loc->position;
 		ranges[n].count = 1;
 		n++;
 	}
@@ -349,7 +349,7 @@ lease_receipt_key(uint64 id, bool by_id, Datum message_ids)
 	uint32		nids = 0;
 	uint8	   *ids = by_id ? qlog_ids_sorted(message_ids, &nids) : NULL;
 
-	return qc_answer_key(id, ids, nids);
+	return qc_acked_key(id, ids, nids);
 }
 
 /*
@@ -360,7 +360,7 @@ static int64
 repeated_ack(uint64 id, bool by_id, Datum message_ids)
 {
 	uint64		key = lease_receipt_key(id, by_id, message_ids);
-	const QcAnswer *answer;
+	const QcAckedLease *answer;
 	QcQueue    *queue;
 	char		name[QLOG_NAME_MAX];
 	QlogName	queue_name = {name, 0};
@@ -369,9 +369,9 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 	int64		count = 0;
 
 	qlog_lock_state_shared();
-	answer = qc_answer_find(qlog_state, key);
+	answer = qc_acked_find(qlog_state, key);
 	if (answer == NULL)
-		answer = qc_answer_find(qlog_state, id);
+		answer = qc_acked_find(qlog_state, id);
 	queue = answer == NULL ? NULL : qc_queue_by_id(qlog_state, answer->queue);
 	if (queue != NULL && queue->database == MyDatabaseId && queue->state != QC_QUEUE_DEAD)
 	{
@@ -474,14 +474,14 @@ stage_ack(const QlogLease *lease, bool by_id, Datum message_ids)
 	QcAckItem  *ranges = qlog_lease_ranges(lease, &nranges);
 
 	qlog_stage_ack(lease->id, lease->group, ranges, nranges);
-	if (lease->nspots < lease->taken)
+	if (lease->nlocs < lease->taken)
 	{
 		QcReceipt	receipt = {.lease = lease->id, .queue = lease->queue.id,
-			.key = lease_receipt_key(lease->id, by_id, message_ids), .count = lease->nspots};
+			.key = lease_receipt_key(lease->id, by_id, message_ids), .count = lease->nlocs};
 
 		qlog_stage_effect(0, QC_EFFECT_RECEIPT, &receipt);
 	}
-	return lease->nspots;
+	return lease->nlocs;
 }
 
 int64
@@ -492,7 +492,7 @@ qlog_lease_ack(uint64 id, bool by_id, Datum message_ids)
 	if (!lease_look_for_ack(id, by_id, message_ids, &lease))
 		return repeated_ack(id, by_id, message_ids);
 	(void) qlog_lease_select(&lease, by_id, message_ids);
-	return lease.nspots == 0 ? repeated_ack(id, by_id, message_ids) :
+	return lease.nlocs == 0 ? repeated_ack(id, by_id, message_ids) :
 		stage_ack(&lease, by_id, message_ids);
 }
 
@@ -524,7 +524,7 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 	if (lease_look_for_ack(id, by_id, message_ids, &lease))
 	{
 		missing = qlog_lease_select(&lease, by_id, message_ids);
-		if (missing == NULL && lease.nspots > 0)
+		if (missing == NULL && lease.nlocs > 0)
 			return stage_ack(&lease, by_id, message_ids);
 	}
 	count = repeated_ack(id, by_id, message_ids);

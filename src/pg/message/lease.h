@@ -20,8 +20,8 @@ typedef struct QlogLease
 	QlogQueue	queue;
 	QlogName	queue_name;
 	uint32		taken;			/* messages that were delivered under it */
-	uint32		nspots;
-	QlogSpot   *spots;			/* its messages in the order of their delivery */
+	uint32		nlocs;
+	QlogLocation   *locs;			/* its messages in the order of their delivery */
 } QlogLease;
 
 /*
@@ -64,7 +64,7 @@ extern int64 qlog_lease_ack(uint64 id, bool by_id, Datum message_ids);
 extern int64 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who);
 
 /* Remember the ids of a delivery: an answer that names ids then reads nothing.	 ids: n x 16 bytes. */
-extern void qlog_lease_remember(uint64 lease, const QlogSpot *spots, const uint8 *ids, uint32 n);
+extern void qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n);
 
 /* Are the ids of the lease's messages known without reading them? */
 extern bool qlog_lease_remembered(uint64 lease);

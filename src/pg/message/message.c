@@ -75,7 +75,7 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 {
 	int64		now = qlog_now();
 
-	target->lane = 0;
+	target->side = 0;
 	target->due = message_due(queue, times, now);
 	target->expires_at = 0;
 	if (times != NULL && !times[QLOG_TIME_TTL].isnull)
@@ -87,7 +87,7 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 			target->expires_at = PG_INT64_MAX;
 	}
 	if (target->due > now)
-		target->lane = qlog_delay_lane(queue, queue_name);
+		target->side = qlog_delay_side(queue, queue_name);
 }
 
 /* Stage a message with a dedup id unless there is one already; id becomes that of the first. */

@@ -27,7 +27,7 @@ qlog_position_time(TimestampTz instant)
 
 /* Note the place of the first message in [p, search->high); false if there is none.  Takes the state lock, shared. */
 static bool
-position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogSpot *spot)
+position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogLocation *loc)
 {
 	QcPartition *partition;
 
@@ -35,30 +35,30 @@ position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogSpo
 	partition = qc_partition_by_id(qlog_state, search->partition);
 	p = partition == NULL ? search->high : qc_skip_aborted(qlog_state, partition, p);
 	if (p < search->high)
-		qlog_spot_note(partition, p, 0, hint, spot);
+		qlog_locate(partition, p, 0, hint, loc);
 	qlog_unlock_state();
 	return p < search->high;
 }
 
 /* Read when a message was pushed; false if that cannot be told. */
-typedef bool (*PositionClock) (const QlogSpot *spot, int64 *time);
+typedef bool (*PositionClock) (const QlogLocation *loc, int64 *time);
 
 /* PositionClock that checks the record, and raises for damage.  A message that has gone is older than all others. */
 static bool
-position_time_checked(const QlogSpot *spot, int64 *time)
+position_time_checked(const QlogLocation *loc, int64 *time)
 {
 	QcMessage	message;
 
 	qlog_write(qlog_newest_seq());
-	*time = qlog_fetch_if_there(spot, &message, time) ? qlog_told(*time) : PG_INT64_MIN;
+	*time = qlog_fetch_if_there(loc, &message, time) ? qlog_told(*time) : PG_INT64_MIN;
 	return true;
 }
 
 /* PositionClock that reads only the header of the record. */
 static bool
-position_time_of_header(const QlogSpot *spot, int64 *time)
+position_time_of_header(const QlogLocation *loc, int64 *time)
 {
-	if (!qlog_fetch_time(spot, time))
+	if (!qlog_fetch_time(loc, time))
 		return false;
 	*time = qlog_told(*time);
 	return true;
@@ -68,16 +68,16 @@ position_time_of_header(const QlogSpot *spot, int64 *time)
 static bool
 position_probe(QlogPositionSearch *search, uint64 p, QcRef *hint, PositionClock read_time)
 {
-	QlogSpot	spot;
+	QlogLocation	loc;
 	int64		time;
 
 	Assert(search->low <= p && p < search->high);
-	if (!position_locate(search, p, hint, &spot))
+	if (!position_locate(search, p, hint, &loc))
 		search->high = p;
-	else if (!read_time(&spot, &time))
+	else if (!read_time(&loc, &time))
 		return false;
 	else if (time < search->time)
-		search->low = spot.position + 1;
+		search->low = loc.position + 1;
 	else
 	{
 		search->high = p;

@@ -30,15 +30,15 @@ typedef struct Search
 static bool
 search_message(Search *search, uint64 partition, uint64 position, const QcLocation *location)
 {
-	QlogSpot	spot = {.partition = partition, .position = position, .location = *location};
+	QlogLocation	loc = {.partition = partition, .position = position, .location = *location};
 	QcMessage	message;
 	int64_t		created_at;
 
-	if (!qlog_fetch_if_there(&spot, &message, &created_at) ||
+	if (!qlog_fetch_if_there(&loc, &message, &created_at) ||
 		memcmp(message.id, search->id, QC_ID_SIZE) != 0)
 		return false;
 	search->met = true;
-	return search->visit(search->context, &spot, &message);
+	return search->visit(search->context, &loc, &message);
 }
 
 /* Does the record hold the message? by_hash: ask only what its hashes point at. */
@@ -107,10 +107,10 @@ qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context)
 	qlog_write(qlog_newest_seq());
 	do
 	{
-		count = qlog_gone_count();
+		count = qlog_inval_count();
 		search.met = false;
 		if (search_walk(&search, true) || (!search.met && search_walk(&search, false)))
 			return true;
-	} while (count != qlog_gone_count());
+	} while (count != qlog_inval_count());
 	return false;
 }

@@ -11,8 +11,8 @@
 
 #include "pg/message/fetch.h"
 
-/* Judge one copy of the message.  It may be invisible, lie in a lane, or belong to another queue.  true ends the search. */
-typedef bool (*QlogSearchVisit) (void *context, const QlogSpot *spot, const QcMessage *message);
+/* Judge one copy of the message.  It may be invisible, lie in a side queue, or belong to another queue.  true ends the search. */
+typedef bool (*QlogSearchVisit) (void *context, const QlogLocation *loc, const QcMessage *message);
 
 /* Visit the copies of a message in a log, oldest first; true = the visitor has accepted one.  XX001 if a file is damaged. */
 extern bool qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context);

@@ -30,12 +30,12 @@ typedef struct TtlSweep
 	uint64		queue;
 	uint64		partition;		/* 0 = any */
 	QcRun		runs[SLICE_MAX];
-	QlogSpot	spots[SLICE_MAX];
+	QlogLocation	locs[SLICE_MAX];
 } TtlSweep;
 
 /* Expired neighbours become one range. */
 bool
-qlog_ttl_note(QlogTtl *ttl, const QlogSpot *spot, const QcMessage *message)
+qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 {
 	QcExpireItem *last;
 
@@ -47,14 +47,14 @@ qlog_ttl_note(QlogTtl *ttl, const QlogSpot *spot, const QcMessage *message)
 	}
 	if (!qlog_ttl_is_over(message))
 	{
-		ttl->living[ttl->nliving++] = (TtlLiving) {spot->partition, spot->position, message->expires_at};
+		ttl->living[ttl->nliving++] = (TtlLiving) {loc->partition, loc->position, message->expires_at};
 		return false;
 	}
 	last = ttl->nexpired == 0 ? NULL : &ttl->expired[ttl->nexpired - 1];
-	if (last != NULL && last->partition == spot->partition && last->first + last->count == spot->position)
+	if (last != NULL && last->partition == loc->partition && last->first + last->count == loc->position)
 		last->count++;
 	else
-		ttl->expired[ttl->nexpired++] = (QcExpireItem) {spot->partition, spot->position, 1, 0};
+		ttl->expired[ttl->nexpired++] = (QcExpireItem) {loc->partition, loc->position, 1, 0};
 	return true;
 }
 
@@ -101,14 +101,14 @@ ttl_submit(QlogTtl *ttl)
 	small.plan.pid = (uint32) MyProcPid;
 	qlog_append_begin(&small.plan);
 	if (ttl_put(ttl, &small))
-		qlog_append_reserve(&small.plan);
+		qlog_append_sequence(&small.plan);
 	(void) qlog_append_end(&small.plan);
 	pfree(buffer);
 }
 
 /* Tell the slots of n leased messages when these expire, so that none waits longer for a retry.  Takes the state lock. */
 static void
-ttl_mark_slots(uint64 lease_id, const TtlLiving *living, uint32 n)
+ttl_mark_flights(uint64 lease_id, const TtlLiving *living, uint32 n)
 {
 	QcLease    *lease;
 
@@ -117,11 +117,11 @@ ttl_mark_slots(uint64 lease_id, const TtlLiving *living, uint32 n)
 	for (uint32 i = 0; lease != NULL && i < n; i++)
 	{
 		QcPartition *partition = qc_partition_by_id(qlog_state, living[i].partition);
-		QcSlot	   *slot = partition == NULL ? NULL :
-			qc_lease_slot(qlog_state, lease, partition, living[i].position);
+		QcFlight	   *flight = partition == NULL ? NULL :
+			qc_lease_flight(qlog_state, lease, partition, living[i].position);
 
-		if (slot != NULL)
-			slot->expires_at = living[i].expires_at;
+		if (flight != NULL)
+			flight->expires_at = living[i].expires_at;
 	}
 	qlog_unlock_state();
 }
@@ -134,7 +134,7 @@ qlog_ttl_finish(QlogTtl *ttl)
 	if (ttl->nexpired > 0)
 		ttl_submit(ttl);
 	for (uint32 i = 0; ttl->lease != 0 && i < ttl->nliving; i += SLICE_MAX)
-		ttl_mark_slots(ttl->lease, ttl->living + i, Min(ttl->nliving - i, SLICE_MAX));
+		ttl_mark_flights(ttl->lease, ttl->living + i, Min(ttl->nliving - i, SLICE_MAX));
 	pfree(ttl->expired);
 	pfree(ttl->living);
 }
@@ -162,7 +162,7 @@ ttl_look(TtlSweep *sweep, QlogTtl *ttl)
 		QcCursor   *cursor = qc_cursor_of(qlog_state, partition, request.group);
 
 		for (uint32 k = 0; k < sweep->runs[i].count; k++)
-			qlog_spot_note(partition, sweep->runs[i].first + k, 0, &cursor->hint, &sweep->spots[n++]);
+			qlog_locate(partition, sweep->runs[i].first + k, 0, &cursor->hint, &sweep->locs[n++]);
 	}
 	return n;
 }
@@ -187,8 +187,8 @@ ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
 		QcError		err;
 
 		CHECK_FOR_INTERRUPTS();
-		expired = qlog_fetch_try(&sweep->spots[i], &message, &created_at, &err) == QC_OK &&
-			(message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(&ttl, &sweep->spots[i], &message);
+		expired = qlog_fetch_try(&sweep->locs[i], &message, &created_at, &err) == QC_OK &&
+			(message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(&ttl, &sweep->locs[i], &message);
 	}
 	qlog_ttl_finish(&ttl);
 	return expired;

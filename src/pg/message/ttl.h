@@ -35,7 +35,7 @@ qlog_ttl_is_over(const QcMessage *message)
 }
 
 /* Note a message with QC_FRAME_EXPIRES; true = it has expired and must not be returned. */
-extern bool qlog_ttl_note(QlogTtl *ttl, const QlogSpot *spot, const QcMessage *message);
+extern bool qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message);
 
 /* End the expired messages that were noted, and free the notes.  No lock may be held.  May raise 53100. */
 extern void qlog_ttl_finish(QlogTtl *ttl);

@@ -26,14 +26,14 @@ extern void _PG_init(void);
 void
 _PG_init(void)
 {
-	qlog_guc_init();
+	qlog_settings_init();
 	if (!process_shared_preload_libraries_in_progress)
 		return;
 	qlog_shmem_init();
 	qlog_rmgr_init();
 	qlog_xact_init();
 	qlog_hooks_init();
-	qlog_owned_init();
+	qlog_drop_owned_init();
 
 	/* pg_upgrade starts both clusters without anybody to serve. */
 	if (IsBinaryUpgrade)

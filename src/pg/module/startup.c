@@ -27,8 +27,8 @@ typedef struct SharedPiece
 
 static const SharedPiece pieces[] = {
 	{"qlog followers", qlog_leader_size, qlog_leader_init},
-	{"qlog removed files", qlog_gone_size, qlog_gone_init},
-	{"qlog partitions pushed to", qlog_pushing_size, qlog_pushing_init},
+	{"qlog removed files", qlog_inval_size, qlog_inval_init},
+	{"qlog partitions pushed to", qlog_in_use_size, qlog_in_use_init},
 	{"qlog inserts", qlog_guard_size, qlog_guard_init}
 };
 

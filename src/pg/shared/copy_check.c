@@ -65,7 +65,7 @@ read_place(Place *said, Place *is, QcError *err)
 }
 
 QcStatus
-qlog_place_check(QcError *err)
+qlog_copy_check(QcError *err)
 {
 	const QcIo *io = qlog_io();
 	Place		said;
@@ -92,7 +92,7 @@ qlog_place_check(QcError *err)
 }
 
 QcStatus
-qlog_place_keep(QcError *err)
+qlog_copy_note_original(QcError *err)
 {
 	const QcIo *io = qlog_io();
 	char		lines[64];

@@ -14,9 +14,9 @@
 #include "core/base/error.h"
 
 /* Before the directory is opened: in a copy the marker is removed, which tells everybody else. */
-extern QcStatus qlog_place_check(QcError *err);
+extern QcStatus qlog_copy_check(QcError *err);
 
 /* The directory is there, and is judged: have the file say where it is. */
-extern QcStatus qlog_place_keep(QcError *err);
+extern QcStatus qlog_copy_note_original(QcError *err);
 
 #endif							/* QLOG_SHARED_COPY_CHECK_H */

@@ -93,7 +93,7 @@ qlog_gate_check(void)
 		gate_timed_out();
 	pg_read_barrier();
 	if (gate == QLOG_GATE_FAILED)
-		qlog_report_refused(ERROR, &qlog_shared->gate_error, qlog_shared->refusal.possible);
+		qlog_report_refused(ERROR, &qlog_shared->gate_error, qlog_shared->refused_start.possible);
 }
 
 void

@@ -16,11 +16,11 @@
 
 typedef struct Filter
 {
-	pg_atomic_uint64 words[QLOG_PUSHING_WORDS];
+	pg_atomic_uint64 words[QLOG_IN_USE_WORDS];
 } Filter;
 
 static Filter *filters;			/* by number of the process */
-static uint64 mine[QLOG_PUSHING_WORDS]; /* what stands in this process's own */
+static uint64 mine[QLOG_IN_USE_WORDS]; /* what stands in this process's own */
 static bool used;
 
 static int
@@ -30,18 +30,18 @@ nprocs(void)
 }
 
 Size
-qlog_pushing_size(void)
+qlog_in_use_size(void)
 {
 	return mul_size((Size) nprocs(), sizeof(Filter));
 }
 
 void
-qlog_pushing_init(void *block, bool fresh)
+qlog_in_use_init(void *block, bool fresh)
 {
 	filters = block;
 	for (int i = 0; fresh && i < nprocs(); i++)
 	{
-		for (int w = 0; w < QLOG_PUSHING_WORDS; w++)
+		for (int w = 0; w < QLOG_IN_USE_WORDS; w++)
 			pg_atomic_init_u64(&filters[i].words[w], 0);
 	}
 }
@@ -53,11 +53,11 @@ place(uint64 queue, QlogName name, uint64 *bit)
 	uint64		hash = qc_hash_name(queue, name.text, name.len);
 
 	*bit = UINT64CONST(1) << (hash % WORD_BITS);
-	return (int) (hash / WORD_BITS % QLOG_PUSHING_WORDS);
+	return (int) (hash / WORD_BITS % QLOG_IN_USE_WORDS);
 }
 
 void
-qlog_pushing_add(uint64 queue, QlogName name)
+qlog_in_use_add(uint64 queue, QlogName name)
 {
 	uint64		bit;
 	int			w = place(queue, name, &bit);
@@ -71,9 +71,9 @@ qlog_pushing_add(uint64 queue, QlogName name)
 }
 
 void
-qlog_pushing_end(void)
+qlog_in_use_end(void)
 {
-	for (int w = 0; used && w < QLOG_PUSHING_WORDS; w++)
+	for (int w = 0; used && w < QLOG_IN_USE_WORDS; w++)
 	{
 		if (mine[w] == 0)
 			continue;
@@ -84,18 +84,18 @@ qlog_pushing_end(void)
 }
 
 void
-qlog_pushing_gather(QlogPushing *all)
+qlog_in_use_gather(QlogInUse *all)
 {
 	memset(all, 0, sizeof(*all));
 	for (int i = 0; i < nprocs(); i++)
 	{
-		for (int w = 0; w < QLOG_PUSHING_WORDS; w++)
+		for (int w = 0; w < QLOG_IN_USE_WORDS; w++)
 			all->bits[w] |= pg_atomic_read_u64(&filters[i].words[w]);
 	}
 }
 
 bool
-qlog_pushing_has(const QlogPushing *all, uint64 queue, QlogName name)
+qlog_in_use_has(const QlogInUse *all, uint64 queue, QlogName name)
 {
 	uint64		bit;
 	int			w = place(queue, name, &bit);

@@ -15,28 +15,28 @@
 
 #include "pg/base/args.h"
 
-#define QLOG_PUSHING_WORDS	16
+#define QLOG_IN_USE_WORDS	16
 
 /* What all processes have pushed to. */
-typedef struct QlogPushing
+typedef struct QlogInUse
 {
-	uint64		bits[QLOG_PUSHING_WORDS];
-} QlogPushing;
+	uint64		bits[QLOG_IN_USE_WORDS];
+} QlogInUse;
 
 /* Shared memory: its size, and where it is; fresh = lay it out. */
-extern Size qlog_pushing_size(void);
-extern void qlog_pushing_init(void *block, bool fresh);
+extern Size qlog_in_use_size(void);
+extern void qlog_in_use_init(void *block, bool fresh);
 
 /* Keep this partition until the transaction ends.  Called before its name is looked up. */
-extern void qlog_pushing_add(uint64 queue, QlogName name);
+extern void qlog_in_use_add(uint64 queue, QlogName name);
 
 /* The transaction has ended.  Never raises. */
-extern void qlog_pushing_end(void);
+extern void qlog_in_use_end(void);
 
 /* Retention, which holds the state lock and has raised the catalog generation before: gather what is pushed to. */
-extern void qlog_pushing_gather(QlogPushing *all);
+extern void qlog_in_use_gather(QlogInUse *all);
 
 /* May this partition be among them? */
-extern bool qlog_pushing_has(const QlogPushing *all, uint64 queue, QlogName name);
+extern bool qlog_in_use_has(const QlogInUse *all, uint64 queue, QlogName name);
 
 #endif							/* QLOG_SHARED_IN_USE_H */

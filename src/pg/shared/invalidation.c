@@ -46,13 +46,13 @@ nprocs(void)
 }
 
 Size
-qlog_gone_size(void)
+qlog_inval_size(void)
 {
 	return add_size(offsetof(Gone, followed), mul_size((Size) nprocs(), sizeof(pg_atomic_uint64)));
 }
 
 void
-qlog_gone_init(void *block, bool fresh)
+qlog_inval_init(void *block, bool fresh)
 {
 	gone = block;
 	if (!fresh)
@@ -64,7 +64,7 @@ qlog_gone_init(void *block, bool fresh)
 }
 
 void
-qlog_gone_note(uint64 log, uint64 file)
+qlog_inval_note(uint64 log, uint64 file)
 {
 	uint64		count;
 
@@ -77,7 +77,7 @@ qlog_gone_note(uint64 log, uint64 file)
 }
 
 uint64
-qlog_gone_count(void)
+qlog_inval_count(void)
 {
 	return pg_atomic_read_u64(&gone->count);
 }
@@ -94,14 +94,14 @@ publish(uint64 value)
 }
 
 void
-qlog_gone_opened(void)
+qlog_inval_opened(void)
 {
 	if (gone != NULL && !counted)
 		publish(followed + 1);
 }
 
 bool
-qlog_gone_receive(QlogForgetFile forget)
+qlog_inval_receive(QlogForgetFile forget)
 {
 	Noted		noted[RING_MAX];
 	uint64		count = pg_atomic_read_u64(&gone->count);
@@ -124,7 +124,7 @@ qlog_gone_receive(QlogForgetFile forget)
 }
 
 void
-qlog_gone_caught_up(bool has_files)
+qlog_inval_caught_up(bool has_files)
 {
 	publish(has_files ? followed + 1 : 0);
 }
@@ -144,7 +144,7 @@ wake_worker(int number)
 }
 
 void
-qlog_gone_wake(void)
+qlog_inval_wake(void)
 {
 	uint64		count = pg_atomic_read_u64(&gone->count);
 

@@ -161,7 +161,7 @@ io_open(void *context, const char *path, int flags, QcHandle *handle)
 	} while (try_again(full, rc));
 	if (rc != 0)
 		return rc;
-	qlog_gone_opened();
+	qlog_inval_opened();
 	if ((flags & QC_OPEN_CREATE) == 0 && !serving())
 		qlog_io_drop_cached(FileGetRawDesc(file));
 	*handle = (QcHandle) file;

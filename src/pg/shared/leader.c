@@ -35,7 +35,7 @@ enum
 typedef struct Follower
 {
 	uint64		seq;
-	QcRef		open;
+	QcRef		unsettled;
 	uint32		next;			/* process number + 1, 0 = last */
 	pg_atomic_uint32 state;
 	uint32		unused[3];
@@ -111,7 +111,7 @@ sleep_listed(Follower *me)
 }
 
 QlogFlushRole
-qlog_leader_join(uint64 seq, QcRef open)
+qlog_leader_join(uint64 seq, QcRef unsettled)
 {
 	uint32		number = (uint32) QLOG_PROC_NUMBER() + 1;
 	Follower   *me = follower_of(number);
@@ -126,7 +126,7 @@ qlog_leader_join(uint64 seq, QcRef open)
 			continue;
 		}
 		me->seq = seq;
-		me->open = open;
+		me->unsettled = unsettled;
 		me->next = word & ~LEADING;
 		pg_atomic_write_u32(&me->state, WAITING);
 		if (!pg_atomic_compare_exchange_u32(&list->word, &word, number | LEADING))
@@ -265,10 +265,10 @@ end_office(const QlogFlushWork *work)
 }
 
 static void
-settle(QcRef open, int64 monotonic)
+settle(QcRef unsettled, int64 monotonic)
 {
-	if (open != 0)
-		qc_open_settle(qlog_state, QC_AT(qlog_state, QcOpen, open), true, 0, monotonic);
+	if (unsettled != 0)
+		qc_settle(qlog_state, QC_AT(qlog_state, QcUnsettled, unsettled), true, 0, monotonic);
 }
 
 /* State lock. */
@@ -287,7 +287,7 @@ count(const QlogFlushWork *work)
 }
 
 void
-qlog_leader_end(QcRef open, const QlogFlushWork *work)
+qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 {
 	uint32		covered = end_office(work);
 	bool		first = true;
@@ -301,13 +301,13 @@ qlog_leader_end(QcRef open, const QlogFlushWork *work)
 		qlog_lock_state();
 		if (first)
 		{
-			settle(open, monotonic);
+			settle(unsettled, monotonic);
 			count(work);
 			first = false;
 		}
 		for (; covered != 0 && n < SETTLED_AT_ONCE; n++)
 		{
-			settle(follower_of(covered)->open, monotonic);
+			settle(follower_of(covered)->unsettled, monotonic);
 			covered = follower_of(covered)->next;
 		}
 		qlog_unlock_state();

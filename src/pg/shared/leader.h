@@ -34,7 +34,7 @@ typedef struct QlogFlushWork
  * Lead, or sleep until the entry is durable.  open: the entry to be settled as committed then, 0 = none.	Not
  * interruptible, never raises; who leads must not raise before qlog_leader_end.
  */
-extern QlogFlushRole qlog_leader_join(uint64 seq, QcRef open);
+extern QlogFlushRole qlog_leader_join(uint64 seq, QcRef unsettled);
 
 /* How many others were committing when the last leader ended.  Who leads. */
 extern uint32 qlog_leader_others(void);
@@ -50,7 +50,7 @@ extern void qlog_leader_gather(void);
  * The leader has published what is durable: end its office, settle its own entry (open, 0 = none) and those of its
  * followers, count, wake.	Never raises.
  */
-extern void qlog_leader_end(QcRef open, const QlogFlushWork *work);
+extern void qlog_leader_end(QcRef unsettled, const QlogFlushWork *work);
 
 /* Memory for MaxBackends processes, and laying it out. */
 extern Size qlog_leader_size(void);

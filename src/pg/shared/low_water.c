@@ -10,15 +10,15 @@
 #include "core/dir/dir.h"
 
 QcStatus
-qlog_floor_raise(uint64 seq, QcError *err)
+qlog_low_water_raise(uint64 seq, QcError *err)
 {
 	uint64_t	old;
 	QcStatus	status;
 
-	LWLockAcquire(&qlog_shared->floor_lock, LW_EXCLUSIVE);
-	status = qc_dir_read_floor(qlog_io(), &old, err);
+	LWLockAcquire(&qlog_shared->low_water_lock, LW_EXCLUSIVE);
+	status = qc_dir_read_low_water(qlog_io(), &old, err);
 	if (status == QC_OK && seq > old)
-		status = qc_dir_write_floor(qlog_io(), seq, err);
-	LWLockRelease(&qlog_shared->floor_lock);
+		status = qc_dir_write_low_water(qlog_io(), seq, err);
+	LWLockRelease(&qlog_shared->low_water_lock);
 	return status;
 }

@@ -52,6 +52,6 @@ qlog_files_forget(uint64 log, uint64 file)
 void
 qlog_files_catch_up(void)
 {
-	if (qlog_gone_receive(qlog_files_forget))
-		qlog_gone_caught_up(has_files());
+	if (qlog_inval_receive(qlog_files_forget))
+		qlog_inval_caught_up(has_files());
 }

@@ -38,7 +38,7 @@ state_config(void)
 		.state_bytes = (uint64) qlog_state_memory * 1024,
 			.index_bytes = (uint64) qlog_index_memory * 1024,
 			.dedup_bytes = (uint64) qlog_dedup_memory * 1024,
-			.max_slots = (uint32) qlog_max_leases_per_cursor,
+			.max_leased = (uint32) qlog_max_leases_per_cursor,
 			.max_waiters = (uint32) MaxBackends
 	};
 }
@@ -90,13 +90,13 @@ init_shared(void)
 	LWLockInitialize(&qlog_shared->write_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->extend_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->disk_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->floor_lock, LWLockNewTrancheId());
+	LWLockInitialize(&qlog_shared->low_water_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->damage_lock, LWLockNewTrancheId());
 	qlog_meter_init(&qlog_shared->meter);
 	qlog_shared->sync_tranche = LWLockNewTrancheId();
 	pg_atomic_init_u32(&qlog_shared->gate, QLOG_GATE_STARTING);
 	pg_atomic_init_u32(&qlog_shared->failed_starts, 0);
-	pg_atomic_init_u32(&qlog_shared->refusal_granted, 0);
+	pg_atomic_init_u32(&qlog_shared->refused_start_granted, 0);
 	ConditionVariableInit(&qlog_shared->extend_cv);
 	ConditionVariableInit(&qlog_shared->gate_cv);
 	ConditionVariableInit(&qlog_shared->dedup_cv);
@@ -154,7 +154,7 @@ qlog_shmem_attach(void)
 	LWLockRegisterTranche(qlog_shared->sync_tranche, "QlogSync");
 	LWLockRegisterTranche(qlog_shared->extend_lock.tranche, "QlogExtend");
 	LWLockRegisterTranche(qlog_shared->disk_lock.tranche, "QlogDisk");
-	LWLockRegisterTranche(qlog_shared->floor_lock.tranche, "QlogFloor");
+	LWLockRegisterTranche(qlog_shared->low_water_lock.tranche, "QlogFloor");
 	LWLockRegisterTranche(qlog_shared->damage_lock.tranche, "QlogDamage");
 	return !found;
 }

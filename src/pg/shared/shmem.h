@@ -95,8 +95,8 @@ typedef struct QlogDamageNote
 } QlogDamageNote;
 
 /* A verification that runs, and how far it has come (pg/damage/verify_progress.h). */
-#define QLOG_VERIFYING_MAX 32
-typedef struct QlogVerifying
+#define QLOG_VERIFY_PROGRESS_MAX 32
+typedef struct QlogVerifyProgress
 {
 	pid_t		pid;			/* 0 = free */
 	char		what[16];
@@ -108,7 +108,7 @@ typedef struct QlogVerifying
 	uint64		bytes_total;
 	uint64		findings;
 	TimestampTz started_at;
-} QlogVerifying;
+} QlogVerifyProgress;
 
 /* Messages [first, end) of a partition. */
 typedef struct QlogRun
@@ -119,8 +119,8 @@ typedef struct QlogRun
 } QlogRun;
 
 /* What a refused start could give up (pg/damage/refused_start.h). */
-#define QLOG_REFUSAL_RUNS 1000
-typedef struct QlogRefusal
+#define QLOG_REFUSED_START_RUNS 1000
+typedef struct QlogRefusedStart
 {
 	bool		possible;		/* it would come up if it gave up what follows */
 	uint64		seq;			/* entries from this one on; 0 = none */
@@ -128,8 +128,8 @@ typedef struct QlogRefusal
 	uint32		logs;			/* logs whose files are gone or too short */
 	uint64		messages;		/* in the entries */
 	uint32		nruns;			/* of messages; only the first ones are kept */
-	QlogRun		runs[QLOG_REFUSAL_RUNS];
-} QlogRefusal;
+	QlogRun		runs[QLOG_REFUSED_START_RUNS];
+} QlogRefusedStart;
 
 typedef struct QlogShared
 {
@@ -137,7 +137,7 @@ typedef struct QlogShared
 	LWLock		write_lock;
 	LWLock		extend_lock;
 	LWLock		disk_lock;
-	LWLock		floor_lock;
+	LWLock		low_water_lock;
 	LWLock		damage_lock;	/* damage, and taking a progress slot; a leaf */
 	int			sync_tranche;	/* under which waiting for a sync is shown */
 
@@ -148,8 +148,8 @@ typedef struct QlogShared
 	QcError		gate_error;		/* valid when the gate is FAILED */
 	pg_atomic_uint32 failed_starts; /* how often it became so */
 	uint32		start_retries;	/* since the last success; of the checkpointer worker */
-	pg_atomic_uint32 refusal_granted;	/* 1 = the next start may give up what refusal says */
-	QlogRefusal refusal;
+	pg_atomic_uint32 refused_start_granted;	/* 1 = the next start may give up what refusal says */
+	QlogRefusedStart refused_start;
 
 	/* Guards (doc/protocol.md, G1, pg/commit/guard.h), state lock. */
 	uint32		nguards;		/* guard workers whose DELAY_CHKPT_START flag stands */
@@ -196,7 +196,7 @@ typedef struct QlogShared
 	 */
 	uint64		lacking_log;
 	uint64		lacking_file;
-	bool		lacking_dirx;
+	bool		lacking_merged;
 
 	/* Store full: the checkpointer cannot write, new work is refused until it can. */
 	pg_atomic_uint32 store_full;
@@ -221,7 +221,7 @@ typedef struct QlogShared
 	QlogProgress reclaim;		/* of its pass */
 	uint32		ndamage;
 	QlogDamageNote damage[QLOG_DAMAGE_MAX];
-	QlogVerifying verifying[QLOG_VERIFYING_MAX];
+	QlogVerifyProgress verify_progress[QLOG_VERIFY_PROGRESS_MAX];
 #ifdef QLOG_DEBUG
 	QlogMeter	meter;
 #endif

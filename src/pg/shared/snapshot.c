@@ -10,14 +10,14 @@
 #include "core/state/state.h"
 
 uint64
-qlog_start_floor(void)
+qlog_low_water(void)
 {
-	uint64		floor;
+	uint64		low_water;
 
 	qlog_lock_state_shared();
-	floor = qc_start_floor(qlog_state);
+	low_water = qc_low_water(qlog_state);
 	qlog_unlock_state();
-	return floor;
+	return low_water;
 }
 
 void

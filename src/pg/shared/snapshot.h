@@ -2,7 +2,7 @@
  * snapshot.h
  *		Snapshots of the checkpoint, and how far they hold back what may be taken away.
  *
- * The floor itself is qc_start_floor (core/state/state.h), under the state lock: min(mark of the checkpoint, marks of the
+ * The floor itself is qc_low_water (core/state/state.h), under the state lock: min(mark of the checkpoint, marks of the
  * snapshots kept); nothing at or below it is needed by any start.  Snapshots are taken by the checkpointer every
  * qlog.snapshot_interval, after so many bytes of log, when space waits for the floor (qlog_snapshot_wish), and when they are
  * asked for (qlog_checkpoint).
@@ -14,8 +14,8 @@
 
 #include "postgres.h"
 
-/* qc_start_floor, for those who do not hold the state lock. */
-extern uint64 qlog_start_floor(void);
+/* qc_low_water, for those who do not hold the state lock. */
+extern uint64 qlog_low_water(void);
 
 /*
  * Space would be given back if the floor rose: have snapshots taken earlier, as far as that costs little.	Never raises; no

@@ -96,20 +96,20 @@ queue_ack_all(PG_FUNCTION_ARGS)
 typedef struct Reject
 {
 	QlogLease	lease;
-	QlogTarget	lane;			/* partition 0 = dead_letters is off: dropped */
+	QlogTarget	side;			/* partition 0 = dead_letters is off: dropped */
 	bool		said;			/* the consumer gave a reason */
 	QcStr		reason;
 } Reject;
 
 /* Name of a message's partition; it lives as long as the lease does. */
 static QlogName
-partition_of(const QlogSpot *spot, char name[QLOG_NAME_MAX])
+partition_of(const QlogLocation *loc, char name[QLOG_NAME_MAX])
 {
 	QlogName	result = {name, 0};
 	QcPartition *partition;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, spot->partition);
+	partition = qc_partition_by_id(qlog_state, loc->partition);
 	if (partition != NULL)
 	{
 		result.len = partition->name_len;
@@ -124,48 +124,48 @@ partition_of(const QlogSpot *spot, char name[QLOG_NAME_MAX])
  * any more, is rejected like the others.
  */
 static void
-reject_message(const Reject *reject, const QlogSpot *spot)
+reject_message(const Reject *reject, const QlogLocation *loc)
 {
 	QcDead		dead = {.lease = reject->lease.id, .group = reject->lease.group,
-		.partition = spot->partition, .position = spot->position, .attempt = spot->attempt,
-		.lane = reject->lane.partition, .cause = QC_DEAD_REJECTED, .reason = reject->reason};
+		.partition = loc->partition, .position = loc->position, .attempt = loc->attempt,
+		.side = reject->side.partition, .cause = QC_DEAD_REJECTED, .reason = reject->reason};
 	QcMessage	message;
 	int64_t		created_at;
 	char		name[QLOG_NAME_MAX];
 	QcError		err;
 
-	if (reject->lane.partition == 0)
+	if (reject->side.partition == 0)
 	{
 		qlog_stage_drop(&dead);
 		return;
 	}
-	if (qlog_fetch_try(spot, &message, &created_at, &err) == QC_OK)
-		qlog_dead_frame(&message, partition_of(spot, name), reject->said ? reject->reason :
+	if (qlog_fetch_try(loc, &message, &created_at, &err) == QC_OK)
+		qlog_dead_frame(&message, partition_of(loc, name), reject->said ? reject->reason :
 						qlog_dead_reason(QC_DEAD_REJECTED));
 	else if (qlog_fetch_lost(err.code))
 	{
-		qlog_dead_lost(&message, partition_of(spot, name), &err);
+		qlog_dead_lost(&message, partition_of(loc, name), &err);
 		dead.cause = QC_DEAD_UNREADABLE;
 	}
 	else
 		qlog_report(ERROR, &err, "could not read a message");
-	qlog_stage_dead(&dead, &reject->lane, &message);
+	qlog_stage_dead(&dead, &reject->side, &message);
 }
 
-/* The lane of the lease's group, when its queue keeps dead letters.  false = queue or group have changed meanwhile. */
+/* The side queue of the lease's group, when its queue keeps dead letters.  false = queue or group have changed meanwhile. */
 static bool
-find_lane(Reject *reject)
+find_side(Reject *reject)
 {
 	const QlogLease *lease = &reject->lease;
 
-	reject->lane.queue = lease->queue.id;
-	reject->lane.log = lease->queue.log;
-	reject->lane.level = qlog_queue_level(&lease->queue);
-	reject->lane.partition = 0;
-	reject->lane.dedup_us = 0;
+	reject->side.queue = lease->queue.id;
+	reject->side.log = lease->queue.log;
+	reject->side.level = qlog_queue_level(&lease->queue);
+	reject->side.partition = 0;
+	reject->side.dedup_us = 0;
 	return lease->queue.options.value[QC_OPT_DEAD_LETTERS] == 0 ||
-		qlog_dead_lane(MyDatabaseId, lease->queue.id, lease->queue_name, lease->group, true,
-					   &reject->lane.partition);
+		qlog_dead_side(MyDatabaseId, lease->queue.id, lease->queue_name, lease->group, true,
+					   &reject->side.partition);
 }
 
 Datum
@@ -186,13 +186,13 @@ queue_reject(PG_FUNCTION_ARGS)
 		if (!qlog_lease_look(qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID)), true, lease))
 			PG_RETURN_INT64(0);
 		(void) qlog_lease_select(lease, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS));
-		if (lease->nspots == 0)
+		if (lease->nlocs == 0)
 			PG_RETURN_INT64(0);
-	} while (!find_lane(&reject));
-	for (uint32 i = 0; i < lease->nspots; i++)
+	} while (!find_side(&reject));
+	for (uint32 i = 0; i < lease->nlocs; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
-		reject_message(&reject, &lease->spots[i]);
+		reject_message(&reject, &lease->locs[i]);
 	}
-	PG_RETURN_INT64(lease->nspots);
+	PG_RETURN_INT64(lease->nlocs);
 }

@@ -24,7 +24,7 @@
 
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/state/dedup.h"
 
 /* Arguments. */
@@ -58,12 +58,12 @@ typedef struct Cancel
 
 /* Add a message to the next entry.  target: the partition that it was pushed to.  message: NULL if it is damaged. */
 static void
-cancel_add(Cancel *cancel, const QlogSpot *spot, uint64 target, const QcMessage *message)
+cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessage *message)
 {
 	CancelItem *item = &cancel->items[cancel->n++];
 
 	Assert(cancel->n <= lengthof(cancel->items));
-	item->effect = (QcCancel) {.lane = spot->partition, .position = spot->position};
+	item->effect = (QcCancel) {.side = loc->partition, .position = loc->position};
 	item->dedup_partition = 0;
 	if (message == NULL || message->dedup_len == 0)
 		return;
@@ -74,19 +74,19 @@ cancel_add(Cancel *cancel, const QlogSpot *spot, uint64 target, const QcMessage 
 
 /* Read a delayed message and add it, unless it has another id than this one (NULL = any).  A damaged one cannot be asked. */
 static void
-cancel_add_delayed(Cancel *cancel, const QlogSpot *spot, uint64 target, const uint8 *id)
+cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const uint8 *id)
 {
 	QcMessage	message;
 	int64		created_at;
 	QcError		err;
-	QcStatus	status = qlog_fetch_try(spot, &message, &created_at, &err);
+	QcStatus	status = qlog_fetch_try(loc, &message, &created_at, &err);
 
 	if (qlog_fetch_lost(status))
-		cancel_add(cancel, spot, target, NULL);
+		cancel_add(cancel, loc, target, NULL);
 	else if (status != QC_OK && status != QC_NOTFOUND)
 		qlog_report(ERROR, &err, "could not read a message");
 	else if (status == QC_OK && (id == NULL || memcmp(message.id, id, QC_ID_SIZE) == 0))
-		cancel_add(cancel, spot, target, &message);
+		cancel_add(cancel, loc, target, &message);
 }
 
 /* Keep and encode the messages that may still be cancelled.  A shared log also holds those of other queues.  State lock. */
@@ -99,10 +99,10 @@ cancel_put(Cancel *cancel, QcSmallPlan *small)
 	for (uint32 i = 0; i < cancel->n; i++)
 	{
 		CancelItem	item = cancel->items[i];
-		const QcPartition *partition = qc_partition_by_id(qlog_state, item.effect.lane);
+		const QcPartition *partition = qc_partition_by_id(qlog_state, item.effect.side);
 
 		if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
-			!qc_discard_may_cancel(qlog_state, item.effect.lane, item.effect.position))
+			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position))
 			continue;
 		qc_effect_put(&w, QC_EFFECT_CANCEL, &item.effect, 0);
 		cancel->items[n++] = item;
@@ -145,7 +145,7 @@ cancel_submit(Cancel *cancel)
 	small.plan.needs.npending = 1;
 	qlog_append_begin(&small.plan);
 	if (cancel_put(cancel, &small))
-		qlog_append_reserve(&small.plan);
+		qlog_append_sequence(&small.plan);
 	(void) qlog_append_end_dependent(&small.plan);
 	pfree(buffer);
 	cancel->seq = Max(cancel->seq, small.plan.seq);
@@ -160,40 +160,40 @@ cancel_submit(Cancel *cancel)
 
 /* Find the first delayed message at or above a position whose id has this hash.  Takes the state lock, shared. */
 static bool
-cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogSpot *spot, uint64 *target)
+cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogLocation *loc, uint64 *target)
 {
 	QcQueue    *queue;
-	QcPartition *lane;
-	QcLaneItem *item;
+	QcPartition *side;
+	QcSideItem *item;
 	QcRef		hint = 0;
 
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, cancel->queue.id);
-	lane = queue == NULL ? NULL : qc_delay_lane(qlog_state, queue);
-	item = lane == NULL ? NULL : qc_lane_by_hash(qlog_state, lane, hash, from);
+	side = queue == NULL ? NULL : qc_delay_side(qlog_state, queue);
+	item = side == NULL ? NULL : qc_side_by_hash(qlog_state, side, hash, from);
 	if (item != NULL)
 	{
 		*target = item->target;
-		qlog_spot_note(lane, item->position, 0, NULL, spot);
+		qlog_locate(side, item->position, 0, NULL, loc);
 	}
 	qlog_unlock_state();
 	if (item != NULL)
-		qlog_delayed_locate(spot, &hint);
+		qlog_delayed_locate(loc, &hint);
 	return item != NULL;
 }
 
-/* Cancel the message if it waits in the delay lane.  The lane knows only 32 bits of each id, so candidates are read. */
+/* Cancel the message if it waits in the delay side queue.  The side queue knows only 32 bits of each id, so candidates are read. */
 static bool
-cancel_in_lane(Cancel *cancel, const uint8 *id)
+cancel_in_side(Cancel *cancel, const uint8 *id)
 {
-	QlogSpot	spot;
+	QlogLocation	loc;
 	uint64		target;
 
-	for (uint64 from = 0; cancel_find_delayed(cancel, qc_id_hash(id), from, &spot, &target);
-		 from = spot.position + 1)
+	for (uint64 from = 0; cancel_find_delayed(cancel, qc_id_hash(id), from, &loc, &target);
+		 from = loc.position + 1)
 	{
 		qlog_write(qlog_newest_seq());
-		cancel_add_delayed(cancel, &spot, target, id);
+		cancel_add_delayed(cancel, &loc, target, id);
 		if (cancel_submit(cancel) > 0)
 			return true;
 	}
@@ -202,21 +202,21 @@ cancel_in_lane(Cancel *cancel, const uint8 *id)
 
 /* QlogSearchVisit: cancel this copy of the message if it waits in an ordinary partition. */
 static bool
-cancel_in_partition(void *context, const QlogSpot *spot, const QcMessage *message)
+cancel_in_partition(void *context, const QlogLocation *loc, const QcMessage *message)
 {
 	const QcPartition *partition;
 	bool		ordinary;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, spot->partition);
-	ordinary = partition != NULL && partition->lane == QC_LANE_NONE;
+	partition = qc_partition_by_id(qlog_state, loc->partition);
+	ordinary = partition != NULL && partition->side == QC_SIDE_NONE;
 	qlog_unlock_state();
 	if (ordinary)
-		cancel_add(context, spot, spot->partition, message);
+		cancel_add(context, loc, loc->partition, message);
 	return cancel_submit(context) > 0;
 }
 
-/* The lane is asked first, because a message only moves from there to its partition. */
+/* The side queue is asked first, because a message only moves from there to its partition. */
 Datum
 queue_cancel(PG_FUNCTION_ARGS)
 {
@@ -229,13 +229,13 @@ queue_cancel(PG_FUNCTION_ARGS)
 	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_PUSH, &cancel->queue);
 	id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
 	if (cancel->queue.own ||
-		(!cancel_in_lane(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
+		(!cancel_in_side(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
 		PG_RETURN_BOOL(false);
 	qlog_flush(cancel->seq);
 	PG_RETURN_BOOL(true);
 }
 
-/* One entry for each slice of the lane, and one sync at the end. */
+/* One entry for each slice of the side queue, and one sync at the end. */
 Datum
 queue_cancel_delayed(PG_FUNCTION_ARGS)
 {
@@ -259,7 +259,7 @@ queue_cancel_delayed(PG_FUNCTION_ARGS)
 			CHECK_FOR_INTERRUPTS();
 			if (only.text == NULL ||
 				(only.len == delayed->target_len && memcmp(only.text, delayed->target_name, only.len) == 0))
-				cancel_add_delayed(cancel, &delayed->spot, delayed->target, NULL);
+				cancel_add_delayed(cancel, &delayed->loc, delayed->target, NULL);
 		}
 		cancelled += cancel_submit(cancel);
 	}

@@ -2,9 +2,9 @@
  * dead.c
  *		Dead letters: the view over them, queue_redrive, queue_purge_dead.
  *
- * Letters are the items of a group's dead lane, oldest first; where their records are is noted under the shared state lock
- * in steps, the bytes are read without it.	 What takes letters out of a lane takes effect at COMMIT, and holds a
- * heavyweight lock on the lane until then: two of a kind cannot take the same letter, the second one waits and sees what is
+ * Letters are the items of a group's dead side queue, oldest first; where their records are is noted under the shared state lock
+ * in steps, the bytes are read without it.	 What takes letters out of a side queue takes effect at COMMIT, and holds a
+ * heavyweight lock on the side queue until then: two of a kind cannot take the same letter, the second one waits and sees what is
  * left.  Rejections and the deaths of messages go on meanwhile.
  */
 #include "postgres.h"
@@ -27,7 +27,7 @@
 #include "pg/message/lease.h"
 #include "pg/shared/shmem.h"
 
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 
 /* Arguments. */
 enum
@@ -64,11 +64,11 @@ PG_FUNCTION_INFO_V1(qlog_dead_letters);
 PG_FUNCTION_INFO_V1(queue_redrive);
 PG_FUNCTION_INFO_V1(queue_purge_dead);
 
-/* ---- walking through a lane ---- */
+/* ---- walking through a side queue ---- */
 
 typedef struct Letter
 {
-	QlogSpot	spot;			/* in the lane; attempt: deliveries */
+	QlogLocation	loc;			/* in the side queue; attempt: deliveries */
 	uint64		target;			/* partition that it comes from */
 	uint64		origin;			/* position there */
 	uint8		cause;			/* QC_DEAD_* */
@@ -76,7 +76,7 @@ typedef struct Letter
 
 typedef struct Walk
 {
-	uint64		lane;
+	uint64		side;
 	uint64		next;			/* position to go on with */
 	QcRef		hint;			/* item before it, may be gone */
 	uint32		n;
@@ -84,43 +84,43 @@ typedef struct Walk
 } Walk;
 
 static Walk *
-begin_walk(uint64 lane)
+begin_walk(uint64 side)
 {
 	Walk	   *walk = palloc(sizeof(Walk));
 
-	walk->lane = lane;
+	walk->side = side;
 	walk->next = 0;
 	walk->hint = 0;
 	walk->n = 0;
 	return walk;
 }
 
-/* Look at the next items of the lane; true = there may be more behind them.	 *seq: newest entry of then. */
+/* Look at the next items of the side queue; true = there may be more behind them.	 *seq: newest entry of then. */
 static bool
 look_on(Walk *walk, uint64 *seq)
 {
-	QcPartition *lane;
-	QcLaneItem *item;
+	QcPartition *side;
+	QcSideItem *item;
 	QcRef		hint = 0;
 
 	walk->n = 0;
 	qlog_lock_state_shared();
-	lane = qc_partition_by_id(qlog_state, walk->lane);
-	item = lane == NULL ? NULL : qc_lane_seek(qlog_state, lane, walk->next, walk->hint);
+	side = qc_partition_by_id(qlog_state, walk->side);
+	item = side == NULL ? NULL : qc_side_seek(qlog_state, side, walk->next, walk->hint);
 	for (uint32 looked = 0; item != NULL && looked < STEP; looked++)
 	{
 		walk->hint = QC_REF(qlog_state, item);
 		walk->next = item->position + 1;
-		if (item->state == QC_LANE_ITEM_LIVE && !qlog_stage_is_taken(walk->lane, item->position))
+		if (item->state == QC_SIDE_ITEM_LIVE && !qlog_stage_is_taken(walk->side, item->position))
 		{
 			Letter	   *letter = &walk->letters[walk->n++];
 
-			qlog_spot_note(lane, item->position, item->attempt, &hint, &letter->spot);
+			qlog_locate(side, item->position, item->attempt, &hint, &letter->loc);
 			letter->target = item->target;
 			letter->origin = item->origin;
 			letter->cause = item->reason;
 		}
-		item = QC_AT(qlog_state, QcLaneItem, item->of_lane.next);
+		item = QC_AT(qlog_state, QcSideItem, item->of_side.next);
 	}
 	*seq = qlog_state->seq;
 	qlog_unlock_state();
@@ -151,7 +151,7 @@ next_letters(Walk *walk)
 /* A group that has letters. */
 typedef struct LetterGroup
 {
-	uint64		lane;
+	uint64		side;
 	uint16		name_len;
 	char		name[QLOG_NAME_MAX];
 } LetterGroup;
@@ -169,12 +169,12 @@ letter_groups(uint64 queue_id, uint32 *n)
 	for (QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
 		 group != NULL && *n < QC_GROUPS_MAX; group = QC_AT(qlog_state, QcGroup, group->next))
 	{
-		const QcPartition *lane = group->state != QC_GROUP_LIVE ? NULL :
+		const QcPartition *side = group->state != QC_GROUP_LIVE ? NULL :
 			qc_partition_by_id(qlog_state, group->dead_partition);
 
-		if (lane == NULL || lane->nitems == 0)
+		if (side == NULL || side->nitems == 0)
 			continue;
-		groups[*n].lane = lane->id;
+		groups[*n].side = side->id;
 		groups[*n].name_len = group->name_len;
 		memcpy(groups[*n].name, qc_name_at(qlog_state, group->name), group->name_len);
 		(*n)++;
@@ -247,8 +247,8 @@ form_letter(const Letter *letter, bool show_payload, Datum *values, bool *nulls)
 
 	nulls[COLUMN_PAYLOAD] = nulls[COLUMN_PAYLOAD_BYTES] = nulls[COLUMN_HEADERS] = true;
 	values[COLUMN_POSITION] = Int64GetDatum((int64) letter->origin);
-	values[COLUMN_ATTEMPTS] = Int32GetDatum((int32) letter->spot.attempt);
-	if (qlog_fetch_try(&letter->spot, &message, &created_at, &err) == QC_OK)
+	values[COLUMN_ATTEMPTS] = Int32GetDatum((int32) letter->loc.attempt);
+	if (qlog_fetch_try(&letter->loc, &message, &created_at, &err) == QC_OK)
 	{
 		form_message(letter, &message, created_at, show_payload, values, nulls);
 		return;
@@ -265,7 +265,7 @@ show_letters(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup *
 {
 	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "qlog_dead_letters row",
 											  ALLOCSET_DEFAULT_SIZES);
-	Walk	   *walk = begin_walk(group->lane);
+	Walk	   *walk = begin_walk(group->side);
 
 	while (next_letters(walk))
 	{
@@ -325,7 +325,7 @@ typedef struct Removal
 {
 	QlogQueue	queue;
 	QlogName	name;
-	uint64		lane;			/* 0 = there are no letters */
+	uint64		side;			/* 0 = there are no letters */
 	QlogQueue	to;				/* of a redrive: the queue that gets the copies */
 	QlogName	to_name;
 	uint8	   *ids;			/* the letters that are meant, sorted; NULL = all */
@@ -335,12 +335,12 @@ typedef struct Removal
 	QcRedriveItem *ranges;
 } Removal;
 
-/* The dead lane of the group now; 0 = none. */
+/* The dead side queue of the group now; 0 = none. */
 static uint64
-lane_of(const QlogQueue *queue, QlogName group_name)
+side_of(const QlogQueue *queue, QlogName group_name)
 {
 	uint64		id;
-	uint64		lane = 0;
+	uint64		side = 0;
 	QlogGroupFound found = qlog_group_find(queue, group_name, &id);
 	QcQueue    *object;
 	QcGroup    *group;
@@ -353,12 +353,12 @@ lane_of(const QlogQueue *queue, QlogName group_name)
 	object = qc_queue_by_id(qlog_state, queue->id);
 	group = object == NULL ? NULL : qc_group_by_name(qlog_state, object, group_name.text, group_name.len);
 	if (group != NULL)
-		lane = group->dead_partition;
+		side = group->dead_partition;
 	qlog_unlock_state();
-	return lane;
+	return side;
 }
 
-/* Find the lane and lock it to the end of the transaction: 42501 without the privilege, 42704. */
+/* Find the side queue and lock it to the end of the transaction: 42501 without the privilege, 42704. */
 static void
 begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Removal *removal)
 {
@@ -372,18 +372,18 @@ begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Remova
 	removal->ids = qlog_ids_given(fcinfo, ids_arg) ?
 		qlog_ids_sorted(PG_GETARG_DATUM(ids_arg), &removal->nids) : NULL;
 	qlog_queue_get(removal->name, QLOG_MANAGE, &removal->queue);
-	removal->lane = lane_of(&removal->queue, group);
+	removal->side = side_of(&removal->queue, group);
 	removal->nranges = 0;
 	removal->maxranges = RANGES_FIRST;
 	removal->ranges = palloc(RANGES_FIRST * sizeof(QcRedriveItem));
 	do
 	{
-		before = removal->lane;
+		before = removal->side;
 		if (before == 0)
 			return;
-		qlog_lock_lane(before);
-		removal->lane = lane_of(&removal->queue, group);
-	} while (removal->lane != before);
+		qlog_lock_side(before);
+		removal->side = side_of(&removal->queue, group);
+	} while (removal->side != before);
 }
 
 /* Does the call mean this letter?  Its id stands in its record only, so a letter that is damaged cannot be named. */
@@ -399,7 +399,7 @@ dead_is_named(const Removal *removal, const Letter *letter)
 		return true;
 	if (removal->nids == 0 || letter->cause == QC_DEAD_UNREADABLE)
 		return false;
-	if (qlog_fetch_try(&letter->spot, &message, &created_at, &err) == QC_OK)
+	if (qlog_fetch_try(&letter->loc, &message, &created_at, &err) == QC_OK)
 		return qlog_ids_find(message.id, removal->ids, removal->nids) >= 0;
 	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
 		qlog_report(ERROR, &err, "could not read a message");
@@ -431,7 +431,7 @@ add_letter(Removal *removal, const Letter *letter)
 {
 	QcRedriveItem *last = removal->nranges == 0 ? NULL : &removal->ranges[removal->nranges - 1];
 
-	if (last != NULL && last->first + last->count == letter->spot.position &&
+	if (last != NULL && last->first + last->count == letter->loc.position &&
 		last->count < PG_UINT32_MAX)
 	{
 		last->count++;
@@ -446,7 +446,7 @@ add_letter(Removal *removal, const Letter *letter)
 	}
 	removal->ranges[removal->nranges++] = (QcRedriveItem)
 	{
-		.first = letter->spot.position, .count = 1
+		.first = letter->loc.position, .count = 1
 	};
 }
 
@@ -475,7 +475,7 @@ redrive_letter(const Removal *removal, const Letter *letter)
 
 	if (letter->cause == QC_DEAD_UNREADABLE)
 		return false;
-	if (!qlog_fetch_if_there(&letter->spot, &message, &created_at))
+	if (!qlog_fetch_if_there(&letter->loc, &message, &created_at))
 		return false;
 	find_target(removal, letter, &message, &target);
 	message.flags &= (uint8) ~QC_FRAME_DEAD;
@@ -499,7 +499,7 @@ queue_redrive(PG_FUNCTION_ARGS)
 		qlog_arg_invalid("batch", "It must be at least 1.");
 	begin_removal(fcinfo, "queue_redrive()", ARG_REDRIVE_IDS, &removal);
 	dead_find_destination(fcinfo, &removal);
-	walk = removal.lane == 0 ? NULL : begin_walk(removal.lane);
+	walk = removal.side == 0 ? NULL : begin_walk(removal.side);
 	while (walk != NULL && moved < batch && next_letters(walk))
 	{
 		for (uint32 i = 0; i < walk->n && moved < batch; i++)
@@ -516,9 +516,9 @@ queue_redrive(PG_FUNCTION_ARGS)
 		}
 	}
 	if (moved > 0 && removal.to.id != removal.queue.id)
-		qlog_stage_purge_dead(removal.lane, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
+		qlog_stage_purge_dead(removal.side, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
 	else if (moved > 0)
-		qlog_stage_redrive(removal.lane, removal.ranges, removal.nranges);
+		qlog_stage_redrive(removal.side, removal.ranges, removal.nranges);
 	if (lost > 0)
 		ereport(WARNING,
 				(errmsg_plural("%lld dead letter of queue \"%.*s\" has no payload and stays",
@@ -537,7 +537,7 @@ queue_purge_dead(PG_FUNCTION_ARGS)
 
 	StaticAssertStmt(sizeof(QcPurgeDeadItem) == sizeof(QcRedriveItem), "ranges of two kinds");
 	begin_removal(fcinfo, "queue_purge_dead()", ARG_PURGE_IDS, &removal);
-	walk = removal.lane == 0 ? NULL : begin_walk(removal.lane);
+	walk = removal.side == 0 ? NULL : begin_walk(removal.side);
 	while (walk != NULL && next_letters(walk))
 	{
 		for (uint32 i = 0; i < walk->n; i++)
@@ -549,6 +549,6 @@ queue_purge_dead(PG_FUNCTION_ARGS)
 		}
 	}
 	if (purged > 0)
-		qlog_stage_purge_dead(removal.lane, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
+		qlog_stage_purge_dead(removal.side, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
 	PG_RETURN_INT64(purged);
 }

@@ -68,7 +68,7 @@ delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delaye
 	QcMessage	message;
 	int64		created_at;
 	QcError		err;
-	QcStatus	status = qlog_fetch_try(&delayed->spot, &message, &created_at, &err);
+	QcStatus	status = qlog_fetch_try(&delayed->loc, &message, &created_at, &err);
 
 	if (status == QC_NOTFOUND)
 		return;

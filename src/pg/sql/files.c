@@ -172,21 +172,21 @@ static const QcStateLock state_lock = {NULL, share, share, unlock};
 static void
 end_look(void *arg)
 {
-	QcLook	   *look = arg;
+	QcLiveness	   *look = arg;
 
-	qc_look_end(look);
+	qc_liveness_end(look);
 	qc_read_end(look->cache);
 }
 
-static QcLook *
+static QcLiveness *
 make_look(void)
 {
 	QcReadCache *cache = palloc0(sizeof(QcReadCache));
-	QcLook	   *look = palloc0(sizeof(QcLook));
+	QcLiveness	   *look = palloc0(sizeof(QcLiveness));
 	MemoryContextCallback *callback = palloc0(sizeof(MemoryContextCallback));
 
 	qlog_fetch_cache(cache);
-	qc_look_init(look, qlog_state, cache, &state_lock);
+	qc_liveness_init(look, qlog_state, cache, &state_lock);
 	callback->func = end_look;
 	callback->arg = look;
 	MemoryContextRegisterResetCallback(CurrentMemoryContext, callback);
@@ -195,7 +195,7 @@ make_look(void)
 
 /* Ask what is needed of a file that exists; a file that cannot be followed tells nothing. */
 static void
-look_through(QcLook *look, const Listed *listed, uint64 file, FileRow *row)
+look_through(QcLiveness *look, const Listed *listed, uint64 file, FileRow *row)
 {
 	QcError		err;
 
@@ -203,7 +203,7 @@ look_through(QcLook *look, const Listed *listed, uint64 file, FileRow *row)
 	if (file > listed->active)
 		return;
 	qc_error_clear(&err);
-	row->looked = qc_look_at(look, listed->log, file, qlog_now(), &err) == QC_OK;
+	row->looked = qc_liveness_scan(look, listed->log, file, qlog_now(), &err) == QC_OK;
 	if (row->looked)
 	{
 		row->live_bytes = look->live_bytes;
@@ -264,7 +264,7 @@ put_file(ReturnSetInfo *result, const Listed *listed, uint64 file, const FileRow
 
 /* The files of one log.  A file ends where the next one begins, the active one with the queue's last push. */
 static void
-put_log(ReturnSetInfo *result, QcLook *look, const Listed *listed)
+put_log(ReturnSetInfo *result, QcLiveness *look, const Listed *listed)
 {
 	uint32		n;
 	uint64	   *files = qlog_log_files(listed->log, &n);
@@ -293,7 +293,7 @@ put_log(ReturnSetInfo *result, QcLook *look, const Listed *listed)
 Datum
 qlog_files_view(PG_FUNCTION_ARGS)
 {
-	QcLook	   *look;
+	QcLiveness	   *look;
 	Listed	   *logs;
 	uint32		n;
 

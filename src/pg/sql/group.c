@@ -72,7 +72,7 @@ find_subject(FunctionCallInfo fcinfo, Subject *subject)
 
 	/* Kept to the end of the transaction: the queue cannot be dropped before. */
 	if (!subject->queue.own)
-		qlog_queue_hold(&subject->queue, subject->queue_name);
+		qlog_queue_lock(&subject->queue, subject->queue_name);
 	qlog_group_lock(subject->queue.id, subject->name);
 	subject->found = qlog_group_find(&subject->queue, subject->name, &subject->id);
 }

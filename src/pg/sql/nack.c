@@ -43,7 +43,7 @@ typedef struct Answer
 {
 	uint64		lease;
 	bool		pinned;			/* out: somebody's commit acknowledges from it */
-	uint32		nslots;			/* out: of the lease, before; then how many it has lost */
+	uint32		nflights;			/* out: of the lease, before; then how many it has lost */
 	int64		at;				/* out: the entry's time */
 
 	/* nack */
@@ -52,7 +52,7 @@ typedef struct Answer
 	uint32		nranges;
 	uint32		held;			/* messages of the lease when it was looked at */
 	bool		ordered;		/* option of the queue then */
-	QlogDeaths *deaths;			/* those that have come back once too often; NULL = none */
+	QlogLetters *letters;			/* those that have come back once too often; NULL = none */
 
 	/* renew */
 	QcRenew		renew;
@@ -64,10 +64,10 @@ answerable(Answer *answer)
 {
 	QcLease    *lease = qc_lease_by_id(qlog_state, answer->lease);
 
-	if (lease == NULL || lease->nslots == 0 || !qlog_lease_mine(lease, (uint32) MyProcPid))
+	if (lease == NULL || lease->nflights == 0 || !qlog_lease_mine(lease, (uint32) MyProcPid))
 		return NULL;
 	answer->pinned = lease->pin_seq != 0;
-	answer->nslots = lease->nslots;
+	answer->nflights = lease->nflights;
 	return answer->pinned ? NULL : lease;
 }
 
@@ -116,10 +116,10 @@ nack_reserve(Answer *answer, QcPlan *plan)
 {
 	QcLease    *lease;
 
-	qlog_append_reserve(plan);
+	qlog_append_sequence(plan);
 	lease = qc_lease_by_id(qlog_state, answer->lease);
 	answer->at = plan->created_at;
-	answer->nslots -= lease == NULL ? 0 : lease->nslots;
+	answer->nflights -= lease == NULL ? 0 : lease->nflights;
 }
 
 /* Log the answer and write it out.	 false = the lease is gone, or pinned. */
@@ -168,7 +168,7 @@ is_ordered(const Answer *answer, const QlogLease *lease, uint64 partition)
  * State lock.
  */
 static void
-note_deaths(Answer *answer, const QlogLease *lease)
+note_letters(Answer *answer, const QlogLease *lease)
 {
 	QcQueue    *queue = qc_queue_by_id(qlog_state, lease->queue.id);
 	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, lease->group);
@@ -177,18 +177,18 @@ note_deaths(Answer *answer, const QlogLease *lease)
 	if (group == NULL)
 		return;
 	answer->ordered = queue->options.value[QC_OPT_ORDERED] != 0;
-	qlog_deaths_begin(answer->deaths, queue, group);
-	for (uint32 i = 0; i < lease->nspots && answer->deaths->n < QLOG_DEATHS_MAX; i++)
+	qlog_letters_begin(answer->letters, queue, group);
+	for (uint32 i = 0; i < lease->nlocs && answer->letters->n < QLOG_LETTERS_MAX; i++)
 	{
-		const QlogSpot *spot = &lease->spots[i];
-		QcPartition *partition = qc_partition_by_id(qlog_state, spot->partition);
-		bool		behind = spot->partition == last && is_ordered(answer, lease, last);
+		const QlogLocation *loc = &lease->locs[i];
+		QcPartition *partition = qc_partition_by_id(qlog_state, loc->partition);
+		bool		behind = loc->partition == last && is_ordered(answer, lease, last);
 		QcRef		hint = 0;
 
-		last = spot->partition;
+		last = loc->partition;
 
-		if (partition != NULL && !behind && qc_queue_exhausted(queue, spot->attempt))
-			qlog_deaths_add(answer->deaths, partition, spot->position, spot->attempt,
+		if (partition != NULL && !behind && qc_queue_exhausted(queue, loc->attempt))
+			qlog_letters_add(answer->letters, partition, loc->position, loc->attempt,
 							QC_DEAD_NACKED, &hint);
 	}
 }
@@ -197,15 +197,15 @@ note_deaths(Answer *answer, const QlogLease *lease)
 static bool
 still_answerable(Answer *answer)
 {
-	const QcQueue *queue = qc_queue_by_id(qlog_state, answer->deaths->queue);
+	const QcQueue *queue = qc_queue_by_id(qlog_state, answer->letters->queue);
 
-	if (answerable(answer) == NULL || answer->nslots != answer->held ||
-		!qlog_deaths_hold(answer->deaths) ||
+	if (answerable(answer) == NULL || answer->nflights != answer->held ||
+		!qlog_letters_still_due(answer->letters) ||
 		(queue->options.value[QC_OPT_ORDERED] != 0) != answer->ordered)
 		return false;
-	for (uint32 i = 0; i < answer->deaths->n; i++)
+	for (uint32 i = 0; i < answer->letters->n; i++)
 	{
-		if (!qc_queue_exhausted(queue, answer->deaths->dying[i].spot.attempt))
+		if (!qc_queue_exhausted(queue, answer->letters->exhausted[i].loc.attempt))
 			return false;
 	}
 	return true;
@@ -236,24 +236,24 @@ put_nack(const Answer *answer, const QlogLease *lease, QcOp *op)
 }
 
 /*
- * Is there a lane for the letters, if they are kept?  The first one of a group makes it, unless that could fail for lack of
+ * Is there a side queue for the letters, if they are kept?  The first one of a group makes it, unless that could fail for lack of
  * something: giving messages back must not fail for that.
  */
 static bool
-have_lane(QlogDeaths *deaths, const QlogLease *lease)
+have_side(QlogLetters *letters, const QlogLease *lease)
 {
 	bool		room;
 
-	if (!deaths->keep || deaths->lane != 0)
+	if (!letters->keep || letters->side != 0)
 		return true;
 	qlog_lock_state();
-	room = qc_mem_reserve(&qlog_state->mem, QC_CLASS_PARTITION, 1, QC_URGENCY_DELIVERS);
+	room = qc_mem_credit(&qlog_state->mem, QC_CLASS_PARTITION, 1, QC_URGENCY_DELIVERS);
 	if (room)
-		qc_mem_unreserve(&qlog_state->mem, QC_CLASS_PARTITION, 1);
+		qc_mem_uncredit(&qlog_state->mem, QC_CLASS_PARTITION, 1);
 	qlog_unlock_state();
 	return room && pg_atomic_read_u32(&qlog_shared->store_full) == 0 &&
-		qlog_dead_lane(MyDatabaseId, deaths->queue, lease->queue_name, deaths->group, false,
-					   &deaths->lane);
+		qlog_dead_side(MyDatabaseId, letters->queue, lease->queue_name, letters->group, false,
+					   &letters->side);
 }
 
 /*
@@ -262,23 +262,23 @@ have_lane(QlogDeaths *deaths, const QlogLease *lease)
  * and the timer worker sends them.
  */
 static bool
-nack_with_deaths(Answer *answer, const QlogLease *lease)
+nack_with_letters(Answer *answer, const QlogLease *lease)
 {
-	QcOp	   *ops = palloc((QLOG_DEATHS_MAX + 1) * sizeof(QcOp));
+	QcOp	   *ops = palloc((QLOG_LETTERS_MAX + 1) * sizeof(QcOp));
 	QcPlan	   *plan = palloc(sizeof(QcPlan));
 	QcError		err;
 
-	answer->deaths = palloc(sizeof(QlogDeaths));
-	answer->deaths->n = 0;
+	answer->letters = palloc(sizeof(QlogLetters));
+	answer->letters->n = 0;
 	qlog_lock_state();
-	note_deaths(answer, lease);
+	note_letters(answer, lease);
 	qlog_unlock_state();
-	if (answer->deaths->n == 0 || !have_lane(answer->deaths, lease))
+	if (answer->letters->n == 0 || !have_side(answer->letters, lease))
 		return false;
-	answer->deaths->reason = answer->nack.reason;
+	answer->letters->reason = answer->nack.reason;
 	put_nack(answer, lease, &ops[0]);
-	if (qlog_deaths_ops(answer->deaths, ops + 1, &err) != QC_OK ||
-		qlog_plan_build(plan, ops, answer->deaths->n + 1, 0, 0, &err) != QC_OK)
+	if (qlog_letters_ops(answer->letters, ops + 1, &err) != QC_OK ||
+		qlog_plan_build(plan, ops, answer->letters->n + 1, 0, 0, &err) != QC_OK)
 		return false;
 	plan->immediate = true;
 	plan->pid = (uint32) MyProcPid;
@@ -332,18 +332,18 @@ nack_try(FunctionCallInfo fcinfo, Answer *answer)
 	answer->lease = answer->nack.lease = qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID));
 	if (!qlog_lease_look(answer->lease, by_id && !qlog_lease_remembered(answer->lease), &lease))
 		return 0;
-	answer->held = lease.nspots;
+	answer->held = lease.nlocs;
 	(void) qlog_lease_select(&lease, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS));
-	if (lease.nspots == 0)
+	if (lease.nlocs == 0)
 		return 0;
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	refuse_taken_along(answer, &lease);
 
 	/* A delivery that is not charged is nobody's last one. */
-	if (answer->nack.spared == 0 && nack_with_deaths(answer, &lease))
-		return answer->nslots;
+	if (answer->nack.spared == 0 && nack_with_letters(answer, &lease))
+		return answer->nflights;
 	return submit(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), choose_nack) ?
-		answer->nslots : 0;
+		answer->nflights : 0;
 }
 
 /* The same, once no other transaction is committing an answer to the lease. */

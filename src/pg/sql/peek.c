@@ -67,8 +67,8 @@ typedef struct Peek
 
 	uint64		seq;			/* newest entry when messages were noted: written out before they
 								 * are read */
-	QlogSpot   *spots;			/* MESSAGES_STEP of them */
-	uint32		nspots;
+	QlogLocation   *locs;			/* MESSAGES_STEP of them */
+	uint32		nlocs;
 } Peek;
 
 /* Check the arguments and find the queue. */
@@ -115,14 +115,14 @@ typedef struct Standing
 } Standing;
 
 /* Next slot that is there, from this one on. */
-static const QcSlot *
+static const QcFlight *
 there(const Standing *standing, QcRef ref)
 {
-	const QcSlot *slot = QC_AT(qlog_state, QcSlot, ref);
+	const QcFlight *flight = QC_AT(qlog_state, QcFlight, ref);
 
-	while (slot != NULL && standing->stale && slot->state != QC_SLOT_LEASED)
-		slot = QC_AT(qlog_state, QcSlot, slot->of_cursor.next);
-	return slot;
+	while (flight != NULL && standing->stale && flight->state != QC_FLIGHT_LEASED)
+		flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next);
+	return flight;
 }
 
 /* State lock, at least shared: nothing is brought up to date. */
@@ -135,15 +135,15 @@ stand(const QcPartition *partition)
 	uint64		start = qc_partition_start(qlog_state, partition);
 	Standing	standing = {.stale = qc_partition_stale(qlog_state, partition),
 		.first = start, .fetch = start};
-	const QcSlot *slot;
+	const QcFlight *flight;
 
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
 	{
 		standing.cursor = cursor;
 		standing.first = standing.fetch = Max(cursor->fetch, start);
-		slot = there(&standing, cursor->slots.head);
-		if (slot != NULL)
-			standing.first = slot->position;
+		flight = there(&standing, cursor->flights.head);
+		if (flight != NULL)
+			standing.first = flight->position;
 	}
 	else if (group != NULL && !qc_group_start(group, partition, &standing.fetch))
 	{
@@ -162,7 +162,7 @@ open_partition(Peek *peek, const QcPartition *partition)
 {
 	Standing	standing;
 
-	if (partition->lane != QC_LANE_NONE)
+	if (partition->side != QC_SIDE_NONE)
 		return;
 	standing = stand(partition);
 	peek->at = peek->all ? Max(peek->from_position, qc_partition_start(qlog_state, partition)) :
@@ -218,10 +218,10 @@ note_messages(Peek *peek)
 {
 	QcPartition *partition = qc_partition_by_id(qlog_state, peek->current);
 	Standing	standing = {0};
-	const QcSlot *slot = NULL;
+	const QcFlight *flight = NULL;
 	QcRef		hint = 0;
 
-	peek->nspots = 0;
+	peek->nlocs = 0;
 	peek->seq = qlog_state->seq;
 	if (partition == NULL)
 	{
@@ -230,28 +230,28 @@ note_messages(Peek *peek)
 	}
 	standing = stand(partition);
 	if (standing.cursor != NULL)
-		slot = there(&standing, QC_REF(qlog_state, qc_cursor_seek(qlog_state, standing.cursor, peek->at)));
-	while (peek->at < peek->stable && peek->nspots < Min(peek->left, MESSAGES_STEP))
+		flight = there(&standing, QC_REF(qlog_state, qc_cursor_seek(qlog_state, standing.cursor, peek->at)));
+	while (peek->at < peek->stable && peek->nlocs < Min(peek->left, MESSAGES_STEP))
 	{
 		uint64		p = qc_skip_aborted(qlog_state, partition, peek->at);
 		uint32		attempt = 0;
 
-		while (slot != NULL && slot->position < p)
-			slot = there(&standing, slot->of_cursor.next);
-		if (slot != NULL && slot->position == p)
-			attempt = slot->attempt;
+		while (flight != NULL && flight->position < p)
+			flight = there(&standing, flight->of_cursor.next);
+		if (flight != NULL && flight->position == p)
+			attempt = flight->attempt;
 		else if (p < standing.fetch)
 		{
 			attempt = ATTEMPT_UNKNOWN;
 			if (!peek->all)
 			{
-				peek->at = slot == NULL ? standing.fetch : slot->position;
+				peek->at = flight == NULL ? standing.fetch : flight->position;
 				continue;
 			}
 		}
 		peek->at = p + 1;
 		if (p < peek->stable)
-			qlog_spot_note(partition, p, attempt, &hint, &peek->spots[peek->nspots++]);
+			qlog_locate(partition, p, attempt, &hint, &peek->locs[peek->nlocs++]);
 	}
 }
 
@@ -262,22 +262,22 @@ put_rows(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 	QlogName	partition = {peek->current_name, peek->current_name_len};
 	MemoryContext caller = MemoryContextSwitchTo(row);
 
-	for (uint32 i = 0; i < peek->nspots; i++)
+	for (uint32 i = 0; i < peek->nlocs; i++)
 	{
-		const QlogSpot *spot = &peek->spots[i];
+		const QlogLocation *loc = &peek->locs[i];
 		Datum		values[QLOG_COLUMN_COUNT];
 		bool		nulls[QLOG_COLUMN_COUNT];
 		QcMessage	message;
 		int64_t		created_at;
 
 		CHECK_FOR_INTERRUPTS();
-		if (!qlog_fetch_if_there(spot, &message, &created_at))
+		if (!qlog_fetch_if_there(loc, &message, &created_at))
 			continue;			/* purged meanwhile, as if it had been before */
 		if (!peek->all && qlog_ttl_is_over(&message))
 			continue;
 		peek->left--;
-		qlog_message_row(spot, &message, created_at, partition, values, nulls);
-		nulls[QLOG_COLUMN_ATTEMPT] = spot->attempt == ATTEMPT_UNKNOWN;
+		qlog_message_row(loc, &message, created_at, partition, values, nulls);
+		nulls[QLOG_COLUMN_ATTEMPT] = loc->attempt == ATTEMPT_UNKNOWN;
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
 		MemoryContextReset(row);
 	}
@@ -334,7 +334,7 @@ queue_peek(PG_FUNCTION_ARGS)
 	if (peek->queue.own)
 		PG_RETURN_NULL();
 	refuse_damaged(peek);
-	peek->spots = palloc(MESSAGES_STEP * sizeof(QlogSpot));
+	peek->locs = palloc(MESSAGES_STEP * sizeof(QlogLocation));
 	row = AllocSetContextCreate(CurrentMemoryContext, "queue_peek row", ALLOCSET_DEFAULT_SIZES);
 	do
 	{

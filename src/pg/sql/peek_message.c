@@ -2,7 +2,7 @@
  * peek_message.c
  *		queue_peek_message: one message by its id.
  *
- * A delayed message is found in its lane until it has entered its partition.
+ * A delayed message is found in its side queue until it has entered its partition.
  */
 #include "postgres.h"
 
@@ -22,7 +22,7 @@
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/state/range.h"
 
@@ -38,7 +38,7 @@ PG_FUNCTION_INFO_V1(queue_peek_message);
 typedef struct Search
 {
 	QlogQueue	queue;
-	QlogSpot	spot;			/* what was found */
+	QlogLocation	loc;			/* what was found */
 	char		partition[QLOG_NAME_MAX];
 	uint16		partition_len;
 	bool		done;			/* by the default group: its attempts are not known any more */
@@ -59,19 +59,19 @@ note_attempts(Search *search, const QcQueue *queue, const QcPartition *partition
 {
 	QcGroup    *group = qc_group_default(qlog_state, queue);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
-	QcSlot	   *slot = cursor == NULL ? NULL : qc_cursor_slot(qlog_state, cursor, position);
+	QcFlight	   *flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, position);
 
-	search->spot.attempt = slot == NULL ? 0 : slot->attempt;
-	search->done = slot == NULL && cursor != NULL && cursor->fetch != QC_UNSET &&
+	search->loc.attempt = flight == NULL ? 0 : flight->attempt;
+	search->done = flight == NULL && cursor != NULL && cursor->fetch != QC_UNSET &&
 		position < cursor->fetch;
 }
 
-/* Does the message wait in the delay lane, committed?	Notes the partition that it will enter.  State lock. */
+/* Does the message wait in the delay side queue, committed?	Notes the partition that it will enter.  State lock. */
 static bool
-is_delayed(Search *search, const QcPartition *lane, uint64 position)
+is_delayed(Search *search, const QcPartition *side, uint64 position)
 {
-	QcLaneItem *item = qc_lane_find(qlog_state, lane, position);
-	QcPartition *target = item == NULL || item->state != QC_LANE_ITEM_LIVE ? NULL :
+	QcSideItem *item = qc_side_find(qlog_state, side, position);
+	QcPartition *target = item == NULL || item->state != QC_SIDE_ITEM_LIVE ? NULL :
 		qc_partition_by_id(qlog_state, item->target);
 
 	if (target == NULL)
@@ -91,24 +91,24 @@ is_settled(const QcPartition *partition, uint64 position)
 
 /* QlogSearchVisit: is this a message of the queue that everybody may see?  Notes its place and what is known of it. */
 static bool
-is_visible(void *context, const QlogSpot *spot, const QcMessage *message)
+is_visible(void *context, const QlogLocation *loc, const QcMessage *message)
 {
 	Search	   *search = context;
-	uint64		position = spot->position;
+	uint64		position = loc->position;
 	QcPartition *partition;
 	QcQueue    *queue;
 	bool		visible = false;
 
 	(void) message;
-	search->spot = *spot;
+	search->loc = *loc;
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, spot->partition);
+	partition = qc_partition_by_id(qlog_state, loc->partition);
 	queue = partition == NULL ? NULL : QC_AT(qlog_state, QcQueue, partition->queue);
 	if (queue == NULL || queue->id != search->queue.id)
 		visible = false;
-	else if (partition->lane == QC_LANE_DELAY)
+	else if (partition->side == QC_SIDE_DELAY)
 		visible = is_delayed(search, partition, position);
-	else if (partition->lane == QC_LANE_NONE && is_settled(partition, position))
+	else if (partition->side == QC_SIDE_NONE && is_settled(partition, position))
 	{
 		visible = true;
 		note_partition_name(search, partition);
@@ -138,9 +138,9 @@ queue_peek_message(PG_FUNCTION_ARGS)
 	{
 		ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 
-		if (!qlog_fetch_if_there(&search->spot, &message, &created_at))
+		if (!qlog_fetch_if_there(&search->loc, &message, &created_at))
 			PG_RETURN_NULL();
-		qlog_message_row(&search->spot, &message, created_at,
+		qlog_message_row(&search->loc, &message, created_at,
 						 (QlogName) {search->partition, search->partition_len}, values, nulls);
 		nulls[QLOG_COLUMN_ATTEMPT] = search->done;
 		nulls[QLOG_COLUMN_POSITION] = search->delayed;

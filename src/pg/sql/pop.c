@@ -138,8 +138,8 @@ typedef struct Pop
 	QcRun	   *runs;
 	uint32		max_runs;
 	uint32		nruns;
-	QlogSpot   *spots;			/* batch of them */
-	uint32		nspots;
+	QlogLocation   *locs;			/* batch of them */
+	uint32		nlocs;
 	PopName    *names;			/* of the partitions, in the order of the spots; max_partitions of
 								 * them */
 	uint32		nnames;
@@ -302,14 +302,14 @@ pop_choose(Pop *pop, bool dry_run)
 static void
 pop_note_runs(Pop *pop)
 {
-	pop->nspots = 0;
+	pop->nlocs = 0;
 	for (uint32 i = 0; i < pop->nruns; i++)
 	{
 		QcPartition *partition = qc_partition_by_id(qlog_state, pop->runs[i].partition);
 		QcRef		hint = 0;
 
 		for (uint32 k = 0; k < pop->runs[i].count; k++)
-			qlog_spot_note(partition, pop->runs[i].first + k, 0, &hint, &pop->spots[pop->nspots++]);
+			qlog_locate(partition, pop->runs[i].first + k, 0, &hint, &pop->locs[pop->nlocs++]);
 	}
 }
 
@@ -323,7 +323,7 @@ pop_count_fitting(const Pop *pop)
 	uint64		bytes = 0;
 	uint32		n = 0;
 
-	while (n < pop->nspots)
+	while (n < pop->nlocs)
 	{
 		QcMessage	message;
 		int64_t		created_at;
@@ -331,7 +331,7 @@ pop_count_fitting(const Pop *pop)
 		QcStatus	status;
 
 		CHECK_FOR_INTERRUPTS();
-		status = qlog_fetch_try(&pop->spots[n], &message, &created_at, &err);
+		status = qlog_fetch_try(&pop->locs[n], &message, &created_at, &err);
 		if (status == QC_OK)
 			bytes += (uint64) message.data_len + message.headers_len;
 		else if (status != QC_NOTFOUND && !qlog_fetch_lost(status))
@@ -388,8 +388,8 @@ pop_as_measured(const Pop *pop)
 	{
 		for (uint32 k = 0; k < pop->runs[i].count; k++, n++)
 		{
-			if (pop->spots[n].partition != pop->runs[i].partition ||
-				pop->spots[n].position != pop->runs[i].first + k)
+			if (pop->locs[n].partition != pop->runs[i].partition ||
+				pop->locs[n].position != pop->runs[i].first + k)
 				return false;
 		}
 	}
@@ -448,25 +448,25 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
 	QcPartition *partition = NULL;
 
-	qlog_hold_add(pop->lease, lease->nslots);
+	qlog_xact_leases_add(pop->lease, lease->nflights);
 	pop->created_at = plan->created_at;
-	pop->nspots = pop->nnames = 0;
-	for (QcSlot *slot = QC_AT(qlog_state, QcSlot, lease->slots.head); slot != NULL;
-		 slot = QC_AT(qlog_state, QcSlot, slot->of_lease.next))
+	pop->nlocs = pop->nnames = 0;
+	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head); flight != NULL;
+		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
 	{
-		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, slot->cursor);
+		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
 
 		if (cursor->partition != QC_REF(qlog_state, partition))
 		{
 			partition = QC_AT(qlog_state, QcPartition, cursor->partition);
 			pop_note_name(pop, partition);
 		}
-		Assert(pop->nspots < pop->batch);
-		if (slot->attempt == 1 || slot->hint == 0)
-			slot->hint = cursor->hint;
-		qlog_spot_note(partition, slot->position, slot->attempt, &slot->hint,
-					   &pop->spots[pop->nspots++]);
-		cursor->hint = slot->hint;
+		Assert(pop->nlocs < pop->batch);
+		if (flight->attempt == 1 || flight->hint == 0)
+			flight->hint = cursor->hint;
+		qlog_locate(partition, flight->position, flight->attempt, &flight->hint,
+					   &pop->locs[pop->nlocs++]);
+		cursor->hint = flight->hint;
 	}
 	qc_wait_popped(qlog_state, qlog_process(), QC_AT(qlog_state, QcGroup, lease->group), true);
 }
@@ -479,7 +479,7 @@ pop_allocate(Pop *pop)
 
 	pop->max_runs = Min(pop->batch, RUNS_MAX);
 	pop->runs = palloc(pop->max_runs * sizeof(QcRun));
-	pop->spots = palloc(pop->batch * sizeof(QlogSpot));
+	pop->locs = palloc(pop->batch * sizeof(QlogLocation));
 	pop->names = palloc(pop->max_partitions * sizeof(PopName));
 	pop->effect_max = qc_effect_size(QC_EFFECT_DELIVER, &nothing, pop->max_runs);
 	pop->small = palloc(sizeof(QcSmallPlan));
@@ -496,13 +496,13 @@ pop_lease(Pop *pop)
 	pop->lease = qlog_random();
 	qc_plan_small(pop->small, pop->buffer, pop->effect_max);
 	plan->pid = plan->owner = (uint32) MyProcPid;
-	plan->needs.nslots = pop->limit;
+	plan->needs.nflights = pop->limit;
 	plan->needs.nleases = 1;
 	qlog_append_begin(plan);
 	next = pop_put_delivery(pop);
 	if (next == POP_LEASED)
 	{
-		qlog_append_reserve(plan);
+		qlog_append_sequence(plan);
 		pop_note_lease(pop, plan);
 	}
 	if (qlog_append_end(plan) != 0)
@@ -536,7 +536,7 @@ pop_take(Pop *pop)
 {
 	PopState	state = POP_MEASURE;
 
-	qlog_hold_prepare(qlog_stage_enter());
+	qlog_xact_leases_prepare(qlog_stage_enter());
 	pop->races = 0;
 	for (;;)
 	{
@@ -614,7 +614,7 @@ pop_wait_and_take(Pop *pop)
  * noted.
  */
 static void
-pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread, QlogTtl *ttl)
+pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)
 {
 	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 	const PopName *name = pop->names;
@@ -627,59 +627,59 @@ pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnread *unread, 
 	values[COLUMN_LEASE_ID] = Int64GetDatum((int64) pop->lease);
 	values[COLUMN_LEASED_UNTIL] =
 		TimestampTzGetDatum(qlog_timestamptz(pop->created_at + pop->lease_us));
-	for (uint32 i = 0; i < pop->nspots; i++)
+	for (uint32 i = 0; i < pop->nlocs; i++)
 	{
-		const QlogSpot spot = pop->spots[i];
+		const QlogLocation loc = pop->locs[i];
 		QcMessage	message;
 		int64_t		created_at;
 		QcError		err;
 		MemoryContext caller;
 
 		CHECK_FOR_INTERRUPTS();
-		if (name->partition != spot.partition)
+		if (name->partition != loc.partition)
 			name++;
-		if (qlog_unread_skips(unread, &spot))
+		if (qlog_unreadable_skips(unread, &loc))
 			continue;
-		if (qlog_fetch_try(&spot, &message, &created_at, &err) != QC_OK)
+		if (qlog_fetch_try(&loc, &message, &created_at, &err) != QC_OK)
 		{
-			qlog_unread_note(unread, &pop->queue, &spot, &err);
+			qlog_unreadable_note(unread, &pop->queue, &loc, &err);
 			continue;
 		}
-		if (qlog_unread_passes(unread, &spot))
+		if (qlog_unreadable_passes(unread, &loc))
 			continue;
-		if ((message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(ttl, &spot, &message))
+		if ((message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(ttl, &loc, &message))
 			continue;
 		caller = MemoryContextSwitchTo(row);
 		memcpy(ids + (size_t) n * QC_ID_SIZE, message.id, QC_ID_SIZE);
-		qlog_message_row(&spot, &message, created_at, (QlogName) {name->text, name->len}, values,
+		qlog_message_row(&loc, &message, created_at, (QlogName) {name->text, name->len}, values,
 						 nulls);
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(row);
-		pop->spots[n++] = spot;
+		pop->locs[n++] = loc;
 	}
 	MemoryContextDelete(row);
-	pop->nspots = n;
+	pop->nlocs = n;
 }
 
 /* Return what was leased.	Messages that cannot be read are left out: an error only when there is nothing else. */
 static void
 pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 {
-	uint8	   *ids = palloc(pop->nspots * QC_ID_SIZE);
-	QlogUnread	unread = {0};
-	QlogTtl		ttl = {.lease = pop->lease, .group = pop->group_id, .max = pop->nspots};
+	uint8	   *ids = palloc(pop->nlocs * QC_ID_SIZE);
+	QlogUnreadable	unread = {0};
+	QlogTtl		ttl = {.lease = pop->lease, .group = pop->group_id, .max = pop->nlocs};
 
 	pop_put_rows(fcinfo, pop, ids, &unread, &ttl);
 	qlog_ttl_finish(&ttl);
 	if (unread.n > 0)
 	{
-		qlog_unread_give_back(&unread, &pop->queue, pop->lease);
-		qlog_report(pop->nspots > 0 ? WARNING : ERROR, &unread.err,
-					pop->nspots > 0 ? "left out what could not be read" :
+		qlog_unreadable_give_back(&unread, &pop->queue, pop->lease);
+		qlog_report(pop->nlocs > 0 ? WARNING : ERROR, &unread.err,
+					pop->nlocs > 0 ? "left out what could not be read" :
 					"could not read a message");
 	}
-	qlog_lease_remember(pop->lease, pop->spots, ids, pop->nspots);
+	qlog_lease_remember(pop->lease, pop->locs, ids, pop->nlocs);
 	pfree(ids);
 }
 
@@ -692,7 +692,7 @@ pop_deliver(FunctionCallInfo fcinfo, Pop *pop)
 	while (pop_wait_and_take(pop))
 	{
 		pop_return_rows(fcinfo, pop);
-		if (pop->nspots > 0)
+		if (pop->nlocs > 0)
 			return true;
 		qlog_ttl_sweep(pop->queue.id, pop->group_id, pop->by_partition ? pop->names[0].partition : 0);
 		pop->wait_us = deadline - qlog_monotonic();
@@ -706,7 +706,7 @@ pop_deliver(FunctionCallInfo fcinfo, Pop *pop)
 static void
 pop_ack_at_commit(const Pop *pop)
 {
-	QlogLease	lease = {.nspots = pop->nspots, .spots = pop->spots};
+	QlogLease	lease = {.nlocs = pop->nlocs, .locs = pop->locs};
 	QcAckItem  *ranges;
 	uint32		nranges;
 

@@ -74,7 +74,7 @@ queue_purge(PG_FUNCTION_ARGS)
 	/* Nothing is committed in a queue that only this transaction sees. */
 	if (queue.own)
 		PG_RETURN_INT64(0);
-	qlog_queue_hold(&queue, name);
+	qlog_queue_lock(&queue, name);
 	if (PG_ARGISNULL(ARG_PARTITION))
 		n = count_queue(queue.id);
 	else

@@ -35,7 +35,7 @@
 #include "core/apply/repair.h"
 
 #define ITEMS_MAX	512			/* lost ranges of one entry */
-#define FLOOR_US	100000		/* between two looks at the floor */
+#define LOW_WATER_US	100000		/* between two looks at the floor */
 
 PG_FUNCTION_INFO_V1(qlog_repair);
 
@@ -168,14 +168,14 @@ log_all_lost(Repair *repair)
 
 /* No start reads what stands in the log up to here. */
 static void
-pass_floor(uint64 seq)
+pass_low_water(uint64 seq)
 {
-	while (qlog_start_floor() < seq)
+	while (qlog_low_water() < seq)
 	{
 		(void) qlog_checkpoint_now(true);
 		qlog_snapshot_wish();
-		if (qlog_start_floor() < seq)
-			pg_usleep(FLOOR_US);
+		if (qlog_low_water() < seq)
+			pg_usleep(LOW_WATER_US);
 		CHECK_FOR_INTERRUPTS();
 	}
 }
@@ -260,7 +260,7 @@ carry_out(Repair *repair)
 	QLOG_STOP("repair-after-verify");
 	log_all_lost(repair);
 	QLOG_STOP("repair-after-lost");
-	pass_floor(qlog_newest_seq());
+	pass_low_water(qlog_newest_seq());
 	QLOG_STOP("repair-after-floor");
 	for (uint32 i = 0; i < verify->nfindings; i++)
 		mend(repair, &verify->findings[i]);
@@ -276,7 +276,7 @@ qlog_repair(PG_FUNCTION_ARGS)
 	bool		damaged;
 
 	repair.dry_run = PG_ARGISNULL(ARG_DRY_RUN) || PG_GETARG_BOOL(ARG_DRY_RUN);
-	if (PG_ARGISNULL(ARG_QUEUE) && qlog_refusal_stands())
+	if (PG_ARGISNULL(ARG_QUEUE) && qlog_refused_start_stands())
 	{
 		PreventCommandIfReadOnly("qlog_repair()");
 		InitMaterializedSRF(fcinfo, 0);
@@ -290,7 +290,7 @@ qlog_repair(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	if (repair.queue.own)
 		return (Datum) 0;
-	qlog_queue_hold(&repair.queue, repair.name);
+	qlog_queue_lock(&repair.queue, repair.name);
 	qlog_verify_begin(&repair.verify, true, "repair");
 	damaged = is_damaged(repair.queue.id);
 	find_out(&repair);

@@ -43,22 +43,22 @@ put_reason(ReturnSetInfo *result, const QcError *err)
 }
 
 static void
-put_summary(ReturnSetInfo *result, const QlogRefusal *refusal, bool dry_run)
+put_summary(ReturnSetInfo *result, const QlogRefusedStart *refused_start, bool dry_run)
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS] = {true, true, true, true, true, true, true, false};
 
-	if (refusal->logs > 0)
+	if (refused_start->logs > 0)
 		put(result, values, nulls,
-			psprintf("%u logs %s in new files, their queues %s out of service until qlog_repair(queue)", refusal->logs,
+			psprintf("%u logs %s in new files, their queues %s out of service until qlog_repair(queue)", refused_start->logs,
 					 dry_run ? "would go on" : "go on", dry_run ? "would be" : "are"));
-	if (refusal->seq == 0)
+	if (refused_start->seq == 0)
 		return;
 	nulls[6] = false;
-	values[6] = Int64GetDatum((int64) refusal->messages);
+	values[6] = Int64GetDatum((int64) refused_start->messages);
 	put(result, values, nulls,
 		psprintf(UINT64_FORMAT " entries from number " UINT64_FORMAT " on, in all logs: %s, the bytes kept as *.cut." UINT64_FORMAT,
-				 refusal->entries, refusal->seq, dry_run ? "would be given up" : "given up", refusal->seq));
+				 refused_start->entries, refused_start->seq, dry_run ? "would be given up" : "given up", refused_start->seq));
 }
 
 static void
@@ -71,7 +71,7 @@ put_run(ReturnSetInfo *result, const QlogRun *run, bool dry_run)
 	uint16		queue_len = 0;
 	uint16		name_len = 0;
 	const char *action = dry_run ? "messages would be given up" : "messages given up";
-	bool		known = qlog_refusal_names(run->partition, queue, &queue_len, name, &name_len);
+	bool		known = qlog_refused_start_names(run->partition, queue, &queue_len, name, &name_len);
 
 	nulls[0] = nulls[4] = !known;
 	values[0] = qlog_text_datum(queue, queue_len);
@@ -98,14 +98,14 @@ wait_for_start(uint32 failed_starts)
 void
 qlog_repair_start(ReturnSetInfo *result, bool dry_run)
 {
-	const QlogRefusal *refusal = &qlog_shared->refusal;
+	const QlogRefusedStart *refused_start = &qlog_shared->refused_start;
 	uint32		failed_starts = pg_atomic_read_u32(&qlog_shared->failed_starts);
 
 	pg_read_barrier();
 	put_reason(result, &qlog_shared->gate_error);
-	if (!refusal->possible && !dry_run)
+	if (!refused_start->possible && !dry_run)
 		qlog_report(ERROR, &qlog_shared->gate_error, "nothing can be given up that would let qlog start");
-	if (!refusal->possible)
+	if (!refused_start->possible)
 		return;
 
 	/*
@@ -114,10 +114,10 @@ qlog_repair_start(ReturnSetInfo *result, bool dry_run)
 	 */
 	if (!dry_run)
 	{
-		qlog_refusal_grant();
+		qlog_refused_start_grant();
 		wait_for_start(failed_starts);
 	}
-	put_summary(result, refusal, dry_run);
-	for (uint32 i = 0; i < Min(refusal->nruns, QLOG_REFUSAL_RUNS); i++)
-		put_run(result, &refusal->runs[i], dry_run);
+	put_summary(result, refused_start, dry_run);
+	for (uint32 i = 0; i < Min(refused_start->nruns, QLOG_REFUSED_START_RUNS); i++)
+		put_run(result, &refused_start->runs[i], dry_run);
 }

@@ -52,7 +52,7 @@ typedef struct QueueRow
 	uint64		nwaiters;		/* processes that wait for messages */
 	uint64		wakeups;
 	bool		has_next;
-	QlogSpot	next;			/* the message that the next pop takes first */
+	QlogLocation	next;			/* the message that the next pop takes first */
 	uint64		bytes;			/* written into its log */
 	uint64		live_bytes;		/* of messages that are not done */
 } QueueRow;
@@ -62,11 +62,11 @@ static void
 note_next(const QcQueue *queue, QueueRow *row)
 {
 	const QcGroup *group = qc_group_default(qlog_state, queue);
-	QcGlance	next;
+	QcView	next;
 
-	row->has_next = group != NULL && qc_glance_next(qlog_state, group, &next);
+	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);
 	if (row->has_next)
-		qlog_spot_note(next.partition, next.position, 0, &next.hint, &row->next);
+		qlog_locate(next.partition, next.position, 0, &next.hint, &row->next);
 }
 
 /* Copy a queue and the sums over its groups.	 State lock. */
@@ -78,12 +78,12 @@ copy_queue(const QcQueue *queue, QueueRow *row)
 	row->queue = *queue;
 	memcpy(row->name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	row->backlog = (QcBacklog) {0};
-	row->depth = qc_glance_depth(qlog_state, queue);
+	row->depth = qc_view_depth(qlog_state, queue);
 	row->leased = row->waiting = row->nwaiters = row->wakeups = 0;
 	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(qlog_state, QcGroup, group->next))
 	{
-		qc_glance_group(qlog_state, group, &row->backlog);
+		qc_view_group(qlog_state, group, &row->backlog);
 		row->leased += group->nleased;
 		row->waiting += group->nwaiting;
 		row->nwaiters += group->nlisted;
@@ -219,7 +219,7 @@ copy_lease(const QcLease *lease, LeaseRow *row)
 {
 	const QcQueue *queue = QC_AT(qlog_state, QcQueue, lease->queue);
 	const QcGroup *group = QC_AT(qlog_state, QcGroup, lease->group);
-	const QcSlot *slot = QC_AT(qlog_state, QcSlot, lease->slots.head);
+	const QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head);
 
 	row->lease = *lease;
 	row->database = queue->database;
@@ -231,10 +231,10 @@ copy_lease(const QcLease *lease, LeaseRow *row)
 	row->group_len = group->name_len;
 	memcpy(row->group, qc_name_at(qlog_state, group->name), group->name_len);
 	row->partition_len = 0;
-	if (slot != NULL)
+	if (flight != NULL)
 	{
 		const QcPartition *partition = QC_AT(qlog_state, QcPartition,
-											 QC_AT(qlog_state, QcCursor, slot->cursor)->partition);
+											 QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
 
 		row->partition_len = partition->name_len;
 		memcpy(row->partition, qc_name_at(qlog_state, partition->name), partition->name_len);
@@ -298,7 +298,7 @@ copy_leases(LeaseWalk *walk)
 		 * freed.
 		 */
 		if (QC_AT(qlog_state, QcQueue, lease->queue)->state != QC_QUEUE_DEAD &&
-			!qc_lease_gone(qlog_state, lease) && lease->nslots > 0)
+			!qc_lease_gone(qlog_state, lease) && lease->nflights > 0)
 			copy_lease(lease, &walk->rows[walk->nrows++]);
 	}
 	qlog_unlock_state();
@@ -318,7 +318,7 @@ put_lease(ReturnSetInfo *result, const LeaseRow *row, TimestampTz now, int64 mon
 	values[1] = qlog_text_datum(row->queue, row->queue_len);
 	values[2] = qlog_text_datum(row->group, row->group_len);
 	values[3] = qlog_text_datum(row->partition, row->partition_len);
-	values[4] = Int64GetDatum(row->lease.nslots);
+	values[4] = Int64GetDatum(row->lease.nflights);
 	nulls[5] = !held;
 	values[5] = Int32GetDatum((int32) row->lease.owner);
 	values[6] = TimestampTzGetDatum(qlog_timestamptz(row->lease.leased_at));

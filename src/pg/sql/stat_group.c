@@ -53,7 +53,7 @@ typedef struct GroupRow
 	int64		last_pop;
 	uint64		full;
 	uint32		noldest;
-	QlogSpot	oldest[3];		/* one of these is its oldest message */
+	QlogLocation	oldest[3];		/* one of these is its oldest message */
 } GroupRow;
 
 typedef struct PartitionRow
@@ -91,22 +91,22 @@ copy_name(uint64 id, QueueName *name)
 static void
 copy_group(const QcGroup *group, GroupRow *row)
 {
-	QcGlance	oldest[3];
+	QcView	oldest[3];
 
 	row->name_len = group->name_len;
 	memcpy(row->name, qc_name_at(qlog_state, group->name), group->name_len);
 	row->id = group->id;
 	row->lag = qc_group_lag(group);
 	row->backlog = (QcBacklog) {0};
-	qc_glance_group(qlog_state, group, &row->backlog);
+	qc_view_group(qlog_state, group, &row->backlog);
 	row->leased = group->nleased;
 	row->acked = group->acked;
 	row->redelivered = group->redelivered;
 	row->last_pop = group->last_pop;
 	row->full = group->nfull;
-	row->noldest = qc_glance_oldest(qlog_state, group, oldest);
+	row->noldest = qc_view_oldest(qlog_state, group, oldest);
 	for (uint32 i = 0; i < row->noldest; i++)
-		qlog_spot_note(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint,
+		qlog_locate(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint,
 					   &row->oldest[i]);
 }
 
@@ -196,7 +196,7 @@ static void
 copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRow *only,
 			   PartitionRow *row)
 {
-	const QcOpen *blocker = qc_glance_blocker(qlog_state, partition);
+	const QcUnsettled *blocker = qc_view_blocker(qlog_state, partition);
 
 	row->id = partition->id;
 	row->name_len = partition->name_len;
@@ -211,9 +211,9 @@ copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRo
 		if (group->state != QC_GROUP_LIVE)
 			continue;
 		if (only == NULL)
-			qc_glance_partition(qlog_state, group, partition, &row->backlog);
+			qc_view_partition(qlog_state, group, partition, &row->backlog);
 		else if (group->id == only->id)
-			row->block = qc_glance_block(qlog_state, group, partition, qlog_now() - qlog_monotonic());
+			row->block = qc_view_block(qlog_state, group, partition, qlog_now() - qlog_monotonic());
 	}
 	row->bytes = partition->bytes;
 	row->last_push = partition->last_push;
@@ -223,7 +223,7 @@ copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRo
 }
 
 /*
- * Copy the next partitions of a queue, STEP at most, behind the partition `after` (0 = from the first on); lanes are left
+ * Copy the next partitions of a queue, STEP at most, behind the partition `after` (0 = from the first on); side queues are left
  * out.	 Partitions are in the list as long as their queue lives.
  */
 static uint32
@@ -242,7 +242,7 @@ copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *name, 
 	for (; partition != NULL && n < STEP;
 		 partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next))
 	{
-		if (partition->lane == QC_LANE_NONE)
+		if (partition->side == QC_SIDE_NONE)
 			copy_partition(queue, partition, only, &rows[n++]);
 	}
 	qlog_unlock_state();

@@ -70,7 +70,7 @@ check_transaction(FunctionCallInfo fcinfo)
 				 errdetail_internal("%s", detail),
 				 errhint("Call it by itself, or from a procedure or DO block that may use COMMIT.")));
 	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || qlog_stage.nops > 0 ||
-		qlog_hold_count() > 0)
+		qlog_xact_leases_count() > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("queue_wait() cannot run in a transaction that has changed something"),

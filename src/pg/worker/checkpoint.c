@@ -211,7 +211,7 @@ remove_logs(QlogWorker *worker)
 
 	qc_error_clear(&err);
 	if (batch.nremoved > 0 &&
-		qlog_floor_raise(qlog_start_floor(), &err) != QC_OK)
+		qlog_low_water_raise(qlog_low_water(), &err) != QC_OK)
 	{
 		qlog_worker_error(worker, &err, "could not remove the logs of dropped queues");
 		return;
@@ -524,7 +524,7 @@ start(QlogWorker *worker)
 		qlog_disk_upkeep(true);
 
 		/* Logs that go on in new files do so for every start from now on. */
-		while (qlog_shared->refusal.logs > 0 && !checkpoint(worker) && !qlog_worker_shutdown())
+		while (qlog_shared->refused_start.logs > 0 && !checkpoint(worker) && !qlog_worker_shutdown())
 			qlog_worker_sleep(RETRY_MS);
 		qlog_meter_watch(qlog_state);
 		qlog_gate_set(QLOG_GATE_READY, NULL);
@@ -533,7 +533,7 @@ start(QlogWorker *worker)
 	if (err.code == QC_INTERRUPTED)
 		return;
 	if (!qlog_worker_told(worker, &err, WHAT_FAILED))
-		qlog_report_refused(LOG, &err, qlog_shared->refusal.possible);
+		qlog_report_refused(LOG, &err, qlog_shared->refused_start.possible);
 	qlog_worker_error(worker, &err, WHAT_FAILED);
 	qlog_gate_set(QLOG_GATE_FAILED, &err);
 	pg_atomic_fetch_add_u32(&qlog_shared->failed_starts, 1);

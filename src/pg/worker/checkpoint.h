@@ -26,7 +26,7 @@ typedef struct QlogLoad
 {
 	QsStore    *store;			/* open, its rows are in the state */
 	uint64_t	directory_id;
-	uint64_t	floor;
+	uint64_t	low_water;
 	uint64_t	snapshots[QC_SNAPSHOT_LIST_MAX];	/* newest first */
 	uint32_t	nsnapshots;
 	uint32_t	tried;			/* of these */

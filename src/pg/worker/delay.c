@@ -2,7 +2,7 @@
  * delay.c
  *		The timer worker's third duty: delayed messages that are due go to the end of their partition.
  *
- * One entry holds the copies and the effects that take the originals out of their delay lanes, for messages of whatever queues,
+ * One entry holds the copies and the effects that take the originals out of their delay side queues, for messages of whatever queues,
  * in the order of their due times.  They are noted under the state lock and read without it; the entry is reserved only when
  * all of them still wait.  It travels in the WAL, and is seen when it is there: a transaction that consumes the copy may
  * survive in the WAL alone, and would answer for a message that still waits.  What cannot be moved now stays due and holds up only its own queue, a message that is damaged
@@ -37,7 +37,7 @@ typedef struct Moving
 	uint32		n;
 	QcDelayed	delayed[DUE_MAX];
 	int			levels[DUE_MAX];	/* of compression */
-	uint32		order[DUE_MAX]; /* by lane */
+	uint32		order[DUE_MAX]; /* by side queue */
 } Moving;
 
 /* The zstd level of a queue. */
@@ -80,7 +80,7 @@ still_due(void *context)
 	{
 		const QcDelayed *delayed = &moving->delayed[i];
 
-		if (!qc_delay_waits(qlog_state, delayed->lane, delayed->position) ||
+		if (!qc_delay_waits(qlog_state, delayed->side, delayed->position) ||
 			qc_partition_by_id(qlog_state, delayed->target) == NULL)
 			return false;
 	}
@@ -92,11 +92,11 @@ static QcStatus
 put_copy(const Moving *moving, uint32 i, QcOp *op, QcError *err)
 {
 	const QcDelayed *delayed = &moving->delayed[i];
-	QlogSpot	spot = {.partition = delayed->lane, .position = delayed->position,
+	QlogLocation	loc = {.partition = delayed->side, .position = delayed->position,
 		.location = delayed->location};
 	QcMessage	message;
 	int64_t		created_at;
-	QcStatus	status = qlog_fetch_try(&spot, &message, &created_at, err);
+	QcStatus	status = qlog_fetch_try(&loc, &message, &created_at, err);
 	uint8	   *frame;
 	uint8	   *hash;
 	QcWriter	w;
@@ -122,24 +122,24 @@ put_copy(const Moving *moving, uint32 i, QcOp *op, QcError *err)
 	return QC_OK;
 }
 
-/* Order of the messages by lane, then as they are due. */
+/* Order of the messages by side queue, then as they are due. */
 static int
-compare_lanes(const void *a, const void *b, void *arg)
+compare_sides(const void *a, const void *b, void *arg)
 {
 	const QcDelayed *delayed = arg;
 	uint32		x = *(const uint32 *) a;
 	uint32		y = *(const uint32 *) b;
 
-	if (delayed[x].lane != delayed[y].lane)
-		return delayed[x].lane < delayed[y].lane ? -1 : 1;
+	if (delayed[x].side != delayed[y].side)
+		return delayed[x].side < delayed[y].side ? -1 : 1;
 	return x < y ? -1 : x > y;
 }
 
-/* The effect that takes n messages out of one lane. */
+/* The effect that takes n messages out of one side queue. */
 static void
 put_fire(const Moving *moving, const uint32 *order, uint32 n, QcOp *op)
 {
-	QcFire		fire = {.lane = moving->delayed[order[0]].lane};
+	QcFire		fire = {.side = moving->delayed[order[0]].side};
 	uint8	   *bytes;
 	QcWriter	w;
 
@@ -157,7 +157,7 @@ put_fire(const Moving *moving, const uint32 *order, uint32 n, QcOp *op)
 	op->effect = bytes;
 }
 
-/* The effects that take the messages out of their lanes; returns how many. */
+/* The effects that take the messages out of their side queues; returns how many. */
 static uint32
 put_fires(Moving *moving, QcOp *ops)
 {
@@ -166,10 +166,10 @@ put_fires(Moving *moving, QcOp *ops)
 
 	for (uint32 i = 0; i < moving->n; i++)
 		moving->order[i] = i;
-	qsort_arg(moving->order, moving->n, sizeof(uint32), compare_lanes, moving->delayed);
+	qsort_arg(moving->order, moving->n, sizeof(uint32), compare_sides, moving->delayed);
 	for (uint32 i = 1; i <= moving->n; i++)
 	{
-		if (i < moving->n && moving->delayed[moving->order[i]].lane == moving->delayed[moving->order[first]].lane)
+		if (i < moving->n && moving->delayed[moving->order[i]].side == moving->delayed[moving->order[first]].side)
 			continue;
 		put_fire(moving, moving->order + first, i - first, &ops[nops++]);
 		first = i;
@@ -234,7 +234,7 @@ put_off(const Moving *moving, int64 delay)
 
 	qlog_lock_state();
 	for (uint32 i = 0; i < moving->n; i++)
-		qc_delay_put_off(qlog_state, moving->delayed[i].lane, moving->delayed[i].position,
+		qc_delay_put_off(qlog_state, moving->delayed[i].side, moving->delayed[i].position,
 						 monotonic + delay, monotonic);
 	qlog_unlock_state();
 }

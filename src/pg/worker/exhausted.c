@@ -2,7 +2,7 @@
  * exhausted.c
  *		The timer worker's second duty: messages that have come back once too often go to the dead letters.
  *
- * Batches of one queue and group, from the head of QcState.dying on.  What cannot be moved now (its queue is being
+ * Batches of one queue and group, from the head of QcState.exhausted on.  What cannot be moved now (its queue is being
  * dropped or is damaged, there is no room, its bytes are out of reach) is put off for a while and holds up nothing but
  * itself.
  */
@@ -36,9 +36,9 @@ can_move(const QcQueue *queue, const QcGroup *group)
 
 /* Look at this one again later; *stuck is set when that cannot be arranged.	State lock. */
 static void
-defer(QcSlot *slot, int64 delay, bool *stuck)
+defer(QcFlight *flight, int64 delay, bool *stuck)
 {
-	if (!qc_slot_defer(qlog_state, slot, delay, qlog_monotonic()))
+	if (!qc_flight_defer(qlog_state, flight, delay, qlog_monotonic()))
 		*stuck = true;
 }
 
@@ -47,106 +47,106 @@ defer(QcSlot *slot, int64 delay, bool *stuck)
  * not die any more, live.	State lock.  false = nothing to move was found among the first ones.
  */
 static bool
-collect(QlogDeaths *deaths, bool *stuck)
+collect(QlogLetters *letters, bool *stuck)
 {
 	QcRef		next;
 	uint32		looked = 0;
 
-	deaths->queue = 0;
-	for (QcRef ref = qlog_state->dying.head; ref != 0 && looked < LOOK_MAX; ref = next, looked++)
+	letters->queue = 0;
+	for (QcRef ref = qlog_state->exhausted.head; ref != 0 && looked < LOOK_MAX; ref = next, looked++)
 	{
-		QcSlot	   *slot = QC_AT(qlog_state, QcSlot, ref);
-		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, slot->cursor);
+		QcFlight	   *flight = QC_AT(qlog_state, QcFlight, ref);
+		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
 		QcPartition *partition = QC_AT(qlog_state, QcPartition, cursor->partition);
 		QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
 		QcGroup    *group = QC_AT(qlog_state, QcGroup, cursor->group);
 
-		next = slot->of_lease.next;
+		next = flight->of_lease.next;
 		if (qc_partition_stale(qlog_state, partition))
 		{
 			/* A purge has taken it, and others with it. */
 			qc_partition_touch(qlog_state, partition);
-			next = qlog_state->dying.head;
+			next = qlog_state->exhausted.head;
 			continue;
 		}
-		if (!qc_queue_exhausted(queue, slot->attempt))
+		if (!qc_queue_exhausted(queue, flight->attempt))
 		{
-			qc_slot_revive(qlog_state, slot);
+			qc_flight_revive(qlog_state, flight);
 			continue;
 		}
 		if (!can_move(queue, group))
 		{
-			defer(slot, SOON_US, stuck);
+			defer(flight, SOON_US, stuck);
 			continue;
 		}
-		if (deaths->queue == 0)
-			qlog_deaths_begin(deaths, queue, group);
-		else if (deaths->queue != queue->id || deaths->group != group->id)
+		if (letters->queue == 0)
+			qlog_letters_begin(letters, queue, group);
+		else if (letters->queue != queue->id || letters->group != group->id)
 			break;
-		qlog_deaths_add(deaths, partition, slot->position, slot->attempt, slot->cause, &slot->hint);
-		if (deaths->n == QLOG_DEATHS_MAX)
+		qlog_letters_add(letters, partition, flight->position, flight->attempt, flight->cause, &flight->hint);
+		if (letters->n == QLOG_LETTERS_MAX)
 			break;
 	}
-	return deaths->queue != 0;
+	return letters->queue != 0;
 }
 
 /* Is the head of the list still as it was noted?  State lock. */
 static bool
-still_dying(const QlogDeaths *deaths)
+still_exhausted(const QlogLetters *letters)
 {
-	QcSlot	   *slot = QC_AT(qlog_state, QcSlot, qlog_state->dying.head);
+	QcFlight	   *flight = QC_AT(qlog_state, QcFlight, qlog_state->exhausted.head);
 
-	if (!qlog_deaths_hold(deaths))
+	if (!qlog_letters_still_due(letters))
 		return false;
-	for (uint32 i = 0; i < deaths->n; i++)
+	for (uint32 i = 0; i < letters->n; i++)
 	{
-		const QlogSpot *spot = &deaths->dying[i].spot;
-		QcCursor   *cursor = slot == NULL ? NULL : QC_AT(qlog_state, QcCursor, slot->cursor);
+		const QlogLocation *loc = &letters->exhausted[i].loc;
+		QcCursor   *cursor = flight == NULL ? NULL : QC_AT(qlog_state, QcCursor, flight->cursor);
 
 		QcPartition *partition = cursor == NULL ? NULL :
 			QC_AT(qlog_state, QcPartition, cursor->partition);
 
-		if (cursor == NULL || slot->position != spot->position || slot->attempt != spot->attempt ||
-			partition->id != spot->partition || qc_partition_stale(qlog_state, partition) ||
-			QC_AT(qlog_state, QcGroup, cursor->group)->id != deaths->group)
+		if (cursor == NULL || flight->position != loc->position || flight->attempt != loc->attempt ||
+			partition->id != loc->partition || qc_partition_stale(qlog_state, partition) ||
+			QC_AT(qlog_state, QcGroup, cursor->group)->id != letters->group)
 			return false;
-		slot = QC_AT(qlog_state, QcSlot, slot->of_lease.next);
+		flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next);
 	}
 	return true;
 }
 
 /* Put off those that were noted and are still there. */
 static void
-put_off(const QlogDeaths *deaths, int64 delay, bool *stuck)
+put_off(const QlogLetters *letters, int64 delay, bool *stuck)
 {
 	qlog_lock_state();
-	for (uint32 i = 0; i < deaths->n; i++)
+	for (uint32 i = 0; i < letters->n; i++)
 	{
-		QcSlot	   *slot = QC_AT(qlog_state, QcSlot, qlog_state->dying.head);
-		QcCursor   *cursor = slot == NULL ? NULL : QC_AT(qlog_state, QcCursor, slot->cursor);
+		QcFlight	   *flight = QC_AT(qlog_state, QcFlight, qlog_state->exhausted.head);
+		QcCursor   *cursor = flight == NULL ? NULL : QC_AT(qlog_state, QcCursor, flight->cursor);
 
-		if (cursor == NULL || slot->position != deaths->dying[i].spot.position ||
-			QC_AT(qlog_state, QcPartition, cursor->partition)->id != deaths->dying[i].spot.partition)
+		if (cursor == NULL || flight->position != letters->exhausted[i].loc.position ||
+			QC_AT(qlog_state, QcPartition, cursor->partition)->id != letters->exhausted[i].loc.partition)
 			break;
-		defer(slot, delay, stuck);
+		defer(flight, delay, stuck);
 	}
 	qlog_unlock_state();
 }
 
-/* Make the lane of the group, which has none.  false = not now; *err says why when that is an error. */
+/* Make the side queue of the group, which has none.  false = not now; *err says why when that is an error. */
 static bool
-make_lane(QlogDeaths *deaths, QcError *err)
+make_side(QlogLetters *letters, QcError *err)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	volatile bool made = false;
 
 	PG_TRY();
 	{
-		QlogName	name = {deaths->name, deaths->name_len};
+		QlogName	name = {letters->name, letters->name_len};
 
 		StartTransactionCommand();
-		made = qlog_dead_lane(deaths->database, deaths->queue, name, deaths->group, false,
-							  &deaths->lane);
+		made = qlog_dead_side(letters->database, letters->queue, name, letters->group, false,
+							  &letters->side);
 		CommitTransactionCommand();
 		MemoryContextSwitchTo(caller);
 	}
@@ -169,23 +169,23 @@ make_lane(QlogDeaths *deaths, QcError *err)
 
 /* Read and log what was noted; the messages stay where they are when that fails. */
 static QcStatus
-bury(QlogDeaths *deaths, QcError *err)
+bury(QlogLetters *letters, QcError *err)
 {
-	QcOp		ops[QLOG_DEATHS_MAX];
+	QcOp		ops[QLOG_LETTERS_MAX];
 	QcPlan	   *plan = palloc(sizeof(QcPlan));
-	QcStatus	status = qlog_deaths_ops(deaths, ops, err);
+	QcStatus	status = qlog_letters_ops(letters, ops, err);
 
 	QLOG_STOP("dying-after-read");
 	if (status == QC_OK)
-		status = qlog_plan_build(plan, ops, deaths->n, 0, 0, err);
+		status = qlog_plan_build(plan, ops, letters->n, 0, 0, err);
 	if (status != QC_OK)
 		return status;
 	plan->immediate = true;
 	status = qlog_append_try_begin(plan, err);
 	if (status != QC_OK)
 		return status;
-	if (still_dying(deaths))
-		qlog_append_reserve(plan);
+	if (still_exhausted(letters))
+		qlog_append_sequence(plan);
 	if (qlog_append_end(plan) != 0)
 		QLOG_STOP("dying-after-log");
 	return status;
@@ -193,52 +193,52 @@ bury(QlogDeaths *deaths, QcError *err)
 
 /* One batch. */
 static void
-move_batch(QlogWorker *worker, QlogDeaths *deaths, bool *stuck)
+move_batch(QlogWorker *worker, QlogLetters *letters, bool *stuck)
 {
 	QcError		err;
 
 	qc_error_clear(&err);
-	if (deaths->keep && deaths->lane == 0 && !make_lane(deaths, &err))
+	if (letters->keep && letters->side == 0 && !make_side(letters, &err))
 	{
-		put_off(deaths, err.code == QC_OK ? SOON_US : PUT_OFF_US, stuck);
+		put_off(letters, err.code == QC_OK ? SOON_US : PUT_OFF_US, stuck);
 		if (err.code != QC_OK)
 			qlog_worker_error(worker, &err, "could not make a place for dead letters");
 		return;
 	}
 	QLOG_STOP("dying-after-lane");
-	if (bury(deaths, &err) == QC_OK)
+	if (bury(letters, &err) == QC_OK)
 	{
 		qlog_worker_error(worker, NULL, NULL);
 		return;
 	}
-	put_off(deaths, PUT_OFF_US, stuck);
+	put_off(letters, PUT_OFF_US, stuck);
 	qlog_worker_error(worker, &err, "could not move a message to the dead letters");
 }
 
 QlogMoved
-qlog_move_dying(QlogWorker *worker)
+qlog_move_exhausted(QlogWorker *worker)
 {
 	static MemoryContext context = NULL;
-	static QlogDeaths *deaths = NULL;
+	static QlogLetters *letters = NULL;
 	MemoryContext caller;
 	bool		stuck = false;
 	bool		found;
 	bool		more;
 
-	if (deaths == NULL)
+	if (letters == NULL)
 	{
-		deaths = MemoryContextAlloc(TopMemoryContext, sizeof(QlogDeaths));
+		letters = MemoryContextAlloc(TopMemoryContext, sizeof(QlogLetters));
 		context = AllocSetContextCreate(TopMemoryContext, "qlog dying", ALLOCSET_DEFAULT_SIZES);
 	}
 	qlog_lock_state();
-	found = collect(deaths, &stuck);
-	more = qlog_state->dying.head != 0;
+	found = collect(letters, &stuck);
+	more = qlog_state->exhausted.head != 0;
 	qlog_unlock_state();
 	if (found)
 	{
 		qlog_worker_state(worker, "dead letters");
 		caller = MemoryContextSwitchTo(context);
-		move_batch(worker, deaths, &stuck);
+		move_batch(worker, letters, &stuck);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(context);
 	}

@@ -28,7 +28,7 @@
 #include "core/state/log.h"
 
 #define LIST_LOGS	200			/* looked at under one hold of the state lock */
-#define DIRX_MAX	(64 * 1024 * 1024)	/* bytes of a directory, which is made in memory */
+#define MERGED_MAX	(64 * 1024 * 1024)	/* bytes of a directory, which is made in memory */
 #define PAUSE_US	200000		/* how long the worker may be busy with indexes at a time */
 
 /* Every file of a log below this one has its index, or had its chance. */
@@ -54,7 +54,7 @@ make_indexed(void)
 static uint64
 coverable(uint64 active)
 {
-	return (active - 1) / QC_DIRX_FAN * QC_DIRX_FAN;
+	return (active - 1) / QC_MERGED_FAN * QC_MERGED_FAN;
 }
 
 /* Closed files of one log: those below `active`, and the seq that closed them at the latest. */
@@ -206,8 +206,8 @@ has_time(void *context)
 static bool
 make_directories(QlogWorker *worker, const Closed *closed, Indexed *known, int64 end)
 {
-	QcDirxMake	make = {.files = qlog_files(), .log = closed->log, .active = closed->active,
-		.max_bytes = DIRX_MAX, .check = !known->checked, .go_on = has_time, .context = &end};
+	QcMergedMake	make = {.files = qlog_files(), .log = closed->log, .active = closed->active,
+		.max_bytes = MERGED_MAX, .check = !known->checked, .go_on = has_time, .context = &end};
 	QcError		err;
 	QcStatus	status;
 	uint64		first;
@@ -216,7 +216,7 @@ make_directories(QlogWorker *worker, const Closed *closed, Indexed *known, int64
 		return true;
 	qc_error_clear(&err);
 	make.first_file = first_file(closed->log, closed->active);
-	status = qc_dirx_make(&make, &err);
+	status = qc_merged_make(&make, &err);
 
 	/*
 	 * Files that were removed meanwhile may have got one after reclaim had trimmed those that were
@@ -224,7 +224,7 @@ make_directories(QlogWorker *worker, const Closed *closed, Indexed *known, int64
 	 */
 	first = first_file(closed->log, closed->active);
 	if (status != QC_MISSING && first != make.first_file)
-		(void) qc_dirx_trim(qlog_files(), closed->log, first, NULL);
+		(void) qc_merged_trim(qlog_files(), closed->log, first, NULL);
 	if (status == QC_END)
 		return false;
 	if (status != QC_OK && err.code != QC_MISSING && err.sys_errno != ENOENT)
@@ -236,14 +236,14 @@ make_directories(QlogWorker *worker, const Closed *closed, Indexed *known, int64
 
 /* What readers asked for: the file, 0 = nothing; *dirx: its directories are wrong. */
 static uint64
-take_request(Closed *closed, bool *dirx)
+take_request(Closed *closed, bool *merged)
 {
 	uint64		file;
 	QcLog	   *log;
 
 	qlog_lock_state();
 	file = qlog_shared->lacking_file;
-	*dirx = qlog_shared->lacking_dirx;
+	*merged = qlog_shared->lacking_merged;
 	qlog_shared->lacking_file = 0;
 	log = file == 0 ? NULL : qc_log_by_id(qlog_state, qlog_shared->lacking_log);
 	if (log == NULL || file >= log->file)
@@ -260,7 +260,7 @@ qlog_upkeep_index(QlogWorker *worker)
 	int64		end = qlog_monotonic() + PAUSE_US;
 	Closed		closed;
 	uint64		file;
-	bool		dirx;
+	bool		merged;
 
 	if (indexed == NULL)
 	{
@@ -269,10 +269,10 @@ qlog_upkeep_index(QlogWorker *worker)
 	}
 
 	/* Another reader's request may have had it made by now. */
-	file = take_request(&closed, &dirx);
-	if (file != 0 && dirx)
+	file = take_request(&closed, &merged);
+	if (file != 0 && merged)
 	{
-		(void) qc_dirx_forget(qlog_files(), closed.log, file, NULL);
+		(void) qc_merged_forget(qlog_files(), closed.log, file, NULL);
 		qlog_upkeep_index_forget(closed.log);
 		put_back(&closed);
 	}

@@ -174,7 +174,7 @@ load_snapshot(QlogLoad *load, const char *why, QcError *err)
 		QcSnapshotHead head;
 		QcStatus	status;
 
-		if (seq < load->floor)
+		if (seq < load->low_water)
 			continue;
 		status = qc_snapshot_read(qlog_io(), seq, load->directory_id, NULL, NULL, &head, err);
 		if (status == QC_DAMAGED || status == QC_FOREIGN || status == QC_VERSION)
@@ -219,7 +219,7 @@ QcStatus
 qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err)
 {
 	bool		existed = store_exists();
-	QcStatus	status = qc_dir_read_floor(qlog_io(), &load->floor, err);
+	QcStatus	status = qc_dir_read_low_water(qlog_io(), &load->low_water, err);
 
 	load->directory_id = identity->directory_id;
 	if (status == QC_OK)
@@ -236,7 +236,7 @@ qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err)
 		return status;
 
 	/* One without a mark never was a checkpoint. */
-	if (qlog_state->seq > 0 && qlog_state->seq >= load->floor)
+	if (qlog_state->seq > 0 && qlog_state->seq >= load->low_water)
 		return QC_OK;
 	ereport(WARNING,
 			(errmsg("the checkpoint of qlog is %s, it is rebuilt from a snapshot and the logs",
@@ -257,7 +257,7 @@ qlog_load_below(QlogLoad *load, uint64_t seq, QcError *err)
 		load->tried++;
 
 	/* The checkpoint stays where it is unless there is something in its place. */
-	if (load->floor > 0 && (load->tried == load->nsnapshots || load->snapshots[load->tried] < load->floor))
+	if (load->low_water > 0 && (load->tried == load->nsnapshots || load->snapshots[load->tried] < load->low_water))
 		return QC_END;
 	return load->nothing ? QC_END : load_other(load, "replaced", err);
 }

@@ -112,17 +112,17 @@ stored(void *context, uint64_t stamp)
 }
 
 static uint64_t
-floor_now(void *context)
+low_water_now(void *context)
 {
 	(void) context;
-	return qlog_start_floor();
+	return qlog_low_water();
 }
 
 static QcStatus
-raise_floor(void *context, uint64_t seq, QcError *err)
+raise_low_water(void *context, uint64_t seq, QcError *err)
 {
 	(void) context;
-	return qlog_floor_raise(seq, err);
+	return qlog_low_water_raise(seq, err);
 }
 
 static bool
@@ -150,7 +150,7 @@ static void
 changed(void *context, uint64_t log, uint64_t file)
 {
 	(void) context;
-	qlog_gone_note(log, file);
+	qlog_inval_note(log, file);
 }
 
 static void
@@ -204,7 +204,7 @@ set_up(QcReclaim *reclaim, QcReadCache *cache)
 		},
 		.hooks =
 		{
-		.write = written, .stored = stored, .floor = floor_now, .raise_floor = raise_floor, .keep_out = keep_out,
+		.write = written, .stored = stored, .low_water = low_water_now, .raise_low_water = raise_low_water, .keep_out = keep_out,
 				.let_in = let_in, .extend = extend, .changed = changed, .report = report,
 				.go_on = go_on, .step = step, .monotonic = monotonic
 		},
@@ -249,7 +249,7 @@ pass(QcReclaim *reclaim, uint32 growth)
 		qlog_snapshot_wish();
 	if (result.deleted + result.rewritten > 0)
 	{
-		qlog_gone_wake();
+		qlog_inval_wake();
 		ereport(DEBUG1,
 				(errmsg_internal("qlog: reclaimed " UINT64_FORMAT " bytes: %u files deleted, %u rewritten",
 								 result.freed, result.deleted, result.rewritten)));

@@ -276,13 +276,13 @@ open_directory(QcIdentity *identity, QcError *err)
 	if (status == QC_OK)
 		status = random_id(NULL, &new_node, err);
 	if (status == QC_OK)
-		status = qlog_place_check(err);
+		status = qlog_copy_check(err);
 	if (status == QC_OK)
 		status = qc_dir_open(qlog_io(), GetSystemIdentifier(), &choice, new_id, new_node, identity, err);
 	if (status == QC_OK)
 		status = lock_sites(err);
 	if (status == QC_OK)
-		status = qlog_place_keep(err);
+		status = qlog_copy_note_original(err);
 	if (status == QC_OK)
 		status = qc_dir_sweep(qlog_io(), identity->layout, &strays, err);
 	if (status == QC_OK && strays > 0)
@@ -308,14 +308,14 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	Recovery	recovery = {.worker = worker, .timeline = GetWALInsertionTimeLine()};
 	uint8	   *stash = NULL;
 	size_t		stash_len = 0;
-	uint64_t	floor = 0;
+	uint64_t	low_water = 0;
 	uint64_t	snapshot = 0;
-	QcStatus	status = qc_dir_read_floor(qlog_io(), &floor, err);
+	QcStatus	status = qc_dir_read_low_water(qlog_io(), &low_water, err);
 
 	qlog_state->directory_id = identity->directory_id;
 	qlog_state->shards = identity->shards;
 	if (status == QC_OK)
-		status = qc_snapshot_oldest(qlog_io(), floor, &snapshot, err);
+		status = qc_snapshot_oldest(qlog_io(), low_water, &snapshot, err);
 	if (status == QC_OK)
 		status = read_stash(&stash, &stash_len, err);
 	if (status != QC_OK)
@@ -329,18 +329,18 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		.st = qlog_state, .ring = qlog_ring, .files = qlog_files(),
 		.segment_size = qlog_segment_bytes(), .stash = stash, .stash_len = stash_len,
 		.timeline = recovery.timeline, .redo_end = recovery.redo_end,
-		.copied = identity->copied, .floor = floor, .snapshot = snapshot, .allow_gap = qlog_allow_gap,
+		.copied = identity->copied, .low_water = low_water, .snapshot = snapshot, .allow_gap = qlog_allow_gap,
 		.new_timeline = qlog_state->nepochs > 0 &&
 		qlog_state->epochs[qlog_state->nepochs - 1].timeline != recovery.timeline,
 		.now = qlog_now(), .monotonic = qlog_monotonic(),
 		.hooks =
 		{
-		&recovery, in_history, xid_committed, new_epoch, random_id, progress, sync_all, qlog_refusal_run
+		&recovery, in_history, xid_committed, new_epoch, random_id, progress, sync_all, qlog_refused_start_run
 		}
 	};
-	qlog_refusal_begin(recover);
+	qlog_refused_start_begin(recover);
 	status = qc_recover(recover, err);
-	qlog_refusal_end(recover, status);
+	qlog_refused_start_end(recover, status);
 	if (stash != NULL)
 		pfree(stash);
 	return status;
@@ -481,7 +481,7 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 	QcStatus	status;
 
 	qlog_shmem_reset();
-	qlog_shared->refusal.possible = false;
+	qlog_shared->refused_start.possible = false;
 	qlog_worker_state(worker, "recovering");
 	status = open_directory(&identity, err);
 	if (status == QC_OK)

@@ -168,7 +168,7 @@ note_unread(uint64 queue, uint64 unread)
 static void
 keep_pushed_to(QcRetainStep *step)
 {
-	QlogPushing pushing;
+	QlogInUse in_use;
 	uint32		i = 0;
 
 	while (i < step->n && !step->notes[i].drop)
@@ -176,14 +176,14 @@ keep_pushed_to(QcRetainStep *step)
 	if (i == step->n)
 		return;
 	pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
-	qlog_pushing_gather(&pushing);
+	qlog_in_use_gather(&in_use);
 	for (; i < step->n; i++)
 	{
 		QcRetainNote *note = &step->notes[i];
 		const QcPartition *partition = note->drop ? qc_partition_by_id(qlog_state, note->partition) : NULL;
 
 		if (partition != NULL &&
-			qlog_pushing_has(&pushing, QC_AT(qlog_state, QcQueue, partition->queue)->id,
+			qlog_in_use_has(&in_use, QC_AT(qlog_state, QcQueue, partition->queue)->id,
 							 (QlogName) {qc_name_at(qlog_state, partition->name), partition->name_len}))
 			note->partition = 0;
 	}
@@ -226,7 +226,7 @@ log_step(QcRetainStep *step, QcError *err)
 	if (status != QC_OK)
 		return status;
 	if (put_step(step, &small))
-		qlog_append_reserve(&small.plan);
+		qlog_append_sequence(&small.plan);
 	(void) qlog_append_end_dependent(&small.plan);
 	return QC_OK;
 }

@@ -85,7 +85,7 @@ is_kept(const Count *count, const Record *record)
 	QcPartition *partition = qc_partition_by_id(qlog_state, record->partition);
 	uint64		end = record->first + record->count;
 
-	return partition != NULL && partition->lane == QC_LANE_NONE &&
+	return partition != NULL && partition->side == QC_SIDE_NONE &&
 		QC_AT(qlog_state, QcQueue, partition->queue)->id == count->queue &&
 		end > partition->start &&
 		qc_range_covered(qlog_state, partition, record->first, end) < record->count;

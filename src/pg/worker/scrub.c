@@ -120,7 +120,7 @@ judge(Scrub *scrub, const QcFinding *finding)
 	needed = !known && finding->log != 0 && (!finding->foreign || scrub->overflow);
 
 	/* Entries that a start would replay. */
-	if (finding->next_seq == 0 || finding->next_seq > qlog_start_floor())
+	if (finding->next_seq == 0 || finding->next_seq > qlog_low_water())
 		needed = needed || finding->log == 0;
 	for (uint32 i = 0; i < scrub->nlost && !needed; i++)
 		needed = qlog_damage_needs(&scrub->lost[i]);
@@ -229,7 +229,7 @@ find_missing(Scrub *scrub)
 	uint64		from = 0;
 	uint32		n;
 
-	qc_cover_sort(&scrub->seen.cover);
+	qc_intervals_sort(&scrub->seen.cover);
 	qlog_damage_forget(scrub->log, QLOG_DAMAGE_MISSING);
 	while (!scrub->seen.failed && (n = queues_of(scrub->log, from, ids)) > 0)
 	{
@@ -328,7 +328,7 @@ pass(Scrub *scrub)
 		for (uint32 i = 0; i < n && !qlog_worker_shutdown(); i++)
 		{
 			MemoryContextReset(scrub->seen.context);
-			scrub->seen.cover = (QcCover) {0};
+			scrub->seen.cover = (QcIntervals) {0};
 			scrub->seen.missing = NULL;
 			scrub->seen.nmissing = scrub->seen.max_missing = 0;
 			if (active_file(ids[i], &active))

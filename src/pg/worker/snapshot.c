@@ -54,7 +54,7 @@ static QcSnapshotWriter *writer;
 
 /* The oldest snapshot kept holds the floor; before there is one nothing may go, unless none is wanted. */
 static void
-hold_floor(uint64 oldest)
+hold_low_water(uint64 oldest)
 {
 	if (oldest == UINT64_MAX && qlog_snapshot_interval > 0)
 		oldest = 0;
@@ -67,14 +67,14 @@ hold_floor(uint64 oldest)
 static QcStatus
 trim(uint32 kept, QcError *err)
 {
-	uint64_t	floor;
+	uint64_t	low_water;
 	uint64_t	oldest;
-	QcStatus	status = qc_dir_read_floor(qlog_io(), &floor, err);
+	QcStatus	status = qc_dir_read_low_water(qlog_io(), &low_water, err);
 
 	if (status == QC_OK)
-		status = qc_snapshot_trim(qlog_io(), kept, floor, &oldest, err);
+		status = qc_snapshot_trim(qlog_io(), kept, low_water, &oldest, err);
 	if (status == QC_OK)
-		hold_floor(oldest);
+		hold_low_water(oldest);
 	return status;
 }
 
@@ -103,7 +103,7 @@ qlog_snapshot_start(void)
 	QcError		err;
 
 	/* What cannot be told holds everything. */
-	hold_floor(qc_snapshot_list(qlog_io(), seqs, &n, &err) != QC_OK ? 0 :
+	hold_low_water(qc_snapshot_list(qlog_io(), seqs, &n, &err) != QC_OK ? 0 :
 			   n > 0 ? seqs[n - 1] : UINT64_MAX);
 }
 

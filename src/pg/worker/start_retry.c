@@ -24,7 +24,7 @@ mendable(QcStatus code)
 
 /* Can this file or directory of ours be opened? */
 static bool
-opens(const char *path)
+unsettled(const char *path)
 {
 	const QcIo *io = qlog_io();
 	QcHandle	handle;
@@ -49,7 +49,7 @@ still_there(const QcError *refused)
 	return refused->file[0] != '\0' && !is_absolute_path(refused->file) &&
 		(refused->code == QC_MISSING || refused->sys_errno == ENOENT || refused->sys_errno == EACCES ||
 		 refused->sys_errno == EPERM || refused->sys_errno == ENOTDIR) &&
-		!opens(refused->file);
+		!unsettled(refused->file);
 }
 
 void
@@ -62,7 +62,7 @@ qlog_retry_wait(QlogWorker *worker, const QcError *refused)
 
 	qlog_shared->start_retries++;
 	qlog_worker_state(worker, retry ? "refused, tries again" : "refused");
-	while (!qlog_worker_shutdown() && qlog_allow_gap <= allow_gap && !qlog_refusal_granted())
+	while (!qlog_worker_shutdown() && qlog_allow_gap <= allow_gap && !qlog_refused_start_granted())
 	{
 		if (retry && qlog_monotonic() >= again && !still_there(refused))
 			return;

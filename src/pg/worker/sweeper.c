@@ -274,7 +274,7 @@ submit(QlogWorker *worker, Sweep *sweep, bool (*choose) (const Sweep *, QcSmallP
 		return false;
 	}
 	if (choose(sweep, &small))
-		qlog_append_reserve(&small.plan);
+		qlog_append_sequence(&small.plan);
 	if (qlog_append_end(&small.plan) == 0)
 		return false;
 	pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);

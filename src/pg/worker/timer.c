@@ -58,9 +58,9 @@ put_releases(Expired *expired, QcSmallPlan *small)
 
 		if (lease == NULL || lease->owner != 0 || lease->pin_seq != 0 || lease->deadline > now)
 			continue;
-		release.messages = lease->nslots;
-		release.batch = lease->nslots > 1;
-		messages += lease->nslots;
+		release.messages = lease->nflights;
+		release.batch = lease->nflights > 1;
+		messages += lease->nflights;
 		qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
 	}
@@ -91,7 +91,7 @@ release(QlogWorker *worker, Expired *expired)
 			return;
 		}
 		if (put_releases(expired, &small))
-			qlog_append_reserve(&small.plan);
+			qlog_append_sequence(&small.plan);
 		(void) qlog_append_end(&small.plan);
 	}
 	qlog_worker_error(worker, NULL, NULL);
@@ -132,7 +132,7 @@ rest(QlogWorker *worker, bool stuck)
 	qlog_worker_state(worker, "idle");
 	qlog_lock_state();
 	until = qc_timers_rest(qlog_state);
-	if (qlog_state->dying.head != 0 && !stuck)
+	if (qlog_state->exhausted.head != 0 && !stuck)
 		until = INT64_MIN;
 	clock = qc_delay_any(qlog_state);
 	qlog_unlock_state();
@@ -151,7 +151,7 @@ int64
 qlog_timer_step(QlogWorker *row)
 {
 	bool		more = fire(row);
-	QlogMoved	moved = qlog_move_dying(row);
+	QlogMoved	moved = qlog_move_exhausted(row);
 
 	more = qlog_move_delayed(row) || more;
 	return more || moved == QLOG_MOVED_SOME ? 0 : rest(row, moved == QLOG_MOVED_STUCK);

@@ -15,8 +15,8 @@ typedef enum QlogMoved
 	QLOG_MOVED_STUCK			/* try again later: there is not even memory to put it off */
 } QlogMoved;
 
-/* exhausted.c: move one batch of dying messages. */
-extern QlogMoved qlog_move_dying(QlogWorker *worker);
+/* exhausted.c: move one batch of exhausted messages. */
+extern QlogMoved qlog_move_exhausted(QlogWorker *worker);
 
 /* delay.c: move one batch of delayed messages that are due.  true = there may be more. */
 extern bool qlog_move_delayed(QlogWorker *worker);

@@ -196,7 +196,7 @@ qlog_upkeep_remove(QlogWorker *worker, const uint64 *logs, uint32 n)
 	for (uint32 i = 0; i < n; i++)
 	{
 		qlog_upkeep_index_forget(logs[i]);
-		qlog_gone_note(logs[i], 0);
+		qlog_inval_note(logs[i], 0);
 	}
 
 	/* What is left behind are unknown directories: the next start retires them. */

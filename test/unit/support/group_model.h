@@ -83,7 +83,7 @@ extern void model_purge(Model *m, int partition, const uint32_t *kept, uint32_t 
 extern bool model_deliver(Model *m, int group, int partition, uint64_t position, uint32_t attempt,
 						  uint64_t lease);
 
-/* It leaves what is in flight: acknowledged by its lease, or, with lease 0, moved away as dying. */
+/* It leaves what is in flight: acknowledged by its lease, or, with lease 0, moved away as exhausted. */
 extern void model_done(Model *m, int group, int partition, uint64_t position, uint64_t lease);
 
 /* All that a lease holds comes back; only the lowest position of an ordered partition has used up an attempt. */

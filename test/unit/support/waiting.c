@@ -138,10 +138,10 @@ waiting_push_open(Waiting *w, uint32_t partition, uint32_t count)
 void
 waiting_settle(Waiting *w, uint64_t seq, bool committed)
 {
-	QcOpen	   *open = qc_open_by_seq(w->st, seq);
+	QcUnsettled	   *unsettled = qc_unsettled_by_seq(w->st, seq);
 
-	must(open != NULL);
-	qc_open_settle(w->st, open, committed, 0, w->now);
+	must(unsettled != NULL);
+	qc_settle(w->st, unsettled, committed, 0, w->now);
 }
 
 /* Lease the runs as the deliver effect does. */
@@ -212,15 +212,15 @@ void
 waiting_ack(Waiting *w, uint64_t id)
 {
 	QcLease    *lease = qc_lease_by_id(w->st, id);
-	QcSlot	   *slot;
+	QcFlight	   *flight;
 
 	must(lease != NULL);
-	while ((slot = QC_AT(w->st, QcSlot, lease->slots.head)) != NULL)
+	while ((flight = QC_AT(w->st, QcFlight, lease->flights.head)) != NULL)
 	{
-		QcCursor   *cursor = QC_AT(w->st, QcCursor, slot->cursor);
+		QcCursor   *cursor = QC_AT(w->st, QcCursor, flight->cursor);
 
 		(void) qc_lease_done(w->st, lease, QC_AT(w->st, QcPartition, cursor->partition),
-							 slot->position, 1);
+							 flight->position, 1);
 	}
 	(void) qc_lease_end_if_empty(w->st, lease);
 }
@@ -255,7 +255,7 @@ waiting_pass(Waiting *w, int64_t us)
 			qc_lease_release(w->st, qc_lease_by_id(w->st, expired[i]), UINT32_MAX,
 							 &how);
 	} while (n > 0);
-	qc_claims_run(w->st, w->now);
+	qc_turns_run(w->st, w->now);
 }
 
 uint32_t
@@ -285,9 +285,9 @@ count_messages(Waiting *w, const QcPartition *partition)
 	const QcAbortedRange *range = QC_AT(w->st, QcAbortedRange, partition->aborted.head);
 	uint64_t	n = 0;
 
-	for (QcSlot *slot = QC_AT(w->st, QcSlot, cursor->slots.head); slot != NULL;
-		 slot = QC_AT(w->st, QcSlot, slot->of_cursor.next))
-		n += slot->state == QC_SLOT_RETRY;
+	for (QcFlight *flight = QC_AT(w->st, QcFlight, cursor->flights.head); flight != NULL;
+		 flight = QC_AT(w->st, QcFlight, flight->of_cursor.next))
+		n += flight->state == QC_FLIGHT_RETRY;
 	for (uint64_t p = cursor->fetch; p < partition->stable; p++)
 	{
 		while (range != NULL && range->first + range->count <= p)
@@ -302,10 +302,10 @@ static bool
 is_ready(Waiting *w, const QcPartition *partition)
 {
 	QcCursor   *cursor = qc_cursor_of(w->st, partition, w->group);
-	const QcSlot *first = QC_AT(w->st, QcSlot, cursor->slots.head);
+	const QcFlight *first = QC_AT(w->st, QcFlight, cursor->flights.head);
 
 	return count_messages(w, partition) > 0 && cursor->nleased == 0 &&
-		(first == NULL || first->state == QC_SLOT_RETRY);
+		(first == NULL || first->state == QC_FLIGHT_RETRY);
 }
 
 typedef struct Claims
@@ -316,21 +316,21 @@ typedef struct Claims
 
 /* Claims of the group (partition 0), or for one partition. */
 static Claims
-count_claims(Waiting *w, uint64_t partition)
+count_turns(Waiting *w, uint64_t partition)
 {
-	Claims		claims = {0, 0};
+	Claims		turns = {0, 0};
 
 	for (uint32_t i = 0; i < WAITING_PROCESSES; i++)
 	{
 		const QcWaiter *waiter = qc_waiter(w->st, i);
 
-		if ((waiter->state != QC_WAITER_CLAIMED && waiter->state != QC_WAITER_TOLD) ||
+		if ((waiter->state != QC_WAITER_HAS_TURN && waiter->state != QC_WAITER_TOLD) ||
 			(partition != 0 && waiter->partition != partition))
 			continue;
-		claims.n++;
-		claims.weight += waiter->weight;
+		turns.n++;
+		turns.weight += waiter->weight;
 	}
-	return claims;
+	return turns;
 }
 
 static const char *
@@ -339,7 +339,7 @@ check_listed(Waiting *w, const QcWaiter *waiter)
 	QcPartition *competing = waiting_partition(w, 0);
 	uint64_t	messages = count_messages(w, competing);
 	uint64_t	ordered = 0;
-	Claims		claims;
+	Claims		turns;
 
 	if (w->queue->flags & QC_QUEUE_NO_POP)
 		return NULL;
@@ -349,17 +349,17 @@ check_listed(Waiting *w, const QcWaiter *waiter)
 		uint64_t	hash = qc_wait_partition(w->queue, qc_name_at(w->st, partition->name), 1);
 
 		if (waiter->partition_hash == hash && is_ready(w, partition) &&
-			count_claims(w, partition->id).n == 0)
+			count_turns(w, partition->id).n == 0)
 			return "(2): an ordered partition is ready, one waits for it and nobody comes";
 		ordered += is_ready(w, partition);
 	}
 	if (waiter->partition_hash == qc_wait_partition(w->queue, "", 0))
-		return count_claims(w, competing->id).weight < messages ?
+		return count_turns(w, competing->id).weight < messages ?
 			"(2): messages compete, one waits for them and too few come" : NULL;
 	if (waiter->partition_hash != 0)
 		return NULL;
-	claims = count_claims(w, 0);
-	if (ordered > 0 ? claims.n < ordered + messages : claims.weight < messages)
+	turns = count_turns(w, 0);
+	if (ordered > 0 ? turns.n < ordered + messages : turns.weight < messages)
 		return "(1): something is deliverable, one waits and too few come";
 	return NULL;
 }
@@ -367,19 +367,19 @@ check_listed(Waiting *w, const QcWaiter *waiter)
 const char *
 waiting_check(Waiting *w)
 {
-	Claims		claims = count_claims(w, 0);
+	Claims		turns = count_turns(w, 0);
 	uint32_t	listed = 0;
 
 	if (w->st->wakes.head != 0)
 		return "a latch was not set";
-	if (claims.n != w->group->nclaims || claims.weight != w->group->claims_weight)
+	if (turns.n != w->group->nturns || turns.weight != w->group->turns_weight)
 		return "the group counts other claims";
 	for (uint32_t i = 0; i < WAITING_PROCESSES; i++)
 	{
 		const QcWaiter *waiter = qc_waiter(w->st, i);
 		const char *broken;
 
-		if (waiter->state == QC_WAITER_CLAIMED && !waiter->woken)
+		if (waiter->state == QC_WAITER_HAS_TURN && !waiter->woken)
 			return "a claim of a process that was not woken";
 		if (waiter->state != QC_WAITER_LISTED)
 			continue;

@@ -6,7 +6,7 @@
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
@@ -64,27 +64,27 @@ draw_standing(QcState *st, Paper *paper, const QcPartition *partition, const QcG
 		position = partition->next;
 	position = qc_skip_aborted(st, partition, position);
 	say(paper, "      group %" PRIu64 " at %" PRIu64 "\n", group->id, position);
-	for (QcRef ref = cursor == NULL ? 0 : cursor->slots.head; ref != 0;
-		 ref = QC_AT(st, QcSlot, ref)->of_cursor.next)
+	for (QcRef ref = cursor == NULL ? 0 : cursor->flights.head; ref != 0;
+		 ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
-		const QcSlot *slot = QC_AT(st, QcSlot, ref);
+		const QcFlight *flight = QC_AT(st, QcFlight, ref);
 
-		say(paper, "        %" PRIu64 " state %u attempt %u lease %" PRIu64 "\n", slot->position,
-			slot->state, slot->attempt,
-			slot->lease == 0 ? 0 : QC_AT(st, QcLease, slot->lease)->id);
+		say(paper, "        %" PRIu64 " state %u attempt %u lease %" PRIu64 "\n", flight->position,
+			flight->state, flight->attempt,
+			flight->lease == 0 ? 0 : QC_AT(st, QcLease, flight->lease)->id);
 	}
 }
 
 static void
 draw_lane(QcState *st, Paper *paper, const QcPartition *partition)
 {
-	for (QcRef ref = partition->items.head; ref != 0; ref = QC_AT(st, QcLaneItem, ref)->of_lane.next)
+	for (QcRef ref = partition->items.head; ref != 0; ref = QC_AT(st, QcSideItem, ref)->of_side.next)
 	{
-		const QcLaneItem *item = QC_AT(st, QcLaneItem, ref);
+		const QcSideItem *item = QC_AT(st, QcSideItem, ref);
 
 		say(paper, "      message %" PRIu64 " state %u reason %u of %" PRIu64 " %" PRIu64
 			" attempt %u\n", item->position, item->state, item->reason, item->target, item->origin,
-			partition->lane == QC_LANE_DEAD ? item->attempt : 0);
+			partition->side == QC_SIDE_DEAD ? item->attempt : 0);
 	}
 }
 
@@ -117,11 +117,11 @@ draw_partitions(QcState *st, Paper *paper, const QcQueue *queue)
 		qc_partition_touch(st, partition);
 		say(paper, "    partition %" PRIu64 " '%.*s' lane %u start %" PRIu64 " next %" PRIu64
 			" stable %" PRIu64 " visible %" PRIu64 "\n", id, (int) partition->name_len,
-			qc_name_at(st, partition->name), partition->lane, partition->start, partition->next,
+			qc_name_at(st, partition->name), partition->side, partition->start, partition->next,
 			partition->stable, partition->visible);
 		draw_ranges(st, paper, partition);
 		draw_lane(st, paper, partition);
-		for (uint32_t g = 0; g < queue->next_group && partition->lane == 0; g++)
+		for (uint32_t g = 0; g < queue->next_group && partition->side == 0; g++)
 		{
 			const QcGroup *group = qc_group_by_id(st, queue, g);
 
@@ -198,7 +198,7 @@ draw_leases(QcState *st, Paper *paper)
 
 		say(paper, "  lease %" PRIu64 " group %" PRIu64 " holds %u of %u, acked %u, committed %u, for %"
 			PRId64 ", pinned by %" PRIu64 "\n", lease->id, QC_AT(st, QcGroup, lease->group)->id,
-			lease->nslots, lease->taken, lease->acked, lease->committed, lease->lease_us,
+			lease->nflights, lease->taken, lease->acked, lease->committed, lease->lease_us,
 			lease->pin_seq);
 	}
 	free(ids);
@@ -210,7 +210,7 @@ portrait(QcState *st)
 	Paper		paper = {0};
 
 	say(&paper, "seq %" PRIu64 " confirmed %" PRIu64 " open %u next queue %" PRIu64
-		" next partition %" PRIu64 "\n", st->seq, st->confirmed_seq, st->nopens, st->next_queue_id,
+		" next partition %" PRIu64 "\n", st->seq, st->confirmed_seq, st->nunsettled, st->next_queue_id,
 		st->next_partition_id);
 	for (uint64_t id = 1; id < st->next_queue_id; id++)
 	{
@@ -236,15 +236,15 @@ typedef struct Counts
 } Counts;
 
 static void
-count_slots(QcState *st, const QcCursor *cursor, Counts *counts)
+count_flights(QcState *st, const QcCursor *cursor, Counts *counts)
 {
-	for (QcRef ref = cursor->slots.head; ref != 0; ref = QC_AT(st, QcSlot, ref)->of_cursor.next)
+	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
-		const QcSlot *slot = QC_AT(st, QcSlot, ref);
+		const QcFlight *flight = QC_AT(st, QcFlight, ref);
 
-		counts->leased += slot->state == QC_SLOT_LEASED;
-		counts->waiting += slot->state == QC_SLOT_WAITING || slot->state == QC_SLOT_DYING;
-		counts->ready += slot->state == QC_SLOT_RETRY;
+		counts->leased += flight->state == QC_FLIGHT_LEASED;
+		counts->waiting += flight->state == QC_FLIGHT_WAITING || flight->state == QC_FLIGHT_EXHAUSTED;
+		counts->ready += flight->state == QC_FLIGHT_RETRY;
 	}
 }
 
@@ -277,7 +277,7 @@ group_counts(QcState *st, const QcQueue *queue, const QcGroup *group)
 	{
 		QcPartition *partition = QC_AT(st, QcPartition, ref);
 
-		if (partition->lane != QC_LANE_NONE)
+		if (partition->side != QC_SIDE_NONE)
 			continue;
 		qc_partition_touch(st, partition);
 		if (!qc_group_lacks(st, partition, group))
@@ -285,8 +285,8 @@ group_counts(QcState *st, const QcQueue *queue, const QcGroup *group)
 			const QcCursor *cursor = qc_cursor_of(st, partition, group);
 			uint64_t	before = counts.ready;
 
-			count_slots(st, cursor, &counts);
-			counts.full += cursor->nleased >= st->max_slots;
+			count_flights(st, cursor, &counts);
+			counts.full += cursor->nleased >= st->max_leased;
 			counts.ready += count_visible(st, partition, cursor->fetch);
 			counts.offered += cursor->is_ready ? counts.ready - before : 0;
 		}
@@ -321,7 +321,7 @@ portrait_counts(QcState *st)
 		for (QcRef ref = queue->partitions.head; ref != 0;
 			 ref = QC_AT(st, QcPartition, ref)->of_queue.next)
 		{
-			if (QC_AT(st, QcPartition, ref)->lane == QC_LANE_NONE)
+			if (QC_AT(st, QcPartition, ref)->side == QC_SIDE_NONE)
 				visible += count_visible(st, QC_AT(st, QcPartition, ref), 0);
 		}
 		good = fits("visible", queue->id, 0, queue->visible, visible) && good;

@@ -125,7 +125,7 @@ group_log_reserve(GroupLog *log, QcPlan *plan)
 	if (!qc_plan_has_room(m->ring, plan))
 		empty_ring(log);
 	m->now += 10;
-	qc_plan_reserve(m->st, m->ring, plan, SEGMENT, m->now, m->monotonic);
+	qc_plan_sequence(m->st, m->ring, plan, SEGMENT, m->now, m->monotonic);
 	record(log, plan);
 }
 
@@ -142,13 +142,13 @@ group_log_checkpoint(GroupLog *log)
 static void
 settle_checkpoint(Machine *m)
 {
-	for (QcRef ref = m->st->opens.head; ref != 0;)
+	for (QcRef ref = m->st->unsettled.head; ref != 0;)
 	{
-		QcOpen	   *open = QC_AT(m->st, QcOpen, ref);
+		QcUnsettled	   *unsettled = QC_AT(m->st, QcUnsettled, ref);
 
-		ref = open->all.next;
-		if (open->xid == 0 && open->decided == 0)
-			qc_open_settle(m->st, open, true, 0, m->monotonic);
+		ref = unsettled->all.next;
+		if (unsettled->xid == 0 && unsettled->decided == 0)
+			qc_settle(m->st, unsettled, true, 0, m->monotonic);
 	}
 }
 
@@ -189,7 +189,7 @@ replay(GroupLog *log, const GroupRecord *r)
 	(void) qc_apply_begin(m->st, &context);
 	check(log, apply(m, &context, r), "an entry that cannot be replayed");
 	if (r->xid == 0)
-		qc_open_settle(m->st, QC_AT(m->st, QcOpen, context.open), true, 0, m->monotonic);
+		qc_settle(m->st, QC_AT(m->st, QcUnsettled, context.unsettled), true, 0, m->monotonic);
 }
 
 void

@@ -34,9 +34,9 @@ expect(Compare *c, const char *what, uint64_t actual, uint64_t expected)
 }
 
 static void
-compare_slots(Compare *c, const QcCursor *cursor, int group, int partition)
+compare_flights(Compare *c, const QcCursor *cursor, int group, int partition)
 {
-	const QcSlot *slot = QC_AT(c->st, QcSlot, cursor->slots.head);
+	const QcFlight *flight = QC_AT(c->st, QcFlight, cursor->flights.head);
 
 	for (uint64_t p = 0; p < c->model->partitions[partition].next; p++)
 	{
@@ -44,15 +44,15 @@ compare_slots(Compare *c, const QcCursor *cursor, int group, int partition)
 
 		if (d->flight == MODEL_NOT_IN_FLIGHT)
 			continue;
-		if (!expect(c, "a message in flight", slot == NULL ? UINT64_MAX : slot->position, p))
+		if (!expect(c, "a message in flight", flight == NULL ? UINT64_MAX : flight->position, p))
 			return;
-		(void) expect(c, "its attempt", slot->attempt, d->attempt);
+		(void) expect(c, "its attempt", flight->attempt, d->attempt);
 		(void) expect(c, "its lease",
-					  slot->lease == 0 ? 0 : QC_AT(c->st, QcLease, slot->lease)->id,
+					  flight->lease == 0 ? 0 : QC_AT(c->st, QcLease, flight->lease)->id,
 					  d->flight == MODEL_LEASED ? d->lease : 0);
-		slot = QC_AT(c->st, QcSlot, slot->of_cursor.next);
+		flight = QC_AT(c->st, QcFlight, flight->of_cursor.next);
 	}
-	(void) expect(c, "a message in flight that should be none", slot != NULL, false);
+	(void) expect(c, "a message in flight that should be none", flight != NULL, false);
 }
 
 /* Where the group stands in the partition, with or without a cursor. */
@@ -66,7 +66,7 @@ compare_cursor(Compare *c, const QcGroup *group, int g, int partition)
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
 	{
 		fetch = cursor->fetch;
-		compare_slots(c, cursor, g, partition);
+		compare_flights(c, cursor, g, partition);
 	}
 	else if (!qc_group_start(group, p, &fetch))
 		return;					/* only the messages can tell */
@@ -98,7 +98,7 @@ count_ready(const Model *model, int g, int partition, uint64_t *first)
 static void
 compare_glances(Compare *c, const QcGroup *group, int g)
 {
-	QcGlance	oldest[3];
+	QcView	oldest[3];
 	uint64_t	first[MODEL_PARTITIONS];
 	uint64_t	lowest = UINT64_MAX;
 
@@ -110,13 +110,13 @@ compare_glances(Compare *c, const QcGroup *group, int g)
 		const QcPartition *p = qc_partition_by_id(c->st, group_partition_id(k));
 		QcBacklog	backlog = {0};
 
-		qc_glance_partition(c->st, group, p, &backlog);
+		qc_view_partition(c->st, group, p, &backlog);
 		(void) expect(c, "messages of a partition that are due", backlog.ready + backlog.blocked,
 					  count_ready(c->model, g, k, &first[k]));
 		if (first[k] < lowest)
 			lowest = first[k];
 	}
-	if (!expect(c, "an oldest message", qc_glance_oldest(c->st, group, oldest),
+	if (!expect(c, "an oldest message", qc_view_oldest(c->st, group, oldest),
 				lowest != UINT64_MAX) || lowest == UINT64_MAX)
 		return;
 	for (int k = 0; k < MODEL_PARTITIONS; k++)

@@ -36,8 +36,8 @@ extern void stage_frames(QcOp *op, uint64_t number, uint32_t count, size_t size)
 
 extern void stage_push(uint64_t partition, uint64_t log, uint64_t number, uint32_t count, size_t size);
 
-/* A copy in a lane of the message at this position of partition 101. */
-extern void stage_dead(uint64_t lane, uint64_t log, uint64_t position);
+/* A copy in a side queue of the message at this position of partition 101. */
+extern void stage_dead(uint64_t side, uint64_t log, uint64_t position);
 extern void stage_effect(QcEffectKind kind, const void *fixed, const void *items, size_t item_size,
 						 uint32_t n);
 
@@ -45,7 +45,7 @@ extern void stage_effect(QcEffectKind kind, const void *fixed, const void *items
 extern void stage_bytes(const uint8_t *effect, size_t len);
 
 /* Objects that a delivery among the effects needs, for the next plan that is built. */
-extern void stage_needs(uint32_t nslots, uint32_t nleases);
+extern void stage_needs(uint32_t nflights, uint32_t nleases);
 
 /* Build the plan of what is staged. */
 extern QcStatus build(uint64_t xid, uint16_t flags, uint64_t segment);

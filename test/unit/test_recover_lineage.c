@@ -1,5 +1,5 @@
 /*
- * test_recover_line.c
+ * test_recover_lineage.c
  *		Recovery and lineage: what is of another line of history than the WAL's, and seqs that this server does not have.
  */
 #include "fixture_stash.h"

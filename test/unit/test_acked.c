@@ -1,5 +1,5 @@
 /*
- * test_answer.c
+ * test_acked.c
  *		Remembered answers (core/state/acked.h): found while they are in the ring, replaced oldest first, kept by checkpoints.
  */
 #include <stdlib.h>
@@ -35,7 +35,7 @@ count_right(const QcState *st, uint32_t from, uint32_t to)
 
 	for (uint32_t i = from; i < to; i++)
 	{
-		const QcAnswer *answer = qc_answer_find(st, lease_id(i));
+		const QcAckedLease *answer = qc_acked_find(st, lease_id(i));
 
 		right += answer != NULL && answer->lease == lease_id(i) && answer->queue == i % 7 &&
 			answer->count == i;
@@ -49,7 +49,7 @@ count_found(const QcState *st, uint32_t from, uint32_t to)
 	uint32_t	found = 0;
 
 	for (uint32_t i = from; i < to; i++)
-		found += qc_answer_find(st, lease_id(i)) != NULL;
+		found += qc_acked_find(st, lease_id(i)) != NULL;
 	return found;
 }
 
@@ -57,18 +57,18 @@ static void
 test_ring(void)
 {
 	QcState    *st = new_state();
-	uint32_t	max = st->answers_max;
+	uint32_t	max = st->acked_max;
 
 	CHECK(max >= 1024);
-	CHECK(qc_answer_find(st, lease_id(0)) == NULL);
-	CHECK(qc_answer_find(st, 0) == NULL);
+	CHECK(qc_acked_find(st, lease_id(0)) == NULL);
+	CHECK(qc_acked_find(st, 0) == NULL);
 	for (uint32_t i = 0; i < max; i++)
-		qc_answer_remember(st, lease_id(i), i % 7, i);
+		qc_acked_remember(st, lease_id(i), i % 7, i);
 	CHECK_U64(count_right(st, 0, max), max);
 
 	/* More than two rounds on, the newest are there and none of the older ones. */
 	for (uint32_t i = max; i < 3 * max + 5; i++)
-		qc_answer_remember(st, lease_id(i), i % 7, i);
+		qc_acked_remember(st, lease_id(i), i % 7, i);
 	CHECK_U64(count_right(st, 2 * max + 5, 3 * max + 5), max);
 	CHECK_U64(count_found(st, 0, 2 * max + 5), 0);
 	free(st);
@@ -102,7 +102,7 @@ check_checkpoint(uint32_t n)
 {
 	QcState    *st = new_state();
 	QcState    *loaded = new_state();
-	uint32_t	stored = n < QC_ANSWERS_STORED ? n : QC_ANSWERS_STORED;
+	uint32_t	stored = n < QC_ACKED_STORED ? n : QC_ACKED_STORED;
 	size_t		cap;
 	uint8_t    *bytes;
 	QcWriter	batch;
@@ -110,7 +110,7 @@ check_checkpoint(uint32_t n)
 	QcError		err;
 
 	for (uint32_t i = 0; i < n; i++)
-		qc_answer_remember(st, lease_id(i), i % 7, i);
+		qc_acked_remember(st, lease_id(i), i % 7, i);
 	st->seq = 1;
 	cap = qc_rows_estimate(st);
 	bytes = malloc(cap);
@@ -129,7 +129,7 @@ test_checkpoint(void)
 {
 	check_checkpoint(0);
 	check_checkpoint(3);
-	check_checkpoint(QC_ANSWERS_STORED + 100);
+	check_checkpoint(QC_ACKED_STORED + 100);
 }
 
 int

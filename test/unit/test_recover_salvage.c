@@ -1,5 +1,5 @@
 /*
- * test_recover_give.c
+ * test_recover_salvage.c
  *		A start that is refused says what could be given up, and gives that up, and nothing else, when it is told to.
  */
 #include "fixture.h"

@@ -1,5 +1,5 @@
 /*
- * test_cover.c
+ * test_intervals.c
  *		Which positions have been seen: against a model of bits, in small and large arrays.
  */
 #include "../sim/sim_random.h"
@@ -15,7 +15,7 @@
 static bool model[PARTITIONS][POSITIONS + 1];
 
 static void
-expect_gaps(const QcCover *cover, uint64_t partition)
+expect_gaps(const QcIntervals *cover, uint64_t partition)
 {
 	for (uint64_t first = 0; first <= POSITIONS; first += 7)
 	{
@@ -30,7 +30,7 @@ expect_gaps(const QcCover *cover, uint64_t partition)
 		want_to = gap;
 		while (want_to < end && !model[partition][want_to])
 			want_to++;
-		to = qc_cover_gap(cover, partition + 1, first, end, &got_to);
+		to = qc_intervals_gap(cover, partition + 1, first, end, &got_to);
 		if (first < end)
 			CHECK_U64(to, gap);
 		if (gap < end)
@@ -45,7 +45,7 @@ test_against_a_model(void)
 
 	for (int round = 0; round < 200; round++)
 	{
-		QcCover		cover = {0};
+		QcIntervals		cover = {0};
 		uint64_t	n = sim_random_below(&random, 400);
 
 		memset(model, 0, sizeof(model));
@@ -58,13 +58,13 @@ test_against_a_model(void)
 			end = end > POSITIONS ? POSITIONS : end;
 			for (uint64_t p = first; p < end; p++)
 				model[partition][p] = true;
-			while (!qc_cover_add(&cover, partition + 1, first, end))
+			while (!qc_intervals_add(&cover, partition + 1, first, end))
 			{
 				cover.cap = cover.cap * 2 + 5;
-				cover.ranges = realloc(cover.ranges, cover.cap * sizeof(QcCoverRange));
+				cover.ranges = realloc(cover.ranges, cover.cap * sizeof(QcInterval));
 			}
 		}
-		qc_cover_sort(&cover);
+		qc_intervals_sort(&cover);
 		for (uint64_t partition = 0; partition < PARTITIONS; partition++)
 			expect_gaps(&cover, partition);
 		free(cover.ranges);
@@ -75,17 +75,17 @@ test_against_a_model(void)
 static void
 test_stays_small(void)
 {
-	QcCoverRange ranges[64];
-	QcCover		cover = {.ranges = ranges, .cap = 64};
+	QcInterval ranges[64];
+	QcIntervals		cover = {.ranges = ranges, .cap = 64};
 	uint64_t	to;
 
 	for (uint64_t p = 0; p < 10000; p++)
-		CHECK(qc_cover_add(&cover, p % 20, p / 20, p / 20 + 1));
-	qc_cover_sort(&cover);
+		CHECK(qc_intervals_add(&cover, p % 20, p / 20, p / 20 + 1));
+	qc_intervals_sort(&cover);
 	CHECK_U64(cover.n, 20);
-	CHECK_U64(qc_cover_gap(&cover, 19, 0, 501, &to), 500);
+	CHECK_U64(qc_intervals_gap(&cover, 19, 0, 501, &to), 500);
 	CHECK_U64(to, 501);
-	CHECK_U64(qc_cover_gap(&cover, 20, 3, 5, &to), 3);
+	CHECK_U64(qc_intervals_gap(&cover, 20, 3, 5, &to), 3);
 }
 
 int

@@ -115,13 +115,13 @@ stage_push(uint64_t partition, uint64_t log, uint64_t number, uint32_t count, si
 }
 
 void
-stage_dead(uint64_t lane, uint64_t log, uint64_t position)
+stage_dead(uint64_t side, uint64_t log, uint64_t position)
 {
 	QcOp	   *op = next_op();
 
 	*op = (QcOp)
 	{
-		.kind = QC_OP_DEAD, .partition = lane, .log = log,
+		.kind = QC_OP_DEAD, .partition = side, .log = log,
 		.dead =
 		{
 		.partition = 101, .position = position, .cause = QC_DEAD_REJECTED,
@@ -163,9 +163,9 @@ stage_bytes(const uint8_t *effect, size_t len)
 }
 
 void
-stage_needs(uint32_t nslots, uint32_t nleases)
+stage_needs(uint32_t nflights, uint32_t nleases)
 {
-	slots = nslots;
+	slots = nflights;
 	leases = nleases;
 }
 
@@ -175,7 +175,7 @@ build(uint64_t xid, uint16_t flags, uint64_t segment)
 	QcStatus	status = qc_plan_build(&plan, staged, nstaged, xid, flags, segment, stage_alloc, NULL,
 									   &err);
 
-	plan.needs.nslots = slots;
+	plan.needs.nflights = slots;
 	plan.needs.nleases = leases;
 	slots = leases = 0;
 	return status;

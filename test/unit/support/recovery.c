@@ -220,7 +220,7 @@ QcStatus
 run_recovery(Run *run, Hand *hand, Server *server, const RunOptions *options)
 {
 	static const RunOptions none;
-	QcStateConfig config = {.state_bytes = STATE_BYTES, .index_bytes = INDEX_BYTES, .dedup_bytes = 64u << 10, .max_slots = 100};
+	QcStateConfig config = {.state_bytes = STATE_BYTES, .index_bytes = INDEX_BYTES, .dedup_bytes = 64u << 10, .max_leased = 100};
 	QcStatus	status = QC_OK;
 
 	if (options == NULL)
@@ -249,7 +249,7 @@ run_recovery(Run *run, Hand *hand, Server *server, const RunOptions *options)
 		.stash = options->stash == NULL ? NULL : options->stash->bytes,
 		.stash_len = options->stash == NULL ? 0 : options->stash->len,
 		.timeline = server->timeline, .redo_end = server->redo_end, .copied = options->copied,
-		.allow_gap = options->allow_gap, .give_up_seq = options->give_up_seq, .give_up_logs = options->give_up_logs, .floor = options->floor, .snapshot = options->snapshot, .now = 2000000, .monotonic = 5000,
+		.allow_gap = options->allow_gap, .give_up_seq = options->give_up_seq, .give_up_logs = options->give_up_logs, .low_water = options->low_water, .snapshot = options->snapshot, .now = 2000000, .monotonic = 5000,
 		.hooks =
 		{
 		server, in_history, xid_committed, new_epoch, draw, progress, NULL, given_up
@@ -285,7 +285,7 @@ run_ok(Run *run, Hand *hand, Server *server, const RunOptions *options)
 	else
 	{
 		CHECK_U64(qc_ring_durable(run->ring), run->st->seq);
-		CHECK_U64(run->st->nopens, 0);
+		CHECK_U64(run->st->nunsettled, 0);
 	}
 	return good;
 }
@@ -327,13 +327,13 @@ mix_cursor(QcState *st, Digest *digest, const QcCursor *cursor)
 {
 	mix(digest, QC_AT(st, QcGroup, cursor->group)->id);
 	mix(digest, cursor->fetch);
-	for (QcRef ref = cursor->slots.head; ref != 0; ref = QC_AT(st, QcSlot, ref)->of_cursor.next)
+	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
-		const QcSlot *slot = QC_AT(st, QcSlot, ref);
+		const QcFlight *flight = QC_AT(st, QcFlight, ref);
 
-		mix(digest, slot->position);
-		mix(digest, slot->attempt);
-		mix(digest, slot->lease == 0 ? 0 : QC_AT(st, QcLease, slot->lease)->id);
+		mix(digest, flight->position);
+		mix(digest, flight->attempt);
+		mix(digest, flight->lease == 0 ? 0 : QC_AT(st, QcLease, flight->lease)->id);
 	}
 }
 
@@ -376,7 +376,7 @@ state_digest(QcState *st)
 		if (partition != NULL && QC_AT(st, QcQueue, partition->queue)->state != QC_QUEUE_DEAD)
 			mix_partition(st, &digest, partition);
 	}
-	mix(&digest, st->nopens);
+	mix(&digest, st->nunsettled);
 	mix(&digest, st->confirmed_seq);
 	return digest.sum;
 }

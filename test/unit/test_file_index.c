@@ -1,5 +1,5 @@
 /*
- * test_idx.c
+ * test_file_index.c
  *		The .qidx index of a closed log file.
  */
 #include "core/format/logfile.h"

@@ -1,5 +1,5 @@
 /*
- * test_dirx.c
+ * test_merged_index.c
  *		Directories over closed files: what they are made of, how few of them answer, and that they are hints only.
  */
 #include "handmade.h"
@@ -105,19 +105,19 @@ end(void)
 static QcStatus
 make(uint64_t first, uint64_t active, bool check, size_t max_bytes, int *left)
 {
-	QcDirxMake	how = {.files = &hand.files, .log = 1, .first_file = first, .active = active,
+	QcMergedMake	how = {.files = &hand.files, .log = 1, .first_file = first, .active = active,
 		.max_bytes = max_bytes, .check = check, .go_on = go_on, .context = left};
 
-	return qc_dirx_make(&how, &err);
+	return qc_merged_make(&how, &err);
 }
 
 static bool
 there(uint32_t level, uint64_t file)
 {
-	QcDirx		dirx = qc_dirx_of(level, file);
+	QcMergedIndex		merged = qc_merged_of(level, file);
 	char		path[QC_PATH_MAX];
 
-	qc_dirx_path(path, QC_LAYOUT_FLAT, 1, &dirx);
+	qc_merged_path(path, QC_LAYOUT_FLAT, 1, &merged);
 	return hand_size(&hand, path) != UINT64_MAX;
 }
 
@@ -125,10 +125,10 @@ there(uint32_t level, uint64_t file)
 static bool
 count_dirx(void *context, const char *name, bool is_directory)
 {
-	QcDirx		dirx;
+	QcMergedIndex		merged;
 
 	(void) is_directory;
-	*(int *) context += qc_dirx_parse(name, &dirx);
+	*(int *) context += qc_merged_parse(name, &merged);
 	return true;
 }
 
@@ -170,20 +170,20 @@ test_names(void)
 		"dirx-000000001-00000004.qdx", "dirx-00000001-00000001.qdx", "Dirx-00000001-00000004.qdx",
 		"dirx-99999999999999999999-00000004.qdx", "dirx-", ""
 	};
-	QcDirx		dirx = qc_dirx_of(2, 17);
+	QcMergedIndex		merged = qc_merged_of(2, 17);
 	char		path[QC_PATH_MAX];
 
-	CHECK_U64(dirx.first, 17);
-	CHECK_U64(dirx.last, 32);
-	qc_dirx_path(path, QC_LAYOUT_HIERARCHICAL, 7, &dirx);
+	CHECK_U64(merged.first, 17);
+	CHECK_U64(merged.last, 32);
+	qc_merged_path(path, QC_LAYOUT_HIERARCHICAL, 7, &merged);
 	CHECK_STR(path, "qlog/00/0000/q7/dirx-00000017-00000032.qdx");
-	CHECK(qc_dirx_parse("dirx-00000017-00000032.qdx", &dirx));
-	CHECK_U64(dirx.level, 2);
-	CHECK_U64(dirx.first, 17);
-	CHECK(qc_dirx_parse("dirx-00000001-1073741824.qdx", &dirx));
-	CHECK_U64(dirx.level, 15);
+	CHECK(qc_merged_parse("dirx-00000017-00000032.qdx", &merged));
+	CHECK_U64(merged.level, 2);
+	CHECK_U64(merged.first, 17);
+	CHECK(qc_merged_parse("dirx-00000001-1073741824.qdx", &merged));
+	CHECK_U64(merged.level, 15);
 	for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++)
-		CHECK(!qc_dirx_parse(wrong[i], &dirx));
+		CHECK(!qc_merged_parse(wrong[i], &merged));
 }
 
 /* Four become one; what it says, byte for byte. */
@@ -313,12 +313,12 @@ test_trim(void)
 	begin(30);
 	CHECK_U64(make(1, 30, false, MAX_BYTES, NULL), QC_OK);
 	CHECK_U64((uint64_t) directories(), 1 + 3);
-	CHECK_U64(qc_dirx_trim(&hand.files, 1, 16, &err), QC_OK);
+	CHECK_U64(qc_merged_trim(&hand.files, 1, 16, &err), QC_OK);
 	CHECK_U64((uint64_t) directories(), 4);
-	CHECK_U64(qc_dirx_trim(&hand.files, 1, 21, &err), QC_OK);
+	CHECK_U64(qc_merged_trim(&hand.files, 1, 21, &err), QC_OK);
 	CHECK_U64((uint64_t) directories(), 2);
 	CHECK(!there(2, 1) && !there(1, 17) && there(1, 21) && there(1, 25));
-	CHECK_U64(qc_dirx_trim(&hand.files, 1, 30, &err), QC_OK);
+	CHECK_U64(qc_merged_trim(&hand.files, 1, 30, &err), QC_OK);
 	CHECK_U64((uint64_t) directories(), 0);
 	end();
 }
@@ -337,7 +337,7 @@ test_not_made(void)
 	CHECK_U64((uint64_t) directories(), 4);
 	qc_files_close(&hand.files);
 	CHECK_U64(hand.io->unlink(hand.io->context, "qlog/q1/r00000006.qlog"), 0);
-	CHECK_U64(qc_dirx_forget(&hand.files, 1, 6, &err), QC_OK);
+	CHECK_U64(qc_merged_forget(&hand.files, 1, 6, &err), QC_OK);
 	CHECK_U64((uint64_t) directories(), 3);
 	CHECK_U64(make(1, 18, false, MAX_BYTES, NULL), QC_OK);
 	CHECK_U64((uint64_t) directories(), 1);
@@ -369,7 +369,7 @@ test_wrong_ones(void)
 		for (uint64_t position = 0; position < 16; position += 5)
 		{
 			(void) cost(EVERYWHERE, position, 0, 21, position + 1);
-			noticed += cache.lacking_file != 0 && cache.lacking_dirx;
+			noticed += cache.lacking_file != 0 && cache.lacking_merged;
 		}
 		CHECK_U64(sim_disk_flip(hand.disk, path, at, 0x04), 0);
 	}
@@ -405,7 +405,7 @@ test_checked(void)
 	CHECK_U64(make(1, 7, true, MAX_BYTES, NULL), QC_OK);
 	CHECK(there(1, 1));
 	CHECK(cost(EVERYWHERE, 99, 0, 4, 4) < 40);
-	CHECK(!cache.lacking_dirx);
+	CHECK(!cache.lacking_merged);
 	end();
 }
 

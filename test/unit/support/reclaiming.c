@@ -51,24 +51,24 @@ stored(void *context, uint64_t stamp)
 }
 
 static uint64_t
-floor_now(void *context)
+low_water_now(void *context)
 {
-	uint64_t	floor = rec.snapshot < run.st->checkpoint_seq ? rec.snapshot : run.st->checkpoint_seq;
+	uint64_t	low_water = rec.snapshot < run.st->checkpoint_seq ? rec.snapshot : run.st->checkpoint_seq;
 
 	(void) context;
 	if (rec.snapshot_asked > 0 && --rec.snapshot_asked == 0)
 		rec.snapshot = UINT64_MAX;
-	return floor;
+	return low_water;
 }
 
 static QcStatus
-raise_floor(void *context, uint64_t seq, QcError *error)
+raise_low_water(void *context, uint64_t seq, QcError *error)
 {
 	uint64_t	old;
-	QcStatus	status = qc_dir_read_floor(hand.io, &old, error);
+	QcStatus	status = qc_dir_read_low_water(hand.io, &old, error);
 
 	(void) context;
-	return status == QC_OK && seq > old ? qc_dir_write_floor(hand.io, seq, error) : status;
+	return status == QC_OK && seq > old ? qc_dir_write_low_water(hand.io, seq, error) : status;
 }
 
 static bool
@@ -204,7 +204,7 @@ set_up(void)
 		},
 		.hooks =
 		{
-		.write = written, .stored = stored, .floor = floor_now, .raise_floor = raise_floor, .keep_out = keep_out,
+		.write = written, .stored = stored, .low_water = low_water_now, .raise_low_water = raise_low_water, .keep_out = keep_out,
 				.let_in = let_in, .extend = extend, .changed = changed, .report = report,
 				.go_on = go_on, .monotonic = clock_now
 		},
@@ -245,7 +245,7 @@ reclaiming_restart(void)
 	qc_files_init(&hand.files, hand.io, hand.files.layout);
 	rec.locked = 0;
 	CHECK_U64(qc_dir_sweep(hand.io, hand.files.layout, &strays, &rec.err), QC_OK);
-	CHECK_U64(qc_dir_read_floor(hand.io, &options.floor, &rec.err), QC_OK);
+	CHECK_U64(qc_dir_read_low_water(hand.io, &options.low_water, &rec.err), QC_OK);
 	good = run_ok(&run, &hand, &server, &options);
 	set_up();
 	return good;

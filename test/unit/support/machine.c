@@ -130,12 +130,12 @@ machine_op_push(Machine *m, uint64_t partition, uint64_t log, uint32_t count)
 }
 
 void
-machine_op_delay(Machine *m, uint64_t lane, uint64_t log, uint32_t count, uint64_t target,
+machine_op_delay(Machine *m, uint64_t side, uint64_t log, uint32_t count, uint64_t target,
 				 int64_t due)
 {
 	QcOp	   *op = add_op(m, QC_OP_DELAY);
 
-	op->partition = lane;
+	op->partition = side;
 	op->log = log;
 	op->delay.partition = target;
 	op->delay.due = due;
@@ -147,7 +147,7 @@ machine_op_dead(Machine *m, const QcDead *dead, uint64_t log)
 {
 	QcOp	   *op = add_op(m, QC_OP_DEAD);
 
-	op->partition = dead->lane;
+	op->partition = dead->side;
 	op->log = log;
 	op->dead = *dead;
 	put_frames(m, op, 1);
@@ -190,7 +190,7 @@ add_needs(const Machine *m, QcPlan *plan)
 			QcDeliverItem item;
 
 			qc_effect_item(&effect, k, &item);
-			plan->needs.nslots += item.count;
+			plan->needs.nflights += item.count;
 		}
 	}
 }
@@ -205,13 +205,13 @@ make_room(Machine *m, QcLack lack, const QcExtend *extend)
 		atomic_store(&m->ring->written, atomic_load(&m->ring->head));
 }
 
-QcOpen *
+QcUnsettled *
 machine_log(Machine *m, uint64_t xid, bool immediate, QcStatus *status)
 {
 	QcPlan		plan;
 	QcLack		lack;
 	QcExtend	extend;
-	QcRef		open = 0;
+	QcRef		unsettled = 0;
 	QcStatus	result;
 
 	result = qc_plan_build(&plan, m->ops, m->nops, xid, xid == 0 ? 0 : QC_ENTRY_CARRIED, SEGMENT,
@@ -226,31 +226,31 @@ machine_log(Machine *m, uint64_t xid, bool immediate, QcStatus *status)
 	}
 	if (result == QC_OK)
 	{
-		qc_plan_reserve(m->st, m->ring, &plan, SEGMENT, m->now, m->monotonic);
-		open = plan.open;
+		qc_plan_sequence(m->st, m->ring, &plan, SEGMENT, m->now, m->monotonic);
+		unsettled = plan.unsettled;
 	}
 	if (status != NULL)
 		*status = result;
 	else if (!CHECK_U64(result, QC_OK))
 		(void) CHECK_STR(m->err.text, "");
 	give_back(m);
-	return QC_AT(m->st, QcOpen, open);
+	return QC_AT(m->st, QcUnsettled, unsettled);
 }
 
 void
-machine_settle(Machine *m, QcOpen *open, bool committed)
+machine_settle(Machine *m, QcUnsettled *unsettled, bool committed)
 {
-	qc_open_settle(m->st, open, committed, open->xid == 0 ? 0 : m->st->seq, m->monotonic);
+	qc_settle(m->st, unsettled, committed, unsettled->xid == 0 ? 0 : m->st->seq, m->monotonic);
 }
 
 /* Log what was put together and settle it. */
 static void
 log_settled(Machine *m)
 {
-	QcOpen	   *open = machine_log(m, 0, false, NULL);
+	QcUnsettled	   *unsettled = machine_log(m, 0, false, NULL);
 
-	if (open != NULL)
-		machine_settle(m, open, true);
+	if (unsettled != NULL)
+		machine_settle(m, unsettled, true);
 }
 
 void
@@ -277,9 +277,9 @@ machine_queue(Machine *m, uint64_t queue, const QcOptions *options)
 }
 
 void
-machine_partition(Machine *m, uint64_t queue, uint64_t partition, const char *name, uint8_t lane)
+machine_partition(Machine *m, uint64_t queue, uint64_t partition, const char *name, uint8_t side)
 {
-	QcPartitionCreate create = {.partition = partition, .queue = queue, .lane = lane};
+	QcPartitionCreate create = {.partition = partition, .queue = queue, .side = side};
 
 	create.name.bytes = (const uint8_t *) name;
 	create.name.len = (uint16_t) strlen(name);
@@ -339,15 +339,15 @@ machine_ack(Machine *m, uint64_t lease, uint64_t partition, uint64_t first, uint
 	log_settled(m);
 }
 
-QcSlot *
-machine_slot(Machine *m, uint64_t partition, uint64_t position)
+QcFlight *
+machine_flight(Machine *m, uint64_t partition, uint64_t position)
 {
 	QcPartition *object = qc_partition_by_id(m->st, partition);
 	QcQueue    *queue = QC_AT(m->st, QcQueue, object->queue);
 	QcCursor   *cursor = qc_cursor_of(m->st, object,
 									  qc_group_by_id(m->st, queue, QC_DEFAULT_GROUP));
 
-	return qc_cursor_slot(m->st, cursor, position);
+	return qc_cursor_flight(m->st, cursor, position);
 }
 
 void

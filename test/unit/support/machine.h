@@ -14,7 +14,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/commit/plan.h"
 #include "core/delivery/cursor.h"
-#include "core/delivery/lane.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 
 #define MACHINE_OPS 64
@@ -48,7 +48,7 @@ extern void machine_go_on(Machine *m, int64_t us);
 
 /* Put operations of the next entry together. */
 extern void machine_op_push(Machine *m, uint64_t partition, uint64_t log, uint32_t count);
-extern void machine_op_delay(Machine *m, uint64_t lane, uint64_t log, uint32_t count,
+extern void machine_op_delay(Machine *m, uint64_t side, uint64_t log, uint32_t count,
 							 uint64_t target, int64_t due);
 extern void machine_op_dead(Machine *m, const QcDead *dead, uint64_t log);
 extern void machine_op_effect(Machine *m, QcEffectKind kind, const void *fixed, const void *items,
@@ -58,13 +58,13 @@ extern void machine_op_effect(Machine *m, QcEffectKind kind, const void *fixed, 
  * Log the entry.  immediate: settled at once.  xid 0: settled by machine_settle, as durability would.  Returns the open
  * entry (NULL: immediate, or the credit was refused, which *status says; NULL status: it must not be).
  */
-extern QcOpen *machine_log(Machine *m, uint64_t xid, bool immediate, QcStatus *status);
-extern void machine_settle(Machine *m, QcOpen *open, bool committed);
+extern QcUnsettled *machine_log(Machine *m, uint64_t xid, bool immediate, QcStatus *status);
+extern void machine_settle(Machine *m, QcUnsettled *unsettled, bool committed);
 
 /* Whole entries of one kind, settled. */
 extern void machine_queue(Machine *m, uint64_t queue, const QcOptions *options);
 extern void machine_partition(Machine *m, uint64_t queue, uint64_t partition, const char *name,
-							  uint8_t lane);
+							  uint8_t side);
 extern void machine_push(Machine *m, uint64_t queue, uint64_t partition, uint32_t count);
 
 /* Pop from one partition under this lease id; returns the number of messages.  committed: the lease runs. */
@@ -74,7 +74,7 @@ extern void machine_ack(Machine *m, uint64_t lease, uint64_t partition, uint64_t
 						uint32_t count);
 
 /* The slot of a position of the default group; NULL = done or never delivered. */
-extern QcSlot *machine_slot(Machine *m, uint64_t partition, uint64_t position);
+extern QcFlight *machine_flight(Machine *m, uint64_t partition, uint64_t position);
 
 /* A new state from the rows of the last checkpoint, on these clocks. */
 extern void machine_load(Machine *m);

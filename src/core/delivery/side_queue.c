@@ -1,0 +1,309 @@
+/*
+ * side_queue.c
+ *		Side queues: their lists of items.
+ *
+ * Invariants: items are in ascending order of position; nitems is the number of live ones, and QcQueue.dead the sum over
+ * the dead side queues of the queue.
+ */
+#include "core/delivery/side_queue.h"
+
+#include <assert.h>
+#include <stddef.h>
+
+#include "core/format/effect.h"
+#include "core/state/log.h"
+#include "core/state/steps.h"
+#include "core/state/timer.h"
+
+#define OF_SIDE offsetof(QcSideItem, of_side)
+
+static QcRef *
+bucket_of(QcState *st, const QcPartition *side, uint64_t position)
+{
+	return qc_table_bucket(st, &st->side_items, qc_hash_id(side->id ^ qc_hash_id(position)));
+}
+
+QcSideItem *
+qc_side_find(QcState *st, const QcPartition *side, uint64_t position)
+{
+	QcRef		of_side = QC_REF(st, side);
+	QcSideItem *item = QC_AT(st, QcSideItem, *bucket_of(st, side, position));
+
+	while (item != NULL && (item->position != position || item->side != of_side))
+		item = QC_AT(st, QcSideItem, item->next);
+	return item;
+}
+
+QcSideItem *
+qc_side_add(QcState *st, QcPartition *side, uint64_t position, bool credited)
+{
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_SIDE_ITEM, credited);
+	QcSideItem *item = QC_AT(st, QcSideItem, ref);
+	QcRef	   *bucket = bucket_of(st, side, position);
+
+	if (item == NULL)
+		return NULL;
+	item->next = *bucket;
+	*bucket = ref;
+	st->side_items.count++;
+	assert(side->items.tail == 0 ||
+		   QC_AT(st, QcSideItem, side->items.tail)->position < position);
+	item->side = QC_REF(st, side);
+	item->state = QC_SIDE_ITEM_UNSETTLED;
+	item->position = position;
+	qc_list_append(st, &side->items, ref, OF_SIDE);
+	qc_dirty_side_item(st, item);
+	return item;
+}
+
+void
+qc_side_aim(QcState *st, QcSideItem *item, uint64_t target)
+{
+	QcPartition *partition = qc_partition_by_id(st, target);
+
+	assert(item->target == 0);
+	item->target = target;
+	if (partition != NULL)
+		partition->aimed++;
+}
+
+static QcRef *
+side_hash_bucket(QcState *st, uint32_t hash)
+{
+	return qc_table_bucket(st, &st->delayed_ids, qc_hash_id(hash));
+}
+
+/* Dead letters are not entered: they keep their attempts in the place of the link. */
+void
+qc_side_set_hash(QcState *st, QcSideItem *item, uint32_t hash)
+{
+	QcRef	   *bucket = side_hash_bucket(st, hash);
+
+	item->hash = hash;
+	if (QC_AT(st, QcPartition, item->side)->side != QC_SIDE_DELAY)
+		return;
+	item->hash_next = *bucket;
+	*bucket = QC_REF(st, item);
+	st->delayed_ids.count++;
+}
+
+/* Take an item of a delay side queue out of the table of ids.  It is not there if recovery ran out of memory while making it. */
+static void
+side_forget_hash(QcState *st, const QcSideItem *item)
+{
+	QcRef	   *at = side_hash_bucket(st, item->hash);
+
+	while (*at != 0 && *at != QC_REF(st, item))
+		at = &QC_AT(st, QcSideItem, *at)->hash_next;
+	if (*at == 0)
+		return;
+	*at = item->hash_next;
+	st->delayed_ids.count--;
+}
+
+/* Hashes are random bits that the server draws, so a chain has about five items if the state memory holds nothing else. */
+QcSideItem *
+qc_side_by_hash(QcState *st, const QcPartition *side, uint32_t hash, uint64_t from)
+{
+	QcSideItem *found = NULL;
+
+	for (QcSideItem *item = QC_AT(st, QcSideItem, *side_hash_bucket(st, hash)); item != NULL;
+		 item = QC_AT(st, QcSideItem, item->hash_next))
+	{
+		qc_step(st);
+		if (item->hash == hash && item->side == QC_REF(st, side) && item->position >= from &&
+			item->state == QC_SIDE_ITEM_LIVE && (found == NULL || item->position < found->position))
+			found = item;
+	}
+	return found;
+}
+
+/* The walk follows the list.  If the item at which it stopped has left, it tries the positions behind that one in turn. */
+uint32_t
+qc_side_slice(QcState *st, const QcPartition *side, uint64_t *position, QcSideItem **items,
+			  uint32_t max)
+{
+	QcSideItem *item = QC_AT(st, QcSideItem, side->items.head);
+	uint32_t	n = 0;
+
+	if (item == NULL || QC_AT(st, QcSideItem, side->items.tail)->position < *position)
+		*position = QC_SIDE_END;
+	else if (item->position > *position)
+		*position = item->position;
+	for (uint32_t step = 0; step < max && *position != QC_SIDE_END; step++)
+	{
+		qc_step(st);
+		if (item == NULL || item->position != *position)
+			item = qc_side_find(st, side, *position);
+		if (item == NULL)
+		{
+			(*position)++;
+			continue;
+		}
+		if (item->state == QC_SIDE_ITEM_LIVE)
+			items[n++] = item;
+		item = QC_AT(st, QcSideItem, item->of_side.next);
+		*position = item == NULL ? QC_SIDE_END : item->position;
+	}
+	return n;
+}
+
+/* Count a live item that comes (1) or goes (-1). */
+static void
+count(QcState *st, QcPartition *side, int change)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, side->queue);
+
+	side->nitems += (uint32_t) change;
+	if (side->side == QC_SIDE_DELAY)
+	{
+		st->ndelayed += (uint64_t) (int64_t) change;
+		queue->delayed += (uint64_t) (int64_t) change;
+	}
+	if (side->side != QC_SIDE_DEAD)
+		return;
+	queue->dead += (uint64_t) (int64_t) change;
+	qc_dirty_queue(st, queue);
+}
+
+static void
+destroy(QcState *st, QcSideItem *item)
+{
+	QcPartition *side = QC_AT(st, QcPartition, item->side);
+	QcRef		ref = QC_REF(st, item);
+	QcRef	   *at = bucket_of(st, side, item->position);
+	QcPartition *target = qc_partition_by_id(st, item->target);
+
+	/* One that a recovery has not found is counted nowhere. */
+	if (target != NULL && target->aimed > 0)
+		target->aimed--;
+	while (*at != ref)
+		at = &QC_AT(st, QcSideItem, *at)->next;
+	*at = item->next;
+	st->side_items.count--;
+	if (side->side == QC_SIDE_DELAY)
+		side_forget_hash(st, item);
+	qc_timer_disarm(st, &item->timer);
+	qc_list_remove(st, &side->items, ref, OF_SIDE);
+	qc_log_note_removal(st, QC_AT(st, QcQueue, side->queue));
+	item->target = side->id;
+	item->side = 0;
+	qc_free_row(st, QC_CLASS_SIDE_ITEM, ref, &item->dirty);
+}
+
+void
+qc_side_settle(QcState *st, QcSideItem *item, bool committed)
+{
+	assert(item->state == QC_SIDE_ITEM_UNSETTLED || item->state == QC_SIDE_ITEM_GONE);
+	if (!committed || item->state == QC_SIDE_ITEM_GONE)
+	{
+		destroy(st, item);
+		return;
+	}
+	item->state = QC_SIDE_ITEM_LIVE;
+	count(st, QC_AT(st, QcPartition, item->side), 1);
+	qc_dirty_side_item(st, item);
+}
+
+void
+qc_side_remove(QcState *st, QcSideItem *item)
+{
+	if (item->state == QC_SIDE_ITEM_LIVE)
+	{
+		count(st, QC_AT(st, QcPartition, item->side), -1);
+		destroy(st, item);
+		return;
+	}
+	item->state = QC_SIDE_ITEM_GONE;
+	qc_dirty_side_item(st, item);
+}
+
+QcSideItem *
+qc_side_seek(QcState *st, QcPartition *side, uint64_t position, QcRef hint)
+{
+	QcSideItem *item = qc_mem_is(&st->mem, QC_CLASS_SIDE_ITEM, hint) ?
+		QC_AT(st, QcSideItem, hint) : NULL;
+
+	/* Mostly there is one at the position itself. */
+	if (hint == 0 && (item = qc_side_find(st, side, position)) != NULL)
+		return item;
+	if (item == NULL || item->side != QC_REF(st, side) || item->position > position)
+		item = QC_AT(st, QcSideItem, side->items.head);
+	while (item != NULL && item->position < position)
+	{
+		qc_step(st);
+		item = QC_AT(st, QcSideItem, item->of_side.next);
+	}
+	return item;
+}
+
+void
+qc_side_remove_range(QcState *st, QcPartition *side, uint64_t first, uint32_t count)
+{
+	QcSideItem *item = qc_side_seek(st, side, first, 0);
+
+	while (item != NULL && item->position - first < count)
+	{
+		QcSideItem *next = QC_AT(st, QcSideItem, item->of_side.next);
+
+		qc_side_remove(st, item);
+		item = next;
+	}
+}
+
+bool
+qc_side_sweep(QcState *st, QcPartition *side, uint32_t *budget)
+{
+	while (side->items.head != 0)
+	{
+		QcSideItem *item = QC_AT(st, QcSideItem, side->items.head);
+
+		if (*budget == 0)
+			return false;
+		(*budget)--;
+		if (item->state == QC_SIDE_ITEM_LIVE)
+			count(st, side, -1);
+		destroy(st, item);
+	}
+	return true;
+}
+
+/* The copy of a position whose entry is open: it stands near the end of the side queue. */
+static QcSideItem *
+find_open(QcState *st, const QcPartition *side, uint64_t target, uint64_t origin)
+{
+	QcSideItem *item = QC_AT(st, QcSideItem, side->items.tail);
+
+	while (item != NULL && (item->state == QC_SIDE_ITEM_LIVE || item->target != target ||
+							item->origin != origin))
+		item = QC_AT(st, QcSideItem, item->of_side.prev);
+	return item;
+}
+
+/* The dead side queue of the item's group, for rows that do not name the side queue. */
+static QcPartition *
+side_of_group(QcState *st, const QcUnsettledItem *item)
+{
+	QcPartition *partition = qc_partition_by_id(st, item->partition);
+	QcGroup    *group = partition == NULL ? NULL :
+		qc_group_by_id(st, QC_AT(st, QcQueue, partition->queue), item->group);
+
+	return group == NULL ? NULL : qc_partition_by_id(st, group->dead_partition);
+}
+
+void
+qc_side_bind(QcState *st, QcUnsettled *unsettled)
+{
+	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
+	{
+		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
+		QcPartition *side;
+
+		if (item->kind != QC_UNSETTLED_DEAD)
+			continue;
+		side = item->side_item != 0 ? QC_AT(st, QcPartition, item->side_item) :
+			side_of_group(st, item);
+		item->side_item = side == NULL ? 0 :
+			QC_REF(st, find_open(st, side, item->partition, item->first));
+	}
+}
