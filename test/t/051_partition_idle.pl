@@ -6,6 +6,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main',
@@ -112,6 +113,15 @@ $node->poll_sql("select count(*) = 0 from qlog_stat_partitions where queue = 'q'
 
 $_->{in} .= "\\q\n", $_->{run}->finish foreach $long, $undone;
 is($long->{err} . $undone->{err}, '', 'no error in either session');
+
+# The removal of a partition does not make a session forget its queues, so it does not wait for an uncommitted rename.
+my ($knower, $renamer) = map { QlogWire->to($node) } 1, 2;
+$knower->query("set lock_timeout = '1 ms'");
+is($knower->query("select queue_push('other', '2')")->{error}, undef, 'a session knows a queue');
+is($renamer->query("begin; select queue_rename('other', 'renamed')")->{error}, undef, 'another one renames it');
+empty();
+is($knower->query("select queue_push('other', '3')")->{error}, undef, 'the first pushes on after partitions were removed');
+$_->close foreach $knower, $renamer;
 
 # Many: each of 60,000 partitions loses a message; a walk over them takes little more than a second, and less when there is
 # nothing to do.
