@@ -11,6 +11,7 @@ my $node = QlogNode->started('small', conf => [ "qlog.state_memory = '4MB'", "ql
 
 $node->sql(q{select queue_create('q', '{"retry_limit": 1, "retry_delay": "0"}'), queue_create('fill')});
 $node->sql(q{select count(queue_push('q', i::text)) from generate_series(1, 200) i});
+$node->sql(q{select count(queue_push('deep', '1')) from generate_series(1, 30000)});
 my $made = 0;
 my $state;
 until (defined $state || $made >= 400)
@@ -29,6 +30,21 @@ is($node->sql(q{select count(*) from queue_pop('q', 50, lease => '1 h')}), '50',
 is($node->sql(q{select queue_reject(lease_id, reason => 'why') from qlog_leases}), '50', 'a reject');
 is($node->sql(q{select dead from qlog_stat_queues where queue = 'q'}), '50', 'the letters are there');
 is($node->sql(q{select queue_purge_dead('q')}), '50', 'and can be removed');
+
+# Batches that do not fit get shorter, until leased messages have used up the share of pops.
+my $pop = q{count(*) from queue_pop('deep', 10000, lease => '1 h')};
+my $taken = $node->sql("select $pop");
+ok($taken > 0 && $taken < 10000, "a batch that does not fit is cut, to $taken");
+my (undef, undef, $error) = $node->psql('postgres', "select $pop;\n" x 100);
+my ($enough) = $error =~ /is full, (\d+) kB would be enough.*HINT:  Raise "qlog.state_memory" to that size/s;
+cmp_ok($enough, '>', 4096, 'with no room for one more message, the error gives the size needed');
+
+# Messages that come back keep their memory, and can still be finished.
+$node->sql('select queue_release(lease_id) from qlog_leases');
+is($node->sql("select $pop"), 1, 'a second delivery needs no room');
+is($node->sql('select queue_reject(lease_id) from qlog_leases'), 1, 'a reject has room even now');
+$node->sql(q{do $$ begin loop perform from queue_pop('deep', 10000, auto_ack => true); exit when not found; commit; end loop; end $$});
+is($node->sql(q{select acked from qlog_stat_queues where queue = 'deep'}), 29999, 'and the queue can be emptied');
 
 # The room that partitions had is there for delayed messages, and the other way round.
 $node->sql(q{select queue_drop('fill')});

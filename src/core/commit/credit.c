@@ -87,7 +87,7 @@ static QcUrgency
 urgency_of(const QcPlan *plan)
 {
 	if (only_buries(plan) || only_makes_sides(plan))
-		return QC_URGENCY_DELIVERS;
+		return QC_URGENCY_BURIES;
 	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
 		(plan->needs.ngroups > 0 && plan->needs.names[0] + plan->needs.names[1] +
 		 plan->needs.names[2] + plan->needs.names[3] > 0))

@@ -35,8 +35,6 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	}
 	else
 	{
-		if (credited)
-			qc_mem_uncredit(&st->mem, QC_CLASS_FLIGHT, 1);
 		flight = ordered ? NULL : QC_AT(st, QcFlight, cursor->retry.head);
 		if (flight == NULL || flight->position != position)
 			flight = qc_cursor_flight(st, cursor, position);

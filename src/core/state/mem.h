@@ -121,6 +121,7 @@ typedef enum QcUrgency
 {
 	QC_URGENCY_EMPTIES = 1,		/* acknowledgements, drops, decisions: also in a state that was
 								 * loaded anew and has spread over more pages */
+	QC_URGENCY_BURIES = 3,		/* dead letters: also after pops have used up their share */
 	QC_URGENCY_DELIVERS = 8,
 	QC_URGENCY_ADDS = 16
 } QcUrgency;

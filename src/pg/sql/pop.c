@@ -74,7 +74,7 @@ PG_FUNCTION_INFO_V1(queue_pop);
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
  *	 MEASURE or LEASE -> MAKE_GROUP, SCAN or RACED -> MEASURE
- *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
+ *	 MEASURE or LEASE -> EMPTY, NO_MEMORY, DROPPED or DAMAGED
  */
 typedef enum PopState
 {
@@ -86,6 +86,7 @@ typedef enum PopState
 
 	POP_LEASED,					/* the lease is logged */
 	POP_EMPTY,					/* there is nothing to deliver */
+	POP_NO_MEMORY,				/* state memory has no room for a single message */
 	POP_DROPPED,				/* the queue has been dropped */
 	POP_DAMAGED					/* the queue is out of service */
 } PopState;
@@ -128,6 +129,7 @@ typedef struct Pop
 	uint32		races;			/* how often this attempt has been in POP_RACED */
 	uint32		limit;			/* messages to take at most: batch, or fewer for max_bytes */
 	bool		measured;		/* the messages in spots are the only ones to take */
+	QcError		shortage;		/* the last refusal for lack of state memory */
 
 	/* The findings, noted under the state lock. */
 	uint64		lease;
@@ -396,6 +398,16 @@ pop_as_measured(const Pop *pop)
 	return true;
 }
 
+/* Is the first chosen message new to the group, so that it needs a flight?  State lock. */
+static bool
+pop_needs_flight(const Pop *pop)
+{
+	QcPartition *partition = qc_partition_by_id(qlog_state, pop->runs[0].partition);
+	QcGroup    *group = qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), pop->group_id);
+
+	return pop->runs[0].first >= qc_cursor_of(qlog_state, partition, group)->fetch;
+}
+
 /* Choose the messages and encode their delivery.  Returns POP_LEASED if it is to be logged.  State lock. */
 static PopState
 pop_put_delivery(Pop *pop)
@@ -411,6 +423,8 @@ pop_put_delivery(Pop *pop)
 		return next;
 	if (pop->measured && !pop_as_measured(pop))
 		return POP_RACED;
+	if (pop->small->plan.needs.nflights == 0 && pop_needs_flight(pop))
+		return POP_NO_MEMORY;
 	deliver.group = pop->group_id;
 	qc_effect_put(&w, QC_EFFECT_DELIVER, &deliver, pop->nruns);
 	for (uint32 i = 0; i < pop->nruns; i++)
@@ -486,6 +500,30 @@ pop_allocate(Pop *pop)
 	pop->buffer = palloc(QC_SMALL_BUFFER(pop->effect_max));
 }
 
+/*
+ * Get the credit for a delivery, and with it the state lock.  If state memory is short, halve pop->limit until the
+ * flights fit.  The last resort is a credit for no flight, which is enough for one message that has been delivered before.
+ */
+static void
+pop_begin_append(Pop *pop, QcPlan *plan)
+{
+	plan->needs.nflights = pop->limit;
+	plan->needs.nleases = 1;
+	for (;;)
+	{
+		QcError		err;
+
+		qc_error_clear(&err);
+		if (qlog_append_try_begin(plan, &err) == QC_OK)
+			return;
+		if (err.code != QC_FULL || plan->needs.nflights == 0)
+			qlog_report(ERROR, &err, "could not log queue work");
+		pop->shortage = err;
+		plan->needs.nflights /= 2;
+		pop->limit = Max(plan->needs.nflights, 1);
+	}
+}
+
 /* POP_LEASE: choose messages and log their delivery in one hold of the state lock, then write the entry out. */
 static PopState
 pop_lease(Pop *pop)
@@ -496,9 +534,7 @@ pop_lease(Pop *pop)
 	pop->lease = qlog_random();
 	qc_plan_small(pop->small, pop->buffer, pop->effect_max);
 	plan->pid = plan->owner = (uint32) MyProcPid;
-	plan->needs.nflights = pop->limit;
-	plan->needs.nleases = 1;
-	qlog_append_begin(plan);
+	pop_begin_append(pop, plan);
 	next = pop_put_delivery(pop);
 	if (next == POP_LEASED)
 	{
@@ -566,6 +602,9 @@ pop_take(Pop *pop)
 				return true;
 			case POP_EMPTY:
 				return false;
+			case POP_NO_MEMORY:
+				qlog_report(ERROR, &pop->shortage, "could not log queue work");
+				break;
 			case POP_DROPPED:
 				ereport(ERROR,
 						(errcode(ERRCODE_UNDEFINED_OBJECT),
