@@ -28,7 +28,7 @@ SELECT entries > 0 AS entries, bytes > 0 AS bytes, fsyncs > 0 AS fsyncs, group_s
        disk_reserve > 0 AS disk_reserve, pushes_refused, unlogged_decisions BETWEEN 0 AND 2000 AS decisions FROM qlog_stat_log;
 -- Each kind of objects with what it has; the kinds of a setting fit in it.
 SELECT kind, setting, objects > 0 OR kind = 'dedup' AS objects, bytes BETWEEN objects * 16 AND pages * 65536 AS bytes FROM qlog_stat_memory
-WHERE kind IN ('queue', 'group', 'partition', 'cursor', 'lane_item', 'index', 'dedup') ORDER BY kind;
+WHERE kind IN ('queue', 'group', 'partition', 'cursor', 'side_item', 'index', 'dedup') ORDER BY kind;
 SELECT setting, sum(pages) * 65536 <= max(limit_bytes) AS fits FROM qlog_stat_memory GROUP BY setting ORDER BY setting;
 SELECT role, pid > 0 AS running, last_error FROM qlog_stat_workers ORDER BY role;
 -- The counters of the log begin anew when a superuser says so; nothing else does.

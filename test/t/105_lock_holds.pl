@@ -61,7 +61,7 @@ sub scene
 	my ($name, $sql, $output, %params) = @_;
 
 	# The guard logs decisions through the same functions as a backend, so let it finish first.
-	$node->poll_sql(objects('open', 0)) if ($params{limit} || $slice) < $slice;
+	$node->poll_sql(objects('unsettled', 0)) if ($params{limit} || $slice) < $slice;
 	$node->lock_holds;
 	my $began = time;
 	is($node->sql($sql) =~ s/^\s+|\s+$//gr, $output, $name);
@@ -101,10 +101,10 @@ my $rewind = "select queue_seek('q', '', '', 0)";
 
 $node->sql("call fill('q', $n)");
 scene('seek of a partition with leased messages', "$take; $rewind;" . stat_of('ready, leased'), "$n\n\n$n|0");
-scene('seek of a group with leased messages', "$take; select queue_seek('q', '', to_position => 0)", $n, until => objects('slot', 0));
+scene('seek of a group with leased messages', "$take; select queue_seek('q', '', to_position => 0)", $n, until => objects('flight', 0));
 scene('unsubscribe with leased messages',
 	"select queue_subscribe('q', 'g', 'oldest'); select count(l) * $batch from take('q', $n, grp => 'g') l; select queue_unsubscribe('q', 'g')",
-	"t\n$n\nt", until => objects('slot', 0));
+	"t\n$n\nt", until => objects('flight', 0));
 scene('rollback of pops', "begin; $take; rollback;" . stat_of('ready, leased'), "$n\n$n|0");
 $node->sql($rewind);
 scene('expiry', "select count(l) * $batch from take('q', $n, lease => '1s') l", $n, until => stat_of("expired = $n"));
@@ -116,7 +116,7 @@ scene('acks of a part of each lease', "select sum((select queue_ack(min(lease_id
 $node->sql($rewind);
 scene('nacks', $retry, $n);
 scene('peek at the last slot', "select position + 1 from queue_peek('q', '', $n - 1)", $n, limit => $look);
-scene('purge of waiting retries', "select queue_purge('q'); select count(*) from queue_pop('q', partition => '');" . objects('slot', 0), "$n\n0\nt");
+scene('purge of waiting retries', "select queue_purge('q'); select count(*) from queue_pop('q', partition => '');" . objects('flight', 0), "$n\n0\nt");
 $node->sql("select count(queue_push('q', i::text)) from generate_series(1, $n) i; $take");
 scene('purge that leaves leased messages', "select queue_purge('q', '');" . stat_of('leased'), "0\n$n", limit => $look);
 drop_scene('slots');
