@@ -1,16 +1,19 @@
 /*
  * checkpoint.c
- *		The checkpointer worker's loop.
+ *		The checkpointer's duty: storing the state, and the upkeep between checkpoints.
  *
- * A checkpoint: dump the changed rows (a consistent copy at seq `mark`), flush the WAL through the newest commit record
- * that the copy has taken for decided, make our log durable through the mark, store the rows in one LMDB transaction.
- * Only this process touches LMDB.
+ * A checkpoint dumps the changed rows as a consistent copy at one seq, the mark. It then flushes
+ * the WAL through the newest commit record that the copy relies on, makes our logs durable through
+ * the mark, and stores the rows in one LMDB transaction. Only this process touches LMDB.
  *
- * The copy is taken under one hold of the state lock.	What makes it long is done before: as long as many rows are dirty,
- * they are dumped ahead in slices, each of which holds the lock for a fraction of a millisecond.
+ * The copy is taken in one hold of the state lock. To keep that hold short, rows are dumped ahead
+ * while many are dirty, in slices that take a fraction of a millisecond each.
  *
- * Rows that were dumped are clean in the state, so a batch must be finished and stored before the next dump: when it
- * cannot be, it is kept and tried again, and new work is refused meanwhile (QlogShared.store_full).
+ * Dumped rows count as clean in the state, so a batch must be stored before the next one begins. A
+ * batch that cannot be stored is kept and retried, and new work is refused meanwhile
+ * (QlogShared.store_full).
+ *
+ * Called by main.c and, as a duty, by duty.c.
  */
 #include "pg/worker/checkpoint.h"
 
@@ -45,19 +48,19 @@
 
 #include "store/store.h"
 
-/* So much log brings a checkpoint ahead of qlog.checkpoint_timeout, which bounds the replay after a crash. */
+/* This many log bytes cause an early checkpoint, which bounds the replay after a crash. */
 #define CHECKPOINT_BYTES (UINT64CONST(256) * 1024 * 1024)
 
 #define BATCH_MIN		(1024 * 1024)
-#define DIRTY_MAX		20000	/* rows from which a checkpoint is taken early */
+#define DIRTY_MAX		20000	/* dirty rows that cause an early checkpoint */
 #define SLICE_ROWS		400		/* dumped ahead under one hold of the state lock */
 #define SLICE_BYTES		65536	/* free in the batch when slices begin */
 #define COPY_ROWS		800		/* dirty rows that the consistent copy may begin with ... */
 #define PASSES_MAX		20		/* ... unless this many passes have not brought it down to them */
 #define REMOVE_MAX		256		/* logs removed per checkpoint */
 #define RETRY_MS		1000
-#define UPKEEP_MS		100		/* between looks for small things to do */
-#define DISK_MS			1000	/* between looks at a disk that had no room */
+#define UPKEEP_MS		100		/* between rounds of upkeep */
+#define DISK_MS			1000	/* between checks of a full disk */
 #define WHAT_FAILED		"could not recover"
 
 
@@ -66,7 +69,7 @@ typedef struct Batch
 {
 	uint8	   *bytes;
 	size_t		cap;
-	size_t		len;			/* 0 = none */
+	size_t		len;			/* 0 if there is no batch */
 	bool		whole;			/* ends with the consistent copy */
 	QcRowsMark	mark;
 	uint64		removed[REMOVE_MAX];
@@ -77,9 +80,9 @@ static QsStore *store;
 static int	map_max;			/* qlog.checkpoint_max_size with which it was opened */
 static Batch batch;
 
-/* Make room for `more` bytes behind what is in the batch. */
+/* Make room for `more` bytes at the end of the batch. Returns QC_FULL if memory runs out. */
 static QcStatus
-grow(uint64 more, QcError *err)
+checkpoint_grow_batch(uint64 more, QcError *err)
 {
 	uint64		want = batch.len + more;
 	uint8	   *bytes;
@@ -99,13 +102,18 @@ grow(uint64 more, QcError *err)
 	return QC_OK;
 }
 
-/* One slice of a pass, or (slice = false) the copy, behind what is in the batch. */
+/*
+ * Append rows to the batch: one slice if `slice` is set, otherwise the consistent copy. Returns
+ * QC_SHORT if the batch is too small, and QC_END if there is nothing more to dump. Takes the state
+ * lock.
+ */
 static QcStatus
-dump_part(bool slice, QcError *err)
+checkpoint_dump_part(bool slice, QcError *err)
 {
 	QcWriter	w;
 	QcStatus	status;
 
+	Assert(!batch.whole);
 	qc_writer_init(&w, batch.bytes, batch.cap);
 	w.len = batch.len;
 	qlog_lock_state();
@@ -117,7 +125,7 @@ dump_part(bool slice, QcError *err)
 }
 
 static uint32
-dirty_rows(void)
+checkpoint_count_dirty(void)
 {
 	uint32		n;
 
@@ -127,18 +135,21 @@ dirty_rows(void)
 	return n;
 }
 
-/* Dump ahead until few rows are dirty. */
+/*
+ * Dump rows in slices until few are dirty, yielding the state lock between slices. Gives up after
+ * PASSES_MAX passes, because writers may dirty rows as fast as they are dumped.
+ */
 static QcStatus
-dump_ahead(QcError *err)
+checkpoint_dump_ahead(QcError *err)
 {
-	QcStatus	status = grow(SLICE_BYTES, err);
+	QcStatus	status = checkpoint_grow_batch(SLICE_BYTES, err);
 
-	for (int pass = 0; status == QC_OK && pass < PASSES_MAX && dirty_rows() > COPY_ROWS; pass++)
+	for (int pass = 0; status == QC_OK && pass < PASSES_MAX && checkpoint_count_dirty() > COPY_ROWS; pass++)
 	{
-		while (status == QC_OK && (status = dump_part(true, err)) != QC_END)
+		while (status == QC_OK && (status = checkpoint_dump_part(true, err)) != QC_END)
 		{
 			if (status == QC_SHORT)
-				status = grow(batch.cap + 1, err);
+				status = checkpoint_grow_batch(batch.cap + 1, err);
 			qlog_yield_state();
 		}
 		if (status == QC_END)
@@ -148,22 +159,25 @@ dump_ahead(QcError *err)
 	return status;
 }
 
-/* Dump what has changed into the batch, or go on with one that could not be finished; QC_END = nothing has. */
+/*
+ * Dump the changed rows into the batch, or finish a batch that an earlier call left incomplete.
+ * Returns QC_END if nothing has changed. Takes the state lock.
+ */
 static QcStatus
-dump(QcError *err)
+checkpoint_dump(QcError *err)
 {
 	QcStatus	status;
 	uint64		want;
 
 	if (batch.nremoved == 0)
 		batch.nremoved = qlog_upkeep_removable(batch.removed, REMOVE_MAX);
-	status = dump_ahead(err);
+	status = checkpoint_dump_ahead(err);
 	qlog_lock_state_shared();
 	want = qc_rows_estimate(qlog_state) * 2;
 	qlog_unlock_state();
-	while (status == QC_OK && (status = grow(want, err)) == QC_OK)
+	while (status == QC_OK && (status = checkpoint_grow_batch(want, err)) == QC_OK)
 	{
-		status = dump_part(false, err);
+		status = checkpoint_dump_part(false, err);
 		batch.whole = status == QC_OK;
 		if (status != QC_SHORT)
 			break;
@@ -173,8 +187,9 @@ dump(QcError *err)
 	return status;
 }
 
+/* Open the existing store, drawing on the disk reserve if the device is full. */
 static QcStatus
-open_store(QcError *err)
+checkpoint_open_store(QcError *err)
 {
 	char		path[MAXPGPATH];
 	QcStatus	status;
@@ -187,25 +202,25 @@ open_store(QcError *err)
 	return status;
 }
 
-/* The setting has changed: the store is opened anew with it. */
+/* Reopen the store if it is closed or qlog.checkpoint_max_size has changed. */
 static QcStatus
-follow_map_setting(QcError *err)
+checkpoint_reopen_store(QcError *err)
 {
 	if (store != NULL && map_max == qlog_checkpoint_max_size)
 		return QC_OK;
 	if (store != NULL)
 		qs_close(store);
 	store = NULL;
-	return open_store(err);
+	return checkpoint_open_store(err);
 }
 
 /*
- * The store does not expect these logs any more: remove their files, and take what the new mark allows to go out of the
- * state, for the next dump.  What older entries have in them goes too, so no start may begin below this mark any more.
- * No base backup runs.
+ * Delete the files of the logs that the store no longer lists. Older entries lose their records in
+ * these logs, so the low-water mark is raised first. Then take the logs that have become removable
+ * out of the state, for the next dump. The caller keeps base backups out.
  */
 static void
-remove_logs(QlogWorker *worker)
+checkpoint_remove_logs(QlogWorker *worker)
 {
 	QcError		err;
 
@@ -222,9 +237,9 @@ remove_logs(QlogWorker *worker)
 
 /* One attempt to store the batch. */
 static QcStatus
-apply_batch(QcError *err)
+checkpoint_try_apply(QcError *err)
 {
-	QcStatus	status = follow_map_setting(err);
+	QcStatus	status = checkpoint_reopen_store(err);
 	int			fault = qlog_fault_need(QLOG_FAULT_STORE, batch.len);
 
 	if (status == QC_OK && fault != 0)
@@ -232,7 +247,7 @@ apply_batch(QcError *err)
 	if (status == QC_OK)
 		status = qs_apply(store, batch.bytes, batch.len, err);
 
-	/* LMDB may refuse to go on after an error of I/O: it is opened anew for the next attempt. */
+	/* LMDB may refuse to continue after an I/O error, so the next attempt reopens it. */
 	if (status == QC_IO && store != NULL)
 	{
 		qs_close(store);
@@ -241,16 +256,21 @@ apply_batch(QcError *err)
 	return status;
 }
 
-/* Store the batch, if need be from the reserve; what it says is durable elsewhere.	No base backup runs. */
+/*
+ * Write the batch to the store, drawing on the disk reserve if necessary, and record that in the
+ * state. The caller has made the WAL and the logs durable, and keeps base backups out. Takes the
+ * state lock.
+ */
 static QcStatus
-put_batch(QlogWorker *worker, QcError *err)
+checkpoint_commit_batch(QlogWorker *worker, QcError *err)
 {
 	char		path[MAXPGPATH];
 	QcStatus	status;
 
+	Assert(batch.whole);
 	qlog_store_path(path);
 	do
-		status = apply_batch(err);
+		status = checkpoint_try_apply(err);
 	while (status == QC_NOSPACE && qlog_disk_give(qlog_disk_device(path)));
 	if (status != QC_OK)
 		return status;
@@ -261,13 +281,16 @@ put_batch(QlogWorker *worker, QcError *err)
 	qc_rows_stored(qlog_state, &batch.mark);
 	qlog_state->counters.checkpoints++;
 	qlog_unlock_state();
-	remove_logs(worker);
+	checkpoint_remove_logs(worker);
 	return QC_OK;
 }
 
-/* Make durable what the batch relies on, then store it; QC_BUSY = not now, a base backup runs. */
+/*
+ * Flush the WAL and the logs that the batch relies on, then store it. Without a batch, only remove
+ * pending logs. Returns QC_BUSY if a base backup is running. No lock is held.
+ */
 static QcStatus
-store_batch(QlogWorker *worker, QcError *err)
+checkpoint_store_batch(QlogWorker *worker, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
@@ -283,16 +306,16 @@ store_batch(QlogWorker *worker, QcError *err)
 	if (!qlog_backup_keep_out())
 		return QC_BUSY;
 	if (batch.whole)
-		status = put_batch(worker, err);
+		status = checkpoint_commit_batch(worker, err);
 	else
-		remove_logs(worker);
+		checkpoint_remove_logs(worker);
 	qlog_backup_let_in();
 	return status;
 }
 
-/* What was asked for is stored. */
+/* Mark the requests up to number `asked` as done, and wake the backends that wait for them. */
 static void
-answer(uint32 asked)
+checkpoint_wake_requesters(uint32 asked)
 {
 	if (asked == pg_atomic_read_u32(&qlog_shared->checkpoints_done))
 		return;
@@ -301,15 +324,18 @@ answer(uint32 asked)
 }
 
 static bool
-is_asked(void)
+checkpoint_is_requested(void)
 {
 	return pg_atomic_read_u32(&qlog_shared->checkpoints_asked) !=
 		pg_atomic_read_u32(&qlog_shared->checkpoints_done);
 }
 
-/* One checkpoint; true = everything that was dirty is stored. */
+/*
+ * Take one checkpoint, and return true if it was stored. A base backup merely postpones it. A
+ * failure sets store_full, which refuses new work until a later call succeeds. No lock is held.
+ */
 static bool
-checkpoint(QlogWorker *worker)
+checkpoint_take(QlogWorker *worker)
 {
 	int64		began = qlog_monotonic();
 	uint32		asked = pg_atomic_read_u32(&qlog_shared->checkpoints_asked);
@@ -321,9 +347,9 @@ checkpoint(QlogWorker *worker)
 	if (batch.len == 0 && qlog_backup_runs())
 		status = QC_BUSY;
 	else if (!batch.whole)
-		status = dump(&err);
+		status = checkpoint_dump(&err);
 	if (status == QC_OK || status == QC_END)
-		status = store_batch(worker, &err);
+		status = checkpoint_store_batch(worker, &err);
 	if (status == QC_BUSY)
 	{
 		qlog_worker_state(worker, "waiting for a base backup");
@@ -343,13 +369,17 @@ checkpoint(QlogWorker *worker)
 	worker->passes++;
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();
-	answer(asked);
+	checkpoint_wake_requesters(asked);
 	return true;
 }
 
-/* Is there anything that a checkpoint would store, or a reader's request, and how urgent is it? */
+/*
+ * Is there anything to store, a log to remove, or a request for a checkpoint or an index? Sets
+ * *urgent if the checkpoint should not wait for its timeout. Also wishes for a snapshot if the
+ * removal of a log waits for one. Takes the state lock in shared mode.
+ */
 static bool
-dirty(bool *urgent)
+checkpoint_has_work(bool *urgent)
 {
 	static uint64 bytes_seen = 0;
 	bool		found;
@@ -359,8 +389,8 @@ dirty(bool *urgent)
 	qlog_lock_state_shared();
 	qc_log_removal(qlog_state, &waits, &ready);
 	found = ready || qlog_state->ndirty > 0 || qlog_state->seq != qlog_state->checkpoint_seq ||
-		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || is_asked();
-	*urgent = is_asked() || qlog_state->ndirty > DIRTY_MAX ||
+		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || checkpoint_is_requested();
+	*urgent = checkpoint_is_requested() || qlog_state->ndirty > DIRTY_MAX ||
 		qlog_state->counters.bytes - bytes_seen > CHECKPOINT_BYTES;
 	if (*urgent)
 		bytes_seen = qlog_state->counters.bytes;
@@ -370,54 +400,49 @@ dirty(bool *urgent)
 	return found;
 }
 
-/* Take a snapshot when one is due and everything is stored. */
+/*
+ * Take a snapshot if one is due and no batch is pending, then work on the indexes. None of this
+ * may use the disk reserve. Returns true if work may remain.
+ */
 static bool
-snapshot(QlogWorker *worker)
-{
-	if (batch.len > 0 || store == NULL || qlog_snapshot_due_in() != 0)
-		return false;
-	qlog_snapshot_take(worker, store);
-	return true;
-}
-
-/* Snapshots and derived files: not what the reserve is for.	true = more is left to do. */
-static bool
-extras(QlogWorker *worker)
+checkpoint_write_derived(QlogWorker *worker)
 {
 	bool		more;
 
 	(void) qlog_disk_entitle(false);
-	more = snapshot(worker);
+	more = batch.len == 0 && store != NULL && qlog_snapshot_due_in() == 0;
+	if (more)
+		qlog_snapshot_take(worker, store);
 	more = qlog_upkeep_warm(worker) || more;
 	more = qlog_upkeep_index(worker) || more;
 	(void) qlog_disk_entitle(true);
 	return more;
 }
 
-/* Nothing is left to do until somebody logs something, who wakes us, or a snapshot is due. */
+/*
+ * Announce that the checkpointer is idle, so that the next entry wakes it. Returns the time to
+ * sleep, as a QlogDutyStep does: until a snapshot is due or a full disk needs checking.
+ */
 static int64
-rest(QlogWorker *worker)
+checkpoint_go_idle(QlogWorker *worker)
 {
 	bool		urgent;
 	int64		due;
 
 	qlog_worker_state(worker, "idle");
 
-	/*
-	 * Whoever comes from now on wakes us; what came before, a wish for a snapshot too, is seen
-	 * below.
-	 */
+	/* From now on, new work wakes us. Earlier work and wishes for a snapshot are seen below. */
 	pg_atomic_write_u32(&qlog_shared->resting, 1);
 	pg_memory_barrier();
 	due = qlog_snapshot_due_in();
 	if (qlog_disk_watch())
 		due = due < 0 ? DISK_MS : Min(due, DISK_MS);
-	return dirty(&urgent) ? 0 : due;
+	return checkpoint_has_work(&urgent) ? 0 : due;
 }
 
-/* The small things that are done until the checkpoint is due.	true = there may be more of them. */
+/* Do one round of the small tasks between checkpoints. Returns true if work may remain. */
 static bool
-upkeep(QlogWorker *worker)
+checkpoint_upkeep(QlogWorker *worker)
 {
 	bool		busy = qlog_upkeep_dropped();
 
@@ -428,13 +453,13 @@ upkeep(QlogWorker *worker)
 }
 
 /*
- * With anything dirty, a checkpoint is taken after the checkpoint interval, earlier when many rows become dirty; the small
- * things are done meanwhile.
+ * Once anything is dirty, schedule a checkpoint after qlog.checkpoint_timeout, and do upkeep until
+ * then. An urgent checkpoint is taken at once.
  */
 int64
 qlog_checkpointer_step(QlogWorker *row)
 {
-	static int64 due = 0;		/* of the checkpoint; 0 = none is */
+	static int64 due = 0;		/* time of the next checkpoint, or 0 */
 	bool		urgent = false;
 	bool		busy;
 	bool		stored;
@@ -443,33 +468,33 @@ qlog_checkpointer_step(QlogWorker *row)
 	if (due == 0)
 	{
 		qlog_disk_upkeep(false);
-		if (!dirty(&urgent) && batch.len == 0)
+		if (!checkpoint_has_work(&urgent) && batch.len == 0)
 		{
-			/* What was dropped is freed to its end, though nobody logs anything. */
-			return qlog_upkeep_dropped() || extras(row) ? 0 : rest(row);
+			/* Dropped objects are freed completely, even if nothing is being logged. */
+			return qlog_upkeep_dropped() || checkpoint_write_derived(row) ? 0 : checkpoint_go_idle(row);
 		}
 		qlog_worker_state(row, "waiting");
 		due = qlog_monotonic() + (int64) qlog_checkpoint_timeout * 1000;
 	}
 	if (qlog_monotonic() < due)
 	{
-		busy = upkeep(row);
-		(void) dirty(&urgent);
+		busy = checkpoint_upkeep(row);
+		(void) checkpoint_has_work(&urgent);
 		if (!urgent)
 			return busy ? 0 : Min(qlog_duty_left(due), UPKEEP_MS);
 	}
 	due = 0;
-	stored = checkpoint(row);
-	(void) extras(row);
+	stored = checkpoint_take(row);
+	(void) checkpoint_write_derived(row);
 	return stored ? 0 : RETRY_MS;
 }
 
 /*
- * The server shuts down: the WAL is told how far seqs have gone, so that whoever takes over from it begins above them, and this
- * server can follow that one without having to give up what it has.
+ * At shutdown, write the newest seq into the WAL. A standby that takes over then begins above that
+ * seq, and this server can follow it without giving up any entries.
  */
 static void
-tell_last_seq(void)
+checkpoint_log_last_seq(void)
 {
 	uint64		seq = qlog_newest_seq();
 
@@ -484,13 +509,16 @@ qlog_checkpointer_end(QlogWorker *worker)
 {
 	bool		urgent;
 
-	if (dirty(&urgent) || batch.len > 0)
-		(void) checkpoint(worker);
+	if (checkpoint_has_work(&urgent) || batch.len > 0)
+		(void) checkpoint_take(worker);
 }
 
-/* Everybody may have left something unsynced: nobody does it after us, except themselves. */
+/*
+ * Flush the logs and close the store when the process exits. Processes that append after this
+ * point have to flush for themselves.
+ */
 static void
-leave(int code, Datum arg)
+checkpoint_on_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
@@ -498,7 +526,7 @@ leave(int code, Datum arg)
 	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
 	{
 		qlog_flush(qlog_newest_seq());
-		tell_last_seq();
+		checkpoint_log_last_seq();
 	}
 	if (batch.len > 0)
 		qlog_shared->batch_lost = true;
@@ -508,10 +536,11 @@ leave(int code, Datum arg)
 }
 
 /*
- * Recover and open the gate, or close it with the reason, which is told once however often it is tried again (start_retry.h).
+ * Recover and open the gate. If recovery fails, close the gate with the reason, which is logged
+ * only once, and wait until another attempt is worthwhile (start_retry.h).
  */
 static void
-start(QlogWorker *worker)
+checkpoint_first_start(QlogWorker *worker)
 {
 	QcError		err;
 
@@ -523,8 +552,8 @@ start(QlogWorker *worker)
 		qlog_retry_done();
 		qlog_disk_upkeep(true);
 
-		/* Logs that go on in new files do so for every start from now on. */
-		while (qlog_shared->refused_start.logs > 0 && !checkpoint(worker) && !qlog_worker_shutdown())
+		/* If salvage has moved logs on to new files, store that fact for all later starts. */
+		while (qlog_shared->refused_start.logs > 0 && !checkpoint_take(worker) && !qlog_worker_shutdown())
 			qlog_worker_sleep(RETRY_MS);
 		qlog_meter_watch(qlog_state);
 		qlog_gate_set(QLOG_GATE_READY, NULL);
@@ -540,9 +569,12 @@ start(QlogWorker *worker)
 	qlog_retry_wait(worker, &err);
 }
 
-/* This worker has ended and was started again, while the state lives on. */
+/*
+ * Take over from an earlier checkpointer process while the state lives on. If that process lost a
+ * batch, rows that count as clean were never stored, and only crash recovery can mend that.
+ */
 static void
-resume(QlogWorker *worker)
+checkpoint_resume(QlogWorker *worker)
 {
 	QcError		err;
 
@@ -553,8 +585,8 @@ resume(QlogWorker *worker)
 				 errdetail("The state in memory cannot be stored any more; it is rebuilt from the last checkpoint and the log.")));
 	qc_error_clear(&err);
 
-	/* Checkpoints, which will fail and be tried again, open what cannot be opened now. */
-	if (open_store(&err) == QC_OK)
+	/* If the store cannot be opened now, each checkpoint tries again. */
+	if (checkpoint_open_store(&err) == QC_OK)
 		qlog_worker_error(worker, NULL, NULL);
 	else
 		qlog_checkpoint_failed(worker, &err, "could not open the checkpoint store");
@@ -566,11 +598,11 @@ qlog_checkpointer_begin(void)
 	QlogWorker *worker = &qlog_shared->workers[QLOG_WORKER_CHECKPOINTER];
 
 	(void) qlog_duty_take(QLOG_WORKER_CHECKPOINTER);
-	before_shmem_exit(leave, 0);
+	before_shmem_exit(checkpoint_on_exit, 0);
 	pg_atomic_write_u32(&qlog_shared->leaving, 0);
 	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
-		resume(worker);
+		checkpoint_resume(worker);
 	else
-		start(worker);
+		checkpoint_first_start(worker);
 	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
 }

@@ -1,6 +1,9 @@
 /*
  * checkpoint.h
- *		The checkpointer worker: recovery at start, then checkpoints and what keeps the directory in shape.
+ *		The parts of the checkpointer: recovery, checkpoints, snapshots and upkeep.
+ *
+ * Only the checkpointer process calls these functions, holding no lock. They take the state lock
+ * as needed.
  */
 #ifndef QLOG_WORKER_CHECKPOINT_H
 #define QLOG_WORKER_CHECKPOINT_H
@@ -12,15 +15,16 @@
 #include "pg/shared/shmem.h"
 
 /*
- * recover.c: open the directory, load the checkpoint, recover, open the gate.	The store stays open.  QC_OK, or why
- * qlog must not serve.
+ * recover.c: open the directory, load the checkpoint and replay the logs, while the gate is
+ * closed. The store stays open. Returns QC_OK, or the reason why qlog must not serve.
  */
 extern QcStatus qlog_recover(QlogWorker *worker, QsStore **store, QcError *err);
 
 /*
- * load.c: what a start begins with.  Of the checkpoint store and the snapshots the first that can be used: the store
- * unless it is damaged, missing, or older than the floor; then the newest snapshot, which becomes the store; then nothing,
- * when the logs reach back to the beginning.  What is put aside is said in the log of the server.
+ * load.c: the search for a state to start from. The first choice is the store, unless it is
+ * damaged, missing or older than the low-water mark. Next come the snapshots, newest first; the
+ * chosen one becomes the store. The last choice is an empty state, which works if the logs reach
+ * back to the beginning. Rejected choices are reported in the server log.
  */
 typedef struct QlogLoad
 {
@@ -29,61 +33,73 @@ typedef struct QlogLoad
 	uint64_t	low_water;
 	uint64_t	snapshots[QC_SNAPSHOT_LIST_MAX];	/* newest first */
 	uint32_t	nsnapshots;
-	uint32_t	tried;			/* of these */
-	bool		nothing;		/* beginning with nothing has been tried */
+	uint32_t	tried;			/* snapshots tried so far */
+	bool		nothing;		/* the empty state has been tried */
 } QlogLoad;
 
+/* Load the best usable choice into the state. *load must be zeroed. */
 extern QcStatus qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err);
 
-/* What was loaded does not fit the logs: the next one; QC_END, and all as it is, when there is none. */
+/*
+ * Load the next choice, because the last one does not fit the logs. Returns QC_END and changes
+ * nothing if no choice is left.
+ */
 extern QcStatus qlog_load_next(QlogLoad *load, QcError *err);
 
-/*
- * The same for what lies below seq, as the rest is of another line of history: the newest snapshot with a mark below it, or nothing.
- */
+/* Like qlog_load_next(), but skip snapshots from seq on, which belong to another lineage. */
 extern QcStatus qlog_load_below(QlogLoad *load, uint64_t seq, QcError *err);
 
-/* snapshot.c: the floor at a start, before anything is taken away. */
+/* snapshot.c: at startup, limit the low-water mark before any file can be removed. */
 extern void qlog_snapshot_start(void);
 
-/* Milliseconds until a snapshot is due, -1 = none will be, as things are. */
+/* Return the milliseconds until a snapshot is due, or -1 if none is in prospect. */
 extern int64 qlog_snapshot_due_in(void);
 
-/* Take one, of a store that holds all of the last checkpoint. */
+/*
+ * Take a snapshot of the store, which must hold all of the last checkpoint. If the newest snapshot
+ * is still current, remove older ones if space is wanted. A failure is retried after a pause.
+ */
 extern void qlog_snapshot_take(QlogWorker *worker, QsStore *store);
 
-/* As qlog_worker_error, telling those who wait for it. */
+/* Like qlog_worker_error(), but also wake the backends that wait for a checkpoint. */
 extern void qlog_checkpoint_failed(QlogWorker *worker, const QcError *err, const char *what);
 
 /* Absolute path of the store's directory. */
 extern void qlog_store_path(char path[MAXPGPATH]);
 
-/* upkeep.c: what is done between checkpoints.	Each returns whether it did, or left, anything. */
+/* upkeep.c: free a slice of the dropped queues and groups. Returns true if more remain. */
 extern bool qlog_upkeep_dropped(void);
+
+/* Free a slice of the expired dedup ids. Returns true if any were freed. */
 extern bool qlog_upkeep_dedups(void);
+
+/* Extend one busy log ahead of need. Returns true if a log was extended. */
 extern bool qlog_upkeep_extend(QlogWorker *worker);
 
-/* estimate.c: one step towards exact lags; true = there may be more to do. */
+/* estimate.c: take one step towards exact lags. Returns true if work may remain. */
 extern bool qlog_upkeep_estimates(QlogWorker *worker);
 
 /*
- * index.c: write .qidx files of closed files that have none, and the one that was asked for, not for long; true = more
- * are left.  A log that goes away is forgotten.
+ * index.c: rebuild the index that a reader asked for, then spend a limited time on the indexes
+ * that closed files lack. Returns true if work remains.
  */
 extern bool qlog_upkeep_index(QlogWorker *worker);
+
+/* Forget which files of a log have been indexed. */
 extern void qlog_upkeep_index_forget(uint64 log);
 
-/* warm.c: fill the memory index after a start, not for long; true = more is left. */
+/* warm.c: spend a limited time filling the memory index. Returns true if work remains. */
 extern bool qlog_upkeep_warm(QlogWorker *worker);
 
-/*
- * Logs that nothing needs any more, taken out of the state before a dump; their directories go once that dump is
- * stored.	Returns their number.
- */
+/* Before a dump, take up to max unneeded logs out of the state, and return their number. */
 extern uint32 qlog_upkeep_removable(uint64 *logs, uint32 max);
+
+/* Delete the directories of those logs, once the dump has been stored. */
 extern void qlog_upkeep_remove(QlogWorker *worker, const uint64 *logs, uint32 n);
 
-/* Recover the queues, or take over from an earlier checkpointer.  Returns whether the gate is open. */
+/*
+ * Recover the queues, or take over from an earlier checkpointer. Returns whether the gate is open.
+ */
 extern bool qlog_checkpointer_begin(void);
 
 /* Store a last checkpoint at shutdown, so that the next start has nothing to replay. */

@@ -1,12 +1,17 @@
 /*
  * delay.c
- *		The timer worker's third duty: delayed messages that are due go to the end of their partition.
+ *		Moving delayed messages that are due to the end of their partitions; called by timer.c.
  *
- * One entry holds the copies and the effects that take the originals out of their delay side queues, for messages of whatever queues,
- * in the order of their due times.  They are noted under the state lock and read without it; the entry is reserved only when
- * all of them still wait.  It travels in the WAL, and is seen when it is there: a transaction that consumes the copy may
- * survive in the WAL alone, and would answer for a message that still waits.  What cannot be moved now stays due and holds up only its own queue, a message that is damaged
- * only itself: after a failure the entries that follow hold messages of one queue each, until the fault is known.
+ * One entry holds the copies, in order of due time, and the effects that remove the originals from
+ * their side queues. It may span queues. The messages are noted under the state lock and read
+ * without it, and the entry is sequenced only if all of them are still waiting.
+ *
+ * The entry is carried in the WAL and becomes visible only once it is there. Otherwise a
+ * transaction that consumes a copy could survive in the WAL alone, and would answer for a message
+ * that is still delayed.
+ *
+ * A message that cannot be moved holds up only its own queue, and a damaged one only itself. After
+ * a failure, each entry is limited to one queue until the culprit is found.
  */
 #include "pg/worker/timer.h"
 
@@ -24,61 +29,69 @@
 #define DUE_MAX		256			/* messages moved by one entry */
 #define BYTES_MAX	(4 * 1024 * 1024)	/* ... and about as many bytes */
 #define CLOCK_STEP	1024		/* timers armed anew per hold of the state lock */
-#define PUT_OFF_US	10000000	/* until what failed is tried again */
-#define LOST_US		600000000	/* ... and what is damaged */
-#define APART		DUE_MAX		/* entries of one queue each after a failure: what it failed for is
-								 * among the next DUE_MAX messages */
+#define PUT_OFF_US	10000000	/* before a failed move is retried */
+#define LOST_US		600000000	/* the same for a damaged message */
+#define APART		DUE_MAX		/* single-queue entries after a failure */
 
 /* Messages that are moved together. */
-typedef struct Moving
+typedef struct DelayBatch
 {
-	uint32		apart;			/* so many entries hold messages of one queue only */
-	bool		one_queue;		/* all of them are of one */
+	uint32		apart;			/* single-queue entries still to be written */
+	bool		one_queue;		/* do all messages belong to one queue? */
 	uint32		n;
 	QcDelayed	delayed[DUE_MAX];
-	int			levels[DUE_MAX];	/* of compression */
-	uint32		order[DUE_MAX]; /* by side queue */
-} Moving;
+	int			levels[DUE_MAX];	/* compression levels */
+	uint32		order[DUE_MAX]; /* indexes, sorted by side queue */
+} DelayBatch;
 
-/* The zstd level of a queue. */
+/* Return the zstd level of an existing queue. The caller holds the state lock. */
 static int
-level_of(uint64 id)
+delay_compression_level(uint64 id)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
 	int			level = (int) queue->options.value[QC_OPT_COMPRESSION_LEVEL];
 
+	qc_assert_locked(qlog_state);
 	return level < 0 ? qlog_compression_level : level;
 }
 
-/* Note what is due first.	State lock. */
+/*
+ * Fill the batch with the messages that are due first. After a failure, stop at the first message
+ * of another queue. The caller holds the state lock exclusively.
+ */
 static void
-collect(Moving *moving)
+delay_collect_due(DelayBatch *batch)
 {
-	uint32		n = qc_delay_next(qlog_state, moving->delayed, DUE_MAX);
+	uint32		n = qc_delay_next(qlog_state, batch->delayed, DUE_MAX);
 
-	moving->one_queue = true;
-	for (moving->n = 0; moving->n < n; moving->n++)
+	qc_assert_exclusive(qlog_state);
+	batch->one_queue = true;
+	for (batch->n = 0; batch->n < n; batch->n++)
 	{
-		bool		same = moving->delayed[moving->n].queue == moving->delayed[0].queue;
+		bool		same = batch->delayed[batch->n].queue == batch->delayed[0].queue;
 
-		if (!same && moving->apart > 0)
+		if (!same && batch->apart > 0)
 			break;
-		moving->one_queue = moving->one_queue && same;
-		moving->levels[moving->n] = level_of(moving->delayed[moving->n].queue);
+		batch->one_queue = batch->one_queue && same;
+		batch->levels[batch->n] = delay_compression_level(batch->delayed[batch->n].queue);
 	}
-	if (moving->apart > 0 && n > 0)
-		moving->apart--;
+	if (batch->apart > 0 && n > 0)
+		batch->apart--;
 }
 
-/* QlogCheck: none of them was moved or cancelled meanwhile, and their queue takes entries. State lock. */
+/*
+ * A QlogCheck: are all messages still waiting, and do their target partitions exist? The caller
+ * holds the state lock.
+ */
 static bool
-still_due(void *context)
+delay_still_due(void *context)
 {
-	const Moving *moving = context;
+	const DelayBatch *batch = context;
 
-	for (uint32 i = 0; i < moving->n; i++)
+	qc_assert_locked(qlog_state);
+	for (uint32 i = 0; i < batch->n; i++)
 	{
-		const QcDelayed *delayed = &moving->delayed[i];
+		const QcDelayed *delayed = &batch->delayed[i];
 
 		if (!qc_delay_waits(qlog_state, delayed->side, delayed->position) ||
 			qc_partition_by_id(qlog_state, delayed->target) == NULL)
@@ -87,11 +100,11 @@ still_due(void *context)
 	return true;
 }
 
-/* Read a message and put the operation that copies it. */
+/* Read message i of the batch, and build the push that copies it to its target. No lock is held. */
 static QcStatus
-put_copy(const Moving *moving, uint32 i, QcOp *op, QcError *err)
+delay_put_copy(const DelayBatch *batch, uint32 i, QcOp *op, QcError *err)
 {
-	const QcDelayed *delayed = &moving->delayed[i];
+	const QcDelayed *delayed = &batch->delayed[i];
 	QlogLocation	loc = {.partition = delayed->side, .position = delayed->position,
 		.location = delayed->location};
 	QcMessage	message;
@@ -101,6 +114,7 @@ put_copy(const Moving *moving, uint32 i, QcOp *op, QcError *err)
 	uint8	   *hash;
 	QcWriter	w;
 
+	Assert(i < batch->n);
 	if (status == QC_OK)
 		status = qlog_fetch_movable(&message, err);
 	if (status != QC_OK)
@@ -115,16 +129,16 @@ put_copy(const Moving *moving, uint32 i, QcOp *op, QcError *err)
 	op->moved = true;
 	op->partition = delayed->target;
 	op->log = delayed->location.log;
-	op->level = moving->levels[i];
+	op->level = batch->levels[i];
 	op->count = 1;
 	op->frames = frame;
 	op->hashes = hash;
 	return QC_OK;
 }
 
-/* Order of the messages by side queue, then as they are due. */
+/* Order indexes into the batch by side queue, then by due time. */
 static int
-compare_sides(const void *a, const void *b, void *arg)
+delay_compare_sides(const void *a, const void *b, void *arg)
 {
 	const QcDelayed *delayed = arg;
 	uint32		x = *(const uint32 *) a;
@@ -135,11 +149,11 @@ compare_sides(const void *a, const void *b, void *arg)
 	return x < y ? -1 : x > y;
 }
 
-/* The effect that takes n messages out of one side queue. */
+/* Build the effect that removes n messages, listed in `order`, from one side queue. */
 static void
-put_fire(const Moving *moving, const uint32 *order, uint32 n, QcOp *op)
+delay_put_fire(const DelayBatch *batch, const uint32 *order, uint32 n, QcOp *op)
 {
-	QcFire		fire = {.side = moving->delayed[order[0]].side};
+	QcFire		fire = {.side = batch->delayed[order[0]].side};
 	uint8	   *bytes;
 	QcWriter	w;
 
@@ -150,60 +164,66 @@ put_fire(const Moving *moving, const uint32 *order, uint32 n, QcOp *op)
 	qc_effect_put(&w, QC_EFFECT_FIRE, &fire, n);
 	for (uint32 i = 0; i < n; i++)
 	{
-		QcFireItem	item = {.position = moving->delayed[order[i]].position};
+		QcFireItem	item = {.position = batch->delayed[order[i]].position};
 
 		qc_effect_put_item(&w, QC_EFFECT_FIRE, &item);
 	}
 	op->effect = bytes;
 }
 
-/* The effects that take the messages out of their side queues; returns how many. */
+/* Build one removal effect for each side queue in the batch, and return their number. */
 static uint32
-put_fires(Moving *moving, QcOp *ops)
+delay_put_fires(DelayBatch *batch, QcOp *ops)
 {
 	uint32		nops = 0;
 	uint32		first = 0;
 
-	for (uint32 i = 0; i < moving->n; i++)
-		moving->order[i] = i;
-	qsort_arg(moving->order, moving->n, sizeof(uint32), compare_sides, moving->delayed);
-	for (uint32 i = 1; i <= moving->n; i++)
+	for (uint32 i = 0; i < batch->n; i++)
+		batch->order[i] = i;
+	qsort_arg(batch->order, batch->n, sizeof(uint32), delay_compare_sides, batch->delayed);
+	for (uint32 i = 1; i <= batch->n; i++)
 	{
-		if (i < moving->n && moving->delayed[moving->order[i]].side == moving->delayed[moving->order[first]].side)
+		if (i < batch->n && batch->delayed[batch->order[i]].side == batch->delayed[batch->order[first]].side)
 			continue;
-		put_fire(moving, moving->order + first, i - first, &ops[nops++]);
+		delay_put_fire(batch, batch->order + first, i - first, &ops[nops++]);
 		first = i;
 	}
 	return nops;
 }
 
-/* Read the messages; those behind a batch of large ones, or behind one that cannot be read, come next. */
+/*
+ * Build the pushes of the batch. The batch is cut short after BYTES_MAX or before an unreadable
+ * message. Fails only if the first message cannot be moved. No lock is held.
+ */
 static QcStatus
-put_copies(Moving *moving, QcOp *ops, QcError *err)
+delay_put_copies(DelayBatch *batch, QcOp *ops, QcError *err)
 {
 	uint64		bytes = 0;
 
-	for (uint32 i = 0; i < moving->n; i++)
+	for (uint32 i = 0; i < batch->n; i++)
 	{
-		QcStatus	status = put_copy(moving, i, &ops[i], err);
+		QcStatus	status = delay_put_copy(batch, i, &ops[i], err);
 
 		if (status != QC_OK && i == 0)
 		{
-			/* One that is lost, or does not fit, holds up no other. */
+			/* A lost or oversized message must not hold up the others. */
 			if (qlog_fetch_lost(status) || status == QC_LIMIT)
-				moving->n = 1;
+				batch->n = 1;
 			return status;
 		}
 		bytes += status == QC_OK ? ops[i].frames_len : 0;
 		if (status != QC_OK || bytes > BYTES_MAX)
-			moving->n = status == QC_OK ? i + 1 : i;
+			batch->n = status == QC_OK ? i + 1 : i;
 	}
 	return QC_OK;
 }
 
-/* Read and log what was noted; the messages stay where they are when that fails. */
+/*
+ * Read the batch, which was noted at `seq`, and log its move. If that fails, or the batch is out
+ * of date, the messages stay where they are. No lock is held.
+ */
 static QcStatus
-move(Moving *moving, uint64 seq, QcError *err)
+delay_move_batch(DelayBatch *batch, uint64 seq, QcError *err)
 {
 	QcOp	   *ops = palloc0(2 * DUE_MAX * sizeof(QcOp));
 	QcPlan	   *plan = palloc(sizeof(QcPlan));
@@ -212,29 +232,29 @@ move(Moving *moving, uint64 seq, QcError *err)
 
 	if (!qlog_write_noerror(seq, err))
 		return err->code;
-	status = put_copies(moving, ops, err);
+	status = delay_put_copies(batch, ops, err);
 	QLOG_STOP("delay-after-read");
 	if (status != QC_OK)
 		return status;
-	nops = moving->n + put_fires(moving, ops + moving->n);
+	nops = batch->n + delay_put_fires(batch, ops + batch->n);
 	status = qlog_plan_build(plan, ops, nops, 0, QC_ENTRY_CARRIED, err);
 	if (status != QC_OK)
 		return status;
-	status = qlog_commit_try_in_wal(plan, still_due, moving, err);
+	status = qlog_commit_try_in_wal(plan, delay_still_due, batch, err);
 	if (status == QC_OK && plan->seq != 0)
 		QLOG_STOP("delay-after-log");
 	return status;
 }
 
-/* Look at these again after a while. */
+/* Retry the messages of the batch after `delay` microseconds. Takes the state lock. */
 static void
-put_off(const Moving *moving, int64 delay)
+delay_postpone_batch(const DelayBatch *batch, int64 delay)
 {
 	int64		monotonic = qlog_monotonic();
 
 	qlog_lock_state();
-	for (uint32 i = 0; i < moving->n; i++)
-		qc_delay_put_off(qlog_state, moving->delayed[i].side, moving->delayed[i].position,
+	for (uint32 i = 0; i < batch->n; i++)
+		qc_delay_put_off(qlog_state, batch->delayed[i].side, batch->delayed[i].position,
 						 monotonic + delay, monotonic);
 	qlog_unlock_state();
 }
@@ -243,34 +263,34 @@ bool
 qlog_move_delayed(QlogWorker *worker)
 {
 	static MemoryContext context = NULL;
-	static Moving *moving = NULL;
+	static DelayBatch *batch = NULL;
 	MemoryContext caller;
 	QcError		err;
 	uint64		seq;
 	bool		more;
 
-	if (moving == NULL)
+	if (batch == NULL)
 	{
-		moving = MemoryContextAllocZero(TopMemoryContext, sizeof(Moving));
+		batch = MemoryContextAllocZero(TopMemoryContext, sizeof(DelayBatch));
 		context = AllocSetContextCreate(TopMemoryContext, "qlog delayed", ALLOCSET_DEFAULT_SIZES);
 	}
 	qlog_lock_state();
 	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), CLOCK_STEP);
-	collect(moving);
+	delay_collect_due(batch);
 	seq = qlog_state->seq;
 	qlog_unlock_state();
-	if (moving->n == 0)
+	if (batch->n == 0)
 		return more;
 	qlog_worker_state(worker, "delayed messages");
 	qc_error_clear(&err);
 	caller = MemoryContextSwitchTo(context);
-	if (move(moving, seq, &err) != QC_OK)
+	if (delay_move_batch(batch, seq, &err) != QC_OK)
 	{
-		/* Which queue it is is found out before any of them has to wait. */
-		if (!moving->one_queue && moving->n > 1)
-			moving->apart = APART;
+		/* Find out which queue is at fault before making any of them wait. */
+		if (!batch->one_queue && batch->n > 1)
+			batch->apart = APART;
 		else
-			put_off(moving, moving->n == 1 && qlog_fetch_lost(err.code) ? LOST_US : PUT_OFF_US);
+			delay_postpone_batch(batch, batch->n == 1 && qlog_fetch_lost(err.code) ? LOST_US : PUT_OFF_US);
 		qlog_worker_error(worker, &err, "could not deliver a delayed message");
 	}
 	else

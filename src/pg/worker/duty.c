@@ -1,12 +1,16 @@
 /*
  * duty.c
- *		A process of qlog and its duties: taking them, doing them in turn, giving them up.
+ *		How a process takes its duties, runs them in turn and hands them over.
  *
- * The launcher writes down each duty's home.  A process takes the duties whose home it is as soon as nobody has them, and
- * gives those up whose home has become another, between two steps: so a duty never has two processes.
+ * The launcher assigns each duty to a process, its home. The home takes the duty as soon as it is
+ * free, and the previous process gives it up between two steps. So a duty never runs in two
+ * processes.
  *
- * Duties are numbered by urgency.  One that takes long yields now and then, to those with lower numbers: a checkpoint that
- * reclaim waits for is taken within reclaim's wait, and leases run out in time while a scrub goes on.
+ * Duties are numbered by urgency, and a long one yields regularly to duties with lower numbers.
+ * That is how a single process can take the checkpoint that reclaim waits for, and expire leases
+ * during a scrub.
+ *
+ * Called by the entry points in main.c and guard.c.
  */
 #include "pg/worker/duty.h"
 
@@ -36,9 +40,9 @@ qlog_duty_left(int64 due)
 	return left <= 0 ? 0 : left / 1000 + 1;
 }
 
-/* However the process ends, its rows say that nobody does their work, and the launcher looks at once. */
+/* When the process exits, mark its duties as unattended and wake the launcher. */
 static void
-leave(int code, Datum arg)
+duty_on_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
@@ -77,7 +81,7 @@ qlog_process_begin(QlogWorkerKind process)
 	qlog_unlock_state();
 	if (!first)
 		return false;
-	before_shmem_exit(leave, 0);
+	before_shmem_exit(duty_on_exit, 0);
 	(void) qlog_disk_entitle(true);
 	qlog_orphan_watch();
 	qlog_process_wake(QLOG_WORKER_CHECKPOINTER);
@@ -105,11 +109,11 @@ qlog_duty_take(QlogWorkerKind duty)
 }
 
 /*
- * Has this process the duty now?	Homes change, and duties are taken, under the state lock, so that nobody takes one
- * that has just got another home.
+ * Take or give up a duty if its home has changed, and return whether this process has it now. The
+ * handover happens under the state lock, so that the home cannot change again in the middle of it.
  */
 static bool
-held(int duty)
+duty_follow_home(int duty)
 {
 	QlogWorker *row = &qlog_shared->workers[duty];
 	int			home = (int) pg_atomic_read_u32(&qlog_shared->homes[duty]);
@@ -132,11 +136,12 @@ held(int duty)
 }
 
 static int64
-do_step(int duty)
+duty_run_step(int duty)
 {
 	int			outer = running;
 	int64		again;
 
+	Assert(duty < running);
 	running = duty;
 	again = steps[duty] (&qlog_shared->workers[duty]);
 	running = outer;
@@ -150,10 +155,11 @@ qlog_duty_yield(int64 timeout_ms)
 	int64		again = timeout_ms;
 
 	Assert(!IsTransactionState());
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	for (int i = 0; i < running && running < QLOG_WORKER_COUNT; i++)
 	{
 		if (qlog_shared->workers[i].pid == MyProcPid && !qlog_worker_shutdown())
-			again = qlog_sooner(again, do_step(i));
+			again = qlog_sooner(again, duty_run_step(i));
 	}
 	if (self == QLOG_WORKER_CHECKPOINTER)
 		again = qlog_sooner(again, qlog_launch());
@@ -174,8 +180,8 @@ qlog_duties_run(const QlogDutyStep *table)
 
 		for (int i = 0; i < QLOG_WORKER_COUNT && !qlog_worker_shutdown(); i++)
 		{
-			if (steps[i] != NULL && held(i))
-				again = qlog_sooner(again, do_step(i));
+			if (steps[i] != NULL && duty_follow_home(i))
+				again = qlog_sooner(again, duty_run_step(i));
 		}
 		if (again != 0 && !qlog_worker_shutdown())
 			qlog_worker_sleep((long) Min(again, INT_MAX));

@@ -1,11 +1,11 @@
 /*
  * duty.h
- *		What qlog does in the background, as duties, and the processes that do them.
+ *		The kinds of background work, called duties, and the processes that run them.
  *
- * A duty is a step: do what is due and say when to be called again.  It has a row in qlog_stat_workers, and one process at
- * a time.  A process does one duty or several in turn, over one wait: how many there are depends on how many places for
- * background workers are free (launch.c).  Processes are counted like duties: a process of this number is the first
- * choice for the duty of this number.
+ * A duty is a step function that does the work that is due and says when to call it again. It has
+ * a row in qlog_stat_workers and runs in one process at a time. A process runs one or several
+ * duties, depending on how many background workers are available (launch.c). Processes are
+ * numbered like duties: process n is the preferred home of duty n.
  */
 #ifndef QLOG_WORKER_DUTY_H
 #define QLOG_WORKER_DUTY_H
@@ -13,8 +13,8 @@
 #include "pg/shared/shmem.h"
 
 /*
- * The step of a duty: what is due now.	 Returns in how many milliseconds it wants to be called again, 0 = at once, -1 =
- * when the latch is set.  It may be called earlier.
+ * Do the work that is due. Returns the milliseconds until the next call: 0 for at once, or -1 to
+ * wait for the latch. A step may be called early, and is called with no lock held.
  */
 typedef int64 (*QlogDutyStep) (QlogWorker *row);
 
@@ -32,36 +32,41 @@ qlog_sooner(int64 a, int64 b)
 	return a < 0 ? b : b < 0 ? a : Min(a, b);
 }
 
-/* Milliseconds until the monotonic time `due`, rounded up; 0 = it is over. */
+/* Return the milliseconds until the monotonic time `due`, rounded up, or 0 if it has passed. */
 extern int64 qlog_duty_left(int64 due);
 
 /*
- * First call of a process: signals, connection.  false = there is one of this number already, and this one is not needed.
+ * Set up the signals and the connection of a new process, and register it under the state lock.
+ * Returns false if a process of this number exists already; the caller then exits.
  */
 extern bool qlog_process_begin(QlogWorkerKind process);
 
-/* The row of a duty becomes this process's, unless another one has it still. */
+/*
+ * Make this process the owner of a duty's row. Returns false if another process still owns it. For
+ * a duty that can move between processes, the caller holds the state lock.
+ */
 extern bool qlog_duty_take(QlogWorkerKind duty);
 
 /* Do the duties whose home is this process, until the server wants it to end. */
 extern void qlog_duties_run(const QlogDutyStep *table);
 
 /*
- * For a duty that takes long: let those go first that are more urgent and have the same process, and sleep for this long
- * otherwise.  Called outside of transactions, holding no lock and nothing that another duty may take away.
+ * Within a long step, run the more urgent duties of this process, then sleep for at most
+ * timeout_ms. The caller is outside a transaction, and holds no lock and nothing that another duty
+ * could remove.
  */
 extern void qlog_duty_yield(int64 timeout_ms);
 
-/* launch.c: have processes started, and duties find their home.	 Milliseconds until it is to be called again. */
+/* launch.c: start missing processes and assign duties. Returns a time as a QlogDutyStep does. */
 extern int64 qlog_launch(void);
 
 /* launch.c: how many processes qlog uses at most, with max_worker_processes as it is. */
 extern int	qlog_process_limit(void);
 
-/* _PG_init, while preloading: the first process, which launches the others. */
+/* Register the first process, which launches the others. Called by _PG_init(). */
 extern void qlog_launcher_register(void);
 
-/* launch.c: at the start of the server: is there a place for the first process?	 Otherwise qlog cannot serve. */
+/* At server start, warn if the first process got no worker slot; qlog then cannot serve. */
 extern void qlog_launch_check(void);
 
 #endif							/* QLOG_WORKER_DUTY_H */

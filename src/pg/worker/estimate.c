@@ -1,10 +1,10 @@
 /*
  * estimate.c
- *		The checkpointer worker looks ahead for groups that begin at a time or a position, so that their lag becomes exact.
+ *		Making the lag exact for groups that begin at a time or a position.
  *
- * Until a group has looked at a partition everything there counts as lag.  Its pops look at 64 partitions each; what they
- * leave is looked at here, 64 at a time, with the cost and the effects of such a pop and nothing else.  A group that begins
- * with the oldest message has nothing to gain.
+ * Until a group has examined a partition, all messages there count as lag. Each pop examines 64
+ * partitions. The checkpointer examines the rest here, 64 at a time, with the same cost and
+ * effects. A group that begins with the oldest message needs none of this.
  */
 #include "pg/worker/checkpoint.h"
 
@@ -17,11 +17,14 @@
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
 
-#define PAUSE_US INT64CONST(10000000)	/* after what failed */
+#define PAUSE_US INT64CONST(10000000)	/* after a failure */
 
-/* One step; false = not now, *err says why. */
+/*
+ * Examine the next partitions for a group. Returns false with *err set on failure; errors are
+ * caught so that they do not end the checkpointer. No lock is held.
+ */
 static bool
-look_ahead(uint64 queue, uint64 group, QcError *err)
+estimate_look_ahead(uint64 queue, uint64 group, QcError *err)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	volatile bool good = false;
@@ -71,11 +74,11 @@ qlog_upkeep_estimates(QlogWorker *worker)
 		context = AllocSetContextCreate(TopMemoryContext, "qlog estimates", ALLOCSET_DEFAULT_SIZES);
 	qc_error_clear(&err);
 	caller = MemoryContextSwitchTo(context);
-	good = look_ahead(last, group, &err);
+	good = estimate_look_ahead(last, group, &err);
 	MemoryContextSwitchTo(caller);
 	if (!good)
 	{
-		/* Lags stay bounds meanwhile; others get their turn. */
+		/* Lags remain upper bounds meanwhile. The next queue is served after the pause. */
 		qlog_worker_error(worker, &err, "could not look ahead for a consumer group");
 		pause_until = qlog_monotonic() + PAUSE_US;
 	}

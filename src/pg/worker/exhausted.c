@@ -1,10 +1,10 @@
 /*
  * exhausted.c
- *		The timer worker's second duty: messages that have come back once too often go to the dead letters.
+ *		Turning messages that have used up their attempts into dead letters; called by timer.c.
  *
- * Batches of one queue and group, from the head of QcState.exhausted on.  What cannot be moved now (its queue is being
- * dropped or is damaged, there is no room, its bytes are out of reach) is put off for a while and holds up nothing but
- * itself.
+ * Messages are taken from the head of QcState.exhausted, in batches of one queue and group. A
+ * message that cannot be moved now is postponed, so that it holds up no others. That happens if
+ * its queue is damaged or being dropped, if there is no room, or if it cannot be read.
  */
 #include "pg/worker/timer.h"
 
@@ -23,35 +23,42 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
 
-#define LOOK_MAX	256			/* slots looked at per hold of the state lock */
-#define SOON_US		1000000		/* until a queue is looked at again that somebody is changing */
-#define PUT_OFF_US	10000000	/* until what failed is tried again */
+#define LOOK_MAX	256			/* flights examined per hold of the state lock */
+#define SOON_US		1000000		/* retry delay if the queue is being changed */
+#define PUT_OFF_US	10000000	/* retry delay after a failure */
 
-/* Can messages of this queue and group die now?	State lock. */
+/* Can this queue and group take dead letters now? The caller holds the state lock. */
 static bool
-can_move(const QcQueue *queue, const QcGroup *group)
+exhausted_can_move(const QcQueue *queue, const QcGroup *group)
 {
+	qc_assert_locked(qlog_state);
 	return queue->state == QC_QUEUE_LIVE && !queue->damaged && group->state == QC_GROUP_LIVE;
 }
 
-/* Look at this one again later; *stuck is set when that cannot be arranged.	State lock. */
+/*
+ * Retry a flight later, or set *stuck if there is no memory for that. The caller holds the state
+ * lock exclusively.
+ */
 static void
-defer(QcFlight *flight, int64 delay, bool *stuck)
+exhausted_defer_flight(QcFlight *flight, int64 delay, bool *stuck)
 {
+	qc_assert_exclusive(qlog_state);
 	if (!qc_flight_defer(qlog_state, flight, delay, qlog_monotonic()))
 		*stuck = true;
 }
 
 /*
- * Note the first messages of the list that belong together.	 Those that cannot be moved are put off, those that need
- * not die any more, live.	State lock.  false = nothing to move was found among the first ones.
+ * Collect the leading flights of the list that share a queue and group. Flights that cannot be
+ * moved are postponed, and flights that no longer exceed the retry limit are revived. Returns
+ * false if the first LOOK_MAX yield nothing to move. The caller holds the state lock exclusively.
  */
 static bool
-collect(QlogLetters *letters, bool *stuck)
+exhausted_collect_batch(QlogLetters *letters, bool *stuck)
 {
 	QcRef		next;
 	uint32		looked = 0;
 
+	qc_assert_exclusive(qlog_state);
 	letters->queue = 0;
 	for (QcRef ref = qlog_state->exhausted.head; ref != 0 && looked < LOOK_MAX; ref = next, looked++)
 	{
@@ -64,7 +71,7 @@ collect(QlogLetters *letters, bool *stuck)
 		next = flight->of_lease.next;
 		if (qc_partition_stale(qlog_state, partition))
 		{
-			/* A purge has taken it, and others with it. */
+			/* A purge has removed this message and perhaps others, so start over. */
 			qc_partition_touch(qlog_state, partition);
 			next = qlog_state->exhausted.head;
 			continue;
@@ -74,9 +81,9 @@ collect(QlogLetters *letters, bool *stuck)
 			qc_flight_revive(qlog_state, flight);
 			continue;
 		}
-		if (!can_move(queue, group))
+		if (!exhausted_can_move(queue, group))
 		{
-			defer(flight, SOON_US, stuck);
+			exhausted_defer_flight(flight, SOON_US, stuck);
 			continue;
 		}
 		if (letters->queue == 0)
@@ -90,12 +97,16 @@ collect(QlogLetters *letters, bool *stuck)
 	return letters->queue != 0;
 }
 
-/* Is the head of the list still as it was noted?  State lock. */
+/*
+ * Does the list still begin with exactly the flights of this batch? The caller holds the state
+ * lock.
+ */
 static bool
 still_exhausted(const QlogLetters *letters)
 {
 	QcFlight	   *flight = QC_AT(qlog_state, QcFlight, qlog_state->exhausted.head);
 
+	qc_assert_locked(qlog_state);
 	if (!qlog_letters_still_due(letters))
 		return false;
 	for (uint32 i = 0; i < letters->n; i++)
@@ -115,9 +126,11 @@ still_exhausted(const QlogLetters *letters)
 	return true;
 }
 
-/* Put off those that were noted and are still there. */
+/*
+ * Postpone the flights of the batch that are still at the head of the list. Takes the state lock.
+ */
 static void
-put_off(const QlogLetters *letters, int64 delay, bool *stuck)
+exhausted_postpone_batch(const QlogLetters *letters, int64 delay, bool *stuck)
 {
 	qlog_lock_state();
 	for (uint32 i = 0; i < letters->n; i++)
@@ -128,18 +141,22 @@ put_off(const QlogLetters *letters, int64 delay, bool *stuck)
 		if (cursor == NULL || flight->position != letters->exhausted[i].loc.position ||
 			QC_AT(qlog_state, QcPartition, cursor->partition)->id != letters->exhausted[i].loc.partition)
 			break;
-		defer(flight, delay, stuck);
+		exhausted_defer_flight(flight, delay, stuck);
 	}
 	qlog_unlock_state();
 }
 
-/* Make the side queue of the group, which has none.  false = not now; *err says why when that is an error. */
+/*
+ * Create the group's side queue for dead letters, in a transaction of its own. Returns false if
+ * that is not possible now; *err is set only if an error was raised.
+ */
 static bool
-make_side(QlogLetters *letters, QcError *err)
+exhausted_create_side_queue(QlogLetters *letters, QcError *err)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	volatile bool made = false;
 
+	Assert(letters->side == 0);
 	PG_TRY();
 	{
 		QlogName	name = {letters->name, letters->name_len};
@@ -167,9 +184,12 @@ make_side(QlogLetters *letters, QcError *err)
 	return made;
 }
 
-/* Read and log what was noted; the messages stay where they are when that fails. */
+/*
+ * Read the messages without a lock, then log their move if the batch is still valid under the
+ * state lock. On failure the messages stay where they are.
+ */
 static QcStatus
-bury(QlogLetters *letters, QcError *err)
+exhausted_log_batch(QlogLetters *letters, QcError *err)
 {
 	QcOp		ops[QLOG_LETTERS_MAX];
 	QcPlan	   *plan = palloc(sizeof(QcPlan));
@@ -191,27 +211,30 @@ bury(QlogLetters *letters, QcError *err)
 	return status;
 }
 
-/* One batch. */
+/*
+ * Move one batch, creating the side queue if necessary. On failure, postpone the batch and report
+ * the error in the worker's row. No lock is held.
+ */
 static void
-move_batch(QlogWorker *worker, QlogLetters *letters, bool *stuck)
+exhausted_move_batch(QlogWorker *worker, QlogLetters *letters, bool *stuck)
 {
 	QcError		err;
 
 	qc_error_clear(&err);
-	if (letters->keep && letters->side == 0 && !make_side(letters, &err))
+	if (letters->keep && letters->side == 0 && !exhausted_create_side_queue(letters, &err))
 	{
-		put_off(letters, err.code == QC_OK ? SOON_US : PUT_OFF_US, stuck);
+		exhausted_postpone_batch(letters, err.code == QC_OK ? SOON_US : PUT_OFF_US, stuck);
 		if (err.code != QC_OK)
 			qlog_worker_error(worker, &err, "could not make a place for dead letters");
 		return;
 	}
 	QLOG_STOP("dying-after-lane");
-	if (bury(letters, &err) == QC_OK)
+	if (exhausted_log_batch(letters, &err) == QC_OK)
 	{
 		qlog_worker_error(worker, NULL, NULL);
 		return;
 	}
-	put_off(letters, PUT_OFF_US, stuck);
+	exhausted_postpone_batch(letters, PUT_OFF_US, stuck);
 	qlog_worker_error(worker, &err, "could not move a message to the dead letters");
 }
 
@@ -231,14 +254,14 @@ qlog_move_exhausted(QlogWorker *worker)
 		context = AllocSetContextCreate(TopMemoryContext, "qlog dying", ALLOCSET_DEFAULT_SIZES);
 	}
 	qlog_lock_state();
-	found = collect(letters, &stuck);
+	found = exhausted_collect_batch(letters, &stuck);
 	more = qlog_state->exhausted.head != 0;
 	qlog_unlock_state();
 	if (found)
 	{
 		qlog_worker_state(worker, "dead letters");
 		caller = MemoryContextSwitchTo(context);
-		move_batch(worker, letters, &stuck);
+		exhausted_move_batch(worker, letters, &stuck);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(context);
 	}

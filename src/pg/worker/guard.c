@@ -1,20 +1,28 @@
 /*
  * guard.c
- *		Two guard workers relieve each other while there is joint work (doc/protocol.md, G1).
+ *		The two guard processes, which take turns while there is joint work (doc/protocol.md, G1).
  *
- * A guard's term: its flag stands and counts (nguards), so that joint commits may rely on it.	It ends by these steps:
+ * During its term a guard holds a flag that delays PostgreSQL's checkpoints. The flag is counted
+ * in nguards, so joint commits may rely on it. A term ends in five steps:
  *
- *	 1. the other guard is called and sets its flag (when it is not there, commits will be their own guards meanwhile);
- *	 2. the flag stops counting, N := last seq reserved, in one hold of the state lock: whoever relied on this flag has
- *		a seq <= N;
- *	 3. every entry <= N that goes to the WAL has its record inserted; a barrier {N} is inserted and the WAL flushed through it;
- *	 4. a confirm of N, with the decisions whose commit records are flushed by then, is logged and our log flushed: every
- *		entry <= N is durable and confirmed;
- *	 5. the flag goes, with the transaction that gave it its vxid, and a checkpoint that waited for it may complete.
+ * 1. The other guard is called and sets its flag. If it does not come, commits act as their own
+ * guards.
  *
- * With nothing left to confirm or decide a guard ends its term without calling the other, and both sleep: an idle server
- * writes nothing.  A guard that cannot go on keeps its flag.  One that has to leave ends its term first, also in its exit
- * callback; if that fails, PANIC, because the flag would vanish.
+ * 2. In one hold of the state lock, the flag stops counting and the newest seq is noted as N.
+ * Every commit that relied on this flag has a seq <= N.
+ *
+ * 3. Once all entries <= N that go to the WAL are inserted there, a barrier for N is inserted and
+ * flushed.
+ *
+ * 4. A confirm for N is logged, with the decisions whose commit records are flushed, and our log
+ * is flushed. All entries <= N are now durable and confirmed.
+ *
+ * 5. The flag is cleared and the transaction that gave it a vxid ends, so a waiting checkpoint can
+ * complete.
+ *
+ * If nothing is left to confirm or decide, step 1 is skipped and both guards sleep: an idle server
+ * writes nothing. A guard that cannot proceed keeps its flag. A guard that must exit ends its term
+ * first, and panics if it cannot, because its flag would vanish.
  */
 
 #include "pg/worker/duty.h"
@@ -39,13 +47,14 @@
 PGDLLEXPORT void qlog_guard_main(Datum arg);
 
 static QlogConfirm confirm;
-static bool in_office;			/* the flag of this process stands */
+static bool in_office;			/* this process has set its flag */
 static bool counted;			/* ... and counts in nguards */
 
-/* Set the flag, under a new vxid. */
+/* Set the flag under a new vxid, and let joint commits rely on it. Takes the state lock. */
 static void
-begin_term(int me)
+guard_begin_term(int me)
 {
+	Assert(!in_office && !counted);
 	StartTransactionCommand();
 	qlog_lock_state();
 	qlog_guard_flag(true);
@@ -57,9 +66,12 @@ begin_term(int me)
 	in_office = counted = true;
 }
 
-/* Step 2. */
+/*
+ * Step 2: stop new commits from relying on our flag, and return the newest seq. May be repeated by
+ * the exit callback. Takes the state lock.
+ */
 static uint64
-stop_counting(void)
+guard_stop_counting(void)
 {
 	uint64		seq;
 
@@ -72,13 +84,14 @@ stop_counting(void)
 	return seq;
 }
 
-/* Steps 2 to 5; the credit is held. */
+/* Carry out steps 2 to 5. The caller holds the credit for the confirm, and no lock. */
 static void
-end_term(int me)
+guard_end_term(int me)
 {
-	uint64		seq = stop_counting();
+	uint64		seq = guard_stop_counting();
 	XLogRecPtr	lsn;
 
+	Assert(in_office);
 	qlog_guard_wait_inserted(seq);
 	lsn = qlog_guard_barrier(seq);
 	(void) qlog_guard_confirm(&confirm, seq, lsn, QLOG_DECISIONS_MAX);
@@ -90,9 +103,9 @@ end_term(int me)
 	in_office = false;
 }
 
-/* Leaving by error or signal must not let the flag vanish. */
+/* End a running term before the process exits, so that the flag does not vanish too early. */
 static void
-leave(int code, Datum arg)
+guard_on_exit(int code, Datum arg)
 {
 	(void) code;
 	if (in_office)
@@ -106,36 +119,38 @@ leave(int code, Datum arg)
 					(errcode(ERRCODE_DISK_FULL),
 					 errmsg("a guard of qlog cannot leave its office"),
 					 errdetail("%s", err.text)));
-		end_term(DatumGetInt32(arg));
+		guard_end_term(DatumGetInt32(arg));
 	}
 	qlog_confirm_release(&confirm);
 }
 
-/* Is anything left that a guard has to confirm or log?	 State lock. */
+/* Is an entry left to confirm, or a decision to log? The caller holds the state lock. */
 static bool
-work_left_locked(void)
+guard_has_work_locked(void)
 {
+	qc_assert_locked(qlog_state);
 	return qlog_shared->joint_seq > qlog_shared->confirmed_durable ||
 		qlog_state->decided.head != 0;
 }
 
 static bool
-work_left(void)
+guard_has_work(void)
 {
 	bool		left;
 
 	qlog_lock_state_shared();
-	left = work_left_locked();
+	left = guard_has_work_locked();
 	qlog_unlock_state();
 	return left;
 }
 
-/* Call the other guard and wait, not for long, until its flag stands. */
+/* Step 1: call the other guard and wait about RELIEF_MS for its flag. Takes the state lock. */
 static void
-call_relief(int other)
+guard_call_relief(int other)
 {
 	const QlogWorker *worker = &qlog_shared->workers[other];
 
+	Assert(in_office && counted);
 	if (worker->pid == 0)
 		return;
 	qlog_lock_state();
@@ -145,16 +160,16 @@ call_relief(int other)
 	for (int ms = 0; ms < RELIEF_MS && qlog_shared->guard_called == other; ms++)
 		qlog_worker_sleep(1);
 
-	/* Not there: commits are their own guards until somebody is in office again. */
+	/* If it did not come, commits act as their own guards until a new term begins. */
 	qlog_lock_state();
 	if (qlog_shared->guard_called == other)
 		qlog_shared->guard_called = -1;
 	qlog_unlock_state();
 }
 
-/* Keep the credit of the next confirm; without it joint commits are refused. */
+/* Take the credit for the next confirm. While that fails, joint commits are refused. */
 static bool
-keep_credit(QlogWorker *worker)
+guard_take_credit(QlogWorker *worker)
 {
 	QcError		err;
 	bool		ok;
@@ -166,9 +181,9 @@ keep_credit(QlogWorker *worker)
 	return ok;
 }
 
-/* Log decisions; without room the next confirm, whose credit is held, still takes some. */
+/* Log pending decisions. If there is no room, the next confirm still carries some of them. */
 static void
-log_decisions(QlogWorker *worker)
+guard_log_decisions(QlogWorker *worker)
 {
 	QcError		err;
 
@@ -177,37 +192,40 @@ log_decisions(QlogWorker *worker)
 					  "could not log decisions");
 }
 
-/* Serve one term. */
+/*
+ * Serve one term of qlog.log_flush_interval, logging decisions on request. The caller has taken
+ * the office and the credit for the confirm.
+ */
 static void
-serve(QlogWorker *worker, int me, int other)
+guard_serve_term(QlogWorker *worker, int me, int other)
 {
 	int64		began = qlog_monotonic();
 
-	begin_term(me);
+	guard_begin_term(me);
 	qlog_worker_state(worker, "on guard");
 	while (qlog_monotonic() - began < (int64) qlog_log_flush_interval * 1000 &&
 		   !qlog_worker_shutdown())
 	{
 		if (pg_atomic_read_u32(&qlog_shared->decisions_called) != 0)
-			log_decisions(worker);
+			guard_log_decisions(worker);
 		qlog_worker_sleep((long) (qlog_log_flush_interval -
 								  (qlog_monotonic() - began) / 1000) + 1);
 	}
-	if (work_left() && !qlog_worker_shutdown())
-		call_relief(other);
-	end_term(me);
+	if (guard_has_work() && !qlog_worker_shutdown())
+		guard_call_relief(other);
+	guard_end_term(me);
 	CommitTransactionCommand();
 	if (qlog_state->ndecided >= QLOG_DECISIONS_CALL)
-		log_decisions(worker);
+		guard_log_decisions(worker);
 	worker->passes++;
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();
 	qlog_worker_state(worker, "idle");
 }
 
-/* An office that the process before this one took, and left before its flag stood, is free again. */
+/* Free the office if our predecessor took it and exited before setting its flag. */
 static void
-forget_office(int me)
+guard_vacate_office(int me)
 {
 	qlog_lock_state();
 	if (qlog_shared->guard_office == me)
@@ -215,31 +233,37 @@ forget_office(int me)
 	qlog_unlock_state();
 }
 
-/* Has this guard been called, or is the office free and work there? Then it is ours. */
+/*
+ * Take the office if this guard was called, or if the office is free and there is work. Returns
+ * whether it was taken. Takes the state lock.
+ */
 static bool
-take_office(int me)
+guard_take_office(int me)
 {
 	bool		mine;
 
 	qlog_lock_state();
 	mine = qlog_shared->guard_called == me ||
 		(qlog_shared->guard_office == -1 && qlog_shared->guard_called == -1 &&
-		 work_left_locked());
+		 guard_has_work_locked());
 	if (mine)
 		qlog_shared->guard_office = me;
 	qlog_unlock_state();
 	return mine;
 }
 
-/* Sleep, unless work has come since we looked: joint_work is set by whoever brings some. */
+/*
+ * Sleep until woken. If no guard is in office, first clear joint_work, which new work sets, and
+ * check once more so that no wakeup is lost.
+ */
 static void
-rest(void)
+guard_wait_for_work(void)
 {
 	if (qlog_shared->guard_office == -1)
 	{
 		pg_atomic_write_u32(&qlog_shared->joint_work, 0);
 		pg_memory_barrier();
-		if (work_left())
+		if (guard_has_work())
 		{
 			pg_atomic_write_u32(&qlog_shared->joint_work, 1);
 			return;
@@ -248,6 +272,7 @@ rest(void)
 	qlog_worker_sleep(-1);
 }
 
+/* The entry point of a guard: once the gate is open, serve a term whenever one is needed. */
 void
 qlog_guard_main(Datum arg)
 {
@@ -258,8 +283,8 @@ qlog_guard_main(Datum arg)
 	if (!qlog_process_begin((QlogWorkerKind) me))
 		proc_exit(0);
 	(void) qlog_duty_take((QlogWorkerKind) me);
-	before_shmem_exit(leave, Int32GetDatum(me));
-	forget_office(me);
+	before_shmem_exit(guard_on_exit, Int32GetDatum(me));
+	guard_vacate_office(me);
 	qlog_worker_state(worker, "idle");
 	while (!qlog_worker_shutdown())
 	{
@@ -269,15 +294,15 @@ qlog_guard_main(Datum arg)
 			qlog_worker_sleep(-1);
 			continue;
 		}
-		if (!confirm.small.plan.credited && !keep_credit(worker))
+		if (!confirm.small.plan.credited && !guard_take_credit(worker))
 		{
 			qlog_worker_sleep(RETRY_MS);
 			continue;
 		}
-		if (take_office(me))
-			serve(worker, me, other);
+		if (guard_take_office(me))
+			guard_serve_term(worker, me, other);
 		else
-			rest();
+			guard_wait_for_work();
 	}
 	proc_exit(1);
 }

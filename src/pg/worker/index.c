@@ -1,11 +1,11 @@
 /*
  * index.c
- *		What is derived from closed log files: indexes (.qidx), dedup ids (.qhsh) and directories (dirx), written by the checkpointer
- *		worker.
+ *		Writing the indexes (.qidx), dedup hashes (.qhsh) and merged indexes of closed log files.
  *
- * Never in a commit: a file gets its index in the pause behind a checkpoint, when it has been closed.	After a start every
- * closed file is looked at once, and what is missing or does not fit is made; later on that happens to what a reader found
- * wrong (QlogShared.lacking_file).	 A file without index is read whole when it is needed: slower, no worse.
+ * These files are written after a checkpoint, never during a commit. After a start, each closed
+ * file is checked once, and missing or mismatched files are rebuilt. Later that happens only if a
+ * reader reports a problem (QlogShared.lacking_file). A log file without an index is read in full,
+ * which is slower but correct.
  *
  * Called by checkpoint.c, in one process.
  */
@@ -28,47 +28,42 @@
 #include "core/state/log.h"
 
 #define LIST_LOGS	200			/* looked at under one hold of the state lock */
-#define MERGED_MAX	(64 * 1024 * 1024)	/* bytes of a directory, which is made in memory */
+#define MERGED_MAX	(64 * 1024 * 1024)	/* size limit of a merged index in memory */
 #define PAUSE_US	200000		/* how long the worker may be busy with indexes at a time */
 
-/* Every file of a log below this one has its index, or had its chance. */
+/* The progress in one log: indexing has been attempted for every file below `file`. */
 typedef struct Indexed
 {
 	uint64		log;			/* key */
 	uint64		file;
-	uint64		covered;		/* directories were made when so many files were closed */
-	bool		checked;		/* they were compared with their files */
+	uint64		covered;		/* files that merged indexes cover */
+	bool		checked;		/* merged indexes were checked against files */
 } Indexed;
 
 static HTAB *indexed = NULL;
 
-static void
-make_indexed(void)
-{
-	HASHCTL		ctl = {.keysize = sizeof(uint64), .entrysize = sizeof(Indexed), .hcxt = TopMemoryContext};
-
-	indexed = hash_create("qlog indexed files", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-}
-
-/* Directories over so many closed files can be made now. */
+/* Return how many closed files form complete groups for merged indexes. */
 static uint64
-coverable(uint64 active)
+index_coverable_files(uint64 active)
 {
 	return (active - 1) / QC_MERGED_FAN * QC_MERGED_FAN;
 }
 
-/* Closed files of one log: those below `active`, and the seq that closed them at the latest. */
+/* The closed files of a log, which are those below `active`. They hold no entry after `seq`. */
 typedef struct Closed
 {
 	uint64		log;
 	uint64		active;
 	uint64		seq;
-	QcLog		copy;			/* of what says whether dedup ids matter */
+	QcLog		copy;			/* to decide whether dedup ids matter */
 } Closed;
 
-/* After a start: all logs with closed files. */
+/*
+ * After a start, put all logs with closed files on the work list. Takes the state lock for
+ * LIST_LOGS logs at a time.
+ */
 static void
-list_all(void)
+index_list_all_logs(void)
 {
 	uint32_t	at = 0;
 	uint64_t	ids[LIST_LOGS];
@@ -89,9 +84,9 @@ list_all(void)
 	} while (n > 0);
 }
 
-/* A log with a closed file that is not known to have an index, taken off the list. */
+/* Take a log off the work list, or return false if it is empty. Takes the state lock. */
 static bool
-take_closed(Closed *closed)
+index_take_next_log(Closed *closed)
 {
 	QcLog	   *log;
 
@@ -106,9 +101,9 @@ take_closed(Closed *closed)
 	return log != NULL;
 }
 
-/* ... and put there again: not all of its files had their turn. */
+/* Put an unfinished log back on the work list. Takes the state lock. */
 static void
-put_back(const Closed *closed)
+index_requeue_log(const Closed *closed)
 {
 	QcLog	   *log;
 
@@ -119,9 +114,9 @@ put_back(const Closed *closed)
 	qlog_unlock_state();
 }
 
-/* Visitor: the smallest number among the names. */
+/* A directory visitor that finds the lowest number of a log file. */
 static bool
-note_first(void *context, const char *name, bool is_directory)
+index_note_lowest_file(void *context, const char *name, bool is_directory)
 {
 	uint64	   *first = context;
 	uint64_t	file;
@@ -131,55 +126,63 @@ note_first(void *context, const char *name, bool is_directory)
 	return true;
 }
 
-/* The oldest file of a log; `active` when that cannot be told. */
+/* Return the oldest file of a log, or `active` if the directory cannot be read. */
 static uint64
-first_file(uint64 log, uint64 active)
+index_oldest_file(uint64 log, uint64 active)
 {
 	const QcIo *io = qlog_io();
 	char		path[QC_PATH_MAX];
 	uint64		first = active;
 
 	qc_path_log(path, qlog_files()->layout, log);
-	(void) io->list(io->context, path, note_first, &first);
+	(void) io->list(io->context, path, index_note_lowest_file, &first);
 	return first;
 }
 
-/* Does the file lack its dedup ids, while a start may want to know them? */
+/* Does the file lack dedup hashes that a start might need? */
 static bool
-lacks_hashes(const Closed *closed, uint64 file)
+index_lacks_hashes(const Closed *closed, uint64 file)
 {
 	int64		newest = PG_INT64_MAX;
 
-	/* No record of it is younger than the first one of the file behind. */
+	/* No record in the file is newer than the first record of the next file. */
 	(void) qc_read_begun_at(qlog_files(), closed->log, file + 1, &newest);
 	return qc_dedup_wanted(&closed->copy, newest) &&
 		!qc_hashes_usable(qlog_files(), closed->log, file);
 }
 
-/* Write what a file lacks, whose bytes may still stand in the ring.	One that is missing is an error of who needs it. */
+/*
+ * Write a closed file's dedup hashes if they are lacking, and its index if `index` is set. The
+ * ring is written out first. A missing log file is left for its readers to report. No lock is
+ * held.
+ */
 static void
-write_lacking(QlogWorker *worker, const Closed *closed, uint64 file, bool index)
+index_write_missing(QlogWorker *worker, const Closed *closed, uint64 file, bool index)
 {
 	unsigned	what = index ? QC_BUILD_IDX : 0;
 	QcError		err;
 
-	if (lacks_hashes(closed, file))
+	Assert(file < closed->active);
+	if (index_lacks_hashes(closed, file))
 		what |= QC_BUILD_HASHES;
 	qc_error_clear(&err);
 	if (what == 0 || (qlog_write_noerror(closed->seq, &err) &&
 					  qc_read_build(qlog_files(), closed->log, file, what, &err) == QC_OK))
 		return;
 
-	/* Reclaim may have made the index at the same moment: each takes the other's for its own. */
+	/* Reclaim may have written the same index concurrently; either copy will do. */
 	if (index && qc_read_idx_right(qlog_files(), closed->log, file))
-		write_lacking(worker, closed, file, false);
+		index_write_missing(worker, closed, file, false);
 	else if (err.code != QC_MISSING)
 		qlog_worker_error(worker, &err, "could not index a closed log file");
 }
 
-/* With qlog.drop_page_cache: a closed file gives its place in memory to others.	 What is not on the disk yet cannot. */
+/*
+ * If qlog.drop_page_cache is on, evict a closed file from the kernel's cache. Dirty pages cannot
+ * be evicted, so the logs are flushed through seq first.
+ */
 static void
-drop_cached(uint64 log, uint64 file, uint64 seq)
+index_drop_page_cache(uint64 log, uint64 file, uint64 seq)
 {
 	QcHandle	handle;
 
@@ -187,7 +190,7 @@ drop_cached(uint64 log, uint64 file, uint64 seq)
 		return;
 	qlog_flush(seq);
 
-	/* Pages that somebody uses at this moment stay: the file before it is asked for once more. */
+	/* The kernel keeps pages that are in use, so try the previous file again too. */
 	for (uint64 which = file; which > 0 && which + 1 >= file; which--)
 	{
 		if (qc_files_get(qlog_files(), log, which, false, &handle, NULL) == QC_OK)
@@ -195,34 +198,34 @@ drop_cached(uint64 log, uint64 file, uint64 seq)
 	}
 }
 
-/* Go on with directories? */
+/* May the work on merged indexes continue? The context points to the deadline. */
 static bool
-has_time(void *context)
+index_has_time(void *context)
 {
 	return !qlog_worker_shutdown() && qlog_monotonic() <= *(int64 *) context;
 }
 
-/* Make the directories of a log; false = there is more to make. */
+/*
+ * Write the merged indexes that a log lacks. Returns false if the monotonic deadline `end` cut the
+ * work short. A failure is reported, and not retried until more files can be covered.
+ */
 static bool
-make_directories(QlogWorker *worker, const Closed *closed, Indexed *known, int64 end)
+index_write_merged(QlogWorker *worker, const Closed *closed, Indexed *known, int64 end)
 {
 	QcMergedMake	make = {.files = qlog_files(), .log = closed->log, .active = closed->active,
-		.max_bytes = MERGED_MAX, .check = !known->checked, .go_on = has_time, .context = &end};
+		.max_bytes = MERGED_MAX, .check = !known->checked, .go_on = index_has_time, .context = &end};
 	QcError		err;
 	QcStatus	status;
 	uint64		first;
 
-	if (known->covered == coverable(closed->active))
+	if (known->covered == index_coverable_files(closed->active))
 		return true;
 	qc_error_clear(&err);
-	make.first_file = first_file(closed->log, closed->active);
+	make.first_file = index_oldest_file(closed->log, closed->active);
 	status = qc_merged_make(&make, &err);
 
-	/*
-	 * Files that were removed meanwhile may have got one after reclaim had trimmed those that were
-	 * there.
-	 */
-	first = first_file(closed->log, closed->active);
+	/* If reclaim removed files meanwhile, we may have indexed them after its own cleanup. */
+	first = index_oldest_file(closed->log, closed->active);
 	if (status != QC_MISSING && first != make.first_file)
 		(void) qc_merged_trim(qlog_files(), closed->log, first, NULL);
 	if (status == QC_END)
@@ -230,13 +233,16 @@ make_directories(QlogWorker *worker, const Closed *closed, Indexed *known, int64
 	if (status != QC_OK && err.code != QC_MISSING && err.sys_errno != ENOENT)
 		qlog_worker_error(worker, &err, "could not make a directory of closed log files");
 	known->checked = true;
-	known->covered = coverable(closed->active);
+	known->covered = index_coverable_files(closed->active);
 	return true;
 }
 
-/* What readers asked for: the file, 0 = nothing; *dirx: its directories are wrong. */
+/*
+ * Take a reader's request and return the file concerned, or 0 if there is none. Sets *merged if a
+ * merged index is wrong rather than the file's own. Takes the state lock.
+ */
 static uint64
-take_request(Closed *closed, bool *merged)
+index_take_request(Closed *closed, bool *merged)
 {
 	uint64		file;
 	QcLog	   *log;
@@ -264,41 +270,43 @@ qlog_upkeep_index(QlogWorker *worker)
 
 	if (indexed == NULL)
 	{
-		make_indexed();
-		list_all();
+		HASHCTL		ctl = {.keysize = sizeof(uint64), .entrysize = sizeof(Indexed), .hcxt = TopMemoryContext};
+
+		indexed = hash_create("qlog indexed files", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		index_list_all_logs();
 	}
 
-	/* Another reader's request may have had it made by now. */
-	file = take_request(&closed, &merged);
+	/* Serve a reader's request first. An earlier request may have mended the index already. */
+	file = index_take_request(&closed, &merged);
 	if (file != 0 && merged)
 	{
 		(void) qc_merged_forget(qlog_files(), closed.log, file, NULL);
 		qlog_upkeep_index_forget(closed.log);
-		put_back(&closed);
+		index_requeue_log(&closed);
 	}
 	else if (file != 0 && !qc_read_idx_right(qlog_files(), closed.log, file))
-		write_lacking(worker, &closed, file, true);
-	while (take_closed(&closed))
+		index_write_missing(worker, &closed, file, true);
+	while (index_take_next_log(&closed))
 	{
 		bool		seen;
 		Indexed    *known = hash_search(indexed, &closed.log, HASH_ENTER, &seen);
 
 		if (!seen)
-			*known = (Indexed) {.log = closed.log, .file = first_file(closed.log, closed.active)};
+			*known = (Indexed) {.log = closed.log, .file = index_oldest_file(closed.log, closed.active)};
 		for (; known->file < closed.active; known->file++)
 		{
 			if (qlog_worker_shutdown() || qlog_monotonic() > end)
 			{
-				put_back(&closed);
+				index_requeue_log(&closed);
 				return true;
 			}
-			write_lacking(worker, &closed, known->file,
+			index_write_missing(worker, &closed, known->file,
 						  !qc_read_idx_usable(qlog_files(), closed.log, known->file));
-			drop_cached(closed.log, known->file, closed.seq);
+			index_drop_page_cache(closed.log, known->file, closed.seq);
 		}
-		if (!make_directories(worker, &closed, known, end))
+		if (!index_write_merged(worker, &closed, known, end))
 		{
-			put_back(&closed);
+			index_requeue_log(&closed);
 			return true;
 		}
 	}

@@ -1,16 +1,17 @@
 /*
  * launch.c
- *		The launcher: how many processes there are, and which of them does what.
+ *		Starting qlog's processes and assigning the duties to them.
  *
- * The server starts one process of ours by itself, the checkpointer.  It is the launcher: it has the others started as
- * dynamic background workers and gives each duty the best home that lives.  So qlog works in one process, and in up to
- * eight.  Places may be taken by others, parallel queries among them, and given back: what is missing is tried again, and
- * the duties move.
+ * The server starts only the checkpointer, which acts as the launcher from its loop in duty.c. It
+ * requests the other processes as dynamic background workers and gives each duty its best
+ * available home. So qlog works with one to eight processes. Worker slots come and go, for example
+ * with parallel queries, so missing processes are requested again and duties move.
  *
- * Guards have no other home: they stand in a transaction.  Without them a joint commit is its own guard.
+ * A guard cannot share a process, because it stays inside a transaction. Without guards, each
+ * joint commit acts as its own guard.
  *
- * Whoever lacks its process while that is being started, or is started again by the postmaster, waits for it: a duty that
- * ends its process with an error does not go on to end the others.
+ * While a process is starting or restarting, its duties wait for it. Thus a duty that keeps
+ * failing does not bring down the other processes in turn.
  */
 #include "pg/worker/duty.h"
 
@@ -23,10 +24,10 @@
 #include "pg/worker/worker.h"
 
 #define RESTART_SECONDS 1
-#define OTHERS		4			/* places that are left to others, as long as we have as many */
-#define HOPE_US		INT64CONST(5000000) /* how long a process that ended, or was asked for, is
+#define OTHERS		4			/* worker slots left to others, if we get as many */
+#define EXPECT_US		INT64CONST(5000000) /* how long a process that ended, or was asked for, is
 										 * waited for */
-#define AGAIN_MS	1000		/* between looks while one is missing */
+#define AGAIN_MS	1000		/* between checks while a process is missing */
 
 /* Where each duty is done, best first. */
 static const QlogWorkerKind homes[QLOG_WORKER_COUNT][4] = {
@@ -40,7 +41,7 @@ static const QlogWorkerKind homes[QLOG_WORKER_COUNT][4] = {
 	[QLOG_WORKER_SCRUB] = {QLOG_WORKER_SCRUB, QLOG_WORKER_SWEEPER, QLOG_WORKER_TIMER, QLOG_WORKER_CHECKPOINTER}
 };
 
-/* Processes in the order of their worth, and their names. */
+/* The processes in order of importance, and their names. */
 static const QlogWorkerKind order[] = {
 	QLOG_WORKER_TIMER, QLOG_WORKER_SWEEPER, QLOG_WORKER_GUARD_1, QLOG_WORKER_GUARD_2,
 	QLOG_WORKER_RECLAIM, QLOG_WORKER_RETENTION, QLOG_WORKER_SCRUB
@@ -50,16 +51,17 @@ static const char *const names[QLOG_WORKER_COUNT] = {
 	"qlog scrub"
 };
 
-typedef enum Chance
+/* The launcher's view of a process. */
+typedef enum ProcessStatus
 {
-	CHANCE_NONE,				/* no place: its duties go elsewhere */
-	CHANCE_SOON,				/* it is expected */
-	CHANCE_LIVES
-} Chance;
+	PROCESS_ABSENT,				/* no worker slot; its duties go elsewhere */
+	PROCESS_EXPECTED,				/* starting or restarting */
+	PROCESS_RUNNING
+} ProcessStatus;
 
-static int64 hope[QLOG_WORKER_COUNT];	/* until then it is expected */
-static int64 again[QLOG_WORKER_COUNT];	/* it is asked for not before */
-static int	told = QLOG_WORKER_COUNT;	/* processes there were at the last message */
+static int64 expected_until[QLOG_WORKER_COUNT];	/* a process is expected until this time */
+static int64 retry_at[QLOG_WORKER_COUNT];	/* earliest time of the next request */
+static int	reported = QLOG_WORKER_COUNT;	/* number of processes last reported */
 
 int
 qlog_process_limit(void)
@@ -70,16 +72,17 @@ qlog_process_limit(void)
 }
 
 static bool
-is_guard(QlogWorkerKind process)
+launch_is_guard(QlogWorkerKind process)
 {
 	return process == QLOG_WORKER_GUARD_1 || process == QLOG_WORKER_GUARD_2;
 }
 
+/* Fill in the registration of one of our processes as a background worker. */
 static void
-describe(BackgroundWorker *worker, QlogWorkerKind process)
+launch_describe_worker(BackgroundWorker *worker, QlogWorkerKind process)
 {
 	const char *function = process == QLOG_WORKER_CHECKPOINTER ? "qlog_checkpointer_main" :
-		is_guard(process) ? "qlog_guard_main" : "qlog_duties_main";
+		launch_is_guard(process) ? "qlog_guard_main" : "qlog_duties_main";
 
 	memset(worker, 0, sizeof(*worker));
 	worker->bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
@@ -97,61 +100,56 @@ qlog_launcher_register(void)
 {
 	BackgroundWorker worker;
 
-	describe(&worker, QLOG_WORKER_CHECKPOINTER);
+	launch_describe_worker(&worker, QLOG_WORKER_CHECKPOINTER);
 	RegisterBackgroundWorker(&worker);
 }
 
-/* Have it started; false = there is no place. */
-static bool
-ask_for(QlogWorkerKind process)
-{
-	BackgroundWorker worker;
-
-	describe(&worker, process);
-	return RegisterDynamicBackgroundWorker(&worker, NULL);
-}
-
-/* Does the process live, will it, or could it be asked? */
-static Chance
-try(QlogWorkerKind process, bool may_ask)
+/*
+ * Return the status of a process. If it is neither running nor expected and may_ask is set,
+ * request it from the postmaster, at most once per AGAIN_MS.
+ */
+static ProcessStatus
+launch_ensure_process(QlogWorkerKind process, bool may_ask)
 {
 	int64		now = qlog_monotonic();
+	BackgroundWorker worker;
 
 	if (qlog_shared->processes[process].pid != 0)
 	{
-		hope[process] = now + HOPE_US;
-		return CHANCE_LIVES;
+		expected_until[process] = now + EXPECT_US;
+		return PROCESS_RUNNING;
 	}
-	if (now < hope[process])
-		return CHANCE_SOON;
-	if (!may_ask || now < again[process] || qlog_worker_shutdown())
-		return CHANCE_NONE;
-	if (ask_for(process))
+	if (now < expected_until[process])
+		return PROCESS_EXPECTED;
+	if (!may_ask || now < retry_at[process] || qlog_worker_shutdown())
+		return PROCESS_ABSENT;
+	launch_describe_worker(&worker, process);
+	if (RegisterDynamicBackgroundWorker(&worker, NULL))
 	{
-		hope[process] = now + HOPE_US;
-		return CHANCE_SOON;
+		expected_until[process] = now + EXPECT_US;
+		return PROCESS_EXPECTED;
 	}
-	again[process] = now + AGAIN_MS * 1000;
-	return CHANCE_NONE;
+	retry_at[process] = now + AGAIN_MS * 1000;
+	return PROCESS_ABSENT;
 }
 
-/* The best home of a duty; nowhere while the best one that has a chance is not there yet. */
+/* Return the best home of a duty, or QLOG_NOWHERE if there is none or it is still starting. */
 static QlogWorkerKind
-home_of(int duty, const Chance *chances)
+launch_choose_home(int duty, const ProcessStatus *statuses)
 {
 	for (int i = 0; i < (int) lengthof(homes[duty]) && homes[duty][i] != QLOG_NOWHERE; i++)
 	{
 		QlogWorkerKind process = homes[duty][i];
 
-		if (chances[process] != CHANCE_NONE)
-			return chances[process] == CHANCE_LIVES ? process : QLOG_NOWHERE;
+		if (statuses[process] != PROCESS_ABSENT)
+			return statuses[process] == PROCESS_RUNNING ? process : QLOG_NOWHERE;
 	}
 	return QLOG_NOWHERE;
 }
 
-/* A duty that no process can do, for the view. */
+/* Show in qlog_stat_workers that no process is available for a duty. */
 static void
-note_lacking(int duty)
+launch_note_lacking(int duty)
 {
 	QlogWorker *row = &qlog_shared->workers[duty];
 
@@ -161,19 +159,21 @@ note_lacking(int duty)
 	row->lacking = true;
 }
 
-/* Write the homes down, and tell the processes when one has changed. */
+/*
+ * Publish the home of each duty, and wake all processes if one has changed. Takes the state lock.
+ */
 static void
-settle(const Chance *chances)
+launch_assign_homes(const ProcessStatus *statuses)
 {
 	bool		changed = false;
 
 	qlog_lock_state();
 	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
 	{
-		QlogWorkerKind home = home_of(i, chances);
+		QlogWorkerKind home = launch_choose_home(i, statuses);
 
-		if (is_guard((QlogWorkerKind) i) && chances[i] == CHANCE_NONE && !qlog_shared->workers[i].lacking)
-			note_lacking(i);
+		if (launch_is_guard((QlogWorkerKind) i) && statuses[i] == PROCESS_ABSENT && !qlog_shared->workers[i].lacking)
+			launch_note_lacking(i);
 		if (pg_atomic_read_u32(&qlog_shared->homes[i]) == (uint32) home)
 			continue;
 		pg_atomic_write_u32(&qlog_shared->homes[i], home);
@@ -184,13 +184,13 @@ settle(const Chance *chances)
 		qlog_processes_wake();
 }
 
-/* Say it when there are fewer or more processes than at the last time. */
+/* Log the number of processes if it has changed; warn if there are too few for a guard. */
 static void
-tell(int places)
+launch_report_count(int places)
 {
 	bool		guards = places > 3;
 
-	if (places == told)
+	if (places == reported)
 		return;
 	if (places < QLOG_WORKER_COUNT)
 		ereport(guards ? LOG : WARNING,
@@ -202,30 +202,30 @@ tell(int places)
 	else
 		ereport(LOG,
 				(errmsg("qlog: all %d background processes run", QLOG_WORKER_COUNT)));
-	told = places;
+	reported = places;
 }
 
 int64
 qlog_launch(void)
 {
-	Chance		chances[QLOG_WORKER_COUNT] = {CHANCE_NONE};
+	ProcessStatus		statuses[QLOG_WORKER_COUNT] = {PROCESS_ABSENT};
 	int			limit = qlog_process_limit() - 1;
 	int			places = 1;
 	bool		all = true;
 	bool		soon = false;
 
-	chances[QLOG_WORKER_CHECKPOINTER] = CHANCE_LIVES;
+	statuses[QLOG_WORKER_CHECKPOINTER] = PROCESS_RUNNING;
 	for (int i = 0; i < (int) lengthof(order); i++)
 	{
-		Chance		chance = try(order[i], i < limit && all);
+		ProcessStatus		status = launch_ensure_process(order[i], i < limit && all);
 
-		chances[order[i]] = chance;
-		places += chance != CHANCE_NONE;
-		soon = soon || chance == CHANCE_SOON;
-		all = all && (chance != CHANCE_NONE || i >= limit);
+		statuses[order[i]] = status;
+		places += status != PROCESS_ABSENT;
+		soon = soon || status == PROCESS_EXPECTED;
+		all = all && (status != PROCESS_ABSENT || i >= limit);
 	}
-	settle(chances);
-	tell(places);
+	launch_assign_homes(statuses);
+	launch_report_count(places);
 	return soon || !all ? AGAIN_MS : -1;
 }
 
@@ -237,7 +237,7 @@ qlog_launch_check(void)
 	qlog_shared->no_launcher = !IsBinaryUpgrade && !qlog_worker_registered(names[QLOG_WORKER_CHECKPOINTER]);
 	if (!qlog_shared->no_launcher)
 		return;
-	note_lacking(QLOG_WORKER_CHECKPOINTER);
+	launch_note_lacking(QLOG_WORKER_CHECKPOINTER);
 	ereport(WARNING,
 			(errmsg("qlog: %s", row->last_error),
 			 errdetail("Queues cannot be used until the server is restarted with room for at least one worker of qlog."),

@@ -1,10 +1,13 @@
 /*
  * load.c
- *		What a start begins with: the checkpoint store, a snapshot, or nothing (contract in checkpoint.h).
+ *		Loading the state to start from: the store, a snapshot, or an empty state (checkpoint.h).
  *
- * A snapshot becomes the store before its rows are loaded, in one transaction.  Between the moment at which the old store is
- * put aside and that transaction there is no store, or one without a mark: both are "missing" to the next start, which takes
- * the same snapshot again.  A store that is missing is never taken for a new one while anything tells of an older state.
+ * A snapshot is copied into a new store in one transaction before its rows are loaded. A crash
+ * before that transaction leaves no store, or one without a mark. The next start treats both as
+ * missing and takes the same snapshot again. A missing store is never mistaken for a new
+ * installation while there is evidence of an older state.
+ *
+ * Called by recover.c while the gate is closed, so the state needs no lock.
  */
 #include "pg/worker/checkpoint.h"
 
@@ -32,7 +35,7 @@ qlog_store_path(char path[MAXPGPATH])
 }
 
 static bool
-store_exists(void)
+load_store_exists(void)
 {
 	QcHandle	handle;
 
@@ -42,9 +45,12 @@ store_exists(void)
 	return true;
 }
 
-/* The directory of the store may be missing too: a start died between the two steps of put_store_aside(), or somebody removed it. */
+/*
+ * Create the store's directory if it is missing, either because a start crashed inside
+ * load_put_store_aside() or because it was removed by hand.
+ */
 static QcStatus
-make_store_directory(const char *path, QcError *err)
+load_make_store_directory(const char *path, QcError *err)
 {
 	const QcIo *io = qlog_io();
 	struct stat st;
@@ -60,13 +66,13 @@ make_store_directory(const char *path, QcError *err)
 
 /* Put the checkpoint, if there is one, aside as "store.<why>.<now>". */
 static QcStatus
-put_store_aside(const char *why, QcError *err)
+load_put_store_aside(const char *why, QcError *err)
 {
 	const QcIo *io = qlog_io();
 	char		aside[64];
 	int			rc;
 
-	if (!store_exists())
+	if (!load_store_exists())
 		return QC_OK;
 	snprintf(aside, sizeof(aside), "store.%s." UINT64_FORMAT, why, (uint64) qlog_now());
 	rc = io->rename(io->context, "store", aside);
@@ -87,14 +93,15 @@ load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 	return qc_rows_load(qlog_state, key, key_len, value, value_len, err);
 }
 
+/* Open or create the store, drawing on the disk reserve if the device is full. */
 static QcStatus
-open_store(QlogLoad *load, QcError *err)
+load_open_store(QlogLoad *load, QcError *err)
 {
 	char		path[MAXPGPATH];
 	QcStatus	status;
 
 	qlog_store_path(path);
-	status = make_store_directory(path, err);
+	status = load_make_store_directory(path, err);
 	if (status != QC_OK)
 		return status;
 	do
@@ -107,7 +114,7 @@ open_store(QlogLoad *load, QcError *err)
 static QcStatus
 load_store(QlogLoad *load, QcError *err)
 {
-	QcStatus	status = load->store != NULL ? QC_OK : open_store(load, err);
+	QcStatus	status = load->store != NULL ? QC_OK : load_open_store(load, err);
 
 	if (status == QC_OK)
 		status = qs_read(load->store, load_row, NULL, err);
@@ -116,21 +123,21 @@ load_store(QlogLoad *load, QcError *err)
 	return status;
 }
 
-/* Begin anew, with an empty state and no store. */
+/* Empty the state and put the store aside. */
 static QcStatus
-clear(QlogLoad *load, const char *why, QcError *err)
+load_start_over(QlogLoad *load, const char *why, QcError *err)
 {
 	if (load->store != NULL)
 		qs_close(load->store);
 	load->store = NULL;
 	qlog_shmem_reset();
 	qlog_state->directory_id = load->directory_id;
-	return put_store_aside(why, err);
+	return load_put_store_aside(why, err);
 }
 
-/* A QcRowVisitor: the row goes into a batch. */
+/* A QcRowVisitor that appends the row to a batch for the store. */
 static QcStatus
-add_to_batch(void *context, const uint8_t *key, size_t key_len, const uint8_t *value,
+load_add_to_batch(void *context, const uint8_t *key, size_t key_len, const uint8_t *value,
 			 size_t value_len, QcError *err)
 {
 	QcWriter   *batch = context;
@@ -140,9 +147,9 @@ add_to_batch(void *context, const uint8_t *key, size_t key_len, const uint8_t *v
 		QC_OK;
 }
 
-/* Make the rows of a snapshot, which was checked, the store. */
+/* Copy the rows of a verified snapshot into a new store, in one transaction. */
 static QcStatus
-fill_store(QlogLoad *load, uint64 seq, const QcSnapshotHead *head, QcError *err)
+load_fill_store(QlogLoad *load, uint64 seq, const QcSnapshotHead *head, QcError *err)
 {
 	QcSnapshotHead again;
 	QcWriter	batch;
@@ -154,9 +161,9 @@ fill_store(QlogLoad *load, uint64 seq, const QcSnapshotHead *head, QcError *err)
 		return qc_error_set(err, QC_FULL, "no memory for a snapshot of " UINT64_FORMAT " bytes",
 							head->length);
 	qc_writer_init(&batch, bytes, (size_t) head->length);
-	status = qc_snapshot_read(qlog_io(), seq, load->directory_id, add_to_batch, &batch, &again, err);
+	status = qc_snapshot_read(qlog_io(), seq, load->directory_id, load_add_to_batch, &batch, &again, err);
 	if (status == QC_OK)
-		status = open_store(load, err);
+		status = load_open_store(load, err);
 	QLOG_STOP("load-before-fill");
 	if (status == QC_OK)
 		status = qs_apply(load->store, bytes, batch.len, err);
@@ -164,7 +171,10 @@ fill_store(QlogLoad *load, uint64 seq, const QcSnapshotHead *head, QcError *err)
 	return status;
 }
 
-/* Begin with the newest snapshot that can be used; QC_END = there is none. */
+/*
+ * Load the newest untried snapshot that is intact and not below the low-water mark. `why` becomes
+ * part of the old store's name. Returns QC_END if there is no such snapshot.
+ */
 static QcStatus
 load_snapshot(QlogLoad *load, const char *why, QcError *err)
 {
@@ -183,9 +193,9 @@ load_snapshot(QlogLoad *load, const char *why, QcError *err)
 			continue;
 		}
 		if (status == QC_OK)
-			status = clear(load, why, err);
+			status = load_start_over(load, why, err);
 		if (status == QC_OK)
-			status = fill_store(load, seq, &head, err);
+			status = load_fill_store(load, seq, &head, err);
 		if (status == QC_OK)
 			status = load_store(load, err);
 		if (status == QC_OK)
@@ -196,19 +206,19 @@ load_snapshot(QlogLoad *load, const char *why, QcError *err)
 	return QC_END;
 }
 
-/* Begin with the beginning of the logs. */
+/* Load an empty state, so that the logs are replayed from their beginning. */
 static QcStatus
 load_nothing(QlogLoad *load, const char *why, QcError *err)
 {
 	QcStatus	status;
 
 	load->nothing = true;
-	status = clear(load, why, err);
+	status = load_start_over(load, why, err);
 	return status == QC_OK ? load_store(load, err) : status;
 }
 
 static QcStatus
-load_other(QlogLoad *load, const char *why, QcError *err)
+load_fallback(QlogLoad *load, const char *why, QcError *err)
 {
 	QcStatus	status = load_snapshot(load, why, err);
 
@@ -218,7 +228,7 @@ load_other(QlogLoad *load, const char *why, QcError *err)
 QcStatus
 qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err)
 {
-	bool		existed = store_exists();
+	bool		existed = load_store_exists();
 	QcStatus	status = qc_dir_read_low_water(qlog_io(), &load->low_water, err);
 
 	load->directory_id = identity->directory_id;
@@ -230,24 +240,24 @@ qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err)
 	if (status == QC_DAMAGED)
 	{
 		qlog_report(WARNING, err, "the checkpoint of qlog is damaged, it is put aside and rebuilt from a snapshot and the logs");
-		return load_other(load, "damaged", err);
+		return load_fallback(load, "damaged", err);
 	}
 	if (status != QC_OK || load->nsnapshots == 0)
 		return status;
 
-	/* One without a mark never was a checkpoint. */
+	/* A store without a mark never held a checkpoint. */
 	if (qlog_state->seq > 0 && qlog_state->seq >= load->low_water)
 		return QC_OK;
 	ereport(WARNING,
 			(errmsg("the checkpoint of qlog is %s, it is rebuilt from a snapshot and the logs",
 					existed && qlog_state->seq > 0 ? "too old" : "missing")));
-	return load_other(load, "damaged", err);
+	return load_fallback(load, "damaged", err);
 }
 
 QcStatus
 qlog_load_next(QlogLoad *load, QcError *err)
 {
-	return load->nothing ? QC_END : load_other(load, "copied", err);
+	return load->nothing ? QC_END : load_fallback(load, "copied", err);
 }
 
 QcStatus
@@ -256,8 +266,8 @@ qlog_load_below(QlogLoad *load, uint64_t seq, QcError *err)
 	while (load->tried < load->nsnapshots && load->snapshots[load->tried] >= seq)
 		load->tried++;
 
-	/* The checkpoint stays where it is unless there is something in its place. */
+	/* Leave the checkpoint alone unless there is a replacement for it. */
 	if (load->low_water > 0 && (load->tried == load->nsnapshots || load->snapshots[load->tried] < load->low_water))
 		return QC_END;
-	return load->nothing ? QC_END : load_other(load, "replaced", err);
+	return load->nothing ? QC_END : load_fallback(load, "replaced", err);
 }

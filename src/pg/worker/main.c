@@ -22,7 +22,7 @@ static const QlogDutyStep steps[QLOG_WORKER_COUNT] = {
 	[QLOG_WORKER_SCRUB] = qlog_scrub_step
 };
 
-/* A process that was started by the launcher, which does so when the gate is open. */
+/* The entry point of the processes that the launcher starts once the gate is open. */
 void
 qlog_duties_main(Datum arg)
 {

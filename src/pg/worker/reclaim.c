@@ -1,12 +1,15 @@
 /*
  * reclaim.c
- *		The reclaim worker: a pass of the core's reclaim (core/space/reclaim.h) every qlog.reclaim_naptime.
+ *		The reclaim duty: one pass of core/space/reclaim.h every qlog.reclaim_naptime.
  *
- * A pass looks at 256 files or for 200 ms, and rewrites one file.	While work is left passes grow four times, up to 64 times, and follow
- * each other at once.	A copy is synced every few megabytes and rests in between, so that commits do not wait for its bytes.
+ * A pass examines up to 256 files for up to 200 ms, and rewrites one file. While work remains,
+ * this budget grows fourfold per pass, up to 64 times. A copy is synced every few megabytes, with
+ * pauses, so that commits do not wait behind it.
  *
- * What a pass does waits for a checkpoint, which the checkpointer takes by itself as long as anything changes; with a base backup running
- * there is none, and nothing goes.
+ * Removals wait for a checkpoint, which the checkpointer takes whenever anything has changed.
+ * During a base backup there is no checkpoint, so nothing is removed.
+ *
+ * Called by duty.c. Most functions here are hooks through which the core reaches the server.
  */
 
 #include "pg/worker/duty.h"
@@ -36,9 +39,9 @@
 #define GROWTH			4
 #define GROWTH_MAX		64
 #define STORED_MS		10000	/* how long a checkpoint is waited for */
-#define LOOK_US			50000	/* between looks whether it is there */
-#define AGAIN_US		INT64CONST(60000000)	/* an answer about a file is good for */
-#define STILL_US		INT64CONST(30000000)	/* a file in which nothing dies is at rest after */
+#define LOOK_US			50000	/* between checks for that checkpoint */
+#define AGAIN_US		INT64CONST(60000000)	/* how long a verdict on a file is valid */
+#define STILL_US		INT64CONST(30000000)	/* a file unchanged this long is stable */
 #define COPY_REST_US	20000	/* after each piece of a copy */
 
 static QlogWorker *self;
@@ -46,21 +49,21 @@ static QlogWorker *self;
 /* ---- the state lock ---- */
 
 static void
-share(void *context)
+reclaim_hook_share(void *context)
 {
 	(void) context;
 	qlog_lock_state_shared();
 }
 
 static void
-lock(void *context)
+reclaim_hook_lock(void *context)
 {
 	(void) context;
 	qlog_lock_state();
 }
 
 static void
-unlock(void *context)
+reclaim_hook_unlock(void *context)
 {
 	(void) context;
 	qlog_unlock_state();
@@ -68,8 +71,9 @@ unlock(void *context)
 
 /* ---- hooks ---- */
 
+/* Write the ring out through seq. Reports a failure in the worker's row and returns false. */
 static bool
-written(void *context, uint64_t seq)
+reclaim_hook_write(void *context, uint64_t seq)
 {
 	QcError		err;
 
@@ -82,7 +86,7 @@ written(void *context, uint64_t seq)
 }
 
 static bool
-is_stored(uint64 stamp)
+reclaim_stamp_is_stored(uint64 stamp)
 {
 	bool		is;
 
@@ -92,14 +96,18 @@ is_stored(uint64 stamp)
 	return is;
 }
 
+/*
+ * Wait until a checkpoint has stored the changes up to `stamp`, yielding to other duties. Returns
+ * false at shutdown, during a base backup, or after STORED_MS. No lock is held.
+ */
 static bool
-stored(void *context, uint64_t stamp)
+reclaim_hook_stored(void *context, uint64_t stamp)
 {
 	int64		end = qlog_monotonic() + (int64) STORED_MS * 1000;
 
 	(void) context;
 	qlog_worker_state(self, "waiting for a checkpoint");
-	while (!is_stored(stamp))
+	while (!reclaim_stamp_is_stored(stamp))
 	{
 		if (qlog_worker_shutdown() || qlog_monotonic() > end || qlog_backup_runs())
 			return false;
@@ -112,56 +120,60 @@ stored(void *context, uint64_t stamp)
 }
 
 static uint64_t
-low_water_now(void *context)
+reclaim_hook_low_water(void *context)
 {
 	(void) context;
 	return qlog_low_water();
 }
 
 static QcStatus
-raise_low_water(void *context, uint64_t seq, QcError *err)
+reclaim_hook_raise_low_water(void *context, uint64_t seq, QcError *err)
 {
 	(void) context;
 	return qlog_low_water_raise(seq, err);
 }
 
 static bool
-keep_out(void *context)
+reclaim_hook_keep_out(void *context)
 {
 	(void) context;
 	return qlog_backup_keep_out();
 }
 
 static void
-let_in(void *context)
+reclaim_hook_let_in(void *context)
 {
 	(void) context;
 	qlog_backup_let_in();
 }
 
 static QcStatus
-extend(void *context, const QcExtend *what, QcError *err)
+reclaim_hook_extend(void *context, const QcExtend *what, QcError *err)
 {
 	(void) context;
 	return qlog_extend(what, true, err);
 }
 
 static void
-changed(void *context, uint64_t log, uint64_t file)
+reclaim_hook_changed(void *context, uint64_t log, uint64_t file)
 {
 	(void) context;
 	qlog_inval_note(log, file);
 }
 
 static void
-report(void *context, const QcError *err)
+reclaim_hook_report(void *context, const QcError *err)
 {
 	(void) context;
 	qlog_worker_error(self, err, "a log file cannot be reclaimed");
 }
 
+/*
+ * Publish the progress and yield to other duties. A total of 0 marks a piece of a copy, after
+ * which we pause. Returns false at shutdown.
+ */
 static bool
-go_on(void *context, const char *phase, uint64_t done, uint64_t total)
+reclaim_hook_go_on(void *context, const char *phase, uint64_t done, uint64_t total)
 {
 	QlogProgress *progress = &qlog_shared->reclaim;
 
@@ -177,14 +189,14 @@ go_on(void *context, const char *phase, uint64_t done, uint64_t total)
 }
 
 static int64_t
-monotonic(void *context)
+reclaim_hook_monotonic(void *context)
 {
 	(void) context;
 	return qlog_monotonic();
 }
 
 static void
-step(void *context, const char *name)
+reclaim_hook_step(void *context, const char *name)
 {
 	(void) context;
 	qlog_stop_at_step("reclaim", name);
@@ -192,29 +204,32 @@ step(void *context, const char *name)
 
 /* ---- passes ---- */
 
+/* Connect the core's reclaim to the shared state, a read cache and the hooks above. */
 static void
-set_up(QcReclaim *reclaim, QcReadCache *cache)
+reclaim_init_hooks(QcReclaim *reclaim, QcReadCache *cache)
 {
 	qlog_fetch_cache(cache);
 	*reclaim = (QcReclaim)
 	{
 		.st = qlog_state, .cache = cache,.lock =
 		{
-		NULL, share, lock, unlock
+		NULL, reclaim_hook_share, reclaim_hook_lock, reclaim_hook_unlock
 		},
 		.hooks =
 		{
-		.write = written, .stored = stored, .low_water = low_water_now, .raise_low_water = raise_low_water, .keep_out = keep_out,
-				.let_in = let_in, .extend = extend, .changed = changed, .report = report,
-				.go_on = go_on, .step = step, .monotonic = monotonic
+		.write = reclaim_hook_write, .stored = reclaim_hook_stored, .low_water = reclaim_hook_low_water, .raise_low_water = reclaim_hook_raise_low_water, .keep_out = reclaim_hook_keep_out,
+				.let_in = reclaim_hook_let_in, .extend = reclaim_hook_extend, .changed = reclaim_hook_changed, .report = reclaim_hook_report,
+				.go_on = reclaim_hook_go_on, .step = reclaim_hook_step, .monotonic = reclaim_hook_monotonic
 		},
 		.gain = QC_RECLAIM_GAIN
 	};
 }
 
-/* The settings as they are now; short naps make everything quick, for tests and small disks. */
+/*
+ * Apply the current settings. A short naptime shortens the other waits, for tests and small disks.
+ */
 static void
-follow_settings(QcReclaim *reclaim)
+reclaim_follow_settings(QcReclaim *reclaim)
 {
 	int64		nap = (int64) qlog_reclaim_naptime * 1000;
 
@@ -225,9 +240,12 @@ follow_settings(QcReclaim *reclaim)
 	reclaim->still_us = Min(STILL_US, nap * 6);
 }
 
-/* One pass; true = work is left. */
+/*
+ * Run one pass with `growth` times the basic budget. If files are held back by the low-water mark,
+ * wish for a snapshot. Returns true if a larger budget would get more done. No lock is held.
+ */
 static bool
-pass(QcReclaim *reclaim, uint32 growth)
+reclaim_run_pass(QcReclaim *reclaim, uint32 growth)
 {
 	QcReclaimBudget budget = {.files = PASS_FILES * growth, .us = (int64) PASS_US * growth,
 		.rewrites = PASS_REWRITES * growth};
@@ -236,7 +254,8 @@ pass(QcReclaim *reclaim, uint32 growth)
 	int64		began = qlog_monotonic();
 	QlogProgress *progress = &qlog_shared->reclaim;
 
-	follow_settings(reclaim);
+	Assert(growth >= 1 && growth <= GROWTH_MAX);
+	reclaim_follow_settings(reclaim);
 	qc_error_clear(&err);
 	progress->started_at = GetCurrentTimestamp();
 	qlog_worker_state(self, "reclaim");
@@ -261,13 +280,14 @@ pass(QcReclaim *reclaim, uint32 growth)
 }
 
 static void
-leave(int code, Datum arg)
+reclaim_on_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
 	qlog_shared->reclaim.phase[0] = '\0';
 }
 
+/* Run a pass if the naptime is over, and adapt the budget of the next one. */
 int64
 qlog_reclaim_step(QlogWorker *row)
 {
@@ -281,14 +301,14 @@ qlog_reclaim_step(QlogWorker *row)
 	if (last == 0)
 	{
 		self = row;
-		set_up(&reclaim, &cache);
-		before_shmem_exit(leave, 0);
+		reclaim_init_hooks(&reclaim, &cache);
+		before_shmem_exit(reclaim_on_exit, 0);
 		last = qlog_monotonic();
 	}
 	left = qlog_duty_left(last + (int64) qlog_reclaim_naptime * 1000);
 	if (left > 0)
 		return left;
-	more = pass(&reclaim, growth);
+	more = reclaim_run_pass(&reclaim, growth);
 	growth = !more ? 1 : Min(growth * GROWTH, GROWTH_MAX);
 	qlog_worker_state(row, "idle");
 	last = qlog_monotonic();

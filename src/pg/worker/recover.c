@@ -1,8 +1,9 @@
 /*
  * recover.c
- *		Start of qlog inside the server: what the core's recovery (core/recover/recover.h) needs to know of PostgreSQL.
+ *		Starting qlog: connects the core's recovery (core/recover/recover.h) to PostgreSQL.
  *
- * Runs in the checkpointer worker after PostgreSQL's own redo, with the gate closed, so nobody else looks at the state.
+ * Called by checkpoint.c after PostgreSQL's own redo. The gate is closed, so no other process
+ * reads the state and no lock is needed.
  */
 #include "pg/worker/checkpoint.h"
 
@@ -39,7 +40,7 @@
 #include "core/recover/dedup_rebuild.h"
 #include "core/recover/recover.h"
 
-/* What the hooks look at. */
+/* The context of the recovery hooks. */
 typedef struct Recovery
 {
 	QlogWorker *worker;
@@ -50,11 +51,11 @@ typedef struct Recovery
 } Recovery;
 
 /*
- * The hooks are called from within the core, which must not be jumped over.  This is their PG_CATCH: the error that
- * PostgreSQL raised becomes a status, and what it held is let go of.  No lock is held when recovery calls a hook.
+ * Turn a caught error into a status and release its locks, because an error must not jump over the
+ * core that called the hook. Recovery holds no lock of its own when it calls a hook.
  */
 static QcStatus
-caught(MemoryContext context, QcError *err)
+recover_catch_error(MemoryContext context, QcError *err)
 {
 	ErrorData  *edata;
 	QcStatus	status;
@@ -71,8 +72,9 @@ caught(MemoryContext context, QcError *err)
 	return status;
 }
 
+/* Draw a random id other than 0. */
 static QcStatus
-random_id(void *context, uint64_t *id, QcError *err)
+recover_random_id(void *context, uint64_t *id, QcError *err)
 {
 	(void) context;
 	*id = 0;
@@ -86,7 +88,7 @@ random_id(void *context, uint64_t *id, QcError *err)
 
 /* Does the point lie in this server's history, at or before the end of redo? */
 static bool
-in_history(void *context, uint32_t timeline, uint64_t lsn)
+recover_lsn_in_history(void *context, uint32_t timeline, uint64_t lsn)
 {
 	const Recovery *recovery = context;
 	ListCell   *cell;
@@ -104,9 +106,9 @@ in_history(void *context, uint32_t timeline, uint64_t lsn)
 	return false;
 }
 
-/* What the commit log has no word on any more is given up when that is asked for. */
+/* Handle an xid that the commit log cannot decide: give it up if qlog.allow_gap is on, or fail. */
 static QcStatus
-unknown_xid(uint64_t xid, QcStatus status)
+recover_unknown_xid(uint64_t xid, QcStatus status)
 {
 	if (!qlog_allow_gap)
 		return status;
@@ -117,11 +119,11 @@ unknown_xid(uint64_t xid, QcStatus status)
 }
 
 /*
- * The commit log's word on a full xid whose WAL record was durable: redo has moved nextXid past it, so the xid was not
- * handed out again.  VACUUM may have cut the commit log since.
+ * Ask the commit log whether a full xid committed. Its WAL record was durable, so redo has moved
+ * nextXid past it and the xid was not reused. VACUUM may have truncated the commit log since.
  */
 static QcStatus
-xid_committed(void *context, uint64_t xid, bool *committed, QcError *err)
+recover_xid_committed(void *context, uint64_t xid, bool *committed, QcError *err)
 {
 	TransactionId short_xid = XidFromFullTransactionId(FullTransactionIdFromU64(xid));
 	MemoryContext caller = CurrentMemoryContext;
@@ -132,7 +134,7 @@ xid_committed(void *context, uint64_t xid, bool *committed, QcError *err)
 	if (xid >= qlog_shared->next_xid)
 		return QC_OK;
 	if (TransactionIdPrecedes(short_xid, QLOG_OLDEST_CLOG()))
-		return unknown_xid(xid, qc_error_set(err, QC_DAMAGED,
+		return recover_unknown_xid(xid, qc_error_set(err, QC_DAMAGED,
 											 "the commit log does not reach back to transaction %llu, whose queue work may be missing (qlog.allow_gap gives it up)",
 											 (unsigned long long) xid));
 	PG_TRY();
@@ -141,14 +143,15 @@ xid_committed(void *context, uint64_t xid, bool *committed, QcError *err)
 	}
 	PG_CATCH();
 	{
-		status = unknown_xid(xid, caught(caller, err));
+		status = recover_unknown_xid(xid, recover_catch_error(caller, err));
 	}
 	PG_END_TRY();
 	return status;
 }
 
+/* Write the record of a new epoch to the WAL and flush it. Errors are returned, not raised. */
 static QcStatus
-new_epoch(void *context, uint64_t epoch, uint64_t first_seq, const uint8_t *body, size_t len, QcError *err)
+recover_write_epoch_to_wal(void *context, uint64_t epoch, uint64_t first_seq, const uint8_t *body, size_t len, QcError *err)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	volatile QcStatus status = QC_OK;
@@ -163,14 +166,15 @@ new_epoch(void *context, uint64_t epoch, uint64_t first_seq, const uint8_t *body
 	PG_CATCH();
 	{
 		XLogResetInsertion();
-		status = caught(caller, err);
+		status = recover_catch_error(caller, err);
 	}
 	PG_END_TRY();
 	return status;
 }
 
+/* Show the phase of recovery in the worker's row. Returns false to stop at shutdown. */
 static bool
-progress(void *context, const char *phase, uint64_t done, uint64_t total)
+recover_show_progress(void *context, const char *phase, uint64_t done, uint64_t total)
 {
 	Recovery   *recovery = context;
 	char		state[sizeof(recovery->worker->state)];
@@ -189,9 +193,12 @@ progress(void *context, const char *phase, uint64_t done, uint64_t total)
 	return !qlog_worker_shutdown();
 }
 
-/* As a leader of group commit does where it has many files to sync (pg/commit/flush.c). */
+/*
+ * Sync the whole file system, as pg/commit/flush.c does for many files. *done stays false if that
+ * is unavailable or disabled.
+ */
 static QcStatus
-sync_all(void *context, bool *done, QcError *err)
+recover_syncfs(void *context, bool *done, QcError *err)
 {
 	int			rc = qlog_sync_method == QLOG_SYNC_FILES ? ENOSYS : qlog_syncfs();
 
@@ -201,9 +208,9 @@ sync_all(void *context, bool *done, QcError *err)
 		qc_error_sys(err, rc, "", "could not sync the file system of the data directory");
 }
 
-/* Read the stash whole; NULL when there is none. */
+/* Read the whole stash into memory that the caller frees. *bytes is NULL if there is no stash. */
 static QcStatus
-read_stash(uint8 **bytes, size_t *len, QcError *err)
+recover_read_stash(uint8 **bytes, size_t *len, QcError *err)
 {
 	char		path[MAXPGPATH];
 	struct stat st;
@@ -220,9 +227,12 @@ read_stash(uint8 **bytes, size_t *len, QcError *err)
 	return qc_dir_read_file(qlog_io(), QC_STASH_PATH, *bytes, (size_t) st.st_size, len, err);
 }
 
-/* keep: what it had besides is given up, but its bytes are not. */
+/*
+ * Remove the stash durably. If `keep` is set, damaged records in it were given up, so the file is
+ * renamed instead.
+ */
 static QcStatus
-remove_stash(bool keep, QcError *err)
+recover_remove_stash(bool keep, QcError *err)
 {
 	const QcIo *io = qlog_io();
 	char		aside[64];
@@ -241,9 +251,9 @@ remove_stash(bool keep, QcError *err)
 		qc_error_sys(err, rc, QC_STASH_PATH, "could not remove");
 }
 
-/* Sites are locked once it is known whose they are: nothing is left in one that is not ours. */
+/* Lock the sites. They must be known to be ours, so that no file is left in a foreign one. */
 static QcStatus
-lock_sites(QcError *err)
+recover_lock_sites(QcError *err)
 {
 	const char *which;
 	int			rc = qlog_io_lock_sites(&which);
@@ -253,8 +263,12 @@ lock_sites(QcError *err)
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, which, "could not lock directory");
 }
 
+/*
+ * Create or open the data directory, lock it against other servers, check its identity and sweep
+ * out leftovers. Returns QC_BUSY if another server uses it.
+ */
 static QcStatus
-open_directory(QcIdentity *identity, QcError *err)
+recover_open_directory(QcIdentity *identity, QcError *err)
 {
 	int			rc;
 	QcDirChoice choice = {.layout = (QcLayout) qlog_directory_layout, .shards = (uint32) qlog_shards};
@@ -263,6 +277,7 @@ open_directory(QcIdentity *identity, QcError *err)
 	uint32_t	strays;
 	QcStatus	status = qlog_root_make(err);
 
+	Assert(pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY);
 	if (status != QC_OK)
 		return status;
 	rc = qlog_io_lock();
@@ -272,15 +287,15 @@ open_directory(QcIdentity *identity, QcError *err)
 		return qc_error_sys(err, rc, "LOCK", "could not lock the data directory");
 	for (QcSite site = 0; site < QC_SITES; site++)
 		strlcpy(choice.sites.path[site], qlog_site(site), QC_SITE_PATH);
-	status = random_id(NULL, &new_id, err);
+	status = recover_random_id(NULL, &new_id, err);
 	if (status == QC_OK)
-		status = random_id(NULL, &new_node, err);
+		status = recover_random_id(NULL, &new_node, err);
 	if (status == QC_OK)
 		status = qlog_copy_check(err);
 	if (status == QC_OK)
 		status = qc_dir_open(qlog_io(), GetSystemIdentifier(), &choice, new_id, new_node, identity, err);
 	if (status == QC_OK)
-		status = lock_sites(err);
+		status = recover_lock_sites(err);
 	if (status == QC_OK)
 		status = qlog_copy_note_original(err);
 	if (status == QC_OK)
@@ -292,16 +307,20 @@ open_directory(QcIdentity *identity, QcError *err)
 	return status;
 }
 
-/* A copy becomes a node of its own. */
+/* Give a copied directory a node id of its own. */
 static QcStatus
-adopt(QcIdentity *identity, QcError *err)
+recover_adopt_copy(QcIdentity *identity, QcError *err)
 {
 	uint64		node;
-	QcStatus	status = random_id(NULL, &node, err);
+	QcStatus	status = recover_random_id(NULL, &node, err);
 
 	return status == QC_OK ? qc_dir_adopt(qlog_io(), node, identity, err) : status;
 }
 
+/*
+ * Run the core's recovery once on the loaded state, with the stash and this server's timeline
+ * history. The outcome is left in *recover, and is noted for qlog_repair(NULL).
+ */
 static QcStatus
 recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover, QcError *err)
 {
@@ -317,7 +336,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	if (status == QC_OK)
 		status = qc_snapshot_oldest(qlog_io(), low_water, &snapshot, err);
 	if (status == QC_OK)
-		status = read_stash(&stash, &stash_len, err);
+		status = recover_read_stash(&stash, &stash_len, err);
 	if (status != QC_OK)
 		return status;
 	recovery.history = readTimeLineHistory(recovery.timeline);
@@ -335,7 +354,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		.now = qlog_now(), .monotonic = qlog_monotonic(),
 		.hooks =
 		{
-		&recovery, in_history, xid_committed, new_epoch, random_id, progress, sync_all, qlog_refused_start_run
+		&recovery, recover_lsn_in_history, recover_xid_committed, recover_write_epoch_to_wal, recover_random_id, recover_show_progress, recover_syncfs, qlog_refused_start_run
 		}
 	};
 	qlog_refused_start_begin(recover);
@@ -346,9 +365,12 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	return status;
 }
 
-/* Dedup ids are stored nowhere but in the messages. */
+/*
+ * Rebuild the dedup ids from the messages, since checkpoints do not hold them. A queue whose ids
+ * cannot be read goes out of service.
+ */
 static QcStatus
-rebuild_dedups(QlogWorker *worker, QcError *err)
+recover_rebuild_dedups(QlogWorker *worker, QcError *err)
 {
 	QcReadCache cache;
 	uint32_t	damaged;
@@ -366,8 +388,9 @@ rebuild_dedups(QlogWorker *worker, QcError *err)
 	return status;
 }
 
+/* Write the figures of a successful recovery to the server log. */
 static void
-log_ready(const QcRecover *recover, int64 began)
+recover_report_ready(const QcRecover *recover, int64 began)
 {
 	uint32		leases = qlog_state->lease_ids.count;
 
@@ -387,9 +410,9 @@ log_ready(const QcRecover *recover, int64 began)
 				 errhint("The view qlog_leases shows the leases, and queue_release() ends one at once.")));
 }
 
-/* A message must fit into half a log file (pg/commit/stage.c), whatever the other setting says. */
+/* Log a note if qlog.max_message_size exceeds half a log file, which is the real limit. */
 static void
-compare_limits(void)
+recover_report_size_limit(void)
 {
 	if ((uint64) qlog_max_message_size * 1024 <= qlog_segment_bytes() / 2)
 		return;
@@ -400,9 +423,12 @@ compare_limits(void)
 			 errhint("Raise \"qlog.segment_size\", or lower \"qlog.max_message_size\".")));
 }
 
-/* Directories that this start has retired, unfinished creations among them.  What cannot go now goes at the next start. */
+/*
+ * Delete the directories that this start has retired, including unfinished creations. Failures are
+ * left to the next start.
+ */
 static void
-sweep_retired(QcLayout layout)
+recover_sweep_retired(QcLayout layout)
 {
 	uint32_t	strays;
 	QcError		ignored;
@@ -411,8 +437,9 @@ sweep_retired(QcLayout layout)
 }
 
 /*
- * The checkpoint is of another line of history, as that of a server that was replaced and follows its successor: an older one may be
- * of the common part, with the logs up to there.  What is newer stays beside.
+ * Try older snapshots, because the checkpoint belongs to another lineage. That happens on a
+ * replaced server that now follows its successor; an older snapshot may lie in their common
+ * history. The newer store is put aside. If none fits, the original error is returned.
  */
 static QcStatus
 recover_older(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity, QcRecover *recover, QcError *err)
@@ -438,8 +465,9 @@ recover_older(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity, Qc
 }
 
 /*
- * Recover from what was loaded.  Who copied files in another way than a base backup may have taken the checkpoint later than
- * the logs: then something older is tried.  When none of it can be used, the reason is what stopped the newest.
+ * Recover from the loaded state, falling back to older ones. A copy that is not a base backup may
+ * have a checkpoint that is newer than its logs. If no older state works either, the error of the
+ * newest is returned.
  */
 static QcStatus
 recover_from_loaded(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity,
@@ -483,7 +511,7 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 	qlog_shmem_reset();
 	qlog_shared->refused_start.possible = false;
 	qlog_worker_state(worker, "recovering");
-	status = open_directory(&identity, err);
+	status = recover_open_directory(&identity, err);
 	if (status == QC_OK)
 	{
 		qlog_files()->layout = identity.layout;
@@ -495,22 +523,22 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 	if (status == QC_OK)
 		status = qc_snapshot_remove_from(qlog_io(), recover.end, err);
 	if (status == QC_OK && identity.copied)
-		status = adopt(&identity, err);
+		status = recover_adopt_copy(&identity, err);
 	if (status == QC_OK)
 	{
 		QLOG_STOP("recovery-before-stash-removal");
-		status = remove_stash(recover.stash_damaged, err);
+		status = recover_remove_stash(recover.stash_damaged, err);
 		QLOG_STOP("recovery-after-stash-removal");
 	}
 	if (status == QC_OK && recover.changed)
-		sweep_retired(identity.layout);
+		recover_sweep_retired(identity.layout);
 	if (status == QC_OK)
-		status = rebuild_dedups(worker, err);
+		status = recover_rebuild_dedups(worker, err);
 	if (status == QC_OK)
 	{
 		qlog_snapshot_start();
-		log_ready(&recover, began);
-		compare_limits();
+		recover_report_ready(&recover, began);
+		recover_report_size_limit();
 	}
 	return status;
 }

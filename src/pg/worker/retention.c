@@ -1,11 +1,13 @@
 /*
  * retention.c
- *		The retention worker: every qlog.retention_naptime it walks over all partitions, in steps that hold the state lock
- *		shortly, and logs which messages have gone (core/space/retain_pass.h).
+ *		The retention duty: logging the removal of messages (core/space/retain_pass.h).
  *
- * What it finds out without the lock is judged again in the hold that logs it.	Everything it does is an immediate entry:
- * killed at any point it leaves either the partitions as they were or the entry, and the next pass goes on.	It waits for no
- * sync; files are given back only when the entry is durable, which is reclaim's business.
+ * Every qlog.retention_naptime it walks over all partitions, in steps that hold the state lock
+ * briefly. Findings made without the lock are checked again in the hold that logs them.
+ *
+ * Each change is one immediate entry, so the process may be killed at any point and the next pass
+ * carries on. It waits for no sync: reclaim deletes files only once the entry is durable. Called
+ * by duty.c.
  */
 #include "pg/worker/retention.h"
 
@@ -26,12 +28,12 @@
 #include "core/space/retain_pass.h"
 #include "core/state/range.h"
 
-#define QUIET_US	(60 * USECS_PER_SEC)	/* a server without work is looked at so often */
+#define QUIET_US	(60 * USECS_PER_SEC)	/* between passes on an idle server */
 #define REPORT_US	(60 * USECS_PER_SEC)	/* between two lines about the same queue */
 #define REPORTS_MAX 64
-#define FULL_MAX	64			/* more than these are for the next pass */
+#define FULL_MAX	64			/* oversized queues handled per pass */
 
-/* Messages of a queue that went unread, since they were reported last. */
+/* The number of unread messages that a queue has lost since its last line in the server log. */
 typedef struct Report
 {
 	uint64		queue;
@@ -48,9 +50,12 @@ static uint32 nfull = 0;
 
 /* ---- ages ---- */
 
-/* Find the first message that is not too old.  If the search stops early, the next pass goes on from there. */
+/*
+ * Find the first message that is not too old. If the search stops early, the next pass goes on
+ * from there.
+ */
 static bool
-find_edge(QcRetainEdge *edge, const QcRetainNote *note)
+retention_find_edge(QcRetainEdge *edge, const QcRetainNote *note)
 {
 	QlogPositionSearch s = {.partition = note->partition, .time = edge->before, .low = note->low,
 		.high = note->high};
@@ -63,9 +68,12 @@ find_edge(QcRetainEdge *edge, const QcRetainNote *note)
 	return true;
 }
 
-/* Find the edges that the notes need; one that cannot be found keeps its messages. */
+/*
+ * Search the files for the age limits that the step's notes ask for, after writing the ring out
+ * through seq. If a search fails, its messages are kept. No lock is held.
+ */
 static void
-find_edges(QlogWorker *worker, QcRetainStep *step, uint64 seq)
+retention_find_edges(QlogWorker *worker, QcRetainStep *step, uint64 seq)
 {
 	QcError		err;
 	bool		written = false;
@@ -86,7 +94,7 @@ find_edges(QlogWorker *worker, QcRetainStep *step, uint64 seq)
 				return;
 			}
 			written = true;
-			if (!find_edge(edges[k], note))
+			if (!retention_find_edge(edges[k], note))
 			{
 				qc_error_set(&err, QC_DAMAGED, "partition %llu", (unsigned long long) note->partition);
 				qlog_worker_error(worker, &err, "could not look at the age of messages");
@@ -95,10 +103,14 @@ find_edges(QlogWorker *worker, QcRetainStep *step, uint64 seq)
 	}
 }
 
-/* ---- what went unread ---- */
+/* ---- unread messages ---- */
 
+/*
+ * Log a queue's count of unread messages, unless it was dropped, and reset the count. Takes the
+ * state lock in shared mode.
+ */
 static void
-write_report(Report *report)
+retention_write_report(Report *report)
 {
 	char		name[QLOG_NAME_MAX];
 	QcQueue    *queue;
@@ -121,9 +133,9 @@ write_report(Report *report)
 	report->reported_at = qlog_monotonic();
 }
 
-/* Write the lines that are due, or all of them. */
+/* Write the reports that are due and forget idle ones. With `all`, write and forget them all. */
 static void
-write_reports(bool all)
+retention_write_reports(bool all)
 {
 	int64		now = qlog_monotonic();
 	uint32		kept = 0;
@@ -134,7 +146,7 @@ write_reports(bool all)
 			now - reports[i].reported_at >= REPORT_US;
 
 		if (reports[i].unread > 0 && due)
-			write_report(&reports[i]);
+			retention_write_report(&reports[i]);
 		else if (reports[i].unread == 0 && due)
 			continue;
 		reports[kept++] = reports[i];
@@ -142,8 +154,9 @@ write_reports(bool all)
 	nreports = all ? 0 : kept;
 }
 
+/* Add to a queue's count of messages removed unread. A full table is written out first. */
 static void
-note_unread(uint64 queue, uint64 unread)
+retention_note_unread(uint64 queue, uint64 unread)
 {
 	uint32		i = 0;
 
@@ -151,7 +164,7 @@ note_unread(uint64 queue, uint64 unread)
 		i++;
 	if (i == REPORTS_MAX)
 	{
-		write_reports(true);
+		retention_write_reports(true);
 		i = 0;
 	}
 	if (i == nreports)
@@ -162,15 +175,17 @@ note_unread(uint64 queue, uint64 unread)
 /* ---- steps ---- */
 
 /*
- * An open transaction that has pushed to an idle partition finds it at its COMMIT: forget the note.  Names are said to have changed
- * before the look (pg/shared/in_use.h); some will have.
+ * Cancel the drop of idle partitions that an open transaction has pushed to, because its COMMIT
+ * needs them. The catalog generation must advance before the check (pg/shared/in_use.h). The
+ * caller holds the state lock exclusively.
  */
 static void
-keep_pushed_to(QcRetainStep *step)
+retention_keep_in_use(QcRetainStep *step)
 {
 	QlogInUse in_use;
 	uint32		i = 0;
 
+	qc_assert_exclusive(qlog_state);
 	while (i < step->n && !step->notes[i].drop)
 		i++;
 	if (i == step->n)
@@ -189,14 +204,18 @@ keep_pushed_to(QcRetainStep *step)
 	}
 }
 
-/* Judge the notes again and encode the removals that still hold; false if none does.  State lock. */
+/*
+ * Check the notes again and encode the removals that are still valid. Returns false if none is.
+ * The caller holds the state lock exclusively.
+ */
 static bool
-put_step(QcRetainStep *step, QcSmallPlan *small)
+retention_encode_step(QcRetainStep *step, QcSmallPlan *small)
 {
 	QcWriter	w = qc_plan_small_writer(small);
 	uint32		effects;
 
-	keep_pushed_to(step);
+	qc_assert_exclusive(qlog_state);
+	retention_keep_in_use(step);
 	effects = qc_retain_put(qlog_state, step, &w);
 
 	if (effects > 0)
@@ -204,8 +223,9 @@ put_step(QcRetainStep *step, QcSmallPlan *small)
 	return effects > 0;
 }
 
+/* Log the removals of one step as one entry. Fails if there is no credit. Takes the state lock. */
 static QcStatus
-log_step(QcRetainStep *step, QcError *err)
+retention_log_step(QcRetainStep *step, QcError *err)
 {
 	static uint8 *buffer = NULL;
 	QcSmallPlan small;
@@ -225,15 +245,18 @@ log_step(QcRetainStep *step, QcError *err)
 	}
 	if (status != QC_OK)
 		return status;
-	if (put_step(step, &small))
+	if (retention_encode_step(step, &small))
 		qlog_append_sequence(&small.plan);
 	(void) qlog_append_end_dependent(&small.plan);
 	return QC_OK;
 }
 
-/* Find out and log what the next partitions lose; false = they were the last ones. */
+/*
+ * Examine the next partitions under the state lock, search for age limits without it, and log the
+ * removals. Returns false after the last partition, or if logging failed.
+ */
 static bool
-take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
+retention_take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 {
 	QcError		err;
 	uint64		seq;
@@ -249,35 +272,38 @@ take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 		full[nfull++] = step->full[i];
 	if (step->n == 0)
 		return more;
-	find_edges(worker, step, seq);
+	retention_find_edges(worker, step, seq);
 	QLOG_STOP("retention-after-look");
 	qc_error_clear(&err);
-	if (log_step(step, &err) != QC_OK)
+	if (retention_log_step(step, &err) != QC_OK)
 	{
 		qlog_worker_error(worker, &err, "could not log what retention removes");
 		return false;
 	}
 	QLOG_STOP("retention-after-log");
 	for (uint32 i = 0; i < step->nreports; i++)
-		note_unread(step->reports[i].queue, step->reports[i].unread);
+		retention_note_unread(step->reports[i].queue, step->reports[i].unread);
 	return more;
 }
 
-/* Once over all partitions. */
+/* Walk over all partitions once, yielding to other duties between steps. */
 static void
-walk(QlogWorker *worker, QcRetainStep *step, bool *aged)
+retention_walk_partitions(QlogWorker *worker, QcRetainStep *step, bool *aged)
 {
 	nfull = 0;
 	qlog_lock_state();
 	qc_retain_begin(qlog_state);
 	qlog_unlock_state();
-	while (!qlog_worker_shutdown() && take_step(worker, step, aged))
+	while (!qlog_worker_shutdown() && retention_take_step(worker, step, aged))
 		qlog_duty_yield(0);
 }
 
-/* *aged is set when there are queues where time alone makes messages go. */
+/*
+ * Walk over all partitions, measure the queues that may exceed retention_bytes, and walk again if
+ * any does. Sets *aged if time alone can remove messages from some queue.
+ */
 static void
-pass(QlogWorker *worker, bool *aged)
+retention_run_pass(QlogWorker *worker, bool *aged)
 {
 	static QcRetainStep *step = NULL;
 	int64		began = qlog_monotonic();
@@ -287,24 +313,28 @@ pass(QlogWorker *worker, bool *aged)
 		step = MemoryContextAlloc(TopMemoryContext, sizeof(QcRetainStep));
 	*aged = false;
 	qlog_worker_error(worker, NULL, NULL);
-	walk(worker, step, aged);
+	retention_walk_partitions(worker, step, aged);
 	for (uint32 i = 0; i < nfull && !qlog_worker_shutdown(); i++)
 		again = qlog_retention_bytes(worker, full[i]) || again;
 	if (again)
-		walk(worker, step, aged);
-	write_reports(false);
+		retention_walk_partitions(worker, step, aged);
+	retention_write_reports(false);
 	worker->passes++;
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();
 }
 
+/*
+ * Run a pass if the naptime is over. If nothing is logged and nothing ages, passes are only
+ * counted, and a real one runs every QUIET_US.
+ */
 int64
 qlog_retention_step(QlogWorker *row)
 {
-	static int64 napped = 0;	/* since then */
+	static int64 napped = 0;	/* when the current nap began */
 	static bool aged = true;
-	static uint64 seen = 0;		/* newest entry before the last pass but one that found any */
-	static int	quiet = 0;		/* passes since then */
+	static uint64 seen = 0;		/* newest seq at the previous pass */
+	static int	quiet = 0;		/* passes in a row without a new entry */
 	static int64 last = 0;
 	uint64		seq;
 	int64		left;
@@ -315,7 +345,7 @@ qlog_retention_step(QlogWorker *row)
 	if (left > 0)
 		return left;
 
-	/* What is reserved may be settled later: one pass more. */
+	/* An entry may be settled after it was seen, so skip only from the second quiet pass on. */
 	seq = qlog_newest_seq();
 	quiet = seq == seen ? quiet + 1 : 0;
 	seen = seq;
@@ -324,7 +354,7 @@ qlog_retention_step(QlogWorker *row)
 	else
 	{
 		qlog_worker_state(row, "retention");
-		pass(row, &aged);
+		retention_run_pass(row, &aged);
 		qlog_worker_state(row, "idle");
 		last = qlog_monotonic();
 	}

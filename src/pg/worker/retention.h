@@ -1,6 +1,7 @@
 /*
  * retention.h
- *		The retention worker: messages that every group has finished, or that are too old or too many, are removed.
+ *		The retention worker: messages that every group has finished, or that are too old or too
+ *		many, are removed.
  */
 #ifndef QLOG_WORKER_RETENTION_H
 #define QLOG_WORKER_RETENTION_H
@@ -8,8 +9,8 @@
 #include "pg/worker/worker.h"
 
 /*
- * retention_bytes.c: count what the queue keeps, and say which messages are too many; true = there are some. What cannot be
- * read is the worker's error.
+ * retention_bytes.c: measure a queue, and note in the state which messages exceed its limit.
+ * Returns true if there are any. Read errors go to the worker's row. No lock is held.
  */
 extern bool qlog_retention_bytes(QlogWorker *worker, uint64 queue);
 

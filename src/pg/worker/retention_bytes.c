@@ -1,11 +1,13 @@
 /*
  * retention_bytes.c
- *		The retention worker's second duty: what a queue keeps is counted when it may be more than its retention_bytes.
+ *		Measuring a queue that may exceed its retention_bytes; called by retention.c.
  *
- * Its messages are spread over partitions; their order in time is that of the log.	So the limit becomes a time: what was
- * pushed before goes, by the same walk that ages are enforced with.	The estimate that begins a count (QcQueue.kept) is cheap
- * and may be wrong; the count reads the indexes of the queue's log files and is right.	It leaves a 32nd of the limit free, so
- * that it is not repeated at once, nor is it before something has been pushed again.
+ * A queue's messages are spread over partitions, but the log orders them by time. So the limit is
+ * converted into a time, the cut, and the walk that enforces ages removes everything older.
+ *
+ * A cheap estimate (QcQueue.kept) triggers the count, which reads the indexes of the log files and
+ * is exact. The cut leaves a 32nd of the limit free, so that the count is not repeated at once.
+ * Nor is it repeated before the next push.
  */
 #include "pg/worker/retention.h"
 
@@ -20,6 +22,7 @@
 
 #define BATCH 256				/* records looked up per hold of the state lock */
 
+/* One record of the queue's log, as its index describes it. */
 typedef struct Record
 {
 	uint64		partition;
@@ -38,6 +41,7 @@ typedef struct FileSum
 	uint64		messages;
 } FileSum;
 
+/* The measurement of a queue: first the sums by file, then the records of the file with the cut. */
 typedef struct Count
 {
 	uint64		queue;
@@ -52,15 +56,18 @@ typedef struct Count
 	uint32		nbatch;
 
 	/* Records of one file, oldest first, once it is known in which one the cut is. */
-	uint64		only_file;		/* 0 = files are summed up */
+	uint64		only_file;		/* 0 while all files are summed up */
 	Record	   *records;
 	uint64		nrecords;
 	uint64		max_records;
 } Count;
 
-/* What is asked for; false = the queue has gone, or has no limit any more. */
+/*
+ * Fetch the queue's log and limit. Returns false if the queue or the limit is gone. Takes the
+ * state lock in shared mode.
+ */
 static bool
-look_up(Count *count)
+retention_read_limit(Count *count)
 {
 	QcQueue    *queue;
 	bool		found;
@@ -78,21 +85,26 @@ look_up(Count *count)
 	return found;
 }
 
-/* Does a record of the queue's log hold a message that it keeps?	State lock, at least shared. */
+/*
+ * Does the record hold a message that the queue still keeps, outside its side queues? The caller
+ * holds the state lock.
+ */
 static bool
-is_kept(const Count *count, const Record *record)
+retention_keeps_record(const Count *count, const Record *record)
 {
 	QcPartition *partition = qc_partition_by_id(qlog_state, record->partition);
 	uint64		end = record->first + record->count;
 
+	qc_assert_locked(qlog_state);
 	return partition != NULL && partition->side == QC_SIDE_NONE &&
 		QC_AT(qlog_state, QcQueue, partition->queue)->id == count->queue &&
 		end > partition->start &&
 		qc_range_covered(qlog_state, partition, record->first, end) < record->count;
 }
 
+/* Add a record to the total and to the sum of its file. Records arrive in file order. */
 static void
-sum_up(Count *count, const Record *record)
+retention_sum_record(Count *count, const Record *record)
 {
 	FileSum    *last = count->nfiles == 0 ? NULL : &count->files[count->nfiles - 1];
 
@@ -114,7 +126,7 @@ sum_up(Count *count, const Record *record)
 }
 
 static void
-gather(Count *count, const Record *record)
+retention_remember_record(Count *count, const Record *record)
 {
 	if (count->nrecords == count->max_records)
 	{
@@ -125,29 +137,35 @@ gather(Count *count, const Record *record)
 	count->records[count->nrecords++] = *record;
 }
 
-/* Count the batch, or keep its records. */
+/*
+ * Empty the batch. Records that the queue keeps are summed up in the first walk, and remembered in
+ * the second. Takes the state lock in shared mode.
+ */
 static void
-flush_batch(Count *count)
+retention_flush_batch(Count *count)
 {
 	bool		kept[BATCH];
 
 	qlog_lock_state_shared();
 	for (uint32 i = 0; i < count->nbatch; i++)
-		kept[i] = is_kept(count, &count->batch[i]);
+		kept[i] = retention_keeps_record(count, &count->batch[i]);
 	qlog_unlock_state();
 	for (uint32 i = 0; i < count->nbatch; i++)
 	{
 		if (kept[i] && count->only_file == 0)
-			sum_up(count, &count->batch[i]);
+			retention_sum_record(count, &count->batch[i]);
 		else if (kept[i])
-			gather(count, &count->batch[i]);
+			retention_remember_record(count, &count->batch[i]);
 	}
 	count->nbatch = 0;
 }
 
-/* Walk over the files, or over the one that is asked for. */
+/*
+ * Pass the records of all files, or of only_file, through the batch. Yields to other duties
+ * between batches, and stops early at shutdown. No lock is held.
+ */
 static QcStatus
-walk_records(Count *count, QcReadCache *cache, QcError *err)
+retention_walk_records(Count *count, QcReadCache *cache, QcError *err)
 {
 	QcReadWalk	walk = {.log = count->log, .file = count->only_file};
 	QcLocation	location;
@@ -164,15 +182,15 @@ walk_records(Count *count, QcReadCache *cache, QcError *err)
 		};
 		if (count->nbatch < BATCH)
 			continue;
-		flush_batch(count);
+		retention_flush_batch(count);
 		qlog_duty_yield(0);
 	}
-	flush_batch(count);
+	retention_flush_batch(count);
 	return status == QC_END ? QC_OK : status;
 }
 
 static int
-compare_times(const void *a, const void *b)
+retention_compare_times(const void *a, const void *b)
 {
 	const Record *left = a;
 	const Record *right = b;
@@ -180,9 +198,12 @@ compare_times(const void *a, const void *b)
 	return (left->created_at > right->created_at) - (left->created_at < right->created_at);
 }
 
-/* Find the time before which messages are too many, and what stays. */
+/*
+ * Set *before to the time before which messages must go: find the file from the sums, then the
+ * record within it. Updates count->total and count->removed to match. No lock is held.
+ */
 static QcStatus
-find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err)
+retention_find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err)
 {
 	uint64		excess = count->total - (count->limit - count->limit / QC_RETAIN_SLACK);
 	uint64		older = 0;
@@ -190,23 +211,24 @@ find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err)
 	uint64		r = 0;
 	QcStatus	status;
 
+	Assert(count->total > count->limit && count->nfiles > 0);
 	while (older + count->files[n].bytes < excess && n + 1 < count->nfiles)
 	{
 		count->removed += count->files[n].messages;
 		older += count->files[n++].bytes;
 	}
 	count->only_file = count->files[n].file;
-	status = walk_records(count, cache, err);
+	status = retention_walk_records(count, cache, err);
 	if (status != QC_OK)
 		return status;
-	qsort(count->records, count->nrecords, sizeof(Record), compare_times);
+	qsort(count->records, count->nrecords, sizeof(Record), retention_compare_times);
 	count->total -= older;
 	while (r < count->nrecords && older < excess)
 		older += count->records[r++].size;
 	if (r == 0)
 		return QC_OK;
 
-	/* What was pushed at the same time goes with what stays: rather too little than too much. */
+	/* Keep records of the same time as the first survivor, to avoid removing too much. */
 	*before = r == count->nrecords ? count->records[r - 1].created_at + 1 :
 		count->records[r].created_at;
 	for (r = 0; r < count->nrecords && count->records[r].created_at < *before; r++)
@@ -217,22 +239,24 @@ find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err)
 	return QC_OK;
 }
 
+/* Sum up the queue's records, and find the cut if they exceed the limit. */
 static QcStatus
-count_and_cut(Count *count, int64 *before, QcError *err)
+retention_measure_queue(Count *count, int64 *before, QcError *err)
 {
 	QcReadCache cache;
 	QcStatus	status;
 
 	qlog_fetch_cache(&cache);
-	status = walk_records(count, &cache, err);
+	status = retention_walk_records(count, &cache, err);
 	if (status == QC_OK && count->total > count->limit && !qlog_worker_shutdown())
-		status = find_cut(count, &cache, before, err);
+		status = retention_find_cut(count, &cache, before, err);
 	qc_read_end(&cache);
 	return status;
 }
 
+/* Store the measured size and the cut in the queue, if it still exists. Takes the state lock. */
 static void
-tell(const Count *count, int64 before)
+retention_publish_cut(const Count *count, int64 before)
 {
 	QcQueue    *queue;
 
@@ -261,17 +285,17 @@ qlog_retention_bytes(QlogWorker *worker, uint64 queue)
 	count->queue = queue;
 	seq = qlog_newest_seq();
 	qc_error_clear(&err);
-	if (look_up(count))
+	if (retention_read_limit(count))
 	{
-		if (qlog_write_noerror(seq, &err) && count_and_cut(count, &before, &err) == QC_OK)
+		if (qlog_write_noerror(seq, &err) && retention_measure_queue(count, &before, &err) == QC_OK)
 			cut = before > 0;
 		else if (!qlog_worker_shutdown())
 			qlog_worker_error(worker, &err, "could not count what a queue keeps");
 	}
-	/* A count that was cut short says nothing. */
+	/* An interrupted count is meaningless. */
 	cut = cut && !qlog_worker_shutdown();
 	if (err.code == QC_OK && count->log != 0 && !qlog_worker_shutdown())
-		tell(count, before);
+		retention_publish_cut(count, before);
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(context);
 	return cut;

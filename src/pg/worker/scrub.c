@@ -1,11 +1,14 @@
 /*
  * scrub.c
- *		The scrub worker: every qlog.scrub_interval it reads all closed log files, qlog.scrub_rate of them a second, checks every
- *		record, and asks the state for messages that no file holds.
+ *		The scrub duty: checking all closed log files every qlog.scrub_interval.
  *
- * What it finds is noted for the view qlog_damage and told to the server's log, once, as far as somebody still needs it.	 Queues go
- * on: damage concerns the messages that stood there (pg/damage/damage.h).	The worker changes nothing on disk and logs no entry;
- * killed at any moment it begins anew.
+ * It verifies every record, at the speed of qlog.scrub_rate, and searches the state for messages
+ * that no file holds. Findings appear in the view qlog_damage, and once in the server log if the
+ * data is still needed. Queues stay in service, since damage affects only the messages at that
+ * place (pg/damage/damage.h).
+ *
+ * A scrub changes nothing on disk and logs no entry. If it is killed, it starts over. Called by
+ * duty.c.
  */
 
 #include "pg/worker/duty.h"
@@ -34,7 +37,7 @@
 #define QUEUES_MAX		64		/* of a log, taken under one hold of the lock */
 #define MISSING_MAX		16		/* noted of one queue */
 
-/* A pass under way; callbacks of the core use it, so nothing in it may raise. */
+/* A running pass. It is the context of the core's callbacks, which must not raise errors. */
 typedef struct Scrub
 {
 	QlogWorker *worker;
@@ -50,7 +53,7 @@ typedef struct Scrub
 } Scrub;
 
 static bool
-note_finding(void *context, const QcFinding *finding)
+scrub_note_finding(void *context, const QcFinding *finding)
 {
 	Scrub	   *scrub = context;
 
@@ -59,9 +62,9 @@ note_finding(void *context, const QcFinding *finding)
 	return true;
 }
 
-/* Without memory for all of it nothing can be said of what is missing; the rest is done. */
+/* Note an intact record. If memory runs out, only the search for missing messages is skipped. */
 static bool
-note_record(void *context, uint64_t partition, uint64_t first, uint32_t count)
+scrub_note_record(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {
 	Scrub	   *scrub = context;
 
@@ -71,14 +74,16 @@ note_record(void *context, uint64_t partition, uint64_t first, uint32_t count)
 }
 
 static bool
-belongs(void *context, uint64_t partition)
+scrub_partition_belongs(void *context, uint64_t partition)
 {
 	return qlog_damage_belongs(((const Scrub *) context)->log, partition);
 }
 
-/* Keep to the rate. */
+/*
+ * Sleep as needed to keep to qlog.scrub_rate, yielding to other duties. Returns false at shutdown.
+ */
 static bool
-pace(void *context, uint64_t bytes)
+scrub_throttle(void *context, uint64_t bytes)
 {
 	Scrub	   *scrub = context;
 	int64		due;
@@ -93,7 +98,7 @@ pace(void *context, uint64_t bytes)
 }
 
 static void
-note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
+scrub_note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {
 	Scrub	   *scrub = context;
 
@@ -102,9 +107,12 @@ note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
 		scrub->lost[scrub->nlost++] = (QlogLost) {partition, first, count};
 }
 
-/* What stood there, and does anybody need it? */
+/*
+ * Work out which messages a damaged place held and whether any is still needed. Note the place for
+ * qlog_damage, and log it if it is new and needed. No lock is held.
+ */
 static void
-judge(Scrub *scrub, const QcFinding *finding)
+scrub_report_finding(Scrub *scrub, const QcFinding *finding)
 {
 	bool		known;
 	bool		needed;
@@ -113,13 +121,13 @@ judge(Scrub *scrub, const QcFinding *finding)
 	scrub->nlost = 0;
 	scrub->overflow = false;
 	known = qc_verify_lost(qlog_files(), finding->log, finding->file, finding->foreign ? 0 : finding->position,
-						   finding->foreign ? UINT64_MAX : finding->bytes, note_lost, scrub,
+						   finding->foreign ? UINT64_MAX : finding->bytes, scrub_note_lost, scrub,
 						   &err) == QC_OK && !scrub->overflow;
 
-	/* Records of another log do no harm by being there: what should be there instead does. */
+	/* Records of another log are harmless; only the records that they replace matter. */
 	needed = !known && finding->log != 0 && (!finding->foreign || scrub->overflow);
 
-	/* Entries that a start would replay. */
+	/* In log 0, entries above the low-water mark are needed, as a start may replay them. */
 	if (finding->next_seq == 0 || finding->next_seq > qlog_low_water())
 		needed = needed || finding->log == 0;
 	for (uint32 i = 0; i < scrub->nlost && !needed; i++)
@@ -128,11 +136,15 @@ judge(Scrub *scrub, const QcFinding *finding)
 		qlog_damage_tell(finding, known && finding->log != 0 ? scrub->lost : NULL, scrub->nlost);
 }
 
+/*
+ * Verify one closed file and replace its notes in qlog_damage. A file that has vanished is
+ * skipped. No lock is held.
+ */
 static void
 scrub_file(Scrub *scrub, uint64 log, uint64 file)
 {
 	QcVerify	verify = {.files = qlog_files(), .log = log, .file = file, .context = scrub,
-		.finding = note_finding, .record = note_record, .belongs = belongs, .progress = pace};
+		.finding = scrub_note_finding, .record = scrub_note_record, .belongs = scrub_partition_belongs, .progress = scrub_throttle};
 	QcError		err;
 	QcStatus	status;
 
@@ -141,7 +153,7 @@ scrub_file(Scrub *scrub, uint64 log, uint64 file)
 	scrub->nfindings = 0;
 	status = qc_verify_file(&verify, &err);
 
-	/* The file may have been replaced while it was read: only what is there twice counts. */
+	/* The file may have been replaced while it was read, so confirm by reading it again. */
 	if (status == QC_OK && scrub->nfindings > 0)
 	{
 		scrub->nfindings = 0;
@@ -160,12 +172,15 @@ scrub_file(Scrub *scrub, uint64 log, uint64 file)
 	}
 	qlog_damage_forget(log, file);
 	for (uint32 i = 0; i < scrub->nfindings; i++)
-		judge(scrub, &scrub->findings[i]);
+		scrub_report_finding(scrub, &scrub->findings[i]);
 }
 
-/* The active file of a log; false = it is gone. */
+/*
+ * Fetch the number of a log's active file. Returns false if the log is gone. Takes the state lock
+ * in shared mode.
+ */
 static bool
-active_file(uint64 id, uint64 *active)
+scrub_active_file(uint64 id, uint64 *active)
 {
 	const QcLog *log;
 
@@ -177,9 +192,12 @@ active_file(uint64 id, uint64 *active)
 	return log != NULL;
 }
 
-/* Queues of a log, from one id on; returns their number.  A log that is not shared is named after its queue. */
+/*
+ * List up to QUEUES_MAX queues of a log, from id `from` on, and return their number. A log that is
+ * not shared has the id of its queue. Takes the state lock in shared mode.
+ */
 static uint32
-queues_of(uint64 log, uint64 from, uint64 *ids)
+scrub_list_queues(uint64 log, uint64 from, uint64 *ids)
 {
 	uint32		n = 0;
 
@@ -197,9 +215,9 @@ queues_of(uint64 log, uint64 from, uint64 *ids)
 	return n;
 }
 
-/* Messages of one queue that are in no file. */
+/* Note the ranges of a queue's messages that no file holds, and warn about new ones. */
 static void
-note_missing(Scrub *scrub, uint64 queue)
+scrub_note_missing(Scrub *scrub, uint64 queue)
 {
 	const QlogVerify *seen = &scrub->seen;
 
@@ -221,9 +239,12 @@ note_missing(Scrub *scrub, uint64 queue)
 	}
 }
 
-/* What does the state say is there, and no closed file holds?	What came since the look began stands in the file that was active then. */
+/*
+ * Find the messages of this log that the state lists but no closed file holds. Messages pushed
+ * since the scrub of the log began lie in the active file or later, and do not count.
+ */
 static void
-find_missing(Scrub *scrub)
+scrub_find_missing(Scrub *scrub)
 {
 	uint64		ids[QUEUES_MAX];
 	uint64		from = 0;
@@ -231,11 +252,11 @@ find_missing(Scrub *scrub)
 
 	qc_intervals_sort(&scrub->seen.cover);
 	qlog_damage_forget(scrub->log, QLOG_DAMAGE_MISSING);
-	while (!scrub->seen.failed && (n = queues_of(scrub->log, from, ids)) > 0)
+	while (!scrub->seen.failed && (n = scrub_list_queues(scrub->log, from, ids)) > 0)
 	{
 		for (uint32 i = 0; i < n && !qlog_worker_shutdown(); i++)
 		{
-			note_missing(scrub, ids[i]);
+			scrub_note_missing(scrub, ids[i]);
 			qlog_worker_interrupts();
 		}
 		from = qlog_worker_shutdown() ? UINT64_MAX : ids[n - 1] + 1;
@@ -243,7 +264,7 @@ find_missing(Scrub *scrub)
 }
 
 static void
-begin_log(Scrub *scrub, uint64 log, uint64 active)
+scrub_begin_log(Scrub *scrub, uint64 log, uint64 active)
 {
 	QlogVerify *seen = &scrub->seen;
 
@@ -255,7 +276,7 @@ begin_log(Scrub *scrub, uint64 log, uint64 active)
 	seen->forgiving = true;
 }
 
-/* Closed files of one log. */
+/* Verify the closed files of a log, then check for missing files and missing messages. */
 static void
 scrub_log(Scrub *scrub, uint64 log, uint64 active)
 {
@@ -264,7 +285,7 @@ scrub_log(Scrub *scrub, uint64 log, uint64 active)
 	uint64	   *files = qlog_log_files(log, &n);
 	QcFinding	gap;
 
-	begin_log(scrub, log, active);
+	scrub_begin_log(scrub, log, active);
 	if (log == 0)
 		qlog_damage_forget(log, QLOG_DAMAGE_ALL);
 	while (n > 0 && files[n - 1] > active)
@@ -272,16 +293,16 @@ scrub_log(Scrub *scrub, uint64 log, uint64 active)
 	for (uint32 i = 0; i < n && files[i] < active && !qlog_worker_shutdown(); i++)
 		scrub_file(scrub, log, files[i]);
 	while (qlog_verify_gap(log, files, n, &at, &gap))
-		judge(scrub, &gap);
+		scrub_report_finding(scrub, &gap);
 	if (files != NULL)
 		pfree(files);
 	if (!qlog_worker_shutdown())
-		find_missing(scrub);
+		scrub_find_missing(scrub);
 }
 
-/* Places in files that have gone, with their queue or by themselves, are forgotten. */
+/* Forget the damage in files that no longer exist. Takes the damage lock, but not across I/O. */
 static void
-forget_gone(void)
+scrub_forget_deleted_files(void)
 {
 	QlogDamageNote note;
 
@@ -307,8 +328,9 @@ forget_gone(void)
 	}
 }
 
+/* Scrub all logs, yielding to other duties between them. Holds the state lock only briefly. */
 static void
-pass(Scrub *scrub)
+scrub_run_pass(Scrub *scrub)
 {
 	QlogWorker *worker = scrub->worker;
 	uint32_t	at = 0;
@@ -331,18 +353,19 @@ pass(Scrub *scrub)
 			scrub->seen.cover = (QcIntervals) {0};
 			scrub->seen.missing = NULL;
 			scrub->seen.nmissing = scrub->seen.max_missing = 0;
-			if (active_file(ids[i], &active))
+			if (scrub_active_file(ids[i], &active))
 				scrub_log(scrub, ids[i], active);
 			qlog_duty_yield(0);
 		}
 	} while (n > 0 && !qlog_worker_shutdown());
 	MemoryContextReset(scrub->seen.context);
-	forget_gone();
+	scrub_forget_deleted_files();
 	worker->passes++;
 	worker->last_pass_us = qlog_monotonic() - scrub->began;
 	worker->last_pass_at = GetCurrentTimestamp();
 }
 
+/* Run a pass if qlog.scrub_interval has elapsed since the last one began; 0 disables scrubbing. */
 int64
 qlog_scrub_step(QlogWorker *row)
 {
@@ -363,7 +386,7 @@ qlog_scrub_step(QlogWorker *row)
 	if (left > 0)
 		return left;
 	began = qlog_monotonic();
-	pass(scrub);
+	scrub_run_pass(scrub);
 	qlog_worker_state(row, "idle");
 	return qlog_duty_left(began + (int64) qlog_scrub_interval * USECS_PER_SEC);
 }

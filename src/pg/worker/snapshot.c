@@ -1,10 +1,11 @@
 /*
  * snapshot.c
- *		The checkpointer worker's snapshots (core/checkpoint/snapshot.h).
+ *		Scheduling and taking snapshots (core/checkpoint/snapshot.h); called by the checkpointer.
  *
- * A snapshot is a copy of the rows of the store, read in one transaction of LMDB, so it needs no lock and nobody waits for
- * it.  It is written beside and gets its name, and older ones go, while no base backup runs.  The new one is there before an
- * old one goes, and only then the floor rises.
+ * A snapshot copies the rows of the store in one LMDB read transaction, so it needs no lock and
+ * blocks no one. It is written under a temporary name. It is renamed, and older ones are removed,
+ * only while no base backup runs. The new snapshot exists before an old one is removed, and only
+ * then does the low-water mark rise.
  */
 #include "pg/worker/checkpoint.h"
 
@@ -26,35 +27,38 @@
 
 #include "store/store.h"
 
-#define WISH_MS			1000	/* between two snapshots that somebody waits for to have space back */
+#define WISH_MS			1000	/* least interval if space waits for a snapshot */
 #define COST_FACTOR		20		/* and at least this many times as long as the last one took */
 #define RETRY_MS		10000	/* after one that failed */
 #define SIZE_FACTOR		4		/* log bytes for each byte of the last snapshot ... */
 #define SEGMENTS		4		/* ... and at least so many segments, make one due early */
 
-/* What this process knows of the last snapshot. */
-typedef struct Taken
+/* This process's knowledge of the last snapshot. */
+typedef struct LastSnapshot
 {
 	bool		known;			/* the rest is set */
-	uint64		seq;			/* newest one, 0 = there is none */
+	uint64		seq;			/* mark of the newest snapshot, or 0 */
 	int64		at;				/* monotonic */
-	int64		us;				/* that it took */
+	int64		us;				/* how long it took */
 	uint64		size;
-	uint64		log_bytes;		/* of the counter, then */
+	uint64		log_bytes;		/* counters.bytes at that time */
 	bool		failed;
 	uint32		failed_asked;	/* snapshots_asked when it failed */
-} Taken;
+} LastSnapshot;
 
-static Taken last;
+static LastSnapshot last;
 
-/* Buffer and position of one that is being written. */
+/* The buffer and position of the snapshot being written. */
 static QcSnapshotWriter *writer;
 
-/* ---- the floor ---- */
+/* ---- the low-water mark ---- */
 
-/* The oldest snapshot kept holds the floor; before there is one nothing may go, unless none is wanted. */
+/*
+ * Keep the low-water mark at or below the oldest snapshot. If there is none (UINT64_MAX), nothing
+ * may be removed, unless snapshots are disabled. Takes the state lock.
+ */
 static void
-hold_low_water(uint64 oldest)
+snapshot_hold_low_water(uint64 oldest)
 {
 	if (oldest == UINT64_MAX && qlog_snapshot_interval > 0)
 		oldest = 0;
@@ -63,9 +67,12 @@ hold_low_water(uint64 oldest)
 	qlog_unlock_state();
 }
 
-/* Remove all but the newest ones and what is of no use, and have the floor follow.  No base backup runs. */
+/*
+ * Remove useless snapshots and all but the `kept` newest, and let the low-water mark follow. The
+ * caller keeps base backups out.
+ */
 static QcStatus
-trim(uint32 kept, QcError *err)
+snapshot_remove_old(uint32 kept, QcError *err)
 {
 	uint64_t	low_water;
 	uint64_t	oldest;
@@ -74,13 +81,13 @@ trim(uint32 kept, QcError *err)
 	if (status == QC_OK)
 		status = qc_snapshot_trim(qlog_io(), kept, low_water, &oldest, err);
 	if (status == QC_OK)
-		hold_low_water(oldest);
+		snapshot_hold_low_water(oldest);
 	return status;
 }
 
-/* What there is when this process begins. */
+/* On the first call in a process, find the newest snapshot on disk. */
 static void
-look_around(void)
+snapshot_init_last(void)
 {
 	uint64_t	seqs[QC_SNAPSHOT_LIST_MAX];
 	uint32_t	n = 0;
@@ -102,15 +109,19 @@ qlog_snapshot_start(void)
 	uint32_t	n = 0;
 	QcError		err;
 
-	/* What cannot be told holds everything. */
-	hold_low_water(qc_snapshot_list(qlog_io(), seqs, &n, &err) != QC_OK ? 0 :
+	/* If the snapshots cannot be listed, allow nothing to be removed. */
+	snapshot_hold_low_water(qc_snapshot_list(qlog_io(), seqs, &n, &err) != QC_OK ? 0 :
 			   n > 0 ? seqs[n - 1] : UINT64_MAX);
 }
 
 /* ---- is one due? ---- */
 
+/*
+ * Return the bytes logged so far, and the mark of the last checkpoint. Takes the state lock in
+ * shared mode.
+ */
 static uint64
-log_bytes(uint64 *mark)
+snapshot_read_counters(uint64 *mark)
 {
 	uint64		bytes;
 
@@ -121,15 +132,19 @@ log_bytes(uint64 *mark)
 	return bytes;
 }
 
-/* Milliseconds until one is due that time and bytes ask for; -1 = never as things are. */
+/*
+ * Return the milliseconds until the next unrequested snapshot, or -1 if none is in prospect. The
+ * first one is due at once. Much log traffic or a wish for space shortens the interval, but not
+ * below COST_FACTOR times the duration of the last snapshot.
+ */
 static int64
-due_in(void)
+snapshot_scheduled_in(void)
 {
 	int64		since = (qlog_monotonic() - last.at) / 1000;
 	int64		cost = COST_FACTOR * last.us / 1000;
 	int64		interval = (int64) qlog_snapshot_interval * 1000;
 	uint64		mark;
-	uint64		bytes = log_bytes(&mark) - last.log_bytes;
+	uint64		bytes = snapshot_read_counters(&mark) - last.log_bytes;
 
 	bool		wish = pg_atomic_read_u32(&qlog_shared->snapshot_wish) != 0;
 
@@ -153,19 +168,19 @@ qlog_snapshot_due_in(void)
 {
 	uint32		asked = pg_atomic_read_u32(&qlog_shared->snapshots_asked);
 
-	/* Who asked before a failure has been told of it, and what fails is not tried without a pause. */
+	/* Requests from before a failure have been answered; only a new one skips the pause. */
 	if (asked != pg_atomic_read_u32(&qlog_shared->snapshots_done) &&
 		(!last.failed || asked != last.failed_asked))
 		return 0;
-	look_around();
-	return due_in();
+	snapshot_init_last();
+	return snapshot_scheduled_in();
 }
 
 /* ---- taking one ---- */
 
-/* A QsVisitor: the row goes into the snapshot.  Barriers are answered, as nothing here waits for long. */
+/* A QsVisitor that copies a row into the snapshot. It also serves signal barriers and shutdown. */
 static QcStatus
-copy_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
+snapshot_copy_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
 		 QcError *err)
 {
 	if (ProcSignalBarrierPending)
@@ -175,9 +190,9 @@ copy_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 	return qc_snapshot_row(context, key, key_len, value, value_len, err);
 }
 
-/* The new one gets its name and old ones go, unless a base backup runs (QC_BUSY). */
+/* Give the new snapshot its name and remove old ones. Returns QC_BUSY during a base backup. */
 static QcStatus
-publish(QcError *err)
+snapshot_publish_and_trim(QcError *err)
 {
 	QcStatus	status;
 
@@ -187,29 +202,30 @@ publish(QcError *err)
 	status = qc_snapshot_publish(writer, err);
 	QLOG_STOP("snapshot-after-publish");
 	if (status == QC_OK)
-		status = trim(QC_SNAPSHOTS_KEPT, err);
+		status = snapshot_remove_old(QC_SNAPSHOTS_KEPT, err);
 	qlog_backup_let_in();
 	return status;
 }
 
 /*
- * Space waits for the floor, and nothing has happened since the newest snapshot: it and the checkpoint are the same, older
- * ones may go.
+ * Remove all older snapshots, because space waits for the low-water mark and the newest one equals
+ * the checkpoint. Returns QC_BUSY during a base backup.
  */
 static QcStatus
-give_way(QcError *err)
+snapshot_keep_only_newest(QcError *err)
 {
 	QcStatus	status;
 
 	if (!qlog_backup_keep_out())
 		return QC_BUSY;
-	status = trim(1, err);
+	status = snapshot_remove_old(1, err);
 	qlog_backup_let_in();
 	return status;
 }
 
+/* Write, sync and publish a snapshot of the store at `mark`. On failure it is abandoned. */
 static QcStatus
-take(QsStore *store, uint64 mark, QcError *err)
+snapshot_copy_store(QsStore *store, uint64 mark, QcError *err)
 {
 	QcStatus	status;
 
@@ -217,27 +233,19 @@ take(QsStore *store, uint64 mark, QcError *err)
 		return qc_error_sys(err, qlog_fault(QLOG_FAULT_STORE), "snapshots", "could not write");
 	status = qc_snapshot_begin(writer, qlog_io(), qlog_state->directory_id, mark, qlog_now(), err);
 	if (status == QC_OK)
-		status = qs_read(store, copy_row, writer, err);
+		status = qs_read(store, snapshot_copy_row, writer, err);
 	QLOG_STOP("snapshot-before-sync");
 	if (status == QC_OK)
 		status = qc_snapshot_finish(writer, err);
 	if (status == QC_OK)
-		status = publish(err);
+		status = snapshot_publish_and_trim(err);
 	if (status != QC_OK)
 		qc_snapshot_abandon(writer);
 	return status;
 }
 
 static void
-answer(uint32 asked)
-{
-	pg_atomic_write_u64(&qlog_shared->snapshot_mark, last.seq);
-	pg_atomic_write_u32(&qlog_shared->snapshots_done, asked);
-	ConditionVariableBroadcast(&qlog_shared->checkpoint_cv);
-}
-
-static void
-note_taken(uint64 mark, uint64 bytes, int64 began)
+snapshot_note_taken(uint64 mark, uint64 bytes, int64 began)
 {
 	last.seq = mark;
 	last.at = qlog_monotonic();
@@ -254,26 +262,26 @@ qlog_snapshot_take(QlogWorker *worker, QsStore *store)
 	uint32		asked = pg_atomic_read_u32(&qlog_shared->snapshots_asked);
 	int64		began = qlog_monotonic();
 	uint64		mark;
-	uint64		bytes = log_bytes(&mark);
+	uint64		bytes = snapshot_read_counters(&mark);
 	QcError		err;
 	QcStatus	status = QC_OK;
 
-	look_around();
+	snapshot_init_last();
 	qc_error_clear(&err);
 	if (writer == NULL)
 		writer = MemoryContextAlloc(TopMemoryContext, sizeof(*writer));
 	qlog_worker_state(worker, "snapshot");
 	if (mark != last.seq)
-		status = take(store, mark, &err);
+		status = snapshot_copy_store(store, mark, &err);
 	else if (pg_atomic_exchange_u32(&qlog_shared->snapshot_wish, 0) != 0)
-		status = give_way(&err);
+		status = snapshot_keep_only_newest(&err);
 	if (status == QC_INTERRUPTED)
 		return;
 	if (status == QC_OK && mark != last.seq)
-		note_taken(mark, bytes, began);
+		snapshot_note_taken(mark, bytes, began);
 	if (status != QC_OK)
 	{
-		/* while a base backup runs, or after a failure: again in a while */
+		/* A base backup is running, or the attempt failed. Retry after a pause. */
 		last.at = qlog_monotonic();
 		last.failed = true;
 		last.failed_asked = asked;
@@ -286,7 +294,11 @@ qlog_snapshot_take(QlogWorker *worker, QsStore *store)
 		qlog_worker_error(worker, NULL, NULL);
 	last.failed = false;
 
-	answer(asked);
+
+	/* Wake the backends that asked for this snapshot. */
+	pg_atomic_write_u64(&qlog_shared->snapshot_mark, last.seq);
+	pg_atomic_write_u32(&qlog_shared->snapshots_done, asked);
+	ConditionVariableBroadcast(&qlog_shared->checkpoint_cv);
 }
 
 void

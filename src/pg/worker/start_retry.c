@@ -13,18 +13,18 @@
 
 #define FIRST_MS	1000
 #define LAST_MS		60000
-#define LOOK_MS		2000		/* at most between two looks, which cost next to nothing */
+#define LOOK_MS		2000		/* longest interval between two cheap checks */
 
-/* Damage, versions and settings stay what they are until somebody changes them and restarts the server. */
+/* Can this error pass by itself? Damage, versions and settings need a person and a restart. */
 static bool
-mendable(QcStatus code)
+retry_may_help(QcStatus code)
 {
 	return code == QC_IO || code == QC_NOSPACE || code == QC_BUSY || code == QC_MISSING || code == QC_FOREIGN;
 }
 
 /* Can this file or directory of ours be opened? */
 static bool
-unsettled(const char *path)
+retry_can_open(const char *path)
 {
 	const QcIo *io = qlog_io();
 	QcHandle	handle;
@@ -36,9 +36,12 @@ unsettled(const char *path)
 	return true;
 }
 
-/* Is it still there what was in the way, as far as a look can tell? */
+/*
+ * Does a cheap check show that the cause of the refused start persists? It covers the root
+ * directory and files that could not be opened. In doubt, the answer is false.
+ */
 static bool
-still_there(const QcError *refused)
+retry_obstacle_remains(const QcError *refused)
 {
 	QcError		now;
 
@@ -49,14 +52,14 @@ still_there(const QcError *refused)
 	return refused->file[0] != '\0' && !is_absolute_path(refused->file) &&
 		(refused->code == QC_MISSING || refused->sys_errno == ENOENT || refused->sys_errno == EACCES ||
 		 refused->sys_errno == EPERM || refused->sys_errno == ENOTDIR) &&
-		!unsettled(refused->file);
+		!retry_can_open(refused->file);
 }
 
 void
 qlog_retry_wait(QlogWorker *worker, const QcError *refused)
 {
 	bool		allow_gap = qlog_allow_gap;
-	bool		retry = mendable(refused->code);
+	bool		retry = retry_may_help(refused->code);
 	int64		delay_ms = Min((int64) FIRST_MS << Min(qlog_shared->start_retries, 6), LAST_MS);
 	int64		again = qlog_monotonic() + delay_ms * 1000;
 
@@ -64,7 +67,7 @@ qlog_retry_wait(QlogWorker *worker, const QcError *refused)
 	qlog_worker_state(worker, retry ? "refused, tries again" : "refused");
 	while (!qlog_worker_shutdown() && qlog_allow_gap <= allow_gap && !qlog_refused_start_granted())
 	{
-		if (retry && qlog_monotonic() >= again && !still_there(refused))
+		if (retry && qlog_monotonic() >= again && !retry_obstacle_remains(refused))
 			return;
 		qlog_worker_sleep(retry ? (long) Min(delay_ms, LOOK_MS) : -1);
 	}

@@ -1,10 +1,10 @@
 /*
  * start_retry.h
- *		When a start that was refused is tried again.
+ *		Deciding when to retry a refused start; called by checkpoint.c.
  *
- * What the platform can mend (a mount that comes late, modes, a full disk, another server's lock, a file or directory that is brought
- * back) needs no restart of the server: the checkpointer worker looks cheaply for what was in the way, and begins anew, in a new
- * process, when it is gone.  Each try that fails doubles the time to the next one, up to a minute.
+ * Some causes pass without a restart of the server: a late mount, wrong permissions, a full disk,
+ * another server's lock, or a missing file. The checkpointer checks cheaply for the cause, and
+ * starts over in a new process once it is gone. Each failure doubles the pause, up to a minute.
  */
 #ifndef QLOG_WORKER_START_RETRY_H
 #define QLOG_WORKER_START_RETRY_H
@@ -16,12 +16,12 @@
 #include "core/base/error.h"
 
 /*
- * A start was refused for this: sleep until it is worth another try, until somebody has asked for one (qlog.allow_gap,
+ * Sleep after a refused start until a retry is worthwhile or requested (by qlog.allow_gap or
  * qlog_repair(NULL)), or until the server shuts down.
  */
 extern void qlog_retry_wait(QlogWorker *worker, const QcError *refused);
 
-/* It has succeeded: the next refusal is the first one. */
+/* Reset the pause after a successful start. */
 extern void qlog_retry_done(void);
 
 #endif							/* QLOG_WORKER_START_RETRY_H */

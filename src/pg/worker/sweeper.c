@@ -1,14 +1,17 @@
 /*
  * sweeper.c
- *		The sweeper worker: compares what queues refer to with pg_database and pg_authid.
+ *		The sweeper duty: finding queues that refer to dropped databases or roles.
  *
- * DROP DATABASE drops the queues of the database with it, and DROP ROLE is refused while a queue names the role.  But both
- * can be run while the library is not loaded, or while qlog is out of service.  What is found missing by two scans in a
- * row, with qlog.sweep_naptime between them, is gone for good: queues of such a database are dropped; a queue of such an
- * owner goes to the bootstrap superuser, and such a role loses its privileges, because its OID may come back as somebody
- * else.  Each is an entry of its own, not in the WAL: when it is lost the next scans find the same.
+ * Normally DROP DATABASE drops the database's queues, and DROP ROLE is refused while a queue names
+ * the role. But both can run while qlog is not loaded or is out of service. An OID counts as gone
+ * if two scans, qlog.sweep_naptime apart, both miss it.
  *
- * A scan is a short transaction of a process that is connected to no database: it holds up no DROP or ALTER.
+ * The queues of a missing database are dropped. A missing role loses its privileges, and its
+ * queues go to the bootstrap superuser, because its OID may be reused. Each change is an entry
+ * outside the WAL; if it is lost, later scans repeat it.
+ *
+ * A scan is a short transaction without a database, so it blocks no DROP or ALTER. Called by
+ * duty.c.
  */
 
 #include "pg/worker/duty.h"
@@ -41,7 +44,7 @@ typedef struct Oids
 	uint32		n;
 } Oids;
 
-/* OIDs that queues refer to and nobody has. */
+/* Sorted sets of the OIDs that queues refer to but the catalogs lack. */
 typedef struct Missing
 {
 	Oid			databases[MISSING_MAX];
@@ -51,7 +54,7 @@ typedef struct Missing
 } Missing;
 
 static int
-compare(const void *a, const void *b)
+sweeper_compare_oids(const void *a, const void *b)
 {
 	Oid			x = *(const Oid *) a;
 	Oid			y = *(const Oid *) b;
@@ -60,14 +63,14 @@ compare(const void *a, const void *b)
 }
 
 static bool
-contains(const Oid *sorted, uint32 n, Oid oid)
+sweeper_has_oid(const Oid *sorted, uint32 n, Oid oid)
 {
-	return bsearch(&oid, sorted, n, sizeof(Oid), compare) != NULL;
+	return bsearch(&oid, sorted, n, sizeof(Oid), sweeper_compare_oids) != NULL;
 }
 
-/* All OIDs of a shared catalog, whose rows begin with them.	Inside a transaction. */
+/* Return the sorted OIDs of pg_database or pg_authid. The caller is in a transaction. */
 static Oids
-read_oids(Oid catalog)
+sweeper_read_oids(Oid catalog)
 {
 	Oids		oids = {palloc(1024 * sizeof(Oid)), 0};
 	uint32		max = 1024;
@@ -75,6 +78,7 @@ read_oids(Oid catalog)
 	TableScanDesc scan = table_beginscan_catalog(relation, 0, NULL);
 	HeapTuple	tuple;
 
+	Assert(IsTransactionState());
 	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
 	{
 		if (oids.n == max)
@@ -87,17 +91,17 @@ read_oids(Oid catalog)
 	}
 	table_endscan(scan);
 	table_close(relation, AccessShareLock);
-	qsort(oids.oid, oids.n, sizeof(Oid), compare);
+	qsort(oids.oid, oids.n, sizeof(Oid), sweeper_compare_oids);
 	return oids;
 }
 
 /* Add an OID to a sorted set. */
 static void
-add(Oid *set, uint32 *n, Oid oid)
+sweeper_add_oid(Oid *set, uint32 *n, Oid oid)
 {
 	uint32		at = *n;
 
-	if (*n == MISSING_MAX || contains(set, *n, oid))
+	if (*n == MISSING_MAX || sweeper_has_oid(set, *n, oid))
 		return;
 	while (at > 0 && set[at - 1] > oid)
 	{
@@ -108,31 +112,35 @@ add(Oid *set, uint32 *n, Oid oid)
 	(*n)++;
 }
 
-/* What the queue refers to that is not there.	State lock. */
+/*
+ * Add a live queue's database, owner and grantees to *missing if the catalogs lack them. The
+ * caller holds the state lock.
+ */
 static void
-look_at(const QcQueue *queue, const Oids *databases, const Oids *roles, Missing *missing)
+sweeper_check_queue(const QcQueue *queue, const Oids *databases, const Oids *roles, Missing *missing)
 {
+	qc_assert_locked(qlog_state);
 	if (queue->state != QC_QUEUE_LIVE)
 		return;
-	if (!contains(databases->oid, databases->n, queue->database))
-		add(missing->databases, &missing->ndatabases, queue->database);
-	if (!contains(roles->oid, roles->n, queue->owner))
-		add(missing->roles, &missing->nroles, queue->owner);
+	if (!sweeper_has_oid(databases->oid, databases->n, queue->database))
+		sweeper_add_oid(missing->databases, &missing->ndatabases, queue->database);
+	if (!sweeper_has_oid(roles->oid, roles->n, queue->owner))
+		sweeper_add_oid(missing->roles, &missing->nroles, queue->owner);
 	for (const QcGrant *grant = QC_AT(qlog_state, QcGrant, queue->grants); grant != NULL;
 		 grant = QC_AT(qlog_state, QcGrant, grant->next))
 	{
-		if (OidIsValid(grant->grantee) && !contains(roles->oid, roles->n, grant->grantee))
-			add(missing->roles, &missing->nroles, grant->grantee);
+		if (OidIsValid(grant->grantee) && !sweeper_has_oid(roles->oid, roles->n, grant->grantee))
+			sweeper_add_oid(missing->roles, &missing->nroles, grant->grantee);
 	}
 }
 
 /*
- * Queues are looked at before the catalogs, so that what a queue refers to has been committed before: their ids are taken
- * first, then the catalogs are read, then the queues, which can only refer to something newer if they were altered since.
- * Two scans agree only on what is really gone.
+ * Find the missing OIDs, in a transaction of its own. The queues are listed before the catalogs
+ * are read, so the objects that they refer to have committed by then. A queue altered since may
+ * cause a false finding, which the next scan will not repeat. Takes the state lock in shared mode.
  */
 static void
-scan(Missing *missing)
+sweeper_find_missing(Missing *missing)
 {
 	Oids		databases;
 	Oids		roles;
@@ -142,8 +150,8 @@ scan(Missing *missing)
 	missing->ndatabases = missing->nroles = 0;
 	StartTransactionCommand();
 	ids = qlog_list_queues(InvalidOid, InvalidOid, &n);
-	databases = read_oids(DatabaseRelationId);
-	roles = read_oids(AuthIdRelationId);
+	databases = sweeper_read_oids(DatabaseRelationId);
+	roles = sweeper_read_oids(AuthIdRelationId);
 	for (uint32 i = 0; i < n; i++)
 	{
 		const QcQueue *queue;
@@ -152,7 +160,7 @@ scan(Missing *missing)
 		qlog_lock_state_shared();
 		queue = qc_queue_by_id(qlog_state, ids[i]);
 		if (queue != NULL)
-			look_at(queue, &databases, &roles, missing);
+			sweeper_check_queue(queue, &databases, &roles, missing);
 		qlog_unlock_state();
 	}
 	CommitTransactionCommand();
@@ -165,16 +173,20 @@ typedef struct Sweep
 	const Missing *missing;		/* by both scans */
 } Sweep;
 
-/* Encode the drop of the queue; false if there is nothing to do.  State lock. */
+/*
+ * Encode the drop of the queue, or return false if there is nothing to do. The caller holds the
+ * state lock exclusively.
+ */
 static bool
-choose_drop(const Sweep *sweep, QcSmallPlan *small)
+sweeper_encode_drop(const Sweep *sweep, QcSmallPlan *small)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, sweep->queue);
 	QcQueueDrop drop = {.queue = sweep->queue};
 	QcWriter	w;
 
+	qc_assert_exclusive(qlog_state);
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE ||
-		!contains(sweep->missing->databases, sweep->missing->ndatabases, queue->database))
+		!sweeper_has_oid(sweep->missing->databases, sweep->missing->ndatabases, queue->database))
 		return false;
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_QUEUE_DROP, &drop, 0);
@@ -183,17 +195,21 @@ choose_drop(const Sweep *sweep, QcSmallPlan *small)
 }
 
 static bool
-is_missing(const Sweep *sweep, Oid role)
+sweeper_role_is_missing(const Sweep *sweep, Oid role)
 {
-	return contains(sweep->missing->roles, sweep->missing->nroles, role);
+	return sweeper_has_oid(sweep->missing->roles, sweep->missing->nroles, role);
 }
 
-/* Elements of the queue's ACL that stay, by a grantor that is there; with w they are put. */
+/*
+ * Count the grants that remain under `owner`, who becomes their grantor, and encode them if w is
+ * given. The caller holds the state lock.
+ */
 static uint32
-put_grants(const Sweep *sweep, const QcQueue *queue, Oid owner, QcWriter *w)
+sweeper_put_grants(const Sweep *sweep, const QcQueue *queue, Oid owner, QcWriter *w)
 {
 	uint32		n = 0;
 
+	qc_assert_locked(qlog_state);
 	for (const QcGrant *grant = QC_AT(qlog_state, QcGrant, queue->grants); grant != NULL;
 		 grant = QC_AT(qlog_state, QcGrant, grant->next))
 	{
@@ -201,7 +217,7 @@ put_grants(const Sweep *sweep, const QcQueue *queue, Oid owner, QcWriter *w)
 		QcQueueAlterItem item = {.grantee = owners ? owner : grant->grantee, .grantor = owner,
 			.privileges = grant->privileges};
 
-		if (!owners && is_missing(sweep, grant->grantee))
+		if (!owners && sweeper_role_is_missing(sweep, grant->grantee))
 			continue;
 		if (w != NULL)
 			qc_effect_put_item(w, QC_EFFECT_QUEUE_ALTER, &item);
@@ -211,21 +227,23 @@ put_grants(const Sweep *sweep, const QcQueue *queue, Oid owner, QcWriter *w)
 }
 
 /*
- * Encode the definition of the queue without the missing roles.  A queue that is being altered is left to
- * the next scan.  State lock.
+ * Encode the queue's definition without the missing roles. Returns false if nothing changes, or if
+ * the queue is being altered and must wait for the next scan. The caller holds the state lock
+ * exclusively.
  */
 static bool
-choose_alter(const Sweep *sweep, QcSmallPlan *small)
+sweeper_encode_alter(const Sweep *sweep, QcSmallPlan *small)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, sweep->queue);
 	uint8		options[QC_OPTIONS_ENCODED_MAX];
 	QcQueueAlter alter = {.queue = sweep->queue};
 	QcWriter	w;
 
+	qc_assert_exclusive(qlog_state);
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE || queue->nalters > 0)
 		return false;
-	alter.owner = is_missing(sweep, queue->owner) ? BOOTSTRAP_SUPERUSERID : queue->owner;
-	if (alter.owner == queue->owner && put_grants(sweep, queue, alter.owner, NULL) == queue->ngrants)
+	alter.owner = sweeper_role_is_missing(sweep, queue->owner) ? BOOTSTRAP_SUPERUSERID : queue->owner;
+	if (alter.owner == queue->owner && sweeper_put_grants(sweep, queue, alter.owner, NULL) == queue->ngrants)
 		return false;
 	alter.flags = queue->flags;
 	alter.name.bytes = (const uint8_t *) qc_name_at(qlog_state, queue->name);
@@ -236,15 +254,18 @@ choose_alter(const Sweep *sweep, QcSmallPlan *small)
 	alter.options.len = (uint16) w.len;
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_QUEUE_ALTER, &alter,
-				  put_grants(sweep, queue, alter.owner, NULL));
-	(void) put_grants(sweep, queue, alter.owner, &w);
+				  sweeper_put_grants(sweep, queue, alter.owner, NULL));
+	(void) sweeper_put_grants(sweep, queue, alter.owner, &w);
 	qc_plan_small_done(small, &w, 1);
 	return true;
 }
 
-/* Log what choose finds to do; false = nothing, or it could not be logged. */
+/*
+ * Log the effect of at most `room` bytes that `encode` builds under the state lock. Returns false
+ * if there was nothing to do or no credit for the entry.
+ */
 static bool
-submit(QlogWorker *worker, Sweep *sweep, bool (*choose) (const Sweep *, QcSmallPlan *), size_t room)
+sweeper_log_change(QlogWorker *worker, Sweep *sweep, bool (*encode) (const Sweep *, QcSmallPlan *), size_t room)
 {
 	static uint8 *buffer = NULL;
 	QcSmallPlan small;
@@ -261,7 +282,7 @@ submit(QlogWorker *worker, Sweep *sweep, bool (*choose) (const Sweep *, QcSmallP
 	}
 	qc_error_clear(&err);
 	qc_plan_small(&small, buffer, room);
-	if (choose == choose_alter)
+	if (encode == sweeper_encode_alter)
 	{
 		small.plan.needs.nalters = 1;
 		small.plan.needs.ngrants = QLOG_GRANTS_MAX;
@@ -273,7 +294,7 @@ submit(QlogWorker *worker, Sweep *sweep, bool (*choose) (const Sweep *, QcSmallP
 		qlog_worker_error(worker, &err, "could not sweep a queue");
 		return false;
 	}
-	if (choose(sweep, &small))
+	if (encode(sweep, &small))
 		qlog_append_sequence(&small.plan);
 	if (qlog_append_end(&small.plan) == 0)
 		return false;
@@ -283,7 +304,7 @@ submit(QlogWorker *worker, Sweep *sweep, bool (*choose) (const Sweep *, QcSmallP
 
 /* Drop the queues of a database that is gone. */
 static void
-sweep_database(QlogWorker *worker, const Missing *missing, Oid database)
+sweeper_drop_database_queues(QlogWorker *worker, const Missing *missing, Oid database)
 {
 	QcQueueDrop drop = {0};
 	uint32		swept = 0;
@@ -294,7 +315,7 @@ sweep_database(QlogWorker *worker, const Missing *missing, Oid database)
 	{
 		Sweep		sweep = {ids[i], missing};
 
-		swept += submit(worker, &sweep, choose_drop, qc_effect_size(QC_EFFECT_QUEUE_DROP, &drop, 0));
+		swept += sweeper_log_change(worker, &sweep, sweeper_encode_drop, qc_effect_size(QC_EFFECT_QUEUE_DROP, &drop, 0));
 	}
 	pfree(ids);
 	if (swept > 0)
@@ -303,9 +324,9 @@ sweep_database(QlogWorker *worker, const Missing *missing, Oid database)
 						swept, database)));
 }
 
-/* Let the queues forget a role that is gone. */
+/* Remove a dropped role from all queues that name it. */
 static void
-sweep_role(QlogWorker *worker, const Missing *missing, Oid role)
+sweeper_remove_role(QlogWorker *worker, const Missing *missing, Oid role)
 {
 	QcQueueAlter largest = {.name = {NULL, QLOG_NAME_MAX},
 		.options = {NULL, QC_OPTIONS_ENCODED_MAX}};
@@ -317,7 +338,7 @@ sweep_role(QlogWorker *worker, const Missing *missing, Oid role)
 	{
 		Sweep		sweep = {ids[i], missing};
 
-		swept += submit(worker, &sweep, choose_alter,
+		swept += sweeper_log_change(worker, &sweep, sweeper_encode_alter,
 						qc_effect_size(QC_EFFECT_QUEUE_ALTER, &largest, QLOG_GRANTS_MAX));
 	}
 	pfree(ids);
@@ -327,46 +348,47 @@ sweep_role(QlogWorker *worker, const Missing *missing, Oid role)
 						role, swept)));
 }
 
-/* Keep in `found` only what an earlier scan has missed as well. */
+/* Set *found to the OIDs that both scans have missed. */
 static void
-confirm(const Missing *earlier, const Missing *now, Missing *found)
+sweeper_intersect(const Missing *earlier, const Missing *now, Missing *found)
 {
 	found->ndatabases = found->nroles = 0;
 	for (uint32 i = 0; i < now->ndatabases; i++)
 	{
-		if (contains(earlier->databases, earlier->ndatabases, now->databases[i]))
-			add(found->databases, &found->ndatabases, now->databases[i]);
+		if (sweeper_has_oid(earlier->databases, earlier->ndatabases, now->databases[i]))
+			sweeper_add_oid(found->databases, &found->ndatabases, now->databases[i]);
 	}
 	for (uint32 i = 0; i < now->nroles; i++)
 	{
-		if (contains(earlier->roles, earlier->nroles, now->roles[i]))
-			add(found->roles, &found->nroles, now->roles[i]);
+		if (sweeper_has_oid(earlier->roles, earlier->nroles, now->roles[i]))
+			sweeper_add_oid(found->roles, &found->nroles, now->roles[i]);
 	}
 }
 
+/* Scan once, and clean up after the databases and roles that the previous scan missed too. */
 static void
-sweep(QlogWorker *worker)
+sweeper_run_pass(QlogWorker *worker)
 {
 	static Missing missing[2];
 	static Missing found;
 	static int	last = 0;
 	int64		began = qlog_monotonic();
 
-	scan(&missing[1 - last]);
-	confirm(&missing[last], &missing[1 - last], &found);
+	sweeper_find_missing(&missing[1 - last]);
+	sweeper_intersect(&missing[last], &missing[1 - last], &found);
 	last = 1 - last;
 
 	for (uint32 i = 0; i < found.ndatabases; i++)
-		sweep_database(worker, &found, found.databases[i]);
+		sweeper_drop_database_queues(worker, &found, found.databases[i]);
 	for (uint32 i = 0; i < found.nroles; i++)
-		sweep_role(worker, &found, found.roles[i]);
+		sweeper_remove_role(worker, &found, found.roles[i]);
 	worker->passes++;
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();
 }
 
 static bool
-any_queue(void)
+sweeper_has_queues(void)
 {
 	bool		any;
 
@@ -376,6 +398,7 @@ any_queue(void)
 	return any;
 }
 
+/* Run a pass if qlog.sweep_naptime is over and any queue exists. */
 int64
 qlog_sweeper_step(QlogWorker *row)
 {
@@ -387,10 +410,10 @@ qlog_sweeper_step(QlogWorker *row)
 	left = qlog_duty_left(last + (int64) qlog_sweep_naptime * USECS_PER_SEC);
 	if (left > 0)
 		return left;
-	if (any_queue())
+	if (sweeper_has_queues())
 	{
 		qlog_worker_state(row, "scan");
-		sweep(row);
+		sweeper_run_pass(row);
 		qlog_worker_state(row, "idle");
 	}
 	last = qlog_monotonic();

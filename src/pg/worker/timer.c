@@ -1,12 +1,13 @@
 /*
  * timer.c
- *		The timer worker: releases leases whose time is over, makes messages deliverable whose retry time has come, and
- *		sends those to the dead letters that have come back once too often (exhausted.c), and delivers delayed ones that are due
- *		(delay.c).
+ *		The timer duty: expiring leases, and making messages deliverable at their retry time.
  *
- * It sleeps until the next deadline, without waking up in between; a process that arms an earlier one wakes it
- * (core/state/timer.h).  Everything it has to do is in the shared state: when it ends and is started again, nothing is lost, and
- * what fails is armed again a second later.
+ * It also moves exhausted messages to the dead letters (exhausted.c) and delivers delayed messages
+ * (delay.c).
+ *
+ * It sleeps until the next deadline, and a process that arms an earlier timer wakes it
+ * (core/state/timer.h). All pending work is in the shared state, so a restart loses nothing, and a
+ * timer whose work fails fires again a second later. Called by duty.c.
  */
 #include "pg/worker/timer.h"
 
@@ -24,9 +25,9 @@
 #include "core/state/timer.h"
 
 #define EXPIRED_MAX 256			/* leases released by one entry */
-#define RELEASE_MAX 1000		/* ... and messages of them, but for those of the last one */
+#define RELEASE_MAX 1000		/* messages after which an entry takes no more */
 #define FIRE_MAX	128			/* timers fired per hold of the state lock */
-#define CLOCK_MS	5000		/* while messages are delayed: has the wall clock been set? */
+#define CLOCK_MS	5000		/* clock checks while messages are delayed */
 #define STUCK_MS	1000
 
 /* Leases whose time is over, for one entry of releases. */
@@ -38,16 +39,21 @@ typedef struct Expired
 	uint32		to;				/* ... and the one behind its last */
 } Expired;
 
-/* Put a release for each lease that is still over now: it may have been answered since the timer fired. */
+/*
+ * Encode a release for each lease that is still expired; it may have been answered since its timer
+ * fired. Sets expired->to, and returns false if nothing was encoded. The caller holds the state
+ * lock exclusively.
+ */
 static bool
-put_releases(Expired *expired, QcSmallPlan *small)
+timer_encode_releases(Expired *expired, QcSmallPlan *small)
 {
 	QcWriter	w = qc_plan_small_writer(small);
 	int64		now = qlog_monotonic();
 	uint64		messages = 0;
 	uint32		n = 0;
 
-	/* What would make the hold long comes with the next entry. */
+	qc_assert_exclusive(qlog_state);
+	/* Keep the hold short by leaving the rest to the next entry. */
 	for (expired->to = expired->from; expired->to < expired->n && messages < RELEASE_MAX; expired->to++)
 	{
 		uint32		i = expired->to;
@@ -69,9 +75,12 @@ put_releases(Expired *expired, QcSmallPlan *small)
 	return n > 0;
 }
 
-/* Log the release of these leases; what is not logged is noted again a second after it was. */
+/*
+ * Log the release of the expired leases, in as many entries as needed. After a failure, their
+ * timers fire again a second later. Takes the state lock.
+ */
 static void
-release(QlogWorker *worker, Expired *expired)
+timer_release_expired(QlogWorker *worker, Expired *expired)
 {
 	static uint8 *buffer = NULL;
 	QcRelease	effect = {0};
@@ -90,16 +99,19 @@ release(QlogWorker *worker, Expired *expired)
 			qlog_worker_error(worker, &err, "could not release expired leases");
 			return;
 		}
-		if (put_releases(expired, &small))
+		if (timer_encode_releases(expired, &small))
 			qlog_append_sequence(&small.plan);
 		(void) qlog_append_end(&small.plan);
 	}
 	qlog_worker_error(worker, NULL, NULL);
 }
 
-/* Fire what is due.	true = there may be more. */
+/*
+ * Fire up to FIRE_MAX timers and release the expired leases. Returns true if more may be due.
+ * Takes the state lock.
+ */
 static bool
-fire(QlogWorker *worker)
+timer_fire_due(QlogWorker *worker)
 {
 	int64		began = qlog_monotonic();
 	Expired		expired;
@@ -111,7 +123,7 @@ fire(QlogWorker *worker)
 	expired.n = qc_timers_step(qlog_state, began, FIRE_MAX, &fired, expired.ids, EXPIRED_MAX);
 	qlog_unlock_state();
 	if (expired.n > 0)
-		release(worker, &expired);
+		timer_release_expired(worker, &expired);
 	if (fired > 0)
 	{
 		worker->passes++;
@@ -121,9 +133,13 @@ fire(QlogWorker *worker)
 	return expired.n > 0 || fired == FIRE_MAX;
 }
 
-/* Nothing more is due: how long until the next deadline, or a while when something is stuck; an alarm wakes us. */
+/*
+ * Ask to be woken for earlier timers, and return the milliseconds until the next deadline, or -1.
+ * The sleep is limited if exhausted messages are stuck, or if delayed messages depend on the wall
+ * clock. Takes the state lock.
+ */
 static int64
-rest(QlogWorker *worker, bool stuck)
+timer_go_idle(QlogWorker *worker, bool stuck)
 {
 	int64		until;
 	int64		left;
@@ -146,13 +162,13 @@ rest(QlogWorker *worker, bool stuck)
 	return Max(Min(left, INT_MAX), 0);
 }
 
-/* Everything that is due. */
+/* Handle one batch each of timers, exhausted messages and delayed messages. */
 int64
 qlog_timer_step(QlogWorker *row)
 {
-	bool		more = fire(row);
+	bool		more = timer_fire_due(row);
 	QlogMoved	moved = qlog_move_exhausted(row);
 
 	more = qlog_move_delayed(row) || more;
-	return more || moved == QLOG_MOVED_SOME ? 0 : rest(row, moved == QLOG_MOVED_STUCK);
+	return more || moved == QLOG_MOVED_SOME ? 0 : timer_go_idle(row, moved == QLOG_MOVED_STUCK);
 }

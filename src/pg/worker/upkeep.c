@@ -1,7 +1,9 @@
 /*
  * upkeep.c
- *		What the checkpointer worker does between checkpoints: dropped queues, room ahead in busy logs, directories of logs
- *		that are gone.
+ *		Small tasks between checkpoints; called by checkpoint.c.
+ *
+ * They free dropped queues and expired dedup ids, extend busy logs ahead of need, and delete
+ * unneeded logs.
  */
 #include "pg/worker/checkpoint.h"
 
@@ -21,9 +23,9 @@
 #include "core/delivery/group.h"
 #include "core/state/dedup.h"
 
-#define LOOK_US		50000		/* between looks at what logs are in use */
+#define LOOK_US		50000		/* between rounds over the growing logs */
 #define LOOK_LOGS	200			/* looked at under one hold of the state lock */
-#define BUSY_LOOKS	3			/* looks in a row that have found a log grown */
+#define BUSY_LOOKS	3			/* rounds of growth that make a log busy */
 #define SWEEP_ROWS	500			/* objects of dropped queues freed per hold of the state lock */
 
 bool
@@ -51,27 +53,33 @@ qlog_upkeep_dedups(void)
 	return freed;
 }
 
-/* Count how many looks in a row have found something appended.  Only this worker looks. */
+/*
+ * Count the consecutive rounds in which a log has grown. The caller holds the state lock
+ * exclusively.
+ */
 static void
-note_traffic(QcLog *log)
+upkeep_note_traffic(QcLog *log)
 {
-	uint64		stands_at = log->file * qlog_segment_bytes() + log->tail;
+	uint64		end = log->file * qlog_segment_bytes() + log->tail;
 
-	log->grown = log->looked_at == stands_at ? 0 : log->grown + 1;
-	log->looked_at = stands_at;
+	qc_assert_exclusive(qlog_state);
+	log->grown = log->looked_at == end ? 0 : log->grown + 1;
+	log->looked_at = end;
 }
 
 /*
- * A log whose room is more than half used gets more, so that commits need not make it themselves.	Only busy logs: those that
- * have grown beyond their first bytes, and go on growing.	What one burst has written costs nothing more.
+ * Fill in *extend and return true if a busy log has used over half of its room, so that commits
+ * need not extend it themselves. A log is busy if it has outgrown its first allocation and keeps
+ * growing; one burst is not enough. The caller holds the state lock.
  */
 static bool
-wants_room(const QcLog *log, QcExtend *extend)
+upkeep_plan_extension(const QcLog *log, QcExtend *extend)
 {
 	uint64		segment = qlog_segment_bytes();
 	uint64		ahead = (uint64) qlog_preallocate * 1024;
 	uint64		step = Min(Max(log->last_allocated, QC_EXTEND_MIN), ahead);
 
+	qc_assert_locked(qlog_state);
 	if (log->grown < BUSY_LOOKS || log->last_file != log->file || log->allocated <= QC_EXTEND_MIN ||
 		log->allocated - log->tail > step / 2)
 		return false;
@@ -85,11 +93,11 @@ wants_room(const QcLog *log, QcExtend *extend)
 }
 
 /*
- * Look at some of the logs that have been appended to; those that stand still leave the list.  true = one that wants room was
- * found.  *left: how many have not had their turn yet.
+ * Examine up to LOOK_LOGS growing logs, and return true at the first that needs room. Idle logs
+ * leave the list. *left counts the logs that remain in this round. Takes the state lock.
  */
 static bool
-look_at_grown(uint32 *left, QcExtend *extend)
+upkeep_find_log_to_extend(uint32 *left, QcExtend *extend)
 {
 	bool		found = false;
 
@@ -103,65 +111,55 @@ look_at_grown(uint32 *left, QcExtend *extend)
 		else
 		{
 			(*left)--;
-			note_traffic(log);
+			upkeep_note_traffic(log);
 			qc_log_unlist(qlog_state, log, QC_LOGS_GROWN);
 			if (log->grown > 0)
 				qc_log_list(qlog_state, log, QC_LOGS_GROWN);
-			found = wants_room(log, extend);
+			found = upkeep_plan_extension(log, extend);
 		}
 	}
 	qlog_unlock_state();
 	return found;
 }
 
-/* Does the log that has just got room want more? */
+/* Does the log that was just extended need more room? Takes the state lock in shared mode. */
 static bool
-wants_more(uint64 id, QcExtend *extend)
+upkeep_log_needs_more(uint64 id, QcExtend *extend)
 {
 	const QcLog *log;
 	bool		wants;
 
 	qlog_lock_state_shared();
 	log = qc_log_by_id(qlog_state, id);
-	wants = log != NULL && wants_room(log, extend);
+	wants = log != NULL && upkeep_plan_extension(log, extend);
 	qlog_unlock_state();
 	return wants;
-}
-
-/* As many as there are logs on the list. */
-static uint32
-count_grown(void)
-{
-	uint32		n;
-
-	qlog_lock_state_shared();
-	n = qlog_state->nlisted[QC_LOGS_GROWN];
-	qlog_unlock_state();
-	return n;
 }
 
 bool
 qlog_upkeep_extend(QlogWorker *worker)
 {
 	static int64 next_look = 0;
-	static uint32 left = 0;		/* of the present look */
-	static uint64 last = 0;		/* log that has got room */
+	static uint32 left = 0;		/* logs left in this round */
+	static uint64 last = 0;		/* the log that was just extended */
 	QcExtend	extend;
 	QcError		err;
 	bool		found = false;
 
-	/* What there is on the disk is for those who need it. */
+	/* If disk space is short, leave it to the commits that need it now. */
 	if (qlog_disk_short() || qlog_preallocate == 0)
 		return false;
-	found = last != 0 && wants_more(last, &extend);
+	found = last != 0 && upkeep_log_needs_more(last, &extend);
 	last = 0;
 	if (!found && left == 0 && qlog_monotonic() >= next_look)
 	{
 		next_look = qlog_monotonic() + LOOK_US;
-		left = count_grown();
+		qlog_lock_state_shared();
+		left = qlog_state->nlisted[QC_LOGS_GROWN];
+		qlog_unlock_state();
 	}
 	while (!found && left > 0)
-		found = look_at_grown(&left, &extend);
+		found = upkeep_find_log_to_extend(&left, &extend);
 	if (!found)
 		return false;
 	qc_error_clear(&err);
@@ -171,7 +169,7 @@ qlog_upkeep_extend(QlogWorker *worker)
 		return true;
 	}
 
-	/* Whoever needs the room will try again and say so to its user. */
+	/* A backend that needs the room will try again and report to its client. */
 	qlog_worker_error(worker, &err, "could not extend a log ahead of need");
 	return false;
 }
@@ -199,7 +197,7 @@ qlog_upkeep_remove(QlogWorker *worker, const uint64 *logs, uint32 n)
 		qlog_inval_note(logs[i], 0);
 	}
 
-	/* What is left behind are unknown directories: the next start retires them. */
+	/* The next start retires any directories that a failure leaves behind. */
 	qc_error_clear(&err);
 	if (n > 0 && qc_log_remove_files(qlog_files(), logs, n, &err) != QC_OK)
 		qlog_worker_error(worker, &err, "could not remove the logs of dropped queues");

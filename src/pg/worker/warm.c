@@ -1,9 +1,10 @@
 /*
  * warm.c
- *		Once after a start: the older records of active files go into the memory index (core/read/warm.h).
+ *		Adding the older records of active files to the memory index after a start
+ *		(core/read/warm.h).
  *
- * Called by the checkpointer worker between checkpoints, for a short time at a time.  Until it is done, and where there is
- * no room, readers find such records in the files.
+ * The checkpointer does this in short spells between checkpoints. Until it is done, or if memory
+ * is short, readers find these records in the files.
  */
 #include "pg/worker/checkpoint.h"
 
@@ -20,19 +21,23 @@
 #define PAUSE_US	100000		/* how long the worker may be busy with this at a time */
 #define STEP		200			/* records added in one hold of the state lock */
 
+/* The work list of this process; `at` is the next log. */
 typedef struct Warming
 {
 	bool		begun;
-	QcWarm	   *logs;			/* that are wanted */
+	QcWarm	   *logs;			/* the logs to be warmed */
 	uint32		nlogs;
 	uint32		at;
 } Warming;
 
 static Warming warming;
 
-/* Note the logs that are wanted; false = their number has grown over max meanwhile. */
+/*
+ * List the logs to be warmed. Returns false if their number, left in nlogs, exceeds max. Takes the
+ * state lock in shared mode.
+ */
 static bool
-note_logs(uint32 max)
+warm_list_logs(uint32 max)
 {
 	uint32		n = 0;
 
@@ -50,13 +55,14 @@ note_logs(uint32 max)
 	return n <= max;
 }
 
+/* Build the work list. Its array is enlarged outside the state lock until all logs fit. */
 static void
-begin(void)
+warm_build_work_list(void)
 {
 	uint32		max = 0;
 
 	warming.begun = true;
-	while (!note_logs(max))
+	while (!warm_list_logs(max))
 	{
 		max = warming.nlogs;
 		if (warming.logs != NULL)
@@ -65,13 +71,7 @@ begin(void)
 	}
 }
 
-/* Its records must stand in the file before they are read there. */
-static QcStatus
-load(QcWarm *warm, QcReadCache *cache, QcError *err)
-{
-	return qlog_write_noerror(qlog_newest_seq(), err) ? qc_warm_load(warm, cache, err) : err->code;
-}
-
+/* Read a log's active file without a lock, then index STEP records per hold of the state lock. */
 static void
 warm_log(QlogWorker *worker, QcWarm *warm)
 {
@@ -82,7 +82,9 @@ warm_log(QlogWorker *worker, QcWarm *warm)
 
 	qc_error_clear(&err);
 	qlog_fetch_cache(&cache);
-	status = load(warm, &cache, &err);
+
+	/* The records must have been written to the file before they can be read from it. */
+	status = qlog_write_noerror(qlog_newest_seq(), &err) ? qc_warm_load(warm, &cache, &err) : err.code;
 	if (status != QC_OK && status != QC_MISSING)
 		qlog_worker_error(worker, &err, "could not index an active log file");
 	for (more = status == QC_OK; more && !qlog_worker_shutdown();)
@@ -101,7 +103,7 @@ qlog_upkeep_warm(QlogWorker *worker)
 	int64		end = qlog_monotonic() + PAUSE_US;
 
 	if (!warming.begun)
-		begin();
+		warm_build_work_list();
 	while (warming.at < warming.nlogs)
 	{
 		if (qlog_worker_shutdown() || qlog_monotonic() > end)

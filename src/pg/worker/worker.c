@@ -1,6 +1,6 @@
 /*
  * worker.c
- *		What qlog's background workers have in common.
+ *		Helpers shared by all background processes: status rows, sleeping and signals.
  */
 #include "pg/worker/worker.h"
 
@@ -34,9 +34,9 @@ qlog_worker_state(QlogWorker *worker, const char *state)
 	set_ps_display(state);
 }
 
-/* What the row says of an error. */
+/* Format an error as qlog_stat_workers shows it. */
 static void
-error_text(char text[QLOG_WORKER_ERROR_MAX], const QcError *err, const char *what)
+worker_format_error(char text[QLOG_WORKER_ERROR_MAX], const QcError *err, const char *what)
 {
 	char		reason[600];
 
@@ -49,7 +49,7 @@ qlog_worker_told(const QlogWorker *worker, const QcError *err, const char *what)
 {
 	char text[	QLOG_WORKER_ERROR_MAX];
 
-	error_text(text, err, what);
+	worker_format_error(text, err, what);
 	return strcmp(text, worker->last_error) == 0;
 }
 
@@ -63,7 +63,7 @@ qlog_worker_error(QlogWorker *worker, const QcError *err, const char *what)
 		worker->last_error[0] = '\0';
 		return;
 	}
-	error_text(text, err, what);
+	worker_format_error(text, err, what);
 	if (strcmp(text, worker->last_error) == 0)
 		return;
 	strlcpy(worker->last_error, text, sizeof(worker->last_error));
@@ -90,6 +90,7 @@ qlog_worker_sleep(long timeout_ms)
 {
 	int			events = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	if (timeout_ms >= 0)
 		events |= WL_TIMEOUT;
 	(void) WaitLatch(MyLatch, events, timeout_ms, QLOG_WAIT_EVENT("QlogWorkerMain"));

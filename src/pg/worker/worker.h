@@ -1,9 +1,10 @@
 /*
  * worker.h
- *		What qlog's background workers have in common: their rows in qlog_stat_workers, sleep, signals.
+ *		Helpers shared by all background processes: rows of qlog_stat_workers, sleeping and signals.
  *
- * A worker is connected to no database, so that it blocks no DROP or ALTER DATABASE, but stands in the ProcArray and in
- * pg_stat_activity.	It always exits with code 1, so that the postmaster starts it again.
+ * A worker is connected to no database, so it blocks no DROP or ALTER DATABASE, but it appears in
+ * the ProcArray and in pg_stat_activity. Unless it is a duplicate, it exits with code 1, so that
+ * the postmaster restarts it.
  */
 #ifndef QLOG_WORKER_WORKER_H
 #define QLOG_WORKER_WORKER_H
@@ -11,18 +12,18 @@
 #include "pg/shared/shmem.h"
 
 /*
- * Raise the default of max_worker_processes by as many as there are of ours, so that parallel queries and others keep
- * theirs.  What the configuration says stays.  In _PG_init, when PostgreSQL lets libraries change such settings.
+ * Raise the default of max_worker_processes by the number of our processes, so that parallel
+ * queries keep their share. A configured value is left alone. Called by _PG_init().
  */
 extern void qlog_worker_room(void);
 
-/* What the worker does now, for the view and the process title. */
+/* Show the current activity in the view and the process title. */
 extern void qlog_worker_state(QlogWorker *worker, const char *state);
 
-/* Put an error into the row; err NULL clears it.	The same text is logged once. */
+/* Show an error in the row, or clear it if err is NULL. A repeated error is logged only once. */
 extern void qlog_worker_error(QlogWorker *worker, const QcError *err, const char *what);
 
-/* Does the row say this already? */
+/* Does the row already show this error? */
 extern bool qlog_worker_told(const QlogWorker *worker, const QcError *err, const char *what);
 
 /* Sleep until the latch is set or the time is over; handles reload and postmaster death. */
@@ -31,13 +32,13 @@ extern void qlog_worker_sleep(long timeout_ms);
 /* Handle reload and barriers; for a worker with so much to do that it does not sleep. */
 extern void qlog_worker_interrupts(void);
 
-/* SIGTERM has come. */
+/* Has SIGTERM been received? */
 extern bool qlog_worker_shutdown(void);
 
 /* Set the latch of a process of qlog, if it runs. */
 extern void qlog_process_wake(int process);
 
-/* Have all processes look at the homes. */
+/* Wake all processes, so that they check the homes of the duties. */
 extern void qlog_processes_wake(void);
 
 #endif							/* QLOG_WORKER_WORKER_H */
