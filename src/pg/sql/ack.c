@@ -1,6 +1,6 @@
 /*
  * ack.c
- *		queue_ack, queue_reject: answers that take effect when the transaction commits.
+ *		queue_ack, queue_ack_all and queue_reject: answers that take effect at COMMIT.
  */
 #include "postgres.h"
 
@@ -32,7 +32,7 @@ PG_FUNCTION_INFO_V1(queue_ack_all);
 PG_FUNCTION_INFO_V1(queue_reject);
 
 static int
-compare_leases(const void *a, const void *b)
+ack_compare_lease_ids(const void *a, const void *b)
 {
 	int64		x = *(const int64 *) a;
 	int64		y = *(const int64 *) b;
@@ -40,7 +40,7 @@ compare_leases(const void *a, const void *b)
 	return (x > y) - (x < y);
 }
 
-/* Stage the acknowledgement of one lease; strict: of all that is named, or none (QL001). */
+/* Stage the ack of one lease. If strict, raise QL001 unless all named messages are still held. */
 static int64
 ack_one(Datum lease, bool by_id, Datum message_ids, bool strict, const char *who)
 {
@@ -61,7 +61,7 @@ queue_ack(PG_FUNCTION_ARGS)
 							PG_GETARG_DATUM(ARG_MESSAGE_IDS), strict, "queue_ack()"));
 }
 
-/* Many leases; one named twice is acknowledged once. */
+/* Stage the acks of many leases and return the number of messages. Duplicate ids count once. */
 Datum
 queue_ack_all(PG_FUNCTION_ARGS)
 {
@@ -82,7 +82,7 @@ queue_ack_all(PG_FUNCTION_ARGS)
 	ids = palloc((Size) n * sizeof(int64) + 1);
 	for (int i = 0; i < n; i++)
 		ids[i] = DatumGetInt64(leases[i]);
-	qsort(ids, (size_t) n, sizeof(int64), compare_leases);
+	qsort(ids, (size_t) n, sizeof(int64), ack_compare_lease_ids);
 	for (int i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
@@ -92,18 +92,20 @@ queue_ack_all(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(acked);
 }
 
-/* What a reject is about. */
+/* One call of queue_reject. */
 typedef struct Reject
 {
 	QlogLease	lease;
-	QlogTarget	side;			/* partition 0 = dead_letters is off: dropped */
-	bool		said;			/* the consumer gave a reason */
+	QlogTarget	side;			/* partition is 0 if dead letters are not kept */
+	bool		has_reason;			/* the consumer gave a reason */
 	QcStr		reason;
 } Reject;
 
-/* Name of a message's partition; it lives as long as the lease does. */
+/*
+ * Copy the name of a leased message's partition into `name`. Takes the state lock in shared mode.
+ */
 static QlogName
-partition_of(const QlogLocation *loc, char name[QLOG_NAME_MAX])
+ack_partition_name(const QlogLocation *loc, char name[QLOG_NAME_MAX])
 {
 	QlogName	result = {name, 0};
 	QcPartition *partition;
@@ -120,11 +122,12 @@ partition_of(const QlogLocation *loc, char name[QLOG_NAME_MAX])
 }
 
 /*
- * The letter is the message as it is, id included, with where it comes from and why it died.	 One that cannot be read, not
- * any more, is rejected like the others.
+ * Stage the rejection of one message, which is simply dropped if the queue keeps no dead letters.
+ * The letter is the message, with its id, plus its origin and the reason. A lost message gets a
+ * letter without a payload. No lock is held.
  */
 static void
-reject_message(const Reject *reject, const QlogLocation *loc)
+ack_stage_reject(const Reject *reject, const QlogLocation *loc)
 {
 	QcDead		dead = {.lease = reject->lease.id, .group = reject->lease.group,
 		.partition = loc->partition, .position = loc->position, .attempt = loc->attempt,
@@ -140,11 +143,11 @@ reject_message(const Reject *reject, const QlogLocation *loc)
 		return;
 	}
 	if (qlog_fetch_try(loc, &message, &created_at, &err) == QC_OK)
-		qlog_dead_frame(&message, partition_of(loc, name), reject->said ? reject->reason :
+		qlog_dead_frame(&message, ack_partition_name(loc, name), reject->has_reason ? reject->reason :
 						qlog_dead_reason(QC_DEAD_REJECTED));
 	else if (qlog_fetch_lost(err.code))
 	{
-		qlog_dead_lost(&message, partition_of(loc, name), &err);
+		qlog_dead_lost(&message, ack_partition_name(loc, name), &err);
 		dead.cause = QC_DEAD_UNREADABLE;
 	}
 	else
@@ -152,9 +155,12 @@ reject_message(const Reject *reject, const QlogLocation *loc)
 	qlog_stage_dead(&dead, &reject->side, &message);
 }
 
-/* The side queue of the lease's group, when its queue keeps dead letters.  false = queue or group have changed meanwhile. */
+/*
+ * Find or create the group's side queue, if the queue keeps dead letters. Returns false if the
+ * queue or group has changed meanwhile, so that the caller must start over.
+ */
 static bool
-find_side(Reject *reject)
+ack_find_dead_side(Reject *reject)
 {
 	const QlogLease *lease = &reject->lease;
 
@@ -168,17 +174,18 @@ find_side(Reject *reject)
 					   &reject->side.partition);
 }
 
+/* Stage the rejection of a lease's messages and return their number, or 0 if the lease is gone. */
 Datum
 queue_reject(PG_FUNCTION_ARGS)
 {
-	Reject		reject = {.said = !PG_ARGISNULL(ARG_REASON)};
+	Reject		reject = {.has_reason = !PG_ARGISNULL(ARG_REASON)};
 	QlogLease  *lease = &reject.lease;
 	bool		by_id;
 
 	qlog_enter("queue_reject()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
 	by_id = qlog_ids_given(fcinfo, ARG_MESSAGE_IDS);
-	if (reject.said)
+	if (reject.has_reason)
 		reject.reason = qlog_reason(PG_GETARG_DATUM(ARG_REASON));
 	do
 	{
@@ -188,11 +195,11 @@ queue_reject(PG_FUNCTION_ARGS)
 		(void) qlog_lease_select(lease, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS));
 		if (lease->nlocs == 0)
 			PG_RETURN_INT64(0);
-	} while (!find_side(&reject));
+	} while (!ack_find_dead_side(&reject));
 	for (uint32 i = 0; i < lease->nlocs; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
-		reject_message(&reject, &lease->locs[i]);
+		ack_stage_reject(&reject, &lease->locs[i]);
 	}
 	PG_RETURN_INT64(lease->nlocs);
 }

@@ -1,7 +1,9 @@
 /*
  * alter.c
- *		queue_set, queue_reset, queue_rename, queue_pause, queue_resume, queue_owner: changes of a queue that take effect at
- *		COMMIT.
+ *		queue_set, queue_reset, queue_rename, queue_pause, queue_resume and queue_owner.
+ *
+ * Each function takes a heavyweight lock through qlog_alter_begin(), changes a private copy of the
+ * queue's definition, and stages that copy for COMMIT.
  */
 #include "postgres.h"
 
@@ -16,7 +18,7 @@
 #include "pg/catalog/options.h"
 #include "pg/shared/gate.h"
 
-/* Arguments behind the queue. */
+/* Arguments. */
 enum
 {
 	ARG_QUEUE,
@@ -34,6 +36,7 @@ PG_FUNCTION_INFO_V1(queue_pause);
 PG_FUNCTION_INFO_V1(queue_resume);
 PG_FUNCTION_INFO_V1(queue_owner);
 
+/* Stage a new value for one option of a queue. */
 Datum
 queue_set(PG_FUNCTION_ARGS)
 {
@@ -52,6 +55,7 @@ queue_set(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* Stage the return of one option to its default. */
 Datum
 queue_reset(PG_FUNCTION_ARGS)
 {
@@ -68,6 +72,7 @@ queue_reset(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* Stage a new name. Both names stay locked exclusively until the transaction ends. */
 Datum
 queue_rename(PG_FUNCTION_ARGS)
 {
@@ -91,9 +96,9 @@ queue_rename(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* Flags of the side that an argument names. */
+/* Translate the argument "side" into pause flags. NULL means both sides. */
 static uint8
-side_flags(FunctionCallInfo fcinfo)
+alter_pause_flags(FunctionCallInfo fcinfo)
 {
 	char	   *side = PG_ARGISNULL(ARG_SIDE) ? "both" :
 		TextDatumGetCString(PG_GETARG_DATUM(ARG_SIDE));
@@ -107,9 +112,9 @@ side_flags(FunctionCallInfo fcinfo)
 	return QC_QUEUE_NO_PUSH | QC_QUEUE_NO_POP;
 }
 
-/* Pause a side of the queue, or let it go on. */
+/* Stage the pausing or resuming of a queue's pushes, its pops, or both. */
 static void
-pause_queue(FunctionCallInfo fcinfo, bool pause)
+alter_set_paused(FunctionCallInfo fcinfo, bool pause)
 {
 	uint8		flags;
 	QlogName	name;
@@ -117,7 +122,7 @@ pause_queue(FunctionCallInfo fcinfo, bool pause)
 
 	qlog_enter(pause ? "queue_pause()" : "queue_resume()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
-	flags = side_flags(fcinfo);
+	flags = alter_pause_flags(fcinfo);
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_alter_begin(name, false, ShareUpdateExclusiveLock, &queue);
 	if (pause)
@@ -130,17 +135,21 @@ pause_queue(FunctionCallInfo fcinfo, bool pause)
 Datum
 queue_pause(PG_FUNCTION_ARGS)
 {
-	pause_queue(fcinfo, true);
+	alter_set_paused(fcinfo, true);
 	PG_RETURN_VOID();
 }
 
 Datum
 queue_resume(PG_FUNCTION_ARGS)
 {
-	pause_queue(fcinfo, false);
+	alter_set_paused(fcinfo, false);
 	PG_RETURN_VOID();
 }
 
+/*
+ * Stage a change of owner. Except for superusers, the caller must be able to become the new owner,
+ * and the new owner needs CREATE on the database.
+ */
 Datum
 queue_owner(PG_FUNCTION_ARGS)
 {

@@ -1,9 +1,10 @@
 /*
  * cancel.c
- *		queue_cancel and queue_cancel_delayed: messages that nobody holds are not to be delivered.
+ *		queue_cancel and queue_cancel_delayed: withdrawing messages that no consumer holds.
  *
- * Both are in force at once, because a message that waits now may be delivered before the transaction ends.  Messages are found
- * and read without the state lock.  Whether they may still be cancelled is decided in the hold that logs the entry.
+ * Both take effect at once, because a waiting message might be delivered before the transaction
+ * ends. Messages are found and read without the state lock. Whether they can still be cancelled is
+ * decided in the hold that logs the entry.
  */
 #include "postgres.h"
 
@@ -42,7 +43,7 @@ PG_FUNCTION_INFO_V1(queue_cancel_delayed);
 typedef struct CancelItem
 {
 	QcCancel	effect;
-	uint64		dedup_partition;	/* in which its dedup id counts; 0 = it has none */
+	uint64		dedup_partition;	/* scope of its dedup id, or 0 without one */
 	uint8		hash[QC_HASH_SIZE];
 	uint8		id[QC_ID_SIZE];
 } CancelItem;
@@ -51,12 +52,15 @@ typedef struct CancelItem
 typedef struct Cancel
 {
 	QlogQueue	queue;
-	uint64		seq;			/* of its last entry, 0 = none yet */
+	uint64		seq;			/* seq of the last entry, or 0 */
 	uint32		n;
 	CancelItem	items[QLOG_DELAYED_SLICE];
 } Cancel;
 
-/* Add a message to the next entry.  target: the partition that it was pushed to.  message: NULL if it is damaged. */
+/*
+ * Add a message to the next entry. `target` is the partition that it was pushed to, and `message`
+ * is NULL if it is damaged.
+ */
 static void
 cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessage *message)
 {
@@ -72,7 +76,10 @@ cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessa
 	memcpy(item->id, message->id, QC_ID_SIZE);
 }
 
-/* Read a delayed message and add it, unless it has another id than this one (NULL = any).  A damaged one cannot be asked. */
+/*
+ * Read a delayed message and add it if it has this id, or if id is NULL. A damaged message is
+ * always added, since its id cannot be checked. No lock is held.
+ */
 static void
 cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const uint8 *id)
 {
@@ -89,13 +96,18 @@ cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const
 		cancel_add(cancel, loc, target, &message);
 }
 
-/* Keep and encode the messages that may still be cancelled.  A shared log also holds those of other queues.  State lock. */
+/*
+ * Keep and encode the messages that can still be cancelled, and return false if there are none.
+ * The queue is checked because a shared log also holds messages of other queues. The caller holds
+ * the state lock exclusively.
+ */
 static bool
 cancel_put(Cancel *cancel, QcSmallPlan *small)
 {
 	QcWriter	w = qc_plan_small_writer(small);
 	uint32		n = 0;
 
+	qc_assert_exclusive(qlog_state);
 	for (uint32 i = 0; i < cancel->n; i++)
 	{
 		CancelItem	item = cancel->items[i];
@@ -113,7 +125,10 @@ cancel_put(Cancel *cancel, QcSmallPlan *small)
 	return n > 0;
 }
 
-/* Free the dedup id of a cancelled message.  The entry is made durable first, so that no crash keeps both it and its successor. */
+/*
+ * Free the dedup id of a cancelled message. The entry is made durable first, so that no crash
+ * keeps both it and its successor.
+ */
 static void
 cancel_forget_dedup(const Cancel *cancel, const CancelItem *item)
 {
@@ -125,8 +140,9 @@ cancel_forget_dedup(const Cancel *cancel, const CancelItem *item)
 }
 
 /*
- * Log the entry and return how many messages it has cancelled.  At most one of them may stand in an ordinary partition, where it
- * leaves a range.  That nobody holds it may rest on an acknowledgement whose commit record is not flushed yet.
+ * Log the entry and return how many messages it cancelled. At most one may lie in an ordinary
+ * partition, where it needs a range. The entry is dependent, because a message may be free only
+ * through an ack whose commit record is not flushed yet. Takes the state lock.
  */
 static uint32
 cancel_submit(Cancel *cancel)
@@ -158,7 +174,10 @@ cancel_submit(Cancel *cancel)
 	return n;
 }
 
-/* Find the first delayed message at or above a position whose id has this hash.  Takes the state lock, shared. */
+/*
+ * Find the first delayed message at or above a position whose id has this hash. Takes the state
+ * lock, shared.
+ */
 static bool
 cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogLocation *loc, uint64 *target)
 {
@@ -182,7 +201,10 @@ cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogLocation
 	return item != NULL;
 }
 
-/* Cancel the message if it waits in the delay side queue.  The side queue knows only 32 bits of each id, so candidates are read. */
+/*
+ * Cancel the message if it waits in the delay side queue. The side queue knows only 32 bits of
+ * each id, so candidates are read.
+ */
 static bool
 cancel_in_side(Cancel *cancel, const uint8 *id)
 {
@@ -216,7 +238,10 @@ cancel_in_partition(void *context, const QlogLocation *loc, const QcMessage *mes
 	return cancel_submit(context) > 0;
 }
 
-/* The side queue is asked first, because a message only moves from there to its partition. */
+/*
+ * Cancel one message durably, and return whether that was still possible. The side queue is
+ * searched first, because messages move only from there to their partitions.
+ */
 Datum
 queue_cancel(PG_FUNCTION_ARGS)
 {
@@ -235,7 +260,10 @@ queue_cancel(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(true);
 }
 
-/* One entry for each slice of the side queue, and one sync at the end. */
+/*
+ * Cancel the delayed messages of a queue or partition, and return their number. Logs one entry per
+ * slice of the side queue, and syncs once at the end.
+ */
 Datum
 queue_cancel_delayed(PG_FUNCTION_ARGS)
 {

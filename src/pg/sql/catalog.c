@@ -1,9 +1,9 @@
 /*
  * catalog.c
- *		What queues there are: the view qlog_queues, and queue_definitions.
+ *		The view qlog_queues and the function queue_definitions.
  *
- * Both show what the current transaction sees, its own uncommitted changes included, of the queues that the role may know
- * about.
+ * Both show the queues that the role may see, including the current transaction's uncommitted
+ * changes.
  */
 #include "postgres.h"
 
@@ -31,6 +31,7 @@ PG_FUNCTION_INFO_V1(queue_definitions);
 
 #define QUEUE_COLUMNS 10
 
+/* The id and name of a consumer group, copied under the state lock. */
 typedef struct GroupName
 {
 	uint64		id;
@@ -40,7 +41,7 @@ typedef struct GroupName
 
 /* Calls `form` for each queue that the role may know about. */
 static void
-each_listed(FunctionCallInfo fcinfo, void (*form) (FunctionCallInfo, const QlogListed *))
+catalog_for_each_queue(FunctionCallInfo fcinfo, void (*form) (FunctionCallInfo, const QlogListed *))
 {
 	QlogListed *listed = palloc(sizeof(QlogListed));
 	uint32		n;
@@ -55,16 +56,16 @@ each_listed(FunctionCallInfo fcinfo, void (*form) (FunctionCallInfo, const QlogL
 }
 
 static void
-put_row(FunctionCallInfo fcinfo, Datum *values, bool *nulls)
+catalog_put_row(FunctionCallInfo fcinfo, Datum *values, bool *nulls)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* "push", "pop", "both", or NULL. */
+/* Name the paused side of a queue, or return NULL if it is not paused. */
 static const char *
-paused_side(uint8 flags)
+catalog_paused_side(uint8 flags)
 {
 	switch (flags & (QC_QUEUE_NO_PUSH | QC_QUEUE_NO_POP))
 	{
@@ -79,12 +80,12 @@ paused_side(uint8 flags)
 	}
 }
 
-/* A row of qlog_queues. */
+/* Emit the row of qlog_queues for a copy of a queue. No lock is held. */
 static void
-form_queue(FunctionCallInfo fcinfo, const QlogListed *listed)
+catalog_put_queue(FunctionCallInfo fcinfo, const QlogListed *listed)
 {
 	const QlogQueue *queue = &listed->queue;
-	const char *paused = paused_side(queue->flags);
+	const char *paused = catalog_paused_side(queue->flags);
 	char		path[QC_PATH_MAX];
 	Datum		values[QUEUE_COLUMNS];
 	bool		nulls[QUEUE_COLUMNS] = {false};
@@ -107,7 +108,7 @@ form_queue(FunctionCallInfo fcinfo, const QlogListed *listed)
 	nulls[9] = paused == NULL;
 	if (paused != NULL)
 		values[9] = CStringGetTextDatum(paused);
-	put_row(fcinfo, values, nulls);
+	catalog_put_row(fcinfo, values, nulls);
 }
 
 Datum
@@ -115,13 +116,13 @@ qlog_queues(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read("qlog_queues");
 	InitMaterializedSRF(fcinfo, 0);
-	each_listed(fcinfo, form_queue);
+	catalog_for_each_queue(fcinfo, catalog_put_queue);
 	return (Datum) 0;
 }
 
 /* A role as the text of a regrole, quoted as a literal; a role that is gone stays a number. */
 static const char *
-role_literal(Oid role)
+catalog_role_literal(Oid role)
 {
 	char	   *name = OidIsValid(role) ? GetUserNameFromId(role, true) : NULL;
 
@@ -130,9 +131,9 @@ role_literal(Oid role)
 	return OidIsValid(role) ? psprintf("'%u'", role) : "'-'";
 }
 
-/* "push, pop" */
+/* Format privileges as a list such as "push, pop". */
 static const char *
-privilege_list(AclMode privileges)
+catalog_privilege_list(AclMode privileges)
 {
 	StringInfoData list;
 
@@ -147,9 +148,9 @@ privilege_list(AclMode privileges)
 	return list.data;
 }
 
-/* SELECT schema.function(arguments); as a row. */
+/* Emit "SELECT schema.function(queue...);" as a row. `more` holds the further arguments. */
 static void
-put_statement(FunctionCallInfo fcinfo, const char *function, const QlogListed *listed,
+catalog_put_statement(FunctionCallInfo fcinfo, const char *function, const QlogListed *listed,
 			  const char *more)
 {
 	char	   *schema = get_namespace_name(get_func_namespace(fcinfo->flinfo->fn_oid));
@@ -160,21 +161,21 @@ put_statement(FunctionCallInfo fcinfo, const char *function, const QlogListed *l
 	value = CStringGetTextDatum(psprintf("SELECT %s(%s%s);",
 										 quote_qualified_identifier(schema, function),
 										 quote_literal_cstr(queue), more));
-	put_row(fcinfo, &value, &null);
+	catalog_put_row(fcinfo, &value, &null);
 }
 
 static void
-put_acl_statement(FunctionCallInfo fcinfo, const char *function, const QlogListed *listed, Oid role,
+catalog_put_acl_statement(FunctionCallInfo fcinfo, const char *function, const QlogListed *listed, Oid role,
 				  AclMode privileges)
 {
 	if (privileges != ACL_NO_RIGHTS)
-		put_statement(fcinfo, function, listed,
-					  psprintf(", %s, '%s'", role_literal(role), privilege_list(privileges)));
+		catalog_put_statement(fcinfo, function, listed,
+					  psprintf(", %s, '%s'", catalog_role_literal(role), catalog_privilege_list(privileges)));
 }
 
-/* From the owner having everything to the queue's ACL. */
+/* Emit the grants and revokes that turn the default ACL into the queue's ACL. */
 static void
-put_acl_statements(FunctionCallInfo fcinfo, const QlogListed *listed)
+catalog_put_acl_statements(FunctionCallInfo fcinfo, const QlogListed *listed)
 {
 	const Acl  *acl = listed->queue.acl;
 	Oid			owner = listed->queue.owner;
@@ -189,15 +190,18 @@ put_acl_statements(FunctionCallInfo fcinfo, const QlogListed *listed)
 		if (item->ai_grantee == owner)
 			owners |= ACLITEM_GET_PRIVS(*item);
 		else
-			put_acl_statement(fcinfo, "queue_grant", listed, item->ai_grantee,
+			catalog_put_acl_statement(fcinfo, "queue_grant", listed, item->ai_grantee,
 							  ACLITEM_GET_PRIVS(*item));
 	}
-	put_acl_statement(fcinfo, "queue_revoke", listed, owner, QLOG_PRIVILEGES & ~owners);
+	catalog_put_acl_statement(fcinfo, "queue_revoke", listed, owner, QLOG_PRIVILEGES & ~owners);
 }
 
-/* Copy the names of the queue's groups but the default one, in the order in which they were made; returns how many. */
+/*
+ * Copy the names of a queue's groups, except the default group, and return their number. Takes the
+ * state lock in shared mode.
+ */
 static uint32
-copy_group_names(uint64 id, GroupName *names)
+catalog_copy_group_names(uint64 id, GroupName *names)
 {
 	uint32		n = 0;
 	const QcQueue *queue;
@@ -219,7 +223,7 @@ copy_group_names(uint64 id, GroupName *names)
 }
 
 static int
-compare_groups(const void *a, const void *b)
+catalog_compare_groups(const void *a, const void *b)
 {
 	const GroupName *x = a;
 	const GroupName *y = b;
@@ -227,37 +231,40 @@ compare_groups(const void *a, const void *b)
 	return (x->id > y->id) - (x->id < y->id);
 }
 
-/* In a queue without messages every group stands at the oldest one. */
+/*
+ * Emit a subscription for each group, in order of creation. The recreated queue is empty, so every
+ * group starts at the oldest message.
+ */
 static void
-put_group_statements(FunctionCallInfo fcinfo, const QlogListed *listed)
+catalog_put_group_statements(FunctionCallInfo fcinfo, const QlogListed *listed)
 {
 	GroupName  *names = palloc(QC_GROUPS_MAX * sizeof(GroupName));
-	uint32		n = copy_group_names(listed->queue.id, names);
+	uint32		n = catalog_copy_group_names(listed->queue.id, names);
 
-	qsort(names, n, sizeof(GroupName), compare_groups);
+	qsort(names, n, sizeof(GroupName), catalog_compare_groups);
 	for (uint32 i = 0; i < n; i++)
-		put_statement(fcinfo, "queue_subscribe", listed,
+		catalog_put_statement(fcinfo, "queue_subscribe", listed,
 					  psprintf(", %s, 'oldest'",
 							   quote_literal_cstr(pnstrdup(names[i].text, names[i].len))));
 	pfree(names);
 }
 
-/* The statements that make the queue as it is. */
+/* Emit the statements that recreate a queue, without its messages. */
 static void
-form_definition(FunctionCallInfo fcinfo, const QlogListed *listed)
+catalog_put_definition(FunctionCallInfo fcinfo, const QlogListed *listed)
 {
 	Datum		options = qlog_options_show(&listed->queue.options);
-	const char *paused = paused_side(listed->queue.flags);
+	const char *paused = catalog_paused_side(listed->queue.flags);
 
-	put_statement(fcinfo, "queue_create", listed,
+	catalog_put_statement(fcinfo, "queue_create", listed,
 				  psprintf(", %s", quote_literal_cstr(DatumGetCString(DirectFunctionCall1(jsonb_out,
 																						  options)))));
-	put_statement(fcinfo, "queue_owner", listed,
-				  psprintf(", %s", role_literal(listed->queue.owner)));
-	put_acl_statements(fcinfo, listed);
-	put_group_statements(fcinfo, listed);
+	catalog_put_statement(fcinfo, "queue_owner", listed,
+				  psprintf(", %s", catalog_role_literal(listed->queue.owner)));
+	catalog_put_acl_statements(fcinfo, listed);
+	catalog_put_group_statements(fcinfo, listed);
 	if (paused != NULL)
-		put_statement(fcinfo, "queue_pause", listed, psprintf(", '%s'", paused));
+		catalog_put_statement(fcinfo, "queue_pause", listed, psprintf(", '%s'", paused));
 }
 
 Datum
@@ -265,6 +272,6 @@ queue_definitions(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read("queue_definitions()");
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
-	each_listed(fcinfo, form_definition);
+	catalog_for_each_queue(fcinfo, catalog_put_definition);
 	return (Datum) 0;
 }

@@ -1,6 +1,6 @@
 /*
  * checkpoint.c
- *		qlog_checkpoint: the state is stored now.
+ *		qlog_checkpoint: asks the checkpointer for a checkpoint and waits for it.
  */
 #include "postgres.h"
 

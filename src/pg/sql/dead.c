@@ -1,11 +1,13 @@
 /*
  * dead.c
- *		Dead letters: the view over them, queue_redrive, queue_purge_dead.
+ *		The view qlog_dead_letters, queue_redrive and queue_purge_dead.
  *
- * Letters are the items of a group's dead side queue, oldest first; where their records are is noted under the shared state lock
- * in steps, the bytes are read without it.	 What takes letters out of a side queue takes effect at COMMIT, and holds a
- * heavyweight lock on the side queue until then: two of a kind cannot take the same letter, the second one waits and sees what is
- * left.  Rejections and the deaths of messages go on meanwhile.
+ * Dead letters are the items of a group's side queue, oldest first. Their locations are noted in
+ * steps under the shared state lock, and their bytes are read without it.
+ *
+ * Removals take effect at COMMIT and hold a heavyweight lock on the side queue until then. So two
+ * transactions cannot take the same letter: the second waits and sees the remainder. New letters
+ * can arrive meanwhile.
  */
 #include "postgres.h"
 
@@ -66,27 +68,29 @@ PG_FUNCTION_INFO_V1(queue_purge_dead);
 
 /* ---- walking through a side queue ---- */
 
+/* A dead letter as the state describes it. */
 typedef struct Letter
 {
-	QlogLocation	loc;			/* in the side queue; attempt: deliveries */
+	QlogLocation	loc;			/* in the side queue; attempt counts deliveries */
 	uint64		target;			/* partition that it comes from */
 	uint64		origin;			/* position there */
 	uint8		cause;			/* QC_DEAD_* */
 } Letter;
 
-typedef struct Walk
+/* A walk through a side queue, with the letters of the current step. */
+typedef struct LetterWalk
 {
 	uint64		side;
 	uint64		next;			/* position to go on with */
 	QcRef		hint;			/* item before it, may be gone */
 	uint32		n;
 	Letter		letters[STEP];
-} Walk;
+} LetterWalk;
 
-static Walk *
-begin_walk(uint64 side)
+static LetterWalk *
+dead_begin_walk(uint64 side)
 {
-	Walk	   *walk = palloc(sizeof(Walk));
+	LetterWalk	   *walk = palloc(sizeof(LetterWalk));
 
 	walk->side = side;
 	walk->next = 0;
@@ -95,9 +99,12 @@ begin_walk(uint64 side)
 	return walk;
 }
 
-/* Look at the next items of the side queue; true = there may be more behind them.	 *seq: newest entry of then. */
+/*
+ * Examine up to STEP items and note the letters that this transaction has not taken. Sets *seq to
+ * the newest seq, and returns true if more items follow. Takes the state lock in shared mode.
+ */
 static bool
-look_on(Walk *walk, uint64 *seq)
+dead_copy_step(LetterWalk *walk, uint64 *seq)
 {
 	QcPartition *side;
 	QcSideItem *item;
@@ -127,9 +134,9 @@ look_on(Walk *walk, uint64 *seq)
 	return item != NULL;
 }
 
-/* Note the next letters that this transaction has not taken.  false = there are none. */
+/* Advance to the next step that has letters, and make them readable. Returns false at the end. */
 static bool
-next_letters(Walk *walk)
+dead_next_letters(LetterWalk *walk)
 {
 	bool		more;
 	uint64		seq;
@@ -137,10 +144,10 @@ next_letters(Walk *walk)
 	do
 	{
 		CHECK_FOR_INTERRUPTS();
-		more = look_on(walk, &seq);
+		more = dead_copy_step(walk, &seq);
 	} while (walk->n == 0 && more);
 
-	/* The youngest ones may still be in memory only. */
+	/* The newest letters may still be in the ring only. */
 	if (walk->n > 0)
 		qlog_write(seq);
 	return walk->n > 0;
@@ -156,9 +163,12 @@ typedef struct LetterGroup
 	char		name[QLOG_NAME_MAX];
 } LetterGroup;
 
-/* Groups of a queue that have letters, palloc'ed. */
+/*
+ * Return a palloc'd array of the queue's groups that have letters. Takes the state lock in shared
+ * mode.
+ */
 static LetterGroup *
-letter_groups(uint64 queue_id, uint32 *n)
+dead_list_groups(uint64 queue_id, uint32 *n)
 {
 	LetterGroup *groups = palloc(QC_GROUPS_MAX * sizeof(LetterGroup));
 	QcQueue    *queue;
@@ -183,9 +193,12 @@ letter_groups(uint64 queue_id, uint32 *n)
 	return groups;
 }
 
-/* The partition that a letter comes from, for one whose frame does not tell. */
+/*
+ * Return the name of a partition, for a letter whose frame lacks it. If the partition is gone, the
+ * name is empty and *null is set. Takes the state lock in shared mode.
+ */
 static Datum
-partition_datum(uint64 id, bool *null)
+dead_partition_datum(uint64 id, bool *null)
 {
 	char		name[QLOG_NAME_MAX];
 	uint16		len = 0;
@@ -203,9 +216,12 @@ partition_datum(uint64 id, bool *null)
 	return qlog_text_datum(name, len);
 }
 
-/* Columns that the message's frame tells. */
+/*
+ * Fill in the columns that come from the frame. The letter of an unreadable message has no id or
+ * payload. Payload and headers are shown only with show_payload.
+ */
 static void
-form_message(const Letter *letter, const QcMessage *message, int64 created_at, bool show_payload,
+dead_form_message(const Letter *letter, const QcMessage *message, int64 created_at, bool show_payload,
 			 Datum *values, bool *nulls)
 {
 	bool		dead = (message->flags & QC_FRAME_DEAD) != 0;
@@ -217,7 +233,7 @@ form_message(const Letter *letter, const QcMessage *message, int64 created_at, b
 	memcpy(id->data, message->id, UUID_LEN);
 	values[COLUMN_MESSAGE_ID] = UUIDPGetDatum(id);
 	values[COLUMN_PARTITION] = dead ? qlog_text_datum(message->partition, message->partition_len) :
-		partition_datum(letter->target, &nulls[COLUMN_PARTITION]);
+		dead_partition_datum(letter->target, &nulls[COLUMN_PARTITION]);
 	values[COLUMN_REASON] = dead ? qlog_text_datum(message->reason, message->reason_len) :
 		qlog_text_datum(reason.bytes, reason.len);
 	values[COLUMN_DIED_AT] = TimestampTzGetDatum(qlog_timestamptz(created_at));
@@ -236,9 +252,12 @@ form_message(const Letter *letter, const QcMessage *message, int64 created_at, b
 	nulls[COLUMN_HEADERS] = false;
 }
 
-/* A row; a letter that cannot be read says so instead of failing the whole view. */
+/*
+ * Read a letter and fill in its columns. A read error becomes the row's reason, so that it does
+ * not fail the whole view. No lock is held.
+ */
 static void
-form_letter(const Letter *letter, bool show_payload, Datum *values, bool *nulls)
+dead_form_letter(const Letter *letter, bool show_payload, Datum *values, bool *nulls)
 {
 	QcMessage	message;
 	int64		created_at;
@@ -250,24 +269,25 @@ form_letter(const Letter *letter, bool show_payload, Datum *values, bool *nulls)
 	values[COLUMN_ATTEMPTS] = Int32GetDatum((int32) letter->loc.attempt);
 	if (qlog_fetch_try(&letter->loc, &message, &created_at, &err) == QC_OK)
 	{
-		form_message(letter, &message, created_at, show_payload, values, nulls);
+		dead_form_message(letter, &message, created_at, show_payload, values, nulls);
 		return;
 	}
 	qc_error_format(&err, text, sizeof(text));
-	values[COLUMN_PARTITION] = partition_datum(letter->target, &nulls[COLUMN_PARTITION]);
+	values[COLUMN_PARTITION] = dead_partition_datum(letter->target, &nulls[COLUMN_PARTITION]);
 	values[COLUMN_REASON] = CStringGetTextDatum(text);
 	nulls[COLUMN_MESSAGE_ID] = nulls[COLUMN_DIED_AT] = true;
 }
 
+/* Emit the letters of one group, freeing the memory of each row before the next. */
 static void
-show_letters(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup *group,
+dead_put_group(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup *group,
 			 bool show_payload)
 {
 	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "qlog_dead_letters row",
 											  ALLOCSET_DEFAULT_SIZES);
-	Walk	   *walk = begin_walk(group->side);
+	LetterWalk	   *walk = dead_begin_walk(group->side);
 
-	while (next_letters(walk))
+	while (dead_next_letters(walk))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(row);
 
@@ -279,7 +299,7 @@ show_letters(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup *
 			CHECK_FOR_INTERRUPTS();
 			values[COLUMN_QUEUE] = qlog_text_datum(queue->name.text, queue->name.len);
 			values[COLUMN_GROUP] = qlog_text_datum(group->name, group->name_len);
-			form_letter(&walk->letters[i], show_payload, values, nulls);
+			dead_form_letter(&walk->letters[i], show_payload, values, nulls);
 			tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 			MemoryContextReset(row);
 		}
@@ -289,6 +309,7 @@ show_letters(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup *
 	pfree(walk);
 }
 
+/* List the letters of all queues that the role may see. Payloads need the pop privilege. */
 Datum
 qlog_dead_letters(PG_FUNCTION_ARGS)
 {
@@ -310,9 +331,9 @@ qlog_dead_letters(PG_FUNCTION_ARGS)
 		if (!qlog_list_get(ids[i], &queue) || !qlog_acl_sees(&queue.queue))
 			continue;
 		show_payload = qlog_acl_has(&queue.queue, GetUserId(), QLOG_POP, ACLMASK_ANY);
-		groups = letter_groups(ids[i], &n);
+		groups = dead_list_groups(ids[i], &n);
 		for (uint32 k = 0; k < n; k++)
-			show_letters(result, &queue, &groups[k], show_payload);
+			dead_put_group(result, &queue, &groups[k], show_payload);
 		pfree(groups);
 	}
 	return (Datum) 0;
@@ -320,24 +341,27 @@ qlog_dead_letters(PG_FUNCTION_ARGS)
 
 /* ---- taking letters out ---- */
 
-/* What a call is about. */
+/* One call of queue_redrive or queue_purge_dead, with the ranges of letters that it removes. */
 typedef struct Removal
 {
 	QlogQueue	queue;
 	QlogName	name;
-	uint64		side;			/* 0 = there are no letters */
+	uint64		side;			/* the side queue, or 0 if there is none */
 	QlogQueue	to;				/* of a redrive: the queue that gets the copies */
 	QlogName	to_name;
-	uint8	   *ids;			/* the letters that are meant, sorted; NULL = all */
+	uint8	   *ids;			/* sorted message ids, or NULL for all */
 	uint32		nids;
 	uint32		nranges;
 	uint32		maxranges;
 	QcRedriveItem *ranges;
 } Removal;
 
-/* The dead side queue of the group now; 0 = none. */
+/*
+ * Return the id of a group's side queue, or 0. Raises an error if the group does not exist. Takes
+ * the state lock in shared mode.
+ */
 static uint64
-side_of(const QlogQueue *queue, QlogName group_name)
+dead_side_of_group(const QlogQueue *queue, QlogName group_name)
 {
 	uint64		id;
 	uint64		side = 0;
@@ -358,9 +382,12 @@ side_of(const QlogQueue *queue, QlogName group_name)
 	return side;
 }
 
-/* Find the side queue and lock it to the end of the transaction: 42501 without the privilege, 42704. */
+/*
+ * Check the arguments and the manage privilege, and lock the side queue until the transaction
+ * ends. The group may get another side queue during the wait, so the lookup is repeated.
+ */
 static void
-begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Removal *removal)
+dead_begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Removal *removal)
 {
 	QlogName	group;
 	uint64		before;
@@ -372,7 +399,7 @@ begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Remova
 	removal->ids = qlog_ids_given(fcinfo, ids_arg) ?
 		qlog_ids_sorted(PG_GETARG_DATUM(ids_arg), &removal->nids) : NULL;
 	qlog_queue_get(removal->name, QLOG_MANAGE, &removal->queue);
-	removal->side = side_of(&removal->queue, group);
+	removal->side = dead_side_of_group(&removal->queue, group);
 	removal->nranges = 0;
 	removal->maxranges = RANGES_FIRST;
 	removal->ranges = palloc(RANGES_FIRST * sizeof(QcRedriveItem));
@@ -382,11 +409,14 @@ begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Remova
 		if (before == 0)
 			return;
 		qlog_lock_side(before);
-		removal->side = side_of(&removal->queue, group);
+		removal->side = dead_side_of_group(&removal->queue, group);
 	} while (removal->side != before);
 }
 
-/* Does the call mean this letter?  Its id stands in its record only, so a letter that is damaged cannot be named. */
+/*
+ * Does the call select this letter? The id is stored only in the record, so a damaged letter
+ * cannot be selected by id.
+ */
 static bool
 dead_is_named(const Removal *removal, const Letter *letter)
 {
@@ -407,8 +437,9 @@ dead_is_named(const Removal *removal, const Letter *letter)
 }
 
 /*
- * Find the queue that gets the copies.  Another queue takes them as it takes a push, but it is never created on the way.
- * The payloads can be read there, so the role must be allowed to read them here.
+ * Find the queue that gets the copies. Another queue takes them as it takes a push, but it is
+ * never created on the way. The payloads can be read there, so the role must be allowed to read
+ * them here.
  */
 static void
 dead_find_destination(FunctionCallInfo fcinfo, Removal *removal)
@@ -425,9 +456,9 @@ dead_find_destination(FunctionCallInfo fcinfo, Removal *removal)
 	qlog_queue_for_push(removal->to_name, &removal->to);
 }
 
-/* One letter more. */
+/* Add a letter to the ranges to be removed, extending the last range if possible. */
 static void
-add_letter(Removal *removal, const Letter *letter)
+dead_add_letter(Removal *removal, const Letter *letter)
 {
 	QcRedriveItem *last = removal->nranges == 0 ? NULL : &removal->ranges[removal->nranges - 1];
 
@@ -450,9 +481,12 @@ add_letter(Removal *removal, const Letter *letter)
 	};
 }
 
-/* A letter goes to the partition with the name of its own partition.  The frame of a very large letter lacks that name. */
+/*
+ * A letter goes to the partition with the name of its own partition. The frame of a very large
+ * letter lacks that name.
+ */
 static void
-find_target(const Removal *removal, const Letter *letter, const QcMessage *message,
+dead_find_target(const Removal *removal, const Letter *letter, const QcMessage *message,
 			QlogTarget *target)
 {
 	QlogName	name;
@@ -461,13 +495,13 @@ find_target(const Removal *removal, const Letter *letter, const QcMessage *messa
 	if (message->flags & QC_FRAME_DEAD)
 		name = (QlogName) {(const char *) message->partition, message->partition_len};
 	else
-		name = qlog_partition_name(partition_datum(letter->target, &gone));
+		name = qlog_partition_name(dead_partition_datum(letter->target, &gone));
 	qlog_partition_for_push(&removal->to, removal->to_name, name, target);
 }
 
-/* Stage the copy of one letter.  false = it holds nothing that could be delivered. */
+/* Stage the copy of one letter. Returns false if it has no payload to deliver. */
 static bool
-redrive_letter(const Removal *removal, const Letter *letter)
+dead_redrive_letter(const Removal *removal, const Letter *letter)
 {
 	QcMessage	message;
 	QlogTarget	target = {0};
@@ -477,7 +511,7 @@ redrive_letter(const Removal *removal, const Letter *letter)
 		return false;
 	if (!qlog_fetch_if_there(&letter->loc, &message, &created_at))
 		return false;
-	find_target(removal, letter, &message, &target);
+	dead_find_target(removal, letter, &message, &target);
 	message.flags &= (uint8) ~QC_FRAME_DEAD;
 	if (removal->to.id == removal->queue.id)
 		qlog_stage_moved(&target, &message);
@@ -486,6 +520,11 @@ redrive_letter(const Removal *removal, const Letter *letter)
 	return true;
 }
 
+/*
+ * Stage copies of up to `batch` letters and their removal, and return their number. Letters
+ * without a payload stay, with a warning. A move to another queue is a push there and a purge
+ * here.
+ */
 Datum
 queue_redrive(PG_FUNCTION_ARGS)
 {
@@ -493,25 +532,25 @@ queue_redrive(PG_FUNCTION_ARGS)
 	int64		moved = 0;
 	int64		lost = 0;
 	Removal		removal;
-	Walk	   *walk;
+	LetterWalk	   *walk;
 
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
-	begin_removal(fcinfo, "queue_redrive()", ARG_REDRIVE_IDS, &removal);
+	dead_begin_removal(fcinfo, "queue_redrive()", ARG_REDRIVE_IDS, &removal);
 	dead_find_destination(fcinfo, &removal);
-	walk = removal.side == 0 ? NULL : begin_walk(removal.side);
-	while (walk != NULL && moved < batch && next_letters(walk))
+	walk = removal.side == 0 ? NULL : dead_begin_walk(removal.side);
+	while (walk != NULL && moved < batch && dead_next_letters(walk))
 	{
 		for (uint32 i = 0; i < walk->n && moved < batch; i++)
 		{
 			if (!dead_is_named(&removal, &walk->letters[i]))
 				continue;
-			if (!redrive_letter(&removal, &walk->letters[i]))
+			if (!dead_redrive_letter(&removal, &walk->letters[i]))
 			{
 				lost++;
 				continue;
 			}
-			add_letter(&removal, &walk->letters[i]);
+			dead_add_letter(&removal, &walk->letters[i]);
 			moved++;
 		}
 	}
@@ -528,23 +567,24 @@ queue_redrive(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(moved);
 }
 
+/* Stage the removal of a group's letters, or of the named ones, and return their number. */
 Datum
 queue_purge_dead(PG_FUNCTION_ARGS)
 {
 	int64		purged = 0;
 	Removal		removal;
-	Walk	   *walk;
+	LetterWalk	   *walk;
 
 	StaticAssertStmt(sizeof(QcPurgeDeadItem) == sizeof(QcRedriveItem), "ranges of two kinds");
-	begin_removal(fcinfo, "queue_purge_dead()", ARG_PURGE_IDS, &removal);
-	walk = removal.side == 0 ? NULL : begin_walk(removal.side);
-	while (walk != NULL && next_letters(walk))
+	dead_begin_removal(fcinfo, "queue_purge_dead()", ARG_PURGE_IDS, &removal);
+	walk = removal.side == 0 ? NULL : dead_begin_walk(removal.side);
+	while (walk != NULL && dead_next_letters(walk))
 	{
 		for (uint32 i = 0; i < walk->n; i++)
 		{
 			if (!dead_is_named(&removal, &walk->letters[i]))
 				continue;
-			add_letter(&removal, &walk->letters[i]);
+			dead_add_letter(&removal, &walk->letters[i]);
 			purged++;
 		}
 	}

@@ -1,6 +1,7 @@
 /*
  * debug.c
- *		SQL functions of a debug build.  They are no part of the extension: a test declares them (test/perl/QlogNode.pm).
+ *		SQL functions of a debug build. They are no part of the extension: a test declares them
+ *		(test/perl/QlogNode.pm).
  */
 #include "postgres.h"
 
@@ -16,8 +17,8 @@
 PG_FUNCTION_INFO_V1(qlog_debug_holds);
 
 /*
- * One row for each function that has held the state lock, in any process, since the previous call or the start of the
- * server.  CPU time is measured from the first call on.
+ * One row for each function that has held the state lock, in any process, since the previous call
+ * or the start of the server. CPU time is measured from the first call on.
  */
 Datum
 qlog_debug_holds(PG_FUNCTION_ARGS)

@@ -60,7 +60,10 @@ delayed_set_content(DelayedRow *row, const QcMessage *message)
 		delayed_set(row, COLUMN_HEADERS, qlog_text_datum(message->headers, message->headers_len));
 }
 
-/* Read a message and put its row.  Of a damaged message the row has only the columns that the state knows. */
+/*
+ * Read a message and emit its row. For a damaged message, only the columns known from the state
+ * are set. No lock is held.
+ */
 static void
 delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delayed, bool content)
 {

@@ -1,9 +1,9 @@
 /*
  * files.c
- *		qlog_files: the log files of the database's queues, and of the system log.
+ *		The view qlog_files: the files of this database's queues and of the system log.
  *
- * What is needed of a file is asked as reclaim does it (core/space/file_liveness.h): from its index, which is made from the headers of its
- * records when it has none.	For roles that monitor the server; the view's grants keep others out.
+ * The live part of a file is determined as reclaim does it (core/space/file_liveness.h): from its
+ * index, or else from its record headers. The view's grants restrict it to monitoring roles.
  */
 #include "postgres.h"
 
@@ -28,24 +28,28 @@
 PG_FUNCTION_INFO_V1(qlog_files_view);
 
 /* A log to list, and the queue it belongs to; the system log and shared ones belong to none. */
-typedef struct Listed
+typedef struct ListedLog
 {
 	uint64		log;
 	uint64		active;			/* file being written */
 	char		queue[QLOG_NAME_MAX];
-	uint16		queue_len;		/* 0 = no queue's own */
+	uint16		queue_len;		/* 0 for the system log and shared logs */
 	int64		last_push;
-} Listed;
+} ListedLog;
 
-/* The logs that stay, q0 first: [0, shards], with the last push of any queue in them.	 State lock. */
+/*
+ * Fill in logs[0..shards]: the system log and the shared logs, each with the last push of any of
+ * its queues. The caller holds the state lock.
+ */
 static void
-list_staying(Listed *logs)
+files_list_permanent_logs(ListedLog *logs)
 {
+	qc_assert_locked(qlog_state);
 	for (uint64 id = 0; id <= qlog_state->shards; id++)
 	{
 		const QcLog *log = qc_log_by_id(qlog_state, id);
 
-		logs[id] = (Listed) {.log = id, .active = log == NULL ? 0 : log->file};
+		logs[id] = (ListedLog) {.log = id, .active = log == NULL ? 0 : log->file};
 	}
 	for (const QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
 		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
@@ -53,11 +57,14 @@ list_staying(Listed *logs)
 			logs[queue->log_id].last_push = Max(logs[queue->log_id].last_push, queue->last_push);
 }
 
-/* The logs that stay, and those of this database's queues. */
-static Listed *
-collect(uint32 *n)
+/*
+ * List the permanent logs and the logs of this database's queues. The array is enlarged between
+ * holds of the shared state lock until all fit.
+ */
+static ListedLog *
+files_list_logs(uint32 *n)
 {
-	Listed	   *logs = NULL;
+	ListedLog	   *logs = NULL;
 	uint32		max = 0;
 
 	for (;;)
@@ -66,7 +73,7 @@ collect(uint32 *n)
 
 		qlog_lock_state_shared();
 		if (need < max)
-			list_staying(logs);
+			files_list_permanent_logs(logs);
 		for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
 			 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
 		{
@@ -78,7 +85,7 @@ collect(uint32 *n)
 				continue;
 			if (need < max)
 			{
-				logs[need] = (Listed)
+				logs[need] = (ListedLog)
 				{
 					.log = log->id, .active = log->file,
 					.queue_len = queue->name_len, .last_push = queue->last_push
@@ -94,13 +101,13 @@ collect(uint32 *n)
 			return logs;
 		}
 		max = need + 64;
-		logs = logs == NULL ? palloc(max * sizeof(Listed)) : repalloc(logs, max * sizeof(Listed));
+		logs = logs == NULL ? palloc(max * sizeof(ListedLog)) : repalloc(logs, max * sizeof(ListedLog));
 	}
 }
 
-/* Size of a file and its first len bytes (zeros where it is shorter); false when it is not there. */
+/* Read a file's size and first len bytes, padded with zeros. Returns false on any failure. */
 static bool
-read_head(const char *path, void *head, size_t len, uint64 *size)
+files_read_head(const char *path, void *head, size_t len, uint64 *size)
 {
 	const QcIo *io = qlog_io();
 	QcHandle	handle;
@@ -117,11 +124,11 @@ read_head(const char *path, void *head, size_t len, uint64 *size)
 	return rc == 0;
 }
 
-/* What is known of a file. */
+/* The facts gathered about one file. */
 typedef struct FileRow
 {
 	bool		found;
-	bool		looked;			/* live_bytes and held are known */
+	bool		scanned;			/* live_bytes and held are known */
 	uint64		live_bytes;
 	QcLive		held;
 	char		path[QC_PATH_MAX];
@@ -130,8 +137,9 @@ typedef struct FileRow
 	int64		records;		/* message records, -1 = not counted */
 } FileRow;
 
+/* Fill in a file's path, size and first timestamp, and its record count if it has an index. */
 static void
-look_at_file(uint64 log, uint64 file, FileRow *row)
+files_read_headers(uint64 log, uint64 file, FileRow *row)
 {
 	uint8		head[QC_FILE_HEADER_SIZE + QC_RECORD_HEADER_SIZE];
 	uint8		index[QC_IDX_HEADER_SIZE];
@@ -141,108 +149,104 @@ look_at_file(uint64 log, uint64 file, FileRow *row)
 	QcError		err;
 
 	qc_path_file(row->path, qlog_files()->layout, log, file, "qlog");
-	row->found = read_head(row->path, head, sizeof(head), &row->size);
+	row->found = files_read_head(row->path, head, sizeof(head), &row->size);
 	row->oldest = qc_record_created_at(head + QC_FILE_HEADER_SIZE);
 	row->records = -1;
 	qc_path_file(path, qlog_files()->layout, log, file, "qidx");
-	if (read_head(path, index, sizeof(index), &index_size) &&
+	if (files_read_head(path, index, sizeof(index), &index_size) &&
 		qc_idx_count(index, file, &count, &err) == QC_OK)
 		row->records = count;
 }
 
-/* ---- what is needed ---- */
+/* ---- liveness ---- */
 
 static void
-share(void *context)
+files_lock_shared(void *context)
 {
 	(void) context;
 	qlog_lock_state_shared();
 }
 
 static void
-unlock(void *context)
+files_unlock(void *context)
 {
 	(void) context;
 	qlog_unlock_state();
 }
 
-static const QcStateLock state_lock = {NULL, share, share, unlock};
+static const QcStateLock state_lock = {NULL, files_lock_shared, files_lock_shared, files_unlock};
 
-/* Buffers of a look are given back when the query ends, however it does. */
+/* Free the buffers of the liveness scan when the query ends, even by an error. */
 static void
-end_look(void *arg)
+files_end_liveness(void *arg)
 {
-	QcLiveness	   *look = arg;
+	QcLiveness	   *liveness = arg;
 
-	qc_liveness_end(look);
-	qc_read_end(look->cache);
+	qc_liveness_end(liveness);
+	qc_read_end(liveness->cache);
 }
 
+/* Set up a liveness scan that is cleaned up with the current memory context. */
 static QcLiveness *
-make_look(void)
+files_begin_liveness(void)
 {
 	QcReadCache *cache = palloc0(sizeof(QcReadCache));
-	QcLiveness	   *look = palloc0(sizeof(QcLiveness));
+	QcLiveness	   *liveness = palloc0(sizeof(QcLiveness));
 	MemoryContextCallback *callback = palloc0(sizeof(MemoryContextCallback));
 
 	qlog_fetch_cache(cache);
-	qc_liveness_init(look, qlog_state, cache, &state_lock);
-	callback->func = end_look;
-	callback->arg = look;
+	qc_liveness_init(liveness, qlog_state, cache, &state_lock);
+	callback->func = files_end_liveness;
+	callback->arg = liveness;
 	MemoryContextRegisterResetCallback(CurrentMemoryContext, callback);
-	return look;
+	return liveness;
 }
 
-/* Ask what is needed of a file that exists; a file that cannot be followed tells nothing. */
+/*
+ * Determine how much of a file is still needed. row->scanned stays false if the file is unreadable
+ * or not in use yet. The scan takes the shared state lock by itself.
+ */
 static void
-look_through(QcLiveness *look, const Listed *listed, uint64 file, FileRow *row)
+files_scan_liveness(QcLiveness *liveness, const ListedLog *listed, uint64 file, FileRow *row)
 {
 	QcError		err;
 
-	row->looked = false;
+	row->scanned = false;
 	if (file > listed->active)
 		return;
 	qc_error_clear(&err);
-	row->looked = qc_liveness_scan(look, listed->log, file, qlog_now(), &err) == QC_OK;
-	if (row->looked)
+	row->scanned = qc_liveness_scan(liveness, listed->log, file, qlog_now(), &err) == QC_OK;
+	if (row->scanned)
 	{
-		row->live_bytes = look->live_bytes;
-		row->held = look->held;
-		row->records = look->records;
+		row->live_bytes = liveness->live_bytes;
+		row->held = liveness->held;
+		row->records = liveness->records;
 	}
 }
 
-/* Why the file is still there. */
+/* Name the reason why the file still exists. */
 static const char *
-held_by(const Listed *listed, uint64 file, const FileRow *row)
+files_held_by(const ListedLog *listed, uint64 file, const FileRow *row)
 {
 	if (file >= listed->active)
 		return "active";
-	if (!row->looked)
+	if (!row->scanned)
 		return "damage";
 	if (row->held != QC_LIVE_NOT)
 		return qc_live_name(row->held);
 	return qlog_backup_runs() ? "base backup" : "reclaim";
 }
 
-static const char *
-state_of(const Listed *listed, uint64 file)
-{
-	if (file == listed->active)
-		return "active";
-	return file < listed->active ? "closed" : "ahead";
-}
-
 static void
-instant(Datum *value, bool *null, int64 unix_us)
+files_set_timestamp(Datum *value, bool *null, int64 unix_us)
 {
 	*null = unix_us == 0;
 	*value = TimestampTzGetDatum(qlog_timestamptz(unix_us));
 }
 
-/* newest: no record of the file is younger; 0 = not known. */
+/* Emit the row of a file. `newest` bounds the times of its records, or is 0 if unknown. */
 static void
-put_file(ReturnSetInfo *result, const Listed *listed, uint64 file, const FileRow *row, int64 newest)
+files_put_row(ReturnSetInfo *result, const ListedLog *listed, uint64 file, const FileRow *row, int64 newest)
 {
 	Datum		values[9];
 	bool		nulls[9] = {false};
@@ -251,20 +255,23 @@ put_file(ReturnSetInfo *result, const Listed *listed, uint64 file, const FileRow
 	values[0] = PointerGetDatum(cstring_to_text_with_len(listed->queue, listed->queue_len));
 	values[1] = CStringGetTextDatum(row->path);
 	values[2] = Int64GetDatum((int64) row->size);
-	nulls[3] = !row->looked;
+	nulls[3] = !row->scanned;
 	values[3] = Int64GetDatum((int64) row->live_bytes);
 	nulls[4] = row->records < 0;
 	values[4] = Int64GetDatum(row->records);
-	instant(&values[5], &nulls[5], row->oldest);
-	instant(&values[6], &nulls[6], newest);
-	values[7] = CStringGetTextDatum(state_of(listed, file));
-	values[8] = CStringGetTextDatum(held_by(listed, file, row));
+	files_set_timestamp(&values[5], &nulls[5], row->oldest);
+	files_set_timestamp(&values[6], &nulls[6], newest);
+	values[7] = CStringGetTextDatum(file == listed->active ? "active" : file < listed->active ? "closed" : "ahead");
+	values[8] = CStringGetTextDatum(files_held_by(listed, file, row));
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* The files of one log.  A file ends where the next one begins, the active one with the queue's last push. */
+/*
+ * Emit the files of one log. A file's time span ends where that of the next file begins; the span
+ * of the active file ends with the last push.
+ */
 static void
-put_log(ReturnSetInfo *result, QcLiveness *look, const Listed *listed)
+files_put_log(ReturnSetInfo *result, QcLiveness *liveness, const ListedLog *listed)
 {
 	uint32		n;
 	uint64	   *files = qlog_log_files(listed->log, &n);
@@ -275,14 +282,14 @@ put_log(ReturnSetInfo *result, QcLiveness *look, const Listed *listed)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (i == 0)
-			look_at_file(listed->log, files[0], &row);
+			files_read_headers(listed->log, files[0], &row);
 		next.oldest = 0;
 		if (i + 1 < n)
-			look_at_file(listed->log, files[i + 1], &next);
+			files_read_headers(listed->log, files[i + 1], &next);
 		if (row.found)
-			look_through(look, listed, files[i], &row);
+			files_scan_liveness(liveness, listed, files[i], &row);
 		if (row.found)
-			put_file(result, listed, files[i], &row,
+			files_put_row(result, listed, files[i], &row,
 					 files[i] == listed->active ? listed->last_push : next.oldest);
 		row = next;
 	}
@@ -290,21 +297,22 @@ put_log(ReturnSetInfo *result, QcLiveness *look, const Listed *listed)
 		pfree(files);
 }
 
+/* List the log files. No lock is held during I/O, so files that vanish meanwhile are skipped. */
 Datum
 qlog_files_view(PG_FUNCTION_ARGS)
 {
-	QcLiveness	   *look;
-	Listed	   *logs;
+	QcLiveness	   *liveness;
+	ListedLog	   *logs;
 	uint32		n;
 
 	qlog_enter_read("qlog_files");
 	InitMaterializedSRF(fcinfo, 0);
 
-	/* What is in the buffer belongs to the files. */
+	/* Write the ring out, so that the files are complete. */
 	qlog_write(qlog_newest_seq());
-	look = make_look();
-	logs = collect(&n);
+	liveness = files_begin_liveness();
+	logs = files_list_logs(&n);
 	for (uint32 i = 0; i < n; i++)
-		put_log((ReturnSetInfo *) fcinfo->resultinfo, look, &logs[i]);
+		files_put_log((ReturnSetInfo *) fcinfo->resultinfo, liveness, &logs[i]);
 	return (Datum) 0;
 }

@@ -30,9 +30,9 @@ PG_FUNCTION_INFO_V1(queue_revoke);
 PG_FUNCTION_INFO_V1(has_queue_privilege);
 PG_FUNCTION_INFO_V1(has_queue_privilege_current);
 
-/* One privilege by its name; with_all: "all" is one too. */
+/* Parse one privilege name, or raise an error. "all" is accepted only with with_all. */
 static AclMode
-privilege_by_name(const char *name, bool with_all)
+grant_parse_privilege(const char *name, bool with_all)
 {
 	if (pg_strcasecmp(name, "push") == 0)
 		return QLOG_PUSH;
@@ -50,9 +50,9 @@ privilege_by_name(const char *name, bool with_all)
 	return 0;
 }
 
-/* A list of privileges, separated by commas. */
+/* Parse a comma-separated list of privilege names, ignoring surrounding spaces. */
 static AclMode
-privileges_by_names(Datum names, bool with_all)
+grant_parse_privileges(Datum names, bool with_all)
 {
 	char	   *at = TextDatumGetCString(names);
 	AclMode		privileges = 0;
@@ -67,15 +67,15 @@ privileges_by_names(Datum names, bool with_all)
 		while (end > at && isspace((unsigned char) end[-1]))
 			end--;
 		*end = '\0';
-		privileges |= privilege_by_name(at, with_all);
+		privileges |= grant_parse_privilege(at, with_all);
 		at = comma == NULL ? NULL : comma + 1;
 	}
 	return privileges;
 }
 
-/* Change the ACL of a queue. */
+/* Stage a grant, or a revoke if `add` is false. The queue stays locked against other changes. */
 static void
-change_acl(FunctionCallInfo fcinfo, bool add)
+grant_or_revoke(FunctionCallInfo fcinfo, bool add)
 {
 	AclMode		privileges;
 	QlogName	name;
@@ -85,7 +85,7 @@ change_acl(FunctionCallInfo fcinfo, bool add)
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_ROLE, "role");
 	qlog_require(fcinfo, ARG_PRIVILEGE, "privilege");
-	privileges = privileges_by_names(PG_GETARG_DATUM(ARG_PRIVILEGE), true);
+	privileges = grant_parse_privileges(PG_GETARG_DATUM(ARG_PRIVILEGE), true);
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_alter_begin(name, true, ShareUpdateExclusiveLock, &queue);
 	qlog_alter_acl(&queue, PG_GETARG_OID(ARG_ROLE), privileges, add);
@@ -95,22 +95,22 @@ change_acl(FunctionCallInfo fcinfo, bool add)
 Datum
 queue_grant(PG_FUNCTION_ARGS)
 {
-	change_acl(fcinfo, true);
+	grant_or_revoke(fcinfo, true);
 	PG_RETURN_VOID();
 }
 
 Datum
 queue_revoke(PG_FUNCTION_ARGS)
 {
-	change_acl(fcinfo, false);
+	grant_or_revoke(fcinfo, false);
 	PG_RETURN_VOID();
 }
 
-/* Has the role any of these privileges on the queue? */
+/* Does the role have any of these privileges on the queue? */
 static bool
-has_any(Oid role, Datum queue_name, Datum names)
+grant_role_has_any(Oid role, Datum queue_name, Datum names)
 {
-	AclMode		privileges = privileges_by_names(names, false);
+	AclMode		privileges = grant_parse_privileges(names, false);
 	QlogQueue	queue;
 
 	qlog_queue_require(qlog_queue_name(queue_name), &queue);
@@ -123,7 +123,7 @@ has_queue_privilege(PG_FUNCTION_ARGS)
 	qlog_enter_read("has_queue_privilege()");
 	if (PG_ARGISNULL(ARG_HAS_ROLE) || PG_ARGISNULL(ARG_HAS_QUEUE) || PG_ARGISNULL(ARG_PRIVILEGE))
 		PG_RETURN_NULL();
-	PG_RETURN_BOOL(has_any(PG_GETARG_OID(ARG_HAS_ROLE), PG_GETARG_DATUM(ARG_HAS_QUEUE),
+	PG_RETURN_BOOL(grant_role_has_any(PG_GETARG_OID(ARG_HAS_ROLE), PG_GETARG_DATUM(ARG_HAS_QUEUE),
 						   PG_GETARG_DATUM(ARG_PRIVILEGE)));
 }
 
@@ -133,6 +133,6 @@ has_queue_privilege_current(PG_FUNCTION_ARGS)
 	qlog_enter_read("has_queue_privilege()");
 	if (PG_ARGISNULL(ARG_HAS_QUEUE - 1) || PG_ARGISNULL(ARG_PRIVILEGE - 1))
 		PG_RETURN_NULL();
-	PG_RETURN_BOOL(has_any(GetUserId(), PG_GETARG_DATUM(ARG_HAS_QUEUE - 1),
+	PG_RETURN_BOOL(grant_role_has_any(GetUserId(), PG_GETARG_DATUM(ARG_HAS_QUEUE - 1),
 						   PG_GETARG_DATUM(ARG_PRIVILEGE - 1)));
 }

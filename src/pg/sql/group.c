@@ -1,9 +1,9 @@
 /*
  * group.c
- *		queue_subscribe, queue_unsubscribe, queue_seek: consumer groups, and where they stand.
+ *		queue_subscribe, queue_unsubscribe and queue_seek: consumer groups and their positions.
  *
- * They take effect at COMMIT, with the table changes of the transaction: at the seq of its decision (core/commit/order.h), so
- * that every push is either before or after them.
+ * They take effect at COMMIT, together with the transaction's table changes. That happens at the
+ * seq of its decision (core/commit/order.h), so every push is either before or after them.
  */
 #include "postgres.h"
 
@@ -37,68 +37,68 @@ PG_FUNCTION_INFO_V1(queue_subscribe);
 PG_FUNCTION_INFO_V1(queue_unsubscribe);
 PG_FUNCTION_INFO_V1(queue_seek);
 
-/* A group of a queue, locked. */
-typedef struct Subject
+/* The group that a call names. Its name is locked, whether or not the group exists. */
+typedef struct LockedGroup
 {
 	QlogName	queue_name;
 	QlogQueue	queue;
 	QlogName	name;
 	QlogGroupFound found;
 	uint64		id;
-} Subject;
+} LockedGroup;
 
-/* Where a group shall stand. */
-typedef struct Place
+/* The point at which a group is to start; start_at is a time or a position. */
+typedef struct GroupStart
 {
 	uint8		start;			/* QC_START_* */
 	int64		start_at;
-} Place;
+} GroupStart;
 
-/* The first two arguments must be there, whatever the others are. */
+/* Reject a NULL queue or group before any other argument is examined. */
 static void
-require_subject(FunctionCallInfo fcinfo)
+group_require_arguments(FunctionCallInfo fcinfo)
 {
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_CONSUMER_GROUP, "consumer_group");
 }
 
-/* Check the first two arguments, lock the group and look for it. */
+/* Check the manage privilege, lock the group until the transaction ends, and look it up. */
 static void
-find_subject(FunctionCallInfo fcinfo, Subject *subject)
+group_lock_and_find(FunctionCallInfo fcinfo, LockedGroup *group)
 {
-	subject->queue_name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
-	subject->name = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
-	qlog_queue_get(subject->queue_name, QLOG_MANAGE, &subject->queue);
+	group->queue_name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
+	group->name = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
+	qlog_queue_get(group->queue_name, QLOG_MANAGE, &group->queue);
 
-	/* Kept to the end of the transaction: the queue cannot be dropped before. */
-	if (!subject->queue.own)
-		qlog_queue_lock(&subject->queue, subject->queue_name);
-	qlog_group_lock(subject->queue.id, subject->name);
-	subject->found = qlog_group_find(&subject->queue, subject->name, &subject->id);
+	/* This lock keeps the queue from being dropped until the transaction ends. */
+	if (!group->queue.own)
+		qlog_queue_lock(&group->queue, group->queue_name);
+	qlog_group_lock(group->queue.id, group->name);
+	group->found = qlog_group_find(&group->queue, group->name, &group->id);
 }
 
-/* The messages pushed at this time or later. */
-static Place
-place_at_time(TimestampTz instant)
+/* Start with the messages pushed at this time or later. The infinities mean the two ends. */
+static GroupStart
+group_start_from_time(TimestampTz instant)
 {
 	if (TIMESTAMP_IS_NOBEGIN(instant))
-		return (Place) {QC_START_OLDEST, 0};
+		return (GroupStart) {QC_START_OLDEST, 0};
 	if (TIMESTAMP_IS_NOEND(instant))
-		return (Place) {QC_START_NEW, 0};
-	return (Place) {QC_START_TIME, qlog_unix_us(instant)};
+		return (GroupStart) {QC_START_NEW, 0};
+	return (GroupStart) {QC_START_TIME, qlog_unix_us(instant)};
 }
 
 static void
-explain_start(void *unused)
+group_start_error_hint(void *unused)
 {
 	(void) unused;
 	errhint("Argument \"start_at\" is \"new\", \"oldest\" or a timestamp.");
 }
 
 static TimestampTz
-start_instant(char *text)
+group_parse_timestamp(char *text)
 {
-	ErrorContextCallback context = {.previous = error_context_stack, .callback = explain_start};
+	ErrorContextCallback context = {.previous = error_context_stack, .callback = group_start_error_hint};
 	Datum		instant;
 
 	error_context_stack = &context;
@@ -108,74 +108,76 @@ start_instant(char *text)
 	return DatumGetTimestampTz(instant);
 }
 
-/* 'new', 'oldest', or a timestamp. */
-static Place
-start_argument(FunctionCallInfo fcinfo)
+/* Parse the argument start_at: 'new' (also for NULL), 'oldest', or a timestamp. */
+static GroupStart
+group_parse_start(FunctionCallInfo fcinfo)
 {
 	char	   *start;
 
 	if (PG_ARGISNULL(ARG_START_AT))
-		return (Place) {QC_START_NEW, 0};
+		return (GroupStart) {QC_START_NEW, 0};
 	start = text_to_cstring(PG_GETARG_TEXT_PP(ARG_START_AT));
 	if (strcmp(start, "new") == 0)
-		return (Place) {QC_START_NEW, 0};
+		return (GroupStart) {QC_START_NEW, 0};
 	if (strcmp(start, "oldest") == 0)
-		return (Place) {QC_START_OLDEST, 0};
-	return place_at_time(start_instant(start));
+		return (GroupStart) {QC_START_OLDEST, 0};
+	return group_start_from_time(group_parse_timestamp(start));
 }
 
+/* Stage the creation of a group, or return false if it exists. Makes the transaction joint. */
 Datum
 queue_subscribe(PG_FUNCTION_ARGS)
 {
-	Subject		subject;
-	Place		place;
+	LockedGroup		group;
+	GroupStart		place;
 	QcGroupCreate create;
 
 	qlog_enter("queue_subscribe()");
-	require_subject(fcinfo);
-	place = start_argument(fcinfo);
-	find_subject(fcinfo, &subject);
-	if (subject.found != QLOG_GROUP_MISSING)
+	group_require_arguments(fcinfo);
+	place = group_parse_start(fcinfo);
+	group_lock_and_find(fcinfo, &group);
+	if (group.found != QLOG_GROUP_MISSING)
 		PG_RETURN_BOOL(false);
-	qlog_group_check_room(&subject.queue, subject.queue_name);
+	qlog_group_check_room(&group.queue, group.queue_name);
 	(void) GetCurrentTransactionId();
 	create = (QcGroupCreate)
 	{
-		.group = qlog_group_take_id(&subject.queue), .queue = subject.queue.id,
+		.group = qlog_group_take_id(&group.queue), .queue = group.queue.id,
 		.start = place.start, .start_at = place.start_at
 	};
-	create.name.bytes = (const uint8_t *) subject.name.text;
-	create.name.len = subject.name.len;
-	qlog_stage_effect(subject.queue.id, QC_EFFECT_GROUP_CREATE, &create);
-	qlog_stage_group(QLOG_GROUP_CREATED, subject.queue.id, create.group, true, subject.name);
+	create.name.bytes = (const uint8_t *) group.name.text;
+	create.name.len = group.name.len;
+	qlog_stage_effect(group.queue.id, QC_EFFECT_GROUP_CREATE, &create);
+	qlog_stage_group(QLOG_GROUP_CREATED, group.queue.id, create.group, true, group.name);
 	PG_RETURN_BOOL(true);
 }
 
+/* Stage the drop of a group, or return false if there is none. Makes the transaction joint. */
 Datum
 queue_unsubscribe(PG_FUNCTION_ARGS)
 {
-	Subject		subject;
+	LockedGroup		group;
 	QcGroupDrop drop;
 
 	qlog_enter("queue_unsubscribe()");
-	require_subject(fcinfo);
-	find_subject(fcinfo, &subject);
-	if (subject.found == QLOG_GROUP_MISSING)
+	group_require_arguments(fcinfo);
+	group_lock_and_find(fcinfo, &group);
+	if (group.found == QLOG_GROUP_MISSING)
 		PG_RETURN_BOOL(false);
 	(void) GetCurrentTransactionId();
 	drop = (QcGroupDrop)
 	{
-		.queue = subject.queue.id, .group = subject.id
+		.queue = group.queue.id, .group = group.id
 	};
-	qlog_stage_effect(subject.queue.id, QC_EFFECT_GROUP_DROP, &drop);
-	qlog_stage_group(QLOG_GROUP_DROPPED, subject.queue.id, subject.id,
-					 subject.found == QLOG_GROUP_OWN, subject.name);
+	qlog_stage_effect(group.queue.id, QC_EFFECT_GROUP_DROP, &drop);
+	qlog_stage_group(QLOG_GROUP_DROPPED, group.queue.id, group.id,
+					 group.found == QLOG_GROUP_OWN, group.name);
 	PG_RETURN_BOOL(true);
 }
 
-/* Exactly one of to_position, to_time and to_end. */
-static Place
-target_argument(FunctionCallInfo fcinfo)
+/* Parse the target of a seek, which is exactly one of to_position, to_time and to_end. */
+static GroupStart
+group_parse_seek_target(FunctionCallInfo fcinfo)
 {
 	bool		to_end = !PG_ARGISNULL(ARG_TO_END) && PG_GETARG_BOOL(ARG_TO_END);
 	int			n = !PG_ARGISNULL(ARG_TO_POSITION) + !PG_ARGISNULL(ARG_TO_TIME) + to_end;
@@ -186,34 +188,37 @@ target_argument(FunctionCallInfo fcinfo)
 				 errmsg("queue_seek() needs exactly one of to_position, to_time and to_end"),
 				 errdetail("%d of them are given.", n)));
 	if (to_end)
-		return (Place) {QC_START_NEW, 0};
+		return (GroupStart) {QC_START_NEW, 0};
 	if (!PG_ARGISNULL(ARG_TO_TIME))
-		return place_at_time(PG_GETARG_TIMESTAMPTZ(ARG_TO_TIME));
+		return group_start_from_time(PG_GETARG_TIMESTAMPTZ(ARG_TO_TIME));
 	if (PG_GETARG_INT64(ARG_TO_POSITION) < 0)
 		qlog_arg_invalid("to_position", "It must not be negative.");
 	if (PG_GETARG_INT64(ARG_TO_POSITION) == 0)
-		return (Place) {QC_START_OLDEST, 0};
-	return (Place) {QC_START_POSITION, PG_GETARG_INT64(ARG_TO_POSITION)};
+		return (GroupStart) {QC_START_OLDEST, 0};
+	return (GroupStart) {QC_START_POSITION, PG_GETARG_INT64(ARG_TO_POSITION)};
 }
 
-/* The whole group begins anew elsewhere. */
+/* Stage a seek in all partitions, which replaces the group with a successor. */
 static void
-seek_group(const Subject *subject, const Place *place)
+group_stage_seek_all(const LockedGroup *group, const GroupStart *place)
 {
-	QcSeek		seek = {.mode = QC_SEEK_GROUP, .queue = subject->queue.id, .group = subject->id,
-		.successor = qlog_group_take_id(&subject->queue), .start = place->start,
+	QcSeek		seek = {.mode = QC_SEEK_GROUP, .queue = group->queue.id, .group = group->id,
+		.successor = qlog_group_take_id(&group->queue), .start = place->start,
 		.start_at = place->start_at};
 
-	qlog_stage_items(subject->queue.id, QC_EFFECT_SEEK, &seek, NULL, sizeof(QcSeekItem), 0);
-	qlog_stage_group(QLOG_GROUP_SOUGHT, subject->queue.id, seek.successor,
-					 subject->found == QLOG_GROUP_OWN, subject->name);
+	qlog_stage_items(group->queue.id, QC_EFFECT_SEEK, &seek, NULL, sizeof(QcSeekItem), 0);
+	qlog_stage_group(QLOG_GROUP_SOUGHT, group->queue.id, seek.successor,
+					 group->found == QLOG_GROUP_OWN, group->name);
 }
 
-/* A partition of the queue with the positions that it has; 42704 when there is none of this name. */
+/*
+ * Return the id of a partition and its positions [*low, *high). Raises 42704 if the queue has no
+ * partition of this name. Takes the state lock in shared mode.
+ */
 static uint64
-find_partition(const Subject *subject, QlogName name, uint64 *low, uint64 *high)
+group_partition_bounds(const LockedGroup *group, QlogName name, uint64 *low, uint64 *high)
 {
-	const QlogQueue *queue = &subject->queue;
+	const QlogQueue *queue = &group->queue;
 	QcQueue    *found;
 	QcPartition *partition = NULL;
 	uint64		id = 0;
@@ -236,43 +241,44 @@ find_partition(const Subject *subject, QlogName name, uint64 *low, uint64 *high)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("queue \"%.*s\" has no partition \"%.*s\"",
-						QLOG_NAME(subject->queue_name), QLOG_NAME(name))));
+						QLOG_NAME(group->queue_name), QLOG_NAME(name))));
 	return id;
 }
 
-/* The group stands elsewhere in one partition.	 What lies beyond its ends is brought to them when it takes effect. */
+/* Stage a seek in one partition. The position is clamped to its ends when it takes effect. */
 static void
-seek_partition(const Subject *subject, QlogName name, const Place *place)
+group_stage_seek_partition(const LockedGroup *group, QlogName name, const GroupStart *place)
 {
-	QcSeek		seek = {.mode = QC_SEEK_SET, .queue = subject->queue.id, .group = subject->id};
+	QcSeek		seek = {.mode = QC_SEEK_SET, .queue = group->queue.id, .group = group->id};
 	QcSeekItem	item = {0};
 	uint64		low;
 	uint64		high;
 
-	item.partition = find_partition(subject, name, &low, &high);
+	item.partition = group_partition_bounds(group, name, &low, &high);
 	if (place->start == QC_START_TIME)
 		item.position = qlog_position_at(item.partition, low, high, place->start_at);
 	else
 		item.position = place->start == QC_START_NEW ? PG_INT64_MAX : (uint64) place->start_at;
-	qlog_stage_items(subject->queue.id, QC_EFFECT_SEEK, &seek, &item, sizeof(QcSeekItem), 1);
+	qlog_stage_items(group->queue.id, QC_EFFECT_SEEK, &seek, &item, sizeof(QcSeekItem), 1);
 }
 
+/* Stage the move of an existing group, in one partition or all. Makes the transaction joint. */
 Datum
 queue_seek(PG_FUNCTION_ARGS)
 {
-	Subject		subject;
-	Place		place;
+	LockedGroup		group;
+	GroupStart		place;
 
 	qlog_enter("queue_seek()");
-	require_subject(fcinfo);
-	place = target_argument(fcinfo);
-	find_subject(fcinfo, &subject);
-	if (subject.found == QLOG_GROUP_MISSING)
-		qlog_group_missing(subject.name);
+	group_require_arguments(fcinfo);
+	place = group_parse_seek_target(fcinfo);
+	group_lock_and_find(fcinfo, &group);
+	if (group.found == QLOG_GROUP_MISSING)
+		qlog_group_missing(group.name);
 	(void) GetCurrentTransactionId();
 	if (PG_ARGISNULL(ARG_PARTITION))
-		seek_group(&subject, &place);
+		group_stage_seek_all(&group, &place);
 	else
-		seek_partition(&subject, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)), &place);
+		group_stage_seek_partition(&group, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)), &place);
 	PG_RETURN_VOID();
 }

@@ -1,9 +1,10 @@
 /*
  * nack.c
- *		queue_nack, queue_release, queue_renew: answers that take effect at once, and stay when the transaction rolls back.
+ *		queue_nack, queue_release and queue_renew: answers that take effect at once.
  *
- * Each is an entry of its own; the lease is checked again under the same hold of the state lock that reserves it.
- * If another transaction is committing an answer to the lease, the call waits for the outcome and begins anew.
+ * Each is an entry of its own and survives a rollback. The lease is checked again in the hold of
+ * the state lock that sequences the entry. If another transaction is committing an answer to the
+ * lease, the call waits for the outcome and starts over.
  */
 #include "postgres.h"
 
@@ -38,12 +39,12 @@ PG_FUNCTION_INFO_V1(queue_nack);
 PG_FUNCTION_INFO_V1(queue_release);
 PG_FUNCTION_INFO_V1(queue_renew);
 
-/* One answer on its way. */
+/* One call of queue_nack, queue_release or queue_renew. */
 typedef struct Answer
 {
 	uint64		lease;
-	bool		pinned;			/* out: somebody's commit acknowledges from it */
-	uint32		nflights;			/* out: of the lease, before; then how many it has lost */
+	bool		pinned;			/* out: a commit is answering the lease */
+	uint32		nflights;			/* out: messages held, then messages given back */
 	int64		at;				/* out: the entry's time */
 
 	/* nack */
@@ -51,19 +52,23 @@ typedef struct Answer
 	const QcAckItem *ranges;
 	uint32		nranges;
 	uint32		held;			/* messages of the lease when it was looked at */
-	bool		ordered;		/* option of the queue then */
-	QlogLetters *letters;			/* those that have come back once too often; NULL = none */
+	bool		ordered;		/* the queue's option at that time */
+	QlogLetters *letters;			/* the exhausted messages, or NULL */
 
 	/* renew */
 	QcRenew		renew;
 } Answer;
 
-/* The lease when it can be answered now.  State lock. */
+/*
+ * Return the lease, or NULL if it is gone, empty, another backend's, or pinned by a commit. Sets
+ * answer->pinned in the last case. The caller holds the state lock exclusively.
+ */
 static QcLease *
-answerable(Answer *answer)
+nack_find_lease(Answer *answer)
 {
 	QcLease    *lease = qc_lease_by_id(qlog_state, answer->lease);
 
+	qc_assert_exclusive(qlog_state);
 	if (lease == NULL || lease->nflights == 0 || !qlog_lease_mine(lease, (uint32) MyProcPid))
 		return NULL;
 	answer->pinned = lease->pin_seq != 0;
@@ -71,13 +76,17 @@ answerable(Answer *answer)
 	return answer->pinned ? NULL : lease;
 }
 
-/* Encode the nack; false if the lease cannot be answered now.  State lock. */
+/*
+ * Encode the nack, or return false if the lease cannot be answered now. The caller holds the state
+ * lock exclusively.
+ */
 static bool
-choose_nack(Answer *answer, QcSmallPlan *small)
+nack_encode(Answer *answer, QcSmallPlan *small)
 {
 	QcWriter	w;
 
-	if (answerable(answer) == NULL)
+	qc_assert_exclusive(qlog_state);
+	if (nack_find_lease(answer) == NULL)
 		return false;
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_NACK, &answer->nack, answer->nranges);
@@ -87,7 +96,7 @@ choose_nack(Answer *answer, QcSmallPlan *small)
 		QcNackItem	item = {.partition = answer->ranges[i].partition,
 			.first = answer->ranges[i].first, .count = answer->ranges[i].count};
 
-		/* In order: nothing behind a message that comes again may stay with the consumer. */
+		/* In an ordered partition, all later messages must be given back too. */
 		if (partition != NULL && qc_partition_ordered(qlog_state, partition))
 			item.count = QC_NACK_REST;
 		qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
@@ -96,13 +105,17 @@ choose_nack(Answer *answer, QcSmallPlan *small)
 	return true;
 }
 
-/* Encode the renewal; false if the lease cannot be answered now.  State lock. */
+/*
+ * Encode the renewal, or return false if the lease cannot be answered now. The caller holds the
+ * state lock exclusively.
+ */
 static bool
-choose_renew(Answer *answer, QcSmallPlan *small)
+nack_encode_renewal(Answer *answer, QcSmallPlan *small)
 {
 	QcWriter	w;
 
-	if (answerable(answer) == NULL)
+	qc_assert_exclusive(qlog_state);
+	if (nack_find_lease(answer) == NULL)
 		return false;
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_RENEW, &answer->renew, 0);
@@ -110,21 +123,28 @@ choose_renew(Answer *answer, QcSmallPlan *small)
 	return true;
 }
 
-/* Reserve the answer, and note its time and how many messages the lease has lost by it.  State lock. */
+/*
+ * Sequence the answer, and note its time and how many messages left the lease. The caller holds
+ * the state lock exclusively.
+ */
 static void
-nack_reserve(Answer *answer, QcPlan *plan)
+nack_sequence(Answer *answer, QcPlan *plan)
 {
 	QcLease    *lease;
 
+	qc_assert_exclusive(qlog_state);
 	qlog_append_sequence(plan);
 	lease = qc_lease_by_id(qlog_state, answer->lease);
 	answer->at = plan->created_at;
 	answer->nflights -= lease == NULL ? 0 : lease->nflights;
 }
 
-/* Log the answer and write it out.	 false = the lease is gone, or pinned. */
+/*
+ * Encode and log the answer in one hold of the state lock, then write it out without a sync.
+ * Returns false if the lease is gone or pinned.
+ */
 static bool
-submit(Answer *answer, size_t effect_size, bool (*choose) (Answer *, QcSmallPlan *))
+nack_log_answer(Answer *answer, size_t effect_size, bool (*encode) (Answer *, QcSmallPlan *))
 {
 	QcSmallPlan *small = palloc(sizeof(QcSmallPlan));
 	uint64		seq;
@@ -133,8 +153,8 @@ submit(Answer *answer, size_t effect_size, bool (*choose) (Answer *, QcSmallPlan
 				  effect_size);
 	small->plan.pid = (uint32) MyProcPid;
 	qlog_append_begin(&small->plan);
-	if (choose(answer, small))
-		nack_reserve(answer, &small->plan);
+	if (encode(answer, small))
+		nack_sequence(answer, &small->plan);
 	seq = qlog_append_end(&small->plan);
 	if (seq == 0)
 		return false;
@@ -142,7 +162,10 @@ submit(Answer *answer, size_t effect_size, bool (*choose) (Answer *, QcSmallPlan
 	return true;
 }
 
-/* If the answer has failed because the lease was pinned, wait for that commit and return true: try again. */
+/*
+ * If the answer has failed because the lease was pinned, wait for that commit and return true: try
+ * again.
+ */
 static bool
 nack_waited(Answer *answer)
 {
@@ -156,24 +179,25 @@ nack_waited(Answer *answer)
 	return true;
 }
 
-/* Is the partition delivered in order, as far as the lease's queue was known then? */
+/* Is the partition delivered in order, according to the option noted in the answer? */
 static bool
-is_ordered(const Answer *answer, const QlogLease *lease, uint64 partition)
+nack_is_ordered(const Answer *answer, const QlogLease *lease, uint64 partition)
 {
 	return answer->ordered || partition != lease->queue.default_partition;
 }
 
 /*
- * Note the messages of which this was one attempt too many.	In an ordered partition only the lowest one is charged.
- * State lock.
+ * Note the messages for which this was the last attempt. In an ordered partition only the first
+ * message is charged with the failure. The caller holds the state lock exclusively.
  */
 static void
-note_letters(Answer *answer, const QlogLease *lease)
+nack_note_exhausted(Answer *answer, const QlogLease *lease)
 {
 	QcQueue    *queue = qc_queue_by_id(qlog_state, lease->queue.id);
 	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, lease->group);
 	uint64		last = 0;
 
+	qc_assert_exclusive(qlog_state);
 	if (group == NULL)
 		return;
 	answer->ordered = queue->options.value[QC_OPT_ORDERED] != 0;
@@ -182,7 +206,7 @@ note_letters(Answer *answer, const QlogLease *lease)
 	{
 		const QlogLocation *loc = &lease->locs[i];
 		QcPartition *partition = qc_partition_by_id(qlog_state, loc->partition);
-		bool		behind = loc->partition == last && is_ordered(answer, lease, last);
+		bool		behind = loc->partition == last && nack_is_ordered(answer, lease, last);
 		QcRef		hint = 0;
 
 		last = loc->partition;
@@ -193,13 +217,17 @@ note_letters(Answer *answer, const QlogLease *lease)
 	}
 }
 
-/* Is the lease as it was looked at, and can what was noted die?	State lock. */
+/*
+ * Are the lease and the ordering unchanged, and the noted messages still exhausted? The caller
+ * holds the state lock exclusively.
+ */
 static bool
-still_answerable(Answer *answer)
+nack_letters_still_valid(Answer *answer)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, answer->letters->queue);
 
-	if (answerable(answer) == NULL || answer->nflights != answer->held ||
+	qc_assert_exclusive(qlog_state);
+	if (nack_find_lease(answer) == NULL || answer->nflights != answer->held ||
 		!qlog_letters_still_due(answer->letters) ||
 		(queue->options.value[QC_OPT_ORDERED] != 0) != answer->ordered)
 		return false;
@@ -211,9 +239,9 @@ still_answerable(Answer *answer)
 	return true;
 }
 
-/* The nack as the first operation of an entry. */
+/* Build the nack as the first operation of an entry with dead letters. No lock is held. */
 static void
-put_nack(const Answer *answer, const QlogLease *lease, QcOp *op)
+nack_build_op(const Answer *answer, const QlogLease *lease, QcOp *op)
 {
 	size_t		size = qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges);
 	uint8	   *bytes = MemoryContextAllocHuge(CurrentMemoryContext, size);
@@ -225,7 +253,7 @@ put_nack(const Answer *answer, const QlogLease *lease, QcOp *op)
 	{
 		const QcAckItem *range = &answer->ranges[i];
 		QcNackItem	item = {.partition = range->partition, .first = range->first,
-			.count = is_ordered(answer, lease, range->partition) ? QC_NACK_REST : range->count};
+			.count = nack_is_ordered(answer, lease, range->partition) ? QC_NACK_REST : range->count};
 
 		qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
 	}
@@ -236,11 +264,12 @@ put_nack(const Answer *answer, const QlogLease *lease, QcOp *op)
 }
 
 /*
- * Is there a side queue for the letters, if they are kept?  The first one of a group makes it, unless that could fail for lack of
- * something: giving messages back must not fail for that.
+ * Create the group's side queue if letters are kept and it has none. Returns false rather than
+ * risk an error for lack of resources, because giving messages back must not fail for that. Takes
+ * the state lock.
  */
 static bool
-have_side(QlogLetters *letters, const QlogLease *lease)
+nack_ensure_side_queue(QlogLetters *letters, const QlogLease *lease)
 {
 	bool		room;
 
@@ -257,9 +286,9 @@ have_side(QlogLetters *letters, const QlogLease *lease)
 }
 
 /*
- * Give the messages back and send those to the dead letters that have come back too often, in one entry, with the reason
- * that the consumer gives.	false = there are none, or it cannot be done here and now: then they are only given back,
- * and the timer worker sends them.
+ * Log the nack and the dead letters of exhausted messages in one entry, so that the letters get
+ * the consumer's reason. Returns false if there are none or it cannot be done now. The caller then
+ * logs a plain nack, and the timer moves the letters later. Takes the state lock.
  */
 static bool
 nack_with_letters(Answer *answer, const QlogLease *lease)
@@ -271,12 +300,12 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 	answer->letters = palloc(sizeof(QlogLetters));
 	answer->letters->n = 0;
 	qlog_lock_state();
-	note_letters(answer, lease);
+	nack_note_exhausted(answer, lease);
 	qlog_unlock_state();
-	if (answer->letters->n == 0 || !have_side(answer->letters, lease))
+	if (answer->letters->n == 0 || !nack_ensure_side_queue(answer->letters, lease))
 		return false;
 	answer->letters->reason = answer->nack.reason;
-	put_nack(answer, lease, &ops[0]);
+	nack_build_op(answer, lease, &ops[0]);
 	if (qlog_letters_ops(answer->letters, ops + 1, &err) != QC_OK ||
 		qlog_plan_build(plan, ops, answer->letters->n + 1, 0, 0, &err) != QC_OK)
 		return false;
@@ -284,8 +313,8 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 	plan->pid = (uint32) MyProcPid;
 	if (qlog_append_try_begin(plan, &err) != QC_OK)
 		return false;
-	if (still_answerable(answer))
-		nack_reserve(answer, plan);
+	if (nack_letters_still_valid(answer))
+		nack_sequence(answer, plan);
 	if (qlog_append_end(plan) == 0)
 		return false;
 	qlog_write(plan->seq);
@@ -293,11 +322,12 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 }
 
 /*
- * In an ordered partition what is given back takes everything of the lease behind it along.	What this transaction acknowledges
- * there could not commit then, so it is refused now.	An ordering that is switched on meanwhile is found at COMMIT.
+ * In an ordered partition, a nack also gives back all later messages of the lease. Raise an error
+ * now if this transaction has answered one of them, because it could not commit. If ordering is
+ * switched on meanwhile, COMMIT detects the conflict.
  */
 static void
-refuse_taken_along(const Answer *answer, const QlogLease *lease)
+nack_check_staged_answers(const Answer *answer, const QlogLease *lease)
 {
 	bool		ordered = lease->queue.options.value[QC_OPT_ORDERED] != 0;
 
@@ -322,7 +352,10 @@ refuse_taken_along(const Answer *answer, const QlogLease *lease)
 	}
 }
 
-/* Give the messages back that are named, all without names.  How many; 0 = the lease is gone, or holds none of them. */
+/*
+ * Try once to give back the named messages, or all if none are named. Returns their number, or 0
+ * if the lease is gone, is pinned, or holds none of them.
+ */
 static int64
 nack_try(FunctionCallInfo fcinfo, Answer *answer)
 {
@@ -337,18 +370,18 @@ nack_try(FunctionCallInfo fcinfo, Answer *answer)
 	if (lease.nlocs == 0)
 		return 0;
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
-	refuse_taken_along(answer, &lease);
+	nack_check_staged_answers(answer, &lease);
 
-	/* A delivery that is not charged is nobody's last one. */
+	/* A spared failure cannot exhaust a message. */
 	if (answer->nack.spared == 0 && nack_with_letters(answer, &lease))
 		return answer->nflights;
-	return submit(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), choose_nack) ?
+	return nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode) ?
 		answer->nflights : 0;
 }
 
-/* The same, once no other transaction is committing an answer to the lease. */
+/* Repeat nack_try() until no other transaction is committing an answer to the lease. */
 static int64
-give_back(FunctionCallInfo fcinfo, Answer *answer)
+nack_give_back(FunctionCallInfo fcinfo, Answer *answer)
 {
 	int64		count;
 
@@ -359,13 +392,14 @@ give_back(FunctionCallInfo fcinfo, Answer *answer)
 	return count;
 }
 
-/* How long what is given back waits. */
+/* Convert the delay before redelivery to microseconds; it may be up to a year. */
 static uint64
-wait_us(Datum interval, const char *what)
+nack_delay_us(Datum interval, const char *what)
 {
 	return (uint64) qlog_interval_us(DatumGetIntervalP(interval), what, 0, 365 * QC_DAY);
 }
 
+/* Give messages back as failed. Without retry_after, the queue's retry rule sets the delay. */
 Datum
 queue_nack(PG_FUNCTION_ARGS)
 {
@@ -374,10 +408,10 @@ queue_nack(PG_FUNCTION_ARGS)
 	qlog_enter("queue_nack()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
 	answer.nack.delay_us = PG_ARGISNULL(ARG_RETRY_AFTER) ? QC_DELAY_RULE :
-		wait_us(PG_GETARG_DATUM(ARG_RETRY_AFTER), "retry_after");
+		nack_delay_us(PG_GETARG_DATUM(ARG_RETRY_AFTER), "retry_after");
 	if (!PG_ARGISNULL(ARG_REASON))
 		answer.nack.reason = qlog_reason(PG_GETARG_DATUM(ARG_REASON));
-	PG_RETURN_INT64(give_back(fcinfo, &answer));
+	PG_RETURN_INT64(nack_give_back(fcinfo, &answer));
 }
 
 Datum
@@ -388,10 +422,11 @@ queue_release(PG_FUNCTION_ARGS)
 	qlog_enter("queue_release()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
 	if (!PG_ARGISNULL(ARG_RETRY_AFTER))
-		answer.nack.delay_us = wait_us(PG_GETARG_DATUM(ARG_RETRY_AFTER), "delay");
-	PG_RETURN_INT64(give_back(fcinfo, &answer));
+		answer.nack.delay_us = nack_delay_us(PG_GETARG_DATUM(ARG_RETRY_AFTER), "delay");
+	PG_RETURN_INT64(nack_give_back(fcinfo, &answer));
 }
 
+/* Restart the time of a lease. Returns its new end, or NULL if the lease is gone. */
 Datum
 queue_renew(PG_FUNCTION_ARGS)
 {
@@ -409,7 +444,7 @@ queue_renew(PG_FUNCTION_ARGS)
 	if (PG_ARGISNULL(ARG_LEASE))
 		lease_us = lease.queue.options.value[QC_OPT_LEASE];
 	answer.renew.lease_us = (uint64) lease_us;
-	while (!submit(&answer, qc_effect_size(QC_EFFECT_RENEW, &answer.renew, 0), choose_renew))
+	while (!nack_log_answer(&answer, qc_effect_size(QC_EFFECT_RENEW, &answer.renew, 0), nack_encode_renewal))
 	{
 		if (!nack_waited(&answer))
 			PG_RETURN_NULL();

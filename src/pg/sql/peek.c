@@ -1,9 +1,9 @@
 /*
  * peek.c
- *		queue_peek: look at messages without taking them.
+ *		queue_peek: reading messages without leasing them.
  *
- * Without a position or a time it shows what is still to be done by the default group, leased messages included;
- * with one of them it shows every message that is kept from there on.	Partition by partition, in steps: the state lock
+ * By default it shows the messages that the default group has not finished, including leased ones.
+ * Given a position or a time, it shows every retained message from there on. The shared state lock
  * is held for a bounded number of partitions or messages, and never while a message is read.
  */
 #include "postgres.h"
@@ -45,19 +45,20 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_peek);
 
+/* One call of queue_peek: its arguments, and how far it has got. */
 typedef struct Peek
 {
 	QlogName	name;
 	QlogQueue	queue;
 	bool		by_partition;
 	QlogName	partition;
-	bool		all;			/* also what is done */
+	bool		all;			/* include finished messages */
 	bool		by_time;
 	uint64		from_position;
 	int64		from_time;
 	uint64		left;			/* messages still to be shown */
 
-	/* The partition that is looked at, and the one to go on with. */
+	/* The current partition and the next one. */
 	uint64		current;		/* id, 0 = none */
 	uint64		next;			/* id, 0 = end */
 	uint64		at;				/* position */
@@ -103,90 +104,106 @@ peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 	qlog_queue_get(peek->name, QLOG_POP, &peek->queue);
 }
 
-/* Where the default group stands in a partition. */
-typedef struct Standing
+/* The progress of the default group in one partition. */
+typedef struct PeekProgress
 {
-	const QcCursor *cursor;		/* NULL = nothing in flight */
-	bool		stale;			/* of the slots only those leased are there */
+	const QcCursor *cursor;		/* NULL if nothing is in flight */
+	bool		stale;			/* after a purge, only leased flights count */
 	uint64		first;			/* lowest position to be done */
 	uint64		fetch;			/* from here on nothing has been delivered */
 	bool		by_time;		/* only messages pushed at `time` or later are to be done */
 	int64		time;
-} Standing;
+} PeekProgress;
 
-/* Next slot that is there, from this one on. */
+/*
+ * Return the first flight from ref on that a purge has not removed. The caller holds the state
+ * lock.
+ */
 static const QcFlight *
-there(const Standing *standing, QcRef ref)
+peek_next_flight(const PeekProgress *progress, QcRef ref)
 {
 	const QcFlight *flight = QC_AT(qlog_state, QcFlight, ref);
 
-	while (flight != NULL && standing->stale && flight->state != QC_FLIGHT_LEASED)
+	qc_assert_locked(qlog_state);
+	while (flight != NULL && progress->stale && flight->state != QC_FLIGHT_LEASED)
 		flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next);
 	return flight;
 }
 
-/* State lock, at least shared: nothing is brought up to date. */
-static Standing
-stand(const QcPartition *partition)
+/*
+ * Compute the default group's progress from its cursor or, failing that, its starting point.
+ * Nothing is brought up to date, so a shared hold is enough. The caller holds the state lock.
+ */
+static PeekProgress
+peek_group_progress(const QcPartition *partition)
 {
 	QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
 	QcGroup    *group = qc_group_default(qlog_state, queue);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
 	uint64		start = qc_partition_start(qlog_state, partition);
-	Standing	standing = {.stale = qc_partition_stale(qlog_state, partition),
+	PeekProgress	progress = {.stale = qc_partition_stale(qlog_state, partition),
 		.first = start, .fetch = start};
 	const QcFlight *flight;
 
+	qc_assert_locked(qlog_state);
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
 	{
-		standing.cursor = cursor;
-		standing.first = standing.fetch = Max(cursor->fetch, start);
-		flight = there(&standing, cursor->flights.head);
+		progress.cursor = cursor;
+		progress.first = progress.fetch = Max(cursor->fetch, start);
+		flight = peek_next_flight(&progress, cursor->flights.head);
 		if (flight != NULL)
-			standing.first = flight->position;
+			progress.first = flight->position;
 	}
-	else if (group != NULL && !qc_group_start(group, partition, &standing.fetch))
+	else if (group != NULL && !qc_group_start(group, partition, &progress.fetch))
 	{
-		standing.by_time = true;
-		standing.time = group->start_at;
-		standing.fetch = start;
+		progress.by_time = true;
+		progress.time = group->start_at;
+		progress.fetch = start;
 	}
 	else if (group != NULL)
-		standing.first = standing.fetch = Max(standing.fetch, start);
-	return standing;
+		progress.first = progress.fetch = Max(progress.fetch, start);
+	return progress;
 }
 
-/* Make a partition the current one unless it has nothing to show.	State lock. */
+/*
+ * Make a partition current, unless it is a side queue or has nothing to show. The caller holds the
+ * state lock.
+ */
 static void
-open_partition(Peek *peek, const QcPartition *partition)
+peek_open_partition(Peek *peek, const QcPartition *partition)
 {
-	Standing	standing;
+	PeekProgress	progress;
 
+	qc_assert_locked(qlog_state);
 	if (partition->side != QC_SIDE_NONE)
 		return;
-	standing = stand(partition);
+	progress = peek_group_progress(partition);
 	peek->at = peek->all ? Max(peek->from_position, qc_partition_start(qlog_state, partition)) :
-		standing.first;
+		progress.first;
 	peek->stable = partition->stable;
 	if (peek->at >= peek->stable)
 		return;
 	if (!peek->all)
 	{
-		peek->by_time = standing.by_time;
-		peek->from_time = standing.time;
+		peek->by_time = progress.by_time;
+		peek->from_time = progress.time;
 	}
 	peek->current = partition->id;
 	memcpy(peek->current_name, qc_name_at(qlog_state, partition->name), partition->name_len);
 	peek->current_name_len = partition->name_len;
 }
 
-/* Go on to the next partition with something to show, within the step's budget.  State lock. */
+/*
+ * Search up to PARTITIONS_STEP partitions for one with something to show. Leaves peek->current 0
+ * if none was found, and peek->next 0 at the end. The caller holds the state lock.
+ */
 static void
-find_partition(Peek *peek)
+peek_next_partition(Peek *peek)
 {
 	QcQueue    *queue = qc_queue_by_id(qlog_state, peek->queue.id);
 	QcPartition *partition = NULL;
 
+	qc_assert_locked(qlog_state);
 	peek->current = 0;
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 	{
@@ -199,28 +216,32 @@ find_partition(Peek *peek)
 										 peek->partition.len);
 		peek->next = 0;
 		if (partition != NULL)
-			open_partition(peek, partition);
+			peek_open_partition(peek, partition);
 		return;
 	}
 	partition = peek->next == 0 ? QC_AT(qlog_state, QcPartition, queue->partitions.head) :
 		qc_partition_by_id(qlog_state, peek->next);
 	for (int n = 0; partition != NULL && n < PARTITIONS_STEP && peek->current == 0; n++)
 	{
-		open_partition(peek, partition);
+		peek_open_partition(peek, partition);
 		partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next);
 	}
 	peek->next = partition == NULL ? 0 : partition->id;
 }
 
-/* Note the next messages of the current partition.	 State lock. */
+/*
+ * Note the locations and attempts of the next messages in the current partition. Finished messages
+ * are skipped unless peek->all is set. The caller holds the state lock.
+ */
 static void
-note_messages(Peek *peek)
+peek_note_messages(Peek *peek)
 {
 	QcPartition *partition = qc_partition_by_id(qlog_state, peek->current);
-	Standing	standing = {0};
+	PeekProgress	progress = {0};
 	const QcFlight *flight = NULL;
 	QcRef		hint = 0;
 
+	qc_assert_locked(qlog_state);
 	peek->nlocs = 0;
 	peek->seq = qlog_state->seq;
 	if (partition == NULL)
@@ -228,24 +249,24 @@ note_messages(Peek *peek)
 		peek->at = peek->stable;
 		return;
 	}
-	standing = stand(partition);
-	if (standing.cursor != NULL)
-		flight = there(&standing, QC_REF(qlog_state, qc_cursor_seek(qlog_state, standing.cursor, peek->at)));
+	progress = peek_group_progress(partition);
+	if (progress.cursor != NULL)
+		flight = peek_next_flight(&progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, progress.cursor, peek->at)));
 	while (peek->at < peek->stable && peek->nlocs < Min(peek->left, MESSAGES_STEP))
 	{
 		uint64		p = qc_skip_aborted(qlog_state, partition, peek->at);
 		uint32		attempt = 0;
 
 		while (flight != NULL && flight->position < p)
-			flight = there(&standing, flight->of_cursor.next);
+			flight = peek_next_flight(&progress, flight->of_cursor.next);
 		if (flight != NULL && flight->position == p)
 			attempt = flight->attempt;
-		else if (p < standing.fetch)
+		else if (p < progress.fetch)
 		{
 			attempt = ATTEMPT_UNKNOWN;
 			if (!peek->all)
 			{
-				peek->at = flight == NULL ? standing.fetch : flight->position;
+				peek->at = flight == NULL ? progress.fetch : flight->position;
 				continue;
 			}
 		}
@@ -255,9 +276,12 @@ note_messages(Peek *peek)
 	}
 }
 
-/* Read the noted messages and put them as rows. */
+/*
+ * Read and emit the noted messages, skipping expired ones unless peek->all is set. No lock is
+ * held.
+ */
 static void
-put_rows(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
+peek_put_rows(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 {
 	QlogName	partition = {peek->current_name, peek->current_name_len};
 	MemoryContext caller = MemoryContextSwitchTo(row);
@@ -284,7 +308,7 @@ put_rows(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 	MemoryContextSwitchTo(caller);
 }
 
-/* Show the current partition. */
+/* Emit the messages of the current partition in steps. Takes the state lock in shared mode. */
 static void
 peek_partition(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 {
@@ -293,16 +317,19 @@ peek_partition(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 	while (peek->left > 0 && peek->at < peek->stable)
 	{
 		qlog_lock_state_shared();
-		note_messages(peek);
+		peek_note_messages(peek);
 		qlog_unlock_state();
 		qlog_write(peek->seq);
-		put_rows(rsinfo, peek, row);
+		peek_put_rows(rsinfo, peek, row);
 	}
 }
 
-/* A queue that recovery has put out of service shows nothing: what it would show may have gaps. */
+/*
+ * Raise an error if the queue is out of service, since the result could have gaps. Takes the state
+ * lock in shared mode.
+ */
 static void
-refuse_damaged(const Peek *peek)
+peek_refuse_damaged(const Peek *peek)
 {
 	QcQueue    *queue;
 	bool		damaged;
@@ -322,6 +349,7 @@ refuse_damaged(const Peek *peek)
 		qlog_refuse_damaged(peek->name, peek->queue.log, file, position);
 }
 
+/* Return up to `batch` messages. A queue created by this transaction has none to show. */
 Datum
 queue_peek(PG_FUNCTION_ARGS)
 {
@@ -333,14 +361,14 @@ queue_peek(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	if (peek->queue.own)
 		PG_RETURN_NULL();
-	refuse_damaged(peek);
+	peek_refuse_damaged(peek);
 	peek->locs = palloc(MESSAGES_STEP * sizeof(QlogLocation));
 	row = AllocSetContextCreate(CurrentMemoryContext, "queue_peek row", ALLOCSET_DEFAULT_SIZES);
 	do
 	{
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
-		find_partition(peek);
+		peek_next_partition(peek);
 		qlog_unlock_state();
 		if (peek->current != 0)
 			peek_partition((ReturnSetInfo *) fcinfo->resultinfo, peek, row);

@@ -35,63 +35,74 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_peek_message);
 
+/* The search for one message, and the facts that the state holds about it. */
 typedef struct Search
 {
 	QlogQueue	queue;
-	QlogLocation	loc;			/* what was found */
+	QlogLocation	loc;			/* the message found */
 	char		partition[QLOG_NAME_MAX];
 	uint16		partition_len;
-	bool		done;			/* by the default group: its attempts are not known any more */
+	bool		done;			/* finished, so its attempts are unknown */
 	bool		delayed;		/* it has no position yet */
 } Search;
 
-/* State lock. */
+/* Copy the name of the message's partition. The caller holds the state lock. */
 static void
-note_partition_name(Search *search, const QcPartition *partition)
+peek_note_partition_name(Search *search, const QcPartition *partition)
 {
+	qc_assert_locked(qlog_state);
 	search->partition_len = partition->name_len;
 	memcpy(search->partition, qc_name_at(qlog_state, partition->name), partition->name_len);
 }
 
-/* Notes the attempts of a message: those of the default group.	State lock. */
+/* Note the default group's attempts at the message. The caller holds the state lock. */
 static void
-note_attempts(Search *search, const QcQueue *queue, const QcPartition *partition, uint64 position)
+peek_note_attempts(Search *search, const QcQueue *queue, const QcPartition *partition, uint64 position)
 {
 	QcGroup    *group = qc_group_default(qlog_state, queue);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
 	QcFlight	   *flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, position);
 
+	qc_assert_locked(qlog_state);
 	search->loc.attempt = flight == NULL ? 0 : flight->attempt;
 	search->done = flight == NULL && cursor != NULL && cursor->fetch != QC_UNSET &&
 		position < cursor->fetch;
 }
 
-/* Does the message wait in the delay side queue, committed?	Notes the partition that it will enter.  State lock. */
+/*
+ * Is the message committed and still delayed? If so, note its target partition. The caller holds
+ * the state lock.
+ */
 static bool
-is_delayed(Search *search, const QcPartition *side, uint64 position)
+peek_is_delayed(Search *search, const QcPartition *side, uint64 position)
 {
 	QcSideItem *item = qc_side_find(qlog_state, side, position);
 	QcPartition *target = item == NULL || item->state != QC_SIDE_ITEM_LIVE ? NULL :
 		qc_partition_by_id(qlog_state, item->target);
 
+	qc_assert_locked(qlog_state);
 	if (target == NULL)
 		return false;
 	search->delayed = true;
-	note_partition_name(search, target);
+	peek_note_partition_name(search, target);
 	return true;
 }
 
-/* Is the message there, for everybody to see?	State lock. */
+/* Is the message committed and still retained? The caller holds the state lock. */
 static bool
-is_settled(const QcPartition *partition, uint64 position)
+peek_is_settled(const QcPartition *partition, uint64 position)
 {
+	qc_assert_locked(qlog_state);
 	return position >= qc_partition_start(qlog_state, partition) && position < partition->stable &&
 		qc_skip_aborted(qlog_state, partition, position) == position;
 }
 
-/* QlogSearchVisit: is this a message of the queue that everybody may see?  Notes its place and what is known of it. */
+/*
+ * A QlogSearchVisit: accept a committed message of our queue, delayed or not, and note its
+ * details. Dead letters do not count. Takes the state lock in shared mode.
+ */
 static bool
-is_visible(void *context, const QlogLocation *loc, const QcMessage *message)
+peek_visit_candidate(void *context, const QlogLocation *loc, const QcMessage *message)
 {
 	Search	   *search = context;
 	uint64		position = loc->position;
@@ -107,17 +118,18 @@ is_visible(void *context, const QlogLocation *loc, const QcMessage *message)
 	if (queue == NULL || queue->id != search->queue.id)
 		visible = false;
 	else if (partition->side == QC_SIDE_DELAY)
-		visible = is_delayed(search, partition, position);
-	else if (partition->side == QC_SIDE_NONE && is_settled(partition, position))
+		visible = peek_is_delayed(search, partition, position);
+	else if (partition->side == QC_SIDE_NONE && peek_is_settled(partition, position))
 	{
 		visible = true;
-		note_partition_name(search, partition);
-		note_attempts(search, queue, partition, position);
+		peek_note_partition_name(search, partition);
+		peek_note_attempts(search, queue, partition, position);
 	}
 	qlog_unlock_state();
 	return visible;
 }
 
+/* Search the queue's log for a message id, and return one row or none. */
 Datum
 queue_peek_message(PG_FUNCTION_ARGS)
 {
@@ -134,7 +146,7 @@ queue_peek_message(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	if (search->queue.own)
 		PG_RETURN_NULL();
-	if (qlog_search(search->queue.log, PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data, is_visible, search))
+	if (qlog_search(search->queue.log, PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data, peek_visit_candidate, search))
 	{
 		ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
 

@@ -2,12 +2,13 @@
  * pop.c
  *		queue_pop: take a lease on a batch of messages and return them.
  *
- * The lease is an entry of its own, in force at once; it is written out (not synced) before any row is returned, so that
- * a message that brings its consumer down has been counted.	The rows are read from the log files without any lock.  An
- * error, a rollback or a rolled back savepoint releases the lease (pg/commit/xact_leases.h).
+ * The lease is an entry of its own, in force at once; it is written out (not synced) before any
+ * row is returned, so that a message that brings its consumer down has been counted. The rows are
+ * read from the log files without any lock. An error, a rollback or a rolled back savepoint
+ * releases the lease (pg/commit/xact_leases.h).
  *
- * A pop that finds nothing and may wait is listed in the same hold of the state lock (pg/shared/wait.h), so that no message can
- * come in between unnoticed.
+ * A pop that finds nothing and may wait is listed in the same hold of the state lock
+ * (pg/shared/wait.h), so that no message can come in between unnoticed.
  */
 #include "postgres.h"
 
@@ -61,16 +62,16 @@ enum
 	COLUMN_COUNT
 };
 
-#define RUNS_MAX 4096			/* of one delivery: it may be smaller than asked for */
+#define RUNS_MAX 4096			/* runs per delivery; may shorten a batch */
 #define BATCH_MAX 10000			/* messages of one delivery: they are taken in one hold of the
 								 * state lock */
-#define MEASURE_TRIES 10		/* at messages that others take meanwhile */
+#define MEASURE_TRIES 10		/* lost races before settling for one message */
 
 PG_FUNCTION_INFO_V1(queue_pop);
 
 /*
- * The states of one attempt to take a lease (pop_take).  Each of the first five names the next step; the others
- * are the outcomes.
+ * The states of one attempt to take a lease (pop_take). Each of the first five names the next
+ * step; the others are the outcomes.
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
  *	 MEASURE or LEASE -> MAKE_GROUP, SCAN or RACED -> MEASURE
@@ -121,14 +122,14 @@ typedef struct Pop
 	uint64		max_bytes;		/* of payloads and headers; 0 = no limit */
 	int64		lease_us;
 	bool		auto_ack;
-	int64		wait_us;		/* 0 = look once */
+	int64		wait_us;		/* 0 means not to wait */
 
 	/* Progress. */
 	bool		may_wait;		/* join the waiters if nothing is found */
 	PopScan		scan;
 	uint32		races;			/* how often this attempt has been in POP_RACED */
 	uint32		limit;			/* messages to take at most: batch, or fewer for max_bytes */
-	bool		measured;		/* the messages in spots are the only ones to take */
+	bool		measured;		/* only the messages in locs may be taken */
 	QcError		shortage;		/* the last refusal for lack of state memory */
 
 	/* The findings, noted under the state lock. */
@@ -140,10 +141,9 @@ typedef struct Pop
 	QcRun	   *runs;
 	uint32		max_runs;
 	uint32		nruns;
-	QlogLocation   *locs;			/* batch of them */
+	QlogLocation   *locs;			/* room for `batch` messages */
 	uint32		nlocs;
-	PopName    *names;			/* of the partitions, in the order of the spots; max_partitions of
-								 * them */
+	PopName    *names;			/* partition names, in the order of locs */
 	uint32		nnames;
 
 	/* Memory for the log entry. */
@@ -152,7 +152,7 @@ typedef struct Pop
 	size_t		effect_max;
 } Pop;
 
-/* max_partitions and max_bytes. */
+/* Check the arguments max_partitions and max_bytes. pop->batch must be set. */
 static void
 pop_limits(FunctionCallInfo fcinfo, Pop *pop)
 {
@@ -195,12 +195,16 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 		pop->lease_us = qlog_lease_us(PG_GETARG_INTERVAL_P(ARG_LEASE));
 }
 
-/* Are there partitions among those asked for that the group has not looked at?	State lock. */
+/*
+ * Does the request cover a partition that the group has not scanned yet? The caller holds the
+ * state lock.
+ */
 static bool
 pop_has_unscanned(const Pop *pop, const QcPopRequest *request)
 {
 	const QcPartition *partition = request->partition;
 
+	qc_assert_locked(qlog_state);
 	if (!qc_group_scanning(request->group))
 		return false;
 	return !pop->by_partition ||
@@ -208,13 +212,17 @@ pop_has_unscanned(const Pop *pop, const QcPopRequest *request)
 		 qc_group_lacks(qlog_state, partition, request->group));
 }
 
-/* Nothing was found: wait for something, or be done with waiting.	 State lock. */
+/*
+ * After an empty result, join the waiters if the pop may wait, and otherwise end its wait. The
+ * caller holds the state lock exclusively.
+ */
 static void
 pop_found_nothing(const Pop *pop, const QcPopRequest *request)
 {
 	QcWaitFor	what = {.group = request->group, .partition = request->partition,
 		.weight = pop->batch};
 
+	qc_assert_exclusive(qlog_state);
 	if (!pop->may_wait)
 	{
 		qc_wait_popped(qlog_state, qlog_process(), request->group, false);
@@ -226,9 +234,9 @@ pop_found_nothing(const Pop *pop, const QcPopRequest *request)
 	qc_wait_list(qlog_state, qlog_process(), &what);
 }
 
-/* Could a batch of so many messages hold more of other partitions? */
+/* Could the chosen batch of `messages` messages take more from other partitions? */
 static bool
-pop_has_place(const Pop *pop, const QcPopRequest *request, uint32 messages)
+pop_batch_has_room(const Pop *pop, const QcPopRequest *request, uint32 messages)
 {
 	uint32		partitions = 0;
 
@@ -240,14 +248,16 @@ pop_has_place(const Pop *pop, const QcPopRequest *request, uint32 messages)
 }
 
 /*
- * Must the group scan partitions before this batch is taken?  Every pop scans once, so that new messages do not
- * keep old ones waiting.  After that it scans for as long as the ready messages do not fill the batch.  State lock.
+ * Must the group scan partitions before this batch is taken? Every pop scans once, so that new
+ * messages do not starve old ones. After that it scans while the ready messages do not fill the
+ * batch. The caller holds the state lock exclusively.
  */
 static bool
 pop_must_scan(Pop *pop, const QcPopRequest *request)
 {
 	QcPopRequest trial = *request;
 
+	qc_assert_exclusive(qlog_state);
 	if (!pop_has_unscanned(pop, request))
 		return false;
 	if (pop->scan == POP_SCAN_NOT_YET)
@@ -257,14 +267,14 @@ pop_must_scan(Pop *pop, const QcPopRequest *request)
 	if (request->group->nready < request->batch)
 		return true;
 	trial.look = true;
-	return pop_has_place(pop, request,
+	return pop_batch_has_room(pop, request,
 						 qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns));
 }
 
 /*
- * Choose up to pop->limit messages into pop->runs.  Returns POP_LEASE if there are any, otherwise the state that
- * says why not.  A dry run leaves the order of the ready partitions alone, so that the next run finds the same
- * messages.  State lock.
+ * Choose up to pop->limit messages into pop->runs. Returns POP_LEASE if there are any, otherwise
+ * the state that says why not. A dry run leaves the order of the ready partitions alone, so that
+ * the next run finds the same messages. The caller holds the state lock exclusively.
  */
 static PopState
 pop_choose(Pop *pop, bool dry_run)
@@ -274,6 +284,7 @@ pop_choose(Pop *pop, bool dry_run)
 		.max_partitions = pop->max_partitions, .look = dry_run};
 
 	Assert(pop->limit >= 1 && pop->limit <= pop->batch);
+	qc_assert_exclusive(qlog_state);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return POP_DROPPED;
 	if (queue->damaged)
@@ -300,10 +311,11 @@ pop_choose(Pop *pop, bool dry_run)
 	return POP_EMPTY;
 }
 
-/* Note where the chosen messages are.	State lock. */
+/* Note the locations of the chosen messages. The caller holds the state lock. */
 static void
 pop_note_runs(Pop *pop)
 {
+	qc_assert_locked(qlog_state);
 	pop->nlocs = 0;
 	for (uint32 i = 0; i < pop->nruns; i++)
 	{
@@ -316,8 +328,9 @@ pop_note_runs(Pop *pop)
 }
 
 /*
- * Read the messages in pop->spots and count how many fit into max_bytes; the first one always does.  An
- * unreadable message weighs nothing, because only its deliveries bring it to the dead letters.  No lock.
+ * Read the messages in pop->locs and count how many fit into max_bytes; the first always does. An
+ * unreadable message weighs nothing, because it must be delivered to become a dead letter. No lock
+ * is held.
  */
 static uint32
 pop_count_fitting(const Pop *pop)
@@ -346,9 +359,9 @@ pop_count_fitting(const Pop *pop)
 }
 
 /*
- * POP_MEASURE: set pop->limit.  With max_bytes the messages are read before they are leased, so that none is
- * charged with an attempt for being too large.  If other pops keep taking them first, settle for a single
- * message, which may have any size.
+ * POP_MEASURE: set pop->limit. With max_bytes the messages are read before they are leased, so
+ * that none is charged with an attempt for being too large. If other pops keep taking them first,
+ * settle for a single message, which may have any size.
  */
 static PopState
 pop_measure(Pop *pop)
@@ -379,7 +392,7 @@ pop_measure(Pop *pop)
 	return POP_LEASE;
 }
 
-/* Are the chosen messages the ones that were measured? State lock. */
+/* Are the chosen messages the ones that were measured? */
 static bool
 pop_as_measured(const Pop *pop)
 {
@@ -398,17 +411,24 @@ pop_as_measured(const Pop *pop)
 	return true;
 }
 
-/* Is the first chosen message new to the group, so that it needs a flight?  State lock. */
+/*
+ * Is the first chosen message new to the group, so that it needs a flight? The caller holds the
+ * state lock.
+ */
 static bool
 pop_needs_flight(const Pop *pop)
 {
 	QcPartition *partition = qc_partition_by_id(qlog_state, pop->runs[0].partition);
 	QcGroup    *group = qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), pop->group_id);
 
+	qc_assert_locked(qlog_state);
 	return pop->runs[0].first >= qc_cursor_of(qlog_state, partition, group)->fetch;
 }
 
-/* Choose the messages and encode their delivery.  Returns POP_LEASED if it is to be logged.  State lock. */
+/*
+ * Choose the messages and encode their delivery. Returns POP_LEASED if it is to be logged. The
+ * caller holds the state lock exclusively.
+ */
 static PopState
 pop_put_delivery(Pop *pop)
 {
@@ -416,6 +436,7 @@ pop_put_delivery(Pop *pop)
 	QcWriter	w = qc_plan_small_writer(pop->small);
 	PopState	next;
 
+	qc_assert_exclusive(qlog_state);
 	if (qc_lease_listed(qlog_state, pop->lease) != NULL)
 		return POP_RACED;
 	next = pop_choose(pop, false);
@@ -438,23 +459,26 @@ pop_put_delivery(Pop *pop)
 	return POP_LEASED;
 }
 
-/* Remember the name of a partition whose messages follow. State lock. */
+/* Remember the name of the partition whose messages follow. The caller holds the state lock. */
 static void
 pop_note_name(Pop *pop, const QcPartition *partition)
 {
 	PopName    *name = &pop->names[pop->nnames++];
 
 	Assert(pop->nnames <= pop->max_partitions);
+	qc_assert_locked(qlog_state);
 	name->partition = partition->id;
 	name->len = partition->name_len;
 	memcpy(name->text, qc_name_at(qlog_state, partition->name), partition->name_len);
 }
 
 /*
- * The lease exists now: hand it to the transaction, and note where its messages are.  State lock.
+ * Hand the new lease to the transaction, and note the locations of its messages. The caller holds
+ * the state lock exclusively.
  *
- * This walks the slots and not pop->runs because each slot keeps its place in the memory index, for the
- * answer and for a later delivery.  The search for a new message begins where the previous one was found.
+ * This walks the flights rather than pop->runs, because each flight remembers its place in the
+ * memory index for the answer and for later deliveries. The search for a new message begins where
+ * the previous one was found.
  */
 static void
 pop_note_lease(Pop *pop, const QcPlan *plan)
@@ -462,6 +486,7 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
 	QcPartition *partition = NULL;
 
+	qc_assert_exclusive(qlog_state);
 	qlog_xact_leases_add(pop->lease, lease->nflights);
 	pop->created_at = plan->created_at;
 	pop->nlocs = pop->nnames = 0;
@@ -485,7 +510,9 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 	qc_wait_popped(qlog_state, qlog_process(), QC_AT(qlog_state, QcGroup, lease->group), true);
 }
 
-/* Allocate room for the largest possible delivery: nothing can be allocated under the state lock. */
+/*
+ * Allocate room for the largest possible delivery: nothing can be allocated under the state lock.
+ */
 static void
 pop_allocate(Pop *pop)
 {
@@ -501,8 +528,9 @@ pop_allocate(Pop *pop)
 }
 
 /*
- * Get the credit for a delivery, and with it the state lock.  If state memory is short, halve pop->limit until the
- * flights fit.  The last resort is a credit for no flight, which is enough for one message that has been delivered before.
+ * Get the credit for a delivery, and with it the state lock. If state memory is short, halve
+ * pop->limit until the flights fit. The last resort is a credit for no flight, which is enough for
+ * one message that has been delivered before.
  */
 static void
 pop_begin_append(Pop *pop, QcPlan *plan)
@@ -524,7 +552,10 @@ pop_begin_append(Pop *pop, QcPlan *plan)
 	}
 }
 
-/* POP_LEASE: choose messages and log their delivery in one hold of the state lock, then write the entry out. */
+/*
+ * POP_LEASE: choose messages and log their delivery in one hold of the state lock, then write the
+ * entry out.
+ */
 static PopState
 pop_lease(Pop *pop)
 {
@@ -547,8 +578,9 @@ pop_lease(Pop *pop)
 }
 
 /*
- * POP_SCAN: give the group cursors in more partitions.  If state memory is full, the pop makes do with the
- * messages that are ready.  If there are none it comes here again, and then the lack of memory is an error.
+ * POP_SCAN: give the group cursors in more partitions. If state memory is full, the pop makes do
+ * with the messages that are ready. If there are none it comes here again, and then the lack of
+ * memory is an error.
  */
 static void
 pop_scan(Pop *pop)
@@ -564,8 +596,9 @@ pop_scan(Pop *pop)
 }
 
 /*
- * One attempt to take a lease: go from state to state until there is an outcome.  No lock is held between two
- * states.  Returns false if there is nothing to deliver; a pop that may wait is then listed as a waiter.
+ * One attempt to take a lease: go from state to state until there is an outcome. No lock is held
+ * between two states. Returns false if there is nothing to deliver; a pop that may wait is then
+ * listed as a waiter.
  */
 static bool
 pop_take(Pop *pop)
@@ -618,7 +651,10 @@ pop_take(Pop *pop)
 	}
 }
 
-/* Take the lease, waiting for something to take.	false = nothing came in time. */
+/*
+ * Take a lease, sleeping between attempts for up to pop->wait_us. Returns false if nothing arrived
+ * in time. An error removes the process from the waiters.
+ */
 static bool
 pop_wait_and_take(Pop *pop)
 {
@@ -649,8 +685,8 @@ pop_wait_and_take(Pop *pop)
 }
 
 /*
- * Read the messages and put them as rows.	Those that are returned stay in pop->spots, their ids in ids; the others are
- * noted.
+ * Read and emit the leased messages. The emitted ones stay in pop->locs, with their ids in `ids`.
+ * Unreadable ones are noted in `unread` and expired ones in `ttl`. No lock is held.
  */
 static void
 pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)
@@ -701,7 +737,10 @@ pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unre
 	pop->nlocs = n;
 }
 
-/* Return what was leased.	Messages that cannot be read are left out: an error only when there is nothing else. */
+/*
+ * Return the leased messages and remember their ids for the answer. Unreadable messages are given
+ * back with a warning, or with an error if there are no others.
+ */
 static void
 pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 {
@@ -722,7 +761,10 @@ pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 	pfree(ids);
 }
 
-/* Take a lease and return its messages, again and again while all of them have expired.  false = nothing came in time. */
+/*
+ * Take a lease and return its messages, repeating if all of them had expired. Returns false if
+ * nothing arrived in time.
+ */
 static bool
 pop_deliver(FunctionCallInfo fcinfo, Pop *pop)
 {
@@ -741,7 +783,7 @@ pop_deliver(FunctionCallInfo fcinfo, Pop *pop)
 	return false;
 }
 
-/* Acknowledge with the transaction what is returned. */
+/* Stage an ack of the returned messages, for auto_ack. */
 static void
 pop_ack_at_commit(const Pop *pop)
 {
@@ -753,6 +795,7 @@ pop_ack_at_commit(const Pop *pop)
 	qlog_stage_ack(pop->lease, pop->group_id, ranges, nranges);
 }
 
+/* Lease a batch of messages and return them. The lease takes effect at once. */
 Datum
 queue_pop(PG_FUNCTION_ARGS)
 {
@@ -762,7 +805,7 @@ queue_pop(PG_FUNCTION_ARGS)
 	pop_arguments(fcinfo, pop);
 	InitMaterializedSRF(fcinfo, 0);
 
-	/* Nobody has committed anything into a queue, or for a group, that only this transaction sees. */
+	/* A queue or group that only this transaction sees has no committed messages. */
 	pop_allocate(pop);
 	if (qlog_group_may_pop(&pop->queue, pop->group) && pop_deliver(fcinfo, pop) && pop->auto_ack)
 		pop_ack_at_commit(pop);

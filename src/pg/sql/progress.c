@@ -1,6 +1,6 @@
 /*
  * progress.c
- *		Views qlog_stat_progress_*: what long-running work of qlog's workers does now.
+ *		The view qlog_stat_progress_reclaim.
  */
 #include "postgres.h"
 
@@ -14,9 +14,9 @@
 
 PG_FUNCTION_INFO_V1(qlog_stat_progress_reclaim);
 
-/* One row, unless the worker has nothing to do. */
+/* Emit a worker's progress unless it is idle. It is copied without a lock, so it may be torn. */
 static void
-put_progress(ReturnSetInfo *result, const QlogWorker *worker, const QlogProgress *shared)
+progress_put_row(ReturnSetInfo *result, const QlogWorker *worker, const QlogProgress *shared)
 {
 	QlogProgress progress = *shared;
 	Datum		values[5];
@@ -39,7 +39,7 @@ qlog_stat_progress_reclaim(PG_FUNCTION_ARGS)
 	if (qlog_shared == NULL)
 		qlog_gate_check();
 	InitMaterializedSRF(fcinfo, 0);
-	put_progress((ReturnSetInfo *) fcinfo->resultinfo, &qlog_shared->workers[QLOG_WORKER_RECLAIM],
+	progress_put_row((ReturnSetInfo *) fcinfo->resultinfo, &qlog_shared->workers[QLOG_WORKER_RECLAIM],
 				 &qlog_shared->reclaim);
 	return (Datum) 0;
 }

@@ -1,6 +1,6 @@
 /*
  * purge.c
- *		queue_purge: what waits in a partition or a whole queue goes, at COMMIT.
+ *		queue_purge: removes the waiting messages of a partition or a whole queue at COMMIT.
  */
 #include "postgres.h"
 
@@ -22,9 +22,12 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_purge);
 
-/* What waits now; *partition: id of the one of this name, 0 = there is none. */
+/*
+ * Count the waiting messages of a named partition. Sets *partition to its id, or 0 if there is
+ * none. Takes the state lock.
+ */
 static uint64
-count_partition(uint64 queue_id, QlogName name, uint64 *partition)
+purge_count_in_partition(uint64 queue_id, QlogName name, uint64 *partition)
 {
 	QcQueue    *queue;
 	QcPartition *found = NULL;
@@ -44,8 +47,9 @@ count_partition(uint64 queue_id, QlogName name, uint64 *partition)
 	return n;
 }
 
+/* Count the waiting messages of a queue. Takes the state lock in shared mode. */
 static uint64
-count_queue(uint64 queue_id)
+purge_count_in_queue(uint64 queue_id)
 {
 	QcQueue    *queue;
 	uint64		n = 0;
@@ -58,6 +62,10 @@ count_queue(uint64 queue_id)
 	return n;
 }
 
+/*
+ * Stage a purge and make the transaction joint. Returns the number of messages that wait now,
+ * which may differ from the number removed at COMMIT.
+ */
 Datum
 queue_purge(PG_FUNCTION_ARGS)
 {
@@ -76,10 +84,10 @@ queue_purge(PG_FUNCTION_ARGS)
 		PG_RETURN_INT64(0);
 	qlog_queue_lock(&queue, name);
 	if (PG_ARGISNULL(ARG_PARTITION))
-		n = count_queue(queue.id);
+		n = purge_count_in_queue(queue.id);
 	else
 	{
-		n = count_partition(queue.id, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)),
+		n = purge_count_in_partition(queue.id, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)),
 							&purge.partition);
 		if (purge.partition == 0)
 			PG_RETURN_INT64(0);

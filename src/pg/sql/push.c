@@ -1,9 +1,9 @@
 /*
  * push.c
- *		queue_push for the four payload types.
+ *		queue_push for the four payload types. The message is staged until COMMIT.
  *
- * Hot path: no catalog look-up besides the owner's membership, one copy of the payload (into its frame), JSON is only
- * lexed and parsed, never built.
+ * This is a hot path. The only catalog lookup is for role membership, the payload is copied once
+ * into its frame, and JSON is checked without building a value.
  */
 #include "postgres.h"
 
@@ -35,16 +35,16 @@ PG_FUNCTION_INFO_V1(queue_push_bytea);
 
 /* Checks that do not depend on the type of the payload. */
 static void
-begin_push(FunctionCallInfo fcinfo)
+push_begin(FunctionCallInfo fcinfo)
 {
 	qlog_enter("queue_push()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_PAYLOAD, "payload");
 }
 
-/* Find the target, stage the payload, return the id. */
+/* Read the remaining arguments, find the target, stage the message and return its id. */
 static Datum
-finish_push(FunctionCallInfo fcinfo, QlogPayload *payload)
+push_finish(FunctionCallInfo fcinfo, QlogPayload *payload)
 {
 	QlogName	name = qlog_queue_name(fcinfo->args[ARG_QUEUE].value);
 	QlogName	partition = {"", 0};
@@ -70,9 +70,9 @@ finish_push(FunctionCallInfo fcinfo, QlogPayload *payload)
 	PG_RETURN_UUID_P(id);
 }
 
-/* The payload argument as it lies in the varlena. */
+/* Return the payload argument, pointing into its detoasted varlena. */
 static QlogPayload
-payload_arg(FunctionCallInfo fcinfo)
+push_payload_arg(FunctionCallInfo fcinfo)
 {
 	struct varlena *value = PG_DETOAST_DATUM_PACKED(fcinfo->args[ARG_PAYLOAD].value);
 	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value)};
@@ -85,10 +85,10 @@ queue_push_text(PG_FUNCTION_ARGS)
 {
 	QlogPayload payload;
 
-	begin_push(fcinfo);
-	payload = payload_arg(fcinfo);
+	push_begin(fcinfo);
+	payload = push_payload_arg(fcinfo);
 	qlog_json_check(payload.data, (int) payload.len);
-	return finish_push(fcinfo, &payload);
+	return push_finish(fcinfo, &payload);
 }
 
 /* A json value has been checked when it was made. */
@@ -97,11 +97,12 @@ queue_push_json(PG_FUNCTION_ARGS)
 {
 	QlogPayload payload;
 
-	begin_push(fcinfo);
-	payload = payload_arg(fcinfo);
-	return finish_push(fcinfo, &payload);
+	push_begin(fcinfo);
+	payload = push_payload_arg(fcinfo);
+	return push_finish(fcinfo, &payload);
 }
 
+/* Push a jsonb value, which is stored as text. */
 Datum
 queue_push_jsonb(PG_FUNCTION_ARGS)
 {
@@ -109,13 +110,13 @@ queue_push_jsonb(PG_FUNCTION_ARGS)
 	StringInfoData printed;
 	QlogPayload payload = {0};
 
-	begin_push(fcinfo);
+	push_begin(fcinfo);
 	value = DatumGetJsonbP(fcinfo->args[ARG_PAYLOAD].value);
 	initStringInfo(&printed);
 	(void) JsonbToCString(&printed, &value->root, VARSIZE(value));
 	payload.data = printed.data;
 	payload.len = (uint32) printed.len;
-	return finish_push(fcinfo, &payload);
+	return push_finish(fcinfo, &payload);
 }
 
 Datum
@@ -123,8 +124,8 @@ queue_push_bytea(PG_FUNCTION_ARGS)
 {
 	QlogPayload payload;
 
-	begin_push(fcinfo);
-	payload = payload_arg(fcinfo);
+	push_begin(fcinfo);
+	payload = push_payload_arg(fcinfo);
 	payload.binary = true;
-	return finish_push(fcinfo, &payload);
+	return push_finish(fcinfo, &payload);
 }

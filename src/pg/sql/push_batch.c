@@ -1,10 +1,10 @@
 /*
  * push_batch.c
- *		queue_push_batch, queue_push_batch_bytea, queue_push_batch_json: many messages in one call, ids in the order of
- *		the input.
+ *		queue_push_batch, queue_push_batch_bytea, queue_push_batch_json: many messages in one call,
+ *		ids in the order of the input.
  *
- * Everything is staged by the first call of the set-returning function, so that a caller who stops reading early has
- * pushed all the same.
+ * Everything is staged by the first call of the set-returning function, so that a caller who stops
+ * reading early has pushed all the same.
  */
 #include "postgres.h"
 
@@ -48,7 +48,7 @@ PG_FUNCTION_INFO_V1(queue_push_batch_text);
 PG_FUNCTION_INFO_V1(queue_push_batch_bytea);
 PG_FUNCTION_INFO_V1(queue_push_batch_json);
 
-/* An array argument taken apart; n = 0 when it is NULL or empty. */
+/* A deconstructed array argument. n is 0 if the array is NULL or empty. */
 typedef struct Elements
 {
 	Datum	   *values;
@@ -65,8 +65,9 @@ typedef struct Ids
 	pg_uuid_t	ids[FLEXIBLE_ARRAY_MEMBER];
 } Ids;
 
+/* Deconstruct argument n, a one-dimensional array of text or bytea, which may be NULL. */
 static Elements
-elements_arg(FunctionCallInfo fcinfo, int n, const char *name, Oid type)
+batch_array_arg(FunctionCallInfo fcinfo, int n, const char *name, Oid type)
 {
 	Elements	elements = {0};
 	ArrayType  *array;
@@ -83,15 +84,15 @@ elements_arg(FunctionCallInfo fcinfo, int n, const char *name, Oid type)
 }
 
 static void
-check_length(const Elements *elements, const Elements *payloads, const char *name)
+batch_check_length(const Elements *elements, const Elements *payloads, const char *name)
 {
 	if (elements->given && elements->n != payloads->n)
 		qlog_arg_invalid(name, "The array must have as many elements as \"payloads\".");
 }
 
-/* Is it the partition of the message before it? */
+/* Do two text values have the same bytes? */
 static bool
-same_text(Datum a, Datum b)
+batch_same_text(Datum a, Datum b)
 {
 	text	   *x = DatumGetTextPP(a);
 	text	   *y = DatumGetTextPP(b);
@@ -113,9 +114,9 @@ typedef struct Batch
 	bool		binary;
 } Batch;
 
-/* Where message i goes; target holds the answer for message i - 1. */
+/* Find the partition of message i. *target holds that of message i - 1 and is reused if it fits. */
 static void
-find_target(const Batch *batch, int i, QlogTarget *target)
+batch_find_target(const Batch *batch, int i, QlogTarget *target)
 {
 	const Elements *partitions = &batch->partitions;
 	QlogName	partition = {"", 0};
@@ -125,7 +126,7 @@ find_target(const Batch *batch, int i, QlogTarget *target)
 		if (!partitions->given || (partitions->nulls[i] && partitions->nulls[i - 1]))
 			return;
 		if (!partitions->nulls[i] && !partitions->nulls[i - 1] &&
-			same_text(partitions->values[i], partitions->values[i - 1]))
+			batch_same_text(partitions->values[i], partitions->values[i - 1]))
 			return;
 	}
 	if (partitions->given && !partitions->nulls[i])
@@ -133,6 +134,7 @@ find_target(const Batch *batch, int i, QlogTarget *target)
 	qlog_partition_for_push(&batch->queue, batch->name, partition, target);
 }
 
+/* Stage message i, after checking the JSON of its headers and of a text payload. */
 static void
 push_element(const Batch *batch, int i, const QlogTarget *target, pg_uuid_t *id)
 {
@@ -155,7 +157,7 @@ push_element(const Batch *batch, int i, const QlogTarget *target, pg_uuid_t *id)
 	qlog_push(target, &payload, id->data);
 }
 
-/* Stage all messages. */
+/* Stage all messages in order. A NULL payload is an error. */
 static void
 push_all(const Batch *batch, Ids *ids)
 {
@@ -168,12 +170,15 @@ push_all(const Batch *batch, Ids *ids)
 			CHECK_FOR_INTERRUPTS();
 		if (batch->payloads.nulls[i])
 			qlog_arg_missing("payloads");
-		find_target(batch, i, &target);
+		batch_find_target(batch, i, &target);
 		push_element(batch, i, &target, &ids->ids[i]);
 	}
 }
 
-/* Check the arguments, stage the messages. */
+/*
+ * Check the array arguments, stage the messages, and return their ids in result_context. An empty
+ * batch does not look the queue up.
+ */
 static Ids *
 push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 {
@@ -184,13 +189,13 @@ push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_PAYLOADS, "payloads");
 	batch.name = qlog_queue_name(fcinfo->args[ARG_QUEUE].value);
-	batch.payloads = elements_arg(fcinfo, ARG_PAYLOADS, "payloads", binary ? BYTEAOID : TEXTOID);
-	batch.partitions = elements_arg(fcinfo, ARG_PARTITIONS, "partitions", TEXTOID);
-	batch.headers = elements_arg(fcinfo, ARG_HEADERS, "headers", TEXTOID);
-	batch.dedup_ids = elements_arg(fcinfo, ARG_DEDUP_IDS, "dedup_ids", TEXTOID);
-	check_length(&batch.partitions, &batch.payloads, "partitions");
-	check_length(&batch.headers, &batch.payloads, "headers");
-	check_length(&batch.dedup_ids, &batch.payloads, "dedup_ids");
+	batch.payloads = batch_array_arg(fcinfo, ARG_PAYLOADS, "payloads", binary ? BYTEAOID : TEXTOID);
+	batch.partitions = batch_array_arg(fcinfo, ARG_PARTITIONS, "partitions", TEXTOID);
+	batch.headers = batch_array_arg(fcinfo, ARG_HEADERS, "headers", TEXTOID);
+	batch.dedup_ids = batch_array_arg(fcinfo, ARG_DEDUP_IDS, "dedup_ids", TEXTOID);
+	batch_check_length(&batch.partitions, &batch.payloads, "partitions");
+	batch_check_length(&batch.headers, &batch.payloads, "headers");
+	batch_check_length(&batch.dedup_ids, &batch.payloads, "dedup_ids");
 	ids = MemoryContextAllocHuge(result_context, offsetof(Ids, ids) +
 								 (Size) batch.payloads.n * sizeof(pg_uuid_t));
 	ids->n = batch.payloads.n;
@@ -216,16 +221,14 @@ push_bytea(FunctionCallInfo fcinfo, MemoryContext result_context)
 }
 
 static bool
-json_space(char c)
+batch_is_json_space(char c)
 {
 	return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-/*
- * The end of the element at p, of a json array that has been checked when it was made: the comma or bracket behind it.
- */
+/* Return the comma or bracket after the array element at p. The JSON is known to be valid. */
 static const char *
-json_element_end(const char *p, const char *end)
+batch_json_element_end(const char *p, const char *end)
 {
 	bool		in_string = false;
 	int			depth = 0;
@@ -251,9 +254,12 @@ json_element_end(const char *p, const char *end)
 	return end;
 }
 
-/* Stage the elements of the array behind its bracket. */
+/*
+ * Stage each element of a valid JSON array; p points just past its opening bracket. `payload`
+ * supplies the common headers. Returns the ids in result_context.
+ */
 static Ids *
-push_elements(const QlogTarget *target, const char *p, const char *end, QlogPayload payload,
+push_json_elements(const QlogTarget *target, const char *p, const char *end, QlogPayload payload,
 			  MemoryContext result_context)
 {
 	Size		max = 64;
@@ -264,14 +270,14 @@ push_elements(const QlogTarget *target, const char *p, const char *end, QlogPayl
 	{
 		const char *last;
 
-		while (p < end && json_space(*p))
+		while (p < end && batch_is_json_space(*p))
 			p++;
-		last = json_element_end(p, end);
+		last = batch_json_element_end(p, end);
 
 		payload.data = p;
 		payload.len = last - p;
 
-		while (payload.len > 0 && json_space(p[payload.len - 1]))
+		while (payload.len > 0 && batch_is_json_space(p[payload.len - 1]))
 			payload.len--;
 		if (payload.len == 0)
 			return ids;			/* an empty array: no other element is empty */
@@ -289,6 +295,7 @@ push_elements(const QlogTarget *target, const char *p, const char *end, QlogPayl
 	}
 }
 
+/* Check the arguments of queue_push_batch_json, and stage all elements for one partition. */
 static Ids *
 push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 {
@@ -317,18 +324,19 @@ push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 	array = DatumGetTextPP(fcinfo->args[JSON_ARG_PAYLOADS].value);
 	p = VARDATA_ANY(array);
 	end = p + VARSIZE_ANY_EXHDR(array);
-	while (p < end && json_space(*p))
+	while (p < end && batch_is_json_space(*p))
 		p++;
 	if (p == end || *p != '[')
 		qlog_arg_invalid("payloads", "It must be a JSON array.");
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, &fcinfo->args[JSON_ARG_TIMES], &target);
-	return push_elements(&target, p + 1, end, payload, result_context);
+	return push_json_elements(&target, p + 1, end, payload, result_context);
 }
 
+/* Stage the whole batch with `push` on the first call, then return one id per call. */
 static Datum
-return_ids(FunctionCallInfo fcinfo, Ids *(*push) (FunctionCallInfo, MemoryContext))
+batch_return_ids(FunctionCallInfo fcinfo, Ids *(*push) (FunctionCallInfo, MemoryContext))
 {
 	FuncCallContext *call;
 	Ids		   *ids;
@@ -348,17 +356,17 @@ return_ids(FunctionCallInfo fcinfo, Ids *(*push) (FunctionCallInfo, MemoryContex
 Datum
 queue_push_batch_text(PG_FUNCTION_ARGS)
 {
-	return return_ids(fcinfo, push_text);
+	return batch_return_ids(fcinfo, push_text);
 }
 
 Datum
 queue_push_batch_bytea(PG_FUNCTION_ARGS)
 {
-	return return_ids(fcinfo, push_bytea);
+	return batch_return_ids(fcinfo, push_bytea);
 }
 
 Datum
 queue_push_batch_json(PG_FUNCTION_ARGS)
 {
-	return return_ids(fcinfo, push_json);
+	return batch_return_ids(fcinfo, push_json);
 }

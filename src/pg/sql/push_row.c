@@ -2,9 +2,9 @@
  * push_row.c
  *		queue_push_row: a trigger that pushes row changes, so that a table needs no outbox.
  *
- * The message is {"op", "table", "new", "old"} with the rows as row_to_json prints them, whatever the settings of the session;
- * for a partition "table" is the partitioned table, and "partition" the partition.	It is staged like any push and becomes
- * visible with the row change, or never.
+ * The message is {"op", "table", "new", "old"} with the rows as row_to_json prints them, whatever
+ * the settings of the session; for a partition "table" is the partitioned table, and "partition"
+ * the partition. It is staged like any push and becomes visible with the row change, or never.
  */
 #include "postgres.h"
 
@@ -25,7 +25,7 @@
 PG_FUNCTION_INFO_V1(queue_push_row);
 
 static void
-misused(const char *detail)
+row_trigger_misused(const char *detail)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
@@ -34,18 +34,18 @@ misused(const char *detail)
 			 errhint("Use CREATE TRIGGER ... AFTER INSERT OR UPDATE OR DELETE ON ... FOR EACH ROW EXECUTE FUNCTION queue_push_row('queue').")));
 }
 
-/* What the trigger was fired for, as it stands in the message. */
+/* Name the operation that fired the trigger. */
 static const char *
-operation(TriggerEvent event)
+row_operation_name(TriggerEvent event)
 {
 	if (TRIGGER_FIRED_BY_INSERT(event))
 		return "INSERT";
 	return TRIGGER_FIRED_BY_UPDATE(event) ? "UPDATE" : "DELETE";
 }
 
-/* The row as JSON, null when there is none. */
+/* Append a tuple as JSON, or null if there is none. */
 static void
-put_row(StringInfo out, HeapTuple tuple, TupleDesc desc)
+row_append_json(StringInfo out, HeapTuple tuple, TupleDesc desc)
 {
 	Datum		row;
 
@@ -58,9 +58,9 @@ put_row(StringInfo out, HeapTuple tuple, TupleDesc desc)
 	appendStringInfoString(out, TextDatumGetCString(DirectFunctionCall1(row_to_json, row)));
 }
 
-/* Text of the column that names the partition; NULL = the default partition. */
+/* Return the text of the column that names the partition, or NULL for the default partition. */
 static char *
-partition_value(const TriggerData *trigger, HeapTuple tuple)
+row_partition_value(const TriggerData *trigger, HeapTuple tuple)
 {
 	TupleDesc	desc = RelationGetDescr(trigger->tg_relation);
 	const char *column = trigger->tg_trigger->tgargs[1];
@@ -76,9 +76,9 @@ partition_value(const TriggerData *trigger, HeapTuple tuple)
 	return SPI_getvalue(tuple, desc, number);
 }
 
-/* The partitioned table at the top of those that this one is a partition of; InvalidOid = it is none, or not any more. */
+/* Return the root of a table partition, or InvalidOid if the table is not attached to one. */
 static Oid
-root_of(Relation relation)
+row_root_table(Relation relation)
 {
 	List	   *ancestors;
 
@@ -89,41 +89,45 @@ root_of(Relation relation)
 }
 
 static void
-put_name(StringInfo out, const char *member, Oid namespace, const char *name)
+row_append_name(StringInfo out, const char *member, Oid namespace, const char *name)
 {
 	appendStringInfo(out, ", \"%s\": ", member);
 	escape_json(out, quote_qualified_identifier(get_namespace_name(namespace), name));
 }
 
-/* Which table it was: a partition is an accident of storage, so its table is named first. */
+/* Append the table's name. For a table partition, name its root first and then the partition. */
 static void
-put_table(StringInfo out, Relation relation)
+row_append_table(StringInfo out, Relation relation)
 {
-	Oid			root = root_of(relation);
+	Oid			root = row_root_table(relation);
 	char	   *name = OidIsValid(root) ? get_rel_name(root) : NULL;
 
 	if (name != NULL)
-		put_name(out, "table", get_rel_namespace(root), name);
-	put_name(out, name != NULL ? "partition" : "table", RelationGetNamespace(relation),
+		row_append_name(out, "table", get_rel_namespace(root), name);
+	row_append_name(out, name != NULL ? "partition" : "table", RelationGetNamespace(relation),
 			 RelationGetRelationName(relation));
 }
 
-/* The message of this row change. */
+/* Build the JSON message for a row change. */
 static void
-put_message(StringInfo out, const TriggerData *trigger, HeapTuple new, HeapTuple old)
+row_build_message(StringInfo out, const TriggerData *trigger, HeapTuple new, HeapTuple old)
 {
 	TupleDesc	desc = RelationGetDescr(trigger->tg_relation);
 
 	initStringInfo(out);
-	appendStringInfo(out, "{\"op\": \"%s\"", operation(trigger->tg_event));
-	put_table(out, trigger->tg_relation);
+	appendStringInfo(out, "{\"op\": \"%s\"", row_operation_name(trigger->tg_event));
+	row_append_table(out, trigger->tg_relation);
 	appendStringInfoString(out, ", \"new\": ");
-	put_row(out, new, desc);
+	row_append_json(out, new, desc);
 	appendStringInfoString(out, ", \"old\": ");
-	put_row(out, old, desc);
+	row_append_json(out, old, desc);
 	appendStringInfoChar(out, '}');
 }
 
+/*
+ * Stage one message from an AFTER ROW trigger. The trigger's arguments are the queue and,
+ * optionally, the column that names the partition.
+ */
 Datum
 queue_push_row(PG_FUNCTION_ARGS)
 {
@@ -140,11 +144,11 @@ queue_push_row(PG_FUNCTION_ARGS)
 	int			nest_level;
 
 	if (!CALLED_AS_TRIGGER(fcinfo))
-		misused("It is a trigger function.");
+		row_trigger_misused("It is a trigger function.");
 	if (!TRIGGER_FIRED_AFTER(trigger->tg_event) || !TRIGGER_FIRED_FOR_ROW(trigger->tg_event))
-		misused("The trigger must fire AFTER the change, FOR EACH ROW.");
+		row_trigger_misused("The trigger must fire AFTER the change, FOR EACH ROW.");
 	if (trigger->tg_trigger->tgnargs < 1 || trigger->tg_trigger->tgnargs > 2)
-		misused("It takes the name of a queue and, optionally, of the column with the partition.");
+		row_trigger_misused("It takes the name of a queue and, optionally, of the column with the partition.");
 	qlog_enter("queue_push_row()");
 	new = TRIGGER_FIRED_BY_DELETE(trigger->tg_event) ? NULL :
 		TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple;
@@ -153,12 +157,12 @@ queue_push_row(PG_FUNCTION_ARGS)
 	nest_level = qlog_output_begin(RelationGetDescr(trigger->tg_relation));
 	if (trigger->tg_trigger->tgnargs == 2)
 	{
-		char	   *value = partition_value(trigger, new != NULL ? new : old);
+		char	   *value = row_partition_value(trigger, new != NULL ? new : old);
 
 		if (value != NULL)
 			partition = qlog_partition_name(CStringGetTextDatum(value));
 	}
-	put_message(&message, trigger, new, old);
+	row_build_message(&message, trigger, new, old);
 	qlog_output_end(nest_level);
 	payload.data = message.data;
 	payload.len = (uint32) message.len;

@@ -29,6 +29,10 @@ PG_FUNCTION_INFO_V1(queue_create);
 PG_FUNCTION_INFO_V1(queue_drop);
 PG_FUNCTION_INFO_V1(qlog_version);
 
+/*
+ * Stage the creation of a queue, locking its name until the transaction ends. Returns false if it
+ * exists and if_not_exists is set.
+ */
 Datum
 queue_create(PG_FUNCTION_ARGS)
 {
@@ -58,9 +62,9 @@ queue_create(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(false);
 }
 
-/* The queue, which the current role may drop; false when it does not exist and need not. */
+/* Find a queue and check its ownership. A missing queue is an error unless if_exists is set. */
 static bool
-find_own(QlogName name, bool if_exists, QlogQueue *queue)
+queue_find_owned(QlogName name, bool if_exists, QlogQueue *queue)
 {
 	if (qlog_queue_find(name, queue))
 	{
@@ -74,6 +78,10 @@ find_own(QlogName name, bool if_exists, QlogQueue *queue)
 	return false;
 }
 
+/*
+ * Stage the drop of a queue, locking it until the transaction ends. Returns false if it is missing
+ * and if_exists is set.
+ */
 Datum
 queue_drop(PG_FUNCTION_ARGS)
 {
@@ -85,18 +93,21 @@ queue_drop(PG_FUNCTION_ARGS)
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 
-	/* Only who may drop it may wait for its lock; after the wait it may be another queue, or gone. */
-	if (!find_own(name, if_exists, &queue))
+	/* Check ownership before waiting for the lock, and again since the queue may have changed. */
+	if (!queue_find_owned(name, if_exists, &queue))
 		PG_RETURN_BOOL(false);
 	qlog_lock_name(name, ExclusiveLock);
-	if (!find_own(name, if_exists, &queue))
+	if (!queue_find_owned(name, if_exists, &queue))
 		PG_RETURN_BOOL(false);
 	qlog_lock_queue(&queue);
 	qlog_drop_queue(&queue, name);
 	PG_RETURN_BOOL(true);
 }
 
-/* Also called by the extension script, so that CREATE EXTENSION fails where no function would work. */
+/*
+ * Also called by the extension script, so that CREATE EXTENSION fails where no function would
+ * work.
+ */
 Datum
 qlog_version(PG_FUNCTION_ARGS)
 {

@@ -1,15 +1,20 @@
 /*
  * repair.c
- *		qlog_repair: a damaged queue gives up what cannot be read, and serves again.
+ *		qlog_repair: giving up the unreadable messages of a queue so that it can serve again.
  *
- *	 1. the queue is put out of service, so that nothing comes or goes, and its log is verified
- *	 2. what is lost is logged (effect lost): those messages are gone in every replay
- *	 3. a checkpoint and snapshots pass that entry, so that no start has to read what stood at the damaged places
- *	 4. the damaged bytes are kept beside, and pads take their place, so that what stands behind them is reached
- *	 5. the end is logged (effect repair): the queue is in service
+ * 1. The queue is put out of service, so that it cannot change, and its log is verified.
  *
- * Each step may be cut short by a crash; calling it again goes on.	None of it is undone by a rollback.	 Without a queue it is the way out
- * of a refused start (repair_start.h).
+ * 2. The lost messages are logged, so that every replay agrees that they are gone.
+ *
+ * 3. A checkpoint and the snapshots pass that entry, so that no start reads the damaged places.
+ *
+ * 4. The damaged bytes are saved aside and replaced with padding, so that later records can be
+ * reached.
+ *
+ * 5. The end of the repair is logged, which puts the queue back into service.
+ *
+ * After a crash in any step, another call carries on. A rollback undoes nothing. Without a queue,
+ * the function salvages a refused start (repair_start.h).
  */
 #include "postgres.h"
 
@@ -35,7 +40,7 @@
 #include "core/apply/repair.h"
 
 #define ITEMS_MAX	512			/* lost ranges of one entry */
-#define LOW_WATER_US	100000		/* between two looks at the floor */
+#define LOW_WATER_US	100000		/* between checks of the low-water mark */
 
 PG_FUNCTION_INFO_V1(qlog_repair);
 
@@ -45,6 +50,7 @@ enum
 	ARG_DRY_RUN
 };
 
+/* One call of qlog_repair for a queue. */
 typedef struct Repair
 {
 	ReturnSetInfo *result;
@@ -55,10 +61,11 @@ typedef struct Repair
 	uint64		seq;			/* newest entry that was logged */
 } Repair;
 
-/* ---- what is said ---- */
+/* ---- result rows ---- */
 
+/* Emit a row for a damaged place in a file, with the action taken or proposed. */
 static void
-put_place(const Repair *repair, const QcFinding *finding, const char *action)
+repair_put_place(const Repair *repair, const QcFinding *finding, const char *action)
 {
 	Datum		values[8];
 	bool		nulls[8] = {false, false, false, false, true, true, true, false};
@@ -74,8 +81,9 @@ put_place(const Repair *repair, const QcFinding *finding, const char *action)
 	tuplestore_putvalues(repair->result->setResult, repair->result->setDesc, values, nulls);
 }
 
+/* Emit a row for a range of messages that cannot be read. */
 static void
-put_missing(const Repair *repair, const QlogMissing *missing)
+repair_put_missing(const Repair *repair, const QlogMissing *missing)
 {
 	Datum		values[8];
 	bool		nulls[8] = {false, true, true, true, false, false, false, false};
@@ -94,7 +102,7 @@ put_missing(const Repair *repair, const QlogMissing *missing)
 /* ---- the steps ---- */
 
 static bool
-is_damaged(uint64 id)
+repair_queue_is_damaged(uint64 id)
 {
 	const QcQueue *queue;
 	bool		damaged;
@@ -106,9 +114,12 @@ is_damaged(uint64 id)
 	return damaged;
 }
 
-/* Nothing comes or goes from now on. */
+/*
+ * Step 1: put the queue out of service, citing the first finding or the log's end. Takes the state
+ * lock.
+ */
 static void
-stop_queue(const Repair *repair)
+repair_stop_queue(const Repair *repair)
 {
 	const QlogVerify *verify = &repair->verify;
 	QcQueue    *queue;
@@ -122,16 +133,16 @@ stop_queue(const Repair *repair)
 }
 
 static void
-find_out(Repair *repair)
+repair_verify_queue(Repair *repair)
 {
 	qlog_verify_count(&repair->verify, repair->queue.log);
 	qlog_verify_log(&repair->verify, repair->queue.log);
 	qlog_verify_queue(&repair->verify, repair->queue.id);
 }
 
-/* Log that n of these messages are lost. */
+/* Step 2: log n ranges of messages as lost, in one entry that the caller flushes. */
 static void
-log_lost(Repair *repair, const QlogMissing *missing, uint32 n)
+repair_log_lost(Repair *repair, const QlogMissing *missing, uint32 n)
 {
 	QcLost		lost = {.queue = repair->queue.id};
 	size_t		size = QC_EFFECT_HEAD_SIZE + 64 + n * qc_effect_item_size(QC_EFFECT_LOST);
@@ -139,6 +150,7 @@ log_lost(Repair *repair, const QlogMissing *missing, uint32 n)
 	QcSmallPlan small;
 	QcWriter	w;
 
+	Assert(n > 0 && n <= ITEMS_MAX);
 	qc_plan_small(&small, buffer, size);
 	small.plan.needs.npending = n;
 	w = qc_plan_small_writer(&small);
@@ -155,20 +167,9 @@ log_lost(Repair *repair, const QlogMissing *missing, uint32 n)
 	pfree(buffer);
 }
 
+/* Step 3: request checkpoints and snapshots until the low-water mark reaches seq. */
 static void
-log_all_lost(Repair *repair)
-{
-	const QlogVerify *verify = &repair->verify;
-
-	for (uint32 i = 0; i < verify->nmissing; i += ITEMS_MAX)
-		log_lost(repair, verify->missing + i, Min(ITEMS_MAX, verify->nmissing - i));
-	if (repair->seq != 0)
-		qlog_flush(repair->seq);
-}
-
-/* No start reads what stands in the log up to here. */
-static void
-pass_low_water(uint64 seq)
+repair_await_low_water(uint64 seq)
 {
 	while (qlog_low_water() < seq)
 	{
@@ -181,50 +182,56 @@ pass_low_water(uint64 seq)
 }
 
 /* A finding that is looked for once more. */
-typedef struct Again
+typedef struct Recheck
 {
 	QcFinding	finding;
 	bool		found;
-} Again;
+} Recheck;
 
 static bool
-compare_finding(void *context, const QcFinding *finding)
+repair_match_finding(void *context, const QcFinding *finding)
 {
-	Again	   *again = context;
+	Recheck	   *recheck = context;
 
-	again->found |= finding->position == again->finding.position &&
-		finding->bytes == again->finding.bytes;
+	recheck->found |= finding->position == recheck->finding.position &&
+		finding->bytes == recheck->finding.bytes;
 	return true;
 }
 
-/* Is the place still as it was found?	Files of a queue out of service are left alone by others, but for what had begun before. */
+/*
+ * Is the damage still as it was found? Other processes leave the files of a damaged queue alone,
+ * but may finish work that they began earlier.
+ */
 static bool
-is_there(const Repair *repair, const QcFinding *finding)
+repair_damage_persists(const Repair *repair, const QcFinding *finding)
 {
 	const QlogVerify *v = &repair->verify;
-	Again		again = {.finding = *finding};
+	Recheck		recheck = {.finding = *finding};
 	QcVerify	verify = {.files = qlog_files(), .log = finding->log, .file = finding->file,
-		.end = finding->file == v->file ? v->tail : 0, .deep = true, .context = &again,
-		.finding = compare_finding};
+		.end = finding->file == v->file ? v->tail : 0, .deep = true, .context = &recheck,
+		.finding = repair_match_finding};
 	QcError		err;
 
-	return qc_verify_file(&verify, &err) == QC_OK && again.found;
+	return qc_verify_file(&verify, &err) == QC_OK && recheck.found;
 }
 
-/* Mend one place.	Index and cached bytes of the file are of no use any more. */
+/*
+ * Step 4: mend one place if possible, and emit its row. The file's index and hashes are then out
+ * of date and are removed.
+ */
 static void
-mend(const Repair *repair, const QcFinding *finding)
+repair_mend_place(const Repair *repair, const QcFinding *finding)
 {
 	char		path[QC_PATH_MAX];
 	QcError		err;
 	QcStatus	status = QC_INVALID;
 
 	qc_error_clear(&err);
-	if (qc_verify_mendable(finding) && is_there(repair, finding))
+	if (qc_verify_mendable(finding) && repair_damage_persists(repair, finding))
 		status = qc_verify_mend(qlog_files(), finding, qlog_now(), &err);
 	if (status != QC_OK && status != QC_INVALID)
 		qlog_report(ERROR, &err, "could not repair a log file");
-	put_place(repair, finding, status == QC_OK ? "bytes kept beside, place mended" : "left as it is");
+	repair_put_place(repair, finding, status == QC_OK ? "bytes kept beside, place mended" : "left as it is");
 	if (status != QC_OK)
 		return;
 	qc_path_file(path, qlog_files()->layout, finding->log, finding->file, "qidx");
@@ -234,8 +241,9 @@ mend(const Repair *repair, const QcFinding *finding)
 	qc_files_forget(qlog_files(), finding->log, finding->file);
 }
 
+/* Step 5: log and flush the entry that puts the queue back into service. */
 static void
-log_end(Repair *repair)
+repair_log_end(Repair *repair)
 {
 	QcRepair	effect = {.queue = repair->queue.id};
 	uint8		buffer[QC_SMALL_BUFFER(64)];
@@ -249,26 +257,35 @@ log_end(Repair *repair)
 	qlog_flush(qlog_append(&small.plan));
 }
 
+/* Run the five steps described at the top. The caller holds the queue's heavyweight lock. */
 static void
-carry_out(Repair *repair)
+repair_run_steps(Repair *repair)
 {
 	const QlogVerify *verify = &repair->verify;
 
-	/* Once more, now that nothing changes. */
-	stop_queue(repair);
-	find_out(repair);
+	Assert(!repair->dry_run);
+	/* Verify again once the queue can no longer change. */
+	repair_stop_queue(repair);
+	repair_verify_queue(repair);
 	QLOG_STOP("repair-after-verify");
-	log_all_lost(repair);
+	for (uint32 i = 0; i < verify->nmissing; i += ITEMS_MAX)
+		repair_log_lost(repair, verify->missing + i, Min(ITEMS_MAX, verify->nmissing - i));
+	if (repair->seq != 0)
+		qlog_flush(repair->seq);
 	QLOG_STOP("repair-after-lost");
-	pass_low_water(qlog_newest_seq());
+	repair_await_low_water(qlog_newest_seq());
 	QLOG_STOP("repair-after-floor");
 	for (uint32 i = 0; i < verify->nfindings; i++)
-		mend(repair, &verify->findings[i]);
+		repair_mend_place(repair, &verify->findings[i]);
 	QLOG_STOP("repair-after-mend");
-	log_end(repair);
+	repair_log_end(repair);
 	qlog_damage_forget(repair->queue.log, QLOG_DAMAGE_ALL);
 }
 
+/*
+ * Verify a queue and repair it, or only report if dry_run is true or NULL. Returns a row for each
+ * damaged place and each lost range. A NULL queue is accepted only while a start is refused.
+ */
 Datum
 qlog_repair(PG_FUNCTION_ARGS)
 {
@@ -292,22 +309,22 @@ qlog_repair(PG_FUNCTION_ARGS)
 		return (Datum) 0;
 	qlog_queue_lock(&repair.queue, repair.name);
 	qlog_verify_begin(&repair.verify, true, "repair");
-	damaged = is_damaged(repair.queue.id);
-	find_out(&repair);
+	damaged = repair_queue_is_damaged(repair.queue.id);
+	repair_verify_queue(&repair);
 	if (!repair.dry_run && (damaged || repair.verify.nfindings > 0 || repair.verify.nmissing > 0))
-		carry_out(&repair);
+		repair_run_steps(&repair);
 	else
 	{
 		for (uint32 i = 0; i < repair.verify.nfindings; i++)
 		{
 			const QcFinding *finding = &repair.verify.findings[i];
 
-			put_place(&repair, finding, qc_verify_mendable(finding) ?
+			repair_put_place(&repair, finding, qc_verify_mendable(finding) ?
 					  "bytes would be kept beside, the place mended" : "would be left as it is");
 		}
 	}
 	for (uint32 i = 0; i < repair.verify.nmissing; i++)
-		put_missing(&repair, &repair.verify.missing[i]);
+		repair_put_missing(&repair, &repair.verify.missing[i]);
 	if (repair.verify.nfindings == 0 && repair.verify.nmissing == 0 && damaged)
 	{
 		Datum		values[8];

@@ -1,9 +1,11 @@
 /*
  * repair_start.c
- *		qlog_repair(NULL): what a refused start could give up, and giving it up (contract in repair_start.h).
+ *		qlog_repair(NULL): reporting and granting the salvage of a refused start; called by
+ *		repair.c.
  *
- * The rows are made of what the start has reported (pg/damage/refused_start.h), with the names that its state knows.	 Nothing is given up here: the
- * checkpointer worker starts once more with the grant.
+ * The rows come from the report of that start (pg/damage/refused_start.h), with the names that its
+ * state knows. Nothing is given up here: the checkpointer starts again with the permission to do
+ * so.
  */
 #include "pg/sql/repair_start.h"
 
@@ -21,16 +23,16 @@
 #define COLUMNS		8
 
 static void
-put(ReturnSetInfo *result, Datum *values, bool *nulls, const char *action)
+repair_put_action(ReturnSetInfo *result, Datum *values, bool *nulls, const char *action)
 {
 	values[COLUMNS - 1] = CStringGetTextDatum(action);
 	nulls[COLUMNS - 1] = false;
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* What stands in the way. */
+/* Emit the reason why the start was refused. */
 static void
-put_reason(ReturnSetInfo *result, const QcError *err)
+repair_put_reason(ReturnSetInfo *result, const QcError *err)
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS] = {true, true, true, true, true, true, true, false};
@@ -39,30 +41,32 @@ put_reason(ReturnSetInfo *result, const QcError *err)
 	values[1] = CStringGetTextDatum(err->file);
 	nulls[2] = err->position == UINT64_MAX;
 	values[2] = Int64GetDatum((int64) err->position);
-	put(result, values, nulls, psprintf("the start is refused: %s", err->text));
+	repair_put_action(result, values, nulls, psprintf("the start is refused: %s", err->text));
 }
 
+/* Emit how many logs continue in new files, and how many entries are given up. */
 static void
-put_summary(ReturnSetInfo *result, const QlogRefusedStart *refused_start, bool dry_run)
+repair_put_summary(ReturnSetInfo *result, const QlogRefusedStart *refused_start, bool dry_run)
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS] = {true, true, true, true, true, true, true, false};
 
 	if (refused_start->logs > 0)
-		put(result, values, nulls,
+		repair_put_action(result, values, nulls,
 			psprintf("%u logs %s in new files, their queues %s out of service until qlog_repair(queue)", refused_start->logs,
 					 dry_run ? "would go on" : "go on", dry_run ? "would be" : "are"));
 	if (refused_start->seq == 0)
 		return;
 	nulls[6] = false;
 	values[6] = Int64GetDatum((int64) refused_start->messages);
-	put(result, values, nulls,
+	repair_put_action(result, values, nulls,
 		psprintf(UINT64_FORMAT " entries from number " UINT64_FORMAT " on, in all logs: %s, the bytes kept as *.cut." UINT64_FORMAT,
 				 refused_start->entries, refused_start->seq, dry_run ? "would be given up" : "given up", refused_start->seq));
 }
 
+/* Emit a run of messages that is given up. A partition unknown to the state is shown by its id. */
 static void
-put_run(ReturnSetInfo *result, const QlogRun *run, bool dry_run)
+repair_put_run(ReturnSetInfo *result, const QlogRun *run, bool dry_run)
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS] = {false, true, true, true, false, false, false, false};
@@ -78,13 +82,13 @@ put_run(ReturnSetInfo *result, const QlogRun *run, bool dry_run)
 	values[4] = qlog_text_datum(name, name_len);
 	values[5] = Int64GetDatum((int64) run->first);
 	values[6] = Int64GetDatum((int64) (run->end - run->first));
-	put(result, values, nulls,
+	repair_put_action(result, values, nulls,
 		known ? action : psprintf("%s, of partition number " UINT64_FORMAT ", which is younger than the checkpoint", action, run->partition));
 }
 
-/* The checkpointer starts again: wait until it has come up, or has failed once more. */
+/* Wait until the gate opens. Raises an error if the start fails again. */
 static void
-wait_for_start(uint32 failed_starts)
+repair_wait_for_start(uint32 failed_starts)
 {
 	ConditionVariablePrepareToSleep(&qlog_shared->gate_cv);
 	while (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY &&
@@ -102,22 +106,19 @@ qlog_repair_start(ReturnSetInfo *result, bool dry_run)
 	uint32		failed_starts = pg_atomic_read_u32(&qlog_shared->failed_starts);
 
 	pg_read_barrier();
-	put_reason(result, &qlog_shared->gate_error);
+	repair_put_reason(result, &qlog_shared->gate_error);
 	if (!refused_start->possible && !dry_run)
 		qlog_report(ERROR, &qlog_shared->gate_error, "nothing can be given up that would let qlog start");
 	if (!refused_start->possible)
 		return;
 
-	/*
-	 * The start reports the same once more; its state then knows the names of younger partitions
-	 * too.
-	 */
+	/* The new start repeats the report, and its state also knows the names of newer partitions. */
 	if (!dry_run)
 	{
 		qlog_refused_start_grant();
-		wait_for_start(failed_starts);
+		repair_wait_for_start(failed_starts);
 	}
-	put_summary(result, refused_start, dry_run);
+	repair_put_summary(result, refused_start, dry_run);
 	for (uint32 i = 0; i < Min(refused_start->nruns, QLOG_REFUSED_START_RUNS); i++)
-		put_run(result, &refused_start->runs[i], dry_run);
+		repair_put_run(result, &refused_start->runs[i], dry_run);
 }

@@ -10,8 +10,9 @@
 #include "nodes/execnodes.h"
 
 /*
- * While the start of qlog is refused: put what would have to be given up into rows, and, unless it is a dry run, give that up and
- * wait for the start.	XX001 when that would not help, or the start is refused again.
+ * While a start is refused, emit rows for the data that salvage would give up. Unless this is a
+ * dry run, grant the salvage and wait for the start. Raises XX001 if salvage cannot help or the
+ * start is refused again.
  */
 extern void qlog_repair_start(ReturnSetInfo *result, bool dry_run);
 

@@ -1,10 +1,10 @@
 /*
  * stat.c
- *		What the views show of queues' messages, leases, the log and the workers.
+ *		The statistics views of queues, leases, the log, the workers and the server.
  *
- * Rows are copied out under the shared state lock in steps of a bounded number of objects, and formed without it.
- * Counters make every row O(1).  Queues are shown to those who may use them; the views over the whole server are
- * restricted by their grants.
+ * Rows are copied under the shared state lock, a bounded number per hold, and formed without it.
+ * Counters make the cost of a row independent of the number of messages. A queue is shown to the
+ * roles that may use it; server-wide views are restricted by their grants.
  */
 #include "postgres.h"
 
@@ -40,7 +40,7 @@ PG_FUNCTION_INFO_V1(qlog_stat_server);
 #define STEP 256				/* objects copied per hold of the lock */
 #define QUEUE_COLUMNS_MAX 24
 
-/* What is copied of a queue. */
+/* A queue's figures, copied under the state lock. */
 typedef struct QueueRow
 {
 	QcQueue		queue;
@@ -57,24 +57,29 @@ typedef struct QueueRow
 	uint64		live_bytes;		/* of messages that are not done */
 } QueueRow;
 
-/* Note the message that the next pop of the default group takes first.  State lock. */
+/*
+ * Note the message that the default group's next pop would take first. The caller holds the state
+ * lock.
+ */
 static void
-note_next(const QcQueue *queue, QueueRow *row)
+stat_note_next_message(const QcQueue *queue, QueueRow *row)
 {
 	const QcGroup *group = qc_group_default(qlog_state, queue);
 	QcView	next;
 
+	qc_assert_locked(qlog_state);
 	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);
 	if (row->has_next)
 		qlog_locate(next.partition, next.position, 0, &next.hint, &row->next);
 }
 
-/* Copy a queue and the sums over its groups.	 State lock. */
+/* Copy a queue and the sums over its groups. The caller holds the state lock. */
 static void
-copy_queue(const QcQueue *queue, QueueRow *row)
+stat_copy_queue(const QcQueue *queue, QueueRow *row)
 {
 	const QcLog *log = QC_AT(qlog_state, QcLog, queue->log);
 
+	qc_assert_locked(qlog_state);
 	row->queue = *queue;
 	memcpy(row->name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	row->backlog = (QcBacklog) {0};
@@ -90,17 +95,21 @@ copy_queue(const QcQueue *queue, QueueRow *row)
 		row->wakeups += group->wakeups;
 	}
 	row->waiting += queue->delayed;
-	note_next(queue, row);
+	stat_note_next_message(queue, row);
 	row->live_bytes = qc_volume_queue(qlog_state, queue);
 	row->bytes = log == NULL ? 0 : (log->file - 1) * qlog_segment_bytes() + log->tail;
 }
 
-/* Copy those of n (<= STEP) queues that live. */
+/*
+ * Copy the listed queues that still exist, and return their number. Takes the state lock in shared
+ * mode.
+ */
 static uint32
-copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
+stat_copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
 {
 	uint32		copied = 0;
 
+	Assert(n <= STEP);
 	qlog_lock_state_shared();
 	for (uint32 i = 0; i < n; i++)
 	{
@@ -108,7 +117,7 @@ copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
 
 		if (queue != NULL &&
 			(queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING))
-			copy_queue(queue, &rows[copied++]);
+			stat_copy_queue(queue, &rows[copied++]);
 	}
 	qlog_unlock_state();
 	return copied;
@@ -118,7 +127,7 @@ typedef void (*QueueForm) (const QueueRow *row, Datum *values, bool *nulls);
 
 /* Put a row for each queue that the role may use. */
 static void
-each_queue(FunctionCallInfo fcinfo, QueueForm form)
+stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	QueueRow   *rows = palloc(STEP * sizeof(QueueRow));
@@ -127,7 +136,7 @@ each_queue(FunctionCallInfo fcinfo, QueueForm form)
 
 	for (uint32 at = 0; at < nids; at += STEP)
 	{
-		uint32		n = copy_queues(ids + at, Min(STEP, nids - at), rows);
+		uint32		n = stat_copy_queues(ids + at, Min(STEP, nids - at), rows);
 
 		for (uint32 i = 0; i < n; i++)
 		{
@@ -143,9 +152,12 @@ each_queue(FunctionCallInfo fcinfo, QueueForm form)
 	}
 }
 
-/* Age of the message that the next pop takes first, as an interval.  A record still in memory is as new as can be. */
+/*
+ * Compute the age of the next message to be popped. If its time cannot be read, as for a record
+ * still in the ring, the queue's last push is used. No lock is held.
+ */
 static void
-age_of_next(const QueueRow *row, Datum *value, bool *null)
+stat_age_of_next(const QueueRow *row, Datum *value, bool *null)
 {
 	int64		now = qlog_now();
 	int64		pushed_at = row->queue.last_push;
@@ -158,9 +170,9 @@ age_of_next(const QueueRow *row, Datum *value, bool *null)
 	*value = qlog_age_datum(pushed_at, now);
 }
 
-/* A row of qlog_stat_queues. */
+/* Fill in a row of qlog_stat_queues from the copy. No lock is held. */
 static void
-form_stat(const QueueRow *row, Datum *values, bool *nulls)
+stat_form_queue(const QueueRow *row, Datum *values, bool *nulls)
 {
 	const QcQueue *queue = &row->queue;
 
@@ -175,7 +187,7 @@ form_stat(const QueueRow *row, Datum *values, bool *nulls)
 	values[8] = Int64GetDatum((int64) queue->nacked);
 	values[9] = Int64GetDatum((int64) queue->expired);
 	values[10] = Int64GetDatum((int64) queue->deduplicated);
-	age_of_next(row, &values[11], &nulls[11]);
+	stat_age_of_next(row, &values[11], &nulls[11]);
 	values[12] = Int64GetDatum((int64) row->bytes);
 	values[13] = qlog_instant_datum(queue->last_push, &nulls[13]);
 	values[14] = qlog_instant_datum(queue->last_pop, &nulls[14]);
@@ -193,11 +205,11 @@ qlog_stat_queues(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read("qlog_stat_queues");
 	InitMaterializedSRF(fcinfo, 0);
-	each_queue(fcinfo, form_stat);
+	stat_for_each_queue(fcinfo, stat_form_queue);
 	return (Datum) 0;
 }
 
-/* What is copied of a lease. */
+/* A lease and its names, copied under the state lock. */
 typedef struct LeaseRow
 {
 	QcLease		lease;
@@ -213,14 +225,18 @@ typedef struct LeaseRow
 	uint16		partition_len;
 } LeaseRow;
 
-/* Copy a lease with the names that go with it.	State lock. */
+/*
+ * Copy a lease with the names of its queue, its group and its first partition. The caller holds
+ * the state lock.
+ */
 static void
-copy_lease(const QcLease *lease, LeaseRow *row)
+stat_copy_lease(const QcLease *lease, LeaseRow *row)
 {
 	const QcQueue *queue = QC_AT(qlog_state, QcQueue, lease->queue);
 	const QcGroup *group = QC_AT(qlog_state, QcGroup, lease->group);
 	const QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head);
 
+	qc_assert_locked(qlog_state);
 	row->lease = *lease;
 	row->database = queue->database;
 	row->queue_id = queue->id;
@@ -244,15 +260,15 @@ copy_lease(const QcLease *lease, LeaseRow *row)
 /* A walk over all leases, in holds of STEP. */
 typedef struct LeaseWalk
 {
-	HTAB	   *seen;			/* ids of those that were copied */
-	uint64		last[STEP];		/* ids of those that were looked at in the last hold */
+	HTAB	   *seen;			/* ids of the leases seen so far */
+	uint64		last[STEP];		/* ids of the leases of the last hold */
 	uint32		nlast;
 	LeaseRow	rows[STEP];
 	uint32		nrows;
 } LeaseWalk;
 
 static LeaseWalk *
-begin_walk(void)
+stat_begin_lease_walk(void)
 {
 	HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(uint64),
 		.hcxt = CurrentMemoryContext};
@@ -264,12 +280,13 @@ begin_walk(void)
 }
 
 /*
- * The lease behind the last one of those looked at that is still there.	 When all of them have ended meanwhile the walk begins
- * anew, over those it knows.	 State lock.
+ * Return the lease after the last surviving lease of the previous hold. If none survives, start
+ * over; walk->seen filters the repeats. The caller holds the state lock.
  */
 static const QcLease *
-go_on(const LeaseWalk *walk)
+stat_resume_lease_walk(const LeaseWalk *walk)
 {
+	qc_assert_locked(qlog_state);
 	for (uint32 i = walk->nlast; i-- > 0;)
 	{
 		const QcLease *lease = qc_lease_listed(qlog_state, walk->last[i]);
@@ -280,34 +297,35 @@ go_on(const LeaseWalk *walk)
 	return QC_AT(qlog_state, QcLease, qlog_state->leases.head);
 }
 
-/* Copy the next leases.	false = there are no more. */
+/* Copy up to STEP more leases, or return false at the end. Takes the state lock in shared mode. */
 static bool
-copy_leases(LeaseWalk *walk)
+stat_copy_leases(LeaseWalk *walk)
 {
 	const QcLease *lease;
 	uint32		n = 0;
 
 	walk->nrows = 0;
 	qlog_lock_state_shared();
-	for (lease = go_on(walk); lease != NULL && n < STEP; lease = QC_AT(qlog_state, QcLease, lease->all.next))
+	for (lease = stat_resume_lease_walk(walk); lease != NULL && n < STEP; lease = QC_AT(qlog_state, QcLease, lease->all.next))
 	{
 		walk->last[n++] = lease->id;
 
-		/*
-		 * Those of a dropped queue or group, and those that a seek has emptied, are waiting to be
-		 * freed.
-		 */
+		/* Skip leases that only wait to be freed, after a drop or a seek. */
 		if (QC_AT(qlog_state, QcQueue, lease->queue)->state != QC_QUEUE_DEAD &&
 			!qc_lease_gone(qlog_state, lease) && lease->nflights > 0)
-			copy_lease(lease, &walk->rows[walk->nrows++]);
+			stat_copy_lease(lease, &walk->rows[walk->nrows++]);
 	}
 	qlog_unlock_state();
 	walk->nlast = n;
 	return n > 0;
 }
 
+/*
+ * Emit a row of qlog_leases. The id is hidden from unauthorized roles. A lease that a transaction
+ * holds or pins cannot expire, so it shows no deadline.
+ */
 static void
-put_lease(ReturnSetInfo *result, const LeaseRow *row, TimestampTz now, int64 monotonic)
+stat_put_lease(ReturnSetInfo *result, const LeaseRow *row, TimestampTz now, int64 monotonic)
 {
 	bool		held = row->lease.owner != 0;
 	Datum		values[9];
@@ -328,6 +346,7 @@ put_lease(ReturnSetInfo *result, const LeaseRow *row, TimestampTz now, int64 mon
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
+/* List each lease of this database once, if the role may see its queue. */
 Datum
 qlog_leases(PG_FUNCTION_ARGS)
 {
@@ -338,8 +357,8 @@ qlog_leases(PG_FUNCTION_ARGS)
 
 	qlog_enter_read("qlog_leases");
 	InitMaterializedSRF(fcinfo, 0);
-	walk = begin_walk();
-	while (copy_leases(walk))
+	walk = stat_begin_lease_walk();
+	while (stat_copy_leases(walk))
 	{
 		CHECK_FOR_INTERRUPTS();
 		for (uint32 i = 0; i < walk->nrows; i++)
@@ -350,19 +369,20 @@ qlog_leases(PG_FUNCTION_ARGS)
 			(void) hash_search(walk->seen, &row->lease.id, HASH_ENTER, &found);
 			if (!found && row->database == MyDatabaseId &&
 				qlog_queue_seen(row->queue_id, row->owner, row->flags))
-				put_lease(result, row, now, monotonic);
+				stat_put_lease(result, row, now, monotonic);
 		}
 	}
 	return (Datum) 0;
 }
 
-/* What the log has counted since qlog_stat_reset().	State lock. */
+/* Return the log's counters since qlog_stat_reset(). The caller holds the state lock. */
 static QcCounters
-counters_now(void)
+stat_counters_since_reset(void)
 {
 	QcCounters	counters = qlog_state->counters;
 	const QcCounters *before = &qlog_shared->counters_reset;
 
+	qc_assert_locked(qlog_state);
 	counters.entries -= before->entries;
 	counters.bytes -= before->bytes;
 	counters.fsyncs -= before->fsyncs;
@@ -374,7 +394,10 @@ counters_now(void)
 	return counters;
 }
 
-/* Workers go by what was counted since the start: it is left as it is, but for the largest group. */
+/*
+ * Reset qlog_stat_log by noting a baseline, because the workers rely on the counters never going
+ * back. Only group_max is really cleared. Takes the state lock.
+ */
 Datum
 qlog_stat_reset(PG_FUNCTION_ARGS)
 {
@@ -390,6 +413,9 @@ qlog_stat_reset(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/*
+ * Return the one row of figures on the log, memory and disk. Takes the state lock in shared mode.
+ */
 Datum
 qlog_stat_log(PG_FUNCTION_ARGS)
 {
@@ -410,7 +436,7 @@ qlog_stat_log(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_disk_figures(&space, &reserve, &refused);
 	qlog_lock_state_shared();
-	counters = counters_now();
+	counters = stat_counters_since_reset();
 	reset_at = qlog_shared->reset_at;
 	checkpoint_seq = qlog_state->checkpoint_seq;
 	unlogged = qlog_state->ndecided;
@@ -444,7 +470,9 @@ qlog_stat_log(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* Works while qlog is recovering or out of service: this view says why. */
+/*
+ * List the duties, without a lock. This also works while the gate is closed, and shows why it is.
+ */
 Datum
 qlog_stat_workers(PG_FUNCTION_ARGS)
 {
@@ -478,7 +506,10 @@ qlog_stat_workers(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* Tell whether qlog serves.  This neither waits nor looks at the state, so it works on a standby and out of service. */
+/*
+ * Tell whether qlog serves. This neither waits nor looks at the state, so it works on a standby
+ * and out of service.
+ */
 Datum
 qlog_stat_server(PG_FUNCTION_ARGS)
 {

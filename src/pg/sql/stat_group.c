@@ -1,10 +1,11 @@
 /*
  * stat_group.c
- *		What the views show of consumer groups and of partitions.
+ *		The views qlog_stat_consumer_groups, qlog_stat_partitions and qlog_blocked_partitions.
  *
- * Queue by queue, rows are copied out under the shared state lock: all groups of a queue, of which there are 64 at most,
- * or STEP partitions, per hold.  A row of a group costs the same whatever the number of partitions; the oldest message is
- * looked for among a bounded number of them (core/delivery/view.h) and its time read from the log without the lock.
+ * One hold of the shared state lock copies either all groups of a queue (at most 64) or STEP
+ * partitions. The cost of a group's row does not depend on the number of partitions: its oldest
+ * message is sought in a bounded number of them (core/delivery/view.h), and its time is read
+ * without the lock.
  */
 #include "postgres.h"
 
@@ -31,7 +32,7 @@ PG_FUNCTION_INFO_V1(qlog_blocked_partitions);
 
 #define STEP 64					/* partitions copied per hold of the lock */
 
-/* What is copied of a queue. */
+/* A queue's name, and the fields that decide which roles may see it. */
 typedef struct QueueName
 {
 	Oid			owner;
@@ -40,6 +41,7 @@ typedef struct QueueName
 	char		name[QLOG_NAME_MAX];
 } QueueName;
 
+/* A consumer group's figures, copied under the state lock. */
 typedef struct GroupRow
 {
 	uint64		id;
@@ -56,6 +58,7 @@ typedef struct GroupRow
 	QlogLocation	oldest[3];		/* one of these is its oldest message */
 } GroupRow;
 
+/* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
 typedef struct PartitionRow
 {
 	uint64		id;
@@ -68,16 +71,17 @@ typedef struct PartitionRow
 	uint64		bytes;
 	int64		last_push;
 	bool		blocked;
-	uint32		blocker;		/* its process, 0 = none: prepared, or from before a crash */
+	uint32		blocker;		/* pid, or 0 if prepared or from before a crash */
 	int64		blocked_since;	/* 0 = not known */
 } PartitionRow;
 
-/* A queue that lives, and its name; NULL = it is gone.	 State lock. */
+/* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
 static const QcQueue *
-copy_name(uint64 id, QueueName *name)
+stat_copy_queue_name(uint64 id, QueueName *name)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
 
+	qc_assert_locked(qlog_state);
 	if (queue == NULL || (queue->state != QC_QUEUE_LIVE && queue->state != QC_QUEUE_DROPPING))
 		return NULL;
 	name->owner = queue->owner;
@@ -87,12 +91,16 @@ copy_name(uint64 id, QueueName *name)
 	return queue;
 }
 
-/* State lock. */
+/*
+ * Copy a group's counters and the candidates for its oldest message. The caller holds the state
+ * lock.
+ */
 static void
-copy_group(const QcGroup *group, GroupRow *row)
+stat_copy_group(const QcGroup *group, GroupRow *row)
 {
 	QcView	oldest[3];
 
+	qc_assert_locked(qlog_state);
 	row->name_len = group->name_len;
 	memcpy(row->name, qc_name_at(qlog_state, group->name), group->name_len);
 	row->id = group->id;
@@ -110,28 +118,34 @@ copy_group(const QcGroup *group, GroupRow *row)
 					   &row->oldest[i]);
 }
 
-/* Copy the groups of a queue, QC_GROUPS_MAX at most. */
+/*
+ * Copy the live groups of a queue, at most QC_GROUPS_MAX, and return their number. Takes the state
+ * lock in shared mode.
+ */
 static uint32
-copy_groups(uint64 id, QueueName *name, GroupRow *rows)
+stat_copy_groups(uint64 id, QueueName *name, GroupRow *rows)
 {
 	const QcQueue *queue;
 	uint32		n = 0;
 
 	qlog_lock_state_shared();
-	queue = copy_name(id, name);
+	queue = stat_copy_queue_name(id, name);
 	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
 		 group != NULL && n < QC_GROUPS_MAX; group = QC_AT(qlog_state, QcGroup, group->next))
 	{
 		if (group->state == QC_GROUP_LIVE)
-			copy_group(group, &rows[n++]);
+			stat_copy_group(group, &rows[n++]);
 	}
 	qlog_unlock_state();
 	return n;
 }
 
-/* Age of the oldest message that the group has not finished, as far as it can be told. */
+/*
+ * Return the age of the group's oldest unfinished message, or set *null if no candidate can be
+ * read. No lock is held.
+ */
 static Datum
-oldest_age(const GroupRow *row, int64 now, bool *null)
+stat_oldest_age(const GroupRow *row, int64 now, bool *null)
 {
 	int64		oldest = PG_INT64_MAX;
 
@@ -146,8 +160,9 @@ oldest_age(const GroupRow *row, int64 now, bool *null)
 	return *null ? (Datum) 0 : qlog_age_datum(oldest, now);
 }
 
+/* Emit a row of qlog_stat_consumer_groups. No lock is held. */
 static void
-put_group(ReturnSetInfo *result, const QueueName *queue, const GroupRow *row, int64 now)
+stat_put_group(ReturnSetInfo *result, const QueueName *queue, const GroupRow *row, int64 now)
 {
 	Datum		values[11];
 	bool		nulls[11] = {false};
@@ -156,7 +171,7 @@ put_group(ReturnSetInfo *result, const QueueName *queue, const GroupRow *row, in
 	values[1] = qlog_text_datum(row->name, row->name_len);
 	values[2] = Int64GetDatum((int64) row->lag);
 	values[3] = Int64GetDatum((int64) row->leased);
-	values[4] = oldest_age(row, now, &nulls[4]);
+	values[4] = stat_oldest_age(row, now, &nulls[4]);
 	values[5] = Int64GetDatum((int64) row->acked);
 	values[6] = Int64GetDatum((int64) row->redelivered);
 	values[7] = qlog_instant_datum(row->last_pop, &nulls[7]);
@@ -166,6 +181,7 @@ put_group(ReturnSetInfo *result, const QueueName *queue, const GroupRow *row, in
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
+/* List the groups of every queue of this database that the role may see. */
 Datum
 qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 {
@@ -180,24 +196,28 @@ qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
 	{
-		uint32		n = copy_groups(ids[i], &name, rows);
+		uint32		n = stat_copy_groups(ids[i], &name, rows);
 
 		CHECK_FOR_INTERRUPTS();
 		if (n == 0 || !qlog_queue_seen(ids[i], name.owner, name.flags))
 			continue;
 		for (uint32 k = 0; k < n; k++)
-			put_group(result, &name, &rows[k], qlog_now());
+			stat_put_group(result, &name, &rows[k], qlog_now());
 	}
 	return (Datum) 0;
 }
 
-/* Copy a partition, with the obstacle for one group, or (NULL) with the backlog of all groups.  State lock. */
+/*
+ * Copy a partition, with the obstacle for the group `only`, or with the backlog of all groups if
+ * that is NULL. The caller holds the state lock.
+ */
 static void
-copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRow *only,
+stat_copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRow *only,
 			   PartitionRow *row)
 {
 	const QcUnsettled *blocker = qc_view_blocker(qlog_state, partition);
 
+	qc_assert_locked(qlog_state);
 	row->id = partition->id;
 	row->name_len = partition->name_len;
 	memcpy(row->name, qc_name_at(qlog_state, partition->name), partition->name_len);
@@ -223,18 +243,19 @@ copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRo
 }
 
 /*
- * Copy the next partitions of a queue, STEP at most, behind the partition `after` (0 = from the first on); side queues are left
- * out.	 Partitions are in the list as long as their queue lives.
+ * Copy up to STEP partitions that follow the one with id `after`, or the first ones if it is 0.
+ * Side queues are left out. Returns 0 at the end, or if `after` no longer exists. Takes the state
+ * lock in shared mode.
  */
 static uint32
-copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *name, PartitionRow *rows)
+stat_copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *name, PartitionRow *rows)
 {
 	const QcQueue *queue;
 	const QcPartition *partition = NULL;
 	uint32		n = 0;
 
 	qlog_lock_state_shared();
-	queue = copy_name(id, name);
+	queue = stat_copy_queue_name(id, name);
 	if (queue != NULL && after == 0)
 		partition = QC_AT(qlog_state, QcPartition, queue->partitions.head);
 	else if (queue != NULL && (partition = qc_partition_by_id(qlog_state, after)) != NULL)
@@ -243,14 +264,15 @@ copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *name, 
 		 partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next))
 	{
 		if (partition->side == QC_SIDE_NONE)
-			copy_partition(queue, partition, only, &rows[n++]);
+			stat_copy_partition(queue, partition, only, &rows[n++]);
 	}
 	qlog_unlock_state();
 	return n;
 }
 
+/* Emit a row of qlog_stat_partitions. */
 static void
-put_partition(ReturnSetInfo *result, const QueueName *queue, const PartitionRow *row)
+stat_put_partition(ReturnSetInfo *result, const QueueName *queue, const PartitionRow *row)
 {
 	Datum		values[10];
 	bool		nulls[10] = {false};
@@ -269,25 +291,26 @@ put_partition(ReturnSetInfo *result, const QueueName *queue, const PartitionRow 
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* All partitions of one queue. */
+/* Emit all partitions of a queue, if the role may see it. `rows` has room for STEP partitions. */
 static void
-put_partitions(ReturnSetInfo *result, uint64 id, PartitionRow *rows)
+stat_put_partitions(ReturnSetInfo *result, uint64 id, PartitionRow *rows)
 {
 	QueueName	name;
 	uint64		after = 0;
 	uint32		n;
 
-	while ((n = copy_partitions(id, after, NULL, &name, rows)) > 0)
+	while ((n = stat_copy_partitions(id, after, NULL, &name, rows)) > 0)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (!qlog_queue_seen(id, name.owner, name.flags))
 			return;
 		for (uint32 i = 0; i < n; i++)
-			put_partition(result, &name, &rows[i]);
+			stat_put_partition(result, &name, &rows[i]);
 		after = rows[n - 1].id;
 	}
 }
 
+/* List the partitions of this database's queues. */
 Datum
 qlog_stat_partitions(PG_FUNCTION_ARGS)
 {
@@ -300,7 +323,7 @@ qlog_stat_partitions(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
-		put_partitions(result, ids[i], rows);
+		stat_put_partitions(result, ids[i], rows);
 	return (Datum) 0;
 }
 
@@ -330,14 +353,17 @@ stat_put_block(ReturnSetInfo *result, const QueueName *queue, const GroupRow *gr
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* Put a row for each partition of the queue that delivers nothing to the group.  rows is room for STEP partitions. */
+/*
+ * Put a row for each partition of the queue that delivers nothing to the group. rows is room for
+ * STEP partitions.
+ */
 static void
 stat_put_blocks(ReturnSetInfo *result, uint64 id, const GroupRow *group, PartitionRow *rows)
 {
 	QueueName	name;
 	uint32		n;
 
-	for (uint64 after = 0; (n = copy_partitions(id, after, group, &name, rows)) > 0; after = rows[n - 1].id)
+	for (uint64 after = 0; (n = stat_copy_partitions(id, after, group, &name, rows)) > 0; after = rows[n - 1].id)
 	{
 		bool		shows_leases = qlog_queue_shows_leases(id, name.owner, name.flags);
 
@@ -350,7 +376,10 @@ stat_put_blocks(ReturnSetInfo *result, uint64 id, const GroupRow *group, Partiti
 	}
 }
 
-/* The view walks over the partitions once for each group, so that a hold of the lock does not grow with the groups. */
+/*
+ * The view walks over the partitions once for each group, so that a hold of the lock does not grow
+ * with the groups.
+ */
 Datum
 qlog_blocked_partitions(PG_FUNCTION_ARGS)
 {
@@ -365,7 +394,7 @@ qlog_blocked_partitions(PG_FUNCTION_ARGS)
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
 	{
-		uint32		n = copy_groups(ids[i], &name, groups);
+		uint32		n = stat_copy_groups(ids[i], &name, groups);
 
 		CHECK_FOR_INTERRUPTS();
 		if (n == 0 || !qlog_queue_seen(ids[i], name.owner, name.flags))

@@ -1,6 +1,6 @@
 /*
  * stat_memory.c
- *		The view qlog_stat_memory: which kinds of objects have the memory of the state.
+ *		The view qlog_stat_memory: the state's memory use by kind of object.
  */
 #include "postgres.h"
 
@@ -14,18 +14,7 @@
 
 PG_FUNCTION_INFO_V1(qlog_stat_memory);
 
-/* All kinds as they are at one moment. */
-static void
-note_use(QcClassUse use[QC_CLASS_COUNT], uint64 limit[QC_BUDGET_COUNT])
-{
-	qlog_lock_state_shared();
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
-		qc_mem_class_use(&qlog_state->mem, (QcClass) i, &use[i]);
-	for (int i = 0; i < QC_BUDGET_COUNT; i++)
-		limit[i] = qlog_state->mem.total[i];
-	qlog_unlock_state();
-}
-
+/* Return a row for each kind of object, all copied in one shared hold of the state lock. */
 Datum
 qlog_stat_memory(PG_FUNCTION_ARGS)
 {
@@ -40,7 +29,12 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 
 	qlog_enter_read("qlog_stat_memory");
 	InitMaterializedSRF(fcinfo, 0);
-	note_use(use, limit);
+	qlog_lock_state_shared();
+	for (int i = 0; i < QC_CLASS_COUNT; i++)
+		qc_mem_class_use(&qlog_state->mem, (QcClass) i, &use[i]);
+	for (int i = 0; i < QC_BUDGET_COUNT; i++)
+		limit[i] = qlog_state->mem.total[i];
+	qlog_unlock_state();
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
 		Datum		values[6];

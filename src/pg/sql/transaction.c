@@ -1,10 +1,10 @@
 /*
  * transaction.c
- *		queue_transaction: pushes and acks over any queues in one call, all or nothing.
+ *		queue_transaction: pushes and acks on any queues in one call, all or nothing.
  *
- * Nothing but calls of the same code as queue_push and queue_ack, for callers that can only send one statement.	All or
- * nothing also means: an ack that finds one of its messages gone refuses the whole call, because whoever has the message now
- * will do the same pushes.
+ * It runs the same code as queue_push and queue_ack, for clients that can send only one statement.
+ * If an ack finds one of its messages gone, the whole call fails, because the message's new
+ * consumer will make the same pushes.
  */
 #include "postgres.h"
 
@@ -55,16 +55,16 @@ static const char *const member_names[MEMBER_COUNT] = {
 /* One operation taken apart. */
 typedef struct Operation
 {
-	int			number;			/* from 0, for messages */
+	int			number;			/* index from 0, for error messages */
 	uint32		given;			/* bit per member that is there and not null */
 	uint32		present;		/* bit per member that is there */
 	JsonbValue	members[MEMBER_COUNT];
 } Operation;
 
-static _Noreturn void refuse(const Operation *operation, const char *detail);
+static _Noreturn void transaction_refuse(const Operation *operation, const char *detail);
 
 static void
-refuse(const Operation *operation, const char *detail)
+transaction_refuse(const Operation *operation, const char *detail)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -72,9 +72,9 @@ refuse(const Operation *operation, const char *detail)
 			 errdetail_internal("%s", detail)));
 }
 
-/* Note one member of an operation. */
+/* Store one member of an operation. An unknown key is an error. */
 static void
-take_member(Operation *operation, const JsonbValue *key, const JsonbValue *value)
+transaction_take_member(Operation *operation, const JsonbValue *key, const JsonbValue *value)
 {
 	for (int i = 0; i < MEMBER_COUNT; i++)
 	{
@@ -88,12 +88,13 @@ take_member(Operation *operation, const JsonbValue *key, const JsonbValue *value
 			return;
 		}
 	}
-	refuse(operation, psprintf("Unrecognized member \"%s\".",
+	transaction_refuse(operation, psprintf("Unrecognized member \"%s\".",
 							   pnstrdup(key->val.string.val, key->val.string.len)));
 }
 
+/* Split a JSON object into the members of an operation. */
 static void
-parse_operation(JsonbContainer *object, Operation *operation)
+transaction_parse_operation(JsonbContainer *object, Operation *operation)
 {
 	JsonbIterator *iterator = JsonbIteratorInit(object);
 	JsonbIteratorToken token;
@@ -101,45 +102,48 @@ parse_operation(JsonbContainer *object, Operation *operation)
 	JsonbValue	value;
 
 	if (!JsonContainerIsObject(object))
-		refuse(operation, "It must be a JSON object.");
+		transaction_refuse(operation, "It must be a JSON object.");
 	while ((token = JsonbIteratorNext(&iterator, &key, true)) != WJB_DONE)
 	{
 		if (token != WJB_KEY)
 			continue;
 		(void) JsonbIteratorNext(&iterator, &value, true);
-		take_member(operation, &key, &value);
+		transaction_take_member(operation, &key, &value);
 	}
 }
 
 static bool
-is_given(const Operation *operation, Member member)
+transaction_has_member(const Operation *operation, Member member)
 {
 	return (operation->given & (1u << member)) != 0;
 }
 
 /* A member that must be a string, as a text datum. */
 static Datum
-string_member(const Operation *operation, Member member)
+transaction_string_member(const Operation *operation, Member member)
 {
 	const JsonbValue *value = &operation->members[member];
 
-	if (!is_given(operation, member))
-		refuse(operation, psprintf("It needs a member \"%s\".", member_names[member]));
+	if (!transaction_has_member(operation, member))
+		transaction_refuse(operation, psprintf("It needs a member \"%s\".", member_names[member]));
 	if (value->type != jbvString)
-		refuse(operation, psprintf("Member \"%s\" must be a string.", member_names[member]));
+		transaction_refuse(operation, psprintf("Member \"%s\" must be a string.", member_names[member]));
 	return PointerGetDatum(cstring_to_text_with_len(value->val.string.val,
 													value->val.string.len));
 }
 
-/* An optional member that must be a string, converted by the input function of timestamptz or interval. */
+/*
+ * An optional member that must be a string, converted by the input function of timestamptz or
+ * interval.
+ */
 static NullableDatum
-time_member(const Operation *operation, Member member, PGFunction input)
+transaction_time_member(const Operation *operation, Member member, PGFunction input)
 {
-	NullableDatum result = {.isnull = !is_given(operation, member)};
+	NullableDatum result = {.isnull = !transaction_has_member(operation, member)};
 
 	if (!result.isnull)
 	{
-		char	   *value = TextDatumGetCString(string_member(operation, member));
+		char	   *value = TextDatumGetCString(transaction_string_member(operation, member));
 
 		result.value = DirectFunctionCall3(input, CStringGetDatum(value),
 										   ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
@@ -149,7 +153,7 @@ time_member(const Operation *operation, Member member, PGFunction input)
 
 /* A member of any kind printed as JSON. */
 static char *
-printed_member(Operation *operation, Member member, uint32 *len)
+transaction_json_member(Operation *operation, Member member, uint32 *len)
 {
 	Jsonb	   *json = JsonbValueToJsonb(&operation->members[member]);
 	StringInfoData out;
@@ -160,17 +164,17 @@ printed_member(Operation *operation, Member member, uint32 *len)
 	return out.data;
 }
 
-/* An id as a number, or as a string for readers whose numbers end at 53 bits. */
+/* Parse lease_id. It may be a string, for clients whose numbers have only 53 bits. */
 static uint64
-lease_member(const Operation *operation)
+transaction_lease_member(const Operation *operation)
 {
 	const JsonbValue *value = &operation->members[MEMBER_LEASE_ID];
 	char	   *digits;
 
-	if (!is_given(operation, MEMBER_LEASE_ID))
-		refuse(operation, "It needs a member \"lease_id\".");
+	if (!transaction_has_member(operation, MEMBER_LEASE_ID))
+		transaction_refuse(operation, "It needs a member \"lease_id\".");
 	if (value->type != jbvNumeric && value->type != jbvString)
-		refuse(operation, "Member \"lease_id\" must be a number or a string.");
+		transaction_refuse(operation, "Member \"lease_id\" must be a number or a string.");
 	if (value->type == jbvString)
 		digits = pnstrdup(value->val.string.val, value->val.string.len);
 	else
@@ -179,9 +183,9 @@ lease_member(const Operation *operation)
 	return qlog_lease_id(DirectFunctionCall1(int8in, CStringGetDatum(digits)));
 }
 
-/* The ids as a uuid[] datum. */
+/* Convert message_ids, an array of strings, to a uuid[] datum. */
 static Datum
-ids_member(const Operation *operation)
+transaction_ids_member(const Operation *operation)
 {
 	const JsonbValue *value = &operation->members[MEMBER_MESSAGE_IDS];
 	JsonbIterator *iterator;
@@ -190,7 +194,7 @@ ids_member(const Operation *operation)
 	ArrayBuildState *ids = initArrayResult(UUIDOID, CurrentMemoryContext, false);
 
 	if (value->type != jbvBinary || !JsonContainerIsArray(value->val.binary.data))
-		refuse(operation, "Member \"message_ids\" must be an array of strings.");
+		transaction_refuse(operation, "Member \"message_ids\" must be an array of strings.");
 	iterator = JsonbIteratorInit(value->val.binary.data);
 	while ((token = JsonbIteratorNext(&iterator, &element, true)) != WJB_DONE)
 	{
@@ -199,7 +203,7 @@ ids_member(const Operation *operation)
 		if (token != WJB_ELEM)
 			continue;
 		if (element.type != jbvString)
-			refuse(operation, "Member \"message_ids\" must be an array of strings.");
+			transaction_refuse(operation, "Member \"message_ids\" must be an array of strings.");
 		id = DirectFunctionCall1(uuid_in, CStringGetDatum(pnstrdup(element.val.string.val,
 																   element.val.string.len)));
 		ids = accumArrayResult(ids, id, false, UUIDOID, CurrentMemoryContext);
@@ -207,12 +211,12 @@ ids_member(const Operation *operation)
 	return makeArrayResult(ids, CurrentMemoryContext);
 }
 
-/* Stage a push and describe its result. */
+/* Stage a push and append its result as JSON. A JSON null is a valid payload. */
 static void
-run_push(Operation *operation, StringInfo result)
+transaction_stage_push(Operation *operation, StringInfo result)
 {
 	QlogPayload payload = {0};
-	QlogName	name = qlog_queue_name(string_member(operation, MEMBER_QUEUE));
+	QlogName	name = qlog_queue_name(transaction_string_member(operation, MEMBER_QUEUE));
 	QlogName	partition = {"", 0};
 	QlogQueue	queue;
 	QlogTarget	target;
@@ -220,18 +224,18 @@ run_push(Operation *operation, StringInfo result)
 	pg_uuid_t	id;
 
 	if ((operation->present & (1u << MEMBER_PAYLOAD)) == 0)
-		refuse(operation, "It needs a member \"payload\".");
-	if (is_given(operation, MEMBER_DEDUP_ID))
-		qlog_payload_dedup(&payload, string_member(operation, MEMBER_DEDUP_ID));
+		transaction_refuse(operation, "It needs a member \"payload\".");
+	if (transaction_has_member(operation, MEMBER_DEDUP_ID))
+		qlog_payload_dedup(&payload, transaction_string_member(operation, MEMBER_DEDUP_ID));
 	payload.strict = true;
-	times[QLOG_TIME_DELIVER_AT] = time_member(operation, MEMBER_DELIVER_AT, timestamptz_in);
-	times[QLOG_TIME_DELAY] = time_member(operation, MEMBER_DELAY, interval_in);
-	times[QLOG_TIME_TTL] = time_member(operation, MEMBER_TTL, interval_in);
-	if (is_given(operation, MEMBER_PARTITION))
-		partition = qlog_partition_name(string_member(operation, MEMBER_PARTITION));
-	payload.data = printed_member(operation, MEMBER_PAYLOAD, &payload.len);
-	if (is_given(operation, MEMBER_HEADERS))
-		payload.headers = printed_member(operation, MEMBER_HEADERS, &payload.headers_len);
+	times[QLOG_TIME_DELIVER_AT] = transaction_time_member(operation, MEMBER_DELIVER_AT, timestamptz_in);
+	times[QLOG_TIME_DELAY] = transaction_time_member(operation, MEMBER_DELAY, interval_in);
+	times[QLOG_TIME_TTL] = transaction_time_member(operation, MEMBER_TTL, interval_in);
+	if (transaction_has_member(operation, MEMBER_PARTITION))
+		partition = qlog_partition_name(transaction_string_member(operation, MEMBER_PARTITION));
+	payload.data = transaction_json_member(operation, MEMBER_PAYLOAD, &payload.len);
+	if (transaction_has_member(operation, MEMBER_HEADERS))
+		payload.headers = transaction_json_member(operation, MEMBER_HEADERS, &payload.headers_len);
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, times, &target);
@@ -241,36 +245,38 @@ run_push(Operation *operation, StringInfo result)
 }
 
 static void
-run_ack(Operation *operation, StringInfo result)
+transaction_stage_ack(Operation *operation, StringInfo result)
 {
-	uint64		lease = lease_member(operation);
-	bool		by_id = is_given(operation, MEMBER_MESSAGE_IDS);
-	int64		n = qlog_lease_ack_all(lease, by_id, by_id ? ids_member(operation) : (Datum) 0,
+	uint64		lease = transaction_lease_member(operation);
+	bool		by_id = transaction_has_member(operation, MEMBER_MESSAGE_IDS);
+	int64		n = qlog_lease_ack_all(lease, by_id, by_id ? transaction_ids_member(operation) : (Datum) 0,
 									   psprintf("Operation %d", operation->number));
 
 	appendStringInfo(result, "{\"op\": \"ack\", \"acked\": " INT64_FORMAT "}", n);
 }
 
+/* Check that the members fit the kind of operation, then stage it and append its result. */
 static void
-run_operation(Operation *operation, StringInfo result)
+transaction_stage_operation(Operation *operation, StringInfo result)
 {
-	char	   *op = TextDatumGetCString(string_member(operation, MEMBER_OP));
+	char	   *op = TextDatumGetCString(transaction_string_member(operation, MEMBER_OP));
 	bool		push = strcmp(op, "push") == 0;
 
 	if (!push && strcmp(op, "ack") != 0)
-		refuse(operation, "Member \"op\" must be \"push\" or \"ack\".");
+		transaction_refuse(operation, "Member \"op\" must be \"push\" or \"ack\".");
 	for (int i = 0; i < MEMBER_COUNT; i++)
 	{
 		if ((operation->present & ~(push ? PUSH_MEMBERS : ACK_MEMBERS) & (1u << i)) != 0)
-			refuse(operation, psprintf("Member \"%s\" does not belong to \"%s\".",
+			transaction_refuse(operation, psprintf("Member \"%s\" does not belong to \"%s\".",
 									   member_names[i], op));
 	}
 	if (push)
-		run_push(operation, result);
+		transaction_stage_push(operation, result);
 	else
-		run_ack(operation, result);
+		transaction_stage_ack(operation, result);
 }
 
+/* Stage a JSON array of operations in order, and return the array of their results. */
 Datum
 queue_transaction(PG_FUNCTION_ARGS)
 {
@@ -296,11 +302,11 @@ queue_transaction(PG_FUNCTION_ARGS)
 		if (token != WJB_ELEM)
 			continue;
 		if (element.type != jbvBinary)
-			refuse(&operation, "It must be a JSON object.");
-		parse_operation(element.val.binary.data, &operation);
+			transaction_refuse(&operation, "It must be a JSON object.");
+		transaction_parse_operation(element.val.binary.data, &operation);
 		if (number++ > 0)
 			appendStringInfoString(&result, ", ");
-		run_operation(&operation, &result);
+		transaction_stage_operation(&operation, &result);
 	}
 	appendStringInfoChar(&result, ']');
 	return DirectFunctionCall1(jsonb_in, CStringGetDatum(result.data));

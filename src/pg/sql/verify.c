@@ -1,6 +1,6 @@
 /*
  * verify.c
- *		qlog_verify: what is wrong with the files of a queue, or of all, one row for each thing.
+ *		qlog_verify: checks the files of one queue or all, and returns a row for each problem.
  */
 #include "postgres.h"
 
@@ -38,14 +38,14 @@ typedef struct Target
 } Target;
 
 static void
-take_name(Target *target, QlogName name)
+verify_set_target_name(Target *target, QlogName name)
 {
 	memcpy(target->text, name.text, name.len);
 	target->name = (QlogName) {target->text, name.len};
 }
 
 static int
-compare_targets(const void *a, const void *b)
+verify_compare_targets(const void *a, const void *b)
 {
 	const Target *x = *(Target *const *) a;
 	const Target *y = *(Target *const *) b;
@@ -53,9 +53,9 @@ compare_targets(const void *a, const void *b)
 	return x->log != y->log ? (x->log < y->log ? -1 : 1) : (x->id > y->id) - (x->id < y->id);
 }
 
-/* The queues of this database, by log. */
+/* Return the committed queues of this database, sorted by log. */
 static Target **
-all_queues(uint32 *n)
+verify_list_targets(uint32 *n)
 {
 	uint32		nids;
 	uint64	   *ids = qlog_list_visible(&nids);
@@ -72,15 +72,19 @@ all_queues(uint32 *n)
 		target = palloc(sizeof(Target));
 		target->id = ids[i];
 		target->log = listed.queue.log;
-		take_name(target, listed.name);
+		verify_set_target_name(target, listed.name);
 		targets[(*n)++] = target;
 	}
-	qsort(targets, *n, sizeof(Target *), compare_targets);
+	qsort(targets, *n, sizeof(Target *), verify_compare_targets);
 	return targets;
 }
 
+/*
+ * Emit one problem. Each of target, file, finding and missing may be NULL, as are its columns
+ * then.
+ */
 static void
-put_row(ReturnSetInfo *result, const Target *target, const char *file, const QcFinding *finding,
+verify_put_row(ReturnSetInfo *result, const Target *target, const char *file, const QcFinding *finding,
 		const QlogMissing *missing, const char *text)
 {
 	Datum		values[8];
@@ -122,7 +126,7 @@ put_row(ReturnSetInfo *result, const Target *target, const char *file, const QcF
 }
 
 static void
-put_findings(ReturnSetInfo *result, const QlogVerify *verify, const Target *target)
+verify_put_findings(ReturnSetInfo *result, const QlogVerify *verify, const Target *target)
 {
 	for (uint32 i = 0; i < verify->nfindings; i++)
 	{
@@ -130,25 +134,28 @@ put_findings(ReturnSetInfo *result, const QlogVerify *verify, const Target *targ
 		char		path[QC_PATH_MAX];
 
 		qc_path_file(path, qlog_files()->layout, finding->log, finding->file, "qlog");
-		put_row(result, target, path, finding, NULL, finding->text);
+		verify_put_row(result, target, path, finding, NULL, finding->text);
 	}
 }
 
-/* Queues [first, end), which share a log. */
+/*
+ * Verify the log that targets [first, end) share, then report each queue's missing messages. A
+ * damaged place names a queue only if there is a single target.
+ */
 static void
-verify_log(ReturnSetInfo *result, QlogVerify *verify, Target **targets, uint32 first, uint32 end)
+verify_log_and_queues(ReturnSetInfo *result, QlogVerify *verify, Target **targets, uint32 first, uint32 end)
 {
 	qlog_verify_log(verify, targets[first]->log);
-	put_findings(result, verify, end - first == 1 ? targets[first] : NULL);
+	verify_put_findings(result, verify, end - first == 1 ? targets[first] : NULL);
 	for (uint32 i = first; i < end; i++)
 	{
 		qlog_verify_queue(verify, targets[i]->id);
 		for (uint32 k = 0; k < verify->nmissing; k++)
-			put_row(result, targets[i], NULL, NULL, &verify->missing[k], "messages are in no file");
+			verify_put_row(result, targets[i], NULL, NULL, &verify->missing[k], "messages are in no file");
 	}
 }
 
-/* Snapshots are whole, too. */
+/* Read each snapshot and report the unusable ones. One that was removed meanwhile is skipped. */
 static void
 verify_snapshots(ReturnSetInfo *result)
 {
@@ -170,18 +177,22 @@ verify_snapshots(ReturnSetInfo *result)
 		{
 			QcFinding	finding = {.position = err.position == UINT64_MAX ? 0 : err.position};
 
-			put_row(result, NULL, err.file, &finding, NULL, err.text);
+			verify_put_row(result, NULL, err.file, &finding, NULL, err.text);
 		}
 		else if (status != QC_OK && status != QC_MISSING)
 			qlog_report(ERROR, &err, "could not read a snapshot");
 	}
 }
 
+/*
+ * Verify the system log, the logs of this database and the snapshots. The logs are counted first,
+ * for the progress view.
+ */
 static void
 verify_all(ReturnSetInfo *result, QlogVerify *verify)
 {
 	uint32		n;
-	Target	  **targets = all_queues(&n);
+	Target	  **targets = verify_list_targets(&n);
 
 	qlog_verify_count(verify, 0);
 	for (uint32 i = 0; i < n; i++)
@@ -190,19 +201,20 @@ verify_all(ReturnSetInfo *result, QlogVerify *verify)
 			qlog_verify_count(verify, targets[i]->log);
 	}
 	qlog_verify_log(verify, 0);
-	put_findings(result, verify, NULL);
+	verify_put_findings(result, verify, NULL);
 	for (uint32 i = 0; i < n;)
 	{
 		uint32		end = i + 1;
 
 		while (end < n && targets[end]->log == targets[i]->log)
 			end++;
-		verify_log(result, verify, targets, i, end);
+		verify_log_and_queues(result, verify, targets, i, end);
 		i = end;
 	}
 	verify_snapshots(result);
 }
 
+/* Verify one queue, or everything if the queue is NULL. No rows means that no damage was found. */
 Datum
 qlog_verify(PG_FUNCTION_ARGS)
 {
@@ -219,14 +231,14 @@ qlog_verify(PG_FUNCTION_ARGS)
 		Target	   *target = palloc(sizeof(Target));
 		QlogQueue	queue;
 
-		take_name(target, qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)));
+		verify_set_target_name(target, qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)));
 		qlog_queue_require(target->name, &queue);
 		target->id = queue.id;
 		target->log = queue.log;
 		if (!queue.own)
 		{
 			qlog_verify_count(&verify, queue.log);
-			verify_log(result, &verify, &target, 0, 1);
+			verify_log_and_queues(result, &verify, &target, 0, 1);
 		}
 	}
 	qlog_verify_end(&verify);

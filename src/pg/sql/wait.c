@@ -1,9 +1,10 @@
 /*
  * wait.c
- *		CALL queue_wait: sleep until a pop would find something, holding nothing.
+ *		CALL queue_wait: sleeps until a pop would find something, holding no snapshot or lock.
  *
- * A function cannot give the snapshot of its caller's statement back; a procedure can, by ending the transaction, as COMMIT
- * in a procedure does.	 So it refuses to be called where that is not possible, or would commit somebody's work.
+ * A function cannot release the snapshot of its caller's statement, but a procedure can, by ending
+ * the transaction. So the call is refused where it cannot commit, or would commit the caller's
+ * work.
  */
 #include "postgres.h"
 
@@ -36,6 +37,7 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_wait);
 
+/* One call of queue_wait. It holds copies of the names, which must outlive the transaction. */
 typedef struct Wait
 {
 	QlogQueue	queue;
@@ -47,16 +49,16 @@ typedef struct Wait
 	/* out */
 	bool		dropped;
 	bool		no_group;
-	bool		unscanned;		/* the group must look at partitions first */
+	bool		unscanned;		/* the group must scan partitions first */
 } Wait;
 
-/* The transaction must be this call's own. */
+/* Raise an error unless this call may commit and the transaction has changed nothing. */
 static void
-check_transaction(FunctionCallInfo fcinfo)
+wait_check_transaction(FunctionCallInfo fcinfo)
 {
 	const char *detail = "It gives its snapshot back by ending the transaction.";
 
-	/* A subtransaction passes for a transaction block. */
+	/* IsTransactionBlock() is also true in a subtransaction, which gets the next error. */
 	if (IsTransactionBlock() && !IsSubTransaction())
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
@@ -80,7 +82,7 @@ check_transaction(FunctionCallInfo fcinfo)
 
 /* End the transaction, and with it its snapshots and locks; begin one that has none. */
 static void
-give_back(void)
+wait_end_transaction(void)
 {
 	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	SPI_commit();
@@ -92,9 +94,12 @@ give_back(void)
 				 errmsg("queue_wait() cannot run while a statement around it holds a snapshot")));
 }
 
-/* Would a pop find something?	Otherwise this process is listed, unless it only looks. */
+/*
+ * Would a pop find something? If not, join the waiters, unless this is the last try or one of the
+ * output flags of *wait gets set. Takes the state lock.
+ */
 static bool
-look(Wait *wait, bool only)
+wait_check_ready(Wait *wait, bool last_try)
 {
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
@@ -109,17 +114,17 @@ look(Wait *wait, bool only)
 	wait->unscanned = group != NULL && group->ready.head == 0 && qc_group_scanning(group);
 	if (group != NULL && !wait->unscanned)
 		found = qc_wait_tell(qlog_state, qlog_process(), group, qlog_monotonic());
-	if (only && !found)
+	if (last_try && !found)
 		qc_wait_end(qlog_state, qlog_process());
 	qlog_unlock_state();
 	return found;
 }
 
-/* As look, for a group that is there and has looked at every partition, unless it has found something in one. */
+/* Like wait_check_ready(), but create the group and scan its partitions as needed. */
 static bool
-make_and_look(Wait *wait, bool only)
+wait_prepare_and_check(Wait *wait, bool last_try)
 {
-	while (!look(wait, only))
+	while (!wait_check_ready(wait, last_try))
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (wait->no_group)
@@ -144,7 +149,7 @@ wait_for_message(Wait *wait, int64 wait_us)
 		{
 			bool		in_time = qlog_monotonic() < deadline;
 
-			if (make_and_look(wait, !in_time) || wait->dropped || !in_time)
+			if (wait_prepare_and_check(wait, !in_time) || wait->dropped || !in_time)
 				break;
 			(void) qlog_wait_sleep(deadline);
 		}
@@ -157,6 +162,7 @@ wait_for_message(Wait *wait, int64 wait_us)
 	PG_END_TRY();
 }
 
+/* Check the pop privilege, commit, and sleep. A timeout is not an error, but a dropped queue is. */
 Datum
 queue_wait(PG_FUNCTION_ARGS)
 {
@@ -168,7 +174,7 @@ queue_wait(PG_FUNCTION_ARGS)
 	wait.group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
 	if (!PG_ARGISNULL(ARG_WAIT))
 		wait_us = qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_WAIT), "wait", 0, 365 * QC_DAY);
-	check_transaction(fcinfo);
+	wait_check_transaction(fcinfo);
 	wait.name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_queue_get(wait.name, QLOG_POP, &wait.queue);
 
@@ -178,7 +184,7 @@ queue_wait(PG_FUNCTION_ARGS)
 	wait.name.text = wait.queue_name;
 	wait.group.text = wait.group_name;
 	wait.queue.acl = NULL;
-	give_back();
+	wait_end_transaction();
 	wait_for_message(&wait, wait_us);
 	if (wait.dropped)
 		ereport(ERROR,
