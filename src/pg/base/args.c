@@ -1,6 +1,6 @@
 /*
  * args.c
- *		Checks at the door of every SQL function.
+ *		Checking and converting the arguments of SQL functions.
  */
 #include "pg/base/args.h"
 
@@ -16,10 +16,10 @@
 #include "core/format/logfile.h"
 #include "core/format/options.h"
 
-/* Queue names that begin so are kept for qlog itself. */
+/* Queue names with this prefix are reserved for qlog itself. */
 #define RESERVED_PREFIX "qlog."
 
-/* Bytes that are kept of the reason of an answer. */
+/* The reason given with an answer is cut to this many bytes. */
 #define REASON_MAX 1024
 
 void
@@ -49,10 +49,11 @@ qlog_arg_invalid(const char *argument, const char *detail)
 			 errdetail_internal("%s", detail)));
 }
 
-/* Raise what is wrong with a name. */
+/* Raise the error for an invalid name. `what` is the kind of object, such as "queue". */
 static void
-refuse_name(QcNameFault fault, const char *what)
+arg_refuse_name(QcNameFault fault, const char *what)
 {
+	Assert(fault != QC_NAME_OK);
 	if (fault == QC_NAME_LONG)
 		ereport(ERROR,
 				(errcode(ERRCODE_NAME_TOO_LONG),
@@ -66,8 +67,9 @@ refuse_name(QcNameFault fault, const char *what)
 			 errdetail("The name is not valid UTF-8.")));
 }
 
+/* Detoast a name and return it, or raise an error if it is invalid. The text is not copied. */
 static QlogName
-check_name(Datum datum, const char *what, bool may_be_empty)
+arg_check_name(Datum datum, const char *what, bool may_be_empty)
 {
 	text	   *value = DatumGetTextPP(datum);
 	size_t		len = VARSIZE_ANY_EXHDR(value);
@@ -78,7 +80,7 @@ check_name(Datum datum, const char *what, bool may_be_empty)
 		QcNameFault fault = qc_name_check(name.text, len);
 
 		if (fault != QC_NAME_OK)
-			refuse_name(fault, what);
+			arg_refuse_name(fault, what);
 	}
 	return name;
 }
@@ -86,7 +88,7 @@ check_name(Datum datum, const char *what, bool may_be_empty)
 QlogName
 qlog_queue_name(Datum text)
 {
-	QlogName	name = check_name(text, "queue", false);
+	QlogName	name = arg_check_name(text, "queue", false);
 
 	if (name.len >= strlen(RESERVED_PREFIX) &&
 		memcmp(name.text, RESERVED_PREFIX, strlen(RESERVED_PREFIX)) == 0)
@@ -101,7 +103,7 @@ qlog_queue_name(Datum text)
 QlogName
 qlog_partition_name(Datum text)
 {
-	return check_name(text, "partition", true);
+	return arg_check_name(text, "partition", true);
 }
 
 QcStr
@@ -123,7 +125,7 @@ qlog_group_name(FunctionCallInfo fcinfo, int n)
 	QlogName	none = {"", 0};
 
 	return fcinfo->args[n].isnull ? none :
-		check_name(fcinfo->args[n].value, "consumer group", true);
+		arg_check_name(fcinfo->args[n].value, "consumer group", true);
 }
 
 char *
@@ -144,6 +146,7 @@ qlog_interval_us(const Interval *interval, const char *argument, int64 min, int6
 	int64		days = (int64) interval->month * DAYS_PER_MONTH + interval->day;
 	int64		us;
 
+	Assert(min <= max);
 	if (pg_mul_s64_overflow(days, USECS_PER_DAY, &us) ||
 		pg_add_s64_overflow(us, interval->time, &us) || us < min || us > max)
 		ereport(ERROR,

@@ -1,8 +1,9 @@
 /*
  * args.h
- *		What every SQL function does first: may it run here, and are its arguments sound?
+ *		Checking and converting the arguments of SQL functions.
  *
- * Callers: SQL functions.	 Everything here raises on its own; nothing touches shared state.
+ * These functions raise their own errors and touch no shared state. SQL functions call them before
+ * they change anything.
  */
 #ifndef QLOG_BASE_ARGS_H
 #define QLOG_BASE_ARGS_H
@@ -26,13 +27,13 @@ typedef struct QlogName
 /* For "%.*s" in messages. */
 #define QLOG_NAME(name) (int) (name).len, (name).text
 
-/* 0A000 unless the encoding of the database is UTF8. */
+/* Raise 0A000 unless the encoding of the database is UTF8. */
 extern void qlog_encoding_check(void);
 
-/* 22004 naming the argument. */
+/* Raise 22004, naming the argument that must not be NULL. */
 extern _Noreturn void qlog_arg_missing(const char *argument);
 
-/* 22004 when argument n is NULL. */
+/* Raise 22004 if argument n is NULL. */
 static inline void
 qlog_require(FunctionCallInfo fcinfo, int n, const char *argument)
 {
@@ -40,39 +41,46 @@ qlog_require(FunctionCallInfo fcinfo, int n, const char *argument)
 		qlog_arg_missing(argument);
 }
 
-/* 22023 for a value that an argument does not take. detail: a whole sentence. */
+/* Raise 22023 for an invalid value of an argument. `detail` must be a whole sentence. */
 extern _Noreturn void qlog_arg_invalid(const char *argument, const char *detail);
 
 /*
- * Name of a queue or partition out of a text datum, detoasted into the current context when it must be.	Only a
- * partition's may be empty.	 42602 empty or control characters, 42622 too long, 42939
- * reserved.
+ * Return the name of a queue or partition, detoasted into the current memory context if necessary.
+ * Only a partition's name may be empty. Raises 42602 if the name is empty or contains control
+ * characters, 42622 if it is too long, and 42939 if a queue's name is reserved.
  */
 extern QlogName qlog_queue_name(Datum text);
 extern QlogName qlog_partition_name(Datum text);
 
 /*
- * Why messages were given back or rejected: cut at the end of a character within 1,024 bytes.  Whoever passes an error's
- * text on must not fail for its length, or good messages would die of it.
+ * Return the reason for a nack or reject, cut to 1,024 bytes at a character boundary. A long
+ * reason is no error: consumers often pass on the text of an error, and failing for its length
+ * could turn good messages into dead letters.
  */
 extern QcStr qlog_reason(Datum text);
 
-/* Name of a consumer group out of argument n: NULL is the default group, named ''. Errors as qlog_queue_name. */
+/*
+ * Return the name of a consumer group from argument n. NULL means the default group, whose name is
+ * empty. Raises the same errors as qlog_partition_name.
+ */
 extern QlogName qlog_group_name(FunctionCallInfo fcinfo, int n);
 
-/* Microseconds of an interval, months counted as 30 days; 22023 outside [min, max]. */
+/* Convert an interval to microseconds, with 30 days to a month. Raises 22023 outside [min, max]. */
 extern int64 qlog_interval_us(const Interval *interval, const char *argument, int64 min, int64 max);
 
-/* Duration of a lease out of an argument named "lease": the range of the queue option of that name. */
+/* Convert the argument "lease", which has the same range as the queue option of that name. */
 extern int64 qlog_lease_us(const Interval *lease);
 
-/* "90 s": how a duration is shown whatever IntervalStyle is; interval_in reads it.	palloc'ed. */
+/*
+ * Format a duration like "90 s", regardless of IntervalStyle. The result is palloc'ed, and
+ * interval_in can read it.
+ */
 extern char *qlog_interval_text(int64 us);
 
 /* An interval of this many microseconds, palloc'ed. */
 extern Interval *qlog_interval_make(int64 us);
 
-/* The same error as a cast to json when text is not JSON. */
+/* If the text is not JSON, raise the same error as a cast to json would. */
 extern void qlog_json_check(const char *text, int len);
 
 #endif							/* QLOG_BASE_ARGS_H */

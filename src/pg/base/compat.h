@@ -22,7 +22,7 @@
 #include "utils/jsonfuncs.h"
 #include "utils/wait_event.h"
 
-/* Before 16 postgres.h brings this along. */
+/* Before version 16, postgres.h provides these definitions. */
 #if PG_VERSION_NUM >= 160000
 #include "varatt.h"
 #endif
@@ -69,7 +69,7 @@ qlog_xlog_register(const void *data, uint32 len)
 #define QLOG_WAIT_EVENT(name) PG_WAIT_EXTENSION
 #endif
 
-/* Raise unless the text, in UTF8, is JSON. */
+/* Raise an error unless the text, which is in UTF8, is valid JSON. */
 static inline void
 qlog_json_parse(const char *text, int len)
 {
@@ -86,7 +86,10 @@ qlog_json_parse(const char *text, int len)
 #endif
 }
 
-/* Has the postmaster a place for the static background worker of this name? Before 18 the list is a single one. */
+/*
+ * Did the postmaster accept the static background worker with this name? Before version 18 its
+ * list is singly linked.
+ */
 static inline bool
 qlog_worker_registered(const char *name)
 {
@@ -110,7 +113,7 @@ qlog_worker_registered(const char *name)
 	return false;
 }
 
-/* Has the role the CREATE privilege on the database? */
+/* Does the role have the CREATE privilege on the database? */
 static inline bool
 qlog_may_create_in_database(Oid database, Oid role)
 {
@@ -121,7 +124,7 @@ qlog_may_create_in_database(Oid database, Oid role)
 #endif
 }
 
-/* 42501 unless the current role may act for the other one. */
+/* Raise 42501 unless the current role may SET ROLE to the given one. */
 static inline void
 qlog_check_may_set_role(Oid role)
 {

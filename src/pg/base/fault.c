@@ -1,6 +1,6 @@
 /*
  * fault.c
- *		The setting qlog.debug_fault: its text, and what it orders.
+ *		Parsing the setting qlog.debug_fault into an errno value for each fault point.
  */
 #include "pg/base/fault.h"
 
@@ -14,6 +14,7 @@ static const char *const places[] = {
 #undef FAULT_NAME
 };
 
+/* An errno value that a test can inject, and its name in the setting. */
 typedef struct FaultError
 {
 	const char *name;
@@ -26,16 +27,16 @@ static const FaultError errors[] = {
 	{"ENOSPC", ENOSPC}
 };
 
-/* Are these len bytes this word? */
+/* Do the len bytes at `at` spell exactly this word? */
 static bool
-is_word(const char *at, size_t len, const char *word)
+fault_word_equals(const char *at, size_t len, const char *word)
 {
 	return strlen(word) == len && strncmp(at, word, len) == 0;
 }
 
-/* One item, "place=ERROR"; false when it is not. */
+/* Parse one item of the form "place=ERROR" into out[]. Returns false if it is malformed. */
 static bool
-parse_item(const char *at, size_t len, int out[QLOG_FAULT_COUNT])
+fault_parse_item(const char *at, size_t len, int out[QLOG_FAULT_COUNT])
 {
 	const char *equals = memchr(at, '=', len);
 	int			number = 0;
@@ -44,12 +45,12 @@ parse_item(const char *at, size_t len, int out[QLOG_FAULT_COUNT])
 		return false;
 	for (size_t i = 0; i < lengthof(errors); i++)
 	{
-		if (is_word(equals + 1, len - (size_t) (equals + 1 - at), errors[i].name))
+		if (fault_word_equals(equals + 1, len - (size_t) (equals + 1 - at), errors[i].name))
 			number = errors[i].number;
 	}
 	for (size_t i = 0; i < lengthof(places) && number != 0; i++)
 	{
-		if (is_word(at, (size_t) (equals - at), places[i]))
+		if (fault_word_equals(at, (size_t) (equals - at), places[i]))
 		{
 			out[i] = number;
 			return true;
@@ -58,9 +59,9 @@ parse_item(const char *at, size_t len, int out[QLOG_FAULT_COUNT])
 	return false;
 }
 
-/* The whole list; false when something in it is none of its items. */
+/* Parse the whole list into out[]. Returns false if any item is malformed. */
 static bool
-parse(const char *at, int out[QLOG_FAULT_COUNT])
+fault_parse_list(const char *at, int out[QLOG_FAULT_COUNT])
 {
 	memset(out, 0, QLOG_FAULT_COUNT * sizeof(int));
 	at += strspn(at, ", ");
@@ -68,7 +69,7 @@ parse(const char *at, int out[QLOG_FAULT_COUNT])
 	{
 		size_t		len = strcspn(at, ", ");
 
-		if (!parse_item(at, len, out))
+		if (!fault_parse_item(at, len, out))
 			return false;
 		at += len;
 		at += strspn(at, ", ");
@@ -94,7 +95,7 @@ qlog_fault_check(char **value, void **extra, GucSource source)
 
 	(void) extra;
 	(void) source;
-	if (*value == NULL || parse(*value, ignored))
+	if (*value == NULL || fault_parse_list(*value, ignored))
 		return true;
 	GUC_check_errdetail("Items are like \"sync=EIO\", with commas between them.");
 	return false;
@@ -104,5 +105,5 @@ void
 qlog_fault_assign(const char *value, void *extra)
 {
 	(void) extra;
-	(void) parse(value == NULL ? "" : value, qlog_fault_errno);
+	(void) fault_parse_list(value == NULL ? "" : value, qlog_fault_errno);
 }

@@ -1,12 +1,13 @@
 /*
  * fault.h
- *		Errors of files that a test has ordered.
+ *		Injecting file errors, for tests.
  *
- * The setting qlog.debug_fault (superusers only, not shown in the sample file) lists places and what fails there, such as
- * "create=ENOSPC, extend=ENOSPC" for a full disk.  A place that is listed fails every time, until the setting is
- * changed.  With the setting empty a place costs one load and a branch.
+ * The setting qlog.debug_fault (superusers only, not shown in the sample file) lists places and
+ * the error for each, such as "create=ENOSPC, extend=ENOSPC" for a full disk. A listed place fails
+ * every time until the setting is changed. If the setting is empty, a place costs one load and a
+ * branch.
  *
- * Callers: pg/shared/io.c, pg/commit/stash.c, pg/worker/checkpoint.c, and settings.c for the setting's hooks.
+ * The places are in the I/O code of pg/shared, in the stash and in the checkpointer.
  */
 #ifndef QLOG_BASE_FAULT_H
 #define QLOG_BASE_FAULT_H
@@ -18,12 +19,12 @@
 /* Each place and its name in the setting. */
 #define QLOG_FAULT_LIST(FAULT) \
 	FAULT(CREATE, "create")		/* a new file or directory */ \
-	FAULT(EXTEND, "extend")		/* a write beyond the end of a file, of which a part is done */ \
+	FAULT(EXTEND, "extend")		/* a write that extends a file; partly done */ \
 	FAULT(MEASURE, "measure")	/* the disk is measured, and found full */ \
 	FAULT(OPEN, "open")			/* a file that exists */ \
 	FAULT(READ, "read") \
 	FAULT(RENAME, "rename") \
-	FAULT(RESERVE, "reserve")	/* the reserve is made whole */ \
+	FAULT(RESERVE, "reserve")	/* the reserve is refilled */ \
 	FAULT(STASH, "stash")		/* a write to the stash, during redo */ \
 	FAULT(STORE, "store")		/* a write to the checkpoint store */ \
 	FAULT(SYNC, "sync")			/* of a file, a directory or the file system */ \
@@ -42,13 +43,19 @@ typedef enum QlogFault
 extern char *qlog_debug_fault;
 extern int	qlog_fault_errno[QLOG_FAULT_COUNT];
 
-/* Bytes that a full disk of a test takes all the same, since this process has given up a piece of the reserve. */
+/*
+ * Bytes that a simulated full disk still accepts, because this process has released part of the
+ * reserve.
+ */
 extern int64 qlog_fault_room;
 
-/* The error that was ordered for this place, where `bytes` are needed; 0 = none. */
+/*
+ * Like qlog_fault, for an operation that needs `bytes` of disk space. ENOSPC is suppressed if
+ * qlog_fault_room covers the bytes, which are then deducted from it.
+ */
 extern int	qlog_fault_need(QlogFault place, uint64 bytes);
 
-/* The error that was ordered for this place; 0 = none. */
+/* Return the errno value to inject at this place, or 0. */
 static inline int
 qlog_fault(QlogFault place)
 {

@@ -1,9 +1,10 @@
 /*
  * orphan.c
- *		The end of a process whose postmaster is gone (orphan.h).
+ *		Ending a process that is stuck after the postmaster has died.
  *
- * On Linux the kernel sends a signal when the parent dies (PR_SET_PDEATHSIG), which PostgreSQL asks for and notes.  Our handler stands
- * before PostgreSQL's; the timer sends the same signal.  Everything in it may be called in a signal handler.
+ * On Linux, PostgreSQL asks the kernel for a signal at the death of the parent (PR_SET_PDEATHSIG).
+ * Our handler wraps PostgreSQL's, and our timer sends the same signal. The handler calls only
+ * async-signal-safe functions.
  */
 #include "pg/base/orphan.h"
 
@@ -16,33 +17,38 @@
 #include <unistd.h>
 #endif
 
-#define LOOK_EVERY_S	1
-#define LOOKS			5		/* in a row at which it waits: then it ends */
+#define CHECK_EVERY_S	1
+#define CHECKS_MAX			5		/* consecutive checks that may find it waiting */
 
 volatile sig_atomic_t qlog_orphan_waiting = 0;
 
 #ifdef USE_POSTMASTER_DEATH_SIGNAL
 
-static struct sigaction before;
+static struct sigaction previous_action;
 static timer_t timer;
-static volatile sig_atomic_t looks = 0;
+static volatile sig_atomic_t checks = 0;
 
+/*
+ * Handle the parent-death signal and each tick of the timer. The first call after the postmaster's
+ * death starts the timer. Exit if too many consecutive calls find this process in a wait that
+ * would not notice the death.
+ */
 static void
-on_death(int signo)
+orphan_handle_signal(int signo)
 {
-	struct itimerspec again = {{LOOK_EVERY_S, 0}, {LOOK_EVERY_S, 0}};
+	struct itimerspec again = {{CHECK_EVERY_S, 0}, {CHECK_EVERY_S, 0}};
 	int			saved_errno = errno;
 
-	if (before.sa_handler != SIG_DFL && before.sa_handler != SIG_IGN)
-		before.sa_handler(signo);
+	if (previous_action.sa_handler != SIG_DFL && previous_action.sa_handler != SIG_IGN)
+		previous_action.sa_handler(signo);
 	if (!PostmasterIsAlive())
 	{
 		bool		waiting = qlog_orphan_waiting != 0 || (MyProc != NULL && MyProc->lwWaiting != 0);
 
-		if (looks == 0)
+		if (checks == 0)
 			(void) timer_settime(timer, 0, &again, NULL);
-		looks = waiting ? looks + 1 : 1;
-		if (looks > LOOKS)
+		checks = waiting ? checks + 1 : 1;
+		if (checks > CHECKS_MAX)
 			_exit(2);
 	}
 	errno = saved_errno;
@@ -65,12 +71,12 @@ qlog_orphan_watch(void)
 	event.sigev_signo = signo;
 	if (timer_create(CLOCK_MONOTONIC, &event, &timer) != 0)
 		return;
-	action.sa_handler = on_death;
+	action.sa_handler = orphan_handle_signal;
 	action.sa_flags = SA_RESTART;
 	sigemptyset(&action.sa_mask);
-	(void) sigaction(signo, &action, &before);
+	(void) sigaction(signo, &action, &previous_action);
 
-	/* It may have died before. */
+	/* The postmaster may have died before the handler was installed. */
 	(void) raise(signo);
 }
 

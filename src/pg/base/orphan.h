@@ -1,16 +1,18 @@
 /*
  * orphan.h
- *		The end of a process whose postmaster is gone.
+ *		Ending a process that is stuck after the postmaster has died.
  *
- * When the postmaster alone dies its children end where they wait for a latch.	 In a wait for a lightweight lock, or for the leader of
- * group commit, they do not look; when whoever they wait for has ended without waking them they would stay for ever, and the next
- * start finds shared memory in use and refuses.  So the signal that tells of the postmaster's death starts a timer, and a process that
- * has been found in such a wait at several looks in a row ends at once, as after a SIGQUIT: whether its transaction has committed is
- * for the next start to find out, as after any crash.
+ * If only the postmaster dies, its children exit at their next wait for a latch. A wait for an
+ * LWLock or for the group commit leader makes no such check. If the awaited process has exited
+ * without waking the waiter, the waiter would stay for ever, and the next server would refuse to
+ * start because shared memory is still in use.
  *
- * Costs nothing while the postmaster lives.  Where the platform has no such signal nothing is done.
+ * So the postmaster's death starts a timer. A process that is found in such a wait several times
+ * in a row exits at once, as after a SIGQUIT. The next start finds out whether its transaction
+ * committed, as after any crash.
  *
- * Callers: every process that logs something (pg/commit/append.c, pg/worker/worker.c).
+ * This costs nothing while the postmaster lives, and does nothing on a platform without a parent-
+ * death signal. Every process that logs entries calls in here.
  */
 #ifndef QLOG_BASE_ORPHAN_H
 #define QLOG_BASE_ORPHAN_H
@@ -19,10 +21,13 @@
 
 #include <signal.h>
 
-/* Once per process, repeated calls do nothing. */
+/* Install the signal handler in this process. Repeated calls do nothing. */
 extern void qlog_orphan_watch(void);
 
-/* 1 while this process waits where it does not look for the postmaster, but for lightweight locks, which tell themselves. */
+/*
+ * Set this to 1 during a wait that would not notice the postmaster's death. Waits for LWLocks are
+ * recognized without it.
+ */
 extern volatile sig_atomic_t qlog_orphan_waiting;
 
 #endif							/* QLOG_BASE_ORPHAN_H */

@@ -1,9 +1,9 @@
 /*
  * output.c
- *		Rows as text that does not depend on the settings of whoever writes them.
+ *		Printing rows as text that does not depend on the session's settings.
  *
- * As postgres_fdw does it: settings are set for a while, as SET LOCAL in a function would, and only those that differ, since
- * this is done for each row.
+ * As in postgres_fdw, the settings are overridden temporarily, like SET LOCAL in a function. This
+ * happens for every row, so only the settings that differ are changed.
  */
 #include "pg/base/output.h"
 
@@ -16,15 +16,15 @@
 #include "utils/guc.h"
 
 static void
-set(const char *name, const char *value)
+output_override_setting(const char *name, const char *value)
 {
 	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
 							 false);
 }
 
-/* Is this a type whose text depends on nothing but the settings that are always looked at? */
+/* Is the text of this type known to be independent of search_path and lc_monetary? */
 static bool
-is_plain(Oid type)
+output_type_is_plain(Oid type)
 {
 	static const Oid plain[] = {
 		BOOLOID, BYTEAOID, CHAROID, NAMEOID, INT8OID, INT2OID, INT4OID, TEXTOID, OIDOID, JSONOID,
@@ -40,15 +40,18 @@ is_plain(Oid type)
 	return false;
 }
 
-/* Names of objects (regclass and its kind) and money, which may stand in any type that is made of others. */
+/*
+ * Are all columns of plain types? Any other type may be or contain an object name (regclass and
+ * the like) or money.
+ */
 static bool
-all_plain(TupleDesc desc)
+output_row_is_plain(TupleDesc desc)
 {
 	for (int i = 0; i < desc->natts; i++)
 	{
 		Form_pg_attribute column = TupleDescAttr(desc, i);
 
-		if (!column->attisdropped && !is_plain(column->atttypid))
+		if (!column->attisdropped && !output_type_is_plain(column->atttypid))
 			return false;
 	}
 	return true;
@@ -60,21 +63,21 @@ qlog_output_begin(TupleDesc desc)
 	int			nest_level = NewGUCNestLevel();
 
 	if (DateStyle != USE_ISO_DATES)
-		set("datestyle", "ISO");
+		output_override_setting("datestyle", "ISO");
 	if (IntervalStyle != INTSTYLE_POSTGRES)
-		set("intervalstyle", "postgres");
+		output_override_setting("intervalstyle", "postgres");
 	if (strcmp(pg_get_timezone_name(session_timezone), "UTC") != 0)
-		set("timezone", "UTC");
+		output_override_setting("timezone", "UTC");
 	if (extra_float_digits < 1)
-		set("extra_float_digits", "1");
+		output_override_setting("extra_float_digits", "1");
 	if (bytea_output != BYTEA_OUTPUT_HEX)
-		set("bytea_output", "hex");
+		output_override_setting("bytea_output", "hex");
 	if (quote_all_identifiers)
-		set("quote_all_identifiers", "off");
-	if (!all_plain(desc))
+		output_override_setting("quote_all_identifiers", "off");
+	if (!output_row_is_plain(desc))
 	{
-		set("search_path", "pg_catalog");
-		set("lc_monetary", "C");
+		output_override_setting("search_path", "pg_catalog");
+		output_override_setting("lc_monetary", "C");
 	}
 	return nest_level;
 }

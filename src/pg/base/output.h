@@ -1,8 +1,8 @@
 /*
  * output.h
- *		Rows as text that does not depend on the settings of whoever writes them.
+ *		Printing rows as text that does not depend on the session's settings.
  *
- * Caller: pg/sql/push_row.c.
+ * The caller is pg/sql/push_row.c.
  */
 #ifndef QLOG_BASE_OUTPUT_H
 #define QLOG_BASE_OUTPUT_H
@@ -12,8 +12,9 @@
 #include "access/tupdesc.h"
 
 /*
- * From here on output functions of values in such rows print the same in every session: times in UTC and ISO 8601, bytes in
- * hex, floats exactly.	 Returns what ends it; an error ends it too, with its (sub)transaction.
+ * Make the output functions for rows of this type print the same in every session: times in UTC
+ * and ISO 8601, bytes in hex, floats exactly. Pass the result to qlog_output_end to restore the
+ * settings. The abort of the (sub)transaction restores them too.
  */
 extern int	qlog_output_begin(TupleDesc desc);
 extern void qlog_output_end(int nest_level);

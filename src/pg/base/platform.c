@@ -6,7 +6,7 @@
 
 #include <sys/utsname.h>
 
-/* It does from Linux 5.8 on. */
+/* Linux reports such failures since version 5.8. The answer is cached. */
 bool
 qlog_syncfs_reliable(void)
 {

@@ -7,7 +7,7 @@
 
 #include "postgres.h"
 
-/* Can it be used: would it report failed write-back? */
+/* Does this system have a syncfs() that reports failed write-back? */
 extern bool qlog_syncfs_reliable(void);
 
 #endif							/* QLOG_BASE_PLATFORM_H */

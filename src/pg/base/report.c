@@ -52,9 +52,9 @@ qlog_sqlstate(QcStatus code)
 	return ERRCODE_INTERNAL_ERROR;
 }
 
-/* What a DBA can do about it; NULL when there is nothing general to say. */
+/* Return advice for the DBA about this status, or NULL if there is no general advice. */
 static const char *
-hint_of(QcStatus code)
+report_hint(QcStatus code)
 {
 	switch (code)
 	{
@@ -83,23 +83,28 @@ hint_of(QcStatus code)
 }
 
 /*
- * What can be done when memory is full.	A request that was refused is told the size that it needs; there are no such ways while
- * the server starts.
+ * Return the advice for QC_FULL. The error of a refused request names the size that would be
+ * enough, and the user can also free memory instead. During a start, only raising the setting
+ * helps.
  */
 static const char *
-hint_of_full(const QcError *err)
+report_hint_memory_full(const QcError *err)
 {
 	if (strstr(err->text, "would be enough") != NULL)
 		return "Raise \"qlog.state_memory\" to that size and restart the server, or acknowledge messages, purge dead letters or drop a queue: these have room of their own.";
 	return "Raise the setting and restart the server.";
 }
 
+/*
+ * Report an error of the core, with `what` as the primary message and the core's text as the
+ * detail. `hint` may be NULL.
+ */
 static void
-report(int level, const QcError *err, const char *what, const char *hint)
+report_with_hint(int level, const QcError *err, const char *what, const char *hint)
 {
 	char		detail[768];
 
-	/* These name a queue, and are no failure of ours. */
+	/* These two are not failures of qlog. Their text names the queue and serves as the message. */
 	if (err->code == QC_PAUSED || err->code == QC_OVERFLOW)
 		ereport(level,
 				(errcode(qlog_sqlstate(err->code)),
@@ -107,7 +112,7 @@ report(int level, const QcError *err, const char *what, const char *hint)
 				 hint == NULL ? 0 : errhint("%s", hint)));
 	qc_error_format(err, detail, sizeof(detail));
 
-	/* A sentence, as PostgreSQL's own details are; names of ours and of settings stay as they are. */
+	/* Capitalize the detail as PostgreSQL does, unless it begins with a name like "qlog.x". */
 	if (strncmp(detail, "qlog", 4) != 0)
 		detail[0] = (char) pg_toupper((unsigned char) detail[0]);
 	ereport(level,
@@ -120,13 +125,13 @@ report(int level, const QcError *err, const char *what, const char *hint)
 void
 qlog_report(int level, const QcError *err, const char *what)
 {
-	report(level, err, what, err->code == QC_FULL ? hint_of_full(err) : hint_of(err->code));
+	report_with_hint(level, err, what, err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err->code));
 }
 
 void
 qlog_report_refused(int level, const QcError *err, bool repairable)
 {
-	report(level, err, "qlog is out of service",
+	report_with_hint(level, err, "qlog is out of service",
 		   repairable ? "SELECT * FROM qlog_repair(NULL) shows what could be given up to start all the same; bring back what is missing instead, if you have it." :
-		   err->code == QC_FULL ? hint_of_full(err) : hint_of(err->code));
+		   err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err->code));
 }

@@ -9,13 +9,19 @@
 
 #include "core/base/error.h"
 
-/* ereport(level) with the SQLSTATE of err->code, file and position in the DETAIL. what: primary message. */
+/*
+ * Call ereport(level) with the SQLSTATE of err->code and `what` as the primary message. The DETAIL
+ * holds the core's text, with the file and position.
+ */
 extern void qlog_report(int level, const QcError *err, const char *what);
 
-/* That the start was refused; repairable: qlog_repair(NULL) is a way out. */
+/* Report a refused start. If it is repairable, the hint points to qlog_repair(NULL). */
 extern void qlog_report_refused(int level, const QcError *err, bool repairable);
 
-/* The SQLSTATE (MAKE_SQLSTATE) of a core code: XX001 damaged, 53100 no space, 53200 full, 58030 I/O, ... */
+/*
+ * The SQLSTATE (MAKE_SQLSTATE) of a core code: XX001 damaged, 53100 no space, 53200 full, 58030
+ * I/O, ...
+ */
 extern int	qlog_sqlstate(QcStatus code);
 
 #endif							/* QLOG_BASE_REPORT_H */

@@ -17,7 +17,7 @@ qlog_text_datum(const void *bytes, size_t len)
 	return PointerGetDatum(cstring_to_text_with_len(bytes, (int) len));
 }
 
-/* A moment in microseconds since the Unix epoch; NULL when it is 0. */
+/* Convert microseconds since the Unix epoch to a timestamptz. 0 becomes NULL. */
 static inline Datum
 qlog_instant_datum(int64 unix_us, bool *null)
 {
@@ -25,7 +25,7 @@ qlog_instant_datum(int64 unix_us, bool *null)
 	return TimestampTzGetDatum(qlog_timestamptz(unix_us));
 }
 
-/* How long ago that was, 0 when it is to come. */
+/* Return the interval from unix_us until now, or a zero interval if unix_us is in the future. */
 static inline Datum
 qlog_age_datum(int64 unix_us, int64 now)
 {

@@ -2,8 +2,8 @@
  * settings.c
  *		Settings, prefix qlog., alphabetical within each type.
  *
- * The variables begin with their boot values.	Those that size shared memory or name files can be set only when the
- * server starts, and are defined only then.
+ * The variables begin with their boot values. Those that size shared memory or name files can be
+ * set only when the server starts, and are defined only then.
  */
 #include "pg/base/settings.h"
 
@@ -78,6 +78,7 @@ static const struct config_enum_entry wal_carry_options[] = {
 	{NULL, 0, false}
 };
 
+/* The definition of a boolean setting. The initial value of *value is its default. */
 typedef struct BoolSetting
 {
 	const char *name;
@@ -86,6 +87,7 @@ typedef struct BoolSetting
 	GucContext	context;
 } BoolSetting;
 
+/* The definition of an integer setting. `flags` holds its GUC_UNIT_*. */
 typedef struct IntSetting
 {
 	const char *name;
@@ -97,6 +99,7 @@ typedef struct IntSetting
 	int			flags;
 } IntSetting;
 
+/* The definition of an enum setting. `check` may be NULL. */
 typedef struct EnumSetting
 {
 	const char *name;
@@ -179,9 +182,9 @@ static const IntSetting ints[] = {
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };
 
-/* A sync that does not report failed write-back is none. */
+/* Check hook: refuse syncfs on a system where it would not report failed write-back. */
 static bool
-check_sync_method(int *value, void **extra, GucSource source)
+setting_check_sync_method(int *value, void **extra, GucSource source)
 {
 	(void) extra;
 	(void) source;
@@ -196,20 +199,21 @@ static const EnumSetting enums[] = {
 	{"qlog.directory_layout", "Layout of the log directories, fixed when the data directory is made.",
 	&qlog_directory_layout, layout_options, PGC_POSTMASTER, NULL},
 	{"qlog.sync_method", "How log files are synced: one by one, or with the whole file system.",
-	&qlog_sync_method, sync_method_options, PGC_SIGHUP, check_sync_method},
+	&qlog_sync_method, sync_method_options, PGC_SIGHUP, setting_check_sync_method},
 	{"qlog.wal_carry", "Transactions whose queue work travels in the WAL.",
 	&qlog_wal_carry, wal_carry_options, PGC_SUSET, NULL}
 };
 
-/* Settings of the server's start cannot be defined later. */
+/* Can a setting with this context be defined now? PGC_POSTMASTER requires preloading. */
 static bool
-definable(GucContext context)
+setting_is_definable(GucContext context)
 {
 	return context != PGC_POSTMASTER || process_shared_preload_libraries_in_progress;
 }
 
+/* Check hook for the path of a site: it must be empty, or absolute, short and on one line. */
 static bool
-check_absolute(char **value, void **extra, GucSource source)
+setting_check_site_path(char **value, void **extra, GucSource source)
 {
 	(void) extra;
 	(void) source;
@@ -228,24 +232,25 @@ check_absolute(char **value, void **extra, GucSource source)
 	return true;
 }
 
+/* Define the string settings: the directories, and the two switches for tests. */
 static void
-define_strings(void)
+settings_define_strings(void)
 {
-	if (definable(PGC_POSTMASTER))
+	if (setting_is_definable(PGC_POSTMASTER))
 		DefineCustomStringVariable("qlog.data_directory",
 								   "Directory of the queues, below the data directory unless absolute.",
 								   NULL, &qlog_data_directory, "qlog", PGC_POSTMASTER,
 								   GUC_SUPERUSER_ONLY, NULL, NULL, NULL);
-	if (definable(PGC_POSTMASTER))
+	if (setting_is_definable(PGC_POSTMASTER))
 	{
 		DefineCustomStringVariable("qlog.checkpoint_directory",
 								   "Directory of the checkpoint store, on another device perhaps; empty: in qlog.data_directory.",
 								   NULL, &checkpoint_directory, "", PGC_POSTMASTER,
-								   GUC_SUPERUSER_ONLY, check_absolute, NULL, NULL);
+								   GUC_SUPERUSER_ONLY, setting_check_site_path, NULL, NULL);
 		DefineCustomStringVariable("qlog.journal_directory",
 								   "Directory of the system log, on another device perhaps; empty: in qlog.data_directory.",
 								   NULL, &journal_directory, "", PGC_POSTMASTER,
-								   GUC_SUPERUSER_ONLY, check_absolute, NULL, NULL);
+								   GUC_SUPERUSER_ONLY, setting_check_site_path, NULL, NULL);
 	}
 	DefineCustomStringVariable("qlog.debug_fault",
 							   "Errors that files shall have, for tests.",
@@ -266,7 +271,7 @@ qlog_settings_init(void)
 	{
 		const BoolSetting *s = &bools[i];
 
-		if (definable(s->context))
+		if (setting_is_definable(s->context))
 			DefineCustomBoolVariable(s->name, s->text, NULL, s->value, *s->value, s->context, 0,
 									 NULL, NULL, NULL);
 	}
@@ -274,7 +279,7 @@ qlog_settings_init(void)
 	{
 		const IntSetting *s = &ints[i];
 
-		if (definable(s->context))
+		if (setting_is_definable(s->context))
 			DefineCustomIntVariable(s->name, s->text, NULL, s->value, *s->value, s->min, s->max,
 									s->context, s->flags, NULL, NULL, NULL);
 	}
@@ -282,11 +287,11 @@ qlog_settings_init(void)
 	{
 		const EnumSetting *s = &enums[i];
 
-		if (definable(s->context))
+		if (setting_is_definable(s->context))
 			DefineCustomEnumVariable(s->name, s->text, NULL, s->value, *s->value, s->options,
 									 s->context, 0, s->check, NULL, NULL);
 	}
-	define_strings();
+	settings_define_strings();
 	MarkGUCPrefixReserved("qlog");
 }
 

@@ -44,7 +44,7 @@ extern int	qlog_max_leases_per_cursor;
 extern int	qlog_max_message_size;	/* kB */
 extern int	qlog_max_pop_wait;	/* ms */
 
-/* Also the default. */
+/* The maximum of qlog.max_transaction_bytes, and also its default. */
 #define QLOG_MAX_TRANSACTION_KB PG_INT32_MAX
 extern int	qlog_max_transaction_bytes; /* kB */
 extern int	qlog_preallocate;	/* kB */
@@ -54,7 +54,7 @@ extern int	qlog_seal_age;		/* ms */
 extern int	qlog_scrub_interval;	/* s */
 extern int	qlog_scrub_rate;	/* kB per second */
 extern int	qlog_segment_size;	/* MB */
-extern int	qlog_shards;		/* as asked for; what is, is in the state */
+extern int	qlog_shards;		/* as configured; QcState has the actual number */
 extern int	qlog_snapshot_interval; /* s */
 extern int	qlog_sweep_naptime; /* s */
 extern int	qlog_state_memory;	/* kB */
@@ -63,7 +63,7 @@ extern int	qlog_retention_naptime; /* ms */
 extern int	qlog_wal_carry;		/* QlogWalCarry */
 extern int	qlog_wal_payload_limit; /* bytes */
 
-/* Define them all; postmaster-level ones only while preloading. */
+/* Define all settings. Postmaster-level ones are defined only while preloading. */
 extern void qlog_settings_init(void);
 
 /* qlog.segment_size in bytes. */
@@ -73,7 +73,10 @@ qlog_segment_bytes(void)
 	return (uint64) qlog_segment_size * 1024 * 1024;
 }
 
-/* Absolute path of the data directory, and of what lives elsewhere, "" = it does not. */
+/*
+ * Return the absolute path of qlog's data directory, or of a site. A site's path is "" if the site
+ * lies inside the data directory.
+ */
 extern const char *qlog_directory(void);
 extern const char *qlog_site(QcSite site);
 

@@ -8,14 +8,14 @@
 #include "postgres.h"
 
 /*
- * A lease does not hold what is answered: it has ended, or was answered before.	Not 40001, since whoever repeats the
- * transaction would meet it again for ever.
+ * The lease does not hold the answered messages: it has ended, or they were answered before. This
+ * is not 40001, because a client that retried the transaction would get the same error for ever.
  */
 #define QLOG_ERRCODE_LEASE_LOST	MAKE_SQLSTATE('Q', 'L', '0', '0', '1')
 
 /*
- * A transaction repeats an acknowledgement that has committed, and other work with it, which committed too.	What follows
- * differs from a lost lease: nothing will be delivered again, the caller is done.
+ * The transaction repeats a committed acknowledgement, together with other work that committed
+ * with it. Unlike after a lost lease, nothing will be delivered again and the caller is done.
  */
 #define QLOG_ERRCODE_DONE_BEFORE	MAKE_SQLSTATE('Q', 'L', '0', '0', '2')
 

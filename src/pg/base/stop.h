@@ -1,10 +1,11 @@
 /*
  * stop.h
- *		Places at which a test can stop a process, mostly for good, to kill the server exactly there.
+ *		Points at which a test can stop a process, usually to kill the server exactly there.
  *
- * The setting qlog.debug_stop (superusers only, not shown in the sample file) names a point.  A process that reaches
- * it writes one LOG line and sleeps until it is killed, or a file in the data directory lets it go on (stop.c).  With the
- * setting empty a point costs one load and a branch.
+ * The setting qlog.debug_stop (superusers only, not shown in the sample file) names a point. A
+ * process that reaches it writes one LOG line. It then sleeps until it is killed, or until the
+ * file pgsql_tmp.qlog_go_on appears in PGDATA. If the setting is empty, a point costs one load and
+ * a branch.
  */
 #ifndef QLOG_BASE_STOP_H
 #define QLOG_BASE_STOP_H
@@ -13,10 +14,10 @@
 
 extern char *qlog_debug_stop;
 
-/* Sleep for ever when name is the point that was asked for. */
+/* Stop here if qlog.debug_stop names this point. Use it through QLOG_STOP. */
 extern void qlog_stop_at(const char *name);
 
-/* "prefix-name", for points that are counted up at run time. */
+/* The same for the point "prefix-name", whose name is composed at run time. */
 extern void qlog_stop_at_step(const char *prefix, const char *name);
 
 #define QLOG_STOP(name) \

@@ -12,7 +12,7 @@
 
 #include "utils/timestamp.h"
 
-/* Between the core's clock (microseconds since the Unix epoch) and PostgreSQL's. */
+/* Microseconds from the Unix epoch, which the core uses, to PostgreSQL's epoch. */
 #define QLOG_EPOCH_DIFFERENCE \
 	((int64) (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
 
@@ -22,7 +22,7 @@ qlog_timestamptz(int64 unix_us)
 	return unix_us - QLOG_EPOCH_DIFFERENCE;
 }
 
-/* The last years that PostgreSQL knows lie beyond the core's: they are the end of its time. */
+/* PostgreSQL's last years lie beyond the core's range and are clamped to its maximum. */
 static inline int64
 qlog_unix_us(TimestampTz instant)
 {

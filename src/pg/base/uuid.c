@@ -2,8 +2,8 @@
  * uuid.c
  *		Message ids and other random numbers of a backend.
  *
- * Random bytes are fetched a pool at a time: one id costs no system call.  The pool is of this process; a
- * postmaster never fills it, so no two backends share bytes.
+ * Random bytes are fetched into a pool, so that most ids cost no system call. The postmaster never
+ * fills the pool, so no two backends inherit the same bytes.
  */
 #include "pg/base/uuid.h"
 
@@ -18,10 +18,11 @@
 static uint8 pool[POOL_SIZE];
 static size_t pool_at = POOL_SIZE;
 
-/* Take len (<= POOL_SIZE) random bytes, each of them once. */
+/* Take len random bytes out of the pool, refilling it if necessary. No byte is used twice. */
 static void
-take_random(void *out, size_t len)
+uuid_take_random(void *out, size_t len)
 {
+	Assert(len <= POOL_SIZE);
 	if (len > POOL_SIZE - pool_at)
 	{
 		if (!pg_strong_random(pool, POOL_SIZE))
@@ -41,13 +42,13 @@ qlog_random(void)
 	uint64		value = 0;
 
 	while (value == 0)
-		take_random(&value, sizeof(value));
+		uuid_take_random(&value, sizeof(value));
 	return value;
 }
 
-/* Nanoseconds since the Unix epoch, at least a step after the last answer. */
+/* Return nanoseconds since the Unix epoch, at least STEP_NS later than the previous result. */
 static int64
-next_instant(void)
+uuid_next_instant(void)
 {
 	static int64 last = 0;
 	struct timespec now;
@@ -65,11 +66,11 @@ next_instant(void)
 void
 qlog_uuid_make(uint8 id[QLOG_UUID_SIZE])
 {
-	int64		instant = next_instant();
+	int64		instant = uuid_next_instant();
 	uint64		ms = (uint64) (instant / 1000000);
 	uint32		fraction = (uint32) ((instant % 1000000) * FRACTION_STEPS / 1000000);
 
-	take_random(id + 8, 8);
+	uuid_take_random(id + 8, 8);
 	for (int i = 0; i < 6; i++)
 		id[i] = (uint8) (ms >> (8 * (5 - i)));
 	id[6] = (uint8) (0x70 | (fraction >> 8));

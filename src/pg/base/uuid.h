@@ -10,8 +10,8 @@
 #define QLOG_UUID_SIZE 16
 
 /*
- * A new id: 48 bits of milliseconds, 12 bits of their fraction, 62 random bits.	Each id of a backend is greater
- * than the one before, also when the clock stands still or goes back.
+ * A new id: 48 bits of milliseconds, 12 bits of their fraction, 62 random bits. Each id of a
+ * backend is greater than the one before, also when the clock stands still or goes back.
  */
 extern void qlog_uuid_make(uint8 id[QLOG_UUID_SIZE]);
 
