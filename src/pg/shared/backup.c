@@ -1,12 +1,15 @@
 /*
  * backup.c
- *		Keeping still while a base backup copies the data directory.
+ *		Keeping files unchanged while a base backup copies the data directory.
  *
- * A base backup says so in its walsender's state, then waits for a checkpoint of PostgreSQL, then copies.  A checkpoint
- * waits for every process whose delay flag stood when it took its redo pointer.  So with the flag set and no walsender
- * in that state, a backup that begins now waits until the flag is cleared; and one whose checkpoint did not see the flag
- * has been seen here.	The same holds for a session that calls pg_backup_start(): PostgreSQL keeps their number to itself, so the
- * session counts itself in before the call, and out when the transaction is over that ended the backup, or the session is.
+ * A base backup first shows itself in its walsender's state, then waits for a PostgreSQL
+ * checkpoint, and then copies. That checkpoint waits for every process whose delay flag was set at
+ * the time of its redo pointer. So we set the flag first and check the walsenders second. Either
+ * we see the backup, or its checkpoint sees our flag and waits until it is cleared.
+ *
+ * The same holds for sessions that call pg_backup_start(). PostgreSQL does not expose their
+ * number, so we count them ourselves: from just before the call until the end of the transaction
+ * that ends the backup, or the end of the session.
  */
 #include "pg/shared/backup.h"
 
@@ -27,7 +30,7 @@
 
 #include "core/dir/dir.h"
 
-/* This session has counted itself in. */
+/* Is this session counted in QlogShared.backup_sessions? */
 static bool counted = false;
 
 bool
@@ -47,7 +50,7 @@ qlog_backup_runs(void)
 }
 
 static void
-count_out(void)
+backup_uncount_session(void)
 {
 	if (counted)
 		pg_atomic_fetch_sub_u32(&qlog_shared->backup_sessions, 1);
@@ -55,11 +58,11 @@ count_out(void)
 }
 
 static void
-leave(int code, Datum arg)
+backup_uncount_at_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	count_out();
+	backup_uncount_session();
 }
 
 void
@@ -70,7 +73,7 @@ qlog_backup_session(void)
 	if (counted || qlog_shared == NULL)
 		return;
 	if (!registered)
-		before_shmem_exit(leave, 0);
+		before_shmem_exit(backup_uncount_at_exit, 0);
 	registered = true;
 	pg_atomic_fetch_add_u32(&qlog_shared->backup_sessions, 1);
 	counted = true;
@@ -80,12 +83,16 @@ void
 qlog_backup_follow(void)
 {
 	if (unlikely(counted) && get_backup_status() == SESSION_BACKUP_NONE)
-		count_out();
+		backup_uncount_session();
 }
 
-/* The flag counts for a process with a transaction id of its own, as for guards. */
+/*
+ * Set or clear this process's checkpoint delay flag. PostgreSQL heeds the flag only in a process
+ * with a virtual transaction id, so a transaction stays open while it is set. Takes the state
+ * lock.
+ */
 static void
-set_flag(bool set)
+backup_delay_checkpoints(bool set)
 {
 	if (set)
 		StartTransactionCommand();
@@ -99,18 +106,18 @@ set_flag(bool set)
 bool
 qlog_backup_keep_out(void)
 {
-	set_flag(true);
+	backup_delay_checkpoints(true);
 	pg_memory_barrier();
 	if (!qlog_backup_runs())
 		return true;
-	set_flag(false);
+	backup_delay_checkpoints(false);
 	return false;
 }
 
 void
 qlog_backup_let_in(void)
 {
-	set_flag(false);
+	backup_delay_checkpoints(false);
 }
 
 void
@@ -118,7 +125,7 @@ qlog_backup_restored(void)
 {
 	char		marker[MAXPGPATH];
 
-	/* Base backups have only what is inside PGDATA, whichever way the setting names it. */
+	/* A base backup contains our directory only if it really lies inside PGDATA. */
 	if (access(BACKUP_LABEL_FILE, F_OK) != 0 || !qlog_root_in_pgdata(qlog_directory()))
 		return;
 	snprintf(marker, sizeof(marker), "%s/" QC_MARKER_NAME, qlog_directory());

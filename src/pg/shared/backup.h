@@ -1,40 +1,50 @@
 /*
  * backup.h
- *		Keeping still while a base backup copies the data directory.
+ *		Keeping files unchanged while a base backup copies the data directory.
  *
- * A copy holds files of different moments.	Logs only grow, and recovery of a copy knows what to do with that; the
- * checkpoint store is written over in place, and logs of dropped queues go.	So both stay as they are while a base
- * backup runs: the copied store is whole, and all that lies above its mark is in the copy.
+ * A copy holds files from different moments. Recovery copes with that for logs, which only grow.
+ * But the checkpoint store is overwritten in place, and the logs of dropped queues are removed.
+ * Both activities pause during a base backup, so the copied store is consistent and the copy has
+ * every entry above its mark.
  *
- * Base backups are those of walsenders (pg_basebackup), and those of tools that copy the files themselves between
+ * This covers walsenders (pg_basebackup) and tools that copy the files themselves between
  * pg_backup_start() and pg_backup_stop().
  *
- * Callers: the workers that write the store and remove files; pg/commit/xact.c asks whether one runs; pg/catalog/hooks.c tells of sessions
- * that begin one.
+ * The callers are the workers that write the store or remove files, the commit path, and
+ * pg/catalog/hooks.c, which announces sessions that begin a backup.
  */
 #ifndef QLOG_SHARED_BACKUP_H
 #define QLOG_SHARED_BACKUP_H
 
 #include "postgres.h"
 
+/* Is a base backup running? Takes only spinlocks, so it may be called under the state lock. */
 extern bool qlog_backup_runs(void);
 
-/* This session is about to call pg_backup_start(): from now on a base backup runs, until qlog_backup_follow finds it ended. */
+/*
+ * This session is about to call pg_backup_start(). It counts as a running base backup until
+ * qlog_backup_follow finds that the backup has ended.
+ */
 extern void qlog_backup_session(void);
 
-/* At the end of a transaction: has the session's base backup ended, or never begun? */
+/*
+ * At the end of a transaction, stop counting this session if its backup has ended or never began.
+ */
 extern void qlog_backup_follow(void);
 
 /*
- * false: a base backup runs, do not touch the store and remove nothing.	true: none runs, and one that is begun copies no
- * file before qlog_backup_let_in; call that soon, as checkpoints of PostgreSQL wait for it too.
+ * Try to hold base backups off; call this outside a transaction. Returns false if one is running,
+ * and then the caller must neither touch the store nor remove files. After true, a new backup
+ * copies no file until qlog_backup_let_in. Call that soon, because PostgreSQL's checkpoints wait
+ * for it too.
  */
 extern bool qlog_backup_keep_out(void);
 extern void qlog_backup_let_in(void);
 
 /*
- * The postmaster starts.  A data directory with a backup label was restored from a base backup, or rewound: qlog's directory in it is
- * a copy, also when the tool has copied the marker whose absence tells that.
+ * Called at the postmaster's start. If PGDATA has a backup label, it was restored or rewound, so
+ * qlog's directory inside it is a copy. Remove the marker of an original, in case the tool has
+ * copied it.
  */
 extern void qlog_backup_restored(void);
 

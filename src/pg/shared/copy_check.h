@@ -1,10 +1,13 @@
 /*
  * copy_check.h
- *		Noticing that the data directory is a copy although the tool has copied the marker, too.
+ *		Noticing that the data directory is a copy, even if the marker was copied with it.
  *
- * Base backups leave names that begin with pgsql_tmp behind, and so the marker (core/dir/dir.h); cp, rsync and tar do not.  The file
- * pgsql_tmp.qlog_place holds what no copy of it has: its own number in the file system, and when it was made there.	A directory that was
- * moved, a device that has another number after a boot, and changed modes are no copies.
+ * Base backups skip names that begin with pgsql_tmp, and thus the marker (core/dir/dir.h); cp,
+ * rsync and tar do not. The file pgsql_tmp.qlog_place records its own inode number and creation
+ * time, which no copy of it shares. Moving the directory, changing modes, or a new device number
+ * after a reboot does not make it a copy.
+ *
+ * The checkpointer calls in here during a start.
  */
 #ifndef QLOG_SHARED_COPY_CHECK_H
 #define QLOG_SHARED_COPY_CHECK_H
@@ -13,10 +16,12 @@
 
 #include "core/base/error.h"
 
-/* Before the directory is opened: in a copy the marker is removed, which tells everybody else. */
+/* Call before opening the directory. If it is a copy, remove the marker so that recovery knows. */
 extern QcStatus qlog_copy_check(QcError *err);
 
-/* The directory is there, and is judged: have the file say where it is. */
+/*
+ * Once the directory has been accepted, record it as an original, unless the file says so already.
+ */
 extern QcStatus qlog_copy_note_original(QcError *err);
 
 #endif							/* QLOG_SHARED_COPY_CHECK_H */

@@ -1,10 +1,10 @@
 /*
  * disk.c
- *		Measuring the disks, and the files RESERVE.
+ *		Measuring the disks, and maintaining the RESERVE files.
  *
- * Each file system that a part of the data directory lies on has a RESERVE, in the first directory of ours on it.	 Its length is the truth
- * about what is left of it; it changes under the disk lock only.	 Its blocks are given out by the file system and never
- * written where that is possible.
+ * Each file system that holds a part of the data directory has one RESERVE, in the first of our
+ * directories on it. The file's length is the only record of how much is left, and changes only
+ * under the disk lock. If possible, its blocks are allocated without being written.
  */
 #include "pg/shared/disk.h"
 
@@ -21,8 +21,8 @@
 #include "pg/base/times.h"
 #include "pg/shared/shmem.h"
 
-#define LOOK_US		1000000		/* between two measurements */
-#define PIECE		(1024 * 1024)	/* given up at a time */
+#define MEASURE_EVERY_US		1000000		/* between two measurements */
+#define PIECE		(1024 * 1024)	/* bytes of the reserve released at a time */
 
 static bool entitled_here = false;
 
@@ -38,13 +38,16 @@ typedef enum Part
 static const char *const part_settings[PARTS] = {"qlog.data_directory", "qlog.journal_directory",
 "qlog.checkpoint_directory"};
 
-/* By the checkpointer worker: what it has logged, and what all reserves were when they were whole. */
-static QlogDiskState logged = QLOG_DISK_OPEN;
-static int64 whole = -1;
+/*
+ * Checkpointer only: the state that it logged last, and the size to which it last filled all
+ * reserves (-1 if it could not).
+ */
+static QlogDiskState logged_state = QLOG_DISK_OPEN;
+static int64 refilled_size = -1;
 
-/* "" = it lies in the data directory. */
+/* Return the directory of a part, or "" for a site that lies inside the data directory. */
 static const char *
-part_directory(Part part)
+disk_part_directory(Part part)
 {
 	return part == PART_DATA ? qlog_directory() :
 		qlog_site(part == PART_JOURNAL ? QC_SITE_JOURNAL : QC_SITE_CHECKPOINT);
@@ -68,34 +71,38 @@ qlog_disk_device(const char *path)
 	return st.st_dev;
 }
 
-/* The part whose directory holds the reserve of this device; PARTS = we have nothing there. */
+/*
+ * Return the part whose directory holds this device's reserve, or PARTS if none is on the device.
+ */
 static Part
-holder_of(dev_t device)
+disk_reserve_holder(dev_t device)
 {
 	Part		part = PART_DATA;
 
-	while (part < PARTS && (part_directory(part)[0] == '\0' || qlog_disk_device(part_directory(part)) != device))
+	while (part < PARTS && (disk_part_directory(part)[0] == '\0' || qlog_disk_device(disk_part_directory(part)) != device))
 		part++;
 	return part;
 }
 
 static bool
-is_holder(Part part)
+disk_holds_reserve(Part part)
 {
-	const char *directory = part_directory(part);
+	const char *directory = disk_part_directory(part);
 
-	return directory[0] != '\0' && holder_of(qlog_disk_device(directory)) == part;
+	return directory[0] != '\0' && disk_reserve_holder(qlog_disk_device(directory)) == part;
 }
 
 static QlogDiskState
-state_now(void)
+disk_get_state(void)
 {
 	return (QlogDiskState) pg_atomic_read_u32(&qlog_shared->disk_state);
 }
 
+/* Change the state, and wake the checkpointer to log a change. The caller holds the disk lock. */
 static void
-set_state(QlogDiskState state)
+disk_set_state(QlogDiskState state)
 {
+	Assert(LWLockHeldByMe(&qlog_shared->disk_lock));
 	if (pg_atomic_exchange_u32(&qlog_shared->disk_state, (uint32) state) != (uint32) state)
 		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
 }
@@ -115,15 +122,16 @@ qlog_disk_entitle(bool entitled)
 	return before;
 }
 
-/* A measurement; false when the file system does not tell. */
+/* The space on one file system, in bytes. */
 typedef struct Measure
 {
 	uint64		avail;			/* bytes that may be used */
 	uint64		used;
 } Measure;
 
+/* Measure the file system that holds a directory. Returns false if statvfs() fails. */
 static bool
-measure(const char *directory, Measure *m)
+disk_measure(const char *directory, Measure *m)
 {
 	struct statvfs fs;
 
@@ -139,86 +147,93 @@ measure(const char *directory, Measure *m)
 	return true;
 }
 
-/* Is more than pct percent in use, as df counts?  100 = never. */
+/* Is more than pct percent in use, as df counts it? A limit of 100 is never exceeded. */
 static bool
-above(const Measure *m, int pct)
+disk_is_above(const Measure *m, int pct)
 {
 	return pct < 100 &&
 		(double) m->used * 100.0 > (double) pct * ((double) m->used + (double) m->avail);
 }
 
-/* The first part whose file system is filled to more than pct percent; PARTS = none is. */
+/* Return the first part whose file system is more than pct percent full, or PARTS if none is. */
 static Part
-first_above(int pct)
+disk_first_part_above(int pct)
 {
 	Measure		m;
 
 	for (Part part = PART_DATA; part < PARTS; part++)
 	{
-		const char *directory = part_directory(part);
+		const char *directory = disk_part_directory(part);
 
-		if (directory[0] != '\0' && measure(directory, &m) && above(&m, pct))
+		if (directory[0] != '\0' && disk_measure(directory, &m) && disk_is_above(&m, pct))
 			return part;
 	}
 	return PARTS;
 }
 
-/* Measure, and judge when the reserve is whole.	Disk lock. */
+/*
+ * Measure the disks and switch between OPEN and HIGH. Between the two limits the state stays as it
+ * is. Only disk_refill_reserves ends the state FULL. The caller holds the disk lock.
+ */
 static void
-look(void)
+disk_update_state(void)
 {
-	QlogDiskState state = state_now();
+	QlogDiskState state = disk_get_state();
 
+	Assert(LWLockHeldByMe(&qlog_shared->disk_lock));
 	pg_atomic_write_u64(&qlog_shared->disk_looked, (uint64) qlog_monotonic());
 	if (state == QLOG_DISK_FULL)
 		return;
 	if (qlog_disk_high_pct == 100)
-		set_state(QLOG_DISK_OPEN);
-	else if (first_above(qlog_disk_high_pct) < PARTS)
-		set_state(QLOG_DISK_HIGH);
-	else if (first_above(Min(qlog_disk_low_pct, qlog_disk_high_pct)) == PARTS)
-		set_state(QLOG_DISK_OPEN);
+		disk_set_state(QLOG_DISK_OPEN);
+	else if (disk_first_part_above(qlog_disk_high_pct) < PARTS)
+		disk_set_state(QLOG_DISK_HIGH);
+	else if (disk_first_part_above(Min(qlog_disk_low_pct, qlog_disk_high_pct)) == PARTS)
+		disk_set_state(QLOG_DISK_OPEN);
 }
 
 /* Measure unless that was done within the last second, or is being done. */
 static void
-look_if_due(void)
+disk_update_state_if_due(void)
 {
-	if (qlog_monotonic() < (int64) pg_atomic_read_u64(&qlog_shared->disk_looked) + LOOK_US ||
+	if (qlog_monotonic() < (int64) pg_atomic_read_u64(&qlog_shared->disk_looked) + MEASURE_EVERY_US ||
 		!LWLockConditionalAcquire(&qlog_shared->disk_lock, LW_EXCLUSIVE))
 		return;
-	look();
+	disk_update_state();
 	LWLockRelease(&qlog_shared->disk_lock);
 }
 
 /* ---- the reserve ---- */
 
 static void
-reserve_path(Part part, char path[MAXPGPATH])
+disk_reserve_path(Part part, char path[MAXPGPATH])
 {
-	snprintf(path, MAXPGPATH, "%s/RESERVE", part_directory(part));
+	snprintf(path, MAXPGPATH, "%s/RESERVE", disk_part_directory(part));
 }
 
-/* Its length; 0 when there is none. */
+/* Return the length of a part's reserve, or 0 if it has none. */
 static int64
-reserve_size(Part part)
+disk_reserve_size(Part part)
 {
 	char		path[MAXPGPATH];
 	struct stat st;
 
-	reserve_path(part, path);
+	disk_reserve_path(part, path);
 	return lstat(path, &st) == 0 && S_ISREG(st.st_mode) ? (int64) st.st_size : 0;
 }
 
 static int64
-reserve_wanted(void)
+disk_reserve_wanted(void)
 {
 	return (int64) qlog_disk_reserve * 1024 * 1024;
 }
 
-/* Change its length, taking its bytes from the file system when it grows.  0 or an errno value. */
+/*
+ * Change the length of an open file. If it grows, allocate the new blocks, by writing zeros where
+ * fallocate() is not supported. Returns 0 or an errno value.
+ */
 static int
-set_length(int fd, int64 from, int64 to)
+disk_set_file_length(int fd, int64 from, int64 to)
 {
 	static const char zeros[65536];
 
@@ -243,19 +258,23 @@ set_length(int fd, int64 from, int64 to)
 	return 0;
 }
 
-/* Make it this long, and make it when it is missing.  0 or an errno value.	Disk lock. */
+/*
+ * Set the length of a part's reserve, creating the file if necessary. Returns 0 or an errno value.
+ * The caller holds the disk lock.
+ */
 static int
-resize(Part part, int64 size)
+disk_resize_reserve(Part part, int64 size)
 {
 	char		path[MAXPGPATH];
 	int			fd;
 	int			rc;
 
-	reserve_path(part, path);
+	Assert(LWLockHeldByMe(&qlog_shared->disk_lock));
+	disk_reserve_path(part, path);
 	fd = BasicOpenFile(path, O_RDWR | O_CREAT | O_NOFOLLOW | PG_BINARY);
 	if (fd < 0)
 		return errno;
-	rc = set_length(fd, reserve_size(part), size);
+	rc = disk_set_file_length(fd, disk_reserve_size(part), size);
 	close(fd);
 	return rc;
 }
@@ -270,103 +289,113 @@ qlog_disk_give(dev_t device)
 
 	if (qlog_shared == NULL || (!entitled_here && CritSectionCount == 0))
 		return false;
-	part = holder_of(device);
+	part = disk_reserve_holder(device);
 	if (part == PARTS)
 	{
 		errno = saved;
 		return false;
 	}
 	LWLockAcquire(&qlog_shared->disk_lock, LW_EXCLUSIVE);
-	size = reserve_size(part);
+	size = disk_reserve_size(part);
 	if (size > 0)
-		given = resize(part, size > PIECE ? size - PIECE : 0) == 0;
+		given = disk_resize_reserve(part, size > PIECE ? size - PIECE : 0) == 0;
 	if (given)
 	{
 		qlog_fault_room += PIECE;
-		set_state(QLOG_DISK_FULL);
+		disk_set_state(QLOG_DISK_FULL);
 	}
 	LWLockRelease(&qlog_shared->disk_lock);
 	errno = saved;
 	return given;
 }
 
-/* Make a reserve what the setting says; whoever needs room all the time would have it gone at once, so as much again must be free. */
+/*
+ * Bring one reserve to `want` bytes, or remove it if `want` is 0. It grows only if another `want`
+ * bytes stay free, because otherwise it would be used up again at once. Returns 0 or an errno
+ * value. The caller holds the disk lock.
+ */
 static int
-make_whole(Part part, int64 want)
+disk_refill_reserve(Part part, int64 want)
 {
-	int64		size = reserve_size(part);
+	int64		size = disk_reserve_size(part);
 	char		path[MAXPGPATH];
 	Measure		m;
 
+	Assert(LWLockHeldByMe(&qlog_shared->disk_lock));
 	if (size == want && want != 0)
 		return 0;
 	if (qlog_fault(QLOG_FAULT_RESERVE) != 0)
 		return qlog_fault(QLOG_FAULT_RESERVE);
-	if (want > size && measure(part_directory(part), &m) && m.avail < (uint64) (want - size) + (uint64) want)
+	if (want > size && disk_measure(disk_part_directory(part), &m) && m.avail < (uint64) (want - size) + (uint64) want)
 		return ENOSPC;
 	if (want > 0)
-		return resize(part, want);
-	reserve_path(part, path);
+		return disk_resize_reserve(part, want);
+	disk_reserve_path(part, path);
 	return unlink(path) == 0 || errno == ENOENT ? 0 : errno;
 }
 
-/* Bring the reserves to their size if they are not; what cannot be done now counts as used up. */
+/*
+ * Bring all reserves to their configured size. Success ends the state FULL, and lack of space sets
+ * it. Any other error is logged once. Runs in the checkpointer and takes the disk lock.
+ */
 static void
-keep_reserve(void)
+disk_refill_reserves(void)
 {
-	int64		want = reserve_wanted();
+	int64		want = disk_reserve_wanted();
 	static int	reported = 0;
 	Part		failed = PARTS;
 	int			rc = 0;
 
-	if (want == whole && state_now() != QLOG_DISK_FULL)
+	if (want == refilled_size && disk_get_state() != QLOG_DISK_FULL)
 		return;
 	LWLockAcquire(&qlog_shared->disk_lock, LW_EXCLUSIVE);
 	for (Part part = PART_DATA; part < PARTS; part++)
 	{
-		int			error = is_holder(part) ? make_whole(part, want) : 0;
+		int			error = disk_holds_reserve(part) ? disk_refill_reserve(part, want) : 0;
 
 		if (error == 0 || (rc != 0 && !qlog_disk_is_full(error)))
 			continue;
 		rc = error;
 		failed = part;
 	}
-	whole = rc == 0 ? want : -1;
-	if (rc == 0 && state_now() == QLOG_DISK_FULL)
-		set_state(QLOG_DISK_HIGH);	/* until it is measured */
+	refilled_size = rc == 0 ? want : -1;
+	if (rc == 0 && disk_get_state() == QLOG_DISK_FULL)
+		disk_set_state(QLOG_DISK_HIGH);	/* until it is measured */
 	else if (qlog_disk_is_full(rc))
-		set_state(QLOG_DISK_FULL);
+		disk_set_state(QLOG_DISK_FULL);
 	LWLockRelease(&qlog_shared->disk_lock);
 	if (rc != reported && rc != 0 && !qlog_disk_is_full(rc))
 	{
 		errno = rc;
 		ereport(LOG,
 				(errcode_for_file_access(),
-				 errmsg("qlog: could not make the reserve \"%s/RESERVE\": %m", part_directory(failed)),
+				 errmsg("qlog: could not make the reserve \"%s/RESERVE\": %m", disk_part_directory(failed)),
 				 errdetail("Acknowledgements and checkpoints will lack it when the disk is full.")));
 	}
 	reported = rc;
 }
 
-/* ---- what is said ---- */
+/* ---- refusing and reporting ---- */
 
-/* The setting whose file system lacks room. */
+/* Return the name of the setting whose file system lacks room. */
 static const char *
-culprit(QlogDiskState state)
+disk_setting_to_blame(QlogDiskState state)
 {
-	Part		part = state == QLOG_DISK_HIGH ? first_above(Min(qlog_disk_low_pct, qlog_disk_high_pct)) : PARTS;
+	Part		part = state == QLOG_DISK_HIGH ? disk_first_part_above(Min(qlog_disk_low_pct, qlog_disk_high_pct)) : PARTS;
 
 	for (Part i = PART_DATA; i < PARTS && part == PARTS; i++)
-		if (state == QLOG_DISK_FULL && is_holder(i) && reserve_size(i) < reserve_wanted())
+		if (state == QLOG_DISK_FULL && disk_holds_reserve(i) && disk_reserve_size(i) < disk_reserve_wanted())
 			part = i;
 	return part_settings[part == PARTS ? PART_DATA : part];
 }
 
+/* Raise 53100 for a push, naming the file system that lacks room. */
 static void
-refuse(QlogDiskState state)
+disk_refuse_push(QlogDiskState state)
 {
-	const char *setting = culprit(state);
+	const char *setting = disk_setting_to_blame(state);
 
+	Assert(state != QLOG_DISK_OPEN);
 	ereport(ERROR,
 			(errcode(ERRCODE_DISK_FULL),
 			 errmsg("could not push to a queue"),
@@ -380,14 +409,14 @@ refuse(QlogDiskState state)
 void
 qlog_disk_check_call(void)
 {
-	QlogDiskState state = state_now();
+	QlogDiskState state = disk_get_state();
 
 	if (state == QLOG_DISK_OPEN)
 		return;
-	look_if_due();
-	state = state_now();
+	disk_update_state_if_due();
+	state = disk_get_state();
 	if (state != QLOG_DISK_OPEN)
-		refuse(state);
+		disk_refuse_push(state);
 }
 
 void
@@ -397,33 +426,35 @@ qlog_disk_check(const QcPlan *plan)
 
 	if (!plan->grows)
 		return;
-	look_if_due();
-	state = state_now();
+	disk_update_state_if_due();
+	state = disk_get_state();
 	if (state != QLOG_DISK_OPEN)
-		refuse(state);
+		disk_refuse_push(state);
 }
 
-/* What is left of the smallest one. */
+/* Return the bytes left in the smallest reserve. */
 static int64
-least_reserve(void)
+disk_smallest_reserve(void)
 {
-	int64		least = reserve_size(PART_DATA);
+	int64		least = disk_reserve_size(PART_DATA);
 
 	for (Part part = PART_JOURNAL; part < PARTS; part++)
-		if (is_holder(part))
-			least = Min(least, reserve_size(part));
+		if (disk_holds_reserve(part))
+			least = Min(least, disk_reserve_size(part));
 	return least;
 }
 
-/* Say what has changed since the last time. */
+/*
+ * Write a line to the server log if the state has changed since the last call. Checkpointer only.
+ */
 static void
-log_state(void)
+disk_log_state(void)
 {
-	QlogDiskState state = state_now();
+	QlogDiskState state = disk_get_state();
 
-	if (state == logged)
+	if (state == logged_state)
 		return;
-	logged = state;
+	logged_state = state;
 	if (state == QLOG_DISK_OPEN)
 		ereport(LOG, (errmsg("qlog: there is room on the disk, pushes are accepted again")));
 	else if (state == QLOG_DISK_HIGH)
@@ -431,13 +462,13 @@ log_state(void)
 				(errmsg("qlog: the disk is filled to more than %d %%, pushes are refused",
 						qlog_disk_high_pct),
 				 errdetail("They are accepted again at %d %%.", Min(qlog_disk_low_pct, qlog_disk_high_pct)),
-				 errhint("Make room on the file system that holds %s.", culprit(state))));
+				 errhint("Make room on the file system that holds %s.", disk_setting_to_blame(state))));
 	else
 		ereport(LOG,
 				(errmsg("qlog: the disk is full, pushes are refused"),
 				 errdetail("Of the reserve of %d MB there are %lld bytes left for acknowledgements and checkpoints.",
-						   qlog_disk_reserve, (long long) least_reserve()),
-				 errhint("Make room on the file system that holds %s.", culprit(state))));
+						   qlog_disk_reserve, (long long) disk_smallest_reserve()),
+				 errhint("Make room on the file system that holds %s.", disk_setting_to_blame(state))));
 }
 
 void
@@ -447,25 +478,25 @@ qlog_disk_upkeep(bool now)
 
 	if (now || qlog_monotonic() >= next)
 	{
-		next = qlog_monotonic() + LOOK_US;
-		keep_reserve();
+		next = qlog_monotonic() + MEASURE_EVERY_US;
+		disk_refill_reserves();
 		LWLockAcquire(&qlog_shared->disk_lock, LW_EXCLUSIVE);
-		look();
+		disk_update_state();
 		LWLockRelease(&qlog_shared->disk_lock);
 	}
-	log_state();
+	disk_log_state();
 }
 
 bool
 qlog_disk_short(void)
 {
-	return state_now() != QLOG_DISK_OPEN;
+	return disk_get_state() != QLOG_DISK_OPEN;
 }
 
 bool
 qlog_disk_watch(void)
 {
-	return state_now() != QLOG_DISK_OPEN || whole != reserve_wanted();
+	return disk_get_state() != QLOG_DISK_OPEN || refilled_size != disk_reserve_wanted();
 }
 
 void
@@ -473,14 +504,14 @@ qlog_disk_figures(int64 *free_bytes, int64 *reserve, bool *refused)
 {
 	Measure		m;
 
-	look_if_due();
+	disk_update_state_if_due();
 	*free_bytes = -1;
 	for (Part part = PART_DATA; part < PARTS; part++)
 	{
-		if (part_directory(part)[0] != '\0' && measure(part_directory(part), &m) &&
+		if (disk_part_directory(part)[0] != '\0' && disk_measure(disk_part_directory(part), &m) &&
 			(*free_bytes < 0 || (int64) m.avail < *free_bytes))
 			*free_bytes = (int64) m.avail;
 	}
-	*reserve = least_reserve();
-	*refused = state_now() != QLOG_DISK_OPEN || pg_atomic_read_u32(&qlog_shared->store_full) != 0;
+	*reserve = disk_smallest_reserve();
+	*refused = disk_get_state() != QLOG_DISK_OPEN || pg_atomic_read_u32(&qlog_shared->store_full) != 0;
 }

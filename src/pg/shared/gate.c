@@ -35,7 +35,7 @@ qlog_gate_set(QlogGate gate, const QcError *err)
 	ConditionVariableBroadcast(&qlog_shared->gate_cv);
 }
 
-/* Raise that qlog did not come up in time. */
+/* Raise 57P03 because recovery did not finish within qlog.recovery_wait. */
 static void
 gate_timed_out(void)
 {
@@ -50,7 +50,7 @@ gate_timed_out(void)
 			 errhint("Look for its message in the server log.")));
 }
 
-/* Wait for the gate to leave STARTING. */
+/* Wait up to qlog.recovery_wait for the gate to leave STARTING, and return it. Interruptible. */
 static QlogGate
 gate_wait(void)
 {
@@ -113,7 +113,7 @@ qlog_enter(const char *function)
 	{
 		PreventCommandIfReadOnly(function);
 
-		/* What a parallel worker stages or leases would be nobody's when it ends. */
+		/* A parallel worker's staged work and leases would have no owner after its exit. */
 		PreventCommandIfParallelMode(function);
 	}
 	qlog_enter_read(function);

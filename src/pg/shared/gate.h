@@ -14,21 +14,23 @@
 
 #include "core/base/error.h"
 
-/* Set the gate and wake who waits for it; the error belongs to QLOG_GATE_FAILED. */
+/* Set the gate and wake its waiters. `err` is the reason for QLOG_GATE_FAILED, otherwise NULL. */
 extern void qlog_gate_set(QlogGate gate, const QcError *err);
 
 /*
- * Wait up to qlog.recovery_wait until functions may work.	55000 when not preloaded (HINT), 57P03 when still
- * recovering, the gate's error when it failed.	 Interruptible.
+ * Wait, interruptibly, up to qlog.recovery_wait for the gate to open. Raises 55000 if the library
+ * was not preloaded, 57P03 if recovery is still running, and the stored error if the start was
+ * refused.
  */
 extern void qlog_gate_check(void);
 
-/* As qlog_enter for a function that only looks: allowed in read-only transactions. */
+/* Like qlog_enter, for a function that only reads. It may run in a read-only transaction. */
 extern void qlog_enter_read(const char *function);
 
 /*
- * A function that changes queues begins: 55000 when not preloaded, 25006 on a standby or in a read-only transaction,
- * 25000 in a parallel worker, 0A000 in a database that is not UTF8, 57P03 when qlog is still recovering after qlog.recovery_wait.
+ * Call this first in a function that changes queues. Raises 25006 on a standby or in a read-only
+ * transaction, 25000 in parallel mode, 0A000 if the database is not UTF8, and the errors of
+ * qlog_gate_check.
  */
 extern void qlog_enter(const char *function);
 

@@ -9,46 +9,42 @@
 #include "storage/proc.h"
 
 #include "pg/base/compat.h"
+#include "pg/shared/shmem.h"
 
 #include "core/state/state.h"
 
 #define WORD_BITS	64
 
+/* One process's filter, in shared memory. Only that process writes it. */
 typedef struct Filter
 {
 	pg_atomic_uint64 words[QLOG_IN_USE_WORDS];
 } Filter;
 
-static Filter *filters;			/* by number of the process */
-static uint64 mine[QLOG_IN_USE_WORDS]; /* what stands in this process's own */
+static Filter *filters;			/* indexed by process number */
+static uint64 mine[QLOG_IN_USE_WORDS]; /* a private copy of this process's filter */
 static bool used;
-
-static int
-nprocs(void)
-{
-	return MaxBackends + NUM_AUXILIARY_PROCS;
-}
 
 Size
 qlog_in_use_size(void)
 {
-	return mul_size((Size) nprocs(), sizeof(Filter));
+	return mul_size((Size) QLOG_MAX_PROCS, sizeof(Filter));
 }
 
 void
 qlog_in_use_init(void *block, bool fresh)
 {
 	filters = block;
-	for (int i = 0; fresh && i < nprocs(); i++)
+	for (int i = 0; fresh && i < QLOG_MAX_PROCS; i++)
 	{
 		for (int w = 0; w < QLOG_IN_USE_WORDS; w++)
 			pg_atomic_init_u64(&filters[i].words[w], 0);
 	}
 }
 
-/* Word and bit of a name. */
+/* Hash a partition's name. Returns the index of its word in a filter, and its mask in *bit. */
 static int
-place(uint64 queue, QlogName name, uint64 *bit)
+in_use_locate_bit(uint64 queue, QlogName name, uint64 *bit)
 {
 	uint64		hash = qc_hash_name(queue, name.text, name.len);
 
@@ -60,7 +56,7 @@ void
 qlog_in_use_add(uint64 queue, QlogName name)
 {
 	uint64		bit;
-	int			w = place(queue, name, &bit);
+	int			w = in_use_locate_bit(queue, name, &bit);
 
 	if (mine[w] & bit)
 		return;
@@ -86,8 +82,9 @@ qlog_in_use_end(void)
 void
 qlog_in_use_gather(QlogInUse *all)
 {
+	Assert(qlog_holds_state());
 	memset(all, 0, sizeof(*all));
-	for (int i = 0; i < nprocs(); i++)
+	for (int i = 0; i < QLOG_MAX_PROCS; i++)
 	{
 		for (int w = 0; w < QLOG_IN_USE_WORDS; w++)
 			all->bits[w] |= pg_atomic_read_u64(&filters[i].words[w]);
@@ -98,7 +95,7 @@ bool
 qlog_in_use_has(const QlogInUse *all, uint64 queue, QlogName name)
 {
 	uint64		bit;
-	int			w = place(queue, name, &bit);
+	int			w = in_use_locate_bit(queue, name, &bit);
 
 	return (all->bits[w] & bit) != 0;
 }

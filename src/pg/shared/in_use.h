@@ -1,14 +1,16 @@
 /*
  * in_use.h
- *		Partitions that open transactions have pushed to: retention keeps them, however long they have been idle.
+ *		Partitions that open transactions have pushed to, which retention must keep.
  *
- * A staged push names a partition by its id, so that partition must be there at the COMMIT.  Each process has a small filter
- * in shared memory with one bit for each name that it has pushed to in its transaction; retention keeps every idle partition
- * whose bit is set in any of them.  Two names may have the same bit: then one more stays, until that transaction has ended.
+ * A staged push names its partition by id, so the partition must still exist at COMMIT. Each
+ * process has a small filter in shared memory and sets one bit for each name that its transaction
+ * pushes to. Retention keeps an idle partition if its bit is set in any filter. If two names share
+ * a bit, an extra partition stays until that transaction ends.
  *
- * Only its process writes a filter, without a lock.  Whoever pushes sets the bit first and then looks whether names have
- * changed (QlogShared.catalog_generation); retention first says that they have, and then looks at the bits.  So either the
- * push is seen, or it does not believe an id that it remembers and asks the state, behind the hold in which retention acts.
+ * A filter is written only by its process, without a lock. A push first sets the bit and then
+ * reads QlogShared.catalog_generation. Retention first increments the generation and then reads
+ * the bits. So either retention sees the push, or the push distrusts its cached id and looks the
+ * name up in the state, after retention has released the state lock.
  */
 #ifndef QLOG_SHARED_IN_USE_H
 #define QLOG_SHARED_IN_USE_H
@@ -17,26 +19,29 @@
 
 #define QLOG_IN_USE_WORDS	16
 
-/* What all processes have pushed to. */
+/* The union of the filters of all processes. */
 typedef struct QlogInUse
 {
 	uint64		bits[QLOG_IN_USE_WORDS];
 } QlogInUse;
 
-/* Shared memory: its size, and where it is; fresh = lay it out. */
+/* Size and attach the filters in shared memory. If `fresh` is set, initialize them. */
 extern Size qlog_in_use_size(void);
 extern void qlog_in_use_init(void *block, bool fresh);
 
 /* Keep this partition until the transaction ends.  Called before its name is looked up. */
 extern void qlog_in_use_add(uint64 queue, QlogName name);
 
-/* The transaction has ended.  Never raises. */
+/* Clear this process's filter at the end of its transaction. Never raises. */
 extern void qlog_in_use_end(void);
 
-/* Retention, which holds the state lock and has raised the catalog generation before: gather what is pushed to. */
+/*
+ * Combine all filters. The caller holds the state lock and has already incremented the catalog
+ * generation.
+ */
 extern void qlog_in_use_gather(QlogInUse *all);
 
-/* May this partition be among them? */
+/* Might this partition be in use? False positives are possible. */
 extern bool qlog_in_use_has(const QlogInUse *all, uint64 queue, QlogName name);
 
 #endif							/* QLOG_SHARED_IN_USE_H */

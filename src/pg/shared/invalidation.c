@@ -14,53 +14,49 @@
 #include "pg/base/compat.h"
 #include "pg/shared/shmem.h"
 
-#define RING_MAX	64			/* who is further behind forgets everything */
+#define RING_MAX	64			/* a process further behind forgets all its files */
 
-typedef struct Noted
+/* A file that was removed or replaced. File 0 means all files of the log. */
+typedef struct InvalidFile
 {
 	uint64		log;
 	uint64		file;
-} Noted;
+} InvalidFile;
 
-typedef struct Gone
+/* The newest invalidations, under the state lock, and how far each process has followed them. */
+typedef struct InvalShared
 {
 	pg_atomic_uint64 count;		/* noted so far */
-	Noted		ring[RING_MAX];
+	InvalidFile		ring[RING_MAX];
 	int			nprocs;
 
 	/*
-	 * By number of the process: 1 + how many it has followed when it opened its first file, 0 = it
-	 * has none open.
+	 * Indexed by process number: 0 if the process has no file open, otherwise 1 + the number of
+	 * invalidations that it has handled.
 	 */
 	pg_atomic_uint64 followed[FLEXIBLE_ARRAY_MEMBER];
-} Gone;
+} InvalShared;
 
-static Gone *gone;
-static uint64 followed;			/* by this process */
-static bool counted;			/* this process stands in gone->followed */
-
-static int
-nprocs(void)
-{
-	return MaxBackends + NUM_AUXILIARY_PROCS;
-}
+static InvalShared *inval;
+static uint64 followed;			/* invalidations that this process has handled */
+static bool counted;			/* is its element of inval->followed nonzero? */
 
 Size
 qlog_inval_size(void)
 {
-	return add_size(offsetof(Gone, followed), mul_size((Size) nprocs(), sizeof(pg_atomic_uint64)));
+	return add_size(offsetof(InvalShared, followed), mul_size((Size) QLOG_MAX_PROCS, sizeof(pg_atomic_uint64)));
 }
 
 void
 qlog_inval_init(void *block, bool fresh)
 {
-	gone = block;
+	inval = block;
 	if (!fresh)
 		return;
-	pg_atomic_init_u64(&gone->count, 0);
-	gone->nprocs = nprocs();
-	for (int i = 0; i < gone->nprocs; i++)
-		pg_atomic_init_u64(&gone->followed[i], 0);
+	pg_atomic_init_u64(&inval->count, 0);
+	inval->nprocs = QLOG_MAX_PROCS;
+	for (int i = 0; i < inval->nprocs; i++)
+		pg_atomic_init_u64(&inval->followed[i], 0);
 }
 
 void
@@ -69,51 +65,51 @@ qlog_inval_note(uint64 log, uint64 file)
 	uint64		count;
 
 	qlog_lock_state();
-	count = pg_atomic_read_u64(&gone->count);
-	gone->ring[count % RING_MAX] = (Noted) {log, file};
+	count = pg_atomic_read_u64(&inval->count);
+	inval->ring[count % RING_MAX] = (InvalidFile) {log, file};
 	pg_write_barrier();
-	pg_atomic_write_u64(&gone->count, count + 1);
+	pg_atomic_write_u64(&inval->count, count + 1);
 	qlog_unlock_state();
 }
 
 uint64
 qlog_inval_count(void)
 {
-	return pg_atomic_read_u64(&gone->count);
+	return pg_atomic_read_u64(&inval->count);
 }
 
-/* Say how far this process has followed; 0 = it has nothing open. */
+/* Set this process's element of inval->followed. Needs no lock. */
 static void
-publish(uint64 value)
+invalidation_publish_progress(uint64 value)
 {
 	int			number = MyProc == NULL ? -1 : QLOG_PROC_NUMBER();
 
-	if (number >= 0 && number < gone->nprocs)
-		pg_atomic_write_u64(&gone->followed[number], value);
+	if (number >= 0 && number < inval->nprocs)
+		pg_atomic_write_u64(&inval->followed[number], value);
 	counted = value != 0;
 }
 
 void
 qlog_inval_opened(void)
 {
-	if (gone != NULL && !counted)
-		publish(followed + 1);
+	if (inval != NULL && !counted)
+		invalidation_publish_progress(followed + 1);
 }
 
 bool
 qlog_inval_receive(QlogForgetFile forget)
 {
-	Noted		noted[RING_MAX];
-	uint64		count = pg_atomic_read_u64(&gone->count);
+	InvalidFile		noted[RING_MAX];
+	uint64		count = pg_atomic_read_u64(&inval->count);
 	uint64		n;
 
 	if (likely(count == followed))
 		return false;
 	qlog_lock_state_shared();
-	count = pg_atomic_read_u64(&gone->count);
+	count = pg_atomic_read_u64(&inval->count);
 	n = count - followed;
 	for (uint64 i = 0; i < n && n <= RING_MAX; i++)
-		noted[i] = gone->ring[(followed + i) % RING_MAX];
+		noted[i] = inval->ring[(followed + i) % RING_MAX];
 	qlog_unlock_state();
 	if (n > RING_MAX)
 		forget(QLOG_ALL_LOGS, 0);
@@ -126,12 +122,15 @@ qlog_inval_receive(QlogForgetFile forget)
 void
 qlog_inval_caught_up(bool has_files)
 {
-	publish(has_files ? followed + 1 : 0);
+	invalidation_publish_progress(has_files ? followed + 1 : 0);
 }
 
-/* Our own workers look when they wake. */
+/*
+ * If this process number is one of our workers, set its latch and return true. Workers catch up
+ * whenever they wake, so they need no signal.
+ */
 static bool
-wake_worker(int number)
+invalidation_wake_worker(int number)
 {
 	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
 	{
@@ -146,14 +145,14 @@ wake_worker(int number)
 void
 qlog_inval_wake(void)
 {
-	uint64		count = pg_atomic_read_u64(&gone->count);
+	uint64		count = pg_atomic_read_u64(&inval->count);
 
-	for (int i = 0; i < gone->nprocs; i++)
+	for (int i = 0; i < inval->nprocs; i++)
 	{
-		uint64		value = pg_atomic_read_u64(&gone->followed[i]);
+		uint64		value = pg_atomic_read_u64(&inval->followed[i]);
 		pid_t		pid = ProcGlobal->allProcs[i].pid;
 
-		if (value == 0 || value - 1 >= count || pid == 0 || pid == MyProcPid || wake_worker(i))
+		if (value == 0 || value - 1 >= count || pid == 0 || pid == MyProcPid || invalidation_wake_worker(i))
 			continue;
 		(void) SendProcSignal(pid, PROCSIG_CATCHUP_INTERRUPT, QLOG_NO_BACKEND);
 	}

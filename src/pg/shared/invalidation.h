@@ -1,30 +1,30 @@
 /*
  * invalidation.h
- *		Log files that were removed or replaced: who has them open, or something of them in memory, lets go.
+ *		Telling all processes to close and forget log files that were removed or replaced.
  *
- * Reclaim notes each such file in a ring in shared memory.	 Every process compares one number before it reads, and at the end of
- * each transaction, and forgets what was noted since it looked last.  A process that sits idle with such a file open would keep its
- * bytes on the disk: reclaim wakes it with the interrupt for processing invalidation messages, which makes an idle backend run an
- * empty transaction.
+ * Reclaim notes each such file in a ring in shared memory. Before reading, and at the end of each
+ * transaction, a process compares one counter and forgets the files noted since its last check. An
+ * idle process with such a file open would keep its disk space allocated. So reclaim sends it
+ * PostgreSQL's catch-up interrupt, which makes an idle backend run an empty transaction.
  *
- * The ring is guarded by the state lock, the number is read without.
+ * The state lock guards the ring. The counter is read without a lock.
  */
 #ifndef QLOG_SHARED_INVALIDATION_H
 #define QLOG_SHARED_INVALIDATION_H
 
 #include "postgres.h"
 
-/* Shared memory: its size, and where it is; fresh = lay it out. */
+/* Size and attach the ring in shared memory. If `fresh` is set, initialize it. */
 extern Size qlog_inval_size(void);
 extern void qlog_inval_init(void *block, bool fresh);
 
-/* This file of a log (0 = all of them) was removed or replaced. */
+/* Note that a file of a log, or all of them if 0, was removed or replaced. Takes the state lock. */
 extern void qlog_inval_note(uint64 log, uint64 file);
 
-/* How many were noted so far. */
+/* Return the number of invalidations so far. Needs no lock. */
 extern uint64 qlog_inval_count(void);
 
-/* This process opens a file. */
+/* Announce that this process has opened a file, so that qlog_inval_wake considers it. */
 extern void qlog_inval_opened(void);
 
 /* Wake the processes that are behind and may have files open. */
@@ -34,7 +34,10 @@ extern void qlog_inval_wake(void);
 typedef void (*QlogForgetFile) (uint64 log, uint64 file);
 #define QLOG_ALL_LOGS PG_UINT64_MAX
 
-/* Call forget for each file noted since the last call; false if there was none.  Takes the state lock. */
+/*
+ * Call forget for each file noted since the last call; false if there was none. Takes the state
+ * lock.
+ */
 extern bool qlog_inval_receive(QlogForgetFile forget);
 
 /* Tell reclaim that this process has caught up, and whether it still has files open. */

@@ -2,10 +2,13 @@
  * io.c
  *		The core's I/O table over PostgreSQL's fd.c.
  *
- * Reads, writes and syncs go to the descriptor behind the virtual one, because fd.c of PostgreSQL 15 has no vectored
- * write.	fd.c may have closed it meanwhile to make room for another file; raw_descriptor() has it opened again.
+ * Reads, writes and syncs use the kernel's descriptor behind the virtual one, because fd.c of
+ * PostgreSQL 15 has no vectored write. fd.c may have closed that descriptor to make room for
+ * another file; io_raw_descriptor() has it reopened.
  *
- * What lacks room is tried again as long as the process may give up pieces of the reserve (disk.h).
+ * An operation that fails for lack of space is retried as long as the process can release pieces
+ * of the reserve (disk.h). The callbacks return 0 or an errno value, and must not be called under
+ * the state lock.
  */
 #include "pg/shared/io.h"
 
@@ -28,18 +31,18 @@
 
 #include "core/dir/mount.h"
 
-#define CREATE_BYTES 4096		/* what a new name is taken to need on the full disk of a test */
+#define CREATE_BYTES 4096		/* assumed size of a new name on a simulated full disk */
 
 /* Has recovery ended? */
 static bool
-serving(void)
+io_recovery_is_over(void)
 {
 	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
 }
 
-/* Absolute path of a path below this table's root, which is its context; false when it is too long. */
+/* Prefix a path with the table's root, which is its context. Returns false if that is too long. */
 static bool
-absolute(char out[MAXPGPATH], const void *context, const char *path)
+io_absolute_path(char out[MAXPGPATH], const void *context, const char *path)
 {
 	const char *root = context;
 	int			n;
@@ -51,9 +54,12 @@ absolute(char out[MAXPGPATH], const void *context, const char *path)
 	return n > 0 && n < MAXPGPATH;
 }
 
-/* The open descriptor of a handle, or -1 with errno set. */
+/*
+ * Return the kernel's descriptor for a handle, or -1 with errno set. If fd.c has closed the file,
+ * FileSize() reopens it as a side effect.
+ */
 static int
-raw_descriptor(QcHandle handle)
+io_raw_descriptor(QcHandle handle)
 {
 	int			fd = FileGetRawDesc((File) handle);
 
@@ -69,9 +75,9 @@ raw_descriptor(QcHandle handle)
 	return FileGetRawDesc((File) handle);
 }
 
-/* As PathNameOpenFile, which raises when there is no memory for one more virtual descriptor. */
+/* Call PathNameOpenFile, but turn its out-of-memory error into -1 with errno ENOMEM. */
 static File
-open_file(const char *full, int mode)
+io_open_noerror(const char *full, int mode)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	volatile File file = -1;
@@ -103,15 +109,18 @@ qlog_io_drop_cached(int fd)
 void
 qlog_io_drop_handle(QcHandle handle)
 {
-	int			fd = raw_descriptor(handle);
+	int			fd = io_raw_descriptor(handle);
 
 	if (fd >= 0)
 		qlog_io_drop_cached(fd);
 }
 
-/* The error that a test has ordered for creating this name, 0 = none.  A name that exists has an error of its own. */
+/*
+ * Return the error to inject for creating this name, or 0. An existing name gets none, so that it
+ * fails with EEXIST as usual.
+ */
 static int
-create_fault(const char *full)
+io_create_fault(const char *full)
 {
 	struct stat st;
 
@@ -120,23 +129,27 @@ create_fault(const char *full)
 	return qlog_fault_need(QLOG_FAULT_CREATE, CREATE_BYTES);
 }
 
-/* Is it worth another try at this path after this error? */
+/* If rc means a full disk, release a piece of the path's reserve. Returns true if that worked. */
 static bool
-try_again(const char *full, int rc)
+io_make_room_for_path(const char *full, int rc)
 {
 	return qlog_disk_is_full(rc) && qlog_disk_give(qlog_disk_device(full));
 }
 
 /* The same for a file that is open. */
 static bool
-write_again(QcHandle handle, int rc)
+io_make_room_for_handle(QcHandle handle, int rc)
 {
 	struct stat st;
-	int			fd = qlog_disk_is_full(rc) ? raw_descriptor(handle) : -1;
+	int			fd = qlog_disk_is_full(rc) ? io_raw_descriptor(handle) : -1;
 
 	return fd >= 0 && fstat(fd, &st) == 0 && qlog_disk_give(st.st_dev);
 }
 
+/*
+ * Open a file, or create it exclusively. During recovery the cached pages of an existing file are
+ * dropped, so that reads return the bytes that are really on disk.
+ */
 static int
 io_open(void *context, const char *path, int flags, QcHandle *handle)
 {
@@ -145,24 +158,24 @@ io_open(void *context, const char *path, int flags, QcHandle *handle)
 	int			rc;
 	File		file = -1;
 
-	if (!absolute(full, context, path))
+	if (!io_absolute_path(full, context, path))
 		return ENAMETOOLONG;
 	if (flags & QC_OPEN_CREATE)
 		mode |= O_CREAT | O_EXCL;
 	do
 	{
-		rc = (flags & QC_OPEN_CREATE) ? create_fault(full) : qlog_fault(QLOG_FAULT_OPEN);
+		rc = (flags & QC_OPEN_CREATE) ? io_create_fault(full) : qlog_fault(QLOG_FAULT_OPEN);
 		if (rc != 0)
 			continue;
 		errno = 0;
-		file = open_file(full, mode);
+		file = io_open_noerror(full, mode);
 		if (file < 0)
 			rc = errno != 0 ? errno : EIO;
-	} while (try_again(full, rc));
+	} while (io_make_room_for_path(full, rc));
 	if (rc != 0)
 		return rc;
 	qlog_inval_opened();
-	if ((flags & QC_OPEN_CREATE) == 0 && !serving())
+	if ((flags & QC_OPEN_CREATE) == 0 && !io_recovery_is_over())
 		qlog_io_drop_cached(FileGetRawDesc(file));
 	*handle = (QcHandle) file;
 	return 0;
@@ -175,10 +188,11 @@ io_close(void *context, QcHandle handle)
 	FileClose((File) handle);
 }
 
+/* Read len bytes at a position. On success, *done is less than len only at the end of the file. */
 static int
 io_read(void *context, QcHandle handle, void *buf, size_t len, uint64_t position, size_t *done)
 {
-	int			fd = raw_descriptor(handle);
+	int			fd = io_raw_descriptor(handle);
 
 	(void) context;
 	*done = 0;
@@ -204,9 +218,9 @@ io_read(void *context, QcHandle handle, void *buf, size_t len, uint64_t position
 	return 0;
 }
 
-/* Take `done` bytes off the front of the vector; returns the first piece that is left. */
+/* Take `done` bytes off the front of the vector. Returns the index of the first remaining piece. */
 static int
-advance(struct iovec *iov, int first, int n, size_t done)
+io_advance_vector(struct iovec *iov, int first, int n, size_t done)
 {
 	while (first < n && done >= iov[first].iov_len)
 		done -= iov[first++].iov_len;
@@ -218,12 +232,16 @@ advance(struct iovec *iov, int first, int n, size_t done)
 	return first;
 }
 
-/* Write a whole vector of at most PG_IOV_MAX pieces. */
+/*
+ * Write a whole vector, continuing after short writes. Modifies iov. A write that makes no
+ * progress and sets no errno counts as ENOSPC.
+ */
 static int
-write_vector(int fd, struct iovec *iov, int n, off_t position)
+io_write_vector(int fd, struct iovec *iov, int n, off_t position)
 {
 	int			first = 0;
 
+	Assert(n <= PG_IOV_MAX);
 	while (first < n)
 	{
 		ssize_t		done;
@@ -237,17 +255,17 @@ write_vector(int fd, struct iovec *iov, int n, off_t position)
 		if (done <= 0)
 			return errno != 0 ? errno : ENOSPC;
 		position += done;
-		first = advance(iov, first, n, (size_t) done);
+		first = io_advance_vector(iov, first, n, (size_t) done);
 	}
 	return 0;
 }
 
 /*
- * The error that a test has ordered for this write, 0 = none.  A write that lacks room has done a part; *nslices says
- * which.
+ * Return the error to inject for this write, or 0. With an error, *nslices is reduced to the
+ * slices that are still to be written, because a real write to a full disk is partly done too.
  */
 static int
-write_fault(QcHandle handle, const QcIoSlice *slices, int *nslices, uint64_t position)
+io_write_fault(QcHandle handle, const QcIoSlice *slices, int *nslices, uint64_t position)
 {
 	uint64_t	end = position;
 
@@ -267,15 +285,16 @@ write_fault(QcHandle handle, const QcIoSlice *slices, int *nslices, uint64_t pos
 	return qlog_fault(QLOG_FAULT_EXTEND);
 }
 
+/* Make one attempt to write the slices at a position, PG_IOV_MAX of them at a time. */
 static int
-write_slices(QcHandle handle, const QcIoSlice *slices, int nslices, uint64_t position)
+io_write_slices(QcHandle handle, const QcIoSlice *slices, int nslices, uint64_t position)
 {
-	int			fd = raw_descriptor(handle);
+	int			fd = io_raw_descriptor(handle);
 	int			fault;
 
 	if (fd < 0)
 		return errno;
-	fault = write_fault(handle, slices, &nslices, position);
+	fault = io_write_fault(handle, slices, &nslices, position);
 	for (int i = 0; i < nslices;)
 	{
 		struct iovec iov[PG_IOV_MAX];
@@ -291,7 +310,7 @@ write_slices(QcHandle handle, const QcIoSlice *slices, int nslices, uint64_t pos
 			iov[n++].iov_len = slices[i].len;
 			total += slices[i].len;
 		}
-		rc = write_vector(fd, iov, n, (off_t) position);
+		rc = io_write_vector(fd, iov, n, (off_t) position);
 		if (rc != 0)
 			return rc;
 		position += total;
@@ -306,28 +325,32 @@ io_write(void *context, QcHandle handle, const QcIoSlice *slices, int nslices, u
 
 	(void) context;
 	do
-		rc = write_slices(handle, slices, nslices, position);
-	while (write_again(handle, rc));
+		rc = io_write_slices(handle, slices, nslices, position);
+	while (io_make_room_for_handle(handle, rc));
 	return rc;
 }
 
-/* Nobody may go on after a failed sync, see io.h. */
+/*
+ * Pass on the result of a sync. After recovery a failure is a PANIC, unless data_sync_retry is
+ * set; io.h gives the reason.
+ */
 static int
-synced(int rc, const char *path)
+io_check_sync(int rc, const char *path)
 {
 	QcError		err;
 
-	if (rc == 0 || data_sync_retry || !serving())
+	if (rc == 0 || data_sync_retry || !io_recovery_is_over())
 		return rc;
 	(void) qc_error_sys(&err, rc, path, "could not sync");
 	qlog_report(PANIC, &err, "could not sync the log");
 	return rc;
 }
 
+/* Sync the data of a file. A failure may be a PANIC (io_check_sync). */
 static int
 io_sync(void *context, QcHandle handle)
 {
-	int			fd = raw_descriptor(handle);
+	int			fd = io_raw_descriptor(handle);
 	int			rc;
 
 	(void) context;
@@ -338,7 +361,7 @@ io_sync(void *context, QcHandle handle)
 	if (rc == 0 && pg_fdatasync(fd) != 0)
 		rc = errno;
 	pgstat_report_wait_end();
-	return synced(rc, FilePathName((File) handle));
+	return io_check_sync(rc, FilePathName((File) handle));
 }
 
 static int
@@ -356,7 +379,7 @@ io_size(void *context, QcHandle handle, uint64_t *size)
 static int
 io_truncate(void *context, QcHandle handle, uint64_t size)
 {
-	int			fd = raw_descriptor(handle);
+	int			fd = io_raw_descriptor(handle);
 
 	(void) context;
 	if (fd < 0)
@@ -366,20 +389,21 @@ io_truncate(void *context, QcHandle handle, uint64_t size)
 	return ftruncate(fd, (off_t) size) == 0 ? 0 : errno;
 }
 
+/* Create a directory. Its parent is not synced. */
 static int
 io_make_directory(void *context, const char *path)
 {
 	char		full[MAXPGPATH];
 	int			rc;
 
-	if (!absolute(full, context, path))
+	if (!io_absolute_path(full, context, path))
 		return ENAMETOOLONG;
 	do
 	{
-		rc = create_fault(full);
+		rc = io_create_fault(full);
 		if (rc == 0 && MakePGDirectory(full) != 0)
 			rc = errno;
-	} while (try_again(full, rc));
+	} while (io_make_room_for_path(full, rc));
 	return rc;
 }
 
@@ -401,7 +425,7 @@ qlog_io_sync_absolute(const char *full)
 	if (rc == 0 && pg_fsync(fd) != 0)
 		rc = errno;
 	close(fd);
-	return synced(rc, full);
+	return io_check_sync(rc, full);
 }
 
 static int
@@ -409,12 +433,12 @@ io_sync_directory(void *context, const char *path)
 {
 	char		full[MAXPGPATH];
 
-	return absolute(full, context, path) ? qlog_io_sync_absolute(full) : ENAMETOOLONG;
+	return io_absolute_path(full, context, path) ? qlog_io_sync_absolute(full) : ENAMETOOLONG;
 }
 
-/* Is this name a directory?  A symbolic link is none. */
+/* Is this entry a directory? A symbolic link does not count as one. */
 static bool
-is_directory(const char *directory, const struct dirent *entry)
+io_is_directory(const char *directory, const struct dirent *entry)
 {
 	char		full[MAXPGPATH * 2];
 	struct stat st;
@@ -425,6 +449,10 @@ is_directory(const char *directory, const struct dirent *entry)
 	return lstat(full, &st) == 0 && S_ISDIR(st.st_mode);
 }
 
+/*
+ * Call visit for each name in a directory except "." and "..", until it returns false. It must not
+ * raise, or the descriptor would leak.
+ */
 static int
 io_list(void *context, const char *path, QcNameVisitor visit, void *visit_context)
 {
@@ -432,7 +460,7 @@ io_list(void *context, const char *path, QcNameVisitor visit, void *visit_contex
 	DIR		   *dir;
 	int			rc = 0;
 
-	if (!absolute(full, context, path))
+	if (!io_absolute_path(full, context, path))
 		return ENAMETOOLONG;
 	if (!AcquireExternalFD())
 		return errno;
@@ -452,7 +480,7 @@ io_list(void *context, const char *path, QcNameVisitor visit, void *visit_contex
 		}
 		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
 			continue;
-		if (!visit(visit_context, entry->d_name, is_directory(full, entry)))
+		if (!visit(visit_context, entry->d_name, io_is_directory(full, entry)))
 			break;
 	}
 	if (dir != NULL)
@@ -461,6 +489,7 @@ io_list(void *context, const char *path, QcNameVisitor visit, void *visit_contex
 	return rc;
 }
 
+/* Rename a file or directory, without a sync. The new name may need space from the reserve. */
 static int
 io_rename(void *context, const char *from, const char *to)
 {
@@ -468,14 +497,14 @@ io_rename(void *context, const char *from, const char *to)
 	char		full_to[MAXPGPATH];
 	int			rc;
 
-	if (!absolute(full_from, context, from) || !absolute(full_to, context, to))
+	if (!io_absolute_path(full_from, context, from) || !io_absolute_path(full_to, context, to))
 		return ENAMETOOLONG;
 	do
 	{
 		rc = qlog_fault_need(QLOG_FAULT_RENAME, CREATE_BYTES);
 		if (rc == 0 && rename(full_from, full_to) != 0)
 			rc = errno;
-	} while (try_again(full_to, rc));
+	} while (io_make_room_for_path(full_to, rc));
 	return rc;
 }
 
@@ -484,7 +513,7 @@ io_unlink(void *context, const char *path)
 {
 	char		full[MAXPGPATH];
 
-	if (!absolute(full, context, path))
+	if (!io_absolute_path(full, context, path))
 		return ENAMETOOLONG;
 	if (qlog_fault(QLOG_FAULT_UNLINK) != 0)
 		return qlog_fault(QLOG_FAULT_UNLINK);
@@ -496,16 +525,16 @@ io_remove_directory(void *context, const char *path)
 {
 	char		full[MAXPGPATH];
 
-	if (!absolute(full, context, path))
+	if (!io_absolute_path(full, context, path))
 		return ENAMETOOLONG;
 	if (qlog_fault(QLOG_FAULT_UNLINK) != 0)
 		return qlog_fault(QLOG_FAULT_UNLINK);
 	return rmdir(full) == 0 ? 0 : errno;
 }
 
-/* The table below a root, which stays. */
+/* Return an I/O table for the paths below root. The string must outlive the table. */
 static QcIo
-table_below(const char *root)
+io_table_for_root(const char *root)
 {
 	return (QcIo)
 	{
@@ -535,7 +564,7 @@ qlog_io(void)
 
 	if (mounts.base != NULL)
 		return &mounts.io;
-	base = table_below(qlog_directory());
+	base = io_table_for_root(qlog_directory());
 	qc_mounts_init(&mounts, &base);
 	for (QcSite site = 0; site < QC_SITES; site++)
 	{
@@ -543,16 +572,20 @@ qlog_io(void)
 
 		if (qlog_site(site)[0] == '\0')
 			continue;
-		sites[site] = table_below(qlog_site(site));
+		sites[site] = io_table_for_root(qlog_site(site));
 		qc_site_prefix((QcLayout) qlog_directory_layout, site, prefix);
 		qc_mounts_add(&mounts, prefix, &sites[site]);
 	}
 	return &mounts.io;
 }
 
-/* Take a lock file, made when it is not there, for as long as the process lives. */
+/*
+ * Lock a file for the life of this process, creating it if necessary. *fd is -1 at first and keeps
+ * the descriptor for later attempts. Returns 0, EAGAIN if another process has the lock, or an
+ * errno value.
+ */
 static int
-lock_file(const char *path, int *fd)
+io_lock_file(const char *path, int *fd)
 {
 	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
 
@@ -561,7 +594,7 @@ lock_file(const char *path, int *fd)
 		ReserveExternalFD();
 		do
 			*fd = BasicOpenFile(path, O_RDWR | O_CREAT | PG_BINARY);
-		while (*fd < 0 && try_again(path, errno));
+		while (*fd < 0 && io_make_room_for_path(path, errno));
 		if (*fd < 0)
 		{
 			int			rc = errno;
@@ -581,9 +614,9 @@ qlog_io_lock(void)
 	static int	fd = -1;
 	char		path[MAXPGPATH];
 
-	if (!absolute(path, qlog_directory(), "LOCK"))
+	if (!io_absolute_path(path, qlog_directory(), "LOCK"))
 		return ENAMETOOLONG;
-	return lock_file(path, &fd);
+	return io_lock_file(path, &fd);
 }
 
 int
@@ -599,7 +632,7 @@ qlog_io_lock_sites(const char **which)
 
 		*which = qlog_site(site);
 		if (*which[0] != '\0')
-			rc = absolute(path, *which, names[site]) ? lock_file(path, &fds[site]) : ENAMETOOLONG;
+			rc = io_absolute_path(path, *which, names[site]) ? io_lock_file(path, &fds[site]) : ENAMETOOLONG;
 	}
 	return rc;
 }

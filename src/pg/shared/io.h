@@ -2,13 +2,14 @@
  * io.h
  *		The core's I/O table (core/base/io.h) over PostgreSQL's fd.c.
  *
- * Handles are virtual file descriptors, so that any number of queues lives within max_files_per_process; they belong
- * to the process, not to a transaction.  fsync = off is honoured.	No callback raises: failures are errno values, and
- * what they mean is the caller's business.
+ * Handles are virtual file descriptors, so any number of queues fits within max_files_per_process.
+ * They belong to the process, not to a transaction. fsync = off is honoured. The callbacks raise
+ * no errors: they return errno values, which the caller interprets.
  *
- * But for a failed sync of a file or directory while qlog serves: it is PANIC here, as in PostgreSQL (data_sync_retry),
- * whatever it was for.  It may have dropped bytes of others, who would find their own sync successful.	While qlog
- * recovers it is an error of the recovery; the next one reads what the disk has (qlog_io_drop_cached).
+ * The one exception is a failed sync of a file or directory while qlog is in service. As in
+ * PostgreSQL (data_sync_retry), that is a PANIC: the kernel may have dropped pages of other
+ * processes, whose own syncs would then succeed. During recovery a failed sync only fails that
+ * attempt, and the next attempt reads from the disk again (qlog_io_drop_cached).
  */
 #ifndef QLOG_SHARED_IO_H
 #define QLOG_SHARED_IO_H
@@ -17,28 +18,32 @@
 
 #include "core/base/io.h"
 
-/* The table, rooted at qlog.data_directory; what the settings put elsewhere is reached through it, too (core/dir/site.h). */
+/* Return the table rooted at qlog.data_directory. It also reaches the sites (core/dir/site.h). */
 extern const QcIo *qlog_io(void);
 
 /*
- * Take the lock file LOCK of the data directory, which exists.  The lock lasts as long as this process.  0, EAGAIN
- * when another server holds it, or an errno value.
+ * Lock the file LOCK in the data directory for the life of this process. The directory must exist.
+ * Returns 0, EAGAIN if another server holds the lock, or an errno value.
  */
 extern int	qlog_io_lock(void);
 
-/* The same in the sites, which are this directory's (qc_dir_open).	*which is the one that failed. */
+/*
+ * The same for the sites, once qc_dir_open has verified that they belong to this directory. On
+ * failure, *which is the path of the site.
+ */
 extern int	qlog_io_lock_sites(const char **which);
 
 /*
- * Have the system forget what it caches of this file and counts as written: after a failed sync that may be bytes which
- * the disk never got.	What is still to be written stays.	Done before recovery reads a file.
+ * Ask the kernel to drop the clean cached pages of a file; dirty pages stay. After a failed sync,
+ * clean pages may hold bytes that never reached the disk, so recovery does this before it reads a
+ * file.
  */
 extern void qlog_io_drop_cached(int fd);
 
-/* The same for a file that is open here. */
+/* The same for a handle of the I/O table. */
 extern void qlog_io_drop_handle(QcHandle handle);
 
-/* Open a directory by its absolute path, for a process that keeps it: -1 and errno when that fails. */
+/* Open a directory by its absolute path, to keep it open. Returns -1 and sets errno on failure. */
 extern int	qlog_io_open_directory(const char *full);
 
 /* Sync a directory by its absolute path.  0 or an errno value. */

@@ -2,9 +2,10 @@
  * leader.c
  *		The list of followers of group commit.
  *
- * One word holds the newest listed process and whether somebody leads.	It is changed by compare and swap only; listed
- * processes are taken off all at once, by the leader, so a process that comes back in between does no harm.  Sleeping and
- * waking use the semaphore of the process as lightweight locks do, so wake-ups meant for these are given back.
+ * One atomic word holds the newest listed process and the flag LEADING. Followers push themselves
+ * by compare-and-swap. Only the leader removes them, all at once, so there is no ABA problem.
+ * Followers sleep on their process semaphore, which LWLocks use too, so they give back any wake-up
+ * that was not meant for this wait.
  */
 #include "pg/shared/leader.h"
 
@@ -21,17 +22,17 @@
 #define LEADING			UINT32_C(0x80000000)
 #define SETTLED_AT_ONCE 32		/* entries settled in one hold of the state lock */
 #define GATHER_STEP_US	100
-#define GATHER_SHARE	4		/* the fourth part of the time of a sync is what gathering may take */
+#define GATHER_SHARE	4		/* gathering may take a quarter of the time of a sync */
 #define GATHER_SKIP_MAX 63
 
 enum
 {
 	WAITING,
 	DONE,						/* durable and settled */
-	LOOK_AGAIN					/* nobody leads: look */
+	TRY_TO_LEAD					/* there is no leader: try to become it */
 };
 
-/* A process that sleeps, or may. */
+/* The request of one process. While the process is listed, it belongs to the leader. */
 typedef struct Follower
 {
 	uint64		seq;
@@ -41,14 +42,15 @@ typedef struct Follower
 	uint32		unused[3];
 } Follower;
 
+/* The shared state of group commit. */
 typedef struct Followers
 {
 	pg_atomic_uint32 word;		/* newest listed process + 1, and LEADING */
 
-	/* Who leads: */
-	uint32		party;			/* the last leader, its followers, and those it left */
-	uint32		skip;			/* leaders that do not gather, since it did not pay */
-	uint32		skipped;		/* how many of them it were the last time */
+	/* Only the current leader uses the next four fields. */
+	uint32		party;			/* the last leader and all that were listed at its end */
+	uint32		skip;			/* so many more leaders will not gather */
+	uint32		skipped;		/* the value that skip was last set to */
 	int64		sync_us;		/* time of a sync, averaged; 0 = not known */
 	uint32		unused[10];
 	Follower	followers[FLEXIBLE_ARRAY_MEMBER];
@@ -79,16 +81,17 @@ qlog_leader_init(void *block, bool fresh)
 }
 
 static Follower *
-follower_of(uint32 number)
+leader_follower(uint32 number)
 {
+	Assert(number >= 1 && number <= (uint32) MaxBackends);
 	return &list->followers[number - 1];
 }
 
-/* Sleep until the leader says what to do. */
+/* Sleep until the leader changes our state, and return DONE or TRY_TO_LEAD. Not interruptible. */
 static uint32
-sleep_listed(Follower *me)
+wait_for_leader(Follower *me)
 {
-	int			foreign = 0;
+	int			extra_wakeups = 0;
 	uint32		state;
 
 	waits++;
@@ -101,10 +104,10 @@ sleep_listed(Follower *me)
 		state = pg_atomic_read_u32(&me->state);
 		if (state != WAITING)
 			break;
-		foreign++;
+		extra_wakeups++;
 	}
 	pgstat_report_wait_end();
-	while (foreign-- > 0)
+	while (extra_wakeups-- > 0)
 		PGSemaphoreUnlock(MyProc->sem);
 	pg_read_barrier();
 	return state;
@@ -114,9 +117,10 @@ QlogFlushRole
 qlog_leader_join(uint64 seq, QcRef unsettled)
 {
 	uint32		number = (uint32) QLOG_PROC_NUMBER() + 1;
-	Follower   *me = follower_of(number);
+	Follower   *me = leader_follower(number);
 	uint32		word = pg_atomic_read_u32(&list->word);
 
+	Assert(!qlog_holds_state());
 	while (qc_ring_durable(qlog_ring) < seq)
 	{
 		if ((word & LEADING) == 0)
@@ -131,16 +135,19 @@ qlog_leader_join(uint64 seq, QcRef unsettled)
 		pg_atomic_write_u32(&me->state, WAITING);
 		if (!pg_atomic_compare_exchange_u32(&list->word, &word, number | LEADING))
 			continue;
-		if (sleep_listed(me) == DONE)
+		if (wait_for_leader(me) == DONE)
 			return QLOG_FLUSH_SETTLED;
 		word = pg_atomic_read_u32(&list->word);
 	}
 	return QLOG_FLUSH_DURABLE;
 }
 
-/* Entries reserved and not durable.	The seq may be stale, which only ends a wait too early or too late. */
+/*
+ * Count the entries that are sequenced but not durable. The seq is read without the state lock; a
+ * stale value only makes a wait a little shorter or longer.
+ */
 static uint64
-entries_waiting(void)
+leader_entries_waiting(void)
 {
 	return *(volatile uint64 *) &qlog_state->seq - qc_ring_durable(qlog_ring);
 }
@@ -151,9 +158,12 @@ qlog_leader_others(void)
 	return list->party > 0 ? list->party - 1 : 0;
 }
 
-/* The wait paid when the group grew by at least twice the share of a sync that it took; else do without it for a while. */
+/*
+ * Decide whether gathering paid: the group must have grown by at least twice the fraction of a
+ * sync that the wait took. If not, back off exponentially.
+ */
 static void
-judge_gathering(uint64 before, uint64 after, int64 us)
+leader_adapt_gathering(uint64 before, uint64 after, int64 us)
 {
 	if ((int64) (after - before) * list->sync_us >= 2 * (int64) before * us)
 		list->skipped = 0;
@@ -166,11 +176,12 @@ qlog_leader_gather(void)
 {
 	int64		limit = list->sync_us / GATHER_SHARE;
 	int64		us = 0;
-	uint64		before = entries_waiting();
+	uint64		before = leader_entries_waiting();
 	uint64		now = before;
 	uint64		last = 0;
 	int64		start;
 
+	Assert(pg_atomic_read_u32(&list->word) & LEADING);
 	if (list->skip > 0)
 		list->skip--;
 	else if (now > 0 && now < list->party && limit >= GATHER_STEP_US)
@@ -181,32 +192,36 @@ qlog_leader_gather(void)
 			pg_usleep(GATHER_STEP_US);
 			last = now;
 
-			now = entries_waiting();
+			now = leader_entries_waiting();
 			us = qlog_monotonic() - start;
 		}
-		judge_gathering(before, now, us);
+		leader_adapt_gathering(before, now, us);
 	}
 }
 
-/* Tell a process that is not listed any more; from then on its entry belongs to it again. */
+/* Wake a follower that is no longer listed. Its Follower must not be touched afterwards. */
 static void
-wake(uint32 number, uint32 state)
+leader_wake_follower(uint32 number, uint32 state)
 {
+	Assert(pg_atomic_read_u32(&leader_follower(number)->state) == WAITING);
 	pg_write_barrier();
-	pg_atomic_write_u32(&follower_of(number)->state, state);
+	pg_atomic_write_u32(&leader_follower(number)->state, state);
 	PGSemaphoreUnlock(ProcGlobal->allProcs[number - 1].sem);
 }
 
-/* Take everybody off the list and divide them: durable now, or not.	Returns how many there are. */
+/*
+ * Empty the list. Followers whose entries are durable are chained to *covered, the rest to
+ * *others. Returns their total number. Leader only.
+ */
 static uint32
-divide(uint64 durable, uint32 *covered, uint32 *others)
+leader_take_followers(uint64 durable, uint32 *covered, uint32 *others)
 {
 	uint32		n = 0;
 	uint32		number = pg_atomic_exchange_u32(&list->word, LEADING) & ~LEADING;
 
 	while (number != 0)
 	{
-		Follower   *follower = follower_of(number);
+		Follower   *follower = leader_follower(number);
 		uint32		next = follower->next;
 		uint32	   *half = follower->seq <= durable ? covered : others;
 
@@ -218,17 +233,18 @@ divide(uint64 durable, uint32 *covered, uint32 *others)
 	return n;
 }
 
-/* List them again. */
+/* Put a chain of followers, which may be empty, back on the list. Leader only. */
 static void
-put_back(uint32 first)
+leader_relist_followers(uint32 first)
 {
 	uint32		word = pg_atomic_read_u32(&list->word);
 	Follower   *last;
 
+	Assert(word & LEADING);
 	if (first == 0)
 		return;
-	for (last = follower_of(first); last->next != 0;)
-		last = follower_of(last->next);
+	for (last = leader_follower(first); last->next != 0;)
+		last = leader_follower(last->next);
 
 	do
 	{
@@ -236,12 +252,17 @@ put_back(uint32 first)
 	} while (!pg_atomic_compare_exchange_u32(&list->word, &word, first | LEADING));
 }
 
-/* Lead no more; returns those whose entries are durable, who are not listed any more. */
+/*
+ * Give up the lead, and return the chain of followers whose entries are durable; the caller must
+ * wake them. If other followers remain, wake one of them to lead next. Loops if a follower arrives
+ * meanwhile.
+ */
 static uint32
-end_office(const QlogFlushWork *work)
+leader_step_down(const QlogFlushWork *work)
 {
 	uint32		covered = 0;
 
+	Assert(pg_atomic_read_u32(&list->word) & LEADING);
 	list->party = 1;
 	if (work->us > 0)
 		list->sync_us = list->sync_us == 0 ? work->us : (3 * list->sync_us + work->us) / 4;
@@ -250,13 +271,13 @@ end_office(const QlogFlushWork *work)
 		uint32		others = 0;
 		uint32		expected = LEADING;
 
-		list->party += divide(qc_ring_durable(qlog_ring), &covered, &others);
+		list->party += leader_take_followers(qc_ring_durable(qlog_ring), &covered, &others);
 		if (others != 0)
 		{
-			/* It must not look before nobody leads, or it would list itself and nobody wake it. */
-			put_back(follower_of(others)->next);
+			/* Clear LEADING first, or the successor would list itself and never be woken. */
+			leader_relist_followers(leader_follower(others)->next);
 			(void) pg_atomic_fetch_and_u32(&list->word, ~LEADING);
-			wake(others, LOOK_AGAIN);
+			leader_wake_follower(others, TRY_TO_LEAD);
 			return covered;
 		}
 		if (pg_atomic_compare_exchange_u32(&list->word, &expected, 0))
@@ -264,19 +285,22 @@ end_office(const QlogFlushWork *work)
 	}
 }
 
+/* Settle an entry as committed, unless it is 0. The caller holds the state lock exclusively. */
 static void
-settle(QcRef unsettled, int64 monotonic)
+leader_settle_entry(QcRef unsettled, int64 monotonic)
 {
+	Assert(qlog_holds_state_exclusive());
 	if (unsettled != 0)
 		qc_settle(qlog_state, QC_AT(qlog_state, QcUnsettled, unsettled), true, 0, monotonic);
 }
 
-/* State lock. */
+/* Add a leader's work to the statistics. The caller holds the state lock exclusively. */
 static void
-count(const QlogFlushWork *work)
+leader_count_work(const QlogFlushWork *work)
 {
 	QcCounters *counters = &qlog_state->counters;
 
+	Assert(qlog_holds_state_exclusive());
 	counters->fsyncs += work->syncs;
 	counters->fsync_us += (uint64) work->us;
 	counters->groups += work->entries > 0;
@@ -289,9 +313,10 @@ count(const QlogFlushWork *work)
 void
 qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 {
-	uint32		covered = end_office(work);
+	uint32		covered = leader_step_down(work);
 	bool		first = true;
 
+	Assert(CritSectionCount > 0);
 	while (first || covered != 0)
 	{
 		int64		monotonic = qlog_monotonic();
@@ -301,21 +326,21 @@ qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 		qlog_lock_state();
 		if (first)
 		{
-			settle(unsettled, monotonic);
-			count(work);
+			leader_settle_entry(unsettled, monotonic);
+			leader_count_work(work);
 			first = false;
 		}
 		for (; covered != 0 && n < SETTLED_AT_ONCE; n++)
 		{
-			settle(follower_of(covered)->unsettled, monotonic);
-			covered = follower_of(covered)->next;
+			leader_settle_entry(leader_follower(covered)->unsettled, monotonic);
+			covered = leader_follower(covered)->next;
 		}
 		qlog_unlock_state();
 		while (settled != covered)
 		{
-			uint32		next = follower_of(settled)->next;
+			uint32		next = leader_follower(settled)->next;
 
-			wake(settled, DONE);
+			leader_wake_follower(settled, DONE);
 			settled = next;
 		}
 	}

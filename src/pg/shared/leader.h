@@ -1,14 +1,15 @@
 /*
  * leader.h
- *		Group commit: who leads, who follows, and what the leader does for its followers.
+ *		Group commit: choosing a leader, and the leader's work for its followers.
  *
- * Whoever needs an entry durable leads when nobody does: it writes out and syncs what is filled, for all (pg/commit/flush.c).
- * Everybody else lists itself and sleeps.	A leader that has finished settles the entries of those that are durable now
- * and wakes them; of the others it wakes only one, which leads next unless somebody who was awake has been faster.
+ * A process that needs an entry durable becomes the leader if there is none. It writes and syncs
+ * all filled entries (pg/commit/flush.c, the caller). Other processes list themselves as followers
+ * and sleep. Afterwards the leader settles the entries of the followers that are now durable, and
+ * wakes these followers. Of the rest it wakes only one, which leads next unless a newcomer is
+ * faster.
  *
- * Invariants: at most one process leads; while somebody is listed, somebody leads or is awake to lead.
- *
- * Callers: pg/commit/flush.c; shmem.c for the memory.
+ * At most one process leads. While any process is listed, another one leads or is awake and about
+ * to lead.
  */
 #ifndef QLOG_SHARED_LEADER_H
 #define QLOG_SHARED_LEADER_H
@@ -22,7 +23,7 @@ typedef enum QlogFlushRole
 	QLOG_FLUSH_SETTLED			/* ... and its leader has settled it */
 } QlogFlushRole;
 
-/* What a leader did, for the counters. */
+/* The work of one leader, for the statistics. */
 typedef struct QlogFlushWork
 {
 	uint64		entries;
@@ -31,28 +32,31 @@ typedef struct QlogFlushWork
 } QlogFlushWork;
 
 /*
- * Lead, or sleep until the entry is durable.  open: the entry to be settled as committed then, 0 = none.	Not
- * interruptible, never raises; who leads must not raise before qlog_leader_end.
+ * Become the leader, or sleep until entry seq is durable. Unless `unsettled` is 0, the leader then
+ * settles that entry as committed. The state lock must not be held. Not interruptible, and never
+ * raises. A caller that becomes the leader must not raise before qlog_leader_end.
  */
 extern QlogFlushRole qlog_leader_join(uint64 seq, QcRef unsettled);
 
-/* How many others were committing when the last leader ended.  Who leads. */
+/* How many other processes were committing as the last leader finished? Leader only. */
 extern uint32 qlog_leader_others(void);
 
 /*
- * Before it writes and syncs, the leader waits a moment for those who were awake or listed when the last leader ended and have
- * nothing filled yet, while they come one after the other, if a sync takes so long that this pays.  Otherwise clients fall
- * into two groups that sync in turns, each waiting for the other's sync.
+ * Before writing, let the leader wait briefly for the members of the last group to bring new
+ * entries. It waits only while entries keep arriving, and only if syncs are slow enough for this
+ * to pay. Without it, clients split into two groups that take turns, each waiting for the other's
+ * sync.
  */
 extern void qlog_leader_gather(void);
 
 /*
- * The leader has published what is durable: end its office, settle its own entry (open, 0 = none) and those of its
- * followers, count, wake.	Never raises.
+ * Called by the leader after it has published the durable seq. Give up the lead, settle the
+ * leader's own entry (unless `unsettled` is 0) and the durable ones of its followers, and wake
+ * those followers. Takes the state lock in short holds; never raises.
  */
 extern void qlog_leader_end(QcRef unsettled, const QlogFlushWork *work);
 
-/* Memory for MaxBackends processes, and laying it out. */
+/* Size and attach the list in shared memory. If `fresh` is set, initialize it. */
 extern Size qlog_leader_size(void);
 extern void qlog_leader_init(void *block, bool fresh);
 

@@ -1,6 +1,6 @@
 /*
  * lock_meter.h
- *		In a debug build: how this process holds the state lock, and the longest hold of each calling function.
+ *		Tracking and measuring the holds of the state lock, by calling function, in a debug build.
  *
  * The wrappers of the state lock call in here.  In a normal build these calls compile to nothing.
  */
@@ -17,7 +17,10 @@
 
 #define QLOG_METER_CALLERS 512	/* well above the number of functions that take the lock */
 
-/* The holds of one function.  The strings are constants of the library, which all processes map at one address. */
+/*
+ * The holds of one function. The strings are constants of the library, which all processes map at
+ * one address.
+ */
 typedef struct QlogMeterRow
 {
 	const char *file;
@@ -28,7 +31,10 @@ typedef struct QlogMeterRow
 	uint64		max_cpu_us;		/* not necessarily of the hold with most steps */
 } QlogMeterRow;
 
-/* In shared memory.  Reading the CPU clock is a system call, so holds are not timed until a test asks for it. */
+/*
+ * In shared memory. Reading the CPU clock is a system call, so holds are not timed until a test
+ * asks for it.
+ */
 typedef struct QlogMeter
 {
 	slock_t		mutex;			/* guards the rows */
@@ -39,7 +45,10 @@ typedef struct QlogMeter
 /* Set up a zeroed meter, in the postmaster. */
 extern void qlog_meter_init(QlogMeter *shared);
 
-/* Recovery is over and the state is about to be shared: its lock assertions are checked from now on. */
+/*
+ * Recovery is over and the state is about to be shared: its lock assertions are checked from now
+ * on.
+ */
 extern void qlog_meter_watch(QcState *st);
 
 /* The named function has just taken the state lock. */

@@ -12,7 +12,7 @@
 #include "core/base/search.h"
 #include "pg/shared/shmem.h"
 
-/* Ids while the directory is read; nothing in here may raise. */
+/* The file ids collected so far from a directory. */
 typedef struct FileIds
 {
 	uint64	   *ids;
@@ -21,8 +21,12 @@ typedef struct FileIds
 	bool		failed;			/* out of memory */
 } FileIds;
 
+/*
+ * QcNameVisitor that collects the ids of log files. It must not raise, so if memory runs out it
+ * sets `failed` and ends the listing.
+ */
 static bool
-note_file(void *context, const char *name, bool is_directory)
+logfiles_collect_id(void *context, const char *name, bool is_directory)
 {
 	FileIds    *files = context;
 	uint64		id;
@@ -59,7 +63,7 @@ qlog_log_files(uint64 log, uint32 *n)
 	int			rc;
 
 	qc_path_log(path, qlog_files()->layout, log);
-	rc = io->list(io->context, path, note_file, &files);
+	rc = io->list(io->context, path, logfiles_collect_id, &files);
 	if (files.failed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OUT_OF_MEMORY),

@@ -9,7 +9,10 @@
 
 #include "postgres.h"
 
-/* Their ids, ascending, palloc'ed; none when the log has gone.	53200; 58030 when the directory cannot be read. */
+/*
+ * Return the ids of a log's files in ascending order, palloc'ed. *n is 0 if the log no longer
+ * exists. Raises 53200, or 58030 if the directory cannot be read.
+ */
 extern uint64 *qlog_log_files(uint64 log, uint32 *n);
 
 #endif							/* QLOG_SHARED_LOGFILES_H */

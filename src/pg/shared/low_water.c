@@ -1,6 +1,6 @@
 /*
  * low_water.c
- *		The file FLOOR.
+ *		Storing the low-water mark of the logs in the file FLOOR.
  */
 #include "pg/shared/low_water.h"
 
@@ -15,6 +15,7 @@ qlog_low_water_raise(uint64 seq, QcError *err)
 	uint64_t	old;
 	QcStatus	status;
 
+	Assert(!qlog_holds_state());
 	LWLockAcquire(&qlog_shared->low_water_lock, LW_EXCLUSIVE);
 	status = qc_dir_read_low_water(qlog_io(), &old, err);
 	if (status == QC_OK && seq > old)

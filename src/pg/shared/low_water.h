@@ -1,9 +1,10 @@
 /*
  * low_water.h
- *		The file FLOOR: up to which entry logs need not be whole any more (core/dir/dir.h).	What may be written there is qlog_low_water
- *		(snapshot.h).
+ *		Storing the low-water mark of the logs in the file FLOOR.
  *
- * Callers: the checkpointer (logs of dropped queues), the reclaim worker.
+ * The logs need not be complete up to the seq in this file (core/dir/dir.h). It may be raised as
+ * far as qlog_low_water() (snapshot.h). The callers are reclaim, and the checkpointer before it
+ * removes the logs of dropped queues.
  */
 #ifndef QLOG_SHARED_LOW_WATER_H
 #define QLOG_SHARED_LOW_WATER_H
@@ -12,7 +13,7 @@
 
 #include "core/base/error.h"
 
-/* Have FLOOR say at least this, durably. */
+/* Durably raise the stored mark to at least seq. Holds the low-water lock across the I/O. */
 extern QcStatus qlog_low_water_raise(uint64 seq, QcError *err);
 
 #endif							/* QLOG_SHARED_LOW_WATER_H */

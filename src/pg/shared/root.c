@@ -1,6 +1,6 @@
 /*
  * root.c
- *		Making and judging the data directory and its sites (contract in root.h).
+ *		Creating and checking the data directory and its sites.
  */
 #include "pg/shared/root.h"
 
@@ -39,9 +39,12 @@ qlog_root_in_pgdata(const char *path)
 	return strncmp(real, pgdata, len) == 0 && (real[len] == '/' || real[len] == '\0');
 }
 
-/* Is what stands there a directory that is ours alone? */
+/*
+ * Check that the path is a directory owned by the server's user. Outside PGDATA, its mode must
+ * also be as strict as PostgreSQL demands for PGDATA.
+ */
 static QcStatus
-judge(const char *path, QcError *err)
+root_check_directory(const char *path, QcError *err)
 {
 	struct stat st;
 
@@ -59,15 +62,15 @@ judge(const char *path, QcError *err)
 	return QC_OK;
 }
 
-/* Make a directory unless it is there, durably. */
+/* Create a directory durably. If it exists already, check its owner and mode instead. */
 static QcStatus
-make_private(const char *path, QcError *err)
+root_ensure_directory(const char *path, QcError *err)
 {
 	char		parent[MAXPGPATH];
 	int			rc;
 
 	if (MakePGDirectory(path) != 0)
-		return errno == EEXIST ? judge(path, err) :
+		return errno == EEXIST ? root_check_directory(path, err) :
 			qc_error_sys(err, errno, path, "could not create directory");
 	strlcpy(parent, path, sizeof(parent));
 	get_parent_directory(parent);
@@ -81,7 +84,7 @@ qlog_root_make(QcError *err)
 	char		identity[MAXPGPATH];
 	struct stat st;
 	bool		made;
-	QcStatus	status = make_private(qlog_directory(), err);
+	QcStatus	status = root_ensure_directory(qlog_directory(), err);
 
 	snprintf(identity, sizeof(identity), "%s/IDENTITY", qlog_directory());
 	made = status == QC_OK && lstat(identity, &st) == 0;
@@ -89,9 +92,9 @@ qlog_root_make(QcError *err)
 	{
 		const char *path = qlog_site(site);
 
-		/* One that has been made before and is not there may be on a disk that is not mounted. */
+		/* Never recreate a site of an existing directory: its disk may just not be mounted. */
 		if (path[0] != '\0')
-			status = made ? judge(path, err) : make_private(path, err);
+			status = made ? root_check_directory(path, err) : root_ensure_directory(path, err);
 	}
 	return status;
 }

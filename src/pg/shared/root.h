@@ -1,10 +1,10 @@
 /*
  * root.h
- *		The directories that hold everything: made, and judged, before a start looks into them.
+ *		Creating and checking the data directory and its sites, before a start reads them.
  *
- * Whatever lies inside PGDATA is as private as PGDATA, whose mode PostgreSQL judges: platforms set modes below it as they like
- * (fsGroup of Kubernetes makes every directory of a volume writable for its group).  A directory elsewhere must not be writable
- * for its group nor open to others, as PostgreSQL demands of PGDATA.
+ * A directory inside PGDATA is as private as PGDATA, whose mode PostgreSQL checks. Its own mode is
+ * ignored, because some platforms change it: fsGroup in Kubernetes makes every directory of a
+ * volume group-writable. A directory elsewhere must be neither group-writable nor open to others.
  */
 #ifndef QLOG_SHARED_ROOT_H
 #define QLOG_SHARED_ROOT_H
@@ -13,12 +13,12 @@
 
 #include "core/base/error.h"
 
-/* Does this path, which need not exist, lie inside PGDATA, whatever way leads there? */
+/* Does this path lie inside PGDATA once symbolic links are resolved? It need not exist. */
 extern bool qlog_root_in_pgdata(const char *path);
 
 /*
- * Create the data directory unless it exists, and its sites when it is new; check that they are directories of the server's user that
- * nobody else can get at.	QC_IO and QC_NOSPACE name the path that failed.
+ * Create the data directory if it is missing, and its sites if it is new. Check that they all are
+ * private directories of the server's user. QC_IO and QC_NOSPACE name the path that failed.
  */
 extern QcStatus qlog_root_make(QcError *err);
 

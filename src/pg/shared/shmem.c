@@ -2,9 +2,9 @@
  * shmem.c
  *		Shared memory of qlog: its parts and its locks.
  *
- * Three pieces in the main segment: QlogShared, the core's state block, the ring.	They are laid out when the segment
- * is made, that is at start and after every crash of a backend, and the latter two once more by the checkpointer
- * worker before each attempt at recovery.
+ * Three pieces in the main segment: QlogShared, the core's state block, the ring. They are laid
+ * out when the segment is made, that is at start and after every crash of a backend, and the
+ * latter two once more by the checkpointer worker before each attempt at recovery.
  */
 #include "pg/shared/shmem.h"
 
@@ -22,6 +22,9 @@
 #include "pg/base/times.h"
 
 #include "core/state/clock.h"
+#include "core/state/wait.h"
+
+#define WAKES_AT_ONCE 64
 
 QlogShared *qlog_shared = NULL;
 QcState    *qlog_state = NULL;
@@ -31,7 +34,7 @@ static void *state_block;
 static void *ring_block;
 
 static QcStateConfig
-state_config(void)
+shmem_state_config(void)
 {
 	return (QcStateConfig)
 	{
@@ -44,15 +47,15 @@ state_config(void)
 }
 
 static Size
-state_size(void)
+shmem_state_size(void)
 {
-	QcStateConfig config = state_config();
+	QcStateConfig config = shmem_state_config();
 
 	return (Size) qc_state_size(&config);
 }
 
 static Size
-ring_size(void)
+shmem_ring_size(void)
 {
 	return (Size) qc_ring_block_size((uint64) qlog_buffers * 1024);
 }
@@ -60,15 +63,18 @@ ring_size(void)
 void
 qlog_shmem_reset(void)
 {
-	QcStateConfig config = state_config();
+	QcStateConfig config = shmem_state_config();
 
 	qlog_state = qc_state_init(state_block, &config);
 	qlog_ring = qc_ring_init(ring_block, (uint64) qlog_buffers * 1024, 0);
 }
 
-/* The next xid of the last checkpoint: right when no redo is needed, otherwise redo sets it. */
+/*
+ * Return the next xid of PostgreSQL's last checkpoint. It is correct if no redo is needed;
+ * otherwise the end of redo replaces it.
+ */
 static uint64
-control_file_next_xid(void)
+shmem_initial_next_xid(void)
 {
 	bool		crc_ok;
 	ControlFileData *control = get_controlfile(DataDir, &crc_ok);
@@ -82,8 +88,12 @@ control_file_next_xid(void)
 	return xid;
 }
 
+/*
+ * Initialize QlogShared, the state and the ring in a new segment, with the gate closed. No other
+ * process is attached yet.
+ */
 static void
-init_shared(void)
+shmem_initialize(void)
 {
 	memset(qlog_shared, 0, sizeof(QlogShared));
 	LWLockInitialize(&qlog_shared->state_lock, LWLockNewTrancheId());
@@ -124,14 +134,14 @@ init_shared(void)
 	pg_atomic_init_u32(&qlog_shared->fill_waiter, 0);
 	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
 		pg_atomic_init_u32(&qlog_shared->homes[i], QLOG_NOWHERE);
-	qlog_shared->next_xid = control_file_next_xid();
+	qlog_shared->next_xid = shmem_initial_next_xid();
 	qlog_shmem_reset();
 }
 
 Size
 qlog_shmem_size(void)
 {
-	return add_size(add_size(state_size(), ring_size()),
+	return add_size(add_size(shmem_state_size(), shmem_ring_size()),
 					MAXALIGN(sizeof(QlogShared)) + 2 * PG_CACHE_LINE_SIZE);
 }
 
@@ -140,15 +150,16 @@ qlog_shmem_attach(void)
 {
 	bool		found;
 
+	Assert(LWLockHeldByMeInMode(AddinShmemInitLock, LW_EXCLUSIVE));
 	qlog_shared = ShmemInitStruct("qlog", sizeof(QlogShared), &found);
 	state_block = (void *) CACHELINEALIGN(ShmemInitStruct("qlog state",
-														  state_size() + PG_CACHE_LINE_SIZE, &found));
+														  shmem_state_size() + PG_CACHE_LINE_SIZE, &found));
 	ring_block = (void *) CACHELINEALIGN(ShmemInitStruct("qlog buffers",
-														 ring_size() + PG_CACHE_LINE_SIZE, &found));
+														 shmem_ring_size() + PG_CACHE_LINE_SIZE, &found));
 	qlog_state = state_block;
 	qlog_ring = ring_block;
 	if (!found)
-		init_shared();
+		shmem_initialize();
 	LWLockRegisterTranche(qlog_shared->state_lock.tranche, "QlogState");
 	LWLockRegisterTranche(qlog_shared->write_lock.tranche, "QlogWrite");
 	LWLockRegisterTranche(qlog_shared->sync_tranche, "QlogSync");
@@ -190,4 +201,37 @@ qlog_guard_flag(bool set)
 		MyProc->delayChkptFlags |= DELAY_CHKPT_START;
 	else
 		MyProc->delayChkptFlags &= ~DELAY_CHKPT_START;
+}
+
+/*
+ * Latches are set in batches, with the lock released. Processes that are not woken yet stay in
+ * QcState.wakes, where the next exclusive holder finds them, even if that is another process.
+ */
+void
+qlog_wake_and_unlock(void)
+{
+	uint32		processes[WAKES_AT_ONCE];
+	uint32		n;
+	bool		alarm = false;
+
+	/* A reader that gets the lock between two batches leaves the rest to the writer. */
+	if (!LWLockHeldByMeInMode(&qlog_shared->state_lock, LW_EXCLUSIVE))
+	{
+		qlog_release_state();
+		return;
+	}
+	for (;;)
+	{
+		n = qc_wakes_take(qlog_state, qlog_monotonic(), processes, WAKES_AT_ONCE);
+		alarm = alarm || qlog_state->alarm != 0;
+		qlog_state->alarm = 0;
+		qlog_release_state();
+		for (uint32 i = 0; i < n; i++)
+			SetLatch(&ProcGlobal->allProcs[processes[i]].procLatch);
+		if (n < WAKES_AT_ONCE)
+			break;
+		qlog_lock_state();
+	}
+	if (alarm)
+		qlog_worker_wake(QLOG_WORKER_TIMER);
 }

@@ -1,17 +1,24 @@
 /*
  * shmem.h
- *		What all processes of a server share, and the locks that guard it.
+ *		The memory that all processes of a server share, and the locks that guard it.
  *
- * Lock order: state -> nothing.  write is taken holding none.  extend is taken holding none and held over I/O (only those
- * who lack room wait for it); under it the state lock is taken briefly.  The leader of group commit (leader.h) takes
- * write and state one after the other.
+ * The state lock guards all of QcState, including log tails and credits, as well as ring->head and
+ * the guards' flags. It is exclusive for changes and shared for views. Holds are short: never
+ * across I/O, palloc or a wait, and no other lock of ours is taken under it.
  *
- *	 state	everything in QcState, log tails and credits, ring->head, guard flags.	 Short,
- *			never over I/O, palloc or a wait.  Exclusive to change, shared for views.
- *	 write	writing the ring out: ring->written, written_seq, dirty logs.
- *	 extend zero-filling and creating log files.
- *	 disk	the file RESERVE, and measuring the disk (disk.h): taken last, under any other lock but state.
- *	 floor	the file FLOOR, over I/O; checkpointer and reclaim only, holding none.
+ * The write lock guards writing the ring out: ring->written, written_seq and the dirty logs. It is
+ * taken with no other lock held. The group commit leader (leader.h) takes it and the state lock
+ * one after the other.
+ *
+ * The extend lock guards zero-filling and creating log files. It is taken with no other lock held
+ * and is kept across I/O, but only processes that lack room wait for it. The state lock is taken
+ * briefly under it.
+ *
+ * The disk lock guards the RESERVE files and measuring the disks (disk.h). It is taken last, under
+ * any lock except the state lock.
+ *
+ * The low-water lock guards the file FLOOR, across I/O. Only the checkpointer and reclaim take it,
+ * with no other lock held.
  */
 #ifndef QLOG_SHARED_SHMEM_H
 #define QLOG_SHARED_SHMEM_H
@@ -48,8 +55,12 @@ typedef enum QlogWorkerKind
 	QLOG_WORKER_COUNT
 } QlogWorkerKind;
 
+/* The length of an array that is indexed by QLOG_PROC_NUMBER(). */
+#define QLOG_MAX_PROCS (MaxBackends + NUM_AUXILIARY_PROCS)
+
 #define QLOG_WORKER_ERROR_MAX 256
-/* A duty in the background, and who does it now (pg/worker/duty.h). */
+
+/* A background duty, and the process that performs it at present (pg/worker/duty.h). */
 typedef struct QlogWorker
 {
 	pid_t		pid;			/* 0 = nobody */
@@ -71,7 +82,7 @@ typedef struct QlogProcess
 	int			pgprocno;
 } QlogProcess;
 
-/* What a long-running worker does now, for its progress view.	Written by that worker alone. */
+/* The progress of a long-running worker, for its view. Only that worker writes it. */
 typedef struct QlogProgress
 {
 	char		phase[32];		/* "" = nothing */
@@ -80,22 +91,26 @@ typedef struct QlogProgress
 	TimestampTz started_at;
 } QlogProgress;
 
-/* A damaged place, or messages that are in no file, as they were found (pg/damage/damage.h). */
+/* The number of damage notes that are kept. */
 #define QLOG_DAMAGE_MAX 256
+
+/* A damaged place, or messages found in no file (pg/damage/damage.h). Under the damage lock. */
 typedef struct QlogDamageNote
 {
 	uint64		log;
 	uint64		file;			/* 0 = messages that are in no file */
-	uint64		position;		/* in the file; of the first message */
+	uint64		position;		/* byte in the file, or position of the first message */
 	uint64		bytes;			/* 0 = not known */
 	uint64		partition;		/* of the messages */
 	TimestampTz found_at;		/* 0 = before this start */
-	bool		needed;			/* what stood there is still needed */
+	bool		needed;			/* the damaged records are still needed */
 	char text[	128];
 } QlogDamageNote;
 
-/* A verification that runs, and how far it has come (pg/damage/verify_progress.h). */
+/* The number of verifications that can show their progress at once. */
 #define QLOG_VERIFY_PROGRESS_MAX 32
+
+/* The progress of a running verification (pg/damage/verify_progress.h). */
 typedef struct QlogVerifyProgress
 {
 	pid_t		pid;			/* 0 = free */
@@ -118,11 +133,13 @@ typedef struct QlogRun
 	uint64		end;
 } QlogRun;
 
-/* What a refused start could give up (pg/damage/refused_start.h). */
+/* The number of runs of messages that a refused start lists. */
 #define QLOG_REFUSED_START_RUNS 1000
+
+/* The data that salvage would give up after a refused start (pg/damage/refused_start.h). */
 typedef struct QlogRefusedStart
 {
-	bool		possible;		/* it would come up if it gave up what follows */
+	bool		possible;		/* would the start succeed without this data? */
 	uint64		seq;			/* entries from this one on; 0 = none */
 	uint64		entries;		/* how many */
 	uint32		logs;			/* logs whose files are gone or too short */
@@ -131,6 +148,7 @@ typedef struct QlogRefusedStart
 	QlogRun		runs[QLOG_REFUSED_START_RUNS];
 } QlogRefusedStart;
 
+/* The locks, flags and counters that the processes share, apart from the state and the ring. */
 typedef struct QlogShared
 {
 	LWLock		state_lock;
@@ -138,61 +156,60 @@ typedef struct QlogShared
 	LWLock		extend_lock;
 	LWLock		disk_lock;
 	LWLock		low_water_lock;
-	LWLock		damage_lock;	/* damage, and taking a progress slot; a leaf */
-	int			sync_tranche;	/* under which waiting for a sync is shown */
+	LWLock		damage_lock;	/* guards damage[] and claims of verify_progress[]; a leaf */
+	int			sync_tranche;	/* names the wait event of group commit followers */
 
 	pg_atomic_uint32 gate;		/* QlogGate */
 	ConditionVariable extend_cv;	/* the extend lock has been released */
 	ConditionVariable gate_cv;
 	ConditionVariable dedup_cv; /* claims of dedup ids were given back or settled */
 	QcError		gate_error;		/* valid when the gate is FAILED */
-	pg_atomic_uint32 failed_starts; /* how often it became so */
-	uint32		start_retries;	/* since the last success; of the checkpointer worker */
-	pg_atomic_uint32 refused_start_granted;	/* 1 = the next start may give up what refusal says */
+	pg_atomic_uint32 failed_starts; /* how often the gate became FAILED */
+	uint32		start_retries;	/* since the last success; checkpointer only */
+	pg_atomic_uint32 refused_start_granted;	/* 1 lets the next start salvage */
 	QlogRefusedStart refused_start;
 
 	/* Guards (doc/protocol.md, G1, pg/commit/guard.h), state lock. */
-	uint32		nguards;		/* guard workers whose DELAY_CHKPT_START flag stands */
-	int			guard_office;	/* the one whose flag has stood longest, -1 = none */
-	int			guard_called;	/* the one that is asked to set its flag, -1 = none */
+	uint32		nguards;		/* guard workers with DELAY_CHKPT_START set */
+	int			guard_office;	/* the guard whose flag is oldest, or -1 */
+	int			guard_called;	/* the guard asked to set its flag, or -1 */
 	uint64		joint_seq;		/* newest entry that has, or will have, a WAL record */
 	uint64		confirmed_durable;	/* a confirm up to here is durable */
-	uint64		barrier_seq;	/* the WAL's last barrier tells of seqs up to here */
+	uint64		barrier_seq;	/* the last barrier in the WAL covers seqs up to here */
 	pg_atomic_uint32 joint_work;	/* set by joint commits, cleared by guards going to sleep */
 	pg_atomic_uint32 confirm_short; /* guards have no room for confirms: joint commits are refused */
 	pg_atomic_uint32 decisions_called;	/* the guard in office has been called to log decisions */
 
-	/* What was made visible, durable or not (pg/commit/dependency.h); they grow under the state lock. */
+	/* The newest visible commits (pg/commit/dependency.h). They advance under the state lock. */
 	pg_atomic_uint64 visible_lsn;	/* end of the newest commit record of a joint entry */
-	pg_atomic_uint64 visible_loose; /* newest entry of queue work alone that was not synced */
+	pg_atomic_uint64 visible_loose; /* newest queue-only entry settled without a sync */
 
 	/* Sleep of the checkpointer worker. */
-	pg_atomic_uint32 resting;	/* 1 = it has nothing to do and sleeps: whoever reserves wakes it */
-	pg_atomic_uint32 leaving;	/* 1 = it ends or has ended: processes flush what they logged when
-								 * they exit */
+	pg_atomic_uint32 resting;	/* 1 if it is idle: the next entry must wake it */
+	pg_atomic_uint32 leaving;	/* 1 if it is gone or going: others flush at exit */
 	bool		batch_lost;		/* it ended holding a dump that it could not store */
 
-	/* Checkpoints and snapshots that were asked for, and up to which they are done. */
+	/* Requests for checkpoints and snapshots: the newest number issued, and the newest served. */
 	pg_atomic_uint32 checkpoints_asked;
 	pg_atomic_uint32 checkpoints_done;
 	pg_atomic_uint32 snapshots_asked;
 	pg_atomic_uint32 snapshots_done;
 	pg_atomic_uint64 snapshot_mark; /* of the last one that was asked for */
 	pg_atomic_uint32 checkpoint_failures;
-	pg_atomic_uint32 snapshot_wish; /* 1 = space waits for a snapshot */
+	pg_atomic_uint32 snapshot_wish; /* 1 if a snapshot would free disk space */
 	pg_atomic_uint32 backup_sessions;	/* that are between pg_backup_start() and pg_backup_stop() */
 	ConditionVariable checkpoint_cv;	/* any of the above has changed */
 
 	/*
-	 * State lock: counters of the log when qlog_stat_reset() was called, and when; 0 = not since
-	 * the start.
+	 * Under the state lock: the log's counters at the last qlog_stat_reset(), and its time. Both
+	 * are zero if there was no reset since the start.
 	 */
 	QcCounters	counters_reset;
 	TimestampTz reset_at;
 
 	/*
-	 * State lock: a closed file whose .qidx, or a directory over it, a reader found missing or
-	 * wrong, 0 = none (pg/worker/index.c).
+	 * Under the state lock: a closed file whose .qidx or merged index a reader found missing or
+	 * wrong, or 0 (pg/worker/index.c).
 	 */
 	uint64		lacking_log;
 	uint64		lacking_file;
@@ -231,10 +248,10 @@ extern QlogShared *qlog_shared; /* NULL when the library was not preloaded */
 extern QcState *qlog_state;
 extern QcRing *qlog_ring;
 
-/* The configuration of the block: what the checkpointer worker lays out anew before each recovery. */
+/* Lay out an empty state and ring. The checkpointer does this before each attempt at recovery. */
 extern void qlog_shmem_reset(void);
 
-/* Have a worker look again, if it is there. */
+/* Set the latch of the process that performs this duty, if there is one. Needs no lock. */
 extern void qlog_worker_wake(QlogWorkerKind kind);
 
 /* Take the state lock, to change the state or to read it.  qlog_unlock_state() ends either hold. */
@@ -245,12 +262,16 @@ extern void qlog_worker_wake(QlogWorkerKind kind);
 	(LWLockAcquire(&qlog_shared->state_lock, LW_SHARED), \
 	 qlog_meter_begin(QC_LOCKED_SHARED, __FILE__, __func__))
 
+/* Does this process hold the state lock, in any mode or exclusively? For assertions. */
+#define qlog_holds_state() LWLockHeldByMe(&qlog_shared->state_lock)
+#define qlog_holds_state_exclusive() LWLockHeldByMeInMode(&qlog_shared->state_lock, LW_EXCLUSIVE)
+
 /* Release the lock and wake nobody; only for the two functions below. */
 #define qlog_release_state() (qlog_meter_end(), LWLockRelease(&qlog_shared->state_lock))
 
 /*
- * Give the exclusive lock up.	What was done under it may have woken waiters, whose latches are set after, and may have to
- * be looked at by the timer worker.	Never raises.
+ * The slow path of qlog_unlock_state. Release the lock, then set the latches of the waiters that
+ * were woken under it, and wake the timer worker if the state asks for that. Never raises.
  */
 extern void qlog_wake_and_unlock(void);
 
@@ -264,8 +285,9 @@ qlog_unlock_state(void)
 }
 
 /*
- * Call this between two slices of a long piece of work.  An LWLock is not fair: a process that takes it again at once is
- * quicker than the waiters that it has just woken, and to them the slices are one long hold.  Never raises.
+ * Call this between two slices of a long piece of work. An LWLock is not fair: a process that
+ * takes it again at once is quicker than the waiters that it has just woken, and to them the
+ * slices are one long hold. Never raises.
  */
 static inline void
 qlog_yield_state(void)
@@ -273,19 +295,25 @@ qlog_yield_state(void)
 	pg_usleep(100);
 }
 
-/* The wall clock, for who judges ages: looks whether it was set.  State lock. */
+/*
+ * Return the wall clock for computing ages, and let the state notice if the clock was stepped. The
+ * caller holds the state lock.
+ */
 extern int64 qlog_now_looked(void);
 
-/* When it was, as far as is known, that the wall clock told `at` (core/state/clock.h). */
+/* Correct an earlier reading of the wall clock for its known steps (core/state/clock.h). */
 extern int64 qlog_told(int64 at);
 
 /* Bytes of QlogShared, the state and the ring together. */
 extern Size qlog_shmem_size(void);
 
-/* Find the three, under AddinShmemInitLock.  Returns true if they were new and have been laid out. */
+/*
+ * Attach to QlogShared, the state and the ring, under AddinShmemInitLock. Returns true if they
+ * were new and have been initialized.
+ */
 extern bool qlog_shmem_attach(void);
 
-/* The duty is done nowhere at present. */
+/* In QlogShared.homes: no process has the duty at present. */
 #define QLOG_NOWHERE	QLOG_WORKER_COUNT
 
 /* Set or clear this process's DELAY_CHKPT_START, which holds back checkpoints of PostgreSQL. */

@@ -28,9 +28,9 @@ qlog_snapshot_wish(void)
 		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
 }
 
-/* Something failed since: what is asked for cannot be had now. */
+/* Raise the checkpointer's last error if its count of failures is no longer `failures`. */
 static void
-raise_failure(uint32 failures)
+snapshot_check_failure(uint32 failures)
 {
 	QlogWorker	worker = qlog_shared->workers[QLOG_WORKER_CHECKPOINTER];
 
@@ -43,29 +43,27 @@ raise_failure(uint32 failures)
 			 worker.last_error[0] == '\0' ? 0 : errdetail("%s.", worker.last_error)));
 }
 
-/* Wait until *done has reached the number. */
+/*
+ * Send the checkpointer a numbered request and wait, interruptibly, until *done reaches that
+ * number. The numbers may wrap around. Raises an error if the checkpointer fails meanwhile.
+ */
 static void
-wait_for(pg_atomic_uint32 *done, uint32 number)
+snapshot_request_and_wait(pg_atomic_uint32 *asked, pg_atomic_uint32 *done)
 {
-	uint32		failures = pg_atomic_read_u32(&qlog_shared->checkpoint_failures);
+	uint32		number = pg_atomic_add_fetch_u32(asked, 1);
+	uint32		failures;
 
+	Assert(!qlog_holds_state());
+	pg_atomic_write_u32(&qlog_shared->resting, 0);
+	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+	failures = pg_atomic_read_u32(&qlog_shared->checkpoint_failures);
 	ConditionVariablePrepareToSleep(&qlog_shared->checkpoint_cv);
 	while ((int32) (pg_atomic_read_u32(done) - number) < 0)
 	{
 		ConditionVariableSleep(&qlog_shared->checkpoint_cv, QLOG_WAIT_EVENT("QlogCheckpoint"));
-		raise_failure(failures);
+		snapshot_check_failure(failures);
 	}
 	ConditionVariableCancelSleep();
-}
-
-static uint32
-ask(pg_atomic_uint32 *asked)
-{
-	uint32		number = pg_atomic_add_fetch_u32(asked, 1);
-
-	pg_atomic_write_u32(&qlog_shared->resting, 0);
-	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
-	return number;
 }
 
 uint64
@@ -73,12 +71,12 @@ qlog_checkpoint_now(bool snapshot)
 {
 	uint64		mark;
 
-	wait_for(&qlog_shared->checkpoints_done, ask(&qlog_shared->checkpoints_asked));
+	snapshot_request_and_wait(&qlog_shared->checkpoints_asked, &qlog_shared->checkpoints_done);
 	qlog_lock_state_shared();
 	mark = qlog_state->checkpoint_seq;
 	qlog_unlock_state();
 	if (!snapshot)
 		return mark;
-	wait_for(&qlog_shared->snapshots_done, ask(&qlog_shared->snapshots_asked));
+	snapshot_request_and_wait(&qlog_shared->snapshots_asked, &qlog_shared->snapshots_done);
 	return pg_atomic_read_u64(&qlog_shared->snapshot_mark);
 }

@@ -1,31 +1,32 @@
 /*
  * snapshot.h
- *		Snapshots of the checkpoint, and how far they hold back what may be taken away.
+ *		Requesting checkpoints and snapshots, and the low-water mark that follows from them.
  *
- * The floor itself is qc_low_water (core/state/state.h), under the state lock: min(mark of the checkpoint, marks of the
- * snapshots kept); nothing at or below it is needed by any start.  Snapshots are taken by the checkpointer every
- * qlog.snapshot_interval, after so many bytes of log, when space waits for the floor (qlog_snapshot_wish), and when they are
- * asked for (qlog_checkpoint).
+ * The low-water mark (qc_low_water) is the least of the marks of the checkpoint and the kept
+ * snapshots. No start needs an entry at or below it. The checkpointer takes a snapshot every
+ * qlog.snapshot_interval, after a certain amount of log, if one would free disk space
+ * (qlog_snapshot_wish), and on request (qlog_checkpoint).
  *
- * Callers: whoever takes entries or files away; pg/sql/checkpoint.c.
+ * The callers are the code that removes entries or files, and pg/sql/checkpoint.c.
  */
 #ifndef QLOG_SHARED_SNAPSHOT_H
 #define QLOG_SHARED_SNAPSHOT_H
 
 #include "postgres.h"
 
-/* qc_low_water, for those who do not hold the state lock. */
+/* Return qc_low_water. Takes the state lock, shared. */
 extern uint64 qlog_low_water(void);
 
 /*
- * Space would be given back if the floor rose: have snapshots taken earlier, as far as that costs little.	Never raises; no
- * lock is needed; to be called again as long as it holds.
+ * Ask for earlier snapshots, as far as they are cheap, because a higher low-water mark would free
+ * disk space. Repeat the call for as long as that is true. Needs no lock and never raises.
  */
 extern void qlog_snapshot_wish(void);
 
 /*
- * Have a checkpoint taken, and a snapshot of it, and wait for them, interruptibly.	 Returns the mark (of the snapshot, with one).	Raises what the
- * checkpointer could not do.
+ * Request a checkpoint, and optionally a snapshot of it, and wait interruptibly. Returns the mark
+ * of the snapshot if one was requested, otherwise that of the checkpoint. Raises 58030 if the
+ * checkpointer fails.
  */
 extern uint64 qlog_checkpoint_now(bool snapshot);
 

@@ -23,6 +23,7 @@
 /* The data directory and the journal; the checkpoint's site holds no log. */
 #define PARTS 2
 
+/* A descriptor that the postmaster opened on one of our file systems. */
 typedef struct Held
 {
 	int			fd;				/* -1 = none */
@@ -31,16 +32,16 @@ typedef struct Held
 
 static Held held[PARTS] = {{.fd = -1}, {.fd = -1}};
 
-/* "" = it lies in the data directory. */
+/* Return the directory of a part, or "" if the journal lies inside the data directory. */
 static const char *
-part_directory(int part)
+syncfs_part_directory(int part)
 {
 	return part == 0 ? qlog_directory() : qlog_site(QC_SITE_JOURNAL);
 }
 
-/* Open a directory, or the nearest one above it that is there. */
+/* Open a directory, or its nearest existing ancestor. Returns -1 on failure. */
 static int
-open_nearest(const char *path)
+syncfs_open_nearest(const char *path)
 {
 	char		at[MAXPGPATH];
 	int			fd;
@@ -62,13 +63,13 @@ qlog_syncfs_hold(void)
 {
 	for (int part = 0; part < PARTS; part++)
 	{
-		const char *directory = part_directory(part);
+		const char *directory = syncfs_part_directory(part);
 		struct stat st;
-		int			fd = directory[0] == '\0' ? -1 : open_nearest(directory);
+		int			fd = directory[0] == '\0' ? -1 : syncfs_open_nearest(directory);
 
 		if (fd >= 0 && fstat(fd, &st) == 0 && (held[part].fd < 0 || held[part].device != st.st_dev))
 		{
-			/* After a crash of a backend nobody runs, and recovery syncs all that it finds. */
+			/* Replacing it is safe: after a crash no backend runs, and recovery syncs all files. */
 			if (held[part].fd >= 0)
 				close(held[part].fd);
 			else
@@ -80,9 +81,9 @@ qlog_syncfs_hold(void)
 	}
 }
 
-/* A descriptor from before anybody wrote there; -1 = there is none. */
+/* Return the inherited descriptor on this directory's file system, or -1 if there is none. */
 static int
-descriptor(const char *directory)
+syncfs_inherited_descriptor(const char *directory)
 {
 	struct stat st;
 
@@ -108,9 +109,9 @@ qlog_syncfs(void)
 		return ENOSYS;
 	for (int part = 0; part < PARTS; part++)
 	{
-		const char *directory = part_directory(part);
+		const char *directory = syncfs_part_directory(part);
 
-		fds[part] = directory[0] == '\0' ? -1 : descriptor(directory);
+		fds[part] = directory[0] == '\0' ? -1 : syncfs_inherited_descriptor(directory);
 		if (directory[0] != '\0' && fds[part] < 0)
 			return ENOSYS;
 	}

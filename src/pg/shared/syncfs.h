@@ -1,22 +1,24 @@
 /*
  * syncfs.h
- *		Syncing whole file systems.
+ *		Syncing whole file systems, for the group commit leader.
  *
- * The system tells of a failed write-back once for each open descriptor, and a descriptor that is opened after somebody was told knows
- * nothing of it.	So each process inherits descriptors that the postmaster has opened before anybody wrote.
+ * The kernel reports a failed write-back once for each open descriptor. A descriptor that is
+ * opened after the failure was reported to another one never sees it. So all processes inherit
+ * descriptors that the postmaster opened before the first write.
  */
 #ifndef QLOG_SHARED_SYNCFS_H
 #define QLOG_SHARED_SYNCFS_H
 
 #include "postgres.h"
 
-/* The postmaster, before it starts anybody: open what is to be synced later. */
+/* Open the descriptors. The postmaster calls this before it starts any child. */
 extern void qlog_syncfs_hold(void);
 
 /*
- * Sync the whole file system that holds the data directory, and the one that holds the journal.  0 or an errno value; ENOSYS where the system cannot do
- * it, where it would not report failed write-back (Linux before 5.8), and where no descriptor is from before the writes: a file system that was
- * mounted after the server had started.
+ * Sync the file systems that hold the data directory and the journal. Returns 0 or an errno value.
+ * ENOSYS means that the caller must sync each file instead: the system has no syncfs(), or it
+ * would not report failed write-back (Linux before 5.8), or the file system was mounted after the
+ * server's start.
  */
 extern int	qlog_syncfs(void);
 

@@ -1,9 +1,9 @@
 /*
  * wait.c
- *		Sleeping until something can be popped, and waking who sleeps.
+ *		Sleeping until a message can be popped.
  *
- * The sleep is PostgreSQL's own wait set of a backend's connection: latch, postmaster death, and, where the platform
- * tells, the client's end of the socket.
+ * A backend sleeps on the wait set of its connection. That covers its latch, the postmaster's
+ * death and, if the platform can report it, the client closing the socket.
  */
 #include "pg/shared/wait.h"
 
@@ -17,45 +17,10 @@
 #include "pg/base/compat.h"
 #include "pg/base/times.h"
 
-#define WAKES_AT_ONCE 64
-
 uint32
 qlog_process(void)
 {
 	return (uint32) QLOG_PROC_NUMBER();
-}
-
-/*
- * In between the lock is free and some latches are not set: their processes are in QcState.wakes, where the next holder
- * of the lock, be it another process, finds them.
- */
-void
-qlog_wake_and_unlock(void)
-{
-	uint32		processes[WAKES_AT_ONCE];
-	uint32		n;
-	bool		alarm = false;
-
-	/* A reader may come in between; it is for the writer to go on. */
-	if (!LWLockHeldByMeInMode(&qlog_shared->state_lock, LW_EXCLUSIVE))
-	{
-		qlog_release_state();
-		return;
-	}
-	for (;;)
-	{
-		n = qc_wakes_take(qlog_state, qlog_monotonic(), processes, WAKES_AT_ONCE);
-		alarm = alarm || qlog_state->alarm != 0;
-		qlog_state->alarm = 0;
-		qlog_release_state();
-		for (uint32 i = 0; i < n; i++)
-			SetLatch(&ProcGlobal->allProcs[processes[i]].procLatch);
-		if (n < WAKES_AT_ONCE)
-			break;
-		qlog_lock_state();
-	}
-	if (alarm)
-		qlog_worker_wake(QLOG_WORKER_TIMER);
 }
 
 void
@@ -67,7 +32,7 @@ qlog_wait_stop(void)
 }
 
 static void
-stop_at_exit(int code, Datum arg)
+wait_stop_at_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
@@ -82,13 +47,14 @@ qlog_wait_begin(int64 wait_us)
 	if (!registered)
 	{
 		registered = true;
-		before_shmem_exit(stop_at_exit, 0);
+		before_shmem_exit(wait_stop_at_exit, 0);
 	}
 	return qlog_monotonic() + wait_us;
 }
 
+/* End the session as PostgreSQL does if it loses the connection. */
 static void
-client_gone(void)
+wait_lose_client(void)
 {
 	ClientConnectionLost = true;
 	InterruptPending = true;
@@ -99,12 +65,12 @@ void
 qlog_wait_check_client(void)
 {
 	if (MyProcPort != NULL && WaitEventSetCanReportClosed() && !pq_check_connection())
-		client_gone();
+		wait_lose_client();
 }
 
-/* Has somebody woken this process?  What he did before is seen after. */
+/* Has this process been woken? If so, the waker's earlier changes are visible. Needs no lock. */
 static bool
-woken(void)
+wait_was_woken(void)
 {
 	const volatile QcWaiter *waiter = qc_waiter(qlog_state, qlog_process());
 	bool		result = waiter->woken != 0;
@@ -113,9 +79,12 @@ woken(void)
 	return result;
 }
 
-/* Until the latch is set, something happens, or the time is over. */
+/*
+ * Sleep until the latch is set or the timeout expires. The process exits if the postmaster has
+ * died or the client has gone.
+ */
 static void
-sleep_once(long timeout_ms)
+wait_sleep_once(long timeout_ms)
 {
 	WaitEvent	event;
 	uint32		name = QLOG_WAIT_EVENT("QlogWaitMessage");
@@ -126,7 +95,7 @@ sleep_once(long timeout_ms)
 		return;
 	}
 
-	/* Every user of this set says what he waits for at the socket. */
+	/* Each user of this wait set must choose the socket's events anew. */
 	ModifyWaitEvent(FeBeWaitSet, FeBeWaitSetSocketPos,
 					WaitEventSetCanReportClosed() ? WL_SOCKET_CLOSED : 0, NULL);
 	if (WaitEventSetWait(FeBeWaitSet, timeout_ms, &event, 1, name) == 0)
@@ -136,23 +105,24 @@ sleep_once(long timeout_ms)
 				(errcode(ERRCODE_ADMIN_SHUTDOWN),
 				 errmsg("terminating connection due to unexpected postmaster exit")));
 	if (event.events & WL_SOCKET_CLOSED)
-		client_gone();
+		wait_lose_client();
 }
 
 bool
 qlog_wait_sleep(int64 deadline)
 {
+	Assert(!qlog_holds_state());
 	for (;;)
 	{
 		int64		left;
 
 		CHECK_FOR_INTERRUPTS();
-		if (woken())
+		if (wait_was_woken())
 			break;
 		left = deadline - qlog_monotonic();
 		if (left <= 0)
 			return false;
-		sleep_once((long) Min(left / 1000 + 1, INT_MAX));
+		wait_sleep_once((long) Min(left / 1000 + 1, INT_MAX));
 		ResetLatch(MyLatch);
 	}
 	qlog_wait_check_client();

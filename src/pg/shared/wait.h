@@ -1,12 +1,14 @@
 /*
  * wait.h
- *		Sleeping until something can be popped (core/state/wait.h says who is woken, and why no wake-up is lost).
+ *		Sleeping until a message can be popped.
  *
- * A call looks, and lists its process in the same hold of the state lock when it finds nothing; then it sleeps here, and
- * looks again when it was woken.	Whatever ends the call before it has looked gives its wake-up to the next one: an error
- * by PG_CATCH and qlog_wait_stop, an exit of the process by a callback that qlog_wait_begin registers.
+ * core/state/wait.h explains which waiter is woken and why no wake-up is lost. A call that finds
+ * no message lists its process in the same hold of the state lock, sleeps here, and searches again
+ * once it is woken. If the call ends before that search, it must pass its wake-up on. After an
+ * error the caller does so with qlog_wait_stop in PG_CATCH. At process exit a callback does, which
+ * qlog_wait_begin registers.
  *
- * Callers: pg/sql/pop.c, pg/sql/wait.c.
+ * The callers are the SQL functions that pop or wait.
  */
 #ifndef QLOG_SHARED_WAIT_H
 #define QLOG_SHARED_WAIT_H
@@ -15,23 +17,23 @@
 
 #include "core/state/wait.h"
 
-/* Number of this process among those that may wait. */
+/* Return this process's number in the state's array of waiters. */
 extern uint32 qlog_process(void);
 
-/* A call that may wait begins: returns when its time will be over, for this many microseconds of waiting. */
+/* Begin a call that may wait for wait_us. Returns its deadline on the monotonic clock. */
 extern int64 qlog_wait_begin(int64 wait_us);
 
 /*
- * Sleep until this process is woken (true) or the deadline has come (false).	 Raises what interrupts raise: cancel,
- * statement_timeout, termination; FATAL when the client or the postmaster has gone.	After true the client is still
- * there.
+ * Sleep until this process is woken (true) or the deadline passes (false). The state lock must not
+ * be held. Interruptible, and FATAL if the client or the postmaster has gone. The connection is
+ * checked once more before true is returned.
  */
 extern bool qlog_wait_sleep(int64 deadline);
 
-/* FATAL when the client has gone. */
+/* Raise FATAL if the client has gone. */
 extern void qlog_wait_check_client(void);
 
-/* The process waits no more, and has not looked: its wake-up is passed on. */
+/* Stop waiting, and pass an unused wake-up on to the next waiter. Takes the state lock. */
 extern void qlog_wait_stop(void);
 
 #endif							/* QLOG_SHARED_WAIT_H */
