@@ -1,9 +1,9 @@
 /*
  * append.c
- *		Credit, lock, reserve, fill and settle: the steps of every entry.
+ *		Credit, lock, sequence, fill and settle: the steps of every entry.
  *
- * From the reservation of a seq until its bytes are filled a process is in a critical section, because an entry
- * that is reserved and never filled would hold up every flush.
+ * A process is in a critical section from sequencing an entry until it has filled it, because an
+ * entry that has a seq and is never filled would hold up every flush.
  */
 #include "pg/commit/append.h"
 
@@ -33,7 +33,9 @@ append_flush_at_exit(int code, Datum arg)
 		qlog_flush(last_seq);
 }
 
-/* Before its first entry a process provides for its own exit and for the death of the postmaster. */
+/*
+ * Before its first entry a process provides for its own exit and for the death of the postmaster.
+ */
 static void
 append_register(void)
 {
@@ -61,8 +63,9 @@ qlog_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64 xid, uint16 f
 }
 
 /*
- * Ask for the plan's credit until it is granted or refused.  If a log or the ring lacks room, make room without
- * the state lock and ask again.  A plan that adds nothing to the queues may draw on the disk reserve.
+ * Ask for the plan's credit until it is granted or refused. If a log or the ring lacks room, make
+ * room without the state lock and ask again. A plan that adds nothing to the queues may draw on
+ * the disk reserve.
  *
  * On QC_OK the state lock is held and the ring has room for the entry.  Otherwise nothing is held.
  */
@@ -70,6 +73,7 @@ static QcStatus
 append_credit(QcPlan *plan, QcError *err)
 {
 	Assert(!plan->credited && plan->seq == 0);
+	Assert(!qlog_holds_state());
 	append_register();
 	for (;;)
 	{
@@ -171,17 +175,21 @@ qlog_append_cancel(QcPlan *plan)
 void
 qlog_append_sequence(QcPlan *plan)
 {
-	Assert(CritSectionCount > 0 && LWLockHeldByMeInMode(&qlog_shared->state_lock, LW_EXCLUSIVE));
+	Assert(CritSectionCount > 0 && qlog_holds_state_exclusive());
 	qc_plan_sequence(qlog_state, qlog_ring, plan, qlog_segment_bytes(), qlog_now(),
 					qlog_monotonic());
 }
 
-/* Copy a reserved entry into the ring, or a big one straight into the files.  Critical section, no lock. */
+/*
+ * Copy a sequenced entry into the ring, or a big one straight into the files. Runs in a critical
+ * section, without the state lock.
+ */
 static void
 append_fill(QcPlan *plan)
 {
 	QcError		err;
 
+	Assert(CritSectionCount > 0 && !qlog_holds_state());
 	qc_error_clear(&err);
 	QLOG_STOP("after-reserve");
 	if (qc_plan_fill(qlog_state, qlog_ring, plan, qlog_files(), &err) != QC_OK)
@@ -197,13 +205,14 @@ append_fill(QcPlan *plan)
 }
 
 /*
- * Leave the state lock and the critical section.  No process writes an entry out before it is filled, so a
- * dependent entry cannot reach the disk ahead of the WAL that is flushed here.
+ * Leave the state lock and the critical section. No process writes an entry out before it is
+ * filled, so a dependent entry cannot reach the disk ahead of the WAL that is flushed here.
  */
 static uint64
 append_end(QcPlan *plan, bool dependent)
 {
 	Assert(CritSectionCount > 0 && plan->credited == (plan->seq == 0));
+	Assert(qlog_holds_state_exclusive());
 	if (plan->seq == 0)
 		qc_plan_uncredit(qlog_state, plan);
 	qlog_unlock_state();
@@ -250,7 +259,10 @@ qlog_settle(QcRef unsettled, bool committed, uint64 lsn)
 	qlog_unlock_state();
 }
 
-/* Without a sync the entry becomes visible before it is durable, and its consumers must know (dependency.h). */
+/*
+ * Without a sync the entry becomes visible before it is durable, and its consumers must know
+ * (dependency.h).
+ */
 void
 qlog_settle_queue_only(const QcPlan *plan, bool sync)
 {

@@ -1,6 +1,6 @@
 /*
  * append.h
- *		The steps by which every entry enters the log: credit, lock, reserve, fill, settle.
+ *		The steps by which every entry enters the log: credit, lock, sequence, fill, settle.
  *
  * There are four ways in.  The first two are here, and commit.h builds the other two from them.
  *
@@ -11,14 +11,15 @@
  *			qlog_append_sequence(plan);
  *		seq = qlog_append_end(plan);
  *
- * 2. Prepared, for an entry that is due where nothing may fail (the end of a transaction's leases, a guard's
- *	  confirm): qlog_append_prepare early, and later qlog_append_resume in the place of qlog_append_begin.
+ * 2. Prepared, for an entry that is due where nothing may fail (the end of a transaction's leases,
+ *    a guard's confirm): qlog_append_prepare early, and later qlog_append_resume in the place of
+ *    qlog_append_begin.
  * 3. Through the WAL, for an entry on which joint transactions may depend: qlog_commit_in_wal.
  * 4. With the transaction: qlog_commit_pre, then qlog_commit_event or qlog_commit_abort.
  *
- * Between begin (or resume) and end the caller holds the state lock and is in a critical section: it must not
- * allocate, wait or raise.  Before the reservation it may encode the effects of a small plan; after it, it sees
- * the state with the effects applied.
+ * Between begin (or resume) and end the caller holds the state lock and is in a critical section:
+ * it must not allocate, wait or raise. Before sequencing it may encode the effects of a small
+ * plan; afterwards it sees the state with the effects applied.
  */
 #ifndef QLOG_COMMIT_APPEND_H
 #define QLOG_COMMIT_APPEND_H
@@ -33,8 +34,9 @@ extern QcStatus qlog_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint
 								uint16 flags, QcError *err);
 
 /*
- * Take the plan's credit and keep the state lock.  May wait while room is made, and can be cancelled meanwhile.
- * If there is no room the first form raises (53100, 53200, 54000); the second returns the reason and holds nothing.
+ * Take the plan's credit and keep the state lock. May wait while room is made, and can be
+ * cancelled meanwhile. If there is no room the first form raises (53100, 53200, 54000); the second
+ * returns the reason and holds nothing.
  */
 extern void qlog_append_begin(QcPlan *plan);
 extern QcStatus qlog_append_try_begin(QcPlan *plan, QcError *err);
@@ -43,31 +45,42 @@ extern QcStatus qlog_append_try_begin(QcPlan *plan, QcError *err);
 extern void qlog_append_sequence(QcPlan *plan);
 
 /*
- * Release the state lock, fill the entry and return its seq.  The entry is not yet in the files (flush.h).  If the
- * plan was not reserved, its credit is given back and the result is 0.
+ * Release the state lock, fill the entry and return its seq. The entry is not yet in the files
+ * (flush.h). If the plan was not sequenced, its credit is given back and the result is 0.
  */
 extern uint64 qlog_append_end(QcPlan *plan);
 
-/* The same for an entry that must not outlive the joint commits that are visible now (dependency.h). */
+/*
+ * The same for an entry that must not outlive the joint commits that are visible now
+ * (dependency.h).
+ */
 extern uint64 qlog_append_end_dependent(QcPlan *plan);
 
-/* Begin (or resume, if the plan is prepared), reserve and end.  Never raises for a prepared plan. */
+/*
+ * Begin (or resume, if the plan is prepared), sequence and end.  Never raises for a prepared plan.
+ */
 extern uint64 qlog_append(QcPlan *plan);
 
 /*
- * Take the plan's credit for later; waits and fails like qlog_append_begin.  The plan must live until it is
- * appended or cancelled.  A credit holds up no other process, however long it stands.
+ * Take the plan's credit for later; waits and fails like qlog_append_begin. The plan must live
+ * until it is appended or cancelled. A credit holds up no other process, however long it is kept.
  */
 extern void qlog_append_prepare(QcPlan *plan);
 extern QcStatus qlog_append_try_prepare(QcPlan *plan, QcError *err);
 
-/* Begin the entry of a prepared plan.  Never raises: it is a PANIC if a full ring cannot be written out. */
+/*
+ * Begin the entry of a prepared plan. Never raises: it is a PANIC if a full ring cannot be written
+ * out.
+ */
 extern void qlog_append_resume(const QcPlan *plan);
 
 /* Give back the plan's credit, if it has one.  Takes the state lock. */
 extern void qlog_append_cancel(QcPlan *plan);
 
-/* Settle an entry.  lsn is the end of PostgreSQL's commit record, or 0.  Takes the state lock; never raises. */
+/*
+ * Settle an entry. lsn is the end of PostgreSQL's commit record, or 0. Takes the state lock; never
+ * raises.
+ */
 extern void qlog_settle(QcRef unsettled, bool committed, uint64 lsn);
 
 /* Settle a queue-only entry as committed; if sync is set, make it durable first.  Never raises. */

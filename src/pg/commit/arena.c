@@ -70,8 +70,8 @@ qlog_arena_cut(QlogArena *arena, QlogArenaMark mark)
 }
 
 /*
- * Keep the newest chunk that is not too large.  Blocks of this size would otherwise go back to the kernel,
- * and come from it page by page, with every transaction.
+ * Keep the newest chunk that is not too large. Blocks of this size would otherwise go back to the
+ * kernel, and come from it page by page, with every transaction.
  */
 void
 qlog_arena_reset(QlogArena *arena)

@@ -1,6 +1,6 @@
 /*
  * blame.c
- *		Whose failure is a rollback?
+ *		Deciding whether a rollback counts as a failure of the leased messages.
  */
 #include "pg/commit/blame.h"
 
@@ -12,12 +12,14 @@
 #include "core/format/effect.h"
 
 /*
- * The SQLSTATE of the error that is being handled, 0 = there is none.  PostgreSQL does not say whether there is one: geterrcode()
- * raises an error of its own then, which is caught here.	That would end a process that exits, and resets the counts that keep
- * interrupts away, which the rollback needs.
+ * Return the SQLSTATE of the error that is being handled, or 0 if there is none.
+ *
+ * PostgreSQL offers no way to ask whether there is one. Without one, geterrcode() raises an error
+ * of its own, which we catch. That error would be fatal in an exiting process. It also resets the
+ * interrupt holdoff counts, which the rollback needs, so we restore them.
  */
 static int
-current_sqlstate(void)
+blame_current_sqlstate(void)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	uint32		interrupts = InterruptHoldoffCount;
@@ -27,7 +29,7 @@ current_sqlstate(void)
 	Assert(!proc_exit_inprogress && CritSectionCount == 0);
 	PG_TRY();
 	{
-		/* What would describe where the error arose has ended, or is in the middle of it. */
+		/* The context callbacks may belong to code that has ended or was interrupted. */
 		error_context_stack = NULL;
 		code = geterrcode();
 	}
@@ -42,23 +44,23 @@ current_sqlstate(void)
 	return code;
 }
 
-/* Does the SQLSTATE begin with one of these, a NULL-terminated list? */
+/* Does the SQLSTATE begin with one of the prefixes in this NULL-terminated list? */
 static bool
-is_one_of(int code, const char *const *beginnings)
+blame_sqlstate_matches(int code, const char *const *prefixes)
 {
 	const char *state = unpack_sql_state(code);
 
-	while (*beginnings != NULL && strncmp(state, *beginnings, strlen(*beginnings)) != 0)
-		beginnings++;
-	return *beginnings != NULL;
+	while (*prefixes != NULL && strncmp(state, *prefixes, strlen(*prefixes)) != 0)
+		prefixes++;
+	return *prefixes != NULL;
 }
 
 uint8
 qlog_blame(void)
 {
 	/*
-	 * Conflicts with others, answers that came too late (pg/base/sqlstates.h), locks, and what the
-	 * server lacks; what ends a statement or a session from outside.
+	 * Conflicts are clashes with other transactions, lack of resources, unavailable locks and late
+	 * answers (pg/base/sqlstates.h). Breaks end a statement or a session from outside.
 	 */
 	static const char *const conflicts[] = {"40", "53", "55P03", "QL", NULL};
 	static const char *const breaks[] = {"57014", "57P01", "57P02", "57P03", "57P04", NULL};
@@ -67,10 +69,10 @@ qlog_blame(void)
 	if (proc_exit_inprogress || ProcDiePending || ClientConnectionLost)
 		return QC_RELEASE_BROKEN;
 
-	/* The client has asked for it: no error is being handled, or none that has to do with it. */
+	/* The client asked for this rollback, so any error being handled is unrelated to it. */
 	if (TransactionBlockStatusCode() == 'E')
 		return QC_RELEASE_ABORT;
-	code = current_sqlstate();
-	return is_one_of(code, conflicts) ? QC_RELEASE_CONFLICT :
-		is_one_of(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;
+	code = blame_current_sqlstate();
+	return blame_sqlstate_matches(code, conflicts) ? QC_RELEASE_CONFLICT :
+		blame_sqlstate_matches(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;
 }

@@ -1,12 +1,13 @@
 /*
  * blame.h
- *		Whose failure is a rollback: of the messages that the transaction had taken, or of something else?
+ *		Deciding whether a rollback counts as a failure of the leased messages.
  *
- * What can be known is the SQLSTATE of the error that is being handled, and that the process ends.	 An error that somebody has
- * caught (EXCEPTION in PL/pgSQL, PG_TRY with FlushErrorState) is not known any more when the subtransaction is rolled back, and
- * ROLLBACK and ROLLBACK TO are what a client says of its own: all these are charged to the messages.
+ * The only evidence is the SQLSTATE of the error being handled, and whether the process is
+ * exiting. A caught error (EXCEPTION in PL/pgSQL, PG_TRY with FlushErrorState) is already
+ * forgotten by the time its subtransaction rolls back. ROLLBACK and ROLLBACK TO come without any
+ * error. All these cases are charged to the messages.
  *
- * Callers: xact_leases.c.
+ * The caller is xact_leases.c.
  */
 #ifndef QLOG_COMMIT_BLAME_H
 #define QLOG_COMMIT_BLAME_H

@@ -2,7 +2,8 @@
  * commit.c
  *		The two commit protocols (doc/protocol.md, C1 to C15).
  *
- * A queue-only transaction is committed by the sync of our log, a joint one by PostgreSQL's commit record.
+ * A queue-only transaction is committed by the sync of our log, a joint one by PostgreSQL's commit
+ * record.
  */
 #include "pg/commit/commit.h"
 
@@ -23,7 +24,7 @@
 
 #include "core/commit/order.h"
 
-#define AHEAD_SLOTS 500			/* freed per hold of the state lock */
+#define AHEAD_FLIGHTS 500			/* freed per hold of the state lock */
 
 /* Allocate the body of the plan's WAL record, while an error is still possible. */
 static uint8 *
@@ -38,8 +39,12 @@ commit_wal_body(const QcPlan *plan, uint64 *len)
 }
 
 /*
- * Credit, reserve, fill and insert the WAL record; the guards are prepared.  A referenced entry must be durable in our log
- * before the record that refers to it can be.	QC_OK with plan->seq 0: `check` has objected.
+ * Credit, sequence and fill an entry, and insert its WAL record. The caller has called
+ * qlog_guard_prepare and holds no lock. A referenced entry is flushed first, because it must be
+ * durable before the record that refers to it.
+ *
+ * `check` may be NULL. It runs under the state lock; if it objects, the result is QC_OK and
+ * plan->seq stays 0.
  */
 static QcStatus
 commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
@@ -53,7 +58,7 @@ commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
 	{
 		bool		own = qlog_guard_sequence_locked(plan);
 
-		/* Guards wait for the WAL record of a reserved entry, so the critical section goes on. */
+		/* Guards wait for a sequenced entry's WAL record, so the critical section goes on. */
 		START_CRIT_SECTION();
 		(void) qlog_append_end(plan);
 		if (plan->flags & QC_ENTRY_REFERENCED)
@@ -74,18 +79,23 @@ commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
 }
 
 /*
- * A base backup that begins after this hold of the state lock waits for a checkpoint, which waits for a guard, and so copies the
- * log with the entry.	The copy of one that began before may lack it, and a mere reference in the WAL would be of no use.
+ * A base backup that begins after this hold of the state lock waits for a checkpoint, which waits
+ * for a guard, and so copies the log with the entry. The copy of one that began before may lack
+ * it, and a mere reference in the WAL would be of no use.
  */
 static bool
 commit_suits_backup(void *context)
 {
 	const QcPlan *plan = context;
 
+	Assert(qlog_holds_state_exclusive());
 	return (plan->flags & QC_ENTRY_REFERENCED) == 0 || !qlog_backup_runs();
 }
 
-/* New messages and queues are refused while the disk is full or the state cannot be checkpointed; acknowledgements go on. */
+/*
+ * New messages and queues are refused while the disk is full or the state cannot be checkpointed;
+ * acknowledgements go on.
+ */
 static void
 commit_refuse_if_full(const QcPlan *plan)
 {
@@ -100,7 +110,9 @@ commit_refuse_if_full(const QcPlan *plan)
 			 errhint("Raise qlog.checkpoint_max_size, or make room on the file system of qlog.data_directory.")));
 }
 
-/* An entry that was to be referenced is carried instead if a base backup turns out to be running. */
+/*
+ * An entry that was to be referenced is carried instead if a base backup turns out to be running.
+ */
 void
 qlog_commit_in_wal(QcPlan *plan)
 {
@@ -120,7 +132,7 @@ qlog_commit_in_wal(QcPlan *plan)
 		qlog_report(ERROR, &err, "could not commit queue work");
 }
 
-/* The flag with which this process may have to be its own guard counts in a transaction. */
+/* This process may have to be its own guard, and the delay flag works only inside a transaction. */
 QcStatus
 qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *context, QcError *err)
 {
@@ -176,7 +188,10 @@ qlog_commit_order(const QcPlan *plan)
 	return order;
 }
 
-/* Free most of the slots that a committed purge or seek frees, in short holds of the state lock.  Never raises. */
+/*
+ * Free most of the flights that a committed purge or seek ends, in short holds of the state lock.
+ * Never raises.
+ */
 static void
 commit_free_ahead(const QcPlan *plan)
 {
@@ -188,7 +203,7 @@ commit_free_ahead(const QcPlan *plan)
 
 		qlog_lock_state();
 		more = qc_order_ahead(qlog_state, QC_AT(qlog_state, QcUnsettled, plan->unsettled), XactLastCommitEnd,
-							  &ahead, AHEAD_SLOTS);
+							  &ahead, AHEAD_FLIGHTS);
 		qlog_unlock_state();
 		if (!more)
 			return;
@@ -198,14 +213,16 @@ commit_free_ahead(const QcPlan *plan)
 }
 
 /*
- * Log the decision, which settles the entry.  It is durable before the commit returns: what others commit afterwards may
- * survive a crash in the WAL alone, and recovery would settle this entry behind it.
+ * Settle an ordered entry by logging its decision. The decision is flushed before the commit
+ * returns. Otherwise later commits might survive a crash in the WAL alone, and recovery would
+ * settle this entry after them. Takes the state lock; never raises.
  */
 static void
 commit_settle_in_order(QcPlan *plan, QcSmallPlan *order)
 {
 	QcWriter	w;
 
+	Assert(plan->ordered && plan->seq != 0);
 	commit_free_ahead(plan);
 	qlog_append_resume(&order->plan);
 	w = qc_plan_small_writer(order);

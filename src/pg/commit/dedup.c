@@ -1,9 +1,10 @@
 /*
  * dedup.c
- *		Dedup ids: looking up at the push, claiming at PRE_COMMIT (core/state/dedup.h).
+ *		Dedup ids: the lookup at the push, and the claim at PRE_COMMIT (core/state/dedup.h).
  *
- * A transaction holds its claims from PRE_COMMIT on and waits for nobody's while it holds any, so that two of them cannot
- * wait for each other.
+ * A push's twin is another push with the same dedup id to the same partition. A transaction holds
+ * its claims from PRE_COMMIT on. It never waits for a twin while it holds any claim, so two
+ * transactions cannot deadlock here.
  */
 #include "pg/commit/dedup.h"
 
@@ -23,18 +24,22 @@
 #define SWEEP_BUDGET 1000		/* entries and queues looked at when the memory is full */
 #define WAIT_MS		1000		/* for a twin, before looking again */
 
-/* This transaction's own pushes by key; an element whose number does not fit any more was rolled back. */
+/* The hash of a dedup id, and the partition in which it counts. */
 typedef struct OwnKey
 {
 	uint64		partition;
 	uint8		hash[QC_HASH_SIZE];
 } OwnKey;
 
-typedef struct Own
+/*
+ * An element of the table of this transaction's pushes. A rollback to a savepoint leaves stale
+ * elements behind, whose number no longer leads to a push with this key.
+ */
+typedef struct OwnPush
 {
 	OwnKey		key;
 	uint32		number;			/* in qlog_stage.dedups */
-} Own;
+} OwnPush;
 
 static HTAB *own = NULL;
 
@@ -42,11 +47,11 @@ static HTAB *own = NULL;
 static QcRef *claims = NULL;
 static uint32 nclaims = 0;
 static uint32 *claim_ops;		/* operation of each, ascending */
-static uint32 nattached;		/* the first so many have a plan ... */
-static uint32 ncredited;		/* ... and so many an entry */
+static uint32 nattached;		/* the first nattached claims belong to a plan */
+static uint32 nsequenced;		/* the first nsequenced claims belong to an entry */
 
 static OwnKey
-key_of(uint64 partition, const uint8 *hash)
+dedup_own_key(uint64 partition, const uint8 *hash)
 {
 	OwnKey		key;
 
@@ -56,19 +61,11 @@ key_of(uint64 partition, const uint8 *hash)
 	return key;
 }
 
-static void
-make_own(void)
-{
-	HASHCTL		ctl = {.keysize = sizeof(OwnKey), .entrysize = sizeof(Own), .hcxt = qlog_stage_context()};
-
-	own = hash_create("qlog dedup ids of the transaction", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-}
-
-/* The staged push of this transaction with that key. */
+/* Return this transaction's staged push with the key, or NULL if it has none. */
 static const QlogDedup *
-find_own(const OwnKey *key)
+dedup_find_staged(const OwnKey *key)
 {
-	const Own  *found = own == NULL ? NULL : hash_search(own, key, HASH_FIND, NULL);
+	const OwnPush  *found = own == NULL ? NULL : hash_search(own, key, HASH_FIND, NULL);
 	const QlogDedup *dedup;
 
 	if (found == NULL || found->number >= qlog_stage.ndedups)
@@ -78,21 +75,22 @@ find_own(const OwnKey *key)
 		dedup : NULL;
 }
 
-/* State lock. */
+/* Count a duplicate for its queue, if that exists. The caller holds the state lock exclusively. */
 static void
-count_duplicate(uint64 queue_id)
+dedup_count_duplicate(uint64 queue_id)
 {
 	QcQueue    *queue = qc_queue_by_id(qlog_state, queue_id);
 
+	Assert(qlog_holds_state_exclusive());
 	if (queue == NULL)
 		return;
 	queue->deduplicated++;
 	qc_dirty_queue(qlog_state, queue);
 }
 
-/* The entry of a twin, which is visible, becomes durable: in our log, and when it is joint in the WAL. */
+/* Make the entry of a visible twin durable: in our log and, if it is joint, in the WAL. */
 static void
-flush_twin(uint64 seq)
+dedup_flush_twin(uint64 seq)
 {
 	qlog_flush(seq);
 	qlog_dependency_flush();
@@ -101,8 +99,8 @@ flush_twin(uint64 seq)
 bool
 qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZE])
 {
-	OwnKey		key = key_of(target->partition, hash);
-	const QlogDedup *mine = find_own(&key);
+	OwnKey		key = dedup_own_key(target->partition, hash);
+	const QlogDedup *mine = dedup_find_staged(&key);
 	uint64		seq = 0;
 	bool		known = mine != NULL;
 
@@ -122,18 +120,22 @@ qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZ
 		}
 	}
 	if (known)
-		count_duplicate(target->queue);
+		dedup_count_duplicate(target->queue);
 	qlog_unlock_state();
 
-	/* One that was committed asynchronously could still be lost, and the answer would not be. */
+	/* A twin that committed asynchronously could still be lost after we have reported it. */
 	if (seq != 0)
-		flush_twin(seq);
+		dedup_flush_twin(seq);
 	if (!known)
 	{
-		Own		   *entry;
+		OwnPush		   *entry;
 
 		if (own == NULL)
-			make_own();
+		{
+			HASHCTL		ctl = {.keysize = sizeof(OwnKey), .entrysize = sizeof(OwnPush), .hcxt = qlog_stage_context()};
+
+			own = hash_create("qlog dedup ids of the transaction", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		}
 		entry = hash_search(own, &key, HASH_ENTER, NULL);
 		entry->number = qlog_stage.ndedups;
 	}
@@ -150,36 +152,33 @@ qlog_dedup_refuse(const QcMessage *message)
 			 errdetail("A message with this id has been pushed to the same partition within the dedup window; none of the operations was done.")));
 }
 
-/* Give back up to CLAIMS_STEP claims that no entry has taken over.  State lock. */
-static void
-unclaim(void)
-{
-	for (int n = 0; n < CLAIMS_STEP && nclaims > ncredited; n++)
-		qc_dedup_unclaim(qlog_state, claims[--nclaims]);
-}
-
-typedef enum Claim
+typedef enum ClaimResult
 {
 	CLAIM_DONE,
 	CLAIM_BUSY,					/* a twin is committing */
 	CLAIM_FULL
-} Claim;
+} ClaimResult;
 
-/* Claim one dedup id, or mark its push as a duplicate; *seq: newest entry of a twin.	State lock. */
-static Claim
-claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
+/*
+ * Claim one dedup id. If its twin has committed, mark the push as dropped instead, and raise *seq
+ * to the twin's entry. If the memory is full, sweep expired ids and try once more. The caller
+ * holds the state lock exclusively.
+ */
+static ClaimResult
+dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 {
 	const QcDedup *twin = qc_dedup_find(qlog_state, dedup->partition, dedup->hash, now,
 										dedup->window_us);
 	QcRef		ref;
 
+	Assert(qlog_holds_state_exclusive());
 	if (twin != NULL && twin->state != QC_DEDUP_SETTLED)
 		return CLAIM_BUSY;
 	qlog_stage.ops[dedup->op].dropped = twin != NULL;
 	if (twin != NULL)
 	{
 		*seq = Max(*seq, twin->seq);
-		count_duplicate(dedup->queue);
+		dedup_count_duplicate(dedup->queue);
 		return CLAIM_DONE;
 	}
 	ref = qc_dedup_claim(qlog_state, dedup->partition, dedup->hash, dedup->id);
@@ -195,12 +194,16 @@ claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 	return CLAIM_DONE;
 }
 
-/* Claim all, or nothing. */
-static Claim
-claim_all(uint64 *seq)
+/*
+ * Claim all staged dedup ids, in short holds of the state lock. If one cannot be claimed, give all
+ * claims back and return the reason.
+ */
+static ClaimResult
+dedup_claim_all(uint64 *seq)
 {
-	Claim		result = CLAIM_DONE;
+	ClaimResult		result = CLAIM_DONE;
 
+	Assert(nclaims == 0);
 	for (uint32 i = 0; i < qlog_stage.ndedups && result == CLAIM_DONE;)
 	{
 		int64		now;
@@ -209,7 +212,7 @@ claim_all(uint64 *seq)
 		qlog_lock_state();
 		now = qlog_now_looked();
 		for (int n = 0; n < CLAIMS_STEP && i < qlog_stage.ndedups && result == CLAIM_DONE; n++)
-			result = claim_one(&qlog_stage.dedups[i++], now, seq);
+			result = dedup_claim_one(&qlog_stage.dedups[i++], now, seq);
 		qlog_unlock_state();
 	}
 	if (result != CLAIM_DONE)
@@ -217,9 +220,9 @@ claim_all(uint64 *seq)
 	return result;
 }
 
-/* In queue_transaction a duplicate refuses everything. */
+/* Raise 23505 if a strict push, as made by queue_transaction, has turned out to be a duplicate. */
 static void
-refuse_dropped(void)
+dedup_refuse_strict(void)
 {
 	for (uint32 i = 0; i < qlog_stage.ndedups; i++)
 	{
@@ -241,19 +244,19 @@ void
 qlog_dedup_claim(void)
 {
 	uint64		seq = 0;
-	Claim		result;
+	ClaimResult		result;
 
 	if (qlog_stage.ndedups == 0)
 		return;
 	claims = MemoryContextAllocHuge(qlog_stage_context(), (Size) qlog_stage.ndedups * sizeof(QcRef));
 	claim_ops = MemoryContextAllocHuge(qlog_stage_context(),
 									   (Size) qlog_stage.ndedups * sizeof(uint32));
-	nclaims = nattached = ncredited = 0;
-	result = claim_all(&seq);
+	nclaims = nattached = nsequenced = 0;
+	result = dedup_claim_all(&seq);
 	if (result == CLAIM_BUSY)
 	{
 		ConditionVariablePrepareToSleep(&qlog_shared->dedup_cv);
-		while ((result = claim_all(&seq)) == CLAIM_BUSY)
+		while ((result = dedup_claim_all(&seq)) == CLAIM_BUSY)
 			(void) ConditionVariableTimedSleep(&qlog_shared->dedup_cv, WAIT_MS, PG_WAIT_EXTENSION);
 		ConditionVariableCancelSleep();
 	}
@@ -263,11 +266,11 @@ qlog_dedup_claim(void)
 				 errmsg("dedup memory is full"),
 				 errdetail("Every dedup id is remembered for the option \"dedup_window\" of its queue."),
 				 errhint("Shorten \"dedup_window\", or raise \"qlog.dedup_memory\".")));
-	refuse_dropped();
+	dedup_refuse_strict();
 
 	/* A push that is dropped is acknowledged by this commit: its twin must not be lost. */
 	if (seq != 0)
-		flush_twin(seq);
+		dedup_flush_twin(seq);
 }
 
 void
@@ -284,21 +287,23 @@ qlog_dedup_attach(QcPlan *plan, uint32 upto)
 void
 qlog_dedup_sequenced(void)
 {
-	ncredited = nattached;
+	nsequenced = nattached;
 }
 
 void
-qlog_dedup_end(bool reserved)
+qlog_dedup_end(bool sequenced)
 {
 	bool		wake = nclaims > 0;
 
-	while (!reserved && nclaims > ncredited)
+	Assert(nsequenced <= nattached && nattached <= nclaims);
+	while (!sequenced && nclaims > nsequenced)
 	{
 		qlog_lock_state();
-		unclaim();
+		for (int n = 0; n < CLAIMS_STEP && nclaims > nsequenced; n++)
+			qc_dedup_unclaim(qlog_state, claims[--nclaims]);
 		qlog_unlock_state();
 	}
-	nclaims = nattached = ncredited = 0;
+	nclaims = nattached = nsequenced = 0;
 	if (wake)
 		ConditionVariableBroadcast(&qlog_shared->dedup_cv);
 }

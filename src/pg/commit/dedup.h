@@ -1,6 +1,6 @@
 /*
  * dedup.h
- *		Dedup ids of a transaction's pushes: known ones are answered, new ones are claimed before the commit.
+ *		Recognizing known dedup ids at the push, and claiming new ones before the commit.
  *
  * Callers: pg/message/message.c at the push, xact.c at the end of the transaction.
  */
@@ -12,8 +12,9 @@
 #include "core/commit/plan.h"
 
 /*
- * Has a message with this dedup id been pushed to the partition within the window, by a transaction that has committed,
- * or by this one?  Then id is that message's, which cannot be lost any more (for this transaction's own: not without it).
+ * Has a committed transaction, or this one, pushed this dedup id to the partition within the
+ * window? If so, that message's id is returned in `id`, and a committed message is made durable
+ * first. If not, the caller goes on to qlog_stage_dedup. Takes the state lock.
  */
 extern bool qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZE]);
 
@@ -21,26 +22,28 @@ extern bool qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 
 extern _Noreturn void qlog_dedup_refuse(const QcMessage *message);
 
 /*
- * PRE_COMMIT, before the plan is built: claim every staged dedup id, so that no twin can come any more.	Waits,
- * interruptibly and holding no claim, while another transaction that commits has one of them.  A push that came second
- * meanwhile is dropped; in queue_transaction it raises 23505.  53400 when qlog.dedup_memory is full.
+ * Claim every staged dedup id, so that no other transaction can commit it. Called at PRE_COMMIT,
+ * before the plan is built. While another committing transaction has one of the ids, wait
+ * interruptibly, holding no claim. A push that has become a duplicate is dropped, or raises 23505
+ * in queue_transaction. Raises 53400 if qlog.dedup_memory is full.
  */
 extern void qlog_dedup_claim(void);
 
 /*
- * The claims of operations below this number that no plan has yet are the plan's.	A transaction with several entries says
- * after each that it is reserved.
+ * Hand the plan the unattached claims of the operations numbered below `upto`. A transaction with
+ * several entries calls qlog_dedup_sequenced after logging each one.
  */
 extern void qlog_dedup_attach(QcPlan *plan, uint32 upto);
 extern void qlog_dedup_sequenced(void);
 
 /*
- * End of the transaction.	reserved: all claims have gone to an entry, which is settled; otherwise those that have not are given
- * back.  Never raises.
+ * Finish with the claims and wake their waiters. If `sequenced` is set, all claims went to an
+ * entry that is now settled. Otherwise the claims that no entry has taken are given back. Never
+ * raises.
  */
-extern void qlog_dedup_end(bool reserved);
+extern void qlog_dedup_end(bool sequenced);
 
-/* The memory of qlog_stage_context() is given back. */
+/* Forget all pointers into qlog_stage_context(), which is about to be reset. */
 extern void qlog_dedup_forget(void);
 
 #endif							/* QLOG_COMMIT_DEDUP_H */

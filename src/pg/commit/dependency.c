@@ -1,9 +1,10 @@
 /*
  * dependency.c
- *		What a commit rests on (dependency.h).
+ *		Tracking commits that are visible but not yet durable.
  *
- * The numbers grow under the state lock, in the hold that makes the entry visible or in an earlier one; who has seen a
- * message has held that lock since, and reads them without it.
+ * The two numbers advance under the state lock, no later than in the hold that makes the entry
+ * visible. A process that has seen a message has held that lock since, so it can read them without
+ * the lock.
  */
 #include "pg/commit/dependency.h"
 
@@ -14,6 +15,7 @@
 void
 qlog_dependency_visible_joint(uint64 lsn)
 {
+	Assert(qlog_holds_state_exclusive());
 	if (lsn > pg_atomic_read_u64(&qlog_shared->visible_lsn))
 		pg_atomic_write_u64(&qlog_shared->visible_lsn, lsn);
 }
@@ -21,6 +23,7 @@ qlog_dependency_visible_joint(uint64 lsn)
 void
 qlog_dependency_visible_loose(uint64 seq)
 {
+	Assert(qlog_holds_state_exclusive());
 	if (seq > pg_atomic_read_u64(&qlog_shared->visible_loose))
 		pg_atomic_write_u64(&qlog_shared->visible_loose, seq);
 }
@@ -43,6 +46,7 @@ qlog_dependency_flush_log(void)
 void
 qlog_dependency_flush_wal(void)
 {
+	Assert(!qlog_holds_state());
 	if (qlog_dependency_wal_pending())
 		XLogFlush(pg_atomic_read_u64(&qlog_shared->visible_lsn));
 }

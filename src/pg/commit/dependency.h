@@ -1,44 +1,52 @@
 /*
  * dependency.h
- *		What a commit rests on: messages and answers of others that a crash could still take back.
+ *		Dependencies on commits that are visible but that a crash could still undo.
  *
- * With synchronous_commit = off others see an entry before anything of it is durable: a joint one before its commit record
- * is in the WAL on disk, one of queue work alone before our log is synced.  Who consumes what such an entry has brought, or
- * is given an answer that stands in one, must not survive it.  Two numbers in shared memory say how far this goes: the
- * newest commit record, and the newest entry of queue work alone, that were made visible.
+ * With synchronous_commit = off an entry is visible before it is durable: a joint one before its
+ * commit record is flushed, a queue-only one before our log is synced. Work that consumes such an
+ * entry's messages, or reports its result, must not survive a crash without it. Shared memory
+ * therefore records the newest visible commit record and the newest queue-only entry that became
+ * visible unsynced. There are four cases.
  *
- *	 queue work alone	takes an xid when a commit record it may rest on is not flushed: it travels in the WAL behind that
- *						one, and needs no second sync.	In our own log it stands behind what it rests on anyway.
- *	 joint, synchronous our log is flushed first when it may rest on an entry there that is not.
- *	 no entry at all	(a repeated acknowledgement, a duplicate, a pop): both are flushed before it returns.
+ * 1. A queue-only transaction takes an xid if a visible commit record is not flushed. It then
+ * follows that record in the WAL and needs no second sync. In our own log it follows its
+ * dependencies anyway.
  *
- *	 retention			what removes finished messages is not filled before what has finished them is flushed.
+ * 2. A synchronous joint transaction first flushes our log, if a visible entry there is not
+ * durable.
  *
- * Only who consumes rests on anything: a push alone never waits for others.
+ * 3. A transaction without an entry (a repeated acknowledgement, a duplicate, a pop) flushes both
+ * before it returns.
  *
- * Callers: xact.c, dedup.c; append.c tells what is visible.
+ * 4. Retention does not fill an entry that removes finished messages until the commits that
+ * finished them are flushed.
+ *
+ * Only consumers have dependencies: a plain push never waits for other commits.
  */
 #ifndef QLOG_COMMIT_DEPENDENCY_H
 #define QLOG_COMMIT_DEPENDENCY_H
 
 #include "pg/shared/shmem.h"
 
-/* An entry has been settled as committed, or is about to be: joint with the end of its commit record.	State lock. */
+/*
+ * Note that a joint entry, whose commit record ends at lsn, is becoming visible. The caller holds
+ * the state lock exclusively.
+ */
 extern void qlog_dependency_visible_joint(uint64 lsn);
 
-/* ... of queue work alone, which is not durable. */
+/* The same for a queue-only entry that is not durable yet. */
 extern void qlog_dependency_visible_loose(uint64 seq);
 
-/* Is there a commit record of a visible entry that is not in the WAL on disk? */
+/* Is the commit record of any visible entry not flushed yet? */
 extern bool qlog_dependency_wal_pending(void);
 
-/* Everything that is visible by now is durable in our log. Never raises. */
+/* Make all visible queue-only entries durable in our log. Never raises. */
 extern void qlog_dependency_flush_log(void);
 
-/* ... and in the WAL. */
+/* Make all visible entries durable, by flushing both our log and the WAL as needed. */
 extern void qlog_dependency_flush(void);
 
-/* ... in the WAL alone.	Callable in a critical section. */
+/* Flush the commit records of all visible entries. May be called in a critical section. */
 extern void qlog_dependency_flush_wal(void);
 
 #endif							/* QLOG_COMMIT_DEPENDENCY_H */

@@ -1,13 +1,14 @@
 /*
  * flush.c
- *		Group commit: writing the ring to the files and syncing them, one process for all.
+ *		Group commit: one process writes the ring to the files and syncs them for all.
  *
- * Whoever needs something durable leads, or is a follower of who does (pg/shared/leader.h).	The leader writes out everything
- * that is filled (write lock), takes the list of dirty files, syncs each with no lock held, and publishes.	Nobody depends
- * on a worker.
+ * A process that needs an entry durable becomes the leader or a follower (pg/shared/leader.h).
+ * Under the write lock, the leader writes out all filled entries and takes the list of dirty
+ * files. It syncs them with no lock held, and publishes the durable seq. No background worker is
+ * involved.
  *
- * A failed sync, or a write that fails where nothing may be raised, is PANIC: the files are in an unknown state, and
- * recovery finds out what was durable.
+ * A failed sync is a PANIC, and so is a failed write where no error may be raised. The files are
+ * then in an unknown state, and recovery finds out which entries are durable.
  */
 #include "pg/commit/flush.h"
 
@@ -30,12 +31,14 @@
 #define FILL_SPINS		2000
 
 /*
- * An entry is reserved and its owner is still copying its bytes.  Spin first; a descheduled owner wakes us.	Write
- * lock held.
+ * Wait until all entries up to seq are filled. Their owners are only copying bytes, so spin first;
+ * then sleep until qlog_filled wakes us. The caller holds the write lock, so there is only one
+ * waiter. Not interruptible.
  */
 static void
-wait_filled(uint64 seq)
+flush_wait_filled(uint64 seq)
 {
+	Assert(LWLockHeldByMeInMode(&qlog_shared->write_lock, LW_EXCLUSIVE));
 	for (int i = 0; i < FILL_SPINS; i++)
 	{
 		if (qc_ring_filled_seq(qlog_ring) >= seq)
@@ -55,7 +58,7 @@ wait_filled(uint64 seq)
 	qlog_orphan_waiting = 0;
 	pg_atomic_write_u32(&qlog_shared->fill_waiter, 0);
 
-	/* What else the latch was set for is looked at by whoever waits on it next. */
+	/* We may have consumed a wake-up that was meant for another wait. */
 	SetLatch(MyLatch);
 }
 
@@ -68,16 +71,6 @@ qlog_filled(void)
 	waiter = pg_atomic_read_u32(&qlog_shared->fill_waiter);
 	if (waiter != 0)
 		SetLatch(&ProcGlobal->allProcs[waiter - 1].procLatch);
-}
-
-/* Write out everything filled, which is everything up to seq at least.	Write lock. */
-static QcStatus
-write_through(uint64 seq, QcError *err)
-{
-	if (atomic_load(&qlog_ring->written_seq) >= seq)
-		return QC_OK;
-	wait_filled(seq);
-	return qc_ring_write(qlog_state, qlog_ring, qlog_files(), err);
 }
 
 uint64
@@ -94,12 +87,17 @@ qlog_newest_seq(void)
 bool
 qlog_write_noerror(uint64 seq, QcError *err)
 {
-	QcStatus	status;
+	QcStatus	status = QC_OK;
 
+	Assert(!qlog_holds_state());
 	if (atomic_load(&qlog_ring->written_seq) >= seq)
 		return true;
 	LWLockAcquire(&qlog_shared->write_lock, LW_EXCLUSIVE);
-	status = write_through(seq, err);
+	if (atomic_load(&qlog_ring->written_seq) < seq)
+	{
+		flush_wait_filled(seq);
+		status = qc_ring_write(qlog_state, qlog_ring, qlog_files(), err);
+	}
 	LWLockRelease(&qlog_shared->write_lock);
 	return status == QC_OK;
 }
@@ -114,23 +112,18 @@ qlog_write(uint64 seq)
 		qlog_report(ERROR, &err, "could not write to the log");
 }
 
+/*
+ * Sync the files and count the syncs in *work. Several files are synced with one syncfs() if
+ * qlog.sync_method calls for it and the system supports it. Leader only, with no lock held; a
+ * failure is a PANIC.
+ */
 static void
-sync_one(const QcDirtyFile *file)
-{
-	QcError		err;
-
-	qc_error_clear(&err);
-	if (qc_ring_sync_file(qlog_files(), file, &err) != QC_OK)
-		qlog_report(PANIC, &err, "could not sync the log");
-}
-
-/* Sync these files, one by one or all at once. */
-static void
-sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
+flush_sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 {
 	bool		whole = qlog_sync_method == QLOG_SYNC_SYNCFS ||
 		(qlog_sync_method == QLOG_SYNC_AUTO && n >= SYNCFS_FROM);
 
+	Assert(!LWLockHeldByMe(&qlog_shared->write_lock));
 	if (whole && n > 1)
 	{
 		int			rc = qlog_syncfs();
@@ -149,13 +142,23 @@ sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 		}
 	}
 	for (uint32 i = 0; i < n; i++)
-		sync_one(&files[i]);
+	{
+		QcError		err;
+
+		qc_error_clear(&err);
+		if (qc_ring_sync_file(qlog_files(), &files[i], &err) != QC_OK)
+			qlog_report(PANIC, &err, "could not sync the log");
+	}
 	work->syncs += n;
 }
 
-/* Write out everything up to seq and take the first dirty files; PANIC when it cannot be written. */
+/*
+ * Write out all entries up to at least seq, and take up to FILES_AT_ONCE dirty files. Returns
+ * their number, and sets *more if others remain. Once all are synced, the log is durable up to
+ * *covered. Takes the write lock; a failure is a PANIC.
+ */
 static uint32
-write_and_take(uint64 seq, QcDirtyFile *files, uint64 *covered, bool *more)
+flush_write_and_take_dirty(uint64 seq, QcDirtyFile *files, uint64 *covered, bool *more)
 {
 	QcError		err;
 	uint32		n;
@@ -163,9 +166,9 @@ write_and_take(uint64 seq, QcDirtyFile *files, uint64 *covered, bool *more)
 	qc_error_clear(&err);
 	LWLockAcquire(&qlog_shared->write_lock, LW_EXCLUSIVE);
 	if (atomic_load(&qlog_ring->written_seq) < seq)
-		wait_filled(seq);
+		flush_wait_filled(seq);
 
-	/* Also what others have filled beyond seq: they need not sync it again. */
+	/* Write the filled entries beyond seq too, which saves their owners a sync. */
 	if (qc_ring_write(qlog_state, qlog_ring, qlog_files(), &err) != QC_OK)
 		qlog_report(PANIC, &err, "could not write to the log");
 	n = qc_ring_take_dirty(qlog_state, qlog_ring, files, FILES_AT_ONCE, covered, more);
@@ -174,32 +177,33 @@ write_and_take(uint64 seq, QcDirtyFile *files, uint64 *covered, bool *more)
 }
 
 /*
- * Make everything up to seq durable.  Who leads, in a critical section: a failure half way would leave files that are
- * neither synced nor listed.
+ * Make all entries up to seq durable and publish that. The leader calls this in a critical
+ * section, because an error halfway would leave files that are neither synced nor listed as dirty.
  */
 static void
-lead(uint64 seq, QlogFlushWork *work)
+flush_write_and_sync(uint64 seq, QlogFlushWork *work)
 {
 	uint64		synced;
 	static QcDirtyFile files[FILES_AT_ONCE];
 	uint64		before = qc_ring_durable(qlog_ring);
 	int64		start;
 	bool		more;
-	uint32		n = write_and_take(seq, files, &synced, &more);
+	uint32		n = flush_write_and_take_dirty(seq, files, &synced, &more);
 
+	Assert(CritSectionCount > 0);
 	QLOG_STOP("after-write-before-sync");
 	start = qlog_monotonic();
-	sync_files(files, n, work);
+	flush_sync_files(files, n, work);
 	while (more)
 	{
 		uint64		later;
 
 		/*
-		 * Files that became dirty meanwhile may be among them; the first answer stays the one to
-		 * publish.
+		 * This batch may include files that became dirty meanwhile, but only the seq of the first
+		 * batch is safe to publish.
 		 */
-		n = write_and_take(seq, files, &later, &more);
-		sync_files(files, n, work);
+		n = flush_write_and_take_dirty(seq, files, &later, &more);
+		flush_sync_files(files, n, work);
 	}
 	work->us = qlog_monotonic() - start;
 	work->entries = synced - before;
@@ -208,30 +212,34 @@ lead(uint64 seq, QlogFlushWork *work)
 }
 
 /*
- * Give others the time to join, as CommitDelay does for the WAL.  Who commits to queues alone has no xid, so that
- * PostgreSQL's count of active backends does not see it.
+ * Give other commits time to join, as CommitDelay does for the WAL. We count the siblings
+ * ourselves, because PostgreSQL's count of active backends misses queue-only transactions, which
+ * have no xid.
  */
 static void
-delay_commit(void)
+flush_commit_delay(void)
 {
 	if (qlog_commit_delay > 0 && enableFsync &&
 		qlog_leader_others() >= (uint32) qlog_commit_siblings)
 		pg_usleep(qlog_commit_delay);
 }
 
-/* Lead: PANIC is what any failure becomes, and nothing is raised before the office has ended. */
+/*
+ * Act as the leader: flush up to seq unless the previous leader has done so, then settle and wake
+ * the followers. Any error becomes a PANIC, because the followers would otherwise sleep for ever.
+ */
 static void
-lead_group(uint64 seq, QcRef unsettled)
+flush_as_leader(uint64 seq, QcRef unsettled)
 {
 	QlogFlushWork work = {0};
 
 	START_CRIT_SECTION();
 	if (qc_ring_durable(qlog_ring) < seq)
 	{
-		delay_commit();
+		flush_commit_delay();
 		qlog_leader_gather();
 		QLOG_STOP("before-flush");
-		lead(seq, &work);
+		flush_write_and_sync(seq, &work);
 	}
 	qlog_leader_end(unsettled, &work);
 	END_CRIT_SECTION();
@@ -241,7 +249,7 @@ void
 qlog_flush(uint64 seq)
 {
 	if (qlog_leader_join(seq, 0) == QLOG_FLUSH_LEADS)
-		lead_group(seq, 0);
+		flush_as_leader(seq, 0);
 }
 
 bool
@@ -250,7 +258,7 @@ qlog_flush_settling(uint64 seq, QcRef unsettled)
 	switch (qlog_leader_join(seq, unsettled))
 	{
 		case QLOG_FLUSH_LEADS:
-			lead_group(seq, unsettled);
+			flush_as_leader(seq, unsettled);
 			break;
 		case QLOG_FLUSH_DURABLE:
 			return false;

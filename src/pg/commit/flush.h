@@ -9,7 +9,7 @@
 
 #include "pg/shared/shmem.h"
 
-/* The seq of the newest reserved entry.  Takes the state lock, shared, for a moment. */
+/* The seq of the newest sequenced entry.  Takes the state lock, shared, for a moment. */
 extern uint64 qlog_newest_seq(void);
 
 /* Write all entries up to seq to the files, without syncing them.  Raises 58030 on failure. */
@@ -18,12 +18,15 @@ extern void qlog_write(uint64 seq);
 /* The same, but a failure returns false and fills *err. */
 extern bool qlog_write_noerror(uint64 seq, QcError *err);
 
-/* Make all entries up to seq durable in every log they touch.  Never raises: a failed sync is a PANIC. */
+/*
+ * Make all entries up to seq durable in every log they touch. Never raises: a failed sync is a
+ * PANIC.
+ */
 extern void qlog_flush(uint64 seq);
 
 /*
- * The same, and the leader of the group commit settles the entry as committed.  Returns false if the entry was
- * durable already, so that no leader saw it: then the caller must settle it.
+ * The same, and the leader of the group commit settles the entry as committed. Returns false if
+ * the entry was durable already, so that no leader saw it: then the caller must settle it.
  */
 extern bool qlog_flush_settling(uint64 seq, QcRef unsettled);
 

@@ -28,32 +28,27 @@
 #define INSERT_SPINS 1000
 
 /*
- * By process: the seq that it has reserved and whose WAL record it is about to insert, 0 = none.  Set under the state lock, so that whoever
- * has read the newest seq under it sees all up to there.
+ * For each process, the seq of the entry whose WAL record it is about to insert, or 0. It is set
+ * under the state lock, so a process that has read the newest seq under that lock sees all pending
+ * inserts up to it.
  */
 static pg_atomic_uint64 *inserting;
-
-static int
-nprocs(void)
-{
-	return MaxBackends + NUM_AUXILIARY_PROCS;
-}
 
 Size
 qlog_guard_size(void)
 {
-	return mul_size((Size) nprocs(), sizeof(pg_atomic_uint64));
+	return mul_size((Size) QLOG_MAX_PROCS, sizeof(pg_atomic_uint64));
 }
 
 void
 qlog_guard_init(void *block, bool fresh)
 {
 	inserting = block;
-	for (int i = 0; fresh && i < nprocs(); i++)
+	for (int i = 0; fresh && i < QLOG_MAX_PROCS; i++)
 		pg_atomic_init_u64(&inserting[i], 0);
 }
 
-/* Of a committing backend that is its own guard. */
+/* The confirm that this backend logs if it has to be its own guard. */
 static QlogConfirm own_confirm;
 
 QcStatus
@@ -81,14 +76,11 @@ qlog_confirm_release(QlogConfirm *confirm)
 	qlog_append_cancel(&confirm->small.plan);
 }
 
-/*
- * Is there an entry up to seq whose WAL record is not inserted, that of a transaction or one that commits by itself?  Its process is
- * about to do so.
- */
+/* Does any process still have to insert the WAL record of an entry up to seq? Needs no lock. */
 static bool
-insert_pending(uint64 seq)
+guard_insert_is_pending(uint64 seq)
 {
-	for (int i = 0; i < nprocs(); i++)
+	for (int i = 0; i < QLOG_MAX_PROCS; i++)
 	{
 		uint64		pending = pg_atomic_read_u64(&inserting[i]);
 
@@ -103,7 +95,8 @@ qlog_guard_wait_inserted(uint64 seq)
 {
 	int			pause_us = 10;
 
-	for (int i = 0; insert_pending(seq); i++)
+	Assert(!qlog_holds_state());
+	for (int i = 0; guard_insert_is_pending(seq); i++)
 	{
 		if (i < 10)
 		{
@@ -124,6 +117,7 @@ qlog_guard_barrier(uint64 seq)
 	QcWalMark	mark = {.directory = qlog_state->directory_id, .epoch = qc_epoch(qlog_state), .seq = seq};
 	XLogRecPtr	lsn;
 
+	Assert(!qlog_holds_state());
 	QLOG_STOP("guard-before-barrier");
 	lsn = qlog_wal_barrier(&mark);
 	XLogFlush(lsn);
@@ -135,14 +129,18 @@ qlog_guard_barrier(uint64 seq)
 	return lsn;
 }
 
-/* Encode decisions and, with seq, a confirm, and reserve.	State lock. */
+/*
+ * Encode up to `decisions` decisions and a confirm for seq, and sequence the entry. Returns the
+ * number of decisions. The caller holds the state lock exclusively.
+ */
 static uint32
-reserve_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 decisions)
+guard_sequence_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 decisions)
 {
 	QcConfirm	fixed = {.seq = seq, .timeline = qlog_shared->timeline, .lsn = lsn};
 	QcWriter	w = qc_plan_small_writer(&confirm->small);
 	uint32		n = 0;
 
+	Assert(qlog_holds_state_exclusive());
 	if (decisions > 0)
 		n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, lsn, decisions, &w);
 	qc_effect_put(&w, QC_EFFECT_CONFIRM, &fixed, 0);
@@ -158,7 +156,7 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 	uint32		n;
 
 	qlog_append_resume(plan);
-	n = reserve_confirm(confirm, seq, lsn, decisions);
+	n = guard_sequence_confirm(confirm, seq, lsn, decisions);
 	(void) qlog_append_end(plan);
 	qlog_flush(plan->seq);
 	qlog_lock_state();
@@ -211,15 +209,18 @@ qlog_decisions_help(void)
 {
 	QcError		err;
 
-	/* Without room in the log the commit itself says so, if it needs any. */
+	/* Errors are ignored: if the commit lacks room too, it reports that itself. */
 	qc_error_clear(&err);
 	if (*(volatile uint32 *) &qlog_state->ndecided >= QLOG_DECISIONS_HELP)
 		(void) qlog_decisions_log(false, &err);
 }
 
-/* Many decisions wait: call the guard in office, once. */
+/*
+ * If many decisions are waiting, wake the guard in office to log them, unless it has been called
+ * already. The fields are read without the lock, as hints.
+ */
 static void
-call_to_log(void)
+guard_call_for_decisions(void)
 {
 	int			office = *(volatile int *) &qlog_shared->guard_office;
 
@@ -233,7 +234,7 @@ call_to_log(void)
 void
 qlog_guard_wake(void)
 {
-	call_to_log();
+	guard_call_for_decisions();
 	if (pg_atomic_read_u32(&qlog_shared->joint_work) != 0 ||
 		pg_atomic_exchange_u32(&qlog_shared->joint_work, 1) != 0)
 		return;
@@ -241,9 +242,9 @@ qlog_guard_wake(void)
 		qlog_worker_wake((QlogWorkerKind) i);
 }
 
-/* A backend that exits gives its standing credit back. */
+/* Give back the credit for this backend's own confirm at its exit. */
 static void
-release_at_exit(int code, Datum arg)
+guard_release_own_at_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
@@ -251,8 +252,8 @@ release_at_exit(int code, Datum arg)
 }
 
 /*
- * Whether a guard's flag stands is known only when the entry is reserved, and then nothing may fail any more: so every
- * backend with joint work holds the credit for a confirm of its own.
+ * A backend learns whether a guard's flag is set only as it sequences its entry, and by then
+ * nothing may fail. So every backend with joint work holds the credit for a confirm of its own.
  */
 QcStatus
 qlog_guard_try_prepare(QcError *err)
@@ -267,7 +268,7 @@ qlog_guard_try_prepare(QcError *err)
 	if (status == QC_OK && !registered)
 	{
 		registered = true;
-		before_shmem_exit(release_at_exit, 0);
+		before_shmem_exit(guard_release_own_at_exit, 0);
 	}
 	return status;
 }
@@ -288,6 +289,7 @@ qlog_guard_sequence_locked(QcPlan *plan)
 	bool		own = qlog_shared->nguards == 0;
 
 	Assert(own_confirm.small.plan.credited);
+	Assert(qlog_holds_state_exclusive());
 	if (own)
 		qlog_guard_flag(true);
 	qlog_append_sequence(plan);
@@ -301,14 +303,15 @@ qlog_guard_inserted(QcPlan *plan, bool own)
 {
 	XLogRecPtr	lsn;
 
+	Assert(CritSectionCount > 0 && pg_atomic_read_u64(&inserting[QLOG_PROC_NUMBER()]) == plan->seq);
 	pg_write_barrier();
 	pg_atomic_write_u64(&inserting[QLOG_PROC_NUMBER()], 0);
 	if (!own)
 		return;
 
 	/*
-	 * Nobody relies on this flag but this entry; the confirm says more than that, so it waits for
-	 * the others.
+	 * Only this entry relies on our flag. But the barrier and the confirm cover all earlier
+	 * entries too, so wait for their WAL records.
 	 */
 	qlog_guard_wait_inserted(plan->seq);
 	lsn = qlog_guard_barrier(plan->seq);

@@ -1,14 +1,16 @@
 /*
  * guard.h
- *		Guards: no checkpoint of PostgreSQL may pass joint entries that our log does not hold durably.
+ *		Guards: no PostgreSQL checkpoint may pass a joint entry that is not durable in our log.
  *
- * A process whose DELAY_CHKPT_START flag stands keeps a checkpoint from completing.	 Two guard workers relieve each
- * other, so that while there is joint work one flag always stands; before its flag goes, a guard makes sure that every
- * joint entry that relied on it is durable and confirmed (doc/protocol.md, G1).  A joint commit that finds no guard's flag
- * acts as guard itself.  Only the flags of guard workers count in QlogShared.nguards: who relies on a flag must be
- * covered by the cycle that ends it, and a committing backend's cycle covers its own entry only.
+ * A process with DELAY_CHKPT_START set keeps a checkpoint from completing. Two guard workers
+ * relieve each other, so that one flag is always set while there is joint work. Before a guard
+ * clears its flag, it makes every joint entry that relied on the flag durable and confirmed
+ * (doc/protocol.md, G1).
  *
- * Callers: commit.c, pg/worker/guard.c.
+ * A joint commit that finds no guard's flag set acts as its own guard. Its flag does not count in
+ * QlogShared.nguards, because its cycle does not cover later entries.
+ *
+ * The callers are commit.c and pg/worker/guard.c.
  */
 #ifndef QLOG_COMMIT_GUARD_H
 #define QLOG_COMMIT_GUARD_H
@@ -18,17 +20,20 @@
 #include "access/xlogdefs.h"
 
 /*
- * Decisions of joint entries wait in memory until they are logged.	 A guard logs up to QLOG_DECISIONS_MAX of them with each confirm,
- * for which it holds the credit between its cycles, and more entries behind it while there are more.	Whoever adds the one that makes
- * them QLOG_DECISIONS_CALL calls the guard in office to log what there is, however long its term still is; a commit that finds
- * QLOG_DECISIONS_HELP logs a batch itself.	 A commit that is its own guard logs up to QLOG_DECISIONS_OWN of earlier ones with its
- * confirm.	 So what waits is bounded at every interval and with any number of guards.
+ * Decisions of joint entries wait in memory until they are logged. These limits bound their
+ * number, whatever the flush interval and the number of guards.
+ *
+ * A guard logs up to QLOG_DECISIONS_MAX with each confirm, and any more in further entries. Once
+ * QLOG_DECISIONS_CALL are waiting, the guard in office is woken to log them early. A commit that
+ * finds QLOG_DECISIONS_HELP waiting logs a batch itself. A commit that is its own guard logs up to
+ * QLOG_DECISIONS_OWN with its confirm.
  */
 #define QLOG_DECISIONS_MAX	1024
 #define QLOG_DECISIONS_CALL 256
 #define QLOG_DECISIONS_HELP 2048
 #define QLOG_DECISIONS_OWN	64
 
+/* A guard's next confirm. It is credited in advance, so that the guard can always end its cycle. */
 typedef struct QlogConfirm
 {
 	QcSmallPlan small;
@@ -36,50 +41,66 @@ typedef struct QlogConfirm
 	size_t		effect_max;
 } QlogConfirm;
 
-/* Take the credit unless it is held. decisions: QLOG_DECISIONS_OWN or QLOG_DECISIONS_MAX, always the same one. */
+/*
+ * Take the credit for a confirm unless it is held already, or give it back. `decisions` is
+ * QLOG_DECISIONS_OWN or QLOG_DECISIONS_MAX, and must be the same in all calls for one QlogConfirm.
+ */
 extern QcStatus qlog_confirm_credit(QlogConfirm *confirm, uint32 decisions, QcError *err);
 extern void qlog_confirm_release(QlogConfirm *confirm);
 
 /*
- * A commit that inserts a WAL record of ours begins: takes the credit with which this process could be its own guard.
- * May wait and raise, never inside a critical section.  53100 when the guards have no room in the log.
+ * Before a commit that inserts a WAL record, take the credit that this process would need as its
+ * own guard. May wait and raise, so call it outside a critical section. Raises 53100 if the guards
+ * have no room in the log.
  */
 extern void qlog_guard_prepare(void);
 
-/* The same for workers: says why not. */
+/* The same for workers, returning the error. */
 extern QcStatus qlog_guard_try_prepare(QcError *err);
 
 /*
- * Reserve the plan; sets the flag of this process when no guard's stands, and returns whether it did.	State lock,
- * critical section.
+ * Sequence the plan and announce its pending WAL record. If no guard's flag is set, set this
+ * process's flag and return true. The caller holds the state lock exclusively, in a critical
+ * section.
  */
 extern bool qlog_guard_sequence_locked(QcPlan *plan);
 
-/* The WAL record is inserted.	own: what qlog_guard_reserve returned.	Critical section. */
+/*
+ * Announce that the WAL record is inserted. `own` is the result of qlog_guard_sequence_locked; if
+ * it is true, also write a barrier and a confirm, and clear the flag. Runs in a critical section,
+ * without the state lock.
+ */
 extern void qlog_guard_inserted(QcPlan *plan, bool own);
 
-/* There is joint work to confirm or decisions to log: wake the guards if they sleep, or have so many to log. */
+/* Announce joint work. Wakes the guards if they are idle, or if many decisions are waiting. */
 extern void qlog_guard_wake(void);
 
-/* Log the decisions that wait, all of them or one batch, without confirming anything; not all when the log has no room. */
+/*
+ * Log the waiting decisions, either all or one batch, without a confirm. Stops with an error
+ * status if the log has no room. Takes the state lock.
+ */
 extern QcStatus qlog_decisions_log(bool all, QcError *err);
 
-/* A joint commit begins, and nothing is held: log a batch when too many wait. */
+/* Before a joint commit, log one batch if too many decisions are waiting. Hold no lock. */
 extern void qlog_decisions_help(void);
 
-/* Wait until every entry up to seq that goes to the WAL has its record inserted: only then may a barrier say so. */
+/*
+ * Wait until the WAL records of all entries up to seq are inserted, as a barrier requires. Hold no
+ * lock. Not interruptible.
+ */
 extern void qlog_guard_wait_inserted(uint64 seq);
 
 /* Insert a barrier for everything up to seq and flush the WAL through it; returns its end. */
 extern XLogRecPtr qlog_guard_barrier(uint64 seq);
 
 /*
- * Log a confirm up to seq, and decisions whose commit records lie below lsn, out of the credit; waits until it is
- * durable.	Returns the number of decisions.
+ * Use the credit to log a confirm up to seq, with at most `decisions` decisions whose commit
+ * records lie below lsn, and flush it. Returns the number of decisions. Takes the state lock;
+ * never raises.
  */
 extern uint32 qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 decisions);
 
-/* The part of shared memory that tells who is about to insert a record. */
+/* Size and attach the shared array of pending WAL inserts. If `fresh` is set, initialize it. */
 extern Size qlog_guard_size(void);
 extern void qlog_guard_init(void *block, bool fresh);
 

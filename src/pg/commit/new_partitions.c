@@ -10,29 +10,30 @@
 
 #include "core/state/state.h"
 
-typedef struct Made
+/* Maps the hash of a queue and a partition name to an index in QlogStage.changes. */
+typedef struct NewPartition
 {
 	uint64		hash;
 	uint32		change;
-} Made;
+} NewPartition;
 
-static HTAB *made;
+static HTAB *new_partitions;
 
 void
 qlog_new_partitions_note(uint64 queue, QlogName name, uint32 change)
 {
 	uint64		hash = qc_hash_name(queue, name.text, name.len);
-	Made	   *entry;
+	NewPartition	   *entry;
 
-	if (made == NULL)
+	if (new_partitions == NULL)
 	{
-		HASHCTL		ctl = {.keysize = sizeof(uint64), .entrysize = sizeof(Made),
+		HASHCTL		ctl = {.keysize = sizeof(uint64), .entrysize = sizeof(NewPartition),
 			.hcxt = qlog_stage_context()};
 
-		made = hash_create("qlog partitions of the transaction", 64, &ctl,
+		new_partitions = hash_create("qlog partitions of the transaction", 64, &ctl,
 						   HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	}
-	entry = hash_search(made, &hash, HASH_ENTER, NULL);
+	entry = hash_search(new_partitions, &hash, HASH_ENTER, NULL);
 	entry->change = change;
 }
 
@@ -40,7 +41,7 @@ bool
 qlog_new_partitions_find(uint64 queue, QlogName name, uint32 *change)
 {
 	uint64		hash = qc_hash_name(queue, name.text, name.len);
-	const Made *entry = made == NULL ? NULL : hash_search(made, &hash, HASH_FIND, NULL);
+	const NewPartition *entry = new_partitions == NULL ? NULL : hash_search(new_partitions, &hash, HASH_FIND, NULL);
 
 	if (entry != NULL)
 		*change = entry->change;
@@ -50,5 +51,5 @@ qlog_new_partitions_find(uint64 queue, QlogName name, uint32 *change)
 void
 qlog_new_partitions_reset(void)
 {
-	made = NULL;
+	new_partitions = NULL;
 }

@@ -1,9 +1,9 @@
 /*
  * new_partitions.h
- *		Finding partitions that a transaction makes in its own queues, however many.
+ *		An index of the partitions that a transaction creates in its own new queues.
  *
- * A table from names to their places in QlogStage.changes.	 Rollbacks to savepoints leave entries behind that say nothing any more, so
- * whoever asks looks at the place.	 Callers: stage.c.
+ * It maps names to elements of QlogStage.changes. A rollback to a savepoint leaves stale entries
+ * behind, so the caller, stage_catalog.c, must check the element that it gets.
  */
 #ifndef QLOG_COMMIT_NEW_PARTITIONS_H
 #define QLOG_COMMIT_NEW_PARTITIONS_H
@@ -13,7 +13,7 @@
 /* The change with this number makes the partition. */
 extern void qlog_new_partitions_note(uint64 queue, QlogName name, uint32 change);
 
-/* The newest change noted for it, or for another name with its hash; false = there is none. */
+/* Find the newest change noted for this name or another with its hash. Returns false if none. */
 extern bool qlog_new_partitions_find(uint64 queue, QlogName name, uint32 *change);
 
 /* The transaction has ended; the memory goes with it. */

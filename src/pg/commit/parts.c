@@ -20,16 +20,16 @@
 
 #define PARTS_FIRST 16
 
-/* Open entries of the parts that are logged, in stage memory. */
+/* The unsettled entries of the parts logged so far, in qlog_stage_context(). */
 static QcRef *parts;
 static uint32 nparts;
 static uint32 maxparts;
 static QcPlan *current;			/* part that is about to be logged */
-static bool removals_apart;		/* answers and removals of letters may stand in any part */
+static bool removals_apart;		/* may removals go into parts other than the first? */
 
-/* How much of a hold of the state lock the operation takes. */
+/* Estimate the operation's work under the state lock, in the units of QLOG_PART_WEIGHT. */
 static uint64
-weight(const QlogStaged *staged)
+parts_op_weight(const QlogStaged *staged)
 {
 	const QcOp *op = &staged->op;
 
@@ -46,7 +46,7 @@ weight(const QlogStaged *staged)
 }
 
 static uint64
-bytes_of(const QcOp *op)
+parts_op_bytes(const QcOp *op)
 {
 	return op->frames_len + (uint64) op->count * QC_HASH_SIZE + op->effect_len;
 }
@@ -68,11 +68,12 @@ qlog_parts_first(uint32 op)
 }
 
 /*
- * Should answers and removals of letters be spread over parts?  If so, the answers to each lease are tied together, because a
- * lease is pinned by one entry.
+ * Should answers and removals of letters be spread over parts? If so, the answers to each lease
+ * are tied together, because a lease is pinned by one entry.
  *
- * They stay in one entry if they are few, or all for one lease.  They also stay with any change of the catalog, whose order
- * with them matters.  And they must get through on a full disk, where joint commits may be refused.
+ * They stay in one entry if they are few, or all for one lease. They also stay with any change of
+ * the catalog, whose order with them matters. And they must get through on a full disk, where
+ * joint commits may be refused.
  */
 static bool
 parts_spread_removals(const uint32 *ops, uint32 nops)
@@ -85,7 +86,7 @@ parts_spread_removals(const uint32 *ops, uint32 nops)
 		const QlogStaged *staged = &qlog_stage.ops[ops[i]];
 
 		if (parts_is_removal(staged))
-			total += weight(staged);
+			total += parts_op_weight(staged);
 		else if (!qlog_staged_messages(staged))
 			return false;
 	}
@@ -111,7 +112,7 @@ qlog_parts_needed(const uint32 *ops, uint32 nops)
 
 	removals_apart = parts_spread_removals(ops, nops);
 
-	/* With a rollback to a savepoint little may be left of what went to the file. */
+	/* Only parts read spilled messages back, however few a rollback to a savepoint has left. */
 	if (qlog_stage.nspilled > 0)
 		return true;
 	for (uint32 i = 0; i < nops; i++)
@@ -120,8 +121,8 @@ qlog_parts_needed(const uint32 *ops, uint32 nops)
 
 		if (qlog_parts_first(ops[i]))
 			continue;
-		total += weight(staged);
-		bytes += bytes_of(&staged->op);
+		total += parts_op_weight(staged);
+		bytes += parts_op_bytes(&staged->op);
 		if (total > QLOG_PART_WEIGHT || bytes > QLOG_PART_BYTES)
 			return true;
 	}
@@ -139,11 +140,12 @@ typedef struct Part
 } Part;
 
 /*
- * Take either removals or other operations from *at on: as many as a part may have, one at least, and all that are tied to
- * them.  Their messages come into memory.
+ * Collect the next part from ops[*at] on, and advance *at. It has only removals or only other
+ * operations: as many as the limits allow, but at least one, and all that are tied to them.
+ * Spilled messages are read back. An empty part means that none is left.
  */
 static Part
-take_part(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
+parts_take_next(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 {
 	Size		room = QLOG_PART_WEIGHT;
 	Part		part = {.ops = palloc(room * sizeof(QcOp))};
@@ -156,8 +158,8 @@ take_part(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 		if (qlog_parts_first(ops[*at]) || parts_is_removal(staged) != removals)
 			continue;
 		if (part.nops > 0 && ops[*at] > tied_to && staged->effect != QC_EFFECT_RECEIPT &&
-			(part.weight + weight(staged) > QLOG_PART_WEIGHT ||
-			 part.bytes + bytes_of(&staged->op) > QLOG_PART_BYTES))
+			(part.weight + parts_op_weight(staged) > QLOG_PART_WEIGHT ||
+			 part.bytes + parts_op_bytes(&staged->op) > QLOG_PART_BYTES))
 			break;
 		if (part.nops == room)
 		{
@@ -165,17 +167,17 @@ take_part(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 			part.ops = repalloc_huge(part.ops, room * sizeof(QcOp));
 		}
 		tied_to = Max(tied_to, staged->tied_to);
-		part.weight += weight(staged);
-		part.bytes += bytes_of(&staged->op);
+		part.weight += parts_op_weight(staged);
+		part.bytes += parts_op_bytes(&staged->op);
 		part.catalog = part.catalog || staged->effect == QC_EFFECT_PARTITION_CREATE;
 		part.ops[part.nops++] = qlog_stage_read(ops[*at]);
 	}
 	return part;
 }
 
-/* Room to remember one more part, before it is logged. */
+/* Make room to remember one more part. This may fail, so it precedes logging the part. */
 static void
-make_room(void)
+parts_grow_list(void)
 {
 	if (parts == NULL)
 	{
@@ -188,15 +190,19 @@ make_room(void)
 	maxparts *= 2;
 }
 
-/* Plan and log one part, in the current memory context. It takes the dedup ids of operations below `upto`. */
+/*
+ * Plan and log one part, in the current memory context. It takes the dedup ids of operations below
+ * `upto`.
+ */
 static void
-log_part(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, uint16 flags)
+parts_log_one(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, uint16 flags)
 {
 	QcPlan	   *plan = palloc(sizeof(QcPlan));
 	QcError		err;
 
+	Assert(xid != 0 && part->nops > 0 && current == NULL);
 	qc_error_clear(&err);
-	make_room();
+	parts_grow_list();
 	if (qlog_plan_build(plan, part->ops, part->nops, xid, flags, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
 	plan->pid = (uint32) MyProcPid;
@@ -224,7 +230,7 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 		Part		part;
 
 		CHECK_FOR_INTERRUPTS();
-		part = take_part(ops, nops, removals, &at);
+		part = parts_take_next(ops, nops, removals, &at);
 		if (part.nops == 0 && removals)
 		{
 			/* Once more from the beginning, for the messages. */
@@ -234,7 +240,7 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 		}
 		if (part.nops == 0)
 			break;
-		log_part(&part, removals ? 0 : at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
+		parts_log_one(&part, removals ? 0 : at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
 				 flags(xid, part.bytes, part.catalog));
 		MemoryContextReset(context);
 	}

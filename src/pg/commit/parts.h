@@ -1,22 +1,25 @@
 /*
  * parts.h
- *		A transaction with more queue work than one entry may hold: several joint entries with one transaction id.
+ *		Splitting a large transaction into several joint entries with one transaction id.
  *
- * What one entry holds is applied, and later settled, in one hold of the state lock each, stands in memory as a whole, and
- * has a record that fits into half a log file.  So beyond QLOG_PART_WEIGHT operations or QLOG_PART_BYTES the transaction
- * becomes a joint one, whatever it has done to tables, and is logged at PRE_COMMIT in parts, one after the other:
+ * An entry is applied in one hold of the state lock and settled in another. It must fit into
+ * memory, and its record into half a log file. So beyond QLOG_PART_WEIGHT or QLOG_PART_BYTES a
+ * transaction becomes joint, even if it changed no table, and xact.c logs it at PRE_COMMIT in
+ * parts.
  *
- *	 first		what must stand together: answers, dead letters, the catalog of queues and groups (xact.c)
- *	 removals	instead of the first, if there are many and the catalog is not changed: answers, and letters that leave
- *	 others		new partitions of own queues, and messages, in the order of the calls
+ * The first part has the operations that must stay together: answers, dead letters, and changes to
+ * queues and groups. If there are many removals (answers, and letters that leave a side queue) and
+ * no catalog change, several parts of removals take its place. The remaining parts have the new
+ * partitions of the transaction's own queues and the messages, in the order of the calls.
  *
- * Each part is an entry as any other, reserved, filled and put into the WAL before the next one is planned, so memory is
- * bounded by one part.	All have the same transaction id, and PostgreSQL's commit record, which comes behind all of them, decides:
- * a part whose WAL record is lost has lost the commit record as well.	An error between two parts aborts; those that are
- * logged are undone, each in its own hold.
+ * Each part is an ordinary entry. It is sequenced, filled and put into the WAL before the next is
+ * planned, so only one is in memory. PostgreSQL's commit record follows them all and decides: if a
+ * part's WAL record is lost, so is the commit record. An error between two parts aborts the
+ * transaction, and each logged part is undone in a hold of its own.
  *
- * At COMMIT the first part is settled first, for the others may rest on it, then they follow in their order.  So the messages of
- * a partition become visible in order, those of different partitions some moments apart.	An abort goes the other way round.
+ * COMMIT settles the parts in order, because later ones may depend on the first. So the messages
+ * of a partition become visible in order, and different partitions a moment apart. An abort
+ * settles them in reverse.
  */
 #ifndef QLOG_COMMIT_PARTS_H
 #define QLOG_COMMIT_PARTS_H
@@ -32,20 +35,24 @@
 /* Do these operations (numbers in qlog_stage) need more than one entry? */
 extern bool qlog_parts_needed(const uint32 *ops, uint32 nops);
 
-/* Must the operation stand in the first part? */
+/* Does the operation belong in the first part? Valid after qlog_parts_needed. */
 extern bool qlog_parts_first(uint32 op);
 
-/* How the entry of a part goes to the WAL: QC_ENTRY_* for these bytes, with new partitions or not. */
+/*
+ * Choose the QC_ENTRY_* flags for a part of this size. `catalog` says that it creates partitions.
+ */
 typedef uint16 (*QlogPartFlags) (uint64 xid, uint64 bytes, bool catalog);
 
 /*
- * PRE_COMMIT: log the others of these operations.	first: the first part, logged already; NULL = there is none.  May raise at
- * any point.
+ * At PRE_COMMIT, log all operations that do not belong in the first part. `first` is that part,
+ * already logged, or NULL if there is none. May raise at any point.
  */
 extern void qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid,
 						   QlogPartFlags flags);
 
-/* The transaction has ended: settle what was logged.	Never raises. */
+/*
+ * Settle the logged parts at the transaction's end, one per hold of the state lock. Never raises.
+ */
 extern void qlog_parts_settle(bool committed);
 
 #endif							/* QLOG_COMMIT_PARTS_H */

@@ -2,8 +2,9 @@
  * rmgr.c
  *		qlog's resource manager.
  *
- * Redo decodes nothing and decides nothing: it copies every record into the stash, from where recovery of our own log
- * takes it.  There is no rm_decode, so logical decoding never sees our records.
+ * Redo decodes nothing and decides nothing: it copies every record into the stash, from where
+ * recovery of our own log takes it. There is no rm_decode, so logical decoding never sees our
+ * records.
  */
 #include "pg/commit/rmgr.h"
 
@@ -17,8 +18,9 @@
 #include "pg/base/compat.h"
 #include "pg/commit/stash.h"
 
+/* rm_redo: append the record to the stash. Runs in the startup process; a failure is FATAL. */
 static void
-redo(XLogReaderState *record)
+rmgr_redo(XLogReaderState *record)
 {
 	QcStashRecord stash = {.kind = (QcWalKind) (XLogRecGetInfo(record) & ~XLR_INFO_MASK),
 		.end_lsn = record->EndRecPtr, .body = (const uint8 *) XLogRecGetData(record),
@@ -30,15 +32,16 @@ redo(XLogReaderState *record)
 	qlog_stash_append(&stash);
 
 	/*
-	 * On a standby a restartpoint may follow: what lies before the barrier must not depend on the
-	 * WAL any more.
+	 * On a standby a restartpoint may follow, so the records before a barrier must no longer
+	 * depend on the WAL.
 	 */
 	if (stash.kind == QC_WAL_BARRIER && InArchiveRecovery)
 		qlog_stash_sync();
 }
 
+/* rm_desc: show the seq, and an entry's xid and form. An undecodable record shows nothing. */
 static void
-describe(StringInfo buf, XLogReaderState *record)
+rmgr_describe(StringInfo buf, XLogReaderState *record)
 {
 	QcWalKind	kind = (QcWalKind) (XLogRecGetInfo(record) & ~XLR_INFO_MASK);
 	const uint8 *body = (const uint8 *) XLogRecGetData(record);
@@ -54,8 +57,9 @@ describe(StringInfo buf, XLogReaderState *record)
 		appendStringInfo(buf, "seq " UINT64_FORMAT, mark.seq);
 }
 
+/* rm_identify: return the name of a record type, or NULL if it is unknown. */
 static const char *
-identify(uint8 info)
+rmgr_identify(uint8 info)
 {
 	switch (info & ~XLR_INFO_MASK)
 	{
@@ -69,9 +73,12 @@ identify(uint8 info)
 	return NULL;
 }
 
-/* The end of redo, in crash recovery and at promotion: what recovery of our log has to know of it. */
+/*
+ * rm_cleanup, at the end of crash recovery or at promotion: close the stash, and note the end of
+ * redo and the next xid for our own recovery.
+ */
 static void
-cleanup(void)
+rmgr_cleanup(void)
 {
 	qlog_stash_end();
 	qlog_shared->end_of_redo = GetXLogReplayRecPtr(NULL);
@@ -80,10 +87,10 @@ cleanup(void)
 
 static const RmgrData rmgr = {
 	.rm_name = "qlog",
-	.rm_redo = redo,
-	.rm_desc = describe,
-	.rm_identify = identify,
-	.rm_cleanup = cleanup
+	.rm_redo = rmgr_redo,
+	.rm_desc = rmgr_describe,
+	.rm_identify = rmgr_identify,
+	.rm_cleanup = rmgr_cleanup
 };
 
 void

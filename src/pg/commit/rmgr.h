@@ -18,7 +18,10 @@
 /* _PG_init, while preloading. */
 extern void qlog_rmgr_init(void);
 
-/* Insert the record of an entry (QC_WAL_ENTRY), or of one that begins an epoch. May be called in a critical section. */
+/*
+ * Insert the record of an entry (QC_WAL_ENTRY), or of one that begins an epoch. May be called in a
+ * critical section.
+ */
 extern XLogRecPtr qlog_wal_entry(QcWalKind kind, const uint8 *body, uint32 len);
 
 /* Insert a barrier record. May be called in a critical section. */

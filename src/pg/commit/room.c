@@ -1,9 +1,9 @@
 /*
  * room.c
- *		Making the room in the logs that an entry needs before it is reserved.
+ *		Making the room in the logs that an entry needs before it is sequenced.
  *
- * Everything here may be interrupted between two steps and holds nothing meanwhile.	Room in a log is made under the
- * extend lock, which only those wait for who lack room themselves.
+ * The work can be interrupted between two steps, where no lock is held. Logs are extended under
+ * the extend lock, so only processes that lack room themselves wait for the I/O.
  */
 #include "pg/commit/room.h"
 
@@ -17,14 +17,15 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/open_files.h"
 
-#define EXTEND_WAIT_MS 100		/* after which the lock is tried again, called or not */
+#define EXTEND_WAIT_MS 100		/* retry the lock after this time, even if not woken */
 
-/* Is the extension still the one that the log needs?	State lock. */
+/* Does the log still need this extension? The caller holds the state lock. */
 static bool
-still_wanted(const QcExtend *extend)
+room_is_still_needed(const QcExtend *extend)
 {
 	const QcLog *log = qc_log_by_id(qlog_state, extend->log);
 
+	Assert(qlog_holds_state());
 	if (log == NULL)
 		return false;
 	if (extend->create)
@@ -33,12 +34,13 @@ still_wanted(const QcExtend *extend)
 }
 
 /*
- * Take the extend lock.  Its holder is at its I/O, and there is no saying how long that takes: whoever waits can be
- * cancelled, which LWLockAcquire does not allow.
+ * Take the extend lock. Its holder does I/O of unknown duration, so the wait must be cancellable,
+ * which LWLockAcquire is not.
  */
 static void
-lock_extend(void)
+room_take_extend_lock(void)
 {
+	Assert(!qlog_holds_state());
 	ConditionVariablePrepareToSleep(&qlog_shared->extend_cv);
 	while (!LWLockConditionalAcquire(&qlog_shared->extend_lock, LW_EXCLUSIVE))
 		(void) ConditionVariableTimedSleep(&qlog_shared->extend_cv, EXTEND_WAIT_MS,
@@ -46,13 +48,18 @@ lock_extend(void)
 	ConditionVariableCancelSleep();
 }
 
-/* As much as is wanted, but not from the reserve; if that fails as much as is needed, from the reserve if entitled. */
+/*
+ * Extend the file to the desired size without using the reserve. If the disk is full, lower
+ * extend->to to the least size needed and try again, from the reserve if entitled. The caller
+ * holds the extend lock.
+ */
 static QcStatus
-extend_io(QcExtend *extend, bool entitled, QcError *err)
+room_extend_file(QcExtend *extend, bool entitled, QcError *err)
 {
 	bool		before = qlog_disk_entitle(false);
 	QcStatus	status = qc_log_extend_io(qlog_files(), extend, err);
 
+	Assert(LWLockHeldByMe(&qlog_shared->extend_lock) && !qlog_holds_state());
 	if (status == QC_NOSPACE && extend->least > 0 && (entitled || extend->least < extend->to))
 	{
 		extend->to = extend->least;
@@ -70,13 +77,13 @@ qlog_extend(const QcExtend *extend, bool entitled, QcError *err)
 	QcStatus	status = QC_OK;
 	bool		wanted;
 
-	lock_extend();
+	room_take_extend_lock();
 	qlog_lock_state();
-	wanted = still_wanted(extend);
+	wanted = room_is_still_needed(extend);
 	qlog_unlock_state();
 	QLOG_STOP("extend-before-io");
 	if (wanted)
-		status = extend_io(&done, entitled, err);
+		status = room_extend_file(&done, entitled, err);
 	if (wanted && status == QC_OK)
 	{
 		qlog_lock_state();
@@ -88,20 +95,12 @@ qlog_extend(const QcExtend *extend, bool entitled, QcError *err)
 	return status;
 }
 
-/* What was made of a log that is not to be goes again; where that fails, the next start retires the directory. */
-static void
-remove_half_made(uint64 log)
-{
-	QcError		ignored;
-
-	(void) qc_log_remove_files(qlog_files(), &log, 1, &ignored);
-}
-
 void
 qlog_log_make(uint64 log)
 {
 	QcLog	   *added = NULL;
 	QcError		err;
+	QcError		ignored;
 	QcStatus	status;
 
 	qlog_disk_check_call();
@@ -117,7 +116,9 @@ qlog_log_make(uint64 log)
 	}
 	if (added != NULL)
 		return;
-	remove_half_made(log);
+
+	/* Remove the half-made log. If that fails too, the next start retires its directory. */
+	(void) qc_log_remove_files(qlog_files(), &log, 1, &ignored);
 	if (status == QC_OK)
 		(void) qc_error_set(&err, QC_FULL, "qlog.state_memory is full");
 	qlog_report(ERROR, &err, "could not create the log of a queue");

@@ -12,14 +12,15 @@
 #include "core/commit/plan.h"
 
 /*
- * Zero-fill a log file as told, unless another process has done so meanwhile.  If the disk cannot take it all,
- * only the necessary part is added; for an entitled caller that may come from the reserve (pg/shared/disk.h).
+ * Zero-fill a log file as told, unless another process has done so meanwhile. If the disk cannot
+ * take it all, only the necessary part is added; for an entitled caller that may come from the
+ * reserve (pg/shared/disk.h).
  */
 extern QcStatus qlog_extend(const QcExtend *extend, bool entitled, QcError *err);
 
 /*
- * Make the files of a new log and add it to the state, ahead of the entry that creates its queue.  A shared log
- * exists already.  May raise 53100, 53200, 58030.
+ * Make the files of a new log and add it to the state, ahead of the entry that creates its queue.
+ * A shared log exists already. May raise 53100, 53200, 58030.
  */
 extern void qlog_log_make(uint64 log);
 

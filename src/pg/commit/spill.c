@@ -10,7 +10,7 @@
 static BufFile *file;
 
 static void
-seek(int number, off_t offset)
+spill_seek(int number, off_t offset)
 {
 	if (BufFileSeek(file, number, offset, SEEK_SET) != 0)
 		ereport(ERROR,
@@ -29,7 +29,7 @@ qlog_spill_begin(const QlogSpilled *at, uint64 behind)
 		file = BufFileCreateTemp(true);
 		MemoryContextSwitchTo(caller);
 	}
-	seek(at == NULL ? 0 : at->file, at == NULL ? 0 : at->offset + (off_t) behind);
+	spill_seek(at == NULL ? 0 : at->file, at == NULL ? 0 : at->offset + (off_t) behind);
 }
 
 QlogSpilled
@@ -46,7 +46,7 @@ void
 qlog_spill_get(const QlogSpilled *at, void *bytes, size_t size)
 {
 	if (at != NULL)
-		seek(at->file, at->offset);
+		spill_seek(at->file, at->offset);
 	if (BufFileRead(file, bytes, size) != size)
 		ereport(ERROR,
 				(errcode_for_file_access(),

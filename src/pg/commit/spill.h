@@ -1,32 +1,38 @@
 /*
  * spill.h
- *		A temporary file for what a transaction stages beyond what may stay in memory.
+ *		A temporary file for staged messages that do not fit into memory.
  *
- * The file is PostgreSQL's: it lies in temp_tablespaces, counts against temp_file_limit, and is removed with the transaction
- * or the process.  Callers: stage.c.
+ * It is an ordinary temporary file of PostgreSQL: it counts against temp_file_limit and is removed
+ * at the end of the transaction or the process. The caller is stage.c.
  */
 #ifndef QLOG_COMMIT_SPILL_H
 #define QLOG_COMMIT_SPILL_H
 
 #include "postgres.h"
 
-/* Where something stands. */
+/* A position in the file, as BufFileTell returns it. */
 typedef struct QlogSpilled
 {
 	int			file;
 	off_t		offset;
 } QlogSpilled;
 
-/* The next bytes are written at *at plus so many, NULL = at the beginning; what stood there is given up.	May raise. */
+/*
+ * Prepare to write `behind` bytes past *at, or at the beginning if at is NULL, over any old
+ * contents. Creates the file at first use. May raise.
+ */
 extern void qlog_spill_begin(const QlogSpilled *at, uint64 behind);
 
-/* Write, and say where.	May raise; then nothing that was written since qlog_spill_begin counts. */
+/*
+ * Write bytes and return their position. After an error, all bytes written since qlog_spill_begin
+ * are invalid.
+ */
 extern QlogSpilled qlog_spill_put(const void *bytes, size_t size);
 
-/* Read what stands there, and go on behind it with at = NULL. May raise. */
+/* Read bytes at a position, or after the previous read if at is NULL. May raise. */
 extern void qlog_spill_get(const QlogSpilled *at, void *bytes, size_t size);
 
-/* The transaction has ended: the file goes. */
+/* Remove the file at the end of the transaction. */
 extern void qlog_spill_reset(void);
 
 #endif							/* QLOG_COMMIT_SPILL_H */

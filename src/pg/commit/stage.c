@@ -1,11 +1,11 @@
 /*
  * stage.c
- *		Lists of staged operations and the stack of subtransaction levels over them.
+ *		The lists of staged operations, and the stack of subtransaction levels over them.
  *
- * Frames, hashes and effects stand in arenas (arena.h).
- * A push to the same partition as the one before it, in the same subtransaction, only makes that operation longer,
- * so a batch of messages is one operation.	Messages beyond MEMORY_MAX go to a temporary file, in their order, and only the
- * operations stay in memory.
+ * Frames, hashes and effects are kept in arenas (arena.h). Consecutive pushes to one partition in
+ * one subtransaction extend the same operation, so a batch of messages is one operation. Beyond
+ * MEMORY_MAX the messages are spilled to a temporary file, in order, and only the operations stay
+ * in memory. All of this is private to the backend and needs no lock.
  */
 #include "pg/commit/stage.h"
 
@@ -27,7 +27,7 @@
 #define DELAYED_MAX		500		/* messages of one operation: its effect is applied in one hold of
 								 * the state lock */
 
-/* Where each list stood when a subtransaction first staged something. */
+/* The end of each list before a subtransaction staged anything. Its rollback cuts back to here. */
 typedef struct Level
 {
 	int			nest_level;
@@ -37,7 +37,7 @@ typedef struct Level
 	uint32		ndedups;
 	uint32		nchanges;
 	uint32		ngroups;
-	uint32		nholds;
+	uint32		nlease_credits;
 	uint64		bytes;
 	uint64		memory;
 	uint64		effect_bytes;
@@ -50,7 +50,7 @@ QlogStage	qlog_stage;
 
 static QlogArena frames = {NULL, CHUNK_MIN};
 static QlogArena hashes = {NULL, CHUNK_MIN / 4};
-static QlogArena effects = {NULL, CHUNK_MIN / 4};	/* and dead letters: what never goes to the file */
+static QlogArena effects = {NULL, CHUNK_MIN / 4};	/* also dead letters; never spilled */
 static uint64 memory;			/* bytes of frames and hashes */
 static QlogArena plans = {NULL, CHUNK_MIN};
 static Level *levels;
@@ -73,9 +73,12 @@ qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first)
 	return array;
 }
 
-/* Level of the current subtransaction, opened at its first use. */
+/*
+ * Return the level of the current subtransaction, pushing one at its first use. Raises 25000 once
+ * PRE_COMMIT has closed the stage.
+ */
 static Level *
-enter(void)
+stage_enter_level(void)
 {
 	int			nest_level = GetCurrentTransactionNestLevel();
 	Level	   *level;
@@ -96,7 +99,7 @@ enter(void)
 	level->ndedups = qlog_stage.ndedups;
 	level->nchanges = qlog_stage.nchanges;
 	level->ngroups = qlog_stage.ngroups;
-	level->nholds = qlog_xact_leases_count();
+	level->nlease_credits = qlog_xact_leases_count();
 	level->bytes = qlog_stage.bytes;
 	level->memory = memory;
 	level->effect_bytes = qlog_stage.effect_bytes;
@@ -110,15 +113,16 @@ enter(void)
 uint32
 qlog_stage_enter(void)
 {
-	return enter()->nholds;
+	return stage_enter_level()->nlease_credits;
 }
 
 /*
- * Would the record that holds the transaction's effects still fit into half a log file with this many bytes of them?  Pushes
- * count up to as many as there may be beside them: with more they stand in other entries (parts.h).
+ * Raise 54000 unless the record of the transaction's effects still fits into half a log file with
+ * effect_bytes more. At most QLOG_PART_WEIGHT pushes count, because more would go into other
+ * entries (parts.h).
  */
 static void
-check_entry(uint64 effect_bytes)
+stage_check_entry_size(uint64 effect_bytes)
 {
 	uint64		append = qc_effect_size(QC_EFFECT_APPEND, NULL, 0) + sizeof(uint64);
 	uint64		rest = QC_RECORD_HEADER_SIZE + QC_ENTRY_HEAD_SIZE(1) +
@@ -133,11 +137,14 @@ check_entry(uint64 effect_bytes)
 			 errhint("Commit more often, or raise \"qlog.segment_size\".")));
 }
 
-/* Enter the current level with `bytes` more to be staged, some of them effects. */
+/*
+ * Enter the current level, and raise 54000 unless `bytes` more can be staged and effect_bytes more
+ * fit into the entry. The caller adds the bytes to the totals.
+ */
 static Level *
-enter_with(uint64 bytes, uint64 effect_bytes)
+stage_admit_bytes(uint64 bytes, uint64 effect_bytes)
 {
-	Level	   *level = enter();
+	Level	   *level = stage_enter_level();
 	uint64		limit = (uint64) qlog_max_transaction_bytes * 1024;
 
 	if (qlog_stage.bytes + bytes > limit)
@@ -149,20 +156,23 @@ enter_with(uint64 bytes, uint64 effect_bytes)
 				 errhint("Commit more often, or raise \"qlog.max_transaction_bytes\".") :
 				 errhint("Commit more often.")));
 	if (effect_bytes > 0)
-		check_entry(effect_bytes);
+		stage_check_entry_size(effect_bytes);
 	return level;
 }
 
 void
 qlog_stage_charge(uint64 bytes)
 {
-	(void) enter_with(bytes, 0);
+	(void) stage_admit_bytes(bytes, 0);
 	qlog_stage.bytes += bytes;
 }
 
-/* A record of this message alone must fit into half a log file, as none spans two.	 Returns the size of its frame. */
+/*
+ * Return the size of a message's frame. Raises 54000 unless a record of this message alone fits
+ * into half a log file, because no record spans two files.
+ */
 static uint64
-check_frame(const QcMessage *message)
+stage_check_frame_size(const QcMessage *message)
 {
 	uint64		size = qc_frame_size(message);
 	uint64		record = qc_record_size(QC_KIND_SOLO, 1, size);
@@ -177,12 +187,16 @@ check_frame(const QcMessage *message)
 	return size;
 }
 
-/* A new operation at the end of the list, zeroed; partition: where its messages go, 0 = it has none. */
+/*
+ * Append a zeroed operation to the list. `partition` receives its messages, or is 0 if it has
+ * none.
+ */
 static QcOp *
-add_op(uint64 queue, QcOpKind kind, uint64 partition)
+stage_add_op(uint64 queue, QcOpKind kind, uint64 partition)
 {
 	QlogStaged *staged;
 
+	Assert(!qlog_stage.closed && nlevels > 0);
 	qlog_stage.ops = qlog_stage_grow(qlog_stage.ops, qlog_stage.nops, &qlog_stage.maxops, sizeof(QlogStaged),
 						  8);
 	staged = &qlog_stage.ops[qlog_stage.nops++];
@@ -193,10 +207,11 @@ add_op(uint64 queue, QcOpKind kind, uint64 partition)
 	return &staged->op;
 }
 
+/* Append an operation, still without messages, for an immediate or delayed push to the target. */
 static QcOp *
-add_push(const QlogTarget *target)
+stage_add_push(const QlogTarget *target)
 {
-	QcOp	   *op = add_op(target->queue, target->side == 0 ? QC_OP_PUSH : QC_OP_DELAY,
+	QcOp	   *op = stage_add_op(target->queue, target->side == 0 ? QC_OP_PUSH : QC_OP_DELAY,
 							target->side == 0 ? target->partition : target->side);
 
 	op->delay.partition = target->side == 0 ? 0 : target->partition;
@@ -207,7 +222,7 @@ add_push(const QlogTarget *target)
 }
 
 static bool
-same_target(const QcOp *op, const QlogTarget *target)
+stage_same_target(const QcOp *op, const QlogTarget *target)
 {
 	if (target->side == 0)
 		return op->kind == QC_OP_PUSH && op->partition == target->partition;
@@ -215,16 +230,20 @@ same_target(const QcOp *op, const QlogTarget *target)
 		op->delay.partition == target->partition && op->delay.due == target->due;
 }
 
-/* The last operation when this message can simply be put behind it, otherwise NULL. */
+/*
+ * Return the last operation if a frame of this size can be appended to it, otherwise NULL. The
+ * operation must belong to this subtransaction, be in memory, have the same target and options,
+ * and have room directly after it in both arenas.
+ */
 static QcOp *
-open_push(const Level *level, const QlogTarget *target, bool moved, size_t size)
+stage_extendable_push(const Level *level, const QlogTarget *target, bool moved, size_t size)
 {
 	QcOp	   *op;
 
 	if (qlog_stage.nops == level->nops || qlog_stage.nops == qlog_stage.nspilled)
 		return NULL;
 	op = &qlog_stage.ops[qlog_stage.nops - 1].op;
-	if (qlog_stage.ops[qlog_stage.nops - 1].alone || !same_target(op, target) || op->moved != moved ||
+	if (qlog_stage.ops[qlog_stage.nops - 1].alone || !stage_same_target(op, target) || op->moved != moved ||
 		op->level != target->level || (target->side != 0 && op->count >= DELAYED_MAX) ||
 		!qlog_arena_follows(&frames, op->frames + op->frames_len, size) ||
 		!qlog_arena_follows(&hashes, op->hashes + (size_t) op->count * QC_HASH_SIZE, QC_HASH_SIZE))
@@ -233,11 +252,12 @@ open_push(const Level *level, const QlogTarget *target, bool moved, size_t size)
 }
 
 /*
- * Write the messages that are in memory to the file, behind those that are there.	When that fails, they are still in memory.
- * The marks of all subtransactions are in the file then: whatever comes into memory is behind them.
+ * Move all pushed messages from memory to the end of the spill file. If that fails, they are still
+ * in memory. Afterwards the arena marks of all levels are reset, because any message that enters
+ * memory later is newer than all of them.
  */
 static void
-spill(void)
+stage_spill_messages(void)
 {
 	uint32		last = qlog_stage.nspilled;
 
@@ -286,6 +306,7 @@ qlog_stage_read(uint32 number)
 	size_t		size = op.frames_len + (size_t) op.count * QC_HASH_SIZE;
 	uint8	   *bytes;
 
+	Assert(number < qlog_stage.nops);
 	if (number >= qlog_stage.nspilled || !qlog_staged_messages(staged))
 		return op;
 	bytes = MemoryContextAllocHuge(CurrentMemoryContext, size);
@@ -295,14 +316,18 @@ qlog_stage_read(uint32 number)
 	return op;
 }
 
-/* Encode frame and hash behind those of op, or as the first ones of it. */
+/*
+ * Encode a message's frame and hash into the arena and add them to op. If op has messages already,
+ * stage_extendable_push must have found that the new bytes will adjoin them.
+ */
 static void
-put_message(QlogArena *arena, QcOp *op, const QcMessage *message, size_t size)
+stage_encode_message(QlogArena *arena, QcOp *op, const QcMessage *message, size_t size)
 {
 	uint8	   *frame = qlog_arena_take(arena, size);
 	uint8	   *hash = qlog_arena_take(arena == &frames ? &hashes : arena, QC_HASH_SIZE);
 	QcWriter	w;
 
+	Assert(op->count == 0 || frame == op->frames + op->frames_len);
 	qc_writer_init(&w, frame, size);
 	qc_frame_put(&w, message);
 	Assert(!w.full && w.len == size);
@@ -319,23 +344,27 @@ put_message(QlogArena *arena, QcOp *op, const QcMessage *message, size_t size)
 		memory += size + QC_HASH_SIZE;
 }
 
+/*
+ * Stage a push, extending the last operation if possible. Spills first if memory is full. `moved`
+ * marks a message that the queue already holds elsewhere.
+ */
 static void
 stage_message(const QlogTarget *target, const QcMessage *message, bool moved)
 {
-	uint64		size = check_frame(message);
-	Level	   *level = enter_with(size + QC_HASH_SIZE, 0);
+	uint64		size = stage_check_frame_size(message);
+	Level	   *level = stage_admit_bytes(size + QC_HASH_SIZE, 0);
 	QcOp	   *op;
 
 	Assert(size > 0);
 	if (memory + size > MEMORY_MAX)
-		spill();
-	op = open_push(level, target, moved, size);
+		stage_spill_messages();
+	op = stage_extendable_push(level, target, moved, size);
 	if (op == NULL)
 	{
-		op = add_push(target);
+		op = stage_add_push(target);
 		op->moved = moved;
 	}
-	put_message(&frames, op, message, size);
+	stage_encode_message(&frames, op, message, size);
 }
 
 void
@@ -353,15 +382,15 @@ qlog_stage_moved(const QlogTarget *target, const QcMessage *message)
 void
 qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, bool strict)
 {
-	uint64		size = check_frame(message);
+	uint64		size = stage_check_frame_size(message);
 	QlogDedup  *dedup;
 
-	(void) enter_with(size + QC_HASH_SIZE + sizeof(QlogDedup), 0);
+	(void) stage_admit_bytes(size + QC_HASH_SIZE + sizeof(QlogDedup), 0);
 	if (memory + size > MEMORY_MAX)
-		spill();
+		stage_spill_messages();
 	qlog_stage.dedups = qlog_stage_grow(qlog_stage.dedups, qlog_stage.ndedups, &qlog_stage.maxdedups,
 							 sizeof(QlogDedup), 8);
-	put_message(&frames, add_push(target), message, size);
+	stage_encode_message(&frames, stage_add_push(target), message, size);
 	qlog_stage.ops[qlog_stage.nops - 1].alone = true;
 	dedup = &qlog_stage.dedups[qlog_stage.ndedups++];
 	dedup->op = qlog_stage.nops - 1;
@@ -377,13 +406,13 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 void
 qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *message)
 {
-	uint64		size = check_frame(message);
+	uint64		size = stage_check_frame_size(message);
 	uint64		effect = qc_effect_size(QC_EFFECT_DEAD, dead, 0);
 	QcOp	   *op;
 	uint8	   *reason;
 
-	(void) enter_with(size + QC_HASH_SIZE + dead->reason.len, effect);
-	op = add_op(side->queue, QC_OP_DEAD, side->partition);
+	(void) stage_admit_bytes(size + QC_HASH_SIZE + dead->reason.len, effect);
+	op = stage_add_op(side->queue, QC_OP_DEAD, side->partition);
 	op->log = side->log;
 	op->level = side->level;
 	op->dead = *dead;
@@ -393,18 +422,22 @@ qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *m
 	op->dead.reason.bytes = reason;
 	qlog_stage.bytes += dead->reason.len;
 	qlog_stage.effect_bytes += effect;
-	put_message(&effects, op, message, size);
+	stage_encode_message(&effects, op, message, size);
 }
 
-/* Stage an encoded effect; returns a writer over its bytes.  splits: it need not stand in one entry with others. */
+/*
+ * Stage an effect of this size, and return a writer with which the caller encodes it. If `splits`
+ * is set, the effect may go into any part, so it does not count against the size of the first
+ * entry.
+ */
 static QcWriter
-add_effect(uint64 queue, size_t size, bool splits)
+stage_add_effect(uint64 queue, size_t size, bool splits)
 {
 	QcOp	   *op;
 	QcWriter	w;
 
-	(void) enter_with(size, splits ? 0 : size);
-	op = add_op(queue, QC_OP_EFFECT, 0);
+	(void) stage_admit_bytes(size, splits ? 0 : size);
+	op = stage_add_op(queue, QC_OP_EFFECT, 0);
 	op->effect_len = size;
 	op->effect = qlog_arena_take(&effects, size);
 	qlog_stage.bytes += size;
@@ -416,7 +449,7 @@ add_effect(uint64 queue, size_t size, bool splits)
 void
 qlog_stage_effect(uint64 queue, QcEffectKind kind, const void *fixed)
 {
-	QcWriter	w = add_effect(queue, qc_effect_size(kind, fixed, 0), kind == QC_EFFECT_PARTITION_CREATE);
+	QcWriter	w = stage_add_effect(queue, qc_effect_size(kind, fixed, 0), kind == QC_EFFECT_PARTITION_CREATE);
 
 	qc_effect_put(&w, kind, fixed, 0);
 	Assert(!w.full);
@@ -427,7 +460,7 @@ void
 qlog_stage_items(uint64 queue, QcEffectKind kind, const void *fixed, const void *items,
 				 size_t item_size, uint32 nitems)
 {
-	QcWriter	w = add_effect(queue, qc_effect_size(kind, fixed, nitems), false);
+	QcWriter	w = stage_add_effect(queue, qc_effect_size(kind, fixed, nitems), false);
 
 	qc_effect_put(&w, kind, fixed, nitems);
 	for (uint32 i = 0; i < nitems; i++)
@@ -477,7 +510,7 @@ qlog_stage_subabort(int nest_level)
 	qlog_arena_cut(&frames, level->frames);
 	qlog_arena_cut(&hashes, level->hashes);
 	qlog_arena_cut(&effects, level->effects);
-	qlog_xact_leases_abort(level->nholds);
+	qlog_xact_leases_abort(level->nlease_credits);
 }
 
 void

@@ -1,12 +1,13 @@
 /*
  * stage.h
- *		What the current transaction wants done to queues, per subtransaction, in backend memory.
+ *		The queue work of the current transaction, kept in backend memory until it commits.
  *
- * Nothing here is shared.  Subtransactions form a stack, and what an inner one stages stands behind what outer ones
- * have staged: rolling one back cuts the tail of every list, keeping it only lowers a number.  Each costs O(1), and
- * one that stages nothing costs nothing.
+ * Nothing here is shared. Subtransactions form a stack, and the work of an inner one follows that
+ * of the outer ones in every list. So a rollback cuts the tail off each list, and a release only
+ * lowers a nesting level. Both cost O(1), and a subtransaction that stages nothing costs nothing.
  *
- * Callers: SQL functions and pg/catalog/lookup.c stage; xact.c reads it all at PRE_COMMIT and drives the callbacks.
+ * SQL functions stage work, directly or through pg/catalog and pg/message. xact.c reads it at
+ * PRE_COMMIT and calls the subtransaction callbacks.
  */
 #ifndef QLOG_COMMIT_STAGE_H
 #define QLOG_COMMIT_STAGE_H
@@ -29,7 +30,7 @@ typedef struct QlogQueue
 	Oid			owner;
 	uint8		flags;			/* QC_QUEUE_* */
 	bool		own;			/* created by this transaction: nobody else sees it */
-	uint64		altered_seq;	/* tells its definition, the ACL included, from others it has had */
+	uint64		altered_seq;	/* identifies this version of its definition and ACL */
 	Acl		   *acl;			/* NULL = the owner has everything; valid to the end of the
 								 * transaction */
 	QcOptions	options;
@@ -44,11 +45,11 @@ typedef struct QlogTarget
 	int			level;			/* zstd, 0 = off */
 	int64		dedup_us;		/* window within which dedup ids count, 0 = they do not */
 	uint64		side;			/* delay side queue to wait in; 0 = deliver now */
-	int64		due;			/* with side queue: until when, microseconds since the Unix epoch */
+	int64		due;			/* if delayed: microseconds since the Unix epoch */
 	int64		expires_at;		/* end of the time to live, on the same clock; 0 = none */
 } QlogTarget;
 
-/* A catalog change that only this transaction sees until it commits. */
+/* The ways in which a transaction can change the catalog of queues. */
 typedef enum QlogChangeKind
 {
 	QLOG_CHANGE_CREATED,
@@ -58,10 +59,11 @@ typedef enum QlogChangeKind
 	QLOG_CHANGE_PARTITION		/* of a queue that this transaction created */
 } QlogChangeKind;
 
+/* A catalog change that only this transaction sees until it commits. */
 typedef struct QlogChange
 {
 	QlogChangeKind kind;
-	QlogQueue	queue;			/* as it is now; DROPPED: own = created here too */
+	QlogQueue	queue;			/* after the change; `own` is valid for DROPPED too */
 	uint64		partition;
 	uint16		name_len;
 	char		name[QLOG_NAME_MAX];
@@ -71,7 +73,7 @@ typedef enum QlogGroupChangeKind
 {
 	QLOG_GROUP_CREATED,
 	QLOG_GROUP_DROPPED,
-	QLOG_GROUP_SOUGHT			/* it goes on under this id */
+	QLOG_GROUP_SOUGHT			/* after a seek, the group continues under this id */
 } QlogGroupChangeKind;
 
 /* A change of a consumer group that only this transaction sees until it commits. */
@@ -85,7 +87,10 @@ typedef struct QlogGroupChange
 	char		name[QLOG_NAME_MAX];
 } QlogGroupChange;
 
-/* Positions of a lease that are acknowledged or rejected; none of them: the lease had been acknowledged before. */
+/*
+ * A range of a lease's positions that the transaction acknowledges or rejects. A count of 0
+ * records that the lease had been acknowledged before.
+ */
 typedef struct QlogDone
 {
 	uint64		lease;
@@ -95,7 +100,7 @@ typedef struct QlogDone
 	uint32		op;				/* number of the operation that answers them */
 } QlogDone;
 
-/* Dead letters, by their positions in a side queue, that leave it. */
+/* A range of dead letters that the transaction takes out of a side queue. */
 typedef struct QlogTaken
 {
 	uint64		side;
@@ -103,7 +108,7 @@ typedef struct QlogTaken
 	uint32		count;
 } QlogTaken;
 
-/* A staged operation, and the queue it is for (0 = stays whatever happens to queues). */
+/* A staged operation and its queue. If `queue` is 0, dropping a queue never discards it. */
 typedef struct QlogStaged
 {
 	QcOp		op;
@@ -112,12 +117,12 @@ typedef struct QlogStaged
 	uint32		removes;		/* messages that it answers, or takes out of a side queue */
 	uint32		tied_to;		/* number of a later operation that must be in the same entry */
 	bool		superseded;		/* by a later queue_alter */
-	bool		alone;			/* one message with a dedup id: no other one is put behind it */
+	bool		alone;			/* a single message with a dedup id; never extended */
 	bool		dropped;		/* a message with this dedup id has come first */
-	QlogSpilled spilled;		/* its frames, and its hashes behind them, when it has left memory */
+	QlogSpilled spilled;		/* once spilled: its frames, followed by its hashes */
 } QlogStaged;
 
-/* Is it messages and nothing else? Only these go to a file. */
+/* Does the operation consist of messages only? Only such operations are spilled. */
 static inline bool
 qlog_staged_messages(const QlogStaged *staged)
 {
@@ -144,7 +149,7 @@ typedef struct QlogStage
 	QlogStaged *ops;
 	uint32		nops;
 	uint32		maxops;
-	uint32		nspilled;		/* messages of the first so many operations are in the file */
+	uint32		nspilled;		/* operations below this number are spilled */
 	QlogDone   *done;
 	uint32		ndone;
 	uint32		maxdone;
@@ -163,60 +168,79 @@ typedef struct QlogStage
 	uint32		ngroups;
 	uint32		maxgroups;
 	uint64		bytes;			/* of frames, hashes and effects */
-	uint64		effect_bytes;	/* of effects that must stand in one entry */
+	uint64		effect_bytes;	/* of effects that must share one entry */
 	bool		closed;			/* the plan is built: nothing more can be staged */
 } QlogStage;
 
 extern QlogStage qlog_stage;
 
-/* The operation with this number, its messages read back into the current memory context if need be.	May raise. */
+/*
+ * The operation with this number, its messages read back into the current memory context if need
+ * be. May raise.
+ */
 extern QcOp qlog_stage_read(uint32 number);
 
-/* QcAlloc: memory for the plan, until the end of the transaction; NULL when there is none.	Never raises. */
+/*
+ * QcAlloc: memory for the plan, until the end of the transaction; NULL if there is none. Never
+ * raises.
+ */
 extern void *qlog_stage_alloc(void *unused, size_t size);
 
 /*
- * All of these may raise 54000 when qlog.max_transaction_bytes would be exceeded, or when a record of the transaction would
- * not fit into half a log file, and 25000 when the transaction has passed its PRE_COMMIT.	They copy what they are given.
+ * Stage the push of a message.
+ *
+ * All staging functions copy their arguments. They raise 54000 if qlog.max_transaction_bytes would
+ * be exceeded or a record would not fit into half a log file, and 25000 if the transaction has
+ * passed PRE_COMMIT.
  */
 extern void qlog_stage_message(const QlogTarget *target, const QcMessage *message);
 
-/* A message with a dedup id, which qlog_dedup_known() did not know; strict: as QlogDedup.strict. */
+/* Stage a message whose dedup id qlog_dedup_known() did not know. For `strict`, see QlogDedup. */
 extern void qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash,
 							 bool strict);
 
-/* Positions of a lease are done at COMMIT; the caller has found them in the lease. */
+/* Stage the acknowledgement of positions. The caller has checked that the lease holds them. */
 extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges);
 
 /*
- * The transaction was told that a lease had been acknowledged before: it may commit only when it has no other work.
+ * Note that the transaction has repeated the acknowledgement of a lease. It may then commit only
+ * if it has no other work.
  */
 extern void qlog_stage_repeated(uint64 lease);
 
-/* The message goes to the side queue and the leased position ends; side queue and side_position of dead are filled in here. */
+/*
+ * Stage the end of a leased position, and a dead letter of its message in the side queue. The
+ * caller need not set dead->side or dead->side_position.
+ */
 extern void qlog_stage_dead(const QcDead *dead, const QlogTarget *side, const QcMessage *message);
 
-/* An effect with items; queue: whose ops it belongs to. */
+/* Stage an effect with items. For `queue`, see QlogStaged. */
 extern void qlog_stage_items(uint64 queue, QcEffectKind kind, const void *fixed, const void *items,
 							 size_t item_size, uint32 nitems);
 
-/* The leased position ends and its message is dropped: dead->side queue is 0. */
+/* Stage the end of a leased position without a dead letter. dead->side must be 0. */
 extern void qlog_stage_drop(const QcDead *dead);
 
-/* As a push of a message that the queue has already, elsewhere: neither pauses nor max_bytes hold it up. */
+/*
+ * Stage a message that the queue already holds elsewhere. Neither a pause nor max_bytes stops it.
+ */
 extern void qlog_stage_moved(const QlogTarget *target, const QcMessage *message);
 
-/* Dead letters leave their side queue, into partitions (copies have been staged) or for good. */
+/*
+ * Stage the removal of dead letters from a side queue. For a redrive the caller has staged their
+ * copies.
+ */
 extern void qlog_stage_redrive(uint64 side, const QcRedriveItem *ranges, uint32 nranges);
 extern void qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges);
 
 /*
- * Has this transaction acknowledged or rejected the position of the lease already?  This function and the next two may
- * allocate.  They must not be called under the state lock, nor after PRE_COMMIT has sorted the answers.
+ * Has this transaction acknowledged or rejected the position of the lease already? This function
+ * and the next two may allocate. They must not be called under the state lock, nor after
+ * PRE_COMMIT has sorted the answers.
  */
 extern bool qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position);
 
-/* A position of the lease behind this one that ends with the transaction; 0 = none. */
+/* Return a later position of the lease and partition that this transaction answers, or 0. */
 extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position);
 
 /* The number of the last operation that answers the lease; there must be one. */
@@ -225,7 +249,7 @@ extern uint32 qlog_stage_last_answer(uint64 lease);
 /* Has this transaction taken the dead letter out of the side queue already? */
 extern bool qlog_stage_is_taken(uint64 side, uint64 position);
 
-/* Any effect without items; queue: whose ops it belongs to. */
+/* Stage an effect without items. For `queue`, see QlogStaged. */
 extern void qlog_stage_effect(uint64 queue, QcEffectKind kind, const void *fixed);
 
 /* The queue's new definition, with the elements of its ACL. */
@@ -236,32 +260,40 @@ extern void qlog_stage_alter(const QcQueueAlter *alter, const QcQueueAlterItem *
 extern void qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, uint64 partition,
 							  QlogName name);
 
-/* The newest change of this queue name; NULL when there is none. */
+/* The newest change of this queue name; NULL if there is none. */
 extern const QlogChange *qlog_stage_find_queue(QlogName name);
 
-/* The newest change of the queue with this id: CREATED, ALTERED or DROPPED; NULL when there is none. */
+/*
+ * The newest change of the queue with this id: CREATED, ALTERED or DROPPED; NULL if there is none.
+ */
 extern const QlogChange *qlog_stage_find_queue_id(uint64 id);
 
-/* The id of a partition that this transaction made in its own queue; 0 when there is none. */
+/* The id of a partition that this transaction made in its own queue; 0 if there is none. */
 extern uint64 qlog_stage_find_partition(uint64 queue, QlogName name);
 
 /* Remember a change of a consumer group. */
 extern void qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own,
 							 QlogName name);
 
-/* The newest change of this group; NULL when there is none. */
+/* The newest change of this group; NULL if there is none. */
 extern const QlogGroupChange *qlog_stage_find_group(uint64 queue, QlogName name);
 
-/* Groups that the queue will have more (less, when negative) than now. */
+/* Return the number of groups that this transaction creates in the queue, minus those it drops. */
 extern int64 qlog_stage_count_groups(uint64 queue);
 
 /* An id for a group of a queue that this transaction makes. */
 extern uint64 qlog_stage_next_group(uint64 queue);
 
-/* Open a level for the current subtransaction unless it has one; returns the leases held below it. */
+/*
+ * Open a level for the current subtransaction unless it has one. Returns the number of lease
+ * credits of the outer levels (xact_leases.h).
+ */
 extern uint32 qlog_stage_enter(void);
 
-/* Subtransaction callbacks. */
+/*
+ * End a subtransaction. A commit hands its work to the parent. An abort discards the work and
+ * releases its leases, which takes the state lock.
+ */
 extern void qlog_stage_subcommit(int nest_level);
 extern void qlog_stage_subabort(int nest_level);
 

@@ -2,16 +2,21 @@
  * stage_answer.c
  *		Staged answers: the leased messages and the dead letters that this transaction finishes.
  *
- * Each answer is an effect for the log, and a note by which later calls of the transaction know of it.
+ * Each answer is an effect for the log, and a note by which later calls of the transaction know of
+ * it.
  */
 #include "pg/commit/stage_int.h"
 
 #include "utils/hsearch.h"
 
+#include "pg/shared/shmem.h"
+
 #define LETTERS_MAX 1000		/* that one operation takes out of a side queue */
 #define INDEX_FROM 32			/* fewer answers are searched without an index */
 
-/* All answers to a lease lie at [first, end) of qlog_stage.done.  Other answers may lie there too. */
+/*
+ * All answers to a lease lie at [first, end) of qlog_stage.done.  Other answers may lie there too.
+ */
 typedef struct AnswerSpan
 {
 	uint64		lease;
@@ -65,7 +70,10 @@ qlog_stage_repeated(uint64 lease)
 	stage_add_done(lease, 0, 0, 0);
 }
 
-/* Add the newest answers to the index.  A rollback to a savepoint takes nothing out: it only leaves spans too wide. */
+/*
+ * Add the newest answers to the index. A rollback to a savepoint takes nothing out: it only leaves
+ * spans too wide.
+ */
 static void
 stage_index_done(void)
 {
@@ -94,6 +102,7 @@ stage_span(uint64 lease)
 {
 	const AnswerSpan *span;
 
+	Assert(!qlog_holds_state());
 	if (qlog_stage.ndone < INDEX_FROM)
 		return (AnswerSpan) {lease, 0, qlog_stage.ndone};
 	stage_index_done();
@@ -155,7 +164,10 @@ stage_add_taken(uint64 side, uint64 first, uint32 count)
 	};
 }
 
-/* Stage the removal of a range of letters, as operations that each fit into a short hold of the state lock. */
+/*
+ * Stage the removal of a range of letters, as operations that each fit into a short hold of the
+ * state lock.
+ */
 static void
 stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, uint32 count)
 {

@@ -71,7 +71,7 @@ qlog_stage_find_partition(uint64 queue, QlogName name)
 {
 	uint32		number;
 
-	/* Behind the noted one there may be none, but before it, with two names of one hash. */
+	/* No match can follow the noted change, but one may precede it if two names share a hash. */
 	if (!qlog_new_partitions_find(queue, name, &number))
 		return 0;
 	for (uint32 i = Min(number + 1, qlog_stage.nchanges); i-- > 0;)

@@ -2,12 +2,13 @@
  * stash.c
  *		Appending to the stash file during redo.
  *
- * The stash is trimmed by nobody: a record could go once its entry is durable in our own log, and while
- * redo runs nobody writes that.	After crash recovery the checkpointer worker restores what our log lacks and removes the
- * file; on a standby that waits for its promotion, until then it grows with the joint work of the primary.
+ * The stash is never trimmed: a record could go only once its entry is durable in our own log,
+ * which is not written during redo. After redo the checkpointer restores the entries that our log
+ * lacks, and removes the file. On a standby that happens at promotion; until then the stash grows
+ * with the primary's joint work.
  *
- * fd.c's virtual descriptors would do, but the startup process may run for months on a standby: one plain descriptor
- * that fd.c knows of is all it needs.
+ * Only the startup process runs this code, so it needs no lock. It may run for months on a
+ * standby, and keeps one plain descriptor that is registered with fd.c.
  */
 #include "pg/commit/stash.h"
 
@@ -33,8 +34,9 @@ static off_t stash_end;
 static uint64_t stash_salt;
 static char stash_path[MAXPGPATH];
 
+/* Raise FATAL, with errno, for a failed operation on the stash. `what` is a verb. */
 static void
-fail(const char *what)
+stash_fail(const char *what)
 {
 	bool		full = errno == ENOSPC;
 
@@ -46,9 +48,11 @@ fail(const char *what)
 			 errhint("Make the directory qlog.data_directory writable and start the server again.")));
 }
 
-/* Read up to len bytes at a position; returns how many there are. */
+/*
+ * Read up to len bytes at a position, and return their number. It is less only at the file's end.
+ */
 static size_t
-read_at(uint8 *buf, size_t len, off_t position)
+stash_read_at(uint8 *buf, size_t len, off_t position)
 {
 	size_t		done = 0;
 
@@ -59,7 +63,7 @@ read_at(uint8 *buf, size_t len, off_t position)
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n < 0)
-			fail("read");
+			stash_fail("read");
 		if (n == 0)
 			break;
 		done += (size_t) n;
@@ -68,8 +72,8 @@ read_at(uint8 *buf, size_t len, off_t position)
 }
 
 /*
- * Walks over the records of the file through a window, which grows to the largest of them: on a standby the file may be
- * larger than memory.
+ * A buffer that slides over the file, which on a standby may be larger than memory. It grows to
+ * the size of the largest record.
  */
 typedef struct Window
 {
@@ -81,9 +85,9 @@ typedef struct Window
 	off_t		size;			/* of the file */
 } Window;
 
-/* Have the window begin with the next record, and hold `want` bytes if the file has them. */
+/* Refill the window so that it begins at w->at, and holds `want` bytes if the file has them. */
 static void
-slide(Window *w, size_t want)
+stash_slide_window(Window *w, size_t want)
 {
 	if (want > w->cap)
 	{
@@ -93,12 +97,14 @@ slide(Window *w, size_t want)
 	}
 	w->position += (off_t) w->at;
 	w->at = 0;
-	w->len = read_at(w->buf, w->cap, w->position);
+	w->len = stash_read_at(w->buf, w->cap, w->position);
 }
 
-/* Step over the next record; false = the file ends, or what comes is a torn tail. */
+/*
+ * Step over the next record. Returns false at the end of the file, or if the record is not intact.
+ */
 static bool
-step(Window *w)
+stash_skip_record(Window *w)
 {
 	QcStashRecord record;
 	size_t		taken = 0;
@@ -106,28 +112,30 @@ step(Window *w)
 
 	if (status == QC_SHORT || status == QC_END)
 	{
-		slide(w, QC_STASH_HEAD_SIZE);
+		stash_slide_window(w, QC_STASH_HEAD_SIZE);
 		status = qc_stash_get_salted(w->buf, w->len, stash_salt, &record, &taken, NULL);
 	}
 
-	/* A record larger than the window, if the file has as much. */
+	/* The record is larger than the window. Read it whole if the file is long enough. */
 	if (status == QC_SHORT && w->len >= QC_STASH_HEAD_SIZE &&
 		w->position + QC_STASH_HEAD_SIZE + (off_t) record.body_len <= w->size)
 	{
-		slide(w, QC_STASH_HEAD_SIZE + (size_t) record.body_len);
+		stash_slide_window(w, QC_STASH_HEAD_SIZE + (size_t) record.body_len);
 		status = qc_stash_get_salted(w->buf, w->len, stash_salt, &record, &taken, NULL);
 	}
 
-	/* One of an unknown type is intact: recovery refuses it. */
+	/* A record of an unknown type counts as intact. Recovery will refuse it. */
 	if (status != QC_OK && status != QC_VERSION)
 		return false;
 	w->at += taken;
 	return true;
 }
 
-/* Go to the next intact record behind something that is none; false = there is no other. */
+/*
+ * Search byte by byte for the next intact record after a bad one. Returns false if there is none.
+ */
 static bool
-search(Window *w)
+stash_find_next_record(Window *w)
 {
 	QcStashRecord record;
 	size_t		taken = 0;
@@ -139,7 +147,7 @@ search(Window *w)
 
 		w->at++;
 		if (w->len < w->at + QC_STASH_HEAD_SIZE)
-			slide(w, QC_STASH_HEAD_SIZE);
+			stash_slide_window(w, QC_STASH_HEAD_SIZE);
 		if (w->len < QC_STASH_HEAD_SIZE)
 			return false;
 		head = w->buf + w->at;
@@ -147,15 +155,18 @@ search(Window *w)
 			continue;
 		whole = QC_STASH_HEAD_SIZE + (size_t) qc_load_u32(head);
 		if (w->len - w->at < whole)
-			slide(w, whole);
+			stash_slide_window(w, whole);
 		if (qc_stash_get_salted(w->buf + w->at, w->len - w->at, stash_salt, &record, &taken, NULL) == QC_OK)
 			return true;
 	}
 }
 
-/* Damage is told, and stays: recovery refuses the file, which may hold the only copy of committed messages. */
+/*
+ * Warn about the damaged bytes [from, to). They are not cut, because the file may hold the only
+ * copy of committed messages. Recovery will refuse it.
+ */
 static void
-tell_damage(off_t from, off_t to)
+stash_warn_damage(off_t from, off_t to)
 {
 	ereport(WARNING,
 			(errcode(ERRCODE_DATA_CORRUPTED),
@@ -166,8 +177,9 @@ tell_damage(off_t from, off_t to)
 }
 
 /*
- * Record in the header that `size` bytes are on disk, so that damage to the last of them is not taken for a torn
- * tail.  The number is a lower bound: this write needs no sync, and its failure does no harm.
+ * Record in the header that `size` bytes are on disk, so that damage to the last of them is not
+ * taken for a torn tail. The number is a lower bound: this write needs no sync, and its failure
+ * does no harm.
  */
 static void
 stash_note_synced(off_t size)
@@ -183,31 +195,35 @@ stash_note_synced(off_t size)
 }
 
 static bool
-is_blank(const uint8 *bytes, size_t len)
+stash_is_all_zeros(const uint8 *bytes, size_t len)
 {
 	return len == 0 || (bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0);
 }
 
 /*
- * The end of the last intact record.  What follows is a torn tail of an earlier redo, which gives it once more: nothing intact stands behind
- * it.  0: the file was torn before anything was in it.
+ * Scan the file, load its salt, and return the size to keep. The rest is the torn tail of an
+ * earlier redo, whose records this redo will append again. The result is 0 if not even the header
+ * was completed.
+ *
+ * Bad bytes are damage rather than a torn tail if an intact record follows them, or if the header
+ * says that they were synced. Damage is reported and kept.
  */
 static off_t
-intact_size(off_t file_size)
+stash_size_to_keep(off_t file_size)
 {
 	Window		w = {.cap = WINDOW_SIZE, .size = file_size};
 	off_t		size = 0;
 	off_t		synced;
 
 	w.buf = MemoryContextAllocHuge(CurrentMemoryContext, w.cap);
-	w.len = read_at(w.buf, w.cap, 0);
+	w.len = stash_read_at(w.buf, w.cap, 0);
 	w.at = qc_stash_begin(w.buf, w.len, &stash_salt);
 	synced = (off_t) qc_stash_synced(w.buf, w.len);
 	if (w.at == 0)
 	{
-		if (w.len >= QC_STASH_BEGIN_SIZE && !is_blank(w.buf, w.len))
+		if (w.len >= QC_STASH_BEGIN_SIZE && !stash_is_all_zeros(w.buf, w.len))
 		{
-			tell_damage(0, QC_STASH_BEGIN_SIZE);
+			stash_warn_damage(0, QC_STASH_BEGIN_SIZE);
 			size = file_size;
 		}
 		pfree(w.buf);
@@ -217,31 +233,32 @@ intact_size(off_t file_size)
 	{
 		off_t		bad;
 
-		while (step(&w))
+		while (stash_skip_record(&w))
 			continue;
 		size = bad = w.position + (off_t) w.at;
-		if (bad >= file_size || !search(&w))
+		if (bad >= file_size || !stash_find_next_record(&w))
 			break;
-		tell_damage(bad, w.position + (off_t) w.at);
+		stash_warn_damage(bad, w.position + (off_t) w.at);
 	}
 	if (synced > file_size)
 	{
 		/* This copy was taken while the stash grew.  Its header must not vouch for new bytes. */
 		stash_note_synced(0);
 		if (pg_fsync(stash_fd) != 0)
-			fail("sync");
+			stash_fail("sync");
 	}
 	else if (size < synced)
 	{
-		tell_damage(size, synced);
+		stash_warn_damage(size, synced);
 		size = synced;
 	}
 	pfree(w.buf);
 	return size;
 }
 
+/* Append bytes at stash_end, drawing on the reserve if the disk is full. A failure is FATAL. */
 static void
-write_all(const void *bytes, size_t len)
+stash_write(const void *bytes, size_t len)
 {
 	const char *from = bytes;
 
@@ -260,7 +277,7 @@ write_all(const void *bytes, size_t len)
 				errno = ENOSPC;
 			if (qlog_disk_is_full(errno) && qlog_disk_give(qlog_disk_device(stash_path)))
 				continue;
-			fail("write");
+			stash_fail("write");
 		}
 		from += n;
 		len -= (size_t) n;
@@ -268,28 +285,31 @@ write_all(const void *bytes, size_t len)
 	}
 }
 
-/* Magic and salt: so that no bytes within a message are taken for a record. */
+/* Write the header. Its random salt keeps bytes inside a message from being taken for a record. */
 static void
-begin_file(void)
+stash_write_header(void)
 {
 	uint8		begin[QC_STASH_BEGIN_SIZE];
 
+	Assert(stash_end == 0);
 	if (!pg_strong_random(&stash_salt, sizeof(stash_salt)))
 		ereport(FATAL,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("could not generate a random number")));
 	qc_stash_put_begin(begin, stash_salt);
-	write_all(begin, sizeof(begin));
+	stash_write(begin, sizeof(begin));
 }
 
+/* Open or create the stash, cut off a torn tail, and set stash_end. A failure is FATAL. */
 static void
 stash_open(void)
 {
 	struct stat st;
 
+	Assert(stash_fd < 0);
 	char		directory[MAXPGPATH];
 
-	/* What the WAL has is kept, from the reserve if need be. */
+	/* The records must be kept, even if that takes the reserve. */
 	(void) qlog_disk_entitle(true);
 	snprintf(stash_path, sizeof(stash_path), "%s/%s", qlog_directory(), QC_STASH_PATH);
 	do
@@ -298,8 +318,8 @@ stash_open(void)
 	if (stash_fd < 0 && errno == ENOENT)
 	{
 		/*
-		 * The data directory of qlog is missing.  The server may start; qlog will refuse to, and
-		 * keep this.
+		 * qlog's data directory is missing. Let the server start anyway: qlog will refuse its own
+		 * start, but keep the stash.
 		 */
 		strlcpy(directory, stash_path, sizeof(directory));
 		get_parent_directory(directory);
@@ -307,22 +327,22 @@ stash_open(void)
 			stash_fd = BasicOpenFile(stash_path, O_RDWR | O_CREAT | PG_BINARY);
 	}
 	if (stash_fd < 0)
-		fail("open");
+		stash_fail("open");
 	ReserveExternalFD();
 	qlog_io_drop_cached(stash_fd);
 	if (fstat(stash_fd, &st) != 0)
-		fail("stat");
-	stash_end = intact_size(st.st_size);
+		stash_fail("stat");
+	stash_end = stash_size_to_keep(st.st_size);
 	if (stash_end < st.st_size)
 	{
 		ereport(LOG,
 				(errmsg("qlog: the last %lld bytes of file \"%s\" are a record that was not completed, they are cut",
 						(long long) (st.st_size - stash_end), stash_path)));
 		if (ftruncate(stash_fd, stash_end) != 0)
-			fail("truncate");
+			stash_fail("truncate");
 	}
 	if (stash_end == 0)
-		begin_file();
+		stash_write_header();
 }
 
 void
@@ -334,8 +354,8 @@ qlog_stash_append(const QcStashRecord *record)
 		stash_open();
 	qc_stash_put_head(head, record);
 	qc_stash_salt(head, stash_salt);
-	write_all(head, sizeof(head));
-	write_all(record->body, record->body_len);
+	stash_write(head, sizeof(head));
+	stash_write(record->body, record->body_len);
 }
 
 void
@@ -344,7 +364,7 @@ qlog_stash_sync(void)
 	if (stash_fd < 0)
 		return;
 	if (pg_fsync(stash_fd) != 0)
-		fail("sync");
+		stash_fail("sync");
 	stash_note_synced(stash_end);
 }
 

@@ -1,10 +1,10 @@
 /*
  * stash.h
- *		The stash: the file into which redo copies our WAL records for recovery (core/format/walrec.h).
+ *		The stash: the file into which redo copies our WAL records (core/format/walrec.h).
  *
- * Only the startup process writes it, and only recovery's worker removes it.  The file is opened with the first record,
- * its torn tail cut.  A failure to write or sync is FATAL and ends recovery of the server: to go on would lose committed
- * messages.
+ * Only the startup process writes it, through rmgr.c, and only our recovery removes it. The first
+ * record opens the file and cuts off a torn tail. A failure to write or sync is FATAL and ends the
+ * server's recovery, because going on would lose committed messages.
  */
 #ifndef QLOG_COMMIT_STASH_H
 #define QLOG_COMMIT_STASH_H
@@ -16,7 +16,7 @@
 /* Append a record.	Startup process. */
 extern void qlog_stash_append(const QcStashRecord *record);
 
-/* Make what was appended durable. */
+/* Make the appended records durable. */
 extern void qlog_stash_sync(void);
 
 /* Sync and close: the end of redo. */

@@ -1,6 +1,6 @@
 /*
  * xact.c
- *		Transaction callbacks.
+ *		The transaction callbacks, which turn staged work into entries and settle them.
  */
 #include "pg/commit/xact.h"
 
@@ -34,9 +34,9 @@
 
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
 static QcPlan *plan;
-static QcSmallPlan *order;		/* credit for the decision of an ordered one */
+static QcSmallPlan *order;		/* credit for its decision, if it is ordered */
 static bool plan_begun;			/* qlog_commit_pre was called */
-static bool in_parts;			/* there may be others: parts.h */
+static bool in_parts;			/* further entries may follow (parts.h) */
 static bool catalog_changed;	/* by that plan */
 
 /* Leases that this transaction acknowledges from, ascending, and how many of them are pinned. */
@@ -44,9 +44,9 @@ static uint64 *leases;
 static uint32 nleases;
 static uint32 npinned;
 
-/* By lease, partition, position. */
+/* Order QlogDone by lease, partition and position. */
 static int
-compare_done(const void *a, const void *b)
+xact_compare_done(const void *a, const void *b)
 {
 	const QlogDone *x = a;
 	const QlogDone *y = b;
@@ -59,8 +59,8 @@ compare_done(const void *a, const void *b)
 }
 
 /*
- * Queues that this transaction drops, ascending.  Their pushes come to nothing, and of those that it has created as
- * well nothing at all remains.
+ * The sorted ids of all queues that this transaction drops, and of those that it also created.
+ * Pushes to a dropped queue are discarded. For a queue in `own`, every operation is.
  */
 typedef struct Dropped
 {
@@ -70,8 +70,9 @@ typedef struct Dropped
 	uint32		nown;
 } Dropped;
 
+/* Collect the dropped queues from the staged catalog changes, in qlog_stage_context(). */
 static Dropped
-dropped_queues(void)
+xact_dropped_queues(void)
 {
 	Dropped		dropped = {NULL, 0, NULL, 0};
 	MemoryContext context = qlog_stage_context();
@@ -100,28 +101,28 @@ dropped_queues(void)
 }
 
 static bool
-contains(const uint64 *ids, uint32 n, uint64 id)
+xact_ids_contain(const uint64 *ids, uint32 n, uint64 id)
 {
 	return n > 0 && bsearch(&id, ids, n, sizeof(uint64), qc_compare_u64) != NULL;
 }
 
-/* Does the operation remain when the transaction drops these queues? */
+/* Must the operation be logged? Not if it is a duplicate, or if dropping its queue discards it. */
 static bool
-remains(const QlogStaged *staged, const Dropped *dropped)
+xact_op_survives(const QlogStaged *staged, const Dropped *dropped)
 {
 	if (staged->dropped)
 		return false;
 	if (dropped->nall == 0 || staged->queue == 0)
 		return true;
-	if (contains(dropped->own, dropped->nown, staged->queue))
+	if (xact_ids_contain(dropped->own, dropped->nown, staged->queue))
 		return false;
 	return staged->op.kind == QC_OP_EFFECT ||
-		!contains(dropped->all, dropped->nall, staged->queue);
+		!xact_ids_contain(dropped->all, dropped->nall, staged->queue);
 }
 
-/* By queue, then in the order of the calls. */
+/* Order the numbers of operations by queue, and then in the order of the calls. */
 static int
-compare_alters(const void *a, const void *b)
+xact_compare_alters(const void *a, const void *b)
 {
 	uint32		x = *(const uint32 *) a;
 	uint32		y = *(const uint32 *) b;
@@ -130,9 +131,9 @@ compare_alters(const void *a, const void *b)
 	return c != 0 ? c : (x > y) - (x < y);
 }
 
-/* Each new definition of a queue is a whole one: only the newest counts.	The others are marked as no effect. */
+/* Mark all but the last alter of each queue as superseded. Each holds a complete definition. */
 static void
-supersede_alters(void)
+xact_supersede_alters(void)
 {
 	uint32	   *alters = NULL;
 	uint32		n = 0;
@@ -147,7 +148,7 @@ supersede_alters(void)
 		alters[n++] = i;
 	}
 	if (n > 1)
-		qsort(alters, n, sizeof(uint32), compare_alters);
+		qsort(alters, n, sizeof(uint32), xact_compare_alters);
 	for (uint32 i = 1; i < n; i++)
 	{
 		if (qlog_stage.ops[alters[i - 1]].queue == qlog_stage.ops[alters[i]].queue)
@@ -155,26 +156,26 @@ supersede_alters(void)
 	}
 }
 
-/* The operations that will be logged, by their numbers. */
+/* Return the numbers of the staged operations that must be logged, in ascending order. */
 static uint32 *
-collect_ops(const Dropped *dropped, uint32 *nops)
+xact_collect_ops(const Dropped *dropped, uint32 *nops)
 {
 	uint32	   *ops = MemoryContextAllocHuge(qlog_stage_context(),
 											 (Size) qlog_stage.nops * sizeof(uint32));
 
 	*nops = 0;
-	supersede_alters();
+	xact_supersede_alters();
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
-		if (!qlog_stage.ops[i].superseded && remains(&qlog_stage.ops[i], dropped))
+		if (!qlog_stage.ops[i].superseded && xact_op_survives(&qlog_stage.ops[i], dropped))
 			ops[(*nops)++] = i;
 	}
 	return ops;
 }
 
-/* Those that stand in the transaction's only entry, or in the first of several. */
+/* Copy the operations of the transaction's only entry, or of its first part, into an array. */
 static QcOp *
-ops_of_plan(const uint32 *numbers, uint32 n, size_t *nops)
+xact_first_entry_ops(const uint32 *numbers, uint32 n, size_t *nops)
 {
 	QcOp	   *ops = MemoryContextAllocHuge(qlog_stage_context(), (Size) n * sizeof(QcOp));
 
@@ -187,9 +188,12 @@ ops_of_plan(const uint32 *numbers, uint32 n, size_t *nops)
 	return ops;
 }
 
-/* Does the entry change the catalog of queues?	DROP DATABASE and DROP EXTENSION stage effects without a change of a name. */
+/*
+ * Does the transaction change the catalog of queues? This checks the operations, because DROP
+ * DATABASE and DROP EXTENSION stage effects without a QlogChange.
+ */
 static bool
-changes_catalog(void)
+xact_changes_catalog(void)
 {
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
@@ -200,11 +204,12 @@ changes_catalog(void)
 }
 
 /*
- * May letters have been redriven, to whichever queue?  The transaction that consumes their copies may survive in the WAL
- * alone, and would leave them to be redriven again.
+ * Might the transaction redrive dead letters, to any queue? Then it must be joint. Otherwise a
+ * consumer of the copies could survive a crash in the WAL alone, and the letters could be redriven
+ * again.
  */
 static bool
-moves_letters(void)
+xact_may_redrive(void)
 {
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
@@ -215,12 +220,13 @@ moves_letters(void)
 }
 
 /*
- * Joint work travels in the WAL: small work whole, large work as a reference to our own log, which is flushed first.
- * Catalog changes are never only referenced, with wal_carry = all nothing is, nor while a base backup runs: its copy of
- * the log may be older than the WAL that is replayed over it.
+ * Choose how an entry travels in the WAL; a queue-only one (xid 0) does not. Small entries are
+ * carried and large ones referenced. An entry is always carried if it changes the catalog, if
+ * qlog.wal_carry is "all", or during a base backup, whose copy of our log may be older than the
+ * WAL replayed over it.
  */
 static uint16
-entry_flags(uint64 xid, uint64 bytes, bool catalog)
+xact_entry_flags(uint64 xid, uint64 bytes, bool catalog)
 {
 	if (xid == 0)
 		return 0;
@@ -230,35 +236,24 @@ entry_flags(uint64 xid, uint64 bytes, bool catalog)
 	return QC_ENTRY_REFERENCED;
 }
 
-/* Directories and first files of the queues that are to be created. */
+/* Create the logs of the queues that this transaction creates and does not drop. May raise. */
 static void
-create_logs(const Dropped *dropped)
+xact_create_logs(const Dropped *dropped)
 {
 	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
 	{
 		const QlogChange *change = &qlog_stage.changes[i];
 
 		if (change->kind != QLOG_CHANGE_CREATED ||
-			contains(dropped->own, dropped->nown, change->queue.id))
+			xact_ids_contain(dropped->own, dropped->nown, change->queue.id))
 			continue;
 		CHECK_FOR_INTERRUPTS();
 		qlog_log_make(change->queue.log);
 	}
 }
 
-/* Logs of queues that are not to be. */
 static void
-abandon_logs(void)
-{
-	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
-	{
-		if (qlog_stage.changes[i].kind == QLOG_CHANGE_CREATED)
-			qlog_log_abandon(qlog_stage.changes[i].queue.log);
-	}
-}
-
-static void
-lost_lease(void)
+xact_raise_lease_lost(void)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
@@ -267,12 +262,13 @@ lost_lease(void)
 			 errhint("Retry the transaction with a new queue_pop().")));
 }
 
-/* How many positions of the lease lie in these ranges, which are sorted.	State lock. */
+/* Count the lease's flights that lie in these sorted ranges. The caller holds the state lock. */
 static uint64
-count_held(const QcLease *lease, const QlogDone *done, uint32 ndone)
+xact_count_answered(const QcLease *lease, const QlogDone *done, uint32 ndone)
 {
 	uint64		n = 0;
 
+	Assert(qlog_holds_state());
 	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head); flight != NULL;
 		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
 	{
@@ -282,12 +278,12 @@ count_held(const QcLease *lease, const QlogDone *done, uint32 ndone)
 		uint32		low = 0;
 		uint32		high = ndone;
 
-		/* Last range that begins at or below the slot. */
+		/* Find the last range that begins at or before the flight. */
 		while (low < high)
 		{
 			uint32		middle = (low + high) / 2;
 
-			if (compare_done(&done[middle], &key) <= 0)
+			if (xact_compare_done(&done[middle], &key) <= 0)
 				low = middle + 1;
 			else
 				high = middle;
@@ -300,33 +296,38 @@ count_held(const QcLease *lease, const QlogDone *done, uint32 ndone)
 }
 
 /*
- * Is the lease still ours with all of these positions?	 Then pin it: until this transaction has ended it can neither
- * expire nor be answered by anybody else.	State lock.
+ * Pin a lease, so that it can neither expire nor be answered by others until this transaction
+ * ends. Returns false if the lease or its queue is gone, if it is pinned already or owned by
+ * another process, or if it lacks any of the positions. The caller holds the state lock
+ * exclusively.
  */
 static bool
-pin_lease(uint64 id, const QlogDone *done, uint32 ndone)
+xact_pin_lease(uint64 id, const QlogDone *done, uint32 ndone)
 {
 	QcLease    *lease = qc_lease_by_id(qlog_state, id);
 	uint64		wanted = 0;
 
+	Assert(qlog_holds_state_exclusive());
 	if (lease == NULL || lease->pin_seq != 0 ||
 		QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
 		(lease->owner != 0 && lease->owner != (uint32) MyProcPid))
 		return false;
 	for (uint32 i = 0; i < ndone; i++)
 		wanted += done[i].count;
-	if (count_held(lease, done, ndone) != wanted)
+	if (xact_count_answered(lease, done, ndone) != wanted)
 		return false;
 	qc_lease_pin(qlog_state, lease, QC_PIN_CREDITED);
 	return true;
 }
 
 /*
- * Check and pin every lease that the transaction acknowledges from.  If another commit has pinned one, wait for its outcome:
- * it may fail, or answer other messages.  All pin in ascending order, so these waits cannot form a cycle.
+ * Check and pin every lease that the transaction answers, in short holds of the state lock. Raises
+ * 40001 if one is lost. If another commit has pinned one, wait for its outcome: it may fail, or
+ * answer other messages. All transactions pin in ascending order, so these waits cannot form a
+ * cycle.
  */
 static void
-pin_leases(void)
+xact_pin_leases(void)
 {
 	uint32		ndone = qlog_stage.ndone;
 	QlogDone   *done = qlog_stage.done;
@@ -334,7 +335,7 @@ pin_leases(void)
 
 	if (ndone == 0)
 		return;
-	qsort(done, ndone, sizeof(QlogDone), compare_done);
+	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
 	leases = MemoryContextAllocHuge(qlog_stage_context(), (Size) ndone * sizeof(uint64));
 	nleases = npinned = 0;
 	while (at < ndone)
@@ -351,7 +352,7 @@ pin_leases(void)
 			while (end < ndone && done[end].lease == done[at].lease)
 				end++;
 			leases[nleases] = done[at].lease;
-			lost = !pin_lease(leases[nleases], done + at, end - at);
+			lost = !xact_pin_lease(leases[nleases], done + at, end - at);
 			if (lost)
 				break;
 			npinned = ++nleases;
@@ -363,15 +364,18 @@ pin_leases(void)
 		if (busy)
 			qlog_lease_await(done[at].lease);
 		else if (lost)
-			lost_lease();
+			xact_raise_lease_lost();
 		if (at < ndone)
 			qlog_yield_state();
 	}
 }
 
-/* Leases whose acknowledgement was not even reserved run again. */
+/*
+ * At an abort, unpin the leases whose answers were never sequenced. Undoing an entry unpins the
+ * others. Takes the state lock in short holds.
+ */
 static void
-unpin_leases(void)
+xact_unpin_leases(void)
 {
 	for (uint32 from = 0; from < npinned; from += PIN_BUDGET)
 	{
@@ -389,11 +393,11 @@ unpin_leases(void)
 }
 
 /*
- * The other half of a transaction that repeats an acknowledgement would happen twice: that of the first one has happened
- * with it (doc/contract.md).
+ * Raise QL002 if the transaction repeats an acknowledgement and has other work too. That work
+ * committed with the first acknowledgement and would happen twice (doc/contract.md).
  */
 static void
-refuse_repeated(void)
+xact_refuse_repeated_ack(void)
 {
 	if (qlog_stage.nops == 0 && !FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
 		return;
@@ -409,23 +413,25 @@ refuse_repeated(void)
 	}
 }
 
-/* Does the transaction consume anything, or tell that something was consumed: does it rest on what others did? */
+/* Does the transaction pop, answer or redrive messages, and so depend on the commits of others? */
 static bool
-consumes(void)
+xact_consumes(void)
 {
-	return qlog_stage.ndone > 0 || qlog_xact_leases_count() > 0 || moves_letters();
+	return qlog_stage.ndone > 0 || qlog_xact_leases_count() > 0 || xact_may_redrive();
 }
 
 /*
- * The xid with which queue work commits, 0 = alone.  It goes through the WAL when everything is to, and when it rests on what
- * stands there (dependency.h); letters that are redriven, see moves_letters.
+ * Return the xid with which the queue work commits, or 0 if it is queue-only. An xid is assigned
+ * if qlog.wal_carry is "all", if letters are redriven, or if the work may depend on an unflushed
+ * commit record. A synchronous joint consumer also flushes its dependencies in our log here
+ * (dependency.h).
  */
 static uint64
-commit_xid(void)
+xact_choose_xid(void)
 {
-	bool		rests = consumes();
+	bool		rests = xact_consumes();
 
-	if (qlog_wal_carry == QLOG_WAL_CARRY_ALL || moves_letters() ||
+	if (qlog_wal_carry == QLOG_WAL_CARRY_ALL || xact_may_redrive() ||
 		(rests && qlog_dependency_wal_pending()))
 		(void) GetTopTransactionId();
 	if (!FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
@@ -435,31 +441,35 @@ commit_xid(void)
 	return U64FromFullTransactionId(GetTopFullTransactionIdIfAny());
 }
 
-/* Nothing is logged: then nothing but a flush makes durable what the transaction rests on. */
+/* A synchronous commit that logs no entry must flush its dependencies explicitly. */
 static void
-commit_nothing(void)
+xact_flush_dependencies(void)
 {
-	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && consumes())
+	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
 		qlog_dependency_flush();
 }
 
-/* Build the plan of the only entry, or of the first of several, and take what it needs; a joint one is logged here. */
+/*
+ * Build the plan of the only entry or the first part, and pin the answered leases. A joint plan is
+ * logged here; a queue-only one just takes its credit. May wait and raise.
+ */
 static void
-log_plan(const uint32 *numbers, uint32 n, uint64 xid)
+xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
 {
 	size_t		nops;
-	QcOp	   *ops = ops_of_plan(numbers, n, &nops);
+	QcOp	   *ops = xact_first_entry_ops(numbers, n, &nops);
 	MemoryContext caller;
 	QcError		err;
 
+	Assert(qlog_stage.closed && plan == NULL);
 	if (nops == 0)
 	{
-		pin_leases();			/* for the answers in the other parts */
+		xact_pin_leases();			/* for the answers in the other parts */
 		return;
 	}
 	plan = MemoryContextAlloc(qlog_stage_context(), sizeof(QcPlan));
 	qc_error_clear(&err);
-	if (qc_plan_build(plan, ops, nops, xid, entry_flags(xid, qlog_stage.bytes, catalog_changed),
+	if (qc_plan_build(plan, ops, nops, xid, xact_entry_flags(xid, qlog_stage.bytes, catalog_changed),
 					  qlog_segment_bytes(), qlog_stage_alloc, NULL, &err) != QC_OK)
 	{
 		plan = NULL;
@@ -471,58 +481,62 @@ log_plan(const uint32 *numbers, uint32 n, uint64 xid)
 	caller = MemoryContextSwitchTo(qlog_stage_context());
 	order = qlog_commit_order(plan);
 	MemoryContextSwitchTo(caller);
-	pin_leases();
+	xact_pin_leases();
 	plan_begun = true;
 	qlog_commit_pre(plan);
 }
 
-/* Log what a joint transaction has staged, take what another one needs. */
+/*
+ * XACT_EVENT_PRE_COMMIT: close the stage and do everything that can fail. A joint transaction logs
+ * its entries now, and a queue-only one prepares its entry. No lock is held, and xact_abort cleans
+ * up after an error.
+ */
 static void
-pre_commit(void)
+xact_pre_commit(void)
 {
 	Dropped		dropped;
 	uint32	   *ops;
 	uint32		nops;
 	uint64		xid;
 
-	refuse_repeated();
+	xact_refuse_repeated_ack();
 	if (qlog_stage.nops == 0)
 	{
-		commit_nothing();
+		xact_flush_dependencies();
 		qlog_stage.closed = true;
 		return;
 	}
 	qlog_gate_check();
 	qlog_dedup_claim();
-	xid = commit_xid();
-	catalog_changed = changes_catalog();
+	xid = xact_choose_xid();
+	catalog_changed = xact_changes_catalog();
 
-	/* Others use a queue as soon as they see it, and what they commit must find it after a crash. */
+	/* Others use a queue as soon as they see it, so it must survive any crash that they survive. */
 	if (catalog_changed)
 		ForceSyncCommit();
-	dropped = dropped_queues();
-	ops = collect_ops(&dropped, &nops);
+	dropped = xact_dropped_queues();
+	ops = xact_collect_ops(&dropped, &nops);
 	qlog_stage.closed = true;
 	if (nops == 0)
 	{
-		commit_nothing();
+		xact_flush_dependencies();
 		return;
 	}
 	in_parts = qlog_parts_needed(ops, nops);
 	if (in_parts && xid == 0)
 	{
 		(void) GetTopTransactionId();
-		xid = commit_xid();
+		xid = xact_choose_xid();
 	}
-	create_logs(&dropped);
-	log_plan(ops, nops, xid);
+	xact_create_logs(&dropped);
+	xact_begin_first_entry(ops, nops, xid);
 	if (in_parts)
-		qlog_parts_log(ops, nops, plan, xid, entry_flags);
+		qlog_parts_log(ops, nops, plan, xid, xact_entry_flags);
 }
 
-/* Forget everything. */
+/* Reset all per-transaction state, after a commit, an abort or a PREPARE. */
 static void
-end_transaction(void)
+xact_reset(void)
 {
 	plan = NULL;
 	order = NULL;
@@ -534,9 +548,12 @@ end_transaction(void)
 	qlog_stage_reset();
 }
 
-/* Nothing may be raised: the transaction has committed, or the commit is what happens here. */
+/*
+ * XACT_EVENT_COMMIT: settle the entries as committed, and let the transaction's leases outlive it.
+ * A queue-only entry is logged only now. Must not raise, because PostgreSQL can no longer abort.
+ */
 static void
-commit(void)
+xact_commit(void)
 {
 	if (plan_begun)
 		qlog_commit_event(plan, order);
@@ -546,14 +563,20 @@ commit(void)
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
 	qlog_xact_leases_commit();
-	end_transaction();
+	xact_reset();
 }
 
+/*
+ * XACT_EVENT_ABORT: undo as much as PRE_COMMIT has done, and release the transaction's leases.
+ * Must not raise.
+ */
 static void
-rollback(void)
+xact_abort(void)
 {
-	/* First, while all pins are ours: an entry that is undone frees its leases for others to pin. */
-	unpin_leases();
+	/*
+	 * First, while all pins are ours: an entry that is undone frees its leases for others to pin.
+	 */
+	xact_unpin_leases();
 	if (in_parts)
 		qlog_parts_settle(false);
 	if (plan_begun)
@@ -561,13 +584,17 @@ rollback(void)
 	qlog_dedup_end(plan_begun && !in_parts && plan->seq != 0);
 	if (order != NULL)
 		qlog_append_cancel(&order->plan);
-	abandon_logs();
+	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
+	{
+		if (qlog_stage.changes[i].kind == QLOG_CHANGE_CREATED)
+			qlog_log_abandon(qlog_stage.changes[i].queue.log);
+	}
 	qlog_xact_leases_abort(0);
-	end_transaction();
+	xact_reset();
 }
 
 static void
-refuse_prepare(void)
+xact_refuse_prepare(void)
 {
 	if (qlog_stage.nops > 0 || qlog_xact_leases_count() > 0)
 		ereport(ERROR,
@@ -576,8 +603,12 @@ refuse_prepare(void)
 				 errdetail("The transaction has pushed, popped or acknowledged messages.")));
 }
 
+/*
+ * The transaction callback. The end of a transaction is also the time to close removed files and
+ * to notice the end of this session's base backup.
+ */
 static void
-on_transaction(XactEvent event, void *arg)
+xact_callback(XactEvent event, void *arg)
 {
 	(void) arg;
 	if (qlog_shared == NULL)
@@ -585,23 +616,23 @@ on_transaction(XactEvent event, void *arg)
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
-			pre_commit();
+			xact_pre_commit();
 			break;
 		case XACT_EVENT_COMMIT:
-			commit();
+			xact_commit();
 			qlog_files_catch_up();
 			qlog_backup_follow();
 			break;
 		case XACT_EVENT_ABORT:
-			rollback();
+			xact_abort();
 			qlog_files_catch_up();
 			qlog_backup_follow();
 			break;
 		case XACT_EVENT_PRE_PREPARE:
-			refuse_prepare();
+			xact_refuse_prepare();
 			break;
 		case XACT_EVENT_PREPARE:
-			end_transaction();
+			xact_reset();
 			break;
 		case XACT_EVENT_PARALLEL_COMMIT:
 		case XACT_EVENT_PARALLEL_ABORT:
@@ -611,7 +642,7 @@ on_transaction(XactEvent event, void *arg)
 }
 
 static void
-on_subtransaction(SubXactEvent event, SubTransactionId mine, SubTransactionId parent, void *arg)
+xact_subxact_callback(SubXactEvent event, SubTransactionId mine, SubTransactionId parent, void *arg)
 {
 	(void) mine;
 	(void) parent;
@@ -625,6 +656,6 @@ on_subtransaction(SubXactEvent event, SubTransactionId mine, SubTransactionId pa
 void
 qlog_xact_init(void)
 {
-	RegisterXactCallback(on_transaction, NULL);
-	RegisterSubXactCallback(on_subtransaction, NULL);
+	RegisterXactCallback(xact_callback, NULL);
+	RegisterSubXactCallback(xact_subxact_callback, NULL);
 }

@@ -1,17 +1,19 @@
 /*
  * xact.h
- *		The transaction callbacks: from what is staged (stage.h) to a committed entry.
+ *		The transaction callbacks, which turn staged work (stage.h) into committed entries.
  *
- * PRE_COMMIT checks everything that can fail, pins the leases that are acknowledged, builds the plan (core/commit/plan.h) and
- * runs qlog_commit_pre; COMMIT and ABORT finish it.	 A (sub)transaction that rolls back forgets what it staged and
- * releases its leases.  PREPARE TRANSACTION is refused when there is anything to do.
+ * PRE_COMMIT does everything that can fail: it builds the plan (core/commit/plan.h), pins the
+ * answered leases and runs qlog_commit_pre. COMMIT or ABORT finishes the entry. A (sub)transaction
+ * that rolls back discards its staged work and releases its leases. PREPARE TRANSACTION is refused
+ * if there is any queue work.
  */
 #ifndef QLOG_COMMIT_XACT_H
 #define QLOG_COMMIT_XACT_H
 
 /*
- * _PG_init, while preloading.	The callbacks are registered here, not at first use, because PostgreSQL calls the ones
- * registered last first: the library that stands first in shared_preload_libraries commits last.
+ * Register the callbacks, from _PG_init while preloading. This is not left to the first use,
+ * because PostgreSQL calls callbacks in reverse order of registration: the first library in
+ * shared_preload_libraries commits last.
  */
 extern void qlog_xact_init(void);
 

@@ -19,7 +19,8 @@
 #define LEASES_MAX	1024		/* of one credit, which is used up under one hold of the state lock */
 #define MESSAGES_MAX 1000		/* a credit takes no further lease once it covers so many messages */
 
-typedef struct Hold
+/* Some leases of the transaction, and the prepared entry that will commit or release them. */
+typedef struct LeaseCredit
 {
 	QcSmallPlan small;
 	uint32		max;
@@ -28,63 +29,59 @@ typedef struct Hold
 	uint64	   *leases;			/* max of them */
 	uint32	   *messages;		/* held by each of them at the end */
 	uint8	   *buffer;
-} Hold;
+} LeaseCredit;
 
 /* How leases end. */
-typedef struct End
+typedef struct LeaseOutcome
 {
 	bool		commit;
-	uint8		reason;			/* QC_RELEASE_*, otherwise */
+	uint8		reason;			/* QC_RELEASE_*, unless they commit */
 	bool		batch;			/* several messages come back together */
-} End;
+} LeaseOutcome;
 
-static Hold **holds;
-static uint32 nholds;
-static uint32 maxholds;
+static LeaseCredit **credits;
+static uint32 ncredits;
+static uint32 maxcredits;
 
-/* ROLLBACK has been said since the last pop: all levels of the transaction are about to end, the innermost one first. */
+/*
+ * Set if the client has issued ROLLBACK since the last pop. All levels of the transaction are then
+ * about to end, the innermost first.
+ */
 static bool ending;
-static bool ending_batch;		/* ... and gave or give several messages back */
+static bool ending_batch;		/* that rollback returns several messages in all */
 
 uint32
 qlog_xact_leases_count(void)
 {
-	return nholds;
+	return ncredits;
 }
 
-/* Bytes of the effect that ends one lease, whichever it will be. */
-static size_t
-effect_max(void)
-{
-	QcRelease	release = {0};
-
-	return qc_effect_size(QC_EFFECT_RELEASE, &release, 0);
-}
-
-/* A credit for this many leases, taken. */
-static Hold *
-make_hold(uint32 max)
+/* Allocate a credit for `max` leases and prepare its entry. May wait and raise. */
+static LeaseCredit *
+xact_leases_new_credit(uint32 max)
 {
 	MemoryContext context = qlog_stage_context();
-	Hold	   *hold = MemoryContextAllocZero(context, sizeof(Hold));
-	size_t		room = max * effect_max();
+	LeaseCredit	   *credit = MemoryContextAllocZero(context, sizeof(LeaseCredit));
+	QcRelease	release = {0};	/* the larger of the two possible effects */
+	size_t		room = max * qc_effect_size(QC_EFFECT_RELEASE, &release, 0);
 
-	hold->max = max;
-	hold->leases = MemoryContextAlloc(context, max * sizeof(uint64));
-	hold->messages = MemoryContextAlloc(context, max * sizeof(uint32));
-	hold->buffer = MemoryContextAlloc(context, QC_SMALL_BUFFER(room));
-	qc_plan_small(&hold->small, hold->buffer, room);
-	qlog_append_prepare(&hold->small.plan);
-	return hold;
+	credit->max = max;
+	credit->leases = MemoryContextAlloc(context, max * sizeof(uint64));
+	credit->messages = MemoryContextAlloc(context, max * sizeof(uint32));
+	credit->buffer = MemoryContextAlloc(context, QC_SMALL_BUFFER(room));
+	qc_plan_small(&credit->small, credit->buffer, room);
+	qlog_append_prepare(&credit->small.plan);
+	return credit;
 }
 
 static void
-drop_hold(Hold *hold)
+xact_leases_free_credit(LeaseCredit *credit)
 {
-	pfree(hold->leases);
-	pfree(hold->messages);
-	pfree(hold->buffer);
-	pfree(hold);
+	Assert(!credit->small.plan.credited);
+	pfree(credit->leases);
+	pfree(credit->messages);
+	pfree(credit->buffer);
+	pfree(credit);
 }
 
 void
@@ -93,98 +90,106 @@ qlog_xact_leases_prepare(uint32 below)
 	uint32		from;
 	uint32		n = 0;
 	uint32		delivered = 0;
-	Hold	   *hold;
+	LeaseCredit	   *credit;
 
+	Assert(below <= ncredits);
 	ending = ending_batch = false;
-	if (nholds > below && holds[nholds - 1]->n < holds[nholds - 1]->max &&
-		holds[nholds - 1]->delivered < MESSAGES_MAX)
+	if (ncredits > below && credits[ncredits - 1]->n < credits[ncredits - 1]->max &&
+		credits[ncredits - 1]->delivered < MESSAGES_MAX)
 		return;
-	if (holds == NULL)
+	if (credits == NULL)
 	{
-		holds = MemoryContextAlloc(qlog_stage_context(), LEASES_FIRST * sizeof(Hold *));
-		maxholds = LEASES_FIRST;
+		credits = MemoryContextAlloc(qlog_stage_context(), LEASES_FIRST * sizeof(LeaseCredit *));
+		maxcredits = LEASES_FIRST;
 	}
-	if (nholds == maxholds)
+	if (ncredits == maxcredits)
 	{
-		holds = repalloc(holds, maxholds * 2 * sizeof(Hold *));
-		maxholds *= 2;
+		credits = repalloc(credits, maxcredits * 2 * sizeof(LeaseCredit *));
+		maxcredits *= 2;
 	}
 
 	/* A larger credit takes the place of this subtransaction's last ones, which are used up. */
-	for (from = nholds; from > below && n + holds[from - 1]->n <= LEASES_MAX / 2 &&
-		 delivered + holds[from - 1]->delivered < MESSAGES_MAX; from--)
+	for (from = ncredits; from > below && n + credits[from - 1]->n <= LEASES_MAX / 2 &&
+		 delivered + credits[from - 1]->delivered < MESSAGES_MAX; from--)
 	{
-		n += holds[from - 1]->n;
-		delivered += holds[from - 1]->delivered;
+		n += credits[from - 1]->n;
+		delivered += credits[from - 1]->delivered;
 	}
-	hold = make_hold(Max(n * 2, LEASES_FIRST));
-	hold->delivered = delivered;
-	for (uint32 i = from; i < nholds; i++)
+	credit = xact_leases_new_credit(Max(n * 2, LEASES_FIRST));
+	credit->delivered = delivered;
+	for (uint32 i = from; i < ncredits; i++)
 	{
-		memcpy(hold->leases + hold->n, holds[i]->leases, holds[i]->n * sizeof(uint64));
-		hold->n += holds[i]->n;
-		qlog_append_cancel(&holds[i]->small.plan);
-		drop_hold(holds[i]);
+		memcpy(credit->leases + credit->n, credits[i]->leases, credits[i]->n * sizeof(uint64));
+		credit->n += credits[i]->n;
+		qlog_append_cancel(&credits[i]->small.plan);
+		xact_leases_free_credit(credits[i]);
 	}
-	holds[from] = hold;
-	nholds = from + 1;
+	credits[from] = credit;
+	ncredits = from + 1;
 }
 
 void
 qlog_xact_leases_add(uint64 lease, uint32 messages)
 {
-	Hold	   *hold = holds[nholds - 1];
+	LeaseCredit	   *credit = credits[ncredits - 1];
 
-	Assert(hold->n < hold->max);
-	hold->leases[hold->n++] = lease;
-	hold->delivered += messages;
+	Assert(credit->n < credit->max);
+	credit->leases[credit->n++] = lease;
+	credit->delivered += messages;
 }
 
-/* Keep only leases that exist, and note what they hold: acknowledged ones have ended. */
+/*
+ * Remove the leases that have ended, such as acknowledged ones, from the credit, and note how many
+ * messages each other lease holds. Takes the state lock.
+ */
 static void
-forget_ended(Hold *hold)
+xact_leases_prune(LeaseCredit *credit)
 {
 	uint32		n = 0;
 
 	qlog_lock_state();
-	for (uint32 i = 0; i < hold->n; i++)
+	for (uint32 i = 0; i < credit->n; i++)
 	{
-		const QcLease *lease = qc_lease_by_id(qlog_state, hold->leases[i]);
+		const QcLease *lease = qc_lease_by_id(qlog_state, credit->leases[i]);
 
 		if (lease == NULL)
 			continue;
-		hold->messages[n] = lease->nflights;
-		hold->leases[n++] = hold->leases[i];
+		credit->messages[n] = lease->nflights;
+		credit->leases[n++] = credit->leases[i];
 	}
 	qlog_unlock_state();
-	hold->n = n;
+	credit->n = n;
 }
 
-/* Log the end of the hold's leases, which all exist: one entry. */
+/*
+ * Log one entry that commits or releases the credit's leases, or cancel the credit if it has none.
+ * Call xact_leases_prune first. Takes the state lock; never raises.
+ */
 static void
-end_hold(Hold *hold, const End *end)
+xact_leases_log_end(LeaseCredit *credit, const LeaseOutcome *end)
 {
 	QcWriter	w;
 
-	if (hold->n == 0)
+	Assert(credit->small.plan.credited);
+	if (credit->n == 0)
 	{
-		qlog_append_cancel(&hold->small.plan);
+		qlog_append_cancel(&credit->small.plan);
 		return;
 	}
-	w = qc_plan_small_writer(&hold->small);
-	for (uint32 i = 0; i < hold->n; i++)
+	w = qc_plan_small_writer(&credit->small);
+	for (uint32 i = 0; i < credit->n; i++)
 	{
-		QcPopCommit pop_commit = {.lease = hold->leases[i]};
-		QcRelease	release = {.lease = hold->leases[i], .delay_us = QC_DELAY_RULE,
-			.reason = end->reason, .messages = hold->messages[i], .batch = end->batch};
+		QcPopCommit pop_commit = {.lease = credit->leases[i]};
+		QcRelease	release = {.lease = credit->leases[i], .delay_us = QC_DELAY_RULE,
+			.reason = end->reason, .messages = credit->messages[i], .batch = end->batch};
 
 		if (end->commit)
 			qc_effect_put(&w, QC_EFFECT_POP_COMMIT, &pop_commit, 0);
 		else
 			qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 	}
-	qc_plan_small_done(&hold->small, &w, hold->n);
-	(void) qlog_append(&hold->small.plan);
+	qc_plan_small_done(&credit->small, &w, credit->n);
+	(void) qlog_append(&credit->small.plan);
 }
 
 void
@@ -194,40 +199,40 @@ qlog_xact_leases_ending(void)
 	ending_batch = false;
 }
 
-/* Do several messages come back together, of the holds from this one on?  Those of leases that exist are noted. */
-static bool
-is_batch(uint32 from)
+/* Prune the credits from `from` on, and return the number of messages that their leases hold. */
+static uint64
+xact_leases_prune_and_count(uint32 from)
 {
 	uint64		messages = 0;
 
-	for (uint32 i = from; i < nholds; i++)
+	for (uint32 i = from; i < ncredits; i++)
 	{
-		forget_ended(holds[i]);
-		for (uint32 k = 0; k < holds[i]->n; k++)
-			messages += holds[i]->messages[k];
+		xact_leases_prune(credits[i]);
+		for (uint32 k = 0; k < credits[i]->n; k++)
+			messages += credits[i]->messages[k];
 	}
-	return messages > 1;
+	return messages;
 }
 
 /* Nothing can be raised here; an interrupt would leave the rest unreleased. */
 void
 qlog_xact_leases_abort(uint32 from)
 {
-	End			end = {.commit = false};
+	LeaseOutcome			end = {.commit = false};
 
-	if (nholds <= from)
+	if (ncredits <= from)
 		return;
 	HOLD_INTERRUPTS();
 	end.reason = qlog_blame();
-	end.batch = is_batch(ending || proc_exit_inprogress ? 0 : from) || ending_batch;
+	end.batch = xact_leases_prune_and_count(ending || proc_exit_inprogress ? 0 : from) > 1 || ending_batch;
 	ending_batch = end.batch && (ending || proc_exit_inprogress);
-	while (nholds > from)
+	while (ncredits > from)
 	{
-		end_hold(holds[nholds - 1], &end);
-		if (nholds > from + 1 && holds[nholds - 1]->delivered >= MESSAGES_MAX / 2)
+		xact_leases_log_end(credits[ncredits - 1], &end);
+		if (ncredits > from + 1 && credits[ncredits - 1]->delivered >= MESSAGES_MAX / 2)
 			qlog_yield_state();
-		drop_hold(holds[nholds - 1]);
-		nholds--;
+		xact_leases_free_credit(credits[ncredits - 1]);
+		ncredits--;
 	}
 	RESUME_INTERRUPTS();
 }
@@ -235,22 +240,22 @@ qlog_xact_leases_abort(uint32 from)
 void
 qlog_xact_leases_commit(void)
 {
-	End			end = {.commit = true};
+	LeaseOutcome			end = {.commit = true};
 
-	while (nholds > 0)
+	while (ncredits > 0)
 	{
-		forget_ended(holds[nholds - 1]);
-		end_hold(holds[nholds - 1], &end);
-		nholds--;
+		xact_leases_prune(credits[ncredits - 1]);
+		xact_leases_log_end(credits[ncredits - 1], &end);
+		ncredits--;
 	}
 }
 
 void
 qlog_xact_leases_forget(void)
 {
-	Assert(nholds == 0);
-	holds = NULL;
-	maxholds = 0;
+	Assert(ncredits == 0);
+	credits = NULL;
+	maxcredits = 0;
 }
 
 bool
@@ -258,15 +263,20 @@ qlog_lease_pinned(uint64 id)
 {
 	const QcLease *lease = qc_lease_by_id(qlog_state, id);
 
+	Assert(qlog_holds_state());
 	return lease != NULL && lease->pin_seq != 0;
 }
 
-/* This wait is rare and mostly lasts one sync, so it polls: commits need not look for anybody to wake. */
+/*
+ * This wait is rare and mostly lasts one sync, so it polls: commits need not look for anybody to
+ * wake.
+ */
 void
 qlog_lease_await(uint64 id)
 {
 	bool		pinned = true;
 
+	Assert(!qlog_holds_state());
 	for (long ms = 1; pinned; ms = Min(ms + 1, AWAIT_MS_MAX))
 	{
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, PG_WAIT_EXTENSION);
