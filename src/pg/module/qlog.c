@@ -1,9 +1,10 @@
 /*
  * qlog.c
- *		_PG_init: settings, shared memory, resource manager, hooks, workers.	Nothing else.
+ *		The entry point of the library.
  *
- * Loading the library later than at start must work (pg_upgrade --check does it): then only the settings that can still
- * be defined are, and every function raises 55000.
+ * Loading the library after the server's start must work, because pg_upgrade --check does it. In
+ * that case only the settings that can still be defined are defined, and every function raises
+ * 55000.
  */
 #include "postgres.h"
 
@@ -23,6 +24,10 @@ PG_MODULE_MAGIC;
 
 extern void _PG_init(void);
 
+/*
+ * Define the settings. If the library is being preloaded, also register its shared memory,
+ * resource manager, hooks and background workers.
+ */
 void
 _PG_init(void)
 {
@@ -35,7 +40,7 @@ _PG_init(void)
 	qlog_hooks_init();
 	qlog_drop_owned_init();
 
-	/* pg_upgrade starts both clusters without anybody to serve. */
+	/* pg_upgrade starts both clusters without clients, so no workers are needed. */
 	if (IsBinaryUpgrade)
 		return;
 	qlog_worker_room();

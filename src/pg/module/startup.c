@@ -35,8 +35,9 @@ static const SharedPiece pieces[] = {
 static shmem_request_hook_type previous_request_hook = NULL;
 static shmem_startup_hook_type previous_startup_hook = NULL;
 
+/* The shmem_request_hook: ask for the space of all pieces. */
 static void
-shmem_request(void)
+startup_request_shmem(void)
 {
 	if (previous_request_hook != NULL)
 		previous_request_hook();
@@ -47,7 +48,7 @@ shmem_request(void)
 
 /* Lay out all pieces, after the checks that must precede redo and the first write to a log. */
 static void
-shmem_startup(void)
+startup_attach_shmem(void)
 {
 	if (previous_startup_hook != NULL)
 		previous_startup_hook();
@@ -72,8 +73,9 @@ shmem_startup(void)
 void
 qlog_shmem_init(void)
 {
+	Assert(process_shared_preload_libraries_in_progress);
 	previous_request_hook = shmem_request_hook;
-	shmem_request_hook = shmem_request;
+	shmem_request_hook = startup_request_shmem;
 	previous_startup_hook = shmem_startup_hook;
-	shmem_startup_hook = shmem_startup;
+	shmem_startup_hook = startup_attach_shmem;
 }
