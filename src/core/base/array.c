@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
+
 QcStatus
 qc_array_grow(void *array, uint32_t *cap, uint32_t need, size_t item, QcError *err)
 {
@@ -14,6 +16,7 @@ qc_array_grow(void *array, uint32_t *cap, uint32_t need, size_t item, QcError *e
 	void	   *old;
 	void	   *new;
 
+	qc_assert(item > 0);
 	if (need <= *cap)
 		return QC_OK;
 	while (more < need)

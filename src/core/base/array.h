@@ -1,8 +1,9 @@
 /*
  * array.h
- *		Arrays that grow, for recovery, the workers' own memory and tools.
+ *		Arrays that grow.
  *
- * Nothing that serves a session allocates, so nothing of that calls this.
+ * They are for recovery, the workers' private memory and tools. Core code that serves a session
+ * does not allocate, so it must not use them.
  */
 #ifndef QC_BASE_ARRAY_H
 #define QC_BASE_ARRAY_H
@@ -13,8 +14,10 @@
 #include "core/base/error.h"
 
 /*
- * Make room for `need` items of `item` bytes in the array to which *array points (NULL = none yet), which has room for *cap.
- * It at least doubles, so that growing one by one costs a constant each.	QC_FULL without memory, and then nothing has changed.
+ * Make room for `need` items of `item` bytes each. `array` is the address of the caller's pointer,
+ * which is NULL at first, and *cap is the capacity in items. The capacity at least doubles, so
+ * adding one item takes constant time on average. If memory runs out, return QC_FULL and change
+ * nothing.
  */
 extern QcStatus qc_array_grow(void *array, uint32_t *cap, uint32_t need, size_t item, QcError *err);
 

@@ -8,6 +8,8 @@
  */
 #include "core/base/bytes.h"
 
+#include "core/base/assertion.h"
+
 void
 qc_writer_init(QcWriter *w, void *buf, size_t cap)
 {
@@ -17,12 +19,16 @@ qc_writer_init(QcWriter *w, void *buf, size_t cap)
 	w->full = false;
 }
 
-/* The next len bytes to fill, or NULL (and full) when there is no room. */
+/*
+ * Advance the writer by len bytes and return their address. If they do not fit, set `full` and
+ * return NULL.
+ */
 static uint8_t *
-take_room(QcWriter *w, size_t len)
+bytes_take_room(QcWriter *w, size_t len)
 {
 	uint8_t    *at;
 
+	qc_assert(w->len <= w->cap);
 	if (w->full || len > w->cap - w->len)
 	{
 		w->full = true;
@@ -36,7 +42,7 @@ take_room(QcWriter *w, size_t len)
 void
 qc_put_u8(QcWriter *w, uint8_t value)
 {
-	uint8_t    *at = take_room(w, 1);
+	uint8_t    *at = bytes_take_room(w, 1);
 
 	if (at != NULL)
 		*at = value;
@@ -45,7 +51,7 @@ qc_put_u8(QcWriter *w, uint8_t value)
 void
 qc_put_u16(QcWriter *w, uint16_t value)
 {
-	uint8_t    *at = take_room(w, 2);
+	uint8_t    *at = bytes_take_room(w, 2);
 
 	if (at != NULL)
 		qc_store_u16(at, value);
@@ -54,7 +60,7 @@ qc_put_u16(QcWriter *w, uint16_t value)
 void
 qc_put_u32(QcWriter *w, uint32_t value)
 {
-	uint8_t    *at = take_room(w, 4);
+	uint8_t    *at = bytes_take_room(w, 4);
 
 	if (at != NULL)
 		qc_store_u32(at, value);
@@ -63,7 +69,7 @@ qc_put_u32(QcWriter *w, uint32_t value)
 void
 qc_put_u64(QcWriter *w, uint64_t value)
 {
-	uint8_t    *at = take_room(w, 8);
+	uint8_t    *at = bytes_take_room(w, 8);
 
 	if (at != NULL)
 		qc_store_u64(at, value);
@@ -72,8 +78,9 @@ qc_put_u64(QcWriter *w, uint64_t value)
 void
 qc_put_bytes(QcWriter *w, const void *bytes, size_t len)
 {
-	uint8_t    *at = take_room(w, len);
+	uint8_t    *at = bytes_take_room(w, len);
 
+	qc_assert(bytes != NULL || len == 0);
 	/* an empty string may come as NULL, which memcpy must not see */
 	if (at != NULL && len > 0)
 		memcpy(at, bytes, len);
@@ -94,6 +101,7 @@ qc_put_str16(QcWriter *w, const void *bytes, size_t len)
 void
 qc_reader_init(QcReader *r, const void *buf, size_t len)
 {
+	qc_assert(len <= PTRDIFF_MAX);
 	r->at = buf;
 	/* NULL + 0 is not defined in C */
 	r->end = len > 0 ? r->at + len : r->at;
@@ -105,6 +113,7 @@ qc_get_bytes(QcReader *r, size_t len)
 {
 	const uint8_t *at = r->at;
 
+	qc_assert(r->at <= r->end);
 	if (r->bad || len > qc_reader_left(r))
 	{
 		r->bad = true;

@@ -15,6 +15,7 @@
 #include <stdint.h>
 #include <string.h>
 
+/* A buffer of cap bytes, of which the first len are written. */
 typedef struct QcWriter
 {
 	uint8_t    *buf;
@@ -23,6 +24,7 @@ typedef struct QcWriter
 	bool		full;
 } QcWriter;
 
+/* The bytes [at, end) that remain to be read. The reader does not own them. */
 typedef struct QcReader
 {
 	const uint8_t *at;
@@ -31,7 +33,8 @@ typedef struct QcReader
 } QcReader;
 
 /*
- * Loads and stores are spelled out byte by byte: compilers make one instruction of that, on any machine, and none of a loop.
+ * Loads and stores are spelled out byte by byte. Compilers turn that into one instruction, which
+ * they do not do for a loop.
  */
 static inline void
 qc_store_u16(uint8_t *at, uint16_t value)
@@ -88,7 +91,7 @@ extern void qc_put_u32(QcWriter *w, uint32_t value);
 extern void qc_put_u64(QcWriter *w, uint64_t value);
 extern void qc_put_bytes(QcWriter *w, const void *bytes, size_t len);
 
-/* u16 length, then the bytes; len must be <= 65535 or the writer becomes full. */
+/* Write a u16 length and then the bytes. A length above 65535 makes the writer full. */
 extern void qc_put_str16(QcWriter *w, const void *bytes, size_t len);
 
 extern void qc_reader_init(QcReader *r, const void *buf, size_t len);
@@ -97,10 +100,10 @@ extern uint16_t qc_get_u16(QcReader *r);
 extern uint32_t qc_get_u32(QcReader *r);
 extern uint64_t qc_get_u64(QcReader *r);
 
-/* The next len bytes in place, NULL (and bad) when there are fewer. */
+/* Consume len bytes and return their address. If fewer are left, set `bad` and return NULL. */
 extern const uint8_t *qc_get_bytes(QcReader *r, size_t len);
 
-/* Reads a str16 in place; *len is set. */
+/* Consume a string that qc_put_str16 wrote, and return its address without copying it. */
 extern const uint8_t *qc_get_str16(QcReader *r, uint16_t *len);
 
 static inline size_t

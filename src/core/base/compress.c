@@ -10,6 +10,8 @@
 #include <zstd.h>
 #include <zstd_errors.h>
 
+#include "core/base/assertion.h"
+
 static ZSTD_CCtx *compressor;
 static ZSTD_DCtx *decompressor;
 
@@ -17,7 +19,8 @@ QcStatus
 qc_compress(uint8_t *out, const uint8_t *raw, size_t raw_len, int level, size_t *packed,
 			QcError *err)
 {
-	/* zstd gives up by itself when the result would not fit into nine tenths */
+	qc_assert(level <= ZSTD_maxCLevel());
+	/* zstd gives up by itself if the result does not fit into nine tenths of the input. */
 	size_t		room = raw_len - (raw_len + 9) / 10;
 	size_t		result;
 
@@ -34,6 +37,7 @@ qc_compress(uint8_t *out, const uint8_t *raw, size_t raw_len, int level, size_t 
 	else if (ZSTD_getErrorCode(result) != ZSTD_error_dstSize_tooSmall)
 		return qc_error_set(err, QC_INTERNAL, "zstd cannot compress: %s",
 							ZSTD_getErrorName(result));
+	qc_assert(*packed <= room);
 	return QC_OK;
 }
 

@@ -1,10 +1,10 @@
 /*
  * compress.h
- *		zstd for the payloads of message records: the only file that knows the library.
+ *		Compression of the payloads of message records. No other module knows zstd.
  *
- * The zstd contexts are made by the library once per process, when first needed, and kept:
- * the one exception from "the core does not allocate while serving".  Not thread-safe, as
- * no process of qlog has threads.
+ * The zstd contexts are allocated once per process, on first use. That is the one exception to the
+ * rule that the core does not allocate while it serves a session. The functions are not thread-
+ * safe; no process of qlog has threads.
  */
 #ifndef QC_BASE_COMPRESS_H
 #define QC_BASE_COMPRESS_H
@@ -14,18 +14,21 @@
 #include <stddef.h>
 
 /*
- * Compress raw into out, which has at least raw_len bytes.  *packed is the size of the zstd
- * frame, 0 when it would not have saved a tenth (out is then undefined).  QC_FULL when the
- * library has no memory.
+ * Compress raw into out, which has at least raw_len bytes. *packed is the size of the zstd frame.
+ * If less than a tenth would be saved, it is 0 and out is undefined. Return QC_FULL if zstd runs
+ * out of memory.
  */
 extern QcStatus qc_compress(uint8_t *out, const uint8_t *raw, size_t raw_len, int level,
 							size_t *packed, QcError *err);
 
-/* Content size that the zstd frame states, QC_DAMAGED when it states none or more than limit. */
+/*
+ * Read the uncompressed size from a zstd frame. Return QC_DAMAGED if the frame states no size, or
+ * one above limit.
+ */
 extern QcStatus qc_compressed_raw_size(const uint8_t *frame, size_t frame_len, size_t limit,
 									   size_t *raw_size, QcError *err);
 
-/* Decompress into exactly raw_size bytes; QC_DAMAGED when the frame holds anything else. */
+/* Decompress exactly raw_size bytes. Return QC_DAMAGED if the frame holds anything else. */
 extern QcStatus qc_decompress(uint8_t *out, size_t raw_size, const uint8_t *frame,
 							  size_t frame_len, QcError *err);
 

@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
+
 void
 qc_error_clear(QcError *err)
 {
@@ -23,11 +25,12 @@ qc_error_clear(QcError *err)
 	err->text[0] = '\0';
 }
 
-/* Code and text; file, position and errno become empty. */
+/* Set the code and the text, and clear the file, the position and errno. */
 static void
 __attribute__((format(printf, 3, 0)))
-fill(QcError *err, QcStatus code, const char *format, va_list args)
+error_fill(QcError *err, QcStatus code, const char *format, va_list args)
 {
+	qc_assert(code < QC_STATUS_COUNT);
 	qc_error_clear(err);
 	err->code = code;
 	(void) vsnprintf(err->text, sizeof(err->text), format, args);
@@ -41,7 +44,7 @@ qc_error_set(QcError *err, QcStatus code, const char *format,...)
 	if (err == NULL)
 		return code;
 	va_start(args, format);
-	fill(err, code, format, args);
+	error_fill(err, code, format, args);
 	va_end(args);
 	return code;
 }
@@ -61,7 +64,7 @@ qc_error_at(QcError *err, QcStatus code, const char *file, uint64_t position,
 	if (err == NULL)
 		return code;
 	va_start(args, format);
-	fill(err, code, format, args);
+	error_fill(err, code, format, args);
 	va_end(args);
 	qc_error_locate(err, file, position);
 	return code;
@@ -73,6 +76,7 @@ qc_error_sys(QcError *err, int sys_errno, const char *file, const char *what)
 	bool		no_space = sys_errno == ENOSPC || sys_errno == EDQUOT;
 	QcStatus	code = no_space ? QC_NOSPACE : QC_IO;
 
+	qc_assert(sys_errno >= 0);
 	(void) qc_error_at(err, code, file, UINT64_MAX, "%s", what);
 	if (err != NULL)
 		err->sys_errno = sys_errno;
@@ -123,6 +127,7 @@ qc_error_format(const QcError *err, char *buf, uint32_t size)
 	const char *text = err->text[0] != '\0' ? err->text : qc_status_text(err->code);
 	bool		sys = err->sys_errno != 0;
 
+	qc_assert(buf != err->text && buf != err->file);
 	if (size == 0)
 		return;
 	if (err->file[0] != '\0' && err->position != UINT64_MAX)

@@ -2,10 +2,9 @@
  * error.h
  *		Status codes and the error record of the storage core.
  *
- * Every fallible core function returns a QcStatus and, when it is not QC_OK,
- * has filled the caller's QcError: what went wrong, errno, file and position.
- * The core never prints and never jumps; the shell (src/pg/base/report.c)
- * turns an error record into an ereport, qlog_dump prints it.
+ * Every fallible core function returns a QcStatus. On failure it has filled the caller's QcError
+ * with a text, errno, the file and the position. The core never prints and never throws:
+ * pg/base/report.c turns an error record into an ereport, and qlog_dump prints it.
  */
 #ifndef QC_BASE_ERROR_H
 #define QC_BASE_ERROR_H
@@ -13,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* One list: drives the enum, the names and the texts. */
+/* The enum, the names and the texts are all generated from this list. */
 #define QC_STATUS_LIST(X) \
 	X(OK, "ok") \
 	X(END, "end of the written part") \
@@ -46,11 +45,12 @@ typedef enum QcStatus
 	QC_STATUS_COUNT
 } QcStatus;
 
+/* The description of one failure. It holds no pointers, so it can be copied freely. */
 typedef struct QcError
 {
 	QcStatus	code;
-	int			sys_errno;		/* 0 when no system call failed */
-	uint64_t	position;		/* byte in file, UINT64_MAX when it has none */
+	int			sys_errno;		/* 0 if no system call failed */
+	uint64_t	position;		/* offset in the file, or UINT64_MAX */
 	char		file[256];		/* path relative to the data directory, or "" */
 	char		text[256];		/* one sentence without file and position */
 } QcError;
@@ -62,7 +62,7 @@ extern void qc_error_clear(QcError *err);
 extern QcStatus qc_error_set(QcError *err, QcStatus code, const char *format,...)
 			__attribute__((format(printf, 3, 4)));
 
-/* An allocation has failed: QC_FULL, "out of memory". */
+/* Report a failed allocation as QC_FULL. */
 extern QcStatus qc_error_no_memory(QcError *err);
 
 /* As qc_error_set, naming a file and a byte position in it. */
@@ -70,15 +70,15 @@ extern QcStatus qc_error_at(QcError *err, QcStatus code, const char *file, uint6
 							const char *format,...) __attribute__((format(printf, 5, 6)));
 
 /*
- * A failed system call: code is QC_NOSPACE for ENOSPC and EDQUOT, otherwise QC_IO.  what is the text,
- * "could not write log file".
+ * Report a failed system call: QC_NOSPACE for ENOSPC and EDQUOT, otherwise QC_IO. `what` is the
+ * text, such as "could not write log file".
  */
 extern QcStatus qc_error_sys(QcError *err, int sys_errno, const char *file, const char *what);
 
 /* Add file and position to an error that has none yet. */
 extern void qc_error_locate(QcError *err, const char *file, uint64_t position);
 
-/* "QC_DAMAGED", and the sentence of the list. */
+/* Return the identifier of a status, such as "QC_DAMAGED", or its description. */
 extern const char *qc_status_name(QcStatus code);
 extern const char *qc_status_text(QcStatus code);
 

@@ -1,9 +1,10 @@
 /*
  * intervals.h
- *		Which positions of which partitions have been seen: ranges, gathered in any order and made few by sorting.
+ *		Sets of position intervals, by partition.
  *
- * qlog_verify notes every message record that it reads, and then asks for what the state says is there and was not seen.	The
- * caller gives memory; nothing is allocated.
+ * Intervals are added in any order and merged by sorting. qlog_verify adds every message record
+ * that it reads, and then asks which positions of the state it has not seen. Recovery uses the
+ * same sets. The caller provides the memory.
  */
 #ifndef QC_BASE_INTERVALS_H
 #define QC_BASE_INTERVALS_H
@@ -12,6 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* The positions [first, end) of one partition. An interval is never empty. */
 typedef struct QcInterval
 {
 	uint64_t	partition;
@@ -19,6 +21,7 @@ typedef struct QcInterval
 	uint64_t	end;
 } QcInterval;
 
+/* A set of n intervals, in an array of cap elements that the caller owns. */
 typedef struct QcIntervals
 {
 	QcInterval *ranges;
@@ -26,14 +29,20 @@ typedef struct QcIntervals
 	size_t		cap;
 } QcIntervals;
 
-/* Add a range; false = no room, also after making them few: give a larger array and add it again. */
-extern bool qc_intervals_add(QcIntervals *cover, uint64_t partition, uint64_t first, uint64_t end);
+/*
+ * Add an interval. Return false if the array is too full even after merging; the caller then
+ * enlarges it and tries again.
+ */
+extern bool qc_intervals_add(QcIntervals *set, uint64_t partition, uint64_t first, uint64_t end);
 
-/* Sort, and make one of those that touch or overlap.  Before the first question. */
-extern void qc_intervals_sort(QcIntervals *cover);
+/* Sort the intervals and merge any that touch or overlap. Call this before qc_intervals_gap. */
+extern void qc_intervals_sort(QcIntervals *set);
 
-/* First position in [first, end) that was not seen, and in *to where that gap ends; end when all were. */
-extern uint64_t qc_intervals_gap(const QcIntervals *cover, uint64_t partition, uint64_t first, uint64_t end,
+/*
+ * Return the first position in [first, end) that the set lacks, and set *to to the end of that
+ * gap. Return `end` if there is no gap.
+ */
+extern uint64_t qc_intervals_gap(const QcIntervals *set, uint64_t partition, uint64_t first, uint64_t end,
 							 uint64_t *to);
 
 #endif							/* QC_BASE_INTERVALS_H */

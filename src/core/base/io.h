@@ -1,24 +1,25 @@
 /*
  * io.h
- *		The only door from the core to files and clocks: a table of functions.
+ *		The table of functions through which the core reaches files.
  *
- * Three implementations: src/pg/shared/io.c over PostgreSQL's fd.c, src/core/dir/io_posix.c for tools
- * and tests, test/sim/sim_disk.c in memory, which loses unsynced bytes and directory entries.
+ * There are three implementations: pg/shared/io.c over PostgreSQL's fd.c, core/dir/io_posix.c for
+ * tools and tests, and test/sim/sim_disk.c, which works in memory and loses unsynced bytes and
+ * directory entries.
  *
- * Paths are relative to the data directory ("" is the directory itself, for list and
- * sync_directory), with '/' between parts, and short (QC_PATH_MAX).
- * Callbacks return 0 or an errno value and never jump.  Reads and writes are positioned and
- * complete: a short system call is continued inside.  A read past the end returns fewer bytes in
- * *done.
- * A write that fails may have been done in part.  After a failed sync what it should have saved is
- * lost, although it may still read back and later syncs may succeed: whatever others have written to
- * the file is lost with it, so a server that has callers besides the failing one must not go on.
- * The implementation sees to that (src/pg ends the server); the core passes the error on.
+ * Paths are relative to the data directory, have '/' between their parts and fit into QC_PATH_MAX.
+ * For list and sync_directory, "" is the directory itself. Symbolic links are not followed. A
+ * rename replaces its target and must stay in one directory (EXDEV otherwise). Names are listed in
+ * any order, and a visitor may remove the name that it is shown.
  *
- * Common errno values: ENOENT, EEXIST, ENOTDIR, EISDIR, ENOTEMPTY, ENOSPC, EINVAL (empty part, "."
- * or "..", absolute path).
- * Files are not found through symbolic links.  A rename replaces what has the name and stays in one
- * directory (EXDEV otherwise).  A visitor may remove the name it is shown; the order is arbitrary.
+ * Callbacks never throw. They return 0 or an errno value, commonly ENOENT, EEXIST, ENOTDIR,
+ * EISDIR, ENOTEMPTY, ENOSPC or EINVAL (for an absolute path, an empty part, "." or "..").
+ *
+ * Reads and writes are positioned and complete: the implementation continues a short system call.
+ * A read past the end reports fewer bytes in *done. A failed write may have been done in part.
+ *
+ * After a failed sync the unsynced data is lost, although it may still read back and later syncs
+ * may succeed. That includes the writes of other processes, so a server must not go on. The
+ * implementation sees to that (src/pg ends the server); the core only passes the error on.
  */
 #ifndef QC_BASE_IO_H
 #define QC_BASE_IO_H
@@ -27,8 +28,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-typedef int32_t QcHandle;		/* of one process; negative = none */
+typedef int32_t QcHandle;		/* private to a process; negative for none */
 
+/* One piece of a gathered write. */
 typedef struct QcIoSlice
 {
 	const void *bytes;
@@ -41,6 +43,7 @@ typedef struct QcIoSlice
 /* Called for each name in a directory, except . and ..; return false to stop. */
 typedef bool (*QcNameVisitor) (void *context, const char *name, bool is_directory);
 
+/* The file operations. The rules at the top of this file apply to all of them. */
 typedef struct QcIo
 {
 	void	   *context;		/* first argument of every callback */

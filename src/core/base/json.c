@@ -1,33 +1,41 @@
 /*
  * json.c
- *		Is a text JSON?  One pass that builds nothing.
+ *		Validation of JSON text, in one pass that builds nothing.
  *
- * Every payload that arrives as text goes through it, so it works on memory only, without recursion: what encloses the
- * place where it stands is one bit per level.  Called by the shell, which leaves what is refused here to PostgreSQL's
- * parser, for its verdict and its message.
+ * Every payload that arrives as text is checked here. There is no recursion: the enclosing
+ * containers are kept as one bit per level. pg/base passes a refused text on to PostgreSQL's
+ * parser, which has the last word and supplies the error message.
+ *
+ * Each json_skip function consumes one element of the grammar, and returns false if it is
+ * malformed.
  */
 #include "core/base/json.h"
 
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/base/bytes.h"
 
-typedef struct Scan
+/* The unread text [at, end), and the containers that enclose it. */
+typedef struct JsonScan
 {
 	const uint8_t *at;
 	const uint8_t *end;
-	uint64_t	objects;		/* bit 0: the innermost container is an object, bit 1: the one
-								 * around it ... */
+	uint64_t	objects;		/* per level, innermost in bit 0: is it an object? */
 	int			depth;
-} Scan;
+} JsonScan;
 
 #define END (-1)
 
 #define BYTES(b) (UINT64_C(0x0101010101010101) * (b))
 
-/* The top bit of the first of these eight bytes that is a quote, a backslash, or below 0x20; bits above it mean nothing. */
+/*
+ * Find the first of eight bytes that is a quote, a backslash or below 0x20. The lowest set bit of
+ * the result is the top bit of that byte; higher bits mean nothing. Return 0 if there is no such
+ * byte.
+ */
 static inline uint64_t
-specials(uint64_t word)
+json_special_bits(uint64_t word)
 {
 	uint64_t	quote = word ^ BYTES('"');
 	uint64_t	backslash = word ^ BYTES('\\');
@@ -37,57 +45,54 @@ specials(uint64_t word)
 }
 
 static bool
-is_space(uint8_t c)
-{
-	return c == ' ' || c == '\n' || c == '\t' || c == '\r';
-}
-
-static bool
-is_digit(uint8_t c)
+json_is_digit(uint8_t c)
 {
 	return c >= '0' && c <= '9';
 }
 
-static bool
-is_hex(uint8_t c)
-{
-	return is_digit(c) || ((c | 0x20) >= 'a' && (c | 0x20) <= 'f');
-}
-
-/* The next byte that is no white space, which is passed as well; END at the end. */
+/* Skip white space, then consume and return one byte. Return END if the text has ended. */
 static inline int
-next_token(Scan *s)
+json_next_token(JsonScan *s)
 {
-	while (s->at < s->end && is_space(*s->at))
+	qc_assert(s->at <= s->end);
+	while (s->at < s->end && (*s->at == ' ' || *s->at == '\n' || *s->at == '\t' || *s->at == '\r'))
 		s->at++;
 	return s->at < s->end ? *s->at++ : END;
 }
 
-/* What follows a backslash. */
+/* Skip the rest of an escape sequence whose backslash has been consumed. */
 static bool
-skip_escape(Scan *s)
+json_skip_escape(JsonScan *s)
 {
-	uint8_t		c = s->at < s->end ? *s->at++ : 0;
+	uint8_t		c;
 
+	qc_assert(s->at[-1] == '\\');
+	c = s->at < s->end ? *s->at++ : 0;
 	if (c != 'u')
 		return c != 0 && strchr("\"\\/bfnrt", c) != NULL;
 	if (s->end - s->at < 4)
 		return false;
 	for (int i = 0; i < 4; i++)
 	{
-		if (!is_hex(*s->at++))
+		qc_assert(s->at < s->end);
+		c = *s->at++;
+		if (!json_is_digit(c) && ((c | 0x20) < 'a' || (c | 0x20) > 'f'))
 			return false;
 	}
 	return true;
 }
 
-/* The next byte of a string that is a quote, a backslash, or below 0x20; the end when there is none. */
+/*
+ * Return the address of the next quote, backslash or byte below 0x20, or `end` if there is none.
+ * Eight bytes are tested at a time.
+ */
 static inline const uint8_t *
-find_special(const uint8_t *at, const uint8_t *end)
+json_find_special(const uint8_t *at, const uint8_t *end)
 {
+	qc_assert(at <= end);
 	for (; end - at >= 8; at += 8)
 	{
-		uint64_t	found = specials(qc_load_u64(at));
+		uint64_t	found = json_special_bits(qc_load_u64(at));
 
 		if (found != 0)
 			return at + __builtin_ctzll(found) / 8;
@@ -97,49 +102,53 @@ find_special(const uint8_t *at, const uint8_t *end)
 	return at;
 }
 
-/* The rest of a string, behind its opening quote. */
+/* Skip the rest of a string whose opening quote has been consumed. */
 static bool
-skip_string(Scan *s)
+json_skip_string(JsonScan *s)
 {
+	qc_assert(s->at[-1] == '"');
 	for (;;)
 	{
-		const uint8_t *special = find_special(s->at, s->end);
+		const uint8_t *special = json_find_special(s->at, s->end);
 
 		if (special == s->end)
 			return false;
 		s->at = special + 1;
+		qc_assert(*special == '"' || *special == '\\' || *special < 0x20);
 		if (*special == '"')
 			return true;
-		if (*special != '\\' || !skip_escape(s))
+		if (*special != '\\' || !json_skip_escape(s))
 			return false;
 	}
 }
 
-/* At least one digit. */
+/* Skip one or more digits. */
 static bool
-skip_digits(Scan *s)
+json_skip_digits(JsonScan *s)
 {
 	const uint8_t *first = s->at;
 
-	while (s->at < s->end && is_digit(*s->at))
+	qc_assert(s->at <= s->end);
+	while (s->at < s->end && json_is_digit(*s->at))
 		s->at++;
 	return s->at > first;
 }
 
-/* A number, from its first byte on. */
+/* Skip a number, with its optional sign, fraction and exponent. */
 static bool
-skip_number(Scan *s)
+json_skip_number(JsonScan *s)
 {
+	qc_assert(s->at < s->end && (*s->at == '-' || json_is_digit(*s->at)));
 	if (*s->at == '-')
 		s->at++;
 	if (s->at < s->end && *s->at == '0')
 		s->at++;
-	else if (!skip_digits(s))
+	else if (!json_skip_digits(s))
 		return false;
 	if (s->at < s->end && *s->at == '.')
 	{
 		s->at++;
-		if (!skip_digits(s))
+		if (!json_skip_digits(s))
 			return false;
 	}
 	if (s->at < s->end && (*s->at == 'e' || *s->at == 'E'))
@@ -147,105 +156,117 @@ skip_number(Scan *s)
 		s->at++;
 		if (s->at < s->end && (*s->at == '+' || *s->at == '-'))
 			s->at++;
-		return skip_digits(s);
+		return json_skip_digits(s);
 	}
 	return true;
 }
 
-/* A word, from its first byte on. */
+/* Skip the given literal. */
 static bool
-skip_word(Scan *s, const char *word, size_t len)
+json_skip_word(JsonScan *s, const char *word, size_t len)
 {
+	qc_assert(strlen(word) == len);
 	if ((size_t) (s->end - s->at) < len || memcmp(s->at, word, len) != 0)
 		return false;
 	s->at += len;
 	return true;
 }
 
+/* Skip a string, literal or number whose first byte has just been consumed. */
 static bool
-skip_scalar(Scan *s, int first)
+json_skip_scalar(JsonScan *s, int first)
 {
+	qc_assert(first == s->at[-1]);
 	if (first == '"')
-		return skip_string(s);
+		return json_skip_string(s);
 	s->at--;
 	switch (first)
 	{
 		case 't':
-			return skip_word(s, "true", 4);
+			return json_skip_word(s, "true", 4);
 		case 'f':
-			return skip_word(s, "false", 5);
+			return json_skip_word(s, "false", 5);
 		case 'n':
-			return skip_word(s, "null", 4);
+			return json_skip_word(s, "null", 4);
 		default:
-			return (first == '-' || is_digit((uint8_t) first)) && skip_number(s);
+			return (first == '-' || json_is_digit((uint8_t) first)) && json_skip_number(s);
 	}
 }
 
-/* A key and its colon; first: the token that should begin it. */
+/* Skip an object key and its colon. `first` is the token just consumed, which must be a quote. */
 static bool
-skip_key(Scan *s, int first)
+json_skip_key(JsonScan *s, int first)
 {
-	return first == '"' && skip_string(s) && next_token(s) == ':';
+	qc_assert(s->depth > 0 && (s->objects & 1) != 0);
+	return first == '"' && json_skip_string(s) && json_next_token(s) == ':';
 }
 
 /*
- * Enter a container.  1 = it is closed again at once, 0 = a value follows, -1 = neither.
+ * Enter an object or array whose opening bracket has been consumed. Return 1 if it is empty and so
+ * already complete, 0 if a value must follow, or -1 if it is malformed or nested too deeply.
  */
 static int
-enter(Scan *s, bool object)
+json_enter_container(JsonScan *s, bool object)
 {
-	int			token = next_token(s);
+	int			token = json_next_token(s);
 
+	qc_assert(s->depth >= 0 && s->depth <= QC_JSON_DEPTH);
 	if (token == (object ? '}' : ']'))
 		return 1;
 	if (s->depth == QC_JSON_DEPTH)
 		return -1;
 	s->depth++;
+	qc_assert(s->objects >> (s->depth - 1) == 0);
 	s->objects = s->objects << 1 | (object ? 1 : 0);
 	if (object)
-		return skip_key(s, token) ? 0 : -1;
+		return json_skip_key(s, token) ? 0 : -1;
 	s->at -= token != END;
 	return 0;
 }
 
-/* A value is complete: pass what may stand behind it.  1 = the text is, 0 = another value follows, -1 = neither. */
+/*
+ * After a complete value, consume closing brackets up to the next comma and key. Return 1 if the
+ * whole text is complete, 0 if another value must follow, or -1 if the text is malformed.
+ */
 static int
-leave(Scan *s)
+json_finish_value(JsonScan *s)
 {
 	while (s->depth > 0)
 	{
 		bool		object = (s->objects & 1) != 0;
-		int			token = next_token(s);
+		int			token = json_next_token(s);
 
 		if (token == ',')
-			return !object || skip_key(s, next_token(s)) ? 0 : -1;
+			return !object || json_skip_key(s, json_next_token(s)) ? 0 : -1;
 		if (token != (object ? '}' : ']'))
 			return -1;
 		s->objects >>= 1;
 		s->depth--;
 	}
-	return next_token(s) == END ? 1 : -1;
+	qc_assert(s->objects == 0);
+	return json_next_token(s) == END ? 1 : -1;
 }
 
 bool
 qc_json_valid(const void *text, size_t len)
 {
-	Scan		s = {text, (const uint8_t *) text + len, 0, 0};
+	JsonScan		s = {text, (const uint8_t *) text + len, 0, 0};
 	int			done = 0;
 
 	while (done == 0)
 	{
-		int			token = next_token(&s);
+		int			token = json_next_token(&s);
 
 		if (token == '{' || token == '[')
 		{
-			done = enter(&s, token == '{');
+			done = json_enter_container(&s, token == '{');
 			if (done <= 0)
 				continue;
 		}
-		else if (token == END || !skip_scalar(&s, token))
+		else if (token == END || !json_skip_scalar(&s, token))
 			return false;
-		done = leave(&s);
+		done = json_finish_value(&s);
 	}
+	qc_assert(done < 0 || (s.depth == 0 && s.at == s.end));
 	return done > 0;
 }

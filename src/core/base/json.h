@@ -1,6 +1,6 @@
 /*
  * json.h
- *		Is a text JSON?  One pass that builds nothing.
+ *		Validation of JSON text, in one pass that builds nothing.
  */
 #ifndef QC_BASE_JSON_H
 #define QC_BASE_JSON_H
@@ -12,9 +12,9 @@
 #define QC_JSON_DEPTH 64		/* deeper nesting is not judged here */
 
 /*
- * True only when the text is one JSON value (RFC 8259) nested at most QC_JSON_DEPTH deep, with white space around it
- * allowed.  False = it is not, or it is nested deeper: ask a parser that can say what is wrong.  The encoding of strings is
- * not looked at, nor whether \u escapes make characters.
+ * Return true if the text is one JSON value (RFC 8259), perhaps with white space around it, nested
+ * at most QC_JSON_DEPTH deep. After false, ask a full parser: the text may merely be nested more
+ * deeply. Neither the encoding of strings nor the code points of \u escapes are checked.
  */
 extern bool qc_json_valid(const void *text, size_t len);
 

@@ -1,6 +1,6 @@
 /*
  * search.h
- *		Looking into sorted arrays.
+ *		Binary search in sorted arrays.
  */
 #ifndef QC_BASE_SEARCH_H
 #define QC_BASE_SEARCH_H
@@ -9,9 +9,11 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
+
 /*
- * Number of items whose key is below this one: where the first one stands that has the key, or a larger one.  The array has n
- * items of `size` bytes, ascending by the uint64_t at `offset` of each.
+ * Return the index of the first item whose key is at least `key`, or n if there is none. The array
+ * has n items of `size` bytes, in ascending order of the uint64_t at `offset` in each.
  */
 static inline uint32_t
 qc_lower_bound(const void *items, uint32_t n, size_t size, size_t offset, uint64_t key)
@@ -19,6 +21,7 @@ qc_lower_bound(const void *items, uint32_t n, size_t size, size_t offset, uint64
 	uint32_t	low = 0;
 	uint32_t	high = n;
 
+	qc_assert(offset + sizeof(key) <= size);
 	while (low < high)
 	{
 		uint32_t	middle = low + (high - low) / 2;

@@ -6,9 +6,11 @@
  */
 #include "core/base/utf8.h"
 
-/* Bytes of the sequence that begins with this byte, 0 = none does. */
+#include "core/base/assertion.h"
+
+/* Return the length of the sequence that this byte begins, or 0 if it cannot begin one. */
 static size_t
-sequence_length(uint8_t first)
+utf8_sequence_length(uint8_t first)
 {
 	if (first < 0x80)
 		return 1;
@@ -25,8 +27,9 @@ size_t
 qc_utf8_char(const uint8_t *s, size_t left, uint32_t *code)
 {
 	static const uint32_t smallest[5] = {0, 0, 0x80, 0x800, 0x10000};
-	size_t		len = sequence_length(s[0]);
+	size_t		len = utf8_sequence_length(s[0]);
 
+	qc_assert(left >= 1);
 	if (len == 0 || len > left)
 		return 0;
 	*code = len == 1 ? s[0] : s[0] & (0x7Fu >> len);
@@ -36,6 +39,7 @@ qc_utf8_char(const uint8_t *s, size_t left, uint32_t *code)
 			return 0;
 		*code = (*code << 6) | (s[i] & 0x3Fu);
 	}
+	qc_assert(len < sizeof(smallest) / sizeof(smallest[0]));
 	if (*code < smallest[len] || *code > 0x10FFFF || (*code >= 0xD800 && *code <= 0xDFFF))
 		return 0;
 	return len;

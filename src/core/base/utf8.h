@@ -9,8 +9,9 @@
 #include <stdint.h>
 
 /*
- * Length of the well-formed character at s, of which left (>= 1) bytes are there, and its number in
- * *code; 0 when there is none: overlong forms, surrogates and numbers above 0x10FFFF are malformed.
+ * Decode the character at s into *code and return its length. `left` bytes are readable, at least
+ * one. Return 0 if the character is malformed, which includes overlong forms, surrogates and code
+ * points above 0x10FFFF.
  */
 extern size_t qc_utf8_char(const uint8_t *s, size_t left, uint32_t *code);
 
