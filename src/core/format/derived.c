@@ -4,6 +4,7 @@
  */
 #include "core/format/derived.h"
 
+#include "core/base/assertion.h"
 #include "core/format/record.h"
 
 #include <inttypes.h>
@@ -20,6 +21,7 @@ void
 qc_derived_seal(uint8_t *out, const QcDerived *kind, uint64_t file_id, uint64_t log_length,
 				uint32_t count)
 {
+	qc_assert(kind->cell > 0);
 	memcpy(out, kind->magic, sizeof(kind->magic));
 	qc_store_u64(out + AT_FILE_ID, file_id);
 	qc_store_u32(out + AT_COUNT, count);
@@ -52,6 +54,7 @@ qc_derived_check(const uint8_t *buf, size_t len, const QcDerived *kind, uint64_t
 	size_t		body_len;
 	QcStatus	status;
 
+	qc_assert(kind->cell > 0);
 	if (len < QC_DERIVED_HEAD_SIZE)
 		return qc_error_set(err, QC_DAMAGED, "file does not begin as the %s of a log file", kind->name);
 	body_len = len - QC_DERIVED_HEAD_SIZE;

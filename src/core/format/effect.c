@@ -11,6 +11,8 @@
 
 #include <assert.h>
 
+#include "core/base/assertion.h"
+
 #define NOTHING(field)
 
 /* Encoded bytes of the fields whose size is fixed; a string counts with its length field. */
@@ -39,9 +41,9 @@ qc_effect_item_size(QcEffectKind kind)
 	return 0;
 }
 
-/* Size of the fixed fields without the bytes of their strings. */
+/* Return the encoded size of the fixed fields, without the contents of their strings. */
 static size_t
-fixed_size(QcEffectKind kind)
+effect_fixed_size(QcEffectKind kind)
 {
 	switch (kind)
 	{
@@ -56,9 +58,9 @@ fixed_size(QcEffectKind kind)
 	return 0;
 }
 
-/* Bytes of all strings of the fixed fields. */
+/* Return the total length of the strings among the fixed fields. */
 static size_t
-string_size(QcEffectKind kind, const void *fixed)
+effect_string_size(QcEffectKind kind, const void *fixed)
 {
 	switch (kind)
 	{
@@ -85,7 +87,8 @@ qc_effect_size(QcEffectKind kind, const void *fixed, uint32_t nitems)
 	size_t		item = qc_effect_item_size(kind);
 
 	assert(item > 0 || nitems == 0);
-	return QC_EFFECT_HEAD_SIZE + fixed_size(kind) + string_size(kind, fixed) +
+	qc_assert(qc_effect_name(kind) != NULL);
+	return QC_EFFECT_HEAD_SIZE + effect_fixed_size(kind) + effect_string_size(kind, fixed) +
 		(item > 0 ? 4 + item * nitems : 0);
 }
 
@@ -130,6 +133,7 @@ qc_effect_put(QcWriter *w, QcEffectKind kind, const void *fixed, uint32_t nitems
 void
 qc_effect_put_item(QcWriter *w, QcEffectKind kind, const void *item)
 {
+	qc_assert(qc_effect_item_size(kind) > 0);
 	switch (kind)
 	{
 #define PUT_ITEM(number, NAME, name, Struct, fields, items) \
@@ -147,9 +151,9 @@ qc_effect_put_item(QcWriter *w, QcEffectKind kind, const void *item)
 	}
 }
 
-/* A string in place. */
+/* Read a string without copying it. */
 static QcStr
-get_str(QcReader *r)
+effect_get_str(QcReader *r)
 {
 	QcStr		str;
 
@@ -162,12 +166,13 @@ get_str(QcReader *r)
 #define GET_U32(field) f->field = qc_get_u32(r);
 #define GET_U64(field) f->field = qc_get_u64(r);
 #define GET_I64(field) f->field = (int64_t) qc_get_u64(r);
-#define GET_STR(field) f->field = get_str(r);
+#define GET_STR(field) f->field = effect_get_str(r);
 
-/* Fixed fields of effect->kind into effect->u. */
+/* Decode the fixed fields of effect->kind into effect->u. The caller checks r->bad. */
 static void
-get_fixed(QcReader *r, QcEffect *effect)
+effect_get_fixed(QcReader *r, QcEffect *effect)
 {
+	qc_assert(qc_effect_name(effect->kind) != NULL);
 	switch (effect->kind)
 	{
 #define GET_FIXED(number, NAME, name, Struct, fields, items) \
@@ -184,13 +189,17 @@ get_fixed(QcReader *r, QcEffect *effect)
 	}
 }
 
-/* Fixed fields, number of items and items out of a body, which they must fill exactly. */
+/*
+ * Decode the fixed fields and locate the items. Return QC_DAMAGED unless they fill the reader
+ * exactly.
+ */
 static QcStatus
-get_body(QcReader *r, QcEffect *effect, QcError *err)
+effect_get_body(QcReader *r, QcEffect *effect, QcError *err)
 {
 	size_t		item_size = qc_effect_item_size(effect->kind);
 
-	get_fixed(r, effect);
+	qc_assert(effect->nitems == 0);
+	effect_get_fixed(r, effect);
 	if (item_size > 0)
 		effect->nitems = qc_get_u32(r);
 	effect->items = r->at;
@@ -225,7 +234,7 @@ qc_effect_get(QcReader *r, QcEffect *effect, QcError *err)
 		return qc_error_set(err, QC_VERSION, "effect %s has version %u, this program knows %u",
 							qc_effect_name(effect->kind), version, QC_EFFECT_VERSION);
 	qc_reader_init(&body, bytes, len);
-	return get_body(&body, effect, err);
+	return effect_get_body(&body, effect, err);
 }
 
 void
@@ -236,6 +245,7 @@ qc_effect_item(const QcEffect *effect, uint32_t i, void *item)
 	QcReader   *r = &reader;
 
 	assert(i < effect->nitems);
+	qc_assert(size > 0);
 	qc_reader_init(r, effect->items + size * i, size);
 	switch (effect->kind)
 	{
@@ -270,16 +280,16 @@ qc_effect_name(QcEffectKind kind)
 	return NULL;
 }
 
-/* Where the fields of one effect go. */
-typedef struct Visit
+/* The visitor of an effect's fields, and the current item (-1 for the fixed fields). */
+typedef struct EffectVisit
 {
 	QcFieldVisitor visit;
 	void	   *context;
 	int64_t		item;
-} Visit;
+} EffectVisit;
 
 static void
-visit_number(const Visit *v, const char *name, bool is_signed, uint64_t value)
+effect_visit_number(const EffectVisit *v, const char *name, bool is_signed, uint64_t value)
 {
 	QcField		field = {.name = name, .item = v->item, .is_signed = is_signed, .value = value};
 
@@ -287,20 +297,22 @@ visit_number(const Visit *v, const char *name, bool is_signed, uint64_t value)
 }
 
 static void
-visit_string(const Visit *v, const char *name, QcStr str)
+effect_visit_string(const EffectVisit *v, const char *name, QcStr str)
 {
 	QcField		field = {.name = name, .item = v->item, .is_string = true, .str = str};
 
 	v->visit(v->context, &field);
 }
 
-#define VISIT_UNSIGNED(field) visit_number(v, #field, false, f->field);
-#define VISIT_SIGNED(field) visit_number(v, #field, true, (uint64_t) f->field);
-#define VISIT_STR(field) visit_string(v, #field, f->field);
+#define VISIT_UNSIGNED(field) effect_visit_number(v, #field, false, f->field);
+#define VISIT_SIGNED(field) effect_visit_number(v, #field, true, (uint64_t) f->field);
+#define VISIT_STR(field) effect_visit_string(v, #field, f->field);
 
+/* Pass each fixed field to the visitor, in the order of the list. */
 static void
-visit_fixed(const QcEffect *effect, const Visit *v)
+effect_visit_fixed(const QcEffect *effect, const EffectVisit *v)
 {
+	qc_assert(v->item == -1);
 	switch (effect->kind)
 	{
 #define VISIT_FIXED(number, NAME, name, Struct, fields, items) \
@@ -318,9 +330,11 @@ visit_fixed(const QcEffect *effect, const Visit *v)
 	}
 }
 
+/* Decode item i and pass each of its fields to the visitor. */
 static void
-visit_item(const QcEffect *effect, uint32_t i, const Visit *v)
+effect_visit_item(const QcEffect *effect, uint32_t i, const EffectVisit *v)
 {
+	qc_assert(v->item == i);
 	switch (effect->kind)
 	{
 #define VISIT_ITEM(number, NAME, name, Struct, fields, items) \
@@ -344,12 +358,13 @@ visit_item(const QcEffect *effect, uint32_t i, const Visit *v)
 void
 qc_effect_visit(const QcEffect *effect, QcFieldVisitor visit, void *context)
 {
-	Visit		v = {.visit = visit, .context = context, .item = -1};
+	EffectVisit		v = {.visit = visit, .context = context, .item = -1};
 
-	visit_fixed(effect, &v);
+	qc_assert(qc_effect_name(effect->kind) != NULL);
+	effect_visit_fixed(effect, &v);
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		v.item = i;
-		visit_item(effect, i, &v);
+		effect_visit_item(effect, i, &v);
 	}
 }

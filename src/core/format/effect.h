@@ -1,6 +1,6 @@
 /*
  * effect.h
- *		Effects: what an entry does to the state, already decided, deterministic to apply.
+ *		Effects: the changes that an entry makes to the state. Applying one is deterministic.
  *
  * On disk an effect is u16 kind, u16 version, u32 length of the body, body.  The body is the
  * fixed fields of the list below in order, then, for kinds with items, u32 number of items and
@@ -18,52 +18,90 @@
 /*
  * EFFECT(number, NAME, name, Struct, FIELDS, ITEM FIELDS or QC_NO_ITEMS)
  *
- * append		messages [first, first + count) entered a partition, in `records` message
- *				records of log `log`.
- * aborted		positions that hold no message (a rolled back or lost entry).
- * deliver		a pop: the lease and its runs; positions in a run have the same attempt number
- *				(1 = first delivery).  lease_us: its duration.
- * pop_commit	the transaction of that pop committed: the lease now runs for its time.
- * release		the lease ended without an answer (reason QC_RELEASE_*): its messages can be taken again.  messages: how
- *				many these are; when recovery finds more, the others had been acknowledged by entries whose decision
- *				the log tells only later.  batch: 1 = several messages came back together.
- * ack			these ranges of the lease are done; a lease with nothing left ends.  The group is named so
- *				that recovery can apply it when the delivery was lost.
- * nack			these ranges can be delivered again delay_us after the entry's created_at; a count of
- *				QC_NACK_REST: everything that the lease holds of the partition from first on.  spared: 1 = the deliveries
- *				do not count, as their consumer has only handed the messages back.
- * dead			a message moved to the dead side queue: copy at side queue/lane_position (appended in the same entry); side queue 0: it is
- *				dropped.  The lease it is taken from, 0 = it had none any more.
- * renew		the lease runs for lease_us from now on.
- * decision		verdicts on joint entries; lsn is the end of the commit record (0 when aborted).
- * confirm		every joint entry up to seq has its WAL record in durable WAL before lsn.
- * epoch		a new epoch begins at first_seq; older entries at or above it are void.
- * queue_alter	the queue's whole new definition: name, owner, QC_QUEUE_* flags, options that are set, and one item
- *				for each element of its ACL.  An entry alters a queue at most once.
- * queue_create, queue_drop, partition_create, group_create, group_drop: catalog.
- * seek			mode QC_SEEK_GROUP: the group stands where `start` says in every partition; it goes on as group
- *				`successor`, which has no leases.  QC_SEEK_SET: it stands at these positions, and leases there
- *				end.  QC_SEEK_FOUND: these positions are what its start rule means there; leases stay.
- * purge		messages of the partition (0 = of every one) are gone, but for those leased and those of the
- *				entries listed, which are not decided.  entry: the one that asked for it; 0 = this one does,
- *				and another purge effect that names it follows when it is decided.
- * redrive		these dead letters leave their side queue; copies of them stand in partitions (appended in the same entry).
- * purge_dead	these dead letters are gone.
- * delay		the messages from `first` on that were appended to the delay side queue, one for each item, are for the
- *				partition at `due` (microseconds since the Unix epoch); hash: of the message id, to find it by.
- * fire			these messages of the delay side queue are due: their copies were appended in the same entry.
- * cancel		this message is not to be delivered.  `side queue` names a delay side queue or an ordinary partition.
- * expire		the time to live of these messages is over, so they are done for the group.  lease: the lease under which a pop
- *				has just taken them, 0 = none.  Messages under any other lease stay.
- * watermark	messages of these partitions below `start` have been removed by retention; unread: how many of them a group
- *				had not finished.  What is leased stays with its consumer.
- * gone			the same for [first, first + count), above the start.
- * partition_drop these partitions were empty and idle, and are removed.
- * lost			a repair has found these messages unreadable: they are gone, whoever holds them, from side queues too.
- * repair		the queue is in service again.
- * receipt		a call has acknowledged `count` messages, a part of the lease; a repetition finds it by `key` (acked.h).
- * void			seqs [first, first + count), of which the first is the entry's own, stand for entries that this server
- *				does not have and nobody was told of; nothing else stands in the entry.
+ * append: The messages [first, first + count) entered a partition, in `records` message records of
+ * log `log`.
+ *
+ * aborted: These positions hold no message, because their entry was rolled back or lost.
+ *
+ * deliver: A pop took these runs under a lease of lease_us. All positions of a run have the same
+ * attempt number, which is 1 for the first delivery.
+ *
+ * pop_commit: The transaction of that pop committed, so the lease now runs for its time.
+ *
+ * release: The lease ended without an answer (reason QC_RELEASE_*), and its messages can be taken
+ * again. `messages` is their number. If recovery finds more, the others were acknowledged by
+ * entries whose decision comes later in the log. `batch` is 1 if several messages came back
+ * together.
+ *
+ * ack: These ranges of the lease are done, and the lease ends if it is left empty. The group is
+ * named so that recovery can apply the ack even if the delivery was lost.
+ *
+ * nack: These ranges can be delivered again delay_us after the entry's created_at. A count of
+ * QC_NACK_REST covers all of the lease's messages in the partition from `first` on. `spared` is 1
+ * if the deliveries do not count, because the consumer only handed the messages back.
+ *
+ * dead: A message became a dead letter. The same entry appends its copy to the side queue `side`
+ * at side_position; if `side` is 0, the message is dropped. `lease` is the lease that held it, or
+ * 0.
+ *
+ * renew: The lease runs for lease_us from now on.
+ *
+ * decision: These are the outcomes of joint entries. lsn is the end of the commit record, or 0
+ * after an abort.
+ *
+ * confirm: Every joint entry up to seq has its WAL record in durable WAL before lsn.
+ *
+ * epoch: A new epoch begins at first_seq. Older entries at or above it are void.
+ *
+ * queue_alter: This is the queue's whole new definition: name, owner, QC_QUEUE_* flags, the
+ * options that are set, and one item per ACL element. An entry alters a queue at most once.
+ *
+ * queue_create, queue_drop, partition_create, group_create, group_drop: These change the catalog.
+ *
+ * seek: With QC_SEEK_GROUP, the group moves to `start` in every partition and continues as the
+ * group `successor`, which has no leases. With QC_SEEK_SET, it moves to these positions, and its
+ * leases there end. With QC_SEEK_FOUND, its start rule resolves to these positions, and its leases
+ * stay.
+ *
+ * purge: The messages of the partition (of all partitions if 0) are removed, except leased
+ * messages and those of the listed undecided entries. `entry` is the entry that requested the
+ * purge. If it is 0, this entry is the request, and a second purge effect names it once it is
+ * decided.
+ *
+ * redrive: These dead letters leave their side queue. The same entry appends their copies to
+ * partitions.
+ *
+ * purge_dead: These dead letters are removed.
+ *
+ * delay: The messages of the delay side queue from `first` on, one per item, are to enter the
+ * partition at `due` (microseconds since the Unix epoch). `hash` serves to find a message by its
+ * id.
+ *
+ * fire: These messages of the delay side queue are due. The same entry appends their copies.
+ *
+ * cancel: This message must not be delivered. `side` names a delay side queue or an ordinary
+ * partition.
+ *
+ * expire: The time to live of these messages is over, so they are done for the group. `lease` is
+ * the lease under which a pop has just taken them, or 0. Messages under any other lease stay.
+ *
+ * watermark: Retention has removed the messages of these partitions below `start`. `unread` counts
+ * the ones that a group had not finished. Leased messages stay with their consumer.
+ *
+ * gone: The same, for a range [first, first + count) above the start.
+ *
+ * partition_drop: These partitions were empty and idle, and are removed.
+ *
+ * lost: A repair has found these messages unreadable. They are removed even if they are leased or
+ * in a side queue.
+ *
+ * repair: The queue is in service again.
+ *
+ * receipt: A call has acknowledged `count` messages, a part of the lease. A repeated call finds
+ * the receipt by `key` (acked.h).
+ *
+ * void: The seqs [first, first + count) belong to entries that this server lacks and that were
+ * never reported to anyone. The first is the entry's own seq. The entry holds nothing else.
  */
 #define QC_NO_ITEMS
 
@@ -140,18 +178,18 @@
 	EFFECT(39, VOID, void_range, QcVoid, \
 		U64(first) U64(count), QC_NO_ITEMS)
 
-/* QcRelease.delay_us and QcNack.delay_us: as the options retry_delay and retry_delay_max have it */
+/* The delay_us of a release or nack that defers to retry_delay and retry_delay_max. */
 #define QC_DELAY_RULE		UINT64_MAX
 
 /* values of QcRelease.reason */
 #define QC_RELEASE_ABORT	1	/* the transaction of the pop rolled back */
 #define QC_RELEASE_EXPIRED	2	/* the lease's time was over */
 #define QC_RELEASE_LOST		3	/* recovery found no commit of the pop */
-#define QC_RELEASE_CONFLICT 4	/* as 1, because of others or of the server, not of the messages */
-#define QC_RELEASE_BROKEN	5	/* as 1, because the session or its statement was ended */
+#define QC_RELEASE_CONFLICT 4	/* it rolled back because of others or the server */
+#define QC_RELEASE_BROKEN	5	/* it rolled back as its session or statement was ended */
 
 /* values of QcDead.cause */
-#define QC_DEAD_REJECTED	1	/* its consumer said so */
+#define QC_DEAD_REJECTED	1	/* its consumer rejected it */
 #define QC_DEAD_NACKED		2	/* given back once more than retry_limit allows */
 #define QC_DEAD_ABORTED		3	/* its consumer's transaction rolled back once too often */
 #define QC_DEAD_EXPIRED		4	/* its lease expired once too often */
@@ -167,19 +205,17 @@
 /* bits of QcQueueAlter.flags and QcQueue.flags */
 #define QC_QUEUE_NO_PUSH	1	/* paused: pushes are refused */
 #define QC_QUEUE_NO_POP		2	/* paused: pops find nothing */
-#define QC_QUEUE_HAS_ACL	4	/* privileges are what the ACL says; otherwise the owner has all of
-								 * them */
+#define QC_QUEUE_HAS_ACL	4	/* the ACL applies; otherwise the owner has all privileges */
 
-/* values of QcPartitionCreate.side queue */
+/* values of QcPartitionCreate.side */
 #define QC_SIDE_NONE		0	/* an ordinary partition */
 #define QC_SIDE_DEAD		1	/* dead letters of one group */
 #define QC_SIDE_DELAY		2	/* delayed messages */
 
 /* values of QcGroupCreate.start and QcSeek.start */
 #define QC_START_OLDEST		0	/* the oldest message kept */
-#define QC_START_NEW		1	/* what is pushed from now on */
-#define QC_START_TIME		2	/* what was pushed at start_at or later, microseconds since the
-								 * Unix epoch */
+#define QC_START_NEW		1	/* messages pushed from now on */
+#define QC_START_TIME		2	/* messages pushed from start_at on (Unix time, microseconds) */
 #define QC_START_POSITION	3	/* position start_at, or the nearest one that the partition has */
 
 /* values of QcSeek.mode */
@@ -196,7 +232,7 @@ typedef enum QcEffectKind
 	QC_EFFECT_KIND_END
 } QcEffectKind;
 
-/* Bytes in place: of the writer's caller, or inside the decoded payload. */
+/* A borrowed string, in the memory of the encoder's caller or in the decoded payload. */
 typedef struct QcStr
 {
 	const uint8_t *bytes;
@@ -245,7 +281,7 @@ typedef struct QcEffect
 	}			u;
 } QcEffect;
 
-/* Whole encoded size, head included.  fixed is the effect's struct (for its strings). */
+/* Return the encoded size, head included. `fixed` is the effect's struct, for its strings. */
 extern size_t qc_effect_size(QcEffectKind kind, const void *fixed, uint32_t nitems);
 
 /*
@@ -255,16 +291,19 @@ extern size_t qc_effect_size(QcEffectKind kind, const void *fixed, uint32_t nite
 extern void qc_effect_put(QcWriter *w, QcEffectKind kind, const void *fixed, uint32_t nitems);
 extern void qc_effect_put_item(QcWriter *w, QcEffectKind kind, const void *item);
 
-/* Decode the next effect; QC_END when the reader is at its end. */
+/*
+ * Decode the next effect. Return QC_END if the reader is at its end, QC_VERSION for an unknown
+ * kind or version, or QC_DAMAGED for a wrong length.
+ */
 extern QcStatus qc_effect_get(QcReader *r, QcEffect *effect, QcError *err);
 
 /* Decode item i (< nitems) into the kind's item struct. */
 extern void qc_effect_item(const QcEffect *effect, uint32_t i, void *item);
 
-/* Encoded size of one item of this kind, 0 when it has none. */
+/* Return the encoded size of one item, or 0 if this kind has no items. */
 extern size_t qc_effect_item_size(QcEffectKind kind);
 
-/* "append", or NULL for an unknown kind. */
+/* Return the name of a kind, such as "append", or NULL if the kind is unknown. */
 extern const char *qc_effect_name(QcEffectKind kind);
 
 /* One field of an effect, for tools and tests.  Signed numbers are cast in value. */

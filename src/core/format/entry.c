@@ -10,6 +10,8 @@
 
 #include <assert.h>
 
+#include "core/base/assertion.h"
+
 #define AT_FLAGS 2
 #define AT_DURABLE 8
 
@@ -47,9 +49,9 @@ qc_entry_patch_durable(uint8_t *payload, uint64_t durable_seq)
 	qc_store_u64(payload + AT_DURABLE, durable_seq);
 }
 
-/* Version and flags, before anything else of the payload is believed. */
+/* Check the version and the flags. This comes first, as a newer entry may have another layout. */
 static QcStatus
-check_version(uint16_t version, uint16_t flags, QcError *err)
+entry_check_version(uint16_t version, uint16_t flags, QcError *err)
 {
 	if (version != QC_ENTRY_VERSION)
 		return qc_error_set(err, QC_VERSION, "entry has version %u, this program knows %u",
@@ -61,10 +63,11 @@ check_version(uint16_t version, uint16_t flags, QcError *err)
 	return QC_OK;
 }
 
-/* Log ids ascend and there is at least one. */
+/* Check that the entry names at least one log, and that the ids ascend. */
 static QcStatus
-check_logs(const QcEntry *entry, QcError *err)
+entry_check_logs(const QcEntry *entry, QcError *err)
 {
+	qc_assert(entry->logs + (size_t) entry->nlogs * 8 + 4 == entry->effects.at);
 	if (entry->nlogs == 0)
 		return qc_error_set(err, QC_DAMAGED, "entry names no log");
 	for (uint32_t i = 1; i < entry->nlogs; i++)
@@ -75,14 +78,15 @@ check_logs(const QcEntry *entry, QcError *err)
 	return QC_OK;
 }
 
-/* Exactly neffects well-formed effects and nothing behind them. */
+/* Check that exactly neffects well-formed effects fill the rest of the payload. */
 static QcStatus
-check_effects(const QcEntry *entry, QcError *err)
+entry_check_effects(const QcEntry *entry, QcError *err)
 {
 	QcReader	r = entry->effects;
 	QcEffect	effect;
 	QcStatus	status;
 
+	qc_assert(!r.bad);
 	for (uint32_t i = 0; i < entry->neffects; i++)
 	{
 		status = qc_effect_get(&r, &effect, err);
@@ -111,7 +115,7 @@ qc_entry_decode(const uint8_t *payload, size_t len, QcEntry *entry, QcError *err
 	entry->flags = qc_get_u16(&r);
 	if (r.bad)
 		return qc_error_set(err, QC_DAMAGED, "head of an entry is cut off");
-	status = check_version(version, entry->flags, err);
+	status = entry_check_version(version, entry->flags, err);
 	if (status != QC_OK)
 		return status;
 	entry->nlogs = qc_get_u32(&r);
@@ -122,9 +126,9 @@ qc_entry_decode(const uint8_t *payload, size_t len, QcEntry *entry, QcError *err
 	if (r.bad)
 		return qc_error_set(err, QC_DAMAGED, "head of an entry is cut off");
 	entry->effects = r;
-	status = check_logs(entry, err);
+	status = entry_check_logs(entry, err);
 	if (status == QC_OK)
-		status = check_effects(entry, err);
+		status = entry_check_effects(entry, err);
 	return status;
 }
 

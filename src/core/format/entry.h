@@ -19,10 +19,11 @@
 #include "core/format/effect.h"
 
 #define QC_ENTRY_VERSION	1
-#define QC_ENTRY_CARRIED	1	/* its messages and effects also stand in a WAL record */
+#define QC_ENTRY_CARRIED	1	/* a WAL record holds its messages and effects too */
 #define QC_ENTRY_REFERENCED 2	/* a WAL record holds its digest */
 #define QC_ENTRY_FLAGS_ALL	3
 
+/* A decoded entry. It points into the payload, which must outlive it. */
 typedef struct QcEntry
 {
 	uint16_t	flags;
@@ -31,12 +32,15 @@ typedef struct QcEntry
 	uint64_t	xid;
 	const uint8_t *logs;		/* nlogs x u64, encoded; see qc_entry_log */
 	uint32_t	neffects;
-	QcReader	effects;		/* stands before the first effect */
+	QcReader	effects;		/* positioned at the first effect */
 } QcEntry;
 
 #define QC_ENTRY_HEAD_SIZE(nlogs) (24 + 8 * (size_t) (nlogs) + 4)
 
-/* Write the head; the caller then puts exactly neffects effects.  logs ascending, at least one. */
+/*
+ * Write the head. `logs` must ascend and not be empty. The caller then puts exactly neffects
+ * effects.
+ */
 extern void qc_entry_put_head(QcWriter *w, uint16_t flags, uint64_t durable_seq, uint64_t xid,
 							  const uint64_t *logs, uint32_t nlogs, uint32_t neffects);
 
@@ -53,6 +57,7 @@ extern void qc_entry_patch_durable(uint8_t *payload, uint64_t durable_seq);
  */
 extern QcStatus qc_entry_decode(const uint8_t *payload, size_t len, QcEntry *entry, QcError *err);
 
+/* Return the id of the entry's i-th log. */
 extern uint64_t qc_entry_log(const QcEntry *entry, uint32_t i);
 
 #endif							/* QC_FORMAT_ENTRY_H */

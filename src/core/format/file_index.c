@@ -8,6 +8,7 @@
  */
 #include "core/format/logfile.h"
 
+#include "core/base/assertion.h"
 #include "core/format/derived.h"
 #include "core/format/record.h"
 
@@ -16,7 +17,7 @@
 static const QcDerived idx_kind = {"QQIDX1\0", QC_IDX_ENTRY_SIZE, "index"};
 
 static bool
-sorts_before(const QcIdxEntry *a, const QcIdxEntry *b)
+index_sorts_before(const QcIdxEntry *a, const QcIdxEntry *b)
 {
 	if (a->partition != b->partition)
 		return a->partition < b->partition;
@@ -25,19 +26,20 @@ sorts_before(const QcIdxEntry *a, const QcIdxEntry *b)
 
 /* Restore the heap below root after its entry changed. */
 static void
-sift_down(QcIdxEntry *entries, uint32_t root, uint32_t count)
+index_sift_down(QcIdxEntry *entries, uint32_t root, uint32_t count)
 {
 	QcIdxEntry	moving = entries[root];
 
+	qc_assert(root < count);
 	for (;;)
 	{
 		uint64_t	child = 2 * (uint64_t) root + 1;
 
 		if (child >= count)
 			break;
-		if (child + 1 < count && sorts_before(&entries[child], &entries[child + 1]))
+		if (child + 1 < count && index_sorts_before(&entries[child], &entries[child + 1]))
 			child++;
-		if (!sorts_before(&moving, &entries[child]))
+		if (!index_sorts_before(&moving, &entries[child]))
 			break;
 		entries[root] = entries[child];
 		root = (uint32_t) child;
@@ -45,24 +47,28 @@ sift_down(QcIdxEntry *entries, uint32_t root, uint32_t count)
 	entries[root] = moving;
 }
 
-/* Heapsort: qsort of the C library may allocate, which the core must not do while serving. */
+/*
+ * Sort the entries by heapsort. The C library's qsort may allocate, which the core must not do
+ * while it serves a session.
+ */
 static void
-sort_entries(QcIdxEntry *entries, uint32_t count)
+index_sort(QcIdxEntry *entries, uint32_t count)
 {
 	for (uint32_t i = count / 2; i > 0; i--)
-		sift_down(entries, i - 1, count);
+		index_sift_down(entries, i - 1, count);
 	for (uint32_t last = count; last > 1; last--)
 	{
 		QcIdxEntry	largest = entries[0];
 
+		qc_assert(!index_sorts_before(&largest, &entries[last - 1]));
 		entries[0] = entries[last - 1];
 		entries[last - 1] = largest;
-		sift_down(entries, 0, last - 1);
+		index_sift_down(entries, 0, last - 1);
 	}
 }
 
 static void
-encode_entry(uint8_t *at, const QcIdxEntry *entry)
+index_encode_entry(uint8_t *at, const QcIdxEntry *entry)
 {
 	qc_store_u64(at, entry->partition);
 	qc_store_u64(at + 8, entry->first);
@@ -91,9 +97,9 @@ qc_idx_encode(uint8_t *out, uint64_t file_id, uint64_t log_length, QcIdxEntry *e
 {
 	uint8_t    *body = out + QC_IDX_HEADER_SIZE;
 
-	sort_entries(entries, count);
+	index_sort(entries, count);
 	for (uint32_t i = 0; i < count; i++)
-		encode_entry(body + (size_t) i * QC_IDX_ENTRY_SIZE, &entries[i]);
+		index_encode_entry(body + (size_t) i * QC_IDX_ENTRY_SIZE, &entries[i]);
 	qc_derived_seal(out, &idx_kind, file_id, log_length, count);
 }
 
@@ -106,20 +112,13 @@ qc_idx_count(const uint8_t header[QC_IDX_HEADER_SIZE], uint64_t file_id, uint32_
 
 /* Is this entry possible in itself, and does its record lie inside the log file? */
 static bool
-entry_fits(const QcIdxEntry *entry, uint64_t log_length)
+index_entry_fits(const QcIdxEntry *entry, uint64_t log_length)
 {
 	return entry->count > 0 &&
 		entry->end > entry->first && entry->end - entry->first == entry->count &&
 		entry->len >= QC_RECORD_LEN_MIN && entry->len <= QC_RECORD_LEN_MAX &&
 		entry->position >= QC_FILE_HEADER_SIZE && entry->position <= log_length &&
 		(uint64_t) entry->len + 4 <= log_length - entry->position;
-}
-
-/* May b follow a in a sorted index?  Runs of one partition must not overlap. */
-static bool
-entries_ordered(const QcIdxEntry *a, const QcIdxEntry *b)
-{
-	return a->partition < b->partition || (a->partition == b->partition && a->end <= b->first);
 }
 
 QcStatus
@@ -132,26 +131,18 @@ qc_idx_check(const uint8_t *buf, size_t len, uint64_t file_id, uint64_t log_leng
 
 	if (status != QC_OK)
 		return status;
+	qc_assert(len == QC_IDX_HEADER_SIZE + (size_t) *count * QC_IDX_ENTRY_SIZE);
 	for (uint32_t i = 0; i < *count; i++)
 	{
 		qc_idx_entry_decode(buf + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE, &entry);
-		if (!entry_fits(&entry, log_length))
+		if (!index_entry_fits(&entry, log_length))
 			return qc_error_set(err, QC_DAMAGED, "index entry %u is impossible", i);
-		if (!entries_ordered(&previous, &entry))
+		if (previous.partition > entry.partition ||
+			(previous.partition == entry.partition && previous.end > entry.first))
 			return qc_error_set(err, QC_DAMAGED, "index entry %u is out of order", i);
 		previous = entry;
 	}
 	return QC_OK;
-}
-
-/* Does the cell begin at or before the position? */
-static bool
-begins_before(const uint8_t *at, uint64_t partition, uint64_t position)
-{
-	uint64_t	at_partition = qc_load_u64(at);
-
-	return at_partition < partition ||
-		(at_partition == partition && qc_load_u64(at + 8) <= position);
 }
 
 uint32_t
@@ -161,11 +152,15 @@ qc_cells_begun(const uint8_t *cells, size_t size, uint32_t count, uint64_t parti
 	uint32_t	low = 0;
 	uint32_t	high = count;
 
+	qc_assert(size >= 2 * sizeof(uint64_t));
 	while (low < high)
 	{
 		uint32_t	middle = low + (high - low) / 2;
+		const uint8_t *cell = cells + (size_t) middle * size;
+		uint64_t	cell_partition = qc_load_u64(cell);
 
-		if (begins_before(cells + (size_t) middle * size, partition, position))
+		if (cell_partition < partition ||
+			(cell_partition == partition && qc_load_u64(cell + 8) <= position))
 			low = middle + 1;
 		else
 			high = middle;
@@ -181,6 +176,7 @@ qc_cells_seek(const uint8_t *cells, size_t size, uint32_t count, uint64_t partit
 	bool		before = low > 0 && qc_load_u64(cells + (size_t) (low - 1) * size) == partition;
 	bool		behind = low < count && qc_load_u64(cells + (size_t) low * size) == partition;
 
+	qc_assert(size >= 3 * sizeof(uint64_t));
 	*found = before ? low - 1 : 0;
 	if (before && position < qc_load_u64(cells + (size_t) *found * size + 16))
 		return QC_IDX_HERE;
@@ -196,6 +192,7 @@ qc_idx_seek(const uint8_t *entries, uint32_t count, uint64_t partition, uint64_t
 	uint32_t	at;
 	QcIdxSide	side = qc_cells_seek(entries, QC_IDX_ENTRY_SIZE, count, partition, position, &at);
 
+	qc_assert(side != QC_IDX_HERE || at < count);
 	if (side == QC_IDX_HERE)
 		qc_idx_entry_decode(entries + (size_t) at * QC_IDX_ENTRY_SIZE, found);
 	return side;

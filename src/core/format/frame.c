@@ -1,14 +1,16 @@
 /*
  * frame.c
- *		Message frames: encode, decode, and the hash of a message.
+ *		Encoding, decoding and hashing of message frames.
  *
- * Works on memory only.  What a frame contains is governed by its flags alone: a pointer of
- * QcMessage without its flag is ignored.  Called when a push is staged and when a record is read.
+ * The flags alone decide which optional fields a frame has; a field of QcMessage without its flag
+ * is ignored. Called when a push is staged and when a record is read. Nothing here does I/O.
  */
 #include "core/format/frame.h"
 
 #include <assert.h>
 #include <xxhash.h>
+
+#include "core/base/assertion.h"
 
 uint64_t
 qc_frame_size(const QcMessage *message)
@@ -35,6 +37,7 @@ qc_frame_put(QcWriter *w, const QcMessage *message)
 	uint64_t	size = qc_frame_size(message);
 
 	assert((message->flags & ~QC_FRAME_FLAGS_ALL) == 0);
+	qc_assert(w->len <= w->cap);
 	if (size == 0 || size > w->cap - w->len)
 	{
 		w->full = true;
@@ -60,15 +63,20 @@ qc_frame_put(QcWriter *w, const QcMessage *message)
 	}
 	if (message->flags & QC_FRAME_EXPIRES)
 		qc_put_u64(w, (uint64_t) message->expires_at);
+	qc_assert(w->full || message->data_len <= w->cap - w->len);
 	qc_put_bytes(w, message->data, message->data_len);
 }
 
-/* Decode the body of one frame, which fills the reader exactly. */
+/*
+ * Decode one frame after its length field. The reader holds exactly that frame, and the data is
+ * whatever follows the other fields. Return QC_DAMAGED for unknown flags or fields that overrun.
+ */
 static QcStatus
-get_body(QcReader *r, QcMessage *message, QcError *err)
+frame_get_body(QcReader *r, QcMessage *message, QcError *err)
 {
 	const uint8_t *id;
 
+	qc_assert(qc_reader_left(r) >= QC_FRAME_LEN_MIN);
 	memset(message, 0, sizeof(*message));
 	message->flags = qc_get_u8(r);
 	if (message->flags & ~QC_FRAME_FLAGS_ALL)
@@ -119,7 +127,7 @@ qc_frame_get(QcReader *r, QcMessage *message, QcError *err)
 	if (len < QC_FRAME_LEN_MIN)
 		return qc_error_set(err, QC_DAMAGED, "message frame of %u bytes is too short", len);
 	qc_reader_init(&body, bytes, len);
-	return get_body(&body, message, err);
+	return frame_get_body(&body, message, err);
 }
 
 void

@@ -10,7 +10,7 @@
  *	 u16 + n	producer, only with QC_FRAME_PRODUCER
  *	 u32 + n	headers (JSON text), only with QC_FRAME_HEADERS
  *	 u16 + n	name of the partition that it comes from, only with QC_FRAME_DEAD
- *	 u16 + n	why it died, only with QC_FRAME_DEAD
+ *	 u16 + n	the reason for the dead letter, only with QC_FRAME_DEAD
  *	 i64		end of its time to live, only with QC_FRAME_EXPIRES
  *	 rest		data: JSON text in UTF-8, or bytes with QC_FRAME_BINARY
  */
@@ -53,22 +53,32 @@ typedef struct QcMessage
 	uint32_t	data_len;
 } QcMessage;
 
-/* Whole size of the frame on disk, its own length field included; 0 when it exceeds 32 bits. */
+/* Return the size of the frame with its length field, or 0 if the length exceeds 32 bits. */
 extern uint64_t qc_frame_size(const QcMessage *message);
 
+/* Encode a message. If the frame does not fit, write nothing and set w->full. */
 extern void qc_frame_put(QcWriter *w, const QcMessage *message);
 
-/* Next frame of a decompressed payload.  QC_END after the last, QC_DAMAGED when it does not fit. */
+/*
+ * Decode the next frame of a decompressed payload. Return QC_END after the last one, or QC_DAMAGED
+ * if it is malformed.
+ */
 extern QcStatus qc_frame_get(QcReader *r, QcMessage *message, QcError *err);
 
-/* When a message id was made (UUIDv7), in microseconds since the Unix epoch, rounded down to milliseconds. */
+/*
+ * Return the time in a message id (UUIDv7), in microseconds since the Unix epoch. Its resolution
+ * is one millisecond.
+ */
 extern int64_t qc_id_time(const uint8_t id[QC_ID_SIZE]);
 
-/* 32 bits of the message id of an encoded frame, or of an id, to look it up by. */
+/* Return a 32-bit lookup hash of a message id, given an encoded frame or the id itself. */
 extern uint32_t qc_frame_id_hash(const uint8_t *frame);
 extern uint32_t qc_id_hash(const uint8_t id[QC_ID_SIZE]);
 
-/* XXH3_128bits, canonical (big-endian), of the dedup id, or of the message id when none was given. */
+/*
+ * Hash the dedup id, or the message id if there is none, with XXH3_128bits. The result is in
+ * canonical (big-endian) form.
+ */
 extern void qc_frame_hash(const QcMessage *message, uint8_t hash[QC_HASH_SIZE]);
 
 #endif							/* QC_FORMAT_FRAME_H */

@@ -3,11 +3,12 @@
  *		Log file header, and the names of log files, log directories, queues and groups.
  *
  * Works on memory only.  Names are matched exactly: whatever the path functions would not have
- * produced is a stray.  The .qidx of the same header file is in file_index.c.  Called by the log set,
+ * produced is a stray.  The .qidx functions are in file_index.c.  Called by the log set,
  * recovery, reclaim, the SQL functions (names) and tools.
  */
 #include "core/format/logfile.h"
 
+#include "core/base/assertion.h"
 #include "core/base/utf8.h"
 
 #include <assert.h>
@@ -38,10 +39,15 @@ qc_file_header_decode(const uint8_t *buf, size_t len, QcFileHeader *header, QcEr
 	return QC_OK;
 }
 
-/* The directory above q<id>, with a slash at the end: "qlog/", "qlog/00/0000/" ... */
+/*
+ * Write the path of the directory that contains q<id>, such as "qlog/" or "qlog/00/0000/", and
+ * return its length. The hierarchical layout has two levels for ids below 10^10 and four for
+ * larger ones.
+ */
 static int
-put_parent(char *out, size_t size, QcLayout layout, uint64_t log)
+logfile_parent_path(char *out, size_t size, QcLayout layout, uint64_t log)
 {
+	qc_assert(layout == QC_LAYOUT_FLAT || layout == QC_LAYOUT_HIERARCHICAL);
 	if (layout == QC_LAYOUT_FLAT)
 		return snprintf(out, size, "qlog/");
 	if (log < UINT64_C(10000000000))
@@ -57,7 +63,7 @@ put_parent(char *out, size_t size, QcLayout layout, uint64_t log)
 void
 qc_path_log(char out[QC_PATH_MAX], QcLayout layout, uint64_t log)
 {
-	int			used = put_parent(out, QC_PATH_MAX, layout, log);
+	int			used = logfile_parent_path(out, QC_PATH_MAX, layout, log);
 
 	used += snprintf(out + used, QC_PATH_MAX - (size_t) used, "q%" PRIu64, log);
 	assert(used < QC_PATH_MAX);
@@ -67,16 +73,20 @@ void
 qc_path_file(char out[QC_PATH_MAX], QcLayout layout, uint64_t log, uint64_t file_id,
 			 const char *suffix)
 {
-	int			used = put_parent(out, QC_PATH_MAX, layout, log);
+	int			used = logfile_parent_path(out, QC_PATH_MAX, layout, log);
 
+	qc_assert(suffix[0] != '.');
 	used += snprintf(out + used, QC_PATH_MAX - (size_t) used, "q%" PRIu64 "/r%08" PRIu64 ".%s",
 					 log, file_id, suffix);
 	assert(used < QC_PATH_MAX);
 }
 
-/* Digits at *at into *value, moving *at behind them; the number of digits, 0 on overflow. */
+/*
+ * Parse the decimal number at *at and advance *at past it. Return the number of digits, or 0 if
+ * there is none or the value overflows.
+ */
 static int
-parse_digits(const char **at, uint64_t *value)
+logfile_parse_digits(const char **at, uint64_t *value)
 {
 	const char *p = *at;
 	uint64_t	sum = 0;
@@ -102,10 +112,11 @@ qc_name_parse_file(const char *name, const char *suffix, uint64_t *file_id)
 	uint64_t	value;
 	int			digits;
 
+	qc_assert(suffix[0] != '.');
 	if (name[0] != 'r')
 		return false;
-	digits = parse_digits(&at, &value);
-	/* a ninth digit only when eight do not suffice, so that a file has one name */
+	digits = logfile_parse_digits(&at, &value);
+	/* Allow a ninth digit only if eight do not suffice, so that a file has only one name. */
 	if (digits < 8 || (digits > 8 && name[1] == '0'))
 		return false;
 	if (*at != '.' || strcmp(at + 1, suffix) != 0)
@@ -123,7 +134,7 @@ qc_name_parse_log(const char *name, uint64_t *log)
 
 	if (name[0] != 'q')
 		return false;
-	digits = parse_digits(&at, &value);
+	digits = logfile_parse_digits(&at, &value);
 	if (digits == 0 || (digits > 1 && name[1] == '0') || *at != '\0')
 		return false;
 	*log = value;
@@ -148,6 +159,7 @@ qc_name_check(const char *name, size_t len)
 			return QC_NAME_ENCODING;
 		if (code < 0x20 || (code >= 0x7F && code < 0xA0))
 			return QC_NAME_CONTROL;
+		qc_assert(step <= len - i);
 		i += step;
 	}
 	return QC_NAME_OK;

@@ -7,6 +7,8 @@
 #include <assert.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
+
 static const QcOptionInfo option_info[QC_OPTION_COUNT_] = {
 #define QC_OPTION_ROW(number, NAME, name, type, def, min, max) \
 	{name, QC_OPTION_##type, def, min, max},
@@ -18,6 +20,8 @@ const QcOptionInfo *
 qc_option_info(QcOption option)
 {
 	assert((int) option >= 0 && option < QC_OPTION_COUNT_);
+	qc_assert(option_info[option].min <= option_info[option].def &&
+			  option_info[option].def <= option_info[option].max);
 	return &option_info[option];
 }
 
@@ -43,6 +47,7 @@ qc_options_default(QcOptions *options)
 void
 qc_options_put(QcWriter *w, const QcOptions *options)
 {
+	qc_assert(options->set >> QC_OPTION_COUNT_ == 0);
 	for (int i = 0; i < QC_OPTION_COUNT_; i++)
 	{
 		if ((options->set & (1u << i)) == 0)

@@ -1,9 +1,9 @@
 /*
  * options.h
- *		Options of a queue: the one list of names, kinds, defaults and ranges.
+ *		The options of a queue: the one list of their names, types, defaults and ranges.
  *
- * All values are signed 64-bit numbers: microseconds, bytes, counts or booleans.  Encoded (in
- * queue_create effects and checkpoint rows) only options that were set: u8 number, i64 value.
+ * All values are signed 64-bit numbers: microseconds, bytes, counts or booleans. Effects and
+ * checkpoint rows hold only the options that were set, each as u8 number and i64 value.
  */
 #ifndef QC_FORMAT_OPTIONS_H
 #define QC_FORMAT_OPTIONS_H
@@ -52,17 +52,20 @@ typedef enum QcOption
 } QcOption;
 
 /*
- * Options below this number are set by name.  DEDUP_SINCE is not: microseconds since the Unix epoch, dedup ids of before
- * are forgotten, because they had left the window when it was made longer.
+ * Users set the options below this number by name. DEDUP_SINCE is internal: it is a time in
+ * microseconds since the Unix epoch. Older dedup ids stay forgotten, because they had already left
+ * the window when it was lengthened.
  */
 #define QC_OPTION_NAMED ((int) QC_OPT_DEDUP_SINCE)
 
+/* The values of all options. An option that is not set holds its default. */
 typedef struct QcOptions
 {
 	uint32_t	set;			/* bit per option: given explicitly */
 	int64_t		value[QC_OPTION_COUNT_];
 } QcOptions;
 
+/* The definition of one option, with its default and its inclusive range. */
 typedef struct QcOptionInfo
 {
 	const char *name;
@@ -76,12 +79,15 @@ typedef struct QcOptionInfo
 
 extern const QcOptionInfo *qc_option_info(QcOption option);
 
-/* QC_OPTION_COUNT_ when there is no option that is set by this name. */
+/* Look up an option that users may set. Return QC_OPTION_COUNT_ if there is none of this name. */
 extern QcOption qc_option_by_name(const char *name);
 extern void qc_options_default(QcOptions *options);
 extern void qc_options_put(QcWriter *w, const QcOptions *options);
 
-/* Unknown numbers are an error (QC_VERSION): an older library must not forget a newer option. */
+/*
+ * Decode options over the defaults. An unknown option number gives QC_VERSION, because an older
+ * library must not silently drop a newer option.
+ */
 extern QcStatus qc_options_get(const uint8_t *bytes, size_t len, QcOptions *options, QcError *err);
 
 #endif							/* QC_FORMAT_OPTIONS_H */

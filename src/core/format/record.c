@@ -1,14 +1,15 @@
 /*
  * record.c
- *		Records of a log file: reading, building and sealing them.
+ *		Reading, building and sealing the records of a log file.
  *
- * Works on memory only and never allocates.  Invariant: what qc_record_decode accepted is
- * consistent in itself (checksum, known kind, counts that fit), so that its users need no
- * further bounds checks on hashes and payload.  Compression of payloads is in core/base/compress.c.
- * Called by the append path, by readers, by recovery and by tools.
+ * A record that qc_record_decode accepts has a correct checksum, a known kind and counts that fit,
+ * so callers need no further bounds checks on its hashes and payload. Nothing here does I/O or
+ * allocates; compression is in core/base/compress.c. Called by the append path, readers, recovery
+ * and tools.
  */
 #include "core/format/record.h"
 
+#include "core/base/assertion.h"
 #include "core/base/compress.h"
 
 #include <assert.h>
@@ -46,15 +47,19 @@ qc_record_peek(const uint8_t *buf, size_t avail, uint64_t *size, QcError *err)
 }
 
 static bool
-is_message_kind(QcKind kind)
+record_is_message_kind(QcKind kind)
 {
 	return kind == QC_KIND_MESSAGES || kind == QC_KIND_SOLO;
 }
 
-/* Fields of a message record, its hashes and payload; r stands behind the header. */
+/*
+ * Check the count of a message record, and read its hashes and, in a solo record, durable_seq. The
+ * reader is moved from the end of the header to the payload.
+ */
 static QcStatus
-decode_messages(QcReader *r, QcRecord *record, QcError *err)
+record_decode_messages(QcReader *r, QcRecord *record, QcError *err)
 {
+	qc_assert(record_is_message_kind(record->kind));
 	if (record->count == 0)
 		return qc_error_set(err, QC_DAMAGED, "message record holds no message");
 	if (record->first > UINT64_MAX - record->count)
@@ -70,10 +75,14 @@ decode_messages(QcReader *r, QcRecord *record, QcError *err)
 	return QC_OK;
 }
 
-/* Fields of an entry or stub record, which stand where a message record has its position. */
+/*
+ * Finish the header of an entry or stub record. These kinds store `copies` and `epoch` where a
+ * message record has its partition and first position.
+ */
 static QcStatus
-decode_entry(QcReader *r, QcRecord *record, QcError *err)
+record_decode_entry(QcReader *r, QcRecord *record, QcError *err)
 {
+	qc_assert(record->kind == QC_KIND_ENTRY || record->kind == QC_KIND_STUB);
 	if (record->partition == 0 || record->partition > UINT32_MAX)
 		return qc_error_set(err, QC_DAMAGED, "entry record has an impossible number of copies");
 	record->copies = (uint32_t) record->partition;
@@ -85,13 +94,17 @@ decode_entry(QcReader *r, QcRecord *record, QcError *err)
 	return QC_OK;
 }
 
-/* Everything behind the checksum. */
+/*
+ * Decode everything after the checksum, which the caller has verified. Return QC_DAMAGED if the
+ * kind is unknown or the fields contradict it.
+ */
 static QcStatus
-decode_body(QcReader *r, QcRecord *record, QcError *err)
+record_decode_body(QcReader *r, QcRecord *record, QcError *err)
 {
 	QcStatus	status = QC_OK;
 	uint8_t		kind;
 
+	qc_assert(qc_reader_left(r) >= QC_RECORD_HEADER_SIZE - AT_SEQ);
 	record->seq = qc_get_u64(r);
 	record->partition = qc_get_u64(r);
 	record->first = qc_get_u64(r);
@@ -105,11 +118,11 @@ decode_body(QcReader *r, QcRecord *record, QcError *err)
 	{
 		case QC_KIND_MESSAGES:
 		case QC_KIND_SOLO:
-			status = decode_messages(r, record, err);
+			status = record_decode_messages(r, record, err);
 			break;
 		case QC_KIND_ENTRY:
 		case QC_KIND_STUB:
-			status = decode_entry(r, record, err);
+			status = record_decode_entry(r, record, err);
 			break;
 		case QC_KIND_PAD:
 			break;
@@ -118,8 +131,9 @@ decode_body(QcReader *r, QcRecord *record, QcError *err)
 	}
 	if (status != QC_OK)
 		return status;
-	if (!is_message_kind(record->kind) && (record->compressed || record->count != 0))
+	if (!record_is_message_kind(record->kind) && (record->compressed || record->count != 0))
 		return qc_error_set(err, QC_DAMAGED, "record of kind %u has messages or compression", kind);
+	qc_assert(!r->bad);
 	record->payload_len = (uint32_t) qc_reader_left(r);
 	record->payload = qc_get_bytes(r, record->payload_len);
 	return QC_OK;
@@ -160,12 +174,12 @@ qc_record_decode_salted(const uint8_t *buf, size_t avail, uint64_t salt, QcRecor
 	memset(record, 0, sizeof(*record));
 	record->len = (uint32_t) (size - 4);
 	qc_reader_init(&r, buf + AT_SEQ, (size_t) size - AT_SEQ);
-	return decode_body(&r, record, err);
+	return record_decode_body(&r, record, err);
 }
 
 /* Write len and checksum of a record whose other bytes are complete. */
 static void
-seal(uint8_t *record, uint64_t size)
+record_seal(uint8_t *record, uint64_t size)
 {
 	assert(size >= QC_RECORD_HEADER_SIZE && size - 4 <= QC_RECORD_LEN_MAX);
 	qc_store_u32(record, (uint32_t) (size - 4));
@@ -204,6 +218,7 @@ qc_record_build_message(uint8_t *out, size_t cap, bool solo, uint64_t partition,
 		memcpy(out + prefix, raw, raw_len);
 
 	*size = prefix + (packed > 0 ? packed : raw_len);
+	qc_assert(*size <= whole);
 	qc_store_u32(out, (uint32_t) (*size - 4));
 	qc_store_u64(out + AT_PARTITION, partition);
 	qc_store_u32(out + AT_COUNT, count);
@@ -219,20 +234,23 @@ qc_record_seal_message(uint8_t *record, uint64_t seq, uint64_t first, int64_t cr
 	uint64_t	count = qc_load_u32(record + AT_COUNT);
 	QcKind		kind = (QcKind) (record[AT_KIND] & ~QC_RECORD_COMPRESSED);
 
-	assert(is_message_kind(kind));
+	assert(record_is_message_kind(kind));
+	qc_assert(count > 0 && size >= qc_record_size(kind, (uint32_t) count, 0));
 	qc_store_u64(record + AT_SEQ, seq);
 	qc_store_u64(record + AT_FIRST, first);
 	qc_store_u64(record + AT_CREATED, (uint64_t) created_at);
 	if (kind == QC_KIND_SOLO)
 		qc_store_u64(record + QC_RECORD_HEADER_SIZE + count * QC_HASH_SIZE, durable_seq);
-	seal(record, size);
+	record_seal(record, size);
 }
 
-/* The header fields of a record that holds no message; the payload stands behind it already. */
+/* Write the header of a record that holds no messages, except for its length and checksum. */
 static void
-put_plain_header(uint8_t *record, QcKind kind, uint64_t seq, uint64_t copies, uint64_t epoch,
+record_put_plain_header(uint8_t *record, QcKind kind, uint64_t seq, uint64_t copies, uint64_t epoch,
 				 int64_t created_at)
 {
+	qc_assert(!record_is_message_kind(kind));
+	qc_assert((copies == 0) == (kind == QC_KIND_PAD));
 	qc_store_u64(record + AT_SEQ, seq);
 	qc_store_u64(record + AT_PARTITION, copies);
 	qc_store_u64(record + AT_FIRST, epoch);
@@ -246,8 +264,8 @@ qc_record_seal_entry(uint8_t *record, size_t payload_len, uint64_t seq, uint32_t
 					 uint64_t epoch, int64_t created_at)
 {
 	assert(copies > 0);
-	put_plain_header(record, QC_KIND_ENTRY, seq, copies, epoch, created_at);
-	seal(record, QC_RECORD_HEADER_SIZE + (uint64_t) payload_len);
+	record_put_plain_header(record, QC_KIND_ENTRY, seq, copies, epoch, created_at);
+	record_seal(record, QC_RECORD_HEADER_SIZE + (uint64_t) payload_len);
 }
 
 void
@@ -257,10 +275,10 @@ qc_record_put_stub(uint8_t *record, const uint8_t *entry_payload, uint32_t paylo
 	uint8_t    *payload = record + QC_RECORD_HEADER_SIZE;
 
 	assert(copies > 0);
-	put_plain_header(record, QC_KIND_STUB, seq, copies, epoch, created_at);
+	record_put_plain_header(record, QC_KIND_STUB, seq, copies, epoch, created_at);
 	qc_store_u64(payload, qc_digest(entry_payload, payload_len));
 	qc_store_u32(payload + 8, payload_len);
-	seal(record, QC_STUB_SIZE);
+	record_seal(record, QC_STUB_SIZE);
 }
 
 bool
@@ -276,14 +294,14 @@ qc_record_put_pad(uint8_t *record, uint64_t size, uint64_t seq, int64_t created_
 {
 	assert(size >= QC_RECORD_HEADER_SIZE);
 	memset(record, 0, (size_t) size);
-	put_plain_header(record, QC_KIND_PAD, seq, 0, 0, created_at);
-	seal(record, size);
+	record_put_plain_header(record, QC_KIND_PAD, seq, 0, 0, created_at);
+	record_seal(record, size);
 }
 
 QcStatus
 qc_record_raw_size(const QcRecord *record, size_t *raw_size, QcError *err)
 {
-	assert(is_message_kind(record->kind));
+	assert(record_is_message_kind(record->kind));
 	if (record->compressed)
 		return qc_compressed_raw_size(record->payload, record->payload_len, QC_RECORD_LEN_MAX,
 									  raw_size, err);
@@ -294,7 +312,7 @@ qc_record_raw_size(const QcRecord *record, size_t *raw_size, QcError *err)
 QcStatus
 qc_record_unpack(const QcRecord *record, uint8_t *out, size_t raw_size, QcError *err)
 {
-	assert(is_message_kind(record->kind));
+	assert(record_is_message_kind(record->kind));
 	if (record->compressed)
 		return qc_decompress(out, raw_size, record->payload, record->payload_len, err);
 	if (raw_size != record->payload_len)
@@ -312,6 +330,7 @@ qc_record_check_frames(const QcRecord *record, QcReader frames, QcError *err)
 	uint32_t	seen = 0;
 	QcStatus	status;
 
+	qc_assert(record_is_message_kind(record->kind));
 	while ((status = qc_frame_get(&frames, &message, err)) == QC_OK)
 	{
 		if (seen == record->count)

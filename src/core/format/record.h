@@ -1,9 +1,9 @@
 /*
  * record.h
- *		Records: what a log file is made of after its 32-byte header.
+ *		Records, which make up a log file after its 32-byte header.
  *
  *	  0  u32	len: bytes after this field (45 .. 256 MiB)
- *	  4  u64	checksum: XXH3_64bits (seed 0) of bytes 12 .. end, XOR the salt of the file (logfile.h)
+ *	  4  u64	checksum: XXH3_64bits (seed 0) of bytes 12 .. end, XOR the file's salt
  *	 12  u64	seq of the log entry that wrote the record
  *	 20  u64	partition id; in kinds 2 and 3: copies, the number of logs with a part
  *	 28  u64	first position; in kinds 2 and 3: epoch
@@ -13,9 +13,10 @@
  *	 49			count x 16 bytes of hashes; solo: then u64 durable_seq; then the payload
  *
  * A zero len where a record would start is the end of the written part.
- * A record is built before its seq and positions are known; qc_record_seal
- * fills these in and computes the checksum, without salt; so the WAL carries it.  It is salted when it is
- * put into a file, whose salt nobody knows who pushes: no bytes within a message are a record there.
+ * A record is built before its seq and positions are known; sealing fills these in and
+ * computes the checksum without a salt. The WAL carries the record in that form. It is salted
+ * when it is put into a file. Producers do not know the salt, so no bytes inside a message can
+ * pass for a record.
  */
 #ifndef QC_FORMAT_RECORD_H
 #define QC_FORMAT_RECORD_H
@@ -40,6 +41,7 @@ typedef enum QcKind
 	QC_KIND_SOLO = 5
 } QcKind;
 
+/* A decoded record. It points into the encoded bytes, which must outlive it. */
 typedef struct QcRecord
 {
 	uint32_t	len;			/* as on disk; whole size is len + 4 */
@@ -66,14 +68,14 @@ qc_record_size(QcKind kind, uint32_t count, uint64_t payload_len)
 		(kind == QC_KIND_SOLO ? 8 : 0) + payload_len;
 }
 
-/* When the record whose header stands at buf was made. Nothing is checked. */
+/* Return the creation time in the record header at buf. Nothing is checked. */
 static inline int64_t
 qc_record_created_at(const uint8_t buf[QC_RECORD_HEADER_SIZE])
 {
 	return (int64_t) qc_load_u64(buf + 40);
 }
 
-/* Does this header say that its record holds this position of the partition?	Nothing is checked. */
+/* Does this header claim that its record holds this position? The checksum is not verified. */
 static inline bool
 qc_record_is_of(const uint8_t buf[QC_RECORD_HEADER_SIZE], uint64_t partition, uint64_t position)
 {
@@ -93,8 +95,9 @@ qc_record_is_of(const uint8_t buf[QC_RECORD_HEADER_SIZE], uint64_t partition, ui
 extern QcStatus qc_record_peek(const uint8_t *buf, size_t avail, uint64_t *size, QcError *err);
 
 /*
- * Check and decode the record at buf.  QC_SHORT when avail is less than the record,
- * QC_DAMAGED for a wrong checksum, unknown kind, or counts that do not fit.
+ * Check and decode the unsalted record at buf. Return QC_END for a zero length, QC_SHORT if the
+ * record is longer than avail, or QC_DAMAGED for a wrong checksum, an unknown kind or counts that
+ * do not fit.
  */
 extern QcStatus qc_record_decode(const uint8_t *buf, size_t avail, QcRecord *record, QcError *err);
 
@@ -102,30 +105,35 @@ extern QcStatus qc_record_decode(const uint8_t *buf, size_t avail, QcRecord *rec
 extern QcStatus qc_record_decode_salted(const uint8_t *buf, size_t avail, uint64_t salt,
 										QcRecord *record, QcError *err);
 
-/* Salt the record at buf, whole or only its header, for a file; once more takes the salt back. */
+/* XOR a file's salt into the checksum. Only the header is needed. A second call undoes it. */
 extern void qc_record_salt(uint8_t *buf, uint64_t salt);
 
-/* Is the checksum of these bytes, which are as long as the record says, right under this salt? */
+/* Is the checksum correct under this salt? `size` is the whole size that the record states. */
 extern bool qc_record_intact(const uint8_t *buf, size_t size, uint64_t salt);
 
 /*
- * Build a message record (kind 0, or 5 when solo) from count frames that are already
- * encoded in raw[0..raw_len), with their hashes.  Compresses with zstd at `level`
- * (0 = never) when raw_len >= QC_COMPRESS_MIN and a tenth is saved.  out must have
- * qc_record_size(kind, count, raw_len) bytes; *size is the size used.  created_at, seq,
- * first and durable_seq are left zero for qc_record_seal_message.
+ * Build a message record (kind 5 if solo, otherwise 0) from the `count` encoded frames in raw and
+ * their hashes. The payload is compressed if level is not 0, raw_len is at least QC_COMPRESS_MIN
+ * and a tenth is saved. created_at, seq, first and durable_seq stay zero until
+ * qc_record_seal_message.
+ *
+ * out needs qc_record_size(kind, count, raw_len) bytes, or the result is QC_FULL. *size is the
+ * size used. Return QC_LIMIT if the uncompressed record exceeds QC_RECORD_LEN_MAX.
  */
 extern QcStatus qc_record_build_message(uint8_t *out, size_t cap, bool solo, uint64_t partition,
 										uint32_t count, const uint8_t *hashes,
 										const uint8_t *raw, size_t raw_len, int level,
 										size_t *size, QcError *err);
 
-/* Fill in what only the reservation knows, and the checksum.  durable_seq is used by kind 5. */
+/*
+ * Fill in the fields that are known only once the entry is sequenced, and compute the checksum.
+ * Only kind 5 stores durable_seq.
+ */
 extern void qc_record_seal_message(uint8_t *record, uint64_t seq, uint64_t first,
 								   int64_t created_at, uint64_t durable_seq);
 
 /*
- * Write header and checksum of an entry record (kind 2) whose payload already stands at
+ * Write header and checksum of an entry record (kind 2) whose payload is already at
  * record + QC_RECORD_HEADER_SIZE.
  */
 extern void qc_record_seal_entry(uint8_t *record, size_t payload_len, uint64_t seq,
@@ -141,16 +149,19 @@ extern void qc_record_put_stub(uint8_t *record, const uint8_t *entry_payload, ui
 extern bool qc_record_stub_matches(const QcRecord *stub, const uint8_t *entry_payload,
 								   uint32_t payload_len);
 
-/* Pad record (kind 4) of exactly size bytes (>= QC_RECORD_HEADER_SIZE). */
+/* Write a pad record (kind 4) of exactly `size` bytes, at least QC_RECORD_HEADER_SIZE. */
 extern void qc_record_put_pad(uint8_t *record, uint64_t size, uint64_t seq, int64_t created_at);
 
-/* Raw payload size of a message record: from the zstd frame, or payload_len. Checked against 256 MiB. */
+/* Get the uncompressed size of a message record's payload. More than 256 MiB is QC_DAMAGED. */
 extern QcStatus qc_record_raw_size(const QcRecord *record, size_t *raw_size, QcError *err);
 
 /* Decompress (or copy) the payload into out, which has raw_size bytes. */
 extern QcStatus qc_record_unpack(const QcRecord *record, uint8_t *out, size_t raw_size, QcError *err);
 
-/* As many frames stand in the unpacked payload as the record counts, each with the hash that it states; QC_DAMAGED. */
+/*
+ * Check that the unpacked payload has as many frames as the record counts, each with the hash that
+ * the record states. Return QC_DAMAGED otherwise.
+ */
 extern QcStatus qc_record_check_frames(const QcRecord *record, QcReader frames, QcError *err);
 
 /* XXH3_64bits with seed 0: the only digest of files other than dedup hashes. */

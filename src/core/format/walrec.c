@@ -12,11 +12,13 @@
 #include <assert.h>
 #include <xxhash.h>
 
+#include "core/base/assertion.h"
 #include "core/format/entry.h"
 #include "core/format/record.h"
 
+/* A WAL record is either carried or referenced, never both or neither. */
 static bool
-is_one_flag(uint16_t flags)
+walrec_flags_valid(uint16_t flags)
 {
 	return flags == QC_ENTRY_CARRIED || flags == QC_ENTRY_REFERENCED;
 }
@@ -24,7 +26,7 @@ is_one_flag(uint16_t flags)
 void
 qc_wal_entry_put(QcWriter *w, const QcWalEntry *entry)
 {
-	assert(is_one_flag(entry->flags));
+	assert(walrec_flags_valid(entry->flags));
 	qc_put_u16(w, QC_WALREC_VERSION);
 	qc_put_u16(w, entry->flags);
 	qc_put_u64(w, entry->directory);
@@ -58,7 +60,7 @@ qc_wal_mark_put(QcWriter *w, const QcWalMark *mark)
 }
 
 static QcStatus
-check_version(const QcReader *r, uint16_t version, QcError *err)
+walrec_check_version(const QcReader *r, uint16_t version, QcError *err)
 {
 	if (r->bad)
 		return qc_error_set(err, QC_DAMAGED, "WAL record is too short");
@@ -86,9 +88,9 @@ qc_wal_part_get(QcReader *parts, uint64_t *log, const uint8_t **record, uint32_t
 	return QC_OK;
 }
 
-/* Exactly nparts parts and nothing behind them. */
+/* Check that exactly nparts parts, at least one, fill the rest of a carried entry. */
 static QcStatus
-check_parts(const QcWalEntry *entry, QcError *err)
+walrec_check_parts(const QcWalEntry *entry, QcError *err)
 {
 	QcReader	parts = entry->parts;
 	uint64_t	log;
@@ -97,6 +99,8 @@ check_parts(const QcWalEntry *entry, QcError *err)
 	uint32_t	seen = 0;
 	QcStatus	status;
 
+	qc_assert(entry->flags == QC_ENTRY_CARRIED);
+	qc_assert(!parts.bad);
 	while ((status = qc_wal_part_get(&parts, &log, &record, &size, err)) == QC_OK)
 		seen++;
 	if (status != QC_END)
@@ -118,10 +122,10 @@ qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError 
 	qc_reader_init(&r, body, len);
 	version = qc_get_u16(&r);
 	entry->flags = qc_get_u16(&r);
-	status = check_version(&r, version, err);
+	status = walrec_check_version(&r, version, err);
 	if (status != QC_OK)
 		return status;
-	if (!is_one_flag(entry->flags))
+	if (!walrec_flags_valid(entry->flags))
 		return qc_error_set(err, QC_VERSION, "WAL record has unknown flags 0x%04x", entry->flags);
 	entry->directory = qc_get_u64(&r);
 	entry->epoch = qc_get_u64(&r);
@@ -140,7 +144,7 @@ qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError 
 		return qc_reader_left(&r) == 0 ? QC_OK :
 			qc_error_set(err, QC_DAMAGED, "WAL record is too long");
 	entry->parts = r;
-	return check_parts(entry, err);
+	return walrec_check_parts(entry, err);
 }
 
 QcStatus
@@ -155,7 +159,7 @@ qc_wal_mark_decode(const uint8_t *body, size_t len, QcWalMark *mark, QcError *er
 	qc_reader_init(&r, body, len);
 	version = qc_get_u16(&r);
 	zero = qc_get_u16(&r);
-	status = check_version(&r, version, err);
+	status = walrec_check_version(&r, version, err);
 	if (status != QC_OK)
 		return status;
 	if (zero != 0)
@@ -170,7 +174,7 @@ qc_wal_mark_decode(const uint8_t *body, size_t len, QcWalMark *mark, QcError *er
 
 /* XXH3_64bits of the head's first 24 bytes followed by the body. */
 static uint64_t
-stash_digest(const uint8_t *head, const uint8_t *body, uint32_t body_len)
+walrec_stash_digest(const uint8_t *head, const uint8_t *body, uint32_t body_len)
 {
 	XXH3_state_t state;
 
@@ -189,7 +193,7 @@ qc_stash_put_head(uint8_t head[QC_STASH_HEAD_SIZE], const QcStashRecord *record)
 	qc_store_u32(head + 8, record->timeline);
 	qc_store_u32(head + 12, 0);
 	qc_store_u64(head + 16, record->end_lsn);
-	qc_store_u64(head + 24, stash_digest(head, record->body, record->body_len));
+	qc_store_u64(head + 24, walrec_stash_digest(head, record->body, record->body_len));
 }
 
 void
@@ -201,7 +205,7 @@ qc_stash_put_field(uint8_t field[QC_STASH_FIELD_SIZE], uint64_t value)
 
 /* Read a number of the header; false if its checksum is wrong. */
 static bool
-stash_get_field(const uint8_t *field, uint64_t *value)
+walrec_stash_get_field(const uint8_t *field, uint64_t *value)
 {
 	*value = qc_load_u64(field);
 	return qc_load_u64(field + 8) == XXH3_64bits(field, 8);
@@ -222,8 +226,8 @@ qc_stash_begin(const uint8_t *buf, size_t len, uint64_t *salt)
 {
 	/* Look for a salt first: one damaged byte can turn one magic into the other. */
 	if (len >= QC_STASH_BEGIN_SIZE &&
-		(stash_get_field(buf + QC_STASH_MAGIC_SIZE, salt) ||
-		 stash_get_field(buf + QC_STASH_MAGIC_SIZE + QC_STASH_FIELD_SIZE, salt)))
+		(walrec_stash_get_field(buf + QC_STASH_MAGIC_SIZE, salt) ||
+		 walrec_stash_get_field(buf + QC_STASH_MAGIC_SIZE + QC_STASH_FIELD_SIZE, salt)))
 		return memcmp(buf, QC_STASH_SALTED, QC_STASH_MAGIC_SIZE) == 0 ? QC_STASH_BEGIN_SIZE : 0;
 	*salt = 0;
 	if (len >= QC_STASH_MAGIC_SIZE && memcmp(buf, QC_STASH_MAGIC, QC_STASH_MAGIC_SIZE) == 0)
@@ -236,7 +240,7 @@ qc_stash_synced(const uint8_t *buf, size_t len)
 {
 	uint64_t	synced;
 
-	return len >= QC_STASH_BEGIN_SIZE && stash_get_field(buf + QC_STASH_SYNCED_AT, &synced) ? synced : 0;
+	return len >= QC_STASH_BEGIN_SIZE && walrec_stash_get_field(buf + QC_STASH_SYNCED_AT, &synced) ? synced : 0;
 }
 
 size_t
@@ -244,6 +248,7 @@ qc_stash_damage_end(const uint8_t *buf, size_t len, size_t at, uint64_t salt)
 {
 	uint64_t	synced = qc_stash_synced(buf, len);
 
+	qc_assert(at <= len);
 	for (size_t i = at + 1; i + QC_STASH_HEAD_SIZE <= len; i++)
 	{
 		QcStashRecord record;
@@ -264,7 +269,7 @@ qc_stash_salt(uint8_t head[QC_STASH_HEAD_SIZE], uint64_t salt)
 }
 
 static bool
-is_kind(uint32_t kind)
+walrec_kind_valid(uint32_t kind)
 {
 	return kind == QC_WAL_ENTRY || kind == QC_WAL_BARRIER || kind == QC_WAL_EPOCH;
 }
@@ -272,7 +277,7 @@ is_kind(uint32_t kind)
 bool
 qc_stash_plausible(const uint8_t head[QC_STASH_HEAD_SIZE], uint64_t left)
 {
-	return is_kind(qc_load_u32(head + 4)) && qc_load_u32(head + 12) == 0 &&
+	return walrec_kind_valid(qc_load_u32(head + 4)) && qc_load_u32(head + 12) == 0 &&
 		left >= QC_STASH_HEAD_SIZE && qc_load_u32(head) <= left - QC_STASH_HEAD_SIZE;
 }
 
@@ -300,11 +305,12 @@ qc_stash_get_salted(const uint8_t *buf, size_t avail, uint64_t salt, QcStashReco
 	record->body = buf + QC_STASH_HEAD_SIZE;
 	if (record->body_len > avail - QC_STASH_HEAD_SIZE)
 		return qc_error_set(err, QC_SHORT, "body of a stash record is cut off");
-	if (qc_load_u64(buf + 24) != (stash_digest(buf, record->body, record->body_len) ^ salt))
+	if (qc_load_u64(buf + 24) != (walrec_stash_digest(buf, record->body, record->body_len) ^ salt))
 		return qc_error_set(err, QC_DAMAGED, "stash record has a wrong checksum");
 	record->kind = (QcWalKind) kind;
 	*size = QC_STASH_HEAD_SIZE + (size_t) record->body_len;
-	if (qc_load_u32(buf + 12) != 0 || !is_kind(kind))
+	qc_assert(*size <= avail);
+	if (qc_load_u32(buf + 12) != 0 || !walrec_kind_valid(kind))
 		return qc_error_set(err, QC_VERSION, "stash record has the unknown type 0x%x", kind);
 	return QC_OK;
 }

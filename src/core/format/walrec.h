@@ -1,20 +1,24 @@
 /*
  * walrec.h
- *		Bodies of the WAL records of qlog's resource manager, and the stash: the file into which
- *		redo copies them for recovery.
+ *		The bodies of qlog's WAL records, and the stash into which redo copies them for recovery.
  *
- *	 entry		u16 version = 1, u16 flags (QC_ENTRY_CARRIED or QC_ENTRY_REFERENCED), u64 directory id,
- *				u64 epoch, u64 seq, u64 full xid (0 = committed by itself), then
- *				carried:	u32 number of parts, and per part: u64 log, u32 size, the record's bytes as
- *							they lie in the log; the whole entry (kind 2) last, stubs are not carried
- *				referenced:	u64 XXH3_64 of the entry payload, u32 its length
- *	 barrier	u16 version, u16 zero, u64 directory id, u64 epoch, u64 S
- *	 epoch		as a carried entry: the one that begins the epoch, with the epoch's first seq as its own
+ * An entry record begins with u16 version = 1, u16 flags (QC_ENTRY_CARRIED or
+ * QC_ENTRY_REFERENCED), u64 directory id, u64 epoch, u64 seq and u64 full xid (0 if the entry
+ * commits by itself).
  *
- * Stash file: magic "QNSTASH2", a random salt twice and the synced size, each a u64 followed by its XXH3_64
- * (or "QNSTASH1" alone), then per record: u32 body length, u32 record type, u32 timeline,
- * u32 zero, u64 end LSN, u64 XXH3_64 of the 24 bytes before and the body, XOR salt; body.  A torn tail ends it;
- * the same (type, timeline, LSN) again is a repeated redo and counts once.
+ * A carried entry continues with u32 number of parts. Each part is u64 log, u32 size and the
+ * unsalted bytes of one record. The whole entry (kind 2) comes last; stubs are not carried. A
+ * referenced entry continues with u64 XXH3_64 and u32 length of the entry's payload.
+ *
+ * A barrier record is u16 version, u16 zero, u64 directory id, u64 epoch and u64 seq. An epoch
+ * record has the form of a carried entry. It carries the entry that begins the epoch, whose seq is
+ * the epoch's first.
+ *
+ * The stash begins with the magic "QNSTASH2", a random salt twice and the synced size, each a u64
+ * followed by its XXH3_64. An unsalted stash begins with "QNSTASH1" alone. Each record is u32 body
+ * length, u32 type, u32 timeline, u32 zero, u64 end LSN, u64 checksum and the body. The checksum
+ * is the XXH3_64 of the preceding 24 bytes and the body, XOR the salt. A torn tail ends the stash.
+ * A repeated (type, timeline, LSN) comes from a repeated redo and counts once.
  */
 #ifndef QC_FORMAT_WALREC_H
 #define QC_FORMAT_WALREC_H
@@ -42,6 +46,7 @@ typedef enum QcWalKind
 	QC_WAL_EPOCH = 0x30
 } QcWalKind;
 
+/* The body of an entry or epoch record. The flags decide which of the last four fields apply. */
 typedef struct QcWalEntry
 {
 	uint16_t	flags;
@@ -50,16 +55,17 @@ typedef struct QcWalEntry
 	uint64_t	seq;
 	uint64_t	xid;
 	uint32_t	nparts;			/* carried */
-	QcReader	parts;			/* stands before the first part */
+	QcReader	parts;			/* positioned at the first part */
 	uint64_t	digest;			/* referenced */
 	uint32_t	entry_len;		/* referenced */
 } QcWalEntry;
 
-typedef struct QcWalMark		/* barrier */
+/* The body of a barrier record. */
+typedef struct QcWalMark
 {
 	uint64_t	directory;
 	uint64_t	epoch;
-	uint64_t	seq;			/* S */
+	uint64_t	seq;			/* the seq for which the barrier was written */
 } QcWalMark;
 
 /*
@@ -80,10 +86,14 @@ extern void qc_wal_mark_put(QcWriter *w, const QcWalMark *mark);
 extern QcStatus qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError *err);
 extern QcStatus qc_wal_mark_decode(const uint8_t *body, size_t len, QcWalMark *mark, QcError *err);
 
-/* Next part of a carried entry: its log and the record bytes in place. QC_END after the last. */
+/*
+ * Read the log and the record of a carried entry's next part, without copying. Return QC_END after
+ * the last part.
+ */
 extern QcStatus qc_wal_part_get(QcReader *parts, uint64_t *log, const uint8_t **record,
 								uint32_t *size, QcError *err);
 
+/* One WAL record as the stash holds it. The body is borrowed. */
 typedef struct QcStashRecord
 {
 	QcWalKind	kind;
@@ -99,18 +109,22 @@ extern void qc_stash_put_begin(uint8_t begin[QC_STASH_BEGIN_SIZE], uint64_t salt
 /* Write a number of the header with its checksum. */
 extern void qc_stash_put_field(uint8_t field[QC_STASH_FIELD_SIZE], uint64_t value);
 
-/* Return the offset of the first record.  If the header is short or damaged, return 0; *salt is then a guess. */
+/*
+ * Return the offset of the first record. If the header is short or damaged, return 0; *salt is
+ * then a guess.
+ */
 extern size_t qc_stash_begin(const uint8_t *buf, size_t len, uint64_t *salt);
 
 /*
- * Return the number of bytes that the header says were synced, or 0 if it does not say.  No record below that
- * size can be torn, unless the file is shorter: it is then a copy that was taken while the stash grew.
+ * Return the number of bytes that the header says were synced, or 0 if it does not say. No record
+ * below that size can be torn, unless the file is shorter: it is then a copy that was taken while
+ * the stash grew.
  */
 extern uint64_t qc_stash_synced(const uint8_t *buf, size_t len);
 
 /*
- * Judge the bad record at offset `at` of a whole stash.  Return 0 if it is a torn tail.  Otherwise it is damage,
- * and the result is the offset of the next intact record, or len.
+ * Judge the bad record at offset `at` of a whole stash. Return 0 if it is a torn tail. Otherwise
+ * it is damage, and the result is the offset of the next intact record, or len.
  */
 extern size_t qc_stash_damage_end(const uint8_t *buf, size_t len, size_t at, uint64_t salt);
 
@@ -121,14 +135,19 @@ extern void qc_stash_salt(uint8_t head[QC_STASH_HEAD_SIZE], uint64_t salt);
 extern QcStatus qc_stash_get_salted(const uint8_t *buf, size_t avail, uint64_t salt,
 									QcStashRecord *record, size_t *size, QcError *err);
 
-/* Can a record begin with this head, of which `left` bytes and the head are in the file?  For searches: cheap. */
+/*
+ * Test cheaply whether a record can begin with this head. `left` is the number of bytes from the
+ * start of the head to the end of the file.
+ */
 extern bool qc_stash_plausible(const uint8_t head[QC_STASH_HEAD_SIZE], uint64_t left);
 
+/* Write the head of a stash record, with an unsalted checksum. */
 extern void qc_stash_put_head(uint8_t head[QC_STASH_HEAD_SIZE], const QcStashRecord *record);
 
 /*
- * Decode at buf: QC_END with no byte left, QC_SHORT or QC_DAMAGED = torn tail from here on,
- * QC_VERSION = intact but of an unknown type; *size = bytes taken.
+ * Decode the stash record at buf and set *size to its size. Return QC_END if no byte is left, or
+ * QC_VERSION if the record is intact but of an unknown type. After QC_SHORT or QC_DAMAGED,
+ * qc_stash_damage_end distinguishes a torn tail from damage.
  */
 extern QcStatus qc_stash_get(const uint8_t *buf, size_t avail, QcStashRecord *record, size_t *size,
 							 QcError *err);
