@@ -1,13 +1,16 @@
 /*
  * dir.c
- *		Opening and creating the data directory: IDENTITY, LANES, SHARDS, the node marker (contracts in dir.h).
+ *		Opening and creating the data directory (contracts in dir.h).
  *
- * A directory is created in this order, each step synced before the next: IDENTITY.tmp, sub-directories, LANES, SHARDS,
- * sites, q0 and the shared logs, the marker, and last the rename to IDENTITY.  So IDENTITY names a complete directory, and a
- * directory without it is taken for new only when IDENTITY.tmp shows that its creation was cut short and these logs hold
- * no record; everything else that is not empty is refused: missing is never new.
+ * A directory is created in this order, and each step is synced before the next: IDENTITY.tmp,
+ * subdirectories, LANES, SHARDS, sites, q0 and the shared logs, the node marker, and finally the
+ * rename to IDENTITY. A directory that has IDENTITY is therefore complete.
  *
- * Called at start, before anything is served.
+ * A non-empty directory without IDENTITY counts as new only if IDENTITY.tmp shows an interrupted
+ * creation and its logs hold no record. Any other is refused, so that lost files never pass for a
+ * fresh start.
+ *
+ * Except for the low-water mark, all of this runs at startup, before any session is served.
  */
 #include "core/dir/dir.h"
 
@@ -17,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/file_cache.h"
 #include "core/dir/log_files.h"
 #include "core/dir/text_file.h"
@@ -28,22 +32,23 @@
 #define SHARDS_PATH		"qlog/SHARDS"
 #define LOW_WATER_PATH		"FLOOR"
 
-/* ---- small files ---- */
-
 /* ---- IDENTITY, LANES, marker ---- */
 
 static const char *
-layout_name(QcLayout layout)
+dir_layout_name(QcLayout layout)
 {
+	qc_assert(layout == QC_LAYOUT_FLAT || layout == QC_LAYOUT_HIERARCHICAL);
 	return layout == QC_LAYOUT_FLAT ? "flat" : "hierarchical";
 }
 
+/* Read the three ids from IDENTITY or IDENTITY.tmp. The other fields are left alone. */
 static QcStatus
-read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcError *err)
+dir_read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcError *err)
 {
 	QcTextField fields[3] = {{.key = "directory_id"}, {.key = "system_identifier"}, {.key = "node_id"}};
 	QcStatus	status = qc_text_read(io, path, fields, 3, err);
 
+	qc_assert(strcmp(path, IDENTITY_PATH) == 0 || strcmp(path, IDENTITY_TMP) == 0);
 	if (status != QC_OK)
 		return status;
 	if (!qc_text_number(fields[0].value, &identity->directory_id) ||
@@ -53,8 +58,9 @@ read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcError *e
 	return QC_OK;
 }
 
+/* Read the layout from LANES. On failure *layout is left alone. */
 static QcStatus
-read_layout(const QcIo *io, QcLayout *layout, QcError *err)
+dir_read_layout(const QcIo *io, QcLayout *layout, QcError *err)
 {
 	QcTextField fields[1] = {{.key = "layout"}};
 	QcStatus	status = qc_text_read(io, LAYOUT_PATH, fields, 1, err);
@@ -63,7 +69,7 @@ read_layout(const QcIo *io, QcLayout *layout, QcError *err)
 		return status;
 	for (int i = QC_LAYOUT_FLAT; i <= QC_LAYOUT_HIERARCHICAL; i++)
 	{
-		if (strcmp(fields[0].value, layout_name((QcLayout) i)) == 0)
+		if (strcmp(fields[0].value, dir_layout_name((QcLayout) i)) == 0)
 		{
 			*layout = (QcLayout) i;
 			return QC_OK;
@@ -72,9 +78,9 @@ read_layout(const QcIo *io, QcLayout *layout, QcError *err)
 	return qc_text_damaged(LAYOUT_PATH, err);
 }
 
-/* Without the file each queue has its own log. */
+/* Read the number of shared logs. If SHARDS is missing it is 0: each queue has its own log. */
 static QcStatus
-read_shards(const QcIo *io, uint32_t *shards, QcError *err)
+dir_read_shards(const QcIo *io, uint32_t *shards, QcError *err)
 {
 	QcTextField fields[1] = {{.key = "shards"}};
 	uint64_t	number;
@@ -91,9 +97,12 @@ read_shards(const QcIo *io, uint32_t *shards, QcError *err)
 	return QC_OK;
 }
 
-/* A marker that is missing, or names another node, was not written here: the directory is a copy. */
+/*
+ * Set identity->copied. The directory is a copy if its node marker is missing or names another
+ * node than identity->node_id.
+ */
 static QcStatus
-read_marker(const QcIo *io, QcIdentity *identity, QcError *err)
+dir_read_marker(const QcIo *io, QcIdentity *identity, QcError *err)
 {
 	QcTextField fields[1] = {{.key = "node_id"}};
 	uint64_t	node;
@@ -134,7 +143,7 @@ qc_dir_write_low_water(const QcIo *io, uint64_t seq, QcError *err)
 }
 
 static size_t
-identity_text(char out[QC_TEXT_MAX], const QcIdentity *identity)
+dir_identity_text(char out[QC_TEXT_MAX], const QcIdentity *identity)
 {
 	return (size_t) snprintf(out, QC_TEXT_MAX,
 							 "format_version = %d\ndirectory_id = %" PRIu64
@@ -144,7 +153,7 @@ identity_text(char out[QC_TEXT_MAX], const QcIdentity *identity)
 }
 
 static QcStatus
-write_marker(const QcIo *io, uint64_t node, QcError *err)
+dir_write_marker(const QcIo *io, uint64_t node, QcError *err)
 {
 	char		lines[64];
 
@@ -153,19 +162,20 @@ write_marker(const QcIo *io, uint64_t node, QcError *err)
 }
 
 static QcStatus
-write_layout(const QcIo *io, QcLayout layout, QcError *err)
+dir_write_layout(const QcIo *io, QcLayout layout, QcError *err)
 {
 	char		lines[64];
 
-	(void) snprintf(lines, sizeof(lines), "layout = %s\n", layout_name(layout));
+	(void) snprintf(lines, sizeof(lines), "layout = %s\n", dir_layout_name(layout));
 	return qc_text_write(io, LAYOUT_PATH, lines, err);
 }
 
 static QcStatus
-write_shards(const QcIo *io, uint32_t shards, QcError *err)
+dir_write_shards(const QcIo *io, uint32_t shards, QcError *err)
 {
 	char		lines[64];
 
+	qc_assert(shards <= QC_SHARDS_MAX);
 	(void) snprintf(lines, sizeof(lines), "shards = %" PRIu32 "\n", shards);
 	return shards == 0 ? QC_OK : qc_text_write(io, SHARDS_PATH, lines, err);
 }
@@ -178,16 +188,16 @@ qc_dir_adopt(const QcIo *io, uint64_t new_node, QcIdentity *identity, QcError *e
 	QcStatus	status;
 
 	/*
-	 * Until the marker names the new node the directory still counts as a copy, whose sites may be
-	 * of any node.
+	 * The marker is written last. Until then the directory still counts as a copy, whose sites may
+	 * name any node, so a crash in between is harmless.
 	 */
 	adopted.node_id = new_node;
 	adopted.copied = false;
-	status = qc_dir_write_file(io, IDENTITY_PATH, text, identity_text(text, &adopted), err);
+	status = qc_dir_write_file(io, IDENTITY_PATH, text, dir_identity_text(text, &adopted), err);
 	if (status == QC_OK)
 		status = qc_sites_adopt(io, identity->layout, identity->directory_id, new_node, err);
 	if (status == QC_OK)
-		status = write_marker(io, new_node, err);
+		status = dir_write_marker(io, new_node, err);
 	if (status == QC_OK)
 		*identity = adopted;
 	return status;
@@ -195,20 +205,22 @@ qc_dir_adopt(const QcIo *io, uint64_t new_node, QcIdentity *identity, QcError *e
 
 /* ---- opening and creating ---- */
 
-/* What stands in a directory without IDENTITY. */
-typedef struct Found
+/* The kinds of names that a listing of the data directory has found. */
+typedef struct DirContents
 {
-	bool		site;			/* store* lives elsewhere, and is judged there */
+	bool		site;			/* input: store* is in a site, and is checked there */
 	bool		identity;
 	bool		identity_tmp;
 	bool		other;			/* anything that is not the server's lock */
-} Found;
+} DirContents;
 
+/* A QcNameVisitor that notes one name of the data directory in a DirContents. */
 static bool
-look_at(void *context, const char *name, bool is_directory)
+dir_classify_name(void *context, const char *name, bool is_directory)
 {
-	Found	   *found = context;
+	DirContents	   *found = context;
 
+	qc_assert(strchr(name, '/') == NULL);
 	(void) is_directory;
 	if (strcmp(name, IDENTITY_PATH) == 0)
 		found->identity = true;
@@ -223,7 +235,7 @@ look_at(void *context, const char *name, bool is_directory)
 
 /* Does this file of a log hold no record? */
 static QcStatus
-check_file_is_blank(QcFiles *files, uint64_t log, uint64_t file, bool *blank, QcError *err)
+dir_check_file_is_blank(QcFiles *files, uint64_t log, uint64_t file, bool *blank, QcError *err)
 {
 	uint8_t		len[4] = {0};
 	QcStatus	status = qc_files_read(files, log, file, QC_FILE_HEADER_SIZE, len, sizeof(len), err);
@@ -232,9 +244,12 @@ check_file_is_blank(QcFiles *files, uint64_t log, uint64_t file, bool *blank, Qc
 	return status == QC_SHORT ? QC_OK : status;
 }
 
-/* Remove a log of a creation that was cut short; one that holds a record is not from there. */
+/*
+ * Remove a log that an interrupted creation left. If it holds a record, the directory was in use
+ * and has lost its IDENTITY: return QC_MISSING and remove nothing.
+ */
 static QcStatus
-remove_blank_log(const QcIo *io, QcLayout layout, uint64_t log, QcError *err)
+dir_remove_blank_log(const QcIo *io, QcLayout layout, uint64_t log, QcError *err)
 {
 	QcFiles		files;
 	uint64_t   *ids;
@@ -244,9 +259,10 @@ remove_blank_log(const QcIo *io, QcLayout layout, uint64_t log, QcError *err)
 	int			rc = 0;
 	QcStatus	status = qc_dir_files(io, layout, log, &ids, &n, err);
 
+	qc_assert(log <= QC_SHARDS_MAX);
 	qc_files_init(&files, io, layout);
 	for (uint32_t i = 0; i < n && status == QC_OK && blank; i++)
-		status = check_file_is_blank(&files, log, ids[i], &blank, err);
+		status = dir_check_file_is_blank(&files, log, ids[i], &blank, err);
 	qc_files_close(&files);
 	if (status == QC_OK && !blank)
 		status = qc_error_at(err, QC_MISSING, IDENTITY_PATH, UINT64_MAX,
@@ -265,9 +281,9 @@ remove_blank_log(const QcIo *io, QcLayout layout, uint64_t log, QcError *err)
 	return rc == 0 ? qc_dir_sync_parent(io, path, err) : qc_error_sys(err, rc, path, "could not remove");
 }
 
-/* SHARDS goes last, as it is what tells the logs of the creation from others. */
+/* Remove SHARDS. This comes last, because the file identifies the logs that the creation made. */
 static QcStatus
-remove_shards(const QcIo *io, QcError *err)
+dir_remove_shards(const QcIo *io, QcError *err)
 {
 	int			rc = io->unlink(io->context, SHARDS_PATH);
 
@@ -277,33 +293,31 @@ remove_shards(const QcIo *io, QcError *err)
 		qc_error_sys(err, rc, SHARDS_PATH, "could not remove");
 }
 
-/* The directory id of a creation that was cut short; 0 when it did not get so far. */
-static uint64_t
-unfinished_id(const QcIo *io)
-{
-	QcIdentity	identity;
-
-	return read_identity(io, IDENTITY_TMP, &identity, NULL) == QC_OK ? identity.directory_id : 0;
-}
-
 /*
- * Take back a creation that was cut short: IDENTITY.tmp was seen, and nothing may have been logged.	 It may have been one
- * with other settings.
+ * Undo an interrupted creation; the caller has seen IDENTITY.tmp. That creation may have used
+ * other settings, so its own LANES and SHARDS apply. Return QC_MISSING if a queue's log or any
+ * record shows that the directory was in use.
  */
 static QcStatus
-undo_unfinished(const QcIo *io, QcLayout layout, QcError *err)
+dir_undo_creation(const QcIo *io, QcLayout layout, QcError *err)
 {
 	uint64_t   *logs;
 	uint32_t	nlogs;
 	uint32_t	shards = 0;
-	QcStatus	status = read_layout(io, &layout, err);
+	QcIdentity	unfinished;
+	QcStatus	status = dir_read_layout(io, &layout, err);
 
 	if (status == QC_MISSING)
 		status = QC_OK;
+	if (status != QC_OK)
+		return status;
+
+	/* The creation may have ended before it had written its id. */
+	if (dir_read_identity(io, IDENTITY_TMP, &unfinished, NULL) != QC_OK)
+		unfinished.directory_id = 0;
+	status = qc_sites_undo(io, layout, unfinished.directory_id, err);
 	if (status == QC_OK)
-		status = qc_sites_undo(io, layout, unfinished_id(io), err);
-	if (status == QC_OK)
-		status = read_shards(io, &shards, err);
+		status = dir_read_shards(io, &shards, err);
 	if (status == QC_OK)
 		status = qc_dir_logs(io, layout, &logs, &nlogs, err);
 	if (status == QC_MISSING)
@@ -314,13 +328,14 @@ undo_unfinished(const QcIo *io, QcLayout layout, QcError *err)
 		status = qc_error_at(err, QC_MISSING, IDENTITY_PATH, UINT64_MAX,
 							 "file is missing from a directory that holds logs");
 	for (uint32_t i = 0; i < nlogs && status == QC_OK; i++)
-		status = remove_blank_log(io, layout, logs[i], err);
+		status = dir_remove_blank_log(io, layout, logs[i], err);
 	free(logs);
-	return status == QC_OK ? remove_shards(io, err) : status;
+	return status == QC_OK ? dir_remove_shards(io, err) : status;
 }
 
+/* Create the fixed subdirectories durably. An earlier attempt may have made some of them. */
 static QcStatus
-make_directories(const QcIo *io, QcError *err)
+dir_make_subdirectories(const QcIo *io, QcError *err)
 {
 	static const char *const names[] = {"qlog", "store", "traces", "replication", "snapshots"};
 
@@ -334,13 +349,14 @@ make_directories(const QcIo *io, QcError *err)
 	return qc_dir_sync_parent(io, "qlog", err);
 }
 
-/* The logs that stay as long as the directory. */
+/* Create q0 and the shared logs, which last as long as the directory. */
 static QcStatus
-make_logs(const QcIo *io, const QcIdentity *identity, QcError *err)
+dir_make_permanent_logs(const QcIo *io, const QcIdentity *identity, QcError *err)
 {
 	QcFiles		files;
 	QcStatus	status = QC_OK;
 
+	qc_assert(identity->created);
 	qc_files_init(&files, io, identity->layout);
 	files.directory_id = identity->directory_id;
 	for (uint64_t log = 0; log <= identity->shards && status == QC_OK; log++)
@@ -349,46 +365,51 @@ make_logs(const QcIo *io, const QcIdentity *identity, QcError *err)
 	return status;
 }
 
-/* Everything of a new directory, in the order that the file header tells. */
+/* Create the contents of a new directory, in the order given at the top of this file. */
 static QcStatus
-create(const QcIo *io, const QcDirChoice *choice, const QcIdentity *identity, QcError *err)
+dir_create(const QcIo *io, const QcDirChoice *choice, const QcIdentity *identity, QcError *err)
 {
 	char		text[QC_TEXT_MAX];
 	QcStatus	status;
 
-	status = qc_dir_write_new(io, IDENTITY_TMP, text, identity_text(text, identity), err);
+	qc_assert(identity->created && !identity->copied);
+	qc_assert(identity->layout == choice->layout && identity->shards == choice->shards);
+	status = qc_dir_write_new(io, IDENTITY_TMP, text, dir_identity_text(text, identity), err);
 	if (status == QC_OK)
 		status = qc_dir_sync_parent(io, IDENTITY_TMP, err);
 	if (status == QC_OK)
-		status = make_directories(io, err);
+		status = dir_make_subdirectories(io, err);
 	if (status == QC_OK)
-		status = write_layout(io, identity->layout, err);
+		status = dir_write_layout(io, identity->layout, err);
 	if (status == QC_OK)
-		status = write_shards(io, identity->shards, err);
+		status = dir_write_shards(io, identity->shards, err);
 	if (status == QC_OK)
 		status = qc_sites_create(io, choice->layout, &choice->sites, identity->directory_id,
 								 identity->node_id, err);
 	if (status == QC_OK)
-		status = make_logs(io, identity, err);
+		status = dir_make_permanent_logs(io, identity, err);
 	if (status == QC_OK)
-		status = write_marker(io, identity->node_id, err);
+		status = dir_write_marker(io, identity->node_id, err);
 	return status == QC_OK ? qc_dir_rename(io, IDENTITY_TMP, IDENTITY_PATH, err) : status;
 }
 
-/* The layout was chosen when the directory was made. */
+/*
+ * Read the layout and the number of shared logs into *identity. Both were fixed at creation, so
+ * return QC_CONFLICT if the settings ask for others.
+ */
 static QcStatus
-check_layout(const QcIo *io, const QcDirChoice *choice, QcIdentity *identity, QcError *err)
+dir_check_layout(const QcIo *io, const QcDirChoice *choice, QcIdentity *identity, QcError *err)
 {
-	QcStatus	status = read_layout(io, &identity->layout, err);
+	QcStatus	status = dir_read_layout(io, &identity->layout, err);
 
 	if (status == QC_OK)
-		status = read_shards(io, &identity->shards, err);
+		status = dir_read_shards(io, &identity->shards, err);
 	if (status != QC_OK)
 		return status;
 	if (identity->layout != choice->layout)
 		return qc_error_at(err, QC_CONFLICT, LAYOUT_PATH, UINT64_MAX,
 						   "directory has the %s layout, the %s one was asked for",
-						   layout_name(identity->layout), layout_name(choice->layout));
+						   dir_layout_name(identity->layout), dir_layout_name(choice->layout));
 	if (identity->shards != choice->shards)
 		return qc_error_at(err, QC_CONFLICT, SHARDS_PATH, UINT64_MAX,
 						   "directory has %" PRIu32 " shared logs, %" PRIu32 " were asked for",
@@ -396,24 +417,28 @@ check_layout(const QcIo *io, const QcDirChoice *choice, QcIdentity *identity, Qc
 	return QC_OK;
 }
 
-/* Everything that a directory with IDENTITY must have. */
+/*
+ * Open a directory that has IDENTITY, and fill *identity. It must belong to this cluster, match
+ * the settings, own its sites and have the log q0.
+ */
 static QcStatus
-check_complete(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice,
+dir_open_existing(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice,
 			   QcIdentity *identity, QcError *err)
 {
 	uint64_t   *files;
 	uint32_t	nfiles;
-	QcStatus	status = read_identity(io, IDENTITY_PATH, identity, err);
+	QcStatus	status = dir_read_identity(io, IDENTITY_PATH, identity, err);
 
+	qc_assert(!identity->created);
 	if (status != QC_OK)
 		return status;
 	if (identity->system_identifier != system_identifier)
 		return qc_error_at(err, QC_FOREIGN, IDENTITY_PATH, UINT64_MAX,
 						   "directory belongs to system %" PRIu64 ", this is system %" PRIu64,
 						   identity->system_identifier, system_identifier);
-	status = check_layout(io, choice, identity, err);
+	status = dir_check_layout(io, choice, identity, err);
 	if (status == QC_OK)
-		status = read_marker(io, identity, err);
+		status = dir_read_marker(io, identity, err);
 	if (status == QC_OK)
 		status = qc_sites_check(io, choice->layout, &choice->sites, identity->directory_id,
 								identity->copied ? 0 : identity->node_id, err);
@@ -422,7 +447,7 @@ check_complete(const QcIo *io, uint64_t system_identifier, const QcDirChoice *ch
 	status = qc_dir_files(io, choice->layout, 0, &files, &nfiles, err);
 	free(files);
 
-	/* Whoever renamed these files may have died before it could sync the directory. */
+	/* The process that renamed these files may have died before it synced the directory. */
 	return status == QC_OK ? qc_dir_sync_parent(io, IDENTITY_PATH, err) : status;
 }
 
@@ -430,20 +455,20 @@ QcStatus
 qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice, uint64_t new_id,
 			uint64_t new_node, QcIdentity *identity, QcError *err)
 {
-	Found		found = {.site = choice->sites.path[QC_SITE_CHECKPOINT][0] != '\0'};
+	DirContents		found = {.site = choice->sites.path[QC_SITE_CHECKPOINT][0] != '\0'};
 	QcStatus	status = QC_OK;
-	int			rc = io->list(io->context, "", look_at, &found);
+	int			rc = io->list(io->context, "", dir_classify_name, &found);
 
 	memset(identity, 0, sizeof(*identity));
 	if (rc != 0)
 		return qc_error_sys(err, rc, "", "could not list the data directory");
 	if (found.identity)
-		return check_complete(io, system_identifier, choice, identity, err);
+		return dir_open_existing(io, system_identifier, choice, identity, err);
 	if (found.other && !found.identity_tmp)
 		return qc_error_at(err, QC_MISSING, IDENTITY_PATH, UINT64_MAX,
 						   "directory is not empty and has no such file");
 	if (found.other)
-		status = undo_unfinished(io, choice->layout, err);
+		status = dir_undo_creation(io, choice->layout, err);
 	if (status == QC_OK)
 		status = qc_sites_check_free(io, choice->layout, &choice->sites, err);
 	if (status != QC_OK)
@@ -454,5 +479,5 @@ qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choic
 	identity->layout = choice->layout;
 	identity->shards = choice->shards;
 	identity->created = true;
-	return create(io, choice, identity, err);
+	return dir_create(io, choice, identity, err);
 }

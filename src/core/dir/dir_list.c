@@ -1,9 +1,10 @@
 /*
  * dir_list.c
- *		What stands in the data directory: log directories, log files, strays and leftovers.
+ *		Listing logs and their files, and sweeping leftovers out of the data directory.
  *
- * Names are matched exactly (core/format/logfile.h); whatever is not of the layout is a stray, which nobody reads or removes.
- * A directory is listed whole before anything in it is changed.  Runs at start and in tools, allocates.
+ * Names are matched exactly (core/format/logfile.h). A name that is not part of the layout is a
+ * stray, which is never read or removed. A directory is listed completely before anything in it is
+ * changed. These functions allocate; they are for recovery, maintenance and tools.
  */
 #include "core/dir/dir.h"
 
@@ -19,30 +20,33 @@
 #define DEPTH_MAX	8			/* directories below one that is swept */
 #define PATH_SIZE	(QC_PATH_MAX + NAME_SIZE)
 
-typedef struct Name
+/* One entry of a directory. */
+typedef struct DirName
 {
 	char		text[NAME_SIZE];
 	bool		is_directory;
-} Name;
+} DirName;
 
-typedef struct Names
+/* All entries of one directory, in a growing array. */
+typedef struct DirNames
 {
-	Name	   *names;
+	DirName	   *names;
 	uint32_t	count;
 	uint32_t	cap;
 	bool		failed;			/* no memory */
-} Names;
+} DirNames;
 
-/* Visitor: collects names. */
+/* A QcNameVisitor that appends to a DirNames. It stops the listing if memory runs out. */
 static bool
-add_name(void *context, const char *name, bool is_directory)
+list_add_name(void *context, const char *name, bool is_directory)
 {
-	Names	   *names = context;
+	DirNames	   *names = context;
 
+	qc_assert(!names->failed && names->count <= names->cap);
 	/* Nothing of the layout is that long. */
 	if (strlen(name) >= NAME_SIZE)
 		return true;
-	names->failed = qc_array_grow(&names->names, &names->cap, names->count + 1, sizeof(Name), NULL) != QC_OK;
+	names->failed = qc_array_grow(&names->names, &names->cap, names->count + 1, sizeof(DirName), NULL) != QC_OK;
 	if (names->failed)
 		return false;
 	memcpy(names->names[names->count].text, name, strlen(name) + 1);
@@ -50,14 +54,17 @@ add_name(void *context, const char *name, bool is_directory)
 	return true;
 }
 
-/* All names of a directory; on QC_OK the caller frees names->names. */
+/*
+ * Read all names of a directory, or return QC_MISSING if it does not exist. After QC_OK the caller
+ * frees names->names.
+ */
 static QcStatus
-list_names(const QcIo *io, const char *path, Names *names, QcError *err)
+list_names(const QcIo *io, const char *path, DirNames *names, QcError *err)
 {
 	int			rc;
 
 	memset(names, 0, sizeof(*names));
-	rc = io->list(io->context, path, add_name, names);
+	rc = io->list(io->context, path, list_add_name, names);
 	if (rc == 0 && !names->failed)
 		return QC_OK;
 	free(names->names);
@@ -70,7 +77,7 @@ list_names(const QcIo *io, const char *path, Names *names, QcError *err)
 }
 
 static bool
-ends_with(const char *name, const char *suffix)
+dir_name_ends_with(const char *name, const char *suffix)
 {
 	size_t		len = strlen(name);
 	size_t		suffix_len = strlen(suffix);
@@ -78,19 +85,22 @@ ends_with(const char *name, const char *suffix)
 	return len > suffix_len && strcmp(name + len - suffix_len, suffix) == 0;
 }
 
-/* "name" in the directory, or "directory/name"; false when that is longer than any path of ours. */
+/* Write "directory/name", or only the name in the root. Return false if it does not fit. */
 static bool
-join(char out[PATH_SIZE], const char *directory, const char *name)
+dir_join_path(char out[PATH_SIZE], const char *directory, const char *name)
 {
 	int			len = directory[0] == '\0' ? snprintf(out, PATH_SIZE, "%s", name) :
 		snprintf(out, PATH_SIZE, "%s/%s", directory, name);
 
+	qc_assert(out != directory);
+	qc_assert(name[0] != '\0' && strchr(name, '/') == NULL);
 	return len > 0 && len < PATH_SIZE;
 }
 
 /* ---- log directories ---- */
 
-typedef struct Logs
+/* The log ids that a walk below qlog/ has collected, and the number of strays that it met. */
+typedef struct LogList
 {
 	const QcIo *io;
 	QcLayout	layout;
@@ -98,11 +108,11 @@ typedef struct Logs
 	uint32_t	count;
 	uint32_t	cap;
 	uint32_t	strays;
-} Logs;
+} LogList;
 
-/* A level of the hierarchical layout: two or four digits. */
+/* Can this be a level of the hierarchical layout, whose names have two or four digits? */
 static bool
-is_level(const char *name)
+dir_is_level(const char *name)
 {
 	size_t		len = strlen(name);
 
@@ -110,75 +120,82 @@ is_level(const char *name)
 }
 
 static QcStatus
-add_log(Logs *logs, uint64_t id, QcError *err)
+list_add_log(LogList *logs, uint64_t id, QcError *err)
 {
 	QcStatus	status = qc_array_grow(&logs->ids, &logs->cap, logs->count + 1, sizeof(uint64_t), err);
 
+	qc_assert(status != QC_OK || logs->count < logs->cap);
 	if (status != QC_OK)
 		return status;
 	logs->ids[logs->count++] = id;
 	return QC_OK;
 }
 
-/* Is the directory at path, called name, the one of a log in this layout? */
+/* Is this a log's directory, at the path where the layout puts it? If so, set *id. */
 static bool
-is_log(QcLayout layout, const char *path, const char *name, uint64_t *id)
+dir_is_log(QcLayout layout, const char *path, const char *name, uint64_t *id)
 {
 	char		expected[QC_PATH_MAX];
 
+	qc_assert(dir_name_ends_with(path, name));
 	if (!qc_name_parse_log(name, id))
 		return false;
 	qc_path_log(expected, layout, *id);
 	return strcmp(expected, path) == 0;
 }
 
-/* Names that stand in qlog/ besides logs, and what a cut or an unfinished step leaves there. */
+/* Is this one of our own files in qlog/, or a leftover of a cut or an unfinished step? */
 static bool
-is_known(const char *name)
+dir_expected_beside_logs(const char *name)
 {
 	return strcmp(name, "LANES") == 0 || strcmp(name, "SHARDS") == 0 ||
 		strcmp(name, "q0.IDENTITY") == 0 || strcmp(name, "q0.LOCK") == 0 ||
-		strstr(name, ".cut.") != NULL || ends_with(name, ".dead") || ends_with(name, ".tmp");
+		strstr(name, ".cut.") != NULL || dir_name_ends_with(name, ".dead") || dir_name_ends_with(name, ".tmp");
 }
 
-/* Collect the logs below a directory, and count what is none of ours. */
+/*
+ * Collect the logs below a directory and count the strays. In the hierarchical layout, descend
+ * through at most four levels.
+ */
 static QcStatus
-walk_logs(Logs *logs, const char *directory, int depth, QcError *err)
+list_logs_below(LogList *logs, const char *directory, int depth, QcError *err)
 {
-	Names		names;
+	DirNames		names;
 	char		path[PATH_SIZE];
 	uint64_t	id;
 	QcStatus	status = list_names(logs->io, directory, &names, err);
 
+	qc_assert(depth <= (logs->layout == QC_LAYOUT_FLAT ? 0 : 4));
 	if (status != QC_OK)
 		return status;
 	for (size_t i = 0; i < names.count && status == QC_OK; i++)
 	{
-		const Name *name = &names.names[i];
+		const DirName *name = &names.names[i];
 
-		if (!join(path, directory, name->text))
+		if (!dir_join_path(path, directory, name->text))
 			logs->strays++;
-		else if (name->is_directory && is_log(logs->layout, path, name->text, &id))
-			status = add_log(logs, id, err);
+		else if (name->is_directory && dir_is_log(logs->layout, path, name->text, &id))
+			status = list_add_log(logs, id, err);
 		else if (name->is_directory && logs->layout == QC_LAYOUT_HIERARCHICAL && depth < 4 &&
-				 is_level(name->text))
-			status = walk_logs(logs, path, depth + 1, err);
-		else if (!is_known(name->text))
+				 dir_is_level(name->text))
+			status = list_logs_below(logs, path, depth + 1, err);
+		else if (!dir_expected_beside_logs(name->text))
 			logs->strays++;
 	}
 	free(names.names);
 	return status;
 }
 
+/* Fill *logs with all logs, sorted by id. After QC_OK the caller frees logs->ids. */
 static QcStatus
-find_logs(Logs *logs, const QcIo *io, QcLayout layout, QcError *err)
+list_all_logs(LogList *logs, const QcIo *io, QcLayout layout, QcError *err)
 {
 	QcStatus	status;
 
 	memset(logs, 0, sizeof(*logs));
 	logs->io = io;
 	logs->layout = layout;
-	status = walk_logs(logs, "qlog", 0, err);
+	status = list_logs_below(logs, "qlog", 0, err);
 	if (status != QC_OK)
 	{
 		free(logs->ids);
@@ -192,8 +209,8 @@ find_logs(Logs *logs, const QcIo *io, QcLayout layout, QcError *err)
 QcStatus
 qc_dir_logs(const QcIo *io, QcLayout layout, uint64_t **ids, uint32_t *nlogs, QcError *err)
 {
-	Logs		logs;
-	QcStatus	status = find_logs(&logs, io, layout, err);
+	LogList		logs;
+	QcStatus	status = list_all_logs(&logs, io, layout, err);
 
 	*ids = logs.ids;
 	*nlogs = status == QC_OK ? logs.count : 0;
@@ -204,7 +221,7 @@ QcStatus
 qc_dir_files(const QcIo *io, QcLayout layout, uint64_t log, uint64_t **files, uint32_t *nfiles,
 			 QcError *err)
 {
-	Names		names;
+	DirNames		names;
 	char		path[QC_PATH_MAX];
 	uint64_t	id;
 	QcStatus	status;
@@ -235,21 +252,29 @@ qc_dir_files(const QcIo *io, QcLayout layout, uint64_t log, uint64_t **files, ui
 
 /* ---- sweeping ---- */
 
-/* Remove a directory and what is in it. */
-static QcStatus
-remove_tree(const QcIo *io, const char *path, int depth, QcError *err)
+static bool
+dir_is_leftover(const char *name)
 {
-	Names		names;
+	return dir_name_ends_with(name, ".tmp") || dir_name_ends_with(name, ".dead");
+}
+
+/* Remove a directory recursively, without a sync. Return QC_LIMIT if it is nested too deeply. */
+static QcStatus
+dir_remove_tree(const QcIo *io, const char *path, int depth, QcError *err)
+{
+	DirNames		names;
 	char		below[PATH_SIZE];
 	int			rc = 0;
 	QcStatus	status = list_names(io, path, &names, err);
 
+	qc_assert(depth <= DEPTH_MAX);
+	qc_assert(depth > 0 || dir_is_leftover(path));
 	for (size_t i = 0; status == QC_OK && i < names.count; i++)
 	{
-		if (depth == DEPTH_MAX || !join(below, path, names.names[i].text))
+		if (depth == DEPTH_MAX || !dir_join_path(below, path, names.names[i].text))
 			status = qc_error_at(err, QC_LIMIT, path, UINT64_MAX, "directory is nested too deep");
 		else if (names.names[i].is_directory)
-			status = remove_tree(io, below, depth + 1, err);
+			status = dir_remove_tree(io, below, depth + 1, err);
 		else if ((rc = io->unlink(io->context, below)) != 0)
 			status = qc_error_sys(err, rc, below, "could not remove file");
 	}
@@ -259,15 +284,9 @@ remove_tree(const QcIo *io, const char *path, int depth, QcError *err)
 	return status;
 }
 
+/* Does this name belong in a log's directory? Subdirectories never count as strays. */
 static bool
-is_leftover(const char *name)
-{
-	return ends_with(name, ".tmp") || ends_with(name, ".dead");
-}
-
-/* Does this name belong into a log directory?  Sub-directories are ignored. */
-static bool
-belongs_to_log(const Name *name)
+dir_expected_in_log(const DirName *name)
 {
 	uint64_t	id;
 
@@ -275,11 +294,12 @@ belongs_to_log(const Name *name)
 		qc_name_parse_file(name->text, "qidx", &id) ||
 		qc_name_parse_file(name->text, "qhsh", &id) || strstr(name->text, ".cut.") != NULL ||
 		strstr(name->text, ".bad.") != NULL ||
-		(strncmp(name->text, "dirx-", 5) == 0 && ends_with(name->text, ".qdx"));
+		(strncmp(name->text, "dirx-", 5) == 0 && dir_name_ends_with(name->text, ".qdx"));
 }
 
+/* Does this name belong at the top of the data directory? */
 static bool
-belongs_to_root(const Name *name)
+dir_expected_in_root(const DirName *name)
 {
 	static const char *const directories[] = {"qlog", "store", "traces", "replication", "snapshots",
 	"groups", NULL};
@@ -296,20 +316,22 @@ belongs_to_root(const Name *name)
 	return *list != NULL;
 }
 
-/* What is at home everywhere else is not ours to judge. */
+/* Accept every name. This is for directories in which the sweep counts no strays. */
 static bool
-belongs_anywhere(const Name *name)
+dir_expect_anything(const DirName *name)
 {
 	(void) name;
 	return true;
 }
 
-/* Remove the leftovers of one directory and count the strays among the rest. */
+/*
+ * Remove the leftovers of one directory. Count each other name that `belongs` rejects as a stray.
+ */
 static QcStatus
-sweep_directory(const QcIo *io, const char *path, bool (*belongs) (const Name *name),
+dir_sweep_one(const QcIo *io, const char *path, bool (*belongs) (const DirName *name),
 				uint32_t *strays, QcError *err)
 {
-	Names		names;
+	DirNames		names;
 	char		below[PATH_SIZE];
 	int			rc;
 	QcStatus	status = list_names(io, path, &names, err);
@@ -318,12 +340,12 @@ sweep_directory(const QcIo *io, const char *path, bool (*belongs) (const Name *n
 		return status;
 	for (size_t i = 0; i < names.count && status == QC_OK; i++)
 	{
-		const Name *name = &names.names[i];
+		const DirName *name = &names.names[i];
 
-		if (!is_leftover(name->text) || !join(below, path, name->text))
+		if (!dir_is_leftover(name->text) || !dir_join_path(below, path, name->text))
 			*strays += !belongs(name);
 		else if (name->is_directory)
-			status = remove_tree(io, below, 0, err);
+			status = dir_remove_tree(io, below, 0, err);
 		else if ((rc = io->unlink(io->context, below)) != 0)
 			status = qc_error_sys(err, rc, below, "could not remove file");
 	}
@@ -331,24 +353,25 @@ sweep_directory(const QcIo *io, const char *path, bool (*belongs) (const Name *n
 	return status;
 }
 
-/* The directories above the logs, whose strays walk_logs has counted. */
+/* Sweep qlog/ and the levels between it and the logs. list_logs_below counts their strays. */
 static QcStatus
-sweep_levels(const QcIo *io, QcLayout layout, const char *path, int depth, QcError *err)
+dir_sweep_levels(const QcIo *io, QcLayout layout, const char *path, int depth, QcError *err)
 {
-	Names		names;
+	DirNames		names;
 	char		below[PATH_SIZE];
 	uint32_t	ignored = 0;
-	QcStatus	status = sweep_directory(io, path, belongs_anywhere, &ignored, err);
+	QcStatus	status = dir_sweep_one(io, path, dir_expect_anything, &ignored, err);
 
+	qc_assert(depth <= (layout == QC_LAYOUT_FLAT ? 0 : 4));
 	if (status != QC_OK || layout == QC_LAYOUT_FLAT || depth == 4)
 		return status;
 	status = list_names(io, path, &names, err);
 	if (status != QC_OK)
 		return status;
 	for (size_t i = 0; i < names.count && status == QC_OK; i++)
-		if (names.names[i].is_directory && is_level(names.names[i].text) &&
-			join(below, path, names.names[i].text))
-			status = sweep_levels(io, layout, below, depth + 1, err);
+		if (names.names[i].is_directory && dir_is_level(names.names[i].text) &&
+			dir_join_path(below, path, names.names[i].text))
+			status = dir_sweep_levels(io, layout, below, depth + 1, err);
 	free(names.names);
 	return status;
 }
@@ -357,29 +380,29 @@ QcStatus
 qc_dir_sweep(const QcIo *io, QcLayout layout, uint32_t *strays, QcError *err)
 {
 	static const char *const others[] = {"replication", "snapshots", NULL};
-	Logs		logs;
+	LogList		logs;
 	char		path[QC_PATH_MAX];
 	QcStatus	status;
 
 	*strays = 0;
-	status = sweep_directory(io, "", belongs_to_root, strays, err);
+	status = dir_sweep_one(io, "", dir_expected_in_root, strays, err);
 	if (status == QC_OK)
-		status = sweep_levels(io, layout, "qlog", 0, err);
+		status = dir_sweep_levels(io, layout, "qlog", 0, err);
 	for (int i = 0; status == QC_OK && others[i] != NULL; i++)
 	{
-		status = sweep_directory(io, others[i], belongs_anywhere, strays, err);
+		status = dir_sweep_one(io, others[i], dir_expect_anything, strays, err);
 		if (status == QC_MISSING)
 			status = QC_OK;
 	}
 	if (status == QC_OK)
-		status = find_logs(&logs, io, layout, err);
+		status = list_all_logs(&logs, io, layout, err);
 	if (status != QC_OK)
 		return status;
 	*strays += logs.strays;
 	for (uint32_t i = 0; i < logs.count && status == QC_OK; i++)
 	{
 		qc_path_log(path, layout, logs.ids[i]);
-		status = sweep_directory(io, path, belongs_to_log, strays, err);
+		status = dir_sweep_one(io, path, dir_expected_in_log, strays, err);
 	}
 	free(logs.ids);
 	return status;

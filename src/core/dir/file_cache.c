@@ -1,15 +1,17 @@
 /*
  * file_cache.c
- *		Open log files of one process: a least recently used cache of handles.
+ *		The open log files of one process: a cache that evicts the least recently used handle.
  *
- * Invariant: at most one slot holds a (log, file), and a free slot has file 0, which no log file has.  Every
- * process that reads or writes log files calls this; nothing here is shared.
+ * At most one slot holds a given (log, file). A free slot has the file id 0, which no log file
+ * has. Every process that reads or writes log files calls this; nothing here is shared.
  */
 #include "core/dir/file_cache.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
+
+#include "core/base/assertion.h"
 
 void
 qc_files_init(QcFiles *files, const QcIo *io, QcLayout layout)
@@ -20,9 +22,10 @@ qc_files_init(QcFiles *files, const QcIo *io, QcLayout layout)
 }
 
 static void
-close_slot(QcFiles *files, QcOpenFile *slot)
+file_cache_close_slot(QcFiles *files, QcOpenFile *slot)
 {
 	assert(slot->file != 0);
+	qc_assert(slot >= files->open && slot < files->open + QC_FILES_MAX);
 	files->io->close(files->io->context, slot->handle);
 	slot->file = 0;
 }
@@ -36,9 +39,9 @@ qc_files_slot(QcFiles *files, uint64_t log, uint64_t file)
 	return NULL;
 }
 
-/* A free slot: one that was never used, or that of the file that was used longest ago. */
+/* Return a free slot. If all are in use, close the least recently used file. */
 static QcOpenFile *
-free_slot(QcFiles *files)
+file_cache_take_slot(QcFiles *files)
 {
 	QcOpenFile *oldest = &files->open[0];
 
@@ -49,7 +52,8 @@ free_slot(QcFiles *files)
 		if (files->open[i].used < oldest->used)
 			oldest = &files->open[i];
 	}
-	close_slot(files, oldest);
+	qc_assert(oldest->used <= files->clock);
+	file_cache_close_slot(files, oldest);
 	return oldest;
 }
 
@@ -64,24 +68,26 @@ qc_files_get(QcFiles *files, uint64_t log, uint64_t file, bool write, QcHandle *
 	assert(file != 0);
 	if (slot != NULL && write && !slot->writable)
 	{
-		close_slot(files, slot);
+		file_cache_close_slot(files, slot);
 		slot = NULL;
 	}
 	if (slot == NULL)
 	{
-		slot = free_slot(files);
+		slot = file_cache_take_slot(files);
 		qc_path_file(path, files->layout, log, file, "qlog");
 		rc = files->io->open(files->io->context, path, write ? QC_OPEN_WRITE : 0, &slot->handle);
 		if (rc == ENOENT)
 			return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "log file does not exist");
 		if (rc != 0)
 			return qc_error_sys(err, rc, path, "could not open log file");
+		qc_assert(slot->file == 0 && qc_files_slot(files, log, file) == NULL);
 		slot->log = log;
 		slot->file = file;
 		slot->writable = write;
 		slot->salted = false;
 	}
 	slot->used = ++files->clock;
+	qc_assert(slot->writable || !write);
 	*handle = slot->handle;
 	return QC_OK;
 }
@@ -94,7 +100,7 @@ qc_files_forget(QcFiles *files, uint64_t log, uint64_t file)
 		QcOpenFile *slot = &files->open[i];
 
 		if (slot->file != 0 && slot->log == log && (file == 0 || slot->file == file))
-			close_slot(files, slot);
+			file_cache_close_slot(files, slot);
 	}
 }
 
@@ -103,7 +109,7 @@ qc_files_close(QcFiles *files)
 {
 	for (int i = 0; i < QC_FILES_MAX; i++)
 		if (files->open[i].file != 0)
-			close_slot(files, &files->open[i]);
+			file_cache_close_slot(files, &files->open[i]);
 }
 
 QcStatus
@@ -136,6 +142,7 @@ qc_files_read(QcFiles *files, uint64_t log, uint64_t file, uint64_t position, vo
 	if (status != QC_OK)
 		return status;
 	rc = files->io->read(files->io->context, handle, buf, len, position, &done);
+	qc_assert(rc != 0 || done <= len);
 	if (rc == 0 && done == len)
 		return QC_OK;
 	qc_path_file(path, files->layout, log, file, "qlog");

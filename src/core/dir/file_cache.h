@@ -14,48 +14,59 @@
 
 #define QC_FILES_MAX 64
 
+/* One slot of the cache. `used` is the cache's clock at the last access. */
 typedef struct QcOpenFile
 {
 	uint64_t	log;
 	uint64_t	file;			/* 0 = free */
 	QcHandle	handle;
 	bool		writable;
-	bool		salted;			/* its salt is known: */
+	bool		salted;			/* is `salt` valid? */
 	uint64_t	salt;
 	uint64_t	used;
 } QcOpenFile;
 
+/* The cache of one process, with the facts needed to find log files and derive their salts. */
 typedef struct QcFiles
 {
 	const QcIo *io;
 	QcLayout	layout;
-	uint64_t	directory_id;	/* 0 = not known: salts are what file headers say */
+	uint64_t	directory_id;	/* if 0, salts are taken from the file headers */
 	uint64_t	clock;
 	QcOpenFile	open[QC_FILES_MAX];
 } QcFiles;
 
 extern void qc_files_init(QcFiles *files, const QcIo *io, QcLayout layout);
 
-/* The handle of a log file, opened when necessary; QC_MISSING when the file does not exist. */
+/*
+ * Get the handle of a log file, opening it or reopening it for writing if necessary. The cache
+ * owns the handle, and a later call may close it. Return QC_MISSING if the file does not exist.
+ */
 extern QcStatus qc_files_get(QcFiles *files, uint64_t log, uint64_t file, bool write,
 							 QcHandle *handle, QcError *err);
 
-/* Close the handles of one log (file 0 = all of its files), or everything. */
+/* Close one file of a log, or all of them if `file` is 0. qc_files_close empties the cache. */
 extern void qc_files_forget(QcFiles *files, uint64_t log, uint64_t file);
 extern void qc_files_close(QcFiles *files);
 
-/* Size of a log file.	write: as qc_files_get, for those who go on to write. */
+/* Get the size of a log file. A caller that is about to write sets `write`, to save a reopen. */
 extern QcStatus qc_files_size(QcFiles *files, uint64_t log, uint64_t file, bool write,
 							  uint64_t *size, QcError *err);
 
-/* Positioned read of exactly len bytes; QC_SHORT when the file ends before. Errors name the file. */
+/*
+ * Read exactly len bytes at an offset, or return QC_SHORT if the file ends first. Errors name the
+ * file.
+ */
 extern QcStatus qc_files_read(QcFiles *files, uint64_t log, uint64_t file, uint64_t position,
 							  void *buf, size_t len, QcError *err);
 
-/* The slot of an open file, NULL = it is not open. */
+/* Return the slot of a file, or NULL if the file is not open. */
 extern QcOpenFile *qc_files_slot(QcFiles *files, uint64_t log, uint64_t file);
 
-/* Does the log file end at this length, but for zeros? */
+/*
+ * Does the written part end at this offset? It does if the file ends there or a zero record length
+ * follows. An I/O error gives false.
+ */
 extern bool qc_files_ends_at(QcFiles *files, uint64_t log, uint64_t file, uint64_t length);
 
 #endif							/* QC_DIR_FILE_CACHE_H */

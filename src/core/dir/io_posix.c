@@ -21,11 +21,13 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "core/base/assertion.h"
+
 #define SLICES_PER_CALL	64
 
-/* Length of the first part of path; 0 when it is empty, "." or "..", or too long for a name. */
+/* Return the length of the path's first part, or 0 if that is empty, ".", ".." or too long. */
 static size_t
-part_length(const char *path)
+posix_part_length(const char *path)
 {
 	size_t		len = strcspn(path, "/");
 
@@ -35,10 +37,11 @@ part_length(const char *path)
 	return len;
 }
 
-/* openat that is repeated after a signal.  Returns 0 or an errno value. */
+/* Call openat without following links, and retry after a signal. Return 0 or an errno value. */
 static int
-open_at(int directory, const char *name, int flags, int *fd)
+posix_open_at(int directory, const char *name, int flags, int *fd)
 {
+	qc_assert(strchr(name, '/') == NULL && strcmp(name, "..") != 0);
 	do
 		*fd = openat(directory, name, flags | O_CLOEXEC | O_NOFOLLOW, 0600);
 	while (*fd < 0 && errno == EINTR);
@@ -46,18 +49,20 @@ open_at(int directory, const char *name, int flags, int *fd)
 }
 
 /*
- * Walk to the directory that holds the last part of path.  *directory is a descriptor to be closed
- * by the caller, *name the last part, inside path.
+ * Open the directory that holds the last part of the path, and point *name at that part. The walk
+ * opens one part at a time, so that it follows no symbolic link. After success the caller closes
+ * *directory.
  */
 static int
-open_parent(const QcIoPosix *self, const char *path, int *directory, const char **name)
+posix_open_parent(const QcIoPosix *self, const char *path, int *directory, const char **name)
 {
-	int			error = open_at(self->root, ".", O_RDONLY | O_DIRECTORY, directory);
+	int			error = posix_open_at(self->root, ".", O_RDONLY | O_DIRECTORY, directory);
 
+	qc_assert(self->io.context == self);
 	while (error == 0)
 	{
 		char		part[NAME_MAX + 1];
-		size_t		len = part_length(path);
+		size_t		len = posix_part_length(path);
 		int			next;
 
 		if (len == 0)
@@ -69,9 +74,10 @@ open_parent(const QcIoPosix *self, const char *path, int *directory, const char 
 		}
 		else
 		{
+			qc_assert(len < sizeof(part) && path[len] == '/');
 			memcpy(part, path, len);
 			part[len] = '\0';
-			error = open_at(*directory, part, O_RDONLY | O_DIRECTORY, &next);
+			error = posix_open_at(*directory, part, O_RDONLY | O_DIRECTORY, &next);
 		}
 		close(*directory);
 		if (error == 0)
@@ -83,25 +89,26 @@ open_parent(const QcIoPosix *self, const char *path, int *directory, const char 
 
 /* Open a directory below the root; "" is the root itself. */
 static int
-open_directory(const QcIoPosix *self, const char *path, int *fd)
+posix_open_directory(const QcIoPosix *self, const char *path, int *fd)
 {
 	const char *name;
 	int			parent;
 	int			error;
 
+	qc_assert(self->io.context == self);
 	if (path[0] == '\0')
-		return open_at(self->root, ".", O_RDONLY | O_DIRECTORY, fd);
-	error = open_parent(self, path, &parent, &name);
+		return posix_open_at(self->root, ".", O_RDONLY | O_DIRECTORY, fd);
+	error = posix_open_parent(self, path, &parent, &name);
 	if (error != 0)
 		return error;
-	error = open_at(parent, name, O_RDONLY | O_DIRECTORY, fd);
+	error = posix_open_at(parent, name, O_RDONLY | O_DIRECTORY, fd);
 	close(parent);
 	return error;
 }
 
-/* Nothing but a regular file may stand behind a handle. */
+/* Return 0 if the descriptor is a regular file, otherwise an errno value. */
 static int
-check_regular(int fd)
+posix_check_regular(int fd)
 {
 	struct stat st;
 
@@ -112,25 +119,26 @@ check_regular(int fd)
 	return S_ISREG(st.st_mode) ? 0 : EINVAL;
 }
 
-/* A regular file below the root; never through a symbolic link. */
+/* Open or create a regular file below the root, never through a symbolic link. */
 static int
 posix_open(void *context, const char *path, int flags, QcHandle *handle)
 {
+	qc_assert((flags & ~(QC_OPEN_WRITE | QC_OPEN_CREATE)) == 0);
 	/* O_NONBLOCK: a stray fifo is refused below instead of being waited for */
 	int			mode = (flags & QC_OPEN_WRITE ? O_RDWR : O_RDONLY) | O_NONBLOCK |
 		(flags & QC_OPEN_CREATE ? O_CREAT | O_EXCL : 0);
 	const char *name;
 	int			parent;
 	int			fd;
-	int			error = open_parent(context, path, &parent, &name);
+	int			error = posix_open_parent(context, path, &parent, &name);
 
 	if (error != 0)
 		return error;
-	error = open_at(parent, name, mode, &fd);
+	error = posix_open_at(parent, name, mode, &fd);
 	close(parent);
 	if (error != 0)
 		return error;
-	error = check_regular(fd);
+	error = posix_check_regular(fd);
 	if (error != 0)
 		close(fd);
 	else
@@ -146,9 +154,11 @@ posix_close(void *context, QcHandle handle)
 	close(handle);
 }
 
+/* Read len bytes, continuing after short reads and signals. *done is less at the end of file. */
 static int
 posix_read(void *context, QcHandle handle, void *buf, size_t len, uint64_t position, size_t *done)
 {
+	qc_assert(handle >= 0);
 	(void) context;
 	*done = 0;
 	if (position > INT64_MAX || len > INT64_MAX - position)
@@ -169,10 +179,11 @@ posix_read(void *context, QcHandle handle, void *buf, size_t len, uint64_t posit
 	return 0;
 }
 
-/* Write all of the vector, which is used up on the way. */
+/* Write the whole vector, continuing after short writes and signals. This modifies iov. */
 static int
-write_vector(int fd, struct iovec *iov, int niov, uint64_t position)
+posix_write_vector(int fd, struct iovec *iov, int niov, uint64_t position)
 {
+	qc_assert(niov <= SLICES_PER_CALL && position <= INT64_MAX);
 	while (niov > 0)
 	{
 		ssize_t		put;
@@ -199,6 +210,7 @@ write_vector(int fd, struct iovec *iov, int niov, uint64_t position)
 		}
 		if (put > 0)
 		{
+			qc_assert(niov > 0);
 			iov->iov_base = (uint8_t *) iov->iov_base + put;
 			iov->iov_len -= (size_t) put;
 		}
@@ -206,12 +218,14 @@ write_vector(int fd, struct iovec *iov, int niov, uint64_t position)
 	return 0;
 }
 
-/* Slices go out in groups, as one call takes only so many. */
+/* Write the slices back to back, in groups, because pwritev takes only a limited number. */
 static int
 posix_write(void *context, QcHandle handle, const QcIoSlice *slices, int nslices, uint64_t position)
 {
 	struct iovec iov[SLICES_PER_CALL];
 
+	qc_assert(handle >= 0);
+	qc_assert(nslices >= 0);
 	(void) context;
 	for (int next = 0; next < nslices;)
 	{
@@ -229,7 +243,7 @@ posix_write(void *context, QcHandle handle, const QcIoSlice *slices, int nslices
 		}
 		if (position > INT64_MAX || total > INT64_MAX - position)
 			return EINVAL;
-		error = write_vector(handle, iov, niov, position);
+		error = posix_write_vector(handle, iov, niov, position);
 		if (error != 0)
 			return error;
 		position += total;
@@ -240,6 +254,7 @@ posix_write(void *context, QcHandle handle, const QcIoSlice *slices, int nslices
 static int
 posix_sync(void *context, QcHandle handle)
 {
+	qc_assert(handle >= 0);
 	(void) context;
 	while (fdatasync(handle) != 0)
 		if (errno != EINTR)
@@ -252,6 +267,7 @@ posix_size(void *context, QcHandle handle, uint64_t *size)
 {
 	struct stat st;
 
+	qc_assert(handle >= 0);
 	(void) context;
 	if (fstat(handle, &st) != 0)
 		return errno;
@@ -262,6 +278,7 @@ posix_size(void *context, QcHandle handle, uint64_t *size)
 static int
 posix_truncate(void *context, QcHandle handle, uint64_t size)
 {
+	qc_assert(handle >= 0);
 	(void) context;
 	if (size > INT64_MAX)
 		return EINVAL;
@@ -271,12 +288,13 @@ posix_truncate(void *context, QcHandle handle, uint64_t size)
 	return 0;
 }
 
+/* Create one directory, whose parent must exist. Nothing is synced. */
 static int
 posix_make_directory(void *context, const char *path)
 {
 	const char *name;
 	int			parent;
-	int			error = open_parent(context, path, &parent, &name);
+	int			error = posix_open_parent(context, path, &parent, &name);
 
 	if (error != 0)
 		return error;
@@ -286,11 +304,12 @@ posix_make_directory(void *context, const char *path)
 	return error;
 }
 
+/* Make the names in a directory durable. */
 static int
 posix_sync_directory(void *context, const char *path)
 {
 	int			fd;
-	int			error = open_directory(context, path, &fd);
+	int			error = posix_open_directory(context, path, &fd);
 
 	if (error != 0)
 		return error;
@@ -305,9 +324,9 @@ posix_sync_directory(void *context, const char *path)
 	return error;
 }
 
-/* Is this entry a directory?  A symbolic link is not, and an entry that is gone is nothing. */
+/* Is this entry a directory? A symbolic link is not, nor is an entry that has vanished. */
 static bool
-is_directory(int directory, const struct dirent *entry)
+posix_is_directory(int directory, const struct dirent *entry)
 {
 	struct stat st;
 
@@ -316,14 +335,14 @@ is_directory(int directory, const struct dirent *entry)
 	return fstatat(directory, entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode);
 }
 
-/* The directory stays open while the visitor runs. */
+/* Pass each name to the visitor until it returns false. The directory stays open meanwhile. */
 static int
 posix_list(void *context, const char *path, QcNameVisitor visit, void *visit_context)
 {
 	struct dirent *entry;
 	DIR		   *stream;
 	int			fd;
-	int			error = open_directory(context, path, &fd);
+	int			error = posix_open_directory(context, path, &fd);
 
 	if (error != 0)
 		return error;
@@ -338,7 +357,7 @@ posix_list(void *context, const char *path, QcNameVisitor visit, void *visit_con
 	{
 		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
 			continue;
-		if (!visit(visit_context, entry->d_name, is_directory(fd, entry)))
+		if (!visit(visit_context, entry->d_name, posix_is_directory(fd, entry)))
 			break;
 	}
 	if (entry == NULL)
@@ -347,7 +366,7 @@ posix_list(void *context, const char *path, QcNameVisitor visit, void *visit_con
 	return error;
 }
 
-/* Both names lie in one directory, as everywhere in the layout: EXDEV otherwise. */
+/* Rename within one directory, which is all that the layout needs. Return EXDEV otherwise. */
 static int
 posix_rename(void *context, const char *from, const char *to)
 {
@@ -355,13 +374,13 @@ posix_rename(void *context, const char *from, const char *to)
 	size_t		to_prefix = to_slash == NULL ? 0 : (size_t) (to_slash - to) + 1;
 	const char *name;
 	int			parent;
-	int			error = open_parent(context, from, &parent, &name);
+	int			error = posix_open_parent(context, from, &parent, &name);
 
 	if (error != 0)
 		return error;
 	if ((size_t) (name - from) != to_prefix || memcmp(from, to, to_prefix) != 0)
 		error = EXDEV;
-	else if (part_length(to + to_prefix) == 0)
+	else if (posix_part_length(to + to_prefix) == 0)
 		error = EINVAL;
 	else if (renameat(parent, name, parent, to + to_prefix) != 0)
 		error = errno;
@@ -369,14 +388,15 @@ posix_rename(void *context, const char *from, const char *to)
 	return error;
 }
 
-/* Shared by unlink (flags 0) and remove_directory (AT_REMOVEDIR). */
+/* Remove a file, or an empty directory if flags is AT_REMOVEDIR. */
 static int
-remove_name(const QcIoPosix *self, const char *path, int flags)
+posix_remove_name(const QcIoPosix *self, const char *path, int flags)
 {
 	const char *name;
 	int			parent;
-	int			error = open_parent(self, path, &parent, &name);
+	int			error = posix_open_parent(self, path, &parent, &name);
 
+	qc_assert(flags == 0 || flags == AT_REMOVEDIR);
 	if (error != 0)
 		return error;
 	if (unlinkat(parent, name, flags) != 0)
@@ -388,13 +408,13 @@ remove_name(const QcIoPosix *self, const char *path, int flags)
 static int
 posix_unlink(void *context, const char *path)
 {
-	return remove_name(context, path, 0);
+	return posix_remove_name(context, path, 0);
 }
 
 static int
 posix_remove_directory(void *context, const char *path)
 {
-	return remove_name(context, path, AT_REMOVEDIR);
+	return posix_remove_name(context, path, AT_REMOVEDIR);
 }
 
 int

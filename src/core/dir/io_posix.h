@@ -11,6 +11,7 @@
 
 #include "core/base/io.h"
 
+/* An I/O table that is rooted at one open directory. */
 typedef struct QcIoPosix
 {
 	QcIo		io;				/* the table; its context is this struct */

@@ -9,14 +9,16 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/salt.h"
 
-/* Write zeros over [from, to). */
+/* Write zeros over [from, to), without a sync. Return 0 or an errno value. */
 static int
-zero_fill(QcFiles *files, QcHandle handle, uint64_t from, uint64_t to)
+log_file_zero_fill(QcFiles *files, QcHandle handle, uint64_t from, uint64_t to)
 {
 	static const uint8_t zeros[65536];
 
+	qc_assert(handle >= 0);
 	while (from < to)
 	{
 		QcIoSlice	slices[16];
@@ -42,11 +44,11 @@ zero_fill(QcFiles *files, QcHandle handle, uint64_t from, uint64_t to)
 }
 
 /*
- * A file that stands where a new one is to be made may go only when it is what an attempt that failed half way has left:
- * nothing but zeros behind the header.
+ * Remove a file that is in the way of a new log file. That is safe only if a failed creation left
+ * it, so return QC_DAMAGED if anything but zeros follows the header.
  */
 static QcStatus
-remove_leftover(const QcIo *io, const char *path, QcError *err)
+log_file_remove_leftover(const QcIo *io, const char *path, QcError *err)
 {
 	uint8_t		buf[16384];
 	uint64_t	at = QC_FILE_HEADER_SIZE;
@@ -76,9 +78,13 @@ remove_leftover(const QcIo *io, const char *path, QcError *err)
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not remove log file");
 }
 
-/* Create the file with a header that says it is not taken yet. */
+/*
+ * Create a log file of `allocated` bytes, a header followed by zeros, and sync it and its
+ * directory. A blank leftover of the same name is replaced. If writing fails, the file is removed
+ * again.
+ */
 static QcStatus
-create_file(QcFiles *files, uint64_t log, uint64_t file, uint64_t first_seq, uint64_t allocated,
+log_file_create(QcFiles *files, uint64_t log, uint64_t file, uint64_t first_seq, uint64_t allocated,
 			QcError *err)
 {
 	const QcIo *io = files->io;
@@ -90,12 +96,13 @@ create_file(QcFiles *files, uint64_t log, uint64_t file, uint64_t first_seq, uin
 	QcHandle	handle;
 	int			rc;
 
+	qc_assert(file != 0);
 	qc_path_file(path, files->layout, log, file, "qlog");
 	qc_path_log(directory, files->layout, log);
 	rc = io->open(io->context, path, QC_OPEN_WRITE | QC_OPEN_CREATE, &handle);
 	if (rc == EEXIST)
 	{
-		QcStatus	status = remove_leftover(io, path, err);
+		QcStatus	status = log_file_remove_leftover(io, path, err);
 
 		if (status != QC_OK)
 			return status;
@@ -106,7 +113,7 @@ create_file(QcFiles *files, uint64_t log, uint64_t file, uint64_t first_seq, uin
 	qc_file_header_encode(bytes, &header);
 	rc = io->write(io->context, handle, &slice, 1, 0);
 	if (rc == 0)
-		rc = zero_fill(files, handle, QC_FILE_HEADER_SIZE, allocated);
+		rc = log_file_zero_fill(files, handle, QC_FILE_HEADER_SIZE, allocated);
 	if (rc == 0)
 		rc = io->sync(io->context, handle);
 	io->close(io->context, handle);
@@ -115,7 +122,7 @@ create_file(QcFiles *files, uint64_t log, uint64_t file, uint64_t first_seq, uin
 	if (rc == 0)
 		return QC_OK;
 
-	/* What cannot go now is removed by the next attempt. */
+	/* If this fails too, the next attempt removes the file. */
 	(void) io->unlink(io->context, path);
 	return qc_error_sys(err, rc, path, "could not write log file");
 }
@@ -129,12 +136,13 @@ qc_log_extend_io(QcFiles *files, const QcExtend *extend, QcError *err)
 	QcStatus	status;
 	int			rc;
 
+	qc_assert(!extend->create || extend->from == 0);
 	if (extend->create)
-		return create_file(files, extend->log, extend->file, QC_FIRST_SEQ_AHEAD, extend->to, err);
+		return log_file_create(files, extend->log, extend->file, QC_FIRST_SEQ_AHEAD, extend->to, err);
 	status = qc_files_get(files, extend->log, extend->file, true, &handle, err);
 	if (status != QC_OK)
 		return status;
-	rc = zero_fill(files, handle, extend->from, extend->to);
+	rc = log_file_zero_fill(files, handle, extend->from, extend->to);
 	if (rc == 0)
 		rc = io->sync(io->context, handle);
 	else
@@ -143,14 +151,15 @@ qc_log_extend_io(QcFiles *files, const QcExtend *extend, QcError *err)
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not extend log file");
 }
 
-/* Make one directory of a path and sync its parent; one that exists is fine unless it must be new. */
+/* Create one directory unless it exists, and sync its parent in either case. */
 static QcStatus
-make_one(const QcIo *io, const char *path, bool *existed, QcError *err)
+log_make_level(const QcIo *io, const char *path, bool *existed, QcError *err)
 {
 	char		parent[QC_PATH_MAX];
 	char	   *slash;
 	int			rc = io->make_directory(io->context, path);
 
+	qc_assert(strlen(path) < sizeof(parent));
 	*existed = rc == EEXIST;
 	if (rc != 0 && rc != EEXIST)
 		return qc_error_sys(err, rc, path, "could not create directory");
@@ -162,7 +171,10 @@ make_one(const QcIo *io, const char *path, bool *existed, QcError *err)
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not sync its parent directory");
 }
 
-/* Collects one name at a time: a directory must not change while it is listed. */
+/*
+ * The first file of a listing. Taking one at a time avoids changing a directory while it is
+ * listed.
+ */
 typedef struct FirstName
 {
 	char		name[QC_PATH_MAX];
@@ -170,10 +182,11 @@ typedef struct FirstName
 } FirstName;
 
 static bool
-take_first(void *context, const char *name, bool is_directory)
+log_note_first_file(void *context, const char *name, bool is_directory)
 {
 	FirstName  *first = context;
 
+	qc_assert(!first->found);
 	if (is_directory || strlen(name) >= sizeof(first->name))
 		return true;
 	(void) snprintf(first->name, sizeof(first->name), "%s", name);
@@ -181,18 +194,19 @@ take_first(void *context, const char *name, bool is_directory)
 	return false;
 }
 
-/* Unlink the files of a retired directory and the directory; one that does not exist is fine. */
+/* Remove a *.dead directory and its files. It is no error if the directory does not exist. */
 static QcStatus
-remove_tree(const QcIo *io, const char *path, QcError *err)
+log_remove_retired(const QcIo *io, const char *path, QcError *err)
 {
 	int			rc;
 
+	qc_assert(strstr(path, ".dead") != NULL);
 	for (;;)
 	{
 		FirstName	first = {"", false};
 		char		file[2 * QC_PATH_MAX + 8];
 
-		rc = io->list(io->context, path, take_first, &first);
+		rc = io->list(io->context, path, log_note_first_file, &first);
 		if (rc == ENOENT)
 			return QC_OK;
 		if (rc != 0 || !first.found)
@@ -208,18 +222,20 @@ remove_tree(const QcIo *io, const char *path, QcError *err)
 }
 
 /*
- * Rename a directory away; what an earlier attempt renamed is removed first.  It may be gone already, as a snapshot that the start
- * began with still named it.
+ * Rename a log's directory to *.dead, after removing an older one of that name. The caller syncs
+ * the parent. The directory may be gone already, if the server started from a snapshot that still
+ * named the log.
  */
 static QcStatus
-retire(const QcIo *io, const char *path, QcError *err)
+log_retire_directory(const QcIo *io, const char *path, QcError *err)
 {
 	char		dead[QC_PATH_MAX + 8];
 	QcStatus	status;
 	int			rc;
 
+	qc_assert(strncmp(path, "qlog/", 5) == 0);
 	(void) snprintf(dead, sizeof(dead), "%s.dead", path);
-	status = remove_tree(io, dead, err);
+	status = log_remove_retired(io, dead, err);
 	if (status != QC_OK)
 		return status;
 	rc = io->rename(io->context, path, dead);
@@ -227,17 +243,9 @@ retire(const QcIo *io, const char *path, QcError *err)
 }
 
 static QcStatus
-first(QcStatus before, QcStatus status)
+log_first_failure(QcStatus before, QcStatus status)
 {
 	return before == QC_OK ? status : before;
-}
-
-/* The directory that holds the log's. */
-static void
-parent_of(char out[QC_PATH_MAX], const QcFiles *files, uint64_t log)
-{
-	qc_path_log(out, files->layout, log);
-	*strrchr(out, '/') = '\0';
 }
 
 QcStatus
@@ -252,13 +260,14 @@ qc_log_remove_files(QcFiles *files, const uint64_t *logs, uint32_t n, QcError *e
 	{
 		qc_files_forget(files, logs[i], 0);
 		qc_path_log(path, files->layout, logs[i]);
-		failed = first(failed, retire(files->io, path, failed == QC_OK ? err : NULL));
+		failed = log_first_failure(failed, log_retire_directory(files->io, path, failed == QC_OK ? err : NULL));
 	}
 	for (uint32_t i = 0; i < n; i++)
 	{
 		int			rc;
 
-		parent_of(path, files, logs[i]);
+		qc_path_log(path, files->layout, logs[i]);
+		*strrchr(path, '/') = '\0';
 		if (strcmp(path, synced) == 0)
 			continue;
 		rc = files->io->sync_directory(files->io->context, path);
@@ -270,7 +279,7 @@ qc_log_remove_files(QcFiles *files, const uint64_t *logs, uint32_t n, QcError *e
 	{
 		qc_path_log(path, files->layout, logs[i]);
 		(void) snprintf(dead, sizeof(dead), "%s.dead", path);
-		failed = first(failed, remove_tree(files->io, dead, failed == QC_OK ? err : NULL));
+		failed = log_first_failure(failed, log_remove_retired(files->io, dead, failed == QC_OK ? err : NULL));
 	}
 	return failed;
 }
@@ -287,9 +296,9 @@ qc_log_make_directory(QcFiles *files, uint64_t log, bool *existed, QcError *err)
 		 slash = strchr(slash + 1, '/'))
 	{
 		(void) snprintf(prefix, sizeof(prefix), "%.*s", (int) (slash - path), path);
-		status = make_one(files->io, prefix, existed, err);
+		status = log_make_level(files->io, prefix, existed, err);
 	}
-	return status == QC_OK ? make_one(files->io, path, existed, err) : status;
+	return status == QC_OK ? log_make_level(files->io, path, existed, err) : status;
 }
 
 QcStatus
@@ -302,11 +311,11 @@ qc_log_create_files(QcFiles *files, uint64_t log, uint64_t allocated, QcError *e
 	qc_path_log(path, files->layout, log);
 	if (status == QC_OK && existed)
 	{
-		status = retire(files->io, path, err);
+		status = log_retire_directory(files->io, path, err);
 		if (status == QC_OK)
-			status = make_one(files->io, path, &existed, err);
+			status = log_make_level(files->io, path, &existed, err);
 	}
 	if (status != QC_OK)
 		return status;
-	return create_file(files, log, 1, QC_FIRST_SEQ_AHEAD, allocated, err);
+	return log_file_create(files, log, 1, QC_FIRST_SEQ_AHEAD, allocated, err);
 }

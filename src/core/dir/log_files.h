@@ -14,32 +14,36 @@
 
 #define QC_EXTEND_MAX	(16u * 1024 * 1024)
 
-/* What somebody has to zero-fill before a credit can be given. */
+/* The bytes [from, to) of a log file that must be zero-filled before a credit can be given. */
 typedef struct QcExtend
 {
 	uint64_t	log;
 	uint64_t	file;
 	uint64_t	from;			/* 0 with create */
 	uint64_t	to;
-	uint64_t	least;			/* the smallest `to` that the credit needs, 0 = made ahead of need */
+	uint64_t	least;			/* the smallest `to` that the credit needs, or 0 if none waits */
 	bool		create;
 } QcExtend;
 
-/* Zero-fill and sync (and create) as told; no lock held.	What was done of it is undone as far as possible when it fails. */
+/*
+ * Create or extend the file, zero-fill the range and sync it. A failure is undone as far as
+ * possible.
+ */
 extern QcStatus qc_log_extend_io(QcFiles *files, const QcExtend *extend, QcError *err);
 
 /*
- * Rename the directories to *.dead, sync their parents, unlink their files.	 No lock.  What fails is left, an unknown directory,
- * which the next start retires; the first failure is reported.
+ * Remove whole logs: rename their directories to *.dead, sync the parents, then unlink the files.
+ * The first failure is reported. A directory that remains is unknown to the state, so the next
+ * start retires it.
  */
 extern QcStatus qc_log_remove_files(QcFiles *files, const uint64_t *logs, uint32_t n, QcError *err);
 
-/* Make the directory of a log, and those above it, synced; *existed = it was there. */
+/* Create a log's directory and its parents durably. *existed is set if it was already there. */
 extern QcStatus qc_log_make_directory(QcFiles *files, uint64_t log, bool *existed, QcError *err);
 
 /*
- * Make the directory of a new log with its first file (header, `allocated` zero-filled bytes), all of
- * it synced.  What an earlier unfinished attempt left is renamed to *.dead.
+ * Durably create the directory of a new log and its first file, zero-filled to `allocated` bytes.
+ * A directory left by an unfinished attempt is renamed to *.dead first.
  */
 extern QcStatus qc_log_create_files(QcFiles *files, uint64_t log, uint64_t allocated, QcError *err);
 

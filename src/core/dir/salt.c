@@ -8,6 +8,8 @@
 #define XXH_STATIC_LINKING_ONLY
 #include <xxhash.h>
 
+#include "core/base/assertion.h"
+
 #define CHECKED_FROM	12		/* first byte of a record that its checksum covers */
 
 uint64_t
@@ -25,9 +27,12 @@ qc_file_salt(uint64_t directory_id, uint64_t log, uint64_t file)
 	return salt != 0 ? salt : 1;
 }
 
-/* The salt under which the first record of the file is intact; false when there is no telling. */
+/*
+ * Compute the salt that would make the checksum of the file's first record correct. The record is
+ * read in pieces, to avoid an allocation. Return false if there is no readable record.
+ */
 static bool
-first_record_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt)
+salt_of_first_record(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt)
 {
 	uint8_t		buf[4096];
 	uint64_t	at = QC_FILE_HEADER_SIZE;
@@ -41,6 +46,7 @@ first_record_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt)
 	*salt = qc_load_u64(buf + 4);
 	XXH3_INITSTATE(&state);
 	(void) XXH3_64bits_reset(&state);
+	qc_assert(left > CHECKED_FROM);
 	at += CHECKED_FROM;
 	for (left -= CHECKED_FROM; left > 0; at += done, left -= done)
 	{
@@ -54,11 +60,15 @@ first_record_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt)
 }
 
 /*
- * What the header says, unless it cannot be read or says neither of what it may say in this directory: then the first record tells
- * which of the two it is.  Final is what stands in a file with records: the header is written once more with the first one.
+ * Determine the salt of a log file. The header is trusted if its magic is correct and its salt is
+ * plausible, that is 0 or the one derived from the directory id. Otherwise the first record
+ * decides among these two and the header's value, and the derived salt is the fallback.
+ *
+ * *final is set if the file holds a record. Until then the salt must not be cached, because the
+ * header is rewritten along with the first record.
  */
 static QcStatus
-find_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *final, QcError *err)
+salt_find(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *final, QcError *err)
 {
 	uint64_t	derived = qc_file_salt(files->directory_id, log, file);
 	uint8_t		bytes[QC_FILE_HEADER_SIZE + 4];
@@ -73,7 +83,7 @@ find_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *fin
 	if (qc_file_header_decode(bytes, sizeof(bytes), &header, NULL) == QC_OK &&
 		(derived == 0 || *salt == derived || *salt == 0))
 		return QC_OK;
-	if (first_record_salt(files, log, file, &first) && (first == derived || first == 0 || first == *salt))
+	if (salt_of_first_record(files, log, file, &first) && (first == derived || first == 0 || first == *salt))
 		*salt = first;
 	else if (derived != 0)
 		*salt = derived;
@@ -87,15 +97,17 @@ qc_files_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, QcErr
 	bool		final;
 	QcStatus	status;
 
+	qc_assert(file != 0);
 	if (slot != NULL && slot->salted)
 	{
 		*salt = slot->salt;
 		return QC_OK;
 	}
-	status = find_salt(files, log, file, salt, &final, err);
+	status = salt_find(files, log, file, salt, &final, err);
 	slot = qc_files_slot(files, log, file);
 	if (status == QC_OK && final && slot != NULL)
 	{
+		qc_assert(!slot->salted);
 		slot->salted = true;
 		slot->salt = *salt;
 	}

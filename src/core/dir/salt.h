@@ -1,13 +1,15 @@
 /*
  * salt.h
- *		Salts of log files: what keeps the bytes of messages from being taken for records.
+ *		Salts of log files, which keep the bytes of a message from passing for a record.
  *
- * Where a record should stand and none does, the next one is searched byte by byte, and whoever may push chooses bytes.  So the stored
- * checksum of a record is XORed with a salt of its file that pushers do not know: the image of a record, copied from anywhere or
- * made by hand, has a wrong checksum there.	In the WAL, and in plans, records have no salt; they get that of the file they land in.
+ * After damage the next record is searched byte by byte, and producers choose the bytes of
+ * messages. A record's checksum is therefore XORed with a salt per file that producers do not
+ * know. A copied or forged record inside a message then has a wrong checksum. Records in the WAL
+ * and in plans are unsalted until they are put into a file.
  *
- * The salt follows from the directory's id, which is a strong random number that SQL does not show, and from log and file; the
- * header of the file holds it, for tools.	A damaged header hides it from nobody who knows the directory.
+ * The salt is derived from the log id, the file id and the directory id, which is a strong random
+ * number that SQL does not show. The file header holds a copy for tools. If the header is damaged,
+ * the salt can be derived again.
  */
 #ifndef QC_DIR_SALT_H
 #define QC_DIR_SALT_H
@@ -15,13 +17,13 @@
 #include "core/dir/file_cache.h"
 #include "core/format/record.h"
 
-/* The salt of a new file, never 0; but a directory whose id is 0 has none. */
+/* Derive the salt of a new file. It is 0, which means no salt, only if directory_id is 0. */
 extern uint64_t qc_file_salt(uint64_t directory_id, uint64_t log, uint64_t file);
 
-/* The salt of a log file that holds a record. */
+/* Get the salt of a log file that holds a record. It is cached with the file's handle. */
 extern QcStatus qc_files_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, QcError *err);
 
-/* qc_record_decode of bytes that were read from this file. */
+/* Decode a record that was read from this file, under the file's salt (see qc_record_decode). */
 extern QcStatus qc_files_decode(QcFiles *files, uint64_t log, uint64_t file, const uint8_t *buf,
 								size_t avail, QcRecord *record, QcError *err);
 

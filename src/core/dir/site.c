@@ -1,6 +1,6 @@
 /*
  * site.c
- *		Sites of the journal and the checkpoint: SITES, and the file that tells whose a site is.
+ *		The file SITES, and the identity file that names the owner of each site (see site.h).
  */
 #include "core/dir/site.h"
 
@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/text_file.h"
 
 #define SITES_PATH	"SITES"
@@ -18,6 +19,7 @@ static const char *const roles[QC_SITES] = {"journal", "checkpoint"};
 void
 qc_site_prefix(QcLayout layout, QcSite site, char out[QC_PATH_MAX])
 {
+	qc_assert(site < QC_SITES);
 	if (site == QC_SITE_JOURNAL)
 		qc_path_log(out, layout, 0);
 	else
@@ -25,7 +27,7 @@ qc_site_prefix(QcLayout layout, QcSite site, char out[QC_PATH_MAX])
 }
 
 static void
-identity_path(QcLayout layout, QcSite site, char out[QC_PATH_MAX + 16])
+site_identity_path(QcLayout layout, QcSite site, char out[QC_PATH_MAX + 16])
 {
 	char		prefix[QC_PATH_MAX];
 
@@ -34,7 +36,7 @@ identity_path(QcLayout layout, QcSite site, char out[QC_PATH_MAX + 16])
 }
 
 static bool
-any_elsewhere(const QcSitePaths *paths)
+site_any_elsewhere(const QcSitePaths *paths)
 {
 	for (int site = 0; site < QC_SITES; site++)
 		if (paths->path[site][0] != '\0')
@@ -56,36 +58,41 @@ qc_sites_read(const QcIo *io, QcSitePaths *paths, QcError *err)
 	return status;
 }
 
+/* Replace SITES. A part that lives in the data directory is recorded with an empty path. */
 static QcStatus
-write_sites(const QcIo *io, const QcSitePaths *paths, QcError *err)
+site_write_paths(const QcIo *io, const QcSitePaths *paths, QcError *err)
 {
 	char		lines[QC_SITES * (QC_SITE_PATH + 32)];
 	size_t		used = 0;
 
+	qc_assert(site_any_elsewhere(paths));
 	for (int site = 0; site < QC_SITES; site++)
 		used += (size_t) snprintf(lines + used, sizeof(lines) - used, "%s = %s\n", roles[site],
 								  paths->path[site]);
+	qc_assert(used < sizeof(lines));
 	return qc_text_write(io, SITES_PATH, lines, err);
 }
 
-/* ---- whose a site is ---- */
+/* ---- the owner of a site ---- */
 
-typedef struct Owner
+/* The contents of a site's identity file. */
+typedef struct SiteOwner
 {
 	uint64_t	directory;
 	uint64_t	node;
-	bool		role;			/* it is the site of what it is taken for */
-} Owner;
+	bool		role;			/* does the file name the expected role? */
+} SiteOwner;
 
-/* QC_MISSING when the site has no such file. */
+/* Read the identity file of a site. Return QC_MISSING if there is none. */
 static QcStatus
-read_owner(const QcIo *io, QcLayout layout, QcSite site, Owner *owner, QcError *err)
+site_read_owner(const QcIo *io, QcLayout layout, QcSite site, SiteOwner *owner, QcError *err)
 {
 	QcTextField fields[3] = {{.key = "directory_id"}, {.key = "node_id"}, {.key = "role"}};
 	char		path[QC_PATH_MAX + 16];
 	QcStatus	status;
 
-	identity_path(layout, site, path);
+	qc_assert(site < QC_SITES);
+	site_identity_path(layout, site, path);
 	status = qc_text_read(io, path, fields, 3, err);
 	if (status != QC_OK)
 		return status;
@@ -95,12 +102,13 @@ read_owner(const QcIo *io, QcLayout layout, QcSite site, Owner *owner, QcError *
 }
 
 static QcStatus
-write_owner(const QcIo *io, QcLayout layout, QcSite site, uint64_t directory, uint64_t node, QcError *err)
+site_write_owner(const QcIo *io, QcLayout layout, QcSite site, uint64_t directory, uint64_t node, QcError *err)
 {
 	char		path[QC_PATH_MAX + 16];
 	char		lines[128];
 
-	identity_path(layout, site, path);
+	qc_assert(site < QC_SITES);
+	site_identity_path(layout, site, path);
 	(void) snprintf(lines, sizeof(lines), "directory_id = %" PRIu64 "\nnode_id = %" PRIu64 "\nrole = %s\n",
 					directory, node, roles[site]);
 	return qc_text_write(io, path, lines, err);
@@ -108,9 +116,11 @@ write_owner(const QcIo *io, QcLayout layout, QcSite site, uint64_t directory, ui
 
 /* ---- opening ---- */
 
+/* A site may move, but not into or out of the data directory. That gives QC_CONFLICT. */
 static QcStatus
-check_choice(QcSite site, const char *recorded, const char *chosen, QcError *err)
+site_check_choice(QcSite site, const char *recorded, const char *chosen, QcError *err)
 {
+	qc_assert(site < QC_SITES);
 	if ((recorded[0] == '\0') == (chosen[0] == '\0'))
 		return QC_OK;
 	if (chosen[0] == '\0')
@@ -120,13 +130,19 @@ check_choice(QcSite site, const char *recorded, const char *chosen, QcError *err
 					   "the %s is in the data directory, another one was asked for", roles[site]);
 }
 
+/*
+ * Check that the site has the expected role and belongs to this directory and, unless `node` is 0,
+ * to this node. Return QC_MISSING if it has no identity file, or QC_FOREIGN on a mismatch. `path`
+ * is only for the error.
+ */
 static QcStatus
-check_owner(const QcIo *io, QcLayout layout, QcSite site, const char *path, uint64_t directory,
+site_check_owner(const QcIo *io, QcLayout layout, QcSite site, const char *path, uint64_t directory,
 			uint64_t node, QcError *err)
 {
-	Owner		owner;
-	QcStatus	status = read_owner(io, layout, site, &owner, err);
+	SiteOwner		owner;
+	QcStatus	status = site_read_owner(io, layout, site, &owner, err);
 
+	qc_assert(path[0] != '\0');
 	if (status == QC_MISSING)
 		return qc_error_at(err, QC_MISSING, path, UINT64_MAX,
 						   "this is not the directory of a %s: it is empty, or another one", roles[site]);
@@ -152,18 +168,18 @@ qc_sites_check(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, uint6
 
 	for (QcSite site = 0; site < QC_SITES && status == QC_OK; site++)
 	{
-		status = check_choice(site, recorded.path[site], chosen->path[site], err);
+		status = site_check_choice(site, recorded.path[site], chosen->path[site], err);
 		if (status == QC_OK && chosen->path[site][0] != '\0')
-			status = check_owner(io, layout, site, chosen->path[site], directory, node, err);
+			status = site_check_owner(io, layout, site, chosen->path[site], directory, node, err);
 		moved |= strcmp(recorded.path[site], chosen->path[site]) != 0;
 	}
-	return status == QC_OK && moved ? write_sites(io, chosen, err) : status;
+	return status == QC_OK && moved ? site_write_paths(io, chosen, err) : status;
 }
 
 /* ---- creating ---- */
 
 static bool
-note_name(void *context, const char *name, bool is_directory)
+site_note_not_empty(void *context, const char *name, bool is_directory)
 {
 	bool	   *found = context;
 
@@ -179,16 +195,16 @@ qc_sites_check_free(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, 
 	for (QcSite site = 0; site < QC_SITES; site++)
 	{
 		char		prefix[QC_PATH_MAX];
-		Owner		owner;
+		SiteOwner		owner;
 		bool		found = false;
 		QcStatus	status;
 		int			rc;
 
 		if (chosen->path[site][0] == '\0')
 			continue;
-		status = read_owner(io, layout, site, &owner, err);
+		status = site_read_owner(io, layout, site, &owner, err);
 		qc_site_prefix(layout, site, prefix);
-		rc = io->list(io->context, prefix, note_name, &found);
+		rc = io->list(io->context, prefix, site_note_not_empty, &found);
 		if (rc != 0 && rc != ENOENT)
 			return qc_error_sys(err, rc, chosen->path[site], "could not list directory");
 		if (status != QC_MISSING || found)
@@ -206,11 +222,11 @@ qc_sites_create(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, uint
 {
 	QcStatus	status = QC_OK;
 
-	if (any_elsewhere(chosen))
-		status = write_sites(io, chosen, err);
+	if (site_any_elsewhere(chosen))
+		status = site_write_paths(io, chosen, err);
 	for (QcSite site = 0; site < QC_SITES && status == QC_OK; site++)
 		if (chosen->path[site][0] != '\0')
-			status = write_owner(io, layout, site, directory, node, err);
+			status = site_write_owner(io, layout, site, directory, node, err);
 	return status;
 }
 
@@ -222,16 +238,17 @@ qc_sites_adopt(const QcIo *io, QcLayout layout, uint64_t directory, uint64_t nod
 
 	for (QcSite site = 0; site < QC_SITES && status == QC_OK; site++)
 		if (recorded.path[site][0] != '\0')
-			status = write_owner(io, layout, site, directory, node, err);
+			status = site_write_owner(io, layout, site, directory, node, err);
 	return status;
 }
 
-/* Unlink a file, if it is there, durably. */
+/* Unlink a file durably, if it exists. */
 static QcStatus
-remove_file(const QcIo *io, const char *path, const char *parent, QcError *err)
+site_remove_file(const QcIo *io, const char *path, const char *parent, QcError *err)
 {
 	int			rc = io->unlink(io->context, path);
 
+	qc_assert(strncmp(path, parent, strlen(parent)) == 0);
 	if (rc == 0)
 		rc = io->sync_directory(io->context, parent);
 	return rc == 0 || rc == ENOENT ? QC_OK : qc_error_sys(err, rc, path, "could not remove");
@@ -245,13 +262,13 @@ qc_sites_undo(const QcIo *io, QcLayout layout, uint64_t directory, QcError *err)
 		char		path[QC_PATH_MAX + 16];
 		char		parent[QC_PATH_MAX];
 		char	   *slash;
-		Owner		owner;
+		SiteOwner		owner;
 		bool		missing;
-		QcStatus	status = qc_text_or_missing(read_owner(io, layout, site, &owner, err), &missing, err);
+		QcStatus	status = qc_text_or_missing(site_read_owner(io, layout, site, &owner, err), &missing, err);
 
 		if (status == QC_OK && missing)
 			continue;
-		identity_path(layout, site, path);
+		site_identity_path(layout, site, path);
 		if (status == QC_OK && owner.directory != directory)
 			status = qc_error_at(err, QC_FOREIGN, path, UINT64_MAX, "directory holds the %s of another one",
 								 roles[site]);
@@ -259,9 +276,9 @@ qc_sites_undo(const QcIo *io, QcLayout layout, uint64_t directory, QcError *err)
 		slash = strrchr(parent, '/');
 		*(slash == NULL ? parent : slash) = '\0';
 		if (status == QC_OK)
-			status = remove_file(io, path, parent, err);
+			status = site_remove_file(io, path, parent, err);
 		if (status != QC_OK)
 			return status;
 	}
-	return remove_file(io, SITES_PATH, "", err);
+	return site_remove_file(io, SITES_PATH, "", err);
 }

@@ -1,13 +1,15 @@
 /*
  * site.h
- *		Sites: parts of the data directory that live in directories of their own, on other devices perhaps.
+ *		Sites: parts of the data directory that live elsewhere, perhaps on other devices.
  *
- * There are two: the journal (the system log q0) and the checkpoint (store/).  Which live elsewhere is chosen when the data
- * directory is made and recorded, with their paths, in SITES.	A site holds beside its part a file that tells whose it is:
- * "q0.IDENTITY" or "store.IDENTITY" (text: format version, directory id, node id, role).  So a site may be moved, with this
- * file, and the setting changed; an empty directory, another one or one of somebody else is refused.
+ * Two parts can be sites: the journal (the system log q0) and the checkpoint (store/). The choice
+ * is made when the data directory is created, and SITES records the paths. Each site holds an
+ * identity file, "q0.IDENTITY" or "store.IDENTITY", with the directory id, the node id and its
+ * role. A site can therefore be moved along with that file, while an empty, wrong or foreign
+ * directory is refused.
  *
- * The core reaches a site through paths of the data directory (mount.h).  Called by dir.c, at start.
+ * The core reaches a site through ordinary paths of the data directory (mount.h). Called by dir.c
+ * at startup, and by the code that sets up the mounts.
  */
 #ifndef QC_DIR_SITE_H
 #define QC_DIR_SITE_H
@@ -25,36 +27,43 @@ typedef enum QcSite
 	QC_SITES
 } QcSite;
 
+/* The directory of each site. */
 typedef struct QcSitePaths
 {
 	char		path[QC_SITES][QC_SITE_PATH];	/* "" = in the data directory */
 } QcSitePaths;
 
-/* What the paths of a site's part begin with (mount.h). */
+/* Write the prefix under which a site is mounted (mount.h). */
 extern void qc_site_prefix(QcLayout layout, QcSite site, char out[QC_PATH_MAX]);
 
-/* What SITES says; all "" when there is none.  QC_DAMAGED, QC_VERSION. */
+/* Read SITES. If the file does not exist, all paths are "". Other errors are qc_text_read's. */
 extern QcStatus qc_sites_read(const QcIo *io, QcSitePaths *paths, QcError *err);
 
 /*
- * Check the sites of a directory that is there: chosen as recorded, and each holding what it should.	node: the identity's, 0 =
- * any, in a copy.	Where one has moved SITES is rewritten.	 QC_CONFLICT: another choice than recorded.  QC_MISSING: not the
- * site of any directory.  QC_FOREIGN: of another directory, or node.	The error's file is the site's path.
+ * Check the sites of an existing directory, and rewrite SITES if one has moved. `node` is the
+ * directory's node id, or 0 in a copy, whose sites may name any node.
+ *
+ * Return QC_CONFLICT if other parts are chosen as sites than were recorded, QC_MISSING if a site
+ * has no identity file, or QC_FOREIGN if it belongs to another directory or node. The error names
+ * the site's path.
  */
 extern QcStatus qc_sites_check(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, uint64_t directory,
 							   uint64_t node, QcError *err);
 
-/* Before anything is made: nothing may stand in a site.	QC_FOREIGN. */
+/* Before a creation, check that no site is in use already. Return QC_FOREIGN if one is. */
 extern QcStatus qc_sites_check_free(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, QcError *err);
 
-/* Write SITES, and the file of each site that is elsewhere. */
+/* Write SITES and the identity file of each site. Do nothing if there are no sites. */
 extern QcStatus qc_sites_create(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, uint64_t directory,
 								uint64_t node, QcError *err);
 
-/* The sites that SITES names are this node's now. */
+/* Write this node id into the identity files of the sites that SITES names. */
 extern QcStatus qc_sites_adopt(const QcIo *io, QcLayout layout, uint64_t directory, uint64_t node, QcError *err);
 
-/* Take back what an unfinished creation of the directory with this id has written of them. */
+/*
+ * Remove SITES and the identity files that an unfinished creation of this directory wrote. Return
+ * QC_FOREIGN if a site belongs to another directory.
+ */
 extern QcStatus qc_sites_undo(const QcIo *io, QcLayout layout, uint64_t directory, QcError *err);
 
 #endif							/* QC_DIR_SITE_H */

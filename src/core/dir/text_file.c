@@ -8,12 +8,16 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/dir.h"
 #include "core/dir/whole_file.h"
 
-/* Split off one line; false at the end of the text.  Its key and value are terminated in place. */
+/*
+ * Split off the next line, and terminate its key and value in place. *value is NULL if the line
+ * has no " = ". Return false at the end of the text.
+ */
 static bool
-next_line(char **at, char **key, char **value)
+text_next_line(char **at, char **key, char **value)
 {
 	char	   *line = *at;
 	char	   *end = strchr(line, '\n');
@@ -60,9 +64,12 @@ qc_text_number(const char *text, uint64_t *value)
 	return true;
 }
 
-/* A newer format may say anything else, so its version is judged before the rest. */
+/*
+ * Check the format_version line. This comes first, so that the unknown keys of a newer format give
+ * QC_VERSION and not QC_DAMAGED.
+ */
 static QcStatus
-check_version(const char *path, const char *text, QcError *err)
+text_check_version(const char *path, const char *text, QcError *err)
 {
 	static const char key[] = "format_version = ";
 	char		number[32];
@@ -98,12 +105,14 @@ qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields,
 	int			seen = -1;		/* the version's line */
 	QcStatus	status = qc_dir_read_file(io, path, text, QC_TEXT_MAX, &len, err);
 
+	qc_assert(nfields > 0);
 	if (status != QC_OK)
 		return status;
+	qc_assert(len <= QC_TEXT_MAX);
 	text[len] = '\0';
 
-	status = check_version(path, text, err);
-	while (status == QC_OK && next_line(&at, &key, &value))
+	status = text_check_version(path, text, err);
+	while (status == QC_OK && text_next_line(&at, &key, &value))
 	{
 		int			i = 0;
 
@@ -113,6 +122,7 @@ qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields,
 			continue;
 		if (i == nfields || fields[i].seen || value == NULL || strlen(value) >= QC_TEXT_VALUE)
 			return qc_text_damaged(path, err);
+		qc_assert(seen <= nfields);
 		fields[i].seen = true;
 		memcpy(fields[i].value, value, strlen(value) + 1);
 	}
@@ -127,6 +137,7 @@ qc_text_write(const QcIo *io, const char *path, const char *lines, QcError *err)
 	char		text[QC_TEXT_MAX];
 	int			len = snprintf(text, sizeof(text), "format_version = %d\n%s", QC_DIR_VERSION, lines);
 
+	qc_assert(lines[0] == '\0' || lines[strlen(lines) - 1] == '\n');
 	if (len >= (int) sizeof(text))
 		return qc_error_at(err, QC_LIMIT, path, UINT64_MAX, "text is longer than %d bytes", QC_TEXT_MAX);
 	return qc_dir_write_file(io, path, text, (size_t) len, err);

@@ -1,9 +1,9 @@
 /*
  * text_file.h
- *		Small text files of "key = value" lines: IDENTITY, LANES, SHARDS, SITES, FLOOR, the node marker.
+ *		Small text files of "key = value" lines: IDENTITY, LANES, SHARDS, SITES, FLOOR, the marker.
  *
- * The first line is "format_version = <number>"; then each key stands once, and nothing else does.	They are read whole at
- * start, and written so that after a crash they are old or new.
+ * The first line is "format_version = <number>". After it each key appears exactly once, and
+ * nothing else is allowed. The files are read whole and replaced atomically.
  */
 #ifndef QC_DIR_TEXT_FILE_H
 #define QC_DIR_TEXT_FILE_H
@@ -14,6 +14,7 @@
 #define QC_TEXT_VALUE	1024	/* longest value, terminator included */
 #define QC_TEXT_MAX		4096	/* longest file */
 
+/* A key that the caller expects, and the value that was read for it. */
 typedef struct QcTextField
 {
 	const char *key;
@@ -22,21 +23,22 @@ typedef struct QcTextField
 } QcTextField;
 
 /*
- * Read these fields, whose keys are set and whose rest is zero.  QC_MISSING when there is no such file, QC_DAMAGED when it has
- * another text, QC_VERSION when its version is newer, QC_LIMIT when it is longer than QC_TEXT_MAX.
+ * Read a file into the fields, which must be zeroed except for their keys. Return QC_MISSING if
+ * the file does not exist, QC_DAMAGED if a key is missing, repeated or unknown, QC_VERSION if the
+ * format is newer, or QC_LIMIT if the file exceeds QC_TEXT_MAX.
  */
 extern QcStatus qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields, QcError *err);
 
-/* Replace the file: version, then `lines`, each ended by a newline. */
+/* Replace the file with the version line followed by `lines`, each of which ends in a newline. */
 extern QcStatus qc_text_write(const QcIo *io, const char *path, const char *lines, QcError *err);
 
-/* An unsigned decimal number and nothing else. */
+/* Parse an unsigned decimal number. Return false on overflow or any other character. */
 extern bool qc_text_number(const char *text, uint64_t *value);
 
-/* The error of a file whose text is not what it should be. */
+/* Report a malformed text file as QC_DAMAGED. */
 extern QcStatus qc_text_damaged(const char *path, QcError *err);
 
-/* Forget a QC_MISSING where a missing file has a meaning. */
+/* For optional files: turn QC_MISSING into QC_OK, clear the error and set *missing. */
 extern QcStatus qc_text_or_missing(QcStatus status, bool *missing, QcError *err);
 
 #endif							/* QC_DIR_TEXT_FILE_H */

@@ -9,24 +9,19 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/format/logfile.h"
-
-/* Directory part of a path; "" is the data directory. */
-static void
-parent_of(char out[QC_PATH_MAX], const char *path)
-{
-	const char *slash = strrchr(path, '/');
-
-	(void) snprintf(out, QC_PATH_MAX, "%.*s", slash == NULL ? 0 : (int) (slash - path), path);
-}
 
 QcStatus
 qc_dir_sync_parent(const QcIo *io, const char *path, QcError *err)
 {
 	char		parent[QC_PATH_MAX];
+	const char *slash = strrchr(path, '/');
+	int			len = slash == NULL ? 0 : (int) (slash - path);
 	int			rc;
 
-	parent_of(parent, path);
+	qc_assert(len < QC_PATH_MAX);
+	(void) snprintf(parent, sizeof(parent), "%.*s", len, path);
 	rc = io->sync_directory(io->context, parent);
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not sync the directory of");
 }
@@ -56,6 +51,7 @@ qc_dir_rename(const QcIo *io, const char *from, const char *to, QcError *err)
 {
 	int			rc = io->rename(io->context, from, to);
 
+	qc_assert(strcmp(from, to) != 0);
 	if (rc != 0)
 		return qc_error_sys(err, rc, from, "could not rename file");
 	return qc_dir_sync_parent(io, to, err);
@@ -67,6 +63,7 @@ qc_dir_write_file(const QcIo *io, const char *path, const void *bytes, size_t le
 	char		tmp[QC_PATH_MAX + 8];
 	QcStatus	status;
 
+	qc_assert(strlen(path) + sizeof(".tmp") <= sizeof(tmp));
 	(void) snprintf(tmp, sizeof(tmp), "%s.tmp", path);
 	status = qc_dir_write_new(io, tmp, bytes, len, err);
 	return status == QC_OK ? qc_dir_rename(io, tmp, path, err) : status;
@@ -90,6 +87,7 @@ qc_dir_read_file(const QcIo *io, const char *path, void *buf, size_t cap, size_t
 	io->close(io->context, handle);
 	if (rc != 0)
 		return qc_error_sys(err, rc, path, "could not read file");
+	qc_assert(*len <= cap);
 	if (size > cap)
 		return qc_error_at(err, QC_LIMIT, path, UINT64_MAX, "file is larger than %zu bytes", cap);
 	return QC_OK;

@@ -17,11 +17,11 @@ extern QcStatus qc_dir_write_new(const QcIo *io, const char *path, const void *b
 /* Rename a file and sync its directory. */
 extern QcStatus qc_dir_rename(const QcIo *io, const char *from, const char *to, QcError *err);
 
-/* Write a small file so that after a crash it is old or new: tmp, sync, rename, sync directory. */
+/* Replace a file atomically: write and sync *.tmp, rename it, and sync the directory. */
 extern QcStatus qc_dir_write_file(const QcIo *io, const char *path, const void *bytes, size_t len,
 								  QcError *err);
 
-/* Read a small file whole; QC_MISSING when absent, QC_LIMIT when larger than cap. */
+/* Read a whole file. Return QC_MISSING if it does not exist, or QC_LIMIT if it exceeds cap. */
 extern QcStatus qc_dir_read_file(const QcIo *io, const char *path, void *buf, size_t cap, size_t *len,
 								 QcError *err);
 
