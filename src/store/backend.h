@@ -1,15 +1,16 @@
 /*
  * backend.h
- *		Inside the store: the functions behind an open QsStore.
+ *		The interface between store.c and an implementation of the store.
  *
- * Two implementations: lmdb_backend.c, and test/sim/sim_store.c in the memory of the simulated disk.
- * Both embed QsStore as their first member.
+ * There are two: lmdb_backend.c, and test/sim/sim_store.c on the simulated disk. Both embed
+ * QsStore as their first member.
  */
 #ifndef QS_BACKEND_H
 #define QS_BACKEND_H
 
 #include "store/store.h"
 
+/* The methods of an implementation. Their contracts are those of the qs_ functions in store.h. */
 typedef struct QsBackend
 {
 	void		(*close) (QsStore *store);
@@ -18,6 +19,7 @@ typedef struct QsBackend
 	void		(*size) (QsStore *store, uint64_t *used, uint64_t *limit);
 } QsBackend;
 
+/* The part of an open store that all implementations share. */
 struct QsStore
 {
 	const QsBackend *backend;

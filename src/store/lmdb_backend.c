@@ -1,15 +1,19 @@
 /*
  * lmdb_backend.c
- *		The store in LMDB: data.mdb (and lock.mdb) in a directory of its own.
+ *		The store in LMDB: data.mdb and lock.mdb in a directory of their own.
  *
- * A stored value is u64 checksum, then the value; the checksum is the digest of the 16 bytes
- * digest(key), digest(value).  Guards: a data.mdb that exists is whole (it is made under another
- * name), an empty or damaged one is refused and never taken for a new one, and the map grows only
- * between transactions.  No MDB_WRITEMAP: LMDB's pages are then written by it alone.
+ * Each stored value begins with a u64 checksum, the digest of digest(key) and digest(value). One
+ * extra row, under a key that callers may not use, holds the number of all other rows and the sum
+ * of their checksums. Every transaction updates these sums, and a reader recomputes them. That
+ * detects a file whose pages are each valid but date from different moments, as in a copy that was
+ * taken during a write.
  *
- * One row more than the caller's, under a key that no caller may use, holds the number of all others and the sum of
- * their checksums.  Each transaction brings it up to date, and a reader adds up again: a file whose pages are of
- * different moments, as a copy of one that is being written to may be, is found out although each page is right.
+ * data.mdb is created under another name, so a file of that name is always complete. An empty or
+ * damaged one is refused, never taken for a new store. The map grows only between transactions.
+ * MDB_WRITEMAP is not used, so only LMDB can write its pages.
+ *
+ * Functions that return int return LMDB's code: 0, an MDB_ code or an errno value. Except for
+ * qs_open, all calls come through store.c.
  */
 #define _GNU_SOURCE
 #include "core/format/record.h"
@@ -27,22 +31,24 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/assertion.h"
+
 #define MAP_START		(UINT64_C(64) * 1024 * 1024)
 #define CHECKSUM_SIZE	8
 #define FREE_DBI		0		/* LMDB's own table of free pages */
-#define FILE_MODE		0640	/* less the umask, in which a server that lets its group read says
-								 * so */
+#define FILE_MODE		0640	/* the server's umask decides on group access */
 
-/* What the row of sums holds. */
-typedef struct Sums
+/* The contents of the extra row: the number of all other rows and the sum of their checksums. */
+typedef struct RowSums
 {
 	uint64_t	rows;
 	uint64_t	checksums;
-} Sums;
+} RowSums;
 
 #define SUMS_SIZE		16
 static const uint8_t sums_key[1] = {0};
 
+/* An open LMDB store. It is private to one process. */
 typedef struct QsLmdb
 {
 	QsStore		base;
@@ -59,6 +65,7 @@ lmdb_error(const char *file, int rc, const char *what, QcError *err)
 {
 	QcStatus	code;
 
+	qc_assert(rc != 0);
 	if (rc > 0)
 		return qc_error_sys(err, rc, file, what);
 	switch (rc)
@@ -87,9 +94,9 @@ lmdb_error(const char *file, int rc, const char *what, QcError *err)
 	return qc_error_at(err, code, file, UINT64_MAX, "%s: %s", what, mdb_strerror(rc));
 }
 
-/* The checksum that stands before a value. */
+/* Compute the checksum that is stored in front of a value. */
 static uint64_t
-row_checksum(const void *key, size_t key_len, const void *value, size_t value_len)
+lmdb_row_checksum(const void *key, size_t key_len, const void *value, size_t value_len)
 {
 	uint8_t		both[16];
 
@@ -107,34 +114,29 @@ lmdb_close(QsStore *base)
 	free(store);
 }
 
-/* Write a row; returns its checksum in *checksum. */
+/* Write a row with its checksum, which is also returned in *checksum. */
 static int
-put_row(const QsLmdb *store, MDB_txn *txn, MDB_val *key, const void *value, size_t value_len,
+lmdb_put_row(const QsLmdb *store, MDB_txn *txn, MDB_val *key, const void *value, size_t value_len,
 		uint64_t *checksum)
 {
 	MDB_val		data = {.mv_size = CHECKSUM_SIZE + value_len};
 	uint8_t    *to;
 	int			rc = mdb_put(txn, store->dbi, key, &data, MDB_RESERVE);
 
+	qc_assert(key->mv_size <= QS_KEY_MAX);
 	if (rc != 0)
 		return rc;
 	to = data.mv_data;
-	*checksum = row_checksum(key->mv_data, key->mv_size, value, value_len);
+	*checksum = lmdb_row_checksum(key->mv_data, key->mv_size, value, value_len);
 	qc_store_u64(to, *checksum);
 	if (value_len > 0)
 		memcpy(to + CHECKSUM_SIZE, value, value_len);
 	return 0;
 }
 
-static bool
-is_sums(const MDB_val *key)
-{
-	return key->mv_size == sizeof(sums_key) && *(const uint8_t *) key->mv_data == sums_key[0];
-}
-
-/* The row of sums; all zero when there is none yet. */
+/* Read the row of sums. A new store has none, and its sums are zero. */
 static int
-get_sums(const QsLmdb *store, MDB_txn *txn, Sums *sums)
+lmdb_get_sums(const QsLmdb *store, MDB_txn *txn, RowSums *sums)
 {
 	MDB_val		key = {.mv_size = sizeof(sums_key), .mv_data = (void *) (uintptr_t) sums_key};
 	MDB_val		data;
@@ -154,7 +156,7 @@ get_sums(const QsLmdb *store, MDB_txn *txn, Sums *sums)
 }
 
 static int
-put_sums(const QsLmdb *store, MDB_txn *txn, const Sums *sums)
+lmdb_put_sums(const QsLmdb *store, MDB_txn *txn, const RowSums *sums)
 {
 	MDB_val		key = {.mv_size = sizeof(sums_key), .mv_data = (void *) (uintptr_t) sums_key};
 	uint8_t		value[SUMS_SIZE];
@@ -162,18 +164,23 @@ put_sums(const QsLmdb *store, MDB_txn *txn, const Sums *sums)
 
 	qc_store_u64(value, sums->rows);
 	qc_store_u64(value + 8, sums->checksums);
-	return put_row(store, txn, &key, value, sizeof(value), &ignored);
+	return lmdb_put_row(store, txn, &key, value, sizeof(value), &ignored);
 }
 
-/* One operation; the sums follow it. */
+/*
+ * Apply one put or delete, and adjust *sums for the old and the new row. Deleting an absent key is
+ * no error. After a failure the caller must abort the transaction.
+ */
 static int
-apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, Sums *sums)
+lmdb_apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, RowSums *sums)
 {
 	MDB_val		key = {.mv_size = op->key_len, .mv_data = (void *) (uintptr_t) op->key};
 	MDB_val		old;
 	uint64_t	checksum = 0;
 	int			rc = mdb_get(txn, store->dbi, &key, &old);
 
+	qc_assert(op->op == QS_OP_PUT || op->op == QS_OP_DELETE);
+	qc_assert(op->key_len > 0 && op->key[0] != sums_key[0]);
 	if (rc == 0 && old.mv_size < CHECKSUM_SIZE)
 		return MDB_CORRUPTED;
 	if (rc == 0)
@@ -185,42 +192,46 @@ apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, Sums *sums)
 		return rc;
 	if (op->op == QS_OP_DELETE)
 		return rc == MDB_NOTFOUND ? 0 : mdb_del(txn, store->dbi, &key, NULL);
-	rc = put_row(store, txn, &key, op->value, op->value_len, &checksum);
+	rc = lmdb_put_row(store, txn, &key, op->value, op->value_len, &checksum);
 	sums->rows++;
 	sums->checksums += checksum;
 	return rc;
 }
 
-/* Try the whole batch in one transaction.  Returns LMDB's code; nothing has changed when not 0. */
+/* Apply the whole batch and the new sums in one transaction. A failure changes nothing. */
 static int
-apply_once(const QsLmdb *store, const void *batch, size_t len)
+lmdb_try_batch(const QsLmdb *store, const void *batch, size_t len)
 {
 	QcReader	reader;
 	QsOp		op;
-	Sums		sums;
+	RowSums		sums;
 	MDB_txn    *txn;
 	int			rc = mdb_txn_begin(store->env, NULL, 0, &txn);
 
 	if (rc != 0)
 		return rc;
-	rc = get_sums(store, txn, &sums);
+	rc = lmdb_get_sums(store, txn, &sums);
 	qc_reader_init(&reader, batch, len);
 	while (rc == 0 && qs_batch_get(&reader, &op, NULL) == QC_OK)
-		rc = apply_op(store, txn, &op, &sums);
+		rc = lmdb_apply_op(store, txn, &op, &sums);
 	if (rc == 0)
-		rc = put_sums(store, txn, &sums);
+		rc = lmdb_put_sums(store, txn, &sums);
 	if (rc == 0)
 		return mdb_txn_commit(txn);
 	mdb_txn_abort(txn);
 	return rc;
 }
 
-/* Double the map up to its limit; false when it is there already.  No transaction may be open. */
+/*
+ * Double the map, up to its limit, and set *rc to LMDB's result. If the map is at its limit
+ * already, return false and leave *rc alone. No transaction may be open.
+ */
 static bool
-grow_map(QsLmdb *store, int *rc)
+lmdb_grow_map(QsLmdb *store, int *rc)
 {
 	uint64_t	map = store->map > store->map_max / 2 ? store->map_max : store->map * 2;
 
+	qc_assert(*rc == MDB_MAP_FULL);
 	if (store->map >= store->map_max)
 		return false;
 	*rc = mdb_env_set_mapsize(store->env, (size_t) map);
@@ -229,21 +240,26 @@ grow_map(QsLmdb *store, int *rc)
 	return true;
 }
 
+/* Apply a batch. Whenever the map is full, grow it and start the batch again. */
 static QcStatus
 lmdb_apply(QsStore *base, const void *batch, size_t len, QcError *err)
 {
 	QsLmdb	   *store = (QsLmdb *) base;
 	int			rc;
 
+	qc_assert(len > 0);
 	do
-		rc = apply_once(store, batch, len);
-	while (rc == MDB_MAP_FULL && grow_map(store, &rc) && rc == 0);
+		rc = lmdb_try_batch(store, batch, len);
+	while (rc == MDB_MAP_FULL && lmdb_grow_map(store, &rc) && rc == 0);
 	return rc == 0 ? QC_OK : lmdb_error(store->file, rc, "could not write a checkpoint", err);
 }
 
-/* Check one row, count it and show it; the row of sums is neither counted nor shown. */
+/*
+ * Verify a row's checksum, add the row to *sums and pass it to the visitor. The row of sums is
+ * only verified.
+ */
 static QcStatus
-visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, Sums *sums,
+lmdb_visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, RowSums *sums,
 		  QsVisitor visit, void *context, QcError *err)
 {
 	const uint8_t *stored = data->mv_data;
@@ -251,26 +267,30 @@ visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, Sums *su
 	size_t		len = data->mv_size - CHECKSUM_SIZE;
 
 	if (data->mv_size < CHECKSUM_SIZE ||
-		qc_load_u64(stored) != row_checksum(key->mv_data, key->mv_size, value, len))
+		qc_load_u64(stored) != lmdb_row_checksum(key->mv_data, key->mv_size, value, len))
 		return qc_error_at(err, QC_DAMAGED, store->file, UINT64_MAX,
 						   "a row of the store has a wrong checksum");
-	if (is_sums(key))
+	if (key->mv_size == sizeof(sums_key) && *(const uint8_t *) key->mv_data == sums_key[0])
 		return QC_OK;
 	sums->rows++;
 	sums->checksums += qc_load_u64(stored);
 	return visit(context, key->mv_data, key->mv_size, value, len, err);
 }
 
+/*
+ * Visit all rows in key order, then compare their sums with the stored ones. A mismatch is thus
+ * reported as QC_DAMAGED only after the visitor has seen every row.
+ */
 static QcStatus
-read_rows(const QsLmdb *store, MDB_txn *txn, QsVisitor visit, void *context, QcError *err)
+lmdb_read_rows(const QsLmdb *store, MDB_txn *txn, QsVisitor visit, void *context, QcError *err)
 {
 	MDB_cursor *cursor;
 	MDB_val		key;
 	MDB_val		data;
-	Sums		expected;
-	Sums		sums = {0, 0};
+	RowSums		expected;
+	RowSums		sums = {0, 0};
 	QcStatus	status = QC_OK;
-	int			rc = get_sums(store, txn, &expected);
+	int			rc = lmdb_get_sums(store, txn, &expected);
 
 	if (rc == 0)
 		rc = mdb_cursor_open(txn, store->dbi, &cursor);
@@ -278,7 +298,7 @@ read_rows(const QsLmdb *store, MDB_txn *txn, QsVisitor visit, void *context, QcE
 	if (rc != 0)
 		return lmdb_error(store->file, rc, "could not read the store", err);
 	while (status == QC_OK && (rc = mdb_cursor_get(cursor, &key, &data, MDB_NEXT)) == 0)
-		status = visit_row(store, &key, &data, &sums, visit, context, err);
+		status = lmdb_visit_row(store, &key, &data, &sums, visit, context, err);
 	mdb_cursor_close(cursor);
 	if (status == QC_OK && rc != MDB_NOTFOUND)
 		status = lmdb_error(store->file, rc, "could not read the store", err);
@@ -288,6 +308,7 @@ read_rows(const QsLmdb *store, MDB_txn *txn, QsVisitor visit, void *context, QcE
 	return status;
 }
 
+/* Visit all rows within one read transaction. */
 static QcStatus
 lmdb_read(QsStore *base, QsVisitor visit, void *context, QcError *err)
 {
@@ -298,14 +319,14 @@ lmdb_read(QsStore *base, QsVisitor visit, void *context, QcError *err)
 
 	if (rc != 0)
 		return lmdb_error(store->file, rc, "could not read the store", err);
-	status = read_rows(store, txn, visit, context, err);
+	status = lmdb_read_rows(store, txn, visit, context, err);
 	mdb_txn_abort(txn);
 	return status;
 }
 
-/* Number of free pages inside the used part of the map; 0 when it cannot be learnt. */
+/* Count the free pages inside the used part of the map. Return 0 if LMDB fails. */
 static uint64_t
-count_free_pages(const QsLmdb *store)
+lmdb_count_free_pages(const QsLmdb *store)
 {
 	MDB_txn    *txn;
 	MDB_cursor *cursor;
@@ -317,7 +338,7 @@ count_free_pages(const QsLmdb *store)
 		return 0;
 	if (mdb_cursor_open(txn, FREE_DBI, &cursor) == 0)
 	{
-		/* a value is a list of page numbers, its length first, all of size_t */
+		/* Each value is an array of size_t: a count, followed by that many page numbers. */
 		while (mdb_cursor_get(cursor, &key, &data, MDB_NEXT) == 0)
 		{
 			size_t		pages;
@@ -340,7 +361,7 @@ lmdb_size(QsStore *base, uint64_t *used, uint64_t *limit)
 
 	(void) mdb_env_info(store->env, &info);
 	(void) mdb_env_stat(store->env, &stat);
-	*used = (info.me_last_pgno + 1 - count_free_pages(store)) * stat.ms_psize;
+	*used = (info.me_last_pgno + 1 - lmdb_count_free_pages(store)) * stat.ms_psize;
 	*limit = store->map_max;
 }
 
@@ -351,9 +372,9 @@ static const QsBackend lmdb_backend = {
 	.size = lmdb_size,
 };
 
-/* Make names durable. */
+/* Make the names in a directory durable. */
 static int
-sync_directory(const char *directory)
+lmdb_sync_directory(const char *directory)
 {
 	int			fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	int			error = 0;
@@ -371,7 +392,7 @@ sync_directory(const char *directory)
  * name is always whole.
  */
 static int
-create_data(const char *directory, const char *path)
+lmdb_create_file(const char *directory, const char *path)
 {
 	char		temporary[PATH_MAX];
 	MDB_env    *env;
@@ -390,12 +411,16 @@ create_data(const char *directory, const char *path)
 	mdb_env_close(env);
 	if (rc == 0 && rename(temporary, path) != 0)
 		rc = errno;
-	return rc != 0 ? rc : sync_directory(directory);
+	return rc != 0 ? rc : lmdb_sync_directory(directory);
 }
 
-/* See that data.mdb is there, made when that is wished, and fit to be handed to LMDB. */
+/*
+ * Make sure that LMDB can safely open data.mdb. An existing file is checked page by page. A
+ * missing one is created if `create` is set, and gives QC_MISSING otherwise. `file` is the name
+ * for errors.
+ */
 static QcStatus
-prepare_data(const char *directory, const char *file, bool create, QcError *err)
+lmdb_prepare_file(const char *directory, const char *file, bool create, QcError *err)
 {
 	char		path[PATH_MAX];
 	struct stat st;
@@ -412,16 +437,16 @@ prepare_data(const char *directory, const char *file, bool create, QcError *err)
 		return qc_error_sys(err, errno, file, "could not open the store");
 	if (create)
 	{
-		int			rc = create_data(directory, path);
+		int			rc = lmdb_create_file(directory, path);
 
 		return rc == 0 ? QC_OK : lmdb_error(file, rc, "could not create the store", err);
 	}
 	return qc_error_at(err, QC_MISSING, file, UINT64_MAX, "the store is missing");
 }
 
-/* Open the environment and its one table.  Returns LMDB's code. */
+/* Open the environment and its one table. After a failure nothing is left open. */
 static int
-open_environment(QsLmdb *store, const char *directory, bool read_only)
+lmdb_open_environment(QsLmdb *store, const char *directory, bool read_only)
 {
 	MDB_envinfo info;
 	MDB_txn    *txn;
@@ -429,7 +454,7 @@ open_environment(QsLmdb *store, const char *directory, bool read_only)
 
 	if (rc != 0)
 		return rc;
-	/* LMDB takes more by itself when the file is larger */
+	/* LMDB enlarges the map by itself if the file is larger. */
 	rc = mdb_env_set_mapsize(store->env,
 							 (size_t) (store->map_max < MAP_START ? store->map_max : MAP_START));
 	if (rc == 0)
@@ -470,10 +495,10 @@ qs_open(const char *directory, uint64_t map_max, bool create, bool read_only, Qs
 	(void) snprintf(self->file, sizeof(self->file), "%.40s/data.mdb",
 					slash == NULL ? directory : slash + 1);
 
-	status = prepare_data(directory, self->file, create, err);
+	status = lmdb_prepare_file(directory, self->file, create, err);
 	if (status == QC_OK)
 	{
-		rc = open_environment(self, directory, read_only);
+		rc = lmdb_open_environment(self, directory, read_only);
 		if (rc != 0)
 			status = lmdb_error(self->file, rc, "could not open the store", err);
 	}

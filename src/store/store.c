@@ -1,12 +1,14 @@
 /*
  * store.c
- *		What all stores share: the batch format, and the way to the implementation.
+ *		The batch format, and the dispatch to a store's implementation.
  *
- * Guards that only a whole, valid batch reaches an implementation, which therefore may assert.
+ * Only a complete, valid and non-empty batch reaches an implementation, which may assert that.
  */
 #include "store/backend.h"
 
 #include <assert.h>
+
+#include "core/base/assertion.h"
 
 void
 qs_close(QsStore *store)
@@ -14,11 +16,15 @@ qs_close(QsStore *store)
 	store->backend->close(store);
 }
 
-/* Start an operation, or only set `full` when it does not fit as a whole. */
+/*
+ * Write the head of an operation. If the whole operation does not fit, only set `full` and return
+ * false, so that the batch stays valid.
+ */
 static bool
-begin_op(QcWriter *batch, uint8_t op, uint16_t key_len, uint32_t value_len)
+store_begin_op(QcWriter *batch, uint8_t op, uint16_t key_len, uint32_t value_len)
 {
 	assert(key_len > 0 && key_len <= QS_KEY_MAX);
+	qc_assert(op == QS_OP_PUT || value_len == 0);
 	if (batch->full || QS_OP_SIZE(key_len, value_len) > batch->cap - batch->len)
 	{
 		batch->full = true;
@@ -34,7 +40,7 @@ void
 qs_batch_put(QcWriter *batch, const void *key, uint16_t key_len, const void *value,
 			 uint32_t value_len)
 {
-	if (!begin_op(batch, QS_OP_PUT, key_len, value_len))
+	if (!store_begin_op(batch, QS_OP_PUT, key_len, value_len))
 		return;
 	qc_put_bytes(batch, key, key_len);
 	if (value_len > 0)
@@ -44,7 +50,7 @@ qs_batch_put(QcWriter *batch, const void *key, uint16_t key_len, const void *val
 void
 qs_batch_delete(QcWriter *batch, const void *key, uint16_t key_len)
 {
-	if (begin_op(batch, QS_OP_DELETE, key_len, 0))
+	if (store_begin_op(batch, QS_OP_DELETE, key_len, 0))
 		qc_put_bytes(batch, key, key_len);
 }
 
@@ -70,29 +76,21 @@ qs_batch_get(QcReader *batch, QsOp *op, QcError *err)
 	return QC_OK;
 }
 
-/* Is every operation of the batch well formed? */
-static QcStatus
-check_batch(const void *batch, size_t len, QcError *err)
+QcStatus
+qs_apply(QsStore *store, const void *batch, size_t len, QcError *err)
 {
 	QcReader	reader;
 	QsOp		op;
 	QcStatus	status;
 
+	/* Validate every operation before any is applied. */
 	qc_reader_init(&reader, batch, len);
 	do
 		status = qs_batch_get(&reader, &op, err);
 	while (status == QC_OK);
-	return status == QC_END ? QC_OK : status;
-}
-
-QcStatus
-qs_apply(QsStore *store, const void *batch, size_t len, QcError *err)
-{
-	QcStatus	status = check_batch(batch, len, err);
-
-	if (status != QC_OK || len == 0)
+	if (status != QC_END)
 		return status;
-	return store->backend->apply(store, batch, len, err);
+	return len == 0 ? QC_OK : store->backend->apply(store, batch, len, err);
 }
 
 QcStatus
