@@ -1,9 +1,10 @@
 /*
  * checkpoint.c
- *		The checkpoint: rows of the store, or of a snapshot, counted and read as far as qlog_dump needs them.
+ *		Reading the rows of the checkpoint store or of a snapshot, as far as qlog_dump needs them.
  *
- * The store is opened without its lock, which must not meet a running server (store/store.h): whether one runs is asked of the
- * lock file first.  Of the rows only those of marks, logs, queues and partitions are looked into.
+ * The store is opened without its lock, which is unsafe while a server runs (store/store.h), so
+ * the server's lock file is tested first. All rows are counted, but only the mark, queues and
+ * partitions are decoded. Called for --summary, --verify and --queue.
  */
 #define _POSIX_C_SOURCE 200809L
 
@@ -24,8 +25,9 @@
 
 #define MAP_MAX (UINT64_C(1) << 40)
 
+/* Return the big-endian id that follows the letter of a row's key. */
 static uint64_t
-key_id(const uint8_t *key)
+checkpoint_key_id(const uint8_t *key)
 {
 	uint64_t	id = 0;
 
@@ -34,9 +36,12 @@ key_id(const uint8_t *key)
 	return id;
 }
 
-/* Fields of a queue's row as far as its name, in the order of doc/format.md. */
+/*
+ * Decode a queue's row up to its name (see doc/format.md) and add it to the list. A malformed row
+ * is skipped. Return false only if memory runs out.
+ */
 static bool
-read_queue(DumpRows *rows, uint64_t id, QcReader *r)
+checkpoint_add_queue(DumpRows *rows, uint64_t id, QcReader *r)
 {
 	DumpQueue  *queue;
 	const uint8_t *name;
@@ -64,7 +69,7 @@ read_queue(DumpRows *rows, uint64_t id, QcReader *r)
 }
 
 static bool
-read_partition(DumpRows *rows, uint64_t id, QcReader *r)
+checkpoint_add_partition(DumpRows *rows, uint64_t id, QcReader *r)
 {
 	if (qc_array_grow(&rows->partitions, &rows->cap_partitions, rows->npartitions + 1, sizeof(DumpPartition), NULL) != QC_OK)
 		return false;
@@ -75,9 +80,9 @@ read_partition(DumpRows *rows, uint64_t id, QcReader *r)
 	return true;
 }
 
-/* A QcRowVisitor. */
+/* A QcRowVisitor that counts a row in a DumpRows, and collects the mark, queues and partitions. */
 static QcStatus
-take_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
+checkpoint_count_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
 		 QcError *err)
 {
 	DumpRows   *rows = context;
@@ -93,15 +98,15 @@ take_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 	if (key[0] == QC_ROW_MARK)
 		rows->seq = qc_get_u64(&r);
 	else if (key[0] == QC_ROW_QUEUE && key_len == 9)
-		room = read_queue(rows, key_id(key), &r);
+		room = checkpoint_add_queue(rows, checkpoint_key_id(key), &r);
 	else if (key[0] == QC_ROW_PARTITION && key_len == 9)
-		room = read_partition(rows, key_id(key), &r);
+		room = checkpoint_add_partition(rows, checkpoint_key_id(key), &r);
 	return room ? QC_OK : qc_error_no_memory(err);
 }
 
-/* Does a server hold the directory? */
+/* Does a server hold the lock on LOCK? If the file cannot be opened, assume that none does. */
 static bool
-in_use(const Dump *dump)
+checkpoint_in_use(const Dump *dump)
 {
 	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
 	char		path[PATH_MAX];
@@ -127,7 +132,7 @@ dump_rows_store(Dump *dump, DumpRows *rows, QcError *err)
 	QcStatus	status;
 
 	memset(rows, 0, sizeof(*rows));
-	if (in_use(dump))
+	if (checkpoint_in_use(dump))
 		return qc_error_at(err, QC_BUSY, "store", UINT64_MAX, "a server uses the checkpoint");
 	status = qc_sites_read(dump->io, &sites, err);
 	if (status != QC_OK)
@@ -138,7 +143,7 @@ dump_rows_store(Dump *dump, DumpRows *rows, QcError *err)
 	status = qs_open(path, MAP_MAX, false, true, &store, err);
 	if (status != QC_OK)
 		return status;
-	status = qs_read(store, take_row, rows, err);
+	status = qs_read(store, checkpoint_count_row, rows, err);
 	qs_close(store);
 	return status;
 }
@@ -147,7 +152,7 @@ QcStatus
 dump_rows_snapshot(Dump *dump, uint64_t seq, DumpRows *rows, QcSnapshotHead *head, QcError *err)
 {
 	memset(rows, 0, sizeof(*rows));
-	return qc_snapshot_read(dump->io, seq, 0, take_row, rows, head, err);
+	return qc_snapshot_read(dump->io, seq, 0, checkpoint_count_row, rows, head, err);
 }
 
 QcStatus

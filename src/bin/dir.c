@@ -1,8 +1,8 @@
 /*
  * dir.c
- *		A data directory, or what is left of one: every log in either layout, then the stash.
+ *		Dumping a data directory, even an incomplete one: every log, then the stash.
  *
- * Neither IDENTITY nor LANES is needed: the directories of logs are found by their names.
+ * Neither IDENTITY nor LANES is needed, because logs are found by their names. Called by run.c.
  */
 #include "bin/qlog_dump.h"
 
@@ -25,9 +25,9 @@ typedef struct LogFiles
 	uint32_t	at;
 } LogFiles;
 
-/* Does a file behind the current one hold a record? */
+/* Does any later file of the log hold a record? If so, bad bytes cannot be a torn tail. */
 static bool
-later_record(void *context)
+dir_later_file_has_record(void *context)
 {
 	const LogFiles *files = context;
 	bool		found = false;
@@ -51,10 +51,11 @@ later_record(void *context)
 	return found;
 }
 
-/* Compare what is derived from the current file with it, where there is something. */
+/* Compare the current log file, whose written part is `length`, with its derived files, if any. */
 static void
-check_derived(const LogFiles *files, const DumpFile *log_file, uint64_t length)
+dir_check_derived(const LogFiles *files, const DumpFile *log_file, uint64_t length)
 {
+	qc_assert(files->at < files->count);
 	for (int i = 0; i < DUMP_DERIVED; i++)
 	{
 		char		path[QC_PATH_MAX];
@@ -72,13 +73,17 @@ check_derived(const LogFiles *files, const DumpFile *log_file, uint64_t length)
 	}
 }
 
-/* A number is missing in between: when nothing was ever removed that is damage, otherwise only the state knows. */
+/*
+ * Report that the files [first, end) are missing. That is damage if nothing was ever reclaimed.
+ * Otherwise only the state could judge, so they are listed as removed.
+ */
 static void
-report_gap(const LogFiles *files, DumpStats *stats, uint64_t first, uint64_t end)
+dir_report_gap(const LogFiles *files, DumpStats *stats, uint64_t first, uint64_t end)
 {
 	DumpRow    *row = &files->dump->row;
 	char		path[QC_PATH_MAX];
 
+	qc_assert(first < end);
 	qc_path_file(path, files->layout, files->log, first, "qlog");
 	if (files->dump->low_water == 0)
 		dump_damage(files->dump, stats, path, UINT64_MAX, 0, "log file is missing");
@@ -91,19 +96,12 @@ report_gap(const LogFiles *files, DumpStats *stats, uint64_t first, uint64_t end
 	}
 }
 
+/*
+ * Dump the files of one log, oldest first, until --limit is reached. Add its counters to the
+ * total.
+ */
 static void
-check_numbers(const LogFiles *files, DumpStats *stats)
-{
-	for (uint32_t i = 1; i < files->count; i++)
-	{
-		if (files->ids[i] != files->ids[i - 1] + 1)
-			report_gap(files, stats, files->ids[i - 1] + 1, files->ids[i]);
-	}
-}
-
-/* All files of one log, oldest first, as far as the limit lets it go. */
-static void
-dump_log(Dump *dump, QcLayout layout, uint64_t id)
+dir_dump_log(Dump *dump, QcLayout layout, uint64_t id)
 {
 	DumpLog		log = {.known = true, .id = id};
 	LogFiles	files = {.dump = dump, .layout = layout, .log = id};
@@ -114,7 +112,11 @@ dump_log(Dump *dump, QcLayout layout, uint64_t id)
 		dump_fail(dump, &err);
 		return;
 	}
-	check_numbers(&files, &log.stats);
+	for (uint32_t i = 1; i < files.count; i++)
+	{
+		if (files.ids[i] != files.ids[i - 1] + 1)
+			dir_report_gap(&files, &log.stats, files.ids[i - 1] + 1, files.ids[i]);
+	}
 	if (dump->parts != NULL)
 		dump_parts_log(dump->parts, id, files.count > 0 && files.ids[0] != 1);
 	for (; files.at < files.count && !dump_limit_reached(dump); files.at++)
@@ -130,9 +132,9 @@ dump_log(Dump *dump, QcLayout layout, uint64_t id)
 			continue;
 		}
 		dump_find_salt(dump, &file, id, files.ids[files.at]);
-		length = dump_log_file(dump, &log, &file, files.ids[files.at], later_record, &files);
+		length = dump_log_file(dump, &log, &file, files.ids[files.at], dir_later_file_has_record, &files);
 		if (dump->options.verify)
-			check_derived(&files, &file, length);
+			dir_check_derived(&files, &file, length);
 		free(file.bytes);
 	}
 	free(files.ids);
@@ -141,9 +143,9 @@ dump_log(Dump *dump, QcLayout layout, uint64_t id)
 	dump_stats_add(&dump->total, &log.stats);
 }
 
-/* All logs of one layout; returns how many there are. */
+/* Dump the selected logs of one layout, and return their number. */
 static uint32_t
-dump_logs(Dump *dump, QcLayout layout)
+dir_dump_logs(Dump *dump, QcLayout layout)
 {
 	const DumpOptions *options = &dump->options;
 	uint64_t   *logs;
@@ -161,15 +163,15 @@ dump_logs(Dump *dump, QcLayout layout)
 		if (options->one_log && logs[i] != options->log)
 			continue;
 		found++;
-		dump_log(dump, layout, logs[i]);
+		dir_dump_log(dump, layout, logs[i]);
 	}
 	free(logs);
 	return found;
 }
 
-/* The stash, which is there only between redo and recovery. */
+/* Dump the stash if there is one. It exists only between redo and recovery. */
 static void
-dump_stash_of_directory(Dump *dump)
+dir_dump_stash(Dump *dump)
 {
 	DumpFile	file;
 	QcError		err;
@@ -182,9 +184,12 @@ dump_stash_of_directory(Dump *dump)
 	free(file.bytes);
 }
 
-/* Only records of this queue: its log, and of that, when it has others too, its partitions. */
+/*
+ * Set the filters to a queue's log and, if other queues share that log, to the queue's partitions.
+ * `partitions` has room for all partitions in `rows`, and the options keep pointing to it.
+ */
 static void
-select_queue(Dump *dump, const DumpRows *rows, const DumpQueue *queue, uint64_t *partitions)
+dir_select_queue(Dump *dump, const DumpRows *rows, const DumpQueue *queue, uint64_t *partitions)
 {
 	DumpOptions *options = &dump->options;
 	uint32_t	n = 0;
@@ -205,9 +210,12 @@ select_queue(Dump *dump, const DumpRows *rows, const DumpQueue *queue, uint64_t 
 	options->npartitions = n;
 }
 
-/* Look a queue up by its name; false = it cannot be told.	*partitions is malloc'ed. */
+/*
+ * Look up the name of --queue in the newest readable checkpoint and set the filters. Unless
+ * exactly one queue has the name, report a failure and return false. The caller frees *partitions.
+ */
 static bool
-find_queue(Dump *dump, uint64_t **partitions)
+dir_resolve_queue(Dump *dump, uint64_t **partitions)
 {
 	const char *name = dump->options.queue;
 	const DumpQueue *found = NULL;
@@ -231,16 +239,19 @@ find_queue(Dump *dump, uint64_t **partitions)
 							 "several databases have a queue of this name: give its log id");
 	*partitions = malloc(rows.npartitions * sizeof(uint64_t) + 1);
 	if (status == QC_OK && *partitions != NULL)
-		select_queue(dump, &rows, found, *partitions);
+		dir_select_queue(dump, &rows, found, *partitions);
 	else
 		dump_fail(dump, &err);
 	dump_rows_free(&rows);
 	return !dump->failed;
 }
 
-/* All logs, and whatever else is in the directory. */
+/*
+ * Dump the logs and, unless a filter narrows the dump, the text files and the stash. With
+ * --verify, also check the snapshots and compare the logs with each other.
+ */
 static void
-dump_everything(Dump *dump)
+dir_dump_contents(Dump *dump)
 {
 	const DumpOptions *options = &dump->options;
 	bool		everything = !options->one_log && !options->one_partition &&
@@ -255,9 +266,9 @@ dump_everything(Dump *dump)
 		dump_text_file(dump, "IDENTITY");
 		dump_text_file(dump, "qlog/LANES");
 	}
-	found = dump_logs(dump, QC_LAYOUT_FLAT);
+	found = dir_dump_logs(dump, QC_LAYOUT_FLAT);
 	if (!dump->failed)
-		found += dump_logs(dump, QC_LAYOUT_HIERARCHICAL);
+		found += dir_dump_logs(dump, QC_LAYOUT_HIERARCHICAL);
 	if (found == 0 && !dump->failed)
 	{
 		(void) qc_error_at(&err, QC_MISSING, options->path, UINT64_MAX,
@@ -265,7 +276,7 @@ dump_everything(Dump *dump)
 		dump_fail(dump, &err);
 	}
 	if (everything && !dump_limit_reached(dump))
-		dump_stash_of_directory(dump);
+		dir_dump_stash(dump);
 	if (everything && options->verify)
 		dump_snapshots(dump);
 	if (dump->parts != NULL)
@@ -274,9 +285,9 @@ dump_everything(Dump *dump)
 	dump->parts = NULL;
 }
 
-/* The id of the directory, which salts follow from; what is wrong with the file is told elsewhere. */
+/* Return the directory id, from which salts are derived, or 0 if IDENTITY cannot be read. */
 static uint64_t
-directory_id(const Dump *dump)
+dir_read_id(const Dump *dump)
 {
 	QcTextField fields[3] = {{.key = "directory_id"}, {.key = "system_identifier"}, {.key = "node_id"}};
 	uint64_t	id = 0;
@@ -293,20 +304,20 @@ dump_directory(Dump *dump)
 	uint64_t   *partitions = NULL;
 	QcError		err;
 
-	dump->directory_id = directory_id(dump);
+	dump->directory_id = dir_read_id(dump);
 
 	if (qc_dir_read_low_water(dump->io, &dump->low_water, &err) != QC_OK)
 	{
 		dump_damage(dump, &dump->total, "FLOOR", UINT64_MAX, 0, err.text);
 		dump->low_water = UINT64_MAX;
 	}
-	if (dump->options.queue != NULL && !find_queue(dump, &partitions))
+	if (dump->options.queue != NULL && !dir_resolve_queue(dump, &partitions))
 		dump->failed = true;
 	else if (dump->options.summary)
 		dump_summary(dump);
 	else if (dump->options.follow)
 		dump_follow(dump);
 	else
-		dump_everything(dump);
+		dir_dump_contents(dump);
 	free(partitions);
 }

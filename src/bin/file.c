@@ -1,22 +1,25 @@
 /*
  * file.c
- *		A log file from its header to its end, over whatever is wrong in between.
+ *		Dumping one log file from its header to its end, across any damage.
  *
- * A record is believed for its checksum alone.  Where one should stand and none does, three things are told
- * apart: zeros up to the end of the file are space filled ahead; bytes with no record behind them, in this file
- * or a later one of the log, are a torn tail, which recovery cuts; anything else is damage.  After damage the
- * walk goes on at the place the broken record's length points to, when a record stands there, and otherwise at
- * the next one found byte by byte.
+ * A record is trusted on its checksum alone. If none is found where one should be, there are three
+ * cases. Zeros up to the end of the file are space filled in advance. Bytes that no record
+ * follows, in this file or a later one, are a torn tail, which recovery cuts off. Anything else is
+ * damage.
+ *
+ * After damage the walk continues where the broken record's length points, if a record is there,
+ * and otherwise at the next record found byte by byte. Called by dir.c and run.c.
  */
 #include "bin/qlog_dump.h"
 
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/salt.h"
 #include "core/read/resync.h"
 
-/* Where the walk over a file is. */
-typedef struct Walk
+/* A walk over one file, now at offset `at`. See dump_log_file for `later` and `context`. */
+typedef struct FileWalk
 {
 	Dump	   *dump;
 	DumpLog    *log;
@@ -24,9 +27,9 @@ typedef struct Walk
 	bool		(*later) (void *context);
 	void	   *context;
 	uint64_t	at;
-} Walk;
+} FileWalk;
 
-/* What stands at a place. */
+/* The kinds of content that the walk can find at an offset. */
 typedef enum Found
 {
 	FOUND_RECORD,
@@ -36,7 +39,7 @@ typedef enum Found
 } Found;
 
 static bool
-all_zero(const uint8_t *bytes, size_t len)
+file_all_zero(const uint8_t *bytes, size_t len)
 {
 	for (size_t i = 0; i < len; i++)
 	{
@@ -48,7 +51,7 @@ all_zero(const uint8_t *bytes, size_t len)
 
 /* A QcResyncBytes over a file in memory. */
 static QcStatus
-memory_bytes(void *context, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
+file_memory_bytes(void *context, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
 {
 	const DumpFile *file = context;
 
@@ -59,11 +62,11 @@ memory_bytes(void *context, uint64_t position, size_t len, const uint8_t **bytes
 }
 
 static QcResync
-resync_of(const DumpFile *file, uint64_t seq_min)
+file_make_resync(const DumpFile *file, uint64_t seq_min)
 {
 	return (QcResync)
 	{
-		.end = file->len, .last_seq = seq_min, .salt = file->salt, .bytes = memory_bytes,
+		.end = file->len, .last_seq = seq_min, .salt = file->salt, .bytes = file_memory_bytes,
 			.context = (void *) (uintptr_t) file
 	};
 }
@@ -71,26 +74,18 @@ resync_of(const DumpFile *file, uint64_t seq_min)
 bool
 dump_holds_record(const DumpFile *file)
 {
-	QcResync	resync = resync_of(file, 0);
+	QcResync	resync = file_make_resync(file, 0);
 	uint64_t	found;
 
 	return qc_resync_from(&resync, QC_FILE_HEADER_SIZE, &found, NULL) == QC_OK && found != UINT64_MAX;
 }
 
-/* Where to go on after something bad at w->at; the file's length when nothing stands behind it. */
-static uint64_t
-next_record(const Walk *w)
-{
-	QcResync	resync = resync_of(w->file, w->log->last_seq);
-	uint64_t	found;
-
-	(void) qc_resync_behind(&resync, w->at, &found, NULL);
-	return found == UINT64_MAX ? w->file->len : found;
-}
-
-/* The salt under which the record at a place would be intact; false when none can stand there. */
+/*
+ * Compute the size of the record at an offset, and the salt that would make its checksum correct.
+ * Return false if no record fits there.
+ */
 static bool
-salt_at(const DumpFile *file, uint64_t at, uint64_t *size, uint64_t *salt)
+file_salt_at(const DumpFile *file, uint64_t at, uint64_t *size, uint64_t *salt)
 {
 	const uint8_t *bytes = file->bytes + at;
 
@@ -113,7 +108,7 @@ dump_find_salt(const Dump *dump, DumpFile *file, uint64_t log, uint64_t file_id)
 
 	file->salt = readable ? header.salt : derived;
 	if ((readable && (derived == 0 || header.salt == derived || header.salt == 0)) ||
-		!salt_at(file, begin, &size, &first))
+		!file_salt_at(file, begin, &size, &first))
 		return;
 	if (derived != 0)
 		file->salt = first == 0 || (readable && first == header.salt) ? first : derived;
@@ -121,25 +116,29 @@ dump_find_salt(const Dump *dump, DumpFile *file, uint64_t log, uint64_t file_id)
 	{
 		uint64_t	second;
 
-		/* Nothing else tells: what two records agree on, or all that there is. */
+		/* Without a derived salt, trust two records that agree, or the only record. */
 		if (file->len - (begin + size) < sizeof(uint32_t) ||
 			qc_load_u32(file->bytes + begin + size) == 0 ||
-			(salt_at(file, begin + size, &size, &second) && second == first))
+			(file_salt_at(file, begin + size, &size, &second) && second == first))
 			file->salt = first;
 	}
 }
 
-/* Look at the place w->at; reason is set when it is bad. */
+/*
+ * Classify the bytes at w->at. FOUND_RECORD fills *record and FOUND_BAD fills *reason. An intact
+ * record is bad too if its seq is lower than its predecessor's.
+ */
 static Found
-look(const Walk *w, QcRecord *record, QcError *reason)
+file_classify_bytes(const FileWalk *w, QcRecord *record, QcError *reason)
 {
 	const uint8_t *bytes = w->file->bytes + w->at;
 	size_t		left = w->file->len - (size_t) w->at;
 	QcStatus	status;
 
+	qc_assert(w->at <= w->file->len);
 	if (left == 0)
 		return FOUND_END;
-	if (all_zero(bytes, left))
+	if (file_all_zero(bytes, left))
 		return FOUND_ZEROS;
 	status = qc_record_decode_salted(bytes, left, w->file->salt, record, reason);
 	if (status == QC_END)
@@ -153,9 +152,9 @@ look(const Walk *w, QcRecord *record, QcError *reason)
 	return FOUND_BAD;
 }
 
-/* Bytes from w->at to the last one that is not zero. */
+/* Count the bytes from w->at through the last non-zero byte. */
 static uint64_t
-bytes_to_last(const Walk *w)
+file_torn_length(const FileWalk *w)
 {
 	uint64_t	end = w->file->len;
 
@@ -164,8 +163,9 @@ bytes_to_last(const Walk *w)
 	return end - w->at;
 }
 
+/* Print the row that says where and how the file's records end. `reason` may be NULL. */
 static void
-print_end(const Walk *w, const char *state, uint64_t bytes, const char *reason)
+file_print_end(const FileWalk *w, const char *state, uint64_t bytes, const char *reason)
 {
 	DumpRow    *row = &w->dump->row;
 
@@ -181,17 +181,26 @@ print_end(const Walk *w, const char *state, uint64_t bytes, const char *reason)
 	dump_row_end(row);
 }
 
-/* Something bad stands at w->at: report it and step over it; false = nothing is left to read. */
+/*
+ * Report the bad bytes at w->at. They are a torn tail if no record follows them in the log;
+ * otherwise they are damage, and w->at moves past them. Return true if this file has another
+ * record.
+ */
 static bool
-step_over(Walk *w, const QcError *reason)
+file_skip_bad_bytes(FileWalk *w, const QcError *reason)
 {
-	uint64_t	next = next_record(w);
-	bool		more = next < w->file->len;
+	QcResync	resync = file_make_resync(w->file, w->log->last_seq);
+	uint64_t	next;
+	bool		more;
 
+	(void) qc_resync_behind(&resync, w->at, &next, NULL);
+	if (next == UINT64_MAX)
+		next = w->file->len;
+	more = next < w->file->len;
 	if (!more && (w->later == NULL || !w->later(w->context)))
 	{
 		w->log->stats.torn = 1;
-		print_end(w, "torn", bytes_to_last(w), reason->text);
+		file_print_end(w, "torn", file_torn_length(w), reason->text);
 		return false;
 	}
 	dump_damage(w->dump, &w->log->stats, w->file->path, w->at, next - w->at, reason->text);
@@ -199,9 +208,9 @@ step_over(Walk *w, const QcError *reason)
 	return more;
 }
 
-/* Every record from w->at to where the file has no more of them. */
+/* Dump every record from w->at on, until the records end or --limit is reached. */
 static void
-walk(Walk *w)
+file_dump_records(FileWalk *w)
 {
 	QcRecord	record;
 	QcError		reason;
@@ -210,7 +219,7 @@ walk(Walk *w)
 	{
 		if (dump_limit_reached(w->dump))
 			return;
-		switch (look(w, &record, &reason))
+		switch (file_classify_bytes(w, &record, &reason))
 		{
 			case FOUND_RECORD:
 				dump_record(w->dump, w->log, w->file, w->at, &record);
@@ -218,21 +227,22 @@ walk(Walk *w)
 				w->at += (uint64_t) record.len + 4;
 				break;
 			case FOUND_END:
-				print_end(w, "full", 0, NULL);
+				file_print_end(w, "full", 0, NULL);
 				return;
 			case FOUND_ZEROS:
-				print_end(w, "zeros", w->file->len - w->at, NULL);
+				file_print_end(w, "zeros", w->file->len - w->at, NULL);
 				return;
 			case FOUND_BAD:
-				if (!step_over(w, &reason))
+				if (!file_skip_bad_bytes(w, &reason))
 					return;
 				break;
 		}
 	}
 }
 
+/* Print the row that introduces a file. `header` is NULL if the file has no readable header. */
 static void
-print_file(Dump *dump, const DumpFile *file, const QcFileHeader *header)
+file_print_header(Dump *dump, const DumpFile *file, const QcFileHeader *header)
 {
 	DumpRow    *row = &dump->row;
 
@@ -252,9 +262,12 @@ print_file(Dump *dump, const DumpFile *file, const QcFileHeader *header)
 	dump_row_end(row);
 }
 
-/* A file whose header cannot be read: torn at the roll when nothing is in it, damaged otherwise. */
+/*
+ * Report an invalid header. It is damage if this file or a later one holds a record; otherwise the
+ * file's creation was interrupted. Return true if the rest of the file should be walked.
+ */
 static bool
-bad_header(Walk *w, const QcError *reason)
+file_report_bad_header(FileWalk *w, const QcError *reason)
 {
 	const DumpFile *file = w->file;
 	bool		filled = dump_holds_record(file) || (w->later != NULL && w->later(w->context));
@@ -266,12 +279,12 @@ bad_header(Walk *w, const QcError *reason)
 		return file->len > QC_FILE_HEADER_SIZE;
 	}
 	w->at = 0;
-	if (all_zero(file->bytes, file->len))
-		print_end(w, "zeros", file->len, NULL);
+	if (file_all_zero(file->bytes, file->len))
+		file_print_end(w, "zeros", file->len, NULL);
 	else
 	{
 		w->log->stats.torn = 1;
-		print_end(w, "torn", bytes_to_last(w), reason->text);
+		file_print_end(w, "torn", file_torn_length(w), reason->text);
 	}
 	return false;
 }
@@ -280,30 +293,30 @@ uint64_t
 dump_log_file(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t file_id,
 			  bool (*later) (void *context), void *context)
 {
-	Walk		w = {.dump = dump, .log = log, .file = file, .later = later, .context = context,
+	FileWalk		w = {.dump = dump, .log = log, .file = file, .later = later, .context = context,
 		.at = QC_FILE_HEADER_SIZE};
 	QcFileHeader header;
 	QcError		reason;
 	bool		readable = qc_file_header_decode(file->bytes, file->len, &header, &reason) == QC_OK;
 
 	log->stats.files++;
-	print_file(dump, file, readable ? &header : NULL);
+	file_print_header(dump, file, readable ? &header : NULL);
 	if (readable && file_id != 0 && header.file_id != file_id)
 	{
 		readable = false;
 		(void) qc_error_set(&reason, QC_DAMAGED, "file header names another file");
 	}
-	if (readable || bad_header(&w, &reason))
-		walk(&w);
+	if (readable || file_report_bad_header(&w, &reason))
+		file_dump_records(&w);
 	return w.at;
 }
 
 void
 dump_cut_file(Dump *dump, DumpLog *log, const DumpFile *file)
 {
-	Walk		w = {.dump = dump, .log = log, .file = file};
+	FileWalk		w = {.dump = dump, .log = log, .file = file};
 
 	log->stats.files++;
-	print_file(dump, file, NULL);
-	walk(&w);
+	file_print_header(dump, file, NULL);
+	file_dump_records(&w);
 }

@@ -1,10 +1,11 @@
 /*
  * follow.c
- *		Records as they come: what a directory has, and then what is added, until a signal or the limit ends it.
+ *		--follow: print a directory's records, and then new ones, until a signal or --limit.
  *
- * Each log is read forward from its first file.	Where no record stands yet it waits, unless a later file holds one; then what
- * is in between is damage, or, when it is zeros, the end of a file.  Logs take turns, so records of several logs are not
- * in the order of their seqs.
+ * Each log is read forward from its first file. If there is no record at the current offset, the
+ * reader waits, unless the next file holds one. In that case the rest of the current file is
+ * damage, or its normal end if it is zeros. The logs take turns, so records of different logs do
+ * not appear in seq order. Called by dir.c.
  */
 #define _POSIX_C_SOURCE 200809L
 
@@ -16,6 +17,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/dir.h"
 
 #define CHUNK		(256 * 1024)
@@ -30,6 +32,7 @@ typedef struct Tail
 	DumpLog		log;
 } Tail;
 
+/* The logs being followed, and a read buffer that grows to the size of the largest record. */
 typedef struct Follow
 {
 	Dump	   *dump;
@@ -42,21 +45,21 @@ typedef struct Follow
 static volatile sig_atomic_t stopped;
 
 static void
-stop(int signal_number)
+follow_handle_signal(int signal_number)
 {
 	(void) signal_number;
 	stopped = 1;
 }
 
 static bool
-ended(const Follow *follow)
+follow_should_stop(const Follow *follow)
 {
 	return stopped != 0 || follow->dump->failed || dump_limit_reached(follow->dump);
 }
 
-/* The log's first file behind `after`, 0 = there is none. */
+/* Return the log's lowest file id above `after`, or 0 if there is none or the listing fails. */
 static uint64_t
-next_file(const Follow *follow, const Tail *tail, uint64_t after)
+follow_next_file(const Follow *follow, const Tail *tail, uint64_t after)
 {
 	uint64_t   *files;
 	uint32_t	n;
@@ -72,11 +75,12 @@ next_file(const Follow *follow, const Tail *tail, uint64_t after)
 }
 
 /*
- * Read the record at a place: QC_OK with its size.	 QC_END: nothing is there yet; QC_MISSING: the file has gone; QC_DAMAGED:
- * bytes that are no record (yet).
+ * Read the record at an offset into follow->buf and decode it. Return QC_END if nothing is there
+ * yet, QC_MISSING if the file has been removed, or QC_DAMAGED if the bytes are not a record,
+ * perhaps because the server is still writing them.
  */
 static QcStatus
-read_record(Follow *follow, uint64_t log, uint64_t file, const char *path, uint64_t position, QcRecord *record,
+follow_read_record(Follow *follow, uint64_t log, uint64_t file, const char *path, uint64_t position, QcRecord *record,
 			uint64_t *size, QcError *err)
 {
 	const QcIo *io = follow->dump->io;
@@ -117,21 +121,26 @@ read_record(Follow *follow, uint64_t log, uint64_t file, const char *path, uint6
 	return status == QC_SHORT ? QC_END : status;
 }
 
-/* Nothing more is in the current file: go on in the next one that holds a record; false = there is none yet. */
+/*
+ * Move on to the next file if it begins with a record; otherwise return false. `why` is the status
+ * that ended the current file. QC_DAMAGED is reported only now, because until then it could be a
+ * write in progress.
+ */
 static bool
-go_on(Follow *follow, Tail *tail, QcStatus why, const QcError *reason)
+follow_switch_file(Follow *follow, Tail *tail, QcStatus why, const QcError *reason)
 {
-	uint64_t	next = next_file(follow, tail, tail->file);
+	uint64_t	next = follow_next_file(follow, tail, tail->file);
 	char		path[QC_PATH_MAX];
 	DumpFile	file = {.path = path};
 	QcRecord	record;
 	uint64_t	size;
 	QcError		err;
 
+	qc_assert(why != QC_OK);
 	if (next == 0)
 		return false;
 	qc_path_file(path, tail->layout, tail->log.id, next, "qlog");
-	if (read_record(follow, tail->log.id, next, path, QC_FILE_HEADER_SIZE, &record, &size, &err) != QC_OK)
+	if (follow_read_record(follow, tail->log.id, next, path, QC_FILE_HEADER_SIZE, &record, &size, &err) != QC_OK)
 		return false;
 	if (why == QC_DAMAGED)
 	{
@@ -143,15 +152,15 @@ go_on(Follow *follow, Tail *tail, QcStatus why, const QcError *reason)
 	return true;
 }
 
-/* Print what a log has more than before; true = it had anything. */
+/* Print the records that a log has gained since the last call. Return true if there were any. */
 static bool
-advance(Follow *follow, Tail *tail)
+follow_print_new(Follow *follow, Tail *tail)
 {
 	bool		any = false;
 
 	if (tail->file == 0)
-		tail->file = next_file(follow, tail, 0);
-	while (tail->file != 0 && !ended(follow))
+		tail->file = follow_next_file(follow, tail, 0);
+	while (tail->file != 0 && !follow_should_stop(follow))
 	{
 		char		path[QC_PATH_MAX];
 		DumpFile	file = {.path = path};
@@ -161,7 +170,7 @@ advance(Follow *follow, Tail *tail)
 		QcStatus	status;
 
 		qc_path_file(path, tail->layout, tail->log.id, tail->file, "qlog");
-		status = read_record(follow, tail->log.id, tail->file, path, tail->position, &record, &size, &err);
+		status = follow_read_record(follow, tail->log.id, tail->file, path, tail->position, &record, &size, &err);
 		if (status == QC_OK)
 		{
 			dump_record(follow->dump, &tail->log, &file, tail->position, &record);
@@ -171,14 +180,14 @@ advance(Follow *follow, Tail *tail)
 		}
 		else if (status == QC_IO || status == QC_FULL)
 			dump_fail(follow->dump, &err);
-		else if (!go_on(follow, tail, status, &err))
+		else if (!follow_switch_file(follow, tail, status, &err))
 			break;
 	}
 	return any;
 }
 
 static bool
-is_known(const Follow *follow, QcLayout layout, uint64_t log)
+follow_has_log(const Follow *follow, QcLayout layout, uint64_t log)
 {
 	for (uint32_t i = 0; i < follow->ntails; i++)
 	{
@@ -188,9 +197,9 @@ is_known(const Follow *follow, QcLayout layout, uint64_t log)
 	return false;
 }
 
-/* Logs that have come. */
+/* Begin to follow every selected log of this layout that is not being followed yet. */
 static void
-find_logs(Follow *follow, QcLayout layout)
+follow_add_new_logs(Follow *follow, QcLayout layout)
 {
 	const DumpOptions *options = &follow->dump->options;
 	uint64_t   *logs;
@@ -206,7 +215,7 @@ find_logs(Follow *follow, QcLayout layout)
 	{
 		Tail	   *more;
 
-		if ((options->one_log && logs[i] != options->log) || is_known(follow, layout, logs[i]))
+		if ((options->one_log && logs[i] != options->log) || follow_has_log(follow, layout, logs[i]))
 			continue;
 		more = realloc(follow->tails, (follow->ntails + 1) * sizeof(Tail));
 		if (more == NULL)
@@ -228,25 +237,25 @@ void
 dump_follow(Dump *dump)
 {
 	Follow		follow = {.dump = dump, .cap = CHUNK, .buf = malloc(CHUNK)};
-	struct sigaction action = {.sa_handler = stop};
+	struct sigaction action = {.sa_handler = follow_handle_signal};
 	struct timespec pause = {.tv_nsec = PAUSE_NS};
 
 	stopped = 0;
 	(void) sigaction(SIGINT, &action, NULL);
 	(void) sigaction(SIGTERM, &action, NULL);
 	dump->failed = dump->failed || follow.buf == NULL;
-	while (!ended(&follow))
+	while (!follow_should_stop(&follow))
 	{
 		bool		any = false;
 
-		find_logs(&follow, QC_LAYOUT_FLAT);
+		follow_add_new_logs(&follow, QC_LAYOUT_FLAT);
 		if (!dump->failed)
-			find_logs(&follow, QC_LAYOUT_HIERARCHICAL);
+			follow_add_new_logs(&follow, QC_LAYOUT_HIERARCHICAL);
 		for (uint32_t i = 0; i < follow.ntails; i++)
-			any = advance(&follow, &follow.tails[i]) || any;
+			any = follow_print_new(&follow, &follow.tails[i]) || any;
 		if (fflush(dump->row.out) != 0)
 			break;
-		if (!any && !ended(&follow))
+		if (!any && !follow_should_stop(&follow))
 			(void) nanosleep(&pause, NULL);
 	}
 	for (uint32_t i = 0; i < follow.ntails; i++)

@@ -1,8 +1,9 @@
 /*
  * hashes.c
- *		.qhsh files: dedup ids of closed log files.
+ *		Dumping .qhsh files, which hold the dedup ids of closed log files.
  *
- * One that does not fit is no damage, since it is rebuilt; one that fits, and is not what its log file's records give, is.
+ * A file that fails its own checks is not damage, because the server rebuilds it. A file that
+ * passes them but disagrees with its log file is damage. Called through dump_derived.
  */
 #include "bin/qlog_dump.h"
 
@@ -13,8 +14,9 @@
 
 const DumpDerived dump_derived[DUMP_DERIVED] = {{"qidx", dump_index}, {"qhsh", dump_hashes}};
 
+/* Print a checked file: its totals, and one item for each record that it lists. */
 static void
-print_hashes(Dump *dump, const DumpFile *file)
+hashes_print(Dump *dump, const DumpFile *file)
 {
 	DumpRow    *row = &dump->row;
 	const uint8_t *seal = file->bytes + QC_DERIVED_HEAD_SIZE;
@@ -40,23 +42,12 @@ print_hashes(Dump *dump, const DumpFile *file)
 	dump_row_end(row);
 }
 
-static void
-print_unfit(Dump *dump, const DumpFile *file, const QcError *reason)
-{
-	DumpRow    *row = &dump->row;
-
-	if (dump->options.quiet)
-		return;
-	dump_row_begin(row, "dedup_ids");
-	dump_row_word(row, "path", file->path);
-	dump_row_word(row, "state", "to-be-rebuilt");
-	dump_row_word(row, "reason", reason->text);
-	dump_row_end(row);
-}
-
-/* Make it anew of the records; damaged ones are reported where they are read. */
+/*
+ * Build in memory the .qhsh that the log file should have. A damaged record makes this fail
+ * silently, as the walk over the log file reports it. The caller frees *made.
+ */
 static QcStatus
-build(const DumpFile *log_file, uint64_t file_id, uint64_t log_length, QcHashesBuild *made,
+hashes_build_expected(const DumpFile *log_file, uint64_t file_id, uint64_t log_length, QcHashesBuild *made,
 	  const uint8_t **bytes, size_t *len)
 {
 	QcStatus	status = QC_OK;
@@ -88,18 +79,18 @@ dump_hashes(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *
 
 	if (log_file == NULL && file->len >= QC_DERIVED_HEAD_SIZE)
 	{
-		/* alone, it can only be compared with itself */
+		/* Without its log file, it can be checked only against its own head. */
 		file_id = qc_load_u64(file->bytes + 8);
 		log_length = qc_derived_length(file->bytes);
 	}
 	if (qc_hashes_check(file->bytes, file->len, file_id, log_length, &reason) != QC_OK)
 	{
-		print_unfit(dump, file, &reason);
+		dump_to_be_rebuilt(dump, "dedup_ids", file, &reason);
 		return;
 	}
 	if (dump_shows_lines(dump))
-		print_hashes(dump, file);
-	if (log_file != NULL && build(log_file, file_id, log_length, &made, &bytes, &len) == QC_OK &&
+		hashes_print(dump, file);
+	if (log_file != NULL && hashes_build_expected(log_file, file_id, log_length, &made, &bytes, &len) == QC_OK &&
 		(len != file->len || memcmp(bytes, file->bytes, len) != 0))
 		dump_damage(dump, &dump->total, file->path, UINT64_MAX, 0,
 					"dedup ids are not those of the log file");

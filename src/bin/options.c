@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/dir.h"
 
 /* Options that have no letter. */
@@ -46,9 +47,9 @@ static const struct option long_options[] = {
 	{NULL, 0, NULL, 0}
 };
 
-/* The summary of the options. */
+/* Print the text of --help. */
 static void
-print_help(FILE *out)
+options_print_help(FILE *out)
 {
 	fputs("qlog_dump decodes and verifies the files of qlog, without a server and without changing them.\n"
 		  "\n"
@@ -80,9 +81,9 @@ print_help(FILE *out)
 		  "something could not be read, 2 when damage was found.\n", out);
 }
 
-/* An unsigned decimal number, whole. */
+/* Parse an unsigned decimal number. Return false on overflow or any other character. */
 static bool
-parse_number(const char *text, uint64_t *number)
+options_parse_number(const char *text, uint64_t *number)
 {
 	char	   *end;
 
@@ -93,9 +94,9 @@ parse_number(const char *text, uint64_t *number)
 	return errno == 0 && *end == '\0';
 }
 
-/* A kind of record, or the name of an effect, which selects entries. */
+/* Parse the argument of --type: a kind of record, or the name of an effect that selects entries. */
 static bool
-parse_type(const char *text, DumpOptions *options)
+options_parse_type(const char *text, DumpOptions *options)
 {
 	options->kind = options->effect = DUMP_ANY;
 	for (int i = 0; i < DUMP_KINDS; i++)
@@ -119,8 +120,9 @@ parse_type(const char *text, DumpOptions *options)
 	return false;
 }
 
+/* Parse the argument of --payload. Return false if it is unknown. */
 static bool
-parse_payload(const char *text, DumpOptions *options)
+options_parse_payload(const char *text, DumpOptions *options)
 {
 	static const char *const names[] = {
 		[DUMP_PAYLOAD_NONE] = "none",[DUMP_PAYLOAD_TEXT] = "text",[DUMP_PAYLOAD_HEX] = "hex"
@@ -137,16 +139,9 @@ parse_payload(const char *text, DumpOptions *options)
 	return false;
 }
 
+/* Apply one option that getopt_long returned. Return false if its argument is invalid. */
 static bool
-parse_format(const char *text, DumpOptions *options)
-{
-	options->json = strcmp(text, "json") == 0;
-	return options->json || strcmp(text, "text") == 0;
-}
-
-/* Take one option; false = its argument is wrong. */
-static bool
-take(int option, const char *argument, DumpOptions *options)
+options_apply_flag(int option, const char *argument, DumpOptions *options)
 {
 	switch (option)
 	{
@@ -154,11 +149,11 @@ take(int option, const char *argument, DumpOptions *options)
 			options->path = argument;
 			return true;
 		case 's':
-			return parse_number(argument, &options->start);
+			return options_parse_number(argument, &options->start);
 		case 'e':
-			return parse_number(argument, &options->end);
+			return options_parse_number(argument, &options->end);
 		case 'n':
-			return parse_number(argument, &options->limit);
+			return options_parse_number(argument, &options->limit);
 		case 'q':
 			options->quiet = true;
 			return true;
@@ -166,7 +161,7 @@ take(int option, const char *argument, DumpOptions *options)
 			options->stats = true;
 			return true;
 		case OPTION_QUEUE:
-			options->one_log = parse_number(argument, &options->log);
+			options->one_log = options_parse_number(argument, &options->log);
 			options->queue = options->one_log ? NULL : argument;
 			return argument[0] != '\0';
 		case OPTION_SUMMARY:
@@ -177,21 +172,23 @@ take(int option, const char *argument, DumpOptions *options)
 			return true;
 		case OPTION_PARTITION:
 			options->one_partition = true;
-			return parse_number(argument, &options->partition);
+			return options_parse_number(argument, &options->partition);
 		case OPTION_TYPE:
-			return parse_type(argument, options);
+			return options_parse_type(argument, options);
 		case OPTION_PAYLOAD:
-			return parse_payload(argument, options);
+			return options_parse_payload(argument, options);
 		case OPTION_FORMAT:
-			return parse_format(argument, options);
+			options->json = strcmp(argument, "json") == 0;
+			return options->json || strcmp(argument, "text") == 0;
 		default:
+			qc_assert(option == OPTION_VERIFY);
 			options->verify = true;
 			return true;
 	}
 }
 
 static const char *
-long_name(int option)
+options_long_name(int option)
 {
 	const struct option *entry = long_options;
 
@@ -200,9 +197,9 @@ long_name(int option)
 	return entry->name;
 }
 
-/* The usage is wrong: say why, and where to find help. */
+/* Print a usage error and a pointer to --help. `argument` may be NULL. */
 static DumpParsed
-refuse(FILE *errors, const char *what, const char *argument)
+options_usage_error(FILE *errors, const char *what, const char *argument)
 {
 	fprintf(errors, "qlog_dump: %s%s%s\nTry \"qlog_dump --help\".\n", what, argument ? ": " : "",
 			argument ? argument : "");
@@ -219,16 +216,16 @@ dump_parse(int argc, char **argv, DumpOptions *options, FILE *out, FILE *errors)
 	{
 		.end = UINT64_MAX, .limit = UINT64_MAX, .kind = DUMP_ANY, .effect = DUMP_ANY
 	};
-	optind = 0;					/* of the GNU C library: begin anew */
+	optind = 0;					/* makes glibc's getopt start afresh */
 	opterr = 0;
 	while ((option = getopt_long(argc, argv, "p:s:e:n:qzfV", long_options, NULL)) != -1)
 	{
 		/* -? is an option that getopt does not know */
 		if (option == '?' && optopt != '?')
-			return refuse(errors, "unknown option or missing argument", argv[optind - 1]);
+			return options_usage_error(errors, "unknown option or missing argument", argv[optind - 1]);
 		if (option == '?' || option == OPTION_HELP)
 		{
-			print_help(out);
+			options_print_help(out);
 			return DUMP_PARSED_DONE;
 		}
 		if (option == 'V')
@@ -236,19 +233,19 @@ dump_parse(int argc, char **argv, DumpOptions *options, FILE *out, FILE *errors)
 			fprintf(out, "qlog_dump, format version %d\n", QC_DIR_VERSION);
 			return DUMP_PARSED_DONE;
 		}
-		if (!take(option, optarg, options))
+		if (!options_apply_flag(option, optarg, options))
 		{
-			(void) snprintf(what, sizeof(what), "wrong argument of --%s", long_name(option));
-			return refuse(errors, what, optarg);
+			(void) snprintf(what, sizeof(what), "wrong argument of --%s", options_long_name(option));
+			return options_usage_error(errors, what, optarg);
 		}
 	}
 	if (optind < argc && options->path == NULL)
 		options->path = argv[optind++];
 	if (optind < argc)
-		return refuse(errors, "too many arguments", argv[optind]);
+		return options_usage_error(errors, "too many arguments", argv[optind]);
 	if (options->follow && (options->stats || options->verify || options->summary))
-		return refuse(errors, "--follow goes with neither --stats nor --verify nor --summary", NULL);
+		return options_usage_error(errors, "--follow goes with neither --stats nor --verify nor --summary", NULL);
 	if (options->path == NULL)
-		return refuse(errors, "which file or directory?", NULL);
+		return options_usage_error(errors, "which file or directory?", NULL);
 	return DUMP_PARSED_RUN;
 }

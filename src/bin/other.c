@@ -1,9 +1,10 @@
 /*
  * other.c
- *		Files that are not logs: indexes, the stash, and small text files.
+ *		Dumping the files that are not logs: indexes, the stash and small text files.
  *
- * An index that does not fit is no damage, since it is rebuilt when it is needed; one that fits and names
- * records that are not there is.
+ * An index that fails its own checks is not damage, because the server rebuilds it on demand. One
+ * that passes them but names a record that does not exist is damage. Called by dir.c, run.c and
+ * summary.c.
  */
 #include "bin/qlog_dump.h"
 
@@ -18,7 +19,7 @@
 /* ---- .qidx ---- */
 
 static const uint8_t *
-index_entry(const DumpFile *file, uint32_t i, QcIdxEntry *entry)
+other_index_entry(const DumpFile *file, uint32_t i, QcIdxEntry *entry)
 {
 	const uint8_t *at = file->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE;
 
@@ -26,9 +27,9 @@ index_entry(const DumpFile *file, uint32_t i, QcIdxEntry *entry)
 	return at;
 }
 
-/* The entries of a checked index, in its order. */
+/* Print the entries of a checked index. */
 static void
-print_index(Dump *dump, const DumpFile *file, uint32_t count)
+other_print_index(Dump *dump, const DumpFile *file, uint32_t count)
 {
 	DumpRow    *row = &dump->row;
 	QcIdxEntry	entry;
@@ -39,7 +40,7 @@ print_index(Dump *dump, const DumpFile *file, uint32_t count)
 	dump_row_list_begin(row, "list");
 	for (uint32_t i = 0; i < count; i++)
 	{
-		(void) index_entry(file, i, &entry);
+		(void) other_index_entry(file, i, &entry);
 		dump_row_item_begin(row, "indexed");
 		dump_row_u64(row, "partition", entry.partition);
 		dump_row_u64(row, "first", entry.first);
@@ -53,23 +54,9 @@ print_index(Dump *dump, const DumpFile *file, uint32_t count)
 	dump_row_end(row);
 }
 
-static void
-print_unfit_index(Dump *dump, const DumpFile *file, const QcError *reason)
-{
-	DumpRow    *row = &dump->row;
-
-	if (dump->options.quiet)
-		return;
-	dump_row_begin(row, "index");
-	dump_row_word(row, "path", file->path);
-	dump_row_word(row, "state", "to-be-rebuilt");
-	dump_row_word(row, "reason", reason->text);
-	dump_row_end(row);
-}
-
-/* Does the record that the entry names stand where it says? */
+/* Does the log file hold the message record that this index entry describes, at its offset? */
 static bool
-entry_is_right(const DumpFile *log_file, const QcIdxEntry *entry)
+other_index_entry_matches(const DumpFile *log_file, const QcIdxEntry *entry)
 {
 	QcRecord	record;
 
@@ -92,22 +79,22 @@ dump_index(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *l
 
 	if (log_file == NULL && file->len >= QC_IDX_HEADER_SIZE)
 	{
-		/* alone, it can only be compared with itself */
+		/* Without its log file, it can be checked only against its own head. */
 		file_id = qc_load_u64(file->bytes + 8);
 		log_length = qc_load_u64(file->bytes + 24);
 	}
 	if (qc_idx_check(file->bytes, file->len, file_id, log_length, &count, &reason) != QC_OK)
 	{
-		print_unfit_index(dump, file, &reason);
+		dump_to_be_rebuilt(dump, "index", file, &reason);
 		return;
 	}
 	if (dump_shows_lines(dump))
-		print_index(dump, file, count);
+		other_print_index(dump, file, count);
 	for (uint32_t i = 0; log_file != NULL && i < count; i++)
 	{
-		const uint8_t *at = index_entry(file, i, &entry);
+		const uint8_t *at = other_index_entry(file, i, &entry);
 
-		if (!entry_is_right(log_file, &entry))
+		if (!other_index_entry_matches(log_file, &entry))
 			dump_damage(dump, &dump->total, file->path, (uint64_t) (at - file->bytes),
 						QC_IDX_ENTRY_SIZE, "index names a record that is not there");
 	}
@@ -115,9 +102,9 @@ dump_index(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *l
 
 /* ---- stash ---- */
 
-/* The records that a carried entry brings, as far as they can be read. */
+/* Print the records of a carried entry. A record that cannot be decoded is marked as damaged. */
 static void
-print_parts(DumpRow *row, QcReader parts)
+other_print_carried_records(DumpRow *row, QcReader parts)
 {
 	uint64_t	log;
 	const uint8_t *bytes;
@@ -148,8 +135,9 @@ print_parts(DumpRow *row, QcReader parts)
 	dump_row_list_end(row);
 }
 
+/* Add a WAL entry to the open row, with its records if it is carried, or else its digest. */
 static void
-print_wal_entry(DumpRow *row, const QcWalEntry *entry)
+other_print_wal_entry(DumpRow *row, const QcWalEntry *entry)
 {
 	dump_row_u64(row, "directory", entry->directory);
 	dump_row_u64(row, "epoch", entry->epoch);
@@ -157,7 +145,7 @@ print_wal_entry(DumpRow *row, const QcWalEntry *entry)
 	dump_row_u64(row, "xid", entry->xid);
 	dump_row_word(row, "flags", entry->flags == QC_ENTRY_CARRIED ? "carried" : "referenced");
 	if (entry->flags == QC_ENTRY_CARRIED)
-		print_parts(row, entry->parts);
+		other_print_carried_records(row, entry->parts);
 	else
 	{
 		dump_row_digest(row, "entry_digest", entry->digest);
@@ -165,25 +153,17 @@ print_wal_entry(DumpRow *row, const QcWalEntry *entry)
 	}
 }
 
-static void
-print_wal_mark(DumpRow *row, const QcWalMark *mark)
-{
-	dump_row_u64(row, "directory", mark->directory);
-	dump_row_u64(row, "epoch", mark->epoch);
-	dump_row_u64(row, "seq", mark->seq);
-}
-
 static const char *
-wal_kind_name(QcWalKind kind)
+other_wal_kind_name(QcWalKind kind)
 {
 	if (kind == QC_WAL_ENTRY)
 		return "entry";
 	return kind == QC_WAL_BARRIER ? "barrier" : "epoch";
 }
 
-/* One stashed record; a body that cannot be read is damage, since its checksum is right. */
+/* Print one stash record. Its checksum is correct, so an undecodable body is damage, not a tear. */
 static void
-dump_stashed(Dump *dump, const DumpFile *file, uint64_t at, uint64_t size,
+other_dump_stash_record(Dump *dump, const DumpFile *file, uint64_t at, uint64_t size,
 			 const QcStashRecord *stashed)
 {
 	DumpRow    *row = &dump->row;
@@ -205,17 +185,21 @@ dump_stashed(Dump *dump, const DumpFile *file, uint64_t at, uint64_t size,
 	dump_row_begin(row, "stashed");
 	dump_row_u64(row, "at", at);
 	dump_row_u64(row, "size", size);
-	dump_row_word(row, "kind", wal_kind_name(stashed->kind));
+	dump_row_word(row, "kind", other_wal_kind_name(stashed->kind));
 	dump_row_u64(row, "timeline", stashed->timeline);
 	dump_row_lsn(row, "end_lsn", stashed->end_lsn);
 	if (is_entry)
-		print_wal_entry(row, &entry);
+		other_print_wal_entry(row, &entry);
 	else
-		print_wal_mark(row, &mark);
+	{
+		dump_row_u64(row, "directory", mark.directory);
+		dump_row_u64(row, "epoch", mark.epoch);
+		dump_row_u64(row, "seq", mark.seq);
+	}
 	dump_row_end(row);
 }
 
-/* The records of a stash end where the file does, or torn. */
+/* Print a stash up to its first bad record, which is reported as a torn tail or as damage. */
 void
 dump_stash(Dump *dump, const DumpFile *file)
 {
@@ -241,7 +225,7 @@ dump_stash(Dump *dump, const DumpFile *file)
 		status = qc_stash_get_salted(file->bytes + at, file->len - (size_t) at, salt, &stashed, &size, &err);
 		if (status != QC_OK)
 			break;
-		dump_stashed(dump, file, at, size, &stashed);
+		other_dump_stash_record(dump, file, at, size, &stashed);
 		dump->shown++;
 	}
 	if (status == QC_VERSION ||
@@ -262,7 +246,7 @@ dump_stash(Dump *dump, const DumpFile *file)
 
 /* ---- text ---- */
 
-/* Its "key = value" lines as fields. */
+/* Print the lines of a text file without parsing them. A missing file is skipped. */
 void
 dump_text_file(Dump *dump, const char *path)
 {

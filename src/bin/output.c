@@ -8,12 +8,13 @@
 #include <string.h>
 #include <time.h>
 
+#include "core/base/assertion.h"
 #include "core/base/bytes.h"
 #include "core/base/utf8.h"
 
-/* "name=" or ","name":" in front of a value. */
+/* Print the separator and the name that precede a value. */
 static void
-put_name(DumpRow *row, const char *name)
+output_field_name(DumpRow *row, const char *name)
 {
 	fprintf(row->out, row->json ? ",\"%s\":" : " %s=", name);
 }
@@ -28,6 +29,7 @@ dump_row_begin(DumpRow *row, const char *type)
 void
 dump_row_end(DumpRow *row)
 {
+	qc_assert(row->depth == 0);
 	fputs(row->json ? "}\n" : "\n", row->out);
 }
 
@@ -43,6 +45,7 @@ dump_row_list_begin(DumpRow *row, const char *name)
 void
 dump_row_list_end(DumpRow *row)
 {
+	qc_assert(row->depth > 0);
 	row->depth--;
 	row->first_item = false;
 	if (row->json)
@@ -52,6 +55,7 @@ dump_row_list_end(DumpRow *row)
 void
 dump_row_item_begin(DumpRow *row, const char *type)
 {
+	qc_assert(row->depth > 0);
 	if (row->json)
 		fprintf(row->out, "%s{\"type\":\"%s\"", row->first_item ? "" : ",", type);
 	else
@@ -62,6 +66,7 @@ dump_row_item_begin(DumpRow *row, const char *type)
 void
 dump_row_item_end(DumpRow *row)
 {
+	qc_assert(row->depth > 0);
 	if (row->json)
 		fputs("}", row->out);
 }
@@ -69,14 +74,14 @@ dump_row_item_end(DumpRow *row)
 void
 dump_row_u64(DumpRow *row, const char *name, uint64_t value)
 {
-	put_name(row, name);
+	output_field_name(row, name);
 	fprintf(row->out, "%" PRIu64, value);
 }
 
 void
 dump_row_i64(DumpRow *row, const char *name, int64_t value)
 {
-	put_name(row, name);
+	output_field_name(row, name);
 	fprintf(row->out, "%" PRId64, value);
 }
 
@@ -85,13 +90,16 @@ dump_row_flag(DumpRow *row, const char *name, bool set)
 {
 	if (!set)
 		return;
-	put_name(row, name);
+	output_field_name(row, name);
 	fputs("true", row->out);
 }
 
-/* One character, escaped as in JSON where it has to be; malformed bytes become U+FFFD. */
+/*
+ * Print one character, escaped as in JSON if necessary, and return the number of bytes consumed. A
+ * malformed byte is printed as U+FFFD.
+ */
 static size_t
-put_character(FILE *out, const uint8_t *at, size_t left, bool quoted)
+output_character(FILE *out, const uint8_t *at, size_t left, bool quoted)
 {
 	uint32_t	code = 0;
 	size_t		len = qc_utf8_char(at, left, &code);
@@ -117,19 +125,19 @@ put_character(FILE *out, const uint8_t *at, size_t left, bool quoted)
 }
 
 static void
-put_characters(FILE *out, const uint8_t *bytes, size_t len, bool quoted)
+output_characters(FILE *out, const uint8_t *bytes, size_t len, bool quoted)
 {
 	if (quoted)
 		fputc('"', out);
 	for (size_t i = 0; i < len;)
-		i += put_character(out, bytes + i, len - i, quoted);
+		i += output_character(out, bytes + i, len - i, quoted);
 	if (quoted)
 		fputc('"', out);
 }
 
-/* Can the string stand in a line of text without quotes? */
+/* Can the string be printed in text format without quotes? */
 static bool
-is_plain(const uint8_t *bytes, size_t len)
+output_is_plain(const uint8_t *bytes, size_t len)
 {
 	for (size_t i = 0; i < len; i++)
 	{
@@ -143,8 +151,8 @@ is_plain(const uint8_t *bytes, size_t len)
 void
 dump_row_string(DumpRow *row, const char *name, const void *bytes, size_t len)
 {
-	put_name(row, name);
-	put_characters(row->out, bytes, len, row->json || !is_plain(bytes, len));
+	output_field_name(row, name);
+	output_characters(row->out, bytes, len, row->json || !output_is_plain(bytes, len));
 }
 
 void
@@ -156,8 +164,8 @@ dump_row_word(DumpRow *row, const char *name, const char *word)
 void
 dump_row_text(DumpRow *row, const char *name, const void *bytes, size_t len)
 {
-	put_name(row, name);
-	put_characters(row->out, bytes, len, row->json);
+	output_field_name(row, name);
+	output_characters(row->out, bytes, len, row->json);
 }
 
 void
@@ -165,7 +173,7 @@ dump_row_hex(DumpRow *row, const char *name, const void *bytes, size_t len)
 {
 	const uint8_t *at = bytes;
 
-	put_name(row, name);
+	output_field_name(row, name);
 	if (row->json)
 		fputc('"', row->out);
 	for (size_t i = 0; i < len; i++)
@@ -226,14 +234,14 @@ dump_row_time(DumpRow *row, const char *name, int64_t microseconds)
 		dump_row_i64(row, name, microseconds);
 		return;
 	}
-	put_name(row, name);
+	output_field_name(row, name);
 	fprintf(row->out, "%s.%06dZ", text, fraction);
 }
 
 void
 dump_row_u64_list(DumpRow *row, const char *name, const uint8_t *values, uint32_t count)
 {
-	put_name(row, name);
+	output_field_name(row, name);
 	if (row->json)
 		fputc('[', row->out);
 	for (uint32_t i = 0; i < count; i++)

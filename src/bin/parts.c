@@ -1,11 +1,12 @@
 /*
  * parts.c
- *		Parts of entries over several logs, compared after all logs were read.
+ *		For --verify: comparing the parts that an entry has in several logs, after all were read.
  *
- * What is told apart: a stub that contradicts the whole entry is damage.  A part that is missing behind the first
- * record of its log is damage when its seq was known durable, because files are reclaimed from the oldest on only;
- * otherwise it is what a crash leaves, and recovery cuts from there.  A part that would stand before the first record
- * may have been reclaimed, which only the checkpoint knows: it is reported as incomplete and judged no further.
+ * A stub that contradicts its whole entry is damage. A part that is missing after the first record
+ * of its log is damage if its seq was known to be durable and is above the low-water mark. If the
+ * seq was not durable, a crash explains the gap, and recovery cuts there. A part that would
+ * precede the log's first record may have been reclaimed. Only the checkpoint knows, so that entry
+ * is merely reported as incomplete.
  */
 #include "bin/qlog_dump.h"
 
@@ -13,8 +14,10 @@
 #include <string.h>
 
 #include "core/base/array.h"
+#include "core/base/assertion.h"
 #include "core/format/entry.h"
 
+/* The records of one entry in one log. They end with the whole entry, a stub or a solo record. */
 typedef struct Part
 {
 	uint64_t	seq;
@@ -29,13 +32,14 @@ typedef struct Part
 	uint32_t	nshares;
 } Part;
 
-/* What a whole entry says about one of its logs. */
+/* The part that a whole entry expects in one of its logs. */
 typedef struct Share
 {
 	uint64_t	log;
 	uint64_t	records;		/* message records that its append effects name */
 } Share;
 
+/* The point at which the surviving records of a log begin. */
 typedef struct LogStart
 {
 	uint64_t	log;
@@ -43,6 +47,7 @@ typedef struct LogStart
 	uint64_t	first_seq;		/* 0 = no record */
 } LogStart;
 
+/* Everything collected from the logs so far. The last element of `logs` is being read. */
 struct DumpParts
 {
 	Part	   *parts;
@@ -54,8 +59,8 @@ struct DumpParts
 	LogStart   *logs;
 	uint32_t	nlogs;
 	uint32_t	logs_cap;
-	uint64_t	open_seq;		/* entry whose message records were added last */
-	uint32_t	open_records;
+	uint64_t	current_seq;		/* entry whose message records were added last */
+	uint32_t	current_records;
 	uint64_t	durable_seq;	/* the largest that any entry states */
 	uint64_t	last_seq;
 	bool		no_memory;
@@ -78,9 +83,9 @@ dump_parts_free(DumpParts *parts)
 	free(parts);
 }
 
-/* Room for one more element of an array; false without memory, and then for good. */
+/* Make room for one more element. Once memory has run out, this always returns false. */
 static bool
-grow(DumpParts *parts, void *array, uint32_t count, uint32_t *cap, size_t element)
+parts_grow(DumpParts *parts, void *array, uint32_t count, uint32_t *cap, size_t element)
 {
 	if (qc_array_grow(array, cap, count + 1, element, NULL) != QC_OK)
 		parts->no_memory = true;
@@ -91,9 +96,9 @@ void
 dump_parts_log(DumpParts *parts, uint64_t log, bool reclaimed)
 {
 
-	parts->open_seq = 0;
-	parts->open_records = 0;
-	if (!grow(parts, &parts->logs, parts->nlogs, &parts->logs_cap, sizeof(LogStart)))
+	parts->current_seq = 0;
+	parts->current_records = 0;
+	if (!parts_grow(parts, &parts->logs, parts->nlogs, &parts->logs_cap, sizeof(LogStart)))
 		return;
 	parts->logs[parts->nlogs++] = (LogStart)
 	{
@@ -101,21 +106,9 @@ dump_parts_log(DumpParts *parts, uint64_t log, bool reclaimed)
 	};
 }
 
+/* Record, for each log of a whole entry, how many message records its append effects name. */
 static void
-add_share(DumpParts *parts, uint64_t log, uint64_t records)
-{
-
-	if (!grow(parts, &parts->shares, parts->nshares, &parts->shares_cap, sizeof(Share)))
-		return;
-	parts->shares[parts->nshares++] = (Share)
-	{
-		.log = log, .records = records
-	};
-}
-
-/* Shares of a whole entry, one for each of its logs. */
-static void
-add_shares(DumpParts *parts, Part *part, const QcEntry *entry)
+parts_add_shares(DumpParts *parts, Part *part, const QcEntry *entry)
 {
 	part->shares_at = parts->nshares;
 	part->nshares = entry->nlogs;
@@ -131,38 +124,44 @@ add_shares(DumpParts *parts, Part *part, const QcEntry *entry)
 			if (effect.kind == QC_EFFECT_APPEND && effect.u.append.log == log)
 				records += effect.u.append.records;
 		}
-		add_share(parts, log, records);
+		if (!parts_grow(parts, &parts->shares, parts->nshares, &parts->shares_cap, sizeof(Share)))
+			return;
+		parts->shares[parts->nshares].log = log;
+		parts->shares[parts->nshares++].records = records;
 	}
 }
 
 static void
-note_durable(DumpParts *parts, uint64_t durable_seq)
+parts_note_durable(DumpParts *parts, uint64_t durable_seq)
 {
 	if (durable_seq > parts->durable_seq)
 		parts->durable_seq = durable_seq;
 }
 
-/* Fill in what the record says about its entry; false when it is no readable end of a part. */
+/*
+ * Fill *part from a record that ends a part: a solo record, a whole entry or a stub. Return false
+ * for any other record and for an undecodable entry.
+ */
 static bool
-read_part(DumpParts *parts, const QcRecord *record, Part *part)
+parts_from_record(DumpParts *parts, const QcRecord *record, Part *part)
 {
 	QcEntry		entry;
 
 	switch (record->kind)
 	{
 		case QC_KIND_SOLO:
-			note_durable(parts, record->durable_seq);
+			parts_note_durable(parts, record->durable_seq);
 			part->solo = true;
 			return true;
 		case QC_KIND_ENTRY:
 			if (qc_entry_decode(record->payload, record->payload_len, &entry, NULL) != QC_OK)
 				return false;
-			note_durable(parts, entry.durable_seq);
+			parts_note_durable(parts, entry.durable_seq);
 			part->whole = true;
 			part->copies = record->copies;
 			part->len = record->payload_len;
 			part->digest = qc_digest(record->payload, record->payload_len);
-			add_shares(parts, part, &entry);
+			parts_add_shares(parts, part, &entry);
 			return true;
 		case QC_KIND_STUB:
 			part->copies = record->copies;
@@ -181,21 +180,22 @@ dump_parts_add(DumpParts *parts, const QcRecord *record)
 {
 	Part		part = {.seq = record->seq};
 
+	qc_assert(parts->no_memory || parts->nlogs > 0);
 	if (parts->no_memory || record->kind == QC_KIND_PAD)
 		return;
 	if (record->seq > parts->last_seq)
 		parts->last_seq = record->seq;
-	if (record->seq != parts->open_seq)
-		parts->open_records = 0;
+	if (record->seq != parts->current_seq)
+		parts->current_records = 0;
 	if (parts->logs[parts->nlogs - 1].first_seq == 0)
 		parts->logs[parts->nlogs - 1].first_seq = record->seq;
-	parts->open_seq = record->seq;
-	parts->open_records += record->kind == QC_KIND_MESSAGES;
-	if (!read_part(parts, record, &part) || parts->no_memory)
+	parts->current_seq = record->seq;
+	parts->current_records += record->kind == QC_KIND_MESSAGES;
+	if (!parts_from_record(parts, record, &part) || parts->no_memory)
 		return;
 	part.log = parts->logs[parts->nlogs - 1].log;
-	part.records = parts->open_records;
-	if (!grow(parts, &parts->parts, parts->nparts, &parts->parts_cap, sizeof(Part)))
+	part.records = parts->current_records;
+	if (!parts_grow(parts, &parts->parts, parts->nparts, &parts->parts_cap, sizeof(Part)))
 		return;
 	parts->parts[parts->nparts++] = part;
 }
@@ -203,7 +203,7 @@ dump_parts_add(DumpParts *parts, const QcRecord *record)
 /* ---- comparing ---- */
 
 static int
-compare_parts(const void *a, const void *b)
+parts_order_by_seq(const void *a, const void *b)
 {
 	const Part *left = a;
 	const Part *right = b;
@@ -216,15 +216,15 @@ compare_parts(const void *a, const void *b)
 }
 
 static const Part *
-find_part(const DumpParts *parts, uint64_t seq, uint64_t log)
+parts_lookup(const DumpParts *parts, uint64_t seq, uint64_t log)
 {
 	Part		key = {.seq = seq, .log = log};
 
-	return bsearch(&key, parts->parts, parts->nparts, sizeof(Part), compare_parts);
+	return bsearch(&key, parts->parts, parts->nparts, sizeof(Part), parts_order_by_seq);
 }
 
 static const LogStart *
-find_log(const DumpParts *parts, uint64_t log)
+parts_find_log(const DumpParts *parts, uint64_t log)
 {
 	for (size_t i = 0; i < parts->nlogs; i++)
 	{
@@ -234,8 +234,9 @@ find_log(const DumpParts *parts, uint64_t log)
 	return NULL;
 }
 
+/* Report an entry that lacks something in a log. This does not count as damage. */
 static void
-print_incomplete(Dump *dump, const Part *part, uint64_t log, const char *reason)
+parts_print_incomplete(Dump *dump, const Part *part, uint64_t log, const char *reason)
 {
 	DumpRow    *row = &dump->row;
 
@@ -249,7 +250,7 @@ print_incomplete(Dump *dump, const Part *part, uint64_t log, const char *reason)
 }
 
 static void
-report_damage(Dump *dump, uint64_t seq, uint64_t log, const char *what)
+parts_report_damage(Dump *dump, uint64_t seq, uint64_t log, const char *what)
 {
 	char		path[48];
 	char		reason[160];
@@ -259,56 +260,66 @@ report_damage(Dump *dump, uint64_t seq, uint64_t log, const char *what)
 	dump_damage(dump, &dump->total, path, UINT64_MAX, 0, reason);
 }
 
-/* A part that a whole entry names is not there. */
+/*
+ * Report that a whole entry has no part in one of its logs. That is damage if the entry was
+ * durable and the part cannot have been reclaimed; otherwise the entry is incomplete.
+ */
 static void
-judge_missing(Dump *dump, const Part *whole, uint64_t log)
+parts_judge_missing(Dump *dump, const Part *whole, uint64_t log)
 {
 	const DumpParts *parts = dump->parts;
-	const LogStart *start = find_log(parts, log);
+	const LogStart *start = parts_find_log(parts, log);
 
-	/* the log of a queue that was dropped; what is below the floor may have been removed */
+	qc_assert(whole->whole);
+	/* The log may have gone with its queue, or the part may be below the low-water mark. */
 	if (start == NULL || whole->seq <= dump->low_water)
 		return;
 	if (whole->seq <= parts->durable_seq &&
 		(!start->reclaimed || (start->first_seq != 0 && start->first_seq <= whole->seq)))
-		report_damage(dump, whole->seq, log, "its part was durable and is not there");
+		parts_report_damage(dump, whole->seq, log, "its part was durable and is not there");
 	else
-		print_incomplete(dump, whole, log, "part is missing");
+		parts_print_incomplete(dump, whole, log, "part is missing");
 }
 
+/* Check that each log of a whole entry has a matching part with all its message records. */
 static void
-compare_entry(Dump *dump, const Part *whole)
+parts_judge_entry(Dump *dump, const Part *whole)
 {
 	const DumpParts *parts = dump->parts;
 
+	qc_assert(whole->whole);
 	for (uint32_t i = 0; i < whole->nshares; i++)
 	{
 		const Share *share = &parts->shares[whole->shares_at + i];
-		const Part *part = find_part(parts, whole->seq, share->log);
+		const Part *part = parts_lookup(parts, whole->seq, share->log);
 
 		if (part == NULL)
-			judge_missing(dump, whole, share->log);
+			parts_judge_missing(dump, whole, share->log);
 		else if (part->solo || part->copies != whole->copies || part->len != whole->len ||
 				 part->digest != whole->digest)
-			report_damage(dump, whole->seq, share->log, "its part here is of another entry");
+			parts_report_damage(dump, whole->seq, share->log, "its part here is of another entry");
 		else if (part->records < share->records && whole->seq > dump->low_water)
-			print_incomplete(dump, whole, share->log, "message records are missing");
+			parts_print_incomplete(dump, whole, share->log, "message records are missing");
 	}
 }
 
-/* Is the entry of this stub there?  Entries further down may have been reclaimed. */
+/*
+ * Report a stub without a whole entry, unless the entry is old enough to have been reclaimed. The
+ * whole entry is in the lowest log, so it sorts before its stubs.
+ */
 static void
-judge_stub(Dump *dump, const Part *stub)
+parts_judge_stub(Dump *dump, const Part *stub)
 {
 	const DumpParts *parts = dump->parts;
 
+	qc_assert(!stub->whole && !stub->solo);
 	for (const Part *p = stub; p >= parts->parts && p->seq == stub->seq; p--)
 	{
 		if (p->whole)
 			return;
 	}
 	if (stub->seq > parts->durable_seq && stub->seq > dump->low_water)
-		print_incomplete(dump, stub, stub->log, "the whole entry of this stub is missing");
+		parts_print_incomplete(dump, stub, stub->log, "the whole entry of this stub is missing");
 }
 
 void
@@ -325,14 +336,14 @@ dump_parts_compare(Dump *dump)
 		return;
 	}
 	if (parts->nparts > 0)
-		qsort(parts->parts, parts->nparts, sizeof(Part), compare_parts);
+		qsort(parts->parts, parts->nparts, sizeof(Part), parts_order_by_seq);
 	for (size_t i = 0; i < parts->nparts; i++)
 	{
 		if (parts->parts[i].whole)
-			compare_entry(dump, &parts->parts[i]);
+			parts_judge_entry(dump, &parts->parts[i]);
 		else if (!parts->parts[i].solo)
-			judge_stub(dump, &parts->parts[i]);
+			parts_judge_stub(dump, &parts->parts[i]);
 	}
 	if (parts->last_seq < parts->durable_seq)
-		report_damage(dump, parts->durable_seq, 0, "it was durable and no record of it is left");
+		parts_report_damage(dump, parts->durable_seq, 0, "it was durable and no record of it is left");
 }

@@ -2,7 +2,7 @@
  * qlog_dump.c
  *		Entry point of qlog_dump, which decodes and verifies qlog's files without a server.
  *
- * Everything else is in qlog_dump_*.c, which tests link too.
+ * main stands alone so that tests can link all the other files and call dump_main.
  */
 #include "bin/qlog_dump.h"
 

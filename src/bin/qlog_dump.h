@@ -1,16 +1,9 @@
 /*
  * qlog_dump.h
- *		What the parts of qlog_dump share: options, counters, and each other's entry points.
+ *		The options, counters and functions that the files of qlog_dump share.
  *
- * Main takes the options (options.c) and picks what to read (run.c); a directory is walked log by log
- * (dir.c), a log file record by record (file.c), each record is checked and printed
- * (record.c), and what several logs say about one entry is compared at the end
- * (parts.c).  Other files are printed by other.c.
- *
- * What a directory holds in short is said by summary.c, which reads the checkpoint through checkpoint.c;
- * records are shown as they come by follow.c.
- *
- * Read-only: of the I/O table only open, close, read, size and list are called.
+ * README.md describes the files. The program is single-threaded and never writes: of the I/O table
+ * it calls only open, close, read, size and list.
  */
 #ifndef BIN_QLOG_DUMP_H
 #define BIN_QLOG_DUMP_H
@@ -39,6 +32,7 @@ typedef enum DumpPayload
 
 #define DUMP_ANY (-1)
 
+/* The command line. Each one_* flag enables the filter in the fields that follow it. */
 typedef struct DumpOptions
 {
 	const char *path;
@@ -50,7 +44,7 @@ typedef struct DumpOptions
 	const char *queue;			/* by its name, looked up in the checkpoint */
 	bool		one_partition;
 	uint64_t	partition;
-	bool		one_queue;		/* of a log with several: */
+	bool		one_queue;		/* set only if the queue shares its log */
 	uint64_t	queue_id;
 	const uint64_t *partitions; /* of the queue, ascending */
 	uint32_t	npartitions;
@@ -65,7 +59,7 @@ typedef struct DumpOptions
 	bool		follow;
 } DumpOptions;
 
-/* What came of the command line. */
+/* The outcome of parsing the command line. */
 typedef enum DumpParsed
 {
 	DUMP_PARSED_RUN,
@@ -75,7 +69,7 @@ typedef enum DumpParsed
 
 #define DUMP_KINDS (QC_KIND_SOLO + 1)
 
-/* What was seen: of one log, and of everything. */
+/* The counters of one log, or of all logs together. */
 typedef struct DumpStats
 {
 	uint64_t	files;
@@ -106,13 +100,14 @@ typedef struct DumpQueue
 	char		name[256];
 } DumpQueue;
 
+/* A partition of the checkpoint, and the id of its queue. */
 typedef struct DumpPartition
 {
 	uint64_t	id;
 	uint64_t	queue;
 } DumpPartition;
 
-/* What the rows of a checkpoint tell. */
+/* A summary of the rows of a checkpoint or snapshot. */
 typedef struct DumpRows
 {
 	uint64_t	seq;			/* the mark */
@@ -127,6 +122,7 @@ typedef struct DumpRows
 	uint32_t	cap_partitions;
 } DumpRows;
 
+/* One run of the program. */
 typedef struct Dump
 {
 	DumpOptions options;
@@ -136,7 +132,7 @@ typedef struct Dump
 	uint64_t	shown;			/* records that passed the filters */
 	DumpStats	total;
 	uint64_t	directory_id;	/* 0 = not known */
-	uint64_t	low_water;			/* entries up to this seq need not be whole, and files may be gone */
+	uint64_t	low_water;			/* entries up to this seq may have been reclaimed */
 	bool		failed;			/* something could not be read */
 	DumpParts  *parts;			/* collected in a directory with --verify, otherwise NULL */
 	uint8_t    *raw;			/* buffer for unpacked payloads */
@@ -151,14 +147,14 @@ typedef struct DumpSites
 	bool		open[QC_SITES];
 } DumpSites;
 
-/* Read them through the directory's table from now on.	 dump_sites_close ends that. */
+/* Mount the directory's sites into dump->io. That table is valid until dump_sites_close. */
 extern void dump_sites_open(Dump *dump, DumpSites *sites);
 extern void dump_sites_close(DumpSites *sites);
 
 /* The log whose files are being read, in order. */
 typedef struct DumpLog
 {
-	bool		known;			/* false for a single file: id is not meant */
+	bool		known;			/* is `id` valid? It may not be for a single file */
 	uint64_t	id;
 	uint64_t	last_seq;
 	DumpStats	stats;
@@ -170,86 +166,101 @@ typedef struct DumpFile
 	const char *path;
 	uint8_t    *bytes;
 	size_t		len;
-	uint64_t	salt;			/* of a log file: under it its records are intact */
+	uint64_t	salt;			/* of a log file; set by dump_find_salt */
 } DumpFile;
 
-/* The salt of a log file that was read whole; what is left of one that recovery has cut is asked by its own records. */
+/*
+ * Set file->salt. A plausible header is trusted; otherwise the salt comes from the directory id or
+ * from the first records. `log` is UINT64_MAX if it is unknown. file_id is 0 for a piece that
+ * recovery has cut off, which may have no header.
+ */
 extern void dump_find_salt(const Dump *dump, DumpFile *file, uint64_t log, uint64_t file_id);
 
-/* options.c */
+/* Parse the command line into *options. Help goes to `out`, and usage errors to `errors`. */
 extern DumpParsed dump_parse(int argc, char **argv, DumpOptions *options, FILE *out, FILE *errors);
 
-/* run.c: the whole program; returns its exit code. */
+/* Run the whole program and return its exit code. */
 extern int	dump_main(int argc, char **argv, FILE *out, FILE *errors);
+
+/* Have as many records been shown as --limit allows? --verify ignores the limit. */
 extern bool dump_limit_reached(const Dump *dump);
 
 /* Print an error record and remember that something could not be read. */
 extern void dump_fail(Dump *dump, const QcError *err);
 
-/* Read a file whole; QC_MISSING when there is none.  The caller frees bytes, which have room for one more. */
+/*
+ * Read a whole file, or return QC_MISSING if it does not exist. The caller frees file->bytes,
+ * which has room for one more byte.
+ */
 extern QcStatus dump_read_file(Dump *dump, const char *path, DumpFile *file, QcError *err);
 
 /*
- * Report damage in a file: always printed, decides the exit code.  A position of UINT64_MAX is none, bytes 0
- * are not known.
+ * Report damage in a file. It is always printed and decides the exit code. Pass UINT64_MAX for an
+ * unknown position, and 0 for an unknown number of bytes.
  */
 extern void dump_damage(Dump *dump, DumpStats *stats, const char *path, uint64_t position,
 						uint64_t bytes, const char *reason);
 
-/* Are lines printed that are neither damage nor the result?  Not with --quiet, --stats, --verify. */
+/* Are ordinary rows printed? They are not with --quiet, --stats or --verify. */
 extern bool dump_shows_lines(const Dump *dump);
 
-/* dir.c: a data directory, or what is left of one. */
+/* Report a derived file that fails its checks. That is not damage, as the server rebuilds it. */
+extern void dump_to_be_rebuilt(Dump *dump, const char *type, const DumpFile *file,
+							   const QcError *reason);
+
+/* Summarize, follow or dump the data directory at dump->io, as the options ask. */
 extern void dump_directory(Dump *dump);
 
 /*
- * file.c: a log file with its header; file_id 0 = any.  later tells whether a later file of the log
- * holds a record (NULL: there is none), which makes bytes that are no record damage instead of a torn tail.
- * Returns the length of the written part.
+ * Dump a log file and return the length of its written part. Unless file_id is 0, the header must
+ * name it. `later` answers whether a later file of the log holds a record, which makes bad bytes
+ * at the end damage instead of a torn tail. It is NULL if there are no later files.
  */
 extern uint64_t dump_log_file(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t file_id,
 							  bool (*later) (void *context), void *context);
 
-/* Records of a piece of a log file that recovery cut off: no header. */
+/* Dump a piece of a log file that recovery has cut off. It has no header. */
 extern void dump_cut_file(Dump *dump, DumpLog *log, const DumpFile *file);
 
 /* Does a log file hold any record?  Its header may be damaged. */
 extern bool dump_holds_record(const DumpFile *file);
 
-/* record.c: check one decoded record, count it, print it when the filters let it pass. */
+/* Check the contents of a decoded record. If it passes the filters, count and print it. */
 extern void dump_record(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t position,
 						const QcRecord *record);
+
+/* Return the name under which a kind of record is printed, or "unknown". */
 extern const char *dump_kind_name(QcKind kind);
 
 /* Print the effects of an entry as a list of the open row. */
 extern void dump_effects(DumpRow *row, QcReader effects, uint32_t count);
 
-/* parts.c: parts of entries over several logs. */
+/* Create or free the collection of parts for --verify. Creation returns NULL without memory. */
 extern DumpParts *dump_parts_create(void);
 extern void dump_parts_free(DumpParts *parts);
 
 /*
- * Records of this log are added from now on, in order; reclaimed: its oldest file is not its first.  Both give up
- * without memory.
+ * Begin a log, and then add its records in order. `reclaimed` says that its first file is gone. If
+ * memory runs out, both give up, and dump_parts_compare reports the failure.
  */
 extern void dump_parts_log(DumpParts *parts, uint64_t log, bool reclaimed);
 extern void dump_parts_add(DumpParts *parts, const QcRecord *record);
 
-/* Compare: prints incomplete entries, and damage where a part is lost that was known durable. */
+/* Compare the logs. Report incomplete entries, and report a lost durable part as damage. */
 extern void dump_parts_compare(Dump *dump);
 
 /*
- * other.c: files that are not logs.  An index is compared with its log file, whose written part is
- * log_length, unless that is NULL.  A text file that is missing is passed over.
+ * Check and print a .qidx. Unless log_file is NULL, compare it with that file, whose written part
+ * has log_length bytes.
  */
 extern void dump_index(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file,
 					   uint64_t log_length);
 
-/* hashes.c: the same for a .qhsh. */
+/* Do the same for a .qhsh. */
 extern void dump_hashes(Dump *dump, const DumpFile *file, uint64_t file_id,
 						const DumpFile *log_file, uint64_t log_length);
 
-/* What is derived from a log file, by suffix. */
+/* A kind of derived file: its suffix and the function that dumps it. */
 typedef struct DumpDerived
 {
 	const char *suffix;
@@ -261,18 +272,18 @@ extern const DumpDerived dump_derived[DUMP_DERIVED];
 extern void dump_stash(Dump *dump, const DumpFile *file);
 extern void dump_text_file(Dump *dump, const char *path);
 
-/* summary.c: what is in a directory, without reading its logs. */
+/* Print an overview of a directory without reading its records. */
 extern void dump_summary(Dump *dump);
 
 /* Check all snapshots, and show them unless --verify. */
 extern void dump_snapshots(Dump *dump);
 
-/* follow.c: records of a directory as they come, until a signal or the limit. */
+/* Print a directory's records as they are written, until a signal or --limit. */
 extern void dump_follow(Dump *dump);
 
 /*
- * checkpoint.c: rows of the checkpoint store (QC_BUSY: a server uses it), of a snapshot, or of whichever is newest and can be
- * read.	 To be freed also after an error.
+ * Read the rows of the store (QC_BUSY if a server uses it) or of a snapshot. dump_rows_newest
+ * tries the store and then the snapshots. Call dump_rows_free afterwards, even after an error.
  */
 extern QcStatus dump_rows_store(Dump *dump, DumpRows *rows, QcError *err);
 extern QcStatus dump_rows_snapshot(Dump *dump, uint64_t seq, DumpRows *rows, QcSnapshotHead *head,
@@ -280,7 +291,7 @@ extern QcStatus dump_rows_snapshot(Dump *dump, uint64_t seq, DumpRows *rows, QcS
 extern QcStatus dump_rows_newest(Dump *dump, DumpRows *rows, QcError *err);
 extern void dump_rows_free(DumpRows *rows);
 
-/* stats.c */
+/* Add up counters, count one record, or print counters as a row. `log` is NULL for the total. */
 extern void dump_stats_add(DumpStats *to, const DumpStats *from);
 extern void dump_stats_record(DumpStats *stats, const QcRecord *record);
 extern void dump_stats_print(Dump *dump, const char *type, const DumpLog *log, const DumpStats *stats);

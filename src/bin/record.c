@@ -1,9 +1,10 @@
 /*
  * record.c
- *		One record of a log: checked beyond its checksum, counted, and printed.
+ *		Checking, filtering, counting and printing one record of a log.
  *
- * A record that comes here has a right checksum, so a fault found here was written so: it is reported as
- * damage at the record, which is printed nevertheless as far as it can be read.
+ * A record that arrives here has a correct checksum, so any fault in it was written that way. The
+ * fault is reported as damage, and the record is still printed as far as it can be read. Called by
+ * file.c and follow.c.
  */
 #include "bin/qlog_dump.h"
 
@@ -15,16 +16,16 @@
 #include "core/format/frame.h"
 
 static bool
-holds_messages(const QcRecord *record)
+record_holds_messages(const QcRecord *record)
 {
 	return record->kind == QC_KIND_MESSAGES || record->kind == QC_KIND_SOLO;
 }
 
 /* ---- checking ---- */
 
-/* The payload's frames in dump->raw. */
+/* Decompress or copy the payload into dump->raw, and point *frames at it until the next call. */
 static QcStatus
-unpack(Dump *dump, const QcRecord *record, QcReader *frames, QcError *err)
+record_unpack_frames(Dump *dump, const QcRecord *record, QcReader *frames, QcError *err)
 {
 	size_t		size;
 	QcStatus	status = qc_record_raw_size(record, &size, err);
@@ -46,9 +47,9 @@ unpack(Dump *dump, const QcRecord *record, QcReader *frames, QcError *err)
 	return status;
 }
 
-/* A whole entry belongs into the first of its logs, and its record counts them. */
+/* Check that a whole entry is in the first of its logs, and that its record counts them right. */
 static QcStatus
-check_entry(const DumpLog *log, const QcRecord *record, const QcEntry *entry, QcError *err)
+record_check_entry(const DumpLog *log, const QcRecord *record, const QcEntry *entry, QcError *err)
 {
 	if (record->copies != entry->nlogs)
 		return qc_error_set(err, QC_DAMAGED, "entry names %u logs and its record %u", entry->nlogs,
@@ -60,9 +61,9 @@ check_entry(const DumpLog *log, const QcRecord *record, const QcEntry *entry, Qc
 
 /* ---- printing ---- */
 
-/* One message with its data; bytes that are no text are printed in hexadecimal. */
+/* Print one message. Binary and encrypted data is always printed in hexadecimal. */
 static void
-print_message(Dump *dump, uint64_t position, const QcMessage *message)
+record_print_message(Dump *dump, uint64_t position, const QcMessage *message)
 {
 	DumpRow    *row = &dump->row;
 	bool		as_hex = dump->options.payload == DUMP_PAYLOAD_HEX ||
@@ -96,8 +97,9 @@ print_message(Dump *dump, uint64_t position, const QcMessage *message)
 	dump_row_item_end(row);
 }
 
+/* Print a record's messages as a list, up to the first malformed frame. */
 static void
-print_messages(Dump *dump, const QcRecord *record, QcReader frames)
+record_print_messages(Dump *dump, const QcRecord *record, QcReader frames)
 {
 	QcMessage	message;
 	QcError		err;
@@ -107,27 +109,31 @@ print_messages(Dump *dump, const QcRecord *record, QcReader frames)
 	{
 		if (qc_frame_get(&frames, &message, &err) != QC_OK)
 			break;
-		print_message(dump, record->first + i, &message);
+		record_print_message(dump, record->first + i, &message);
 	}
 	dump_row_list_end(&dump->row);
 }
 
-/* Where the fields of one effect go. */
+/* The progress of printing one effect. */
 typedef struct EffectPrint
 {
 	DumpRow    *row;
-	int64_t		item;			/* that is open */
+	int64_t		item;			/* the item being printed, or -1 before the first */
 } EffectPrint;
 
 static void
-close_item(EffectPrint *print)
+record_close_item(EffectPrint *print)
 {
 	if (print->item >= 0)
 		dump_row_item_end(print->row);
 }
 
+/*
+ * A QcFieldVisitor that prints one field. The first field of an item opens that item, and the
+ * first item opens the list. dump_effects closes the last item and the list.
+ */
 static void
-print_field(void *context, const QcField *field)
+record_print_field(void *context, const QcField *field)
 {
 	EffectPrint *print = context;
 
@@ -135,7 +141,7 @@ print_field(void *context, const QcField *field)
 	{
 		if (print->item < 0)
 			dump_row_list_begin(print->row, "items");
-		close_item(print);
+		record_close_item(print);
 		dump_row_item_begin(print->row, "item");
 		print->item = field->item;
 	}
@@ -159,8 +165,8 @@ dump_effects(DumpRow *row, QcReader effects, uint32_t count)
 		EffectPrint print = {.row = row, .item = -1};
 
 		dump_row_item_begin(row, qc_effect_name(effect.kind));
-		qc_effect_visit(&effect, print_field, &print);
-		close_item(&print);
+		qc_effect_visit(&effect, record_print_field, &print);
+		record_close_item(&print);
 		if (print.item >= 0)
 			dump_row_list_end(row);
 		dump_row_item_end(row);
@@ -169,7 +175,7 @@ dump_effects(DumpRow *row, QcReader effects, uint32_t count)
 }
 
 static const char *
-flags_name(uint16_t flags)
+record_flags_name(uint16_t flags)
 {
 	if (flags & QC_ENTRY_CARRIED)
 		return "carried";
@@ -177,24 +183,24 @@ flags_name(uint16_t flags)
 }
 
 static void
-print_entry(DumpRow *row, const QcEntry *entry)
+record_print_entry(DumpRow *row, const QcEntry *entry)
 {
-	dump_row_word(row, "flags", flags_name(entry->flags));
+	dump_row_word(row, "flags", record_flags_name(entry->flags));
 	dump_row_u64(row, "durable_seq", entry->durable_seq);
 	dump_row_u64(row, "xid", entry->xid);
 	dump_row_u64_list(row, "logs", entry->logs, entry->nlogs);
 	dump_effects(row, entry->effects, entry->neffects);
 }
 
-/* The header fields, as far as they mean something in this kind. */
+/* Print the header fields that apply to this kind of record. */
 static void
-print_header(DumpRow *row, uint64_t position, const QcRecord *record)
+record_print_header(DumpRow *row, uint64_t position, const QcRecord *record)
 {
 	dump_row_u64(row, "at", position);
 	dump_row_u64(row, "size", (uint64_t) record->len + 4);
 	dump_row_u64(row, "seq", record->seq);
 	dump_row_word(row, "kind", dump_kind_name(record->kind));
-	if (holds_messages(record))
+	if (record_holds_messages(record))
 	{
 		dump_row_u64(row, "partition", record->partition);
 		dump_row_u64(row, "first", record->first);
@@ -218,9 +224,9 @@ print_header(DumpRow *row, uint64_t position, const QcRecord *record)
 
 /* ---- filters ---- */
 
-/* Is it a partition that is wanted? */
+/* Does this partition pass --partition and --queue? */
 static bool
-wants_partition(const DumpOptions *options, uint64_t partition)
+record_wants_partition(const DumpOptions *options, uint64_t partition)
 {
 	uint32_t	at;
 
@@ -232,79 +238,86 @@ wants_partition(const DumpOptions *options, uint64_t partition)
 	return at < options->npartitions && options->partitions[at] == partition;
 }
 
-/* Does an effect of the entry name a partition that is wanted, or the queue, in any of its fields or items of that name? */
-typedef struct Search
+/* A search of an entry's effects for a field that names a selected partition or queue. */
+typedef struct EffectSearch
 {
 	const DumpOptions *options;
 	bool		found;
-} Search;
+} EffectSearch;
 
 static void
-look_for_partition(void *context, const QcField *field)
+record_match_field(void *context, const QcField *field)
 {
-	Search	   *search = context;
+	EffectSearch	   *search = context;
 
 	if (field->is_string)
 		return;
 	if (strcmp(field->name, "partition") == 0 && field->value != 0)
-		search->found = search->found || wants_partition(search->options, field->value);
+		search->found = search->found || record_wants_partition(search->options, field->value);
 	else if (strcmp(field->name, "queue") == 0 && search->options->one_queue && !search->options->one_partition)
 		search->found = search->found || field->value == search->options->queue_id;
 }
 
-/* Do the filters want an entry for one of its effects? */
+/*
+ * Does an entry pass the filters? One effect must be of the selected kind, and one, not
+ * necessarily the same, must name the selected partition or queue.
+ */
 static bool
-effects_pass(const DumpOptions *options, const QcEntry *entry)
+record_effects_pass(const DumpOptions *options, const QcEntry *entry)
 {
 	QcReader	effects = entry->effects;
 	QcEffect	effect;
 	QcError		err;
 	bool		kind_found = options->effect == DUMP_ANY;
-	Search		search = {.options = options, .found = !options->one_partition && !options->one_queue};
+	EffectSearch		search = {.options = options, .found = !options->one_partition && !options->one_queue};
 
 	for (uint32_t i = 0; i < entry->neffects && qc_effect_get(&effects, &effect, &err) == QC_OK; i++)
 	{
 		kind_found = kind_found || (int) effect.kind == options->effect;
-		qc_effect_visit(&effect, look_for_partition, &search);
+		qc_effect_visit(&effect, record_match_field, &search);
 	}
 	return kind_found && search.found;
 }
 
-/* entry is NULL unless the record is a readable entry. */
+/* Does a record pass all filters? `entry` is NULL unless the record is a decodable entry. */
 static bool
-passes(const DumpOptions *options, const QcRecord *record, const QcEntry *entry)
+record_passes_filters(const DumpOptions *options, const QcRecord *record, const QcEntry *entry)
 {
 	if (record->seq < options->start || record->seq > options->end)
 		return false;
 	if (options->kind != DUMP_ANY && (int) record->kind != options->kind)
 		return false;
 	if (entry != NULL)
-		return effects_pass(options, entry);
+		return record_effects_pass(options, entry);
 	if (options->effect != DUMP_ANY)
 		return false;
 	return (!options->one_partition && !options->one_queue) ||
-		(holds_messages(record) && wants_partition(options, record->partition));
+		(record_holds_messages(record) && record_wants_partition(options, record->partition));
 }
 
 /* ---- the record ---- */
 
-/* What was read of a record. */
-typedef struct Content
+/* The decoded payload of a record: its frames or its entry. */
+typedef struct RecordContent
 {
 	QcStatus	status;			/* of payload or entry */
-	QcReader	frames;			/* set when unpacked */
+	QcReader	frames;			/* valid if `unpacked` */
 	bool		unpacked;
 	QcEntry		entry;
-	bool		is_entry;		/* and it is readable */
-} Content;
+	bool		is_entry;		/* is `entry` valid? */
+} RecordContent;
 
+/*
+ * Decode and check the payload of a message record or entry; other kinds have nothing to check. A
+ * fault is left in content->status and *err, and whatever was decoded stays usable.
+ */
 static void
-read_content(Dump *dump, const DumpLog *log, const QcRecord *record, Content *content, QcError *err)
+record_read_content(Dump *dump, const DumpLog *log, const QcRecord *record, RecordContent *content, QcError *err)
 {
 	memset(content, 0, sizeof(*content));
-	if (holds_messages(record))
+	if (record_holds_messages(record))
 	{
-		content->status = unpack(dump, record, &content->frames, err);
+		content->status = record_unpack_frames(dump, record, &content->frames, err);
 		content->unpacked = content->status == QC_OK;
 		if (content->unpacked)
 			content->status = qc_record_check_frames(record, content->frames, err);
@@ -314,12 +327,13 @@ read_content(Dump *dump, const DumpLog *log, const QcRecord *record, Content *co
 		content->status = qc_entry_decode(record->payload, record->payload_len, &content->entry, err);
 		content->is_entry = content->status == QC_OK;
 		if (content->is_entry)
-			content->status = check_entry(log, record, &content->entry, err);
+			content->status = record_check_entry(log, record, &content->entry, err);
 	}
 }
 
+/* Add a record's uncompressed bytes or its effects to the counters. */
 static void
-count_content(DumpStats *stats, const Content *content)
+record_count_content(DumpStats *stats, const RecordContent *content)
 {
 	QcReader	effects = content->entry.effects;
 	QcEffect	effect;
@@ -335,14 +349,14 @@ count_content(DumpStats *stats, const Content *content)
 }
 
 static void
-print_record(Dump *dump, uint64_t position, const QcRecord *record, const Content *content)
+record_print(Dump *dump, uint64_t position, const QcRecord *record, const RecordContent *content)
 {
 	dump_row_begin(&dump->row, "record");
-	print_header(&dump->row, position, record);
+	record_print_header(&dump->row, position, record);
 	if (content->unpacked && dump->options.payload != DUMP_PAYLOAD_NONE)
-		print_messages(dump, record, content->frames);
+		record_print_messages(dump, record, content->frames);
 	if (content->is_entry)
-		print_entry(&dump->row, &content->entry);
+		record_print_entry(&dump->row, &content->entry);
 	dump_row_end(&dump->row);
 }
 
@@ -351,19 +365,19 @@ dump_record(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t position,
 			const QcRecord *record)
 {
 	const DumpOptions *options = &dump->options;
-	Content		content;
+	RecordContent		content;
 	QcError		err;
 
-	read_content(dump, log, record, &content, &err);
+	record_read_content(dump, log, record, &content, &err);
 	if (dump->parts != NULL)
 		dump_parts_add(dump->parts, record);
-	if (passes(options, record, content.is_entry ? &content.entry : NULL))
+	if (record_passes_filters(options, record, content.is_entry ? &content.entry : NULL))
 	{
 		dump_stats_record(&log->stats, record);
-		count_content(&log->stats, &content);
+		record_count_content(&log->stats, &content);
 		dump->shown++;
 		if (!options->quiet && !options->stats && !options->verify)
-			print_record(dump, position, record, &content);
+			record_print(dump, position, record, &content);
 	}
 	if (content.status != QC_OK)
 		dump_damage(dump, &log->stats, file->path, position, (uint64_t) record->len + 4, err.text);

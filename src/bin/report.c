@@ -32,6 +32,20 @@ dump_fail(Dump *dump, const QcError *err)
 }
 
 void
+dump_to_be_rebuilt(Dump *dump, const char *type, const DumpFile *file, const QcError *reason)
+{
+	DumpRow    *row = &dump->row;
+
+	if (dump->options.quiet)
+		return;
+	dump_row_begin(row, type);
+	dump_row_word(row, "path", file->path);
+	dump_row_word(row, "state", "to-be-rebuilt");
+	dump_row_word(row, "reason", reason->text);
+	dump_row_end(row);
+}
+
+void
 dump_damage(Dump *dump, DumpStats *stats, const char *path, uint64_t position, uint64_t bytes,
 			const char *reason)
 {
@@ -48,9 +62,9 @@ dump_damage(Dump *dump, DumpStats *stats, const char *path, uint64_t position, u
 	dump_row_end(row);
 }
 
-/* The content of an open file. */
+/* Read all of an open file into a new buffer with one spare byte. A failure leaves no buffer. */
 static QcStatus
-read_whole(const QcIo *io, QcHandle handle, const char *path, DumpFile *file, QcError *err)
+report_read_contents(const QcIo *io, QcHandle handle, const char *path, DumpFile *file, QcError *err)
 {
 	uint64_t	size;
 	size_t		done = 0;
@@ -88,7 +102,7 @@ dump_read_file(Dump *dump, const char *path, DumpFile *file, QcError *err)
 		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "file does not exist");
 	if (rc != 0)
 		return qc_error_sys(err, rc, path, "could not open file");
-	status = read_whole(io, handle, path, file, err);
+	status = report_read_contents(io, handle, path, file, err);
 	io->close(io->context, handle);
 	return status;
 }

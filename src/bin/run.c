@@ -1,10 +1,10 @@
 /*
  * run.c
- *		Running qlog_dump: which path is what.
+ *		The top level of qlog_dump: it decides what the given path is, and dumps it.
  *
- * The I/O table is rooted at the directory given, or at the one that holds the file given.  A file is told by
- * its name: r<number>.qlog and any other name is a log file, *.qidx an index, *.qhsh its dedup ids, *.cut.* bytes that recovery cut
- * off, stash the stash.
+ * The I/O table is rooted at the given directory, or at the parent of the given file. A file's
+ * name decides its kind: *.qidx is an index, *.qhsh holds dedup ids, *.cut.* holds bytes that
+ * recovery cut off, and "stash" is the stash. Any other file is read as a log file.
  */
 #define _POSIX_C_SOURCE 200809L
 
@@ -20,22 +20,11 @@
 
 #define PATH_SIZE 4096
 
-/* ---- what the other parts use ---- */
-
 /* ---- one file ---- */
 
-/* Is the text before the last '/' the directory of a log? */
-static bool
-log_of_directory(const char *directory, uint64_t *log)
-{
-	const char *name = strrchr(directory, '/');
-
-	return qc_name_parse_log(name == NULL ? directory : name + 1, log);
-}
-
-/* What stands derived beside a log file, if it does. */
+/* Compare a single log file with the derived file of this kind beside it, if there is one. */
 static void
-dump_beside(Dump *dump, const DumpDerived *derived, const DumpFile *log_file, const char *log_name,
+run_check_derived(Dump *dump, const DumpDerived *derived, const DumpFile *log_file, const char *log_name,
 			uint64_t file_id, uint64_t log_length)
 {
 	char		name[32];
@@ -60,23 +49,29 @@ dump_beside(Dump *dump, const DumpDerived *derived, const DumpFile *log_file, co
 	free(file.bytes);
 }
 
+/*
+ * Dump a single log file. The log id and file id are checked only if the names of the directory
+ * and the file give them. --verify also checks the derived files.
+ */
 static void
-dump_one_log_file(Dump *dump, const DumpFile *file, const char *directory, const char *name)
+run_on_log_file(Dump *dump, const DumpFile *file, const char *directory, const char *name)
 {
-	DumpLog		log = {.known = log_of_directory(directory, &log.id)};
+	const char *slash = strrchr(directory, '/');
+	DumpLog		log = {0};
 	uint64_t	file_id;
 	uint64_t	length;
 	bool		named = qc_name_parse_file(name, "qlog", &file_id);
 
+	log.known = qc_name_parse_log(slash == NULL ? directory : slash + 1, &log.id);
 	length = dump_log_file(dump, &log, file, named ? file_id : 0, NULL, NULL);
 	for (int i = 0; named && dump->options.verify && i < DUMP_DERIVED; i++)
-		dump_beside(dump, &dump_derived[i], file, name, file_id, length);
+		run_check_derived(dump, &dump_derived[i], file, name, file_id, length);
 	dump_stats_add(&dump->total, &log.stats);
 }
 
-/* NULL: it is no derived file. */
+/* Return the kind of derived file that has this name's suffix, or NULL. */
 static const DumpDerived *
-derived_by_name(const char *name)
+run_derived_kind(const char *name)
 {
 	const char *dot = strrchr(name, '.');
 
@@ -86,9 +81,9 @@ derived_by_name(const char *name)
 	return NULL;
 }
 
-/* Read a file and take it for what its name says. */
+/* Read a single file, and dump it as the kind that its name indicates. */
 static void
-dump_one_file(Dump *dump, const char *directory, const char *name)
+run_on_file(Dump *dump, const char *directory, const char *name)
 {
 	const DumpDerived *derived;
 	DumpLog		log = {.known = false};
@@ -107,20 +102,20 @@ dump_one_file(Dump *dump, const char *directory, const char *name)
 		dump_cut_file(dump, &log, &file);
 		dump_stats_add(&dump->total, &log.stats);
 	}
-	else if ((derived = derived_by_name(name)) != NULL)
+	else if ((derived = run_derived_kind(name)) != NULL)
 		derived->dump(dump, &file, 0, NULL, 0);
 	else if (strcmp(name, "stash") == 0)
 		dump_stash(dump, &file);
 	else
-		dump_one_log_file(dump, &file, directory, name);
+		run_on_log_file(dump, &file, directory, name);
 	free(file.bytes);
 }
 
 /* ---- main ---- */
 
-/* Split the path of a file; false when it is too long. */
+/* Split a path into its directory and its name. Return false if the directory is too long. */
 static bool
-split_path(const char *path, char directory[PATH_SIZE], const char **name)
+run_split_path(const char *path, char directory[PATH_SIZE], const char **name)
 {
 	const char *slash = strrchr(path, '/');
 	int			len = slash == NULL ? 1 : (int) (slash - path);
@@ -132,9 +127,9 @@ split_path(const char *path, char directory[PATH_SIZE], const char **name)
 	return true;
 }
 
-/* Open the root and read what the path names. */
+/* Set up the I/O table for the path on the command line, and dump that directory or file. */
 static void
-dump_path(Dump *dump)
+run_on_path(Dump *dump)
 {
 	const char *path = dump->options.path;
 	char		directory[PATH_SIZE];
@@ -145,7 +140,7 @@ dump_path(Dump *dump)
 	QcError		err;
 	int			rc = stat(path, &st) == 0 ? 0 : errno;
 
-	if (rc == 0 && !S_ISDIR(st.st_mode) && !split_path(path, directory, &name))
+	if (rc == 0 && !S_ISDIR(st.st_mode) && !run_split_path(path, directory, &name))
 		rc = ENAMETOOLONG;
 	if (rc == 0)
 		rc = qc_io_posix_open(&posix, name == NULL ? path : directory);
@@ -168,7 +163,7 @@ dump_path(Dump *dump)
 		dump_fail(dump, &err);
 	}
 	else
-		dump_one_file(dump, directory, name);
+		run_on_file(dump, directory, name);
 	qc_io_posix_close(&posix);
 }
 
@@ -188,7 +183,7 @@ dump_main(int argc, char **argv, FILE *out, FILE *errors)
 	}
 	dump.row.out = out;
 	dump.row.json = dump.options.json;
-	dump_path(&dump);
+	run_on_path(&dump);
 	if (!dump.options.quiet && (dump.options.verify || dump.options.stats) && dump.io != NULL)
 		dump_stats_print(&dump, "total", NULL, &dump.total);
 	free(dump.raw);

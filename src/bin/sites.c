@@ -1,8 +1,9 @@
 /*
  * sites.c
- *		Parts of the data directory that live elsewhere are read as if they stood in it.
+ *		Mounting the sites of a data directory, so that they are read as if they were inside it.
  *
- * SITES says where they were when the server last found them.	One that is not there now is reported, and the rest is read.
+ * SITES records where the server last found them. A site that is no longer there is reported, and
+ * the rest of the directory is still read. Called by run.c.
  */
 #include "bin/qlog_dump.h"
 
@@ -11,9 +12,9 @@
 #include "core/dir/dir.h"
 #include "core/dir/text_file.h"
 
-/* Of a directory that does not say it: flat. */
+/* Return the directory's layout. If LANES cannot be read, assume the flat one. */
 static QcLayout
-layout_of(const QcIo *io)
+sites_read_layout(const QcIo *io)
 {
 	QcTextField fields[1] = {{.key = "layout"}};
 
@@ -49,7 +50,7 @@ dump_sites_open(Dump *dump, DumpSites *sites)
 			continue;
 		}
 		sites->open[site] = true;
-		qc_site_prefix(layout_of(dump->io), site, prefix);
+		qc_site_prefix(sites_read_layout(dump->io), site, prefix);
 		qc_mounts_add(&sites->mounts, prefix, &sites->roots[site].io);
 	}
 	dump->io = &sites->mounts.io;

@@ -1,11 +1,14 @@
 /*
  * stats.c
- *		Counters of qlog_dump: what was seen in one log and in all of them.
+ *		The counters of qlog_dump, for one log and for all of them.
  */
 #include "bin/qlog_dump.h"
 
+#include "core/base/assertion.h"
+
+/* Widen the range of times. This must precede stats_widen_seqs, as first_seq 0 means "empty". */
 static void
-widen_time(DumpStats *stats, int64_t first, int64_t last)
+stats_widen_times(DumpStats *stats, int64_t first, int64_t last)
 {
 	if (stats->first_seq == 0 || first < stats->first_time)
 		stats->first_time = first;
@@ -14,7 +17,7 @@ widen_time(DumpStats *stats, int64_t first, int64_t last)
 }
 
 static void
-widen_seq(DumpStats *stats, uint64_t first, uint64_t last)
+stats_widen_seqs(DumpStats *stats, uint64_t first, uint64_t last)
 {
 	if (stats->first_seq == 0 || first < stats->first_seq)
 		stats->first_seq = first;
@@ -27,8 +30,8 @@ dump_stats_add(DumpStats *to, const DumpStats *from)
 {
 	if (from->first_seq != 0)
 	{
-		widen_time(to, from->first_time, from->last_time);
-		widen_seq(to, from->first_seq, from->last_seq);
+		stats_widen_times(to, from->first_time, from->last_time);
+		stats_widen_seqs(to, from->first_seq, from->last_seq);
 	}
 	to->files += from->files;
 	to->bytes += from->bytes;
@@ -46,8 +49,9 @@ dump_stats_add(DumpStats *to, const DumpStats *from)
 void
 dump_stats_record(DumpStats *stats, const QcRecord *record)
 {
-	widen_time(stats, record->created_at, record->created_at);
-	widen_seq(stats, record->seq, record->seq);
+	qc_assert(record->kind < DUMP_KINDS);
+	stats_widen_times(stats, record->created_at, record->created_at);
+	stats_widen_seqs(stats, record->seq, record->seq);
 	stats->records[record->kind]++;
 	stats->bytes += (uint64_t) record->len + 4;
 	if (record->kind == QC_KIND_MESSAGES || record->kind == QC_KIND_SOLO)
@@ -57,9 +61,9 @@ dump_stats_record(DumpStats *stats, const QcRecord *record)
 	}
 }
 
-/* Numbers of records of each kind and of effects, which --stats adds. */
+/* Print the fields that --stats adds: byte counts, and the records and effects by kind. */
 static void
-print_details(DumpRow *row, const DumpStats *stats)
+stats_print_details(DumpRow *row, const DumpStats *stats)
 {
 	dump_row_u64(row, "record_bytes", stats->bytes);
 	dump_row_u64(row, "payload_bytes", stats->raw_bytes);
@@ -112,6 +116,6 @@ dump_stats_print(Dump *dump, const char *type, const DumpLog *log, const DumpSta
 	dump_row_u64(row, "damages", stats->damages);
 	dump_row_u64(row, "torn_tails", stats->torn);
 	if (dump->options.stats)
-		print_details(row, stats);
+		stats_print_details(row, stats);
 	dump_row_end(row);
 }

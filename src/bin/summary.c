@@ -1,6 +1,8 @@
 /*
  * summary.c
- *		What is in a data directory, without reading its logs: identity, checkpoint, snapshots, queues, logs.
+ *		--summary: the identity, checkpoint, snapshots, queues and logs of a data directory.
+ *
+ * No record is read. Called by dir.c, which also has the snapshots checked here for --verify.
  */
 #include "bin/qlog_dump.h"
 
@@ -11,8 +13,9 @@
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/dir.h"
 
+/* Add a checkpoint's mark, its size and its rows by kind to the open output row. */
 static void
-print_kinds(DumpRow *row, const DumpRows *rows)
+summary_print_row_counts(DumpRow *row, const DumpRows *rows)
 {
 	static const struct
 	{
@@ -37,9 +40,12 @@ print_kinds(DumpRow *row, const DumpRows *rows)
 		dump_row_u64(row, kinds[i].name, rows->kinds[kinds[i].kind - 'A']);
 }
 
-/* Why something cannot be read: damage, or only a word about it. */
+/*
+ * Report a checkpoint or snapshot that could not be read. Invalid contents count as damage. A file
+ * that is missing, in use or unreadable for another reason only gets a row that says so.
+ */
 static void
-print_unread(Dump *dump, const char *type, const char *path, QcStatus status, const QcError *err)
+summary_print_unreadable(Dump *dump, const char *type, const char *path, QcStatus status, const QcError *err)
 {
 	DumpRow    *row = &dump->row;
 
@@ -55,24 +61,26 @@ print_unread(Dump *dump, const char *type, const char *path, QcStatus status, co
 	dump_row_end(row);
 }
 
+/* Read the store and print its counts, or why it cannot be read. The caller frees *rows. */
 static void
-print_checkpoint(Dump *dump, DumpRows *rows)
+summary_print_checkpoint(Dump *dump, DumpRows *rows)
 {
 	QcError		err;
 	QcStatus	status = dump_rows_store(dump, rows, &err);
 
 	if (status != QC_OK)
 	{
-		print_unread(dump, "checkpoint", "store/data.mdb", status, &err);
+		summary_print_unreadable(dump, "checkpoint", "store/data.mdb", status, &err);
 		return;
 	}
 	dump_row_begin(&dump->row, "checkpoint");
-	print_kinds(&dump->row, rows);
+	summary_print_row_counts(&dump->row, rows);
 	dump_row_end(&dump->row);
 }
 
+/* Read one snapshot and print its counts. With --verify only a failure is printed. */
 static void
-print_snapshot(Dump *dump, uint64_t seq)
+summary_print_snapshot(Dump *dump, uint64_t seq)
 {
 	DumpRow    *row = &dump->row;
 	char		path[QC_PATH_MAX];
@@ -83,12 +91,12 @@ print_snapshot(Dump *dump, uint64_t seq)
 
 	qc_path_snapshot(path, seq);
 	if (status != QC_OK)
-		print_unread(dump, "snapshot", path, status, &err);
+		summary_print_unreadable(dump, "snapshot", path, status, &err);
 	else if (!dump->options.verify)
 	{
 		dump_row_begin(row, "snapshot");
 		dump_row_word(row, "path", path);
-		print_kinds(row, &rows);
+		summary_print_row_counts(row, &rows);
 		dump_row_time(row, "created_at", head.created_at);
 		dump_row_end(row);
 	}
@@ -108,11 +116,12 @@ dump_snapshots(Dump *dump)
 		return;
 	}
 	for (uint32_t i = 0; i < n; i++)
-		print_snapshot(dump, seqs[i]);
+		summary_print_snapshot(dump, seqs[i]);
 }
 
+/* Print one row for each queue of a checkpoint. */
 static void
-print_queues(Dump *dump, const DumpRows *rows)
+summary_print_queues(Dump *dump, const DumpRows *rows)
 {
 	DumpRow    *row = &dump->row;
 
@@ -134,31 +143,33 @@ print_queues(Dump *dump, const DumpRows *rows)
 	}
 }
 
-/* Files beside those of the layout that somebody may look for. */
-typedef struct Beside
+/* The numbers of *.qidx, *.qhsh, *.cut.* and *.bad.* files in a log's directory. */
+typedef struct ExtraFiles
 {
 	uint64_t	indexes;
 	uint64_t	hashes;
 	uint64_t	cut;
 	uint64_t	bad;
-} Beside;
+} ExtraFiles;
 
+/* A QcNameVisitor that counts a name in an ExtraFiles. */
 static bool
-note_beside(void *context, const char *name, bool is_directory)
+summary_count_extra_file(void *context, const char *name, bool is_directory)
 {
-	Beside	   *beside = context;
+	ExtraFiles	   *extra = context;
 	uint64_t	id;
 
 	(void) is_directory;
-	beside->indexes += qc_name_parse_file(name, "qidx", &id);
-	beside->hashes += qc_name_parse_file(name, "qhsh", &id);
-	beside->cut += strstr(name, ".cut.") != NULL;
-	beside->bad += strstr(name, ".bad.") != NULL;
+	extra->indexes += qc_name_parse_file(name, "qidx", &id);
+	extra->hashes += qc_name_parse_file(name, "qhsh", &id);
+	extra->cut += strstr(name, ".cut.") != NULL;
+	extra->bad += strstr(name, ".bad.") != NULL;
 	return true;
 }
 
+/* Return the size of a file, or 0 if it cannot be determined. */
 static uint64_t
-file_size(const Dump *dump, const char *path)
+summary_file_size(const Dump *dump, const char *path)
 {
 	QcHandle	handle;
 	uint64_t	size = 0;
@@ -171,11 +182,12 @@ file_size(const Dump *dump, const char *path)
 	return size;
 }
 
+/* Print one row with the number and size of a log's files, and the counts of its extra files. */
 static void
-print_log(Dump *dump, QcLayout layout, uint64_t log)
+summary_print_log(Dump *dump, QcLayout layout, uint64_t log)
 {
 	DumpRow    *row = &dump->row;
-	Beside		beside = {0};
+	ExtraFiles		extra = {0};
 	uint64_t   *files;
 	uint32_t	n;
 	uint64_t	bytes = 0;
@@ -190,10 +202,10 @@ print_log(Dump *dump, QcLayout layout, uint64_t log)
 	for (uint32_t i = 0; i < n; i++)
 	{
 		qc_path_file(path, layout, log, files[i], "qlog");
-		bytes += file_size(dump, path);
+		bytes += summary_file_size(dump, path);
 	}
 	qc_path_log(path, layout, log);
-	(void) dump->io->list(dump->io->context, path, note_beside, &beside);
+	(void) dump->io->list(dump->io->context, path, summary_count_extra_file, &extra);
 	dump_row_begin(row, "log");
 	dump_row_u64(row, "id", log);
 	dump_row_word(row, "path", path);
@@ -204,16 +216,17 @@ print_log(Dump *dump, QcLayout layout, uint64_t log)
 		dump_row_u64(row, "first_file", files[0]);
 		dump_row_u64(row, "last_file", files[n - 1]);
 	}
-	dump_row_u64(row, "indexes", beside.indexes);
-	dump_row_u64(row, "dedup_ids", beside.hashes);
-	dump_row_u64(row, "cut", beside.cut);
-	dump_row_u64(row, "bad", beside.bad);
+	dump_row_u64(row, "indexes", extra.indexes);
+	dump_row_u64(row, "dedup_ids", extra.hashes);
+	dump_row_u64(row, "cut", extra.cut);
+	dump_row_u64(row, "bad", extra.bad);
 	dump_row_end(row);
 	free(files);
 }
 
+/* Print one row for each log of this layout. */
 static void
-print_logs(Dump *dump, QcLayout layout)
+summary_print_logs(Dump *dump, QcLayout layout)
 {
 	uint64_t   *logs;
 	uint32_t	n;
@@ -225,7 +238,7 @@ print_logs(Dump *dump, QcLayout layout)
 		return;
 	}
 	for (uint32_t i = 0; i < n; i++)
-		print_log(dump, layout, logs[i]);
+		summary_print_log(dump, layout, logs[i]);
 	free(logs);
 }
 
@@ -238,13 +251,13 @@ dump_summary(Dump *dump)
 	dump_text_file(dump, "IDENTITY");
 	dump_text_file(dump, "FLOOR");
 	dump_text_file(dump, "qlog/LANES");
-	print_checkpoint(dump, &rows);
+	summary_print_checkpoint(dump, &rows);
 	dump_snapshots(dump);
 	dump_rows_free(&rows);
 	if (dump_rows_newest(dump, &rows, &err) == QC_OK)
-		print_queues(dump, &rows);
+		summary_print_queues(dump, &rows);
 	dump_rows_free(&rows);
-	print_logs(dump, QC_LAYOUT_FLAT);
+	summary_print_logs(dump, QC_LAYOUT_FLAT);
 	if (!dump->failed)
-		print_logs(dump, QC_LAYOUT_HIERARCHICAL);
+		summary_print_logs(dump, QC_LAYOUT_HIERARCHICAL);
 }
