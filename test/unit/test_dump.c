@@ -327,11 +327,11 @@ cut_bytes_end_inside_a_length(void)
 	memset(record + size, 0x7f, 3);
 	for (size_t extra = 0; extra <= 3; extra++)
 	{
-		FILE	   *cut = fopen(ROOT "/bytes.cut", "wb");
+		FILE	   *cut = fopen(ROOT "/bytes.cut.1", "wb");
 
 		CHECK_U64(fwrite(record, 1, size + extra, cut), size + extra);
 		fclose(cut);
-		(void) DUMP(ROOT "/bytes.cut");
+		(void) DUMP(ROOT "/bytes.cut.1");
 		CHECK_U64(occurrences(" seq=6 "), 1);
 	}
 	end();
