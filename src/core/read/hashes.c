@@ -1,8 +1,9 @@
 /*
  * hashes.c
- *		.qhsh files (layout and contracts in hashes.h).
+ *		Building, checking and reading .qhsh files. The layout is in hashes.h.
  *
- * The seal ties the file to its log file: one that was cut, and went on otherwise to the same length, has another last record.
+ * The seal ties a .qhsh to its log file. If the log file was cut and then grew to the same length
+ * again, its last record is a different one.
  */
 #include "core/read/hashes.h"
 
@@ -10,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/dir.h"
 #include "core/dir/whole_file.h"
 #include "core/format/derived.h"
@@ -18,16 +20,17 @@
 
 static const QcDerived hashes_kind = {"QQHSH1\0", QC_HASHES_CELL, "dedup ids"};
 
-/* ---- making one ---- */
+/* ---- building ---- */
 
-/* Room for so many cells more. */
+/* Make room for `more` further cells. The first call also allocates the head and the seal. */
 static QcStatus
-grow(QcHashesBuild *build, uint64_t more, QcError *err)
+hashes_grow(QcHashesBuild *build, uint64_t more, QcError *err)
 {
 	uint64_t	need = build->cells + more;
 	uint64_t	cap = need + need / 2 + 128;
 	uint8_t    *bytes;
 
+	qc_assert(build->cells <= build->cap);
 	if (build->bytes != NULL && need <= build->cap)
 		return QC_OK;
 	if (cap >= UINT32_MAX)
@@ -40,13 +43,17 @@ grow(QcHashesBuild *build, uint64_t more, QcError *err)
 	return QC_OK;
 }
 
-/* The frames of a record. */
+/*
+ * Point *frames at the frames of a message record. A compressed record is unpacked into
+ * build->raw.
+ */
 static QcStatus
-unpack(QcHashesBuild *build, const QcRecord *record, QcReader *frames, QcError *err)
+hashes_unpack_frames(QcHashesBuild *build, const QcRecord *record, QcReader *frames, QcError *err)
 {
 	size_t		len;
 	QcStatus	status;
 
+	qc_assert(record->kind == QC_KIND_MESSAGES || record->kind == QC_KIND_SOLO);
 	if (!record->compressed)
 	{
 		qc_reader_init(frames, record->payload, record->payload_len);
@@ -68,15 +75,20 @@ unpack(QcHashesBuild *build, const QcRecord *record, QcReader *frames, QcError *
 	return status;
 }
 
-/* Cells of the record's messages, at the end of what stands there; *ids counts those that have an id. */
+/*
+ * Write one cell for each message of the record, after a cell left free for the record itself.
+ * *ids receives the number of messages with a dedup id. The caller has made room, and keeps the
+ * cells only if there is such a message.
+ */
 static QcStatus
-put_cells(QcHashesBuild *build, const QcRecord *record, uint32_t *ids, QcError *err)
+hashes_put_cells(QcHashesBuild *build, const QcRecord *record, uint32_t *ids, QcError *err)
 {
 	uint8_t    *cell = build->bytes + SEALED_SIZE + ((size_t) build->cells + 1) * QC_HASHES_CELL;
 	QcReader	frames;
 	QcMessage	message;
-	QcStatus	status = unpack(build, record, &frames, err);
+	QcStatus	status = hashes_unpack_frames(build, record, &frames, err);
 
+	qc_assert((uint64_t) build->cells + 1 + record->count <= build->cap);
 	*ids = 0;
 	for (uint32_t i = 0; i < record->count && status == QC_OK; i++)
 	{
@@ -105,13 +117,14 @@ qc_hashes_add(QcHashesBuild *build, uint64_t position, const uint8_t *bytes, con
 	uint32_t	ids;
 	QcStatus	status = QC_OK;
 
+	qc_assert(position >= QC_FILE_HEADER_SIZE);
 	build->last_position = position;
 	build->last_checksum = qc_load_u64(bytes + 4);
 	if (record->kind != QC_KIND_MESSAGES && record->kind != QC_KIND_SOLO)
 		return QC_OK;
-	status = grow(build, 1 + (uint64_t) record->count, err);
+	status = hashes_grow(build, 1 + (uint64_t) record->count, err);
 	if (status == QC_OK)
-		status = put_cells(build, record, &ids, err);
+		status = hashes_put_cells(build, record, &ids, err);
 	if (status != QC_OK || ids == 0)
 		return status;
 	at = build->bytes + SEALED_SIZE + (size_t) build->cells * QC_HASHES_CELL;
@@ -131,8 +144,9 @@ qc_hashes_seal(QcHashesBuild *build, uint64_t file_id, uint64_t log_length, cons
 			   size_t *len, QcError *err)
 {
 	uint8_t    *seal;
-	QcStatus	status = grow(build, 0, err);
+	QcStatus	status = hashes_grow(build, 0, err);
 
+	qc_assert(build->records <= build->ids && build->ids <= build->cells);
 	if (status != QC_OK)
 		return status;
 	seal = build->bytes + QC_DERIVED_HEAD_SIZE;
@@ -154,7 +168,7 @@ qc_hashes_free(QcHashesBuild *build)
 	memset(build, 0, sizeof(*build));
 }
 
-/* ---- reading one ---- */
+/* ---- reading ---- */
 
 bool
 qc_hashes_id(const QcHashesRecord *record, uint32_t i, const uint8_t **hash, const uint8_t **id)
@@ -173,6 +187,7 @@ qc_hashes_next(const uint8_t *buf, size_t len, size_t *at, QcHashesRecord *recor
 {
 	const uint8_t *head;
 
+	qc_assert(*at <= len);
 	if (*at == 0)
 		*at = SEALED_SIZE;
 	if (len - *at < QC_HASHES_CELL)
@@ -190,9 +205,9 @@ qc_hashes_next(const uint8_t *buf, size_t len, size_t *at, QcHashesRecord *recor
 	return true;
 }
 
-/* Does the record say of itself what its cells say? */
+/* Does the record's count of ids match its cells, and is its range of positions possible? */
 static bool
-record_fits(const QcHashesRecord *record)
+hashes_record_is_valid(const QcHashesRecord *record)
 {
 	uint32_t	ids = 0;
 
@@ -223,7 +238,7 @@ qc_hashes_check(const uint8_t *buf, size_t len, uint64_t file_id, uint64_t log_l
 		return qc_error_set(err, QC_DAMAGED, "seal of the dedup ids is impossible");
 	while (qc_hashes_next(buf, len, &at, &record))
 	{
-		if (!record_fits(&record))
+		if (!hashes_record_is_valid(&record))
 			return qc_error_set(err, QC_DAMAGED, "dedup ids of a record are impossible");
 		records++;
 		ids += record.ids;
@@ -235,7 +250,7 @@ qc_hashes_check(const uint8_t *buf, size_t len, uint64_t file_id, uint64_t log_l
 
 /* Does the log file end where the head says, with the record that the seal names? */
 static bool
-seal_fits(QcFiles *files, uint64_t log, uint64_t file, const uint8_t *sealed)
+hashes_seal_fits(QcFiles *files, uint64_t log, uint64_t file, const uint8_t *sealed)
 {
 	uint64_t	length = qc_derived_length(sealed);
 	uint64_t	position = qc_load_u64(sealed + QC_DERIVED_HEAD_SIZE);
@@ -251,9 +266,13 @@ seal_fits(QcFiles *files, uint64_t log, uint64_t file, const uint8_t *sealed)
 		qc_load_u64(there + 4) == checksum;
 }
 
-/* Open it and read head and seal; false = it cannot be used. */
+/*
+ * Open the .qhsh of a log file, and read its head and seal into `sealed`. On success the caller
+ * must close *handle. Otherwise *status is QC_NOTFOUND if the file cannot be opened, or QC_DAMAGED
+ * if it does not fit the log file.
+ */
 static bool
-open_sealed(QcFiles *files, uint64_t log, uint64_t file, uint8_t sealed[SEALED_SIZE],
+hashes_open(QcFiles *files, uint64_t log, uint64_t file, uint8_t sealed[SEALED_SIZE],
 			QcHandle *handle, uint64_t *size, QcStatus *status)
 {
 	const QcIo *io = files->io;
@@ -261,6 +280,7 @@ open_sealed(QcFiles *files, uint64_t log, uint64_t file, uint8_t sealed[SEALED_S
 	size_t		done = 0;
 	uint32_t	count;
 
+	qc_assert(file != 0);
 	qc_path_file(path, files->layout, log, file, "qhsh");
 	*status = QC_NOTFOUND;
 	if (io->open(io->context, path, 0, handle) != 0)
@@ -270,7 +290,7 @@ open_sealed(QcFiles *files, uint64_t log, uint64_t file, uint8_t sealed[SEALED_S
 		qc_derived_count(sealed, &hashes_kind, file, &count, NULL) == QC_OK &&
 		io->size(io->context, *handle, size) == 0 &&
 		*size == QC_DERIVED_HEAD_SIZE + (uint64_t) count * QC_HASHES_CELL &&
-		seal_fits(files, log, file, sealed))
+		hashes_seal_fits(files, log, file, sealed))
 		return true;
 	io->close(io->context, *handle);
 	return false;
@@ -284,7 +304,7 @@ qc_hashes_usable(QcFiles *files, uint64_t log, uint64_t file)
 	uint64_t	size;
 	QcStatus	status;
 
-	if (!open_sealed(files, log, file, sealed, &handle, &size, &status))
+	if (!hashes_open(files, log, file, sealed, &handle, &size, &status))
 		return false;
 	files->io->close(files->io->context, handle);
 	return true;
@@ -303,10 +323,10 @@ qc_hashes_read(QcFiles *files, uint64_t log, uint64_t file, uint8_t **bytes, siz
 
 	*bytes = NULL;
 	*len = 0;
-	if (!open_sealed(files, log, file, sealed, &handle, &size, &status))
+	if (!hashes_open(files, log, file, sealed, &handle, &size, &status))
 		return qc_error_set(err, status, "no dedup ids that fit the log file");
 
-	/* The head was checked, and with it the size: it was written so. */
+	/* The size is safe to allocate: it matches the head, whose checksum is right. */
 	*bytes = malloc((size_t) size);
 	if (*bytes == NULL)
 		status = qc_error_no_memory(err);

@@ -1,15 +1,17 @@
 /*
  * hashes.h
- *		.qhsh: the dedup ids of a closed log file, for who wants to know them without reading messages.
+ *		The .qhsh file, which lists the dedup ids of a closed log file.
  *
- * Head as in core/format/derived.h, magic "QQHSH1\0\0", then cells of 32 bytes.  First the seal:
+ * It saves recovery and reclaim from reading the messages. The head is that of
+ * core/format/derived.h, with the magic "QQHSH1\0\0". Cells of 32 bytes follow. The first cell is
+ * the seal:
  *
- *	  0  u64	position of the last record in the log file that is no pad; 32 when it has none
- *	  8  u64	that record's checksum; 0
+ *	  0  u64	offset of the last record in the log file, pads aside; 32 if it has none
+ *	  8  u64	that record's checksum; 0 if there is none
  *	 16  u64	records that follow
  *	 24  u64	ids in them
  *
- * then each message record that holds an id given by an application, in the order of the log file:
+ * Then comes each message record that holds a dedup id, in the order of the log file:
  *
  *	  0  u64	partition
  *	  8  u64	position of the first message
@@ -17,13 +19,14 @@
  *	 24  u32	count of messages
  *	 28  u32	how many of them have an id
  *
- * and for each of its messages one cell: hash of the dedup id, message id; all zero where the application gave none.
+ * Each message of that record has one more cell, with the hash of its dedup id and its message id.
+ * The cell is all zero if the message has no dedup id.
  *
- * A log file that holds no such record has one with the seal alone, so that nobody reads it again to find out; but files of logs
- * into which nobody pushes with dedup ids have none at all (qc_dedup_wanted).  A .qhsh that is missing, or does not fit its log
- * file, is no error: who asks then reads the records.
+ * A log file without such records gets a .qhsh with only the seal, so that it is not read again. A
+ * log that receives no dedup ids has no .qhsh files at all (qc_dedup_wanted). A missing or stale
+ * .qhsh is not an error: the caller reads the records instead.
  *
- * Allocates (malloc): for recovery, workers and tools.
+ * These functions take no lock and use malloc. Recovery, workers and tools call them.
  */
 #ifndef QC_READ_HASHES_H
 #define QC_READ_HASHES_H
@@ -33,7 +36,7 @@
 
 #define QC_HASHES_CELL	32
 
-/* A .qhsh being made, record by record; begins all zero. */
+/* A .qhsh that is being built, record by record. It must be zeroed at first. */
 typedef struct QcHashesBuild
 {
 	uint8_t    *bytes;			/* head, seal, cells */
@@ -48,22 +51,25 @@ typedef struct QcHashesBuild
 } QcHashesBuild;
 
 /*
- * The next record of the log file: its position, its bytes as they stand there, and what they say; pads are left out.
- * QC_DAMAGED: frames that do not fit.
+ * Add the next record of the log file, given its offset, its raw bytes and its decoded form. The
+ * caller leaves pads out. Returns QC_DAMAGED if the frames do not match the record.
  */
 extern QcStatus qc_hashes_add(QcHashesBuild *build, uint64_t position, const uint8_t *bytes,
 							  const QcRecord *record, QcError *err);
 
-/* Seal it; *bytes are the build's, *len long. */
+/* Write the head and the seal. *bytes points into the build until qc_hashes_free(). */
 extern QcStatus qc_hashes_seal(QcHashesBuild *build, uint64_t file_id, uint64_t log_length,
 							   const uint8_t **bytes, size_t *len, QcError *err);
 extern void qc_hashes_free(QcHashesBuild *build);
 
-/* Head, checksums, and each record for itself, against the log file that it should describe.  QC_DAMAGED = make it anew. */
+/*
+ * Check the head, the checksums and each record of a .qhsh that should describe this log file.
+ * QC_DAMAGED means that it must be rebuilt.
+ */
 extern QcStatus qc_hashes_check(const uint8_t *buf, size_t len, uint64_t file_id,
 								uint64_t log_length, QcError *err);
 
-/* A record out of a .qhsh that was checked. */
+/* One record of a checked .qhsh. */
 typedef struct QcHashesRecord
 {
 	uint64_t	partition;
@@ -74,21 +80,24 @@ typedef struct QcHashesRecord
 	const uint8_t *cells;
 } QcHashesRecord;
 
-/* The record after *at bytes of it, 0 = the first; false = there is none. */
+/* Decode the record at offset *at (0 for the first) and advance *at. Returns false at the end. */
 extern bool qc_hashes_next(const uint8_t *buf, size_t len, size_t *at, QcHashesRecord *record);
 
-/* Hash and message id of its i-th message; false = it has no id of an application. */
+/* Get the hash and the message id of the i-th message. Returns false if it has no dedup id. */
 extern bool qc_hashes_id(const QcHashesRecord *record, uint32_t i, const uint8_t **hash,
 						 const uint8_t **id);
 
-/* Is there one that fits the log file as it is now?	Its cells are not looked at. */
+/* Is there a .qhsh that fits the log file as it is now? The cells are not checked. */
 extern bool qc_hashes_usable(QcFiles *files, uint64_t log, uint64_t file);
 
-/* Read it whole, checked; *bytes is malloc'ed.  QC_NOTFOUND: there is none; QC_DAMAGED: it does not fit; QC_FULL: no memory. */
+/*
+ * Read and check a whole .qhsh; the caller frees *bytes. Returns QC_NOTFOUND if there is none,
+ * QC_DAMAGED if it does not fit the log file, and QC_FULL if memory is short.
+ */
 extern QcStatus qc_hashes_read(QcFiles *files, uint64_t log, uint64_t file, uint8_t **bytes,
 							   size_t *len, QcError *err);
 
-/* Put it in its place. */
+/* Write a sealed .qhsh durably, replacing the old one. */
 extern QcStatus qc_hashes_write(QcFiles *files, uint64_t log, uint64_t file, const uint8_t *bytes,
 								size_t len, QcError *err);
 

@@ -1,8 +1,9 @@
 /*
  * merged_index.c
- *		Directories over closed files (contract in merged_index.h).
+ *		Searching, building and removing merged indexes. The contract is in merged_index.h.
  *
- * The directories of a log are the inner nodes of a tree over its file numbers, of which only the topmost complete ones are there.
+ * The merged indexes of a log are the inner nodes of a tree over its file numbers. Only the
+ * topmost complete nodes exist on disk.
  */
 #include "core/read/merged_index.h"
 
@@ -20,25 +21,27 @@
 #include "core/read/read.h"
 
 #define HEAD_SIZE	(QC_DERIVED_HEAD_SIZE + QC_MERGED_CELL)
-#define ASK_CELLS	64			/* read at once when so few are left */
+#define ASK_CELLS	64			/* a search reads this many cells at once */
 
 static const QcDerived merged_kind = {"QQDIR1\0", QC_MERGED_CELL, "directory"};
 
 /* ---- names ---- */
 
+/* The number of log files that a merged index of this level covers. */
 static uint64_t
-span(uint32_t level)
+merged_span(uint32_t level)
 {
+	qc_assert(level > 0 && level <= QC_MERGED_LEVELS);
 	return UINT64_C(1) << (2 * level);
 }
 
 QcMergedIndex
 qc_merged_of(uint32_t level, uint64_t file)
 {
-	uint64_t	before = (file - 1) / span(level) * span(level);
+	uint64_t	before = (file - 1) / merged_span(level) * merged_span(level);
 
 	assert(file > 0 && level > 0 && level <= QC_MERGED_LEVELS);
-	return (QcMergedIndex) {level, before + 1, before + span(level)};
+	return (QcMergedIndex) {level, before + 1, before + merged_span(level)};
 }
 
 void
@@ -46,14 +49,15 @@ qc_merged_path(char out[QC_PATH_MAX], QcLayout layout, uint64_t log, const QcMer
 {
 	char		directory[QC_PATH_MAX];
 
+	qc_assert(merged->first < merged->last);
 	qc_path_log(directory, layout, log);
 	(void) snprintf(out, QC_PATH_MAX, "%.100s/dirx-%08" PRIu64 "-%08" PRIu64 ".qdx", directory,
 					merged->first, merged->last);
 }
 
-/* Decimal digits up to a character; false = there are none, or too many. */
+/* Parse up to 18 decimal digits and advance *at. Returns false if there are fewer than 8. */
 static bool
-parse_number(const char **at, uint64_t *number)
+merged_parse_number(const char **at, uint64_t *number)
 {
 	int			n = 0;
 
@@ -71,8 +75,8 @@ qc_merged_parse(const char *name, QcMergedIndex *merged)
 	uint64_t	last;
 	char		right[64];
 
-	if (strncmp(name, "dirx-", 5) != 0 || !parse_number(&at, &first) || *at++ != '-' ||
-		!parse_number(&at, &last) || strcmp(at, ".qdx") != 0 || first == 0)
+	if (strncmp(name, "dirx-", 5) != 0 || !merged_parse_number(&at, &first) || *at++ != '-' ||
+		!merged_parse_number(&at, &last) || strcmp(at, ".qdx") != 0 || first == 0)
 		return false;
 	for (uint32_t level = 1; level <= QC_MERGED_LEVELS; level++)
 	{
@@ -86,19 +90,23 @@ qc_merged_parse(const char *name, QcMergedIndex *merged)
 	return false;
 }
 
-/* ---- asking ---- */
+/* ---- searching ---- */
 
 static bool
-read_exactly(const QcIo *io, QcHandle handle, uint64_t position, void *buf, size_t len)
+merged_read_exactly(const QcIo *io, QcHandle handle, uint64_t position, void *buf, size_t len)
 {
 	size_t		done = 0;
 
 	return io->read(io->context, handle, buf, len, position, &done) == 0 && done == len;
 }
 
-/* Open one whose head and size are right; *count: its cells without the first. */
+/*
+ * Open a merged index and read its head. Returns false if it is missing, or if its head or size is
+ * wrong. Otherwise the caller must close *handle, and *count is the number of cells after the
+ * first.
+ */
 static bool
-open_merged(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcHandle *handle,
+merged_open(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcHandle *handle,
 		  uint8_t head[HEAD_SIZE], uint32_t *count)
 {
 	const QcIo *io = files->io;
@@ -106,10 +114,11 @@ open_merged(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcH
 	uint64_t	size = 0;
 	uint32_t	cells;
 
+	qc_assert(merged->last - merged->first + 1 == merged_span(merged->level));
 	qc_merged_path(path, files->layout, log, merged);
 	if (io->open(io->context, path, 0, handle) != 0)
 		return false;
-	if (read_exactly(io, *handle, 0, head, HEAD_SIZE) &&
+	if (merged_read_exactly(io, *handle, 0, head, HEAD_SIZE) &&
 		qc_derived_count(head, &merged_kind, merged->first, &cells, NULL) == QC_OK && cells > 0 &&
 		qc_derived_length(head) == merged->last &&
 		qc_load_u64(head + QC_DERIVED_HEAD_SIZE) == merged->last &&
@@ -123,9 +132,12 @@ open_merged(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcH
 	return false;
 }
 
-/* What the cells around the place say. */
+/*
+ * Turn the result of a search into an answer. The cell is unchecked, so a file number outside the
+ * index's range makes the index unusable.
+ */
 static QcMergedAnswer
-answer_of(QcIdxSide side, const uint8_t *cell, const QcMergedIndex *merged, uint64_t *file)
+merged_answer(QcIdxSide side, const uint8_t *cell, const QcMergedIndex *merged, uint64_t *file)
 {
 	switch (side)
 	{
@@ -140,9 +152,12 @@ answer_of(QcIdxSide side, const uint8_t *cell, const QcMergedIndex *merged, uint
 	}
 }
 
-/* Narrow down by single cells, then read the few that are left, with the ones beside them. */
+/*
+ * Binary search in an open merged index. Single cells are read until few are left. These are read
+ * at once, with a neighbour on each side, which shows whether the position lies in a gap.
+ */
 static QcMergedAnswer
-ask_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged, uint32_t count, uint64_t partition,
+merged_search_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged, uint32_t count, uint64_t partition,
 		  uint64_t position, uint64_t *file)
 {
 	uint8_t		cells[(ASK_CELLS + 2) * QC_MERGED_CELL];
@@ -155,7 +170,7 @@ ask_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged, uint32_t
 	{
 		uint32_t	middle = low + (high - low) / 2;
 
-		if (!read_exactly(io, handle, HEAD_SIZE + (uint64_t) middle * QC_MERGED_CELL, cells, QC_MERGED_CELL))
+		if (!merged_read_exactly(io, handle, HEAD_SIZE + (uint64_t) middle * QC_MERGED_CELL, cells, QC_MERGED_CELL))
 			return QC_MERGED_NONE;
 		if (qc_cells_begun(cells, QC_MERGED_CELL, 1, partition, position) == 1)
 			low = middle + 1;
@@ -164,11 +179,11 @@ ask_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged, uint32_t
 	}
 	low -= low > 0;
 	high += high < count;
-	if (!read_exactly(io, handle, HEAD_SIZE + (uint64_t) low * QC_MERGED_CELL, cells,
+	if (!merged_read_exactly(io, handle, HEAD_SIZE + (uint64_t) low * QC_MERGED_CELL, cells,
 					  (size_t) (high - low) * QC_MERGED_CELL))
 		return QC_MERGED_NONE;
 	side = qc_cells_seek(cells, QC_MERGED_CELL, high - low, partition, position, &at);
-	return answer_of(side, cells + (size_t) at * QC_MERGED_CELL, merged, file);
+	return merged_answer(side, cells + (size_t) at * QC_MERGED_CELL, merged, file);
 }
 
 QcMergedAnswer
@@ -180,29 +195,33 @@ qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, u
 	uint32_t	count;
 	QcMergedAnswer answer = QC_MERGED_NONE;
 
-	if (!open_merged(files, log, merged, &handle, head, &count))
+	if (!merged_open(files, log, merged, &handle, head, &count))
 		return QC_MERGED_NONE;
-	answer = ask_cells(files->io, handle, merged, count, partition, position, file);
+	answer = merged_search_cells(files->io, handle, merged, count, partition, position, file);
 	files->io->close(files->io->context, handle);
 	return answer;
 }
 
-/* ---- what they are made of ---- */
+/* ---- reading the parts ---- */
 
-/* A .qidx or a smaller directory, in memory. */
-typedef struct Part
+/* One input of a merge, in memory: a .qidx or a smaller merged index. */
+typedef struct MergePart
 {
 	uint8_t    *bytes;			/* malloc'ed */
 	const uint8_t *cells;
 	size_t		stride;
 	uint32_t	count;
 	uint32_t	at;
-	uint64_t	file;			/* of a .qidx; 0 = the cells say it */
+	uint64_t	file;			/* log file of a .qidx; 0 if each cell names its own */
 	uint64_t	length;			/* of the written part of the last file */
-} Part;
+} MergePart;
 
+/*
+ * Read a whole derived file. Returns QC_NOTFOUND if it is unreadable, shorter than a head or
+ * longer than max. The caller frees *bytes, even after an error.
+ */
 static QcStatus
-read_whole(const QcIo *io, const char *path, uint8_t **bytes, size_t *len, size_t max, QcError *err)
+merged_read_whole(const QcIo *io, const char *path, uint8_t **bytes, size_t *len, size_t max, QcError *err)
 {
 	QcHandle	handle;
 	uint64_t	size = 0;
@@ -215,16 +234,19 @@ read_whole(const QcIo *io, const char *path, uint8_t **bytes, size_t *len, size_
 		status = QC_NOTFOUND;
 	else if ((*bytes = malloc((size_t) size)) == NULL)
 		status = qc_error_no_memory(err);
-	else if (!read_exactly(io, handle, 0, *bytes, (size_t) size))
+	else if (!merged_read_exactly(io, handle, 0, *bytes, (size_t) size))
 		status = QC_NOTFOUND;
 	io->close(io->context, handle);
 	*len = (size_t) size;
 	return status;
 }
 
-/* A closed file.  One that is not there holds nothing; QC_NOTFOUND: it has no index that fits. */
+/*
+ * Load the .qidx of a closed log file as a part. A deleted log file gives an empty part. Returns
+ * QC_NOTFOUND if the file has no index that fits.
+ */
 static QcStatus
-read_file_part(const QcMergedMake *make, uint64_t file, Part *part, QcError *err)
+merged_load_qidx(const QcMergedMake *make, uint64_t file, MergePart *part, QcError *err)
 {
 	const QcIo *io = make->files->io;
 	char		path[QC_PATH_MAX];
@@ -232,15 +254,16 @@ read_file_part(const QcMergedMake *make, uint64_t file, Part *part, QcError *err
 	uint64_t	size;
 	QcStatus	status = qc_files_size(make->files, make->log, file, false, &size, err);
 
-	*part = (Part) {.stride = QC_IDX_ENTRY_SIZE, .file = file};
+	qc_assert(file >= make->first_file && file < make->active);
+	*part = (MergePart) {.stride = QC_IDX_ENTRY_SIZE, .file = file};
 	if (status == QC_MISSING)
 		return QC_OK;
 	if (status != QC_OK || !qc_read_idx_usable(make->files, make->log, file))
 		return QC_NOTFOUND;
 	qc_path_file(path, make->files->layout, make->log, file, "qidx");
 
-	/* its entries may be many for few partitions */
-	status = read_whole(io, path, &part->bytes, &len, SIZE_MAX, err);
+	/* No size limit here: many entries may merge into a few cells. */
+	status = merged_read_whole(io, path, &part->bytes, &len, SIZE_MAX, err);
 	if (status != QC_OK)
 		return status;
 	part->length = qc_derived_length(part->bytes);
@@ -249,17 +272,22 @@ read_file_part(const QcMergedMake *make, uint64_t file, Part *part, QcError *err
 		QC_OK : QC_NOTFOUND;
 }
 
+/*
+ * Load a smaller merged index as a part. Returns QC_NOTFOUND if it is missing, too large or
+ * corrupt. A corrupt one is removed, so that it can be built again.
+ */
 static QcStatus
-read_merged_part(const QcMergedMake *make, const QcMergedIndex *merged, Part *part, QcError *err)
+merged_load_child(const QcMergedMake *make, const QcMergedIndex *merged, MergePart *part, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	size_t		len;
 	uint32_t	cells;
 	QcStatus	status;
 
-	*part = (Part) {.stride = QC_MERGED_CELL};
+	qc_assert(merged->level > 0);
+	*part = (MergePart) {.stride = QC_MERGED_CELL};
 	qc_merged_path(path, make->files->layout, make->log, merged);
-	status = read_whole(make->files->io, path, &part->bytes, &len, make->max_bytes, err);
+	status = merged_read_whole(make->files->io, path, &part->bytes, &len, make->max_bytes, err);
 	if (status != QC_OK)
 		return status;
 	if (qc_derived_check(part->bytes, len, &merged_kind, merged->first, merged->last, &cells, NULL) != QC_OK || cells == 0)
@@ -273,34 +301,26 @@ read_merged_part(const QcMergedMake *make, const QcMergedIndex *merged, Part *pa
 	return QC_OK;
 }
 
-/* ---- making one ---- */
+/* ---- building one merged index ---- */
 
-/* A directory being made. */
+/* A merged index that is being built, and its inputs. */
 typedef struct Merge
 {
-	Part		parts[QC_MERGED_FAN];
+	MergePart		parts[QC_MERGED_FAN];
 	uint8_t    *bytes;
 	uint32_t	count;			/* cells without the first */
 	uint32_t	cap;
 } Merge;
 
-static void
-merge_free(Merge *merge)
+/* Return the part whose next cell sorts first, or NULL if all parts are used up. */
+static MergePart *
+merged_next_part(Merge *merge)
 {
-	for (int i = 0; i < QC_MERGED_FAN; i++)
-		free(merge->parts[i].bytes);
-	free(merge->bytes);
-}
-
-/* The part whose next run comes first; NULL when all have ended. */
-static Part *
-next_part(Merge *merge)
-{
-	Part	   *best = NULL;
+	MergePart	   *best = NULL;
 
 	for (int i = 0; i < QC_MERGED_FAN; i++)
 	{
-		Part	   *part = &merge->parts[i];
+		MergePart	   *part = &merge->parts[i];
 		const uint8_t *cell = part->cells + part->at * part->stride;
 
 		if (part->at < part->count &&
@@ -311,14 +331,19 @@ next_part(Merge *merge)
 	return best;
 }
 
-/* Take the next run of a part; records of a partition that stand in one file are one run. */
+/*
+ * Move the next cell of a part to the output. All records of a partition in one file become a
+ * single cell. Returns QC_LIMIT if the buffer must grow although it has reached max_bytes.
+ */
 static QcStatus
-take(Merge *merge, Part *part, size_t max_bytes, QcError *err)
+merged_take_cell(Merge *merge, MergePart *part, size_t max_bytes, QcError *err)
 {
 	const uint8_t *cell = part->cells + part->at++ * part->stride;
 	uint64_t	file = part->file != 0 ? part->file : qc_load_u64(cell + 24);
 	uint8_t    *last = merge->bytes + HEAD_SIZE + ((size_t) merge->count - 1) * QC_MERGED_CELL;
 
+	qc_assert(part->at <= part->count);
+	qc_assert(merge->count <= merge->cap);
 	if (merge->count > 0 && qc_load_u64(last) == qc_load_u64(cell) && qc_load_u64(last + 24) == file)
 	{
 		qc_store_u64(last + 16, qc_load_u64(cell + 16));
@@ -343,46 +368,55 @@ take(Merge *merge, Part *part, size_t max_bytes, QcError *err)
 	return QC_OK;
 }
 
+/* The i-th quarter of a merged index. A child of level 0 is a single log file. */
 static QcMergedIndex
-child_of(const QcMergedIndex *merged, int i)
+merged_child(const QcMergedIndex *merged, int i)
 {
 	uint64_t	each = (merged->last - merged->first + 1) / QC_MERGED_FAN;
 
+	qc_assert(i >= 0 && i < QC_MERGED_FAN);
+	qc_assert(merged->level > 0);
 	return (QcMergedIndex) {merged->level - 1, merged->first + (uint64_t) i * each, merged->first + (uint64_t) (i + 1) * each - 1};
 }
 
+/* Load the four inputs: .qidx files at level 1, smaller merged indexes above it. */
 static QcStatus
-read_parts(const QcMergedMake *make, const QcMergedIndex *merged, Merge *merge, QcError *err)
+merged_load_parts(const QcMergedMake *make, const QcMergedIndex *merged, Merge *merge, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(merge->count == 0);
 	for (int i = 0; i < QC_MERGED_FAN && status == QC_OK; i++)
 	{
-		QcMergedIndex		child = child_of(merged, i);
+		QcMergedIndex		child = merged_child(merged, i);
 
-		/* nothing of it is left */
+		/* All files of this part have been deleted. */
 		if (child.last < make->first_file)
 			continue;
-		status = merged->level == 1 ? read_file_part(make, child.first, &merge->parts[i], err) :
-			read_merged_part(make, &child, &merge->parts[i], err);
+		status = merged->level == 1 ? merged_load_qidx(make, child.first, &merge->parts[i], err) :
+			merged_load_child(make, &child, &merge->parts[i], err);
 	}
 	return status;
 }
 
-/* Merge the four parts into one, durable, and take the parts away. QC_NOTFOUND, QC_LIMIT: it is not made. */
+/*
+ * Merge four parts into one durable file, and remove the smaller merged indexes that it replaces.
+ * Nothing is written if a part is unusable (QC_NOTFOUND) or the result is too large (QC_LIMIT).
+ */
 static QcStatus
-build(const QcMergedMake *make, const QcMergedIndex *merged, QcError *err)
+merged_build(const QcMergedMake *make, const QcMergedIndex *merged, QcError *err)
 {
 	const QcIo *io = make->files->io;
 	Merge		merge = {0};
-	Part	   *part;
+	MergePart	   *part;
 	char		path[QC_PATH_MAX];
-	QcStatus	status = read_parts(make, merged, &merge, err);
+	QcStatus	status = merged_load_parts(make, merged, &merge, err);
 
+	qc_assert(merged->last >= make->first_file && merged->last < make->active);
 	if (status == QC_OK && (merge.bytes = malloc(HEAD_SIZE)) == NULL)
 		status = qc_error_no_memory(err);
-	while (status == QC_OK && (part = next_part(&merge)) != NULL)
-		status = take(&merge, part, make->max_bytes, err);
+	while (status == QC_OK && (part = merged_next_part(&merge)) != NULL)
+		status = merged_take_cell(&merge, part, make->max_bytes, err);
 	if (status == QC_OK)
 	{
 		memset(merge.bytes + QC_DERIVED_HEAD_SIZE, 0, QC_MERGED_CELL);
@@ -394,32 +428,36 @@ build(const QcMergedMake *make, const QcMergedIndex *merged, QcError *err)
 	}
 	for (int i = 0; i < QC_MERGED_FAN && status == QC_OK && merged->level > 1; i++)
 	{
-		QcMergedIndex		child = child_of(merged, i);
+		QcMergedIndex		child = merged_child(merged, i);
 
 		qc_merged_path(path, make->files->layout, make->log, &child);
 		(void) io->unlink(io->context, path);
 	}
-	merge_free(&merge);
+	for (int i = 0; i < QC_MERGED_FAN; i++)
+		free(merge.parts[i].bytes);
+	free(merge.bytes);
 	return status;
 }
 
-/* ---- those that are of no use any more ---- */
+/* ---- removing useless merged indexes ---- */
 
-typedef struct List
+/* The merged indexes found in a log's directory. */
+typedef struct MergedList
 {
 	QcMergedIndex	   *merged;
 	uint32_t	n;
 	uint32_t	cap;
 	QcStatus	status;
-} List;
+} MergedList;
 
-/* Visitor. */
+/* Directory visitor: add the name to the list if it is that of a merged index. */
 static bool
-note_merged(void *context, const char *name, bool is_directory)
+merged_list_visit(void *context, const char *name, bool is_directory)
 {
-	List	   *list = context;
+	MergedList	   *list = context;
 	QcMergedIndex		merged;
 
+	qc_assert(list->n <= list->cap);
 	if (is_directory || !qc_merged_parse(name, &merged))
 		return true;
 	list->status = qc_array_grow(&list->merged, &list->cap, list->n + 1, sizeof(QcMergedIndex), NULL);
@@ -428,34 +466,23 @@ note_merged(void *context, const char *name, bool is_directory)
 	return list->status == QC_OK;
 }
 
-/* Is there a larger one with the same files? */
-static bool
-is_part(const List *list, const QcMergedIndex *merged)
-{
-	for (uint32_t i = 0; i < list->n; i++)
-		if (list->merged[i].level > merged->level && list->merged[i].first <= merged->first &&
-			list->merged[i].last >= merged->last)
-			return true;
-	return false;
-}
-
-/* All that the log has; list->dirx is malloc'ed. */
+/* List the merged indexes of a log. The caller frees list->merged, even after an error. */
 static QcStatus
-list_all(QcFiles *files, uint64_t log, List *list, QcError *err)
+merged_list(QcFiles *files, uint64_t log, MergedList *list, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	int			rc;
 
-	*list = (List) {.status = QC_OK};
+	*list = (MergedList) {.status = QC_OK};
 	qc_path_log(path, files->layout, log);
-	rc = files->io->list(files->io->context, path, note_merged, list);
+	rc = files->io->list(files->io->context, path, merged_list_visit, list);
 	if (list->status != QC_OK)
 		return qc_error_no_memory(err);
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not list log directory");
 }
 
 static QcStatus
-remove_one(QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcError *err)
+merged_unlink(QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	int			rc;
@@ -466,43 +493,50 @@ remove_one(QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcError *e
 		qc_error_sys(err, rc, path, "could not remove directory of files");
 }
 
-/* Is it of no use, by what the caller knows? */
-typedef bool (*Useless) (const List *list, const QcMergedIndex *merged, const void *context);
+/* Should this merged index be removed? The list holds all merged indexes of the log. */
+typedef bool (*MergedFilter) (const MergedList *list, const QcMergedIndex *merged, const void *context);
 
+/* Remove each merged index of the log that the filter selects. */
 static QcStatus
-remove_useless(QcFiles *files, uint64_t log, Useless useless, const void *context, QcError *err)
+merged_remove_if(QcFiles *files, uint64_t log, MergedFilter useless, const void *context, QcError *err)
 {
-	List		list;
-	QcStatus	status = list_all(files, log, &list, err);
+	MergedList		list;
+	QcStatus	status = merged_list(files, log, &list, err);
 
 	for (uint32_t i = 0; i < list.n && status == QC_OK; i++)
 		if (useless(&list, &list.merged[i], context))
-			status = remove_one(files, log, &list.merged[i], err);
+			status = merged_unlink(files, log, &list.merged[i], err);
 	free(list.merged);
 	return status;
 }
 
 /*
- * Those of files that are gone, parts of others, which a crash left, and those over files that are not closed: of a later
- * content, out of a copy of the directory.
+ * A merged index is outdated in three cases. A larger one covers it, which a crash during a merge
+ * leaves behind. All of its files are deleted. Or it covers a file that is not closed, which
+ * happens in a copy of the directory that caught a later content.
  */
 static bool
-is_outdated(const List *list, const QcMergedIndex *merged, const void *context)
+merged_is_outdated(const MergedList *list, const QcMergedIndex *merged, const void *context)
 {
 	const QcMergedMake *make = context;
 
-	return merged->last < make->first_file || merged->last >= make->active || is_part(list, merged);
+	qc_assert(merged >= list->merged && merged < list->merged + list->n);
+	for (uint32_t i = 0; i < list->n; i++)
+		if (list->merged[i].level > merged->level && list->merged[i].first <= merged->first &&
+			list->merged[i].last >= merged->last)
+			return true;
+	return merged->last < make->first_file || merged->last >= make->active;
 }
 
 static bool
-ends_before(const List *list, const QcMergedIndex *merged, const void *context)
+merged_ends_before(const MergedList *list, const QcMergedIndex *merged, const void *context)
 {
 	(void) list;
 	return merged->last < *(const uint64_t *) context;
 }
 
 static bool
-has_place_for(const List *list, const QcMergedIndex *merged, const void *context)
+merged_covers_file(const MergedList *list, const QcMergedIndex *merged, const void *context)
 {
 	uint64_t	file = *(const uint64_t *) context;
 
@@ -513,20 +547,23 @@ has_place_for(const List *list, const QcMergedIndex *merged, const void *context
 QcStatus
 qc_merged_trim(QcFiles *files, uint64_t log, uint64_t first_file, QcError *err)
 {
-	return remove_useless(files, log, ends_before, &first_file, err);
+	return merged_remove_if(files, log, merged_ends_before, &first_file, err);
 }
 
 QcStatus
 qc_merged_forget(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
 {
-	return remove_useless(files, log, has_place_for, &file, err);
+	return merged_remove_if(files, log, merged_covers_file, &file, err);
 }
 
-/* ---- all of a log ---- */
+/* ---- building all merged indexes of a log ---- */
 
-/* Is there one that fits its last file as that is now? A wrong one goes. */
+/*
+ * Does a usable merged index exist? With make->check, it is also compared with its last log file,
+ * and removed if that file has grown.
+ */
 static bool
-is_there(const QcMergedMake *make, const QcMergedIndex *merged)
+merged_exists(const QcMergedMake *make, const QcMergedIndex *merged)
 {
 	const QcIo *io = make->files->io;
 	uint8_t		head[HEAD_SIZE];
@@ -534,17 +571,13 @@ is_there(const QcMergedMake *make, const QcMergedIndex *merged)
 	QcHandle	handle;
 	uint32_t	count;
 	uint64_t	size;
-	bool		good = open_merged(make->files, make->log, merged, &handle, head, &count);
 
-	if (good)
-		io->close(io->context, handle);
-	else
+	qc_assert(merged->last < make->active);
+	if (!merged_open(make->files, make->log, merged, &handle, head, &count))
 		return false;
+	io->close(io->context, handle);
 
-	/*
-	 * One that was removed or rewritten since holds nothing else than then; one that went on would
-	 * be longer.
-	 */
+	/* Deleting or rewriting a file adds no records, so only a longer file is a mismatch. */
 	if (!make->check || qc_files_size(make->files, make->log, merged->last, false, &size, NULL) != QC_OK ||
 		size <= qc_load_u64(head + QC_DERIVED_HEAD_SIZE + 8))
 		return true;
@@ -553,46 +586,40 @@ is_there(const QcMergedMake *make, const QcMergedIndex *merged)
 	return false;
 }
 
-static QcStatus make_below(const QcMergedMake *make, const QcMergedIndex *merged, bool *whole, QcError *err);
-
-/* Make this one when all of its files are closed, otherwise those below it. *whole: it is there. */
+/*
+ * Build the missing merged indexes below this one, and then this one if all its files are closed.
+ * *whole is set if it can serve as a part: it exists, or all its files are deleted. Returns QC_END
+ * if the caller's go_on refuses.
+ */
 static QcStatus
-make_at(const QcMergedMake *make, const QcMergedIndex *merged, bool *whole, QcError *err)
+merged_make_subtree(const QcMergedMake *make, const QcMergedIndex *merged, bool *whole, QcError *err)
 {
 	bool		below = true;
 	bool		complete = merged->last < make->active;
-	QcStatus	status;
+	QcStatus	status = QC_OK;
 
-	*whole = merged->last < make->first_file || (complete && is_there(make, merged));
+	qc_assert(merged->level > 0 && (merged->first - 1) % merged_span(merged->level) == 0);
+	*whole = merged->last < make->first_file || (complete && merged_exists(make, merged));
 	if (*whole || merged->first >= make->active)
 		return QC_OK;
-	status = make_below(make, merged, &below, err);
+	for (int i = 0; i < QC_MERGED_FAN && merged->level > 1 && status == QC_OK; i++)
+	{
+		QcMergedIndex child = merged_child(merged, i);
+		bool		there;
 
-	/* With most of its files gone it would be for nothing; its parts go with theirs. */
+		status = merged_make_subtree(make, &child, &there, err);
+		below &= there;
+	}
+
+	/* If most of its files are deleted, it is not worth building; the parts will soon go too. */
 	if (status != QC_OK || !complete || !below ||
 		make->first_file > merged->first + (merged->last - merged->first) / 2 + 1)
 		return status;
 	if (!make->go_on(make->context))
 		return QC_END;
-	status = build(make, merged, err);
+	status = merged_build(make, merged, err);
 	*whole = status == QC_OK;
 	return status == QC_NOTFOUND || status == QC_LIMIT ? QC_OK : status;
-}
-
-static QcStatus
-make_below(const QcMergedMake *make, const QcMergedIndex *merged, bool *whole, QcError *err)
-{
-	QcStatus	status = QC_OK;
-
-	for (int i = 0; i < QC_MERGED_FAN && merged->level > 1 && status == QC_OK; i++)
-	{
-		QcMergedIndex		child = child_of(merged, i);
-		bool		there;
-
-		status = make_at(make, &child, &there, err);
-		*whole &= there;
-	}
-	return status;
 }
 
 QcStatus
@@ -601,11 +628,11 @@ qc_merged_make(const QcMergedMake *make, QcError *err)
 	uint32_t	level = 1;
 	bool		whole;
 	QcMergedIndex		top;
-	QcStatus	status = remove_useless(make->files, make->log, is_outdated, make, err);
+	QcStatus	status = merged_remove_if(make->files, make->log, merged_is_outdated, make, err);
 
-	while (level < QC_MERGED_LEVELS && span(level) < make->active)
+	while (level < QC_MERGED_LEVELS && merged_span(level) < make->active)
 		level++;
 	top = qc_merged_of(level, 1);
 
-	return status == QC_OK ? make_at(make, &top, &whole, err) : status;
+	return status == QC_OK ? merged_make_subtree(make, &top, &whole, err) : status;
 }

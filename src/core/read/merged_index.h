@@ -1,19 +1,23 @@
 /*
  * merged_index.h
- *		Directories over the closed files of a log: which files hold a partition, and which of its positions.
+ *		Merged indexes: which closed files of a log hold which positions of a partition.
  *
- * Without them a record of a partition that appears in few files is found by asking one .qidx after the other.	 A directory stands
- * for 4, 16, 64, ... files whose numbers begin behind a multiple of that: dirx-00000005-00000008.qdx.  When four that stand side by
- * side are there, they become one, so a log of n files has at most three of each size: some log n questions instead of n.
+ * Without them, a partition that appears in few files is found by searching one .qidx after the
+ * other. A merged index covers an aligned range of 4, 16, 64, ... files, as in
+ * dirx-00000005-00000008.qdx. Four neighbours are merged into one, so a log has at most three of
+ * each size, and a search of n files reads O(log n) indexes.
  *
- * Head as in core/format/derived.h, magic "QQDIR1\0\0", with the first file as its id and the last one as its length, then cells of 32 bytes,
- * first {u64 last file, u64 length of its written part, 0 = removed, 16 zero bytes}, then sorted by partition and position:
- * u64 partition, u64 first position in the file, u64 end of the last one, u64 file.
+ * The head is that of core/format/derived.h, with the magic "QQDIR1\0\0", the first file as its id
+ * and the last file as its length. Cells of 32 bytes follow. The first is {u64 last file, u64
+ * length of its written part or 0 if it was deleted, 16 zero bytes}. The others are sorted by
+ * partition and position: {u64 partition, u64 first position in the file, u64 end of the positions
+ * in the file, u64 file}.
  *
- * Derived, and never more than a hint: a file that it names may have been removed, or rewritten without the record, since; who finds
- * nothing asks the files.  Files are rewritten without changing what it says of what is left in them.
+ * A merged index is only a hint. The file that it names may have been deleted since, or rewritten
+ * without the record, so a reader that finds nothing searches the files themselves. It stays right
+ * for the records that a rewrite keeps.
  *
- * Asking works without memory of its own; making them allocates (malloc), in a worker.
+ * No lock is needed. Searching allocates nothing. Building uses malloc and is done by a worker.
  */
 #ifndef QC_READ_MERGED_INDEX_H
 #define QC_READ_MERGED_INDEX_H
@@ -24,7 +28,7 @@
 #define QC_MERGED_FAN		4		/* parts that become one */
 #define QC_MERGED_LEVELS	15		/* 4^15 files */
 
-/* The files of a directory: level 1 has 4, level 2 16, ... */
+/* The files [first, last] that a merged index covers: 4 at level 1, 16 at level 2, and so on. */
 typedef struct QcMergedIndex
 {
 	uint32_t	level;
@@ -32,13 +36,13 @@ typedef struct QcMergedIndex
 	uint64_t	last;
 } QcMergedIndex;
 
-/* The one of this level that has a place for the file. */
+/* Return the merged index of this level that covers the file. */
 extern QcMergedIndex qc_merged_of(uint32_t level, uint64_t file);
 
-/* "qlog/q7/dirx-00000005-00000008.qdx" */
+/* Build the path, such as "qlog/q7/dirx-00000005-00000008.qdx". */
 extern void qc_merged_path(char out[QC_PATH_MAX], QcLayout layout, uint64_t log, const QcMergedIndex *merged);
 
-/* Exact match of such a name; false for every stray. */
+/* Parse a file name. Returns false unless it is exactly that of a merged index. */
 extern bool qc_merged_parse(const char *name, QcMergedIndex *merged);
 
 typedef enum QcMergedAnswer
@@ -49,11 +53,14 @@ typedef enum QcMergedAnswer
 	QC_MERGED_ELSEWHERE			/* not in these files */
 } QcMergedAnswer;
 
-/* Ask one directory; cells are not checked, as their checksum covers all of them. */
+/*
+ * Search one merged index; *file is valid for QC_MERGED_HERE. The cells are not verified, because
+ * their one checksum would require reading them all.
+ */
 extern QcMergedAnswer qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged,
 								uint64_t partition, uint64_t position, uint64_t *file);
 
-/* What is made, and within which bounds. */
+/* The arguments of qc_merged_make(). */
 typedef struct QcMergedMake
 {
 	QcFiles    *files;
@@ -68,15 +75,15 @@ typedef struct QcMergedMake
 } QcMergedMake;
 
 /*
- * Make all directories that can be made, and take their parts away.  Files without an index that fits get none, as long as they
- * stand.	 QC_END: go_on said no.
+ * Build all merged indexes of a log that can be built, and remove the ones that they replace. None
+ * is built over a log file that lacks a usable .qidx. Returns QC_END if go_on refuses.
  */
 extern QcStatus qc_merged_make(const QcMergedMake *make, QcError *err);
 
-/* Remove those over files that are all older than the log's oldest one. */
+/* Remove the merged indexes that cover only files before first_file, the log's oldest file. */
 extern QcStatus qc_merged_trim(QcFiles *files, uint64_t log, uint64_t first_file, QcError *err);
 
-/* Remove all that have a place for this file: its content is not what it was. */
+/* Remove all merged indexes that cover this file, because they no longer describe it. */
 extern QcStatus qc_merged_forget(QcFiles *files, uint64_t log, uint64_t file, QcError *err);
 
 #endif							/* QC_READ_MERGED_INDEX_H */

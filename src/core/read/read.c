@@ -1,16 +1,17 @@
 /*
  * read.c
- *		From a record's place to a decoded message, with the last record kept (contracts in read.h).
+ *		From the location of a record to a decoded message. The contract is in read.h.
  *
- * A record is read whole, its checksum and what the index promised are checked, and all of its frames are walked once,
- * so that a frame that does not fit is damage of the record and not of one message.  What the cache holds is valid or
- * nothing: it is emptied before a buffer is filled.  Finding the place is in read_locate.c.
+ * A record is read whole and checked against its checksum and its index entry. All its frames are
+ * walked once, so a bad frame counts as damage to the record and not to one message. The cache is
+ * emptied before a buffer is filled, so it never holds an invalid record.
  */
-#include "core/dir/salt.h"
 #include "core/read/read.h"
 
 #include <assert.h>
 #include <string.h>
+
+#include "core/dir/salt.h"
 
 void
 qc_read_init(QcReadCache *cache, QcFiles *files, QcAlloc alloc,
@@ -24,7 +25,7 @@ qc_read_init(QcReadCache *cache, QcFiles *files, QcAlloc alloc,
 }
 
 static void
-give_back(QcReadCache *cache, void *buffer)
+read_release(QcReadCache *cache, void *buffer)
 {
 	if (buffer != NULL)
 		cache->release(cache->alloc_context, buffer);
@@ -33,12 +34,12 @@ give_back(QcReadCache *cache, void *buffer)
 void
 qc_read_end(QcReadCache *cache)
 {
-	give_back(cache, cache->record);
-	give_back(cache, cache->raw);
-	give_back(cache, cache->hop);
-	give_back(cache, cache->file_ids);
+	read_release(cache, cache->record);
+	read_release(cache, cache->raw);
+	read_release(cache, cache->hop);
+	read_release(cache, cache->file_ids);
 	for (int i = 0; i < QC_READ_INDEXES; i++)
-		give_back(cache, cache->indexes[i].bytes);
+		read_release(cache, cache->indexes[i].bytes);
 	qc_read_init(cache, cache->files, cache->alloc, cache->release, cache->alloc_context);
 }
 
@@ -52,13 +53,14 @@ qc_read_forget(QcReadCache *cache, uint64_t log, uint64_t file)
 			cache->indexes[i].file = 0;
 }
 
-/* Make room for at least size bytes; what was in the buffer is lost. */
+/* Make the buffer hold at least `size` bytes. Its content is lost if it has to grow. */
 static QcStatus
-ensure(QcReadCache *cache, uint8_t **buffer, size_t *cap, size_t size, QcError *err)
+read_ensure_buffer(QcReadCache *cache, uint8_t **buffer, size_t *cap, size_t size, QcError *err)
 {
+	qc_assert((*buffer == NULL) == (*cap == 0));
 	if (size <= *cap)
 		return QC_OK;
-	give_back(cache, *buffer);
+	read_release(cache, *buffer);
 	*cap = 0;
 	*buffer = cache->alloc(cache->alloc_context, size);
 	if (*buffer == NULL)
@@ -67,12 +69,16 @@ ensure(QcReadCache *cache, uint8_t **buffer, size_t *cap, size_t size, QcError *
 	return QC_OK;
 }
 
-/* Name the record in an error that says only what is wrong with it; errors of I/O have their file. */
+/*
+ * Add the record's file and offset to an error about its content, and turn a short read into
+ * QC_DAMAGED. I/O errors name their file already.
+ */
 static QcStatus
-locate(const QcReadCache *cache, const QcLocation *location, QcStatus status, QcError *err)
+read_name_damage(const QcReadCache *cache, const QcLocation *location, QcStatus status, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 
+	qc_assert(status != QC_OK);
 	qc_path_file(path, cache->files->layout, location->log, location->file, "qlog");
 	if (status == QC_SHORT)
 		return qc_error_at(err, QC_DAMAGED, path, location->position,
@@ -82,13 +88,17 @@ locate(const QcReadCache *cache, const QcLocation *location, QcStatus status, Qc
 	return status;
 }
 
-/* Read and check the record; its bytes are in cache->record. */
+/*
+ * Read a record into cache->record. Returns QC_DAMAGED if its checksum is wrong, or if it is not
+ * the record that the location describes.
+ */
 static QcStatus
-read_record(QcReadCache *cache, const QcLocation *location, uint64_t partition, QcRecord *record,
+read_checked_record(QcReadCache *cache, const QcLocation *location, uint64_t partition, QcRecord *record,
 			QcError *err)
 {
-	QcStatus	status = ensure(cache, &cache->record, &cache->record_cap, location->size, err);
+	QcStatus	status = read_ensure_buffer(cache, &cache->record, &cache->record_cap, location->size, err);
 
+	qc_assert(cache->file == 0);
 	if (status != QC_OK)
 		return status;
 	status = qc_files_read(cache->files, location->log, location->file, location->position,
@@ -107,15 +117,16 @@ read_record(QcReadCache *cache, const QcLocation *location, uint64_t partition, 
 	return QC_OK;
 }
 
-/* Exactly record->count frames, and nothing behind them. */
+/* Check that the unpacked payload consists of exactly `count` valid frames. */
 static QcStatus
-check_frames(const QcReadCache *cache, uint32_t count, QcError *err)
+read_check_frames(const QcReadCache *cache, uint32_t count, QcError *err)
 {
 	QcReader	r;
 	QcMessage	message;
 	QcStatus	status = QC_OK;
 	uint32_t	n = 0;
 
+	qc_assert(cache->raw_len <= cache->raw_cap);
 	qc_reader_init(&r, cache->raw, cache->raw_len);
 	while ((status = qc_frame_get(&r, &message, err)) == QC_OK)
 		n++;
@@ -126,28 +137,29 @@ check_frames(const QcReadCache *cache, uint32_t count, QcError *err)
 	return QC_OK;
 }
 
-/* Load a record into the cache. */
+/* Read, check and unpack a record, and make it the cached one. An error leaves the cache empty. */
 static QcStatus
-load(QcReadCache *cache, const QcLocation *location, uint64_t partition, QcError *err)
+read_load_record(QcReadCache *cache, const QcLocation *location, uint64_t partition, QcError *err)
 {
 	QcRecord	record;
 	size_t		raw_len = 0;
 	QcStatus	status;
 
+	qc_assert(location->count > 0);
 	cache->file = 0;
-	status = read_record(cache, location, partition, &record, err);
+	status = read_checked_record(cache, location, partition, &record, err);
 	if (status == QC_OK)
 		status = qc_record_raw_size(&record, &raw_len, err);
 	if (status == QC_OK)
-		status = ensure(cache, &cache->raw, &cache->raw_cap, raw_len, err);
+		status = read_ensure_buffer(cache, &cache->raw, &cache->raw_cap, raw_len, err);
 	if (status == QC_OK)
 		status = qc_record_unpack(&record, cache->raw, raw_len, err);
 	if (status != QC_OK)
-		return locate(cache, location, status, err);
+		return read_name_damage(cache, location, status, err);
 	cache->raw_len = raw_len;
-	status = check_frames(cache, record.count, err);
+	status = read_check_frames(cache, record.count, err);
 	if (status != QC_OK)
-		return locate(cache, location, status, err);
+		return read_name_damage(cache, location, status, err);
 	cache->log = location->log;
 	cache->file = location->file;
 	cache->position = location->position;
@@ -168,12 +180,13 @@ qc_read_message(QcReadCache *cache, const QcLocation *location, uint64_t partiti
 	uint32_t	wanted;
 
 	assert(location->file != 0);
+	qc_assert(cache->at <= cache->count);
 	if (position < location->first || position - location->first >= location->count)
 		return qc_error_set(err, QC_INVALID, "record does not hold the position");
 	if (cache->file != location->file || cache->log != location->log ||
 		cache->position != location->position || cache->partition != partition ||
 		cache->first != location->first || cache->count != location->count)
-		status = load(cache, location, partition, err);
+		status = read_load_record(cache, location, partition, err);
 	if (status != QC_OK)
 		return status;
 	wanted = (uint32_t) (position - cache->first);

@@ -1,13 +1,14 @@
 /*
  * read_index.c
- *		Indexes of log files: read from .qidx files, made from the files themselves, and written (with .qhsh files).
+ *		The index of one log file: loading it, building it, and writing .qidx and .qhsh files.
  *
- * The index of a file is its .qidx when that is right, otherwise one made here by hopping from record header to record
- * header.	Header hops believe what they read, as the reader of the record checks it.	An index describes its log file up
- * to `length`; it is complete while no record starts there, which also tells a .qidx that belongs to an older content of
- * the file, and an index of the active file that has grown since.
+ * If a file has no valid .qidx, its index is built in memory by hopping from one record header to
+ * the next. The hops trust the headers, because the reader of a record checks it.
  *
- * A few indexes are kept per process.	Which file to ask is decided in read_locate.c.
+ * An index describes its log file up to `length`, and is complete if no record starts there. This
+ * test exposes both a stale .qidx and an active file that has grown.
+ *
+ * Each process caches a few indexes, without a lock. read_locate.c chooses the file to search.
  */
 #include "core/read/read_int.h"
 
@@ -27,20 +28,22 @@ _Static_assert(sizeof(QcIdxEntry) == QC_IDX_ENTRY_SIZE, "entries are encoded whe
 
 /* ---- bytes of a log file, read through a window ---- */
 
+/* A window on a log file for hopping over record headers. Its buffer is cache->hop. */
 typedef struct Hop
 {
 	QcReadCache *cache;
 	uint64_t	log;
 	uint64_t	file;
 	uint64_t	file_size;
-	uint64_t	begin;			/* what the window holds */
+	uint64_t	begin;			/* file offset of the window */
 	size_t		len;
 } Hop;
 
-/* Begin to read a log file. */
+/* Set up an empty window on a log file, and get the file's size. */
 static QcStatus
-hop_open(Hop *hop, QcReadCache *cache, uint64_t log, uint64_t file, QcError *err)
+index_hop_open(Hop *hop, QcReadCache *cache, uint64_t log, uint64_t file, QcError *err)
 {
+	qc_assert(file != 0);
 	memset(hop, 0, sizeof(*hop));
 	hop->cache = cache;
 	hop->log = log;
@@ -52,9 +55,9 @@ hop_open(Hop *hop, QcReadCache *cache, uint64_t log, uint64_t file, QcError *err
 	return qc_files_size(cache->files, log, file, false, &hop->file_size, err);
 }
 
-/* Has the file become shorter, since the zeros at its end were given back?	Its size is right then. */
+/* Has the file lost its trailing zeros since it was opened? If so, update hop->file_size. */
 static bool
-hop_shrunk(Hop *hop)
+index_hop_shrunk(Hop *hop)
 {
 	uint64_t	size;
 
@@ -65,13 +68,17 @@ hop_shrunk(Hop *hop)
 	return true;
 }
 
-/* A few bytes in place; NULL in *bytes when the file ends before. */
+/*
+ * Point *bytes at `len` bytes of the file, moving the window if needed. They are valid until the
+ * next call. *bytes is NULL if the file ends before them.
+ */
 static QcStatus
-hop_bytes(Hop *hop, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
+index_hop_bytes(Hop *hop, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
 {
 	uint64_t	left;
 	QcStatus	status;
 
+	qc_assert(len <= HOP_WINDOW);
 	*bytes = NULL;
 	if (position > hop->file_size || len > hop->file_size - position)
 		return QC_OK;
@@ -83,8 +90,8 @@ hop_bytes(Hop *hop, uint64_t position, size_t len, const uint8_t **bytes, QcErro
 		hop->len = 0;
 		status = qc_files_read(hop->cache->files, hop->log, hop->file, position, hop->cache->hop,
 							   left < HOP_WINDOW ? (size_t) left : HOP_WINDOW, err);
-		if (status == QC_SHORT && hop_shrunk(hop))
-			return hop_bytes(hop, position, len, bytes, err);
+		if (status == QC_SHORT && index_hop_shrunk(hop))
+			return index_hop_bytes(hop, position, len, bytes, err);
 		if (status != QC_OK)
 			return status;
 		hop->len = left < HOP_WINDOW ? (size_t) left : HOP_WINDOW;
@@ -93,27 +100,29 @@ hop_bytes(Hop *hop, uint64_t position, size_t len, const uint8_t **bytes, QcErro
 	return QC_OK;
 }
 
-/* Does nothing start at this position: zeros, or the file's end? */
+/* Do the records end at this offset, with zeros or with the end of the file? */
 static QcStatus
-nothing_at(Hop *hop, uint64_t position, bool *nothing, QcError *err)
+index_hop_at_end(Hop *hop, uint64_t position, bool *nothing, QcError *err)
 {
 	const uint8_t *bytes;
-	QcStatus	status = hop_bytes(hop, position, 4, &bytes, err);
+	QcStatus	status = index_hop_bytes(hop, position, 4, &bytes, err);
 
+	qc_assert(position >= QC_FILE_HEADER_SIZE);
 	*nothing = status == QC_OK && (bytes == NULL || qc_load_u32(bytes) == 0);
 	return status;
 }
 
 /* ---- making an index from record headers ---- */
 
-/* Room for one entry more; QcIdxEntry and its encoding have the same size. */
+/* Make room for one more entry, keeping the existing ones. */
 static QcStatus
-grow_index(QcReadCache *cache, QcReadIndex *index, QcError *err)
+index_grow(QcReadCache *cache, QcReadIndex *index, QcError *err)
 {
 	size_t		need = QC_IDX_HEADER_SIZE + ((size_t) index->count + 1) * sizeof(QcIdxEntry);
 	size_t		cap = index->cap * 2 + 4096;
 	uint8_t    *more;
 
+	qc_assert(index->count * sizeof(QcIdxEntry) <= index->cap);
 	if (need <= index->cap)
 		return QC_OK;
 	more = cache->alloc(cache->alloc_context, cap);
@@ -147,23 +156,28 @@ qc_read_entry_of(const uint8_t *h, uint64_t position, QcIdxEntry *entry)
 }
 
 static QcStatus
-add_entry(QcReadCache *cache, QcReadIndex *index, const QcIdxEntry *entry, QcError *err)
+index_add_entry(QcReadCache *cache, QcReadIndex *index, const QcIdxEntry *entry, QcError *err)
 {
-	QcStatus	status = grow_index(cache, index, err);
+	QcStatus	status = index_grow(cache, index, err);
 
+	qc_assert(entry->position >= index->length);
 	if (status == QC_OK)
 		memcpy(index->bytes + QC_IDX_HEADER_SIZE + index->count++ * sizeof(QcIdxEntry), entry,
 			   sizeof(*entry));
 	return status;
 }
 
-/* The entries were collected where their encoding goes, as both have the same size. */
+/*
+ * Sort the collected QcIdxEntry structs and encode them as a .qidx. Both forms have the same size
+ * and share one buffer, so this works from a temporary copy.
+ */
 static QcStatus
-encode_index(QcReadCache *cache, QcReadIndex *index, uint64_t file, QcError *err)
+index_encode(QcReadCache *cache, QcReadIndex *index, uint64_t file, QcError *err)
 {
 	size_t		size = index->count * sizeof(QcIdxEntry);
 	QcIdxEntry *entries;
 
+	qc_assert(QC_IDX_HEADER_SIZE + size <= index->cap);
 	if (index->count == 0)
 		return QC_OK;
 	entries = cache->alloc(cache->alloc_context, size);
@@ -175,9 +189,9 @@ encode_index(QcReadCache *cache, QcReadIndex *index, uint64_t file, QcError *err
 	return QC_OK;
 }
 
-/* Back from the encoding to entries, in place, so that more can be added. */
+/* Turn the encoded entries back into structs, in place, so that more can be added. */
 static void
-decode_index(QcReadIndex *index)
+index_decode(QcReadIndex *index)
 {
 	for (uint32_t i = 0; i < index->count; i++)
 	{
@@ -189,28 +203,34 @@ decode_index(QcReadIndex *index)
 	}
 }
 
-/* Hop over the records of the file, from index->length on. */
+/*
+ * Add the records from index->length on by hopping over their headers. An impossible header is not
+ * an error: the index ends there, and bad_position says so. The caller has marked the index as
+ * unused, because an error leaves it half decoded.
+ */
 static QcStatus
-extend_index(QcReadCache *cache, Hop *hop, QcReadIndex *index, uint64_t file, QcError *err)
+index_extend(QcReadCache *cache, Hop *hop, QcReadIndex *index, uint64_t file, QcError *err)
 {
 	uint64_t	position = index->length;
 	uint64_t	size;
 	const uint8_t *h;
 	QcIdxEntry	entry;
-	QcStatus	status = grow_index(cache, index, err);
+	QcStatus	status = index_grow(cache, index, err);
 
+	qc_assert(index->file == 0);
+	qc_assert(hop->file == file);
 	if (status != QC_OK)
 		return status;
-	decode_index(index);
+	index_decode(index);
 	index->bad_position = QC_NO_BAD_PLACE;
 	for (;;)
 	{
 		bool		nothing;
 
-		status = nothing_at(hop, position, &nothing, err);
+		status = index_hop_at_end(hop, position, &nothing, err);
 		if (status != QC_OK || nothing)
 			break;
-		status = hop_bytes(hop, position, QC_RECORD_HEADER_SIZE, &h, err);
+		status = index_hop_bytes(hop, position, QC_RECORD_HEADER_SIZE, &h, err);
 		if (status != QC_OK)
 			break;
 		if (h == NULL || qc_record_peek(h, QC_RECORD_HEADER_SIZE, &size, NULL) != QC_OK ||
@@ -220,21 +240,22 @@ extend_index(QcReadCache *cache, Hop *hop, QcReadIndex *index, uint64_t file, Qc
 			break;
 		}
 		if (qc_read_entry_of(h, position, &entry))
-			status = add_entry(cache, index, &entry, err);
+			status = index_add_entry(cache, index, &entry, err);
 		if (status != QC_OK)
 			break;
 		position += size;
 	}
 	index->length = position;
-	return status == QC_OK ? encode_index(cache, index, file, err) : status;
+	return status == QC_OK ? index_encode(cache, index, file, err) : status;
 }
 
 /* ---- .qidx files ---- */
 
-/* Room for an index of this size; what was there is lost when it lacked. */
+/* Make the index's buffer hold `size` bytes. Its content is lost if it has to grow. */
 static QcStatus
-make_room(QcReadCache *cache, QcReadIndex *index, size_t size, QcError *err)
+index_ensure_buffer(QcReadCache *cache, QcReadIndex *index, size_t size, QcError *err)
 {
+	qc_assert((index->bytes == NULL) == (index->cap == 0));
 	if (size <= index->cap)
 		return QC_OK;
 	if (index->bytes != NULL)
@@ -248,11 +269,11 @@ make_room(QcReadCache *cache, QcReadIndex *index, size_t size, QcError *err)
 }
 
 /*
- * Read the whole .qidx into the index.  QC_NOTFOUND: there is none, or none that can be read; all that it tells stands in
- * the log file too.
+ * Read a whole .qidx into the index's buffer, unchecked. Any failure but lack of memory gives
+ * QC_NOTFOUND, because the index can be rebuilt from the log file.
  */
 static QcStatus
-read_qidx(QcReadCache *cache, QcReadIndex *index, const char *path, uint64_t size_max, size_t *len,
+index_read_qidx(QcReadCache *cache, QcReadIndex *index, const char *path, uint64_t size_max, size_t *len,
 		  QcError *err)
 {
 	const QcIo *io = cache->files->io;
@@ -265,7 +286,7 @@ read_qidx(QcReadCache *cache, QcReadIndex *index, const char *path, uint64_t siz
 		return QC_NOTFOUND;
 	if (io->size(io->context, handle, &size) == 0 && size >= QC_IDX_HEADER_SIZE &&
 		size <= size_max)
-		status = make_room(cache, index, (size_t) size, err);
+		status = index_ensure_buffer(cache, index, (size_t) size, err);
 	if (status == QC_OK &&
 		io->read(io->context, handle, index->bytes, (size_t) size, 0, len) != 0)
 		status = QC_NOTFOUND;
@@ -286,14 +307,16 @@ qc_read_entry_right(QcFiles *files, uint64_t log, uint64_t file, const QcIdxEntr
 }
 
 /*
- * A .qidx of an older content of the file may end where the file ends now.	 What was cut off was its end, so the last
- * record tells.
+ * Is the last record that the index names really in the log file? A file that was cut may have
+ * grown to its old length again. A cut removes the end, so the last record exposes the stale
+ * .qidx.
  */
 static bool
-last_entry_right(const QcReadCache *cache, const Hop *hop, const QcReadIndex *index)
+index_last_record_matches(const QcReadCache *cache, const Hop *hop, const QcReadIndex *index)
 {
 	QcIdxEntry	last = {0};
 
+	qc_assert((size_t) index->count * QC_IDX_ENTRY_SIZE < index->cap);
 	for (uint32_t i = 0; i < index->count; i++)
 	{
 		const uint8_t *at = index->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE;
@@ -306,81 +329,90 @@ last_entry_right(const QcReadCache *cache, const Hop *hop, const QcReadIndex *in
 	return index->count == 0 || qc_read_entry_right(cache->files, hop->log, hop->file, &last);
 }
 
-/* Take the file's .qidx when it is right in itself and describes the log file up to its end. */
+/*
+ * Load the file's .qidx. *loaded is set only if it is valid and describes the log file to its end;
+ * a missing or stale one is not an error.
+ */
 static QcStatus
-load_qidx(QcReadCache *cache, Hop *hop, QcReadIndex *index, bool *loaded, QcError *err)
+index_load_qidx(QcReadCache *cache, Hop *hop, QcReadIndex *index, bool *loaded, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	size_t		len;
 	uint64_t	length;
 	QcStatus	status;
 
+	qc_assert(index->file == 0);
 	*loaded = false;
 	qc_path_file(path, cache->files->layout, hop->log, hop->file, "qidx");
 
-	/* an entry is smaller than the record that it stands for */
-	status = read_qidx(cache, index, path, QC_IDX_HEADER_SIZE + hop->file_size, &len, err);
+	/* An entry is smaller than its record, which bounds the size of a valid .qidx. */
+	status = index_read_qidx(cache, index, path, QC_IDX_HEADER_SIZE + hop->file_size, &len, err);
 	if (status != QC_OK || len < QC_IDX_HEADER_SIZE)
 		return status == QC_NOTFOUND ? QC_OK : status;
 	length = qc_derived_length(index->bytes);
 	if (length < QC_FILE_HEADER_SIZE || length > hop->file_size ||
 		qc_idx_check(index->bytes, len, hop->file, length, &index->count, NULL) != QC_OK ||
-		!last_entry_right(cache, hop, index))
+		!index_last_record_matches(cache, hop, index))
 		return QC_OK;
 	index->length = length;
 	index->bad_position = QC_NO_BAD_PLACE;
-	return nothing_at(hop, length, loaded, err);
+	return index_hop_at_end(hop, length, loaded, err);
 }
 
-/* ---- asking a .qidx without loading it ---- */
+/* ---- searching a .qidx without loading it ---- */
 
-#define ASK_ENTRIES 64			/* read at once when so few are left */
+#define ASK_ENTRIES 64			/* a search reads this many entries at once */
 
-typedef struct Asked
+/* An open .qidx and the number of its entries. */
+typedef struct QidxFile
 {
 	const QcIo *io;
 	QcHandle	handle;
 	uint32_t	count;
-} Asked;
+} QidxFile;
 
 static bool
-read_exactly(const Asked *asked, uint64_t position, void *buf, size_t len)
+index_read_exactly(const QidxFile *qidx, uint64_t position, void *buf, size_t len)
 {
 	size_t		done = 0;
 
-	return asked->io->read(asked->io->context, asked->handle, buf, len, position, &done) == 0 &&
+	return qidx->io->read(qidx->io->context, qidx->handle, buf, len, position, &done) == 0 &&
 		done == len;
 }
 
-/* Header and size are right, and the log file has not changed since. */
+/* Are header and size valid, and does the log file end where the header says? Sets qidx->count. */
 static bool
-usable(Asked *asked, QcFiles *files, uint64_t log, uint64_t file)
+index_header_fits(QidxFile *qidx, QcFiles *files, uint64_t log, uint64_t file)
 {
 	uint8_t		header[QC_IDX_HEADER_SIZE];
 	uint64_t	size = 0;
 
-	return read_exactly(asked, 0, header, sizeof(header)) &&
-		qc_idx_count(header, file, &asked->count, NULL) == QC_OK &&
-		asked->io->size(asked->io->context, asked->handle, &size) == 0 &&
-		size == QC_IDX_HEADER_SIZE + (uint64_t) asked->count * QC_IDX_ENTRY_SIZE &&
+	qc_assert(qidx->io == files->io);
+	return index_read_exactly(qidx, 0, header, sizeof(header)) &&
+		qc_idx_count(header, file, &qidx->count, NULL) == QC_OK &&
+		qidx->io->size(qidx->io->context, qidx->handle, &size) == 0 &&
+		size == QC_IDX_HEADER_SIZE + (uint64_t) qidx->count * QC_IDX_ENTRY_SIZE &&
 		qc_files_ends_at(files, log, file, qc_derived_length(header));
 }
 
-/* Narrow down by single entries, then read the few that are left, with the ones beside them. */
+/*
+ * Binary search in an open .qidx. Single entries are read until few are left. These are read at
+ * once, with a neighbour on each side. Returns false if a read fails.
+ */
 static bool
-seek_in_file(const Asked *asked, uint64_t partition, uint64_t position, QcIdxEntry *found,
+index_search_on_disk(const QidxFile *qidx, uint64_t partition, uint64_t position, QcIdxEntry *found,
 			 QcIdxSide *side)
 {
 	uint8_t		entries[(ASK_ENTRIES + 2) * QC_IDX_ENTRY_SIZE];
 	uint32_t	low = 0;
-	uint32_t	high = asked->count;
+	uint32_t	high = qidx->count;
 
 	while (high - low > ASK_ENTRIES)
 	{
 		uint32_t	middle = low + (high - low) / 2;
 		QcIdxEntry	entry;
 
-		if (!read_exactly(asked, QC_IDX_HEADER_SIZE + (uint64_t) middle * QC_IDX_ENTRY_SIZE, entries,
+		if (!index_read_exactly(qidx, QC_IDX_HEADER_SIZE + (uint64_t) middle * QC_IDX_ENTRY_SIZE, entries,
 						  QC_IDX_ENTRY_SIZE))
 			return false;
 		qc_idx_entry_decode(entries, &entry);
@@ -390,8 +422,8 @@ seek_in_file(const Asked *asked, uint64_t partition, uint64_t position, QcIdxEnt
 			high = middle;
 	}
 	low -= low > 0;
-	high += high < asked->count;
-	if (!read_exactly(asked, QC_IDX_HEADER_SIZE + (uint64_t) low * QC_IDX_ENTRY_SIZE, entries,
+	high += high < qidx->count;
+	if (!index_read_exactly(qidx, QC_IDX_HEADER_SIZE + (uint64_t) low * QC_IDX_ENTRY_SIZE, entries,
 					  (size_t) (high - low) * QC_IDX_ENTRY_SIZE))
 		return false;
 	*side = qc_idx_seek(entries, high - low, partition, position, found);
@@ -402,31 +434,31 @@ bool
 qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t partition,
 				 uint64_t position, QcIdxEntry *found, QcIdxSide *side)
 {
-	Asked		asked = {cache->files->io, 0, 0};
+	QidxFile		qidx = {cache->files->io, 0, 0};
 	char		path[QC_PATH_MAX];
 	bool		answered;
 
 	qc_path_file(path, cache->files->layout, log, file, "qidx");
-	if (asked.io->open(asked.io->context, path, 0, &asked.handle) != 0)
+	if (qidx.io->open(qidx.io->context, path, 0, &qidx.handle) != 0)
 		return false;
-	answered = usable(&asked, cache->files, log, file) &&
-		seek_in_file(&asked, partition, position, found, side);
-	asked.io->close(asked.io->context, asked.handle);
+	answered = index_header_fits(&qidx, cache->files, log, file) &&
+		index_search_on_disk(&qidx, partition, position, found, side);
+	qidx.io->close(qidx.io->context, qidx.handle);
 	return answered;
 }
 
 bool
 qc_read_idx_usable(QcFiles *files, uint64_t log, uint64_t file)
 {
-	Asked		asked = {files->io, 0, 0};
+	QidxFile		qidx = {files->io, 0, 0};
 	char		path[QC_PATH_MAX];
 	bool		good;
 
 	qc_path_file(path, files->layout, log, file, "qidx");
-	if (asked.io->open(asked.io->context, path, 0, &asked.handle) != 0)
+	if (qidx.io->open(qidx.io->context, path, 0, &qidx.handle) != 0)
 		return false;
-	good = usable(&asked, files, log, file);
-	asked.io->close(asked.io->context, asked.handle);
+	good = index_header_fits(&qidx, files, log, file);
+	qidx.io->close(qidx.io->context, qidx.handle);
 	return good;
 }
 
@@ -467,16 +499,17 @@ qc_read_refresh(QcReadCache *cache, QcReadIndex *index, uint64_t log, uint64_t f
 	bool		complete = false;
 	bool		known = index->file == file && index->log == log;
 	Hop			hop;
-	QcStatus	status = hop_open(&hop, cache, log, file, err);
+	QcStatus	status = index_hop_open(&hop, cache, log, file, err);
 
+	qc_assert(index >= cache->indexes && index < cache->indexes + QC_READ_INDEXES);
 	if (status == QC_OK && known)
-		status = nothing_at(&hop, index->length, &complete, err);
+		status = index_hop_at_end(&hop, index->length, &complete, err);
 	if (status != QC_OK || complete)
 		return status;
 	index->file = 0;
 	if (!known)
 	{
-		status = load_qidx(cache, &hop, index, &complete, err);
+		status = index_load_qidx(cache, &hop, index, &complete, err);
 		if (!complete)
 		{
 			index->count = 0;
@@ -484,7 +517,7 @@ qc_read_refresh(QcReadCache *cache, QcReadIndex *index, uint64_t log, uint64_t f
 		}
 	}
 	if (status == QC_OK && !complete)
-		status = extend_index(cache, &hop, index, file, err);
+		status = index_extend(cache, &hop, index, file, err);
 	if (status == QC_OK)
 	{
 		index->log = log;
@@ -500,8 +533,9 @@ qc_read_refresh(QcReadCache *cache, QcReadIndex *index, uint64_t log, uint64_t f
 }
 
 static bool
-find_entry(const QcReadIndex *index, uint64_t partition, uint64_t position, QcIdxEntry *found)
+index_find_entry(const QcReadIndex *index, uint64_t partition, uint64_t position, QcIdxEntry *found)
 {
+	qc_assert(index->file != 0);
 	return index->count > 0 && qc_idx_find(index->bytes + QC_IDX_HEADER_SIZE, index->count,
 										   partition, position, found);
 }
@@ -515,11 +549,11 @@ qc_read_find_in_file(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t p
 
 	index->used = ++cache->clock;
 	*hit = index->file == file && index->log == log &&
-		find_entry(index, partition, position, found);
+		index_find_entry(index, partition, position, found);
 	if (!*hit)
 	{
 		status = qc_read_refresh(cache, index, log, file, err);
-		*hit = status == QC_OK && find_entry(index, partition, position, found);
+		*hit = status == QC_OK && index_find_entry(index, partition, position, found);
 	}
 	*bad_position = index->bad_position;
 	return status;
@@ -528,14 +562,14 @@ qc_read_find_in_file(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t p
 /* ---- writing .qidx and .qhsh files ---- */
 
 static void *
-take_memory(void *context, size_t size)
+index_malloc(void *context, size_t size)
 {
 	(void) context;
 	return malloc(size);
 }
 
 static void
-free_memory(void *context, void *memory)
+index_free(void *context, void *memory)
 {
 	(void) context;
 	free(memory);
@@ -547,28 +581,31 @@ qc_read_idx_right(QcFiles *files, uint64_t log, uint64_t file)
 	QcReadCache cache;
 	bool		right;
 
-	qc_read_init(&cache, files, take_memory, free_memory, NULL);
+	qc_read_init(&cache, files, index_malloc, index_free, NULL);
 	right = qc_read_refresh(&cache, qc_read_slot(&cache, log, file), log, file, NULL) == QC_OK &&
 		cache.lacking_file == 0;
 	qc_read_end(&cache);
 	return right;
 }
 
-typedef struct Entries
+/* The data collected from a scan of a closed file, from which its derived files are written. */
+typedef struct IndexBuild
 {
 	QcIdxEntry *entries;
 	uint32_t	count;
 	uint32_t	cap;
 	uint64_t	length;
-	QcHashesBuild *hashes;		/* to be made of the same records; NULL = not */
-} Entries;
+	QcHashesBuild *hashes;		/* the .qhsh to build as well, or NULL */
+} IndexBuild;
 
-/* The index entry of the scanned record, when it holds messages. */
+/* Add an index entry for the scan's current record, if it holds messages. */
 static QcStatus
-note_record(Entries *list, const QcScan *scan, QcError *err)
+index_collect_entry(IndexBuild *list, const QcScan *scan, QcError *err)
 {
 	const QcRecord *record = &scan->record;
 
+	qc_assert(scan->end == QC_SCAN_RECORD);
+	qc_assert(list->count <= list->cap);
 	if (record->kind != QC_KIND_MESSAGES && record->kind != QC_KIND_SOLO)
 		return QC_OK;
 	if (list->count == list->cap)
@@ -589,26 +626,34 @@ note_record(Entries *list, const QcScan *scan, QcError *err)
 	return QC_OK;
 }
 
-/* Whose messages cannot be read has an index all the same, and who needs one of them finds the damage. */
+/*
+ * Add the scan's current record to the .qhsh. If its messages are damaged, the file gets a .qidx
+ * only, and the damage is left for a reader to find.
+ */
 static QcStatus
-note_hashes(Entries *list, const QcScan *scan, QcError *err)
+index_collect_hashes(IndexBuild *list, const QcScan *scan, QcError *err)
 {
 	QcStatus	status = list->hashes == NULL ? QC_OK :
 		qc_hashes_add(list->hashes, scan->position, qc_scan_bytes(scan), &scan->record, err);
 
+	qc_assert(scan->record.kind != QC_KIND_PAD);
 	if (status != QC_DAMAGED)
 		return status;
 	list->hashes = NULL;
 	return QC_OK;
 }
 
-/* All message records of one file, checked. */
+/*
+ * Collect all message records of one file, verifying their checksums, and find the length of its
+ * written part. Returns QC_DAMAGED if this file has a bad place.
+ */
 static QcStatus
-scan_file(QcFiles *files, uint64_t log, uint64_t file, Entries *list, QcError *err)
+index_scan_file(QcFiles *files, uint64_t log, uint64_t file, IndexBuild *list, QcError *err)
 {
 	QcScan		scan;
 	QcStatus	status = qc_scan_begin(&scan, files, log, file, QC_FILE_HEADER_SIZE, err);
 
+	qc_assert(list->count == 0);
 	if (status != QC_OK)
 		return status;
 	for (;;)
@@ -616,9 +661,9 @@ scan_file(QcFiles *files, uint64_t log, uint64_t file, Entries *list, QcError *e
 		status = qc_scan_next(&scan, err);
 		if (status != QC_OK || qc_scan_file(&scan) != file)
 			break;
-		status = note_record(list, &scan, err);
+		status = index_collect_entry(list, &scan, err);
 		if (status == QC_OK)
-			status = note_hashes(list, &scan, err);
+			status = index_collect_hashes(list, &scan, err);
 		if (status != QC_OK)
 			break;
 	}
@@ -637,11 +682,11 @@ scan_file(QcFiles *files, uint64_t log, uint64_t file, Entries *list, QcError *e
 }
 
 /*
- * The zero-filled rest of a closed file goes back to the file system, durably before the file has its index: a file with an index
- * that fits has none.
+ * Durably cut the zeros off the end of a closed file. This comes before the index is written, so a
+ * file with a valid index wastes no space.
  */
 static QcStatus
-give_back_rest(QcFiles *files, uint64_t log, uint64_t file, uint64_t length, QcError *err)
+index_truncate_zeros(QcFiles *files, uint64_t log, uint64_t file, uint64_t length, QcError *err)
 {
 	const QcIo *io = files->io;
 	char		path[QC_PATH_MAX];
@@ -662,15 +707,19 @@ give_back_rest(QcFiles *files, uint64_t log, uint64_t file, uint64_t length, QcE
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not shorten log file");
 }
 
-/* Write a derived file.	QC_MISSING: the log goes with its queue meanwhile, or somebody else has just put the same one in place. */
+/*
+ * Write a derived file durably. QC_MISSING means that the log was dropped with its queue
+ * meanwhile, or that another process has just put the same file in place.
+ */
 static QcStatus
-write_derived(QcFiles *files, uint64_t log, uint64_t file, const char *suffix, const uint8_t *bytes,
+index_write_derived(QcFiles *files, uint64_t log, uint64_t file, const char *suffix, const uint8_t *bytes,
 			  size_t size, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	QcError		why;
 	QcStatus	status;
 
+	qc_assert(size >= QC_IDX_HEADER_SIZE);
 	qc_error_clear(&why);
 	qc_path_file(path, files->layout, log, file, suffix);
 	status = qc_dir_write_file(files->io, path, bytes, size, &why);
@@ -683,8 +732,9 @@ write_derived(QcFiles *files, uint64_t log, uint64_t file, const char *suffix, c
 	return status;
 }
 
+/* Encode the collected entries and write them as the file's .qidx. */
 static QcStatus
-write_idx(QcFiles *files, uint64_t log, uint64_t file, Entries *list, QcError *err)
+index_write_qidx(QcFiles *files, uint64_t log, uint64_t file, IndexBuild *list, QcError *err)
 {
 	size_t		size = QC_IDX_HEADER_SIZE + (size_t) list->count * QC_IDX_ENTRY_SIZE;
 	uint8_t    *bytes = malloc(size);
@@ -693,34 +743,36 @@ write_idx(QcFiles *files, uint64_t log, uint64_t file, Entries *list, QcError *e
 	if (bytes == NULL)
 		return qc_error_no_memory(err);
 	qc_idx_encode(bytes, file, list->length, list->entries, list->count);
-	status = write_derived(files, log, file, "qidx", bytes, size, err);
+	status = index_write_derived(files, log, file, "qidx", bytes, size, err);
 	free(bytes);
 	return status;
 }
 
 static QcStatus
-write_hashes(QcFiles *files, uint64_t log, uint64_t file, Entries *list, QcError *err)
+index_write_qhsh(QcFiles *files, uint64_t log, uint64_t file, IndexBuild *list, QcError *err)
 {
 	const uint8_t *bytes;
 	size_t		len;
 	QcStatus	status = qc_hashes_seal(list->hashes, file, list->length, &bytes, &len, err);
 
-	return status == QC_OK ? write_derived(files, log, file, "qhsh", bytes, len, err) : status;
+	qc_assert(list->hashes->records <= list->count);
+	return status == QC_OK ? index_write_derived(files, log, file, "qhsh", bytes, len, err) : status;
 }
 
 QcStatus
 qc_read_build(QcFiles *files, uint64_t log, uint64_t file, unsigned what, QcError *err)
 {
 	QcHashesBuild hashes = {0};
-	Entries		list = {.hashes = (what & QC_BUILD_HASHES) != 0 ? &hashes : NULL};
-	QcStatus	status = scan_file(files, log, file, &list, err);
+	IndexBuild		list = {.hashes = (what & QC_BUILD_HASHES) != 0 ? &hashes : NULL};
+	QcStatus	status = index_scan_file(files, log, file, &list, err);
 
+	qc_assert((what & ~(unsigned) (QC_BUILD_IDX | QC_BUILD_HASHES)) == 0);
 	if (status == QC_OK)
-		status = give_back_rest(files, log, file, list.length, err);
+		status = index_truncate_zeros(files, log, file, list.length, err);
 	if (status == QC_OK && (what & QC_BUILD_IDX) != 0)
-		status = write_idx(files, log, file, &list, err);
+		status = index_write_qidx(files, log, file, &list, err);
 	if (status == QC_OK && list.hashes != NULL)
-		status = write_hashes(files, log, file, &list, err);
+		status = index_write_qhsh(files, log, file, &list, err);
 	qc_hashes_free(&hashes);
 	free(list.entries);
 	return status;

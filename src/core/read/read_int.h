@@ -1,10 +1,9 @@
 /*
  * read_int.h
- *		Inside reading: what its files share (read.h is the contract).
+ *		Access to the cached indexes of log files, which read_index.c implements.
  *
- *	 read.c			from a record's place to a message
- *	 read_index.c	indexes of log files
- *	 read_locate.c	which file holds a record; walking over files
+ * This header serves the files of this room and core/space/file_liveness.c. Other callers use
+ * read.h. No lock is needed.
  */
 #ifndef QC_READ_READ_INT_H
 #define QC_READ_READ_INT_H
@@ -13,31 +12,35 @@
 
 #define QC_NO_BAD_PLACE UINT64_MAX
 
-/* Entry of the record whose header stands at h; false when it is no message record. */
+/* Make an index entry from the record header at h. Returns false if the record has no messages. */
 extern bool qc_read_entry_of(const uint8_t *h, uint64_t position, QcIdxEntry *entry);
 
-/* Is the record that this entry tells of really the one that stands in the file? */
+/* Does the record header in the log file match this index entry? */
 extern bool qc_read_entry_right(QcFiles *files, uint64_t log, uint64_t file, const QcIdxEntry *entry);
 
-/* The slot that holds this file's index, or the one to use for it (its file is another one). */
+/* Return the cache slot with this file's index, else a free or the least recently used slot. */
 extern QcReadIndex *qc_read_slot(QcReadCache *cache, uint64_t log, uint64_t file);
 
-/* Make the index cover the whole file as it is now; *index is a slot, of this file or of another one. */
+/*
+ * Make a cache slot hold the index of the whole file as it is now. An index of the same file is
+ * extended; one of another file is replaced. If the .qidx could not be used although the headers
+ * are sound, cache->lacking_file is set.
+ */
 extern QcStatus qc_read_refresh(QcReadCache *cache, QcReadIndex *index, uint64_t log, uint64_t file,
 								QcError *err);
 
 /*
- * Look into one file, whose index is loaded or made when it is not there.	Entries stay right when the file grows: only
- * a miss needs the index to be complete.  *bad_position: as QcReadIndex.
+ * Search one file, loading or building its index if needed. Entries stay valid as the file grows,
+ * so only a miss refreshes the index. *bad_position is as in QcReadIndex.
  */
 extern QcStatus qc_read_find_in_file(QcReadCache *cache, uint64_t log, uint64_t file,
 									 uint64_t partition, uint64_t position, QcIdxEntry *found,
 									 bool *hit, uint64_t *bad_position, QcError *err);
 
 /*
- * Ask the file's .qidx without loading it: a few short reads.	false = there is none that can be used.	 What it says is
- * not checked, as its checksum covers all of it: what is found must be right in itself (qc_read_entry_right), what is not found
- * may be there.
+ * Search the file's .qidx with a few short reads, without loading it. Returns false if it is
+ * unusable. The checksum of the entries is not verified, so a hit must be confirmed with
+ * qc_read_entry_right(), and a miss proves nothing.
  */
 extern bool qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t partition,
 							 uint64_t position, QcIdxEntry *found, QcIdxSide *side);

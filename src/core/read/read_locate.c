@@ -1,12 +1,14 @@
 /*
  * read_locate.c
- *		Finding the record of a position in files that the memory index does not cover, and walking over files.
+ *		Finding a record that the memory index does not cover, and walking over log files.
  *
- * Directories (merged_index.h) say which closed file holds a position, a few for thousands of files.	Where they are lacking the files are
- * asked: positions of a partition ascend over the files of its log, so the file is looked for by halves: each one that is asked
- * tells whether the position lies in it, in an earlier or in a later one, or that it has nothing of the partition, and
- * then its neighbour is asked.	 Asking costs a few short reads where a .qidx is.	What unchecked ones say may be wrong: a
- * record that is found is looked at, and when none is found all files are searched with indexes that are right.
+ * A few merged indexes say which of thousands of closed files holds a position. Without them, a
+ * binary search over the files is used, since a partition's positions ascend from file to file. If
+ * a file has nothing of the partition, its neighbour is tried. Each probe of a .qidx costs a few
+ * short reads.
+ *
+ * These probes skip the checksums. So a hit is compared with the record's header, and after a miss
+ * all files are searched with verified indexes. No lock is needed.
  */
 #include "core/read/read_int.h"
 
@@ -19,6 +21,7 @@
 
 /* ---- the files of a log ---- */
 
+/* A listing of the log files numbered `from` and higher. The numbers are in cache->file_ids. */
 typedef struct FileList
 {
 	QcReadCache *cache;
@@ -27,14 +30,15 @@ typedef struct FileList
 	bool		failed;
 } FileList;
 
-/* Visitor: collects the numbers of log files. */
+/* Directory visitor: collect the number of a log file. Stops if memory is short. */
 static bool
-add_file(void *context, const char *name, bool is_directory)
+locate_list_visit(void *context, const char *name, bool is_directory)
 {
 	FileList   *list = context;
 	QcReadCache *cache = list->cache;
 	uint64_t	id;
 
+	qc_assert(list->count <= cache->file_ids_cap);
 	if (is_directory || !qc_name_parse_file(name, "qlog", &id) || id == 0 || id < list->from)
 		return true;
 	if (list->count == cache->file_ids_cap)
@@ -57,13 +61,14 @@ add_file(void *context, const char *name, bool is_directory)
 	return true;
 }
 
-/* Ascending; heap sort, as a directory lists its names in any order. */
+/* Heapsort the file numbers into ascending order; a directory lists them in any order. */
 static void
-sort_files(FileList *list)
+locate_sort_files(FileList *list)
 {
 	uint64_t   *ids = list->cache->file_ids;
 	size_t		end = list->count;
 
+	qc_assert(!list->failed);
 	for (size_t start = end / 2; end > 1;)
 	{
 		size_t		root;
@@ -91,28 +96,30 @@ sort_files(FileList *list)
 	}
 }
 
+/* List the files of a log in ascending order. Returns QC_MISSING if its directory is gone. */
 static QcStatus
-list_files(FileList *list, uint64_t log, QcError *err)
+locate_list_files(FileList *list, uint64_t log, QcError *err)
 {
 	const QcIo *io = list->cache->files->io;
 	char		path[QC_PATH_MAX];
 	int			rc;
 
+	qc_assert(list->count == 0);
 	qc_path_log(path, list->cache->files->layout, log);
-	rc = io->list(io->context, path, add_file, list);
+	rc = io->list(io->context, path, locate_list_visit, list);
 	if (list->failed)
 		return qc_error_no_memory(err);
 	if (rc == ENOENT)
 		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "log directory does not exist");
 	if (rc != 0)
 		return qc_error_sys(err, rc, path, "could not list log directory");
-	sort_files(list);
+	locate_sort_files(list);
 	return QC_OK;
 }
 
-/* ---- looking for the file by halves ---- */
+/* ---- binary search over the files ---- */
 
-/* What is looked for. */
+/* The position that is searched for, and the result. */
 typedef struct Search
 {
 	QcReadCache *cache;
@@ -120,13 +127,14 @@ typedef struct Search
 	uint64_t	partition;
 	uint64_t	position;
 	QcIdxEntry	found;
-	uint64_t	file;			/* that holds it */
+	uint64_t	file;			/* the file probed last; after a hit, that of `found` */
 } Search;
 
-/* What an index in memory says. */
+/* Search an index that is in memory. */
 static QcIdxSide
-seek(Search *s, const QcReadIndex *index)
+locate_in_index(Search *s, const QcReadIndex *index)
 {
+	qc_assert(index->log == s->log && index->file != 0);
 	if (index->count == 0)
 		return QC_IDX_NOWHERE;
 	return qc_idx_seek(index->bytes + QC_IDX_HEADER_SIZE, index->count, s->partition, s->position,
@@ -135,11 +143,11 @@ seek(Search *s, const QcReadIndex *index)
 
 /* Is the index of this file in memory, and does it know the position? */
 static bool
-known_in(Search *s, uint64_t file)
+locate_in_cache(Search *s, uint64_t file)
 {
 	QcReadIndex *index = qc_read_slot(s->cache, s->log, file);
 
-	if (file == 0 || index->file != file || index->log != s->log || seek(s, index) != QC_IDX_HERE)
+	if (file == 0 || index->file != file || index->log != s->log || locate_in_index(s, index) != QC_IDX_HERE)
 		return false;
 	index->used = ++s->cache->clock;
 	s->file = file;
@@ -147,11 +155,12 @@ known_in(Search *s, uint64_t file)
 }
 
 /*
- * What one file says: an index in memory, its .qidx, or, when it has none, an index that is made of it.	Who comes back to
- * a file has its index loaded.
+ * Find out whether the position lies in, before or after this file. The first probe of a file
+ * searches its .qidx on disk. The index is loaded or built if that fails, or if the same file is
+ * probed twice in a row. A deleted file gives QC_IDX_NOWHERE.
  */
 static QcStatus
-ask(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
+locate_probe_file(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
 {
 	QcReadCache *cache = s->cache;
 	QcReadIndex *index = qc_read_slot(cache, s->log, file);
@@ -159,6 +168,7 @@ ask(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
 	bool		again = cache->asked_file == file && cache->asked_log == s->log;
 	QcStatus	status = QC_OK;
 
+	qc_assert(file != 0);
 	s->file = file;
 	if (!loaded && !again &&
 		qc_read_ask_qidx(cache, s->log, file, s->partition, s->position, &s->found, side))
@@ -170,27 +180,28 @@ ask(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
 	}
 	index->used = ++cache->clock;
 	status = qc_read_refresh(cache, index, s->log, file, err);
-	*side = status == QC_OK ? seek(s, index) : QC_IDX_NOWHERE;
+	*side = status == QC_OK ? locate_in_index(s, index) : QC_IDX_NOWHERE;
 
 	/* It was removed after the directory was listed. */
 	return status == QC_MISSING ? QC_OK : status;
 }
 
-/* Look into files [low, high) of the list; *side = QC_IDX_HERE when it was found. */
+/* Binary search in files [low, high) of the list. *side is QC_IDX_HERE after a hit. */
 static QcStatus
-search_files(Search *s, const uint64_t *files, size_t low, size_t high, QcIdxSide *side,
+locate_bisect(Search *s, const uint64_t *files, size_t low, size_t high, QcIdxSide *side,
 			 QcError *err)
 {
+	qc_assert(low <= high && high <= s->cache->file_ids_cap);
 	*side = QC_IDX_NOWHERE;
 	while (low < high)
 	{
 		size_t		middle = low + (high - low) / 2;
 		size_t		at = middle + 1;
 
-		/* The nearest one at or below the middle that has something of the partition. */
+		/* Find the nearest file at or below the middle that has records of the partition. */
 		do
 		{
-			QcStatus	status = ask(s, files[--at], side, err);
+			QcStatus	status = locate_probe_file(s, files[--at], side, err);
 
 			if (status != QC_OK)
 				return status;
@@ -206,34 +217,38 @@ search_files(Search *s, const uint64_t *files, size_t low, size_t high, QcIdxSid
 	return QC_OK;
 }
 
-/* As search_files, but the first two files are the likeliest ones when the caller has named the first. */
+/*
+ * Search the listed files up to last_file. If the caller has named a first file, the first two are
+ * the likeliest, and are probed before the binary search.
+ */
 static QcStatus
-search_list(Search *s, const FileList *list, uint64_t last_file, QcIdxSide *side, QcError *err)
+locate_in_list(Search *s, const FileList *list, uint64_t last_file, QcIdxSide *side, QcError *err)
 {
 	const uint64_t *files = list->cache->file_ids;
 	size_t		high = list->count;
 	size_t		low = 0;
 
+	qc_assert(high == 0 || files[0] >= list->from);
 	while (last_file != 0 && high > 0 && files[high - 1] > last_file)
 		high--;
 	*side = QC_IDX_LATER;
 	while (list->from != 0 && low < 2 && low < high && *side == QC_IDX_LATER)
 	{
-		QcStatus	status = ask(s, files[low++], side, err);
+		QcStatus	status = locate_probe_file(s, files[low++], side, err);
 
 		if (status != QC_OK || *side == QC_IDX_HERE)
 			return status;
 	}
-	return search_files(s, files, low, high, side, err);
+	return locate_bisect(s, files, low, high, side, err);
 }
 
-/* ---- asking directories ---- */
+/* ---- searching merged indexes ---- */
 
-#define MISSES_MAX	64			/* directories that are not there, before all is listed */
-#define SINGLES_MAX	16			/* files without directory */
+#define MISSES_MAX	64			/* missing merged indexes before the search gives up */
+#define SINGLES_MAX	16			/* files without a merged index, likewise */
 
-/* A search through the directories of files [from, last]. */
-typedef struct Cover
+/* A search through the tree of merged indexes over files [from, last]. */
+typedef struct MergedSearch
 {
 	Search	   *s;
 	uint64_t	from;
@@ -241,58 +256,65 @@ typedef struct Cover
 	uint32_t	answers;
 	uint32_t	misses;
 	uint32_t	nsingles;
-	uint64_t	singles[SINGLES_MAX];	/* files to be asked themselves */
-	bool		scattered;		/* too much is missing */
-} Cover;
+	uint64_t	singles[SINGLES_MAX];	/* files that must be probed one by one */
+	bool		scattered;		/* one of the two limits was exceeded */
+} MergedSearch;
 
-/* The files of a directory that is not there. */
+/* Note the files of a missing merged index for probing, or give up if there are too many. */
 static void
-note_singles(Cover *cover, const QcMergedIndex *merged)
+locate_note_singles(MergedSearch *tree, const QcMergedIndex *merged)
 {
+	qc_assert(merged->level == 1);
+	qc_assert(tree->nsingles <= SINGLES_MAX);
 	for (uint64_t file = merged->first; file <= merged->last; file++)
 	{
-		if (file < cover->from || file > cover->last)
+		if (file < tree->from || file > tree->last)
 			continue;
-		if (cover->nsingles == SINGLES_MAX)
-			cover->scattered = true;
+		if (tree->nsingles == SINGLES_MAX)
+			tree->scattered = true;
 		else
-			cover->singles[cover->nsingles++] = file;
+			tree->singles[tree->nsingles++] = file;
 	}
 }
 
-/* Ask a directory, or what is below it; *file: as qc_merged_ask. */
+/*
+ * Search the merged index of this level that begins at file `first`, or its children if it is
+ * missing. *file is valid for QC_MERGED_HERE. QC_MERGED_EARLIER also ends a search that has given
+ * up.
+ */
 static QcMergedAnswer
-ask_merged(Cover *cover, uint32_t level, uint64_t first, uint64_t *file)
+locate_in_subtree(MergedSearch *tree, uint32_t level, uint64_t first, uint64_t *file)
 {
 	QcMergedIndex		merged = qc_merged_of(level, first);
 	QcMergedAnswer answer;
 	uint64_t	each = (merged.last - merged.first + 1) / QC_MERGED_FAN;
 
-	if (merged.last < cover->from || merged.first > cover->last)
+	qc_assert(merged.first == first);
+	if (merged.last < tree->from || merged.first > tree->last)
 		return QC_MERGED_ELSEWHERE;
-	answer = qc_merged_ask(cover->s->cache->files, cover->s->log, &merged, cover->s->partition,
-						 cover->s->position, file);
-	cover->answers += answer != QC_MERGED_NONE;
+	answer = qc_merged_ask(tree->s->cache->files, tree->s->log, &merged, tree->s->partition,
+						 tree->s->position, file);
+	tree->answers += answer != QC_MERGED_NONE;
 	if (answer != QC_MERGED_NONE)
 		return answer;
 	if (level == 1)
-		note_singles(cover, &merged);
-	if (++cover->misses > MISSES_MAX)
-		cover->scattered = true;
+		locate_note_singles(tree, &merged);
+	if (++tree->misses > MISSES_MAX)
+		tree->scattered = true;
 	for (uint64_t at = merged.first; level > 1 && at <= merged.last; at += each)
 	{
-		if (cover->scattered)
+		if (tree->scattered)
 			return QC_MERGED_EARLIER;
-		answer = ask_merged(cover, level - 1, at, file);
+		answer = locate_in_subtree(tree, level - 1, at, file);
 		if (answer != QC_MERGED_ELSEWHERE)
 			return answer;
 	}
 	return QC_MERGED_ELSEWHERE;
 }
 
-/* Files of before are asked first when this process has just been there. */
+/* Was this file probed last, or is its index cached? */
 static bool
-was_there(const QcReadCache *cache, uint64_t log, uint64_t file)
+locate_was_recent(const QcReadCache *cache, uint64_t log, uint64_t file)
 {
 	if (file == 0)
 		return false;
@@ -305,54 +327,62 @@ was_there(const QcReadCache *cache, uint64_t log, uint64_t file)
 }
 
 /*
- * Look into files [from, last] by their directories, the newest ones, which have none, by themselves.  *side = QC_IDX_HERE when it was
- * found; otherwise it may be there all the same, and *sure says whether a directory is wrong then.
+ * Search files [from, last] without listing the directory. If `from` was used recently, it and its
+ * successor are probed first. Then come the merged indexes, and then the files that have none.
+ *
+ * *side is QC_IDX_HERE after a hit. After a miss the record may still exist; *sure says whether
+ * that would prove a merged index wrong.
  */
 static QcStatus
-search_cover(Search *s, uint64_t from, uint64_t last, QcIdxSide *side, bool *sure, QcError *err)
+locate_by_merged(Search *s, uint64_t from, uint64_t last, QcIdxSide *side, bool *sure, QcError *err)
 {
-	Cover		cover = {.s = s, .from = from == 0 ? 1 : from, .last = last};
+	MergedSearch		tree = {.s = s, .from = from == 0 ? 1 : from, .last = last};
 	uint32_t	level = 1;
 	uint64_t	file = 0;
 	QcStatus	status = QC_OK;
 
+	qc_assert(last != 0 && !*sure);
 	*side = QC_IDX_LATER;
-	for (uint64_t near = from; was_there(s->cache, s->log, from) && near < from + 2 && near <= last; near++)
+	for (uint64_t near = from; locate_was_recent(s->cache, s->log, from) && near < from + 2 && near <= last; near++)
 	{
-		status = ask(s, near, side, err);
+		status = locate_probe_file(s, near, side, err);
 		if (status != QC_OK || *side == QC_IDX_HERE)
 			return status;
 	}
 	*side = QC_IDX_NOWHERE;
 	while (level < QC_MERGED_LEVELS && qc_merged_of(level, 1).last < last)
 		level++;
-	if (ask_merged(&cover, level, 1, &file) == QC_MERGED_HERE)
+	if (locate_in_subtree(&tree, level, 1, &file) == QC_MERGED_HERE)
 	{
-		status = ask(s, file, side, err);
+		status = locate_probe_file(s, file, side, err);
 		if (status != QC_OK || *side == QC_IDX_HERE)
 			return status;
 	}
-	*sure = cover.answers > 0 && !cover.scattered;
+	*sure = tree.answers > 0 && !tree.scattered;
 	*side = QC_IDX_NOWHERE;
-	for (uint32_t i = 0; i < cover.nsingles && !cover.scattered; i++)
+	for (uint32_t i = 0; i < tree.nsingles && !tree.scattered; i++)
 	{
-		status = ask(s, cover.singles[i], side, err);
+		status = locate_probe_file(s, tree.singles[i], side, err);
 		if (status != QC_OK || *side == QC_IDX_HERE || *side == QC_IDX_EARLIER)
 			return status;
 	}
 	return QC_OK;
 }
 
-/* ---- looking into one file after the other ---- */
+/* ---- the exhaustive search ---- */
 
-/* Every file, each with an index that is right: the answer when a search has found nothing. */
+/*
+ * The last resort: search every listed file with a verified index. A miss gives QC_DAMAGED if some
+ * file could not be indexed to its end, and QC_NOTFOUND otherwise.
+ */
 static QcStatus
-search_all(Search *s, const FileList *list, QcError *err)
+locate_in_every_file(Search *s, const FileList *list, QcError *err)
 {
 	uint64_t	bad_file = 0;
 	uint64_t	first_bad = 0;
 	char		path[QC_PATH_MAX];
 
+	qc_assert(list->cache == s->cache);
 	for (size_t i = 0; i < list->count; i++)
 	{
 		uint64_t	bad_position;
@@ -388,22 +418,22 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
 {
 	Search		s = {.cache = cache, .log = log, .partition = partition, .position = position};
 	FileList	list = {cache, from_file, 0, false};
-	bool		known = known_in(&s, from_file);
+	bool		known = locate_in_cache(&s, from_file);
 	QcIdxSide	side = known ? QC_IDX_HERE : QC_IDX_NOWHERE;
 	bool		sure = false;
 	QcStatus	status = QC_OK;
 
 	if (!known && last_file != 0)
-		status = search_cover(&s, from_file, last_file, &side, &sure, err);
+		status = locate_by_merged(&s, from_file, last_file, &side, &sure, err);
 	if (status == QC_OK && side != QC_IDX_HERE)
 	{
-		status = list_files(&list, log, err);
+		status = locate_list_files(&list, log, err);
 		if (status == QC_OK)
-			status = search_list(&s, &list, last_file, &side, err);
+			status = locate_in_list(&s, &list, last_file, &side, err);
 		if (status == QC_OK && side != QC_IDX_HERE)
-			status = search_all(&s, &list, err);
+			status = locate_in_every_file(&s, &list, err);
 
-		/* A directory of this file is wrong. */
+		/* The merged indexes missed the record, so the one over this file is wrong. */
 		if (status == QC_OK && sure && cache->lacking_file == 0)
 		{
 			cache->lacking_log = log;
@@ -422,18 +452,22 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
 
 /* ---- walking over records ---- */
 
-/* The next record of the walk in its file; QC_END when there is none. */
+/*
+ * Find the next record of the walk in its current file. After the last one, returns QC_END, or
+ * QC_DAMAGED if the file could not be indexed to its end.
+ */
 static QcStatus
-walk_file(QcReadCache *cache, QcReadWalk *walk, uint64_t *partition, QcLocation *location,
+locate_walk_file(QcReadCache *cache, QcReadWalk *walk, uint64_t *partition, QcLocation *location,
 		  QcError *err)
 {
 	QcReadIndex *index = qc_read_slot(cache, walk->log, walk->file);
 	QcStatus	status;
 	char		path[QC_PATH_MAX];
 
+	qc_assert(walk->file != 0);
 	index->used = ++cache->clock;
 
-	/* An index that grew would be in another order: the one of the walk's beginning does. */
+	/* A refresh reorders the entries, so do it only at the start or after an eviction. */
 	if (walk->entry == 0 || index->file != walk->file || index->log != walk->log)
 	{
 		walk->entry = 0;
@@ -470,7 +504,7 @@ qc_read_walk(QcReadCache *cache, QcReadWalk *walk, uint64_t *partition, QcLocati
 			 QcError *err)
 {
 	QcStatus	status = walk->file == 0 ? QC_END :
-		walk_file(cache, walk, partition, location, err);
+		locate_walk_file(cache, walk, partition, location, err);
 
 	/* A file that is missing was removed after it was listed. */
 	while (status == QC_END || status == QC_MISSING)
@@ -479,14 +513,14 @@ qc_read_walk(QcReadCache *cache, QcReadWalk *walk, uint64_t *partition, QcLocati
 
 		if (walk->last_file != 0 && walk->file >= walk->last_file)
 			return QC_END;
-		status = list_files(&list, walk->log, err);
+		status = locate_list_files(&list, walk->log, err);
 		if (status != QC_OK)
 			return status;
 		walk->file = list.count == 0 ? 0 : cache->file_ids[0];
 		walk->entry = 0;
 		if (walk->file == 0)
 			return QC_END;
-		status = walk_file(cache, walk, partition, location, err);
+		status = locate_walk_file(cache, walk, partition, location, err);
 	}
 	return status;
 }

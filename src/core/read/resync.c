@@ -4,24 +4,29 @@
  */
 #include "core/read/resync.h"
 
+#include "core/base/assertion.h"
+
 #define CHUNK		32768
-#define SEQ_AHEAD	(UINT64_C(1) << 40) /* a record found by searching is not further ahead than
-										 * that */
+#define SEQ_AHEAD	(UINT64_C(1) << 40) /* largest plausible jump of the seq */
 
 /* Record header fields that are looked at before a checksum is computed. */
 #define AT_SEQ		12
 #define AT_COUNT	36
 #define AT_KIND		48
 
-/* Can a record start with these bytes, of which QC_RECORD_HEADER_SIZE are there and `left` are in the file? */
+/*
+ * Could a record start with this header, if `left` bytes remain in the file? These cheap tests
+ * spare most candidates the checksum.
+ */
 static bool
-plausible(const QcResync *resync, const uint8_t *h, uint64_t left)
+resync_is_plausible(const QcResync *resync, const uint8_t *h, uint64_t left)
 {
 	uint64_t	len = qc_load_u32(h);
 	uint8_t		kind = h[AT_KIND] & (uint8_t) ~QC_RECORD_COMPRESSED;
 	uint64_t	count = qc_load_u32(h + AT_COUNT);
 	uint64_t	seq = qc_load_u64(h + AT_SEQ);
 
+	qc_assert(left >= QC_RECORD_HEADER_SIZE && left <= resync->end);
 	if (len < QC_RECORD_LEN_MIN || len > QC_RECORD_LEN_MAX || len > left - 4)
 		return false;
 	if (seq == 0 || seq < resync->last_seq || seq - resync->last_seq > SEQ_AHEAD)
@@ -40,9 +45,9 @@ plausible(const QcResync *resync, const uint8_t *h, uint64_t left)
 	}
 }
 
-/* Is there a whole intact record at this place? */
+/* Set *intact if a whole record with a valid checksum starts at this offset. */
 static QcStatus
-is_record(const QcResync *resync, uint64_t at, bool *intact, QcError *err)
+resync_check_record(const QcResync *resync, uint64_t at, bool *intact, QcError *err)
 {
 	const uint8_t *bytes;
 	QcRecord	record;
@@ -53,7 +58,7 @@ is_record(const QcResync *resync, uint64_t at, bool *intact, QcError *err)
 	if (at > resync->end || resync->end - at < QC_RECORD_HEADER_SIZE)
 		return QC_OK;
 	status = resync->bytes(resync->context, at, QC_RECORD_HEADER_SIZE, &bytes, err);
-	if (status != QC_OK || !plausible(resync, bytes, resync->end - at))
+	if (status != QC_OK || !resync_is_plausible(resync, bytes, resync->end - at))
 		return status;
 	size = (size_t) qc_load_u32(bytes) + 4;
 	status = resync->bytes(resync->context, at, size, &bytes, err);
@@ -78,12 +83,12 @@ qc_resync_from(const QcResync *resync, uint64_t from, uint64_t *found, QcError *
 
 		if (status != QC_OK)
 			return status;
-		while (i + QC_RECORD_HEADER_SIZE <= len && !plausible(resync, bytes + i, left - i))
+		while (i + QC_RECORD_HEADER_SIZE <= len && !resync_is_plausible(resync, bytes + i, left - i))
 			i++;
 		from += i;
 		if (i + QC_RECORD_HEADER_SIZE > len)
 			continue;
-		status = is_record(resync, from, &intact, err);
+		status = resync_check_record(resync, from, &intact, err);
 		if (status != QC_OK)
 			return status;
 		if (intact)
@@ -109,7 +114,7 @@ qc_resync_behind(const QcResync *resync, uint64_t bad, uint64_t *found, QcError 
 		status = resync->bytes(resync->context, bad, QC_RECORD_HEADER_SIZE, &bytes, err);
 		if (status == QC_OK && qc_record_peek(bytes, QC_RECORD_HEADER_SIZE, &size, NULL) == QC_OK &&
 			size <= resync->end - bad)
-			status = is_record(resync, bad + size, &intact, err);
+			status = resync_check_record(resync, bad + size, &intact, err);
 		if (status != QC_OK)
 			return status;
 		if (intact)

@@ -1,15 +1,14 @@
 /*
  * scan.c
- *		Reading logs record by record (contracts in scan.h).
+ *		Reading a log record by record. The contract is in scan.h.
  *
- * One buffer is a window on the current file.  A record is believed for its checksum alone; where one should stand and
- * none does, the rest of the file and all later files are searched byte by byte, so that damage in the middle is told
- * from a torn end (resync.h).
+ * One buffer serves as a window on the current file. A record is trusted if its checksum is right.
+ * At a bad place, the rest of the file and all later files are searched for a valid record
+ * (resync.h), to distinguish damage in the middle from a torn end.
  *
- * Zeros where a record should start end the written part of a file only when zeros follow up to its end.  Files that
- * hold nothing but zeros behind the header were created ahead (or lost all they held): the scan passes over them.
- *
- * Called by recovery, .qidx building and tools; allocates.
+ * Zeros in place of a record end the written part of a file only if they continue to its end. A
+ * file with only zeros after its header was created ahead of need, or has lost its content, and is
+ * skipped.
  */
 #include "core/read/scan.h"
 
@@ -17,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/dir.h"
 #include "core/dir/salt.h"
 #include "core/read/resync.h"
@@ -25,14 +25,14 @@
 #define AT_KIND		48			/* in a record's header */
 
 static void
-path_of(const QcScan *scan, char path[QC_PATH_MAX])
+scan_path(const QcScan *scan, char path[QC_PATH_MAX])
 {
 	qc_path_file(path, scan->files->layout, scan->log, qc_scan_file(scan), "qlog");
 }
 
-/* Has the current file become shorter?  Its size is right then. */
+/* Has the current file become shorter? If so, update scan->file_size. */
 static bool
-follow_size(QcScan *scan)
+scan_file_shrunk(QcScan *scan)
 {
 	uint64_t	size;
 
@@ -44,17 +44,21 @@ follow_size(QcScan *scan)
 }
 
 /*
- * Bytes [position, position + len) of the current file, which has them, in place until the next call.  The zeros at the
- * end of a closed file may be given back while it is read: QC_SHORT when that was found out here, and file_size is right.
+ * Point *bytes at a range within the current file, moving and growing the window as needed. The
+ * bytes are valid until the next call.
+ *
+ * The trailing zeros of a closed file may be truncated during the scan. Then file_size is updated,
+ * and the result is QC_SHORT if the range no longer exists.
  */
 static QcStatus
-window(QcScan *scan, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
+scan_window(QcScan *scan, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
 {
 	uint64_t	left = scan->file_size - position;
 	size_t		want;
 	QcStatus	status;
 
 	assert(position <= scan->file_size && len <= left);
+	qc_assert(scan->buf_len <= scan->buf_cap);
 	if (position >= scan->buf_position && position - scan->buf_position <= scan->buf_len &&
 		len <= scan->buf_len - (size_t) (position - scan->buf_position))
 	{
@@ -75,9 +79,9 @@ window(QcScan *scan, uint64_t position, size_t len, const uint8_t **bytes, QcErr
 	scan->buf_len = 0;
 	status = qc_files_read(scan->files, scan->log, qc_scan_file(scan), position, scan->buf, want,
 						   err);
-	if (status == QC_SHORT && follow_size(scan) && position <= scan->file_size &&
+	if (status == QC_SHORT && scan_file_shrunk(scan) && position <= scan->file_size &&
 		len <= scan->file_size - position)
-		return window(scan, position, len, bytes, err);
+		return scan_window(scan, position, len, bytes, err);
 	if (status != QC_OK)
 		return status;
 	scan->buf_position = position;
@@ -88,8 +92,9 @@ window(QcScan *scan, uint64_t position, size_t len, const uint8_t **bytes, QcErr
 
 /* Make a file the current one. */
 static QcStatus
-enter(QcScan *scan, uint32_t at, QcError *err)
+scan_enter_file(QcScan *scan, uint32_t at, QcError *err)
 {
+	qc_assert(at < scan->nfiles);
 	scan->at = at;
 	scan->buf_len = 0;
 	scan->salted = false;
@@ -98,15 +103,16 @@ enter(QcScan *scan, uint32_t at, QcError *err)
 
 /* Is everything from position to the end of the current file zero? */
 static QcStatus
-zeros_to_end(QcScan *scan, uint64_t position, bool *zero, QcError *err)
+scan_zeros_to_end(QcScan *scan, uint64_t position, bool *zero, QcError *err)
 {
+	qc_assert(position >= QC_FILE_HEADER_SIZE);
 	*zero = true;
 	while (position < scan->file_size && *zero)
 	{
 		uint64_t	left = scan->file_size - position;
 		size_t		len = left < CHUNK ? (size_t) left : CHUNK;
 		const uint8_t *bytes;
-		QcStatus	status = window(scan, position, len, &bytes, err);
+		QcStatus	status = scan_window(scan, position, len, &bytes, err);
 
 		if (status == QC_SHORT && len > scan->file_size - position)
 			continue;
@@ -118,17 +124,17 @@ zeros_to_end(QcScan *scan, uint64_t position, bool *zero, QcError *err)
 	return QC_OK;
 }
 
-/* ---- searching behind a bad place ---- */
+/* ---- searching after a bad place ---- */
 
 static QcStatus
 scan_bytes(void *context, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
 {
-	return window(context, position, len, bytes, err);
+	return scan_window(context, position, len, bytes, err);
 }
 
-/* The salt of the current file. */
+/* Get the salt of the current file, which is cached after the first call. */
 static QcStatus
-salt_of(QcScan *scan, uint64_t *salt, QcError *err)
+scan_get_salt(QcScan *scan, uint64_t *salt, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
@@ -139,16 +145,21 @@ salt_of(QcScan *scan, uint64_t *salt, QcError *err)
 	return status;
 }
 
-/* Search the current file from position on, or (behind) behind the bad place that stands there. */
+/*
+ * Search the current file for an intact record, and leave the result in scan->found. If `behind`
+ * is set, the position is a bad place and the search begins after it.
+ */
 static QcStatus
-search_file(QcScan *scan, uint64_t position, bool behind, QcError *err)
+scan_search_file(QcScan *scan, uint64_t position, bool behind, QcError *err)
 {
 	QcResync	resync = {.last_seq = scan->last_seq, .bytes = scan_bytes, .context = scan};
 	QcStatus	status;
 
+	qc_assert(!scan->found);
+	qc_assert(position >= QC_FILE_HEADER_SIZE);
 	if (scan->file_size < QC_FILE_HEADER_SIZE + QC_RECORD_HEADER_SIZE)
 		return QC_OK;
-	status = salt_of(scan, &resync.salt, err);
+	status = scan_get_salt(scan, &resync.salt, err);
 	resync.end = scan->file_size;
 	if (status == QC_OK)
 		status = behind ? qc_resync_behind(&resync, position, &scan->found_position, err) :
@@ -158,27 +169,33 @@ search_file(QcScan *scan, uint64_t position, bool behind, QcError *err)
 	return status;
 }
 
-/* The scan ends at a bad place: remember why, and whether a valid record stands behind it. */
+/*
+ * End the scan at a bad place and save the reason in scan->fault. The end is QC_SCAN_DAMAGE if a
+ * valid record follows in this or a later file, and QC_SCAN_TORN otherwise. Returns QC_END unless
+ * the search fails.
+ */
 static QcStatus
-end_badly(QcScan *scan, uint64_t position, const char *why, QcError *err)
+scan_end_badly(QcScan *scan, uint64_t position, const char *why, QcError *err)
 {
 	uint32_t	at = scan->at;
 	char		path[QC_PATH_MAX];
 	QcStatus	status;
 
-	path_of(scan, path);
+	qc_assert(scan->end == QC_SCAN_RECORD);
+	qc_assert(position == 0 || position == scan->next);
+	scan_path(scan, path);
 	(void) qc_error_at(&scan->fault, QC_DAMAGED, path, position, "%s", why);
 	scan->found = false;
-	status = position < QC_FILE_HEADER_SIZE ? search_file(scan, QC_FILE_HEADER_SIZE, false, err) :
-		search_file(scan, position, true, err);
+	status = position < QC_FILE_HEADER_SIZE ? scan_search_file(scan, QC_FILE_HEADER_SIZE, false, err) :
+		scan_search_file(scan, position, true, err);
 	for (uint32_t i = at + 1; i < scan->nfiles && status == QC_OK && !scan->found; i++)
 	{
-		status = enter(scan, i, err);
+		status = scan_enter_file(scan, i, err);
 		if (status == QC_OK)
-			status = search_file(scan, QC_FILE_HEADER_SIZE, false, err);
+			status = scan_search_file(scan, QC_FILE_HEADER_SIZE, false, err);
 	}
 	if (status == QC_OK)
-		status = enter(scan, at, err);
+		status = scan_enter_file(scan, at, err);
 	if (status != QC_OK)
 		return status;
 	scan->position = position;
@@ -188,27 +205,35 @@ end_badly(QcScan *scan, uint64_t position, const char *why, QcError *err)
 
 /* ---- reading forward ---- */
 
-/* Something that is no record stands at scan->next; an intact record that we do not know must not be cut. */
+/*
+ * Handle bytes at scan->next that do not decode. An intact record of an unknown kind gives
+ * QC_VERSION, so that recovery does not cut it off. Anything else is a bad place.
+ */
 static QcStatus
-reject(QcScan *scan, const uint8_t *bytes, size_t size, const QcError *why, QcError *err)
+scan_reject_record(QcScan *scan, const uint8_t *bytes, size_t size, const QcError *why, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 
+	qc_assert(scan->salted);
 	if (qc_record_intact(bytes, size, scan->salt))
 	{
 		uint8_t		kind = bytes[AT_KIND] & (uint8_t) ~QC_RECORD_COMPRESSED;
 
-		path_of(scan, path);
+		scan_path(scan, path);
 		if (kind == 1 || kind > QC_KIND_SOLO)
 			return qc_error_at(err, QC_VERSION, path, scan->next, "record has the unknown kind %u",
 							   kind);
 	}
-	return end_badly(scan, scan->next, why->text, err);
+	return scan_end_badly(scan, scan->next, why->text, err);
 }
 
-/* Read the record at scan->next.  QC_END with end = QC_SCAN_RECORD: only zeros are left in this file. */
+/*
+ * Read the record at scan->next and advance past it. QC_END has two meanings. If scan->end is
+ * still QC_SCAN_RECORD, only zeros are left in this file. Otherwise the scan has ended at a bad
+ * place.
+ */
 static QcStatus
-read_here(QcScan *scan, QcError *err)
+scan_read_record(QcScan *scan, QcError *err)
 {
 	uint64_t	left = scan->file_size - scan->next;
 	uint64_t	size;
@@ -218,9 +243,10 @@ read_here(QcScan *scan, QcError *err)
 	bool		zero;
 	QcStatus	status = QC_END;
 
+	qc_assert(scan->next >= QC_FILE_HEADER_SIZE);
 	if (left >= 4)
 	{
-		status = window(scan, scan->next, 4, &bytes, err);
+		status = scan_window(scan, scan->next, 4, &bytes, err);
 		if (status == QC_SHORT && scan->file_size == scan->next)
 			return QC_END;
 		if (status != QC_OK)
@@ -229,28 +255,28 @@ read_here(QcScan *scan, QcError *err)
 	}
 	if (status == QC_END)
 	{
-		status = zeros_to_end(scan, scan->next, &zero, err);
+		status = scan_zeros_to_end(scan, scan->next, &zero, err);
 		if (status != QC_OK || !zero)
 			return status != QC_OK ? status :
-				end_badly(scan, scan->next, "bytes stand behind the end of the written part", err);
+				scan_end_badly(scan, scan->next, "bytes stand behind the end of the written part", err);
 		return QC_END;
 	}
 	if (status != QC_OK)
-		return end_badly(scan, scan->next, why.text, err);
+		return scan_end_badly(scan, scan->next, why.text, err);
 	if (size > left)
-		return end_badly(scan, scan->next, "record exceeds its file", err);
-	status = window(scan, scan->next, (size_t) size, &bytes, err);
+		return scan_end_badly(scan, scan->next, "record exceeds its file", err);
+	status = scan_window(scan, scan->next, (size_t) size, &bytes, err);
 	if (status != QC_OK)
 		return status;
-	status = salt_of(scan, &salt, err);
+	status = scan_get_salt(scan, &salt, err);
 	if (status != QC_OK)
 		return status;
 
-	/* what asked for the salt has not read through the window */
+	/* Getting the salt does not move the window, so `bytes` is still valid. */
 	if (qc_record_decode_salted(bytes, (size_t) size, salt, &scan->record, &why) != QC_OK)
-		return reject(scan, bytes, (size_t) size, &why, err);
+		return scan_reject_record(scan, bytes, (size_t) size, &why, err);
 	if (scan->record.seq < scan->last_seq)
-		return end_badly(scan, scan->next, "record belongs to an older entry than the one before it",
+		return scan_end_badly(scan, scan->next, "record belongs to an older entry than the one before it",
 						 err);
 	scan->position = scan->next;
 	scan->size = size;
@@ -260,43 +286,46 @@ read_here(QcScan *scan, QcError *err)
 }
 
 /*
- * Look at the current file from its start: QC_OK and scan->next on its first record, QC_END with end = QC_SCAN_RECORD
- * when it is blank, whatever became of its header.
+ * Check the header of the current file, and point scan->next at its first record. A blank file
+ * gives QC_END without ending the scan, even if its header is bad. In any other file, a bad header
+ * ends the scan.
  */
 static QcStatus
-begin_file(QcScan *scan, QcError *err)
+scan_begin_file(QcScan *scan, QcError *err)
 {
 	QcFileHeader header;
 	const uint8_t *bytes;
 	uint64_t	salt;
 	bool		blank;
-	QcStatus	status = zeros_to_end(scan, QC_FILE_HEADER_SIZE, &blank, err);
+	QcStatus	status = scan_zeros_to_end(scan, QC_FILE_HEADER_SIZE, &blank, err);
 
+	qc_assert(scan->next == 0);
 	scan->next = QC_FILE_HEADER_SIZE;
 	if (status != QC_OK)
 		return status;
 	if (blank)
 		return QC_END;
-	status = window(scan, 0, QC_FILE_HEADER_SIZE, &bytes, err);
+	status = scan_window(scan, 0, QC_FILE_HEADER_SIZE, &bytes, err);
 	if (status != QC_OK)
 		return status;
 	if (qc_file_header_decode(bytes, QC_FILE_HEADER_SIZE, &header, NULL) != QC_OK ||
 		header.file_id != qc_scan_file(scan))
-		return end_badly(scan, 0, "log file has a damaged header", err);
-	status = salt_of(scan, &salt, err);
+		return scan_end_badly(scan, 0, "log file has a damaged header", err);
+	status = scan_get_salt(scan, &salt, err);
 	if (status != QC_OK)
 		return status;
 	if (header.salt != salt)
-		return end_badly(scan, 0, "log file has a damaged header", err);
+		return scan_end_badly(scan, 0, "log file has a damaged header", err);
 	return QC_OK;
 }
 
-/* Nothing is left: the scan ended where the last file with records has its zeros. */
+/* End the scan, and move it back to the place where the final zeros begin. */
 static QcStatus
-end_cleanly(QcScan *scan, uint32_t at, uint64_t position, QcError *err)
+scan_end_cleanly(QcScan *scan, uint32_t at, uint64_t position, QcError *err)
 {
-	QcStatus	status = enter(scan, at, err);
+	QcStatus	status = scan_enter_file(scan, at, err);
 
+	qc_assert(scan->end == QC_SCAN_RECORD);
 	scan->position = scan->next = position;
 	scan->end = QC_SCAN_CLEAN;
 	return status == QC_OK ? QC_END : status;
@@ -313,9 +342,9 @@ qc_scan_next(QcScan *scan, QcError *err)
 	assert(scan->end == QC_SCAN_RECORD);
 	for (;;)
 	{
-		status = scan->next == 0 ? begin_file(scan, err) : QC_OK;
+		status = scan->next == 0 ? scan_begin_file(scan, err) : QC_OK;
 		if (status == QC_OK)
-			status = read_here(scan, err);
+			status = scan_read_record(scan, err);
 		if (status == QC_OK && scan->record.kind == QC_KIND_PAD)
 		{
 			ended = false;
@@ -330,8 +359,8 @@ qc_scan_next(QcScan *scan, QcError *err)
 			end_position = scan->written_end = scan->next;
 		}
 		if (scan->at + 1 == scan->nfiles)
-			return end_cleanly(scan, end_at, end_position, err);
-		status = enter(scan, scan->at + 1, err);
+			return scan_end_cleanly(scan, end_at, end_position, err);
+		status = scan_enter_file(scan, scan->at + 1, err);
 		if (status != QC_OK)
 			return status;
 		scan->next = 0;
@@ -360,10 +389,10 @@ qc_scan_begin(QcScan *scan, QcFiles *files, uint64_t log, uint64_t file, uint64_
 		status = qc_error_at(err, QC_MISSING, path, UINT64_MAX, "log file does not exist");
 	}
 	else
-		status = enter(scan, at, err);
+		status = scan_enter_file(scan, at, err);
 	if (status == QC_OK && position > QC_FILE_HEADER_SIZE && position > scan->file_size)
 	{
-		path_of(scan, path);
+		scan_path(scan, path);
 		status = qc_error_at(err, QC_DAMAGED, path, scan->file_size,
 							 "log file ends before its durable part");
 	}
@@ -387,40 +416,45 @@ qc_scan_resync(QcScan *scan, QcError *err)
 	QcStatus	status;
 
 	assert(scan->end == QC_SCAN_TORN || scan->end == QC_SCAN_DAMAGE);
+	qc_assert(scan->found == (scan->end == QC_SCAN_DAMAGE));
 	if (!scan->found)
 		return QC_END;
-	status = enter(scan, scan->found_at, err);
+	status = scan_enter_file(scan, scan->found_at, err);
 	if (status != QC_OK)
 		return status;
 	scan->next = scan->found_position;
 	scan->end = QC_SCAN_RECORD;
 	scan->found = false;
-	status = read_here(scan, err);
+	status = scan_read_record(scan, err);
 	if (status == QC_OK && scan->record.kind == QC_KIND_PAD)
 		return qc_scan_next(scan, err);
 	return status;
 }
 
-/* Do only zeros stand behind position, in this file and all later ones? */
+/*
+ * Are there only zeros from this offset up to the record found in a later file, or to the end of
+ * the log? File headers do not count.
+ */
 static QcStatus
-zeros_behind(QcScan *scan, uint64_t position, bool *zero, QcError *err)
+scan_zeros_follow(QcScan *scan, uint64_t position, bool *zero, QcError *err)
 {
 	uint32_t	at = scan->at;
-	QcStatus	status = zeros_to_end(scan, position, zero, err);
+	QcStatus	status = scan_zeros_to_end(scan, position, zero, err);
 
+	qc_assert(!scan->found || scan->found_at > at);
 	for (uint32_t i = at + 1; i < scan->nfiles && status == QC_OK && *zero; i++)
 	{
-		/* up to a record found there, which the next file would have to begin with */
+		/* The record that was found must be the first of its file. */
 		if (scan->found && i == scan->found_at)
 		{
 			*zero = scan->found_position == QC_FILE_HEADER_SIZE;
 			break;
 		}
-		status = enter(scan, i, err);
+		status = scan_enter_file(scan, i, err);
 		if (status == QC_OK)
-			status = zeros_to_end(scan, QC_FILE_HEADER_SIZE, zero, err);
+			status = scan_zeros_to_end(scan, QC_FILE_HEADER_SIZE, zero, err);
 	}
-	return status == QC_OK ? enter(scan, at, err) : status;
+	return status == QC_OK ? scan_enter_file(scan, at, err) : status;
 }
 
 QcStatus
@@ -434,7 +468,7 @@ qc_scan_probe(QcScan *scan, QcScanProbe *probe, QcError *err)
 	memset(probe, 0, sizeof(*probe));
 	if (scan->position < QC_FILE_HEADER_SIZE || left < QC_RECORD_HEADER_SIZE)
 		return QC_OK;
-	status = window(scan, scan->position, QC_RECORD_HEADER_SIZE, &bytes, err);
+	status = scan_window(scan, scan->position, QC_RECORD_HEADER_SIZE, &bytes, err);
 	if (status != QC_OK)
 		return status;
 	if (qc_record_peek(bytes, QC_RECORD_HEADER_SIZE, &probe->size, NULL) != QC_OK ||
@@ -444,7 +478,7 @@ qc_scan_probe(QcScan *scan, QcScanProbe *probe, QcError *err)
 	if (scan->found && scan->found_at == scan->at)
 		probe->reaches = scan->found_position == scan->position + probe->size;
 	else
-		status = zeros_behind(scan, scan->position + probe->size, &probe->reaches, err);
+		status = scan_zeros_follow(scan, scan->position + probe->size, &probe->reaches, err);
 	return status;
 }
 

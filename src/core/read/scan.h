@@ -1,8 +1,9 @@
 /*
  * scan.h
- *		Reading logs record by record: recovery, index rebuild, verification.
+ *		Reading a log record by record.
  *
- * Not shared, allocates (malloc): used at start and by tools, never while serving a commit.
+ * A scan is private to its process, takes no lock and uses malloc. Recovery, index building,
+ * verification and reclaim use it; commits never do.
  */
 #ifndef QC_READ_SCAN_H
 #define QC_READ_SCAN_H
@@ -10,7 +11,7 @@
 #include "core/dir/file_cache.h"
 #include "core/format/record.h"
 
-/* What ended a scan at this place. */
+/* How a scan ended. */
 typedef enum QcScanEnd
 {
 	QC_SCAN_RECORD,				/* not ended: a record was read */
@@ -19,6 +20,7 @@ typedef enum QcScanEnd
 	QC_SCAN_DAMAGE				/* bytes that are no record, valid records behind them */
 } QcScanEnd;
 
+/* A scan of one log: its files, its current record, and how it ended. */
 typedef struct QcScan
 {
 	QcFiles    *files;
@@ -27,13 +29,12 @@ typedef struct QcScan
 	uint32_t	nfiles;
 	uint32_t	at;				/* index of the current file */
 	uint64_t	position;		/* of the record just read, or where the scan ended */
-	uint64_t	next;			/* where the next record starts; 0 = the file's header was not
-								 * looked at */
+	uint64_t	next;			/* offset of the next record; 0 if the file's header is still unchecked */
 	uint64_t	size;			/* whole size of the record just read */
 	uint64_t	file_size;
 	bool		salted;			/* the salt of the current file is known: */
 	uint64_t	salt;
-	uint64_t	written_end;	/* where the written part of the file left last ends */
+	uint64_t	written_end;	/* end of the written part of the last finished file */
 	uint64_t	last_seq;		/* of the record just read, or the one before */
 	uint8_t    *buf;			/* holds the current record whole */
 	size_t		buf_cap;
@@ -42,12 +43,12 @@ typedef struct QcScan
 	QcRecord	record;
 	QcScanEnd	end;
 	QcError		fault;			/* why it is not CLEAN */
-	bool		found;			/* behind the bad place a record stands here: */
+	bool		found;			/* a valid record follows the bad place, at: */
 	uint32_t	found_at;
 	uint64_t	found_position;
 } QcScan;
 
-/* What a bad place says about the record that may have stood there. */
+/* The unverified header of the record that may have been at a bad place. */
 typedef struct QcScanProbe
 {
 	bool		reaches;		/* its len leads exactly to the next valid record, or to zeros up
@@ -57,16 +58,20 @@ typedef struct QcScanProbe
 } QcScanProbe;
 
 /*
- * Begin at file and position (a record boundary; 0 = the log's first file, first record).  QC_MISSING: no such
- * file; QC_DAMAGED: the file ends before the position.  After any error nothing is left to free.
+ * Begin a scan at a record boundary. File 0 means the log's first file, and position 0 its first
+ * record. Returns QC_MISSING if there is no such file, and QC_DAMAGED if it ends before the
+ * position. After an error there is nothing to free.
  */
 extern QcStatus qc_scan_begin(QcScan *scan, QcFiles *files, uint64_t log, uint64_t file,
 							  uint64_t position, QcError *err);
 
 /*
- * Read the next record, rolling over to the next file at the end of one.  QC_OK with scan->record; QC_END with
- * scan->end telling how, and position where.  Pads are skipped.  A record whose seq is below its predecessor's is
- * bad.  QC_VERSION: a checksummed record of an unknown kind.  Other codes: I/O, memory.
+ * Read the next record into scan->record, skipping pads and moving on to the next file as needed.
+ * After QC_END, scan->end says how the scan ended and scan->position says where. A record with a
+ * lower seq than its predecessor counts as a bad place.
+ *
+ * Returns QC_VERSION for an intact record of an unknown kind. Other errors come from I/O or lack
+ * of memory.
  */
 extern QcStatus qc_scan_next(QcScan *scan, QcError *err);
 
@@ -74,12 +79,12 @@ extern QcStatus qc_scan_next(QcScan *scan, QcError *err);
 extern const uint8_t *qc_scan_bytes(const QcScan *scan);
 
 /*
- * After QC_SCAN_TORN or QC_SCAN_DAMAGE: search bytewise for the next checksummed record, in this file and
- * the later ones; QC_OK puts the scan on it, QC_END = there is none.
+ * After QC_SCAN_TORN or QC_SCAN_DAMAGE, move to the next intact record in this or a later file and
+ * read it. Returns QC_END if there is none.
  */
 extern QcStatus qc_scan_resync(QcScan *scan, QcError *err);
 
-/* After QC_SCAN_TORN or QC_SCAN_DAMAGE, before a resync: look at the bad place. */
+/* Examine the bad place at which the scan has ended. Call this before qc_scan_resync(). */
 extern QcStatus qc_scan_probe(QcScan *scan, QcScanProbe *probe, QcError *err);
 
 /* Number in the name of the current file. */

@@ -1,6 +1,6 @@
 /*
  * verify.c
- *		Looking through a log file for damage (contracts in verify.h).
+ *		Checking a log file for damage, and mending it. The contract is in verify.h.
  */
 #include "core/read/verify.h"
 
@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/dir/dir.h"
 #include "core/dir/salt.h"
 #include "core/dir/whole_file.h"
@@ -18,8 +19,8 @@
 
 #define PATH_MAX_BAD	(QC_PATH_MAX + 32)
 
-/* A file being looked through. */
-typedef struct Looking
+/* The state of one call of qc_verify_file(). */
+typedef struct FileCheck
 {
 	const QcVerify *v;
 	QcScan		scan;
@@ -27,105 +28,115 @@ typedef struct Looking
 	size_t		raw_cap;
 	uint64_t	partition;		/* of the last message record */
 	bool		foreign;		/* a record of another log was reported */
-} Looking;
+} FileCheck;
 
 /* ---- one record ---- */
 
-/* Unpack the payload of a message record and decode its frames: as many as it says, with these hashes. */
+/* Unpack a message record, and check its frames against its count and its hashes. */
 static QcStatus
-check_messages(Looking *look, const QcRecord *record, QcError *err)
+verify_record_messages(FileCheck *check, const QcRecord *record, QcError *err)
 {
 	size_t		size;
 	QcReader	r;
 	QcStatus	status = qc_record_raw_size(record, &size, err);
 
-	if (status == QC_OK && size > look->raw_cap)
+	qc_assert(record->kind == QC_KIND_MESSAGES || record->kind == QC_KIND_SOLO);
+	if (status == QC_OK && size > check->raw_cap)
 	{
-		uint8_t    *more = realloc(look->raw, size);
+		uint8_t    *more = realloc(check->raw, size);
 
 		if (more == NULL)
 			return qc_error_no_memory(err);
-		look->raw = more;
-		look->raw_cap = size;
+		check->raw = more;
+		check->raw_cap = size;
 	}
 	if (status == QC_OK)
-		status = qc_record_unpack(record, look->raw, size, err);
+		status = qc_record_unpack(record, check->raw, size, err);
 	if (status != QC_OK)
 		return status;
-	qc_reader_init(&r, look->raw, size);
+	qc_reader_init(&r, check->raw, size);
 	return qc_record_check_frames(record, r, err);
 }
 
+/* Check that an entry record and all its effects decode. */
 static QcStatus
-check_entry(const QcRecord *record, QcError *err)
+verify_record_effects(const QcRecord *record, QcError *err)
 {
 	QcEntry		entry;
 	QcEffect	effect;
 	QcStatus	status = qc_entry_decode(record->payload, record->payload_len, &entry, err);
 
+	qc_assert(record->kind == QC_KIND_ENTRY);
 	while (status == QC_OK)
 		status = qc_effect_get(&entry.effects, &effect, err);
 	return status == QC_END ? QC_OK : status;
 }
 
+/* Complete a finding and pass it to the caller, who may interrupt the verification. */
 static QcStatus
-tell(const Looking *look, QcFinding *finding, const char *text, QcError *err)
+verify_report(const FileCheck *check, QcFinding *finding, const char *text, QcError *err)
 {
-	finding->log = look->v->log;
-	finding->file = look->v->file;
+	qc_assert(!finding->by_index || check->v->end == 0);
+	finding->log = check->v->log;
+	finding->file = check->v->file;
 	(void) snprintf(finding->text, sizeof(finding->text), "%s", text);
-	return look->v->finding(look->v->context, finding) ? QC_OK :
+	return check->v->finding(check->v->context, finding) ? QC_OK :
 		qc_error_set(err, QC_INTERRUPTED, "verification was interrupted");
 }
 
 static QcStatus
-report(const Looking *look, uint64_t position, uint64_t bytes, uint64_t seq, uint64_t next_seq,
+verify_report_place(const FileCheck *check, uint64_t position, uint64_t bytes, uint64_t seq, uint64_t next_seq,
 	   const char *text, QcError *err)
 {
 	QcFinding	finding = {.position = position, .bytes = bytes, .seq = seq, .next_seq = next_seq};
 
-	return tell(look, &finding, text, err);
+	return verify_report(check, &finding, text, err);
 }
 
-/* Is it a record of this log? */
+/* Report a record whose partition belongs to another log, at most once per file. */
 static QcStatus
-check_owner(Looking *look, const QcRecord *record, QcError *err)
+verify_record_owner(FileCheck *check, const QcRecord *record, QcError *err)
 {
-	const QcVerify *v = look->v;
-	QcFinding	finding = {.position = look->scan.position, .seq = record->seq,
+	const QcVerify *v = check->v;
+	QcFinding	finding = {.position = check->scan.position, .seq = record->seq,
 		.next_seq = record->seq, .foreign = true};
 
-	if (v->belongs == NULL || look->foreign || record->partition == look->partition)
+	qc_assert(record == &check->scan.record);
+	if (v->belongs == NULL || check->foreign || record->partition == check->partition)
 		return QC_OK;
-	look->partition = record->partition;
+	check->partition = record->partition;
 	if (v->belongs(v->context, record->partition))
 		return QC_OK;
-	look->foreign = true;
-	return tell(look, &finding, "record belongs to another log", err);
+	check->foreign = true;
+	return verify_report(check, &finding, "record belongs to another log", err);
 }
 
-/* Take the record that the scan stands on. */
+/*
+ * Check the scan's current record, whose checksum is right: its owner and, in a deep verification,
+ * its content. A good message record is passed to the caller.
+ */
 static QcStatus
-take(Looking *look, QcError *err)
+verify_current_record(FileCheck *check, QcError *err)
 {
-	const QcVerify *v = look->v;
-	const QcRecord *record = &look->scan.record;
+	const QcVerify *v = check->v;
+	const QcRecord *record = &check->scan.record;
 	bool		messages = record->kind == QC_KIND_MESSAGES || record->kind == QC_KIND_SOLO;
 	QcError		why;
 	QcStatus	status = QC_OK;
 
+	qc_assert(check->scan.end == QC_SCAN_RECORD);
 	if (messages)
-		status = check_owner(look, record, err);
+		status = verify_record_owner(check, record, err);
 	if (status != QC_OK)
 		return status;
 	if (v->deep && messages)
-		status = check_messages(look, record, &why);
+		status = verify_record_messages(check, record, &why);
 	else if (v->deep && record->kind == QC_KIND_ENTRY)
-		status = check_entry(record, &why);
+		status = verify_record_effects(record, &why);
 	if (status == QC_FULL)
 		return qc_error_no_memory(err);
 	if (status != QC_OK)
-		return report(look, look->scan.position, 0, record->seq, record->seq, why.text, err);
+		return verify_report_place(check, check->scan.position, 0, record->seq, record->seq, why.text, err);
 	if (messages && v->record != NULL &&
 		!v->record(v->context, record->partition, record->first, record->count))
 		return qc_error_no_memory(err);
@@ -134,16 +145,18 @@ take(Looking *look, QcError *err)
 
 /* ---- the file ---- */
 
-/* Last byte that is not zero, in [from, to); from when there is none. */
+/*
+ * Set *end to the offset after the last nonzero byte in [from, to), or to `from` if all are zero.
+ */
 static QcStatus
-last_byte(const Looking *look, uint64_t from, uint64_t to, uint64_t *end, QcError *err)
+verify_trim_zeros(const FileCheck *check, uint64_t from, uint64_t to, uint64_t *end, QcError *err)
 {
 	uint8_t		buf[4096];
 
 	for (*end = to; *end > from;)
 	{
 		size_t		len = *end - from < sizeof(buf) ? (size_t) (*end - from) : sizeof(buf);
-		QcStatus	status = qc_files_read(look->v->files, look->v->log, look->v->file, *end - len, buf,
+		QcStatus	status = qc_files_read(check->v->files, check->v->log, check->v->file, *end - len, buf,
 										   len, err);
 
 		if (status != QC_OK)
@@ -159,12 +172,15 @@ last_byte(const Looking *look, uint64_t from, uint64_t to, uint64_t *end, QcErro
 	return QC_OK;
 }
 
-/* The scan has met something that is no record: report it and go on behind it; QC_END = nothing is behind. */
+/*
+ * Report the bad place at which the scan has ended, and move to the next intact record. Returns
+ * QC_END if there is none; the place then extends to the last nonzero byte.
+ */
 static QcStatus
-step_over(Looking *look, QcError *err)
+verify_skip_damage(FileCheck *check, QcError *err)
 {
-	const QcVerify *v = look->v;
-	QcScan	   *scan = &look->scan;
+	const QcVerify *v = check->v;
+	QcScan	   *scan = &check->scan;
 	uint64_t	position = scan->position;
 	uint64_t	seq = scan->last_seq;
 	uint64_t	end = v->end != 0 && v->end < scan->file_size ? v->end : scan->file_size;
@@ -172,6 +188,7 @@ step_over(Looking *look, QcError *err)
 	QcStatus	status;
 	QcStatus	told;
 
+	qc_assert(scan->end == QC_SCAN_TORN || scan->end == QC_SCAN_DAMAGE);
 	memcpy(text, scan->fault.text, sizeof(text));
 	status = qc_scan_resync(scan, err);
 	if (status != QC_OK && status != QC_END)
@@ -179,18 +196,18 @@ step_over(Looking *look, QcError *err)
 	if (status == QC_OK && scan->position < end)
 		end = scan->position;
 	else
-		status = last_byte(look, position, end, &end, err) == QC_OK ? QC_END : err->code;
+		status = verify_trim_zeros(check, position, end, &end, err) == QC_OK ? QC_END : err->code;
 	if (status != QC_OK && status != QC_END)
 		return status;
-	told = report(look, position, end - position, seq, status == QC_OK ? scan->record.seq : 0, text, err);
+	told = verify_report_place(check, position, end - position, seq, status == QC_OK ? scan->record.seq : 0, text, err);
 	return told != QC_OK ? told : status;
 }
 
-/* The length that a valid .qidx of the file tells, 0 = there is none. */
+/* Return the written length of a closed file according to its .qidx, or 0 without a valid one. */
 static uint64_t
-length_in_index(const Looking *look)
+verify_indexed_length(const FileCheck *check)
 {
-	const QcVerify *v = look->v;
+	const QcVerify *v = check->v;
 	const QcIo *io = v->files->io;
 	uint8_t		header[QC_IDX_HEADER_SIZE];
 	char		path[QC_PATH_MAX];
@@ -199,6 +216,7 @@ length_in_index(const Looking *look)
 	uint32_t	count;
 	QcError		ignored;
 
+	qc_assert(v->end == 0);
 	qc_path_file(path, v->files->layout, v->log, v->file, "qidx");
 	if (io->open(io->context, path, 0, &handle) != 0)
 		return 0;
@@ -210,11 +228,14 @@ length_in_index(const Looking *look)
 	return qc_load_u64(header + 24);
 }
 
-/* Was something written to the file?  A log passes over a file that has no room for all that is promised. */
+/*
+ * Was the file ever written to? A log skips a file that is too small for the outstanding credits.
+ * An unreadable header counts as used.
+ */
 static bool
-was_taken(const Looking *look)
+verify_file_was_used(const FileCheck *check)
 {
-	const QcVerify *v = look->v;
+	const QcVerify *v = check->v;
 	uint8_t		bytes[QC_FILE_HEADER_SIZE];
 	QcFileHeader header;
 
@@ -223,33 +244,42 @@ was_taken(const Looking *look)
 		header.first_seq != QC_FIRST_SEQ_AHEAD;
 }
 
-/* Records end with zeros at `position`: is that where they should end? */
+/*
+ * The records end cleanly at `position`. Report that if the caller or the .qidx expects more, or
+ * if a closed file that was used has no record at all.
+ */
 static QcStatus
-check_end(const Looking *look, uint64_t position, QcError *err)
+verify_file_end(const FileCheck *check, uint64_t position, QcError *err)
 {
-	const QcVerify *v = look->v;
-	uint64_t	expected = v->end != 0 ? v->end : length_in_index(look);
+	const QcVerify *v = check->v;
+	uint64_t	expected = v->end != 0 ? v->end : verify_indexed_length(check);
 
+	qc_assert(check->scan.end == QC_SCAN_CLEAN);
 	if (position < expected)
 	{
 		QcFinding	finding = {.position = position, .bytes = expected - position,
-			.seq = look->scan.last_seq, .by_index = v->end == 0};
+			.seq = check->scan.last_seq, .by_index = v->end == 0};
 
-		return tell(look, &finding, "file ends before its written part", err);
+		return verify_report(check, &finding, "file ends before its written part", err);
 	}
-	if (expected == 0 && position == QC_FILE_HEADER_SIZE && was_taken(look))
-		return report(look, QC_FILE_HEADER_SIZE, look->scan.file_size - QC_FILE_HEADER_SIZE, 0, 0,
+	if (expected == 0 && position == QC_FILE_HEADER_SIZE && verify_file_was_used(check))
+		return verify_report_place(check, QC_FILE_HEADER_SIZE, check->scan.file_size - QC_FILE_HEADER_SIZE, 0, 0,
 					  "closed file holds no record", err);
 	return QC_OK;
 }
 
+/*
+ * Check each record up to the end of the written part, continuing after bad places. A record of an
+ * unknown kind is reported and ends the check.
+ */
 static QcStatus
-walk(Looking *look, QcError *err)
+verify_all_records(FileCheck *check, QcError *err)
 {
-	const QcVerify *v = look->v;
-	QcScan	   *scan = &look->scan;
+	const QcVerify *v = check->v;
+	QcScan	   *scan = &check->scan;
 	uint64_t	told = 0;
 
+	qc_assert(scan->at + 1 == scan->nfiles);
 	for (;;)
 	{
 		QcStatus	status;
@@ -258,15 +288,15 @@ walk(Looking *look, QcError *err)
 			return QC_OK;
 		status = qc_scan_next(scan, err);
 		if (status == QC_END && scan->end == QC_SCAN_CLEAN)
-			return check_end(look, scan->position, err);
+			return verify_file_end(check, scan->position, err);
 		if (status == QC_END)
-			status = step_over(look, err);
+			status = verify_skip_damage(check, err);
 		if (status == QC_END)
 			return QC_OK;
 		if (status == QC_VERSION)
-			return report(look, scan->next, 0, scan->last_seq, 0, err->text, err);
+			return verify_report_place(check, scan->next, 0, scan->last_seq, 0, err->text, err);
 		if (status == QC_OK)
-			status = take(look, err);
+			status = verify_current_record(check, err);
 		if (status != QC_OK)
 			return status;
 		if (v->progress != NULL && !v->progress(v->context, scan->next - told))
@@ -278,34 +308,38 @@ walk(Looking *look, QcError *err)
 QcStatus
 qc_verify_file(const QcVerify *v, QcError *err)
 {
-	Looking		look = {.v = v};
+	FileCheck		check = {.v = v};
 	uint64_t	size;
 	QcStatus	status;
 
+	qc_assert(v->file != 0);
 	/* The file may have been replaced since it was opened. */
 	qc_files_forget(v->files, v->log, v->file);
 	status = qc_files_size(v->files, v->log, v->file, false, &size, err);
 	if (status != QC_OK)
 		return status;
 	if (size < QC_FILE_HEADER_SIZE)
-		return report(&look, 0, size, 0, 0, "file ends within its header", err);
-	status = qc_scan_begin(&look.scan, v->files, v->log, v->file, QC_FILE_HEADER_SIZE, err);
+		return verify_report_place(&check, 0, size, 0, 0, "file ends within its header", err);
+	status = qc_scan_begin(&check.scan, v->files, v->log, v->file, QC_FILE_HEADER_SIZE, err);
 	if (status != QC_OK)
 		return status;
 
 	/* This file only. */
-	look.scan.nfiles = look.scan.at + 1;
-	status = walk(&look, err);
-	qc_scan_end(&look.scan);
-	free(look.raw);
+	check.scan.nfiles = check.scan.at + 1;
+	status = verify_all_records(&check, err);
+	qc_scan_end(&check.scan);
+	free(check.raw);
 	return status;
 }
 
-/* ---- what was lost ---- */
+/* ---- the records of a damaged place ---- */
 
-/* The .qidx, whole and right in itself; QC_NOTFOUND when there is none. */
+/*
+ * Load a .qidx without comparing it with the damaged log file. Returns QC_NOTFOUND if there is no
+ * valid one. The caller frees *bytes in either case.
+ */
 static QcStatus
-load_index(QcFiles *files, uint64_t log, uint64_t file, uint8_t **bytes, uint32_t *count, QcError *err)
+verify_load_qidx(QcFiles *files, uint64_t log, uint64_t file, uint8_t **bytes, uint32_t *count, QcError *err)
 {
 	const QcIo *io = files->io;
 	char		path[QC_PATH_MAX];
@@ -335,7 +369,7 @@ qc_verify_lost(QcFiles *files, uint64_t log, uint64_t file, uint64_t position, u
 {
 	uint8_t    *index;
 	uint32_t	count;
-	QcStatus	status = load_index(files, log, file, &index, &count, err);
+	QcStatus	status = verify_load_qidx(files, log, file, &index, &count, err);
 
 	for (uint32_t i = 0; status == QC_OK && i < count; i++)
 	{
@@ -351,17 +385,18 @@ qc_verify_lost(QcFiles *files, uint64_t log, uint64_t file, uint64_t position, u
 
 /* ---- mending ---- */
 
-/* Keep the bytes of a place beside the file. */
+/* Save the bytes of a damaged place durably, in a file beside the log file. */
 static QcStatus
-keep_bytes(QcFiles *files, const QcFinding *finding, const char *path, const uint8_t *bytes,
+verify_save_bytes(QcFiles *files, const QcFinding *finding, const char *path, const uint8_t *bytes,
 		   size_t len, QcError *err)
 {
 	char		bad[PATH_MAX_BAD];
 	QcHandle	handle;
 
+	qc_assert(len > 0);
 	(void) snprintf(bad, sizeof(bad), "%s.bad.%" PRIu64, path, finding->position);
 
-	/* Those of an earlier attempt are the ones to keep. */
+	/* If an earlier attempt has saved them, its copy is the original and must stay. */
 	if (files->io->open(files->io->context, bad, 0, &handle) == 0)
 	{
 		files->io->close(files->io->context, handle);
@@ -370,9 +405,12 @@ keep_bytes(QcFiles *files, const QcFinding *finding, const char *path, const uin
 	return qc_dir_write_file(files->io, bad, bytes, len, err);
 }
 
-/* Overwrite the place: header, or pad. */
+/*
+ * Durably overwrite a damaged place with a pad record, or with a file header at offset 0. `bytes`
+ * is scratch space of `len` bytes.
+ */
 static QcStatus
-overwrite(QcFiles *files, const QcFinding *finding, const char *path, uint8_t *bytes, size_t len,
+verify_overwrite_place(QcFiles *files, const QcFinding *finding, const char *path, uint8_t *bytes, size_t len,
 		  int64_t now, QcError *err)
 {
 	QcIoSlice	slice = {bytes, len};
@@ -381,6 +419,8 @@ overwrite(QcFiles *files, const QcFinding *finding, const char *path, uint8_t *b
 	QcStatus	status = qc_files_get(files, finding->log, finding->file, true, &handle, err);
 	int			rc;
 
+	qc_assert(qc_verify_mendable(finding));
+	qc_assert(len == (finding->position == 0 ? QC_FILE_HEADER_SIZE : finding->bytes));
 	if (status == QC_OK)
 		status = qc_files_salt(files, finding->log, finding->file, &header.salt, err);
 	if (status != QC_OK)
@@ -423,9 +463,9 @@ qc_verify_mend(QcFiles *files, const QcFinding *finding, int64_t now, QcError *e
 		return qc_error_no_memory(err);
 	status = qc_files_read(files, finding->log, finding->file, finding->position, bytes, len, err);
 	if (status == QC_OK)
-		status = keep_bytes(files, finding, path, bytes, len, err);
+		status = verify_save_bytes(files, finding, path, bytes, len, err);
 	if (status == QC_OK)
-		status = overwrite(files, finding, path, bytes, len, now, err);
+		status = verify_overwrite_place(files, finding, path, bytes, len, now, err);
 	free(bytes);
 	return status;
 }

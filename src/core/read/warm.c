@@ -23,7 +23,7 @@ qc_warm_wanted(const QcLog *log, QcWarm *warm)
 }
 
 static int
-by_position(const void *a, const void *b)
+warm_compare_offsets(const void *a, const void *b)
 {
 	const QcIdxEntry *x = a;
 	const QcIdxEntry *y = b;
@@ -37,6 +37,7 @@ qc_warm_load(QcWarm *warm, QcReadCache *cache, QcError *err)
 	QcReadIndex *index = qc_read_slot(cache, warm->log, warm->file);
 	QcStatus	status = qc_read_refresh(cache, index, warm->log, warm->file, err);
 
+	qc_assert(warm->entries == NULL && warm->left == 0);
 	if (status != QC_OK || index->count == 0)
 		return status;
 	warm->cache = cache;
@@ -51,26 +52,20 @@ qc_warm_load(QcWarm *warm, QcReadCache *cache, QcError *err)
 		if (entry->position < warm->begin)
 			warm->left++;
 	}
-	qsort(warm->entries, warm->left, sizeof(QcIdxEntry), by_position);
+	qsort(warm->entries, warm->left, sizeof(QcIdxEntry), warm_compare_offsets);
 	return QC_OK;
 }
 
-/* Half of the budget is for what comes. */
+/* Warming leaves half of the index's memory budget for new records. */
 static bool
-has_room(const QcState *st)
+warm_has_room(const QcState *st)
 {
 	uint64_t	used;
 	uint64_t	limit;
 
+	qc_assert_locked(st);
 	qc_mem_usage(&st->mem, QC_BUDGET_INDEX, &used, &limit);
 	return used < limit / 2;
-}
-
-/* Nobody asks for what is gone. */
-static bool
-is_kept(QcState *st, const QcPartition *partition, const QcIdxEntry *entry)
-{
-	return partition != NULL && entry->end > qc_partition_start(st, partition);
 }
 
 bool
@@ -78,15 +73,17 @@ qc_warm_step(QcState *st, QcWarm *warm, uint32_t n)
 {
 	QcLog	   *log = qc_log_by_id(st, warm->log);
 
+	qc_assert_exclusive(st);
 	if (log == NULL || log->index_file != warm->file || log->index_position != warm->begin ||
-		!has_room(st))
+		!warm_has_room(st))
 		return false;
 	while (warm->left > 0 && n-- > 0)
 	{
 		const QcIdxEntry *entry = &warm->entries[warm->left - 1];
 		QcPartition *partition = qc_partition_by_id(st, entry->partition);
 
-		if (is_kept(st, partition, entry) &&
+		/* Skip records whose messages have all been removed. */
+		if (partition != NULL && entry->end > qc_partition_start(st, partition) &&
 			!qc_index_add_older(st, log, partition, entry->first, entry->count, warm->file,
 								entry->position, entry->len + 4))
 			return false;

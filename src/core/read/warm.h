@@ -1,15 +1,15 @@
 /*
  * warm.h
- *		After a start: the older records of the active files go into the memory index again.
+ *		Putting the older records of active files back into the memory index after a start.
  *
- * Replay indexes what stands above the checkpoint's mark.  What is below it in a file that is not closed has no .qidx, so
- * that every process would go through the file's headers by itself before it finds its first message there.  A worker does
- * it once for all: it reads the headers without lock, and adds the records from the newest to the oldest, a few at a time.
+ * Replay indexes only the records above the checkpoint's mark. An active file has no .qidx, so
+ * each process would have to read its headers to find an older message. Instead, a worker reads
+ * them once, without a lock, and adds the records from newest to oldest, a few at a time.
  *
- * Invariant: the memory index has no hole.  So a step goes on only while the index begins exactly where the one before
- * left it: who evicts entries meanwhile ends the warming.
+ * The memory index must have no hole. So a step proceeds only if the index begins exactly where
+ * the previous step left it, and any eviction ends the warming.
  *
- * Caller: pg/worker/index.c, in one process.
+ * The only caller is pg/worker/warm.c.
  */
 #ifndef QC_READ_WARM_H
 #define QC_READ_WARM_H
@@ -22,21 +22,27 @@ typedef struct QcWarm
 	uint64_t	log;
 	uint64_t	file;
 	uint64_t	begin;			/* where the memory index begins now */
-	QcReadCache *cache;			/* whose allocator gave: */
+	QcReadCache *cache;			/* its allocator owns the entries */
 	QcIdxEntry *entries;		/* by position */
-	uint32_t	left;			/* of them not added yet */
+	uint32_t	left;			/* the number of entries still to add */
 } QcWarm;
 
 /*
- * Is there something to be added of this log?	Fills log, file and begin.	Only of active files, and only what makes a
- * difference: 64 KiB and more.	 State lock.
+ * Initialize *warm, and return true if at least 64 KiB of the log's active file are missing from
+ * the memory index. The caller holds the state lock.
  */
 extern bool qc_warm_wanted(const QcLog *log, QcWarm *warm);
 
-/* Read the headers; no lock.  Ends with qc_warm_end, whatever this returns; the cache must live until then. */
+/*
+ * Read the record headers, without a lock. Call qc_warm_end() even after an error; the cache must
+ * live until then.
+ */
 extern QcStatus qc_warm_load(QcWarm *warm, QcReadCache *cache, QcError *err);
 
-/* Add at most n records; false = there is nothing more to be done.	State lock. */
+/*
+ * Add at most n records. Returns false if the warming is over: all are added, memory is short, or
+ * the index was changed. The caller holds the state lock exclusively.
+ */
 extern bool qc_warm_step(QcState *st, QcWarm *warm, uint32_t n);
 
 extern void qc_warm_end(QcWarm *warm);
