@@ -1,6 +1,6 @@
 /*
  * file_liveness.c
- *		Looking at a log file (contract in file_liveness.h).
+ *		Finding the records of a log file that are still needed (file_liveness.h).
  */
 #include "core/space/file_liveness.h"
 
@@ -14,20 +14,20 @@
 #define HASHES_MAX		256		/* dedup hashes asked for at a time */
 
 void
-qc_liveness_init(QcLiveness *look, QcState *st, QcReadCache *cache, const QcStateLock *lock)
+qc_liveness_init(QcLiveness *scan, QcState *st, QcReadCache *cache, const QcStateLock *lock)
 {
-	memset(look, 0, sizeof(*look));
-	look->st = st;
-	look->cache = cache;
-	look->lock = lock;
+	memset(scan, 0, sizeof(*scan));
+	scan->st = st;
+	scan->cache = cache;
+	scan->lock = lock;
 }
 
 void
-qc_liveness_end(QcLiveness *look)
+qc_liveness_end(QcLiveness *scan)
 {
-	free(look->answers);
-	look->answers = NULL;
-	look->answers_cap = 0;
+	free(scan->answers);
+	scan->answers = NULL;
+	scan->answers_cap = 0;
 }
 
 const char *
@@ -44,104 +44,117 @@ qc_live_name(QcLive live)
 		[QC_LIVE_UNKNOWN] = "unknown records"
 	};
 
+	qc_assert(live < QC_LIVE_COUNT);
 	return names[live];
 }
 
-/* The whole index, loaded anew, so that what was checked before says nothing. */
+/*
+ * Load the file's whole index afresh, because a cached one may never have been verified. Returns
+ * QC_DAMAGED if the record headers cannot be followed to the end. No lock is held.
+ */
 static QcStatus
-load_index(QcLiveness *look, QcError *err)
+liveness_load_index(QcLiveness *scan, QcError *err)
 {
-	QcReadCache *cache = look->cache;
+	QcReadCache *cache = scan->cache;
 	QcReadIndex *index;
 	char		path[QC_PATH_MAX];
 	QcStatus	status;
 
-	qc_read_forget(cache, look->log, look->file);
-	index = qc_read_slot(cache, look->log, look->file);
+	qc_assert(scan->file != 0);
+	qc_read_forget(cache, scan->log, scan->file);
+	index = qc_read_slot(cache, scan->log, scan->file);
 	index->used = ++cache->clock;
 	cache->lacking_file = 0;
-	status = qc_files_size(cache->files, look->log, look->file, false, &look->size, err);
+	status = qc_files_size(cache->files, scan->log, scan->file, false, &scan->size, err);
 	if (status == QC_OK)
-		status = qc_read_refresh(cache, index, look->log, look->file, err);
+		status = qc_read_refresh(cache, index, scan->log, scan->file, err);
 	if (status != QC_OK)
 		return status;
-	look->index = index;
-	look->checked = cache->lacking_file == 0;
-	look->length = index->length;
+	scan->index = index;
+	scan->checked = cache->lacking_file == 0;
+	scan->length = index->length;
 	cache->lacking_file = 0;
 	if (index->bad_position == QC_NO_BAD_PLACE)
 		return QC_OK;
-	qc_path_file(path, cache->files->layout, look->log, look->file, "qlog");
+	qc_path_file(path, cache->files->layout, scan->log, scan->file, "qlog");
 	return qc_error_at(err, QC_DAMAGED, path, index->bad_position,
 					   "records cannot be followed from here on");
 }
 
 static const uint8_t *
-entry_at(const QcLiveness *look, uint32_t i)
+liveness_entry(const QcLiveness *scan, uint32_t i)
 {
-	return look->index->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE;
+	qc_assert(i < scan->index->count);
+	return scan->index->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE;
 }
 
-/* Is one of a record's dedup ids within the window? */
+/* Is one of these dedup ids within the queue's window? Takes the state lock, shared. */
 static bool
-dedup_needed(QcLiveness *look, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
+liveness_any_in_window(QcLiveness *scan, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
 			 int64_t now)
 {
 	bool		needed;
 
-	look->lock->share(look->lock->context);
-	needed = qc_live_dedup(look->st, partition, hashes, stride, n, now);
-	look->lock->unlock(look->lock->context);
+	qc_assert(n > 0 && n <= HASHES_MAX);
+	scan->lock->share(scan->lock->context);
+	needed = qc_live_dedup(scan->st, partition, hashes, stride, n, now);
+	scan->lock->unlock(scan->lock->context);
 	return needed;
 }
 
-/* Ask about the dedup ids of one record, which is read for it. */
+/* Resolve QC_LIVE_ASK for record i by reading its hashes from the log file, a slice at a time. */
 static QcStatus
-ask_record(QcLiveness *look, uint32_t i, int64_t now, QcError *err)
+liveness_dedup_from_record(QcLiveness *scan, uint32_t i, int64_t now, QcError *err)
 {
 	uint8_t		hashes[HASHES_MAX * QC_HASH_SIZE];
 	QcIdxEntry	entry;
 	bool		needed = false;
 
-	qc_idx_entry_decode(entry_at(look, i), &entry);
+	qc_assert(scan->answers[i] == QC_LIVE_ASK);
+	qc_idx_entry_decode(liveness_entry(scan, i), &entry);
 	for (uint32_t at = 0; at < entry.count && !needed; at += HASHES_MAX)
 	{
 		uint32_t	n = entry.count - at < HASHES_MAX ? entry.count - at : HASHES_MAX;
-		QcStatus	status = qc_files_read(look->cache->files, look->log, look->file,
+		QcStatus	status = qc_files_read(scan->cache->files, scan->log, scan->file,
 										   entry.position + QC_RECORD_HEADER_SIZE + (uint64_t) at * QC_HASH_SIZE, hashes,
 										   (size_t) n * QC_HASH_SIZE, err);
 
 		if (status != QC_OK)
 			return status;
-		needed = dedup_needed(look, entry.partition, hashes, QC_HASH_SIZE, n, now);
+		needed = liveness_any_in_window(scan, entry.partition, hashes, QC_HASH_SIZE, n, now);
 	}
-	look->answers[i] = needed ? QC_LIVE_DEDUP : QC_LIVE_NOT;
+	scan->answers[i] = needed ? QC_LIVE_DEDUP : QC_LIVE_NOT;
 	return QC_OK;
 }
 
-/* The entry of a record of the .qhsh, if it is one of those to be asked about. */
+/*
+ * Find the index entry for a record of the .qhsh. Returns false unless its answer is QC_LIVE_ASK.
+ */
 static bool
-find_asked(const QcLiveness *look, const QcHashesRecord *record, uint32_t *i)
+liveness_find_undecided(const QcLiveness *scan, const QcHashesRecord *record, uint32_t *i)
 {
 	QcIdxEntry	entry;
 
-	*i = qc_cells_begun(entry_at(look, 0), QC_IDX_ENTRY_SIZE, look->index->count, record->partition, record->first);
-	if (*i == 0 || look->answers[--*i] != QC_LIVE_ASK)
+	*i = qc_cells_begun(liveness_entry(scan, 0), QC_IDX_ENTRY_SIZE, scan->index->count, record->partition, record->first);
+	if (*i == 0 || scan->answers[--*i] != QC_LIVE_ASK)
 		return false;
-	qc_idx_entry_decode(entry_at(look, *i), &entry);
+	qc_idx_entry_decode(liveness_entry(scan, *i), &entry);
 	return entry.partition == record->partition && entry.first == record->first &&
 		entry.count == record->count;
 }
 
-/* Answer with the .qhsh: what it does not list has no dedup ids.	 QC_NOTFOUND: there is none to answer with. */
+/*
+ * Resolve every QC_LIVE_ASK from the file's .qhsh. A record that is not listed there has no dedup
+ * ids. Returns QC_NOTFOUND if there is no usable .qhsh.
+ */
 static QcStatus
-ask_hashes(QcLiveness *look, int64_t now, QcError *err)
+liveness_dedup_from_qhsh(QcLiveness *scan, int64_t now, QcError *err)
 {
 	uint8_t    *bytes;
 	size_t		len;
 	size_t		at = 0;
 	QcHashesRecord record;
-	QcStatus	status = qc_hashes_read(look->cache->files, look->log, look->file, &bytes, &len, err);
+	QcStatus	status = qc_hashes_read(scan->cache->files, scan->log, scan->file, &bytes, &len, err);
 
 	if (status != QC_OK)
 		return status == QC_DAMAGED ? QC_NOTFOUND : status;
@@ -150,91 +163,99 @@ ask_hashes(QcLiveness *look, int64_t now, QcError *err)
 		uint32_t	i;
 		bool		needed = false;
 
-		if (!find_asked(look, &record, &i))
+		if (!liveness_find_undecided(scan, &record, &i))
 			continue;
 		for (uint32_t k = 0; k < record.count && !needed; k += HASHES_MAX)
-			needed = dedup_needed(look, record.partition, record.cells + (size_t) k * QC_HASHES_CELL,
+			needed = liveness_any_in_window(scan, record.partition, record.cells + (size_t) k * QC_HASHES_CELL,
 								  QC_HASHES_CELL, record.count - k < HASHES_MAX ? record.count - k : HASHES_MAX, now);
-		look->answers[i] = needed ? QC_LIVE_DEDUP : QC_LIVE_NOT;
+		scan->answers[i] = needed ? QC_LIVE_DEDUP : QC_LIVE_NOT;
 	}
 	free(bytes);
-	for (uint32_t i = 0; i < look->index->count; i++)
-		if (look->answers[i] == QC_LIVE_ASK)
-			look->answers[i] = QC_LIVE_NOT;
+	for (uint32_t i = 0; i < scan->index->count; i++)
+		if (scan->answers[i] == QC_LIVE_ASK)
+			scan->answers[i] = QC_LIVE_NOT;
 	return QC_OK;
 }
 
-/* Have all that is to be asked about answered. */
+/*
+ * Decide the records that only a dedup id could keep alive, from the .qhsh or else from the
+ * records themselves. The state lock is taken between reads.
+ */
 static QcStatus
-ask_dedup(QcLiveness *look, int64_t now, QcError *err)
+liveness_resolve_dedup(QcLiveness *scan, int64_t now, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
-	if (memchr(look->answers, QC_LIVE_ASK, look->index->count) == NULL)
+	qc_assert(scan->index->count > 0);
+	if (memchr(scan->answers, QC_LIVE_ASK, scan->index->count) == NULL)
 		return QC_OK;
-	status = ask_hashes(look, now, err);
+	status = liveness_dedup_from_qhsh(scan, now, err);
 	if (status != QC_NOTFOUND)
 		return status;
 	status = QC_OK;
-	for (uint32_t i = 0; i < look->index->count && status == QC_OK; i++)
-		if (look->answers[i] == QC_LIVE_ASK)
-			status = ask_record(look, i, now, err);
+	for (uint32_t i = 0; i < scan->index->count && status == QC_OK; i++)
+		if (scan->answers[i] == QC_LIVE_ASK)
+			status = liveness_dedup_from_record(scan, i, now, err);
 	return status;
 }
 
+/* Add record i, whose answer is final, to the totals of the file. */
 static void
-count(QcLiveness *look, uint32_t i)
+liveness_count_record(QcLiveness *scan, uint32_t i)
 {
 	QcIdxEntry	entry;
 
-	look->records++;
-	if (look->answers[i] == QC_LIVE_NOT)
+	qc_assert(scan->answers[i] != QC_LIVE_ASK);
+	scan->records++;
+	if (scan->answers[i] == QC_LIVE_NOT)
 		return;
-	qc_idx_entry_decode(entry_at(look, i), &entry);
-	if (look->live_records++ == 0)
-		look->held = (QcLive) look->answers[i];
-	look->live_bytes += (uint64_t) entry.len + 4;
+	qc_idx_entry_decode(liveness_entry(scan, i), &entry);
+	if (scan->live_records++ == 0)
+		scan->held = (QcLive) scan->answers[i];
+	scan->live_bytes += (uint64_t) entry.len + 4;
 }
 
+/* Judge all records of the index, in short shared holds of the state lock, and sum them up. */
 static QcStatus
-judge_all(QcLiveness *look, int64_t now, QcError *err)
+liveness_judge_records(QcLiveness *scan, int64_t now, QcError *err)
 {
-	uint32_t	n = look->index->count;
+	uint32_t	n = scan->index->count;
 	QcStatus	status = QC_OK;
 
+	qc_assert(n <= scan->answers_cap);
 	for (uint32_t at = 0; at < n;)
 	{
-		look->lock->share(look->lock->context);
-		at += qc_live_judge(look->st, entry_at(look, at), n - at, now, look->answers + at, JUDGE_STEPS);
-		look->lock->unlock(look->lock->context);
+		scan->lock->share(scan->lock->context);
+		at += qc_live_judge(scan->st, liveness_entry(scan, at), n - at, now, scan->answers + at, JUDGE_STEPS);
+		scan->lock->unlock(scan->lock->context);
 	}
 	if (n > 0)
-		status = ask_dedup(look, now, err);
+		status = liveness_resolve_dedup(scan, now, err);
 	for (uint32_t i = 0; i < n && status == QC_OK; i++)
-		count(look, i);
+		liveness_count_record(scan, i);
 	return status;
 }
 
 QcStatus
-qc_liveness_scan(QcLiveness *look, uint64_t log, uint64_t file, int64_t now, QcError *err)
+qc_liveness_scan(QcLiveness *scan, uint64_t log, uint64_t file, int64_t now, QcError *err)
 {
 	QcStatus	status;
 
-	look->log = log;
-	look->file = file;
-	look->records = look->live_records = 0;
-	look->live_bytes = 0;
-	look->held = QC_LIVE_NOT;
-	status = load_index(look, err);
+	scan->log = log;
+	scan->file = file;
+	scan->records = scan->live_records = 0;
+	scan->live_bytes = 0;
+	scan->held = QC_LIVE_NOT;
+	status = liveness_load_index(scan, err);
 	if (status != QC_OK)
 		return status;
-	if (look->index->count > look->answers_cap)
+	if (scan->index->count > scan->answers_cap)
 	{
-		free(look->answers);
-		look->answers = malloc(look->index->count);
-		look->answers_cap = look->answers == NULL ? 0 : look->index->count;
-		if (look->answers == NULL)
+		free(scan->answers);
+		scan->answers = malloc(scan->index->count);
+		scan->answers_cap = scan->answers == NULL ? 0 : scan->index->count;
+		if (scan->answers == NULL)
 			return qc_error_no_memory(err);
 	}
-	return judge_all(look, now, err);
+	return liveness_judge_records(scan, now, err);
 }

@@ -1,8 +1,9 @@
 /*
  * live.c
- *		Is a record still needed?  (Rules in live.h.)
+ *		Is a record still needed? The rules are in live.h.
  *
- * Records of one partition come one after the other by position, and so do its aborted ranges: both lists are walked once.
+ * The records of a partition and its aborted ranges are both sorted by position, so each list is
+ * walked once. All functions here need the state lock, at least shared.
  */
 #include "core/space/live.h"
 
@@ -24,15 +25,17 @@ typedef struct Judge
 	uint64_t	id;				/* 0 = none yet */
 	QcPartition *partition;		/* NULL = the state does not have it */
 	const QcQueue *queue;
-	const QcAbortedRange *range;	/* the first that does not end below the record before */
-	bool		stale;			/* a purge of the queue has not come by yet */
+	const QcAbortedRange *range;	/* first range that the records have not passed */
+	bool		stale;			/* a purge has not reached this partition yet */
 	uint64_t	start;
 	uint32_t	steps;
 } Judge;
 
+/* Look up the partition of the next records, and cache the facts that apply to all of them. */
 static void
-turn_to(Judge *j, uint64_t id)
+live_enter_partition(Judge *j, uint64_t id)
 {
+	qc_assert_locked(j->st);
 	j->id = id;
 	j->steps += 4;
 	j->partition = qc_partition_by_id(j->st, id);
@@ -44,12 +47,16 @@ turn_to(Judge *j, uint64_t id)
 	j->start = qc_partition_start(j->st, j->partition);
 }
 
-/* Does a consumer hold, or get back, a message in [first, end), all of it below the start? */
+/*
+ * Is a message of [first, end), which lies below the partition's start, still in flight in some
+ * group? If a purge has yet to reach the partition, only leased messages count.
+ */
 static bool
-is_held(Judge *j, uint64_t first, uint64_t end)
+live_any_in_flight(Judge *j, uint64_t first, uint64_t end)
 {
 	QcState    *st = j->st;
 
+	qc_assert(end <= j->start);
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, j->partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
@@ -68,10 +75,11 @@ is_held(Judge *j, uint64_t first, uint64_t end)
 
 /* The first position at or above p that is in no aborted range. */
 static uint64_t
-skip_aborted(Judge *j, uint64_t p)
+live_skip_aborted(Judge *j, uint64_t p)
 {
 	const QcAbortedRange *range = j->range;
 
+	qc_assert(j->range == NULL || p < j->range->first + j->range->count);
 	while (range != NULL && range->first <= p)
 	{
 		if (p < range->first + range->count)
@@ -82,20 +90,9 @@ skip_aborted(Judge *j, uint64_t p)
 	return p;
 }
 
-/* Ranges that end below a record end below all that follow. */
-static void
-pass_ranges(Judge *j, uint64_t first)
-{
-	while (j->range != NULL && j->range->first + j->range->count <= first)
-	{
-		j->range = QC_AT(j->st, QcAbortedRange, j->range->next);
-		j->steps++;
-	}
-}
-
-/* May its dedup ids be within the window? */
+/* Are the record and the queue's last push with a dedup id both within the dedup window? */
 static bool
-may_dedup(const Judge *j, const QcIdxEntry *entry)
+live_may_have_dedup(const Judge *j, const QcIdxEntry *entry)
 {
 	int64_t		since = j->now - j->queue->options.value[QC_OPT_DEDUP_WINDOW];
 
@@ -103,28 +100,42 @@ may_dedup(const Judge *j, const QcIdxEntry *entry)
 		qc_clock_told(j->st, entry->created_at, j->now) > since;
 }
 
+/*
+ * Judge a record of an ordinary partition. A message below the start is needed if it is in flight,
+ * and any other if it is in no aborted range. Without a needed message, only a dedup id can keep
+ * the record.
+ */
 static QcLive
-judge_ordinary(Judge *j, const QcIdxEntry *entry)
+live_judge_ordinary(Judge *j, const QcIdxEntry *entry)
 {
 	uint64_t	p = entry->first;
 
+	qc_assert(j->partition->side == QC_SIDE_NONE);
 	if (p < j->start)
 	{
 		uint64_t	end = entry->end < j->start ? entry->end : j->start;
 
-		if (is_held(j, p, end))
+		if (live_any_in_flight(j, p, end))
 			return QC_LIVE_HELD;
 		p = end;
 	}
-	pass_ranges(j, p);
-	if (p < entry->end && skip_aborted(j, p) < entry->end)
+
+	/* A range that ends below this record also ends below all later ones. */
+	while (j->range != NULL && j->range->first + j->range->count <= p)
+	{
+		j->range = QC_AT(j->st, QcAbortedRange, j->range->next);
+		j->steps++;
+	}
+	if (p < entry->end && live_skip_aborted(j, p) < entry->end)
 		return QC_LIVE_MESSAGE;
-	return may_dedup(j, entry) ? QC_LIVE_ASK : QC_LIVE_NOT;
+	return live_may_have_dedup(j, entry) ? QC_LIVE_ASK : QC_LIVE_NOT;
 }
 
+/* A record of a side queue is needed as long as one of its messages has an item. */
 static QcLive
-judge_side(Judge *j, const QcIdxEntry *entry)
+live_judge_side(Judge *j, const QcIdxEntry *entry)
 {
+	qc_assert(j->partition->side != QC_SIDE_NONE);
 	for (uint64_t p = entry->first; p < entry->end; p++)
 	{
 		j->steps++;
@@ -134,12 +145,16 @@ judge_side(Judge *j, const QcIdxEntry *entry)
 	return QC_LIVE_NOT;
 }
 
+/*
+ * Judge one record. It is not needed if its partition or queue was dropped. It is kept if its
+ * queue is out of service, or if the state never assigned its partition or positions.
+ */
 static QcLive
-judge(Judge *j, const QcIdxEntry *entry)
+live_judge_record(Judge *j, const QcIdxEntry *entry)
 {
 	j->steps++;
 	if (entry->partition != j->id || j->id == 0)
-		turn_to(j, entry->partition);
+		live_enter_partition(j, entry->partition);
 	if (QC_MUTATED(QC_MUTANT_NOTHING_GONE))
 		return QC_LIVE_MESSAGE;
 	if (j->partition == NULL)
@@ -151,7 +166,7 @@ judge(Judge *j, const QcIdxEntry *entry)
 		return QC_LIVE_DAMAGED;
 	if (entry->end > j->partition->next)
 		return QC_LIVE_UNKNOWN;
-	return j->partition->side == QC_SIDE_NONE ? judge_ordinary(j, entry) : judge_side(j, entry);
+	return j->partition->side == QC_SIDE_NONE ? live_judge_ordinary(j, entry) : live_judge_side(j, entry);
 }
 
 uint32_t
@@ -161,12 +176,13 @@ qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, int64_t now, uint
 	Judge		j = {.st = st, .now = now};
 	uint32_t	done = 0;
 
+	qc_assert_locked(st);
 	while (done < n && (done == 0 || j.steps < budget))
 	{
 		QcIdxEntry	entry;
 
 		qc_idx_entry_decode(entries + (size_t) done * QC_IDX_ENTRY_SIZE, &entry);
-		answers[done++] = (uint8_t) judge(&j, &entry);
+		answers[done++] = (uint8_t) live_judge_record(&j, &entry);
 	}
 	return done;
 }
@@ -177,7 +193,8 @@ qc_live_position(QcState *st, uint64_t partition, uint64_t position)
 	Judge		j = {.st = st};
 	QcIdxEntry	entry = {.partition = partition, .first = position, .end = position + 1, .count = 1};
 
-	switch (judge(&j, &entry))
+	qc_assert_locked(st);
+	switch (live_judge_record(&j, &entry))
 	{
 		case QC_LIVE_NOT:
 		case QC_LIVE_ASK:
@@ -194,6 +211,8 @@ qc_live_dedup(QcState *st, uint64_t partition, const uint8_t *hashes, size_t str
 	const QcPartition *p = qc_partition_by_id(st, partition);
 	int64_t		window;
 
+	qc_assert_locked(st);
+	qc_assert(stride >= QC_HASH_SIZE);
 	if (p == NULL)
 		return false;
 	window = QC_AT(st, QcQueue, p->queue)->options.value[QC_OPT_DEDUP_WINDOW];

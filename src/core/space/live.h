@@ -1,18 +1,20 @@
 /*
  * live.h
- *		Is a record still needed?  What the state says about the messages in it.
+ *		Is a record still needed? The state alone decides.
  *
- * What is gone is in the state, never only on the disk: a position is gone below its partition's start unless somebody holds it,
- * in an aborted range, in a side queue when no item is left of it, and with its partition.  The disk may lack only what the state
- * calls gone, in a checkpoint that is stored (qc_rows_stored); so nobody asks for what was taken away.
+ * A message is gone if it lies below its partition's start and is not in flight, if it lies in an
+ * aborted range, if its side queue has no item for it, or if its partition was dropped. A record
+ * may leave the disk only after a stored checkpoint (qc_rows_stored) says that its messages are
+ * gone, so no reader ever needs a deleted record.
  *
- * When in doubt a record is needed: positions that the state has not given out, partitions that it does not know and that were
- * not dropped, queues out of service.
+ * In doubt, a record is needed. That covers positions that the state has not assigned, unknown
+ * partitions that were not dropped, and queues that are out of service.
  *
- * A dedup id within its queue's window outlives its message, as after a start the ids are read again from the records
- * (core/recover/dedup_rebuild.h).  An index of a file does not hold them: the answer is then QC_LIVE_ASK.
+ * A dedup id within its queue's window outlives its message, because a start reads the ids from
+ * the records again (core/recover/dedup_rebuild.h). A file's index does not hold the ids, so the
+ * answer for such a record is QC_LIVE_ASK.
  *
- * State lock, at least shared.  Callers: file_liveness.c.
+ * The caller holds the state lock, at least shared. This room and pg/message/fetch.c call in.
  */
 #ifndef QC_SPACE_LIVE_H
 #define QC_SPACE_LIVE_H
@@ -34,8 +36,9 @@ typedef enum QcLive
 } QcLive;
 
 /*
- * Judge records out of the entries of a .qidx (sorted by partition and position), one answer each, until about `budget`
- * steps were taken; returns how many were judged, at least one.  now: wall clock, microseconds.
+ * Judge the records of n encoded .qidx entries, sorted by partition and position, and store a
+ * QcLive for each. Stops after about `budget` steps and returns the number judged, at least one.
+ * `now` is the wall clock in microseconds.
  */
 extern uint32_t qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, int64_t now,
 							  uint8_t *answers, uint32_t budget);
@@ -43,7 +46,7 @@ extern uint32_t qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, i
 /* Is the message at this position needed, as far as the state says? */
 extern bool qc_live_position(QcState *st, uint64_t partition, uint64_t position);
 
-/* Is one of these dedup hashes, `stride` bytes apart, out of a record of the partition, within the window? */
+/* Is one of these n dedup hashes of the partition, `stride` bytes apart, within the window? */
 extern bool qc_live_dedup(QcState *st, uint64_t partition, const uint8_t *hashes, size_t stride,
 						  uint32_t n, int64_t now);
 

@@ -1,6 +1,8 @@
 /*
  * reclaim.c
- *		The pass of reclaim: which logs and files are looked at, and what is to become of them (contract in reclaim.h).
+ *		A pass of reclaim: choosing the files to delete or rewrite (step 1 in reclaim.h).
+ *
+ * All functions here are called without a lock.
  */
 #include "core/space/reclaim_int.h"
 
@@ -11,26 +13,22 @@
 #include "core/read/merged_index.h"
 
 #define LOGS_MAX	64			/* ids taken under one hold of the lock */
-#define LOG_AGAIN	10			/* a log in which nothing has died is looked through after so many
-								 * times again_us */
+#define LOG_AGAIN	10			/* an unchanged log is examined again after this many times again_us */
 
 /* ---- looking at one file ---- */
 
-static bool
-budget_left(const QcReclaimPass *pass)
-{
-	return pass->report->looked < pass->budget->files &&
-		qc_reclaim_clock(pass->r) - pass->began < pass->budget->us;
-}
-
-/* Note what was seen: sizes, and the needed record that stands last, which most likely dies last. */
+/*
+ * Save the result of the last scan in the notes on the file. The last needed record in the file
+ * becomes the witness, because it will probably be needed longest.
+ */
 static void
-note_look(QcReclaimPass *pass, QcFileSeen *known)
+reclaim_note_liveness(QcReclaimPass *pass, QcFileSeen *known)
 {
 	const QcLiveness *look = &pass->look;
 	int64_t		now = qc_reclaim_clock(pass->r);
 	uint64_t	last = 0;
 
+	qc_assert(known->file == look->file);
 	if (known->looked_at == 0 || known->live_bytes != look->live_bytes)
 		known->died_at = now;
 	known->size = look->size;
@@ -52,14 +50,18 @@ note_look(QcReclaimPass *pass, QcFileSeen *known)
 	}
 }
 
-/* Is the answer about this file known without reading it? */
+/*
+ * Can reading this file be skipped? It can if the file is dead, or if the notes are recent and the
+ * file is bad or its witness is still needed. Takes the state lock, shared.
+ */
 static bool
-is_known(QcReclaimPass *pass, const QcFileSeen *known)
+reclaim_notes_suffice(QcReclaimPass *pass, const QcFileSeen *known)
 {
 	QcReclaim  *r = pass->r;
 	uint8_t		answer;
 
-	/* What is dead stays so; it is looked at once more before it goes. */
+	qc_assert(!(known->dead && known->bad));
+	/* A dead file stays dead, and it is checked once more before it is deleted. */
 	if (known->dead)
 		return true;
 	if (known->looked_at == 0 || qc_reclaim_clock(r) - known->looked_at >= r->again_us)
@@ -67,7 +69,7 @@ is_known(QcReclaimPass *pass, const QcFileSeen *known)
 	if (known->bad)
 		return true;
 
-	/* It was held by the floor, or others came first. */
+	/* Its rewrite had to wait for the low-water mark or for other files, and may proceed now. */
 	if (known->due && known->closed_by <= r->hooks.low_water(r->hooks.context))
 		return false;
 	qc_reclaim_share(r);
@@ -76,31 +78,23 @@ is_known(QcReclaimPass *pass, const QcFileSeen *known)
 	return answer != QC_LIVE_NOT && answer != QC_LIVE_ASK;
 }
 
-/* ---- what is to become of it ---- */
+/* ---- choosing files ---- */
 
 static QcStatus
-list_file(QcReclaimList *list, const QcReclaimFile *file, QcError *err)
+reclaim_list_add(QcReclaimList *list, const QcReclaimFile *file, QcError *err)
 {
 	QcStatus	status = qc_array_grow(&list->files, &list->cap, list->n + 1,
 									   sizeof(QcReclaimFile), err);
 
+	qc_assert(list->n <= list->cap);
 	if (status == QC_OK)
 		list->files[list->n++] = *file;
 	return status;
 }
 
-/* The file that was just looked at. */
+/* List the dead files of a log for deletion, except for the newest keep_old of them. */
 static QcStatus
-list_looked(QcReclaimList *list, const QcLiveness *look, uint64_t gain, QcError *err)
-{
-	QcReclaimFile file = {look->log, look->file, look->size, look->length, gain};
-
-	return list_file(list, &file, err);
-}
-
-/* All dead files of a log but the newest ones that are to stay. */
-static QcStatus
-list_dead(QcReclaimPass *pass, const QcLogSeen *seen, QcError *err)
+reclaim_list_dead(QcReclaimPass *pass, const QcLogSeen *seen, QcError *err)
 {
 	uint32_t	ndead = 0;
 	QcStatus	status = QC_OK;
@@ -114,15 +108,15 @@ list_dead(QcReclaimPass *pass, const QcLogSeen *seen, QcError *err)
 
 		if (!seen->files[i].dead)
 			continue;
-		status = list_file(&pass->dead, &file, err);
+		status = reclaim_list_add(&pass->dead, &file, err);
 		ndead--;
 	}
 	return status;
 }
 
-/* Bytes of the log's closed files that nobody needs. */
+/* Sum up the unneeded bytes in the log's partly needed files. */
 static uint64_t
-waste(const QcLogSeen *seen)
+reclaim_wasted_bytes(const QcLogSeen *seen)
 {
 	uint64_t	sum = 0;
 
@@ -132,9 +126,12 @@ waste(const QcLogSeen *seen)
 	return sum;
 }
 
-/* Does writing this file anew pay now?	 *gain: bytes that it frees. */
+/*
+ * Is the file that was just scanned worth rewriting now? reclaim.h explains the rules. *gain
+ * receives the number of bytes that a rewrite would free.
+ */
 static bool
-pays(const QcReclaimPass *pass, const QcLogSeen *seen, const QcFileSeen *known, bool shared,
+reclaim_rewrite_pays(const QcReclaimPass *pass, const QcLogSeen *seen, const QcFileSeen *known, bool shared,
 	 uint64_t *gain)
 {
 	const QcReclaim *r = pass->r;
@@ -142,6 +139,8 @@ pays(const QcReclaimPass *pass, const QcLogSeen *seen, const QcFileSeen *known, 
 	uint64_t	needed = QC_FILE_HEADER_SIZE + look->live_bytes;
 	bool		calm;
 
+	qc_assert(look->log == seen->log && look->file == known->file);
+	qc_assert(look->live_records > 0);
 	*gain = look->length > needed ? look->length - needed : 0;
 	if (*gain < r->gain || *gain < look->length / 64)
 		return false;
@@ -151,26 +150,30 @@ pays(const QcReclaimPass *pass, const QcLogSeen *seen, const QcFileSeen *known, 
 		return false;
 	calm = qc_reclaim_clock(r) - known->died_at >= r->still_us;
 	if (shared)
-		return waste(seen) > r->segment_size / 2 && (calm || *gain >= look->length / 8);
-	return calm || (waste(seen) > r->segment_size && *gain >= look->length / 8);
+		return reclaim_wasted_bytes(seen) > r->segment_size / 2 && (calm || *gain >= look->length / 8);
+	return calm || (reclaim_wasted_bytes(seen) > r->segment_size && *gain >= look->length / 8);
 }
 
-/* Keep the best ones, as many as the pass may rewrite. */
+/*
+ * Insert the file that was just scanned into the list of rewrites, which is sorted by gain. If
+ * that exceeds the budget, the file with the least gain waits for a later pass.
+ */
 static QcStatus
-offer_rewrite(QcReclaimPass *pass, uint64_t gain, QcError *err)
+reclaim_offer_rewrite(QcReclaimPass *pass, uint64_t gain, QcError *err)
 {
 	QcReclaimList *list = &pass->partly;
-	QcReclaimFile new;
+	const QcLiveness *look = &pass->look;
+	QcReclaimFile new = {look->log, look->file, look->size, look->length, gain};
 	uint32_t	at;
 	QcStatus	status;
 
+	qc_assert(list->n <= pass->budget->rewrites);
 	if (pass->budget->rewrites == 0)
 		return QC_OK;
-	status = list_looked(list, &pass->look, gain, err);
+	status = reclaim_list_add(list, &new, err);
 	if (status != QC_OK)
 		return status;
 	at = --list->n;
-	new = list->files[at];
 	while (at > 0 && list->files[at - 1].gain < gain)
 		at--;
 	if (list->n == pass->budget->rewrites)
@@ -186,32 +189,39 @@ offer_rewrite(QcReclaimPass *pass, uint64_t gain, QcError *err)
 	return QC_OK;
 }
 
-/* Look at one closed file and put it on the list that it belongs to. */
+/*
+ * Scan a closed file, update the notes on it, and offer it for a rewrite if that pays. A missing
+ * or damaged file is skipped.
+ */
 static QcStatus
-consider_file(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, uint64_t file, QcError *err)
+reclaim_consider_file(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, uint64_t file, QcError *err)
 {
 	QcFileSeen *known;
 	uint64_t	gain;
 	QcStatus	status = qc_reclaim_look(pass, view->log, file, err);
 
+	qc_assert(file < view->active);
 	if (status == QC_NOTFOUND || status == QC_DAMAGED)
 		return QC_OK;
 	if (status == QC_OK)
 		status = qc_reclaim_file(seen, file, &known, err);
 	if (status != QC_OK)
 		return status;
-	note_look(pass, known);
+	reclaim_note_liveness(pass, known);
 	if (known->dead)
 		return QC_OK;
-	known->due = pays(pass, seen, known, view->shared, &gain);
-	return known->due ? offer_rewrite(pass, gain, err) : QC_OK;
+	known->due = reclaim_rewrite_pays(pass, seen, known, view->shared, &gain);
+	return known->due ? reclaim_offer_rewrite(pass, gain, err) : QC_OK;
 }
 
 /* ---- one log ---- */
 
-/* Copy what is needed of the log; false = it is gone, or about to go as a whole. */
+/*
+ * Copy the facts about a log, taking the state lock shared. Returns false if the log is gone, or
+ * is about to be removed as a whole.
+ */
 static bool
-view_log(QcReclaim *r, uint64_t id, QcLogView *view)
+reclaim_view_log(QcReclaim *r, uint64_t id, QcLogView *view)
 {
 	const QcLog *log;
 	bool		found;
@@ -235,28 +245,26 @@ view_log(QcReclaim *r, uint64_t id, QcLogView *view)
 	return found;
 }
 
-/* Tell the state which file is the oldest, so that logs with nothing but their active file cost nothing. */
-static void
-note_first_file(QcReclaim *r, uint64_t id, uint64_t first)
+/*
+ * Store the number of the log's oldest file in the state, so that passes can skip a log that has
+ * only its active file. Takes the state lock exclusively for that. Then remove the merged indexes
+ * that cover only older files.
+ */
+static QcStatus
+reclaim_set_first_file(QcReclaim *r, QcLogSeen *seen, const QcLogView *view, uint64_t first, QcError *err)
 {
+	uint64_t	begin = qc_merged_of(1, first).first;
 	QcLog	   *log;
+	QcStatus	status;
 
+	qc_assert(seen->log == view->log);
 	qc_reclaim_lock(r);
-	log = qc_log_by_id(r->st, id);
+	log = qc_log_by_id(r->st, view->log);
 	if (log != NULL)
 		log->first_file = first < log->file ? first : log->file;
 	qc_reclaim_unlock(r);
-}
 
-/* This is the oldest file now: directories over older ones alone are of no use any more. */
-static QcStatus
-begin_at(QcReclaim *r, QcLogSeen *seen, const QcLogView *view, uint64_t first, QcError *err)
-{
-	uint64_t	begin = qc_merged_of(1, first).first;
-	QcStatus	status;
-
-	/* None ends between two beginnings of the smallest ones. */
-	note_first_file(r, view->log, first);
+	/* A merged index can end only where one of level 1 ends. */
 	if (begin == seen->trimmed)
 		return QC_OK;
 	status = qc_merged_trim(r->cache->files, view->log, first, err);
@@ -265,14 +273,19 @@ begin_at(QcReclaim *r, QcLogSeen *seen, const QcLogView *view, uint64_t first, Q
 	return status;
 }
 
-/* The oldest files are looked at in every pass, until one is needed: a queue that is read in order frees those. */
+/*
+ * Consider the closed files of a log, resuming at seen->next. The oldest files, up to the first
+ * needed one, are considered in every pass, because consuming in order frees them first. Returns
+ * QC_END if the budget is used up or the pass is stopped.
+ */
 static QcStatus
-consider_files(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, const uint64_t *files,
+reclaim_consider_files(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, const uint64_t *files,
 			   uint32_t n, QcError *err)
 {
 	bool		head = true;
 	QcStatus	status = QC_OK;
 
+	qc_assert(n == 0 || files[0] <= files[n - 1]);
 	for (uint32_t i = 0; i < n && files[i] < view->active && status == QC_OK; i++)
 	{
 		QcFileSeen *known;
@@ -284,15 +297,16 @@ consider_files(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, cons
 			return status;
 		if (known->closed_by == 0)
 			known->closed_by = view->seq;
-		if (!is_known(pass, known))
+		if (!reclaim_notes_suffice(pass, known))
 		{
-			if (!budget_left(pass) ||
+			if (pass->report->looked >= pass->budget->files ||
+				qc_reclaim_clock(pass->r) - pass->began >= pass->budget->us ||
 				!qc_reclaim_goes_on(pass, "looking", pass->report->looked, pass->budget->files))
 			{
 				seen->next = files[i];
 				return QC_END;
 			}
-			status = consider_file(pass, seen, view, files[i], err);
+			status = reclaim_consider_file(pass, seen, view, files[i], err);
 			(void) qc_reclaim_file(seen, files[i], &known, NULL);
 		}
 		head = head && (known->dead || known->bad);
@@ -300,9 +314,13 @@ consider_files(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, cons
 	return status;
 }
 
-/* Look through the closed files of a log; QC_END = the budget is used up. */
+/*
+ * List and consider the closed files of a log, and put the dead ones on the list. Returns QC_END
+ * if the survey must continue in a later pass. The log counts as complete only if a whole survey
+ * found nothing to do.
+ */
 static QcStatus
-look_through(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err)
+reclaim_survey_log(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	uint64_t   *files;
@@ -310,6 +328,7 @@ look_through(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcErro
 	uint32_t	ndead = pass->dead.n + pass->partly.n;
 	QcStatus	status = QC_END;
 
+	qc_assert(view->active > view->first_file);
 	if (!r->hooks.write(r->hooks.context, view->seq))
 		return status;
 	status = qc_dir_files(r->cache->files->io, r->cache->files->layout, view->log,
@@ -318,16 +337,16 @@ look_through(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcErro
 	if (status != QC_OK)
 		return status == QC_MISSING ? QC_OK : status;
 	qc_reclaim_keep_files(seen, files, n);
-	status = begin_at(r, seen, view, n == 0 ? view->active : files[0], err);
+	status = reclaim_set_first_file(r, seen, view, n == 0 ? view->active : files[0], err);
 	if (seen->next == 0)
 		seen->round_removals = view->removals;
 	if (status == QC_OK)
-		status = consider_files(pass, seen, view, files, n, err);
+		status = reclaim_consider_files(pass, seen, view, files, n, err);
 	free(files);
 	seen->complete = false;
 	if (status == QC_OK || status == QC_END)
 	{
-		QcStatus	listed = list_dead(pass, seen, err);
+		QcStatus	listed = reclaim_list_dead(pass, seen, err);
 
 		status = listed == QC_OK ? status : listed;
 	}
@@ -340,12 +359,14 @@ look_through(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcErro
 	return QC_OK;
 }
 
+/* Remove the leftovers of a crash from a log's directory: once, and not during a base backup. */
 static QcStatus
-sweep(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err)
+reclaim_sweep_leftovers(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	QcStatus	status;
 
+	qc_assert(view->active > 1);
 	if (seen->swept || !r->hooks.keep_out(r->hooks.context))
 		return QC_OK;
 	status = qc_remove_leftovers(r->cache->files, view->log, view->active, err);
@@ -354,9 +375,13 @@ sweep(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err)
 	return status;
 }
 
-/* A log whose directory cannot be read or cleaned up does not keep the others from their turn. */
+/*
+ * Do one log's share of the pass: sweep leftovers, survey the closed files if anything may have
+ * changed, and seal the active file if that pays. File errors are reported and not returned, so
+ * that one bad log does not block the others.
+ */
 static QcStatus
-consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
+reclaim_consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	QcLogSeen  *seen;
@@ -364,7 +389,8 @@ consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 	int64_t		now = qc_reclaim_clock(r);
 	QcStatus	status;
 
-	if (!view_log(r, id, &view))
+	qc_assert(!pass->stopped);
+	if (!reclaim_view_log(r, id, &view))
 	{
 		qc_reclaim_forget_log(r, id);
 		return QC_OK;
@@ -379,11 +405,11 @@ consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 		seen->active_since = now;
 	}
 	if (view.active > 1)
-		status = sweep(pass, seen, &view, err);
+		status = reclaim_sweep_leftovers(pass, seen, &view, err);
 	if (status == QC_OK && view.active > view.first_file && view.active > 1 &&
 		(!seen->complete || seen->removals != view.removals ||
 		 now - seen->looked_at >= r->again_us * LOG_AGAIN))
-		status = look_through(pass, seen, &view, err);
+		status = reclaim_survey_log(pass, seen, &view, err);
 	if (status == QC_OK)
 		status = qc_reclaim_seal(pass, seen, &view, err);
 	if (status == QC_OK || status == QC_END || status == QC_FULL)
@@ -398,15 +424,19 @@ consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 
 /* ---- the pass ---- */
 
-/* Go over the logs until all had their turn (QC_OK) or the budget is used up (QC_END). */
+/*
+ * Visit the logs round-robin, from where the last pass stopped. Returns QC_OK after all of them,
+ * or QC_END if the budget is used up. Takes the state lock, shared, for each batch of ids.
+ */
 static QcStatus
-consider_logs(QcReclaimPass *pass, QcError *err)
+reclaim_consider_logs(QcReclaimPass *pass, QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	uint32_t	first = r->at;
 	bool		around = false;
 	uint64_t	ids[LOGS_MAX];
 
+	qc_assert(r->skip < LOGS_MAX);
 	for (;;)
 	{
 		uint32_t	begin = r->at;
@@ -422,7 +452,7 @@ consider_logs(QcReclaimPass *pass, QcError *err)
 			QcStatus	status = QC_END;
 
 			if (qc_reclaim_goes_on(pass, "looking", pass->report->looked, pass->budget->files))
-				status = consider_log(pass, ids[i], err);
+				status = reclaim_consider_log(pass, ids[i], err);
 			if (status == QC_OK)
 				continue;
 
@@ -451,7 +481,7 @@ qc_reclaim_pass(QcReclaim *r, const QcReclaimBudget *budget, int64_t now, QcRecl
 	memset(report, 0, sizeof(*report));
 	pass.began = qc_reclaim_clock(r);
 	qc_liveness_init(&pass.look, r->st, r->cache, &r->lock);
-	status = consider_logs(&pass, err);
+	status = reclaim_consider_logs(&pass, err);
 	if (status == QC_END)
 	{
 		report->more = !pass.stopped;

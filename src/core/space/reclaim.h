@@ -1,29 +1,37 @@
 /*
  * reclaim.h
- *		Giving the disk back: closed log files whose records nobody needs are deleted, partly needed ones are rewritten.
+ *		Reclaim: deleting closed log files that are dead, and rewriting partly needed ones.
  *
- * A pass, within a budget of files and time, going on where the one before it stopped:
+ * A pass has a budget of files and time, and resumes where the last one stopped. It has four
+ * steps.
  *
- *	 1. look	at the closed files of logs in which something has died, and of those that were not looked at for long.	A file of
- *				which a record that was needed is needed still is not read again every time
- *	 2. wait	until a checkpoint that knows all that is stored.  So no crash can make anything live again, and recovery begins
- *				behind all files concerned
- *	 3. delete	after a second look: never on one answer alone.	 FLOOR is raised first, and who has the file open is told
- *	 4. rewrite files that are worth it are written anew beside the old ones; one more wait, for what has died since; they take the
- *				old ones' place
+ * 1. Scan the closed files of logs that have lost messages or were not examined for long. A file
+ * is not read again every time, as long as one remembered record in it, the witness, is still
+ * needed.
  *
- * A file goes only when it is closed, all of its entries are at or below the floor (checkpoint, snapshots), none of its records is
- * needed, its index is right in itself, and no base backup runs.  Files that cannot be looked at are reported and left, and do not
- * keep others from going.	The active file is closed early (sealed) when it is old and mostly holds what is gone.
+ * 2. Wait until a checkpoint that includes these removals is stored. Then no crash can revive a
+ * record, and recovery begins after all the files concerned.
  *
- * A file is rewritten when that frees something worth the copy:
- *	 own log	from the first message that is gone, when at least `gain` bytes and 1/64 of the file come free, and either nothing
- *				has died in it for `still_us`, or half of it is gone, or more than a segment of the log is.  A queue that is read
- *				in order has one file in which messages die at a time; copying that one would be for nothing
- *	 shared log when half of it is gone; when more than half a segment of the log is, also files at rest, and those of which an
- *				eighth is gone
+ * 3. Delete the dead files after a second scan, never on one answer alone. The low-water mark on
+ * disk is raised first, and processes that have the files open are notified.
  *
- * One process.	 No lock is held when it is called; the state lock is taken in pieces through `lock`.  Allocates.
+ * 4. Copy the files that are worth rewriting, wait for a checkpoint again to cover the latest
+ * removals, and replace the old files.
+ *
+ * A file is deleted only if it is closed, all its entries are at or below the low-water mark of
+ * checkpoint and snapshots, none of its records is needed, its index is valid, and no base backup
+ * runs. An unreadable file is reported and kept, and does not block others. The active file is
+ * closed early (sealed) if it is old and enough of it is unneeded.
+ *
+ * A rewrite must free at least `gain` bytes and 1/64 of the file. It is always done if it frees
+ * half of the file. Otherwise some message record must be unneeded, and the rule depends on the
+ * log. In a queue's own log, the file must be at rest (unchanged for `still_us`), or else the log
+ * must waste more than a segment and the file an eighth of itself. This spares the one file that
+ * consumers are working through. A shared log must waste more than half a segment, and the file
+ * must be at rest or waste an eighth of itself.
+ *
+ * Only one process reclaims (pg/worker/reclaim.c). It calls in without a lock, and the state lock
+ * is taken for short holds through `lock`. Memory comes from malloc.
  */
 #ifndef QC_SPACE_RECLAIM_H
 #define QC_SPACE_RECLAIM_H
@@ -34,42 +42,37 @@
 
 #define QC_RECLAIM_GAIN		65536
 
+/* The services that reclaim needs from its host. All are called without the state lock. */
 typedef struct QcReclaimHooks
 {
 	void	   *context;
 
-	/*
-	 * Have entries up to this seq written into their files, as closed ones may not be yet; false =
-	 * not possible now.
-	 */
+	/* Write out the entries up to seq, which even a closed file may lack. False means not now. */
 	bool		(*write) (void *context, uint64_t seq);
 
-	/* Wait until what this stamp stands for is stored (qc_rows_stamp); false = not to be had now. */
+	/* Wait until the checkpoint with this stamp (qc_rows_stamp) is stored. False means not now. */
 	bool		(*stored) (void *context, uint64_t stamp);
 
-	/* Entries up to this seq are not needed by any checkpoint or snapshot that is kept. */
+	/* Return the seq up to which no checkpoint or snapshot that is kept needs the entries. */
 	uint64_t	(*low_water) (void *context);
 
-	/* As qc_dir_write_low_water, by whoever else raises it too. */
+	/* Call qc_dir_write_low_water(), serialized with the other processes that raise the mark. */
 	QcStatus	(*raise_low_water) (void *context, uint64_t seq, QcError *err);
 
-	/* No base backup runs and none that begins copies a file before let_in; false = one runs. */
+	/* Keep base backups from copying files until let_in. Returns false if one is running. */
 	bool		(*keep_out) (void *context);
 	void		(*let_in) (void *context);
 
-	/* Make room in a log (a next file). */
+	/* Create the next file of a log. */
 	QcStatus	(*extend) (void *context, const QcExtend *extend, QcError *err);
 
-	/*
-	 * This file was removed or replaced: who has it open, or something of it in memory, forgets
-	 * it.
-	 */
+	/* Make all processes close and forget a file that was deleted or replaced. */
 	void		(*changed) (void *context, uint64_t log, uint64_t file);
 
-	/* A file cannot be looked at or copied, and stays. */
+	/* Report a file that cannot be scanned or copied, and is kept. */
 	void		(*report) (void *context, const QcError *err);
 
-	/* What is done now; false = stop. It may sleep. */
+	/* Report progress, and perhaps sleep. Returning false stops the pass. */
 	bool		(*go_on) (void *context, const char *phase, uint64_t done, uint64_t total);
 
 	/* After each step on the disk, for tests; may be NULL. */
@@ -77,7 +80,7 @@ typedef struct QcReclaimHooks
 	int64_t		(*monotonic) (void *context);
 } QcReclaimHooks;
 
-/* What is remembered of a file. */
+/* The notes on a closed file, kept from one pass to the next. */
 typedef struct QcFileSeen
 {
 	uint64_t	file;
@@ -85,32 +88,36 @@ typedef struct QcFileSeen
 	uint64_t	live_bytes;
 	uint64_t	closed_by;		/* entries in it end at or below this seq; 0 = not known */
 	int64_t		looked_at;		/* monotonic microseconds; 0 = never */
-	int64_t		died_at;		/* when something was last seen to have died in it */
+	int64_t		died_at;		/* when live_bytes was last seen to change */
 	bool		dead;			/* nothing in it is needed */
 	bool		bad;			/* it cannot be looked at, or copied */
-	bool		due;			/* writing it anew pays; it has not had its turn */
+	bool		due;			/* a rewrite pays, but has not been done yet */
 	uint8_t		witness[QC_IDX_ENTRY_SIZE]; /* a record that was needed, as in a .qidx */
 } QcFileSeen;
 
-/* What is remembered of a log. */
+/* The notes on a log, kept from one pass to the next. */
 typedef struct QcLogSeen
 {
 	uint64_t	log;
-	uint64_t	removals;			/* of the log when it was looked through last */
-	uint64_t	round_removals;	/* ... when the look began that may take several passes */
-	uint64_t	trimmed;		/* directories over files that are all below this one were removed */
+	uint64_t	removals;			/* QcLog.removals as of the last whole survey */
+	uint64_t	round_removals;	/* the same for the survey that is under way */
+	uint64_t	trimmed;		/* merged indexes that end before this file are gone */
 	uint64_t	active;
 	int64_t		active_since;	/* monotonic: when something was first seen in it */
-	uint64_t	seal_removals;	/* of the log when closing it early was last thought of */
+	uint64_t	seal_removals;	/* QcLog.removals when sealing was last considered */
 	int64_t		looked_at;
 	uint64_t	next;			/* file to go on with, 0 = from the first */
-	bool		complete;		/* looked through since deaths, and nothing is left to do */
+	bool		complete;		/* the last survey found nothing to do */
 	bool		swept;
 	uint32_t	nfiles;
 	uint32_t	cap_files;
 	QcFileSeen *files;			/* by number */
 } QcLogSeen;
 
+/*
+ * The state of the reclaiming process. The caller zeroes it, and fills in the fields up to the end
+ * of the settings.
+ */
 typedef struct QcReclaim
 {
 	QcState    *st;
@@ -126,7 +133,7 @@ typedef struct QcReclaim
 	int64_t		again_us;		/* how long an answer about a file with needed records is good */
 	int64_t		still_us;		/* a file in which nothing has died for so long is at rest */
 
-	/* memory */
+	/* kept between passes */
 	uint32_t	at;				/* logs to go on with (qc_log_ids) ... */
 	uint32_t	skip;			/* ... and how many of these had their turn */
 	uint32_t	nlogs;
@@ -134,6 +141,7 @@ typedef struct QcReclaim
 	QcLogSeen  *logs;			/* by id */
 } QcReclaim;
 
+/* The limits of one pass. */
 typedef struct QcReclaimBudget
 {
 	uint32_t	files;			/* looked at */
@@ -141,6 +149,7 @@ typedef struct QcReclaimBudget
 	uint32_t	rewrites;
 } QcReclaimBudget;
 
+/* The outcome of one pass. */
 typedef struct QcReclaimReport
 {
 	uint32_t	looked;
@@ -148,15 +157,18 @@ typedef struct QcReclaimReport
 	uint32_t	rewritten;
 	uint32_t	sealed;
 	uint32_t	bad;			/* files that could not be looked at or copied */
-	uint32_t	held;			/* files that could go but for the floor */
+	uint32_t	held;			/* files kept only because of the low-water mark */
 	uint64_t	freed;			/* bytes */
 	bool		more;			/* the budget has ended the pass, or something had to wait */
 } QcReclaimReport;
 
-/* Everything but settings and hooks, which the caller sets, begins zero. */
+/* Free the notes on all logs and files. */
 extern void qc_reclaim_end(QcReclaim *reclaim);
 
-/* One pass; now: wall clock.  Errors of single files are reported, not returned. */
+/*
+ * Run one pass. `now` is the wall clock. A file that cannot be scanned or copied is passed to
+ * hooks.report and does not fail the pass.
+ */
 extern QcStatus qc_reclaim_pass(QcReclaim *reclaim, const QcReclaimBudget *budget, int64_t now,
 								QcReclaimReport *report, QcError *err);
 

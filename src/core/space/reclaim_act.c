@@ -1,6 +1,8 @@
 /*
  * reclaim_act.c
- *		What a pass of reclaim has found is done: copies, the wait for a checkpoint, deletion, replacement (reclaim.h, steps 2 to 4).
+ *		Deleting and rewriting the files that a pass has chosen (steps 2 to 4 in reclaim.h).
+ *
+ * All functions here are called without a lock.
  */
 #include "core/space/reclaim_int.h"
 
@@ -15,16 +17,9 @@
 #define EVICT_ENTRIES	500		/* of the memory index, under one hold of the state lock */
 #define BATCH_FILES		16		/* removed while base backups are kept out */
 
+/* Leave work in this log to the next pass. */
 static void
-tell_step(QcReclaim *r, const char *step)
-{
-	if (r->hooks.step != NULL)
-		r->hooks.step(r->hooks.context, step);
-}
-
-/* Something has to wait: the next pass does it. */
-static void
-postpone(QcReclaimPass *pass, uint64_t log)
+reclaim_postpone(QcReclaimPass *pass, uint64_t log)
 {
 	QcLogSeen  *seen = qc_reclaim_log(pass->r, log);
 
@@ -33,19 +28,20 @@ postpone(QcReclaimPass *pass, uint64_t log)
 	pass->report->more = true;
 }
 
-/* What has failed is of no account when the log's directory went with its queue meanwhile. */
+/* Ignore an error if the log was dropped with its queue meanwhile. */
 static QcStatus
-unless_dropped(QcReclaimPass *pass, uint64_t log, QcStatus status)
+reclaim_unless_dropped(QcReclaimPass *pass, uint64_t log, QcStatus status)
 {
 	return status != QC_OK && !qc_reclaim_log_lives(pass->r, log) ? QC_OK : status;
 }
 
-/* Have the memory index forget the file. */
+/* Evict a file's records from the memory index, in short exclusive holds of the state lock. */
 static void
-evict(QcReclaim *r, uint64_t log_id, uint64_t file)
+reclaim_evict_file(QcReclaim *r, uint64_t log_id, uint64_t file)
 {
 	bool		done = false;
 
+	qc_assert(file != 0);
 	while (!done)
 	{
 		QcLog	   *log;
@@ -57,9 +53,9 @@ evict(QcReclaim *r, uint64_t log_id, uint64_t file)
 	}
 }
 
-/* ---- what the floor allows ---- */
+/* ---- the low-water mark ---- */
 
-/* What all files were judged by: entries up to seq, in the checkpoint of this stamp. */
+/* The seq and checkpoint stamp after the files were judged, and the resulting low-water mark. */
 typedef struct Moment
 {
 	uint64_t	seq;
@@ -67,21 +63,12 @@ typedef struct Moment
 	uint64_t	low_water;
 } Moment;
 
-static Moment
-take_moment(QcReclaim *r)
-{
-	Moment		moment = {0, 0, 0};
-
-	qc_reclaim_share(r);
-	moment.seq = r->st->seq;
-	moment.stamp = qc_rows_stamp(r->st);
-	qc_reclaim_unlock(r);
-	return moment;
-}
-
-/* Is the first record of the next file at or below the floor?	Then all of this one are. */
+/*
+ * Is the first record of the next file at or below the low-water mark? If so, all records of this
+ * file are too. Any error counts as no.
+ */
 static bool
-next_is_below(QcReclaim *r, const QcReclaimFile *file, uint64_t low_water)
+reclaim_next_file_is_below(QcReclaim *r, const QcReclaimFile *file, uint64_t low_water)
 {
 	uint64_t   *files;
 	uint64_t	next = 0;
@@ -103,9 +90,12 @@ next_is_below(QcReclaim *r, const QcReclaimFile *file, uint64_t low_water)
 	return below;
 }
 
-/* Are all entries of a closed file at or below the floor, which may be that of an old snapshot? */
+/*
+ * Are all entries of a closed file at or below the low-water mark, which an old snapshot may hold
+ * back? The next file is read only if the notes cannot prove it. A no is counted in the report.
+ */
 static bool
-is_below(QcReclaimPass *pass, const QcReclaimFile *file, const Moment *moment)
+reclaim_is_below_low_water(QcReclaimPass *pass, const QcReclaimFile *file, const Moment *moment)
 {
 	QcLogSeen  *seen = qc_reclaim_log(pass->r, file->log);
 	QcFileSeen *known;
@@ -113,7 +103,7 @@ is_below(QcReclaimPass *pass, const QcReclaimFile *file, const Moment *moment)
 	if (moment->seq <= moment->low_water ||
 		(seen != NULL && qc_reclaim_file(seen, file->file, &known, NULL) == QC_OK &&
 		 known->closed_by != 0 && known->closed_by <= moment->low_water) ||
-		next_is_below(pass->r, file, moment->low_water))
+		reclaim_next_file_is_below(pass->r, file, moment->low_water))
 		return true;
 	pass->report->held++;
 	return false;
@@ -121,13 +111,17 @@ is_below(QcReclaimPass *pass, const QcReclaimFile *file, const Moment *moment)
 
 /* ---- deleting ---- */
 
-/* The second look: nothing has come to life again since, by whatever mistake. */
+/*
+ * Scan a dead file again just before deleting it, as a defence against bugs. If a record is needed
+ * after all, the notes on the file are reset.
+ */
 static bool
-is_dead_still(QcReclaimPass *pass, const QcReclaimFile *file, QcError *err)
+reclaim_is_still_dead(QcReclaimPass *pass, const QcReclaimFile *file, QcError *err)
 {
 	QcLogSeen  *seen = qc_reclaim_log(pass->r, file->log);
 	QcFileSeen *known;
 
+	qc_assert(file >= pass->dead.files && file < pass->dead.files + pass->dead.n);
 	if (qc_reclaim_look(pass, file->log, file->file, err) != QC_OK)
 		return false;
 	if (pass->look.live_records == 0)
@@ -140,26 +134,32 @@ is_dead_still(QcReclaimPass *pass, const QcReclaimFile *file, QcError *err)
 	return false;
 }
 
-/* Delete files of one log that have passed all tests. */
+/*
+ * Delete files of one log that have passed all checks, or postpone that during a base backup. The
+ * low-water mark on disk is raised first, so that no start relies on them. Readers are notified
+ * even after an error, since some files may be gone.
+ */
 static QcStatus
-delete_batch(QcReclaimPass *pass, const QcReclaimFile *files, uint32_t n, const Moment *moment,
+reclaim_delete_batch(QcReclaimPass *pass, const QcReclaimFile *files, uint32_t n, const Moment *moment,
 			 QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	uint64_t	ids[BATCH_FILES];
 	QcStatus	status;
 
+	qc_assert(n > 0 && n <= BATCH_FILES);
+	qc_assert(files[0].log == files[n - 1].log);
 	for (uint32_t i = 0; i < n; i++)
 		ids[i] = files[i].file;
-	evict(r, files[0].log, ids[n - 1]);
+	reclaim_evict_file(r, files[0].log, ids[n - 1]);
 	if (!r->hooks.keep_out(r->hooks.context))
 	{
-		postpone(pass, files[0].log);
+		reclaim_postpone(pass, files[0].log);
 		return QC_OK;
 	}
 	status = r->hooks.raise_low_water(r->hooks.context, moment->seq < moment->low_water ? moment->seq :
 								  moment->low_water, err);
-	tell_step(r, "floor");
+	qc_reclaim_step(r, "floor");
 	if (status == QC_OK)
 		status = qc_remove_files(r->cache->files, files[0].log, ids, n, r->hooks.step,
 								 r->hooks.context, err);
@@ -177,28 +177,30 @@ delete_batch(QcReclaimPass *pass, const QcReclaimFile *files, uint32_t n, const 
 	return QC_OK;
 }
 
+/* Delete the listed files that are below the low-water mark and still dead, in batches per log. */
 static QcStatus
-delete_all(QcReclaimPass *pass, const Moment *moment, QcError *err)
+reclaim_delete_dead(QcReclaimPass *pass, const Moment *moment, QcError *err)
 {
 	QcReclaimFile batch[BATCH_FILES];
 	const QcReclaimList *dead = &pass->dead;
 	uint32_t	n = 0;
 	QcStatus	status = QC_OK;
 
+	qc_assert(pass->report->deleted == 0);
 	for (uint32_t i = 0; i < dead->n && status == QC_OK; i++)
 	{
 		const QcReclaimFile *file = &dead->files[i];
 
 		if (!qc_reclaim_goes_on(pass, "deleting", i, dead->n))
 			break;
-		if (is_below(pass, file, moment) && is_dead_still(pass, file, err))
+		if (reclaim_is_below_low_water(pass, file, moment) && reclaim_is_still_dead(pass, file, err))
 			batch[n++] = *file;
 		else
-			postpone(pass, file->log);
+			reclaim_postpone(pass, file->log);
 		if (n > 0 && (n == BATCH_FILES || i + 1 == dead->n || dead->files[i + 1].log != file->log))
 		{
-			/* What was collected belongs to one log. */
-			status = unless_dropped(pass, file->log, delete_batch(pass, batch, n, moment, err));
+			/* A batch never spans two logs. */
+			status = reclaim_unless_dropped(pass, file->log, reclaim_delete_batch(pass, batch, n, moment, err));
 			n = 0;
 		}
 	}
@@ -208,14 +210,14 @@ delete_all(QcReclaimPass *pass, const Moment *moment, QcError *err)
 /* ---- rewriting ---- */
 
 static bool
-may_copy(void *context)
+reclaim_may_copy(void *context)
 {
 	return qc_reclaim_goes_on(context, "copying", 0, 0);
 }
 
-/* It cannot be copied: not at once again. */
+/* Keep the next pass from retrying a copy that has failed. */
 static void
-no_copy(QcReclaimPass *pass, const QcReclaimFile *file)
+reclaim_defer_rewrite(QcReclaimPass *pass, const QcReclaimFile *file)
 {
 	QcLogSeen  *seen = qc_reclaim_log(pass->r, file->log);
 	QcFileSeen *known;
@@ -225,23 +227,25 @@ no_copy(QcReclaimPass *pass, const QcReclaimFile *file)
 }
 
 /*
- * Look once more and copy what may be replaced; the copies stand in the order of the list, file 0 where there is none.	 A file that the
- * floor holds is not copied for nothing.
+ * Scan each candidate for a rewrite again, and copy its needed records. copies[i] belongs to the
+ * i-th candidate; its file is 0 if no copy was made. A file above the low-water mark could not be
+ * replaced, so it is not copied. Errors are only reported.
  */
 static void
-copy_all(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment, QcError *err)
+reclaim_copy_files(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment, QcError *err)
 {
 	QcReclaim  *r = pass->r;
 
+	qc_assert(pass->partly.n <= pass->budget->rewrites);
 	for (uint32_t i = 0; i < pass->partly.n; i++)
 	{
 		const QcReclaimFile *file = &pass->partly.files[i];
 		QcStatus	status;
 
 		copies[i].file = 0;
-		if (!is_below(pass, file, moment))
+		if (!reclaim_is_below_low_water(pass, file, moment))
 		{
-			postpone(pass, file->log);
+			reclaim_postpone(pass, file->log);
 			continue;
 		}
 		if (!qc_reclaim_goes_on(pass, "copying", i, pass->partly.n) ||
@@ -251,23 +255,27 @@ copy_all(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment, QcError *
 		/* Its last messages have gone meanwhile: it is removed instead. */
 		if (pass->look.live_records == 0)
 		{
-			postpone(pass, file->log);
+			reclaim_postpone(pass, file->log);
 			continue;
 		}
-		tell_step(r, "copying");
-		status = qc_rewrite_copy(&copies[i], &pass->look, may_copy, pass, err);
-		tell_step(r, "copied");
+		qc_reclaim_step(r, "copying");
+		status = qc_rewrite_copy(&copies[i], &pass->look, reclaim_may_copy, pass, err);
+		qc_reclaim_step(r, "copied");
 		if (status == QC_OK || status == QC_INTERRUPTED || !qc_reclaim_log_lives(r, file->log))
 			continue;
-		no_copy(pass, file);
+		reclaim_defer_rewrite(pass, file);
 		pass->report->bad++;
 		if (err != NULL)
 			r->hooks.report(r->hooks.context, err);
 	}
 }
 
+/*
+ * Replace a file with its copy, after evicting it from the memory index and raising the low-water
+ * mark on disk. During a base backup the copy is dropped instead.
+ */
 static QcStatus
-publish(QcReclaimPass *pass, QcRewrite *copy, const Moment *moment, QcError *err)
+reclaim_publish_copy(QcReclaimPass *pass, QcRewrite *copy, const Moment *moment, QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	uint64_t	log = copy->log;
@@ -277,10 +285,11 @@ publish(QcReclaimPass *pass, QcRewrite *copy, const Moment *moment, QcError *err
 	QcFileSeen *known;
 	QcStatus	status;
 
-	evict(r, log, file);
+	qc_assert(file != 0);
+	reclaim_evict_file(r, log, file);
 	if (!r->hooks.keep_out(r->hooks.context))
 	{
-		postpone(pass, log);
+		reclaim_postpone(pass, log);
 		qc_rewrite_drop(copy);
 		return QC_OK;
 	}
@@ -302,50 +311,59 @@ publish(QcReclaimPass *pass, QcRewrite *copy, const Moment *moment, QcError *err
 	return QC_OK;
 }
 
+/* Publish the copies of files below the low-water mark. Drop the others, and all after an error. */
 static QcStatus
-publish_all(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment, QcError *err)
+reclaim_publish_copies(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(!pass->stopped);
 	for (uint32_t i = 0; i < pass->partly.n; i++)
 	{
 		const QcReclaimFile *file = &pass->partly.files[i];
 
 		if (copies[i].file == 0)
 			continue;
-		if (status == QC_OK && is_below(pass, file, moment))
-			status = unless_dropped(pass, file->log, publish(pass, &copies[i], moment, err));
+		if (status == QC_OK && reclaim_is_below_low_water(pass, file, moment))
+			status = reclaim_unless_dropped(pass, file->log, reclaim_publish_copy(pass, &copies[i], moment, err));
 		else
 		{
 			qc_rewrite_drop(&copies[i]);
-			postpone(pass, file->log);
+			reclaim_postpone(pass, file->log);
 		}
 	}
 	return status;
 }
 
-/* ---- all of it ---- */
+/* ---- the steps in order ---- */
 
+/* Drop all copies and leave the listed files to the next pass. */
 static void
-give_up(QcReclaimPass *pass, QcRewrite *copies)
+reclaim_postpone_all(QcReclaimPass *pass, QcRewrite *copies)
 {
 	for (uint32_t i = 0; i < pass->partly.n; i++)
 	{
 		if (copies[i].file != 0)
 			qc_rewrite_drop(&copies[i]);
-		postpone(pass, pass->partly.files[i].log);
+		reclaim_postpone(pass, pass->partly.files[i].log);
 	}
 	for (uint32_t i = 0; i < pass->dead.n; i++)
-		postpone(pass, pass->dead.files[i].log);
+		reclaim_postpone(pass, pass->dead.files[i].log);
 }
 
-/* Wait until what was seen so far is stored; false = it cannot be now. */
+/*
+ * Wait until a checkpoint of the present state is stored, and fill in *moment. Returns false if
+ * that is not possible now or the pass was stopped. Takes the state lock briefly, shared.
+ */
 static bool
-wait_stored(QcReclaimPass *pass, Moment *moment)
+reclaim_wait_checkpoint(QcReclaimPass *pass, Moment *moment)
 {
 	QcReclaim  *r = pass->r;
 
-	*moment = take_moment(r);
+	qc_assert(pass->dead.n + pass->partly.n > 0);
+	qc_reclaim_share(r);
+	*moment = (Moment) {.seq = r->st->seq, .stamp = qc_rows_stamp(r->st)};
+	qc_reclaim_unlock(r);
 	if (pass->stopped)
 		return false;
 	if (QC_MUTATED(QC_MUTANT_RECLAIM_EARLY))
@@ -354,22 +372,26 @@ wait_stored(QcReclaimPass *pass, Moment *moment)
 		return false;
 	else
 		moment->low_water = r->hooks.low_water(r->hooks.context);
-	tell_step(r, "stored");
+	qc_reclaim_step(r, "stored");
 	return true;
 }
 
-/* Copy, wait once more for what the copies leave out, put them in place. */
+/*
+ * Copy the candidates and publish the copies. A copy may omit records that became unneeded after
+ * the first checkpoint, so a second one is awaited in between.
+ */
 static QcStatus
-rewrite_all(QcReclaimPass *pass, QcRewrite *copies, Moment *moment, QcError *err)
+reclaim_rewrite_files(QcReclaimPass *pass, QcRewrite *copies, Moment *moment, QcError *err)
 {
-	copy_all(pass, copies, moment, err);
+	qc_assert(pass->report->rewritten == 0);
+	reclaim_copy_files(pass, copies, moment, err);
 	for (uint32_t i = 0; i < pass->partly.n; i++)
 	{
 		if (copies[i].file == 0)
 			continue;
-		if (wait_stored(pass, moment))
-			return publish_all(pass, copies, moment, err);
-		give_up(pass, copies);
+		if (reclaim_wait_checkpoint(pass, moment))
+			return reclaim_publish_copies(pass, copies, moment, err);
+		reclaim_postpone_all(pass, copies);
 	}
 	return QC_OK;
 }
@@ -381,22 +403,23 @@ qc_reclaim_act(QcReclaimPass *pass, QcError *err)
 	Moment		moment;
 	QcStatus	status;
 
+	qc_assert(!pass->stopped);
 	if (pass->dead.n + pass->partly.n == 0)
 		return QC_OK;
 	copies = calloc(pass->partly.n + 1, sizeof(QcRewrite));
 	if (copies == NULL)
 		return qc_error_no_memory(err);
-	if (!wait_stored(pass, &moment))
+	if (!reclaim_wait_checkpoint(pass, &moment))
 	{
-		give_up(pass, copies);
+		reclaim_postpone_all(pass, copies);
 		free(copies);
 		return QC_OK;
 	}
-	status = delete_all(pass, &moment, err);
+	status = reclaim_delete_dead(pass, &moment, err);
 	if (status == QC_OK)
-		status = rewrite_all(pass, copies, &moment, err);
+		status = reclaim_rewrite_files(pass, copies, &moment, err);
 	else
-		give_up(pass, copies);
+		reclaim_postpone_all(pass, copies);
 	free(copies);
 	return status;
 }

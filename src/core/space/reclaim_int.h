@@ -1,11 +1,8 @@
 /*
  * reclaim_int.h
- *		Inside reclaim: what its files share (reclaim.h is the contract).
+ *		Declarations shared by the files of reclaim. The contract is in reclaim.h.
  *
- *	 reclaim.c		the pass; which logs and files are looked at
- *	 reclaim_seen.c	looking at a file, and the notes on it
- *	 reclaim_act.c	what was found is done: waiting, deleting, rewriting
- *	 reclaim_seal.c	closing the active file early
+ * All functions but qc_reclaim_unlock() are called without the state lock.
  */
 #ifndef QC_SPACE_RECLAIM_INT_H
 #define QC_SPACE_RECLAIM_INT_H
@@ -13,7 +10,7 @@
 #include "core/base/array.h"
 #include "core/space/reclaim.h"
 
-/* A closed file that is to go, or to be rewritten. */
+/* A closed file that is to be deleted or rewritten. */
 typedef struct QcReclaimFile
 {
 	uint64_t	log;
@@ -23,7 +20,7 @@ typedef struct QcReclaimFile
 	uint64_t	gain;
 } QcReclaimFile;
 
-/* A growing list of them. */
+/* A growing list of such files. */
 typedef struct QcReclaimList
 {
 	uint32_t	n;
@@ -31,7 +28,7 @@ typedef struct QcReclaimList
 	QcReclaimFile *files;
 } QcReclaimList;
 
-/* What is known of a log, copied under the lock. */
+/* The facts about a log, copied under the state lock. */
 typedef struct QcLogView
 {
 	uint64_t	log;
@@ -56,7 +53,7 @@ typedef struct QcReclaimPass
 	QcLiveness		look;
 	QcReclaimList dead;			/* by log, then by number */
 	QcReclaimList partly;		/* best first */
-	bool		stopped;		/* the caller said so */
+	bool		stopped;		/* hooks.go_on has returned false */
 } QcReclaimPass;
 
 static inline int64_t
@@ -83,26 +80,39 @@ qc_reclaim_unlock(QcReclaim *r)
 	r->lock.unlock(r->lock.context);
 }
 
-/* Ask the caller whether to go on; notes a no. */
+/* Announce a step on the disk to the test hook, if there is one. */
+static inline void
+qc_reclaim_step(QcReclaim *r, const char *step)
+{
+	if (r->hooks.step != NULL)
+		r->hooks.step(r->hooks.context, step);
+}
+
+/* Report progress and ask whether to continue. A no holds for the rest of the pass. */
 extern bool qc_reclaim_goes_on(QcReclaimPass *pass, const char *phase, uint64_t done, uint64_t total);
 
-/* The memory of a file, made when there is none. */
+/* Find or make the notes on a file. Making them moves the notes on other files. */
 extern QcStatus qc_reclaim_file(QcLogSeen *seen, uint64_t file, QcFileSeen **made, QcError *err);
 extern QcLogSeen *qc_reclaim_log(QcReclaim *r, uint64_t log);	/* NULL = there is none */
 
-/* Is the log still there?	Its queue may be dropped meanwhile, and its directory with it. */
+/* Is the log still there? Its queue may be dropped meanwhile, and its directory with it. */
 extern bool qc_reclaim_log_lives(QcReclaim *r, uint64_t log);
 
 /*
- * Look at a closed file with an index that is right in itself, made when it has none. QC_NOTFOUND: it is gone; otherwise a
- * fault of the file is reported and remembered, QC_DAMAGED.
+ * Scan a closed file into pass->look, building its .qidx if it has no valid one. Returns
+ * QC_NOTFOUND if the file or its log is gone, and QC_FULL if memory is short. Any other failure is
+ * reported, noted, and returned as QC_DAMAGED.
  */
 extern QcStatus qc_reclaim_look(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err);
 
-/* Do what the pass has found. */
+/* Wait for a checkpoint, then delete and rewrite the files that the pass has listed. */
 extern QcStatus qc_reclaim_act(QcReclaimPass *pass, QcError *err);
 
-/* Close the active file early when that is due and worth it. */
+/*
+ * Close the active file early if it is older than seal_us and at least `gain` bytes could be
+ * freed. A queue's log is reconsidered only after further removals. Takes the state lock
+ * exclusively for the switch.
+ */
 extern QcStatus qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err);
 
 /* Find or make the notes on a log. */

@@ -10,15 +10,16 @@
 #include "core/base/search.h"
 
 static uint32_t
-log_index(const QcReclaim *r, uint64_t log)
+seen_log_index(const QcReclaim *r, uint64_t log)
 {
+	qc_assert(r->nlogs <= r->cap_logs);
 	return QC_LOWER_BOUND(r->logs, r->nlogs, QcLogSeen, log, log);
 }
 
 QcLogSeen *
 qc_reclaim_log(QcReclaim *r, uint64_t log)
 {
-	uint32_t	at = log_index(r, log);
+	uint32_t	at = seen_log_index(r, log);
 
 	return at < r->nlogs && r->logs[at].log == log ? &r->logs[at] : NULL;
 }
@@ -26,7 +27,7 @@ qc_reclaim_log(QcReclaim *r, uint64_t log)
 QcStatus
 qc_reclaim_remember_log(QcReclaim *r, uint64_t log, QcLogSeen **made, QcError *err)
 {
-	uint32_t	at = log_index(r, log);
+	uint32_t	at = seen_log_index(r, log);
 	QcStatus	status = QC_OK;
 
 	if (at == r->nlogs || r->logs[at].log != log)
@@ -45,7 +46,7 @@ qc_reclaim_remember_log(QcReclaim *r, uint64_t log, QcLogSeen **made, QcError *e
 void
 qc_reclaim_forget_log(QcReclaim *r, uint64_t log)
 {
-	uint32_t	at = log_index(r, log);
+	uint32_t	at = seen_log_index(r, log);
 
 	if (at == r->nlogs || r->logs[at].log != log)
 		return;
@@ -55,15 +56,16 @@ qc_reclaim_forget_log(QcReclaim *r, uint64_t log)
 }
 
 static uint32_t
-file_index(const QcLogSeen *seen, uint64_t file)
+seen_file_index(const QcLogSeen *seen, uint64_t file)
 {
+	qc_assert(seen->nfiles <= seen->cap_files);
 	return QC_LOWER_BOUND(seen->files, seen->nfiles, QcFileSeen, file, file);
 }
 
 QcStatus
 qc_reclaim_file(QcLogSeen *seen, uint64_t file, QcFileSeen **made, QcError *err)
 {
-	uint32_t	at = file_index(seen, file);
+	uint32_t	at = seen_file_index(seen, file);
 	QcStatus	status = QC_OK;
 
 	if (at == seen->nfiles || seen->files[at].file != file)
@@ -131,22 +133,23 @@ qc_reclaim_log_lives(QcReclaim *r, uint64_t id)
 }
 
 /*
- * A file that has no right index gets one: what is deleted must have been proven to hold nothing.  So does one that has zeros behind
- * its records, as they go when the index is made.
+ * Scan a file with a verified index, because unchecked headers are no proof that it may be
+ * deleted. The .qidx is built if there is no valid one, or if the file has trailing zeros, which
+ * building truncates. Called without a lock.
  */
 static QcStatus
-look_checked(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
+reclaim_scan_verified(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
 {
 	QcStatus	status = qc_liveness_scan(&pass->look, log, file, pass->now, err);
 
-	/* Its zeros were given back while it was read. */
+	/* The trailing zeros were truncated during the scan. */
 	if (status == QC_SHORT)
 		status = qc_liveness_scan(&pass->look, log, file, pass->now, err);
 	if (status != QC_OK || (pass->look.checked && pass->look.size == pass->look.length))
 		return status;
 	status = qc_read_build_idx(pass->r->cache->files, log, file, err);
 
-	/* Another process may have made it at the same moment; that one does. */
+	/* Another process may have built the index at the same moment, which is just as good. */
 	if (status != QC_OK && qc_read_idx_right(pass->r->cache->files, log, file))
 		status = QC_OK;
 	if (status == QC_OK)
@@ -162,7 +165,7 @@ qc_reclaim_look(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
 	const QcReclaimHooks *hooks = &pass->r->hooks;
 	QcLogSeen  *seen = qc_reclaim_log(pass->r, log);
 	QcFileSeen *known;
-	QcStatus	status = look_checked(pass, log, file, err);
+	QcStatus	status = reclaim_scan_verified(pass, log, file, err);
 
 	pass->report->looked++;
 	if (status == QC_OK || status == QC_FULL)

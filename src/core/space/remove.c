@@ -1,6 +1,6 @@
 /*
  * remove.c
- *		Taking closed files of a log away (steps in remove.h).
+ *		Deleting closed log files and leftovers. The steps are explained in remove.h.
  */
 #include "core/space/remove.h"
 
@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/base/mutant.h"
 
 #define LEFTOVERS_MAX	32		/* names taken from one listing of the directory */
@@ -16,9 +17,9 @@ static const char *const derived[] = {"qidx", "qhsh"};
 
 #define DERIVED	(sizeof(derived) / sizeof(derived[0]))
 
-/* Unlink; what is not there is fine. */
+/* Unlink a file, which need not exist. */
 static QcStatus
-unlink_if_there(const QcIo *io, const char *path, QcError *err)
+remove_if_exists(const QcIo *io, const char *path, QcError *err)
 {
 	int			rc = io->unlink(io->context, path);
 
@@ -27,7 +28,7 @@ unlink_if_there(const QcIo *io, const char *path, QcError *err)
 }
 
 static QcStatus
-sync_log(QcFiles *files, uint64_t log, QcError *err)
+remove_sync_directory(QcFiles *files, uint64_t log, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	int			rc;
@@ -37,19 +38,20 @@ sync_log(QcFiles *files, uint64_t log, QcError *err)
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not sync directory");
 }
 
-/* The name under which a file waits for its end. */
+/* The path of a log file between its rename and its deletion. */
 static void
-dead_path(char out[QC_PATH_MAX + 8], const QcFiles *files, uint64_t log, uint64_t file)
+remove_dead_path(char out[QC_PATH_MAX + 8], const QcFiles *files, uint64_t log, uint64_t file)
 {
 	char		path[QC_PATH_MAX];
 
+	qc_assert(file != 0);
 	qc_path_file(path, files->layout, log, file, "qlog");
 	(void) snprintf(out, QC_PATH_MAX + 8, "%s.dead", path);
 }
 
-/* First half: out of sight. */
+/* The first half of a deletion: unlink the derived files, and rename the log file to *.dead. */
 static QcStatus
-put_aside(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
+remove_rename_to_dead(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
 {
 	const QcIo *io = files->io;
 	char		path[QC_PATH_MAX];
@@ -61,19 +63,19 @@ put_aside(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
 	for (size_t i = 0; i < DERIVED && status == QC_OK; i++)
 	{
 		qc_path_file(path, files->layout, log, file, derived[i]);
-		status = unlink_if_there(io, path, err);
+		status = remove_if_exists(io, path, err);
 	}
 	if (status != QC_OK)
 		return status;
 	qc_path_file(path, files->layout, log, file, "qlog");
-	dead_path(dead, files, log, file);
+	remove_dead_path(dead, files, log, file);
 	rc = io->rename(io->context, path, dead);
 	return rc == 0 || rc == ENOENT ? QC_OK : qc_error_sys(err, rc, path, "could not rename");
 }
 
-/* Second half: its bytes, then its name. */
+/* The second half of a deletion. The file need not exist. */
 static QcStatus
-destroy(const QcIo *io, const char *path, QcError *err)
+remove_truncate_and_unlink(const QcIo *io, const char *path, QcError *err)
 {
 	QcHandle	handle;
 	int			rc = io->open(io->context, path, QC_OPEN_WRITE, &handle);
@@ -82,17 +84,17 @@ destroy(const QcIo *io, const char *path, QcError *err)
 		return QC_OK;
 	if (rc == 0)
 	{
-		/* Whoever has it open keeps the name's end from giving the room back. */
+		/* Unlinking alone frees no space while another process has the file open. */
 		rc = io->truncate(io->context, handle, 0);
 		io->close(io->context, handle);
 	}
 	if (rc != 0)
 		return qc_error_sys(err, rc, path, "could not empty file");
-	return unlink_if_there(io, path, err);
+	return remove_if_exists(io, path, err);
 }
 
 static void
-tell(QcStepHook step, void *context, const char *what)
+remove_report_step(QcStepHook step, void *context, const char *what)
 {
 	if (step != NULL)
 		step(context, what);
@@ -104,44 +106,47 @@ qc_remove_files(QcFiles *files, uint64_t log, const uint64_t *ids, uint32_t n, Q
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(n == 0 || ids[0] <= ids[n - 1]);
 	for (uint32_t i = 0; i < n && status == QC_OK; i++)
 	{
-		status = put_aside(files, log, ids[i], err);
-		tell(step, step_context, "renamed");
+		status = remove_rename_to_dead(files, log, ids[i], err);
+		remove_report_step(step, step_context, "renamed");
 	}
 	if (status == QC_OK)
-		status = sync_log(files, log, err);
-	tell(step, step_context, "synced");
+		status = remove_sync_directory(files, log, err);
+	remove_report_step(step, step_context, "synced");
 	for (uint32_t i = 0; i < n && status == QC_OK && !QC_MUTATED(QC_MUTANT_LEAVE_DEAD); i++)
 	{
 		char		dead[QC_PATH_MAX + 8];
 
-		dead_path(dead, files, log, ids[i]);
-		status = destroy(files->io, dead, err);
-		tell(step, step_context, "unlinked");
+		remove_dead_path(dead, files, log, ids[i]);
+		status = remove_truncate_and_unlink(files->io, dead, err);
+		remove_report_step(step, step_context, "unlinked");
 	}
 	return status;
 }
 
-/* ---- what was left behind ---- */
+/* ---- leftovers ---- */
 
+/* A batch of names from a log's directory that are candidates for removal. */
 typedef struct Leftovers
 {
 	uint64_t	below;
 	uint32_t	n;
 	char		names[LEFTOVERS_MAX][64];
-	bool		indexes;		/* collect indexes, otherwise what is named *.dead and *.tmp */
+	bool		indexes;		/* collect derived files rather than *.dead and *.tmp */
 } Leftovers;
 
-/* Is the name `r<digits>.qlog` with this behind it? */
+/* Is this the name of a log file, followed by the suffix? */
 static bool
-is_log_file_with(const char *name, const char *suffix)
+remove_name_has_suffix(const char *name, const char *suffix)
 {
 	size_t		len = strlen(name);
 	size_t		cut = strlen(suffix);
 	char		stem[64];
 	uint64_t	id;
 
+	qc_assert(suffix[0] == '.');
 	if (len <= cut || len - cut >= sizeof(stem) || strcmp(name + len - cut, suffix) != 0)
 		return false;
 	memcpy(stem, name, len - cut);
@@ -150,44 +155,46 @@ is_log_file_with(const char *name, const char *suffix)
 }
 
 static bool
-is_old_index(const Leftovers *left, const char *name)
+remove_is_old_index(const Leftovers *left, const char *name)
 {
 	uint64_t	id;
 
+	qc_assert(left->indexes);
 	for (size_t i = 0; i < DERIVED; i++)
 		if (qc_name_parse_file(name, derived[i], &id))
 			return id < left->below;
 	return false;
 }
 
-/* Visitor. */
+/* Directory visitor: collect a candidate, and stop once the batch is full. */
 static bool
-note_leftover(void *context, const char *name, bool is_directory)
+remove_list_visit(void *context, const char *name, bool is_directory)
 {
 	Leftovers  *left = context;
 
+	qc_assert(left->n < LEFTOVERS_MAX);
 	if (is_directory || strlen(name) >= sizeof(left->names[0]))
 		return true;
-	if (left->indexes ? is_old_index(left, name) :
-		is_log_file_with(name, ".dead") || is_log_file_with(name, ".tmp"))
+	if (left->indexes ? remove_is_old_index(left, name) :
+		remove_name_has_suffix(name, ".dead") || remove_name_has_suffix(name, ".tmp"))
 		(void) snprintf(left->names[left->n++], sizeof(left->names[0]), "%s", name);
 	return left->n < LEFTOVERS_MAX;
 }
 
 static QcStatus
-list(QcFiles *files, uint64_t log, Leftovers *left, QcError *err)
+remove_list_leftovers(QcFiles *files, uint64_t log, Leftovers *left, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	int			rc;
 
 	left->n = 0;
 	qc_path_log(path, files->layout, log);
-	rc = files->io->list(files->io->context, path, note_leftover, left);
+	rc = files->io->list(files->io->context, path, remove_list_visit, left);
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not list log directory");
 }
 
 static void
-full_path(char out[QC_PATH_MAX + 66], const QcFiles *files, uint64_t log, const char *name)
+remove_leftover_path(char out[QC_PATH_MAX + 66], const QcFiles *files, uint64_t log, const char *name)
 {
 	char		directory[QC_PATH_MAX];
 
@@ -195,13 +202,14 @@ full_path(char out[QC_PATH_MAX + 66], const QcFiles *files, uint64_t log, const 
 	(void) snprintf(out, QC_PATH_MAX + 66, "%s/%s", directory, name);
 }
 
-/* Of the indexes listed, remove those without a log file. */
+/* Remove the listed derived files whose log file does not exist. */
 static QcStatus
 remove_orphans(QcFiles *files, uint64_t log, const Leftovers *left, QcError *err)
 {
 	const QcIo *io = files->io;
 	QcStatus	status = QC_OK;
 
+	qc_assert(left->indexes);
 	for (uint32_t i = 0; i < left->n && status == QC_OK; i++)
 	{
 		char		path[QC_PATH_MAX + 66];
@@ -218,8 +226,8 @@ remove_orphans(QcFiles *files, uint64_t log, const Leftovers *left, QcError *err
 			io->close(io->context, handle);
 		if (rc != ENOENT)
 			continue;
-		full_path(path, files, log, left->names[i]);
-		status = unlink_if_there(io, path, err);
+		remove_leftover_path(path, files, log, left->names[i]);
+		status = remove_if_exists(io, path, err);
 	}
 	return status;
 }
@@ -230,22 +238,22 @@ qc_remove_leftovers(QcFiles *files, uint64_t log, uint64_t below, QcError *err)
 	Leftovers	left = {.below = below};
 	QcStatus	status;
 
-	while ((status = list(files, log, &left, err)) == QC_OK && left.n > 0)
+	while ((status = remove_list_leftovers(files, log, &left, err)) == QC_OK && left.n > 0)
 	{
 		for (uint32_t i = 0; i < left.n && status == QC_OK; i++)
 		{
 			char		path[QC_PATH_MAX + 66];
 
-			full_path(path, files, log, left.names[i]);
-			status = destroy(files->io, path, err);
+			remove_leftover_path(path, files, log, left.names[i]);
+			status = remove_truncate_and_unlink(files->io, path, err);
 		}
 		if (status != QC_OK)
 			return status;
 	}
 	left.indexes = true;
 
-	/* One listing is enough: a crash leaves those of one batch, and the next pass looks again. */
+	/* Only one batch of derived files is checked. An orphan that is missed does no harm. */
 	if (status == QC_OK)
-		status = list(files, log, &left, err);
+		status = remove_list_leftovers(files, log, &left, err);
 	return status == QC_OK ? remove_orphans(files, log, &left, err) : status;
 }

@@ -1,28 +1,31 @@
 /*
  * remove.h
- *		Taking closed files of a log away, and what half-done work has left in its directory.
+ *		Deleting closed log files, and the leftovers of interrupted work.
  *
- * A file goes in steps: its derived files, a rename to *.dead, a sync of the directory, then its bytes and its name.  After a crash at
- * any of them it is there whole, or gone, or a *.dead that the next start or pass sweeps.	Its bytes go by truncation, so that the
- * room is free at once, whoever still has it open; such a reader finds a short file, and looks again.
+ * First the derived files are unlinked and the log file is renamed to *.dead. After a sync of the
+ * directory, it is truncated and unlinked. So a crash leaves the file whole, gone, or as a *.dead
+ * that the next start or pass sweeps away. Truncation frees the space at once, even if a reader
+ * has the file open; that reader gets a short read and searches again.
  *
- * No lock; whoever calls has seen to it that nothing is needed (reclaim.h) and that no base backup runs.
+ * No lock is needed. The caller, reclaim, ensures that no record is needed and that no base backup
+ * runs.
  */
 #ifndef QC_SPACE_REMOVE_H
 #define QC_SPACE_REMOVE_H
 
 #include "core/dir/file_cache.h"
 
-/* Told after each step, for tests that kill the server there; NULL = nobody. */
+/* Called after each step, for tests that kill the server there. May be NULL. */
 typedef void (*QcStepHook) (void *context, const char *step);
 
-/* Remove these files, ascending, of one log. Those that are not there any more are fine. */
+/* Delete n files of one log, given in ascending order. A missing file is not an error. */
 extern QcStatus qc_remove_files(QcFiles *files, uint64_t log, const uint64_t *ids, uint32_t n,
 								QcStepHook step, void *step_context, QcError *err);
 
 /*
- * Remove *.dead files, rewritten files that were never published (r*.qlog.tmp), and indexes below file `below` whose log file is not
- * there.  Only whoever rewrites files may call it while serving.
+ * Remove *.dead files, unpublished rewrites (r*.qlog.tmp), and derived files numbered below
+ * `below` whose log file is gone. In a running server, only the process that rewrites files may
+ * call this.
  */
 extern QcStatus qc_remove_leftovers(QcFiles *files, uint64_t log, uint64_t below, QcError *err);
 

@@ -1,6 +1,8 @@
 /*
  * retain_pass.c
- *		Retention of a whole server: the walk over all partitions.
+ *		The walk of retention over all partitions (retain_pass.h).
+ *
+ * All functions here run under the exclusive state lock.
  */
 #include "core/space/retain_pass.h"
 
@@ -11,15 +13,16 @@
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 
-/* Before which times finished messages of a queue may go, and any. */
+/* A queue's cutoff times: older messages may be removed if they are finished, or in any case. */
 typedef struct Ages
 {
 	int64_t		done_before;	/* INT64_MAX: at once */
 	int64_t		any_before;		/* INT64_MIN: never */
 } Ages;
 
+/* Compute a queue's cutoff times from consumed_retention, retention and retention_bytes. */
 static Ages
-ages_of(const QcQueue *queue, int64_t now)
+retain_cutoffs(const QcQueue *queue, int64_t now)
 {
 	int64_t		done = queue->options.value[QC_OPT_CONSUMED_RETENTION];
 	int64_t		any = queue->options.value[QC_OPT_RETENTION];
@@ -36,14 +39,18 @@ ages_of(const QcQueue *queue, int64_t now)
 }
 
 /*
- * Up to where messages are older than edge->before; UINT64_MAX = all of them, or, when they must be searched, as many as can
- * be.	floor: as in the partition.
+ * Estimate, without reading, the position below which messages are older than edge->before.
+ * Returns 0 if none is, or if a search is not due yet, and UINT64_MAX if all are. If only a search
+ * can decide, this sets edge->search and also returns UINT64_MAX.
+ *
+ * low_water is the partition's bound on the time of its oldest message, or 0 if unknown.
  */
 static uint64_t
-bound_of(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
+retain_edge_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
 {
 	int64_t		last_push = qc_clock_told(st, partition->last_push, now);
 
+	qc_assert_locked(st);
 	if (low_water != 0)
 		low_water = qc_clock_told(st, low_water, now);
 	edge->search = false;
@@ -57,12 +64,13 @@ bound_of(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, in
 	return UINT64_MAX;
 }
 
-/* Is the partition empty, and nothing refers to it? */
+/* Is the partition empty, with nothing that refers to it? The default partition never is. */
 static bool
-is_empty(const QcState *st, const QcPartition *partition)
+retain_partition_is_unused(const QcState *st, const QcPartition *partition)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 
+	qc_assert_locked(st);
 	if (QC_REF(st, partition) == queue->default_partition || partition->start != partition->next ||
 		partition->pending.head != 0 || partition->aimed > 0 || queue->pins > 0)
 		return false;
@@ -75,35 +83,41 @@ is_empty(const QcState *st, const QcPartition *partition)
 	return true;
 }
 
-/* Has nobody pushed to it for so long that it may go? */
+/* Has the partition had no push for partition_idle, and have its dedup ids left the window? */
 static bool
-is_idle(const QcState *st, const QcQueue *queue, const QcPartition *partition, int64_t now)
+retain_partition_is_idle(const QcState *st, const QcQueue *queue, const QcPartition *partition, int64_t now)
 {
 	int64_t		idle = queue->options.value[QC_OPT_PARTITION_IDLE];
 	int64_t		since = partition->last_push > partition->done_low_water ? partition->last_push :
 		partition->done_low_water;
 
+	qc_assert(partition->queue == QC_REF(st, queue));
 	since = qc_clock_told(st, since, now);
 	return idle < now && since < now - idle &&
 		(queue->last_dedup == 0 || since < qc_dedup_since(queue, now));
 }
 
-/* Note an empty partition that is to go as a whole. */
+/*
+ * Note an idle, unused partition for dropping. The first walk that sees it only stores idle_seq. A
+ * later walk notes it, once no entry up to that seq is unsettled.
+ */
 static void
-look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
+retain_look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 	uint64_t	oldest = qc_unsettled_oldest(st);
 
-	/* With a longer time it makes no difference when the next walk is. */
+	qc_assert_exclusive(st);
+	qc_assert(partition->start >= partition->stable);
+	/* With a longer partition_idle, the time of the next walk does not matter. */
 	if (QC_REF(st, partition) != queue->default_partition &&
 		queue->options.value[QC_OPT_PARTITION_IDLE] <= QC_HOUR)
 		step->aged = true;
 
-	/* Made, and nothing was ever pushed: its time begins now. */
+	/* If the partition has never had a push, its idle time begins now. */
 	if (partition->last_push == 0 && partition->done_low_water == 0)
 		partition->done_low_water = step->now;
-	if (!is_idle(st, queue, partition, step->now) || !is_empty(st, partition))
+	if (!retain_partition_is_idle(st, queue, partition, step->now) || !retain_partition_is_unused(st, partition))
 		return;
 	if (partition->idle_seq == 0)
 		partition->idle_seq = st->seq;
@@ -114,26 +128,31 @@ look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
 	}
 }
 
-/* Note the partition when something of it may go. */
+/*
+ * Note the partition if it, or some of its messages, may be removed. The verdict is optimistic and
+ * only sizes the entry; qc_retain_put() judges again.
+ */
 static void
-look_at(QcState *st, QcRetainStep *step, QcPartition *partition, const Ages *ages)
+retain_look_at_partition(QcState *st, QcRetainStep *step, QcPartition *partition, const Ages *ages)
 {
 	QcRetainNote *note = &step->notes[step->n];
 	QcRetainVerdict *verdict = &step->verdicts[0];
 	QcRetainBounds bounds;
 
+	qc_assert(step->n < QC_RETAIN_STEP);
+	qc_assert(partition->side == QC_SIDE_NONE);
 	qc_partition_touch(st, partition);
 	if (partition->start >= partition->stable)
 	{
-		look_at_empty(st, step, partition);
+		retain_look_at_empty(st, step, partition);
 		return;
 	}
 	note->drop = false;
 	note->done.before = ages->done_before;
 	note->any.before = ages->any_before;
 	note->done.found = note->any.found = false;
-	bounds.done_to = bound_of(st, partition, &note->done, partition->done_low_water, step->now);
-	bounds.any_to = bound_of(st, partition, &note->any, partition->any_low_water, step->now);
+	bounds.done_to = retain_edge_bound(st, partition, &note->done, partition->done_low_water, step->now);
+	bounds.any_to = retain_edge_bound(st, partition, &note->any, partition->any_low_water, step->now);
 	if ((bounds.done_to == 0 && bounds.any_to == 0) ||
 		!qc_retain_judge(st, partition, &bounds, verdict))
 		return;
@@ -149,24 +168,29 @@ qc_retain_begin(QcState *st)
 {
 	QcQueue    *queue;
 
+	qc_assert_exclusive(st);
 	st->retain_queue = st->queues.head;
 	queue = QC_AT(st, QcQueue, st->retain_queue);
 	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
 }
 
-/* Is the queue one whose messages may go now? */
+/* Retention leaves a queue alone unless it is live and in service. */
 static bool
-is_open(const QcQueue *queue)
+retain_applies_to(const QcQueue *queue)
 {
 	return queue->state == QC_QUEUE_LIVE && !queue->damaged;
 }
 
-/* Note a queue above its retention_bytes when the walk comes to it. */
+/*
+ * On entering a queue, note it if it exceeds retention_bytes and has had a push since its bytes
+ * were counted.
+ */
 static void
-note_full(const QcState *st, QcRetainStep *step, const QcQueue *queue)
+retain_note_oversized(const QcState *st, QcRetainStep *step, const QcQueue *queue)
 {
 	int64_t		limit = queue->options.value[QC_OPT_RETENTION_BYTES];
 
+	qc_assert(step->nfull <= QC_RETAIN_FULL);
 	if (limit != QC_FOREVER && st->retain_partition == queue->partitions.head &&
 		step->nfull < QC_RETAIN_FULL && queue->last_push != queue->bytes_counted &&
 		qc_volume_kept(queue) > (uint64_t) limit)
@@ -176,6 +200,7 @@ note_full(const QcState *st, QcRetainStep *step, const QcQueue *queue)
 void
 qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed, int64_t before)
 {
+	qc_assert_exclusive(st);
 	queue->kept = (QcVolume)
 	{
 		removed < queue->visible ? queue->visible - removed : 0, kept
@@ -186,13 +211,17 @@ qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed, in
 	qc_dirty_queue(st, queue);
 }
 
-/* Go on in one queue. */
+/*
+ * Continue the walk over a queue's partitions until they end or the step is full. Side queues are
+ * skipped.
+ */
 static void
-look_in(QcState *st, QcRetainStep *step, QcQueue *queue)
+retain_look_at_queue(QcState *st, QcRetainStep *step, QcQueue *queue)
 {
-	Ages		ages = ages_of(queue, step->now);
+	Ages		ages = retain_cutoffs(queue, step->now);
 
-	note_full(st, step, queue);
+	qc_assert(st->retain_queue == QC_REF(st, queue));
+	retain_note_oversized(st, step, queue);
 	if (ages.done_before != INT64_MAX || ages.any_before != INT64_MIN)
 		step->aged = true;
 	while (st->retain_partition != 0 && step->looked < QC_RETAIN_LOOK && step->n < QC_RETAIN_STEP)
@@ -201,7 +230,7 @@ look_in(QcState *st, QcRetainStep *step, QcQueue *queue)
 
 		step->looked++;
 		if (partition->side == QC_SIDE_NONE)
-			look_at(st, step, partition, &ages);
+			retain_look_at_partition(st, step, partition, &ages);
 		st->retain_partition = partition->of_queue.next;
 	}
 }
@@ -209,6 +238,7 @@ look_in(QcState *st, QcRetainStep *step, QcQueue *queue)
 bool
 qc_retain_look(QcState *st, QcRetainStep *step)
 {
+	qc_assert_exclusive(st);
 	step->looked = step->n = step->nranges = step->nfull = 0;
 	step->aged = false;
 	while (st->retain_queue != 0 && step->looked < QC_RETAIN_LOOK && step->n < QC_RETAIN_STEP)
@@ -216,8 +246,8 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 		QcQueue    *queue = QC_AT(st, QcQueue, st->retain_queue);
 
 		step->looked++;
-		if (is_open(queue))
-			look_in(st, step, queue);
+		if (retain_applies_to(queue))
+			retain_look_at_queue(st, step, queue);
 		else
 			st->retain_partition = 0;
 		if (st->retain_partition == 0)
@@ -226,20 +256,23 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 	return st->retain_queue != 0;
 }
 
-/* The bound of an edge now that it was looked for, as far as it needed to be. */
+/* The bound of an edge after the caller's search. It is 0 if a necessary search was not made. */
 static uint64_t
-settled_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
+retain_final_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
 {
-	uint64_t	bound = bound_of(st, partition, edge, low_water, now);
+	uint64_t	bound = retain_edge_bound(st, partition, edge, low_water, now);
 
 	if (!edge->search)
 		return bound;
 	return edge->found ? edge->position : 0;
 }
 
-/* Judge what was noted; false = nothing goes. */
+/*
+ * Judge note i again, because the lock was released since it was made, and remember the times that
+ * the searches found. Returns false if nothing is to be removed.
+ */
 static bool
-judge_again(QcState *st, QcRetainStep *step, uint32_t i)
+retain_judge_note(QcState *st, QcRetainStep *step, uint32_t i)
 {
 	QcRetainNote *note = &step->notes[i];
 	QcRetainVerdict *verdict = &step->verdicts[i];
@@ -247,17 +280,19 @@ judge_again(QcState *st, QcRetainStep *step, uint32_t i)
 	QcRetainBounds bounds;
 	bool		goes;
 
-	if (partition == NULL || !is_open(QC_AT(st, QcQueue, partition->queue)))
+	qc_assert_exclusive(st);
+	qc_assert(i < step->n);
+	if (partition == NULL || !retain_applies_to(QC_AT(st, QcQueue, partition->queue)))
 		return false;
 	qc_partition_touch(st, partition);
 	if (note->drop)
-		return is_idle(st, QC_AT(st, QcQueue, partition->queue), partition, step->now) &&
-			is_empty(st, partition);
-	bounds.done_to = settled_bound(st, partition, &note->done, partition->done_low_water, step->now);
-	bounds.any_to = settled_bound(st, partition, &note->any, partition->any_low_water, step->now);
+		return retain_partition_is_idle(st, QC_AT(st, QcQueue, partition->queue), partition, step->now) &&
+			retain_partition_is_unused(st, partition);
+	bounds.done_to = retain_final_bound(st, partition, &note->done, partition->done_low_water, step->now);
+	bounds.any_to = retain_final_bound(st, partition, &note->any, partition->any_low_water, step->now);
 	goes = qc_retain_judge(st, partition, &bounds, verdict);
 
-	/* What is left below the edges is in somebody's hands. */
+	/* Any message that remains below the edges is held by a consumer. */
 	if (note->done.found && !verdict->more)
 		partition->done_low_water = note->done.at;
 	if (note->any.found && !verdict->more)
@@ -265,23 +300,28 @@ judge_again(QcState *st, QcRetainStep *step, uint32_t i)
 	return goes;
 }
 
-/* The queue that the n-th note belongs to; 0 when nothing of it goes. */
+/* Return the id of the queue of note n, or 0 if the note was withdrawn or its partition is gone. */
 static uint64_t
-queue_of(QcState *st, const QcRetainStep *step, uint32_t n)
+retain_note_queue(QcState *st, const QcRetainStep *step, uint32_t n)
 {
 	QcPartition *partition = step->notes[n].partition == 0 ? NULL :
 		qc_partition_by_id(st, step->notes[n].partition);
 
+	qc_assert(n < step->n);
 	return partition == NULL ? 0 : QC_AT(st, QcQueue, partition->queue)->id;
 }
 
-/* Put the starts of notes [first, end), which belong to one queue. */
+/*
+ * Encode the new partition starts of notes [first, end), which belong to one queue. Returns the
+ * number of effects, 0 or 1.
+ */
 static uint32_t
-put_starts(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWriter *w)
+retain_put_starts(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWriter *w)
 {
-	QcWatermark effect = {.queue = queue_of(st, step, first)};
+	QcWatermark effect = {.queue = retain_note_queue(st, step, first)};
 	uint32_t	n = 0;
 
+	qc_assert(first < end && end <= step->n);
 	for (uint32_t i = first; i < end; i++)
 		n += !step->notes[i].drop &&
 			step->verdicts[i].start > qc_partition_by_id(st, step->notes[i].partition)->start;
@@ -300,13 +340,17 @@ put_starts(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWrit
 	return 1;
 }
 
-/* ... and their ranges, as many as were promised. */
+/*
+ * Encode the ranges that notes [first, end) of one queue remove. Ranges beyond the credit in
+ * step->nranges are left to a later walk. Returns the number of effects, 0 or 1.
+ */
 static uint32_t
-put_ranges(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWriter *w)
+retain_put_ranges(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWriter *w)
 {
-	QcGone		effect = {.queue = queue_of(st, step, first)};
+	QcGone		effect = {.queue = retain_note_queue(st, step, first)};
 	uint32_t	n = 0;
 
+	qc_assert(effect.queue == retain_note_queue(st, step, end - 1));
 	for (uint32_t i = first; i < end; i++)
 	{
 		QcRetainVerdict *verdict = &step->verdicts[i];
@@ -337,13 +381,17 @@ put_ranges(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWrit
 	return 1;
 }
 
-/* ... and the partitions that go as a whole. */
+/*
+ * Encode the partitions that notes [first, end) of one queue drop. Returns the number of effects,
+ * 0 or 1.
+ */
 static uint32_t
-put_drops(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWriter *w)
+retain_put_drops(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWriter *w)
 {
-	QcPartitionDrop effect = {.queue = queue_of(st, step, first)};
+	QcPartitionDrop effect = {.queue = retain_note_queue(st, step, first)};
 	uint32_t	n = 0;
 
+	qc_assert(step->ndropped <= first);
 	for (uint32_t i = first; i < end; i++)
 		n += step->notes[i].drop;
 	if (n == 0)
@@ -360,12 +408,13 @@ put_drops(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWrite
 	return 1;
 }
 
-/* What of notes [first, end) nobody has read. */
+/* Add a report if notes [first, end) of one queue remove messages that were never read. */
 static void
-sum_up(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end)
+retain_report_unread(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end)
 {
 	uint64_t	unread = 0;
 
+	qc_assert(step->nreports < QC_RETAIN_STEP);
 	for (uint32_t i = first; i < end; i++)
 	{
 		const QcRetainVerdict *verdict = &step->verdicts[i];
@@ -378,7 +427,7 @@ sum_up(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end)
 	}
 	if (unread == 0)
 		return;
-	step->reports[step->nreports].queue = queue_of(st, step, first);
+	step->reports[step->nreports].queue = retain_note_queue(st, step, first);
 	step->reports[step->nreports++].unread = unread;
 }
 
@@ -389,10 +438,11 @@ qc_retain_put(QcState *st, QcRetainStep *step, QcWriter *w)
 	uint32_t	effects = 0;
 	uint32_t	first = 0;
 
-	/* What nothing goes of leaves the list. */
+	qc_assert_exclusive(st);
+	/* Keep only the notes that still remove something. */
 	for (uint32_t i = 0; i < step->n; i++)
 	{
-		if (!judge_again(st, step, i))
+		if (!retain_judge_note(st, step, i))
 			continue;
 		if (kept != i)
 		{
@@ -405,12 +455,12 @@ qc_retain_put(QcState *st, QcRetainStep *step, QcWriter *w)
 	step->nreports = step->ndropped = 0;
 	for (uint32_t i = 1; i <= step->n; i++)
 	{
-		if (i < step->n && queue_of(st, step, i) == queue_of(st, step, first))
+		if (i < step->n && retain_note_queue(st, step, i) == retain_note_queue(st, step, first))
 			continue;
-		effects += put_starts(st, step, first, i, w);
-		effects += put_ranges(st, step, first, i, w);
-		effects += put_drops(st, step, first, i, w);
-		sum_up(st, step, first, i);
+		effects += retain_put_starts(st, step, first, i, w);
+		effects += retain_put_ranges(st, step, first, i, w);
+		effects += retain_put_drops(st, step, first, i, w);
+		retain_report_unread(st, step, first, i);
 		first = i;
 	}
 	return effects;

@@ -1,19 +1,21 @@
 /*
  * retain_pass.h
- *		Retention of a whole server: a walk over all partitions in steps, and the entry that each step logs.
+ *		Retention for a whole server: a walk over all partitions, with one entry per step.
  *
- * A step looks at a bounded number of partitions and notes those of which something may go.  Where an age decides, the caller
- * finds the position at which younger messages begin, without the lock.	Then, in the hold that logs the entry, every noted
- * partition is judged again.
+ * A step examines a bounded number of partitions, and notes the ones that may lose messages. If
+ * age decides, the caller searches without the lock for the position where the younger messages
+ * begin. Each noted partition is then judged again in the hold that logs the entry.
  *
- * How old a message is says the time of its record.	So that a partition is not searched at every turn, it remembers how old
- * the oldest message can be at most (done_low_water, any_low_water), and a search waits until a 32nd of the age has passed beyond.
+ * The age of a message is that of its record. To avoid a search in every walk, a partition
+ * remembers how old its oldest message can be (done_low_water, any_low_water). The next search
+ * waits until that message is overdue by 1/32 of the retention time.
  *
- * A partition that has been empty for the partition_idle of its queue goes as a whole, unless something refers to it: a lease,
- * a delayed message, a dead letter, a dedup id within its window.	A replay must find all that was ever in it decided: so it
- * goes only when every entry from before it was seen idle has its decision in the log (idle_seq).
+ * A partition that has been empty for its queue's partition_idle is dropped, unless a lease, a
+ * delayed message, a dead letter or a dedup id within its window refers to it. Replay must find
+ * all of its entries decided. So the drop waits until each entry from before the partition was
+ * seen idle (idle_seq) has its decision in the log.
  *
- * All functions: state lock.
+ * The retention worker calls these functions, holding the state lock exclusively.
  */
 #ifndef QC_SPACE_RETAIN_PASS_H
 #define QC_SPACE_RETAIN_PASS_H
@@ -26,7 +28,7 @@
 #define QC_RETAIN_SLACK		32
 #define QC_RETAIN_FULL		16	/* queues above their retention_bytes that a step notes */
 
-/* Where messages begin that were pushed at some time or later. */
+/* The place in a partition where the messages pushed at a given time or later begin. */
 typedef struct QcRetainEdge
 {
 	int64_t		before;			/* that time, microseconds since the Unix epoch; INT64_MIN: none
@@ -37,10 +39,10 @@ typedef struct QcRetainEdge
 	int64_t		at;				/* when its message was pushed; `before` when there is none */
 } QcRetainEdge;
 
-/* A partition of which something may go. */
+/* A partition that may lose messages or be dropped. */
 typedef struct QcRetainNote
 {
-	uint64_t	partition;		/* id; set to 0 by the caller: not any more */
+	uint64_t	partition;		/* id; the caller sets 0 to withdraw the note */
 	uint64_t	low;			/* its start and stable end when it was noted */
 	uint64_t	high;
 	QcRetainEdge done;
@@ -48,23 +50,20 @@ typedef struct QcRetainNote
 	bool		drop;			/* it is empty and idle: it goes as a whole */
 } QcRetainNote;
 
-/* One step. */
+/* One step of the walk, from qc_retain_look() to qc_retain_put(). */
 typedef struct QcRetainStep
 {
 	int64_t		now;			/* wall clock, microseconds since the Unix epoch */
 	uint32_t	looked;
 	uint32_t	n;
-	uint32_t	nranges;		/* that this step wants at most */
+	uint32_t	nranges;		/* upper bound of the ranges that this step removes */
 	bool		aged;			/* time alone may soon make something go */
 	uint32_t	nfull;
 	uint64_t	full[QC_RETAIN_FULL];	/* ids of queues that may hold more than their
 										 * retention_bytes; others are noted by a later walk */
 	QcRetainNote notes[QC_RETAIN_STEP];
 
-	/*
-	 * Results of qc_retain_put: partitions that go; queues that lose messages unread, and how
-	 * many.
-	 */
+	/* Results of qc_retain_put(): dropped partitions, and unread messages lost per queue. */
 	uint32_t	ndropped;
 	uint32_t	nreports;
 	struct
@@ -82,18 +81,19 @@ typedef struct QcRetainStep
 /* Begin the walk anew. */
 extern void qc_retain_begin(QcState *st);
 
-/* Go on with it: note what may go.	step->now is set.	false = the walk is over. */
+/* Continue the walk and fill in the notes. The caller sets step->now. Returns false at the end. */
 extern bool qc_retain_look(QcState *st, QcRetainStep *step);
 
 /*
- * Judge again what was noted and put the effects; returns their number, 0 = nothing goes.	The caller has promised
- * step->nranges objects (QcPlan.needs.npending).
+ * Judge the notes again and encode the effects. Returns their number, which is 0 if nothing is
+ * removed. The caller has credit for step->nranges objects (QcPlan.needs.npending).
  */
 extern uint32_t qc_retain_put(QcState *st, QcRetainStep *step, QcWriter *w);
 
 /*
- * The records of a queue were counted: `kept` bytes of them stay when about `removed` messages go, which were pushed before
- * the time (0: none goes); the walks to come see to that.
+ * Store the result of counting a queue's records: `kept` bytes remain once about `removed`
+ * messages, pushed before the time `before`, are gone. Later walks remove them. `before` is 0 if
+ * none has to go.
  */
 extern void qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed,
 							int64_t before);

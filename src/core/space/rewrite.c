@@ -1,6 +1,6 @@
 /*
  * rewrite.c
- *		Writing a closed file anew (contract in rewrite.h).
+ *		Rewriting a closed file, without any lock. The contract is in rewrite.h.
  */
 #include "core/space/rewrite.h"
 
@@ -17,8 +17,7 @@
 #include "core/dir/whole_file.h"
 
 #define WINDOW			(1024u * 1024)	/* read and written at a time */
-#define SYNC_BYTES		(4u * 1024 * 1024)	/* synced at a time, so that no sync of others waits
-											 * for more */
+#define SYNC_BYTES		(4u * 1024 * 1024)	/* synced at a time, to keep other syncs from waiting long */
 
 /* A copy under way. */
 typedef struct Copy
@@ -42,7 +41,7 @@ typedef struct Copy
 } Copy;
 
 static int
-compare_positions(const void *a, const void *b)
+rewrite_compare_offsets(const void *a, const void *b)
 {
 	uint64_t	left = ((const QcIdxEntry *) a)->position;
 	uint64_t	right = ((const QcIdxEntry *) b)->position;
@@ -50,12 +49,13 @@ compare_positions(const void *a, const void *b)
 	return left < right ? -1 : left > right;
 }
 
-/* The needed entries in file order. */
+/* Collect the index entries of the needed records, in file order. */
 static QcStatus
-collect(Copy *copy, QcError *err)
+rewrite_collect_entries(Copy *copy, QcError *err)
 {
 	const QcLiveness *look = copy->look;
 
+	qc_assert(look->index->log == look->log && look->index->file == look->file);
 	copy->entries = malloc((size_t) (look->live_records + 1) * sizeof(QcIdxEntry));
 	if (copy->entries == NULL)
 		return qc_error_no_memory(err);
@@ -68,18 +68,20 @@ collect(Copy *copy, QcError *err)
 		assert(copy->n < look->live_records);
 		qc_idx_entry_decode(at, &copy->entries[copy->n++]);
 	}
-	qsort(copy->entries, copy->n, sizeof(QcIdxEntry), compare_positions);
+	qsort(copy->entries, copy->n, sizeof(QcIdxEntry), rewrite_compare_offsets);
 	return QC_OK;
 }
 
-/* Write out what is buffered; sync and ask now and then. */
+/* Write out the buffer. After every SYNC_BYTES, sync and let the caller pause or interrupt. */
 static QcStatus
-flush(Copy *copy, QcError *err)
+rewrite_flush(Copy *copy, QcError *err)
 {
 	const QcIo *io = copy->rewrite->files->io;
 	QcIoSlice	slice = {copy->out, copy->out_len};
 	int			rc = io->write(io->context, copy->handle, &slice, 1, copy->written);
 
+	qc_assert(copy->out_len > 0 && copy->out_len <= WINDOW);
+	qc_assert(copy->synced <= copy->written);
 	copy->written += copy->out_len;
 	copy->out_len = 0;
 	if (rc == 0 && copy->written - copy->synced >= SYNC_BYTES)
@@ -92,9 +94,11 @@ flush(Copy *copy, QcError *err)
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, copy->path, "could not write file");
 }
 
+/* Append bytes to the new file, flushing the buffer whenever it is full. */
 static QcStatus
-put(Copy *copy, const uint8_t *bytes, size_t len, QcError *err)
+rewrite_append(Copy *copy, const uint8_t *bytes, size_t len, QcError *err)
 {
+	qc_assert(copy->out_len < WINDOW);
 	while (len > 0)
 	{
 		size_t		n = WINDOW - copy->out_len < len ? WINDOW - copy->out_len : len;
@@ -104,20 +108,24 @@ put(Copy *copy, const uint8_t *bytes, size_t len, QcError *err)
 		copy->out_len += n;
 		bytes += n;
 		len -= n;
-		if (copy->out_len == WINDOW && (status = flush(copy, err)) != QC_OK)
+		if (copy->out_len == WINDOW && (status = rewrite_flush(copy, err)) != QC_OK)
 			return status;
 	}
 	return QC_OK;
 }
 
-/* Bytes of the old file in place. */
+/*
+ * Point *bytes at a range within the old file, moving and growing the window as needed. The bytes
+ * are valid until the next call.
+ */
 static QcStatus
-get(Copy *copy, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
+rewrite_read_old(Copy *copy, uint64_t position, size_t len, const uint8_t **bytes, QcError *err)
 {
 	const QcLiveness *look = copy->look;
 	size_t		want = len > WINDOW ? len : WINDOW;
 	QcStatus	status;
 
+	qc_assert(copy->in_len <= copy->in_cap);
 	if (want > copy->in_cap)
 	{
 		free(copy->in);
@@ -147,20 +155,12 @@ get(Copy *copy, uint64_t position, size_t len, const uint8_t **bytes, QcError *e
 	return QC_OK;
 }
 
-/* It is made without when that does not work: who needs a message that cannot be read finds the damage. */
-static void
-note_hashes(QcRewrite *rewrite, uint64_t position, const uint8_t *bytes, const QcRecord *record)
-{
-	if (qc_hashes_add(&rewrite->hashes, position, bytes, record, NULL) != QC_OK)
-	{
-		qc_hashes_free(&rewrite->hashes);
-		rewrite->has_hashes = false;
-	}
-}
-
-/* One record, which must be what the index says. */
+/*
+ * Copy one record, and update its index entry with the new offset. Returns QC_DAMAGED if its
+ * checksum is wrong or it does not match the entry.
+ */
 static QcStatus
-copy_record(Copy *copy, QcIdxEntry *entry, QcError *err)
+rewrite_copy_record(Copy *copy, QcIdxEntry *entry, QcError *err)
 {
 	const QcLiveness *look = copy->look;
 	size_t		size = (size_t) entry->len + 4;
@@ -169,10 +169,11 @@ copy_record(Copy *copy, QcIdxEntry *entry, QcError *err)
 	QcRecord	record;
 	QcStatus	status;
 
+	qc_assert(entry >= copy->entries && entry < copy->entries + copy->n);
 	qc_path_file(path, copy->rewrite->files->layout, look->log, look->file, "qlog");
 	if (entry->position > look->size || size > look->size - entry->position)
 		return qc_error_at(err, QC_DAMAGED, path, entry->position, "log file ends within the record");
-	status = get(copy, entry->position, size, &bytes, err);
+	status = rewrite_read_old(copy, entry->position, size, &bytes, err);
 	if (status == QC_OK)
 		status = qc_files_decode(copy->rewrite->files, look->log, look->file, bytes, size, &record, err);
 	if (status == QC_OK &&
@@ -188,26 +189,33 @@ copy_record(Copy *copy, QcIdxEntry *entry, QcError *err)
 		return status;
 	}
 	entry->position = copy->written + copy->out_len;
-	if (copy->rewrite->has_hashes)
-		note_hashes(copy->rewrite, entry->position, bytes, &record);
-	return put(copy, bytes, size, err);
+
+	/* If this fails, do without a .qhsh. A reader of the message will find any damage. */
+	if (copy->rewrite->has_hashes &&
+		qc_hashes_add(&copy->rewrite->hashes, entry->position, bytes, &record, NULL) != QC_OK)
+	{
+		qc_hashes_free(&copy->rewrite->hashes);
+		copy->rewrite->has_hashes = false;
+	}
+	return rewrite_append(copy, bytes, size, err);
 }
 
-/* Header, records, and all of it on disk. */
+/* Copy the file header and the needed records, and sync the new file. */
 static QcStatus
-write_all(Copy *copy, QcError *err)
+rewrite_fill_file(Copy *copy, QcError *err)
 {
 	const QcIo *io = copy->rewrite->files->io;
 	const uint8_t *header;
-	QcStatus	status = get(copy, 0, QC_FILE_HEADER_SIZE, &header, err);
+	QcStatus	status = rewrite_read_old(copy, 0, QC_FILE_HEADER_SIZE, &header, err);
 	int			rc;
 
+	qc_assert(copy->written == 0 && copy->out_len == 0);
 	if (status == QC_OK)
-		status = put(copy, header, QC_FILE_HEADER_SIZE, err);
+		status = rewrite_append(copy, header, QC_FILE_HEADER_SIZE, err);
 	for (uint32_t i = 0; i < copy->n && status == QC_OK; i++)
-		status = copy_record(copy, &copy->entries[i], err);
+		status = rewrite_copy_record(copy, &copy->entries[i], err);
 	if (status == QC_OK && copy->out_len > 0)
-		status = flush(copy, err);
+		status = rewrite_flush(copy, err);
 	if (status != QC_OK || QC_MUTATED(QC_MUTANT_COPY_UNSYNCED))
 		return status;
 	rc = io->sync(io->context, copy->handle);
@@ -215,19 +223,22 @@ write_all(Copy *copy, QcError *err)
 }
 
 static void
-tmp_path(char out[QC_PATH_MAX + 8], const QcFiles *files, uint64_t log, uint64_t file)
+rewrite_tmp_path(char out[QC_PATH_MAX + 8], const QcFiles *files, uint64_t log, uint64_t file)
 {
 	char		path[QC_PATH_MAX];
 
+	qc_assert(file != 0);
 	qc_path_file(path, files->layout, log, file, "qlog");
 	(void) snprintf(out, QC_PATH_MAX + 8, "%s.tmp", path);
 }
 
+/* Encode the .qidx of the finished copy in memory. It is written once the copy is published. */
 static QcStatus
-encode_idx(Copy *copy, QcError *err)
+rewrite_encode_index(Copy *copy, QcError *err)
 {
 	QcRewrite  *rewrite = copy->rewrite;
 
+	qc_assert(copy->out_len == 0 && rewrite->new_size == copy->written);
 	rewrite->idx_len = QC_IDX_HEADER_SIZE + (size_t) copy->n * QC_IDX_ENTRY_SIZE;
 	rewrite->idx = malloc(rewrite->idx_len);
 	if (rewrite->idx == NULL)
@@ -236,36 +247,37 @@ encode_idx(Copy *copy, QcError *err)
 	return QC_OK;
 }
 
-/* Make the new file; on failure it is removed again. */
+/* Create and fill the temporary file, and encode its index. On failure the file is removed. */
 static QcStatus
-make_file(Copy *copy, QcError *err)
+rewrite_make_file(Copy *copy, QcError *err)
 {
 	QcRewrite  *rewrite = copy->rewrite;
 	const QcIo *io = rewrite->files->io;
 	QcStatus	status;
 	int			rc = io->open(io->context, copy->path, QC_OPEN_WRITE | QC_OPEN_CREATE, &copy->handle);
 
+	qc_assert(copy->n == copy->look->live_records);
 	if (rc == EEXIST)
 	{
-		/* what an earlier attempt left */
+		/* An earlier attempt has left its file behind. */
 		rc = io->unlink(io->context, copy->path);
 		if (rc == 0)
 			rc = io->open(io->context, copy->path, QC_OPEN_WRITE | QC_OPEN_CREATE, &copy->handle);
 	}
 	if (rc != 0)
 		return qc_error_sys(err, rc, copy->path, "could not create file");
-	status = write_all(copy, err);
+	status = rewrite_fill_file(copy, err);
 	io->close(io->context, copy->handle);
 	rewrite->new_size = copy->written;
 	if (status == QC_OK)
-		status = encode_idx(copy, err);
+		status = rewrite_encode_index(copy, err);
 	if (status != QC_OK)
 		(void) io->unlink(io->context, copy->path);
 	return status;
 }
 
 static void
-forget(QcRewrite *rewrite)
+rewrite_reset(QcRewrite *rewrite)
 {
 	free(rewrite->idx);
 	qc_hashes_free(&rewrite->hashes);
@@ -286,28 +298,32 @@ qc_rewrite_copy(QcRewrite *rewrite, const QcLiveness *look, QcRewritePause pause
 	rewrite->file = look->file;
 	rewrite->old_size = look->size;
 	rewrite->has_hashes = qc_hashes_usable(rewrite->files, look->log, look->file);
-	tmp_path(copy.path, rewrite->files, look->log, look->file);
+	rewrite_tmp_path(copy.path, rewrite->files, look->log, look->file);
 	copy.out = malloc(WINDOW);
-	status = copy.out == NULL ? qc_error_no_memory(err) : collect(&copy, err);
+	status = copy.out == NULL ? qc_error_no_memory(err) : rewrite_collect_entries(&copy, err);
 	if (status == QC_OK)
-		status = make_file(&copy, err);
+		status = rewrite_make_file(&copy, err);
 	free(copy.in);
 	free(copy.out);
 	free(copy.entries);
 	if (status != QC_OK)
-		forget(rewrite);
+		rewrite_reset(rewrite);
 	return status;
 }
 
-/* Whoever needs one that is missing does without: that they cannot be written is no failure. */
+/*
+ * Write the new .qidx, and replace or remove the .qhsh. Errors are ignored, because readers can do
+ * without derived files.
+ */
 static void
-put_derived(QcRewrite *rewrite)
+rewrite_write_derived(QcRewrite *rewrite)
 {
 	QcFiles    *files = rewrite->files;
 	char		path[QC_PATH_MAX];
 	const uint8_t *bytes;
 	size_t		len;
 
+	qc_assert(rewrite->idx_len >= QC_IDX_HEADER_SIZE);
 	qc_path_file(path, files->layout, rewrite->log, rewrite->file, "qidx");
 	(void) qc_dir_write_file(files->io, path, rewrite->idx, rewrite->idx_len, NULL);
 	if (rewrite->has_hashes && qc_hashes_seal(&rewrite->hashes, rewrite->file, rewrite->new_size, &bytes, &len, NULL) == QC_OK)
@@ -331,7 +347,7 @@ qc_rewrite_publish(QcRewrite *rewrite, QcStepHook step, void *step_context, QcEr
 	int			rc;
 
 	assert(rewrite->file != 0);
-	tmp_path(tmp, files, rewrite->log, rewrite->file);
+	rewrite_tmp_path(tmp, files, rewrite->log, rewrite->file);
 	qc_path_file(path, files->layout, rewrite->log, rewrite->file, "qlog");
 	qc_path_log(directory, files->layout, rewrite->log);
 	qc_files_forget(files, rewrite->log, rewrite->file);
@@ -347,8 +363,8 @@ qc_rewrite_publish(QcRewrite *rewrite, QcStepHook step, void *step_context, QcEr
 	if (step != NULL)
 		step(step_context, "swap-synced");
 	if (status == QC_OK)
-		put_derived(rewrite);
-	forget(rewrite);
+		rewrite_write_derived(rewrite);
+	rewrite_reset(rewrite);
 	return status;
 }
 
@@ -360,7 +376,7 @@ qc_rewrite_drop(QcRewrite *rewrite)
 
 	if (rewrite->file == 0)
 		return;
-	tmp_path(tmp, rewrite->files, rewrite->log, rewrite->file);
+	rewrite_tmp_path(tmp, rewrite->files, rewrite->log, rewrite->file);
 	(void) io->unlink(io->context, tmp);
-	forget(rewrite);
+	rewrite_reset(rewrite);
 }

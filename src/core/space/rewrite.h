@@ -1,13 +1,14 @@
 /*
  * rewrite.h
- *		Writing a closed file anew with only those of its records that are needed.
+ *		Rewriting a closed file with only the records that are still needed.
  *
- * The new file has the old one's name, number and header, and the needed message records byte for byte in their old order; entries, pads and
- * the zeros at the end are left out.  It is written beside (r*.qlog.tmp) and synced while the old one is read; publishing is a
- * rename.  Before and after a crash in it the one or the other is there whole.  An index of the old content says a greater
- * length than the new file has, and so is known for wrong.
+ * The new file keeps the name, the number and the header of the old one, and its needed message
+ * records byte for byte, in order. Entries, pads and trailing zeros are left out. It is written as
+ * r*.qlog.tmp, synced, and published by a rename, so a crash leaves one of the two files whole.
+ * The old index is recognized as stale because it claims a greater length.
  *
- * Copying takes no lock.	Whoever publishes has dropped the file's entries from the memory index, and no base backup runs.
+ * No lock is needed. Before publishing, the caller (reclaim) evicts the file from the memory index
+ * and keeps base backups out.
  */
 #ifndef QC_SPACE_REWRITE_H
 #define QC_SPACE_REWRITE_H
@@ -16,11 +17,12 @@
 #include "core/space/file_liveness.h"
 #include "core/space/remove.h"
 
+/* A finished copy that waits to be published or dropped. */
 typedef struct QcRewrite
 {
 	QcFiles    *files;
 	uint64_t	log;
-	uint64_t	file;			/* 0 = nothing stands ready */
+	uint64_t	file;			/* 0 if there is no copy */
 	uint64_t	old_size;
 	uint64_t	new_size;
 	uint8_t    *idx;			/* the .qidx to come, malloc'ed */
@@ -29,21 +31,24 @@ typedef struct QcRewrite
 	bool		has_hashes;
 } QcRewrite;
 
-/* Asked every few megabytes; false = stop. It may sleep. */
+/* Called every few megabytes. It may sleep, and returns false to stop the copy. */
 typedef bool (*QcRewritePause) (void *context);
 
 /*
- * Write what the look calls needed into the new file.	QC_DAMAGED: a needed record is damaged, nothing stands ready;
- * QC_INTERRUPTED: pause said no.
+ * Copy the records that the scan found needed into a temporary file. Returns QC_DAMAGED if one of
+ * them is damaged, and QC_INTERRUPTED if `pause` refuses. An error leaves no copy.
  */
 extern QcStatus qc_rewrite_copy(QcRewrite *rewrite, const QcLiveness *look, QcRewritePause pause,
 								void *pause_context, QcError *err);
 
-/* Put the new file in the old one's place, and what is derived from it. The caller's caches are to forget the file. */
+/*
+ * Replace the old file and its derived files. The copy is used up even after an error. The caller
+ * must make all caches forget the file.
+ */
 extern QcStatus qc_rewrite_publish(QcRewrite *rewrite, QcStepHook step, void *step_context,
 								   QcError *err);
 
-/* Give it up. */
+/* Delete the copy, if there is one. */
 extern void qc_rewrite_drop(QcRewrite *rewrite);
 
 #endif							/* QC_SPACE_REWRITE_H */
