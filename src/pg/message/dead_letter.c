@@ -1,6 +1,6 @@
 /*
  * dead_letter.c
- *		Noting, reading and encoding messages that die.
+ *		Noting, reading and encoding the messages that become dead letters (dead_letter.h).
  */
 #include "pg/message/dead_letter.h"
 
@@ -42,6 +42,7 @@ qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const QcGroup *gr
 {
 	int64		level = queue->options.value[QC_OPT_COMPRESSION_LEVEL];
 
+	qc_assert_locked(qlog_state);
 	letters->queue = queue->id;
 	letters->group = group->id;
 	letters->log = queue->log_id;
@@ -75,6 +76,7 @@ qlog_letters_still_due(const QlogLetters *letters)
 	const QcGroup *group = queue == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ? NULL :
 		qc_group_by_id(qlog_state, queue, letters->group);
 
+	qc_assert_locked(qlog_state);
 	return group != NULL && group->state == QC_GROUP_LIVE && (queue->options.value[QC_OPT_DEAD_LETTERS] != 0) == letters->keep &&
 		(!letters->keep || group->dead_partition == letters->side);
 }
@@ -113,14 +115,18 @@ qlog_dead_lost(QcMessage *message, QlogName partition, const QcError *reading)
 	message->reason_len = (uint16_t) strlen(text);
 }
 
-/* Read one message and make its letter. */
+/*
+ * Read a message, without a lock, and turn it into its dead letter. A message that is lost for
+ * good gets a letter that describes the damage. Other errors are returned.
+ */
 static QcStatus
-read_letter(const QlogLetters *letters, QlogExhausted *exhausted, QcMessage *message, QcError *err)
+letter_read(const QlogLetters *letters, QlogExhausted *exhausted, QcMessage *message, QcError *err)
 {
 	QlogName	partition = {exhausted->partition, exhausted->partition_len};
 	int64		created_at;
 	QcStatus	status = qlog_fetch_try(&exhausted->loc, message, &created_at, err);
 
+	Assert(letters->keep);
 	if (status == QC_OK)
 		status = qlog_fetch_movable(message, err);
 	if (status == QC_OK)
@@ -145,15 +151,19 @@ dead_effect(const QlogLetters *letters, const QlogExhausted *exhausted)
 	};
 }
 
-/* The message is dropped: an effect alone. */
+/*
+ * Build the operation for a queue that keeps no dead letters: only the effect that ends the
+ * message.
+ */
 static void
-put_drop(const QlogLetters *letters, const QlogExhausted *exhausted, QcOp *op)
+letter_put_drop(const QlogLetters *letters, const QlogExhausted *exhausted, QcOp *op)
 {
 	QcDead		dead = dead_effect(letters, exhausted);
 	size_t		size = qc_effect_size(QC_EFFECT_DEAD, &dead, 0);
 	uint8	   *bytes = palloc(size);
 	QcWriter	w;
 
+	Assert(!letters->keep);
 	qc_writer_init(&w, bytes, size);
 	qc_effect_put(&w, QC_EFFECT_DEAD, &dead, 0);
 	*op = (QcOp)
@@ -162,9 +172,11 @@ put_drop(const QlogLetters *letters, const QlogExhausted *exhausted, QcOp *op)
 	};
 }
 
-/* The letter, into the side queue.  Returns its bytes. */
+/*
+ * Build the operation that ends the message and writes its letter. Returns the size of the frame.
+ */
 static uint64
-put_letter(const QlogLetters *letters, const QlogExhausted *exhausted, const QcMessage *message, QcOp *op)
+letter_put_copy(const QlogLetters *letters, const QlogExhausted *exhausted, const QcMessage *message, QcOp *op)
 {
 	uint64		size = qc_frame_size(message);
 	uint8	   *bytes = MemoryContextAllocHuge(CurrentMemoryContext, size + QC_HASH_SIZE);
@@ -194,14 +206,14 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 
 		if (!letters->keep)
 		{
-			put_drop(letters, &letters->exhausted[i], &ops[i]);
+			letter_put_drop(letters, &letters->exhausted[i], &ops[i]);
 			continue;
 		}
 		if (bytes < BYTES_MAX)
-			status = read_letter(letters, &letters->exhausted[i], &message, err);
+			status = letter_read(letters, &letters->exhausted[i], &message, err);
 		if (status != QC_OK && i == 0)
 		{
-			/* One that does not fit holds up no other. */
+			/* A message that is too large must not hold up the others. */
 			if (status == QC_LIMIT)
 				letters->n = 1;
 			return status;
@@ -211,7 +223,7 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 			letters->n = i;
 			break;
 		}
-		bytes += put_letter(letters, &letters->exhausted[i], &message, &ops[i]);
+		bytes += letter_put_copy(letters, &letters->exhausted[i], &message, &ops[i]);
 	}
 	return QC_OK;
 }

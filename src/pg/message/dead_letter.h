@@ -1,13 +1,14 @@
 /*
  * dead_letter.h
- *		Messages that have come back once too often: from their partition to the dead letters, outside of any transaction.
+ *		Moving exhausted messages to the dead letters, outside of any transaction.
  *
- * One entry holds, per message, the copy in the dead side queue of its group and the effect that ends it where it was.	The
- * messages are noted under the state lock and read without it; the entry is reserved only when what was noted still
- * holds.  So a crash, or a process that ends, at any moment leaves a message either due or dead, never both, never
- * neither.
+ * For each message, one entry holds both its copy in the group's side queue and the effect that
+ * ends it in its partition. The messages are noted under the state lock and read without it. The
+ * entry is sequenced only if the notes are still true. So after a crash or the exit of a process,
+ * a message is either still to be moved or a dead letter, never both or neither.
  *
- * Callers: pg/worker/exhausted.c for whatever is exhausted; pg/sql/nack.c for what its caller gives back; pg/sql/ack.c makes the same letters.
+ * pg/worker/exhausted.c and pg/sql/nack.c move messages this way. pg/sql/ack.c and pg/sql/dead.c
+ * use the helpers for single letters.
  */
 #ifndef QLOG_MESSAGE_DEAD_LETTER_H
 #define QLOG_MESSAGE_DEAD_LETTER_H
@@ -18,7 +19,7 @@
 
 #define QLOG_LETTERS_MAX 64		/* messages that are moved by one entry */
 
-/* One of them, noted under the state lock. */
+/* An exhausted message, as noted under the state lock. */
 typedef struct QlogExhausted
 {
 	QlogLocation	loc;			/* attempt: how often it has been delivered */
@@ -27,7 +28,7 @@ typedef struct QlogExhausted
 	char		partition[QLOG_NAME_MAX];
 } QlogExhausted;
 
-/* Messages of one queue and group that die together. */
+/* Messages of one queue and group that one entry moves. */
 typedef struct QlogLetters
 {
 	uint64		queue;
@@ -39,42 +40,47 @@ typedef struct QlogLetters
 	int			level;			/* zstd */
 	bool		keep;			/* option dead_letters; otherwise they are dropped */
 	uint64		side;			/* 0 = the group has none yet */
-	QcStr		reason;			/* what the consumer said; bytes NULL = nothing */
+	QcStr		reason;			/* the consumer's reason; bytes is NULL without one */
 	uint32		n;
 	QlogExhausted	exhausted[QLOG_LETTERS_MAX];
 } QlogLetters;
 
-/* Note queue and group.	State lock, at least shared. */
+/* Begin an empty batch for a queue and group. The caller holds the state lock, at least shared. */
 extern void qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const QcGroup *group);
 
-/* Note a message.	hint: as qlog_locate. */
+/* Add a message to the batch. The lock and the hint are as for qlog_locate(). */
 extern void qlog_letters_add(QlogLetters *letters, QcPartition *partition, uint64 position,
 							uint32 attempt, uint8 cause, QcRef *hint);
 
 /*
- * Is what was noted of queue and group still so, and does the queue take entries?	State lock.  The caller knows about
- * the messages.
+ * Are the queue and the group still live, in service and as noted? The caller holds the state
+ * lock, and must check the messages itself.
  */
 extern bool qlog_letters_still_due(const QlogLetters *letters);
 
 /*
- * Read the messages and put the operations that move them into ops (QLOG_LETTERS_MAX of them), fewer messages (deaths->n)
- * when these are large.	Memory is palloc'ed.  One that is damaged gets a letter that says so; when reading fails for
- * another reason, the ones before it are moved, and if there are none that reason is returned; deaths->n is 1 when it
- * concerns the first message alone (QC_LIMIT).
+ * Read the messages and fill `ops`, which has room for QLOG_LETTERS_MAX, with the palloc'ed
+ * operations that move them. No lock may be held. If the messages are large, letters->n is
+ * lowered.
+ *
+ * A damaged message gets a letter that says so. Any other failure ends the batch before that
+ * message, and is returned if it is the first. For QC_LIMIT, which concerns that message alone,
+ * letters->n is then 1.
  */
 extern QcStatus qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err);
 
 /*
- * The frame of a dead letter is the message's with the name of its partition and the reason, unless it would then be too
- * large for a log file.
+ * Turn a message into its dead letter: drop its time to live, and add the partition's name and the
+ * reason unless they would make it too large for a log file.
  */
 extern void qlog_dead_frame(QcMessage *message, QlogName partition, QcStr reason);
 
-/* The letter of a message that cannot be read: it tells where that is, palloc'ed, and keeps nothing else. */
+/*
+ * Make the letter for an unreadable message. It has no payload; its palloc'ed reason is the error.
+ */
 extern void qlog_dead_lost(QcMessage *message, QlogName partition, const QcError *reading);
 
-/* Why it died, for letters of consumers that said nothing. */
+/* Return the default reason for a QC_DEAD_* cause, for use if the consumer gave none. */
 extern QcStr qlog_dead_reason(uint8 cause);
 
 #endif							/* QLOG_MESSAGE_DEAD_LETTER_H */

@@ -38,7 +38,10 @@ qlog_delayed_begin(uint64 queue)
 	return walk;
 }
 
-/* Copy one slice, which may be empty.  The first slice fixes the end of the walk.  State lock, at least shared. */
+/*
+ * Copy one slice, which may be empty. The first slice fixes the end of the walk. The caller holds
+ * the state lock, at least shared.
+ */
 static void
 delayed_copy_slice(QlogDelayedWalk *walk)
 {
@@ -47,6 +50,8 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 	QcSideItem *items[QLOG_DELAYED_SLICE];
 	uint32		n = side == NULL ? 0 : qc_side_slice(qlog_state, side, &walk->next, items, lengthof(items));
 
+	qc_assert_locked(qlog_state);
+	Assert(walk->n == 0);
 	walk->end = side == NULL ? 0 : Min(walk->end, side->next);
 	for (uint32 i = 0; i < n && items[i]->position < walk->end; i++)
 	{
@@ -62,7 +67,7 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 	}
 }
 
-/* The youngest messages may still be in the buffer only, so it is written out. */
+/* The newest messages may still be in the ring only, so it is written out. */
 bool
 qlog_delayed_next(QlogDelayedWalk *walk)
 {

@@ -1,6 +1,8 @@
 /*
  * delayed.h
- *		Walking over the delayed messages of a queue, a slice at a time, in the order of their commits.
+ *		Walking over the delayed messages of a queue, a slice at a time, in commit order.
+ *
+ * pg/sql/delayed.c and pg/sql/cancel.c call these functions, holding no lock.
  */
 #ifndef QLOG_MESSAGE_DELAYED_H
 #define QLOG_MESSAGE_DELAYED_H
@@ -9,7 +11,10 @@
 
 #define QLOG_DELAYED_SLICE 256	/* messages per hold of the state lock */
 
-/* A copy of the state's knowledge of a delayed message.  The message may have left its side queue since. */
+/*
+ * A copy of the state's knowledge of a delayed message. The message may have left its side queue
+ * since.
+ */
 typedef struct QlogDelayed
 {
 	QlogLocation	loc;			/* in the side queue */
@@ -30,13 +35,19 @@ typedef struct QlogDelayedWalk
 	QlogDelayed messages[QLOG_DELAYED_SLICE];
 } QlogDelayedWalk;
 
-/* Find the record of a spot that was noted without a hint.  *hint: 0, or that of the last call.  Takes the state lock, shared. */
+/*
+ * Find the record for a location that was noted without a hint. *hint is 0, or the value left by
+ * the last call. Takes the state lock, shared.
+ */
 extern void qlog_delayed_locate(QlogLocation *loc, QcRef *hint);
 
 /* Begin a walk, palloc'ed. */
 extern QlogDelayedWalk *qlog_delayed_begin(uint64 queue);
 
-/* Copy the next slice, whose messages can then be read; false = the walk is over.  Takes the state lock, shared. */
+/*
+ * Copy the next slice, whose messages can then be read. Returns false at the end of the walk.
+ * Takes the state lock, shared.
+ */
 extern bool qlog_delayed_next(QlogDelayedWalk *walk);
 
 #endif							/* QLOG_MESSAGE_DELAYED_H */

@@ -16,7 +16,7 @@
 
 #include "core/space/live.h"
 
-/* A record that was searched in the files: the next message is mostly in it too. */
+/* The last record found by searching the files. It usually holds the next message too. */
 typedef struct Searched
 {
 	uint64		partition;
@@ -28,14 +28,14 @@ static bool cache_ready;
 static Searched searched;
 
 static void *
-cache_alloc(void *context, size_t size)
+fetch_alloc(void *context, size_t size)
 {
 	(void) context;
 	return MemoryContextAllocExtended(TopMemoryContext, size, MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
 }
 
 static void
-cache_release(void *context, void *buffer)
+fetch_free(void *context, void *buffer)
 {
 	(void) context;
 	pfree(buffer);
@@ -44,6 +44,7 @@ cache_release(void *context, void *buffer)
 void
 qlog_locate(QcPartition *partition, uint64 position, uint32 attempt, QcRef *hint, QlogLocation *loc)
 {
+	qc_assert_locked(qlog_state);
 	loc->partition = partition->id;
 	loc->position = position;
 	loc->attempt = attempt;
@@ -58,7 +59,7 @@ qlog_locate(QcPartition *partition, uint64 position, uint32 attempt, QcRef *hint
 void
 qlog_fetch_cache(QcReadCache *made)
 {
-	qc_read_init(made, qlog_files(), cache_alloc, cache_release, NULL);
+	qc_read_init(made, qlog_files(), fetch_alloc, fetch_free, NULL);
 }
 
 /* Drop the cached record and the last search result if they come from this file. */
@@ -74,8 +75,9 @@ fetch_forget(uint64 log, uint64 file)
 		searched.location.file = 0;
 }
 
+/* Set up the cache on first use, and forget the files that were deleted or replaced meanwhile. */
 static void
-prepare_cache(void)
+fetch_prepare_cache(void)
 {
 	if (!cache_ready)
 	{
@@ -86,9 +88,13 @@ prepare_cache(void)
 	qlog_files_catch_up();
 }
 
-/* A closed file was found without a good .qidx: have it made.	While another request stands, the next search tries again. */
+/*
+ * If the last search met a closed file without a good index, ask the checkpointer to rebuild it.
+ * There is room for one request; if it is taken, the next search asks again. Takes the state lock
+ * exclusively.
+ */
 static void
-ask_for_index(void)
+fetch_request_index(void)
 {
 	QcLog	   *log;
 	bool		closed;
@@ -113,13 +119,17 @@ ask_for_index(void)
 		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
 }
 
-/* Search the files of the log for a record that the memory index does not hold. */
+/*
+ * Search the log's files for a record that the memory index does not hold. *location points to a
+ * static result, which is reused for later messages of the same record. No lock may be held.
+ */
 static QcStatus
-search(const QlogLocation *loc, const QcLocation **location, QcError *err)
+fetch_search_files(const QlogLocation *loc, const QcLocation **location, QcError *err)
 {
 	QcStatus	status;
 	uint64		from = loc->location.first_file;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	*location = &searched.location;
 	if (searched.location.file != 0 && searched.partition == loc->partition &&
 		loc->position >= searched.location.first)
@@ -127,48 +137,30 @@ search(const QlogLocation *loc, const QcLocation **location, QcError *err)
 		if (loc->position - searched.location.first < searched.location.count)
 			return QC_OK;
 
-		/*
-		 * Messages are asked for in ascending order: what follows the last one found cannot lie in
-		 * an older file.
-		 */
+		/* Positions ascend from file to file, so a later message is in no older file. */
 		from = searched.location.file;
 	}
 	searched.location.file = 0;
 	status = qc_read_locate(&cache, loc->location.log, loc->partition, loc->position, from,
 							loc->location.last_file, &searched.location, err);
-	ask_for_index();
+	fetch_request_index();
 	searched.partition = loc->partition;
 	if (status != QC_OK)
 		searched.location.file = 0;
 	return status;
 }
 
-static QcStatus
-read_message(const QlogLocation *loc, const QcLocation *location, QcMessage *message, int64 *created_at,
-			 QcError *err)
-{
-	QcStatus	status = QC_OK;
-
-	qc_error_clear(err);
-	if (location == NULL)
-		status = search(loc, &location, err);
-	if (status == QC_OK)
-		status = qc_read_message(&cache, location, loc->partition, loc->position, message,
-								 created_at, err);
-	return status;
-}
-
-/* May what went wrong come from a file that was removed or replaced since the place was noted? */
+/* Could this error come from a file that was deleted or replaced since the location was noted? */
 static bool
-may_be_moved(QcStatus status)
+fetch_may_be_stale(QcStatus status)
 {
 	return status == QC_NOTFOUND || status == QC_MISSING || status == QC_DAMAGED ||
 		status == QC_SHORT || status == QC_VERSION;
 }
 
-/* Does the state still say that the message is there? */
+/* Does the state still have the message? Takes the state lock, shared. */
 static bool
-is_there(const QlogLocation *loc)
+fetch_is_needed(const QlogLocation *loc)
 {
 	bool		there;
 
@@ -179,8 +171,9 @@ is_there(const QlogLocation *loc)
 }
 
 /*
- * A place that was noted may be stale: files are rewritten and removed meanwhile.  So what is not found there is looked for
- * again, with nothing of the log remembered, as long as files change; only then it is damage.
+ * A noted location may be stale, because files are rewritten and deleted. After a failure, all
+ * cached data of the log is dropped and the message is searched again. The failure counts as
+ * damage only if it repeats while no file changes.
  */
 QcStatus
 qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at, QcError *err)
@@ -188,20 +181,25 @@ qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at, Q
 	const QcLocation *location = loc->location.file == 0 ? NULL : &loc->location;
 	bool		again = false;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	for (;;)
 	{
 		uint64		count = qlog_inval_count();
 		QcStatus	status;
 
-		prepare_cache();
-		status = read_message(loc, location, message, created_at, err);
-		if (!may_be_moved(status))
+		fetch_prepare_cache();
+		qc_error_clear(err);
+		status = location == NULL ? fetch_search_files(loc, &location, err) : QC_OK;
+		if (status == QC_OK)
+			status = qc_read_message(&cache, location, loc->partition, loc->position, message,
+									 created_at, err);
+		if (!fetch_may_be_stale(status))
 			return status;
-		if (!is_there(loc))
+		if (!fetch_is_needed(loc))
 			return qc_error_set(err, QC_NOTFOUND, "the message is gone");
 		if (again && count == qlog_inval_count())
 		{
-			/* The state says that it is there. */
+			/* The state has the message, so its absence is damage. */
 			return status == QC_NOTFOUND ? (err->code = QC_DAMAGED) : status;
 		}
 		again = true;
@@ -228,22 +226,10 @@ qlog_fetch_movable(const QcMessage *message, QcError *err)
 						(unsigned long long) size, qlog_segment_size);
 }
 
-/* false = it is gone. */
-static bool
-fetch(const QlogLocation *loc, QcMessage *message, int64 *created_at)
-{
-	QcError		err;
-	QcStatus	status = qlog_fetch_try(loc, message, created_at, &err);
-
-	if (status != QC_OK && status != QC_NOTFOUND)
-		qlog_report(ERROR, &err, "could not read a message");
-	return status == QC_OK;
-}
-
 void
 qlog_fetch(const QlogLocation *loc, QcMessage *message, int64 *created_at)
 {
-	if (!fetch(loc, message, created_at))
+	if (!qlog_fetch_if_there(loc, message, created_at))
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("a message was removed while it was read"),
@@ -253,7 +239,12 @@ qlog_fetch(const QlogLocation *loc, QcMessage *message, int64 *created_at)
 bool
 qlog_fetch_if_there(const QlogLocation *loc, QcMessage *message, int64 *created_at)
 {
-	return fetch(loc, message, created_at);
+	QcError		err;
+	QcStatus	status = qlog_fetch_try(loc, message, created_at, &err);
+
+	if (status != QC_OK && status != QC_NOTFOUND)
+		qlog_report(ERROR, &err, "could not read a message");
+	return status == QC_OK;
 }
 
 bool
@@ -262,10 +253,10 @@ qlog_fetch_walk(QcReadWalk *walk, uint64 *partition, QcLocation *location)
 	QcStatus	status;
 	QcError		err;
 
-	prepare_cache();
+	fetch_prepare_cache();
 	qc_error_clear(&err);
 	status = qc_read_walk(&cache, walk, partition, location, &err);
-	ask_for_index();
+	fetch_request_index();
 	if (status != QC_OK && status != QC_END)
 		qlog_report(ERROR, &err, "could not search a log");
 	return status == QC_OK;
@@ -285,13 +276,16 @@ qlog_fetch_bytes(const QcLocation *location, uint64 at, void *bytes, Size size)
 	return status == QC_OK;
 }
 
-/* The header of the record that holds the message; false when another one, or none, stands there. */
+/*
+ * Read the header of the message's record, searching for it if location is NULL. Returns false if
+ * that fails or another record is there.
+ */
 static bool
-read_header(const QlogLocation *loc, const QcLocation *location, uint8 *header)
+fetch_record_header(const QlogLocation *loc, const QcLocation *location, uint8 *header)
 {
 	QcError		err;
 
-	return (location != NULL || search(loc, &location, &err) == QC_OK) &&
+	return (location != NULL || fetch_search_files(loc, &location, &err) == QC_OK) &&
 		qc_files_read(qlog_files(), location->log, location->file, location->position, header,
 					  QC_RECORD_HEADER_SIZE, &err) == QC_OK &&
 		qc_record_is_of(header, loc->partition, loc->position);
@@ -302,12 +296,12 @@ qlog_fetch_time(const QlogLocation *loc, int64 *created_at)
 {
 	uint8		header[QC_RECORD_HEADER_SIZE];
 
-	prepare_cache();
-	if (!read_header(loc, loc->location.file == 0 ? NULL : &loc->location, header))
+	fetch_prepare_cache();
+	if (!fetch_record_header(loc, loc->location.file == 0 ? NULL : &loc->location, header))
 	{
 		/* Its file may have been rewritten since the place was noted. */
 		qlog_files_forget(loc->location.log, 0);
-		if (!read_header(loc, NULL, header))
+		if (!fetch_record_header(loc, NULL, header))
 			return false;
 	}
 	*created_at = qc_record_created_at(header);

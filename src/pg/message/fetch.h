@@ -1,8 +1,9 @@
 /*
  * fetch.h
- *		Reading messages: where they are is noted under the state lock, the bytes are read without it.
+ *		Reading messages in the server.
  *
- * Callers: whatever shows, delivers, answers or moves messages.
+ * A message is located under the state lock, and read without it through a cache that is private
+ * to the process. All code that shows, delivers, answers or moves messages comes here.
  */
 #ifndef QLOG_MESSAGE_FETCH_H
 #define QLOG_MESSAGE_FETCH_H
@@ -11,7 +12,7 @@
 
 #include "core/read/read.h"
 
-/* One message: noted under the state lock. */
+/* The identity of a message and the location of its record, as noted under the state lock. */
 typedef struct QlogLocation
 {
 	uint64		partition;
@@ -21,22 +22,26 @@ typedef struct QlogLocation
 } QlogLocation;
 
 /*
- * State lock, at least shared.  hint: where the search for its record begins, e.g. of the message
- * before it; a slot's own needs the lock exclusively.  NULL: the message will not be read.
+ * Note the location of a message. The caller holds the state lock, at least shared.
+ *
+ * *hint is where the search in the memory index begins, such as the result for the previous
+ * message. It is updated, so a hint inside the state needs the exclusive lock. A NULL hint skips
+ * the search, for a message that will not be read.
  */
 extern void qlog_locate(QcPartition *partition, uint64 position, uint32 attempt, QcRef *hint,
 						   QlogLocation *loc);
 
-/* A read cache of one's own, for a worker: over the files of this process; ends with qc_read_end. */
+/* Set up a separate read cache over this process's open files. End it with qc_read_end(). */
 extern void qlog_fetch_cache(QcReadCache *made);
 
 /*
- * The message at a spot; pointers are valid until the next call.  No lock held.	 XX001 naming file and position when the
- * record is damaged; 40001 when the message is gone, which cannot happen to one that this transaction holds.
+ * Read a message; its pointers are valid until the next call. No lock may be held. Raises XX001,
+ * with file and offset, if the record is damaged. Raises 40001 if the message is gone, which
+ * cannot happen to one that this transaction holds.
  */
 extern void qlog_fetch(const QlogLocation *loc, QcMessage *message, int64 *created_at);
 
-/* As qlog_fetch, without raising; QC_NOTFOUND = it is gone. */
+/* Like qlog_fetch(), but errors are returned. QC_NOTFOUND means that the message is gone. */
 extern QcStatus qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at,
 							   QcError *err);
 
@@ -44,24 +49,28 @@ extern QcStatus qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int6
 extern bool qlog_fetch_lost(QcStatus status);
 
 /*
- * Can the message that was read be written again, into another partition?  QC_LIMIT = it is larger than half a log file now,
- * as qlog.segment_size was lowered since it was pushed: it is not lost, and goes on when the setting has been raised.
+ * Can the message be written again, into another partition? Returns QC_LIMIT if it exceeds half a
+ * log file, because qlog.segment_size was lowered after its push. It is not lost, and moves once
+ * the setting is raised.
  */
 extern QcStatus qlog_fetch_movable(const QcMessage *message, QcError *err);
 
 /*
- * The next record of a walk over a log (qc_read_walk); false = there is none.  What is in it may not be visible.	XX001 when
- * a file is damaged.
+ * Find the next record of a walk (qc_read_walk), or return false at the end. Its messages may be
+ * invisible. Raises XX001 if a file is damaged.
  */
 extern bool qlog_fetch_walk(QcReadWalk *walk, uint64 *partition, QcLocation *location);
 
-/* As qlog_fetch; false = the message is gone, purged or expired since its place was noted. */
+/* Like qlog_fetch(), but returns false if the message was removed after it was located. */
 extern bool qlog_fetch_if_there(const QlogLocation *loc, QcMessage *message, int64 *created_at);
 
-/* size bytes of a record, from `at` on, unchecked.	false = its file was removed or rewritten; 58030 when they cannot be read. */
+/*
+ * Read `size` unchecked bytes of a record, from offset `at`. Returns false if the file was deleted
+ * or is too short after a rewrite. Raises 58030 on an I/O error.
+ */
 extern bool qlog_fetch_bytes(const QcLocation *location, uint64 at, void *bytes, Size size);
 
-/* When the message at a spot was pushed, out of its record's header; false when that cannot be told. Never raises. */
+/* Read the time of a message's push from its record header, or return false. Never raises. */
 extern bool qlog_fetch_time(const QlogLocation *loc, int64 *created_at);
 
 /* Raise XX001 for a queue that recovery or a reader found damaged. */
@@ -82,7 +91,7 @@ typedef enum QlogColumn
 	QLOG_COLUMN_COUNT
 } QlogColumn;
 
-/* Fill them in for a fetched message, palloc'ing copies; partition: its name. */
+/* Fill in these columns with palloc'ed copies from a fetched message and its partition's name. */
 extern void qlog_message_row(const QlogLocation *loc, const QcMessage *message, int64 created_at,
 							 QlogName partition, Datum *values, bool *nulls);
 

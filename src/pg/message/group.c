@@ -17,9 +17,9 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 
-/* The group's id in the state; false = there is no such group. */
+/* Get the id of a group from the state, or return false. Takes the state lock, shared. */
 static bool
-read_group(uint64 queue_id, QlogName name, uint64 *id)
+group_read_id(uint64 queue_id, QlogName name, uint64 *id)
 {
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
@@ -50,7 +50,7 @@ qlog_group_find(const QlogQueue *queue, QlogName name, uint64 *id)
 		*id = QC_DEFAULT_GROUP;
 		return name.len == 0 ? QLOG_GROUP_OWN : QLOG_GROUP_MISSING;
 	}
-	return read_group(queue->id, name, id) ? QLOG_GROUP_THERE : QLOG_GROUP_MISSING;
+	return group_read_id(queue->id, name, id) ? QLOG_GROUP_THERE : QLOG_GROUP_MISSING;
 }
 
 void
@@ -64,11 +64,11 @@ qlog_group_missing(QlogName name)
 }
 
 /*
- * A group keeps messages for itself until it has finished them, so those who may only pop make none, unless the owner of
- * the queue wants that.
+ * A group retains messages until it has finished them. So the right to pop does not include
+ * creating a group, unless the queue's owner allows it.
  */
 static bool
-may_make(const QlogQueue *queue)
+group_may_auto_subscribe(const QlogQueue *queue)
 {
 	return queue->options.value[QC_OPT_AUTO_SUBSCRIBE] != 0;
 }
@@ -80,7 +80,7 @@ qlog_group_may_pop(const QlogQueue *queue, QlogName name)
 
 	if (change != NULL && change->kind == QLOG_GROUP_DROPPED)
 		qlog_group_missing(name);
-	if (change == NULL && queue->own && name.len > 0 && !may_make(queue))
+	if (change == NULL && queue->own && name.len > 0 && !group_may_auto_subscribe(queue))
 		qlog_group_missing(name);
 	return !queue->own && (change == NULL || !change->own);
 }
@@ -127,11 +127,11 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 	QcGroupCreate create = {.queue = queue->id, .start = QC_START_OLDEST};
 	uint64		id;
 
-	if (!may_make(queue))
+	if (!group_may_auto_subscribe(queue))
 		qlog_group_missing(name);
 	qlog_queue_lock(queue, queue_name);
 	qlog_group_lock(queue->id, name);
-	if (!read_group(queue->id, name, &id))
+	if (!group_read_id(queue->id, name, &id))
 	{
 		qlog_group_check_room(queue, queue_name);
 		create.group = qlog_group_take_id(queue);
@@ -143,84 +143,80 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 	qlog_queue_unlock(queue);
 }
 
-/* A partition whose messages must be asked where the group begins. */
-typedef struct Asked
+/* The positions of a partition among which a group's start must be found by time. */
+typedef struct StartSearch
 {
 	uint64		id;
 	uint64		low;
 	uint64		high;
-} Asked;
+} StartSearch;
 
-typedef struct Questions
+/* The searches that are collected under the state lock and made after its release. */
+typedef struct StartSearches
 {
 	uint64		group;
 	int64		time;
 	uint32		n;
-	Asked		asked[QC_POP_UNSCANNED_MAX];
-} Questions;
+	StartSearch		ranges[QC_POP_UNSCANNED_MAX];
+} StartSearches;
 
 static void
-note_question(Questions *questions, uint64 id)
+group_note_search(StartSearches *searches, uint64 id)
 {
 	const QcPartition *partition = qc_partition_by_id(qlog_state, id);
 
-	questions->asked[questions->n++] = (Asked)
+	Assert(searches->n < QC_POP_UNSCANNED_MAX);
+	searches->ranges[searches->n++] = (StartSearch)
 	{
 		id, partition->start, partition->next
 	};
 }
 
-/* Look at one partition; returns the cursors made of the one promised. */
-static uint32
-look_at_one(QcGroup *group, QcPartition *partition, Questions *questions)
-{
-	uint32		used;
-
-	if (qc_group_cursor(qlog_state, group, partition, true, &used) == NULL)
-		note_question(questions, partition->id);
-	return used;
-}
-
-/* Look at the next ones; returns the cursors made of those promised. */
-static uint32
-look_at_next(QcGroup *group, Questions *questions)
-{
-	uint64		ids[QC_POP_UNSCANNED_MAX];
-	uint32		n;
-	uint32		used = qc_group_scan(qlog_state, group, ids, &n);
-
-	for (uint32 i = 0; i < n; i++)
-		note_question(questions, ids[i]);
-	return used;
-}
-
-/* Look at one partition, or (NULL) at the next ones; false = state memory is full. */
+/*
+ * Make the group's cursor in one partition, or in its next unvisited ones if partition is NULL. If
+ * only the times of the messages can show where the group starts, a search is noted instead.
+ * Returns false if the state memory is full. The caller holds the state lock exclusively.
+ */
 static bool
-look(QcGroup *group, QcPartition *partition, QcUrgency urgency, Questions *questions)
+group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, StartSearches *searches)
 {
 	uint32		credited = partition == NULL ? QC_POP_UNSCANNED_MAX : 1;
 	uint32		used;
 
+	qc_assert_exclusive(qlog_state);
 	if (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, credited, urgency))
 		return false;
-	questions->group = group->id;
-	questions->time = group->start_at;
-	used = partition != NULL ? look_at_one(group, partition, questions) :
-		look_at_next(group, questions);
+	searches->group = group->id;
+	searches->time = group->start_at;
+	if (partition == NULL)
+	{
+		uint64		ids[QC_POP_UNSCANNED_MAX];
+		uint32		n;
+
+		used = qc_group_scan(qlog_state, group, ids, &n);
+		for (uint32 i = 0; i < n; i++)
+			group_note_search(searches, ids[i]);
+	}
+	else if (qc_group_cursor(qlog_state, group, partition, true, &used) == NULL)
+		group_note_search(searches, partition->id);
 	qc_mem_uncredit(&qlog_state->mem, QC_CLASS_CURSOR, credited - used);
 	return true;
 }
 
-/* One step under the state lock; false = state memory is full. */
+/*
+ * Resolve the names and call group_make_cursors(), unless an object is gone or no cursor is
+ * lacking. Returns false if the state memory is full. The caller holds the state lock exclusively.
+ */
 static bool
-look_locked(const QlogQueue *queue, QlogName name, const QlogName *partition_name,
-			Questions *questions)
+group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName *partition_name,
+			StartSearches *searches)
 {
 	QcQueue    *found = qc_queue_by_id(qlog_state, queue->id);
 	QcGroup    *group = found == NULL || found->state == QC_QUEUE_DEAD ? NULL :
 		qc_group_by_name(qlog_state, found, name.text, name.len);
 	QcPartition *partition = NULL;
 
+	qc_assert_exclusive(qlog_state);
 	if (group == NULL || !qc_group_scanning(group))
 		return true;
 	if (partition_name != NULL)
@@ -230,15 +226,16 @@ look_locked(const QlogQueue *queue, QlogName name, const QlogName *partition_nam
 		if (partition == NULL || !qc_group_lacks(qlog_state, partition, group))
 			return true;
 	}
-	return look(group, partition, QC_URGENCY_DELIVERS, questions);
+	return group_make_cursors(group, partition, QC_URGENCY_DELIVERS, searches);
 }
 
 /*
- * Log where the group begins in these partitions.  That is durable before anything is delivered there: an answer may survive a
- * power failure in the WAL alone, and means nothing to a group that does not know where it stands.
+ * Log where the group starts in these partitions, and flush. This must be durable before any
+ * delivery: an answer may survive a power failure in the WAL alone, and cannot be applied to a
+ * group without a start. No lock may be held.
  */
 static void
-log_found(const QcSeek *seek, const QcSeekItem *items, uint32 n)
+group_log_starts(const QcSeek *seek, const QcSeekItem *items, uint32 n)
 {
 	size_t		size = qc_effect_size(QC_EFFECT_SEEK, seek, n);
 	QcSmallPlan small;
@@ -255,37 +252,38 @@ log_found(const QcSeek *seek, const QcSeekItem *items, uint32 n)
 	qlog_flush(qlog_append(&small.plan));
 }
 
-/* Read where the group begins in these partitions. */
+/* Make the noted searches in the log files, and log their results. No lock may be held. */
 static void
-answer(uint64 queue, const Questions *questions)
+group_search_starts(uint64 queue, const StartSearches *searches)
 {
-	QcSeek		seek = {.mode = QC_SEEK_FOUND, .queue = queue, .group = questions->group};
+	QcSeek		seek = {.mode = QC_SEEK_FOUND, .queue = queue, .group = searches->group};
 	QcSeekItem	items[QC_POP_UNSCANNED_MAX];
 
-	for (uint32 i = 0; i < questions->n; i++)
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
+	for (uint32 i = 0; i < searches->n; i++)
 	{
-		const Asked *asked = &questions->asked[i];
+		const StartSearch *range = &searches->ranges[i];
 
 		CHECK_FOR_INTERRUPTS();
-		items[i].partition = asked->id;
-		items[i].position = qlog_position_at(asked->id, asked->low, asked->high, questions->time);
+		items[i].partition = range->id;
+		items[i].position = qlog_position_at(range->id, range->low, range->high, searches->time);
 	}
-	log_found(&seek, items, questions->n);
+	group_log_starts(&seek, items, searches->n);
 }
 
 bool
 qlog_group_try_look(const QlogQueue *queue, QlogName name, const QlogName *partition)
 {
-	Questions  *questions = palloc(sizeof(Questions));
+	StartSearches  *searches = palloc(sizeof(StartSearches));
 	bool		room;
 
-	questions->n = 0;
+	searches->n = 0;
 	qlog_lock_state();
-	room = look_locked(queue, name, partition, questions);
+	room = group_make_cursors_by_name(queue, name, partition, searches);
 	qlog_unlock_state();
-	if (questions->n > 0)
-		answer(queue->id, questions);
-	pfree(questions);
+	if (searches->n > 0)
+		group_search_starts(queue->id, searches);
+	pfree(searches);
 	return room;
 }
 
@@ -303,20 +301,20 @@ qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition
 bool
 qlog_group_look_ahead(uint64 queue_id, uint64 group_id)
 {
-	Questions  *questions = palloc(sizeof(Questions));
+	StartSearches  *searches = palloc(sizeof(StartSearches));
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
 	bool		room = true;
 
-	questions->n = 0;
+	searches->n = 0;
 	qlog_lock_state();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL && queue->state == QC_QUEUE_LIVE)
 		group = qc_group_by_id(qlog_state, queue, group_id);
 	if (group != NULL && qc_group_scanning(group))
-		room = look(group, NULL, QC_URGENCY_ADDS, questions);
+		room = group_make_cursors(group, NULL, QC_URGENCY_ADDS, searches);
 	qlog_unlock_state();
-	if (questions->n > 0)
-		answer(queue_id, questions);
+	if (searches->n > 0)
+		group_search_starts(queue_id, searches);
 	return room;
 }

@@ -1,12 +1,13 @@
 /*
  * group.h
- *		Consumer groups by name: finding them, making them, looking at partitions they have not looked at.
+ *		Consumer groups by name: finding them, creating them, and giving them cursors.
  *
- * Names are resolved in the state at every call: a queue has 64 groups at most, and a seek gives a group a new id.  What
- * the transaction itself has done to a group comes first.	Changes of one name are serialized by a heavyweight lock on
- * (queue, name), held to the end of the transaction by queue_subscribe, queue_unsubscribe and queue_seek.
+ * Names are resolved at every call, because a queue has at most 64 groups and a seek gives a group
+ * a new id. The transaction's own changes to a group take precedence over the state. Changes of
+ * one name are serialized by a heavyweight lock on (queue, name), which queue_subscribe,
+ * queue_unsubscribe and queue_seek hold to the end of the transaction.
  *
- * Callers: pg/sql/pop.c, pg/sql/wait.c, pg/sql/group.c, fn_seek.c, pg/sql/stat_group.c, pg/worker/estimate.c.
+ * The callers, in pg/sql and pg/worker/estimate.c, do not hold the state lock.
  */
 #ifndef QLOG_MESSAGE_GROUP_H
 #define QLOG_MESSAGE_GROUP_H
@@ -23,36 +24,38 @@ typedef enum QlogGroupFound
 /* Find a group as this transaction sees it; *id is the one that effects name. */
 extern QlogGroupFound qlog_group_find(const QlogQueue *queue, QlogName name, uint64 *id);
 
-/* 42704 */
+/* Raise 42704 for a group that does not exist. */
 extern _Noreturn void qlog_group_missing(QlogName name);
 
 /*
- * For a pop: false = this transaction has made the group, so there is nothing in it yet.  42704 when this transaction has
- * dropped it, or it is missing in a queue of its own.
+ * Can a pop find anything? Returns false if this transaction has created the group or its queue.
+ * Raises 42704 if it has dropped the group, or if the group is missing from a queue that it has
+ * created without auto_subscribe.
  */
 extern bool qlog_group_may_pop(const QlogQueue *queue, QlogName name);
 
 /*
- * Make a group that a pop names and that does not exist, from the oldest message on; the creation commits at once.	42704
- * unless the option auto_subscribe of the queue is on, 54000 when the queue has as many groups as it can have.
+ * Create the missing group that a pop names, starting at the oldest message. The creation commits
+ * at once. Raises 42704 unless the queue has auto_subscribe, and 54000 if it has too many groups.
  */
 extern void qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name);
 
-/* An id for a new group of the queue, never used again. */
+/* Assign the id for a new group of the queue. Ids are never reused. */
 extern uint64 qlog_group_take_id(const QlogQueue *queue);
 
-/* 54000 when the queue, as this transaction sees it, has as many groups as it can have. */
+/* Raise 54000 if the queue, as this transaction sees it, has no room for another group. */
 extern void qlog_group_check_room(const QlogQueue *queue, QlogName queue_name);
 
 /*
- * For the worker that makes lags exact: the next partitions of a group that lives.  false = no state memory to spare.
- * What cannot be read or logged raises.
+ * Visit the next partitions of a group, for the worker that makes lags exact. Returns false if
+ * there is no state memory to spare. Raises if reading or logging fails.
  */
 extern bool qlog_group_look_ahead(uint64 queue, uint64 group);
 
 /*
- * Look at the next partitions that the group has not looked at, or (partition not NULL) at that one.  What only messages
- * can tell is read, and logged.  false = state memory is full; the second raises 53200 then.
+ * Find where the group starts in the given partition, or in its next unvisited ones if that is
+ * NULL. A start by time is searched in the log files and logged. If the state memory is full, the
+ * first function returns false and the second raises 53200.
  */
 extern bool qlog_group_try_look(const QlogQueue *queue, QlogName name, const QlogName *partition);
 extern void qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition);

@@ -1,6 +1,6 @@
 /*
  * lease.c
- *		Looking at a lease and choosing among its messages.
+ *		Copying a lease, selecting among its messages, and staging an ack (lease.h).
  */
 #include "pg/message/lease.h"
 
@@ -19,11 +19,11 @@
 
 #include "core/state/acked.h"
 
-#define SPOTS_FIRST		128
+#define LOCS_FIRST		128
 #define REMEMBER_MAX	10000
-#define NAMED_MAX		SPOTS_FIRST /* messages that are looked up one by one */
+#define NAMED_MAX		LOCS_FIRST /* messages that are looked up one by one */
 
-/* Ids of the last delivery of this session. */
+/* A message of this session's last delivery. */
 typedef struct Remembered
 {
 	uint64		partition;
@@ -45,19 +45,20 @@ typedef struct Named
 	uint16		indexes[NAMED_MAX]; /* into `remembered`, ascending */
 } Named;
 
-/* What a look under the state lock found. */
-typedef enum Look
+/* The result of copying a lease from the state. */
+typedef enum CopyResult
 {
-	LOOK_NOTHING,
-	LOOK_FOREIGN,				/* of an open transaction of somebody else */
-	LOOK_ROOM,					/* more messages than there is room for */
-	LOOK_OK
-} Look;
+	COPY_NO_LEASE,
+	COPY_FOREIGN,				/* it belongs to another session's open transaction */
+	COPY_NO_ROOM,					/* more messages than there is room for */
+	COPY_OK
+} CopyResult;
 
-/* Note those of the named messages that the lease still holds.  State lock. */
+/* Note each named message that the lease still holds. The caller holds the state lock. */
 static void
 lease_note_named(const QcLease *found, const Named *named, QlogLease *lease)
 {
+	qc_assert_locked(qlog_state);
 	lease->nlocs = 0;
 	for (uint32 i = 0; i < named->n; i++)
 	{
@@ -71,18 +72,27 @@ lease_note_named(const QcLease *found, const Named *named, QlogLease *lease)
 	}
 }
 
-/* Note the named messages of the lease, or (NULL) all; max: room in spots; find: where their records are, too. */
-static Look
-look(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uint32 max)
+/*
+ * Copy a lease of this database, with the named messages or with all if `named` is NULL. The
+ * queue's name goes into `name`. lease->locs has room for `max` messages; after COPY_NO_ROOM,
+ * lease->nlocs is the number needed.
+ *
+ * With `find`, the records are located too. That updates hints in the state, so the caller holds
+ * the state lock exclusively.
+ */
+static CopyResult
+lease_copy(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uint32 max)
 {
 	QcLease    *found = qc_lease_by_id(qlog_state, id);
 	QcQueue    *queue;
 
+	qc_assert_exclusive(qlog_state);
+	Assert(named == NULL || named->n <= max);
 	if (found == NULL || found->nflights == 0)
-		return LOOK_NOTHING;
+		return COPY_NO_LEASE;
 	queue = QC_AT(qlog_state, QcQueue, found->queue);
 	if (queue->database != MyDatabaseId || queue->state == QC_QUEUE_DEAD)
-		return LOOK_NOTHING;
+		return COPY_NO_LEASE;
 	lease->queue.id = queue->id;
 	memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	lease->queue_name.len = queue->name_len;
@@ -90,14 +100,14 @@ look(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uin
 	lease->taken = found->taken;
 	lease->nlocs = found->nflights;
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
-		return LOOK_FOREIGN;
+		return COPY_FOREIGN;
 	if (named != NULL)
 	{
 		lease_note_named(found, named, lease);
-		return LOOK_OK;
+		return COPY_OK;
 	}
 	if (found->nflights > max)
-		return LOOK_ROOM;
+		return COPY_NO_ROOM;
 	lease->nlocs = 0;
 	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, found->flights.head); flight != NULL;
 		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
@@ -107,16 +117,19 @@ look(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uin
 		qlog_locate(QC_AT(qlog_state, QcPartition, cursor->partition), flight->position,
 					   flight->attempt, find ? &flight->hint : NULL, &lease->locs[lease->nlocs++]);
 	}
-	return LOOK_OK;
+	return COPY_OK;
 }
 
-/* As qlog_lease_look, for the named messages only unless `named` is NULL. */
+/*
+ * Like qlog_lease_look(), but only for the named messages unless `named` is NULL. Memory cannot be
+ * allocated under the state lock, so the copy is retried if the array is too small.
+ */
 static bool
 lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
 {
 	char	   *name = palloc(QLOG_NAME_MAX);
-	uint32		max = SPOTS_FIRST;
-	Look		result;
+	uint32		max = LOCS_FIRST;
+	CopyResult		result;
 
 	memset(lease, 0, sizeof(*lease));
 	lease->id = id;
@@ -125,18 +138,18 @@ lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
 	{
 		lease->locs = MemoryContextAllocHuge(CurrentMemoryContext, (Size) max * sizeof(QlogLocation));
 		qlog_lock_state();
-		result = look(id, read, named, lease, name, max);
+		result = lease_copy(id, read, named, lease, name, max);
 		qlog_unlock_state();
-		if (result == LOOK_ROOM)
+		if (result == COPY_NO_ROOM)
 		{
 			pfree(lease->locs);
-			max = lease->nlocs + SPOTS_FIRST;
+			max = lease->nlocs + LOCS_FIRST;
 		}
-	} while (result == LOOK_ROOM);
-	if (result == LOOK_NOTHING || !qlog_queue_by_id(lease->queue.id, &lease->queue))
+	} while (result == COPY_NO_ROOM);
+	if (result == COPY_NO_LEASE || !qlog_queue_by_id(lease->queue.id, &lease->queue))
 		return false;
 	qlog_acl_check(&lease->queue, QLOG_POP, lease->queue_name);
-	if (result == LOOK_FOREIGN)
+	if (result == COPY_FOREIGN)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("lease " INT64_FORMAT " belongs to a transaction of another session that is still open",
@@ -184,11 +197,12 @@ qlog_lease_remembered(uint64 lease)
 }
 
 /*
- * Id of a message: remembered, or read; NULL when it cannot be read any more.	*at: where in the memory to look first; both
- * lists are in the order of the delivery, so one walk over them is enough.
+ * Return the id of a message, from the remembered delivery or else from its record. Returns NULL
+ * if the message is gone or lost. *at is the place reached in the remembered delivery; callers ask
+ * in the order of delivery, so one walk suffices. No lock may be held.
  */
 static const uint8 *
-id_of(uint64 lease, const QlogLocation *loc, uint32 *at, QcMessage *message)
+lease_message_id(uint64 lease, const QlogLocation *loc, uint32 *at, QcMessage *message)
 {
 	int64_t		created_at;
 	QcError		err;
@@ -211,7 +225,7 @@ id_of(uint64 lease, const QlogLocation *loc, uint32 *at, QcMessage *message)
 }
 
 static int
-compare_ids(const void *a, const void *b)
+lease_compare_ids(const void *a, const void *b)
 {
 	return memcmp(a, b, QC_ID_SIZE);
 }
@@ -238,7 +252,7 @@ qlog_ids_sorted(Datum message_ids, uint32 *n)
 	ids = MemoryContextAllocHuge(CurrentMemoryContext, (Size) count * QC_ID_SIZE + 1);
 	for (int i = 0; i < count; i++)
 		memcpy(ids + (size_t) i * QC_ID_SIZE, DatumGetUUIDP(values[i])->data, QC_ID_SIZE);
-	qsort(ids, count, QC_ID_SIZE, compare_ids);
+	qsort(ids, count, QC_ID_SIZE, lease_compare_ids);
 	*n = (uint32) count;
 	return ids;
 }
@@ -246,21 +260,24 @@ qlog_ids_sorted(Datum message_ids, uint32 *n)
 int64
 qlog_ids_find(const uint8 *id, const uint8 *ids, uint32 nids)
 {
-	const uint8 *found = id == NULL ? NULL : bsearch(id, ids, nids, QC_ID_SIZE, compare_ids);
+	const uint8 *found = id == NULL ? NULL : bsearch(id, ids, nids, QC_ID_SIZE, lease_compare_ids);
 
 	return found == NULL ? -1 : (found - ids) / QC_ID_SIZE;
 }
 
-/* The first of the sorted ids that was not met; repeats count as one. */
+/*
+ * Return the first of the sorted ids that is not marked in `met`, or NULL. Of repeated ids, only
+ * one need be marked.
+ */
 static const uint8 *
-first_missing(const uint8 *ids, uint32 nids, const bool *met)
+lease_first_missing(const uint8 *ids, uint32 nids, const bool *met)
 {
 	for (uint32 i = 0; i < nids;)
 	{
 		uint32		first = i;
 		bool		held = false;
 
-		for (; i < nids && compare_ids(ids + (size_t) first * QC_ID_SIZE,
+		for (; i < nids && lease_compare_ids(ids + (size_t) first * QC_ID_SIZE,
 									   ids + (size_t) i * QC_ID_SIZE) == 0; i++)
 			held = held || met[i];
 		if (!held)
@@ -289,7 +306,7 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 			int64		which;
 
 			CHECK_FOR_INTERRUPTS();
-			which = qlog_ids_find(nids == 0 ? NULL : id_of(lease->id, loc, &at, &message), ids, nids);
+			which = qlog_ids_find(nids == 0 ? NULL : lease_message_id(lease->id, loc, &at, &message), ids, nids);
 			if (which < 0)
 				continue;
 			met[which] = true;
@@ -299,7 +316,7 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 		lease->locs[n++] = *loc;
 	}
 	lease->nlocs = n;
-	return first_missing(ids, nids, met);
+	return lease_first_missing(ids, nids, met);
 }
 
 QcAckItem *
@@ -330,14 +347,14 @@ qlog_lease_ranges(const QlogLease *lease, uint32 *nranges)
 
 /* How many different ids are in a uuid[]? */
 static int64
-count_ids(Datum message_ids)
+lease_count_ids(Datum message_ids)
 {
 	uint32		nids;
 	uint8	   *ids = qlog_ids_sorted(message_ids, &nids);
 	int64		distinct = 0;
 
 	for (uint32 i = 0; i < nids; i++)
-		distinct += i == 0 || compare_ids(ids + (size_t) (i - 1) * QC_ID_SIZE,
+		distinct += i == 0 || lease_compare_ids(ids + (size_t) (i - 1) * QC_ID_SIZE,
 										  ids + (size_t) i * QC_ID_SIZE) != 0;
 	return distinct;
 }
@@ -353,11 +370,12 @@ lease_receipt_key(uint64 id, bool by_id, Datum message_ids)
 }
 
 /*
- * Answer an ack of messages that the lease does not hold.  If the same call has committed before, or the lease was
- * acknowledged whole, this returns the count of then (at most the number of ids given), otherwise 0.
+ * Answer an ack of messages that the lease does not hold. If the same call has committed before,
+ * or the whole lease was acknowledged, return the earlier count, but at most the number of ids
+ * given. Otherwise return 0. Takes the state lock, shared, and checks the privilege to pop.
  */
 static int64
-repeated_ack(uint64 id, bool by_id, Datum message_ids)
+lease_repeat_ack(uint64 id, bool by_id, Datum message_ids)
 {
 	uint64		key = lease_receipt_key(id, by_id, message_ids);
 	const QcAckedLease *answer;
@@ -385,7 +403,7 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 		return 0;
 	qlog_acl_check(&asked, QLOG_POP, queue_name);
 	if (by_id)
-		count = Min(count, count_ids(message_ids));
+		count = Min(count, lease_count_ids(message_ids));
 	if (count > 0)
 		qlog_stage_repeated(id);
 	return count;
@@ -394,7 +412,7 @@ repeated_ack(uint64 id, bool by_id, Datum message_ids)
 static int
 lease_compare_remembered(const void *a, const void *b)
 {
-	return compare_ids(remembered[*(const uint16 *) a].id, remembered[*(const uint16 *) b].id);
+	return lease_compare_ids(remembered[*(const uint16 *) a].id, remembered[*(const uint16 *) b].id);
 }
 
 static int
@@ -403,7 +421,10 @@ lease_compare_indexes(const void *a, const void *b)
 	return *(const uint16 *) a - *(const uint16 *) b;
 }
 
-/* Add the remembered messages with this id; redriven copies share one.  False if there is none, or no room. */
+/*
+ * Add the remembered messages with this id; redriven copies share one. False if there is none, or
+ * no room.
+ */
 static bool
 lease_add_named(const uint8 *id, Named *named)
 {
@@ -411,16 +432,17 @@ lease_add_named(const uint8 *id, Named *named)
 	uint32		low = 0;
 	uint32		high = nremembered;
 
+	Assert(remembered_sorted);
 	while (low < high)
 	{
 		uint32		middle = (low + high) / 2;
 
-		if (compare_ids(remembered[remembered_by_id[middle]].id, id) < 0)
+		if (lease_compare_ids(remembered[remembered_by_id[middle]].id, id) < 0)
 			low = middle + 1;
 		else
 			high = middle;
 	}
-	for (; low < nremembered && compare_ids(remembered[remembered_by_id[low]].id, id) == 0; low++)
+	for (; low < nremembered && lease_compare_ids(remembered[remembered_by_id[low]].id, id) == 0; low++)
 	{
 		if (named->n == NAMED_MAX)
 			return false;
@@ -429,7 +451,10 @@ lease_add_named(const uint8 *id, Named *named)
 	return named->n > before;
 }
 
-/* Find the messages with these ids in the remembered delivery.  False if they are many, or an id is not among them. */
+/*
+ * Find the messages with these ids in the remembered delivery. False if they are many, or an id is
+ * not among them.
+ */
 static bool
 lease_find_named(Datum message_ids, Named *named)
 {
@@ -448,14 +473,17 @@ lease_find_named(Datum message_ids, Named *named)
 	named->n = 0;
 	for (const uint8 *id = ids; id < ids + nids * QC_ID_SIZE; id += QC_ID_SIZE)
 	{
-		if ((id == ids || compare_ids(id - QC_ID_SIZE, id) != 0) && !lease_add_named(id, named))
+		if ((id == ids || lease_compare_ids(id - QC_ID_SIZE, id) != 0) && !lease_add_named(id, named))
 			return false;
 	}
 	qsort(named->indexes, named->n, sizeof(uint16), lease_compare_indexes);
 	return true;
 }
 
-/* Look at a lease.  A consumer that acknowledges its batch one by one must not copy the whole lease each time. */
+/*
+ * Look at a lease. A consumer that acknowledges its batch one by one must not copy the whole lease
+ * each time.
+ */
 static bool
 lease_look_for_ack(uint64 id, bool by_id, Datum message_ids, QlogLease *lease)
 {
@@ -466,13 +494,17 @@ lease_look_for_ack(uint64 id, bool by_id, Datum message_ids, QlogLease *lease)
 	return lease_look_at(id, by_id && !known, few ? &named : NULL, lease);
 }
 
-/* Stage the acknowledgement of the selected messages, with a receipt if they are only a part of the delivery. */
+/*
+ * Stage the acknowledgement of the selected messages, with a receipt if they are only a part of
+ * the delivery.
+ */
 static int64
-stage_ack(const QlogLease *lease, bool by_id, Datum message_ids)
+lease_stage_ack(const QlogLease *lease, bool by_id, Datum message_ids)
 {
 	uint32		nranges;
 	QcAckItem  *ranges = qlog_lease_ranges(lease, &nranges);
 
+	Assert(lease->nlocs > 0);
 	qlog_stage_ack(lease->id, lease->group, ranges, nranges);
 	if (lease->nlocs < lease->taken)
 	{
@@ -490,15 +522,15 @@ qlog_lease_ack(uint64 id, bool by_id, Datum message_ids)
 	QlogLease	lease;
 
 	if (!lease_look_for_ack(id, by_id, message_ids, &lease))
-		return repeated_ack(id, by_id, message_ids);
+		return lease_repeat_ack(id, by_id, message_ids);
 	(void) qlog_lease_select(&lease, by_id, message_ids);
-	return lease.nlocs == 0 ? repeated_ack(id, by_id, message_ids) :
-		stage_ack(&lease, by_id, message_ids);
+	return lease.nlocs == 0 ? lease_repeat_ack(id, by_id, message_ids) :
+		lease_stage_ack(&lease, by_id, message_ids);
 }
 
-/* QL001: the lease does not hold this message, or (NULL) any. */
+/* Raise QL001: the lease does not hold this message, or any message if id is NULL. */
 static void
-refuse(uint64 lease, const uint8 *id, const char *who)
+lease_raise_lost(uint64 lease, const uint8 *id, const char *who)
 {
 	if (id == NULL)
 		ereport(ERROR,
@@ -525,10 +557,10 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 	{
 		missing = qlog_lease_select(&lease, by_id, message_ids);
 		if (missing == NULL && lease.nlocs > 0)
-			return stage_ack(&lease, by_id, message_ids);
+			return lease_stage_ack(&lease, by_id, message_ids);
 	}
-	count = repeated_ack(id, by_id, message_ids);
-	if (count == 0 || (by_id && count < count_ids(message_ids)))
-		refuse(id, missing, who);
+	count = lease_repeat_ack(id, by_id, message_ids);
+	if (count == 0 || (by_id && count < lease_count_ids(message_ids)))
+		lease_raise_lost(id, missing, who);
 	return count;
 }

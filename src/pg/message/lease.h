@@ -2,7 +2,8 @@
  * lease.h
  *		Answering a lease: which of its messages are meant, and where they are.
  *
- * Callers: pg/sql/ack.c, pg/sql/nack.c, fn_reject.c, pg/sql/transaction.c; pg/sql/pop.c remembers the ids of what it returns.
+ * The SQL functions that answer leases call in without the state lock. pg/sql/pop.c remembers the
+ * ids of the messages that it returns.
  */
 #ifndef QLOG_MESSAGE_LEASE_H
 #define QLOG_MESSAGE_LEASE_H
@@ -12,7 +13,7 @@
 
 #include "core/delivery/lease.h"
 
-/* A lease as it stood when it was looked at; palloc'ed in the context of then. */
+/* A private copy of a lease, palloc'ed in the caller's memory context. */
 typedef struct QlogLease
 {
 	uint64		id;
@@ -25,13 +26,13 @@ typedef struct QlogLease
 } QlogLease;
 
 /*
- * Look at a lease of this database.	false = there is none (any more).	42501 when its queue is not for the current role,
- * 55006 when it belongs to the open transaction of another session.  read: its messages
- * will be read.
+ * Copy a lease of this database, or return false if there is none. Set `read` if its messages will
+ * be read. Takes the state lock. Raises 42501 if the current role may not pop from its queue, and
+ * 55006 if it belongs to another session's open transaction.
  */
 extern bool qlog_lease_look(uint64 id, bool read, QlogLease *lease);
 
-/* Is the n-th argument, message_ids, given?	 22004 when it holds a NULL. */
+/* Is argument n, message_ids, given? Raises 22004 if it contains a NULL. */
 extern bool qlog_ids_given(FunctionCallInfo fcinfo, int n);
 
 /* The ids of a uuid[] without NULLs, sorted and palloc'ed: *n times 16 bytes. */
@@ -41,29 +42,29 @@ extern uint8 *qlog_ids_sorted(Datum message_ids, uint32 *n);
 extern int64 qlog_ids_find(const uint8 *id, const uint8 *ids, uint32 nids);
 
 /*
- * Keep only the messages with these ids (a uuid[] datum without NULLs) and those that this transaction has not answered already; reads
- * the messages unless they were popped by this session just before.  by_id = false: all of them.  Returns one of the ids that
- * it does not hold, NULL when it holds them all.
+ * Narrow the copy to the messages that this transaction has not answered yet and, with by_id, that
+ * are in message_ids (a uuid[] without NULLs). Their ids are read from the log, unless this is the
+ * session's last delivery. Returns an id that the lease does not hold, or NULL if it holds all.
  */
 extern const uint8 *qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids);
 
-/* The messages as ranges for effects; at most lease->nspots, palloc'ed. */
+/* Return the messages as at most lease->nlocs palloc'ed ranges, for use in effects. */
 extern QcAckItem *qlog_lease_ranges(const QlogLease *lease, uint32 *nranges);
 
 /*
- * Stage the acknowledgement of the lease, or of the messages with these ids.	 Returns how many messages are meant; when
- * it holds none of them, the count of their acknowledgement if that is remembered (nothing is staged but the duty of the
- * transaction to have no other work), otherwise 0.
+ * Stage an ack of the lease, or of the messages with these ids, and return their number. If the
+ * lease holds none of them, return the count of an earlier ack that is remembered, or else 0. Such
+ * a repeat stages only the condition that the transaction has no other work.
  */
 extern int64 qlog_lease_ack(uint64 id, bool by_id, Datum message_ids);
 
 /*
- * The same, but QL001 and nothing staged when the lease does not hold all that is named, or nothing.	 who: what asks, for the
- * DETAIL.
+ * Like qlog_lease_ack(), but all or nothing: unless the call is a repeat, it raises QL001 if the
+ * lease lacks a named message or holds none. `who` names the caller in the DETAIL.
  */
 extern int64 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who);
 
-/* Remember the ids of a delivery: an answer that names ids then reads nothing.	 ids: n x 16 bytes. */
+/* Remember the n ids (16 bytes each) of a delivery, so that an answer by id reads nothing. */
 extern void qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n);
 
 /* Are the ids of the lease's messages known without reading them? */
@@ -76,7 +77,7 @@ qlog_lease_id(Datum value)
 	return (uint64) DatumGetInt64(value);
 }
 
-/* May this backend answer the lease?	State lock. */
+/* May this backend answer the lease? The caller holds the state lock. */
 static inline bool
 qlog_lease_mine(const QcLease *lease, uint32 pid)
 {

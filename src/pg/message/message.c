@@ -19,8 +19,9 @@
 #define DEDUP_ID_MAX 1024
 #define INTERVAL_MAX (36500 * QC_DAY)	/* of delay and ttl */
 
+/* Raise 54000 if payload and headers together exceed qlog.max_message_size. */
 static void
-check_size(const QlogPayload *payload)
+message_check_size(const QlogPayload *payload)
 {
 	uint64		size = (uint64) payload->len + payload->headers_len;
 
@@ -47,7 +48,7 @@ qlog_payload_dedup(QlogPayload *payload, Datum dedup_id)
 	payload->dedup_len = (uint16) len;
 }
 
-/* When a message that is pushed now is due; never before now. */
+/* Compute the due time from deliver_at, delay or the queue's option. It is never before now. */
 static int64
 message_due(const QlogQueue *queue, const NullableDatum *times, int64 now)
 {
@@ -90,12 +91,16 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 		target->side = qlog_delay_side(queue, queue_name);
 }
 
-/* Stage a message with a dedup id unless there is one already; id becomes that of the first. */
+/*
+ * Stage a message unless its dedup id is known. `id` receives the id of the first message with
+ * that dedup id. With `strict`, a duplicate is an error.
+ */
 static void
-push_once(const QlogTarget *target, const QcMessage *message, bool strict, uint8 *id)
+message_stage_once(const QlogTarget *target, const QcMessage *message, bool strict, uint8 *id)
 {
 	uint8		hash[QC_HASH_SIZE];
 
+	Assert(message->dedup_len > 0 && target->dedup_us > 0);
 	qc_frame_hash(message, hash);
 	if (!qlog_dedup_known(target, hash, id))
 	{
@@ -111,7 +116,7 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 {
 	QcMessage	message;
 
-	check_size(payload);
+	message_check_size(payload);
 	qlog_disk_check_call();
 	memset(&message, 0, sizeof(message));
 	if (payload->binary)
@@ -134,7 +139,7 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 		message.dedup_len = payload->dedup_len;
 		if (target->dedup_us > 0)
 		{
-			push_once(target, &message, payload->strict, id);
+			message_stage_once(target, &message, payload->strict, id);
 			return;
 		}
 	}

@@ -2,7 +2,7 @@
  * message.h
  *		From a checked payload to a staged message.
  *
- * Callers: pg/sql/push.c, pg/sql/transaction.c.
+ * The SQL functions that push call in, without the state lock.
  */
 #ifndef QLOG_MESSAGE_MESSAGE_H
 #define QLOG_MESSAGE_MESSAGE_H
@@ -24,13 +24,17 @@ typedef struct QlogPayload
 } QlogPayload;
 
 /*
- * Stage it with a new id, which is returned; with a dedup id that is known, nothing is staged and the id of the first
- * message is returned (strict: 23505).  54000 when it is larger than qlog.max_message_size.
+ * Stage a message and return its new id. If its dedup id is known, stage nothing and return the id
+ * of the first message, or raise 23505 if payload->strict is set. Raises 54000 if the message
+ * exceeds qlog.max_message_size.
  */
 extern void qlog_push(const QlogTarget *target, const QlogPayload *payload,
 					  uint8 id[QLOG_UUID_SIZE]);
 
-/* The arguments of a push that concern time.  They follow each other in this order in every SQL function. */
+/*
+ * The arguments of a push that concern time. They follow each other in this order in every SQL
+ * function.
+ */
 enum
 {
 	QLOG_TIME_DELIVER_AT,		/* timestamptz */
@@ -40,14 +44,18 @@ enum
 };
 
 /*
- * Set when the messages for this target are due and when they expire.  times: QLOG_TIME_COUNT arguments, or NULL if the caller
- * has none.  Without deliver_at and delay, the option "delay" of the queue applies.  A message that is due already does not wait.
- * 22023 for an infinite time, an interval out of range, or both deliver_at and delay.
+ * Set the due time and the expiry of the messages for this target. `times` has QLOG_TIME_COUNT
+ * arguments, or is NULL. Without deliver_at and delay, the queue's option "delay" applies. A
+ * message that is due already does not wait. Raises 22023 for an infinite time, an interval out of
+ * range, or both deliver_at and delay.
  */
 extern void qlog_delay_target(const QlogQueue *queue, QlogName queue_name,
 							  const NullableDatum *times, QlogTarget *target);
 
-/* Take a dedup id out of a text datum, detoasted into the current context when it must be.  22023 when empty or too long. */
+/*
+ * Set the dedup id from a text datum, detoasting it into the current context if needed. Raises
+ * 22023 if it is empty or too long.
+ */
 extern void qlog_payload_dedup(QlogPayload *payload, Datum dedup_id);
 
 #endif							/* QLOG_MESSAGE_MESSAGE_H */

@@ -25,7 +25,10 @@ qlog_position_time(TimestampTz instant)
 	return TIMESTAMP_IS_NOEND(instant) ? PG_INT64_MAX : qlog_unix_us(instant);
 }
 
-/* Note the place of the first message in [p, search->high); false if there is none.  Takes the state lock, shared. */
+/*
+ * Note the place of the first message in [p, search->high); false if there is none. Takes the
+ * state lock, shared.
+ */
 static bool
 position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogLocation *loc)
 {
@@ -40,10 +43,13 @@ position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogLoc
 	return p < search->high;
 }
 
-/* Read when a message was pushed; false if that cannot be told. */
+/* Read the time of a message's push. Returns false if that is not possible. */
 typedef bool (*PositionClock) (const QlogLocation *loc, int64 *time);
 
-/* PositionClock that checks the record, and raises for damage.  A message that has gone is older than all others. */
+/*
+ * PositionClock that checks the record, and raises for damage. A message that has gone is older
+ * than all others.
+ */
 static bool
 position_time_checked(const QlogLocation *loc, int64 *time)
 {
@@ -64,7 +70,10 @@ position_time_of_header(const QlogLocation *loc, int64 *time)
 	return true;
 }
 
-/* Narrow the search by the first message from p on; false if its time cannot be told.  No lock. */
+/*
+ * Narrow the search by the time of the first message from p on. Returns false if that time cannot
+ * be read. No lock may be held.
+ */
 static bool
 position_probe(QlogPositionSearch *search, uint64 p, QcRef *hint, PositionClock read_time)
 {
@@ -72,6 +81,7 @@ position_probe(QlogPositionSearch *search, uint64 p, QcRef *hint, PositionClock 
 	int64		time;
 
 	Assert(search->low <= p && p < search->high);
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	if (!position_locate(search, p, hint, &loc))
 		search->high = p;
 	else if (!read_time(&loc, &time))

@@ -2,8 +2,8 @@
  * position.h
  *		Finding a position by the time at which its message was pushed.
  *
- * Times never go back within a partition, so a few records are read, without any lock.  Callers: pg/sql/peek.c, fn_seek.c,
- * group.c.
+ * Times never go back within a partition, so a binary search reads only a few records. Peeks,
+ * seeks, new groups and retention call in, without the state lock.
  */
 #ifndef QLOG_MESSAGE_POSITION_H
 #define QLOG_MESSAGE_POSITION_H
@@ -11,9 +11,10 @@
 #include "pg/base/args.h"
 
 /*
- * First position of [low, high) whose message was pushed at this time (microseconds since the Unix epoch) or later; high
- * when there is none, or the partition has gone.  Positions that are not settled yet count as well.  Interruptible; XX001
- * when a record cannot be read.
+ * Return the first position in [low, high) whose message was pushed at `time` (microseconds since
+ * the Unix epoch) or later. If there is none, return the position after the last older message, or
+ * low without one. Unsettled positions count too. Checks for interrupts, and raises XX001 if a
+ * record is damaged.
  */
 extern uint64 qlog_position_at(uint64 partition, uint64 low, uint64 high, int64 time);
 
@@ -28,13 +29,13 @@ typedef struct QlogPositionSearch
 } QlogPositionSearch;
 
 /*
- * The search for a worker that expects the position near low: its cost grows with the distance.  It may stop early,
- * with low < high.  It reads only headers of records, which must be written out.  Returns false if a time cannot be
- * read; never raises.
+ * The search for a worker that expects the position near low: its cost grows with the distance. It
+ * may stop early, with low < high. It reads only headers of records, which must be written out.
+ * Returns false if a time cannot be read; never raises.
  */
 extern bool qlog_position_search_near(QlogPositionSearch *search);
 
-/* An instant on the core's clock, where the infinities lie outside. */
+/* Convert a timestamptz to the core's clock. The infinities map to the extremes of int64. */
 extern int64 qlog_position_time(TimestampTz instant);
 
 #endif							/* QLOG_MESSAGE_POSITION_H */

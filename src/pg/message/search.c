@@ -13,7 +13,7 @@
 /* The clock may have been set back between the making of an id and its commit. */
 #define CLOCK_SLACK_US INT64CONST(60000000)
 
-/* One search. */
+/* The state of one call of qlog_search(). */
 typedef struct Search
 {
 	uint64		log;
@@ -26,7 +26,7 @@ typedef struct Search
 	void	   *context;
 } Search;
 
-/* Does the message stand at this position of the record, and does the visitor accept it? */
+/* Is the wanted message at this position, and does the visitor accept it? */
 static bool
 search_message(Search *search, uint64 partition, uint64 position, const QcLocation *location)
 {
@@ -41,7 +41,10 @@ search_message(Search *search, uint64 partition, uint64 position, const QcLocati
 	return search->visit(search->context, &loc, &message);
 }
 
-/* Does the record hold the message? by_hash: ask only what its hashes point at. */
+/*
+ * Does the record hold a copy that the visitor accepts? With by_hash, only the messages with a
+ * matching hash are decoded.
+ */
 static bool
 search_record(Search *search, bool by_hash, uint64 partition, const QcLocation *location)
 {
@@ -69,7 +72,9 @@ search_record(Search *search, bool by_hash, uint64 partition, const QcLocation *
 	return false;
 }
 
-/* Walk over the records written since the id was made. */
+/*
+ * Search the records written since the id was made. Returns true once the visitor accepts a copy.
+ */
 static bool
 search_walk(Search *search, bool by_hash)
 {
@@ -77,9 +82,10 @@ search_walk(Search *search, bool by_hash)
 	QcLocation	location;
 	uint64		partition;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	walk.since = qc_id_time(search->id) - CLOCK_SLACK_US;
 
-	/* The clock was set back since: it may have been before the record was written. */
+	/* If the clock was set back since, the record may look older than the id. */
 	if (qlog_told(walk.since) != walk.since)
 		walk.since = 0;
 	while (qlog_fetch_walk(&walk, &partition, &location))
@@ -92,8 +98,8 @@ search_walk(Search *search, bool by_hash)
 }
 
 /*
- * All copies of a message have the same hash, so the second walk is needed only if the first has met none.  Files that are
- * rewritten during a walk may be missed: then the search begins again.
+ * All copies of a message have the same hash, so the second walk is needed only if the first has
+ * met none. Files that are rewritten during a walk may be missed: then the search begins again.
  */
 bool
 qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context)

@@ -58,7 +58,10 @@ qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 	return true;
 }
 
-/* Has a seek moved the group in this partition since the messages were chosen, or is either of them gone?  State lock. */
+/*
+ * Has a seek moved the group in this partition since the messages were chosen, or is either of
+ * them gone? The caller holds the state lock.
+ */
 static bool
 ttl_was_sought(const QlogTtl *ttl, uint64 partition_id)
 {
@@ -67,16 +70,21 @@ ttl_was_sought(const QlogTtl *ttl, uint64 partition_id)
 		qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), ttl->group);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
 
+	qc_assert_locked(qlog_state);
 	return cursor == NULL || cursor->sought > ttl->seq;
 }
 
-/* Encode the effect that ends the expired messages; false = there is nothing to log.  State lock. */
+/*
+ * Encode the effect that ends the expired messages. Returns false, so that nothing is logged, if
+ * they were chosen without a lease and a seek has intervened. The caller holds the state lock.
+ */
 static bool
 ttl_put(const QlogTtl *ttl, QcSmallPlan *small)
 {
 	QcExpire	expire = {.lease = ttl->lease, .group = ttl->group};
 	QcWriter	w = qc_plan_small_writer(small);
 
+	Assert(ttl->nexpired > 0);
 	qc_effect_put(&w, QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
 	for (uint32 i = 0; i < ttl->nexpired; i++)
 	{
@@ -88,7 +96,10 @@ ttl_put(const QlogTtl *ttl, QcSmallPlan *small)
 	return true;
 }
 
-/* Log the end of the expired messages.  It is in force at once, whatever becomes of the transaction. */
+/*
+ * Log the end of the expired messages. It is in force at once, whatever becomes of the
+ * transaction.
+ */
 static void
 ttl_submit(QlogTtl *ttl)
 {
@@ -106,12 +117,16 @@ ttl_submit(QlogTtl *ttl)
 	pfree(buffer);
 }
 
-/* Tell the slots of n leased messages when these expire, so that none waits longer for a retry.  Takes the state lock. */
+/*
+ * Store the expiry of n leased messages in their flights, so that none waits beyond it for a
+ * retry. Takes the state lock exclusively.
+ */
 static void
 ttl_mark_flights(uint64 lease_id, const TtlLiving *living, uint32 n)
 {
 	QcLease    *lease;
 
+	Assert(n <= SLICE_MAX);
 	qlog_lock_state();
 	lease = qc_lease_by_id(qlog_state, lease_id);
 	for (uint32 i = 0; lease != NULL && i < n; i++)
@@ -139,14 +154,18 @@ qlog_ttl_finish(QlogTtl *ttl)
 	pfree(ttl->living);
 }
 
-/* Note the places of the messages that a pop of ttl->max would take now, and return their number.  State lock. */
+/*
+ * Locate the messages that a pop of ttl->max would take now, and return their number. The caller
+ * holds the state lock exclusively.
+ */
 static uint32
-ttl_look(TtlSweep *sweep, QlogTtl *ttl)
+ttl_locate_next(TtlSweep *sweep, QlogTtl *ttl)
 {
 	QcPopRequest request = {.batch = ttl->max, .max_partitions = ttl->max, .look = true};
 	uint32		nruns;
 	uint32		n = 0;
 
+	qc_assert_exclusive(qlog_state);
 	ttl->seq = qlog_state->seq;
 	request.queue = qc_queue_by_id(qlog_state, sweep->queue);
 	if (request.queue == NULL || request.queue->state == QC_QUEUE_DEAD || request.queue->damaged)
@@ -167,7 +186,10 @@ ttl_look(TtlSweep *sweep, QlogTtl *ttl)
 	return n;
 }
 
-/* Sweep up to max messages; true = all that were found had expired.  A message that cannot be read is left to the pop. */
+/*
+ * End up to max expired messages. Returns true if some were found and all had expired. An
+ * unreadable message is left to the pop. Takes the state lock, and reads after releasing it.
+ */
 static bool
 ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
 {
@@ -175,8 +197,9 @@ ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
 	uint32		n;
 	bool		expired;
 
+	Assert(max <= SLICE_MAX);
 	qlog_lock_state();
-	n = ttl_look(sweep, &ttl);
+	n = ttl_locate_next(sweep, &ttl);
 	qlog_unlock_state();
 	qlog_write(ttl.seq);
 	expired = n > 0;
@@ -195,8 +218,8 @@ ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
 }
 
 /*
- * A long sweep is made durable.  Otherwise a later acknowledgement could survive it in the WAL, and recovery would need a slot
- * for each message that the sweep had passed.
+ * A long sweep is made durable. Otherwise a later ack could survive it in the WAL, and recovery
+ * would need a flight for each message that the sweep had passed.
  */
 void
 qlog_ttl_sweep(uint64 queue, uint64 group, uint64 partition)

@@ -1,12 +1,14 @@
 /*
  * ttl.h
- *		The time to live of messages, as pops enforce it.
+ *		The time to live of messages, as pg/sql/pop.c enforces it.
  *
- * Only the frame of a message tells when it expires, so a pop learns it after it has taken the lease.  It leaves expired messages
- * out of its result and ends them with an entry of its own.  If nothing is left, it passes over the expired messages that follow,
- * in slices and without a lease, and tries again.  Messages without a time to live cost one test of a flag.
+ * A message's expiry is stored only in its frame, so a pop learns of it after taking the lease.
+ * The pop leaves expired messages out of its result and ends them with an entry of its own. If
+ * nothing is left, it sweeps the expired messages that follow, in slices and without a lease, and
+ * tries again. Messages without a time to live cost one test of a flag.
  *
- * These entries need not be durable: if a crash takes one back, the next pop finds the same messages expired.
+ * These entries need not be durable: if a crash takes one back, the next pop finds the same
+ * messages expired.
  */
 #ifndef QLOG_MESSAGE_TTL_H
 #define QLOG_MESSAGE_TTL_H
@@ -14,7 +16,10 @@
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
 
-/* The messages of one delivery that have a time to live.  The caller sets the first three fields and zeroes the others. */
+/*
+ * The messages of one delivery that have a time to live. The caller sets the first three fields
+ * and zeroes the others.
+ */
 typedef struct QlogTtl
 {
 	uint64		lease;			/* 0 = the messages were only looked at */
@@ -34,13 +39,19 @@ qlog_ttl_is_over(const QcMessage *message)
 	return (message->flags & QC_FRAME_EXPIRES) != 0 && message->expires_at <= qlog_now();
 }
 
-/* Note a message with QC_FRAME_EXPIRES; true = it has expired and must not be returned. */
+/* Note a message with QC_FRAME_EXPIRES. Returns true if it has expired and must be left out. */
 extern bool qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message);
 
-/* End the expired messages that were noted, and free the notes.  No lock may be held.  May raise 53100. */
+/*
+ * End the expired messages that were noted, and free the notes. No lock may be held. May raise
+ * 53100.
+ */
 extern void qlog_ttl_finish(QlogTtl *ttl);
 
-/* End the expired messages that pops of the group would take next, up to the first other one.  partition: 0 = any. */
+/*
+ * End the expired messages that the group would pop next, up to the first unexpired one. Partition
+ * 0 means any. No lock may be held.
+ */
 extern void qlog_ttl_sweep(uint64 queue, uint64 group, uint64 partition);
 
 #endif							/* QLOG_MESSAGE_TTL_H */
