@@ -1,15 +1,16 @@
 /*
  * refused_start.c
- *		What a refused start could give up (contract in refused_start.h).
+ *		The report of a refused start. The contract is in refused_start.h.
  *
- * Written by the checkpointer worker while it starts, with the gate closed; read by others once the gate has said FAILED.
+ * The checkpointer writes the report during recovery, while the gate is closed. Other processes
+ * read it only after the gate has changed to FAILED, so it needs no lock.
  */
 #include "pg/damage/refused_start.h"
 
 #include "pg/base/args.h"
 #include "pg/damage/verify.h"
 
-#define LOGGED_MAX	100			/* runs of messages that are told one by one */
+#define LOGGED_MAX	100			/* runs of messages that are logged one by one */
 
 void
 qlog_refused_start_begin(QcRecover *recover)
@@ -58,15 +59,16 @@ qlog_refused_start_names(uint64 id, char *queue, uint16 *queue_len, char *name, 
 	return known;
 }
 
-/* Nothing goes silently. */
+/* Write the logs, entries and messages that a salvage has given up to the server log. */
 static void
-tell(const QlogRefusedStart *refused_start)
+refused_start_log_losses(const QlogRefusedStart *refused_start)
 {
 	char		queue[QLOG_NAME_MAX];
 	char		name[QLOG_NAME_MAX];
 	uint16		queue_len;
 	uint16		name_len;
 
+	Assert(!refused_start->possible);
 	if (refused_start->logs > 0)
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
@@ -104,7 +106,7 @@ qlog_refused_start_end(const QcRecover *recover, QcStatus status)
 	refused_start->logs = recover->given_logs;
 	refused_start->possible = status != QC_OK && recover->refused;
 	if (status == QC_OK)
-		tell(refused_start);
+		refused_start_log_losses(refused_start);
 }
 
 bool

@@ -14,89 +14,90 @@
 #include "core/delivery/lease.h"
 
 #define ITEMS_FIRST		16
-#define WAIT_US			1000000 /* first wait of what has no limit of retries */
+#define WAIT_US			1000000 /* first delay if retries are unlimited */
 #define DOUBLINGS_MAX	20
 
-/* The effect on its way. */
+/* A nack that is being logged, and its messages. */
 typedef struct GiveBack
 {
 	QcNack		nack;
-	const QlogUnreadable *unread;
+	const QlogUnreadable *unreadable;
 } GiveBack;
 
-/* Is this the first one of an ordered partition? */
+/* Is this the first unreadable message of an ordered partition? */
 static bool
-begins_ordered(const QlogUnreadable *unread, const QlogQueue *queue, uint64 partition)
+unreadable_begins_ordered(const QlogUnreadable *unreadable, const QlogQueue *queue, uint64 partition)
 {
-	return partition != unread->ordered &&
+	return partition != unreadable->ordered &&
 		(partition != queue->default_partition || queue->options.value[QC_OPT_ORDERED] != 0);
 }
 
 void
-qlog_unreadable_note(QlogUnreadable *unread, const QlogQueue *queue, const QlogLocation *loc,
+qlog_unreadable_note(QlogUnreadable *unreadable, const QlogQueue *queue, const QlogLocation *loc,
 				 const QcError *err)
 {
 	QlogUnreadableItem item = {.partition = loc->partition, .position = loc->position,
-		.ordered = begins_ordered(unread, queue, loc->partition)};
+		.ordered = unreadable_begins_ordered(unreadable, queue, loc->partition)};
 
 	if (!qlog_fetch_lost(err->code))
 		qlog_report(ERROR, err, "could not read a message");
 	qlog_damage_met(loc->location.log, err);
-	if (unread->n == 0)
-		unread->err = *err;
-	unread->attempt = Max(unread->attempt, loc->attempt);
+	if (unreadable->n == 0)
+		unreadable->err = *err;
+	unreadable->attempt = Max(unreadable->attempt, loc->attempt);
 	if (item.ordered)
 	{
-		unread->nordered++;
-		unread->ordered = loc->partition;
-		unread->passed = false;
+		unreadable->nordered++;
+		unreadable->ordered = loc->partition;
+		unreadable->passed = false;
 	}
-	if (unread->items == NULL)
+	if (unreadable->items == NULL)
 	{
-		unread->max = ITEMS_FIRST;
-		unread->items = palloc(unread->max * sizeof(QlogUnreadableItem));
+		unreadable->max = ITEMS_FIRST;
+		unreadable->items = palloc(unreadable->max * sizeof(QlogUnreadableItem));
 	}
-	else if (unread->n == unread->max)
+	else if (unreadable->n == unreadable->max)
 	{
-		unread->max *= 2;
-		unread->items = repalloc(unread->items, unread->max * sizeof(QlogUnreadableItem));
+		unreadable->max *= 2;
+		unreadable->items = repalloc(unreadable->items, unreadable->max * sizeof(QlogUnreadableItem));
 	}
-	unread->items[unread->n++] = item;
+	unreadable->items[unreadable->n++] = item;
 }
 
 /*
- * How long they wait.  Without a limit of retries and without a delay a message that can never be delivered would
- * be all that small pops ever meet.
+ * Choose the retry delay, normally by the queue's rule. With neither a retry limit nor a delay,
+ * small pops would meet the same unreadable message forever, so it gets a delay that doubles.
  */
 static uint64
-delay_us(const QlogUnreadable *unread, const QcOptions *options)
+unreadable_delay_us(const QlogUnreadable *unreadable, const QcOptions *options)
 {
 	int64		most = Max(options->value[QC_OPT_RETRY_DELAY_MAX], WAIT_US);
 
 	if (options->value[QC_OPT_RETRY_LIMIT] >= 0 || options->value[QC_OPT_RETRY_DELAY] > 0)
 		return QC_DELAY_RULE;
-	return (uint64) Min(most, (int64) WAIT_US << Min(unread->attempt - 1, DOUBLINGS_MAX));
+	return (uint64) Min(most, (int64) WAIT_US << Min(unreadable->attempt - 1, DOUBLINGS_MAX));
 }
 
 /*
- * Encode a nack of each unreadable message, which charges it with an attempt, and then of the messages
- * behind it in ordered partitions.  Returns false if the lease is gone.  State lock.
+ * Encode a nack of each unreadable message, which charges it with an attempt, and then of the
+ * messages behind it in ordered partitions. Returns false if the lease is gone. State lock.
  */
 static bool
 unreadable_put_nack(const GiveBack *give, QcSmallPlan *small)
 {
-	const QlogUnreadable *unread = give->unread;
+	const QlogUnreadable *unreadable = give->unreadable;
 	QcWriter	w;
 
+	qc_assert_exclusive(qlog_state);
 	if (qc_lease_by_id(qlog_state, give->nack.lease) == NULL)
 		return false;
 	w = qc_plan_small_writer(small);
-	qc_effect_put(&w, QC_EFFECT_NACK, &give->nack, unread->n + unread->nordered);
+	qc_effect_put(&w, QC_EFFECT_NACK, &give->nack, unreadable->n + unreadable->nordered);
 	for (uint32 pass = 0; pass < 2; pass++)
 	{
-		for (uint32 i = 0; i < unread->n; i++)
+		for (uint32 i = 0; i < unreadable->n; i++)
 		{
-			const QlogUnreadableItem *item = &unread->items[i];
+			const QlogUnreadableItem *item = &unreadable->items[i];
 			QcNackItem	range = {.partition = item->partition, .first = item->position,
 				.count = pass == 0 ? 1 : QC_NACK_REST};
 
@@ -109,11 +110,11 @@ unreadable_put_nack(const GiveBack *give, QcSmallPlan *small)
 }
 
 void
-qlog_unreadable_give_back(QlogUnreadable *unread, const QlogQueue *queue, uint64 lease)
+qlog_unreadable_give_back(QlogUnreadable *unreadable, const QlogQueue *queue, uint64 lease)
 {
-	GiveBack	give = {.nack = {.lease = lease, .delay_us = delay_us(unread, &queue->options)},
-		.unread = unread};
-	size_t		size = qc_effect_size(QC_EFFECT_NACK, &give.nack, unread->n + unread->nordered);
+	GiveBack	give = {.nack = {.lease = lease, .delay_us = unreadable_delay_us(unreadable, &queue->options)},
+		.unreadable = unreadable};
+	size_t		size = qc_effect_size(QC_EFFECT_NACK, &give.nack, unreadable->n + unreadable->nordered);
 	QcSmallPlan *small = palloc(sizeof(QcSmallPlan));
 	uint64		seq;
 

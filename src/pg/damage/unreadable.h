@@ -1,13 +1,13 @@
 /*
  * unreadable.h
- *		Messages of a delivery that cannot be read, their records being damaged or gone.
+ *		Messages of a delivery that cannot be read, because their records are damaged or gone.
  *
- * They are left out of what the pop returns and given back at once: that delivery counts for them and for no other
- * message, so that each of them ends as a dead letter (dead_letter.h) and holds up nothing meanwhile.	 In an ordered
- * partition everything behind such a message is given back with it: what cannot be read either (mostly messages of
- * the same record) is charged as well, the rest is not.
+ * The pop leaves them out of its result and nacks them at once. Only they are charged with an
+ * attempt, so each ends as a dead letter (dead_letter.h) without blocking others. In an ordered
+ * partition, the messages after such a message are handed back with it. They are charged only if
+ * they are unreadable too, usually because they share its record.
  *
- * Caller: pg/sql/pop.c.
+ * The only caller is pg/sql/pop.c, without the state lock.
  */
 #ifndef QLOG_DAMAGE_UNREADABLE_H
 #define QLOG_DAMAGE_UNREADABLE_H
@@ -15,6 +15,7 @@
 #include "pg/commit/stage.h"
 #include "pg/message/fetch.h"
 
+/* One unreadable message. */
 typedef struct QlogUnreadableItem
 {
 	uint64		partition;
@@ -23,6 +24,7 @@ typedef struct QlogUnreadableItem
 								 * returned */
 } QlogUnreadableItem;
 
+/* The unreadable messages of one delivery. It must be zeroed at first. */
 typedef struct QlogUnreadable
 {
 	uint32		n;				/* messages that could not be read */
@@ -31,32 +33,32 @@ typedef struct QlogUnreadable
 	QlogUnreadableItem *items;
 	uint32		attempt;		/* the highest of theirs */
 	uint64		ordered;		/* ordered partition in which nothing more is returned; 0 = none */
-	bool		passed;			/* ... and something behind could be read */
+	bool		passed;			/* a later message of that partition was readable */
 	QcError		err;			/* about the first one */
 } QlogUnreadable;
 
-/* Is this message given back whatever is in it, so that it need not be read? */
+/* Will this message be handed back in any case, so that it need not be read? */
 static inline bool
-qlog_unreadable_skips(const QlogUnreadable *unread, const QlogLocation *loc)
+qlog_unreadable_skips(const QlogUnreadable *unreadable, const QlogLocation *loc)
 {
-	return unread->passed && unread->ordered == loc->partition;
+	return unreadable->passed && unreadable->ordered == loc->partition;
 }
 
-/* Is this message, which could be read, given back with one before it? */
+/* Must this readable message be handed back because it follows an unreadable one? */
 static inline bool
-qlog_unreadable_passes(QlogUnreadable *unread, const QlogLocation *loc)
+qlog_unreadable_passes(QlogUnreadable *unreadable, const QlogLocation *loc)
 {
-	if (unread->ordered != loc->partition)
+	if (unreadable->ordered != loc->partition)
 		return false;
-	unread->passed = true;
+	unreadable->passed = true;
 	return true;
 }
 
-/* Note a message that qlog_fetch_try could not read; raises when it is only out of reach for the moment. */
-extern void qlog_unreadable_note(QlogUnreadable *unread, const QlogQueue *queue, const QlogLocation *loc,
+/* Note a message that qlog_fetch_try() could not read. Raises the error if it is only temporary. */
+extern void qlog_unreadable_note(QlogUnreadable *unreadable, const QlogQueue *queue, const QlogLocation *loc,
 							 const QcError *err);
 
-/* Give back what was noted of this lease of the current transaction. */
-extern void qlog_unreadable_give_back(QlogUnreadable *unread, const QlogQueue *queue, uint64 lease);
+/* Nack the noted messages of the current transaction's lease at once. Takes the state lock. */
+extern void qlog_unreadable_give_back(QlogUnreadable *unreadable, const QlogQueue *queue, uint64 lease);
 
 #endif							/* QLOG_DAMAGE_UNREADABLE_H */

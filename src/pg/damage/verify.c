@@ -1,10 +1,10 @@
 /*
  * verify.c
- *		Verifying logs inside the server (contract in verify.h).
+ *		Verifying logs inside the server. The contract is in verify.h.
  *
- * Files are read without a lock.  What the log holds up to its tail at that moment is judged; later records are left alone.
- * Messages that no record was seen for are looked up once more, as a reader would: they may have come later, or their
- * file may have been replaced while it was read.
+ * Files are read without a lock, up to the tail that the log had at the beginning. A message for
+ * which no record was seen is then fetched as a reader would fetch it, because it may be newer, or
+ * its file may have been replaced meanwhile.
  */
 #include "pg/damage/verify.h"
 
@@ -27,7 +27,7 @@
 #define GAPS_MAX		256		/* found in one hold of the lock */
 #define PARTITIONS_MAX	64		/* looked at in one hold */
 #define ITEMS_MAX		512		/* of a side queue, in one hold */
-#define LOOKS_MAX		1000	/* second looks one by one */
+#define PROBES_MAX		1000	/* rounds of probing in one gap */
 
 void
 qlog_verify_begin(QlogVerify *verify, bool deep, const char *what)
@@ -45,14 +45,15 @@ qlog_verify_end(QlogVerify *verify)
 	verify->progress = NULL;
 }
 
-/* ---- what the core calls; nothing in here may raise ---- */
+/* ---- callbacks of the core, which must not raise ---- */
 
-/* Room for one more item in a palloc'ed array. */
+/* Make room for one more item in an array. If memory is short, set v->failed and return false. */
 static bool
-grow(QlogVerify *v, void **array, uint32 n, uint32 *max, Size item)
+verify_grow_array(QlogVerify *v, void **array, uint32 n, uint32 *max, Size item)
 {
 	void	   *more;
 
+	Assert(n <= *max);
 	if (n < *max)
 		return true;
 	more = MemoryContextAllocExtended(v->context, (Size) (*max * 2 + 64) * item,
@@ -73,11 +74,11 @@ grow(QlogVerify *v, void **array, uint32 n, uint32 *max, Size item)
 }
 
 static bool
-note_finding(void *context, const QcFinding *finding)
+verify_note_finding(void *context, const QcFinding *finding)
 {
 	QlogVerify *v = context;
 
-	if (!grow(v, (void **) &v->findings, v->nfindings, &v->max_findings, sizeof(QcFinding)))
+	if (!verify_grow_array(v, (void **) &v->findings, v->nfindings, &v->max_findings, sizeof(QcFinding)))
 		return false;
 	v->findings[v->nfindings++] = *finding;
 	if (v->progress != NULL)
@@ -112,13 +113,13 @@ qlog_verify_record(void *context, uint64_t partition, uint64_t first, uint32_t c
 }
 
 static bool
-belongs(void *context, uint64_t partition)
+verify_partition_belongs(void *context, uint64_t partition)
 {
 	return qlog_damage_belongs(((const QlogVerify *) context)->log, partition);
 }
 
 static bool
-note_progress(void *context, uint64_t bytes)
+verify_note_progress(void *context, uint64_t bytes)
 {
 	QlogVerify *v = context;
 
@@ -131,7 +132,7 @@ note_progress(void *context, uint64_t bytes)
 
 /* Ids of the files of a log up to the active one, palloc'ed. */
 static uint64 *
-list_files(uint64 log, uint64 active, uint32 *n)
+verify_list_files(uint64 log, uint64 active, uint32 *n)
 {
 	uint64	   *ids = qlog_log_files(log, n);
 
@@ -140,9 +141,12 @@ list_files(uint64 log, uint64 active, uint32 *n)
 	return ids;
 }
 
-/* Where the log ends now, in bytes that are in its files; false = there is no such log. */
+/*
+ * Note where the log ends now, and write out the ring so that the files reach that far. Returns
+ * false if there is no such log. Takes the state lock, shared.
+ */
 static bool
-find_tail(QlogVerify *v, uint64 log_id)
+verify_find_tail(QlogVerify *v, uint64 log_id)
 {
 	const QcLog *log;
 	uint64		seq;
@@ -165,10 +169,10 @@ qlog_verify_count(QlogVerify *v, uint64 log)
 	uint64	   *ids;
 	uint32		n;
 
-	if (v->progress == NULL || !find_tail(v, log))
+	if (v->progress == NULL || !verify_find_tail(v, log))
 		return;
 	v->progress->findings = v->nfindings;
-	ids = list_files(log, v->file, &n);
+	ids = verify_list_files(log, v->file, &n);
 	for (uint32 i = 0; i < n; i++)
 	{
 		uint64_t	size;
@@ -182,7 +186,7 @@ qlog_verify_count(QlogVerify *v, uint64 log)
 
 /* Is the file still the one that the log appends to? */
 static bool
-is_active(uint64 log_id, uint64 file)
+verify_file_is_active(uint64 log_id, uint64 file)
 {
 	const QcLog *log;
 	bool		active;
@@ -194,17 +198,23 @@ is_active(uint64 log_id, uint64 file)
 	return active;
 }
 
+/*
+ * Verify one file, adding to v->findings and v->cover. A finding that rests only on the .qidx is
+ * dropped unless messages are really missing. Raises on I/O errors. No lock may be held.
+ */
 static void
-verify_file(QlogVerify *v, uint64 file)
+verify_log_file(QlogVerify *v, uint64 file)
 {
 	QcVerify	verify = {.files = qlog_files(), .log = v->log, .file = file,
 		.end = file == v->file ? v->tail : 0, .deep = v->deep, .context = v,
-		.finding = note_finding, .record = qlog_verify_record, .belongs = belongs,
-		.progress = note_progress};
+		.finding = verify_note_finding, .record = qlog_verify_record, .belongs = verify_partition_belongs,
+		.progress = verify_note_progress};
 	uint32		before = v->nfindings;
 	QcError		err;
 	QcStatus	status;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
+	Assert(file <= v->file);
 	if (v->progress != NULL)
 	{
 		v->progress->log = v->log;
@@ -213,11 +223,13 @@ verify_file(QlogVerify *v, uint64 file)
 	qc_error_clear(&err);
 	status = qc_verify_file(&verify, &err);
 
-	/* The file may have been cut or replaced while it was read: only what is there twice counts. */
+	/*
+	 * The file may have been cut or replaced meanwhile, so damage counts only if it is seen again.
+	 */
 	if (status == QC_SHORT || (status == QC_OK && v->nfindings > before))
 	{
 		v->nfindings = before;
-		if (!is_active(v->log, file))
+		if (!verify_file_is_active(v->log, file))
 			verify.end = 0;
 		status = qc_verify_file(&verify, &err);
 	}
@@ -231,8 +243,8 @@ verify_file(QlogVerify *v, uint64 file)
 				 errmsg("out of memory")));
 
 	/*
-	 * A file that has gone since the directory was read holds nothing that is needed, or its
-	 * messages are missing.
+	 * A file may have been deleted since the listing. If it was needed, its messages will be
+	 * reported as missing.
 	 */
 	if (status != QC_OK && status != QC_MISSING)
 		qlog_report(ERROR, &err, "could not verify a log file");
@@ -240,9 +252,9 @@ verify_file(QlogVerify *v, uint64 file)
 		v->progress->files_done++;
 }
 
-/* The seq that a file begins with, as its header says; 0 = it does not tell. */
+/* Return the first seq of a file according to its header, or 0 if that is unknown. */
 static uint64
-first_seq(uint64 log, uint64 file)
+verify_first_seq(uint64 log, uint64 file)
 {
 	uint8		bytes[QC_FILE_HEADER_SIZE];
 	QcFileHeader header;
@@ -255,8 +267,8 @@ first_seq(uint64 log, uint64 file)
 }
 
 /*
- * Files of the system log are numbered without gaps, and one goes only when a start needs none of its entries: not when the file
- * behind it begins above the floor.
+ * The files of the system log are numbered without gaps, and one is deleted only if no start needs
+ * its entries. So a gap is damage if an entry above the low-water mark may have been in it.
  */
 bool
 qlog_verify_gap(uint64 log, const uint64 *files, uint32 n, uint32 *at, QcFinding *finding)
@@ -266,7 +278,7 @@ qlog_verify_gap(uint64 log, const uint64 *files, uint32 n, uint32 *at, QcFinding
 	for (; log == 0 && *at + 1 < n; (*at)++)
 	{
 		uint64		next = files[*at + 1];
-		uint64		seq = next == files[*at] + 1 ? 0 : first_seq(log, next);
+		uint64		seq = next == files[*at] + 1 ? 0 : verify_first_seq(log, next);
 
 		if (seq <= low_water + 1)
 			continue;
@@ -281,13 +293,13 @@ qlog_verify_gap(uint64 log, const uint64 *files, uint32 n, uint32 *at, QcFinding
 }
 
 static void
-note_gaps(QlogVerify *v, const uint64 *files, uint32 n)
+verify_note_missing_files(QlogVerify *v, const uint64 *files, uint32 n)
 {
 	QcFinding	finding;
 	uint32		at = 0;
 
 	while (qlog_verify_gap(v->log, files, n, &at, &finding))
-		if (!note_finding(v, &finding))
+		if (!verify_note_finding(v, &finding))
 			ereport(ERROR,
 					(errcode(ERRCODE_OUT_OF_MEMORY),
 					 errmsg("out of memory")));
@@ -301,18 +313,20 @@ qlog_verify_log(QlogVerify *v, uint64 log)
 
 	v->nfindings = v->nmissing = 0;
 	v->cover.n = 0;
-	if (!find_tail(v, log))
+	if (!verify_find_tail(v, log))
 		return;
-	ids = list_files(log, v->file, &n);
+	ids = verify_list_files(log, v->file, &n);
 	for (uint32 i = 0; i < n; i++)
-		verify_file(v, ids[i]);
-	note_gaps(v, ids, n);
+		verify_log_file(v, ids[i]);
+	verify_note_missing_files(v, ids, n);
 	qc_intervals_sort(&v->cover);
 }
 
 /* ---- messages of a queue ---- */
 
-/* A walk over a queue's partitions. */
+/*
+ * A walk over a queue's partitions that collects the gaps: messages for which no record was seen.
+ */
 typedef struct Walk
 {
 	QlogVerify *v;
@@ -326,17 +340,22 @@ typedef struct Walk
 } Walk;
 
 static void
-note_gap(Walk *w, const QcPartition *partition, uint64 first, uint64 end)
+verify_note_gap(Walk *w, const QcPartition *partition, uint64 first, uint64 end)
 {
+	Assert(w->n < GAPS_MAX);
 	w->gaps[w->n++] = (QlogMissing) {partition->id, first, end};
 }
 
-/* true = all of the partition has been looked at. */
+/*
+ * Collect the gaps among the settled messages of a partition, from w->position on. Returns false
+ * if the walk must continue here in the next hold. The caller holds the state lock.
+ */
 static bool
-walk_messages(Walk *w, QcPartition *partition)
+verify_walk_partition(Walk *w, QcPartition *partition)
 {
 	uint64		p = Max(w->position, qc_partition_start(qlog_state, partition));
 
+	qc_assert_locked(qlog_state);
 	while (p < partition->stable && w->n < GAPS_MAX && w->budget > 0)
 	{
 		uint64		end;
@@ -350,18 +369,20 @@ walk_messages(Walk *w, QcPartition *partition)
 			break;
 		gap = qc_intervals_gap(&w->v->cover, partition->id, p, end, &to);
 		if (gap < end)
-			note_gap(w, partition, gap, to);
+			verify_note_gap(w, partition, gap, to);
 		p = gap < end ? to : end;
 	}
 	w->position = p;
 	return p >= partition->stable || (w->n < GAPS_MAX && w->budget > 0);
 }
 
+/* Like verify_walk_partition(), for the live items of a side queue. */
 static bool
-walk_side(Walk *w, QcPartition *side)
+verify_walk_side(Walk *w, QcPartition *side)
 {
 	QcSideItem *item = qc_side_seek(qlog_state, side, w->position, 0);
 
+	qc_assert_locked(qlog_state);
 	while (item != NULL && w->n < GAPS_MAX && w->budget > 0)
 	{
 		uint64_t	to;
@@ -370,18 +391,22 @@ walk_side(Walk *w, QcPartition *side)
 		w->position = item->position + 1;
 		if (item->state == QC_SIDE_ITEM_LIVE &&
 			qc_intervals_gap(&w->v->cover, side->id, item->position, item->position + 1, &to) == item->position)
-			note_gap(w, side, item->position, item->position + 1);
+			verify_note_gap(w, side, item->position, item->position + 1);
 		item = QC_AT(qlog_state, QcSideItem, item->of_side.next);
 	}
 	return item == NULL;
 }
 
-/* The partition to go on with: the last one, the one behind it, or the first above its id when it has gone. */
+/*
+ * Return the current partition if it is unfinished, or else the next one. If it was dropped,
+ * return the first with a higher id. The caller holds the state lock.
+ */
 static QcPartition *
-next_partition(const Walk *w, const QcQueue *queue)
+verify_next_partition(const Walk *w, const QcQueue *queue)
 {
 	QcPartition *partition = w->partition == 0 ? NULL : qc_partition_by_id(qlog_state, w->partition);
 
+	qc_assert_locked(qlog_state);
 	if (partition != NULL)
 		return w->inside ? partition : QC_AT(qlog_state, QcPartition, partition->of_queue.next);
 	partition = QC_AT(qlog_state, QcPartition, queue->partitions.head);
@@ -390,9 +415,9 @@ next_partition(const Walk *w, const QcQueue *queue)
 	return partition;
 }
 
-/* One hold of the lock; false = that was the last one. */
+/* Collect the next gaps in one shared hold of the state lock. Returns false after the last step. */
 static bool
-step(Walk *w)
+verify_walk_step(Walk *w)
 {
 	QcQueue    *queue;
 	QcPartition *partition = NULL;
@@ -403,13 +428,13 @@ step(Walk *w)
 	queue = qc_queue_by_id(qlog_state, w->queue);
 	for (int i = 0; queue != NULL && i < PARTITIONS_MAX; i++)
 	{
-		partition = next_partition(w, queue);
+		partition = verify_next_partition(w, queue);
 		if (partition == NULL)
 			break;
 		if (partition->id != w->partition)
 			w->position = 0;
 		w->partition = partition->id;
-		w->inside = !(partition->side == QC_SIDE_NONE ? walk_messages(w, partition) : walk_side(w, partition));
+		w->inside = !(partition->side == QC_SIDE_NONE ? verify_walk_partition(w, partition) : verify_walk_side(w, partition));
 		if (w->inside)
 			break;
 	}
@@ -417,18 +442,22 @@ step(Walk *w)
 	return partition != NULL;
 }
 
-/* What a second look says of a message. */
-typedef enum Look
+/* The result of trying to fetch a message. */
+typedef enum Probe
 {
-	LOOK_MISSING,
-	LOOK_THERE,
-	LOOK_GONE,					/* it need not be there any more */
-	LOOK_NEW					/* it stands behind what was verified */
-} Look;
+	PROBE_MISSING,
+	PROBE_THERE,
+	PROBE_GONE,					/* it need not be there any more */
+	PROBE_NEW					/* it lies after the verified part of the log */
+} Probe;
 
-/* v NULL: it is not asked what is new. */
-static Look
-look(QlogVerify *v, uint64 id, uint64 p)
+/*
+ * Try to fetch the message at position p of a partition. Takes the state lock, shared, and reads
+ * after releasing it. An error other than damage is raised, unless v is NULL or forgiving; then
+ * the message counts as present. If v is NULL, no message counts as new.
+ */
+static Probe
+verify_probe(QlogVerify *v, uint64 id, uint64 p)
 {
 	QcPartition *partition;
 	QlogLocation	loc;
@@ -449,53 +478,56 @@ look(QlogVerify *v, uint64 id, uint64 p)
 	qlog_unlock_state();
 	CHECK_FOR_INTERRUPTS();
 	if (!needed)
-		return LOOK_GONE;
+		return PROBE_GONE;
 	if (v != NULL && (loc.location.file > v->file ||
 					  (loc.location.file == v->file && loc.location.position >= v->tail)))
-		return LOOK_NEW;
+		return PROBE_NEW;
 	status = qlog_fetch_try(&loc, &message, &created_at, &err);
 	if (status == QC_DAMAGED || status == QC_MISSING)
-		return LOOK_MISSING;
+		return PROBE_MISSING;
 	if (v != NULL && !v->forgiving && status != QC_OK)
 		qlog_report(ERROR, &err, "could not read a message");
-	return LOOK_THERE;
+	return PROBE_THERE;
 }
 
 static void
-note_missing(QlogVerify *v, uint64 partition, uint64 first, uint64 end)
+verify_note_missing(QlogVerify *v, uint64 partition, uint64 first, uint64 end)
 {
-	if (!grow(v, (void **) &v->missing, v->nmissing, &v->max_missing, sizeof(QlogMissing)))
+	Assert(first < end);
+	if (!verify_grow_array(v, (void **) &v->missing, v->nmissing, &v->max_missing, sizeof(QlogMissing)))
 		ereport(ERROR,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("out of memory")));
 	v->missing[v->nmissing++] = (QlogMissing) {partition, first, end};
 }
 
-/* A message that is missing is looked at once more: its file may have been replaced meanwhile. */
-static Look
-look_twice(QlogVerify *v, uint64 partition, uint64 p)
+/* Probe a missing message once more, because its file may have been replaced meanwhile. */
+static Probe
+verify_probe_twice(QlogVerify *v, uint64 partition, uint64 p)
 {
-	Look		seen = look(v, partition, p);
+	Probe		seen = verify_probe(v, partition, p);
 
-	return seen == LOOK_MISSING ? look(v, partition, p) : seen;
+	return seen == PROBE_MISSING ? verify_probe(v, partition, p) : seen;
 }
 
 /*
- * The end of what is missing from p on.  As no record was seen that holds any of the gap, all of it is when its last message is;
- * otherwise those behind stand in newer files.
+ * Return the end of the run of missing messages that begins at p. No record of the gap was seen,
+ * so if its last message is missing, all are. Otherwise the later ones are in newer files, and a
+ * binary search finds the boundary.
  */
 static uint64
-missing_end(QlogVerify *v, const QlogMissing *gap, uint64 p)
+verify_missing_end(QlogVerify *v, const QlogMissing *gap, uint64 p)
 {
 	uint64		high = gap->end - 1;
 
-	if (look(v, gap->partition, high) == LOOK_MISSING)
+	Assert(gap->first <= p && p < gap->end);
+	if (verify_probe(v, gap->partition, high) == PROBE_MISSING)
 		return gap->end;
 	while (high - p > 1)
 	{
 		uint64		middle = p + (high - p) / 2;
 
-		if (look(v, gap->partition, middle) == LOOK_MISSING)
+		if (verify_probe(v, gap->partition, middle) == PROBE_MISSING)
 			p = middle;
 		else
 			high = middle;
@@ -503,22 +535,26 @@ missing_end(QlogVerify *v, const QlogMissing *gap, uint64 p)
 	return high;
 }
 
-/* Which messages of a gap are missing? */
+/*
+ * Add the runs of a gap that are really missing to v->missing. Stops at the first message that is
+ * newer than the verification, or after PROBES_MAX rounds. No lock may be held.
+ */
 static void
-judge_gap(QlogVerify *v, const QlogMissing *gap)
+verify_probe_gap(QlogVerify *v, const QlogMissing *gap)
 {
 	uint64		p = gap->first;
-	int			looks = 0;
+	int			probes = 0;
 
-	while (p < gap->end && looks++ < LOOKS_MAX)
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
+	while (p < gap->end && probes++ < PROBES_MAX)
 	{
-		Look		seen = look_twice(v, gap->partition, p);
-		uint64		end = seen == LOOK_MISSING ? missing_end(v, gap, p) : p + 1;
+		Probe		seen = verify_probe_twice(v, gap->partition, p);
+		uint64		end = seen == PROBE_MISSING ? verify_missing_end(v, gap, p) : p + 1;
 
-		if (seen == LOOK_NEW)
+		if (seen == PROBE_NEW)
 			return;
-		if (seen == LOOK_MISSING)
-			note_missing(v, gap->partition, p, end);
+		if (seen == PROBE_MISSING)
+			verify_note_missing(v, gap->partition, p, end);
 		p = end;
 	}
 }
@@ -534,9 +570,9 @@ qlog_verify_queue(QlogVerify *v, uint64 queue)
 	w->queue = queue;
 	while (more)
 	{
-		more = step(w);
+		more = verify_walk_step(w);
 		for (uint32 i = 0; i < w->n; i++)
-			judge_gap(v, &w->gaps[i]);
+			verify_probe_gap(v, &w->gaps[i]);
 		CHECK_FOR_INTERRUPTS();
 	}
 	pfree(w);
@@ -565,41 +601,42 @@ qlog_verify_partition(uint64 id, char *name)
 	return len;
 }
 
-/* Message records that an index names; filled by the core, so nothing in here may raise. */
-typedef struct Named
+/* The message records that a .qidx lists for a damaged place. */
+typedef struct LostRecords
 {
 	QlogLost   *lost;
 	uint32		n;
 	uint32		max;
-} Named;
+} LostRecords;
 
+/* A QcLostVisitor that collects records. It must not raise, so it skips one if memory is short. */
 static void
-note_named(void *context, uint64_t partition, uint64_t first, uint32_t count)
+verify_note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {
-	Named	   *named = context;
+	LostRecords	   *records = context;
 
-	if (named->n == named->max)
+	if (records->n == records->max)
 	{
-		uint32		max = named->max * 2 + 64;
+		uint32		max = records->max * 2 + 64;
 		QlogLost   *more = palloc_extended(max * sizeof(QlogLost), MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
 
 		if (more == NULL)
 			return;
-		if (named->lost != NULL)
+		if (records->lost != NULL)
 		{
-			memcpy(more, named->lost, named->n * sizeof(QlogLost));
-			pfree(named->lost);
+			memcpy(more, records->lost, records->n * sizeof(QlogLost));
+			pfree(records->lost);
 		}
-		named->lost = more;
-		named->max = max;
+		records->lost = more;
+		records->max = max;
 	}
-	named->lost[named->n++] = (QlogLost) {partition, first, count};
+	records->lost[records->n++] = (QlogLost) {partition, first, count};
 }
 
 bool
 qlog_verify_ends_early(const QcFinding *finding)
 {
-	Named		named = {0};
+	LostRecords		records = {0};
 	bool		missing = false;
 	QcError		err;
 
@@ -607,12 +644,11 @@ qlog_verify_ends_early(const QcFinding *finding)
 		return true;
 	qc_error_clear(&err);
 	if (qc_verify_lost(qlog_files(), finding->log, finding->file, finding->position, finding->bytes,
-					   note_named, &named, &err) != QC_OK)
+					   verify_note_lost, &records, &err) != QC_OK)
 		return false;
-	for (uint32 i = 0; i < named.n && !missing; i++)
-		missing = look(NULL, named.lost[i].partition, named.lost[i].first) == LOOK_MISSING &&
-			look(NULL, named.lost[i].partition, named.lost[i].first) == LOOK_MISSING;
-	if (named.lost != NULL)
-		pfree(named.lost);
+	for (uint32 i = 0; i < records.n && !missing; i++)
+		missing = verify_probe_twice(NULL, records.lost[i].partition, records.lost[i].first) == PROBE_MISSING;
+	if (records.lost != NULL)
+		pfree(records.lost);
 	return missing;
 }

@@ -1,9 +1,10 @@
 /*
  * verify.h
- *		Verifying logs inside the server: damaged places of their files, and messages that the state says are there and that
- *		no file has.
+ *		Verifying logs inside the server.
  *
- * Callers: pg/sql/verify.c, pg/sql/repair.c.  Everything may raise and is interruptible.
+ * A verification finds the damaged places in a log's files, and the messages that are in the state
+ * but in no file. qlog_verify(), qlog_repair() and the scrub worker call in, without the state
+ * lock. The functions check for interrupts and may raise, except for the callback.
  */
 #ifndef QLOG_DAMAGE_VERIFY_H
 #define QLOG_DAMAGE_VERIFY_H
@@ -21,12 +22,13 @@ typedef struct QlogMissing
 	uint64		end;
 } QlogMissing;
 
+/* A verification in progress, private to its process. */
 typedef struct QlogVerify
 {
 	bool		deep;
 	QlogVerifyProgress *progress;	/* may be NULL */
 
-	/* What was found, palloc'ed, of the last log or queue. */
+	/* The results for the last log and the last queue, palloc'ed. */
 	QcFinding  *findings;
 	uint32		nfindings;
 	uint32		max_findings;
@@ -34,41 +36,51 @@ typedef struct QlogVerify
 	uint32		nmissing;
 	uint32		max_missing;
 
-	/* Where the log ended when it was read, and what was seen of it. */
+	/* The end of the log when it was read, and the positions that its good records cover. */
 	uint64		log;
 	uint64		file;
 	uint64		tail;
 	QcIntervals		cover;
 	MemoryContext context;		/* of all of it */
 	bool		failed;			/* no memory, in a callback */
-	bool		forgiving;		/* what cannot be read for the moment is no error */
+	bool		forgiving;		/* temporary read errors are not raised */
 } QlogVerify;
 
+/* Begin and end a verification. `what` names it in the progress view. */
 extern void qlog_verify_begin(QlogVerify *verify, bool deep, const char *what);
 extern void qlog_verify_end(QlogVerify *verify);
 
-/* Read all files of a log into findings and cover.	 58030 when one cannot be read. */
+/* Read all files of a log, and fill in findings and cover. Raises 58030 on an I/O error. */
 extern void qlog_verify_log(QlogVerify *verify, uint64 log);
 
-/* A QcVerify.record: a record was seen.  false = no memory, which is noted. */
+/*
+ * The callback QcVerify.record: add to cover. Sets `failed` and returns false if memory is short.
+ */
 extern bool qlog_verify_record(void *verify, uint64_t partition, uint64_t first, uint32_t count);
 
-/* Once the queue's log is in cover: what is missing of the queue. */
+/* Fill in the missing messages of a queue. Its log must have been read into cover. */
 extern void qlog_verify_queue(QlogVerify *verify, uint64 queue);
 
-/* A file of the system log is gone that a start would read: it, and what stands behind it; false = none is. */
+/*
+ * Find the next missing file of the system log that a start would need, in the ascending list from
+ * index *at on. Returns false if there is none, and for all other logs.
+ */
 extern bool qlog_verify_gap(uint64 log, const uint64 *files, uint32 n, uint32 *at, QcFinding *finding);
 
-/* Name of a partition (of a side queue: what it is), at most QLOG_NAME_MAX bytes, which have room; returns its length. */
+/*
+ * Copy the name of a partition, or the label of a side queue, into a buffer of QLOG_NAME_MAX
+ * bytes. Returns its length. Takes the state lock, shared.
+ */
 extern uint16 qlog_verify_partition(uint64 partition, char *name);
 
 /*
- * A file ends before its index says so (QcFinding.by_index): are messages missing that stood there?  Otherwise the index is that
- * of the file before it was rewritten, which those of the system log never are.
+ * A file is shorter than its index says (QcFinding.by_index): is that damage? It is if messages
+ * from that part are missing. Otherwise the index predates a rewrite. Files of the system log are
+ * never rewritten, so there it is always damage.
  */
 extern bool qlog_verify_ends_early(const QcFinding *finding);
 
-/* How many files and bytes a log has, for the progress. */
+/* Add the files and bytes of a log to the totals in the progress view. */
 extern void qlog_verify_count(QlogVerify *verify, uint64 log);
 
 #endif							/* QLOG_DAMAGE_VERIFY_H */

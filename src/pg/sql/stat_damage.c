@@ -1,0 +1,203 @@
+/*
+ * stat_damage.c
+ *		The views qlog_damage and qlog_stat_progress_verify.
+ *
+ * Both show shared memory that pg/damage maintains. Rows are built from private copies, with no
+ * lock held.
+ */
+#include "postgres.h"
+
+#include "funcapi.h"
+#include "utils/builtins.h"
+#include "utils/timestamp.h"
+
+#include "pg/base/args.h"
+#include "pg/base/row.h"
+#include "pg/damage/damage.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/open_files.h"
+
+PG_FUNCTION_INFO_V1(qlog_damage);
+PG_FUNCTION_INFO_V1(qlog_stat_progress_verify);
+
+/*
+ * Get the name of a log's queue; returns false unless it has exactly one. *out is set if any of
+ * its queues is out of service. Takes the state lock, shared.
+ */
+static bool
+damage_queue_of_log(uint64 log, QlogDamageName *name, bool *out)
+{
+	uint32		n = 0;
+
+	*out = false;
+	qlog_lock_state_shared();
+	for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
+		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
+	{
+		if (queue->log_id != log || queue->state == QC_QUEUE_DEAD || queue->name == 0)
+			continue;
+		n++;
+		*out |= queue->damaged != 0;
+		qlog_damage_name(name, queue);
+	}
+	qlog_unlock_state();
+	return n == 1;
+}
+
+/*
+ * Get the name of a partition's queue; returns false if it is gone. *out is set if the queue is
+ * out of service. Takes the state lock, shared.
+ */
+static bool
+damage_queue_of_partition(uint64 id, QlogDamageName *name, bool *out)
+{
+	const QcPartition *partition;
+
+	qlog_lock_state_shared();
+	partition = qc_partition_by_id(qlog_state, id);
+	if (partition != NULL)
+	{
+		const QcQueue *queue = QC_AT(qlog_state, QcQueue, partition->queue);
+
+		*out = queue->damaged != 0;
+		qlog_damage_name(name, queue);
+	}
+	qlog_unlock_state();
+	return partition != NULL && name->len > 0;
+}
+
+/* Add the row for a note to the result. Unknown values are NULL. No lock may be held. */
+static void
+damage_put_row(ReturnSetInfo *result, const QlogDamageNote *note)
+{
+	Datum		values[8];
+	bool		nulls[8] = {false};
+	char		path[QC_PATH_MAX];
+	QlogDamageName		name = {0};
+	bool		out = false;
+
+	nulls[0] = !(note->partition != 0 ? damage_queue_of_partition(note->partition, &name, &out) :
+				 damage_queue_of_log(note->log, &name, &out));
+	values[0] = nulls[0] ? (Datum) 0 : qlog_text_datum(name.text, name.len);
+	qc_path_file(path, qlog_files()->layout, note->log, note->file, "qlog");
+	values[1] = CStringGetTextDatum(path);
+	values[2] = Int64GetDatum((int64) note->position);
+	values[3] = Int64GetDatum((int64) note->bytes);
+	nulls[1] = nulls[2] = note->file == 0;
+	nulls[3] = note->bytes == 0;
+	values[4] = CStringGetTextDatum(note->text);
+	values[5] = BoolGetDatum(note->needed);
+	values[6] = BoolGetDatum(out);
+	values[7] = TimestampTzGetDatum(note->found_at);
+	nulls[7] = note->found_at == 0;
+	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+}
+
+/*
+ * Make notes for up to max queues that a recovery has put out of service, and return their number.
+ * Only ids above *after count, and *after is advanced. Takes the state lock, shared.
+ */
+static uint32
+damage_list_queues(uint64 *after, QlogDamageNote *notes, uint32 max)
+{
+	uint32		n = 0;
+	QcQueue    *queue;
+
+	qlog_lock_state_shared();
+	for (queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL && n < max;
+		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
+	{
+		if (queue->id <= *after || !queue->damaged || queue->state == QC_QUEUE_DEAD)
+			continue;
+		*after = queue->id;
+		notes[n++] = (QlogDamageNote)
+		{
+			.log = queue->log_id, .file = queue->damage_file,
+			.position = queue->damage_position, .needed = true, .text = "queue is out of service"
+		};
+	}
+	qlog_unlock_state();
+	return n;
+}
+
+static bool
+damage_is_listed(const QlogDamageNote *notes, uint32 n, const QlogDamageNote *note)
+{
+	for (uint32 i = 0; i < n; i++)
+	{
+		if (notes[i].log == note->log && notes[i].file == note->file && notes[i].position == note->position)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * The view qlog_damage: a row for each noted place, and one for each queue that is out of service
+ * because of a place that is not noted.
+ */
+Datum
+qlog_damage(PG_FUNCTION_ARGS)
+{
+	QlogDamageNote *notes = palloc(QLOG_DAMAGE_MAX * sizeof(QlogDamageNote));
+	QlogDamageNote more[64];
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	uint64		after = 0;
+	uint32		n;
+	uint32		nmore;
+
+	qlog_enter_read("qlog_damage");
+	InitMaterializedSRF(fcinfo, 0);
+	LWLockAcquire(&qlog_shared->damage_lock, LW_SHARED);
+	n = qlog_shared->ndamage;
+	memcpy(notes, qlog_shared->damage, n * sizeof(QlogDamageNote));
+	LWLockRelease(&qlog_shared->damage_lock);
+	for (uint32 i = 0; i < n; i++)
+		damage_put_row(result, &notes[i]);
+	while ((nmore = damage_list_queues(&after, more, lengthof(more))) > 0)
+	{
+		for (uint32 i = 0; i < nmore; i++)
+		{
+			if (!damage_is_listed(notes, n, &more[i]))
+				damage_put_row(result, &more[i]);
+		}
+	}
+	return (Datum) 0;
+}
+
+/*
+ * The view qlog_stat_progress_verify: a row for each running verification. The slots are read
+ * without a lock, so a row may mix two moments.
+ */
+Datum
+qlog_stat_progress_verify(PG_FUNCTION_ARGS)
+{
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+
+	if (qlog_shared == NULL)
+		qlog_gate_check();
+	InitMaterializedSRF(fcinfo, 0);
+	for (int i = 0; i < QLOG_VERIFY_PROGRESS_MAX; i++)
+	{
+		QlogVerifyProgress p = qlog_shared->verify_progress[i];
+		Datum		values[9];
+		bool		nulls[9] = {false};
+		char		path[QC_PATH_MAX];
+
+		if (p.pid == 0)
+			continue;
+		p.what[sizeof(p.what) - 1] = '\0';
+		values[0] = Int32GetDatum(p.pid);
+		values[1] = CStringGetTextDatum(p.what);
+		nulls[2] = p.file == 0;
+		qc_path_file(path, qlog_files()->layout, p.log, p.file, "qlog");
+		values[2] = CStringGetTextDatum(path);
+		values[3] = Int64GetDatum((int64) p.files_done);
+		values[4] = Int64GetDatum((int64) p.files_total);
+		values[5] = Int64GetDatum((int64) p.bytes_done);
+		values[6] = Int64GetDatum((int64) p.bytes_total);
+		values[7] = Int64GetDatum((int64) p.findings);
+		values[8] = TimestampTzGetDatum(p.started_at);
+		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+	}
+	return (Datum) 0;
+}
