@@ -32,6 +32,8 @@ is($node->sql(q{select dead from qlog_stat_queues where queue = 'q'}), '50', 'th
 is($node->sql(q{select queue_purge_dead('q')}), '50', 'and can be removed');
 
 # Batches that do not fit get shorter, until leased messages have used up the share of pops.
+# One lease stays throughout, so that the pages of leases and timers are not given away.
+$node->sql(q{select from queue_pop('q', lease => '1 h')});
 my $pop = q{count(*) from queue_pop('deep', 10000, lease => '1 h')};
 my $taken = $node->sql("select $pop");
 ok($taken > 0 && $taken < 10000, "a batch that does not fit is cut, to $taken");
@@ -40,9 +42,9 @@ my ($enough) = $error =~ /is full, (\d+) kB would be enough.*HINT:  Raise "qlog.
 cmp_ok($enough, '>', 4096, 'with no room for one more message, the error gives the size needed');
 
 # Messages that come back keep their memory, and can still be finished.
-$node->sql('select queue_release(lease_id) from qlog_leases');
-is($node->sql("select $pop"), 1, 'a second delivery needs no room');
-is($node->sql('select queue_reject(lease_id) from qlog_leases'), 1, 'a reject has room even now');
+$node->sql(q{select queue_release(lease_id) from qlog_leases where queue = 'deep'});
+is($node->sql(q{select count(*) from queue_pop('deep', lease => '1 h')}), 1, 'a second delivery needs no room');
+is($node->sql(q{select queue_reject(lease_id) from qlog_leases where queue = 'deep'}), 1, 'a reject has room even now');
 $node->sql(q{do $$ begin loop perform from queue_pop('deep', 10000, auto_ack => true); exit when not found; commit; end loop; end $$});
 is($node->sql(q{select acked from qlog_stat_queues where queue = 'deep'}), 29999, 'and the queue can be emptied');
 
