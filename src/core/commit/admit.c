@@ -8,34 +8,37 @@
 
 #include "core/delivery/volume.h"
 
-/* Bytes of an append, all records. */
+/* The total size of an append's records. */
 static uint64_t
-append_bytes(const QcPlan *plan, const QcPlanAppend *append)
+admit_append_bytes(const QcPlan *plan, const QcPlanAppend *append)
 {
 	uint64_t	bytes = 0;
 
+	qc_assert(append->record + append->nrecords <= plan->nrecords);
 	for (uint32_t r = 0; r < append->nrecords; r++)
 		bytes += plan->records[append->record + r].size;
 	return bytes;
 }
 
-/* The partition's queue; NULL for one that this very entry makes. */
+/* The queue and side kind of an append's partition; NULL if this entry creates the partition. */
 static QcQueue *
-queue_of(QcState *st, const QcPlanAppend *append, uint8_t *side)
+admit_queue_of(QcState *st, const QcPlanAppend *append, uint8_t *side)
 {
 	QcPartition *partition = qc_partition_by_id(st, append->partition);
 
+	qc_assert_locked(st);
 	*side = partition == NULL ? QC_SIDE_NONE : partition->side;
 	return partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
 }
 
 /*
- * What counts for the queue's messages in this entry: its flags and max_bytes.  Where its transaction changes them, each
- * message was let in under the old ones or the new ones when it was staged: the more generous count.  Effects on the
- * catalog stand first.
+ * Find the flags and the max_bytes that apply to this plan's messages. If the transaction alters
+ * the queue, each message was staged under either the old or the new limits, so the more generous
+ * ones apply. The search ends at the first append, because catalog effects come first. Needs the
+ * state lock.
  */
 static void
-limits_of(const QcPlan *plan, const QcQueue *queue, uint8_t *flags, uint64_t *max_bytes)
+admit_limits(const QcPlan *plan, const QcQueue *queue, uint8_t *flags, uint64_t *max_bytes)
 {
 	QcOptions	options;
 
@@ -59,16 +62,17 @@ limits_of(const QcPlan *plan, const QcQueue *queue, uint8_t *flags, uint64_t *ma
 	}
 }
 
-/* May so many bytes enter the queue from outside? */
+/* Check that the queue is not paused and has room for new bytes. Needs the state lock. */
 static QcStatus
-admit(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t bytes, QcError *err)
+admit_bytes(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t bytes, QcError *err)
 {
 	int			name_len = queue->name_len;
 	const char *name = qc_name_at(st, queue->name);
 	uint8_t		flags;
 	uint64_t	max_bytes;
 
-	limits_of(plan, queue, &flags, &max_bytes);
+	qc_assert_locked(st);
+	admit_limits(plan, queue, &flags, &max_bytes);
 	if (flags & QC_QUEUE_NO_PUSH)
 		return qc_error_set(err, QC_PAUSED, "queue \"%.*s\" is paused", name_len, name);
 	if (qc_volume_queue(st, queue) + bytes > max_bytes)
@@ -78,15 +82,17 @@ admit(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t bytes, QcE
 	return QC_OK;
 }
 
-/* Take back the promises for the plan's first n appends. */
+/* Return the credit for the plan's first n appends. Needs the exclusive state lock. */
 static void
-uncredit(QcState *st, const QcPlan *plan, uint32_t n)
+admit_uncredit(QcState *st, const QcPlan *plan, uint32_t n)
 {
+	qc_assert_exclusive(st);
+	qc_assert(n <= plan->nappends);
 	for (uint32_t a = 0; a < n; a++)
 	{
-		uint64_t	bytes = append_bytes(plan, &plan->appends[a]);
+		uint64_t	bytes = admit_append_bytes(plan, &plan->appends[a]);
 		uint8_t		side;
-		QcQueue    *queue = queue_of(st, &plan->appends[a], &side);
+		QcQueue    *queue = admit_queue_of(st, &plan->appends[a], &side);
 
 		if (queue == NULL)
 			continue;
@@ -98,22 +104,23 @@ uncredit(QcState *st, const QcPlan *plan, uint32_t n)
 QcStatus
 qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err)
 {
+	qc_assert_exclusive(st);
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		const QcPlanAppend *append = &plan->appends[a];
-		uint64_t	bytes = append_bytes(plan, append);
+		uint64_t	bytes = admit_append_bytes(plan, append);
 		uint8_t		side;
-		QcQueue    *queue = queue_of(st, append, &side);
+		QcQueue    *queue = admit_queue_of(st, append, &side);
 		QcStatus	status = QC_OK;
 
 		if (queue == NULL)
 			continue;
 		qc_volume_level(st, queue);
 		if (!append->moved && side != QC_SIDE_DEAD)
-			status = admit(st, plan, queue, bytes, err);
+			status = admit_bytes(st, plan, queue, bytes, err);
 		if (status != QC_OK)
 		{
-			uncredit(st, plan, a);
+			admit_uncredit(st, plan, a);
 			return status;
 		}
 		queue->credited_bytes += bytes;
@@ -124,5 +131,5 @@ qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err)
 void
 qc_volume_uncredit(QcState *st, const QcPlan *plan)
 {
-	uncredit(st, plan, plan->nappends);
+	admit_uncredit(st, plan, plan->nappends);
 }

@@ -2,7 +2,7 @@
  * admit.h
  *		Admission of a plan: its queues must not be paused, and must have room below max_bytes.
  *
- * All functions need the state lock.
+ * Called by credit.c, with the state lock held exclusively.
  */
 #ifndef QC_COMMIT_ADMIT_H
 #define QC_COMMIT_ADMIT_H
@@ -10,10 +10,14 @@
 #include "core/commit/plan.h"
 
 /*
- * Promise room for the plan's messages in their queues, or nothing: QC_PAUSED, QC_OVERFLOW.	 What the entry itself changes
- * of a queue counts, and what it makes is not limited yet.	Messages that a queue only moves within itself always may.
+ * Take credit for the plan's bytes in all of its queues, or in none (QC_PAUSED, QC_OVERFLOW).
+ *
+ * The entry's own changes to a queue are taken into account. Partitions that it creates are not
+ * limited yet. Dead letters and other messages that only move within a queue are always admitted.
  */
 extern QcStatus qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err);
+
+/* Return the credit that qc_volume_credit took. */
 extern void qc_volume_uncredit(QcState *st, const QcPlan *plan);
 
 #endif							/* QC_COMMIT_ADMIT_H */

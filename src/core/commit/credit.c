@@ -1,10 +1,12 @@
 /*
  * credit.c
- *		The credit of a plan (plan.h): log space and state objects that are promised, used, or given back.
+ *		The credit of a plan (plan.h): taking, using and returning log space and state objects.
  *
- * Invariant: what qc_plan_credit promised is exactly what the reservation uses or gives back, so that reserving cannot
- * fail: not for log space or state objects, and its effects fit the state because they were checked, and their rows
- * pinned, under the same lock.	Room in the ring is what writing it out makes at any time (ring.h).
+ * Sequencing uses or returns exactly the credit that qc_plan_credit took, so it cannot run out of
+ * log space or objects. Its effects fit the state, because they were checked and their queues
+ * pinned in the same hold. Room in the ring needs no credit (ring.h).
+ *
+ * Every function here that takes the state runs under the exclusive state lock.
  */
 #include <assert.h>
 #include <string.h>
@@ -19,9 +21,9 @@
 
 #define INDEX_EVICT_MIN 1024
 
-/* State objects of a plan. */
+/* Translate the plan's needs into numbers of state objects by class. */
 static QcWants
-wants_of(const QcPlan *plan)
+credit_wants(const QcPlan *plan)
 {
 	const QcPlanNeeds *needs = &plan->needs;
 	QcWants		wants;
@@ -47,16 +49,22 @@ wants_of(const QcPlan *plan)
 	return wants;
 }
 
+/* Return the credit for the objects of the first `classes` classes. */
 static void
-give_back(QcState *st, const QcWants *wants, int classes)
+credit_return_objects(QcState *st, const QcWants *wants, int classes)
 {
+	qc_assert_exclusive(st);
+	qc_assert(classes <= QC_CLASS_COUNT);
 	for (int i = 0; i < classes; i++)
 		qc_mem_uncredit(&st->mem, (QcClass) i, wants->n[i]);
 }
 
-/* Are all messages of the plan dead letters, each of which takes the place of a message that was in flight? */
+/*
+ * Does the plan have messages, and one dead or delay effect for each of them? The test is meant
+ * for dead letters, each of which replaces a message in flight.
+ */
 static bool
-only_buries(const QcPlan *plan)
+credit_only_side_messages(const QcPlan *plan)
 {
 	uint64_t	messages = 0;
 
@@ -65,9 +73,12 @@ only_buries(const QcPlan *plan)
 	return plan->ndeads > 0 && messages == plan->ndeads;
 }
 
-/* Does the entry make side queues of dead letters and nothing else?  Answers may need one, and a group has one at most. */
+/*
+ * Does the entry only create side queues for dead letters? That is as urgent as a letter,
+ * because an answer may need one, and a group has at most one.
+ */
 static bool
-only_makes_sides(const QcPlan *plan)
+credit_only_creates_dead_sides(const QcPlan *plan)
 {
 	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions == 0)
 		return false;
@@ -82,11 +93,14 @@ only_makes_sides(const QcPlan *plan)
 	return true;
 }
 
-/* Does the entry add to the state, hand out what is there, or take away? */
+/*
+ * Classify the entry as adding to the state, delivering from it or emptying it. This decides how
+ * much of the memory reserve it may use.
+ */
 static QcUrgency
-urgency_of(const QcPlan *plan)
+credit_urgency(const QcPlan *plan)
 {
-	if (only_buries(plan) || only_makes_sides(plan))
+	if (credit_only_side_messages(plan) || credit_only_creates_dead_sides(plan))
 		return QC_URGENCY_BURIES;
 	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
 		(plan->needs.ngroups > 0 && plan->needs.names[0] + plan->needs.names[1] +
@@ -95,9 +109,11 @@ urgency_of(const QcPlan *plan)
 	return plan->needs.nleases > 0 ? QC_URGENCY_DELIVERS : QC_URGENCY_EMPTIES;
 }
 
+/* Take credit for all wanted objects, or for none (QC_FULL). Needs the exclusive state lock. */
 static QcStatus
 credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *err)
 {
+	qc_assert_exclusive(st);
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
 		while (!qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency))
@@ -107,7 +123,7 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *er
 			/* The index is derived: its oldest entries make room for the new ones. */
 			if (i == QC_CLASS_INDEX && qc_index_evict(st, evict))
 				continue;
-			give_back(st, wants, i);
+			credit_return_objects(st, wants, i);
 			if (i == QC_CLASS_INDEX)
 				return qc_error_set(err, QC_FULL, "qlog.index_memory is full");
 			return qc_error_set(err, QC_FULL, "qlog.state_memory is full, %llu kB would be enough for this",
@@ -117,25 +133,28 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *er
 	return QC_OK;
 }
 
-/* The queue that an append goes to, which must be able to take it. */
+/* The queue that an append goes to, or NULL if its partition does not exist. */
 static QcQueue *
-append_queue(QcState *st, const QcPlanAppend *append)
+credit_append_queue(QcState *st, const QcPlanAppend *append)
 {
 	QcPartition *partition = qc_partition_by_id(st, append->partition);
 
+	qc_assert_locked(st);
 	return partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
 }
 
-/* Is the partition made by this very entry? */
+/* Does this entry itself create the partition? */
 static bool
-makes_partition(const QcPlan *plan, uint64_t partition)
+credit_creates_partition(const QcPlan *plan, uint64_t partition)
 {
 	uint32_t	low = qc_lower_bound_u64(plan->made, plan->nmade, partition);
 
 	return low < plan->nmade && plan->made[low] == partition;
 }
 
-/* Has the queue been dropped?  The answer must not depend on whether its rows have been freed yet. */
+/*
+ * Has the queue been dropped? The answer must not depend on whether its rows have been freed yet.
+ */
 static bool
 credit_queue_dropped(QcState *st, uint64_t id)
 {
@@ -144,17 +163,24 @@ credit_queue_dropped(QcState *st, uint64_t id)
 	return id != 0 && (queue == NULL || queue->state == QC_QUEUE_DEAD);
 }
 
-/* An idle partition was removed after messages for it had been staged, which the caller may keep from happening. */
+/*
+ * Report that an idle partition was removed after messages were staged for it. A caller can
+ * prevent this by marking the partition as in use.
+ */
 static QcStatus
-removed_meanwhile(QcError *err)
+credit_partition_removed(QcError *err)
 {
 	return qc_error_set(err, QC_RETRY, "a partition has been removed since a message was pushed to it");
 }
 
-/* Partitions that delayed messages are for. */
+/*
+ * Check that the target partition of every delayed message exists or is created by this entry;
+ * otherwise return QC_RETRY. Needs the state lock.
+ */
 static QcStatus
-check_targets(QcState *st, const QcPlan *plan, QcError *err)
+credit_check_delay_targets(QcState *st, const QcPlan *plan, QcError *err)
 {
+	qc_assert_locked(st);
 	if (plan->needs.ntimers == 0)
 		return QC_OK;
 	for (uint32_t i = 0; i < plan->neffects; i++)
@@ -163,23 +189,29 @@ check_targets(QcState *st, const QcPlan *plan, QcError *err)
 		uint64_t	target = effect->u.delay.partition;
 
 		if (effect->kind == QC_EFFECT_DELAY && qc_partition_by_id(st, target) == NULL &&
-			!makes_partition(plan, target))
-			return removed_meanwhile(err);
+			!credit_creates_partition(plan, target))
+			return credit_partition_removed(err);
 	}
 	return QC_OK;
 }
 
+/*
+ * Check that every append has a partition in a usable queue. Returns QC_RETRY if only the
+ * partition is gone, QC_NOTFOUND if the queue was dropped, and QC_DAMAGED if it is out of service.
+ * Needs the state lock.
+ */
 static QcStatus
-check_appends(QcState *st, const QcPlan *plan, QcError *err)
+credit_check_appends(QcState *st, const QcPlan *plan, QcError *err)
 {
+	qc_assert_locked(st);
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
-		QcQueue    *queue = append_queue(st, &plan->appends[a]);
+		QcQueue    *queue = credit_append_queue(st, &plan->appends[a]);
 
-		if (queue == NULL && makes_partition(plan, plan->appends[a].partition))
+		if (queue == NULL && credit_creates_partition(plan, plan->appends[a].partition))
 			continue;
 		if (queue == NULL && !credit_queue_dropped(st, plan->appends[a].queue))
-			return removed_meanwhile(err);
+			return credit_partition_removed(err);
 		if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 			return qc_error_set(err, QC_NOTFOUND, "queue has been dropped");
 		if (queue->damaged)
@@ -188,11 +220,12 @@ check_appends(QcState *st, const QcPlan *plan, QcError *err)
 	return QC_OK;
 }
 
-/* Calls visit for every effect of the plan that names a group or a partition; solo plans have none. */
+/* A callback of credit_visit_effects. It ignores the kinds of effect that do not concern it. */
 typedef void (*EffectVisitor) (QcState *st, const QcEffect *effect, void *context);
 
+/* Visit all effects, but only of a plan that is ordered or creates partitions or groups. */
 static void
-each_catalog_effect(QcState *st, const QcPlan *plan, EffectVisitor visit, void *context)
+credit_visit_effects(QcState *st, const QcPlan *plan, EffectVisitor visit, void *context)
 {
 	if (plan->needs.npartitions == 0 && plan->needs.ngroups == 0 && !plan->ordered)
 		return;
@@ -200,51 +233,63 @@ each_catalog_effect(QcState *st, const QcPlan *plan, EffectVisitor visit, void *
 		visit(st, &plan->effects[i], context);
 }
 
-/* With no credit outstanding whoever takes one from now on counts every group there is, or will be. */
+/*
+ * Return the cursors that were set aside for plans older than a new group, once no plan pins a
+ * queue. Every later plan counts all present and announced groups itself.
+ */
 static void
-release_spare(QcState *st)
+credit_release_spare_cursors(QcState *st)
 {
+	qc_assert_exclusive(st);
 	if (st->npins > 0)
 		return;
 	qc_mem_uncredit(&st->mem, QC_CLASS_CURSOR, st->credited_cursors);
 	st->credited_cursors = 0;
 }
 
+/* Pin or unpin a queue, which may be NULL. */
 static void
-pin(QcState *st, QcQueue *queue, bool on)
+credit_pin_queue(QcState *st, QcQueue *queue, bool on)
 {
+	qc_assert_exclusive(st);
 	if (queue == NULL)
 		return;
 	assert(on || (queue->pins > 0 && st->npins > 0));
 	queue->pins += on ? 1 : (uint32_t) -1;
 	st->npins += on ? 1 : (uint32_t) -1;
-	release_spare(st);
+	credit_release_spare_cursors(st);
 }
 
-/* Pin the queue of a partition that is to be made.	context: bool on */
+/* An EffectVisitor that pins or unpins the queue of a new partition. context points to `on`. */
 static void
-pin_effect(QcState *st, const QcEffect *effect, void *context)
+credit_pin_effect(QcState *st, const QcEffect *effect, void *context)
 {
 	if (effect->kind == QC_EFFECT_PARTITION_CREATE)
-		pin(st, qc_queue_by_id(st, effect->u.partition_create.queue), *(bool *) context);
+		credit_pin_queue(st, qc_queue_by_id(st, effect->u.partition_create.queue), *(bool *) context);
 }
 
+/* Pin or unpin the plan's queues, once for each append and each new partition. */
 static void
-pin_queues(QcState *st, const QcPlan *plan, bool on)
+credit_pin_queues(QcState *st, const QcPlan *plan, bool on)
 {
 	for (uint32_t a = 0; a < plan->nappends; a++)
-		pin(st, append_queue(st, &plan->appends[a]), on);
-	each_catalog_effect(st, plan, pin_effect, &on);
+		credit_pin_queue(st, credit_append_queue(st, &plan->appends[a]), on);
+	credit_visit_effects(st, plan, credit_pin_effect, &on);
 }
 
-/* Count a group on its way.	context: bool on */
+/*
+ * An EffectVisitor that counts a future group in its queue, or takes the count back if the bool at
+ * context is false. Seeking a whole group also makes a new group, but it replaces the old one and
+ * so does not count as `creating`. Needs the exclusive state lock.
+ */
 static void
-announce_effect(QcState *st, const QcEffect *effect, void *context)
+credit_announce_effect(QcState *st, const QcEffect *effect, void *context)
 {
 	uint32_t	one = *(bool *) context ? 1 : (uint32_t) -1;
 	bool		create = effect->kind == QC_EFFECT_GROUP_CREATE;
 	QcQueue    *queue;
 
+	qc_assert_exclusive(st);
 	if (!create && (effect->kind != QC_EFFECT_SEEK || effect->u.seek.mode != QC_SEEK_GROUP))
 		return;
 	queue = qc_queue_by_id(st, create ? effect->u.group_create.queue : effect->u.seek.queue);
@@ -254,16 +299,25 @@ announce_effect(QcState *st, const QcEffect *effect, void *context)
 	queue->creating += create ? one : 0;
 }
 
-/* Until it has come to live whoever takes a credit for a push counts it.  A joint entry's comes when that is settled. */
+/*
+ * Announce or withdraw the plan's new groups. Until a group is live, the announcement makes other
+ * pushes take credit for its cursors. A joint entry's groups go live when it is settled.
+ */
 static void
-announce_groups(QcState *st, const QcPlan *plan, bool on)
+credit_announce_groups(QcState *st, const QcPlan *plan, bool on)
 {
-	each_catalog_effect(st, plan, announce_effect, &on);
+	credit_visit_effects(st, plan, credit_announce_effect, &on);
 }
 
+/*
+ * Take credit in all logs of the plan, or in none. Returns QC_BUSY and fills in *extend if a log
+ * must grow first. Needs the exclusive state lock.
+ */
 static QcStatus
 credit_logs(QcState *st, const QcPlan *plan, uint64_t segment_size, QcExtend *extend, QcError *err)
 {
+	qc_assert_exclusive(st);
+	qc_assert(plan->nlogs > 0);
 	for (uint32_t l = 0; l < plan->nlogs; l++)
 	{
 		QcLog	   *log = qc_log_by_id(st, plan->logs[l]);
@@ -284,27 +338,33 @@ credit_logs(QcState *st, const QcPlan *plan, uint64_t segment_size, QcExtend *ex
 	return QC_OK;
 }
 
+/* Return the log credit that the plan still has; placing a record reduces log_bytes. */
 static void
-release_logs(QcState *st, const QcPlan *plan)
+credit_return_logs(QcState *st, const QcPlan *plan)
 {
+	qc_assert_exclusive(st);
 	for (uint32_t l = 0; l < plan->nlogs; l++)
 		qc_log_uncredit(st, qc_log_by_id(st, plan->logs[l]), plan->log_bytes[l]);
 }
 
-/* Cursors that the plan's appends and new partitions make: for groups that are there, and (later) for those on their way. */
+/* The cursors that a plan needs: `now` for existing groups, `later` for announced ones. */
 typedef struct CursorCount
 {
 	uint32_t	now;
 	uint32_t	later;
 } CursorCount;
 
-/* One for each group of a new partition.	context: CursorCount */
+/*
+ * An EffectVisitor that adds one cursor for each group of a new partition to the CursorCount at
+ * context. Side queues have no cursors. Needs the state lock.
+ */
 static void
-count_effect(QcState *st, const QcEffect *effect, void *context)
+credit_count_partition_cursors(QcState *st, const QcEffect *effect, void *context)
 {
 	CursorCount *count = context;
 	QcQueue    *queue;
 
+	qc_assert_locked(st);
 	if (effect->kind != QC_EFFECT_PARTITION_CREATE ||
 		effect->u.partition_create.side != QC_SIDE_NONE)
 		return;
@@ -315,11 +375,13 @@ count_effect(QcState *st, const QcEffect *effect, void *context)
 	count->later += queue == NULL ? 0 : queue->credited_groups;
 }
 
+/* Count the cursors that the plan's appends and new partitions lack. Needs the state lock. */
 static CursorCount
-count_cursors(QcState *st, const QcPlan *plan)
+credit_count_cursors(QcState *st, const QcPlan *plan)
 {
 	CursorCount count = {0, 0};
 
+	qc_assert_locked(st);
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		QcPartition *partition = qc_partition_by_id(st, plan->appends[a].partition);
@@ -329,23 +391,27 @@ count_cursors(QcState *st, const QcPlan *plan)
 		count.now += qc_groups_lacking(st, partition);
 		count.later += QC_AT(st, QcQueue, partition->queue)->credited_groups;
 	}
-	each_catalog_effect(st, plan, count_effect, &count);
+	credit_visit_effects(st, plan, credit_count_partition_cursors, &count);
 	return count;
 }
 
-/* What the groups that the plan makes ask of their queues. */
+/* The progress of credit_check_group through the effects of a plan. */
 typedef struct NewGroups
 {
 	QcPlan	   *plan;
 	QcStatus	status;
 	QcError    *err;
-	uint64_t	queue;			/* of the effect before */
-	uint32_t	made;			/* for it, less those dropped */
+	uint64_t	queue;			/* the queue of the previous group effect */
+	uint32_t	made;			/* groups created in that queue, minus groups dropped */
 } NewGroups;
 
-/* Room for the group, and cursors for those whose credit stands already.  context: NewGroups */
+/*
+ * An EffectVisitor, with a NewGroups as context, that enforces QC_GROUPS_MAX. For a created or
+ * sought group it also asks for one spare cursor per pin of the queue, because the plans that hold
+ * those pins did not count this group. Needs the state lock.
+ */
 static void
-check_group(QcState *st, const QcEffect *effect, void *context)
+credit_check_group(QcState *st, const QcEffect *effect, void *context)
 {
 	NewGroups  *new = context;
 	bool		create = effect->kind == QC_EFFECT_GROUP_CREATE;
@@ -353,6 +419,7 @@ check_group(QcState *st, const QcEffect *effect, void *context)
 		effect->kind == QC_EFFECT_GROUP_DROP ? effect->u.group_drop.queue : effect->u.seek.queue;
 	QcQueue    *queue;
 
+	qc_assert_locked(st);
 	if (!create && effect->kind != QC_EFFECT_GROUP_DROP &&
 		(effect->kind != QC_EFFECT_SEEK || effect->u.seek.mode != QC_SEEK_GROUP))
 		return;
@@ -376,26 +443,30 @@ check_group(QcState *st, const QcEffect *effect, void *context)
 								   QC_GROUPS_MAX);
 }
 
+/* Set needs.nspare, and return QC_LIMIT if a queue would have too many groups. */
 static QcStatus
-check_groups(QcState *st, QcPlan *plan, QcError *err)
+credit_check_groups(QcState *st, QcPlan *plan, QcError *err)
 {
 	NewGroups	new = {plan, QC_OK, err, 0, 0};
 
+	qc_assert(!plan->credited);
 	plan->needs.nspare = 0;
-	each_catalog_effect(st, plan, check_group, &new);
+	credit_visit_effects(st, plan, credit_check_group, &new);
 	return new.status;
 }
 
 /*
- * Groups that have come since the credit need cursors that it does not hold: their own credits promised those.  What this
- * one promised for others stays promised.
+ * Recount the plan's cursors just before it is sequenced. Groups that appeared after its credit
+ * need more, which come from the spare cursors that their creators set aside. The plan's own spare
+ * cursors then join that pool. Needs the exclusive state lock.
  */
 static void
-settle_cursors(QcState *st, QcPlan *plan)
+credit_recount_cursors(QcState *st, QcPlan *plan)
 {
 	uint32_t	credited = plan->needs.ncursors;
-	uint32_t	needed = count_cursors(st, plan).now;
+	uint32_t	needed = credit_count_cursors(st, plan).now;
 
+	qc_assert_exclusive(st);
 	if (needed > credited)
 	{
 		assert(st->credited_cursors >= needed - credited);
@@ -404,7 +475,7 @@ settle_cursors(QcState *st, QcPlan *plan)
 	}
 	st->credited_cursors += plan->needs.nspare;
 	plan->needs.nspare = 0;
-	release_spare(st);
+	credit_release_spare_cursors(st);
 }
 
 void
@@ -421,10 +492,11 @@ qc_plan_has_room(const QcRing *ring, const QcPlan *plan)
 	return qc_ring_has_room(ring, plan->ring_need);
 }
 
-/* What the entry needs in the ring, and whether it fits there and into log files at all. */
+/* Set ring_need and big. Returns QC_LIMIT if the entry can never fit the ring or a log file. */
 static QcStatus
-check_size(const QcRing *ring, QcPlan *plan, uint64_t segment_size, QcError *err)
+credit_check_size(const QcRing *ring, QcPlan *plan, uint64_t segment_size, QcError *err)
 {
+	qc_assert(plan->nparts >= plan->nlogs);
 	plan->ring_need = qc_ring_need(ring, plan->nparts, plan->bytes, &plan->big);
 	if (plan->ring_need > qc_ring_need_max(ring))
 		return qc_error_set(err, QC_LIMIT, "entry touches too many logs for qlog.buffers");
@@ -440,24 +512,25 @@ QcStatus
 qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, QcLack *lack,
 			   QcExtend *extend, QcError *err)
 {
-	QcStatus	status = check_appends(st, plan, err);
+	QcStatus	status = credit_check_appends(st, plan, err);
 	CursorCount cursors;
 	QcWants		wants;
 
 	assert(!plan->credited);
 	assert(plan->effects != NULL ||
 		   plan->needs.npartitions + plan->needs.ngroups + plan->needs.ntimers == 0);
+	qc_assert_exclusive(st);
 	*lack = QC_LACK_NOTHING;
 	if (status == QC_OK)
-		status = check_targets(st, plan, err);
+		status = credit_check_delay_targets(st, plan, err);
 	if (status != QC_OK)
 		return status;
-	cursors = count_cursors(st, plan);
+	cursors = credit_count_cursors(st, plan);
 	plan->needs.ncursors = cursors.now + cursors.later;
-	status = check_groups(st, plan, err);
+	status = credit_check_groups(st, plan, err);
 	if (status != QC_OK)
 		return status;
-	status = check_size(ring, plan, segment_size, err);
+	status = credit_check_size(ring, plan, segment_size, err);
 	if (status != QC_OK)
 		return status;
 	if (!qc_plan_has_room(ring, plan))
@@ -465,8 +538,8 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		*lack = QC_LACK_RING;
 		return QC_BUSY;
 	}
-	wants = wants_of(plan);
-	status = credit_objects(st, &wants, urgency_of(plan), err);
+	wants = credit_wants(plan);
+	status = credit_objects(st, &wants, credit_urgency(plan), err);
 	if (status != QC_OK)
 		return status;
 	status = credit_logs(st, plan, segment_size, extend, err);
@@ -475,15 +548,15 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	{
 		status = qc_volume_credit(st, plan, err);
 		if (status != QC_OK)
-			release_logs(st, plan);
+			credit_return_logs(st, plan);
 	}
 	if (status != QC_OK)
 	{
-		give_back(st, &wants, QC_CLASS_COUNT);
+		credit_return_objects(st, &wants, QC_CLASS_COUNT);
 		return status;
 	}
-	pin_queues(st, plan, true);
-	announce_groups(st, plan, true);
+	credit_pin_queues(st, plan, true);
+	credit_announce_groups(st, plan, true);
 	plan->credited = true;
 	return QC_OK;
 }
@@ -491,34 +564,42 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 void
 qc_plan_uncredit(QcState *st, QcPlan *plan)
 {
-	QcWants		wants = wants_of(plan);
+	QcWants		wants = credit_wants(plan);
 
 	assert(plan->credited && plan->seq == 0);
-	pin_queues(st, plan, false);
+	qc_assert_exclusive(st);
+	credit_pin_queues(st, plan, false);
 	qc_volume_uncredit(st, plan);
-	announce_groups(st, plan, false);
-	release_logs(st, plan);
-	give_back(st, &wants, QC_CLASS_COUNT);
+	credit_announce_groups(st, plan, false);
+	credit_return_logs(st, plan);
+	credit_return_objects(st, &wants, QC_CLASS_COUNT);
 	plan->credited = false;
 }
 
-/* Promises that stand before the plan uses its own. */
-static QcWants
-credits(const QcState *st)
+QcWants
+qc_credit_use(QcState *st, QcPlan *plan)
 {
-	QcWants		standing;
+	QcWants		before;
 
+	qc_assert_exclusive(st);
+	qc_assert(plan->credited);
+	credit_recount_cursors(st, plan);
+	credit_pin_queues(st, plan, false);
+	qc_volume_uncredit(st, plan);
+	if (plan->xid == 0)
+		credit_announce_groups(st, plan, false);
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
-		standing.n[i] = st->mem.pools[i].ncredited;
-	return standing;
+		before.n[i] = st->mem.pools[i].ncredited;
+	return before;
 }
 
-/* Give back what was promised and not needed: a delivery of fewer messages, a name or an item that came to nothing. */
-static void
-give_back_unused(QcState *st, const QcPlan *plan, const QcWants *before)
+void
+qc_credit_end(QcState *st, QcPlan *plan, const QcWants *before)
 {
-	QcWants		wants = wants_of(plan);
+	QcWants		wants = credit_wants(plan);
 
+	qc_assert_exclusive(st);
+	qc_assert(plan->credited && plan->seq != 0);
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
 		uint32_t	used = before->n[i] - st->mem.pools[i].ncredited;
@@ -526,25 +607,8 @@ give_back_unused(QcState *st, const QcPlan *plan, const QcWants *before)
 		assert(used <= wants.n[i]);
 		qc_mem_uncredit(&st->mem, (QcClass) i, wants.n[i] - used);
 	}
-}
 
-QcWants
-qc_credit_use(QcState *st, QcPlan *plan)
-{
-	settle_cursors(st, plan);
-	pin_queues(st, plan, false);
-	qc_volume_uncredit(st, plan);
-	if (plan->xid == 0)
-		announce_groups(st, plan, false);
-	return credits(st);
-}
-
-void
-qc_credit_end(QcState *st, QcPlan *plan, const QcWants *before)
-{
-	give_back_unused(st, plan, before);
-
-	/* A small plan promised room for its largest effect. */
-	release_logs(st, plan);
+	/* A small plan took log credit for the largest size that its effects might have. */
+	credit_return_logs(st, plan);
 	plan->credited = false;
 }

@@ -1,8 +1,9 @@
 /*
  * fill.c
- *		The bytes of a plan that has its places (plan.h): sealed, copied into the ring, and put into a WAL record.
+ *		Sealing a sequenced plan (plan.h), and copying it into the ring and into a WAL record.
  *
- * Without any lock: the places belong to the plan until it says that they are filled.
+ * No lock is needed: the ring entry and the places in the logs belong to the committing process
+ * until it marks the entry as filled.
  */
 #include <assert.h>
 #include <string.h>
@@ -11,10 +12,14 @@
 #include "core/dir/salt.h"
 #include "core/format/walrec.h"
 
-/* Seal every record in the plan's own memory: the WAL body takes the bytes from there too. */
+/*
+ * Write the seq, positions, time, durable seq and checksums into the records. This happens in the
+ * plan's own memory, because the WAL record is copied from there too.
+ */
 static void
-seal(QcPlan *plan, uint64_t durable)
+fill_seal_records(QcPlan *plan, uint64_t durable)
 {
+	qc_assert(durable < plan->seq);
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		QcPlanAppend *append = &plan->appends[a];
@@ -35,7 +40,7 @@ seal(QcPlan *plan, uint64_t durable)
 						 plan->nlogs, plan->epoch, plan->created_at);
 }
 
-/* Copies parts one after the other, in the order in which qc_plan_sequence placed them. */
+/* The progress of a fill. Parts are copied in the order in which qc_plan_sequence placed them. */
 typedef struct Filler
 {
 	QcPlan	   *plan;
@@ -48,14 +53,18 @@ typedef struct Filler
 
 /* The salt of the file that a part goes to. */
 static uint64_t
-salt_of(const Filler *f, const QcPart *part)
+fill_salt(const Filler *f, const QcPart *part)
 {
 	const QcLog *log = QC_AT(f->st, QcLog, part->log);
 
 	return part->file == log->plain_file ? 0 : qc_file_salt(f->st->directory_id, log->id, part->file);
 }
 
-/* The plan's own bytes have no salt: the WAL takes them from there. */
+/*
+ * Copy the next part into the ring or, for a big entry, write it to its file. Records get the
+ * file's salt; a file header (position 0) does not. The plan's own bytes must stay unsalted for
+ * the WAL, so a direct write undoes the salt by applying it again. Needs no lock.
+ */
 static QcStatus
 fill_part(Filler *f, uint8_t *bytes)
 {
@@ -65,11 +74,12 @@ fill_part(Filler *f, uint8_t *bytes)
 	QcStatus	status;
 	int			rc;
 
+	qc_assert(part < qc_ring_parts(f->plan->entry) + f->plan->entry->nparts);
 	if (!f->plan->big)
 	{
 		memcpy(f->bytes + part->offset, bytes, part->size);
 		if (part->position != 0)
-			qc_record_salt(f->bytes + part->offset, salt_of(f, part));
+			qc_record_salt(f->bytes + part->offset, fill_salt(f, part));
 		return QC_OK;
 	}
 	status = qc_files_get(f->files, QC_AT(f->st, QcLog, part->log)->id, part->file, true, &handle,
@@ -77,21 +87,21 @@ fill_part(Filler *f, uint8_t *bytes)
 	if (status != QC_OK)
 		return status;
 	if (part->position != 0)
-		qc_record_salt(bytes, salt_of(f, part));
+		qc_record_salt(bytes, fill_salt(f, part));
 	rc = f->files->io->write(f->files->io->context, handle, &slice, 1, part->position);
 	if (part->position != 0)
-		qc_record_salt(bytes, salt_of(f, part));
+		qc_record_salt(bytes, fill_salt(f, part));
 	part->written = 1;
 	return rc == 0 ? QC_OK : qc_error_sys(f->err, rc, "", "could not write log file");
 }
 
-/* A record, and before it the header of the file that it begins. */
+/* Fill in the next record, preceded by a file header if it is the first record of its file. */
 static QcStatus
 fill_record(Filler *f, uint8_t *bytes)
 {
 	if (f->part->position == 0)
 	{
-		QcFileHeader header = {f->part->file, f->plan->seq, salt_of(f, f->part)};
+		QcFileHeader header = {f->part->file, f->plan->seq, fill_salt(f, f->part)};
 		uint8_t		encoded[QC_FILE_HEADER_SIZE];
 		QcStatus	status;
 
@@ -109,7 +119,8 @@ qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *e
 	Filler		f = {plan, st, files, qc_ring_parts(plan->entry), qc_ring_bytes(plan->entry), err};
 	QcStatus	status = QC_OK;
 
-	seal(plan, qc_ring_durable(ring));
+	qc_assert(plan->entry->seq == plan->seq);
+	fill_seal_records(plan, qc_ring_durable(ring));
 	for (uint32_t r = 0; r < plan->nrecords && status == QC_OK; r++)
 		status = fill_record(&f, plan->records[r].bytes);
 	for (uint32_t l = 0; l < plan->nlogs && !plan->solo && status == QC_OK; l++)
@@ -140,8 +151,9 @@ qc_plan_wal_size(const QcPlan *plan)
 }
 
 static void
-put_part(QcWriter *w, uint64_t log, const uint8_t *record, size_t size)
+fill_wal_part(QcWriter *w, uint64_t log, const uint8_t *record, size_t size)
 {
+	qc_assert(size >= QC_RECORD_HEADER_SIZE);
 	qc_wal_part_put_head(w, log, (uint32_t) size);
 	qc_put_bytes(w, record, size);
 }
@@ -153,6 +165,7 @@ qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w)
 		.seq = plan->seq, .xid = plan->xid, .nparts = plan->nrecords + 1};
 
 	assert(plan->payload != NULL);
+	qc_assert(plan->seq != 0);
 	if (plan->flags & QC_ENTRY_REFERENCED)
 	{
 		entry.digest = qc_digest(plan->payload, plan->payload_len);
@@ -169,9 +182,9 @@ qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w)
 		{
 			const QcPlanRecord *record = &plan->records[append->record + r];
 
-			put_part(w, append->log, record->bytes, record->size);
+			fill_wal_part(w, append->log, record->bytes, record->size);
 		}
 	}
-	put_part(w, plan->logs[0], plan->payload - QC_RECORD_HEADER_SIZE,
+	fill_wal_part(w, plan->logs[0], plan->payload - QC_RECORD_HEADER_SIZE,
 			 QC_RECORD_HEADER_SIZE + plan->payload_len);
 }

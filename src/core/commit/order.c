@@ -35,6 +35,8 @@ qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn, Q
 	uint32_t	n = 0;
 
 	assert(plan->ordered && plan->xid != 0);
+	qc_assert_locked(st);
+	qc_assert(plan->seq != 0);
 	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
 		QcPurge		purge;
@@ -56,13 +58,14 @@ qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn, Q
 	return n + 1;
 }
 
-/* The unordered partition that an item purges or seeks in, or NULL. */
+/* The unordered partition that an item purges or seeks in, or NULL. Needs the state lock. */
 static QcPartition *
 order_partition(QcState *st, const QcUnsettledItem *item)
 {
 	uint64_t	id = item->partition;
 	QcPartition *partition;
 
+	qc_assert_locked(st);
 	if (item->kind != QC_UNSETTLED_PURGE && item->kind != QC_UNSETTLED_SEEK)
 		return NULL;
 	if (id == 0)
@@ -76,8 +79,9 @@ order_partition(QcState *st, const QcUnsettledItem *item)
 }
 
 /*
- * The next cursor in which the item has slots to free, or NULL; moves *ahead to it.  Cursors come and go between two holds,
- * so they are taken in the order of their groups' ids.
+ * Find the next cursor in which the item has flights to free, and move *ahead to it. Returns NULL
+ * if there is none. Cursors come and go between two holds, so they are visited in the order of
+ * their groups' ids. Needs the exclusive state lock.
  */
 static QcCursor *
 order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
@@ -86,6 +90,7 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
 	QcCursor   *next = NULL;
 	uint64_t	lowest = UINT64_MAX;
 
+	qc_assert_exclusive(st);
 	if (partition == NULL)
 		return NULL;
 	qc_partition_touch(st, partition);
@@ -107,12 +112,17 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
 	return next;
 }
 
-/* Look at the next slots of a cursor.  A seek frees all of them, a purge those that are not leased. */
+/*
+ * Visit up to `budget` flights of a cursor and advance *ahead. A seek frees all of them; a purge
+ * keeps the leased ones. Needs the exclusive state lock.
+ */
 static void
 order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
 {
 	QcFlight	   *flight = qc_cursor_seek(st, cursor, ahead->position);
 
+	qc_assert_exclusive(st);
+	qc_assert(budget > 0);
 	cursor->seeking |= seek;
 	for (; flight != NULL && budget > 0; budget--)
 	{
@@ -142,7 +152,10 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 		const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 		QcCursor   *cursor = order_next_cursor(st, item, ahead);
 
-		/* A few slots are left to the decision, so that a small purge or seek takes effect at one moment. */
+		/*
+		 * Leave a few flights to the decision, so that a small purge or seek takes effect at one
+		 * moment.
+		 */
 		if (cursor != NULL && cursor->nflights <= budget)
 			*ahead = (QcOrderAhead) {.done = ahead->done, .group = ahead->group + 1};
 		else if (cursor != NULL)

@@ -1,27 +1,35 @@
 /*
  * order.h
- *		The decision of an entry that changes groups, seeks or purges, logged with its commit.
+ *		The decision of an ordered entry, which is logged as part of its commit.
  *
- * Settling such an entry does not commute with pushes and deliveries (core/apply/apply.h).	So the commit of its transaction
- * logs the decision itself, in an entry of its own for which it took the credit before; applying that entry is what
- * settles the first one, in the same hold of the state lock, and every replay does the same at the same seq.  When the
- * server goes down before it is durable, recovery decides as for every joint entry, and settles it at the end, behind what
- * others have committed meanwhile; so nobody is told of the commit before.
+ * A joint entry is ordered if it alters a queue, changes groups, seeks or purges. Settling it does
+ * not commute with pushes and deliveries (core/apply/apply.h). The committing backend
+ * (pg/commit/commit.c) therefore logs the decision itself, in a second entry whose credit it took
+ * beforehand. Applying the second entry settles the first in the same hold of the state lock, and
+ * every replay does the same at the same seq.
  *
- * A purge is told what it spares by a purge effect in that entry, since only now it is known which entries are not
- * decided.
+ * If the server goes down before the decision is durable, recovery decides the entry like any
+ * joint entry and settles it last, after the work that others have committed meanwhile. The commit
+ * is therefore not reported until the decision is durable.
+ *
+ * The second entry also has a purge effect for each purge. It lists the undecided entries that the
+ * purge must leave alone, which are known only now.
  */
 #ifndef QC_COMMIT_ORDER_H
 #define QC_COMMIT_ORDER_H
 
 #include "core/commit/plan.h"
 
-/* Size of the effects that an ordered plan's decision may need; transactions: as many as may be committing at a time. */
+/*
+ * The most bytes that the effects of an ordered plan's decision can take, if up to `transactions`
+ * transactions commit at the same time. Needs no lock.
+ */
 extern size_t qc_order_size(const QcPlan *plan, uint32_t transactions);
 
 /*
- * Encode them: the plan's transaction has committed, lsn is the end of its commit record, which is flushed.  Returns their
- * number.  State lock, held until they are applied.
+ * Encode the effects of the decision, and return their number. The plan's transaction has
+ * committed, and lsn is the end of its flushed commit record. The caller holds the state lock
+ * until the effects are applied.
  */
 extern uint32_t qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn,
 							 QcWriter *w);
@@ -31,17 +39,18 @@ typedef struct QcOrderAhead
 {
 	QcRef		done;			/* last item of the entry that is dealt with */
 	uint64_t	group;			/* for the next item, so are the groups with a lower id */
-	uint64_t	position;		/* and the slots of this group below this position */
-	uint64_t	end;			/* its fetch when its turn came; 0 = it has not come */
+	uint64_t	position;		/* so are this group's flights below this position */
+	uint64_t	end;			/* the cursor's fetch at the first visit; 0 before that */
 } QcOrderAhead;
 
 /*
- * Free up to `budget` of the slots that the purges and seeks of a committed entry are about to free, so that its decision is a
- * short hold.  Returns true if there may be more.  lsn is the end of the commit record, which is flushed.  State lock.
+ * Free up to `budget` of the flights that the purges and seeks of a committed entry are about to
+ * free, so that its decision is a short hold. Returns true if there may be more. lsn is the end of
+ * the flushed commit record. Needs the exclusive state lock.
  *
- * Nothing is logged.  A replay frees the same slots at the decision, and a checkpoint in between holds the open entry, which
- * recovery then settles as committed.  Ordered partitions are left alone: a pop must not find a gap in them, and they do not
- * gather more slots than one batch.
+ * Nothing is logged. A replay frees the same flights at the decision, and a checkpoint in between
+ * holds the unsettled entry, which recovery then settles as committed. Ordered partitions are left
+ * alone: a pop must not find a gap in them, and they have at most one batch in flight.
  */
 extern bool qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget);
 

@@ -1,6 +1,8 @@
 /*
  * plan.c
- *		Building the plan of a transaction's entry: grouping, cutting into records, encoding.
+ *		Building a plan (plan.h): grouping pushes, cutting them into records, encoding the entry.
+ *
+ * Nothing here touches shared memory, so no lock is needed.
  */
 #include "core/commit/plan.h"
 
@@ -36,38 +38,41 @@ typedef struct Builder
 	size_t		staging_cap;
 } Builder;
 
+/* Allocate n elements, but at least one, so that NULL always means a lack of memory. */
 static void *
-take(Builder *b, size_t n, size_t size)
+plan_alloc_array(Builder *b, size_t n, size_t size)
 {
 	return b->alloc(b->alloc_context, n == 0 ? size : n * size);
 }
 
+/* Allocate the arrays of builder and plan for the worst case: one partition per push. */
 static QcStatus
-allocate(Builder *b, QcError *err)
+plan_alloc_tables(Builder *b, QcError *err)
 {
 	size_t		slots = 8;
 
+	qc_assert(b->npushes == 0);
 	for (size_t i = 0; i < b->nops; i++)
 		b->npushes += b->ops[i].kind != QC_OP_EFFECT;
 	while (slots < 2 * b->npushes && slots < 4 * QC_ENTRY_PARTITIONS_MAX)
 		slots *= 2;
 	b->table_mask = (uint32_t) slots - 1;
-	b->table = take(b, slots, sizeof(uint32_t));
-	b->next_op = take(b, b->nops, sizeof(uint32_t));
-	b->op_append = take(b, b->nops, sizeof(uint32_t));
-	b->op_index = take(b, b->nops, sizeof(uint32_t));
+	b->table = plan_alloc_array(b, slots, sizeof(uint32_t));
+	b->next_op = plan_alloc_array(b, b->nops, sizeof(uint32_t));
+	b->op_append = plan_alloc_array(b, b->nops, sizeof(uint32_t));
+	b->op_index = plan_alloc_array(b, b->nops, sizeof(uint32_t));
 	if (b->table == NULL || b->next_op == NULL || b->op_append == NULL || b->op_index == NULL)
 		return qc_error_no_memory(err);
 	memset(b->table, 0xff, slots * sizeof(uint32_t));
 	slots = b->npushes < QC_ENTRY_PARTITIONS_MAX ? b->npushes : QC_ENTRY_PARTITIONS_MAX;
-	b->plan->appends = take(b, slots, sizeof(QcPlanAppend));
-	b->first_op = take(b, slots, sizeof(uint32_t));
-	b->last_op = take(b, slots, sizeof(uint32_t));
-	b->raw_len = take(b, slots, sizeof(uint64_t));
-	b->plan->logs = take(b, slots, sizeof(uint64_t));
-	b->plan->log_bytes = take(b, slots, sizeof(uint64_t));
-	b->plan->log_record = take(b, slots, sizeof(uint64_t));
-	b->plan->deads = take(b, b->npushes, sizeof(QcPlanDead));
+	b->plan->appends = plan_alloc_array(b, slots, sizeof(QcPlanAppend));
+	b->first_op = plan_alloc_array(b, slots, sizeof(uint32_t));
+	b->last_op = plan_alloc_array(b, slots, sizeof(uint32_t));
+	b->raw_len = plan_alloc_array(b, slots, sizeof(uint64_t));
+	b->plan->logs = plan_alloc_array(b, slots, sizeof(uint64_t));
+	b->plan->log_bytes = plan_alloc_array(b, slots, sizeof(uint64_t));
+	b->plan->log_record = plan_alloc_array(b, slots, sizeof(uint64_t));
+	b->plan->deads = plan_alloc_array(b, b->npushes, sizeof(QcPlanDead));
 	if (b->plan->appends == NULL || b->first_op == NULL || b->last_op == NULL ||
 		b->raw_len == NULL || b->plan->logs == NULL || b->plan->log_bytes == NULL ||
 		b->plan->log_record == NULL || b->plan->deads == NULL)
@@ -75,13 +80,18 @@ allocate(Builder *b, QcError *err)
 	return QC_OK;
 }
 
-/* The append of this partition, made when it is new; UINT32_MAX = too many partitions. */
+/*
+ * Return the index of the append for the operation's partition, adding one if necessary. Returns
+ * UINT32_MAX if the plan would have too many partitions.
+ */
 static uint32_t
-append_of(Builder *b, const QcOp *op)
+plan_find_append(Builder *b, const QcOp *op)
 {
 	QcPlan	   *plan = b->plan;
 	uint32_t	at = (uint32_t) qc_hash_id(op->partition) & b->table_mask;
 
+	qc_assert(op->kind != QC_OP_EFFECT);
+	qc_assert(plan->nappends <= b->table_mask);
 	while (b->table[at] != UINT32_MAX)
 	{
 		if (plan->appends[b->table[at]].partition == op->partition)
@@ -100,10 +110,14 @@ append_of(Builder *b, const QcOp *op)
 	return plan->nappends++;
 }
 
-/* Chain the pushes of each partition in the order in which they were staged. */
+/*
+ * Chain the operations of each partition in the order in which they were staged, and add up the
+ * size of all effects other than appends. Returns QC_LIMIT for too many partitions.
+ */
 static QcStatus
-group_pushes(Builder *b, QcError *err)
+plan_group_pushes(Builder *b, QcError *err)
 {
+	qc_assert(b->plan->nappends == 0);
 	for (uint32_t i = 0; i < b->nops; i++)
 	{
 		const QcOp *op = &b->ops[i];
@@ -119,7 +133,7 @@ group_pushes(Builder *b, QcError *err)
 		}
 		if (op->kind == QC_OP_EFFECT)
 			continue;
-		a = append_of(b, op);
+		a = plan_find_append(b, op);
 		if (a == UINT32_MAX)
 			return qc_error_set(err, QC_LIMIT, "a transaction can push to at most %d partitions",
 								QC_ENTRY_PARTITIONS_MAX);
@@ -138,9 +152,9 @@ group_pushes(Builder *b, QcError *err)
 	return QC_OK;
 }
 
-/* Logs in ascending order, q0 when no message goes anywhere. */
+/* List the logs of the appends in ascending order. An entry without messages goes to log 0. */
 static void
-collect_logs(QcPlan *plan)
+plan_collect_logs(QcPlan *plan)
 {
 	plan->nlogs = 0;
 	for (uint32_t a = 0; a < plan->nappends; a++)
@@ -162,7 +176,7 @@ collect_logs(QcPlan *plan)
 	}
 }
 
-/* Where the cutter stands: op, byte and message in it. */
+/* The next frame to cut: its operation, and its byte offset and number in that operation. */
 typedef struct Cutter
 {
 	uint32_t	op;
@@ -170,7 +184,7 @@ typedef struct Cutter
 	uint32_t	message;
 } Cutter;
 
-/* Frames of one record: how many, how long, from one op or several. */
+/* The frames of one record. `several` is set if they may come from more than one operation. */
 typedef struct Cut
 {
 	uint32_t	count;
@@ -178,12 +192,13 @@ typedef struct Cut
 	bool		several;
 } Cut;
 
-/* Take frames until about QC_RECORD_RAW_TARGET bytes are reached. */
+/* Advance over the frames that fit QC_RECORD_RAW_TARGET bytes, but over at least one. */
 static Cut
-cut_record(const Builder *b, Cutter *c)
+plan_cut_record(const Builder *b, Cutter *c)
 {
 	Cut			cut = {0, 0, false};
 
+	qc_assert(c->op < b->nops);
 	while (c->op != UINT32_MAX)
 	{
 		const QcOp *op = &b->ops[c->op];
@@ -207,12 +222,13 @@ cut_record(const Builder *b, Cutter *c)
 	return cut;
 }
 
-/* Copy `cut` frames and their hashes from where the cutter stood. */
+/* Copy the frames of a cut, which starts at `from`, and their hashes into contiguous buffers. */
 static void
-gather(const Builder *b, Cutter from, const Cut *cut, uint8_t *frames, uint8_t *hashes)
+plan_gather_frames(const Builder *b, Cutter from, const Cut *cut, uint8_t *frames, uint8_t *hashes)
 {
 	uint32_t	left = cut->count;
 
+	qc_assert(cut->several);
 	while (left > 0)
 	{
 		const QcOp *op = &b->ops[from.op];
@@ -232,9 +248,12 @@ gather(const Builder *b, Cutter from, const Cut *cut, uint8_t *frames, uint8_t *
 	}
 }
 
-/* Build one record of an append from the frames that were cut. */
+/*
+ * Encode and compress one record. Frames from several operations are first gathered in the staging
+ * buffer. Returns QC_LIMIT if the uncompressed record exceeds half a log file.
+ */
 static QcStatus
-build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut *cut,
+plan_build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut *cut,
 			 QcPlanRecord *record, QcError *err)
 {
 	const QcOp *op = &b->ops[from.op];
@@ -245,6 +264,7 @@ build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut *cut
 	size_t		size;
 	QcStatus	status;
 
+	qc_assert(cut->count > 0 && cut->count <= append->count);
 	if (cap > b->segment_size / 2 || cap - 4 > QC_RECORD_LEN_MAX)
 		return qc_error_set(err, QC_LIMIT, "message is larger than half a log file");
 	if (cut->several)
@@ -254,15 +274,15 @@ build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut *cut
 		if (need > b->staging_cap)
 		{
 			b->staging_cap = need > 2 * QC_RECORD_RAW_TARGET ? need : 2 * QC_RECORD_RAW_TARGET;
-			b->staging = take(b, b->staging_cap, 1);
+			b->staging = plan_alloc_array(b, b->staging_cap, 1);
 		}
 		if (b->staging == NULL)
 			return qc_error_no_memory(err);
-		gather(b, from, cut, b->staging, b->staging + cut->len);
+		plan_gather_frames(b, from, cut, b->staging, b->staging + cut->len);
 		frames = b->staging;
 		hashes = b->staging + cut->len;
 	}
-	record->bytes = take(b, cap, 1);
+	record->bytes = plan_alloc_array(b, cap, 1);
 	if (record->bytes == NULL)
 		return qc_error_no_memory(err);
 	status = qc_record_build_message(record->bytes, cap, b->plan->solo, append->partition,
@@ -272,16 +292,18 @@ build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut *cut
 	return status;
 }
 
+/* Cut every append into records and build them. An append's records are adjacent. */
 static QcStatus
-build_records(Builder *b, QcError *err)
+plan_build_records(Builder *b, QcError *err)
 {
 	QcPlan	   *plan = b->plan;
 	size_t		max = 0;
 
+	qc_assert(plan->nrecords == 0 && plan->nlogs > 0);
 	/* Two neighbouring records together exceed the target, or a record ends the append. */
 	for (uint32_t a = 0; a < plan->nappends; a++)
 		max += (size_t) (2 * b->raw_len[a] / QC_RECORD_RAW_TARGET) + 1;
-	plan->records = take(b, max, sizeof(QcPlanRecord));
+	plan->records = plan_alloc_array(b, max, sizeof(QcPlanRecord));
 	if (plan->records == NULL)
 		return qc_error_no_memory(err);
 	for (uint32_t a = 0; a < plan->nappends; a++)
@@ -295,13 +317,13 @@ build_records(Builder *b, QcError *err)
 		while (cutter.op != UINT32_MAX)
 		{
 			Cutter		from = cutter;
-			Cut			cut = cut_record(b, &cutter);
+			Cut			cut = plan_cut_record(b, &cutter);
 			QcStatus	status;
 
 			if (cut.count == 0)
 				break;
 			assert(plan->nrecords < max);
-			status = build_record(b, append, from, &cut, &plan->records[plan->nrecords], err);
+			status = plan_build_record(b, append, from, &cut, &plan->records[plan->nrecords], err);
 			if (status != QC_OK)
 				return status;
 			plan->nrecords++;
@@ -311,26 +333,28 @@ build_records(Builder *b, QcError *err)
 	return QC_OK;
 }
 
-/* Put one append effect; its first position is patched by the reservation. */
+/* Encode an append effect. qc_plan_sequence fills in its first position. */
 static void
-put_append(QcPlan *plan, QcPlanAppend *append, QcWriter *w)
+plan_put_append(QcPlan *plan, QcPlanAppend *append, QcWriter *w)
 {
 	QcAppend	effect = {append->partition, append->log, 0, append->count, append->nrecords};
 
+	qc_assert(plan->ndeads == 0);
 	/* body: partition, log, first */
 	append->first_at = w->len + QC_EFFECT_HEAD_SIZE + 16;
 	qc_effect_put(w, QC_EFFECT_APPEND, &effect, 0);
 	plan->neffects++;
 }
 
-/* Put a dead effect; the position of its copy is patched by the reservation. */
+/* Encode a dead effect. qc_plan_sequence fills in the position of the dead letter. */
 static void
-put_dead(Builder *b, uint32_t op, QcWriter *w)
+plan_put_dead(Builder *b, uint32_t op, QcWriter *w)
 {
 	QcPlan	   *plan = b->plan;
 	QcDead		dead = b->ops[op].dead;
 	size_t		rest = 1 + 2 + (size_t) dead.reason.len;	/* cause and reason */
 
+	qc_assert(b->ops[op].kind == QC_OP_DEAD && plan->ndeads < b->npushes);
 	dead.side = b->ops[op].partition;
 	dead.side_position = 0;
 	qc_effect_put(w, QC_EFFECT_DEAD, &dead, 0);
@@ -341,15 +365,16 @@ put_dead(Builder *b, uint32_t op, QcWriter *w)
 	plan->neffects++;
 }
 
-/* Put a delay effect; the position of its first message is patched by the reservation. */
+/* Encode a delay effect with its messages' id hashes. qc_plan_sequence fills in the position. */
 static void
-put_delay(Builder *b, uint32_t n, QcWriter *w)
+plan_put_delay(Builder *b, uint32_t n, QcWriter *w)
 {
 	QcPlan	   *plan = b->plan;
 	const QcOp *op = &b->ops[n];
 	QcDelay		delay = op->delay;
 	size_t		at = 0;
 
+	qc_assert(op->kind == QC_OP_DELAY && plan->ndeads < b->npushes);
 	delay.side = op->partition;
 	delay.first = 0;
 
@@ -369,7 +394,9 @@ put_delay(Builder *b, uint32_t n, QcWriter *w)
 	plan->neffects++;
 }
 
-/* Decode the payload into plan->effects.  This also checks the effects that the caller has encoded. */
+/*
+ * Decode the payload into plan->effects. This also checks the effects that the caller has encoded.
+ */
 static QcStatus
 plan_decode(Builder *b, QcError *err)
 {
@@ -377,7 +404,7 @@ plan_decode(Builder *b, QcError *err)
 	QcReader	r = qc_plan_effect_reader(plan);
 	QcStatus	status = QC_OK;
 
-	plan->effects = take(b, plan->neffects, sizeof(QcEffect));
+	plan->effects = plan_alloc_array(b, plan->neffects, sizeof(QcEffect));
 	if (plan->effects == NULL)
 		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < plan->neffects && status == QC_OK; i++)
@@ -389,14 +416,15 @@ plan_decode(Builder *b, QcError *err)
 
 /* Encode the entry, with its effects in the order that QcPlan.effects describes. */
 static QcStatus
-build_payload(Builder *b, QcError *err)
+plan_build_payload(Builder *b, QcError *err)
 {
 	QcPlan	   *plan = b->plan;
 	size_t		cap = QC_ENTRY_HEAD_SIZE(plan->nlogs) + b->effects_len +
 		plan->nappends * qc_effect_size(QC_EFFECT_APPEND, NULL, 0);
-	uint8_t    *buffer = take(b, QC_RECORD_HEADER_SIZE + cap, 1);
+	uint8_t    *buffer = plan_alloc_array(b, QC_RECORD_HEADER_SIZE + cap, 1);
 	QcWriter	w;
 
+	qc_assert(!plan->solo && plan->neffects == 0);
 	if (buffer == NULL)
 		return qc_error_no_memory(err);
 	plan->payload = buffer + QC_RECORD_HEADER_SIZE;
@@ -404,7 +432,7 @@ build_payload(Builder *b, QcError *err)
 	qc_entry_put_head(&w, plan->flags, 0, plan->xid, plan->logs, plan->nlogs,
 					  plan->nappends + b->nother);
 
-	/* Catalog effects first: what follows may go to what they make. */
+	/* Catalog effects come first, because appends may go to the partitions that they create. */
 	for (uint32_t i = 0; i < b->nops; i++)
 	{
 		if (b->ops[i].kind == QC_OP_EFFECT)
@@ -414,13 +442,13 @@ build_payload(Builder *b, QcError *err)
 		}
 	}
 	for (uint32_t a = 0; a < plan->nappends; a++)
-		put_append(plan, &plan->appends[a], &w);
+		plan_put_append(plan, &plan->appends[a], &w);
 	for (uint32_t i = 0; i < b->nops; i++)
 	{
 		if (b->ops[i].kind == QC_OP_DEAD)
-			put_dead(b, i, &w);
+			plan_put_dead(b, i, &w);
 		else if (b->ops[i].kind == QC_OP_DELAY)
-			put_delay(b, i, &w);
+			plan_put_delay(b, i, &w);
 	}
 	assert(!w.full && w.len == cap && plan->neffects == plan->nappends + b->nother);
 	plan->payload_len = w.len;
@@ -428,14 +456,14 @@ build_payload(Builder *b, QcError *err)
 }
 
 static void
-need_name(QcPlanNeeds *needs, size_t len)
+plan_need_name(QcPlanNeeds *needs, size_t len)
 {
 	needs->names[qc_mem_name_class(len) - QC_CLASS_NAME32]++;
 }
 
-/* Objects that applying an effect makes. */
+/* Add the state objects that applying one effect may allocate. */
 static void
-count_needs(QcPlanNeeds *needs, const QcEffect *effect)
+plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 {
 	switch (effect->kind)
 	{
@@ -455,36 +483,31 @@ count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 			break;
 		case QC_EFFECT_RECEIPT:
 		case QC_EFFECT_QUEUE_DROP:
+		case QC_EFFECT_GROUP_DROP:
+		case QC_EFFECT_PURGE:
 			needs->nitems++;
 			break;
 		case QC_EFFECT_QUEUE_CREATE:
 			needs->nitems++;
 			needs->nqueues++;
-			need_name(needs, effect->u.queue_create.name.len);
-			need_name(needs, 0);
-			need_name(needs, 0);
+			plan_need_name(needs, effect->u.queue_create.name.len);
+			needs->names[0] += 2;	/* the empty names of its default partition and group */
 			break;
 		case QC_EFFECT_QUEUE_ALTER:
 			needs->nitems++;
 			needs->nalters++;
 			needs->ngrants += effect->nitems;
-			need_name(needs, effect->u.queue_alter.name.len);
+			plan_need_name(needs, effect->u.queue_alter.name.len);
 			break;
 		case QC_EFFECT_GROUP_CREATE:
 			needs->nitems++;
 			needs->ngroups++;
-			need_name(needs, effect->u.group_create.name.len);
-			break;
-		case QC_EFFECT_GROUP_DROP:
-			needs->nitems++;
+			plan_need_name(needs, effect->u.group_create.name.len);
 			break;
 		case QC_EFFECT_SEEK:
 			needs->nitems += effect->u.seek.mode == QC_SEEK_GROUP ? 1 : effect->nitems;
 			needs->ngroups += effect->u.seek.mode == QC_SEEK_GROUP;
 			needs->nsought += effect->nitems;
-			break;
-		case QC_EFFECT_PURGE:
-			needs->nitems++;
 			break;
 		case QC_EFFECT_CANCEL:
 			needs->npending++;
@@ -495,14 +518,16 @@ count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 			break;
 		case QC_EFFECT_PARTITION_CREATE:
 			needs->npartitions++;
-			need_name(needs, effect->u.partition_create.name.len);
+			plan_need_name(needs, effect->u.partition_create.name.len);
 			break;
 		default:
 			break;
 	}
 }
 
-/* Count the state objects that the plan needs, and find out whether it grows queues or is ordered. */
+/*
+ * Count the state objects that the plan needs, and find out whether it grows queues or is ordered.
+ */
 static void
 plan_needs(QcPlan *plan)
 {
@@ -512,7 +537,7 @@ plan_needs(QcPlan *plan)
 	{
 		const QcEffect *effect = &plan->effects[i];
 
-		count_needs(&plan->needs, effect);
+		plan_count_needs(&plan->needs, effect);
 		plan->grows = plan->grows || effect->kind == QC_EFFECT_QUEUE_CREATE ||
 			(effect->kind == QC_EFFECT_PARTITION_CREATE && effect->u.partition_create.side != QC_SIDE_DEAD);
 		plan->ordered = plan->ordered ||
@@ -523,15 +548,16 @@ plan_needs(QcPlan *plan)
 	}
 }
 
-/* The partitions that the plan makes: messages may go there although nobody knows them yet. */
+/* List the partitions that the plan creates, so that the credit accepts appends to them. */
 static QcStatus
-note_made(Builder *b, QcError *err)
+plan_list_new_partitions(Builder *b, QcError *err)
 {
 	QcPlan	   *plan = b->plan;
 
+	qc_assert(plan->nmade == 0);
 	if (plan->needs.nqueues + plan->needs.npartitions == 0)
 		return QC_OK;
-	plan->made = take(b, plan->needs.nqueues + plan->needs.npartitions, sizeof(uint64_t));
+	plan->made = plan_alloc_array(b, plan->needs.nqueues + plan->needs.npartitions, sizeof(uint64_t));
 	if (plan->made == NULL)
 		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < plan->neffects; i++)
@@ -547,9 +573,11 @@ note_made(Builder *b, QcError *err)
 	return QC_OK;
 }
 
+/* Count one record towards the space needed in plan->logs[log]. */
 static void
-add_bytes(QcPlan *plan, uint32_t log, uint64_t size)
+plan_count_record(QcPlan *plan, uint32_t log, uint64_t size)
 {
+	qc_assert(log < plan->nlogs);
 	plan->log_bytes[log] += size;
 	if (size > plan->log_record[log])
 		plan->log_record[log] = size;
@@ -557,10 +585,14 @@ add_bytes(QcPlan *plan, uint32_t log, uint64_t size)
 	plan->nparts++;
 }
 
-/* Bytes, records and rolls per log. */
+/*
+ * Compute the space needed in each log and in the ring. The first log gets the entry record and
+ * each other log a stub. The ring also needs a header for every file that the entry might begin.
+ */
 static void
 plan_space(QcPlan *plan, uint64_t segment_size)
 {
+	qc_assert(segment_size / 2 > QC_FILE_HEADER_SIZE);
 	memset(plan->log_bytes, 0, plan->nlogs * sizeof(uint64_t));
 	memset(plan->log_record, 0, plan->nlogs * sizeof(uint64_t));
 	for (uint32_t a = 0; a < plan->nappends; a++)
@@ -568,10 +600,10 @@ plan_space(QcPlan *plan, uint64_t segment_size)
 		const QcPlanAppend *append = &plan->appends[a];
 
 		for (uint32_t r = 0; r < append->nrecords; r++)
-			add_bytes(plan, append->log_index, plan->records[append->record + r].size);
+			plan_count_record(plan, append->log_index, plan->records[append->record + r].size);
 	}
 	for (uint32_t l = 0; l < plan->nlogs && !plan->solo; l++)
-		add_bytes(plan, l, l == 0 ? QC_RECORD_HEADER_SIZE + plan->payload_len : QC_STUB_SIZE);
+		plan_count_record(plan, l, l == 0 ? QC_RECORD_HEADER_SIZE + plan->payload_len : QC_STUB_SIZE);
 	for (uint32_t l = 0; l < plan->nlogs; l++)
 	{
 		uint32_t	rolls = 2 + (uint32_t) (plan->log_bytes[l] / (segment_size / 2 -
@@ -595,21 +627,21 @@ qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64_t xid, uint16_t
 	plan->flags = flags;
 	if (nops >= UINT32_MAX)
 		return qc_error_set(err, QC_LIMIT, "too many queue operations in one transaction");
-	status = allocate(&b, err);
+	status = plan_alloc_tables(&b, err);
 	if (status == QC_OK)
-		status = group_pushes(&b, err);
+		status = plan_group_pushes(&b, err);
 	if (status != QC_OK)
 		return status;
-	collect_logs(plan);
+	plan_collect_logs(plan);
 	plan->solo = xid == 0 && plan->nappends == 1 && b.nother == 0 &&
 		(b.raw_len[0] <= QC_RECORD_RAW_TARGET || plan->appends[0].count == 1);
-	status = build_records(&b, err);
+	status = plan_build_records(&b, err);
 	if (status == QC_OK && !plan->solo)
-		status = build_payload(&b, err);
+		status = plan_build_payload(&b, err);
 	if (status != QC_OK)
 		return status;
 	plan_needs(plan);
-	status = note_made(&b, err);
+	status = plan_list_new_partitions(&b, err);
 	if (status == QC_OK)
 		plan_space(plan, segment_size);
 	return status;
@@ -658,6 +690,7 @@ qc_plan_small_done(QcSmallPlan *small, const QcWriter *w, uint32_t neffects)
 	QcWriter	head;
 
 	assert(!w->full);
+	qc_assert(w->buf == plan->payload);
 	qc_writer_init(&head, plan->payload, QC_ENTRY_HEAD_SIZE(1));
 	qc_entry_put_head(&head, plan->flags, 0, plan->xid, plan->logs, 1, neffects);
 	assert(!head.full);

@@ -1,17 +1,21 @@
 /*
  * plan.h
- *		From what a transaction has staged to one log entry: build, credit, reserve, fill.
+ *		From a transaction's staged work to one log entry: build, credit, sequence, fill.
  *
- *	 1. qc_plan_build	no lock: groups pushes by partition, cuts them into records of about 64 KiB,
- *						compresses, encodes the entry with positions still zero
- *	 2. qc_plan_credit	state lock: promises log space and state objects; what is lacking is named, and
- *						the caller makes room without the lock and tries again
- *	 3. qc_plan_sequence	state lock, once qc_plan_has_room: seq, positions, places; applies the effects.
- *						Cannot fail.
- *	 4. qc_plan_fill	no lock: copies into the ring, seals checksums.  Cannot fail.
- *	 5. flush (ring.h), then qc_settle (qc_open.h)
+ * 1. qc_plan_build, without a lock, groups the pushes by partition, cuts them into records of
+ * about 64 KiB, compresses them, and encodes the entry with its positions still zero.
  *
- * The simulator and the PostgreSQL shell use exactly these steps.
+ * 2. qc_plan_credit, under the state lock, sets aside log space and state objects. If it reports a
+ * lack of room, the caller makes room without the lock and tries again.
+ *
+ * 3. qc_plan_sequence, under the state lock, assigns the seq, the positions and the places in the
+ * logs, and applies the effects. It needs qc_plan_has_room and cannot fail.
+ *
+ * 4. qc_plan_fill, without a lock, seals the checksums and copies the records into the ring.
+ *
+ * 5. The caller flushes the ring (ring.h) and then calls qc_settle.
+ *
+ * The server (pg/commit), recovery and the simulator all use these steps.
  */
 #ifndef QC_COMMIT_PLAN_H
 #define QC_COMMIT_PLAN_H
@@ -24,10 +28,10 @@
 #include "core/format/frame.h"
 #include "core/format/record.h"
 
-/* Returns NULL when there is no memory; never jumps. */
+/* An allocator. It returns NULL if there is no memory, and never throws. */
 typedef void *(*QcAlloc) (void *context, size_t size);
 
-/* One staged operation of a transaction. */
+/* The kinds of staged operations. */
 typedef enum QcOpKind
 {
 	QC_OP_PUSH,					/* frames into a partition */
@@ -36,20 +40,21 @@ typedef enum QcOpKind
 	QC_OP_EFFECT				/* any other effect, encoded already */
 } QcOpKind;
 
+/* One staged operation of a transaction; the input of qc_plan_build. */
 typedef struct QcOp
 {
 	QcOpKind	kind;
 	uint64_t	partition;		/* where the frames go */
-	uint64_t	queue;			/* of that partition, for errors; 0 = not told */
+	uint64_t	queue;			/* of that partition, for errors; 0 if unknown */
 	uint64_t	log;
 	uint32_t	count;			/* frames */
 	const uint8_t *frames;		/* encoded, concatenated */
 	size_t		frames_len;
 	const uint8_t *hashes;		/* count x 16 bytes */
 	int			level;			/* zstd, 0 = off */
-	bool		moved;			/* PUSH: the queue has the messages already, elsewhere */
-	QcDead		dead;			/* DEAD: side queue and side_position are filled in here */
-	QcDelay		delay;			/* DELAY: side queue and first are filled in here */
+	bool		moved;			/* PUSH: the messages only move within their queue */
+	QcDead		dead;			/* DEAD: the plan sets side and side_position */
+	QcDelay		delay;			/* DELAY: the plan sets side and first */
 	const uint8_t *effect;		/* EFFECT: one encoded effect */
 	size_t		effect_len;
 } QcOp;
@@ -62,7 +67,7 @@ typedef struct QcPlanRecord
 	uint32_t	count;
 } QcPlanRecord;
 
-/* Messages of one partition. */
+/* All messages that a plan adds to one partition. */
 typedef struct QcPlanAppend
 {
 	uint64_t	partition;
@@ -72,15 +77,15 @@ typedef struct QcPlanAppend
 	uint32_t	count;
 	uint32_t	record;			/* first of its records */
 	uint32_t	nrecords;
-	bool		moved;			/* all of it: neither pauses nor max_bytes hold it up */
-	size_t		first_at;		/* where `first` stands in the payload; unused for solo */
-	uint64_t	first;			/* set by the reservation */
+	bool		moved;			/* only moved messages: exempt from pauses and max_bytes */
+	size_t		first_at;		/* offset of `first` in the payload; unused if solo */
+	uint64_t	first;			/* first position; set by qc_plan_sequence */
 } QcPlanAppend;
 
-/* A dead or delay effect whose side queue position is known only at the reservation. */
+/* A dead or delay effect, whose position in the side queue is set by qc_plan_sequence. */
 typedef struct QcPlanDead
 {
-	size_t		position_at;	/* where that position stands in the payload */
+	size_t		position_at;	/* offset of that position in the payload */
 	uint32_t	append;
 	uint32_t	index;			/* of the message in that append */
 } QcPlanDead;
@@ -90,17 +95,14 @@ typedef struct QcPlanNeeds
 {
 	uint32_t	nindex;
 	uint32_t	npending;
-	uint32_t	nitems;			/* open items */
+	uint32_t	nitems;			/* items of the unsettled entry */
 	uint32_t	nside_items;
 	uint32_t	ntimers;		/* of delayed messages */
-	uint32_t	nqueues;		/* queue_create effects (queue, default partition, group, names
-								 * ...) */
+	uint32_t	nqueues;		/* new queues, each with a partition and a group */
 	uint32_t	npartitions;
 	uint32_t	ngroups;
-	uint32_t	ncursors;		/* of new partitions, and of groups new to a partition; counted by
-								 * the credit, and again by the reservation */
-	uint32_t	nspare;			/* ... cursors for others' pushes, whose credit is older than a new
-								 * group */
+	uint32_t	ncursors;		/* for new partitions or groups; recounted when sequenced */
+	uint32_t	nspare;			/* cursors of our new groups, for older plans' pushes */
 	uint32_t	nsought;		/* cursors of partitions that are sought */
 	uint32_t	nflights;			/* deliver */
 	uint32_t	nleases;
@@ -109,17 +111,15 @@ typedef struct QcPlanNeeds
 	uint32_t	names[4];		/* per name class */
 } QcPlanNeeds;
 
+/* An entry on its way into the logs. It lives in the private memory of the committing process. */
 typedef struct QcPlan
 {
 	uint64_t	xid;			/* 0 = queue-only */
 	uint16_t	flags;			/* QC_ENTRY_* */
 	bool		solo;			/* one record is the whole entry */
-	bool		immediate;		/* settled when reserved: deliveries, releases, nacks, catalog of
-								 * auto-create */
-	bool		ordered;		/* its decision must be logged in the hold of the lock that settles
-								 * it */
-	bool		grows;			/* brings new messages, queues or partitions (other than dead
-								 * side queues): what a full disk refuses */
+	bool		immediate;		/* settled when sequenced, like deliveries and nacks */
+	bool		ordered;		/* its decision is logged as it is settled (order.h) */
+	bool		grows;			/* adds new data, so a full disk refuses it */
 	uint32_t	pid;			/* of the backend, for views */
 	uint32_t	owner;			/* deliver: as QcApply.owner */
 
@@ -131,8 +131,7 @@ typedef struct QcPlan
 	QcPlanRecord *records;
 	uint32_t	ndeads;
 	QcPlanDead *deads;
-	uint8_t    *payload;		/* entry payload, QC_RECORD_HEADER_SIZE free bytes before it; NULL
-								 * for solo */
+	uint8_t    *payload;		/* preceded by room for a record header; NULL if solo */
 	size_t		payload_len;
 	uint32_t	neffects;
 
@@ -142,62 +141,59 @@ typedef struct QcPlan
 	 * deads.  NULL for a solo plan, which has no payload, and for a small one.
 	 */
 	QcEffect   *effects;
-	uint32_t	nparts;			/* at most: records, entry or stubs, and a file header for every
-								 * roll */
-	uint64_t	bytes;			/* of all of them */
+	uint32_t	nparts;			/* upper bound: records, entry, stubs and file headers */
+	uint64_t	bytes;			/* total size of these parts */
 	uint64_t   *log_bytes;		/* per log */
 	uint64_t   *log_record;		/* per log: largest record */
 	QcPlanNeeds needs;
 	uint64_t   *made;			/* partitions that the entry makes, ascending */
 	uint32_t	nmade;
 
-	/*
-	 * Another entry of the same transaction, whose new definitions of queues count for the
-	 * messages of this one.
-	 */
+	/* Another plan of the transaction, whose altered queue limits apply to this one. */
 	const struct QcPlan *defined_by;
 
 	/* Keys that were claimed for messages of the plan (core/state/dedup.h); set by the caller. */
 	QcRef	   *dedups;
 	uint32_t	ndedups;
 
-	/* credit */
+	/* Set by qc_plan_credit. */
 	bool		credited;
 	uint64_t	ring_need;
-	bool		big;			/* bytes do not go through the ring: written by qc_plan_fill */
+	bool		big;			/* qc_plan_fill writes it directly, bypassing the ring */
 
-	/* reservation */
+	/* Set by qc_plan_sequence. */
 	uint64_t	seq;
 	uint64_t	epoch;
 	int64_t		created_at;
-	QcRef		unsettled;			/* 0 when immediate */
+	QcRef		unsettled;			/* 0 if immediate */
 	QcRingEntry *entry;
 } QcPlan;
 
-/* What qc_plan_credit lacks. */
+/* The kind of room that the caller must make if qc_plan_credit returns QC_BUSY. */
 typedef enum QcLack
 {
 	QC_LACK_NOTHING,
 	QC_LACK_RING,				/* write out the ring */
-	QC_LACK_LOG					/* extend */
+	QC_LACK_LOG					/* extend the log as *extend describes */
 } QcLack;
 
 /*
- * Build the plan of these operations.  Memory comes from alloc and lives as long as the plan.
- * QC_LIMIT: more than QC_ENTRY_PARTITIONS_MAX partitions, or a message over segment_size / 2.
- * QC_FULL: no memory.
+ * Build the plan for these operations. Its memory comes from alloc and must live as long as the
+ * plan. Returns QC_LIMIT for more than QC_ENTRY_PARTITIONS_MAX partitions or a message larger than
+ * segment_size / 2, and QC_FULL if memory runs out. Needs no lock.
  */
 extern QcStatus qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64_t xid,
 							  uint16_t flags, uint64_t segment_size, QcAlloc alloc,
 							  void *alloc_context, QcError *err);
 
-/* Before it is reserved: a joint plan that was to be referenced is carried instead. */
+/* Turn a referenced joint plan into a carried one. It must not be sequenced yet. */
 extern void qc_plan_carry(QcPlan *plan);
 
 /*
- * A plan of a few effects for q0, e.g. a delivery, in the caller's memory: no allocation.	The effects may be
- * encoded under the state lock after the credit.  Set plan.needs before the credit if they make objects.
- * The credit does not see the effects, so they must not make partitions or groups, nor delay messages.
+ * A plan of a few effects for q0, e.g. a delivery, in the caller's memory: no allocation. The
+ * effects may be encoded under the state lock after the credit. Set plan.needs before the credit
+ * if they make objects. The credit does not see the effects, so they must not make partitions or
+ * groups, nor delay messages.
  */
 typedef struct QcSmallPlan
 {
@@ -211,47 +207,57 @@ typedef struct QcSmallPlan
 #define QC_SMALL_BUFFER(effect_max) \
 	(QC_RECORD_HEADER_SIZE + QC_ENTRY_HEAD_SIZE(1) + (effect_max))
 
+/* Set up an immediate plan in a buffer of QC_SMALL_BUFFER(effect_max) bytes. Needs no lock. */
 extern void qc_plan_small(QcSmallPlan *small, uint8_t *buffer, size_t effect_max);
 
-/* Where the effects go: encode them here with qc_effect_put, then tell their number. */
+/* Encode the effects into this writer, then pass it and their number to qc_plan_small_done. */
 extern QcWriter qc_plan_small_writer(QcSmallPlan *small);
 extern void qc_plan_small_done(QcSmallPlan *small, const QcWriter *w, uint32_t neffects);
 
 /*
- * Promise everything the entry needs, or nothing.  QC_BUSY with *lack (and *extend); QC_FULL (text names
- * the setting); QC_PAUSED, QC_OVERFLOW (core/delivery/volume.h); QC_NOTFOUND when a partition's log is gone; QC_LIMIT when it fits neither ring nor log file.
- * Room in the ring is looked for and not promised: there is some when the plan is reserved under the same
- * lock; a credit may stand for as long as its owner likes.  State lock.
+ * Take credit for everything that the entry needs, or for nothing. The owner may keep the credit
+ * as long as it likes. Room in the ring is checked but not set aside, so it is certain only within
+ * this hold. Needs the exclusive state lock.
+ *
+ * QC_BUSY asks the caller to make the room that *lack and *extend describe. QC_FULL names the
+ * setting that is too small. QC_PAUSED and QC_OVERFLOW come from admission (admit.h). QC_NOTFOUND
+ * means that a queue or log is gone, QC_RETRY that an idle partition was removed, and QC_DAMAGED
+ * that a queue is out of service. QC_LIMIT means too many groups, or an entry that can never fit
+ * the ring or a log file.
  */
 extern QcStatus qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 							   QcLack *lack, QcExtend *extend, QcError *err);
+
+/* Return the credit of a plan that will not be sequenced. Needs the exclusive state lock. */
 extern void qc_plan_uncredit(QcState *st, QcPlan *plan);
 
-/* Look at where the entry will probably stand in the ring (qc_ring_touch).	No lock. */
+/* Fault in the ring pages that the entry will probably use (qc_ring_touch). Needs no lock. */
 extern void qc_plan_touch(QcRing *ring, const QcPlan *plan);
 
 /*
- * Has the ring room for the entry of a plan with credit?  If not: drop the lock, write the ring out, ask again; that
- * waits for nobody but those who are filling.	State lock.
+ * Does the ring have room for a credited plan? Needs the state lock. If not, release the lock,
+ * write the ring out and ask again; this waits only for processes that are filling.
  */
 extern bool qc_plan_has_room(const QcRing *ring, const QcPlan *plan);
 
 /*
- * Reserve and apply.  now: wall clock, microseconds; monotonic: for deadlines.  State lock; room in the ring;
- * credit held, which it uses up.
+ * Give the plan its seq, positions and places, and apply its effects. This uses up the credit and
+ * cannot fail. now is the wall clock and monotonic the clock for deadlines, both in microseconds.
+ * Needs the exclusive state lock and room in the ring.
  */
 extern void qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 							int64_t now, int64_t monotonic);
 
 /*
- * Copy, seal, mark as filled.  files: for big entries, which are written here by their owner (QC_IO then
- * means that the server must not go on).  No lock.
+ * Seal the records of a sequenced plan, copy them into the ring and mark the entry as filled. A
+ * big entry is written directly through `files` instead. Only that can fail, and the server must
+ * then stop. Needs no lock.
  */
 extern QcStatus qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *err);
 
 /*
- * Body of the WAL record of a reserved and filled joint entry (core/format/walrec.h): size, then encoding into out.
- * Carried or referenced as plan->flags says.
+ * Measure and encode the body of the WAL record (core/format/walrec.h) of a filled plan, carried
+ * or referenced according to plan->flags. Needs no lock.
  */
 extern uint64_t qc_plan_wal_size(const QcPlan *plan);
 extern void qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w);

@@ -1,10 +1,6 @@
 /*
  * plan_int.h
- *		Inside a plan's second half: what its files share (plan.h is the contract).
- *
- *	 credit.c	what is promised: checks, credit, and giving it back
- *	 sequence.c	seq, positions and places
- *	 fill.c		the bytes, in the ring and in the WAL
+ *		Declarations that plan.c, credit.c and sequence.c share. The public interface is plan.h.
  */
 #ifndef QC_COMMIT_PLAN_INT_H
 #define QC_COMMIT_PLAN_INT_H
@@ -29,14 +25,15 @@ typedef struct QcWants
 } QcWants;
 
 /*
- * The reservation begins: what the credit held back from others is let go, and what it promised may be taken.  The
- * promises that stand then, for qc_credit_end.	 State lock.
+ * Begin to use a plan's credit: release its pins and its share of max_bytes, and recount its
+ * cursors. Returns the number of credited objects in the whole state, from which qc_credit_end
+ * learns how many were used. Needs the exclusive state lock.
  */
 extern QcWants qc_credit_use(QcState *st, QcPlan *plan);
 
 /*
- * The reservation has taken what it needs: the rest of the credit is given back (a delivery of fewer messages, a name or an
- * item that came to nothing).	State lock, held since qc_credit_use.
+ * Return the credit that sequencing did not use, for example because fewer messages were
+ * delivered. The state lock must have been held exclusively since qc_credit_use.
  */
 extern void qc_credit_end(QcState *st, QcPlan *plan, const QcWants *before);
 

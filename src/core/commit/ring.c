@@ -1,6 +1,6 @@
 /*
  * ring.c
- *		The shared buffer between reservation and the files.
+ *		The shared buffer between sequencing and the log files; see ring.h for the locking rules.
  */
 #include "core/commit/ring.h"
 
@@ -16,15 +16,16 @@
 _Static_assert(sizeof(QcRingEntry) == 32 && sizeof(QcPart) == 32, "ring layout");
 
 static uint8_t *
-buffer(QcRing *ring)
+ring_buffer(QcRing *ring)
 {
 	return (uint8_t *) ring + ROUND16(sizeof(QcRing));
 }
 
 static QcRingEntry *
-entry_at(QcRing *ring, uint64_t offset)
+ring_entry_at(QcRing *ring, uint64_t offset)
 {
-	return (QcRingEntry *) (buffer(ring) + offset % ring->size);
+	qc_assert(offset % 16 == 0);
+	return (QcRingEntry *) (ring_buffer(ring) + offset % ring->size);
 }
 
 uint64_t
@@ -54,7 +55,10 @@ qc_ring_need(const QcRing *ring, uint32_t nparts, uint64_t bytes, bool *big)
 	return *big ? need - ROUND16(bytes) : need;
 }
 
-/* An entry never wraps: one that does not fit before the end of the buffer takes the rest of it as well. */
+/*
+ * An entry never wraps: one that does not fit before the end of the buffer takes the rest of it as
+ * well.
+ */
 bool
 qc_ring_has_room(const QcRing *ring, uint64_t need)
 {
@@ -72,8 +76,8 @@ qc_ring_touch(QcRing *ring, uint64_t need)
 	uint64_t	head = atomic_load_explicit(&ring->head, memory_order_relaxed);
 
 	for (uint64_t at = 0; at < need; at += PAGE)
-		(void) *(volatile uint8_t *) (buffer(ring) + (head + at) % ring->size);
-	(void) *(volatile uint8_t *) (buffer(ring) + (head + need) % ring->size);
+		(void) *(volatile uint8_t *) (ring_buffer(ring) + (head + at) % ring->size);
+	(void) *(volatile uint8_t *) (ring_buffer(ring) + (head + need) % ring->size);
 }
 
 QcRingEntry *
@@ -84,15 +88,13 @@ qc_ring_take(QcRing *ring, uint64_t need, uint64_t seq, uint32_t nparts)
 	QcRingEntry *entry;
 
 	assert(qc_ring_has_room(ring, need));
+	qc_assert(seq != 0 && need >= sizeof(QcRingEntry));
 	if (to_end < need)
 	{
-		/*
-		 * A filler has room for its header: everything is a multiple of 16 and of at least 32
-		 * bytes, or it is implied.
-		 */
+		/* Skip the rest of the buffer. If it is too small for a header, the filler is implied. */
 		if (to_end >= sizeof(QcRingEntry))
 		{
-			entry = entry_at(ring, head);
+			entry = ring_entry_at(ring, head);
 			entry->seq = 0;
 			entry->size = (uint32_t) to_end;
 			entry->nparts = 0;
@@ -100,7 +102,7 @@ qc_ring_take(QcRing *ring, uint64_t need, uint64_t seq, uint32_t nparts)
 		}
 		head += to_end;
 	}
-	entry = entry_at(ring, head);
+	entry = ring_entry_at(ring, head);
 	entry->seq = seq;
 	entry->size = (uint32_t) need;
 	entry->nparts = nparts;
@@ -115,7 +117,7 @@ qc_ring_fill(QcRingEntry *entry)
 	atomic_store_explicit(&entry->filled, 1, memory_order_release);
 }
 
-/* Walks the entries from `written` on that are filled without a gap. */
+/* An iterator over the entries from `written` up to the first one that is not filled. */
 typedef struct Walk
 {
 	QcRing	   *ring;
@@ -123,9 +125,11 @@ typedef struct Walk
 	uint64_t	head;
 } Walk;
 
+/* The next entry, skipping fillers; NULL at the head or an unfilled entry. Needs the write lock. */
 static QcRingEntry *
-walk_next(Walk *walk)
+ring_walk_next(Walk *walk)
 {
+	qc_assert(walk->at <= walk->head);
 	for (;;)
 	{
 		uint64_t	to_end = walk->ring->size - walk->at % walk->ring->size;
@@ -138,7 +142,7 @@ walk_next(Walk *walk)
 			walk->at += to_end;
 			continue;
 		}
-		entry = entry_at(walk->ring, walk->at);
+		entry = ring_entry_at(walk->ring, walk->at);
 		if (atomic_load_explicit(&entry->filled, memory_order_acquire) == 0)
 			return NULL;
 		walk->at += entry->size;
@@ -148,7 +152,7 @@ walk_next(Walk *walk)
 }
 
 static Walk
-walk_begin(QcRing *ring)
+ring_walk_begin(QcRing *ring)
 {
 	return (Walk)
 	{
@@ -160,19 +164,20 @@ walk_begin(QcRing *ring)
 uint64_t
 qc_ring_filled_seq(QcRing *ring)
 {
-	Walk		walk = walk_begin(ring);
+	Walk		walk = ring_walk_begin(ring);
 	uint64_t	seq = atomic_load_explicit(&ring->written_seq, memory_order_relaxed);
 	QcRingEntry *entry;
 
-	while ((entry = walk_next(&walk)) != NULL)
+	while ((entry = ring_walk_next(&walk)) != NULL)
 		seq = entry->seq;
 	return seq;
 }
 
-/* Write lock: note that a file has bytes that are not synced. */
+/* Add a file to its log's range of unsynced files, and list the log. Needs the write lock. */
 static void
-note_dirty(QcState *st, QcRing *ring, QcLog *log, uint64_t file)
+ring_note_dirty(QcState *st, QcRing *ring, QcLog *log, uint64_t file)
 {
+	qc_assert(log->dirty_first <= log->dirty_last);
 	if (log->dirty_first == 0)
 	{
 		log->dirty_first = log->dirty_last = file;
@@ -197,13 +202,15 @@ typedef struct Run
 	QcIoSlice	slices[SLICES_MAX];
 } Run;
 
+/* Write the collected slices, if any, with one call and empty the run. Needs the write lock. */
 static QcStatus
-run_write(QcFiles *files, Run *run, QcError *err)
+ring_write_run(QcFiles *files, Run *run, QcError *err)
 {
 	QcHandle	handle;
 	QcStatus	status;
 	int			rc;
 
+	qc_assert(run->n <= SLICES_MAX);
 	if (run->n == 0)
 		return QC_OK;
 	status = qc_files_get(files, run->log->id, run->file, true, &handle, err);
@@ -221,16 +228,21 @@ run_write(QcFiles *files, Run *run, QcError *err)
 	return QC_OK;
 }
 
+/*
+ * Add a part to the run. The run is written first if it is full or the part does not continue it.
+ * Needs the write lock.
+ */
 static QcStatus
-run_add(QcState *st, QcFiles *files, Run *run, const QcPart *part, const uint8_t *bytes,
+ring_add_to_run(QcState *st, QcFiles *files, Run *run, const QcPart *part, const uint8_t *bytes,
 		QcError *err)
 {
 	QcLog	   *log = QC_AT(st, QcLog, part->log);
 	QcStatus	status = QC_OK;
 
+	qc_assert(!part->written);
 	if (run->n > 0 && (run->log != log || run->file != part->file ||
 					   run->end != part->position || run->n == SLICES_MAX))
-		status = run_write(files, run, err);
+		status = ring_write_run(files, run, err);
 	if (status != QC_OK)
 		return status;
 	if (run->n == 0)
@@ -248,18 +260,20 @@ run_add(QcState *st, QcFiles *files, Run *run, const QcPart *part, const uint8_t
 }
 
 /*
- * Write the parts of one log of all entries in the walk.  Parts are grouped by log so that entries of several logs,
- * interleaved in the ring, still cost one write per log.
+ * Write one log's parts of all entries up to the offset `stop`, and mark their files as dirty.
+ * Going log by log costs one write per log even if entries of several logs are interleaved in the
+ * ring. Needs the write lock.
  */
 static QcStatus
-write_log(QcState *st, QcRing *ring, QcFiles *files, Walk walk, uint64_t stop, QcRef log, Run *run,
+ring_write_log(QcState *st, QcRing *ring, QcFiles *files, Walk walk, uint64_t stop, QcRef log, Run *run,
 		  QcError *err)
 {
 	QcRingEntry *entry;
 	QcStatus	status = QC_OK;
 
+	qc_assert(walk.at < stop && stop <= walk.head);
 	run->n = 0;
-	while (walk.at < stop && status == QC_OK && (entry = walk_next(&walk)) != NULL)
+	while (walk.at < stop && status == QC_OK && (entry = ring_walk_next(&walk)) != NULL)
 	{
 		QcPart	   *parts = qc_ring_parts(entry);
 
@@ -267,26 +281,31 @@ write_log(QcState *st, QcRing *ring, QcFiles *files, Walk walk, uint64_t stop, Q
 		{
 			if (parts[i].log != log)
 				continue;
-			note_dirty(st, ring, QC_AT(st, QcLog, log), parts[i].file);
+			ring_note_dirty(st, ring, QC_AT(st, QcLog, log), parts[i].file);
 			if (!parts[i].written)
-				status = run_add(st, files, run, &parts[i], qc_ring_bytes(entry), err);
+				status = ring_add_to_run(st, files, run, &parts[i], qc_ring_bytes(entry), err);
 		}
 	}
-	return status == QC_OK ? run_write(files, run, err) : status;
+	return status == QC_OK ? ring_write_run(files, run, err) : status;
 }
 
 #define LOGS_AT_ONCE 64
 
-/* Distinct logs of the walk, up to LOGS_AT_ONCE; the walk ends before the entry that would exceed it. */
+/*
+ * Advance the walk over as many entries as touch at most LOGS_AT_ONCE logs together. Returns the
+ * number of these logs, and the last entry's seq in *last_seq. If the first entry alone touches
+ * more, the walk passes only that entry, *wide points to it, and the result is 0. Needs the write
+ * lock.
+ */
 static uint32_t
-collect_logs(Walk *walk, QcRef logs[LOGS_AT_ONCE], uint64_t *last_seq, QcRingEntry **wide)
+ring_collect_logs(Walk *walk, QcRef logs[LOGS_AT_ONCE], uint64_t *last_seq, QcRingEntry **wide)
 {
 	uint32_t	n = 0;
 	Walk		ahead = *walk;
 	QcRingEntry *entry;
 
 	*wide = NULL;
-	while ((entry = walk_next(&ahead)) != NULL)
+	while ((entry = ring_walk_next(&ahead)) != NULL)
 	{
 		QcPart	   *parts = qc_ring_parts(entry);
 		uint32_t	before = n;
@@ -317,27 +336,28 @@ collect_logs(Walk *walk, QcRef logs[LOGS_AT_ONCE], uint64_t *last_seq, QcRingEnt
 	return n;
 }
 
-/* An entry over more logs than are collected at once: part by part, parts of a log stand together. */
+/* Write an entry of more than LOGS_AT_ONCE logs in the order of its parts. Needs the write lock. */
 static QcStatus
-write_wide(QcState *st, QcRing *ring, QcFiles *files, QcRingEntry *entry, Run *run, QcError *err)
+ring_write_wide(QcState *st, QcRing *ring, QcFiles *files, QcRingEntry *entry, Run *run, QcError *err)
 {
 	QcPart	   *parts = qc_ring_parts(entry);
 	QcStatus	status = QC_OK;
 
+	qc_assert(entry->nparts > LOGS_AT_ONCE);
 	run->n = 0;
 	for (uint32_t i = 0; i < entry->nparts && status == QC_OK; i++)
 	{
-		note_dirty(st, ring, QC_AT(st, QcLog, parts[i].log), parts[i].file);
+		ring_note_dirty(st, ring, QC_AT(st, QcLog, parts[i].log), parts[i].file);
 		if (!parts[i].written)
-			status = run_add(st, files, run, &parts[i], qc_ring_bytes(entry), err);
+			status = ring_add_to_run(st, files, run, &parts[i], qc_ring_bytes(entry), err);
 	}
-	return status == QC_OK ? run_write(files, run, err) : status;
+	return status == QC_OK ? ring_write_run(files, run, err) : status;
 }
 
 QcStatus
 qc_ring_write(QcState *st, QcRing *ring, QcFiles *files, QcError *err)
 {
-	Walk		walk = walk_begin(ring);
+	Walk		walk = ring_walk_begin(ring);
 
 	for (;;)
 	{
@@ -345,16 +365,16 @@ qc_ring_write(QcState *st, QcRing *ring, QcFiles *files, QcError *err)
 		QcRef		logs[LOGS_AT_ONCE];
 		uint64_t	seq = 0;
 		QcRingEntry *wide;
-		uint32_t	n = collect_logs(&walk, logs, &seq, &wide);
+		uint32_t	n = ring_collect_logs(&walk, logs, &seq, &wide);
 		Run			run;
 		QcStatus	status = QC_OK;
 
 		if (n == 0 && wide == NULL)
 			return QC_OK;
 		if (wide != NULL)
-			status = write_wide(st, ring, files, wide, &run, err);
+			status = ring_write_wide(st, ring, files, wide, &run, err);
 		for (uint32_t i = 0; i < n && status == QC_OK; i++)
-			status = write_log(st, ring, files, start, walk.at, logs[i], &run, err);
+			status = ring_write_log(st, ring, files, start, walk.at, logs[i], &run, err);
 		if (status != QC_OK)
 			return status;
 		atomic_store_explicit(&ring->written, walk.at, memory_order_release);
@@ -370,6 +390,7 @@ qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, uint32_t max, ui
 {
 	uint32_t	n = 0;
 
+	qc_assert(max > 0);
 	*seq = atomic_load_explicit(&ring->written_seq, memory_order_relaxed);
 	if (QC_MUTATED(QC_MUTANT_ACK_PER_LOG))
 		max = 1;

@@ -1,17 +1,17 @@
 /*
  * ring.h
- *		The shared buffer between reservation and the files.
+ *		The shared buffer between sequencing and the log files.
  *
- * Entries stand in it in seq order: a header, a table of parts (which record bytes go to which log,
- * file and position), the bytes.  Space is taken under the state lock (qc_ring_take), filled without
- * any lock, and freed by whoever writes it out under the write lock.  `head` and `written` only grow;
- * an entry never wraps around the end.
+ * Entries lie in the ring in seq order. Each has a header, a table of parts, and the bytes of
+ * these parts. Space is taken under the state lock (sequence.c), filled without a lock (fill.c),
+ * and freed by the process that writes it out under the write lock (pg/commit/flush.c). `head` and
+ * `written` only grow, and an entry never wraps around the end.
  *
- * Room in the ring is never promised: bytes stand in it only from the reservation until they are written
- * out, and between the two nobody waits for room.  So whoever finds none writes out what stands there and
- * has an empty ring, however many credits for log space are open.
+ * There is no credit for room in the ring. An entry occupies it only from sequencing until it is
+ * written, and its owner never waits for room in between. A process that finds the ring full can
+ * therefore always empty it, however many plans hold credit for log space.
  *
- * Invariant: written_seq <= last reserved seq, durable_seq <= written_seq; both without gaps.
+ * Invariant: durable_seq <= written_seq <= the last assigned seq, with no gaps below either.
  */
 #ifndef QC_COMMIT_RING_H
 #define QC_COMMIT_RING_H
@@ -21,16 +21,18 @@
 #include "core/dir/file_cache.h"
 #include "core/state/log.h"
 
+/* One record or file header of an entry, and its place in a log file. */
 typedef struct QcPart
 {
 	QcRef		log;
 	uint32_t	size;
 	uint64_t	file;
 	uint64_t	position;
-	uint32_t	offset;			/* of the bytes, from the entry's first byte after the parts */
-	uint32_t	written;		/* 1 = its owner has written it to the file already */
+	uint32_t	offset;			/* of its bytes, from qc_ring_bytes */
+	uint32_t	written;		/* 1 if its owner has already written it to the file */
 } QcPart;
 
+/* The header of an entry in the ring. Nobody else reads the rest until `filled` is set. */
 typedef struct QcRingEntry
 {
 	uint64_t	seq;			/* 0 = filler up to the end of the buffer */
@@ -41,42 +43,48 @@ typedef struct QcRingEntry
 	/* QcPart parts[nparts]; bytes */
 } QcRingEntry;
 
+/* The header of the ring. head and written are byte counts; an offset is a count modulo size. */
 typedef struct QcRing
 {
 	uint64_t	size;
-	_Atomic uint64_t head;		/* state lock to change */
-	_Atomic uint64_t written;	/* write lock to change */
+	_Atomic uint64_t head;		/* bytes taken; changed under the state lock */
+	_Atomic uint64_t written;	/* bytes freed; changed under the write lock */
 	_Atomic uint64_t written_seq;
 	_Atomic uint64_t durable_seq;
-	QcRef		dirty_logs;		/* write lock: through QcLog.dirty_next */
+	QcRef		dirty_logs;		/* logs to sync, linked by dirty_next; write lock */
 	uint32_t	unused;
 	/* buffer of `size` bytes */
 } QcRing;
 
+/* Size the block for a ring of `size` bytes, and set up an empty ring that follows last_seq. */
 extern uint64_t qc_ring_block_size(uint64_t size);
 extern QcRing *qc_ring_init(void *block, uint64_t size, uint64_t last_seq);
 
-/* Ring bytes of an entry with these parts and record bytes; big ones keep their bytes outside. */
+/* The ring space that an entry needs. If *big is set, this covers only its header and parts. */
 extern uint64_t qc_ring_need(const QcRing *ring, uint32_t nparts, uint64_t bytes, bool *big);
 
-/* The most that one entry may need: an empty ring has room for it wherever its head stands. */
+/* The most space that one entry may need. It fits an empty ring, wherever the head is. */
 static inline uint64_t
 qc_ring_need_max(const QcRing *ring)
 {
 	return ring->size / 4;
 }
 
-/* Is there room now?  If not, qc_ring_write through the last reserved seq makes it.  State lock. */
+/* Is there room now? If not, writing out all entries makes room. Needs the state lock. */
 extern bool qc_ring_has_room(const QcRing *ring, uint64_t need);
 
 /*
- * Look at the pages where the next entry of this size will probably stand.  A process that has not seen them yet takes the
- * page faults here, before it holds the lock under which qc_ring_take writes there, and reading maps several pages at once.
- * No lock.
+ * Read the pages that the next entry of this size will probably use. The process then takes its
+ * page faults here and not under the state lock; a read fault also maps several pages at once.
+ * Needs no lock.
  */
 extern void qc_ring_touch(QcRing *ring, uint64_t need);
 
-/* Take room that is there (qc_ring_has_room under the same lock). parts and bytes follow the header. */
+/*
+ * Take space for an entry that is yet to be filled. If it does not fit before the end of the
+ * buffer, it goes to the start. qc_ring_has_room must have returned true in this exclusive hold of
+ * the state lock.
+ */
 extern QcRingEntry *qc_ring_take(QcRing *ring, uint64_t need, uint64_t seq, uint32_t nparts);
 extern void qc_ring_fill(QcRingEntry *entry);	/* bytes and parts are complete */
 
@@ -92,7 +100,7 @@ qc_ring_bytes(QcRingEntry *entry)
 	return (uint8_t *) (qc_ring_parts(entry) + entry->nparts);
 }
 
-/* Last seq up to which everything is filled, starting from what is written. Write lock. */
+/* The last seq up to which all entries are filled or written. Needs the write lock. */
 extern uint64_t qc_ring_filled_seq(QcRing *ring);
 
 static inline uint64_t
@@ -102,9 +110,9 @@ qc_ring_durable(QcRing *ring)
 }
 
 /*
- * Write everything filled to the files (one pwritev per run of a file), note the files as dirty, free
- * the room and publish written_seq.  Write lock.  After an error nothing is published and the same can be
- * tried again.
+ * Write the entries up to the first unfilled one, with one pwritev for each run of a file. Mark
+ * the files as dirty, free the space and advance written_seq. After an error, the entries
+ * concerned stay in the ring and the call can be repeated. Needs the write lock.
  */
 extern QcStatus qc_ring_write(QcState *st, QcRing *ring, QcFiles *files, QcError *err);
 
@@ -116,8 +124,9 @@ typedef struct QcDirtyFile
 } QcDirtyFile;
 
 /*
- * Take up to max dirty files and the seq that is durable once ALL dirty files are synced; *more = some are
- * left (take and sync these too before publishing).  Write lock.
+ * Take up to max files off the dirty list, and return their number. *seq becomes durable once all
+ * dirty files are synced: if *more is set, take and sync the rest before publishing it. Needs the
+ * write lock.
  */
 extern uint32_t qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, uint32_t max,
 								   uint64_t *seq, bool *more);
@@ -125,7 +134,9 @@ extern uint32_t qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, 
 /* Sync one file.  An error is final: the caller must not go on. */
 extern QcStatus qc_ring_sync_file(QcFiles *files, const QcDirtyFile *file, QcError *err);
 
-/* Publish durable_seq (never goes back).  The caller has synced every file that was dirty at seq. */
+/*
+ * Publish durable_seq (never goes back). The caller has synced every file that was dirty at seq.
+ */
 extern void qc_ring_publish(QcRing *ring, uint64_t seq);
 
 #endif							/* QC_COMMIT_RING_H */

@@ -1,8 +1,9 @@
 /*
  * sequence.c
- *		A plan gets its seq, its positions and its places (plan.h), and its effects are applied.
+ *		Giving a plan its seq, positions and places (plan.h), and applying its effects.
  *
- * Nothing in here can fail: everything was promised by its credit (credit.c).  Under the state lock.
+ * Everything here runs in one exclusive hold of the state lock. Nothing can fail, because the
+ * plan's credit covers it (credit.c).
  */
 #include <assert.h>
 
@@ -14,7 +15,7 @@
 #include "core/state/dedup.h"
 #include "core/state/index.h"
 
-/* Adds parts to a ring entry while places are taken. */
+/* The table of parts of a ring entry, which grows as the records get their places. */
 typedef struct Placer
 {
 	QcState    *st;
@@ -26,7 +27,7 @@ typedef struct Placer
 } Placer;
 
 static void
-add_part(Placer *p, QcLog *log, uint64_t file, uint64_t position, uint32_t size)
+sequence_add_part(Placer *p, QcLog *log, uint64_t file, uint64_t position, uint32_t size)
 {
 	assert(p->n < p->plan->nparts);
 	p->parts[p->n++] = (QcPart)
@@ -36,31 +37,43 @@ add_part(Placer *p, QcLog *log, uint64_t file, uint64_t position, uint32_t size)
 	p->offset += size;
 }
 
-/* Place one record, behind its file's header when it is the first one there. */
+/*
+ * Turn log credit into a place for one record and add its part, preceded by a part for the file
+ * header if the record begins a file. Needs the exclusive state lock.
+ */
 static QcPlace
-place_record(Placer *p, uint32_t log_index, uint32_t size)
+sequence_place_record(Placer *p, uint32_t log_index, uint32_t size)
 {
 	QcLog	   *log = qc_log_by_id(p->st, p->plan->logs[log_index]);
 	QcPlace		place = qc_log_place(p->st, log, size, p->segment_size);
 
+	qc_assert_exclusive(p->st);
+	qc_assert(log_index < p->plan->nlogs);
 	p->plan->log_bytes[log_index] -= size;
 	if (place.rolled)
-		add_part(p, log, place.file, 0, QC_FILE_HEADER_SIZE);
-	add_part(p, log, place.file, place.position, size);
+		sequence_add_part(p, log, place.file, 0, QC_FILE_HEADER_SIZE);
+	sequence_add_part(p, log, place.file, place.position, size);
 	return place;
 }
 
+/*
+ * Place the records of an append, enter them in the memory index and count their bytes in the
+ * partition. The effects are already applied, so the partition exists. Needs the exclusive state
+ * lock.
+ */
 static void
-place_append(Placer *p, QcPlanAppend *append)
+sequence_place_append(Placer *p, QcPlanAppend *append)
 {
 	QcPartition *partition = qc_partition_by_id(p->st, append->partition);
 	QcLog	   *log = qc_log_by_id(p->st, append->log);
 	uint64_t	first = append->first;
 
+	qc_assert_exclusive(p->st);
+	qc_assert(p->plan->logs[append->log_index] == append->log);
 	for (uint32_t r = 0; r < append->nrecords; r++)
 	{
 		QcPlanRecord *record = &p->plan->records[append->record + r];
-		QcPlace		place = place_record(p, append->log_index, record->size);
+		QcPlace		place = sequence_place_record(p, append->log_index, record->size);
 
 		(void) qc_index_add(p->st, log, partition, first, record->count, place.file,
 							place.position, record->size, true);
@@ -69,10 +82,14 @@ place_append(Placer *p, QcPlanAppend *append)
 	}
 }
 
-/* Give each append its positions, and write them into the effects that name them, encoded and decoded. */
+/*
+ * Give each append its positions, and write them into the effects that name them, encoded and
+ * decoded.
+ */
 static void
 sequence_take_positions(QcState *st, QcPlan *plan)
 {
+	qc_assert_exclusive(st);
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
 		QcPlanAppend *append = &plan->appends[a];
@@ -114,14 +131,16 @@ sequence_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect)
 }
 
 /*
- * Apply the effects of the plan.  A solo plan implies its one append.  A small plan has no memory for a decoded
- * list and is often encoded in this very hold of the lock, so its effects are decoded here, for the only time.
+ * Apply the effects of the plan. A solo plan implies its one append. A small plan has no memory
+ * for a decoded list and is often encoded in this very hold of the lock, so its effects are
+ * decoded here, for the only time.
  */
 static void
 sequence_apply(QcState *st, const QcPlan *plan, const QcApply *apply)
 {
 	QcEffect	effect;
 
+	qc_assert(apply->seq == plan->seq);
 	if (plan->solo)
 	{
 		const QcPlanAppend *append = &plan->appends[0];
@@ -160,6 +179,7 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	Placer		placer = {.st = st, .plan = plan, .segment_size = segment_size};
 
 	assert(plan->credited);
+	qc_assert_exclusive(st);
 	plan->seq = apply.seq;
 	plan->created_at = apply.created_at = qc_clock_take(st, now, monotonic);
 	plan->epoch = qc_epoch(st);
@@ -176,9 +196,9 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	plan->entry = qc_ring_take(ring, plan->ring_need, plan->seq, plan->nparts);
 	placer.parts = qc_ring_parts(plan->entry);
 	for (uint32_t a = 0; a < plan->nappends; a++)
-		place_append(&placer, &plan->appends[a]);
+		sequence_place_append(&placer, &plan->appends[a]);
 	for (uint32_t l = 0; l < plan->nlogs && !plan->solo; l++)
-		(void) place_record(&placer, l, l == 0 ?
+		(void) sequence_place_record(&placer, l, l == 0 ?
 							(uint32_t) (QC_RECORD_HEADER_SIZE + plan->payload_len) :
 							(uint32_t) QC_STUB_SIZE);
 	plan->entry->nparts = placer.n;
