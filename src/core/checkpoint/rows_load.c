@@ -1,9 +1,10 @@
 /*
  * rows_load.c
- *		Loading checkpoint rows into a state just laid out.
+ *		Loading checkpoint rows into a new state; the counterpart of rows.c.
  *
- * Rows come in the order of their keys (rows.h), so what a row refers to is there before it.  Everything derived
- * (ready lists, counts, timers) is made by qc_rows_loaded at the end.
+ * Rows come in key order (rows.h), so the objects that a row refers to are already loaded.
+ * qc_rows_loaded then derives ready lists, counts and timers. The starting process is the only
+ * owner of the state and takes no lock. After an error the state is unusable.
  */
 #include <assert.h>
 #include <stddef.h>
@@ -26,6 +27,7 @@
 #include "core/state/range.h"
 #include "core/state/timer.h"
 
+/* A row being loaded: the ids of its key, and a reader that qc_rows_load checks for overruns. */
 typedef struct Row
 {
 	QcState    *st;
@@ -35,13 +37,13 @@ typedef struct Row
 } Row;
 
 static QcStatus
-full(QcError *err)
+load_out_of_memory(QcError *err)
 {
 	return qc_error_set(err, QC_FULL, "qlog.state_memory is too small for the checkpoint");
 }
 
 static QcStatus
-broken(const char *what, QcError *err)
+load_bad_row(const char *what, QcError *err)
 {
 	return qc_error_set(err, QC_DAMAGED, "checkpoint row does not fit: %s", what);
 }
@@ -57,7 +59,7 @@ load_be64(const uint8_t *at)
 }
 
 static QcStr
-get_name(QcReader *r)
+load_string(QcReader *r)
 {
 	QcStr		name;
 
@@ -65,14 +67,16 @@ get_name(QcReader *r)
 	return name;
 }
 
+/* Load the recently acknowledged leases, which are part of the mark's row. */
 static QcStatus
-load_answers(Row *row, QcError *err)
+load_acked_leases(Row *row, QcError *err)
 {
 	QcReader   *r = &row->value;
 	uint32_t	n = qc_get_u32(r);
 
+	qc_assert_exclusive(row->st);
 	if (r->bad || n > QC_ACKED_STORED)
-		return broken("answers", err);
+		return load_bad_row("answers", err);
 	for (uint32_t i = 0; i < n; i++)
 	{
 		uint64_t	lease = qc_get_u64(r);
@@ -80,7 +84,7 @@ load_answers(Row *row, QcError *err)
 		uint32_t	count = qc_get_u32(r);
 
 		if (r->bad || lease == 0)
-			return broken("answers", err);
+			return load_bad_row("answers", err);
 		qc_acked_remember(row->st, lease, queue, count);
 	}
 	return QC_OK;
@@ -98,12 +102,14 @@ load_clock(QcReader *r, QcClock *clock)
 	clock->run_from = (int64_t) qc_get_u64(r);
 }
 
+/* Load the row of the state as a whole: seq, next ids, epochs, acknowledged leases and clock. */
 static QcStatus
 load_mark(Row *row, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
 
+	qc_assert_exclusive(st);
 	st->seq = st->checkpoint_seq = qc_get_u64(r);
 	st->directory_id = qc_get_u64(r);
 	st->next_queue_id = qc_get_u64(r);
@@ -113,14 +119,14 @@ load_mark(Row *row, QcError *err)
 	st->last_created_at = (int64_t) qc_get_u64(r);
 	st->nepochs = qc_get_u32(r);
 	if (st->nepochs > QC_EPOCHS_MAX)
-		return broken("epochs", err);
+		return load_bad_row("epochs", err);
 	for (uint32_t i = 0; i < st->nepochs; i++)
 	{
 		st->epochs[i].epoch = qc_get_u64(r);
 		st->epochs[i].first_seq = qc_get_u64(r);
 		st->epochs[i].timeline = qc_get_u32(r);
 	}
-	if (load_answers(row, err) != QC_OK)
+	if (load_acked_leases(row, err) != QC_OK)
 		return err->code;
 	load_clock(r, &st->clock);
 	return QC_OK;
@@ -132,11 +138,12 @@ load_log(Row *row, QcError *err)
 	uint64_t	file = qc_get_u64(&row->value);
 	uint64_t	tail = qc_get_u64(&row->value);
 
-	return qc_log_add(row->st, row->id1, file, tail, tail, false) == NULL ? full(err) : QC_OK;
+	qc_assert_exclusive(row->st);
+	return qc_log_add(row->st, row->id1, file, tail, tail, false) == NULL ? load_out_of_memory(err) : QC_OK;
 }
 
 static QcVolume
-get_volume(QcReader *r)
+load_volume(QcReader *r)
 {
 	QcVolume	volume = {.count = qc_get_u64(r)};
 
@@ -144,12 +151,13 @@ get_volume(QcReader *r)
 	return volume;
 }
 
-/* An ACL behind its number of elements. */
+/* Load an ACL, which begins with its number of grants, into an empty list. */
 static QcStatus
-get_grants(Row *row, QcRef *first, uint32_t *ngrants, QcError *err)
+load_grants(Row *row, QcRef *first, uint32_t *ngrants, QcError *err)
 {
 	uint32_t	n = qc_get_u32(&row->value);
 
+	qc_assert(*first == 0 && *ngrants == 0);
 	while (n-- > 0 && !row->value.bad)
 	{
 		QcQueueAlterItem item = {.grantee = qc_get_u32(&row->value)};
@@ -157,20 +165,21 @@ get_grants(Row *row, QcRef *first, uint32_t *ngrants, QcError *err)
 		item.grantor = qc_get_u32(&row->value);
 		item.privileges = qc_get_u32(&row->value);
 		if (!qc_grant_add(row->st, first, ngrants, &item, false))
-			return full(err);
+			return load_out_of_memory(err);
 	}
 	return QC_OK;
 }
 
-/* The part of a queue's row behind its options: flags, ACL, more counters. */
+/* Load the part of a queue's row that follows its options: flags, ACL and more counters. */
 static QcStatus
-load_definition(Row *row, QcQueue *queue, QcError *err)
+load_queue_rest(Row *row, QcQueue *queue, QcError *err)
 {
 	QcStatus	status;
 
+	qc_assert(queue->id == row->id1);
 	queue->flags = qc_get_u8(&row->value);
 	queue->altered_seq = qc_get_u64(&row->value);
-	status = get_grants(row, &queue->grants, &queue->ngrants, err);
+	status = load_grants(row, &queue->grants, &queue->ngrants, err);
 	if (status != QC_OK)
 		return status;
 	queue->next_group = qc_get_u32(&row->value);
@@ -178,16 +187,19 @@ load_definition(Row *row, QcQueue *queue, QcError *err)
 	queue->last_dedup = (int64_t) qc_get_u64(&row->value);
 	queue->deduplicated = qc_get_u64(&row->value);
 	queue->dropped = qc_get_u64(&row->value);
-	queue->sides = get_volume(&row->value);
+	queue->sides = load_volume(&row->value);
 	queue->pushed_count = qc_get_u64(&row->value);
 	queue->pushed_bytes = qc_get_u64(&row->value);
 	queue->unread = qc_get_u64(&row->value);
-	queue->kept = get_volume(&row->value);
+	queue->kept = load_volume(&row->value);
 	queue->first_position = qc_get_u64(&row->value);
 	return QC_OK;
 }
 
-/* The fields stand in a queue of their own until the name behind them is known, under which the queue is made. */
+/*
+ * Load a queue. It cannot be created until its name is known, so the fields that precede the name
+ * are read into a temporary struct.
+ */
 static QcStatus
 load_queue(Row *row, QcError *err)
 {
@@ -199,6 +211,7 @@ load_queue(Row *row, QcError *err)
 	QcStr		options;
 	QcStatus	status;
 
+	qc_assert_exclusive(st);
 	fields.owner = qc_get_u32(r);
 	fields.log_id = qc_get_u64(r);
 	fields.default_partition_id = qc_get_u64(r);
@@ -215,13 +228,13 @@ load_queue(Row *row, QcError *err)
 	fields.dead = qc_get_u64(r);
 	fields.last_push = (int64_t) qc_get_u64(r);
 	fields.last_pop = (int64_t) qc_get_u64(r);
-	name = get_name(r);
-	options = get_name(r);
+	name = load_string(r);
+	options = load_string(r);
 	if (r->bad)
-		return broken("queue", err);
+		return load_bad_row("queue", err);
 	queue = qc_queue_load(st, row->id1, fields.database, &name);
 	if (queue == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	queue->owner = fields.owner;
 	queue->log_id = fields.log_id;
 	queue->default_partition_id = fields.default_partition_id;
@@ -239,9 +252,10 @@ load_queue(Row *row, QcError *err)
 	queue->last_push = fields.last_push;
 	queue->last_pop = fields.last_pop;
 	status = qc_options_get(options.bytes, options.len, &queue->options, err);
-	return status == QC_OK ? load_definition(row, queue, err) : status;
+	return status == QC_OK ? load_queue_rest(row, queue, err) : status;
 }
 
+/* Load a consumer group. Its queue must exist. */
 static QcStatus
 load_group(Row *row, QcError *err)
 {
@@ -250,25 +264,27 @@ load_group(Row *row, QcError *err)
 	uint8_t		start = qc_get_u8(r);
 	int64_t		start_at = (int64_t) qc_get_u64(r);
 	uint64_t	dead = qc_get_u64(r);
-	QcStr		name = get_name(r);
+	QcStr		name = load_string(r);
 	QcGroup    *group;
 
+	qc_assert_exclusive(row->st);
 	if (r->bad || queue == NULL)
-		return broken("group", err);
+		return load_bad_row("group", err);
 	group = qc_group_make(row->st, queue, row->id2, &name, start, start_at, false);
 	if (group == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	group->dead_partition = dead;
 
-	/* What is dead is found by the rows that still refer to it. */
+	/* A dead group stays listed until load_derive_groups, as later rows may refer to it. */
 	group->state = qc_get_u8(r);
 	group->acked = qc_get_u64(r);
 	group->redelivered = qc_get_u64(r);
 	group->last_pop = (int64_t) qc_get_u64(r);
-	group->volume = get_volume(r);
-	return group->state > QC_GROUP_DEAD ? broken("state of a group", err) : QC_OK;
+	group->volume = load_volume(r);
+	return group->state > QC_GROUP_DEAD ? load_bad_row("state of a group", err) : QC_OK;
 }
 
+/* Load one aborted range and append it to the partition's list. */
 static QcStatus
 load_aborted(Row *row, QcPartition *partition, QcError *err)
 {
@@ -276,8 +292,9 @@ load_aborted(Row *row, QcPartition *partition, QcError *err)
 	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_PENDING);
 	QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
 
+	qc_assert(partition->id == row->id1);
 	if (range == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	range->first = qc_get_u64(&row->value);
 	range->count = qc_get_u32(&row->value);
 	range->gone = qc_get_u8(&row->value);
@@ -286,6 +303,7 @@ load_aborted(Row *row, QcPartition *partition, QcError *err)
 	return QC_OK;
 }
 
+/* Load one pending append of the partition. load_unsettled_pending links it to its entry. */
 static QcStatus
 load_pending(Row *row, QcPartition *partition, QcError *err)
 {
@@ -293,8 +311,9 @@ load_pending(Row *row, QcPartition *partition, QcError *err)
 	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_PENDING);
 	QcPending  *pending = QC_AT(st, QcPending, ref);
 
+	qc_assert(partition->id == row->id1);
 	if (pending == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	pending->seq = qc_get_u64(&row->value);
 	pending->first = qc_get_u64(&row->value);
 	pending->count = qc_get_u32(&row->value);
@@ -306,6 +325,7 @@ load_pending(Row *row, QcPartition *partition, QcError *err)
 	return QC_OK;
 }
 
+/* Load a partition with its aborted ranges (tag 1) and pending appends (tag 2). */
 static QcStatus
 load_partition(Row *row, QcError *err)
 {
@@ -315,23 +335,24 @@ load_partition(Row *row, QcError *err)
 	uint32_t	group = qc_get_u32(r);
 	uint64_t	next = qc_get_u64(r);
 	uint64_t	stable = qc_get_u64(r);
-	QcStr		name = get_name(r);
+	QcStr		name = load_string(r);
 	QcPartition *partition;
 	QcStatus	status = QC_OK;
 	uint8_t		kind;
 
+	qc_assert_exclusive(row->st);
 	if (r->bad || queue == NULL)
-		return broken("partition", err);
+		return load_bad_row("partition", err);
 	partition = qc_partition_load(row->st, row->id1, queue, &name, side);
 	if (partition == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	partition->group = group;
 	partition->next = next;
 	partition->stable = stable;
 	while (status == QC_OK && (kind = qc_get_u8(r)) != 0)
 	{
 		if (r->bad || kind > 2)
-			return broken("partition ranges", err);
+			return load_bad_row("partition ranges", err);
 		status = kind == 1 ? load_aborted(row, partition, err) : load_pending(row, partition, err);
 	}
 	if (status != QC_OK)
@@ -343,6 +364,7 @@ load_partition(Row *row, QcError *err)
 	return QC_OK;
 }
 
+/* Load a lease. Its flights follow with the cursors, and qc_rows_loaded starts its timer. */
 static QcStatus
 load_lease(Row *row, QcError *err)
 {
@@ -352,16 +374,17 @@ load_lease(Row *row, QcError *err)
 	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(row->st, queue, group_id);
 	QcLease    *lease;
 
+	qc_assert_exclusive(row->st);
 	if (r->bad || group == NULL)
-		return broken("lease", err);
+		return load_bad_row("lease", err);
 	lease = qc_lease_make(row->st, row->id1, queue, group, false);
 	if (lease == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	lease->lease_us = (int64_t) qc_get_u64(r);
 	lease->leased_at = (int64_t) qc_get_u64(r);
 	lease->pin_seq = qc_get_u64(r);
 	if (lease->pin_seq == QC_PIN_CREDITED)
-		lease->pin_seq = 0;		/* that transaction did not live to reserve its entry */
+		lease->pin_seq = 0;		/* that transaction had not sequenced its entry */
 	lease->committed = qc_get_u8(r);
 	lease->taken = qc_get_u32(r);
 	lease->acked = qc_get_u32(r);
@@ -369,9 +392,9 @@ load_lease(Row *row, QcError *err)
 	return QC_OK;
 }
 
-/* The lease of a group with this id; also of one that is gone, whose leases wait to be freed. */
+/* Find a group's lease by id, even if the group is gone and its leases wait to be freed. */
 static QcLease *
-lease_of_group(QcState *st, uint64_t id, QcRef group)
+load_find_lease(QcState *st, uint64_t id, QcRef group)
 {
 	QcRef		ref = *qc_table_bucket(st, &st->lease_ids, qc_hash_id(id));
 	QcLease    *lease;
@@ -381,7 +404,10 @@ lease_of_group(QcState *st, uint64_t id, QcRef group)
 	return lease;
 }
 
-/* A run of slots with the same lease, attempt and state. */
+/*
+ * Load a run of `count` consecutive flights that share their lease and attempt. Flights without a
+ * lease count as waiting until load_wake_flights sorts them out.
+ */
 static QcStatus
 load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 {
@@ -394,18 +420,19 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 	uint8_t		cause = qc_get_u8(r);
 	uint8_t		spared = qc_get_u8(r);
 	uint8_t		alone = qc_get_u8(r);
-	QcLease    *lease = lease_id == 0 ? NULL : lease_of_group(st, lease_id, cursor->group);
+	QcLease    *lease = lease_id == 0 ? NULL : load_find_lease(st, lease_id, cursor->group);
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
+	qc_assert(count > 0);
 	if (r->bad || (lease_id != 0 && lease == NULL))
-		return broken("slots", err);
+		return load_bad_row("slots", err);
 	for (uint32_t i = 0; i < count; i++)
 	{
 		QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_FLIGHT);
 		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
 
 		if (flight == NULL)
-			return full(err);
+			return load_out_of_memory(err);
 		flight->position = position + i;
 		flight->attempt = attempt;
 		flight->due = due;
@@ -427,6 +454,7 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 	return QC_OK;
 }
 
+/* Load a cursor and its runs of flights. Its partition and group must exist. */
 static QcStatus
 load_cursor(Row *row, QcError *err)
 {
@@ -438,11 +466,12 @@ load_cursor(Row *row, QcError *err)
 	QcStatus	status = QC_OK;
 	uint32_t	count;
 
+	qc_assert_exclusive(st);
 	if (group == NULL)
-		return broken("cursor", err);
+		return load_bad_row("cursor", err);
 	cursor = QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, false));
 	if (cursor == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	cursor->fetch = qc_get_u64(&row->value);
 	while (status == QC_OK && (count = qc_get_u32(&row->value)) != 0)
 		status = load_flights(row, cursor, count, err);
@@ -451,32 +480,36 @@ load_cursor(Row *row, QcError *err)
 	return status;
 }
 
+/* Link an unsettled entry to its pending append, which was loaded with the partition. */
 static QcStatus
-open_pending(Row *row, QcUnsettled *unsettled, QcError *err)
+load_unsettled_pending(Row *row, QcUnsettled *unsettled, QcError *err)
 {
 	QcState    *st = row->st;
 	QcPartition *partition = qc_partition_by_id(st, qc_get_u64(&row->value));
 	QcRef		ref = partition == NULL ? 0 : partition->pending.head;
 
+	qc_assert(unsettled->seq == row->id1);
 	while (ref != 0 && QC_AT(st, QcPending, ref)->seq != unsettled->seq)
 		ref = QC_AT(st, QcPending, ref)->of_partition.next;
 	if (ref == 0)
-		return broken("pending entry", err);
+		return load_bad_row("pending entry", err);
 	QC_AT(st, QcPending, ref)->of_unsettled = unsettled->pendings;
 	unsettled->pendings = ref;
 	return QC_OK;
 }
 
+/* Load one item of an unsettled entry. Items are prepended; the caller restores their order. */
 static QcStatus
-open_item(Row *row, QcUnsettled *unsettled, QcError *err)
+load_unsettled_item(Row *row, QcUnsettled *unsettled, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
 	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_UNSETTLED_ITEM);
 	QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 
+	qc_assert(unsettled->seq == row->id1);
 	if (item == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	item->kind = qc_get_u8(r);
 	item->lease = qc_get_u64(r);
 	item->partition = qc_get_u64(r);
@@ -485,16 +518,16 @@ open_item(Row *row, QcUnsettled *unsettled, QcError *err)
 	item->group = qc_get_u32(r);
 	item->delivered = qc_get_u64(r);
 
-	/* qc_side_bind makes it the message */
+	/* Side items are not loaded yet. Keep the side queue here until qc_side_bind finds the item. */
 	item->side_item = QC_REF(st, qc_partition_by_id(st, qc_get_u64(r)));
 	item->next = unsettled->items;
 	unsettled->items = ref;
 	return QC_OK;
 }
 
-/* The definition that the entry gives to a queue, which may be gone already. */
+/* Load the new definition that an unsettled entry gives to a queue, which may be gone already. */
 static QcStatus
-open_alter(Row *row, QcUnsettled *unsettled, QcError *err)
+load_unsettled_alter(Row *row, QcUnsettled *unsettled, QcError *err)
 {
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
@@ -505,14 +538,15 @@ open_alter(Row *row, QcUnsettled *unsettled, QcError *err)
 	QcAlter    *alter;
 	QcStatus	status;
 
+	qc_assert(unsettled->seq == row->id1);
 	if (item == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	fields.owner = qc_get_u32(r);
 	fields.flags = qc_get_u8(r);
-	fields.name = get_name(r);
-	fields.options = get_name(r);
+	fields.name = load_string(r);
+	fields.options = load_string(r);
 	if (r->bad)
-		return broken("new definition of a queue", err);
+		return load_bad_row("new definition of a queue", err);
 	status = qc_alter_make(st, &fields, unsettled->seq, false, &item->alter, err);
 	if (status != QC_OK)
 		return status;
@@ -523,19 +557,22 @@ open_alter(Row *row, QcUnsettled *unsettled, QcError *err)
 	unsettled->items = ref;
 	if (queue != NULL)
 		queue->nalters++;
-	return get_grants(row, &alter->grants, &alter->ngrants, err);
+	return load_grants(row, &alter->grants, &alter->ngrants, err);
 }
 
+/* Load one tagged element of an unsettled entry; see rows_put_unsettled. */
 static QcStatus
-open_part(Row *row, QcUnsettled *unsettled, uint8_t kind, QcError *err)
+load_unsettled_part(Row *row, QcUnsettled *unsettled, uint8_t kind, QcError *err)
 {
+	qc_assert(kind != 0);
 	if (row->value.bad || kind > 3)
-		return broken("open entry", err);
+		return load_bad_row("open entry", err);
 	if (kind == 3)
-		return open_alter(row, unsettled, err);
-	return kind == 1 ? open_pending(row, unsettled, err) : open_item(row, unsettled, err);
+		return load_unsettled_alter(row, unsettled, err);
+	return kind == 1 ? load_unsettled_pending(row, unsettled, err) : load_unsettled_item(row, unsettled, err);
 }
 
+/* Load an unsettled entry with its parts, and list it as decided or undecided. */
 static QcStatus
 load_unsettled(Row *row, QcError *err)
 {
@@ -546,8 +583,9 @@ load_unsettled(Row *row, QcError *err)
 	QcStatus	status = QC_OK;
 	uint8_t		kind;
 
+	qc_assert_exclusive(st);
 	if (unsettled == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	unsettled->seq = row->id1;
 	unsettled->xid = qc_get_u64(r);
 	unsettled->lsn = qc_get_u64(r);
@@ -560,11 +598,12 @@ load_unsettled(Row *row, QcError *err)
 	st->nunsettled++;
 	qc_dirty_unsettled(st, unsettled);
 	while (status == QC_OK && (kind = qc_get_u8(r)) != 0)
-		status = open_part(row, unsettled, kind, err);
+		status = load_unsettled_part(row, unsettled, kind, err);
 	qc_unsettled_turn(st, unsettled);
 	return status;
 }
 
+/* Load a delayed message or dead letter into its side queue, and count it if it is live. */
 static QcStatus
 load_side_item(Row *row, QcError *err)
 {
@@ -574,12 +613,13 @@ load_side_item(Row *row, QcError *err)
 	uint8_t		state = qc_get_u8(r);
 	QcSideItem *item;
 
+	qc_assert_exclusive(st);
 	if (r->bad || side == NULL || side->side == QC_SIDE_NONE || state < QC_SIDE_ITEM_UNSETTLED ||
 		state > QC_SIDE_ITEM_GONE)
-		return broken("message in a lane", err);
+		return load_bad_row("message in a lane", err);
 	item = qc_side_add(st, side, row->id2, false);
 	if (item == NULL)
-		return full(err);
+		return load_out_of_memory(err);
 	item->state = state;
 	item->reason = qc_get_u8(r);
 	qc_side_aim(st, item, qc_get_u64(r));
@@ -611,7 +651,7 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 	if (kind < 0 || kind >= (int) (sizeof(loaders) / sizeof(loaders[0])))
 		return qc_error_set(err, QC_VERSION, "unknown kind of checkpoint row");
 	if (key_len != key_lens[kind] || value_len < 1)
-		return broken("key", err);
+		return load_bad_row("key", err);
 	if (value[0] != QC_ROW_VERSION)
 		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u", value[0]);
 	row.id1 = key_len > 1 ? load_be64(key + 1) : 0;
@@ -619,14 +659,18 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 	qc_reader_init(&row.value, value + 1, value_len - 1);
 	status = loaders[kind] (&row, err);
 	if (status == QC_OK && (row.value.bad || qc_reader_left(&row.value) > 0))
-		return broken("length", err);
+		return load_bad_row("length", err);
 	return status;
 }
 
-/* Slots without a lease wait for their time, can be taken again now, or are exhausted. */
+/*
+ * Sort out a cursor's flights that have no lease: each is exhausted, is due now, or gets a timer.
+ * Returns false if there is no memory for a timer.
+ */
 static bool
-wake_slots(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t now, int64_t monotonic)
+load_wake_flights(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t now, int64_t monotonic)
 {
+	qc_assert(QC_AT(st, QcGroup, cursor->group)->queue == QC_REF(st, queue));
 	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
 		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
@@ -644,10 +688,14 @@ wake_slots(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t now, int
 	return true;
 }
 
-/* A partition that has not seen a purge of its queue yet: it stays so, and counts for nothing but its leases. */
+/*
+ * Handle a partition that has not caught up with a purge of its queue. It stays stale and only its
+ * leases count, so its waiting flights are taken out of the groups' counts.
+ */
 static void
-derive_stale(QcState *st, QcPartition *partition)
+load_derive_stale(QcState *st, QcPartition *partition)
 {
+	qc_assert(qc_partition_stale(st, partition));
 	for (QcRef c = partition->cursors; c != 0; c = QC_AT(st, QcCursor, c)->next)
 	{
 		const QcCursor *cursor = QC_AT(st, QcCursor, c);
@@ -656,12 +704,17 @@ derive_stale(QcState *st, QcPartition *partition)
 	}
 }
 
+/*
+ * Count a partition's visible messages and each cursor's ready ones, and wake the flights. Returns
+ * false if memory runs out.
+ */
 static bool
-derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t now, int64_t monotonic)
+load_derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t now, int64_t monotonic)
 {
+	qc_assert(partition->queue == QC_REF(st, queue));
 	if (qc_partition_stale(st, partition))
 	{
-		derive_stale(st, partition);
+		load_derive_stale(st, partition);
 		return true;
 	}
 	partition->visible = qc_partition_all(st, partition);
@@ -674,22 +727,26 @@ derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t no
 
 		qc_cursor_add_ready(st, cursor, (int64_t) qc_partition_count(st, partition, cursor->fetch));
 
-		/* What stays when it is taken from all of them has no cursor. */
+		/* load_derive_groups adds all visible messages, which leaves the ones without a cursor. */
 		if (cursor->fetch != QC_UNSET && qc_group_scanning(group))
 			group->unscanned -= partition->visible;
-		if (!wake_slots(st, queue, cursor, now, monotonic))
+		if (!load_wake_flights(st, queue, cursor, now, monotonic))
 			return false;
 		qc_cursor_refresh(st, cursor);
 	}
 	return true;
 }
 
-/* Groups of a queue whose partitions have been derived. */
+/*
+ * Count a queue's live groups, restart unfinished scans, and kill the dead groups again so that
+ * they are swept. The partitions must have been derived.
+ */
 static void
-derive_groups(QcState *st, QcQueue *queue)
+load_derive_groups(QcState *st, QcQueue *queue)
 {
 	QcRef		next;
 
+	qc_assert_exclusive(st);
 	queue->group_changes++;
 	for (QcRef ref = queue->groups; ref != 0; ref = next)
 	{
@@ -712,23 +769,28 @@ derive_groups(QcState *st, QcQueue *queue)
 	}
 }
 
+/*
+ * Link a queue to its log and default partition, and derive its partitions and groups. A dead
+ * queue is killed again so that it is swept.
+ */
 static QcStatus
-derive_queue(QcState *st, QcQueue *queue, int64_t now, int64_t monotonic, QcError *err)
+load_derive_queue(QcState *st, QcQueue *queue, int64_t now, int64_t monotonic, QcError *err)
 {
 	QcLog	   *log = qc_log_by_id(st, queue->log_id);
 	QcPartition *partition = qc_partition_by_id(st, queue->default_partition_id);
 
+	qc_assert_exclusive(st);
 	if (log == NULL)
-		return broken("queue without log", err);
+		return load_bad_row("queue without log", err);
 	queue->log = QC_REF(st, log);
 	log->nqueues++;
 	queue->default_partition = QC_REF(st, partition);
 	for (QcRef p = queue->partitions.head; p != 0; p = QC_AT(st, QcPartition, p)->of_queue.next)
 	{
-		if (!derive_partition(st, queue, QC_AT(st, QcPartition, p), now, monotonic))
-			return full(err);
+		if (!load_derive_partition(st, queue, QC_AT(st, QcPartition, p), now, monotonic))
+			return load_out_of_memory(err);
 	}
-	derive_groups(st, queue);
+	load_derive_groups(st, queue);
 	if (queue->state == QC_QUEUE_DEAD)
 	{
 		queue->state = QC_QUEUE_DROPPING;
@@ -737,10 +799,11 @@ derive_queue(QcState *st, QcQueue *queue, int64_t now, int64_t monotonic, QcErro
 	return QC_OK;
 }
 
-/* What was loaded is stored, and nothing is dirty. */
+/* Empty the dirty lists: loading made the objects dirty, but their rows are already stored. */
 static void
-loaded_is_clean(QcState *st)
+load_mark_all_clean(QcState *st)
 {
+	qc_assert_exclusive(st);
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
 		QcRef		ref = st->dirty[i];
@@ -761,6 +824,7 @@ loaded_is_clean(QcState *st)
 QcStatus
 qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 {
+	qc_assert_exclusive(st);
 	st->wall_offset = now - monotonic;
 	qc_clock_loaded(st, now);
 	for (QcRef ref = st->queues.head; ref != 0;)
@@ -770,9 +834,9 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 		QcStatus	status;
 
 		if (side != NULL && !qc_delay_loaded(st, side, monotonic))
-			return full(err);
+			return load_out_of_memory(err);
 		ref = queue->all.next;
-		status = derive_queue(st, queue, now, monotonic, err);
+		status = load_derive_queue(st, queue, now, monotonic, err);
 		if (status != QC_OK)
 			return status;
 	}
@@ -781,8 +845,8 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 	for (QcRef ref = st->leases.head; ref != 0; ref = QC_AT(st, QcLease, ref)->all.next)
 	{
 		if (!qc_lease_start(st, QC_AT(st, QcLease, ref), monotonic, false))
-			return full(err);
+			return load_out_of_memory(err);
 	}
-	loaded_is_clean(st);
+	load_mark_all_clean(st);
 	return QC_OK;
 }

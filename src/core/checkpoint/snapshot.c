@@ -1,6 +1,6 @@
 /*
  * snapshot.c
- *		Format, writing and housekeeping of snapshots (contracts in snapshot.h); reading them: snapshot_read.c.
+ *		Encoding, writing, listing and removing snapshots (snapshot.h). snapshot_read.c reads them.
  */
 #include "core/checkpoint/snapshot.h"
 
@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
 #include "core/format/record.h"
 
 #define SUFFIX ".qsnap"
@@ -89,7 +90,7 @@ qc_snapshot_head_decode(const uint8_t *buf, size_t len, QcSnapshotHead *head, Qc
 }
 
 static uint64_t
-row_checksum(const void *key, size_t key_len, const void *value, size_t value_len)
+snapshot_row_checksum(const void *key, size_t key_len, const void *value, size_t value_len)
 {
 	uint8_t		both[16];
 
@@ -117,7 +118,7 @@ qc_snapshot_row_get(QcReader *r, QcSnapshotRow *row, uint64_t *need, QcError *er
 	row->key = begin + 6;
 	row->value = row->key + row->key_len;
 	row->checksum = qc_load_u64(begin + (*need - 8));
-	if (row->checksum != row_checksum(row->key, row->key_len, row->value, row->value_len))
+	if (row->checksum != snapshot_row_checksum(row->key, row->key_len, row->value, row->value_len))
 		return qc_error_set(err, QC_DAMAGED, "a row of the snapshot has a wrong checksum");
 	r->at = begin + *need;
 	return QC_OK;
@@ -126,7 +127,7 @@ qc_snapshot_row_get(QcReader *r, QcSnapshotRow *row, uint64_t *need, QcError *er
 /* ---- writing ---- */
 
 static void
-temporary_path(const QcSnapshotWriter *writer, char tmp[TMP_SIZE])
+snapshot_temporary_path(const QcSnapshotWriter *writer, char tmp[TMP_SIZE])
 {
 	char		path[QC_PATH_MAX];
 
@@ -135,34 +136,37 @@ temporary_path(const QcSnapshotWriter *writer, char tmp[TMP_SIZE])
 }
 
 static QcStatus
-failed(const QcSnapshotWriter *writer, int rc, const char *what, QcError *err)
+snapshot_write_error(const QcSnapshotWriter *writer, int rc, const char *what, QcError *err)
 {
 	char		tmp[TMP_SIZE];
 
-	temporary_path(writer, tmp);
+	qc_assert(rc != 0);
+	snapshot_temporary_path(writer, tmp);
 	return qc_error_sys(err, rc, tmp, what);
 }
 
-/* Write slices behind what the file has. */
+/* Append slices to the file, bypassing the buffer. */
 static QcStatus
-append(QcSnapshotWriter *writer, const QcIoSlice *slices, int nslices, QcError *err)
+snapshot_append(QcSnapshotWriter *writer, const QcIoSlice *slices, int nslices, QcError *err)
 {
 	int			rc = writer->io->write(writer->io->context, writer->handle, slices, nslices,
 									   writer->position);
 
+	qc_assert(writer->handle >= 0);
 	if (rc != 0)
-		return failed(writer, rc, "could not write snapshot", err);
+		return snapshot_write_error(writer, rc, "could not write snapshot", err);
 	for (int i = 0; i < nslices; i++)
 		writer->position += slices[i].len;
 	return QC_OK;
 }
 
 static QcStatus
-write_buffer(QcSnapshotWriter *writer, QcError *err)
+snapshot_write_buffer(QcSnapshotWriter *writer, QcError *err)
 {
 	QcIoSlice	slice = {writer->buf, writer->w.len};
-	QcStatus	status = writer->w.len == 0 ? QC_OK : append(writer, &slice, 1, err);
+	QcStatus	status = writer->w.len == 0 ? QC_OK : snapshot_append(writer, &slice, 1, err);
 
+	qc_assert(writer->w.buf == writer->buf);
 	qc_writer_init(&writer->w, writer->buf, sizeof(writer->buf));
 	return status;
 }
@@ -183,7 +187,7 @@ qc_snapshot_begin(QcSnapshotWriter *writer, const QcIo *io, uint64_t directory_i
 		.directory_id = directory_id, .seq = seq, .created_at = created_at
 	};
 	qc_writer_init(&writer->w, writer->buf, sizeof(writer->buf));
-	temporary_path(writer, tmp);
+	snapshot_temporary_path(writer, tmp);
 	rc = io->unlink(io->context, tmp);
 	if (rc == 0 || rc == ENOENT)
 		rc = io->open(io->context, tmp, QC_OPEN_WRITE | QC_OPEN_CREATE, &writer->handle);
@@ -199,7 +203,7 @@ qc_snapshot_begin(QcSnapshotWriter *writer, const QcIo *io, uint64_t directory_i
 	if (rc != 0)
 	{
 		writer->handle = -1;
-		return failed(writer, rc, "could not create snapshot", err);
+		return snapshot_write_error(writer, rc, "could not create snapshot", err);
 	}
 	qc_put_bytes(&writer->w, nothing, sizeof(nothing));
 	return QC_OK;
@@ -212,7 +216,7 @@ qc_snapshot_row(void *context, const uint8_t *key, size_t key_len, const uint8_t
 	QcSnapshotWriter *writer = context;
 	uint8_t		lengths[6];
 	uint8_t		tail[8];
-	uint64_t	checksum = row_checksum(key, key_len, value, value_len);
+	uint64_t	checksum = snapshot_row_checksum(key, key_len, value, value_len);
 	const QcIoSlice slices[] = {{lengths, sizeof(lengths)}, {key, key_len}, {value, value_len},
 		{tail, sizeof(tail)}};
 	size_t		size = key_len + value_len + QC_SNAPSHOT_ROW_SIZE;
@@ -225,9 +229,9 @@ qc_snapshot_row(void *context, const uint8_t *key, size_t key_len, const uint8_t
 	writer->head.rows++;
 	writer->head.checksums += checksum;
 	if (size > sizeof(writer->buf) - writer->w.len)
-		status = write_buffer(writer, err);
+		status = snapshot_write_buffer(writer, err);
 	if (status == QC_OK && size > sizeof(writer->buf))
-		return append(writer, slices, 4, err);
+		return snapshot_append(writer, slices, 4, err);
 	for (int i = 0; i < 4 && status == QC_OK; i++)
 		qc_put_bytes(&writer->w, slices[i].bytes, slices[i].len);
 	assert(!writer->w.full);
@@ -241,8 +245,9 @@ qc_snapshot_finish(QcSnapshotWriter *writer, QcError *err)
 	QcIoSlice	slice = {head, sizeof(head)};
 	const QcIo *io = writer->io;
 	int			rc;
-	QcStatus	status = write_buffer(writer, err);
+	QcStatus	status = snapshot_write_buffer(writer, err);
 
+	qc_assert(writer->handle >= 0);
 	if (status != QC_OK)
 		return status;
 	writer->head.length = writer->position;
@@ -250,7 +255,7 @@ qc_snapshot_finish(QcSnapshotWriter *writer, QcError *err)
 	rc = io->write(io->context, writer->handle, &slice, 1, 0);
 	if (rc == 0)
 		rc = io->sync(io->context, writer->handle);
-	return rc == 0 ? QC_OK : failed(writer, rc, "could not write snapshot", err);
+	return rc == 0 ? QC_OK : snapshot_write_error(writer, rc, "could not write snapshot", err);
 }
 
 QcStatus
@@ -261,14 +266,15 @@ qc_snapshot_publish(QcSnapshotWriter *writer, QcError *err)
 	char		path[QC_PATH_MAX];
 	int			rc;
 
+	qc_assert(writer->handle >= 0 && writer->head.length == writer->position);
 	io->close(io->context, writer->handle);
 	writer->handle = -1;
-	temporary_path(writer, tmp);
+	snapshot_temporary_path(writer, tmp);
 	qc_path_snapshot(path, writer->head.seq);
 	rc = io->rename(io->context, tmp, path);
 	if (rc == 0)
 		rc = io->sync_directory(io->context, QC_SNAPSHOT_DIRECTORY);
-	return rc == 0 ? QC_OK : failed(writer, rc, "could not rename snapshot", err);
+	return rc == 0 ? QC_OK : snapshot_write_error(writer, rc, "could not rename snapshot", err);
 }
 
 void
@@ -279,26 +285,28 @@ qc_snapshot_abandon(QcSnapshotWriter *writer)
 	if (writer->handle >= 0)
 		writer->io->close(writer->io->context, writer->handle);
 	writer->handle = -1;
-	temporary_path(writer, tmp);
+	snapshot_temporary_path(writer, tmp);
 	(void) writer->io->unlink(writer->io->context, tmp);
 }
 
-/* ---- those that exist ---- */
+/* ---- existing snapshots ---- */
 
+/* The marks that a listing of the directory has found so far. */
 typedef struct Found
 {
 	uint64_t   *seqs;			/* newest first */
 	uint32_t	n;
 } Found;
 
-/* Visitor: keep the newest ones, in order. */
+/* A directory visitor that inserts a snapshot's mark in order. A full list loses its oldest. */
 static bool
-note_snapshot(void *context, const char *name, bool is_directory)
+snapshot_note_file(void *context, const char *name, bool is_directory)
 {
 	Found	   *found = context;
 	uint64_t	seq;
 	uint32_t	at;
 
+	qc_assert(found->n <= QC_SNAPSHOT_LIST_MAX);
 	if (is_directory || !qc_name_parse_snapshot(name, &seq))
 		return true;
 	for (at = found->n; at > 0 && found->seqs[at - 1] < seq; at--)
@@ -317,7 +325,7 @@ QcStatus
 qc_snapshot_list(const QcIo *io, uint64_t seqs[QC_SNAPSHOT_LIST_MAX], uint32_t *n, QcError *err)
 {
 	Found		found = {seqs, 0};
-	int			rc = io->list(io->context, QC_SNAPSHOT_DIRECTORY, note_snapshot, &found);
+	int			rc = io->list(io->context, QC_SNAPSHOT_DIRECTORY, snapshot_note_file, &found);
 
 	*n = found.n;
 	if (rc == 0 || rc == ENOENT)
@@ -341,7 +349,7 @@ qc_snapshot_oldest(const QcIo *io, uint64_t low_water, uint64_t *oldest, QcError
 
 /* Make removals durable. */
 static QcStatus
-sync_names(const QcIo *io, QcError *err)
+snapshot_sync_directory(const QcIo *io, QcError *err)
 {
 	int			rc = io->sync_directory(io->context, QC_SNAPSHOT_DIRECTORY);
 
@@ -350,7 +358,7 @@ sync_names(const QcIo *io, QcError *err)
 }
 
 static QcStatus
-remove_one(const QcIo *io, uint64_t seq, QcError *err)
+snapshot_remove_file(const QcIo *io, uint64_t seq, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	int			rc;
@@ -377,10 +385,10 @@ qc_snapshot_trim(const QcIo *io, uint32_t kept, uint64_t low_water, uint64_t *ol
 			*oldest = seqs[i];
 			continue;
 		}
-		status = remove_one(io, seqs[i], err);
+		status = snapshot_remove_file(io, seqs[i], err);
 		removed = true;
 	}
-	return status == QC_OK && removed ? sync_names(io, err) : status;
+	return status == QC_OK && removed ? snapshot_sync_directory(io, err) : status;
 }
 
 QcStatus
@@ -393,8 +401,8 @@ qc_snapshot_remove_from(const QcIo *io, uint64_t end, QcError *err)
 
 	for (uint32_t i = 0; i < n && status == QC_OK && seqs[i] >= end; i++)
 	{
-		status = remove_one(io, seqs[i], err);
+		status = snapshot_remove_file(io, seqs[i], err);
 		removed = true;
 	}
-	return status == QC_OK && removed ? sync_names(io, err) : status;
+	return status == QC_OK && removed ? snapshot_sync_directory(io, err) : status;
 }

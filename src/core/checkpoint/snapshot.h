@@ -2,17 +2,18 @@
  * snapshot.h
  *		Snapshots: copies of the checkpoint that never change, in snapshots/ of the data directory.
  *
- * A start uses one when the checkpoint store is damaged or gone, or, in a copy of the directory, does not fit the logs.  It then
- * replays what lies behind the snapshot's mark, so nothing that this needs may be taken away while the snapshot is kept
- * (qc_low_water).
+ * A start uses a snapshot if the checkpoint store is damaged or gone, or if it does not fit the
+ * logs in a copy of the directory. It then replays the entries above the snapshot's mark, so they
+ * must be kept as long as the snapshot is (qc_low_water).
  *
- * File snapshots/s<mark>.qsnap: a head of 64 bytes, then rows in the order of their keys.
- *	 head	magic "QQSNAP1\0", directory id, mark, created at (microseconds since the Unix epoch), number of rows, sum of
- *			their checksums, length of the file (u64 each), checksum of the 56 bytes before
- *	 row	u16 length of the key, u32 length of the value, key, value, u64 checksum (of the digests of key and value)
- * It is written under the name <name>.tmp, synced and renamed, so that one with the right name is whole.
+ * The file s<mark>.qsnap has a head of 64 bytes, followed by the rows in key order. The head holds
+ * the magic "QQSNAP1\0", the fields of QcSnapshotHead as u64, and a checksum of these 56 bytes. A
+ * row holds the u16 length of the key, the u32 length of the value, the key, the value, and a u64
+ * checksum over the digests of both.
  *
- * Written by the process that owns the checkpoint store, read at start and by tools.  Writing allocates nothing.
+ * The process that owns the checkpoint store writes <name>.tmp, syncs it and renames it, so a file
+ * with the final name is complete. Writing allocates nothing. Snapshots are read at a start and by
+ * tools. No function here uses the state or a lock.
  */
 #ifndef QC_CHECKPOINT_SNAPSHOT_H
 #define QC_CHECKPOINT_SNAPSHOT_H
@@ -29,16 +30,18 @@
 #define QC_SNAPSHOTS_KEPT		2	/* the newest ones */
 #define QC_SNAPSHOT_LIST_MAX	32
 
+/* The decoded head of a snapshot file. */
 typedef struct QcSnapshotHead
 {
 	uint64_t	directory_id;
 	uint64_t	seq;			/* the mark: rows are the state after this entry */
-	int64_t		created_at;
+	int64_t		created_at;		/* microseconds since the Unix epoch */
 	uint64_t	rows;
-	uint64_t	checksums;
-	uint64_t	length;
+	uint64_t	checksums;		/* the sum of the rows' checksums */
+	uint64_t	length;			/* of the whole file, in bytes */
 } QcSnapshotHead;
 
+/* A decoded row. key and value point into the reader's buffer. */
 typedef struct QcSnapshotRow
 {
 	const uint8_t *key;
@@ -56,23 +59,25 @@ typedef QcStatus (*QcRowVisitor) (void *context, const uint8_t *key, size_t key_
 
 extern void qc_path_snapshot(char out[QC_PATH_MAX], uint64_t seq);
 
-/* Exact match of s<decimal without leading zero>.qsnap. */
+/* Parse a file name, which must be exactly s<decimal without leading zeros>.qsnap. */
 extern bool qc_name_parse_snapshot(const char *name, uint64_t *seq);
 
+/* Encode the head with its magic and checksum. */
 extern void qc_snapshot_head_encode(uint8_t out[QC_SNAPSHOT_HEAD_SIZE], const QcSnapshotHead *head);
 
-/* QC_DAMAGED unless these are the bytes of a head; QC_SHORT when len is less. */
+/* Decode a head. Returns QC_SHORT if len is too small, or QC_VERSION or QC_DAMAGED. */
 extern QcStatus qc_snapshot_head_decode(const uint8_t *buf, size_t len, QcSnapshotHead *head,
 										QcError *err);
 
 /*
- * The row that stands at the reader, which moves behind it; bytes are in place.	QC_SHORT (reader unmoved): *need bytes are
- * needed for it.  QC_DAMAGED: it is none.
+ * Decode the next row in place and advance the reader. Returns QC_SHORT, without advancing, if
+ * fewer than *need bytes are left, and QC_DAMAGED for a bad key length or checksum.
  */
 extern QcStatus qc_snapshot_row_get(QcReader *r, QcSnapshotRow *row, uint64_t *need, QcError *err);
 
 /* ---- writing ---- */
 
+/* A snapshot that is being written. Its head is accumulated here and written last. */
 typedef struct QcSnapshotWriter
 {
 	const QcIo *io;
@@ -83,7 +88,7 @@ typedef struct QcSnapshotWriter
 	uint8_t		buf[65536];
 } QcSnapshotWriter;
 
-/* Begin the snapshot with this mark; what an earlier attempt left of it is removed. */
+/* Create the temporary file for this mark, replacing any left by an earlier attempt. */
 extern QcStatus qc_snapshot_begin(QcSnapshotWriter *writer, const QcIo *io, uint64_t directory_id,
 								  uint64_t seq, int64_t created_at, QcError *err);
 
@@ -94,37 +99,38 @@ extern QcStatus qc_snapshot_row(void *writer, const uint8_t *key, size_t key_len
 /* After the last row: write the head and sync.  Then it may be published, or abandoned. */
 extern QcStatus qc_snapshot_finish(QcSnapshotWriter *writer, QcError *err);
 
-/* Give it its name, durably. */
+/* Close the finished file and durably give it its final name. */
 extern QcStatus qc_snapshot_publish(QcSnapshotWriter *writer, QcError *err);
 
-/* Close and remove what was written; after an error of any of the above, too. */
+/* Close and remove the temporary file. Call this also after any of the above has failed. */
 extern void qc_snapshot_abandon(QcSnapshotWriter *writer);
 
-/* ---- those that exist ---- */
+/* ---- existing snapshots ---- */
 
-/* Marks of the snapshots, newest first; *n at most QC_SNAPSHOT_LIST_MAX.  A missing directory holds none. */
+/* List the marks of the newest snapshots, newest first. A missing directory counts as empty. */
 extern QcStatus qc_snapshot_list(const QcIo *io, uint64_t seqs[QC_SNAPSHOT_LIST_MAX], uint32_t *n,
 								 QcError *err);
 
-/* Mark of the oldest snapshot that is not below the floor, with which a start is possible; 0 = there is none. */
+/* Find the oldest mark at or above low_water, from which a start is possible; 0 if none. */
 extern QcStatus qc_snapshot_oldest(const QcIo *io, uint64_t low_water, uint64_t *oldest, QcError *err);
 
 /*
- * Remove all but the newest `kept`, and those below `floor`, with which no start is possible any more.	*oldest: mark of the
- * oldest one left, UINT64_MAX = there is none.
+ * Remove all snapshots but the newest `kept`, and any below low_water, from which no start is
+ * possible. *oldest is the oldest remaining mark, or UINT64_MAX if none remains.
  */
 extern QcStatus qc_snapshot_trim(const QcIo *io, uint32_t kept, uint64_t low_water, uint64_t *oldest,
 								 QcError *err);
 
 /*
- * Remove those with a mark at or above `end`, where recovery has found the logs to end: they are of a history that is no more, as
- * may be in a copy whose files are of different moments.
+ * Remove the snapshots with a mark at or above `end`, where recovery found the logs to end. They
+ * belong to an abandoned history, as can happen in a copy whose files date from different moments.
  */
 extern QcStatus qc_snapshot_remove_from(const QcIo *io, uint64_t end, QcError *err);
 
 /*
- * Read the snapshot with this mark and check all of it; visit (NULL: only check) is shown each row as it is read, so before
- * the rest is checked.	directory_id 0 = any.  QC_DAMAGED, QC_FOREIGN (of another directory), QC_MISSING.  Allocates.
+ * Read and check the whole snapshot with this mark. visit, unless NULL, sees each row before the
+ * rest is checked. A directory_id of 0 accepts any directory; otherwise a mismatch is QC_FOREIGN.
+ * Other errors include QC_DAMAGED and QC_MISSING. Allocates memory.
  */
 extern QcStatus qc_snapshot_read(const QcIo *io, uint64_t seq, uint64_t directory_id,
 								 QcRowVisitor visit, void *context, QcSnapshotHead *head,

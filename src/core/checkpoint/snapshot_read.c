@@ -1,16 +1,18 @@
 /*
  * snapshot_read.c
- *		Reading a snapshot from its head to its end, and checking all of it.
+ *		Reading and checking a whole snapshot (snapshot.h).
  *
- * A row is believed for its checksum; that none is missing, twice or of another snapshot follows from the order of the keys,
- * the number of rows, the sum of their checksums and the length, all of which stand in the head.  Runs at start and in
- * tools, allocates.
+ * Each row has its own checksum. Missing, repeated or foreign rows are detected by the order of
+ * the keys and by three figures in the head: the number of rows, the sum of their checksums and
+ * the file's length. This code runs at a start and in tools, needs no lock, and allocates memory.
  */
 #include "core/checkpoint/snapshot.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "core/base/assertion.h"
 
 #define CHUNK 65536
 
@@ -31,13 +33,14 @@ typedef struct Reading
 	uint64_t	checksums;
 } Reading;
 
-/* Move the window to the next row, with `need` bytes of it, as far as the file has them. */
+/* Move the window to the next row, and read at least `need` bytes if the file has them. */
 static QcStatus
-refill(Reading *reading, uint64_t need, QcError *err)
+snapshot_refill(Reading *reading, uint64_t need, QcError *err)
 {
 	size_t		want = need > CHUNK ? (size_t) need : CHUNK;
 	int			rc;
 
+	qc_assert(reading->at <= reading->len && reading->len <= reading->cap);
 	reading->position += reading->at;
 	reading->at = reading->len = 0;
 	if (want > reading->cap)
@@ -55,19 +58,21 @@ refill(Reading *reading, uint64_t need, QcError *err)
 }
 
 static QcStatus
-damaged(const Reading *reading, const char *what, QcError *err)
+snapshot_read_damaged(const Reading *reading, const char *what, QcError *err)
 {
 	return qc_error_at(err, QC_DAMAGED, reading->path, reading->position + reading->at, "%s", what);
 }
 
+/* Read the head, and check it against the file's name and size and the directory's id. */
 static QcStatus
-read_head(Reading *reading, uint64_t seq, uint64_t directory_id, QcSnapshotHead *head, QcError *err)
+snapshot_read_head(Reading *reading, uint64_t seq, uint64_t directory_id, QcSnapshotHead *head, QcError *err)
 {
 	uint64_t	size;
 	int			rc = reading->io->size(reading->io->context, reading->handle, &size);
-	QcStatus	status = rc == 0 ? refill(reading, QC_SNAPSHOT_HEAD_SIZE, err) :
+	QcStatus	status = rc == 0 ? snapshot_refill(reading, QC_SNAPSHOT_HEAD_SIZE, err) :
 		qc_error_sys(err, rc, reading->path, "could not get the size of snapshot");
 
+	qc_assert(reading->position == 0 && reading->at == 0);
 	if (status != QC_OK)
 		return status;
 	status = qc_snapshot_head_decode(reading->buf, reading->len, head, err);
@@ -77,7 +82,7 @@ read_head(Reading *reading, uint64_t seq, uint64_t directory_id, QcSnapshotHead 
 		return status;
 	}
 	if (status != QC_OK || head->seq != seq || head->length != size)
-		return damaged(reading, status != QC_OK ? "snapshot has a damaged head" :
+		return snapshot_read_damaged(reading, status != QC_OK ? "snapshot has a damaged head" :
 					   "snapshot is not what its name and length say", err);
 	if (directory_id != 0 && head->directory_id != directory_id)
 		return qc_error_at(err, QC_FOREIGN, reading->path, 0,
@@ -86,20 +91,25 @@ read_head(Reading *reading, uint64_t seq, uint64_t directory_id, QcSnapshotHead 
 	return QC_OK;
 }
 
-/* Keys ascend. */
+/* Is the row's key greater than the previous one? */
 static bool
-follows(const Reading *reading, const QcSnapshotRow *row)
+snapshot_key_ascends(const Reading *reading, const QcSnapshotRow *row)
 {
 	uint16_t	len = row->key_len < reading->last_len ? row->key_len : reading->last_len;
 	int			order = len == 0 ? 0 : memcmp(row->key, reading->last_key, len);
 
+	qc_assert(row->key_len <= QC_SNAPSHOT_KEY_MAX);
 	return order > 0 || (order == 0 && row->key_len > reading->last_len);
 }
 
-/* The next row; QC_END behind the last. */
+/*
+ * Read and check the next row, refilling the window if the row is not wholly in it. The row is
+ * valid until the next call. Returns QC_END at `length`, the end of the file.
+ */
 static QcStatus
-next_row(Reading *reading, uint64_t length, QcSnapshotRow *row, QcError *err)
+snapshot_next_row(Reading *reading, uint64_t length, QcSnapshotRow *row, QcError *err)
 {
+	qc_assert(reading->at <= reading->len);
 	for (;;)
 	{
 		uint64_t	left = length - (reading->position + reading->at);
@@ -112,36 +122,38 @@ next_row(Reading *reading, uint64_t length, QcSnapshotRow *row, QcError *err)
 		qc_reader_init(&r, reading->buf + reading->at, reading->len - reading->at);
 		status = qc_snapshot_row_get(&r, row, &need, err);
 		if (status == QC_DAMAGED)
-			return damaged(reading, "snapshot has a damaged row", err);
+			return snapshot_read_damaged(reading, "snapshot has a damaged row", err);
 		if (need > left)
-			return damaged(reading, "snapshot ends within a row", err);
+			return snapshot_read_damaged(reading, "snapshot ends within a row", err);
 		if (status == QC_OK)
 		{
-			if (!follows(reading, row))
-				return damaged(reading, "rows of the snapshot are not in order", err);
+			if (!snapshot_key_ascends(reading, row))
+				return snapshot_read_damaged(reading, "rows of the snapshot are not in order", err);
 			memcpy(reading->last_key, row->key, row->key_len);
 			reading->last_len = row->key_len;
 			reading->at += (size_t) need;
 			return QC_OK;
 		}
 		if (reading->at == 0 && reading->len >= need)
-			return damaged(reading, "snapshot has a damaged row", err);
-		status = refill(reading, need, err);
+			return snapshot_read_damaged(reading, "snapshot has a damaged row", err);
+		status = snapshot_refill(reading, need, err);
 		if (status != QC_OK)
 			return status;
 		if (reading->len < need)
-			return damaged(reading, "snapshot ends within a row", err);
+			return snapshot_read_damaged(reading, "snapshot ends within a row", err);
 	}
 }
 
+/* Pass every row to the visitor, then compare their number and checksums with the head. */
 static QcStatus
-read_rows(Reading *reading, const QcSnapshotHead *head, QcRowVisitor visit, void *context,
+snapshot_read_rows(Reading *reading, const QcSnapshotHead *head, QcRowVisitor visit, void *context,
 		  QcError *err)
 {
 	QcSnapshotRow row;
 	QcStatus	status;
 
-	while ((status = next_row(reading, head->length, &row, err)) == QC_OK)
+	qc_assert(reading->rows == 0 && reading->at == QC_SNAPSHOT_HEAD_SIZE);
+	while ((status = snapshot_next_row(reading, head->length, &row, err)) == QC_OK)
 	{
 		reading->rows++;
 		reading->checksums += row.checksum;
@@ -151,7 +163,7 @@ read_rows(Reading *reading, const QcSnapshotHead *head, QcRowVisitor visit, void
 			return status;
 	}
 	if (status == QC_END && (reading->rows != head->rows || reading->checksums != head->checksums))
-		return damaged(reading, "snapshot does not hold the rows that its head counts", err);
+		return snapshot_read_damaged(reading, "snapshot does not hold the rows that its head counts", err);
 	return status == QC_END ? QC_OK : status;
 }
 
@@ -169,9 +181,9 @@ qc_snapshot_read(const QcIo *io, uint64_t seq, uint64_t directory_id, QcRowVisit
 		return qc_error_at(err, QC_MISSING, reading.path, UINT64_MAX, "snapshot does not exist");
 	if (rc != 0)
 		return qc_error_sys(err, rc, reading.path, "could not open snapshot");
-	status = read_head(&reading, seq, directory_id, head, err);
+	status = snapshot_read_head(&reading, seq, directory_id, head, err);
 	if (status == QC_OK)
-		status = read_rows(&reading, head, visit, context, err);
+		status = snapshot_read_rows(&reading, head, visit, context, err);
 	io->close(io->context, reading.handle);
 	free(reading.buf);
 	return status;
