@@ -1,10 +1,14 @@
 /*
  * bundle.c
- *		Is a bundle of records the whole of its entry?  And the epochs, which decide what counts.
+ *		Collecting the records of one seq into a bundle, and checking that they form a whole entry.
  *
- * An entry is whole when exactly the logs that it names have a part that agrees: the log with the lowest id the entry
- * itself, the others stubs with its digest; copies and epoch the same everywhere; and in each log exactly the message
- * records that its append effects name, in their order, without a gap in positions.
+ * An entry is whole if exactly the logs that it names have a part, and the parts agree. The log
+ * with the lowest id holds the entry record, and the others hold stubs with its digest. All have
+ * the same epoch and number of copies. Each log has exactly the message records that the append
+ * effects name, in order and without a gap in positions.
+ *
+ * The list of epochs also lives here, because parts of an epoch that had ended are ignored. Both
+ * passes and restore.c call this file.
  */
 #include "core/recover/recover_int.h"
 
@@ -23,13 +27,14 @@ qc_bundle_clear(QcBundle *bundle, uint64_t seq)
 	bundle->nparts = bundle->nrecords = bundle->nbytes = 0;
 }
 
-/* The part that this log is in the middle of, or a new one. */
+/* Return the last part if it is this log's and has no closing record yet; otherwise add one. */
 static QcStatus
-current_part(QcBundle *bundle, uint32_t log_index, uint64_t log, QcBundlePart **part, QcError *err)
+bundle_current_part(QcBundle *bundle, uint32_t log_index, uint64_t log, QcBundlePart **part, QcError *err)
 {
 	QcBundlePart *last = bundle->nparts == 0 ? NULL : &bundle->parts[bundle->nparts - 1];
 	QcStatus	status;
 
+	qc_assert(bundle->nparts <= bundle->cap_parts);
 	if (last == NULL || last->log_index != log_index || last->end != QC_KIND_PAD)
 	{
 		status = qc_array_grow(&bundle->parts, &bundle->cap_parts, bundle->nparts + 1,
@@ -49,13 +54,16 @@ current_part(QcBundle *bundle, uint32_t log_index, uint64_t log, QcBundlePart **
 	return QC_OK;
 }
 
+/* Add the positions and the place of a message record to the bundle's last part. */
 static QcStatus
-add_message(QcBundle *bundle, QcBundlePart *part, const QcRecord *record, uint64_t file,
+bundle_add_message(QcBundle *bundle, QcBundlePart *part, const QcRecord *record, uint64_t file,
 			uint64_t position, QcError *err)
 {
 	QcStatus	status = qc_array_grow(&bundle->records, &bundle->cap_records,
 									   bundle->nrecords + 1, sizeof(QcBundleRecord), err);
 
+	qc_assert(part->record + part->nrecords == bundle->nrecords);
+	qc_assert(part->end == QC_KIND_PAD);
 	if (status != QC_OK)
 		return status;
 	bundle->records[bundle->nrecords++] = (QcBundleRecord)
@@ -71,10 +79,10 @@ qc_bundle_add(QcBundle *bundle, uint32_t log_index, uint64_t log, const QcRecord
 			  uint64_t file, uint64_t position, QcError *err)
 {
 	QcBundlePart *part;
-	QcStatus	status = current_part(bundle, log_index, log, &part, err);
+	QcStatus	status = bundle_current_part(bundle, log_index, log, &part, err);
 
 	if (status == QC_OK && record->count > 0)
-		status = add_message(bundle, part, record, file, position, err);
+		status = bundle_add_message(bundle, part, record, file, position, err);
 	if (status != QC_OK)
 		return status;
 	part->end_file = file;
@@ -98,9 +106,9 @@ qc_bundle_add(QcBundle *bundle, uint32_t log_index, uint64_t log, const QcRecord
 	return QC_OK;
 }
 
-/* By log; parts of one log stay in their order in it. */
+/* Order parts by log, and within a log by their place. */
 static int
-compare_parts(const void *a, const void *b)
+bundle_compare_parts(const void *a, const void *b)
 {
 	const QcBundlePart *left = a;
 	const QcBundlePart *right = b;
@@ -116,7 +124,7 @@ void
 qc_bundle_sort(QcBundle *bundle)
 {
 	if (bundle->nparts > 1)
-		qsort(bundle->parts, bundle->nparts, sizeof(QcBundlePart), compare_parts);
+		qsort(bundle->parts, bundle->nparts, sizeof(QcBundlePart), bundle_compare_parts);
 }
 
 /* ---- epochs ---- */
@@ -128,6 +136,7 @@ qc_epochs_reset(QcRecovery *rc, QcError *err)
 	QcStatus	status = qc_array_grow(&rc->epochs.rows, &rc->epochs.cap, st->nepochs + 1,
 									   sizeof(QcEpochRow), err);
 
+	qc_assert(st->nepochs <= QC_EPOCHS_MAX);
 	if (status != QC_OK)
 		return status;
 	memcpy(rc->epochs.rows, st->epochs, st->nepochs * sizeof(QcEpochRow));
@@ -141,6 +150,7 @@ qc_epochs_add(QcRecovery *rc, uint64_t epoch, uint64_t first_seq, QcError *err)
 	QcEpochList *list = &rc->epochs;
 	QcStatus	status;
 
+	qc_assert(list->count <= list->cap);
 	for (uint32_t i = 0; i < list->count; i++)
 		if (list->rows[i].epoch == epoch)
 			return QC_OK;
@@ -195,11 +205,12 @@ qc_epochs_learn(QcRecovery *rc, const QcEntry *entry, QcError *err)
 
 /* Does the entry of this part begin the epoch that the part belongs to? */
 static bool
-begins_epoch(const QcBundle *bundle, const QcBundlePart *part)
+bundle_begins_epoch(const QcBundle *bundle, const QcBundlePart *part)
 {
 	QcEntry		entry;
 	QcEffect	effect;
 
+	qc_assert(!part->is_void);
 	if (part->end != QC_KIND_ENTRY ||
 		qc_entry_decode(bundle->bytes + part->payload, part->payload_len, &entry, NULL) != QC_OK)
 		return false;
@@ -209,15 +220,19 @@ begins_epoch(const QcBundle *bundle, const QcBundlePart *part)
 	return false;
 }
 
-/* Find the parts that do not count; returns the number of those that do. */
+/*
+ * Mark the parts of epochs that had ended as void, and return the number of live parts. If parts
+ * of several epochs remain and one of them begins its epoch, only that epoch stays live.
+ */
 static uint32_t
-sort_out_void(QcRecovery *rc)
+bundle_mark_void_parts(QcRecovery *rc)
 {
 	QcBundle   *bundle = &rc->bundle;
 	const QcBundlePart *first = NULL;
 	bool		several = false;
 	uint32_t	live = 0;
 
+	qc_assert(bundle->nparts > 0);
 	for (uint32_t i = 0; i < bundle->nparts; i++)
 	{
 		QcBundlePart *part = &bundle->parts[i];
@@ -232,7 +247,7 @@ sort_out_void(QcRecovery *rc)
 	}
 	for (uint32_t i = 0; i < bundle->nparts && several; i++)
 	{
-		if (bundle->parts[i].is_void || !begins_epoch(bundle, &bundle->parts[i]))
+		if (bundle->parts[i].is_void || !bundle_begins_epoch(bundle, &bundle->parts[i]))
 			continue;
 		for (uint32_t k = 0; k < bundle->nparts; k++)
 		{
@@ -250,17 +265,19 @@ sort_out_void(QcRecovery *rc)
 
 /* ---- judging ---- */
 
-/* The next part that counts, from i on. */
+/* The next live part at or after index *i, or NULL. Advances *i past it. */
 static QcBundlePart *
-next_live(QcBundle *bundle, uint32_t *i)
+bundle_next_live(QcBundle *bundle, uint32_t *i)
 {
+	qc_assert(*i <= bundle->nparts);
 	while (*i < bundle->nparts && bundle->parts[*i].is_void)
 		(*i)++;
 	return *i < bundle->nparts ? &bundle->parts[(*i)++] : NULL;
 }
 
+/* The first live part in this log, or NULL. The parts must be sorted. */
 static QcBundlePart *
-live_part(QcBundle *bundle, uint64_t log)
+bundle_live_part(QcBundle *bundle, uint64_t log)
 {
 	uint32_t	low = QC_LOWER_BOUND(bundle->parts, bundle->nparts, QcBundlePart, log, log);
 
@@ -269,14 +286,19 @@ live_part(QcBundle *bundle, uint64_t log)
 	return low < bundle->nparts && bundle->parts[low].log == log ? &bundle->parts[low] : NULL;
 }
 
-/* Consume the records that an append names; damaged ones are holes of unknown size. */
+/*
+ * Match an append with the next records of its part, which must cover its positions in order. A
+ * damaged record can replace a missing one, as a hole of unknown size.
+ */
 static bool
-match_append(const QcBundle *bundle, QcBundlePart *part, const QcAppend *append)
+bundle_match_append(const QcBundle *bundle, QcBundlePart *part, const QcAppend *append)
 {
 	uint64_t	position = append->first;
 	uint64_t	end = append->first + append->count;
 	bool		hole = false;
 
+	qc_assert(part->log == append->log && !part->is_void);
+	qc_assert(part->matched <= part->nrecords);
 	if (append->records == 0 || append->count == 0 || end < append->first)
 		return false;
 	for (uint32_t k = 0; k < append->records; k++)
@@ -303,16 +325,20 @@ match_append(const QcBundle *bundle, QcBundlePart *part, const QcAppend *append)
 	return hole || position == end;
 }
 
-/* The message records of all parts are those that the effects name; *holes = some are damaged. */
+/*
+ * Check that the live parts have exactly the message records that the effects name. Returns NULL
+ * if so, and the reason otherwise. *holes is set if some of the records are damaged.
+ */
 static const char *
-match_records(QcBundle *bundle, const QcEntry *entry, bool *holes)
+bundle_match_records(QcBundle *bundle, const QcEntry *entry, bool *holes)
 {
 	QcReader	r = entry->effects;
 	QcEffect	effect;
 	QcBundlePart *part;
 
+	qc_assert(bundle->nparts >= entry->nlogs);
 	*holes = false;
-	for (uint32_t i = 0; (part = next_live(bundle, &i)) != NULL;)
+	for (uint32_t i = 0; (part = bundle_next_live(bundle, &i)) != NULL;)
 	{
 		part->matched = 0;
 		*holes |= part->ndamaged > 0;
@@ -321,13 +347,13 @@ match_records(QcBundle *bundle, const QcEntry *entry, bool *holes)
 	{
 		if (effect.kind != QC_EFFECT_APPEND)
 			continue;
-		part = live_part(bundle, effect.u.append.log);
+		part = bundle_live_part(bundle, effect.u.append.log);
 		if (part == NULL)
 			return "it appends to a log that it does not name";
-		if (!match_append(bundle, part, &effect.u.append))
+		if (!bundle_match_append(bundle, part, &effect.u.append))
 			return "a message record is missing";
 	}
-	for (uint32_t i = 0; (part = next_live(bundle, &i)) != NULL;)
+	for (uint32_t i = 0; (part = bundle_next_live(bundle, &i)) != NULL;)
 		if (part->matched != part->nrecords || part->ndamaged != 0)
 			return "a message record belongs to no append";
 	return NULL;
@@ -335,10 +361,11 @@ match_records(QcBundle *bundle, const QcEntry *entry, bool *holes)
 
 /* Does this part agree with the entry, which is in the part `whole`? */
 static bool
-part_agrees(const QcBundle *bundle, const QcBundlePart *part, const QcBundlePart *whole)
+bundle_part_agrees(const QcBundle *bundle, const QcBundlePart *part, const QcBundlePart *whole)
 {
 	QcRecord	stub;
 
+	qc_assert(whole->end == QC_KIND_ENTRY);
 	if (part->copies != whole->copies || part->epoch != whole->epoch)
 		return false;
 	if (part == whole)
@@ -352,33 +379,34 @@ part_agrees(const QcBundle *bundle, const QcBundlePart *part, const QcBundlePart
 	return qc_record_stub_matches(&stub, bundle->bytes + whole->payload, whole->payload_len);
 }
 
-/* Exactly the logs that the entry names have a part. */
+/* Check that exactly the entry's logs have a live part that agrees. Returns NULL or a reason. */
 static const char *
-match_parts(QcBundle *bundle, const QcWhole *whole, uint32_t live)
+bundle_match_parts(QcBundle *bundle, const QcWhole *whole, uint32_t live)
 {
 	uint32_t	i = 0;
 
+	qc_assert(live > 0 && live <= bundle->nparts);
 	if (whole->part->copies != whole->entry.nlogs)
 		return "it counts other logs than it names";
 	if (live < whole->entry.nlogs)
 		return "a part is missing";
 	for (uint32_t k = 0; k < whole->entry.nlogs; k++)
 	{
-		const QcBundlePart *part = next_live(bundle, &i);
+		const QcBundlePart *part = bundle_next_live(bundle, &i);
 
 		if (part == NULL || part->log != qc_entry_log(&whole->entry, k))
 			return "a part is missing";
 		if (part->end == QC_KIND_PAD)
 			return "a part has no end";
-		if (!part_agrees(bundle, part, whole->part))
+		if (!bundle_part_agrees(bundle, part, whole->part))
 			return "a part does not agree with the others";
 	}
 	return live == whole->entry.nlogs ? NULL : "a log has a part that the entry does not name";
 }
 
-/* The last seq that the entry stands for; 0 = it is malformed. */
+/* The last seq that the entry covers: its own, or the end of its void range; 0 if malformed. */
 static uint64_t
-last_seq(uint64_t seq, const QcEntry *entry)
+bundle_last_seq(uint64_t seq, const QcEntry *entry)
 {
 	QcReader	r = entry->effects;
 	QcEffect	effect;
@@ -402,14 +430,14 @@ QcStatus
 qc_bundle_judge(QcRecovery *rc, QcBundleState *state, QcWhole *whole, const char **why, QcError *err)
 {
 	QcBundle   *bundle = &rc->bundle;
-	uint32_t	live = sort_out_void(rc);
+	uint32_t	live = bundle_mark_void_parts(rc);
 	uint32_t	i = 0;
 	bool		holes = false;
 	QcStatus	status;
 
 	*why = NULL;
 	memset(whole, 0, sizeof(*whole));
-	whole->part = next_live(bundle, &i);
+	whole->part = bundle_next_live(bundle, &i);
 	*state = whole->part == NULL ? QC_BUNDLE_VOID : QC_BUNDLE_PARTIAL;
 	if (whole->part == NULL)
 		return QC_OK;
@@ -432,12 +460,12 @@ qc_bundle_judge(QcRecovery *rc, QcBundleState *state, QcWhole *whole, const char
 							 &whole->entry, err);
 	if (status == QC_VERSION)
 		return status;
-	*why = status != QC_OK ? "it is malformed" : match_parts(bundle, whole, live);
+	*why = status != QC_OK ? "it is malformed" : bundle_match_parts(bundle, whole, live);
 	if (*why == NULL)
-		*why = match_records(bundle, &whole->entry, &holes);
+		*why = bundle_match_records(bundle, &whole->entry, &holes);
 	if (*why == NULL)
 	{
-		whole->last = last_seq(bundle->seq, &whole->entry);
+		whole->last = bundle_last_seq(bundle->seq, &whole->entry);
 		*why = whole->last == 0 ? "it is malformed" : NULL;
 	}
 	if (*why == NULL)

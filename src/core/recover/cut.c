@@ -1,17 +1,18 @@
 /*
  * cut.c
- *		Cutting: whatever stands behind the end goes beside the log, never away (doc/protocol.md, R3).
+ *		The steps "retire" and "cut": moving aside all bytes past the end (doc/protocol.md, R3).
  *
- * A log is cut at its tail, which stands behind the last record below the end: other records, torn bytes and holes
- * alike.  Files that begin behind the tail are renamed whole to <file>.cut.<seq>.  The rest of the tail's own file is
- * copied there (without the zeros of the room ahead), synced together with its name, and only then truncated away,
- * replaced by zeros and synced.  A log is cut from its newest file backwards, so that being interrupted only leaves it
- * shorter.
+ * A log is cut at its tail, just after the last record below the end, whether records, torn bytes
+ * or holes follow. No data is destroyed. Later files are renamed to <file>.cut.<seq>. The rest of
+ * the tail's own file is copied to such a name, without its trailing zeros. Only when the copy and
+ * its name are durable is the original truncated, refilled with zeros and synced. A log is cut
+ * from its newest file backwards, so an interruption only leaves it shorter.
  *
- * A log directory that the state does not know was being created when the server died, or its queue is gone: without
- * records below the end it becomes <directory>.dead, or when records stand in it <directory>.cut.<seq>.
+ * A log directory that the state does not know was being created during the crash, or its queue is
+ * gone. Unless it has records below the end, it is renamed to <directory>.dead, or to
+ * <directory>.cut.<seq> if it has later records.
  *
- * Crashes: cutting again finds the same end, as what made it the end is missing still.
+ * After a crash the next recovery finds the same end, because the entry there is still missing.
  */
 #include "core/recover/recover_int.h"
 
@@ -26,10 +27,11 @@
 
 #define COPY_CHUNK	65536
 #define NAME_TRIES	10000
-#define KEPT_ZEROS	64			/* zeros kept at the end: records of entries end with some */
+#define KEPT_ZEROS	64			/* trailing zeros to copy, as a record may end with some */
 
 /* ---- names ---- */
 
+/* A search for one name in the listing of a directory. */
 typedef struct NameSearch
 {
 	const char *name;
@@ -37,7 +39,7 @@ typedef struct NameSearch
 } NameSearch;
 
 static bool
-is_name(void *context, const char *name, bool is_directory)
+cut_match_name(void *context, const char *name, bool is_directory)
 {
 	NameSearch *search = context;
 
@@ -46,14 +48,15 @@ is_name(void *context, const char *name, bool is_directory)
 	return !search->found;
 }
 
-/* The first of path.suffix, path.suffix.1, path.suffix.2 ... that does not exist. */
+/* Find the first of path.suffix, path.1.suffix, path.2.suffix ... that does not exist. */
 static QcStatus
-free_name(const QcIo *io, const char *path, const char *suffix, char out[QC_PATH_MAX],
+cut_find_free_name(const QcIo *io, const char *path, const char *suffix, char out[QC_PATH_MAX],
 		  QcError *err)
 {
 	const char *slash = strrchr(path, '/');
 	char		parent[QC_PATH_MAX];
 
+	qc_assert(out != path);
 	(void) snprintf(parent, sizeof(parent), "%.*s", slash == NULL ? 0 : (int) (slash - path), path);
 	for (int i = 0; i < NAME_TRIES; i++)
 	{
@@ -65,7 +68,7 @@ free_name(const QcIo *io, const char *path, const char *suffix, char out[QC_PATH
 		if (len >= QC_PATH_MAX)
 			break;
 		search.name = slash == NULL ? out : out + (slash + 1 - path);
-		rc = io->list(io->context, parent, is_name, &search);
+		rc = io->list(io->context, parent, cut_match_name, &search);
 		if (rc != 0)
 			return qc_error_sys(err, rc, parent, "could not list directory");
 		if (!search.found)
@@ -74,17 +77,19 @@ free_name(const QcIo *io, const char *path, const char *suffix, char out[QC_PATH
 	return qc_error_at(err, QC_LIMIT, path, UINT64_MAX, "no name is free to keep what was cut");
 }
 
+/* Find a free name of the form path.cut.<end>. */
 static QcStatus
 cut_name(QcRecovery *rc, const char *path, char out[QC_PATH_MAX], QcError *err)
 {
 	char		suffix[32];
 
+	qc_assert(rc->r->end > rc->r->mark);
 	(void) snprintf(suffix, sizeof(suffix), "cut.%" PRIu64, rc->r->end);
-	return free_name(rc->r->files->io, path, suffix, out, err);
+	return cut_find_free_name(rc->r->files->io, path, suffix, out, err);
 }
 
 static QcStatus
-sync_directory(QcRecovery *rc, const char *path, QcError *err)
+cut_sync_directory(QcRecovery *rc, const char *path, QcError *err)
 {
 	const QcIo *io = rc->r->files->io;
 	int			error = io->sync_directory(io->context, path);
@@ -94,9 +99,9 @@ sync_directory(QcRecovery *rc, const char *path, QcError *err)
 
 /* ---- one file ---- */
 
-/* An index of what is cut off must not be taken for one of what comes in its place. */
+/* Remove the files derived from a log file, or they would be trusted for its new contents. */
 static QcStatus
-drop_derived(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
+cut_remove_indexes(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 {
 	static const char *const suffixes[] = {"qidx", "qhsh"};
 	const QcIo *io = rc->r->files->io;
@@ -114,9 +119,9 @@ drop_derived(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 	return qc_merged_forget(rc->r->files, log, file, err);
 }
 
-/* Where the last byte that is not zero ends; `from` when there is none behind it. */
+/* Set *end past the last nonzero byte in [from, size), or to `from` if there is none. */
 static QcStatus
-content_end(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t size,
+cut_content_end(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t size,
 			uint64_t *end, QcError *err)
 {
 	uint8_t		buf[COPY_CHUNK];
@@ -144,12 +149,13 @@ content_end(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t
 
 /* Copy bytes [from, to) of a log file into an open file. */
 static QcStatus
-copy_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t to,
+cut_copy_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t to,
 		   QcHandle handle, const char *path, QcError *err)
 {
 	const QcIo *io = rc->r->files->io;
 	uint8_t		buf[COPY_CHUNK];
 
+	qc_assert(handle >= 0);
 	for (uint64_t at = from; at < to;)
 	{
 		size_t		len = to - at < COPY_CHUNK ? (size_t) (to - at) : COPY_CHUNK;
@@ -167,9 +173,9 @@ copy_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t 
 	return QC_OK;
 }
 
-/* Keep bytes [from, to) of a log file in a new file beside it, synced with its name. */
+/* Copy bytes [from, to) of a log file into a new file beside it, and sync file and directory. */
 static QcStatus
-keep_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t to, QcError *err)
+cut_keep_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t to, QcError *err)
 {
 	const QcIo *io = rc->r->files->io;
 	char		path[QC_PATH_MAX];
@@ -179,6 +185,7 @@ keep_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t 
 	QcStatus	status;
 	int			error;
 
+	qc_assert(from < to);
 	qc_path_file(path, rc->r->files->layout, log, file, "qlog");
 	qc_path_log(directory, rc->r->files->layout, log);
 	status = cut_name(rc, path, kept, err);
@@ -187,20 +194,21 @@ keep_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t 
 	error = io->open(io->context, kept, QC_OPEN_WRITE | QC_OPEN_CREATE, &handle);
 	if (error != 0)
 		return qc_error_sys(err, error, kept, "could not create file");
-	status = copy_range(rc, log, file, from, to, handle, kept, err);
+	status = cut_copy_range(rc, log, file, from, to, handle, kept, err);
 	if (status == QC_OK && (error = io->sync(io->context, handle)) != 0)
 		status = qc_error_sys(err, error, kept, "could not sync file");
 	io->close(io->context, handle);
-	return status == QC_OK ? sync_directory(rc, directory, err) : status;
+	return status == QC_OK ? cut_sync_directory(rc, directory, err) : status;
 }
 
 /* Write zeros over [from, to). */
 static int
-write_zeros(const QcIo *io, QcHandle handle, uint64_t from, uint64_t to)
+cut_write_zeros(const QcIo *io, QcHandle handle, uint64_t from, uint64_t to)
 {
 	static const uint8_t zeros[COPY_CHUNK];
 	int			error = 0;
 
+	qc_assert(from < to);
 	while (from < to && error == 0)
 	{
 		QcIoSlice	slice = {zeros, to - from < COPY_CHUNK ? (size_t) (to - from) : COPY_CHUNK};
@@ -211,7 +219,7 @@ write_zeros(const QcIo *io, QcHandle handle, uint64_t from, uint64_t to)
 	return error;
 }
 
-/* Cut the rest of the tail's own file off and put zeros in its place. */
+/* Replace the bytes after `from` in the tail's file with zeros, keeping a durable copy first. */
 static QcStatus
 cut_file(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, QcError *err)
 {
@@ -223,20 +231,21 @@ cut_file(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, QcError *er
 	int			error;
 	QcStatus	status = qc_files_size(rc->r->files, log, file, true, &size, err);
 
+	qc_assert(rc->cut);
 	if (status == QC_OK)
-		status = content_end(rc, log, file, from, size, &end, err);
+		status = cut_content_end(rc, log, file, from, size, &end, err);
 	if (status != QC_OK || end == from)
 		return status;
-	status = keep_range(rc, log, file, from, size - end < KEPT_ZEROS ? size : end + KEPT_ZEROS, err);
+	status = cut_keep_range(rc, log, file, from, size - end < KEPT_ZEROS ? size : end + KEPT_ZEROS, err);
 	if (status == QC_OK)
-		status = drop_derived(rc, log, file, err);
+		status = cut_remove_indexes(rc, log, file, err);
 	if (status == QC_OK)
 		status = qc_files_get(rc->r->files, log, file, true, &handle, err);
 	if (status != QC_OK)
 		return status;
 	error = io->truncate(io->context, handle, from);
 	if (error == 0)
-		error = write_zeros(io, handle, from, size);
+		error = cut_write_zeros(io, handle, from, size);
 	if (error == 0)
 		error = io->sync(io->context, handle);
 	rc->r->cut_bytes += end - from;
@@ -244,17 +253,18 @@ cut_file(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, QcError *er
 	return error == 0 ? QC_OK : qc_error_sys(err, error, path, "could not cut log file");
 }
 
-/* A file that begins behind the tail: renamed when it holds anything, otherwise removed. */
+/* Durably rename a file that lies past the tail, or remove it if it is blank. */
 static QcStatus
-take_away_file(QcRecovery *rc, uint64_t log, uint64_t file, bool blank, uint64_t bytes, QcError *err)
+cut_whole_file(QcRecovery *rc, uint64_t log, uint64_t file, bool blank, uint64_t bytes, QcError *err)
 {
 	const QcIo *io = rc->r->files->io;
 	char		path[QC_PATH_MAX];
 	char		kept[QC_PATH_MAX];
 	char		directory[QC_PATH_MAX];
-	QcStatus	status = drop_derived(rc, log, file, err);
+	QcStatus	status = cut_remove_indexes(rc, log, file, err);
 	int			error;
 
+	qc_assert(blank == (bytes == 0));
 	qc_files_forget(rc->r->files, log, file);
 	qc_path_file(path, rc->r->files->layout, log, file, "qlog");
 	qc_path_log(directory, rc->r->files->layout, log);
@@ -266,19 +276,19 @@ take_away_file(QcRecovery *rc, uint64_t log, uint64_t file, bool blank, uint64_t
 	if (error != 0)
 		return qc_error_sys(err, error, path, "could not take away log file");
 	rc->r->cut_bytes += bytes;
-	return sync_directory(rc, directory, err);
+	return cut_sync_directory(rc, directory, err);
 }
 
-/* Does a file behind the tail hold anything?  Its header does not count when it is right. */
+/* Count the bytes between a file's header and its trailing zeros. It is blank if there are none. */
 static QcStatus
-measure_file(QcRecovery *rc, uint64_t log, uint64_t file, bool *blank, uint64_t *bytes, QcError *err)
+cut_measure_file(QcRecovery *rc, uint64_t log, uint64_t file, bool *blank, uint64_t *bytes, QcError *err)
 {
 	uint64_t	size = 0;
 	uint64_t	end = 0;
 	QcStatus	status = qc_files_size(rc->r->files, log, file, true, &size, err);
 
 	if (status == QC_OK)
-		status = content_end(rc, log, file, QC_FILE_HEADER_SIZE, size, &end, err);
+		status = cut_content_end(rc, log, file, QC_FILE_HEADER_SIZE, size, &end, err);
 	*blank = end <= QC_FILE_HEADER_SIZE;
 	*bytes = *blank ? 0 : end - QC_FILE_HEADER_SIZE;
 	return status;
@@ -286,18 +296,22 @@ measure_file(QcRecovery *rc, uint64_t log, uint64_t file, bool *blank, uint64_t 
 
 /* ---- one log ---- */
 
-/* Cut everything behind the tail of one log. */
+/*
+ * Cut one log at its tail. Blank files directly after the tail's file stay for later use. All
+ * files from the first nonblank one on are taken away, newest first.
+ */
 static QcStatus
 cut_log(QcRecovery *rc, const QcLogTail *tail, QcError *err)
 {
 	uint64_t   *files;
 	uint32_t	n;
-	uint32_t	lowest;			/* of the files behind the tail, the first that is not blank */
+	uint32_t	lowest;			/* index of the first nonblank file past the tail */
 	bool		blank = true;
 	uint64_t	bytes;
 	QcStatus	status = qc_dir_files(rc->r->files->io, rc->r->files->layout, tail->log, &files, &n,
 									  err);
 
+	qc_assert(!tail->gone && !tail->clean);
 	if (status != QC_OK)
 		return status;
 	lowest = n;
@@ -305,15 +319,15 @@ cut_log(QcRecovery *rc, const QcLogTail *tail, QcError *err)
 	{
 		if (files[i] <= tail->tail_file)
 			continue;
-		status = measure_file(rc, tail->log, files[i], &blank, &bytes, err);
+		status = cut_measure_file(rc, tail->log, files[i], &blank, &bytes, err);
 		if (!blank)
 			lowest = i;
 	}
 	for (uint32_t i = n; i > lowest && status == QC_OK; i--)
 	{
-		status = measure_file(rc, tail->log, files[i - 1], &blank, &bytes, err);
+		status = cut_measure_file(rc, tail->log, files[i - 1], &blank, &bytes, err);
 		if (status == QC_OK)
-			status = take_away_file(rc, tail->log, files[i - 1], blank, bytes, err);
+			status = cut_whole_file(rc, tail->log, files[i - 1], blank, bytes, err);
 	}
 	free(files);
 	if (status == QC_OK)
@@ -326,6 +340,7 @@ qc_recover_cut(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(rc->r->st->seq + 1 == rc->r->end);
 	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
 	{
 		QcLogTail  *tail = &rc->logs[i];
@@ -355,9 +370,9 @@ qc_recover_cut_behind(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 		bool		blank;
 		uint64_t	bytes;
 
-		status = measure_file(rc, log, files[i - 1], &blank, &bytes, err);
+		status = cut_measure_file(rc, log, files[i - 1], &blank, &bytes, err);
 		if (status == QC_OK)
-			status = take_away_file(rc, log, files[i - 1], blank, bytes, err);
+			status = cut_whole_file(rc, log, files[i - 1], blank, bytes, err);
 	}
 	free(files);
 	return status;
@@ -365,9 +380,9 @@ qc_recover_cut_behind(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 
 /* ---- directories that the state does not know ---- */
 
-/* Rename the directory of a log away. */
+/* Durably rename a log's directory to *.dead if its tail is clean, or else to *.cut.<seq>. */
 static QcStatus
-retire(QcRecovery *rc, QcLogTail *tail, QcError *err)
+cut_retire_directory(QcRecovery *rc, QcLogTail *tail, QcError *err)
 {
 	const QcIo *io = rc->r->files->io;
 	char		path[QC_PATH_MAX];
@@ -376,8 +391,9 @@ retire(QcRecovery *rc, QcLogTail *tail, QcError *err)
 	QcStatus	status;
 	int			error;
 
+	qc_assert(!tail->gone && tail->last_seq == 0);
 	qc_path_log(path, rc->r->files->layout, tail->log);
-	status = tail->clean ? free_name(io, path, "dead", name, err) : cut_name(rc, path, name, err);
+	status = tail->clean ? cut_find_free_name(io, path, "dead", name, err) : cut_name(rc, path, name, err);
 	if (status != QC_OK)
 		return status;
 	qc_files_forget(rc->r->files, tail->log, 0);
@@ -390,12 +406,12 @@ retire(QcRecovery *rc, QcLogTail *tail, QcError *err)
 	slash = strrchr(path, '/');
 	assert(slash != NULL);
 	*slash = '\0';
-	return sync_directory(rc, path, err);
+	return cut_sync_directory(rc, path, err);
 }
 
-/* Seq of the last record of a directory; 0 = it has none. */
+/* Find the seq of a log's last record, or 0 if it has none. */
 static QcStatus
-newest_record(QcRecovery *rc, uint64_t log, uint64_t *seq, QcError *err)
+cut_newest_seq(QcRecovery *rc, uint64_t log, uint64_t *seq, QcError *err)
 {
 	uint64_t   *files;
 	uint32_t	n;
@@ -421,22 +437,25 @@ newest_record(QcRecovery *rc, uint64_t log, uint64_t *seq, QcError *err)
 }
 
 /*
- * A log that was gone at the mark goes, and with it what older entries have in it: no start may begin below its last one any
- * more.	Snapshots know that it is gone, as it went only when they all did (qc_log_remove_next), so they stay of use; should one
- * of them not, or should that not be known, it is none any more.
+ * Raise the low-water mark before retiring a log that was already dropped at the mark. Older
+ * entries lose their parts in it, so no start may begin below its last record.
+ *
+ * Normally every snapshot is newer than that record (qc_log_remove_next), and we stop at the
+ * oldest snapshot to keep it usable. If that cannot be shown, we go up to the mark.
  */
 static QcStatus
-raise_low_water(QcRecovery *rc, const QcLogTail *tail, QcError *err)
+cut_raise_low_water(QcRecovery *rc, const QcLogTail *tail, QcError *err)
 {
 	const QcRecover *r = rc->r;
 	uint64_t	to = r->mark;
 	uint64_t	newest;
 	QcStatus	status;
 
+	qc_assert(qc_recover_log(rc, tail) == NULL);
 	if (tail->start_file != 0 || to <= r->low_water)
 		return QC_OK;
 	if (r->snapshot != 0 && r->snapshot < to &&
-		newest_record(rc, tail->log, &newest, NULL) == QC_OK && newest <= r->snapshot)
+		cut_newest_seq(rc, tail->log, &newest, NULL) == QC_OK && newest <= r->snapshot)
 		to = r->snapshot;
 	if (to <= r->low_water)
 		return QC_OK;
@@ -451,19 +470,17 @@ qc_recover_retire(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(rc->nheap == 0);
 	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
 	{
 		QcLogTail  *tail = &rc->logs[i];
 
-		/*
-		 * With a record below the end the next recovery still needs it, until the mark has passed
-		 * that.
-		 */
+		/* A log with a replayed record is needed until a checkpoint has passed that record. */
 		if (tail->gone || tail->last_seq != 0 || qc_recover_log(rc, tail) != NULL)
 			continue;
-		status = raise_low_water(rc, tail, err);
+		status = cut_raise_low_water(rc, tail, err);
 		if (status == QC_OK)
-			status = retire(rc, tail, err);
+			status = cut_retire_directory(rc, tail, err);
 	}
 	return status;
 }

@@ -1,13 +1,15 @@
 /*
  * decide.c
- *		Decisions on joint entries: which of those logged counts, and taking those that are missing (doc/protocol.md, R5).
+ *		Replaying the decisions on joint entries, and making the missing ones (doc/protocol.md, R5).
  *
- * A logged decision counts when its point lies in the server's history; of several for a seq the one logged at the
- * highest seq counts.  As nearly every entry is decided once, pass 1 notes one bit per decided seq and a list of those
- * that are decided again; replay takes the first decision of a seq unless that list has a later one.
+ * A logged decision counts if its timeline and LSN lie in the server's history. Of several for one
+ * entry, the last wins. Nearly every entry is decided only once, so pass 1 keeps one bit per
+ * decided seq and a list of the repeated decisions. Replay uses the first decision unless that
+ * list has a later one.
  *
- * An entry left undecided is committed when its WAL record was durable (it is in the stash, or at or below the confirmed
- * seq) and the commit log says so.  Otherwise it is aborted without asking: its xid may have been handed out again.
+ * An entry that remains undecided has a durable WAL record if it is in the stash, or at or below
+ * the confirmed seq. The commit log then decides it. Otherwise it is aborted without asking,
+ * because its xid may have been handed out again.
  */
 #include "core/recover/recover_int.h"
 #include "core/base/search.h"
@@ -16,22 +18,24 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Does this decision effect count here? */
+/* Was this decision made in the server's history? */
 static bool
-counts(const QcRecovery *rc, const QcEffect *effect, const QcDecisionItem *item)
+decide_in_history(const QcRecovery *rc, const QcEffect *effect, const QcDecisionItem *item)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 
+	qc_assert(effect->kind == QC_EFFECT_DECISION);
 	return hooks->in_history(hooks->context, effect->u.decision.timeline, item->lsn);
 }
 
-/* Make the bitmap reach this seq. */
+/* Enlarge the bitmap, if necessary, so that it has a bit for this seq. */
 static QcStatus
-reach(QcDecisions *decisions, uint64_t seq, QcError *err)
+decide_grow_bitmap(QcDecisions *decisions, uint64_t seq, QcError *err)
 {
 	uint64_t	nbits = decisions->nbits * 2 + 65536;
 	uint8_t    *bits;
 
+	qc_assert(seq >= decisions->base && decisions->nbits % 8 == 0);
 	if (seq - decisions->base < decisions->nbits)
 		return QC_OK;
 	while (seq - decisions->base >= nbits)
@@ -45,12 +49,14 @@ reach(QcDecisions *decisions, uint64_t seq, QcError *err)
 	return QC_OK;
 }
 
+/* Note that entry `at` decides seq: set its bit, or list a repetition if the bit is set. */
 static QcStatus
-note_item(QcDecisions *decisions, uint64_t seq, uint64_t at, QcError *err)
+decide_note_item(QcDecisions *decisions, uint64_t seq, uint64_t at, QcError *err)
 {
 	uint64_t	bit = seq - decisions->base;
-	QcStatus	status = reach(decisions, seq, err);
+	QcStatus	status = decide_grow_bitmap(decisions, seq, err);
 
+	qc_assert(seq < at);
 	if (status != QC_OK)
 		return status;
 	if ((decisions->bits[bit / 8] & (1u << (bit % 8))) == 0)
@@ -74,33 +80,35 @@ qc_decisions_note(QcRecovery *rc, uint64_t at, const QcEffect *effect, QcError *
 	QcDecisions *decisions = &rc->decisions;
 	QcStatus	status = QC_OK;
 
+	qc_assert(effect->kind == QC_EFFECT_DECISION);
 	for (uint32_t i = 0; i < effect->nitems && status == QC_OK; i++)
 	{
 		QcDecisionItem item;
 
 		qc_effect_item(effect, i, &item);
 
-		/* What was settled before the mark, or comes later, is not decided here. */
-		if (item.seq < decisions->base || item.seq >= at || !counts(rc, effect, &item))
+		/* Ignore entries that were settled before the mark, or do not precede the decision. */
+		if (item.seq < decisions->base || item.seq >= at || !decide_in_history(rc, effect, &item))
 			continue;
-		status = note_item(decisions, item.seq, at, err);
+		status = decide_note_item(decisions, item.seq, at, err);
 	}
 	return status;
 }
 
-/* The commits that one effect tells of. */
+/* Collect the commits in a foreign decision effect that concern our entries and our history. */
 static QcStatus
-prove_items(QcRecovery *rc, const QcEffect *effect, QcError *err)
+decide_prove_items(QcRecovery *rc, const QcEffect *effect, QcError *err)
 {
 	QcDecisions *decisions = &rc->decisions;
 	QcStatus	status = QC_OK;
 
+	qc_assert(rc->r->foreign_seq != 0);
 	for (uint32_t i = 0; i < effect->nitems && status == QC_OK; i++)
 	{
 		QcDecisionItem item;
 
 		qc_effect_item(effect, i, &item);
-		if (!item.committed || item.seq >= rc->r->foreign_seq || !counts(rc, effect, &item))
+		if (!item.committed || item.seq >= rc->r->foreign_seq || !decide_in_history(rc, effect, &item))
 			continue;
 		status = qc_array_grow(&decisions->proven, &decisions->cap_proven, decisions->nproven + 1, sizeof(uint64_t),
 							   err);
@@ -127,22 +135,16 @@ qc_decisions_prove(QcRecovery *rc, QcError *err)
 			continue;
 		while (status == QC_OK && qc_effect_get(&entry.effects, &effect, NULL) == QC_OK)
 			if (effect.kind == QC_EFFECT_DECISION)
-				status = prove_items(rc, &effect, err);
+				status = decide_prove_items(rc, &effect, err);
 	}
 	return status;
 }
 
+/* Is this seq decided again, after `at` and below the end? */
 static bool
-is_proven(const QcDecisions *decisions, uint64_t seq)
+decide_is_overridden(const QcRecovery *rc, uint64_t seq, uint64_t at)
 {
-	return decisions->nproven > 0 &&
-		bsearch(&seq, decisions->proven, decisions->nproven, sizeof(uint64_t), qc_compare_u64) != NULL;
-}
-
-/* Is this seq decided again, behind `at` and below the end? */
-static bool
-overridden(const QcRecovery *rc, uint64_t seq, uint64_t at)
-{
+	qc_assert(rc->r->end > rc->r->mark);
 	for (uint32_t i = 0; i < rc->decisions.nagain; i++)
 	{
 		const QcRedecision *again = &rc->decisions.again[i];
@@ -158,6 +160,7 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
 {
 	QcState    *st = rc->r->st;
 
+	qc_assert_exclusive(st);
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcDecisionItem item;
@@ -167,8 +170,8 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
 		unsettled = qc_unsettled_decided(st, item.seq);
 		if (unsettled == NULL)
 			unsettled = qc_unsettled_by_seq(st, item.seq);
-		if (unsettled == NULL || unsettled->xid == 0 || !counts(rc, effect, &item) ||
-			overridden(rc, item.seq, at))
+		if (unsettled == NULL || unsettled->xid == 0 || !decide_in_history(rc, effect, &item) ||
+			decide_is_overridden(rc, item.seq, at))
 			continue;
 		if (unsettled->decided == 0)
 			qc_settle(st, unsettled, item.committed != 0, item.lsn, rc->r->monotonic);
@@ -176,14 +179,20 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
 	}
 }
 
-/* Was the WAL record of this entry durable, and does the commit log know its transaction as committed? */
+/*
+ * Find out whether an undecided joint entry committed. It did if another lineage has logged so.
+ * Otherwise the commit log is asked, but only if the entry's WAL record was durable.
+ */
 static QcStatus
-verdict(const QcRecovery *rc, const QcUnsettled *unsettled, bool *committed, QcError *err)
+decide_outcome(const QcRecovery *rc, const QcUnsettled *unsettled, bool *committed, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	const QcStashEntry *stashed = qc_recover_stashed(rc, unsettled->seq);
 
-	*committed = is_proven(&rc->decisions, unsettled->seq);
+	qc_assert(unsettled->xid != 0 && unsettled->decided == 0);
+	*committed = rc->decisions.nproven > 0 &&
+		bsearch(&unsettled->seq, rc->decisions.proven, rc->decisions.nproven, sizeof(uint64_t),
+				qc_compare_u64) != NULL;
 	if (*committed)
 		return QC_OK;
 	if ((stashed != NULL && stashed->wal.xid == unsettled->xid) || unsettled->seq <= rc->r->st->confirmed_seq)
@@ -197,6 +206,7 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 	QcState    *st = rc->r->st;
 	QcRef		next;
 
+	qc_assert_exclusive(st);
 	if (rc->decisions.nproven > 1)
 		qsort(rc->decisions.proven, rc->decisions.nproven, sizeof(uint64_t), qc_compare_u64);
 	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
@@ -208,7 +218,7 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 		next = unsettled->all.next;
 		if (unsettled->xid == 0 || unsettled->decided != 0)
 			continue;
-		status = verdict(rc, unsettled, &committed, err);
+		status = decide_outcome(rc, unsettled, &committed, err);
 		if (status != QC_OK)
 			return status;
 		rc->r->committed += committed;

@@ -1,11 +1,11 @@
 /*
  * dedup_rebuild.c
- *		Dedup ids after a start: read again from the logs.
+ *		Rebuilding the table of dedup ids from the logs, before the state is shared.
  *
- * Only queues that had a dedup id pushed within their window are concerned, and of their logs only the records from then
- * on: records of a log ascend in time, so the first file that matters is found by halves.  The ids of a closed file are in its
- * .qhsh; where there is none that fits, and in the active file, the messages are read.	Every entry is decided by now, so a message
- * counts when it is visible.
+ * Only queues that received a dedup id within their window matter, and only the records within
+ * that window. A log's records ascend in time, so a binary search finds the first file. The ids of
+ * a closed file come from its .qhsh. If that is unusable, and in the active file, the messages are
+ * read. Every entry is decided by now, so a message counts if it became visible.
  */
 #include "core/recover/dedup_rebuild.h"
 
@@ -21,39 +21,28 @@
 #include "core/state/log.h"
 #include "core/state/range.h"
 
-/* The partition that a delayed message is for; false when it is there already, or was cancelled. */
+/* Does the partition still have this message? One that a repair removed may be unreadable. */
 static bool
-delayed_target(QcState *st, const QcPartition *side, uint64_t position, uint64_t *target)
-{
-	const QcSideItem *item = qc_side_find(st, side, position);
-
-	if (item == NULL)
-		return false;
-	*target = item->target;
-	return true;
-}
-
-/* Is there a message at the position that somebody may read?  What is gone may be unreadable: a repair took it. */
-static bool
-is_kept(const QcState *st, const QcPartition *partition, uint64_t p)
+rebuild_is_kept(const QcState *st, const QcPartition *partition, uint64_t p)
 {
 	return p >= partition->start && qc_skip_aborted(st, partition, p) == p;
 }
 
-/* Enter the dedup id of a message, unless that is outside of its queue's window or was undone. */
+/*
+ * Enter the dedup id of the message at position p for the partition `target`, unless it is older
+ * than the queue's window or its push was undone. Returns QC_FULL if the table is full.
+ */
 static QcStatus
-enter(QcState *st, QcPartition *partition, uint64_t p, uint64_t target, const uint8_t *hash,
+rebuild_enter_id(QcState *st, QcPartition *partition, uint64_t p, uint64_t target, const uint8_t *hash,
 	  const uint8_t *id, int64_t created_at, int64_t now, QcError *err)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
+	qc_assert(queue->dedup_rebuilt && p < partition->stable);
 	if (qc_clock_told(st, qc_dedup_time(id, created_at), now) < qc_dedup_since(queue, now))
 		return QC_OK;
 
-	/*
-	 * What was undone counts here too: as long as it is within the window, it must be known as
-	 * that.
-	 */
+	/* An undone push counts here too: it must remain known as undone throughout the window. */
 	if (created_at > queue->last_dedup)
 		qc_dedup_note(st, queue, created_at);
 	if (!qc_range_undone(st, partition, p) && !qc_dedup_load(st, queue, target, hash, id, created_at))
@@ -62,20 +51,33 @@ enter(QcState *st, QcPartition *partition, uint64_t p, uint64_t target, const ui
 	return QC_OK;
 }
 
-/* May the message at the position count, and for which partition? */
+/*
+ * Find the partition to which a message's dedup id belongs. Returns false if the position is not
+ * stable, or holds a delayed message that has since been moved or cancelled.
+ */
 static bool
-may_count(QcState *st, const QcPartition *partition, uint64_t p, uint64_t *target)
+rebuild_find_target(QcState *st, const QcPartition *partition, uint64_t p, uint64_t *target)
 {
+	const QcSideItem *item;
+
+	qc_assert(partition->side != QC_SIDE_DEAD);
 	*target = partition->id;
-	return p < partition->stable &&
-		(partition->side != QC_SIDE_DELAY || delayed_target(st, partition, p, target));
+	if (p >= partition->stable)
+		return false;
+	if (partition->side != QC_SIDE_DELAY)
+		return true;
+	item = qc_side_find(st, partition, p);
+	if (item != NULL)
+		*target = item->target;
+	return item != NULL;
 }
 
-/* Enter the dedup ids of one record, whose messages are read. */
+/* Read a record's messages and enter their dedup ids. Damage to removed messages is ignored. */
 static QcStatus
 rebuild_record(QcState *st, QcReadCache *cache, QcPartition *partition,
 			   const QcLocation *location, int64_t now, QcError *err)
 {
+	qc_assert_exclusive(st);
 	for (uint64_t p = location->first; p < location->first + location->count; p++)
 	{
 		QcMessage	message;
@@ -84,26 +86,26 @@ rebuild_record(QcState *st, QcReadCache *cache, QcPartition *partition,
 		uint64_t	target;
 		QcStatus	status;
 
-		if (!may_count(st, partition, p, &target))
+		if (!rebuild_find_target(st, partition, p, &target))
 			continue;
 		status = qc_read_message(cache, location, partition->id, p, &message, &created_at, err);
-		if ((status == QC_DAMAGED || status == QC_MISSING) && !is_kept(st, partition, p))
+		if ((status == QC_DAMAGED || status == QC_MISSING) && !rebuild_is_kept(st, partition, p))
 			continue;
 		if (status != QC_OK)
 			return status;
 		if (message.dedup_len == 0)
 			continue;
 		qc_frame_hash(&message, hash);
-		status = enter(st, partition, p, target, hash, message.id, created_at, now, err);
+		status = rebuild_enter_id(st, partition, p, target, hash, message.id, created_at, now, err);
 		if (status != QC_OK)
 			return status;
 	}
 	return QC_OK;
 }
 
-/* The partition of a record whose dedup ids count; NULL = they do not. */
+/* The partition with this id if its dedup ids are being rebuilt, or NULL. */
 static QcPartition *
-concerned(QcState *st, uint64_t id)
+rebuild_wanted_partition(QcState *st, uint64_t id)
 {
 	QcPartition *partition = qc_partition_by_id(st, id);
 	const QcQueue *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
@@ -116,7 +118,7 @@ concerned(QcState *st, uint64_t id)
 static QcStatus
 rebuild_listed(QcState *st, const QcHashesRecord *record, int64_t now, QcError *err)
 {
-	QcPartition *partition = concerned(st, record->partition);
+	QcPartition *partition = rebuild_wanted_partition(st, record->partition);
 	QcStatus	status = QC_OK;
 
 	for (uint32_t i = 0; partition != NULL && i < record->count && status == QC_OK; i++)
@@ -125,13 +127,16 @@ rebuild_listed(QcState *st, const QcHashesRecord *record, int64_t now, QcError *
 		const uint8_t *id;
 		uint64_t	target;
 
-		if (may_count(st, partition, record->first + i, &target) && qc_hashes_id(record, i, &hash, &id))
-			status = enter(st, partition, record->first + i, target, hash, id, record->created_at, now, err);
+		if (rebuild_find_target(st, partition, record->first + i, &target) && qc_hashes_id(record, i, &hash, &id))
+			status = rebuild_enter_id(st, partition, record->first + i, target, hash, id, record->created_at, now, err);
 	}
 	return status;
 }
 
-/* A closed file by its .qhsh.  QC_NOTFOUND: there is none that fits; a wrong one is removed, to be made anew. */
+/*
+ * Enter the dedup ids of a closed file from its .qhsh. Returns QC_NOTFOUND if there is no usable
+ * one. A damaged one is removed, so that it will be written again.
+ */
 static QcStatus
 rebuild_by_hashes(QcState *st, QcFiles *files, const QcLog *log, uint64_t file, int64_t now,
 				  QcError *err)
@@ -143,6 +148,7 @@ rebuild_by_hashes(QcState *st, QcFiles *files, const QcLog *log, uint64_t file, 
 	QcHashesRecord record;
 	QcStatus	status = qc_hashes_read(files, log->id, file, &bytes, &len, err);
 
+	qc_assert(file < log->file);
 	if (status == QC_DAMAGED)
 	{
 		qc_path_file(path, files->layout, log->id, file, "qhsh");
@@ -156,10 +162,14 @@ rebuild_by_hashes(QcState *st, QcFiles *files, const QcLog *log, uint64_t file, 
 	return status;
 }
 
-/* Put the queue of a partition out of service, or all queues of the log that have dedup ids: it may have been one of theirs. */
+/*
+ * Put the queue of an unreadable record out of service. If its partition is unknown (NULL), do so
+ * for all queues of the log whose ids are being rebuilt. The next start reads their ids again.
+ */
 static void
-damage(QcState *st, const QcPartition *partition, const QcLocation *location, uint32_t *damaged)
+rebuild_mark_damaged(QcState *st, const QcPartition *partition, const QcLocation *location, uint32_t *damaged)
 {
+	qc_assert_exclusive(st);
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 	{
@@ -175,7 +185,10 @@ damage(QcState *st, const QcPartition *partition, const QcLocation *location, ui
 	}
 }
 
-/* A file by its messages. *followed: its records could be followed to the end. */
+/*
+ * Enter the dedup ids of a file by reading its messages. Damage puts queues out of service and is
+ * no error. *followed is cleared if damage kept us from reaching the end of the file.
+ */
 static QcStatus
 rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t file, int64_t now,
 					uint32_t *damaged, bool *followed, QcError *err)
@@ -185,15 +198,16 @@ rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t 
 	uint64_t	id;
 	QcStatus	status;
 
+	qc_assert(log->dedup_since < now);
 	while ((status = qc_read_walk(cache, &walk, &id, &location, err)) == QC_OK)
 	{
-		QcPartition *partition = concerned(st, id);
+		QcPartition *partition = rebuild_wanted_partition(st, id);
 
 		if (partition == NULL)
 			continue;
 		status = rebuild_record(st, cache, partition, &location, now, err);
 		if (status == QC_DAMAGED)
-			damage(st, partition, &location, damaged);
+			rebuild_mark_damaged(st, partition, &location, damaged);
 		else if (status != QC_OK)
 			return status;
 	}
@@ -202,15 +216,15 @@ rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t 
 	{
 		location.file = walk.file;
 		location.position = err->position;
-		damage(st, NULL, &location, damaged);
+		rebuild_mark_damaged(st, NULL, &location, damaged);
 		return QC_OK;
 	}
 	return status == QC_END ? QC_OK : status;
 }
 
-/* The first file that may hold records made since then: the one before the first that began later. */
+/* The index of the last file begun before log->dedup_since, or 0. No earlier file matters. */
 static uint32_t
-first_file(const QcState *st, QcFiles *files, const QcLog *log, const uint64_t *ids, uint32_t n,
+rebuild_first_file(const QcState *st, QcFiles *files, const QcLog *log, const uint64_t *ids, uint32_t n,
 		   int64_t now)
 {
 	uint32_t	low = 0;
@@ -221,7 +235,7 @@ first_file(const QcState *st, QcFiles *files, const QcLog *log, const uint64_t *
 		uint32_t	middle = low + (high - low) / 2;
 		int64_t		begun;
 
-		/* Of one that cannot tell it is supposed that earlier ones matter, too. */
+		/* If a file's time cannot be read, assume that earlier files matter too. */
 		if (qc_read_begun_at(files, log->id, ids[middle], &begun) &&
 			qc_clock_told(st, begun, now) < log->dedup_since)
 			low = middle + 1;
@@ -231,6 +245,7 @@ first_file(const QcState *st, QcFiles *files, const QcLog *log, const uint64_t *
 	return low > 0 ? low - 1 : 0;
 }
 
+/* Enter the dedup ids of one log, file by file, using the .qhsh files where possible. */
 static QcStatus
 rebuild_log(QcState *st, QcReadCache *cache, const QcLog *log, int64_t now, uint32_t *damaged,
 			QcError *err)
@@ -241,7 +256,8 @@ rebuild_log(QcState *st, QcReadCache *cache, const QcLog *log, int64_t now, uint
 	bool		followed = true;
 	QcStatus	status = qc_dir_files(files->io, files->layout, log->id, &ids, &n, err);
 
-	for (uint32_t i = status == QC_OK ? first_file(st, files, log, ids, n, now) : n;
+	qc_assert(log->dedup_since < now);
+	for (uint32_t i = status == QC_OK ? rebuild_first_file(st, files, log, ids, n, now) : n;
 		 i < n && status == QC_OK && followed; i++)
 	{
 		status = ids[i] >= log->file ? QC_NOTFOUND :
@@ -254,12 +270,13 @@ rebuild_log(QcState *st, QcReadCache *cache, const QcLog *log, int64_t now, uint
 }
 
 /*
- * Since when each log may hold dedup ids that are within the window of their queue.	Their queues then learn anew when the
- * newest one was pushed, which recovery cannot tell.
+ * Choose the queues whose ids must be rebuilt, and set the time from which each log must be read.
+ * Their last_dedup, which replay cannot know exactly, is cleared and found again by the rebuild.
  */
 static void
-find_windows(QcState *st, int64_t now)
+rebuild_find_windows(QcState *st, int64_t now)
 {
+	qc_assert_exclusive(st);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL; log = QC_AT(st, QcLog, log->next))
 		log->dedup_since = now;
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
@@ -286,7 +303,7 @@ qc_dedup_rebuild(QcState *st, QcReadCache *cache, int64_t now, uint32_t *damaged
 	QcStatus	status = QC_OK;
 
 	*damaged = 0;
-	find_windows(st, now);
+	rebuild_find_windows(st, now);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL && status == QC_OK;
 		 log = QC_AT(st, QcLog, log->next))
 	{

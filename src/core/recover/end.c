@@ -1,14 +1,16 @@
 /*
  * end.c
- *		Pass 1: what is required, and where the log ends (doc/protocol.md, R2 to R4).
+ *		Pass 1: finding the required entries and the end of the logs (doc/protocol.md, R2 to R4).
  *
- * M = max(mark, largest durable_seq in any checksummed entry) is known only when everything has been read, damaged
- * places and what stands behind them included.  Until then two kinds of trouble are kept apart: `hard`, the first seq
- * that is missing or incomplete, and `soft`, those whose only trouble is a damaged message record.  When M is known, a
- * hard one at or below M is damage and nothing is opened; a soft one at or below M costs its queue and nothing else; the
- * first of either above M is the end.
+ * Entries are required up to M, the larger of the mark and any checksummed durable_seq. M is known
+ * only after everything is read, including the records that follow damage. Until then we track two
+ * kinds of fault. The hard fault is the first seq that is missing or incomplete. A soft fault is
+ * an entry that only has damaged message records.
  *
- * In a copy nothing above the checkpoint is required: files of different moments lie side by side.
+ * A hard fault at or below M refuses the start. A soft one only puts its queue out of service. The
+ * first fault of either kind above M is the end.
+ *
+ * In a copy nothing above the mark is required, because its files date from different moments.
  */
 #include "core/recover/recover_int.h"
 
@@ -22,22 +24,22 @@ typedef struct EndSearch
 {
 	QcRecovery *rc;
 	uint64_t	expected;		/* the next seq */
-	uint64_t	hard;			/* QC_NO_SEQ = none yet */
-	QcError		hard_error;		/* what to say when it was required */
-	bool		foreign;		/* it is where another line of history begins, which requires
-								 * nothing */
+	uint64_t	hard;			/* seq of the hard fault, or QC_NO_SEQ */
+	QcError		hard_error;		/* the error to report if that seq is required */
+	bool		foreign;		/* another lineage begins there, so it is not required */
 	uint32_t	nsoft;
 	uint32_t	cap_soft;
-	uint64_t   *soft;			/* ascending */
+	uint64_t   *soft;			/* seqs of the soft faults, ascending */
 } EndSearch;
 
-/* Found the first hard trouble: say what, and as well as can be known, where. */
+/* Record the hard fault. Its error names a damaged place if one fits, or else the given place. */
 static void
-set_hard(EndSearch *search, uint64_t seq, const char *why, const char *path, uint64_t position)
+end_set_hard(EndSearch *search, uint64_t seq, const char *why, const char *path, uint64_t position)
 {
 	const QcDamagedPlace *damage = qc_merge_suspect(search->rc, seq);
 
 	assert(search->hard == QC_NO_SEQ);
+	qc_assert(seq >= search->expected);
 	search->hard = seq;
 	if (damage != NULL)
 		(void) qc_error_at(&search->hard_error, QC_DAMAGED, damage->fault.file,
@@ -48,13 +50,16 @@ set_hard(EndSearch *search, uint64_t seq, const char *why, const char *path, uin
 						   "entry %" PRIu64 " was durable and is not whole: %s", seq, why);
 }
 
-/* Where the bundle's first record stands. */
+/*
+ * Find the current bundle's place for an error: its first message record, or its first part's end.
+ */
 static void
-place_of(const QcRecovery *rc, char path[QC_PATH_MAX], uint64_t *position)
+end_locate_bundle(const QcRecovery *rc, char path[QC_PATH_MAX], uint64_t *position)
 {
 	const QcBundle *bundle = &rc->bundle;
 	const QcBundlePart *part = &bundle->parts[0];
 
+	qc_assert(bundle->nparts > 0);
 	qc_path_file(path, rc->r->files->layout, part->log, part->end_file, "qlog");
 	*position = part->end_position;
 	if (part->nrecords > 0)
@@ -66,22 +71,27 @@ place_of(const QcRecovery *rc, char path[QC_PATH_MAX], uint64_t *position)
 }
 
 static QcStatus
-add_soft(EndSearch *search, uint64_t seq, QcError *err)
+end_add_soft(EndSearch *search, uint64_t seq, QcError *err)
 {
 	QcStatus	status = qc_array_grow(&search->soft, &search->cap_soft, search->nsoft + 1,
 									   sizeof(uint64_t), err);
 
+	qc_assert(search->nsoft == 0 || search->soft[search->nsoft - 1] < seq);
 	if (status == QC_OK)
 		search->soft[search->nsoft++] = seq;
 	return status;
 }
 
-/* Seqs [expected, seq) are nowhere: damaged solo records may have been them. */
+/*
+ * Account for the missing seqs [expected, seq). Each is a soft fault if a damaged solo record
+ * explains it. The first one without an explanation is the hard fault.
+ */
 static QcStatus
-pass_missing(EndSearch *search, uint64_t seq, QcError *err)
+end_skip_missing(EndSearch *search, uint64_t seq, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(search->hard == QC_NO_SEQ);
 	while (search->expected < seq && search->hard == QC_NO_SEQ && status == QC_OK)
 	{
 		char		path[QC_PATH_MAX];
@@ -89,21 +99,22 @@ pass_missing(EndSearch *search, uint64_t seq, QcError *err)
 
 		if (qc_merge_excuse(search->rc, search->expected) != NULL)
 		{
-			status = add_soft(search, search->expected++, err);
+			status = end_add_soft(search, search->expected++, err);
 			continue;
 		}
-		place_of(search->rc, path, &position);
-		set_hard(search, search->expected, "it is missing before this one", path, position);
+		end_locate_bundle(search->rc, path, &position);
+		end_set_hard(search, search->expected, "it is missing before this one", path, position);
 	}
 	return status;
 }
 
-/* The logs are of another line from this seq on. */
+/* End the logs at seq, where another lineage begins, unless an earlier entry is missing. */
 static QcStatus
-end_line(EndSearch *search, uint64_t seq, QcError *err)
+end_set_foreign(EndSearch *search, uint64_t seq, QcError *err)
 {
-	QcStatus	status = pass_missing(search, seq, err);
+	QcStatus	status = end_skip_missing(search, seq, err);
 
+	qc_assert(!search->foreign);
 	if (status == QC_OK && search->hard == QC_NO_SEQ)
 	{
 		search->hard = search->rc->r->foreign_seq = seq;
@@ -114,7 +125,7 @@ end_line(EndSearch *search, uint64_t seq, QcError *err)
 
 /* Does the entry begin an epoch of a timeline that is not in this server's history? */
 static bool
-is_elsewhere(const QcRecovery *rc, const QcWhole *whole)
+end_is_foreign_epoch(const QcRecovery *rc, const QcWhole *whole)
 {
 	QcReader	r = whole->entry.effects;
 	QcEffect	effect;
@@ -127,15 +138,16 @@ is_elsewhere(const QcRecovery *rc, const QcWhole *whole)
 	return false;
 }
 
-/* Learn what a whole entry tells about those that follow. */
+/* Note the epochs and decisions of a whole entry. */
 static QcStatus
-learn(EndSearch *search, const QcWhole *whole, QcError *err)
+end_note_entry(EndSearch *search, const QcWhole *whole, QcError *err)
 {
 	QcRecovery *rc = search->rc;
 	QcReader	r = whole->entry.effects;
 	QcEffect	effect;
 	QcStatus	status;
 
+	qc_assert(search->expected == whole->last + 1);
 	if (whole->solo)
 		return QC_OK;
 	status = qc_epochs_learn(rc, &whole->entry, err);
@@ -145,9 +157,13 @@ learn(EndSearch *search, const QcWhole *whole, QcError *err)
 	return status == QC_END ? QC_OK : status;
 }
 
-/* Judge the next bundle. */
+/*
+ * Classify the current bundle. A void or already covered one is skipped. The search ends here if
+ * salvage was granted from this seq, another lineage begins, an earlier seq is missing, or the
+ * bundle is partial. Otherwise it is accepted, as a soft fault if message records are damaged.
+ */
 static QcStatus
-judge_bundle(EndSearch *search, QcError *err)
+end_judge_bundle(EndSearch *search, QcError *err)
 {
 	QcRecovery *rc = search->rc;
 	uint64_t	seq = rc->bundle.seq;
@@ -159,48 +175,53 @@ judge_bundle(EndSearch *search, QcError *err)
 	uint64_t	parts_at;
 	QcStatus	status;
 
+	qc_assert(search->hard == QC_NO_SEQ);
 	if (seq < search->expected)
 		return QC_OK;
 	if (search->expected == rc->r->give_up_seq)
 	{
-		place_of(rc, path, &position);
-		set_hard(search, search->expected, "it is given up", path, position);
+		end_locate_bundle(rc, path, &position);
+		end_set_hard(search, search->expected, "it is given up", path, position);
 		return QC_OK;
 	}
 	parts_at = qc_lineage_parts_at(rc, seq);
 	if (parts_at != QC_NO_SEQ)
-		return end_line(search, parts_at, err);
+		return end_set_foreign(search, parts_at, err);
 	status = qc_bundle_judge(rc, &state, &whole, &why, err);
 	if (status == QC_VERSION)
 	{
-		place_of(rc, path, &position);
+		end_locate_bundle(rc, path, &position);
 		qc_error_locate(err, path, position);
 	}
 	if (status != QC_OK || state == QC_BUNDLE_VOID)
 		return status;
-	status = pass_missing(search, seq, err);
+	status = end_skip_missing(search, seq, err);
 	if (status != QC_OK || search->hard != QC_NO_SEQ)
 		return status;
 	if (state == QC_BUNDLE_PARTIAL)
 	{
-		place_of(rc, path, &position);
-		set_hard(search, seq, why, path, position);
+		end_locate_bundle(rc, path, &position);
+		end_set_hard(search, seq, why, path, position);
 		return QC_OK;
 	}
-	if (is_elsewhere(rc, &whole) || qc_lineage_parts_at(rc, whole.last) != QC_NO_SEQ)
-		return end_line(search, seq, err);
+	if (end_is_foreign_epoch(rc, &whole) || qc_lineage_parts_at(rc, whole.last) != QC_NO_SEQ)
+		return end_set_foreign(search, seq, err);
 	search->expected = whole.last + 1;
 	if (state == QC_BUNDLE_DAMAGED)
-		status = add_soft(search, seq, err);
-	return status == QC_OK ? learn(search, &whole, err) : status;
+		status = end_add_soft(search, seq, err);
+	return status == QC_OK ? end_note_entry(search, &whole, err) : status;
 }
 
-/* Judge it unless the end has been found already; what stands behind that may have to be given up. */
+/*
+ * Judge the current bundle if there is no hard fault yet. From the hard fault on, only collect the
+ * confirms and commits of another lineage, or the messages that salvage would give up.
+ */
 static QcStatus
-look_at_bundle(EndSearch *search, QcError *err)
+end_visit_bundle(EndSearch *search, QcError *err)
 {
-	QcStatus	status = search->hard == QC_NO_SEQ ? judge_bundle(search, err) : QC_OK;
+	QcStatus	status = search->hard == QC_NO_SEQ ? end_judge_bundle(search, err) : QC_OK;
 
+	qc_assert(!search->foreign || search->hard == search->rc->r->foreign_seq);
 	if (status == QC_OK && search->foreign)
 	{
 		qc_salvage_note_confirms(search->rc);
@@ -211,49 +232,53 @@ look_at_bundle(EndSearch *search, QcError *err)
 	return status;
 }
 
-/* Everything was read and nothing is missing in between: what is required must not be above the last entry. */
+/* After the last bundle, record any required seqs beyond it as soft or hard faults. */
 static QcStatus
-pass_end(EndSearch *search, QcError *err)
+end_check_required(EndSearch *search, QcError *err)
 {
 	QcRecovery *rc = search->rc;
 	char		path[QC_PATH_MAX];
 	const QcLogTail *tail = &rc->logs[0];
 	QcStatus	status = QC_OK;
 
+	qc_assert(rc->nlogs > 0 && rc->nheap == 0);
 	while (search->hard == QC_NO_SEQ && search->expected <= rc->r->required && status == QC_OK)
 	{
 		if (qc_merge_excuse(rc, search->expected) != NULL)
 		{
-			status = add_soft(search, search->expected++, err);
+			status = end_add_soft(search, search->expected++, err);
 			continue;
 		}
 		qc_path_file(path, rc->r->files->layout, tail->log, tail->tail_file, "qlog");
-		set_hard(search, search->expected, "the logs end before it", path, tail->tail_position);
+		end_set_hard(search, search->expected, "the logs end before it", path, tail->tail_position);
 	}
 	return status;
 }
 
+/* Visit all bundles, even after a hard fault: later records may prove that it was durable. */
 static QcStatus
-read_everything(EndSearch *search, QcError *err)
+end_read_logs(EndSearch *search, QcError *err)
 {
 	QcRecovery *rc = search->rc;
 	QcStatus	status = qc_merge_begin(rc, err);
 
+	qc_assert(search->expected == rc->r->mark + 1);
 	while (status == QC_OK && (status = qc_merge_next(rc, err)) == QC_OK)
 	{
-		status = look_at_bundle(search, err);
+		status = end_visit_bundle(search, err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "end", rc->bundle.seq, rc->durable_seq, err);
 	}
 	return status == QC_END ? QC_OK : status;
 }
 
-/* An entry that was durable is not there: refused, unless that was granted. */
+/* Report the loss of a required entry, and refuse the start unless its salvage was granted. */
 static QcStatus
-give_up(EndSearch *search, QcError *err)
+end_refuse_or_salvage(EndSearch *search, QcError *err)
 {
 	QcRecover  *r = search->rc->r;
 
+	qc_assert(search->hard != QC_NO_SEQ);
 	qc_salvage_tell(search->rc, search->hard);
 	if (search->hard == r->give_up_seq)
 	{
@@ -266,37 +291,37 @@ give_up(EndSearch *search, QcError *err)
 	return QC_DAMAGED;
 }
 
-/* Both are reported, and what stands in the logs comes first. */
+/*
+ * Read all logs, compute M, and either refuse the start or set the end to the first fault above M.
+ */
 static QcStatus
-lost_logs(QcRecovery *rc, QcStatus status, QcError *err)
-{
-	QcStatus	judged = qc_salvage_judge_logs(rc, status == QC_OK ? err : NULL);
-
-	return status == QC_OK ? judged : status;
-}
-
-/* Read all logs and draw the conclusion. */
-static QcStatus
-find_end(EndSearch *search, QcError *err)
+end_search(EndSearch *search, QcError *err)
 {
 	QcRecovery *rc = search->rc;
 	QcRecover  *r = rc->r;
 	QcStatus	status = qc_epochs_reset(rc, err);
 
+	qc_assert(rc->line.above <= rc->line.count);
 	rc->line.next = rc->line.above;
 	if (status == QC_OK)
-		status = read_everything(search, err);
+		status = end_read_logs(search, err);
 	if (status != QC_OK)
 		return status;
 	r->required = r->copied || rc->durable_seq < r->mark ? r->mark : rc->durable_seq;
 	if (search->foreign && r->required >= search->hard)
 		r->required = search->hard - 1;
-	status = pass_end(search, err);
+	status = end_check_required(search, err);
 	if (status == QC_OK && search->hard != QC_NO_SEQ &&
 		(search->hard <= r->required || search->hard == r->give_up_seq))
-		status = give_up(search, err);
+		status = end_refuse_or_salvage(search, err);
 	if (status == QC_OK || status == QC_DAMAGED)
-		status = lost_logs(search->rc, status, err);
+	{
+		/* Report lost logs too, but let the error about an entry take precedence. */
+		QcStatus	judged = qc_salvage_judge_logs(rc, status == QC_OK ? err : NULL);
+
+		if (status == QC_OK)
+			status = judged;
+	}
 	if (status != QC_OK)
 		return status;
 	r->end = search->hard != QC_NO_SEQ ? search->hard : search->expected;
@@ -310,7 +335,7 @@ QcStatus
 qc_recover_find_end(QcRecovery *rc, QcError *err)
 {
 	EndSearch	search = {.rc = rc, .expected = rc->r->mark + 1, .hard = QC_NO_SEQ};
-	QcStatus	status = find_end(&search, err);
+	QcStatus	status = end_search(&search, err);
 
 	qc_merge_end(rc);
 	free(search.soft);

@@ -1,32 +1,35 @@
 /*
  * finish.c
- *		The end of recovery: a new epoch where one is needed, verdicts, releases, all of it durable.
+ *		The last step of recovery: durably logging a new epoch, the decisions and the releases.
  *
- * A new epoch begins before any seq is used that may have been used before: after a cut, after restoring, with a stash
- * that tells of seqs at or above the end, on a new timeline, in a copy, and at the very first start.  The WAL record that carries its
- * entry is flushed first (by the hook), so that every server which follows has it, and whoever reads the stash next knows what is
- * void; only then the entry is written, at the seq that it names, and behind it entries of the new epoch.  Those are not carried: on
- * another server their seqs are void ones of this epoch.
+ * A new epoch begins before any seq is used that may have been used before: after a cut or a
+ * restore, if the stash has seqs at or above the end, on a new timeline, and in a copy. The very
+ * first start begins one too.
+ *
+ * The WAL record that carries the epoch's entry is flushed first, so that every following server
+ * has it and the next reader of the stash knows which records are void. Only then is the entry
+ * written to the log. The entries after it are not carried; on another server their seqs are void.
  */
 #include "core/recover/recover_int.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
-#define ITEMS_MAX	1000		/* verdicts or releases per entry */
+#define ITEMS_MAX	1000		/* decisions or releases per entry */
 #define FILES_MAX	64
 
 /* ---- logging ---- */
 
-/* Make what the plan lacks; it is credited when this returns QC_OK. */
+/* Take the plan's credit, extending the log or writing out the ring as often as needed. */
 static QcStatus
-credit(QcRecovery *rc, QcPlan *plan, QcError *err)
+finish_take_credit(QcRecovery *rc, QcPlan *plan, QcError *err)
 {
 	QcRecover  *r = rc->r;
 	QcLack		lack;
 	QcExtend	extend;
 	QcStatus	status;
 
+	qc_assert(!plan->credited && plan->seq == 0);
 	while ((status = qc_plan_credit(r->st, r->ring, plan, r->segment_size, &lack, &extend,
 									err)) == QC_BUSY)
 	{
@@ -44,12 +47,12 @@ credit(QcRecovery *rc, QcPlan *plan, QcError *err)
 	return status;
 }
 
-/* Encodes effects; returns their number, 0 = nothing to log. */
+/* Encodes effects and returns their number, which is 0 if nothing is left to log. */
 typedef uint32_t (*EffectsPutter) (QcRecovery *rc, QcWriter *w);
 
-/* The WAL record of the epoch's entry, which stands in the ring and goes to the log only after that. */
+/* Flush the WAL record of the epoch's entry, while that entry is still only in the ring. */
 static QcStatus
-carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
+finish_carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
 {
 	QcRecover  *r = rc->r;
 	uint64_t	size = qc_plan_wal_size(plan);
@@ -57,6 +60,8 @@ carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
 	QcWriter	w;
 	QcStatus	status;
 
+	qc_assert(plan->epoch == rc->new_epoch && (plan->flags & QC_ENTRY_CARRIED) != 0);
+	qc_assert(qc_ring_durable(r->ring) < plan->seq);
 	if (body == NULL)
 		return qc_error_no_memory(err);
 	qc_writer_init(&w, body, (size_t) size);
@@ -68,11 +73,12 @@ carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
 }
 
 /*
- * Log one entry in the system log; *put = the number of its effects.  With an epoch it is the one that begins that: the first of this
- * epoch and not the last of the one before, and carried by the WAL.
+ * Log and apply one entry in the system log, unless putter has no effects. *put is their number.
+ * If epoch is not 0, the entry begins that epoch: it already belongs to it, and the WAL carries
+ * it.
  */
 static QcStatus
-log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epoch, uint32_t *put,
+finish_log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epoch, uint32_t *put,
 		  QcError *err)
 {
 	QcRecover  *r = rc->r;
@@ -81,11 +87,12 @@ log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epo
 	uint8_t    *buffer = malloc(QC_SMALL_BUFFER(effects_max));
 	QcStatus	status;
 
+	qc_assert(epoch == 0 || epoch == rc->new_epoch);
 	if (buffer == NULL)
 		return qc_error_no_memory(err);
 	qc_plan_small(&small, buffer, effects_max);
 	small.plan.flags = epoch != 0 ? QC_ENTRY_CARRIED : 0;
-	status = credit(rc, &small.plan, err);
+	status = finish_take_credit(rc, &small.plan, err);
 	if (status == QC_OK)
 	{
 		w = qc_plan_small_writer(&small);
@@ -101,7 +108,7 @@ log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epo
 				small.plan.epoch = epoch;
 			status = qc_plan_fill(r->st, r->ring, &small.plan, r->files, err);
 			if (status == QC_OK && epoch != 0)
-				status = carry_epoch(rc, &small.plan, err);
+				status = finish_carry_epoch(rc, &small.plan, err);
 			r->changed |= status == QC_OK;
 		}
 	}
@@ -109,9 +116,9 @@ log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epo
 	return status;
 }
 
-/* Write and sync everything logged. */
+/* Write out the ring, sync the dirty files and publish the durable seq. */
 static QcStatus
-flush(QcRecovery *rc, QcError *err)
+finish_flush(QcRecovery *rc, QcError *err)
 {
 	QcRecover  *r = rc->r;
 	QcDirtyFile files[FILES_MAX];
@@ -119,6 +126,7 @@ flush(QcRecovery *rc, QcError *err)
 	bool		more = true;
 	QcStatus	status = qc_ring_write(r->st, r->ring, r->files, err);
 
+	qc_assert(qc_ring_filled_seq(r->ring) == r->st->seq);
 	while (status == QC_OK && more)
 	{
 		uint32_t	n = qc_ring_take_dirty(r->st, r->ring, files, FILES_MAX, &seq, &more);
@@ -134,7 +142,7 @@ flush(QcRecovery *rc, QcError *err)
 /* ---- epoch ---- */
 
 static bool
-needs_epoch(const QcRecovery *rc)
+finish_needs_epoch(const QcRecovery *rc)
 {
 	const QcRecover *r = rc->r;
 	const QcState *st = r->st;
@@ -144,12 +152,14 @@ needs_epoch(const QcRecovery *rc)
 		st->epochs[st->nepochs - 1].timeline != r->timeline;
 }
 
+/* Draw a random id for the new epoch that is neither 0 nor known already. */
 static QcStatus
-draw_epoch(QcRecovery *rc, QcError *err)
+finish_draw_epoch(QcRecovery *rc, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	bool		taken = true;
 
+	qc_assert(rc->new_epoch == 0);
 	while (taken)
 	{
 		QcStatus	status = hooks->random(hooks->context, &rc->new_epoch, err);
@@ -164,86 +174,92 @@ draw_epoch(QcRecovery *rc, QcError *err)
 }
 
 static uint32_t
-put_epoch(QcRecovery *rc, QcWriter *w)
+finish_put_epoch(QcRecovery *rc, QcWriter *w)
 {
 	const QcRecover *r = rc->r;
 	QcEpoch		effect = {.epoch = rc->new_epoch, .previous = qc_epoch(r->st),
 		.first_seq = r->st->seq + 1, .timeline = r->timeline};
 
+	qc_assert(rc->new_epoch != 0);
 	qc_effect_put(w, QC_EFFECT_EPOCH, &effect, 0);
 	return 1;
 }
 
+/* Choose a new epoch and log its first entry at the next seq. */
 static QcStatus
-begin_epoch(QcRecovery *rc, QcError *err)
+finish_begin_epoch(QcRecovery *rc, QcError *err)
 {
 	QcRecover  *r = rc->r;
 	uint64_t	first_seq = r->st->seq + 1;
 	uint32_t	put;
-	QcStatus	status = draw_epoch(rc, err);
+	QcStatus	status = finish_draw_epoch(rc, err);
 
+	qc_assert(first_seq >= r->end);
 	if (status == QC_OK)
-		status = log_entry(rc, put_epoch, qc_effect_size(QC_EFFECT_EPOCH, NULL, 0), rc->new_epoch,
+		status = finish_log_entry(rc, finish_put_epoch, qc_effect_size(QC_EFFECT_EPOCH, NULL, 0), rc->new_epoch,
 						   &put, err);
 	assert(status != QC_OK || (r->st->seq == first_seq && qc_epoch(r->st) == rc->new_epoch));
 	return status;
 }
 
-/* ---- verdicts and releases ---- */
+/* ---- decisions and releases ---- */
 
-/* Items of this size that one entry may have: no record is larger than half a log file. */
+/* The number of items of this size that fit an entry, which is at most half a log file. */
 static uint32_t
-items_max(const QcRecovery *rc, size_t item)
+finish_items_max(const QcRecovery *rc, size_t item)
 {
 	uint64_t	room = rc->r->segment_size / 2 - QC_RECORD_HEADER_SIZE - QC_ENTRY_HEAD_SIZE(1) -
 		qc_effect_size(QC_EFFECT_DECISION, NULL, 0);
 
+	qc_assert(item > 0 && item <= room);
 	return room / item < ITEMS_MAX ? (uint32_t) (room / item) : ITEMS_MAX;
 }
 
 static uint32_t
-decisions_max(const QcRecovery *rc)
+finish_decisions_max(const QcRecovery *rc)
 {
-	return items_max(rc, qc_effect_item_size(QC_EFFECT_DECISION));
+	return finish_items_max(rc, qc_effect_item_size(QC_EFFECT_DECISION));
 }
 
 static uint32_t
-releases_max(const QcRecovery *rc)
+finish_releases_max(const QcRecovery *rc)
 {
-	return items_max(rc, qc_effect_size(QC_EFFECT_RELEASE, NULL, 0));
+	return finish_items_max(rc, qc_effect_size(QC_EFFECT_RELEASE, NULL, 0));
 }
 
 static uint32_t
-put_decisions(QcRecovery *rc, QcWriter *w)
+finish_put_decisions(QcRecovery *rc, QcWriter *w)
 {
-	return qc_unsettled_decisions(rc->r->st, rc->r->timeline, UINT64_MAX, decisions_max(rc), w) > 0;
+	return qc_unsettled_decisions(rc->r->st, rc->r->timeline, UINT64_MAX, finish_decisions_max(rc), w) > 0;
 }
 
-/* Did its pop never commit, as far as is known? */
+/* Must the lease be released because its pop is not known to have committed? */
 static bool
-is_lost(QcState *st, const QcLease *lease)
+finish_lease_is_lost(QcState *st, const QcLease *lease)
 {
 	return !lease->committed && !qc_lease_gone(st, lease);
 }
 
 /*
- * Leases whose pop never committed.  Whatever transactions they were of, they have failed together: nobody knows whose work
- * it was that brought the server down, nor which of them were of one transaction.
+ * An EffectsPutter that releases leases whose pop never committed. They all fail as one batch,
+ * because we know neither which message brought the server down nor which leases shared a
+ * transaction.
  */
 static uint32_t
-put_releases(QcRecovery *rc, QcWriter *w)
+finish_put_releases(QcRecovery *rc, QcWriter *w)
 {
 	QcState    *st = rc->r->st;
-	uint32_t	max = releases_max(rc);
+	uint32_t	max = finish_releases_max(rc);
 	uint32_t	n = 0;
 
+	qc_assert_exclusive(st);
 	for (QcLease *lease = QC_AT(st, QcLease, st->leases.head); lease != NULL && n < max;
 		 lease = QC_AT(st, QcLease, lease->all.next))
 	{
 		QcRelease	release = {.lease = lease->id, .delay_us = QC_DELAY_RULE,
 			.reason = QC_RELEASE_LOST, .messages = lease->nflights, .batch = rc->nreleased > 1};
 
-		if (!is_lost(st, lease))
+		if (!finish_lease_is_lost(st, lease))
 			continue;
 		qc_effect_put(w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
@@ -253,27 +269,31 @@ put_releases(QcRecovery *rc, QcWriter *w)
 
 /* Log entries until there is nothing left to put. */
 static QcStatus
-log_all(QcRecovery *rc, EffectsPutter putter, size_t effects_max, QcError *err)
+finish_log_all(QcRecovery *rc, EffectsPutter putter, size_t effects_max, QcError *err)
 {
 	uint32_t	put = 1;
 	QcStatus	status = QC_OK;
 
 	while (status == QC_OK && put > 0)
-		status = log_entry(rc, putter, effects_max, 0, &put, err);
+		status = finish_log_entry(rc, putter, effects_max, 0, &put, err);
 	return status;
 }
 
-/* How many messages come back from leases whose pop never committed.	 *any: there are such leases; without, not even room is made. */
+/*
+ * Count the messages of lost leases. *any is set if there is such a lease, even an empty one.
+ * Without one, the caller does not even make room in the log.
+ */
 static uint64_t
-count_lost(QcState *st, bool *any)
+finish_count_lost(QcState *st, bool *any)
 {
 	uint64_t	messages = 0;
 
+	qc_assert_locked(st);
 	*any = false;
 	for (QcLease *lease = QC_AT(st, QcLease, st->leases.head); lease != NULL;
 		 lease = QC_AT(st, QcLease, lease->all.next))
 	{
-		if (!is_lost(st, lease))
+		if (!finish_lease_is_lost(st, lease))
 			continue;
 		messages += lease->nflights;
 		*any = true;
@@ -288,15 +308,16 @@ qc_recover_finish(QcRecovery *rc, QcError *err)
 	QcStatus	status = QC_OK;
 	bool		lost;
 
+	qc_assert_exclusive(r->st);
 	(void) qc_ring_init(r->ring, r->ring->size, r->st->seq);
-	if (needs_epoch(rc))
-		status = begin_epoch(rc, err);
+	if (finish_needs_epoch(rc))
+		status = finish_begin_epoch(rc, err);
 	if (status == QC_OK && r->st->nunsettled > 0)
-		status = log_all(rc, put_decisions,
-						 qc_effect_size(QC_EFFECT_DECISION, NULL, decisions_max(rc)), err);
-	rc->nreleased = count_lost(r->st, &lost);
+		status = finish_log_all(rc, finish_put_decisions,
+						 qc_effect_size(QC_EFFECT_DECISION, NULL, finish_decisions_max(rc)), err);
+	rc->nreleased = finish_count_lost(r->st, &lost);
 	if (status == QC_OK && lost)
-		status = log_all(rc, put_releases,
-						 releases_max(rc) * qc_effect_size(QC_EFFECT_RELEASE, NULL, 0), err);
-	return status == QC_OK ? flush(rc, err) : status;
+		status = finish_log_all(rc, finish_put_releases,
+						 finish_releases_max(rc) * qc_effect_size(QC_EFFECT_RELEASE, NULL, 0), err);
+	return status == QC_OK ? finish_flush(rc, err) : status;
 }

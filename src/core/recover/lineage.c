@@ -1,16 +1,18 @@
 /*
  * lineage.c
- *		Lineage: do checkpoint and logs belong to the history that the WAL tells of?
+ *		Checking that the checkpoint and the logs belong to the history in the WAL.
  *
- * An epoch is one server's term on one timeline.  The entry that begins it is in the WAL, so every server of its line gets it, and
- * its seq is above every seq that the WAL had told of before.  Epochs follow one another as their WAL records do, by LSN; one that
- * begins at or below the first seq of an older one has put an end to that too.  What belongs to the line is known from these alone:
+ * An epoch is one server's term on one timeline. Its first entry is in the WAL, so every following
+ * server receives it, and its seq is above all seqs that the WAL mentioned before. Epochs are
+ * ordered by the LSNs of these records. An epoch that begins at or below the first seq of an older
+ * one replaces that one entirely.
  *
- *	 - a checkpoint that reaches to the first seq of an epoch of the stash without knowing it has taken in what others replaced, as
- *	   has one that knows an epoch of a timeline, or a commit, which are not in this server's history
- *	 - logs that hold anything at or above the first seq of such an epoch, and not that epoch, are the line's up to there only
+ * A checkpoint is foreign if it reaches the first seq of a stashed epoch without knowing that
+ * epoch, or if it knows a timeline or a commit outside this server's history. Logs that reach such
+ * a seq without holding the epoch are foreign from there on. Both happen on a former primary that
+ * has followed its successor.
  *
- * That is the state of a server that has been primary and now follows, or followed, the one that replaced it.
+ * stash.c collects the epochs and has the checkpoint checked; end.c has the logs checked.
  */
 #include "core/recover/recover_int.h"
 
@@ -37,7 +39,7 @@ qc_lineage_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err)
 }
 
 static int
-compare_lsn(const void *a, const void *b)
+lineage_compare_lsn(const void *a, const void *b)
 {
 	const QcLineageEpoch *left = a;
 	const QcLineageEpoch *right = b;
@@ -45,14 +47,15 @@ compare_lsn(const void *a, const void *b)
 	return left->lsn < right->lsn ? -1 : left->lsn > right->lsn;
 }
 
-/* In the order of the WAL, each once, without those that a later one has put an end to. */
+/* Sort the epochs by LSN, dropping repeated ones and any that a later epoch has replaced. */
 static void
-sort_line(QcLineage *line)
+lineage_sort(QcLineage *line)
 {
 	uint32_t	n = 0;
 
+	qc_assert(line->next == 0 && line->above == 0);
 	if (line->count > 1)
-		qsort(line->epochs, line->count, sizeof(QcLineageEpoch), compare_lsn);
+		qsort(line->epochs, line->count, sizeof(QcLineageEpoch), lineage_compare_lsn);
 	for (uint32_t i = 0; i < line->count; i++)
 	{
 		QcLineageEpoch epoch = line->epochs[i];
@@ -69,7 +72,7 @@ sort_line(QcLineage *line)
 /* ---- the checkpoint ---- */
 
 static bool
-knows(const QcState *st, uint64_t epoch)
+lineage_state_has_epoch(const QcState *st, uint64_t epoch)
 {
 	for (uint32_t i = 0; i < st->nepochs; i++)
 		if (st->epochs[i].epoch == epoch)
@@ -77,15 +80,15 @@ knows(const QcState *st, uint64_t epoch)
 	return false;
 }
 
-/* The oldest epochs are forgotten once there are too many. */
+/* Could the state have forgotten this epoch? It keeps only the newest QC_EPOCHS_MAX. */
 static bool
-is_forgotten(const QcState *st, const QcLineageEpoch *epoch)
+lineage_is_forgotten(const QcState *st, const QcLineageEpoch *epoch)
 {
 	return st->nepochs == QC_EPOCHS_MAX && epoch->first_seq < st->epochs[0].first_seq;
 }
 
 static QcStatus
-foreign(QcRecovery *rc, uint64_t seq, QcError *err)
+lineage_reject_checkpoint(QcRecovery *rc, uint64_t seq, QcError *err)
 {
 	rc->r->foreign_seq = seq;
 	return qc_error_set(err, QC_HISTORY,
@@ -108,20 +111,21 @@ qc_lineage_check_mark(QcRecovery *rc, QcError *err)
 	const QcState *st = rc->r->st;
 	QcLineage	   *line = &rc->line;
 
-	sort_line(line);
+	qc_assert(st->seq == rc->r->mark);
+	lineage_sort(line);
 	for (uint32_t i = 0; i < st->nepochs; i++)
 		if (!qc_lineage_has_timeline(rc, st->epochs[i].timeline))
-			return foreign(rc, st->epochs[i].first_seq, err);
+			return lineage_reject_checkpoint(rc, st->epochs[i].first_seq, err);
 	if (st->nepochs > 0 && st->commit_lsn > 0 && st->epochs[st->nepochs - 1].timeline != 0 &&
 		!hooks->in_history(hooks->context, st->epochs[st->nepochs - 1].timeline, st->commit_lsn))
-		return foreign(rc, rc->r->mark, err);
+		return lineage_reject_checkpoint(rc, rc->r->mark, err);
 	line->next = 0;
 	while (line->next < line->count && line->epochs[line->next].first_seq <= rc->r->mark)
 	{
 		const QcLineageEpoch *epoch = &line->epochs[line->next++];
 
-		if (!knows(st, epoch->epoch) && !is_forgotten(st, epoch) && !QC_MUTATED(QC_MUTANT_MARK_OF_ANY_LINE))
-			return foreign(rc, epoch->first_seq, err);
+		if (!lineage_state_has_epoch(st, epoch->epoch) && !lineage_is_forgotten(st, epoch) && !QC_MUTATED(QC_MUTANT_MARK_OF_ANY_LINE))
+			return lineage_reject_checkpoint(rc, epoch->first_seq, err);
 	}
 	line->above = line->next;
 	return QC_OK;
@@ -130,7 +134,7 @@ qc_lineage_check_mark(QcRecovery *rc, QcError *err)
 /* ---- the logs ---- */
 
 static bool
-holds_epoch(const QcBundle *bundle, uint64_t epoch)
+lineage_bundle_has_epoch(const QcBundle *bundle, uint64_t epoch)
 {
 	for (uint32_t i = 0; i < bundle->nparts; i++)
 		if ((bundle->parts[i].end == QC_KIND_ENTRY || bundle->parts[i].end == QC_KIND_STUB) &&
@@ -144,15 +148,14 @@ qc_lineage_parts_at(QcRecovery *rc, uint64_t last)
 {
 	QcLineage	   *line = &rc->line;
 
+	qc_assert(line->above <= line->next && line->next <= line->count);
+	qc_assert(last >= rc->bundle.seq);
 	for (; line->next < line->count && line->epochs[line->next].first_seq <= last; line->next++)
 	{
 		const QcLineageEpoch *epoch = &line->epochs[line->next];
 
-		/*
-		 * its entry may be what damage has made unreadable: that is for whoever looks for what is
-		 * missing
-		 */
-		if (!holds_epoch(&rc->bundle, epoch->epoch) &&
+		/* If damage may hide the epoch's entry, leave it to the search for missing seqs. */
+		if (!lineage_bundle_has_epoch(&rc->bundle, epoch->epoch) &&
 			!(rc->bundle.seq > epoch->first_seq && qc_merge_suspect(rc, epoch->first_seq) != NULL))
 			return epoch->first_seq;
 	}
@@ -167,7 +170,7 @@ qc_lineage_learn(QcRecovery *rc, QcError *err)
 	QcStatus	status = QC_OK;
 
 	for (uint32_t i = 0; i < rc->line.count && status == QC_OK; i++)
-		if (!is_forgotten(rc->r->st, &rc->line.epochs[i]))
+		if (!lineage_is_forgotten(rc->r->st, &rc->line.epochs[i]))
 			status = qc_epochs_add(rc, rc->line.epochs[i].epoch, rc->line.epochs[i].first_seq, err);
 	return status;
 }

@@ -1,12 +1,11 @@
 /*
  * merge.c
- *		The tails of all logs, read in parallel and merged by seq into bundles.
+ *		Reading the tails of all logs side by side, and merging their records into bundles by seq.
  *
- * A binary heap holds the logs that have a record to be taken.  Every bundle takes all records of the smallest seq, so
- * when it is taken every other log stands above that seq, and every damaged place that may have held an entry below it
- * has been seen.  Each pass sees the same bundles and the same damaged places.
- *
- * Only logs with something behind the mark keep a scanner and its buffer.
+ * A binary heap holds the logs that have a next record. A bundle takes all records with the
+ * smallest seq. After that every log has advanced past this seq, so all damaged places that may
+ * have held an earlier entry are known. Both passes (end.c, replay.c) see the same bundles and
+ * damaged places. Only logs with unread records keep a scanner and its buffer.
  */
 #include "core/recover/recover_int.h"
 
@@ -18,27 +17,30 @@
 /* ---- heap ---- */
 
 static uint64_t
-head_seq(const QcRecovery *rc, uint32_t log_index)
+merge_head_seq(const QcRecovery *rc, uint32_t log_index)
 {
+	qc_assert(log_index < rc->nlogs);
 	return rc->logs[log_index].scan->record.seq;
 }
 
-/* Does log a come before log b? */
+/* The order of the heap: by the seq of the next record, then by log. */
 static bool
-comes_before(const QcRecovery *rc, uint32_t a, uint32_t b)
+merge_comes_before(const QcRecovery *rc, uint32_t a, uint32_t b)
 {
-	uint64_t	left = head_seq(rc, a);
-	uint64_t	right = head_seq(rc, b);
+	uint64_t	left = merge_head_seq(rc, a);
+	uint64_t	right = merge_head_seq(rc, b);
 
 	return left < right || (left == right && a < b);
 }
 
+/* Put a log whose scan has a next record on the heap. */
 static void
-heap_push(QcRecovery *rc, uint32_t log_index)
+merge_heap_push(QcRecovery *rc, uint32_t log_index)
 {
 	uint32_t	at = rc->nheap++;
 
-	while (at > 0 && comes_before(rc, log_index, rc->heap[(at - 1) / 2]))
+	qc_assert(rc->nheap <= rc->nlogs);
+	while (at > 0 && merge_comes_before(rc, log_index, rc->heap[(at - 1) / 2]))
 	{
 		rc->heap[at] = rc->heap[(at - 1) / 2];
 		at = (at - 1) / 2;
@@ -46,23 +48,24 @@ heap_push(QcRecovery *rc, uint32_t log_index)
 	rc->heap[at] = log_index;
 }
 
-/* The log with the smallest seq leaves the heap. */
+/* Remove the log with the smallest next seq from the heap, and return its index. */
 static uint32_t
-heap_pop(QcRecovery *rc)
+merge_heap_pop(QcRecovery *rc)
 {
 	uint32_t	top = rc->heap[0];
 	uint32_t	moving = rc->heap[--rc->nheap];
 	uint32_t	at = 0;
 
+	qc_assert(rc->nheap < rc->nlogs);
 	for (;;)
 	{
 		uint32_t	child = 2 * at + 1;
 
 		if (child >= rc->nheap)
 			break;
-		if (child + 1 < rc->nheap && comes_before(rc, rc->heap[child + 1], rc->heap[child]))
+		if (child + 1 < rc->nheap && merge_comes_before(rc, rc->heap[child + 1], rc->heap[child]))
 			child++;
-		if (!comes_before(rc, rc->heap[child], moving))
+		if (!merge_comes_before(rc, rc->heap[child], moving))
 			break;
 		rc->heap[at] = rc->heap[child];
 		at = child;
@@ -74,7 +77,7 @@ heap_pop(QcRecovery *rc)
 /* ---- reading one log ---- */
 
 static void
-close_scan(QcLogTail *tail)
+merge_close_scan(QcLogTail *tail)
 {
 	if (tail->scan != NULL)
 		qc_scan_end(tail->scan);
@@ -82,15 +85,16 @@ close_scan(QcLogTail *tail)
 	tail->scan = NULL;
 }
 
-/* Note the bad place that the scan has ended at. */
+/* Record the damaged place at which a scan stopped, and whether it was one message record. */
 static QcStatus
-note_damage(QcRecovery *rc, uint32_t log_index, QcError *err)
+merge_note_damage(QcRecovery *rc, uint32_t log_index, QcError *err)
 {
 	QcLogTail  *tail = &rc->logs[log_index];
 	QcScanProbe probe;
 	QcDamagedPlace	   *damage;
 	QcStatus	status = qc_scan_probe(tail->scan, &probe, err);
 
+	qc_assert(tail->scan->end != QC_SCAN_CLEAN);
 	if (status == QC_OK)
 		status = qc_array_grow(&rc->damages, &rc->cap_damages, rc->ndamages + 1, sizeof(QcDamagedPlace), err);
 	if (status != QC_OK)
@@ -112,25 +116,29 @@ note_damage(QcRecovery *rc, uint32_t log_index, QcError *err)
 	return QC_OK;
 }
 
-/* Read the log's next record, over bad places; *head = there is one.  Otherwise the scan is closed. */
+/*
+ * Read a log's next valid record, noting and skipping damaged places, and set *head if there is
+ * one. At a torn or clean end the scan is closed; only the latter marks the tail as clean.
+ */
 static QcStatus
-advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
+merge_advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
 {
 	QcLogTail  *tail = &rc->logs[log_index];
 	uint32_t	first_damage = rc->ndamages;
 	QcStatus	status = qc_scan_next(tail->scan, err);
 
+	qc_assert(!tail->gone && !tail->lost);
 	*head = false;
 	while (status == QC_END && tail->scan->end != QC_SCAN_CLEAN)
 	{
 		bool		torn = tail->scan->end == QC_SCAN_TORN || QC_MUTATED(QC_MUTANT_STOP_AT_DAMAGE);
 
-		status = note_damage(rc, log_index, err);
+		status = merge_note_damage(rc, log_index, err);
 		if (status != QC_OK)
 			return status;
 		if (torn)
 		{
-			close_scan(tail);
+			merge_close_scan(tail);
 			return QC_OK;
 		}
 		status = qc_scan_resync(tail->scan, err);
@@ -140,7 +148,7 @@ advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
 		tail->tail_file = qc_scan_file(tail->scan);
 		tail->tail_position = tail->scan->position;
 		tail->clean = true;
-		close_scan(tail);
+		merge_close_scan(tail);
 		return QC_OK;
 	}
 	if (status != QC_OK)
@@ -152,17 +160,21 @@ advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
 }
 
 /*
- * The file in which the log stood at the mark is missing.	That is right when all that was in it lies below the floor: it was closed
- * early, which no entry tells, after a snapshot with this mark had noted where the log stood.  Then the next file is the
- * first.  Whatever else is missing with it leaves entries above the mark that are not whole.
+ * Start at the next file if the file that was active at the mark is missing. Returns false if that
+ * is not allowed or no file follows.
+ *
+ * The file may rightly be gone if the mark is not above the low-water mark: it was closed early,
+ * which no entry records, after a snapshot had noted its position. If it did hold later records,
+ * their entries will be found incomplete.
  */
 static bool
-next_file(QcRecovery *rc, QcLogTail *tail)
+merge_skip_missing_file(QcRecovery *rc, QcLogTail *tail)
 {
 	uint64_t   *files;
 	uint32_t	n;
 	uint64_t	next = 0;
 
+	qc_assert(tail->start_file != 0 && tail->last_seq == 0);
 	if (!tail->known || rc->r->mark > rc->r->low_water ||
 		qc_dir_files(rc->r->files->io, rc->r->files->layout, tail->log, &files, &n, NULL) != QC_OK)
 		return false;
@@ -176,15 +188,19 @@ next_file(QcRecovery *rc, QcLogTail *tail)
 	return true;
 }
 
-/* Open a log's tail for a pass. */
+/*
+ * Rewind a log to the mark and put it on the heap if it has a record. If a log of the checkpoint
+ * is missing or damaged at that place, it is noted as lost and the pass goes on.
+ */
 static QcStatus
-open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
+merge_open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
 {
 	QcLogTail  *tail = &rc->logs[log_index];
 	bool		head;
 	QcError		why;
 	QcStatus	status;
 
+	qc_assert(tail->scan == NULL);
 	tail->last_seq = 0;
 	tail->tail_file = tail->start_file;
 	tail->tail_position = tail->start_position;
@@ -196,7 +212,7 @@ open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
 		return qc_error_no_memory(err);
 	status = qc_scan_begin(tail->scan, rc->r->files, tail->log, tail->start_file,
 						   tail->start_position, &why);
-	if (status == QC_MISSING && next_file(rc, tail))
+	if (status == QC_MISSING && merge_skip_missing_file(rc, tail))
 		status = qc_scan_begin(tail->scan, rc->r->files, tail->log, tail->start_file,
 							   tail->start_position, &why);
 	if (status != QC_OK)
@@ -213,9 +229,9 @@ open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
 		return QC_OK;
 	}
 	tail->scan->last_seq = rc->r->mark;
-	status = advance(rc, log_index, &head, err);
+	status = merge_advance(rc, log_index, &head, err);
 	if (status == QC_OK && head)
-		heap_push(rc, log_index);
+		merge_heap_push(rc, log_index);
 	return status;
 }
 
@@ -231,7 +247,7 @@ qc_merge_begin(QcRecovery *rc, QcError *err)
 	if (rc->heap == NULL)
 		return qc_error_no_memory(err);
 	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
-		status = open_tail(rc, i, err);
+		status = merge_open_tail(rc, i, err);
 	return status;
 }
 
@@ -239,19 +255,22 @@ void
 qc_merge_end(QcRecovery *rc)
 {
 	for (uint32_t i = 0; i < rc->nlogs; i++)
-		close_scan(&rc->logs[i]);
+		merge_close_scan(&rc->logs[i]);
 	rc->nheap = 0;
 }
 
 uint64_t
 qc_merge_peek(const QcRecovery *rc)
 {
-	return rc->nheap == 0 ? QC_NO_SEQ : head_seq(rc, rc->heap[0]);
+	return rc->nheap == 0 ? QC_NO_SEQ : merge_head_seq(rc, rc->heap[0]);
 }
 
-/* What was durable when this record was written: something that nobody else may be left to tell. */
+/*
+ * Raise rc->durable_seq to the seq that was durable when this record was written. Even a record of
+ * an incomplete entry counts, as it may be the only evidence left.
+ */
 static void
-note_durable(QcRecovery *rc, const QcRecord *record)
+merge_note_durable(QcRecovery *rc, const QcRecord *record)
 {
 	uint64_t	durable = 0;
 
@@ -264,19 +283,22 @@ note_durable(QcRecovery *rc, const QcRecord *record)
 		rc->durable_seq = durable;
 }
 
-/* Take all records of this seq from one log. */
+/*
+ * Move a log's records of this seq into the bundle, and return the log to the heap if it has more.
+ */
 static QcStatus
-take_run(QcRecovery *rc, uint32_t log_index, uint64_t seq, QcError *err)
+merge_take_run(QcRecovery *rc, uint32_t log_index, uint64_t seq, QcError *err)
 {
 	QcLogTail  *tail = &rc->logs[log_index];
 	bool		head = true;
 	QcStatus	status = QC_OK;
 
+	qc_assert(seq == rc->bundle.seq && seq == merge_head_seq(rc, log_index));
 	while (head && tail->scan->record.seq == seq)
 	{
 		QcScan	   *scan = tail->scan;
 
-		note_durable(rc, &scan->record);
+		merge_note_durable(rc, &scan->record);
 		status = qc_bundle_add(&rc->bundle, log_index, tail->log, &scan->record, qc_scan_file(scan),
 							   scan->position, err);
 		if (status != QC_OK)
@@ -284,19 +306,23 @@ take_run(QcRecovery *rc, uint32_t log_index, uint64_t seq, QcError *err)
 		tail->last_seq = seq;
 		tail->tail_file = qc_scan_file(scan);
 		tail->tail_position = scan->position + scan->size;
-		status = advance(rc, log_index, &head, err);
+		status = merge_advance(rc, log_index, &head, err);
 		if (status != QC_OK)
 			return status;
 	}
 	if (head)
-		heap_push(rc, log_index);
+		merge_heap_push(rc, log_index);
 	return QC_OK;
 }
 
-/* Damaged message records stand before the end of their part, so the record behind them tells their seq. */
+/*
+ * Count damaged message records in the parts of the current bundle. They precede the closing
+ * record of their part, so they have the seq of the next valid record.
+ */
 static void
-assign_damages(QcRecovery *rc)
+merge_assign_damages(QcRecovery *rc)
 {
+	qc_assert(rc->bundle.nparts > 0);
 	for (uint32_t i = 0; i < rc->ndamages; i++)
 	{
 		const QcDamagedPlace *damage = &rc->damages[i];
@@ -321,19 +347,12 @@ qc_merge_next(QcRecovery *rc, QcError *err)
 		return QC_END;
 	qc_bundle_clear(&rc->bundle, seq);
 	while (qc_merge_peek(rc) == seq && status == QC_OK)
-		status = take_run(rc, heap_pop(rc), seq, err);
+		status = merge_take_run(rc, merge_heap_pop(rc), seq, err);
 	if (status != QC_OK)
 		return status;
 	qc_bundle_sort(&rc->bundle);
-	assign_damages(rc);
+	merge_assign_damages(rc);
 	return QC_OK;
-}
-
-/* Could the spot have held this entry? */
-static bool
-spans(const QcDamagedPlace *damage, uint64_t seq)
-{
-	return damage->after < seq && seq < damage->before;
 }
 
 QcDamagedPlace *
@@ -342,12 +361,13 @@ qc_merge_excuse(QcRecovery *rc, uint64_t seq)
 	QcDamagedPlace	   *best = NULL;
 	QcLogTail  *tail;
 
+	qc_assert(seq > rc->r->mark);
 	for (uint32_t i = 0; i < rc->ndamages; i++)
 	{
 		QcDamagedPlace	   *damage = &rc->damages[i];
 
-		/* the one that can serve the fewest other entries */
-		if (damage->solo && !damage->used && spans(damage, seq) &&
+		/* Prefer the place that could explain the fewest later seqs. */
+		if (damage->solo && !damage->used && damage->after < seq && seq < damage->before &&
 			(best == NULL || damage->before < best->before))
 			best = damage;
 	}
@@ -355,7 +375,7 @@ qc_merge_excuse(QcRecovery *rc, uint64_t seq)
 		return NULL;
 	best->used = true;
 
-	/* The damaged record belongs to the log, so its end moves on behind it. */
+	/* The damaged record stays in the log, so move the tail past it. */
 	tail = &rc->logs[best->log_index];
 	if (tail->tail_file < best->file ||
 		(tail->tail_file == best->file && tail->tail_position <= best->position))

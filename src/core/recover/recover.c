@@ -1,12 +1,14 @@
 /*
  * recover.c
- *		The driver of recovery: which logs there are, and the order of the steps (contract and steps in recover.h).
+ *		The driver of recovery: finding the logs and running the steps that recover.h describes.
  *
- * Nothing is written before the end is found and everything below it has been applied, so that a directory that must
- * not be opened is left as it is.  What recovery has read is synced before it writes anything that counts on it.
+ * Nothing is written until the end is found and all entries below it are applied, so a refused
+ * directory stays as it was. The data that recovery has read is synced before anything that
+ * depends on it is written.
  *
- * Every step may be cut short by a crash and repeated: cutting finds the same end, restoring the same bytes, deciding the
- * same verdicts, as mark, logs and stash stay until the caller has seen QC_OK.
+ * A crash may interrupt any step. The checkpoint, the logs and the stash are kept until the caller
+ * has seen QC_OK, so the next attempt finds the same end, restores the same bytes and makes the
+ * same decisions.
  */
 #include "core/recover/recover_int.h"
 
@@ -22,17 +24,19 @@
 /* ---- the list of logs ---- */
 
 /*
- * A directory that the checkpoint does not know: where its records above the mark begin.  When it begins with older ones
- * its queue was gone at the mark, so nothing in it is needed: *file = 0, as when there is no file at all.
+ * Find the first file of a log that the checkpoint does not know. *file is 0 if there is no file,
+ * or if the first record is not above the mark: the log's queue was then already gone at the mark,
+ * and nothing in it is needed.
  */
 static QcStatus
-look_into_unknown(QcRecovery *rc, uint64_t log, uint64_t *file, QcError *err)
+recover_probe_unknown_log(QcRecovery *rc, uint64_t log, uint64_t *file, QcError *err)
 {
 	uint64_t   *files;
 	uint32_t	n;
 	QcScan		scan;
 	QcStatus	status = qc_dir_files(rc->r->files->io, rc->r->files->layout, log, &files, &n, err);
 
+	qc_assert(qc_log_by_id(rc->r->st, log) == NULL);
 	if (status != QC_OK)
 		return status;
 	*file = n == 0 ? 0 : files[0];
@@ -49,25 +53,23 @@ look_into_unknown(QcRecovery *rc, uint64_t log, uint64_t *file, QcError *err)
 	return status == QC_END ? QC_OK : status;
 }
 
-/* One log directory, and where its records above the mark begin. */
+/* Add the tail for one log directory, starting where its records above the mark begin. */
 static QcStatus
-add_directory(QcRecovery *rc, uint64_t id, QcError *err)
+recover_add_log(QcRecovery *rc, uint64_t id, QcError *err)
 {
 	QcState    *st = rc->r->st;
 	QcLog	   *log = qc_log_by_id(st, id);
 	uint64_t	file;
 	QcStatus	status;
 
+	qc_assert(st->seq == rc->r->mark);
 	if (log != NULL)
 		return qc_recover_add_tail(rc, id, true, log->file, log->tail, err);
-	status = look_into_unknown(rc, id, &file, err);
+	status = recover_probe_unknown_log(rc, id, &file, err);
 	if (status != QC_OK)
 		return status;
 
-	/*
-	 * those that stay are always the state's; before the first checkpoint they begin at their
-	 * beginning
-	 */
+	/* Permanent logs are always in the state. Without a checkpoint they are read from the start. */
 	if (qc_log_stays(st->shards, id))
 	{
 		char		path[QC_PATH_MAX];
@@ -82,15 +84,20 @@ add_directory(QcRecovery *rc, uint64_t id, QcError *err)
 	return qc_recover_add_tail(rc, id, false, file, QC_FILE_HEADER_SIZE, err);
 }
 
+/*
+ * Handle a needed log that has no directory. If the checkpoint knows it, it is noted as lost and
+ * can be salvaged. Otherwise the result is QC_MISSING. `clause` says why it is needed.
+ */
 static QcStatus
-missing_log(QcRecovery *rc, uint64_t log, const char *who, QcError *err)
+recover_missing_log(QcRecovery *rc, uint64_t log, const char *clause, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	QcError		why;
 	QcStatus	status;
 
+	qc_assert(qc_recover_tail(rc, log) == NULL);
 	qc_path_log(path, rc->r->files->layout, log);
-	(void) qc_error_at(&why, QC_MISSING, path, UINT64_MAX, "log directory that %s does not exist", who);
+	(void) qc_error_at(&why, QC_MISSING, path, UINT64_MAX, "log directory that %s does not exist", clause);
 	if (qc_log_by_id(rc->r->st, log) == NULL)
 	{
 		if (err != NULL)
@@ -104,12 +111,13 @@ missing_log(QcRecovery *rc, uint64_t log, const char *who, QcError *err)
 }
 
 /*
- * Does a queue need the log, whose directory is missing?	 A snapshot may still have the rows of queues that were dropped before its
- * mark, while their log went with them.
+ * Does a queue need this log? Dead queues are swept first, because a snapshot may still have the
+ * rows of dropped queues whose log has been removed.
  */
 static bool
-is_needed(QcRecovery *rc, const QcLog *log)
+recover_log_is_needed(QcRecovery *rc, const QcLog *log)
 {
+	qc_assert_exclusive(rc->r->st);
 	if (log->nqueues == 0)
 		return false;
 	while (qc_queue_sweep(rc->r->st, SWEEP_ROWS))
@@ -117,28 +125,33 @@ is_needed(QcRecovery *rc, const QcLog *log)
 	return log->nqueues > 0;
 }
 
-/* Logs that the directory was made with, and those that live queues of the checkpoint need, must be there: missing is never new. */
+/*
+ * Check that the permanent logs and the logs of live queues have a directory. A missing log is
+ * never taken for a new one.
+ */
 static QcStatus
-check_expected(QcRecovery *rc, QcError *err)
+recover_check_expected(QcRecovery *rc, QcError *err)
 {
 	QcState    *st = rc->r->st;
 
+	qc_assert(st->seq == rc->r->mark);
 	QcStatus	status = QC_OK;
 
 	for (uint64_t id = 0; id <= st->shards && status == QC_OK; id++)
 		if (qc_recover_tail(rc, id) == NULL)
-			status = missing_log(rc, id, "was made with the data directory", err);
+			status = recover_missing_log(rc, id, "was made with the data directory", err);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL && status == QC_OK;
 		 log = QC_AT(st, QcLog, log->next))
-		if (qc_recover_tail(rc, log->id) == NULL && is_needed(rc, log))
-			status = missing_log(rc, log->id, "the checkpoint expects", err);
+		if (qc_recover_tail(rc, log->id) == NULL && recover_log_is_needed(rc, log))
+			status = recover_missing_log(rc, log->id, "the checkpoint expects", err);
 	return status;
 }
 
-/* The queues of the checkpoint must be in the logs that the directory's number of shared ones says. */
+/* Check that the directory's number of shared logs maps each queue to the log it is in. */
 static QcStatus
-check_shards(const QcState *st, QcError *err)
+recover_check_shards(const QcState *st, QcError *err)
 {
+	qc_assert_locked(st);
 	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 	{
@@ -151,9 +164,9 @@ check_shards(const QcState *st, QcError *err)
 	return QC_OK;
 }
 
-/* What lies below the floor cannot be rebuilt: logs that it needs are gone. */
+/* Refuse a checkpoint below the low-water mark: logs that its replay needs are gone. */
 static QcStatus
-check_low_water(const QcRecover *r, QcError *err)
+recover_check_low_water(const QcRecover *r, QcError *err)
 {
 	if (r->mark >= r->low_water)
 		return QC_OK;
@@ -162,28 +175,35 @@ check_low_water(const QcRecover *r, QcError *err)
 					   r->low_water, r->mark);
 }
 
+/* Add a tail for every log directory, then check that no needed log is missing. */
 static QcStatus
-find_logs(QcRecovery *rc, QcError *err)
+recover_find_logs(QcRecovery *rc, QcError *err)
 {
 	uint64_t   *ids;
 	uint32_t	n;
 	QcStatus	status = qc_dir_logs(rc->r->files->io, rc->r->files->layout, &ids, &n, err);
 
+	qc_assert(rc->nlogs == 0);
 	for (uint32_t i = 0; i < n && status == QC_OK; i++)
-		status = add_directory(rc, ids[i], err);
+		status = recover_add_log(rc, ids[i], err);
 	free(ids);
-	return status == QC_OK ? check_expected(rc, err) : status;
+	return status == QC_OK ? recover_check_expected(rc, err) : status;
 }
 
 /* ---- the steps ---- */
 
-/* Queue-only entries of the checkpoint that were not settled yet: they are durable, as all that it covers. */
+/*
+ * Commit the checkpoint's unsettled queue-only entries, which are durable like everything up to
+ * the mark. Then extend the bitmap of decisions down to the oldest joint entry.
+ */
 static void
-settle_checkpoint(QcRecovery *rc)
+recover_settle_checkpoint(QcRecovery *rc)
 {
 	QcState    *st = rc->r->st;
 	QcRef		next;
 
+	qc_assert_exclusive(st);
+	qc_assert(rc->decisions.nbits == 0);
 	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
 	{
 		QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
@@ -196,23 +216,27 @@ settle_checkpoint(QcRecovery *rc)
 		rc->decisions.base = qc_unsettled_oldest(st);
 }
 
-/* Decide what is undecided, and log that with everything else that the new epoch begins with. */
+/* The step "decide": make the missing decisions and log them. */
 static QcStatus
-decide_and_finish(QcRecovery *rc, QcError *err)
+recover_decide_and_finish(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = qc_recover_decide(rc, err);
 
 	return status == QC_OK ? qc_recover_finish(rc, err) : status;
 }
 
-/* Replay has met an entry that cannot be applied: what would be given up with it? */
+/*
+ * Replay could not apply the current bundle. Repeat pass 1 as if that entry were given up, so that
+ * the report shows the cost of salvage.
+ */
 static void
-explain(QcRecovery *rc)
+recover_propose_salvage(QcRecovery *rc)
 {
 	QcRecover  *r = rc->r;
 	uint64_t	granted = r->give_up_seq;
 	uint64_t	seq = rc->bundle.seq;
 
+	qc_assert(rc->nheap == 0);
 	r->give_up_seq = seq;
 	rc->given.n = 0;
 	rc->given_last = 0;
@@ -221,18 +245,18 @@ explain(QcRecovery *rc)
 	r->give_up_seq = granted;
 }
 
-/* The step "stash": gather all that the two passes over the logs start from. */
+/* The step "stash": read the stash, find the logs and prepare the state for the two passes. */
 static QcStatus
 recover_gather(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = qc_recover_read_stash(rc, err);
 
 	if (status == QC_OK)
-		status = find_logs(rc, err);
+		status = recover_find_logs(rc, err);
 	if (status != QC_OK)
 		return status;
 	rc->decisions.base = rc->r->mark + 1;
-	settle_checkpoint(rc);
+	recover_settle_checkpoint(rc);
 	return QC_OK;
 }
 
@@ -255,19 +279,19 @@ recover_steps(QcRecovery *rc, QcError *err)
 		{"settle", qc_recover_settle_logs},
 		{"sync", qc_recover_sync},
 		{"restore", qc_recover_restore},
-		{"decide", decide_and_finish},
+		{"decide", recover_decide_and_finish},
 	};
-	QcStatus	status = check_low_water(rc->r, err);
+	QcStatus	status = recover_check_low_water(rc->r, err);
 
 	if (status == QC_OK)
-		status = check_shards(rc->r->st, err);
+		status = recover_check_shards(rc->r->st, err);
 	for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]) && status == QC_OK; i++)
 	{
 		status = qc_recover_tick(rc, steps[i].phase, 0, 0, err);
 		if (status == QC_OK)
 			status = steps[i].run(rc, err);
 		if (status == QC_DAMAGED && steps[i].run == qc_recover_replay)
-			explain(rc);
+			recover_propose_salvage(rc);
 	}
 	return status;
 }

@@ -1,23 +1,12 @@
 /*
  * recover_int.h
- *		Inside recovery: what its files share (recover.h is the contract).
+ *		Declarations that the files of recovery share. The public interface is recover.h.
  *
- *	 recover.c			the driver: logs, order of the steps
- *	 merge.c		the logs' tails, merged by seq into bundles, one bundle per entry
- *	 bundle.c		is a bundle the whole entry?
- *	 lineage.c		lineage: what is of another line of history
- *	 end.c		pass 1: what is required, where the end is
- *	 salvage.c		what a refused start could give up
- *	 replay.c	pass 2: applying
- *	 cut.c		everything behind the end goes beside the logs
- *	 sync.c		what the state knows of the files, and syncing them
- *	 stash.c		reading the stash
- *	 restore.c	entries that only the stash has
- *	 decide.c	decisions: which counts, and taking those that are missing
- *	 finish.c	new epoch, verdicts, releases
+ * Recovery reads the logs twice: pass 1 finds the end (end.c), and pass 2 applies the entries
+ * (replay.c). It is the only owner of the state, so no function here needs a lock.
  *
- * Memory grows with the number of logs, of damaged places and of parts of one entry, and by one bit per entry; never
- * with the bytes or records of the logs.
+ * Memory grows with the number of logs, damaged places and parts of one entry, and by one bit per
+ * entry. It never grows with the bytes or records of the logs.
  */
 #ifndef QC_RECOVER_RECOVER_INT_H
 #define QC_RECOVER_RECOVER_INT_H
@@ -32,25 +21,25 @@
 
 #define QC_NO_SEQ UINT64_MAX
 
-/* One log directory. */
+/* One log directory, and how far the current pass has read its records above the mark. */
 typedef struct QcLogTail
 {
 	uint64_t	log;
 	bool		known;			/* the checkpoint knows it */
 	bool		gone;			/* renamed away */
-	bool		lost;			/* what the checkpoint knows of it is not there */
-	uint64_t	start_file;		/* where records above the mark begin */
+	bool		lost;			/* files that the checkpoint expects are missing or damaged */
+	uint64_t	start_file;		/* where records above the mark begin; 0 if none is read */
 	uint64_t	start_position;
-	QcScan	   *scan;			/* NULL when nothing is left to read */
+	QcScan	   *scan;			/* NULL if nothing is left to read */
 	uint64_t	last_seq;		/* of the last record taken in this pass, 0 = none */
-	uint64_t	tail_file;		/* behind the last record taken */
+	uint64_t	tail_file;		/* the end of the last record taken */
 	uint64_t	tail_position;
-	bool		clean;			/* nothing but zeros stands behind the tail */
+	bool		clean;			/* only zeros follow the tail */
 	uint64_t	written_first;	/* files that restoring wrote to, 0 = none */
 	uint64_t	written_last;
 } QcLogTail;
 
-/* A place where a record should stand and none does. */
+/* A place in a log where a valid record was expected and not found. */
 typedef struct QcDamagedPlace
 {
 	uint32_t	log_index;
@@ -58,11 +47,10 @@ typedef struct QcDamagedPlace
 	uint64_t	position;
 	uint64_t	size;			/* of the record, by its len */
 	uint64_t	after;			/* seq of the record before it in its log, 0 = none */
-	uint64_t	before;			/* seq of the record behind it, QC_NO_SEQ = none */
-	bool		message;		/* len and kind tell that it was one message record: damages its
-								 * queue only */
-	bool		solo;			/* ... and that it was a whole entry */
-	bool		used;			/* ... and it stands for an entry that is missing */
+	uint64_t	before;			/* seq of the next record, or QC_NO_SEQ */
+	bool		message;		/* it was one message record, so only queues are affected */
+	bool		solo;			/* that record was a whole entry */
+	bool		used;			/* it already accounts for a missing seq */
 	QcError		fault;
 } QcDamagedPlace;
 
@@ -77,7 +65,7 @@ typedef struct QcBundleRecord
 	uint64_t	position;
 } QcBundleRecord;
 
-/* What one log holds of an entry: message records, then the entry, a stub, or nothing. */
+/* One log's share of an entry: message records, ended by the entry, a stub, or nothing. */
 typedef struct QcBundlePart
 {
 	uint64_t	log;
@@ -86,16 +74,15 @@ typedef struct QcBundlePart
 	uint32_t	nrecords;
 	uint32_t	matched;		/* of these, named by append effects so far */
 	uint32_t	ndamaged;		/* message records that are damaged */
-	uint32_t	damage;			/* one of these */
-	uint8_t		end;			/* QC_KIND_ENTRY, QC_KIND_STUB, QC_KIND_SOLO; QC_KIND_PAD = it has
-								 * no end */
+	uint32_t	damage;			/* index of one of them in QcRecovery.damages */
+	uint8_t		end;			/* kind of its closing record; QC_KIND_PAD if none */
 	bool		is_void;		/* belongs to an epoch that had ended below its seq */
 	uint32_t	copies;
 	uint64_t	epoch;
 	int64_t		created_at;
-	size_t		payload;		/* where the payload of its end stands in the bundle's bytes */
+	size_t		payload;		/* offset of that record's payload in QcBundle.bytes */
 	uint32_t	payload_len;
-	uint64_t	end_file;		/* behind its last record */
+	uint64_t	end_file;		/* the end of its last record */
 	uint64_t	end_position;
 } QcBundlePart;
 
@@ -114,7 +101,7 @@ typedef struct QcBundle
 	uint8_t    *bytes;			/* payloads of entries and stubs */
 } QcBundle;
 
-/* Epochs in the order in which they began: those of the state, then those that entries and stash tell of. */
+/* Epochs in the order in which they began: the checkpoint's, then those in logs and stash. */
 typedef struct QcEpochList
 {
 	uint32_t	count;
@@ -122,7 +109,7 @@ typedef struct QcEpochList
 	QcEpochRow *rows;
 } QcEpochList;
 
-/* An epoch that the stash tells of. */
+/* An epoch whose first entry is in the stash. */
 typedef struct QcLineageEpoch
 {
 	uint64_t	epoch;
@@ -131,22 +118,24 @@ typedef struct QcLineageEpoch
 	uint32_t	timeline;
 } QcLineageEpoch;
 
+/* This server's lineage, as far as the stash shows it. */
 typedef struct QcLineage
 {
 	uint32_t	count;
 	uint32_t	cap;
 	QcLineageEpoch *epochs;		/* sorted: LSN and first seq ascend */
 	uint32_t	above;			/* the first that begins above the mark */
-	uint32_t	next;			/* pass 1: the first that the logs have not come to */
+	uint32_t	next;			/* pass 1: the first that the logs have not reached */
 } QcLineage;
 
-/* Decisions seen in pass 1, to find those that a later one overrides. */
+/* A repeated decision on a seq, which overrides the earlier ones. */
 typedef struct QcRedecision
 {
 	uint64_t	seq;
 	uint64_t	at;				/* seq of the entry that decides it again */
 } QcRedecision;
 
+/* The decisions seen in pass 1 (decide.c). */
 typedef struct QcDecisions
 {
 	uint64_t	base;			/* seq of the first bit */
@@ -155,26 +144,27 @@ typedef struct QcDecisions
 	uint32_t	nagain;
 	uint32_t	cap_again;
 	QcRedecision *again;
-	uint32_t	nproven;		/* seqs that entries of another line say committed */
+	uint32_t	nproven;		/* seqs whose commit another lineage has logged */
 	uint32_t	cap_proven;
 	uint64_t   *proven;
 } QcDecisions;
 
-/* An entry record of the stash that counts. */
+/* The WAL record of an entry of this directory and this server's history. */
 typedef struct QcStashEntry
 {
 	uint64_t	seq;
 	uint64_t	end_lsn;
-	bool		committed;		/* referenced, and the log's end lies before it: is it missed? */
+	bool		committed;		/* looked up only for referenced entries from the end on */
 	QcWalEntry	wal;
 } QcStashEntry;
 
+/* The decoded stash. Its entries are sorted and filtered by qc_recover_judge_stash. */
 typedef struct QcStash
 {
 	uint32_t	count;
 	uint32_t	cap;
 	QcStashEntry *entries;		/* by seq, one per seq */
-	uint64_t	told;			/* the largest seq that its barriers tell of */
+	uint64_t	told;			/* the largest seq of a barrier in a live epoch */
 	uint32_t	nbarriers;
 	uint32_t	cap_barriers;
 	QcWalMark  *barriers;
@@ -186,13 +176,13 @@ typedef struct QcRecovery
 	QcRecover  *r;
 	uint32_t	nlogs;
 	uint32_t	cap_logs;
-	QcLogTail  *logs;			/* by id, those made while restoring at the end */
+	QcLogTail  *logs;			/* sorted by id */
 	uint32_t	nheap;
 	uint32_t   *heap;			/* logs with a record to be taken, by its seq */
 	uint32_t	ndamages;
 	uint32_t	cap_damages;
 	QcDamagedPlace	   *damages;
-	QcBundle	bundle;			/* the one being looked at */
+	QcBundle	bundle;			/* the current bundle */
 	QcEpochList epochs;
 	QcLineage		line;
 	QcDecisions decisions;
@@ -203,12 +193,12 @@ typedef struct QcRecovery
 	uint64_t	new_epoch;		/* the one that recovery begins */
 	QcIntervals		given;			/* messages of entries given up */
 	uint64_t	given_last;		/* the last of these that was seen */
-	uint64_t	confirmed;		/* largest confirmed seq that they tell of */
-	uint64_t	nreleased;		/* messages that come back together, as their pops never committed */
+	uint64_t	confirmed;		/* the largest seq that they confirm */
+	uint64_t	nreleased;		/* messages released because their pops never committed */
 	uint32_t	nlost;			/* logs that are lost */
-	QcError		lost_error;		/* about the first */
+	QcError		lost_error;		/* the error of the first lost log */
 	uint64_t	ticks;
-	const char *phase;			/* that the caller was told last */
+	const char *phase;			/* the phase that was reported last */
 } QcRecovery;
 
 static inline QcLog *
@@ -217,14 +207,17 @@ qc_recover_log(QcRecovery *rc, const QcLogTail *tail)
 	return qc_log_by_id(rc->r->st, tail->log);
 }
 
-/* Ask the caller whether to go on, at the beginning of every phase and now and then.  phase: a constant. */
+/*
+ * Report progress at the beginning of a phase and now and then within it. Returns QC_INTERRUPTED
+ * if the caller wants to stop. phase must be a constant, as it is compared by address.
+ */
 extern QcStatus qc_recover_tick(QcRecovery *rc, const char *phase, uint64_t done, uint64_t total,
 								QcError *err);
 
-/* The tail of a log, NULL when there is no such directory. */
+/* The tail of a log, or NULL if the log has no directory. */
 extern QcLogTail *qc_recover_tail(QcRecovery *rc, uint64_t log);
 
-/* Add a log directory. */
+/* Add a log to be read from file and position. This invalidates pointers into rc->logs. */
 extern QcStatus qc_recover_add_tail(QcRecovery *rc, uint64_t log, bool known, uint64_t file,
 									uint64_t position, QcError *err);
 
@@ -233,19 +226,22 @@ extern QcStatus qc_recover_add_tail(QcRecovery *rc, uint64_t log, bool known, ui
 /* Begin a pass over all tails. */
 extern QcStatus qc_merge_begin(QcRecovery *rc, QcError *err);
 
-/* The seq that the next bundle has, QC_NO_SEQ when there is none. */
+/* The seq of the next bundle, or QC_NO_SEQ if there is none. */
 extern uint64_t qc_merge_peek(const QcRecovery *rc);
 
 /* Take the next bundle into rc->bundle; QC_END after the last. */
 extern QcStatus qc_merge_next(QcRecovery *rc, QcError *err);
 
-/* Close what is open.  Tails then stand behind the last bundle taken. */
+/* Close all scans. Each tail then points past the last record taken from its log. */
 extern void qc_merge_end(QcRecovery *rc);
 
-/* Let a damaged solo record stand for the missing entry; NULL when there is none that can. */
+/*
+ * Account for a missing seq with an unused damaged solo record that lies between the right
+ * neighbours, and mark that record as used. Returns NULL if there is none.
+ */
 extern QcDamagedPlace *qc_merge_excuse(QcRecovery *rc, uint64_t seq);
 
-/* The damaged place that may have held the entry, NULL when there is none. */
+/* A damaged place that may have held a part of this entry, or NULL. */
 extern const QcDamagedPlace *qc_merge_suspect(const QcRecovery *rc, uint64_t seq);
 
 /* ---- bundle ---- */
@@ -255,10 +251,10 @@ typedef enum QcBundleState
 	QC_BUNDLE_WHOLE,
 	QC_BUNDLE_DAMAGED,			/* whole but for damaged message records */
 	QC_BUNDLE_PARTIAL,			/* a part is missing, or parts do not agree */
-	QC_BUNDLE_VOID				/* nothing of it counts: an older epoch's */
+	QC_BUNDLE_VOID				/* all parts belong to epochs that had ended */
 } QcBundleState;
 
-/* What the whole entry of a bundle is: either solo, or a decoded entry. */
+/* The entry that a complete bundle holds: either a solo record or a decoded entry. */
 typedef struct QcWhole
 {
 	const QcBundlePart *part;	/* that holds it */
@@ -268,16 +264,16 @@ typedef struct QcWhole
 } QcWhole;
 
 /*
- * Judge rc->bundle against rc->epochs.  whole is set unless partial or void; *why says what is wrong with a partial one.
- * QC_VERSION: the entry is of a newer format.
+ * Classify rc->bundle, ignoring parts of epochs that had ended. *whole is valid unless the bundle
+ * is partial or void; *why explains a partial one. Returns QC_VERSION for a newer format.
  */
 extern QcStatus qc_bundle_judge(QcRecovery *rc, QcBundleState *state, QcWhole *whole,
 								const char **why, QcError *err);
 
-/* The append effect that a solo record stands for. */
+/* The append effect that a solo record implies. */
 extern QcEffect qc_bundle_solo_effect(const QcRecovery *rc, const QcWhole *whole);
 
-/* Add the records of a bundle by hand (restoring). */
+/* Assemble a bundle: clear it, add each log's records in order, then sort the parts by log. */
 extern void qc_bundle_clear(QcBundle *bundle, uint64_t seq);
 extern QcStatus qc_bundle_add(QcBundle *bundle, uint32_t log_index, uint64_t log,
 							  const QcRecord *record, uint64_t file, uint64_t position,
@@ -286,108 +282,133 @@ extern void qc_bundle_sort(QcBundle *bundle);
 
 /* ---- epochs ---- */
 
-/* Those of the state. */
+/* Reset rc->epochs to the epochs of the state. */
 extern QcStatus qc_epochs_reset(QcRecovery *rc, QcError *err);
 
-/* One more, unless it is known; those that were to begin at its first seq or above have ended. */
+/* Add an epoch unless it is known. It replaces the epochs that began at first_seq or later. */
 extern QcStatus qc_epochs_add(QcRecovery *rc, uint64_t epoch, uint64_t first_seq, QcError *err);
 
-/* Those that a whole entry begins. */
+/* Add the epochs that a complete entry begins. */
 extern QcStatus qc_epochs_learn(QcRecovery *rc, const QcEntry *entry, QcError *err);
 
-/* Had this epoch ended below seq? */
+/* Is the epoch known, and had its successor begun by seq? */
 extern bool qc_epochs_ended(const QcEpochList *list, uint64_t epoch, uint64_t seq);
 
-/* Is it known, and had not? */
+/* Is the epoch known, and had no successor begun by seq? */
 extern bool qc_epochs_live(const QcEpochList *list, uint64_t epoch, uint64_t seq);
 
 /* ---- lineage ---- */
 
-/* The stash tells of this epoch. */
+/* Note an epoch found in the stash. lsn is the end of its WAL record. */
 extern QcStatus qc_lineage_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err);
 
-/* All are known: does the checkpoint belong to their line?	QC_HISTORY: it does not. */
+/*
+ * Once the stash is read, check that the checkpoint belongs to this server's lineage: its
+ * timelines and its last commit must be in the history, and it must know the stash's epochs up to
+ * the mark. Otherwise set foreign_seq and return QC_HISTORY.
+ */
 extern QcStatus qc_lineage_check_mark(QcRecovery *rc, QcError *err);
 
 /*
- * Pass 1 has come to rc->bundle, whose seqs end with last.	The first seq of an epoch up to there that the logs do not know;
- * QC_NO_SEQ = there is none.
+ * Find where the logs leave this server's lineage. Pass 1 has reached rc->bundle, whose last seq
+ * is `last`. Returns the first seq of a stashed epoch up to there that the logs do not know, or
+ * QC_NO_SEQ.
  */
 extern uint64_t qc_lineage_parts_at(QcRecovery *rc, uint64_t last);
 
 /* Is the timeline (0 = unknown) in this server's history? */
 extern bool qc_lineage_has_timeline(const QcRecovery *rc, uint32_t timeline);
 
-/* After replay: add these epochs to those of state and logs. */
+/* After replay, add the stash's epochs to rc->epochs. */
 extern QcStatus qc_lineage_learn(QcRecovery *rc, QcError *err);
 
-/* ---- giving up ---- */
+/* ---- salvage ---- */
 
-/* rc->bundle belongs to what is given up. */
+/* Note the messages and confirms of rc->bundle, which salvage would give up. */
 extern QcStatus qc_salvage_note(QcRecovery *rc, QcError *err);
 
-/* Report it: entries from seq on. */
+/* Report to the caller the entries from seq on, and the messages noted for them. */
 extern void qc_salvage_tell(QcRecovery *rc, uint64_t seq);
 
-/* ... or is of another line: what it confirms of entries in front still counts. */
+/* Note the confirms of rc->bundle, which will be cut. They remain true for earlier entries. */
 extern void qc_salvage_note_confirms(QcRecovery *rc);
 
-/* After replay: confirms that were given up, or cut as another line's, still count for what is left. */
+/* After replay, apply the noted confirms to the entries below the end. */
 extern void qc_salvage_confirmed(QcRecovery *rc);
 
-/* A log that the checkpoint knows cannot be read from there on.	Nothing is read of it. */
+/* Mark a log as lost, because it cannot be read from the place that the checkpoint names. */
 extern void qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why);
 
-/* Are the lost logs those that may be given up? */
+/* Refuse the start if logs are lost, unless exactly that many may be given up. */
 extern QcStatus qc_salvage_judge_logs(QcRecovery *rc, QcError *err);
 
-/* Let a lost log go on in a new file. */
+/* Continue a lost log in a new file, and put its queues out of service. */
 extern QcStatus qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err);
 
 /* ---- steps ---- */
 
-/* Pass 1: fills in required and end of the report; QC_DAMAGED when something required is missing. */
+/* Pass 1: set `required` and `end`. Returns QC_DAMAGED if a required entry is missing. */
 extern QcStatus qc_recover_find_end(QcRecovery *rc, QcError *err);
 
 /* Pass 2: apply everything below the end. */
 extern QcStatus qc_recover_replay(QcRecovery *rc, QcError *err);
 
-/* Apply the whole entry of rc->bundle, whose records stand in the logs. */
+/*
+ * Apply and index the entry of rc->bundle, whose records are in the logs. A queue-only entry is
+ * settled at once; a joint one waits for its decision.
+ */
 extern QcStatus qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err);
 
+/* Cut every log in which anything but zeros follows the tail. */
 extern QcStatus qc_recover_cut(QcRecovery *rc, QcError *err);
 
-/* Files of a log above this one: renamed when they hold anything, otherwise removed. */
+/* Rename a log's files after `file` to *.cut.<seq>, or remove them if they are blank. */
 extern QcStatus qc_recover_cut_behind(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err);
 
-/* Directories that the state does not know. */
+/* Rename the log directories that the state does not know and that replay did not read from. */
 extern QcStatus qc_recover_retire(QcRecovery *rc, QcError *err);
 
-/* Tell the state where each log stands and which files are ready for it; repair headers of empty files. */
+/*
+ * Record in the state where each log ends and which files are ready, and repair the headers of
+ * blank files. A lost log is renewed, and a log that a copy lacks is created. Any other missing
+ * log that is needed gives QC_MISSING.
+ */
 extern QcStatus qc_recover_settle_logs(QcRecovery *rc, QcError *err);
+
+/* Sync all log files from the mark on; with many logs, whole file systems if possible. */
 extern QcStatus qc_recover_sync(QcRecovery *rc, QcError *err);
 
+/* Read the stash, if there is one, and check the checkpoint against the lineage. */
 extern QcStatus qc_recover_read_stash(QcRecovery *rc, QcError *err);
 
-/* After replay: what of it counts, and whether what the logs lack had committed. */
+/*
+ * After replay, drop the stash's void and repeated records, find its highest barrier, and find out
+ * whether the referenced entries that the logs lack had committed.
+ */
 extern QcStatus qc_recover_judge_stash(QcRecovery *rc, QcError *err);
+
+/* The stash's record for a seq, or NULL. The stash must have been judged. */
 extern const QcStashEntry *qc_recover_stashed(const QcRecovery *rc, uint64_t seq);
+
+/* Append, apply and sync the carried entries from the end on, with void entries for the gaps. */
 extern QcStatus qc_recover_restore(QcRecovery *rc, QcError *err);
 
-/* Note the decisions of an entry that was seen in pass 1. */
+/* Pass 1: note the decisions of one effect, which was logged at seq `at`. */
 extern QcStatus qc_decisions_note(QcRecovery *rc, uint64_t at, const QcEffect *effect, QcError *err);
 
 /*
- * rc->bundle is of another line.  What it says of commits that are in this server's history is true all the same, and may stand nowhere
- * else.
+ * Collect the commits that rc->bundle, an entry of another lineage, records for earlier entries.
+ * If they lie in this server's history they are true, and may be recorded nowhere else.
  */
 extern QcStatus qc_decisions_prove(QcRecovery *rc, QcError *err);
 
-/* Replay one decision effect. */
+/* Replay a decision effect logged at seq `at`, skipping foreign and overridden decisions. */
 extern void qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect);
+
+/* Decide and settle all joint entries that are still undecided. qc_recover_finish logs that. */
 extern QcStatus qc_recover_decide(QcRecovery *rc, QcError *err);
 
-/* Epoch, verdicts, releases: everything that is logged in the new epoch, and made durable. */
+/* Begin a new epoch if one is needed, log the decisions and releases, and make them durable. */
 extern QcStatus qc_recover_finish(QcRecovery *rc, QcError *err);
 
 #endif							/* QC_RECOVER_RECOVER_INT_H */

@@ -1,12 +1,13 @@
 /*
  * replay.c
- *		Pass 2: applying the entries below the end, in seq order.
+ *		Pass 2: applying the entries below the end in seq order, and the ones that restore.c appends.
  *
- * Queue-only entries are settled at once, as being whole below the end makes them durable; joint ones stay open until a
- * decision that counts is met, or to the end (decide.c).  Gaps in the positions of a partition, left by void
- * entries and damaged single ones, become aborted ranges when the next append is applied, the same at every replay.
+ * A queue-only entry is settled at once, because a whole entry below the end is committed. A joint
+ * entry stays unsettled until a valid decision follows, or until decide.c makes one. Void entries
+ * and damaged solo records leave gaps in a partition's positions. The next append turns them into
+ * aborted ranges, in the same way at every replay.
  *
- * Message records enter the memory index as far as it has room; its oldest entries make room for newer ones.
+ * Message records enter the memory index, evicting its oldest entries if necessary.
  */
 #include "core/recover/recover_int.h"
 #include "core/state/clock.h"
@@ -22,13 +23,14 @@
 
 /* ---- one entry ---- */
 
-/* The state must know the log of a queue that is about to be made; its directory may stand there already. */
+/* Before a queue is created, add its log to the state if a directory with files exists for it. */
 static QcStatus
-prepare_log(QcRecovery *rc, const QcQueueCreate *create, QcError *err)
+replay_prepare_log(QcRecovery *rc, const QcQueueCreate *create, QcError *err)
 {
 	QcState    *st = rc->r->st;
 	const QcLogTail *tail = qc_recover_tail(rc, create->log);
 
+	qc_assert_exclusive(st);
 	if (tail == NULL || tail->gone || tail->start_file == 0 || qc_log_by_id(st, create->log) != NULL)
 		return QC_OK;
 	if (qc_log_add(st, create->log, tail->start_file, tail->start_position, tail->start_position,
@@ -37,14 +39,18 @@ prepare_log(QcRecovery *rc, const QcQueueCreate *create, QcError *err)
 	return QC_OK;
 }
 
-/* Apply one effect, with what recovery knows better than the state machine. */
+/*
+ * Apply one effect. Three kinds differ from live work: decisions go through decide.c, a confirm
+ * from outside this server's history is ignored, and a new queue first needs its log.
+ */
 static QcStatus
-apply_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcError *err)
+replay_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	const QcConfirm *confirm = &effect->u.confirm;
 	QcStatus	status;
 
+	qc_assert(apply->recovering && apply->seq == rc->bundle.seq);
 	switch (effect->kind)
 	{
 		case QC_EFFECT_DECISION:
@@ -55,7 +61,7 @@ apply_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcErr
 				return QC_OK;
 			break;
 		case QC_EFFECT_QUEUE_CREATE:
-			status = prepare_log(rc, &effect->u.queue_create, err);
+			status = replay_prepare_log(rc, &effect->u.queue_create, err);
 			if (status != QC_OK)
 				return status;
 			break;
@@ -65,10 +71,11 @@ apply_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcErr
 	return qc_apply_effect(rc->r->st, apply, effect, err);
 }
 
-/* Each log now ends behind this entry. */
+/* Advance each log of the current bundle, in the state, to the end of its part. */
 static void
-move_tails(QcRecovery *rc)
+replay_move_tails(QcRecovery *rc)
 {
+	qc_assert_exclusive(rc->r->st);
 	for (uint32_t i = 0; i < rc->bundle.nparts; i++)
 	{
 		const QcBundlePart *part = &rc->bundle.parts[i];
@@ -82,12 +89,17 @@ move_tails(QcRecovery *rc)
 	}
 }
 
+/*
+ * Count a message record in its partition's volume, and add it to the memory index. If even
+ * eviction makes no room, the index is marked as covering the log only from its tail on.
+ */
 static void
-index_record(QcState *st, uint64_t seq, QcLog *log, const QcBundleRecord *record)
+replay_index_record(QcState *st, uint64_t seq, QcLog *log, const QcBundleRecord *record)
 {
 	QcPartition *partition = qc_partition_by_id(st, record->partition);
 	bool		added;
 
+	qc_assert_exclusive(st);
 	if (partition == NULL)
 		return;
 	qc_volume_add(st, partition, seq, record->size);
@@ -103,36 +115,40 @@ index_record(QcState *st, uint64_t seq, QcLog *log, const QcBundleRecord *record
 	}
 }
 
+/* Index the message records of all live parts of the bundle that was just applied. */
 static void
-index_bundle(QcRecovery *rc)
+replay_index_bundle(QcRecovery *rc)
 {
 	const QcBundle *bundle = &rc->bundle;
 
+	qc_assert(bundle->seq <= rc->r->st->seq);
 	for (uint32_t i = 0; i < bundle->nparts; i++)
 	{
 		const QcBundlePart *part = &bundle->parts[i];
 		QcLog	   *log = qc_log_by_id(rc->r->st, part->log);
 
 		for (uint32_t k = 0; log != NULL && !part->is_void && k < part->nrecords; k++)
-			index_record(rc->r->st, bundle->seq, log, &bundle->records[part->record + k]);
+			replay_index_record(rc->r->st, bundle->seq, log, &bundle->records[part->record + k]);
 	}
 }
 
+/* Apply an entry's effects in order, or the one append that a solo record implies. */
 static QcStatus
-apply_effects(QcRecovery *rc, const QcApply *apply, const QcWhole *whole, QcError *err)
+replay_effects(QcRecovery *rc, const QcApply *apply, const QcWhole *whole, QcError *err)
 {
 	QcReader	r = whole->entry.effects;
 	QcEffect	effect;
 	QcStatus	status;
 
+	qc_assert(!whole->part->is_void);
 	if (whole->solo)
 	{
 		effect = qc_bundle_solo_effect(rc, whole);
-		return apply_effect(rc, apply, &effect, err);
+		return replay_effect(rc, apply, &effect, err);
 	}
 	while ((status = qc_effect_get(&r, &effect, err)) == QC_OK)
 	{
-		status = apply_effect(rc, apply, &effect, err);
+		status = replay_effect(rc, apply, &effect, err);
 		if (status != QC_OK)
 			return status;
 	}
@@ -148,13 +164,15 @@ qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err)
 	char		path[QC_PATH_MAX];
 	QcStatus	status;
 
+	qc_assert_exclusive(st);
+	qc_assert(rc->bundle.seq > st->seq);
 	apply.xid = whole->solo ? 0 : whole->entry.xid;
 	qc_clock_replay(st, apply.created_at);
 	if (!qc_apply_begin(st, &apply))
 		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	if (!whole->solo)
 		QC_AT(st, QcUnsettled, apply.unsettled)->carried = (whole->entry.flags & QC_ENTRY_CARRIED) != 0;
-	status = apply_effects(rc, &apply, whole, err);
+	status = replay_effects(rc, &apply, whole, err);
 	if (status != QC_OK)
 	{
 		qc_path_file(path, rc->r->files->layout, whole->part->log, whole->part->end_file, "qlog");
@@ -164,8 +182,8 @@ qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err)
 	}
 	if (apply.xid == 0)
 		qc_settle(st, QC_AT(st, QcUnsettled, apply.unsettled), true, 0, apply.monotonic);
-	move_tails(rc);
-	index_bundle(rc);
+	replay_move_tails(rc);
+	replay_index_bundle(rc);
 	return QC_OK;
 }
 
@@ -173,8 +191,9 @@ qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err)
 
 /* Put a queue out of service. */
 static void
-damage_queue(QcRecovery *rc, QcQueue *queue, const QcDamagedPlace *damage)
+replay_damage_queue(QcRecovery *rc, QcQueue *queue, const QcDamagedPlace *damage)
 {
+	qc_assert_exclusive(rc->r->st);
 	if (queue->damaged || queue->state == QC_QUEUE_DEAD)
 		return;
 	queue->damaged = 1;
@@ -184,22 +203,23 @@ damage_queue(QcRecovery *rc, QcQueue *queue, const QcDamagedPlace *damage)
 	rc->r->damaged_queues++;
 }
 
-/* All queues of the damaged place's log: it may have held a message of any. */
+/* Put all queues of the damaged place's log out of service; any may have lost a message. */
 static void
-damage_queues(QcRecovery *rc, const QcDamagedPlace *damage)
+replay_damage_log(QcRecovery *rc, const QcDamagedPlace *damage)
 {
 	QcState    *st = rc->r->st;
 	uint64_t	log = rc->logs[damage->log_index].log;
 
+	qc_assert(damage->solo && damage->used);
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 		if (queue->log_id == log)
-			damage_queue(rc, queue, damage);
+			replay_damage_queue(rc, queue, damage);
 }
 
-/* The part of the bundle in a log; NULL = none, or one that is void. */
+/* The bundle's live part in this log, or NULL. */
 static const QcBundlePart *
-part_in(const QcBundle *bundle, uint64_t log)
+replay_find_part(const QcBundle *bundle, uint64_t log)
 {
 	for (uint32_t i = 0; i < bundle->nparts; i++)
 		if (bundle->parts[i].log == log && !bundle->parts[i].is_void)
@@ -209,10 +229,11 @@ part_in(const QcBundle *bundle, uint64_t log)
 
 /* Does the part hold every message record that this append names? */
 static bool
-holds_all(const QcBundle *bundle, const QcBundlePart *part, const QcAppend *append)
+replay_append_is_complete(const QcBundle *bundle, const QcBundlePart *part, const QcAppend *append)
 {
 	uint32_t	found = 0;
 
+	qc_assert(part->log == append->log);
 	for (uint32_t k = 0; k < part->nrecords; k++)
 	{
 		const QcBundleRecord *record = &bundle->records[part->record + k];
@@ -224,15 +245,16 @@ holds_all(const QcBundle *bundle, const QcBundlePart *part, const QcAppend *appe
 }
 
 /*
- * Some message records of the entry just applied are damaged.	The entry tells which they were: a queue that it appended
- * to and that misses one goes out of service, others of the same log do not.
+ * Handle an applied entry with damaged message records. Its appends show which records are
+ * missing, so only their queues go out of service, and not the other queues of the log.
  */
 static void
-damage_of_bundle(QcRecovery *rc, const QcEntry *entry)
+replay_damage_appends(QcRecovery *rc, const QcEntry *entry)
 {
 	QcReader	r = entry->effects;
 	QcEffect	effect;
 
+	qc_assert(rc->ndamages > 0);
 	while (qc_effect_get(&r, &effect, NULL) == QC_OK)
 	{
 		const QcAppend *append = &effect.u.append;
@@ -241,19 +263,23 @@ damage_of_bundle(QcRecovery *rc, const QcEntry *entry)
 
 		if (effect.kind != QC_EFFECT_APPEND)
 			continue;
-		part = part_in(&rc->bundle, append->log);
+		part = replay_find_part(&rc->bundle, append->log);
 		partition = qc_partition_by_id(rc->r->st, append->partition);
-		if (part != NULL && partition != NULL && !holds_all(&rc->bundle, part, append))
-			damage_queue(rc, QC_AT(rc->r->st, QcQueue, partition->queue), &rc->damages[part->damage]);
+		if (part != NULL && partition != NULL && !replay_append_is_complete(&rc->bundle, part, append))
+			replay_damage_queue(rc, QC_AT(rc->r->st, QcQueue, partition->queue), &rc->damages[part->damage]);
 	}
 }
 
-/* Entries [seq + 1 of the state, seq) were damaged solo records, of which nothing is known but their queue. */
+/*
+ * Advance the state to seq - 1. The skipped entries were damaged solo records of which only the
+ * log is known, so all queues of that log go out of service.
+ */
 static void
-pass_damaged(QcRecovery *rc, uint64_t seq)
+replay_skip_damaged(QcRecovery *rc, uint64_t seq)
 {
 	QcState    *st = rc->r->st;
 
+	qc_assert(seq <= rc->r->end);
 	while (st->seq + 1 < seq)
 	{
 		QcDamagedPlace	   *damage = qc_merge_excuse(rc, st->seq + 1);
@@ -263,12 +289,13 @@ pass_damaged(QcRecovery *rc, uint64_t seq)
 		if (damage == NULL)
 			return;
 		st->seq++;
-		damage_queues(rc, damage);
+		replay_damage_log(rc, damage);
 	}
 }
 
 /* ---- the pass ---- */
 
+/* Apply the current bundle unless it is void. Pass 1 has made sure that it is not partial. */
 static QcStatus
 replay_bundle(QcRecovery *rc, QcError *err)
 {
@@ -277,24 +304,26 @@ replay_bundle(QcRecovery *rc, QcError *err)
 	const char *why;
 	QcStatus	status = qc_bundle_judge(rc, &state, &whole, &why, err);
 
+	qc_assert(rc->bundle.seq < rc->r->end);
 	if (status != QC_OK || state == QC_BUNDLE_VOID)
 		return status;
 	assert(state != QC_BUNDLE_PARTIAL);
-	pass_damaged(rc, rc->bundle.seq);
+	replay_skip_damaged(rc, rc->bundle.seq);
 	status = qc_recover_apply(rc, &whole, err);
 	if (status == QC_OK && !whole.solo)
 		status = qc_epochs_learn(rc, &whole.entry, err);
 	if (status == QC_OK && state == QC_BUNDLE_DAMAGED)
-		damage_of_bundle(rc, &whole.entry);
+		replay_damage_appends(rc, &whole.entry);
 	rc->r->replayed++;
 	return status;
 }
 
-static QcStatus
-replay(QcRecovery *rc, QcError *err)
+QcStatus
+qc_recover_replay(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = qc_epochs_reset(rc, err);
 
+	qc_assert(rc->r->st->seq == rc->r->mark && rc->r->end > rc->r->mark);
 	if (status == QC_OK)
 		status = qc_merge_begin(rc, err);
 	while (status == QC_OK && qc_merge_peek(rc) < rc->r->end)
@@ -306,15 +335,7 @@ replay(QcRecovery *rc, QcError *err)
 			status = qc_recover_tick(rc, "replay", rc->bundle.seq, rc->r->end, err);
 	}
 	if (status == QC_OK)
-		pass_damaged(rc, rc->r->end);
-	return status;
-}
-
-QcStatus
-qc_recover_replay(QcRecovery *rc, QcError *err)
-{
-	QcStatus	status = replay(rc, err);
-
+		replay_skip_damaged(rc, rc->r->end);
 	qc_merge_end(rc);
 	if (status == QC_OK && (rc->r->given_seq != 0 || rc->r->foreign_seq != 0))
 		qc_salvage_confirmed(rc);

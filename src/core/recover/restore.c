@@ -1,15 +1,17 @@
 /*
  * restore.c
- *		Entries that only the stash has are appended to the logs again (doc/protocol.md, R6).
+ *		The step "restore": appending the entries that only the stash has (doc/protocol.md, R6).
  *
- * Carried entries at or above the end keep their seq, epoch and record bytes; stubs are made anew.  Those that rolled back are restored
- * too, and decided so afterwards: the server that wrote them has them in its log, and the positions that they took are taken there.  Seqs
- * that the WAL tells of and nobody can restore get void entries in the system log, one for each range, of the epoch that was in force
- * there: as entries that begin epochs are carried, none begins within a range.  Positions that void entries had taken
- * become aborted ranges when a later append is applied (replay.c).
+ * Carried entries at or above the end keep their seq, epoch and record bytes; only the stubs are
+ * made again. Entries that rolled back are restored too and aborted afterwards, because they
+ * occupy positions on the server that wrote them.
  *
- * All of it is synced before the new epoch begins.  A crash before that leaves some prefix of it whole: the next
- * recovery finds its end there, cuts the rest and restores it from the same stash to the same bytes.
+ * Each range of seqs that the WAL mentions but does not carry gets one void entry in the system
+ * log, in the epoch in force there. No epoch begins within a range, because such entries are
+ * carried. The positions of void entries later become aborted ranges (replay.c).
+ *
+ * Everything is synced before the new epoch begins. An earlier crash leaves a whole prefix: the
+ * next recovery cuts the rest and restores the same bytes from the same stash.
  */
 #include "core/dir/salt.h"
 #include "core/recover/recover_int.h"
@@ -33,6 +35,7 @@ typedef struct Piece
 	QcPlace		place;
 } Piece;
 
+/* The records of the entry being restored. The array is reused for the next entry. */
 typedef struct Pieces
 {
 	uint32_t	count;
@@ -42,19 +45,21 @@ typedef struct Pieces
 } Pieces;
 
 static QcStatus
-malformed(uint64_t seq, const char *why, QcError *err)
+restore_malformed(uint64_t seq, const char *why, QcError *err)
 {
 	return qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, UINT64_MAX,
 					   "entry %" PRIu64 " of the stash cannot be restored: %s", seq, why);
 }
 
+/* Add a record to the list. Its bytes are not copied. */
 static QcStatus
-add_piece(Pieces *pieces, uint64_t log, const uint8_t *bytes, uint32_t size, uint32_t order,
+restore_add_piece(Pieces *pieces, uint64_t log, const uint8_t *bytes, uint32_t size, uint32_t order,
 		  QcError *err)
 {
 	QcStatus	status = qc_array_grow(&pieces->items, &pieces->cap, pieces->count + 1,
 									   sizeof(Piece), err);
 
+	qc_assert(pieces->count <= pieces->cap);
 	if (status == QC_OK)
 		pieces->items[pieces->count++] = (Piece)
 	{
@@ -64,7 +69,7 @@ add_piece(Pieces *pieces, uint64_t log, const uint8_t *bytes, uint32_t size, uin
 }
 
 static int
-compare_pieces(const void *a, const void *b)
+restore_compare_pieces(const void *a, const void *b)
 {
 	const Piece *left = a;
 	const Piece *right = b;
@@ -74,12 +79,13 @@ compare_pieces(const void *a, const void *b)
 	return left->order < right->order ? -1 : left->order > right->order;
 }
 
-/* Stubs for every log of the entry but the first. */
+/* Make a stub for every log of the entry but the first. It sorts last in its log. */
 static QcStatus
-add_stubs(Pieces *pieces, const QcRecord *record, const QcEntry *entry, QcError *err)
+restore_add_stubs(Pieces *pieces, const QcRecord *record, const QcEntry *entry, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(record->kind == QC_KIND_ENTRY);
 	free(pieces->stubs);
 	pieces->stubs = malloc((size_t) entry->nlogs * QC_STUB_SIZE);
 	if (pieces->stubs == NULL)
@@ -90,14 +96,14 @@ add_stubs(Pieces *pieces, const QcRecord *record, const QcEntry *entry, QcError 
 
 		qc_record_put_stub(stub, record->payload, record->payload_len, record->seq,
 						   record->copies, record->epoch, record->created_at);
-		status = add_piece(pieces, qc_entry_log(entry, i), stub, QC_STUB_SIZE, UINT32_MAX, err);
+		status = restore_add_piece(pieces, qc_entry_log(entry, i), stub, QC_STUB_SIZE, UINT32_MAX, err);
 	}
 	return status;
 }
 
-/* The records of a carried entry, in the order in which they go to the logs. */
+/* Check the records of a carried entry, decode it into *entry, add its stubs and sort by log. */
 static QcStatus
-collect(Pieces *pieces, const QcStashEntry *stashed, QcEntry *entry, QcError *err)
+restore_collect_pieces(Pieces *pieces, const QcStashEntry *stashed, QcEntry *entry, QcError *err)
 {
 	QcReader	parts = stashed->wal.parts;
 	uint64_t	log;
@@ -106,6 +112,7 @@ collect(Pieces *pieces, const QcStashEntry *stashed, QcEntry *entry, QcError *er
 	QcRecord	record;
 	QcStatus	status;
 
+	qc_assert((stashed->wal.flags & QC_ENTRY_CARRIED) != 0);
 	pieces->count = 0;
 	memset(&record, 0, sizeof(record));
 	while ((status = qc_wal_part_get(&parts, &log, &bytes, &size, err)) == QC_OK)
@@ -113,34 +120,35 @@ collect(Pieces *pieces, const QcStashEntry *stashed, QcEntry *entry, QcError *er
 		status = qc_record_decode(bytes, size, &record, err);
 		if (status != QC_OK || record.seq != stashed->seq ||
 			(record.kind != QC_KIND_MESSAGES && record.kind != QC_KIND_ENTRY))
-			return malformed(stashed->seq, "a record in it is damaged", err);
-		status = add_piece(pieces, log, bytes, size, pieces->count, err);
+			return restore_malformed(stashed->seq, "a record in it is damaged", err);
+		status = restore_add_piece(pieces, log, bytes, size, pieces->count, err);
 		if (status != QC_OK)
 			return status;
 	}
 	if (status != QC_END)
 		return status;
 	if (record.kind != QC_KIND_ENTRY || record.epoch != stashed->wal.epoch)
-		return malformed(stashed->seq, "it does not end with its entry", err);
+		return restore_malformed(stashed->seq, "it does not end with its entry", err);
 	status = qc_entry_decode(record.payload, record.payload_len, entry, err);
 	if (status == QC_DAMAGED || (status == QC_OK && entry->xid != stashed->wal.xid))
-		return malformed(stashed->seq, "its entry is malformed", err);
+		return restore_malformed(stashed->seq, "its entry is malformed", err);
 	if (status == QC_OK)
-		status = add_stubs(pieces, &record, entry, err);
+		status = restore_add_stubs(pieces, &record, entry, err);
 	if (status == QC_OK && pieces->count > 1)
-		qsort(pieces->items, pieces->count, sizeof(Piece), compare_pieces);
+		qsort(pieces->items, pieces->count, sizeof(Piece), restore_compare_pieces);
 	return status;
 }
 
-/* Put the pieces together as if they had been read from the logs, and judge that. */
+/* Build rc->bundle from the pieces as if they had been read. QC_DAMAGED unless it is whole. */
 static QcStatus
-judge(QcRecovery *rc, const Pieces *pieces, uint64_t seq, QcWhole *whole, QcError *err)
+restore_make_bundle(QcRecovery *rc, const Pieces *pieces, uint64_t seq, QcWhole *whole, QcError *err)
 {
 	QcBundleState state;
 	const char *why;
 	uint32_t	log_index = 0;
 	QcStatus	status = QC_OK;
 
+	qc_assert(pieces->count > 0);
 	qc_bundle_clear(&rc->bundle, seq);
 	for (uint32_t i = 0; i < pieces->count && status == QC_OK; i++)
 	{
@@ -158,18 +166,19 @@ judge(QcRecovery *rc, const Pieces *pieces, uint64_t seq, QcWhole *whole, QcErro
 	qc_bundle_sort(&rc->bundle);
 	status = qc_bundle_judge(rc, &state, whole, &why, err);
 	if (status == QC_OK && state != QC_BUNDLE_WHOLE)
-		status = malformed(seq, why == NULL ? "its epoch has ended" : why, err);
+		status = restore_malformed(seq, why == NULL ? "its epoch has ended" : why, err);
 	return status;
 }
 
-/* Logs of queues that the entry creates: after a restore from a backup they may not be there. */
+/* Create the logs of the entry's new queues, which a backup may lack. */
 static QcStatus
-make_logs(QcRecovery *rc, const QcEntry *entry, QcError *err)
+restore_make_logs(QcRecovery *rc, const QcEntry *entry, QcError *err)
 {
 	QcReader	r = entry->effects;
 	QcEffect	effect;
 	QcStatus	status;
 
+	qc_assert_exclusive(rc->r->st);
 	while ((status = qc_effect_get(&r, &effect, err)) == QC_OK)
 	{
 		uint64_t	log = effect.u.queue_create.log;
@@ -187,14 +196,15 @@ make_logs(QcRecovery *rc, const QcEntry *entry, QcError *err)
 	return status == QC_END ? QC_OK : status;
 }
 
-/* Room for one record in its log. */
+/* Take credit for one record, extending its log as needed. */
 static QcStatus
-make_room(QcRecovery *rc, QcLog *log, uint64_t size, QcError *err)
+restore_make_room(QcRecovery *rc, QcLog *log, uint64_t size, QcError *err)
 {
 	QcRecover  *r = rc->r;
 	QcExtend	extend;
 	QcStatus	status;
 
+	qc_assert(size <= r->segment_size / 2);
 	while (qc_log_credit(r->st, log, size, size, r->segment_size, &extend) == QC_BUSY)
 	{
 		status = qc_log_extend_io(r->files, &extend, err);
@@ -205,9 +215,9 @@ make_room(QcRecovery *rc, QcLog *log, uint64_t size, QcError *err)
 	return QC_OK;
 }
 
-/* Write a record at its place with the salt of the file, and before it the header of the file that it begins. */
+/* Write a placed record with its file's salt, preceded by the header if it begins the file. */
 static QcStatus
-write_piece(QcRecovery *rc, const Piece *piece, uint64_t seq, QcError *err)
+restore_write_piece(QcRecovery *rc, const Piece *piece, uint64_t seq, QcError *err)
 {
 	QcFiles    *files = rc->r->files;
 	QcFileHeader header = {piece->place.file, seq, qc_file_salt(rc->r->st->directory_id, piece->log, piece->place.file)};
@@ -222,6 +232,7 @@ write_piece(QcRecovery *rc, const Piece *piece, uint64_t seq, QcError *err)
 	QcStatus	status = qc_files_get(files, piece->log, piece->place.file, true, &handle, err);
 	int			error;
 
+	qc_assert(piece->place.position >= QC_FILE_HEADER_SIZE);
 	if (status == QC_OK && first != 0)
 		status = qc_files_salt(files, piece->log, piece->place.file, &header.salt, err);
 	if (status != QC_OK)
@@ -236,77 +247,72 @@ write_piece(QcRecovery *rc, const Piece *piece, uint64_t seq, QcError *err)
 	return qc_error_sys(err, error, path, "could not write log file");
 }
 
-static void
-note_written(QcRecovery *rc, const Piece *piece)
-{
-	QcLogTail  *tail = qc_recover_tail(rc, piece->log);
-
-	assert(tail != NULL);
-	if (tail->written_first == 0)
-		tail->written_first = piece->place.file;
-	tail->written_last = piece->place.file;
-}
-
-/* Append the pieces to their logs. */
+/* Place the pieces and write them directly to their logs, noting the files to sync. */
 static QcStatus
-append(QcRecovery *rc, Pieces *pieces, uint64_t seq, QcError *err)
+restore_append_pieces(QcRecovery *rc, Pieces *pieces, uint64_t seq, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(seq == rc->r->st->seq + 1);
 	for (uint32_t i = 0; i < pieces->count && status == QC_OK; i++)
 	{
 		Piece	   *piece = &pieces->items[i];
 		QcLog	   *log = qc_log_by_id(rc->r->st, piece->log);
+		QcLogTail  *tail = qc_recover_tail(rc, piece->log);
 
-		if (log == NULL || qc_recover_tail(rc, piece->log) == NULL)
-			return malformed(seq, "it names a log that does not exist", err);
+		if (log == NULL || tail == NULL)
+			return restore_malformed(seq, "it names a log that does not exist", err);
 		if (piece->size > rc->r->segment_size / 2)
-			return malformed(seq, "a record is larger than half a log file", err);
-		status = make_room(rc, log, piece->size, err);
+			return restore_malformed(seq, "a record is larger than half a log file", err);
+		status = restore_make_room(rc, log, piece->size, err);
 		if (status != QC_OK)
 			return status;
 		piece->place = qc_log_place(rc->r->st, log, piece->size, rc->r->segment_size);
-		note_written(rc, piece);
-		status = write_piece(rc, piece, seq, err);
+		if (tail->written_first == 0)
+			tail->written_first = piece->place.file;
+		tail->written_last = piece->place.file;
+		status = restore_write_piece(rc, piece, seq, err);
 	}
 	return status;
 }
 
+/* Check, append and apply one carried entry. Nothing is written unless it is whole. */
 static QcStatus
 restore_entry(QcRecovery *rc, Pieces *pieces, const QcStashEntry *stashed, QcError *err)
 {
 	QcEntry		entry;
 	QcWhole		whole;
-	QcStatus	status = collect(pieces, stashed, &entry, err);
+	QcStatus	status = restore_collect_pieces(pieces, stashed, &entry, err);
 
+	qc_assert(stashed->seq >= rc->r->end);
 	if (status == QC_OK)
-		status = judge(rc, pieces, stashed->seq, &whole, err);
+		status = restore_make_bundle(rc, pieces, stashed->seq, &whole, err);
 	if (status == QC_OK)
-		status = make_logs(rc, &entry, err);
+		status = restore_make_logs(rc, &entry, err);
 	if (status == QC_OK)
-		status = append(rc, pieces, stashed->seq, err);
+		status = restore_append_pieces(rc, pieces, stashed->seq, err);
 
-	/* once more, with the places that the memory index is to know */
+	/* Build the bundle again, now with the places that the memory index needs. */
 	if (status == QC_OK)
-		status = judge(rc, pieces, stashed->seq, &whole, err);
+		status = restore_make_bundle(rc, pieces, stashed->seq, &whole, err);
 	if (status == QC_OK)
 		status = qc_recover_apply(rc, &whole, err);
 	rc->r->restored += status == QC_OK;
 	return status;
 }
 
-/* The epoch that is in force for seqs that are not there. */
+/* The epoch of a void entry: the one in force before it. */
 static uint64_t
-epoch_of_gap(const QcState *st)
+restore_epoch_of_gap(const QcState *st)
 {
 	if (QC_MUTATED(QC_MUTANT_GAP_OF_OLD_EPOCH) && st->nepochs > 1)
 		return st->epochs[st->nepochs - 2].epoch;
 	return qc_epoch(st);
 }
 
-/* One entry for seqs [first, last] that nobody was told of, or nobody can restore. */
+/* Append and apply one void entry for the seqs [first, last], which cannot be restored. */
 static QcStatus
-void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last, QcError *err)
+restore_void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last, QcError *err)
 {
 	static const uint64_t log = 0;
 	uint8_t		record[QC_RECORD_HEADER_SIZE + QC_ENTRY_HEAD_SIZE(1) + QC_VOID_SIZE];
@@ -315,19 +321,20 @@ void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last, QcErro
 	QcWhole		whole;
 	QcStatus	status;
 
+	qc_assert(rc->r->end <= first && first <= last);
 	if (QC_MUTATED(QC_MUTANT_VOID_RANGE_LONG))
 		range.count++;
 	qc_writer_init(&w, record + QC_RECORD_HEADER_SIZE, QC_ENTRY_HEAD_SIZE(1) + QC_VOID_SIZE);
 	qc_entry_put_head(&w, 0, rc->r->end - 1, 0, &log, 1, 1);
 	qc_effect_put(&w, QC_EFFECT_VOID, &range, 0);
 	assert(!w.full && w.len == QC_ENTRY_HEAD_SIZE(1) + QC_VOID_SIZE);
-	qc_record_seal_entry(record, w.len, first, 1, epoch_of_gap(rc->r->st), rc->r->st->last_created_at);
+	qc_record_seal_entry(record, w.len, first, 1, restore_epoch_of_gap(rc->r->st), rc->r->st->last_created_at);
 	pieces->count = 0;
-	status = add_piece(pieces, log, record, sizeof(record), 0, err);
+	status = restore_add_piece(pieces, log, record, sizeof(record), 0, err);
 	if (status == QC_OK)
-		status = append(rc, pieces, first, err);
+		status = restore_append_pieces(rc, pieces, first, err);
 	if (status == QC_OK)
-		status = judge(rc, pieces, first, &whole, err);
+		status = restore_make_bundle(rc, pieces, first, &whole, err);
 	if (status == QC_OK)
 		status = qc_recover_apply(rc, &whole, err);
 	if (status == QC_OK)
@@ -335,10 +342,15 @@ void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last, QcErro
 	return status;
 }
 
-/* The largest seq that is to be used up, 0 = none; a committed entry that the WAL does not carry cannot be. */
+/*
+ * Find the last seq to restore or void: the highest of a barrier or carried entry, or 0. Returns
+ * QC_DAMAGED if the logs lack a committed referenced entry, unless allow_gap or salvage permits
+ * it.
+ */
 static QcStatus
-find_last(QcRecovery *rc, uint64_t *last, QcError *err)
+restore_find_last(QcRecovery *rc, uint64_t *last, QcError *err)
 {
+	qc_assert(rc->r->end > rc->r->mark);
 	*last = rc->stash.told;
 	for (uint32_t i = 0; i < rc->stash.count; i++)
 	{
@@ -358,8 +370,9 @@ find_last(QcRecovery *rc, uint64_t *last, QcError *err)
 	return QC_OK;
 }
 
+/* Sync all files to which restored or void entries were written. */
 static QcStatus
-sync_written(QcRecovery *rc, QcError *err)
+restore_sync_written(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
@@ -378,10 +391,11 @@ sync_written(QcRecovery *rc, QcError *err)
 	return status;
 }
 
-/* The next entry that is to be restored, from the stash's entry *at on; NULL = there is none. */
+/* Advance *at to the stash's next carried entry above the state's seq. Returns it, or NULL. */
 static const QcStashEntry *
-next_restored(const QcRecovery *rc, uint32_t *at)
+restore_next_carried(const QcRecovery *rc, uint32_t *at)
 {
+	qc_assert(*at <= rc->stash.count);
 	for (; *at < rc->stash.count; (*at)++)
 	{
 		const QcStashEntry *entry = &rc->stash.entries[*at];
@@ -398,23 +412,23 @@ qc_recover_restore(QcRecovery *rc, QcError *err)
 	Pieces		pieces = {0, 0, NULL, NULL};
 	uint32_t	at = 0;
 	uint64_t	last;
-	QcStatus	status = find_last(rc, &last, err);
+	QcStatus	status = restore_find_last(rc, &last, err);
 
 	assert(rc->r->st->seq + 1 == rc->r->end);
 	while (rc->r->st->seq < last && status == QC_OK)
 	{
-		const QcStashEntry *stashed = next_restored(rc, &at);
+		const QcStashEntry *stashed = restore_next_carried(rc, &at);
 		uint64_t	seq = rc->r->st->seq + 1;
 
 		rc->r->changed = true;
 		if (stashed != NULL && stashed->seq == seq)
 			status = restore_entry(rc, &pieces, stashed, err);
 		else
-			status = void_entry(rc, &pieces, seq, stashed == NULL ? last : stashed->seq - 1, err);
+			status = restore_void_entry(rc, &pieces, seq, stashed == NULL ? last : stashed->seq - 1, err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "restore", rc->r->st->seq, last, err);
 	}
 	free(pieces.items);
 	free(pieces.stubs);
-	return status == QC_OK ? sync_written(rc, err) : status;
+	return status == QC_OK ? restore_sync_written(rc, err) : status;
 }

@@ -1,16 +1,17 @@
 /*
  * salvage.c
- *		What a start that is refused could give up, and giving that up when it was granted (QcRecover.give_up_seq and give_up_logs).
+ *		Working out the data that a refused start could give up, and giving it up on request.
  *
- * Two things refuse a start for which the logs still hold the answer to "what else could be done":
+ * If a durable entry is damaged, missing or cannot be applied, it can be given up together with
+ * all later entries of all logs, as if the server had died just before it. The result is a state
+ * that really existed. The ordinary cut keeps the bytes (cut.c), and joint work that the WAL
+ * carries is restored.
  *
- *	 entries	one that was durable is damaged or missing, or cannot be applied.  Given up is that one and everything behind it, in every
- *				log, as if the server had died before it: what is left is a state that was there at a moment, and no guess.	 The
- *				ordinary cut keeps all bytes beside (cut.c), and joint work that the WAL carries comes back
- *	 logs		a log that the checkpoint knows is gone, or ends before its durable part.  It goes on in a new file; its queues are out of
- *				service until qlog_repair has found out which of their messages are missing
+ * If a log of the checkpoint is gone or too short, it can continue in a new file. Its queues are
+ * then out of service until qlog_repair has found out which messages are missing.
  *
- * Nothing is given up that the refused start before this one has not named: the caller passes on what that one reported.
+ * Nothing is given up unless the previous, refused start has named it: the caller passes that
+ * report back in QcRecover.give_up_seq and give_up_logs.
  */
 #include "core/recover/recover_int.h"
 
@@ -21,33 +22,39 @@
 
 /* ---- entries ---- */
 
+/* Add a record's positions to the set of messages to give up, enlarging the set if it is full. */
 static QcStatus
-add_run(QcRecovery *rc, const QcBundleRecord *record, QcError *err)
+salvage_add_record(QcRecovery *rc, const QcBundleRecord *record, QcError *err)
 {
-	QcIntervals    *cover = &rc->given;
+	QcIntervals    *given = &rc->given;
 	uint64_t	end = record->first + record->count;
-	size_t		cap = cover->cap * 2 + 1024;
+	size_t		cap = given->cap * 2 + 1024;
 	QcInterval *more;
 
-	if (record->count == 0 || qc_intervals_add(cover, record->partition, record->first, end))
+	qc_assert(given->n <= given->cap);
+	if (record->count == 0 || qc_intervals_add(given, record->partition, record->first, end))
 		return QC_OK;
-	more = realloc(cover->ranges, cap * sizeof(QcInterval));
+	more = realloc(given->ranges, cap * sizeof(QcInterval));
 	if (more == NULL)
 		return qc_error_no_memory(err);
-	cover->ranges = more;
-	cover->cap = cap;
-	(void) qc_intervals_add(cover, record->partition, record->first, end);
+	given->ranges = more;
+	given->cap = cap;
+	(void) qc_intervals_add(given, record->partition, record->first, end);
 	return QC_OK;
 }
 
-/* What the server knew of its WAL stays known: it tells the fate of joint entries in front. */
+/*
+ * Raise rc->confirmed to the confirms in one part that lie in this server's history. They remain
+ * true although the part is cut, and are needed to decide earlier joint entries.
+ */
 static void
-note_confirms(QcRecovery *rc, const QcBundlePart *part)
+salvage_note_part_confirms(QcRecovery *rc, const QcBundlePart *part)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	QcEntry		entry;
 	QcEffect	effect;
 
+	qc_assert(part->payload + part->payload_len <= rc->bundle.nbytes);
 	if (part->end != QC_KIND_ENTRY ||
 		qc_entry_decode(rc->bundle.bytes + part->payload, part->payload_len, &entry, NULL) != QC_OK)
 		return;
@@ -65,7 +72,7 @@ void
 qc_salvage_note_confirms(QcRecovery *rc)
 {
 	for (uint32_t i = 0; i < rc->bundle.nparts; i++)
-		note_confirms(rc, &rc->bundle.parts[i]);
+		salvage_note_part_confirms(rc, &rc->bundle.parts[i]);
 }
 
 QcStatus
@@ -77,7 +84,7 @@ qc_salvage_note(QcRecovery *rc, QcError *err)
 	rc->given_last = bundle->seq;
 	qc_salvage_note_confirms(rc);
 	for (uint32_t i = 0; i < bundle->nrecords && status == QC_OK; i++)
-		status = add_run(rc, &bundle->records[i], err);
+		status = salvage_add_record(rc, &bundle->records[i], err);
 	return status;
 }
 
@@ -87,6 +94,7 @@ qc_salvage_tell(QcRecovery *rc, uint64_t seq)
 	QcRecover  *r = rc->r;
 	uint64_t	last = rc->given_last > r->required ? rc->given_last : r->required;
 
+	qc_assert(seq > r->mark);
 	r->given_seq = seq;
 	r->given_entries = last >= seq ? last - seq + 1 : 1;
 	qc_intervals_sort(&rc->given);
@@ -104,6 +112,7 @@ qc_salvage_confirmed(QcRecovery *rc)
 	QcState    *st = rc->r->st;
 	uint64_t	confirmed = rc->confirmed < rc->r->end ? rc->confirmed : rc->r->end - 1;
 
+	qc_assert(rc->r->given_seq != 0 || rc->r->foreign_seq != 0);
 	/* Seqs from the end on are used again. */
 	if (confirmed > st->confirmed_seq)
 		st->confirmed_seq = confirmed;
@@ -114,6 +123,7 @@ qc_salvage_confirmed(QcRecovery *rc)
 void
 qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why)
 {
+	qc_assert(tail->known && !tail->lost);
 	if (rc->nlost++ == 0)
 		rc->lost_error = *why;
 	tail->lost = true;
@@ -126,6 +136,7 @@ qc_salvage_judge_logs(QcRecovery *rc, QcError *err)
 {
 	QcRecover  *r = rc->r;
 
+	qc_assert(rc->nlost <= rc->nlogs);
 	r->given_logs = rc->nlost;
 	if (rc->nlost == 0 || rc->nlost == r->give_up_logs)
 		return QC_OK;
@@ -135,12 +146,13 @@ qc_salvage_judge_logs(QcRecovery *rc, QcError *err)
 	return rc->lost_error.code;
 }
 
-/* Its queues are out of service: messages of the past are missing. */
+/* Put the queues of a lost log out of service, because some of their messages are missing. */
 static void
-damage_queues(QcRecovery *rc, const QcLog *log)
+salvage_damage_queues(QcRecovery *rc, const QcLog *log)
 {
 	QcState    *st = rc->r->st;
 
+	qc_assert_exclusive(st);
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 	{
@@ -156,6 +168,7 @@ qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err)
 	bool		existed;
 	QcStatus	status = qc_log_make_directory(rc->r->files, log->id, &existed, err);
 
+	qc_assert(tail->lost && tail->log == log->id);
 	if (status == QC_OK)
 		status = qc_recover_cut_behind(rc, log->id, log->file, err);
 	if (status == QC_OK)
@@ -163,7 +176,7 @@ qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err)
 	if (status != QC_OK)
 		return status;
 	rc->r->changed = true;
-	damage_queues(rc, log);
+	salvage_damage_queues(rc, log);
 	log->file = log->last_file = log->index_file = extend.file;
 	log->tail = log->index_position = QC_FILE_HEADER_SIZE;
 	log->allocated = log->last_allocated = extend.to;

@@ -1,14 +1,14 @@
 /*
  * stash.c
- *		Reading the stash: which WAL records count for this directory (doc/protocol.md, R1).
+ *		The steps "stash" and "judge": selecting the WAL records that count (doc/protocol.md, R1).
  *
- * It is read before anything else, as it tells which line of history is this server's (lineage.c).  Records of another
- * directory and of points outside the server's history are passed over; so are, after all epochs that log and stash tell of are
- * known, records of an epoch that had ended at or below their seq.  Repeated redo leaves
- * the same record twice: what remains is one record per seq, the one with the highest LSN.
+ * The stash is read first, because it determines this server's lineage (lineage.c). Records of
+ * another directory or from outside the server's history are skipped. After replay, when all
+ * epochs are known, records whose epoch had ended by their seq are dropped too. Repeated redo
+ * leaves duplicates, so only the record with the highest LSN is kept for each seq.
  *
- * A torn tail is what a crash during redo leaves and ends the stash.  The same in the middle is damage: a record behind
- * it may be the only copy of a committed entry.
+ * A crash during redo leaves a torn tail, which simply ends the stash. Bad bytes elsewhere are
+ * damage, because a record may be the only copy of a committed entry.
  */
 #include "core/recover/recover_int.h"
 
@@ -20,18 +20,21 @@
 #include "core/base/search.h"
 
 static QcStatus
-damaged(QcStatus code, uint64_t position, const QcError *why, QcError *err)
+stash_error_at(QcStatus code, uint64_t position, const QcError *why, QcError *err)
 {
+	qc_assert(code != QC_OK);
 	return qc_error_at(err, code, QC_STASH_PATH, position, "%s", why->text);
 }
 
+/* Decode and list an entry's WAL record, unless it belongs to another directory. */
 static QcStatus
-add_entry(QcRecovery *rc, const QcStashRecord *record, QcError *err)
+stash_add_entry(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 {
 	QcStash    *stash = &rc->stash;
 	QcStashEntry entry = {.end_lsn = record->end_lsn};
 	QcStatus	status = qc_wal_entry_decode(record->body, record->body_len, &entry.wal, err);
 
+	qc_assert(record->kind == QC_WAL_ENTRY || record->kind == QC_WAL_EPOCH);
 	if (status != QC_OK || entry.wal.directory != rc->r->st->directory_id)
 		return status;
 	entry.seq = entry.wal.seq;
@@ -42,9 +45,12 @@ add_entry(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 	return status;
 }
 
-/* The effect with which the entry in a carried record begins an epoch. */
+/*
+ * Find the epoch effect in the entry record, which is the last part of a carried WAL record.
+ * Returns QC_DAMAGED unless it agrees with the WAL record's epoch and seq.
+ */
 static QcStatus
-find_epoch(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
+stash_find_epoch(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
 {
 	QcReader	parts = wal->parts;
 	uint64_t	log;
@@ -75,36 +81,38 @@ find_epoch(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
 	return qc_error_set(err, QC_DAMAGED, "entry begins another epoch than its own");
 }
 
-/* An entry that begins an epoch. */
+/* Add an epoch of this directory to the lineage, and list its entry like any other. */
 static QcStatus
-add_epoch(QcRecovery *rc, const QcStashRecord *record, QcError *err)
+stash_add_epoch(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 {
 	QcWalEntry	wal;
 	QcEpoch		epoch;
 	QcStatus	status = qc_wal_entry_decode(record->body, record->body_len, &wal, err);
 
+	qc_assert(record->kind == QC_WAL_EPOCH);
 	if (status != QC_OK || wal.directory != rc->r->st->directory_id)
 		return status;
-	status = find_epoch(&wal, &epoch, err);
+	status = stash_find_epoch(&wal, &epoch, err);
 	if (status == QC_OK)
 		status = qc_lineage_add(rc, &epoch, record->end_lsn, err);
 	if (status != QC_OK || QC_MUTATED(QC_MUTANT_EPOCH_NOT_CARRIED))
 		return status;
-	return add_entry(rc, record, err);
+	return stash_add_entry(rc, record, err);
 }
 
-/* Seqs up to the barrier's have been used. */
+/* Note a barrier of this directory above the mark. It proves that the seqs up to it were used. */
 static QcStatus
-add_barrier(QcRecovery *rc, const QcStashRecord *record, QcError *err)
+stash_add_barrier(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 {
 	QcStash    *stash = &rc->stash;
 	QcWalMark	mark;
 	QcStatus	status = qc_wal_mark_decode(record->body, record->body_len, &mark, err);
 
+	qc_assert(stash->nbarriers <= stash->cap_barriers);
 	if (status != QC_OK || mark.directory != rc->r->st->directory_id || mark.seq <= rc->r->mark)
 		return status;
 
-	/* the newest of each epoch is enough, and nearly always follows the one before it */
+	/* The highest barrier of each epoch is enough, and an epoch's barriers are mostly adjacent. */
 	if (stash->nbarriers > 0 && stash->barriers[stash->nbarriers - 1].epoch == mark.epoch)
 	{
 		if (stash->barriers[stash->nbarriers - 1].seq < mark.seq)
@@ -118,35 +126,37 @@ add_barrier(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 	return status;
 }
 
-/* One record of the stash. */
+/* Handle the record at offset `at` according to its kind, if it lies in this server's history. */
 static QcStatus
-take_record(QcRecovery *rc, const QcStashRecord *record, size_t at, QcError *err)
+stash_take_record(QcRecovery *rc, const QcStashRecord *record, size_t at, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	QcError		why;
 	QcStatus	status = QC_OK;
 
+	qc_assert(at < rc->r->stash_len);
 	qc_error_clear(&why);
 	if (!hooks->in_history(hooks->context, record->timeline, record->end_lsn))
 		return QC_OK;
 	if (record->kind == QC_WAL_ENTRY)
-		status = add_entry(rc, record, &why);
+		status = stash_add_entry(rc, record, &why);
 	else if (record->kind == QC_WAL_EPOCH)
-		status = add_epoch(rc, record, &why);
+		status = stash_add_epoch(rc, record, &why);
 	else
-		status = add_barrier(rc, record, &why);
-	return status == QC_OK ? QC_OK : damaged(status, at, &why, err);
+		status = stash_add_barrier(rc, record, &why);
+	return status == QC_OK ? QC_OK : stash_error_at(status, at, &why, err);
 }
 
-/* Every record of the stash, up to a torn tail. */
+/* Read all records up to the end or a torn tail. Damage is an error unless allow_gap is set. */
 static QcStatus
-read_records(QcRecovery *rc, QcError *err)
+stash_read_records(QcRecovery *rc, QcError *err)
 {
 	QcRecover  *r = rc->r;
 	uint64_t	salt;
 	size_t		at = qc_stash_begin(r->stash, r->stash_len, &salt);
 	QcStatus	status = QC_OK;
 
+	qc_assert(r->stash_len >= QC_STASH_MAGIC_SIZE && rc->stash.count == 0);
 	while (status == QC_OK)
 	{
 		QcStashRecord record;
@@ -158,7 +168,7 @@ read_records(QcRecovery *rc, QcError *err)
 		if (status == QC_END)
 			return QC_OK;
 		if (status == QC_VERSION)
-			return damaged(status, at, &why, err);
+			return stash_error_at(status, at, &why, err);
 		if (status != QC_OK)
 		{
 			size_t		next = qc_stash_damage_end(r->stash, r->stash_len, at, salt);
@@ -166,15 +176,17 @@ read_records(QcRecovery *rc, QcError *err)
 			if (next == 0)
 				return QC_OK;
 			if (!r->allow_gap)
-				return damaged(QC_DAMAGED, at, &why, err);
+				return stash_error_at(QC_DAMAGED, at, &why, err);
 
-			/* It may have been the only copy of something: given up, and the file is kept. */
+			/*
+			 * This may have been an entry's only copy. Skip it, and have the caller keep the file.
+			 */
 			r->stash_damaged = true;
 			at = next;
 			status = QC_OK;
 			continue;
 		}
-		status = take_record(rc, &record, at, err);
+		status = stash_take_record(rc, &record, at, err);
 		at += size;
 	}
 	return status;
@@ -182,7 +194,7 @@ read_records(QcRecovery *rc, QcError *err)
 
 /* By seq, the highest LSN first. */
 static int
-compare_entries(const void *a, const void *b)
+stash_compare_entries(const void *a, const void *b)
 {
 	const QcStashEntry *left = a;
 	const QcStashEntry *right = b;
@@ -195,18 +207,23 @@ compare_entries(const void *a, const void *b)
 }
 
 /*
- * Drop what is void and all but one record per seq, and ask for the verdicts on what the log lacks.  Of the others most are decided
- * in the log, and the commit log need not reach back to them any more: qc_recover_decide() asks for what it has to know.
+ * Sort the entries, and drop repeated and void ones. From the end on, an entry of an unknown epoch
+ * is void too.
+ *
+ * The commit log is asked only about referenced entries that the logs lack. Most others have a
+ * logged decision, and the commit log may no longer reach back to them. qc_recover_decide asks
+ * about the rest.
  */
 static QcStatus
-settle_entries(QcRecovery *rc, QcError *err)
+stash_filter_entries(QcRecovery *rc, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	QcStash    *stash = &rc->stash;
 	uint32_t	kept = 0;
 
+	qc_assert(rc->r->st->seq + 1 == rc->r->end);
 	if (stash->count > 1)
-		qsort(stash->entries, stash->count, sizeof(QcStashEntry), compare_entries);
+		qsort(stash->entries, stash->count, sizeof(QcStashEntry), stash_compare_entries);
 	for (uint32_t i = 0; i < stash->count; i++)
 	{
 		QcStashEntry *entry = &stash->entries[i];
@@ -249,7 +266,7 @@ qc_recover_read_stash(QcRecovery *rc, QcError *err)
 			return qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, 0, "file does not begin as a stash");
 		rc->r->stash_damaged = true;
 	}
-	status = read_records(rc, err);
+	status = stash_read_records(rc, err);
 	return status == QC_OK ? qc_lineage_check_mark(rc, err) : status;
 }
 
@@ -258,6 +275,7 @@ qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = qc_lineage_learn(rc, err);
 
+	qc_assert(rc->stash.told == 0);
 	for (uint32_t i = 0; i < rc->stash.nbarriers; i++)
 	{
 		const QcWalMark *mark = &rc->stash.barriers[i];
@@ -265,7 +283,7 @@ qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 		if (mark->seq > rc->stash.told && qc_epochs_live(&rc->epochs, mark->epoch, mark->seq))
 			rc->stash.told = mark->seq;
 	}
-	return status == QC_OK ? settle_entries(rc, err) : status;
+	return status == QC_OK ? stash_filter_entries(rc, err) : status;
 }
 
 const QcStashEntry *

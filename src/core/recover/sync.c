@@ -1,12 +1,13 @@
 /*
  * sync.c
- *		After the cut: what the state knows of each log's files, and making all of it durable (doc/protocol.md, R10).
+ *		The steps "settle" and "sync": adopting and syncing each log's files (doc/protocol.md, R10).
  *
- * What recovery has read may stand in the page cache only.  It is synced before anything that is written afterwards can
- * say that it was durable, and before it is served.
+ * The data that recovery has read may exist only in the page cache. It is synced before it is
+ * served, and before any new record can claim that it was durable.
  *
- * Files behind the active one are usable when they are blank, have their header, follow without a gap and are full (but
- * for the last), as core/state/log.h wants them.  Others are left out; whoever extends the log replaces them.
+ * Files after the active one are usable if they are blank, have a header, follow without a gap
+ * and, except for the last, have their full size (core/state/log.h). Other files are ignored, and
+ * replaced when the log is extended.
  */
 #include "core/dir/salt.h"
 #include "core/recover/recover_int.h"
@@ -16,20 +17,21 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SYNC_ALL_FROM	64		/* logs */
+#define SYNC_ALL_FROM	64		/* with this many logs, sync whole file systems */
 
 static QcStatus
-io_error(QcRecovery *rc, uint64_t log, uint64_t file, int error, const char *what, QcError *err)
+sync_io_error(QcRecovery *rc, uint64_t log, uint64_t file, int error, const char *what, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 
+	qc_assert(error != 0);
 	qc_path_file(path, rc->r->files->layout, log, file, "qlog");
 	return qc_error_sys(err, error, path, what);
 }
 
-/* Size of a file, whose header is written when it is not what a file without records must have. */
+/* Get a file's size. If the file is blank and lacks a valid header, write and sync one. */
 static QcStatus
-prepare_file(QcRecovery *rc, uint64_t log, uint64_t file, bool blank, uint64_t *size, QcError *err)
+sync_prepare_file(QcRecovery *rc, uint64_t log, uint64_t file, bool blank, uint64_t *size, QcError *err)
 {
 	const QcIo *io = rc->r->files->io;
 	QcFileHeader header;
@@ -62,19 +64,23 @@ prepare_file(QcRecovery *rc, uint64_t log, uint64_t file, bool blank, uint64_t *
 	if (error == 0)
 		error = io->sync(io->context, handle);
 	if (error != 0)
-		return io_error(rc, log, file, error, "could not write file header", err);
+		return sync_io_error(rc, log, file, error, "could not write file header", err);
 	rc->r->changed = true;
 	if (*size < QC_FILE_HEADER_SIZE)
 		*size = QC_FILE_HEADER_SIZE;
 	return QC_OK;
 }
 
-/* Files ahead of the active one. */
+/*
+ * Adopt the blank files after the active one, up to a gap or the first file of less than full
+ * size.
+ */
 static QcStatus
-settle_ahead(QcRecovery *rc, QcLog *log, const uint64_t *files, uint32_t n, QcError *err)
+sync_adopt_later_files(QcRecovery *rc, QcLog *log, const uint64_t *files, uint32_t n, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	qc_assert(log->last_file == log->file);
 	for (uint32_t i = 0; i < n && status == QC_OK; i++)
 	{
 		if (files[i] <= log->last_file)
@@ -82,21 +88,21 @@ settle_ahead(QcRecovery *rc, QcLog *log, const uint64_t *files, uint32_t n, QcEr
 		if (files[i] != log->last_file + 1 ||
 			(log->last_file != log->file && log->last_allocated < rc->r->segment_size))
 			break;
-		status = prepare_file(rc, log->id, files[i], true, &log->last_allocated, err);
+		status = sync_prepare_file(rc, log->id, files[i], true, &log->last_allocated, err);
 		log->last_file = files[i];
 	}
 	return status;
 }
 
 static QcStatus
-list_files(QcRecovery *rc, const QcLogTail *tail, uint64_t **files, uint32_t *n, QcError *err)
+sync_list_files(QcRecovery *rc, const QcLogTail *tail, uint64_t **files, uint32_t *n, QcError *err)
 {
 	return qc_dir_files(rc->r->files->io, rc->r->files->layout, tail->log, files, n, err);
 }
 
-/* A file that was begun without salt goes on without. */
+/* If the active file already has records without salt, have it continue without. */
 static QcStatus
-settle_salt(QcRecovery *rc, QcLog *log, QcError *err)
+sync_adopt_salt(QcRecovery *rc, QcLog *log, QcError *err)
 {
 	uint64_t	salt = 1;
 	QcStatus	status = log->tail == QC_FILE_HEADER_SIZE ? QC_OK :
@@ -106,26 +112,30 @@ settle_salt(QcRecovery *rc, QcLog *log, QcError *err)
 	return status;
 }
 
-/* The files of one log. */
+/*
+ * Record in the state a cut log's tail, its allocated space and its blank files. If the memory
+ * index has none of its records, the index covers the log from the tail on.
+ */
 static QcStatus
-settle_log(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
+sync_adopt_log(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
 {
 	uint64_t   *files;
 	uint32_t	n;
-	QcStatus	status = list_files(rc, tail, &files, &n, err);
+	QcStatus	status = sync_list_files(rc, tail, &files, &n, err);
 
+	qc_assert(tail->log == log->id && tail->clean);
 	if (status != QC_OK)
 		return status;
 	log->file = log->last_file = tail->tail_file;
 	log->tail = tail->tail_position;
-	status = prepare_file(rc, log->id, log->file, log->tail == QC_FILE_HEADER_SIZE,
+	status = sync_prepare_file(rc, log->id, log->file, log->tail == QC_FILE_HEADER_SIZE,
 						  &log->allocated, err);
 	log->last_allocated = log->allocated;
 	if (status == QC_OK)
-		status = settle_ahead(rc, log, files, n, err);
+		status = sync_adopt_later_files(rc, log, files, n, err);
 	free(files);
 	if (status == QC_OK)
-		status = settle_salt(rc, log, err);
+		status = sync_adopt_salt(rc, log, err);
 	if (status == QC_OK && log->index.head == 0)
 	{
 		log->index_file = log->file;
@@ -135,14 +145,16 @@ settle_log(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
 }
 
 /*
- * A copy may hold the creation of a queue, and no directory of its log, which was made after the copy had passed by.  Nothing
- * below the end has a part there, as it would not be whole: the log begins empty.
+ * Create an empty log for a queue in a copy. The copy may hold the queue's creation but have
+ * missed the directory, which was made later. No entry below the end has a part there, or it would
+ * not be whole.
  */
 static QcStatus
-make_log(QcRecovery *rc, QcLog *log, QcError *err)
+sync_create_log(QcRecovery *rc, QcLog *log, QcError *err)
 {
 	QcStatus	status = qc_log_create_files(rc->r->files, log->id, QC_EXTEND_MIN, err);
 
+	qc_assert(rc->r->copied && log->nqueues > 0);
 	rc->r->changed = true;
 	log->file = log->last_file = log->index_file = 1;
 	log->tail = log->index_position = QC_FILE_HEADER_SIZE;
@@ -159,20 +171,21 @@ qc_recover_settle_logs(QcRecovery *rc, QcError *err)
 	char		path[QC_PATH_MAX];
 	QcStatus	status = QC_OK;
 
+	qc_assert_exclusive(st);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL && status == QC_OK;
 		 log = QC_AT(st, QcLog, log->next))
 	{
 		QcLogTail  *tail = qc_recover_tail(rc, log->id);
 
-		/* Nobody is left to say when its last queue went away: the next mark covers that. */
+		/* We do not know when its last queue was dropped, but the next mark is late enough. */
 		if (log->nqueues == 0 && log->dropped_seq == 0)
 			qc_log_abandon(st, log);
 		if (tail != NULL && !tail->gone && tail->start_file != 0)
-			status = settle_log(rc, tail, log, err);
+			status = sync_adopt_log(rc, tail, log, err);
 		else if (tail != NULL && tail->lost)
 			status = qc_salvage_renew_log(rc, tail, log, err);
 		else if (rc->r->copied && log->nqueues > 0 && tail == NULL)
-			status = make_log(rc, log, err);
+			status = sync_create_log(rc, log, err);
 		else if (log->nqueues > 0 || qc_log_stays(st->shards, log->id))
 		{
 			qc_path_log(path, rc->r->files->layout, log->id);
@@ -195,10 +208,10 @@ sync_file(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 	if (status != QC_OK)
 		return status;
 	error = io->sync(io->context, handle);
-	return error == 0 ? QC_OK : io_error(rc, log, file, error, "could not sync log file", err);
+	return error == 0 ? QC_OK : sync_io_error(rc, log, file, error, "could not sync log file", err);
 }
 
-/* Sync the directories from the log's own upwards. */
+/* Sync the log's directory and, if `parents` is set, the directories above it. */
 static QcStatus
 sync_directories(QcRecovery *rc, uint64_t log, bool parents, QcError *err)
 {
@@ -219,14 +232,15 @@ sync_directories(QcRecovery *rc, uint64_t log, bool parents, QcError *err)
 	return error == 0 ? QC_OK : qc_error_sys(err, error, path, "could not sync directory");
 }
 
-/* All files of a log that may hold something from above the mark, or were made since. */
+/* Sync a log's files from the mark on and its directory, with the parents if the log is new. */
 static QcStatus
-sync_log(QcRecovery *rc, const QcLogTail *tail, QcError *err)
+sync_log_tail(QcRecovery *rc, const QcLogTail *tail, QcError *err)
 {
 	uint64_t   *files;
 	uint32_t	n;
-	QcStatus	status = list_files(rc, tail, &files, &n, err);
+	QcStatus	status = sync_list_files(rc, tail, &files, &n, err);
 
+	qc_assert(!tail->gone && tail->start_file != 0);
 	if (status != QC_OK)
 		return status;
 	for (uint32_t i = 0; i < n && status == QC_OK; i++)
@@ -236,31 +250,23 @@ sync_log(QcRecovery *rc, const QcLogTail *tail, QcError *err)
 	return status == QC_OK ? sync_directories(rc, tail->log, !tail->known, err) : status;
 }
 
-/* With many logs, whole file systems. */
-static QcStatus
-sync_all(QcRecovery *rc, bool *done, QcError *err)
-{
-	const QcRecoverHooks *hooks = &rc->r->hooks;
-
-	*done = false;
-	if (rc->nlogs < SYNC_ALL_FROM || hooks->sync_all == NULL)
-		return QC_OK;
-	return hooks->sync_all(hooks->context, done, err);
-}
-
 QcStatus
 qc_recover_sync(QcRecovery *rc, QcError *err)
 {
-	bool		done;
-	QcStatus	status = sync_all(rc, &done, err);
+	const QcRecoverHooks *hooks = &rc->r->hooks;
+	bool		done = false;
+	QcStatus	status = QC_OK;
 
+	qc_assert(rc->r->restored == 0 && rc->r->voided == 0);
+	if (rc->nlogs >= SYNC_ALL_FROM && hooks->sync_all != NULL)
+		status = hooks->sync_all(hooks->context, &done, err);
 	if (status != QC_OK || done)
 		return status;
 	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
 	{
 		if (rc->logs[i].gone || rc->logs[i].start_file == 0)
 			continue;
-		status = sync_log(rc, &rc->logs[i], err);
+		status = sync_log_tail(rc, &rc->logs[i], err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "sync", i, rc->nlogs, err);
 	}

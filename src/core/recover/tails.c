@@ -1,6 +1,6 @@
 /*
  * tails.c
- *		The list of logs that a start reads, and the progress that it reports.
+ *		The sorted list of logs that recovery reads, and its progress reports. All steps use them.
  */
 #include "core/recover/recover_int.h"
 
@@ -10,7 +10,7 @@
 
 #include "core/base/search.h"
 
-#define TICKS	256				/* steps between two questions whether to go on */
+#define TICKS	256				/* ticks between two calls of the progress hook */
 
 QcStatus
 qc_recover_tick(QcRecovery *rc, const char *phase, uint64_t done, uint64_t total, QcError *err)
@@ -51,10 +51,11 @@ qc_recover_add_tail(QcRecovery *rc, uint64_t log, bool known, uint64_t file, uin
 	QcStatus	status = qc_array_grow(&rc->logs, &rc->cap_logs, rc->nlogs + 1,
 									   sizeof(QcLogTail), err);
 
+	qc_assert(rc->nheap == 0);
 	if (status != QC_OK)
 		return status;
 
-	/* one that was renamed away makes room for its successor */
+	/* A new log replaces a retired one with the same id. */
 	if (at < rc->nlogs && rc->logs[at].log == log)
 	{
 		assert(rc->logs[at].gone);
