@@ -4,6 +4,7 @@
  */
 #include "pg/catalog/acl.h"
 
+#include "access/xact.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_type.h"
 #include "commands/dbcommands.h"
@@ -43,6 +44,7 @@ qlog_acl_item(const Acl *acl, uint32 i)
 	QcQueueAlterItem item = {.grantee = from->ai_grantee, .grantor = from->ai_grantor,
 		.privileges = (uint32) ACLITEM_GET_PRIVS(*from)};
 
+	Assert(i < (uint32) ACL_NUM(acl));
 	return item;
 }
 
@@ -59,6 +61,7 @@ qlog_acl_has(const QlogQueue *queue, Oid role, AclMode privileges, AclMaskHow ho
 {
 	AclMode		held;
 
+	Assert(IsTransactionState());
 	if (queue->acl == NULL)
 		return role == queue->owner || has_privs_of_role(role, queue->owner);
 	if (superuser_arg(role))
@@ -133,6 +136,7 @@ qlog_acl_check_create(QlogName queue)
 void
 qlog_acl_lock_role(Oid role)
 {
+	Assert(IsTransactionState());
 	LockSharedObject(AuthIdRelationId, role, 0, AccessShareLock);
 	if (!SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(role)))
 		ereport(ERROR,

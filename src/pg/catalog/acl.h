@@ -1,12 +1,13 @@
 /*
  * acl.h
- *		Who may do what with a queue.
+ *		Privileges on queues, built on PostgreSQL's ACL code and three of its privilege bits.
  *
- * PostgreSQL's own ACL machinery over three of its privilege bits.	A queue without an ACL is its owner's alone; with one
- * it is what the ACL says.	Superusers may do everything, members of a role what the role may when they inherit from it.
- * Some things are the owner's whatever the ACL says: drop, rename, owner, grant.
+ * A queue without an ACL is open only to its owner. Superusers may do everything, and members
+ * inherit privileges as usual. Only the owner may drop or rename a queue, give it away or grant
+ * privileges, whatever the ACL says.
  *
- * Reads the system catalogs: never called with a lock of qlog held, nor at commit.
+ * SQL functions make these checks. They read the system catalogs, so they must not run under one
+ * of qlog's LWLocks or at commit.
  */
 #ifndef QLOG_CATALOG_ACL_H
 #define QLOG_CATALOG_ACL_H
@@ -15,44 +16,44 @@
 
 /* Privileges; the numbers are those that the log keeps (doc/format.md). */
 #define QLOG_PUSH		ACL_INSERT
-#define QLOG_POP		ACL_SELECT	/* also its answers, and looking into the queue */
+#define QLOG_POP		ACL_SELECT	/* also covers answers and inspecting the queue */
 #define QLOG_MANAGE		ACL_UPDATE	/* options, pause, purge, groups, dead letters */
 #define QLOG_PRIVILEGES	(QLOG_PUSH | QLOG_POP | QLOG_MANAGE)
 
-/* ACL out of elements as the core keeps them, palloc'ed. */
+/* Build a palloc'd ACL from grants in the core's format. */
 extern Acl *qlog_acl_make(const QcQueueAlterItem *items, uint32 nitems);
 
-/* Element i of an ACL as the core keeps it. */
+/* Convert element i of an ACL to the core's format. */
 extern QcQueueAlterItem qlog_acl_item(const Acl *acl, uint32 i);
 
-/* What stands for no ACL: the owner has everything.	palloc'ed. */
+/* Build the palloc'd equivalent of having no ACL: the owner has all privileges. */
 extern Acl *qlog_acl_default(Oid owner);
 
-/* Has the role any (or, with ACLMASK_ALL, all) of these privileges? */
+/* Does the role have any (or, with ACLMASK_ALL, all) of these privileges? */
 extern bool qlog_acl_has(const QlogQueue *queue, Oid role, AclMode privileges, AclMaskHow how);
 
 /* Does the current role own the queue, or is it a member of the owner? */
 extern bool qlog_acl_owns(const QlogQueue *queue);
 
-/* Is the current role there to monitor the server? */
+/* Does the current role have the privileges of pg_monitor? */
 extern bool qlog_acl_monitors(void);
 
-/* Does the role own the queue, or stand in its ACL? */
+/* Is the role the queue's owner, or a grantee in its ACL? */
 extern bool qlog_acl_names(const QlogQueue *queue, Oid role);
 
-/* May the current role know about the queue: has it any privilege, or is it there to monitor the server? */
+/* May the current role see the queue, as its owner, with any privilege or through pg_monitor? */
 extern bool qlog_acl_sees(const QlogQueue *queue);
 
-/* 42501 when the current role lacks the privilege; an owner may manage whatever the ACL says. */
+/* Raise 42501 if the current role lacks the privilege. The owner may always manage the queue. */
 extern void qlog_acl_check(const QlogQueue *queue, AclMode privilege, QlogName name);
 
-/* 42501 when the current role does not own the queue. */
+/* Raise 42501 if the current role does not own the queue. */
 extern void qlog_acl_check_owner(const QlogQueue *queue, QlogName name);
 
-/* 42501 when the current role may not create queues in this database. */
+/* Raise 42501 if the current role may not create queues in this database. */
 extern void qlog_acl_check_create(QlogName queue);
 
-/* Lock the role against being dropped before a queue names it; 42704 when it is gone already. */
+/* Keep a role from being dropped until the transaction ends. Raises 42704 if it is gone. */
 extern void qlog_acl_lock_role(Oid role);
 
 #endif							/* QLOG_CATALOG_ACL_H */

@@ -1,6 +1,6 @@
 /*
  * alter.c
- *		New definitions of queues, from a function to the transaction's entry.
+ *		Staging new definitions of queues (alter.h).
  */
 #include "pg/catalog/alter.h"
 
@@ -12,9 +12,9 @@
 #include "pg/catalog/namelock.h"
 #include "pg/shared/shmem.h"
 
-/* 42501 unless the current role may alter the queue. */
+/* Raise 42501 unless the current role may alter the queue. */
 static void
-check_right(const QlogQueue *queue, bool by_owner, QlogName name)
+alter_check_privilege(const QlogQueue *queue, bool by_owner, QlogName name)
 {
 	if (by_owner)
 		qlog_acl_check_owner(queue, name);
@@ -26,19 +26,19 @@ void
 qlog_alter_begin(QlogName name, bool by_owner, LOCKMODE mode, QlogQueue *queue)
 {
 	/*
-	 * Only who may alter it may wait for its lock; after the wait it may be another queue, or
-	 * gone.
+	 * Check first, so that an unprivileged role cannot take the lock. Check again after the wait,
+	 * because the name may then mean another queue, or none.
 	 */
 	qlog_queue_require(name, queue);
-	check_right(queue, by_owner, name);
+	alter_check_privilege(queue, by_owner, name);
 	qlog_lock_name(name, mode);
 	qlog_queue_require(name, queue);
-	check_right(queue, by_owner, name);
+	alter_check_privilege(queue, by_owner, name);
 }
 
-/* Elements of its ACL as the log keeps them, palloc'ed. */
+/* Convert an ACL, which may be NULL, into a palloc'd array of grants. Raises 54000 if too long. */
 static QcQueueAlterItem *
-acl_items(const Acl *acl, uint32 *nitems)
+alter_acl_items(const Acl *acl, uint32 *nitems)
 {
 	uint32		n = acl == NULL ? 0 : (uint32) ACL_NUM(acl);
 	QcQueueAlterItem *items = palloc(Max(n, 1) * sizeof(QcQueueAlterItem));
@@ -57,11 +57,11 @@ acl_items(const Acl *acl, uint32 *nitems)
 }
 
 /*
- * A longer dedup window does not bring back what had left the shorter one: those ids may be forgotten already, and a start
- * reads all that are known from the logs.
+ * If the dedup window grows, record where the old one began. Older ids may already be forgotten,
+ * and a restart must not bring them back from the logs. Takes the state lock.
  */
 static void
-keep_forgotten(uint64 id, QcOptions *options)
+alter_bound_dedup_window(uint64 id, QcOptions *options)
 {
 	const QcQueue *queue;
 	int64		since = 0;
@@ -83,16 +83,15 @@ keep_forgotten(uint64 id, QcOptions *options)
 	}
 }
 
-/* Stage the definition, and what the name means from now on. */
-static void
-stage(const QlogQueue *queue, QlogName name)
+void
+qlog_alter_stage(const QlogQueue *queue, QlogName name)
 {
 	QlogQueue	changed = *queue;
 	QcQueueAlter alter = {.queue = queue->id, .owner = queue->owner};
 	uint8		options[QC_OPTIONS_ENCODED_MAX];
 	QcWriter	w;
 	uint32		nitems;
-	QcQueueAlterItem *items = acl_items(queue->acl, &nitems);
+	QcQueueAlterItem *items = alter_acl_items(queue->acl, &nitems);
 
 	changed.flags &= (uint8) ~QC_QUEUE_HAS_ACL;
 	if (queue->acl != NULL)
@@ -101,7 +100,7 @@ stage(const QlogQueue *queue, QlogName name)
 		changed.acl = MemoryContextAlloc(qlog_stage_context(), ACL_SIZE(queue->acl));
 		memcpy(changed.acl, queue->acl, ACL_SIZE(queue->acl));
 	}
-	keep_forgotten(queue->id, &changed.options);
+	alter_bound_dedup_window(queue->id, &changed.options);
 	qc_writer_init(&w, options, sizeof(options));
 	qc_options_put(&w, &changed.options);
 	alter.flags = changed.flags;
@@ -116,16 +115,10 @@ stage(const QlogQueue *queue, QlogName name)
 }
 
 void
-qlog_alter_stage(const QlogQueue *queue, QlogName name)
-{
-	stage(queue, name);
-}
-
-void
 qlog_alter_rename(const QlogQueue *queue, QlogName name, QlogName new_name)
 {
 	qlog_stage_change(QLOG_CHANGE_RENAMED, queue, 0, name);
-	stage(queue, new_name);
+	qlog_alter_stage(queue, new_name);
 }
 
 void

@@ -1,9 +1,10 @@
 /*
  * alter.h
- *		Changing a queue: its name, owner, options, ACL and pauses, with the transaction.
+ *		Changing a queue's name, owner, options, ACL and pauses within a transaction.
  *
- * A function begins, changes its copy of the queue, and stages that.  The change is seen by its own transaction at once
- * and by others from COMMIT on, and undone with its savepoint.
+ * An SQL function calls qlog_alter_begin, changes its copy of the queue, and stages the copy. Its
+ * own transaction sees the change at once, and others after COMMIT. Rolling back to a savepoint
+ * undoes it.
  */
 #ifndef QLOG_CATALOG_ALTER_H
 #define QLOG_CATALOG_ALTER_H
@@ -14,21 +15,25 @@
 #define QLOG_GRANTS_MAX 1000	/* elements of an ACL */
 
 /*
- * The queue, locked against other changes until the transaction ends.  by_owner: only its owner may; otherwise also who
- * may manage it.  mode: ShareUpdateExclusiveLock, or ExclusiveLock to take its name away.	42704, 42501.
+ * Find the queue and lock it against other changes until the transaction ends. The current role
+ * must own it or, unless by_owner is set, have QLOG_MANAGE. mode is ShareUpdateExclusiveLock, or
+ * ExclusiveLock if the name will go away. Raises 42704 or 42501.
  */
 extern void qlog_alter_begin(QlogName name, bool by_owner, LOCKMODE mode, QlogQueue *queue);
 
-/* Stage the queue as it is in *queue now. 54000 when its ACL is too long. */
+/*
+ * Stage *queue as the new definition, known to this transaction under `name`, and assign an xid.
+ * The caller holds the lock on the name. Raises 54000 if the ACL is too long.
+ */
 extern void qlog_alter_stage(const QlogQueue *queue, QlogName name);
 
 /* As qlog_alter_stage, under a new name, which the caller has locked and found free. */
 extern void qlog_alter_rename(const QlogQueue *queue, QlogName name, QlogName new_name);
 
-/* Give the queue to another role, which the caller may act for: the ACL's grants of the old owner are the new one's. */
+/* Give the copy, and the old owner's grants, to a new owner. The caller checks the permission. */
 extern void qlog_alter_owner(QlogQueue *queue, Oid owner);
 
-/* Add to (or take from) the privileges of a role, InvalidOid = PUBLIC. */
+/* Grant or revoke privileges in the copy. InvalidOid means PUBLIC. */
 extern void qlog_alter_acl(QlogQueue *queue, Oid role, AclMode privileges, bool add);
 
 #endif							/* QLOG_CATALOG_ALTER_H */

@@ -1,9 +1,10 @@
 /*
  * drop_owned.c
- *		DROP OWNED and REASSIGN OWNED do with the queues of the current database what they do with its tables.
+ *		DROP OWNED and REASSIGN OWNED treat the current database's queues like its tables.
  *
- * PostgreSQL finds what a role owns in pg_shdepend, where queues are not.	So these commands are followed here: when the
- * server has done its part, and thereby has checked that the user may, the queues come.	Everything else passes by.
+ * PostgreSQL finds a role's objects in pg_shdepend, which does not list queues. Our utility hook
+ * therefore handles the queues after the server has run the command, and so has checked the user's
+ * permission. The hook also announces an explicit ROLLBACK to pg/commit/xact_leases.c.
  */
 #include "pg/catalog/drop_owned.h"
 
@@ -22,12 +23,15 @@
 
 static ProcessUtility_hook_type previous_hook = NULL;
 
-/* What happens to a queue that names the role; it is locked. */
+/* An action on a queue that names the role. The queue's name is locked exclusively. */
 typedef void (*QueueAction) (QlogListed *listed, Oid role, Oid new_owner);
 
-/* Lock the queue under the name that it has, whatever that is by then; false = it is gone. */
+/*
+ * Lock the queue's name exclusively, trying again if it was renamed during the wait, and refresh
+ * *listed. Returns false if the queue is gone.
+ */
 static bool
-lock_queue(uint64 id, QlogListed *listed)
+owned_lock_queue(uint64 id, QlogListed *listed)
 {
 	QlogQueue	found;
 
@@ -40,9 +44,9 @@ lock_queue(uint64 id, QlogListed *listed)
 	return false;
 }
 
-/* Call the action for each queue of this database that the role owns or has privileges on. */
+/* Lock each queue of this database that names the role, and call the action if it still does. */
 static void
-each_naming(Oid role, QueueAction action, Oid new_owner)
+owned_visit_queues(Oid role, QueueAction action, Oid new_owner)
 {
 	QlogListed *listed = palloc(sizeof(QlogListed));
 	uint32		n;
@@ -52,16 +56,18 @@ each_naming(Oid role, QueueAction action, Oid new_owner)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (qlog_list_get(ids[i], listed) && qlog_acl_names(&listed->queue, role) &&
-			lock_queue(ids[i], listed) && qlog_acl_names(&listed->queue, role))
+			owned_lock_queue(ids[i], listed) && qlog_acl_names(&listed->queue, role))
 			action(listed, role, new_owner);
 	}
 	pfree(ids);
 	pfree(listed);
 }
 
+/* The QueueAction of DROP OWNED: drop the role's own queue, or else revoke its privileges. */
 static void
-drop_or_revoke(QlogListed *listed, Oid role, Oid new_owner)
+owned_drop_or_revoke(QlogListed *listed, Oid role, Oid new_owner)
 {
+	Assert(qlog_acl_names(&listed->queue, role));
 	(void) new_owner;
 	if (listed->queue.owner == role)
 	{
@@ -73,8 +79,9 @@ drop_or_revoke(QlogListed *listed, Oid role, Oid new_owner)
 	qlog_alter_stage(&listed->queue, listed->name);
 }
 
+/* The QueueAction of REASSIGN OWNED. */
 static void
-reassign(QlogListed *listed, Oid role, Oid new_owner)
+owned_reassign(QlogListed *listed, Oid role, Oid new_owner)
 {
 	if (listed->queue.owner != role || role == new_owner)
 		return;
@@ -83,44 +90,39 @@ reassign(QlogListed *listed, Oid role, Oid new_owner)
 }
 
 static void
-each_role(List *roles, QueueAction action, Oid new_owner)
+owned_visit_roles(List *roles, QueueAction action, Oid new_owner)
 {
 	ListCell   *cell;
 
 	foreach(cell, roles)
-		each_naming(get_rolespec_oid(lfirst_node(RoleSpec, cell), false), action, new_owner);
+		owned_visit_queues(get_rolespec_oid(lfirst_node(RoleSpec, cell), false), action, new_owner);
 }
 
-/* Where qlog is out of service nothing can be done; DROP ROLE is refused then. */
-static bool
-in_service(void)
-{
-	return !IsBinaryUpgrade &&
-		pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED;
-}
-
+/* Stage the changes to queues for a DROP OWNED or REASSIGN OWNED that the server has run. */
 static void
-follow(const Node *statement)
+owned_apply_statement(const Node *statement)
 {
+	Assert(IsA(statement, DropOwnedStmt) || IsA(statement, ReassignOwnedStmt));
 	qlog_gate_check();
 	if (IsA(statement, DropOwnedStmt))
-		each_role(((const DropOwnedStmt *) statement)->roles, drop_or_revoke, InvalidOid);
+		owned_visit_roles(((const DropOwnedStmt *) statement)->roles, owned_drop_or_revoke, InvalidOid);
 	else
 	{
 		const ReassignOwnedStmt *stmt = (const ReassignOwnedStmt *) statement;
 
-		each_role(stmt->roles, reassign, get_rolespec_oid(stmt->newrole, false));
+		owned_visit_roles(stmt->roles, owned_reassign, get_rolespec_oid(stmt->newrole, false));
 	}
 }
 
+/* The ProcessUtility_hook: announce a ROLLBACK, run the statement, then handle owned queues. */
 static void
-on_utility(PlannedStmt *planned, const char *text, bool read_only_tree,
+owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		   ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
 		   DestReceiver *receiver, QueryCompletion *completion)
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 
-	/* The statement of a COMMIT, for one, may be gone when it has been run. */
+	/* Look now: running a statement such as COMMIT may free it. */
 	bool		ours = IsA(planned->utilityStmt, DropOwnedStmt) ||
 		IsA(planned->utilityStmt, ReassignOwnedStmt);
 
@@ -129,13 +131,15 @@ on_utility(PlannedStmt *planned, const char *text, bool read_only_tree,
 		qlog_xact_leases_ending();
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
-	if (ours && in_service())
-		follow(planned->utilityStmt);
+
+	/* If qlog is out of service, the queues stay as they are and DROP ROLE is refused. */
+	if (ours && !IsBinaryUpgrade && pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED)
+		owned_apply_statement(planned->utilityStmt);
 }
 
 void
 qlog_drop_owned_init(void)
 {
 	previous_hook = ProcessUtility_hook;
-	ProcessUtility_hook = on_utility;
+	ProcessUtility_hook = owned_utility_hook;
 }

@@ -1,9 +1,10 @@
 /*
  * hooks.c
- *		DROP DATABASE and DROP EXTENSION drop the queues of the database with their transaction; DROP ROLE is refused
- *		while a queue names the role; pg_backup_start() is told to pg/shared/backup.c.
+ *		The object access hook.
  *
- * Where the extension is absent these hooks find no queue and do nothing.
+ * DROP DATABASE and DROP EXTENSION drop the database's queues in their own transaction. DROP ROLE
+ * is refused while a queue names the role. Calls of pg_backup_start() are reported to
+ * pg/shared/backup.c. In a database without the extension there are no queues to drop.
  */
 #include "pg/catalog/hooks.h"
 
@@ -29,14 +30,14 @@
 
 static object_access_hook_type previous_hook = NULL;
 
-/* DROP DATABASE: drop the queues of the database, which nobody is connected to, when this transaction commits. */
+/* Stage the drop of all queues of another database, taking our exclusive lock on that database. */
 static void
-drop_other_queues(Oid database)
+hook_drop_database(Oid database)
 {
 	uint64	   *ids;
 	uint32		n;
 
-	/* Out of service: they are dropped when it is known that the database is gone (pg/worker/sweeper.c). */
+	/* If qlog is out of service, pg/worker/sweeper.c drops the orphaned queues later. */
 	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FAILED)
 		return;
 	qlog_gate_check();
@@ -52,9 +53,11 @@ drop_other_queues(Oid database)
 	pfree(ids);
 }
 
-/* DROP EXTENSION: drop all queues of this database, those that the transaction has made as well. */
+/*
+ * Lock this database's queues and stage their drop, including ones that this transaction created.
+ */
 static void
-drop_own_queues(void)
+hook_drop_extension(void)
 {
 	QlogListed *listed = palloc(sizeof(QlogListed));
 	uint64	   *ids;
@@ -73,10 +76,11 @@ drop_own_queues(void)
 	pfree(listed);
 }
 
-/* Is this the newest thing that the transaction says about the queue? */
+/* Is staged change i the transaction's last one for its queue, apart from new partitions? */
 static bool
-is_newest(uint32 i)
+hook_is_last_change(uint32 i)
 {
+	Assert(i < qlog_stage.nchanges);
 	for (uint32 k = i + 1; k < qlog_stage.nchanges; k++)
 	{
 		if (qlog_stage.changes[k].kind != QLOG_CHANGE_PARTITION &&
@@ -86,9 +90,12 @@ is_newest(uint32 i)
 	return true;
 }
 
-/* Queues of any database that will name the role when this transaction commits. */
+/*
+ * Count the queues of all databases that will name the role once this transaction commits: the
+ * committed ones, corrected by the staged changes. Takes the state lock in shared mode.
+ */
 static uint32
-count_naming(Oid role)
+hook_count_role_queues(Oid role)
 {
 	uint32		n;
 	uint64	   *ids = qlog_list_queues(InvalidOid, role, &n);
@@ -98,7 +105,7 @@ count_naming(Oid role)
 	{
 		const QlogChange *change = &qlog_stage.changes[i];
 
-		if (change->kind == QLOG_CHANGE_PARTITION || !is_newest(i))
+		if (change->kind == QLOG_CHANGE_PARTITION || !hook_is_last_change(i))
 			continue;
 		for (uint32 k = 0; k < n; k++)
 			naming -= ids[k] == change->queue.id;
@@ -109,9 +116,9 @@ count_naming(Oid role)
 	return naming;
 }
 
-/* Refuse to drop a role that owns queues or has privileges on some. */
+/* Lock the role, and refuse to drop it if it owns a queue or has privileges on one. */
 static void
-keep_role(Oid role)
+hook_drop_role(Oid role)
 {
 	uint32		n;
 
@@ -122,7 +129,7 @@ keep_role(Oid role)
 	 * it shared.
 	 */
 	LockSharedObject(AuthIdRelationId, role, 0, AccessExclusiveLock);
-	n = count_naming(role);
+	n = hook_count_role_queues(role);
 	if (n > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
@@ -134,15 +141,16 @@ keep_role(Oid role)
 }
 
 static bool
-is_ours(Oid extension)
+hook_is_our_extension(Oid extension)
 {
 	char	   *name = get_extension_name(extension);
 
 	return name != NULL && strcmp(name, "qlog") == 0;
 }
 
+/* The object_access_hook. Drops are ignored during a binary upgrade. */
 static void
-on_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg)
+hook_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg)
 {
 	if (previous_hook != NULL)
 		previous_hook(access, class, object, sub, arg);
@@ -151,16 +159,16 @@ on_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *
 	if (access != OAT_DROP || IsBinaryUpgrade)
 		return;
 	if (class == DatabaseRelationId)
-		drop_other_queues(object);
-	else if (class == ExtensionRelationId && is_ours(object))
-		drop_own_queues();
+		hook_drop_database(object);
+	else if (class == ExtensionRelationId && hook_is_our_extension(object))
+		hook_drop_extension();
 	else if (class == AuthIdRelationId)
-		keep_role(object);
+		hook_drop_role(object);
 }
 
 void
 qlog_hooks_init(void)
 {
 	previous_hook = object_access_hook;
-	object_access_hook = on_object_access;
+	object_access_hook = hook_object_access;
 }

@@ -12,25 +12,30 @@
 
 #include "core/apply/alter.h"
 
-#define STEP 256				/* room for so many more than there were */
+#define STEP 256				/* extra room for queues created between two attempts */
 
-/* State lock. */
+/* Is the queue committed, and does it pass the filters? Needs the state lock. */
 static bool
-is_wanted(const QcQueue *queue, Oid database, Oid role)
+list_matches(const QcQueue *queue, Oid database, Oid role)
 {
+	Assert(LWLockHeldByMe(&qlog_shared->state_lock));
 	return (queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING) &&
 		(!OidIsValid(database) || queue->database == database) &&
 		(!OidIsValid(role) || qc_queue_names_role(qlog_state, queue, role));
 }
 
-/* The array grows outside the lock until they fit, with room for `spare` more. */
+/*
+ * Collect the ids of the matching queues in one shared hold of the state lock, leaving room for
+ * `spare` more. If they do not fit, a larger array is allocated outside the lock and we try again.
+ */
 static uint64 *
-list(Oid database, Oid role, uint32 spare, uint32 *n)
+list_collect_ids(Oid database, Oid role, uint32 spare, uint32 *n)
 {
 	uint64	   *ids = NULL;
 	uint32		max = 0;
 	uint32		found = 0;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	do
 	{
 		if (ids != NULL)
@@ -43,7 +48,7 @@ list(Oid database, Oid role, uint32 spare, uint32 *n)
 		for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
 			 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
 		{
-			if (!is_wanted(queue, database, role))
+			if (!list_matches(queue, database, role))
 				continue;
 			if (found < max)
 				ids[found] = queue->id;
@@ -58,13 +63,13 @@ list(Oid database, Oid role, uint32 spare, uint32 *n)
 uint64 *
 qlog_list_queues(Oid database, Oid role, uint32 *n)
 {
-	return list(database, role, 0, n);
+	return list_collect_ids(database, role, 0, n);
 }
 
 uint64 *
 qlog_list_visible(uint32 *n)
 {
-	uint64	   *ids = list(MyDatabaseId, InvalidOid, qlog_stage.nchanges, n);
+	uint64	   *ids = list_collect_ids(MyDatabaseId, InvalidOid, qlog_stage.nchanges, n);
 
 	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
 	{
@@ -75,8 +80,9 @@ qlog_list_visible(uint32 *n)
 }
 
 static void
-set_name(QlogListed *listed, const char *text, uint16 len)
+list_set_name(QlogListed *listed, const char *text, uint16 len)
 {
+	Assert(len <= QLOG_NAME_MAX);
 	memcpy(listed->text, text, len);
 	listed->name.text = listed->text;
 	listed->name.len = len;
@@ -99,7 +105,7 @@ qlog_list_get(uint64 id, QlogListed *listed)
 		queue = qc_queue_by_id(qlog_state, id);
 		if (queue != NULL)
 		{
-			set_name(listed, qc_name_at(qlog_state, queue->name), queue->name_len);
+			list_set_name(listed, qc_name_at(qlog_state, queue->name), queue->name_len);
 			listed->created_at = queue->created_at;
 			listed->npartitions = queue->npartitions;
 			listed->damaged = queue->damaged;
@@ -111,6 +117,6 @@ qlog_list_get(uint64 id, QlogListed *listed)
 			return false;
 	}
 	if (change != NULL)
-		set_name(listed, change->name, change->name_len);
+		list_set_name(listed, change->name, change->name_len);
 	return true;
 }

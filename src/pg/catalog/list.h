@@ -1,6 +1,8 @@
 /*
  * list.h
- *		Which queues there are, and what they are like.
+ *		Listing queues and their definitions, for views and hooks.
+ *
+ * These functions take the state lock in shared mode and return copies.
  */
 #ifndef QLOG_CATALOG_LIST_H
 #define QLOG_CATALOG_LIST_H
@@ -21,15 +23,18 @@ typedef struct QlogListed
 } QlogListed;
 
 /*
- * Ids of the committed queues of a database (InvalidOid: of all) that a role owns or that its ACLs name (InvalidOid: all),
- * oldest first; *n of them, palloc'ed.	 What the current transaction has changed is not looked at.
+ * Return a palloc'd array of the *n ids of a database's committed queues whose owner or grantee is
+ * `role`, oldest first. InvalidOid means any database or any role. Staged changes are ignored.
  */
 extern uint64 *qlog_list_queues(Oid database, Oid role, uint32 *n);
 
-/* Ids of the queues of this database that the current transaction may see, its own new ones included. */
+/* Likewise for all queues of this database, plus the ones that this transaction has created. */
 extern uint64 *qlog_list_visible(uint32 *n);
 
-/* false = it is gone, or dropped by this transaction.  No privilege is checked. */
+/*
+ * Describe a queue as this transaction sees it. Returns false if it is gone or this transaction
+ * has dropped it. No privilege is checked.
+ */
 extern bool qlog_list_get(uint64 id, QlogListed *listed);
 
 #endif							/* QLOG_CATALOG_LIST_H */

@@ -1,10 +1,11 @@
 /*
  * lookup.c
- *		Names to queues, and their creation.
+ *		Finding, creating and dropping queues (lookup.h).
  *
- * A push that fills a gap in the catalog logs the creation as an entry of its own, also in the WAL: a joint transaction
- * of anybody may refer to it, and its WAL record must not come back without what it refers to.  Whoever meets the new
- * object for the first time passes through its lock, and so comes after that WAL record.
+ * A push that creates a missing object logs the creation as an entry of its own, and in the WAL
+ * too. Any joint transaction may refer to the object, and its WAL record must not be restored
+ * without the creation. A backend briefly takes the object's lock before its first use, so its own
+ * WAL records follow that of the creation.
  */
 #include "pg/catalog/lookup.h"
 
@@ -21,11 +22,11 @@
 
 #include "core/delivery/volume.h"
 
-
-/* Copy out what functions need of a queue, without its ACL.  State lock. */
+/* Copy a queue's definition, without its ACL. Needs the state lock. */
 static void
-describe(const QcQueue *from, QlogQueue *queue)
+lookup_copy_queue(const QcQueue *from, QlogQueue *queue)
 {
+	Assert(LWLockHeldByMe(&qlog_shared->state_lock));
 	queue->id = from->id;
 	queue->log = from->log_id;
 	queue->default_partition = from->default_partition_id;
@@ -37,10 +38,11 @@ describe(const QcQueue *from, QlogQueue *queue)
 	queue->options = from->options;
 }
 
-/* Copy the elements of its ACL.	 State lock. */
+/* Copy a queue's grants into an array of from->ngrants items. Needs the state lock. */
 static void
-copy_grants(const QcQueue *from, QcQueueAlterItem *items)
+lookup_copy_grants(const QcQueue *from, QcQueueAlterItem *items)
 {
+	Assert(LWLockHeldByMe(&qlog_shared->state_lock));
 	for (const QcGrant *grant = QC_AT(qlog_state, QcGrant, from->grants); grant != NULL;
 		 grant = QC_AT(qlog_state, QcGrant, grant->next))
 	{
@@ -51,29 +53,37 @@ copy_grants(const QcQueue *from, QcQueueAlterItem *items)
 	}
 }
 
-/* A queue of this database by name, or by id when name is NULL.	State lock. */
+/*
+ * Find a committed queue of this database by name or, if that is NULL, by id. Needs the state
+ * lock.
+ */
 static const QcQueue *
-find_queue(const QlogName *name, uint64 id)
+lookup_in_state(const QlogName *name, uint64 id)
 {
 	const QcQueue *found = name != NULL ?
 		qc_queue_by_name(qlog_state, MyDatabaseId, name->text, name->len) :
 		qc_queue_by_id(qlog_state, id);
 
+	Assert(LWLockHeldByMe(&qlog_shared->state_lock));
 	if (found == NULL || found->database != MyDatabaseId ||
 		(found->state != QC_QUEUE_LIVE && found->state != QC_QUEUE_DROPPING))
 		return NULL;
 	return found;
 }
 
-/* Look into shared memory.	The ACL goes to the memory of names. */
+/*
+ * Copy a queue out of the state, or return false. Takes the state lock in shared mode, and again
+ * if room for the grants must be allocated first. The ACL lives in the name cache's context.
+ */
 static bool
-read_queue(const QlogName *name, uint64 id, QlogQueue *queue)
+lookup_read_queue(const QlogName *name, uint64 id, QlogQueue *queue)
 {
 	QcQueueAlterItem *items = NULL;
 	uint32		max = 0;
 	uint32		nitems = 0;
 	bool		found;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	do
 	{
 		const QcQueue *from;
@@ -84,13 +94,13 @@ read_queue(const QlogName *name, uint64 id, QlogQueue *queue)
 			max = nitems;
 		}
 		qlog_lock_state_shared();
-		from = find_queue(name, id);
+		from = lookup_in_state(name, id);
 		found = from != NULL;
 		nitems = found ? from->ngrants : 0;
 		if (found && nitems <= max)
 		{
-			describe(from, queue);
-			copy_grants(from, items);
+			lookup_copy_queue(from, queue);
+			lookup_copy_grants(from, items);
 		}
 		qlog_unlock_state();
 	} while (nitems > max);
@@ -105,9 +115,12 @@ read_queue(const QlogName *name, uint64 id, QlogQueue *queue)
 	return found;
 }
 
-/* QlogNamedCheck: does the name, or id, still mean this queue?	It may have another definition by now. */
+/*
+ * The QlogNamedCheck for queues: does the name or id still mean this queue? An altered definition
+ * is read again. Takes the state lock in shared mode.
+ */
 static bool
-check_queue(uint64 scope, QlogName name, QlogNamed *named)
+lookup_revalidate(uint64 scope, QlogName name, QlogNamed *named)
 {
 	const QlogName *by_name = scope == QLOG_NAMES_QUEUES ? &name : NULL;
 	QlogQueue	now;
@@ -115,15 +128,16 @@ check_queue(uint64 scope, QlogName name, QlogNamed *named)
 	bool		same;
 	bool		altered = false;
 
+	Assert(scope == QLOG_NAMES_QUEUES || scope == QLOG_NAMES_BY_ID);
 	qlog_lock_state_shared();
-	found = find_queue(by_name, named->queue.id);
+	found = lookup_in_state(by_name, named->queue.id);
 	same = found != NULL && found->id == named->queue.id;
 	if (same)
 		altered = found->altered_seq != named->queue.altered_seq;
 	qlog_unlock_state();
 	if (!altered)
 		return same;
-	if (!read_queue(by_name, named->queue.id, &now) || now.id != named->queue.id)
+	if (!lookup_read_queue(by_name, named->queue.id, &now) || now.id != named->queue.id)
 		return false;
 	named->queue = now;
 	return true;
@@ -142,7 +156,7 @@ qlog_queue_find(QlogName name, QlogQueue *queue)
 		*queue = change->queue;
 		return change->kind == QLOG_CHANGE_CREATED || change->kind == QLOG_CHANGE_ALTERED;
 	}
-	named = qlog_names_find(QLOG_NAMES_QUEUES, name, check_queue);
+	named = qlog_names_find(QLOG_NAMES_QUEUES, name, lookup_revalidate);
 	if (named != NULL)
 	{
 		*queue = named->queue;
@@ -150,7 +164,7 @@ qlog_queue_find(QlogName name, QlogQueue *queue)
 	}
 	tag = qlog_tag_queue(MyDatabaseId, name);
 	(void) LockAcquire(&tag, RowShareLock, false, false);
-	found = read_queue(&name, 0, queue);
+	found = lookup_read_queue(&name, 0, queue);
 	LockRelease(&tag, RowShareLock, false);
 	if (found)
 		qlog_names_enter(QLOG_NAMES_QUEUES, name)->queue = *queue;
@@ -169,20 +183,20 @@ qlog_queue_by_id(uint64 id, QlogQueue *queue)
 		*queue = change->queue;
 		return change->kind != QLOG_CHANGE_DROPPED;
 	}
-	named = qlog_names_find(QLOG_NAMES_BY_ID, key, check_queue);
+	named = qlog_names_find(QLOG_NAMES_BY_ID, key, lookup_revalidate);
 	if (named != NULL)
 	{
 		*queue = named->queue;
 		return true;
 	}
-	if (!read_queue(NULL, id, queue))
+	if (!lookup_read_queue(NULL, id, queue))
 		return false;
 	qlog_names_enter(QLOG_NAMES_BY_ID, key)->queue = *queue;
 	return true;
 }
 
 static void
-no_such_queue(QlogName name)
+lookup_no_such_queue(QlogName name)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
@@ -194,7 +208,7 @@ void
 qlog_queue_require(QlogName name, QlogQueue *queue)
 {
 	if (!qlog_queue_find(name, queue))
-		no_such_queue(name);
+		lookup_no_such_queue(name);
 }
 
 void
@@ -247,6 +261,7 @@ qlog_submit_catalog(QcEffectKind kind, const void *fixed)
 	QcWriter	w;
 	QcError		err;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	qc_writer_init(&w, bytes, size);
 	qc_effect_put(&w, kind, fixed, 0);
 	qc_error_clear(&err);
@@ -257,25 +272,22 @@ qlog_submit_catalog(QcEffectKind kind, const void *fixed)
 	qlog_commit_in_wal(plan);
 }
 
-/* Ids for a new queue, which are never used again whatever becomes of it. */
-static void
-take_queue_ids(QlogQueue *queue)
+/*
+ * Describe a new queue of the current role in *queue, and return the effect that creates it.
+ * `encoded` holds the same options in the log's format. Locks the role, and takes the state lock
+ * to draw ids that are not reused even if the creation fails.
+ */
+static QcQueueCreate
+lookup_new_queue(QlogName name, const QcOptions *options, QcStr encoded, QlogQueue *queue)
 {
+	QcQueueCreate create = {.database = MyDatabaseId, .owner = GetUserId(), .options = encoded};
+
+	qlog_acl_lock_role(GetUserId());
 	qlog_lock_state();
 	queue->id = qlog_state->next_queue_id++;
 	queue->default_partition = qlog_state->next_partition_id++;
 	qlog_unlock_state();
 	queue->log = qc_log_of_queue(qlog_state->shards, queue->id);
-}
-
-/* Fill in a new queue of the current role, and the effect that makes it.  options: encoded. */
-static QcQueueCreate
-new_queue(QlogName name, const QcOptions *options, QcStr encoded, QlogQueue *queue)
-{
-	QcQueueCreate create = {.database = MyDatabaseId, .owner = GetUserId(), .options = encoded};
-
-	qlog_acl_lock_role(GetUserId());
-	take_queue_ids(queue);
 	queue->owner = create.owner;
 	queue->flags = 0;
 	queue->altered_seq = 0;
@@ -302,7 +314,7 @@ qlog_create_queue(QlogName name, const QcOptions *options)
 	qc_options_put(&w, options);
 	encoded.len = (uint16) w.len;
 	(void) GetCurrentTransactionId();
-	create = new_queue(name, options, encoded, &queue);
+	create = lookup_new_queue(name, options, encoded, &queue);
 	queue.own = true;
 	qlog_stage_effect(queue.id, QC_EFFECT_QUEUE_CREATE, &create);
 	qlog_stage_change(QLOG_CHANGE_CREATED, &queue, 0, name);
@@ -318,16 +330,19 @@ qlog_drop_queue(const QlogQueue *queue, QlogName name)
 	qlog_stage_change(QLOG_CHANGE_DROPPED, queue, 0, name);
 }
 
-/* Make a queue with default options, visible to everybody from now on. */
+/*
+ * Create a queue with default options and commit it at once, abandoning its log if that fails. The
+ * caller holds the lock on the name exclusively.
+ */
 static void
-auto_create(QlogName name, QlogQueue *queue)
+lookup_auto_create(QlogName name, QlogQueue *queue)
 {
 	QcStr		nothing = {NULL, 0};
 	QcOptions	options;
 	QcQueueCreate create;
 
 	qc_options_default(&options);
-	create = new_queue(name, &options, nothing, queue);
+	create = lookup_new_queue(name, &options, nothing, queue);
 	queue->own = false;
 	qlog_log_make(queue->log);
 	PG_TRY();
@@ -343,16 +358,17 @@ auto_create(QlogName name, QlogQueue *queue)
 }
 
 /*
- * Refuse at the call what would be refused at COMMIT in any case.	What this and other transactions have staged is counted
- * when they commit.
+ * Raise an error now if the queue has reached max_bytes, instead of at COMMIT. Staged messages are
+ * counted only when they commit. Takes the state lock in shared mode.
  */
 static void
-check_full(const QlogQueue *queue, QlogName name)
+lookup_check_full(const QlogQueue *queue, QlogName name)
 {
 	uint64		max = (uint64) queue->options.value[QC_OPT_MAX_BYTES];
 	uint64		bytes;
 	QcQueue    *found;
 
+	Assert(!queue->own);
 	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	bytes = found == NULL ? 0 : qc_volume_queue(qlog_state, found);
@@ -366,9 +382,9 @@ check_full(const QlogQueue *queue, QlogName name)
 				 errhint("Let messages be popped and acknowledged, or raise its option max_bytes.")));
 }
 
-/* May the current role push to the queue now? */
+/* Raise an error if the current role may not push, or the queue is paused or full. */
 static void
-check_push(const QlogQueue *queue, QlogName name)
+lookup_check_push(const QlogQueue *queue, QlogName name)
 {
 	qlog_acl_check(queue, QLOG_PUSH, name);
 	if (queue->flags & QC_QUEUE_NO_PUSH)
@@ -377,7 +393,7 @@ check_push(const QlogQueue *queue, QlogName name)
 				 errmsg("queue \"%.*s\" is paused", QLOG_NAME(name)),
 				 errdetail("It takes no messages until queue_resume() is called.")));
 	if (!queue->own && queue->options.value[QC_OPT_MAX_BYTES] != QC_FOREVER)
-		check_full(queue, name);
+		lookup_check_full(queue, name);
 }
 
 void
@@ -388,11 +404,11 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 
 	if (qlog_queue_find(name, queue))
 	{
-		check_push(queue, name);
+		lookup_check_push(queue, name);
 		return;
 	}
 	if (!qlog_auto_create)
-		no_such_queue(name);
+		lookup_no_such_queue(name);
 	qlog_acl_check_create(name);
 	if (qlog_stage_find_queue(name) != NULL)
 	{
@@ -411,11 +427,11 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 	tag = qlog_tag_queue(MyDatabaseId, name);
 	(void) LockAcquire(&database, RowExclusiveLock, false, false);
 	(void) LockAcquire(&tag, ExclusiveLock, false, false);
-	if (!read_queue(&name, 0, queue))
-		auto_create(name, queue);
+	if (!lookup_read_queue(&name, 0, queue))
+		lookup_auto_create(name, queue);
 	LockRelease(&tag, ExclusiveLock, false);
 	LockRelease(&database, RowExclusiveLock, false);
-	check_push(queue, name);
+	lookup_check_push(queue, name);
 	qlog_names_enter(QLOG_NAMES_QUEUES, name)->queue = *queue;
 }
 

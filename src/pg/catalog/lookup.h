@@ -1,10 +1,10 @@
 /*
  * lookup.h
- *		From names to queues and partitions, and making those that do not exist.
+ *		Finding, creating and dropping queues on behalf of SQL functions.
  *
- * Names are resolved in shared memory and remembered per backend; ids are never used again, so what is remembered can
- * only be out of date, never be somebody else's.  What the transaction itself has created or dropped comes first.
- * Who may change a name at the same time: namelock.h.
+ * A lookup tries the transaction's staged changes, then the backend's cache (names.h), then the
+ * shared state. These functions take the state lock themselves, and may wait for the lock on a
+ * name (namelock.h).
  */
 #ifndef QLOG_CATALOG_LOOKUP_H
 #define QLOG_CATALOG_LOOKUP_H
@@ -12,47 +12,54 @@
 #include "pg/catalog/acl.h"
 #include "pg/commit/stage.h"
 
-/* Does the queue exist for this transaction?	Fills *queue. No privilege is checked. */
+/*
+ * Fill in *queue if the name exists for this transaction. If the name is not cached, this waits
+ * for any transaction that is creating, dropping or renaming it. No privilege is checked.
+ */
 extern bool qlog_queue_find(QlogName name, QlogQueue *queue);
 
-/* The queue: 42704 with a HINT. No privilege is checked. */
+/* Like qlog_queue_find, but raise 42704 if the queue does not exist. */
 extern void qlog_queue_require(QlogName name, QlogQueue *queue);
 
-/* The queue, on which the current role has the privilege (QLOG_POP ...): 42704 with a HINT, 42501. */
+/* Like qlog_queue_require, and raise 42501 if the current role lacks the privilege. */
 extern void qlog_queue_get(QlogName name, AclMode privilege, QlogQueue *queue);
 
-/* A queue of this database by its id, as this transaction sees it.	false = it is gone.  No privilege is checked. */
+/* Like qlog_queue_find, but by id within this database, and without waiting for a name. */
 extern bool qlog_queue_by_id(uint64 id, QlogQueue *queue);
 
 /*
- * The queue to push to: 42501 without the privilege, 55000 when pushes are paused.	Made with default options when it is missing, qlog.auto_create is on and the role may create
- * queues in the database; otherwise as qlog_queue_get.  The creation commits at once.
+ * Find the queue for a push. Raises 42501 without the privilege, 55000 if pushes are paused, and
+ * 53400 if the queue is full.
+ *
+ * A missing queue raises 42704 unless qlog.auto_create is on. It is then created with default
+ * options, if the role may create queues. The creation commits at once, unless this transaction
+ * has itself freed the name.
  */
 extern void qlog_queue_for_push(QlogName name, QlogQueue *queue);
 
-/* qlog_acl_sees for a queue of which this was copied out of the state. */
+/* Like qlog_acl_sees, given fields copied from the state. The ACL is looked up if needed. */
 extern bool qlog_queue_seen(uint64 id, Oid owner, uint8 flags);
 
-/* The same for ids of leases, which are for those who may answer or manage, and for monitors. */
+/* Likewise for lease ids, which are shown to roles that may pop, manage or monitor. */
 extern bool qlog_queue_shows_leases(uint64 id, Oid owner, uint8 flags);
 
 /* zstd level for pushes to the queue. */
 extern int	qlog_queue_level(const QlogQueue *queue);
 
 /*
- * Lock a committed queue so that nobody drops it while something is added to it, whose entry could not be applied then.
- * 42704 when it is gone.
+ * Keep a committed queue from being dropped while an object is added to it, whose entry could
+ * otherwise not be applied. Takes heavyweight locks, and raises 42704 if the queue is gone.
  */
 extern void qlog_queue_lock(const QlogQueue *queue, QlogName name);
 extern void qlog_queue_unlock(const QlogQueue *queue);
 
-/* Log one catalog effect at once, in the WAL too. */
+/* Commit one catalog effect at once, outside the transaction, in the log and in the WAL. */
 extern void qlog_submit_catalog(QcEffectKind kind, const void *fixed);
 
-/* Stage the creation: new ids, and an xid, since PostgreSQL's commit decides it. */
+/* Stage a new queue whose name the caller has locked. Assigns an xid, as the commit decides it. */
 extern void qlog_create_queue(QlogName name, const QcOptions *options);
 
-/* Stage the drop. */
+/* Stage the drop of a queue that the caller has locked, and assign an xid. */
 extern void qlog_drop_queue(const QlogQueue *queue, QlogName name);
 
 #endif							/* QLOG_CATALOG_LOOKUP_H */

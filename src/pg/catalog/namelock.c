@@ -8,7 +8,7 @@
 
 #include "core/state/state.h"
 
-/* field 4 of our lock tags */
+/* The kind of the locked object, kept in field 4 of the tag. */
 typedef enum LockClass
 {
 	LOCK_DATABASE = 0x7101,
@@ -20,7 +20,7 @@ typedef enum LockClass
 } LockClass;
 
 static LOCKTAG
-lock_tag(LockClass class, Oid database, uint64 hash)
+namelock_tag(LockClass class, Oid database, uint64 hash)
 {
 	LOCKTAG		tag = {.locktag_field1 = database, .locktag_field2 = (uint32) (hash >> 32),
 		.locktag_field3 = (uint32) hash, .locktag_field4 = class,
@@ -32,31 +32,31 @@ lock_tag(LockClass class, Oid database, uint64 hash)
 LOCKTAG
 qlog_tag_database(Oid database)
 {
-	return lock_tag(LOCK_DATABASE, database, 0);
+	return namelock_tag(LOCK_DATABASE, database, 0);
 }
 
 LOCKTAG
 qlog_tag_queue(Oid database, QlogName name)
 {
-	return lock_tag(LOCK_QUEUE, database, qc_hash_name(database, name.text, name.len));
+	return namelock_tag(LOCK_QUEUE, database, qc_hash_name(database, name.text, name.len));
 }
 
 LOCKTAG
 qlog_tag_queue_id(uint64 queue)
 {
-	return lock_tag(LOCK_QUEUE_ID, MyDatabaseId, queue);
+	return namelock_tag(LOCK_QUEUE_ID, MyDatabaseId, queue);
 }
 
 LOCKTAG
 qlog_tag_partition(Oid database, uint64 queue, QlogName name)
 {
-	return lock_tag(LOCK_PARTITION, database, qc_hash_name(queue, name.text, name.len));
+	return namelock_tag(LOCK_PARTITION, database, qc_hash_name(queue, name.text, name.len));
 }
 
 LOCKTAG
 qlog_tag_group(Oid database, uint64 queue, QlogName name)
 {
-	return lock_tag(LOCK_GROUP, database, qc_hash_name(queue, name.text, name.len));
+	return namelock_tag(LOCK_GROUP, database, qc_hash_name(queue, name.text, name.len));
 }
 
 void
@@ -104,7 +104,7 @@ qlog_lock_queue(const QlogQueue *queue)
 void
 qlog_lock_side(uint64 side)
 {
-	LOCKTAG		tag = lock_tag(LOCK_SIDE, MyDatabaseId, side);
+	LOCKTAG		tag = namelock_tag(LOCK_SIDE, MyDatabaseId, side);
 
 	(void) LockAcquire(&tag, ExclusiveLock, false, false);
 }

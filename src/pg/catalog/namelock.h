@@ -1,13 +1,15 @@
 /*
  * namelock.h
- *		Heavyweight locks on names: who may create, change and drop what at the same time.
+ *		Heavyweight locks that serialize changes to queues, partitions and groups.
  *
- * Concurrent changes of one name are serialized by a heavyweight lock on (database, hash of the name), held to the end of
- * the transaction: ExclusiveLock by whoever makes the name, drops it or takes it away, ShareUpdateExclusiveLock by whoever
- * changes anything else of the queue, so that uses of the queue (RowShareLock, for a moment) go on beside it. What a push
- * makes by itself is locked only for the moment of the creation.  Its tag is of class USERLOCK, which PostgreSQL has kept unused since contrib/userlock went away: it
- * can be seen in pg_locks, takes part in deadlock detection, and never meets an advisory lock of an application
- * (class ADVISORY) or a lock of the server. Two names with the same hash only wait for each other.
+ * A name is locked by its database and its hash until the transaction ends. Creating, dropping and
+ * renaming take ExclusiveLock. Other changes take ShareUpdateExclusiveLock, which does not block
+ * the brief RowShareLock of a lookup. An object that a push creates implicitly is locked only
+ * during its creation.
+ *
+ * The tags have the class USERLOCK, which PostgreSQL has not used since contrib/userlock was
+ * removed. They appear in pg_locks and take part in deadlock detection, but never conflict with
+ * advisory locks or the server's own. Two names with the same hash merely wait for each other.
  */
 #ifndef QLOG_CATALOG_NAMELOCK_H
 #define QLOG_CATALOG_NAMELOCK_H
@@ -16,7 +18,7 @@
 
 #include "storage/lock.h"
 
-/* Tags, for those who lock only for a moment.  Order: database, queue by name, queue by id, partition or group. */
+/* Tags for brief locks. The order is: database, queue name, queue id, partition or group. */
 extern LOCKTAG qlog_tag_database(Oid database);
 extern LOCKTAG qlog_tag_queue(Oid database, QlogName name);
 extern LOCKTAG qlog_tag_queue_id(uint64 queue);
@@ -26,17 +28,17 @@ extern LOCKTAG qlog_tag_group(Oid database, uint64 queue, QlogName name);
 /* Wait for others that change this name; the lock is kept until the transaction ends. */
 extern void qlog_lock_name(QlogName name, LOCKMODE mode);
 
-/* Wait for those who add something to the queue, by whatever name; kept until the transaction ends: before a drop. */
+/* Before a drop, lock out qlog_queue_lock, by the queue's id, until the transaction ends. */
 extern void qlog_lock_queue(const QlogQueue *queue);
 
-/* Wait for others that change a consumer group of this name; kept until the transaction ends, or given back. */
+/* Lock the name of a consumer group until the transaction ends or qlog_group_unlock is called. */
 extern void qlog_group_lock(uint64 queue, QlogName name);
 extern void qlog_group_unlock(uint64 queue, QlogName name);
 
-/* Nobody else creates or drops a queue of the database until the transaction ends. */
+/* Keep others from creating or dropping queues in the database until the transaction ends. */
 extern void qlog_lock_database(Oid database);
 
-/* Nobody else takes dead letters out of the side queue until the transaction ends. */
+/* Keep others from removing dead letters from the side queue until the transaction ends. */
 extern void qlog_lock_side(uint64 side);
 
 #endif							/* QLOG_CATALOG_NAMELOCK_H */

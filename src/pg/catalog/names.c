@@ -1,6 +1,6 @@
 /*
  * names.c
- *		What a backend remembers of names: a hash table, whose entries are checked one by one when queues have changed.
+ *		The backend's cache of names (names.h): a hash table that is discarded when it is full.
  */
 #include "pg/catalog/names.h"
 
@@ -11,9 +11,9 @@
 
 #include "core/state/state.h"
 
-#define CACHE_MAX	16384		/* names that a backend remembers, with those that it has forgotten
-								 * and whose memory is still there */
+#define CACHE_MAX	16384		/* limit on live entries plus `forgotten` */
 
+/* A name in its scope. Only the first len bytes of the name are hashed, compared and copied. */
 typedef struct CacheKey
 {
 	uint64		scope;
@@ -21,21 +21,22 @@ typedef struct CacheKey
 	char		name[QLOG_NAME_MAX];
 } CacheKey;
 
+/* An entry of the hash table. */
 typedef struct CacheEntry
 {
 	CacheKey	key;
-	uint32		generation;		/* of the catalog when this was last known to be so */
+	uint32		generation;		/* catalog generation at which it was last valid */
 	QlogNamed	named;
 } CacheEntry;
 
 static HTAB *cache;
 static MemoryContext cache_context;
-static uint32 asked_generation; /* of the catalog at the last look: what was read since is as new */
-static uint32 forgotten;		/* entries and ACLs of this memory that were replaced */
-static bool cache_has_acl;		/* somebody may hold a pointer into the memory */
+static uint32 asked_generation; /* catalog generation at the last qlog_names_find */
+static uint32 forgotten;		/* dead entries and ACLs that still take memory */
+static bool cache_has_acl;		/* a caller may hold a pointer into cache_context */
 
 static uint32
-cache_hash(const void *key, Size size)
+names_hash_key(const void *key, Size size)
 {
 	const CacheKey *k = key;
 
@@ -44,7 +45,7 @@ cache_hash(const void *key, Size size)
 }
 
 static int
-cache_match(const void *a, const void *b, Size size)
+names_match_key(const void *a, const void *b, Size size)
 {
 	const CacheKey *x = a;
 	const CacheKey *y = b;
@@ -54,7 +55,7 @@ cache_match(const void *a, const void *b, Size size)
 }
 
 static void *
-cache_copy(void *to, const void *from, Size size)
+names_copy_key(void *to, const void *from, Size size)
 {
 	const CacheKey *key = from;
 
@@ -62,10 +63,14 @@ cache_copy(void *to, const void *from, Size size)
 	return memcpy(to, from, offsetof(CacheKey, name) + key->len);
 }
 
-/* Forget all.	Somebody may still look at an ACL: those go at the end of the transaction. */
+/*
+ * Discard the cache. If a caller may still use an ACL, its memory lasts until the transaction
+ * ends.
+ */
 static void
-empty(void)
+names_discard(void)
 {
+	Assert(!cache_has_acl || TopTransactionContext != NULL);
 	cache = NULL;
 	if (cache_has_acl)
 		MemoryContextSetParent(cache_context, TopTransactionContext);
@@ -76,15 +81,15 @@ empty(void)
 	forgotten = 0;
 }
 
-/* The memory of names, emptied when it is full. */
+/* Return the hash table, creating it on first use and replacing it if it is full. */
 static HTAB *
-names(void)
+names_table(void)
 {
 	HASHCTL		ctl = {.keysize = sizeof(CacheKey), .entrysize = sizeof(CacheEntry),
-		.hash = cache_hash, .match = cache_match, .keycopy = cache_copy};
+		.hash = names_hash_key, .match = names_match_key, .keycopy = names_copy_key};
 
 	if (cache != NULL && hash_get_num_entries(cache) + forgotten >= CACHE_MAX)
-		empty();
+		names_discard();
 	if (cache == NULL)
 	{
 		if (cache_context == NULL)
@@ -100,16 +105,17 @@ names(void)
 MemoryContext
 qlog_names_acl_context(void)
 {
-	(void) names();
+	(void) names_table();
 	cache_has_acl = true;
 	return cache_context;
 }
 
 static CacheKey
-key_of(uint64 scope, QlogName name)
+names_make_key(uint64 scope, QlogName name)
 {
 	CacheKey	key;
 
+	Assert(name.len <= QLOG_NAME_MAX);
 	key.scope = scope;
 	key.len = name.len;
 	memcpy(key.name, name.text, name.len);
@@ -119,25 +125,25 @@ key_of(uint64 scope, QlogName name)
 QlogNamed *
 qlog_names_find(uint64 scope, QlogName name, QlogNamedCheck check)
 {
-	CacheKey	key = key_of(scope, name);
+	CacheKey	key = names_make_key(scope, name);
 	CacheEntry *entry;
 	QlogNamed	now;
 	bool		found;
 
 	asked_generation = pg_atomic_read_u32(&qlog_shared->catalog_generation);
-	entry = hash_search(names(), &key, HASH_FIND, NULL);
+	entry = hash_search(names_table(), &key, HASH_FIND, NULL);
 	if (entry == NULL || entry->generation == asked_generation)
 		return entry == NULL ? NULL : &entry->named;
 
-	/* The check may allocate, and the memory be emptied by that. */
+	/* Work on a copy, because the check may cause the cache to be discarded. */
 	now = entry->named;
 	if (!check(scope, name, &now))
 	{
-		(void) hash_search(names(), &key, HASH_REMOVE, NULL);
+		(void) hash_search(names_table(), &key, HASH_REMOVE, NULL);
 		forgotten++;
 		return NULL;
 	}
-	entry = hash_search(names(), &key, HASH_ENTER, &found);
+	entry = hash_search(names_table(), &key, HASH_ENTER, &found);
 	forgotten += found && entry->named.queue.acl != now.queue.acl;
 	entry->generation = asked_generation;
 	entry->named = now;
@@ -147,8 +153,8 @@ qlog_names_find(uint64 scope, QlogName name, QlogNamedCheck check)
 QlogNamed *
 qlog_names_enter(uint64 scope, QlogName name)
 {
-	CacheKey	key = key_of(scope, name);
-	CacheEntry *entry = hash_search(names(), &key, HASH_ENTER, NULL);
+	CacheKey	key = names_make_key(scope, name);
+	CacheEntry *entry = hash_search(names_table(), &key, HASH_ENTER, NULL);
 
 	entry->generation = asked_generation;
 	return &entry->named;

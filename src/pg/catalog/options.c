@@ -1,6 +1,6 @@
 /*
  * options.c
- *		Queue options from and to JSON.
+ *		Converting queue options from and to JSON, for SQL functions. No shared state is used.
  */
 #include "pg/catalog/options.h"
 
@@ -17,8 +17,9 @@ static const char *const type_words[] = {
 	[QC_OPTION_BOOL] = "true or false"
 };
 
+/* Raise 22023 for an unknown option, with a hint that lists the valid names. */
 static void
-unknown_option(const char *name)
+option_report_unknown(const char *name)
 {
 	StringInfoData list;
 
@@ -32,7 +33,7 @@ unknown_option(const char *name)
 }
 
 static void
-wrong_type(const QcOptionInfo *info)
+option_report_wrong_type(const QcOptionInfo *info)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -41,7 +42,7 @@ wrong_type(const QcOptionInfo *info)
 }
 
 static int64
-in_range(const QcOptionInfo *info, int64 value)
+option_check_range(const QcOptionInfo *info, int64 value)
 {
 	if (value < info->min || value > info->max)
 		ereport(ERROR,
@@ -53,7 +54,7 @@ in_range(const QcOptionInfo *info, int64 value)
 }
 
 static int64
-count_value(const QcOptionInfo *info, const char *text)
+option_parse_count(const QcOptionInfo *info, const char *text)
 {
 	char	   *end;
 	long long	value;
@@ -61,12 +62,12 @@ count_value(const QcOptionInfo *info, const char *text)
 	errno = 0;
 	value = strtoll(text, &end, 10);
 	if (*text == '\0' || *end != '\0' || errno != 0)
-		wrong_type(info);
-	return in_range(info, value);
+		option_report_wrong_type(info);
+	return option_check_range(info, value);
 }
 
 static int64
-interval_value(const QcOptionInfo *info, const char *text)
+option_parse_interval(const QcOptionInfo *info, const char *text)
 {
 	Datum		interval = DirectFunctionCall3(interval_in, CStringGetDatum(text),
 											   ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
@@ -76,69 +77,70 @@ interval_value(const QcOptionInfo *info, const char *text)
 
 /* A size with or without a unit. */
 static int64
-bytes_value(const QcOptionInfo *info, const char *text)
+option_parse_bytes(const QcOptionInfo *info, const char *text)
 {
-	return in_range(info, DatumGetInt64(DirectFunctionCall1(pg_size_bytes,
+	return option_check_range(info, DatumGetInt64(DirectFunctionCall1(pg_size_bytes,
 															CStringGetTextDatum(text))));
 }
 
 static int64
-bool_value(const QcOptionInfo *info, const char *text)
+option_parse_bool(const QcOptionInfo *info, const char *text)
 {
 	bool		value;
 
 	if (!parse_bool(text, &value))
-		wrong_type(info);
+		option_report_wrong_type(info);
 	return value;
 }
 
+/* Parse and check a value according to the option's type. Intervals become microseconds. */
 static int64
-text_value(const QcOptionInfo *info, const char *text)
+option_from_text(const QcOptionInfo *info, const char *text)
 {
 	switch (info->type)
 	{
 		case QC_OPTION_INTERVAL:
-			return interval_value(info, text);
+			return option_parse_interval(info, text);
 		case QC_OPTION_BYTES:
-			return bytes_value(info, text);
+			return option_parse_bytes(info, text);
 		case QC_OPTION_COUNT:
-			return count_value(info, text);
+			return option_parse_count(info, text);
 		case QC_OPTION_BOOL:
-			return bool_value(info, text);
+			return option_parse_bool(info, text);
 	}
 	pg_unreachable();
 }
 
-/* JSON has types of its own: strings are for what has a unit. */
+/* Convert a JSON value of the fitting type. Strings are accepted only for values with a unit. */
 static int64
-json_value(const QcOptionInfo *info, const JsonbValue *value)
+option_from_json(const QcOptionInfo *info, const JsonbValue *value)
 {
 	if ((info->type == QC_OPTION_INTERVAL || info->type == QC_OPTION_BYTES) &&
 		value->type == jbvString)
-		return text_value(info, pnstrdup(value->val.string.val, value->val.string.len));
+		return option_from_text(info, pnstrdup(value->val.string.val, value->val.string.len));
 	if (info->type == QC_OPTION_BOOL && value->type == jbvBool)
 		return value->val.boolean;
 	if ((info->type == QC_OPTION_COUNT || info->type == QC_OPTION_BYTES) &&
 		value->type == jbvNumeric)
-		return count_value(info, DatumGetCString(DirectFunctionCall1(numeric_out,
+		return option_parse_count(info, DatumGetCString(DirectFunctionCall1(numeric_out,
 																	 NumericGetDatum(value->val.numeric))));
-	wrong_type(info);
+	option_report_wrong_type(info);
 	pg_unreachable();
 }
 
-/* The option of this name; 22023 listing those that there are. */
+/* Find an option by name, or raise 22023. */
 static QcOption
 option_by_name(const char *name)
 {
 	QcOption	option = qc_option_by_name(name);
 
 	if (option == QC_OPTION_COUNT_)
-		unknown_option(name);
+		option_report_unknown(name);
 	return option;
 }
 
 static void
-put(QcOptions *options, QcOption option, int64 value)
+option_assign(QcOptions *options, QcOption option, int64 value)
 {
 	options->value[option] = value;
 	options->set |= 1u << option;
@@ -149,7 +151,7 @@ qlog_options_set(QcOptions *options, const char *name, const char *value)
 {
 	QcOption	option = option_by_name(name);
 
-	put(options, option, text_value(qc_option_info(option), value));
+	option_assign(options, option, option_from_text(qc_option_info(option), value));
 }
 
 void
@@ -159,16 +161,6 @@ qlog_options_reset(QcOptions *options, const char *name)
 
 	options->value[option] = qc_option_info(option)->def;
 	options->set &= ~(1u << option);
-}
-
-/* null is the default. */
-static void
-set_from_json(QcOptions *options, const JsonbValue *key, const JsonbValue *value)
-{
-	QcOption	option = option_by_name(pnstrdup(key->val.string.val, key->val.string.len));
-
-	if (value->type != jbvNull)
-		put(options, option, json_value(qc_option_info(option), value));
 }
 
 void
@@ -185,15 +177,19 @@ qlog_options_parse(Jsonb *json, QcOptions *options)
 	iterator = JsonbIteratorInit(&json->root);
 	while ((token = JsonbIteratorNext(&iterator, &key, true)) != WJB_DONE)
 	{
+		QcOption	option;
+
 		if (token != WJB_KEY)
 			continue;
 		(void) JsonbIteratorNext(&iterator, &value, true);
-		set_from_json(options, &key, &value);
+		option = option_by_name(pnstrdup(key.val.string.val, key.val.string.len));
+		if (value.type != jbvNull)
+			option_assign(options, option, option_from_json(qc_option_info(option), &value));
 	}
 }
 
 static void
-show_value(StringInfo out, const QcOptionInfo *info, int64 value)
+option_show_value(StringInfo out, const QcOptionInfo *info, int64 value)
 {
 	if (info->type == QC_OPTION_BOOL)
 		appendStringInfoString(out, value ? "true" : "false");
@@ -218,7 +214,7 @@ qlog_options_show(const QcOptions *options)
 		if ((options->set & (1u << i)) == 0)
 			continue;
 		appendStringInfo(&out, "%s\"%s\": ", separator, info->name);
-		show_value(&out, info, options->value[i]);
+		option_show_value(&out, info, options->value[i]);
 		separator = ", ";
 	}
 	appendStringInfoChar(&out, '}');

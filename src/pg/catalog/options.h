@@ -12,12 +12,13 @@
 #include "core/format/options.h"
 
 /*
- * Options out of a JSON object: intervals are strings, counts are numbers, bytes numbers or strings with a unit, switches
- * booleans; null is the default.	22023 for an unknown name (listing the valid ones), a wrong type or a value out of range.
+ * Parse a JSON object of options. Intervals are strings, counts are numbers, sizes are numbers or
+ * strings with a unit, and switches are booleans; null selects the default. Raises 22023 for an
+ * unknown name, a wrong type or a value out of range.
  */
 extern void qlog_options_parse(Jsonb *json, QcOptions *options);
 
-/* Set an option from the text of its value; or give it its default back.	Errors as qlog_options_parse. */
+/* Set an option from text, or reset it to its default. The errors are those of parsing. */
 extern void qlog_options_set(QcOptions *options, const char *name, const char *value);
 extern void qlog_options_reset(QcOptions *options, const char *name);
 

@@ -1,9 +1,9 @@
 /*
  * partition.c
- *		Partitions and side queues: looked up, and made when they are missing.
+ *		Finding partitions and side queues, and creating the missing ones (partition.h).
  *
- * Whoever meets a new one for the first time passes through its lock, and so comes after the WAL record of its creation
- * (lookup.c).
+ * A backend briefly takes a partition's lock before its first use, so its WAL records follow that
+ * of the creation (see lookup.c).
  */
 #include "pg/catalog/partition.h"
 
@@ -16,17 +16,21 @@
 
 #include "core/delivery/delay.h"
 
-#define SIDE_NAME	"\001dead"	/* no partition can have it: what a dead side queue's lock is hashed
-								 * from, with its group */
-#define DELAY_NAME	"\001delay" /* likewise, of the delay side queue */
+#define SIDE_NAME	"\001dead"	/* no valid name; with a group id, locks a dead side queue */
+#define DELAY_NAME	"\001delay" /* likewise for the delay side queue */
 
+/*
+ * The id of the named partition or, with QC_SIDE_DELAY, of the delay side queue; 0 if there is
+ * none. Takes the state lock in shared mode.
+ */
 static uint64
-read_partition(uint64 queue_id, QlogName name, uint8 side)
+partition_read_id(uint64 queue_id, QlogName name, uint8 side)
 {
 	QcQueue    *queue;
 	QcPartition *partition = NULL;
 	uint64		id;
 
+	Assert(side == QC_SIDE_NONE || side == QC_SIDE_DELAY);
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL)
@@ -38,7 +42,7 @@ read_partition(uint64 queue_id, QlogName name, uint8 side)
 }
 
 static uint64
-take_partition_id(void)
+partition_draw_id(void)
 {
 	uint64		id;
 
@@ -48,26 +52,31 @@ take_partition_id(void)
 	return id;
 }
 
-/* A partition of a committed queue: look, and make it when it is not there. */
+/*
+ * Find a partition of a committed queue under a shared lock on its name. If it is missing, lock
+ * the queue against a drop and the name exclusively, look again, and commit the creation at once.
+ * All locks are released on return.
+ */
 static uint64
-find_or_make_partition(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side)
+partition_find_or_create(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side)
 {
 	LOCKTAG		tag = qlog_tag_partition(MyDatabaseId, queue->id, name);
 	uint64		id;
 
+	Assert(!queue->own);
 	(void) LockAcquire(&tag, ShareLock, false, false);
-	id = read_partition(queue->id, name, side);
+	id = partition_read_id(queue->id, name, side);
 	LockRelease(&tag, ShareLock, false);
 	if (id != 0)
 		return id;
 	qlog_queue_lock(queue, queue_name);
 	(void) LockAcquire(&tag, ExclusiveLock, false, false);
-	id = read_partition(queue->id, name, side);
+	id = partition_read_id(queue->id, name, side);
 	if (id == 0)
 	{
 		QcPartitionCreate create = {.queue = queue->id, .side = side};
 
-		id = create.partition = take_partition_id();
+		id = create.partition = partition_draw_id();
 		create.name.bytes = (const uint8_t *) name.text;
 		create.name.len = side == QC_SIDE_NONE ? name.len : 0;
 		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create);
@@ -77,16 +86,17 @@ find_or_make_partition(const QlogQueue *queue, QlogName queue_name, QlogName nam
 	return id;
 }
 
-/* A partition of a queue that this transaction creates: made with it. */
+/* Find or stage a partition of a queue that this transaction creates. No name lock is needed. */
 static uint64
-own_partition(const QlogQueue *queue, QlogName name, uint8 side)
+partition_find_or_stage(const QlogQueue *queue, QlogName name, uint8 side)
 {
 	QcPartitionCreate create = {.queue = queue->id, .side = side};
 	uint64		id = qlog_stage_find_partition(queue->id, name);
 
+	Assert(queue->own);
 	if (id != 0)
 		return id;
-	create.partition = take_partition_id();
+	create.partition = partition_draw_id();
 	create.name.bytes = (const uint8_t *) name.text;
 	create.name.len = side == QC_SIDE_NONE ? name.len : 0;
 	qlog_stage_effect(queue->id, QC_EFFECT_PARTITION_CREATE, &create);
@@ -96,31 +106,34 @@ own_partition(const QlogQueue *queue, QlogName name, uint8 side)
 
 /* QlogNamedCheck: is the partition, or the delay side queue, still there? */
 static bool
-check_partition(uint64 scope, QlogName name, QlogNamed *named)
+partition_revalidate(uint64 scope, QlogName name, QlogNamed *named)
 {
-	return read_partition(scope, name, QC_SIDE_NONE) == named->partition;
+	return partition_read_id(scope, name, QC_SIDE_NONE) == named->partition;
 }
 
 static bool
-check_delay_side(uint64 scope, QlogName name, QlogNamed *named)
+partition_revalidate_delay(uint64 scope, QlogName name, QlogNamed *named)
 {
-	return read_partition(scope, name, QC_SIDE_DELAY) == named->partition;
+	return partition_read_id(scope, name, QC_SIDE_DELAY) == named->partition;
 }
 
-/* Id of a partition that is pushed to, or of the delay side queue. */
+/*
+ * Resolve a partition or the delay side queue for a push, through the cache, creating it if
+ * necessary. It is first marked as in use, so that it is not removed as idle before the commit.
+ */
 static uint64
 partition_id(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side)
 {
 	QlogNamed  *named;
 
 	if (queue->own)
-		return own_partition(queue, name, side);
+		return partition_find_or_stage(queue, name, side);
 	qlog_in_use_add(queue->id, name);
 	named = qlog_names_find(queue->id, name,
-							side == QC_SIDE_NONE ? check_partition : check_delay_side);
+							side == QC_SIDE_NONE ? partition_revalidate : partition_revalidate_delay);
 	if (named == NULL)
 	{
-		uint64		id = find_or_make_partition(queue, queue_name, name, side);
+		uint64		id = partition_find_or_create(queue, queue_name, name, side);
 
 		named = qlog_names_enter(queue->id, name);
 		memset(&named->queue, 0, sizeof(named->queue));
@@ -149,17 +162,18 @@ qlog_delay_side(const QlogQueue *queue, QlogName queue_name)
 	return partition_id(queue, queue_name, name, QC_SIDE_DELAY);
 }
 
-/* A group, as whoever makes its dead side queue sees it. */
+/* The facts about a group that are needed to create its side queue for dead letters. */
 typedef struct SideGroup
 {
-	bool		live;			/* and so is the queue, under its name */
+	bool		live;			/* group and queue are live, and the queue is not renamed */
 	uint64		side;			/* 0 = it has none */
 	uint16		name_len;
 	char		name[QLOG_NAME_MAX];
 } SideGroup;
 
+/* Fill in *found for a group of the named queue. Takes the state lock in shared mode. */
 static void
-read_side_group(uint64 queue_id, QlogName name, uint64 group_id, SideGroup *found)
+partition_read_side_group(uint64 queue_id, QlogName name, uint64 group_id, SideGroup *found)
 {
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
@@ -182,27 +196,28 @@ read_side_group(uint64 queue_id, QlogName name, uint64 group_id, SideGroup *foun
 }
 
 /*
- * Under the side queue's lock: find the side queue, or make it.  Making it locks the group as well: a seek in between would give the
- * group another id, and leave the side queue to none.
+ * Find or create a group's side queue; the caller holds the side queue's lock. Creation also locks
+ * the group, because a concurrent seek would give it a new id and orphan the side queue. Returns
+ * false as qlog_dead_side does.
  */
 static bool
-find_or_make_side(Oid database, uint64 queue, QlogName name, uint64 group_id, bool wait, uint64 *side)
+partition_find_or_create_dead(Oid database, uint64 queue, QlogName name, uint64 group_id, bool wait, uint64 *side)
 {
 	QcPartitionCreate create = {.queue = queue, .side = QC_SIDE_DEAD, .group = group_id};
 	SideGroup	group;
 	LOCKTAG		tag;
 
-	read_side_group(queue, name, group_id, &group);
+	partition_read_side_group(queue, name, group_id, &group);
 	*side = group.side;
 	if (!group.live || group.side != 0)
 		return group.live;
 	tag = qlog_tag_group(database, queue, (QlogName) {group.name, group.name_len});
 	if (LockAcquire(&tag, ExclusiveLock, false, !wait) == LOCKACQUIRE_NOT_AVAIL)
 		return false;
-	read_side_group(queue, name, group_id, &group);
+	partition_read_side_group(queue, name, group_id, &group);
 	if (group.live)
 	{
-		*side = create.partition = take_partition_id();
+		*side = create.partition = partition_draw_id();
 		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create);
 	}
 	LockRelease(&tag, ExclusiveLock, false);
@@ -222,14 +237,11 @@ qlog_dead_side(Oid database, uint64 queue, QlogName name, uint64 group, bool wai
 	memcpy(side_name + sizeof(SIDE_NAME) - 1, &group, sizeof(uint64));
 	tags[2] = qlog_tag_partition(database, queue, (QlogName) {side_name, sizeof(side_name)});
 
-	/*
-	 * A side queue that is there may still have no WAL record: whoever makes it holds its lock until
-	 * then.
-	 */
+	/* Lock even if the side queue exists: its creator holds the lock until it has a WAL record. */
 	while (n < 3 && LockAcquire(&tags[n], modes[n], false, !wait) != LOCKACQUIRE_NOT_AVAIL)
 		n++;
 	if (n == 3)
-		found = find_or_make_side(database, queue, name, group, wait, side);
+		found = partition_find_or_create_dead(database, queue, name, group, wait, side);
 	while (n-- > 0)
 		LockRelease(&tags[n], modes[n], false);
 	return found;
