@@ -244,6 +244,21 @@ test_reload(void)
 	machine_end(&m);
 }
 
+/* A delayed push is a push: even a single message is denied the memory reserve. */
+static void
+test_reserve_is_denied(void)
+{
+	QcStatus	status;
+
+	begin();
+	while (qc_mem_credit(&m.st->mem, QC_CLASS_SIDE_ITEM, 1, QC_URGENCY_ADDS))
+		continue;
+	machine_op_delay(&m, LANE, 1, 1, TARGET, m.now + SECOND);
+	CHECK(machine_log(&m, 0, false, &status) == NULL);
+	CHECK_U64(status, QC_FULL);
+	machine_end(&m);
+}
+
 int
 main(void)
 {
@@ -253,5 +268,6 @@ main(void)
 	UNIT_RUN(test_cancel);
 	UNIT_RUN(test_clock);
 	UNIT_RUN(test_reload);
+	UNIT_RUN(test_reserve_is_denied);
 	return unit_end();
 }

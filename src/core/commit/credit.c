@@ -60,22 +60,22 @@ credit_return_objects(QcState *st, const QcWants *wants, int classes)
 }
 
 /*
- * Does the plan have messages, and one dead or delay effect for each of them? The test is meant
- * for dead letters, each of which replaces a message in flight.
+ * Are all messages of the plan dead letters, each of which replaces a message in flight? ndeads
+ * also counts delay effects, which are told apart by their timers.
  */
 static bool
-credit_only_side_messages(const QcPlan *plan)
+credit_only_dead_letters(const QcPlan *plan)
 {
 	uint64_t	messages = 0;
 
 	for (uint32_t a = 0; a < plan->nappends; a++)
 		messages += plan->appends[a].count;
-	return plan->ndeads > 0 && messages == plan->ndeads;
+	return plan->ndeads > 0 && plan->needs.ntimers == 0 && messages == plan->ndeads;
 }
 
 /*
- * Does the entry only create side queues for dead letters? That is as urgent as a letter,
- * because an answer may need one, and a group has at most one.
+ * Does the entry only create side queues for dead letters? That is as urgent as the dead letters
+ * themselves, because an answer may need one, and a group has at most one.
  */
 static bool
 credit_only_creates_dead_sides(const QcPlan *plan)
@@ -100,7 +100,7 @@ credit_only_creates_dead_sides(const QcPlan *plan)
 static QcUrgency
 credit_urgency(const QcPlan *plan)
 {
-	if (credit_only_side_messages(plan) || credit_only_creates_dead_sides(plan))
+	if (credit_only_dead_letters(plan) || credit_only_creates_dead_sides(plan))
 		return QC_URGENCY_BURIES;
 	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
 		(plan->needs.ngroups > 0 && plan->needs.names[0] + plan->needs.names[1] +
