@@ -14,9 +14,9 @@
 #define ANSWERS_MIN			1024
 #define ANSWERS_MAX			(1u << 20)
 
-/* Number of answers, a power of two, and as many buckets. */
+/* Return the number of records, which is a power of two and also the number of buckets. */
 static uint32_t
-ring_size(uint64_t state_bytes)
+acked_ring_size(uint64_t state_bytes)
 {
 	uint32_t	n = ANSWERS_MIN;
 
@@ -28,25 +28,25 @@ ring_size(uint64_t state_bytes)
 uint64_t
 qc_acked_size(uint64_t state_bytes)
 {
-	return ring_size(state_bytes) * (uint64_t) (sizeof(QcAckedLease) + sizeof(uint32_t));
+	return acked_ring_size(state_bytes) * (uint64_t) (sizeof(QcAckedLease) + sizeof(uint32_t));
 }
 
 void
 qc_acked_init(QcState *st, uint64_t at, uint64_t state_bytes)
 {
 	st->acked_leases = at;
-	st->acked_max = ring_size(state_bytes);
+	st->acked_max = acked_ring_size(state_bytes);
 	st->nanswers = 0;
 }
 
 static QcAckedLease *
-answer_at(const QcState *st, uint64_t n)
+acked_at(const QcState *st, uint64_t n)
 {
 	return (QcAckedLease *) ((uintptr_t) st + (uintptr_t) st->acked_leases) + (n & (st->acked_max - 1));
 }
 
 static uint32_t *
-bucket_of(const QcState *st, uint64_t lease)
+acked_bucket(const QcState *st, uint64_t lease)
 {
 	uint32_t   *buckets = (uint32_t *) ((uintptr_t) st + (uintptr_t) st->acked_leases +
 										st->acked_max * sizeof(QcAckedLease));
@@ -56,15 +56,16 @@ bucket_of(const QcState *st, uint64_t lease)
 
 /* Take an answer that is to be replaced out of its bucket. */
 static void
-forget(QcState *st, const QcAckedLease *answer)
+acked_unlink(QcState *st, const QcAckedLease *answer)
 {
-	uint32_t	self = (uint32_t) (answer - answer_at(st, 0)) + 1;
-	uint32_t   *at = bucket_of(st, answer->lease);
+	uint32_t	self = (uint32_t) (answer - acked_at(st, 0)) + 1;
+	uint32_t   *at = acked_bucket(st, answer->lease);
 
+	qc_assert(answer->lease != 0);
 	while (*at != self)
 	{
 		assert(*at != 0);
-		at = &answer_at(st, *at - 1)->next;
+		at = &acked_at(st, *at - 1)->next;
 	}
 	*at = answer->next;
 }
@@ -72,12 +73,13 @@ forget(QcState *st, const QcAckedLease *answer)
 void
 qc_acked_remember(QcState *st, uint64_t lease, uint64_t queue, uint32_t count)
 {
-	QcAckedLease   *answer = answer_at(st, st->nanswers);
-	uint32_t   *bucket = bucket_of(st, lease);
+	QcAckedLease   *answer = acked_at(st, st->nanswers);
+	uint32_t   *bucket = acked_bucket(st, lease);
 
 	assert(lease != 0);
+	qc_assert_exclusive(st);
 	if (answer->lease != 0)
-		forget(st, answer);
+		acked_unlink(st, answer);
 	*answer = (QcAckedLease)
 	{
 		lease, queue, count, *bucket
@@ -102,9 +104,10 @@ qc_acked_key(uint64_t lease, const uint8_t *ids, uint32_t nids)
 const QcAckedLease *
 qc_acked_find(const QcState *st, uint64_t lease)
 {
-	for (uint32_t n = *bucket_of(st, lease); n != 0;)
+	qc_assert_locked(st);
+	for (uint32_t n = *acked_bucket(st, lease); n != 0;)
 	{
-		const QcAckedLease *answer = answer_at(st, n - 1);
+		const QcAckedLease *answer = acked_at(st, n - 1);
 
 		if (answer->lease == lease)
 			return answer;
@@ -122,5 +125,6 @@ qc_acked_count_stored(const QcState *st)
 const QcAckedLease *
 qc_acked_stored(const QcState *st, uint32_t n)
 {
-	return answer_at(st, st->nanswers - qc_acked_count_stored(st) + n);
+	qc_assert(n < qc_acked_count_stored(st));
+	return acked_at(st, st->nanswers - qc_acked_count_stored(st) + n);
 }

@@ -1,24 +1,24 @@
 /*
  * clock.c
- *		What order rests on, and what time rests on (clock.h).
+ *		The wall clock, and the correction of timestamps after it has been set (see clock.h).
  */
 #include "core/state/clock.h"
 
 #define BACK_US		INT64_C(1000000)	/* a smaller step back is not followed */
-#define FORWARD_US	INT64_C(60000000)	/* a smaller step forward is none, but drift, or a long
-										 * idle time */
+#define FORWARD_US	INT64_C(60000000)	/* a smaller step forward counts as drift */
 #define DAY_US		INT64_C(86400000000)
 
-/* The clock has been set back to `now`. */
+/* Record that the clock was set back to `now`. A forward step that this undoes is forgotten. */
 static void
-set_back(QcState *st, int64_t now)
+clock_note_set_back(QcState *st, int64_t now)
 {
 	QcClock    *clock = &st->clock;
 
+	qc_assert(now < st->last_created_at - BACK_US);
 	clock->back_at = now;
 	clock->back_us = st->last_created_at - now;
 
-	/* Of the clock that was wrong it is known since when when this server has seen it set. */
+	/* The wrong times began with the current run, if its beginning is known. */
 	clock->wrong_from = clock->run_from != 0 ? clock->run_from : st->last_created_at;
 	if (clock->ahead_at > now)
 		clock->behind_from = clock->behind_to = clock->ahead_at = 0;
@@ -30,7 +30,7 @@ void
 qc_clock_replay(QcState *st, int64_t created_at)
 {
 	if (created_at < st->last_created_at - BACK_US)
-		set_back(st, created_at);
+		clock_note_set_back(st, created_at);
 	else if (created_at > st->last_created_at)
 		st->last_created_at = created_at;
 }
@@ -44,10 +44,7 @@ qc_clock_look(QcState *st, int64_t now, int64_t monotonic)
 	if (!clock->running || offset - clock->offset <= FORWARD_US)
 		return;
 
-	/*
-	 * What was told since the clock ran like that, up to here.	 If it was set back before, that
-	 * was the mistake.
-	 */
+	/* Distrust all timestamps of the run that ends here. An earlier step back was the mistake. */
 	clock->behind_from = clock->run_from;
 	clock->behind_to = st->last_created_at;
 	clock->ahead_at = now;
@@ -62,12 +59,13 @@ qc_clock_take(QcState *st, int64_t now, int64_t monotonic)
 	QcClock    *clock = &st->clock;
 	int64_t		offset = now - monotonic;
 
+	qc_assert_exclusive(st);
 	qc_clock_look(st, now, monotonic);
 	if (now < st->last_created_at - BACK_US)
 	{
-		set_back(st, now);
+		clock_note_set_back(st, now);
 
-		/* A server that runs knows by how much, whatever time has passed since the newest entry. */
+		/* A running server knows the exact step, however old the newest entry is. */
 		if (clock->running)
 			clock->back_us = clock->offset - offset;
 	}
@@ -84,7 +82,7 @@ void
 qc_clock_loaded(QcState *st, int64_t now)
 {
 	if (now < st->last_created_at - BACK_US)
-		set_back(st, now);
+		clock_note_set_back(st, now);
 }
 
 int64_t
@@ -118,6 +116,6 @@ qc_clock_due(const QcState *st, int64_t due)
 {
 	const QcClock *clock = &st->clock;
 
-	/* A retry of the right clock that is so late cannot be told from one of the wrong clock. */
+	/* A correct retry time that is this late cannot be distinguished from a wrong one. */
 	return clock->back_us >= DAY_US && due >= clock->wrong_from ? due - clock->back_us : due;
 }

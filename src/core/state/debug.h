@@ -19,9 +19,10 @@ typedef enum QcLockMode
 /*
  * One process's hold of the state lock, maintained by the lock's wrappers.
  *
- * QcMem.hold points to this struct once the state is shared.  The struct itself is private memory, at the same address in all
- * processes because they are forked from one.  So a process sees its own hold only, and never that of another reader.  The
- * pointer is NULL in a state with a single owner, which needs no lock.
+ * QcMem.hold points to this struct once the state is shared. The struct itself is private memory,
+ * at the same address in all processes because they are forked from one. So a process sees its own
+ * hold only, and never that of another reader. The pointer is NULL in a state with a single owner,
+ * which needs no lock.
  */
 typedef struct QcHold
 {

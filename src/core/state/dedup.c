@@ -13,14 +13,17 @@ _Static_assert(sizeof(QcDedup) <= 64, "dedup entry");
 
 /* The hash is as good as random: some of its bits choose the bucket. */
 static QcRef *
-bucket_of(QcState *st, uint64_t partition, const uint8_t *hash)
+dedup_bucket(QcState *st, uint64_t partition, const uint8_t *hash)
 {
 	return qc_table_bucket(st, &st->dedups, qc_load_u64(hash) ^ qc_hash_id(partition));
 }
 
-/* Has a settled entry left the window of its queue, or had it when that was made longer?  queue: NULL = gone. */
+/*
+ * Has a settled record left its queue's window? Lengthening the window does not revive a record
+ * (QC_OPT_DEDUP_SINCE). `queue` is NULL if the partition is gone.
+ */
 static bool
-outside(const QcState *st, const QcQueue *queue, const QcDedup *dedup, int64_t now, int64_t window)
+dedup_has_expired(const QcState *st, const QcQueue *queue, const QcDedup *dedup, int64_t now, int64_t window)
 {
 	int64_t		pushed_at = qc_clock_told(st, dedup->pushed_at, now);
 
@@ -31,7 +34,7 @@ outside(const QcState *st, const QcQueue *queue, const QcDedup *dedup, int64_t n
 }
 
 static const QcQueue *
-queue_of(QcState *st, uint64_t partition)
+dedup_queue_of(QcState *st, uint64_t partition)
 {
 	const QcPartition *found = qc_partition_by_id(st, partition);
 
@@ -50,12 +53,13 @@ qc_dedup_since(const QcQueue *queue, int64_t now)
 QcDedup *
 qc_dedup_find(QcState *st, uint64_t partition, const uint8_t *hash, int64_t now, int64_t window)
 {
-	QcDedup    *dedup = QC_AT(st, QcDedup, *bucket_of(st, partition, hash));
+	QcDedup    *dedup = QC_AT(st, QcDedup, *dedup_bucket(st, partition, hash));
 
+	qc_assert_locked(st);
 	for (; dedup != NULL; dedup = QC_AT(st, QcDedup, dedup->next))
 	{
 		if (dedup->partition == partition && memcmp(dedup->hash, hash, QC_HASH_SIZE) == 0)
-			return outside(st, queue_of(st, partition), dedup, now, window) ? NULL : dedup;
+			return dedup_has_expired(st, dedup_queue_of(st, partition), dedup, now, window) ? NULL : dedup;
 	}
 	return NULL;
 }
@@ -65,8 +69,9 @@ qc_dedup_claim(QcState *st, uint64_t partition, const uint8_t *hash, const uint8
 {
 	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_DEDUP);
 	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-	QcRef	   *bucket = bucket_of(st, partition, hash);
+	QcRef	   *bucket = dedup_bucket(st, partition, hash);
 
+	qc_assert_exclusive(st);
 	if (dedup == NULL)
 		return 0;
 	memcpy(dedup->hash, hash, QC_HASH_SIZE);
@@ -79,13 +84,15 @@ qc_dedup_claim(QcState *st, uint64_t partition, const uint8_t *hash, const uint8
 	return ref;
 }
 
-/* Take it out of its bucket and give the memory back. */
+/* Remove a record from the hash table and free it. The caller sees to the list that it is in. */
 static void
-destroy(QcState *st, QcRef ref)
+dedup_free(QcState *st, QcRef ref)
 {
 	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-	QcRef	   *at = bucket_of(st, dedup->partition, dedup->hash);
+	QcRef	   *at = dedup_bucket(st, dedup->partition, dedup->hash);
 
+	qc_assert_exclusive(st);
+	qc_assert(st->dedups.count > 0);
 	while (*at != ref)
 	{
 		assert(*at != 0);
@@ -100,7 +107,7 @@ void
 qc_dedup_unclaim(QcState *st, QcRef ref)
 {
 	assert(QC_AT(st, QcDedup, ref)->state == QC_DEDUP_CLAIMED);
-	destroy(st, ref);
+	dedup_free(st, ref);
 }
 
 int64_t
@@ -118,6 +125,7 @@ qc_dedup_sequenced(QcState *st, QcUnsettled *unsettled, QcRef ref, int64_t creat
 	QcPartition *partition = qc_partition_by_id(st, dedup->partition);
 
 	assert(dedup->state == QC_DEDUP_CLAIMED);
+	qc_assert_exclusive(st);
 	dedup->state = QC_DEDUP_UNSETTLED;
 	dedup->seq = unsettled->seq & UINT64_C(0x3fffffffffffffff);
 	dedup->pushed_at = qc_dedup_time(dedup->id, created_at);
@@ -154,12 +162,13 @@ qc_dedup_forget(QcState *st, uint64_t partition, const uint8_t *hash, const uint
 		dedup->pushed_at = 0;
 }
 
-/* At the young end of its queue's list. */
+/* Mark a record as settled and append it to its queue's list. */
 static void
-settled(QcState *st, QcQueue *queue, QcRef ref)
+dedup_append_settled(QcState *st, QcQueue *queue, QcRef ref)
 {
 	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
 
+	qc_assert(dedup->state != QC_DEDUP_SETTLED);
 	dedup->state = QC_DEDUP_SETTLED;
 	dedup->link = 0;
 	if (queue->dedups.tail == 0)
@@ -174,6 +183,7 @@ qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed)
 {
 	QcRef		next;
 
+	qc_assert_exclusive(st);
 	for (QcRef ref = unsettled->dedups; ref != 0; ref = next)
 	{
 		QcDedup    *dedup = QC_AT(st, QcDedup, ref);
@@ -182,35 +192,36 @@ qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed)
 		assert(dedup->state == QC_DEDUP_UNSETTLED);
 		next = dedup->link;
 		if (committed && partition != NULL)
-			settled(st, QC_AT(st, QcQueue, partition->queue), ref);
+			dedup_append_settled(st, QC_AT(st, QcQueue, partition->queue), ref);
 		else
-			destroy(st, ref);
+			dedup_free(st, ref);
 	}
 	unsettled->dedups = 0;
 }
 
 static void
-destroy_oldest(QcState *st, QcQueue *queue)
+dedup_free_oldest(QcState *st, QcQueue *queue)
 {
 	QcRef		ref = queue->dedups.head;
 
+	qc_assert(QC_AT(st, QcDedup, ref)->state == QC_DEDUP_SETTLED);
 	queue->dedups.head = QC_AT(st, QcDedup, ref)->link;
 	if (queue->dedups.head == 0)
 		queue->dedups.tail = 0;
-	destroy(st, ref);
+	dedup_free(st, ref);
 }
 
-/* Free the old ones of one queue within the budget; how many there were. */
+/* Free up to `budget` expired records of a queue, oldest first, and return their number. */
 static uint32_t
-expire(QcState *st, QcQueue *queue, int64_t now, uint32_t budget)
+dedup_expire_queue(QcState *st, QcQueue *queue, int64_t now, uint32_t budget)
 {
 	int64_t		window = queue->options.value[QC_OPT_DEDUP_WINDOW];
 	uint32_t	n = 0;
 
 	while (n < budget && queue->dedups.head != 0 &&
-		   outside(st, queue, QC_AT(st, QcDedup, queue->dedups.head), now, window))
+		   dedup_has_expired(st, queue, QC_AT(st, QcDedup, queue->dedups.head), now, window))
 	{
-		destroy_oldest(st, queue);
+		dedup_free_oldest(st, queue);
 		n++;
 	}
 	return n;
@@ -229,7 +240,7 @@ qc_dedup_sweep(QcState *st, int64_t now, uint32_t budget)
 
 		if (queue == NULL)
 			queue = QC_AT(st, QcQueue, st->queues.head);
-		n = expire(st, queue, now, budget);
+		n = dedup_expire_queue(st, queue, now, budget);
 		freed += n;
 		budget -= n < budget ? n + 1 : budget;
 		queue = QC_AT(st, QcQueue, queue->all.next);
@@ -241,11 +252,12 @@ qc_dedup_sweep(QcState *st, int64_t now, uint32_t budget)
 bool
 qc_dedup_free_all(QcState *st, QcQueue *queue, uint32_t budget)
 {
+	qc_assert_exclusive(st);
 	while (queue->dedups.head != 0)
 	{
 		if (budget-- == 0)
 			return true;
-		destroy_oldest(st, queue);
+		dedup_free_oldest(st, queue);
 	}
 	return false;
 }
@@ -259,6 +271,6 @@ qc_dedup_load(QcState *st, QcQueue *queue, uint64_t partition, const uint8_t *ha
 	if (ref == 0)
 		return false;
 	QC_AT(st, QcDedup, ref)->pushed_at = qc_dedup_time(id, created_at);
-	settled(st, queue, ref);
+	dedup_append_settled(st, queue, ref);
 	return true;
 }

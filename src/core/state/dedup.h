@@ -1,16 +1,18 @@
 /*
  * dedup.h
- *		Dedup ids that were pushed within their queue's dedup_window: who came first.
+ *		The dedup ids that were pushed within their queue's dedup_window, each with its first
+ *		message.
  *
- * Keyed by (partition, 128-bit hash of the dedup id), in a memory budget of its own (qlog.dedup_memory).  An entry is
- * claimed by a transaction before it commits, belongs to its open entry from the reservation on, and stands in its
- * queue's list, oldest first, once that is settled.  Only ids that an application has given are here.
+ * The key is the partition and a 128-bit hash of the dedup id. Only ids that an application
+ * supplied are kept, in a budget of their own (qlog.dedup_memory). A transaction claims a key
+ * before it commits. Sequencing hands the claim to the unsettled entry, and settling appends it to
+ * the queue's list.
  *
- * Invariants: at most one claimed or open entry per key, and none beside a settled one that is within the window; a
- * settled entry's message is visible.  Nothing of this is stored: after a start it is made again from the logs
- * (core/recover/dedup_rebuild.h), when no entry is open any more.
+ * A key has at most one claimed or unsettled record, and none while it has a settled record within
+ * the window. The message of a settled record is visible.
  *
- * All functions: state lock.
+ * The table is not stored. Recovery rebuilds it from the logs once all entries are settled
+ * (core/recover/dedup_rebuild.h). The caller holds the state lock.
  */
 #ifndef QC_STATE_DEDUP_H
 #define QC_STATE_DEDUP_H
@@ -20,11 +22,12 @@
 
 typedef enum QcDedupState
 {
-	QC_DEDUP_CLAIMED,			/* by a transaction that has not reserved yet */
+	QC_DEDUP_CLAIMED,			/* by a transaction that has no seq yet */
 	QC_DEDUP_UNSETTLED,				/* its entry is not settled */
 	QC_DEDUP_SETTLED
 } QcDedupState;
 
+/* One dedup id, and the message that was first pushed with it. */
 typedef struct QcDedup
 {
 	uint8_t		hash[QC_HASH_SIZE];
@@ -35,39 +38,46 @@ typedef struct QcDedup
 	uint64_t	seq:62;			/* of the entry; 0 = claimed */
 	uint64_t	state:2;		/* QcDedupState */
 	QcRef		next;			/* in its bucket */
-	QcRef		link;			/* OPEN: next of the entry; SETTLED: next younger of the queue */
+	QcRef		link;			/* next of the unsettled entry or, once settled, of the queue */
 } QcDedup;
 
-/* The newest entry of a key; NULL when there is none within `window` microseconds before now. */
+/*
+ * Return the newest record of a key, or NULL if it has none within `window` microseconds before
+ * now. Claimed and unsettled records never expire.
+ */
 extern QcDedup *qc_dedup_find(QcState *st, uint64_t partition, const uint8_t *hash, int64_t now,
 							  int64_t window);
 
-/* Since when the queue's dedup ids count, seen from now. */
+/* Return the earliest push time at which a dedup id of the queue still counts. */
 extern int64_t qc_dedup_since(const QcQueue *queue, int64_t now);
 
-/* Claim a key that qc_dedup_find does not find. 0 = qlog.dedup_memory is full. */
+/* Claim a key that qc_dedup_find did not find. Returns 0 if qlog.dedup_memory is full. */
 extern QcRef qc_dedup_claim(QcState *st, uint64_t partition, const uint8_t *hash,
 							const uint8_t *id);
 extern void qc_dedup_unclaim(QcState *st, QcRef ref);
 
 /*
- * From when on the window of a message counts: its push, whenever its entry or a copy of it (a delayed message that was
- * delivered, a dead letter that was given another try) was logged.
+ * Return the time at which a message's window begins. That is its push, even if its entry or a
+ * copy (of a delayed message or a redriven letter) was logged later.
  */
 extern int64_t qc_dedup_time(const uint8_t *id, int64_t created_at);
 
-/* The claiming transaction's entry has been reserved: the claim belongs to it now. */
+/* Hand a claim over to the transaction's entry, which has just been sequenced. */
 extern void qc_dedup_sequenced(QcState *st, QcUnsettled *unsettled, QcRef ref, int64_t created_at);
 
 /* The message of a settled entry was cancelled: its id can be pushed again. */
 extern void qc_dedup_forget(QcState *st, uint64_t partition, const uint8_t *hash,
 							const uint8_t *id, int64_t now, int64_t window);
 
-/* The open entry is settled. */
+/*
+ * Move the entry's dedup ids to their queues' lists. Free them instead if the entry was rolled
+ * back or the partition is gone.
+ */
 extern void qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed);
 
 /*
- * May a start want to know the dedup ids of a file of this log, all of whose records were made by `newest`?
+ * May a start want to know the dedup ids of a file of this log, all of whose records were made by
+ * `newest`?
  */
 extern bool qc_dedup_wanted(const QcLog *log, int64_t newest);
 
@@ -75,15 +85,18 @@ extern bool qc_dedup_wanted(const QcLog *log, int64_t newest);
 extern void qc_dedup_note(QcState *st, QcQueue *queue, int64_t created_at);
 
 /*
- * Free what has left the window of its queue, going on with the queue where the last call stopped; at most `budget`
- * queues and entries are looked at.  true = it freed something.
+ * Free records that have left their queue's window, resuming where the last call stopped. Visits
+ * at most `budget` queues and records. Returns true if any was freed.
  */
 extern bool qc_dedup_sweep(QcState *st, int64_t now, uint32_t budget);
 
-/* Free everything of a queue that goes away, at most `budget` entries.  true = there is more. */
+/* Free up to `budget` records of a dropped queue. Returns true if more remain. */
 extern bool qc_dedup_free_all(QcState *st, QcQueue *queue, uint32_t budget);
 
-/* After a start: a message of the logs, decided and visible; to be called in the order of their times. false = full. */
+/*
+ * Add a visible message that recovery found in the logs. Calls must come in order of time. Returns
+ * false if qlog.dedup_memory is full.
+ */
 extern bool qc_dedup_load(QcState *st, QcQueue *queue, uint64_t partition, const uint8_t *hash,
 						  const uint8_t *id, int64_t created_at);
 

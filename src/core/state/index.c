@@ -2,9 +2,10 @@
  * index.c
  *		The memory index of message records.
  *
- * Invariant: the entries of a partition are in ascending, disjoint ranges of positions, and those of a log in the
- * order in which the records stand in its files, without a hole from (index_file, index_position) on.  All records of a
- * partition are in the log of its queue, so the oldest entry of a log is also the first one of its partition.
+ * Invariant: the entries of a partition are in ascending, disjoint ranges of positions, and those
+ * of a log in the order in which the records are in its files, without a hole from (index_file,
+ * index_position) on. All records of a partition are in the log of its queue, so the oldest entry
+ * of a log is also the first one of its partition.
  */
 #include "core/state/index.h"
 
@@ -36,12 +37,13 @@ static const QcTreeKind index_tree = {offsetof(QcIndexEntry, tree), index_compar
 
 /* A new entry that is in the partition's tree and in no list yet; NULL if the budget is full. */
 static QcIndexEntry *
-make(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
+index_make_entry(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
 	 uint64_t file, uint64_t position, uint32_t size, bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_INDEX, credited);
 	QcIndexEntry *entry = QC_AT(st, QcIndexEntry, ref);
 
+	qc_assert_exclusive(st);
 	if (entry == NULL)
 		return NULL;
 	assert(file <= UINT32_MAX && position <= UINT32_MAX);
@@ -61,7 +63,7 @@ bool
 qc_index_add(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
 			 uint64_t file, uint64_t position, uint32_t size, bool credited)
 {
-	QcIndexEntry *entry = make(st, log, partition, first, count, file, position, size, credited);
+	QcIndexEntry *entry = index_make_entry(st, log, partition, first, count, file, position, size, credited);
 
 	if (entry == NULL)
 		return false;
@@ -78,7 +80,7 @@ bool
 qc_index_add_older(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
 				   uint64_t file, uint64_t position, uint32_t size)
 {
-	QcIndexEntry *entry = make(st, log, partition, first, count, file, position, size, false);
+	QcIndexEntry *entry = index_make_entry(st, log, partition, first, count, file, position, size, false);
 
 	if (entry == NULL)
 		return false;
@@ -91,14 +93,14 @@ qc_index_add_older(QcState *st, QcLog *log, QcPartition *partition, uint64_t fir
 }
 
 static bool
-holds(const QcIndexEntry *entry, uint64_t position)
+index_entry_holds(const QcIndexEntry *entry, uint64_t position)
 {
 	return position >= entry->first && position - entry->first < entry->count;
 }
 
 /* A hint may be stale: free by now (its first bytes are a list link) or of another partition. */
 static QcIndexEntry *
-valid_hint(const QcState *st, const QcPartition *partition, QcRef ref)
+index_check_hint(const QcState *st, const QcPartition *partition, QcRef ref)
 {
 	QcIndexEntry *entry = QC_AT(st, QcIndexEntry, ref);
 
@@ -109,25 +111,29 @@ uint32_t
 qc_index_message_size(const QcState *st, const QcPartition *partition, uint64_t position,
 					  QcRef hint)
 {
-	const QcIndexEntry *entry = valid_hint(st, partition, hint);
+	const QcIndexEntry *entry = index_check_hint(st, partition, hint);
 
-	return entry != NULL && holds(entry, position) ? entry->size / entry->count : 0;
+	return entry != NULL && index_entry_holds(entry, position) ? entry->size / entry->count : 0;
 }
 
-/* The entry that holds a position, or NULL.  Readers mostly go on where they were, so the tree is asked last. */
+/*
+ * The entry that holds a position, or NULL. Readers mostly go on where they were, so the tree is
+ * asked last.
+ */
 static QcIndexEntry *
 index_search(QcState *st, const QcPartition *partition, uint64_t position, QcRef hint)
 {
 	const QcIndexEntry *head = QC_AT(st, QcIndexEntry, partition->index.head);
-	QcIndexEntry *entry = valid_hint(st, partition, hint);
+	QcIndexEntry *entry = index_check_hint(st, partition, hint);
 
+	qc_assert_locked(st);
 	if (head == NULL || position < head->first)
 		return NULL;
-	if (entry != NULL && !holds(entry, position))
+	if (entry != NULL && !index_entry_holds(entry, position))
 		entry = QC_AT(st, QcIndexEntry, entry->next);
-	if (entry == NULL || !holds(entry, position))
+	if (entry == NULL || !index_entry_holds(entry, position))
 		entry = QC_AT(st, QcIndexEntry, qc_tree_seek(st, &index_tree, partition->index_tree, position, NULL));
-	return entry != NULL && holds(entry, position) ? entry : NULL;
+	return entry != NULL && index_entry_holds(entry, position) ? entry : NULL;
 }
 
 bool
@@ -157,15 +163,17 @@ qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hin
 	return true;
 }
 
-/* Free the first entry of a partition. */
+/* Unlink and free an entry, which must be the first of its partition. */
 static void
-drop(QcState *st, QcIndexEntry *entry)
+index_free_entry(QcState *st, QcIndexEntry *entry)
 {
 	QcRef		ref = QC_REF(st, entry);
 	QcPartition *partition = QC_AT(st, QcPartition, entry->partition);
 	QcLog	   *log = QC_AT(st, QcLog, QC_AT(st, QcQueue, partition->queue)->log);
 
 	assert(partition->index.head == ref);
+	qc_assert_exclusive(st);
+	qc_assert(log->nindexed > 0);
 	partition->index.head = entry->next;
 	if (entry->next == 0)
 		partition->index.tail = 0;
@@ -178,12 +186,13 @@ drop(QcState *st, QcIndexEntry *entry)
 	qc_mem_free(&st->mem, QC_CLASS_INDEX, ref);
 }
 
-/* The next record that the index holds begins behind what was dropped. */
+/* After an eviction, record the place in the log from which the index is complete. */
 static void
-index_begins(QcState *st, QcLog *log)
+index_update_start(QcState *st, QcLog *log)
 {
 	QcIndexEntry *oldest = QC_AT(st, QcIndexEntry, log->index.head);
 
+	qc_assert_exclusive(st);
 	if (oldest != NULL)
 	{
 		log->index_file = oldest->file;
@@ -207,8 +216,8 @@ qc_index_evict(QcState *st, uint32_t n)
 	if (most == NULL)
 		return false;
 	while (n-- > 0 && most->index.head != 0)
-		drop(st, QC_AT(st, QcIndexEntry, most->index.head));
-	index_begins(st, most);
+		index_free_entry(st, QC_AT(st, QcIndexEntry, most->index.head));
+	index_update_start(st, most);
 	return true;
 }
 
@@ -219,25 +228,26 @@ qc_index_evict_file(QcState *st, QcLog *log, uint64_t file, uint32_t n)
 
 	while (oldest != NULL && oldest->file <= file && n > 0)
 	{
-		drop(st, QC_AT(st, QcIndexEntry, log->index.head));
+		index_free_entry(st, QC_AT(st, QcIndexEntry, log->index.head));
 		oldest = QC_AT(st, QcIndexEntry, log->index.head);
 		n--;
 	}
 	if (oldest != NULL && oldest->file <= file)
 	{
-		index_begins(st, log);
+		index_update_start(st, log);
 		return false;
 	}
 
-	/* What is not in memory may lie in any file up to the one where the index begins. */
-	index_begins(st, log);
+	/* An evicted record may lie in any file up to the one where the index begins. */
+	index_update_start(st, log);
 	return true;
 }
 
 bool
 qc_index_forget(QcState *st, QcPartition *partition, uint32_t *budget)
 {
+	qc_assert_exclusive(st);
 	for (; partition->index.head != 0 && *budget > 0; (*budget)--)
-		drop(st, QC_AT(st, QcIndexEntry, partition->index.head));
+		index_free_entry(st, QC_AT(st, QcIndexEntry, partition->index.head));
 	return partition->index.head == 0;
 }

@@ -1,16 +1,18 @@
 /*
  * index.h
- *		The memory index: where the message records of the newest files are.
+ *		The memory index, which locates the message records of the newest log files.
  *
- * One entry per message record, chained per partition by position and per log by age.  It is derived: what
- * is not here is found through .qidx files or by scanning the file (core/read/read.h).  Bounded by
- * qlog.index_memory; the oldest entries of the log that holds most go first.  State lock.
+ * Each record has one index entry, listed by position in its partition and by age in its log. The
+ * index is only a cache: readers find other records through .qidx files or by scanning
+ * (core/read/read.h). If qlog.index_memory is full, the log with the most entries loses its
+ * oldest. The caller holds the state lock; shared mode is enough for lookups.
  */
 #ifndef QC_STATE_INDEX_H
 #define QC_STATE_INDEX_H
 
 #include "core/state/log.h"
 
+/* The positions that one message record holds, and its place in the log. */
 typedef struct QcIndexEntry
 {
 	uint64_t	first;			/* position of its first message */
@@ -38,40 +40,50 @@ typedef struct QcLocation
 	uint64_t	first_file;		/* file = 0: the log has no older one; 0 = not known */
 } QcLocation;
 
-/* Add a record out of promised entries (or false when none was promised and the budget is full). */
+/* Add the newest record of a log. Returns false if the budget is full and there is no credit. */
 extern bool qc_index_add(QcState *st, QcLog *log, QcPartition *partition, uint64_t first,
 						 uint32_t count, uint64_t file, uint64_t position, uint32_t size,
 						 bool credited);
 
-/* Put older records, descending by position, below what the index holds of this log. */
+/*
+ * Add a record that is older than all indexed records of the log. Returns false if the budget is
+ * full.
+ */
 extern bool qc_index_add_older(QcState *st, QcLog *log, QcPartition *partition, uint64_t first,
 							   uint32_t count, uint64_t file, uint64_t position, uint32_t size);
 
 /*
- * Find the record of a position.  That takes constant time if it is the record of *hint or the next one, otherwise
- * about log n steps.  *hint may be stale or 0; it is set to the entry that was found, or to 0.
- * false = not in memory; *location then names only the log and where to search at the most.
+ * Find the record of a position. That takes constant time if it is the record of *hint or the next
+ * one, otherwise about log n steps. *hint may be stale or 0; it is set to the entry that was
+ * found, or to 0. Returns false if the record is not in memory; *location then names only the log
+ * and where to search at the most.
  */
 extern bool qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hint,
 						  QcLocation *location);
 
 /*
- * About the size of a message: its record's, shared evenly. hint as in qc_index_find, but nothing is searched: 0 = not
- * known.
+ * Estimate a message's size as an even share of its record. Returns 0 unless `hint` is that
+ * record's entry, because nothing is searched.
  */
 extern uint32_t qc_index_message_size(const QcState *st, const QcPartition *partition,
 									  uint64_t position, QcRef hint);
 
-/* Drop the oldest entries of the log that holds most, about n of them.  false = nothing to drop. */
+/*
+ * Drop up to n of the oldest entries of the log that has most. Returns false if the index is
+ * empty.
+ */
 extern bool qc_index_evict(QcState *st, uint32_t n);
 
 /*
- * Drop entries of a log that lie in this file or in older ones, at most n of them: the file is going to be rewritten or removed.  true
- * = none is left.
+ * Drop entries of a log that lie in this file or in older ones, at most n of them: the file is
+ * going to be rewritten or removed. Returns true if none is left.
  */
 extern bool qc_index_evict_file(QcState *st, QcLog *log, uint64_t file, uint32_t n);
 
-/* Drop up to *budget entries of a partition that goes away, and count them off; true if none is left. */
+/*
+ * Drop up to *budget entries of a partition that goes away, and count them off; true if none is
+ * left.
+ */
 extern bool qc_index_forget(QcState *st, QcPartition *partition, uint32_t *budget);
 
 #endif							/* QC_STATE_INDEX_H */

@@ -20,6 +20,7 @@ qc_log_add(QcState *st, uint64_t id, uint64_t file, uint64_t tail, uint64_t allo
 	QcLog	   *log = QC_AT(st, QcLog, ref);
 	QcRef	   *bucket;
 
+	qc_assert_exclusive(st);
 	if (log == NULL)
 		return NULL;
 	log->id = id;
@@ -41,19 +42,21 @@ qc_log_add(QcState *st, uint64_t id, uint64_t file, uint64_t tail, uint64_t allo
 }
 
 static size_t
-link_of(QcLogList list)
+log_link_offset(QcLogList list)
 {
+	qc_assert(list < QC_LOGS_LISTS);
 	return offsetof(QcLog, links) + list * sizeof(QcLink);
 }
 
 void
 qc_log_list(QcState *st, QcLog *log, QcLogList list)
 {
+	qc_assert_exclusive(st);
 	if (log->lists & (1u << list))
 		return;
 	log->lists |= 1u << list;
 	st->nlisted[list]++;
-	qc_list_append(st, &st->log_lists[list], QC_REF(st, log), link_of(list));
+	qc_list_append(st, &st->log_lists[list], QC_REF(st, log), log_link_offset(list));
 }
 
 void
@@ -63,7 +66,7 @@ qc_log_unlist(QcState *st, QcLog *log, QcLogList list)
 		return;
 	log->lists &= ~(1u << list);
 	st->nlisted[list]--;
-	qc_list_remove(st, &st->log_lists[list], QC_REF(st, log), link_of(list));
+	qc_list_remove(st, &st->log_lists[list], QC_REF(st, log), log_link_offset(list));
 }
 
 void
@@ -77,12 +80,15 @@ qc_log_abandon(QcState *st, QcLog *log)
 	qc_log_list(st, log, QC_LOGS_DROPPED);
 }
 
+/* Remove a log from the id table and from all lists, and free it. Its index must be empty. */
 static void
-unlink_log(QcState *st, QcLog *log)
+log_free(QcState *st, QcLog *log)
 {
 	QcRef		ref = QC_REF(st, log);
 	QcRef	   *at = qc_table_bucket(st, &st->log_ids, qc_hash_id(log->id));
 
+	qc_assert_exclusive(st);
+	qc_assert(log->nqueues == 0 && log->credit == 0);
 	while (*at != ref)
 		at = &QC_AT(st, QcLog, *at)->id_next;
 	*at = log->id_next;
@@ -99,16 +105,11 @@ unlink_log(QcState *st, QcLog *log)
 	qc_free_row(st, QC_CLASS_LOG, ref, &log->dirty);
 }
 
-static QcLog *
-next_dropped(QcState *st, const QcLog *log)
-{
-	return QC_AT(st, QcLog, log->links[QC_LOGS_DROPPED].next);
-}
-
 uint64_t
 qc_log_remove_next(QcState *st)
 {
-	for (QcLog *log = qc_log_listed(st, QC_LOGS_DROPPED); log != NULL; log = next_dropped(st, log))
+	for (QcLog *log = qc_log_listed(st, QC_LOGS_DROPPED); log != NULL;
+		 log = QC_AT(st, QcLog, log->links[QC_LOGS_DROPPED].next))
 	{
 		uint64_t	id = log->id;
 
@@ -119,7 +120,7 @@ qc_log_remove_next(QcState *st)
 		/* dirty_first belongs to the write lock; a stale read only postpones the removal. */
 		if (log->nqueues > 0 || log->credit > 0 || log->dirty_first != 0)
 			continue;
-		unlink_log(st, log);
+		log_free(st, log);
 		return id;
 	}
 	return 0;
@@ -141,6 +142,8 @@ qc_log_ids(QcState *st, uint32_t *at, uint64_t *ids, uint32_t max)
 	const QcRef *buckets = (const QcRef *) ((const uint8_t *) st + st->log_ids.buckets);
 	uint32_t	n = 0;
 
+	qc_assert_locked(st);
+
 	/* A bucket is taken whole, so that one number tells where to go on. */
 	for (; *at < st->log_ids.nbuckets; (*at)++)
 	{
@@ -158,8 +161,9 @@ qc_log_ids(QcState *st, uint32_t *at, uint64_t *ids, uint32_t max)
 
 /* Zero-filled size of a file of the log. */
 static uint64_t
-allocated_of(const QcLog *log, uint64_t file, uint64_t segment_size)
+log_file_allocated(const QcLog *log, uint64_t file, uint64_t segment_size)
 {
+	qc_assert(file >= log->file && file <= log->last_file);
 	if (file == log->last_file)
 		return log->last_allocated;
 	return file == log->file ? log->allocated : segment_size;
@@ -167,13 +171,13 @@ allocated_of(const QcLog *log, uint64_t file, uint64_t segment_size)
 
 /* Do all outstanding credits fit into the files ahead, however much each file's end wastes? */
 static bool
-fits_ahead(const QcLog *log, uint64_t credit, uint64_t record, uint64_t segment_size)
+log_fits_ahead(const QcLog *log, uint64_t credit, uint64_t record, uint64_t segment_size)
 {
 	uint64_t	room = 0;
 
 	for (uint64_t file = log->file + 1; file <= log->last_file; file++)
 	{
-		uint64_t	usable = allocated_of(log, file, segment_size) - QC_FILE_HEADER_SIZE;
+		uint64_t	usable = log_file_allocated(log, file, segment_size) - QC_FILE_HEADER_SIZE;
 
 		/* A record that does not fit at the end of this file wastes less than its own size. */
 		if (usable >= record)
@@ -185,16 +189,19 @@ fits_ahead(const QcLog *log, uint64_t credit, uint64_t record, uint64_t segment_
 }
 
 static uint64_t
-clamp(uint64_t value, uint64_t low, uint64_t high)
+log_clamp(uint64_t value, uint64_t low, uint64_t high)
 {
 	return value < low ? low : value > high ? high : value;
 }
 
-/* Next size of a file that needs to hold `want` bytes: at least doubled, in steps of 64 KiB to 16 MiB. */
+/*
+ * Choose the new size of a file that must hold `want` bytes. The file doubles, in steps of 64 KiB
+ * to 16 MiB, up to the segment size. extend->least is the smallest size that would do.
+ */
 static void
-grow_to(QcExtend *extend, uint64_t want, uint64_t segment_size)
+log_size_extension(QcExtend *extend, uint64_t want, uint64_t segment_size)
 {
-	uint64_t	to = extend->from + clamp(extend->from, QC_EXTEND_MIN, QC_EXTEND_MAX);
+	uint64_t	to = extend->from + log_clamp(extend->from, QC_EXTEND_MIN, QC_EXTEND_MAX);
 	uint64_t	least = (want + QC_EXTEND_MIN - 1) / QC_EXTEND_MIN * QC_EXTEND_MIN;
 
 	if (to < least)
@@ -203,23 +210,28 @@ grow_to(QcExtend *extend, uint64_t want, uint64_t segment_size)
 	extend->least = least > segment_size ? segment_size : least;
 }
 
+/*
+ * Choose the next step towards room for `credit` bytes. Grow the active file if it is the last one
+ * and can hold them all. Otherwise grow the last of the following files or, if there is none or it
+ * has its full size, create a file.
+ */
 static void
-plan_extend(const QcLog *log, uint64_t credit, uint64_t segment_size, QcExtend *extend)
+log_plan_extension(const QcLog *log, uint64_t credit, uint64_t segment_size, QcExtend *extend)
 {
 	extend->log = log->id;
 	extend->file = log->last_file;
 	extend->from = log->last_allocated;
 	extend->create = false;
 	if (log->last_file == log->file && log->tail + credit <= segment_size)
-		grow_to(extend, log->tail + credit, segment_size);
+		log_size_extension(extend, log->tail + credit, segment_size);
 	else if (log->last_file != log->file && log->last_allocated < segment_size)
-		grow_to(extend, QC_FILE_HEADER_SIZE + credit, segment_size);
+		log_size_extension(extend, QC_FILE_HEADER_SIZE + credit, segment_size);
 	else
 	{
 		extend->file = log->last_file + 1;
 		extend->from = 0;
 		extend->create = true;
-		grow_to(extend, QC_FILE_HEADER_SIZE + credit, segment_size);
+		log_size_extension(extend, QC_FILE_HEADER_SIZE + credit, segment_size);
 	}
 }
 
@@ -230,22 +242,22 @@ qc_log_credit(QcState *st, QcLog *log, uint64_t bytes, uint64_t record, uint64_t
 	uint64_t	credit = log->credit + bytes;
 	uint64_t	largest = log->credit > 0 && log->record_max > record ? log->record_max : record;
 
-	(void) st;
+	qc_assert_exclusive(st);
 	assert(record <= segment_size / 2 + QC_FILE_HEADER_SIZE);
-	if (log->tail + credit <= log->allocated || fits_ahead(log, credit, largest, segment_size))
+	if (log->tail + credit <= log->allocated || log_fits_ahead(log, credit, largest, segment_size))
 	{
 		log->credit = credit;
 		log->record_max = largest;
 		return QC_OK;
 	}
-	plan_extend(log, credit, segment_size, extend);
+	log_plan_extension(log, credit, segment_size, extend);
 	return QC_BUSY;
 }
 
 void
 qc_log_uncredit(QcState *st, QcLog *log, uint64_t bytes)
 {
-	(void) st;
+	qc_assert_exclusive(st);
 	assert(log->credit >= bytes);
 	log->credit -= bytes;
 }
@@ -256,11 +268,12 @@ qc_log_place(QcState *st, QcLog *log, uint64_t size, uint64_t segment_size)
 	QcPlace		place = {0, 0, false};
 
 	assert(log->credit >= size);
+	qc_assert_exclusive(st);
 	log->credit -= size;
 	while (log->tail + size > log->allocated)
 	{
 		assert(log->file < log->last_file);
-		log->allocated = allocated_of(log, log->file + 1, segment_size);
+		log->allocated = log_file_allocated(log, log->file + 1, segment_size);
 		log->file++;
 		log->tail = QC_FILE_HEADER_SIZE;
 		qc_log_list(st, log, QC_LOGS_ROLLED);
@@ -278,9 +291,9 @@ bool
 qc_log_seal(QcState *st, QcLog *log, uint64_t segment_size)
 {
 	if (log->tail == QC_FILE_HEADER_SIZE || log->last_file == log->file ||
-		!fits_ahead(log, log->credit, log->credit > 0 ? log->record_max : 0, segment_size))
+		!log_fits_ahead(log, log->credit, log->credit > 0 ? log->record_max : 0, segment_size))
 		return false;
-	log->allocated = allocated_of(log, log->file + 1, segment_size);
+	log->allocated = log_file_allocated(log, log->file + 1, segment_size);
 	log->file++;
 	log->tail = QC_FILE_HEADER_SIZE;
 	qc_log_list(st, log, QC_LOGS_ROLLED);
@@ -293,6 +306,7 @@ qc_log_extended(QcState *st, const QcExtend *extend, uint64_t segment_size)
 {
 	QcLog	   *log = qc_log_by_id(st, extend->log);
 
+	qc_assert_exclusive(st);
 	(void) segment_size;
 	if (log == NULL)
 		return;

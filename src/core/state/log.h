@@ -1,17 +1,18 @@
 /*
  * log.h
- *		Logs: where the next record of each goes, and the zero-filled room it goes into.
+ *		Logs: where the next record of each goes, and the zero-filled room that awaits it.
  *
- * A log appends to its active file at `tail`, inside bytes that were zero-filled and synced before
- * (`allocated`), and rolls to the next file, which must exist already, when a record does not fit.
- * After a seq is reserved nothing is created or extended: a transaction takes a credit in each log
- * first, and whoever lacks room extends the log without any lock that appenders need.
+ * A log appends to its active file at `tail`, within bytes that were zero-filled and synced
+ * earlier (`allocated`). If a record does not fit, the log rolls to the next file, which must
+ * exist already. No file is created or extended once an entry has a seq: a transaction first takes
+ * a credit in each log. If room is lacking, it extends the log while holding no lock that
+ * appenders need.
  *
- * Invariant: credits outstanding always fit, in whatever order they are used: either all of them into
- * the rest of the active file, or all of them into the files ahead, where each may waste up to the
- * largest outstanding record.
+ * Outstanding credits always fit, in whatever order they are used. Either all fit into the rest of
+ * the active file, or all fit into the following files, each of which may waste up to the size of
+ * the largest credited record.
  *
- * All functions need the state lock.  The I/O is in core/dir/log_files.h.
+ * The caller holds the state lock. The I/O is in core/dir/log_files.h.
  */
 #ifndef QC_STATE_LOG_H
 #define QC_STATE_LOG_H
@@ -19,6 +20,7 @@
 #include "core/dir/log_files.h"
 #include "core/state/state.h"
 
+/* One log. The state lock guards all fields except those marked with the write lock. */
 typedef struct QcLog
 {
 	uint64_t	id;
@@ -26,14 +28,14 @@ typedef struct QcLog
 	QcRef		next;			/* of all logs */
 	QcRef		previous;
 	QcLink		links[QC_LOGS_LISTS];
-	uint32_t	lists;			/* in which it stands: bits, by QcLogList */
+	uint32_t	lists;			/* in which it is: bits, by QcLogList */
 	uint32_t	unused;
 	uint64_t	file;			/* active file */
 	uint64_t	tail;			/* where its next record goes */
 	uint64_t	allocated;		/* its zero-filled and synced size */
 	uint64_t	last_file;		/* newest file that exists; those after `file` are empty */
 	uint64_t	last_allocated; /* zero-filled size of last_file; files between are full */
-	uint64_t	credit;			/* bytes promised and not used yet */
+	uint64_t	credit;			/* bytes credited and not used yet */
 	uint64_t	record_max;		/* largest record among them */
 	uint64_t	index_file;		/* the memory index holds every record of this log from */
 	uint64_t	index_position; /* this file and position on */
@@ -43,11 +45,11 @@ typedef struct QcLog
 	uint64_t	dirty_first;	/* write lock: files written and not synced, 0 = none */
 	uint64_t	dirty_last;
 	QcRef		dirty_next;		/* write lock: list of such logs */
-	uint64_t	looked_at;		/* checkpointer: where it stood when it was last looked at ... */
+	uint64_t	looked_at;		/* its end at the checkpointer's last visit */
 	int64_t		dedup_since;	/* of the last start: since when dedup ids in it counted */
 	int64_t		last_dedup;		/* newest push with a dedup id that is known of; 0 = none */
 	uint32_t	nqueues;		/* queues whose messages go here; q0: 0 */
-	uint32_t	grown;			/* ... and how many looks in a row have found it grown */
+	uint32_t	grown;			/* consecutive visits that found it grown */
 	uint64_t	dropped_seq;	/* its last queue went away at this seq: removable once the mark is
 								 * there */
 	uint64_t	removals;			/* grows when messages in it are gone: reclaim looks again */
@@ -65,7 +67,7 @@ typedef struct QcPlace
 
 extern QcLog *qc_log_by_id(QcState *st, uint64_t id);
 
-/* Put a log at the end of a list unless it stands there; take it off.  State lock, also for the first one of a list, NULL = none. */
+/* Append a log to a list, or remove it from the list. Both are idempotent. */
 extern void qc_log_list(QcState *st, QcLog *log, QcLogList list);
 extern void qc_log_unlist(QcState *st, QcLog *log, QcLogList list);
 
@@ -75,7 +77,10 @@ qc_log_listed(QcState *st, QcLogList list)
 	return QC_AT(st, QcLog, st->log_lists[list].head);
 }
 
-/* The log that takes a queue's messages: its own, or one of the shared ones, whose number is fixed (core/dir/dir.h). */
+/*
+ * The log that takes a queue's messages: its own, or one of the shared ones, whose number is fixed
+ * (core/dir/dir.h).
+ */
 static inline uint64_t
 qc_log_of_queue(uint32_t shards, uint64_t queue)
 {
@@ -83,8 +88,8 @@ qc_log_of_queue(uint32_t shards, uint64_t queue)
 }
 
 /*
- * Logs that were made with the directory and stay as long as it: the system log and shared ones.	Others come and go
- * with their queue.
+ * Logs that were made with the directory and stay as long as it: the system log and shared ones.
+ * Others come and go with their queue.
  */
 static inline bool
 qc_log_stays(uint32_t shards, uint64_t log)
@@ -95,35 +100,40 @@ qc_log_stays(uint32_t shards, uint64_t log)
 QC_MARK_DIRTY(log, QcLog, LOG)
 
 /*
- * Add a log to the state; its files exist (qc_log_create_files).  Done before the entry that creates its queue, so
- * that this entry can take credit in it.	NULL when the state memory is full.
+ * Add a log to the state; its files exist (qc_log_create_files). Done before the entry that
+ * creates its queue, so that this entry can take credit in it. NULL if the state memory is full.
  */
 extern QcLog *qc_log_add(QcState *st, uint64_t id, uint64_t file, uint64_t tail, uint64_t allocated,
 						 bool credited);
 
 /*
- * Take a log that nothing needs any more out of the state: its queues are gone, no credit stands, and
- * qc_low_water has passed dropped_seq.  Its row is deleted by the next dump; only after that dump is stored
- * may the directory be removed.  0 = there is none.  Its id is returned.
+ * Remove one obsolete log from the state and return its id, or 0 if there is none. A log is
+ * obsolete if it has no queue, credit or unsynced write, and qc_low_water has reached dropped_seq.
+ * The next dump deletes its row; its directory may be removed only after that dump is stored.
  */
 extern uint64_t qc_log_remove_next(QcState *st);
 
-/* Is there a log whose queues are gone: one that waits for qc_low_water, and one that does not? */
+/*
+ * Set *waits if some dropped log still waits for qc_low_water, and *ready if some no longer does.
+ */
 extern void qc_log_removal(QcState *st, bool *waits, bool *ready);
 
-/* A log whose creation was undone before any queue used it; one that stays does. */
+/* Schedule the removal of a log that has no queues. The system log and shared logs stay. */
 extern void qc_log_abandon(QcState *st, QcLog *log);
 
 /*
- * The active file is closed though it has room, and the next one, which exists and is empty, becomes active.  false = not now:
- * nothing stands in the active one, there is no next one, or credits outstanding would not fit.
+ * Close the active file early and make the next one active. Returns false if the active file is
+ * empty, if there is no next file, or if the outstanding credits would not fit.
  */
 extern bool qc_log_seal(QcState *st, QcLog *log, uint64_t segment_size);
 
-/* Ids of logs, at most max of them; *at: where to go on, 0 at first.	Returns their number, 0 = there are no more. */
+/*
+ * Fetch up to max log ids and return their number, which is 0 at the end. *at is the place to
+ * resume from; start with 0.
+ */
 extern uint32_t qc_log_ids(QcState *st, uint32_t *at, uint64_t *ids, uint32_t max);
 
-/* Messages of the queue are gone. */
+/* Note that messages of the queue were removed, so that reclaim examines its log again. */
 static inline void
 qc_log_note_removal(QcState *st, const QcQueue *queue)
 {
@@ -134,8 +144,9 @@ qc_log_note_removal(QcState *st, const QcQueue *queue)
 }
 
 /*
- * Promise `bytes` of records, the largest of `record` bytes.  QC_OK, or QC_BUSY with *extend set: do
- * that (qc_log_extend_io), tell (qc_log_extended), and try again.
+ * Take a credit for `bytes` of records, the largest of which has `record` bytes. Returns QC_BUSY
+ * and fills *extend if room is lacking. The caller then runs qc_log_extend_io without the lock,
+ * calls qc_log_extended, and tries again.
  */
 extern QcStatus qc_log_credit(QcState *st, QcLog *log, uint64_t bytes, uint64_t record,
 							  uint64_t segment_size, QcExtend *extend);
@@ -144,6 +155,10 @@ extern void qc_log_uncredit(QcState *st, QcLog *log, uint64_t bytes);
 /* Take the next place for a record of this size out of the credit: cannot fail. */
 extern QcPlace qc_log_place(QcState *st, QcLog *log, uint64_t size, uint64_t segment_size);
 
+/*
+ * Record a finished extension. Does nothing if the log is gone or is already known to be that
+ * large.
+ */
 extern void qc_log_extended(QcState *st, const QcExtend *extend, uint64_t segment_size);
 
 #endif							/* QC_STATE_LOG_H */

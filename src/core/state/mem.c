@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <string.h>
 
+/* The constants of one class, derived from QC_CLASS_LIST. */
 typedef struct QcClassInfo
 {
 	const char *name;
@@ -28,18 +29,18 @@ QC_CLASS_LIST(QC_CLASS_CHECK)
 #undef QC_CLASS_CHECK
 
 static uint64_t
-round_page(uint64_t bytes)
+mem_round_to_page(uint64_t bytes)
 {
 	return (bytes + QC_PAGE_SIZE - 1) / QC_PAGE_SIZE * QC_PAGE_SIZE;
 }
 
-/* Bytes of the page table of a block whose pages take so many. */
+/* Return the size of the page table for a block with `pages` bytes of pages. */
 static uint64_t
-table_bytes(uint64_t fixed, uint64_t pages)
+mem_page_table_bytes(uint64_t fixed, uint64_t pages)
 {
-	uint64_t	n = (round_page(fixed) + pages) / QC_PAGE_SIZE + 2;
+	uint64_t	n = (mem_round_to_page(fixed) + pages) / QC_PAGE_SIZE + 2;
 
-	/* It stands in the block itself, which makes the block larger. */
+	/* It is in the block itself, which makes the block larger. */
 	return (n + n * sizeof(QcPage) / QC_PAGE_SIZE) * sizeof(QcPage);
 }
 
@@ -49,8 +50,8 @@ qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
 	uint64_t	pages = 0;
 
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
-		pages += round_page(budgets[i]);
-	return round_page(fixed + table_bytes(fixed, pages)) + pages;
+		pages += mem_round_to_page(budgets[i]);
+	return mem_round_to_page(fixed + mem_page_table_bytes(fixed, pages)) + pages;
 }
 
 void
@@ -65,91 +66,97 @@ qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed, const uint64_t budgets[QC
 	mem->size = size;
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 	{
-		mem->total[i] = mem->left[i] = round_page(budgets[i]);
+		mem->total[i] = mem->left[i] = mem_round_to_page(budgets[i]);
 		pages += mem->left[i];
 	}
 	mem->pages = (fixed + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
-	mem->next_page = round_page(fixed + table_bytes(fixed, pages));
-	memset((uint8_t *) mem + mem->pages, 0, table_bytes(fixed, pages) - QC_REF_UNIT);
+	mem->next_page = mem_round_to_page(fixed + mem_page_table_bytes(fixed, pages));
+	memset((uint8_t *) mem + mem->pages, 0, mem_page_table_bytes(fixed, pages) - QC_REF_UNIT);
 
 	/*
 	 * Recovery may need a page more in each class, because objects lie in other pages than they
 	 * did.
 	 */
-	mem->spare = round_page(state_bytes / 16);
+	mem->spare = mem_round_to_page(state_bytes / 16);
 	if (mem->spare < QC_CLASS_COUNT * QC_PAGE_SIZE)
 		mem->spare = QC_CLASS_COUNT * QC_PAGE_SIZE;
 	if (mem->spare > state_bytes / 4)
-		mem->spare = round_page(state_bytes / 4);
+		mem->spare = mem_round_to_page(state_bytes / 4);
 }
 
 static QcPage *
-page_at(const QcMem *mem, uint32_t number)
+mem_page_at(const QcMem *mem, uint32_t number)
 {
+	qc_assert((uint64_t) number * QC_PAGE_SIZE < mem->size);
 	return (QcPage *) ((uint8_t *) (uintptr_t) mem + mem->pages) + number;
 }
 
 /* Number of the page in which an object lies. */
 static uint32_t
-page_of(QcRef ref)
+mem_page_of(QcRef ref)
 {
 	return ref / (QC_PAGE_SIZE / QC_REF_UNIT);
 }
 
-/* The list in which a page with so many free objects stands; one without any stands in none. */
+/* Return the list for a page with nfree free objects. A full page is in no list. */
 static uint8_t
-list_for(QcClass class, uint32_t nfree)
+mem_list_for(QcClass class, uint32_t nfree)
 {
+	qc_assert(nfree > 0 && nfree <= class_info[class].per_page);
 	if (nfree == class_info[class].per_page)
 		return QC_PAGE_EMPTY;
 	return (uint8_t) (nfree / class_info[class].per_list);
 }
 
+/* Put a page at the head of the list that matches its number of free objects. */
 static void
-page_link(QcMem *mem, uint32_t number)
+mem_link_page(QcMem *mem, uint32_t number)
 {
-	QcPage	   *page = page_at(mem, number);
+	QcPage	   *page = mem_page_at(mem, number);
 	QcPool	   *pool = &mem->pools[page->class];
 	uint32_t   *head;
 
-	page->list = list_for((QcClass) page->class, page->nfree);
+	page->list = mem_list_for((QcClass) page->class, page->nfree);
 	head = &pool->pages[page->list];
 	pool->nempty += page->list == QC_PAGE_EMPTY;
 	page->prev = 0;
 	page->next = *head;
 	if (*head != 0)
-		page_at(mem, *head)->prev = number;
+		mem_page_at(mem, *head)->prev = number;
 	*head = number;
 }
 
+/* Remove a page from the list into which mem_link_page put it. */
 static void
-page_unlink(QcMem *mem, uint32_t number)
+mem_unlink_page(QcMem *mem, uint32_t number)
 {
-	QcPage	   *page = page_at(mem, number);
+	QcPage	   *page = mem_page_at(mem, number);
 	QcPool	   *pool = &mem->pools[page->class];
 
+	qc_assert(page->prev != 0 || pool->pages[page->list] == number);
 	pool->nempty -= page->list == QC_PAGE_EMPTY;
 	if (page->prev != 0)
-		page_at(mem, page->prev)->next = page->next;
+		mem_page_at(mem, page->prev)->next = page->next;
 	else
 		pool->pages[page->list] = page->next;
 	if (page->next != 0)
-		page_at(mem, page->next)->prev = page->prev;
+		mem_page_at(mem, page->next)->prev = page->prev;
 }
 
-/* Pages without objects that the class could give away and keep its promises. */
+/* Count the empty pages that the class could give away and still honor its credits. */
 static uint32_t
-pages_to_spare(const QcMem *mem, QcClass class)
+mem_surplus_pages(const QcMem *mem, QcClass class)
 {
 	const QcPool *pool = &mem->pools[class];
 	uint32_t	pages = (pool->nfree - pool->ncredited) / class_info[class].per_page;
 
+	qc_assert(pool->nempty <= pool->npages);
 	return pages < pool->nempty ? pages : pool->nempty;
 }
 
-/* Bytes that the class could still be given, by others of its budget, too. */
+/* Return the bytes that the class could still get, including surplus pages of other classes. */
 static uint64_t
-bytes_left(const QcMem *mem, QcClass class)
+mem_bytes_available(const QcMem *mem, QcClass class)
 {
 	QcBudget	budget = class_info[class].budget;
 	uint64_t	bytes = mem->left[budget];
@@ -157,14 +164,14 @@ bytes_left(const QcMem *mem, QcClass class)
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
 		if (class_info[i].budget == budget && i != (int) class)
-			bytes += (uint64_t) pages_to_spare(mem, (QcClass) i) * QC_PAGE_SIZE;
+			bytes += (uint64_t) mem_surplus_pages(mem, (QcClass) i) * QC_PAGE_SIZE;
 	}
 	return bytes;
 }
 
-/* Take a page without objects from another class of the budget; there is one. */
+/* Take an empty page from another class of the budget. The caller has checked that there is one. */
 static uint32_t
-take_page(QcMem *mem, QcClass class)
+mem_steal_page(QcMem *mem, QcClass class)
 {
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
@@ -172,9 +179,9 @@ take_page(QcMem *mem, QcClass class)
 		uint32_t	number = pool->pages[QC_PAGE_EMPTY];
 
 		if (class_info[i].budget != class_info[class].budget || i == (int) class ||
-			pages_to_spare(mem, (QcClass) i) == 0)
+			mem_surplus_pages(mem, (QcClass) i) == 0)
 			continue;
-		page_unlink(mem, number);
+		mem_unlink_page(mem, number);
 		pool->npages--;
 		pool->nfree -= class_info[i].per_page;
 		return number;
@@ -183,16 +190,20 @@ take_page(QcMem *mem, QcClass class)
 	return 0;
 }
 
-/* Give one more page to the class; false when its budget is full but for what is to be spared. */
+/*
+ * Give the class one more zeroed page: an unused one if possible, otherwise one from another
+ * class. Returns false if there is none, or if fewer than `spare` bytes of the state budget would
+ * remain.
+ */
 static bool
-add_page(QcMem *mem, QcClass class, uint64_t spare)
+mem_add_page(QcMem *mem, QcClass class, uint64_t spare)
 {
 	const QcClassInfo *info = &class_info[class];
 	QcPool	   *pool = &mem->pools[class];
 	uint64_t	needed = QC_PAGE_SIZE + (info->budget == QC_BUDGET_STATE ? spare : 0);
 	uint32_t	number;
 
-	if (mem->left[info->budget] < needed && bytes_left(mem, class) < needed)
+	if (mem->left[info->budget] < needed && mem_bytes_available(mem, class) < needed)
 		return false;
 	if (mem->left[info->budget] >= QC_PAGE_SIZE)
 	{
@@ -202,16 +213,16 @@ add_page(QcMem *mem, QcClass class, uint64_t spare)
 		mem->next_page += QC_PAGE_SIZE;
 	}
 	else
-		number = take_page(mem, class);
-	*page_at(mem, number) = (QcPage)
+		number = mem_steal_page(mem, class);
+	*mem_page_at(mem, number) = (QcPage)
 	{
 		.nfree = (uint16_t) info->per_page, .class = (uint8_t) class
 	};
-	/* A stale ref finds no leavings of another class (qc_mem_is). */
+	/* A stale ref must not find leftovers of another class (qc_mem_is). */
 	memset((uint8_t *) mem + (uint64_t) number * QC_PAGE_SIZE, 0, QC_PAGE_SIZE);
 	pool->npages++;
 	pool->nfree += info->per_page;
-	page_link(mem, number);
+	mem_link_page(mem, number);
 	return true;
 }
 
@@ -220,9 +231,10 @@ qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
 {
 	QcPool	   *pool = &mem->pools[class];
 
+	qc_assert(pool->ncredited <= pool->nfree);
 	while (pool->nfree - pool->ncredited < n)
 	{
-		if (!add_page(mem, class, mem->spare / QC_URGENCY_ADDS * urgency))
+		if (!mem_add_page(mem, class, mem->spare / QC_URGENCY_ADDS * urgency))
 			return false;
 	}
 	pool->ncredited += n;
@@ -254,32 +266,33 @@ qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urge
 		if (n[i] > have)
 			wanted += ((n[i] - have - 1) / class_info[i].per_page + 1) * (uint64_t) QC_PAGE_SIZE;
 		else if (n[i] == 0)
-			left += (uint64_t) pages_to_spare(mem, (QcClass) i) * QC_PAGE_SIZE;
+			left += (uint64_t) mem_surplus_pages(mem, (QcClass) i) * QC_PAGE_SIZE;
 	}
 
-	/* What is to be spared grows with the budget. */
+	/* The reserve grows with the budget. */
 	return mem->total[QC_BUDGET_STATE] + (wanted > left ? (wanted - left) / 3 * 4 : 0) + QC_PAGE_SIZE;
 }
 
-/* The page has one free object more or less than it had: it may belong into another list. */
+/* Move a page to the right list after it has gained or lost one free object. */
 static void
-page_changed(QcMem *mem, uint32_t number, bool was_full)
+mem_relist_page(QcMem *mem, uint32_t number, bool was_full)
 {
-	QcPage	   *page = page_at(mem, number);
+	QcPage	   *page = mem_page_at(mem, number);
 	const QcClassInfo *info = &class_info[page->class];
 
+	qc_assert(page->nused_ever <= info->per_page);
 	if (!was_full && page->nfree > 0 && page->nfree < info->per_page &&
 		page->nfree - page->list * info->per_list < info->per_list)
 		return;
 	if (!was_full)
-		page_unlink(mem, number);
+		mem_unlink_page(mem, number);
 	if (page->nfree > 0)
-		page_link(mem, number);
+		mem_link_page(mem, number);
 }
 
 /* The fullest page of the class that has a free object. */
 static uint32_t
-fullest(const QcPool *pool)
+mem_fullest_page(const QcPool *pool)
 {
 	int			list = 0;
 
@@ -291,16 +304,21 @@ fullest(const QcPool *pool)
 	return pool->pages[list];
 }
 
+/*
+ * Take an object from the fullest page and zero it. Freed objects are reused before untouched
+ * ones. The class must have a free object that is not credited.
+ */
 static QcRef
-pop_free(QcMem *mem, QcClass class)
+mem_take_object(QcMem *mem, QcClass class)
 {
 	QcPool	   *pool = &mem->pools[class];
-	uint32_t	number = fullest(pool);
-	QcPage	   *page = page_at(mem, number);
+	uint32_t	number = mem_fullest_page(pool);
+	QcPage	   *page = mem_page_at(mem, number);
 	QcRef		ref = page->free;
 	void	   *object;
 
 	assert(page->nfree > 0 && page->class == class);
+	qc_assert(pool->ncredited < pool->nfree);
 	if (ref == 0)
 		ref = (QcRef) (((uint64_t) number * QC_PAGE_SIZE +
 						(uint64_t) page->nused_ever++ * class_info[class].bytes) / QC_REF_UNIT);
@@ -308,7 +326,7 @@ pop_free(QcMem *mem, QcClass class)
 		memcpy(&page->free, qc_mem_at(mem, ref), sizeof(QcRef));
 	object = qc_mem_at(mem, ref);
 	page->nfree--;
-	page_changed(mem, number, false);
+	mem_relist_page(mem, number, false);
 	pool->nfree--;
 	pool->nused++;
 	memset(object, 0, class_info[class].bytes);
@@ -320,23 +338,23 @@ qc_mem_alloc(QcMem *mem, QcClass class)
 {
 	QcPool	   *pool = &mem->pools[class];
 
-	if (pool->nfree == pool->ncredited && !add_page(mem, class, 0))
+	if (pool->nfree == pool->ncredited && !mem_add_page(mem, class, 0))
 		return 0;
-	return pop_free(mem, class);
+	return mem_take_object(mem, class);
 }
 
 QcRef
 qc_mem_alloc_credited(QcMem *mem, QcClass class)
 {
 	qc_mem_uncredit(mem, class, 1);
-	return pop_free(mem, class);
+	return mem_take_object(mem, class);
 }
 
 void
 qc_mem_free(QcMem *mem, QcClass class, QcRef ref)
 {
 	QcPool	   *pool = &mem->pools[class];
-	QcPage	   *page = page_at(mem, page_of(ref));
+	QcPage	   *page = mem_page_at(mem, mem_page_of(ref));
 
 	if (ref == 0)
 		return;
@@ -344,7 +362,7 @@ qc_mem_free(QcMem *mem, QcClass class, QcRef ref)
 	memcpy(qc_mem_at(mem, ref), &page->free, sizeof(QcRef));
 	page->free = ref;
 	page->nfree++;
-	page_changed(mem, page_of(ref), page->nfree == 1);
+	mem_relist_page(mem, mem_page_of(ref), page->nfree == 1);
 	pool->nused--;
 	pool->nfree++;
 }
@@ -352,7 +370,7 @@ qc_mem_free(QcMem *mem, QcClass class, QcRef ref)
 bool
 qc_mem_is(const QcMem *mem, QcClass class, QcRef ref)
 {
-	return ref != 0 && page_at(mem, page_of(ref))->class == class;
+	return ref != 0 && mem_page_at(mem, mem_page_of(ref))->class == class;
 }
 
 void

@@ -1,17 +1,17 @@
 /*
  * mem.h
- *		The core's memory while serving: one block handed over at start, cut into 16-byte
- *		aligned objects of fixed classes.
+ *		The allocator of the state: one block, cut into 16-byte aligned objects of fixed classes.
  *
- * An object is named by a QcRef, its distance from the block's start in units of 16 bytes, so that
- * the block may be mapped anywhere (0 = none).  Pages of 64 KiB are given to a class when it has no
- * free object.  Objects are taken from the fullest pages, so that others become empty: a page without objects
- * goes to whatever class of its budget lacks one.  The index and the dedup ids have budgets of their
- * own, where a page stays with its class; a ref into others that may be stale is asked about first (qc_mem_is).
- * Every class draws its pages from a budget; a full budget is an error of the caller before anything
- * is logged (doc/protocol.md, C2): what must not fail later is reserved first with qc_mem_credit.
+ * A QcRef names an object by its distance from the block's start in units of 16 bytes, so the
+ * block may be mapped anywhere. The ref 0 means none.
  *
- * Everything here is called with the state lock held.
+ * A class gets a page of 64 KiB from its budget when it runs out of objects. Objects come from the
+ * fullest pages, so that others become empty and can pass to another class of the same budget. A
+ * ref that may be stale must therefore be checked with qc_mem_is. Index entries and dedup ids have
+ * budgets of their own, so their pages never change class.
+ *
+ * A full budget must be reported before anything is logged (doc/protocol.md, C2). A step that must
+ * not fail takes a credit beforehand with qc_mem_credit. The caller holds the state lock.
  */
 #ifndef QC_STATE_MEM_H
 #define QC_STATE_MEM_H
@@ -66,10 +66,11 @@ typedef enum QcBudget
 	QC_BUDGET_COUNT
 } QcBudget;
 
-/* Pages of a class that have free objects stand in lists: the first one is that of the fullest. */
+/* Pages of a class that have free objects are in lists: the first one is that of the fullest. */
 #define QC_PAGE_LISTS	8
 #define QC_PAGE_EMPTY	(QC_PAGE_LISTS - 1) /* ... the last one that of pages without objects */
 
+/* The descriptor of one page. The descriptors form a table in front of the pages. */
 typedef struct QcPage
 {
 	QcRef		free;			/* list through the first 4 bytes of each freed object */
@@ -82,17 +83,18 @@ typedef struct QcPage
 	uint16_t	unused;
 } QcPage;
 
+/* The pages and object counts of one class. Always ncredited <= nfree. */
 typedef struct QcPool
 {
 	uint32_t	pages[QC_PAGE_LISTS];	/* first page of each list */
 	uint32_t	npages;
 	uint32_t	nempty;			/* of these, without objects */
 	uint32_t	nfree;
-	uint32_t	ncredited;		/* of the free ones, promised */
+	uint32_t	ncredited;		/* of the free ones, credited */
 	uint32_t	nused;
 } QcPool;
 
-/* Stands at the start of the block. */
+/* The allocator's header, at the start of the block. */
 typedef struct QcMem
 {
 	uint64_t	size;			/* of the whole block */
@@ -100,7 +102,7 @@ typedef struct QcMem
 	uint64_t	next_page;		/* byte offset of the first page not given out */
 	uint64_t	total[QC_BUDGET_COUNT]; /* bytes of each budget */
 	uint64_t	left[QC_BUDGET_COUNT];	/* bytes that may still be given to classes */
-	uint64_t	spare;			/* of the state budget: not for promises, so that recovery finds
+	uint64_t	spare;			/* of the state budget: not for credits, so that recovery finds
 								 * room for what was live */
 	QcHold	   *hold;			/* set in the shared state of a debug build, otherwise NULL */
 	QcPool		pools[QC_CLASS_COUNT];
@@ -114,8 +116,9 @@ extern void qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed,
 						const uint64_t budgets[QC_BUDGET_COUNT]);
 
 /*
- * Who asks for a promise decides how much of the state budget must stay free: what adds to the state leaves most, what
- * takes away from it least, so that a full state can be emptied and recovered.
+ * How much of the reserve (QcMem.spare) a credit must leave free, in sixteenths. Work that adds to
+ * the state leaves most and work that shrinks it least, so that a full state can still be emptied
+ * and recovered.
  */
 typedef enum QcUrgency
 {
@@ -126,27 +129,29 @@ typedef enum QcUrgency
 	QC_URGENCY_ADDS = 16
 } QcUrgency;
 
-/* Promise n objects; false = the budget is full and nothing is promised. */
+/* Set n objects aside. Returns false, and sets none aside, if the budget is full. */
 extern bool qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency);
 extern void qc_mem_uncredit(QcMem *mem, QcClass class, uint32_t n);
 
-/* How large the state budget would have to be for these promises, given one by one, n[class] of each class. */
+/* Estimate the state budget at which credits of n[class] objects of each class would succeed. */
 extern uint64_t qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urgency);
 
-/* A zeroed object, 0 when the budget is full (never takes a promised one). */
+/* Return a zeroed object, or 0 if the budget is full. Never takes a credited object. */
 extern QcRef qc_mem_alloc(QcMem *mem, QcClass class);
 
-/* A zeroed object out of those promised: cannot fail. */
+/* Use up one credit and return a zeroed object. Cannot fail. */
 extern QcRef qc_mem_alloc_credited(QcMem *mem, QcClass class);
+
+/* Return an object to its page, overwriting its first four bytes. A ref of 0 is ignored. */
 extern void qc_mem_free(QcMem *mem, QcClass class, QcRef ref);
 
 /*
- * May an object of the class be at this ref, which was one's earlier?  Then it is a live one, a freed one, whose first four bytes
- * are 0 or a ref to an object of its class, or one of zeros.
+ * Does a possibly stale ref still point into a page of its class? If so, the object is live, all
+ * zeros, or freed. The first four bytes of a freed object are 0 or a ref of the same class.
  */
 extern bool qc_mem_is(const QcMem *mem, QcClass class, QcRef ref);
 
-/* What a class has: live objects, the bytes of them, and bytes of its pages. */
+/* The memory use of one class: its live objects, their bytes, and the bytes of its pages. */
 typedef struct QcClassUse
 {
 	const char *name;
@@ -164,7 +169,10 @@ extern QcClass qc_mem_name_class(size_t len);
 /* Bytes of a budget in use by live objects and its whole size. */
 extern void qc_mem_usage(const QcMem *mem, QcBudget budget, uint64_t *used, uint64_t *limit);
 
-/* The object that a ref names.  Every walk over the state comes through here, so this is where a debug build counts steps. */
+/*
+ * The object that a ref names. Every walk over the state comes through here, so this is where a
+ * debug build counts steps.
+ */
 static inline void *
 qc_mem_at(const QcMem *mem, QcRef ref)
 {
@@ -182,7 +190,7 @@ qc_mem_ref(const QcMem *mem, const void *object)
 		(QcRef) (((uintptr_t) object - (uintptr_t) mem) / QC_REF_UNIT);
 }
 
-/* Allocate an object out of a promise, or else out of free memory, which may fail with 0. */
+/* Allocate an object out of a credit, or else out of free memory, which may fail with 0. */
 static inline QcRef
 qc_mem_take(QcMem *mem, QcClass class, bool credited)
 {

@@ -14,7 +14,7 @@
 #include "core/state/tree.h"
 
 static uint64_t
-end_of(const QcAbortedRange *range)
+range_end(const QcAbortedRange *range)
 {
 	return range->first + range->count;
 }
@@ -32,25 +32,24 @@ compare_ranges(const QcState *st, QcRef a, QcRef b)
 static bool
 range_before(const QcState *st, QcRef range, uint64_t p)
 {
-	return end_of(QC_AT(st, QcAbortedRange, range)) <= p;
+	return range_end(QC_AT(st, QcAbortedRange, range)) <= p;
 }
 
 static const QcTreeKind range_tree = {offsetof(QcAbortedRange, tree), compare_ranges, range_before};
 
-/* Does everything in the list lie below p?	Mostly so: cursors stand at the end of their partition. */
-static bool
-all_below(const QcState *st, const QcPartition *partition, uint64_t p)
+/*
+ * Return the first range that ends above p, or 0. Unless `previous` is NULL, it receives the range
+ * before that one.
+ */
+static QcRef
+range_seek(const QcState *st, const QcPartition *partition, uint64_t p, QcRef *previous)
 {
 	const QcAbortedRange *last = QC_AT(st, QcAbortedRange, partition->aborted.tail);
 
-	return last == NULL || end_of(last) <= p;
-}
+	qc_assert_locked(st);
 
-/* The first range that does not lie below p, 0 = all do; *previous (may be NULL): the last one that does. */
-static QcRef
-seek(const QcState *st, const QcPartition *partition, uint64_t p, QcRef *previous)
-{
-	if (!all_below(st, partition, p))
+	/* Usually all ranges lie below p, since most cursors are near the partition's end. */
+	if (last != NULL && range_end(last) > p)
 		return qc_tree_seek(st, &range_tree, partition->aborted_tree, p, previous);
 	if (previous != NULL)
 		*previous = partition->aborted.tail;
@@ -60,12 +59,12 @@ seek(const QcState *st, const QcPartition *partition, uint64_t p, QcRef *previou
 uint64_t
 qc_skip_aborted(const QcState *st, const QcPartition *partition, uint64_t p)
 {
-	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, seek(st, partition, p, NULL));
+	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, range_seek(st, partition, p, NULL));
 
 	for (; range != NULL && range->first <= p; range = QC_AT(st, QcAbortedRange, range->next))
 	{
 		qc_step(st);
-		p = end_of(range);
+		p = range_end(range);
 	}
 	return p;
 }
@@ -73,7 +72,7 @@ qc_skip_aborted(const QcState *st, const QcPartition *partition, uint64_t p)
 uint64_t
 qc_range_next(const QcState *st, const QcPartition *partition, uint64_t p)
 {
-	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, seek(st, partition, p, NULL));
+	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, range_seek(st, partition, p, NULL));
 
 	if (range != NULL && range->first < p)
 		range = QC_AT(st, QcAbortedRange, range->next);
@@ -90,11 +89,11 @@ qc_range_covered(const QcState *st, const QcPartition *partition, uint64_t from,
 
 	if (from >= end)
 		return 0;
-	range = QC_AT(st, QcAbortedRange, seek(st, partition, from, NULL));
+	range = QC_AT(st, QcAbortedRange, range_seek(st, partition, from, NULL));
 	for (; range != NULL && range->first < end; range = QC_AT(st, QcAbortedRange, range->next))
 	{
 		uint64_t	low = range->first > from ? range->first : from;
-		uint64_t	high = end_of(range) < end ? end_of(range) : end;
+		uint64_t	high = range_end(range) < end ? range_end(range) : end;
 
 		qc_step(st);
 		covered += low < high ? high - low : 0;
@@ -105,14 +104,17 @@ qc_range_covered(const QcState *st, const QcPartition *partition, uint64_t from,
 bool
 qc_range_undone(const QcState *st, const QcPartition *partition, uint64_t p)
 {
-	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, seek(st, partition, p, NULL));
+	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, range_seek(st, partition, p, NULL));
 
 	return range != NULL && range->first <= p && !range->gone;
 }
 
-/* Need nobody know any more that the range was undone, if it was? */
+/*
+ * May the range be treated as gone? An undone range may, once none of its dedup ids can be within
+ * the queue's window.
+ */
 static bool
-is_plain(const QcState *st, const QcPartition *partition, const QcAbortedRange *range)
+range_counts_as_gone(const QcState *st, const QcPartition *partition, const QcAbortedRange *range)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 	int64_t		now = st->last_created_at;
@@ -124,21 +126,22 @@ is_plain(const QcState *st, const QcPartition *partition, const QcAbortedRange *
 
 /* Can the second range, which follows the first without a hole, become a part of it? */
 static bool
-mergeable(const QcState *st, const QcPartition *partition, const QcAbortedRange *first,
+range_can_merge(const QcState *st, const QcPartition *partition, const QcAbortedRange *first,
 		  const QcAbortedRange *second)
 {
-	return end_of(first) == second->first && first->count <= UINT32_MAX - second->count &&
+	return range_end(first) == second->first && first->count <= UINT32_MAX - second->count &&
 		(first->gone == second->gone ||
-		 (is_plain(st, partition, first) && is_plain(st, partition, second)));
+		 (range_counts_as_gone(st, partition, first) && range_counts_as_gone(st, partition, second)));
 }
 
-/* Free the range behind prev (0 = the head). */
+/* Unlink and free the range after prev, or the first range if prev is 0. */
 static void
-remove_next(QcState *st, QcPartition *partition, QcRef prev)
+range_free_next(QcState *st, QcPartition *partition, QcRef prev)
 {
 	QcRef	   *at = prev == 0 ? &partition->aborted.head : &QC_AT(st, QcAbortedRange, prev)->next;
 	QcRef		ref = *at;
 
+	qc_assert_exclusive(st);
 	*at = QC_AT(st, QcAbortedRange, ref)->next;
 	if (partition->aborted.tail == ref)
 		partition->aborted.tail = prev;
@@ -146,26 +149,30 @@ remove_next(QcState *st, QcPartition *partition, QcRef prev)
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
 }
 
-/* Make one of the range and those behind it, as far as that goes. */
+/* Let a range absorb its successors for as long as they can be merged. */
 static void
-merge_from(QcState *st, QcPartition *partition, QcRef ref)
+range_merge_following(QcState *st, QcPartition *partition, QcRef ref)
 {
 	QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
 	QcAbortedRange *next;
 
+	qc_assert_exclusive(st);
 	while ((next = QC_AT(st, QcAbortedRange, range->next)) != NULL &&
-		   mergeable(st, partition, range, next))
+		   range_can_merge(st, partition, range, next))
 	{
 		range->gone = range->gone || next->gone;
 		range->at = range->at > next->at ? range->at : next->at;
 		range->count += next->count;
-		remove_next(st, partition, ref);
+		range_free_next(st, partition, ref);
 	}
 }
 
-/* A new range behind prev (0 = the head), made one with its neighbours; returns what is there now. */
+/*
+ * Insert a copy of `model` after prev, or first if prev is 0, and merge it with its neighbors.
+ * Returns the range that now holds its positions.
+ */
 static QcRef
-insert_behind(QcState *st, QcPartition *partition, QcRef prev, const QcAbortedRange *model,
+range_insert_after(QcState *st, QcPartition *partition, QcRef prev, const QcAbortedRange *model,
 			  bool credited)
 {
 	QcRef		ref = credited && st->mem.pools[QC_CLASS_PENDING].ncredited > 0 ?
@@ -175,16 +182,17 @@ insert_behind(QcState *st, QcPartition *partition, QcRef prev, const QcAbortedRa
 	QcRef	   *at = prev == 0 ? &partition->aborted.head : &QC_AT(st, QcAbortedRange, prev)->next;
 
 	assert(range != NULL);
+	qc_assert(model->count > 0);
 	*range = *model;
 	range->next = *at;
 	*at = ref;
 	if (partition->aborted.tail == prev)
 		partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
-	merge_from(st, partition, ref);
+	range_merge_following(st, partition, ref);
 	if (prev == 0)
 		return ref;
-	merge_from(st, partition, prev);
+	range_merge_following(st, partition, prev);
 	return QC_AT(st, QcAbortedRange, prev)->next == ref ? ref : prev;
 }
 
@@ -193,8 +201,9 @@ qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, 
 			 bool credited)
 {
 	QcRef		prev;
-	QcRef		ref = seek(st, partition, first, &prev);
+	QcRef		ref = range_seek(st, partition, first, &prev);
 
+	qc_assert_exclusive(st);
 	while (first < end)
 	{
 		QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
@@ -203,14 +212,14 @@ qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, 
 
 		if (range != NULL && range->first <= first)
 		{
-			first = end_of(range) > first ? end_of(range) : first;
+			first = range_end(range) > first ? range_end(range) : first;
 			prev = ref;
 			ref = range->next;
 			continue;
 		}
 		assert(stop - first <= UINT32_MAX);
 		model.count = (uint32_t) (stop - first);
-		prev = insert_behind(st, partition, prev, &model, credited);
+		prev = range_insert_after(st, partition, prev, &model, credited);
 		ref = QC_AT(st, QcAbortedRange, prev)->next;
 		first = stop;
 	}
@@ -223,6 +232,7 @@ qc_range_append(QcState *st, QcPartition *partition, QcRef ref)
 {
 	QcRef		tail = partition->aborted.tail;
 
+	qc_assert_exclusive(st);
 	if (tail != 0)
 		QC_AT(st, QcAbortedRange, tail)->next = ref;
 	else
@@ -242,13 +252,13 @@ qc_range_trim(QcState *st, QcPartition *partition)
 		const QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
 
 		qc_step(st);
-		if (end_of(range) <= partition->start && is_plain(st, partition, range))
+		if (range_end(range) <= partition->start && range_counts_as_gone(st, partition, range))
 		{
-			remove_next(st, partition, prev);
+			range_free_next(st, partition, prev);
 			qc_dirty_partition(st, partition);
 			continue;
 		}
-		merge_from(st, partition, ref);
+		range_merge_following(st, partition, ref);
 		prev = ref;
 	}
 }
@@ -257,5 +267,5 @@ void
 qc_range_free(QcState *st, QcPartition *partition)
 {
 	while (partition->aborted.head != 0)
-		remove_next(st, partition, 0);
+		range_free_next(st, partition, 0);
 }

@@ -1,14 +1,16 @@
 /*
  * range.h
- *		Positions of a partition without messages: ranges of entries that were undone, and of messages that retention has
- *		removed above the partition's start.
+ *		Ranges of a partition's positions that hold no messages.
  *
- * Listed by position (QcPartition.aborted), disjoint.  Neighbours become one where nobody has to tell them apart any more:
- * a range of an undone entry is told apart as long as a dedup id of it could be within the window of its queue, because
- * whoever reads the dedup ids again after a start must not find it, but must find those of messages that have gone.  Such a
- * range stays even when the start has passed it.	Everything else below the start is forgotten.
+ * A range is either undone (its entry was rolled back) or gone (retention removed its messages
+ * above the partition's start). Ranges are disjoint and listed by position in QcPartition.aborted.
  *
- * State lock.
+ * The difference matters to recovery, which must restore the dedup ids of gone messages but not
+ * those of undone ones. While such an id could be within its queue's window, an undone range is
+ * not merged with a gone one, and is kept even below the start. Otherwise adjacent ranges are
+ * merged, and ranges below the start are freed.
+ *
+ * The caller holds the state lock; shared mode is enough for lookups.
  */
 #ifndef QC_STATE_RANGE_H
 #define QC_STATE_RANGE_H
@@ -21,27 +23,28 @@ extern uint64_t qc_skip_aborted(const QcState *st, const QcPartition *partition,
 /* First position at or above p where a range begins, or the partition's stable end. */
 extern uint64_t qc_range_next(const QcState *st, const QcPartition *partition, uint64_t p);
 
-/* Positions of [from, end) that are in ranges. */
+/* Count the positions of [from, end) that lie in ranges. */
 extern uint64_t qc_range_covered(const QcState *st, const QcPartition *partition, uint64_t from,
 								 uint64_t end);
 
-/* Was the entry of this position undone?	Below the start only where that still matters. */
+/* Was the entry of this position undone? This is remembered only while dedup needs it. */
 extern bool qc_range_undone(const QcState *st, const QcPartition *partition, uint64_t p);
 
 /*
- * [first, end) holds no messages: gone, because retention has removed them, otherwise because their entry was undone.	What
- * is in a range already stays there.  Needs one object when nothing of it is; promised: it was.
+ * Record that [first, end) holds no messages: retention removed them if `gone`, otherwise their
+ * entry was undone. Positions that are already in a range stay there. Each new range takes one
+ * PENDING object, from a credit if `credited`; the object must be available.
  */
 extern void qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool gone,
 						 bool credited);
 
-/* A range that was loaded from a row, behind all others. */
+/* Append a range that was loaded from a checkpoint row. It must lie above all others. */
 extern void qc_range_append(QcState *st, QcPartition *partition, QcRef ref);
 
-/* Forget what lies below the start, as far as nobody needs it; make one of neighbours. */
+/* Free the ranges below the start that dedup no longer needs, and merge adjacent ranges. */
 extern void qc_range_trim(QcState *st, QcPartition *partition);
 
-/* Free all of a partition that goes away. */
+/* Free all ranges of a partition that is being removed. */
 extern void qc_range_free(QcState *st, QcPartition *partition);
 
 #endif							/* QC_STATE_RANGE_H */

@@ -36,9 +36,12 @@ _Static_assert(sizeof(QcWaiter) % QC_REF_UNIT == 0, "waiter");
 
 #define QC_TABLES 9
 
-/* Buckets of each table: about one per object that fits; the last one's stand in the dedup memory. */
+/*
+ * Choose the number of buckets of each hash table: a power of two, about one per object that fits.
+ * The last table is sized by the dedup memory.
+ */
 static void
-table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
+state_table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
 {
 	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 64};
 
@@ -53,13 +56,14 @@ table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
 	}
 }
 
+/* Return the bytes of the fixed part: QcState, the buckets, the waiters and the ring of acks. */
 static uint64_t
-fixed_size(const QcStateConfig *config)
+state_fixed_size(const QcStateConfig *config)
 {
 	uint32_t	sizes[QC_TABLES];
 	uint64_t	bytes = (sizeof(QcState) + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
 
-	table_sizes(config, sizes);
+	state_table_sizes(config, sizes);
 	for (int i = 0; i < QC_TABLES; i++)
 		bytes += (uint64_t) sizes[i] * sizeof(QcRef);
 	bytes += (uint64_t) config->max_waiters * sizeof(QcWaiter);
@@ -71,14 +75,14 @@ qc_state_size(const QcStateConfig *config)
 {
 	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, config->dedup_bytes};
 
-	return qc_mem_block_size(fixed_size(config), budgets);
+	return qc_mem_block_size(state_fixed_size(config), budgets);
 }
 
 QcState *
 qc_state_init(void *block, const QcStateConfig *config)
 {
 	QcState    *st = block;
-	uint64_t	fixed = fixed_size(config);
+	uint64_t	fixed = state_fixed_size(config);
 	uint64_t	at = (sizeof(QcState) + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
 	uint32_t	sizes[QC_TABLES];
 	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, config->dedup_bytes};
@@ -95,7 +99,7 @@ qc_state_init(void *block, const QcStateConfig *config)
 	tables[6] = &st->side_items;
 	tables[7] = &st->delayed_ids;
 	tables[8] = &st->dedups;
-	table_sizes(config, sizes);
+	state_table_sizes(config, sizes);
 	for (int i = 0; i < QC_TABLES; i++)
 	{
 		tables[i]->buckets = at;
@@ -195,6 +199,7 @@ qc_group_by_id(QcState *st, const QcQueue *queue, uint64_t id)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, queue->groups);
 
+	qc_assert_locked(st);
 	while (group != NULL && group->id != id)
 		group = QC_AT(st, QcGroup, group->next);
 	return group;
@@ -205,6 +210,7 @@ qc_group_by_name(QcState *st, const QcQueue *queue, const char *name, size_t len
 {
 	QcGroup    *group = QC_AT(st, QcGroup, queue->groups);
 
+	qc_assert_locked(st);
 	while (group != NULL &&
 		   (group->name_len != len || group->state != QC_GROUP_LIVE ||
 			memcmp(qc_name_at(st, group->name), name, len) != 0))
@@ -224,6 +230,7 @@ qc_cursor_of(QcState *st, const QcPartition *partition, const QcGroup *group)
 	QcCursor   *cursor = QC_AT(st, QcCursor, partition->cursors);
 	QcRef		of_group = QC_REF(st, group);
 
+	qc_assert_locked(st);
 	while (cursor != NULL && cursor->group != of_group)
 		cursor = QC_AT(st, QcCursor, cursor->next);
 	return cursor;
@@ -259,11 +266,13 @@ qc_log_by_id(QcState *st, uint64_t id)
 	return log;
 }
 
+/* Find an entry in a list that is sorted by seq. Returns NULL if it is not there. */
 static QcUnsettled *
-find_open(QcState *st, const QcList *list, uint64_t seq)
+state_find_entry(QcState *st, const QcList *list, uint64_t seq)
 {
 	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, list->head);
 
+	qc_assert_locked(st);
 	while (unsettled != NULL && unsettled->seq < seq)
 		unsettled = QC_AT(st, QcUnsettled, unsettled->all.next);
 	return unsettled != NULL && unsettled->seq == seq ? unsettled : NULL;
@@ -273,14 +282,14 @@ QcUnsettled *
 qc_unsettled_by_seq(QcState *st, uint64_t seq)
 {
 	/* Few: one per backend that is committing. */
-	return find_open(st, &st->unsettled, seq);
+	return state_find_entry(st, &st->unsettled, seq);
 }
 
 QcUnsettled *
 qc_unsettled_decided(QcState *st, uint64_t seq)
 {
 	/* Decisions are logged from the head of the list on. */
-	return find_open(st, &st->decided, seq);
+	return state_find_entry(st, &st->decided, seq);
 }
 
 uint64_t
@@ -289,6 +298,7 @@ qc_unsettled_oldest(QcState *st)
 	const QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head);
 	const QcUnsettled *decided = QC_AT(st, QcUnsettled, st->decided.head);
 
+	qc_assert_locked(st);
 	if (unsettled == NULL || decided == NULL)
 		return unsettled != NULL ? unsettled->seq : decided != NULL ? decided->seq : 0;
 	return unsettled->seq < decided->seq ? unsettled->seq : decided->seq;
@@ -312,7 +322,7 @@ qc_partition_ordered(const QcState *st, const QcPartition *partition)
 }
 
 static QcLink *
-link_at(QcState *st, QcRef ref, size_t offset)
+state_link_at(QcState *st, QcRef ref, size_t offset)
 {
 	return (QcLink *) ((uintptr_t) qc_mem_at(&st->mem, ref) + offset);
 }
@@ -320,20 +330,21 @@ link_at(QcState *st, QcRef ref, size_t offset)
 void
 qc_list_insert(QcState *st, QcList *list, QcRef after, QcRef ref, size_t offset)
 {
-	QcLink	   *link = link_at(st, ref, offset);
-	QcRef		next = after == 0 ? list->head : link_at(st, after, offset)->next;
+	QcLink	   *link = state_link_at(st, ref, offset);
+	QcRef		next = after == 0 ? list->head : state_link_at(st, after, offset)->next;
 
 	qc_assert_exclusive(st);
+	qc_assert(ref != after && (list->head == 0) == (list->tail == 0));
 	link->prev = after;
 	link->next = next;
 	if (after == 0)
 		list->head = ref;
 	else
-		link_at(st, after, offset)->next = ref;
+		state_link_at(st, after, offset)->next = ref;
 	if (next == 0)
 		list->tail = ref;
 	else
-		link_at(st, next, offset)->prev = ref;
+		state_link_at(st, next, offset)->prev = ref;
 }
 
 void
@@ -351,7 +362,7 @@ qc_list_prepend(QcState *st, QcList *list, QcRef ref, size_t offset)
 void
 qc_list_remove(QcState *st, QcList *list, QcRef ref, size_t offset)
 {
-	QcLink	   *link = link_at(st, ref, offset);
+	QcLink	   *link = state_link_at(st, ref, offset);
 
 	qc_assert_exclusive(st);
 	if (link->prev == 0)
@@ -360,14 +371,14 @@ qc_list_remove(QcState *st, QcList *list, QcRef ref, size_t offset)
 		list->head = link->next;
 	}
 	else
-		link_at(st, link->prev, offset)->next = link->next;
+		state_link_at(st, link->prev, offset)->next = link->next;
 	if (link->next == 0)
 	{
 		assert(list->tail == ref);
 		list->tail = link->prev;
 	}
 	else
-		link_at(st, link->next, offset)->prev = link->prev;
+		state_link_at(st, link->next, offset)->prev = link->prev;
 	link->prev = link->next = 0;
 }
 
@@ -393,6 +404,7 @@ void
 qc_mark_dirty(QcState *st, QcClass class, QcRef ref, QcDirty *dirty)
 {
 	qc_assert_exclusive(st);
+	qc_assert(class < QC_CLASS_COUNT);
 	if (dirty->flags & QC_DIRTY_LISTED)
 		return;
 	dirty->flags |= QC_DIRTY_LISTED;
@@ -404,6 +416,7 @@ qc_mark_dirty(QcState *st, QcClass class, QcRef ref, QcDirty *dirty)
 void
 qc_free_row(QcState *st, QcClass class, QcRef ref, QcDirty *dirty)
 {
+	qc_assert_exclusive(st);
 	if ((dirty->flags & (QC_DIRTY_LISTED | QC_DIRTY_STORED)) == 0)
 	{
 		qc_mem_free(&st->mem, class, ref);
@@ -418,6 +431,7 @@ qc_table_link(QcState *st, QcTable *table, uint64_t hash, QcRef ref, QcRef *next
 {
 	QcRef	   *bucket = qc_table_bucket(st, table, hash);
 
+	qc_assert_exclusive(st);
 	*next = *bucket;
 	*bucket = ref;
 	table->count++;
@@ -428,6 +442,8 @@ qc_table_unlink(QcState *st, QcTable *table, uint64_t hash, QcRef ref, size_t ne
 {
 	QcRef	   *at = qc_table_bucket(st, table, hash);
 
+	qc_assert_exclusive(st);
+	qc_assert(table->count > 0);
 	while (*at != ref)
 	{
 		assert(*at != 0);
@@ -442,6 +458,7 @@ qc_name_put(QcState *st, const QcStr *name, bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, qc_mem_name_class(name->len), credited);
 
+	qc_assert_exclusive(st);
 	if (ref != 0 && name->len > 0)
 		memcpy(qc_mem_at(&st->mem, ref), name->bytes, name->len);
 	return ref;

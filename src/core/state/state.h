@@ -1,31 +1,25 @@
 /*
  * state.h
- *		The state of all queues in the core's memory block: objects, tables and their links.
+ *		The state of all queues: its objects, its tables and the links between them.
  *
- * Shared by every process of the server, laid out once at start, rebuilt from checkpoint and log
- * after any crash.  ONE lock, the state lock (an LWLock of the shell), guards all of it together with
- * the seq counter and the reservation of log space.  It is held for a bounded, short time, never over
- * I/O, a wait, or an allocation from elsewhere.  Exceptions, each said at its field: progress numbers
- * that are read without the lock.
+ * The state is one block of memory that all server processes share. It is laid out at start, and
+ * rebuilt from checkpoint and logs after a crash. A single lock, the state lock, guards all of it,
+ * including the seq counter and the room in the logs. The lock is held briefly, and never across
+ * I/O, a wait or an allocation from elsewhere. Fields that are read without it say so.
  *
- * Objects and who owns whom:
+ * A queue owns groups and partitions. A group lists its ready cursors and its leases. A partition
+ * owns its pending positions, its ranges without messages, its cursors and its index entries. A
+ * cursor owns flights, which a lease may hold. An unsettled entry lists its pending positions and
+ * its items. A side queue is a hidden partition that has items instead of cursors.
  *
- *	 queue -> groups, partitions (lists); name table by (database, name), id table
- *	 group -> cursors ready to deliver, leases (lists)
- *	 partition -> pending entries (FIFO by seq), aborted ranges, cursors, index chain
- *	 cursor = (partition, group) -> slots, one per message between the cursor and `fetch` that is not
- *			  acknowledged, in order of position
- *	 lease -> its slots; open entry -> its pending entries and items
- *	 side queue (a hidden partition of dead or delayed messages, without cursors) -> side queue items
+ * For a cursor, a position at or above `fetch` is undelivered. A position below `fetch` is in
+ * flight if it has a flight, and done otherwise, so acknowledged ranges need no record. If a
+ * partition has no cursor for a group yet, the group's start rule gives its position
+ * (core/delivery/group.h).
  *
- * A position p of a partition is, for a cursor: done (below `fetch`, no slot, or in an aborted range),
- * in flight (a slot), or not delivered (at or above `fetch`).  There are no acknowledged ranges: what
- * has no slot below `fetch` is done.  A partition may have no cursor for a group yet: then the start rule
- * of the group says where it stands (core/delivery/group.h).
- *
- * Entries change the state in two steps: applied when reserved, in seq order (positions taken, leases
- * pinned), and settled (visible and acknowledged, or undone) when durable or decided.  Settling is
- * commutative, so its order does not matter.
+ * An entry changes the state in two steps. It is applied when it is sequenced, in seq order: it
+ * takes positions and pins leases. It is settled when it is durable or decided: its effects become
+ * final or are undone. Most entries may be settled in any order (core/apply/apply.h).
  */
 #ifndef QC_STATE_STATE_H
 #define QC_STATE_STATE_H
@@ -49,42 +43,45 @@
 #define QC_TICK_US				10000
 #define QC_WAIT_BUCKETS			64
 
+/* An object's neighbors in a doubly linked list. */
 typedef struct QcLink
 {
 	QcRef		prev;
 	QcRef		next;
 } QcLink;
 
+/* The two ends of a list; both are 0 if it is empty. */
 typedef struct QcList
 {
 	QcRef		head;
 	QcRef		tail;
 } QcList;
 
-/* In objects that stand in a tree as well as in a list (tree.h). */
+/* An object's children in a tree (tree.h). */
 typedef struct QcTreeLink
 {
 	QcRef		left;
 	QcRef		right;
 } QcTreeLink;
 
-/* Lists of logs for those who would otherwise look at all of them, again and again. */
+/* Lists of logs that need attention, so that workers need not scan all logs. */
 typedef enum QcLogList
 {
 	QC_LOGS_DROPPED,			/* without queues, waiting to be removed; by the time of the drop */
-	QC_LOGS_GROWN,				/* that were appended to, until who gives them room takes them off */
-	QC_LOGS_ROLLED,				/* with a file that was closed, until who indexes it takes them off */
+	QC_LOGS_GROWN,				/* appended to since a worker last checked their room */
+	QC_LOGS_ROLLED,				/* have a closed file that awaits its index */
 	QC_LOGS_LISTS
 } QcLogList;
 
 /*
- * Dirty bookkeeping of an object that has a checkpoint row.  A deleted object whose row is stored stays
- * allocated until the next dump has written the deletion.
+ * Dirty bookkeeping of an object that has a checkpoint row. A deleted object whose row is stored
+ * stays allocated until the next dump has written the deletion.
  */
 #define QC_DIRTY_LISTED		1	/* in the dirty list of its kind */
 #define QC_DIRTY_DELETED	2	/* gone; only its ids are still good */
 #define QC_DIRTY_STORED		4	/* the last checkpoint has a row of it */
 
+/* An object's link in the dirty list of its class, and its QC_DIRTY_* flags. */
 typedef struct QcDirty
 {
 	QcRef		next;
@@ -93,19 +90,20 @@ typedef struct QcDirty
 
 typedef enum QcQueueState
 {
-	QC_QUEUE_CREATING,			/* by an open entry; only its own transaction sees it */
+	QC_QUEUE_CREATING,			/* by an unsettled entry; only its own transaction sees it */
 	QC_QUEUE_LIVE,
-	QC_QUEUE_DROPPING,			/* by an open entry */
+	QC_QUEUE_DROPPING,			/* by an unsettled entry */
 	QC_QUEUE_DEAD				/* dropped; rows are being freed */
 } QcQueueState;
 
-/* Bytes of so many messages, as they were last counted: core/delivery/volume.h. */
+/* A number of messages and their bytes, as last counted (core/delivery/volume.h). */
 typedef struct QcVolume
 {
 	uint64_t	count;
 	uint64_t	bytes;
 } QcVolume;
 
+/* A queue: its definition, its partitions and groups, and its counters. */
 typedef struct QcQueue
 {
 	uint64_t	id;
@@ -123,7 +121,7 @@ typedef struct QcQueue
 	uint8_t		dedup_rebuilt;	/* at this start its dedup ids are read from the logs */
 	uint32_t	ngrants;
 	QcRef		grants;			/* ACL, first; through QcGrant.next */
-	uint32_t	nalters;		/* open entries that alter it */
+	uint32_t	nalters;		/* unsettled entries that alter it */
 	uint64_t	altered_seq;	/* entry whose queue_alter is in force, 0 = none */
 	uint64_t	damage_file;
 	uint64_t	damage_position;
@@ -136,14 +134,13 @@ typedef struct QcQueue
 	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
-	uint32_t	nscanning;		/* of these, with partitions they have not looked at */
-	uint64_t	first_position; /* of partitions that are made: no partition of it that was removed
-								 * had a higher one, so that those of a name never go back */
+	uint32_t	nscanning;		/* of these, with partitions they have not scanned */
+	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the positions under one name never go back */
 	uint32_t	next_group;		/* id that the next group gets */
-	uint32_t	group_changes;	/* groups that came to live so far, see QcPartition.group_changes */
+	uint32_t	group_changes;	/* groups opened so far; see QcPartition.group_changes */
 	uint32_t	purges;			/* of the whole queue so far, see QcPartition.purges */
-	uint32_t	creating;		/* groups promised by credits that have not come to live */
-	uint32_t	credited_groups;			/* ... those that replace another one included */
+	uint32_t	creating;		/* credited groups that are not live yet */
+	uint32_t	credited_groups;			/* the same, including successors made by seeks */
 	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
 								 * stay */
 	uint64_t	visible;		/* messages kept in ordinary partitions */
@@ -173,8 +170,7 @@ typedef struct QcQueue
 	int64_t		last_pop;
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
 	QcList		dedups;			/* settled ones, oldest first, through QcDedup.link */
-	int64_t		bytes_before;	/* what was pushed before this time is too much for
-								 * retention_bytes; never stored */
+	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never stored */
 	int64_t		bytes_counted;	/* last_push when that was found out; never stored */
 } QcQueue;
 
@@ -187,7 +183,10 @@ typedef struct QcGrant
 	QcRef		next;
 } QcGrant;
 
-/* The definition that an open entry gives to a queue; it owns its name and grants until it is settled. */
+/*
+ * The definition that an unsettled entry gives to a queue; it owns its name and grants until it is
+ * settled.
+ */
 typedef struct QcAlter
 {
 	uint64_t	seq;
@@ -201,11 +200,12 @@ typedef struct QcAlter
 } QcAlter;
 typedef enum QcGroupState
 {
-	QC_GROUP_CREATING,			/* by an open entry: nobody sees it */
+	QC_GROUP_CREATING,			/* by an unsettled entry: nobody sees it */
 	QC_GROUP_LIVE,
 	QC_GROUP_DEAD				/* dropped, or replaced by a seek; its rows are being freed */
 } QcGroupState;
 
+/* A consumer group. Its message counts are sums over all partitions of the queue. */
 typedef struct QcGroup
 {
 	uint64_t	id;				/* within its queue, never used again */
@@ -213,7 +213,7 @@ typedef struct QcGroup
 	QcRef		next;			/* of the queue, or of the dead groups */
 	QcRef		name;
 	uint16_t	name_len;
-	uint8_t		start;			/* QC_START_*: where it stands in partitions without cursor */
+	uint8_t		start;			/* QC_START_*: where it is in partitions without cursor */
 	uint8_t		state;			/* QcGroupState */
 	int64_t		start_at;
 	uint64_t	deleted_queue_id;	/* deleted: for the key of its row */
@@ -238,19 +238,23 @@ typedef struct QcGroup
 	QcList		waiters;		/* for any partition, first come first */
 	QcList		turns;			/* processes that were woken and have not popped yet */
 	uint32_t	nlisted;		/* waiters, those for one partition included */
-	uint32_t	nlisted_one;	/* those for one partition, which stand in buckets */
+	uint32_t	nlisted_one;	/* those for one partition, which are in buckets */
 	uint32_t	nturns;
 	uint64_t	turns_weight;
 	uint64_t	wakeups;		/* since the start of the server */
 } QcGroup;
 
+/*
+ * A partition or a side queue. Call qc_partition_touch before using its start or its cursors,
+ * because a purge of the queue reaches it lazily (core/delivery/purge.h).
+ */
 typedef struct QcPartition
 {
 	uint64_t	id;
 	QcRef		queue;
 	QcRef		name;
 	uint16_t	name_len;
-	uint8_t		side;			/* QC_LANE_* */
+	uint8_t		side;			/* QC_SIDE_* */
 	uint8_t		unused;
 	QcRef		name_next;		/* chain in (queue, name) table */
 	QcRef		id_next;
@@ -262,9 +266,8 @@ typedef struct QcPartition
 	uint64_t	visible;		/* messages in [start, stable) */
 	uint64_t	bytes;			/* of its message records */
 	int64_t		last_push;		/* created_at of the last entry that pushed to it, 0 = none */
-	uint32_t	group_changes;	/* of the queue when it last looked: fewer = groups may lack a
-								 * cursor */
-	uint32_t	purges;			/* of the queue when it last looked: fewer = it is empty up to next */
+	uint32_t	group_changes;	/* if behind the queue's, some groups may lack a cursor here */
+	uint32_t	purges;			/* if behind the queue's, the partition is empty up to next */
 	QcList		pending;		/* entries with positions at or above stable, by seq */
 	QcList		aborted;		/* ranges without messages, by position */
 	QcRef		aborted_tree;	/* the same, to find one */
@@ -280,8 +283,9 @@ typedef struct QcPartition
 	QcList		items;			/* of a side queue: QcSideItem, by position */
 
 	/*
-	 * Of what was pushed before these times nothing is left that could go by its age: finished, or
-	 * whatever it is.  Microseconds since the Unix epoch, 0 = not known; never stored.
+	 * Retention by age has nothing left to remove among the messages pushed before these times:
+	 * the first is for finished messages, the second for all. They are microseconds since the Unix
+	 * epoch, or 0 if unknown, and are never stored.
 	 */
 	int64_t		done_low_water;
 	int64_t		any_low_water;
@@ -297,8 +301,8 @@ typedef enum QcSideState
 } QcSideState;
 
 /*
- * A message in a side queue: dead, or delayed.  Its record stands at `position` of the side queue.  The first field tells a live
- * object from a freed one, whose first bytes never name a partition.
+ * A message in a side queue: dead, or delayed. Its record is at `position` of the side queue. The
+ * first field tells a live object from a freed one, whose first bytes never name a partition.
  */
 typedef struct QcSideItem
 {
@@ -322,23 +326,24 @@ typedef struct QcSideItem
 	QcRef		next;			/* in its bucket, by side queue and position */
 } QcSideItem;
 
+/* The progress of one group in one partition. For its invariants see core/delivery/cursor.c. */
 typedef struct QcCursor
 {
 	QcRef		partition;
 	QcRef		group;
 	QcRef		next;			/* cursor of the partition's next group */
 	uint32_t	nflights;			/* deleted: group id */
-	uint32_t	nleased;		/* slots under a lease */
-	uint32_t	nwaiting;		/* slots that wait for a retry time, or are exhausted */
+	uint32_t	nleased;		/* flights under a lease */
+	uint32_t	nwaiting;		/* flights that wait for a retry time, or are exhausted */
 	uint64_t	fetch;			/* next position never delivered; deleted: partition id */
 	uint64_t	nready;			/* its share of QcGroup.nready */
 	QcList		flights;			/* by position */
 	QcRef		flight_tree;		/* the same, to find one */
-	QcList		retry;			/* default partition: slots that can be taken again, FIFO */
+	QcList		retry;			/* default partition: flights that can be taken again, FIFO */
 	QcLink		ready;			/* in the group's ready list */
 	uint32_t	is_ready;
-	uint32_t	seeking;		/* a committed seek is freeing its slots, so a message without a
-								 * slot need not be done (qc_order_ahead); never stored */
+	uint32_t	seeking;		/* a committed seek is freeing its flights, so a message without a
+								 * flight need not be done (qc_order_ahead); never stored */
 	QcRef		hint;			/* index entry of `fetch`, may be stale: checked on use */
 	uint64_t	sought;			/* seq that set the position; deliveries before it are void */
 	QcDirty		dirty;
@@ -355,6 +360,7 @@ typedef enum QcFlightState
 								 * and option, not stored. */
 } QcFlightState;
 
+/* A message in flight: it was delivered to the cursor's group at least once and is not done. */
 typedef struct QcFlight
 {
 	uint64_t	position;
@@ -381,6 +387,7 @@ typedef struct QcFlight
 	QcTreeLink	tree;			/* of the cursor */
 } QcFlight;
 
+/* The flights of one pop, and the time for which the consumer may keep them. */
 typedef struct QcLease
 {
 	uint64_t	id;
@@ -390,7 +397,7 @@ typedef struct QcLease
 	QcList		flights;
 	uint32_t	nflights;
 	uint32_t	owner;			/* backend whose transaction took it; 0 = its pop has committed */
-	uint64_t	pin_seq;		/* open entry that acknowledges from it; 0 = none */
+	uint64_t	pin_seq;		/* unsettled entry that acknowledges from it; 0 = none */
 	int64_t		lease_us;
 	int64_t		deadline;		/* monotonic microseconds; meaningful when owner = 0 */
 	int64_t		leased_at;		/* wall clock */
@@ -410,7 +417,7 @@ typedef struct QcPending
 	uint64_t	seq;
 	uint64_t	first;
 	uint32_t	count;
-	uint8_t		settled;		/* 0 open, 1 visible, 2 aborted */
+	uint8_t		settled;		/* 0 unsettled, 1 visible, 2 aborted */
 	uint8_t		unused[3];
 	QcRef		partition;
 	QcLink		of_partition;
@@ -419,7 +426,8 @@ typedef struct QcPending
 } QcPending;
 
 /*
- * A range of positions without messages (range.h); of class PENDING, so that undoing an entry needs no memory.
+ * A range of positions without messages (range.h); of class PENDING, so that undoing an entry
+ * needs no memory.
  */
 typedef struct QcAbortedRange
 {
@@ -453,6 +461,10 @@ typedef enum QcUnsettledItemKind
 	QC_UNSETTLED_RECEIPT				/* partition: key (no partition has such an id), first: queue id */
 } QcUnsettledItemKind;
 
+/*
+ * One change that takes effect when its entry is settled. The meaning of the fields depends on the
+ * kind; see QcUnsettledItemKind.
+ */
 typedef struct QcUnsettledItem
 {
 	QcRef		next;
@@ -475,8 +487,8 @@ typedef struct QcUnsettled
 	uint64_t	lsn;			/* decided: end of the commit record, 0 = aborted */
 	QcRef		pendings;		/* through QcPending.of_unsettled */
 	QcRef		items;
-	QcLink		all;			/* by seq: in QcState.opens, or decided */
-	uint8_t		decided;		/* 0 open, 1 committed, 2 aborted; kept until the decision is
+	QcLink		all;			/* by seq: in QcState.unsettled, or decided */
+	uint8_t		decided;		/* 0 unsettled, 1 committed, 2 aborted; kept until the decision is
 								 * logged */
 	uint8_t		carried;
 	uint8_t		moved;			/* recovery: its messages were in the queue before, in the delay
@@ -487,11 +499,12 @@ typedef struct QcUnsettled
 	QcDirty		dirty;
 } QcUnsettled;
 
+/* A deadline on the timer wheel (timer.h). */
 typedef struct QcTimer
 {
 	QcLink		link;
 	uint64_t	tick;
-	QcRef		target;			/* a lease, a slot or a delayed message */
+	QcRef		target;			/* a lease, a flight or a delayed message */
 	uint8_t		kind;			/* QcTimerKind */
 	uint8_t		level;			/* of the wheel, or QC_TIMER_* */
 	uint8_t		bucket;
@@ -510,7 +523,7 @@ typedef enum QcTimerKind
 #define QC_TIMER_IDLE	255		/* of a message whose entry is not settled */
 #define QC_TIMER_DUE	254		/* in QcState.due */
 
-/* Chained hash table of refs; nbuckets is a power of two, buckets stand in the block. */
+/* Chained hash table of refs; nbuckets is a power of two, buckets are in the block. */
 typedef struct QcTable
 {
 	uint64_t	buckets;		/* byte offset in the block */
@@ -520,6 +533,8 @@ typedef struct QcTable
 
 /* Current epoch and the boundary at which each older one ended. */
 #define QC_EPOCHS_MAX 64
+
+/* One epoch of the lineage, and the seq at which it began. */
 typedef struct QcEpochRow
 {
 	uint64_t	epoch;
@@ -528,6 +543,7 @@ typedef struct QcEpochRow
 	uint32_t	unused;
 } QcEpochRow;
 
+/* Server-wide statistics. */
 typedef struct QcCounters
 {
 	uint64_t	entries;
@@ -549,10 +565,10 @@ typedef struct QcRowsPass
 	uint32_t	phase;			/* 0 = none is under way */
 	uint32_t	begun;			/* rows have been dumped for the checkpoint that comes */
 	uint32_t	type;			/* whose turn it is (row_types of core/checkpoint/rows.c) */
-	QcRef		before;			/* last object of that list that was looked at and stays */
+	QcRef		before;			/* last object of that list that was examined and stays */
 } QcRowsPass;
 
-/* The wall clock, and what is known of its mistakes (clock.h); 0 = nothing. */
+/* The known steps of the wall clock (clock.h). A field is 0 if no such step is known. */
 typedef struct QcClock
 {
 	int64_t		back_at;		/* it was set back to this time */
@@ -563,16 +579,17 @@ typedef struct QcClock
 	int64_t		ahead_at;		/* ... to this time */
 	int64_t		run_from;		/* since when it runs as it does */
 	int64_t		offset;			/* from the monotonic one; never stored, nor what follows */
-	uint32_t	running;		/* an entry has been reserved since the start */
+	uint32_t	running;		/* an entry has been sequenced since the start */
 	uint32_t	unused;
 } QcClock;
 
+/* The root of the state, at the start of the block. */
 typedef struct QcState
 {
 	QcMem		mem;			/* first: refs count from here */
 
 	/* Numbers that only grow. */
-	uint64_t	seq;			/* last reserved */
+	uint64_t	seq;			/* of the newest entry */
 	uint64_t	next_queue_id;
 	uint64_t	next_partition_id;
 	uint64_t	confirmed_seq;	/* newest confirm applied */
@@ -601,11 +618,11 @@ typedef struct QcState
 	QcTable		side_items;		/* by side queue and position */
 	QcTable		delayed_ids;	/* items of delay side queues, by the hash of their message id */
 	QcTable		dedups;			/* dedup.h */
-	uint64_t	dedup_queue;	/* whose old ones are freed next, 0 = the first one's */
+	uint64_t	dedup_queue;	/* id of the queue at which qc_dedup_sweep resumes; 0 = the first */
 
 	QcList		queues;
 	QcList		leases;
-	QcList		exhausted;			/* slots to be moved to the dead letters, through of_lease */
+	QcList		exhausted;			/* flights to be moved to the dead letters, through of_lease */
 	QcList		unsettled;			/* entries that are not settled, by seq */
 	QcList		decided;		/* joint ones whose decision is not logged yet, by seq */
 	QcRef		logs;			/* all logs, through QcLog.next */
@@ -616,13 +633,13 @@ typedef struct QcState
 	QcRef		dead_groups;	/* dropped or replaced, rows left to free; through QcGroup.next */
 	uint32_t	estimates;		/* 1 = there may be a group whose lag is an upper bound only */
 	uint32_t	npins;			/* sum of QcQueue.pins */
-	uint32_t	credited_cursors;	/* promised for pushes whose credit is older than a group */
+	uint32_t	credited_cursors;	/* credited for pushes whose credit is older than a group */
 
 	/* Dirty rows, deleted ones included, one list per class of objects that have rows. */
 	QcRef		dirty[QC_CLASS_COUNT];
 	QcRowsPass	pass;
 	uint32_t	ndirty;			/* rows in these lists and those of the pass */
-	uint32_t	nunsettled;			/* in both lists of open entries */
+	uint32_t	nunsettled;			/* in both lists of unsettled entries */
 	uint32_t	ndecided;		/* in the second one */
 
 	/* Acknowledged leases that are remembered (acked.h). */
@@ -630,10 +647,7 @@ typedef struct QcState
 	uint64_t	nanswers;		/* ever remembered */
 	uint32_t	acked_max;
 
-	/*
-	 * Whoever runs the timers sleeps until `rest_until`; `alarm` = somebody armed an earlier one:
-	 * wake it.
-	 */
+	/* The timer worker sleeps until rest_until. `alarm` is set if it must be woken earlier. */
 	int64_t		rest_until;		/* INT64_MIN = it does not sleep */
 	uint32_t	alarm;
 	uint32_t	unused;
@@ -651,8 +665,8 @@ typedef struct QcState
 	uint64_t	clock_position;
 
 	/*
-	 * Where the walk over all partitions stands (core/space/retain_pass.h): the queue, 0 = at the end, and
-	 * the partition of it that comes next, 0 = none.
+	 * Where the walk over all partitions stands (core/space/retain_pass.h): the queue, 0 = at the
+	 * end, and the partition of it that comes next, 0 = none.
 	 */
 	QcRef		retain_queue;
 	QcRef		retain_partition;
@@ -672,6 +686,7 @@ typedef struct QcState
 #define QC_AT(st, type, ref) ((type *) qc_mem_at(&(st)->mem, (ref)))
 #define QC_REF(st, object) qc_mem_ref(&(st)->mem, (object))
 
+/* The settings that fix the size of the block and its limits. */
 typedef struct QcStateConfig
 {
 	uint64_t	state_bytes;
@@ -681,11 +696,14 @@ typedef struct QcStateConfig
 	uint64_t	dedup_bytes;
 } QcStateConfig;
 
-/* Size of the block for this configuration, and laying it out (block zeroed or not). */
+/* Return the size of the block, and lay out an empty state in it. The block need not be zeroed. */
 extern uint64_t qc_state_size(const QcStateConfig *config);
 extern QcState *qc_state_init(void *block, const QcStateConfig *config);
 
-/* Look-ups; NULL when there is none.  By name: only queues that are LIVE or DROPPING. */
+/*
+ * These lookups need the state lock in either mode, and return NULL if there is no such object. A
+ * queue is found by name only if it is LIVE or DROPPING.
+ */
 extern QcQueue *qc_queue_by_name(QcState *st, uint32_t database, const char *name, size_t len);
 extern QcQueue *qc_queue_by_id(QcState *st, uint64_t id);
 extern QcPartition *qc_partition_by_name(QcState *st, const QcQueue *queue, const char *name,
@@ -698,13 +716,15 @@ extern QcGroup *qc_group_by_name(QcState *st, const QcQueue *queue, const char *
 extern QcGroup *qc_group_default(QcState *st, const QcQueue *queue);
 extern QcCursor *qc_cursor_of(QcState *st, const QcPartition *partition, const QcGroup *group);
 
-/* A lease whose group is dead only waits to be freed: the first does not find it, the second does. */
+/*
+ * Find a lease by id. Only qc_lease_listed finds the leases of dead groups, which await the sweep.
+ */
 extern QcLease *qc_lease_by_id(QcState *st, uint64_t id);
 extern QcLease *qc_lease_listed(QcState *st, uint64_t id);
 extern QcUnsettled *qc_unsettled_by_seq(QcState *st, uint64_t seq);	/* not settled */
 extern QcUnsettled *qc_unsettled_decided(QcState *st, uint64_t seq);	/* decided, and not logged */
 
-/* The oldest entry that a recovery could still have to settle, 0 = there is none. */
+/* The oldest entry that a recovery could still have to settle, or 0 if there is none. */
 extern uint64_t qc_unsettled_oldest(QcState *st);
 
 static inline uint64_t
@@ -714,8 +734,9 @@ qc_epoch(const QcState *st)
 }
 
 /*
- * No start begins below this entry: not with the checkpoint, not with a snapshot.  Entry records up to it are not needed
- * any more, and a log file may be changed or removed when a later file of its log begins with an entry up to it.
+ * Return the low-water mark: no start begins below this seq, whether from the checkpoint or from a
+ * snapshot. Entry records up to it are obsolete. A log file may be changed or removed if a later
+ * file of its log begins at or below it.
  */
 static inline uint64_t
 qc_low_water(const QcState *st)
@@ -737,13 +758,13 @@ qc_lease_gone(const QcState *st, const QcLease *lease)
 	return QC_AT(st, QcGroup, lease->group)->state == QC_GROUP_DEAD;
 }
 
-/* Every position below it is done for this cursor. */
+/* Return the position below which all messages are done for this cursor. */
 extern uint64_t qc_cursor_committed(const QcState *st, const QcCursor *cursor);
 
 /* Is the partition delivered in order, one lease at a time? */
 extern bool qc_partition_ordered(const QcState *st, const QcPartition *partition);
 
-/* The dirty bookkeeping of an object with a row; NULL when objects of the class have none. */
+/* The dirty bookkeeping of an object with a row; NULL if objects of the class have none. */
 extern QcDirty *qc_dirty_of(QcState *st, QcClass class, QcRef ref);
 
 /* Put an object into its dirty list (idempotent): qc_dirty_queue(st, queue) and so on. */
@@ -763,10 +784,13 @@ QC_MARK_DIRTY(lease, QcLease, LEASE)
 QC_MARK_DIRTY(unsettled, QcUnsettled, UNSETTLED)
 QC_MARK_DIRTY(side_item, QcSideItem, SIDE_ITEM)
 
-/* Free an object that has a row: at once, or by the next dump when its row must be deleted first. */
+/*
+ * Free an object that has a checkpoint row. If the row is stored or the object is in a dirty list,
+ * it is only marked as deleted, and the next dump frees it.
+ */
 extern void qc_free_row(QcState *st, QcClass class, QcRef ref, QcDirty *dirty);
 
-/* Intrusive lists: the link stands at byte `offset` of the objects. */
+/* Intrusive lists: the link is at byte `offset` of the objects. */
 extern void qc_list_append(QcState *st, QcList *list, QcRef ref, size_t offset);
 extern void qc_list_prepend(QcState *st, QcList *list, QcRef ref, size_t offset);
 extern void qc_list_remove(QcState *st, QcList *list, QcRef ref, size_t offset);
@@ -788,10 +812,10 @@ qc_cursor_room(const QcState *st, const QcCursor *cursor)
 /* Put an object into a table; next is its chain field. */
 extern void qc_table_link(QcState *st, QcTable *table, uint64_t hash, QcRef ref, QcRef *next);
 
-/* Take an object out of a table; its chain field stands at byte next_offset. */
+/* Take an object out of a table; its chain field is at byte next_offset. */
 extern void qc_table_unlink(QcState *st, QcTable *table, uint64_t hash, QcRef ref, size_t next_offset);
 
-/* Copy a name into an object of its class; 0 when full. */
+/* Copy a name into an object of its class; 0 if full. */
 extern QcRef qc_name_put(QcState *st, const QcStr *name, bool credited);
 
 /* Spread the bits of an id over a hash value. */

@@ -1,10 +1,10 @@
 /*
  * steps.h
- *		Steps of the work that is done under the state lock: objects of lists and trees that were looked at.
+ *		A counter of the list and tree nodes that are visited under the state lock.
  *
- * How long a hold takes on a machine that others use cannot be asserted, how many objects it visits can: tests note the number
- * before and after.	 Counted always: it is one addition beside a load from memory that is mostly not in the processor's cache.
- * Those who only look, under the shared lock, may lose each other's steps.
+ * A test cannot assert how long a hold takes on a busy machine, but it can assert how many objects
+ * the hold visits. All builds count, since one addition is cheap beside a likely cache miss.
+ * Readers under the shared lock may overwrite each other's counts.
  */
 #ifndef QC_STATE_STEPS_H
 #define QC_STATE_STEPS_H

@@ -2,8 +2,9 @@
  * timer.c
  *		Hierarchical timer wheel: four levels of 256 lists; arming, disarming and firing are O(1).
  *
- * Invariant: a timer at level l > 0 stands in bucket (tick >> 8l) & 255 and is moved down when wheel_tick
- * reaches the start of that bucket, so every timer fires in the run that covers its tick.
+ * Invariant: a timer at level l > 0 is in bucket (tick >> 8l) & 255 and is moved down when
+ * wheel_tick reaches the start of that bucket, so every timer fires in the run that covers its
+ * tick.
  */
 #include "core/state/timer.h"
 
@@ -16,8 +17,13 @@
 
 #define LINK offsetof(QcTimer, link)
 
+/*
+ * Link a timer into the lowest level that reaches its tick. An overdue timer goes into the current
+ * bucket. One beyond the wheel's range goes into the farthest bucket, and is placed again from
+ * there.
+ */
 static void
-wheel_put(QcState *st, QcTimer *timer)
+timer_put_on_wheel(QcState *st, QcTimer *timer)
 {
 	uint64_t	tick = timer->tick > st->wheel_tick ? timer->tick : st->wheel_tick;
 	uint64_t	distance = tick - st->wheel_tick;
@@ -34,38 +40,44 @@ wheel_put(QcState *st, QcTimer *timer)
 
 /* The tick at which a timer for this time fires: never early. */
 static uint64_t
-tick_of(int64_t when)
+timer_tick_of(int64_t when)
 {
 	if (when > INT64_MAX - QC_TICK_US)
 		when = INT64_MAX - QC_TICK_US;
 	return ((uint64_t) when + QC_TICK_US - 1) / QC_TICK_US;
 }
 
-/* Put a timer that is nowhere on the wheel. */
+/*
+ * Start a timer that is in no list, and alert the worker if needed. An empty wheel first jumps to
+ * the present.
+ */
 static void
-start(QcState *st, QcTimer *timer, int64_t when, int64_t monotonic)
+timer_start(QcState *st, QcTimer *timer, int64_t when, int64_t monotonic)
 {
+	qc_assert_exclusive(st);
 	if (when < monotonic)
 		when = monotonic;
 	if (st->ntimers == 0)
 		st->wheel_tick = (uint64_t) monotonic / QC_TICK_US;
-	timer->tick = tick_of(when);
-	wheel_put(st, timer);
+	timer->tick = timer_tick_of(when);
+	timer_put_on_wheel(st, timer);
 	st->ntimers++;
 	qc_timers_call(st, (int64_t) (timer->tick * QC_TICK_US));
 }
 
+/* Allocate and start a timer for a lease or a flight. Returns 0 if the state memory is full. */
 static QcRef
-arm(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t monotonic, bool credited)
+timer_create(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t monotonic, bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_TIMER, credited);
 	QcTimer    *timer = QC_AT(st, QcTimer, ref);
 
+	qc_assert(kind == QC_TIMER_LEASE || kind == QC_TIMER_FLIGHT);
 	if (timer == NULL)
 		return 0;
 	timer->target = target;
 	timer->kind = (uint8_t) kind;
-	start(st, timer, when, monotonic);
+	timer_start(st, timer, when, monotonic);
 	return ref;
 }
 
@@ -73,7 +85,7 @@ bool
 qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic, bool credited)
 {
 	qc_timer_disarm(st, &lease->timer);
-	lease->timer = arm(st, QC_REF(st, lease), QC_TIMER_LEASE, when, monotonic, credited);
+	lease->timer = timer_create(st, QC_REF(st, lease), QC_TIMER_LEASE, when, monotonic, credited);
 	lease->deadline = when;
 	return lease->timer != 0;
 }
@@ -82,13 +94,13 @@ bool
 qc_timer_arm_flight(QcState *st, QcFlight *flight, int64_t when, int64_t monotonic, bool credited)
 {
 	qc_timer_disarm(st, &flight->timer);
-	flight->timer = arm(st, QC_REF(st, flight), QC_TIMER_FLIGHT, when, monotonic, credited);
+	flight->timer = timer_create(st, QC_REF(st, flight), QC_TIMER_FLIGHT, when, monotonic, credited);
 	return flight->timer != 0;
 }
 
-/* Those that are due: by due time, then by position, then by queue, as the log has them. */
+/* Order due messages by due time, then by position, then by side queue. */
 static int
-compare_due(const QcState *st, QcRef a, QcRef b)
+timer_compare_due(const QcState *st, QcRef a, QcRef b)
 {
 	const QcSideItem *x = QC_AT(st, QcSideItem, QC_AT(st, QcTimer, a)->target);
 	const QcSideItem *y = QC_AT(st, QcSideItem, QC_AT(st, QcTimer, b)->target);
@@ -100,14 +112,15 @@ compare_due(const QcState *st, QcRef a, QcRef b)
 	return (x->side > y->side) - (x->side < y->side);
 }
 
-static const QcTreeKind due_tree = {offsetof(QcTimer, tree), compare_due, NULL};
+static const QcTreeKind due_tree = {offsetof(QcTimer, tree), timer_compare_due, NULL};
 
-/* Take a timer from where it stands. */
+/* Make a timer idle, removing it from the wheel or the due list if it is in either. */
 static void
-stop(QcState *st, QcTimer *timer)
+timer_stop(QcState *st, QcTimer *timer)
 {
 	QcRef		ref = QC_REF(st, timer);
 
+	qc_assert_exclusive(st);
 	if (timer->level == QC_TIMER_DUE)
 	{
 		qc_tree_remove(st, &due_tree, &st->due_tree, ref);
@@ -127,7 +140,7 @@ qc_timer_disarm(QcState *st, QcRef *timer)
 {
 	if (*timer == 0)
 		return;
-	stop(st, QC_AT(st, QcTimer, *timer));
+	timer_stop(st, QC_AT(st, QcTimer, *timer));
 	qc_mem_free(&st->mem, QC_CLASS_TIMER, *timer);
 	*timer = 0;
 }
@@ -137,6 +150,7 @@ qc_timer_take(QcState *st, QcSideItem *item, bool credited)
 {
 	QcTimer    *timer;
 
+	qc_assert_exclusive(st);
 	item->timer = qc_mem_take(&st->mem, QC_CLASS_TIMER, credited);
 	timer = QC_AT(st, QcTimer, item->timer);
 	if (timer == NULL)
@@ -152,8 +166,9 @@ qc_timer_arm_item(QcState *st, QcSideItem *item, int64_t when, int64_t monotonic
 {
 	QcTimer    *timer = QC_AT(st, QcTimer, item->timer);
 
-	stop(st, timer);
-	start(st, timer, when, monotonic);
+	qc_assert(timer->kind == QC_TIMER_ITEM);
+	timer_stop(st, timer);
+	timer_start(st, timer, when, monotonic);
 }
 
 bool
@@ -168,19 +183,21 @@ qc_timer_item_due(QcState *st, QcSideItem *item)
 	QcTimer    *timer = QC_AT(st, QcTimer, item->timer);
 	QcRef		after;
 
-	/* Timers run out by ticks, but what is overdue after a start runs out at once, in any order. */
-	stop(st, timer);
+	qc_assert(timer->target == QC_REF(st, item));
+
+	/* The list needs sorting: after a start, all overdue timers fire at once, in any order. */
+	timer_stop(st, timer);
 	after = qc_tree_insert(st, &due_tree, &st->due_tree, item->timer);
 	qc_list_insert(st, &st->due, after, item->timer, LINK);
 	timer->level = QC_TIMER_DUE;
 }
 
 /*
- * A list of the bucket that begins at wheel_tick, above level 0, which still has timers; NULL = there is none.  While the wheel
- * stands here nothing is put into these: what is less than a rotation away goes into others.
+ * Return a nonempty bucket above level 0 that begins at wheel_tick, or NULL. No timer enters such
+ * a bucket while the wheel is at this tick, because nearby timers go into lower levels.
  */
 static QcList *
-falling(QcState *st)
+timer_bucket_to_cascade(QcState *st)
 {
 	for (int level = 1; level < QC_WHEEL_LEVELS; level++)
 	{
@@ -194,13 +211,17 @@ falling(QcState *st)
 	return NULL;
 }
 
-/* Move the timers of the bucket that begins at wheel_tick down; false = the budget was not enough. */
+/*
+ * Move the timers of the buckets that begin at wheel_tick to lower levels, counting them in
+ * *moved. Returns false if the budget ran out first.
+ */
 static bool
-cascade(QcState *st, uint32_t budget, uint32_t *moved)
+timer_cascade(QcState *st, uint32_t budget, uint32_t *moved)
 {
 	QcList	   *list;
 
-	while ((list = falling(st)) != NULL)
+	qc_assert_exclusive(st);
+	while ((list = timer_bucket_to_cascade(st)) != NULL)
 	{
 		QcRef		ref = list->head;
 
@@ -208,21 +229,25 @@ cascade(QcState *st, uint32_t budget, uint32_t *moved)
 			return false;
 		qc_step(st);
 		qc_list_remove(st, list, ref, LINK);
-		wheel_put(st, QC_AT(st, QcTimer, ref));
+		timer_put_on_wheel(st, QC_AT(st, QcTimer, ref));
 		(*moved)++;
 	}
 	return true;
 }
 
-/* First tick at or above wheel_tick at which a timer fires or a bucket is moved down; UINT64_MAX = never. */
+/*
+ * Return the first tick, from wheel_tick on, at which a timer fires or a bucket must cascade.
+ * Returns UINT64_MAX if the wheel is empty.
+ */
 static uint64_t
-next_tick(QcState *st)
+timer_next_tick(QcState *st)
 {
 	uint64_t	best = UINT64_MAX;
 
+	qc_assert_locked(st);
 	if (st->ntimers == 0)
 		return best;
-	if (falling(st) != NULL)
+	if (timer_bucket_to_cascade(st) != NULL)
 		return st->wheel_tick;
 	for (int level = 0; level < QC_WHEEL_LEVELS; level++)
 	{
@@ -245,31 +270,32 @@ next_tick(QcState *st)
 	return best;
 }
 
-/* At the beginning of a rotation: on over all that are empty, but not beyond the tick after `now`. */
+/* At the beginning of a rotation, jump over empty buckets, but not beyond the tick after `now`. */
 static void
-skip_empty(QcState *st, uint64_t now)
+timer_skip_empty(QcState *st, uint64_t now)
 {
 	uint64_t	next;
 
 	if ((st->wheel_tick & (QC_WHEEL_SIZE - 1)) != 0 || st->wheel[0][0].head != 0)
 		return;
-	next = next_tick(st);
+	next = timer_next_tick(st);
 	st->wheel_tick = next <= now ? next : now + 1;
 }
 
 int64_t
 qc_timers_next(QcState *st)
 {
-	uint64_t	next = next_tick(st);
+	uint64_t	next = timer_next_tick(st);
 	int64_t		timer = next == UINT64_MAX ? INT64_MAX : (int64_t) (next * QC_TICK_US);
-	int64_t		claim = qc_turns_next(st);
+	int64_t		turn = qc_turns_next(st);
 
-	return timer < claim ? timer : claim;
+	return timer < turn ? timer : turn;
 }
 
 int64_t
 qc_timers_rest(QcState *st)
 {
+	qc_assert_exclusive(st);
 	st->rest_until = qc_timers_next(st);
 	st->alarm = 0;
 	return st->rest_until;
@@ -287,18 +313,19 @@ qc_timer_first_due(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *mo
 {
 	uint64_t	now = (uint64_t) monotonic / QC_TICK_US;
 
+	qc_assert_exclusive(st);
 	while (st->ntimers > 0 && st->wheel_tick <= now)
 	{
 		QcList	   *list = &st->wheel[0][st->wheel_tick & (QC_WHEEL_SIZE - 1)];
 
 		/* The buckets that begin at this tick come down first, as they may fill the list. */
-		if (!cascade(st, budget, moved))
+		if (!timer_cascade(st, budget, moved))
 			return NULL;
 		if (list->head != 0)
 			return QC_AT(st, QcTimer, list->head);
 		st->wheel_tick++;
-		if (falling(st) == NULL)
-			skip_empty(st, now);
+		if (timer_bucket_to_cascade(st) == NULL)
+			timer_skip_empty(st, now);
 	}
 	return NULL;
 }
@@ -306,8 +333,10 @@ qc_timer_first_due(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *mo
 void
 qc_timer_postpone(QcState *st, QcTimer *timer, int64_t when)
 {
+	qc_assert(timer->level < QC_WHEEL_LEVELS);
+
 	/* Arming it anew could set wheel_tick while the wheel turns. */
 	qc_list_remove(st, &st->wheel[timer->level][timer->bucket], QC_REF(st, timer), LINK);
-	timer->tick = tick_of(when);
-	wheel_put(st, timer);
+	timer->tick = timer_tick_of(when);
+	timer_put_on_wheel(st, timer);
 }

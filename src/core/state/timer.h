@@ -1,8 +1,9 @@
 /*
  * timer.h
- *		Deadlines of leases and retry times of slots on one timer wheel of 10 ms ticks, and those of claims (wait.h).
+ *		The timer wheel, for lease deadlines, retry times and delayed messages.
  *
- * Derived state: never stored, armed again when rows are loaded.  Monotonic microseconds.	State lock.
+ * Times are monotonic microseconds, and a tick is 10 ms. Timers are not stored, but armed again
+ * when rows are loaded. core/delivery/due.h fires them. The caller holds the state lock.
  */
 #ifndef QC_STATE_TIMER_H
 #define QC_STATE_TIMER_H
@@ -10,8 +11,8 @@
 #include "core/state/state.h"
 
 /*
- * Arm; the target's `timer` field is set.  Rounds up to the next tick.	false = state memory is full (only when
- * no timer was promised: promised = true takes it out of what qc_mem_credit promised).
+ * Replace the target's timer by one for `when`, rounded up to a tick. Returns false if the state
+ * memory is full, which cannot happen if `credited`.
  */
 extern bool qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic,
 							   bool credited);
@@ -19,8 +20,9 @@ extern bool qc_timer_arm_flight(QcState *st, QcFlight *flight, int64_t when, int
 							  bool credited);
 
 /*
- * Timers of delayed messages (core/delivery/delay.h), which exist as long as these: taken (false = full), put on the wheel, from there
- * into the list of those that are due.
+ * A delayed message (core/delivery/delay.h) keeps one timer for life. qc_timer_take allocates it,
+ * or returns false if the state memory is full. qc_timer_arm_item puts it on the wheel,
+ * qc_timer_waits says whether it is there, and qc_timer_item_due moves it to QcState.due.
  */
 extern bool qc_timer_take(QcState *st, QcSideItem *item, bool credited);
 extern void qc_timer_arm_item(QcState *st, QcSideItem *item, int64_t when, int64_t monotonic);
@@ -31,16 +33,16 @@ extern void qc_timer_item_due(QcState *st, QcSideItem *item);
 extern void qc_timer_disarm(QcState *st, QcRef *timer);
 
 /*
- * The one who runs the timers goes to sleep, until the time returned (as qc_timers_next).  From now on QcState.alarm is
- * set by whatever has to be looked at earlier; the one who sees it before giving up the state lock clears it and wakes
- * the sleeper.
+ * Note that the timer worker goes to sleep, and return the time at which it must wake. Any earlier
+ * event now sets QcState.alarm. The process that sees the alarm before releasing the state lock
+ * clears it and wakes the worker.
  */
 extern int64_t qc_timers_rest(QcState *st);
 
-/* It has woken up: no alarms any more. */
+/* Note that the timer worker is awake and needs no alarms. */
 extern void qc_timers_awake(QcState *st);
 
-/* There is something to be looked at from this time on; INT64_MIN = now. */
+/* Raise the alarm if the timer worker would sleep past `when`. INT64_MIN means now. */
 static inline void
 qc_timers_call(QcState *st, int64_t when)
 {
@@ -50,7 +52,10 @@ qc_timers_call(QcState *st, int64_t when)
 	st->alarm = 1;
 }
 
-/* When qc_timers_run should be called next, INT64_MAX when no timer is armed; may be early, never late. */
+/*
+ * When qc_timers_run should be called next, INT64_MAX if no timer is armed; may be early, never
+ * late.
+ */
 extern int64_t qc_timers_next(QcState *st);
 
 /*

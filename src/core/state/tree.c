@@ -2,7 +2,8 @@
  * tree.c
  *		Treaps over refs.
  *
- * Invariants: in order of the keys from left to right; no node has a higher priority than its parent.
+ * Invariants: in order of the keys from left to right; no node has a higher priority than its
+ * parent.
  */
 #include "core/state/tree.h"
 
@@ -11,14 +12,14 @@
 #include "core/state/steps.h"
 
 static QcTreeLink *
-link_of(const QcState *st, const QcTreeKind *kind, QcRef ref)
+tree_link(const QcState *st, const QcTreeKind *kind, QcRef ref)
 {
 	return (QcTreeLink *) ((uint8_t *) qc_mem_at(&st->mem, ref) + kind->offset);
 }
 
-/* Refs are multiples of the objects' sizes: all bits of them have to count. */
+/* Hash a ref. Refs are evenly spaced, so all their bits must be mixed. */
 static uint32_t
-priority(QcRef ref)
+tree_priority(QcRef ref)
 {
 	uint32_t	h = ref;
 
@@ -32,27 +33,29 @@ priority(QcRef ref)
 QcRef
 qc_tree_insert(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef ref)
 {
-	QcTreeLink *own = link_of(st, kind, ref);
-	uint32_t	mine = priority(ref);
+	QcTreeLink *own = tree_link(st, kind, ref);
+	uint32_t	mine = tree_priority(ref);
 	QcRef	   *at = root;
 	QcRef	   *left = &own->left;
 	QcRef	   *right = &own->right;
 	QcRef		previous = 0;
 
+	qc_assert_exclusive(st);
+
 	/* Down to the first node that has to be below this one. */
-	while (*at != 0 && priority(*at) > mine)
+	while (*at != 0 && tree_priority(*at) > mine)
 	{
 		qc_step(st);
 		if (kind->compare(st, *at, ref) < 0)
 		{
 			previous = *at;
-			at = &link_of(st, kind, *at)->right;
+			at = &tree_link(st, kind, *at)->right;
 		}
 		else
-			at = &link_of(st, kind, *at)->left;
+			at = &tree_link(st, kind, *at)->left;
 	}
 
-	/* What is below it is split in two. */
+	/* Split that subtree into the new node's two children. */
 	for (QcRef node = *at; node != 0;)
 	{
 		qc_step(st);
@@ -60,13 +63,13 @@ qc_tree_insert(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef ref)
 		{
 			previous = node;
 			*left = node;
-			left = &link_of(st, kind, node)->right;
+			left = &tree_link(st, kind, node)->right;
 			node = *left;
 		}
 		else
 		{
 			*right = node;
-			right = &link_of(st, kind, node)->left;
+			right = &tree_link(st, kind, node)->left;
 			node = *right;
 		}
 	}
@@ -82,28 +85,29 @@ qc_tree_remove(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef ref)
 	QcRef		left;
 	QcRef		right;
 
+	qc_assert_exclusive(st);
 	while (*at != ref)
 	{
 		assert(*at != 0);
 		qc_step(st);
-		at = kind->compare(st, *at, ref) < 0 ? &link_of(st, kind, *at)->right :
-			&link_of(st, kind, *at)->left;
+		at = kind->compare(st, *at, ref) < 0 ? &tree_link(st, kind, *at)->right :
+			&tree_link(st, kind, *at)->left;
 	}
-	left = link_of(st, kind, ref)->left;
-	right = link_of(st, kind, ref)->right;
+	left = tree_link(st, kind, ref)->left;
+	right = tree_link(st, kind, ref)->right;
 	while (left != 0 && right != 0)
 	{
 		qc_step(st);
-		if (priority(left) > priority(right))
+		if (tree_priority(left) > tree_priority(right))
 		{
 			*at = left;
-			at = &link_of(st, kind, left)->right;
+			at = &tree_link(st, kind, left)->right;
 			left = *at;
 		}
 		else
 		{
 			*at = right;
-			at = &link_of(st, kind, right)->left;
+			at = &tree_link(st, kind, right)->left;
 			right = *at;
 		}
 	}
@@ -116,18 +120,19 @@ qc_tree_seek(const QcState *st, const QcTreeKind *kind, QcRef root, uint64_t key
 	QcRef		found = 0;
 	QcRef		last = 0;
 
+	qc_assert_locked(st);
 	while (root != 0)
 	{
 		qc_step(st);
 		if (kind->before(st, root, key))
 		{
 			last = root;
-			root = link_of(st, kind, root)->right;
+			root = tree_link(st, kind, root)->right;
 		}
 		else
 		{
 			found = root;
-			root = link_of(st, kind, root)->left;
+			root = tree_link(st, kind, root)->left;
 		}
 	}
 	if (previous != NULL)

@@ -1,10 +1,10 @@
 /*
  * wait.c
- *		Waiters, claims and wake-ups.
+ *		Waiters, turns and wake-ups (see wait.h).
  *
- * A node is in its group's waiters or in a bucket (LISTED), or in its group's claims (CLAIMED, TOLD), or nowhere (IDLE).
- * Independently of that it is in QcState.wakes while its latch has not been set.  A claim that is not in there is in
- * QcState.claims, which is in the order of `since`.
+ * A LISTED waiter is in its group's waiters or in a bucket. With HAS_TURN or TOLD it is in its
+ * group's turns, and if IDLE it is in neither. Independently, it is in QcState.wakes until its
+ * latch is set. All other turns are in QcState.turns, ordered by `since`.
  */
 #include "core/state/wait.h"
 
@@ -33,13 +33,13 @@ qc_wait_partition(const QcQueue *queue, const char *name, size_t len)
 }
 
 static QcList *
-bucket(QcState *st, QcRef group, uint64_t hash)
+wait_bucket(QcState *st, QcRef group, uint64_t hash)
 {
 	return &st->wait_buckets[qc_hash_id(hash + group) % QC_WAIT_BUCKETS];
 }
 
 static bool
-is_turn(const QcWaiter *waiter)
+wait_has_turn(const QcWaiter *waiter)
 {
 	return waiter->state == QC_WAITER_HAS_TURN || waiter->state == QC_WAITER_TOLD;
 }
@@ -48,21 +48,24 @@ is_turn(const QcWaiter *waiter)
 
 /* Pops are paused: nothing is deliverable, whatever is ready. */
 static bool
-is_paused(const QcState *st, const QcGroup *group)
+wait_is_paused(const QcState *st, const QcGroup *group)
 {
 	return (QC_AT(st, QcQueue, group->queue)->flags & QC_QUEUE_NO_POP) != 0;
 }
 
-/* Would a pop find something, or have to look where the group has not looked? */
+/* Would a pop find a message, or have unscanned partitions to examine? */
 static bool
-is_deliverable(const QcState *st, const QcGroup *group)
+wait_is_deliverable(const QcState *st, const QcGroup *group)
 {
-	return !is_paused(st, group) && (group->ready.head != 0 || group->unscanned > 0);
+	return !wait_is_paused(st, group) && (group->ready.head != 0 || group->unscanned > 0);
 }
 
-/* Messages of the competing partition that can be taken now; where transactions have aborted, maybe more. */
+/*
+ * Count the messages that can be popped from an unordered cursor now. Rolled-back positions can
+ * make the result too high.
+ */
 static uint64_t
-competing_messages(const QcState *st, const QcCursor *cursor)
+wait_competing_messages(const QcState *st, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	const QcGroup *group = QC_AT(st, QcGroup, cursor->group);
@@ -74,14 +77,18 @@ competing_messages(const QcState *st, const QcCursor *cursor)
 	return n < group->nready ? n : group->nready;
 }
 
-/* Invariant (1).  Looks at one ready cursor more than there are claims, at most. */
+/*
+ * Do the group's turns cover all its deliverable messages (invariant 1 in wait.h)? The walk ends
+ * as soon as the ready cursors outnumber the turns.
+ */
 static bool
-covered(QcState *st, const QcGroup *group)
+wait_group_covered(QcState *st, const QcGroup *group)
 {
 	uint64_t	ordered = group->unscanned > 0;
 	uint64_t	competing = 0;
 
-	if (is_paused(st, group))
+	qc_assert_locked(st);
+	if (wait_is_paused(st, group))
 		return true;
 	if (ordered > group->nturns)
 		return false;
@@ -91,23 +98,26 @@ covered(QcState *st, const QcGroup *group)
 		if (qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
 			ordered++;
 		else
-			competing += competing_messages(st, cursor);
+			competing += wait_competing_messages(st, cursor);
 		if (ordered > 0 ? ordered + competing > group->nturns : competing > group->turns_weight)
 			return false;
 	}
 	return true;
 }
 
-/* Invariant (2). */
+/*
+ * Do the turns for the cursor's partition cover its deliverable messages (invariant 2 in wait.h)?
+ */
 static bool
-covered_one(QcState *st, const QcGroup *group, const QcCursor *cursor)
+wait_partition_covered(QcState *st, const QcGroup *group, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	bool		ordered = qc_partition_ordered(st, partition);
-	uint64_t	messages = ordered ? 1 : competing_messages(st, cursor);
+	uint64_t	messages = ordered ? 1 : wait_competing_messages(st, cursor);
 	uint64_t	taken = 0;
 
-	if (!cursor->is_ready || is_paused(st, group))
+	qc_assert_locked(st);
+	if (!cursor->is_ready || wait_is_paused(st, group))
 		return true;
 	for (const QcWaiter *turn = QC_AT(st, QcWaiter, group->turns.head);
 		 turn != NULL && taken < messages; turn = QC_AT(st, QcWaiter, turn->of_group.next))
@@ -120,17 +130,19 @@ covered_one(QcState *st, const QcGroup *group, const QcCursor *cursor)
 
 /* ---- changes of a node ---- */
 
+/* Make a listed waiter idle, removing it from its group's list or its partition's bucket. */
 static void
-unlist(QcState *st, QcWaiter *waiter)
+wait_unlist(QcState *st, QcWaiter *waiter)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
 
 	assert(waiter->state == QC_WAITER_LISTED && group->nlisted > 0);
+	qc_assert(group->nlisted_one <= group->nlisted);
 	if (waiter->partition_hash == 0)
 		qc_list_remove(st, &group->waiters, QC_REF(st, waiter), OF_GROUP);
 	else
 	{
-		qc_list_remove(st, bucket(st, waiter->group, waiter->partition_hash), QC_REF(st, waiter),
+		qc_list_remove(st, wait_bucket(st, waiter->group, waiter->partition_hash), QC_REF(st, waiter),
 					   OF_GROUP);
 		group->nlisted_one--;
 	}
@@ -139,10 +151,11 @@ unlist(QcState *st, QcWaiter *waiter)
 	waiter->state = QC_WAITER_IDLE;
 }
 
-/* Its latch will be set by whoever holds the lock. */
+/* Mark a waiter as woken and queue it for qc_wakes_take, whose caller sets its latch. */
 static void
-wake(QcState *st, QcGroup *group, QcWaiter *waiter)
+wait_wake(QcState *st, QcGroup *group, QcWaiter *waiter)
 {
+	qc_assert(waiter->state != QC_WAITER_LISTED);
 	waiter->woken = 1;
 	group->wakeups++;
 	if (waiter->in_wakes)
@@ -151,9 +164,9 @@ wake(QcState *st, QcGroup *group, QcWaiter *waiter)
 	qc_list_append(st, &st->wakes, QC_REF(st, waiter), OF_ALL);
 }
 
-/* Give an idle node a claim.  partition: of one that waits for it alone, else 0. */
+/* Give an idle waiter a turn. `partition` is the id of the one that it awaits, or 0 for any. */
 static void
-make_turn(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition, QcWaiterState state)
+wait_give_turn(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition, QcWaiterState state)
 {
 	assert(waiter->state == QC_WAITER_IDLE);
 	waiter->group = QC_REF(st, group);
@@ -164,21 +177,24 @@ make_turn(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition, QcW
 	group->turns_weight += waiter->weight;
 }
 
-/* The claim's clock runs from now on. */
+/* The turn's clock runs from now on. */
 static void
-start_clock(QcState *st, QcWaiter *waiter, int64_t monotonic)
+wait_start_turn_clock(QcState *st, QcWaiter *waiter, int64_t monotonic)
 {
+	qc_assert(wait_has_turn(waiter) && !waiter->in_wakes);
 	waiter->since = monotonic;
 	qc_list_append(st, &st->turns, QC_REF(st, waiter), OF_ALL);
 	qc_timers_call(st, monotonic + QC_TURN_US);
 }
 
+/* Take a waiter's turn away and make it idle, without waking a successor. */
 static void
-drop_turn(QcState *st, QcWaiter *waiter)
+wait_drop_turn(QcState *st, QcWaiter *waiter)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
 
-	assert(is_turn(waiter) && group->nturns > 0);
+	assert(wait_has_turn(waiter) && group->nturns > 0);
+	qc_assert(group->turns_weight >= waiter->weight);
 	qc_list_remove(st, &group->turns, QC_REF(st, waiter), OF_GROUP);
 	if (!waiter->in_wakes)
 		qc_list_remove(st, &st->turns, QC_REF(st, waiter), OF_ALL);
@@ -189,18 +205,19 @@ drop_turn(QcState *st, QcWaiter *waiter)
 }
 
 static void
-wake_with_turn(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition)
+wait_wake_with_turn(QcState *st, QcGroup *group, QcWaiter *waiter, uint64_t partition)
 {
-	unlist(st, waiter);
-	make_turn(st, group, waiter, partition, QC_WAITER_HAS_TURN);
-	wake(st, group, waiter);
+	qc_assert(waiter->group == QC_REF(st, group));
+	wait_unlist(st, waiter);
+	wait_give_turn(st, group, waiter, partition, QC_WAITER_HAS_TURN);
+	wait_wake(st, group, waiter);
 }
 
 /* ---- waking ---- */
 
-/* Those who wait for the cursor's partition alone. */
+/* Wake waiters for the cursor's partition, oldest first, until their turns cover it. */
 static void
-wake_for_one(QcState *st, QcGroup *group, const QcCursor *cursor)
+wait_wake_for_partition(QcState *st, QcGroup *group, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	QcRef		of_group = QC_REF(st, group);
@@ -208,55 +225,51 @@ wake_for_one(QcState *st, QcGroup *group, const QcCursor *cursor)
 										 qc_name_at(st, partition->name), partition->name_len);
 	QcRef		next;
 
-	for (QcRef ref = bucket(st, of_group, hash)->head; ref != 0; ref = next)
+	for (QcRef ref = wait_bucket(st, of_group, hash)->head; ref != 0; ref = next)
 	{
 		QcWaiter   *waiter = QC_AT(st, QcWaiter, ref);
 
 		next = waiter->of_group.next;
 		if (waiter->group != of_group || waiter->partition_hash != hash)
 			continue;
-		if (covered_one(st, group, cursor))
+		if (wait_partition_covered(st, group, cursor))
 			return;
-		wake_with_turn(st, group, waiter, partition->id);
+		wait_wake_with_turn(st, group, waiter, partition->id);
 	}
 }
 
 void
 qc_wake(QcState *st, QcGroup *group, QcCursor *cursor)
 {
+	qc_assert_exclusive(st);
 	if (cursor != NULL && group->nlisted_one > 0)
-		wake_for_one(st, group, cursor);
-	while (group->waiters.head != 0 && !covered(st, group))
-		wake_with_turn(st, group, QC_AT(st, QcWaiter, group->waiters.head), 0);
+		wait_wake_for_partition(st, group, cursor);
+	while (group->waiters.head != 0 && !wait_group_covered(st, group))
+		wait_wake_with_turn(st, group, QC_AT(st, QcWaiter, group->waiters.head), 0);
 }
 
-/* A claim of the group, for this partition (0 = any), has ended: others may have to come in its place. */
+/* End a turn, and wake the waiters that must take its place. */
 static void
-restore(QcState *st, QcGroup *group, uint64_t partition)
+wait_end_turn(QcState *st, QcWaiter *waiter)
 {
-	QcPartition *one = partition == 0 ? NULL : qc_partition_by_id(st, partition);
+	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
+	QcPartition *one = waiter->partition == 0 ? NULL : qc_partition_by_id(st, waiter->partition);
 
+	wait_drop_turn(st, waiter);
 	if (group->nlisted > 0)
 		qc_wake(st, group, one == NULL ? NULL : qc_cursor_of(st, one, group));
 }
 
-/* End a claim and wake who must come in its place. */
+/*
+ * Wake the group's listed waiters without giving them turns. If `one` is set, wake only the
+ * waiters for a single partition.
+ */
 static void
-end_turn(QcState *st, QcWaiter *waiter)
-{
-	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
-	uint64_t	partition = waiter->partition;
-
-	drop_turn(st, waiter);
-	restore(st, group, partition);
-}
-
-/* Wake everybody who is listed, or (one) only those who wait for one partition. */
-static void
-wake_listed(QcState *st, QcGroup *group, bool one)
+wait_wake_listed(QcState *st, QcGroup *group, bool one)
 {
 	QcRef		of_group = QC_REF(st, group);
 
+	qc_assert_exclusive(st);
 	for (uint32_t i = 0; i < st->nwaiters && (one ? group->nlisted_one : group->nlisted) > 0; i++)
 	{
 		QcWaiter   *waiter = qc_waiter(st, i);
@@ -264,8 +277,8 @@ wake_listed(QcState *st, QcGroup *group, bool one)
 		if (waiter->state != QC_WAITER_LISTED || waiter->group != of_group ||
 			(one && waiter->partition_hash == 0))
 			continue;
-		unlist(st, waiter);
-		wake(st, group, waiter);
+		wait_unlist(st, waiter);
+		wait_wake(st, group, waiter);
 	}
 }
 
@@ -273,7 +286,7 @@ void
 qc_wake_resumed(QcState *st, QcGroup *group)
 {
 	qc_wake(st, group, NULL);
-	wake_listed(st, group, true);
+	wait_wake_listed(st, group, true);
 }
 
 void
@@ -281,12 +294,12 @@ qc_wait_group_gone(QcState *st, QcGroup *group)
 {
 	QcRef		ref;
 
-	wake_listed(st, group, false);
+	wait_wake_listed(st, group, false);
 	while ((ref = group->turns.head) != 0)
-		drop_turn(st, QC_AT(st, QcWaiter, ref));
+		wait_drop_turn(st, QC_AT(st, QcWaiter, ref));
 }
 
-/* ---- what processes say ---- */
+/* ---- calls of waiting processes ---- */
 
 void
 qc_wait_end(QcState *st, uint32_t process)
@@ -295,9 +308,9 @@ qc_wait_end(QcState *st, uint32_t process)
 
 	waiter->woken = 0;
 	if (waiter->state == QC_WAITER_LISTED)
-		unlist(st, waiter);
-	else if (is_turn(waiter))
-		end_turn(st, waiter);
+		wait_unlist(st, waiter);
+	else if (wait_has_turn(waiter))
+		wait_end_turn(st, waiter);
 }
 
 void
@@ -307,6 +320,7 @@ qc_wait_list(QcState *st, uint32_t process, const QcWaitFor *what)
 	QcGroup    *group = what->group;
 	QcRef		ref = QC_REF(st, waiter);
 
+	qc_assert_exclusive(st);
 	qc_wait_end(st, process);
 	waiter->group = QC_REF(st, group);
 	waiter->partition_hash = what->partition_hash;
@@ -318,18 +332,19 @@ qc_wait_list(QcState *st, uint32_t process, const QcWaitFor *what)
 	else
 	{
 		group->nlisted_one++;
-		qc_list_append(st, bucket(st, waiter->group, waiter->partition_hash), ref, OF_GROUP);
+		qc_list_append(st, wait_bucket(st, waiter->group, waiter->partition_hash), ref, OF_GROUP);
 	}
 	qc_wake(st, group,
 			what->partition == NULL ? NULL : qc_cursor_of(st, what->partition, group));
 }
 
-/* End the claims of clients that were told, the oldest ones first, at most max. */
+/* Drop up to max turns of clients that were told to pop, oldest first. */
 static void
-end_told(QcState *st, QcGroup *group, uint32_t max)
+wait_drop_told_turns(QcState *st, QcGroup *group, uint32_t max)
 {
 	QcRef		next;
 
+	qc_assert_exclusive(st);
 	for (QcRef ref = group->turns.head; ref != 0 && max > 0; ref = next)
 	{
 		QcWaiter   *waiter = QC_AT(st, QcWaiter, ref);
@@ -337,7 +352,7 @@ end_told(QcState *st, QcGroup *group, uint32_t max)
 		next = waiter->of_group.next;
 		if (waiter->state != QC_WAITER_TOLD)
 			continue;
-		drop_turn(st, waiter);
+		wait_drop_turn(st, waiter);
 		max--;
 	}
 }
@@ -352,10 +367,10 @@ qc_wait_popped(QcState *st, uint32_t process, QcGroup *group, bool took)
 		qc_wait_end(st, process);
 	if (group->nturns == 0)
 		return;
-	if (!is_deliverable(st, group))
-		end_told(st, group, UINT32_MAX);
+	if (!wait_is_deliverable(st, group))
+		wait_drop_told_turns(st, group, UINT32_MAX);
 	else if (took && !mine)
-		end_told(st, group, 1); /* it stood for no more than what was taken */
+		wait_drop_told_turns(st, group, 1); /* that turn covered no more than this pop took */
 }
 
 bool
@@ -364,12 +379,13 @@ qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t monotonic)
 	QcWaiter   *waiter = qc_waiter(st, process);
 	QcWaitFor	what = {.group = group, .weight = 1};
 
-	if (is_turn(waiter) && waiter->group == QC_REF(st, group) && is_deliverable(st, group))
-		drop_turn(st, waiter);
+	qc_assert_exclusive(st);
+	if (wait_has_turn(waiter) && waiter->group == QC_REF(st, group) && wait_is_deliverable(st, group))
+		wait_drop_turn(st, waiter);
 	else
 	{
 		qc_wait_end(st, process);
-		if (covered(st, group))
+		if (wait_group_covered(st, group))
 		{
 			qc_wait_list(st, process, &what);
 			return false;
@@ -378,13 +394,13 @@ qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t monotonic)
 	waiter->woken = 0;
 	waiter->partition_hash = 0;
 	waiter->weight = 1;
-	make_turn(st, group, waiter, 0, QC_WAITER_TOLD);
+	wait_give_turn(st, group, waiter, 0, QC_WAITER_TOLD);
 	if (!waiter->in_wakes)
-		start_clock(st, waiter, monotonic);
+		wait_start_turn_clock(st, waiter, monotonic);
 	return true;
 }
 
-/* ---- claims in time ---- */
+/* ---- turns in time ---- */
 
 uint32_t
 qc_wakes_take(QcState *st, int64_t monotonic, uint32_t *processes, uint32_t max)
@@ -397,8 +413,8 @@ qc_wakes_take(QcState *st, int64_t monotonic, uint32_t *processes, uint32_t max)
 
 		qc_list_remove(st, &st->wakes, st->wakes.head, OF_ALL);
 		waiter->in_wakes = 0;
-		if (is_turn(waiter))
-			start_clock(st, waiter, monotonic);
+		if (wait_has_turn(waiter))
+			wait_start_turn_clock(st, waiter, monotonic);
 		processes[n++] = (uint32_t) (waiter - qc_waiter(st, 0));
 	}
 	return n;
@@ -407,13 +423,14 @@ qc_wakes_take(QcState *st, int64_t monotonic, uint32_t *processes, uint32_t max)
 void
 qc_turns_run(QcState *st, int64_t monotonic)
 {
+	qc_assert_exclusive(st);
 	while (st->turns.head != 0)
 	{
 		QcWaiter   *oldest = QC_AT(st, QcWaiter, st->turns.head);
 
 		if (monotonic - oldest->since < QC_TURN_US)
 			return;
-		end_turn(st, oldest);
+		wait_end_turn(st, oldest);
 	}
 }
 

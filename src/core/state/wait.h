@@ -1,32 +1,30 @@
 /*
  * wait.h
- *		Who sleeps until something can be popped, and whom to wake.
+ *		Processes that sleep until something can be popped, and the choice of which to wake.
  *
- * One node per process of the server stands in the state block.  A process that finds nothing lists its node, in the
- * same hold of the state lock, with the group that it pops from, and sleeps.  Whatever makes a cursor deliverable
- * (visible messages, nack, retry, expiry, rollback) goes through qc_cursor_refresh, which calls qc_wake.
+ * Each server process has one QcWaiter. A process that finds nothing lists it with the group, in
+ * the same hold of the state lock, and sleeps. Every change that makes a cursor deliverable goes
+ * through qc_cursor_refresh, which calls qc_wake. A woken process has a turn until it has popped,
+ * so a message wakes one waiter instead of all.
  *
- * A process that is woken has a claim until it has popped: a wake-up that is under way.  So every message wakes one
- * waiter, not all, and one that several could take still wakes only one.
+ * Three invariants hold whenever the state lock is free:
  *
- * Invariant, whenever the state lock is free:
- *	 (1) a waiter for any partition is listed => the group's claims cover what is deliverable in the group;
- *	 (2) a waiter for one partition is listed => the claims for that partition cover what is deliverable in it;
- *	 (3) a claim ends when its process has popped, at the latest QC_TURN_US after the wake-up; then (1) and (2) are
- *		 restored by waking the next ones.
- * Therefore no wake-up is lost: while something is deliverable and somebody waits for it, somebody else is awake and on
- * his way, or the next one is woken after QC_TURN_US.
+ * (1) If a waiter for any partition is listed, the group's turns cover all deliverable messages of
+ * the group.
  *
- * "Cover": an ordered partition is one delivery, whoever takes it; in the competing partition a claim takes as many
- * messages as its process asks for (its weight).  When both kinds are deliverable a claim counts for one, since nobody
- * knows where it will go; who has popped less than all that wakes the next one at once.
+ * (2) If a waiter for one partition is listed, the turns for that partition cover its deliverable
+ * messages.
  *
- * Messages in partitions that the group has not looked at (core/delivery/group.h) count as one delivery: one process looks, and what
- * it finds and does not take wakes others.
+ * (3) A turn ends when its process has popped, or after QC_TURN_US. The next waiters are then
+ * woken to restore (1) and (2). So no wake-up is lost.
  *
- * While pops of a queue are paused nothing of it is deliverable.
+ * One turn covers one ordered partition. In the competing (unordered) partition, it covers as many
+ * messages as its process asks for: its weight. If both kinds are deliverable, a turn counts as
+ * one, since its pop may go to either; a pop that leaves messages wakes the next waiter at once.
+ * All partitions that the group has not scanned (core/delivery/group.h) together need one turn.
+ * Nothing is deliverable while pops are paused.
  *
- * All functions: state lock.  Nothing here fails, allocates or is stored.
+ * The caller holds the state lock. Nothing here fails, allocates or is stored.
  */
 #ifndef QC_STATE_WAIT_H
 #define QC_STATE_WAIT_H
@@ -43,18 +41,19 @@ typedef enum QcWaiterState
 	QC_WAITER_TOLD				/* its client was told to pop, in this session or in another one */
 } QcWaiterState;
 
+/* The waiting state of one server process. */
 typedef struct QcWaiter
 {
-	QcLink		of_group;		/* in the group's waiters or claims, or in a bucket */
-	QcLink		of_all;			/* claims: in QcState.wakes until the latch is set, then in
-								 * QcState.claims */
-	int64_t		since;			/* in QcState.claims: when it was woken, monotonic */
+	QcLink		of_group;		/* in the group's waiters or turns, or in a bucket */
+	QcLink		of_all;			/* turns: in QcState.wakes until the latch is set, then in
+								 * QcState.turns */
+	int64_t		since;			/* in QcState.turns: when it was woken, monotonic */
 	uint64_t	partition_hash; /* of the name of the one that it waits for, 0 = any */
-	uint64_t	partition;		/* claims for one partition: its id */
+	uint64_t	partition;		/* turns for one partition: its id */
 	QcRef		group;			/* 0 = idle */
 	uint32_t	weight;			/* messages that it would take */
 	uint32_t	state;			/* QcWaiterState */
-	uint32_t	woken;			/* set by who wakes, read by the process without the lock */
+	uint32_t	woken;			/* set by the waker; the process reads it without the lock */
 	uint32_t	in_wakes;		/* of_all is in QcState.wakes */
 	uint32_t	unused;
 } QcWaiter;
@@ -70,49 +69,56 @@ typedef struct QcWaitFor
 
 extern QcWaiter *qc_waiter(QcState *st, uint32_t process);
 
-/* Names the partition that is waited for, which need not exist; never 0. */
+/* Hash the name of an awaited partition, which need not exist. Never returns 0. */
 extern uint64_t qc_wait_partition(const QcQueue *queue, const char *name, size_t len);
 
-/* The process found nothing: list it.	What its claim, if any, was for goes to the next one. */
+/* List a process that found nothing to pop. If it had a turn, that passes to the next waiter. */
 extern void qc_wait_list(QcState *st, uint32_t process, const QcWaitFor *what);
 
-/*
- * The process waits no more.	Its claim ends; what it leaves deliverable wakes the next ones.  Idempotent.
- */
+/* End the process's wait or turn, and wake others for the messages that it leaves. Idempotent. */
 extern void qc_wait_end(QcState *st, uint32_t process);
 
 /*
- * The process has popped from the group: its claim there ends.  When it had none but took something, the oldest claim of
- * a client that was told ends, since it popped through this session (a pooler) or comes too late.  When nothing is left
- * all of those end: who is told now is told of something new.
+ * End the turn of a process that has popped from the group. If it had none but took messages, end
+ * the oldest TOLD turn instead: that client either popped through this session (a pooler) or comes
+ * too late. If nothing is left to deliver, end all TOLD turns, so that new messages wake new
+ * waiters.
  */
 extern void qc_wait_popped(QcState *st, uint32_t process, QcGroup *group, bool took);
 
 /*
- * For who waits without popping: true = something is deliverable that others have not claimed; the process has, or keeps,
- * a claim on it and may tell its client.  false = listed, with weight 1, for any partition.
+ * Wait on behalf of a client that pops later. Returns true if there are messages that other turns
+ * do not cover; the process then has a turn and may tell its client. Otherwise it is listed for
+ * any partition, with weight 1.
  */
 extern bool qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t monotonic);
 
-/* Something of the cursor may be deliverable: wake as many as (1) and (2) demand. */
+/*
+ * Wake as many waiters as invariants (1) and (2) demand. If `cursor` is NULL, only (1) is
+ * restored.
+ */
 extern void qc_wake(QcState *st, QcGroup *group, QcCursor *cursor);
 
-/* Pops of the queue were paused and are not any more. Who waits for one partition looks for himself. */
+/*
+ * Wake waiters after a pause has ended. All waiters for one partition wake and check for
+ * themselves.
+ */
 extern void qc_wake_resumed(QcState *st, QcGroup *group);
 
 /* The group will be freed: wake everybody, and let nobody refer to it any more. */
 extern void qc_wait_group_gone(QcState *st, QcGroup *group);
 
 /*
- * Take up to max processes whose latches must be set, in the order of their wake-ups; the clocks of their claims start.
- * Whoever has changed the state takes them all before, and sets the latches after, the lock is released.
+ * Fetch up to max woken processes, in order, start the clocks of their turns, and return their
+ * number. A process that changed the state fetches all of them before it releases the lock, and
+ * sets their latches afterwards.
  */
 extern uint32_t qc_wakes_take(QcState *st, int64_t monotonic, uint32_t *processes, uint32_t max);
 
-/* End the claims whose time is over (called by the timers). */
+/* End the turns whose time is over (called by the timers). */
 extern void qc_turns_run(QcState *st, int64_t monotonic);
 
-/* When the next claim's time will be over, INT64_MAX when there is none. */
+/* When the next turn's time will be over, INT64_MAX if there is none. */
 extern int64_t qc_turns_next(const QcState *st);
 
 #endif							/* QC_STATE_WAIT_H */
