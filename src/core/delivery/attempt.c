@@ -24,6 +24,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	bool		ordered = qc_partition_ordered(st, partition);
 	QcFlight	   *flight;
 
+	qc_assert_exclusive(st);
 	if (position >= cursor->fetch)
 	{
 		flight = qc_flight_make(st, cursor, position, credited);
@@ -53,7 +54,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	}
 	if (flight->state == QC_FLIGHT_RETRY || position < partition->stable)
 	{
-		/* A retry slot is counted wherever it stands; a fresh one once it is visible. */
+		/* A retry flight is counted wherever it stands; a fresh one once it is visible. */
 		assert(cursor->nready > 0);
 		qc_cursor_add_ready(st, cursor, -1);
 	}
@@ -65,9 +66,9 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	return flight;
 }
 
-/* The slot has just left its lease: undo the counts of qc_cursor_take. */
+/* If the flight has just left a lease, undo the counts of qc_cursor_take. */
 static void
-unlease(QcState *st, QcCursor *cursor, QcFlight *flight)
+attempt_uncount_lease(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
 	if (flight->state == QC_FLIGHT_LEASED)
 		qc_cursor_leased(st, cursor, -1);
@@ -81,9 +82,12 @@ qc_queue_exhausted(const QcQueue *queue, uint32_t attempt)
 	return limit >= 0 && attempt > limit;
 }
 
-/* How long a message waits that has come back for the n-th time: doubling, up to the cap. */
+/*
+ * Return the wait after the given attempt: retry_delay, doubled for each further one, up to
+ * retry_delay_max.
+ */
 static int64_t
-delay_by_rule(const QcQueue *queue, uint32_t attempt)
+attempt_backoff(const QcQueue *queue, uint32_t attempt)
 {
 	int64_t		max = queue->options.value[QC_OPT_RETRY_DELAY_MAX];
 	int64_t		delay = queue->options.value[QC_OPT_RETRY_DELAY];
@@ -93,14 +97,18 @@ delay_by_rule(const QcQueue *queue, uint32_t attempt)
 	return delay < max ? delay : max;
 }
 
-/* Charge the slot with the delivery that has failed, or not (QcCharge); returns how long it waits. */
+/*
+ * Decide whether a failed delivery counts (see QcCharge), and return the delay in microseconds.
+ * flight->attempt already includes this delivery, so sparing it means subtracting one.
+ */
 static int64_t
-charge(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
+attempt_charge(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
 {
 	int64_t		delay = how->delay_us;
 	bool		spares = how->charge == QC_CHARGE_SPARES ||
 		(how->batch && qc_queue_exhausted(queue, flight->attempt));
 
+	qc_assert(how->charge <= QC_CHARGE_NOT);
 	if (how->charge == QC_CHARGE_NOT || (spares && flight->spared < QC_SPARED_MAX))
 	{
 		if (how->charge == QC_CHARGE_SPARES && delay == (int64_t) QC_DELAY_RULE)
@@ -109,7 +117,7 @@ charge(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
 			flight->spared++;
 		flight->attempt -= flight->attempt > 0;
 	}
-	return delay == (int64_t) QC_DELAY_RULE ? delay_by_rule(queue, flight->attempt) : delay;
+	return delay == (int64_t) QC_DELAY_RULE ? attempt_backoff(queue, flight->attempt) : delay;
 }
 
 void
@@ -118,14 +126,16 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	QcQueue    *queue = QC_AT(st, QcQueue, QC_AT(st, QcPartition, cursor->partition)->queue);
 	int64_t		delay = 0;
 
+	qc_assert_exclusive(st);
+	qc_assert(flight->cursor == QC_REF(st, cursor) && flight->state == QC_FLIGHT_LEASED);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
-	unlease(st, cursor, flight);
+	attempt_uncount_lease(st, cursor, flight);
 	flight->lease = 0;
 	flight->cause = how->cause;
 	if (how->batch)
 		flight->alone = 1;
 	if (charged)
-		delay = charge(queue, flight, how);
+		delay = attempt_charge(queue, flight, how);
 	else
 		flight->attempt -= flight->attempt > 0;
 
@@ -143,7 +153,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 		qc_flight_list_exhausted(st, flight);
 	}
 
-	/* No memory for a timer: rather too early than never. */
+	/* Without memory for a timer, an early retry is better than none. */
 	else if (delay <= 0 ||
 			 !qc_timer_arm_flight(st, flight, how->monotonic + delay, how->monotonic, false))
 		qc_flight_due(st, flight);
@@ -177,6 +187,7 @@ qc_flight_due(QcState *st, QcFlight *flight)
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 
+	qc_assert_exclusive(st);
 	if (qc_partition_stale(st, partition))
 	{
 		/* A purge has taken it. */
@@ -205,9 +216,11 @@ qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight)
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcRef		ref = QC_REF(st, flight);
 
+	qc_assert_exclusive(st);
+	qc_assert(flight->lease == 0);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
 	qc_volume_done(st, cursor, flight);
-	unlease(st, cursor, flight);
+	attempt_uncount_lease(st, cursor, flight);
 	if (flight->state == QC_FLIGHT_WAITING || flight->state == QC_FLIGHT_EXHAUSTED)
 	{
 		cursor->nwaiting--;

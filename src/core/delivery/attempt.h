@@ -15,10 +15,14 @@
 #include "core/state/state.h"
 
 /*
- * Is a delivery that failed charged to the message?	What ends with QC_CHARGE_SPARES is not the message's own failure, as far
- * as can be told: the first QC_SPARED_MAX times it is not charged, and the message can be taken again at once.  So one
- * that brings its consumer down each time dies all the same, later.	The delivery of several messages that fail together is
- * charged as usual, but no message dies of it (which counts as one of these times): each is handed out alone from then on.
+ * Whether a failed delivery counts against the message's retry_limit.
+ *
+ * QC_CHARGE_SPARES is for failures that are probably not the message's fault. The first
+ * QC_SPARED_MAX of them do not count, and the message can be taken again at once. Later ones
+ * count, so a message that always crashes its consumer still becomes a dead letter.
+ *
+ * A failed batch is charged as usual, but a message that the charge would exhaust is spared,
+ * within the same allowance. Each message of the batch is delivered alone from then on.
  */
 typedef enum QcCharge
 {
@@ -27,10 +31,10 @@ typedef enum QcCharge
 	QC_CHARGE_NOT				/* it was only handed back */
 } QcCharge;
 
-/* How messages come back that were delivered. */
+/* Why and when delivered messages are put back, and how long they must wait. */
 typedef struct QcReturn
 {
-	int64_t		delay_us;		/* (int64_t) QC_DELAY_RULE: as the queue's options have it */
+	int64_t		delay_us;		/* or (int64_t) QC_DELAY_RULE to follow the queue's options */
 	int64_t		now;
 	int64_t		monotonic;
 	uint8_t		cause;			/* QC_DEAD_* */
@@ -39,45 +43,56 @@ typedef struct QcReturn
 } QcReturn;
 
 /*
- * Give position to a lease: its retry slot is taken over, or, when position is at or above `fetch`, a new slot is
- * made and fetch moves behind it.  NULL = state memory is full (never when slots were promised).
+ * Mark a position as leased and return its flight, which the caller attaches to the lease. At or
+ * above `fetch`, a flight is made and `fetch` moves past it; below, the existing flight is reused.
+ * One credit is consumed either way if `credited`. Returns NULL if the message is done or already
+ * leased, or if the state memory is full and there is no credit.
  */
 extern QcFlight *qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt,
 							  bool credited);
 
-/* Is the limit of deliveries used up for a message that has come back so often? */
+/* Has a message that failed `attempt` times used up the queue's retry_limit? */
 extern bool qc_queue_exhausted(const QcQueue *queue, uint32_t attempt);
 
 /*
- * Put a slot that lost its lease back, to be taken after the delay, or exhausted when the queue's retry_limit is used up.
- * charged = false: whatever `how` says, this delivery does not count, and there is no delay (ordered partitions: what
- * stood behind the message that failed).
+ * Put back a flight that has been detached from its lease. It waits for its retry time, or is
+ * exhausted if retry_limit is used up. If `charged` is false, the delivery does not count and
+ * there is no delay, whatever `how` says. That is for the messages after the failed one in an
+ * ordered partition.
  */
 extern void qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcReturn *how,
 							   bool charged);
 
 /*
- * A exhausted slot cannot be moved now: it comes back into QcState.exhausted after a while.	false = no memory for that: it stays
- * there, behind all others.
+ * Postpone an exhausted flight's move to the dead letters: it leaves QcState.exhausted for
+ * delay_us. Returns false if there is no memory for the timer; the flight then goes to the end of
+ * that list.
  */
 extern bool qc_flight_defer(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monotonic);
 
-/* A exhausted slot need not die: the option has changed.  It can be taken again. */
+/* Make an exhausted flight deliverable again, because retry_limit has changed. */
 extern void qc_flight_revive(QcState *st, QcFlight *flight);
 
-/* The time of a waiting or a deferred slot has come (called by the timer wheel). */
+/*
+ * End a flight's wait: a waiting flight becomes deliverable, and a deferred one rejoins
+ * QcState.exhausted. If the queue was purged meanwhile, the flight is freed instead.
+ */
 extern void qc_flight_due(QcState *st, QcFlight *flight);
 
-/* The message is done: free its slot, which has no lease any more. */
+/*
+ * Count a message as done and free its flight, which must not be attached to a lease. The caller
+ * refreshes the cursor.
+ */
 extern void qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight);
 
-/* One of its slots is leased now (1), or not any more (-1). */
+/* Count one leased flight more (by = 1) or less (by = -1) in the cursor and its group. */
 static inline void
 qc_cursor_leased(QcState *st, QcCursor *cursor, int by)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
 	assert(by > 0 || (cursor->nleased > 0 && group->nleased > 0));
+	qc_assert(by == 1 || by == -1);
 	group->nfull -= cursor->nleased >= st->max_leased;
 	cursor->nleased += (uint32_t) by;
 	group->nleased += (uint64_t) by;

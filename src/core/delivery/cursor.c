@@ -2,15 +2,17 @@
  * cursor.c
  *		Cursors, the progress of one consumer group in one partition: made, cleared and freed.
  *
- * Invariants:
- *	 slots are in ascending order of position, all below `fetch`, and each stands in slot_tree as well;
- *	 nleased + nwaiting <= nslots; an unordered cursor's remaining slots are exactly its retry list;
- *	 a exhausted slot counts as waiting and stands in QcState.exhausted unless it has a timer;
- *	 is_ready <=> deliverable(cursor), and then the cursor is in its group's ready list;
- *	 nready counts visible messages at or above fetch plus slots in state RETRY; the group sums it over all its cursors
- *	 (nready) and over those of the ready list (noffered);
- *	 none of this holds for a partition that has not seen a purge of its queue yet: whoever comes here touches it first
- *	 (purge.h).
+ * A cursor's flights are listed by ascending position, lie below `fetch`, and are also in
+ * flight_tree. Always nleased + nwaiting <= nflights, and in an unordered cursor the remaining
+ * flights are exactly its retry list. An exhausted flight counts as waiting, and is in
+ * QcState.exhausted unless it has a timer.
+ *
+ * is_ready is set, and the cursor is in its group's ready list, exactly if a pop could take a
+ * message from it. nready counts the visible messages at or above `fetch`, plus the flights in
+ * state RETRY. The group sums it over all its cursors (nready) and over the ready ones (noffered).
+ *
+ * None of this holds in a partition that has not caught up with a purge of its queue, so
+ * qc_partition_touch comes first (purge.h).
  */
 #include "core/delivery/cursor.h"
 
@@ -30,6 +32,7 @@ qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool credi
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_CURSOR, credited);
 	QcCursor   *cursor = QC_AT(st, QcCursor, ref);
 
+	qc_assert_exclusive(st);
 	if (cursor == NULL)
 		return 0;
 	cursor->partition = QC_REF(st, partition);
@@ -40,9 +43,9 @@ qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool credi
 	return ref;
 }
 
-/* End whatever holds this slot. */
+/* Finish a flight in any state. If it was the last one of a lease, the lease ends too. */
 static void
-drop_flight(QcState *st, QcCursor *cursor, QcFlight *flight)
+cursor_drop_flight(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
 	QcLease    *lease = QC_AT(st, QcLease, flight->lease);
 
@@ -58,9 +61,10 @@ drop_flight(QcState *st, QcCursor *cursor, QcFlight *flight)
 bool
 qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget)
 {
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
 	for (; cursor->flights.head != 0 && *budget > 0; (*budget)--)
-		drop_flight(st, cursor, QC_AT(st, QcFlight, cursor->flights.head));
+		cursor_drop_flight(st, cursor, QC_AT(st, QcFlight, cursor->flights.head));
 	return cursor->flights.head == 0;
 }
 
@@ -71,6 +75,7 @@ qc_cursor_free(QcState *st, QcCursor *cursor)
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 
 	assert(cursor->flights.head == 0);
+	qc_assert(cursor->nflights == 0 && cursor->nleased == 0);
 	qc_cursor_unlist(st, cursor);
 	cursor->fetch = partition->id;
 	cursor->nflights = (uint32_t) group->id;
@@ -82,6 +87,7 @@ qc_cursor_clear(QcState *st, QcCursor *cursor)
 {
 	QcRef		ref;
 
+	qc_assert_exclusive(st);
 	while ((ref = cursor->flights.head) != 0)
 	{
 		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
@@ -99,6 +105,7 @@ qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 {
 	QcFlight	   *flight;
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
 	flight = qc_cursor_seek(st, cursor, first);
 	while (flight != NULL && flight->position < first + count)
@@ -106,7 +113,7 @@ qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
-		drop_flight(st, cursor, flight);
+		cursor_drop_flight(st, cursor, flight);
 		flight = next;
 	}
 }
@@ -118,9 +125,10 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	uint64_t	end = first + count;
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 
-	/* What the lost delivery skipped was in other consumers' hands: it can be taken again. */
+	/* The lost delivery skipped messages that other consumers held. Offer them again. */
 	while (cursor->fetch < first)
 	{
 		QcFlight	   *flight = qc_flight_make(st, cursor, cursor->fetch, false);
@@ -148,7 +156,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 		}
 		flight = qc_cursor_flight(st, cursor, p);
 		if (flight != NULL)
-			drop_flight(st, cursor, flight);
+			cursor_drop_flight(st, cursor, flight);
 	}
 	qc_dirty_cursor(st, cursor);
 	qc_cursor_refresh(st, cursor);
@@ -160,7 +168,9 @@ qc_cursor_dead(QcState *st, QcCursor *cursor, uint64_t position)
 {
 	QcFlight	   *flight = QC_AT(st, QcFlight, st->exhausted.head);
 
-	/* They are moved from the head of the list on: mostly no search is needed. */
+	qc_assert_exclusive(st);
+
+	/* Exhausted flights are moved in list order, so a search is rarely needed. */
 	if (flight == NULL || flight->position != position || flight->cursor != QC_REF(st, cursor))
 	{
 		(void) qc_cursor_done(st, cursor, position, 1);

@@ -9,26 +9,34 @@
 
 #include "core/state/state.h"
 
-/* The position ends as a dead letter, whatever holds it. */
+/* Finish a message that has become a dead letter or was dropped, even if a lease holds it. */
 extern void qc_cursor_dead(QcState *st, QcCursor *cursor, uint64_t position);
 
-/* A new cursor of (partition, group) at the partition's first position; 0 = full. */
+/*
+ * Make a cursor for a group in a partition; the caller sets `fetch`. Returns 0 if memory is full.
+ */
 extern QcRef qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool credited);
 
-/* Free all slots, end leases of them without an answer; a lease that holds nothing more stays until its time is over. */
+/* Free all flights, including leased ones. A lease that becomes empty stays until it expires. */
 extern void qc_cursor_clear(QcState *st, QcCursor *cursor);
 
 /*
- * Positions [first, first + count) are done for the cursor whatever lease holds them: for recovery, when the
- * delivery itself was lost.  Earlier positions that were never delivered become slots to take again.
- * false = state memory is full.
+ * Finish positions [first, first + count), whichever lease holds them. Recovery needs this if the
+ * delivery itself was lost. Lower positions that were never delivered become flights that can be
+ * taken again. Returns false if the state memory is full.
  */
 extern bool qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count);
 
-/* Positions that hold no message after all (their entry was undone): end what recovery had delivered of them. */
+/*
+ * Free the flights of positions that hold no message after all, because their entry was undone in
+ * recovery or a repair gave them up. Leases that become empty end.
+ */
 extern void qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count);
 
-/* Free up to *budget slots of a cursor that goes away, and count them off; true if none is left.  Emptied leases end. */
+/*
+ * Free up to *budget flights of a cursor that goes away, and count them off; true if none is left.
+ * Emptied leases end.
+ */
 extern bool qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget);
 
 /* Free a cursor that qc_cursor_sweep has just found empty. */

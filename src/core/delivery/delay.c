@@ -23,6 +23,7 @@ qc_delay_add(QcState *st, const QcEffect *effect, bool credited, QcError *err)
 	const QcDelay *delay = &effect->u.delay;
 	QcPartition *side = qc_partition_by_id(st, delay->side);
 
+	qc_assert_exclusive(st);
 	for (uint32_t i = 0; side != NULL && i < effect->nitems; i++)
 	{
 		QcSideItem *item = qc_side_add(st, side, delay->first + i, credited);
@@ -38,13 +39,14 @@ qc_delay_add(QcState *st, const QcEffect *effect, bool credited, QcError *err)
 	return QC_OK;
 }
 
-/* Let the timer run; a due time in the past is one of now. */
+/* Arm an item's timer for its due time, or for now if that has passed. */
 static void
-arm(QcState *st, QcSideItem *item, int64_t monotonic)
+delay_arm(QcState *st, QcSideItem *item, int64_t monotonic)
 {
 	int64_t		due = (int64_t) item->origin;
 	int64_t		when = due > INT64_MAX / 2 ? INT64_MAX / 2 : due - st->wall_offset;
 
+	qc_assert(item->state == QC_SIDE_ITEM_LIVE && item->timer != 0);
 	qc_timer_arm_item(st, item, when > monotonic ? when : monotonic, monotonic);
 }
 
@@ -52,6 +54,7 @@ void
 qc_delay_settle(QcState *st, QcPartition *side, uint64_t first, uint32_t count, bool committed,
 				int64_t monotonic)
 {
+	qc_assert_exclusive(st);
 	for (uint32_t i = 0; i < count; i++)
 	{
 		QcSideItem *item = qc_side_find(st, side, first + i);
@@ -60,12 +63,12 @@ qc_delay_settle(QcState *st, QcPartition *side, uint64_t first, uint32_t count, 
 		if (item != NULL)
 			qc_side_settle(st, item, committed);
 		if (live)
-			arm(st, item, monotonic);
+			delay_arm(st, item, monotonic);
 	}
 }
 
 static QcSideItem *
-find(QcState *st, uint64_t side_id, uint64_t position)
+delay_find_item(QcState *st, uint64_t side_id, uint64_t position)
 {
 	QcPartition *side = qc_partition_by_id(st, side_id);
 
@@ -75,7 +78,7 @@ find(QcState *st, uint64_t side_id, uint64_t position)
 void
 qc_delay_remove(QcState *st, uint64_t side, uint64_t position)
 {
-	QcSideItem *item = find(st, side, position);
+	QcSideItem *item = delay_find_item(st, side, position);
 
 	if (item != NULL)
 		qc_side_remove(st, item);
@@ -84,7 +87,7 @@ qc_delay_remove(QcState *st, uint64_t side, uint64_t position)
 bool
 qc_delay_waits(QcState *st, uint64_t side, uint64_t position)
 {
-	QcSideItem *item = find(st, side, position);
+	QcSideItem *item = delay_find_item(st, side, position);
 
 	return item != NULL && item->state == QC_SIDE_ITEM_LIVE;
 }
@@ -92,13 +95,14 @@ qc_delay_waits(QcState *st, uint64_t side, uint64_t position)
 bool
 qc_delay_loaded(QcState *st, QcPartition *side, int64_t monotonic)
 {
+	qc_assert_exclusive(st);
 	for (QcSideItem *item = QC_AT(st, QcSideItem, side->items.head); item != NULL;
 		 item = QC_AT(st, QcSideItem, item->of_side.next))
 	{
 		if (!qc_timer_take(st, item, false))
 			return false;
 		if (item->state == QC_SIDE_ITEM_LIVE)
-			arm(st, item, monotonic);
+			delay_arm(st, item, monotonic);
 	}
 	return true;
 }
@@ -108,7 +112,7 @@ qc_delay_due(QcState *st, QcSideItem *item, int64_t monotonic)
 {
 	/* The wall clock was set back, and that has not been noticed yet. */
 	if ((int64_t) item->origin - st->wall_offset > monotonic)
-		arm(st, item, monotonic);
+		delay_arm(st, item, monotonic);
 	else
 		qc_timer_item_due(st, item);
 }
@@ -118,6 +122,7 @@ qc_delay_next(QcState *st, QcDelayed *delayed, uint32_t max)
 {
 	uint32_t	n = 0;
 
+	qc_assert_locked(st);
 	for (QcTimer *timer = QC_AT(st, QcTimer, st->due.head); timer != NULL && n < max;
 		 timer = QC_AT(st, QcTimer, timer->link.next))
 	{
@@ -141,8 +146,9 @@ qc_delay_next(QcState *st, QcDelayed *delayed, uint32_t max)
 void
 qc_delay_put_off(QcState *st, uint64_t side, uint64_t position, int64_t when, int64_t monotonic)
 {
-	QcSideItem *item = find(st, side, position);
+	QcSideItem *item = delay_find_item(st, side, position);
 
+	qc_assert_exclusive(st);
 	if (item != NULL && item->state == QC_SIDE_ITEM_LIVE)
 		qc_timer_arm_item(st, item, when, monotonic);
 }
@@ -153,12 +159,16 @@ qc_delay_any(const QcState *st)
 	return st->ndelayed > 0;
 }
 
-/* Arm timers of a queue anew, from the last item on; false = the budget was not enough. */
+/*
+ * Arm a side queue's running timers again, from st->clock_position on. Returns false if the budget
+ * ran out; clock_position is then the place to resume from.
+ */
 static bool
-arm_anew(QcState *st, QcPartition *side, int64_t monotonic, uint32_t *budget)
+delay_rearm(QcState *st, QcPartition *side, int64_t monotonic, uint32_t *budget)
 {
 	QcSideItem *item = qc_side_find(st, side, st->clock_position);
 
+	qc_assert_exclusive(st);
 	if (item == NULL)
 		item = qc_side_seek(st, side, st->clock_position, 0);
 	for (; item != NULL; item = QC_AT(st, QcSideItem, item->of_side.next))
@@ -170,7 +180,7 @@ arm_anew(QcState *st, QcPartition *side, int64_t monotonic, uint32_t *budget)
 		}
 		(*budget)--;
 		if (item->state == QC_SIDE_ITEM_LIVE && qc_timer_waits(st, item))
-			arm(st, item, monotonic);
+			delay_arm(st, item, monotonic);
 	}
 	st->clock_position = 0;
 	return true;
@@ -194,7 +204,7 @@ qc_delay_clock(QcState *st, int64_t now, int64_t monotonic, uint32_t budget)
 	{
 		QcPartition *side = qc_delay_side(st, queue);
 
-		if (budget == 0 || (side != NULL && !arm_anew(st, side, monotonic, &budget)))
+		if (budget == 0 || (side != NULL && !delay_rearm(st, side, monotonic, &budget)))
 		{
 			st->clock_queue = queue->id;
 			return true;

@@ -12,7 +12,10 @@
 #include "core/delivery/standing.h"
 #include "core/state/range.h"
 
-/* Is the position still ahead of the group?  If only the times of the messages could tell, the answer is yes. */
+/*
+ * Is the position still ahead of the group? If only the times of the messages could tell, the
+ * answer is yes.
+ */
 static bool
 discard_is_ahead(const QcGroup *group, const QcPartition *partition, const QcCursor *cursor,
 				 uint64_t position)
@@ -24,7 +27,10 @@ discard_is_ahead(const QcGroup *group, const QcPartition *partition, const QcCur
 	return !qc_group_start(group, partition, &start) || position >= start;
 }
 
-/* A message that was purged under a lease and then came back lies below the start: only its slot tells of it. */
+/*
+ * A message that was leased during a purge and then put back lies below the start. Only its flight
+ * shows that it exists.
+ */
 bool
 qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
 {
@@ -33,6 +39,7 @@ qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
 	bool		visible;
 	bool		wanted;
 
+	qc_assert_exclusive(st);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return false;
 	if (partition->side != QC_SIDE_NONE)
@@ -63,6 +70,7 @@ qc_discard_cancel(QcState *st, const QcCancel *cancel, bool credited, QcError *e
 {
 	QcPartition *partition = qc_partition_by_id(st, cancel->side);
 
+	qc_assert_exclusive(st);
 	if (partition == NULL || partition->side != QC_SIDE_NONE)
 		qc_delay_remove(st, cancel->side, cancel->position);
 	else if (cancel->position >= partition->next)
@@ -73,13 +81,17 @@ qc_discard_cancel(QcState *st, const QcCancel *cancel, bool credited, QcError *e
 	return QC_OK;
 }
 
-/* End an expired message that has been delivered before, or is being delivered under this lease.  false = it is not ours. */
+/*
+ * Finish an expired message that was delivered before, or is being delivered under this lease.
+ * Returns false if it is already done or another lease holds it.
+ */
 static bool
 discard_flight(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_id)
 {
 	const QcFlight *flight = qc_cursor_flight(st, cursor, position);
 	QcLease    *lease = flight == NULL ? NULL : QC_AT(st, QcLease, flight->lease);
 
+	qc_assert(position < cursor->fetch);
 	if (flight == NULL || (lease != NULL && lease->id != lease_id))
 		return false;
 
@@ -90,14 +102,16 @@ discard_flight(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_
 }
 
 /*
- * End an expired message that was never delivered.  While serving, the cursor stands at it.  In a replay, positions of an entry
- * whose rollback is logged only later may lie in between: they are passed over, as a delivery does.  Visible messages never are.
+ * End an expired message that was never delivered. While serving, the cursor is at it. In a
+ * replay, positions of an entry whose rollback is logged only later may lie in between: they are
+ * passed over, as a delivery does. Visible messages never are.
  */
 static bool
 discard_fresh(QcState *st, QcCursor *cursor, uint64_t position)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 
+	qc_assert(position >= cursor->fetch && position < partition->next);
 	if ((position > cursor->fetch && cursor->fetch < partition->stable) ||
 		qc_skip_aborted(st, partition, position) != position)
 		return false;
@@ -134,6 +148,7 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range)
 void
 qc_discard_expired(QcState *st, const QcEffect *effect)
 {
+	qc_assert_exclusive(st);
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcExpireItem range;

@@ -1,9 +1,11 @@
 /*
  * discard.h
- *		Messages that end without being delivered: cancelled ones, and those whose time to live is over.
+ *		Messages that end without being delivered: cancelled ones, and those whose time to live is
+ *		over.
  *
- * A cancelled message is gone for all groups at once.  An expired message is done for one group, when a pop of that group
- * comes to it.  The time to live stands in the message's frame only, so the state pays nothing for it.
+ * A cancelled message is gone for all groups at once. An expired message is done for one group,
+ * when a pop of that group comes to it. The time to live is in the message's frame only, so the
+ * state pays nothing for it.
  *
  * All functions need the state lock, exclusively.
  */
@@ -14,17 +16,22 @@
 #include "core/state/state.h"
 
 /*
- * May the message be cancelled now?  It must wait in a delay side queue, or be visible in an ordinary partition, where no consumer
- * may hold it and some group must still want it.  In a queue without groups every visible message counts as wanted.
+ * May the message be cancelled now? It must wait in a delay side queue, or be visible in an
+ * ordinary partition, where no consumer may hold it and some group must still want it. In a queue
+ * without groups every visible message counts as wanted.
  */
 extern bool qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position);
 
-/* Apply a cancel effect.  promised: a range object was promised.  QC_DAMAGED if the partition has no such position. */
+/*
+ * Apply a cancel effect, which needs one range object. Returns QC_DAMAGED if the partition has no
+ * such position.
+ */
 extern QcStatus qc_discard_cancel(QcState *st, const QcCancel *cancel, bool credited, QcError *err);
 
 /*
- * Apply an expire effect, and count its messages in QcQueue.dropped.  Messages that others have taken or finished meanwhile are
- * passed over.  Without a lease the effect must list the messages as a pop would have taken them, with no seek since.
+ * Apply an expire effect, and count its messages in QcQueue.dropped. Messages that others have
+ * taken or finished meanwhile are passed over. Without a lease the effect must list the messages
+ * as a pop would have taken them, with no seek since.
  */
 extern void qc_discard_expired(QcState *st, const QcEffect *effect);
 

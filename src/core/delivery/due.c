@@ -13,13 +13,17 @@
 
 #define REARM_US INT64_C(1000000)
 
-/* Fire one timer; true when it was a lease that is over, whose id is put. */
+/*
+ * Fire the timer of a delayed message, a flight or a lease. Returns true if a lease has expired,
+ * with its id in *expired. The timer of an owned or pinned lease is parked instead.
+ */
 static bool
-fire(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired)
+due_fire_timer(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired)
 {
 	QcLease    *lease;
 	bool		held;
 
+	qc_assert(timer->level == 0);
 	if (timer->kind == QC_TIMER_ITEM)
 	{
 		qc_delay_due(st, QC_AT(st, QcSideItem, timer->target), monotonic);
@@ -32,7 +36,7 @@ fire(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired)
 
 		if (qc_partition_stale(st, partition))
 		{
-			/* A purge has taken the slot, and this timer tells that it is in no list. */
+			/* The flight was purged. Free it with its timer, which shows that it is in no list. */
 			qc_partition_touch(st, partition);
 			return false;
 		}
@@ -62,13 +66,14 @@ qc_timers_step(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *fired,
 	QcTimer    *timer;
 	uint32_t	n = 0;
 
+	qc_assert_exclusive(st);
 	*fired = 0;
 	qc_turns_run(st, monotonic);
 	while ((timer = qc_timer_first_due(st, monotonic, budget, fired)) != NULL &&
 		   n < max && *fired < budget)
 	{
 		qc_step(st);
-		if (fire(st, timer, monotonic, &expired[n]))
+		if (due_fire_timer(st, timer, monotonic, &expired[n]))
 			n++;
 		(*fired)++;
 	}

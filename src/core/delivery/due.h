@@ -10,13 +10,14 @@
 #include "core/state/state.h"
 
 /*
- * Fire what is due: waiting slots become deliverable; leases whose time is over are returned (at most max ids)
- * for the caller to log a release for each.  Such a lease is armed again a second later, so that a caller that
- * fails loses nothing.	One that is owned or pinned cannot expire: its clock starts anew when that ends.
+ * Fire all due timers and end overdue turns. The ids of up to max expired leases go into
+ * `expired`, and their number is returned; the caller logs a release for each. Such a lease fires
+ * again a second later, so nothing is lost if the caller fails. An owned or pinned lease cannot
+ * expire, and its clock restarts when it is no longer held.
  */
 extern uint32_t qc_timers_run(QcState *st, int64_t monotonic, uint64_t *expired, uint32_t max);
 
-/* As qc_timers_run, but fires, or moves down the wheel, at most `budget` timers; *fired tells how many it were. */
+/* Like qc_timers_run, but fire or cascade at most `budget` timers. *fired receives their number. */
 extern uint32_t qc_timers_step(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *fired,
 							   uint64_t *expired, uint32_t max);
 

@@ -37,7 +37,9 @@ qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position)
 {
 	QcFlight	   *first = QC_AT(st, QcFlight, cursor->flights.head);
 
-	/* What is answered, or delivered again, is mostly what comes first. */
+	qc_assert_locked(st);
+
+	/* Most answers and retries concern the first flight. */
 	if (first == NULL || first->position >= position)
 		return first;
 	return QC_AT(st, QcFlight, qc_tree_seek(st, &flight_tree, cursor->flight_tree, position, NULL));
@@ -70,6 +72,7 @@ qc_flight_make(QcState *st, QcCursor *cursor, uint64_t position, bool credited)
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_FLIGHT, credited);
 	QcFlight	   *flight = QC_AT(st, QcFlight, ref);
 
+	qc_assert_exclusive(st);
 	if (flight == NULL)
 		return NULL;
 	flight->position = position;
@@ -82,6 +85,7 @@ qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
 	QcRef		ref = QC_REF(st, flight);
 
+	qc_assert(flight->cursor == QC_REF(st, cursor) && cursor->nflights > 0);
 	qc_timer_disarm(st, &flight->timer);
 	qc_tree_remove(st, &flight_tree, &cursor->flight_tree, ref);
 	qc_list_remove(st, &cursor->flights, ref, OF_CURSOR);
@@ -92,6 +96,7 @@ qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight)
 void
 qc_flight_list_exhausted(QcState *st, QcFlight *flight)
 {
+	qc_assert(flight->state == QC_FLIGHT_EXHAUSTED && flight->timer == 0);
 	qc_list_append(st, &st->exhausted, QC_REF(st, flight), OF_LEASE);
 	qc_timers_call(st, INT64_MIN);
 }
@@ -99,6 +104,7 @@ qc_flight_list_exhausted(QcState *st, QcFlight *flight)
 void
 qc_flight_unlist_exhausted(QcState *st, QcFlight *flight)
 {
+	qc_assert(flight->state == QC_FLIGHT_EXHAUSTED);
 	if (flight->timer != 0)
 		qc_timer_disarm(st, &flight->timer);
 	else
@@ -108,6 +114,7 @@ qc_flight_unlist_exhausted(QcState *st, QcFlight *flight)
 void
 qc_cursor_drop_waiting(QcState *st, QcCursor *cursor)
 {
+	qc_assert_exclusive(st);
 	for (QcRef ref = cursor->flights.head; ref != 0 && cursor->nflights > cursor->nleased;)
 	{
 		QcFlight	   *flight = QC_AT(st, QcFlight, ref);

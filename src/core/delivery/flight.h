@@ -2,8 +2,8 @@
  * flight.h
  *		Messages in flight: the objects in which a cursor tracks its unfinished messages.
  *
- * A message is in flight from its first delivery until it is done. The messages of a cursor stand
- * in a list by ascending position and in a tree, and all lie below QcCursor.fetch. This file only
+ * A message is in flight from its first delivery until it is done. The messages of a cursor are in
+ * a list by ascending position and in a tree, and all lie below QcCursor.fetch. This file only
  * stores them; attempt.h changes their states.
  *
  * All functions need the state lock.
@@ -13,19 +13,19 @@
 
 #include "core/state/state.h"
 
-/* The first slot at or above a position, NULL = there is none. */
+/* The first flight at or above a position, or NULL if there is none. */
 extern QcFlight *qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position);
 
-/* The slot of a position, of any lease; NULL when it is done or not delivered. */
+/* The flight of a position, of any lease; NULL if it is done or not delivered. */
 extern QcFlight *qc_cursor_flight(QcState *st, const QcCursor *cursor, uint64_t position);
 
-/* Put a new slot, whose position is set, behind all others of the cursor. */
+/* Append a new flight, whose position must be above all others of the cursor. */
 extern void qc_cursor_append(QcState *st, QcCursor *cursor, QcFlight *flight);
 
-/* Make a slot behind all others of the cursor.  Returns NULL if the state memory is full. */
+/* Make a flight and append it to the cursor. Returns NULL if the state memory is full. */
 extern QcFlight *qc_flight_make(QcState *st, QcCursor *cursor, uint64_t position, bool credited);
 
-/* Take a slot out of its cursor and free it, with its timer. */
+/* Take a flight out of its cursor and free it, with its timer. */
 extern void qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight);
 
 /* Queue an exhausted message for its move to the dead letters, and call the timer worker. */
@@ -34,10 +34,10 @@ extern void qc_flight_list_exhausted(QcState *st, QcFlight *flight);
 /* Take an exhausted message out of that queue, or away from the timer that would put it there. */
 extern void qc_flight_unlist_exhausted(QcState *st, QcFlight *flight);
 
-/* Free the slots that no lease holds; the group's counts no longer hold them. */
+/* Free the flights that no lease holds. The caller has removed them from the group's counts. */
 extern void qc_cursor_drop_waiting(QcState *st, QcCursor *cursor);
 
-/* A cursor has one slot more (1) or less (-1). */
+/* A cursor has one flight more (1) or less (-1). */
 static inline void
 qc_cursor_count(QcState *st, QcCursor *cursor, int by)
 {

@@ -2,10 +2,9 @@
  * group.c
  *		Consumer groups: how they are made, opened, replaced and dropped.
  *
- * Invariants of a live group:
- *	 unscanned = messages kept (QcPartition.visible) of the partitions that lack a cursor of it; with QC_START_NEW there is
- *	 nothing to deliver in such a partition, and unscanned is 0;
- *	 a partition behind `scan` lacks a cursor only when it is empty.
+ * In a live group, `unscanned` is the sum of QcPartition.visible over the partitions that lack a
+ * cursor for it. With QC_START_NEW such partitions have nothing to deliver, and it is 0. A
+ * partition that `scan` has passed lacks a cursor only if it is empty.
  */
 #include "core/delivery/group.h"
 
@@ -23,6 +22,7 @@ qc_group_make(QcState *st, QcQueue *queue, uint64_t id, const QcStr *name, uint8
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_GROUP, credited);
 	QcGroup    *group = QC_AT(st, QcGroup, ref);
 
+	qc_assert_exclusive(st);
 	if (group == NULL)
 		return NULL;
 	if (name != NULL)
@@ -56,6 +56,7 @@ qc_group_open(QcState *st, QcGroup *group)
 	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
 
 	assert(group->state == QC_GROUP_CREATING);
+	qc_assert_exclusive(st);
 	group->state = QC_GROUP_LIVE;
 	queue->ngroups++;
 	queue->group_changes++;
@@ -74,7 +75,7 @@ qc_group_open(QcState *st, QcGroup *group)
 
 /* Take the group out of its queue's list. */
 static void
-unlink_group(QcState *st, QcGroup *group)
+group_unlink(QcState *st, QcGroup *group)
 {
 	QcRef	   *at = &QC_AT(st, QcQueue, group->queue)->groups;
 	QcRef		ref = QC_REF(st, group);
@@ -93,16 +94,17 @@ qc_group_kill(QcState *st, QcGroup *group)
 	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
 
 	assert(group->state != QC_GROUP_DEAD);
+	qc_assert_exclusive(st);
 	if (group->state == QC_GROUP_LIVE)
 		queue->ngroups--;
 	if (qc_group_scanning(group))
 		queue->nscanning--;
 	group->state = QC_GROUP_DEAD;
 
-	/* Its cursors stand in no list any more, whatever they say. */
+	/* Empty the ready list at once. The cursors' is_ready flags are ignored from now on. */
 	group->ready.head = group->ready.tail = 0;
 	qc_wait_group_gone(st, group);
-	unlink_group(st, group);
+	group_unlink(st, group);
 	group->next = st->dead_groups;
 	st->dead_groups = QC_REF(st, group);
 	group->scan = queue->partitions.head;
@@ -114,6 +116,7 @@ qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor)
 {
 	QcPartition *side = qc_partition_by_id(st, group->dead_partition);
 
+	qc_assert(group->state == QC_GROUP_LIVE && successor->queue == group->queue);
 	successor->name = group->name;
 	successor->name_len = group->name_len;
 	group->name = 0;

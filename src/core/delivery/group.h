@@ -2,25 +2,23 @@
  * group.h
  *		Consumer groups: how they are made, opened, replaced and dropped.
  *
- * Making, dropping or seeking a group over a million partitions costs the same as over one: the group has a start rule
- * (QC_START_*), and a partition that has no cursor for it stands where the rule says.  The cursor is made
+ * Making, dropping or seeking a group costs the same for a million partitions as for one. The
+ * group has a start rule (QC_START_*), which gives its position in each partition that has no
+ * cursor for it.
  *
- *	 - by the next push to the partition, before it takes positions (qc_groups_follow), so that "what is pushed from
- *	   now on" stays exact;
- *	 - by pops of the group, which look at QC_POP_UNSCANNED_MAX partitions at a time (qc_group_scan);
- *	 - by whatever else names partition and group (qc_group_cursor).
+ * Cursors are made lazily, in three ways. A push makes them before it takes positions
+ * (qc_groups_follow), so that a start at the next push stays exact. A pop scans
+ * QC_POP_UNSCANNED_MAX partitions at a time (qc_group_scan). Any other operation on a partition
+ * and a group calls qc_group_cursor. The moment does not affect which messages are delivered, so
+ * none of this is logged. The exception is QC_START_TIME: a pop searches the messages without the
+ * lock and logs the result (QC_SEEK_FOUND).
  *
- * It makes no difference to what is delivered when a cursor is made, so none of this is logged.  The exception is a rule
- * that only the messages can answer (QC_START_TIME): a pop searches them without the lock and logs what it found
- * (QC_SEEK_FOUND).
+ * A seek of a whole group replaces it by a new group with the same name and no leases. After a
+ * seek or a drop the old group is DEAD: lookups miss it, and qc_group_sweep frees its cursors a
+ * few at a time. A transaction's changes to groups take effect at the seq of its decision, which
+ * its own commit logs. Pushes, deliveries and seeks thus have the same order in every replay.
  *
- * A seek of a whole group replaces it by a new group of the same name without leases, and a drop just kills it: in both
- * cases the old one is DEAD, found by nobody, and its cursors are freed little by little (qc_group_sweep).
- *
- * Group catalog changes of a transaction take effect at the seq of its decision, which its own commit logs: pushes,
- * deliveries and seeks have one order, the same at every replay.
- *
- * All functions: state lock.
+ * All functions need the state lock exclusively.
  */
 #ifndef QC_DELIVERY_GROUP_H
 #define QC_DELIVERY_GROUP_H
@@ -28,17 +26,20 @@
 #include "core/format/effect.h"
 #include "core/state/state.h"
 
-/* A group in state CREATING; name NULL: that of the group whose place it will take.  NULL = full. */
+/*
+ * Make a group in state CREATING. `name` is NULL for a successor, which inherits its name in
+ * qc_group_replace. Returns NULL if the state memory is full.
+ */
 extern QcGroup *qc_group_make(QcState *st, QcQueue *queue, uint64_t id, const QcStr *name,
 							  uint8_t start, int64_t start_at, bool credited);
 
-/* It is there from now on: its start rule holds as of this moment. */
+/* Make a CREATING group live. Its start rule applies as of this moment. */
 extern void qc_group_open(QcState *st, QcGroup *group);
 
-/* Nobody finds it any more; its leases are gone. */
+/* Mark a group as dead, wake its waiters and hand it to the sweep. Its leases become invalid. */
 extern void qc_group_kill(QcState *st, QcGroup *group);
 
-/* The successor, in state CREATING, takes the place of a live group. */
+/* Kill a live group and open its successor, which inherits the name, counters and dead letters. */
 extern void qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor);
 
 #endif							/* QC_DELIVERY_GROUP_H */

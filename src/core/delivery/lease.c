@@ -1,10 +1,11 @@
 /*
  * lease.c
- *		Leases: delivery, answers, expiry.
+ *		Leases: delivery, answers and expiry.
  *
- * Invariants: nslots is the length of slots; every lease has a timer from its delivery on (so that starting its
- * clock needs no memory), which does nothing while the lease is owned or pinned; a lease is in the id table and in
- * the lists of all leases and of its group until it is freed.
+ * nflights is the length of the list of flights. A lease has a timer from its delivery on, so
+ * restarting its clock needs no memory. The timer has no effect while the lease is owned or
+ * pinned. Until it is freed, a lease is in the id table, in the list of all leases and in its
+ * group's list.
  */
 #include "core/delivery/lease.h"
 
@@ -28,6 +29,7 @@ qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool cre
 	QcLease    *lease = QC_AT(st, QcLease, ref);
 	QcRef	   *bucket = qc_table_bucket(st, &st->lease_ids, qc_hash_id(id));
 
+	qc_assert_exclusive(st);
 	if (lease == NULL)
 		return NULL;
 	lease->id = id;
@@ -54,6 +56,7 @@ qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool credited)
 void
 qc_lease_attach(QcState *st, QcLease *lease, QcFlight *flight)
 {
+	qc_assert(flight->state == QC_FLIGHT_LEASED);
 	flight->lease = QC_REF(st, lease);
 	qc_list_append(st, &lease->flights, QC_REF(st, flight), OF_LEASE);
 	lease->nflights++;
@@ -79,6 +82,7 @@ qc_lease_destroy(QcState *st, QcLease *lease)
 bool
 qc_lease_end_if_empty(QcState *st, QcLease *lease)
 {
+	qc_assert((lease->nflights == 0) == (lease->flights.head == 0));
 	if (lease->nflights > 0)
 		return false;
 	qc_lease_destroy(st, lease);
@@ -88,6 +92,7 @@ qc_lease_end_if_empty(QcState *st, QcLease *lease)
 void
 qc_lease_commit(QcState *st, QcLease *lease, int64_t monotonic)
 {
+	qc_assert_exclusive(st);
 	lease->owner = 0;
 	lease->committed = 1;
 	qc_dirty_lease(st, lease);
@@ -97,6 +102,7 @@ qc_lease_commit(QcState *st, QcLease *lease, int64_t monotonic)
 void
 qc_lease_renew(QcState *st, QcLease *lease, int64_t lease_us, int64_t monotonic)
 {
+	qc_assert_exclusive(st);
 	lease->lease_us = lease_us;
 	qc_dirty_lease(st, lease);
 	(void) qc_lease_start(st, lease, monotonic, false);
@@ -113,14 +119,15 @@ qc_lease_pin(QcState *st, QcLease *lease, uint64_t seq)
 void
 qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic)
 {
+	qc_assert_exclusive(st);
 	lease->pin_seq = 0;
 	qc_dirty_lease(st, lease);
 	(void) qc_lease_start(st, lease, monotonic, false);
 }
 
-/* Take the slot out of its lease. */
+/* Take the flight out of its lease. */
 static void
-detach(QcState *st, QcLease *lease, QcFlight *flight)
+lease_detach_flight(QcState *st, QcLease *lease, QcFlight *flight)
 {
 	assert(flight->lease == QC_REF(st, lease) && lease->nflights > 0);
 	qc_list_remove(st, &lease->flights, QC_REF(st, flight), OF_LEASE);
@@ -129,18 +136,24 @@ detach(QcState *st, QcLease *lease, QcFlight *flight)
 	qc_dirty_lease(st, lease);
 }
 
-/* The first slot of the lease's group in a partition at or above a position, of whatever lease; NULL = there is none. */
+/*
+ * Return the first flight at or above a position in the cursor of the lease's group, or NULL. The
+ * flight need not belong to this lease.
+ */
 static QcFlight *
-seek(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
+lease_seek_in_cursor(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
 {
 	QcCursor   *cursor = qc_cursor_of(st, partition, QC_AT(st, QcGroup, lease->group));
 
 	return cursor == NULL ? NULL : qc_cursor_seek(st, cursor, position);
 }
 
-/* Lowest position among the slots of one cursor that stand together in the lease's list, from this one on. */
+/*
+ * Return the lowest position in the run of one cursor's flights that begins here in the lease's
+ * list.
+ */
 static uint64_t
-lowest_of(QcState *st, const QcFlight *flight)
+lease_lowest_of_run(QcState *st, const QcFlight *flight)
 {
 	uint64_t	lowest = flight->position;
 	QcRef		of_cursor = flight->cursor;
@@ -153,12 +166,12 @@ lowest_of(QcState *st, const QcFlight *flight)
 	return lowest;
 }
 
-/* How many of these positions, which an open entry answers for, the lease still holds. */
+/* Count the positions of an unsettled answer that the lease still holds. */
 static uint32_t
-count_held(QcState *st, const QcLease *lease, const QcUnsettledItem *item)
+lease_count_answered(QcState *st, const QcLease *lease, const QcUnsettledItem *item)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcFlight	   *flight = partition == NULL ? NULL : seek(st, lease, partition, item->first);
+	QcFlight	   *flight = partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, item->first);
 	uint32_t	n = 0;
 
 	for (; flight != NULL && flight->position - item->first < item->count;
@@ -170,17 +183,18 @@ count_held(QcState *st, const QcLease *lease, const QcUnsettledItem *item)
 	return n;
 }
 
-/* Give those of these positions back that the lease still holds. */
+/* Put back the positions of an unsettled answer that the lease still holds. */
 static void
-put_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item, const QcReturn *how, bool charged)
+lease_put_back_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item, const QcReturn *how, bool charged)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 	QcFlight	   *flight = NULL;
 
+	qc_assert(item->lease == lease->id);
 	if (partition != NULL)
 	{
 		qc_partition_touch(st, partition);
-		flight = seek(st, lease, partition, item->first);
+		flight = lease_seek_in_cursor(st, lease, partition, item->first);
 	}
 	while (flight != NULL && flight->position - item->first < item->count)
 	{
@@ -190,7 +204,7 @@ put_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item, const QcR
 		{
 			QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 
-			detach(st, lease, flight);
+			lease_detach_flight(st, lease, flight);
 			qc_cursor_put_back(st, cursor, flight, how, charged);
 			qc_cursor_refresh(st, cursor);
 		}
@@ -199,15 +213,19 @@ put_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item, const QcR
 }
 
 /*
- * What open entries answer for comes back first.  When these are as many as were acknowledged they are the ones: nobody's
- * failure.  Otherwise an answer among them was rolled back before: then they all count, as an attempt must not be
- * forgotten, and what was acknowledged will be done whatever it counts.
+ * Put back the flights that unsettled entries answer, for a lease that holds more than the
+ * `messages` of its release. The first pass counts them, and the second puts them back.
+ *
+ * If they are no more than the surplus, they were all acknowledged and are not charged. Otherwise
+ * one of the answers was rolled back, and it is unknown which. Then all are charged: no attempt
+ * may be forgotten, and the acknowledged messages will be done anyway.
  */
 static void
-release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcReturn *how)
+lease_release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcReturn *how)
 {
 	uint32_t	answered = 0;
 
+	qc_assert(messages < lease->nflights);
 	for (int pass = 0; pass < 2; pass++)
 	{
 		bool		rolled_back = answered > lease->nflights - messages;
@@ -223,9 +241,9 @@ release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 				if (item->lease != lease->id)
 					continue;
 				if (pass == 0)
-					answered += count_held(st, lease, item);
+					answered += lease_count_answered(st, lease, item);
 				else
-					put_answered(st, lease, item, how, rolled_back);
+					lease_put_back_answered(st, lease, item, how, rolled_back);
 			}
 		}
 	}
@@ -239,8 +257,9 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 	uint64_t	lowest = 0;
 	QcRef		ref;
 
+	qc_assert_exclusive(st);
 	if (messages < lease->nflights)
-		release_answered(st, lease, messages, how);
+		lease_release_answered(st, lease, messages, how);
 	if (how->cause == QC_DEAD_EXPIRED)
 	{
 		queue->expired += lease->nflights;
@@ -254,8 +273,8 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 		QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 
 		if (cursor != last)
-			lowest = lowest_of(st, flight);
-		detach(st, lease, flight);
+			lowest = lease_lowest_of_run(st, flight);
+		lease_detach_flight(st, lease, flight);
 		qc_cursor_put_back(st, cursor, flight, how, flight->position == lowest ||
 						   !qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)));
 		qc_cursor_refresh(st, cursor);
@@ -277,8 +296,9 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	QcFlight	   *flight;
 	uint32_t	n = 0;
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
-	flight = seek(st, lease, partition, first);
+	flight = lease_seek_in_cursor(st, lease, partition, first);
 	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
 	while (flight != NULL && flight->position < end)
 	{
@@ -287,7 +307,7 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 		qc_step(st);
 		if (flight->lease == of_lease)
 		{
-			detach(st, lease, flight);
+			lease_detach_flight(st, lease, flight);
 			qc_cursor_put_back(st, cursor, flight, how, !rest || flight->position == first);
 			n++;
 		}
@@ -309,8 +329,9 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	QcFlight	   *flight;
 	uint32_t	n = 0;
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
-	flight = seek(st, lease, partition, first);
+	flight = lease_seek_in_cursor(st, lease, partition, first);
 	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
 	while (flight != NULL && flight->position - first < count)
 	{
@@ -319,7 +340,7 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 		qc_step(st);
 		if (flight->lease == of_lease)
 		{
-			detach(st, lease, flight);
+			lease_detach_flight(st, lease, flight);
 			qc_cursor_finish(st, cursor, flight);
 			n++;
 		}
@@ -333,14 +354,14 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 void
 qc_lease_drop(QcState *st, QcLease *lease, QcFlight *flight)
 {
-	detach(st, lease, flight);
+	lease_detach_flight(st, lease, flight);
 	qc_cursor_finish(st, QC_AT(st, QcCursor, flight->cursor), flight);
 }
 
 QcFlight *
 qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
 {
-	QcFlight	   *flight = seek(st, lease, partition, position);
+	QcFlight	   *flight = lease_seek_in_cursor(st, lease, partition, position);
 
 	return flight != NULL && flight->position == position && flight->lease == QC_REF(st, lease) ? flight :
 		NULL;

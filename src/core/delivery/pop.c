@@ -9,24 +9,28 @@
 #include "core/state/range.h"
 #include "core/state/steps.h"
 
-/* Collects runs of a delivery. */
-typedef struct Chosen
+/* The runs that a pop has chosen so far. */
+typedef struct PopChoice
 {
 	QcRun	   *runs;
 	uint32_t	max_runs;
 	uint32_t	nruns;
 	uint32_t	count;
 	uint32_t	batch;
-	bool		closed;			/* nothing may be added: a message that is handed out alone */
-} Chosen;
+	bool		closed;			/* the batch has ended at a message that must be delivered alone */
+} PopChoice;
 
-/* Add up to count messages from first on; returns how many were added. */
+/*
+ * Add up to count positions from `first` on, extending the last run if they continue it. Returns
+ * the number added, which is 0 if the batch or the array of runs is full.
+ */
 static uint32_t
-choose_run(Chosen *chosen, uint64_t partition, uint64_t first, uint64_t count, uint32_t attempt)
+pop_add_run(PopChoice *chosen, uint64_t partition, uint64_t first, uint64_t count, uint32_t attempt)
 {
 	uint32_t	n = chosen->batch - chosen->count;
 	QcRun	   *last = chosen->nruns == 0 ? NULL : &chosen->runs[chosen->nruns - 1];
 
+	qc_assert(chosen->count <= chosen->batch && chosen->nruns <= chosen->max_runs);
 	if (count < n)
 		n = (uint32_t) count;
 	if (n == 0)
@@ -44,33 +48,35 @@ choose_run(Chosen *chosen, uint64_t partition, uint64_t first, uint64_t count, u
 }
 
 /*
- * Add a slot that can be taken again.  One that is handed out alone comes first or not at all: in its turn it then ends the
- * batch, and so is the first one of the next.	false = this is the end of the batch.
+ * Add a flight that is due for a retry. Returns false if the batch ends here. A flight that must
+ * be delivered alone always ends it, and is taken only if the batch was empty.
  */
 static bool
-choose_flight(Chosen *chosen, uint64_t partition, const QcFlight *flight)
+pop_add_retry(PopChoice *chosen, uint64_t partition, const QcFlight *flight)
 {
+	qc_assert(flight->state == QC_FLIGHT_RETRY);
 	if (flight->alone)
 	{
 		chosen->closed = true;
 		if (chosen->count > 0)
 			return false;
 	}
-	return choose_run(chosen, partition, flight->position, 1, flight->attempt + 1) > 0 && !flight->alone;
+	return pop_add_run(chosen, partition, flight->position, 1, flight->attempt + 1) > 0 && !flight->alone;
 }
 
-/* Messages never delivered, from fetch on, `room` of them at most. */
+/* Add up to `room` visible messages that were never delivered, skipping ranges without messages. */
 static void
-choose_fresh(QcState *st, const QcCursor *cursor, Chosen *chosen, uint32_t room)
+pop_add_fresh(QcState *st, const QcCursor *cursor, PopChoice *chosen, uint32_t room)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	uint64_t	p = cursor->fetch;
 
+	qc_assert(cursor->fetch != QC_UNSET);
 	while (room > 0 && p < partition->stable)
 	{
 		uint64_t	end = qc_range_next(st, partition, p);
 		uint64_t	want = end - p < room ? end - p : room;
-		uint32_t	n = choose_run(chosen, partition->id, p, want, 1);
+		uint32_t	n = pop_add_run(chosen, partition->id, p, want, 1);
 
 		if (n == 0)
 			return;
@@ -79,9 +85,12 @@ choose_fresh(QcState *st, const QcCursor *cursor, Chosen *chosen, uint32_t room)
 	}
 }
 
-/* In order: slots first, and nothing behind one that still waits, or is exhausted. */
+/*
+ * Choose from an ordered cursor: its flights by position, then fresh messages. Stop at a flight
+ * that is waiting or exhausted, since nothing may overtake it.
+ */
 static void
-choose_ordered(QcState *st, const QcCursor *cursor, Chosen *chosen)
+pop_choose_ordered(QcState *st, const QcCursor *cursor, PopChoice *chosen)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	QcFlight	   *flight = QC_AT(st, QcFlight, cursor->flights.head);
@@ -90,14 +99,15 @@ choose_ordered(QcState *st, const QcCursor *cursor, Chosen *chosen)
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next), room--)
 	{
 		qc_step(st);
-		if (flight->state != QC_FLIGHT_RETRY || !choose_flight(chosen, partition->id, flight))
+		if (flight->state != QC_FLIGHT_RETRY || !pop_add_retry(chosen, partition->id, flight))
 			return;
 	}
-	choose_fresh(st, cursor, chosen, room);
+	pop_add_fresh(st, cursor, chosen, room);
 }
 
+/* Choose from an unordered cursor: its retries in the order they came due, then fresh messages. */
 static void
-choose_unordered(QcState *st, const QcCursor *cursor, Chosen *chosen)
+pop_choose_unordered(QcState *st, const QcCursor *cursor, PopChoice *chosen)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	QcFlight	   *flight = QC_AT(st, QcFlight, cursor->retry.head);
@@ -106,24 +116,29 @@ choose_unordered(QcState *st, const QcCursor *cursor, Chosen *chosen)
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_lease.next), room--)
 	{
 		qc_step(st);
-		if (!choose_flight(chosen, partition->id, flight))
+		if (!pop_add_retry(chosen, partition->id, flight))
 			return;
 	}
-	choose_fresh(st, cursor, chosen, room);
+	pop_add_fresh(st, cursor, chosen, room);
 }
 
 static void
-choose_from(QcState *st, QcCursor *cursor, Chosen *chosen)
+pop_choose_from_cursor(QcState *st, QcCursor *cursor, PopChoice *chosen)
 {
+	qc_assert(cursor->is_ready);
 	if (qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
-		choose_ordered(st, cursor, chosen);
+		pop_choose_ordered(st, cursor, chosen);
 	else
-		choose_unordered(st, cursor, chosen);
+		pop_choose_unordered(st, cursor, chosen);
 }
 
-/* From the head of the ready list on; the cursors that were chosen from then go to its tail, so that others get their turn. */
+/*
+ * Choose from the cursors at the head of the ready list until a limit of the request is reached.
+ * Unless request->look is set, they then move to the tail, so that all partitions are served in
+ * turn.
+ */
 static void
-choose_from_list(QcState *st, const QcPopRequest *request, Chosen *chosen)
+pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chosen)
 {
 	uint32_t	n = 0;
 
@@ -133,7 +148,7 @@ choose_from_list(QcState *st, const QcPopRequest *request, Chosen *chosen)
 	{
 		uint32_t	before = chosen->count;
 
-		choose_from(st, cursor, chosen);
+		pop_choose_from_cursor(st, cursor, chosen);
 		if (chosen->count == before)
 			break;
 		n++;
@@ -146,13 +161,14 @@ uint32_t
 qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t max_runs,
 			  uint32_t *nruns)
 {
-	Chosen		chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch};
+	PopChoice		chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch};
 
+	qc_assert_locked(st);
 	*nruns = 0;
 	if (request->queue->flags & QC_QUEUE_NO_POP)
 		return 0;
 	if (request->partition == NULL)
-		choose_from_list(st, request, &chosen);
+		pop_choose_from_ready(st, request, &chosen);
 	else
 	{
 		QcCursor   *cursor;
@@ -161,7 +177,7 @@ qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t ma
 		cursor = qc_cursor_of(st, request->partition, request->group);
 		if (cursor != NULL && cursor->is_ready)
 		{
-			choose_from(st, cursor, &chosen);
+			pop_choose_from_cursor(st, cursor, &chosen);
 			if (!request->look)
 				qc_cursor_rotate(st, cursor);
 		}

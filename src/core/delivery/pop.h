@@ -21,6 +21,7 @@ typedef struct QcRun
 	uint32_t	attempt;		/* of this delivery, 1 = first */
 } QcRun;
 
+/* The source and the limits of one pop. */
 typedef struct QcPopRequest
 {
 	QcQueue    *queue;
@@ -32,10 +33,10 @@ typedef struct QcPopRequest
 } QcPopRequest;
 
 /*
- * Choose what to deliver without changing anything but the order of the ready list (not even that for a look: the same
- * request then finds the same messages again).  *nruns runs (at most max_runs) are put, *nruns set; returns the number
- * of messages, 0 = nothing to deliver now.  Only deliverable cursors stand in the ready list, so the cost depends on the
- * batch alone.
+ * Choose the messages of a pop and return their number, which is 0 if none is deliverable. They
+ * are written as *nruns runs, at most max_runs. Nothing is leased yet; only the ready list is
+ * rotated. With request->look not even that happens, so the same request finds the same messages
+ * again.
  */
 extern uint32_t qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs,
 							  uint32_t max_runs, uint32_t *nruns);

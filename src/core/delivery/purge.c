@@ -1,6 +1,6 @@
 /*
  * purge.c
- *		Purging: what waits in a partition, or in a whole queue, is gone.
+ *		Purging the waiting messages of a partition or of a whole queue (see purge.h).
  */
 #include "core/delivery/purge.h"
 
@@ -17,8 +17,9 @@
 
 /* Messages of [from, stable): all but the positions of aborted ranges. */
 static uint64_t
-count_from(const QcState *st, const QcPartition *partition, uint64_t from)
+purge_count_from(const QcState *st, const QcPartition *partition, uint64_t from)
 {
+	qc_assert(from < partition->stable);
 	return partition->stable - from - qc_range_covered(st, partition, from, partition->stable);
 }
 
@@ -26,7 +27,7 @@ uint64_t
 qc_partition_all(const QcState *st, const QcPartition *partition)
 {
 	return partition->start >= partition->stable ? 0 :
-		count_from(st, partition, partition->start);
+		purge_count_from(st, partition, partition->start);
 }
 
 uint64_t
@@ -34,13 +35,18 @@ qc_partition_count(const QcState *st, const QcPartition *partition, uint64_t fro
 {
 	if (from <= partition->start)
 		return partition->visible;
-	return from >= partition->stable ? 0 : count_from(st, partition, from);
+	return from >= partition->stable ? 0 : purge_count_from(st, partition, from);
 }
 
-/* Everything below bound goes.  The groups' counts no longer hold anything of the partition. */
+/*
+ * Raise the partition's start to `bound`, free all flights that are not leased, and move the
+ * cursors up. The caller has removed the partition from the groups' counts.
+ */
 static void
-drop_below(QcState *st, QcPartition *partition, uint64_t bound)
+purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound)
 {
+	qc_assert_exclusive(st);
+	qc_assert(bound <= partition->next);
 	if (partition->start < bound)
 		partition->start = bound;
 	qc_range_trim(st, partition);
@@ -59,8 +65,9 @@ drop_below(QcState *st, QcPartition *partition, uint64_t bound)
 
 /* Bring a stale partition up to date with a purge that took everything below bound. */
 static void
-follow(QcState *st, QcPartition *partition, uint64_t bound)
+purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 {
+	qc_assert(qc_partition_stale(st, partition));
 	partition->purges = QC_AT(st, QcQueue, partition->queue)->purges;
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
@@ -70,28 +77,31 @@ follow(QcState *st, QcPartition *partition, uint64_t bound)
 		cursor->nready = 0;
 		cursor->ready.prev = cursor->ready.next = 0;
 	}
-	drop_below(st, partition, bound);
+	purge_drop_below(st, partition, bound);
 	assert(partition->visible == 0);
 }
 
 void
 qc_partition_follow_purge(QcState *st, QcPartition *partition)
 {
-	follow(st, partition, partition->next);
+	purge_catch_up(st, partition, partition->next);
 }
 
 static bool
-is_undecided(const QcUnsettled *unsettled)
+purge_is_undecided(const QcUnsettled *unsettled)
 {
 	return unsettled != NULL && unsettled->xid != 0 && unsettled->decided == 0;
 }
 
-/* Do the entry's messages survive the purge? */
+/*
+ * Do the entry's messages survive? They do if `kept` lists it or, with `kept` NULL, if it is
+ * undecided.
+ */
 static bool
-is_kept(QcState *st, const QcEffect *kept, uint64_t seq)
+purge_keeps_entry(QcState *st, const QcEffect *kept, uint64_t seq)
 {
 	if (kept == NULL)
-		return is_undecided(qc_unsettled_by_seq(st, seq));
+		return purge_is_undecided(qc_unsettled_by_seq(st, seq));
 	for (uint32_t i = 0; i < kept->nitems; i++)
 	{
 		QcPurgeItem item;
@@ -103,32 +113,32 @@ is_kept(QcState *st, const QcEffect *kept, uint64_t seq)
 	return false;
 }
 
-/* First position of the partition that a purge leaves. */
+/* Return the position at which the purge stops: that of the first surviving entry, or the end. */
 static uint64_t
-bound_of(QcState *st, const QcPartition *partition, const QcEffect *kept)
+purge_first_kept(QcState *st, const QcPartition *partition, const QcEffect *kept)
 {
 	const QcPending *pending = QC_AT(st, QcPending, partition->pending.head);
 
-	while (pending != NULL && (!is_kept(st, kept, pending->seq) || QC_MUTATED(QC_MUTANT_PURGE_UNDECIDED)))
+	while (pending != NULL && (!purge_keeps_entry(st, kept, pending->seq) || QC_MUTATED(QC_MUTANT_PURGE_UNDECIDED)))
 		pending = QC_AT(st, QcPending, pending->of_partition.next);
 	return pending == NULL ? partition->next : pending->first;
 }
 
-/* Bring those partitions of the queue up to date in which entries have messages that are kept; these end the purge. */
+/* Update the queue's partitions that hold surviving messages. A lazy update would remove them. */
 static void
-spare(QcState *st, const QcQueue *queue, const QcEffect *kept)
+purge_spare_kept(QcState *st, const QcQueue *queue, const QcEffect *kept)
 {
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		QcRef		ref = unsettled->pendings != 0 && is_kept(st, kept, unsettled->seq) ? unsettled->pendings : 0;
+		QcRef		ref = unsettled->pendings != 0 && purge_keeps_entry(st, kept, unsettled->seq) ? unsettled->pendings : 0;
 
 		for (; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
 		{
 			QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition);
 
 			if (partition->queue == QC_REF(st, queue) && qc_partition_stale(st, partition))
-				follow(st, partition, bound_of(st, partition, kept));
+				purge_catch_up(st, partition, purge_first_kept(st, partition, kept));
 		}
 	}
 }
@@ -136,7 +146,9 @@ spare(QcState *st, const QcQueue *queue, const QcEffect *kept)
 void
 qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
 {
-	/* What a purge before this one took is gone, whatever this one spares. */
+	qc_assert_exclusive(st);
+
+	/* Catch up with earlier purges first, so that this one cannot spare messages that they took. */
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
@@ -146,7 +158,7 @@ qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
-		/* Start rules stay: they tell where a group stands among messages that are spared. */
+		/* Start rules stay, since they place a group among the surviving messages. */
 		group->ready.head = group->ready.tail = 0;
 		group->nready = group->noffered = group->nwaiting = group->unscanned = 0;
 	}
@@ -154,17 +166,21 @@ qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
 	queue->purges++;
 	qc_log_note_removal(st, queue);
 	qc_dirty_queue(st, queue);
-	spare(st, queue, kept);
+	purge_spare_kept(st, queue, kept);
 }
 
-/* Add to the counts of a group, or take from them, what it waits for in the partition. */
+/*
+ * Add the partition's unfinished, unleased messages to a group's counts, or subtract them. A purge
+ * subtracts before it changes the partition and adds afterwards.
+ */
 static void
-count_waiting(QcState *st, const QcPartition *partition, QcGroup *group, bool add)
+purge_adjust_group(QcState *st, const QcPartition *partition, QcGroup *group, bool add)
 {
 	QcCursor   *cursor = qc_cursor_of(st, partition, group);
 	uint64_t	sign = add ? 1 : UINT64_MAX;
 	uint64_t	ready;
 
+	qc_assert(group->queue == partition->queue);
 	if (cursor == NULL || cursor->fetch == QC_UNSET)
 	{
 		if (qc_group_scanning(group))
@@ -182,24 +198,25 @@ qc_purge_partition(QcState *st, QcPartition *partition, const QcEffect *kept)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 	queue->visible -= partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
-		count_waiting(st, partition, QC_AT(st, QcGroup, ref), false);
-	drop_below(st, partition, bound_of(st, partition, kept));
+		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), false);
+	purge_drop_below(st, partition, purge_first_kept(st, partition, kept));
 	queue->visible += partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
-		count_waiting(st, partition, QC_AT(st, QcGroup, ref), true);
+		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), true);
 	for (QcRef ref = partition->cursors; ref != 0; ref = QC_AT(st, QcCursor, ref)->next)
 		qc_cursor_refresh(st, QC_AT(st, QcCursor, ref));
 }
 
-/* Has the entry, which is not decided, messages in the queue? */
+/* Is the entry undecided, with messages in this queue? */
 static bool
-is_spared(QcState *st, const QcQueue *queue, const QcUnsettled *unsettled)
+purge_must_list(QcState *st, const QcQueue *queue, const QcUnsettled *unsettled)
 {
 	QcRef		of_queue = QC_REF(st, queue);
-	QcRef		ref = is_undecided(unsettled) ? unsettled->pendings : 0;
+	QcRef		ref = purge_is_undecided(unsettled) ? unsettled->pendings : 0;
 
 	while (ref != 0 &&
 		   QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition)->queue != of_queue)
@@ -212,16 +229,17 @@ qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *
 {
 	uint32_t	n = 0;
 
+	qc_assert_locked(st);
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
-		n += is_spared(st, queue, unsettled);
+		n += purge_must_list(st, queue, unsettled);
 	qc_effect_put(w, QC_EFFECT_PURGE, purge, n);
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
 		QcPurgeItem item = {.seq = unsettled->seq};
 
-		if (is_spared(st, queue, unsettled))
+		if (purge_must_list(st, queue, unsettled))
 			qc_effect_put_item(w, QC_EFFECT_PURGE, &item);
 	}
 }
@@ -231,6 +249,7 @@ qc_purge_count_queue(QcState *st, const QcQueue *queue)
 {
 	uint64_t	most = 0;
 
+	qc_assert_locked(st);
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
@@ -248,6 +267,7 @@ qc_purge_count_partition(QcState *st, QcPartition *partition)
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 	uint64_t	most = 0;
 
+	qc_assert_locked(st);
 	qc_partition_touch(st, partition);
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))

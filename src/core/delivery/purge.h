@@ -1,17 +1,17 @@
 /*
  * purge.h
- *		Purging: what waits in a partition, or in a whole queue, is gone.
+ *		Purging the waiting messages of a partition or of a whole queue.
  *
- * What a consumer holds is not waiting: it stays leased, can be acknowledged, and comes back when it is given back, though
- * its position now lies below the partition's start.  What is pushed and not committed is not waiting either.
+ * Uncommitted pushes survive a purge, and so do leased messages. These can still be acknowledged
+ * or put back, although their positions now lie below the partition's start.
  *
- * A purge of a whole queue counts up QcQueue.purges and takes everything out of the queue's and groups' counts and ready
- * lists at once.  A partition that has not seen it yet (QcPartition.purges) looks as before, and means: empty up to
- * `next`, as no push has come since.  Whoever looks at its cursors, slots or start first brings it up to date with
- * qc_partition_touch.  Entries with messages that are not decided name partitions whose purge ends before these: they are
- * brought up to date by the purge itself.
+ * A purge of a whole queue increments QcQueue.purges and empties the counts and ready lists of the
+ * queue and its groups, without visiting the partitions. A partition whose own `purges` lags
+ * behind is stale. It appears unchanged but is empty up to `next`, since it has had no push since.
+ * Call qc_partition_touch before using its cursors, flights or start.
  *
- * State lock.
+ * In a partition with undecided messages the purge must stop short of them, so such partitions are
+ * updated at once. The caller holds the state lock.
  */
 #ifndef QC_DELIVERY_PURGE_H
 #define QC_DELIVERY_PURGE_H
@@ -27,9 +27,10 @@ qc_partition_stale(const QcState *st, const QcPartition *partition)
 		partition->purges != QC_AT(st, QcQueue, partition->queue)->purges;
 }
 
+/* Empty a stale partition up to `next`. This is the slow path of qc_partition_touch. */
 extern void qc_partition_follow_purge(QcState *st, QcPartition *partition);
 
-/* Bring the partition up to date; frees slots that no lease holds. */
+/* Bring the partition up to date; frees flights that no lease holds. */
 static inline void
 qc_partition_touch(QcState *st, QcPartition *partition)
 {
@@ -37,33 +38,33 @@ qc_partition_touch(QcState *st, QcPartition *partition)
 		qc_partition_follow_purge(st, partition);
 }
 
-/* Lowest position kept, for those who must not change anything (shared lock). */
+/* Return the lowest position kept without touching the partition. The shared lock is enough. */
 static inline uint64_t
 qc_partition_start(const QcState *st, const QcPartition *partition)
 {
 	return qc_partition_stale(st, partition) ? partition->next : partition->start;
 }
 
-/* Messages of [start, stable), counted. */
+/* Count the messages of [start, stable) from the ranges, without relying on `visible`. */
 extern uint64_t qc_partition_all(const QcState *st, const QcPartition *partition);
 
-/* Messages that are visible, at or above `from`; of a partition that is up to date. */
+/* Count the visible messages at or above `from`. The partition must not be stale. */
 extern uint64_t qc_partition_count(const QcState *st, const QcPartition *partition, uint64_t from);
 
 /*
- * Purge a partition, or everything, but for the messages of the entries that the effect lists; NULL: of those joint
- * entries that are not decided now.
+ * Purge a queue or a partition, stopping at the messages of the entries that the effect `kept`
+ * lists. If `kept` is NULL, these are the joint entries that are undecided now.
  */
 extern void qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept);
 extern void qc_purge_partition(QcState *st, QcPartition *partition, const QcEffect *kept);
 
 /*
- * Encode the effect for a purge that happens now: it lists the joint entries with messages in the queue that are not
- * decided, at most as many as there are transactions committing.
+ * Encode the effect for a purge that happens now: it lists the joint entries with messages in the
+ * queue that are not decided, at most as many as there are transactions committing.
  */
 extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w);
 
-/* Messages that a purge that happens now would take from the group that waits for most. */
+/* Count the messages that a purge would now take from the group that would lose most. */
 extern uint64_t qc_purge_count_queue(QcState *st, const QcQueue *queue);
 extern uint64_t qc_purge_count_partition(QcState *st, QcPartition *partition);
 

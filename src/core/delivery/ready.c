@@ -14,8 +14,13 @@
 
 #define READY		offsetof(QcCursor, ready)
 
+/*
+ * Could a pop take a message from the cursor now? Never at the limit of leased messages. An
+ * unordered cursor needs a due retry or a fresh message. An ordered cursor must have nothing
+ * leased, and its first unfinished message must be due.
+ */
 static bool
-deliverable(const QcState *st, const QcCursor *cursor)
+ready_can_deliver(const QcState *st, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	bool		fresh = cursor->fetch < partition->stable;
@@ -31,9 +36,9 @@ deliverable(const QcState *st, const QcCursor *cursor)
 	return fresh;
 }
 
-/* Lists of groups and queues that are gone were emptied at once: their cursors stand in none. */
+/* Is the group or its queue dead? Its ready list was then emptied without updating the cursors. */
 static bool
-listless(const QcState *st, const QcGroup *group)
+ready_list_abandoned(const QcState *st, const QcGroup *group)
 {
 	return group->state == QC_GROUP_DEAD ||
 		QC_AT(st, QcQueue, group->queue)->state == QC_QUEUE_DEAD;
@@ -46,9 +51,10 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 	QcRef		ref = QC_REF(st, cursor);
 	uint32_t	ready;
 
-	if (listless(st, group))
+	qc_assert_exclusive(st);
+	if (ready_list_abandoned(st, group))
 		return;
-	ready = deliverable(st, cursor);
+	ready = ready_can_deliver(st, cursor);
 	if (ready != cursor->is_ready)
 	{
 		if (ready)
@@ -59,7 +65,7 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 		group->noffered += ready ? cursor->nready : -cursor->nready;
 	}
 
-	/* Ready before, it may have more than before. */
+	/* Even a cursor that was ready before may have gained messages. */
 	if (ready && group->nlisted > 0)
 		qc_wake(st, group, cursor);
 }
@@ -67,6 +73,7 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 void
 qc_cursor_reorder(QcState *st, QcCursor *cursor, bool ordered)
 {
+	qc_assert_exclusive(st);
 	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
 		qc_step(st);
@@ -87,6 +94,7 @@ qc_cursor_rotate(QcState *st, QcCursor *cursor)
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcRef		ref = QC_REF(st, cursor);
 
+	qc_assert_exclusive(st);
 	if (!cursor->is_ready || group->ready.tail == ref)
 		return;
 	qc_list_remove(st, &group->ready, ref, READY);
@@ -98,7 +106,8 @@ qc_cursor_unlist(QcState *st, QcCursor *cursor)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
-	if (cursor->is_ready && !listless(st, group))
+	qc_assert_exclusive(st);
+	if (cursor->is_ready && !ready_list_abandoned(st, group))
 	{
 		qc_list_remove(st, &group->ready, QC_REF(st, cursor), READY);
 		group->noffered -= cursor->nready;

@@ -12,12 +12,16 @@
 
 #include "core/state/state.h"
 
-/* Recompute membership in the ready list. */
+/*
+ * Add the cursor to the ready list or remove it, as its state demands, and wake waiters if it is
+ * ready.
+ */
 extern void qc_cursor_refresh(QcState *st, QcCursor *cursor);
 
 /*
- * The cursor's partition is about to be delivered in order, or not any more: what waits in its retry list goes by
- * position, or the other way round.	Live leases go on.	The caller changes the option, then refreshes the cursor.
+ * Prepare a cursor for a change of the option `ordered`. Only an unordered cursor has a retry
+ * list, so that list is emptied or built. Leases are unaffected. The caller then changes the
+ * option and refreshes the cursor.
  */
 extern void qc_cursor_reorder(QcState *st, QcCursor *cursor, bool ordered);
 
@@ -27,7 +31,9 @@ extern void qc_cursor_rotate(QcState *st, QcCursor *cursor);
 /* Take a cursor that is about to be freed out of the list. */
 extern void qc_cursor_unlist(QcState *st, QcCursor *cursor);
 
-/* Change the number of undelivered messages of a cursor, and the sums that its group keeps of it. */
+/*
+ * Change the number of undelivered messages of a cursor, and the sums that its group keeps of it.
+ */
 static inline void
 qc_cursor_add_ready(QcState *st, QcCursor *cursor, int64_t by)
 {

@@ -15,9 +15,9 @@
 #include "core/state/range.h"
 #include "core/state/steps.h"
 
-/* Messages that are visible at [from, end). */
+/* Count the visible messages in [from, end). */
 static uint64_t
-visible_in(const QcState *st, const QcPartition *partition, uint64_t from, uint64_t end)
+retain_count_visible(const QcState *st, const QcPartition *partition, uint64_t from, uint64_t end)
 {
 	if (from < partition->start)
 		from = partition->start;
@@ -26,12 +26,13 @@ visible_in(const QcState *st, const QcPartition *partition, uint64_t from, uint6
 	return from >= end ? 0 : end - from - qc_range_covered(st, partition, from, end);
 }
 
-/* Slots at [first, end) that no lease holds are done. */
+/* Finish the cursor's flights in [first, end), except leased ones. */
 static void
-finish_flights(QcState *st, QcCursor *cursor, uint64_t first, uint64_t end)
+retain_finish_flights(QcState *st, QcCursor *cursor, uint64_t first, uint64_t end)
 {
 	QcFlight	   *flight = qc_cursor_seek(st, cursor, first);
 
+	qc_assert(first < end);
 	while (flight != NULL && flight->position < end)
 	{
 		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
@@ -43,20 +44,24 @@ finish_flights(QcState *st, QcCursor *cursor, uint64_t first, uint64_t end)
 	}
 }
 
-/* Take the messages of [first, end) out of every count; the partition still has them. */
+/*
+ * Subtract the messages of [first, end) from all counts, and finish their unleased flights. Call
+ * this before moving the start or adding the range, while the messages can still be counted.
+ */
 static void
-uncount(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
+retain_uncount(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
-	uint64_t	n = visible_in(st, partition, first, end);
+	uint64_t	n = retain_count_visible(st, partition, first, end);
 
+	qc_assert(!qc_partition_stale(st, partition));
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		uint64_t	from = cursor->fetch > first ? cursor->fetch : first;
 
-		finish_flights(st, cursor, first, end);
-		qc_cursor_add_ready(st, cursor, -(int64_t) visible_in(st, partition, from, end));
+		retain_finish_flights(st, cursor, first, end);
+		qc_cursor_add_ready(st, cursor, -(int64_t) retain_count_visible(st, partition, from, end));
 	}
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && queue->nscanning > 0;
 		 group = QC_AT(st, QcGroup, group->next))
@@ -70,9 +75,9 @@ uncount(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
 	qc_dirty_queue(st, queue);
 }
 
-/* Cursors go on where there are messages. */
+/* Move each placed cursor past removed positions, and refresh it. */
 static void
-move_cursors(QcState *st, QcPartition *partition)
+retain_move_cursors(QcState *st, QcPartition *partition)
 {
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
@@ -93,28 +98,30 @@ move_cursors(QcState *st, QcPartition *partition)
 void
 qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
 {
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 	if (start <= partition->start)
 		return;
-	uncount(st, partition, 0, start);
+	retain_uncount(st, partition, 0, start);
 	partition->start = start;
 	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
 	qc_range_trim(st, partition);
-	move_cursors(st, partition);
+	retain_move_cursors(st, partition);
 	qc_dirty_partition(st, partition);
 }
 
 void
 qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool credited)
 {
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 	if (first < partition->start)
 		first = partition->start;
 	if (first >= end)
 		return;
-	uncount(st, partition, first, end);
+	retain_uncount(st, partition, first, end);
 	qc_range_add(st, partition, first, end, true, credited);
-	move_cursors(st, partition);
+	retain_move_cursors(st, partition);
 }
 
 void
@@ -132,8 +139,9 @@ qc_retain_next_queue(QcState *st)
 void
 qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool credited)
 {
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
-	uncount(st, partition, position, position + 1);
+	retain_uncount(st, partition, position, position + 1);
 	qc_range_add(st, partition, position, position + 1, false, credited);
-	move_cursors(st, partition);
+	retain_move_cursors(st, partition);
 }

@@ -1,18 +1,21 @@
 /*
  * retain.h
- *		Retention: which messages of a partition may be removed, and removing them.
+ *		Retention: deciding which messages of a partition may be removed, and removing them.
  *
- * Removed is what the state says is removed: what lies below QcPartition.start, and ranges above it (core/state/range.h).  Both are
- * moved by logged effects only, in one hold of the state lock with the judgement that led to them, so nothing that came in
- * between is passed over.
+ * A message is removed once it lies below QcPartition.start or in a range (core/state/range.h).
+ * Only logged effects do that, in the same hold of the state lock as the judgement, so nothing can
+ * change in between.
  *
- * A message goes when every live group of its queue has finished it, or, read or not, when it is past an age or behind a
- * number of bytes.  It never goes while its entry is undecided, while a consumer holds it, or while it is on its way to the
- * dead letters; side queues are not touched at all.	A replay may find acknowledgements that are decided only later in the log, and
- * so leases on what is gone: they stay until then.	That holds because what is settled cannot be lost without what follows it in
- * the log: the caller makes joint commits synchronous, so that their commit records are durable before they are settled.
+ * A message may go if every live group has finished it. Beyond the limit of age or bytes, it may
+ * go unread. It never goes while it is undecided, leased or exhausted. Side queues are not
+ * affected.
  *
- * State lock.
+ * A replay may find leases on removed messages, because their acks are decided later in the log.
+ * The leases stay until then. This is safe because a settled entry cannot be lost while later
+ * entries survive: the caller makes joint commits synchronous, so their commit records are durable
+ * before they are settled.
+ *
+ * All functions need the state lock.
  */
 #ifndef QC_DELIVERY_RETAIN_H
 #define QC_DELIVERY_RETAIN_H
@@ -21,13 +24,14 @@
 
 #define QC_RETAIN_RANGES	16	/* above the start, of one judgement */
 
-/* Up to where messages of a partition may go. */
+/* The positions below which the queue's options allow removal. */
 typedef struct QcRetainBounds
 {
-	uint64_t	done_to;		/* below it those that every group has finished */
-	uint64_t	any_to;			/* below it all of them */
+	uint64_t	done_to;		/* for messages that every group has finished */
+	uint64_t	any_to;			/* for all messages, even unread ones */
 } QcRetainBounds;
 
+/* A run of removable messages above the new start. */
 typedef struct QcRetainRange
 {
 	uint64_t	first;
@@ -35,7 +39,7 @@ typedef struct QcRetainRange
 	uint32_t	unread;			/* as in the effect */
 } QcRetainRange;
 
-/* What may go: everything below `start`, and these ranges above it. */
+/* The removable messages: all below `start`, and these ranges above it. */
 typedef struct QcRetainVerdict
 {
 	uint64_t	start;
@@ -46,24 +50,24 @@ typedef struct QcRetainVerdict
 } QcRetainVerdict;
 
 /*
- * Judge a partition of a live queue; changes nothing but that it brings the partition up to date.	false = nothing may go.
- * A run of finished messages between unfinished ones becomes a range only when it is as large as a record (64 KiB): less
- * would give back nothing.
+ * Fill *verdict for a partition of a live queue, and return false if nothing may go. Changes
+ * nothing, apart from qc_partition_touch. A run of finished messages between unfinished ones
+ * becomes a range only if it is as large as a record (64 KiB), since less would free no space.
  */
 extern bool qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bounds,
 							QcRetainVerdict *verdict);
 
-/* Messages below start are gone, those of [first, end) are. Leases stay. */
+/* Remove the messages below `start`, or those in [first, end). Leased flights stay. */
 extern void qc_retain_below(QcState *st, QcPartition *partition, uint64_t start);
 extern void qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end,
 							bool credited);
 
-/* The walk goes on with the next queue: its present one goes away, or is done. */
+/* Move retention's walk to the next queue, because the current one is finished or being freed. */
 extern void qc_retain_next_queue(QcState *st);
 
 /*
- * Remove one message as if its push had been rolled back, so that a start does not find its dedup id again.  The position may
- * lie below the start.  Needs one range object.
+ * Remove one message as if its push had been rolled back, so that a start does not find its dedup
+ * id again. The position may lie below the start. Needs one range object.
  */
 extern void qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool credited);
 

@@ -1,6 +1,9 @@
 /*
  * retain_judge.c
- *		Retention: which messages of a partition may go.
+ *		Retention: deciding which messages of a partition may be removed (see retain.h).
+ *
+ * A judgement walks the flights of all groups side by side, under the state lock. A budget bounds
+ * the walk; once it is used up, the remaining messages are kept.
  */
 #include "core/delivery/retain.h"
 
@@ -13,33 +16,38 @@
 
 #define FLIGHTS_MAX 4096			/* looked at by one judgement, all groups together */
 
-/* What a group has not finished of a partition: its slots, and everything from `reach` on. */
-typedef struct Standing
+/* One group in a judgement. It has not finished its flights, nor any position from `reach` on. */
+typedef struct JudgedGroup
 {
 	QcGroup    *group;
 	uint64_t	reach;
 	QcRef		flight;			/* next one to look at; those before it lie below */
-} Standing;
+} JudgedGroup;
 
+/* The working state of one call of qc_retain_judge. */
 typedef struct Judge
 {
 	QcState    *st;
 	QcPartition *partition;
 	uint64_t	done_to;
 	uint64_t	any_to;
-	uint32_t	budget;			/* slots that may still be looked at */
-	uint32_t	count_budget;	/* ... to count them */
+	uint32_t	budget;			/* flights that may still be examined */
+	uint32_t	count_budget;	/* the same, for counting unread messages */
 	uint32_t	n;
-	Standing	standing[QC_GROUPS_MAX];
+	JudgedGroup	standing[QC_GROUPS_MAX];
 } Judge;
 
-/* Where a live group stands. */
+/*
+ * Return the first position not yet delivered to a live group, at most `stable`. If that is
+ * uncertain, during a seek or before a start by time is resolved, assume the partition's start.
+ */
 static uint64_t
-reach_of(QcState *st, const QcPartition *partition, const QcGroup *group)
+judge_group_reach(QcState *st, const QcPartition *partition, const QcGroup *group)
 {
 	const QcCursor *cursor = qc_cursor_of(st, partition, group);
 	uint64_t	position;
 
+	qc_assert(group->state == QC_GROUP_LIVE);
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
 		position = cursor->seeking ? partition->start : cursor->fetch;
 	else if (!qc_group_start(group, partition, &position))
@@ -47,24 +55,29 @@ reach_of(QcState *st, const QcPartition *partition, const QcGroup *group)
 	return position < partition->stable ? position : partition->stable;
 }
 
+/*
+ * Collect the live groups, and limit both bounds to settled positions. done_to is further limited
+ * to the reach of the slowest group.
+ */
 static void
-begin(Judge *j, const QcRetainBounds *bounds)
+judge_begin(Judge *j, const QcRetainBounds *bounds)
 {
 	const QcQueue *queue = QC_AT(j->st, QcQueue, j->partition->queue);
 	uint64_t	stable = j->partition->stable;
 
+	qc_assert(j->n == 0 && !qc_partition_stale(j->st, j->partition));
 	j->done_to = bounds->done_to < stable ? bounds->done_to : stable;
 	j->any_to = bounds->any_to < stable ? bounds->any_to : stable;
 	for (QcGroup *group = QC_AT(j->st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(j->st, QcGroup, group->next))
 	{
-		Standing   *standing = &j->standing[j->n];
+		JudgedGroup   *standing = &j->standing[j->n];
 		const QcCursor *cursor = qc_cursor_of(j->st, j->partition, group);
 
 		if (group->state != QC_GROUP_LIVE || j->n == QC_GROUPS_MAX)
 			continue;
 		standing->group = group;
-		standing->reach = reach_of(j->st, j->partition, group);
+		standing->reach = judge_group_reach(j->st, j->partition, group);
 		standing->flight = cursor == NULL ? 0 : cursor->flights.head;
 		if (standing->reach < j->done_to)
 			j->done_to = standing->reach;
@@ -76,9 +89,9 @@ begin(Judge *j, const QcRetainBounds *bounds)
 		j->done_to = 0;
 }
 
-/* Does the slot keep its message? */
+/* Does the flight protect its message? Below any_to, only a leased or exhausted flight does. */
 static bool
-keeps(const Judge *j, const QcFlight *flight)
+judge_flight_keeps(const Judge *j, const QcFlight *flight)
 {
 	if (QC_MUTATED(QC_MUTANT_RETAIN_HELD))
 		return false;
@@ -86,18 +99,21 @@ keeps(const Judge *j, const QcFlight *flight)
 		flight->state == QC_FLIGHT_EXHAUSTED;
 }
 
-/* First position of a group's slots at or above p that is kept, `end` when there is none below. */
+/*
+ * Return the first position in [p, end) that a flight of the group protects, or `end`. The walk
+ * resumes where it stopped, so p must not decrease between calls.
+ */
 static uint64_t
-next_of_group(Judge *j, Standing *standing, uint64_t p, uint64_t end)
+judge_next_kept_by_group(Judge *j, JudgedGroup *standing, uint64_t p, uint64_t end)
 {
 	QcFlight	   *flight;
 
 	while ((flight = QC_AT(j->st, QcFlight, standing->flight)) != NULL && flight->position < end)
 	{
-		if (flight->position >= p && keeps(j, flight))
+		if (flight->position >= p && judge_flight_keeps(j, flight))
 			return flight->position;
 
-		/* Too many: as if this one were kept. */
+		/* Out of budget: treat this message as protected. */
 		if (j->budget == 0)
 			return flight->position < p ? p : flight->position;
 		j->budget--;
@@ -106,25 +122,28 @@ next_of_group(Judge *j, Standing *standing, uint64_t p, uint64_t end)
 	return end;
 }
 
-/* The first kept message at or above p, `end` when there is none below. */
+/* Return the first position in [p, end) that any group protects, or `end`. */
 static uint64_t
-next_kept(Judge *j, uint64_t p, uint64_t end)
+judge_next_kept(Judge *j, uint64_t p, uint64_t end)
 {
+	qc_assert(end <= j->partition->stable);
 	for (uint32_t i = 0; i < j->n; i++)
-		end = next_of_group(j, &j->standing[i], p, end);
+		end = judge_next_kept_by_group(j, &j->standing[i], p, end);
 	return end;
 }
 
-/* Messages of [from, end), which are all visible. */
+/* Count the messages in the settled positions [from, end). */
 static uint64_t
-messages(const Judge *j, uint64_t from, uint64_t end)
+judge_count_messages(const Judge *j, uint64_t from, uint64_t end)
 {
 	return from >= end ? 0 : end - from - qc_range_covered(j->st, j->partition, from, end);
 }
 
-/* Slots of the group at [from, end) that no lease holds; fewer when there are too many to look at. */
+/*
+ * Count the group's unleased flights in [from, end). The result is too low if the budget runs out.
+ */
 static uint64_t
-waiting(Judge *j, const QcGroup *group, uint64_t from, uint64_t end)
+judge_count_waiting(Judge *j, const QcGroup *group, uint64_t from, uint64_t end)
 {
 	const QcCursor *cursor = qc_cursor_of(j->st, j->partition, group);
 	uint64_t	n = 0;
@@ -139,9 +158,12 @@ waiting(Judge *j, const QcGroup *group, uint64_t from, uint64_t end)
 	return n;
 }
 
-/* Messages of [from, end) that the group with most of them has not finished. */
+/*
+ * Count the unfinished messages in [from, end) for the group that has most. Only positions below
+ * any_to can be removed unread.
+ */
 static uint64_t
-unread(Judge *j, uint64_t from, uint64_t end)
+judge_count_unread(Judge *j, uint64_t from, uint64_t end)
 {
 	uint64_t	most = 0;
 
@@ -149,20 +171,20 @@ unread(Judge *j, uint64_t from, uint64_t end)
 		end = j->any_to;
 	for (uint32_t i = 0; i < j->n && from < end; i++)
 	{
-		const Standing *standing = &j->standing[i];
-		uint64_t	n = messages(j, standing->reach > from ? standing->reach : from, end) +
-			waiting(j, standing->group, from, end);
+		const JudgedGroup *standing = &j->standing[i];
+		uint64_t	n = judge_count_messages(j, standing->reach > from ? standing->reach : from, end) +
+			judge_count_waiting(j, standing->group, from, end);
 
 		most = n > most ? n : most;
 	}
 
-	/* With no group at all nobody has. */
-	return j->n == 0 ? messages(j, from, end) : most;
+	/* In a queue without groups, all messages are unread. */
+	return j->n == 0 ? judge_count_messages(j, from, end) : most;
 }
 
-/* Is it worth a range of its own? */
+/* Does the run deserve a range? It does if it begins below any_to or is about a record's size. */
 static bool
-is_worth(const Judge *j, uint64_t from, uint64_t end)
+judge_is_worth_range(const Judge *j, uint64_t from, uint64_t end)
 {
 	const QcPartition *partition = j->partition;
 
@@ -171,10 +193,14 @@ is_worth(const Judge *j, uint64_t from, uint64_t end)
 		QC_RECORD_RAW_TARGET;
 }
 
-/* Put the parts of [from, end) that are not in ranges yet. */
+/*
+ * Add to the verdict the parts of [from, end) that still hold messages and deserve a range. Sets
+ * verdict->more if they do not all fit.
+ */
 static void
-put_ranges(Judge *j, QcRetainVerdict *verdict, uint64_t from, uint64_t end)
+judge_add_ranges(Judge *j, QcRetainVerdict *verdict, uint64_t from, uint64_t end)
 {
+	qc_assert(verdict->nranges <= QC_RETAIN_RANGES);
 	while ((from = qc_skip_aborted(j->st, j->partition, from)) < end && !verdict->more)
 	{
 		uint64_t	stop = qc_range_next(j->st, j->partition, from);
@@ -184,14 +210,14 @@ put_ranges(Judge *j, QcRetainVerdict *verdict, uint64_t from, uint64_t end)
 			stop = end;
 		if (stop - from > UINT32_MAX)
 			stop = from + UINT32_MAX;
-		if (is_worth(j, from, stop))
+		if (judge_is_worth_range(j, from, stop))
 		{
 			verdict->more = verdict->nranges == QC_RETAIN_RANGES;
 			if (verdict->more)
 				return;
 			range->first = from;
 			range->count = (uint32_t) (stop - from);
-			range->unread = (uint32_t) unread(j, from, stop);
+			range->unread = (uint32_t) judge_count_unread(j, from, stop);
 			verdict->nranges++;
 		}
 		from = stop;
@@ -207,21 +233,22 @@ qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bound
 	uint64_t	end;
 	uint64_t	kept;
 
+	qc_assert_locked(st);
 	qc_partition_touch(st, partition);
 	verdict->nranges = 0;
 	verdict->more = false;
-	begin(&j, bounds);
+	judge_begin(&j, bounds);
 	end = j.done_to > j.any_to ? j.done_to : j.any_to;
-	kept = next_kept(&j, partition->start, end);
+	kept = judge_next_kept(&j, partition->start, end);
 	verdict->start = kept < partition->start ? partition->start :
 		qc_skip_aborted(st, partition, kept);
-	verdict->unread = unread(&j, partition->start, verdict->start);
+	verdict->unread = judge_count_unread(&j, partition->start, verdict->start);
 	while (kept < end && j.budget > 0 && !verdict->more)
 	{
 		uint64_t	from = kept + 1;
 
-		kept = next_kept(&j, from, end);
-		put_ranges(&j, verdict, from, kept);
+		kept = judge_next_kept(&j, from, end);
+		judge_add_ranges(&j, verdict, from, kept);
 	}
 	return verdict->start > partition->start || verdict->nranges > 0;
 }

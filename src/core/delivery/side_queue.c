@@ -2,8 +2,8 @@
  * side_queue.c
  *		Side queues: their lists of items.
  *
- * Invariants: items are in ascending order of position; nitems is the number of live ones, and QcQueue.dead the sum over
- * the dead side queues of the queue.
+ * Invariants: items are in ascending order of position; nitems is the number of live ones, and
+ * QcQueue.dead the sum over the dead side queues of the queue.
  */
 #include "core/delivery/side_queue.h"
 
@@ -18,7 +18,7 @@
 #define OF_SIDE offsetof(QcSideItem, of_side)
 
 static QcRef *
-bucket_of(QcState *st, const QcPartition *side, uint64_t position)
+side_position_bucket(QcState *st, const QcPartition *side, uint64_t position)
 {
 	return qc_table_bucket(st, &st->side_items, qc_hash_id(side->id ^ qc_hash_id(position)));
 }
@@ -27,7 +27,7 @@ QcSideItem *
 qc_side_find(QcState *st, const QcPartition *side, uint64_t position)
 {
 	QcRef		of_side = QC_REF(st, side);
-	QcSideItem *item = QC_AT(st, QcSideItem, *bucket_of(st, side, position));
+	QcSideItem *item = QC_AT(st, QcSideItem, *side_position_bucket(st, side, position));
 
 	while (item != NULL && (item->position != position || item->side != of_side))
 		item = QC_AT(st, QcSideItem, item->next);
@@ -39,8 +39,9 @@ qc_side_add(QcState *st, QcPartition *side, uint64_t position, bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_SIDE_ITEM, credited);
 	QcSideItem *item = QC_AT(st, QcSideItem, ref);
-	QcRef	   *bucket = bucket_of(st, side, position);
+	QcRef	   *bucket = side_position_bucket(st, side, position);
 
+	qc_assert_exclusive(st);
 	if (item == NULL)
 		return NULL;
 	item->next = *bucket;
@@ -79,6 +80,7 @@ qc_side_set_hash(QcState *st, QcSideItem *item, uint32_t hash)
 {
 	QcRef	   *bucket = side_hash_bucket(st, hash);
 
+	qc_assert_exclusive(st);
 	item->hash = hash;
 	if (QC_AT(st, QcPartition, item->side)->side != QC_SIDE_DELAY)
 		return;
@@ -87,7 +89,10 @@ qc_side_set_hash(QcState *st, QcSideItem *item, uint32_t hash)
 	st->delayed_ids.count++;
 }
 
-/* Take an item of a delay side queue out of the table of ids.  It is not there if recovery ran out of memory while making it. */
+/*
+ * Take an item of a delay side queue out of the table of ids. It is not there if recovery ran out
+ * of memory while making it.
+ */
 static void
 side_forget_hash(QcState *st, const QcSideItem *item)
 {
@@ -101,7 +106,10 @@ side_forget_hash(QcState *st, const QcSideItem *item)
 	st->delayed_ids.count--;
 }
 
-/* Hashes are random bits that the server draws, so a chain has about five items if the state memory holds nothing else. */
+/*
+ * Hashes are random bits that the server draws, so a chain has about five items if the state
+ * memory holds nothing else.
+ */
 QcSideItem *
 qc_side_by_hash(QcState *st, const QcPartition *side, uint32_t hash, uint64_t from)
 {
@@ -118,7 +126,10 @@ qc_side_by_hash(QcState *st, const QcPartition *side, uint32_t hash, uint64_t fr
 	return found;
 }
 
-/* The walk follows the list.  If the item at which it stopped has left, it tries the positions behind that one in turn. */
+/*
+ * The walk follows the list. If the item at which it stopped has left, it tries the positions
+ * behind that one in turn.
+ */
 uint32_t
 qc_side_slice(QcState *st, const QcPartition *side, uint64_t *position, QcSideItem **items,
 			  uint32_t max)
@@ -126,6 +137,7 @@ qc_side_slice(QcState *st, const QcPartition *side, uint64_t *position, QcSideIt
 	QcSideItem *item = QC_AT(st, QcSideItem, side->items.head);
 	uint32_t	n = 0;
 
+	qc_assert_locked(st);
 	if (item == NULL || QC_AT(st, QcSideItem, side->items.tail)->position < *position)
 		*position = QC_SIDE_END;
 	else if (item->position > *position)
@@ -148,12 +160,13 @@ qc_side_slice(QcState *st, const QcPartition *side, uint64_t *position, QcSideIt
 	return n;
 }
 
-/* Count a live item that comes (1) or goes (-1). */
+/* Count one live item more (1) or less (-1) in the side queue and in the totals of its kind. */
 static void
-count(QcState *st, QcPartition *side, int change)
+side_count_live(QcState *st, QcPartition *side, int change)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, side->queue);
 
+	qc_assert(change == 1 || (change == -1 && side->nitems > 0));
 	side->nitems += (uint32_t) change;
 	if (side->side == QC_SIDE_DELAY)
 	{
@@ -166,15 +179,22 @@ count(QcState *st, QcPartition *side, int change)
 	qc_dirty_queue(st, queue);
 }
 
+/*
+ * Unlink an item from its list and hash tables, and free it with its timer. The caller uncounts a
+ * live item. `target` is left holding the side queue's id, which the checkpoint needs to delete
+ * the row.
+ */
 static void
-destroy(QcState *st, QcSideItem *item)
+side_free_item(QcState *st, QcSideItem *item)
 {
 	QcPartition *side = QC_AT(st, QcPartition, item->side);
 	QcRef		ref = QC_REF(st, item);
-	QcRef	   *at = bucket_of(st, side, item->position);
+	QcRef	   *at = side_position_bucket(st, side, item->position);
 	QcPartition *target = qc_partition_by_id(st, item->target);
 
-	/* One that a recovery has not found is counted nowhere. */
+	qc_assert_exclusive(st);
+
+	/* The item was never counted if recovery did not find its target. */
 	if (target != NULL && target->aimed > 0)
 		target->aimed--;
 	while (*at != ref)
@@ -197,21 +217,22 @@ qc_side_settle(QcState *st, QcSideItem *item, bool committed)
 	assert(item->state == QC_SIDE_ITEM_UNSETTLED || item->state == QC_SIDE_ITEM_GONE);
 	if (!committed || item->state == QC_SIDE_ITEM_GONE)
 	{
-		destroy(st, item);
+		side_free_item(st, item);
 		return;
 	}
 	item->state = QC_SIDE_ITEM_LIVE;
-	count(st, QC_AT(st, QcPartition, item->side), 1);
+	side_count_live(st, QC_AT(st, QcPartition, item->side), 1);
 	qc_dirty_side_item(st, item);
 }
 
 void
 qc_side_remove(QcState *st, QcSideItem *item)
 {
+	qc_assert_exclusive(st);
 	if (item->state == QC_SIDE_ITEM_LIVE)
 	{
-		count(st, QC_AT(st, QcPartition, item->side), -1);
-		destroy(st, item);
+		side_count_live(st, QC_AT(st, QcPartition, item->side), -1);
+		side_free_item(st, item);
 		return;
 	}
 	item->state = QC_SIDE_ITEM_GONE;
@@ -224,7 +245,9 @@ qc_side_seek(QcState *st, QcPartition *side, uint64_t position, QcRef hint)
 	QcSideItem *item = qc_mem_is(&st->mem, QC_CLASS_SIDE_ITEM, hint) ?
 		QC_AT(st, QcSideItem, hint) : NULL;
 
-	/* Mostly there is one at the position itself. */
+	qc_assert_locked(st);
+
+	/* Usually there is an item at the position itself. */
 	if (hint == 0 && (item = qc_side_find(st, side, position)) != NULL)
 		return item;
 	if (item == NULL || item->side != QC_REF(st, side) || item->position > position)
@@ -254,6 +277,7 @@ qc_side_remove_range(QcState *st, QcPartition *side, uint64_t first, uint32_t co
 bool
 qc_side_sweep(QcState *st, QcPartition *side, uint32_t *budget)
 {
+	qc_assert_exclusive(st);
 	while (side->items.head != 0)
 	{
 		QcSideItem *item = QC_AT(st, QcSideItem, side->items.head);
@@ -262,15 +286,15 @@ qc_side_sweep(QcState *st, QcPartition *side, uint32_t *budget)
 			return false;
 		(*budget)--;
 		if (item->state == QC_SIDE_ITEM_LIVE)
-			count(st, side, -1);
-		destroy(st, item);
+			side_count_live(st, side, -1);
+		side_free_item(st, item);
 	}
 	return true;
 }
 
-/* The copy of a position whose entry is open: it stands near the end of the side queue. */
+/* Find the unsettled dead letter of a message. It is recent, so search from the end. */
 static QcSideItem *
-find_open(QcState *st, const QcPartition *side, uint64_t target, uint64_t origin)
+side_find_unsettled_letter(QcState *st, const QcPartition *side, uint64_t target, uint64_t origin)
 {
 	QcSideItem *item = QC_AT(st, QcSideItem, side->items.tail);
 
@@ -294,6 +318,7 @@ side_of_group(QcState *st, const QcUnsettledItem *item)
 void
 qc_side_bind(QcState *st, QcUnsettled *unsettled)
 {
+	qc_assert_exclusive(st);
 	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
 		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
@@ -304,6 +329,6 @@ qc_side_bind(QcState *st, QcUnsettled *unsettled)
 		side = item->side_item != 0 ? QC_AT(st, QcPartition, item->side_item) :
 			side_of_group(st, item);
 		item->side_item = side == NULL ? 0 :
-			QC_REF(st, find_open(st, side, item->partition, item->first));
+			QC_REF(st, side_find_unsettled_letter(st, side, item->partition, item->first));
 	}
 }

@@ -1,12 +1,13 @@
 /*
  * side_queue.h
- *		Side queues: hidden partitions of messages that are dead, or not due yet.
+ *		Side queues: hidden partitions for dead letters and delayed messages.
  *
- * A side queue has no cursors.  Each message in it is one QcSideItem, listed by position from the moment its entry is applied;
- * it counts, and can be seen, from the moment that entry is settled.  Entries settle in any order: an item that a later
- * entry takes out before its own entry is settled (recovery only) waits as QC_SIDE_ITEM_GONE for that.
+ * A side queue has no cursors. Each of its messages is a QcSideItem, which is listed by position
+ * when its entry is applied, and becomes visible when that entry is settled. In recovery a later
+ * entry may remove an item that is still unsettled; it then stays as QC_SIDE_ITEM_GONE until it is
+ * settled.
  *
- * Callers: core/apply/apply.c, core/apply/unsettled.c, rows, views.  State lock.
+ * core/apply, the checkpoint's rows and the views call in, holding the state lock.
  */
 #ifndef QC_DELIVERY_SIDE_H
 #define QC_DELIVERY_SIDE_H
@@ -14,53 +15,62 @@
 #include "core/state/state.h"
 
 /*
- * A new item in state QC_SIDE_ITEM_UNSETTLED at the side queue's end; positions only grow.  The caller fills in the rest.  NULL =
- * state memory is full (never when it was promised).
+ * Append an unsettled item, whose position must be above all others. The caller fills in the rest.
+ * Returns NULL if the state memory is full and there is no credit.
  */
 extern QcSideItem *qc_side_add(QcState *st, QcPartition *side, uint64_t position, bool credited);
 
-/* The partition that a new item is for, or comes from; it stays as long as the item. */
+/*
+ * Set the partition that a new item is for or comes from. Retention keeps it while the item
+ * exists.
+ */
 extern void qc_side_aim(QcState *st, QcSideItem *item, uint64_t target);
 
-/* The item at a position of a side queue, in whatever state; NULL = there is none. */
+/* The item at a position of a side queue, in whatever state, or NULL if there is none. */
 extern QcSideItem *qc_side_find(QcState *st, const QcPartition *side, uint64_t position);
 
 /* Give a new item the hash of its message id (qc_id_hash), once. */
 extern void qc_side_set_hash(QcState *st, QcSideItem *item, uint32_t hash);
 
-/* The first live item of a delay side queue with this hash, at or above a position; NULL = there is none.  Takes constant time. */
+/*
+ * The first live item of a delay side queue with this hash, at or above a position, or NULL if
+ * there is none. Takes constant time.
+ */
 extern QcSideItem *qc_side_by_hash(QcState *st, const QcPartition *side, uint32_t hash,
 								   uint64_t from);
 
 /*
- * One slice of a walk over a side queue: put live items from *position on into `items`, in at most max steps, and return their number,
- * which may be 0.  *position becomes the place to go on from, or QC_SIDE_END.  The side queue may change between two slices.
+ * One slice of a walk over a side queue: put live items from *position on into `items`, in at most
+ * max steps, and return their number, which may be 0. *position becomes the place to go on from,
+ * or QC_SIDE_END. The side queue may change between two slices.
  */
 #define QC_SIDE_END UINT64_MAX
 extern uint32_t qc_side_slice(QcState *st, const QcPartition *side, uint64_t *position,
 							  QcSideItem **items, uint32_t max);
 
-/* The item's entry is settled: it counts from now on, or it never was. */
+/*
+ * Make an unsettled item live. Free it instead if it was rolled back or has already been removed.
+ */
 extern void qc_side_settle(QcState *st, QcSideItem *item, bool committed);
 
-/* Take a live item out of its side queue; one whose entry is open goes when that is settled. */
+/* Free a live item. An unsettled item is only marked, and freed when its entry is settled. */
 extern void qc_side_remove(QcState *st, QcSideItem *item);
 
 /* Take out every item at these positions. */
 extern void qc_side_remove_range(QcState *st, QcPartition *side, uint64_t first, uint32_t count);
 
 /*
- * The first item, live or not, at or above a position; NULL = there is none.  hint: an item of the side queue at or below the
- * position, found before, may have gone meanwhile: then the search begins at the side queue's head.
+ * Return the first item in any state at or above a position, or NULL. `hint` is 0 or an item found
+ * earlier, at or below the position. If the hint is stale, the search begins at the head.
  */
 extern QcSideItem *qc_side_seek(QcState *st, QcPartition *side, uint64_t position, QcRef hint);
 
-/* Free up to *budget items of a side queue that goes away; true = none is left. */
+/* Free up to *budget items of a side queue that goes away. Returns true if none is left. */
 extern bool qc_side_sweep(QcState *st, QcPartition *side, uint32_t *budget);
 
 /*
- * Rows have been loaded: give each open item of a dead letter the copy that it stands for; until then its side_item names
- * the side queue.
+ * After loading rows, point each QC_UNSETTLED_DEAD item of the entry at its dead letter. Until
+ * then its side_item refers to the side queue, or is 0.
  */
 extern void qc_side_bind(QcState *st, QcUnsettled *unsettled);
 

@@ -1,6 +1,6 @@
 /*
  * standing.c
- *		Where a consumer group stands in a partition: start rules, first cursors and seeks.
+ *		A consumer group's position in a partition: start rules, first cursors and seeks.
  */
 #include "core/delivery/standing.h"
 
@@ -59,6 +59,7 @@ qc_groups_lacking(QcState *st, const QcPartition *partition)
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 	uint32_t	n = 0;
 
+	qc_assert_locked(st);
 	if (partition->side != QC_SIDE_NONE || partition->group_changes == queue->group_changes)
 		return 0;
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
@@ -72,6 +73,7 @@ qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool credi
 {
 	QcCursor   *cursor;
 
+	qc_assert_exclusive(st);
 	if (qc_cursor_of(st, partition, group) != NULL)
 		return true;
 	cursor = QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, credited));
@@ -81,20 +83,19 @@ qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool credi
 	return true;
 }
 
-/* Nearest position that the partition has. */
-static uint64_t
-clamp(const QcPartition *partition, uint64_t position)
-{
-	if (position < partition->start)
-		return partition->start;
-	return position > partition->next ? partition->next : position;
-}
-
-/* Put a cursor that has no position there. */
+/*
+ * Put a cursor at the nearest position that the partition has, and count the messages from there
+ * on as ready. The cursor must have no flights.
+ */
 static void
-set_position(QcState *st, QcPartition *partition, QcCursor *cursor, uint64_t position)
+standing_set_position(QcState *st, QcPartition *partition, QcCursor *cursor, uint64_t position)
 {
-	cursor->fetch = qc_skip_aborted(st, partition, clamp(partition, position));
+	qc_assert(cursor->nflights == 0);
+	if (position < partition->start)
+		position = partition->start;
+	else if (position > partition->next)
+		position = partition->next;
+	cursor->fetch = qc_skip_aborted(st, partition, position);
 	cursor->hint = 0;
 	qc_cursor_add_ready(st, cursor, (int64_t) qc_partition_count(st, partition, cursor->fetch));
 	qc_dirty_cursor(st, cursor);
@@ -105,6 +106,7 @@ bool
 qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position, bool credited)
 {
 	assert(qc_group_lacks(st, partition, group) && partition->side == QC_SIDE_NONE);
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 	if (!qc_group_prepare(st, group, partition, credited))
 		return false;
@@ -113,7 +115,7 @@ qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t pos
 		assert(group->unscanned >= partition->visible);
 		group->unscanned -= partition->visible;
 	}
-	set_position(st, partition, qc_cursor_of(st, partition, group), position);
+	standing_set_position(st, partition, qc_cursor_of(st, partition, group), position);
 	return true;
 }
 
@@ -141,6 +143,7 @@ qc_groups_follow(QcState *st, QcPartition *partition, bool credited)
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 	bool		all = true;
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 	if (partition->group_changes == queue->group_changes || partition->side != QC_SIDE_NONE ||
 		QC_MUTATED(QC_MUTANT_GROUP_FOLLOWS_LATE))
@@ -155,8 +158,8 @@ qc_groups_follow(QcState *st, QcPartition *partition, bool credited)
 	}
 
 	/*
-	 * One that stands where only the messages can tell has to be looked at again: these messages
-	 * may be gone before it is told, and then it begins with the next push.
+	 * A group whose start requires a search must be checked again at the next push. If these
+	 * messages are gone before it has searched them, it begins with that push.
 	 */
 	if (!all)
 		return;
@@ -169,6 +172,7 @@ qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t posi
 {
 	QcCursor   *cursor;
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 	cursor = qc_cursor_of(st, partition, group);
 	if (cursor == NULL || cursor->fetch == QC_UNSET)
@@ -181,7 +185,7 @@ qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t posi
 	{
 		qc_cursor_clear(st, cursor);
 		qc_cursor_add_ready(st, cursor, -(int64_t) cursor->nready);
-		set_position(st, partition, cursor, position);
+		standing_set_position(st, partition, cursor, position);
 	}
 	cursor->sought = seq;
 	cursor->seeking = 0;
@@ -191,9 +195,10 @@ uint32_t
 qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX], uint32_t *nasked)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, group->scan);
-	QcRef		held = 0;		/* first partition that must be asked */
+	QcRef		held = 0;		/* first partition that must be searched */
 	uint32_t	made = 0;
 
+	qc_assert_exclusive(st);
 	*nasked = 0;
 	for (uint32_t n = 0; partition != NULL && n < QC_POP_UNSCANNED_MAX; n++)
 	{
@@ -218,7 +223,7 @@ qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX],
 
 /* A group of the queue whose lag is an upper bound only. */
 static const QcGroup *
-estimating_group(const QcState *st, const QcQueue *queue)
+standing_find_estimate(const QcState *st, const QcQueue *queue)
 {
 	const QcGroup *group = queue->nscanning == 0 || queue->state == QC_QUEUE_DEAD ? NULL :
 		QC_AT(st, QcGroup, queue->groups);
@@ -239,7 +244,7 @@ qc_group_next_estimate(QcState *st, uint64_t after, uint64_t *queue_id, uint64_t
 	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 	{
-		const QcGroup *group = estimating_group(st, queue);
+		const QcGroup *group = standing_find_estimate(st, queue);
 
 		any = any || group != NULL;
 		if (group == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ||

@@ -1,8 +1,8 @@
 /*
  * standing.h
- *		Where a consumer group stands in a partition: start rules, first cursors and seeks.
+ *		A consumer group's position in a partition: start rules, first cursors and seeks.
  *
- * group.h explains why cursors are made late. All functions need the state lock.
+ * group.h explains why cursors are made lazily. All functions need the state lock.
  */
 #ifndef QC_DELIVERY_STANDING_H
 #define QC_DELIVERY_STANDING_H
@@ -10,55 +10,71 @@
 #include "core/format/effect.h"
 #include "core/state/state.h"
 
-/* The group has looked at every partition.  One without a cursor is empty, or begins with the next push. */
+/*
+ * End the scan after the last partition. Those still without a cursor have nothing for the group,
+ * so its rule becomes QC_START_NEW.
+ */
 extern void qc_group_stop_scanning(QcState *st, QcGroup *group);
 
-/* Has the partition no placed cursor for the group? */
+/* Does the group lack a cursor in the partition, or have one without a position? */
 extern bool qc_group_lacks(QcState *st, const QcPartition *partition, const QcGroup *group);
 
-/* Where the start rule puts a group that lacks a cursor; false = only the messages can tell. */
+/*
+ * Set *position to where the start rule puts a group that lacks a cursor. Returns false if that
+ * requires a search of the messages' timestamps.
+ */
 extern bool qc_group_start(const QcGroup *group, const QcPartition *partition, uint64_t *position);
 
-/* Cursors that a push to the partition would make now; groups on their way (QcQueue.coming) are not among them. */
+/*
+ * Count the cursors that a push to the partition would make now. Groups that are not live yet
+ * (QcQueue.credited_groups) are not included.
+ */
 extern uint32_t qc_groups_lacking(QcState *st, const QcPartition *partition);
 
-/* A cursor that is not placed, unless there is one; false = full. */
+/* Make a cursor without a position, unless there is a cursor. Returns false if memory is full. */
 extern bool qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool credited);
 
-/* Place the cursor of a group that lacks one; clamped to the positions that the partition has.  false = full. */
+/*
+ * Give a group its first position in a partition, clamped to [start, next]. Makes the cursor if
+ * needed, and returns false if the state memory is full.
+ */
 extern bool qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position,
 						   bool credited);
 
 /*
- * The cursor of a group in a partition, made by the start rule when it lacks one.  NULL: only the messages can tell, or
- * (not promised) state memory is full.  Uses up one promised cursor at most; *used says how many.
+ * Return the group's cursor in a partition, placing it by the start rule if needed. Returns NULL
+ * if that is impossible: the group is not live, the rule requires a search, or memory is full and
+ * there is no credit. *used is 1 if a cursor had to be allocated, otherwise 0.
  */
 extern QcCursor *qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool credited,
 								 uint32_t *used);
 
-/* A push comes to the partition: cursors for the groups that lack one, where the rule can be answered. */
+/* Before a push, place the cursors that live groups lack, unless their rule requires a search. */
 extern void qc_groups_follow(QcState *st, QcPartition *partition, bool credited);
 
-/* Set the position of a group in a partition, whose leases of it end; seq: of the entry that does so. */
+/*
+ * Move a group to a position in one partition, freeing all its flights there. Answers to
+ * deliveries before the entry `seq` no longer affect the cursor.
+ */
 extern void qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t position,
 						  uint64_t seq);
 
 /*
- * Look at the next QC_POP_UNSCANNED_MAX partitions that the group has not looked at.  Makes cursors out of promised ones;
- * returns how many.  Ids of partitions whose messages must be asked are put, *nasked of them: until they are placed
- * (QC_SEEK_FOUND) the scan does not get past them.
+ * Scan the group's next QC_POP_UNSCANNED_MAX partitions, making cursors from credits, and return
+ * the number made. `asked` receives the ids of the *nasked partitions whose messages must be
+ * searched. The scan does not pass these until they are placed (QC_SEEK_FOUND).
  */
 extern uint32_t qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX],
 							  uint32_t *nasked);
 
-/* Is there anything the group has not looked at? */
+/* Does the group have partitions left to scan? */
 static inline bool
 qc_group_scanning(const QcGroup *group)
 {
 	return group->state == QC_GROUP_LIVE && group->start != QC_START_NEW;
 }
 
-/* Is its lag an upper bound, because partitions that it has not looked at may hold messages that it passes over? */
+/* Is the group's lag only an upper bound, because its rule may skip some unscanned messages? */
 static inline bool
 qc_group_estimates(const QcGroup *group)
 {
@@ -66,7 +82,8 @@ qc_group_estimates(const QcGroup *group)
 }
 
 /*
- * A group whose lag is a bound, of a queue behind the one with the id `after` if there is any; false = there is none.
+ * Find a group whose lag is only an upper bound, preferring a queue whose id is above `after`.
+ * Returns false if no queue in service has one.
  */
 extern bool qc_group_next_estimate(QcState *st, uint64_t after, uint64_t *queue_id, uint64_t *group_id);
 

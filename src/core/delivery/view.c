@@ -1,6 +1,6 @@
 /*
  * view.c
- *		What views show of consumer groups and partitions (view.h).
+ *		Read-only facts about consumer groups and partitions (see view.h).
  */
 #include "core/delivery/view.h"
 
@@ -20,7 +20,7 @@ view_undelivered(QcState *st, const QcGroup *group, const QcPartition *partition
 	const QcCursor *cursor = qc_cursor_of(st, partition, group);
 	uint64_t	start;
 
-	/* A purge has emptied it; what is leased comes back, but is not ready now. */
+	/* A purge has emptied it. Leased messages may come back, but are not ready now. */
 	if (qc_partition_stale(st, partition))
 		return 0;
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
@@ -42,6 +42,7 @@ qc_view_group(QcState *st, const QcGroup *group, QcBacklog *sum)
 {
 	uint64_t	ready = view_paused(st, group) ? 0 : group->noffered + group->unscanned;
 
+	qc_assert_locked(st);
 	sum->ready += ready;
 	sum->blocked += group->nready + group->unscanned - ready;
 }
@@ -51,6 +52,7 @@ qc_view_partition(QcState *st, const QcGroup *group, const QcPartition *partitio
 {
 	uint64_t	n = view_undelivered(st, group, partition);
 
+	qc_assert_locked(st);
 	if (!view_paused(st, group) &&
 		(qc_group_lacks(st, partition, group) || qc_cursor_of(st, partition, group)->is_ready))
 		sum->ready += n;
@@ -63,6 +65,7 @@ qc_view_depth(QcState *st, const QcQueue *queue)
 {
 	uint64_t	depth = queue->ngroups == 0 ? queue->visible : 0;
 
+	qc_assert_locked(st);
 	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
@@ -72,7 +75,10 @@ qc_view_depth(QcState *st, const QcQueue *queue)
 	return depth;
 }
 
-/* An ordered cursor waits for the lease of its first leased slot.  A lease inside a transaction has no end yet. */
+/*
+ * Describe the lease that blocks an ordered cursor: that of its first leased flight. An owned or
+ * pinned lease has no deadline.
+ */
 static void
 view_lease(QcState *st, const QcCursor *cursor, int64_t wall_offset, QcBlock *block)
 {
@@ -91,7 +97,7 @@ view_lease(QcState *st, const QcCursor *cursor, int64_t wall_offset, QcBlock *bl
 		block->until = lease->deadline + wall_offset;
 }
 
-/* The cursor waits for the earliest retry time among its first `slots` slots. */
+/* Describe a wait for a retry, with the earliest retry time among the cursor's first `flights`. */
 static void
 view_retry(QcState *st, const QcCursor *cursor, int flights, QcBlock *block)
 {
@@ -113,6 +119,7 @@ qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, i
 		NULL : qc_cursor_of(st, partition, group);
 	QcBlock		block = {.reason = QC_BLOCK_NONE};
 
+	qc_assert_locked(st);
 	block.messages = view_undelivered(st, group, partition) + (cursor == NULL ? 0 : cursor->nwaiting);
 	if (block.messages == 0)
 		block.reason = qc_view_blocker(st, partition) == NULL ? QC_BLOCK_NONE : QC_BLOCK_ORDER;
@@ -137,8 +144,9 @@ qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, i
 }
 
 static void
-at_flight(QcState *st, const QcCursor *cursor, const QcFlight *flight, QcView *view)
+view_at_flight(QcState *st, const QcCursor *cursor, const QcFlight *flight, QcView *view)
 {
+	qc_assert(flight->cursor == QC_REF(st, cursor));
 	*view = (QcView)
 	{
 		QC_AT(st, QcPartition, cursor->partition), flight->position, flight->hint
@@ -146,17 +154,21 @@ at_flight(QcState *st, const QcCursor *cursor, const QcFlight *flight, QcView *v
 }
 
 static void
-at_fetch(QcState *st, const QcCursor *cursor, QcView *view)
+view_at_fetch(QcState *st, const QcCursor *cursor, QcView *view)
 {
+	qc_assert(cursor->fetch != QC_UNSET);
 	*view = (QcView)
 	{
 		QC_AT(st, QcPartition, cursor->partition), cursor->fetch, cursor->hint
 	};
 }
 
-/* The first message of the partition that the group has not finished. */
+/*
+ * Find the group's first unfinished message in a partition: its first flight, else the cursor's
+ * position, else that of the start rule. Returns false if there is none.
+ */
 static bool
-first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcView *first)
+view_first_unfinished(QcState *st, const QcGroup *group, QcPartition *partition, QcView *first)
 {
 	const QcCursor *cursor = qc_cursor_of(st, partition, group);
 	const QcFlight *flight = cursor == NULL ? NULL : QC_AT(st, QcFlight, cursor->flights.head);
@@ -170,18 +182,18 @@ first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcView *firs
 	}
 	if (flight != NULL)
 	{
-		at_flight(st, cursor, flight, first);
+		view_at_flight(st, cursor, flight, first);
 		return true;
 	}
 	if (view_undelivered(st, group, partition) == 0)
 		return false;
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
 	{
-		at_fetch(st, cursor, first);
+		view_at_fetch(st, cursor, first);
 		return true;
 	}
 
-	/* Where only the messages can tell, it is no older than the first one. */
+	/* If the rule requires a search, the first message is a safe bound. */
 	if (!qc_group_start(group, partition, &position) || position < partition->start)
 		position = partition->start;
 	*first = (QcView)
@@ -191,9 +203,9 @@ first_of(QcState *st, const QcGroup *group, QcPartition *partition, QcView *firs
 	return true;
 }
 
-/* Was a's record written before b's?  What is not in memory is older than what is. */
+/* Was a's record written before b's? A record that has left the memory index counts as older. */
 static bool
-is_before(QcState *st, const QcView *a, const QcView *b)
+view_is_older(QcState *st, const QcView *a, const QcView *b)
 {
 	QcLocation	of_a = {0};
 	QcLocation	of_b = {0};
@@ -205,9 +217,12 @@ is_before(QcState *st, const QcView *a, const QcView *b)
 	return of_a.file != of_b.file ? of_a.file < of_b.file : of_a.position < of_b.position;
 }
 
-/* The oldest one among the first partitions from this one on. */
+/*
+ * Find the oldest unfinished message in up to QC_VIEW_PARTITIONS partitions, beginning at `from`.
+ * Returns false if they have none.
+ */
 static bool
-look(QcState *st, const QcGroup *group, QcRef from, QcView *oldest)
+view_scan_for_oldest(QcState *st, const QcGroup *group, QcRef from, QcView *oldest)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, from);
 	bool		found = false;
@@ -218,9 +233,9 @@ look(QcState *st, const QcGroup *group, QcRef from, QcView *oldest)
 		QcView	first;
 
 		n += partition->side == QC_SIDE_NONE;
-		if (partition->side != QC_SIDE_NONE || !first_of(st, group, partition, &first))
+		if (partition->side != QC_SIDE_NONE || !view_first_unfinished(st, group, partition, &first))
 			continue;
-		if (!found || is_before(st, &first, oldest))
+		if (!found || view_is_older(st, &first, oldest))
 			*oldest = first;
 		found = true;
 	}
@@ -233,31 +248,32 @@ qc_view_next(QcState *st, const QcGroup *group, QcView *next)
 	const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head);
 	const QcFlight *flight;
 
+	qc_assert_locked(st);
 	if (cursor == NULL)
-		return group->unscanned > 0 && look(st, group, group->scan, next);
+		return group->unscanned > 0 && view_scan_for_oldest(st, group, group->scan, next);
 	flight = QC_AT(st, QcFlight, cursor->retry.head != 0 ? cursor->retry.head :
 				 cursor->nleased == 0 ? cursor->flights.head : 0);
 	if (flight != NULL)
-		at_flight(st, cursor, flight, next);
+		view_at_flight(st, cursor, flight, next);
 	else
-		at_fetch(st, cursor, next);
+		view_at_fetch(st, cursor, next);
 	return true;
 }
 
-/* The lowest message in flight where the group's oldest lease is. */
+/* Find the first unfinished message in the partition where the group's oldest lease begins. */
 static bool
-oldest_leased(QcState *st, const QcGroup *group, QcView *oldest)
+view_oldest_leased(QcState *st, const QcGroup *group, QcView *oldest)
 {
 	const QcLease *lease = QC_AT(st, QcLease, group->leases.head);
 	const QcFlight *flight;
 
-	/* Those that a seek or a purge has emptied wait for their time. */
+	/* Skip leases that were emptied and only wait to expire. */
 	for (int n = 0; lease != NULL && lease->nflights == 0 && n < QC_VIEW_PARTITIONS; n++)
 		lease = QC_AT(st, QcLease, lease->of_group.next);
 	if (lease == NULL || lease->nflights == 0)
 		return false;
 	flight = QC_AT(st, QcFlight, lease->flights.head);
-	return first_of(st, group, QC_AT(st, QcPartition,
+	return view_first_unfinished(st, group, QC_AT(st, QcPartition,
 									 QC_AT(st, QcCursor, flight->cursor)->partition), oldest);
 }
 
@@ -267,14 +283,15 @@ qc_view_oldest(QcState *st, const QcGroup *group, QcView oldest[3])
 	const QcQueue *queue = QC_AT(st, QcQueue, group->queue);
 	uint32_t	n = 0;
 
+	qc_assert_locked(st);
 	if (qc_group_lag(group) == 0)
 		return 0;
 	if (queue->npartitions <= QC_VIEW_PARTITIONS)
-		return look(st, group, queue->partitions.head, oldest);
+		return view_scan_for_oldest(st, group, queue->partitions.head, oldest);
 	n += qc_view_next(st, group, &oldest[n]);
-	n += oldest_leased(st, group, &oldest[n]);
+	n += view_oldest_leased(st, group, &oldest[n]);
 	if (n == 0 || group->nwaiting > 0)
-		n += look(st, group, queue->partitions.head, &oldest[n]);
+		n += view_scan_for_oldest(st, group, queue->partitions.head, &oldest[n]);
 	return n;
 }
 
@@ -283,6 +300,7 @@ qc_view_blocker(QcState *st, const QcPartition *partition)
 {
 	const QcPending *pending = QC_AT(st, QcPending, partition->pending.head);
 
+	qc_assert_locked(st);
 	if (pending == NULL || pending->first + pending->count == partition->next)
 		return NULL;
 	return qc_unsettled_by_seq(st, pending->seq);

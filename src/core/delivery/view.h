@@ -1,8 +1,9 @@
 /*
  * view.h
- *		What views show of consumer groups and partitions, without changing anything.
+ *		Read-only facts about consumer groups and partitions, for the SQL views.
  *
- * Every function looks at a bounded number of partitions, whatever the queue has.	State lock, shared is enough.
+ * Each function examines a bounded number of partitions, however many the queue has. The shared
+ * state lock is enough, so stale partitions (purge.h) are interpreted, never touched.
  */
 #ifndef QC_DELIVERY_VIEW_H
 #define QC_DELIVERY_VIEW_H
@@ -52,29 +53,40 @@ extern void qc_view_group(QcState *st, const QcGroup *group, QcBacklog *sum);
 extern void qc_view_partition(QcState *st, const QcGroup *group, const QcPartition *partition,
 								QcBacklog *sum);
 
-/* Unfinished messages of the group that is furthest behind; all messages kept if the queue has no group. */
+/*
+ * Unfinished messages of the group that is furthest behind; all messages kept if the queue has no
+ * group.
+ */
 extern uint64_t qc_view_depth(QcState *st, const QcQueue *queue);
 
 /*
- * Why a pop of the group finds nothing in the partition.  wall_offset is the wall clock minus the monotonic one.  Only the
- * first QC_VIEW_SLOTS messages in flight are looked at, so a retry may come earlier than `until` says.
+ * Why a pop of the group finds nothing in the partition. wall_offset is the wall clock minus the
+ * monotonic one. Only the first QC_VIEW_SLOTS messages in flight are examined, so a retry may come
+ * earlier than `until` says.
  */
 extern QcBlock qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition,
 							   int64_t wall_offset);
 
-/* The message that the group's next pop takes first; false = there is none among what is looked at. */
+/*
+ * Find the message that the group's next pop takes first. Returns false if the bounded search
+ * finds none.
+ */
 extern bool qc_view_next(QcState *st, const QcGroup *group, QcView *next);
 
 /*
- * Messages of which one is the oldest that the group has not finished, up to 3.  With QC_VIEW_PARTITIONS partitions or
- * fewer it is exact.  With more it is the older of what the next pop takes first and of the first one of the oldest lease;
- * where neither tells, or messages wait for a retry, the oldest among the first QC_VIEW_PARTITIONS partitions as well.
- * Returns how many; 0 = the group has none, or they lie behind these partitions.
+ * Find up to three candidates for the group's oldest unfinished message, and return their number.
+ * With at most QC_VIEW_PARTITIONS partitions the result is exact.
+ *
+ * With more, the candidates are the next message to pop and the first message in the partition of
+ * the oldest lease. If neither exists, or if messages await a retry, the oldest of the first
+ * QC_VIEW_PARTITIONS partitions is added. So 0 may also mean that all messages lie in later
+ * partitions.
  */
 extern uint32_t qc_view_oldest(QcState *st, const QcGroup *group, QcView oldest[3]);
 
 /*
- * The entry that is not settled and holds up what was pushed to the partition after it; NULL = nothing is held up.
+ * Return the unsettled entry that holds up later pushes to the partition, or NULL if there is
+ * none.
  */
 extern const QcUnsettled *qc_view_blocker(QcState *st, const QcPartition *partition);
 

@@ -15,12 +15,13 @@
 
 #define OF_PARTITION offsetof(QcPending, of_partition)
 
-/* Messages of a partition that a group has not looked at became visible. */
+/* Add newly visible messages to the scanning groups that lack a cursor in the partition. */
 static void
-count_unscanned(QcState *st, const QcPartition *partition, uint64_t count)
+visible_add_unscanned(QcState *st, const QcPartition *partition, uint64_t count)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
+	qc_assert(partition->side == QC_SIDE_NONE);
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && queue->nscanning > 0;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
@@ -29,36 +30,40 @@ count_unscanned(QcState *st, const QcPartition *partition, uint64_t count)
 	}
 }
 
-/* Messages of [first, end); recovery may know of some already that retention has removed. */
+/* Count the messages in [first, end). In recovery, retention may already have removed some. */
 static uint64_t
-messages(const QcState *st, const QcPartition *partition, uint64_t first, uint64_t end)
+visible_count_messages(const QcState *st, const QcPartition *partition, uint64_t first, uint64_t end)
 {
 	return end - first - qc_range_covered(st, partition, first, end);
 }
 
-/* Count a range that became visible for each cursor; what recovery has delivered already is not ready. */
+/*
+ * Add newly visible positions to the counts of the partition, its queue and its cursors. Messages
+ * that a replay has already delivered do not count as ready.
+ */
 static void
-count_visible(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
+visible_add_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
 {
 	uint64_t	n;
 
+	qc_assert(end == partition->stable);
 	if (first < partition->start)
 		first = partition->start;
 	if (first >= end)
 		return;
-	n = messages(st, partition, first, end);
+	n = visible_count_messages(st, partition, first, end);
 	partition->visible += n;
 	if (partition->side != 0)
 		return;
 	QC_AT(st, QcQueue, partition->queue)->visible += n;
-	count_unscanned(st, partition, n);
+	visible_add_unscanned(st, partition, n);
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		uint64_t	from = cursor->fetch > first ? cursor->fetch : first;
 
 		if (from < end)
-			qc_cursor_add_ready(st, cursor, (int64_t) messages(st, partition, from, end));
+			qc_cursor_add_ready(st, cursor, (int64_t) visible_count_messages(st, partition, from, end));
 	}
 }
 
@@ -67,6 +72,7 @@ qc_partition_advance(QcState *st, QcPartition *partition)
 {
 	QcRef		ref;
 
+	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
 	while ((ref = partition->pending.head) != 0)
 	{
@@ -81,7 +87,7 @@ qc_partition_advance(QcState *st, QcPartition *partition)
 		qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
 		qc_volume_settled(st, partition, &pending);
 		if (pending.settled == 1)
-			count_visible(st, partition, pending.first, end);
+			visible_add_range(st, partition, pending.first, end);
 		else
 			qc_range_add(st, partition, pending.first, end, false, false);
 	}

@@ -9,7 +9,10 @@
 
 #include "core/state/state.h"
 
-/* New messages became visible, or aborted: move stable on, count, link into ready lists. */
+/*
+ * Move `stable` over the settled entries at the head of the pending list, and refresh the cursors.
+ * Committed messages become visible; positions that were rolled back become ranges.
+ */
 extern void qc_partition_advance(QcState *st, QcPartition *partition);
 
 #endif							/* QC_DELIVERY_VISIBLE_H */

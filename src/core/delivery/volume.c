@@ -1,6 +1,6 @@
 /*
  * volume.c
- *		Bytes of messages per group and queue; pauses and max_bytes.
+ *		The bytes of messages per group and per queue (see volume.h).
  */
 #include "core/delivery/volume.h"
 
@@ -9,9 +9,9 @@
 #include "core/delivery/standing.h"
 #include "core/state/index.h"
 
-/* The share n / of of bytes, rounded down; all of them when n = of. */
+/* Return bytes * n / of, rounded down and at most `bytes`. */
 static uint64_t
-share(uint64_t bytes, uint64_t n, uint64_t of)
+volume_share(uint64_t bytes, uint64_t n, uint64_t of)
 {
 	uint64_t	part;
 
@@ -21,12 +21,15 @@ share(uint64_t bytes, uint64_t n, uint64_t of)
 	return part < bytes ? part : bytes;
 }
 
-/* Bytes of n messages where `volume` is known of others: a part of these, or these and average ones besides. */
+/*
+ * Estimate the bytes of n messages from an earlier count. Fewer messages get a proportional share;
+ * additional ones get the queue's average size.
+ */
 static uint64_t
-adjusted(const QcQueue *queue, QcVolume volume, uint64_t n)
+volume_estimate(const QcQueue *queue, QcVolume volume, uint64_t n)
 {
 	if (n <= volume.count)
-		return n == 0 ? 0 : share(volume.bytes, n, volume.count);
+		return n == 0 ? 0 : volume_share(volume.bytes, n, volume.count);
 	if (queue->pushed_count == 0)
 		return volume.bytes;
 	return volume.bytes + queue->pushed_bytes / queue->pushed_count * (n - volume.count);
@@ -34,7 +37,7 @@ adjusted(const QcQueue *queue, QcVolume volume, uint64_t n)
 
 /* Dead and delayed messages. */
 static uint64_t
-in_sides(const QcQueue *queue)
+volume_side_messages(const QcQueue *queue)
 {
 	return queue->dead + queue->delayed;
 }
@@ -44,28 +47,29 @@ qc_volume_queue(const QcState *st, const QcQueue *queue)
 {
 	uint64_t	most = 0;
 
+	qc_assert_locked(st);
 	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
-		uint64_t	bytes = adjusted(queue, group->volume, qc_group_lag(group));
+		uint64_t	bytes = volume_estimate(queue, group->volume, qc_group_lag(group));
 
 		if (group->state == QC_GROUP_LIVE && bytes > most)
 			most = bytes;
 	}
-	return most + adjusted(queue, queue->sides, in_sides(queue)) + queue->unsettled_bytes +
+	return most + volume_estimate(queue, queue->sides, volume_side_messages(queue)) + queue->unsettled_bytes +
 		queue->credited_bytes;
 }
 
 uint64_t
 qc_volume_kept(const QcQueue *queue)
 {
-	return adjusted(queue, queue->kept, queue->visible);
+	return volume_estimate(queue, queue->kept, queue->visible);
 }
 
 static void
-set(QcVolume *volume, const QcQueue *queue, uint64_t n)
+volume_rescale(QcVolume *volume, const QcQueue *queue, uint64_t n)
 {
-	volume->bytes = adjusted(queue, *volume, n);
+	volume->bytes = volume_estimate(queue, *volume, n);
 	volume->count = n;
 }
 
@@ -77,28 +81,32 @@ qc_volume_level(QcState *st, QcQueue *queue)
 	{
 		if (group->volume.count != qc_group_lag(group))
 		{
-			set(&group->volume, queue, qc_group_lag(group));
+			volume_rescale(&group->volume, queue, qc_group_lag(group));
 			qc_dirty_group(st, group);
 		}
 	}
 	if (queue->kept.count != queue->visible)
 	{
-		set(&queue->kept, queue, queue->visible);
+		volume_rescale(&queue->kept, queue, queue->visible);
 		qc_dirty_queue(st, queue);
 	}
-	if (queue->sides.count != in_sides(queue))
+	if (queue->sides.count != volume_side_messages(queue))
 	{
-		set(&queue->sides, queue, in_sides(queue));
+		volume_rescale(&queue->sides, queue, volume_side_messages(queue));
 		qc_dirty_queue(st, queue);
 	}
 }
 
-/* Messages that everybody may see. */
+/*
+ * Add visible messages to the volume of the side queues, or to those of the queue and all its
+ * groups.
+ */
 static void
-count(QcState *st, const QcPartition *partition, uint64_t messages, uint64_t bytes)
+volume_add_visible(QcState *st, const QcPartition *partition, uint64_t messages, uint64_t bytes)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
+	qc_assert_exclusive(st);
 	if (partition->side != QC_SIDE_NONE)
 	{
 		queue->sides.count += messages;
@@ -125,11 +133,12 @@ qc_volume_add(QcState *st, QcPartition *partition, uint64_t seq, uint64_t bytes)
 {
 	QcPending  *pending = QC_AT(st, QcPending, partition->pending.tail);
 
+	qc_assert_exclusive(st);
 	partition->bytes += bytes;
 	if (pending == NULL || pending->seq != seq)
 	{
 		/* Settled already. */
-		count(st, partition, 0, bytes);
+		volume_add_visible(st, partition, 0, bytes);
 		return;
 	}
 	pending->bytes += bytes;
@@ -143,9 +152,10 @@ qc_volume_settled(QcState *st, QcPartition *partition, const QcPending *pending)
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
 	assert(queue->unsettled_bytes >= pending->bytes);
+	qc_assert(pending->settled != 0);
 	queue->unsettled_bytes -= pending->bytes;
 	if (pending->settled == 1)
-		count(st, partition, pending->count, pending->bytes);
+		volume_add_visible(st, partition, pending->count, pending->bytes);
 }
 
 void
@@ -155,6 +165,7 @@ qc_volume_done(QcState *st, const QcCursor *cursor, const QcFlight *flight)
 	QcVolume   *volume = &group->volume;
 	uint64_t	bytes;
 
+	qc_assert_exclusive(st);
 	if (volume->count == 0)
 		return;
 	bytes = qc_index_message_size(st, QC_AT(st, QcPartition, cursor->partition), flight->position,

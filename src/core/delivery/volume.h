@@ -1,33 +1,36 @@
 /*
  * volume.h
- *		How many bytes of messages a queue holds that are not done, and whether it takes more.
+ *		The bytes of a queue's messages, as max_bytes and retention_bytes count them.
  *
- * Bytes are those of message records in the log.  Each group counts the bytes of what is visible and not done in it; a
- * queue holds what its slowest group has left, what lies in its side queues, and what is not settled yet.  What comes in is
- * counted exactly.  What is done is counted by the size of its record where the index knows it, and by the average of what
- * is left otherwise; where messages come or go in bulk (purge, seek, a new group) the figure follows the number of
- * messages.  So it is an estimate in between and exact again when nothing is left.  It decides nothing but max_bytes.
+ * Bytes are those of the message records in the log. Each group counts its visible, unfinished
+ * messages. A queue's volume is that of its slowest group, plus its side queues, plus its
+ * unsettled and credited messages.
  *
- * State lock.
+ * Pushes are counted exactly. A finished message is subtracted by its share of its record if the
+ * index knows that, and otherwise by the average. After bulk changes (a purge, a seek, a new
+ * group) the bytes follow the number of messages. The figure is thus an estimate, and exact again
+ * once no message is left. The caller holds the state lock.
  */
 #ifndef QC_DELIVERY_VOLUME_H
 #define QC_DELIVERY_VOLUME_H
 
 #include "core/state/state.h"
 
-/* A record of the entry seq, which was just applied, is in the partition. */
+/* Count a message record of the entry `seq`, which has just been applied to the partition. */
 extern void qc_volume_add(QcState *st, QcPartition *partition, uint64_t seq, uint64_t bytes);
 
-/* Positions of an entry are settled: its messages are visible, or there are none. */
+/*
+ * Remove settled positions from the unsettled bytes, and count them as visible if they committed.
+ */
 extern void qc_volume_settled(QcState *st, QcPartition *partition, const QcPending *pending);
 
-/* The message of a slot, which is about to be freed, is done for its cursor's group. */
+/* Subtract a finished message from its group's volume, before its flight is freed. */
 extern void qc_volume_done(QcState *st, const QcCursor *cursor, const QcFlight *flight);
 
-/* What the queue holds now. Shared lock is enough. */
+/* Return the bytes that max_bytes limits. The shared lock is enough. */
 extern uint64_t qc_volume_queue(const QcState *st, const QcQueue *queue);
 
-/* What it keeps in its partitions, finished or not: what retention_bytes limits.	Shared lock is enough. */
+/* Return the bytes that retention_bytes limits, finished or not. The shared lock is enough. */
 extern uint64_t qc_volume_kept(const QcQueue *queue);
 
 /* Bring the byte counts of a queue in line with its numbers of messages. */
