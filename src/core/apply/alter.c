@@ -1,6 +1,6 @@
 /*
  * alter.c
- *		Definitions of queues on their way from an entry into force.
+ *		Changing the definition of a queue (see alter.h).
  */
 #include "core/apply/alter.h"
 
@@ -8,15 +8,10 @@
 #include <string.h>
 
 #include "core/apply/catalog.h"
+#include "core/apply/common.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/state/wait.h"
-
-static QcStatus
-full(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "state memory is full");
-}
 
 bool
 qc_grant_add(QcState *st, QcRef *first, uint32_t *ngrants, const QcQueueAlterItem *item,
@@ -25,6 +20,7 @@ qc_grant_add(QcState *st, QcRef *first, uint32_t *ngrants, const QcQueueAlterIte
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_GRANT, credited);
 	QcRef	   *at = first;
 
+	qc_assert_exclusive(st);
 	if (ref == 0)
 		return false;
 	*QC_AT(st, QcGrant, ref) = (QcGrant)
@@ -43,6 +39,7 @@ qc_grants_free(QcState *st, QcRef first)
 {
 	QcRef		next;
 
+	qc_assert_exclusive(st);
 	for (QcRef ref = first; ref != 0; ref = next)
 	{
 		next = QC_AT(st, QcGrant, ref)->next;
@@ -58,14 +55,15 @@ qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool credit
 	QcAlter    *made = QC_AT(st, QcAlter, ref);
 	QcStatus	status;
 
+	qc_assert_exclusive(st);
 	if (made == NULL)
-		return full(err);
+		return qc_apply_full(err);
 	made->seq = seq;
 	made->owner = fields->owner;
 	made->flags = fields->flags;
 	made->name_len = fields->name.len;
 	made->name = qc_mem_take(&st->mem, qc_mem_name_class(fields->name.len), credited);
-	status = made->name == 0 ? full(err) :
+	status = made->name == 0 ? qc_apply_full(err) :
 		qc_options_get(fields->options.bytes, fields->options.len, &made->options, err);
 	if (status != QC_OK)
 	{
@@ -85,6 +83,7 @@ qc_alter_from_effect(QcState *st, const QcEffect *effect, uint64_t seq, bool cre
 	QcStatus	status = qc_alter_make(st, &effect->u.queue_alter, seq, credited, alter, err);
 	QcAlter    *made;
 
+	qc_assert(effect->kind == QC_EFFECT_QUEUE_ALTER);
 	if (status != QC_OK)
 		return status;
 	made = QC_AT(st, QcAlter, *alter);
@@ -96,26 +95,27 @@ qc_alter_from_effect(QcState *st, const QcEffect *effect, uint64_t seq, bool cre
 		if (!qc_grant_add(st, &made->grants, &made->ngrants, &item, credited))
 		{
 			qc_alter_discard(st, *alter);
-			return full(err);
+			return qc_apply_full(err);
 		}
 	}
 	return QC_OK;
 }
 
-/* Free the QcAlter with what it still owns. */
+/* After qc_alter_install, the name and the ACL that are freed here are the queue's old ones. */
 void
 qc_alter_discard(QcState *st, QcRef alter)
 {
 	QcAlter    *made = QC_AT(st, QcAlter, alter);
 
+	qc_assert_exclusive(st);
 	qc_grants_free(st, made->grants);
 	qc_mem_free(&st->mem, qc_mem_name_class(made->name_len), made->name);
 	qc_mem_free(&st->mem, QC_CLASS_ALTER, alter);
 }
 
-/* The default partition is delivered in order from now on, or not any more. */
+/* If the option `ordered` changes, convert the default partition's cursors and refresh them. */
 static void
-switch_ordered(QcState *st, QcQueue *queue, int64_t ordered)
+alter_switch_ordered(QcState *st, QcQueue *queue, int64_t ordered)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, queue->default_partition);
 
@@ -138,12 +138,13 @@ qc_alter_install(QcState *st, QcQueue *queue, QcRef alter)
 	QcRef		grants = queue->grants;
 	bool		resumed = (queue->flags & ~made->flags & QC_QUEUE_NO_POP) != 0;
 
+	qc_assert_exclusive(st);
 	if (made->seq < queue->altered_seq || queue->state == QC_QUEUE_DEAD)
 	{
 		qc_alter_discard(st, alter);
 		return;
 	}
-	switch_ordered(st, queue, made->options.value[QC_OPT_ORDERED]);
+	alter_switch_ordered(st, queue, made->options.value[QC_OPT_ORDERED]);
 	queue->altered_seq = made->seq;
 	queue->owner = made->owner;
 	queue->flags = made->flags;
@@ -161,6 +162,7 @@ qc_alter_install(QcState *st, QcQueue *queue, QcRef alter)
 bool
 qc_queue_names_role(const QcState *st, const QcQueue *queue, uint32_t role)
 {
+	qc_assert_locked(st);
 	if (queue->owner == role)
 		return true;
 	for (const QcGrant *grant = QC_AT(st, QcGrant, queue->grants); grant != NULL;

@@ -2,9 +2,10 @@
  * alter.h
  *		Changing the definition of a queue: its name, owner, flags, options and ACL.
  *
- * An entry that alters a queue carries the whole new definition.  It waits in a QcAlter of its own until the entry is
- * settled: then it replaces the old one, or is thrown away.  Of several that commit, the one of the newest entry stays
- * whatever the order in which they are settled.  Callers: apply.c, unsettled.c, catalog.c, qc_rows*.c.  State lock.
+ * An entry that alters a queue carries the whole new definition, which waits in a QcAlter.
+ * Settling the entry installs or discards it. If several entries commit, the newest wins, in
+ * whatever order they are settled. Effects and the loading of checkpoint rows call in, holding the
+ * state lock.
  */
 #ifndef QC_APPLY_ALTER_H
 #define QC_APPLY_ALTER_H
@@ -13,15 +14,17 @@
 #include "core/state/state.h"
 
 /*
- * Make the definition out of the effect's fields (its ACL is added with qc_alter_grant).  promised: the objects were
- * promised by qc_plan_credit.	QC_FULL, or QC_VERSION for an option that is not known.
+ * Make a definition from an effect's fields, with an empty ACL for qc_grant_add to fill. Returns
+ * QC_FULL if memory runs out, or QC_VERSION for an unknown option.
  */
 extern QcStatus qc_alter_make(QcState *st, const QcQueueAlter *fields, uint64_t seq, bool credited,
 							  QcRef *alter, QcError *err);
 
-/* Add an element to an ACL, behind the last one. false = state memory is full. */
+/* Add an element to an ACL, behind the last one. Returns false if the state memory is full. */
 extern bool qc_grant_add(QcState *st, QcRef *first, uint32_t *ngrants,
 						 const QcQueueAlterItem *item, bool credited);
+
+/* Free an ACL. */
 extern void qc_grants_free(QcState *st, QcRef first);
 
 /* As qc_alter_make with the ACL that the effect lists. */
@@ -29,15 +32,15 @@ extern QcStatus qc_alter_from_effect(QcState *st, const QcEffect *effect, uint64
 									 bool credited, QcRef *alter, QcError *err);
 
 /*
- * The definition comes into force, unless a newer one is, and the QcAlter is freed.	Switching `ordered` costs a step per
- * message in flight in the default partition.
+ * Install a definition, unless the queue has a newer one or is dead, and free the QcAlter.
+ * Changing `ordered` takes one step per flight of the default partition.
  */
 extern void qc_alter_install(QcState *st, QcQueue *queue, QcRef alter);
 
-/* It does not. */
+/* Free a definition without installing it. */
 extern void qc_alter_discard(QcState *st, QcRef alter);
 
-/* Does the role own the queue or stand in its ACL? */
+/* Does the role own the queue, or is it a grantee in its ACL? */
 extern bool qc_queue_names_role(const QcState *st, const QcQueue *queue, uint32_t role);
 
 #endif							/* QC_APPLY_ALTER_H */

@@ -1,18 +1,20 @@
 /*
  * apply.h
- *		The state machine: what an effect does to the state.
+ *		The state machine: how effects are applied and entries are settled.
  *
- * Live transactions, recovery and followers all go through qc_apply_effect, in seq order, under the
- * state lock.  It is deterministic: the record's created_at is its clock.  It never fails for lack of
- * anything: live callers have promised the objects (qc_plan_credit), recovery checks the result.
+ * Live transactions and replay both go through qc_apply_effect, in seq order, holding the state
+ * lock exclusively. The result is deterministic, because the entry's created_at serves as the
+ * clock. A live caller has credits for all objects (qc_plan_credit), so it cannot run out of
+ * memory. Recovery has none, and checks the result.
  *
- * Effects of an entry that is not settled yet hang on its open entry (QcApply.open); immediate ones
- * (deliver, pop_commit, release, nack, renew, decision, confirm, epoch, what a pop found out about a start
- * rule, an auto-create's catalog, and the deaths of messages that nobody holds any more) act at once.
+ * Effects that depend on the entry's outcome are attached to its QcUnsettled. Others act at once:
+ * deliver, pop_commit, release, nack, renew, decision, confirm, epoch, a start position that a pop
+ * has found, the objects of an auto-create, and dead letters of messages that no consumer holds.
  *
- * Settling most entries commutes.  Those that change groups, seek or purge do not: where a group stands
- * depends on what was pushed and delivered before.  They are joint entries whose commit logs its decision
- * by itself, and settles them by that (QcPlan.ordered), so that a replay settles them at the same seq.
+ * Most entries may be settled in any order. Those that change groups, seek or purge may not, since
+ * a group's position depends on earlier pushes and deliveries. They are joint entries whose commit
+ * logs its own decision (QcPlan.ordered). That decision settles them, so a replay settles them at
+ * the same seq.
  */
 #ifndef QC_APPLY_APPLY_H
 #define QC_APPLY_APPLY_H
@@ -20,6 +22,7 @@
 #include "core/format/effect.h"
 #include "core/state/state.h"
 
+/* The context that all effects of one entry share. */
 typedef struct QcApply
 {
 	uint64_t	seq;
@@ -31,50 +34,56 @@ typedef struct QcApply
 	bool		recovering;		/* leases of unknown fate and unknown partitions are tolerated */
 	bool		immediate;		/* settle at once */
 	uint32_t	pid;			/* of the backend, for views */
-	QcRef		unsettled;			/* the entry's open object, 0 = immediate */
+	QcRef		unsettled;			/* the entry's QcUnsettled; 0 if it is immediate */
 } QcApply;
 
 /*
- * Begin an entry: makes the open object (unless immediate).  false = no memory, only when nothing was
- * promised.
+ * Begin an entry: advance st->seq and, unless the entry is immediate, make its QcUnsettled.
+ * Returns false if the state memory is full, which only happens in recovery.
  */
 extern bool qc_apply_begin(QcState *st, QcApply *apply);
 
 /*
- * Apply one effect.  QC_FULL in recovery when the state memory is too small; QC_DAMAGED when it does not
- * fit the state (positions do not follow, unknown objects): an entry that our own code could not have
- * written.
+ * Apply one effect. Recovery gets QC_FULL if the state memory is too small. QC_DAMAGED means that
+ * the effect does not fit the state, for instance by naming an unknown object: our own code cannot
+ * have written such an entry.
  */
 extern QcStatus qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect,
 								QcError *err);
 
 /*
- * Settle an entry: committed makes its messages visible and its acks final; otherwise its positions become
- * aborted ranges and its leases are as before.  lsn = end of the commit record, 0 for queue-only.
- * A joint entry stays listed, decided, until its decision is logged; others are forgotten.
+ * Settle an entry. If it committed, its messages become visible and its answers final. Otherwise
+ * its positions become aborted ranges and its leases go on. `lsn` is the end of the commit record,
+ * or 0 for a queue-only entry. A joint entry then waits in QcState.decided until its decision is
+ * logged; any other is freed.
  */
 extern void qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn,
 						   int64_t monotonic);
 
-/* Settle one item of an entry, on its own: what an immediate entry does. */
+/*
+ * Settle an item that concerns an answer, a side queue or a queue's definition. Items for groups,
+ * purges and receipts are ignored, because qc_settle handles them in passes of their own.
+ * Immediate entries call this directly.
+ */
 extern void qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 								int64_t monotonic);
 
 /*
- * Turn round the lists of an open entry, which grow at their heads: partitions become ready, and groups are changed, in
- * the order of the calls.
+ * Reverse an entry's lists, which grow at their heads. Partitions then become ready, and groups
+ * change, in the order of the transaction's calls.
  */
 extern void qc_unsettled_turn(QcState *st, QcUnsettled *unsettled);
 
-/* A decided joint entry, in no list, joins those whose decisions are to be logged. */
+/* Insert a decided joint entry, which must be in no list, into QcState.decided by seq. */
 extern void qc_unsettled_list_decided(QcState *st, QcUnsettled *unsettled);
 
-/* Drop an open entry whose decision stands in the log. */
+/* Free a settled entry that is queue-only or whose decision has been logged. */
 extern void qc_unsettled_forget(QcState *st, QcUnsettled *unsettled);
 
 /*
- * Encode a decision effect for decided entries whose LSN is <= flushed (aborted ones always), at most max, the oldest first;
- * looks at no more than 2 x max of them.	Returns the number of items put, 0 = nothing to log.  State lock.
+ * Encode one decision effect for up to max decided entries, oldest first. A committed entry
+ * qualifies only if the WAL is flushed up to its LSN. Examines at most 2 * max entries, and
+ * returns the number encoded; with 0 nothing is written.
  */
 extern uint32_t qc_unsettled_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_t max,
 								  QcWriter *w);

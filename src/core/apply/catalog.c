@@ -1,6 +1,6 @@
 /*
  * catalog.c
- *		Queues, partitions and groups: making and removing their objects.
+ *		Making, renaming and killing the objects of queues and partitions (see catalog.h).
  */
 #include "core/apply/catalog.h"
 
@@ -8,6 +8,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "core/apply/common.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/dir/log_files.h"
@@ -18,18 +19,17 @@
 #define ALL			offsetof(QcQueue, all)
 #define OF_QUEUE	offsetof(QcPartition, of_queue)
 
-static QcStatus
-full(QcError *err)
-{
-	return qc_error_set(err, QC_FULL, "state memory is full");
-}
-
+/*
+ * Allocate a queue with default options, and enter it in both tables and the list of queues.
+ * Returns NULL if the state memory is full.
+ */
 static QcQueue *
-queue_make(QcState *st, uint64_t id, uint32_t database, const QcStr *name, bool credited)
+catalog_make_queue(QcState *st, uint64_t id, uint32_t database, const QcStr *name, bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_QUEUE, credited);
 	QcQueue    *queue = QC_AT(st, QcQueue, ref);
 
+	qc_assert_exclusive(st);
 	if (queue == NULL)
 		return NULL;
 	queue->id = id;
@@ -56,16 +56,21 @@ queue_make(QcState *st, uint64_t id, uint32_t database, const QcStr *name, bool 
 QcQueue *
 qc_queue_load(QcState *st, uint64_t id, uint32_t database, const QcStr *name)
 {
-	return queue_make(st, id, database, name, false);
+	return catalog_make_queue(st, id, database, name, false);
 }
 
+/*
+ * Allocate a partition or side queue, and enter it in both tables and its queue's list. Earlier
+ * purges do not apply to it. Returns NULL if the state memory is full.
+ */
 static QcPartition *
-partition_make(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side,
+catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side,
 			   bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_PARTITION, credited);
 	QcPartition *partition = QC_AT(st, QcPartition, ref);
 
+	qc_assert_exclusive(st);
 	if (partition == NULL)
 		return NULL;
 	partition->id = id;
@@ -96,13 +101,17 @@ partition_make(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint
 QcPartition *
 qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side)
 {
-	return partition_make(st, id, queue, name, side, false);
+	return catalog_make_partition(st, id, queue, name, side, false);
 }
 
-/* A cursor for each group of the queue: a new partition's first message reaches all of them. */
+/*
+ * Give each live group a cursor at the start of a new partition, so that its first message reaches
+ * them all. Returns false if the state memory is full.
+ */
 static bool
-add_cursors(QcState *st, QcQueue *queue, QcPartition *partition, bool credited)
+catalog_add_cursors(QcState *st, QcQueue *queue, QcPartition *partition, bool credited)
 {
+	qc_assert(partition->cursors == 0 && partition->side == QC_SIDE_NONE);
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
@@ -123,14 +132,14 @@ qc_queue_create(QcState *st, const QcQueueCreate *create, int64_t created_at, bo
 				bool credited, QcError *err)
 {
 	static const QcStr no_name = {NULL, 0};
-	QcQueue    *queue = queue_make(st, create->queue, create->database, &create->name, credited);
+	QcQueue    *queue = catalog_make_queue(st, create->queue, create->database, &create->name, credited);
 	QcPartition *partition;
 	QcGroup    *group;
 	QcLog	   *log;
 	QcStatus	status;
 
 	if (queue == NULL)
-		return full(err);
+		return qc_apply_full(err);
 	queue->owner = create->owner;
 	queue->log_id = create->log;
 	queue->created_at = created_at;
@@ -139,40 +148,39 @@ qc_queue_create(QcState *st, const QcQueueCreate *create, int64_t created_at, bo
 	if (status != QC_OK)
 		return status;
 
-	/* Every partition that the queue will ever have comes after it. */
+	/* The default group precedes all partitions, so it has nothing to scan. */
 	group = qc_group_make(st, queue, QC_DEFAULT_GROUP, &no_name, QC_START_NEW, 0, credited);
 	if (group == NULL)
-		return full(err);
+		return qc_apply_full(err);
 	qc_group_open(st, group);
 	queue->default_partition_id = create->default_partition;
-	partition = partition_make(st, create->default_partition, queue, &no_name, QC_SIDE_NONE,
+	partition = catalog_make_partition(st, create->default_partition, queue, &no_name, QC_SIDE_NONE,
 							   credited);
-	if (partition == NULL || !add_cursors(st, queue, partition, credited))
-		return full(err);
+	if (partition == NULL || !catalog_add_cursors(st, queue, partition, credited))
+		return qc_apply_full(err);
 	queue->default_partition = QC_REF(st, partition);
 
-	/* Live, the log was added before the entry; in recovery its true extent is found later. */
+	/* A live caller has added the log already. Recovery adds it here and finds its size later. */
 	log = qc_log_by_id(st, create->log);
 	if (log == NULL)
 		log = qc_log_add(st, create->log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, credited);
 	else if (credited)
 		qc_mem_uncredit(&st->mem, QC_CLASS_LOG, 1);
 	if (log == NULL)
-		return full(err);
+		return qc_apply_full(err);
 	log->nqueues++;
 	qc_dirty_log(st, log);
 	queue->log = QC_REF(st, log);
 	return QC_OK;
 }
 
-/*
- * The partition is removed: those that are made from now on begin behind it.	One of the same name may be among them.
- */
+/* A future partition may have the same name, and positions under one name must not go back. */
 void
 qc_partition_outlive(QcState *st, const QcPartition *partition)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
+	qc_assert_exclusive(st);
 	if (partition->next <= queue->first_position)
 		return;
 	queue->first_position = partition->next;
@@ -190,14 +198,14 @@ qc_partition_create(QcState *st, const QcPartitionCreate *create, bool credited,
 		return qc_error_set(err, QC_NOTFOUND, "partition of unknown queue %llu",
 							(unsigned long long) create->queue);
 
-	/* Recovery, or a standby: its name is free in truth, only what removed it was lost. */
+	/* In a replay the name may still be taken, if the entry that dropped its partition was lost. */
 	before = create->side != QC_SIDE_NONE ? NULL :
 		qc_partition_by_name(st, queue, (const char *) create->name.bytes, create->name.len);
 	if (before != NULL)
 		qc_partition_outlive(st, before);
-	partition = partition_make(st, create->partition, queue, &create->name, create->side, credited);
+	partition = catalog_make_partition(st, create->partition, queue, &create->name, create->side, credited);
 	if (partition == NULL)
-		return full(err);
+		return qc_apply_full(err);
 	if (create->side == QC_SIDE_NONE)
 		partition->start = partition->next = partition->stable = queue->first_position;
 	if (create->side == QC_SIDE_DEAD)
@@ -212,13 +220,14 @@ qc_partition_create(QcState *st, const QcPartitionCreate *create, bool credited,
 		}
 	}
 	else if (create->side == QC_SIDE_NONE)
-		return add_cursors(st, queue, partition, credited) ? QC_OK : full(err);
+		return catalog_add_cursors(st, queue, partition, credited) ? QC_OK : qc_apply_full(err);
 	return QC_OK;
 }
 
 static void
-unlink_name(QcState *st, QcQueue *queue)
+catalog_unlink_name(QcState *st, QcQueue *queue)
 {
+	qc_assert(queue->state != QC_QUEUE_DEAD);
 	qc_table_unlink(st, &st->queue_names,
 				  qc_hash_name(queue->database, qc_name_at(st, queue->name), queue->name_len),
 				  QC_REF(st, queue), offsetof(QcQueue, name_next));
@@ -230,7 +239,8 @@ qc_queue_rename(QcState *st, QcQueue *queue, QcRef *name, uint16_t *name_len)
 	QcRef		old = queue->name;
 	uint16_t	old_len = queue->name_len;
 
-	unlink_name(st, queue);
+	qc_assert_exclusive(st);
+	catalog_unlink_name(st, queue);
 	queue->name = *name;
 	queue->name_len = *name_len;
 	*name = old;
@@ -245,9 +255,10 @@ qc_queue_kill(QcState *st, QcQueue *queue)
 {
 	QcRef		ref = QC_REF(st, queue);
 
+	qc_assert_exclusive(st);
 	if (queue->state == QC_QUEUE_DEAD)
 		return;
-	unlink_name(st, queue);
+	catalog_unlink_name(st, queue);
 	queue->state = QC_QUEUE_DEAD;
 	queue->name_next = st->dead_queues;
 	st->dead_queues = ref;

@@ -10,16 +10,9 @@
 #include "core/delivery/standing.h"
 
 /*
- * Would a delivery of this position pass over messages?  Live, none does; a replay does not follow one that came after a
- * seek which is not part of this server's history: what it passes over would never be delivered.
+ * Attach one run of positions to the lease. A position that cannot be taken is skipped in
+ * recovery, and is an error otherwise.
  */
-static bool
-skips(const QcPartition *partition, const QcCursor *cursor, uint64_t position)
-{
-	return position > cursor->fetch && cursor->fetch < partition->stable;
-}
-
-/* One run of a delivery. */
 static QcStatus
 deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverItem *run,
 			QcError *err)
@@ -29,6 +22,7 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 	QcCursor   *cursor;
 	uint32_t	used;
 
+	qc_assert(lease->delivered == apply->seq);
 	if (partition == NULL)
 		return qc_error_set(err, QC_DAMAGED, "delivery from unknown partition %llu",
 							(unsigned long long) run->partition);
@@ -42,7 +36,11 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 		uint64_t	position = run->first + i;
 		QcFlight	   *flight;
 
-		if (apply->recovering && skips(partition, cursor, position))
+		/*
+		 * A delivery that jumps over visible messages followed a seek that is not part of this
+		 * server's history. Replaying it would leave those messages undelivered forever.
+		 */
+		if (apply->recovering && position > cursor->fetch && cursor->fetch < partition->stable)
 			continue;
 		flight = qc_cursor_take(st, cursor, position, run->attempt, !apply->recovering);
 		if (flight == NULL && apply->recovering)
@@ -67,6 +65,7 @@ qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
 	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(st, queue, deliver->group);
 	QcLease    *lease;
 
+	qc_assert_exclusive(st);
 	if (group == NULL)
 		return qc_error_set(err, QC_NOTFOUND, "delivery to unknown queue %llu or group %llu",
 							(unsigned long long) deliver->queue,

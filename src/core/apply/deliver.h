@@ -9,7 +9,11 @@
 
 #include "core/apply/apply.h"
 
-/* Deliver: new lease over these runs.	QC_FULL, QC_EXISTS, QC_DAMAGED. */
+/*
+ * Make a lease over the runs that the effect lists. Returns QC_NOTFOUND for an unknown queue or
+ * group, QC_EXISTS if the lease id is in use, QC_FULL if memory runs out, and QC_DAMAGED if a run
+ * does not fit the state.
+ */
 extern QcStatus qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
 								 const QcApply *apply, QcError *err);
 

@@ -9,10 +9,11 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
 
-/* The messages are gone, and so is what cursors and leases hold of them. */
+/* Remove a range of lost messages. Unlike retention, this frees their leased flights too. */
 static void
-lose(QcState *st, QcPartition *partition, const QcLostItem *item, bool credited)
+repair_remove_lost(QcState *st, QcPartition *partition, const QcLostItem *item, bool credited)
 {
+	qc_assert(item->first + item->count <= partition->next);
 	if (partition->side != QC_SIDE_NONE)
 	{
 		qc_side_remove_range(st, partition, item->first, item->count);
@@ -29,6 +30,7 @@ lose(QcState *st, QcPartition *partition, const QcLostItem *item, bool credited)
 QcStatus
 qc_repair_lost(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
+	qc_assert_exclusive(st);
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcLostItem	item;
@@ -42,7 +44,7 @@ qc_repair_lost(QcState *st, const QcApply *apply, const QcEffect *effect, QcErro
 		if (item.first > partition->next || item.count > partition->next - item.first)
 			return qc_error_set(err, QC_DAMAGED, "messages behind the end of partition %llu are lost",
 								(unsigned long long) item.partition);
-		lose(st, partition, &item, !apply->recovering);
+		repair_remove_lost(st, partition, &item, !apply->recovering);
 	}
 	return QC_OK;
 }
@@ -52,6 +54,7 @@ qc_repair_done(QcState *st, const QcRepair *repair)
 {
 	QcQueue    *queue = qc_queue_by_id(st, repair->queue);
 
+	qc_assert_exclusive(st);
 	if (queue == NULL || !queue->damaged)
 		return;
 	queue->damaged = 0;
@@ -62,6 +65,7 @@ qc_repair_done(QcState *st, const QcRepair *repair)
 bool
 qc_queue_damage(QcState *st, QcQueue *queue, uint64_t file, uint64_t position)
 {
+	qc_assert_exclusive(st);
 	if (queue->damaged || queue->state == QC_QUEUE_DEAD)
 		return false;
 	queue->damaged = 1;

@@ -1,21 +1,26 @@
 /*
  * repair.h
- *		What a repair does to the state: messages that cannot be read any more are gone, and the queue serves again.
+ *		The effects of a repair: unreadable messages are removed, and the queue serves again.
  *
- * Both are immediate effects that name what was found on the disk of the server that logged them, so that every replay, and
- * every copy, forgets the same messages, whether or not it could read them.	State lock.
+ * Both effects are immediate. They record the findings of the server that logged them, so every
+ * replay and every copy forgets the same messages, even if it could read them. All functions need
+ * the state lock exclusively.
  */
 #ifndef QC_APPLY_REPAIR_H
 #define QC_APPLY_REPAIR_H
 
 #include "core/apply/apply.h"
 
-/* Apply a lost effect.  QC_DAMAGED: positions that the partition never had. */
+/* Apply a lost effect. Returns QC_DAMAGED if it names positions that the partition never had. */
 extern QcStatus qc_repair_lost(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err);
 
+/* Apply a repair effect: put a damaged queue back into service. */
 extern void qc_repair_done(QcState *st, const QcRepair *repair);
 
-/* Put a queue out of service, unless it is: this place of its log is damaged.  true = it was in service. */
+/*
+ * Take a queue out of service, recording the damaged place in its log. Returns false if the queue
+ * was already damaged or dead.
+ */
 extern bool qc_queue_damage(QcState *st, QcQueue *queue, uint64_t file, uint64_t position);
 
 #endif							/* QC_APPLY_REPAIR_H */

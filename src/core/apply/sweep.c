@@ -21,9 +21,11 @@
 #define ALL			offsetof(QcQueue, all)
 #define OF_QUEUE	offsetof(QcPartition, of_queue)
 
-/* Scans of groups, and sweeps of dead ones, that have come as far as this partition go on behind it. */
+/*
+ * In the list of groups at `first`, move each scan that points at this partition to the next one.
+ */
 static void
-move_scans(QcState *st, const QcPartition *partition, QcRef first)
+sweep_move_scans(QcState *st, const QcPartition *partition, QcRef first)
 {
 	for (QcGroup *group = QC_AT(st, QcGroup, first); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
@@ -33,7 +35,10 @@ move_scans(QcState *st, const QcPartition *partition, QcRef first)
 	}
 }
 
-/* Free the objects of which a partition may have any number; true if none is left. */
+/*
+ * Free a partition's flights, items and index entries within *budget. Returns true if none is
+ * left.
+ */
 static bool
 sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
 {
@@ -52,12 +57,14 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	QcRef		ref = QC_REF(st, partition);
 	QcRef		next;
 
+	qc_assert_exclusive(st);
+	qc_assert(partition->pending.head == 0);
 	if (*budget == 0 || !sweep_contents(st, partition, budget))
 		return false;
 	*budget -= *budget > 0;
 	qc_partition_touch(st, partition);
-	move_scans(st, partition, queue->groups);
-	move_scans(st, partition, st->dead_groups);
+	sweep_move_scans(st, partition, queue->groups);
+	sweep_move_scans(st, partition, st->dead_groups);
 	if (st->retain_partition == ref)
 		st->retain_partition = partition->of_queue.next;
 	if (partition->side == QC_SIDE_NONE)
@@ -84,7 +91,10 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	return true;
 }
 
-/* Take the group's cursor out of a partition and free it; false if the budget was not enough for its slots. */
+/*
+ * Take the group's cursor out of a partition and free it; false if the budget was not enough for
+ * its flights.
+ */
 static bool
 sweep_cursor(QcState *st, QcPartition *partition, const QcGroup *group, uint32_t *budget)
 {
@@ -104,9 +114,12 @@ sweep_cursor(QcState *st, QcPartition *partition, const QcGroup *group, uint32_t
 	return true;
 }
 
-/* The group's dead letters go with it; false = an entry that adds to them is not settled. */
+/*
+ * Free a dead group's side queue. Returns false if the budget ran out, or if an unsettled entry or
+ * a credit may still refer to it.
+ */
 static bool
-free_side(QcState *st, QcGroup *group, uint32_t *budget)
+sweep_dead_letters(QcState *st, QcGroup *group, uint32_t *budget)
 {
 	QcPartition *side = qc_partition_by_id(st, group->dead_partition);
 	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
@@ -118,7 +131,10 @@ free_side(QcState *st, QcGroup *group, uint32_t *budget)
 	return qc_partition_free(st, side, budget);
 }
 
-/* Free the leases of a group that has no cursors left: a seek has emptied them.  True if none is left. */
+/*
+ * Free the leases of a group that has no cursors left: a seek has emptied them. True if none is
+ * left.
+ */
 static bool
 sweep_leases(QcState *st, QcGroup *group, uint32_t *budget)
 {
@@ -127,7 +143,10 @@ sweep_leases(QcState *st, QcGroup *group, uint32_t *budget)
 	return group->leases.head == 0;
 }
 
-/* The same for each group of a list that belongs to the queue. */
+/*
+ * Run sweep_leases for the queue's groups in the list at `first`. Returns true if no lease is
+ * left.
+ */
 static bool
 sweep_queue_leases(QcState *st, const QcQueue *queue, QcRef first, uint32_t *budget)
 {
@@ -152,12 +171,16 @@ qc_group_free(QcState *st, QcGroup *group)
 	qc_free_row(st, QC_CLASS_GROUP, QC_REF(st, group), &group->dirty);
 }
 
-/* Free rows of one dead group; true = nothing but the group itself is left. */
+/*
+ * Free a dead group's cursors, leases and dead letters within *budget, resuming at group->scan.
+ * Returns true if only the group object is left.
+ */
 static bool
 sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
 {
 	QcPartition *partition;
 
+	qc_assert(group->state == QC_GROUP_DEAD);
 	while ((partition = QC_AT(st, QcPartition, group->scan)) != NULL)
 	{
 		if (!sweep_cursor(st, partition, group, budget))
@@ -167,7 +190,7 @@ sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
 		if (*budget == 0)
 			return false;
 	}
-	return sweep_leases(st, group, budget) && free_side(st, group, budget);
+	return sweep_leases(st, group, budget) && sweep_dead_letters(st, group, budget);
 }
 
 bool
@@ -175,6 +198,7 @@ qc_group_sweep(QcState *st, uint32_t budget)
 {
 	QcRef	   *at = &st->dead_groups;
 
+	qc_assert_exclusive(st);
 	while (*at != 0)
 	{
 		QcGroup    *group = QC_AT(st, QcGroup, *at);
@@ -200,6 +224,7 @@ qc_group_free_dead(QcState *st, const QcQueue *queue)
 	QcRef	   *at = &st->dead_groups;
 	QcRef		of_queue = QC_REF(st, queue);
 
+	qc_assert_exclusive(st);
 	while (*at != 0)
 	{
 		QcGroup    *group = QC_AT(st, QcGroup, *at);
@@ -214,13 +239,18 @@ qc_group_free_dead(QcState *st, const QcQueue *queue)
 	}
 }
 
+/*
+ * Free a dead queue whose partitions and leases are gone, with its groups, ACL and name. If it was
+ * the last queue of its log, the log is abandoned.
+ */
 static void
-queue_free(QcState *st, QcQueue *queue)
+sweep_free_queue(QcState *st, QcQueue *queue)
 {
 	QcRef		ref = QC_REF(st, queue);
 	QcLog	   *log = QC_AT(st, QcLog, queue->log);
 	QcRef		next;
 
+	qc_assert(queue->state == QC_QUEUE_DEAD && queue->partitions.head == 0 && queue->pins == 0);
 	if (log != NULL)
 	{
 		assert(log->nqueues > 0);
@@ -251,6 +281,7 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 {
 	QcRef	   *at = &st->dead_queues;
 
+	qc_assert_exclusive(st);
 	while (*at != 0)
 	{
 		QcQueue    *queue = QC_AT(st, QcQueue, *at);
@@ -265,7 +296,7 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 				return true;
 		}
 
-		/* An open entry or a credit still points at a partition: come back when it is gone. */
+		/* An unsettled entry or a credit still points at a partition: come back when it is gone. */
 		if (partition != NULL || queue->pins > 0)
 		{
 			at = &queue->name_next;
@@ -275,7 +306,7 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 			!sweep_queue_leases(st, queue, st->dead_groups, &budget))
 			return true;
 		*at = queue->name_next;
-		queue_free(st, queue);
+		sweep_free_queue(st, queue);
 	}
 	return false;
 }

@@ -12,19 +12,22 @@
 
 #include "core/state/state.h"
 
-/* Free a partition without entries that are not settled, with its cursors, or the items of a side queue; false = the budget is used up. */
+/*
+ * Free a partition with its cursors, items and index entries. It must have no pending positions.
+ * Returns false if *budget ran out first; a later call continues the work.
+ */
 extern bool qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget);
 
 /* Free the group object: no cursor is left. */
 extern void qc_group_free(QcState *st, QcGroup *group);
 
-/* Free up to budget rows of dead groups; true = more to do. */
+/* Free up to budget rows of dead groups. Returns true if there is more to do. */
 extern bool qc_group_sweep(QcState *st, uint32_t budget);
 
 /* Free the dead groups of a queue whose partitions are gone. */
 extern void qc_group_free_dead(QcState *st, const QcQueue *queue);
 
-/* Free up to budget rows of dropped queues; true = more to do. */
+/* Free up to budget rows of dropped queues. Returns true if there is more to do. */
 extern bool qc_queue_sweep(QcState *st, uint32_t budget);
 
 #endif							/* QC_APPLY_SWEEP_H */

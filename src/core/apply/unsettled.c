@@ -1,10 +1,11 @@
 /*
  * unsettled.c
- *		Open entries: applied, not settled yet; settling them, and logging decisions.
+ *		Unsettled entries: beginning them, settling them and logging their decisions (see apply.h).
  *
- * Settling two entries in either order gives the same state: positions were taken when they were applied, a lease is
- * pinned by one entry at a time, and visibility moves on only over a settled prefix.  Entries that change groups are the
- * exception: their own commit logs their decision, and they are settled by that.
+ * Settling two entries in either order gives the same state. Their positions were taken when they
+ * were applied, a lease is pinned by one entry at a time, and visibility advances only over a
+ * settled prefix. Entries that change groups are the exception, and are settled by the decision
+ * that their own commit logs. All functions run under the state lock.
  */
 #include <assert.h>
 #include <stddef.h>
@@ -38,6 +39,7 @@ qc_apply_begin(QcState *st, QcApply *apply)
 {
 	QcUnsettled	   *unsettled;
 
+	qc_assert_exclusive(st);
 	st->seq = apply->seq;
 	apply->unsettled = 0;
 	if (apply->immediate)
@@ -57,7 +59,6 @@ qc_apply_begin(QcState *st, QcApply *apply)
 	return true;
 }
 
-/* The lists grow at their heads. */
 void
 qc_unsettled_turn(QcState *st, QcUnsettled *unsettled)
 {
@@ -86,22 +87,25 @@ qc_unsettled_turn(QcState *st, QcUnsettled *unsettled)
 }
 
 /*
- * Redriven letters were counted when they were pushed.  Their copies look like any push and may stand in later entries of
- * the transaction, so as many of the next messages go uncounted.  This way the counter never goes back.
+ * Redriven letters were counted when they were pushed. Their copies look like any push and may are
+ * in later entries of the transaction, so as many of the next messages go uncounted. This way the
+ * counter never goes back.
  */
 static void
-open_expect_copies(QcState *st, const QcUnsettledItem *item)
+unsettled_expect_copies(QcState *st, const QcUnsettledItem *item)
 {
 	const QcPartition *side = qc_partition_by_id(st, item->partition);
 
+	qc_assert(item->kind == QC_UNSETTLED_REDRIVE);
 	if (side == NULL)
 		return;
 	QC_AT(st, QcQueue, side->queue)->recounted += item->count;
 	qc_dirty_queue(st, QC_AT(st, QcQueue, side->queue));
 }
 
+/* Count messages as pushed, less the expected copies of redriven letters. */
 static void
-open_count_pushed(QcQueue *queue, uint64_t count)
+unsettled_count_pushed(QcQueue *queue, uint64_t count)
 {
 	uint64_t	copies = count < queue->recounted ? count : queue->recounted;
 
@@ -109,12 +113,17 @@ open_count_pushed(QcQueue *queue, uint64_t count)
 	queue->pushed += count - copies;
 }
 
-/* Settle the positions that the entry took. */
+/*
+ * Settle the positions that the entry took, and advance their partitions. A rollback also frees
+ * any flights that a replay has made for them. Dead letters and moved messages do not count as
+ * pushed.
+ */
 static void
-settle_pendings(QcState *st, QcUnsettled *unsettled, bool committed)
+unsettled_finish_positions(QcState *st, QcUnsettled *unsettled, bool committed)
 {
 	QcRef		next;
 
+	qc_assert(unsettled->decided == UNDECIDED);
 	for (QcRef ref = unsettled->pendings; ref != 0; ref = next)
 	{
 		QcPending  *pending = QC_AT(st, QcPending, ref);
@@ -124,7 +133,7 @@ settle_pendings(QcState *st, QcUnsettled *unsettled, bool committed)
 		next = pending->of_unsettled;
 		pending->settled = committed ? COMMITTED : ABORTED;
 		if (committed && partition->side != QC_SIDE_DEAD && !unsettled->moved)
-			open_count_pushed(queue, pending->count);
+			unsettled_count_pushed(queue, pending->count);
 		for (QcRef c = committed ? 0 : partition->cursors; c != 0;
 			 c = QC_AT(st, QcCursor, c)->next)
 			qc_cursor_void(st, QC_AT(st, QcCursor, c), pending->first, pending->count);
@@ -134,9 +143,14 @@ settle_pendings(QcState *st, QcUnsettled *unsettled, bool committed)
 	unsettled->pendings = 0;
 }
 
-/* Positions of a lease become done, with or without the lease (whose delivery recovery may have lost). */
+/*
+ * Finish the messages of a committed ACK, DEAD or DROP item, and count them. They are normally
+ * finished through their lease, which is remembered if it is now wholly acknowledged. Messages
+ * that the lease does not hold, for instance because recovery lost the delivery, are finished
+ * through the cursor.
+ */
 static void
-settle_ack(QcState *st, const QcUnsettledItem *item)
+unsettled_finish_answer(QcState *st, const QcUnsettledItem *item)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 	QcLease    *lease = qc_lease_by_id(st, item->lease);
@@ -162,7 +176,7 @@ settle_ack(QcState *st, const QcUnsettledItem *item)
 	cursor = n == item->count || group == NULL ? NULL :
 		qc_group_cursor(st, group, partition, false, &used);
 
-	/* What was delivered before a seek is not what the cursor will deliver again. */
+	/* An answer to a delivery from before a seek must not finish messages that are due again. */
 	if (cursor != NULL &&
 		(item->delivered >= cursor->sought || QC_MUTATED(QC_MUTANT_ANSWER_AFTER_SEEK)))
 	{
@@ -184,32 +198,41 @@ settle_ack(QcState *st, const QcUnsettledItem *item)
 		qc_dirty_group(st, group);
 }
 
-/* Remember the ack of a part, after all acks of its entry.  A lease that is now acknowledged whole answers for its parts. */
+/*
+ * Remember the ack of a part, after all acks of its entry. A lease that is now acknowledged whole
+ * answers for its parts.
+ */
 static void
-open_keep_receipt(QcState *st, const QcUnsettledItem *item)
+unsettled_keep_receipt(QcState *st, const QcUnsettledItem *item)
 {
+	qc_assert(item->kind == QC_UNSETTLED_RECEIPT);
 	if (item->partition != 0 && qc_acked_find(st, item->lease) == NULL)
 		qc_acked_remember(st, item->partition, item->first, item->count);
 }
 
-/* A live group of the queue. */
+/* Return the queue's group with this id if it is live, otherwise NULL. */
 static QcGroup *
-live_group(QcState *st, const QcQueue *queue, uint64_t id)
+unsettled_live_group(QcState *st, const QcQueue *queue, uint64_t id)
 {
 	QcGroup    *group = qc_group_by_id(st, queue, id);
 
 	return group == NULL || group->state != QC_GROUP_LIVE ? NULL : group;
 }
 
-/* A group that is on its way comes to live, or does not. */
+/*
+ * Settle a group that a create or a seek has made: open it, or let it replace its predecessor. It
+ * is killed instead if the entry was rolled back or the predecessor is gone.
+ */
 static void
-settle_new_group(QcState *st, QcQueue *queue, const QcUnsettledItem *item, bool committed)
+unsettled_finish_new_group(QcState *st, QcQueue *queue, const QcUnsettledItem *item, bool committed)
 {
 	bool		seek = item->kind == QC_UNSETTLED_GROUP_SEEK;
 	QcGroup    *group = qc_group_by_id(st, queue, seek ? item->first : item->group);
-	QcGroup    *old = seek ? live_group(st, queue, item->group) : NULL;
+	QcGroup    *old = seek ? unsettled_live_group(st, queue, item->group) : NULL;
 
-	/* Recovery promises nothing. */
+	qc_assert(seek || item->kind == QC_UNSETTLED_GROUP_CREATE);
+
+	/* Recovery takes no credits, so these counts may be 0. */
 	if (queue->credited_groups > 0)
 		queue->credited_groups--;
 	if (queue->creating > 0 && !seek)
@@ -225,34 +248,38 @@ settle_new_group(QcState *st, QcQueue *queue, const QcUnsettledItem *item, bool 
 }
 
 static void
-settle_seek(QcState *st, const QcUnsettledItem *item)
+unsettled_finish_seek(QcState *st, const QcUnsettledItem *item)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 	QcGroup    *group = partition == NULL ? NULL :
-		live_group(st, QC_AT(st, QcQueue, partition->queue), item->group);
+		unsettled_live_group(st, QC_AT(st, QcQueue, partition->queue), item->group);
 
 	if (group != NULL)
 		qc_group_seek(st, group, partition, item->first, st->seq);
 }
 
 static bool
-is_group_item(const QcUnsettledItem *item)
+unsettled_is_group_item(const QcUnsettledItem *item)
 {
 	return item->kind == QC_UNSETTLED_GROUP_CREATE || item->kind == QC_UNSETTLED_GROUP_DROP ||
 		item->kind == QC_UNSETTLED_GROUP_SEEK || item->kind == QC_UNSETTLED_SEEK;
 }
 
-/* What an entry does to groups, in the order in which it was asked for. */
+/*
+ * Settle an item that creates, drops or seeks a group. A rollback only has a new group to undo.
+ * Items whose queue, partition or group is gone are ignored.
+ */
 static void
-settle_group_item(QcState *st, const QcUnsettledItem *item, bool committed)
+unsettled_finish_group_item(QcState *st, const QcUnsettledItem *item, bool committed)
 {
 	QcQueue    *queue;
 	QcGroup    *group;
 
+	qc_assert(unsettled_is_group_item(item));
 	if (item->kind == QC_UNSETTLED_SEEK)
 	{
 		if (committed)
-			settle_seek(st, item);
+			unsettled_finish_seek(st, item);
 		return;
 	}
 	queue = qc_queue_by_id(st, item->partition);
@@ -260,24 +287,25 @@ settle_group_item(QcState *st, const QcUnsettledItem *item, bool committed)
 		return;
 	if (item->kind == QC_UNSETTLED_GROUP_CREATE || item->kind == QC_UNSETTLED_GROUP_SEEK)
 	{
-		settle_new_group(st, queue, item, committed);
+		unsettled_finish_new_group(st, queue, item, committed);
 		return;
 	}
-	group = committed ? live_group(st, queue, item->group) : NULL;
+	group = committed ? unsettled_live_group(st, queue, item->group) : NULL;
 	if (group != NULL)
 		qc_group_kill(st, group);
 }
 
 /*
- * A purge whose commit has not logged it (its server went down): it takes place now, and spares those that are not
- * decided yet either, as well as the messages of its own entry.
+ * Carry out a committed purge whose server went down before logging it. The messages of undecided
+ * entries survive, including those of the purge's own entry.
  */
 static void
-settle_purge(QcState *st, const QcUnsettledItem *item)
+unsettled_finish_purge(QcState *st, const QcUnsettledItem *item)
 {
 	QcQueue    *queue = qc_queue_by_id(st, item->first);
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 
+	qc_assert(item->kind == QC_UNSETTLED_PURGE);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return;
 	if (item->partition == 0)
@@ -286,9 +314,12 @@ settle_purge(QcState *st, const QcUnsettledItem *item)
 		qc_purge_partition(st, partition, NULL);
 }
 
-/* The definition replaces the queue's, which may be gone by now. */
+/*
+ * Install a queue's new definition, or discard it if the entry was rolled back or the queue is
+ * gone.
+ */
 static void
-settle_alter(QcState *st, const QcUnsettledItem *item, bool committed)
+unsettled_finish_alter(QcState *st, const QcUnsettledItem *item, bool committed)
 {
 	QcQueue    *queue = qc_queue_by_id(st, item->partition);
 
@@ -305,7 +336,7 @@ settle_alter(QcState *st, const QcUnsettledItem *item, bool committed)
 
 /* Does the item end positions of a lease? */
 static bool
-answers(const QcUnsettledItem *item)
+unsettled_is_answer(const QcUnsettledItem *item)
 {
 	return item->kind == QC_UNSETTLED_ACK || item->kind == QC_UNSETTLED_DEAD || item->kind == QC_UNSETTLED_DROP;
 }
@@ -316,10 +347,11 @@ qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 {
 	QcQueue    *queue;
 
-	if (answers(item))
+	qc_assert_exclusive(st);
+	if (unsettled_is_answer(item))
 	{
 		if (committed)
-			settle_ack(st, item);
+			unsettled_finish_answer(st, item);
 		if (item->side_item != 0)
 			qc_side_settle(st, QC_AT(st, QcSideItem, item->side_item), committed);
 		return;
@@ -342,7 +374,7 @@ qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 	}
 	if (item->kind == QC_UNSETTLED_QUEUE_ALTER)
 	{
-		settle_alter(st, item, committed);
+		unsettled_finish_alter(st, item, committed);
 		return;
 	}
 	if (item->kind != QC_UNSETTLED_QUEUE_CREATE && item->kind != QC_UNSETTLED_QUEUE_DROP)
@@ -359,16 +391,16 @@ qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 		qc_queue_kill(st, queue);
 }
 
-/* Leases that the entry pinned and that still hold something run again. */
+/* Unpin the surviving leases that the entry pinned, which restarts their clocks. */
 static void
-unpin(QcState *st, const QcUnsettled *unsettled, int64_t monotonic)
+unsettled_unpin_leases(QcState *st, const QcUnsettled *unsettled, int64_t monotonic)
 {
 	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
 		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 		QcLease    *lease = NULL;
 
-		if (answers(item))
+		if (unsettled_is_answer(item))
 			lease = qc_lease_by_id(st, item->lease);
 		if (lease != NULL && lease->pin_seq == unsettled->seq)
 			qc_lease_unpin(st, lease, monotonic);
@@ -381,19 +413,11 @@ qc_unsettled_list_decided(QcState *st, QcUnsettled *unsettled)
 {
 	QcRef		after = st->decided.tail;
 
+	qc_assert(unsettled->decided != UNDECIDED);
 	while (after != 0 && QC_AT(st, QcUnsettled, after)->seq > unsettled->seq)
 		after = QC_AT(st, QcUnsettled, after)->all.prev;
 	qc_list_insert(st, &st->decided, after, QC_REF(st, unsettled), ALL);
 	st->ndecided++;
-}
-
-/* A joint entry has been decided, in memory: it stays until the log says so too. */
-static void
-wait_for_log(QcState *st, QcUnsettled *unsettled)
-{
-	qc_list_remove(st, &st->unsettled, QC_REF(st, unsettled), ALL);
-	qc_unsettled_list_decided(st, unsettled);
-	qc_dirty_unsettled(st, unsettled);
 }
 
 void
@@ -407,22 +431,22 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 	for (QcRef ref = committed ? unsettled->items : 0; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
 		if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_PURGE)
-			settle_purge(st, QC_AT(st, QcUnsettledItem, ref));
+			unsettled_finish_purge(st, QC_AT(st, QcUnsettledItem, ref));
 		else if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_REDRIVE)
-			open_expect_copies(st, QC_AT(st, QcUnsettledItem, ref));
+			unsettled_expect_copies(st, QC_AT(st, QcUnsettledItem, ref));
 	}
-	settle_pendings(st, unsettled, committed);
+	unsettled_finish_positions(st, unsettled, committed);
 	qc_dedup_settle(st, unsettled, committed);
 	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 		qc_settle_item(st, QC_AT(st, QcUnsettledItem, ref), committed, monotonic);
 	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
-		if (is_group_item(QC_AT(st, QcUnsettledItem, ref)))
-			settle_group_item(st, QC_AT(st, QcUnsettledItem, ref), committed);
+		if (unsettled_is_group_item(QC_AT(st, QcUnsettledItem, ref)))
+			unsettled_finish_group_item(st, QC_AT(st, QcUnsettledItem, ref), committed);
 		else if (committed && QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_RECEIPT)
-			open_keep_receipt(st, QC_AT(st, QcUnsettledItem, ref));
+			unsettled_keep_receipt(st, QC_AT(st, QcUnsettledItem, ref));
 	}
-	unpin(st, unsettled, monotonic);
+	unsettled_unpin_leases(st, unsettled, monotonic);
 	for (QcRef ref = unsettled->items; ref != 0; ref = next)
 	{
 		next = QC_AT(st, QcUnsettledItem, ref)->next;
@@ -436,7 +460,12 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 	if (unsettled->xid == 0)
 		qc_unsettled_forget(st, unsettled);
 	else
-		wait_for_log(st, unsettled);
+	{
+		/* A joint entry stays until its decision is in the log. */
+		qc_list_remove(st, &st->unsettled, QC_REF(st, unsettled), ALL);
+		qc_unsettled_list_decided(st, unsettled);
+		qc_dirty_unsettled(st, unsettled);
+	}
 }
 
 void
@@ -445,14 +474,16 @@ qc_unsettled_forget(QcState *st, QcUnsettled *unsettled)
 	bool		decided = unsettled->decided != UNDECIDED && unsettled->xid != 0;
 
 	assert(unsettled->pendings == 0 && unsettled->items == 0);
+	qc_assert_exclusive(st);
 	qc_list_remove(st, decided ? &st->decided : &st->unsettled, QC_REF(st, unsettled), ALL);
 	st->nunsettled--;
 	st->ndecided -= decided;
 	qc_free_row(st, QC_CLASS_UNSETTLED, QC_REF(st, unsettled), &unsettled->dirty);
 }
 
+/* May the decision be logged? A commit may only after its WAL record is flushed. */
 static bool
-loggable(const QcUnsettled *unsettled, uint64_t flushed)
+unsettled_is_loggable(const QcUnsettled *unsettled, uint64_t flushed)
 {
 	return unsettled->decided == ABORTED || (unsettled->decided == COMMITTED && unsettled->lsn <= flushed);
 }
@@ -464,11 +495,13 @@ qc_unsettled_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_
 	uint32_t	seen = 0;
 	uint32_t	n = 0;
 
-	/* Those whose commit records are not flushed are the newest ones, mostly. */
+	qc_assert_locked(st);
+
+	/* Unflushed commits are usually the newest, so a short search is enough. */
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->decided.head);
 		 unsettled != NULL && n < max && seen < 2 * max; unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		n += loggable(unsettled, flushed);
+		n += unsettled_is_loggable(unsettled, flushed);
 		seen++;
 	}
 	if (n == 0)
@@ -480,7 +513,7 @@ qc_unsettled_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_
 	{
 		QcDecisionItem item = {.seq = unsettled->seq, .lsn = unsettled->lsn};
 
-		if (!loggable(unsettled, flushed))
+		if (!unsettled_is_loggable(unsettled, flushed))
 			continue;
 		item.committed = unsettled->decided == COMMITTED;
 		qc_effect_put_item(w, QC_EFFECT_DECISION, &item);

@@ -1,0 +1,52 @@
+/*
+ * common.c
+ *		Steps that the effects of this room share.
+ */
+#include "core/apply/common.h"
+
+#include "core/delivery/lease.h"
+
+QcStatus
+qc_apply_full(QcError *err)
+{
+	return qc_error_set(err, QC_FULL, "state memory is full");
+}
+
+QcStatus
+qc_apply_unknown_partition(const QcState *st, const QcApply *apply, uint64_t id, QcError *err)
+{
+	if (apply->recovering && id < st->next_partition_id)
+		return QC_OK;
+	return qc_error_set(err, QC_DAMAGED, "unknown partition %llu", (unsigned long long) id);
+}
+
+QcQueue *
+qc_apply_find_queue(QcState *st, uint64_t id)
+{
+	QcQueue    *queue = qc_queue_by_id(st, id);
+
+	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : queue;
+}
+
+QcStatus
+qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *model, QcError *err)
+{
+	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_UNSETTLED_ITEM, !apply->recovering);
+	QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
+	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
+	QcLease    *lease;
+
+	qc_assert_exclusive(st);
+	qc_assert(apply->unsettled != 0);
+	if (item == NULL)
+		return qc_apply_full(err);
+	*item = *model;
+	item->next = unsettled->items;
+	unsettled->items = ref;
+	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);
+	item->delivered = lease == NULL ? UINT64_MAX : lease->delivered;
+	if (lease != NULL && (lease->pin_seq == 0 || lease->pin_seq == QC_PIN_CREDITED ||
+						  lease->pin_seq == apply->seq))
+		qc_lease_pin(st, lease, apply->seq);
+	return QC_OK;
+}

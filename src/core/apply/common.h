@@ -1,0 +1,30 @@
+/*
+ * common.h
+ *		Steps that the effects of this room share.
+ *
+ * Only core/apply calls these functions, holding the state lock exclusively.
+ */
+#ifndef QC_APPLY_COMMON_H
+#define QC_APPLY_COMMON_H
+
+#include "core/apply/apply.h"
+
+/* Report that the state memory is full, and return QC_FULL. */
+extern QcStatus qc_apply_full(QcError *err);
+
+/*
+ * Judge an effect on an unknown partition. Recovery skips it (QC_OK) if the id was once given out,
+ * since the partition was dropped later or never came to exist. Anything else is QC_DAMAGED.
+ */
+extern QcStatus qc_apply_unknown_partition(const QcState *st, const QcApply *apply, uint64_t id, QcError *err);
+
+/* Return the queue of an effect, or NULL if it has been dropped. */
+extern QcQueue *qc_apply_find_queue(QcState *st, uint64_t id);
+
+/*
+ * Attach a copy of `model` to the unsettled entry. If it names a lease, pin that lease unless
+ * another entry has. Returns QC_FULL if recovery runs out of memory.
+ */
+extern QcStatus qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *model, QcError *err);
+
+#endif							/* QC_APPLY_COMMON_H */
