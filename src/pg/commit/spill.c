@@ -4,10 +4,30 @@
  */
 #include "pg/commit/spill.h"
 
+#include "commands/tablespace.h"
 #include "storage/buffile.h"
 #include "utils/memutils.h"
+#include "utils/resowner.h"
 
 static BufFile *file;
+static ResourceOwner owner;		/* owns nothing but the file */
+
+/* Create the file.  It outlives subtransactions, so it must not belong to any of them. */
+static void
+spill_create(void)
+{
+	MemoryContext caller_context = MemoryContextSwitchTo(TopTransactionContext);
+	ResourceOwner caller_owner = CurrentResourceOwner;
+
+	/* This reads catalogs, whose locks and buffers belong to the caller. */
+	PrepareTempTablespaces();
+	if (owner == NULL)
+		owner = ResourceOwnerCreate(TopTransactionResourceOwner, "qlog spill");
+	CurrentResourceOwner = owner;
+	file = BufFileCreateTemp(false);
+	CurrentResourceOwner = caller_owner;
+	MemoryContextSwitchTo(caller_context);
+}
 
 static void
 spill_seek(int number, off_t offset)
@@ -22,13 +42,7 @@ void
 qlog_spill_begin(const QlogSpilled *at, uint64 behind)
 {
 	if (file == NULL)
-	{
-		MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
-
-		/* It outlives subtransactions, so it must belong to none of their resource owners. */
-		file = BufFileCreateTemp(true);
-		MemoryContextSwitchTo(caller);
-	}
+		spill_create();
 	spill_seek(at == NULL ? 0 : at->file, at == NULL ? 0 : at->offset + (off_t) behind);
 }
 
@@ -56,7 +70,14 @@ qlog_spill_get(const QlogSpilled *at, void *bytes, size_t size)
 void
 qlog_spill_reset(void)
 {
-	if (file != NULL)
-		BufFileClose(file);
+	if (owner == NULL)
+		return;
+
+	/* BufFileClose would write the buffer out, which may raise.  The owner only closes the file. */
+	ResourceOwnerRelease(owner, RESOURCE_RELEASE_BEFORE_LOCKS, false, false);
+	ResourceOwnerRelease(owner, RESOURCE_RELEASE_LOCKS, false, false);
+	ResourceOwnerRelease(owner, RESOURCE_RELEASE_AFTER_LOCKS, false, false);
+	ResourceOwnerDelete(owner);
+	owner = NULL;
 	file = NULL;
 }

@@ -2,8 +2,8 @@
  * spill.h
  *		A temporary file for staged messages that do not fit into memory.
  *
- * It is an ordinary temporary file of PostgreSQL: it counts against temp_file_limit and is removed
- * at the end of the transaction or the process. The caller is stage.c.
+ * It is an ordinary temporary file of PostgreSQL: it obeys temp_tablespaces and temp_file_limit,
+ * and is removed at the end of the transaction or the process. The caller is stage.c.
  */
 #ifndef QLOG_COMMIT_SPILL_H
 #define QLOG_COMMIT_SPILL_H
@@ -32,7 +32,7 @@ extern QlogSpilled qlog_spill_put(const void *bytes, size_t size);
 /* Read bytes at a position, or after the previous read if at is NULL. May raise. */
 extern void qlog_spill_get(const QlogSpilled *at, void *bytes, size_t size);
 
-/* Remove the file at the end of the transaction. */
+/* Remove the file at the end of the transaction, before its resources are released. Never raises. */
 extern void qlog_spill_reset(void);
 
 #endif							/* QLOG_COMMIT_SPILL_H */

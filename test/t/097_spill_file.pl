@@ -1,0 +1,30 @@
+# The temporary file of a large transaction: where it lies, and that a file which cannot grow fails only its statement.
+
+use strict;
+use warnings;
+
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('spill', conf => ['allow_in_place_tablespaces = on']);
+my $push = "select count(queue_push('q', repeat('x', 100000)::bytea)) from generate_series(1, 200)";
+my $files = "select count(*) from pg_tablespace, pg_ls_tmpdir(oid) where spcname = 'scratch'";
+my $pushed = "select pushed from qlog_stat_queues where queue = 'q'";
+
+$node->sql("create tablespace scratch location ''; select queue_create('q')");
+is($node->sql("set temp_tablespaces = scratch; begin; savepoint s; $push; release s; $files; commit; $files; $pushed"),
+	"200\n1\n0\n200", 'the file lies in temp_tablespaces, outlives its savepoint and goes at COMMIT');
+
+# The failed write leaves bytes in the file's buffer. The end of the transaction must not try to write them again.
+foreach my $case ([ 'rollback', 200 ], [ "rollback to s; select from queue_push('q', '1'); commit", 201 ])
+{
+	my ($end, $total) = @$case;
+	my (undef, $out, $err) = $node->psql('postgres',
+		"\\set VERBOSITY sqlstate\nset temp_file_limit = '1MB'; begin; savepoint s; $push; $end; $pushed", on_error_stop => 0);
+
+	is(join(',', $err =~ /([A-Z]+:\s+\w+)/g), 'ERROR:  53400', "$end: only the push fails");
+	is($out, $total, "$end: the session goes on");
+}
+$node->stop;
+
+done_testing();
