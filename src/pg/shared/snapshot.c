@@ -50,13 +50,12 @@ snapshot_check_failure(uint32 failures)
 static void
 snapshot_request_and_wait(pg_atomic_uint32 *asked, pg_atomic_uint32 *done)
 {
+	uint32		failures = pg_atomic_read_u32(&qlog_shared->checkpoint_failures);
 	uint32		number = pg_atomic_add_fetch_u32(asked, 1);
-	uint32		failures;
 
 	Assert(!qlog_holds_state());
 	pg_atomic_write_u32(&qlog_shared->resting, 0);
 	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
-	failures = pg_atomic_read_u32(&qlog_shared->checkpoint_failures);
 	ConditionVariablePrepareToSleep(&qlog_shared->checkpoint_cv);
 	while ((int32) (pg_atomic_read_u32(done) - number) < 0)
 	{
