@@ -7,9 +7,10 @@ BEGIN
 	END LOOP;
 	RETURN false;
 END $$;
-SELECT queue_push('later', '3', deliver_at => clock_timestamp() + '900 ms') AS a \gset
-SELECT queue_push('later', '1', deliver_at => clock_timestamp() + '500 ms', headers => '{"h": 1}') AS b \gset
-SELECT queue_push('later', '2', 'p', deliver_at => clock_timestamp() + '600 ms') AS c \gset
+SELECT queue_create('later'), queue_create('later many'), clock_timestamp() + '3 s' AS due \gset
+SELECT queue_push('later', '3', deliver_at => timestamptz :'due' + '400 ms') AS a \gset
+SELECT queue_push('later', '1', deliver_at => timestamptz :'due', headers => '{"h": 1}') AS b \gset
+SELECT queue_push('later', '2', 'p', deliver_at => timestamptz :'due' + '100 ms') AS c \gset
 SELECT queue_push('later', '0') AS d \gset
 SELECT queue_push('later', '4', deliver_at => now() - interval '1 day'), queue_push('later', '5', deliver_at => '-infinity') \gset
 SELECT payload FROM queue_peek('later');
@@ -24,7 +25,7 @@ SELECT partition, payload FROM queue_pop('later', 10);
 
 -- Many of one time, in a batch and of several partitions: in the order of the pushes.
 SELECT count(*) FROM queue_push_batch('later many', (SELECT array_agg(i::text) FROM generate_series(1, 1000) AS i), (SELECT array_agg('p' || i % 2) FROM generate_series(1, 1000) AS i), deliver_at => clock_timestamp() + '300 ms');
-SELECT delayed, partitions FROM qlog_stat_queues JOIN qlog_queues USING (queue) WHERE queue = 'later many';
+SELECT delayed + ready AS waiting, partitions FROM qlog_stat_queues JOIN qlog_queues USING (queue) WHERE queue = 'later many';
 SELECT wait_for('later many', 1000);
 SELECT partition, count(*), bool_and(payload::text::int = 2 * "position" + CASE partition WHEN 'p1' THEN 1 ELSE 2 END) AS in_order FROM queue_peek('later many', batch => 2000) GROUP BY 1 ORDER BY 1;
 

@@ -316,7 +316,7 @@ rule('no return or goto out of PG_TRY',
 	{
 		$sqlstate{$1} = $2 =~ tr/A-Z0-9//cdr if /^#define (ERRCODE_\w+) MAKE_SQLSTATE\(([^)]*)\)/;
 	}
-	my $ours = join '', map { text_of($_) } grep { /errcodes\.h$/ } @tracked;
+	my $ours = join '', map { text_of($_) } grep { /sqlstates\.h$/ } @tracked;
 	$sqlstate{$1} = $2 =~ tr/A-Z0-9//cdr while $ours =~ /^#define (QLOG_ERRCODE_\w+)\s+MAKE_SQLSTATE\(([^)]*)\)/mg;
 	$comment{$1} .= " $2" while $sql =~ /COMMENT ON (?:FUNCTION|PROCEDURE) (\w+)\([^)]*\) IS\s*'((?:[^']|'')*)'/g;
 	push @{ $functions{ $2 // $1 } }, $1
