@@ -39,7 +39,7 @@ qc_delay_add(QcState *st, const QcEffect *effect, bool credited, QcError *err)
 	return QC_OK;
 }
 
-/* Arm an item's timer for its due time, or for now if that has passed. */
+/* Arm an item's timer for its due time. An overdue item fires at the next tick. */
 static void
 delay_arm(QcState *st, QcSideItem *item, int64_t monotonic)
 {
