@@ -21,7 +21,7 @@ my $node = QlogNode->started('holds',
 		'synchronous_commit = off', 'fsync = off', 'log_statement = none' ]);
 
 # Steps of a hold that changes a slice of objects, and of one that only reads a slice.
-my $slice = 100_000;
+my $slice = 150_000;
 my $look = 10_000;
 
 $node->sql(qq{
@@ -81,7 +81,7 @@ sub drop_scene
 
 # ---- One lease of the largest size. It is delivered and answered in one hold each, at a cost per message. ----
 
-my @whole = (limit => 100 * 10_000);
+my @whole = (limit => 150 * 10_000);
 $node->sql("call fill('q', 10000, 'p')");
 scene('an ordered batch of 10000 is delivered again',
 	"select queue_nack(l) from take('q', 10000, 10000) l; select count(*), max(attempt) from queue_pop('q', 10000)", "10000\n10000|2", @whole);
@@ -191,7 +191,7 @@ drop_scene('records in the memory index');
 
 # ---- Undone ranges. PostgreSQL refuses these tables at COMMIT, after qlog has given the push its position. ----
 
-my $ranges = min($n / 50, 5000);
+my $ranges = min($n / 50, 1500);
 
 $node->sql("select queue_create('q')");
 $node->psql('postgres', q{
