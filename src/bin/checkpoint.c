@@ -83,7 +83,7 @@ checkpoint_add_partition(DumpRows *rows, uint64_t id, QcReader *r)
 /* A QcRowVisitor that counts a row in a DumpRows, and collects the mark, queues and partitions. */
 static QcStatus
 checkpoint_count_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
-		 QcError *err)
+					 QcError *err)
 {
 	DumpRows   *rows = context;
 	bool		room = true;

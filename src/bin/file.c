@@ -293,7 +293,7 @@ uint64_t
 dump_log_file(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t file_id,
 			  bool (*later) (void *context), void *context)
 {
-	FileWalk		w = {.dump = dump, .log = log, .file = file, .later = later, .context = context,
+	FileWalk	w = {.dump = dump, .log = log, .file = file, .later = later, .context = context,
 		.at = QC_FILE_HEADER_SIZE};
 	QcFileHeader header;
 	QcError		reason;
@@ -314,7 +314,7 @@ dump_log_file(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t file_id,
 void
 dump_cut_file(Dump *dump, DumpLog *log, const DumpFile *file)
 {
-	FileWalk		w = {.dump = dump, .log = log, .file = file};
+	FileWalk	w = {.dump = dump, .log = log, .file = file};
 
 	log->stats.files++;
 	file_print_header(dump, file, NULL);

@@ -81,7 +81,7 @@ follow_next_file(const Follow *follow, const Tail *tail, uint64_t after)
  */
 static QcStatus
 follow_read_record(Follow *follow, uint64_t log, uint64_t file, const char *path, uint64_t position, QcRecord *record,
-			uint64_t *size, QcError *err)
+				   uint64_t *size, QcError *err)
 {
 	const QcIo *io = follow->dump->io;
 	uint8_t		header[QC_FILE_HEADER_SIZE];

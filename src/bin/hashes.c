@@ -48,7 +48,7 @@ hashes_print(Dump *dump, const DumpFile *file)
  */
 static QcStatus
 hashes_build_expected(const DumpFile *log_file, uint64_t file_id, uint64_t log_length, QcHashesBuild *made,
-	  const uint8_t **bytes, size_t *len)
+					  const uint8_t **bytes, size_t *len)
 {
 	QcStatus	status = QC_OK;
 	uint64_t	size;

@@ -164,7 +164,7 @@ other_wal_kind_name(QcWalKind kind)
 /* Print one stash record. Its checksum is correct, so an undecodable body is damage, not a tear. */
 static void
 other_dump_stash_record(Dump *dump, const DumpFile *file, uint64_t at, uint64_t size,
-			 const QcStashRecord *stashed)
+						const QcStashRecord *stashed)
 {
 	DumpRow    *row = &dump->row;
 	QcWalEntry	entry;

@@ -59,7 +59,7 @@ struct DumpParts
 	LogStart   *logs;
 	uint32_t	nlogs;
 	uint32_t	logs_cap;
-	uint64_t	current_seq;		/* entry whose message records were added last */
+	uint64_t	current_seq;	/* entry whose message records were added last */
 	uint32_t	current_records;
 	uint64_t	durable_seq;	/* the largest that any entry states */
 	uint64_t	last_seq;

@@ -132,7 +132,7 @@ typedef struct Dump
 	uint64_t	shown;			/* records that passed the filters */
 	DumpStats	total;
 	uint64_t	directory_id;	/* 0 = not known */
-	uint64_t	low_water;			/* entries up to this seq may have been reclaimed */
+	uint64_t	low_water;		/* entries up to this seq may have been reclaimed */
 	bool		failed;			/* something could not be read */
 	DumpParts  *parts;			/* collected in a directory with --verify, otherwise NULL */
 	uint8_t    *raw;			/* buffer for unpacked payloads */

@@ -248,7 +248,7 @@ typedef struct EffectSearch
 static void
 record_match_field(void *context, const QcField *field)
 {
-	EffectSearch	   *search = context;
+	EffectSearch *search = context;
 
 	if (field->is_string)
 		return;
@@ -269,7 +269,7 @@ record_effects_pass(const DumpOptions *options, const QcEntry *entry)
 	QcEffect	effect;
 	QcError		err;
 	bool		kind_found = options->effect == DUMP_ANY;
-	EffectSearch		search = {.options = options, .found = !options->one_partition && !options->one_queue};
+	EffectSearch search = {.options = options, .found = !options->one_partition && !options->one_queue};
 
 	for (uint32_t i = 0; i < entry->neffects && qc_effect_get(&effects, &effect, &err) == QC_OK; i++)
 	{
@@ -365,7 +365,7 @@ dump_record(Dump *dump, DumpLog *log, const DumpFile *file, uint64_t position,
 			const QcRecord *record)
 {
 	const DumpOptions *options = &dump->options;
-	RecordContent		content;
+	RecordContent content;
 	QcError		err;
 
 	record_read_content(dump, log, record, &content, &err);

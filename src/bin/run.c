@@ -25,7 +25,7 @@
 /* Compare a single log file with the derived file of this kind beside it, if there is one. */
 static void
 run_check_derived(Dump *dump, const DumpDerived *derived, const DumpFile *log_file, const char *log_name,
-			uint64_t file_id, uint64_t log_length)
+				  uint64_t file_id, uint64_t log_length)
 {
 	char		name[32];
 	char		path[PATH_SIZE];

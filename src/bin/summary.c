@@ -156,7 +156,7 @@ typedef struct ExtraFiles
 static bool
 summary_count_extra_file(void *context, const char *name, bool is_directory)
 {
-	ExtraFiles	   *extra = context;
+	ExtraFiles *extra = context;
 	uint64_t	id;
 
 	(void) is_directory;
@@ -187,7 +187,7 @@ static void
 summary_print_log(Dump *dump, QcLayout layout, uint64_t log)
 {
 	DumpRow    *row = &dump->row;
-	ExtraFiles		extra = {0};
+	ExtraFiles	extra = {0};
 	uint64_t   *files;
 	uint32_t	n;
 	uint64_t	bytes = 0;

@@ -117,7 +117,7 @@ lmdb_close(QsStore *base)
 /* Write a row with its checksum, which is also returned in *checksum. */
 static int
 lmdb_put_row(const QsLmdb *store, MDB_txn *txn, MDB_val *key, const void *value, size_t value_len,
-		uint64_t *checksum)
+			 uint64_t *checksum)
 {
 	MDB_val		data = {.mv_size = CHECKSUM_SIZE + value_len};
 	uint8_t    *to;
@@ -260,7 +260,7 @@ lmdb_apply(QsStore *base, const void *batch, size_t len, QcError *err)
  */
 static QcStatus
 lmdb_visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, RowSums *sums,
-		  QsVisitor visit, void *context, QcError *err)
+			   QsVisitor visit, void *context, QcError *err)
 {
 	const uint8_t *stored = data->mv_data;
 	const uint8_t *value = stored + CHECKSUM_SIZE;

@@ -150,7 +150,7 @@ check_mark_used(const LmdbCheck *check, uint64_t page, uint64_t count)
 	qc_assert(count > 0);
 	if (page < 2 || page > check->last_page || count > check->last_page - page + 1)
 		return check_failed(check, page > check->last_page ? 0 : page,
-					   "a page number out of range");
+							"a page number out of range");
 	for (; count > 0; page++, count--)
 	{
 		uint8_t		bit = (uint8_t) (1 << (page % 8));
@@ -211,14 +211,14 @@ lmdb_compare_keys(TreeKind kind, const LmdbNode *a, const LmdbNode *b)
 /* Check that the nodes lie inside their page, and that their keys have valid lengths and ascend. */
 static QcStatus
 lmdb_check_nodes(const LmdbCheck *check, TreeKind kind, uint64_t number, const uint8_t *page,
-			uint32_t count, bool branch)
+				 uint32_t count, bool branch)
 {
-	LmdbNode		before = {0};
+	LmdbNode	before = {0};
 
 	qc_assert(count > 0 && PAGE_HEADER + 2 * count <= check->page_size);
 	for (uint32_t i = 0; i < count; i++)
 	{
-		LmdbNode		node;
+		LmdbNode	node;
 		bool		lowest = branch && i == 0;	/* its key counts as less than all */
 
 		if (!lmdb_get_node(check, page, i, branch, &node))
@@ -235,7 +235,7 @@ lmdb_check_nodes(const LmdbCheck *check, TreeKind kind, uint64_t number, const u
 /* Read a tree page into buf, mark it as used, and check its header and its *count nodes. */
 static QcStatus
 check_load_page(const LmdbCheck *check, TreeKind kind, uint64_t number, bool branch, uint8_t *buf,
-		  uint32_t *count)
+				uint32_t *count)
 {
 	uint32_t	lower;
 	uint32_t	upper;
@@ -353,7 +353,7 @@ lmdb_check_subtree(const LmdbCheck *check, TreeKind kind, uint64_t number, uint3
 	qc_assert(depth >= 1 && depth <= DEPTH_MAX);
 	for (uint32_t i = 0; status == QC_OK && i < count; i++)
 	{
-		LmdbNode		node = {0};
+		LmdbNode	node = {0};
 
 		if (!lmdb_get_node(check, page, i, branch, &node))
 			return check_failed(check, number, "a node sticks out of its page");
@@ -458,7 +458,7 @@ lmdb_check_file(LmdbCheck *check)
 QcStatus
 qs_lmdb_check(const char *path, const char *file, QcError *err)
 {
-	LmdbCheck		check = {.file = file, .err = err};
+	LmdbCheck	check = {.file = file, .err = err};
 	struct stat st;
 	QcStatus	status;
 

@@ -198,7 +198,7 @@ reserve(SimProc *p, QcPlan *plan)
 {
 	sim_wait_room(p, plan);
 	qc_plan_sequence(p->server->st, p->server->ring, plan, p->world->config.segment, p->world->now,
-					p->world->monotonic);
+					 p->world->monotonic);
 }
 
 static void
@@ -221,7 +221,7 @@ void
 sim_settle(SimProc *p, QcPlan *plan, bool committed, uint64_t lsn)
 {
 	qc_settle(p->server->st, QC_AT(p->server->st, QcUnsettled, plan->unsettled), committed, lsn,
-				   p->world->monotonic);
+			  p->world->monotonic);
 }
 
 void
@@ -235,7 +235,7 @@ sim_settle_in_order(SimProc *p, const QcPlan *plan, uint64_t lsn, QcSmallPlan *o
 	qc_plan_small_done(order, &w,
 					   qc_order_put(p->server->st, plan, SIM_TIMELINE, lsn, &w));
 	qc_plan_sequence(p->server->st, p->server->ring, &order->plan, p->world->config.segment,
-					p->world->now, p->world->monotonic);
+					 p->world->now, p->world->monotonic);
 	done(context, p);
 	fill(p, &order->plan);
 	if (!QC_MUTATED(QC_MUTANT_ORDER_NOT_FLUSHED))

@@ -117,7 +117,7 @@ struct SimDisk
 
 	uint64_t	steps;
 	uint64_t	counts[SIM_OP_COUNT];
-	uint64_t	unsettled;			/* of files that may be there */
+	uint64_t	unsettled;		/* of files that may be there */
 	uint64_t	shown;			/* names shown to visitors of lists */
 	SimFault	faults[SIM_FAULTS_MAX];
 	uint64_t	capacity;

@@ -36,7 +36,7 @@ look(SimProc *p, Dying *exhausted)
 
 	while ((ref = st->exhausted.head) != 0)
 	{
-		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 		const QcCursor *cursor = QC_AT(st, QcCursor, flight->cursor);
 		QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 		const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
@@ -89,7 +89,7 @@ put_off(SimProc *p, const Dying *exhausted)
 {
 	if (still_exhausted(p, exhausted))
 		(void) qc_flight_defer(p->server->st, QC_AT(p->server->st, QcFlight, p->server->st->exhausted.head),
-							 PUT_OFF_US, p->world->monotonic);
+							   PUT_OFF_US, p->world->monotonic);
 }
 
 /* The side queue of the group, unless somebody is changing the queue. */

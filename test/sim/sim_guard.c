@@ -107,7 +107,7 @@ sim_guard_reserve(SimProc *p, QcPlan *plan)
 	if (own)
 		p->delay = true;
 	qc_plan_sequence(server->st, server->ring, plan, p->world->config.segment, p->world->now,
-					p->world->monotonic);
+					 p->world->monotonic);
 	p->inserting = plan->seq;
 	server->joint_seq = plan->seq;
 	return own;

@@ -441,7 +441,7 @@ flush(Line *line, LineNode *node)
 	qc_ring_publish(node->ring, seq);
 	for (QcRef ref = node->st->unsettled.head; ref != 0; ref = next)
 	{
-		QcUnsettled	   *unsettled = QC_AT(node->st, QcUnsettled, ref);
+		QcUnsettled *unsettled = QC_AT(node->st, QcUnsettled, ref);
 
 		next = unsettled->all.next;
 		if (unsettled->xid == 0 && unsettled->decided == 0)

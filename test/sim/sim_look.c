@@ -60,7 +60,7 @@ typedef struct Standing
 	bool		there;
 	bool		known;			/* where it stands */
 	uint64_t	position;
-	const QcFlight *flight;			/* the next one */
+	const QcFlight *flight;		/* the next one */
 } Standing;
 
 static void

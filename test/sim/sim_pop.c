@@ -490,7 +490,7 @@ tell_nack(SimProc *p, const SimHeld *held, const SimSpot *damage)
 		const SimSpot *other = &held->damages[i];
 
 		if (other == damage || (ordered && other->partition == damage->partition &&
-							  other->position > damage->position))
+								other->position > damage->position))
 			sim_oracle_given_back(p->world->oracle, held->delivery, other->message, held->group);
 	}
 }

@@ -158,7 +158,7 @@ static void
 test_in_force_when_settled(void)
 {
 	Change		change = whole_change();
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	unsettled = alter(1, 0, &change);
@@ -221,8 +221,8 @@ test_newest_entry_stays(void)
 {
 	Change		first = no_change();
 	Change		second = no_change();
-	QcUnsettled	   *a;
-	QcUnsettled	   *b;
+	QcUnsettled *a;
+	QcUnsettled *b;
 
 	first.owner = 20;
 	second.owner = 21;
@@ -291,7 +291,7 @@ test_dropped_meanwhile(void)
 {
 	QcQueueDrop drop = {.queue = 1};
 	Change		change = whole_change();
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	unsettled = alter(1, 60, &change);
@@ -416,7 +416,7 @@ static QcStatus
 try_push(uint64_t partition, uint32_t count)
 {
 	QcStatus	status;
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	machine_op_push(&m, partition, 1, count);
 	unsettled = machine_log(&m, 0, false, &status);
@@ -467,7 +467,7 @@ test_volume(void)
 	uint64_t	one;
 	uint64_t	ten;
 	uint64_t	all;
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	machine_partition(&m, 1, 200, "", QC_SIDE_DEAD);

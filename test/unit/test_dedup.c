@@ -71,7 +71,7 @@ static QcUnsettled *
 push_claimed(uint64_t queue, uint64_t partition, uint32_t n)
 {
 	QcRef		ref = claim(partition, n);
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	machine_op_push(&m, partition, queue, 1);
 	unsettled = machine_log(&m, 77, false, NULL);
@@ -124,8 +124,8 @@ test_partitions(void)
 static void
 test_fate(void)
 {
-	QcUnsettled	   *first;
-	QcUnsettled	   *second;
+	QcUnsettled *first;
+	QcUnsettled *second;
 
 	begin();
 	first = push_claimed(1, Q1_PARTITION, 1);
@@ -214,7 +214,7 @@ static void
 test_drop(void)
 {
 	QcQueueDrop drop = {.queue = 1};
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	for (uint32_t n = 0; n < 100; n++)
@@ -239,7 +239,7 @@ static void
 test_late_entry(void)
 {
 	uint8_t		id[QC_ID_SIZE];
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 	QcRef		ref;
 
 	begin();

@@ -135,8 +135,8 @@ test_order(void)
 static void
 test_open(void)
 {
-	QcUnsettled	   *unsettled;
-	QcUnsettled	   *undone;
+	QcUnsettled *unsettled;
+	QcUnsettled *undone;
 
 	begin();
 	unsettled = delay(2, SECOND);
@@ -218,7 +218,7 @@ test_clock(void)
 static void
 test_reload(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	delay_settled(2, SECOND);

@@ -125,7 +125,7 @@ test_expire(void)
 static void
 test_expire_behind_undecided(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	machine_op_push(&m, PARTITION, 1, 3);

@@ -99,7 +99,7 @@ test_purge_keeps_undecided(void)
 	for (int before = 0; before < 2; before++)
 	{
 		QcGroup    *group;
-		QcUnsettled	   *unsettled;
+		QcUnsettled *unsettled;
 
 		machine_begin(&m);
 		machine_queue(&m, 1, NULL);

@@ -227,7 +227,7 @@ settle(Open *o, bool committed)
 		settle_in_order(o);
 	else
 		qc_settle(m.st, QC_AT(m.st, QcUnsettled, o->open), committed, committed ? m.st->seq : 0,
-					   m.monotonic);
+				  m.monotonic);
 	end_open(o);
 }
 
@@ -704,12 +704,12 @@ decide_state(const bool *coins, const Verdict *verdicts, uint32_t nverdicts)
 {
 	for (QcRef ref = m.st->unsettled.head; ref != 0;)
 	{
-		QcUnsettled	   *open = QC_AT(m.st, QcUnsettled, ref);
+		QcUnsettled *open = QC_AT(m.st, QcUnsettled, ref);
 
 		ref = open->all.next;
 		if (open->decided == 0)
 			qc_settle(m.st, open, decide(open->seq, coins, verdicts, nverdicts), m.st->seq,
-						   m.monotonic);
+					  m.monotonic);
 	}
 }
 

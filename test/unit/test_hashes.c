@@ -411,7 +411,7 @@ test_look_and_rewrite(void)
 	uint64_t	digest;
 	uint64_t	reads[2];
 	uint32_t	needed[2];
-	QcLiveness		look;
+	QcLiveness	look;
 	QcRewrite	rewrite;
 	uint8_t    *made;
 	uint8_t    *anew;

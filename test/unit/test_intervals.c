@@ -45,7 +45,7 @@ test_against_a_model(void)
 
 	for (int round = 0; round < 200; round++)
 	{
-		QcIntervals		cover = {0};
+		QcIntervals cover = {0};
 		uint64_t	n = sim_random_below(&random, 400);
 
 		memset(model, 0, sizeof(model));
@@ -75,8 +75,8 @@ test_against_a_model(void)
 static void
 test_stays_small(void)
 {
-	QcInterval ranges[64];
-	QcIntervals		cover = {.ranges = ranges, .cap = 64};
+	QcInterval	ranges[64];
+	QcIntervals cover = {.ranges = ranges, .cap = 64};
 	uint64_t	to;
 
 	for (uint64_t p = 0; p < 10000; p++)

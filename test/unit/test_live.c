@@ -143,7 +143,7 @@ test_held_and_stale(void)
 static void
 test_aborted(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	machine_push(&m, 1, 101, 2);

@@ -105,7 +105,7 @@ end(void)
 static QcStatus
 make(uint64_t first, uint64_t active, bool check, size_t max_bytes, int *left)
 {
-	QcMergedMake	how = {.files = &hand.files, .log = 1, .first_file = first, .active = active,
+	QcMergedMake how = {.files = &hand.files, .log = 1, .first_file = first, .active = active,
 		.max_bytes = max_bytes, .check = check, .go_on = go_on, .context = left};
 
 	return qc_merged_make(&how, &err);
@@ -114,7 +114,7 @@ make(uint64_t first, uint64_t active, bool check, size_t max_bytes, int *left)
 static bool
 there(uint32_t level, uint64_t file)
 {
-	QcMergedIndex		merged = qc_merged_of(level, file);
+	QcMergedIndex merged = qc_merged_of(level, file);
 	char		path[QC_PATH_MAX];
 
 	qc_merged_path(path, QC_LAYOUT_FLAT, 1, &merged);
@@ -125,7 +125,7 @@ there(uint32_t level, uint64_t file)
 static bool
 count_dirx(void *context, const char *name, bool is_directory)
 {
-	QcMergedIndex		merged;
+	QcMergedIndex merged;
 
 	(void) is_directory;
 	*(int *) context += qc_merged_parse(name, &merged);
@@ -170,7 +170,7 @@ test_names(void)
 		"dirx-000000001-00000004.qdx", "dirx-00000001-00000001.qdx", "Dirx-00000001-00000004.qdx",
 		"dirx-99999999999999999999-00000004.qdx", "dirx-", ""
 	};
-	QcMergedIndex		merged = qc_merged_of(2, 17);
+	QcMergedIndex merged = qc_merged_of(2, 17);
 	char		path[QC_PATH_MAX];
 
 	CHECK_U64(merged.first, 17);

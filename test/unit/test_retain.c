@@ -229,7 +229,7 @@ test_dying_message_stays(void)
 static void
 test_open_entry_stays(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	machine_push(&m, 1, 101, 2);
@@ -393,8 +393,8 @@ test_decided_later(void)
 {
 	QcAck		ack = {.lease = 7, .group = QC_DEFAULT_GROUP};
 	QcAckItem	item = {.partition = 101, .first = 0, .count = 2};
-	QcUnsettled	   *pushed;
-	QcUnsettled	   *answered;
+	QcUnsettled *pushed;
+	QcUnsettled *answered;
 
 	begin();
 	machine_push(&m, 1, 101, 3);
@@ -525,7 +525,7 @@ test_impossible_drops(void)
 {
 	QcPartitionDrop drop = {.queue = 1};
 	QcPartitionDropItem item = {.partition = 101};
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	expect_refused(QC_EFFECT_PARTITION_DROP, &drop, &item, QC_DAMAGED);

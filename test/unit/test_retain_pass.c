@@ -317,7 +317,7 @@ test_what_keeps_a_partition(void)
 		.side = 400, .cause = QC_DEAD_REJECTED};
 	QcPurgeDead purged = {.side = 400};
 	QcPurgeDeadItem range = {.first = 0, .count = 1};
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin_idle();
 	machine_go_on(&m, QC_SECOND);

@@ -246,7 +246,7 @@ test_release_before_the_decision(void)
 
 	for (uint32_t messages = 2; messages <= 3; messages++)
 	{
-		QcUnsettled	   *unsettled;
+		QcUnsettled *unsettled;
 
 		begin(3, 0, SECOND, ORDERED, 3);
 		CHECK_U64(machine_pop(&m, 1, ORDERED, 1, 3, true), 3);
@@ -287,8 +287,8 @@ static void
 expect_release_after_rollback(uint64_t partition)
 {
 	QcRelease	effect = {.lease = 7, .reason = QC_RELEASE_EXPIRED, .messages = 2};
-	QcUnsettled	   *first;
-	QcUnsettled	   *second;
+	QcUnsettled *first;
+	QcUnsettled *second;
 
 	begin(-1, 0, 0, partition, 3);
 	CHECK_U64(machine_pop(&m, 1, partition, 7, 3, true), 3);

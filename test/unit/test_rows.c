@@ -126,7 +126,7 @@ settle_one(bool committed)
 static void
 log_joint(void)
 {
-	QcUnsettled	   *unsettled = machine_log(&m, 7, false, NULL);
+	QcUnsettled *unsettled = machine_log(&m, 7, false, NULL);
 
 	play.open[play.nopen] = QC_REF(m.st, unsettled);
 	play.seq[play.nopen++] = unsettled->seq;
@@ -189,7 +189,7 @@ use_lease(void)
 	uint64_t	id = 1 + below(LEASES);
 	QcLease    *lease = qc_lease_by_id(m.st, id);
 	uint64_t	queue = lease == NULL ? live_queue() : QC_AT(m.st, QcQueue, lease->queue)->id;
-	QcFlight	   *flight;
+	QcFlight   *flight;
 	uint64_t	partition;
 
 	if (queue == 0 || (lease != NULL && lease->pin_seq != 0))
@@ -378,8 +378,8 @@ test_ahead_of_nothing(void)
 static void
 test_other_versions(void)
 {
-	uint8_t		key[9] = {QC_ROW_LOG, [8] = 77};
-	uint8_t		value[17] = {[1] = 1, [9] = QC_FILE_HEADER_SIZE};
+	uint8_t		key[9] = {QC_ROW_LOG,[8] = 77};
+	uint8_t		value[17] = {[1] = 1,[9] = QC_FILE_HEADER_SIZE};
 
 	machine_begin(&m);
 	for (value[0] = 0; value[0] <= 8; value[0]++)

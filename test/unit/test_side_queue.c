@@ -85,7 +85,7 @@ expect_item(uint64_t position, QcSideState state, uint64_t origin)
 static void
 test_reject_counts_when_settled(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	unsettled = reject(0, 2);
@@ -158,8 +158,8 @@ begin_two(QcUnsettled **first, QcUnsettled **second)
 static void
 test_settled_in_any_order(void)
 {
-	QcUnsettled	   *first;
-	QcUnsettled	   *second;
+	QcUnsettled *first;
+	QcUnsettled *second;
 
 	begin_two(&first, &second);
 	machine_settle(&m, second, true);
@@ -175,8 +175,8 @@ test_settled_in_any_order(void)
 static void
 test_checkpoint_keeps_items(void)
 {
-	QcUnsettled	   *first;
-	QcUnsettled	   *second;
+	QcUnsettled *first;
+	QcUnsettled *second;
 	uint64_t	seq;
 
 	begin_two(&first, &second);
@@ -208,7 +208,7 @@ test_checkpoint_keeps_items(void)
 static void
 test_removed_while_open(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 	uint64_t	seq;
 
 	begin();
@@ -300,7 +300,7 @@ test_leave(void)
 	{
 		bool		redrive = way & 1;
 		bool		committed = way & 2;
-		QcUnsettled	   *unsettled;
+		QcUnsettled *unsettled;
 		uint64_t	seq;
 
 		begin();
@@ -328,8 +328,8 @@ test_leave(void)
 static void
 test_leave_before_the_decision(void)
 {
-	QcUnsettled	   *rejected;
-	QcUnsettled	   *redriven;
+	QcUnsettled *rejected;
+	QcUnsettled *redriven;
 
 	begin();
 	rejected = reject(30, 2);

@@ -193,7 +193,7 @@ by_name(uint32_t database, const char *name)
 static void
 test_queue_life(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	machine_begin(&m);
 	unsettled = open_create(1, "a");
@@ -278,7 +278,7 @@ test_sweep(void)
 static void
 test_drop_waits(void)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
@@ -298,7 +298,7 @@ test_drop_waits(void)
 static void
 test_visible_in_order(void)
 {
-	QcUnsettled	   *open[4];
+	QcUnsettled *open[4];
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
@@ -326,7 +326,7 @@ test_visible_in_order(void)
 static void
 test_aborted(void)
 {
-	QcUnsettled	   *open[6];
+	QcUnsettled *open[6];
 	const QcAbortedRange *range;
 
 	machine_begin(&m);
@@ -531,7 +531,7 @@ test_lease_clock(void)
 {
 	QcRenew		renew = {.lease = 77, .lease_us = (uint64_t) (3 * MINUTE)};
 	QcPopCommit commit = {.lease = 77};
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
@@ -570,8 +570,8 @@ test_lease_clock(void)
 static void
 test_two_answers(void)
 {
-	QcUnsettled	   *first;
-	QcUnsettled	   *second;
+	QcUnsettled *first;
+	QcUnsettled *second;
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);

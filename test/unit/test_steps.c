@@ -231,7 +231,7 @@ test_seek_ahead(void)
 	QcRetainBounds bounds = {.done_to = N};
 	QcRetainVerdict verdict;
 	QcOrderAhead ahead = {0};
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	begin();
 	machine_push(&m, 1, 101, N);

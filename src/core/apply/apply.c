@@ -31,7 +31,7 @@
  */
 static QcStatus
 apply_take_positions(QcState *st, const QcApply *apply, QcPartition *partition, uint32_t count,
-			   uint8_t settled, QcError *err)
+					 uint8_t settled, QcError *err)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_PENDING, !apply->recovering);
 	QcPending  *pending = QC_AT(st, QcPending, ref);
@@ -49,7 +49,7 @@ apply_take_positions(QcState *st, const QcApply *apply, QcPartition *partition, 
 	partition->next += count;
 	if (settled == 0)
 	{
-		QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
+		QcUnsettled *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
 
 		pending->of_unsettled = unsettled->pendings;
 		unsettled->pendings = ref;
@@ -95,7 +95,7 @@ apply_append(QcState *st, const QcApply *apply, const QcAppend *append, QcError 
 	/* In recovery, a gap is left by a lost (void) entry. Its positions hold no messages. */
 	if (append->first > partition->next)
 		status = apply_take_positions(st, apply, partition,
-								(uint32_t) (append->first - partition->next), 2, err);
+									  (uint32_t) (append->first - partition->next), 2, err);
 	if (status != QC_OK)
 		return status;
 	qc_groups_follow(st, partition, !apply->recovering);
@@ -104,7 +104,8 @@ apply_append(QcState *st, const QcApply *apply, const QcAppend *append, QcError 
 		partition->done_low_water = partition->any_low_water = apply->created_at;
 	queue->last_push = partition->last_push = apply->created_at;
 	if (apply->recovering)
-		queue->last_dedup = apply->created_at;	/* assume a dedup id, since replay does not read the messages */
+		queue->last_dedup = apply->created_at;	/* assume a dedup id, since replay does not read
+												 * the messages */
 	qc_dirty_queue(st, queue);
 	return apply_take_positions(st, apply, partition, append->count, apply->immediate ? 1 : 0, err);
 }
@@ -129,7 +130,7 @@ apply_aborted(QcState *st, const QcApply *apply, const QcAborted *aborted, QcErr
  */
 static QcStatus
 apply_skip_to_answer(QcState *st, const QcApply *apply, uint64_t id, uint64_t first, uint32_t count,
-			   QcError *err)
+					 QcError *err)
 {
 	QcPartition *partition = qc_partition_by_id(st, id);
 	uint64_t	end = first + count;
@@ -150,7 +151,7 @@ apply_ack(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *er
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcAckItem	range;
-		QcUnsettledItem	item = {.kind = QC_UNSETTLED_ACK};
+		QcUnsettledItem item = {.kind = QC_UNSETTLED_ACK};
 		QcStatus	status;
 
 		qc_effect_item(effect, i, &range);
@@ -171,7 +172,7 @@ apply_ack(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *er
 static QcStatus
 apply_receipt(QcState *st, const QcApply *apply, const QcReceipt *receipt, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_RECEIPT, .lease = receipt->lease, .partition = receipt->key,
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_RECEIPT, .lease = receipt->lease, .partition = receipt->key,
 		.first = receipt->queue, .count = receipt->count};
 
 	return qc_apply_add_item(st, apply, &item, err);
@@ -195,7 +196,7 @@ apply_add_dead_letter(QcState *st, const QcApply *apply, const QcDead *dead, QcR
 	if (dead->side_position >= side->next ||
 		(side->items.tail != 0 &&
 		 QC_AT(st, QcSideItem, side->items.tail)->position >= dead->side_position))
-		return qc_error_set(err, QC_DAMAGED, "dead letter at position %llu does not follow in lane %llu",
+		return qc_error_set(err, QC_DAMAGED, "dead letter at position %llu does not follow in side queue %llu",
 							(unsigned long long) dead->side_position,
 							(unsigned long long) dead->side);
 	item = qc_side_add(st, side, dead->side_position, !apply->recovering);
@@ -216,7 +217,7 @@ apply_add_dead_letter(QcState *st, const QcApply *apply, const QcDead *dead, QcR
 static QcStatus
 apply_dead(QcState *st, const QcApply *apply, const QcDead *dead, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = dead->side == 0 ? QC_UNSETTLED_DROP : QC_UNSETTLED_DEAD, .lease = dead->lease,
+	QcUnsettledItem item = {.kind = dead->side == 0 ? QC_UNSETTLED_DROP : QC_UNSETTLED_DEAD, .lease = dead->lease,
 		.partition = dead->partition, .first = dead->position, .count = 1,
 		.group = (uint32_t) dead->group, .delivered = UINT64_MAX};
 	QcStatus	status = apply_skip_to_answer(st, apply, dead->partition, dead->position, 1, err);
@@ -243,7 +244,7 @@ apply_leave(QcState *st, const QcApply *apply, const QcEffect *effect, uint64_t 
 	{
 		QcRedriveItem redrive;
 		QcPurgeDeadItem purge;
-		QcUnsettledItem	item = {.kind = QC_UNSETTLED_SIDE_LEAVE, .partition = side};
+		QcUnsettledItem item = {.kind = QC_UNSETTLED_SIDE_LEAVE, .partition = side};
 		QcStatus	status;
 
 		if (effect->kind == QC_EFFECT_REDRIVE)
@@ -270,7 +271,7 @@ static QcStatus
 apply_delay(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
 	const QcDelay *delay = &effect->u.delay;
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_DELAY, .partition = delay->side, .first = delay->first,
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_DELAY, .partition = delay->side, .first = delay->first,
 		.count = effect->nitems};
 	QcStatus	status = qc_delay_add(st, effect, !apply->recovering, err);
 
@@ -390,7 +391,7 @@ apply_decision(QcState *st, const QcApply *apply, const QcEffect *effect)
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcDecisionItem item;
-		QcUnsettled	   *unsettled;
+		QcUnsettled *unsettled;
 
 		qc_effect_item(effect, i, &item);
 		unsettled = qc_unsettled_decided(st, item.seq);
@@ -442,7 +443,7 @@ static void
 apply_purge_now(QcState *st, QcQueue *queue, const QcEffect *effect)
 {
 	const QcPurge *purge = &effect->u.purge;
-	QcUnsettled	   *unsettled = qc_unsettled_by_seq(st, purge->entry);
+	QcUnsettled *unsettled = qc_unsettled_by_seq(st, purge->entry);
 	QcPartition *partition = qc_partition_by_id(st, purge->partition);
 
 	qc_assert_exclusive(st);
@@ -471,7 +472,7 @@ static QcStatus
 apply_purge(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
 	const QcPurge *purge = &effect->u.purge;
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_PURGE, .partition = purge->partition,
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_PURGE, .partition = purge->partition,
 		.first = purge->queue};
 	QcQueue    *queue = qc_apply_find_queue(st, purge->queue);
 

@@ -34,7 +34,7 @@ typedef struct QcApply
 	bool		recovering;		/* leases of unknown fate and unknown partitions are tolerated */
 	bool		immediate;		/* settle at once */
 	uint32_t	pid;			/* of the backend, for views */
-	QcRef		unsettled;			/* the entry's QcUnsettled; 0 if it is immediate */
+	QcRef		unsettled;		/* the entry's QcUnsettled; 0 if it is immediate */
 } QcApply;
 
 /*
@@ -58,7 +58,7 @@ extern QcStatus qc_apply_effect(QcState *st, const QcApply *apply, const QcEffec
  * logged; any other is freed.
  */
 extern void qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn,
-						   int64_t monotonic);
+					  int64_t monotonic);
 
 /*
  * Settle an item that concerns an answer, a side queue or a queue's definition. Items for groups,
@@ -66,7 +66,7 @@ extern void qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint6
  * Immediate entries call this directly.
  */
 extern void qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
-								int64_t monotonic);
+						   int64_t monotonic);
 
 /*
  * Reverse an entry's lists, which grow at their heads. Partitions then become ready, and groups
@@ -86,6 +86,6 @@ extern void qc_unsettled_forget(QcState *st, QcUnsettled *unsettled);
  * returns the number encoded; with 0 nothing is written.
  */
 extern uint32_t qc_unsettled_decisions(QcState *st, uint32_t timeline, uint64_t flushed, uint32_t max,
-								  QcWriter *w);
+									   QcWriter *w);
 
 #endif							/* QC_APPLY_APPLY_H */

@@ -42,8 +42,8 @@ catalog_make_queue(QcState *st, uint64_t id, uint32_t database, const QcStr *nam
 		return NULL;
 	}
 	qc_table_link(st, &st->queue_names,
-				qc_hash_name(database, qc_name_at(st, queue->name), name->len), ref,
-				&queue->name_next);
+				  qc_hash_name(database, qc_name_at(st, queue->name), name->len), ref,
+				  &queue->name_next);
 	qc_table_link(st, &st->queue_ids, qc_hash_id(id), ref, &queue->id_next);
 	qc_list_append(st, &st->queues, ref, ALL);
 	if (st->next_queue_id <= id)
@@ -65,7 +65,7 @@ qc_queue_load(QcState *st, uint64_t id, uint32_t database, const QcStr *name)
  */
 static QcPartition *
 catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side,
-			   bool credited)
+					   bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_PARTITION, credited);
 	QcPartition *partition = QC_AT(st, QcPartition, ref);
@@ -86,8 +86,8 @@ catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *na
 		return NULL;
 	}
 	qc_table_link(st, &st->partition_names,
-				qc_hash_name(queue->id, qc_name_at(st, partition->name), name->len), ref,
-				&partition->name_next);
+				  qc_hash_name(queue->id, qc_name_at(st, partition->name), name->len), ref,
+				  &partition->name_next);
 	qc_table_link(st, &st->partition_ids, qc_hash_id(id), ref, &partition->id_next);
 	qc_list_append(st, &queue->partitions, ref, OF_QUEUE);
 	queue->npartitions += side == QC_SIDE_NONE;
@@ -155,7 +155,7 @@ qc_queue_create(QcState *st, const QcQueueCreate *create, int64_t created_at, bo
 	qc_group_open(st, group);
 	queue->default_partition_id = create->default_partition;
 	partition = catalog_make_partition(st, create->default_partition, queue, &no_name, QC_SIDE_NONE,
-							   credited);
+									   credited);
 	if (partition == NULL || !catalog_add_cursors(st, queue, partition, credited))
 		return qc_apply_full(err);
 	queue->default_partition = QC_REF(st, partition);
@@ -229,8 +229,8 @@ catalog_unlink_name(QcState *st, QcQueue *queue)
 {
 	qc_assert(queue->state != QC_QUEUE_DEAD);
 	qc_table_unlink(st, &st->queue_names,
-				  qc_hash_name(queue->database, qc_name_at(st, queue->name), queue->name_len),
-				  QC_REF(st, queue), offsetof(QcQueue, name_next));
+					qc_hash_name(queue->database, qc_name_at(st, queue->name), queue->name_len),
+					QC_REF(st, queue), offsetof(QcQueue, name_next));
 }
 
 void
@@ -246,8 +246,8 @@ qc_queue_rename(QcState *st, QcQueue *queue, QcRef *name, uint16_t *name_len)
 	*name = old;
 	*name_len = old_len;
 	qc_table_link(st, &st->queue_names,
-				qc_hash_name(queue->database, qc_name_at(st, queue->name), queue->name_len),
-				QC_REF(st, queue), &queue->name_next);
+				  qc_hash_name(queue->database, qc_name_at(st, queue->name), queue->name_len),
+				  QC_REF(st, queue), &queue->name_next);
 }
 
 void

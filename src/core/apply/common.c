@@ -33,7 +33,7 @@ qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *mode
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_UNSETTLED_ITEM, !apply->recovering);
 	QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
-	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
+	QcUnsettled *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
 	QcLease    *lease;
 
 	qc_assert_exclusive(st);

@@ -17,7 +17,7 @@
 static QcStatus
 define_queue_create(QcState *st, const QcApply *apply, const QcQueueCreate *create, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_QUEUE_CREATE, .partition = create->queue};
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_QUEUE_CREATE, .partition = create->queue};
 	QcStatus	status;
 
 	if (qc_queue_by_id(st, create->queue) != NULL)
@@ -37,7 +37,7 @@ define_queue_create(QcState *st, const QcApply *apply, const QcQueueCreate *crea
 static QcStatus
 define_queue_drop(QcState *st, const QcApply *apply, uint64_t id, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_QUEUE_DROP, .partition = id};
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_QUEUE_DROP, .partition = id};
 	QcQueue    *queue = qc_queue_by_id(st, id);
 
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
@@ -60,7 +60,7 @@ define_queue_drop(QcState *st, const QcApply *apply, uint64_t id, QcError *err)
 static QcStatus
 define_queue_alter(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_QUEUE_ALTER, .partition = effect->u.queue_alter.queue};
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_QUEUE_ALTER, .partition = effect->u.queue_alter.queue};
 	QcQueue    *queue = qc_queue_by_id(st, item.partition);
 	QcStatus	status;
 
@@ -81,7 +81,7 @@ define_queue_alter(QcState *st, const QcApply *apply, const QcEffect *effect, Qc
 /* Create a partition at once. Recovery skips it if its queue has since been dropped. */
 static QcStatus
 define_partition_create(QcState *st, const QcApply *apply, const QcPartitionCreate *create,
-					   QcError *err)
+						QcError *err)
 {
 	QcStatus	status = qc_partition_create(st, create, !apply->recovering, err);
 
@@ -97,7 +97,7 @@ define_partition_create(QcState *st, const QcApply *apply, const QcPartitionCrea
 static QcStatus
 define_group_create(QcState *st, const QcApply *apply, const QcGroupCreate *create, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_GROUP_CREATE, .partition = create->queue,
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_GROUP_CREATE, .partition = create->queue,
 		.group = (uint32_t) create->group};
 	QcQueue    *queue = qc_apply_find_queue(st, create->queue);
 	QcGroup    *group;
@@ -122,7 +122,7 @@ define_group_create(QcState *st, const QcApply *apply, const QcGroupCreate *crea
 static QcStatus
 define_group_drop(QcState *st, const QcApply *apply, const QcGroupDrop *drop, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_GROUP_DROP, .partition = drop->queue,
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_GROUP_DROP, .partition = drop->queue,
 		.group = (uint32_t) drop->group};
 
 	assert(apply->xid != 0);
@@ -132,9 +132,9 @@ define_group_drop(QcState *st, const QcApply *apply, const QcGroupDrop *drop, Qc
 /* Seek a whole group: make the successor that replaces it if the entry commits. */
 static QcStatus
 define_seek_group(QcState *st, const QcApply *apply, const QcSeek *seek, QcQueue *queue,
-				 QcError *err)
+				  QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_GROUP_SEEK, .partition = seek->queue,
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_GROUP_SEEK, .partition = seek->queue,
 		.first = seek->successor, .group = (uint32_t) seek->group};
 
 	qc_assert(seek->mode == QC_SEEK_GROUP && queue->id == seek->queue);
@@ -155,9 +155,9 @@ define_seek_group(QcState *st, const QcApply *apply, const QcSeek *seek, QcQueue
  */
 static QcStatus
 define_seek_partition(QcState *st, const QcApply *apply, const QcSeek *seek, QcGroup *group,
-				const QcSeekItem *place, QcError *err)
+					  const QcSeekItem *place, QcError *err)
 {
-	QcUnsettledItem	item = {.kind = QC_UNSETTLED_SEEK, .partition = place->partition,
+	QcUnsettledItem item = {.kind = QC_UNSETTLED_SEEK, .partition = place->partition,
 		.first = place->position, .group = (uint32_t) seek->group};
 	QcPartition *partition = qc_partition_by_id(st, place->partition);
 

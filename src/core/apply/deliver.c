@@ -34,7 +34,7 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 	for (uint32_t i = 0; i < run->count; i++)
 	{
 		uint64_t	position = run->first + i;
-		QcFlight	   *flight;
+		QcFlight   *flight;
 
 		/*
 		 * A delivery that jumps over visible messages followed a seek that is not part of this

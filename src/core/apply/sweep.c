@@ -79,10 +79,10 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	qc_range_free(st, partition);
 	qc_log_note_removal(st, queue);
 	qc_table_unlink(st, &st->partition_names,
-				  qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
-				  ref, offsetof(QcPartition, name_next));
+					qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
+					ref, offsetof(QcPartition, name_next));
 	qc_table_unlink(st, &st->partition_ids, qc_hash_id(partition->id), ref,
-				  offsetof(QcPartition, id_next));
+					offsetof(QcPartition, id_next));
 	qc_list_remove(st, &queue->partitions, ref, OF_QUEUE);
 	queue->npartitions -= partition->side == QC_SIDE_NONE;
 	qc_mem_free(&st->mem, qc_mem_name_class(partition->name_len), partition->name);

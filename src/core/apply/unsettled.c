@@ -37,7 +37,7 @@ enum
 bool
 qc_apply_begin(QcState *st, QcApply *apply)
 {
-	QcUnsettled	   *unsettled;
+	QcUnsettled *unsettled;
 
 	qc_assert_exclusive(st);
 	st->seq = apply->seq;
@@ -343,7 +343,7 @@ unsettled_is_answer(const QcUnsettledItem *item)
 
 void
 qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
-					int64_t monotonic)
+			   int64_t monotonic)
 {
 	QcQueue    *queue;
 

@@ -43,6 +43,6 @@ extern void qc_intervals_sort(QcIntervals *set);
  * gap. Return `end` if there is no gap.
  */
 extern uint64_t qc_intervals_gap(const QcIntervals *set, uint64_t partition, uint64_t first, uint64_t end,
-							 uint64_t *to);
+								 uint64_t *to);
 
 #endif							/* QC_BASE_INTERVALS_H */

@@ -250,7 +250,7 @@ json_finish_value(JsonScan *s)
 bool
 qc_json_valid(const void *text, size_t len)
 {
-	JsonScan		s = {text, (const uint8_t *) text + len, 0, 0};
+	JsonScan	s = {text, (const uint8_t *) text + len, 0, 0};
 	int			done = 0;
 
 	while (done == 0)

@@ -382,7 +382,7 @@ rows_put_cursor(Dump *d, QcRef ref)
 	QcState    *st = d->st;
 	QcCursor   *cursor = QC_AT(st, QcCursor, ref);
 	QcWriter   *w = d->batch;
-	QcFlight	   *flight;
+	QcFlight   *flight;
 
 	qc_assert_locked(st);
 	qc_assert((cursor->dirty.flags & QC_DIRTY_DELETED) == 0);
@@ -392,7 +392,7 @@ rows_put_cursor(Dump *d, QcRef ref)
 	{
 		const QcFlight *first = flight;
 		uint32_t	count = 1;
-		QcFlight	   *next;
+		QcFlight   *next;
 
 		while ((next = QC_AT(st, QcFlight, flight->of_cursor.next)) != NULL && rows_same_run(flight, next))
 		{
@@ -440,7 +440,7 @@ static void
 rows_put_unsettled(Dump *d, QcRef ref)
 {
 	QcState    *st = d->st;
-	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
+	QcUnsettled *unsettled = QC_AT(st, QcUnsettled, ref);
 	QcWriter   *w = d->batch;
 
 	qc_assert_locked(st);

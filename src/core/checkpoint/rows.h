@@ -24,15 +24,15 @@
 #include "core/state/state.h"
 
 /* The kinds of rows, with the ids in their keys. */
-#define QC_ROW_MARK			'A'	/* none; holds the seq, counters and epochs */
-#define QC_ROW_LOG			'B'	/* log; holds its end at the mark */
-#define QC_ROW_QUEUE		'C'	/* queue */
-#define QC_ROW_GROUP		'D'	/* queue, group */
-#define QC_ROW_PARTITION	'E'	/* partition */
-#define QC_ROW_LEASE		'F'	/* lease */
-#define QC_ROW_CURSOR		'G'	/* partition, group */
-#define QC_ROW_UNSETTLED			'H'	/* seq */
-#define QC_ROW_SIDE_ITEM	'I'	/* side queue, position */
+#define QC_ROW_MARK			'A' /* none; holds the seq, counters and epochs */
+#define QC_ROW_LOG			'B' /* log; holds its end at the mark */
+#define QC_ROW_QUEUE		'C' /* queue */
+#define QC_ROW_GROUP		'D' /* queue, group */
+#define QC_ROW_PARTITION	'E' /* partition */
+#define QC_ROW_LEASE		'F' /* lease */
+#define QC_ROW_CURSOR		'G' /* partition, group */
+#define QC_ROW_UNSETTLED			'H' /* seq */
+#define QC_ROW_SIDE_ITEM	'I' /* side queue, position */
 
 /* The format of all rows; a row of any other version is refused. */
 #define QC_ROW_VERSION		1

@@ -429,7 +429,7 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 	for (uint32_t i = 0; i < count; i++)
 	{
 		QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_FLIGHT);
-		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 
 		if (flight == NULL)
 			return load_out_of_memory(err);
@@ -566,7 +566,7 @@ load_unsettled_part(Row *row, QcUnsettled *unsettled, uint8_t kind, QcError *err
 {
 	qc_assert(kind != 0);
 	if (row->value.bad || kind > 3)
-		return load_bad_row("open entry", err);
+		return load_bad_row("unsettled entry", err);
 	if (kind == 3)
 		return load_unsettled_alter(row, unsettled, err);
 	return kind == 1 ? load_unsettled_pending(row, unsettled, err) : load_unsettled_item(row, unsettled, err);
@@ -579,7 +579,7 @@ load_unsettled(Row *row, QcError *err)
 	QcState    *st = row->st;
 	QcReader   *r = &row->value;
 	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_UNSETTLED);
-	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
+	QcUnsettled *unsettled = QC_AT(st, QcUnsettled, ref);
 	QcStatus	status = QC_OK;
 	uint8_t		kind;
 
@@ -616,7 +616,7 @@ load_side_item(Row *row, QcError *err)
 	qc_assert_exclusive(st);
 	if (r->bad || side == NULL || side->side == QC_SIDE_NONE || state < QC_SIDE_ITEM_UNSETTLED ||
 		state > QC_SIDE_ITEM_GONE)
-		return load_bad_row("message in a lane", err);
+		return load_bad_row("message in a side queue", err);
 	item = qc_side_add(st, side, row->id2, false);
 	if (item == NULL)
 		return load_out_of_memory(err);
@@ -673,7 +673,7 @@ load_wake_flights(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t n
 	qc_assert(QC_AT(st, QcGroup, cursor->group)->queue == QC_REF(st, queue));
 	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
 	{
-		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 
 		if (flight->state != QC_FLIGHT_WAITING)
 			continue;

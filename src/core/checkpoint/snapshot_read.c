@@ -83,7 +83,7 @@ snapshot_read_head(Reading *reading, uint64_t seq, uint64_t directory_id, QcSnap
 	}
 	if (status != QC_OK || head->seq != seq || head->length != size)
 		return snapshot_read_damaged(reading, status != QC_OK ? "snapshot has a damaged head" :
-					   "snapshot is not what its name and length say", err);
+									 "snapshot is not what its name and length say", err);
 	if (directory_id != 0 && head->directory_id != directory_id)
 		return qc_error_at(err, QC_FOREIGN, reading->path, 0,
 						   "snapshot belongs to another directory");
@@ -147,7 +147,7 @@ snapshot_next_row(Reading *reading, uint64_t length, QcSnapshotRow *row, QcError
 /* Pass every row to the visitor, then compare their number and checksums with the head. */
 static QcStatus
 snapshot_read_rows(Reading *reading, const QcSnapshotHead *head, QcRowVisitor visit, void *context,
-		  QcError *err)
+				   QcError *err)
 {
 	QcSnapshotRow row;
 	QcStatus	status;

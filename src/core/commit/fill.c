@@ -186,5 +186,5 @@ qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w)
 		}
 	}
 	fill_wal_part(w, plan->logs[0], plan->payload - QC_RECORD_HEADER_SIZE,
-			 QC_RECORD_HEADER_SIZE + plan->payload_len);
+				  QC_RECORD_HEADER_SIZE + plan->payload_len);
 }

@@ -119,14 +119,14 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
 static void
 order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
 {
-	QcFlight	   *flight = qc_cursor_seek(st, cursor, ahead->position);
+	QcFlight   *flight = qc_cursor_seek(st, cursor, ahead->position);
 
 	qc_assert_exclusive(st);
 	qc_assert(budget > 0);
 	cursor->seeking |= seek;
 	for (; flight != NULL && budget > 0; budget--)
 	{
-		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
+		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		if (flight->lease == 0)
 			qc_cursor_finish(st, cursor, flight);

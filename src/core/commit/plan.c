@@ -254,7 +254,7 @@ plan_gather_frames(const Builder *b, Cutter from, const Cut *cut, uint8_t *frame
  */
 static QcStatus
 plan_build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut *cut,
-			 QcPlanRecord *record, QcError *err)
+				  QcPlanRecord *record, QcError *err)
 {
 	const QcOp *op = &b->ops[from.op];
 	const uint8_t *frames = op->frames + from.at;

@@ -104,7 +104,7 @@ typedef struct QcPlanNeeds
 	uint32_t	ncursors;		/* for new partitions or groups; recounted when sequenced */
 	uint32_t	nspare;			/* cursors of our new groups, for older plans' pushes */
 	uint32_t	nsought;		/* cursors of partitions that are sought */
-	uint32_t	nflights;			/* deliver */
+	uint32_t	nflights;		/* deliver */
 	uint32_t	nleases;
 	uint32_t	nalters;
 	uint32_t	ngrants;
@@ -165,7 +165,7 @@ typedef struct QcPlan
 	uint64_t	seq;
 	uint64_t	epoch;
 	int64_t		created_at;
-	QcRef		unsettled;			/* 0 if immediate */
+	QcRef		unsettled;		/* 0 if immediate */
 	QcRingEntry *entry;
 } QcPlan;
 
@@ -246,7 +246,7 @@ extern bool qc_plan_has_room(const QcRing *ring, const QcPlan *plan);
  * Needs the exclusive state lock and room in the ring.
  */
 extern void qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
-							int64_t now, int64_t monotonic);
+							 int64_t now, int64_t monotonic);
 
 /*
  * Seal the records of a sequenced plan, copy them into the ring and mark the entry as filled. A

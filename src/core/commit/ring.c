@@ -234,7 +234,7 @@ ring_write_run(QcFiles *files, Run *run, QcError *err)
  */
 static QcStatus
 ring_add_to_run(QcState *st, QcFiles *files, Run *run, const QcPart *part, const uint8_t *bytes,
-		QcError *err)
+				QcError *err)
 {
 	QcLog	   *log = QC_AT(st, QcLog, part->log);
 	QcStatus	status = QC_OK;
@@ -266,7 +266,7 @@ ring_add_to_run(QcState *st, QcFiles *files, Run *run, const QcPart *part, const
  */
 static QcStatus
 ring_write_log(QcState *st, QcRing *ring, QcFiles *files, Walk walk, uint64_t stop, QcRef log, Run *run,
-		  QcError *err)
+			   QcError *err)
 {
 	QcRingEntry *entry;
 	QcStatus	status = QC_OK;

@@ -171,7 +171,7 @@ sequence_apply(QcState *st, const QcPlan *plan, const QcApply *apply)
 
 void
 qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, int64_t now,
-				int64_t monotonic)
+				 int64_t monotonic)
 {
 	QcApply		apply = {.seq = st->seq + 1, .xid = plan->xid, .monotonic = monotonic,
 		.owner = plan->owner, .immediate = plan->immediate, .pid = plan->pid};
@@ -199,8 +199,8 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 		sequence_place_append(&placer, &plan->appends[a]);
 	for (uint32_t l = 0; l < plan->nlogs && !plan->solo; l++)
 		(void) sequence_place_record(&placer, l, l == 0 ?
-							(uint32_t) (QC_RECORD_HEADER_SIZE + plan->payload_len) :
-							(uint32_t) QC_STUB_SIZE);
+									 (uint32_t) (QC_RECORD_HEADER_SIZE + plan->payload_len) :
+									 (uint32_t) QC_STUB_SIZE);
 	plan->entry->nparts = placer.n;
 	qc_credit_end(st, plan, &before);
 	st->counters.entries++;

@@ -22,7 +22,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	bool		ordered = qc_partition_ordered(st, partition);
-	QcFlight	   *flight;
+	QcFlight   *flight;
 
 	qc_assert_exclusive(st);
 	if (position >= cursor->fetch)

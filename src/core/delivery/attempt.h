@@ -49,7 +49,7 @@ typedef struct QcReturn
  * leased, or if the state memory is full and there is no credit.
  */
 extern QcFlight *qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt,
-							  bool credited);
+								bool credited);
 
 /* Has a message that failed `attempt` times used up the queue's retry_limit? */
 extern bool qc_queue_exhausted(const QcQueue *queue, uint32_t attempt);

@@ -90,7 +90,7 @@ qc_cursor_clear(QcState *st, QcCursor *cursor)
 	qc_assert_exclusive(st);
 	while ((ref = cursor->flights.head) != 0)
 	{
-		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 		QcLease    *lease = QC_AT(st, QcLease, flight->lease);
 
 		if (lease != NULL)
@@ -103,14 +103,14 @@ qc_cursor_clear(QcState *st, QcCursor *cursor)
 void
 qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 {
-	QcFlight	   *flight;
+	QcFlight   *flight;
 
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
 	flight = qc_cursor_seek(st, cursor, first);
 	while (flight != NULL && flight->position < first + count)
 	{
-		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
+		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
 		cursor_drop_flight(st, cursor, flight);
@@ -131,7 +131,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 	/* The lost delivery skipped messages that other consumers held. Offer them again. */
 	while (cursor->fetch < first)
 	{
-		QcFlight	   *flight = qc_flight_make(st, cursor, cursor->fetch, false);
+		QcFlight   *flight = qc_flight_make(st, cursor, cursor->fetch, false);
 
 		if (flight == NULL)
 			return false;
@@ -145,7 +145,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 	}
 	for (uint64_t p = first; p < end; p++)
 	{
-		QcFlight	   *flight;
+		QcFlight   *flight;
 
 		if (p >= cursor->fetch)
 		{
@@ -166,7 +166,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 void
 qc_cursor_dead(QcState *st, QcCursor *cursor, uint64_t position)
 {
-	QcFlight	   *flight = QC_AT(st, QcFlight, st->exhausted.head);
+	QcFlight   *flight = QC_AT(st, QcFlight, st->exhausted.head);
 
 	qc_assert_exclusive(st);
 

@@ -31,7 +31,7 @@ due_fire_timer(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired
 	}
 	if (timer->kind == QC_TIMER_FLIGHT)
 	{
-		QcFlight	   *flight = QC_AT(st, QcFlight, timer->target);
+		QcFlight   *flight = QC_AT(st, QcFlight, timer->target);
 		QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, flight->cursor)->partition);
 
 		if (qc_partition_stale(st, partition))

@@ -35,7 +35,7 @@ static const QcTreeKind flight_tree = {offsetof(QcFlight, tree), compare_flights
 QcFlight *
 qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position)
 {
-	QcFlight	   *first = QC_AT(st, QcFlight, cursor->flights.head);
+	QcFlight   *first = QC_AT(st, QcFlight, cursor->flights.head);
 
 	qc_assert_locked(st);
 
@@ -48,7 +48,7 @@ qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position)
 QcFlight *
 qc_cursor_flight(QcState *st, const QcCursor *cursor, uint64_t position)
 {
-	QcFlight	   *flight = qc_cursor_seek(st, cursor, position);
+	QcFlight   *flight = qc_cursor_seek(st, cursor, position);
 
 	return flight != NULL && flight->position == position ? flight : NULL;
 }
@@ -70,7 +70,7 @@ QcFlight *
 qc_flight_make(QcState *st, QcCursor *cursor, uint64_t position, bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_FLIGHT, credited);
-	QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+	QcFlight   *flight = QC_AT(st, QcFlight, ref);
 
 	qc_assert_exclusive(st);
 	if (flight == NULL)
@@ -117,7 +117,7 @@ qc_cursor_drop_waiting(QcState *st, QcCursor *cursor)
 	qc_assert_exclusive(st);
 	for (QcRef ref = cursor->flights.head; ref != 0 && cursor->nflights > cursor->nleased;)
 	{
-		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 		QcRef		next = flight->of_cursor.next;
 
 		qc_step(st);

@@ -171,7 +171,7 @@ static uint32_t
 lease_count_answered(QcState *st, const QcLease *lease, const QcUnsettledItem *item)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcFlight	   *flight = partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, item->first);
+	QcFlight   *flight = partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, item->first);
 	uint32_t	n = 0;
 
 	for (; flight != NULL && flight->position - item->first < item->count;
@@ -188,7 +188,7 @@ static void
 lease_put_back_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item, const QcReturn *how, bool charged)
 {
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcFlight	   *flight = NULL;
+	QcFlight   *flight = NULL;
 
 	qc_assert(item->lease == lease->id);
 	if (partition != NULL)
@@ -198,7 +198,7 @@ lease_put_back_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item
 	}
 	while (flight != NULL && flight->position - item->first < item->count)
 	{
-		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
+		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		if (flight->lease == QC_REF(st, lease))
 		{
@@ -269,7 +269,7 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 	/* Partition by partition, in the order of the delivery, which need not be that of positions. */
 	while ((ref = lease->flights.head) != 0)
 	{
-		QcFlight	   *flight = QC_AT(st, QcFlight, ref);
+		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 		QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 
 		if (cursor != last)
@@ -293,7 +293,7 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	uint64_t	end = rest ? UINT64_MAX : first + count;
 	QcRef		of_lease = QC_REF(st, lease);
 	QcCursor   *cursor;
-	QcFlight	   *flight;
+	QcFlight   *flight;
 	uint32_t	n = 0;
 
 	qc_assert_exclusive(st);
@@ -302,7 +302,7 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
 	while (flight != NULL && flight->position < end)
 	{
-		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
+		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
 		if (flight->lease == of_lease)
@@ -326,7 +326,7 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 {
 	QcRef		of_lease = QC_REF(st, lease);
 	QcCursor   *cursor;
-	QcFlight	   *flight;
+	QcFlight   *flight;
 	uint32_t	n = 0;
 
 	qc_assert_exclusive(st);
@@ -335,7 +335,7 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
 	while (flight != NULL && flight->position - first < count)
 	{
-		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
+		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
 		if (flight->lease == of_lease)
@@ -361,7 +361,7 @@ qc_lease_drop(QcState *st, QcLease *lease, QcFlight *flight)
 QcFlight *
 qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
 {
-	QcFlight	   *flight = lease_seek_in_cursor(st, lease, partition, position);
+	QcFlight   *flight = lease_seek_in_cursor(st, lease, partition, position);
 
 	return flight != NULL && flight->position == position && flight->lease == QC_REF(st, lease) ? flight :
 		NULL;

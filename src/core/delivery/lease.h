@@ -62,7 +62,7 @@ extern void qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic);
 
 /* The flight of a position in a lease; NULL if the lease does not hold it. */
 extern QcFlight *qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition,
-							 uint64_t position);
+								 uint64_t position);
 
 /* Make an empty lease.  Returns NULL if the state memory is full. */
 extern QcLease *qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool credited);

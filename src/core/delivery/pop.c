@@ -93,7 +93,7 @@ static void
 pop_choose_ordered(QcState *st, const QcCursor *cursor, PopChoice *chosen)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	QcFlight	   *flight = QC_AT(st, QcFlight, cursor->flights.head);
+	QcFlight   *flight = QC_AT(st, QcFlight, cursor->flights.head);
 	uint32_t	room = qc_cursor_room(st, cursor);
 
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next), room--)
@@ -110,7 +110,7 @@ static void
 pop_choose_unordered(QcState *st, const QcCursor *cursor, PopChoice *chosen)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	QcFlight	   *flight = QC_AT(st, QcFlight, cursor->retry.head);
+	QcFlight   *flight = QC_AT(st, QcFlight, cursor->retry.head);
 	uint32_t	room = qc_cursor_room(st, cursor);
 
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_lease.next), room--)
@@ -161,7 +161,7 @@ uint32_t
 qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t max_runs,
 			  uint32_t *nruns)
 {
-	PopChoice		chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch};
+	PopChoice	chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch};
 
 	qc_assert_locked(st);
 	*nruns = 0;

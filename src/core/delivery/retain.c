@@ -30,12 +30,12 @@ retain_count_visible(const QcState *st, const QcPartition *partition, uint64_t f
 static void
 retain_finish_flights(QcState *st, QcCursor *cursor, uint64_t first, uint64_t end)
 {
-	QcFlight	   *flight = qc_cursor_seek(st, cursor, first);
+	QcFlight   *flight = qc_cursor_seek(st, cursor, first);
 
 	qc_assert(first < end);
 	while (flight != NULL && flight->position < end)
 	{
-		QcFlight	   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
+		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		qc_step(st);
 		if (flight->state != QC_FLIGHT_LEASED)

@@ -14,7 +14,7 @@
 #include "core/format/record.h"
 #include "core/state/range.h"
 
-#define FLIGHTS_MAX 4096			/* looked at by one judgement, all groups together */
+#define FLIGHTS_MAX 4096		/* looked at by one judgement, all groups together */
 
 /* One group in a judgement. It has not finished its flights, nor any position from `reach` on. */
 typedef struct JudgedGroup
@@ -34,7 +34,7 @@ typedef struct Judge
 	uint32_t	budget;			/* flights that may still be examined */
 	uint32_t	count_budget;	/* the same, for counting unread messages */
 	uint32_t	n;
-	JudgedGroup	standing[QC_GROUPS_MAX];
+	JudgedGroup standing[QC_GROUPS_MAX];
 } Judge;
 
 /*
@@ -71,7 +71,7 @@ judge_begin(Judge *j, const QcRetainBounds *bounds)
 	for (QcGroup *group = QC_AT(j->st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(j->st, QcGroup, group->next))
 	{
-		JudgedGroup   *standing = &j->standing[j->n];
+		JudgedGroup *standing = &j->standing[j->n];
 		const QcCursor *cursor = qc_cursor_of(j->st, j->partition, group);
 
 		if (group->state != QC_GROUP_LIVE || j->n == QC_GROUPS_MAX)
@@ -106,7 +106,7 @@ judge_flight_keeps(const Judge *j, const QcFlight *flight)
 static uint64_t
 judge_next_kept_by_group(Judge *j, JudgedGroup *standing, uint64_t p, uint64_t end)
 {
-	QcFlight	   *flight;
+	QcFlight   *flight;
 
 	while ((flight = QC_AT(j->st, QcFlight, standing->flight)) != NULL && flight->position < end)
 	{

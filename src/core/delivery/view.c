@@ -230,7 +230,7 @@ view_scan_for_oldest(QcState *st, const QcGroup *group, QcRef from, QcView *olde
 	for (int n = 0; partition != NULL && n < QC_VIEW_PARTITIONS;
 		 partition = QC_AT(st, QcPartition, partition->of_queue.next))
 	{
-		QcView	first;
+		QcView		first;
 
 		n += partition->side == QC_SIDE_NONE;
 		if (partition->side != QC_SIDE_NONE || !view_first_unfinished(st, group, partition, &first))
@@ -252,7 +252,7 @@ qc_view_next(QcState *st, const QcGroup *group, QcView *next)
 	if (cursor == NULL)
 		return group->unscanned > 0 && view_scan_for_oldest(st, group, group->scan, next);
 	flight = QC_AT(st, QcFlight, cursor->retry.head != 0 ? cursor->retry.head :
-				 cursor->nleased == 0 ? cursor->flights.head : 0);
+				   cursor->nleased == 0 ? cursor->flights.head : 0);
 	if (flight != NULL)
 		view_at_flight(st, cursor, flight, next);
 	else
@@ -274,7 +274,7 @@ view_oldest_leased(QcState *st, const QcGroup *group, QcView *oldest)
 		return false;
 	flight = QC_AT(st, QcFlight, lease->flights.head);
 	return view_first_unfinished(st, group, QC_AT(st, QcPartition,
-									 QC_AT(st, QcCursor, flight->cursor)->partition), oldest);
+												  QC_AT(st, QcCursor, flight->cursor)->partition), oldest);
 }
 
 uint32_t

@@ -51,7 +51,7 @@ typedef struct QcBlock
 /* Add the backlog of a live group, or its backlog in one partition, to *sum. */
 extern void qc_view_group(QcState *st, const QcGroup *group, QcBacklog *sum);
 extern void qc_view_partition(QcState *st, const QcGroup *group, const QcPartition *partition,
-								QcBacklog *sum);
+							  QcBacklog *sum);
 
 /*
  * Unfinished messages of the group that is furthest behind; all messages kept if the queue has no
@@ -65,7 +65,7 @@ extern uint64_t qc_view_depth(QcState *st, const QcQueue *queue);
  * earlier than `until` says.
  */
 extern QcBlock qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition,
-							   int64_t wall_offset);
+							 int64_t wall_offset);
 
 /*
  * Find the message that the group's next pop takes first. Returns false if the bounded search

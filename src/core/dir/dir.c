@@ -218,7 +218,7 @@ typedef struct DirContents
 static bool
 dir_classify_name(void *context, const char *name, bool is_directory)
 {
-	DirContents	   *found = context;
+	DirContents *found = context;
 
 	qc_assert(strchr(name, '/') == NULL);
 	(void) is_directory;
@@ -423,7 +423,7 @@ dir_check_layout(const QcIo *io, const QcDirChoice *choice, QcIdentity *identity
  */
 static QcStatus
 dir_open_existing(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice,
-			   QcIdentity *identity, QcError *err)
+				  QcIdentity *identity, QcError *err)
 {
 	uint64_t   *files;
 	uint32_t	nfiles;
@@ -455,7 +455,7 @@ QcStatus
 qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice, uint64_t new_id,
 			uint64_t new_node, QcIdentity *identity, QcError *err)
 {
-	DirContents		found = {.site = choice->sites.path[QC_SITE_CHECKPOINT][0] != '\0'};
+	DirContents found = {.site = choice->sites.path[QC_SITE_CHECKPOINT][0] != '\0'};
 	QcStatus	status = QC_OK;
 	int			rc = io->list(io->context, "", dir_classify_name, &found);
 

@@ -30,7 +30,7 @@ typedef struct DirName
 /* All entries of one directory, in a growing array. */
 typedef struct DirNames
 {
-	DirName	   *names;
+	DirName    *names;
 	uint32_t	count;
 	uint32_t	cap;
 	bool		failed;			/* no memory */
@@ -40,7 +40,7 @@ typedef struct DirNames
 static bool
 list_add_name(void *context, const char *name, bool is_directory)
 {
-	DirNames	   *names = context;
+	DirNames   *names = context;
 
 	qc_assert(!names->failed && names->count <= names->cap);
 	/* Nothing of the layout is that long. */
@@ -160,7 +160,7 @@ dir_expected_beside_logs(const char *name)
 static QcStatus
 list_logs_below(LogList *logs, const char *directory, int depth, QcError *err)
 {
-	DirNames		names;
+	DirNames	names;
 	char		path[PATH_SIZE];
 	uint64_t	id;
 	QcStatus	status = list_names(logs->io, directory, &names, err);
@@ -221,7 +221,7 @@ QcStatus
 qc_dir_files(const QcIo *io, QcLayout layout, uint64_t log, uint64_t **files, uint32_t *nfiles,
 			 QcError *err)
 {
-	DirNames		names;
+	DirNames	names;
 	char		path[QC_PATH_MAX];
 	uint64_t	id;
 	QcStatus	status;
@@ -262,7 +262,7 @@ dir_is_leftover(const char *name)
 static QcStatus
 dir_remove_tree(const QcIo *io, const char *path, int depth, QcError *err)
 {
-	DirNames		names;
+	DirNames	names;
 	char		below[PATH_SIZE];
 	int			rc = 0;
 	QcStatus	status = list_names(io, path, &names, err);
@@ -329,9 +329,9 @@ dir_expect_anything(const DirName *name)
  */
 static QcStatus
 dir_sweep_one(const QcIo *io, const char *path, bool (*belongs) (const DirName *name),
-				uint32_t *strays, QcError *err)
+			  uint32_t *strays, QcError *err)
 {
-	DirNames		names;
+	DirNames	names;
 	char		below[PATH_SIZE];
 	int			rc;
 	QcStatus	status = list_names(io, path, &names, err);
@@ -357,7 +357,7 @@ dir_sweep_one(const QcIo *io, const char *path, bool (*belongs) (const DirName *
 static QcStatus
 dir_sweep_levels(const QcIo *io, QcLayout layout, const char *path, int depth, QcError *err)
 {
-	DirNames		names;
+	DirNames	names;
 	char		below[PATH_SIZE];
 	uint32_t	ignored = 0;
 	QcStatus	status = dir_sweep_one(io, path, dir_expect_anything, &ignored, err);

@@ -85,7 +85,7 @@ log_file_remove_leftover(const QcIo *io, const char *path, QcError *err)
  */
 static QcStatus
 log_file_create(QcFiles *files, uint64_t log, uint64_t file, uint64_t first_seq, uint64_t allocated,
-			QcError *err)
+				QcError *err)
 {
 	const QcIo *io = files->io;
 	QcFileHeader header = {file, first_seq, qc_file_salt(files->directory_id, log, file)};

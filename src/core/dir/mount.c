@@ -155,7 +155,7 @@ mount_owns_name(const QcMount *mount, const MountListing *listing, const char *n
 static bool
 mount_filter_name(void *context, const char *name, bool is_directory)
 {
-	MountListing    *listing = context;
+	MountListing *listing = context;
 
 	qc_assert(!listing->stopped);
 	qc_assert(listing->mount == NULL || mount_is_child_of(listing->mount, listing->directory));
@@ -176,7 +176,7 @@ static int
 mount_list(void *context, const char *path, QcNameVisitor visit, void *visit_context)
 {
 	const QcMounts *self = context;
-	MountListing		listing = {.self = self, .directory = path, .visit = visit, .context = visit_context};
+	MountListing listing = {.self = self, .directory = path, .visit = visit, .context = visit_context};
 	const char *inside = path;
 	const QcIo *io = mount_route(self, &inside);
 	int			rc;

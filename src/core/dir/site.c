@@ -137,9 +137,9 @@ site_check_choice(QcSite site, const char *recorded, const char *chosen, QcError
  */
 static QcStatus
 site_check_owner(const QcIo *io, QcLayout layout, QcSite site, const char *path, uint64_t directory,
-			uint64_t node, QcError *err)
+				 uint64_t node, QcError *err)
 {
-	SiteOwner		owner;
+	SiteOwner	owner;
 	QcStatus	status = site_read_owner(io, layout, site, &owner, err);
 
 	qc_assert(path[0] != '\0');
@@ -195,7 +195,7 @@ qc_sites_check_free(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, 
 	for (QcSite site = 0; site < QC_SITES; site++)
 	{
 		char		prefix[QC_PATH_MAX];
-		SiteOwner		owner;
+		SiteOwner	owner;
 		bool		found = false;
 		QcStatus	status;
 		int			rc;
@@ -262,7 +262,7 @@ qc_sites_undo(const QcIo *io, QcLayout layout, uint64_t directory, QcError *err)
 		char		path[QC_PATH_MAX + 16];
 		char		parent[QC_PATH_MAX];
 		char	   *slash;
-		SiteOwner		owner;
+		SiteOwner	owner;
 		bool		missing;
 		QcStatus	status = qc_text_or_missing(site_read_owner(io, layout, site, &owner, err), &missing, err);
 

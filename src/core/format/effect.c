@@ -358,7 +358,7 @@ effect_visit_item(const QcEffect *effect, uint32_t i, const EffectVisit *v)
 void
 qc_effect_visit(const QcEffect *effect, QcFieldVisitor visit, void *context)
 {
-	EffectVisit		v = {.visit = visit, .context = context, .item = -1};
+	EffectVisit v = {.visit = visit, .context = context, .item = -1};
 
 	qc_assert(qc_effect_name(effect->kind) != NULL);
 	effect_visit_fixed(effect, &v);

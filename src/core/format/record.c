@@ -247,7 +247,7 @@ qc_record_seal_message(uint8_t *record, uint64_t seq, uint64_t first, int64_t cr
 /* Write the header of a record that holds no messages, except for its length and checksum. */
 static void
 record_put_plain_header(uint8_t *record, QcKind kind, uint64_t seq, uint64_t copies, uint64_t epoch,
-				 int64_t created_at)
+						int64_t created_at)
 {
 	qc_assert(!record_is_message_kind(kind));
 	qc_assert((copies == 0) == (kind == QC_KIND_PAD));

@@ -107,7 +107,7 @@ merged_read_exactly(const QcIo *io, QcHandle handle, uint64_t position, void *bu
  */
 static bool
 merged_open(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcHandle *handle,
-		  uint8_t head[HEAD_SIZE], uint32_t *count)
+			uint8_t head[HEAD_SIZE], uint32_t *count)
 {
 	const QcIo *io = files->io;
 	char		path[QC_PATH_MAX];
@@ -158,7 +158,7 @@ merged_answer(QcIdxSide side, const uint8_t *cell, const QcMergedIndex *merged, 
  */
 static QcMergedAnswer
 merged_search_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged, uint32_t count, uint64_t partition,
-		  uint64_t position, uint64_t *file)
+					uint64_t position, uint64_t *file)
 {
 	uint8_t		cells[(ASK_CELLS + 2) * QC_MERGED_CELL];
 	uint32_t	low = 0;
@@ -180,7 +180,7 @@ merged_search_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged
 	low -= low > 0;
 	high += high < count;
 	if (!merged_read_exactly(io, handle, HEAD_SIZE + (uint64_t) low * QC_MERGED_CELL, cells,
-					  (size_t) (high - low) * QC_MERGED_CELL))
+							 (size_t) (high - low) * QC_MERGED_CELL))
 		return QC_MERGED_NONE;
 	side = qc_cells_seek(cells, QC_MERGED_CELL, high - low, partition, position, &at);
 	return merged_answer(side, cells + (size_t) at * QC_MERGED_CELL, merged, file);
@@ -188,7 +188,7 @@ merged_search_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged
 
 QcMergedAnswer
 qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, uint64_t partition,
-			uint64_t position, uint64_t *file)
+			  uint64_t position, uint64_t *file)
 {
 	uint8_t		head[HEAD_SIZE];
 	QcHandle	handle;
@@ -306,7 +306,7 @@ merged_load_child(const QcMergedMake *make, const QcMergedIndex *merged, MergePa
 /* A merged index that is being built, and its inputs. */
 typedef struct Merge
 {
-	MergePart		parts[QC_MERGED_FAN];
+	MergePart	parts[QC_MERGED_FAN];
 	uint8_t    *bytes;
 	uint32_t	count;			/* cells without the first */
 	uint32_t	cap;
@@ -316,11 +316,11 @@ typedef struct Merge
 static MergePart *
 merged_next_part(Merge *merge)
 {
-	MergePart	   *best = NULL;
+	MergePart  *best = NULL;
 
 	for (int i = 0; i < QC_MERGED_FAN; i++)
 	{
-		MergePart	   *part = &merge->parts[i];
+		MergePart  *part = &merge->parts[i];
 		const uint8_t *cell = part->cells + part->at * part->stride;
 
 		if (part->at < part->count &&
@@ -388,7 +388,7 @@ merged_load_parts(const QcMergedMake *make, const QcMergedIndex *merged, Merge *
 	qc_assert(merge->count == 0);
 	for (int i = 0; i < QC_MERGED_FAN && status == QC_OK; i++)
 	{
-		QcMergedIndex		child = merged_child(merged, i);
+		QcMergedIndex child = merged_child(merged, i);
 
 		/* All files of this part have been deleted. */
 		if (child.last < make->first_file)
@@ -408,7 +408,7 @@ merged_build(const QcMergedMake *make, const QcMergedIndex *merged, QcError *err
 {
 	const QcIo *io = make->files->io;
 	Merge		merge = {0};
-	MergePart	   *part;
+	MergePart  *part;
 	char		path[QC_PATH_MAX];
 	QcStatus	status = merged_load_parts(make, merged, &merge, err);
 
@@ -428,7 +428,7 @@ merged_build(const QcMergedMake *make, const QcMergedIndex *merged, QcError *err
 	}
 	for (int i = 0; i < QC_MERGED_FAN && status == QC_OK && merged->level > 1; i++)
 	{
-		QcMergedIndex		child = merged_child(merged, i);
+		QcMergedIndex child = merged_child(merged, i);
 
 		qc_merged_path(path, make->files->layout, make->log, &child);
 		(void) io->unlink(io->context, path);
@@ -444,7 +444,7 @@ merged_build(const QcMergedMake *make, const QcMergedIndex *merged, QcError *err
 /* The merged indexes found in a log's directory. */
 typedef struct MergedList
 {
-	QcMergedIndex	   *merged;
+	QcMergedIndex *merged;
 	uint32_t	n;
 	uint32_t	cap;
 	QcStatus	status;
@@ -454,8 +454,8 @@ typedef struct MergedList
 static bool
 merged_list_visit(void *context, const char *name, bool is_directory)
 {
-	MergedList	   *list = context;
-	QcMergedIndex		merged;
+	MergedList *list = context;
+	QcMergedIndex merged;
 
 	qc_assert(list->n <= list->cap);
 	if (is_directory || !qc_merged_parse(name, &merged))
@@ -500,7 +500,7 @@ typedef bool (*MergedFilter) (const MergedList *list, const QcMergedIndex *merge
 static QcStatus
 merged_remove_if(QcFiles *files, uint64_t log, MergedFilter useless, const void *context, QcError *err)
 {
-	MergedList		list;
+	MergedList	list;
 	QcStatus	status = merged_list(files, log, &list, err);
 
 	for (uint32_t i = 0; i < list.n && status == QC_OK; i++)
@@ -627,7 +627,7 @@ qc_merged_make(const QcMergedMake *make, QcError *err)
 {
 	uint32_t	level = 1;
 	bool		whole;
-	QcMergedIndex		top;
+	QcMergedIndex top;
 	QcStatus	status = merged_remove_if(make->files, make->log, merged_is_outdated, make, err);
 
 	while (level < QC_MERGED_LEVELS && merged_span(level) < make->active)

@@ -25,8 +25,8 @@
 #include "core/dir/file_cache.h"
 
 #define QC_MERGED_CELL	32
-#define QC_MERGED_FAN		4		/* parts that become one */
-#define QC_MERGED_LEVELS	15		/* 4^15 files */
+#define QC_MERGED_FAN		4	/* parts that become one */
+#define QC_MERGED_LEVELS	15	/* 4^15 files */
 
 /* The files [first, last] that a merged index covers: 4 at level 1, 16 at level 2, and so on. */
 typedef struct QcMergedIndex
@@ -58,7 +58,7 @@ typedef enum QcMergedAnswer
  * their one checksum would require reading them all.
  */
 extern QcMergedAnswer qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged,
-								uint64_t partition, uint64_t position, uint64_t *file);
+									uint64_t partition, uint64_t position, uint64_t *file);
 
 /* The arguments of qc_merged_make(). */
 typedef struct QcMergedMake

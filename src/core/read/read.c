@@ -94,7 +94,7 @@ read_name_damage(const QcReadCache *cache, const QcLocation *location, QcStatus 
  */
 static QcStatus
 read_checked_record(QcReadCache *cache, const QcLocation *location, uint64_t partition, QcRecord *record,
-			QcError *err)
+					QcError *err)
 {
 	QcStatus	status = read_ensure_buffer(cache, &cache->record, &cache->record_cap, location->size, err);
 

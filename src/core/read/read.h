@@ -57,9 +57,10 @@ typedef struct QcReadCache
 	size_t		file_ids_cap;
 	uint64_t	asked_log;		/* the last file whose .qidx was searched on disk */
 	uint64_t	asked_file;
-	uint64_t	lacking_log;	/* a file that lacked a usable .qidx, for the caller to have rebuilt (if it is closed) and to reset */
+	uint64_t	lacking_log;	/* a file that lacked a usable .qidx, for the caller to have
+								 * rebuilt (if it is closed) and to reset */
 	uint64_t	lacking_file;	/* 0 = none */
-	bool		lacking_merged;	/* its merged index is wrong, rather than its .qidx */
+	bool		lacking_merged; /* its merged index is wrong, rather than its .qidx */
 } QcReadCache;
 
 extern void qc_read_init(QcReadCache *cache, QcFiles *files, QcAlloc alloc,

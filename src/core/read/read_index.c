@@ -274,7 +274,7 @@ index_ensure_buffer(QcReadCache *cache, QcReadIndex *index, size_t size, QcError
  */
 static QcStatus
 index_read_qidx(QcReadCache *cache, QcReadIndex *index, const char *path, uint64_t size_max, size_t *len,
-		  QcError *err)
+				QcError *err)
 {
 	const QcIo *io = cache->files->io;
 	QcHandle	handle;
@@ -401,7 +401,7 @@ index_header_fits(QidxFile *qidx, QcFiles *files, uint64_t log, uint64_t file)
  */
 static bool
 index_search_on_disk(const QidxFile *qidx, uint64_t partition, uint64_t position, QcIdxEntry *found,
-			 QcIdxSide *side)
+					 QcIdxSide *side)
 {
 	uint8_t		entries[(ASK_ENTRIES + 2) * QC_IDX_ENTRY_SIZE];
 	uint32_t	low = 0;
@@ -413,7 +413,7 @@ index_search_on_disk(const QidxFile *qidx, uint64_t partition, uint64_t position
 		QcIdxEntry	entry;
 
 		if (!index_read_exactly(qidx, QC_IDX_HEADER_SIZE + (uint64_t) middle * QC_IDX_ENTRY_SIZE, entries,
-						  QC_IDX_ENTRY_SIZE))
+								QC_IDX_ENTRY_SIZE))
 			return false;
 		qc_idx_entry_decode(entries, &entry);
 		if (entry.partition < partition || (entry.partition == partition && entry.first <= position))
@@ -424,7 +424,7 @@ index_search_on_disk(const QidxFile *qidx, uint64_t partition, uint64_t position
 	low -= low > 0;
 	high += high < qidx->count;
 	if (!index_read_exactly(qidx, QC_IDX_HEADER_SIZE + (uint64_t) low * QC_IDX_ENTRY_SIZE, entries,
-					  (size_t) (high - low) * QC_IDX_ENTRY_SIZE))
+							(size_t) (high - low) * QC_IDX_ENTRY_SIZE))
 		return false;
 	*side = qc_idx_seek(entries, high - low, partition, position, found);
 	return true;
@@ -434,7 +434,7 @@ bool
 qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t partition,
 				 uint64_t position, QcIdxEntry *found, QcIdxSide *side)
 {
-	QidxFile		qidx = {cache->files->io, 0, 0};
+	QidxFile	qidx = {cache->files->io, 0, 0};
 	char		path[QC_PATH_MAX];
 	bool		answered;
 
@@ -450,7 +450,7 @@ qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t parti
 bool
 qc_read_idx_usable(QcFiles *files, uint64_t log, uint64_t file)
 {
-	QidxFile		qidx = {files->io, 0, 0};
+	QidxFile	qidx = {files->io, 0, 0};
 	char		path[QC_PATH_MAX];
 	bool		good;
 
@@ -713,7 +713,7 @@ index_truncate_zeros(QcFiles *files, uint64_t log, uint64_t file, uint64_t lengt
  */
 static QcStatus
 index_write_derived(QcFiles *files, uint64_t log, uint64_t file, const char *suffix, const uint8_t *bytes,
-			  size_t size, QcError *err)
+					size_t size, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	QcError		why;
@@ -763,7 +763,7 @@ QcStatus
 qc_read_build(QcFiles *files, uint64_t log, uint64_t file, unsigned what, QcError *err)
 {
 	QcHashesBuild hashes = {0};
-	IndexBuild		list = {.hashes = (what & QC_BUILD_HASHES) != 0 ? &hashes : NULL};
+	IndexBuild	list = {.hashes = (what & QC_BUILD_HASHES) != 0 ? &hashes : NULL};
 	QcStatus	status = index_scan_file(files, log, file, &list, err);
 
 	qc_assert((what & ~(unsigned) (QC_BUILD_IDX | QC_BUILD_HASHES)) == 0);

@@ -189,7 +189,7 @@ locate_probe_file(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
 /* Binary search in files [low, high) of the list. *side is QC_IDX_HERE after a hit. */
 static QcStatus
 locate_bisect(Search *s, const uint64_t *files, size_t low, size_t high, QcIdxSide *side,
-			 QcError *err)
+			  QcError *err)
 {
 	qc_assert(low <= high && high <= s->cache->file_ids_cap);
 	*side = QC_IDX_NOWHERE;
@@ -285,7 +285,7 @@ locate_note_singles(MergedSearch *tree, const QcMergedIndex *merged)
 static QcMergedAnswer
 locate_in_subtree(MergedSearch *tree, uint32_t level, uint64_t first, uint64_t *file)
 {
-	QcMergedIndex		merged = qc_merged_of(level, first);
+	QcMergedIndex merged = qc_merged_of(level, first);
 	QcMergedAnswer answer;
 	uint64_t	each = (merged.last - merged.first + 1) / QC_MERGED_FAN;
 
@@ -293,7 +293,7 @@ locate_in_subtree(MergedSearch *tree, uint32_t level, uint64_t first, uint64_t *
 	if (merged.last < tree->from || merged.first > tree->last)
 		return QC_MERGED_ELSEWHERE;
 	answer = qc_merged_ask(tree->s->cache->files, tree->s->log, &merged, tree->s->partition,
-						 tree->s->position, file);
+						   tree->s->position, file);
 	tree->answers += answer != QC_MERGED_NONE;
 	if (answer != QC_MERGED_NONE)
 		return answer;
@@ -336,7 +336,7 @@ locate_was_recent(const QcReadCache *cache, uint64_t log, uint64_t file)
 static QcStatus
 locate_by_merged(Search *s, uint64_t from, uint64_t last, QcIdxSide *side, bool *sure, QcError *err)
 {
-	MergedSearch		tree = {.s = s, .from = from == 0 ? 1 : from, .last = last};
+	MergedSearch tree = {.s = s, .from = from == 0 ? 1 : from, .last = last};
 	uint32_t	level = 1;
 	uint64_t	file = 0;
 	QcStatus	status = QC_OK;
@@ -458,7 +458,7 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
  */
 static QcStatus
 locate_walk_file(QcReadCache *cache, QcReadWalk *walk, uint64_t *partition, QcLocation *location,
-		  QcError *err)
+				 QcError *err)
 {
 	QcReadIndex *index = qc_read_slot(cache, walk->log, walk->file);
 	QcStatus	status;

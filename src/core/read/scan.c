@@ -277,7 +277,7 @@ scan_read_record(QcScan *scan, QcError *err)
 		return scan_reject_record(scan, bytes, (size_t) size, &why, err);
 	if (scan->record.seq < scan->last_seq)
 		return scan_end_badly(scan, scan->next, "record belongs to an older entry than the one before it",
-						 err);
+							  err);
 	scan->position = scan->next;
 	scan->size = size;
 	scan->next += size;

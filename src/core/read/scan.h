@@ -29,7 +29,8 @@ typedef struct QcScan
 	uint32_t	nfiles;
 	uint32_t	at;				/* index of the current file */
 	uint64_t	position;		/* of the record just read, or where the scan ended */
-	uint64_t	next;			/* offset of the next record; 0 if the file's header is still unchecked */
+	uint64_t	next;			/* offset of the next record; 0 if the file's header is still
+								 * unchecked */
 	uint64_t	size;			/* whole size of the record just read */
 	uint64_t	file_size;
 	bool		salted;			/* the salt of the current file is known: */

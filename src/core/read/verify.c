@@ -86,7 +86,7 @@ verify_report(const FileCheck *check, QcFinding *finding, const char *text, QcEr
 
 static QcStatus
 verify_report_place(const FileCheck *check, uint64_t position, uint64_t bytes, uint64_t seq, uint64_t next_seq,
-	   const char *text, QcError *err)
+					const char *text, QcError *err)
 {
 	QcFinding	finding = {.position = position, .bytes = bytes, .seq = seq, .next_seq = next_seq};
 
@@ -264,7 +264,7 @@ verify_file_end(const FileCheck *check, uint64_t position, QcError *err)
 	}
 	if (expected == 0 && position == QC_FILE_HEADER_SIZE && verify_file_was_used(check))
 		return verify_report_place(check, QC_FILE_HEADER_SIZE, check->scan.file_size - QC_FILE_HEADER_SIZE, 0, 0,
-					  "closed file holds no record", err);
+								   "closed file holds no record", err);
 	return QC_OK;
 }
 
@@ -308,7 +308,7 @@ verify_all_records(FileCheck *check, QcError *err)
 QcStatus
 qc_verify_file(const QcVerify *v, QcError *err)
 {
-	FileCheck		check = {.v = v};
+	FileCheck	check = {.v = v};
 	uint64_t	size;
 	QcStatus	status;
 
@@ -388,7 +388,7 @@ qc_verify_lost(QcFiles *files, uint64_t log, uint64_t file, uint64_t position, u
 /* Save the bytes of a damaged place durably, in a file beside the log file. */
 static QcStatus
 verify_save_bytes(QcFiles *files, const QcFinding *finding, const char *path, const uint8_t *bytes,
-		   size_t len, QcError *err)
+				  size_t len, QcError *err)
 {
 	char		bad[PATH_MAX_BAD];
 	QcHandle	handle;
@@ -411,7 +411,7 @@ verify_save_bytes(QcFiles *files, const QcFinding *finding, const char *path, co
  */
 static QcStatus
 verify_overwrite_place(QcFiles *files, const QcFinding *finding, const char *path, uint8_t *bytes, size_t len,
-		  int64_t now, QcError *err)
+					   int64_t now, QcError *err)
 {
 	QcIoSlice	slice = {bytes, len};
 	QcFileHeader header = {.file_id = finding->file, .first_seq = finding->next_seq};

@@ -57,7 +57,7 @@ bundle_current_part(QcBundle *bundle, uint32_t log_index, uint64_t log, QcBundle
 /* Add the positions and the place of a message record to the bundle's last part. */
 static QcStatus
 bundle_add_message(QcBundle *bundle, QcBundlePart *part, const QcRecord *record, uint64_t file,
-			uint64_t position, QcError *err)
+				   uint64_t position, QcError *err)
 {
 	QcStatus	status = qc_array_grow(&bundle->records, &bundle->cap_records,
 									   bundle->nrecords + 1, sizeof(QcBundleRecord), err);

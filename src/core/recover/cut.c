@@ -51,7 +51,7 @@ cut_match_name(void *context, const char *name, bool is_directory)
 /* Find the first of path.suffix, path.1.suffix, path.2.suffix ... that does not exist. */
 static QcStatus
 cut_find_free_name(const QcIo *io, const char *path, const char *suffix, char out[QC_PATH_MAX],
-		  QcError *err)
+				   QcError *err)
 {
 	const char *slash = strrchr(path, '/');
 	char		parent[QC_PATH_MAX];
@@ -122,7 +122,7 @@ cut_remove_indexes(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 /* Set *end past the last nonzero byte in [from, size), or to `from` if there is none. */
 static QcStatus
 cut_content_end(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t size,
-			uint64_t *end, QcError *err)
+				uint64_t *end, QcError *err)
 {
 	uint8_t		buf[COPY_CHUNK];
 
@@ -150,7 +150,7 @@ cut_content_end(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint
 /* Copy bytes [from, to) of a log file into an open file. */
 static QcStatus
 cut_copy_range(QcRecovery *rc, uint64_t log, uint64_t file, uint64_t from, uint64_t to,
-		   QcHandle handle, const char *path, QcError *err)
+			   QcHandle handle, const char *path, QcError *err)
 {
 	const QcIo *io = rc->r->files->io;
 	uint8_t		buf[COPY_CHUNK];

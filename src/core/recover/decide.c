@@ -164,7 +164,7 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcDecisionItem item;
-		QcUnsettled	   *unsettled;
+		QcUnsettled *unsettled;
 
 		qc_effect_item(effect, i, &item);
 		unsettled = qc_unsettled_decided(st, item.seq);
@@ -211,7 +211,7 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 		qsort(rc->decisions.proven, rc->decisions.nproven, sizeof(uint64_t), qc_compare_u64);
 	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
 	{
-		QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
+		QcUnsettled *unsettled = QC_AT(st, QcUnsettled, ref);
 		bool		committed;
 		QcStatus	status;
 

@@ -34,7 +34,7 @@ rebuild_is_kept(const QcState *st, const QcPartition *partition, uint64_t p)
  */
 static QcStatus
 rebuild_enter_id(QcState *st, QcPartition *partition, uint64_t p, uint64_t target, const uint8_t *hash,
-	  const uint8_t *id, int64_t created_at, int64_t now, QcError *err)
+				 const uint8_t *id, int64_t created_at, int64_t now, QcError *err)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
@@ -225,7 +225,7 @@ rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t 
 /* The index of the last file begun before log->dedup_since, or 0. No earlier file matters. */
 static uint32_t
 rebuild_first_file(const QcState *st, QcFiles *files, const QcLog *log, const uint64_t *ids, uint32_t n,
-		   int64_t now)
+				   int64_t now)
 {
 	uint32_t	low = 0;
 	uint32_t	high = n;

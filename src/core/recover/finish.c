@@ -79,7 +79,7 @@ finish_carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
  */
 static QcStatus
 finish_log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint64_t epoch, uint32_t *put,
-		  QcError *err)
+				 QcError *err)
 {
 	QcRecover  *r = rc->r;
 	QcSmallPlan small;
@@ -197,7 +197,7 @@ finish_begin_epoch(QcRecovery *rc, QcError *err)
 	qc_assert(first_seq >= r->end);
 	if (status == QC_OK)
 		status = finish_log_entry(rc, finish_put_epoch, qc_effect_size(QC_EFFECT_EPOCH, NULL, 0), rc->new_epoch,
-						   &put, err);
+								  &put, err);
 	assert(status != QC_OK || (r->st->seq == first_seq && qc_epoch(r->st) == rc->new_epoch));
 	return status;
 }
@@ -314,10 +314,10 @@ qc_recover_finish(QcRecovery *rc, QcError *err)
 		status = finish_begin_epoch(rc, err);
 	if (status == QC_OK && r->st->nunsettled > 0)
 		status = finish_log_all(rc, finish_put_decisions,
-						 qc_effect_size(QC_EFFECT_DECISION, NULL, finish_decisions_max(rc)), err);
+								qc_effect_size(QC_EFFECT_DECISION, NULL, finish_decisions_max(rc)), err);
 	rc->nreleased = finish_count_lost(r->st, &lost);
 	if (status == QC_OK && lost)
 		status = finish_log_all(rc, finish_put_releases,
-						 finish_releases_max(rc) * qc_effect_size(QC_EFFECT_RELEASE, NULL, 0), err);
+								finish_releases_max(rc) * qc_effect_size(QC_EFFECT_RELEASE, NULL, 0), err);
 	return status == QC_OK ? finish_flush(rc, err) : status;
 }

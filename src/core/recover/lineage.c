@@ -27,7 +27,7 @@
 QcStatus
 qc_lineage_add(QcRecovery *rc, const QcEpoch *epoch, uint64_t lsn, QcError *err)
 {
-	QcLineage	   *line = &rc->line;
+	QcLineage  *line = &rc->line;
 	QcStatus	status = qc_array_grow(&line->epochs, &line->cap, line->count + 1, sizeof(QcLineageEpoch), err);
 
 	if (status == QC_OK)
@@ -109,7 +109,7 @@ qc_lineage_check_mark(QcRecovery *rc, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	const QcState *st = rc->r->st;
-	QcLineage	   *line = &rc->line;
+	QcLineage  *line = &rc->line;
 
 	qc_assert(st->seq == rc->r->mark);
 	lineage_sort(line);
@@ -146,7 +146,7 @@ lineage_bundle_has_epoch(const QcBundle *bundle, uint64_t epoch)
 uint64_t
 qc_lineage_parts_at(QcRecovery *rc, uint64_t last)
 {
-	QcLineage	   *line = &rc->line;
+	QcLineage  *line = &rc->line;
 
 	qc_assert(line->above <= line->next && line->next <= line->count);
 	qc_assert(last >= rc->bundle.seq);

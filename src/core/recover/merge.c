@@ -91,7 +91,7 @@ merge_note_damage(QcRecovery *rc, uint32_t log_index, QcError *err)
 {
 	QcLogTail  *tail = &rc->logs[log_index];
 	QcScanProbe probe;
-	QcDamagedPlace	   *damage;
+	QcDamagedPlace *damage;
 	QcStatus	status = qc_scan_probe(tail->scan, &probe, err);
 
 	qc_assert(tail->scan->end != QC_SCAN_CLEAN);
@@ -358,13 +358,13 @@ qc_merge_next(QcRecovery *rc, QcError *err)
 QcDamagedPlace *
 qc_merge_excuse(QcRecovery *rc, uint64_t seq)
 {
-	QcDamagedPlace	   *best = NULL;
+	QcDamagedPlace *best = NULL;
 	QcLogTail  *tail;
 
 	qc_assert(seq > rc->r->mark);
 	for (uint32_t i = 0; i < rc->ndamages; i++)
 	{
-		QcDamagedPlace	   *damage = &rc->damages[i];
+		QcDamagedPlace *damage = &rc->damages[i];
 
 		/* Prefer the place that could explain the fewest later seqs. */
 		if (damage->solo && !damage->used && damage->after < seq && seq < damage->before &&

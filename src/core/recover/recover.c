@@ -206,7 +206,7 @@ recover_settle_checkpoint(QcRecovery *rc)
 	qc_assert(rc->decisions.nbits == 0);
 	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
 	{
-		QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, ref);
+		QcUnsettled *unsettled = QC_AT(st, QcUnsettled, ref);
 
 		next = unsettled->all.next;
 		if (unsettled->xid == 0)

@@ -87,7 +87,7 @@ typedef struct QcRecover
 	uint32_t	timeline;
 	uint64_t	redo_end;		/* never 0; the LSN of the decisions made here */
 	bool		copied;			/* a copy: ignore durable_seq and cut at the first gap */
-	uint64_t	low_water;			/* lowest usable mark; raised if an old log is retired */
+	uint64_t	low_water;		/* lowest usable mark; raised if an old log is retired */
 	uint64_t	snapshot;		/* qc_snapshot_oldest or 0; kept usable if possible */
 	bool		allow_gap;		/* a committed referenced entry may be missing */
 	uint64_t	give_up_seq;	/* salvage: given_seq of the refused start, or 0 */

@@ -181,17 +181,17 @@ typedef struct QcRecovery
 	uint32_t   *heap;			/* logs with a record to be taken, by its seq */
 	uint32_t	ndamages;
 	uint32_t	cap_damages;
-	QcDamagedPlace	   *damages;
+	QcDamagedPlace *damages;
 	QcBundle	bundle;			/* the current bundle */
 	QcEpochList epochs;
-	QcLineage		line;
+	QcLineage	line;
 	QcDecisions decisions;
 	QcStash		stash;
 	uint64_t	durable_seq;	/* largest one seen */
 	bool		cut;			/* something was cut */
 	bool		live_stash;		/* the stash holds a seq at or above the end */
 	uint64_t	new_epoch;		/* the one that recovery begins */
-	QcIntervals		given;			/* messages of entries given up */
+	QcIntervals given;			/* messages of entries given up */
 	uint64_t	given_last;		/* the last of these that was seen */
 	uint64_t	confirmed;		/* the largest seq that they confirm */
 	uint64_t	nreleased;		/* messages released because their pops never committed */

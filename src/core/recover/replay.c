@@ -282,7 +282,7 @@ replay_skip_damaged(QcRecovery *rc, uint64_t seq)
 	qc_assert(seq <= rc->r->end);
 	while (st->seq + 1 < seq)
 	{
-		QcDamagedPlace	   *damage = qc_merge_excuse(rc, st->seq + 1);
+		QcDamagedPlace *damage = qc_merge_excuse(rc, st->seq + 1);
 
 		/* pass 1 has found one for each */
 		assert(damage != NULL);

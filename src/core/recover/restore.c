@@ -54,7 +54,7 @@ restore_malformed(uint64_t seq, const char *why, QcError *err)
 /* Add a record to the list. Its bytes are not copied. */
 static QcStatus
 restore_add_piece(Pieces *pieces, uint64_t log, const uint8_t *bytes, uint32_t size, uint32_t order,
-		  QcError *err)
+				  QcError *err)
 {
 	QcStatus	status = qc_array_grow(&pieces->items, &pieces->cap, pieces->count + 1,
 									   sizeof(Piece), err);

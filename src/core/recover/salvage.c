@@ -26,7 +26,7 @@
 static QcStatus
 salvage_add_record(QcRecovery *rc, const QcBundleRecord *record, QcError *err)
 {
-	QcIntervals    *given = &rc->given;
+	QcIntervals *given = &rc->given;
 	uint64_t	end = record->first + record->count;
 	size_t		cap = given->cap * 2 + 1024;
 	QcInterval *more;

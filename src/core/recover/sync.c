@@ -129,7 +129,7 @@ sync_adopt_log(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
 	log->file = log->last_file = tail->tail_file;
 	log->tail = tail->tail_position;
 	status = sync_prepare_file(rc, log->id, log->file, log->tail == QC_FILE_HEADER_SIZE,
-						  &log->allocated, err);
+							   &log->allocated, err);
 	log->last_allocated = log->allocated;
 	if (status == QC_OK)
 		status = sync_adopt_later_files(rc, log, files, n, err);

@@ -91,7 +91,7 @@ liveness_entry(const QcLiveness *scan, uint32_t i)
 /* Is one of these dedup ids within the queue's window? Takes the state lock, shared. */
 static bool
 liveness_any_in_window(QcLiveness *scan, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
-			 int64_t now)
+					   int64_t now)
 {
 	bool		needed;
 
@@ -167,7 +167,7 @@ liveness_dedup_from_qhsh(QcLiveness *scan, int64_t now, QcError *err)
 			continue;
 		for (uint32_t k = 0; k < record.count && !needed; k += HASHES_MAX)
 			needed = liveness_any_in_window(scan, record.partition, record.cells + (size_t) k * QC_HASHES_CELL,
-								  QC_HASHES_CELL, record.count - k < HASHES_MAX ? record.count - k : HASHES_MAX, now);
+											QC_HASHES_CELL, record.count - k < HASHES_MAX ? record.count - k : HASHES_MAX, now);
 		scan->answers[i] = needed ? QC_LIVE_DEDUP : QC_LIVE_NOT;
 	}
 	free(bytes);

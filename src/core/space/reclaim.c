@@ -13,7 +13,8 @@
 #include "core/read/merged_index.h"
 
 #define LOGS_MAX	64			/* ids taken under one hold of the lock */
-#define LOG_AGAIN	10			/* an unchanged log is examined again after this many times again_us */
+#define LOG_AGAIN	10			/* an unchanged log is examined again after this many times
+								 * again_us */
 
 /* ---- looking at one file ---- */
 
@@ -132,7 +133,7 @@ reclaim_wasted_bytes(const QcLogSeen *seen)
  */
 static bool
 reclaim_rewrite_pays(const QcReclaimPass *pass, const QcLogSeen *seen, const QcFileSeen *known, bool shared,
-	 uint64_t *gain)
+					 uint64_t *gain)
 {
 	const QcReclaim *r = pass->r;
 	const QcLiveness *look = &pass->look;
@@ -280,7 +281,7 @@ reclaim_set_first_file(QcReclaim *r, QcLogSeen *seen, const QcLogView *view, uin
  */
 static QcStatus
 reclaim_consider_files(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, const uint64_t *files,
-			   uint32_t n, QcError *err)
+					   uint32_t n, QcError *err)
 {
 	bool		head = true;
 	QcStatus	status = QC_OK;

@@ -99,8 +99,8 @@ typedef struct QcFileSeen
 typedef struct QcLogSeen
 {
 	uint64_t	log;
-	uint64_t	removals;			/* QcLog.removals as of the last whole survey */
-	uint64_t	round_removals;	/* the same for the survey that is under way */
+	uint64_t	removals;		/* QcLog.removals as of the last whole survey */
+	uint64_t	round_removals; /* the same for the survey that is under way */
 	uint64_t	trimmed;		/* merged indexes that end before this file are gone */
 	uint64_t	active;
 	int64_t		active_since;	/* monotonic: when something was first seen in it */

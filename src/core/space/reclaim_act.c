@@ -141,7 +141,7 @@ reclaim_is_still_dead(QcReclaimPass *pass, const QcReclaimFile *file, QcError *e
  */
 static QcStatus
 reclaim_delete_batch(QcReclaimPass *pass, const QcReclaimFile *files, uint32_t n, const Moment *moment,
-			 QcError *err)
+					 QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	uint64_t	ids[BATCH_FILES];
@@ -158,7 +158,7 @@ reclaim_delete_batch(QcReclaimPass *pass, const QcReclaimFile *files, uint32_t n
 		return QC_OK;
 	}
 	status = r->hooks.raise_low_water(r->hooks.context, moment->seq < moment->low_water ? moment->seq :
-								  moment->low_water, err);
+									  moment->low_water, err);
 	qc_reclaim_step(r, "floor");
 	if (status == QC_OK)
 		status = qc_remove_files(r->cache->files, files[0].log, ids, n, r->hooks.step,
@@ -294,7 +294,7 @@ reclaim_publish_copy(QcReclaimPass *pass, QcRewrite *copy, const Moment *moment,
 		return QC_OK;
 	}
 	status = r->hooks.raise_low_water(r->hooks.context, moment->seq < moment->low_water ? moment->seq :
-								  moment->low_water, err);
+									  moment->low_water, err);
 	if (status == QC_OK)
 		status = qc_rewrite_publish(copy, r->hooks.step, r->hooks.context, err);
 	else

@@ -50,7 +50,7 @@ typedef struct QcReclaimPass
 	QcReclaimReport *report;
 	int64_t		now;
 	int64_t		began;			/* monotonic */
-	QcLiveness		look;
+	QcLiveness	look;
 	QcReclaimList dead;			/* by log, then by number */
 	QcReclaimList partly;		/* best first */
 	bool		stopped;		/* hooks.go_on has returned false */

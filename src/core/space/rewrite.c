@@ -17,7 +17,8 @@
 #include "core/dir/whole_file.h"
 
 #define WINDOW			(1024u * 1024)	/* read and written at a time */
-#define SYNC_BYTES		(4u * 1024 * 1024)	/* synced at a time, to keep other syncs from waiting long */
+#define SYNC_BYTES		(4u * 1024 * 1024)	/* synced at a time, to keep other syncs from waiting
+											 * long */
 
 /* A copy under way. */
 typedef struct Copy

@@ -73,7 +73,7 @@ acked_unlink(QcState *st, const QcAckedLease *answer)
 void
 qc_acked_remember(QcState *st, uint64_t lease, uint64_t queue, uint32_t count)
 {
-	QcAckedLease   *answer = acked_at(st, st->nanswers);
+	QcAckedLease *answer = acked_at(st, st->nanswers);
 	uint32_t   *bucket = acked_bucket(st, lease);
 
 	assert(lease != 0);

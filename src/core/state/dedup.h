@@ -23,7 +23,7 @@
 typedef enum QcDedupState
 {
 	QC_DEDUP_CLAIMED,			/* by a transaction that has no seq yet */
-	QC_DEDUP_UNSETTLED,				/* its entry is not settled */
+	QC_DEDUP_UNSETTLED,			/* its entry is not settled */
 	QC_DEDUP_SETTLED
 } QcDedupState;
 

@@ -38,7 +38,7 @@ static const QcTreeKind index_tree = {offsetof(QcIndexEntry, tree), index_compar
 /* A new entry that is in the partition's tree and in no list yet; NULL if the budget is full. */
 static QcIndexEntry *
 index_make_entry(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
-	 uint64_t file, uint64_t position, uint32_t size, bool credited)
+				 uint64_t file, uint64_t position, uint32_t size, bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_INDEX, credited);
 	QcIndexEntry *entry = QC_AT(st, QcIndexEntry, ref);

@@ -52,7 +52,7 @@ typedef struct QcLog
 	uint32_t	grown;			/* consecutive visits that found it grown */
 	uint64_t	dropped_seq;	/* its last queue went away at this seq: removable once the mark is
 								 * there */
-	uint64_t	removals;			/* grows when messages in it are gone: reclaim looks again */
+	uint64_t	removals;		/* grows when messages in it are gone: reclaim looks again */
 	uint64_t	first_file;		/* no file below it exists, as far as reclaim knows */
 	QcDirty		dirty;
 } QcLog;

@@ -127,7 +127,7 @@ range_counts_as_gone(const QcState *st, const QcPartition *partition, const QcAb
 /* Can the second range, which follows the first without a hole, become a part of it? */
 static bool
 range_can_merge(const QcState *st, const QcPartition *partition, const QcAbortedRange *first,
-		  const QcAbortedRange *second)
+				const QcAbortedRange *second)
 {
 	return range_end(first) == second->first && first->count <= UINT32_MAX - second->count &&
 		(first->gone == second->gone ||
@@ -173,7 +173,7 @@ range_merge_following(QcState *st, QcPartition *partition, QcRef ref)
  */
 static QcRef
 range_insert_after(QcState *st, QcPartition *partition, QcRef prev, const QcAbortedRange *model,
-			  bool credited)
+				   bool credited)
 {
 	QcRef		ref = credited && st->mem.pools[QC_CLASS_PENDING].ncredited > 0 ?
 		qc_mem_alloc_credited(&st->mem, QC_CLASS_PENDING) :

@@ -270,7 +270,7 @@ qc_log_by_id(QcState *st, uint64_t id)
 static QcUnsettled *
 state_find_entry(QcState *st, const QcList *list, uint64_t seq)
 {
-	QcUnsettled	   *unsettled = QC_AT(st, QcUnsettled, list->head);
+	QcUnsettled *unsettled = QC_AT(st, QcUnsettled, list->head);
 
 	qc_assert_locked(st);
 	while (unsettled != NULL && unsettled->seq < seq)

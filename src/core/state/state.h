@@ -135,26 +135,27 @@ typedef struct QcQueue
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
 	uint32_t	nscanning;		/* of these, with partitions they have not scanned */
-	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the positions under one name never go back */
+	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the
+								 * positions under one name never go back */
 	uint32_t	next_group;		/* id that the next group gets */
 	uint32_t	group_changes;	/* groups opened so far; see QcPartition.group_changes */
 	uint32_t	purges;			/* of the whole queue so far, see QcPartition.purges */
 	uint32_t	creating;		/* credited groups that are not live yet */
-	uint32_t	credited_groups;			/* the same, including successors made by seeks */
+	uint32_t	credited_groups;	/* the same, including successors made by seeks */
 	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
 								 * stay */
 	uint64_t	visible;		/* messages kept in ordinary partitions */
 	QcVolume	sides;			/* messages in hidden side queues */
 	QcVolume	kept;			/* messages kept in ordinary partitions, finished or not */
-	uint64_t	unsettled_bytes;		/* of messages that are not settled */
+	uint64_t	unsettled_bytes;	/* of messages that are not settled */
 	uint64_t	credited_bytes; /* of messages that hold a credit */
 	uint64_t	pushed_count;	/* messages ever visible, and their bytes: what an average one has */
 	uint64_t	pushed_bytes;
 	QcDirty		dirty;
 	QcOptions	options;
 	uint64_t	pushed;
-	uint64_t	recounted;		/* copies of redriven letters that are about to be settled and
-								 * must not add to pushed; a checkpoint subtracts them from it */
+	uint64_t	recounted;		/* copies of redriven letters that are about to be settled and must
+								 * not add to pushed; a checkpoint subtracts them from it */
 	uint64_t	popped;			/* deliveries */
 	uint64_t	acked;
 	uint64_t	nacked;
@@ -170,7 +171,8 @@ typedef struct QcQueue
 	int64_t		last_pop;
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
 	QcList		dedups;			/* settled ones, oldest first, through QcDedup.link */
-	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never stored */
+	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
+								 * stored */
 	int64_t		bytes_counted;	/* last_push when that was found out; never stored */
 } QcQueue;
 
@@ -278,7 +280,8 @@ typedef struct QcPartition
 	union
 	{
 		uint32_t	nitems;		/* of a side queue: messages in it */
-		uint32_t	aimed;		/* of others: messages in side queues that are for it, or come from it */
+		uint32_t	aimed;		/* of others: messages in side queues that are for it, or come from
+								 * it */
 	};
 	QcList		items;			/* of a side queue: QcSideItem, by position */
 
@@ -295,7 +298,7 @@ typedef struct QcPartition
 
 typedef enum QcSideState
 {
-	QC_SIDE_ITEM_UNSETTLED = 1,		/* of an entry that is not settled: nobody sees it */
+	QC_SIDE_ITEM_UNSETTLED = 1, /* of an entry that is not settled: nobody sees it */
 	QC_SIDE_ITEM_LIVE,
 	QC_SIDE_ITEM_GONE			/* removed by a later entry before its own was settled (recovery) */
 } QcSideState;
@@ -332,13 +335,13 @@ typedef struct QcCursor
 	QcRef		partition;
 	QcRef		group;
 	QcRef		next;			/* cursor of the partition's next group */
-	uint32_t	nflights;			/* deleted: group id */
+	uint32_t	nflights;		/* deleted: group id */
 	uint32_t	nleased;		/* flights under a lease */
 	uint32_t	nwaiting;		/* flights that wait for a retry time, or are exhausted */
 	uint64_t	fetch;			/* next position never delivered; deleted: partition id */
 	uint64_t	nready;			/* its share of QcGroup.nready */
-	QcList		flights;			/* by position */
-	QcRef		flight_tree;		/* the same, to find one */
+	QcList		flights;		/* by position */
+	QcRef		flight_tree;	/* the same, to find one */
 	QcList		retry;			/* default partition: flights that can be taken again, FIFO */
 	QcLink		ready;			/* in the group's ready list */
 	uint32_t	is_ready;
@@ -352,12 +355,12 @@ typedef struct QcCursor
 typedef enum QcFlightState
 {
 	QC_FLIGHT_LEASED,
-	QC_FLIGHT_RETRY,				/* can be taken now */
+	QC_FLIGHT_RETRY,			/* can be taken now */
 	QC_FLIGHT_WAITING,			/* a timer makes it QC_FLIGHT_RETRY */
-	QC_FLIGHT_EXHAUSTED				/* has come back more often than retry_limit allows: not delivered
-								 * again, waits for its way to the dead letters, in QcState.exhausted
-								 * or for a timer that puts it there again.  Derived from attempt
-								 * and option, not stored. */
+	QC_FLIGHT_EXHAUSTED			/* has come back more often than retry_limit allows: not delivered
+								 * again, waits for its way to the dead letters, in
+								 * QcState.exhausted or for a timer that puts it there again.
+								 * Derived from attempt and option, not stored. */
 } QcFlightState;
 
 /* A message in flight: it was delivered to the cursor's group at least once and is not done. */
@@ -381,8 +384,8 @@ typedef struct QcFlight
 	union
 	{
 		int64_t		due;		/* QC_FLIGHT_WAITING: wall clock, microseconds */
-		int64_t		expires_at; /* QC_FLIGHT_LEASED: the end of its time to live, 0 = none is known;
-								 * never stored */
+		int64_t		expires_at; /* QC_FLIGHT_LEASED: the end of its time to live, 0 = none is
+								 * known; never stored */
 	};
 	QcTreeLink	tree;			/* of the cursor */
 } QcFlight;
@@ -421,7 +424,7 @@ typedef struct QcPending
 	uint8_t		unused[3];
 	QcRef		partition;
 	QcLink		of_partition;
-	QcRef		of_unsettled;		/* next one of the same entry */
+	QcRef		of_unsettled;	/* next one of the same entry */
 	uint64_t	bytes;			/* of their records */
 } QcPending;
 
@@ -442,23 +445,23 @@ typedef struct QcAbortedRange
 
 typedef enum QcUnsettledItemKind
 {
-	QC_UNSETTLED_ACK,				/* positions of a lease become done */
-	QC_UNSETTLED_DEAD,				/* one position becomes done; its copy is in the dead side queue */
+	QC_UNSETTLED_ACK,			/* positions of a lease become done */
+	QC_UNSETTLED_DEAD,			/* one position becomes done; its copy is in the dead side queue */
 	QC_UNSETTLED_QUEUE_CREATE,
 	QC_UNSETTLED_QUEUE_DROP,
-	QC_UNSETTLED_QUEUE_ALTER,		/* alter: the new definition */
-	QC_UNSETTLED_GROUP_CREATE,		/* partition: queue id */
-	QC_UNSETTLED_GROUP_DROP,			/* partition: queue id */
-	QC_UNSETTLED_GROUP_SEEK,			/* partition: queue id, first: id of the group that takes its place */
-	QC_UNSETTLED_SEEK,				/* partition, first: position */
-	QC_UNSETTLED_PURGE,				/* partition: id or 0, first: queue id */
-	QC_UNSETTLED_NOTHING,			/* done already */
-	QC_UNSETTLED_DROP,				/* as QC_UNSETTLED_DEAD, without a copy: dead_letters is off */
-	QC_UNSETTLED_DELAY,				/* partition, first, count: of a delay side queue, whose messages begin
-								 * to wait */
-	QC_UNSETTLED_SIDE_LEAVE,			/* messages of a side queue, which partition names, leave it */
-	QC_UNSETTLED_REDRIVE,			/* the same, and their copies return to the same queue */
-	QC_UNSETTLED_RECEIPT				/* partition: key (no partition has such an id), first: queue id */
+	QC_UNSETTLED_QUEUE_ALTER,	/* alter: the new definition */
+	QC_UNSETTLED_GROUP_CREATE,	/* partition: queue id */
+	QC_UNSETTLED_GROUP_DROP,	/* partition: queue id */
+	QC_UNSETTLED_GROUP_SEEK,	/* partition: queue id, first: id of the group that takes its place */
+	QC_UNSETTLED_SEEK,			/* partition, first: position */
+	QC_UNSETTLED_PURGE,			/* partition: id or 0, first: queue id */
+	QC_UNSETTLED_NOTHING,		/* done already */
+	QC_UNSETTLED_DROP,			/* as QC_UNSETTLED_DEAD, without a copy: dead_letters is off */
+	QC_UNSETTLED_DELAY,			/* partition, first, count: of a delay side queue, whose messages
+								 * begin to wait */
+	QC_UNSETTLED_SIDE_LEAVE,	/* messages of a side queue, which partition names, leave it */
+	QC_UNSETTLED_REDRIVE,		/* the same, and their copies return to the same queue */
+	QC_UNSETTLED_RECEIPT		/* partition: key (no partition has such an id), first: queue id */
 } QcUnsettledItemKind;
 
 /*
@@ -594,8 +597,8 @@ typedef struct QcState
 	uint64_t	next_partition_id;
 	uint64_t	confirmed_seq;	/* newest confirm applied */
 	uint64_t	checkpoint_seq; /* mark of the last checkpoint */
-	uint64_t	snapshot_seq;	/* mark of the oldest snapshot kept (core/checkpoint/snapshot.h), UINT64_MAX =
-								 * none holds anything back */
+	uint64_t	snapshot_seq;	/* mark of the oldest snapshot kept (core/checkpoint/snapshot.h),
+								 * UINT64_MAX = none holds anything back */
 	uint64_t	copies;			/* checkpoints taken, and the newest one that is stored */
 	uint64_t	copies_stored;
 	uint64_t	commit_lsn;		/* largest commit LSN among decisions taken */
@@ -603,8 +606,7 @@ typedef struct QcState
 	QcClock		clock;
 
 	uint64_t	directory_id;
-	uint32_t	shards;			/* shared logs of the directory, 0 = each queue has its own
-								 * (log.h) */
+	uint32_t	shards;			/* shared logs of the directory, 0 = each queue has its own (log.h) */
 	uint32_t	nepochs;
 	uint32_t	max_leased;		/* qlog.max_leases_per_cursor */
 	QcEpochRow	epochs[QC_EPOCHS_MAX];	/* oldest first; the last is current */
@@ -622,8 +624,8 @@ typedef struct QcState
 
 	QcList		queues;
 	QcList		leases;
-	QcList		exhausted;			/* flights to be moved to the dead letters, through of_lease */
-	QcList		unsettled;			/* entries that are not settled, by seq */
+	QcList		exhausted;		/* flights to be moved to the dead letters, through of_lease */
+	QcList		unsettled;		/* entries that are not settled, by seq */
 	QcList		decided;		/* joint ones whose decision is not logged yet, by seq */
 	QcRef		logs;			/* all logs, through QcLog.next */
 	QcList		log_lists[QC_LOGS_LISTS];	/* some of them */
@@ -639,11 +641,11 @@ typedef struct QcState
 	QcRef		dirty[QC_CLASS_COUNT];
 	QcRowsPass	pass;
 	uint32_t	ndirty;			/* rows in these lists and those of the pass */
-	uint32_t	nunsettled;			/* in both lists of unsettled entries */
+	uint32_t	nunsettled;		/* in both lists of unsettled entries */
 	uint32_t	ndecided;		/* in the second one */
 
 	/* Acknowledged leases that are remembered (acked.h). */
-	uint64_t	acked_leases;		/* byte offset in the block */
+	uint64_t	acked_leases;	/* byte offset in the block */
 	uint64_t	nanswers;		/* ever remembered */
 	uint32_t	acked_max;
 
@@ -721,7 +723,7 @@ extern QcCursor *qc_cursor_of(QcState *st, const QcPartition *partition, const Q
  */
 extern QcLease *qc_lease_by_id(QcState *st, uint64_t id);
 extern QcLease *qc_lease_listed(QcState *st, uint64_t id);
-extern QcUnsettled *qc_unsettled_by_seq(QcState *st, uint64_t seq);	/* not settled */
+extern QcUnsettled *qc_unsettled_by_seq(QcState *st, uint64_t seq); /* not settled */
 extern QcUnsettled *qc_unsettled_decided(QcState *st, uint64_t seq);	/* decided, and not logged */
 
 /* The oldest entry that a recovery could still have to settle, or 0 if there is none. */

@@ -17,7 +17,7 @@
 extern bool qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic,
 							   bool credited);
 extern bool qc_timer_arm_flight(QcState *st, QcFlight *flight, int64_t when, int64_t monotonic,
-							  bool credited);
+								bool credited);
 
 /*
  * A delayed message (core/delivery/delay.h) keeps one timer for life. qc_timer_take allocates it,

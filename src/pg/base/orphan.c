@@ -18,7 +18,7 @@
 #endif
 
 #define CHECK_EVERY_S	1
-#define CHECKS_MAX			5		/* consecutive checks that may find it waiting */
+#define CHECKS_MAX			5	/* consecutive checks that may find it waiting */
 
 volatile sig_atomic_t qlog_orphan_waiting = 0;
 

@@ -132,6 +132,6 @@ void
 qlog_report_refused(int level, const QcError *err, bool repairable)
 {
 	report_with_hint(level, err, "qlog is out of service",
-		   repairable ? "SELECT * FROM qlog_repair(NULL) shows what could be given up to start all the same; bring back what is missing instead, if you have it." :
-		   err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err->code));
+					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what could be given up to start all the same; bring back what is missing instead, if you have it." :
+					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err->code));
 }

@@ -117,8 +117,8 @@ owned_apply_statement(const Node *statement)
 /* The ProcessUtility_hook: announce a ROLLBACK, run the statement, then handle owned queues. */
 static void
 owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
-		   ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
-		   DestReceiver *receiver, QueryCompletion *completion)
+				   ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
+				   DestReceiver *receiver, QueryCompletion *completion)
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 

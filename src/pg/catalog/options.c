@@ -80,7 +80,7 @@ static int64
 option_parse_bytes(const QcOptionInfo *info, const char *text)
 {
 	return option_check_range(info, DatumGetInt64(DirectFunctionCall1(pg_size_bytes,
-															CStringGetTextDatum(text))));
+																	  CStringGetTextDatum(text))));
 }
 
 static int64
@@ -123,7 +123,7 @@ option_from_json(const QcOptionInfo *info, const JsonbValue *value)
 	if ((info->type == QC_OPTION_COUNT || info->type == QC_OPTION_BYTES) &&
 		value->type == jbvNumeric)
 		return option_parse_count(info, DatumGetCString(DirectFunctionCall1(numeric_out,
-																	 NumericGetDatum(value->val.numeric))));
+																			NumericGetDatum(value->val.numeric))));
 	option_report_wrong_type(info);
 	pg_unreachable();
 }

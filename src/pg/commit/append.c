@@ -177,7 +177,7 @@ qlog_append_sequence(QcPlan *plan)
 {
 	Assert(CritSectionCount > 0 && qlog_holds_state_exclusive());
 	qc_plan_sequence(qlog_state, qlog_ring, plan, qlog_segment_bytes(), qlog_now(),
-					qlog_monotonic());
+					 qlog_monotonic());
 }
 
 /*

@@ -24,7 +24,7 @@
 
 #include "core/commit/order.h"
 
-#define AHEAD_FLIGHTS 500			/* freed per hold of the state lock */
+#define AHEAD_FLIGHTS 500		/* freed per hold of the state lock */
 
 /* Allocate the body of the plan's WAL record, while an error is still possible. */
 static uint8 *

@@ -65,7 +65,7 @@ dedup_own_key(uint64 partition, const uint8 *hash)
 static const QlogDedup *
 dedup_find_staged(const OwnKey *key)
 {
-	const OwnPush  *found = own == NULL ? NULL : hash_search(own, key, HASH_FIND, NULL);
+	const OwnPush *found = own == NULL ? NULL : hash_search(own, key, HASH_FIND, NULL);
 	const QlogDedup *dedup;
 
 	if (found == NULL || found->number >= qlog_stage.ndedups)
@@ -128,7 +128,7 @@ qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZ
 		dedup_flush_twin(seq);
 	if (!known)
 	{
-		OwnPush		   *entry;
+		OwnPush    *entry;
 
 		if (own == NULL)
 		{
@@ -201,7 +201,7 @@ dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 static ClaimResult
 dedup_claim_all(uint64 *seq)
 {
-	ClaimResult		result = CLAIM_DONE;
+	ClaimResult result = CLAIM_DONE;
 
 	Assert(nclaims == 0);
 	for (uint32 i = 0; i < qlog_stage.ndedups && result == CLAIM_DONE;)
@@ -244,7 +244,7 @@ void
 qlog_dedup_claim(void)
 {
 	uint64		seq = 0;
-	ClaimResult		result;
+	ClaimResult result;
 
 	if (qlog_stage.ndedups == 0)
 		return;

@@ -193,7 +193,7 @@ qlog_decisions_log(bool all, QcError *err)
 			break;
 		w = qc_plan_small_writer(&small);
 		n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
-							  QLOG_DECISIONS_MAX, &w);
+								   QLOG_DECISIONS_MAX, &w);
 		if (n > 0)
 		{
 			qc_plan_small_done(&small, &w, 1);

@@ -23,7 +23,7 @@ void
 qlog_new_partitions_note(uint64 queue, QlogName name, uint32 change)
 {
 	uint64		hash = qc_hash_name(queue, name.text, name.len);
-	NewPartition	   *entry;
+	NewPartition *entry;
 
 	if (new_partitions == NULL)
 	{
@@ -31,7 +31,7 @@ qlog_new_partitions_note(uint64 queue, QlogName name, uint32 change)
 			.hcxt = qlog_stage_context()};
 
 		new_partitions = hash_create("qlog partitions of the transaction", 64, &ctl,
-						   HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+									 HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	}
 	entry = hash_search(new_partitions, &hash, HASH_ENTER, NULL);
 	entry->change = change;

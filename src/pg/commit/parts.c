@@ -241,7 +241,7 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 		if (part.nops == 0)
 			break;
 		parts_log_one(&part, removals ? 0 : at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
-				 flags(xid, part.bytes, part.catalog));
+					  flags(xid, part.bytes, part.catalog));
 		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(caller);

@@ -29,7 +29,8 @@
 #include "core/commit/plan.h"
 
 #define QLOG_PART_WEIGHT 1000	/* appends, records, delayed messages, new partitions */
-#define QLOG_PART_REMOVALS 4000 /* weight of answers and leaving letters that one entry may still hold */
+#define QLOG_PART_REMOVALS 4000 /* weight of answers and leaving letters that one entry may still
+								 * hold */
 #define QLOG_PART_BYTES (16 * 1024 * 1024)
 
 /* Do these operations (numbers in qlog_stage) need more than one entry? */

@@ -198,7 +198,7 @@ stage_add_op(uint64 queue, QcOpKind kind, uint64 partition)
 
 	Assert(!qlog_stage.closed && nlevels > 0);
 	qlog_stage.ops = qlog_stage_grow(qlog_stage.ops, qlog_stage.nops, &qlog_stage.maxops, sizeof(QlogStaged),
-						  8);
+									 8);
 	staged = &qlog_stage.ops[qlog_stage.nops++];
 	memset(staged, 0, sizeof(*staged));
 	staged->queue = staged->op.queue = queue;
@@ -212,7 +212,7 @@ static QcOp *
 stage_add_push(const QlogTarget *target)
 {
 	QcOp	   *op = stage_add_op(target->queue, target->side == 0 ? QC_OP_PUSH : QC_OP_DELAY,
-							target->side == 0 ? target->partition : target->side);
+								  target->side == 0 ? target->partition : target->side);
 
 	op->delay.partition = target->side == 0 ? 0 : target->partition;
 	op->delay.due = target->due;
@@ -389,7 +389,7 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 	if (memory + size > MEMORY_MAX)
 		stage_spill_messages();
 	qlog_stage.dedups = qlog_stage_grow(qlog_stage.dedups, qlog_stage.ndedups, &qlog_stage.maxdedups,
-							 sizeof(QlogDedup), 8);
+										sizeof(QlogDedup), 8);
 	stage_encode_message(&frames, stage_add_push(target), message, size);
 	qlog_stage.ops[qlog_stage.nops - 1].alone = true;
 	dedup = &qlog_stage.dedups[qlog_stage.ndedups++];

@@ -29,7 +29,7 @@ static void
 stage_add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
 {
 	qlog_stage.done = qlog_stage_grow(qlog_stage.done, qlog_stage.ndone, &qlog_stage.maxdone,
-						   sizeof(QlogDone), 16);
+									  sizeof(QlogDone), 16);
 	qlog_stage.done[qlog_stage.ndone++] = (QlogDone)
 	{
 		lease, partition, first, count, qlog_stage.nops - 1
@@ -157,7 +157,7 @@ static void
 stage_add_taken(uint64 side, uint64 first, uint32 count)
 {
 	qlog_stage.taken = qlog_stage_grow(qlog_stage.taken, qlog_stage.ntaken, &qlog_stage.maxtaken,
-							sizeof(QlogTaken), 8);
+									   sizeof(QlogTaken), 8);
 	qlog_stage.taken[qlog_stage.ntaken++] = (QlogTaken)
 	{
 		side, first, count

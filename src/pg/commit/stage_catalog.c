@@ -24,7 +24,7 @@ qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, uint64 partition,
 	if (kind == QLOG_CHANGE_PARTITION)
 		qlog_new_partitions_note(queue->id, name, qlog_stage.nchanges);
 	qlog_stage.changes = qlog_stage_grow(qlog_stage.changes, qlog_stage.nchanges, &qlog_stage.maxchanges,
-							  sizeof(QlogChange), 4);
+										 sizeof(QlogChange), 4);
 	change = &qlog_stage.changes[qlog_stage.nchanges++];
 	change->kind = kind;
 	change->queue = *queue;
@@ -92,7 +92,7 @@ qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own,
 
 	qlog_stage_charge(sizeof(QlogGroupChange));
 	qlog_stage.groups = qlog_stage_grow(qlog_stage.groups, qlog_stage.ngroups, &qlog_stage.maxgroups,
-							 sizeof(QlogGroupChange), 4);
+										sizeof(QlogGroupChange), 4);
 	change = &qlog_stage.groups[qlog_stage.ngroups++];
 	change->kind = kind;
 	change->queue = queue;

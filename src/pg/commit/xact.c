@@ -30,7 +30,8 @@
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
 
-#define PIN_BUDGET 500			/* leases or messages per hold of the state lock; a lease is not divided */
+#define PIN_BUDGET 500			/* leases or messages per hold of the state lock; a lease is not
+								 * divided */
 
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
 static QcPlan *plan;
@@ -464,7 +465,7 @@ xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
 	Assert(qlog_stage.closed && plan == NULL);
 	if (nops == 0)
 	{
-		xact_pin_leases();			/* for the answers in the other parts */
+		xact_pin_leases();		/* for the answers in the other parts */
 		return;
 	}
 	plan = MemoryContextAlloc(qlog_stage_context(), sizeof(QcPlan));

@@ -61,7 +61,7 @@ static LeaseCredit *
 xact_leases_new_credit(uint32 max)
 {
 	MemoryContext context = qlog_stage_context();
-	LeaseCredit	   *credit = MemoryContextAllocZero(context, sizeof(LeaseCredit));
+	LeaseCredit *credit = MemoryContextAllocZero(context, sizeof(LeaseCredit));
 	QcRelease	release = {0};	/* the larger of the two possible effects */
 	size_t		room = max * qc_effect_size(QC_EFFECT_RELEASE, &release, 0);
 
@@ -90,7 +90,7 @@ qlog_xact_leases_prepare(uint32 below)
 	uint32		from;
 	uint32		n = 0;
 	uint32		delivered = 0;
-	LeaseCredit	   *credit;
+	LeaseCredit *credit;
 
 	Assert(below <= ncredits);
 	ending = ending_batch = false;
@@ -131,7 +131,7 @@ qlog_xact_leases_prepare(uint32 below)
 void
 qlog_xact_leases_add(uint64 lease, uint32 messages)
 {
-	LeaseCredit	   *credit = credits[ncredits - 1];
+	LeaseCredit *credit = credits[ncredits - 1];
 
 	Assert(credit->n < credit->max);
 	credit->leases[credit->n++] = lease;
@@ -218,7 +218,7 @@ xact_leases_prune_and_count(uint32 from)
 void
 qlog_xact_leases_abort(uint32 from)
 {
-	LeaseOutcome			end = {.commit = false};
+	LeaseOutcome end = {.commit = false};
 
 	if (ncredits <= from)
 		return;
@@ -240,7 +240,7 @@ qlog_xact_leases_abort(uint32 from)
 void
 qlog_xact_leases_commit(void)
 {
-	LeaseOutcome			end = {.commit = true};
+	LeaseOutcome end = {.commit = true};
 
 	while (ncredits > 0)
 	{

@@ -206,7 +206,7 @@ damage_warn(const QcFinding *finding, const char *what)
 void
 qlog_damage_tell(const QcFinding *finding, const QlogLost *lost, uint32 nlost)
 {
-	QlogDamageName	   *names = palloc(QUEUES_MAX * sizeof(QlogDamageName));
+	QlogDamageName *names = palloc(QUEUES_MAX * sizeof(QlogDamageName));
 	uint32		n = lost == NULL ? 0 : damage_affected_queues(lost, nlost, names);
 
 	if (lost == NULL)

@@ -34,7 +34,7 @@ unreadable_begins_ordered(const QlogUnreadable *unreadable, const QlogQueue *que
 
 void
 qlog_unreadable_note(QlogUnreadable *unreadable, const QlogQueue *queue, const QlogLocation *loc,
-				 const QcError *err)
+					 const QcError *err)
 {
 	QlogUnreadableItem item = {.partition = loc->partition, .position = loc->position,
 		.ordered = unreadable_begins_ordered(unreadable, queue, loc->partition)};

@@ -56,7 +56,7 @@ qlog_unreadable_passes(QlogUnreadable *unreadable, const QlogLocation *loc)
 
 /* Note a message that qlog_fetch_try() could not read. Raises the error if it is only temporary. */
 extern void qlog_unreadable_note(QlogUnreadable *unreadable, const QlogQueue *queue, const QlogLocation *loc,
-							 const QcError *err);
+								 const QcError *err);
 
 /* Nack the noted messages of the current transaction's lease at once. Takes the state lock. */
 extern void qlog_unreadable_give_back(QlogUnreadable *unreadable, const QlogQueue *queue, uint64 lease);

@@ -460,7 +460,7 @@ static Probe
 verify_probe(QlogVerify *v, uint64 id, uint64 p)
 {
 	QcPartition *partition;
-	QlogLocation	loc;
+	QlogLocation loc;
 	QcMessage	message;
 	QcRef		hint = 0;
 	int64		created_at;
@@ -613,7 +613,7 @@ typedef struct LostRecords
 static void
 verify_note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {
-	LostRecords	   *records = context;
+	LostRecords *records = context;
 
 	if (records->n == records->max)
 	{
@@ -636,7 +636,7 @@ verify_note_lost(void *context, uint64_t partition, uint64_t first, uint32_t cou
 bool
 qlog_verify_ends_early(const QcFinding *finding)
 {
-	LostRecords		records = {0};
+	LostRecords records = {0};
 	bool		missing = false;
 	QcError		err;
 

@@ -40,7 +40,7 @@ typedef struct QlogVerify
 	uint64		log;
 	uint64		file;
 	uint64		tail;
-	QcIntervals		cover;
+	QcIntervals cover;
 	MemoryContext context;		/* of all of it */
 	bool		failed;			/* no memory, in a callback */
 	bool		forgiving;		/* temporary read errors are not raised */

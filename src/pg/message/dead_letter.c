@@ -58,9 +58,9 @@ qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const QcGroup *gr
 
 void
 qlog_letters_add(QlogLetters *letters, QcPartition *partition, uint64 position, uint32 attempt,
-				uint8 cause, QcRef *hint)
+				 uint8 cause, QcRef *hint)
 {
-	QlogExhausted  *exhausted = &letters->exhausted[letters->n++];
+	QlogExhausted *exhausted = &letters->exhausted[letters->n++];
 
 	Assert(letters->n <= QLOG_LETTERS_MAX);
 	qlog_locate(partition, position, attempt, hint, &exhausted->loc);

@@ -22,7 +22,7 @@
 /* An exhausted message, as noted under the state lock. */
 typedef struct QlogExhausted
 {
-	QlogLocation	loc;			/* attempt: how often it has been delivered */
+	QlogLocation loc;			/* attempt: how often it has been delivered */
 	uint8		cause;			/* QC_DEAD_* */
 	uint16		partition_len;
 	char		partition[QLOG_NAME_MAX];
@@ -42,7 +42,7 @@ typedef struct QlogLetters
 	uint64		side;			/* 0 = the group has none yet */
 	QcStr		reason;			/* the consumer's reason; bytes is NULL without one */
 	uint32		n;
-	QlogExhausted	exhausted[QLOG_LETTERS_MAX];
+	QlogExhausted exhausted[QLOG_LETTERS_MAX];
 } QlogLetters;
 
 /* Begin an empty batch for a queue and group. The caller holds the state lock, at least shared. */
@@ -50,7 +50,7 @@ extern void qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const
 
 /* Add a message to the batch. The lock and the hint are as for qlog_locate(). */
 extern void qlog_letters_add(QlogLetters *letters, QcPartition *partition, uint64 position,
-							uint32 attempt, uint8 cause, QcRef *hint);
+							 uint32 attempt, uint8 cause, QcRef *hint);
 
 /*
  * Are the queue and the group still live, in service and as noted? The caller holds the state

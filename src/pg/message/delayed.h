@@ -17,7 +17,7 @@
  */
 typedef struct QlogDelayed
 {
-	QlogLocation	loc;			/* in the side queue */
+	QlogLocation loc;			/* in the side queue */
 	int64		due;			/* microseconds since the Unix epoch */
 	uint64		target;			/* the partition that it will enter, and its name */
 	uint16		target_len;

@@ -29,7 +29,7 @@ typedef struct QlogLocation
  * the search, for a message that will not be read.
  */
 extern void qlog_locate(QcPartition *partition, uint64 position, uint32 attempt, QcRef *hint,
-						   QlogLocation *loc);
+						QlogLocation *loc);
 
 /* Set up a separate read cache over this process's open files. End it with qc_read_end(). */
 extern void qlog_fetch_cache(QcReadCache *made);

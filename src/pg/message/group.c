@@ -157,7 +157,7 @@ typedef struct StartSearches
 	uint64		group;
 	int64		time;
 	uint32		n;
-	StartSearch		ranges[QC_POP_UNSCANNED_MAX];
+	StartSearch ranges[QC_POP_UNSCANNED_MAX];
 } StartSearches;
 
 static void
@@ -209,7 +209,7 @@ group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, St
  */
 static bool
 group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName *partition_name,
-			StartSearches *searches)
+						   StartSearches *searches)
 {
 	QcQueue    *found = qc_queue_by_id(qlog_state, queue->id);
 	QcGroup    *group = found == NULL || found->state == QC_QUEUE_DEAD ? NULL :
@@ -274,7 +274,7 @@ group_search_starts(uint64 queue, const StartSearches *searches)
 bool
 qlog_group_try_look(const QlogQueue *queue, QlogName name, const QlogName *partition)
 {
-	StartSearches  *searches = palloc(sizeof(StartSearches));
+	StartSearches *searches = palloc(sizeof(StartSearches));
 	bool		room;
 
 	searches->n = 0;
@@ -301,7 +301,7 @@ qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition
 bool
 qlog_group_look_ahead(uint64 queue_id, uint64 group_id)
 {
-	StartSearches  *searches = palloc(sizeof(StartSearches));
+	StartSearches *searches = palloc(sizeof(StartSearches));
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
 	bool		room = true;

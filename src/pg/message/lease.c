@@ -21,7 +21,7 @@
 
 #define LOCS_FIRST		128
 #define REMEMBER_MAX	10000
-#define NAMED_MAX		LOCS_FIRST /* messages that are looked up one by one */
+#define NAMED_MAX		LOCS_FIRST	/* messages that are looked up one by one */
 
 /* A message of this session's last delivery. */
 typedef struct Remembered
@@ -35,7 +35,8 @@ static uint64 remembered_lease;
 static Remembered *remembered;
 static uint32 nremembered;
 static uint32 maxremembered;
-static uint16 remembered_by_id[REMEMBER_MAX];	/* indexes into `remembered`, in the order of the ids */
+static uint16 remembered_by_id[REMEMBER_MAX];	/* indexes into `remembered`, in the order of the
+												 * ids */
 static bool remembered_sorted;	/* ... which is made at first use */
 
 /* Some messages of the remembered delivery. */
@@ -50,7 +51,7 @@ typedef enum CopyResult
 {
 	COPY_NO_LEASE,
 	COPY_FOREIGN,				/* it belongs to another session's open transaction */
-	COPY_NO_ROOM,					/* more messages than there is room for */
+	COPY_NO_ROOM,				/* more messages than there is room for */
 	COPY_OK
 } CopyResult;
 
@@ -115,7 +116,7 @@ lease_copy(uint64 id, bool find, const Named *named, QlogLease *lease, char *nam
 		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
 
 		qlog_locate(QC_AT(qlog_state, QcPartition, cursor->partition), flight->position,
-					   flight->attempt, find ? &flight->hint : NULL, &lease->locs[lease->nlocs++]);
+					flight->attempt, find ? &flight->hint : NULL, &lease->locs[lease->nlocs++]);
 	}
 	return COPY_OK;
 }
@@ -129,7 +130,7 @@ lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
 {
 	char	   *name = palloc(QLOG_NAME_MAX);
 	uint32		max = LOCS_FIRST;
-	CopyResult		result;
+	CopyResult	result;
 
 	memset(lease, 0, sizeof(*lease));
 	lease->id = id;
@@ -278,7 +279,7 @@ lease_first_missing(const uint8 *ids, uint32 nids, const bool *met)
 		bool		held = false;
 
 		for (; i < nids && lease_compare_ids(ids + (size_t) first * QC_ID_SIZE,
-									   ids + (size_t) i * QC_ID_SIZE) == 0; i++)
+											 ids + (size_t) i * QC_ID_SIZE) == 0; i++)
 			held = held || met[i];
 		if (!held)
 			return ids + (size_t) first * QC_ID_SIZE;
@@ -355,7 +356,7 @@ lease_count_ids(Datum message_ids)
 
 	for (uint32 i = 0; i < nids; i++)
 		distinct += i == 0 || lease_compare_ids(ids + (size_t) (i - 1) * QC_ID_SIZE,
-										  ids + (size_t) i * QC_ID_SIZE) != 0;
+												ids + (size_t) i * QC_ID_SIZE) != 0;
 	return distinct;
 }
 

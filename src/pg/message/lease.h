@@ -22,7 +22,7 @@ typedef struct QlogLease
 	QlogName	queue_name;
 	uint32		taken;			/* messages that were delivered under it */
 	uint32		nlocs;
-	QlogLocation   *locs;			/* its messages in the order of their delivery */
+	QlogLocation *locs;			/* its messages in the order of their delivery */
 } QlogLease;
 
 /*

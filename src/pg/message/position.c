@@ -77,7 +77,7 @@ position_time_of_header(const QlogLocation *loc, int64 *time)
 static bool
 position_probe(QlogPositionSearch *search, uint64 p, QcRef *hint, PositionClock read_time)
 {
-	QlogLocation	loc;
+	QlogLocation loc;
 	int64		time;
 
 	Assert(search->low <= p && p < search->high);

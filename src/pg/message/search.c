@@ -30,7 +30,7 @@ typedef struct Search
 static bool
 search_message(Search *search, uint64 partition, uint64 position, const QcLocation *location)
 {
-	QlogLocation	loc = {.partition = partition, .position = position, .location = *location};
+	QlogLocation loc = {.partition = partition, .position = position, .location = *location};
 	QcMessage	message;
 	int64_t		created_at;
 

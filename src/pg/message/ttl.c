@@ -30,7 +30,7 @@ typedef struct TtlSweep
 	uint64		queue;
 	uint64		partition;		/* 0 = any */
 	QcRun		runs[SLICE_MAX];
-	QlogLocation	locs[SLICE_MAX];
+	QlogLocation locs[SLICE_MAX];
 } TtlSweep;
 
 /* Expired neighbours become one range. */
@@ -132,7 +132,7 @@ ttl_mark_flights(uint64 lease_id, const TtlLiving *living, uint32 n)
 	for (uint32 i = 0; lease != NULL && i < n; i++)
 	{
 		QcPartition *partition = qc_partition_by_id(qlog_state, living[i].partition);
-		QcFlight	   *flight = partition == NULL ? NULL :
+		QcFlight   *flight = partition == NULL ? NULL :
 			qc_lease_flight(qlog_state, lease, partition, living[i].position);
 
 		if (flight != NULL)

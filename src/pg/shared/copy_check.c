@@ -74,8 +74,8 @@ QcStatus
 qlog_copy_check(QcError *err)
 {
 	const QcIo *io = qlog_io();
-	FileIdentity		recorded;
-	FileIdentity		actual;
+	FileIdentity recorded;
+	FileIdentity actual;
 	int			rc;
 	QcStatus	status = copy_read_identities(&recorded, &actual, err);
 
@@ -102,8 +102,8 @@ qlog_copy_note_original(QcError *err)
 {
 	const QcIo *io = qlog_io();
 	char		lines[64];
-	FileIdentity		recorded;
-	FileIdentity		actual;
+	FileIdentity recorded;
+	FileIdentity actual;
 	QcHandle	handle;
 	int			rc;
 	QcStatus	status = copy_read_identities(&recorded, &actual, err);

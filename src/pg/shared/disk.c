@@ -21,7 +21,7 @@
 #include "pg/base/times.h"
 #include "pg/shared/shmem.h"
 
-#define MEASURE_EVERY_US		1000000		/* between two measurements */
+#define MEASURE_EVERY_US		1000000 /* between two measurements */
 #define PIECE		(1024 * 1024)	/* bytes of the reserve released at a time */
 
 static bool entitled_here = false;
@@ -360,7 +360,7 @@ disk_refill_reserves(void)
 	}
 	refilled_size = rc == 0 ? want : -1;
 	if (rc == 0 && disk_get_state() == QLOG_DISK_FULL)
-		disk_set_state(QLOG_DISK_HIGH);	/* until it is measured */
+		disk_set_state(QLOG_DISK_HIGH); /* until it is measured */
 	else if (qlog_disk_is_full(rc))
 		disk_set_state(QLOG_DISK_FULL);
 	LWLockRelease(&qlog_shared->disk_lock);

@@ -22,7 +22,7 @@ typedef struct Filter
 } Filter;
 
 static Filter *filters;			/* indexed by process number */
-static uint64 mine[QLOG_IN_USE_WORDS]; /* a private copy of this process's filter */
+static uint64 mine[QLOG_IN_USE_WORDS];	/* a private copy of this process's filter */
 static bool used;
 
 Size

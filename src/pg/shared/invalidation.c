@@ -27,7 +27,7 @@ typedef struct InvalidFile
 typedef struct InvalShared
 {
 	pg_atomic_uint64 count;		/* noted so far */
-	InvalidFile		ring[RING_MAX];
+	InvalidFile ring[RING_MAX];
 	int			nprocs;
 
 	/*
@@ -99,7 +99,7 @@ qlog_inval_opened(void)
 bool
 qlog_inval_receive(QlogForgetFile forget)
 {
-	InvalidFile		noted[RING_MAX];
+	InvalidFile noted[RING_MAX];
 	uint64		count = pg_atomic_read_u64(&inval->count);
 	uint64		n;
 

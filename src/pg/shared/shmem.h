@@ -166,7 +166,7 @@ typedef struct QlogShared
 	QcError		gate_error;		/* valid when the gate is FAILED */
 	pg_atomic_uint32 failed_starts; /* how often the gate became FAILED */
 	uint32		start_retries;	/* since the last success; checkpointer only */
-	pg_atomic_uint32 refused_start_granted;	/* 1 lets the next start salvage */
+	pg_atomic_uint32 refused_start_granted; /* 1 lets the next start salvage */
 	QlogRefusedStart refused_start;
 
 	/* Guards (doc/protocol.md, G1, pg/commit/guard.h), state lock. */

@@ -97,7 +97,7 @@ typedef struct Reject
 {
 	QlogLease	lease;
 	QlogTarget	side;			/* partition is 0 if dead letters are not kept */
-	bool		has_reason;			/* the consumer gave a reason */
+	bool		has_reason;		/* the consumer gave a reason */
 	QcStr		reason;
 } Reject;
 

@@ -208,7 +208,7 @@ cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogLocation
 static bool
 cancel_in_side(Cancel *cancel, const uint8 *id)
 {
-	QlogLocation	loc;
+	QlogLocation loc;
 	uint64		target;
 
 	for (uint64 from = 0; cancel_find_delayed(cancel, qc_id_hash(id), from, &loc, &target);

@@ -151,7 +151,7 @@ catalog_privilege_list(AclMode privileges)
 /* Emit "SELECT schema.function(queue...);" as a row. `more` holds the further arguments. */
 static void
 catalog_put_statement(FunctionCallInfo fcinfo, const char *function, const QlogListed *listed,
-			  const char *more)
+					  const char *more)
 {
 	char	   *schema = get_namespace_name(get_func_namespace(fcinfo->flinfo->fn_oid));
 	char	   *queue = pnstrdup(listed->name.text, listed->name.len);
@@ -166,11 +166,11 @@ catalog_put_statement(FunctionCallInfo fcinfo, const char *function, const QlogL
 
 static void
 catalog_put_acl_statement(FunctionCallInfo fcinfo, const char *function, const QlogListed *listed, Oid role,
-				  AclMode privileges)
+						  AclMode privileges)
 {
 	if (privileges != ACL_NO_RIGHTS)
 		catalog_put_statement(fcinfo, function, listed,
-					  psprintf(", %s, '%s'", catalog_role_literal(role), catalog_privilege_list(privileges)));
+							  psprintf(", %s, '%s'", catalog_role_literal(role), catalog_privilege_list(privileges)));
 }
 
 /* Emit the grants and revokes that turn the default ACL into the queue's ACL. */
@@ -191,7 +191,7 @@ catalog_put_acl_statements(FunctionCallInfo fcinfo, const QlogListed *listed)
 			owners |= ACLITEM_GET_PRIVS(*item);
 		else
 			catalog_put_acl_statement(fcinfo, "queue_grant", listed, item->ai_grantee,
-							  ACLITEM_GET_PRIVS(*item));
+									  ACLITEM_GET_PRIVS(*item));
 	}
 	catalog_put_acl_statement(fcinfo, "queue_revoke", listed, owner, QLOG_PRIVILEGES & ~owners);
 }
@@ -244,8 +244,8 @@ catalog_put_group_statements(FunctionCallInfo fcinfo, const QlogListed *listed)
 	qsort(names, n, sizeof(GroupName), catalog_compare_groups);
 	for (uint32 i = 0; i < n; i++)
 		catalog_put_statement(fcinfo, "queue_subscribe", listed,
-					  psprintf(", %s, 'oldest'",
-							   quote_literal_cstr(pnstrdup(names[i].text, names[i].len))));
+							  psprintf(", %s, 'oldest'",
+									   quote_literal_cstr(pnstrdup(names[i].text, names[i].len))));
 	pfree(names);
 }
 
@@ -257,10 +257,10 @@ catalog_put_definition(FunctionCallInfo fcinfo, const QlogListed *listed)
 	const char *paused = catalog_paused_side(listed->queue.flags);
 
 	catalog_put_statement(fcinfo, "queue_create", listed,
-				  psprintf(", %s", quote_literal_cstr(DatumGetCString(DirectFunctionCall1(jsonb_out,
-																						  options)))));
+						  psprintf(", %s", quote_literal_cstr(DatumGetCString(DirectFunctionCall1(jsonb_out,
+																								  options)))));
 	catalog_put_statement(fcinfo, "queue_owner", listed,
-				  psprintf(", %s", catalog_role_literal(listed->queue.owner)));
+						  psprintf(", %s", catalog_role_literal(listed->queue.owner)));
 	catalog_put_acl_statements(fcinfo, listed);
 	catalog_put_group_statements(fcinfo, listed);
 	if (paused != NULL)

@@ -71,7 +71,7 @@ PG_FUNCTION_INFO_V1(queue_purge_dead);
 /* A dead letter as the state describes it. */
 typedef struct Letter
 {
-	QlogLocation	loc;			/* in the side queue; attempt counts deliveries */
+	QlogLocation loc;			/* in the side queue; attempt counts deliveries */
 	uint64		target;			/* partition that it comes from */
 	uint64		origin;			/* position there */
 	uint8		cause;			/* QC_DEAD_* */
@@ -90,7 +90,7 @@ typedef struct LetterWalk
 static LetterWalk *
 dead_begin_walk(uint64 side)
 {
-	LetterWalk	   *walk = palloc(sizeof(LetterWalk));
+	LetterWalk *walk = palloc(sizeof(LetterWalk));
 
 	walk->side = side;
 	walk->next = 0;
@@ -222,7 +222,7 @@ dead_partition_datum(uint64 id, bool *null)
  */
 static void
 dead_form_message(const Letter *letter, const QcMessage *message, int64 created_at, bool show_payload,
-			 Datum *values, bool *nulls)
+				  Datum *values, bool *nulls)
 {
 	bool		dead = (message->flags & QC_FRAME_DEAD) != 0;
 	bool		binary = (message->flags & QC_FRAME_BINARY) != 0;
@@ -281,11 +281,11 @@ dead_form_letter(const Letter *letter, bool show_payload, Datum *values, bool *n
 /* Emit the letters of one group, freeing the memory of each row before the next. */
 static void
 dead_put_group(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup *group,
-			 bool show_payload)
+			   bool show_payload)
 {
 	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "qlog_dead_letters row",
 											  ALLOCSET_DEFAULT_SIZES);
-	LetterWalk	   *walk = dead_begin_walk(group->side);
+	LetterWalk *walk = dead_begin_walk(group->side);
 
 	while (dead_next_letters(walk))
 	{
@@ -487,7 +487,7 @@ dead_add_letter(Removal *removal, const Letter *letter)
  */
 static void
 dead_find_target(const Removal *removal, const Letter *letter, const QcMessage *message,
-			QlogTarget *target)
+				 QlogTarget *target)
 {
 	QlogName	name;
 	bool		gone;
@@ -532,7 +532,7 @@ queue_redrive(PG_FUNCTION_ARGS)
 	int64		moved = 0;
 	int64		lost = 0;
 	Removal		removal;
-	LetterWalk	   *walk;
+	LetterWalk *walk;
 
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
@@ -573,7 +573,7 @@ queue_purge_dead(PG_FUNCTION_ARGS)
 {
 	int64		purged = 0;
 	Removal		removal;
-	LetterWalk	   *walk;
+	LetterWalk *walk;
 
 	StaticAssertStmt(sizeof(QcPurgeDeadItem) == sizeof(QcRedriveItem), "ranges of two kinds");
 	dead_begin_removal(fcinfo, "queue_purge_dead()", ARG_PURGE_IDS, &removal);

@@ -64,7 +64,7 @@ files_list_permanent_logs(ListedLog *logs)
 static ListedLog *
 files_list_logs(uint32 *n)
 {
-	ListedLog	   *logs = NULL;
+	ListedLog  *logs = NULL;
 	uint32		max = 0;
 
 	for (;;)
@@ -128,7 +128,7 @@ files_read_head(const char *path, void *head, size_t len, uint64 *size)
 typedef struct FileRow
 {
 	bool		found;
-	bool		scanned;			/* live_bytes and held are known */
+	bool		scanned;		/* live_bytes and held are known */
 	uint64		live_bytes;
 	QcLive		held;
 	char		path[QC_PATH_MAX];
@@ -180,7 +180,7 @@ static const QcStateLock state_lock = {NULL, files_lock_shared, files_lock_share
 static void
 files_end_liveness(void *arg)
 {
-	QcLiveness	   *liveness = arg;
+	QcLiveness *liveness = arg;
 
 	qc_liveness_end(liveness);
 	qc_read_end(liveness->cache);
@@ -191,7 +191,7 @@ static QcLiveness *
 files_begin_liveness(void)
 {
 	QcReadCache *cache = palloc0(sizeof(QcReadCache));
-	QcLiveness	   *liveness = palloc0(sizeof(QcLiveness));
+	QcLiveness *liveness = palloc0(sizeof(QcLiveness));
 	MemoryContextCallback *callback = palloc0(sizeof(MemoryContextCallback));
 
 	qlog_fetch_cache(cache);
@@ -290,7 +290,7 @@ files_put_log(ReturnSetInfo *result, QcLiveness *liveness, const ListedLog *list
 			files_scan_liveness(liveness, listed, files[i], &row);
 		if (row.found)
 			files_put_row(result, listed, files[i], &row,
-					 files[i] == listed->active ? listed->last_push : next.oldest);
+						  files[i] == listed->active ? listed->last_push : next.oldest);
 		row = next;
 	}
 	if (files != NULL)
@@ -301,8 +301,8 @@ files_put_log(ReturnSetInfo *result, QcLiveness *liveness, const ListedLog *list
 Datum
 qlog_files_view(PG_FUNCTION_ARGS)
 {
-	QcLiveness	   *liveness;
-	ListedLog	   *logs;
+	QcLiveness *liveness;
+	ListedLog  *logs;
 	uint32		n;
 
 	qlog_enter_read("qlog_files");

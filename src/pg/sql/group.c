@@ -128,8 +128,8 @@ group_parse_start(FunctionCallInfo fcinfo)
 Datum
 queue_subscribe(PG_FUNCTION_ARGS)
 {
-	LockedGroup		group;
-	GroupStart		place;
+	LockedGroup group;
+	GroupStart	place;
 	QcGroupCreate create;
 
 	qlog_enter("queue_subscribe()");
@@ -156,7 +156,7 @@ queue_subscribe(PG_FUNCTION_ARGS)
 Datum
 queue_unsubscribe(PG_FUNCTION_ARGS)
 {
-	LockedGroup		group;
+	LockedGroup group;
 	QcGroupDrop drop;
 
 	qlog_enter("queue_unsubscribe()");
@@ -266,8 +266,8 @@ group_stage_seek_partition(const LockedGroup *group, QlogName name, const GroupS
 Datum
 queue_seek(PG_FUNCTION_ARGS)
 {
-	LockedGroup		group;
-	GroupStart		place;
+	LockedGroup group;
+	GroupStart	place;
 
 	qlog_enter("queue_seek()");
 	group_require_arguments(fcinfo);

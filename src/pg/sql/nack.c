@@ -44,7 +44,7 @@ typedef struct Answer
 {
 	uint64		lease;
 	bool		pinned;			/* out: a commit is answering the lease */
-	uint32		nflights;			/* out: messages held, then messages given back */
+	uint32		nflights;		/* out: messages held, then messages given back */
 	int64		at;				/* out: the entry's time */
 
 	/* nack */
@@ -53,7 +53,7 @@ typedef struct Answer
 	uint32		nranges;
 	uint32		held;			/* messages of the lease when it was looked at */
 	bool		ordered;		/* the queue's option at that time */
-	QlogLetters *letters;			/* the exhausted messages, or NULL */
+	QlogLetters *letters;		/* the exhausted messages, or NULL */
 
 	/* renew */
 	QcRenew		renew;
@@ -213,7 +213,7 @@ nack_note_exhausted(Answer *answer, const QlogLease *lease)
 
 		if (partition != NULL && !behind && qc_queue_exhausted(queue, loc->attempt))
 			qlog_letters_add(answer->letters, partition, loc->position, loc->attempt,
-							QC_DEAD_NACKED, &hint);
+							 QC_DEAD_NACKED, &hint);
 	}
 }
 

@@ -68,7 +68,7 @@ typedef struct Peek
 
 	uint64		seq;			/* newest entry when messages were noted: written out before they
 								 * are read */
-	QlogLocation   *locs;			/* MESSAGES_STEP of them */
+	QlogLocation *locs;			/* MESSAGES_STEP of them */
 	uint32		nlocs;
 } Peek;
 
@@ -141,7 +141,7 @@ peek_group_progress(const QcPartition *partition)
 	QcGroup    *group = qc_group_default(qlog_state, queue);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
 	uint64		start = qc_partition_start(qlog_state, partition);
-	PeekProgress	progress = {.stale = qc_partition_stale(qlog_state, partition),
+	PeekProgress progress = {.stale = qc_partition_stale(qlog_state, partition),
 		.first = start, .fetch = start};
 	const QcFlight *flight;
 
@@ -172,7 +172,7 @@ peek_group_progress(const QcPartition *partition)
 static void
 peek_open_partition(Peek *peek, const QcPartition *partition)
 {
-	PeekProgress	progress;
+	PeekProgress progress;
 
 	qc_assert_locked(qlog_state);
 	if (partition->side != QC_SIDE_NONE)
@@ -237,7 +237,7 @@ static void
 peek_note_messages(Peek *peek)
 {
 	QcPartition *partition = qc_partition_by_id(qlog_state, peek->current);
-	PeekProgress	progress = {0};
+	PeekProgress progress = {0};
 	const QcFlight *flight = NULL;
 	QcRef		hint = 0;
 

@@ -39,7 +39,7 @@ PG_FUNCTION_INFO_V1(queue_peek_message);
 typedef struct Search
 {
 	QlogQueue	queue;
-	QlogLocation	loc;			/* the message found */
+	QlogLocation loc;			/* the message found */
 	char		partition[QLOG_NAME_MAX];
 	uint16		partition_len;
 	bool		done;			/* finished, so its attempts are unknown */
@@ -61,7 +61,7 @@ peek_note_attempts(Search *search, const QcQueue *queue, const QcPartition *part
 {
 	QcGroup    *group = qc_group_default(qlog_state, queue);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
-	QcFlight	   *flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, position);
+	QcFlight   *flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, position);
 
 	qc_assert_locked(qlog_state);
 	search->loc.attempt = flight == NULL ? 0 : flight->attempt;

@@ -141,7 +141,7 @@ typedef struct Pop
 	QcRun	   *runs;
 	uint32		max_runs;
 	uint32		nruns;
-	QlogLocation   *locs;			/* room for `batch` messages */
+	QlogLocation *locs;			/* room for `batch` messages */
 	uint32		nlocs;
 	PopName    *names;			/* partition names, in the order of locs */
 	uint32		nnames;
@@ -268,7 +268,7 @@ pop_must_scan(Pop *pop, const QcPopRequest *request)
 		return true;
 	trial.look = true;
 	return pop_batch_has_room(pop, request,
-						 qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns));
+							  qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns));
 }
 
 /*
@@ -504,7 +504,7 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 		if (flight->attempt == 1 || flight->hint == 0)
 			flight->hint = cursor->hint;
 		qlog_locate(partition, flight->position, flight->attempt, &flight->hint,
-					   &pop->locs[pop->nlocs++]);
+					&pop->locs[pop->nlocs++]);
 		cursor->hint = flight->hint;
 	}
 	qc_wait_popped(qlog_state, qlog_process(), QC_AT(qlog_state, QcGroup, lease->group), true);
@@ -745,7 +745,7 @@ static void
 pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 {
 	uint8	   *ids = palloc(pop->nlocs * QC_ID_SIZE);
-	QlogUnreadable	unread = {0};
+	QlogUnreadable unread = {0};
 	QlogTtl		ttl = {.lease = pop->lease, .group = pop->group_id, .max = pop->nlocs};
 
 	pop_put_rows(fcinfo, pop, ids, &unread, &ttl);

@@ -40,6 +40,6 @@ qlog_stat_progress_reclaim(PG_FUNCTION_ARGS)
 		qlog_gate_check();
 	InitMaterializedSRF(fcinfo, 0);
 	progress_put_row((ReturnSetInfo *) fcinfo->resultinfo, &qlog_shared->workers[QLOG_WORKER_RECLAIM],
-				 &qlog_shared->reclaim);
+					 &qlog_shared->reclaim);
 	return (Datum) 0;
 }

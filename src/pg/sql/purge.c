@@ -88,7 +88,7 @@ queue_purge(PG_FUNCTION_ARGS)
 	else
 	{
 		n = purge_count_in_partition(queue.id, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)),
-							&purge.partition);
+									 &purge.partition);
 		if (purge.partition == 0)
 			PG_RETURN_INT64(0);
 	}

@@ -260,7 +260,7 @@ batch_json_element_end(const char *p, const char *end)
  */
 static Ids *
 push_json_elements(const QlogTarget *target, const char *p, const char *end, QlogPayload payload,
-			  MemoryContext result_context)
+				   MemoryContext result_context)
 {
 	Size		max = 64;
 	Ids		   *ids = MemoryContextAlloc(result_context, offsetof(Ids, ids) + max * sizeof(pg_uuid_t));

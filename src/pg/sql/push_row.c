@@ -105,7 +105,7 @@ row_append_table(StringInfo out, Relation relation)
 	if (name != NULL)
 		row_append_name(out, "table", get_rel_namespace(root), name);
 	row_append_name(out, name != NULL ? "partition" : "table", RelationGetNamespace(relation),
-			 RelationGetRelationName(relation));
+					RelationGetRelationName(relation));
 }
 
 /* Build the JSON message for a row change. */

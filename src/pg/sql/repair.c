@@ -40,7 +40,7 @@
 #include "core/apply/repair.h"
 
 #define ITEMS_MAX	512			/* lost ranges of one entry */
-#define LOW_WATER_US	100000		/* between checks of the low-water mark */
+#define LOW_WATER_US	100000	/* between checks of the low-water mark */
 
 PG_FUNCTION_INFO_V1(qlog_repair);
 
@@ -191,7 +191,7 @@ typedef struct Recheck
 static bool
 repair_match_finding(void *context, const QcFinding *finding)
 {
-	Recheck	   *recheck = context;
+	Recheck    *recheck = context;
 
 	recheck->found |= finding->position == recheck->finding.position &&
 		finding->bytes == recheck->finding.bytes;
@@ -320,7 +320,7 @@ qlog_repair(PG_FUNCTION_ARGS)
 			const QcFinding *finding = &repair.verify.findings[i];
 
 			repair_put_place(&repair, finding, qc_verify_mendable(finding) ?
-					  "bytes would be kept beside, the place mended" : "would be left as it is");
+							 "bytes would be kept beside, the place mended" : "would be left as it is");
 		}
 	}
 	for (uint32 i = 0; i < repair.verify.nmissing; i++)

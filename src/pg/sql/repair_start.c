@@ -53,15 +53,15 @@ repair_put_summary(ReturnSetInfo *result, const QlogRefusedStart *refused_start,
 
 	if (refused_start->logs > 0)
 		repair_put_action(result, values, nulls,
-			psprintf("%u logs %s in new files, their queues %s out of service until qlog_repair(queue)", refused_start->logs,
-					 dry_run ? "would go on" : "go on", dry_run ? "would be" : "are"));
+						  psprintf("%u logs %s in new files, their queues %s out of service until qlog_repair(queue)", refused_start->logs,
+								   dry_run ? "would go on" : "go on", dry_run ? "would be" : "are"));
 	if (refused_start->seq == 0)
 		return;
 	nulls[6] = false;
 	values[6] = Int64GetDatum((int64) refused_start->messages);
 	repair_put_action(result, values, nulls,
-		psprintf(UINT64_FORMAT " entries from number " UINT64_FORMAT " on, in all logs: %s, the bytes kept as *.cut." UINT64_FORMAT,
-				 refused_start->entries, refused_start->seq, dry_run ? "would be given up" : "given up", refused_start->seq));
+					  psprintf(UINT64_FORMAT " entries from number " UINT64_FORMAT " on, in all logs: %s, the bytes kept as *.cut." UINT64_FORMAT,
+							   refused_start->entries, refused_start->seq, dry_run ? "would be given up" : "given up", refused_start->seq));
 }
 
 /* Emit a run of messages that is given up. A partition unknown to the state is shown by its id. */
@@ -83,7 +83,7 @@ repair_put_run(ReturnSetInfo *result, const QlogRun *run, bool dry_run)
 	values[5] = Int64GetDatum((int64) run->first);
 	values[6] = Int64GetDatum((int64) (run->end - run->first));
 	repair_put_action(result, values, nulls,
-		known ? action : psprintf("%s, of partition number " UINT64_FORMAT ", which is younger than the checkpoint", action, run->partition));
+					  known ? action : psprintf("%s, of partition number " UINT64_FORMAT ", which is younger than the checkpoint", action, run->partition));
 }
 
 /* Wait until the gate opens. Raises an error if the start fails again. */

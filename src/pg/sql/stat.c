@@ -52,7 +52,7 @@ typedef struct QueueRow
 	uint64		nwaiters;		/* processes that wait for messages */
 	uint64		wakeups;
 	bool		has_next;
-	QlogLocation	next;			/* the message that the next pop takes first */
+	QlogLocation next;			/* the message that the next pop takes first */
 	uint64		bytes;			/* written into its log */
 	uint64		live_bytes;		/* of messages that are not done */
 } QueueRow;
@@ -65,7 +65,7 @@ static void
 stat_note_next_message(const QcQueue *queue, QueueRow *row)
 {
 	const QcGroup *group = qc_group_default(qlog_state, queue);
-	QcView	next;
+	QcView		next;
 
 	qc_assert_locked(qlog_state);
 	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);

@@ -73,7 +73,7 @@ damage_put_row(ReturnSetInfo *result, const QlogDamageNote *note)
 	Datum		values[8];
 	bool		nulls[8] = {false};
 	char		path[QC_PATH_MAX];
-	QlogDamageName		name = {0};
+	QlogDamageName name = {0};
 	bool		out = false;
 
 	nulls[0] = !(note->partition != 0 ? damage_queue_of_partition(note->partition, &name, &out) :

@@ -55,7 +55,7 @@ typedef struct GroupRow
 	int64		last_pop;
 	uint64		full;
 	uint32		noldest;
-	QlogLocation	oldest[3];		/* one of these is its oldest message */
+	QlogLocation oldest[3];		/* one of these is its oldest message */
 } GroupRow;
 
 /* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
@@ -98,7 +98,7 @@ stat_copy_queue_name(uint64 id, QueueName *name)
 static void
 stat_copy_group(const QcGroup *group, GroupRow *row)
 {
-	QcView	oldest[3];
+	QcView		oldest[3];
 
 	qc_assert_locked(qlog_state);
 	row->name_len = group->name_len;
@@ -115,7 +115,7 @@ stat_copy_group(const QcGroup *group, GroupRow *row)
 	row->noldest = qc_view_oldest(qlog_state, group, oldest);
 	for (uint32 i = 0; i < row->noldest; i++)
 		qlog_locate(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint,
-					   &row->oldest[i]);
+					&row->oldest[i]);
 }
 
 /*
@@ -213,7 +213,7 @@ qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
  */
 static void
 stat_copy_partition(const QcQueue *queue, const QcPartition *partition, const GroupRow *only,
-			   PartitionRow *row)
+					PartitionRow *row)
 {
 	const QcUnsettled *blocker = qc_view_blocker(qlog_state, partition);
 

@@ -89,7 +89,7 @@ transaction_take_member(Operation *operation, const JsonbValue *key, const Jsonb
 		}
 	}
 	transaction_refuse(operation, psprintf("Unrecognized member \"%s\".",
-							   pnstrdup(key->val.string.val, key->val.string.len)));
+										   pnstrdup(key->val.string.val, key->val.string.len)));
 }
 
 /* Split a JSON object into the members of an operation. */
@@ -268,7 +268,7 @@ transaction_stage_operation(Operation *operation, StringInfo result)
 	{
 		if ((operation->present & ~(push ? PUSH_MEMBERS : ACK_MEMBERS) & (1u << i)) != 0)
 			transaction_refuse(operation, psprintf("Member \"%s\" does not belong to \"%s\".",
-									   member_names[i], op));
+												   member_names[i], op));
 	}
 	if (push)
 		transaction_stage_push(operation, result);

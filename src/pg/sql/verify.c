@@ -85,7 +85,7 @@ verify_list_targets(uint32 *n)
  */
 static void
 verify_put_row(ReturnSetInfo *result, const Target *target, const char *file, const QcFinding *finding,
-		const QlogMissing *missing, const char *text)
+			   const QlogMissing *missing, const char *text)
 {
 	Datum		values[8];
 	bool		nulls[8];

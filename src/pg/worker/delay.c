@@ -105,7 +105,7 @@ static QcStatus
 delay_put_copy(const DelayBatch *batch, uint32 i, QcOp *op, QcError *err)
 {
 	const QcDelayed *delayed = &batch->delayed[i];
-	QlogLocation	loc = {.partition = delayed->side, .position = delayed->position,
+	QlogLocation loc = {.partition = delayed->side, .position = delayed->position,
 		.location = delayed->location};
 	QcMessage	message;
 	int64_t		created_at;

@@ -62,7 +62,7 @@ exhausted_collect_batch(QlogLetters *letters, bool *stuck)
 	letters->queue = 0;
 	for (QcRef ref = qlog_state->exhausted.head; ref != 0 && looked < LOOK_MAX; ref = next, looked++)
 	{
-		QcFlight	   *flight = QC_AT(qlog_state, QcFlight, ref);
+		QcFlight   *flight = QC_AT(qlog_state, QcFlight, ref);
 		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
 		QcPartition *partition = QC_AT(qlog_state, QcPartition, cursor->partition);
 		QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
@@ -104,7 +104,7 @@ exhausted_collect_batch(QlogLetters *letters, bool *stuck)
 static bool
 still_exhausted(const QlogLetters *letters)
 {
-	QcFlight	   *flight = QC_AT(qlog_state, QcFlight, qlog_state->exhausted.head);
+	QcFlight   *flight = QC_AT(qlog_state, QcFlight, qlog_state->exhausted.head);
 
 	qc_assert_locked(qlog_state);
 	if (!qlog_letters_still_due(letters))
@@ -135,7 +135,7 @@ exhausted_postpone_batch(const QlogLetters *letters, int64 delay, bool *stuck)
 	qlog_lock_state();
 	for (uint32 i = 0; i < letters->n; i++)
 	{
-		QcFlight	   *flight = QC_AT(qlog_state, QcFlight, qlog_state->exhausted.head);
+		QcFlight   *flight = QC_AT(qlog_state, QcFlight, qlog_state->exhausted.head);
 		QcCursor   *cursor = flight == NULL ? NULL : QC_AT(qlog_state, QcCursor, flight->cursor);
 
 		if (cursor == NULL || flight->position != letters->exhausted[i].loc.position ||

@@ -212,7 +212,7 @@ index_has_time(void *context)
 static bool
 index_write_merged(QlogWorker *worker, const Closed *closed, Indexed *known, int64 end)
 {
-	QcMergedMake	make = {.files = qlog_files(), .log = closed->log, .active = closed->active,
+	QcMergedMake make = {.files = qlog_files(), .log = closed->log, .active = closed->active,
 		.max_bytes = MERGED_MAX, .check = !known->checked, .go_on = index_has_time, .context = &end};
 	QcError		err;
 	QcStatus	status;
@@ -301,7 +301,7 @@ qlog_upkeep_index(QlogWorker *worker)
 				return true;
 			}
 			index_write_missing(worker, &closed, known->file,
-						  !qc_read_idx_usable(qlog_files(), closed.log, known->file));
+								!qc_read_idx_usable(qlog_files(), closed.log, known->file));
 			index_drop_page_cache(closed.log, known->file, closed.seq);
 		}
 		if (!index_write_merged(worker, &closed, known, end))

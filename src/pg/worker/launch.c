@@ -26,7 +26,7 @@
 #define RESTART_SECONDS 1
 #define OTHERS		4			/* worker slots left to others, if we get as many */
 #define EXPECT_US		INT64CONST(5000000) /* how long a process that ended, or was asked for, is
-										 * waited for */
+											 * waited for */
 #define AGAIN_MS	1000		/* between checks while a process is missing */
 
 /* Where each duty is done, best first. */
@@ -55,11 +55,11 @@ static const char *const names[QLOG_WORKER_COUNT] = {
 typedef enum ProcessStatus
 {
 	PROCESS_ABSENT,				/* no worker slot; its duties go elsewhere */
-	PROCESS_EXPECTED,				/* starting or restarting */
+	PROCESS_EXPECTED,			/* starting or restarting */
 	PROCESS_RUNNING
 } ProcessStatus;
 
-static int64 expected_until[QLOG_WORKER_COUNT];	/* a process is expected until this time */
+static int64 expected_until[QLOG_WORKER_COUNT]; /* a process is expected until this time */
 static int64 retry_at[QLOG_WORKER_COUNT];	/* earliest time of the next request */
 static int	reported = QLOG_WORKER_COUNT;	/* number of processes last reported */
 
@@ -208,7 +208,7 @@ launch_report_count(int places)
 int64
 qlog_launch(void)
 {
-	ProcessStatus		statuses[QLOG_WORKER_COUNT] = {PROCESS_ABSENT};
+	ProcessStatus statuses[QLOG_WORKER_COUNT] = {PROCESS_ABSENT};
 	int			limit = qlog_process_limit() - 1;
 	int			places = 1;
 	bool		all = true;
@@ -217,7 +217,7 @@ qlog_launch(void)
 	statuses[QLOG_WORKER_CHECKPOINTER] = PROCESS_RUNNING;
 	for (int i = 0; i < (int) lengthof(order); i++)
 	{
-		ProcessStatus		status = launch_ensure_process(order[i], i < limit && all);
+		ProcessStatus status = launch_ensure_process(order[i], i < limit && all);
 
 		statuses[order[i]] = status;
 		places += status != PROCESS_ABSENT;

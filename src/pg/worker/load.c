@@ -138,7 +138,7 @@ load_start_over(QlogLoad *load, const char *why, QcError *err)
 /* A QcRowVisitor that appends the row to a batch for the store. */
 static QcStatus
 load_add_to_batch(void *context, const uint8_t *key, size_t key_len, const uint8_t *value,
-			 size_t value_len, QcError *err)
+				  size_t value_len, QcError *err)
 {
 	QcWriter   *batch = context;
 

@@ -135,8 +135,8 @@ recover_xid_committed(void *context, uint64_t xid, bool *committed, QcError *err
 		return QC_OK;
 	if (TransactionIdPrecedes(short_xid, QLOG_OLDEST_CLOG()))
 		return recover_unknown_xid(xid, qc_error_set(err, QC_DAMAGED,
-											 "the commit log does not reach back to transaction %llu, whose queue work may be missing (qlog.allow_gap gives it up)",
-											 (unsigned long long) xid));
+													 "the commit log does not reach back to transaction %llu, whose queue work may be missing (qlog.allow_gap gives it up)",
+													 (unsigned long long) xid));
 	PG_TRY();
 	{
 		*committed = TransactionIdDidCommit(short_xid);

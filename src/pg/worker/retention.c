@@ -182,7 +182,7 @@ retention_note_unread(uint64 queue, uint64 unread)
 static void
 retention_keep_in_use(QcRetainStep *step)
 {
-	QlogInUse in_use;
+	QlogInUse	in_use;
 	uint32		i = 0;
 
 	qc_assert_exclusive(qlog_state);
@@ -199,7 +199,7 @@ retention_keep_in_use(QcRetainStep *step)
 
 		if (partition != NULL &&
 			qlog_in_use_has(&in_use, QC_AT(qlog_state, QcQueue, partition->queue)->id,
-							 (QlogName) {qc_name_at(qlog_state, partition->name), partition->name_len}))
+							(QlogName) {qc_name_at(qlog_state, partition->name), partition->name_len}))
 			note->partition = 0;
 	}
 }

@@ -111,7 +111,7 @@ qlog_snapshot_start(void)
 
 	/* If the snapshots cannot be listed, allow nothing to be removed. */
 	snapshot_hold_low_water(qc_snapshot_list(qlog_io(), seqs, &n, &err) != QC_OK ? 0 :
-			   n > 0 ? seqs[n - 1] : UINT64_MAX);
+							n > 0 ? seqs[n - 1] : UINT64_MAX);
 }
 
 /* ---- is one due? ---- */
@@ -181,7 +181,7 @@ qlog_snapshot_due_in(void)
 /* A QsVisitor that copies a row into the snapshot. It also serves signal barriers and shutdown. */
 static QcStatus
 snapshot_copy_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
-		 QcError *err)
+				  QcError *err)
 {
 	if (ProcSignalBarrierPending)
 		ProcessProcSignalBarrier();

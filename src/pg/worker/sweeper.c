@@ -339,7 +339,7 @@ sweeper_remove_role(QlogWorker *worker, const Missing *missing, Oid role)
 		Sweep		sweep = {ids[i], missing};
 
 		swept += sweeper_log_change(worker, &sweep, sweeper_encode_alter,
-						qc_effect_size(QC_EFFECT_QUEUE_ALTER, &largest, QLOG_GRANTS_MAX));
+									qc_effect_size(QC_EFFECT_QUEUE_ALTER, &largest, QLOG_GRANTS_MAX));
 	}
 	pfree(ids);
 	if (swept > 0)

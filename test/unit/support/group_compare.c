@@ -98,7 +98,7 @@ count_ready(const Model *model, int g, int partition, uint64_t *first)
 static void
 compare_glances(Compare *c, const QcGroup *group, int g)
 {
-	QcView	oldest[3];
+	QcView		oldest[3];
 	uint64_t	first[MODEL_PARTITIONS];
 	uint64_t	lowest = UINT64_MAX;
 

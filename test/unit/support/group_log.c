@@ -144,7 +144,7 @@ settle_checkpoint(Machine *m)
 {
 	for (QcRef ref = m->st->unsettled.head; ref != 0;)
 	{
-		QcUnsettled	   *unsettled = QC_AT(m->st, QcUnsettled, ref);
+		QcUnsettled *unsettled = QC_AT(m->st, QcUnsettled, ref);
 
 		ref = unsettled->all.next;
 		if (unsettled->xid == 0 && unsettled->decided == 0)

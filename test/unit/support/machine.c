@@ -247,7 +247,7 @@ machine_settle(Machine *m, QcUnsettled *unsettled, bool committed)
 static void
 log_settled(Machine *m)
 {
-	QcUnsettled	   *unsettled = machine_log(m, 0, false, NULL);
+	QcUnsettled *unsettled = machine_log(m, 0, false, NULL);
 
 	if (unsettled != NULL)
 		machine_settle(m, unsettled, true);

@@ -138,7 +138,7 @@ waiting_push_open(Waiting *w, uint32_t partition, uint32_t count)
 void
 waiting_settle(Waiting *w, uint64_t seq, bool committed)
 {
-	QcUnsettled	   *unsettled = qc_unsettled_by_seq(w->st, seq);
+	QcUnsettled *unsettled = qc_unsettled_by_seq(w->st, seq);
 
 	must(unsettled != NULL);
 	qc_settle(w->st, unsettled, committed, 0, w->now);
@@ -212,7 +212,7 @@ void
 waiting_ack(Waiting *w, uint64_t id)
 {
 	QcLease    *lease = qc_lease_by_id(w->st, id);
-	QcFlight	   *flight;
+	QcFlight   *flight;
 
 	must(lease != NULL);
 	while ((flight = QC_AT(w->st, QcFlight, lease->flights.head)) != NULL)
