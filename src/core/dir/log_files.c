@@ -181,6 +181,7 @@ typedef struct FirstName
 	bool		found;
 } FirstName;
 
+/* Keep the name of the first listed file that fits the buffer, and end the listing there. */
 static bool
 log_note_first_file(void *context, const char *name, bool is_directory)
 {

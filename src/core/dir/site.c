@@ -178,6 +178,7 @@ qc_sites_check(const QcIo *io, QcLayout layout, const QcSitePaths *chosen, uint6
 
 /* ---- creating ---- */
 
+/* Note that the directory has an entry, and end the listing. */
 static bool
 site_note_not_empty(void *context, const char *name, bool is_directory)
 {

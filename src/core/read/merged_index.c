@@ -312,7 +312,11 @@ typedef struct Merge
 	uint32_t	cap;
 } Merge;
 
-/* Return the part whose next cell sorts first, or NULL if all parts are used up. */
+/*
+ * Return the part whose next cell sorts first, by partition and then by first position, or NULL if
+ * all parts are used up. The earlier part wins a tie. qc_cells_begun serves as the comparison: over
+ * a single cell it returns 0 if that cell sorts after the given partition and position.
+ */
 static MergePart *
 merged_next_part(Merge *merge)
 {

@@ -73,6 +73,7 @@ verify_grow_array(QlogVerify *v, void **array, uint32 n, uint32 *max, Size item)
 	return true;
 }
 
+/* Keep a copy of the finding. Returns false if there is no memory for it. */
 static bool
 verify_note_finding(void *context, const QcFinding *finding)
 {
@@ -118,6 +119,7 @@ verify_partition_belongs(void *context, uint64_t partition)
 	return qlog_damage_belongs(((const QlogVerify *) context)->log, partition);
 }
 
+/* Add `bytes` to the progress shown. Returns false if an interrupt is pending. */
 static bool
 verify_note_progress(void *context, uint64_t bytes)
 {

@@ -686,7 +686,11 @@ pop_wait_and_take(Pop *pop)
 
 /*
  * Read and emit the leased messages. The emitted ones stay in pop->locs, with their ids in `ids`.
- * Unreadable ones are noted in `unread` and expired ones in `ttl`. No lock is held.
+ * Unreadable ones are noted in `unread` and expired ones in `ttl`. A temporary read error is
+ * raised. No lock is held.
+ *
+ * In an ordered partition, nothing after an unreadable message is emitted. Reading goes on there
+ * until a message is readable, which is passed over; the rest are skipped without being read.
  */
 static void
 pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)

@@ -52,6 +52,7 @@ typedef struct Scrub
 	QlogVerify	seen;			/* records of the closed files of this log */
 } Scrub;
 
+/* Keep the first FINDINGS_MAX findings. Later ones are dropped, and the check goes on. */
 static bool
 scrub_note_finding(void *context, const QcFinding *finding)
 {
@@ -97,6 +98,7 @@ scrub_throttle(void *context, uint64_t bytes)
 	return !qlog_worker_shutdown();
 }
 
+/* Keep a range of lost messages, or set `overflow` if LOST_MAX are kept already. */
 static void
 scrub_note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {

@@ -244,6 +244,11 @@ snapshot_copy_store(QsStore *store, uint64 mark, QcError *err)
 	return status;
 }
 
+/*
+ * Remember the snapshot just published, for scheduling the next, and clear the request for one that
+ * would free disk space. `bytes` is the count of all logged bytes when the snapshot began, and
+ * `began` is that monotonic time. No lock is needed.
+ */
 static void
 snapshot_note_taken(uint64 mark, uint64 bytes, int64 began)
 {

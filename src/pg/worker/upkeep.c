@@ -68,9 +68,13 @@ upkeep_note_traffic(QcLog *log)
 }
 
 /*
- * Fill in *extend and return true if a busy log has used over half of its room, so that commits
- * need not extend it themselves. A log is busy if it has outgrown its first allocation and keeps
- * growing; one burst is not enough. The caller holds the state lock.
+ * Fill in *extend and return true if a busy log has at most half a step of room left, so that
+ * commits need not extend it themselves. A step is the size of the file, up to qlog.preallocate.
+ * The plan lengthens the file, or creates the next one if it has reached the segment size. Nothing
+ * is planned if the next file exists already.
+ *
+ * A log is busy if it has outgrown its first allocation and keeps growing; one burst is not enough.
+ * The caller holds the state lock in either mode.
  */
 static bool
 upkeep_plan_extension(const QcLog *log, QcExtend *extend)
