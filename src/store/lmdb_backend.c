@@ -179,7 +179,7 @@ lmdb_apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, RowSums *sums)
 	uint64_t	checksum = 0;
 	int			rc = mdb_get(txn, store->dbi, &key, &old);
 
-	qc_assert(op->op == QS_OP_PUT || op->op == QS_OP_DELETE);
+	qc_assert(op->op == QC_BATCH_PUT || op->op == QC_BATCH_DELETE);
 	qc_assert(op->key_len > 0 && op->key[0] != sums_key[0]);
 	if (rc == 0 && old.mv_size < CHECKSUM_SIZE)
 		return MDB_CORRUPTED;
@@ -190,7 +190,7 @@ lmdb_apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, RowSums *sums)
 	}
 	else if (rc != MDB_NOTFOUND)
 		return rc;
-	if (op->op == QS_OP_DELETE)
+	if (op->op == QC_BATCH_DELETE)
 		return rc == MDB_NOTFOUND ? 0 : mdb_del(txn, store->dbi, &key, NULL);
 	rc = lmdb_put_row(store, txn, &key, op->value, op->value_len, &checksum);
 	sums->rows++;

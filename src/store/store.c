@@ -1,57 +1,15 @@
 /*
  * store.c
- *		The batch format, and the dispatch to a store's implementation.
+ *		The decoding of batches, and the dispatch to a store's implementation.
  *
  * Only a complete, valid and non-empty batch reaches an implementation, which may assert that.
  */
 #include "store/backend.h"
 
-#include <assert.h>
-
-#include "core/base/assertion.h"
-
 void
 qs_close(QsStore *store)
 {
 	store->backend->close(store);
-}
-
-/*
- * Write the head of an operation. If the whole operation does not fit, only set `full` and return
- * false, so that the batch stays valid.
- */
-static bool
-store_begin_op(QcWriter *batch, uint8_t op, uint16_t key_len, uint32_t value_len)
-{
-	assert(key_len > 0 && key_len <= QS_KEY_MAX);
-	qc_assert(op == QS_OP_PUT || value_len == 0);
-	if (batch->full || QS_OP_SIZE(key_len, value_len) > batch->cap - batch->len)
-	{
-		batch->full = true;
-		return false;
-	}
-	qc_put_u8(batch, op);
-	qc_put_u16(batch, key_len);
-	qc_put_u32(batch, value_len);
-	return true;
-}
-
-void
-qs_batch_put(QcWriter *batch, const void *key, uint16_t key_len, const void *value,
-			 uint32_t value_len)
-{
-	if (!store_begin_op(batch, QS_OP_PUT, key_len, value_len))
-		return;
-	qc_put_bytes(batch, key, key_len);
-	if (value_len > 0)
-		qc_put_bytes(batch, value, value_len);
-}
-
-void
-qs_batch_delete(QcWriter *batch, const void *key, uint16_t key_len)
-{
-	if (store_begin_op(batch, QS_OP_DELETE, key_len, 0))
-		qc_put_bytes(batch, key, key_len);
 }
 
 QcStatus
@@ -66,11 +24,11 @@ qs_batch_get(QcReader *batch, QsOp *op, QcError *err)
 	op->value = qc_get_bytes(batch, op->value_len);
 	if (batch->bad)
 		return qc_error_set(err, QC_INVALID, "a batch for the store is cut short");
-	if (op->op != QS_OP_PUT && op->op != QS_OP_DELETE)
+	if (op->op != QC_BATCH_PUT && op->op != QC_BATCH_DELETE)
 		return qc_error_set(err, QC_INVALID, "unknown operation %d in a batch for the store",
 							op->op);
 	if (op->key_len == 0 || op->key_len > QS_KEY_MAX || op->key[0] == 0 ||
-		(op->op == QS_OP_DELETE && op->value_len > 0))
+		(op->op == QC_BATCH_DELETE && op->value_len > 0))
 		return qc_error_set(err, QC_INVALID, "wrong key of %d bytes or value of %u in a batch for the store",
 							op->key_len, op->value_len);
 	return QC_OK;

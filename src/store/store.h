@@ -7,8 +7,8 @@
  * always in the same LMDB transaction as the state it belongs to.
  *
  * A batch is a plain buffer of operations, so that it can be filled under a lock without
- * allocation and be applied again when the map has to grow in the middle:
- *	 u8 op (QS_OP_PUT, QS_OP_DELETE), u16 key length, u32 value length, key, value
+ * allocation and be applied again when the map has to grow in the middle. It is written with
+ * core/format/row_batch.h.
  *
  * Called by pg/worker, qlog_dump, and unit tests.  Never open an environment before
  * a fork, never from two places of one process.
@@ -18,9 +18,8 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "core/format/row_batch.h"
 
-#define QS_OP_PUT		1
-#define QS_OP_DELETE	2
 #define QS_KEY_MAX		400
 
 typedef struct QsStore QsStore;
@@ -37,23 +36,12 @@ extern QcStatus qs_open(const char *directory, uint64_t map_max, bool create, bo
 						QsStore **store, QcError *err);
 extern void qs_close(QsStore *store);
 
-/*
- * Append an operation to a batch; value_len may be 0. An operation that does not fit only sets
- * `full`, so the batch stays valid and can be applied.
- */
-extern void qs_batch_put(QcWriter *batch, const void *key, uint16_t key_len, const void *value,
-						 uint32_t value_len);
-extern void qs_batch_delete(QcWriter *batch, const void *key, uint16_t key_len);
-
-/* Bytes that an operation takes in a batch. */
-#define QS_OP_SIZE(key_len, value_len) (7 + (uint64_t) (key_len) + (uint64_t) (value_len))
-
 /* One decoded operation. Its key and value point into the batch. */
 typedef struct QsOp
 {
-	uint8_t		op;				/* QS_OP_PUT or QS_OP_DELETE */
+	uint8_t		op;				/* QC_BATCH_PUT or QC_BATCH_DELETE */
 	uint16_t	key_len;
-	uint32_t	value_len;		/* 0 for QS_OP_DELETE */
+	uint32_t	value_len;		/* 0 for QC_BATCH_DELETE */
 	const uint8_t *key;
 	const uint8_t *value;
 } QsOp;

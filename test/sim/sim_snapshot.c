@@ -121,7 +121,7 @@ add_to_batch(void *context, const uint8_t *key, size_t key_len, const uint8_t *v
 {
 	QcWriter   *batch = context;
 
-	qs_batch_put(batch, key, (uint16_t) key_len, value, (uint32_t) value_len);
+	qc_batch_put(batch, key, (uint16_t) key_len, value, (uint32_t) value_len);
 	return batch->full ? qc_error_set(err, QC_INTERNAL, "a snapshot is larger than its head says") : QC_OK;
 }
 

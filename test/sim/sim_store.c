@@ -2,7 +2,7 @@
  * sim_store.c
  *		The checkpoint store in the memory of the simulated disk.
  *
- * The rows are one value of the disk: a batch of QS_OP_PUT operations in ascending order of keys,
+ * The rows are one value of the disk: a batch of QC_BATCH_PUT operations in ascending order of keys,
  * replaced as a whole.  A store keeps nothing in memory but where to find it.
  */
 #include "sim_store.h"
@@ -53,7 +53,7 @@ compare_in_batch(const void *a, const void *b)
 static QsOp *
 sort_batch(const void *batch, size_t len, size_t *count)
 {
-	QsOp	   *ops = sim_alloc((len / QS_OP_SIZE(1, 0) + 1) * sizeof(QsOp));
+	QsOp	   *ops = sim_alloc((len / QC_BATCH_OP_SIZE(1, 0) + 1) * sizeof(QsOp));
 	QcReader	reader;
 	size_t		n = 0;
 	size_t		kept = 0;
@@ -82,8 +82,8 @@ merge_rows(QcReader *rows, const QsOp *ops, size_t nops, QcWriter *out)
 		int			order = !more ? 1 : next == nops ? -1 : compare_ops(&row, &ops[next]);
 		const QsOp *from = order < 0 ? &row : &ops[next];
 
-		if (from->op == QS_OP_PUT)
-			qs_batch_put(out, from->key, from->key_len, from->value, from->value_len);
+		if (from->op == QC_BATCH_PUT)
+			qc_batch_put(out, from->key, from->key_len, from->value, from->value_len);
 		if (order >= 0)
 			next++;
 		if (order <= 0)

@@ -445,7 +445,7 @@ put_into_batch(void *context, const uint8_t *key, size_t key_len, const uint8_t 
 			   size_t value_len, QcError *err)
 {
 	(void) err;
-	qs_batch_put(context, key, (uint16_t) key_len, value, (uint32_t) value_len);
+	qc_batch_put(context, key, (uint16_t) key_len, value, (uint32_t) value_len);
 	return QC_OK;
 }
 

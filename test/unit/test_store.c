@@ -22,17 +22,17 @@ test_batch_round_trip(void)
 	QsOp		op;
 
 	qc_writer_init(&batch, buf, sizeof(buf));
-	qs_batch_put(&batch, "key", 3, "value", 5);
-	qs_batch_delete(&batch, "k", 1);
-	qs_batch_put(&batch, "e", 1, NULL, 0);
-	CHECK_U64(batch.len, QS_OP_SIZE(3, 5) + 2 * QS_OP_SIZE(1, 0));
+	qc_batch_put(&batch, "key", 3, "value", 5);
+	qc_batch_delete(&batch, "k", 1);
+	qc_batch_put(&batch, "e", 1, NULL, 0);
+	CHECK_U64(batch.len, QC_BATCH_OP_SIZE(3, 5) + 2 * QC_BATCH_OP_SIZE(1, 0));
 	qc_reader_init(&reader, buf, batch.len);
 	CHECK_U64(qs_batch_get(&reader, &op, &err), QC_OK);
-	CHECK_U64(op.op, QS_OP_PUT);
+	CHECK_U64(op.op, QC_BATCH_PUT);
 	CHECK_BYTES(op.key, op.key_len, "key", 3);
 	CHECK_BYTES(op.value, op.value_len, "value", 5);
 	CHECK_U64(qs_batch_get(&reader, &op, &err), QC_OK);
-	CHECK_U64(op.op, QS_OP_DELETE);
+	CHECK_U64(op.op, QC_BATCH_DELETE);
 	CHECK_BYTES(op.key, op.key_len, "k", 1);
 	CHECK_U64(qs_batch_get(&reader, &op, &err), QC_OK);
 	CHECK_U64(op.value_len, 0);
@@ -47,13 +47,13 @@ test_batch_full(void)
 	QcWriter	batch;
 
 	qc_writer_init(&batch, buf, sizeof(buf));
-	qs_batch_put(&batch, "k", 1, "value", 5);
+	qc_batch_put(&batch, "k", 1, "value", 5);
 	CHECK(!batch.full);
-	qs_batch_put(&batch, "key", 3, "12", 2);
+	qc_batch_put(&batch, "key", 3, "12", 2);
 	CHECK(batch.full);
-	CHECK_U64(batch.len, QS_OP_SIZE(1, 5));
-	qs_batch_delete(&batch, "k", 1);
-	CHECK_U64(batch.len, QS_OP_SIZE(1, 5));
+	CHECK_U64(batch.len, QC_BATCH_OP_SIZE(1, 5));
+	qc_batch_delete(&batch, "k", 1);
+	CHECK_U64(batch.len, QC_BATCH_OP_SIZE(1, 5));
 }
 
 static void
@@ -79,7 +79,7 @@ test_bad_batches_are_refused(void)
 	for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++)
 	{
 		qc_writer_init(&batch, good, sizeof(good));
-		qs_batch_put(&batch, "good", 4, "x", 1);
+		qc_batch_put(&batch, "good", 4, "x", 1);
 		qc_put_bytes(&batch, bad[i], lengths[i]);
 		CHECK_U64(qs_apply(store, batch.buf, batch.len, &err), QC_INVALID);
 	}
@@ -118,15 +118,15 @@ share_rows(const Home *home)
 	QcWriter	batch;
 
 	qc_writer_init(&batch, buf, sizeof(buf));
-	qs_batch_put(&batch, "b", 1, "first", 5);
-	qs_batch_put(&batch, "ba", 2, "", 0);
-	qs_batch_put(&batch, "c", 1, "3", 1);
-	qs_batch_put(&batch, "a", 1, "1", 1);
-	qs_batch_put(&batch, "b", 1, "second", 6);
-	qs_batch_delete(&batch, "c", 1);
-	qs_batch_delete(&batch, "never", 5);
-	qs_batch_delete(&batch, "d", 1);
-	qs_batch_put(&batch, "d", 1, "4", 1);
+	qc_batch_put(&batch, "b", 1, "first", 5);
+	qc_batch_put(&batch, "ba", 2, "", 0);
+	qc_batch_put(&batch, "c", 1, "3", 1);
+	qc_batch_put(&batch, "a", 1, "1", 1);
+	qc_batch_put(&batch, "b", 1, "second", 6);
+	qc_batch_delete(&batch, "c", 1);
+	qc_batch_delete(&batch, "never", 5);
+	qc_batch_delete(&batch, "d", 1);
+	qc_batch_put(&batch, "d", 1, "4", 1);
 	CHECK_U64(apply_batch(store, &batch), QC_OK);
 	check_rows(store, "a=1;b=second;ba=;d=4;");
 	CHECK_U64(apply_row(store, "b", NULL), QC_OK);
@@ -167,14 +167,14 @@ share_limits(const Home *home)
 	memset(key, 'k', sizeof(key));
 	memset(value, 'v', sizeof(value));
 	qc_writer_init(&batch, buf, sizeof(buf));
-	qs_batch_put(&batch, key, QS_KEY_MAX, value, 9000);
-	qs_batch_put(&batch, key, 1, value, 3);
+	qc_batch_put(&batch, key, QS_KEY_MAX, value, 9000);
+	qc_batch_put(&batch, key, 1, value, 3);
 	CHECK_U64(apply_batch(store, &batch), QC_OK);
 	CHECK_U64(qs_read(store, add_text, &text, &err), QC_OK);
 	CHECK_BYTES(text.bytes, 6, "k=vvv;", 6);
 	CHECK_U64(text.len, 6 + QS_KEY_MAX + 1 + 9000 + 1);
 	qc_writer_init(&batch, buf, sizeof(buf));
-	qs_batch_put(&batch, key, QS_KEY_MAX, value, 4500);
+	qc_batch_put(&batch, key, QS_KEY_MAX, value, 4500);
 	CHECK_U64(apply_batch(store, &batch), QC_OK);
 	qs_close(store);
 	store = home_must_open(home, 4 * MIB, false, true);
@@ -303,7 +303,7 @@ test_map_grows_within_one_batch(void)
 		char		key[16];
 
 		snprintf(key, sizeof(key), "row%05d", i);
-		qs_batch_put(&batch, key, 8, value, MIB);
+		qc_batch_put(&batch, key, 8, value, MIB);
 	}
 	CHECK_U64(apply_batch(store, &batch), QC_OK);
 	CHECK_U64(count_rows(store), 70);
@@ -312,7 +312,7 @@ test_map_grows_within_one_batch(void)
 	CHECK_U64(limit, 100 * MIB);
 
 	/* another 70 are beyond the limit: nothing of them may stay */
-	for (size_t i = 0; i < batch.len; i += QS_OP_SIZE(8, MIB))
+	for (size_t i = 0; i < batch.len; i += QC_BATCH_OP_SIZE(8, MIB))
 		buf[i + 7] = 's';
 	CHECK_U64(qs_apply(store, buf, batch.len, &err), QC_FULL);
 	CHECK_U64(count_rows(store), 70);

@@ -178,9 +178,9 @@ make_varied_store(const Home *home)
 			snprintf(key + number % 250, 20, "%05d", (int) number);
 			memset(value, 'v', sizeof(value));
 			if (sim_random_below(&random, 3) == 0)
-				qs_batch_delete(&batch, key, (uint16_t) strlen(key));
+				qc_batch_delete(&batch, key, (uint16_t) strlen(key));
 			else
-				qs_batch_put(&batch, key, (uint16_t) strlen(key), value, (uint32_t) len);
+				qc_batch_put(&batch, key, (uint16_t) strlen(key), value, (uint32_t) len);
 		}
 		CHECK_U64(apply_batch(store, &batch), QC_OK);
 	}
@@ -326,9 +326,9 @@ work_on(const Home *home, int rounds, uint64_t *random)
 			snprintf(key, sizeof(key), "k%03d", (int) sim_random_below(random, 300));
 			memset(value, (int) sim_random_below(random, 256), sizeof(value));
 			if (sim_random_below(random, 4) == 0)
-				qs_batch_delete(&batch, key, 4);
+				qc_batch_delete(&batch, key, 4);
 			else
-				qs_batch_put(&batch, key, 4, value, sizeof(value));
+				qc_batch_put(&batch, key, 4, value, sizeof(value));
 		}
 		CHECK_U64(apply_batch(store, &batch), QC_OK);
 	}
@@ -409,7 +409,7 @@ count_for_ever(const Home *home)
 		qc_writer_init(&batch, buf, sizeof(buf));
 		snprintf(value, sizeof(value), "%08d", number);
 		for (char row = '0'; row <= '9'; row++)
-			qs_batch_put(&batch, &row, 1, value, 8);
+			qc_batch_put(&batch, &row, 1, value, 8);
 		if (apply_batch(store, &batch) != QC_OK)
 			_exit(1);
 	}

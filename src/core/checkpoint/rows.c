@@ -69,7 +69,7 @@ rows_begin_row(Dump *d, const Key *key)
 static void
 rows_end_row(Dump *d, const Key *key, size_t value_at)
 {
-	size_t		head = value_at - (size_t) (1 + 8 * key->nids) - QC_BATCH_OP_SIZE;
+	size_t		head = value_at - (size_t) (1 + 8 * key->nids) - QC_BATCH_HEAD_SIZE;
 
 	qc_assert(d->batch->full || value_at < d->batch->len);
 	/* u8 op, u16 key length, u32 value length */

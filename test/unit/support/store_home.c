@@ -85,9 +85,9 @@ apply_row(QsStore *store, const char *key, const char *value)
 
 	qc_writer_init(&batch, buf, sizeof(buf));
 	if (value != NULL)
-		qs_batch_put(&batch, key, (uint16_t) strlen(key), value, (uint32_t) strlen(value));
+		qc_batch_put(&batch, key, (uint16_t) strlen(key), value, (uint32_t) strlen(value));
 	else
-		qs_batch_delete(&batch, key, (uint16_t) strlen(key));
+		qc_batch_delete(&batch, key, (uint16_t) strlen(key));
 	return apply_batch(store, &batch);
 }
 
