@@ -614,6 +614,20 @@ test_ids(void)
 	end();
 }
 
+/* A subdirectory does not keep the directory of a dropped log alive. */
+static void
+test_remove_with_subdirectory(void)
+{
+	uint64_t	id = 1;
+
+	begin(1);
+	CHECK_U64(hand.io->make_directory(hand.io->context, "qlog/q1/saved"), 0);
+	hand_make_file(&hand, "qlog/q1/saved/notes", "x", 1);
+	CHECK_U64(qc_log_remove_files(&hand.files, &id, 1, &err), QC_OK);
+	CHECK_U64(hand.io->remove_directory(hand.io->context, "qlog/q1.dead"), ENOENT);
+	end();
+}
+
 int
 main(void)
 {
@@ -629,5 +643,6 @@ main(void)
 	UNIT_RUN(test_seal);
 	UNIT_RUN(test_lists);
 	UNIT_RUN(test_ids);
+	UNIT_RUN(test_remove_with_subdirectory);
 	return unit_end();
 }

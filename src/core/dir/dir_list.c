@@ -15,9 +15,9 @@
 
 #include "core/base/array.h"
 #include "core/base/search.h"
+#include "core/dir/subtree.h"
 
 #define NAME_SIZE	256
-#define DEPTH_MAX	8			/* directories below one that is swept */
 #define PATH_SIZE	(QC_PATH_MAX + NAME_SIZE)
 
 /* One entry of a directory. */
@@ -258,32 +258,6 @@ dir_is_leftover(const char *name)
 	return dir_name_ends_with(name, ".tmp") || dir_name_ends_with(name, ".dead");
 }
 
-/* Remove a directory recursively, without a sync. Return QC_LIMIT if it is nested too deeply. */
-static QcStatus
-dir_remove_tree(const QcIo *io, const char *path, int depth, QcError *err)
-{
-	DirNames	names;
-	char		below[PATH_SIZE];
-	int			rc = 0;
-	QcStatus	status = list_names(io, path, &names, err);
-
-	qc_assert(depth <= DEPTH_MAX);
-	qc_assert(depth > 0 || dir_is_leftover(path));
-	for (size_t i = 0; status == QC_OK && i < names.count; i++)
-	{
-		if (depth == DEPTH_MAX || !dir_join_path(below, path, names.names[i].text))
-			status = qc_error_at(err, QC_LIMIT, path, UINT64_MAX, "directory is nested too deep");
-		else if (names.names[i].is_directory)
-			status = dir_remove_tree(io, below, depth + 1, err);
-		else if ((rc = io->unlink(io->context, below)) != 0)
-			status = qc_error_sys(err, rc, below, "could not remove file");
-	}
-	if (status == QC_OK && (rc = io->remove_directory(io->context, path)) != 0)
-		status = qc_error_sys(err, rc, path, "could not remove directory");
-	free(names.names);
-	return status;
-}
-
 /* Does this name belong in a log's directory? Subdirectories never count as strays. */
 static bool
 dir_expected_in_log(const DirName *name)
@@ -345,7 +319,7 @@ dir_sweep_one(const QcIo *io, const char *path, bool (*belongs) (const DirName *
 		if (!dir_is_leftover(name->text) || !dir_join_path(below, path, name->text))
 			*strays += !belongs(name);
 		else if (name->is_directory)
-			status = dir_remove_tree(io, below, 0, err);
+			status = qc_subtree_remove(io, below, err);
 		else if ((rc = io->unlink(io->context, below)) != 0)
 			status = qc_error_sys(err, rc, below, "could not remove file");
 	}

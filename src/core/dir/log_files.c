@@ -11,6 +11,7 @@
 
 #include "core/base/assertion.h"
 #include "core/dir/salt.h"
+#include "core/dir/subtree.h"
 
 /* Write zeros over [from, to), without a sync. Return 0 or an errno value. */
 static int
@@ -172,57 +173,6 @@ log_make_level(const QcIo *io, const char *path, bool *existed, QcError *err)
 }
 
 /*
- * The first file of a listing. Taking one at a time avoids changing a directory while it is
- * listed.
- */
-typedef struct FirstName
-{
-	char		name[QC_PATH_MAX];
-	bool		found;
-} FirstName;
-
-/* Keep the name of the first listed file that fits the buffer, and end the listing there. */
-static bool
-log_note_first_file(void *context, const char *name, bool is_directory)
-{
-	FirstName  *first = context;
-
-	qc_assert(!first->found);
-	if (is_directory || strlen(name) >= sizeof(first->name))
-		return true;
-	(void) snprintf(first->name, sizeof(first->name), "%s", name);
-	first->found = true;
-	return false;
-}
-
-/* Remove a *.dead directory and its files. It is no error if the directory does not exist. */
-static QcStatus
-log_remove_retired(const QcIo *io, const char *path, QcError *err)
-{
-	int			rc;
-
-	qc_assert(strstr(path, ".dead") != NULL);
-	for (;;)
-	{
-		FirstName	first = {"", false};
-		char		file[2 * QC_PATH_MAX + 8];
-
-		rc = io->list(io->context, path, log_note_first_file, &first);
-		if (rc == ENOENT)
-			return QC_OK;
-		if (rc != 0 || !first.found)
-			break;
-		(void) snprintf(file, sizeof(file), "%s/%s", path, first.name);
-		rc = io->unlink(io->context, file);
-		if (rc != 0)
-			break;
-	}
-	if (rc == 0)
-		rc = io->remove_directory(io->context, path);
-	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not remove directory");
-}
-
-/*
  * Rename a log's directory to *.dead, after removing an older one of that name. The caller syncs
  * the parent. The directory may be gone already, if the server started from a snapshot that still
  * named the log.
@@ -236,7 +186,7 @@ log_retire_directory(const QcIo *io, const char *path, QcError *err)
 
 	qc_assert(strncmp(path, "qlog/", 5) == 0);
 	(void) snprintf(dead, sizeof(dead), "%s.dead", path);
-	status = log_remove_retired(io, dead, err);
+	status = qc_subtree_remove(io, dead, err);
 	if (status != QC_OK)
 		return status;
 	rc = io->rename(io->context, path, dead);
@@ -280,7 +230,7 @@ qc_log_remove_files(QcFiles *files, const uint64_t *logs, uint32_t n, QcError *e
 	{
 		qc_path_log(path, files->layout, logs[i]);
 		(void) snprintf(dead, sizeof(dead), "%s.dead", path);
-		failed = log_first_failure(failed, log_remove_retired(files->io, dead, failed == QC_OK ? err : NULL));
+		failed = log_first_failure(failed, qc_subtree_remove(files->io, dead, failed == QC_OK ? err : NULL));
 	}
 	return failed;
 }
