@@ -560,6 +560,30 @@ test_missing(void)
 	reclaiming_end();
 }
 
+/* Every derived file without a log file is removed, however many others there are. */
+static void
+test_many_orphans(void)
+{
+	char		path[QC_PATH_MAX];
+
+	reclaiming_begin();
+	for (uint64_t file = 100; file < 200; file++)
+	{
+		qc_path_file(path, QC_LAYOUT_FLAT, 1, file, file % 2 ? "qidx" : "qhsh");
+		hand_make_file(&hand, path, "x", 1);
+		qc_path_file(path, QC_LAYOUT_FLAT, 1, file, "qlog");
+		if (file < 150)
+			hand_make_file(&hand, path, "x", 1);
+	}
+	CHECK_U64(qc_remove_leftovers(&hand.files, 1, 200, &rec.err), QC_OK);
+	for (uint64_t file = 100; file < 200; file++)
+	{
+		qc_path_file(path, QC_LAYOUT_FLAT, 1, file, file % 2 ? "qidx" : "qhsh");
+		CHECK_U64(hand_size(&hand, path), file < 150 ? 1 : GONE);
+	}
+	reclaiming_end();
+}
+
 int
 main(void)
 {
@@ -582,5 +606,6 @@ main(void)
 	UNIT_RUN(test_power_fails);
 	UNIT_RUN(test_call_fails);
 	UNIT_RUN(test_missing);
+	UNIT_RUN(test_many_orphans);
 	return unit_end();
 }

@@ -6,12 +6,13 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/assertion.h"
 #include "core/base/mutant.h"
-
-#define LEFTOVERS_MAX	32		/* names taken from one listing of the directory */
+#include "core/base/search.h"
+#include "core/dir/dir.h"
 
 static const char *const derived[] = {"qidx", "qhsh"};
 
@@ -128,13 +129,16 @@ qc_remove_files(QcFiles *files, uint64_t log, const uint64_t *ids, uint32_t n, Q
 
 /* ---- leftovers ---- */
 
-/* A batch of names from a log's directory that are candidates for removal. */
+/* A pass over a log's directory that removes the leftovers as they are listed. */
 typedef struct Leftovers
 {
+	const QcIo *io;
+	char		directory[QC_PATH_MAX];
 	uint64_t	below;
-	uint32_t	n;
-	char		names[LEFTOVERS_MAX][64];
-	bool		indexes;		/* collect derived files rather than *.dead and *.tmp */
+	uint64_t   *ids;			/* of the log files that exist, ascending */
+	uint32_t	nids;
+	QcStatus	status;
+	QcError    *err;
 } Leftovers;
 
 /* Is this the name of a log file, followed by the suffix? */
@@ -154,106 +158,47 @@ remove_name_has_suffix(const char *name, const char *suffix)
 	return qc_name_parse_file(stem, "qlog", &id);
 }
 
+/* Is this a derived file, numbered below left->below, whose log file is gone? */
 static bool
-remove_is_old_index(const Leftovers *left, const char *name)
+remove_is_orphan(const Leftovers *left, const char *name)
 {
 	uint64_t	id;
 
-	qc_assert(left->indexes);
+	qc_assert(left->ids != NULL);
 	for (size_t i = 0; i < DERIVED; i++)
 		if (qc_name_parse_file(name, derived[i], &id))
-			return id < left->below;
+			return id < left->below && bsearch(&id, left->ids, left->nids, sizeof(id), qc_compare_u64) == NULL;
 	return false;
 }
 
-/* Directory visitor: collect a candidate, and stop once the batch is full. */
+/* Directory visitor: remove the file if it is a leftover, and stop at the first error. */
 static bool
-remove_list_visit(void *context, const char *name, bool is_directory)
+remove_if_leftover(void *context, const char *name, bool is_directory)
 {
 	Leftovers  *left = context;
+	char		path[QC_PATH_MAX + 66];
 
-	qc_assert(left->n < LEFTOVERS_MAX);
-	if (is_directory || strlen(name) >= sizeof(left->names[0]))
+	qc_assert(left->status == QC_OK);
+	if (is_directory || snprintf(path, sizeof(path), "%s/%s", left->directory, name) >= (int) sizeof(path))
 		return true;
-	if (left->indexes ? remove_is_old_index(left, name) :
-		remove_name_has_suffix(name, ".dead") || remove_name_has_suffix(name, ".tmp"))
-		(void) snprintf(left->names[left->n++], sizeof(left->names[0]), "%s", name);
-	return left->n < LEFTOVERS_MAX;
-}
-
-static QcStatus
-remove_list_leftovers(QcFiles *files, uint64_t log, Leftovers *left, QcError *err)
-{
-	char		path[QC_PATH_MAX];
-	int			rc;
-
-	left->n = 0;
-	qc_path_log(path, files->layout, log);
-	rc = files->io->list(files->io->context, path, remove_list_visit, left);
-	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not list log directory");
-}
-
-static void
-remove_leftover_path(char out[QC_PATH_MAX + 66], const QcFiles *files, uint64_t log, const char *name)
-{
-	char		directory[QC_PATH_MAX];
-
-	qc_path_log(directory, files->layout, log);
-	(void) snprintf(out, QC_PATH_MAX + 66, "%s/%s", directory, name);
-}
-
-/* Remove the listed derived files whose log file does not exist. */
-static QcStatus
-remove_orphans(QcFiles *files, uint64_t log, const Leftovers *left, QcError *err)
-{
-	const QcIo *io = files->io;
-	QcStatus	status = QC_OK;
-
-	qc_assert(left->indexes);
-	for (uint32_t i = 0; i < left->n && status == QC_OK; i++)
-	{
-		char		path[QC_PATH_MAX + 66];
-		char		log_file[QC_PATH_MAX];
-		QcHandle	handle;
-		uint64_t	id;
-		int			rc;
-
-		if (!qc_name_parse_file(left->names[i], "qidx", &id))
-			(void) qc_name_parse_file(left->names[i], "qhsh", &id);
-		qc_path_file(log_file, files->layout, log, id, "qlog");
-		rc = io->open(io->context, log_file, 0, &handle);
-		if (rc == 0)
-			io->close(io->context, handle);
-		if (rc != ENOENT)
-			continue;
-		remove_leftover_path(path, files, log, left->names[i]);
-		status = remove_if_exists(io, path, err);
-	}
-	return status;
+	if (remove_name_has_suffix(name, ".dead") || remove_name_has_suffix(name, ".tmp"))
+		left->status = remove_truncate_and_unlink(left->io, path, left->err);
+	else if (remove_is_orphan(left, name))
+		left->status = remove_if_exists(left->io, path, left->err);
+	return left->status == QC_OK;
 }
 
 QcStatus
 qc_remove_leftovers(QcFiles *files, uint64_t log, uint64_t below, QcError *err)
 {
-	Leftovers	left = {.below = below};
-	QcStatus	status;
+	Leftovers	left = {.io = files->io, .below = below, .err = err};
+	int			rc;
 
-	while ((status = remove_list_leftovers(files, log, &left, err)) == QC_OK && left.n > 0)
-	{
-		for (uint32_t i = 0; i < left.n && status == QC_OK; i++)
-		{
-			char		path[QC_PATH_MAX + 66];
-
-			remove_leftover_path(path, files, log, left.names[i]);
-			status = remove_truncate_and_unlink(files->io, path, err);
-		}
-		if (status != QC_OK)
-			return status;
-	}
-	left.indexes = true;
-
-	/* Only one batch of derived files is checked. An orphan that is missed does no harm. */
-	if (status == QC_OK)
-		status = remove_list_leftovers(files, log, &left, err);
-	return status == QC_OK ? remove_orphans(files, log, &left, err) : status;
+	left.status = qc_dir_files(files->io, files->layout, log, &left.ids, &left.nids, err);
+	if (left.status != QC_OK)
+		return left.status;
+	qc_path_log(left.directory, files->layout, log);
+	rc = files->io->list(files->io->context, left.directory, remove_if_leftover, &left);
+	free(left.ids);
+	return rc == 0 ? left.status : qc_error_sys(err, rc, left.directory, "could not list log directory");
 }
