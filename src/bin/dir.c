@@ -238,7 +238,9 @@ dir_resolve_queue(Dump *dump, uint64_t **partitions)
 							 n == 0 ? "the checkpoint knows no queue of this name" :
 							 "several databases have a queue of this name: give its log id");
 	*partitions = malloc(rows.npartitions * sizeof(uint64_t) + 1);
-	if (status == QC_OK && *partitions != NULL)
+	if (status == QC_OK && *partitions == NULL)
+		status = qc_error_no_memory(&err);
+	if (status == QC_OK)
 		dir_select_queue(dump, &rows, found, *partitions);
 	else
 		dump_fail(dump, &err);

@@ -628,6 +628,19 @@ test_remove_with_subdirectory(void)
 	end();
 }
 
+static void
+test_read_error_has_offset(void)
+{
+	uint8_t		byte;
+
+	begin(1);
+	sim_disk_fail(hand.disk, SIM_OP_READ, 1, EIO);
+	CHECK_U64(qc_files_read(&hand.files, 1, 1, 77, &byte, 1, &err), QC_IO);
+	CHECK_U64(err.position, 77);
+	CHECK_U64(err.sys_errno, EIO);
+	end();
+}
+
 int
 main(void)
 {
@@ -644,5 +657,6 @@ main(void)
 	UNIT_RUN(test_lists);
 	UNIT_RUN(test_ids);
 	UNIT_RUN(test_remove_with_subdirectory);
+	UNIT_RUN(test_read_error_has_offset);
 	return unit_end();
 }

@@ -150,7 +150,8 @@ qc_files_read(QcFiles *files, uint64_t log, uint64_t file, uint64_t position, vo
 		return qc_error_at(err, QC_SHORT, path, position + done,
 						   "log file ends before what was to be read");
 	status = qc_error_sys(err, rc, path, "could not read log file");
-	qc_error_locate(err, path, position);
+	if (err != NULL)
+		err->position = position;
 	return status;
 }
 
