@@ -15,9 +15,7 @@
 #include "core/format/logfile.h"
 #include "core/state/log.h"
 #include "core/state/wait.h"
-
-#define ALL			offsetof(QcQueue, all)
-#define OF_QUEUE	offsetof(QcPartition, of_queue)
+#include "core/state/walk.h"
 
 /*
  * Allocate a queue with default options, and enter it in both tables and the list of queues.
@@ -45,7 +43,7 @@ catalog_make_queue(QcState *st, uint64_t id, uint32_t database, const QcStr *nam
 				  qc_hash_name(database, qc_name_at(st, queue->name), name->len), ref,
 				  &queue->name_next);
 	qc_table_link(st, &st->queue_ids, qc_hash_id(id), ref, &queue->id_next);
-	qc_list_append(st, &st->queues, ref, ALL);
+	qc_walk_add_queue(st, ref);
 	if (st->next_queue_id <= id)
 		st->next_queue_id = id + 1;
 	qc_options_default(&queue->options);
@@ -89,7 +87,7 @@ catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *na
 				  qc_hash_name(queue->id, qc_name_at(st, partition->name), name->len), ref,
 				  &partition->name_next);
 	qc_table_link(st, &st->partition_ids, qc_hash_id(id), ref, &partition->id_next);
-	qc_list_append(st, &queue->partitions, ref, OF_QUEUE);
+	qc_walk_add_partition(st, queue, ref);
 	queue->npartitions += side == QC_SIDE_NONE;
 	partition->purges = queue->purges;
 	if (st->next_partition_id <= id)

@@ -17,9 +17,7 @@
 #include "core/state/index.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
-
-#define ALL			offsetof(QcQueue, all)
-#define OF_QUEUE	offsetof(QcPartition, of_queue)
+#include "core/state/walk.h"
 
 /*
  * In the list of groups at `first`, move each scan that points at this partition to the next one.
@@ -83,7 +81,7 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 					ref, offsetof(QcPartition, name_next));
 	qc_table_unlink(st, &st->partition_ids, qc_hash_id(partition->id), ref,
 					offsetof(QcPartition, id_next));
-	qc_list_remove(st, &queue->partitions, ref, OF_QUEUE);
+	qc_walk_remove_partition(st, queue, ref);
 	queue->npartitions -= partition->side == QC_SIDE_NONE;
 	qc_mem_free(&st->mem, qc_mem_name_class(partition->name_len), partition->name);
 	partition->name = 0;
@@ -270,7 +268,7 @@ sweep_free_queue(QcState *st, QcQueue *queue)
 	qc_table_unlink(st, &st->queue_ids, qc_hash_id(queue->id), ref, offsetof(QcQueue, id_next));
 	if (st->retain_queue == ref)
 		qc_retain_next_queue(st);
-	qc_list_remove(st, &st->queues, ref, ALL);
+	qc_walk_remove_queue(st, ref);
 	qc_mem_free(&st->mem, qc_mem_name_class(queue->name_len), queue->name);
 	queue->name = 0;
 	qc_free_row(st, QC_CLASS_QUEUE, ref, &queue->dirty);

@@ -759,7 +759,7 @@ load_derive_groups(QcState *st, QcQueue *queue)
 			queue->nscanning++;
 			group->unscanned += queue->visible;
 			group->scan = queue->partitions.head;
-			st->estimates = 1;
+			st->estimates = QC_ESTIMATES_SEEN;
 		}
 		if (group->state == QC_GROUP_DEAD)
 		{

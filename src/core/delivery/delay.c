@@ -8,6 +8,7 @@
 
 #include "core/delivery/side_queue.h"
 #include "core/state/timer.h"
+#include "core/state/walk.h"
 
 #define CLOCK_STEP_US INT64_C(250000)	/* the clocks may drift apart by this much */
 
@@ -191,14 +192,17 @@ qc_delay_clock(QcState *st, int64_t now, int64_t monotonic, uint32_t budget)
 {
 	int64_t		offset = now - monotonic;
 	int64_t		step = offset - st->wall_offset;
-	QcQueue    *queue = qc_queue_by_id(st, st->clock_queue);
+	QcQueue    *queue = st->clock_queue == 0 ? NULL : qc_queue_after(st, st->clock_queue - 1);
 
+	/* If the unfinished queue was dropped, its position means nothing in the next one. */
+	if (queue == NULL || queue->id != st->clock_queue)
+		st->clock_position = 0;
 	if (step > CLOCK_STEP_US || step < -CLOCK_STEP_US)
 	{
 		/* From the first queue on, with the new difference. */
 		st->wall_offset = offset;
 		st->clock_queue = st->clock_position = 0;
-		queue = QC_AT(st, QcQueue, st->queues.head);
+		queue = qc_queue_after(st, 0);
 	}
 	while (queue != NULL)
 	{
@@ -210,7 +214,7 @@ qc_delay_clock(QcState *st, int64_t now, int64_t monotonic, uint32_t budget)
 			return true;
 		}
 		budget -= budget > 0;
-		queue = QC_AT(st, QcQueue, queue->all.next);
+		queue = qc_queue_after(st, queue->id);
 	}
 	st->clock_queue = 0;
 	return false;

@@ -70,7 +70,7 @@ qc_group_open(QcState *st, QcGroup *group)
 	if (group->scan == 0)
 		qc_group_stop_scanning(st, group);
 	else if (qc_group_estimates(group))
-		st->estimates = 1;
+		st->estimates = QC_ESTIMATES_SEEN;
 }
 
 /* Take the group out of its queue's list. */

@@ -11,6 +11,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/state/range.h"
+#include "core/state/walk.h"
 
 void
 qc_group_stop_scanning(QcState *st, QcGroup *group)
@@ -233,29 +234,32 @@ standing_find_estimate(const QcState *st, const QcQueue *queue)
 	return group;
 }
 
-bool
-qc_group_next_estimate(QcState *st, uint64_t after, uint64_t *queue_id, uint64_t *group_id)
+QcStatus
+qc_group_next_estimate(QcState *st, uint64_t *queue_id, uint64_t *group_id)
 {
-	bool		any = false;
-	bool		found = false;
-
-	if (st->estimates == 0)
-		return false;
-	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
-		 queue = QC_AT(st, QcQueue, queue->all.next))
+	qc_assert_exclusive(st);
+	if (*queue_id == 0 && st->estimates == QC_ESTIMATES_SEEN)
+		st->estimates = QC_ESTIMATES_UNSEEN;
+	for (int n = 0; n < QC_WALK_SLICE; n++)
 	{
-		const QcGroup *group = standing_find_estimate(st, queue);
+		const QcQueue *queue = st->estimates == QC_ESTIMATES_NONE ? NULL : qc_queue_after(st, *queue_id);
+		const QcGroup *group;
 
-		any = any || group != NULL;
-		if (group == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ||
-			(found && queue->id <= after))
-			continue;
-		found = true;
+		if (queue == NULL)
+		{
+			if (st->estimates == QC_ESTIMATES_UNSEEN)
+				st->estimates = QC_ESTIMATES_NONE;
+			*queue_id = 0;
+			return QC_END;
+		}
 		*queue_id = queue->id;
+		group = standing_find_estimate(st, queue);
+		if (group == NULL)
+			continue;
+		st->estimates = QC_ESTIMATES_SEEN;
 		*group_id = group->id;
-		if (queue->id > after)
-			return true;
+		if (queue->state == QC_QUEUE_LIVE && !queue->damaged)
+			return QC_OK;
 	}
-	st->estimates = any;
-	return found;
+	return QC_RETRY;
 }

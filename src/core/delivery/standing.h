@@ -82,10 +82,12 @@ qc_group_estimates(const QcGroup *group)
 }
 
 /*
- * Find a group whose lag is only an upper bound, preferring a queue whose id is above `after`.
- * Returns false if no queue in service has one.
+ * Search a slice of the queues after *queue_id, which is advanced, for a group whose lag is only an
+ * upper bound. Returns QC_OK if a queue in service has one, QC_RETRY if the search must go on, or
+ * QC_END with *queue_id reset to 0. After a whole walk that met no such group, calls return QC_END
+ * at once until one is made. Only one process may walk, and it holds the lock exclusively.
  */
-extern bool qc_group_next_estimate(QcState *st, uint64_t after, uint64_t *queue_id, uint64_t *group_id);
+extern QcStatus qc_group_next_estimate(QcState *st, uint64_t *queue_id, uint64_t *group_id);
 
 /* Messages that the group has not finished. */
 static inline uint64_t

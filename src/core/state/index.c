@@ -15,6 +15,7 @@
 #include "core/state/tree.h"
 
 #define OF_LOG			offsetof(QcIndexEntry, of_log)
+#define EVICT_CANDIDATES 64
 
 static int
 index_compare(const QcState *st, QcRef a, QcRef b)
@@ -56,6 +57,7 @@ index_make_entry(QcState *st, QcLog *log, QcPartition *partition, uint64_t first
 	qc_assert(QC_AT(st, QcQueue, partition->queue)->log == QC_REF(st, log));
 	(void) qc_tree_insert(st, &index_tree, &partition->index_tree, ref);
 	log->nindexed++;
+	qc_log_list(st, log, QC_LOGS_INDEXED);
 	return entry;
 }
 
@@ -179,7 +181,8 @@ index_free_entry(QcState *st, QcIndexEntry *entry)
 		partition->index.tail = 0;
 	qc_tree_remove(st, &index_tree, &partition->index_tree, ref);
 	qc_list_remove(st, &log->index, ref, OF_LOG);
-	log->nindexed--;
+	if (--log->nindexed == 0)
+		qc_log_unlist(st, log, QC_LOGS_INDEXED);
 
 	/* So that a stale hint cannot take it for the partition's. */
 	entry->partition = 0;
@@ -203,16 +206,34 @@ index_update_start(QcState *st, QcLog *log)
 	log->index_position = log->tail;
 }
 
+/*
+ * Return the log with the most entries among the first EVICT_CANDIDATES that have any, or NULL.
+ * The other candidates go to the end of the list, so the next call compares the winner with new
+ * ones. Needs the exclusive state lock.
+ */
+static QcLog *
+index_choose_victim(QcState *st)
+{
+	QcLog	   *most = qc_log_listed(st, QC_LOGS_INDEXED);
+
+	for (uint32_t i = 1; i < EVICT_CANDIDATES && i < st->nlisted[QC_LOGS_INDEXED]; i++)
+	{
+		QcLog	   *rival = QC_AT(st, QcLog, most->links[QC_LOGS_INDEXED].next);
+		QcLog	   *spared = rival->nindexed > most->nindexed ? most : rival;
+
+		qc_log_unlist(st, spared, QC_LOGS_INDEXED);
+		qc_log_list(st, spared, QC_LOGS_INDEXED);
+		most = qc_log_listed(st, QC_LOGS_INDEXED);
+	}
+	qc_assert(most == NULL || most->nindexed > 0);
+	return most;
+}
+
 bool
 qc_index_evict(QcState *st, uint32_t n)
 {
-	QcLog	   *most = NULL;
+	QcLog	   *most = index_choose_victim(st);
 
-	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL; log = QC_AT(st, QcLog, log->next))
-	{
-		if (log->nindexed > 0 && (most == NULL || log->nindexed > most->nindexed))
-			most = log;
-	}
 	if (most == NULL)
 		return false;
 	while (n-- > 0 && most->index.head != 0)

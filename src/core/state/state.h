@@ -70,8 +70,17 @@ typedef enum QcLogList
 	QC_LOGS_DROPPED,			/* without queues, waiting to be removed; by the time of the drop */
 	QC_LOGS_GROWN,				/* appended to since a worker last checked their room */
 	QC_LOGS_ROLLED,				/* have a closed file that awaits its index */
+	QC_LOGS_INDEXED,			/* with entries in the memory index */
 	QC_LOGS_LISTS
 } QcLogList;
+
+/* Is there a group whose lag is only an upper bound? See qc_group_next_estimate. */
+typedef enum QcEstimates
+{
+	QC_ESTIMATES_NONE,
+	QC_ESTIMATES_SEEN,			/* one was made or met during the current walk */
+	QC_ESTIMATES_UNSEEN			/* the current walk has met none so far */
+} QcEstimates;
 
 /*
  * Dirty bookkeeping of an object that has a checkpoint row. A deleted object whose row is stored
@@ -128,9 +137,11 @@ typedef struct QcQueue
 	QcRef		name_next;		/* chain in names table */
 	QcRef		id_next;		/* chain in ids table */
 	QcLink		all;			/* list of all queues */
+	QcTreeLink	by_id;			/* in QcState.queue_tree */
 	QcRef		log;
 	QcRef		default_partition;
 	QcList		partitions;
+	QcRef		partition_tree; /* the same by id (walk.h) */
 	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
@@ -261,6 +272,7 @@ typedef struct QcPartition
 	QcRef		name_next;		/* chain in (queue, name) table */
 	QcRef		id_next;
 	QcLink		of_queue;
+	QcTreeLink	by_id;			/* in QcQueue.partition_tree */
 	QcRef		index_tree;		/* the entries of `index`, to find one */
 	uint64_t	start;			/* lowest position kept; leases from before a purge may lie below */
 	uint64_t	next;			/* position that the next message gets */
@@ -623,6 +635,7 @@ typedef struct QcState
 	uint64_t	dedup_queue;	/* id of the queue at which qc_dedup_sweep resumes; 0 = the first */
 
 	QcList		queues;
+	QcRef		queue_tree;		/* the same by id (walk.h) */
 	QcList		leases;
 	QcList		exhausted;		/* flights to be moved to the dead letters, through of_lease */
 	QcList		unsettled;		/* entries that are not settled, by seq */
@@ -630,10 +643,9 @@ typedef struct QcState
 	QcRef		logs;			/* all logs, through QcLog.next */
 	QcList		log_lists[QC_LOGS_LISTS];	/* some of them */
 	uint32_t	nlisted[QC_LOGS_LISTS]; /* how many */
-	uint32_t	nlisted_unused;
 	QcRef		dead_queues;	/* dropped, rows left to free; through QcQueue.name_next */
 	QcRef		dead_groups;	/* dropped or replaced, rows left to free; through QcGroup.next */
-	uint32_t	estimates;		/* 1 = there may be a group whose lag is an upper bound only */
+	uint32_t	estimates;		/* QcEstimates */
 	uint32_t	npins;			/* sum of QcQueue.pins */
 	uint32_t	credited_cursors;	/* credited for pushes whose credit is older than a group */
 

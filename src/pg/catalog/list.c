@@ -7,70 +7,98 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
+#include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
 #include "pg/shared/shmem.h"
 
 #include "core/apply/alter.h"
+#include "core/state/walk.h"
 
-#define STEP 256				/* extra room for queues created between two attempts */
+/* The arguments of qlog_list_queues. */
+typedef struct ListScope
+{
+	Oid			database;
+	Oid			role;
+} ListScope;
 
 /* Is the queue committed, and does it pass the filters? Needs the state lock. */
 static bool
-list_matches(const QcQueue *queue, Oid database, Oid role)
+list_matches(const QcQueue *queue, const void *context)
 {
+	const ListScope *scope = context;
+
 	Assert(LWLockHeldByMe(&qlog_shared->state_lock));
 	return (queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING) &&
-		(!OidIsValid(database) || queue->database == database) &&
-		(!OidIsValid(role) || qc_queue_names_role(qlog_state, queue, role));
+		(!OidIsValid(scope->database) || queue->database == scope->database) &&
+		(!OidIsValid(scope->role) || qc_queue_names_role(qlog_state, queue, scope->role));
 }
 
-/*
- * Collect the ids of the matching queues in one shared hold of the state lock, leaving room for
- * `spare` more. If they do not fit, a larger array is allocated outside the lock and we try again.
- */
-static uint64 *
-list_collect_ids(Oid database, Oid role, uint32 spare, uint32 *n)
+uint64 *
+qlog_list_where(QlogQueueFilter filter, const void *context, uint32 *n)
 {
-	uint64	   *ids = NULL;
-	uint32		max = 0;
-	uint32		found = 0;
+	Size		max = QC_WALK_SLICE;
+	uint64	   *ids = palloc(max * sizeof(uint64));
+	uint64		after = 0;
+	const QcQueue *queue;
 
-	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
+	Assert(!qlog_holds_state());
+	*n = 0;
 	do
 	{
-		if (ids != NULL)
-			pfree(ids);
-		max = found + STEP;
-		ids = MemoryContextAllocHuge(CurrentMemoryContext,
-									 ((Size) max + spare) * sizeof(uint64));
-		found = 0;
-		qlog_lock_state_shared();
-		for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
-			 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
+		CHECK_FOR_INTERRUPTS();
+		if (*n + QC_WALK_SLICE > max)
 		{
-			if (!list_matches(queue, database, role))
-				continue;
-			if (found < max)
-				ids[found] = queue->id;
-			found++;
+			max *= 2;
+			ids = repalloc_huge(ids, max * sizeof(uint64));
+		}
+		qlog_lock_state_shared();
+		for (int i = 0; (queue = qc_queue_after(qlog_state, after)) != NULL && i < QC_WALK_SLICE; i++)
+		{
+			after = queue->id;
+			if (queue->state != QC_QUEUE_DEAD && filter(queue, context))
+				ids[(*n)++] = queue->id;
 		}
 		qlog_unlock_state();
-	} while (found > max);
-	*n = found;
+		QLOG_STOP("between-queues");
+	} while (queue != NULL);
+	return ids;
+}
+
+static bool
+list_uses_log(const QcQueue *queue, const void *log)
+{
+	return queue->log_id == *(const uint64 *) log;
+}
+
+uint64 *
+qlog_list_of_log(uint64 log, uint32 *n)
+{
+	uint64	   *ids;
+
+	if (qlog_state->shards > 0)
+		return qlog_list_where(list_uses_log, &log, n);
+
+	/* A log that is not shared has the id of its queue. */
+	ids = palloc(sizeof(uint64));
+	ids[0] = log;
+	*n = log == 0 ? 0 : 1;
 	return ids;
 }
 
 uint64 *
 qlog_list_queues(Oid database, Oid role, uint32 *n)
 {
-	return list_collect_ids(database, role, 0, n);
+	ListScope	scope = {database, role};
+
+	return qlog_list_where(list_matches, &scope, n);
 }
 
 uint64 *
 qlog_list_visible(uint32 *n)
 {
-	uint64	   *ids = list_collect_ids(MyDatabaseId, InvalidOid, qlog_stage.nchanges, n);
+	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, n);
 
+	ids = repalloc_huge(ids, ((Size) *n + qlog_stage.nchanges) * sizeof(uint64));
 	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
 	{
 		if (qlog_stage.changes[i].kind == QLOG_CHANGE_CREATED)

@@ -2,7 +2,8 @@
  * list.h
  *		Listing queues and their definitions, for views and hooks.
  *
- * These functions take the state lock in shared mode and return copies.
+ * These functions take the state lock in shared mode and return copies. A listing takes it once for
+ * each slice of queues, so it may miss a queue that is created meanwhile, or name one that is gone.
  */
 #ifndef QLOG_CATALOG_LIST_H
 #define QLOG_CATALOG_LIST_H
@@ -21,6 +22,15 @@ typedef struct QlogListed
 	uint64		damage_file;
 	uint64		damage_position;
 } QlogListed;
+
+/* Is this queue to be listed? It is called under the state lock, and never for a dead queue. */
+typedef bool (*QlogQueueFilter) (const QcQueue *queue, const void *context);
+
+/* Return a palloc'd array of the *n ids that pass the filter, ascending, from all databases. */
+extern uint64 *qlog_list_where(QlogQueueFilter filter, const void *context, uint32 *n);
+
+/* Likewise for the queues whose messages go to this log. */
+extern uint64 *qlog_list_of_log(uint64 log, uint32 *n);
 
 /*
  * Return a palloc'd array of the *n ids of a database's committed queues whose owner or grantee is

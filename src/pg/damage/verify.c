@@ -12,6 +12,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/report.h"
+#include "pg/base/stop.h"
 #include "pg/commit/flush.h"
 #include "pg/damage/damage.h"
 #include "pg/message/fetch.h"
@@ -23,6 +24,7 @@
 #include "core/delivery/purge.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
+#include "core/state/walk.h"
 
 #define GAPS_MAX		256		/* found in one hold of the lock */
 #define PARTITIONS_MAX	64		/* looked at in one hold */
@@ -399,24 +401,6 @@ verify_walk_side(Walk *w, QcPartition *side)
 	return item == NULL;
 }
 
-/*
- * Return the current partition if it is unfinished, or else the next one. If it was dropped,
- * return the first with a higher id. The caller holds the state lock.
- */
-static QcPartition *
-verify_next_partition(const Walk *w, const QcQueue *queue)
-{
-	QcPartition *partition = w->partition == 0 ? NULL : qc_partition_by_id(qlog_state, w->partition);
-
-	qc_assert_locked(qlog_state);
-	if (partition != NULL)
-		return w->inside ? partition : QC_AT(qlog_state, QcPartition, partition->of_queue.next);
-	partition = QC_AT(qlog_state, QcPartition, queue->partitions.head);
-	while (partition != NULL && partition->id <= w->partition)
-		partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next);
-	return partition;
-}
-
 /* Collect the next gaps in one shared hold of the state lock. Returns false after the last step. */
 static bool
 verify_walk_step(Walk *w)
@@ -430,7 +414,7 @@ verify_walk_step(Walk *w)
 	queue = qc_queue_by_id(qlog_state, w->queue);
 	for (int i = 0; queue != NULL && i < PARTITIONS_MAX; i++)
 	{
-		partition = verify_next_partition(w, queue);
+		partition = qc_partition_after(qlog_state, queue, w->inside ? w->partition - 1 : w->partition);
 		if (partition == NULL)
 			break;
 		if (partition->id != w->partition)

@@ -12,6 +12,7 @@
 #include "utils/builtins.h"
 
 #include "pg/base/args.h"
+#include "pg/catalog/list.h"
 #include "pg/commit/flush.h"
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
@@ -38,71 +39,61 @@ typedef struct ListedLog
 } ListedLog;
 
 /*
- * Fill in logs[0..shards]: the system log and the shared logs, each with the last push of any of
- * its queues. The caller holds the state lock.
+ * Append a queue's own log to the list, or count its last push for the shared log that it uses.
+ * The caller holds the state lock.
  */
 static void
-files_list_permanent_logs(ListedLog *logs)
+files_note_queue(uint64 id, ListedLog *logs, uint32 *n)
 {
+	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
+	const QcLog *log = queue == NULL ? NULL : QC_AT(qlog_state, QcLog, queue->log);
+
 	qc_assert_locked(qlog_state);
-	for (uint64 id = 0; id <= qlog_state->shards; id++)
+	if (log == NULL || queue->state == QC_QUEUE_DEAD)
+		return;
+	if (qc_log_stays(qlog_state->shards, log->id))
+		logs[log->id].last_push = Max(logs[log->id].last_push, queue->last_push);
+	else
+	{
+		logs[*n] = (ListedLog)
+		{
+			.log = log->id, .active = log->file,
+			.queue_len = queue->name_len, .last_push = queue->last_push
+		};
+		memcpy(logs[(*n)++].queue, qc_name_at(qlog_state, queue->name), queue->name_len);
+	}
+}
+
+/*
+ * List the system log, and then the shared logs or else the logs of this database's queues. Takes
+ * the state lock in shared mode, once for each queue.
+ */
+static ListedLog *
+files_list_logs(uint32 *n)
+{
+	uint32		shards = qlog_state->shards;
+	uint32		nids;
+	uint64	   *ids = qlog_list_queues(shards > 0 ? InvalidOid : MyDatabaseId, InvalidOid, &nids);
+	ListedLog  *logs = palloc_extended((1 + (shards > 0 ? shards : nids)) * sizeof(ListedLog), MCXT_ALLOC_HUGE);
+
+	qlog_lock_state_shared();
+	for (uint64 id = 0; id <= shards; id++)
 	{
 		const QcLog *log = qc_log_by_id(qlog_state, id);
 
 		logs[id] = (ListedLog) {.log = id, .active = log == NULL ? 0 : log->file};
 	}
-	for (const QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
-		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
-		if (qc_log_stays(qlog_state->shards, queue->log_id))
-			logs[queue->log_id].last_push = Max(logs[queue->log_id].last_push, queue->last_push);
-}
-
-/*
- * List the permanent logs and the logs of this database's queues. The array is enlarged between
- * holds of the shared state lock until all fit.
- */
-static ListedLog *
-files_list_logs(uint32 *n)
-{
-	ListedLog  *logs = NULL;
-	uint32		max = 0;
-
-	for (;;)
+	qlog_unlock_state();
+	*n = shards + 1;
+	for (uint32 i = 0; i < nids; i++)
 	{
-		uint32		need = qlog_state->shards + 1;
-
+		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
-		if (need < max)
-			files_list_permanent_logs(logs);
-		for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
-			 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
-		{
-			const QcLog *log = QC_AT(qlog_state, QcLog, queue->log);
-
-			if (queue->database != MyDatabaseId || log == NULL ||
-				qc_log_stays(qlog_state->shards, log->id) ||
-				(queue->state != QC_QUEUE_LIVE && queue->state != QC_QUEUE_DROPPING))
-				continue;
-			if (need < max)
-			{
-				logs[need] = (ListedLog)
-				{
-					.log = log->id, .active = log->file,
-					.queue_len = queue->name_len, .last_push = queue->last_push
-				};
-				memcpy(logs[need].queue, qc_name_at(qlog_state, queue->name), queue->name_len);
-			}
-			need++;
-		}
+		files_note_queue(ids[i], logs, n);
 		qlog_unlock_state();
-		if (need <= max)
-		{
-			*n = need;
-			return logs;
-		}
-		max = need + 64;
-		logs = logs == NULL ? palloc(max * sizeof(ListedLog)) : repalloc(logs, max * sizeof(ListedLog));
 	}
+	pfree(ids);
+	return logs;
 }
 
 /* Read a file's size and first len bytes, padded with zeros. Returns false on any failure. */

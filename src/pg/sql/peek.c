@@ -14,6 +14,7 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
+#include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/flush.h"
 #include "pg/message/fetch.h"
@@ -28,6 +29,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 #include "core/state/range.h"
+#include "core/state/walk.h"
 
 /* Arguments. */
 enum
@@ -39,7 +41,6 @@ enum
 	ARG_BATCH
 };
 
-#define PARTITIONS_STEP	256		/* looked at per hold of the lock */
 #define MESSAGES_STEP	1024	/* noted per hold of the lock */
 #define ATTEMPT_UNKNOWN	UINT32_MAX	/* of a message that is done */
 
@@ -194,7 +195,7 @@ peek_open_partition(Peek *peek, const QcPartition *partition)
 }
 
 /*
- * Search up to PARTITIONS_STEP partitions for one with something to show. Leaves peek->current 0
+ * Search up to QC_WALK_SLICE partitions for one with something to show. Leaves peek->current 0
  * if none was found, and peek->next 0 at the end. The caller holds the state lock.
  */
 static void
@@ -219,12 +220,11 @@ peek_next_partition(Peek *peek)
 			peek_open_partition(peek, partition);
 		return;
 	}
-	partition = peek->next == 0 ? QC_AT(qlog_state, QcPartition, queue->partitions.head) :
-		qc_partition_by_id(qlog_state, peek->next);
-	for (int n = 0; partition != NULL && n < PARTITIONS_STEP && peek->current == 0; n++)
+	partition = qc_partition_after(qlog_state, queue, peek->next == 0 ? 0 : peek->next - 1);
+	for (int n = 0; partition != NULL && n < QC_WALK_SLICE && peek->current == 0; n++)
 	{
 		peek_open_partition(peek, partition);
-		partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next);
+		partition = qc_partition_after(qlog_state, queue, partition->id);
 	}
 	peek->next = partition == NULL ? 0 : partition->id;
 }
@@ -372,6 +372,7 @@ queue_peek(PG_FUNCTION_ARGS)
 		qlog_unlock_state();
 		if (peek->current != 0)
 			peek_partition((ReturnSetInfo *) fcinfo->resultinfo, peek, row);
+		QLOG_STOP("between-partitions");
 	} while (peek->next != 0 && peek->left > 0);
 	PG_RETURN_NULL();
 }

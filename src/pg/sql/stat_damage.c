@@ -8,11 +8,13 @@
 #include "postgres.h"
 
 #include "funcapi.h"
+#include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
 #include "pg/base/args.h"
 #include "pg/base/row.h"
+#include "pg/catalog/list.h"
 #include "pg/damage/damage.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/open_files.h"
@@ -28,19 +30,26 @@ static bool
 damage_queue_of_log(uint64 log, QlogDamageName *name, bool *out)
 {
 	uint32		n = 0;
+	uint32		nids;
+	uint64	   *ids = qlog_list_of_log(log, &nids);
 
 	*out = false;
-	qlog_lock_state_shared();
-	for (QcQueue *queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL;
-		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
+	for (uint32 i = 0; i < nids && !(*out && n > 1); i++)
 	{
-		if (queue->log_id != log || queue->state == QC_QUEUE_DEAD || queue->name == 0)
-			continue;
-		n++;
-		*out |= queue->damaged != 0;
-		qlog_damage_name(name, queue);
+		const QcQueue *queue;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		queue = qc_queue_by_id(qlog_state, ids[i]);
+		if (queue != NULL && queue->state != QC_QUEUE_DEAD)
+		{
+			n++;
+			*out |= queue->damaged != 0;
+			qlog_damage_name(name, queue);
+		}
+		qlog_unlock_state();
 	}
-	qlog_unlock_state();
+	pfree(ids);
 	return n == 1;
 }
 
@@ -93,31 +102,36 @@ damage_put_row(ReturnSetInfo *result, const QlogDamageNote *note)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/*
- * Make notes for up to max queues that a recovery has put out of service, and return their number.
- * Only ids above *after count, and *after is advanced. Takes the state lock, shared.
- */
-static uint32
-damage_list_queues(uint64 *after, QlogDamageNote *notes, uint32 max)
+static bool
+damage_is_out_of_service(const QcQueue *queue, const void *context)
 {
-	uint32		n = 0;
-	QcQueue    *queue;
+	(void) context;
+	return queue->damaged != 0;
+}
+
+/*
+ * Make a note for a queue that a recovery has put out of service. Returns false if it was repaired
+ * or dropped meanwhile. Takes the state lock, shared.
+ */
+static bool
+damage_describe_queue(uint64 id, QlogDamageNote *note)
+{
+	const QcQueue *queue;
+	bool		out;
 
 	qlog_lock_state_shared();
-	for (queue = QC_AT(qlog_state, QcQueue, qlog_state->queues.head); queue != NULL && n < max;
-		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
+	queue = qc_queue_by_id(qlog_state, id);
+	out = queue != NULL && queue->damaged && queue->state != QC_QUEUE_DEAD;
+	if (out)
 	{
-		if (queue->id <= *after || !queue->damaged || queue->state == QC_QUEUE_DEAD)
-			continue;
-		*after = queue->id;
-		notes[n++] = (QlogDamageNote)
+		*note = (QlogDamageNote)
 		{
 			.log = queue->log_id, .file = queue->damage_file,
 			.position = queue->damage_position, .needed = true, .text = "queue is out of service"
 		};
 	}
 	qlog_unlock_state();
-	return n;
+	return out;
 }
 
 static bool
@@ -139,11 +153,10 @@ Datum
 qlog_damage(PG_FUNCTION_ARGS)
 {
 	QlogDamageNote *notes = palloc(QLOG_DAMAGE_MAX * sizeof(QlogDamageNote));
-	QlogDamageNote more[64];
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	uint64		after = 0;
+	uint64	   *ids;
 	uint32		n;
-	uint32		nmore;
+	uint32		nids;
 
 	qlog_enter_read("qlog_damage");
 	InitMaterializedSRF(fcinfo, 0);
@@ -153,13 +166,13 @@ qlog_damage(PG_FUNCTION_ARGS)
 	LWLockRelease(&qlog_shared->damage_lock);
 	for (uint32 i = 0; i < n; i++)
 		damage_put_row(result, &notes[i]);
-	while ((nmore = damage_list_queues(&after, more, lengthof(more))) > 0)
+	ids = qlog_list_where(damage_is_out_of_service, NULL, &nids);
+	for (uint32 i = 0; i < nids; i++)
 	{
-		for (uint32 i = 0; i < nmore; i++)
-		{
-			if (!damage_is_listed(notes, n, &more[i]))
-				damage_put_row(result, &more[i]);
-		}
+		QlogDamageNote note;
+
+		if (damage_describe_queue(ids[i], &note) && !damage_is_listed(notes, n, &note))
+			damage_put_row(result, &note);
 	}
 	return (Datum) 0;
 }

@@ -13,6 +13,7 @@
 #include "miscadmin.h"
 
 #include "pg/base/row.h"
+#include "pg/base/stop.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
@@ -25,6 +26,7 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/view.h"
 #include "core/format/effect.h"
+#include "core/state/walk.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_consumer_groups);
 PG_FUNCTION_INFO_V1(qlog_stat_partitions);
@@ -244,8 +246,7 @@ stat_copy_partition(const QcQueue *queue, const QcPartition *partition, const Gr
 
 /*
  * Copy up to STEP partitions that follow the one with id `after`, or the first ones if it is 0.
- * Side queues are left out. Returns 0 at the end, or if `after` no longer exists. Takes the state
- * lock in shared mode.
+ * Side queues are left out. Returns 0 at the end. Takes the state lock in shared mode.
  */
 static uint32
 stat_copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *name, PartitionRow *rows)
@@ -256,17 +257,14 @@ stat_copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *n
 
 	qlog_lock_state_shared();
 	queue = stat_copy_queue_name(id, name);
-	if (queue != NULL && after == 0)
-		partition = QC_AT(qlog_state, QcPartition, queue->partitions.head);
-	else if (queue != NULL && (partition = qc_partition_by_id(qlog_state, after)) != NULL)
-		partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next);
-	for (; partition != NULL && n < STEP;
-		 partition = QC_AT(qlog_state, QcPartition, partition->of_queue.next))
+	while (queue != NULL && n < STEP && (partition = qc_partition_after(qlog_state, queue, after)) != NULL)
 	{
+		after = partition->id;
 		if (partition->side == QC_SIDE_NONE)
 			stat_copy_partition(queue, partition, only, &rows[n++]);
 	}
 	qlog_unlock_state();
+	QLOG_STOP("between-partitions");
 	return n;
 }
 

@@ -51,6 +51,25 @@ estimate_look_ahead(uint64 queue, uint64 group, QcError *err)
 	return good;
 }
 
+/*
+ * Find the next group to examine, in a queue after *queue or else from the first queue on. Takes
+ * the state lock once for each slice of queues.
+ */
+static bool
+estimate_find_group(uint64 *queue, uint64 *group)
+{
+	int			walks = *queue == 0 ? 1 : 2;
+	QcStatus	status;
+
+	do
+	{
+		qlog_lock_state();
+		status = qc_group_next_estimate(qlog_state, queue, group);
+		qlog_unlock_state();
+	} while (status == QC_RETRY || (status == QC_END && --walks > 0));
+	return status == QC_OK;
+}
+
 bool
 qlog_upkeep_estimates(QlogWorker *worker)
 {
@@ -60,15 +79,9 @@ qlog_upkeep_estimates(QlogWorker *worker)
 	MemoryContext caller;
 	QcError		err;
 	uint64		group;
-	bool		found = false;
 	bool		good;
 
-	if (qlog_monotonic() < pause_until)
-		return false;
-	qlog_lock_state();
-	found = qc_group_next_estimate(qlog_state, last, &last, &group);
-	qlog_unlock_state();
-	if (!found)
+	if (qlog_monotonic() < pause_until || !estimate_find_group(&last, &group))
 		return false;
 	if (context == NULL)
 		context = AllocSetContextCreate(TopMemoryContext, "qlog estimates", ALLOCSET_DEFAULT_SIZES);

@@ -21,6 +21,7 @@
 #include "pg/base/args.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/catalog/list.h"
 #include "pg/damage/damage.h"
 #include "pg/damage/verify.h"
 #include "pg/shared/logfiles.h"
@@ -34,7 +35,6 @@
 #define LOST_MAX		4096	/* records of one place */
 #define LOGS_MAX		64		/* ids taken under one hold of the state lock */
 #define NAP_US			20000
-#define QUEUES_MAX		64		/* of a log, taken under one hold of the lock */
 #define MISSING_MAX		16		/* noted of one queue */
 
 /* A running pass. It is the context of the core's callbacks, which must not raise errors. */
@@ -194,29 +194,6 @@ scrub_active_file(uint64 id, uint64 *active)
 	return log != NULL;
 }
 
-/*
- * List up to QUEUES_MAX queues of a log, from id `from` on, and return their number. A log that is
- * not shared has the id of its queue. Takes the state lock in shared mode.
- */
-static uint32
-scrub_list_queues(uint64 log, uint64 from, uint64 *ids)
-{
-	uint32		n = 0;
-
-	qlog_lock_state_shared();
-	if (qlog_state->shards == 0 && log >= from)
-		ids[n++] = log;
-	for (const QcQueue *queue = qlog_state->shards == 0 ? NULL : QC_AT(qlog_state, QcQueue, qlog_state->queues.head);
-		 queue != NULL && n < QUEUES_MAX;
-		 queue = QC_AT(qlog_state, QcQueue, queue->all.next))
-	{
-		if (queue->log_id == log && queue->id >= from && queue->state != QC_QUEUE_DEAD)
-			ids[n++] = queue->id;
-	}
-	qlog_unlock_state();
-	return n;
-}
-
 /* Note the ranges of a queue's messages that no file holds, and warn about new ones. */
 static void
 scrub_note_missing(Scrub *scrub, uint64 queue)
@@ -248,21 +225,17 @@ scrub_note_missing(Scrub *scrub, uint64 queue)
 static void
 scrub_find_missing(Scrub *scrub)
 {
-	uint64		ids[QUEUES_MAX];
-	uint64		from = 0;
 	uint32		n;
+	uint64	   *ids = qlog_list_of_log(scrub->log, &n);
 
 	qc_intervals_sort(&scrub->seen.cover);
 	qlog_damage_forget(scrub->log, QLOG_DAMAGE_MISSING);
-	while (!scrub->seen.failed && (n = scrub_list_queues(scrub->log, from, ids)) > 0)
+	for (uint32 i = 0; i < n && !scrub->seen.failed && !qlog_worker_shutdown(); i++)
 	{
-		for (uint32 i = 0; i < n && !qlog_worker_shutdown(); i++)
-		{
-			scrub_note_missing(scrub, ids[i]);
-			qlog_worker_interrupts();
-		}
-		from = qlog_worker_shutdown() ? UINT64_MAX : ids[n - 1] + 1;
+		scrub_note_missing(scrub, ids[i]);
+		qlog_worker_interrupts();
 	}
+	pfree(ids);
 }
 
 static void

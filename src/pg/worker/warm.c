@@ -17,6 +17,7 @@
 #include "pg/worker/worker.h"
 
 #include "core/read/warm.h"
+#include "core/state/walk.h"
 
 #define PAUSE_US	100000		/* how long the worker may be busy with this at a time */
 #define STEP		200			/* records added in one hold of the state lock */
@@ -32,43 +33,33 @@ typedef struct Warming
 
 static Warming warming;
 
-/*
- * List the logs to be warmed. Returns false if their number, left in nlogs, exceeds max. Takes the
- * state lock in shared mode.
- */
-static bool
-warm_list_logs(uint32 max)
-{
-	uint32		n = 0;
-
-	qlog_lock_state_shared();
-	for (QcLog *log = QC_AT(qlog_state, QcLog, qlog_state->logs); log != NULL;
-		 log = QC_AT(qlog_state, QcLog, log->next))
-	{
-		QcWarm		warm;
-
-		if (qc_warm_wanted(log, &warm) && n++ < max)
-			warming.logs[n - 1] = warm;
-	}
-	qlog_unlock_state();
-	warming.nlogs = n;
-	return n <= max;
-}
-
-/* Build the work list. Its array is enlarged outside the state lock until all logs fit. */
+/* List the logs to be warmed. Takes the state lock in shared mode, once for each slice of logs. */
 static void
 warm_build_work_list(void)
 {
-	uint32		max = 0;
+	uint64_t	ids[QC_WALK_SLICE];
+	Size		max = QC_WALK_SLICE;
+	uint32		at = 0;
+	uint32		n;
 
 	warming.begun = true;
-	while (!warm_list_logs(max))
+	warming.logs = MemoryContextAlloc(TopMemoryContext, max * sizeof(QcWarm));
+	do
 	{
-		max = warming.nlogs;
-		if (warming.logs != NULL)
-			pfree(warming.logs);
-		warming.logs = MemoryContextAlloc(TopMemoryContext, max * sizeof(QcWarm));
-	}
+		if (warming.nlogs + QC_WALK_SLICE > max)
+		{
+			max *= 2;
+			warming.logs = repalloc_huge(warming.logs, max * sizeof(QcWarm));
+		}
+		qlog_lock_state_shared();
+		n = qc_log_ids(qlog_state, &at, ids, QC_WALK_SLICE);
+		for (uint32 i = 0; i < n; i++)
+		{
+			if (qc_warm_wanted(qc_log_by_id(qlog_state, ids[i]), &warming.logs[warming.nlogs]))
+				warming.nlogs++;
+		}
+		qlog_unlock_state();
+	} while (n > 0);
 }
 
 /* Read a log's active file without a lock, then index STEP records per hold of the state lock. */

@@ -1,0 +1,31 @@
+/*
+ * walk.h
+ *		Walking over queues or partitions across several holds of the state lock.
+ *
+ * A walk remembers only the last id that it saw, and asks for the next higher one. So it can resume
+ * even if that object was freed meanwhile. It meets every object that exists throughout exactly
+ * once, and may or may not meet the others.
+ *
+ * The lists cannot serve for this. They are in commit order, and ids are handed out before the
+ * commit. Each step therefore searches a tree. The caller holds the state lock.
+ */
+#ifndef QC_STATE_WALK_H
+#define QC_STATE_WALK_H
+
+#include "core/state/state.h"
+
+#define QC_WALK_SLICE	256		/* objects to examine in one hold */
+
+/* Return the queue with the lowest id above `after`, in any state, or NULL. Begin with 0. */
+extern QcQueue *qc_queue_after(QcState *st, uint64_t after);
+
+/* The same for the partitions of a queue, including its side queues. */
+extern QcPartition *qc_partition_after(QcState *st, const QcQueue *queue, uint64_t after);
+
+/* Enter an object in its list and its tree, or remove it from both. These need the exclusive lock. */
+extern void qc_walk_add_queue(QcState *st, QcRef ref);
+extern void qc_walk_remove_queue(QcState *st, QcRef ref);
+extern void qc_walk_add_partition(QcState *st, QcQueue *queue, QcRef ref);
+extern void qc_walk_remove_partition(QcState *st, QcQueue *queue, QcRef ref);
+
+#endif							/* QC_STATE_WALK_H */
