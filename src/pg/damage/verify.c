@@ -121,7 +121,10 @@ verify_partition_belongs(void *context, uint64_t partition)
 	return qlog_damage_belongs(((const QlogVerify *) context)->log, partition);
 }
 
-/* Add `bytes` to the progress shown. Returns false if an interrupt is pending. */
+/*
+ * Count the bytes, and stop the check if CHECK_FOR_INTERRUPTS() is certain to raise an error. Other
+ * interrupts wait for the end of the file, because a stopped check cannot be resumed.
+ */
 static bool
 verify_note_progress(void *context, uint64_t bytes)
 {
@@ -129,7 +132,8 @@ verify_note_progress(void *context, uint64_t bytes)
 
 	if (v->progress != NULL)
 		v->progress->bytes_done += bytes;
-	return !INTERRUPTS_PENDING_CONDITION();
+	return !(INTERRUPTS_PENDING_CONDITION() && INTERRUPTS_CAN_BE_PROCESSED() &&
+			 (QueryCancelPending || ProcDiePending));
 }
 
 /* ---- files of a log ---- */
@@ -225,6 +229,7 @@ verify_log_file(QlogVerify *v, uint64 file)
 		v->progress->file = file;
 	}
 	qc_error_clear(&err);
+	QLOG_STOP("verify-before-file");
 	status = qc_verify_file(&verify, &err);
 
 	/*
@@ -468,7 +473,10 @@ verify_probe(QlogVerify *v, uint64 id, uint64 p)
 	if (v != NULL && (loc.location.file > v->file ||
 					  (loc.location.file == v->file && loc.location.position >= v->tail)))
 		return PROBE_NEW;
+	QLOG_STOP("verify-before-probe");
 	status = qlog_fetch_try(&loc, &message, &created_at, &err);
+	if (status == QC_NOTFOUND)
+		return PROBE_GONE;
 	if (status == QC_DAMAGED || status == QC_MISSING)
 		return PROBE_MISSING;
 	if (v != NULL && !v->forgiving && status != QC_OK)
