@@ -3,9 +3,9 @@
  *		--follow: print a directory's records, and then new ones, until a signal or --limit.
  *
  * Each log is read forward from its first file. If there is no record at the current offset, the
- * reader waits, unless the next file holds one. In that case the rest of the current file is
- * damage, or its normal end if it is zeros. The logs take turns, so records of different logs do
- * not appear in seq order. Called by dir.c.
+ * reader waits, unless a later file has been written to. In that case the current file is complete
+ * and is read once more. Its rest is then damage, or its normal end if it is zeros. The logs take
+ * turns, so records of different logs do not appear in seq order. Called by dir.c.
  */
 #define _POSIX_C_SOURCE 200809L
 
@@ -29,6 +29,7 @@ typedef struct Tail
 	QcLayout	layout;
 	uint64_t	file;			/* 0 = none yet */
 	uint64_t	position;
+	bool		complete;		/* the server has moved on to a later file */
 	DumpLog		log;
 } Tail;
 
@@ -122,33 +123,54 @@ follow_read_record(Follow *follow, uint64_t log, uint64_t file, const char *path
 }
 
 /*
- * Move on to the next file if it begins with a record; otherwise return false. `why` is the status
- * that ended the current file. QC_DAMAGED is reported only now, because until then it could be a
- * write in progress.
+ * Has the server written to a later file? Files are created ahead and hold zeros until then, so a
+ * damaged record proves it as well as a good one.
  */
 static bool
-follow_switch_file(Follow *follow, Tail *tail, QcStatus why, const QcError *reason)
+follow_has_rolled(Follow *follow, const Tail *tail)
 {
-	uint64_t	next = follow_next_file(follow, tail, tail->file);
-	char		path[QC_PATH_MAX];
-	DumpFile	file = {.path = path};
-	QcRecord	record;
-	uint64_t	size;
-	QcError		err;
+	for (uint64_t file = tail->file; (file = follow_next_file(follow, tail, file)) != 0;)
+	{
+		char		path[QC_PATH_MAX];
+		QcRecord	record;
+		uint64_t	size;
+		QcError		err;
+		QcStatus	status;
+
+		qc_path_file(path, tail->layout, tail->log.id, file, "qlog");
+		status = follow_read_record(follow, tail->log.id, file, path, QC_FILE_HEADER_SIZE, &record, &size, &err);
+		if (status == QC_IO || status == QC_FULL)
+			dump_fail(follow->dump, &err);
+		if (status != QC_END && status != QC_MISSING)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Handle a read of `path` that gave the status `why` instead of a record. Return false if the
+ * reader must wait. The status counts only if the file was known to be complete before the read;
+ * otherwise the server may have written the record since.
+ */
+static bool
+follow_handle_end(Follow *follow, Tail *tail, const char *path, QcStatus why, const QcError *reason)
+{
+	uint64_t	next;
 
 	qc_assert(why != QC_OK);
+	if (!tail->complete)
+	{
+		tail->complete = follow_has_rolled(follow, tail);
+		return tail->complete;
+	}
+	next = follow_next_file(follow, tail, tail->file);
 	if (next == 0)
 		return false;
-	qc_path_file(path, tail->layout, tail->log.id, next, "qlog");
-	if (follow_read_record(follow, tail->log.id, next, path, QC_FILE_HEADER_SIZE, &record, &size, &err) != QC_OK)
-		return false;
-	if (why == QC_DAMAGED)
-	{
-		qc_path_file(path, tail->layout, tail->log.id, tail->file, "qlog");
-		dump_damage(follow->dump, &tail->log.stats, file.path, tail->position, 0, reason->text);
-	}
+	if (why == QC_DAMAGED || why == QC_VERSION)
+		dump_damage(follow->dump, &tail->log.stats, path, tail->position, 0, reason->text);
 	tail->file = next;
 	tail->position = QC_FILE_HEADER_SIZE;
+	tail->complete = false;
 	return true;
 }
 
@@ -180,7 +202,7 @@ follow_print_new(Follow *follow, Tail *tail)
 		}
 		else if (status == QC_IO || status == QC_FULL)
 			dump_fail(follow->dump, &err);
-		else if (!follow_switch_file(follow, tail, status, &err))
+		else if (!follow_handle_end(follow, tail, path, status, &err))
 			break;
 	}
 	return any;
