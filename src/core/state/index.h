@@ -69,8 +69,8 @@ extern uint32_t qc_index_message_size(const QcState *st, const QcPartition *part
 									  uint64_t position, QcRef hint);
 
 /*
- * Drop up to n of the oldest entries of the log that has most. Returns false if the index is
- * empty.
+ * Drop up to n of the oldest entries of the log that has most. Of many logs, each call compares only
+ * a slice with the previous choice. Returns false if the index is empty.
  */
 extern bool qc_index_evict(QcState *st, uint32_t n);
 

@@ -1,8 +1,8 @@
 /*
  * tree.h
- *		Search trees over sorted lists of state objects.
+ *		Search trees over state objects.
  *
- * The objects stay in their list, and the tree only finds a place in it. It is a treap whose
+ * The objects stay in their list, and the tree only finds them by a key. It is a treap whose
  * priorities are hashes of the refs, so a node needs just two refs. Finding, inserting and
  * removing take about 2 log2(n) steps, in whatever order the keys arrive, without recursion or
  * allocation. The caller holds the state lock.

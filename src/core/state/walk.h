@@ -14,7 +14,7 @@
 
 #include "core/state/state.h"
 
-#define QC_WALK_SLICE	256		/* objects to examine in one hold */
+#define QC_WALK_SLICE	128		/* objects to examine in one hold */
 
 /* Return the queue with the lowest id above `after`, in any state, or NULL. Begin with 0. */
 extern QcQueue *qc_queue_after(QcState *st, uint64_t after);
