@@ -219,7 +219,7 @@ $(B)/mutant/%.o: %.c $(B)/compile.flags
 	$(call compile,$(test_flags) -DQC_MUTANTS)
 
 # The tests of qlog_dump call it as a function.
-$(B)/test/unit/test_dump $(B)/test/fuzz/fuzz_dump: $(filter-out %/qlog_dump.o,$(call objects,$(bin_src)))
+$(B)/test/unit/test_dump $(B)/test/unit/test_follow $(B)/test/fuzz/fuzz_dump: $(filter-out %/qlog_dump.o,$(call objects,$(bin_src)))
 
 $(B)/src/bin/qlog_dump: $(call objects,$(bin_src)) $(core_lib)
 	$(CC) $(core_flags) -o $@ $(filter %.o,$^) $(core_lib) $(core_libs)

@@ -832,62 +832,6 @@ usage(void)
 	CHECK_U64(DUMP(NULL, "-V"), DUMP_EXIT_CLEAN);
 }
 
-static int	listings;
-
-/* List a directory. At the second listing of log 1, the server first appends a record and rolls. */
-static int
-list_after_roll(void *context, const char *path, QcNameVisitor visit, void *visit_context)
-{
-	if (strcmp(path, "qlog/q1") == 0 && ++listings == 2)
-	{
-		(void) hand_solo(&hand, 1, 6, 101, 4, 1);
-		hand_roll(&hand, 1);
-		(void) hand_solo(&hand, 1, 7, 101, 5, 1);
-	}
-	return hand.io->list(context, path, visit, visit_context);
-}
-
-/* A record that is written between the reader's last read and the roll is printed. */
-static void
-follow_across_a_roll(void)
-{
-	const char *argv[] = {"qlog_dump", "--follow", "--queue=1", "-n", "5", ROOT};
-	Dump		dump = {.errors = stderr};
-	QcIo		io;
-	size_t		len;
-
-	begin(QC_LAYOUT_FLAT);
-	io = *hand.io;
-	io.list = list_after_roll;
-	dump.io = &io;
-	CHECK_U64(dump_parse(6, (char **) argv, &dump.options, stdout, stderr), DUMP_PARSED_RUN);
-	free(output);
-	dump.row.out = open_memstream(&output, &len);
-	dump_follow(&dump);
-	fclose(dump.row.out);
-	free(dump.raw);
-	CHECK_U64(occurrences(" seq=6 "), 1);
-	CHECK_U64(dump.total.damages, 0);
-	end();
-}
-
-/* A file whose first record is damaged is reported, and does not hide the files after it. */
-static void
-follow_past_a_damaged_start(void)
-{
-	begin(QC_LAYOUT_FLAT);
-	hand_roll(&hand, 1);
-	(void) hand_solo(&hand, 1, 6, 101, 4, 1);
-	hand_roll(&hand, 1);
-	(void) hand_solo(&hand, 1, 7, 101, 5, 1);
-	hand_write(&hand, 1, 2, QC_FILE_HEADER_SIZE + 20, "junk", 4);
-	copy_out();
-	CHECK_U64(DUMP(ROOT, "-f", "--queue=1", "-n", "5"), DUMP_EXIT_DAMAGE);
-	CHECK_U64(occurrences("damage path=qlog/q1/r00000002.qlog"), 1);
-	CHECK_U64(occurrences(" seq=7 "), 1);
-	end();
-}
-
 int
 main(void)
 {
@@ -910,8 +854,6 @@ main(void)
 	UNIT_RUN(follow_a_log);
 	UNIT_RUN(what_was_reclaimed);
 	UNIT_RUN(usage);
-	UNIT_RUN(follow_across_a_roll);
-	UNIT_RUN(follow_past_a_damaged_start);
 	free(output);
 	free(errors);
 	CHECK(system("rm -rf " ROOT) == 0);

@@ -71,7 +71,7 @@ test_pages_return(void)
 	/* a promise keeps its pages, and nothing else does */
 	CHECK(qc_mem_credit(mem, QC_CLASS_FLIGHT, 3 * QC_PAGE_SIZE / 64, QC_URGENCY_EMPTIES));
 	n = fill(mem, QC_CLASS_PARTITION, refs);
-	CHECK_U64(n, (PAGES - 3) * (QC_PAGE_SIZE / 176));
+	CHECK_U64(n, (PAGES - 3) * (QC_PAGE_SIZE / 192));
 	for (uint32_t i = 0; i < 3 * QC_PAGE_SIZE / 64; i++)
 	{
 		if (qc_mem_alloc_credited(mem, QC_CLASS_FLIGHT) == 0)
@@ -80,7 +80,7 @@ test_pages_return(void)
 	CHECK_U64(qc_mem_alloc(mem, QC_CLASS_FLIGHT), 0);
 	CHECK(!qc_mem_credit(mem, QC_CLASS_FLIGHT, 5000, QC_URGENCY_EMPTIES));
 	qc_mem_usage(mem, QC_BUDGET_STATE, &used, &limit);
-	CHECK_U64(used, 3 * QC_PAGE_SIZE + (uint64_t) n * 176);
+	CHECK_U64(used, 3 * QC_PAGE_SIZE + (uint64_t) n * 192);
 	free(mem);
 }
 
