@@ -64,13 +64,7 @@ as_user() {
 # Prints the processes whose current directory is below DIR; a server's is its data directory.
 # Zombies have none, so servers that were killed and not yet reaped do not appear.
 processes_below() {
-  local link dir
-  for link in /proc/[0-9]*/cwd; do
-    dir=$(readlink "$link" 2>/dev/null) || continue
-    case "$dir/" in
-      "$1"/?*) link=${link#/proc/} && echo "${link%/cwd}" ;;
-    esac
-  done
+  find /proc/[0-9]*/cwd -maxdepth 0 -lname "$1/?*" 2>/dev/null | cut -d / -f 3 || true
 }
 
 # Kills what still runs below DIR and prints the process ids it had to kill.
