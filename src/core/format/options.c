@@ -28,9 +28,9 @@ qc_option_info(QcOption option)
 QcOption
 qc_option_by_name(const char *name)
 {
-	for (int i = 0; i < QC_OPTION_NAMED; i++)
+	for (int i = 0; i < QC_OPTION_COUNT_; i++)
 	{
-		if (strcmp(option_info[i].name, name) == 0)
+		if (qc_option_public(i) && strcmp(option_info[i].name, name) == 0)
 			return (QcOption) i;
 	}
 	return QC_OPTION_COUNT_;

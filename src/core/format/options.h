@@ -40,8 +40,8 @@ typedef enum QcOptionType
 	OPTION(11, DELAY, "delay", INTERVAL, 0, 0, 365 * QC_DAY) \
 	OPTION(12, PARTITION_IDLE, "partition_idle", INTERVAL, 30 * QC_DAY, QC_SECOND, QC_FOREVER) \
 	OPTION(13, COMPRESSION_LEVEL, "compression_level", COUNT, -1, -1, 19) \
-	OPTION(14, AUTO_SUBSCRIBE, "auto_subscribe", BOOL, 0, 0, 1) \
-	OPTION(15, DEDUP_SINCE, "dedup_since", COUNT, 0, 0, INT64_MAX)
+	OPTION(14, DEDUP_SINCE, "dedup_since", COUNT, 0, 0, INT64_MAX) \
+	OPTION(15, AUTO_SUBSCRIBE, "auto_subscribe", BOOL, 0, 0, 1)
 
 typedef enum QcOption
 {
@@ -52,11 +52,15 @@ typedef enum QcOption
 } QcOption;
 
 /*
- * Users set the options below this number by name. DEDUP_SINCE is internal: it is a time in
+ * May users see and set this option? DEDUP_SINCE is internal: it is a time in
  * microseconds since the Unix epoch. Older dedup ids stay forgotten, because they had already left
  * the window when it was lengthened.
  */
-#define QC_OPTION_NAMED ((int) QC_OPT_DEDUP_SINCE)
+static inline bool
+qc_option_public(int option)
+{
+	return option != QC_OPT_DEDUP_SINCE;
+}
 
 /* The values of all options. An option that is not set holds its default. */
 typedef struct QcOptions

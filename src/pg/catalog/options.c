@@ -24,8 +24,11 @@ option_report_unknown(const char *name)
 	StringInfoData list;
 
 	initStringInfo(&list);
-	for (int i = 0; i < QC_OPTION_NAMED; i++)
-		appendStringInfo(&list, "%s%s", i == 0 ? "" : ", ", qc_option_info((QcOption) i)->name);
+	for (int i = 0; i < QC_OPTION_COUNT_; i++)
+	{
+		if (qc_option_public(i))
+			appendStringInfo(&list, "%s%s", i == 0 ? "" : ", ", qc_option_info((QcOption) i)->name);
+	}
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("unrecognized queue option \"%s\"", name),
@@ -207,11 +210,11 @@ qlog_options_show(const QcOptions *options)
 
 	initStringInfo(&out);
 	appendStringInfoChar(&out, '{');
-	for (int i = 0; i < QC_OPTION_NAMED; i++)
+	for (int i = 0; i < QC_OPTION_COUNT_; i++)
 	{
 		const QcOptionInfo *info = qc_option_info((QcOption) i);
 
-		if ((options->set & (1u << i)) == 0)
+		if (!qc_option_public(i) || (options->set & (1u << i)) == 0)
 			continue;
 		appendStringInfo(&out, "%s\"%s\": ", separator, info->name);
 		option_show_value(&out, info, options->value[i]);
