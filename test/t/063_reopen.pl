@@ -15,8 +15,10 @@ use Test::More;
 # The names of log directories stand in here.
 QlogNode::plain_layout();
 
+# Reclaim would remove a file that this test has emptied, before the test puts it back.
 my $node = QlogNode->started('main',
-	conf => [ "qlog.segment_size = '1MB'", 'qlog.compression_level = 0', "qlog.recovery_wait = '10s'", "qlog.checkpoint_timeout = '100ms'" ]);
+	conf => [ "qlog.segment_size = '1MB'", 'qlog.compression_level = 0', "qlog.recovery_wait = '10s'", "qlog.checkpoint_timeout = '100ms'",
+		"qlog.reclaim_naptime = '1h'" ]);
 my $dir = $node->qlog_dir;
 my ($pushed, $popped) = (0, 0);
 
