@@ -12,7 +12,7 @@ QlogNode::plain_layout();
 
 my $node = QlogNode->started('main', init => { allows_streaming => 1 },
 	conf => [
-		"qlog.segment_size = '1MB'", "qlog.reclaim_naptime = '1d'", "qlog.retention_naptime = '50ms'", "qlog.checkpoint_timeout = '50ms'",
+		"qlog.segment_size = '1MB'", "qlog.reclaim_naptime = '1h'", "qlog.retention_naptime = '50ms'", "qlog.checkpoint_timeout = '50ms'",
 		"qlog.snapshot_interval = '1s'", 'qlog.compression_level = 0', 'autovacuum = off'
 	]);
 
