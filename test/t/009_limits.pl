@@ -41,7 +41,7 @@ use Test::More;
 	my $node = QlogNode->started('index', conf => [ "qlog.index_memory = '1MB'", "qlog.segment_size = '4MB'" ]);
 
 	$node->sql("select queue_create('q')");
-	$node->sql("do \$\$ begin for i in 1 .. 60 loop for j in 1 .. 1000 loop perform queue_push('q', to_json(i * 1000 + j)::text); commit; end loop; end loop; end \$\$");
+	$node->sql("set synchronous_commit = off; do \$\$ begin for i in 1 .. 60 loop for j in 1 .. 1000 loop perform queue_push('q', to_json(i * 1000 + j)::text); commit; end loop; end loop; end \$\$");
 	my $bad = $node->sql(
 		q{create table got(n int);
 		do $$ declare k int; l bigint; begin
