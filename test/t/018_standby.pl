@@ -73,12 +73,35 @@ $standby->start;
 joint(4);
 $node->wait_for_catchup($standby);
 
+# Seeks, subscriptions and purges keep their place among the pushes and acks around them. In each queue, message 1 is
+# acknowledged before the change and message 2 waits; 3 and the delayed 4 come after it, and then one more is acknowledged.
+my %changes = (
+	to_end => [ "queue_seek('to_end', '', to_end => true)", '4' ],
+	anew => [ "queue_unsubscribe('anew', ''), queue_subscribe('anew', '')", '4' ],
+	purged => [ "queue_purge('purged')", '4' ],
+	back => [ "queue_seek('back', '', '', 0)", '2,3,4' ],
+	timed => [ "queue_seek('timed', '', to_time => (select pushed_at from queue_peek('timed')))", '3,4' ]);
+my $carry = 'set qlog.wal_carry = "all"';
+foreach my $q (sort keys %changes)
+{
+	my $ack = "select queue_pop('$q', auto_ack => true)";
+
+	$node->sql(qq{$carry; select queue_create('$q', '{"consumed_retention": "1 h"}');
+		select queue_push('$q', '1'); $ack; select queue_push('$q', '2'); select $changes{$q}[0];
+		select queue_push('$q', '3'); select queue_push('$q', '4', delay => '1 ms')});
+	$node->poll_sql('select count(*) = 0 from qlog_delayed_messages');
+	$node->sql("$carry; $ack");
+}
+$node->wait_for_catchup($standby);
+
 # Promotion.
 my $expected = agrees($node);
 $node->stop;
 $standby->promote;
 is(agrees($standby), $expected, 'promoted: every row has its message');
 ok(!-e $standby->qlog_dir . '/replication/stash', 'and the stash is gone');
+is($standby->sql("select string_agg(payload::text, ',') from queue_pop('$_', 10)"),
+	$changes{$_}[1], "promoted: queue $_ delivers what the primary would") foreach sort keys %changes;
 $standby->sql("begin; insert into t values (1000, 1); select queue_push('q', '{\"n\": 1000, \"x\": \"y\"}'); commit");
 $standby->kill9_everything;
 $standby->start;

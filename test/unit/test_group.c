@@ -60,7 +60,7 @@ scan(QcGroup *group)
 static void
 purge_queue(void)
 {
-	qc_purge_queue(m.st, queue(), NULL);
+	qc_purge_queue(m.st, queue(), (QcPurgeKept) {0});
 }
 
 /* Deliver up to n messages of a partition to a group; returns how many. */
@@ -140,7 +140,7 @@ test_time_then_purge(void)
 	machine_push(&m, 1, 101, 1);
 	CHECK(qc_group_lacks(m.st, partition(101), group));
 	CHECK_U64(scan(group), 1);
-	qc_purge_partition(m.st, partition(101), NULL);
+	qc_purge_partition(m.st, partition(101), (QcPurgeKept) {0});
 	CHECK_U64(scan(group), 0);
 	CHECK_U64(qc_group_lag(group), 0);
 	machine_push(&m, 1, 101, 4);

@@ -472,7 +472,7 @@ test_defer_and_purge(void)
 	release(1, QC_RELEASE_EXPIRED);
 	CHECK(qc_flight_defer(m.st, machine_flight(&m, 101, 0), SECOND, m.monotonic));
 	release(2, QC_RELEASE_EXPIRED);
-	qc_purge_queue(m.st, qc_queue_by_id(m.st, 1), NULL);
+	qc_purge_queue(m.st, qc_queue_by_id(m.st, 1), (QcPurgeKept) {0});
 	pass(SECOND);
 	CHECK(machine_flight(&m, 101, 0) == NULL);
 	CHECK_U64(exhausted(), 1);

@@ -445,12 +445,13 @@ apply_purge_now(QcState *st, QcQueue *queue, const QcEffect *effect)
 	const QcPurge *purge = &effect->u.purge;
 	QcUnsettled *unsettled = qc_unsettled_by_seq(st, purge->entry);
 	QcPartition *partition = qc_partition_by_id(st, purge->partition);
+	QcPurgeKept kept = {.list = effect};
 
 	qc_assert_exclusive(st);
 	if (partition != NULL)
-		qc_purge_partition(st, partition, effect);
+		qc_purge_partition(st, partition, kept);
 	else if (purge->partition == 0)
-		qc_purge_queue(st, queue, effect);
+		qc_purge_queue(st, queue, kept);
 	for (QcRef ref = unsettled == NULL ? 0 : unsettled->items; ref != 0;)
 	{
 		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);

@@ -68,6 +68,9 @@ extern void qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint6
 extern void qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 						   int64_t monotonic);
 
+/* Does the entry alter a queue, change groups, seek or purge (core/commit/order.h)? */
+extern bool qc_unsettled_is_ordered(const QcState *st, const QcUnsettled *unsettled);
+
 /*
  * Reverse an entry's lists, which grow at their heads. Partitions then become ready, and groups
  * change, in the order of the transaction's calls.

@@ -44,7 +44,7 @@ qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *mode
 	item->next = unsettled->items;
 	unsettled->items = ref;
 	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);
-	item->delivered = lease == NULL ? UINT64_MAX : lease->delivered;
+	item->delivered = lease == NULL ? apply->seq : lease->delivered;
 	if (lease != NULL && (lease->pin_seq == 0 || lease->pin_seq == QC_PIN_CREDITED ||
 						  lease->pin_seq == apply->seq))
 		qc_lease_pin(st, lease, apply->seq);

@@ -265,6 +265,20 @@ unsettled_is_group_item(const QcUnsettledItem *item)
 		item->kind == QC_UNSETTLED_GROUP_SEEK || item->kind == QC_UNSETTLED_SEEK;
 }
 
+bool
+qc_unsettled_is_ordered(const QcState *st, const QcUnsettled *unsettled)
+{
+	qc_assert_locked(st);
+	for (const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, unsettled->items); item != NULL;
+		 item = QC_AT(st, QcUnsettledItem, item->next))
+	{
+		if (unsettled_is_group_item(item) || item->kind == QC_UNSETTLED_PURGE ||
+			item->kind == QC_UNSETTLED_QUEUE_ALTER)
+			return true;
+	}
+	return false;
+}
+
 /*
  * Settle an item that creates, drops or seeks a group. A rollback only has a new group to undo.
  * Items whose queue, partition or group is gone are ignored.
@@ -296,12 +310,13 @@ unsettled_finish_group_item(QcState *st, const QcUnsettledItem *item, bool commi
 }
 
 /*
- * Carry out a committed purge whose server went down before logging it. The messages of undecided
- * entries survive, including those of the purge's own entry.
+ * Carry out a committed purge whose second effect this server does not have. The messages of its
+ * own entry, `seq`, survive, and so do those of later undecided entries.
  */
 static void
-unsettled_finish_purge(QcState *st, const QcUnsettledItem *item)
+unsettled_finish_purge(QcState *st, const QcUnsettledItem *item, uint64_t seq)
 {
+	QcPurgeKept kept = {.from = seq};
 	QcQueue    *queue = qc_queue_by_id(st, item->first);
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 
@@ -309,9 +324,9 @@ unsettled_finish_purge(QcState *st, const QcUnsettledItem *item)
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return;
 	if (item->partition == 0)
-		qc_purge_queue(st, queue, NULL);
+		qc_purge_queue(st, queue, kept);
 	else if (partition != NULL)
-		qc_purge_partition(st, partition, NULL);
+		qc_purge_partition(st, partition, kept);
 }
 
 /*
@@ -431,7 +446,7 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 	for (QcRef ref = committed ? unsettled->items : 0; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{
 		if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_PURGE)
-			unsettled_finish_purge(st, QC_AT(st, QcUnsettledItem, ref));
+			unsettled_finish_purge(st, QC_AT(st, QcUnsettledItem, ref), unsettled->seq);
 		else if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_REDRIVE)
 			unsettled_expect_copies(st, QC_AT(st, QcUnsettledItem, ref));
 	}

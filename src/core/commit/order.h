@@ -9,8 +9,8 @@
  * every replay does the same at the same seq.
  *
  * If the server goes down before the decision is durable, recovery decides the entry like any
- * joint entry and settles it last, after the work that others have committed meanwhile. The commit
- * is therefore not reported until the decision is durable.
+ * joint entry, at the first lost seq after it or else last (core/recover/restore.c). That may
+ * not be the same place, so the commit is not reported until the decision is durable.
  *
  * The second entry also has a purge effect for each purge. It lists the undecided entries that the
  * purge must leave alone, which are known only now.

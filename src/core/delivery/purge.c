@@ -94,19 +94,19 @@ purge_is_undecided(const QcUnsettled *unsettled)
 }
 
 /*
- * Do the entry's messages survive? They do if `kept` lists it or, with `kept` NULL, if it is
- * undecided.
+ * Do the entry's messages survive? They do if `kept` lists it or, without a list, if it is
+ * undecided and not older than the purge.
  */
 static bool
-purge_keeps_entry(QcState *st, const QcEffect *kept, uint64_t seq)
+purge_keeps_entry(QcState *st, QcPurgeKept kept, uint64_t seq)
 {
-	if (kept == NULL)
-		return purge_is_undecided(qc_unsettled_by_seq(st, seq));
-	for (uint32_t i = 0; i < kept->nitems; i++)
+	if (kept.list == NULL)
+		return seq >= kept.from && purge_is_undecided(qc_unsettled_by_seq(st, seq));
+	for (uint32_t i = 0; i < kept.list->nitems; i++)
 	{
 		QcPurgeItem item;
 
-		qc_effect_item(kept, i, &item);
+		qc_effect_item(kept.list, i, &item);
 		if (item.seq == seq)
 			return true;
 	}
@@ -115,7 +115,7 @@ purge_keeps_entry(QcState *st, const QcEffect *kept, uint64_t seq)
 
 /* Return the position at which the purge stops: that of the first surviving entry, or the end. */
 static uint64_t
-purge_first_kept(QcState *st, const QcPartition *partition, const QcEffect *kept)
+purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept)
 {
 	const QcPending *pending = QC_AT(st, QcPending, partition->pending.head);
 
@@ -126,7 +126,7 @@ purge_first_kept(QcState *st, const QcPartition *partition, const QcEffect *kept
 
 /* Update the queue's partitions that hold surviving messages. A lazy update would remove them. */
 static void
-purge_spare_kept(QcState *st, const QcQueue *queue, const QcEffect *kept)
+purge_spare_kept(QcState *st, const QcQueue *queue, QcPurgeKept kept)
 {
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
@@ -144,7 +144,7 @@ purge_spare_kept(QcState *st, const QcQueue *queue, const QcEffect *kept)
 }
 
 void
-qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept)
+qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 {
 	qc_assert_exclusive(st);
 
@@ -194,7 +194,7 @@ purge_adjust_group(QcState *st, const QcPartition *partition, QcGroup *group, bo
 }
 
 void
-qc_purge_partition(QcState *st, QcPartition *partition, const QcEffect *kept)
+qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 

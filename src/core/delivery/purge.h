@@ -51,12 +51,16 @@ extern uint64_t qc_partition_all(const QcState *st, const QcPartition *partition
 /* Count the visible messages at or above `from`. The partition must not be stale. */
 extern uint64_t qc_partition_count(const QcState *st, const QcPartition *partition, uint64_t from);
 
-/*
- * Purge a queue or a partition, stopping at the messages of the entries that the effect `kept`
- * lists. If `kept` is NULL, these are the joint entries that are undecided now.
- */
-extern void qc_purge_queue(QcState *st, QcQueue *queue, const QcEffect *kept);
-extern void qc_purge_partition(QcState *st, QcPartition *partition, const QcEffect *kept);
+/* The entries whose messages survive a purge. */
+typedef struct QcPurgeKept
+{
+	const QcEffect *list;		/* the purge effect that lists them, or NULL */
+	uint64_t	from;			/* without a list: the undecided joint entries from this seq on */
+} QcPurgeKept;
+
+/* Purge a queue or a partition, stopping at the messages of the kept entries. */
+extern void qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept);
+extern void qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept);
 
 /*
  * Encode the effect for a purge that happens now: it lists the joint entries with messages in the

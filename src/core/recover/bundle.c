@@ -418,7 +418,7 @@ bundle_last_seq(uint64_t seq, const QcEntry *entry)
 
 		if (effect.kind != QC_EFFECT_VOID)
 			continue;
-		if (entry->neffects != 1 || range->first != seq || range->count == 0 ||
+		if (entry->neffects > 2 || range->first != seq || range->count == 0 ||
 			range->count > UINT64_MAX - seq)
 			return 0;
 		last = seq + range->count - 1;

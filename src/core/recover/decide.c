@@ -200,6 +200,45 @@ decide_outcome(const QcRecovery *rc, const QcUnsettled *unsettled, bool *committ
 	return QC_OK;
 }
 
+static void
+decide_sort_proven(QcDecisions *decisions)
+{
+	if (decisions->nproven > 1)
+		qsort(decisions->proven, decisions->nproven, sizeof(uint64_t), qc_compare_u64);
+}
+
+/* The list may be as long as the stash, so only its new end is examined. */
+QcStatus
+qc_decisions_ordered(QcRecovery *rc, QcDecisionItem *items, uint32_t max, uint32_t *n, QcError *err)
+{
+	QcState    *st = rc->r->st;
+	const QcUnsettled *unsettled = NULL;
+
+	qc_assert_exclusive(st);
+	for (const QcUnsettled *at = QC_AT(st, QcUnsettled, st->unsettled.tail);
+		 at != NULL && at->seq > rc->decisions.examined; at = QC_AT(st, QcUnsettled, at->all.prev))
+		unsettled = at;
+	if (unsettled != NULL && rc->decisions.examined == 0)
+		decide_sort_proven(&rc->decisions);
+	for (*n = 0; unsettled != NULL && *n < max; unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
+	{
+		bool		committed;
+		QcStatus	status;
+
+		rc->decisions.examined = unsettled->seq;
+		if (!qc_unsettled_is_ordered(st, unsettled))
+			continue;
+		status = decide_outcome(rc, unsettled, &committed, err);
+		if (status != QC_OK)
+			return status;
+		rc->r->committed += committed;
+		rc->r->aborted += !committed;
+		items[(*n)++] = (QcDecisionItem) {.seq = unsettled->seq, .committed = committed,
+			.lsn = committed ? rc->r->redo_end : 0};
+	}
+	return QC_OK;
+}
+
 QcStatus
 qc_recover_decide(QcRecovery *rc, QcError *err)
 {
@@ -207,8 +246,7 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 	QcRef		next;
 
 	qc_assert_exclusive(st);
-	if (rc->decisions.nproven > 1)
-		qsort(rc->decisions.proven, rc->decisions.nproven, sizeof(uint64_t), qc_compare_u64);
+	decide_sort_proven(&rc->decisions);
 	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
 	{
 		QcUnsettled *unsettled = QC_AT(st, QcUnsettled, ref);

@@ -147,6 +147,7 @@ typedef struct QcDecisions
 	uint32_t	nproven;		/* seqs whose commit another lineage has logged */
 	uint32_t	cap_proven;
 	uint64_t   *proven;
+	uint64_t	examined;		/* last seq that qc_decisions_ordered has seen */
 } QcDecisions;
 
 /* The WAL record of an entry of this directory and this server's history. */
@@ -404,6 +405,13 @@ extern QcStatus qc_decisions_prove(QcRecovery *rc, QcError *err);
 
 /* Replay a decision effect logged at seq `at`, skipping foreign and overridden decisions. */
 extern void qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect);
+
+/*
+ * Find the outcomes of the oldest undecided ordered entries that no earlier call has returned.
+ * Stores *n of them, at most `max`, and settles none.
+ */
+extern QcStatus qc_decisions_ordered(QcRecovery *rc, QcDecisionItem *items, uint32_t max, uint32_t *n,
+									 QcError *err);
 
 /* Decide and settle all joint entries that are still undecided. qc_recover_finish logs that. */
 extern QcStatus qc_recover_decide(QcRecovery *rc, QcError *err);

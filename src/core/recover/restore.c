@@ -10,6 +10,10 @@
  * log, in the epoch in force there. No epoch begins within a range, because such entries are
  * carried. The positions of void entries later become aborted ranges (replay.c).
  *
+ * The WAL does not carry the decision of an ordered entry (core/commit/order.h), so that seq is
+ * void too. The first void entry after an ordered entry therefore decides it. That is never later
+ * than on the server that wrote it, so a seek or purge cannot hit messages pushed after its COMMIT.
+ *
  * Everything is synced before the new epoch begins. An earlier crash leaves a whole prefix: the
  * next recovery cuts the rest and restores the same bytes from the same stash.
  */
@@ -23,7 +27,8 @@
 
 #include "core/base/mutant.h"
 
-#define QC_VOID_SIZE (2 + 2 + 4 + 16)	/* of the effect */
+#define VOID_DECISIONS	8		/* most decisions in one void entry */
+#define VOID_PAYLOAD	512		/* bytes that suffice for such an entry */
 
 /* A record to append. */
 typedef struct Piece
@@ -310,12 +315,38 @@ restore_epoch_of_gap(const QcState *st)
 	return qc_epoch(st);
 }
 
-/* Append and apply one void entry for the seqs [first, last], which cannot be restored. */
+/*
+ * Encode a void entry, with the decisions of the ordered entries before it. If more decisions may
+ * be due than fit, *range is shortened, so that another void entry follows at once.
+ */
+static QcStatus
+restore_put_void(QcRecovery *rc, QcVoid *range, QcWriter *w, QcError *err)
+{
+	static const uint64_t log = 0;
+	QcDecision	decision = {.timeline = rc->r->timeline};
+	QcDecisionItem items[VOID_DECISIONS];
+	uint32_t	n;
+	QcStatus	status = qc_decisions_ordered(rc, items, VOID_DECISIONS, &n, err);
+
+	if (status != QC_OK)
+		return status;
+	if (n == VOID_DECISIONS)
+		range->count = 1;
+	qc_entry_put_head(w, 0, rc->r->end - 1, 0, &log, 1, n > 0 ? 2 : 1);
+	qc_effect_put(w, QC_EFFECT_VOID, range, 0);
+	if (n > 0)
+		qc_effect_put(w, QC_EFFECT_DECISION, &decision, n);
+	for (uint32_t i = 0; i < n; i++)
+		qc_effect_put_item(w, QC_EFFECT_DECISION, &items[i]);
+	assert(!w->full);
+	return QC_OK;
+}
+
+/* Append and apply one void entry for the lost seqs from `first` up to `last` at most. */
 static QcStatus
 restore_void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last, QcError *err)
 {
-	static const uint64_t log = 0;
-	uint8_t		record[QC_RECORD_HEADER_SIZE + QC_ENTRY_HEAD_SIZE(1) + QC_VOID_SIZE];
+	uint8_t		record[QC_RECORD_HEADER_SIZE + VOID_PAYLOAD];
 	QcVoid		range = {first, last - first + 1};
 	QcWriter	w;
 	QcWhole		whole;
@@ -324,13 +355,13 @@ restore_void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last
 	qc_assert(rc->r->end <= first && first <= last);
 	if (QC_MUTATED(QC_MUTANT_VOID_RANGE_LONG))
 		range.count++;
-	qc_writer_init(&w, record + QC_RECORD_HEADER_SIZE, QC_ENTRY_HEAD_SIZE(1) + QC_VOID_SIZE);
-	qc_entry_put_head(&w, 0, rc->r->end - 1, 0, &log, 1, 1);
-	qc_effect_put(&w, QC_EFFECT_VOID, &range, 0);
-	assert(!w.full && w.len == QC_ENTRY_HEAD_SIZE(1) + QC_VOID_SIZE);
+	qc_writer_init(&w, record + QC_RECORD_HEADER_SIZE, VOID_PAYLOAD);
+	status = restore_put_void(rc, &range, &w, err);
+	if (status != QC_OK)
+		return status;
 	qc_record_seal_entry(record, w.len, first, 1, restore_epoch_of_gap(rc->r->st), rc->r->st->last_created_at);
 	pieces->count = 0;
-	status = restore_add_piece(pieces, log, record, sizeof(record), 0, err);
+	status = restore_add_piece(pieces, 0, record, (uint32_t) (QC_RECORD_HEADER_SIZE + w.len), 0, err);
 	if (status == QC_OK)
 		status = restore_append_pieces(rc, pieces, first, err);
 	if (status == QC_OK)

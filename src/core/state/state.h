@@ -491,7 +491,7 @@ typedef struct QcUnsettledItem
 	uint32_t	group;			/* id */
 	QcRef		side_item;		/* QC_UNSETTLED_DEAD: the copy; 0 = there is none */
 	QcRef		alter;			/* QcAlter */
-	uint64_t	delivered;		/* ACK, DEAD: as in the lease, UINT64_MAX = there was none */
+	uint64_t	delivered;		/* ACK, DEAD: as in the lease, or else the answer's own seq */
 } QcUnsettledItem;
 
 /* An entry that is applied but not settled. */

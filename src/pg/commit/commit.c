@@ -139,14 +139,14 @@ qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *context, QcError *er
 	MemoryContext caller = CurrentMemoryContext;
 	QcStatus	status;
 
-	Assert(!plan->immediate && plan->xid == 0 && (plan->flags & QC_ENTRY_CARRIED));
+	Assert(plan->xid == 0 && (plan->flags & QC_ENTRY_CARRIED));
 	status = qlog_guard_try_prepare(err);
 	if (status != QC_OK)
 		return status;
 	StartTransactionCommand();
 	MemoryContextSwitchTo(caller);
 	status = commit_append(plan, check, context, err);
-	if (status == QC_OK && plan->seq != 0)
+	if (status == QC_OK && plan->seq != 0 && !plan->immediate)
 		qlog_settle(plan->unsettled, true, 0);
 	CommitTransactionCommand();
 	MemoryContextSwitchTo(caller);
@@ -215,7 +215,7 @@ commit_free_ahead(const QcPlan *plan)
 /*
  * Settle an ordered entry by logging its decision. The decision is flushed before the commit
  * returns. Otherwise later commits might survive a crash in the WAL alone, and recovery would
- * settle this entry after them. Takes the state lock; never raises.
+ * have to guess their order. Takes the state lock; never raises.
  */
 static void
 commit_settle_in_order(QcPlan *plan, QcSmallPlan *order)

@@ -15,9 +15,9 @@
 extern void qlog_commit_in_wal(QcPlan *plan);
 
 /*
- * The same for a worker outside a transaction; it returns errors. The plan is carried, has no xid
- * and is not immediate: it is settled here, once its record is inserted. check runs under the
- * state lock; if it returns false, nothing is logged and plan->seq stays 0.
+ * The same for a worker outside a transaction; it returns errors. The plan is carried and has no
+ * xid. Unless it is immediate, it is settled here, once its record is inserted. check may be NULL,
+ * and runs under the state lock; if it returns false, nothing is logged and plan->seq stays 0.
  */
 typedef bool (*QlogCheck) (void *context);
 extern QcStatus qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *context, QcError *err);

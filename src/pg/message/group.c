@@ -4,12 +4,13 @@
  */
 #include "pg/message/group.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
 
 #include "pg/base/report.h"
 #include "pg/catalog/namelock.h"
-#include "pg/commit/append.h"
+#include "pg/commit/commit.h"
 #include "pg/commit/flush.h"
 #include "pg/message/position.h"
 
@@ -230,9 +231,9 @@ group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName
 }
 
 /*
- * Log where the group starts in these partitions, and flush. This must be durable before any
- * delivery: an answer may survive a power failure in the WAL alone, and cannot be applied to a
- * group without a start. No lock may be held.
+ * Log where the group starts in these partitions, and flush. The entry travels in the WAL, because
+ * an answer may reach a standby or survive a power failure in the WAL alone, and cannot be applied
+ * to a group without a start. No lock may be held.
  */
 static void
 group_log_starts(const QcSeek *seek, const QcSeekItem *items, uint32 n)
@@ -240,8 +241,10 @@ group_log_starts(const QcSeek *seek, const QcSeekItem *items, uint32 n)
 	size_t		size = qc_effect_size(QC_EFFECT_SEEK, seek, n);
 	QcSmallPlan small;
 	QcWriter	w;
+	QcError		err;
 
 	qc_plan_small(&small, palloc(QC_SMALL_BUFFER(size)), size);
+	small.plan.flags = QC_ENTRY_CARRIED;
 	w = qc_plan_small_writer(&small);
 	qc_effect_put(&w, QC_EFFECT_SEEK, seek, n);
 	for (uint32 i = 0; i < n; i++)
@@ -249,7 +252,12 @@ group_log_starts(const QcSeek *seek, const QcSeekItem *items, uint32 n)
 	qc_plan_small_done(&small, &w, 1);
 	small.plan.needs.nsought = n;
 	small.plan.pid = (uint32) MyProcPid;
-	qlog_flush(qlog_append(&small.plan));
+	qc_error_clear(&err);
+	if (IsTransactionState())
+		qlog_commit_in_wal(&small.plan);
+	else if (qlog_commit_try_in_wal(&small.plan, NULL, NULL, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not log queue work");
+	qlog_flush(small.plan.seq);
 }
 
 /* Make the noted searches in the log files, and log their results. No lock may be held. */
