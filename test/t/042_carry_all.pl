@@ -66,6 +66,10 @@ $node->kill9_everything;
 $node->start;
 is(left($node), "$newest,34", 'a crash loses nothing');
 
+# The WAL has this ack but not the expiry of the messages before it, so a restore needs memory for each of them.
+$node->sql(q{select count(*) from queue_push_batch('stale', array_fill('0'::text, '{60000}'), ttl => '1 us');
+	select queue_push_batch('stale', '{1,2}'); select queue_pop('stale', auto_ack => true)});
+
 my $last = $node->sql('select pg_walfile_name(pg_switch_wal())');
 $node->poll_sql("select last_archived_wal >= '$last' from pg_stat_archiver");
 
@@ -90,5 +94,17 @@ foreach my $target ([ 'before', $before ], [ 'after', $after ])
 	$copy->stop;
 }
 $node->stop;
+
+my $small = QlogNode->new('small');
+$small->init_from_backup($node, 'base', has_restoring => 1, standby => 0);
+chmod 0700, $small->qlog_dir or die $!;
+$small->append_conf('postgresql.conf', "archive_mode = off\nqlog.state_memory = '4MB'\n");
+$small->start;
+$small->poll_sql("select state in ('ready', 'out of service') from qlog_stat_server");
+is($small->sql('select state from qlog_stat_server'), 'out of service', 'a restore that has no memory for an ack is refused');
+$small->append_conf('postgresql.conf', "qlog.state_memory = '32MB'\n");
+$small->restart;
+is($small->sql("select payload from queue_pop('stale')"), '2', 'with more memory the ack counts');
+$small->stop;
 
 done_testing();

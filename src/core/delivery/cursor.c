@@ -134,7 +134,10 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 		QcFlight   *flight = qc_flight_make(st, cursor, cursor->fetch, false);
 
 		if (flight == NULL)
+		{
+			st->answer_lost = 1;
 			return false;
+		}
 		if (cursor->fetch < partition->stable && group->nready > 0)
 			qc_cursor_add_ready(st, cursor, -1);
 		cursor->fetch = qc_skip_aborted(st, partition, cursor->fetch + 1);

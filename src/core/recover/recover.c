@@ -216,12 +216,17 @@ recover_settle_checkpoint(QcRecovery *rc)
 		rc->decisions.base = qc_unsettled_oldest(st);
 }
 
-/* The step "decide": make the missing decisions and log them. */
+/*
+ * The step "decide": make the missing decisions and log them. Settling cannot return an error, so
+ * an answer that found no memory is noticed here. Serving without it would deliver a message twice.
+ */
 static QcStatus
 recover_decide_and_finish(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = qc_recover_decide(rc, err);
 
+	if (status == QC_OK && rc->r->st->answer_lost)
+		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	return status == QC_OK ? qc_recover_finish(rc, err) : status;
 }
 
