@@ -113,6 +113,41 @@ test_void_ranges_between(void)
 	fixture_end();
 }
 
+/*
+ * Ten subscriptions, more than one void entry can decide, take effect before the push that follows
+ * them. The last one was rolled back. A replay without the stash comes to the same state.
+ */
+static void
+test_void_range_decides(void)
+{
+	stash_fixture_begin();
+	for (uint8_t i = 0; i < 10; i++)
+	{
+		uint8_t		name = (uint8_t) ('a' + i);
+		QcGroupCreate create = {.group = 10u + i, .queue = 1, .start = QC_START_NEW, .name = {&name, 1}};
+
+		hand_entry(&entry, 3u + i, 70u + i, QC_ENTRY_CARRIED);
+		hand_effect(&entry, QC_EFFECT_GROUP_CREATE, &create, 0);
+		hand_build(&hand, &entry);
+		hand_stash_entry(&stash, &hand, &entry, 1, 700u + i);
+		if (i < 9)
+			server_commits(&server, 70u + i);
+	}
+	stash_push(22, RUN_EPOCH, 0, 800);
+	if (recovers())
+	{
+		const QcQueue *queue = qc_queue_by_id(run.st, 1);
+
+		CHECK_U64(run.r.voided, 9);
+		CHECK_U64(queue->ngroups, 1 + 9);
+		for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(run.st, QcGroup, ref)->next)
+			CHECK_U64(QC_AT(run.st, QcGroup, ref)->nready, 1);
+		expect_stable(&options);
+		expect_stable(NULL);
+	}
+	fixture_end();
+}
+
 /* A range whose numbers are not its own is damage. */
 static void
 test_void_range_is_malformed(void)
@@ -392,6 +427,7 @@ main(void)
 {
 	UNIT_RUN(test_void_range);
 	UNIT_RUN(test_void_ranges_between);
+	UNIT_RUN(test_void_range_decides);
 	UNIT_RUN(test_void_range_is_malformed);
 	UNIT_RUN(test_gaps_of_several_epochs);
 	UNIT_RUN(test_epoch_begins_below);
