@@ -43,8 +43,8 @@ is( $node->sql("select string_agg(length(payload_bytes)::text, ' ' order by posi
 	"$large 10 10 $large 10 10",
 	'large messages can be read');
 
-# Expired leases.
-$node->sql("select count(*) from queue_pop('dying', 6, lease => '1 millisecond')");
+# Expired leases, one for each message: no message dies of a lease that it shares.
+$node->sql("select count(*) from generate_series(1, 6) i, queue_pop('dying', 1 + 0 * i, lease => '1 millisecond')");
 ok($node->poll_sql("select dead = 4 and delayed = 2 from qlog_stat_queues where queue = 'dying'"),
 	'small messages become dead letters beside two that do not fit');
 is( $node->sql("select string_agg(length(payload_bytes)::text, ' ' order by position) from qlog_dead_letters"),
