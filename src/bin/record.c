@@ -15,6 +15,7 @@
 #include "core/format/entry.h"
 #include "core/format/frame.h"
 
+/* Does the record hold frames? A solo record does: it is a whole entry with a single append. */
 static bool
 record_holds_messages(const QcRecord *record)
 {

@@ -111,8 +111,8 @@ plan_find_append(Builder *b, const QcOp *op)
 }
 
 /*
- * Chain the operations of each partition in the order in which they were staged, and add up the
- * size of all effects other than appends. Returns QC_LIMIT for too many partitions.
+ * Chain the pushes, delayed messages and dead letters of each partition in staging order, and add
+ * up the size of all effects other than appends. Returns QC_LIMIT for too many partitions.
  */
 static QcStatus
 plan_group_pushes(Builder *b, QcError *err)

@@ -30,7 +30,7 @@ extern void qc_delay_settle(QcState *st, QcPartition *side, uint64_t first, uint
 /* Remove a message that was moved or cancelled. Does nothing if it has already left. */
 extern void qc_delay_remove(QcState *st, uint64_t side, uint64_t position);
 
-/* The delay side queue of a queue; NULL if nothing was ever delayed. */
+/* Return the delay side queue, or NULL if nothing was ever delayed. The shared lock is enough. */
 extern QcPartition *qc_delay_side(QcState *st, const QcQueue *queue);
 
 /*

@@ -27,7 +27,10 @@ qc_partition_stale(const QcState *st, const QcPartition *partition)
 		partition->purges != QC_AT(st, QcQueue, partition->queue)->purges;
 }
 
-/* Empty a stale partition up to `next`. This is the slow path of qc_partition_touch. */
+/*
+ * Empty a stale partition up to partition->next. This is the slow path of qc_partition_touch. Both
+ * need the exclusive state lock.
+ */
 extern void qc_partition_follow_purge(QcState *st, QcPartition *partition);
 
 /* Bring the partition up to date; frees flights that no lease holds. */

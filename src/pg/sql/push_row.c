@@ -126,7 +126,8 @@ row_build_message(StringInfo out, const TriggerData *trigger, HeapTuple new, Hea
 
 /*
  * Stage one message from an AFTER ROW trigger. The trigger's arguments are the queue and,
- * optionally, the column that names the partition.
+ * optionally, the column that names the partition. A NULL there means the default partition.
+ * The queue's delay applies, as it does to any push without a delay of its own.
  */
 Datum
 queue_push_row(PG_FUNCTION_ARGS)
