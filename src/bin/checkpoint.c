@@ -93,7 +93,7 @@ checkpoint_count_row(void *context, const uint8_t *key, size_t key_len, const ui
 	(void) qc_get_u8(&r);
 	rows->rows++;
 	rows->bytes += key_len + value_len;
-	if (key[0] >= 'A' && key[0] <= 'Z')
+	if (key[0] >= 'A' && key[0] <= 'Z' && !qc_row_is_block(key, key_len))
 		rows->kinds[key[0] - 'A']++;
 	if (key[0] == QC_ROW_MARK)
 		rows->seq = qc_get_u64(&r);

@@ -38,6 +38,8 @@ dump_ahead(SimProc *p, QcWriter *w)
 {
 	uint64_t	slices = sim_chance(p->world, 50) ? sim_below(p->world, 40) : 0;
 
+	/* Tiny rows, so that the few flights and ranges of a run are spread over blocks. */
+	p->server->st->row_members = 1 + (uint32_t) (slices % 3);
 	while (slices-- > 0 && !sim_world_failed(p->world))
 	{
 		uint32_t	rows = 1 + (uint32_t) sim_below(p->world, 6);

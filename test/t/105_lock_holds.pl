@@ -72,6 +72,16 @@ sub scene
 sub stat_of { return "select $_[0] from qlog_stat_queues where queue = 'q'"; }
 sub objects { return "select objects = $_[1] from qlog_stat_memory where kind = '$_[0]'"; }
 
+# Runs SQL that changes little in a large cursor or partition. The next checkpoint must not go through all of it.
+sub checkpoint_scene
+{
+	my ($name, $sql, $output) = @_;
+	my @holds = scene($name, "$sql; select from qlog_checkpoint()", $output);
+
+	cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{worker/checkpoint} } @holds), '<', 15_000, "$name: the checkpoint is short");
+	return;
+}
+
 # Drops all queues and waits until their objects are freed.
 sub drop_scene
 {
@@ -115,6 +125,8 @@ scene('acks of a part of each lease', "select sum((select queue_ack(min(lease_id
 	where position % 10 > 0)) from generate_series(1, $n / $batch) i", $n * 0.9);
 $node->sql($rewind);
 scene('nacks', $retry, $n);
+$node->sql('select qlog_checkpoint()');
+checkpoint_scene('one more flight', "select count(queue_push('q', '0')); select queue_ack(lease_id) from queue_pop('q')", "1\n1");
 scene('peek at the last slot', "select position + 1 from queue_peek('q', '', $n - 1)", $n, limit => $look);
 scene('purge of waiting retries', "select queue_purge('q'); select count(*) from queue_pop('q', partition => '');" . objects('flight', 0), "$n\n0\nt");
 $node->sql("select count(queue_push('q', i::text)) from generate_series(1, $n) i; $take");

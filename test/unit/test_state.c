@@ -685,10 +685,10 @@ test_urgency(void)
 	CHECK_U64(n, 128 - spare);
 	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_DELIVERS); n++)
 		;
-	CHECK_U64(n, spare - (spare / 2));
+	CHECK_U64(n, spare / 2);
 	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_EMPTIES); n++)
 		;
-	CHECK_U64(n, spare / 2 - (spare + 15) / 16);
+	CHECK_U64(n, (spare + 1) / 2 - (spare + 15) / 16);
 
 	/* a promise is whole or none, and belongs to nobody else */
 	CHECK_U64(mem->pools[QC_CLASS_FLIGHT].ncredited, mem->pools[QC_CLASS_FLIGHT].nfree);

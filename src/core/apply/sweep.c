@@ -13,6 +13,7 @@
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
+#include "core/state/block.h"
 #include "core/state/dedup.h"
 #include "core/state/index.h"
 #include "core/state/log.h"
@@ -34,7 +35,7 @@ sweep_move_scans(QcState *st, const QcPartition *partition, QcRef first)
 }
 
 /*
- * Free a partition's flights, items and index entries within *budget. Returns true if none is
+ * Free a partition's flights, items, index entries and ranges within *budget. Returns true if none is
  * left.
  */
 static bool
@@ -42,10 +43,12 @@ sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
 {
 	for (QcRef ref = partition->cursors; ref != 0; ref = QC_AT(st, QcCursor, ref)->next)
 	{
-		if (!qc_cursor_sweep(st, QC_AT(st, QcCursor, ref), budget))
+		if (!qc_cursor_sweep(st, QC_AT(st, QcCursor, ref), budget) ||
+			!qc_block_sweep(st, ref, budget))
 			return false;
 	}
-	return qc_side_sweep(st, partition, budget) && qc_index_forget(st, partition, budget);
+	return qc_side_sweep(st, partition, budget) && qc_index_forget(st, partition, budget) &&
+		qc_range_sweep(st, partition, budget);
 }
 
 bool
@@ -74,7 +77,6 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 		*budget -= next != 0 && *budget > 0;
 	}
 	partition->cursors = 0;
-	qc_range_free(st, partition);
 	qc_log_note_removal(st, queue);
 	qc_table_unlink(st, &st->partition_names,
 					qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
@@ -105,7 +107,7 @@ sweep_cursor(QcState *st, QcPartition *partition, const QcGroup *group, uint32_t
 		at = &cursor->next;
 	if (cursor == NULL)
 		return true;
-	if (!qc_cursor_sweep(st, cursor, budget))
+	if (!qc_cursor_sweep(st, cursor, budget) || !qc_block_sweep(st, *at, budget))
 		return false;
 	*at = cursor->next;
 	qc_cursor_free(st, cursor);

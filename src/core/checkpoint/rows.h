@@ -15,6 +15,9 @@
  *
  * A key is one byte for the kind, followed by ids as big-endian u64. The kinds sort in the order
  * in which rows must be loaded. Every value begins with the byte QC_ROW_VERSION.
+ *
+ * qc_rows_ahead splits the row of a cursor with many flights, or of a partition with many ranges,
+ * into blocks (core/state/block.h). The key of a block is its owner's key plus a position.
  */
 #ifndef QC_CHECKPOINT_ROWS_H
 #define QC_CHECKPOINT_ROWS_H
@@ -37,6 +40,17 @@
 /* The format of all rows; a row of any other version is refused. */
 #define QC_ROW_VERSION		1
 
+/* The message with which loading returns QC_FULL. */
+#define QC_ROWS_NO_MEMORY	"qlog.state_memory is too small for the checkpoint"
+
+/* Is this the key of a block, rather than that of its partition or cursor? */
+static inline bool
+qc_row_is_block(const uint8_t *key, size_t key_len)
+{
+	return (key_len == 17 && key[0] == QC_ROW_PARTITION) ||
+		(key_len == 25 && key[0] == QC_ROW_CURSOR);
+}
+
 /* Identifies a dump. It may be stored once seq and commit_lsn are durable. */
 typedef struct QcRowsMark
 {
@@ -44,6 +58,12 @@ typedef struct QcRowsMark
 	uint64_t	commit_lsn;
 	uint64_t	copy;			/* number of the checkpoint since the start */
 } QcRowsMark;
+
+/*
+ * Would qc_rows_dump now cost no more than max_rows plain rows do? Flights and ranges count too.
+ * Finding out costs less than such a dump. Needs the state lock.
+ */
+extern bool qc_rows_are_few(QcState *st, uint32_t max_rows);
 
 /* Estimate the size in bytes of a dump of all dirty objects. Needs the state lock. */
 extern uint64_t qc_rows_estimate(const QcState *st);

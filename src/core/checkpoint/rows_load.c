@@ -1,9 +1,9 @@
 /*
  * rows_load.c
- *		Loading checkpoint rows into a new state; the counterpart of rows.c.
+ *		Loading checkpoint rows into a new state; the counterpart of rows_put.c.
  *
  * Rows come in key order (rows.h), so the objects that a row refers to are already loaded.
- * qc_rows_loaded then derives ready lists, counts and timers. The starting process is the only
+ * rows_derive.c then derives ready lists, counts and timers. The starting process is the only
  * owner of the state and takes no lock. After an error the state is unusable.
  */
 #include <assert.h>
@@ -14,18 +14,14 @@
 #include "core/apply/catalog.h"
 #include "core/checkpoint/rows.h"
 #include "core/delivery/cursor.h"
-#include "core/delivery/delay.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/group.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
-#include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
-#include "core/delivery/standing.h"
 #include "core/state/acked.h"
-#include "core/state/clock.h"
+#include "core/state/block.h"
 #include "core/state/range.h"
-#include "core/state/timer.h"
 
 /* A row being loaded: the ids of its key, and a reader that qc_rows_load checks for overruns. */
 typedef struct Row
@@ -39,7 +35,7 @@ typedef struct Row
 static QcStatus
 load_out_of_memory(QcError *err)
 {
-	return qc_error_set(err, QC_FULL, "qlog.state_memory is too small for the checkpoint");
+	return qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
 }
 
 static QcStatus
@@ -275,7 +271,7 @@ load_group(Row *row, QcError *err)
 		return load_out_of_memory(err);
 	group->dead_partition = dead;
 
-	/* A dead group stays listed until load_derive_groups, as later rows may refer to it. */
+	/* A dead group stays listed until derive_groups, as later rows may refer to it. */
 	group->state = qc_get_u8(r);
 	group->acked = qc_get_u64(r);
 	group->redelivered = qc_get_u64(r);
@@ -406,7 +402,7 @@ load_find_lease(QcState *st, uint64_t id, QcRef group)
 
 /*
  * Load a run of `count` consecutive flights that share their lease and attempt. Flights without a
- * lease count as waiting until load_wake_flights sorts them out.
+ * lease count as waiting until derive_wake_flights sorts them out.
  */
 static QcStatus
 load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
@@ -477,6 +473,39 @@ load_cursor(Row *row, QcError *err)
 		status = load_flights(row, cursor, count, err);
 	if (status == QC_OK)
 		cursor->sought = qc_get_u64(&row->value);
+	return status;
+}
+
+/*
+ * Load the block of flights or ranges that begins at `first`. The rows just before it are its
+ * owner's, so its members are appended to theirs.
+ */
+static QcStatus
+load_block(Row *row, QcClass class, uint64_t first, QcError *err)
+{
+	QcState    *st = row->st;
+	QcPartition *partition = qc_partition_by_id(st, row->id1);
+	QcRef		owner = QC_REF(st, partition);
+	QcCursor   *cursor = NULL;
+	QcStatus	status = QC_OK;
+	uint32_t	n;
+
+	if (partition != NULL && class == QC_CLASS_CURSOR)
+	{
+		QcGroup    *group = qc_group_by_id(st, QC_AT(st, QcQueue, partition->queue), row->id2);
+
+		cursor = qc_cursor_of(st, partition, group);
+		owner = QC_REF(st, cursor);
+	}
+	if (owner == 0 || first == 0)
+		return load_bad_row("block", err);
+	if (qc_block_make(st, class, owner, first, false) == NULL)
+		return load_out_of_memory(err);
+	qc_block_touch(st, owner, first);
+	while (cursor != NULL && status == QC_OK && (n = qc_get_u32(&row->value)) != 0)
+		status = load_flights(row, cursor, n, err);
+	while (cursor == NULL && status == QC_OK && (n = qc_get_u8(&row->value)) != 0)
+		status = n == 1 ? load_aborted(row, partition, err) : load_bad_row("block", err);
 	return status;
 }
 
@@ -646,207 +675,25 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 	static const size_t key_lens[] = {1, 9, 9, 17, 9, 9, 17, 9, 17};
 	Row			row = {.st = st};
 	int			kind = key_len == 0 ? -1 : key[0] - QC_ROW_MARK;
+	bool		block;
 	QcStatus	status;
 
 	if (kind < 0 || kind >= (int) (sizeof(loaders) / sizeof(loaders[0])))
 		return qc_error_set(err, QC_VERSION, "unknown kind of checkpoint row");
-	if (key_len != key_lens[kind] || value_len < 1)
+	block = qc_row_is_block(key, key_len);
+	if ((key_len != key_lens[kind] && !block) || value_len < 1)
 		return load_bad_row("key", err);
 	if (value[0] != QC_ROW_VERSION)
 		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u", value[0]);
 	row.id1 = key_len > 1 ? load_be64(key + 1) : 0;
 	row.id2 = key_len > 9 ? load_be64(key + 9) : 0;
 	qc_reader_init(&row.value, value + 1, value_len - 1);
-	status = loaders[kind] (&row, err);
+	if (block)
+		status = load_block(&row, key[0] == QC_ROW_CURSOR ? QC_CLASS_CURSOR : QC_CLASS_PARTITION,
+							load_be64(key + key_len - 8), err);
+	else
+		status = loaders[kind] (&row, err);
 	if (status == QC_OK && (row.value.bad || qc_reader_left(&row.value) > 0))
 		return load_bad_row("length", err);
 	return status;
-}
-
-/*
- * Sort out a cursor's flights that have no lease: each is exhausted, is due now, or gets a timer.
- * Returns false if there is no memory for a timer.
- */
-static bool
-load_wake_flights(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t now, int64_t monotonic)
-{
-	qc_assert(QC_AT(st, QcGroup, cursor->group)->queue == QC_REF(st, queue));
-	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
-	{
-		QcFlight   *flight = QC_AT(st, QcFlight, ref);
-
-		if (flight->state != QC_FLIGHT_WAITING)
-			continue;
-		flight->due = qc_clock_due(st, flight->due);
-		if (qc_queue_exhausted(queue, flight->attempt))
-			flight->state = QC_FLIGHT_EXHAUSTED;
-		if (flight->state == QC_FLIGHT_EXHAUSTED || flight->due <= now)
-			qc_flight_due(st, flight);
-		else if (!qc_timer_arm_flight(st, flight, monotonic + (flight->due - now), monotonic, false))
-			return false;
-	}
-	return true;
-}
-
-/*
- * Handle a partition that has not caught up with a purge of its queue. It stays stale and only its
- * leases count, so its waiting flights are taken out of the groups' counts.
- */
-static void
-load_derive_stale(QcState *st, QcPartition *partition)
-{
-	qc_assert(qc_partition_stale(st, partition));
-	for (QcRef c = partition->cursors; c != 0; c = QC_AT(st, QcCursor, c)->next)
-	{
-		const QcCursor *cursor = QC_AT(st, QcCursor, c);
-
-		QC_AT(st, QcGroup, cursor->group)->nwaiting -= cursor->nwaiting;
-	}
-}
-
-/*
- * Count a partition's visible messages and each cursor's ready ones, and wake the flights. Returns
- * false if memory runs out.
- */
-static bool
-load_derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t now, int64_t monotonic)
-{
-	qc_assert(partition->queue == QC_REF(st, queue));
-	if (qc_partition_stale(st, partition))
-	{
-		load_derive_stale(st, partition);
-		return true;
-	}
-	partition->visible = qc_partition_all(st, partition);
-	if (partition->side == QC_SIDE_NONE)
-		queue->visible += partition->visible;
-	for (QcRef c = partition->cursors; c != 0; c = QC_AT(st, QcCursor, c)->next)
-	{
-		QcCursor   *cursor = QC_AT(st, QcCursor, c);
-		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
-
-		qc_cursor_add_ready(st, cursor, (int64_t) qc_partition_count(st, partition, cursor->fetch));
-
-		/* load_derive_groups adds all visible messages, which leaves the ones without a cursor. */
-		if (cursor->fetch != QC_UNSET && qc_group_scanning(group))
-			group->unscanned -= partition->visible;
-		if (!load_wake_flights(st, queue, cursor, now, monotonic))
-			return false;
-		qc_cursor_refresh(st, cursor);
-	}
-	return true;
-}
-
-/*
- * Count a queue's live groups, restart unfinished scans, and kill the dead groups again so that
- * they are swept. The partitions must have been derived.
- */
-static void
-load_derive_groups(QcState *st, QcQueue *queue)
-{
-	QcRef		next;
-
-	qc_assert_exclusive(st);
-	queue->group_changes++;
-	for (QcRef ref = queue->groups; ref != 0; ref = next)
-	{
-		QcGroup    *group = QC_AT(st, QcGroup, ref);
-
-		next = group->next;
-		queue->ngroups += group->state == QC_GROUP_LIVE;
-		if (qc_group_scanning(group))
-		{
-			queue->nscanning++;
-			group->unscanned += queue->visible;
-			group->scan = queue->partitions.head;
-			st->estimates = QC_ESTIMATES_SEEN;
-		}
-		if (group->state == QC_GROUP_DEAD)
-		{
-			group->state = QC_GROUP_CREATING;
-			qc_group_kill(st, group);
-		}
-	}
-}
-
-/*
- * Link a queue to its log and default partition, and derive its partitions and groups. A dead
- * queue is killed again so that it is swept.
- */
-static QcStatus
-load_derive_queue(QcState *st, QcQueue *queue, int64_t now, int64_t monotonic, QcError *err)
-{
-	QcLog	   *log = qc_log_by_id(st, queue->log_id);
-	QcPartition *partition = qc_partition_by_id(st, queue->default_partition_id);
-
-	qc_assert_exclusive(st);
-	if (log == NULL)
-		return load_bad_row("queue without log", err);
-	queue->log = QC_REF(st, log);
-	log->nqueues++;
-	queue->default_partition = QC_REF(st, partition);
-	for (QcRef p = queue->partitions.head; p != 0; p = QC_AT(st, QcPartition, p)->of_queue.next)
-	{
-		if (!load_derive_partition(st, queue, QC_AT(st, QcPartition, p), now, monotonic))
-			return load_out_of_memory(err);
-	}
-	load_derive_groups(st, queue);
-	if (queue->state == QC_QUEUE_DEAD)
-	{
-		queue->state = QC_QUEUE_DROPPING;
-		qc_queue_kill(st, queue);
-	}
-	return QC_OK;
-}
-
-/* Empty the dirty lists: loading made the objects dirty, but their rows are already stored. */
-static void
-load_mark_all_clean(QcState *st)
-{
-	qc_assert_exclusive(st);
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
-	{
-		QcRef		ref = st->dirty[i];
-
-		st->dirty[i] = 0;
-		while (ref != 0)
-		{
-			QcDirty    *dirty = qc_dirty_of(st, (QcClass) i, ref);
-
-			ref = dirty->next;
-			dirty->next = 0;
-			dirty->flags = QC_DIRTY_STORED;
-		}
-	}
-	st->ndirty = 0;
-}
-
-QcStatus
-qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
-{
-	qc_assert_exclusive(st);
-	st->wall_offset = now - monotonic;
-	qc_clock_loaded(st, now);
-	for (QcRef ref = st->queues.head; ref != 0;)
-	{
-		QcQueue    *queue = QC_AT(st, QcQueue, ref);
-		QcPartition *side = qc_delay_side(st, queue);
-		QcStatus	status;
-
-		if (side != NULL && !qc_delay_loaded(st, side, monotonic))
-			return load_out_of_memory(err);
-		ref = queue->all.next;
-		status = load_derive_queue(st, queue, now, monotonic, err);
-		if (status != QC_OK)
-			return status;
-	}
-	for (QcRef ref = st->unsettled.head; ref != 0; ref = QC_AT(st, QcUnsettled, ref)->all.next)
-		qc_side_bind(st, QC_AT(st, QcUnsettled, ref));
-	for (QcRef ref = st->leases.head; ref != 0; ref = QC_AT(st, QcLease, ref)->all.next)
-	{
-		if (!qc_lease_start(st, QC_AT(st, QcLease, ref), monotonic, false))
-			return load_out_of_memory(err);
-	}
-	load_mark_all_clean(st);
-	return QC_OK;
 }

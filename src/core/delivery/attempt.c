@@ -11,6 +11,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/delivery/volume.h"
+#include "core/state/block.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
 #include "core/state/timer.h"
@@ -62,7 +63,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	flight->attempt = attempt;
 	flight->expires_at = 0;
 	qc_cursor_leased(st, cursor, 1);
-	qc_dirty_cursor(st, cursor);
+	qc_dirty_flight(st, cursor, flight);
 	return flight;
 }
 
@@ -146,7 +147,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	flight->due = how->now + delay;
 	cursor->nwaiting++;
 	QC_AT(st, QcGroup, cursor->group)->nwaiting++;
-	qc_dirty_cursor(st, cursor);
+	qc_dirty_flight(st, cursor, flight);
 	if (charged && qc_queue_exhausted(queue, flight->attempt))
 	{
 		flight->state = QC_FLIGHT_EXHAUSTED;
@@ -206,7 +207,7 @@ qc_flight_due(QcState *st, QcFlight *flight)
 	if (!qc_partition_ordered(st, partition))
 		qc_list_append(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
 	qc_cursor_add_ready(st, cursor, 1);
-	qc_dirty_cursor(st, cursor);
+	qc_dirty_flight(st, cursor, flight);
 	qc_cursor_refresh(st, cursor);
 }
 
@@ -238,5 +239,4 @@ qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight)
 	if (flight->position < QC_AT(st, QcPartition, cursor->partition)->start)
 		qc_log_note_removal(st, QC_AT(st, QcQueue, QC_AT(st, QcPartition, cursor->partition)->queue));
 	qc_flight_free(st, cursor, flight);
-	qc_dirty_cursor(st, cursor);
 }

@@ -75,7 +75,7 @@ qc_cursor_free(QcState *st, QcCursor *cursor)
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 
 	assert(cursor->flights.head == 0);
-	qc_assert(cursor->nflights == 0 && cursor->nleased == 0);
+	qc_assert(cursor->nflights == 0 && cursor->nleased == 0 && cursor->nblocks == 0);
 	qc_cursor_unlist(st, cursor);
 	cursor->fetch = partition->id;
 	cursor->nflights = (uint32_t) group->id;

@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "core/state/block.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"
 #include "core/state/tree.h"
@@ -90,6 +91,7 @@ qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight)
 	qc_tree_remove(st, &flight_tree, &cursor->flight_tree, ref);
 	qc_list_remove(st, &cursor->flights, ref, OF_CURSOR);
 	qc_cursor_count(st, cursor, -1);
+	qc_dirty_flight(st, cursor, flight);
 	qc_mem_free(&st->mem, QC_CLASS_FLIGHT, ref);
 }
 

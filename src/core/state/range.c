@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "core/state/block.h"
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/log.h"
@@ -56,10 +57,24 @@ range_seek(const QcState *st, const QcPartition *partition, uint64_t p, QcRef *p
 	return 0;
 }
 
+const QcAbortedRange *
+qc_range_seek(const QcState *st, const QcPartition *partition, uint64_t p)
+{
+	return QC_AT(st, QcAbortedRange, range_seek(st, partition, p, NULL));
+}
+
+const QcAbortedRange *
+qc_range_from(const QcState *st, const QcPartition *partition, uint64_t p)
+{
+	const QcAbortedRange *range = qc_range_seek(st, partition, p);
+
+	return range != NULL && range->first < p ? QC_AT(st, QcAbortedRange, range->next) : range;
+}
+
 uint64_t
 qc_skip_aborted(const QcState *st, const QcPartition *partition, uint64_t p)
 {
-	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, range_seek(st, partition, p, NULL));
+	const QcAbortedRange *range = qc_range_seek(st, partition, p);
 
 	for (; range != NULL && range->first <= p; range = QC_AT(st, QcAbortedRange, range->next))
 	{
@@ -72,39 +87,84 @@ qc_skip_aborted(const QcState *st, const QcPartition *partition, uint64_t p)
 uint64_t
 qc_range_next(const QcState *st, const QcPartition *partition, uint64_t p)
 {
-	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, range_seek(st, partition, p, NULL));
+	const QcAbortedRange *range = qc_range_from(st, partition, p);
 
-	if (range != NULL && range->first < p)
-		range = QC_AT(st, QcAbortedRange, range->next);
 	if (range != NULL && range->first < partition->stable)
 		return range->first;
 	return partition->stable;
 }
 
+static uint64_t
+range_subtree_sum(const QcState *st, QcRef root)
+{
+	return root == 0 ? 0 : QC_AT(st, QcAbortedRange, root)->covered;
+}
+
+/*
+ * Correct the sums of a subtree after the range at `first` was inserted, resized or removed, and
+ * return the total. A treap changes only along the paths to the two sides of that position. The
+ * recursion is as deep as the tree, about 50 levels with a million ranges.
+ */
+static uint64_t
+range_correct_sums(QcState *st, QcRef root, uint64_t first)
+{
+	QcAbortedRange *range;
+
+	if (root == 0)
+		return 0;
+	qc_step(st);
+	range = QC_AT(st, QcAbortedRange, root);
+	range->covered = range->count;
+	range->covered += first <= range->first ? range_correct_sums(st, range->tree.left, first) :
+		range_subtree_sum(st, range->tree.left);
+	range->covered += first >= range->first ? range_correct_sums(st, range->tree.right, first) :
+		range_subtree_sum(st, range->tree.right);
+	return range->covered;
+}
+
+/* Update the sums and dirty marks after the range at `first` was inserted, changed or removed. */
+static void
+range_changed(QcState *st, QcPartition *partition, uint64_t first)
+{
+	(void) range_correct_sums(st, partition->aborted_tree, first);
+	qc_dirty_partition(st, partition);
+	qc_block_touch(st, QC_REF(st, partition), first);
+}
+
+/* Count the positions below p that lie in ranges, in one descent of the tree. */
+static uint64_t
+range_covered_below(const QcState *st, const QcPartition *partition, uint64_t p)
+{
+	uint64_t	covered = 0;
+
+	for (QcRef ref = partition->aborted_tree; ref != 0;)
+	{
+		const QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
+
+		qc_step(st);
+		if (range->first < p)
+			covered += range_subtree_sum(st, range->tree.left) +
+				(range_end(range) < p ? range->count : p - range->first);
+		ref = range->first < p ? range->tree.right : range->tree.left;
+	}
+	return covered;
+}
+
 uint64_t
 qc_range_covered(const QcState *st, const QcPartition *partition, uint64_t from, uint64_t end)
 {
-	const QcAbortedRange *range;
-	uint64_t	covered = 0;
+	const QcAbortedRange *last = QC_AT(st, QcAbortedRange, partition->aborted.tail);
 
-	if (from >= end)
+	qc_assert_locked(st);
+	if (from >= end || last == NULL || range_end(last) <= from)
 		return 0;
-	range = QC_AT(st, QcAbortedRange, range_seek(st, partition, from, NULL));
-	for (; range != NULL && range->first < end; range = QC_AT(st, QcAbortedRange, range->next))
-	{
-		uint64_t	low = range->first > from ? range->first : from;
-		uint64_t	high = range_end(range) < end ? range_end(range) : end;
-
-		qc_step(st);
-		covered += low < high ? high - low : 0;
-	}
-	return covered;
+	return range_covered_below(st, partition, end) - range_covered_below(st, partition, from);
 }
 
 bool
 qc_range_undone(const QcState *st, const QcPartition *partition, uint64_t p)
 {
-	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, range_seek(st, partition, p, NULL));
+	const QcAbortedRange *range = qc_range_seek(st, partition, p);
 
 	return range != NULL && range->first <= p && !range->gone;
 }
@@ -146,6 +206,7 @@ range_free_next(QcState *st, QcPartition *partition, QcRef prev)
 	if (partition->aborted.tail == ref)
 		partition->aborted.tail = prev;
 	qc_tree_remove(st, &range_tree, &partition->aborted_tree, ref);
+	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
 }
 
@@ -164,6 +225,7 @@ range_merge_following(QcState *st, QcPartition *partition, QcRef ref)
 		range->at = range->at > next->at ? range->at : next->at;
 		range->count += next->count;
 		range_free_next(st, partition, ref);
+		range_changed(st, partition, range->first);
 	}
 }
 
@@ -189,6 +251,7 @@ range_insert_after(QcState *st, QcPartition *partition, QcRef prev, const QcAbor
 	if (partition->aborted.tail == prev)
 		partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
+	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 	range_merge_following(st, partition, ref);
 	if (prev == 0)
 		return ref;
@@ -221,7 +284,9 @@ qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, 
 		model.count = (uint32_t) (stop - first);
 		prev = range_insert_after(st, partition, prev, &model, credited);
 		ref = QC_AT(st, QcAbortedRange, prev)->next;
-		first = stop;
+
+		/* The new range may have absorbed its successors, and then ends beyond `stop`. */
+		first = range_end(QC_AT(st, QcAbortedRange, prev));
 	}
 	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
 	qc_dirty_partition(st, partition);
@@ -239,6 +304,7 @@ qc_range_append(QcState *st, QcPartition *partition, QcRef ref)
 		partition->aborted.head = ref;
 	partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
+	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 }
 
 void
@@ -255,7 +321,6 @@ qc_range_trim(QcState *st, QcPartition *partition)
 		if (range_end(range) <= partition->start && range_counts_as_gone(st, partition, range))
 		{
 			range_free_next(st, partition, prev);
-			qc_dirty_partition(st, partition);
 			continue;
 		}
 		range_merge_following(st, partition, ref);
@@ -263,9 +328,10 @@ qc_range_trim(QcState *st, QcPartition *partition)
 	}
 }
 
-void
-qc_range_free(QcState *st, QcPartition *partition)
+bool
+qc_range_sweep(QcState *st, QcPartition *partition, uint32_t *budget)
 {
-	while (partition->aborted.head != 0)
+	for (; partition->aborted.head != 0 && *budget > 0; (*budget)--)
 		range_free_next(st, partition, 0);
+	return partition->aborted.head == 0 && qc_block_sweep(st, QC_REF(st, partition), budget);
 }

@@ -17,6 +17,14 @@
 
 #include "core/state/state.h"
 
+/* Return the first range that ends above p, or NULL. */
+extern const QcAbortedRange *qc_range_seek(const QcState *st, const QcPartition *partition,
+										   uint64_t p);
+
+/* Return the first range that begins at or above p, or NULL. */
+extern const QcAbortedRange *qc_range_from(const QcState *st, const QcPartition *partition,
+										   uint64_t p);
+
 /* First position at or above p that is in no range. */
 extern uint64_t qc_skip_aborted(const QcState *st, const QcPartition *partition, uint64_t p);
 
@@ -44,7 +52,7 @@ extern void qc_range_append(QcState *st, QcPartition *partition, QcRef ref);
 /* Free the ranges below the start that dedup no longer needs, and merge adjacent ranges. */
 extern void qc_range_trim(QcState *st, QcPartition *partition);
 
-/* Free all ranges of a partition that is being removed. */
-extern void qc_range_free(QcState *st, QcPartition *partition);
+/* Free the ranges of a partition that is being removed, within *budget. True if none is left. */
+extern bool qc_range_sweep(QcState *st, QcPartition *partition, uint32_t *budget);
 
 #endif							/* QC_STATE_RANGE_H */

@@ -11,6 +11,7 @@
 
 #include "core/format/effect.h"
 #include "core/state/acked.h"
+#include "core/state/block.h"
 #include "core/state/index.h"
 #include "core/state/log.h"
 #include "core/state/wait.h"
@@ -114,6 +115,7 @@ qc_state_init(void *block, const QcStateConfig *config)
 	assert(at % sizeof(uint64_t) == 0 && at + qc_acked_size(config->state_bytes) == fixed);
 	qc_acked_init(st, at, config->state_bytes);
 	st->rest_until = INT64_MIN;
+	st->row_members = QC_ROW_MEMBERS;
 	st->next_queue_id = 1;
 	st->next_partition_id = 1;
 	st->max_leased = config->max_leased != 0 ? config->max_leased : QC_FLIGHTS_MAX;
@@ -394,6 +396,7 @@ qc_dirty_of(QcState *st, QcClass class, QcRef ref)
 		[QC_CLASS_CURSOR] = offsetof(QcCursor, dirty),
 		[QC_CLASS_UNSETTLED] = offsetof(QcUnsettled, dirty),
 		[QC_CLASS_SIDE_ITEM] = offsetof(QcSideItem, dirty),
+		[QC_CLASS_ROW_BLOCK] = offsetof(QcRowBlock, dirty),
 	};
 
 	return offsets[class] == 0 ? NULL :

@@ -38,6 +38,7 @@
 #define QC_FLIGHTS_MAX			1000000 /* default of max_leases_per_cursor */
 #define QC_SPARED_MAX			16	/* returns of a message that are not charged to it
 									 * (core/delivery/cursor.h) */
+#define QC_ROW_MEMBERS			256 /* flights or ranges in one checkpoint row (block.h) */
 #define QC_WHEEL_LEVELS			4
 #define QC_WHEEL_SIZE			256
 #define QC_TICK_US				10000
@@ -362,6 +363,7 @@ typedef struct QcCursor
 	QcRef		hint;			/* index entry of `fetch`, may be stale: checked on use */
 	uint64_t	sought;			/* seq that set the position; deliveries before it are void */
 	QcDirty		dirty;
+	uint32_t	nblocks;		/* further rows that hold its flights (block.h) */
 } QcCursor;
 
 typedef enum QcFlightState
@@ -453,6 +455,7 @@ typedef struct QcAbortedRange
 	uint8_t		gone;			/* it held messages, which retention has removed */
 	uint8_t		unused[7];
 	QcTreeLink	tree;			/* of the partition */
+	uint64_t	covered;		/* sum of `count` over its subtree; never stored */
 } QcAbortedRange;
 
 typedef enum QcUnsettledItemKind
@@ -579,8 +582,9 @@ typedef struct QcRowsPass
 										 * class */
 	uint32_t	phase;			/* 0 = none is under way */
 	uint32_t	begun;			/* rows have been dumped for the checkpoint that comes */
-	uint32_t	type;			/* whose turn it is (row_types of core/checkpoint/rows.c) */
+	uint32_t	type;			/* whose turn it is (row_classes of core/checkpoint/rows.c) */
 	QcRef		before;			/* last object of that list that was examined and stays */
+	uint32_t	splits;			/* new blocks that may still join this pass */
 } QcRowsPass;
 
 /* The known steps of the wall clock (clock.h). A field is 0 if no such step is known. */
@@ -653,6 +657,9 @@ typedef struct QcState
 	/* Dirty rows, deleted ones included, one list per class of objects that have rows. */
 	QcRef		dirty[QC_CLASS_COUNT];
 	QcRowsPass	pass;
+	QcRef		blocks;			/* tree of all live blocks (block.h) */
+	QcRef		recent_block;	/* the live block that was touched last, or 0 */
+	uint32_t	row_members;	/* QC_ROW_MEMBERS; tests lower it */
 	uint32_t	ndirty;			/* rows in these lists and those of the pass */
 	uint32_t	nunsettled;		/* in both lists of unsettled entries */
 	uint32_t	ndecided;		/* in the second one */

@@ -54,7 +54,7 @@
 #define BATCH_MIN		(1024 * 1024)
 #define DIRTY_MAX		20000	/* dirty rows that cause an early checkpoint */
 #define SLICE_ROWS		400		/* dumped ahead under one hold of the state lock */
-#define SLICE_BYTES		65536	/* free in the batch when slices begin */
+#define COPY_BYTES		(512 * 1024)	/* free in the batch when the copy is tried */
 #define COPY_ROWS		800		/* dirty rows that the consistent copy may begin with ... */
 #define PASSES_MAX		20		/* ... unless this many passes have not brought it down to them */
 #define REMOVE_MAX		256		/* logs removed per checkpoint */
@@ -102,87 +102,93 @@ checkpoint_grow_batch(uint64 more, QcError *err)
 	return QC_OK;
 }
 
-/*
- * Append rows to the batch: one slice if `slice` is set, otherwise the consistent copy. Returns
- * QC_SHORT if the batch is too small, and QC_END if there is nothing more to dump. Takes the state
- * lock.
- */
-static QcStatus
-checkpoint_dump_part(bool slice, QcError *err)
+/* Return a writer that appends to the batch. The caller stores its length back. */
+static QcWriter
+checkpoint_writer(void)
 {
 	QcWriter	w;
-	QcStatus	status;
 
 	Assert(!batch.whole);
 	qc_writer_init(&w, batch.bytes, batch.cap);
 	w.len = batch.len;
-	qlog_lock_state();
-	status = slice ? qc_rows_ahead(qlog_state, &w, SLICE_ROWS, err) :
-		qc_rows_dump(qlog_state, &w, &batch.mark, err);
-	qlog_unlock_state();
-	batch.len = w.len;
-	return status;
+	return w;
 }
 
-static uint32
-checkpoint_count_dirty(void)
+/* Dump the rows that are dirty now in slices, yielding the state lock between them. */
+static QcStatus
+checkpoint_dump_pass(QcError *err)
 {
-	uint32		n;
+	QcStatus	status = QC_OK;
 
-	qlog_lock_state_shared();
-	n = qlog_state->ndirty;
-	qlog_unlock_state();
-	return n;
+	while (status == QC_OK)
+	{
+		QcWriter	w = checkpoint_writer();
+
+		qlog_lock_state();
+		status = qc_rows_ahead(qlog_state, &w, SLICE_ROWS, err);
+		qlog_unlock_state();
+		batch.len = w.len;
+		if (status == QC_SHORT)
+			status = checkpoint_grow_batch(batch.cap + 1, err);
+		if (status == QC_OK)
+			qlog_yield_state();
+	}
+	QLOG_STOP("checkpoint-after-pass");
+	return status == QC_END ? QC_OK : status;
 }
 
 /*
- * Dump rows in slices until few are dirty, yielding the state lock between slices. Gives up after
- * PASSES_MAX passes, because writers may dirty rows as fast as they are dumped.
+ * Finish the batch with the consistent copy and set batch.whole, if few rows are dirty or `force`
+ * is set. The test and the copy share one hold of the state lock, so no work can come in between.
+ * Returns QC_END if nothing has changed.
  */
 static QcStatus
-checkpoint_dump_ahead(QcError *err)
+checkpoint_try_copy(bool force, QcError *err)
 {
-	QcStatus	status = checkpoint_grow_batch(SLICE_BYTES, err);
+	QcStatus	status;
+	uint64		want = COPY_BYTES;
 
-	for (int pass = 0; status == QC_OK && pass < PASSES_MAX && checkpoint_count_dirty() > COPY_ROWS; pass++)
+	if (force)
 	{
-		while (status == QC_OK && (status = checkpoint_dump_part(true, err)) != QC_END)
+		qlog_lock_state_shared();
+		want += qc_rows_estimate(qlog_state) * 2;
+		qlog_unlock_state();
+	}
+	for (; (status = checkpoint_grow_batch(want, err)) == QC_OK; want *= 2)
+	{
+		QcWriter	w = checkpoint_writer();
+
+		qlog_lock_state();
+		if (force || qc_rows_are_few(qlog_state, COPY_ROWS))
 		{
-			if (status == QC_SHORT)
-				status = checkpoint_grow_batch(batch.cap + 1, err);
-			qlog_yield_state();
+			status = qc_rows_dump(qlog_state, &w, &batch.mark, err);
+			batch.whole = status == QC_OK;
 		}
-		if (status == QC_END)
-			status = QC_OK;
-		QLOG_STOP("checkpoint-after-pass");
+		qlog_unlock_state();
+		batch.len = w.len;
+		if (status != QC_SHORT)
+			break;
 	}
 	return status;
 }
 
 /*
  * Dump the changed rows into the batch, or finish a batch that an earlier call left incomplete.
- * Returns QC_END if nothing has changed. Takes the state lock.
+ * The copy is forced after PASSES_MAX passes, because writers may dirty rows as fast as they are
+ * dumped. Returns QC_END if nothing has changed. Takes the state lock.
  */
 static QcStatus
 checkpoint_dump(QcError *err)
 {
-	QcStatus	status;
-	uint64		want;
+	QcStatus	status = QC_OK;
 
 	if (batch.nremoved == 0)
 		batch.nremoved = qlog_upkeep_removable(batch.removed, REMOVE_MAX);
-	status = checkpoint_dump_ahead(err);
-	qlog_lock_state_shared();
-	want = qc_rows_estimate(qlog_state) * 2;
-	qlog_unlock_state();
-	while (status == QC_OK && (status = checkpoint_grow_batch(want, err)) == QC_OK)
+	for (int pass = 0; status == QC_OK && !batch.whole; pass++)
 	{
-		status = checkpoint_dump_part(false, err);
-		batch.whole = status == QC_OK;
-		if (status != QC_SHORT)
-			break;
-		want *= 2;
-		status = QC_OK;
+		status = checkpoint_try_copy(pass == PASSES_MAX, err);
+		if (status == QC_OK && !batch.whole)
+			status = checkpoint_dump_pass(err);
 	}
 	return status;
 }

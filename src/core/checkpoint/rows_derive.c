@@ -1,0 +1,207 @@
+/*
+ * rows_derive.c
+ *		Deriving the ready lists, counts and timers of a state whose rows have all been loaded.
+ *
+ * The starting process is the only owner of the state and takes no lock. After an error the state
+ * is unusable.
+ */
+#include "core/apply/catalog.h"
+#include "core/checkpoint/rows.h"
+#include "core/delivery/attempt.h"
+#include "core/delivery/delay.h"
+#include "core/delivery/group.h"
+#include "core/delivery/lease.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
+#include "core/delivery/side_queue.h"
+#include "core/delivery/standing.h"
+#include "core/state/clock.h"
+#include "core/state/timer.h"
+
+/*
+ * Sort out a cursor's flights that have no lease: each is exhausted, is due now, or gets a timer.
+ * Returns false if there is no memory for a timer.
+ */
+static bool
+derive_wake_flights(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t now, int64_t monotonic)
+{
+	qc_assert(QC_AT(st, QcGroup, cursor->group)->queue == QC_REF(st, queue));
+	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
+	{
+		QcFlight   *flight = QC_AT(st, QcFlight, ref);
+
+		if (flight->state != QC_FLIGHT_WAITING)
+			continue;
+		flight->due = qc_clock_due(st, flight->due);
+		if (qc_queue_exhausted(queue, flight->attempt))
+			flight->state = QC_FLIGHT_EXHAUSTED;
+		if (flight->state == QC_FLIGHT_EXHAUSTED || flight->due <= now)
+			qc_flight_due(st, flight);
+		else if (!qc_timer_arm_flight(st, flight, monotonic + (flight->due - now), monotonic, false))
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Handle a partition that has not caught up with a purge of its queue. It stays stale and only its
+ * leases count, so its waiting flights are taken out of the groups' counts.
+ */
+static void
+derive_stale(QcState *st, QcPartition *partition)
+{
+	qc_assert(qc_partition_stale(st, partition));
+	for (QcRef c = partition->cursors; c != 0; c = QC_AT(st, QcCursor, c)->next)
+	{
+		const QcCursor *cursor = QC_AT(st, QcCursor, c);
+
+		QC_AT(st, QcGroup, cursor->group)->nwaiting -= cursor->nwaiting;
+	}
+}
+
+/*
+ * Count a partition's visible messages and each cursor's ready ones, and wake the flights. Returns
+ * false if memory runs out.
+ */
+static bool
+derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t now, int64_t monotonic)
+{
+	qc_assert(partition->queue == QC_REF(st, queue));
+	if (qc_partition_stale(st, partition))
+	{
+		derive_stale(st, partition);
+		return true;
+	}
+	partition->visible = qc_partition_all(st, partition);
+	if (partition->side == QC_SIDE_NONE)
+		queue->visible += partition->visible;
+	for (QcRef c = partition->cursors; c != 0; c = QC_AT(st, QcCursor, c)->next)
+	{
+		QcCursor   *cursor = QC_AT(st, QcCursor, c);
+		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+		qc_cursor_add_ready(st, cursor, (int64_t) qc_partition_count(st, partition, cursor->fetch));
+
+		/* derive_groups adds all visible messages, which leaves the ones without a cursor. */
+		if (cursor->fetch != QC_UNSET && qc_group_scanning(group))
+			group->unscanned -= partition->visible;
+		if (!derive_wake_flights(st, queue, cursor, now, monotonic))
+			return false;
+		qc_cursor_refresh(st, cursor);
+	}
+	return true;
+}
+
+/*
+ * Count a queue's live groups, restart unfinished scans, and kill the dead groups again so that
+ * they are swept. The partitions must have been derived.
+ */
+static void
+derive_groups(QcState *st, QcQueue *queue)
+{
+	QcRef		next;
+
+	qc_assert_exclusive(st);
+	queue->group_changes++;
+	for (QcRef ref = queue->groups; ref != 0; ref = next)
+	{
+		QcGroup    *group = QC_AT(st, QcGroup, ref);
+
+		next = group->next;
+		queue->ngroups += group->state == QC_GROUP_LIVE;
+		if (qc_group_scanning(group))
+		{
+			queue->nscanning++;
+			group->unscanned += queue->visible;
+			group->scan = queue->partitions.head;
+			st->estimates = QC_ESTIMATES_SEEN;
+		}
+		if (group->state == QC_GROUP_DEAD)
+		{
+			group->state = QC_GROUP_CREATING;
+			qc_group_kill(st, group);
+		}
+	}
+}
+
+/*
+ * Link a queue to its log and default partition, and derive its partitions and groups. A dead
+ * queue is killed again so that it is swept.
+ */
+static QcStatus
+derive_queue(QcState *st, QcQueue *queue, int64_t now, int64_t monotonic, QcError *err)
+{
+	QcLog	   *log = qc_log_by_id(st, queue->log_id);
+	QcPartition *partition = qc_partition_by_id(st, queue->default_partition_id);
+
+	qc_assert_exclusive(st);
+	if (log == NULL)
+		return qc_error_set(err, QC_DAMAGED, "checkpoint row does not fit: queue without log");
+	queue->log = QC_REF(st, log);
+	log->nqueues++;
+	queue->default_partition = QC_REF(st, partition);
+	for (QcRef p = queue->partitions.head; p != 0; p = QC_AT(st, QcPartition, p)->of_queue.next)
+	{
+		if (!derive_partition(st, queue, QC_AT(st, QcPartition, p), now, monotonic))
+			return qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
+	}
+	derive_groups(st, queue);
+	if (queue->state == QC_QUEUE_DEAD)
+	{
+		queue->state = QC_QUEUE_DROPPING;
+		qc_queue_kill(st, queue);
+	}
+	return QC_OK;
+}
+
+/* Empty the dirty lists: loading made the objects dirty, but their rows are already stored. */
+static void
+derive_mark_all_clean(QcState *st)
+{
+	qc_assert_exclusive(st);
+	for (int i = 0; i < QC_CLASS_COUNT; i++)
+	{
+		QcRef		ref = st->dirty[i];
+
+		st->dirty[i] = 0;
+		while (ref != 0)
+		{
+			QcDirty    *dirty = qc_dirty_of(st, (QcClass) i, ref);
+
+			ref = dirty->next;
+			dirty->next = 0;
+			dirty->flags = QC_DIRTY_STORED;
+		}
+	}
+	st->ndirty = 0;
+}
+
+QcStatus
+qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
+{
+	qc_assert_exclusive(st);
+	st->wall_offset = now - monotonic;
+	qc_clock_loaded(st, now);
+	for (QcRef ref = st->queues.head; ref != 0;)
+	{
+		QcQueue    *queue = QC_AT(st, QcQueue, ref);
+		QcPartition *side = qc_delay_side(st, queue);
+		QcStatus	status;
+
+		if (side != NULL && !qc_delay_loaded(st, side, monotonic))
+			return qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
+		ref = queue->all.next;
+		status = derive_queue(st, queue, now, monotonic, err);
+		if (status != QC_OK)
+			return status;
+	}
+	for (QcRef ref = st->unsettled.head; ref != 0; ref = QC_AT(st, QcUnsettled, ref)->all.next)
+		qc_side_bind(st, QC_AT(st, QcUnsettled, ref));
+	for (QcRef ref = st->leases.head; ref != 0; ref = QC_AT(st, QcLease, ref)->all.next)
+	{
+		if (!qc_lease_start(st, QC_AT(st, QcLease, ref), monotonic, false))
+			return qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
+	}
+	derive_mark_all_clean(st);
+	return QC_OK;
+}
