@@ -127,6 +127,7 @@ $node->sql($rewind);
 scene('nacks', $retry, $n);
 $node->sql('select qlog_checkpoint()');
 checkpoint_scene('one more flight', "select count(queue_push('q', '0')); select queue_ack(lease_id) from queue_pop('q')", "1\n1");
+scene('a change of the option ordered', "select queue_set('q', 'ordered', '$_')", '', limit => $look) for qw(true false);
 scene('peek at the last slot', "select position + 1 from queue_peek('q', '', $n - 1)", $n, limit => $look);
 scene('purge of waiting retries', "select queue_purge('q'); select count(*) from queue_pop('q', partition => '');" . objects('flight', 0), "$n\n0\nt");
 $node->sql("select count(queue_push('q', i::text)) from generate_series(1, $n) i; $take");
@@ -212,6 +213,8 @@ $node->psql('postgres', q{
 	select queue_push('q', '1');} x $ranges, on_error_stop => 0, stdout => \my $out, stderr => \my $err);
 scene('a seek over undone ranges', "select queue_seek('q', '', '', 2 * $ranges - 2)", '');
 scene('a pop behind undone ranges', "select position + 1 from queue_pop('q')", 2 * $ranges, limit => 250);
+scene('a seek counts undone ranges', "$rewind;" . stat_of('ready'), $ranges, limit => $look);
+scene('a purge of undone ranges', "select queue_purge('q', '')", $ranges, until => objects('pending', 0));
 
 $node->stop;
 

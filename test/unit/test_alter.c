@@ -378,7 +378,6 @@ test_ordered_switch(void)
 	give_back(7);
 	CHECK_U64(cursor()->is_ready, 1);
 	set_ordered(true);
-	CHECK_U64(cursor()->retry.head, 0);
 	CHECK_U64(cursor()->is_ready, 0);
 	CHECK_U64(machine_pop(&m, 1, 101, 10, 6, true), 0);
 	machine_ack(&m, 8, 101, 1, 1);

@@ -14,6 +14,7 @@
 #include "core/delivery/due.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/retain.h"
+#include "core/space/retain_pass.h"
 #include "core/state/range.h"
 
 #define PARTITION	101
@@ -352,6 +353,87 @@ test_many_ranges(void)
 	drop_and_end();
 }
 
+/* Let retention walk over all partitions. Returns true if it would drop one. */
+static bool
+walk_retention(void)
+{
+	static QcRetainStep step;
+	bool		drops = false;
+
+	step.now = m.now;
+	qc_retain_begin(m.st);
+	for (bool more = true; more; hold_end())
+	{
+		hold_begin();
+		more = qc_retain_look(m.st, &step);
+		drops = drops || (step.n > 0 && step.notes[step.n - 1].drop);
+	}
+	return drops;
+}
+
+/* The start passes all ranges at once. The walk of retention frees them, and their rows go too. */
+static void
+test_trimming(void)
+{
+	begin();
+	make_ranges();
+	(void) checkpoint();
+	hold_begin();
+	qc_retain_below(m.st, partition(), 2 * (uint64_t) many - 2);
+	hold_end();
+	CHECK_U64(partition()->visible, 1);
+	(void) checkpoint();
+	expect_stored(true);
+	CHECK(!walk_retention());
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 1);
+	(void) checkpoint();
+	expect_holds("trimming ranges", 2 * HOLD_STEPS);
+	CHECK_U64(blocks(), 1);
+	expect_stored(false);
+	drop_and_end();
+}
+
+/* One leased message holds the start, and the finished ones above it lie between many ranges. */
+static void
+test_judging(void)
+{
+	QcRetainBounds bounds = {.done_to = UINT64_MAX};
+	QcRetainVerdict verdict;
+
+	begin();
+	make_ranges();
+	CHECK_U64(machine_pop(&m, 1, PARTITION, 1, 1, true), 1);
+	for (uint64_t p = 2; p < 2 * (uint64_t) many; p += 2)
+		(void) qc_cursor_done(m.st, QC_AT(m.st, QcCursor, partition()->cursors), p, 1);
+	hold_begin();
+	CHECK(!qc_retain_judge(m.st, partition(), &bounds, &verdict));
+	hold_end();
+	expect_holds("judging between ranges", 2 * HOLD_STEPS);
+	machine_end(&m);
+}
+
+/* An idle partition loses its index entries in slices before it is dropped. */
+static void
+test_idle_partition(void)
+{
+	QcPartition *idle;
+
+	begin();
+	machine_partition(&m, 1, 300, "p", QC_SIDE_NONE);
+	idle = qc_partition_by_id(m.st, 300);
+	for (int i = 0; i < 10000; i++)
+		machine_push(&m, 1, 300, 1);
+	qc_retain_below(m.st, idle, idle->next);
+	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_PARTITION_IDLE] = QC_SECOND;
+	machine_go_on(&m, QC_HOUR);
+	CHECK(!walk_retention());
+	CHECK_U64(m.st->mem.pools[QC_CLASS_INDEX].nused, 10000);
+	CHECK(walk_retention());
+	CHECK_U64(m.st->mem.pools[QC_CLASS_INDEX].nused, 0);
+	expect_holds("idle partition", HOLD_STEPS);
+	machine_end(&m);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -362,5 +444,8 @@ main(int argc, char **argv)
 	UNIT_RUN(test_many_flights);
 	UNIT_RUN(test_no_memory);
 	UNIT_RUN(test_many_ranges);
+	UNIT_RUN(test_trimming);
+	UNIT_RUN(test_judging);
+	UNIT_RUN(test_idle_partition);
 	return unit_end();
 }

@@ -113,7 +113,7 @@ qc_alter_discard(QcState *st, QcRef alter)
 	qc_mem_free(&st->mem, QC_CLASS_ALTER, alter);
 }
 
-/* If the option `ordered` changes, convert the default partition's cursors and refresh them. */
+/* If the option `ordered` changes, refresh the default partition's cursors. */
 static void
 alter_switch_ordered(QcState *st, QcQueue *queue, int64_t ordered)
 {
@@ -122,9 +122,6 @@ alter_switch_ordered(QcState *st, QcQueue *queue, int64_t ordered)
 	if (queue->options.value[QC_OPT_ORDERED] == ordered || partition == NULL)
 		return;
 	qc_partition_touch(st, partition);
-	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
-		 cursor = QC_AT(st, QcCursor, cursor->next))
-		qc_cursor_reorder(st, cursor, ordered != 0);
 	queue->options.value[QC_OPT_ORDERED] = ordered;
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))

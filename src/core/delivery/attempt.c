@@ -22,7 +22,6 @@ QcFlight *
 qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt, bool credited)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	bool		ordered = qc_partition_ordered(st, partition);
 	QcFlight   *flight;
 
 	qc_assert_exclusive(st);
@@ -37,7 +36,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	}
 	else
 	{
-		flight = ordered ? NULL : QC_AT(st, QcFlight, cursor->retry.head);
+		flight = QC_AT(st, QcFlight, cursor->retry.head);
 		if (flight == NULL || flight->position != position)
 			flight = qc_cursor_flight(st, cursor, position);
 		if (flight == NULL || flight->lease != 0)
@@ -50,8 +49,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 		}
 		if (flight->state == QC_FLIGHT_EXHAUSTED)
 			qc_flight_revive(st, flight);
-		if (!ordered)
-			qc_list_remove(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
+		qc_list_remove(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
 	}
 	if (flight->state == QC_FLIGHT_RETRY || position < partition->stable)
 	{
@@ -204,8 +202,7 @@ qc_flight_due(QcState *st, QcFlight *flight)
 	cursor->nwaiting--;
 	group->nwaiting--;
 	flight->state = QC_FLIGHT_RETRY;
-	if (!qc_partition_ordered(st, partition))
-		qc_list_append(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
+	qc_list_append(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
 	qc_cursor_add_ready(st, cursor, 1);
 	qc_dirty_flight(st, cursor, flight);
 	qc_cursor_refresh(st, cursor);
@@ -231,8 +228,7 @@ qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight)
 		qc_flight_unlist_exhausted(st, flight);
 	if (flight->state == QC_FLIGHT_RETRY)
 	{
-		if (!qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
-			qc_list_remove(st, &cursor->retry, ref, OF_LEASE);
+		qc_list_remove(st, &cursor->retry, ref, OF_LEASE);
 		if (group->nready > 0)
 			qc_cursor_add_ready(st, cursor, -1);
 	}

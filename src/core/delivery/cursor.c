@@ -3,9 +3,10 @@
  *		Cursors, the progress of one consumer group in one partition: made, cleared and freed.
  *
  * A cursor's flights are listed by ascending position, lie below `fetch`, and are also in
- * flight_tree. Always nleased + nwaiting <= nflights, and in an unordered cursor the remaining
- * flights are exactly its retry list. An exhausted flight counts as waiting, and is in
- * QcState.exhausted unless it has a timer.
+ * flight_tree. Always nleased + nwaiting <= nflights, and the remaining flights are exactly its
+ * retry list. An ordered cursor keeps that list too, so that the option `ordered` can change
+ * without a walk. An exhausted flight counts as waiting, and is in QcState.exhausted unless it has
+ * a timer.
  *
  * is_ready is set, and the cursor is in its group's ready list, exactly if a pop could take a
  * message from it. nready counts the visible messages at or above `fetch`, plus the flights in

@@ -7,10 +7,8 @@
 #include <assert.h>
 #include <stddef.h>
 
-#include "core/state/steps.h"
 #include "core/state/wait.h"
 
-#define OF_LEASE	offsetof(QcFlight, of_lease)
 
 #define READY		offsetof(QcCursor, ready)
 
@@ -68,24 +66,6 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 	/* Even a cursor that was ready before may have gained messages. */
 	if (ready && group->nlisted > 0)
 		qc_wake(st, group, cursor);
-}
-
-void
-qc_cursor_reorder(QcState *st, QcCursor *cursor, bool ordered)
-{
-	qc_assert_exclusive(st);
-	for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
-	{
-		qc_step(st);
-		if (QC_AT(st, QcFlight, ref)->state != QC_FLIGHT_RETRY)
-			continue;
-		if (ordered)
-			qc_list_remove(st, &cursor->retry, ref, OF_LEASE);
-		else
-			qc_list_append(st, &cursor->retry, ref, OF_LEASE);
-	}
-	assert(!ordered || cursor->retry.head == 0);
-	qc_dirty_cursor(st, cursor);
 }
 
 void

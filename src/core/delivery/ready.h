@@ -18,13 +18,6 @@
  */
 extern void qc_cursor_refresh(QcState *st, QcCursor *cursor);
 
-/*
- * Prepare a cursor for a change of the option `ordered`. Only an unordered cursor has a retry
- * list, so that list is emptied or built. Leases are unaffected. The caller then changes the
- * option and refreshes the cursor.
- */
-extern void qc_cursor_reorder(QcState *st, QcCursor *cursor, bool ordered);
-
 /* Move a ready cursor to the end of the list, so that other partitions get their turn. */
 extern void qc_cursor_rotate(QcState *st, QcCursor *cursor);
 

@@ -15,6 +15,7 @@
 #include "core/state/range.h"
 
 #define FLIGHTS_MAX 4096		/* looked at by one judgement, all groups together */
+#define RANGE_COST	16			/* passing a range uses up the budget of this many flights */
 
 /* One group in a judgement. It has not finished its flights, nor any position from `reach` on. */
 typedef struct JudgedGroup
@@ -219,6 +220,12 @@ judge_add_ranges(Judge *j, QcRetainVerdict *verdict, uint64_t from, uint64_t end
 			range->count = (uint32_t) (stop - from);
 			range->unread = (uint32_t) judge_count_unread(j, from, stop);
 			verdict->nranges++;
+		}
+		if (stop < end)
+		{
+			j->budget -= j->budget < RANGE_COST ? j->budget : RANGE_COST;
+			if (j->budget == 0)
+				return;
 		}
 		from = stop;
 	}

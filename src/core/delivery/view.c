@@ -251,8 +251,10 @@ qc_view_next(QcState *st, const QcGroup *group, QcView *next)
 	qc_assert_locked(st);
 	if (cursor == NULL)
 		return group->unscanned > 0 && view_scan_for_oldest(st, group, group->scan, next);
-	flight = QC_AT(st, QcFlight, cursor->retry.head != 0 ? cursor->retry.head :
-				   cursor->nleased == 0 ? cursor->flights.head : 0);
+	if (cursor->retry.head != 0 && !qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
+		flight = QC_AT(st, QcFlight, cursor->retry.head);
+	else
+		flight = QC_AT(st, QcFlight, cursor->nleased == 0 ? cursor->flights.head : 0);
 	if (flight != NULL)
 		view_at_flight(st, cursor, flight, next);
 	else

@@ -16,6 +16,7 @@
 #include "core/format/logfile.h"
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
+#include "core/state/range.h"
 
 /* The partition whose records are being judged. */
 typedef struct Judge
@@ -121,10 +122,10 @@ live_judge_ordinary(Judge *j, const QcIdxEntry *entry)
 	}
 
 	/* A range that ends below this record also ends below all later ones. */
-	while (j->range != NULL && j->range->first + j->range->count <= p)
+	if (j->range != NULL && j->range->first + j->range->count <= p)
 	{
-		j->range = QC_AT(j->st, QcAbortedRange, j->range->next);
-		j->steps++;
+		j->range = qc_range_seek(j->st, j->partition, p);
+		j->steps += 4;
 	}
 	if (p < entry->end && live_skip_aborted(j, p) < entry->end)
 		return QC_LIVE_MESSAGE;

@@ -12,6 +12,8 @@
 #include "core/delivery/volume.h"
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
+#include "core/state/index.h"
+#include "core/state/range.h"
 
 /* A queue's cutoff times: older messages may be removed if they are finished, or in any case. */
 typedef struct Ages
@@ -140,8 +142,7 @@ retain_look_at_partition(QcState *st, QcRetainStep *step, QcPartition *partition
 	QcRetainBounds bounds;
 
 	qc_assert(step->n < QC_RETAIN_STEP);
-	qc_assert(partition->side == QC_SIDE_NONE);
-	qc_partition_touch(st, partition);
+	qc_assert(partition->side == QC_SIDE_NONE && !qc_partition_stale(st, partition));
 	if (partition->start >= partition->stable)
 	{
 		retain_look_at_empty(st, step, partition);
@@ -212,6 +213,27 @@ qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed, in
 }
 
 /*
+ * Free a partition's obsolete ranges and, if it is about to be dropped, its index entries, so that
+ * no entry has to free them all at once. Each counts as one look. Returns false if the step is full
+ * and the next one must continue here.
+ */
+static bool
+retain_tidy_partition(QcState *st, QcRetainStep *step, QcQueue *queue, QcPartition *partition)
+{
+	uint32_t	budget = QC_RETAIN_LOOK - step->looked;
+	bool		done;
+
+	qc_assert(step->looked <= QC_RETAIN_LOOK);
+	qc_partition_touch(st, partition);
+	done = qc_range_tidy(st, partition, &budget);
+	if (done && partition->idle_seq != 0 && retain_partition_is_unused(st, partition) &&
+		retain_partition_is_idle(st, queue, partition, step->now))
+		done = qc_index_forget(st, partition, &budget);
+	step->looked = QC_RETAIN_LOOK - budget;
+	return done;
+}
+
+/*
  * Continue the walk over a queue's partitions until they end or the step is full. Side queues are
  * skipped.
  */
@@ -230,7 +252,11 @@ retain_look_at_queue(QcState *st, QcRetainStep *step, QcQueue *queue)
 
 		step->looked++;
 		if (partition->side == QC_SIDE_NONE)
+		{
+			if (!retain_tidy_partition(st, step, queue, partition))
+				return;
 			retain_look_at_partition(st, step, partition, &ages);
+		}
 		st->retain_partition = partition->of_queue.next;
 	}
 }

@@ -14,6 +14,8 @@
 #include "core/state/steps.h"
 #include "core/state/tree.h"
 
+#define TRIM_RANGES 32			/* that qc_range_trim looks at; one entry trims many partitions */
+
 static uint64_t
 range_end(const QcAbortedRange *range)
 {
@@ -307,18 +309,28 @@ qc_range_append(QcState *st, QcPartition *partition, QcRef ref)
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 }
 
+static bool
+range_is_obsolete(const QcState *st, const QcPartition *partition, const QcAbortedRange *range)
+{
+	return range_end(range) <= partition->start && range_counts_as_gone(st, partition, range);
+}
+
 void
 qc_range_trim(QcState *st, QcPartition *partition)
 {
 	QcRef		prev = 0;
 	QcRef		ref;
 
-	while ((ref = prev == 0 ? partition->aborted.head : QC_AT(st, QcAbortedRange, prev)->next) != 0)
+	/* A replay trims everything, because no worker tidies up behind it. */
+	uint32_t	budget = st->clock.running ? TRIM_RANGES : UINT32_MAX;
+
+	while (budget-- > 0 &&
+		   (ref = prev == 0 ? partition->aborted.head : QC_AT(st, QcAbortedRange, prev)->next) != 0)
 	{
 		const QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
 
 		qc_step(st);
-		if (range_end(range) <= partition->start && range_counts_as_gone(st, partition, range))
+		if (range_is_obsolete(st, partition, range))
 		{
 			range_free_next(st, partition, prev);
 			continue;
@@ -326,6 +338,20 @@ qc_range_trim(QcState *st, QcPartition *partition)
 		range_merge_following(st, partition, ref);
 		prev = ref;
 	}
+}
+
+bool
+qc_range_tidy(QcState *st, QcPartition *partition, uint32_t *budget)
+{
+	while (partition->aborted.head != 0 &&
+		   range_is_obsolete(st, partition, QC_AT(st, QcAbortedRange, partition->aborted.head)))
+	{
+		if (*budget == 0)
+			return false;
+		(*budget)--;
+		range_free_next(st, partition, 0);
+	}
+	return true;
 }
 
 bool

@@ -49,8 +49,17 @@ extern void qc_range_add(QcState *st, QcPartition *partition, uint64_t first, ui
 /* Append a range that was loaded from a checkpoint row. It must lie above all others. */
 extern void qc_range_append(QcState *st, QcPartition *partition, QcRef ref);
 
-/* Free the ranges below the start that dedup no longer needs, and merge adjacent ranges. */
+/*
+ * Free the ranges below the start that dedup no longer needs, and merge adjacent ranges. A running
+ * server looks only at the first few, and leaves the others to qc_range_tidy.
+ */
 extern void qc_range_trim(QcState *st, QcPartition *partition);
+
+/*
+ * Free ranges from the first one on while they are obsolete. This needs no entry, since it changes
+ * no message. Returns false if *budget ran out first.
+ */
+extern bool qc_range_tidy(QcState *st, QcPartition *partition, uint32_t *budget);
 
 /* Free the ranges of a partition that is being removed, within *budget. True if none is left. */
 extern bool qc_range_sweep(QcState *st, QcPartition *partition, uint32_t *budget);

@@ -355,7 +355,7 @@ typedef struct QcCursor
 	uint64_t	nready;			/* its share of QcGroup.nready */
 	QcList		flights;		/* by position */
 	QcRef		flight_tree;	/* the same, to find one */
-	QcList		retry;			/* default partition: flights that can be taken again, FIFO */
+	QcList		retry;			/* flights that can be taken again, FIFO */
 	QcLink		ready;			/* in the group's ready list */
 	uint32_t	is_ready;
 	uint32_t	seeking;		/* a committed seek is freeing its flights, so a message without a
