@@ -28,6 +28,10 @@ static const QcClassInfo class_info[QC_CLASS_COUNT] = {
 QC_CLASS_LIST(QC_CLASS_CHECK)
 #undef QC_CLASS_CHECK
 
+/* The smallest reserve has a page for each class but the two that have budgets of their own. */
+#define SPARE_PAGES_MIN 20
+_Static_assert(SPARE_PAGES_MIN >= QC_CLASS_COUNT - 2, "a spare page for each class");
+
 static uint64_t
 mem_round_to_page(uint64_t bytes)
 {
@@ -78,8 +82,8 @@ qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed, const uint64_t budgets[QC
 	 * did.
 	 */
 	mem->spare = mem_round_to_page(state_bytes / 16);
-	if (mem->spare < QC_CLASS_COUNT * QC_PAGE_SIZE)
-		mem->spare = QC_CLASS_COUNT * QC_PAGE_SIZE;
+	if (mem->spare < SPARE_PAGES_MIN * QC_PAGE_SIZE)
+		mem->spare = SPARE_PAGES_MIN * QC_PAGE_SIZE;
 	if (mem->spare > state_bytes / 4)
 		mem->spare = mem_round_to_page(state_bytes / 4);
 }
