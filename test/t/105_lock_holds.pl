@@ -125,10 +125,10 @@ scene('acks of a part of each lease', "select sum((select queue_ack(min(lease_id
 	where position % 10 > 0)) from generate_series(1, $n / $batch) i", $n * 0.9);
 $node->sql($rewind);
 scene('nacks', $retry, $n);
+scene('peek at the last slot', "select position + 1 from queue_peek('q', '', $n - 1)", $n, limit => $look);
 $node->sql('select qlog_checkpoint()');
 checkpoint_scene('one more flight', "select count(queue_push('q', '0')); select queue_ack(lease_id) from queue_pop('q')", "1\n1");
 scene('a change of the option ordered', "select queue_set('q', 'ordered', '$_')", '', limit => $look) for qw(true false);
-scene('peek at the last slot', "select position + 1 from queue_peek('q', '', $n - 1)", $n, limit => $look);
 scene('purge of waiting retries', "select queue_purge('q'); select count(*) from queue_pop('q', partition => '');" . objects('flight', 0), "$n\n0\nt");
 $node->sql("select count(queue_push('q', i::text)) from generate_series(1, $n) i; $take");
 scene('purge that leaves leased messages', "select queue_purge('q', '');" . stat_of('leased'), "0\n$n", limit => $look);
@@ -214,6 +214,7 @@ $node->psql('postgres', q{
 scene('a seek over undone ranges', "select queue_seek('q', '', '', 2 * $ranges - 2)", '');
 scene('a pop behind undone ranges', "select position + 1 from queue_pop('q')", 2 * $ranges, limit => 250);
 scene('a seek counts undone ranges', "$rewind;" . stat_of('ready'), $ranges, limit => $look);
+$node->sql("alter system set qlog.retention_naptime = '100ms'; select pg_reload_conf()");
 scene('a purge of undone ranges', "select queue_purge('q', '')", $ranges, until => objects('pending', 0));
 
 $node->stop;
