@@ -37,7 +37,8 @@ static void
 dump_ahead(SimProc *p, QcWriter *w)
 {
 	uint64_t	slices = sim_chance(p->world, 50) ? sim_below(p->world, 40) : 0;
-	uint32_t	scale = slices % 4 == 0 ? 1 : 40;	/* small slices rarely get as far as the cursors */
+	uint32_t	scale = slices % 4 == 0 ? 1 : 40;	/* small slices rarely get as far as the
+													 * cursors */
 
 	/* Tiny rows, so that the few flights and ranges of a run are spread over blocks. */
 	p->server->st->row_members = 1 + (uint32_t) (slices % 3);

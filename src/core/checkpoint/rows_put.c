@@ -248,7 +248,7 @@ rows_group_key(QcState *st, QcRef ref)
 	bool		deleted = (group->dirty.flags & QC_DIRTY_DELETED) != 0;
 
 	return rows_key(QC_ROW_GROUP, 2,
-			deleted ? group->deleted_queue_id : QC_AT(st, QcQueue, group->queue)->id, group->id);
+					deleted ? group->deleted_queue_id : QC_AT(st, QcQueue, group->queue)->id, group->id);
 }
 
 /* Encode a group's definition and counters for load_group. Needs the state lock. */
@@ -379,7 +379,7 @@ rows_cursor_key(QcState *st, QcRef ref)
 	if (cursor->dirty.flags & QC_DIRTY_DELETED)
 		return rows_key(QC_ROW_CURSOR, 2, cursor->fetch, cursor->nflights);
 	return rows_key(QC_ROW_CURSOR, 2, QC_AT(st, QcPartition, cursor->partition)->id,
-			QC_AT(st, QcGroup, cursor->group)->id);
+					QC_AT(st, QcGroup, cursor->group)->id);
 }
 
 /*
@@ -531,7 +531,7 @@ rows_side_item_key(QcState *st, QcRef ref)
 	bool		deleted = (item->dirty.flags & QC_DIRTY_DELETED) != 0;
 
 	return rows_key(QC_ROW_SIDE_ITEM, 2,
-			deleted ? item->target : QC_AT(st, QcPartition, item->side)->id, item->position);
+					deleted ? item->target : QC_AT(st, QcPartition, item->side)->id, item->position);
 }
 
 /* Encode a delayed message or dead letter; only the latter has attempts. Needs the state lock. */

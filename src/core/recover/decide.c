@@ -233,8 +233,11 @@ qc_decisions_ordered(QcRecovery *rc, QcDecisionItem *items, uint32_t max, uint32
 			return status;
 		rc->r->committed += committed;
 		rc->r->aborted += !committed;
-		items[(*n)++] = (QcDecisionItem) {.seq = unsettled->seq, .committed = committed,
-			.lsn = committed ? rc->r->redo_end : 0};
+		items[(*n)++] = (QcDecisionItem)
+		{
+			.seq = unsettled->seq, .committed = committed,
+			.lsn = committed ? rc->r->redo_end : 0
+		};
 	}
 	return QC_OK;
 }
