@@ -13,6 +13,7 @@
 #include "core/apply/sweep.h"
 #include "core/delivery/due.h"
 #include "core/delivery/flight.h"
+#include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
 #include "core/space/retain_pass.h"
 #include "core/state/range.h"
@@ -182,6 +183,8 @@ drop_and_end(void)
 	{
 		hold_begin();
 		more = qc_queue_sweep(m.st, 100);
+		if (partition() != NULL)
+			CHECK_U64(partition()->visible, qc_partition_all(m.st, partition()));
 	}
 	(void) checkpoint();
 	expect_holds("drop", HOLD_STEPS);

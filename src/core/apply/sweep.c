@@ -35,6 +35,22 @@ sweep_move_scans(QcState *st, const QcPartition *partition, QcRef first)
 }
 
 /*
+ * Free a partition's ranges within *budget, and return true if none is left. The partition is
+ * emptied first, or the positions of the freed ranges would count as messages between two slices.
+ */
+static bool
+sweep_ranges(QcState *st, QcPartition *partition, uint32_t *budget)
+{
+	qc_partition_touch(st, partition);
+	if (partition->side == QC_SIDE_NONE)
+		QC_AT(st, QcQueue, partition->queue)->visible -= partition->visible;
+	partition->visible = 0;
+	partition->start = partition->next;
+	qc_dirty_partition(st, partition);
+	return qc_range_sweep(st, partition, budget);
+}
+
+/*
  * Free a partition's flights, items, index entries and ranges within *budget. Returns true if none is
  * left.
  */
@@ -48,7 +64,7 @@ sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
 			return false;
 	}
 	return qc_side_sweep(st, partition, budget) && qc_index_forget(st, partition, budget) &&
-		qc_range_sweep(st, partition, budget);
+		sweep_ranges(st, partition, budget);
 }
 
 bool
@@ -63,13 +79,10 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	if (*budget == 0 || !sweep_contents(st, partition, budget))
 		return false;
 	*budget -= *budget > 0;
-	qc_partition_touch(st, partition);
 	sweep_move_scans(st, partition, queue->groups);
 	sweep_move_scans(st, partition, st->dead_groups);
 	if (st->retain_partition == ref)
 		st->retain_partition = partition->of_queue.next;
-	if (partition->side == QC_SIDE_NONE)
-		queue->visible -= partition->visible;
 	for (QcRef c = partition->cursors; c != 0; c = next)
 	{
 		next = QC_AT(st, QcCursor, c)->next;
