@@ -101,6 +101,11 @@ scene('nack of every second id of 10000',
 $node->sql("call fill('s', 10000)");
 my @acks = scene('acks one by one', "select sum(queue_ack(lease_id, array[message_id])) from queue_pop('s', 10000)", 10000, @whole);
 cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{message/lease} } @acks), '<', 200, 'an ack looks only at the message that it names');
+$node->sql("call fill('t', 1200)");
+my @others = scene('nacks, releases, rejections and renewals one by one', "select count(queue_renew(lease_id)), sum(case position % 3
+	when 0 then queue_nack(lease_id, array[message_id]) when 1 then queue_release(lease_id, array[message_id])
+	else queue_reject(lease_id, array[message_id]) end) from queue_pop('t', 1200)", '1200|1200', @whole);
+cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{message/lease} } @others), '<', 200, 'so does every other answer');
 drop_scene('large leases');
 
 # ---- Many slots of one cursor. ----

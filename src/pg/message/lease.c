@@ -55,21 +55,22 @@ typedef enum CopyResult
 	COPY_OK
 } CopyResult;
 
-/* Note each named message that the lease still holds. The caller holds the state lock. */
+/* Note each named message that the lease still holds. For `find` and the lock see lease_copy(). */
 static void
-lease_note_named(const QcLease *found, const Named *named, QlogLease *lease)
+lease_note_named(const QcLease *found, const Named *named, bool find, QlogLease *lease)
 {
-	qc_assert_locked(qlog_state);
+	qc_assert_exclusive(qlog_state);
 	lease->nlocs = 0;
 	for (uint32 i = 0; i < named->n; i++)
 	{
 		const Remembered *message = &remembered[named->indexes[i]];
 		QcPartition *partition = qc_partition_by_id(qlog_state, message->partition);
-		const QcFlight *flight = partition == NULL ? NULL :
+		QcFlight   *flight = partition == NULL ? NULL :
 			qc_lease_flight(qlog_state, found, partition, message->position);
 
 		if (flight != NULL)
-			qlog_locate(partition, flight->position, flight->attempt, NULL, &lease->locs[lease->nlocs++]);
+			qlog_locate(partition, flight->position, flight->attempt, find ? &flight->hint : NULL,
+						&lease->locs[lease->nlocs++]);
 	}
 }
 
@@ -99,12 +100,12 @@ lease_copy(uint64 id, bool find, const Named *named, QlogLease *lease, char *nam
 	lease->queue_name.len = queue->name_len;
 	lease->group = QC_AT(qlog_state, QcGroup, found->group)->id;
 	lease->taken = found->taken;
-	lease->nlocs = found->nflights;
+	lease->held = lease->nlocs = found->nflights;
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
 		return COPY_FOREIGN;
 	if (named != NULL)
 	{
-		lease_note_named(found, named, lease);
+		lease_note_named(found, named, find, lease);
 		return COPY_OK;
 	}
 	if (found->nflights > max)
@@ -160,9 +161,11 @@ lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
 }
 
 bool
-qlog_lease_look(uint64 id, bool read, QlogLease *lease)
+qlog_lease_find(uint64 id, QlogLease *lease)
 {
-	return lease_look_at(id, read, NULL, lease);
+	static const Named none;
+
+	return lease_look_at(id, false, &none, lease);
 }
 
 void
@@ -189,12 +192,6 @@ qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, ui
 	}
 	nremembered = n;
 	remembered_lease = lease;
-}
-
-bool
-qlog_lease_remembered(uint64 lease)
-{
-	return lease == remembered_lease;
 }
 
 /*
@@ -481,18 +478,16 @@ lease_find_named(Datum message_ids, Named *named)
 	return true;
 }
 
-/*
- * Look at a lease. A consumer that acknowledges its batch one by one must not copy the whole lease
- * each time.
- */
-static bool
-lease_look_for_ack(uint64 id, bool by_id, Datum message_ids, QlogLease *lease)
+bool
+qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease)
 {
 	Named		named;
-	bool		known = qlog_lease_remembered(id);
+	bool		known = id == remembered_lease;
+
+	/* A consumer that answers its batch one by one must not copy the whole lease each time. */
 	bool		few = by_id && known && lease_find_named(message_ids, &named);
 
-	return lease_look_at(id, by_id && !known, few ? &named : NULL, lease);
+	return lease_look_at(id, read || (by_id && !known), few ? &named : NULL, lease);
 }
 
 /*
@@ -522,7 +517,7 @@ qlog_lease_ack(uint64 id, bool by_id, Datum message_ids)
 {
 	QlogLease	lease;
 
-	if (!lease_look_for_ack(id, by_id, message_ids, &lease))
+	if (!qlog_lease_look(id, false, by_id, message_ids, &lease))
 		return lease_repeat_ack(id, by_id, message_ids);
 	(void) qlog_lease_select(&lease, by_id, message_ids);
 	return lease.nlocs == 0 ? lease_repeat_ack(id, by_id, message_ids) :
@@ -554,7 +549,7 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 	const uint8 *missing = NULL;
 	int64		count;
 
-	if (lease_look_for_ack(id, by_id, message_ids, &lease))
+	if (qlog_lease_look(id, false, by_id, message_ids, &lease))
 	{
 		missing = qlog_lease_select(&lease, by_id, message_ids);
 		if (missing == NULL && lease.nlocs > 0)

@@ -21,6 +21,7 @@ typedef struct QlogLease
 	QlogQueue	queue;
 	QlogName	queue_name;
 	uint32		taken;			/* messages that were delivered under it */
+	uint32		held;			/* messages that it still holds */
 	uint32		nlocs;
 	QlogLocation *locs;			/* its messages in the order of their delivery */
 } QlogLease;
@@ -28,9 +29,13 @@ typedef struct QlogLease
 /*
  * Copy a lease of this database, or return false if there is none. Set `read` if its messages will
  * be read. Takes the state lock. Raises 42501 if the current role may not pop from its queue, and
- * 55006 if it belongs to another session's open transaction.
+ * 55006 if it belongs to another session's open transaction. With by_id, the copy may leave out
+ * messages that are not in message_ids; qlog_lease_select() makes the exact choice.
  */
-extern bool qlog_lease_look(uint64 id, bool read, QlogLease *lease);
+extern bool qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease);
+
+/* Like qlog_lease_look(), but copy none of the messages. */
+extern bool qlog_lease_find(uint64 id, QlogLease *lease);
 
 /* Is argument n, message_ids, given? Raises 22004 if it contains a NULL. */
 extern bool qlog_ids_given(FunctionCallInfo fcinfo, int n);
@@ -66,9 +71,6 @@ extern int64 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const 
 
 /* Remember the n ids (16 bytes each) of a delivery, so that an answer by id reads nothing. */
 extern void qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n);
-
-/* Are the ids of the lease's messages known without reading them? */
-extern bool qlog_lease_remembered(uint64 lease);
 
 /* Lease id out of an argument; 0 is none. */
 static inline uint64

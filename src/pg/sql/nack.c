@@ -363,9 +363,9 @@ nack_try(FunctionCallInfo fcinfo, Answer *answer)
 	QlogLease	lease;
 
 	answer->lease = answer->nack.lease = qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID));
-	if (!qlog_lease_look(answer->lease, by_id && !qlog_lease_remembered(answer->lease), &lease))
+	if (!qlog_lease_look(answer->lease, false, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS), &lease))
 		return 0;
-	answer->held = lease.nlocs;
+	answer->held = lease.held;
 	(void) qlog_lease_select(&lease, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS));
 	if (lease.nlocs == 0)
 		return 0;
@@ -439,7 +439,7 @@ queue_renew(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(ARG_LEASE))
 		lease_us = qlog_lease_us(PG_GETARG_INTERVAL_P(ARG_LEASE));
 	answer.lease = answer.renew.lease = qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID));
-	if (!qlog_lease_look(answer.lease, false, &lease))
+	if (!qlog_lease_find(answer.lease, &lease))
 		PG_RETURN_NULL();
 	if (PG_ARGISNULL(ARG_LEASE))
 		lease_us = lease.queue.options.value[QC_OPT_LEASE];
