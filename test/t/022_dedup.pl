@@ -73,6 +73,7 @@ is(push_id('undone'), $undone, 'and is, once it has been pushed');
 
 # A twin that is committing is waited for: it may come to nothing yet. Here it waits for a standby that is not there.
 my ($out, $err) = ('', '');
+$node->sql("select queue_create('beside')");
 $node->sql("alter system set synchronous_standby_names = 'nobody'");
 $node->sql('select pg_reload_conf()');
 my $twin = IPC::Run::start(
@@ -80,12 +81,13 @@ my $twin = IPC::Run::start(
 	'<', \undef, '>', \$out, '2>', \$err);
 $node->poll_wait_event('SyncRep');
 
-# Pushes the same id from a session of its own, and returns when that waits.
+# Pushes the same id from a session of its own, behind an id that is free, and returns when that session sleeps.
 sub push_twin
 {
 	my ($payload, $err) = @_;
 	my $handle = IPC::Run::start(
-		[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', "select queue_push('q', '$payload', dedup_id => 'twin')" ],
+		[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c',
+			"select queue_push('beside', '0', dedup_id => 'own'), queue_push('q', '$payload', dedup_id => 'twin')" ],
 		'<', \undef, '>', \my $out, '2>', $err);
 	$node->poll_sql(
 		"select count(*) = 1 from pg_stat_activity where query like '%''$payload''%twin%' and wait_event_type = 'Extension'");

@@ -174,11 +174,14 @@ dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 	Assert(qlog_holds_state_exclusive());
 	if (twin != NULL && twin->state != QC_DEDUP_SETTLED)
 		return CLAIM_BUSY;
+
+	/* An earlier round may have counted it already. */
+	if (twin != NULL && !qlog_stage.ops[dedup->op].dropped)
+		dedup_count_duplicate(dedup->queue);
 	qlog_stage.ops[dedup->op].dropped = twin != NULL;
 	if (twin != NULL)
 	{
 		*seq = Max(*seq, twin->seq);
-		dedup_count_duplicate(dedup->queue);
 		return CLAIM_DONE;
 	}
 	ref = qc_dedup_claim(qlog_state, dedup->partition, dedup->hash, dedup->id);
@@ -196,10 +199,10 @@ dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 
 /*
  * Claim all staged dedup ids, in short holds of the state lock. If one cannot be claimed, give all
- * claims back and return the reason.
+ * claims back and return the reason, with that id in *last.
  */
 static ClaimResult
-dedup_claim_all(uint64 *seq)
+dedup_claim_all(uint64 *seq, const QlogDedup **last)
 {
 	ClaimResult result = CLAIM_DONE;
 
@@ -214,10 +217,34 @@ dedup_claim_all(uint64 *seq)
 		for (int n = 0; n < CLAIMS_STEP && i < qlog_stage.ndedups && result == CLAIM_DONE; n++)
 			result = dedup_claim_one(&qlog_stage.dedups[i++], now, seq);
 		qlog_unlock_state();
+		*last = &qlog_stage.dedups[i - 1];
 	}
 	if (result != CLAIM_DONE)
 		qlog_dedup_end(false);
 	return result;
+}
+
+/*
+ * Sleep until the twin of this push is settled or gone. No id is claimed meanwhile, because giving
+ * a claim back wakes all sleepers, including this one. Takes the state lock.
+ */
+static void
+dedup_await_twin(const QlogDedup *dedup)
+{
+	for (;;)
+	{
+		const QcDedup *twin;
+		bool		busy;
+
+		qlog_lock_state();
+		twin = qc_dedup_find(qlog_state, dedup->partition, dedup->hash, qlog_now_looked(), dedup->window_us);
+		busy = twin != NULL && twin->state != QC_DEDUP_SETTLED;
+		qlog_unlock_state();
+		if (!busy)
+			break;
+		(void) ConditionVariableTimedSleep(&qlog_shared->dedup_cv, WAIT_MS, PG_WAIT_EXTENSION);
+	}
+	ConditionVariableCancelSleep();
 }
 
 /* Raise 23505 if a strict push, as made by queue_transaction, has turned out to be a duplicate. */
@@ -244,6 +271,7 @@ void
 qlog_dedup_claim(void)
 {
 	uint64		seq = 0;
+	const QlogDedup *last = NULL;
 	ClaimResult result;
 
 	if (qlog_stage.ndedups == 0)
@@ -252,14 +280,8 @@ qlog_dedup_claim(void)
 	claim_ops = MemoryContextAllocHuge(qlog_stage_context(),
 									   (Size) qlog_stage.ndedups * sizeof(uint32));
 	nclaims = nattached = nsequenced = 0;
-	result = dedup_claim_all(&seq);
-	if (result == CLAIM_BUSY)
-	{
-		ConditionVariablePrepareToSleep(&qlog_shared->dedup_cv);
-		while ((result = dedup_claim_all(&seq)) == CLAIM_BUSY)
-			(void) ConditionVariableTimedSleep(&qlog_shared->dedup_cv, WAIT_MS, PG_WAIT_EXTENSION);
-		ConditionVariableCancelSleep();
-	}
+	while ((result = dedup_claim_all(&seq, &last)) == CLAIM_BUSY)
+		dedup_await_twin(last);
 	if (result == CLAIM_FULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
