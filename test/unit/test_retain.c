@@ -471,6 +471,30 @@ undone(uint32_t count)
 	machine_settle(&m, machine_log(&m, 90, false, NULL), false);
 }
 
+/* Many undone entries cut the finished messages behind a held one into small pieces. All of them go. */
+static void
+test_small_runs_between_ranges(void)
+{
+	begin();
+	machine_push(&m, 1, 101, 1);
+	CHECK_U64(machine_pop(&m, 1, 101, 10, 1, true), 1);
+	for (uint64_t i = 1; i <= 300; i++)
+	{
+		undone(1);
+		machine_push(&m, 1, 101, 1);
+		CHECK_U64(machine_pop(&m, 1, 101, 10 + i, 1, true), 1);
+		machine_ack(&m, 10 + i, 101, 2 * i, 1);
+	}
+	partition(101)->bytes = 601 * 1000;
+	for (int pass = 0; pass < 300 && judge(101, ALL, 0); pass++)
+	{
+		for (uint32_t i = 0; i < verdict.nranges; i++)
+			gone(101, verdict.ranges[i].first, verdict.ranges[i].count, 0);
+	}
+	CHECK_U64(partition(101)->visible, 1);
+	end();
+}
+
 /* While a dedup id of it could be asked for, an undone entry is told apart from messages that are gone, below the start too. */
 static void
 test_undone_entries_are_remembered(void)
@@ -555,6 +579,7 @@ main(void)
 	UNIT_RUN(test_groups_below_the_start);
 	UNIT_RUN(test_decided_later);
 	UNIT_RUN(test_impossible_removals);
+	UNIT_RUN(test_small_runs_between_ranges);
 	UNIT_RUN(test_undone_entries_are_remembered);
 	UNIT_RUN(test_undone_entries_are_forgotten);
 	UNIT_RUN(test_impossible_drops);

@@ -195,13 +195,16 @@ judge_is_worth_range(const Judge *j, uint64_t from, uint64_t end)
 }
 
 /*
- * Add to the verdict the parts of [from, end) that still hold messages and deserve a range. Sets
+ * Add to the verdict the parts of [from, end) that still hold messages, if the run deserves a
+ * range. It is judged as a whole, because its parts merge with the ranges between them. Sets
  * verdict->more if they do not all fit.
  */
 static void
 judge_add_ranges(Judge *j, QcRetainVerdict *verdict, uint64_t from, uint64_t end)
 {
 	qc_assert(verdict->nranges <= QC_RETAIN_RANGES);
+	if (from >= end || !judge_is_worth_range(j, from, end))
+		return;
 	while ((from = qc_skip_aborted(j->st, j->partition, from)) < end && !verdict->more)
 	{
 		uint64_t	stop = qc_range_next(j->st, j->partition, from);
@@ -211,16 +214,13 @@ judge_add_ranges(Judge *j, QcRetainVerdict *verdict, uint64_t from, uint64_t end
 			stop = end;
 		if (stop - from > UINT32_MAX)
 			stop = from + UINT32_MAX;
-		if (judge_is_worth_range(j, from, stop))
-		{
-			verdict->more = verdict->nranges == QC_RETAIN_RANGES;
-			if (verdict->more)
-				return;
-			range->first = from;
-			range->count = (uint32_t) (stop - from);
-			range->unread = (uint32_t) judge_count_unread(j, from, stop);
-			verdict->nranges++;
-		}
+		verdict->more = verdict->nranges == QC_RETAIN_RANGES;
+		if (verdict->more)
+			return;
+		range->first = from;
+		range->count = (uint32_t) (stop - from);
+		range->unread = (uint32_t) judge_count_unread(j, from, stop);
+		verdict->nranges++;
 		if (stop < end)
 		{
 			j->budget -= j->budget < RANGE_COST ? j->budget : RANGE_COST;
