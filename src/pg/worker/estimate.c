@@ -8,6 +8,7 @@
  */
 #include "pg/worker/checkpoint.h"
 
+#include "access/xact.h"
 #include "utils/memutils.h"
 
 #include "pg/base/times.h"
@@ -42,6 +43,10 @@ estimate_look_ahead(uint64 queue, uint64 group, QcError *err)
 		MemoryContextSwitchTo(caller);
 		error = CopyErrorData();
 		FlushErrorState();
+
+		/* Logging a start in the WAL opens a transaction. */
+		AbortOutOfAnyTransaction();
+		MemoryContextSwitchTo(caller);
 		(void) qc_error_set(err, QC_DAMAGED, "%s%s%s", error->message,
 							error->detail == NULL ? "" : ": ",
 							error->detail == NULL ? "" : error->detail);
