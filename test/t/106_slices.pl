@@ -7,7 +7,7 @@ use warnings;
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('slices');
+my $node = QlogNode->started('slices', init => { allows_streaming => 1 }, conf => ['max_connections = 10']);
 
 # A new queue q whose 6000 messages are out in 60 leases, which the table `held` lists.
 sub fresh
@@ -74,6 +74,38 @@ fresh();
 $node->sql("select queue_nack(lease_id, retry_after => '1h') from held where position % 200 = 0");
 crash_at('commit-event-between-slices', "select queue_purge('q')", 1);
 is(counts(), '3000|3000|0|0', 'so is a purge, which leaves the leased messages');
+
+fresh();
+my $ack = 'select queue_ack(min(lease_id)) from held where position = 0';
+$node->sql("begin; $ack; select queue_seek('q', '', '', 10); commit");
+is($node->sql($ack), 100, 'an ack that commits with a large seek is remembered');
+
+# The decision of a purge has room for two undecided entries per backend. This transaction has more parts than that.
+fresh();
+$node->sql(q{select queue_push('out', '0')});
+my $session = $node->stop_at('commit-event-after-decision',
+	"begin; select queue_purge('out'); select count(queue_push('out', '1', (i / 500)::text, i::text)) from generate_series(1, 100000) i; commit");
+$node->sql(q{select queue_push('q', '0')});    # writes the decision out
+$node->kill9_everything;
+$session->finish;
+$node->start;
+is(counts(), '6001|6000|0|100000', 'a replayed purge keeps all parts of a transaction that was undecided');
+$node->sql("begin; select queue_purge('out'); select count(queue_push('out', '1', (i / 500)::text, 'b' || i)) from generate_series(1, 90000) i; commit");
+is(counts(), '6001|6000|0|90000', 'and so does the purge itself');
+
+# The WAL only refers to a large redrive. A standby that gives it up must give up both of its halves.
+fresh();
+$node->sql("select queue_reject(lease_id) from $leases; select qlog_checkpoint()");
+$node->backup('base');
+my $standby = QlogNode->new('standby');
+$standby->init_from_backup($node, 'base', has_streaming => 1);
+$standby->append_conf('postgresql.conf', 'qlog.allow_gap = on');
+$standby->start;
+$node->sql("select queue_redrive('q', batch => 6000)");
+$node->wait_for_catchup($standby);
 $node->stop;
+$standby->promote;
+is($standby->sql("select ready + dead from qlog_stat_queues where queue = 'q'"), 6000, 'each letter is kept or redriven');
+$standby->stop;
 
 done_testing();

@@ -22,7 +22,7 @@ qc_order_size(const QcPlan *plan, uint32_t transactions)
 	for (uint32_t i = 0; i < plan->neffects; i++)
 	{
 		if (plan->effects[i].kind == QC_EFFECT_PURGE)
-			size += qc_effect_size(QC_EFFECT_PURGE, &purge, transactions);
+			size += qc_effect_size(QC_EFFECT_PURGE, &purge, 2 * transactions);
 	}
 	return size;
 }
@@ -113,8 +113,8 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
 }
 
 /*
- * Visit up to `budget` flights of a cursor and advance *ahead. A seek frees all of them; a purge
- * keeps the leased ones. Needs the exclusive state lock.
+ * Visit up to `budget` flights of a cursor and advance *ahead. A purge keeps the leased ones. A
+ * seek keeps only those of a pinned lease, whose ack must still be remembered. Needs the exclusive state lock.
  */
 static void
 order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
@@ -130,7 +130,7 @@ order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead
 
 		if (flight->lease == 0)
 			qc_cursor_finish(st, cursor, flight);
-		else if (seek)
+		else if (seek && QC_AT(st, QcLease, flight->lease)->pin_seq == 0)
 			qc_lease_drop(st, QC_AT(st, QcLease, flight->lease), flight);
 		flight = next;
 	}

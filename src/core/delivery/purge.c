@@ -94,34 +94,47 @@ purge_is_undecided(const QcUnsettled *unsettled)
 }
 
 /*
- * Do the entry's messages survive? They do if `kept` lists it or, without a list, if it is
- * undecided and not older than the purge.
+ * Do the entry's messages survive? They do if `kept` lists the entry, or parts of its transaction
+ * on both sides of it. Without a list, they do if the entry is undecided and not older than the purge.
  */
 static bool
 purge_keeps_entry(QcState *st, QcPurgeKept kept, uint64_t seq)
 {
+	const QcUnsettled *entry = qc_unsettled_by_seq(st, seq);
+	bool		before = false;
+	bool		after = false;
+
 	if (kept.list == NULL)
-		return seq >= kept.from && purge_is_undecided(qc_unsettled_by_seq(st, seq));
+		return seq >= kept.from && purge_is_undecided(entry);
 	for (uint32_t i = 0; i < kept.list->nitems; i++)
 	{
 		QcPurgeItem item;
+		const QcUnsettled *listed;
 
 		qc_effect_item(kept.list, i, &item);
 		if (item.seq == seq)
 			return true;
+		listed = qc_unsettled_by_seq(st, item.seq);
+		if (entry == NULL || listed == NULL || listed->xid != entry->xid)
+			continue;
+		before |= item.seq < seq;
+		after |= item.seq > seq;
 	}
-	return false;
+	return before && after;
 }
 
-/* Return the position at which the purge stops: that of the first surviving entry, or the end. */
+/*
+ * Return the position at which the purge stops: that of the first surviving entry, or the end.
+ * `known` is the seq of an entry that is known to survive, or 0.
+ */
 static uint64_t
-purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept)
+purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept, uint64_t known)
 {
 	const QcPending *pending = QC_AT(st, QcPending, partition->pending.head);
 
-	while (pending != NULL && (!purge_keeps_entry(st, kept, pending->seq) || QC_MUTATED(QC_MUTANT_PURGE_UNDECIDED)))
+	while (pending != NULL && pending->seq != known && !purge_keeps_entry(st, kept, pending->seq))
 		pending = QC_AT(st, QcPending, pending->of_partition.next);
-	return pending == NULL ? partition->next : pending->first;
+	return pending == NULL || QC_MUTATED(QC_MUTANT_PURGE_UNDECIDED) ? partition->next : pending->first;
 }
 
 /* Update the queue's partitions that hold surviving messages. A lazy update would remove them. */
@@ -138,7 +151,7 @@ purge_spare_kept(QcState *st, const QcQueue *queue, QcPurgeKept kept)
 			QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition);
 
 			if (partition->queue == QC_REF(st, queue) && qc_partition_stale(st, partition))
-				purge_catch_up(st, partition, purge_first_kept(st, partition, kept));
+				purge_catch_up(st, partition, purge_first_kept(st, partition, kept, unsettled->seq));
 		}
 	}
 }
@@ -203,7 +216,7 @@ qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 	queue->visible -= partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), false);
-	purge_drop_below(st, partition, purge_first_kept(st, partition, kept));
+	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, 0));
 	queue->visible += partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), true);
@@ -213,7 +226,7 @@ qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 
 /* Is the entry undecided, with messages in this queue? */
 static bool
-purge_must_list(QcState *st, const QcQueue *queue, const QcUnsettled *unsettled)
+purge_meets_entry(QcState *st, const QcQueue *queue, const QcUnsettled *unsettled)
 {
 	QcRef		of_queue = QC_REF(st, queue);
 	QcRef		ref = purge_is_undecided(unsettled) ? unsettled->pendings : 0;
@@ -222,6 +235,32 @@ purge_must_list(QcState *st, const QcQueue *queue, const QcUnsettled *unsettled)
 		   QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition)->queue != of_queue)
 		ref = QC_AT(st, QcPending, ref)->of_unsettled;
 	return ref != 0;
+}
+
+/* Has the entry's transaction another such entry after it, or before it? */
+static bool
+purge_meets_other_part(QcState *st, const QcQueue *queue, const QcUnsettled *entry, bool after)
+{
+	const QcUnsettled *other = entry;
+
+	while ((other = QC_AT(st, QcUnsettled, after ? other->all.next : other->all.prev)) != NULL)
+	{
+		if (other->xid == entry->xid && purge_meets_entry(st, queue, other))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Is this the first or the last such entry of its transaction? A transaction may have any number
+ * of parts, but the effect has room for only two. They suffice, because parts are settled from one
+ * end, so all parts between them are undecided too.
+ */
+static bool
+purge_must_list(QcState *st, const QcQueue *queue, const QcUnsettled *entry)
+{
+	return purge_meets_entry(st, queue, entry) &&
+		!(purge_meets_other_part(st, queue, entry, false) && purge_meets_other_part(st, queue, entry, true));
 }
 
 void

@@ -67,7 +67,7 @@ extern void qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept 
 
 /*
  * Encode the effect for a purge that happens now: it lists the joint entries with messages in the
- * queue that are not decided, at most as many as there are transactions committing.
+ * queue that are not decided, at most two for each transaction that is committing.
  */
 extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w);
 

@@ -64,7 +64,7 @@
  * stay.
  *
  * purge: The messages of the partition (of all partitions if 0) are removed, except leased
- * messages and those of the listed undecided entries. `entry` is the entry that requested the
+ * messages and those of the listed undecided entries and the parts between them. `entry` is the entry that requested the
  * purge. If it is 0, this entry is the request, and a second purge effect names it once it is
  * decided.
  *

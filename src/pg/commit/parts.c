@@ -240,8 +240,10 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 		}
 		if (part.nops == 0)
 			break;
+
+		/* The whole size decides, or a standby could get the removals without their copies. */
 		parts_log_one(&part, removals ? 0 : at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
-					  flags(xid, part.bytes, part.catalog));
+					  flags(xid, qlog_stage.bytes, part.catalog));
 		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(caller);
