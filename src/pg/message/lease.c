@@ -533,13 +533,13 @@ lease_raise_lost(uint64 lease, const uint8 *id, const char *who)
 				(errcode(QLOG_ERRCODE_LEASE_LOST),
 				 errmsg("lease " INT64_FORMAT " does not hold the messages any more", (int64) lease),
 				 errdetail("%s would acknowledge nothing, so nothing was done.", who),
-				 errhint("Roll back what belongs to the messages; they are delivered again, or were answered before.")));
+				 errhint("Roll back the work for these messages. A message that left the lease was answered before or will be delivered again.")));
 	ereport(ERROR,
 			(errcode(QLOG_ERRCODE_LEASE_LOST),
 			 errmsg("lease " INT64_FORMAT " does not hold message %s", (int64) lease,
 					DatumGetCString(DirectFunctionCall1(uuid_out, PointerGetDatum(id)))),
 			 errdetail("%s would acknowledge a part of what it names, so nothing was done.", who),
-			 errhint("Roll back what belongs to the messages; they are delivered again, or were answered before.")));
+			 errhint("Roll back the work for these messages. A message that left the lease was answered before or will be delivered again.")));
 }
 
 int64
