@@ -70,11 +70,16 @@ has_main := ^(int[[:space:]]+)?main[(]
 test_main := $(if $(test_src),$(shell grep -lE '$(has_main)' $(test_src)))
 test_help := $(filter-out $(test_main),$(test_src))
 
+# Of the simulator, other tests use only its disk and its store. They need not wait for the rest to be built.
+sim_devices := $(patsubst %,test/sim/sim_%.c,disk content control crash names store)
+sim_help := $(filter-out $(sim_devices),$(filter test/sim/%,$(test_help)))
+
 objects = $(patsubst %.c,$(B)/%.o,$(1))
 programs = $(patsubst %.c,$(B)/%,$(filter test/$(1)/%,$(test_main)))
 
 core_lib := $(B)/libqlogcore.a
 test_lib := $(B)/libqlogtest.a
+sim_lib := $(B)/libqlogsim.a
 OBJS = $(call objects,$(pg_src))
 SCRIPTS_built = src/bin/qlog_dump
 EXTRA_CLEAN = build
@@ -200,15 +205,15 @@ $(B)/test/%.o: test/%.c $(B)/compile.flags
 	$(call compile,$(test_flags))
 
 $(core_lib): $(call objects,$(core_src))
+$(test_lib): $(call objects,$(filter-out $(sim_help),$(test_help)))
+$(sim_lib): $(call objects,$(sim_help))
+$(core_lib) $(test_lib) $(sim_lib):
 	rm -f $@
 	ar rcs $@ $^
 
-$(test_lib): $(call objects,$(test_help))
-	rm -f $@
-	ar rcs $@ $^
-
+$(call programs,sim): $(sim_lib)
 $(patsubst %.c,$(B)/%,$(test_main)): %: %.o $(test_lib) $(core_lib)
-	$(CC) $(core_flags) -o $@ $(filter %.o,$^) $(test_lib) $(core_lib) $(core_libs) -lpthread -lm
+	$(CC) $(core_flags) -o $@ $(filter %.o,$^) $(filter $(sim_lib),$^) $(test_lib) $(core_lib) $(core_libs) -lpthread -lm
 
 # The simulator's test of itself: files that can have deliberate faults, compiled with them (core/base/mutant.h).
 mutants := $(patsubst %.c,$(B)/mutant/%.o,$(if $(test_src),$(shell grep -lw QC_MUTATED src/core/*/*.c test/sim/*.c)))
