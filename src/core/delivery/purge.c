@@ -93,6 +93,21 @@ purge_is_undecided(const QcUnsettled *unsettled)
 	return unsettled != NULL && unsettled->xid != 0 && unsettled->decided == 0;
 }
 
+/* Does the purge effect list this entry? */
+static bool
+purge_lists(const QcEffect *purge, uint64_t seq)
+{
+	for (uint32_t i = 0; i < purge->nitems; i++)
+	{
+		QcPurgeItem item;
+
+		qc_effect_item(purge, i, &item);
+		if (item.seq == seq)
+			return true;
+	}
+	return false;
+}
+
 /*
  * Do the entry's messages survive? They do if `kept` lists the entry, or parts of its transaction
  * on both sides of it. Without a list, they do if the entry is undecided and not older than the purge.
@@ -106,19 +121,17 @@ purge_keeps_entry(QcState *st, QcPurgeKept kept, uint64_t seq)
 
 	if (kept.list == NULL)
 		return seq >= kept.from && purge_is_undecided(entry);
-	for (uint32_t i = 0; i < kept.list->nitems; i++)
+	if (purge_lists(kept.list, seq))
+		return true;
+	if (entry == NULL || entry->xid == 0)
+		return false;
+	for (const QcUnsettled *part = QC_AT(st, QcUnsettled, st->unsettled.head); part != NULL;
+		 part = QC_AT(st, QcUnsettled, part->all.next))
 	{
-		QcPurgeItem item;
-		const QcUnsettled *listed;
-
-		qc_effect_item(kept.list, i, &item);
-		if (item.seq == seq)
-			return true;
-		listed = qc_unsettled_by_seq(st, item.seq);
-		if (entry == NULL || listed == NULL || listed->xid != entry->xid)
+		if (part->xid != entry->xid || !purge_lists(kept.list, part->seq))
 			continue;
-		before |= item.seq < seq;
-		after |= item.seq > seq;
+		before |= part->seq < seq;
+		after |= part->seq > seq;
 	}
 	return before && after;
 }
