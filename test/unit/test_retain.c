@@ -471,6 +471,21 @@ undone(uint32_t count)
 	machine_settle(&m, machine_log(&m, 90, false, NULL), false);
 }
 
+/* A replay has no credit. Without memory for a range it changes nothing, and has the start refused. */
+static void
+test_replay_without_memory(void)
+{
+	begin();
+	machine_push(&m, 1, 101, 5);
+	while (qc_mem_alloc(&m.st->mem, QC_CLASS_PENDING) != 0)
+		continue;
+	qc_retain_undo(m.st, partition(101), 1, false);
+	qc_retain_range(m.st, partition(101), 3, 4, false);
+	CHECK_U64(m.st->effect_lost, 1);
+	CHECK_U64(partition(101)->visible, 5);
+	machine_end(&m);
+}
+
 /* Many undone entries cut the finished messages behind a held one into small pieces. All of them go. */
 static void
 test_small_runs_between_ranges(void)
@@ -579,6 +594,7 @@ main(void)
 	UNIT_RUN(test_groups_below_the_start);
 	UNIT_RUN(test_decided_later);
 	UNIT_RUN(test_impossible_removals);
+	UNIT_RUN(test_replay_without_memory);
 	UNIT_RUN(test_small_runs_between_ranges);
 	UNIT_RUN(test_undone_entries_are_remembered);
 	UNIT_RUN(test_undone_entries_are_forgotten);

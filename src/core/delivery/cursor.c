@@ -136,7 +136,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 
 		if (flight == NULL)
 		{
-			st->answer_lost = 1;
+			st->effect_lost = 1;
 			return false;
 		}
 		if (cursor->fetch < partition->stable && group->nready > 0)

@@ -23,7 +23,7 @@ extern void qc_cursor_clear(QcState *st, QcCursor *cursor);
 /*
  * Finish positions [first, first + count), whichever lease holds them. Recovery needs this if the
  * delivery itself was lost. Lower positions that were never delivered become flights that can be
- * taken again. Returns false and sets QcState.answer_lost if the state memory is full.
+ * taken again. Returns false and sets QcState.effect_lost if the state memory is full.
  */
 extern bool qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count);
 

@@ -110,6 +110,25 @@ qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
 	qc_dirty_partition(st, partition);
 }
 
+/*
+ * Is there memory for a range? A replay has no credit. If it finds none, the removal is left out,
+ * which keeps the counts right, and the start is refused at its end.
+ */
+static bool
+retain_has_room(QcState *st, bool credited)
+{
+	QcRef		trial;
+
+	if (credited)
+		return true;
+	trial = qc_mem_alloc(&st->mem, QC_CLASS_PENDING);
+	if (trial == 0)
+		st->effect_lost = 1;
+	else
+		qc_mem_free(&st->mem, QC_CLASS_PENDING, trial);
+	return trial != 0;
+}
+
 void
 qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool credited)
 {
@@ -117,7 +136,7 @@ qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t en
 	qc_partition_touch(st, partition);
 	if (first < partition->start)
 		first = partition->start;
-	if (first >= end)
+	if (first >= end || !retain_has_room(st, credited))
 		return;
 	retain_uncount(st, partition, first, end);
 	qc_range_add(st, partition, first, end, true, credited);
@@ -141,6 +160,8 @@ qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool cred
 {
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
+	if (!retain_has_room(st, credited))
+		return;
 	retain_uncount(st, partition, position, position + 1);
 	qc_range_add(st, partition, position, position + 1, false, credited);
 	retain_move_cursors(st, partition);

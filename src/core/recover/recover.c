@@ -225,7 +225,7 @@ recover_decide_and_finish(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = qc_recover_decide(rc, err);
 
-	if (status == QC_OK && rc->r->st->answer_lost)
+	if (status == QC_OK && rc->r->st->effect_lost)
 		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	return status == QC_OK ? qc_recover_finish(rc, err) : status;
 }

@@ -650,7 +650,7 @@ typedef struct QcState
 	QcRef		dead_queues;	/* dropped, rows left to free; through QcQueue.name_next */
 	QcRef		dead_groups;	/* dropped or replaced, rows left to free; through QcGroup.next */
 	uint32_t	estimates;		/* QcEstimates */
-	uint32_t	answer_lost;	/* 1 = an answer was not applied for lack of memory */
+	uint32_t	effect_lost;	/* 1 = an effect was not applied for lack of memory */
 	uint32_t	npins;			/* sum of QcQueue.pins */
 	uint32_t	credited_cursors;	/* credited for pushes whose credit is older than a group */
 
