@@ -170,5 +170,14 @@ $small->kill9_everything;
 $small->start;
 is($small->sql("select queue_push('off', '1', dedup_id => 'a') in (select message_id from queue_peek('off'))"), 'f', 'a new message');
 is($small->sql("select count(*) || ' ' || count(distinct dedup_id) from queue_peek('off')"), '4 1', 'beside those of before');
+
+# The copies that a redrive makes need no room at a start, in their own queue or in another.
+$small->sql(q{select queue_create('again'); select count(queue_push('again', '1', dedup_id => i::text)) from generate_series(1, 700) i});
+$small->sql("select queue_reject(min(lease_id)) from queue_pop('again', 700); select queue_redrive('again', batch => 700, to_queue => '$_')")
+  foreach 'again', 'off';
+$small->kill9_everything;
+$small->start;
+is($small->sql("select from queue_push('again', '1', dedup_id => '7'); select ready from qlog_stat_queues where queue in ('again', 'off') order by queue"),
+	"0\n704", 'after two redrives and a crash the ids fit, and are known');
 $small->stop;
 done_testing();

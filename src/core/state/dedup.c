@@ -266,8 +266,17 @@ bool
 qc_dedup_load(QcState *st, QcQueue *queue, uint64_t partition, const uint8_t *hash,
 			  const uint8_t *id, int64_t created_at)
 {
-	QcRef		ref = qc_dedup_claim(st, partition, hash, id);
+	QcRef		ref;
 
+	/* A redriven message is in the log several times, but took only one record while it lived. */
+	for (const QcDedup *known = QC_AT(st, QcDedup, *dedup_bucket(st, partition, hash)); known != NULL;
+		 known = QC_AT(st, QcDedup, known->next))
+	{
+		if (known->partition == partition && memcmp(known->hash, hash, QC_HASH_SIZE) == 0 &&
+			memcmp(known->id, id, QC_ID_SIZE) == 0)
+			return true;
+	}
+	ref = qc_dedup_claim(st, partition, hash, id);
 	if (ref == 0)
 		return false;
 	QC_AT(st, QcDedup, ref)->pushed_at = qc_dedup_time(id, created_at);

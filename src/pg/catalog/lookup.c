@@ -231,7 +231,7 @@ qlog_queue_seen(uint64 id, Oid owner, uint8 flags)
 }
 
 bool
-qlog_queue_shows_leases(uint64 id, Oid owner, uint8 flags)
+qlog_queue_shows_ids(uint64 id, Oid owner, uint8 flags)
 {
 	QlogQueue	queue = {.owner = owner};
 

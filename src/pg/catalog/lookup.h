@@ -40,8 +40,11 @@ extern void qlog_queue_for_push(QlogName name, QlogQueue *queue);
 /* Like qlog_acl_sees, given fields copied from the state. The ACL is looked up if needed. */
 extern bool qlog_queue_seen(uint64 id, Oid owner, uint8 flags);
 
-/* Likewise for lease ids, which are shown to roles that may pop, manage or monitor. */
-extern bool qlog_queue_shows_leases(uint64 id, Oid owner, uint8 flags);
+/*
+ * Likewise for the ids of leases and messages, which are shown to roles that may pop, manage or
+ * monitor. A role that may only push could cancel the messages of others by their ids.
+ */
+extern bool qlog_queue_shows_ids(uint64 id, Oid owner, uint8 flags);
 
 /* zstd level for pushes to the queue. */
 extern int	qlog_queue_level(const QlogQueue *queue);

@@ -286,6 +286,7 @@ dead_put_group(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup
 	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "qlog_dead_letters row",
 											  ALLOCSET_DEFAULT_SIZES);
 	LetterWalk *walk = dead_begin_walk(group->side);
+	bool		show_id = qlog_queue_shows_ids(queue->queue.id, queue->queue.owner, queue->queue.flags);
 
 	while (dead_next_letters(walk))
 	{
@@ -300,6 +301,7 @@ dead_put_group(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup
 			values[COLUMN_QUEUE] = qlog_text_datum(queue->name.text, queue->name.len);
 			values[COLUMN_GROUP] = qlog_text_datum(group->name, group->name_len);
 			dead_form_letter(&walk->letters[i], show_payload, values, nulls);
+			nulls[COLUMN_MESSAGE_ID] |= !show_id;
 			tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 			MemoryContextReset(row);
 		}
@@ -516,7 +518,11 @@ dead_redrive_letter(const Removal *removal, const Letter *letter)
 	if (removal->to.id == removal->queue.id)
 		qlog_stage_moved(&target, &message);
 	else
+	{
+		/* The other queue has not claimed the dedup id, so a start must not find it there. */
+		message.dedup_len = 0;
 		qlog_stage_message(&target, &message);
+	}
 	return true;
 }
 

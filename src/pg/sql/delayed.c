@@ -13,6 +13,7 @@
 #include "pg/base/row.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
+#include "pg/catalog/lookup.h"
 #include "pg/message/delayed.h"
 #include "pg/shared/gate.h"
 
@@ -65,7 +66,8 @@ delayed_set_content(DelayedRow *row, const QcMessage *message)
  * are set. No lock is held.
  */
 static void
-delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delayed, bool content)
+delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delayed, bool id,
+				bool content)
 {
 	DelayedRow	row = {0};
 	QcMessage	message;
@@ -83,7 +85,8 @@ delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delaye
 	delayed_set(&row, COLUMN_DELIVER_AT, TimestampTzGetDatum(qlog_timestamptz(delayed->due)));
 	if (status == QC_OK)
 	{
-		delayed_set(&row, COLUMN_MESSAGE_ID, PointerGetDatum(message.id));
+		if (id)
+			delayed_set(&row, COLUMN_MESSAGE_ID, PointerGetDatum(message.id));
 		delayed_set(&row, COLUMN_PUSHED_AT, TimestampTzGetDatum(qlog_timestamptz(created_at)));
 		if (message.flags & QC_FRAME_EXPIRES)
 			delayed_set(&row, COLUMN_EXPIRES_AT, TimestampTzGetDatum(qlog_timestamptz(message.expires_at)));
@@ -97,6 +100,7 @@ delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delaye
 static void
 delayed_put_queue(ReturnSetInfo *result, const QlogListed *queue)
 {
+	bool		ids = qlog_queue_shows_ids(queue->queue.id, queue->queue.owner, queue->queue.flags);
 	bool		content = qlog_acl_has(&queue->queue, GetUserId(), QLOG_POP, ACLMASK_ANY);
 	QlogDelayedWalk *walk = qlog_delayed_begin(queue->queue.id);
 	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "qlog_delayed_messages row",
@@ -108,7 +112,7 @@ delayed_put_queue(ReturnSetInfo *result, const QlogListed *queue)
 		for (uint32 i = 0; i < walk->n; i++)
 		{
 			CHECK_FOR_INTERRUPTS();
-			delayed_put_row(result, queue->name, &walk->messages[i], content);
+			delayed_put_row(result, queue->name, &walk->messages[i], ids, content);
 			MemoryContextReset(row);
 		}
 	}

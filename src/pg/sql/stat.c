@@ -331,7 +331,7 @@ stat_put_lease(ReturnSetInfo *result, const LeaseRow *row, TimestampTz now, int6
 	Datum		values[9];
 	bool		nulls[9] = {false};
 
-	nulls[0] = !qlog_queue_shows_leases(row->queue_id, row->owner, row->flags);
+	nulls[0] = !qlog_queue_shows_ids(row->queue_id, row->owner, row->flags);
 	values[0] = Int64GetDatum((int64) row->lease.id);
 	values[1] = qlog_text_datum(row->queue, row->queue_len);
 	values[2] = qlog_text_datum(row->group, row->group_len);

@@ -363,7 +363,7 @@ stat_put_blocks(ReturnSetInfo *result, uint64 id, const GroupRow *group, Partiti
 
 	for (uint64 after = 0; (n = stat_copy_partitions(id, after, group, &name, rows)) > 0; after = rows[n - 1].id)
 	{
-		bool		shows_leases = qlog_queue_shows_leases(id, name.owner, name.flags);
+		bool		shows_leases = qlog_queue_shows_ids(id, name.owner, name.flags);
 
 		CHECK_FOR_INTERRUPTS();
 		for (uint32 i = 0; i < n; i++)
