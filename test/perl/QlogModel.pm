@@ -128,7 +128,7 @@ sub deliver
 	{
 		my ($n, $p, $attempt) = @$row;
 
-		return "message $n delivered from '$p'" unless $may{$p} && $self->{partition}{$n} eq $p;
+		return "message $n delivered from '$p'" unless $may{$p} && ($self->{partition}{$n} // 'a purge') eq $p;
 		return "message $n of '$p' is " . ($state->{$n} // 'unknown') . ' and was delivered'
 		  unless grep { $_ == $n } @{ $may{$p} };
 		return "message $n of '$p' delivered where $may{$p}[0] comes next" if $p ne '' && $n != $may{$p}[0];
@@ -290,7 +290,11 @@ sub purge
 
 			$state->{$n} = 'done' if $state->{$n} eq 'ready';
 		}
+		delete $self->{partition}{$n} unless grep { $self->{state}{$_}{$n} eq 'leased' } @{ $self->{groups} };
 	}
+
+	# Messages that cannot come back are forgotten, so that a long run keeps its pace.
+	$self->{order}{$_} = [ grep { exists $self->{partition}{$_} } @{ $self->{order}{$_} } ] foreach @partitions;
 	return;
 }
 

@@ -295,8 +295,9 @@ sub do_nack
 	my ($client, $queue) = @_;
 	my ($lease, $left, $some) = choose_lease($client, $queue);
 
-	# What it has answered itself would be given back with the rest.
-	return unless defined $lease && @$some && @$left == @{ $models{$queue}{leases}{$lease}{ns} };
+	# A nack in front of the transaction's own answer is refused, even if another session has finished that message since.
+	return unless defined $lease && @$some;
+	return if $client->{tx} && grep { $_->[1] eq $lease } @{ $client->{answers} };
 	my @back = $models{$queue}->nacked($lease, @$some);
 	my $ids = @$some == @$left ? 'null' : ids_of($queue, @$some);
 	my $n = value($client, "select queue_nack($lease, $ids)");
