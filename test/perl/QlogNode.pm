@@ -308,7 +308,10 @@ sub kill9_everything
 	$self->wait_until(sub { (_stat($postmaster))[0] =~ /^[TZX]/ }, 'the postmaster to stop');
 	my @pids = process_tree($postmaster);
 	note 'killing ' . scalar(@pids) . ' processes of ' . $self->name;
-	kill 'KILL', @pids;
+
+	# A child that ran between two of the kills would notice the postmaster's death and log its rollback.
+	kill 'STOP', @pids;
+	kill 'KILL', reverse @pids;
 	$self->wait_until(sub { !grep { process_alive($_) } @pids }, 'the killed to die');
 	$self->{_frozen} = [];
 	$self->{_pid} = undef;
