@@ -409,7 +409,8 @@ test_judging(void)
 	for (uint64_t p = 2; p < 2 * (uint64_t) many; p += 2)
 		(void) qc_cursor_done(m.st, QC_AT(m.st, QcCursor, partition()->cursors), p, 1);
 	hold_begin();
-	CHECK(!qc_retain_judge(m.st, partition(), &bounds, &verdict));
+	CHECK(qc_retain_judge(m.st, partition(), &bounds, &verdict));
+	CHECK(verdict.more && verdict.ranges[0].first == 2);
 	hold_end();
 	expect_holds("judging between ranges", 2 * HOLD_STEPS);
 	machine_end(&m);
