@@ -38,11 +38,15 @@ sub offending_functions
 # Rooms and circles
 # ------------------------------------------------------------------------------------------------
 
-# A file uses the headers that it includes, and the files that define the functions that it calls.
+# A file uses the headers that it includes, and the files that define the functions that it calls. An
+# inline function of a header counts as a function of the .c file beside it, so that it cannot hide a circle.
 my (%home, %uses, @roomless);
 foreach my $file (@src)
 {
-	$home{ $_->{name} } = $file foreach grep { !$_->{static} } @{ $functions{$file} };
+	my $source = $file =~ s/\.h$/.c/r;
+
+	$home{ $_->{name} } = -f $source ? $source : $file
+	  foreach grep { !$_->{static} || $file ne $source } @{ $functions{$file} };
 }
 foreach my $file (@src)
 {

@@ -5,6 +5,7 @@
 #include "machine.h"
 
 #include "core/delivery/due.h"
+#include "core/state/alarm.h"
 #include "core/state/timer.h"
 
 #define HOUR_US (INT64_C(3600) * 1000000)

@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "core/state/alarm.h"
 #include "core/state/block.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"

@@ -9,9 +9,7 @@
 #include "core/base/mutant.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
-#include "core/delivery/group.h"
 #include "core/delivery/ready.h"
-#include "core/delivery/standing.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
 

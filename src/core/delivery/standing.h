@@ -67,13 +67,6 @@ extern void qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, u
 extern uint32_t qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX],
 							  uint32_t *nasked);
 
-/* Does the group have partitions left to scan? */
-static inline bool
-qc_group_scanning(const QcGroup *group)
-{
-	return group->state == QC_GROUP_LIVE && group->start != QC_START_NEW;
-}
-
 /* Is the group's lag only an upper bound, because its rule may skip some unscanned messages? */
 static inline bool
 qc_group_estimates(const QcGroup *group)
@@ -88,12 +81,5 @@ qc_group_estimates(const QcGroup *group)
  * at once until one is made. Only one process may walk, and it holds the lock exclusively.
  */
 extern QcStatus qc_group_next_estimate(QcState *st, uint64_t *queue_id, uint64_t *group_id);
-
-/* Messages that the group has not finished. */
-static inline uint64_t
-qc_group_lag(const QcGroup *group)
-{
-	return group->nready + group->nleased + group->nwaiting + group->unscanned;
-}
 
 #endif							/* QC_DELIVERY_STANDING_H */

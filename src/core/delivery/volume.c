@@ -6,7 +6,6 @@
 
 #include <assert.h>
 
-#include "core/delivery/standing.h"
 #include "core/state/index.h"
 
 /* Return bytes * n / of, rounded down and at most `bytes`. */

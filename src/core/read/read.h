@@ -145,10 +145,7 @@ extern bool qc_read_idx_right(QcFiles *files, uint64_t log, uint64_t file);
 extern QcStatus qc_read_build(QcFiles *files, uint64_t log, uint64_t file, unsigned what,
 							  QcError *err);
 
-static inline QcStatus
-qc_read_build_idx(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
-{
-	return qc_read_build(files, log, file, QC_BUILD_IDX, err);
-}
+/* The same for the .qidx alone. */
+extern QcStatus qc_read_build_idx(QcFiles *files, uint64_t log, uint64_t file, QcError *err);
 
 #endif							/* QC_READ_READ_H */

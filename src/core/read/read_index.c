@@ -777,3 +777,9 @@ qc_read_build(QcFiles *files, uint64_t log, uint64_t file, unsigned what, QcErro
 	free(list.entries);
 	return status;
 }
+
+QcStatus
+qc_read_build_idx(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
+{
+	return qc_read_build(files, log, file, QC_BUILD_IDX, err);
+}

@@ -850,4 +850,18 @@ qc_hash_id(uint64_t id)
 	return id;
 }
 
+/* Does the group have partitions left to scan? */
+static inline bool
+qc_group_scanning(const QcGroup *group)
+{
+	return group->state == QC_GROUP_LIVE && group->start != QC_START_NEW;
+}
+
+/* Messages that the group has not finished. */
+static inline uint64_t
+qc_group_lag(const QcGroup *group)
+{
+	return group->nready + group->nleased + group->nwaiting + group->unscanned;
+}
+
 #endif							/* QC_STATE_STATE_H */

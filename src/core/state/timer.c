@@ -11,6 +11,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "core/state/alarm.h"
 #include "core/state/steps.h"
 #include "core/state/tree.h"
 #include "core/state/wait.h"

@@ -42,16 +42,6 @@ extern int64_t qc_timers_rest(QcState *st);
 /* Note that the timer worker is awake and needs no alarms. */
 extern void qc_timers_awake(QcState *st);
 
-/* Raise the alarm if the timer worker would sleep past `when`. INT64_MIN means now. */
-static inline void
-qc_timers_call(QcState *st, int64_t when)
-{
-	if (when >= st->rest_until)
-		return;
-	st->rest_until = INT64_MIN;
-	st->alarm = 1;
-}
-
 /*
  * When qc_timers_run should be called next, INT64_MAX if no timer is armed; may be early, never
  * late.

@@ -12,7 +12,7 @@
 #include <stddef.h>
 
 #include "core/format/effect.h"
-#include "core/state/timer.h"
+#include "core/state/alarm.h"
 
 #define OF_GROUP	offsetof(QcWaiter, of_group)
 #define OF_ALL		offsetof(QcWaiter, of_all)
