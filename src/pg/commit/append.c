@@ -23,14 +23,19 @@
 /* The newest entry of this process. */
 static uint64 last_seq;
 
-/* A process that exits after the checkpointer worker has gone must flush its entries itself. */
+void
+qlog_append_flush_if_leaving(void)
+{
+	if (pg_atomic_read_u32(&qlog_shared->leaving) != 0 && qc_ring_durable(qlog_ring) < last_seq)
+		qlog_flush(last_seq);
+}
+
 static void
 append_flush_at_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	if (pg_atomic_read_u32(&qlog_shared->leaving) != 0 && qc_ring_durable(qlog_ring) < last_seq)
-		qlog_flush(last_seq);
+	qlog_append_flush_if_leaving();
 }
 
 /*

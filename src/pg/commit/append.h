@@ -86,4 +86,7 @@ extern void qlog_settle(QcRef unsettled, bool committed, uint64 lsn);
 /* Settle a queue-only entry as committed; if sync is set, make it durable first.  Never raises. */
 extern void qlog_settle_queue_only(const QcPlan *plan, bool sync);
 
+/* Flush the entries of an exiting process if the checkpointer has gone. Never raises. */
+extern void qlog_append_flush_if_leaving(void);
+
 #endif							/* QLOG_COMMIT_APPEND_H */

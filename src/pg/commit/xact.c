@@ -9,6 +9,7 @@
 #include "access/transam.h"
 #include "access/xact.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "utils/memutils.h"
 
 #include "pg/base/report.h"
@@ -591,6 +592,10 @@ xact_abort(void)
 			qlog_log_abandon(qlog_stage.changes[i].queue.log);
 	}
 	qlog_xact_leases_abort(0);
+
+	/* PostgreSQL aborts an exiting session only after our own exit callback has run. */
+	if (proc_exit_inprogress)
+		qlog_append_flush_if_leaving();
 	xact_reset();
 }
 
