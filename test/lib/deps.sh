@@ -5,6 +5,8 @@
 #   deps.sh build   to build it, install it and try it out (make demo)
 #   deps.sh test    that and what only the tests use (make test)
 #
+# Further arguments name more packages. VERSION in such a name stands for the version of PostgreSQL.
+#
 # Silent and quick when nothing is missing: a few dpkg-query, no network, no privilege. Otherwise
 # apt-get runs, as root directly and else through sudo. The PostgreSQL package would create and
 # start a cluster "main" when it is first installed, and the PgBouncer package its daemon; the one is
@@ -13,6 +15,7 @@
 set -eu
 
 kind=${1:-test}
+more=("${@:2}")
 pg_config=${PG_CONFIG:-pg_config}
 
 say() { printf 'deps: %s\n' "$*" >&2; }
@@ -52,7 +55,7 @@ find_packages() {
   local clang
   find_pg_version || return
   packages=(${pg_version:+postgresql-$pg_version postgresql-server-dev-$pg_version}
-    liblmdb-dev libzstd-dev libxxhash-dev libkrb5-dev gcc libc6-dev make perl procps util-linux)
+    liblmdb-dev libzstd-dev libxxhash-dev libkrb5-dev gcc libc6-dev make perl procps util-linux "${more[@]/VERSION/$pg_version}")
   [ "$kind" = test ] || return 0
   clang=$(number_in clang clang-)
   [ -n "$clang" ] || return

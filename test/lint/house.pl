@@ -139,7 +139,7 @@ rule('a static function carries a word of its file or room',
 
 {
 	my %count;
-	my @tests = grep { m{^test/t/} } @tracked;
+	my @tests = grep { m{^test/(?:t|long)/} } @tracked;
 
 	$count{ (m{/(\d+)_})[0] // '' }++ foreach @tests;
 	rule('each TAP test has a number of its own', grep { !m{/(\d{3})_\w+\.pl$} || $count{$1} > 1 } @tests);

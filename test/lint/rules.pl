@@ -260,7 +260,7 @@ rule('no return or goto out of PG_TRY',
 # doc/protocol.md: comments cite its rules by name, and it cites tests. No comment or page names a page or a file that is not there.
 {
 	my (%rule, @unknown, @untested, @dangling);
-	my %place = (unit => 'test/unit/', tap => 'test/t/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
+	my %place = (unit => 'test/unit/', tap => 'test/t/', long => 'test/long/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
 	my @pages = grep { m{^(?:README|doc/.*|test/.*README|test/CASES)\.md$} } @tracked;
 
 	each_line(text_of('doc/protocol.md'), sub {
