@@ -41,7 +41,8 @@ typedef enum QcOptionType
 	OPTION(12, PARTITION_IDLE, "partition_idle", INTERVAL, 30 * QC_DAY, QC_SECOND, QC_FOREVER) \
 	OPTION(13, COMPRESSION_LEVEL, "compression_level", COUNT, -1, -1, 19) \
 	OPTION(14, DEDUP_SINCE, "dedup_since", COUNT, 0, 0, INT64_MAX) \
-	OPTION(15, AUTO_SUBSCRIBE, "auto_subscribe", BOOL, 0, 0, 1)
+	OPTION(15, AUTO_SUBSCRIBE, "auto_subscribe", BOOL, 0, 0, 1) \
+	OPTION(16, NOTIFY, "notify", BOOL, 0, 0, 1)
 
 typedef enum QcOption
 {

@@ -4,7 +4,10 @@
  */
 #include "pg/message/message.h"
 
+#include "access/xact.h"
+#include "commands/async.h"
 #include "common/int.h"
+#include "parser/scansup.h"
 #include "utils/builtins.h"
 
 #include "pg/base/compat.h"
@@ -16,6 +19,7 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/shmem.h"
 
+#define CHANNEL_PREFIX "qlog."
 #define DEDUP_ID_MAX 1024
 #define INTERVAL_MAX (36500 * QC_DAY)	/* of delay and ttl */
 
@@ -46,6 +50,25 @@ qlog_payload_dedup(QlogPayload *payload, Datum dedup_id)
 		qlog_arg_invalid("dedup_id", "It may have up to 1024 bytes.");
 	payload->dedup_id = VARDATA_ANY(value);
 	payload->dedup_len = (uint16) len;
+}
+
+/*
+ * NOTIFY would assign a transaction id after our PRE_COMMIT callback. Assigning it now makes the
+ * commit joint, so it needs one sync instead of two under PostgreSQL's lock for notifications.
+ */
+void
+qlog_push_notify(const QlogQueue *queue, QlogName queue_name)
+{
+	char		channel[sizeof(CHANNEL_PREFIX) + QLOG_NAME_MAX];
+	char		payload[QLOG_NAME_MAX + 1];
+
+	if (queue->options.value[QC_OPT_NOTIFY] == 0)
+		return;
+	snprintf(payload, sizeof(payload), "%.*s", QLOG_NAME(queue_name));
+	snprintf(channel, sizeof(channel), CHANNEL_PREFIX "%s", payload);
+	truncate_identifier(channel, (int) strlen(channel), false);
+	(void) GetTopTransactionId();
+	Async_Notify(channel, payload);
 }
 
 /* Compute the due time from deliver_at, delay or the queue's option. It is never before now. */
@@ -89,6 +112,8 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 	}
 	if (target->due > now)
 		target->side = qlog_delay_side(queue, queue_name);
+	else
+		qlog_push_notify(queue, queue_name);
 }
 
 /*

@@ -46,8 +46,8 @@ enum
 /*
  * Set the due time and the expiry of the messages for this target. `times` has QLOG_TIME_COUNT
  * arguments, or is NULL. Without deliver_at and delay, the queue's option "delay" applies. A
- * message that is due already does not wait. Raises 22023 for an infinite time, an interval out of
- * range, or both deliver_at and delay.
+ * message that is due already does not wait, and is announced with qlog_push_notify. Raises 22023
+ * for an infinite time, an interval out of range, or both deliver_at and delay.
  */
 extern void qlog_delay_target(const QlogQueue *queue, QlogName queue_name,
 							  const NullableDatum *times, QlogTarget *target);
@@ -57,5 +57,12 @@ extern void qlog_delay_target(const QlogQueue *queue, QlogName queue_name,
  * 22023 if it is empty or too long.
  */
 extern void qlog_payload_dedup(QlogPayload *payload, Datum dedup_id);
+
+/*
+ * If the queue has the option "notify", notify its listeners at COMMIT. The channel is "qlog." and
+ * the queue's name, shortened as LISTEN shortens it. PostgreSQL merges repeated notifications, and
+ * discards them at a rollback.
+ */
+extern void qlog_push_notify(const QlogQueue *queue, QlogName queue_name);
 
 #endif							/* QLOG_MESSAGE_MESSAGE_H */

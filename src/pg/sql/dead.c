@@ -25,8 +25,10 @@
 #include "pg/commit/flush.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/group.h"
+#include "pg/message/message.h"
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
+#include "pg/message/message.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/side_queue.h"
@@ -499,6 +501,7 @@ dead_find_target(const Removal *removal, const Letter *letter, const QcMessage *
 	else
 		name = qlog_partition_name(dead_partition_datum(letter->target, &gone));
 	qlog_partition_for_push(&removal->to, removal->to_name, name, target);
+	qlog_push_notify(&removal->to, removal->to_name);
 }
 
 /* Stage the copy of one letter. Returns false if it has no payload to deliver. */
