@@ -21,7 +21,7 @@
 
 EXTENSION = qlog
 MODULE_big = qlog
-DATA = $(wildcard sql/qlog--*.sql)
+DATA = $(wildcard sql/qlog--*.sql sql/qlog_router--*.sql) sql/qlog_router.control
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
 # fails when one is missing here.

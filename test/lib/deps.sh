@@ -60,6 +60,7 @@ find_packages() {
   clang=$(number_in clang clang-)
   [ -n "$clang" ] || return
   packages+=(clang "libclang-rt-$clang-dev" libc6-dbg binutils libipc-run-perl python3 spin valgrind pgbouncer)
+  packages+=(${pg_version:+postgresql-$pg_version-plproxy})
 
   # From PostgreSQL 16 on it comes with PostgreSQL, in a version that formats otherwise; where there is none, lint skips it.
   ! { dpkg-query -W pg-bsd-indent || apt-cache show pg-bsd-indent; } >/dev/null 2>&1 || packages+=(pg-bsd-indent)

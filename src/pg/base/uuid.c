@@ -37,12 +37,15 @@ uuid_take_random(void *out, size_t len)
 }
 
 uint64
-qlog_random(void)
+qlog_random(int bits)
 {
 	uint64		value = 0;
 
 	while (value == 0)
+	{
 		uuid_take_random(&value, sizeof(value));
+		value >>= 64 - bits;
+	}
 	return value;
 }
 

@@ -15,7 +15,7 @@
  */
 extern void qlog_uuid_make(uint8 id[QLOG_UUID_SIZE]);
 
-/* Nonzero random 64 bits from the strong generator. */
-extern uint64 qlog_random(void);
+/* Return a nonzero random number of 1 to 64 bits from the strong generator. */
+extern uint64 qlog_random(int bits);
 
 #endif							/* QLOG_BASE_UUID_H */

@@ -62,6 +62,7 @@ enum
 	COLUMN_COUNT
 };
 
+#define LEASE_ID_BITS 57		/* qlog_router keeps a node number in the bits above */
 #define RUNS_MAX 4096			/* runs per delivery; may shorten a batch */
 #define BATCH_MAX 10000			/* messages of one delivery: they are taken in one hold of the
 								 * state lock */
@@ -562,7 +563,7 @@ pop_lease(Pop *pop)
 	QcPlan	   *plan = &pop->small->plan;
 	PopState	next;
 
-	pop->lease = qlog_random();
+	pop->lease = qlog_random(LEASE_ID_BITS);
 	qc_plan_small(pop->small, pop->buffer, pop->effect_max);
 	plan->pid = plan->owner = (uint32) MyProcPid;
 	pop_begin_append(pop, plan);

@@ -1,0 +1,180 @@
+# The extension qlog_router: a router without the library, in front of two primaries.
+
+use strict;
+use warnings;
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my $router = QlogNode->started('router', extension => 0, conf => ["shared_preload_libraries = ''"]);
+
+plan skip_all => 'this PostgreSQL has no PL/Proxy' unless $router->sql("select count(*) from pg_available_extensions where name = 'plproxy'");
+my @nodes = map { QlogNode->started("node$_") } 0, 1;
+
+# Runs SQL on both nodes directly, and returns "output of node 0/output of node 1".
+sub on_nodes { my ($sql) = @_; return join '/', map { $_->sql($sql) } @nodes }
+
+sub address { my ($node, $database) = @_; return $node->connstr . " dbname=$database" }
+
+# Runs statements on the router, and compares their lines of output, joined by blanks.
+sub gives
+{
+	my ($sql, $expected, $what) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+
+	return is(join(' ', grep { $_ ne '' } split /\n/, $router->sql($sql)), $expected, $what);
+}
+
+$router->sql(qq{
+	create extension qlog_router cascade;
+	create server qlog foreign data wrapper plproxy
+		options (modular_mapping '1', p0 '${\ address($nodes[0], 'postgres')}', p1 '${\ address($nodes[1], 'postgres')}');
+	create user mapping for public server qlog});
+is($router->sqlstate("select queue_push('a', '1')"), '55000', 'a router refuses work until it has nodes');
+is($router->sqlstate("select qlog_router.spread($_)"), '22023', "the nodes $_ are refused") foreach "'{0,2}'", "'{}'", 'null';
+$router->sql("select qlog_router.spread('{0,1}')");
+
+# The page lists the functions that the router leaves out.
+my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## Functions that are not routed\n(.*?)^## /ms;
+my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
+	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' order by 1};
+is_deeply([ split /\n/, $router->sql($signatures) ],
+	[ grep { /^(\w+)/ && index($absent, "`$1`") < 0 } split /\n/, $nodes[0]->sql($signatures) ],
+	'each queue function is routed with the same arguments and defaults, or router.md says that it is not');
+
+# Queues by name. The hash is a stored format: "c" and "e" must stay on these nodes.
+gives("select qlog_router.nodes_of('c'), qlog_router.nodes_of('e')", '{0}|{1}', 'names hash to fixed nodes');
+gives(q{select queue_create('c'), queue_create('e', '{"retry_delay": "0"}'), queue_create('e', if_not_exists => true)}, 't|t|f', 'create');
+is(on_nodes('select queue from qlog_queues'), 'c/e', 'each queue is on its own node only');
+gives(q{
+	select queue_push('e', '{"é":  1}', headers => '{"h": 1}', dedup_id => 'x') as id \gset
+	select queue_push('e', '2'::json), queue_push('e', '3'::jsonb), queue_push('e', '\x00ff'::bytea) \gset
+	select queue_push('e', '9', dedup_id => 'x') = :'id';
+	select headers from queue_peek_message('e', :'id');
+	select count(*) from queue_push_batch('e', array['5', '6']);
+	select count(*) from queue_push_batch_json('e', '[7]');
+	select count(*) from queue_push_batch_bytea('e', array['\x08'::bytea]);
+	select coalesce(payload::text, payload_bytes::text) from queue_pop('e', 10, auto_ack => true)},
+	't {"h": 1} 2 1 1 {"é":  1} 2 3 \x00ff 5 6 7 \x08', 'every kind of push arrives byte for byte and in order');
+gives(q{
+	select queue_push('e', '1') \gset
+	select lease_id from queue_pop('e') \gset
+	select qlog_router.lease_node(:lease_id), queue_renew(:lease_id, '1 h') > now() + '50 min', queue_release(:lease_id);
+	select queue_nack(lease_id) from queue_pop('e');
+	select queue_reject(lease_id, reason => 'bad') from queue_pop('e');
+	select node, payload, reason from qlog_dead_letters;
+	select queue_redrive('e');
+	select lease_id, message_id from queue_pop('e') \gset
+	select queue_ack(:lease_id, array[:'message_id'::uuid], true), queue_ack(:lease_id), queue_ack(-1), queue_renew(:lease_id) is null},
+	'1|t|1 1 1 1|1|bad 1 1|1|0|t', 'every answer finds the node of its lease');
+$router->sql(q{set datestyle = 'SQL, DMY'; select queue_push('e', '1', deliver_at => '2099-02-01 00:00+00')});
+is($nodes[1]->sql('select deliver_at from qlog_delayed_messages'), '2099-02-01 00:00:00+00', "the session's DateStyle does not change a time");
+gives(q{select queue_cancel_delayed('e'); begin; select queue_push('e', '1') \gset
+	rollback; select queue_purge('e')}, '1 1', 'a rollback on the router does not undo a push');
+
+# One queue by partition.
+$router->sql(q{select qlog_router.place('split', '{1,0}'); select queue_create('split'); select queue_subscribe('split', 'g');
+	select queue_push('split', n::text, case n % 2 when 0 then 'c' else 'e' end) from generate_series(1, 6) n});
+is(on_nodes("select string_agg(payload::text, ' ') from queue_peek('split')"), '2 4 6/1 3 5', 'each partition is on one node, in order');
+gives(q{select count(*) from queue_peek('split', batch => 4); select payload from queue_peek('split', 'e')}, '4 1 3 5', 'peek');
+my @leases = sort { $a <=> $b } map { $router->sql("select distinct lease_id from queue_pop('split', 10, lease => '1 h')") } 1, 2;
+is(on_nodes('select lease_id from qlog_leases'),
+	$router->sql("select qlog_router.local_lease($leases[0]) || '/' || qlog_router.local_lease($leases[1])"), 'two pops reach both nodes');
+
+my $counters = 'select queue, pushed, acked from qlog_stat_queues';
+my $before = on_nodes($counters);
+foreach (
+	[ '0A000', "queue_ack_all(array[$leases[0], $leases[1]], true)", 'a strict ack on two nodes' ],
+	[ '22004', "queue_ack_all(array[$leases[1], null])", 'a NULL lease' ],
+	[ '0A000', "queue_push_batch('split', '{1,2}', '{c,e}')", 'a batch for two nodes' ],
+	[ '0A000', qq{queue_transaction('[{"op": "ack", "lease_id": $leases[1]}, {"op": "push", "queue": "c", "payload": 1}]')},
+		'a transaction on two nodes' ],
+	[ '22023', "queue_transaction('[1]')", 'a malformed transaction' ],
+	[ '0A000', "queue_rename('split', 'other')", 'a new name on other nodes' ],
+	[ '0A000', "queue_redrive('c', to_queue => 'e')", 'a redrive to another node' ],
+	[ '55006', "qlog_router.place('c', '{1}')", 'moving a queue' ],
+	[ '42602', "qlog_router.place('', '{1}')", 'placing no queue' ],
+	[ '42704', "queue_pop('missing')", 'a missing queue' ],
+	[ '22004', "queue_push(null, '1')", 'a NULL queue' ],
+	[ '22023', "queue_pop('split', wait => '-1 s')", 'a negative wait' ],
+	[ 'QL001', 'queue_ack(5, strict => true)', 'a lost lease' ])
+{
+	is($router->sqlstate("select $_->[1]"), $_->[0], "$_->[2] is refused");
+}
+is(on_nodes($counters), $before, 'the refused calls have changed nothing');
+
+$nodes[0]->kill9_everything;
+gives("select queue_renew($leases[1], '1 h') is not null, queue_push('e', '1') is not null", 't|t', 'one node serves while the other is down');
+is($router->sqlstate("select queue_push('c', '1')"), 'XX000', 'a call to the dead node fails');
+$nodes[0]->start;
+gives("select queue_ack_all(array[$leases[0], $leases[1]])", '6', 'the leases of both nodes are acknowledged after the crash');
+gives(q{
+	select queue_transaction(jsonb_build_array(jsonb_build_object('op', 'ack', 'lease_id', lease_id::text),
+		'{"op": "push", "queue": "split", "partition": "e", "payload": 7}'::jsonb)) -> 0 -> 'acked' from queue_pop('e');
+	select count(*) from queue_push_batch('split', '{8,9}', '{e,e}');
+	select payload from queue_pop('split', 9, partition => 'e', auto_ack => true)}, '1 2 7 8 9', 'atomic calls work within one node');
+gives(q{
+	select sum(queue_reject(lease_id)) from (select distinct lease_id from queue_pop('split', 9, 'g', 'c')) l;
+	select sum(queue_reject(lease_id)) from (select distinct lease_id from queue_pop('split', 9, 'g', 'e')) l;
+	select queue_redrive('split', 'g', 4), queue_purge_dead('split', 'g');
+	select queue_seek('split', 'g', to_end => true);
+	select sum(lag) from qlog_stat_consumer_groups where consumer_group = 'g';
+	select queue_unsubscribe('split', 'g'), queue_purge('split'), queue_cancel('split', queue_push('split', '1', 'e'))},
+	'3 6 4|5 0 t|4|t', 'limits and counts cover all nodes of a queue');
+my $options = "select options ? 'lease', paused from qlog_queues where queue = 'split'";
+$router->sql("select queue_set('split', 'lease', '1 h'), queue_pause('split', 'pop')");
+is(on_nodes($options), 't|pop/t|pop', 'options reach all nodes');
+$router->sql("select queue_reset('split', 'lease'), queue_resume('split')");
+is(on_nodes($options), 'f|/f|', 'and so do resets');
+
+# Waiting.
+gives("select count(*) from queue_pop('split', wait => '120 ms'); call queue_wait('split', '10 ms')", '0', 'waits end without a message');
+is($router->sqlstate("call queue_wait('missing')"), '42704', 'nobody waits for a missing queue');
+foreach my $case ([ 'c', 'reset all', '3 min' ], [ 'e', 'reset all', '3 min' ], [ 'e', "call queue_wait('split', '1 h')", '0' ])
+{
+	my ($partition, $first, $wait) = @$case;
+	my $consumer = IPC::Run::start([ 'psql', '-XAtq', '-d', $router->connstr('postgres'), '-c', $first,
+		'-c', "select partition from queue_pop('split', wait => '$wait', auto_ack => true)" ], '<', \undef, '>', \my $out);
+
+	$wait ? $nodes[0]->poll_sql('select sum(waiting) > 0 from qlog_stat_queues') : $router->poll_wait_event('PgSleep');
+	$router->sql("select queue_push('split', '1', '$partition')");
+	$consumer->finish;
+	is($out, "$partition\n", "a push to partition $partition ends a wait");
+}
+
+# Privileges are those of the mapped role on the node.
+$router->sql('create role app login; grant usage on foreign server qlog to app');
+on_nodes('create role app login');
+is($router->sqlstate("set role app; select queue_push('e', '1')"), '42501', 'the router lends no privilege');
+is($router->sqlstate("set role app; select qlog_router.place('x', '{0}')"), '42501', 'an application cannot place queues');
+gives(q{
+	select queue_grant('e', 'app', 'push'); set role app;
+	select queue_push('e', '1') is not null, has_queue_privilege('e', 'pop'); select node, queue, depth from qlog_stat_queues; reset role;
+	select queue_revoke('e', 'app', 'push'); select queue_owner('c', 'app');
+	select has_queue_privilege('app', 'e', 'push'), has_queue_privilege('app', 'c', 'push')}, 't|f 1|e|1 f|t', 'roles travel by name');
+is($router->sqlstate("begin; create user mapping for current_user server qlog options (user 'app'); select qlog_router.spread('{0}')"),
+	'42501', 'a role that cannot see all queues cannot change placements');
+
+# A third node.
+$nodes[1]->sql('create database third');
+$nodes[1]->safe_psql('third', 'create extension qlog');
+gives(qq{
+	select count(queue_push('old' || n, n::text)) from generate_series(1, 10) n;
+	alter server qlog options (add p2 '${\ address($nodes[1], 'third')}');
+	select qlog_router.spread('{0,1,2}') > 0;
+	select count(queue_push('new' || n, n::text)) from generate_series(1, 10) n;
+	select count(distinct node) from qlog_queues where queue like 'new%';
+	select sum(queue_ack(lease_id)) from generate_series(1, 10) n, unnest(array['old', 'new']) age, queue_pop(age || n)},
+	'10 t 10 3 20', 'a new node gets new queues, and the old queues are still found');
+gives(q{select qlog_router.place('other', '{0,1}'); select queue_rename('split', 'other');
+	select node from qlog_queues where queue = 'other'; select queue_drop('other'), queue_drop('other', true)}, '0 1 t|f', 'rename and drop');
+
+$router->sql('create database restored');
+IPC::Run::run([ 'pg_dump', $router->connstr('postgres') ], '>', \my $dump) or die 'pg_dump failed';
+$router->safe_psql('restored', $dump);
+is($router->safe_psql('restored', "select payload, qlog_router.nodes_of('other') from queue_peek('e')"), '1|{0,1}', 'a dump restores the router');
+
+$_->stop foreach $router, @nodes;
+done_testing();
