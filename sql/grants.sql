@@ -56,12 +56,12 @@ SELECT as_role('regress_qlog_monitor', call) FROM calls WHERE n IN (1, 5, 6, 9, 
 SELECT role, has_queue_privilege(role, 'grants', 'push') AS push, has_queue_privilege(role, 'grants', 'pop') AS pop,
 	has_queue_privilege(role, 'grants', 'manage') AS manage, has_queue_privilege(role, 'grants', 'push, pop') AS either
 FROM unnest(ARRAY['regress_qlog_owner', 'regress_qlog_push', 'regress_qlog_pop', 'regress_qlog_manage', 'regress_qlog_member', 'regress_qlog_set',
-	'regress_qlog_none', '-']::regrole[]) AS role;
+	'regress_qlog_none', 'public']) AS role;
 SELECT has_queue_privilege('grants', 'manage') AS mine, has_queue_privilege(NULL, 'push') IS NULL AND has_queue_privilege('grants', NULL) IS NULL AS nulls;
 SET ROLE regress_qlog_none;
 SELECT has_queue_privilege('grants', 'push, pop, manage') AS mine;
 RESET ROLE;
-SELECT has_queue_privilege(oid, 'grants', 'manage') AS superuser FROM pg_roles WHERE rolname = current_user;
+SELECT has_queue_privilege(rolname, 'grants', 'manage') AS superuser FROM pg_roles WHERE rolname = current_user;
 SELECT has_queue_privilege(NULL, 'grants', 'push') IS NULL AND has_queue_privilege('regress_qlog_none', NULL, 'push') IS NULL AND
 	has_queue_privilege('regress_qlog_none', 'grants', NULL) IS NULL AS nulls;
 SELECT outcome($$SELECT has_queue_privilege('no_such_role', 'grants', 'push')$$);
@@ -71,12 +71,12 @@ SELECT outcome($$SELECT has_queue_privilege('regress_qlog_none', 'grants', '')$$
 SELECT outcome($$SELECT has_queue_privilege('regress_qlog_none', 'grants', 'push,')$$);
 SELECT outcome($$SELECT has_queue_privilege('regress_qlog_none', 'grants', 'push with grant option')$$);
 SELECT outcome($$SELECT has_queue_privilege('regress_qlog_none', 'grants', 'all')$$);
-SELECT has_queue_privilege(0, 'grants', 'push') AS public, has_queue_privilege(4294967295, 'grants', 'push') AS nobody;
+SELECT has_queue_privilege('PUBLIC', 'grants', 'push') AS public, has_queue_privilege('4294967295', 'grants', 'push') AS nobody;
 
 -- PUBLIC, lists, and taking back.
 SELECT queue_grant('grants', '-', 'push');
 SELECT as_role('regress_qlog_none', 'SELECT queue_push(''grants'', ''1'')'), as_role('regress_qlog_none', 'SELECT queue_peek(''grants'')');
-SELECT queue_grant('grants', 'regress_qlog_none', 'all'), queue_revoke('grants', 'regress_qlog_none', 'pop,manage'), queue_revoke('grants', 0, 'all');
+SELECT queue_grant('grants', 'regress_qlog_none', 'all'), queue_revoke('grants', 'regress_qlog_none', 'pop,manage'), queue_revoke('grants', 'public', 'all');
 SELECT unnest(acl) FROM qlog_queues WHERE queue = 'grants';
 SELECT queue_revoke('grants', 'regress_qlog_none', 'all'), queue_revoke('grants', 'regress_qlog_none', 'push');
 SELECT as_role('regress_qlog_none', 'SELECT queue_push(''grants'', ''1'')');
@@ -88,7 +88,7 @@ SELECT outcome(statement) FROM unnest(ARRAY[
 	$$SELECT queue_grant('grants', 'regress_qlog_none', 'peek')$$,
 	$$SELECT queue_grant('grants', 'regress_qlog_none', '')$$,
 	$$SELECT queue_grant('grants', 'no_such_role', 'push')$$,
-	$$SELECT queue_grant('grants', 4294967295, 'push')$$,
+	$$SELECT queue_grant('grants', '4294967295', 'push')$$,
 	$$SELECT queue_grant('no such queue', 'regress_qlog_none', 'push')$$,
 	$$SELECT queue_grant(NULL, 'regress_qlog_none', 'push')$$,
 	$$SELECT queue_grant('grants', NULL, 'push')$$,

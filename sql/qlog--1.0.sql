@@ -53,20 +53,20 @@ AS 'MODULE_PATHNAME', 'queue_owner' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_owner(text, regrole) IS
 'Gives a queue to another role, at COMMIT. As with tables the caller owns the queue and may become the new owner, which has CREATE on the database; superusers may always. Errors: 42704 no such queue or role, 42501, 22023 PUBLIC, 22004 NULL argument, 25006.';
 
-CREATE FUNCTION queue_grant(queue text, role regrole, privilege text) RETURNS void
+CREATE FUNCTION queue_grant(queue text, role text, privilege text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_grant' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_grant(text, regrole, text) IS
-'Gives a role privileges on a queue, at COMMIT. role: ''-'' is PUBLIC. privilege: push, pop (also answers and peeking), manage (options, pause, purge, groups, dead letters), all, or a list with commas. Members of the role have them when they inherit; they cannot be passed on. Errors: 42704 no such queue or role, 42501 not the owner, 22023 unknown privilege, 54000 more than 1000 roles, 22004 NULL argument, 25006.';
+COMMENT ON FUNCTION queue_grant(text, text, text) IS
+'Gives a role privileges on a queue, at COMMIT. role: a name, or ''public'' for all roles. privilege: push, pop (also answers and peeking), manage (options, pause, purge, groups, dead letters), all, or a list with commas. Members of the role have them when they inherit; they cannot be passed on. Errors: 42704 no such queue or role, 42501 not the owner, 22023 unknown privilege, 54000 more than 1000 roles, 22004 NULL argument, 25006.';
 
-CREATE FUNCTION queue_revoke(queue text, role regrole, privilege text) RETURNS void
+CREATE FUNCTION queue_revoke(queue text, role text, privilege text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_revoke' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_revoke(text, regrole, text) IS
+COMMENT ON FUNCTION queue_revoke(text, text, text) IS
 'Takes privileges on a queue from a role, at COMMIT; what it does not have is passed over. Arguments and errors as queue_grant.';
 
-CREATE FUNCTION has_queue_privilege(role regrole, queue text, privilege text) RETURNS boolean
+CREATE FUNCTION has_queue_privilege(role text, queue text, privilege text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'has_queue_privilege' LANGUAGE C STABLE PARALLEL RESTRICTED;
-COMMENT ON FUNCTION has_queue_privilege(regrole, text, text) IS
-'Has the role any of these privileges on the queue: push, pop, manage, or a list with commas? role: ''-'' is PUBLIC. NULL for a NULL argument, as has_table_privilege. Errors: 42704 no such queue or role, 22023 unknown privilege.';
+COMMENT ON FUNCTION has_queue_privilege(text, text, text) IS
+'Has the role any of these privileges on the queue: push, pop, manage, or a list with commas? role: a name, or ''public'' for all roles. NULL for a NULL argument, as has_table_privilege. Errors: 42704 no such queue or role, 22023 unknown privilege.';
 
 CREATE FUNCTION has_queue_privilege(queue text, privilege text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'has_queue_privilege_current' LANGUAGE C STABLE PARALLEL RESTRICTED;

@@ -17,14 +17,14 @@ SELECT :'first'::uuid < :'second'::uuid AS ascending, substr(:'first', 15, 1) AS
 SELECT message_id = :'first' AS first FROM queue_peek('push id', batch => 1);
 SELECT now() - to_timestamp(('x' || translate(left(:'first', 13), '-', ''))::bit(48)::bigint / 1000.0) < '1 min' AS recent;
 
--- What is not JSON is refused with the same error as a cast to json.
-SELECT outcome(format('SELECT queue_push(%L, %L)', 'push', j)) AS push, outcome(format('SELECT %L::json', j)) = outcome(format('SELECT queue_push(%L, %L)', 'push', j)) AS same
+-- What is not JSON is refused with the same error as a cast to json, and a hint.
+SELECT outcome(format('SELECT queue_push(%L, %L)', 'push', j)) AS push, outcome(format('SELECT queue_push(%L, %L)', 'push', j)) ^@ outcome(format('SELECT %L::json', j)) AS same
 FROM unnest(ARRAY['', '{', '{"a":}', 'nul', '"\u12"', '1 2', E'"\t"']) AS j;
-SELECT outcome($$SELECT queue_push('push', '"\u0000"')$$) = outcome($$SELECT '"\u0000"'::json$$) AS same;
+SELECT outcome($$SELECT queue_push('push', '"\u0000"')$$) ^@ outcome($$SELECT '"\u0000"'::json$$) AS same;
 SELECT outcome($$SELECT queue_push('push', '1', headers => '{')$$);
 -- \u0000 and halves of surrogate pairs are JSON text for a cast to json, so they are stored as they are, and nothing that reads them fails;
 -- jsonb refuses them in its own cast. Everywhere a payload or headers can come from.
-SELECT replace(j, U&'\FEFF', 'BOM ') AS j, left(outcome(format('SELECT queue_push(%L, %L)', 'push odd', j)), 5) AS push, outcome(format('SELECT %L::json', j)) = outcome(format('SELECT queue_push(%L, %L)', 'push odd', j)) AS same,
+SELECT replace(j, U&'\FEFF', 'BOM ') AS j, left(outcome(format('SELECT queue_push(%L, %L)', 'push odd', j)), 5) AS push, outcome(format('SELECT queue_push(%L, %L)', 'push odd', j)) ^@ outcome(format('SELECT %L::json', j)) AS same,
 	split_part(outcome(format('SELECT queue_push(%L, %L::jsonb)', 'push odd jsonb', j)), ' ', 1) AS jsonb
 FROM unnest(ARRAY['"\u0000"', '{"\u0000": 1}', '["a", "\ud800"]', '"\udc00\ud800"', '"\u12"', '"\x"', E'"\x01"', '[1,]', '{"a": 1,}', '01', '+1', '.5', '1.', 'NaN', '''1''', '{a: 1}', '[1] x', '/**/ 1', U&'\FEFF1', U&'\00A01']) AS j;
 SELECT payload, outcome(format('SELECT queue_push(%L, %L, headers => %L)', 'push odd 2', payload, payload)) AS push,
@@ -41,7 +41,7 @@ SELECT count(queue_push('push bytes', b)) FROM unnest(ARRAY['', '\x00', '\xff', 
 SELECT payload, payload_bytes FROM queue_pop('push bytes', 10, auto_ack => true);
 
 -- Deeper nesting than the first look follows: PostgreSQL's parser has the last word.
-SELECT outcome(format('SELECT queue_push(%L, %L)', 'push deep', j)) AS push, outcome(format('SELECT %L::json', j)) = outcome(format('SELECT queue_push(%L, %L)', 'push deep', j)) AS same
+SELECT outcome(format('SELECT queue_push(%L, %L)', 'push deep', j)) AS push, outcome(format('SELECT queue_push(%L, %L)', 'push deep', j)) ^@ outcome(format('SELECT %L::json', j)) AS same
 FROM unnest(ARRAY[repeat('[', 1000) || repeat(']', 999), repeat('{"a":', 1000) || '1' || repeat('}', 1000), repeat('[', 1000) || repeat(']', 1000)]) AS j;
 SELECT count(*), count(DISTINCT payload::text) AS texts FROM queue_peek('push deep', batch => 10);
 

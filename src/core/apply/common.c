@@ -9,7 +9,7 @@
 QcStatus
 qc_apply_full(QcError *err)
 {
-	return qc_error_set(err, QC_FULL, "state memory is full");
+	return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 }
 
 QcStatus

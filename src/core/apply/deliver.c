@@ -74,13 +74,13 @@ qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
 		return qc_error_set(err, QC_EXISTS, "lease id is in use");
 	lease = qc_lease_make(st, deliver->lease, queue, group, !apply->recovering);
 	if (lease == NULL)
-		return qc_error_set(err, QC_FULL, "state memory is full");
+		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	lease->owner = apply->owner;
 	lease->lease_us = (int64_t) deliver->lease_us;
 	lease->leased_at = apply->created_at;
 	lease->delivered = apply->seq;
 	if (!qc_lease_start(st, lease, apply->monotonic, !apply->recovering))
-		return qc_error_set(err, QC_FULL, "state memory is full");
+		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
 		QcDeliverItem run;

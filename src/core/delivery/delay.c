@@ -31,7 +31,7 @@ qc_delay_add(QcState *st, const QcEffect *effect, bool credited, QcError *err)
 		QcDelayItem fields;
 
 		if (item == NULL || !qc_timer_take(st, item, credited))
-			return qc_error_set(err, QC_FULL, "state memory is full");
+			return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 		qc_effect_item(effect, i, &fields);
 		qc_side_aim(st, item, delay->partition);
 		item->origin = (uint64_t) delay->due;

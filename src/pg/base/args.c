@@ -153,8 +153,23 @@ qlog_interval_us(const Interval *interval, const char *argument, int64 min, int6
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("interval for \"%s\" is out of range", argument),
 				 errdetail("It must be between %s and %s.", qlog_interval_text(min),
-						   qlog_interval_text(max))));
+						   qlog_interval_text(max)),
+				 days == 0 && interval->time > max ?
+				 errhint("A number without a unit means seconds. Write the unit, as in '500 ms'.") : 0));
 	return us;
+}
+
+/* PostgreSQL would read "30000" as seconds, although many clients count in milliseconds. */
+Interval *
+qlog_interval_parse(const char *text, const char *argument)
+{
+	if (text[strspn(text, " +.0123456789")] == '\0' && strpbrk(text, "123456789") != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("interval for \"%s\" has no unit", argument),
+				 errhint("Write it as a string with a unit, such as \"%.20s s\" or \"%.20s ms\".", text, text)));
+	return DatumGetIntervalP(DirectFunctionCall3(interval_in, CStringGetDatum(text),
+												 ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
 }
 
 int64
@@ -175,9 +190,29 @@ qlog_interval_make(int64 us)
 	return interval;
 }
 
+/*
+ * Let PostgreSQL's parser judge a text that our quick check did not accept. Its own error would
+ * quote the payload in the server log, so only the client is told the offending token.
+ */
+static void
+arg_parse_json(const char *text, int len)
+{
+	JsonLexContext *lex = qlog_json_lexer(text, len);
+	JsonParseErrorType error = pg_parse_json(lex, &nullSemAction);
+
+	if (error != JSON_SUCCESS)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+				 errmsg("invalid input syntax for type json"),
+				 errdetail_internal("%s", json_errdetail(error, lex)),
+				 errdetail_log("The text stops being JSON near byte %d of %d.", (int) (lex->token_terminator - text), len),
+				 errhint("Payloads and headers are JSON. Wrap plain text in to_json(), or push it as bytea.")));
+	pfree(lex);
+}
+
 void
 qlog_json_check(const char *text, int len)
 {
 	if (unlikely(!qc_json_valid(text, (size_t) len)))
-		qlog_json_parse(text, len);
+		arg_parse_json(text, len);
 }

@@ -68,6 +68,9 @@ extern QlogName qlog_group_name(FunctionCallInfo fcinfo, int n);
 /* Convert an interval to microseconds, with 30 days to a month. Raises 22023 outside [min, max]. */
 extern int64 qlog_interval_us(const Interval *interval, const char *argument, int64 min, int64 max);
 
+/* Parse the text of an interval. Raises 22023 for a number without a unit, unless it is zero. */
+extern Interval *qlog_interval_parse(const char *text, const char *argument);
+
 /* Convert the argument "lease", which has the same range as the queue option of that name. */
 extern int64 qlog_lease_us(const Interval *lease);
 
@@ -80,7 +83,7 @@ extern char *qlog_interval_text(int64 us);
 /* An interval of this many microseconds, palloc'ed. */
 extern Interval *qlog_interval_make(int64 us);
 
-/* If the text is not JSON, raise the same error as a cast to json would. */
+/* If the text is not JSON, raise 22P02. The server log gets no part of the text. */
 extern void qlog_json_check(const char *text, int len);
 
 #endif							/* QLOG_BASE_ARGS_H */

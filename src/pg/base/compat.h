@@ -69,20 +69,14 @@ qlog_xlog_register(const void *data, uint32 len)
 #define QLOG_WAIT_EVENT(name) PG_WAIT_EXTENSION
 #endif
 
-/* Raise an error unless the text, which is in UTF8, is valid JSON. */
-static inline void
-qlog_json_parse(const char *text, int len)
+/* Return a palloc'd lexer that only checks a UTF8 text, without undoing its escapes. */
+static inline JsonLexContext *
+qlog_json_lexer(const char *text, int len)
 {
-	JsonLexContext *lex;
-
 #if PG_VERSION_NUM >= 170000
-	lex = makeJsonLexContextCstringLen(NULL, text, (size_t) len, PG_UTF8, false);
-	pg_parse_json_or_ereport(lex, &nullSemAction);
-	freeJsonLexContext(lex);
+	return makeJsonLexContextCstringLen(NULL, text, (size_t) len, PG_UTF8, false);
 #else
-	lex = makeJsonLexContextCstringLen(unconstify(char *, text), len, PG_UTF8, false);
-	pg_parse_json_or_ereport(lex, &nullSemAction);
-	pfree(lex);
+	return makeJsonLexContextCstringLen(unconstify(char *, text), len, PG_UTF8, false);
 #endif
 }
 

@@ -4,6 +4,30 @@
  */
 #include "pg/base/report.h"
 
+#include "lib/stringinfo.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/varlena.h"
+
+#include "pg/base/settings.h"
+
+const QlogMemorySetting qlog_memory_settings[QLOG_MEMORY_SETTINGS] = {
+	{"qlog.state_memory", &qlog_state_memory},
+	{"qlog.index_memory", &qlog_index_memory},
+	{"qlog.dedup_memory", &qlog_dedup_memory}
+};
+
+const QlogMemorySetting *
+qlog_memory_setting_in(const char *text)
+{
+	for (int i = 0; i < QLOG_MEMORY_SETTINGS; i++)
+	{
+		if (strstr(text, qlog_memory_settings[i].name) != NULL)
+			return &qlog_memory_settings[i];
+	}
+	return NULL;
+}
+
 int
 qlog_sqlstate(QcStatus code)
 {
@@ -83,16 +107,25 @@ report_hint(QcStatus code)
 }
 
 /*
- * Return the advice for QC_FULL. The error of a refused request names the size that would be
- * enough, and the user can also free memory instead. During a start, only raising the setting
- * helps.
+ * Return the advice for QC_FULL, valid until the next call. Most refused requests and starts name a
+ * size that is enough (pg/worker/start_memory.h). If the need is unknown, suggest twice the setting.
  */
 static const char *
 report_hint_memory_full(const QcError *err)
 {
+	static char hint[128];
+	const QlogMemorySetting *setting = qlog_memory_setting_in(err->text);
+
 	if (strstr(err->text, "would be enough") != NULL)
 		return "Raise \"qlog.state_memory\" to that size and restart the server, or acknowledge messages, purge dead letters or drop a queue: these have room of their own.";
-	return "Raise the setting and restart the server.";
+	if (setting == NULL)
+		return NULL;
+	if (strstr(err->text, "last ran with") != NULL)
+		snprintf(hint, sizeof(hint), "Set \"%s\" back to that size and restart the server. Nothing is lost.", setting->name);
+	else
+		snprintf(hint, sizeof(hint), "Raise \"%s\" from %d kB, for example to %lld kB, and restart the server.",
+				 setting->name, *setting->kb, 2LL * *setting->kb);
+	return hint;
 }
 
 /*
@@ -134,4 +167,44 @@ qlog_report_refused(int level, const QcError *err, bool repairable)
 	report_with_hint(level, err, "qlog is out of service",
 					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what could be given up to start all the same; bring back what is missing instead, if you have it." :
 					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err->code));
+}
+
+/*
+ * Return the statement that adds qlog to the preloaded libraries. Each name is a literal of its own,
+ * because ALTER SYSTEM would take 'a, b' for one file. qlog comes first (pg/commit/xact.h), unless
+ * Citus is there, which refuses any other place.
+ */
+static char *
+report_preload_statement(void)
+{
+	StringInfoData statement;
+	List	   *libraries;
+	ListCell   *cell;
+
+	initStringInfo(&statement);
+	appendStringInfoString(&statement, "ALTER SYSTEM SET shared_preload_libraries = ");
+	(void) SplitDirectoriesString(pstrdup(shared_preload_libraries_string), ',', &libraries);
+	libraries = list_insert_nth(libraries, libraries != NIL && strcmp(linitial(libraries), "citus") == 0, "qlog");
+	foreach(cell, libraries)
+		appendStringInfo(&statement, "%s%s", quote_literal_cstr(lfirst(cell)), lnext(libraries, cell) != NULL ? ", " : ";");
+	return statement.data;
+}
+
+void
+qlog_report_not_preloaded(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("qlog must be loaded when the server starts"),
+			 errdetail("It was not in \"shared_preload_libraries\" at the last start. A reload, LOAD or \"session_preload_libraries\" is not enough."),
+			 superuser() ?
+			 errhint("First run: %s Then restart the server, and then try again.", report_preload_statement()) :
+			 errhint("Ask a superuser to add qlog to that setting and to restart the server.")));
+}
+
+int
+qlog_hint_workers(int wanted)
+{
+	return errhint("Raise \"max_worker_processes\" to %d and restart the server. Libraries get worker slots in the order of \"shared_preload_libraries\", so list qlog first.",
+				   max_worker_processes + wanted);
 }

@@ -24,4 +24,23 @@ extern void qlog_report_refused(int level, const QcError *err, bool repairable);
  */
 extern int	qlog_sqlstate(QcStatus code);
 
+/* A setting that sizes a part of the shared state. */
+typedef struct QlogMemorySetting
+{
+	const char *name;
+	const int  *kb;
+} QlogMemorySetting;
+
+#define QLOG_MEMORY_SETTINGS 3
+extern const QlogMemorySetting qlog_memory_settings[QLOG_MEMORY_SETTINGS];
+
+/* Return the setting that the text of a QC_FULL error names, or NULL. */
+extern const QlogMemorySetting *qlog_memory_setting_in(const char *text);
+
+/* Raise 55000 because the library was not preloaded. Superusers get the statement that adds it. */
+extern void qlog_report_not_preloaded(void);
+
+/* Inside ereport(): add the hint for a server that had no slot for any of our `wanted` workers. */
+extern int	qlog_hint_workers(int wanted);
+
 #endif							/* QLOG_BASE_REPORT_H */

@@ -12,9 +12,11 @@
 #include "storage/lmgr.h"
 #include "utils/acl.h"
 #include "utils/array.h"
+#include "utils/builtins.h"
 #include "utils/syscache.h"
 
 #include "pg/base/compat.h"
+#include "pg/catalog/extension.h"
 
 Acl *
 qlog_acl_make(const QcQueueAlterItem *items, uint32 nitems)
@@ -102,15 +104,28 @@ qlog_acl_sees(const QlogQueue *queue)
 		qlog_acl_owns(queue) || qlog_acl_monitors();
 }
 
+/* Raise 42501, naming the missing privilege and the statement that grants it. */
+static void
+acl_refuse(AclMode privilege, QlogName name)
+{
+	const char *word = (privilege & QLOG_PUSH) ? "push" : (privilege & QLOG_POP) ? "pop" : "manage";
+	const char *role = GetUserNameFromId(GetUserId(), false);
+
+	ereport(ERROR,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("permission denied for queue \"%.*s\"", QLOG_NAME(name)),
+			 errdetail("Role \"%s\" lacks the %s privilege.", role, word),
+			 errhint("The queue's owner can run: SELECT %s(%s, %s, '%s');", qlog_extension_qualify("queue_grant"),
+					 quote_literal_cstr(pnstrdup(name.text, name.len)), quote_literal_cstr(role), word)));
+}
+
 void
 qlog_acl_check(const QlogQueue *queue, AclMode privilege, QlogName name)
 {
 	if (qlog_acl_has(queue, GetUserId(), privilege, ACLMASK_ANY) ||
 		(privilege == QLOG_MANAGE && qlog_acl_owns(queue)))
 		return;
-	ereport(ERROR,
-			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-			 errmsg("permission denied for queue \"%.*s\"", QLOG_NAME(name))));
+	acl_refuse(privilege, name);
 }
 
 void
@@ -119,7 +134,19 @@ qlog_acl_check_owner(const QlogQueue *queue, QlogName name)
 	if (!qlog_acl_owns(queue))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be owner of queue \"%.*s\"", QLOG_NAME(name))));
+				 errmsg("must be owner of queue \"%.*s\"", QLOG_NAME(name)),
+				 errdetail("No privilege allows this. The view qlog_queues shows the owner."),
+				 errhint("Ask the owner to do it, or a superuser to run: SELECT %s(%s, %s);",
+						 qlog_extension_qualify("queue_owner"), quote_literal_cstr(pnstrdup(name.text, name.len)),
+						 quote_literal_cstr(quote_identifier(GetUserNameFromId(GetUserId(), false))))));
+}
+
+int
+qlog_acl_hint_create(Oid role)
+{
+	return errhint("The database's owner can run: GRANT CREATE ON DATABASE %s TO %s;",
+				   quote_identifier(get_database_name(MyDatabaseId)),
+				   quote_identifier(GetUserNameFromId(role, false)));
 }
 
 void
@@ -130,7 +157,8 @@ qlog_acl_check_create(QlogName queue)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to create queue \"%.*s\"", QLOG_NAME(queue)),
 				 errdetail("Creating a queue needs the CREATE privilege on database \"%s\".",
-						   get_database_name(MyDatabaseId))));
+						   get_database_name(MyDatabaseId)),
+				 qlog_acl_hint_create(GetUserId())));
 }
 
 void

@@ -53,6 +53,9 @@ extern void qlog_acl_check_owner(const QlogQueue *queue, QlogName name);
 /* Raise 42501 if the current role may not create queues in this database. */
 extern void qlog_acl_check_create(QlogName queue);
 
+/* Inside ereport(): add a hint with the GRANT that lets the role create and own queues. */
+extern int	qlog_acl_hint_create(Oid role);
+
 /* Keep a role from being dropped until the transaction ends. Raises 42704 if it is gone. */
 extern void qlog_acl_lock_role(Oid role);
 

@@ -15,18 +15,20 @@
 #include "catalog/pg_authid.h"
 #include "catalog/pg_database.h"
 #include "catalog/pg_extension.h"
-#include "commands/extension.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 #include "utils/acl.h"
 #include "utils/fmgroids.h"
 
+#include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+
+#include "core/delivery/view.h"
 
 static object_access_hook_type previous_hook = NULL;
 
@@ -53,13 +55,30 @@ hook_drop_database(Oid database)
 	pfree(ids);
 }
 
+/* Count a queue's unfinished, delayed and dead messages. Takes the state lock in shared mode. */
+static uint64
+hook_count_messages(uint64 id)
+{
+	const QcQueue *queue;
+	uint64		messages;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, id);
+	messages = queue == NULL ? 0 : qc_view_depth(qlog_state, queue) + queue->delayed + queue->dead;
+	qlog_unlock_state();
+	return messages;
+}
+
 /*
  * Lock this database's queues and stage their drop, including ones that this transaction created.
+ * If committed messages go with them, tell the user how many, with `why` as the detail.
  */
 static void
-hook_drop_extension(void)
+hook_drop_all_queues(const char *why)
 {
 	QlogListed *listed = palloc(sizeof(QlogListed));
+	unsigned long long messages = 0;
+	uint32		queues = 0;
 	uint64	   *ids;
 	uint32		n;
 
@@ -69,11 +88,30 @@ hook_drop_extension(void)
 	for (uint32 i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (qlog_list_get(ids[i], listed))
-			qlog_drop_queue(&listed->queue, listed->name);
+		if (!qlog_list_get(ids[i], listed))
+			continue;
+		queues++;
+		messages += hook_count_messages(ids[i]);
+		qlog_drop_queue(&listed->queue, listed->name);
 	}
+	if (messages > 0)
+		ereport(NOTICE,
+				(errmsg("dropping %u queue%s with %llu unfinished message%s",
+						queues, queues == 1 ? "" : "s", messages, messages == 1 ? "" : "s"),
+				 errdetail_internal("%s", why)));
 	pfree(ids);
 	pfree(listed);
+}
+
+/*
+ * A new extension begins without queues. Any that exist were left by a DROP EXTENSION that we did
+ * not see. If qlog is out of service, the extension must still be created, for qlog_repair().
+ */
+static void
+hook_create_extension(void)
+{
+	if (qlog_gate_serves())
+		hook_drop_all_queues("They belonged to an earlier qlog extension, which was dropped while the library was not loaded.");
 }
 
 /* Is staged change i the transaction's last one for its queue, apart from new partitions? */
@@ -140,14 +178,6 @@ hook_drop_role(Oid role)
 				 errhint("Use DROP OWNED or REASSIGN OWNED, or queue_owner(), queue_revoke() and queue_drop(), in the database of the queues; the view qlog_queues of each database lists them.")));
 }
 
-static bool
-hook_is_our_extension(Oid extension)
-{
-	char	   *name = get_extension_name(extension);
-
-	return name != NULL && strcmp(name, "qlog") == 0;
-}
-
 /* The object_access_hook. Drops are ignored during a binary upgrade. */
 static void
 hook_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg)
@@ -156,12 +186,14 @@ hook_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void
 		previous_hook(access, class, object, sub, arg);
 	if (access == OAT_FUNCTION_EXECUTE && object == F_PG_BACKUP_START)
 		qlog_backup_session();
+	if (access == OAT_POST_CREATE && class == ExtensionRelationId && !IsBinaryUpgrade && qlog_is_extension(object))
+		hook_create_extension();
 	if (access != OAT_DROP || IsBinaryUpgrade)
 		return;
 	if (class == DatabaseRelationId)
 		hook_drop_database(object);
-	else if (class == ExtensionRelationId && hook_is_our_extension(object))
-		hook_drop_extension();
+	else if (class == ExtensionRelationId && qlog_is_extension(object))
+		hook_drop_all_queues("The count includes delayed messages and dead letters. All are deleted when this transaction commits.");
 	else if (class == AuthIdRelationId)
 		hook_drop_role(object);
 }

@@ -41,7 +41,8 @@ option_report_wrong_type(const QcOptionInfo *info)
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("invalid value for queue option \"%s\"", info->name),
-			 errdetail("It must be %s.", type_words[info->type])));
+			 errdetail("It must be %s.", type_words[info->type]),
+			 info->type == QC_OPTION_INTERVAL ? errhint("Write it with a unit, such as \"30 s\" or \"500 ms\".") : 0));
 }
 
 static int64
@@ -72,10 +73,7 @@ option_parse_count(const QcOptionInfo *info, const char *text)
 static int64
 option_parse_interval(const QcOptionInfo *info, const char *text)
 {
-	Datum		interval = DirectFunctionCall3(interval_in, CStringGetDatum(text),
-											   ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
-
-	return qlog_interval_us(DatumGetIntervalP(interval), info->name, info->min, info->max);
+	return qlog_interval_us(qlog_interval_parse(text, info->name), info->name, info->min, info->max);
 }
 
 /* A size with or without a unit. */

@@ -14,6 +14,7 @@
 #include "utils/memutils.h"
 #include "utils/wait_event.h"
 
+#include "pg/base/settings.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/flush.h"
 #include "pg/shared/shmem.h"
@@ -287,7 +288,8 @@ qlog_dedup_claim(void)
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("dedup memory is full"),
 				 errdetail("Every dedup id is remembered for the option \"dedup_window\" of its queue."),
-				 errhint("Shorten \"dedup_window\", or raise \"qlog.dedup_memory\".")));
+				 errhint("Shorten \"dedup_window\", or raise \"qlog.dedup_memory\" from %d kB and restart the server. A million ids need 64 MB.",
+						 qlog_dedup_memory)));
 	dedup_refuse_strict();
 
 	/* A push that is dropped is acknowledged by this commit: its twin must not be lost. */

@@ -86,7 +86,8 @@ stage_enter_level(void)
 	if (qlog_stage.closed)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_TRANSACTION_STATE),
-				 errmsg("queue functions cannot be called while the transaction commits")));
+				 errmsg("queue functions cannot be called while the transaction commits"),
+				 errhint("If another extension calls them at commit, list qlog before it in \"shared_preload_libraries\".")));
 	if (nlevels > 0 && levels[nlevels - 1].nest_level == nest_level)
 		return &levels[nlevels - 1];
 	Assert(nlevels == 0 || levels[nlevels - 1].nest_level < nest_level);

@@ -22,7 +22,7 @@ gate_require_launcher(void)
 				 errmsg("qlog is out of service"),
 				 errdetail("There was no place for its background worker when the server started: \"max_worker_processes\" is %d.",
 						   max_worker_processes),
-				 errhint("Raise \"max_worker_processes\", list qlog first in \"shared_preload_libraries\", and restart the server.")));
+				 qlog_hint_workers(QLOG_WORKER_COUNT)));
 }
 
 void
@@ -77,10 +77,7 @@ qlog_gate_check(void)
 	QlogGate	gate;
 
 	if (qlog_shared == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("qlog must be loaded when the server starts"),
-				 errhint("Add qlog to shared_preload_libraries and restart the server.")));
+		qlog_report_not_preloaded();
 	gate = pg_atomic_read_u32(&qlog_shared->gate);
 	if (likely(gate == QLOG_GATE_READY))
 		return;
@@ -94,6 +91,16 @@ qlog_gate_check(void)
 	pg_read_barrier();
 	if (gate == QLOG_GATE_FAILED)
 		qlog_report_refused(ERROR, &qlog_shared->gate_error, qlog_shared->refused_start.possible);
+}
+
+bool
+qlog_gate_serves(void)
+{
+	if (!IsUnderPostmaster || qlog_shared->no_launcher)
+		return false;
+	if (gate_wait() == QLOG_GATE_STARTING)
+		gate_timed_out();
+	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
 }
 
 void

@@ -173,7 +173,8 @@ queue_owner(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("role \"%s\" cannot own queue \"%.*s\"", GetUserNameFromId(owner, false),
 						QLOG_NAME(name)),
-				 errdetail("The new owner needs the CREATE privilege on the database.")));
+				 errdetail("The new owner needs the CREATE privilege on the database."),
+				 qlog_acl_hint_create(owner)));
 	qlog_alter_owner(&queue, owner);
 	qlog_alter_stage(&queue, name);
 	PG_RETURN_VOID();

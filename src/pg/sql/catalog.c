@@ -124,11 +124,20 @@ qlog_queues(PG_FUNCTION_ARGS)
 static const char *
 catalog_role_literal(Oid role)
 {
-	char	   *name = OidIsValid(role) ? GetUserNameFromId(role, true) : NULL;
+	char	   *name = GetUserNameFromId(role, true);
 
 	if (name != NULL)
 		return quote_literal_cstr(quote_identifier(name));
-	return OidIsValid(role) ? psprintf("'%u'", role) : "'-'";
+	return psprintf("'%u'", role);
+}
+
+/* Likewise for queue_grant and queue_revoke, which take the exact name. */
+static const char *
+catalog_grantee_literal(Oid role)
+{
+	const char *name = OidIsValid(role) ? GetUserNameFromId(role, true) : "public";
+
+	return name != NULL ? quote_literal_cstr(name) : catalog_role_literal(role);
 }
 
 /* Format privileges as a list such as "push, pop". */
@@ -170,7 +179,7 @@ catalog_put_acl_statement(FunctionCallInfo fcinfo, const char *function, const Q
 {
 	if (privileges != ACL_NO_RIGHTS)
 		catalog_put_statement(fcinfo, function, listed,
-							  psprintf(", %s, '%s'", catalog_role_literal(role), catalog_privilege_list(privileges)));
+							  psprintf(", %s, '%s'", catalog_grantee_literal(role), catalog_privilege_list(privileges)));
 }
 
 /* Emit the grants and revokes that turn the default ACL into the queue's ACL. */

@@ -1,8 +1,6 @@
 /*
  * grant.c
  *		queue_grant, queue_revoke, has_queue_privilege.
- *
- * The argument `role` is a regrole: '-', which is its zero, stands for PUBLIC.
  */
 #include "postgres.h"
 
@@ -73,6 +71,24 @@ grant_parse_privileges(Datum names, bool with_all)
 	return privileges;
 }
 
+/*
+ * Find a role, or return ACL_ID_PUBLIC. The exact name comes first, as in has_table_privilege(), so
+ * that current_user always means that role. The argument is not a regrole, because that type
+ * rejects 'public' before we could help.
+ */
+static Oid
+grant_parse_role(Datum argument)
+{
+	char	   *name = TextDatumGetCString(argument);
+	Oid			role = strlen(name) < NAMEDATALEN ? get_role_oid(name, true) : InvalidOid;
+
+	if (OidIsValid(role))
+		return role;
+	if (pg_strcasecmp(name, "public") == 0)
+		return ACL_ID_PUBLIC;
+	return DatumGetObjectId(DirectFunctionCall1(regrolein, CStringGetDatum(name)));
+}
+
 /* Stage a grant, or a revoke if `add` is false. The queue stays locked against other changes. */
 static void
 grant_or_revoke(FunctionCallInfo fcinfo, bool add)
@@ -88,7 +104,7 @@ grant_or_revoke(FunctionCallInfo fcinfo, bool add)
 	privileges = grant_parse_privileges(PG_GETARG_DATUM(ARG_PRIVILEGE), true);
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_alter_begin(name, true, ShareUpdateExclusiveLock, &queue);
-	qlog_alter_acl(&queue, PG_GETARG_OID(ARG_ROLE), privileges, add);
+	qlog_alter_acl(&queue, grant_parse_role(PG_GETARG_DATUM(ARG_ROLE)), privileges, add);
 	qlog_alter_stage(&queue, name);
 }
 
@@ -123,7 +139,7 @@ has_queue_privilege(PG_FUNCTION_ARGS)
 	qlog_enter_read("has_queue_privilege()");
 	if (PG_ARGISNULL(ARG_HAS_ROLE) || PG_ARGISNULL(ARG_HAS_QUEUE) || PG_ARGISNULL(ARG_PRIVILEGE))
 		PG_RETURN_NULL();
-	PG_RETURN_BOOL(grant_role_has_any(PG_GETARG_OID(ARG_HAS_ROLE), PG_GETARG_DATUM(ARG_HAS_QUEUE),
+	PG_RETURN_BOOL(grant_role_has_any(grant_parse_role(PG_GETARG_DATUM(ARG_HAS_ROLE)), PG_GETARG_DATUM(ARG_HAS_QUEUE),
 									  PG_GETARG_DATUM(ARG_PRIVILEGE)));
 }
 

@@ -132,22 +132,23 @@ transaction_string_member(const Operation *operation, Member member)
 													value->val.string.len));
 }
 
-/*
- * An optional member that must be a string, converted by the input function of timestamptz or
- * interval.
- */
+/* Parse an optional member: deliver_at as a timestamptz, the others as intervals. */
 static NullableDatum
-transaction_time_member(const Operation *operation, Member member, PGFunction input)
+transaction_time_member(const Operation *operation, Member member)
 {
 	NullableDatum result = {.isnull = !transaction_has_member(operation, member)};
+	char	   *value;
 
-	if (!result.isnull)
-	{
-		char	   *value = TextDatumGetCString(transaction_string_member(operation, member));
-
-		result.value = DirectFunctionCall3(input, CStringGetDatum(value),
+	if (result.isnull)
+		return result;
+	if (member != MEMBER_DELIVER_AT && operation->members[member].type == jbvNumeric)
+		transaction_refuse(operation, psprintf("Member \"%s\" must be a string with a unit, such as \"30 s\".", member_names[member]));
+	value = TextDatumGetCString(transaction_string_member(operation, member));
+	if (member == MEMBER_DELIVER_AT)
+		result.value = DirectFunctionCall3(timestamptz_in, CStringGetDatum(value),
 										   ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
-	}
+	else
+		result.value = IntervalPGetDatum(qlog_interval_parse(value, member_names[member]));
 	return result;
 }
 
@@ -228,9 +229,9 @@ transaction_stage_push(Operation *operation, StringInfo result)
 	if (transaction_has_member(operation, MEMBER_DEDUP_ID))
 		qlog_payload_dedup(&payload, transaction_string_member(operation, MEMBER_DEDUP_ID));
 	payload.strict = true;
-	times[QLOG_TIME_DELIVER_AT] = transaction_time_member(operation, MEMBER_DELIVER_AT, timestamptz_in);
-	times[QLOG_TIME_DELAY] = transaction_time_member(operation, MEMBER_DELAY, interval_in);
-	times[QLOG_TIME_TTL] = transaction_time_member(operation, MEMBER_TTL, interval_in);
+	times[QLOG_TIME_DELIVER_AT] = transaction_time_member(operation, MEMBER_DELIVER_AT);
+	times[QLOG_TIME_DELAY] = transaction_time_member(operation, MEMBER_DELAY);
+	times[QLOG_TIME_TTL] = transaction_time_member(operation, MEMBER_TTL);
 	if (transaction_has_member(operation, MEMBER_PARTITION))
 		partition = qlog_partition_name(transaction_string_member(operation, MEMBER_PARTITION));
 	payload.data = transaction_json_member(operation, MEMBER_PAYLOAD, &payload.len);

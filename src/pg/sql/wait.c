@@ -63,7 +63,8 @@ wait_check_transaction(FunctionCallInfo fcinfo)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("queue_wait() cannot run inside a transaction block"),
-				 errdetail_internal("%s", detail)));
+				 errdetail_internal("%s", detail),
+				 errhint("Send it as a statement of its own, with your driver's autocommit on, or use queue_pop(..., wait => '5 s').")));
 	if (IsSubTransaction() || fcinfo->context == NULL || !IsA(fcinfo->context, CallContext) ||
 		castNode(CallContext, fcinfo->context)->atomic)
 		ereport(ERROR,
@@ -91,7 +92,8 @@ wait_end_transaction(void)
 	if (HaveRegisteredOrActiveSnapshot())
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-				 errmsg("queue_wait() cannot run while a statement around it holds a snapshot")));
+				 errmsg("queue_wait() cannot run while a statement around it holds a snapshot"),
+				 errhint("Call it outside of loops over query results.")));
 }
 
 /*

@@ -41,6 +41,7 @@
 #include "pg/shared/low_water.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/duty.h"
+#include "pg/worker/start_memory.h"
 #include "pg/worker/start_retry.h"
 
 #include "core/checkpoint/rows.h"
@@ -556,6 +557,7 @@ checkpoint_first_start(QlogWorker *worker)
 	{
 		qlog_worker_error(worker, NULL, NULL);
 		qlog_retry_done();
+		qlog_start_memory_note();
 		qlog_disk_upkeep(true);
 
 		/* If salvage has moved logs on to new files, store that fact for all later starts. */
@@ -567,6 +569,7 @@ checkpoint_first_start(QlogWorker *worker)
 	}
 	if (err.code == QC_INTERRUPTED)
 		return;
+	qlog_start_memory_explain(&err);
 	if (!qlog_worker_told(worker, &err, WHAT_FAILED))
 		qlog_report_refused(LOG, &err, qlog_shared->refused_start.possible);
 	qlog_worker_error(worker, &err, WHAT_FAILED);

@@ -20,6 +20,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/report.h"
 #include "pg/base/times.h"
 #include "pg/worker/worker.h"
 
@@ -241,5 +242,5 @@ qlog_launch_check(void)
 	ereport(WARNING,
 			(errmsg("qlog: %s", row->last_error),
 			 errdetail("Queues cannot be used until the server is restarted with room for at least one worker of qlog."),
-			 errhint("Raise \"max_worker_processes\", and list qlog first in \"shared_preload_libraries\".")));
+			 qlog_hint_workers(QLOG_WORKER_COUNT)));
 }
