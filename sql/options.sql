@@ -45,3 +45,15 @@ SELECT queue_push('options setting', to_json(repeat('x', 100000))) IS NOT NULL A
 RESET qlog.compression_level;
 SELECT queue, bytes / 10000 AS bytes FROM qlog_stat_queues WHERE queue IN ('options plain', 'options packed', 'options setting') ORDER BY queue;
 SELECT bool_and(payload::text = to_json(repeat('x', 100000))::text) AS same FROM unnest(ARRAY['options plain', 'options packed', 'options setting']) AS q, queue_peek(q);
+
+-- An option with named values. New queues take qlog.default_replication unless they set the option.
+SELECT queue_create('named plain'), queue_create('named given', '{"replication": "WAL"}');
+SET qlog.default_replication = none;
+SELECT queue_create('named default'), queue_create('named auto', '{"replication": "auto"}'), queue_push('named pushed', '1') IS NULL;
+RESET qlog.default_replication;
+SELECT queue, options FROM qlog_queues WHERE queue LIKE 'named %' ORDER BY 1;
+SELECT queue_set('named plain', 'replication', 'none'), queue_reset('named given', 'replication');
+SELECT queue, options FROM qlog_queues WHERE queue IN ('named plain', 'named given') ORDER BY 1;
+SELECT outcome(s) FROM unnest(ARRAY[$$SELECT queue_set('named plain', 'replication', 'stream')$$,
+	$$SELECT queue_create('named bad', '{"replication": 1}')$$]) AS s;
+SELECT count(queue_drop(queue)) FROM qlog_queues WHERE queue LIKE 'named %';

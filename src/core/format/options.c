@@ -16,6 +16,17 @@ static const QcOptionInfo option_info[QC_OPTION_COUNT_] = {
 #undef QC_OPTION_ROW
 };
 
+static const char *const replication_names[] = {
+	[QC_REPLICATION_AUTO] = "auto",
+	[QC_REPLICATION_WAL] = "wal",
+	[QC_REPLICATION_NONE] = "none"
+};
+
+/* For each option of type QC_OPTION_NAMED, the names of its values from 0 to its maximum. */
+static const char *const *const option_value_names[QC_OPTION_COUNT_] = {
+	[QC_OPT_REPLICATION] = replication_names
+};
+
 const QcOptionInfo *
 qc_option_info(QcOption option)
 {
@@ -23,6 +34,13 @@ qc_option_info(QcOption option)
 	qc_assert(option_info[option].min <= option_info[option].def &&
 			  option_info[option].def <= option_info[option].max);
 	return &option_info[option];
+}
+
+const char *
+qc_option_value_name(const QcOptionInfo *info, int64_t value)
+{
+	assert(info->type == QC_OPTION_NAMED);
+	return value < 0 || value > info->max ? NULL : option_value_names[info - option_info][value];
 }
 
 QcOption
@@ -73,6 +91,9 @@ qc_options_get(const uint8_t *bytes, size_t len, QcOptions *options, QcError *er
 			return qc_error_set(err, QC_DAMAGED, "queue options are cut short");
 		if (number >= QC_OPTION_COUNT_)
 			return qc_error_set(err, QC_VERSION, "unknown queue option %u", number);
+		if (option_info[number].type == QC_OPTION_NAMED &&
+			qc_option_value_name(&option_info[number], (int64_t) value) == NULL)
+			return qc_error_set(err, QC_VERSION, "unknown value of queue option %u", number);
 		options->set |= 1u << number;
 		options->value[number] = (int64_t) value;
 	}

@@ -2,8 +2,9 @@
  * options.h
  *		The options of a queue: the one list of their names, types, defaults and ranges.
  *
- * All values are signed 64-bit numbers: microseconds, bytes, counts or booleans. Effects and
- * checkpoint rows hold only the options that were set, each as u8 number and i64 value.
+ * All values are signed 64-bit numbers: microseconds, bytes, counts, booleans or the numbers of
+ * named values. Effects and checkpoint rows hold only the options that were set, each as u8 number
+ * and i64 value.
  */
 #ifndef QC_FORMAT_OPTIONS_H
 #define QC_FORMAT_OPTIONS_H
@@ -16,12 +17,18 @@
 #define QC_DAY		(24 * QC_HOUR)
 #define QC_FOREVER	INT64_MAX
 
+/* The values of the option "replication". They are stored, so they must never change. */
+#define QC_REPLICATION_AUTO	0	/* in the WAL as soon as the server has been copied */
+#define QC_REPLICATION_WAL	1	/* always in the WAL */
+#define QC_REPLICATION_NONE	2	/* only in the queue's own log */
+
 typedef enum QcOptionType
 {
 	QC_OPTION_INTERVAL,
 	QC_OPTION_BYTES,
 	QC_OPTION_COUNT,
-	QC_OPTION_BOOL
+	QC_OPTION_BOOL,
+	QC_OPTION_NAMED				/* see qc_option_value_name() */
 } QcOptionType;
 
 /* OPTION(number, NAME, "name", type, default, min, max) */
@@ -42,7 +49,8 @@ typedef enum QcOptionType
 	OPTION(13, COMPRESSION_LEVEL, "compression_level", COUNT, -1, -1, 19) \
 	OPTION(14, DEDUP_SINCE, "dedup_since", COUNT, 0, 0, INT64_MAX) \
 	OPTION(15, AUTO_SUBSCRIBE, "auto_subscribe", BOOL, 0, 0, 1) \
-	OPTION(16, NOTIFY, "notify", BOOL, 0, 0, 1)
+	OPTION(16, NOTIFY, "notify", BOOL, 0, 0, 1) \
+	OPTION(17, REPLICATION, "replication", NAMED, QC_REPLICATION_AUTO, 0, QC_REPLICATION_NONE)
 
 typedef enum QcOption
 {
@@ -84,14 +92,17 @@ typedef struct QcOptionInfo
 
 extern const QcOptionInfo *qc_option_info(QcOption option);
 
+/* Return the name of a value of a QC_OPTION_NAMED option, or NULL if the value is out of range. */
+extern const char *qc_option_value_name(const QcOptionInfo *info, int64_t value);
+
 /* Look up an option that users may set. Return QC_OPTION_COUNT_ if there is none of this name. */
 extern QcOption qc_option_by_name(const char *name);
 extern void qc_options_default(QcOptions *options);
 extern void qc_options_put(QcWriter *w, const QcOptions *options);
 
 /*
- * Decode options over the defaults. An unknown option number gives QC_VERSION, because an older
- * library must not silently drop a newer option.
+ * Decode options over the defaults. An unknown option number or named value gives QC_VERSION,
+ * because an older library must not silently drop a newer option.
  */
 extern QcStatus qc_options_get(const uint8_t *bytes, size_t len, QcOptions *options, QcError *err);
 

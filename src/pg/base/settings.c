@@ -16,6 +16,7 @@
 #include "pg/base/stop.h"
 
 #include "core/dir/dir.h"
+#include "core/format/options.h"
 
 #define MB_IN_KB 1024
 
@@ -31,6 +32,7 @@ char	   *qlog_data_directory = "qlog";
 static char *checkpoint_directory = "";
 static char *journal_directory = "";
 int			qlog_dedup_memory = 64 * MB_IN_KB;
+int			qlog_default_replication = QC_REPLICATION_AUTO;
 int			qlog_directory_layout = QC_LAYOUT_FLAT;
 int			qlog_disk_high_pct = 85;
 int			qlog_disk_low_pct = 80;
@@ -62,6 +64,13 @@ int			qlog_wal_payload_limit = 8192;
 static const struct config_enum_entry layout_options[] = {
 	{"flat", QC_LAYOUT_FLAT, false},
 	{"hierarchical", QC_LAYOUT_HIERARCHICAL, false},
+	{NULL, 0, false}
+};
+
+static const struct config_enum_entry replication_options[] = {
+	{"auto", QC_REPLICATION_AUTO, false},
+	{"wal", QC_REPLICATION_WAL, false},
+	{"none", QC_REPLICATION_NONE, false},
 	{NULL, 0, false}
 };
 
@@ -196,6 +205,8 @@ setting_check_sync_method(int *value, void **extra, GucSource source)
 }
 
 static const EnumSetting enums[] = {
+	{"qlog.default_replication", "Value of the option replication for new queues that do not set it.",
+	&qlog_default_replication, replication_options, PGC_SUSET, NULL},
 	{"qlog.directory_layout", "Layout of the log directories, fixed when the data directory is made.",
 	&qlog_directory_layout, layout_options, PGC_POSTMASTER, NULL},
 	{"qlog.sync_method", "How log files are synced: one by one, or with the whole file system.",

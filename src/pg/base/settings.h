@@ -32,6 +32,7 @@ extern int	qlog_commit_siblings;
 extern int	qlog_compression_level;
 extern char *qlog_data_directory;
 extern int	qlog_dedup_memory;	/* kB */
+extern int	qlog_default_replication;	/* QC_REPLICATION_* */
 extern int	qlog_directory_layout;	/* QcLayout */
 extern int	qlog_disk_high_pct;
 extern int	qlog_disk_low_pct;

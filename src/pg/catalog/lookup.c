@@ -17,6 +17,7 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"
+#include "pg/catalog/options.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/room.h"
 
@@ -274,13 +275,15 @@ qlog_submit_catalog(QcEffectKind kind, const void *fixed)
 
 /*
  * Describe a new queue of the current role in *queue, and return the effect that creates it.
- * `encoded` holds the same options in the log's format. Locks the role, and takes the state lock
- * to draw ids that are not reused even if the creation fails.
+ * The effect points into `bytes`, which receives the encoded options. Locks the role, and takes the
+ * state lock to draw ids that are not reused even if the creation fails.
  */
 static QcQueueCreate
-lookup_new_queue(QlogName name, const QcOptions *options, QcStr encoded, QlogQueue *queue)
+lookup_new_queue(QlogName name, const QcOptions *options, uint8 bytes[QC_OPTIONS_ENCODED_MAX],
+				 QlogQueue *queue)
 {
-	QcQueueCreate create = {.database = MyDatabaseId, .owner = GetUserId(), .options = encoded};
+	QcQueueCreate create = {.database = MyDatabaseId, .owner = GetUserId()};
+	QcWriter	w;
 
 	qlog_acl_lock_role(GetUserId());
 	qlog_lock_state();
@@ -293,6 +296,11 @@ lookup_new_queue(QlogName name, const QcOptions *options, QcStr encoded, QlogQue
 	queue->altered_seq = 0;
 	queue->acl = NULL;
 	queue->options = *options;
+	qlog_options_inherit(&queue->options);
+	qc_writer_init(&w, bytes, QC_OPTIONS_ENCODED_MAX);
+	qc_options_put(&w, &queue->options);
+	create.options.bytes = bytes;
+	create.options.len = (uint16) w.len;
 	create.queue = queue->id;
 	create.log = queue->log;
 	create.default_partition = queue->default_partition;
@@ -305,16 +313,11 @@ void
 qlog_create_queue(QlogName name, const QcOptions *options)
 {
 	uint8		bytes[QC_OPTIONS_ENCODED_MAX];
-	QcStr		encoded = {bytes, 0};
-	QcWriter	w;
 	QlogQueue	queue;
 	QcQueueCreate create;
 
-	qc_writer_init(&w, bytes, sizeof(bytes));
-	qc_options_put(&w, options);
-	encoded.len = (uint16) w.len;
 	(void) GetCurrentTransactionId();
-	create = lookup_new_queue(name, options, encoded, &queue);
+	create = lookup_new_queue(name, options, bytes, &queue);
 	queue.own = true;
 	qlog_stage_effect(queue.id, QC_EFFECT_QUEUE_CREATE, &create);
 	qlog_stage_change(QLOG_CHANGE_CREATED, &queue, 0, name);
@@ -337,12 +340,12 @@ qlog_drop_queue(const QlogQueue *queue, QlogName name)
 static void
 lookup_auto_create(QlogName name, QlogQueue *queue)
 {
-	QcStr		nothing = {NULL, 0};
+	uint8		bytes[QC_OPTIONS_ENCODED_MAX];
 	QcOptions	options;
 	QcQueueCreate create;
 
 	qc_options_default(&options);
-	create = lookup_new_queue(name, &options, nothing, queue);
+	create = lookup_new_queue(name, &options, bytes, queue);
 	queue->own = false;
 	qlog_log_make(queue->log);
 	PG_TRY();

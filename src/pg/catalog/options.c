@@ -9,6 +9,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/args.h"
+#include "pg/base/settings.h"
 
 static const char *const type_words[] = {
 	[QC_OPTION_INTERVAL] = "an interval, as a string",
@@ -35,13 +36,31 @@ option_report_unknown(const char *name)
 			 errhint("Valid options are: %s.", list.data)));
 }
 
+/* Describe the values that an option accepts, for an error message. */
+static const char *
+option_describe_type(const QcOptionInfo *info)
+{
+	StringInfoData list;
+
+	if (info->type != QC_OPTION_NAMED)
+		return type_words[info->type];
+	initStringInfo(&list);
+	for (int64 value = 0; value <= info->max; value++)
+	{
+		if (value > 0)
+			appendStringInfoString(&list, value < info->max ? ", " : " or ");
+		appendStringInfo(&list, "\"%s\"", qc_option_value_name(info, value));
+	}
+	return list.data;
+}
+
 static void
 option_report_wrong_type(const QcOptionInfo *info)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("invalid value for queue option \"%s\"", info->name),
-			 errdetail("It must be %s.", type_words[info->type]),
+			 errdetail("It must be %s.", option_describe_type(info)),
 			 info->type == QC_OPTION_INTERVAL ? errhint("Write it with a unit, such as \"30 s\" or \"500 ms\".") : 0));
 }
 
@@ -94,6 +113,19 @@ option_parse_bool(const QcOptionInfo *info, const char *text)
 	return value;
 }
 
+/* Find a value by its name. Case does not matter, as for PostgreSQL's settings. */
+static int64
+option_parse_named(const QcOptionInfo *info, const char *text)
+{
+	for (int64 value = 0; value <= info->max; value++)
+	{
+		if (pg_strcasecmp(text, qc_option_value_name(info, value)) == 0)
+			return value;
+	}
+	option_report_wrong_type(info);
+	pg_unreachable();
+}
+
 /* Parse and check a value according to the option's type. Intervals become microseconds. */
 static int64
 option_from_text(const QcOptionInfo *info, const char *text)
@@ -108,16 +140,17 @@ option_from_text(const QcOptionInfo *info, const char *text)
 			return option_parse_count(info, text);
 		case QC_OPTION_BOOL:
 			return option_parse_bool(info, text);
+		case QC_OPTION_NAMED:
+			return option_parse_named(info, text);
 	}
 	pg_unreachable();
 }
 
-/* Convert a JSON value of the fitting type. Strings are accepted only for values with a unit. */
+/* Convert a JSON value of the fitting type. Counts and switches are not accepted as strings. */
 static int64
 option_from_json(const QcOptionInfo *info, const JsonbValue *value)
 {
-	if ((info->type == QC_OPTION_INTERVAL || info->type == QC_OPTION_BYTES) &&
-		value->type == jbvString)
+	if (info->type != QC_OPTION_COUNT && info->type != QC_OPTION_BOOL && value->type == jbvString)
 		return option_from_text(info, pnstrdup(value->val.string.val, value->val.string.len));
 	if (info->type == QC_OPTION_BOOL && value->type == jbvBool)
 		return value->val.boolean;
@@ -165,6 +198,14 @@ qlog_options_reset(QcOptions *options, const char *name)
 }
 
 void
+qlog_options_inherit(QcOptions *options)
+{
+	if ((options->set & (1u << QC_OPT_REPLICATION)) == 0 &&
+		qlog_default_replication != options->value[QC_OPT_REPLICATION])
+		option_assign(options, QC_OPT_REPLICATION, qlog_default_replication);
+}
+
+void
 qlog_options_parse(Jsonb *json, QcOptions *options)
 {
 	JsonbIterator *iterator;
@@ -189,6 +230,7 @@ qlog_options_parse(Jsonb *json, QcOptions *options)
 	}
 }
 
+/* Append a value as JSON, in a form that qlog_options_parse() accepts. */
 static void
 option_show_value(StringInfo out, const QcOptionInfo *info, int64 value)
 {
@@ -196,6 +238,8 @@ option_show_value(StringInfo out, const QcOptionInfo *info, int64 value)
 		appendStringInfoString(out, value ? "true" : "false");
 	else if (info->type == QC_OPTION_INTERVAL)
 		appendStringInfo(out, "\"%s\"", qlog_interval_text(value));
+	else if (info->type == QC_OPTION_NAMED)
+		appendStringInfo(out, "\"%s\"", qc_option_value_name(info, value));
 	else
 		appendStringInfo(out, INT64_FORMAT, value);
 }

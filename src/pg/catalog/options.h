@@ -22,6 +22,9 @@ extern void qlog_options_parse(Jsonb *json, QcOptions *options);
 extern void qlog_options_set(QcOptions *options, const char *name, const char *value);
 extern void qlog_options_reset(QcOptions *options, const char *name);
 
+/* Complete the options of a new queue with qlog.default_replication, unless it has chosen itself. */
+extern void qlog_options_inherit(QcOptions *options);
+
 /* The options that were set, as a jsonb datum. */
 extern Datum qlog_options_show(const QcOptions *options);
 
