@@ -11,6 +11,49 @@ COMMENT ON FUNCTION qlog_version() IS
 -- Fails here, before anything else is made, where no function would work.
 SELECT qlog_version();
 
+-- Types of arguments
+--
+-- Drivers send the same value with different types. Overloads cannot accept them all, because functions that differ only
+-- in optional arguments are ambiguous. So these arguments have types of their own. All casts lead into these types, and
+-- therefore they change the meaning of no other query.
+
+CREATE TYPE qlog_json;
+CREATE FUNCTION qlog_json_in(cstring) RETURNS qlog_json AS 'textin' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE FUNCTION qlog_json_out(qlog_json) RETURNS cstring AS 'textout' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE FUNCTION qlog_json_recv(internal) RETURNS qlog_json AS 'textrecv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE FUNCTION qlog_json_send(qlog_json) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE TYPE qlog_json (INPUT = qlog_json_in, OUTPUT = qlog_json_out, RECEIVE = qlog_json_recv, SEND = qlog_json_send,
+                       LIKE = pg_catalog.text);
+COMMENT ON FUNCTION qlog_json_in IS 'I/O';
+COMMENT ON FUNCTION qlog_json_out IS 'I/O';
+COMMENT ON FUNCTION qlog_json_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_json_send IS 'I/O';
+CREATE CAST (text AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
+CREATE CAST (varchar AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
+CREATE CAST (json AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
+CREATE CAST (jsonb AS qlog_json) WITH INOUT AS IMPLICIT;
+COMMENT ON TYPE qlog_json IS
+'An argument that holds JSON. It accepts json, jsonb, text and varchar without a cast, and qlog_json[] accepts arrays of them.
+The function that receives it checks the JSON. It is not meant for columns.';
+
+CREATE TYPE qlog_interval;
+CREATE FUNCTION qlog_interval_in(cstring, oid, int) RETURNS qlog_interval AS 'interval_in' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE FUNCTION qlog_interval_out(qlog_interval) RETURNS cstring AS 'interval_out' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE FUNCTION qlog_interval_recv(internal, oid, int) RETURNS qlog_interval AS 'interval_recv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE FUNCTION qlog_interval_send(qlog_interval) RETURNS bytea AS 'interval_send' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE TYPE qlog_interval (INPUT = qlog_interval_in, OUTPUT = qlog_interval_out, RECEIVE = qlog_interval_recv, SEND = qlog_interval_send,
+                       LIKE = pg_catalog.interval);
+COMMENT ON FUNCTION qlog_interval_in IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_out IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_send IS 'I/O';
+CREATE CAST (interval AS qlog_interval) WITHOUT FUNCTION AS IMPLICIT;
+CREATE CAST (text AS qlog_interval) WITH INOUT AS IMPLICIT;
+CREATE CAST (varchar AS qlog_interval) WITH INOUT AS IMPLICIT;
+COMMENT ON TYPE qlog_interval IS
+'An argument that holds a duration. It accepts an interval, or a text or varchar such as "30 s", without a cast.
+It is not meant for columns.';
+
 -- Queues
 
 CREATE FUNCTION queue_create(queue text, options jsonb DEFAULT '{}', if_not_exists boolean DEFAULT false) RETURNS boolean
@@ -80,53 +123,62 @@ COMMENT ON FUNCTION queue_definitions() IS
 
 -- Push
 
-CREATE FUNCTION queue_push(queue text, payload text, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
+CREATE FUNCTION queue_push(queue text, payload qlog_json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                           headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, text, text, text, json, timestamptz, interval, interval) IS
+COMMENT ON FUNCTION queue_push(text, qlog_json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
 'Adds a message whose payload is JSON text, stored byte for byte; it can be popped from COMMIT on. The queue (with qlog.auto_create) and the partition are made when they are missing, at once. partition: NULL or '''' is the default partition, where consumers compete; a named one is delivered in order. headers: JSON shown with the message. dedup_id: up to 1024 bytes; when a message with the same one was pushed to the same partition within the dedup_window of the queue, nothing is stored, and the id of that message is returned; at COMMIT it waits for a transaction that is committing the same one. deliver_at: the message enters its partition at this time; NULL = at COMMIT, or after the "delay" of the queue. delay: the same as an interval from the call, 0 to 36,500 days, a day being 24 hours and a month 30 days; 0 overrides the option of the queue. Messages that wait enter in the order of their times, each as a new message of then. ttl: the time to live, above 0 and up to 36,500 days, counted from the call or, for a delayed message, from its due time; NULL = no limit. After it no pop returns the message, which is counted as dropped in qlog_stat_queues. Returns the message id. Errors: 22P02 not JSON, 54000 over qlog.max_message_size or qlog.max_transaction_bytes, 42704 no such queue, 42501, 22004 NULL queue or payload, 22023 empty or long dedup_id, infinite deliver_at, delay or ttl out of range, or both deliver_at and delay, 53400 qlog.dedup_memory full (at COMMIT), 53100 disk full, 53200 qlog.state_memory full, 25006 read-only.';
 
-CREATE FUNCTION queue_push(queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
+-- The forms for built-in types need no conversion. Their payloads have different names, because PostgREST tells
+-- overloaded functions apart only by the names of their arguments.
+CREATE FUNCTION queue_push(queue text, payload_text text, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                           headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push(text, text, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
+'As queue_push(queue, payload): this form takes literals and parameters without a type.';
+
+CREATE FUNCTION queue_push(queue text, payload_json json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                           headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, json, text, text, json, timestamptz, interval, interval) IS
-'As queue_push(text, text): the json is stored byte for byte.';
+COMMENT ON FUNCTION queue_push(text, json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
+'As queue_push(queue, payload): the json is stored byte for byte.';
 
-CREATE FUNCTION queue_push(queue text, payload jsonb, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
+CREATE FUNCTION queue_push(queue text, payload_jsonb jsonb, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                           headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, jsonb, text, text, json, timestamptz, interval, interval) IS
-'As queue_push(text, text): the jsonb is stored as it prints.';
+COMMENT ON FUNCTION queue_push(text, jsonb, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
+'As queue_push(queue, payload): the jsonb is stored as it prints.';
 
-CREATE FUNCTION queue_push(queue text, payload bytea, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
-                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS uuid
+CREATE FUNCTION queue_push(queue text, payload_bytes bytea, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                           headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(text, bytea, text, text, json, timestamptz, interval, interval) IS
-'As queue_push(text, text) for bytes: they come back in payload_bytes, with payload NULL.';
+COMMENT ON FUNCTION queue_push(text, bytea, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
+'As queue_push(queue, payload) for bytes: they come back in payload_bytes, with payload NULL.';
 
-CREATE FUNCTION queue_push_batch(queue text, payloads text[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
-                                 headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                                 delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS SETOF uuid
+CREATE FUNCTION queue_push_batch(queue text, payloads qlog_json[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
+                                 headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                 delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch(text, text[], text[], text[], text[], timestamptz, interval, interval) IS
-'Adds many messages, in the order of the array, at COMMIT; all or none. Each payload is JSON text. partitions, dedup_ids, headers: NULL, or as many elements as payloads, a NULL element meaning the default partition, no dedup id, no headers. deliver_at, delay, ttl: as in queue_push, for all of the messages. Returns the message ids in input order. Errors as queue_push, and 22004 for a NULL payload, 22023 for arrays of other lengths or dimensions, 54000 for more than 4096 partitions in one transaction.';
+COMMENT ON FUNCTION queue_push_batch(text, qlog_json[], text[], text[], qlog_json[], timestamptz, qlog_interval, qlog_interval) IS
+'Adds many messages, in the order of the array, at COMMIT; all or none. Each payload is JSON text. partitions, dedup_ids, headers: NULL, or as many elements as payloads, a NULL element meaning the default partition, no dedup id, no headers. deliver_at, delay, ttl: as in queue_push, for all of the messages. Returns the message ids in input order. Errors as queue_push, and 22004 for a NULL payload, 22023 for arrays of other lengths or dimensions. The CONTEXT of an error names the element, counted from 1.';
 
 CREATE FUNCTION queue_push_batch_bytea(queue text, payloads bytea[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
-                                       headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                                       delay interval DEFAULT NULL, ttl interval DEFAULT NULL) RETURNS SETOF uuid
+                                       headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                       delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_bytea(text, bytea[], text[], text[], text[], timestamptz, interval, interval) IS
+COMMENT ON FUNCTION queue_push_batch_bytea(text, bytea[], text[], text[], qlog_json[], timestamptz, qlog_interval, qlog_interval) IS
 'As queue_push_batch, for payloads that are bytes.';
 
-CREATE FUNCTION queue_push_batch_json(queue text, payloads json, partition text DEFAULT NULL, headers json DEFAULT NULL,
-                                      deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
-                                      ttl interval DEFAULT NULL) RETURNS SETOF uuid
+CREATE FUNCTION queue_push_batch_json(queue text, payloads qlog_json, partition text DEFAULT NULL, headers qlog_json DEFAULT NULL,
+                                      deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                                      ttl qlog_interval DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_json' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_json(text, json, text, json, timestamptz, interval, interval) IS
+COMMENT ON FUNCTION queue_push_batch_json(text, qlog_json, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
 'As queue_push_batch, for one JSON array: each element becomes a message, as its bytes stand in the array without the white space around them. partition, headers: for all of them; NULL = the default partition, no headers. A JSON null is a message; an empty array is none. Returns the message ids in input order. Errors: 22023 not an array, and those of queue_push.';
 
 CREATE FUNCTION queue_push_row() RETURNS trigger
@@ -146,19 +198,48 @@ COMMENT ON FUNCTION queue_cancel_delayed(text, text) IS
 
 -- Pop and its answers
 
-CREATE FUNCTION queue_pop(queue text, batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
-                          wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
-                          max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL)
-RETURNS TABLE (message_id uuid, partition text, "position" bigint, attempt int, payload json, payload_bytes bytea, headers json,
-               dedup_id text, pushed_at timestamptz, lease_id bigint, leased_until timestamptz)
-AS 'MODULE_PATHNAME', 'queue_pop' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_pop(text, int, text, text, interval, interval, boolean, int, bigint) IS
-'Takes a lease on up to batch messages (at most 10000) and returns them, partition by partition, in order within each: at once, whatever becomes of the transaction; a rollback gives them back, and is charged to them unless it was a conflict, a shortage, a cancel or the end of the session. A message that has failed together with others is returned alone, whatever the batch. The lease cannot expire while the transaction is open and runs for its time from COMMIT on; after a restart of the server it runs for its whole time again. partition: NULL = any, '''' = the default one. lease: NULL = the option of the queue. auto_ack: acknowledged at COMMIT. max_partitions: from at most so many partitions, under one lease id; NULL = as many as the batch needs. max_bytes: payloads and headers of at most so many bytes, but one message at least; NULL = no limit. wait: sleeps until there is something, at most so long and at most qlog.max_pop_wait, since the statement keeps its snapshot meanwhile (CALL queue_wait() does not); NULL or 0 = does not wait. consumer_group: reads the whole queue on its own; NULL or '''' = the default one; queue_subscribe() makes one; with the option auto_subscribe of the queue a pop makes it, from the oldest message kept on, which commits at once. No rows when there is nothing to deliver. Errors: 42704 no such queue, or dropped meanwhile, or no such group; 42602, 42622 name of the group, 54000 more than 64 groups, 42501, 22004, 22023 batch, wait, lease, max_partitions or max_bytes out of range, 53200, XX001 damaged file, 25006. Of messages some of which are damaged the others are returned, with a WARNING.';
+-- With RETURNS TABLE, PostgreSQL would build the row type twice in every call.
+CREATE TYPE qlog_message AS (
+    message_id uuid, partition text, "position" bigint, attempt int, payload json, payload_bytes bytea, headers json,
+    dedup_id text, pushed_at timestamptz, lease_id bigint, leased_until timestamptz);
+COMMENT ON TYPE qlog_message IS
+'A leased message, as queue_pop() returns it from one queue.';
 
-CREATE PROCEDURE queue_wait(queue text, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL)
+CREATE TYPE qlog_queue_message AS (
+    message_id uuid, partition text, "position" bigint, attempt int, payload json, payload_bytes bytea, headers json,
+    dedup_id text, pushed_at timestamptz, lease_id bigint, leased_until timestamptz, queue text);
+COMMENT ON TYPE qlog_queue_message IS
+'A leased message and the name of its queue, as queue_pop() returns them from several queues.';
+
+CREATE FUNCTION queue_pop(queue text, batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
+                          wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                          max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL)
+RETURNS SETOF qlog_message
+AS 'MODULE_PATHNAME', 'queue_pop' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_pop(text, int, text, text, qlog_interval, qlog_interval, boolean, int, bigint) IS
+'Takes a lease on up to batch messages (at most 10000) and returns them, partition by partition, in order within each: at once, whatever becomes of the transaction; a rollback gives them back, and is charged to them unless it was a conflict, a shortage, a cancel or the end of the session. A message that has failed together with others is returned alone, whatever the batch. The lease cannot expire while the transaction is open and runs for its time from COMMIT on; after a restart of the server it runs for its whole time again. partition: NULL = any, '''' = the default one. lease: NULL = the option of the queue. auto_ack: acknowledged at COMMIT. max_partitions: from at most so many partitions, under one lease id; NULL = as many as the batch needs. max_bytes: payloads and headers of at most so many bytes, but one message at least; NULL = no limit. wait: sleeps until there is something, at most so long and at most qlog.max_pop_wait, since the statement keeps its snapshot meanwhile (CALL queue_wait() does not); NULL or 0 = does not wait. consumer_group: reads the whole queue on its own; NULL or '''' = the default one; queue_subscribe() makes one; with the option auto_subscribe of the queue a pop makes it, from the oldest message kept on, which commits at once. No rows when there is nothing to deliver. Errors: 42704 no such queue, or dropped meanwhile, or no such group; 42602, 42622 name of the group, 54000 more than 64 groups, 42501, 22004, 22023 batch, wait, lease, max_partitions or max_bytes out of range, 53400 qlog.max_waiters reached, 53200, XX001 damaged file, 25006. Of messages some of which are damaged the others are returned, with a WARNING.';
+
+CREATE FUNCTION queue_pop(queues text[], batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
+                          wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                          max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair boolean DEFAULT false)
+RETURNS SETOF qlog_queue_message
+AS 'MODULE_PATHNAME', 'queue_pop_several' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_pop(text[], int, text, text, qlog_interval, qlog_interval, boolean, int, bigint, boolean) IS
+'Pops from the first of up to 64 queues that has messages, so a batch has one queue and one lease.
+fair: false or NULL tries the queues in the order given; true tries them in a random order, in which a repeated name has more weight.
+The other arguments are those of queue_pop(queue), and apply to each queue.
+Errors: 22023 empty array, 22004 NULL element, 54000 too many queues, and those of queue_pop(queue) for any of the queues.';
+
+CREATE PROCEDURE queue_wait(queue text, wait qlog_interval DEFAULT '30 s', consumer_group text DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'queue_wait' LANGUAGE C;
-COMMENT ON PROCEDURE queue_wait(text, interval, text) IS
-'Returns when a pop of the group would find something, or when the time is over: pop next. One caller is told of each message. It ends the transaction that it is called in, as COMMIT would, so that it holds no snapshot, no lock and no transaction id while it sleeps. wait: NULL = 30 s, 0 = look once, at most 365 days. consumer_group: NULL = the default one. Errors: 25001 in a transaction block, or in a transaction that has changed something; 2D000 called by a function or inside a block with an exception handler; 42704 no such queue or group, or dropped meanwhile; 42501, 22004 NULL queue, 22023 wait out of range, 25006. Cancel, statement_timeout and the loss of the client end the wait.';
+COMMENT ON PROCEDURE queue_wait(text, qlog_interval, text) IS
+'Returns when a pop of the group would find something, or when the time is over: pop next. One caller is told of each message. It ends the transaction that it is called in, as COMMIT would, so that it holds no snapshot, no lock and no transaction id while it sleeps. wait: NULL = 30 s, 0 = look once, at most 365 days. consumer_group: NULL = the default one. Errors: 25001 in a transaction block, or in a transaction that has changed something; 2D000 called by a function or inside a block with an exception handler; 42704 no such queue or group, or dropped meanwhile; 42501, 22004 NULL queue, 22023 wait out of range, 53400 qlog.max_waiters reached, 25006. Cancel, statement_timeout and the loss of the client end the wait.';
+
+CREATE PROCEDURE queue_wait(queues text[], wait qlog_interval DEFAULT '30 s', consumer_group text DEFAULT NULL)
+AS 'MODULE_PATHNAME', 'queue_wait_several' LANGUAGE C;
+COMMENT ON PROCEDURE queue_wait(text[], qlog_interval, text) IS
+'Returns when a pop would find something in any of up to 64 queues, or when the time is over. Pop from the same queues next.
+Errors: 22023 empty array, 22004 NULL element, 54000 too many queues, and those of queue_wait(queue) for any of the queues.';
 
 CREATE FUNCTION queue_ack(lease_id bigint, message_ids uuid[] DEFAULT NULL, strict boolean DEFAULT false) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_ack' LANGUAGE C VOLATILE PARALLEL UNSAFE;
@@ -170,14 +251,14 @@ AS 'MODULE_PATHNAME', 'queue_ack_all' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_ack_all(bigint[], boolean) IS
 'Acknowledges all messages of many leases, as queue_ack() does of one, at COMMIT. Returns how many messages; leases that are gone add none. strict: true = QL001, and nothing is acknowledged, when one of the leases is gone. It has a name of its own so that a parameter without a type stays a lease id for queue_ack(). Errors as queue_ack, and 22004 a NULL lease.';
 
-CREATE FUNCTION queue_nack(lease_id bigint, message_ids uuid[] DEFAULT NULL, retry_after interval DEFAULT NULL, reason text DEFAULT NULL) RETURNS bigint
+CREATE FUNCTION queue_nack(lease_id bigint, message_ids uuid[] DEFAULT NULL, retry_after qlog_interval DEFAULT NULL, reason text DEFAULT NULL) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_nack' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_nack(bigint, uuid[], interval, text) IS
+COMMENT ON FUNCTION queue_nack(bigint, uuid[], qlog_interval, text) IS
 'Gives messages of a lease back, at once and whatever becomes of the transaction; in an ordered partition the lowest one named and everything of the lease behind it. message_ids: NULL = all. retry_after: how long they wait; NULL = the option retry_delay of the queue, doubled with each time that the message has come back, up to retry_delay_max. A message that was delivered retry_limit times more than once goes to the dead letters instead; in an ordered partition only the lowest one is charged with the delivery. reason: its first 1,024 bytes are kept with the dead letter, and in the log of the queue, where qlog_dump shows it. If another transaction is committing an answer to the lease, the call waits for it. Returns how many; 0 when the lease is gone. Errors: 55006 the lease belongs to a transaction of another session that is still open, or the transaction has answered a message of the lease behind one that is given back, in an ordered partition, 22004 NULL lease, 22023 negative retry_after, 25006.';
 
-CREATE FUNCTION queue_release(lease_id bigint, message_ids uuid[] DEFAULT NULL, delay interval DEFAULT NULL) RETURNS bigint
+CREATE FUNCTION queue_release(lease_id bigint, message_ids uuid[] DEFAULT NULL, delay qlog_interval DEFAULT NULL) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_release' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_release(bigint, uuid[], interval) IS
+COMMENT ON FUNCTION queue_release(bigint, uuid[], qlog_interval) IS
 'Hands messages of a lease back that nothing is wrong with, at once and whatever becomes of the transaction: the delivery does not count towards retry_limit, so that it may be repeated without end and no message becomes a dead letter by it. In an ordered partition the lowest one named and everything of the lease behind it. message_ids: NULL = all. delay: how long they wait; NULL = not at all (retry_delay does not apply). If another transaction is committing an answer to the lease, the call waits for it. Returns how many; 0 when the lease is gone. Errors: 55006 the lease belongs to a transaction of another session that is still open, or the transaction has answered a message of the lease behind one that is given back, in an ordered partition, 22004 NULL lease, 22023 negative delay, 25006.';
 
 CREATE FUNCTION queue_reject(lease_id bigint, message_ids uuid[] DEFAULT NULL, reason text DEFAULT NULL) RETURNS bigint
@@ -196,9 +277,9 @@ AS 'MODULE_PATHNAME', 'queue_purge_dead' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_purge_dead(text, text, uuid[]) IS
 'Removes the dead letters of a consumer group, at COMMIT; those that come meanwhile stay. consumer_group: NULL or '''' = the default group. message_ids: only the letters with these ids, NULL = all; unknown ids are ignored, and all letters of the group are read to find them. Another call of it or of queue_redrive() for the same group waits until the transaction ends. Returns how many. Errors: 42704 no such queue or group, 42501 without the privilege manage, 22004 NULL queue or id, 53200, 25006.';
 
-CREATE FUNCTION queue_renew(lease_id bigint, lease interval DEFAULT NULL) RETURNS timestamptz
+CREATE FUNCTION queue_renew(lease_id bigint, lease qlog_interval DEFAULT NULL) RETURNS timestamptz
 AS 'MODULE_PATHNAME', 'queue_renew' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_renew(bigint, interval) IS
+COMMENT ON FUNCTION queue_renew(bigint, qlog_interval) IS
 'Lets a lease run for this time from now on, at once. lease: NULL = the option of the queue. Returns the new end; NULL when the lease is gone. If another transaction is committing an answer to the lease, the call waits for it. Errors: 55006 the lease belongs to a transaction of another session that is still open, 22004 NULL lease_id, 22023 lease out of range, 25006.';
 
 CREATE FUNCTION queue_peek(queue text, partition text DEFAULT NULL, from_position bigint DEFAULT NULL, from_time timestamptz DEFAULT NULL, batch int DEFAULT 10)
@@ -215,9 +296,9 @@ AS 'MODULE_PATHNAME', 'queue_peek_message' LANGUAGE C VOLATILE PARALLEL UNSAFE R
 COMMENT ON FUNCTION queue_peek_message(text, uuid) IS
 'Shows one message of the queue by its id, done or not, as long as it is kept; no row when there is none. attempt: NULL when the default group is done with it. position: NULL while the message is delayed; partition is then the one that it will enter. Searches the log from the time on at which the id was made: quick for a young message, a walk over all younger ones for an id that is not there. Allowed in read-only transactions. Errors: 42704, 42501, 22004 NULL argument, XX001 damaged file.';
 
-CREATE FUNCTION queue_transaction(operations jsonb) RETURNS jsonb
+CREATE FUNCTION queue_transaction(operations qlog_json) RETURNS jsonb
 AS 'MODULE_PATHNAME', 'queue_transaction' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_transaction(jsonb) IS
+COMMENT ON FUNCTION queue_transaction(qlog_json) IS
 'Pushes and acknowledgements over any queues in one call, all or nothing, at COMMIT. operations: an array of {"op": "push", "queue": ..., "payload": ..., "partition": ..., "headers": ..., "dedup_id": ..., "deliver_at": ..., "delay": ..., "ttl": ...} and {"op": "ack", "lease_id": "...", "message_ids": [...]}; a lease id may be a string, since JSON numbers lose digits in many clients. Returns an array with a result for each: {"op": "push", "message_id": ...} or {"op": "ack", "acked": n}. Errors: 22023 naming the operation, 23505 when a dedup id has been pushed before, QL001 when an ack names a lease that is gone, or a message that its lease does not hold: the DETAIL says which operation, and none of them is done; and those of queue_push and queue_ack.';
 
 -- Consumer groups

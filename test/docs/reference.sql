@@ -9,15 +9,25 @@ SET search_path = public;
 \qecho
 \qecho ## Functions
 \qecho
-SELECT format(E'### %s\n\n```\n%s(%s)%s\n```\n\n%s\n', p.proname || CASE WHEN count(*) OVER same > 1 THEN format(' (%s)', split_part(oidvectortypes(p.proargtypes), ', ', 2)) ELSE '' END,
+SELECT format(E'### %s\n\n```\n%s(%s)%s\n```\n\n%s\n', p.proname || CASE WHEN count(*) OVER same > 1 THEN format(' (%s)', split_part(oidvectortypes(p.proargtypes), ', ', CASE p.proname WHEN 'queue_push' THEN 2 ELSE 1 END)) ELSE '' END,
 	p.proname, pg_get_function_arguments(p.oid),
 	CASE p.prokind WHEN 'p' THEN '   -- a procedure: CALL' ELSE ' -> ' || pg_get_function_result(p.oid) END,
 	obj_description(p.oid, 'pg_proc'))
 FROM pg_proc p JOIN pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
 	AND d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'qlog')
 WHERE obj_description(p.oid, 'pg_proc') NOT LIKE 'Rows of the view %' AND obj_description(p.oid, 'pg_proc') NOT LIKE 'The row of the view %'
+	AND obj_description(p.oid, 'pg_proc') <> 'I/O'
 WINDOW same AS (PARTITION BY p.proname)
 ORDER BY p.proname COLLATE "C", p.oid;
+\qecho ## Types
+\qecho
+SELECT format(E'### %s\n\n%s\n%s', t.typname, obj_description(t.oid, 'pg_type'),
+	(SELECT E'\n| column | type |\n|---|---|\n' || string_agg(format(E'| %s | %s |\n', a.attname, format_type(a.atttypid, a.atttypmod)), '' ORDER BY a.attnum)
+	 FROM pg_attribute a WHERE a.attrelid = t.typrelid AND a.attnum > 0))
+FROM pg_type t JOIN pg_depend d ON d.classid = 'pg_type'::regclass AND d.objid = t.oid AND d.deptype = 'e'
+	AND d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'qlog')
+WHERE obj_description(t.oid, 'pg_type') IS NOT NULL
+ORDER BY t.typname COLLATE "C";
 \qecho ## Views
 \qecho
 SELECT format(E'### %s\n\n%s\n\n| column | type |\n|---|---|\n%s\n', c.relname, obj_description(c.oid, 'pg_class'),

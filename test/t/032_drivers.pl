@@ -16,6 +16,7 @@ my $c = QlogWire->to($node);
 my %oid = (none => 0, bool => 16, bytea => 17, int8 => 20, int2 => 21, int4 => 23, text => 25, json => 114,
 	unknown => 705, 'text[]' => 1009, 'varchar[]' => 1015, bpchar => 1042, varchar => 1043, timestamptz => 1184,
 	interval => 1186, uuid => 2950, 'uuid[]' => 2951, jsonb => 3802, 'json[]' => 199, 'bytea[]' => 1001);
+$oid{$_} = $c->value("select '$_'::regtype::oid") foreach qw(qlog_json qlog_json[] qlog_interval jsonb[]);
 
 sub types
 {
@@ -62,8 +63,9 @@ foreach my $case (
 	[ 'bpchar', 'bpchar', $doc, $doc ])
 {
 	my ($queue_type, $type, $payload, $stored) = @$case;
+	my $name = { bytea => 'payload_bytes', bpchar => 'payload_text' }->{$type} // 'payload';
 
-	foreach my $sql ('select queue_push($1, $2)', 'select queue_push(queue => $1, payload => $2)',
+	foreach my $sql ('select queue_push($1, $2)', "select queue_push(queue => \$1, $name => \$2)",
 		'select * from queue_push($1, $2)')
 	{
 		ok_result($c->execute($sql, types($queue_type, $type), 'q', $payload), "$sql with $queue_type, $type");
@@ -73,20 +75,21 @@ foreach my $case (
 
 # A driver that asks for the types gets the one of the untyped call.
 is_deeply($c->describe('select queue_push($1, $2, $3, $4, $5, $6)')->{params},
-	types(qw(text text text text json timestamptz)), 'queue_push: types of untyped parameters');
-is_deeply($c->describe('select queue_push_batch($1, $2, $3)')->{params}, types('text', 'text[]', 'text[]'),
+	types(qw(text text text text qlog_json timestamptz)), 'queue_push: types of untyped parameters');
+is_deeply($c->describe('select queue_push_batch($1, $2, $3)')->{params}, types('text', 'qlog_json[]', 'text[]'),
 	'queue_push_batch: types of untyped parameters');
 is_deeply($c->describe('select * from queue_pop($1, $2, $3, $4, $5, $6, $7, $8, $9)')->{params},
-	types(qw(text int4 text text interval interval bool int4 int8)), 'queue_pop: types of untyped parameters');
+	types(qw(text int4 text text qlog_interval qlog_interval bool int4 int8)), 'queue_pop: types of untyped parameters');
 is_deeply($c->describe('select queue_ack($1, $2), queue_nack($1, $2, $3, $4), queue_renew($1, $3)')->{params},
-	types('int8', 'uuid[]', 'interval', 'text'), 'answers: types of untyped parameters');
-is_deeply($c->describe('call queue_wait($1, $2, $3)')->{params}, types(qw(text interval text)),
+	types('int8', 'uuid[]', 'qlog_interval', 'text'), 'answers: types of untyped parameters');
+is_deeply($c->describe('call queue_wait($1, $2, $3)')->{params}, types(qw(text qlog_interval text)),
 	'queue_wait: types of untyped parameters');
 
 # Optional parameters: NULL of any type, and values as drivers type them.
 foreach my $set ([qw(none none none none none none)], [qw(varchar varchar varchar varchar json timestamptz)],
 	[qw(text jsonb text text json timestamptz)], [qw(none bytea none none none none)],
-	[qw(varchar json varchar varchar none none)])
+	[qw(varchar json varchar varchar none none)], [qw(none none none none jsonb none)],
+	[qw(varchar varchar varchar varchar varchar none)])
 {
 	my $payload = $set->[1] eq 'bytea' ? '\x01' : '1';
 	my $what = join(', ', @$set);
@@ -155,7 +158,8 @@ is(next_message(), undef, 'nothing else was stored');
 foreach my $case ([ 'queue_push_batch', 'none', '{1,2}' ], [ 'queue_push_batch', 'text[]', '{1,2}' ],
 	[ 'queue_push_batch', 'varchar[]', '{1,2}' ], [ 'queue_push_batch_bytea', 'none', '{"\\\\x01","\\\\x02"}' ],
 	[ 'queue_push_batch_bytea', 'bytea[]', '{"\\\\x01","\\\\x02"}' ], [ 'queue_push_batch_json', 'none', '[1, 2]' ],
-	[ 'queue_push_batch_json', 'json', '[1, 2]' ])
+	map({ [ 'queue_push_batch', $_, '{1,2}' ] } qw(json[] jsonb[])),
+	map({ [ 'queue_push_batch_json', $_, '[1, 2]' ] } qw(json jsonb text varchar)))
 {
 	my ($function, $type, $values) = @$case;
 	my $result = $c->execute("select $function(\$1, \$2)", types('none', $type), 'q', $values);
@@ -170,7 +174,7 @@ foreach my $case ([ 'queue_push_batch', 'none', '{1,2}' ], [ 'queue_push_batch',
 # Pop and its answers
 # ------------------------------------------------------------------------------------------------
 
-foreach my $set ([qw(none none none none)], [qw(varchar int4 interval bool)], [qw(text int2 none none)])
+foreach my $set ([qw(none none none none)], [qw(varchar int4 interval bool)], [qw(text int2 none none)], [qw(varchar int4 varchar bool)])
 {
 	my $what = join(', ', @$set);
 
@@ -188,7 +192,7 @@ foreach my $set ([qw(none none none none)], [qw(varchar int4 interval bool)], [q
 	is(next_message(), '3', "queue_nack: $what: the message is back");
 }
 ok_result($c->execute('call queue_wait($1, $2)', types(@$_), 'q', '10 ms'), "queue_wait: @$_")
-  foreach [qw(none none)], [qw(varchar interval)], [qw(text none)];
+  foreach [qw(none none)], [qw(varchar interval)], [qw(text none)], [qw(varchar varchar)];
 
 # ------------------------------------------------------------------------------------------------
 # Several statements in one round trip

@@ -260,6 +260,24 @@ wait_end_turn(QcState *st, QcWaiter *waiter)
 		qc_wake(st, group, one == NULL ? NULL : qc_cursor_of(st, one, group));
 }
 
+/* Wake the group's waiters in one list without giving them turns. */
+static void
+wait_wake_list(QcState *st, QcGroup *group, const QcList *list)
+{
+	QcRef		next;
+
+	for (QcRef ref = list->head; ref != 0; ref = next)
+	{
+		QcWaiter   *waiter = QC_AT(st, QcWaiter, ref);
+
+		next = waiter->of_group.next;
+		if (waiter->group != QC_REF(st, group))
+			continue;
+		wait_unlist(st, waiter);
+		wait_wake(st, group, waiter);
+	}
+}
+
 /*
  * Wake the group's listed waiters without giving them turns. If `one` is set, wake only the
  * waiters for a single partition.
@@ -267,19 +285,12 @@ wait_end_turn(QcState *st, QcWaiter *waiter)
 static void
 wait_wake_listed(QcState *st, QcGroup *group, bool one)
 {
-	QcRef		of_group = QC_REF(st, group);
-
 	qc_assert_exclusive(st);
-	for (uint32_t i = 0; i < st->nwaiters && (one ? group->nlisted_one : group->nlisted) > 0; i++)
-	{
-		QcWaiter   *waiter = qc_waiter(st, i);
-
-		if (waiter->state != QC_WAITER_LISTED || waiter->group != of_group ||
-			(one && waiter->partition_hash == 0))
-			continue;
-		wait_unlist(st, waiter);
-		wait_wake(st, group, waiter);
-	}
+	if (!one)
+		wait_wake_list(st, group, &group->waiters);
+	for (uint32_t i = 0; i < QC_WAIT_BUCKETS && group->nlisted_one > 0; i++)
+		wait_wake_list(st, group, &st->wait_buckets[i]);
+	qc_assert((one ? group->nlisted_one : group->nlisted) == 0);
 }
 
 void

@@ -2,7 +2,7 @@
  * wait.h
  *		Processes that sleep until something can be popped, and the choice of which to wake.
  *
- * Each server process has one QcWaiter. A process that finds nothing lists it with the group, in
+ * Each server process has a QcWaiter. A process that finds nothing lists it with the group, in
  * the same hold of the state lock, and sleeps. Every change that makes a cursor deliverable goes
  * through qc_cursor_refresh, which calls qc_wake. A woken process has a turn until it has popped,
  * so a message wakes one waiter instead of all.
@@ -33,6 +33,12 @@
 
 #define QC_TURN_US INT64_C(50000)
 
+/*
+ * A server process that waits for several queues uses one QcWaiter for each. In this file every
+ * one of them counts as a process of its own.
+ */
+#define QC_WAITERS_PER_PROCESS 64
+
 typedef enum QcWaiterState
 {
 	QC_WAITER_IDLE,
@@ -55,7 +61,7 @@ typedef struct QcWaiter
 	uint32_t	state;			/* QcWaiterState */
 	uint32_t	woken;			/* set by the waker; the process reads it without the lock */
 	uint32_t	in_wakes;		/* of_all is in QcState.wakes */
-	uint32_t	unused;
+	uint32_t	database;		/* for the server: where its call sleeps, or 0 */
 } QcWaiter;
 
 /* What a process waits for. */

@@ -45,6 +45,7 @@ int			qlog_max_leases_per_cursor = 1000 * 1000;
 int			qlog_max_message_size = 16 * MB_IN_KB;
 int			qlog_max_pop_wait = 5000;
 int			qlog_max_transaction_bytes = QLOG_MAX_TRANSACTION_KB;
+int			qlog_max_waiters = -1;
 int			qlog_preallocate = 16 * MB_IN_KB;
 int			qlog_reclaim_naptime = 5000;
 int			qlog_recovery_wait = 30000;
@@ -163,6 +164,8 @@ static const IntSetting ints[] = {
 	&qlog_max_pop_wait, 0, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS},
 	{"qlog.max_transaction_bytes", "Most bytes of messages that one transaction may push.",
 	&qlog_max_transaction_bytes, 64, QLOG_MAX_TRANSACTION_KB, PGC_SUSET, GUC_UNIT_KB},
+	{"qlog.max_waiters", "Most sessions of one database that may wait for messages at a time; -1 means no limit.",
+	&qlog_max_waiters, -1, 1000 * 1000, PGC_SUSET, 0},
 	{"qlog.preallocate", "Room that a log in use is given ahead of need; 0 leaves it to the commits.",
 	&qlog_preallocate, 0, 256 * MB_IN_KB, PGC_SIGHUP, GUC_UNIT_KB},
 	{"qlog.reclaim_naptime", "Time between two looks for log files that are not needed any more.",

@@ -48,6 +48,7 @@ extern int	qlog_max_pop_wait;	/* ms */
 /* The maximum of qlog.max_transaction_bytes, and also its default. */
 #define QLOG_MAX_TRANSACTION_KB PG_INT32_MAX
 extern int	qlog_max_transaction_bytes; /* kB */
+extern int	qlog_max_waiters;	/* -1 = no limit */
 extern int	qlog_preallocate;	/* kB */
 extern int	qlog_reclaim_naptime;	/* ms */
 extern int	qlog_recovery_wait; /* ms */

@@ -39,6 +39,16 @@ message_check_size(const QlogPayload *payload)
 }
 
 void
+qlog_payload_headers(QlogPayload *payload, Datum headers)
+{
+	text	   *value = DatumGetTextPP(headers);
+
+	payload->headers = VARDATA_ANY(value);
+	payload->headers_len = VARSIZE_ANY_EXHDR(value);
+	qlog_json_check(payload->headers, (int) payload->headers_len);
+}
+
+void
 qlog_payload_dedup(QlogPayload *payload, Datum dedup_id)
 {
 	text	   *value = DatumGetTextPP(dedup_id);

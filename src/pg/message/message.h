@@ -52,6 +52,9 @@ enum
 extern void qlog_delay_target(const QlogQueue *queue, QlogName queue_name,
 							  const NullableDatum *times, QlogTarget *target);
 
+/* Set the headers from a qlog_json datum, detoasting it if needed. Raises 22P02 unless it is JSON. */
+extern void qlog_payload_headers(QlogPayload *payload, Datum headers);
+
 /*
  * Set the dedup id from a text datum, detoasting it into the current context if needed. Raises
  * 22023 if it is empty or too long.

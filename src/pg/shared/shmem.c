@@ -42,7 +42,7 @@ shmem_state_config(void)
 			.index_bytes = (uint64) qlog_index_memory * 1024,
 			.dedup_bytes = (uint64) qlog_dedup_memory * 1024,
 			.max_leased = (uint32) qlog_max_leases_per_cursor,
-			.max_waiters = (uint32) MaxBackends
+			.max_waiters = (uint32) MaxBackends * QC_WAITERS_PER_PROCESS
 	};
 }
 
@@ -210,7 +210,7 @@ qlog_guard_flag(bool set)
 void
 qlog_wake_and_unlock(void)
 {
-	uint32		processes[WAKES_AT_ONCE];
+	uint32		waiters[WAKES_AT_ONCE];
 	uint32		n;
 	bool		alarm = false;
 
@@ -222,12 +222,12 @@ qlog_wake_and_unlock(void)
 	}
 	for (;;)
 	{
-		n = qc_wakes_take(qlog_state, qlog_monotonic(), processes, WAKES_AT_ONCE);
+		n = qc_wakes_take(qlog_state, qlog_monotonic(), waiters, WAKES_AT_ONCE);
 		alarm = alarm || qlog_state->alarm != 0;
 		qlog_state->alarm = 0;
 		qlog_release_state();
 		for (uint32 i = 0; i < n; i++)
-			SetLatch(&ProcGlobal->allProcs[processes[i]].procLatch);
+			SetLatch(&ProcGlobal->allProcs[waiters[i] % (uint32) MaxBackends].procLatch);
 		if (n < WAKES_AT_ONCE)
 			break;
 		qlog_lock_state();

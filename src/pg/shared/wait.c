@@ -15,20 +15,89 @@
 #include "storage/proc.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/settings.h"
 #include "pg/base/times.h"
 
+static uint32 call_waiters;		/* the waiters of the current call */
+static uint32 used_waiters;		/* this process's waiters from this index on are idle */
+static bool admitted;			/* the current call counts for qlog.max_waiters */
+
+/* The first waiters of all processes come first, then all second ones, and so on. */
 uint32
-qlog_process(void)
+qlog_waiter(uint32 i)
 {
-	return (uint32) QLOG_PROC_NUMBER();
+	Assert(i < QLOG_WAIT_QUEUES);
+	return i * (uint32) MaxBackends + (uint32) QLOG_PROC_NUMBER();
+}
+
+/*
+ * Count this session as waiting in its database, or raise 53400. Only its own process writes a
+ * waiter's database. So the state lock is needed only with a limit, to keep two sessions from
+ * taking the last place. The count reads one word for each possible backend.
+ */
+static void
+wait_admit(void)
+{
+	QcWaiter   *all = qc_waiter(qlog_state, 0);
+	bool		limited = qlog_max_waiters >= 0;
+	int			others = 0;
+
+	if (limited)
+	{
+		qlog_lock_state();
+		for (int i = 0; i < MaxBackends; i++)
+			others += all[i].database == MyDatabaseId;
+	}
+	admitted = !limited || others < qlog_max_waiters;
+	if (admitted)
+		all[qlog_waiter(0)].database = MyDatabaseId;
+	if (limited)
+		qlog_unlock_state();
+	if (!admitted)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+				 errmsg("too many sessions are waiting for messages in this database"),
+				 errdetail("The limit \"qlog.max_waiters\" is %d.", qlog_max_waiters),
+				 errhint("Pause in the client and pop again, or raise the limit together with the size of the pool.")));
+}
+
+/* Give up the place that wait_admit has taken. */
+static void
+wait_leave(void)
+{
+	if (admitted)
+		qc_waiter(qlog_state, qlog_waiter(0))->database = InvalidOid;
+	admitted = false;
+}
+
+/* End the waits and turns of this process, except for index `keep`. Takes the state lock. */
+static void
+wait_end_others(uint32 keep)
+{
+	qlog_lock_state();
+	for (uint32 i = 0; i < used_waiters; i++)
+	{
+		if (i != keep)
+			qc_wait_end(qlog_state, qlog_waiter(i));
+	}
+	qlog_unlock_state();
+	if (keep == QLOG_WAIT_NONE)
+		used_waiters = 0;
+}
+
+void
+qlog_wait_finish(uint32 keep)
+{
+	wait_leave();
+	if (used_waiters > 1)
+		wait_end_others(keep);
 }
 
 void
 qlog_wait_stop(void)
 {
-	qlog_lock_state();
-	qc_wait_end(qlog_state, qlog_process());
-	qlog_unlock_state();
+	wait_leave();
+	wait_end_others(QLOG_WAIT_NONE);
 }
 
 static void
@@ -40,7 +109,7 @@ wait_stop_at_exit(int code, Datum arg)
 }
 
 int64
-qlog_wait_begin(int64 wait_us)
+qlog_wait_begin(int64 wait_us, uint32 nqueues)
 {
 	static bool registered = false;
 
@@ -49,6 +118,8 @@ qlog_wait_begin(int64 wait_us)
 		registered = true;
 		before_shmem_exit(wait_stop_at_exit, 0);
 	}
+	call_waiters = nqueues;
+	used_waiters = Max(used_waiters, nqueues);
 	return qlog_monotonic() + wait_us;
 }
 
@@ -72,9 +143,14 @@ qlog_wait_check_client(void)
 static bool
 wait_was_woken(void)
 {
-	const volatile QcWaiter *waiter = qc_waiter(qlog_state, qlog_process());
-	bool		result = waiter->woken != 0;
+	bool		result = false;
 
+	for (uint32 i = 0; i < call_waiters && !result; i++)
+	{
+		const volatile QcWaiter *waiter = qc_waiter(qlog_state, qlog_waiter(i));
+
+		result = waiter->woken != 0;
+	}
 	pg_read_barrier();
 	return result;
 }
@@ -122,6 +198,8 @@ qlog_wait_sleep(int64 deadline)
 		left = deadline - qlog_monotonic();
 		if (left <= 0)
 			return false;
+		if (!admitted)
+			wait_admit();
 		wait_sleep_once((long) Min(left / 1000 + 1, INT_MAX));
 		ResetLatch(MyLatch);
 	}

@@ -8,6 +8,9 @@
  * error the caller does so with qlog_wait_stop in PG_CATCH. At process exit a callback does, which
  * qlog_wait_begin registers.
  *
+ * A process has one waiter for each queue that a call may name. The core treats them as if they
+ * were separate processes, but they share one latch.
+ *
  * The callers are the SQL functions that pop or wait.
  */
 #ifndef QLOG_SHARED_WAIT_H
@@ -17,21 +20,35 @@
 
 #include "core/state/wait.h"
 
-/* Return this process's number in the state's array of waiters. */
-extern uint32 qlog_process(void);
+#define QLOG_WAIT_QUEUES	QC_WAITERS_PER_PROCESS	/* queues in one call */
+#define QLOG_WAIT_NONE		PG_UINT32_MAX	/* the index of no queue */
 
-/* Begin a call that may wait for wait_us. Returns its deadline on the monotonic clock. */
-extern int64 qlog_wait_begin(int64 wait_us);
+/* Return the number of this process's waiter for the queue with index i in the call. */
+extern uint32 qlog_waiter(uint32 i);
+
+/*
+ * Begin a call that may wait for wait_us. Returns its deadline on the monotonic clock. The caller
+ * lists the waiters of all nqueues queues before each sleep.
+ */
+extern int64 qlog_wait_begin(int64 wait_us, uint32 nqueues);
 
 /*
  * Sleep until this process is woken (true) or the deadline passes (false). The state lock must not
  * be held. Interruptible, and FATAL if the client or the postmaster has gone. The connection is
- * checked once more before true is returned.
+ * checked once more before true is returned. Raises 53400 instead of sleeping if
+ * qlog.max_waiters sessions of this database are waiting already.
  */
 extern bool qlog_wait_sleep(int64 deadline);
 
 /* Raise FATAL if the client has gone. */
 extern void qlog_wait_check_client(void);
+
+/*
+ * End a pop or a wait that has not failed. If this process has waited for several queues, pass on
+ * its wake-ups in all but the one with index `keep`. Only then is the state lock taken, because
+ * the last look at a single queue has settled its waiter.
+ */
+extern void qlog_wait_finish(uint32 keep);
 
 /* Stop waiting, and pass an unused wake-up on to the next waiter. Takes the state lock. */
 extern void qlog_wait_stop(void);

@@ -55,12 +55,7 @@ push_finish(FunctionCallInfo fcinfo, QlogPayload *payload)
 	if (!fcinfo->args[ARG_PARTITION].isnull)
 		partition = qlog_partition_name(fcinfo->args[ARG_PARTITION].value);
 	if (!fcinfo->args[ARG_HEADERS].isnull)
-	{
-		text	   *headers = DatumGetTextPP(fcinfo->args[ARG_HEADERS].value);
-
-		payload->headers = VARDATA_ANY(headers);
-		payload->headers_len = VARSIZE_ANY_EXHDR(headers);
-	}
+		qlog_payload_headers(payload, fcinfo->args[ARG_HEADERS].value);
 	if (!fcinfo->args[ARG_DEDUP_ID].isnull)
 		qlog_payload_dedup(payload, fcinfo->args[ARG_DEDUP_ID].value);
 	qlog_queue_for_push(name, &queue);

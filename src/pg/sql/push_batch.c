@@ -65,9 +65,16 @@ typedef struct Ids
 	pg_uuid_t	ids[FLEXIBLE_ARRAY_MEMBER];
 } Ids;
 
-/* Deconstruct argument n, a one-dimensional array of text or bytea, which may be NULL. */
+/* Add to an error the number of the element that is being staged. *arg counts from 0. */
+static void
+batch_name_element(void *arg)
+{
+	errcontext("element %d of the batch", *(int *) arg + 1);
+}
+
+/* Deconstruct argument n, a one-dimensional array of text, qlog_json or bytea, or NULL. */
 static Elements
-batch_array_arg(FunctionCallInfo fcinfo, int n, const char *name, Oid type)
+batch_array_arg(FunctionCallInfo fcinfo, int n, const char *name)
 {
 	Elements	elements = {0};
 	ArrayType  *array;
@@ -77,8 +84,8 @@ batch_array_arg(FunctionCallInfo fcinfo, int n, const char *name, Oid type)
 	array = DatumGetArrayTypeP(fcinfo->args[n].value);
 	if (ARR_NDIM(array) > 1)
 		qlog_arg_invalid(name, "The array must have one dimension.");
-	deconstruct_array(array, type, -1, false, TYPALIGN_INT, &elements.values, &elements.nulls,
-					  &elements.n);
+	deconstruct_array(array, ARR_ELEMTYPE(array), -1, false, TYPALIGN_INT, &elements.values,
+					  &elements.nulls, &elements.n);
 	elements.given = true;
 	return elements;
 }
@@ -145,13 +152,7 @@ push_element(const Batch *batch, int i, const QlogTarget *target, pg_uuid_t *id)
 	if (!batch->binary)
 		qlog_json_check(payload.data, (int) payload.len);
 	if (batch->headers.given && !batch->headers.nulls[i])
-	{
-		text	   *headers = DatumGetTextPP(batch->headers.values[i]);
-
-		payload.headers = VARDATA_ANY(headers);
-		payload.headers_len = VARSIZE_ANY_EXHDR(headers);
-		qlog_json_check(payload.headers, (int) payload.headers_len);
-	}
+		qlog_payload_headers(&payload, batch->headers.values[i]);
 	if (batch->dedup_ids.given && !batch->dedup_ids.nulls[i])
 		qlog_payload_dedup(&payload, batch->dedup_ids.values[i]);
 	qlog_push(target, &payload, id->data);
@@ -162,9 +163,12 @@ static void
 push_all(const Batch *batch, Ids *ids)
 {
 	QlogTarget	target = {0};
+	int			i = 0;
+	ErrorContextCallback context = {error_context_stack, batch_name_element, &i};
 
 	qlog_delay_target(&batch->queue, batch->name, batch->times, &target);
-	for (int i = 0; i < batch->payloads.n; i++)
+	error_context_stack = &context;
+	for (i = 0; i < batch->payloads.n; i++)
 	{
 		if (i % INTERRUPT_EVERY == 0)
 			CHECK_FOR_INTERRUPTS();
@@ -173,6 +177,7 @@ push_all(const Batch *batch, Ids *ids)
 		batch_find_target(batch, i, &target);
 		push_element(batch, i, &target, &ids->ids[i]);
 	}
+	error_context_stack = context.previous;
 }
 
 /*
@@ -189,10 +194,10 @@ push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_PAYLOADS, "payloads");
 	batch.name = qlog_queue_name(fcinfo->args[ARG_QUEUE].value);
-	batch.payloads = batch_array_arg(fcinfo, ARG_PAYLOADS, "payloads", binary ? BYTEAOID : TEXTOID);
-	batch.partitions = batch_array_arg(fcinfo, ARG_PARTITIONS, "partitions", TEXTOID);
-	batch.headers = batch_array_arg(fcinfo, ARG_HEADERS, "headers", TEXTOID);
-	batch.dedup_ids = batch_array_arg(fcinfo, ARG_DEDUP_IDS, "dedup_ids", TEXTOID);
+	batch.payloads = batch_array_arg(fcinfo, ARG_PAYLOADS, "payloads");
+	batch.partitions = batch_array_arg(fcinfo, ARG_PARTITIONS, "partitions");
+	batch.headers = batch_array_arg(fcinfo, ARG_HEADERS, "headers");
+	batch.dedup_ids = batch_array_arg(fcinfo, ARG_DEDUP_IDS, "dedup_ids");
 	batch_check_length(&batch.partitions, &batch.payloads, "partitions");
 	batch_check_length(&batch.headers, &batch.payloads, "headers");
 	batch_check_length(&batch.dedup_ids, &batch.payloads, "dedup_ids");
@@ -264,8 +269,10 @@ push_json_elements(const QlogTarget *target, const char *p, const char *end, Qlo
 {
 	Size		max = 64;
 	Ids		   *ids = MemoryContextAlloc(result_context, offsetof(Ids, ids) + max * sizeof(pg_uuid_t));
+	int			n = 0;
+	ErrorContextCallback context = {error_context_stack, batch_name_element, &n};
 
-	ids->n = ids->next = 0;
+	error_context_stack = &context;
 	for (;;)
 	{
 		const char *last;
@@ -280,19 +287,24 @@ push_json_elements(const QlogTarget *target, const char *p, const char *end, Qlo
 		while (payload.len > 0 && batch_is_json_space(p[payload.len - 1]))
 			payload.len--;
 		if (payload.len == 0)
-			return ids;			/* an empty array: no other element is empty */
-		if (ids->n % INTERRUPT_EVERY == 0)
+			break;				/* an empty array: no other element is empty */
+		if (n % INTERRUPT_EVERY == 0)
 			CHECK_FOR_INTERRUPTS();
-		if ((Size) ids->n == max)
+		if ((Size) n == max)
 		{
 			max *= 2;
 			ids = repalloc_huge(ids, offsetof(Ids, ids) + max * sizeof(pg_uuid_t));
 		}
-		qlog_push(target, &payload, ids->ids[ids->n++].data);
+		qlog_push(target, &payload, ids->ids[n].data);
+		n++;
 		if (last >= end || *last == ']')
-			return ids;
+			break;
 		p = last + 1;
 	}
+	error_context_stack = context.previous;
+	ids->n = n;
+	ids->next = 0;
+	return ids;
 }
 
 /* Check the arguments of queue_push_batch_json, and stage all elements for one partition. */
@@ -315,15 +327,11 @@ push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 	if (!fcinfo->args[JSON_ARG_PARTITION].isnull)
 		partition = qlog_partition_name(fcinfo->args[JSON_ARG_PARTITION].value);
 	if (!fcinfo->args[JSON_ARG_HEADERS].isnull)
-	{
-		text	   *headers = DatumGetTextPP(fcinfo->args[JSON_ARG_HEADERS].value);
-
-		payload.headers = VARDATA_ANY(headers);
-		payload.headers_len = VARSIZE_ANY_EXHDR(headers);
-	}
+		qlog_payload_headers(&payload, fcinfo->args[JSON_ARG_HEADERS].value);
 	array = DatumGetTextPP(fcinfo->args[JSON_ARG_PAYLOADS].value);
 	p = VARDATA_ANY(array);
 	end = p + VARSIZE_ANY_EXHDR(array);
+	qlog_json_check(p, (int) (end - p));
 	while (p < end && batch_is_json_space(*p))
 		p++;
 	if (p == end || *p != '[')

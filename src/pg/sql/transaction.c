@@ -277,6 +277,12 @@ transaction_stage_operation(Operation *operation, StringInfo result)
 		transaction_stage_ack(operation, result);
 }
 
+static void
+transaction_name_operation(void *arg)
+{
+	errcontext("operation %d of queue_transaction(), counted from 0", *(int *) arg);
+}
+
 /* Stage a JSON array of operations in order, and return the array of their results. */
 Datum
 queue_transaction(PG_FUNCTION_ARGS)
@@ -287,10 +293,12 @@ queue_transaction(PG_FUNCTION_ARGS)
 	JsonbValue	element;
 	StringInfoData result;
 	int			number = 0;
+	ErrorContextCallback context = {error_context_stack, transaction_name_operation, &number};
 
 	qlog_enter("queue_transaction()");
 	qlog_require(fcinfo, 0, "operations");
-	operations = PG_GETARG_JSONB_P(0);
+	operations = DatumGetJsonbP(DirectFunctionCall1(jsonb_in,
+													CStringGetDatum(TextDatumGetCString(PG_GETARG_DATUM(0)))));
 	if (!JB_ROOT_IS_ARRAY(operations) || JB_ROOT_IS_SCALAR(operations))
 		qlog_arg_invalid("operations", "It must be a JSON array of objects.");
 	initStringInfo(&result);
@@ -305,9 +313,12 @@ queue_transaction(PG_FUNCTION_ARGS)
 		if (element.type != jbvBinary)
 			transaction_refuse(&operation, "It must be a JSON object.");
 		transaction_parse_operation(element.val.binary.data, &operation);
-		if (number++ > 0)
+		if (number > 0)
 			appendStringInfoString(&result, ", ");
+		error_context_stack = &context;
 		transaction_stage_operation(&operation, &result);
+		error_context_stack = context.previous;
+		number++;
 	}
 	appendStringInfoChar(&result, ']');
 	return DirectFunctionCall1(jsonb_in, CStringGetDatum(result.data));

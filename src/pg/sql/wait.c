@@ -21,6 +21,7 @@
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
+#include "pg/sql/sources.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
@@ -36,17 +37,18 @@ enum
 #define WAIT_DEFAULT (30 * USECS_PER_SEC)
 
 PG_FUNCTION_INFO_V1(queue_wait);
+PG_FUNCTION_INFO_V1(queue_wait_several);
 
 /* One call of queue_wait. It holds copies of the names, which must outlive the transaction. */
 typedef struct Wait
 {
-	QlogQueue	queue;
-	char		queue_name[QLOG_NAME_MAX];
-	char		group_name[QLOG_NAME_MAX];
-	QlogName	name;
+	QlogSource	sources[QLOG_WAIT_QUEUES];
+	uint32		nsources;
 	QlogName	group;
+	char		queue_names[QLOG_WAIT_QUEUES][QLOG_NAME_MAX];
+	char		group_name[QLOG_NAME_MAX];
 
-	/* out */
+	/* The findings about the queue that was checked last. */
 	bool		dropped;
 	bool		no_group;
 	bool		unscanned;		/* the group must scan partitions first */
@@ -97,62 +99,87 @@ wait_end_transaction(void)
 }
 
 /*
- * Would a pop find something? If not, join the waiters, unless this is the last try or one of the
- * output flags of *wait gets set. Takes the state lock.
+ * Would a pop find something in queue i? If not, join its waiters, unless this is the last try or
+ * one of the findings in *wait gets set. Takes the state lock.
  */
 static bool
-wait_check_ready(Wait *wait, bool last_try)
+wait_check_ready(Wait *wait, uint32 i, bool last_try)
 {
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
 	bool		found = false;
 
 	qlog_lock_state();
-	queue = qc_queue_by_id(qlog_state, wait->queue.id);
+	queue = qc_queue_by_id(qlog_state, wait->sources[i].queue.id);
 	wait->dropped = queue == NULL || queue->state == QC_QUEUE_DEAD;
 	if (!wait->dropped)
 		group = qc_group_by_name(qlog_state, queue, wait->group.text, wait->group.len);
 	wait->no_group = !wait->dropped && group == NULL;
 	wait->unscanned = group != NULL && group->ready.head == 0 && qc_group_scanning(group);
 	if (group != NULL && !wait->unscanned)
-		found = qc_wait_tell(qlog_state, qlog_process(), group, qlog_monotonic());
+		found = qc_wait_tell(qlog_state, qlog_waiter(i), group, qlog_monotonic());
 	if (last_try && !found)
-		qc_wait_end(qlog_state, qlog_process());
+		qc_wait_end(qlog_state, qlog_waiter(i));
 	qlog_unlock_state();
 	return found;
 }
 
 /* Like wait_check_ready(), but create the group and scan its partitions as needed. */
 static bool
-wait_prepare_and_check(Wait *wait, bool last_try)
+wait_prepare_and_check(Wait *wait, uint32 i, bool last_try)
 {
-	while (!wait_check_ready(wait, last_try))
+	const QlogSource *source = &wait->sources[i];
+
+	while (!wait_check_ready(wait, i, last_try))
 	{
 		CHECK_FOR_INTERRUPTS();
+		if (wait->dropped)
+			ereport(ERROR,
+					(errcode(ERRCODE_UNDEFINED_OBJECT),
+					 errmsg("queue \"%.*s\" was dropped", QLOG_NAME(source->name))));
 		if (wait->no_group)
-			qlog_group_make(&wait->queue, wait->name, wait->group);
+			qlog_group_make(&source->queue, source->name, wait->group);
 		else if (wait->unscanned)
-			qlog_group_look(&wait->queue, wait->group, NULL);
+			qlog_group_look(&source->queue, wait->group, NULL);
 		else
 			return false;
 	}
 	return true;
 }
 
-/* Sleep until a pop would find something, the queue has gone, or the time is over. */
+/* Return the index of the first queue in which a pop would find something, or QLOG_WAIT_NONE. */
+static uint32
+wait_round(Wait *wait, bool last_try)
+{
+	for (uint32 i = 0; i < wait->nsources; i++)
+	{
+		if (wait_prepare_and_check(wait, i, last_try))
+			return i;
+	}
+	return QLOG_WAIT_NONE;
+}
+
+/*
+ * Sleep until a pop would find something or the time is over. The client pops only once, so it
+ * keeps its turn in one queue and passes the others on.
+ */
 static void
 wait_for_message(Wait *wait, int64 wait_us)
 {
-	int64		deadline = qlog_wait_begin(wait_us);
+	int64		deadline = qlog_wait_begin(wait_us, wait->nsources);
 
 	PG_TRY();
 	{
 		for (;;)
 		{
 			bool		in_time = qlog_monotonic() < deadline;
+			uint32		found = wait_round(wait, !in_time);
 
-			if (wait_prepare_and_check(wait, !in_time) || wait->dropped || !in_time)
+			if (found != QLOG_WAIT_NONE || !in_time)
+			{
+				qlog_wait_finish(found);
 				break;
+			}
 			(void) qlog_wait_sleep(deadline);
 		}
 	}
@@ -165,32 +192,42 @@ wait_for_message(Wait *wait, int64 wait_us)
 }
 
 /* Check the pop privilege, commit, and sleep. A timeout is not an error, but a dropped queue is. */
-Datum
-queue_wait(PG_FUNCTION_ARGS)
+static Datum
+wait_call(FunctionCallInfo fcinfo, bool several)
 {
-	Wait		wait = {0};
+	Wait		wait;
 	int64		wait_us = WAIT_DEFAULT;
 
 	qlog_enter("queue_wait()");
-	qlog_require(fcinfo, ARG_QUEUE, "queue");
+	qlog_require(fcinfo, ARG_QUEUE, several ? "queues" : "queue");
 	wait.group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
 	if (!PG_ARGISNULL(ARG_WAIT))
 		wait_us = qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_WAIT), "wait", 0, 365 * QC_DAY);
 	wait_check_transaction(fcinfo);
-	wait.name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
-	qlog_queue_get(wait.name, QLOG_POP, &wait.queue);
+	wait.nsources = qlog_sources_get(PG_GETARG_DATUM(ARG_QUEUE), several, wait.sources);
 
 	/* The arguments do not outlive the transaction. */
-	memcpy(wait.queue_name, wait.name.text, wait.name.len);
-	memcpy(wait.group_name, wait.group.text, wait.group.len);
-	wait.name.text = wait.queue_name;
-	wait.group.text = wait.group_name;
-	wait.queue.acl = NULL;
+	wait.group.text = memcpy(wait.group_name, wait.group.text, wait.group.len);
+	for (uint32 i = 0; i < wait.nsources; i++)
+	{
+		QlogSource *source = &wait.sources[i];
+
+		source->name.text = memcpy(wait.queue_names[i], source->name.text, source->name.len);
+		source->queue.acl = NULL;
+	}
 	wait_end_transaction();
 	wait_for_message(&wait, wait_us);
-	if (wait.dropped)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("queue \"%.*s\" was dropped", QLOG_NAME(wait.name))));
 	PG_RETURN_VOID();
+}
+
+Datum
+queue_wait(PG_FUNCTION_ARGS)
+{
+	return wait_call(fcinfo, false);
+}
+
+Datum
+queue_wait_several(PG_FUNCTION_ARGS)
+{
+	return wait_call(fcinfo, true);
 }

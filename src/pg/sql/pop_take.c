@@ -1,0 +1,496 @@
+/*
+ * pop_take.c
+ *		One attempt to take a lease on messages of one queue.
+ */
+#include "pg/sql/pop_take.h"
+
+#include "miscadmin.h"
+
+#include "pg/base/report.h"
+#include "pg/base/uuid.h"
+#include "pg/commit/append.h"
+#include "pg/commit/flush.h"
+#include "pg/commit/xact_leases.h"
+#include "pg/message/group.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/wait.h"
+
+#include "core/delivery/cursor.h"
+#include "core/delivery/group.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
+
+#define LEASE_ID_BITS 57		/* qlog_router keeps a node number in the bits above */
+#define MEASURE_TRIES 10		/* lost races before settling for one message */
+
+/*
+ * The states of one attempt to take a lease (qlog_pop_take). Each of the first five names the next
+ * step; the others are the outcomes.
+ *
+ *	 MEASURE -> LEASE -> LEASED			the usual way
+ *	 MEASURE or LEASE -> MAKE_GROUP, SCAN or RACED -> MEASURE
+ *	 MEASURE or LEASE -> EMPTY, NO_MEMORY, DROPPED or DAMAGED
+ */
+typedef enum PopState
+{
+	POP_MEASURE,				/* find out how many messages fit into max_bytes */
+	POP_LEASE,					/* choose messages and log their delivery */
+	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
+	POP_SCAN,					/* the group must scan more partitions first */
+	POP_RACED,					/* another pop took the measured messages or the lease id */
+
+	POP_LEASED,					/* the lease is logged */
+	POP_EMPTY,					/* there is nothing to deliver */
+	POP_NO_MEMORY,				/* state memory has no room for a single message */
+	POP_DROPPED,				/* the queue has been dropped */
+	POP_DAMAGED					/* the queue is out of service */
+} PopState;
+
+/*
+ * Does the request cover a partition that the group has not scanned yet? The caller holds the
+ * state lock.
+ */
+static bool
+pop_has_unscanned(const Pop *pop, const QcPopRequest *request)
+{
+	const QcPartition *partition = request->partition;
+
+	qc_assert_locked(qlog_state);
+	if (!qc_group_scanning(request->group))
+		return false;
+	return !pop->by_partition ||
+		(partition != NULL && qc_partition_start(qlog_state, partition) < partition->next &&
+		 qc_group_lacks(qlog_state, partition, request->group));
+}
+
+/*
+ * After an empty result, join the waiters if the pop may wait, and otherwise end its wait. The
+ * caller holds the state lock exclusively.
+ */
+static void
+pop_found_nothing(const Pop *pop, const QcPopRequest *request)
+{
+	QcWaitFor	what = {.group = request->group, .partition = request->partition,
+		.weight = pop->batch};
+
+	qc_assert_exclusive(qlog_state);
+	if (!pop->may_wait)
+	{
+		qc_wait_popped(qlog_state, pop->waiter, request->group, false);
+		return;
+	}
+	if (pop->by_partition)
+		what.partition_hash = qc_wait_partition(request->queue, pop->partition.text,
+												pop->partition.len);
+	qc_wait_list(qlog_state, pop->waiter, &what);
+}
+
+/* Could the chosen batch of `messages` messages take more from other partitions? */
+static bool
+pop_batch_has_room(const Pop *pop, const QcPopRequest *request, uint32 messages)
+{
+	uint32		partitions = 0;
+
+	if (messages >= request->batch || pop->nruns >= pop->max_runs)
+		return false;
+	for (uint32 i = 0; i < pop->nruns; i++)
+		partitions += i == 0 || pop->runs[i].partition != pop->runs[i - 1].partition;
+	return partitions < pop->max_partitions;
+}
+
+/*
+ * Must the group scan partitions before this batch is taken? Every pop scans once, so that new
+ * messages do not starve old ones. After that it scans while the ready messages do not fill the
+ * batch. The caller holds the state lock exclusively.
+ */
+static bool
+pop_must_scan(Pop *pop, const QcPopRequest *request)
+{
+	QcPopRequest trial = *request;
+
+	qc_assert_exclusive(qlog_state);
+	if (!pop_has_unscanned(pop, request))
+		return false;
+	if (pop->scan == POP_SCAN_NOT_YET)
+		return true;
+	if (pop->by_partition || pop->scan == POP_SCAN_NO_MEMORY)
+		return false;
+	if (request->group->nready < request->batch)
+		return true;
+	trial.look = true;
+	return pop_batch_has_room(pop, request,
+							  qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns));
+}
+
+/*
+ * Choose up to pop->limit messages into pop->runs. Returns POP_LEASE if there are any, otherwise
+ * the state that says why not. A dry run leaves the order of the ready partitions alone, so that
+ * the next run finds the same messages. The caller holds the state lock exclusively.
+ */
+static PopState
+pop_choose(Pop *pop, bool dry_run)
+{
+	QcQueue    *queue = qc_queue_by_id(qlog_state, pop->queue->id);
+	QcPopRequest request = {.queue = queue, .batch = pop->limit,
+		.max_partitions = pop->max_partitions, .look = dry_run};
+
+	Assert(pop->limit >= 1 && pop->limit <= pop->batch);
+	qc_assert_exclusive(qlog_state);
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		return POP_DROPPED;
+	if (queue->damaged)
+	{
+		pop->damage_file = queue->damage_file;
+		pop->damage_position = queue->damage_position;
+		return POP_DAMAGED;
+	}
+	request.group = qc_group_by_name(qlog_state, queue, pop->group.text, pop->group.len);
+	if (request.group == NULL)
+		return POP_MAKE_GROUP;
+	pop->group_id = request.group->id;
+	if (pop->by_partition)
+		request.partition = qc_partition_by_name(qlog_state, queue, pop->partition.text,
+												 pop->partition.len);
+	if (pop_must_scan(pop, &request))
+		return POP_SCAN;
+	if ((!pop->by_partition || request.partition != NULL) &&
+		qc_pop_choose(qlog_state, &request, pop->runs, pop->max_runs, &pop->nruns) > 0)
+		return POP_LEASE;
+	if (pop_has_unscanned(pop, &request))
+		return POP_SCAN;
+	pop_found_nothing(pop, &request);
+	return POP_EMPTY;
+}
+
+/* Note the locations of the chosen messages. The caller holds the state lock. */
+static void
+pop_note_runs(Pop *pop)
+{
+	qc_assert_locked(qlog_state);
+	pop->nlocs = 0;
+	for (uint32 i = 0; i < pop->nruns; i++)
+	{
+		QcPartition *partition = qc_partition_by_id(qlog_state, pop->runs[i].partition);
+		QcRef		hint = 0;
+
+		for (uint32 k = 0; k < pop->runs[i].count; k++)
+			qlog_locate(partition, pop->runs[i].first + k, 0, &hint, &pop->locs[pop->nlocs++]);
+	}
+}
+
+/*
+ * Read the messages in pop->locs and count how many fit into max_bytes; the first always does. An
+ * unreadable message weighs nothing, because it must be delivered to become a dead letter. No lock
+ * is held.
+ */
+static uint32
+pop_count_fitting(const Pop *pop)
+{
+	uint64		bytes = 0;
+	uint32		n = 0;
+
+	while (n < pop->nlocs)
+	{
+		QcMessage	message;
+		int64_t		created_at;
+		QcError		err;
+		QcStatus	status;
+
+		CHECK_FOR_INTERRUPTS();
+		status = qlog_fetch_try(&pop->locs[n], &message, &created_at, &err);
+		if (status == QC_OK)
+			bytes += (uint64) message.data_len + message.headers_len;
+		else if (status != QC_NOTFOUND && !qlog_fetch_lost(status))
+			qlog_report(ERROR, &err, "could not read a message");
+		if (n > 0 && bytes > pop->max_bytes)
+			break;
+		n++;
+	}
+	return n;
+}
+
+/*
+ * POP_MEASURE: set pop->limit. With max_bytes the messages are read before they are leased, so
+ * that none is charged with an attempt for being too large. If other pops keep taking them first,
+ * settle for a single message, which may have any size.
+ */
+static PopState
+pop_measure(Pop *pop)
+{
+	PopState	next;
+	uint64		seq;
+
+	pop->limit = pop->batch;
+	pop->measured = false;
+	if (pop->max_bytes == 0)
+		return POP_LEASE;
+	if (pop->races >= MEASURE_TRIES)
+	{
+		pop->limit = 1;
+		return POP_LEASE;
+	}
+	qlog_lock_state();
+	next = pop_choose(pop, true);
+	if (next == POP_LEASE)
+		pop_note_runs(pop);
+	seq = qlog_state->seq;
+	qlog_unlock_state();
+	if (next != POP_LEASE)
+		return next;
+	qlog_write(seq);
+	pop->limit = pop_count_fitting(pop);
+	pop->measured = true;
+	return POP_LEASE;
+}
+
+/* Are the chosen messages the ones that were measured? */
+static bool
+pop_as_measured(const Pop *pop)
+{
+	uint32		n = 0;
+
+	Assert(pop->measured);
+	for (uint32 i = 0; i < pop->nruns; i++)
+	{
+		for (uint32 k = 0; k < pop->runs[i].count; k++, n++)
+		{
+			if (pop->locs[n].partition != pop->runs[i].partition ||
+				pop->locs[n].position != pop->runs[i].first + k)
+				return false;
+		}
+	}
+	return true;
+}
+
+/*
+ * Is the first chosen message new to the group, so that it needs a flight? The caller holds the
+ * state lock.
+ */
+static bool
+pop_needs_flight(const Pop *pop)
+{
+	QcPartition *partition = qc_partition_by_id(qlog_state, pop->runs[0].partition);
+	QcGroup    *group = qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), pop->group_id);
+
+	qc_assert_locked(qlog_state);
+	return pop->runs[0].first >= qc_cursor_of(qlog_state, partition, group)->fetch;
+}
+
+/*
+ * Choose the messages and encode their delivery. Returns POP_LEASED if it is to be logged. The
+ * caller holds the state lock exclusively.
+ */
+static PopState
+pop_put_delivery(Pop *pop)
+{
+	QcDeliver	deliver = {.lease = pop->lease, .queue = pop->queue->id, .lease_us = (uint64) pop->lease_us};
+	QcWriter	w = qc_plan_small_writer(pop->small);
+	PopState	next;
+
+	qc_assert_exclusive(qlog_state);
+	if (qc_lease_listed(qlog_state, pop->lease) != NULL)
+		return POP_RACED;
+	next = pop_choose(pop, false);
+	if (next != POP_LEASE)
+		return next;
+	if (pop->measured && !pop_as_measured(pop))
+		return POP_RACED;
+	if (pop->small->plan.needs.nflights == 0 && pop_needs_flight(pop))
+		return POP_NO_MEMORY;
+	deliver.group = pop->group_id;
+	qc_effect_put(&w, QC_EFFECT_DELIVER, &deliver, pop->nruns);
+	for (uint32 i = 0; i < pop->nruns; i++)
+	{
+		QcDeliverItem item = {.partition = pop->runs[i].partition, .first = pop->runs[i].first,
+			.count = pop->runs[i].count, .attempt = pop->runs[i].attempt};
+
+		qc_effect_put_item(&w, QC_EFFECT_DELIVER, &item);
+	}
+	qc_plan_small_done(pop->small, &w, 1);
+	return POP_LEASED;
+}
+
+/* Remember the name of the partition whose messages follow. The caller holds the state lock. */
+static void
+pop_note_name(Pop *pop, const QcPartition *partition)
+{
+	PopName    *name = &pop->names[pop->nnames++];
+
+	Assert(pop->nnames <= pop->max_partitions);
+	qc_assert_locked(qlog_state);
+	name->partition = partition->id;
+	name->len = partition->name_len;
+	memcpy(name->text, qc_name_at(qlog_state, partition->name), partition->name_len);
+}
+
+/*
+ * Hand the new lease to the transaction, and note the locations of its messages. The caller holds
+ * the state lock exclusively.
+ *
+ * This walks the flights rather than pop->runs, because each flight remembers its place in the
+ * memory index for the answer and for later deliveries. The search for a new message begins where
+ * the previous one was found.
+ */
+static void
+pop_note_lease(Pop *pop, const QcPlan *plan)
+{
+	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
+	QcPartition *partition = NULL;
+
+	qc_assert_exclusive(qlog_state);
+	qlog_xact_leases_add(pop->lease, lease->nflights);
+	pop->created_at = plan->created_at;
+	pop->nlocs = pop->nnames = 0;
+	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head); flight != NULL;
+		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
+	{
+		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
+
+		if (cursor->partition != QC_REF(qlog_state, partition))
+		{
+			partition = QC_AT(qlog_state, QcPartition, cursor->partition);
+			pop_note_name(pop, partition);
+		}
+		Assert(pop->nlocs < pop->batch);
+		if (flight->attempt == 1 || flight->hint == 0)
+			flight->hint = cursor->hint;
+		qlog_locate(partition, flight->position, flight->attempt, &flight->hint,
+					&pop->locs[pop->nlocs++]);
+		cursor->hint = flight->hint;
+	}
+	qc_wait_popped(qlog_state, pop->waiter, QC_AT(qlog_state, QcGroup, lease->group), true);
+}
+
+void
+qlog_pop_allocate(Pop *pop)
+{
+	QcDeliver	nothing = {0};
+
+	pop->max_runs = Min(pop->batch, POP_RUNS_MAX);
+	pop->runs = palloc(pop->max_runs * sizeof(QcRun));
+	pop->locs = palloc(pop->batch * sizeof(QlogLocation));
+	pop->names = palloc(pop->max_partitions * sizeof(PopName));
+	pop->effect_max = qc_effect_size(QC_EFFECT_DELIVER, &nothing, pop->max_runs);
+	pop->small = palloc(sizeof(QcSmallPlan));
+	pop->buffer = palloc(QC_SMALL_BUFFER(pop->effect_max));
+}
+
+/*
+ * Get the credit for a delivery, and with it the state lock. If state memory is short, halve
+ * pop->limit until the flights fit. The last resort is a credit for no flight, which is enough for
+ * one message that has been delivered before.
+ */
+static void
+pop_begin_append(Pop *pop, QcPlan *plan)
+{
+	plan->needs.nflights = pop->limit;
+	plan->needs.nleases = 1;
+	for (;;)
+	{
+		QcError		err;
+
+		qc_error_clear(&err);
+		if (qlog_append_try_begin(plan, &err) == QC_OK)
+			return;
+		if (err.code != QC_FULL || plan->needs.nflights == 0)
+			qlog_report(ERROR, &err, "could not log queue work");
+		pop->shortage = err;
+		plan->needs.nflights /= 2;
+		pop->limit = Max(plan->needs.nflights, 1);
+	}
+}
+
+/*
+ * POP_LEASE: choose messages and log their delivery in one hold of the state lock, then write the
+ * entry out.
+ */
+static PopState
+pop_lease(Pop *pop)
+{
+	QcPlan	   *plan = &pop->small->plan;
+	PopState	next;
+
+	pop->lease = qlog_random(LEASE_ID_BITS);
+	qc_plan_small(pop->small, pop->buffer, pop->effect_max);
+	plan->pid = plan->owner = (uint32) MyProcPid;
+	pop_begin_append(pop, plan);
+	next = pop_put_delivery(pop);
+	if (next == POP_LEASED)
+	{
+		qlog_append_sequence(plan);
+		pop_note_lease(pop, plan);
+	}
+	if (qlog_append_end(plan) != 0)
+		qlog_write(plan->seq);
+	return next;
+}
+
+/*
+ * POP_SCAN: give the group cursors in more partitions. If state memory is full, the pop makes do
+ * with the messages that are ready. If there are none it comes here again, and then the lack of
+ * memory is an error.
+ */
+static void
+pop_scan(Pop *pop)
+{
+	const QlogName *partition = pop->by_partition ? &pop->partition : NULL;
+	bool		scanned = true;
+
+	if (pop->scan == POP_SCAN_NO_MEMORY)
+		qlog_group_look(pop->queue, pop->group, partition);
+	else
+		scanned = qlog_group_try_look(pop->queue, pop->group, partition);
+	pop->scan = scanned ? POP_SCAN_HELPED : POP_SCAN_NO_MEMORY;
+}
+
+bool
+qlog_pop_take(Pop *pop)
+{
+	PopState	state = POP_MEASURE;
+
+	qlog_xact_leases_prepare(qlog_stage_enter());
+	pop->races = 0;
+	pop->scan = POP_SCAN_NOT_YET;
+	for (;;)
+	{
+		switch (state)
+		{
+			case POP_MEASURE:
+				CHECK_FOR_INTERRUPTS();
+				state = pop_measure(pop);
+				break;
+			case POP_LEASE:
+				state = pop_lease(pop);
+				break;
+			case POP_MAKE_GROUP:
+				qlog_group_make(pop->queue, pop->name, pop->group);
+				pop->scan = POP_SCAN_NOT_YET;
+				state = POP_MEASURE;
+				break;
+			case POP_SCAN:
+				pop_scan(pop);
+				state = POP_MEASURE;
+				break;
+			case POP_RACED:
+				pop->races++;
+				state = POP_MEASURE;
+				break;
+			case POP_LEASED:
+				return true;
+			case POP_EMPTY:
+				return false;
+			case POP_NO_MEMORY:
+				qlog_report(ERROR, &pop->shortage, "could not log queue work");
+				break;
+			case POP_DROPPED:
+				ereport(ERROR,
+						(errcode(ERRCODE_UNDEFINED_OBJECT),
+						 errmsg("queue \"%.*s\" was dropped", QLOG_NAME(pop->name))));
+				break;
+			case POP_DAMAGED:
+				qlog_refuse_damaged(pop->name, pop->queue->log, pop->damage_file,
+									pop->damage_position);
+				break;
+		}
+	}
+}

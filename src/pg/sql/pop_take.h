@@ -1,0 +1,92 @@
+/*
+ * pop_take.h
+ *		One attempt to take a lease on messages of one queue.
+ *
+ * The lease is an entry of its own, in force at once. It is written out (not synced) before any
+ * row is returned, so that a message that brings its consumer down has been counted. An error, a
+ * rollback or a rolled back savepoint releases the lease (pg/commit/xact_leases.h).
+ *
+ * A pop that finds nothing and may wait is listed in the same hold of the state lock
+ * (pg/shared/wait.h), so that no message can come in between unnoticed.
+ */
+#ifndef QLOG_SQL_POP_TAKE_H
+#define QLOG_SQL_POP_TAKE_H
+
+#include "pg/commit/stage.h"
+#include "pg/message/fetch.h"
+
+#include "core/delivery/pop.h"
+
+#define POP_RUNS_MAX 4096		/* runs per delivery; may shorten a batch */
+
+/* Has this attempt helped its group to scan the partitions in which the group has no cursor yet? */
+typedef enum PopScan
+{
+	POP_SCAN_NOT_YET,
+	POP_SCAN_HELPED,
+	POP_SCAN_NO_MEMORY			/* the last scan found no state memory for cursors */
+} PopScan;
+
+/* The name of a partition, copied under the state lock. */
+typedef struct PopName
+{
+	uint64		partition;
+	uint16		len;
+	char text[	QLOG_NAME_MAX];
+} PopName;
+
+/* A pop. If the call names several queues, the same struct serves each in turn. */
+typedef struct Pop
+{
+	/* The queue that is tried now. */
+	QlogName	name;
+	const QlogQueue *queue;
+	uint32		waiter;			/* this process's waiter for it */
+	int64		lease_us;
+
+	/* The arguments. */
+	QlogName	group;
+	bool		by_partition;
+	QlogName	partition;
+	uint32		batch;
+	uint32		max_partitions;
+	uint64		max_bytes;		/* of payloads and headers; 0 = no limit */
+
+	/* Progress. */
+	bool		may_wait;		/* join the waiters if nothing is found */
+	PopScan		scan;
+	uint32		races;			/* how often this attempt has been in POP_RACED */
+	uint32		limit;			/* messages to take at most: batch, or fewer for max_bytes */
+	bool		measured;		/* only the messages in locs may be taken */
+	QcError		shortage;		/* the last refusal for lack of state memory */
+
+	/* The findings, noted under the state lock. */
+	uint64		lease;
+	uint64		group_id;
+	uint64		damage_file;
+	uint64		damage_position;
+	int64		created_at;
+	QcRun	   *runs;
+	uint32		max_runs;
+	uint32		nruns;
+	QlogLocation *locs;			/* room for `batch` messages */
+	uint32		nlocs;
+	PopName    *names;			/* partition names, in the order of locs */
+	uint32		nnames;
+
+	/* Memory for the log entry. */
+	QcSmallPlan *small;
+	uint8	   *buffer;
+	size_t		effect_max;
+} Pop;
+
+/* Allocate room for the largest delivery, since nothing can be allocated under the state lock. */
+extern void qlog_pop_allocate(Pop *pop);
+
+/*
+ * Try once to take a lease, and note its messages in pop->locs. Returns false if there is nothing
+ * to deliver; a pop that may wait is then listed as a waiter. The state lock must not be held.
+ */
+extern bool qlog_pop_take(Pop *pop);
+
+#endif							/* QLOG_SQL_POP_TAKE_H */
