@@ -200,12 +200,12 @@ RETURNS void LANGUAGE plpgsql AS $$ BEGIN
 	PERFORM qlog_router.queue_owner(qlog_router.nodes_of(queue), queue, new_owner);
 END $$;
 
-CREATE FUNCTION queue_grant(queue text, role regrole, privilege text)
+CREATE FUNCTION queue_grant(queue text, role text, privilege text)
 RETURNS void LANGUAGE plpgsql AS $$ BEGIN
 	PERFORM qlog_router.queue_grant(qlog_router.nodes_of(queue), queue, role, privilege);
 END $$;
 
-CREATE FUNCTION queue_revoke(queue text, role regrole, privilege text)
+CREATE FUNCTION queue_revoke(queue text, role text, privilege text)
 RETURNS void LANGUAGE plpgsql AS $$ BEGIN
 	PERFORM qlog_router.queue_revoke(qlog_router.nodes_of(queue), queue, role, privilege);
 END $$;
@@ -220,7 +220,7 @@ RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN
 	RETURN (SELECT bool_or(r) FROM qlog_router.queue_unsubscribe(qlog_router.nodes_of(queue), queue, consumer_group) AS r);
 END $$;
 
-CREATE FUNCTION has_queue_privilege(role regrole, queue text, privilege text)
+CREATE FUNCTION has_queue_privilege(role text, queue text, privilege text)
 RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN
 	RETURN (SELECT bool_and(r) FROM qlog_router.has_queue_privilege(qlog_router.nodes_of(queue), role, queue, privilege) AS r);
 END $$;
@@ -302,12 +302,12 @@ RETURNS uuid LANGUAGE plpgsql AS $$ BEGIN
 		queue, payload, partition, dedup_id, headers, deliver_at, delay, ttl));
 END $$;
 
-CREATE FUNCTION queue_push(queue text, payload bytea, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+CREATE FUNCTION queue_push(queue text, payload_bytes bytea, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
                            headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
                            delay interval DEFAULT NULL, ttl interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS $$ BEGIN
 	RETURN (SELECT qlog_router.queue_push(qlog_router.nodes_of(queue, coalesce(partition, '')),
-		queue, payload, partition, dedup_id, headers, deliver_at, delay, ttl));
+		queue, payload_bytes, partition, dedup_id, headers, deliver_at, delay, ttl));
 END $$;
 
 CREATE FUNCTION queue_push_batch(queue text, payloads text[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,

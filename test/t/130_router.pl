@@ -40,8 +40,18 @@ $router->sql("select qlog_router.spread('{0,1}')");
 my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## Functions that are not routed\n(.*?)^## /ms;
 my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
 	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' order by 1};
-is_deeply([ split /\n/, $router->sql($signatures) ],
-	[ grep { /^(\w+)/ && index($absent, "`$1`") < 0 } split /\n/, $nodes[0]->sql($signatures) ],
+
+# The router has built-in types in place of qlog_json and qlog_interval, and no calls over several queues.
+sub comparable
+{
+	my %seen = map { s/qlog_interval/interval/gr =~ s/payload_(?:text|jsonb?)/payload/r
+		  =~ s/\b(payloads?|headers|operations) (?:qlog_json|jsonb?|text)(\[\])?(?:( DEFAULT NULL)[^,)]*)?/"$1 JSON" . ($2 || '') . ($3 || '')/ger => 1 }
+	  grep { !/\bqueues / } @_;
+
+	return [ sort keys %seen ];
+}
+is_deeply(comparable(split /\n/, $router->sql($signatures)),
+	comparable(grep { /^(\w+)/ && index($absent, "`$1`") < 0 } split /\n/, $nodes[0]->sql($signatures)),
 	'each queue function is routed with the same arguments and defaults, or router.md says that it is not');
 
 # Queues by name. The hash is a stored format: "c" and "e" must stay on these nodes.
