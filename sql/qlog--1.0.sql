@@ -484,6 +484,13 @@ CREATE VIEW qlog_damage AS SELECT * FROM qlog_damage();
 COMMENT ON VIEW qlog_damage IS
 'Damaged places of log files, and messages that are in no file (file is NULL), that the scrub worker or a pop has found since the server started, and the first one of each queue that is out of service: queue (NULL when several share the log, or for the system log), file, byte, length (NULL = not known), what is wrong, whether something needed stood there, whether a queue of the log is out of service, when it was found (NULL = before this start).';
 
+CREATE FUNCTION qlog_check_setup(OUT name text, OUT status text, OUT detail text, OUT hint text) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_check_setup' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 12;
+COMMENT ON FUNCTION qlog_check_setup() IS
+'Checks the setup of this server and returns one row for each check: preloading, worker slots, memory, WAL level, replication slots, synchronous standbys, directories, file modes and disk marks. status: ok, warning (a risk that you may have chosen), error (something fails now, or will after a restart or a crash), or skipped (the check cannot be made here). detail: what was found. hint: what to do; NULL for ok and skipped. Changes nothing, and also works on a standby, after a refused start and without preloading. Examines the mode of every file of qlog. For members of pg_monitor.';
+REVOKE ALL ON FUNCTION qlog_check_setup() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_check_setup() TO pg_monitor;
+
 CREATE FUNCTION qlog_checkpoint(snapshot boolean DEFAULT false) RETURNS bigint
 AS 'MODULE_PATHNAME', 'qlog_checkpoint' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_checkpoint(boolean) IS

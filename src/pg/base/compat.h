@@ -50,6 +50,15 @@
 #define QLOG_NO_BACKEND		InvalidBackendId
 #endif
 
+/* Has a replication slot been invalidated? And the n-th entry of pg_stat_activity, from 1 on. */
+#if PG_VERSION_NUM >= 160000
+#define QLOG_SLOT_INVALID(slot) ((slot)->data.invalidated != RS_INVAL_NONE)
+#define QLOG_BACKEND_ENTRY(n)	pgstat_get_local_beentry_by_index(n)
+#else
+#define QLOG_SLOT_INVALID(slot) ((slot)->data.invalidated_at != InvalidXLogRecPtr && (slot)->data.restart_lsn == InvalidXLogRecPtr)
+#define QLOG_BACKEND_ENTRY(n)	pgstat_fetch_stat_local_beentry(n)
+#endif
+
 /* XLogRegisterData took a plain char pointer before 18. */
 static inline void
 qlog_xlog_register(const void *data, uint32 len)

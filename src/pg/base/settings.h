@@ -65,6 +65,9 @@ extern int	qlog_retention_naptime; /* ms */
 extern int	qlog_wal_carry;		/* QlogWalCarry */
 extern int	qlog_wal_payload_limit; /* bytes */
 
+/* The part of max_worker_processes that qlog leaves to others, if it gets as many itself. */
+#define QLOG_OTHER_WORKERS 4
+
 /* Define all settings. Postmaster-level ones are defined only while preloading. */
 extern void qlog_settings_init(void);
 

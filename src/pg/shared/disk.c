@@ -171,6 +171,14 @@ disk_first_part_above(int pct)
 	return PARTS;
 }
 
+const char *
+qlog_disk_setting_above(int pct)
+{
+	Part		part = disk_first_part_above(pct);
+
+	return part < PARTS ? part_settings[part] : NULL;
+}
+
 /*
  * Measure the disks and switch between OPEN and HIGH. Between the two limits the state stays as it
  * is. Only disk_refill_reserves ends the state FULL. The caller holds the disk lock.

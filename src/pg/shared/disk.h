@@ -50,6 +50,9 @@ extern bool qlog_disk_give(dev_t device);
 /* Return the device of a path, or of its nearest existing ancestor; 0 if unknown. */
 extern dev_t qlog_disk_device(const char *path);
 
+/* Return the setting of a directory whose file system is more than pct percent full, or NULL. */
+extern const char *qlog_disk_setting_above(int pct);
+
 /* Is this the errno value of a full disk? */
 extern bool qlog_disk_is_full(int error);
 

@@ -39,12 +39,8 @@ qlog_root_in_pgdata(const char *path)
 	return strncmp(real, pgdata, len) == 0 && (real[len] == '/' || real[len] == '\0');
 }
 
-/*
- * Check that the path is a directory owned by the server's user. Outside PGDATA, its mode must
- * also be as strict as PostgreSQL demands for PGDATA.
- */
-static QcStatus
-root_check_directory(const char *path, QcError *err)
+QcStatus
+qlog_root_check(const char *path, QcError *err)
 {
 	struct stat st;
 
@@ -70,7 +66,7 @@ root_ensure_directory(const char *path, QcError *err)
 	int			rc;
 
 	if (MakePGDirectory(path) != 0)
-		return errno == EEXIST ? root_check_directory(path, err) :
+		return errno == EEXIST ? qlog_root_check(path, err) :
 			qc_error_sys(err, errno, path, "could not create directory");
 	strlcpy(parent, path, sizeof(parent));
 	get_parent_directory(parent);
@@ -94,7 +90,7 @@ qlog_root_make(QcError *err)
 
 		/* Never recreate a site of an existing directory: its disk may just not be mounted. */
 		if (path[0] != '\0')
-			status = made ? root_check_directory(path, err) : root_ensure_directory(path, err);
+			status = made ? qlog_root_check(path, err) : root_ensure_directory(path, err);
 	}
 	return status;
 }

@@ -17,6 +17,12 @@
 extern bool qlog_root_in_pgdata(const char *path);
 
 /*
+ * Check that the path is a directory owned by the server's user. Outside PGDATA, its mode must
+ * also be as strict as PostgreSQL demands for PGDATA.
+ */
+extern QcStatus qlog_root_check(const char *path, QcError *err);
+
+/*
  * Create the data directory if it is missing, and its sites if it is new. Check that they all are
  * private directories of the server's user. QC_IO and QC_NOSPACE name the path that failed.
  */

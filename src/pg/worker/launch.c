@@ -21,11 +21,11 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/report.h"
+#include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/worker/worker.h"
 
 #define RESTART_SECONDS 1
-#define OTHERS		4			/* worker slots left to others, if we get as many */
 #define EXPECT_US		INT64CONST(5000000) /* how long a process that ended, or was asked for, is
 											 * waited for */
 #define AGAIN_MS	1000		/* between checks while a process is missing */
@@ -67,7 +67,7 @@ static int	reported = QLOG_WORKER_COUNT;	/* number of processes last reported */
 int
 qlog_process_limit(void)
 {
-	int			limit = Max(max_worker_processes / 2, max_worker_processes - OTHERS);
+	int			limit = Max(max_worker_processes / 2, max_worker_processes - QLOG_OTHER_WORKERS);
 
 	return Max(Min(limit, QLOG_WORKER_COUNT), 1);
 }
@@ -199,7 +199,7 @@ launch_report_count(int places)
 				 guards ? errdetail("They do the work of the others as well.") :
 				 errdetail("They do the work of the others as well, but for that of the guards: each transaction that changes queues and tables writes a record of its own instead."),
 				 errhint("Set \"max_worker_processes\" to at least %d; it is %d, and other processes may have taken places.",
-						 QLOG_WORKER_COUNT + OTHERS, max_worker_processes)));
+						 QLOG_WORKER_COUNT + QLOG_OTHER_WORKERS, max_worker_processes)));
 	else
 		ereport(LOG,
 				(errmsg("qlog: all %d background processes run", QLOG_WORKER_COUNT)));

@@ -1,0 +1,455 @@
+/*
+ * check_setup.c
+ *		qlog_check_setup(): is this server set up to keep its queues through restarts and failovers?
+ *
+ * The function is needed most if something is wrong, so it does not pass the gate. It answers on a
+ * standby, after a refused start, and even if the library was not preloaded. Each check reports
+ * the gravest problem that it finds. doc/operations/check-setup.md explains them to operators.
+ */
+#include "postgres.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "common/file_perm.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "replication/slot.h"
+#include "replication/syncrep.h"
+#include "replication/walsender.h"
+#include "storage/fd.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/varlena.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/settings.h"
+#include "pg/shared/disk.h"
+#include "pg/shared/root.h"
+#include "pg/shared/shmem.h"
+
+PG_FUNCTION_INFO_V1(qlog_check_setup);
+
+#define MEMORY_WARNING_PCT 80
+
+/* The result of one check: the last three columns of its row. */
+typedef struct Verdict
+{
+	const char *status;
+	const char *detail;
+	const char *hint;			/* NULL if there is nothing to do */
+} Verdict;
+
+#define VERDICT_OK(detail) ((Verdict) {"ok", (detail), NULL})
+#define VERDICT_SKIPPED(detail) ((Verdict) {"skipped", (detail), NULL})
+#define VERDICT_WARNING(detail, hint) ((Verdict) {"warning", (detail), (hint)})
+#define VERDICT_ERROR(detail, hint) ((Verdict) {"error", (detail), (hint)})
+
+/* Return the index of qlog in a value of shared_preload_libraries, or -1 if it is not there. */
+static int
+setup_library_index(const char *value)
+{
+	List	   *libraries;
+	ListCell   *cell;
+
+	if (!SplitDirectoriesString(pstrdup(value), ',', &libraries))
+		return -1;
+	foreach(cell, libraries)
+	{
+		const char *path = lfirst(cell);
+		const char *slash = last_dir_separator(path);
+		const char *name = slash != NULL ? slash + 1 : path;
+
+		if (strcmp(name, "qlog") == 0 || strcmp(name, "qlog" DLSUFFIX) == 0)
+			return foreach_current_index(cell);
+	}
+	return -1;
+}
+
+/*
+ * The library must be loaded now, and the configuration files must name it. The command line is
+ * not enough, because pg_rewind recovers a crashed server with the files alone.
+ */
+static Verdict
+check_preload(void)
+{
+	ConfigVariable *head = NULL;
+	ConfigVariable *tail = NULL;
+	const char *configured = "";
+
+	if (qlog_shared == NULL)
+		return VERDICT_ERROR("The library was not loaded when the server started.",
+							 "Add qlog to shared_preload_libraries and restart the server.");
+	if (!ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG3, &head, &tail) ||
+		!ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG3, &head, &tail))
+		return VERDICT_ERROR("The configuration files cannot be read, so the next start would fail.",
+							 "The view pg_file_settings shows the error.");
+	for (ConfigVariable *item = head; item != NULL; item = item->next)
+		if (pg_strcasecmp(item->name, "shared_preload_libraries") == 0)
+			configured = item->value;
+	if (setup_library_index(configured) < 0)
+		return VERDICT_ERROR("The configuration files do not preload qlog, so a recovery could not replay its WAL.",
+							 "Add qlog to shared_preload_libraries in the files before the next restart.");
+	return VERDICT_OK("The library is preloaded, and the configuration files name it.");
+}
+
+/* The first library gets the first worker slot, and its commit callback runs last. */
+static Verdict
+check_preload_order(void)
+{
+	if (setup_library_index(shared_preload_libraries_string) != 0)
+		return VERDICT_WARNING("Another library is loaded before qlog. It can take the last worker slot, or hold up messages during a commit.",
+							   "List qlog first in shared_preload_libraries, unless the other library must be first.");
+	return VERDICT_OK("qlog is the first library.");
+}
+
+/* Report the gate without waiting for it. */
+static Verdict
+check_service(void)
+{
+	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
+	char		reason[600];
+
+	if (gate == QLOG_GATE_READY)
+		return VERDICT_OK("qlog has started.");
+	if (gate == QLOG_GATE_STARTING)
+		return VERDICT_WARNING("qlog has not started yet.", "The view qlog_stat_workers shows its progress.");
+	pg_read_barrier();
+	qc_error_format(&qlog_shared->gate_error, reason, sizeof(reason));
+	return VERDICT_ERROR(psprintf("The start of qlog was refused: %s.", reason), "The server log says what to do.");
+}
+
+/* Judge by the setting too, because a standby needs most of the slots only after its promotion. */
+static Verdict
+check_worker_slots(void)
+{
+	int			wanted = QLOG_WORKER_COUNT + QLOG_OTHER_WORKERS;
+	const char *hint = psprintf("Raise max_worker_processes to at least %d, on the standbys first.",
+								Max(wanted, max_worker_processes + QLOG_OTHER_WORKERS));
+	bool		lacking = max_worker_processes < wanted;
+
+	if (qlog_shared->no_launcher)
+		return VERDICT_ERROR("No worker slot was free for qlog.", hint);
+	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
+		lacking = lacking || qlog_shared->workers[i].lacking;
+	if (lacking)
+		return VERDICT_WARNING(psprintf("max_worker_processes is %d, which leaves qlog fewer than its %d processes.",
+										max_worker_processes, QLOG_WORKER_COUNT), hint);
+	return VERDICT_OK(psprintf("max_worker_processes is %d.", max_worker_processes));
+}
+
+/*
+ * Return how much of a memory budget is in use, in percent of the part that pushes may take. Takes
+ * the state lock.
+ */
+static int
+setup_memory_pct(QcBudget budget)
+{
+	uint64		used;
+	uint64		limit;
+
+	qlog_lock_state_shared();
+	qc_mem_usage(&qlog_state->mem, budget, &used, &limit);
+	if (budget == QC_BUDGET_STATE)
+		limit -= Min(limit, qlog_state->mem.spare);
+	qlog_unlock_state();
+	return (int) (used * 100 / Max(limit, 1));
+}
+
+/* Check the two budgets that refuse pushes if they are full. The index is only a cache. */
+static Verdict
+check_memory(void)
+{
+	int			state;
+	int			dedup;
+	const char *detail;
+
+	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
+		return VERDICT_SKIPPED("The queues are not loaded.");
+	state = setup_memory_pct(QC_BUDGET_STATE);
+	dedup = setup_memory_pct(QC_BUDGET_DEDUP);
+	detail = psprintf("The room for pushes is %d%% full in qlog.state_memory and %d%% full in qlog.dedup_memory.", state, dedup);
+	if (Max(state, dedup) >= MEMORY_WARNING_PCT)
+		return VERDICT_WARNING(detail, psprintf("Raise qlog.%s_memory, on the standbys first.", state >= dedup ? "state" : "dedup"));
+	return VERDICT_OK(detail);
+}
+
+/* Look for settings that give up committed messages. */
+static Verdict
+check_durability(void)
+{
+	if (!enableFsync)
+		return VERDICT_ERROR("fsync is off, so a power failure can lose or damage messages.", "Set fsync to on.");
+	if (qlog_allow_gap)
+		return VERDICT_WARNING("qlog.allow_gap is on, so a start goes on even if messages are missing.",
+							   "Reset qlog.allow_gap after the start that needed it.");
+	return VERDICT_OK("fsync is on, and qlog.allow_gap is off.");
+}
+
+/* Queues reach a standby only through the WAL. */
+static Verdict
+check_wal_level(void)
+{
+	if (!XLogIsNeeded())
+		return VERDICT_WARNING("wal_level is minimal, so there can be no standby, archive or base backup.",
+							   "Set wal_level to replica.");
+	if (max_wal_senders == 0)
+		return VERDICT_WARNING("max_wal_senders is 0, so no standby can connect.", "Raise max_wal_senders.");
+	return VERDICT_OK("The WAL can be sent to standbys.");
+}
+
+/* Judge a copy of a physical replication slot. The verdict has no hint if the slot is sound. */
+static Verdict
+check_one_slot(const ReplicationSlot *slot)
+{
+	if (QLOG_SLOT_INVALID(slot))
+		return VERDICT_ERROR(psprintf("Slot \"%s\" has lost WAL that its standby needs.", NameStr(slot->data.name)),
+							 "Drop the slot, and restore the standby from the archive or a new base backup.");
+	if (slot->active_pid == 0 && slot->data.restart_lsn != InvalidXLogRecPtr && max_slot_wal_keep_size_mb < 0)
+		return VERDICT_WARNING(psprintf("Slot \"%s\" is inactive and keeps WAL without a limit.", NameStr(slot->data.name)),
+							   "Set max_slot_wal_keep_size, or drop the slot if its standby is gone.");
+	return VERDICT_OK("");
+}
+
+/* Check each physical slot, and that one more can be created. Takes the locks of the slots. */
+static Verdict
+check_replication_slots(void)
+{
+	Verdict		worst = VERDICT_OK("");
+	int			used = 0;
+
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		ReplicationSlot *shared = &ReplicationSlotCtl->replication_slots[i];
+		ReplicationSlot slot;
+
+		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+		SpinLockAcquire(&shared->mutex);
+		slot = *shared;
+		SpinLockRelease(&shared->mutex);
+		LWLockRelease(ReplicationSlotControlLock);
+		used += slot.in_use;
+		if (slot.in_use && SlotIsPhysical(&slot) && (worst.hint == NULL || QLOG_SLOT_INVALID(&slot)))
+			worst = check_one_slot(&slot);
+	}
+	if (worst.hint != NULL)
+		return worst;
+	if (used == max_replication_slots)
+		return VERDICT_WARNING("No replication slot is free for a new standby or a base backup.", "Raise max_replication_slots.");
+	return VERDICT_OK(psprintf("%d of %d replication slots are in use.", used, max_replication_slots));
+}
+
+/* Is a standby with this application_name connected? "*" matches any name. */
+static bool
+setup_standby_connected(const char *name)
+{
+	int			backends = pgstat_fetch_stat_numbackends();
+
+	for (int i = 1; i <= backends; i++)
+	{
+		const PgBackendStatus *backend = &QLOG_BACKEND_ENTRY(i)->backendStatus;
+
+		if (backend->st_backendType == B_WAL_SENDER &&
+			(strcmp(name, "*") == 0 || pg_strcasecmp(name, backend->st_appname) == 0))
+			return true;
+	}
+	return false;
+}
+
+/* Return a sentence for each name in synchronous_standby_names that is not connected, or "". */
+static const char *
+setup_absent_standbys(void)
+{
+	const char *name = SyncRepConfig->member_names;
+	StringInfoData sentences;
+
+	initStringInfo(&sentences);
+	for (int i = 0; i < SyncRepConfig->nmembers; i++, name += strlen(name) + 1)
+		if (!setup_standby_connected(name))
+			appendStringInfo(&sentences, " No standby named \"%s\" is connected.", name);
+	return sentences.data;
+}
+
+/* Compare synchronous_standby_names with the standbys that are connected. */
+static Verdict
+check_synchronous_standbys(void)
+{
+	const char *hint = "Compare synchronous_standby_names with application_name in pg_stat_replication.";
+	SyncRepStandbyData *standbys;
+	const char *absent;
+	const char *detail;
+	int			ready;
+
+	if (RecoveryInProgress())
+		return VERDICT_SKIPPED("Only a primary waits for standbys.");
+	if (SyncRepConfig == NULL && setup_standby_connected("*"))
+		return VERDICT_WARNING("No standby is synchronous, so a failover can lose acknowledged messages and rows.",
+							   "Set synchronous_standby_names, or the synchronous mode of the failover manager.");
+	if (SyncRepConfig == NULL)
+		return VERDICT_OK("No standby is named or connected.");
+	if (!SyncRepRequested())
+		return VERDICT_WARNING("Standbys are named, but commits of this session do not wait for them.",
+							   "Set synchronous_commit to on, and max_wal_senders above 0.");
+	ready = SyncRepGetCandidateStandbys(&standbys);
+	absent = setup_absent_standbys();
+	detail = psprintf("Synchronous standbys: %d needed, %d ready.%s", SyncRepConfig->num_sync, ready, absent);
+	if (ready < SyncRepConfig->num_sync)
+		return VERDICT_ERROR(detail, hint);
+	return absent[0] != '\0' ? VERDICT_WARNING(detail, hint) : VERDICT_OK(detail);
+}
+
+/* Return the path of a site, which may be "", or that of the data directory for QC_SITES. */
+static const char *
+setup_directory(int site)
+{
+	return site == QC_SITES ? qlog_directory() : qlog_site((QcSite) site);
+}
+
+/* Base backups and pg_rewind copy only PGDATA. */
+static Verdict
+check_directories(void)
+{
+	for (int site = QC_SITES; site >= 0; site--)
+	{
+		const char *path = setup_directory(site);
+
+		if (path[0] != '\0' && !qlog_root_in_pgdata(path))
+			return VERDICT_WARNING(psprintf("\"%s\" is outside PGDATA, so base backups and pg_rewind miss it.", path),
+								   "Keep qlog's directories inside PGDATA if the server has standbys. A mount point there will do.");
+	}
+	return VERDICT_OK("All directories of qlog are inside PGDATA.");
+}
+
+/*
+ * Return the first path at or below this one that the server cannot use, or that its group cannot
+ * read although the cluster allows group access. Returns NULL if there is none. Files may vanish
+ * during the walk, which is no fault.
+ */
+static const char *
+setup_find_inaccessible(const char *path)
+{
+	const char *found = NULL;
+	struct stat st;
+	struct dirent *entry;
+	DIR		   *dir;
+
+	CHECK_FOR_INTERRUPTS();
+	check_stack_depth();
+	if (stat(path, &st) != 0 || access(path, R_OK | W_OK) != 0)
+		return errno == ENOENT ? NULL : pstrdup(path);
+	if ((pg_file_create_mode & ~st.st_mode & S_IRGRP) != 0)
+		return pstrdup(path);
+	if (!S_ISDIR(st.st_mode))
+		return NULL;
+	dir = AllocateDir(path);
+	while (found == NULL && (entry = ReadDirExtended(dir, path, DEBUG1)) != NULL)
+	{
+		char		below[MAXPGPATH];
+
+		if (entry->d_name[0] == '.' || strcmp(entry->d_name, "lost+found") == 0)
+			continue;
+		join_path_components(below, path, entry->d_name);
+		found = setup_find_inaccessible(below);
+	}
+	FreeDir(dir);
+	return found;
+}
+
+/* Check the directories as the next start will, and then every file in them. */
+static Verdict
+check_file_modes(void)
+{
+	const char *hint = psprintf("Give the server's user all of qlog's directories with mode %04o, and its files with mode %04o.",
+								pg_dir_create_mode, pg_file_create_mode);
+
+	for (int site = QC_SITES; site >= 0; site--)
+	{
+		const char *path = setup_directory(site);
+		char		reason[600];
+		QcError		err;
+
+		if (path[0] == '\0')
+			continue;
+		if (qlog_root_check(path, &err) != QC_OK)
+		{
+			qc_error_format(&err, reason, sizeof(reason));
+			return VERDICT_ERROR(psprintf("A start would be refused: %s.", reason), hint);
+		}
+		path = setup_find_inaccessible(path);
+		if (path != NULL)
+			return VERDICT_ERROR(psprintf("\"%s\" has the wrong owner or mode.", path), hint);
+	}
+	return VERDICT_OK("The server can read and write all files of qlog.");
+}
+
+/* Measure the disks afresh, because a standby must know whether it could accept pushes. */
+static Verdict
+check_disk_marks(void)
+{
+	const char *high = qlog_disk_setting_above(qlog_disk_high_pct);
+	const char *low = qlog_disk_setting_above(qlog_disk_low_pct);
+	const char *hint = "Make room on that file system.";
+
+	if (high != NULL)
+		return VERDICT_ERROR(psprintf("The file system of %s is more than %d%% full, so pushes are refused.", high, qlog_disk_high_pct), hint);
+	if (pg_atomic_read_u32(&qlog_shared->disk_state) == QLOG_DISK_FULL)
+		return VERDICT_ERROR("There is no room for the whole reserve, so pushes are refused.", "Make room, or lower qlog.disk_reserve.");
+	if (qlog_disk_reserve == 0)
+		return VERDICT_WARNING("There is no reserve, so a full disk stops the consumers too.", "Reset qlog.disk_reserve.");
+	if (qlog_disk_high_pct == 100)
+		return VERDICT_WARNING("The marks are off, so pushes can fill the disk.", "Set qlog.disk_high_pct below 100.");
+	if (qlog_disk_low_pct >= qlog_disk_high_pct)
+		return VERDICT_WARNING("The marks have no gap, so pushes can be refused and accepted in quick turns.",
+							   "Set qlog.disk_low_pct below qlog.disk_high_pct.");
+	if (low != NULL)
+		return VERDICT_WARNING(psprintf("The file system of %s is more than %d%% full.", low, qlog_disk_low_pct), hint);
+	return VERDICT_OK(psprintf("The disks are at most %d%% full.", qlog_disk_low_pct));
+}
+
+/* A check and its name in the result. */
+typedef struct Check
+{
+	const char *name;
+	Verdict		(*run) (void);
+} Check;
+
+/* Only the first check can run without shared memory. */
+static const Check checks[] = {
+	{"preload", check_preload},
+	{"preload_order", check_preload_order},
+	{"service", check_service},
+	{"worker_slots", check_worker_slots},
+	{"memory", check_memory},
+	{"durability", check_durability},
+	{"wal_level", check_wal_level},
+	{"replication_slots", check_replication_slots},
+	{"synchronous_standbys", check_synchronous_standbys},
+	{"directories", check_directories},
+	{"file_modes", check_file_modes},
+	{"disk_marks", check_disk_marks}
+};
+
+/* Return one row for each check. */
+Datum
+qlog_check_setup(PG_FUNCTION_ARGS)
+{
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+
+	InitMaterializedSRF(fcinfo, 0);
+	for (size_t i = 0; i < lengthof(checks); i++)
+	{
+		Verdict		verdict = i == 0 || qlog_shared != NULL ? checks[i].run() : VERDICT_SKIPPED("The library is not preloaded.");
+		Datum		values[4];
+		bool		nulls[4] = {false};
+
+		values[0] = CStringGetTextDatum(checks[i].name);
+		values[1] = CStringGetTextDatum(verdict.status);
+		values[2] = CStringGetTextDatum(verdict.detail);
+		nulls[3] = verdict.hint == NULL;
+		values[3] = nulls[3] ? (Datum) 0 : CStringGetTextDatum(verdict.hint);
+		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+	}
+	return (Datum) 0;
+}

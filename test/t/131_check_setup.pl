@@ -1,0 +1,150 @@
+# qlog_check_setup(): each check passes on a sound server, and finds each fault that it is meant for.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogLine;
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main',
+	init => { allows_streaming => 1, extra => ['--allow-group-access'] },
+	conf => [ 'qlog.disk_high_pct = 99', 'qlog.disk_low_pct = 98', 'qlog.state_memory = 4MB', 'qlog.dedup_memory = 1MB',
+		'max_replication_slots = 2' ]);
+my $others = "select string_agg(name || ' ' || status, ', ') from qlog_check_setup() where status <> 'ok'";
+
+# The check must give this status, with these words in its detail or hint.
+sub finds
+{
+	my ($name, $status, $words, $on) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+
+	return like(($on // $node)->sql("select status, detail, hint from qlog_check_setup() where name = '$name'"),
+		qr/^$status\|.*\Q$words/, "$name: $status, $words");
+}
+
+# Replaces all earlier overrides of postgresql.conf by these lines.
+sub override
+{
+	truncate($node->data_dir . '/postgresql.auto.conf', 0) or die $!;
+	$node->append_conf('postgresql.auto.conf', $_) foreach @_;
+	return;
+}
+
+sub reload_with
+{
+	my $loaded = $node->sql('select pg_conf_load_time()');
+
+	override(@_);
+	$node->reload;
+	return $node->poll_sql("select pg_conf_load_time() <> '$loaded'");
+}
+
+sub restart_with { override(@_); return $node->restart }
+
+$node->sql("select queue_create('q'); create role plain; create role watcher in role pg_monitor");
+is($node->sql("set role watcher; $others"), '', 'a sound server passes every check');
+is($node->sqlstate("set role plain; $others"), '42501', 'the function is for pg_monitor');
+is($node->sql("select string_agg(name, ' ') from qlog_check_setup()"),
+	join(' ', slurp_file("$ENV{TEST_INPUTS}/doc/operations/check-setup.md") =~ /^\| `(\w+)` \|/mg), 'the page lists every check');
+
+override("shared_preload_libraries = 'qlog_other'");
+finds('preload', 'error', 'files do not preload');
+override("shared_preload_libraries = 'other, \"\$libdir/qlog.so\"'");
+finds('preload', 'ok', 'files name it');
+override("= '");
+finds('preload', 'error', 'cannot be read');
+
+# No mark can be set below the level of an almost empty disk.
+my ($disk_pct) = (run_command([ 'df', '-P', $node->data_dir ]))[0] =~ /(\d+)%/;
+foreach (
+	[ 'qlog.disk_high_pct = 100', 'warning', 'marks are off' ],
+	[ 'qlog.disk_low_pct = 99', 'warning', 'no gap' ],
+	$disk_pct > 2 ? [ 'qlog.disk_low_pct = 1', 'warning', 'more than 1% full' ] : (),
+	[ 'qlog.disk_reserve = 0', 'warning', 'no reserve' ],
+	[ "qlog.debug_fault = 'measure=ENOSPC'", 'error', 'qlog.data_directory is more than 99% full' ])
+{
+	reload_with($_->[0]);
+	finds('disk_marks', $_->[1], $_->[2]);
+}
+reload_with("qlog.debug_fault = 'reserve=ENOSPC'", 'qlog.disk_reserve = 2MB', 'fsync = off');
+$node->wait_for_log(qr/the disk is full/);
+finds('disk_marks', 'error', 'whole reserve');
+finds('durability', 'error', 'fsync is off');
+reload_with();
+
+foreach my $mode (0440, 0600)
+{
+	chmod $mode, $node->qlog_dir . '/qlog/LANES' or die $!;
+	finds('file_modes', 'error', 'LANES" has the wrong owner or mode');
+}
+chmod 0640, $node->qlog_dir . '/qlog/LANES' or die $!;
+
+# Standbys.
+my $standby = QlogLine::standby('second', $node);
+$node->wait_for_catchup($standby);
+finds($_, 'ok', '', $standby) foreach qw(preload worker_slots replication_slots file_modes disk_marks);
+finds('synchronous_standbys', 'skipped', 'Only a primary', $standby);
+finds('synchronous_standbys', 'warning', 'No standby is synchronous');
+foreach (
+	[ 'secnod', 'async', 'error', '1 needed, 0 ready. No standby named "secnod"' ],
+	[ 'ANY 1 (second, third)', 'quorum', 'warning', '1 ready. No standby named "third"' ],
+	[ '2 (*)', 'sync', 'error', '2 needed, 1 ready.|' ],
+	[ '"Second"', 'sync', 'ok', '1 needed, 1 ready' ])
+{
+	reload_with("synchronous_standby_names = '$_->[0]'");
+	$node->poll_sql('select sync_state from pg_stat_replication', $_->[1]);
+	finds('synchronous_standbys', $_->[2], $_->[3]);
+}
+reload_with('synchronous_standby_names = second', 'synchronous_commit = local');
+finds('synchronous_standbys', 'warning', 'do not wait');
+$standby->stop;
+
+$node->sql("select pg_create_physical_replication_slot('away', true)");
+finds('replication_slots', 'warning', '"away" is inactive');
+reload_with('max_slot_wal_keep_size = 0');
+finds('replication_slots', 'ok', '1 of 2');
+$node->sql("select pg_create_physical_replication_slot('spare')");
+finds('replication_slots', 'warning', 'No replication slot is free');
+$node->sql('select pg_switch_wal(); checkpoint') until $node->sql("select count(*) from pg_replication_slots where wal_status = 'lost'");
+finds('replication_slots', 'error', '"away" has lost WAL');
+$node->sql('select pg_drop_replication_slot(slot_name) from pg_replication_slots');
+
+# Memory: the warning must be there by the time that pushes are refused.
+$node->poll_sql('select not pushes_refused from qlog_stat_log');
+foreach ([ 'state', '53200', "delay => n * interval '1 h'" ], [ 'dedup', '53400', 'dedup_id => gen_random_uuid()::text' ])
+{
+	my ($budget, $sqlstate, $argument) = @$_;
+
+	is($node->sqlstate("do \$\$ begin loop perform queue_push('$budget', '1', $argument) from generate_series(1, 500) n; commit; end loop; end \$\$"),
+		$sqlstate, "$budget memory is filled");
+	finds('memory', 'warning', "Raise qlog.${budget}_memory");
+	$node->sql("select queue_drop('$budget')");
+	$node->poll_sql('select state_memory_used < state_memory_limit / 2 from qlog_stat_log');
+}
+
+# A refused start, with more faults that need a restart.
+my $outside = $node->basedir . '/outside';
+mkdir $outside and chmod 0777, $outside or die $!;
+restart_with("qlog.data_directory = '$outside'", "shared_preload_libraries = 'plpgsql, qlog'", 'max_worker_processes = 8',
+	'max_wal_senders = 0', 'qlog.allow_gap = on');
+$node->poll_sql('select state from qlog_stat_server', 'out of service');
+finds('service', 'error', 'mode 0777');
+finds('file_modes', 'error', 'mode 0777');
+finds('directories', 'warning', 'outside" is outside PGDATA');
+finds('memory', 'skipped', 'not loaded');
+finds('preload_order', 'warning', 'List qlog first');
+finds('worker_slots', 'warning', 'max_worker_processes is 8');
+finds('wal_level', 'warning', 'max_wal_senders is 0');
+finds('durability', 'warning', 'qlog.allow_gap is on');
+
+restart_with('max_worker_processes = 0', 'wal_level = minimal', 'max_wal_senders = 0');
+finds('worker_slots', 'error', 'No worker slot');
+finds('service', 'warning', 'not started');
+finds('wal_level', 'warning', 'minimal');
+
+restart_with("shared_preload_libraries = ''");
+like($node->sql($others), qr/^preload error(, \w+ skipped)+$/, 'without preloading, the first check says so');
+$node->stop;
+done_testing();
