@@ -59,7 +59,7 @@ sub refusal
 # ------------------------------------------------------------------------------------------------
 # Room is measured
 # ------------------------------------------------------------------------------------------------
-my @stat = stat "$small/qlog/RESERVE";
+my @stat = stat "$small/qlog/pgsql_tmp.qlog_reserve";
 is($stat[7], $reserve, 'the reserve is there');
 cmp_ok($stat[12] * 512, '>=', $reserve, 'and has its blocks');
 is(figures(), "f|$reserve", 'the view says so');
@@ -199,7 +199,7 @@ $mark = -s $node->logfile;
 QlogSmallDisk::drop_ballast($_) foreach 'ballast', 'rest';
 $node->wait_until(sub { logged('pushes are accepted again', $mark) }, 'pushes to be accepted');
 is(figures(), "f|$reserve", 'with room: the reserve is whole');
-@stat = stat "$small/qlog/RESERVE";
+@stat = stat "$small/qlog/pgsql_tmp.qlog_reserve";
 cmp_ok($stat[12] * 512, '>=', $reserve, 'with room: it has its blocks');
 undef $state;
 $node->sql(q{select queue_push('q', '1')});

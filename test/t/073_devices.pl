@@ -32,9 +32,9 @@ sub ack { return $node->sql(q{with p as materialized (select * from queue_pop('w
 
 $node->sql(q{select queue_create('q'); select queue_create('work', '{"retry_limit": -1, "lease": "1 day"}');
 	select count(queue_push('work', i::text)) from generate_series(1, 3000) i});
-is(-s "$dir/RESERVE", $reserve, 'the data directory has a reserve');
-is(-s "$small/journal/RESERVE", $reserve, 'the other device has one');
-ok(!-e "$small/checkpoint/RESERVE", 'and not two');
+is(-s "$dir/pgsql_tmp.qlog_reserve", $reserve, 'the data directory has a reserve');
+is(-s "$small/journal/pgsql_tmp.qlog_reserve", $reserve, 'the other device has one');
+ok(!-e "$small/checkpoint/pgsql_tmp.qlog_reserve", 'and not two');
 my $df = (split ' ', (split /\n/, `df -B1 --output=avail '$small'`)[1])[0];
 cmp_ok(abs($node->sql('select disk_free from qlog_stat_log') - $df), '<', 4 * 1024 * 1024, 'disk_free is that of the device with the least');
 
@@ -65,8 +65,8 @@ until (figures() =~ /^t/ || $rounds >= 100)
 	$rounds++;
 }
 like(figures(), qr/^t\|\d+$/, "full: its reserve is being used after $rounds rounds");
-cmp_ok(-s "$small/journal/RESERVE", '<', $reserve, 'full: some of it is gone');
-is(-s "$dir/RESERVE", $reserve, 'full: that of the data directory, which is no help, is left alone');
+cmp_ok(-s "$small/journal/pgsql_tmp.qlog_reserve", '<', $reserve, 'full: some of it is gone');
+is(-s "$dir/pgsql_tmp.qlog_reserve", $reserve, 'full: that of the data directory, which is no help, is left alone');
 like(refusal(), qr/53100.*DETAIL:  The file system of qlog\.journal_directory is full/s, 'full: pushes are refused, and the device is named');
 is(ack(), '10', 'full: answers go on');
 my $ready = $node->sql(q{select ready + leased from qlog_stat_queues where queue = 'work'});
@@ -76,7 +76,7 @@ is($node->sql(q{select ready + leased from qlog_stat_queues where queue = 'work'
 like(refusal(), qr/53100/, 'full: and refuses pushes');
 QlogSmallDisk::drop_ballast('rest');
 $node->wait_until(sub { figures() eq "f|$reserve" }, 'the reserve to be whole');
-is(-s "$small/journal/RESERVE", $reserve, 'with room: it is whole');
+is(-s "$small/journal/pgsql_tmp.qlog_reserve", $reserve, 'with room: it is whole');
 is(refusal(), '', 'with room: pushes go on');
 ok(!$node->log_contains('are not qlog\'s and are left alone'), 'a reserve is no stray');
 $node->restart;

@@ -1,8 +1,8 @@
 /*
  * disk.c
- *		Measuring the disks, and maintaining the RESERVE files.
+ *		Measuring the disks, and maintaining the reserve files.
  *
- * Each file system that holds a part of the data directory has one RESERVE, in the first of our
+ * Each file system that holds a part of the data directory has one reserve, in the first of our
  * directories on it. The file's length is the only record of how much is left, and changes only
  * under the disk lock. If possible, its blocks are allocated without being written.
  */
@@ -16,6 +16,7 @@
 #include "miscadmin.h"
 #include "storage/fd.h"
 
+#include "core/dir/dir.h"
 #include "pg/base/fault.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
@@ -216,7 +217,7 @@ disk_update_state_if_due(void)
 static void
 disk_reserve_path(Part part, char path[MAXPGPATH])
 {
-	snprintf(path, MAXPGPATH, "%s/RESERVE", disk_part_directory(part));
+	snprintf(path, MAXPGPATH, "%s/" QC_RESERVE_NAME, disk_part_directory(part));
 }
 
 /* Return the length of a part's reserve, or 0 if it has none. */
@@ -377,7 +378,7 @@ disk_refill_reserves(void)
 		errno = rc;
 		ereport(LOG,
 				(errcode_for_file_access(),
-				 errmsg("qlog: could not make the reserve \"%s/RESERVE\": %m", disk_part_directory(failed)),
+				 errmsg("qlog: could not make the reserve in \"%s\": %m", disk_part_directory(failed)),
 				 errdetail("Acknowledgements and checkpoints will lack it when the disk is full.")));
 	}
 	reported = rc;

@@ -7,7 +7,7 @@
  * disks, at most once a second. So does the checkpointer while it is awake or pushes are refused.
  * An idle server measures nothing.
  *
- * Each file system that holds a part of the data directory has a file RESERVE of qlog.disk_reserve
+ * Each file system that holds a part of the data directory has a reserve file of qlog.disk_reserve
  * unused bytes. If the disk fills up regardless, an entitled process shortens that file by a piece
  * and tries again. Acknowledgements, checkpoints, recovery, reclaim and the stash are entitled.
  * Pushes are then refused until the checkpointer has found room to refill the file. Nothing keeps

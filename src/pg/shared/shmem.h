@@ -14,7 +14,7 @@
  * and is kept across I/O, but only processes that lack room wait for it. The state lock is taken
  * briefly under it.
  *
- * The disk lock guards the RESERVE files and measuring the disks (disk.h). It is taken last, under
+ * The disk lock guards the reserve files and measuring the disks (disk.h). It is taken last, under
  * any lock except the state lock.
  *
  * The low-water lock guards the file FLOOR, across I/O. Only the checkpointer and reclaim take it,
