@@ -491,6 +491,12 @@ COMMENT ON FUNCTION qlog_check_setup() IS
 REVOKE ALL ON FUNCTION qlog_check_setup() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION qlog_check_setup() TO pg_monitor;
 
+CREATE FUNCTION qlog_state_digest(queue text, OUT seq bigint, OUT digest text, OUT undecided bigint) RETURNS record
+AS 'MODULE_PATHNAME', 'qlog_state_digest' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_state_digest(text) IS
+'Returns a hash of the committed state of a queue, as 16 hex digits, for comparing a primary with its standbys. It covers the definition, grants, groups, positions of kept messages, progress of each group, attempts, leases, delayed messages and dead letters. It does not cover payloads, dedup ids, statistics, or the times at which leases end and retries are due. seq is the newest log entry of the server, and undecided is the number of entries, of any queue, whose outcome it does not know yet. Two servers have the same digest for a replicated queue if seq is equal and undecided is 0 on both. For superusers. Errors: 22004 queue is NULL, 42704 no such queue, 55006 a large queue kept changing while it was read.';
+REVOKE ALL ON FUNCTION qlog_state_digest(text) FROM PUBLIC;
+
 CREATE FUNCTION qlog_checkpoint(snapshot boolean DEFAULT false) RETURNS bigint
 AS 'MODULE_PATHNAME', 'qlog_checkpoint' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_checkpoint(boolean) IS

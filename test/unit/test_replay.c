@@ -18,6 +18,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
+#include "core/delivery/digest.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/group.h"
 #include "core/delivery/side_queue.h"
@@ -734,6 +735,17 @@ sweep(QcState *st)
 		;
 }
 
+/* The sum of the digests of all queues. */
+static uint64_t
+digest_all(QcState *st)
+{
+	uint64_t	sum = 0;
+
+	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+		sum += queue->state == QC_QUEUE_DEAD ? 0 : qc_queue_digest(st, queue);
+	return sum;
+}
+
 /* A server that starts from these rows (NULL = none) knows the same. */
 static bool
 expect_same(const char *want, const Rows *rows, const char *what)
@@ -783,6 +795,7 @@ static void
 test_seed(const void *argument)
 {
 	uint64_t	seed = *(const uint64_t *) argument;
+	uint64_t	digest;
 	char	   *want;
 
 	memset(&play, 0, sizeof(play));
@@ -803,8 +816,10 @@ test_seed(const void *argument)
 	}
 	while (play.nopen > 0)
 		decide_one();
+	digest = digest_all(run.st);
 	CHECK(portrait_counts(run.st));
 	sweep(run.st);
+	CHECK_U64(digest_all(run.st), digest);
 	want = portrait(run.st);
 	(void) expect_same(want, NULL, "from the logs");
 	(void) expect_same(want, &middle, "from a checkpoint in the middle");

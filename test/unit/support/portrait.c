@@ -5,6 +5,7 @@
 #include "portrait.h"
 
 #include "core/delivery/cursor.h"
+#include "core/delivery/digest.h"
 #include "core/delivery/group.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
@@ -150,6 +151,9 @@ draw_groups(QcState *st, Paper *paper, const QcQueue *queue)
 static void
 draw_queue(QcState *st, Paper *paper, const QcQueue *queue)
 {
+	/* Taken before any partition is touched, but shown last, so that a difference is explained first. */
+	uint64_t	digest = qc_queue_digest(st, queue);
+
 	say(paper, "  queue %" PRIu64 " '%.*s' state %u damaged %u owner %u flags %u altered %" PRIu64
 		" visible %" PRIu64 " pushed %" PRIu64 " popped %" PRIu64 " acked %" PRIu64 " nacked %" PRIu64
 		" expired %" PRIu64 " dead %" PRIu64 "\n", queue->id, (int) queue->name_len,
@@ -167,6 +171,7 @@ draw_queue(QcState *st, Paper *paper, const QcQueue *queue)
 			QC_AT(st, QcGrant, ref)->grantor, QC_AT(st, QcGrant, ref)->privileges);
 	draw_groups(st, paper, queue);
 	draw_partitions(st, paper, queue);
+	say(paper, "    digest %016" PRIx64 "\n", digest);
 }
 
 static int

@@ -1,0 +1,61 @@
+/*
+ * digest.h
+ *		A 64-bit digest of the meaning of a queue's state, for comparing servers.
+ *
+ * The digest covers the definition, the grants, the groups, the partitions with the positions of
+ * their kept messages, each group's progress, the flights with their attempts and leases, the
+ * delayed messages and the dead letters. If no entry is undecided, it is the same for a running
+ * server, for a replay of its entries and for a loaded checkpoint.
+ *
+ * So it leaves out everything that is lazy, timed or local: the moment at which a cursor is made,
+ * a purge reaches a partition or ranges are merged, the order of lists, unswept objects, the due
+ * time of a retry, the deadline of a lease, statistics and damage. It does not read the log, and
+ * therefore covers neither the bytes of messages nor their dedup ids.
+ *
+ * The caller holds the state lock in either mode. Nothing in the state is changed.
+ */
+#ifndef QC_DELIVERY_DIGEST_H
+#define QC_DELIVERY_DIGEST_H
+
+#include "core/state/state.h"
+
+#define QC_DIGEST_SLICE	256		/* objects to examine in one hold */
+
+/* The stages in which each partition is examined. */
+typedef enum QcDigestStage
+{
+	QC_DIGEST_PARTITION,
+	QC_DIGEST_RANGES,
+	QC_DIGEST_STANDING,
+	QC_DIGEST_FLIGHTS,
+	QC_DIGEST_ITEMS
+} QcDigestStage;
+
+/* One pass over a queue. It holds no pointers, so the lock may be released between two steps. */
+typedef struct QcDigest
+{
+	uint64_t	value;
+	uint64_t	seq;			/* newest entry when the pass began */
+	uint32_t	undecided;		/* entries of any queue that were not settled then */
+	bool		disturbed;		/* an entry was applied or settled during the pass */
+
+	/* The place at which the next step resumes. */
+	QcDigestStage stage;
+	uint64_t	partition;		/* id */
+	uint64_t	group;			/* id */
+	uint64_t	position;
+} QcDigest;
+
+/* Begin a pass with the queue's definition, grants and groups. */
+extern void qc_digest_begin(QcState *st, const QcQueue *queue, QcDigest *digest);
+
+/*
+ * Examine up to `budget` further objects, and return true if the pass is complete. If the pass was
+ * disturbed, its value may mix several states of the queue.
+ */
+extern bool qc_digest_step(QcState *st, const QcQueue *queue, QcDigest *digest, uint32_t budget);
+
+/* Return the digest of a queue in one go. This is for callers that do not share the state. */
+extern uint64_t qc_queue_digest(QcState *st, const QcQueue *queue);
+
+#endif							/* QC_DELIVERY_DIGEST_H */
