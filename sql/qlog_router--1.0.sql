@@ -340,6 +340,8 @@ CREATE TYPE qlog_router.message AS (message_id uuid, partition text, "position" 
                                     headers json, dedup_id text, pushed_at timestamptz);
 CREATE TYPE qlog_router.delivery AS (message_id uuid, partition text, "position" bigint, attempt int, payload json, payload_bytes bytea,
                                      headers json, dedup_id text, pushed_at timestamptz, lease_id bigint, leased_until timestamptz);
+CREATE TYPE qlog_router.queue_delivery AS (message_id uuid, partition text, "position" bigint, attempt int, payload json, payload_bytes bytea,
+                                           headers json, dedup_id text, pushed_at timestamptz, lease_id bigint, leased_until timestamptz, queue text);
 
 CREATE FUNCTION queue_peek(queue text, partition text DEFAULT NULL, from_position bigint DEFAULT NULL, from_time timestamptz DEFAULT NULL, batch int DEFAULT 10)
 RETURNS SETOF qlog_router.message LANGUAGE plpgsql AS $$ BEGIN
@@ -384,6 +386,40 @@ BEGIN
 	END LOOP;
 END $$;
 
+-- Queues on one node are left to that node. Queues on several nodes are polled every 50 ms.
+CREATE FUNCTION queue_pop(queues text[], batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
+                          wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                          max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair boolean DEFAULT false)
+RETURNS SETOF qlog_router.queue_delivery LANGUAGE plpgsql AS $$
+DECLARE
+	nodes int[] := ARRAY(SELECT DISTINCT unnest(qlog_router.nodes_of(q, partition)) FROM unnest(queues) AS q);
+	remaining interval := coalesce(wait, '0');
+	queue text;
+	delivery qlog_router.queue_delivery;
+BEGIN
+	IF cardinality(nodes) <= 1 THEN
+		FOR delivery IN SELECT * FROM qlog_router.queue_pop(qlog_router.sole_node(nodes),
+			queues, batch, consumer_group, partition, wait, lease, auto_ack, max_partitions, max_bytes, fair)
+		LOOP
+			delivery.lease_id := qlog_router.routed_lease(nodes[1], delivery.lease_id);
+			RETURN NEXT delivery;
+		END LOOP;
+		RETURN;
+	END IF;
+	LOOP
+		FOR queue IN SELECT q FROM unnest(queues) WITH ORDINALITY AS u (q, n) ORDER BY CASE WHEN fair THEN random() ELSE n END LOOP
+			RETURN QUERY SELECT *, queue FROM @extschema@.queue_pop(queue,
+				batch, consumer_group, partition, least(wait, '0'), lease, auto_ack, max_partitions, max_bytes);
+			IF FOUND THEN
+				RETURN;
+			END IF;
+		END LOOP;
+		EXIT WHEN remaining <= '0';
+		PERFORM pg_sleep_for(least(remaining, '50 ms'));
+		remaining := remaining - '50 ms';
+	END LOOP;
+END $$;
+
 -- Returns the ready messages of a consumer group on each node.
 CREATE FUNCTION qlog_router.ready(int[], text, text) RETURNS SETOF bigint LANGUAGE plproxy AS $$
 	CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1);
@@ -391,23 +427,29 @@ CREATE FUNCTION qlog_router.ready(int[], text, text) RETURNS SETOF bigint LANGUA
 $$;
 
 -- PL/Proxy cannot call a procedure, so this one polls. It commits in each round to give up its snapshot and its lock.
-CREATE PROCEDURE queue_wait(queue text, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL) LANGUAGE plpgsql AS $$
+CREATE PROCEDURE queue_wait(queues text[], wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL) LANGUAGE plpgsql AS $$
 DECLARE
 	remaining interval := coalesce(wait, '30 s');
-	ready bigint;
+	ready bigint[];
 BEGIN
 	LOOP
-		ready := (SELECT sum(r) FROM qlog_router.ready(qlog_router.nodes_of(queue), queue, coalesce(consumer_group, '')) AS r);
-		IF ready IS NULL THEN
-			RAISE undefined_object USING MESSAGE = format('cannot wait for queue "%s"', queue),
+		ready := ARRAY(SELECT (SELECT sum(r) FROM qlog_router.ready(qlog_router.nodes_of(q), q, coalesce(consumer_group, '')) AS r)
+			FROM unnest(queues) AS q);
+		IF ready = '{}' OR array_position(ready, NULL) IS NOT NULL THEN
+			RAISE undefined_object USING MESSAGE = format('cannot wait for queue "%s"', queues[array_position(ready, NULL)]),
 				DETAIL = 'The queue or the consumer group does not exist, or the role may not use it.',
 				HINT = 'The view qlog_stat_consumer_groups lists the groups.';
 		END IF;
 		COMMIT;
-		EXIT WHEN ready > 0 OR remaining <= '0';
+		EXIT WHEN 0 < ANY (ready) OR remaining <= '0';
 		PERFORM pg_sleep_for(least(remaining, '200 ms'));
 		remaining := remaining - '200 ms';
 	END LOOP;
+END $$;
+COMMENT ON PROCEDURE queue_wait(text[], interval, text) IS 'As queue_wait(queue), for any of several queues.';
+
+CREATE PROCEDURE queue_wait(queue text, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL) LANGUAGE plpgsql AS $$ BEGIN
+	CALL @extschema@.queue_wait(ARRAY[queue], wait, consumer_group);
 END $$;
 
 -- Answers: these functions run on the node that the lease id names.

@@ -285,7 +285,7 @@ rule('no return or goto out of PG_TRY',
 
 			push @unknown, map { "$file:$number: no rule $_" } grep { !$rule{$_} } ($1 =~ /[A-Z]\d+/g)
 			  if $line =~ m{doc/protocol\.md, ((?:[A-Z]\d+(?: to |, )?)+)};
-			push @dangling, map { "$file:$number: $_" } grep { !-e "doc/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/]+\.md)\b/g;
+			push @dangling, map { "$file:$number: $_" } grep { !-e "doc/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/-]+\.md)\b/g;
 		});
 	}
 	foreach my $page (@pages)

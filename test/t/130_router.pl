@@ -6,6 +6,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWire;
 use Test::More;
 
 my $router = QlogNode->started('router', extension => 0, conf => ["shared_preload_libraries = ''"]);
@@ -41,12 +42,12 @@ my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## 
 my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
 	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' order by 1};
 
-# The router has built-in types in place of qlog_json and qlog_interval, and no calls over several queues.
+# The router has built-in types in place of qlog_json and qlog_interval.
 sub comparable
 {
 	my %seen = map { s/qlog_interval/interval/gr =~ s/payload_(?:text|jsonb?)/payload/r
 		  =~ s/\b(payloads?|headers|operations) (?:qlog_json|jsonb?|text)(\[\])?(?:( DEFAULT NULL)[^,)]*)?/"$1 JSON" . ($2 || '') . ($3 || '')/ger => 1 }
-	  grep { !/\bqueues / } @_;
+	  @_;
 
 	return [ sort keys %seen ];
 }
@@ -138,6 +139,25 @@ $router->sql("select queue_set('split', 'lease', '1 h'), queue_pause('split', 'p
 is(on_nodes($options), 't|pop/t|pop', 'options reach all nodes');
 $router->sql("select queue_reset('split', 'lease'), queue_resume('split')");
 is(on_nodes($options), 'f|/f|', 'and so do resets');
+
+# Several queues in one call. "c" is on node 0, and "a" and "e" are on node 1.
+gives(q{
+	select count(queue_push(q, '1')) from unnest('{a,c,e}'::text[]) q;
+	call queue_wait(array['split', 'a'], '1 h');
+	select queue, queue_ack(lease_id) from queue_pop(array['e', 'c']);
+	select queue, queue_ack(lease_id) from queue_pop(array['e', 'c'], fair => true);
+	select queue, queue_ack(lease_id) from queue_pop(array['e', 'a']);
+	select count(*) from queue_pop(array['e', 'c'], wait => '60 ms')}, '3 e|1 c|1 a|1 0', 'a pop takes from the first queue that has messages');
+
+# The hash would send "f" to node 0.
+my ($admin, $producer) = map { QlogWire->to($router) } 1, 2;
+$producer->value("select count(qlog_router.nodes_of('f')) from generate_series(1, 10)");
+$admin->value("begin; select qlog_router.place('f', '{1}')");
+$producer->send_query("select queue_push('f', '1')");
+$router->poll_wait_event('relation');
+$admin->value('commit');
+$producer->result;
+is(on_nodes("select pushed from qlog_stat_queues where queue = 'f'"), '/1', 'a push waits for a change of placement, and obeys it');
 
 # Waiting.
 gives("select count(*) from queue_pop('split', wait => '120 ms'); call queue_wait('split', '10 ms')", '0', 'waits end without a message');
