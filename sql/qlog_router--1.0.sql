@@ -78,7 +78,7 @@ BEGIN
 	RETURN nodes;
 END $$;
 
--- Lease ids. A node's own id has 57 bits (LEASE_ID_BITS in src/pg/sql/pop_take.c). The six bits above them hold the node's number.
+-- Lease ids. A node's own id has 57 bits (LEASE_ID_BITS in src/pg/message/pop_take.c). The six bits above them hold the node's number.
 
 CREATE FUNCTION qlog_router.routed_lease(node int, lease_id bigint) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
 	SELECT (node::bigint << 57) | lease_id

@@ -18,14 +18,14 @@
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/catalog/sources.h"
 #include "pg/damage/unreadable.h"
 #include "pg/message/group.h"
 #include "pg/message/lease.h"
+#include "pg/message/pop_take.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
-#include "pg/sql/pop_take.h"
-#include "pg/sql/sources.h"
 
 /* Arguments. */
 enum

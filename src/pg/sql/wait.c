@@ -17,11 +17,11 @@
 
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
+#include "pg/catalog/sources.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
-#include "pg/sql/sources.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"

@@ -2,7 +2,7 @@
  * pop_take.c
  *		One attempt to take a lease on messages of one queue.
  */
-#include "pg/sql/pop_take.h"
+#include "pg/message/pop_take.h"
 
 #include "miscadmin.h"
 

@@ -2,8 +2,8 @@
  * sources.h
  *		The queues that a pop or a wait names.
  */
-#ifndef QLOG_SQL_SOURCES_H
-#define QLOG_SQL_SOURCES_H
+#ifndef QLOG_CATALOG_SOURCES_H
+#define QLOG_CATALOG_SOURCES_H
 
 #include "pg/catalog/lookup.h"
 
@@ -22,4 +22,4 @@ typedef struct QlogSource
  */
 extern uint32 qlog_sources_get(Datum argument, bool several, QlogSource *sources);
 
-#endif							/* QLOG_SQL_SOURCES_H */
+#endif							/* QLOG_CATALOG_SOURCES_H */

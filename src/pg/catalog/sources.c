@@ -2,7 +2,7 @@
  * sources.c
  *		The queues that a pop or a wait names.
  */
-#include "pg/sql/sources.h"
+#include "pg/catalog/sources.h"
 
 #include "catalog/pg_type.h"
 #include "utils/array.h"

@@ -9,8 +9,8 @@
  * A pop that finds nothing and may wait is listed in the same hold of the state lock
  * (pg/shared/wait.h), so that no message can come in between unnoticed.
  */
-#ifndef QLOG_SQL_POP_TAKE_H
-#define QLOG_SQL_POP_TAKE_H
+#ifndef QLOG_MESSAGE_POP_TAKE_H
+#define QLOG_MESSAGE_POP_TAKE_H
 
 #include "pg/commit/stage.h"
 #include "pg/message/fetch.h"
@@ -89,4 +89,4 @@ extern void qlog_pop_allocate(Pop *pop);
  */
 extern bool qlog_pop_take(Pop *pop);
 
-#endif							/* QLOG_SQL_POP_TAKE_H */
+#endif							/* QLOG_MESSAGE_POP_TAKE_H */
