@@ -404,7 +404,37 @@ AS 'MODULE_PATHNAME', 'qlog_stat_server' LANGUAGE C VOLATILE PARALLEL UNSAFE ROW
 COMMENT ON FUNCTION qlog_stat_server() IS 'The row of the view qlog_stat_server.';
 CREATE VIEW qlog_stat_server AS SELECT * FROM qlog_stat_server();
 COMMENT ON VIEW qlog_stat_server IS
-'Whether qlog serves; the view answers at once in every state. state: ready, starting, standby, or out of service (qlog_stat_workers says why). stash_bytes: queue work from the WAL that a standby keeps for its promotion; NULL if the file cannot be examined. For members of pg_monitor.';
+'Whether qlog serves; the view answers at once in every state. state: ready, starting, standby, or out of service (qlog_stat_workers says why). stash_bytes: queue work from the WAL that is not in a checkpoint yet; NULL if its files cannot be examined. For members of pg_monitor.';
+
+CREATE FUNCTION qlog_stat_follower(OUT state text, OUT received_seq bigint, OUT folded_seq bigint, OUT decided_seq bigint,
+                                   OUT lag_entries bigint, OUT lag_bytes bigint, OUT lag interval, OUT stash_bytes bigint,
+                                   OUT error text) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_follower' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION qlog_stat_follower() IS 'The row of the view qlog_stat_follower.';
+CREATE VIEW qlog_stat_follower AS SELECT * FROM qlog_stat_follower();
+COMMENT ON VIEW qlog_stat_follower IS
+'How far a standby has turned the replayed WAL into its own queues; no row on a primary. For members of pg_monitor.
+state is starting, following, paused (by a base backup or a full disk) or stopped, and error gives the reason.
+The three seqs are the last entries that replay has delivered, that the queues hold, and whose transactions are all decided.
+lag_entries, lag_bytes (of WAL) and lag measure the distance between the first two.';
+
+CREATE VIEW qlog_stat_replication AS
+SELECT r.application_name, r.client_addr, coalesce(r.state, 'away') AS state, r.sync_state,
+       (here.lsn - r.flush_lsn)::bigint AS flush_lag_bytes, (here.lsn - r.replay_lsn)::bigint AS replay_lag_bytes,
+       r.flush_lag, r.replay_lag, s.slot_name, (here.lsn - s.restart_lsn)::bigint AS held_bytes, s.wal_status, s.safe_wal_size
+FROM pg_catalog.pg_stat_replication r
+FULL JOIN pg_catalog.pg_replication_slots s ON s.active_pid = r.pid,
+     (SELECT CASE WHEN pg_catalog.pg_is_in_recovery()
+                  THEN greatest(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn())
+                  ELSE pg_catalog.pg_current_wal_lsn() END) AS here(lsn)
+WHERE s.slot_type IS DISTINCT FROM 'logical';
+COMMENT ON VIEW qlog_stat_replication IS
+'The standbys and physical slots that receive the queues of this server. For members of pg_monitor.
+flush_lag_bytes is the WAL, of rows and messages alike, that a failover to the standby would lose now.
+held_bytes is the WAL that its slot keeps on this server; state is away if no standby uses the slot.';
+REVOKE ALL ON FUNCTION qlog_stat_follower() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_stat_follower() TO pg_monitor;
+GRANT SELECT ON qlog_stat_follower, qlog_stat_replication TO pg_monitor;
 
 CREATE FUNCTION qlog_stat_log(OUT entries bigint, OUT bytes bigint, OUT fsyncs bigint, OUT fsync_time double precision,
                               OUT group_size_avg double precision, OUT group_size_max bigint, OUT waits bigint, OUT durable_seq bigint,
@@ -523,7 +553,7 @@ FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('oldest_ready_age_seconds', extract(epoch FROM q.oldest_ready_age)), ('bytes', q.bytes), ('live_bytes', q.live_bytes),
      ('last_push_timestamp_seconds', extract(epoch FROM q.last_push)),
      ('last_pop_timestamp_seconds', extract(epoch FROM q.last_pop))) AS m (name, value)
-WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
+WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_group_' || m.name,
        jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value
@@ -532,7 +562,7 @@ FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('ready', g.ready), ('blocked', g.blocked),
      ('full_partitions', g.full_partitions), ('oldest_unacked_age_seconds', extract(epoch FROM g.oldest_unacked_age)),
      ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop))) AS m (name, value)
-WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
+WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_log_' || m.name, '{}', m.value
 FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
@@ -544,7 +574,7 @@ FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
      ('index_memory_limit_bytes', l.index_memory_limit), ('disk_free_bytes', l.disk_free),
      ('disk_reserve_bytes', l.disk_reserve), ('pushes_refused', l.pushes_refused::int),
      ('unlogged_decisions', l.unlogged_decisions)) AS m (name, value)
-WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
+WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value
 FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "core/dir/dir.h"
+#include "core/dir/stash_segments.h"
 
 /* The files of one log, and which of them is being read. */
 typedef struct LogFiles
@@ -169,19 +170,31 @@ dir_dump_logs(Dump *dump, QcLayout layout)
 	return found;
 }
 
-/* Dump the stash if there is one. It exists only between redo and recovery. */
+/* Dump the segments of the stash. A primary has some only between redo and recovery. */
 static void
 dir_dump_stash(Dump *dump)
 {
-	DumpFile	file;
+	uint64_t   *segments;
+	uint32_t	n;
 	QcError		err;
-	QcStatus	status = dump_read_file(dump, QC_STASH_PATH, &file, &err);
 
-	if (status == QC_OK)
-		dump_stash(dump, &file);
-	else if (status != QC_MISSING)
+	if (qc_stash_list(dump->io, &segments, &n, &err) != QC_OK)
 		dump_fail(dump, &err);
-	free(file.bytes);
+	for (uint32_t i = 0; i < n; i++)
+	{
+		char		path[QC_PATH_MAX];
+		DumpFile	file;
+		QcStatus	status;
+
+		qc_stash_path(path, segments[i]);
+		status = dump_read_file(dump, path, &file, &err);
+		if (status == QC_OK)
+			dump_stash(dump, &file);
+		else if (status != QC_MISSING)
+			dump_fail(dump, &err);
+		free(file.bytes);
+	}
+	free(segments);
 }
 
 /*

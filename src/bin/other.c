@@ -144,7 +144,14 @@ other_print_wal_entry(DumpRow *row, const QcWalEntry *entry)
 	dump_row_u64(row, "seq", entry->seq);
 	dump_row_u64(row, "xid", entry->xid);
 	dump_row_word(row, "flags", entry->flags == QC_ENTRY_CARRIED ? "carried" : "referenced");
-	if (entry->flags == QC_ENTRY_CARRIED)
+	if (entry->replicated)
+		dump_row_u64(row, "previous", entry->previous);
+	if (entry->solo)
+	{
+		dump_row_u64(row, "log", entry->log);
+		dump_row_u64(row, "size", qc_reader_left(&entry->parts));
+	}
+	else if (entry->flags == QC_ENTRY_CARRIED)
 		other_print_carried_records(row, entry->parts);
 	else
 	{

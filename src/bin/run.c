@@ -4,7 +4,7 @@
  *
  * The I/O table is rooted at the given directory, or at the parent of the given file. A file's
  * name decides its kind: *.qidx is an index, *.qhsh holds dedup ids, *.cut.* holds bytes that
- * recovery cut off, and "stash" is the stash. Any other file is read as a log file.
+ * recovery cut off, and "stash.*" is part of the stash. Any other file is read as a log file.
  */
 #define _POSIX_C_SOURCE 200809L
 
@@ -17,6 +17,7 @@
 #include <sys/stat.h>
 
 #include "core/dir/io_posix.h"
+#include "core/dir/stash_segments.h"
 
 #define PATH_SIZE 4096
 
@@ -104,7 +105,7 @@ run_on_file(Dump *dump, const char *directory, const char *name)
 	}
 	else if ((derived = run_derived_kind(name)) != NULL)
 		derived->dump(dump, &file, 0, NULL, 0);
-	else if (strcmp(name, "stash") == 0)
+	else if (strncmp(name, QC_STASH_PREFIX, strlen(QC_STASH_PREFIX)) == 0)
 		dump_stash(dump, &file);
 	else
 		run_on_log_file(dump, &file, directory, name);

@@ -37,7 +37,7 @@ put_again(QcWriter *w, const QcEffect *effect)
 	/* room for the largest item struct of the list */
 	union
 	{
-#define MEMBER(number, NAME, name, Struct, fields, items) Struct##Item name;
+#define MEMBER(number, NAME, name, Struct, travel, fields, items) Struct##Item name;
 #define NOTHING(field)
 		QC_EFFECT_LIST(MEMBER, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING)
 	}			item;

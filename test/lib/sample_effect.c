@@ -10,7 +10,7 @@
 #include <assert.h>
 
 const QcEffectKind sample_kinds[] = {
-#define KIND(number, NAME, name, Struct, fields, items) QC_EFFECT_##NAME,
+#define KIND(number, NAME, name, Struct, travel, fields, items) QC_EFFECT_##NAME,
 #define NOTHING(field)
 	QC_EFFECT_LIST(KIND, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING)
 #undef KIND
@@ -44,7 +44,7 @@ put_items(QcWriter *w, QcEffectKind kind, unsigned n)
 {
 	switch (kind)
 	{
-#define PUT_ITEMS(number, NAME, name, Struct, fields, items) \
+#define PUT_ITEMS(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			for (int i = 0; i < SAMPLE_ITEMS; i++) \
 			{ \
@@ -69,7 +69,7 @@ sample_effect(QcEffectKind kind, uint8_t out[SAMPLE_MAX])
 	qc_writer_init(&w, out, SAMPLE_MAX);
 	switch (kind)
 	{
-#define PUT(number, NAME, name, Struct, fields, items) \
+#define PUT(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				Struct		f; \
@@ -107,7 +107,7 @@ items_match(const QcEffect *effect, unsigned n)
 
 	switch (effect->kind)
 	{
-#define SAME_ITEMS(number, NAME, name, Struct, fields, items) \
+#define SAME_ITEMS(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			for (uint32_t i = 0; i < effect->nitems; i++) \
 			{ \
@@ -134,7 +134,7 @@ sample_effect_matches(const QcEffect *effect)
 
 	switch (effect->kind)
 	{
-#define SAME(number, NAME, name, Struct, fields, items) \
+#define SAME(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				const Struct *f = &effect->u.name; \

@@ -22,8 +22,7 @@ our %settings = (
 	'wal_log_hints' => 'on',
 	'wal_keep_size' => '512MB',
 	'shared_buffers' => '16MB',
-	'qlog.disk_high_pct' => 100,
-	'qlog.wal_carry' => 'all');
+	'qlog.disk_high_pct' => 100);
 
 my @launched;
 

@@ -7,6 +7,7 @@
  */
 #include "sim_server.h"
 
+#include "memory_stash.h"
 #include "core/checkpoint/rows.h"
 #include "core/dir/whole_file.h"
 #include "core/format/walrec.h"
@@ -59,10 +60,10 @@ stash_open(StashFile *stash)
 	uint64_t	size = 0;
 	size_t		done = 0;
 	uint8_t    *bytes;
-	int			rc = io->open(stash->p, QC_STASH_PATH, QC_OPEN_WRITE, &stash->handle);
+	int			rc = io->open(stash->p, FIRST_SEGMENT, QC_OPEN_WRITE, &stash->handle);
 
 	if (rc == ENOENT)
-		rc = io->open(stash->p, QC_STASH_PATH, QC_OPEN_WRITE | QC_OPEN_CREATE, &stash->handle);
+		rc = io->open(stash->p, FIRST_SEGMENT, QC_OPEN_WRITE | QC_OPEN_CREATE, &stash->handle);
 	if (rc == 0)
 		rc = io->size(stash->p, stash->handle, &size);
 	if (rc != 0)
@@ -125,7 +126,7 @@ redo(SimServer *server)
 		rc = stash_end(&stash);
 	if (rc != 0)
 	{
-		(void) qc_error_sys(&p->err, rc, QC_STASH_PATH, "redo could not write");
+		(void) qc_error_sys(&p->err, rc, FIRST_SEGMENT, "redo could not write");
 		sim_broken(p, "redo");
 		return false;
 	}
@@ -282,26 +283,12 @@ load_store(SimServer *server)
 static QcStatus
 remove_stash(SimProc *p)
 {
-	int			rc = p->io.unlink(p, QC_STASH_PATH);
+	int			rc = p->io.unlink(p, FIRST_SEGMENT);
 
 	if (rc == 0)
 		rc = p->io.sync_directory(p, "replication");
 	return rc == 0 || rc == ENOENT ? QC_OK :
-		qc_error_sys(&p->err, rc, QC_STASH_PATH, "could not remove");
-}
-
-/* Bytes of the stash, 0 = there is none. */
-static size_t
-stash_size(SimProc *p)
-{
-	QcHandle	handle;
-	uint64_t	size = 0;
-
-	if (p->io.open(p, QC_STASH_PATH, 0, &handle) != 0)
-		return 0;
-	(void) p->io.size(p, handle, &size);
-	p->io.close(p, handle);
-	return (size_t) size;
+		qc_error_sys(&p->err, rc, FIRST_SEGMENT, "could not remove");
 }
 
 static QcStatus
@@ -309,9 +296,6 @@ run_recovery(SimServer *server)
 {
 	SimProc    *p = &server->procs[SIM_BOOT_PROC];
 	SimWorld   *w = p->world;
-	size_t		stash_max = stash_size(p);
-	uint8_t    *stash = sim_alloc(stash_max + 1);
-	size_t		stash_len = 0;
 	uint64_t	low_water = 0;
 	uint64_t	snapshot = 0;
 	QcStatus	status = qc_dir_read_low_water(&p->io, &low_water, &p->err);
@@ -319,23 +303,20 @@ run_recovery(SimServer *server)
 	if (status == QC_OK)
 		status = qc_snapshot_oldest(&p->io, low_water, &snapshot, &p->err);
 	if (status == QC_OK)
-		status = qc_dir_read_file(&p->io, QC_STASH_PATH, stash, stash_max, &stash_len, &p->err);
-	if (status == QC_OK || status == QC_MISSING)
-	{
+		{
 		server->recover = (QcRecover)
 		{
 			.st = server->st, .ring = server->ring, .files = &p->files,
-			.segment_size = w->config.segment, .stash = status == QC_OK ? stash : NULL,
-			.stash_len = stash_len, .timeline = SIM_TIMELINE, .redo_end = server->redo_end,
+			.segment_size = w->config.segment, .stash = &p->io,
+ .timeline = SIM_TIMELINE, .redo_end = server->redo_end,
 			.copied = server->identity.copied, .low_water = low_water, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
 			.hooks =
 			{
-			server, in_history, xid_committed, new_epoch, draw, progress, NULL, NULL
+			server, in_history, xid_committed, new_epoch, draw, .progress = progress
 			}
 		};
 		status = qc_recover(&server->recover, &p->err);
 	}
-	free(stash);
 	return status;
 }
 

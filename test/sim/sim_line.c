@@ -4,6 +4,7 @@
  */
 #include "sim_line.h"
 
+#include "memory_stash.h"
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -327,12 +328,12 @@ recover(Opening *o, const LineRows *from)
 	node->recover = (QcRecover)
 	{
 		.st = node->st, .ring = node->ring, .files = &node->hand.files, .segment_size = SEGMENT,
-		.stash = node->stash_len == 0 ? NULL : node->stash, .stash_len = node->stash_len,
+		.stash = memory_stash(node->stash, node->stash_len),
 		.timeline = o->timeline, .redo_end = o->redo_end, .copied = node->copied, .low_water = node->low_water,
 		.now = 2000000, .monotonic = 5000,
 		.hooks =
 		{
-		o, in_history, xid_committed, new_epoch, draw, NULL, NULL, NULL
+		o, in_history, xid_committed, new_epoch, .random = draw
 		}
 	};
 	return status == QC_OK ? qc_recover(&node->recover, &node->err) : status;
@@ -570,7 +571,7 @@ line_guard(Line *line, LineNode *node)
 {
 	uint8_t		buffer[QC_SMALL_BUFFER(4096)];
 	uint8_t		body[QC_WALREC_MARK_SIZE];
-	QcWalMark	mark = {node->st->directory_id, qc_epoch(node->st), node->st->seq};
+	QcWalMark	mark = {node->st->directory_id, qc_epoch(node->st), node->st->seq, false, 0};
 	QcConfirm	confirm = {.seq = node->st->seq, .timeline = node->timeline};
 	QcSmallPlan small;
 	QcWriter	w;

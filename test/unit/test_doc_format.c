@@ -177,7 +177,7 @@ table_row(QcEffectKind kind)
 #define TYPE_U64(field) #field " u64, "
 #define TYPE_I64(field) #field " i64, "
 #define TYPE_STR(field) #field " str, "
-#define FIELDS(number, NAME, name, Struct, fields, items) \
+#define FIELDS(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			(void) snprintf(fixed, sizeof(fixed), "%s", "" fields); \
 			(void) snprintf(item, sizeof(item), "%s", "" items); \

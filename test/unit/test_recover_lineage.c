@@ -25,7 +25,7 @@ stash_push(uint64_t seq, uint64_t epoch, uint64_t first, uint64_t lsn)
 static void
 stash_barrier(uint64_t seq, uint64_t epoch, uint64_t lsn)
 {
-	QcWalMark	mark = {HAND_DIRECTORY, epoch, seq};
+	QcWalMark	mark = {HAND_DIRECTORY, epoch, seq, false, 0};
 	uint8_t		body[QC_WALREC_MARK_SIZE];
 	QcWriter	w;
 

@@ -4,6 +4,7 @@
  */
 #include "fixture_stash.h"
 
+#include "memory_stash.h"
 #include <string.h>
 
 /* ---- the stash ---- */
@@ -12,7 +13,7 @@
 static void
 test_stash_is_sorted_out(void)
 {
-	QcWalMark	mark = {HAND_DIRECTORY, RUN_EPOCH, 3};
+	QcWalMark	mark = {HAND_DIRECTORY, RUN_EPOCH, 3, false, 0};
 	uint8_t		body[QC_WALREC_MARK_SIZE];
 	QcWriter	w;
 
@@ -105,9 +106,9 @@ test_stash_damaged_in_the_middle(void)
 	stash.bytes[stash.len - 3] ^= 1;
 	put_push(4, 71, 2, 1);
 	hand_stash_entry(&stash, &hand, &entry, 1, 810);
-	run_refused(&hand, &server, &options, QC_DAMAGED, QC_STASH_PATH, QC_STASH_MAGIC_SIZE);
+	run_refused(&hand, &server, &options, QC_DAMAGED, FIRST_SEGMENT, QC_STASH_MAGIC_SIZE);
 	stash.bytes[0] = 'X';
-	run_refused(&hand, &server, &options, QC_DAMAGED, QC_STASH_PATH, 0);
+	run_refused(&hand, &server, &options, QC_DAMAGED, FIRST_SEGMENT, 0);
 	hand_end(&hand);
 }
 
@@ -137,7 +138,7 @@ test_stash_damaged_anywhere(void)
 		stash.bytes[at] ^= '1' ^ '2';
 		if (at < QC_STASH_MAGIC_SIZE || at >= QC_STASH_BEGIN_SIZE)
 		{
-			run_refused(&hand, &server, &options, QC_DAMAGED, QC_STASH_PATH,
+			run_refused(&hand, &server, &options, QC_DAMAGED, FIRST_SEGMENT,
 						at < QC_STASH_MAGIC_SIZE ? 0 : QC_STASH_BEGIN_SIZE);
 			options.allow_gap = true;
 		}
@@ -367,7 +368,7 @@ test_referenced_is_missing(void)
 	build_push(4, 70, QC_ENTRY_REFERENCED, 2, 2);
 	hand_stash_entry(&stash, &hand, &entry, 1, 800);
 	server_commits(&server, 70);
-	run_refused(&hand, &server, &options, QC_DAMAGED, QC_STASH_PATH, UINT64_MAX);
+	run_refused(&hand, &server, &options, QC_DAMAGED, QC_STASH_DIRECTORY, UINT64_MAX);
 	options.allow_gap = true;
 	if (recovers())
 		expect_positions(&run, 1, 2, 2);

@@ -14,6 +14,7 @@
 #include "core/apply/define.h"
 #include "core/apply/deliver.h"
 #include "core/apply/repair.h"
+#include "core/apply/standby.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/lease.h"
@@ -589,6 +590,11 @@ apply_bookkeeping(QcState *st, const QcApply *apply, const QcEffect *effect, QcE
 			return QC_OK;
 		case QC_EFFECT_EPOCH:
 			return apply_epoch(st, &effect->u.epoch);
+		case QC_EFFECT_REPLICATION:
+			st->replicating = true;
+			if (effect->u.replication.event == QC_REPLICATION_TAKEOVER)
+				qc_standby_empty_queues(st);
+			return QC_OK;
 		case QC_EFFECT_VOID:
 			return apply_void(st, apply, &effect->u.void_range, err);
 		default:
@@ -646,6 +652,7 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 		case QC_EFFECT_DECISION:
 		case QC_EFFECT_CONFIRM:
 		case QC_EFFECT_EPOCH:
+		case QC_EFFECT_REPLICATION:
 		case QC_EFFECT_VOID:
 			return apply_bookkeeping(st, apply, effect, err);
 		case QC_EFFECT_KIND_END:

@@ -125,6 +125,7 @@ load_mark(Row *row, QcError *err)
 	if (load_acked_leases(row, err) != QC_OK)
 		return err->code;
 	load_clock(r, &st->clock);
+	st->replicating = qc_reader_left(r) > 0 && qc_get_u8(r) != 0;
 	return QC_OK;
 }
 

@@ -138,6 +138,8 @@ rows_dump_mark(Dump *d)
 		qc_put_u32(w, acked->count);
 	}
 	rows_put_clock(w, &st->clock);
+	if (st->replicating)
+		qc_put_u8(w, 1);
 	rows_end_row(d, &key, at);
 }
 

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "core/base/search.h"
+#include "core/commit/place.h"
 #include "core/commit/plan_int.h"
 #include "core/format/record.h"
 
@@ -606,8 +607,7 @@ plan_space(QcPlan *plan, uint64_t segment_size)
 		plan_count_record(plan, l, l == 0 ? QC_RECORD_HEADER_SIZE + plan->payload_len : QC_STUB_SIZE);
 	for (uint32_t l = 0; l < plan->nlogs; l++)
 	{
-		uint32_t	rolls = 2 + (uint32_t) (plan->log_bytes[l] / (segment_size / 2 -
-																  QC_FILE_HEADER_SIZE));
+		uint32_t	rolls = qc_place_rolls(plan->log_bytes[l], segment_size);
 
 		plan->nparts += rolls;
 		plan->bytes += (uint64_t) rolls * QC_FILE_HEADER_SIZE;

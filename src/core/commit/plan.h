@@ -167,6 +167,12 @@ typedef struct QcPlan
 	int64_t		created_at;
 	QcRef		unsettled;		/* 0 if immediate */
 	QcRingEntry *entry;
+	bool		travels;		/* it enters the WAL whole and in seq order (core/state/travel.h) */
+	bool		replicated;		/* it travels, and the server replicates */
+	uint64_t	previous;		/* the replicated entry before it, 0 = unknown */
+
+	bool		sealed;			/* set by qc_plan_seal */
+	uint8_t    *wal_body;		/* the caller's memory for a large WAL record */
 } QcPlan;
 
 /* The kind of room that the caller must make if qc_plan_credit returns QC_BUSY. */
@@ -188,6 +194,15 @@ extern QcStatus qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64
 
 /* Turn a referenced joint plan into a carried one. It must not be sequenced yet. */
 extern void qc_plan_carry(QcPlan *plan);
+
+/* Would a joint plan travel if it were sequenced now? Needs the state lock. */
+extern bool qc_plan_would_travel(QcState *st, const QcPlan *plan);
+
+/*
+ * Complete the records of a sequenced plan, so that its WAL record can be made before it is
+ * filled. Needs no lock.
+ */
+extern void qc_plan_seal(QcRing *ring, QcPlan *plan);
 
 /*
  * A plan of a few effects for q0, e.g. a delivery, in the caller's memory: no allocation. The
@@ -259,7 +274,7 @@ extern QcStatus qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *f
  * Measure and encode the body of the WAL record (core/format/walrec.h) of a filled plan, carried
  * or referenced according to plan->flags. Needs no lock.
  */
-extern uint64_t qc_plan_wal_size(const QcPlan *plan);
+extern uint64_t qc_plan_wal_size(const QcPlan *plan);	/* at most */
 extern void qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w);
 
 #endif							/* QC_COMMIT_PLAN_H */

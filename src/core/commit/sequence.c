@@ -8,52 +8,22 @@
 #include <assert.h>
 
 #include "core/apply/apply.h"
+#include "core/commit/place.h"
 #include "core/commit/plan_int.h"
 #include "core/delivery/volume.h"
 #include "core/format/record.h"
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/index.h"
+#include "core/state/travel.h"
 
-/* The table of parts of a ring entry, which grows as the records get their places. */
-typedef struct Placer
-{
-	QcState    *st;
-	QcPlan	   *plan;
-	uint64_t	segment_size;
-	QcPart	   *parts;
-	uint32_t	n;
-	uint32_t	offset;
-} Placer;
-
-static void
-sequence_add_part(Placer *p, QcLog *log, uint64_t file, uint64_t position, uint32_t size)
-{
-	assert(p->n < p->plan->nparts);
-	p->parts[p->n++] = (QcPart)
-	{
-		QC_REF(p->st, log), size, file, position, p->offset, 0
-	};
-	p->offset += size;
-}
-
-/*
- * Turn log credit into a place for one record and add its part, preceded by a part for the file
- * header if the record begins a file. Needs the exclusive state lock.
- */
+/* Place one record of the plan out of its credit. Needs the exclusive state lock. */
 static QcPlace
-sequence_place_record(Placer *p, uint32_t log_index, uint32_t size)
+sequence_place_record(QcPlacer *p, QcPlan *plan, uint32_t log_index, uint32_t size)
 {
-	QcLog	   *log = qc_log_by_id(p->st, p->plan->logs[log_index]);
-	QcPlace		place = qc_log_place(p->st, log, size, p->segment_size);
-
-	qc_assert_exclusive(p->st);
-	qc_assert(log_index < p->plan->nlogs);
-	p->plan->log_bytes[log_index] -= size;
-	if (place.rolled)
-		sequence_add_part(p, log, place.file, 0, QC_FILE_HEADER_SIZE);
-	sequence_add_part(p, log, place.file, place.position, size);
-	return place;
+	qc_assert(log_index < plan->nlogs);
+	plan->log_bytes[log_index] -= size;
+	return qc_place_record(p, qc_log_by_id(p->st, plan->logs[log_index]), size);
 }
 
 /*
@@ -62,22 +32,22 @@ sequence_place_record(Placer *p, uint32_t log_index, uint32_t size)
  * lock.
  */
 static void
-sequence_place_append(Placer *p, QcPlanAppend *append)
+sequence_place_append(QcPlacer *p, QcPlan *plan, QcPlanAppend *append)
 {
 	QcPartition *partition = qc_partition_by_id(p->st, append->partition);
 	QcLog	   *log = qc_log_by_id(p->st, append->log);
 	uint64_t	first = append->first;
 
 	qc_assert_exclusive(p->st);
-	qc_assert(p->plan->logs[append->log_index] == append->log);
+	qc_assert(plan->logs[append->log_index] == append->log);
 	for (uint32_t r = 0; r < append->nrecords; r++)
 	{
-		QcPlanRecord *record = &p->plan->records[append->record + r];
-		QcPlace		place = sequence_place_record(p, append->log_index, record->size);
+		QcPlanRecord *record = &plan->records[append->record + r];
+		QcPlace		place = sequence_place_record(p, plan, append->log_index, record->size);
 
 		(void) qc_index_add(p->st, log, partition, first, record->count, place.file,
 							place.position, record->size, true);
-		qc_volume_add(p->st, partition, p->plan->seq, record->size);
+		qc_volume_add(p->st, partition, plan->seq, record->size);
 		first += record->count;
 	}
 }
@@ -119,15 +89,27 @@ sequence_take_positions(QcState *st, QcPlan *plan)
 	}
 }
 
-/* Apply one effect; the credit has made sure that it fits the state. */
+/* Apply one effect, and note whether it travels. The credit has made sure that it fits the state. */
 static void
-sequence_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect)
+sequence_apply_effect(QcState *st, QcPlan *plan, const QcApply *apply, const QcEffect *effect)
 {
 	QcError		err;
-	QcStatus	status = qc_apply_effect(st, apply, effect, &err);
+	QcStatus	status;
 
+	plan->travels = plan->travels || effect->kind == QC_EFFECT_REPLICATION || qc_effect_travels(st, effect);
+	status = qc_apply_effect(st, apply, effect, &err);
 	assert(status == QC_OK);
 	(void) status;
+}
+
+bool
+qc_plan_would_travel(QcState *st, const QcPlan *plan)
+{
+	qc_assert(plan->xid != 0 && plan->seq == 0);
+	for (uint32_t i = 0; i < plan->neffects; i++)
+		if (qc_effect_travels(st, &plan->effects[i]))
+			return true;
+	return false;
 }
 
 /*
@@ -136,7 +118,7 @@ sequence_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect)
  * decoded here, for the only time.
  */
 static void
-sequence_apply(QcState *st, const QcPlan *plan, const QcApply *apply)
+sequence_apply(QcState *st, QcPlan *plan, const QcApply *apply)
 {
 	QcEffect	effect;
 
@@ -151,12 +133,12 @@ sequence_apply(QcState *st, const QcPlan *plan, const QcApply *apply)
 		{
 			append->partition, append->log, append->first, append->count, append->nrecords
 		};
-		sequence_apply_effect(st, apply, &effect);
+		sequence_apply_effect(st, plan, apply, &effect);
 	}
 	else if (plan->effects != NULL)
 	{
 		for (uint32_t i = 0; i < plan->neffects; i++)
-			sequence_apply_effect(st, apply, &plan->effects[i]);
+			sequence_apply_effect(st, plan, apply, &plan->effects[i]);
 	}
 	else
 	{
@@ -164,7 +146,7 @@ sequence_apply(QcState *st, const QcPlan *plan, const QcApply *apply)
 		uint32_t	n = 0;
 
 		for (; qc_effect_get(&r, &effect, NULL) == QC_OK; n++)
-			sequence_apply_effect(st, apply, &effect);
+			sequence_apply_effect(st, plan, apply, &effect);
 		assert(n == plan->neffects && qc_reader_left(&r) == 0);
 	}
 }
@@ -176,7 +158,7 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	QcApply		apply = {.seq = st->seq + 1, .xid = plan->xid, .monotonic = monotonic,
 		.owner = plan->owner, .immediate = plan->immediate, .pid = plan->pid};
 	QcWants		before;
-	Placer		placer = {.st = st, .plan = plan, .segment_size = segment_size};
+	QcPlacer	placer = {.st = st, .segment_size = segment_size};
 
 	assert(plan->credited);
 	qc_assert_exclusive(st);
@@ -190,15 +172,22 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	if (plan->unsettled != 0)
 		QC_AT(st, QcUnsettled, plan->unsettled)->carried = (plan->flags & QC_ENTRY_CARRIED) != 0;
 	sequence_apply(st, plan, &apply);
+	assert(!plan->travels || (plan->flags & QC_ENTRY_REFERENCED) == 0);
+	plan->replicated = plan->travels && st->replicating;
+	if (plan->replicated)
+	{
+		plan->previous = st->replicated_seq;
+		st->replicated_seq = plan->seq;
+	}
 	for (uint32_t i = 0; i < plan->ndedups; i++)
 		qc_dedup_sequenced(st, QC_AT(st, QcUnsettled, plan->unsettled), plan->dedups[i], plan->created_at);
 
 	plan->entry = qc_ring_take(ring, plan->ring_need, plan->seq, plan->nparts);
-	placer.parts = qc_ring_parts(plan->entry);
+	placer.entry = plan->entry;
 	for (uint32_t a = 0; a < plan->nappends; a++)
-		sequence_place_append(&placer, &plan->appends[a]);
+		sequence_place_append(&placer, plan, &plan->appends[a]);
 	for (uint32_t l = 0; l < plan->nlogs && !plan->solo; l++)
-		(void) sequence_place_record(&placer, l, l == 0 ?
+		(void) sequence_place_record(&placer, plan, l, l == 0 ?
 									 (uint32_t) (QC_RECORD_HEADER_SIZE + plan->payload_len) :
 									 (uint32_t) QC_STUB_SIZE);
 	plan->entry->nparts = placer.n;

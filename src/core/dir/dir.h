@@ -20,7 +20,6 @@
 #define QC_MARKER_NAME "pgsql_tmp.qlog_node"
 #define QC_RESERVE_NAME "pgsql_tmp.qlog_reserve"	/* backups and pg_rewind skip this prefix */
 #define QC_PLACE_NAME "pgsql_tmp.qlog_place"	/* src/pg detects copied markers by it */
-#define QC_STASH_PATH  "replication/stash"
 
 /* The settings that are fixed when the directory is created. */
 typedef struct QcDirChoice

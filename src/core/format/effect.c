@@ -30,7 +30,7 @@ qc_effect_item_size(QcEffectKind kind)
 {
 	switch (kind)
 	{
-#define ITEM_SIZE(number, NAME, name, Struct, fields, items) \
+#define ITEM_SIZE(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			return 0 items;
 			QC_EFFECT_LIST(ITEM_SIZE, SIZE_U8, SIZE_U16, SIZE_U32, SIZE_U64, SIZE_U64, QC_ITEM_STR)
@@ -47,7 +47,7 @@ effect_fixed_size(QcEffectKind kind)
 {
 	switch (kind)
 	{
-#define FIXED_SIZE(number, NAME, name, Struct, fields, items) \
+#define FIXED_SIZE(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			return 0 fields;
 			QC_EFFECT_LIST(FIXED_SIZE, SIZE_U8, SIZE_U16, SIZE_U32, SIZE_U64, SIZE_U64, SIZE_STR)
@@ -65,7 +65,7 @@ effect_string_size(QcEffectKind kind, const void *fixed)
 	switch (kind)
 	{
 #define LEN_STR(field) + f->field.len
-#define STRING_SIZE(number, NAME, name, Struct, fields, items) \
+#define STRING_SIZE(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				const Struct *f = fixed; \
@@ -114,7 +114,7 @@ qc_effect_put(QcWriter *w, QcEffectKind kind, const void *fixed, uint32_t nitems
 	qc_put_u32(w, (uint32_t) (size - QC_EFFECT_HEAD_SIZE));
 	switch (kind)
 	{
-#define PUT_FIXED(number, NAME, name, Struct, fields, items) \
+#define PUT_FIXED(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				const Struct *f = fixed; \
@@ -136,7 +136,7 @@ qc_effect_put_item(QcWriter *w, QcEffectKind kind, const void *item)
 	qc_assert(qc_effect_item_size(kind) > 0);
 	switch (kind)
 	{
-#define PUT_ITEM(number, NAME, name, Struct, fields, items) \
+#define PUT_ITEM(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				const Struct##Item *f = item; \
@@ -175,7 +175,7 @@ effect_get_fixed(QcReader *r, QcEffect *effect)
 	qc_assert(qc_effect_name(effect->kind) != NULL);
 	switch (effect->kind)
 	{
-#define GET_FIXED(number, NAME, name, Struct, fields, items) \
+#define GET_FIXED(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				Struct	   *f = &effect->u.name; \
@@ -249,7 +249,7 @@ qc_effect_item(const QcEffect *effect, uint32_t i, void *item)
 	qc_reader_init(r, effect->items + size * i, size);
 	switch (effect->kind)
 	{
-#define GET_ITEM(number, NAME, name, Struct, fields, items) \
+#define GET_ITEM(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				Struct##Item *f = item; \
@@ -269,7 +269,7 @@ qc_effect_name(QcEffectKind kind)
 {
 	switch (kind)
 	{
-#define EFFECT_NAME(number, NAME, name, Struct, fields, items) \
+#define EFFECT_NAME(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			return #name;
 			QC_EFFECT_LIST(EFFECT_NAME, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING, NOTHING)
@@ -315,7 +315,7 @@ effect_visit_fixed(const QcEffect *effect, const EffectVisit *v)
 	qc_assert(v->item == -1);
 	switch (effect->kind)
 	{
-#define VISIT_FIXED(number, NAME, name, Struct, fields, items) \
+#define VISIT_FIXED(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				const Struct *f = &effect->u.name; \
@@ -337,7 +337,7 @@ effect_visit_item(const QcEffect *effect, uint32_t i, const EffectVisit *v)
 	qc_assert(v->item == i);
 	switch (effect->kind)
 	{
-#define VISIT_ITEM(number, NAME, name, Struct, fields, items) \
+#define VISIT_ITEM(number, NAME, name, Struct, travel, fields, items) \
 		case QC_EFFECT_##NAME: \
 			{ \
 				Struct##Item row; \

@@ -16,7 +16,14 @@
 #include "core/base/error.h"
 
 /*
- * EFFECT(number, NAME, name, Struct, FIELDS, ITEM FIELDS or QC_NO_ITEMS)
+ * EFFECT(number, NAME, name, Struct, TRAVEL, FIELDS, ITEM FIELDS or QC_NO_ITEMS)
+ *
+ * TRAVEL says when the effect travels in the WAL to standbys (core/state/travel.h):
+ *	QC_WITH_QUEUE, QC_WITH_PARTITION, QC_WITH_LEASE: if the queue that the field leads to does.
+ *	QC_WITH_ITEMS: if the queue of the first item's partition does.
+ *	QC_WITH_CATALOG: if the queue does or the server replicates, since standbys know all queues.
+ *	QC_WITH_SERVER: if the server replicates.
+ *	QC_WITH_NOTHING: never, because it describes only this server's own log.
  *
  * append: The messages [first, first + count) entered a partition, in `records` message records of
  * log `log`.
@@ -100,83 +107,88 @@
  * receipt: A call has acknowledged `count` messages, a part of the lease. A repeated call finds
  * the receipt by `key` (acked.h).
  *
+ * replication: With QC_REPLICATION_BEGINS the server replicates from now on. With
+ * QC_REPLICATION_TAKEOVER a standby has been promoted, and queues that do not travel become empty.
+ *
  * void: The seqs [first, first + count) belong to entries that this server lacks and that were
  * never reported to anyone. The first is the entry's own seq. The entry holds nothing else.
  */
 #define QC_NO_ITEMS
 
 #define QC_EFFECT_LIST(EFFECT, U8, U16, U32, U64, I64, STR) \
-	EFFECT(1, APPEND, append, QcAppend, \
+	EFFECT(1, APPEND, append, QcAppend, QC_WITH_PARTITION(partition), \
 		U64(partition) U64(log) U64(first) U32(count) U32(records), QC_NO_ITEMS) \
-	EFFECT(2, ABORTED, aborted, QcAborted, \
+	EFFECT(2, ABORTED, aborted, QcAborted, QC_WITH_PARTITION(partition), \
 		U64(partition) U64(first) U32(count), QC_NO_ITEMS) \
-	EFFECT(3, DELIVER, deliver, QcDeliver, \
+	EFFECT(3, DELIVER, deliver, QcDeliver, QC_WITH_QUEUE(queue), \
 		U64(lease) U64(queue) U64(group) U64(lease_us), \
 		U64(partition) U64(first) U32(count) U32(attempt)) \
-	EFFECT(4, POP_COMMIT, pop_commit, QcPopCommit, \
+	EFFECT(4, POP_COMMIT, pop_commit, QcPopCommit, QC_WITH_LEASE(lease), \
 		U64(lease), QC_NO_ITEMS) \
-	EFFECT(5, RELEASE, release, QcRelease, \
+	EFFECT(5, RELEASE, release, QcRelease, QC_WITH_LEASE(lease), \
 		U64(lease) U64(delay_us) U8(reason) U32(messages) U8(batch), QC_NO_ITEMS) \
-	EFFECT(6, ACK, ack, QcAck, \
+	EFFECT(6, ACK, ack, QcAck, QC_WITH_ITEMS, \
 		U64(lease) U64(group), U64(partition) U64(first) U32(count)) \
-	EFFECT(7, NACK, nack, QcNack, \
+	EFFECT(7, NACK, nack, QcNack, QC_WITH_LEASE(lease), \
 		U64(lease) U64(delay_us) U8(spared) STR(reason), U64(partition) U64(first) U32(count)) \
-	EFFECT(8, DEAD, dead, QcDead, \
+	EFFECT(8, DEAD, dead, QcDead, QC_WITH_PARTITION(partition), \
 		U64(lease) U64(group) U64(partition) U64(position) U32(attempt) U64(side) U64(side_position) U8(cause) STR(reason), \
 		QC_NO_ITEMS) \
-	EFFECT(9, RENEW, renew, QcRenew, \
+	EFFECT(9, RENEW, renew, QcRenew, QC_WITH_LEASE(lease), \
 		U64(lease) U64(lease_us), QC_NO_ITEMS) \
-	EFFECT(10, DECISION, decision, QcDecision, \
+	EFFECT(10, DECISION, decision, QcDecision, QC_WITH_SERVER, \
 		U32(timeline), U64(seq) U64(lsn) U8(committed)) \
-	EFFECT(11, CONFIRM, confirm, QcConfirm, \
+	EFFECT(11, CONFIRM, confirm, QcConfirm, QC_WITH_NOTHING, \
 		U64(seq) U32(timeline) U64(lsn), QC_NO_ITEMS) \
-	EFFECT(12, EPOCH, epoch, QcEpoch, \
+	EFFECT(12, EPOCH, epoch, QcEpoch, QC_WITH_SERVER, \
 		U64(epoch) U64(previous) U64(first_seq) U32(timeline), QC_NO_ITEMS) \
-	EFFECT(13, QUEUE_CREATE, queue_create, QcQueueCreate, \
+	EFFECT(13, QUEUE_CREATE, queue_create, QcQueueCreate, QC_WITH_CATALOG(queue), \
 		U64(queue) U32(database) U32(owner) U64(log) U64(default_partition) STR(name) STR(options), \
 		QC_NO_ITEMS) \
-	EFFECT(14, QUEUE_DROP, queue_drop, QcQueueDrop, \
+	EFFECT(14, QUEUE_DROP, queue_drop, QcQueueDrop, QC_WITH_CATALOG(queue), \
 		U64(queue), QC_NO_ITEMS) \
-	EFFECT(15, PARTITION_CREATE, partition_create, QcPartitionCreate, \
+	EFFECT(15, PARTITION_CREATE, partition_create, QcPartitionCreate, QC_WITH_CATALOG(queue), \
 		U64(partition) U64(queue) U8(side) U64(group) STR(name), QC_NO_ITEMS) \
-	EFFECT(16, GROUP_CREATE, group_create, QcGroupCreate, \
+	EFFECT(16, GROUP_CREATE, group_create, QcGroupCreate, QC_WITH_CATALOG(queue), \
 		U64(group) U64(queue) U8(start) I64(start_at) STR(name), QC_NO_ITEMS) \
-	EFFECT(17, QUEUE_ALTER, queue_alter, QcQueueAlter, \
+	EFFECT(17, QUEUE_ALTER, queue_alter, QcQueueAlter, QC_WITH_CATALOG(queue), \
 		U64(queue) U32(owner) U8(flags) STR(name) STR(options), \
 		U32(grantee) U32(grantor) U32(privileges)) \
-	EFFECT(18, GROUP_DROP, group_drop, QcGroupDrop, \
+	EFFECT(18, GROUP_DROP, group_drop, QcGroupDrop, QC_WITH_CATALOG(queue), \
 		U64(queue) U64(group), QC_NO_ITEMS) \
-	EFFECT(19, SEEK, seek, QcSeek, \
+	EFFECT(19, SEEK, seek, QcSeek, QC_WITH_CATALOG(queue), \
 		U8(mode) U64(queue) U64(group) U64(successor) U8(start) I64(start_at), \
 		U64(partition) U64(position)) \
-	EFFECT(20, PURGE, purge, QcPurge, \
+	EFFECT(20, PURGE, purge, QcPurge, QC_WITH_QUEUE(queue), \
 		U64(queue) U64(partition) U64(entry), U64(seq)) \
-	EFFECT(21, REDRIVE, redrive, QcRedrive, \
+	EFFECT(21, REDRIVE, redrive, QcRedrive, QC_WITH_PARTITION(side), \
 		U64(side), U64(first) U32(count)) \
-	EFFECT(22, PURGE_DEAD, purge_dead, QcPurgeDead, \
+	EFFECT(22, PURGE_DEAD, purge_dead, QcPurgeDead, QC_WITH_PARTITION(side), \
 		U64(side), U64(first) U32(count)) \
-	EFFECT(23, DELAY, delay, QcDelay, \
+	EFFECT(23, DELAY, delay, QcDelay, QC_WITH_PARTITION(side), \
 		U64(side) U64(first) U64(partition) I64(due), U32(hash)) \
-	EFFECT(24, FIRE, fire, QcFire, \
+	EFFECT(24, FIRE, fire, QcFire, QC_WITH_PARTITION(side), \
 		U64(side), U64(position)) \
-	EFFECT(25, CANCEL, cancel, QcCancel, \
+	EFFECT(25, CANCEL, cancel, QcCancel, QC_WITH_PARTITION(side), \
 		U64(side) U64(position), QC_NO_ITEMS) \
-	EFFECT(26, EXPIRE, expire, QcExpire, \
+	EFFECT(26, EXPIRE, expire, QcExpire, QC_WITH_ITEMS, \
 		U64(lease) U64(group), U64(partition) U64(first) U32(count)) \
-	EFFECT(28, WATERMARK, watermark, QcWatermark, \
+	EFFECT(28, WATERMARK, watermark, QcWatermark, QC_WITH_QUEUE(queue), \
 		U64(queue), U64(partition) U64(start) U64(unread)) \
-	EFFECT(29, GONE, gone, QcGone, \
+	EFFECT(29, GONE, gone, QcGone, QC_WITH_QUEUE(queue), \
 		U64(queue), U64(partition) U64(first) U32(count) U32(unread)) \
-	EFFECT(30, PARTITION_DROP, partition_drop, QcPartitionDrop, \
+	EFFECT(30, PARTITION_DROP, partition_drop, QcPartitionDrop, QC_WITH_CATALOG(queue), \
 		U64(queue), U64(partition)) \
-	EFFECT(34, LOST, lost, QcLost, \
+	EFFECT(34, LOST, lost, QcLost, QC_WITH_QUEUE(queue), \
 		U64(queue), U64(partition) U64(first) U32(count)) \
-	EFFECT(35, REPAIR, repair, QcRepair, \
+	EFFECT(35, REPAIR, repair, QcRepair, QC_WITH_QUEUE(queue), \
 		U64(queue), QC_NO_ITEMS) \
-	EFFECT(38, RECEIPT, receipt, QcReceipt, \
+	EFFECT(38, RECEIPT, receipt, QcReceipt, QC_WITH_QUEUE(queue), \
 		U64(lease) U64(queue) U64(key) U32(count), QC_NO_ITEMS) \
-	EFFECT(39, VOID, void_range, QcVoid, \
-		U64(first) U64(count), QC_NO_ITEMS)
+	EFFECT(39, VOID, void_range, QcVoid, QC_WITH_NOTHING, \
+		U64(first) U64(count), QC_NO_ITEMS) \
+	EFFECT(48, REPLICATION, replication, QcReplication, QC_WITH_SERVER, \
+		U8(event), QC_NO_ITEMS)
 
 /* The delay_us of a release or nack that defers to retry_delay and retry_delay_max. */
 #define QC_DELAY_RULE		UINT64_MAX
@@ -218,6 +230,10 @@
 #define QC_START_TIME		2	/* messages pushed from start_at on (Unix time, microseconds) */
 #define QC_START_POSITION	3	/* position start_at, or the nearest one that the partition has */
 
+/* values of QcReplication.event */
+#define QC_REPLICATION_BEGINS	1
+#define QC_REPLICATION_TAKEOVER 2
+
 /* values of QcSeek.mode */
 #define QC_SEEK_GROUP		1
 #define QC_SEEK_SET			2
@@ -225,7 +241,7 @@
 
 typedef enum QcEffectKind
 {
-#define QC_ENUM(number, NAME, name, Struct, fields, items) QC_EFFECT_##NAME = number,
+#define QC_ENUM(number, NAME, name, Struct, travel, fields, items) QC_EFFECT_##NAME = number,
 #define QC_NOTHING(name)
 	QC_EFFECT_LIST(QC_ENUM, QC_NOTHING, QC_NOTHING, QC_NOTHING, QC_NOTHING, QC_NOTHING, QC_NOTHING)
 #undef QC_ENUM
@@ -249,7 +265,7 @@ typedef struct QcStr
 #define QC_FIELD_U64(name) uint64_t name;
 #define QC_FIELD_I64(name) int64_t name;
 #define QC_FIELD_STR(name) QcStr name;
-#define QC_STRUCT(number, NAME, name, Struct, fields, items) \
+#define QC_STRUCT(number, NAME, name, Struct, travel, fields, items) \
 	typedef struct Struct { fields } Struct; \
 	typedef struct Struct##Item { items uint8_t unused_; } Struct##Item;
 QC_EFFECT_LIST(QC_STRUCT, QC_FIELD_U8, QC_FIELD_U16, QC_FIELD_U32, QC_FIELD_U64, QC_FIELD_I64,
@@ -273,7 +289,7 @@ typedef struct QcEffect
 	const uint8_t *items;
 	union
 	{
-#define QC_MEMBER(number, NAME, name, Struct, fields, items) Struct name;
+#define QC_MEMBER(number, NAME, name, Struct, travel, fields, items) Struct name;
 		QC_EFFECT_LIST(QC_MEMBER, QC_NOTHING, QC_NOTHING, QC_NOTHING, QC_NOTHING, QC_NOTHING,
 					   QC_NOTHING)
 #undef QC_MEMBER

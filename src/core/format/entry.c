@@ -43,6 +43,12 @@ qc_entry_patch_flags(uint8_t *payload, uint16_t flags)
 }
 
 void
+qc_entry_patch_xid(uint8_t *payload, uint64_t xid)
+{
+	qc_store_u64(payload + 16, xid);
+}
+
+void
 qc_entry_patch_durable(uint8_t *payload, uint64_t durable_seq)
 {
 	assert(qc_load_u16(payload) == QC_ENTRY_VERSION);

@@ -47,6 +47,9 @@ extern void qc_entry_put_head(QcWriter *w, uint16_t flags, uint64_t durable_seq,
 /* Patch flags into an encoded payload. */
 extern void qc_entry_patch_flags(uint8_t *payload, uint16_t flags);
 
+/* Patch a transaction id into an encoded payload. */
+extern void qc_entry_patch_xid(uint8_t *payload, uint64_t xid);
+
 /* Patch durable_seq into an encoded payload. */
 extern void qc_entry_patch_durable(uint8_t *payload, uint64_t durable_seq);
 

@@ -28,11 +28,20 @@ qc_wal_entry_put(QcWriter *w, const QcWalEntry *entry)
 {
 	assert(walrec_flags_valid(entry->flags));
 	qc_put_u16(w, QC_WALREC_VERSION);
-	qc_put_u16(w, entry->flags);
+	qc_put_u16(w, (uint16_t) (entry->flags | (entry->replicated ? QC_WALREC_REPLICATED : 0) | (entry->solo ? QC_WALREC_SOLO : 0)));
+	if (entry->solo)
+	{
+		qc_put_u64(w, entry->epoch);
+		qc_put_u32(w, entry->log);
+		qc_put_u16(w, (uint16_t) (entry->previous == 0 || entry->seq - entry->previous > UINT16_MAX ? 0 : entry->seq - entry->previous));
+		return;
+	}
 	qc_put_u64(w, entry->directory);
 	qc_put_u64(w, entry->epoch);
 	qc_put_u64(w, entry->seq);
 	qc_put_u64(w, entry->xid);
+	if (entry->replicated)
+		qc_put_u64(w, entry->previous);
 	if (entry->flags == QC_ENTRY_CARRIED)
 		qc_put_u32(w, entry->nparts);
 	else
@@ -53,10 +62,12 @@ void
 qc_wal_mark_put(QcWriter *w, const QcWalMark *mark)
 {
 	qc_put_u16(w, QC_WALREC_VERSION);
-	qc_put_u16(w, 0);
+	qc_put_u16(w, mark->replicated ? QC_WALREC_REPLICATED : 0);
 	qc_put_u64(w, mark->directory);
 	qc_put_u64(w, mark->epoch);
 	qc_put_u64(w, mark->seq);
+	if (mark->replicated)
+		qc_put_u64(w, mark->previous);
 }
 
 static QcStatus
@@ -111,6 +122,31 @@ walrec_check_parts(const QcWalEntry *entry, QcError *err)
 	return QC_OK;
 }
 
+/* Decode the rest of the short form. Its seq is that of its record. */
+static QcStatus
+walrec_decode_solo(QcReader *r, QcWalEntry *entry, QcError *err)
+{
+	uint16_t	distance;
+	uint64_t	size;
+	const uint8_t *record;
+
+	qc_assert(entry->solo);
+	entry->epoch = qc_get_u64(r);
+	entry->log = qc_get_u32(r);
+	distance = qc_get_u16(r);
+	entry->nparts = 1;
+	entry->parts = *r;
+	record = qc_get_bytes(r, QC_RECORD_HEADER_SIZE);
+	if (r->bad || entry->flags != QC_ENTRY_CARRIED || qc_record_peek(record, QC_RECORD_HEADER_SIZE, &size, NULL) != QC_OK ||
+		size != qc_reader_left(&entry->parts))
+		return qc_error_set(err, QC_DAMAGED, "WAL record of a single push is not one record");
+	entry->seq = qc_load_u64(record + 12);
+	if (distance >= entry->seq)
+		return qc_error_set(err, QC_DAMAGED, "WAL record follows an impossible entry");
+	entry->previous = distance == 0 ? 0 : entry->seq - distance;
+	return QC_OK;
+}
+
 QcStatus
 qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError *err)
 {
@@ -122,15 +158,21 @@ qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError 
 	qc_reader_init(&r, body, len);
 	version = qc_get_u16(&r);
 	entry->flags = qc_get_u16(&r);
+	entry->replicated = (entry->flags & QC_WALREC_REPLICATED) != 0;
+	entry->solo = (entry->flags & QC_WALREC_SOLO) != 0;
+	entry->flags &= (uint16_t) ~(QC_WALREC_REPLICATED | QC_WALREC_SOLO);
 	status = walrec_check_version(&r, version, err);
 	if (status != QC_OK)
 		return status;
 	if (!walrec_flags_valid(entry->flags))
 		return qc_error_set(err, QC_VERSION, "WAL record has unknown flags 0x%04x", entry->flags);
+	if (entry->solo)
+		return walrec_decode_solo(&r, entry, err);
 	entry->directory = qc_get_u64(&r);
 	entry->epoch = qc_get_u64(&r);
 	entry->seq = qc_get_u64(&r);
 	entry->xid = qc_get_u64(&r);
+	entry->previous = entry->replicated ? qc_get_u64(&r) : 0;
 	if (entry->flags == QC_ENTRY_REFERENCED)
 	{
 		entry->digest = qc_get_u64(&r);
@@ -152,24 +194,43 @@ qc_wal_mark_decode(const uint8_t *body, size_t len, QcWalMark *mark, QcError *er
 {
 	QcReader	r;
 	uint16_t	version;
-	uint16_t	zero;
+	uint16_t	flags;
 	QcStatus	status;
 
 	memset(mark, 0, sizeof(*mark));
 	qc_reader_init(&r, body, len);
 	version = qc_get_u16(&r);
-	zero = qc_get_u16(&r);
+	flags = qc_get_u16(&r);
 	status = walrec_check_version(&r, version, err);
 	if (status != QC_OK)
 		return status;
-	if (zero != 0)
-		return qc_error_set(err, QC_VERSION, "WAL record has unknown flags 0x%04x", zero);
+	mark->replicated = flags == QC_WALREC_REPLICATED;
+	if (flags != 0 && !mark->replicated)
+		return qc_error_set(err, QC_VERSION, "WAL record has unknown flags 0x%04x", flags);
 	mark->directory = qc_get_u64(&r);
 	mark->epoch = qc_get_u64(&r);
 	mark->seq = qc_get_u64(&r);
+	mark->previous = mark->replicated ? qc_get_u64(&r) : 0;
 	if (r.bad || qc_reader_left(&r) != 0)
 		return qc_error_set(err, QC_DAMAGED, "WAL record has the wrong length");
 	return QC_OK;
+}
+
+QcStatus
+qc_wal_decode(QcWalKind kind, const uint8_t *body, size_t len, QcWalEntry *entry, QcError *err)
+{
+	QcWalMark	mark;
+	QcStatus	status;
+
+	if (kind != QC_WAL_BARRIER)
+		return qc_wal_entry_decode(body, len, entry, err);
+	status = qc_wal_mark_decode(body, len, &mark, err);
+	*entry = (QcWalEntry)
+	{
+		.directory = mark.directory, .epoch = mark.epoch, .seq = mark.seq,
+		.replicated = mark.replicated, .previous = mark.previous
+	};
+	return status;
 }
 
 /* XXH3_64bits of the head's first 24 bytes followed by the body. */

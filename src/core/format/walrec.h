@@ -14,7 +14,13 @@
  * record has the form of a carried entry. It carries the entry that begins the epoch, whose seq is
  * the epoch's first.
  *
- * The stash begins with the magic "QNSTASH2", a random salt twice and the synced size, each a u64
+ * A record that standbys fold has the flag QC_WALREC_REPLICATED. It names the previous such entry
+ * in one more u64, which follows an entry's xid or a barrier's seq.
+ *
+ * A push of one solo record has a short form: u16 version, u16 flags with QC_WALREC_SOLO, u64 epoch,
+ * u32 log, u16 distance to the previous entry (0 if unknown), and the record.
+ *
+ * Each segment of the stash begins with the magic "QNSTASH2", a random salt twice and the synced size, each a u64
  * followed by its XXH3_64. An unsalted stash begins with "QNSTASH1" alone. Each record is u32 body
  * length, u32 type, u32 timeline, u32 zero, u64 end LSN, u64 checksum and the body. The checksum
  * is the XXH3_64 of the preceding 24 bytes and the body, XOR the salt. A torn tail ends the stash.
@@ -31,6 +37,9 @@
 #define QC_WALREC_PART_HEAD		12	/* bytes before the record of a part */
 #define QC_WALREC_REFERENCED_SIZE 48
 #define QC_WALREC_MARK_SIZE		28	/* of a barrier */
+#define QC_WALREC_PREVIOUS_SIZE 8	/* added to a replicated record */
+#define QC_WALREC_REPLICATED 0x100
+#define QC_WALREC_SOLO 0x200
 #define QC_STASH_MAGIC			"QNSTASH1"
 #define QC_STASH_MAGIC_SIZE		8
 #define QC_STASH_SALTED			"QNSTASH2"
@@ -58,6 +67,10 @@ typedef struct QcWalEntry
 	QcReader	parts;			/* positioned at the first part */
 	uint64_t	digest;			/* referenced */
 	uint32_t	entry_len;		/* referenced */
+	bool		replicated;		/* standbys fold it; such records are in seq order */
+	uint64_t	previous;		/* the replicated entry before it, 0 = unknown */
+	bool		solo;			/* the short form: `parts` is one bare record, and directory is 0 */
+	uint32_t	log;			/* of that record */
 } QcWalEntry;
 
 /* The body of a barrier record. */
@@ -66,6 +79,8 @@ typedef struct QcWalMark
 	uint64_t	directory;
 	uint64_t	epoch;
 	uint64_t	seq;			/* the seq for which the barrier was written */
+	bool		replicated;
+	uint64_t	previous;		/* the last replicated entry before it in the WAL, 0 = unknown */
 } QcWalMark;
 
 /*
@@ -85,6 +100,9 @@ extern void qc_wal_mark_put(QcWriter *w, const QcWalMark *mark);
  */
 extern QcStatus qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError *err);
 extern QcStatus qc_wal_mark_decode(const uint8_t *body, size_t len, QcWalMark *mark, QcError *err);
+
+/* Decode a body of any kind. A barrier comes out as an entry without flags and parts. */
+extern QcStatus qc_wal_decode(QcWalKind kind, const uint8_t *body, size_t len, QcWalEntry *entry, QcError *err);
 
 /*
  * Read the log and the record of a carried entry's next part, without copying. Return QC_END after

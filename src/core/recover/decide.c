@@ -25,7 +25,7 @@ decide_in_history(const QcRecovery *rc, const QcEffect *effect, const QcDecision
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 
 	qc_assert(effect->kind == QC_EFFECT_DECISION);
-	return hooks->in_history(hooks->context, effect->u.decision.timeline, item->lsn);
+	return rc->folding || hooks->in_history(hooks->context, effect->u.decision.timeline, item->lsn);
 }
 
 /* Enlarge the bitmap, if necessary, so that it has a bit for this seq. */
@@ -266,5 +266,7 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 		rc->r->aborted += !committed;
 		qc_settle(st, unsettled, committed, rc->r->redo_end, rc->r->monotonic);
 	}
-	return QC_OK;
+
+	/* Settling cannot fail, so an answer that found no memory is noticed only here. */
+	return st->effect_lost ? qc_error_set(err, QC_FULL, "qlog.state_memory is full") : QC_OK;
 }

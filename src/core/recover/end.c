@@ -138,6 +138,47 @@ end_is_foreign_epoch(const QcRecovery *rc, const QcWhole *whole)
 	return false;
 }
 
+/*
+ * A confirm shows that the WAL has every replicated entry up to its seq. Before replication began,
+ * the WAL owed none.
+ */
+static void
+end_note_vouched(QcRecovery *rc, const QcEffect *effect)
+{
+	const QcRecoverHooks *hooks = &rc->r->hooks;
+	const QcConfirm *confirm = &effect->u.confirm;
+	uint64_t	seq = 0;
+
+	if (effect->kind == QC_EFFECT_CONFIRM && hooks->in_history(hooks->context, confirm->timeline, confirm->lsn))
+		seq = confirm->seq;
+	if (effect->kind == QC_EFFECT_REPLICATION && effect->u.replication.event == QC_REPLICATION_BEGINS)
+	{
+		rc->replicated = true;
+		seq = rc->bundle.seq;
+	}
+	if (seq > rc->vouched)
+		rc->vouched = seq;
+}
+
+/*
+ * Choose whether this start ends as a follower. A follower trusts its logs as little as a copy
+ * does, because its records state the durable seq of the primary.
+ */
+static QcStatus
+end_choose_role(QcRecovery *rc, QcError *err)
+{
+	QcRecover  *r = rc->r;
+
+	qc_assert(r->follows || !r->in_recovery);
+	if (rc->vouched < r->mark)
+		rc->vouched = r->mark;
+	rc->following = r->follows && rc->replicated;
+	r->copied |= rc->following;
+	if (r->in_recovery && !rc->following)
+		return qc_error_set(err, QC_RETRY, "the primary has not begun to replicate its queues yet");
+	return QC_OK;
+}
+
 /* Note the epochs and decisions of a whole entry. */
 static QcStatus
 end_note_entry(EndSearch *search, const QcWhole *whole, QcError *err)
@@ -152,8 +193,11 @@ end_note_entry(EndSearch *search, const QcWhole *whole, QcError *err)
 		return QC_OK;
 	status = qc_epochs_learn(rc, &whole->entry, err);
 	while (status == QC_OK && (status = qc_effect_get(&r, &effect, err)) == QC_OK)
+		{
+		end_note_vouched(rc, &effect);
 		if (effect.kind == QC_EFFECT_DECISION)
 			status = qc_decisions_note(rc, rc->bundle.seq, &effect, err);
+	}
 	return status == QC_END ? QC_OK : status;
 }
 
@@ -305,6 +349,8 @@ end_search(EndSearch *search, QcError *err)
 	rc->line.next = rc->line.above;
 	if (status == QC_OK)
 		status = end_read_logs(search, err);
+	if (status == QC_OK)
+		status = end_choose_role(rc, err);
 	if (status != QC_OK)
 		return status;
 	r->required = r->copied || rc->durable_seq < r->mark ? r->mark : rc->durable_seq;
@@ -328,6 +374,10 @@ end_search(EndSearch *search, QcError *err)
 	for (uint32_t i = 0; i < search->nsoft; i++)
 		if (search->soft[i] > r->required && search->soft[i] < r->end)
 			r->end = search->soft[i];
+
+	/* Later entries either come again in the WAL, or the next primary will use their seqs. */
+	if (rc->following && r->end > rc->vouched + 1)
+		r->end = rc->vouched + 1;
 	return QC_OK;
 }
 

@@ -8,7 +8,7 @@
  *
  * The WAL record that carries the epoch's entry is flushed first, so that every following server
  * has it and the next reader of the stash knows which records are void. Only then is the entry
- * written to the log. The entries after it are not carried; on another server their seqs are void.
+ * written to the log. The entries after it travel if the server replicates.
  */
 #include "core/recover/recover_int.h"
 
@@ -16,7 +16,6 @@
 #include <stdlib.h>
 
 #define ITEMS_MAX	1000		/* decisions or releases per entry */
-#define FILES_MAX	64
 
 /* ---- logging ---- */
 
@@ -50,9 +49,9 @@ finish_take_credit(QcRecovery *rc, QcPlan *plan, QcError *err)
 /* Encodes effects and returns their number, which is 0 if nothing is left to log. */
 typedef uint32_t (*EffectsPutter) (QcRecovery *rc, QcWriter *w);
 
-/* Flush the WAL record of the epoch's entry, while that entry is still only in the ring. */
+/* Insert an entry's WAL record while the entry is still only in the ring. An epoch's is flushed. */
 static QcStatus
-finish_carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
+finish_carry(QcRecovery *rc, const QcPlan *plan, QcError *err)
 {
 	QcRecover  *r = rc->r;
 	uint64_t	size = qc_plan_wal_size(plan);
@@ -60,14 +59,17 @@ finish_carry_epoch(QcRecovery *rc, const QcPlan *plan, QcError *err)
 	QcWriter	w;
 	QcStatus	status;
 
-	qc_assert(plan->epoch == rc->new_epoch && (plan->flags & QC_ENTRY_CARRIED) != 0);
+	qc_assert(plan->replicated || plan->epoch == rc->new_epoch);
 	qc_assert(qc_ring_durable(r->ring) < plan->seq);
 	if (body == NULL)
 		return qc_error_no_memory(err);
 	qc_writer_init(&w, body, (size_t) size);
 	qc_plan_wal_put(r->st, plan, &w);
-	assert(!w.full && w.len == size);
-	status = r->hooks.new_epoch(r->hooks.context, plan->epoch, plan->seq, body, w.len, err);
+	assert(!w.full );
+	if (plan->flags & QC_ENTRY_CARRIED)
+		status = r->hooks.new_epoch(r->hooks.context, plan->epoch, plan->seq, body, w.len, err);
+	else
+		status = r->hooks.send(r->hooks.context, body, w.len, err);
 	free(body);
 	return status;
 }
@@ -107,35 +109,12 @@ finish_log_entry(QcRecovery *rc, EffectsPutter putter, size_t effects_max, uint6
 			if (epoch != 0)
 				small.plan.epoch = epoch;
 			status = qc_plan_fill(r->st, r->ring, &small.plan, r->files, err);
-			if (status == QC_OK && epoch != 0)
-				status = finish_carry_epoch(rc, &small.plan, err);
+			if (status == QC_OK && (epoch != 0 || small.plan.replicated))
+				status = finish_carry(rc, &small.plan, err);
 			r->changed |= status == QC_OK;
 		}
 	}
 	free(buffer);
-	return status;
-}
-
-/* Write out the ring, sync the dirty files and publish the durable seq. */
-static QcStatus
-finish_flush(QcRecovery *rc, QcError *err)
-{
-	QcRecover  *r = rc->r;
-	QcDirtyFile files[FILES_MAX];
-	uint64_t	seq;
-	bool		more = true;
-	QcStatus	status = qc_ring_write(r->st, r->ring, r->files, err);
-
-	qc_assert(qc_ring_filled_seq(r->ring) == r->st->seq);
-	while (status == QC_OK && more)
-	{
-		uint32_t	n = qc_ring_take_dirty(r->st, r->ring, files, FILES_MAX, &seq, &more);
-
-		for (uint32_t i = 0; i < n && status == QC_OK; i++)
-			status = qc_ring_sync_file(r->files, &files[i], err);
-	}
-	if (status == QC_OK)
-		qc_ring_publish(r->ring, seq);
 	return status;
 }
 
@@ -200,6 +179,18 @@ finish_begin_epoch(QcRecovery *rc, QcError *err)
 								  &put, err);
 	assert(status != QC_OK || (r->st->seq == first_seq && qc_epoch(r->st) == rc->new_epoch));
 	return status;
+}
+
+/* Record the promotion, so that every replay empties the queues that do not travel at this seq. */
+static uint32_t
+finish_put_takeover(QcRecovery *rc, QcWriter *w)
+{
+	QcReplication effect = {.event = QC_REPLICATION_TAKEOVER};
+
+	assert(rc->following && rc->r->st->nunsettled == 0);
+	(void) rc;
+	qc_effect_put(w, QC_EFFECT_REPLICATION, &effect, 0);
+	return 1;
 }
 
 /* ---- decisions and releases ---- */
@@ -307,17 +298,19 @@ qc_recover_finish(QcRecovery *rc, QcError *err)
 	QcRecover  *r = rc->r;
 	QcStatus	status = QC_OK;
 	bool		lost;
+	uint32_t	put;
 
 	qc_assert_exclusive(r->st);
-	(void) qc_ring_init(r->ring, r->ring->size, r->st->seq);
 	if (finish_needs_epoch(rc))
 		status = finish_begin_epoch(rc, err);
 	if (status == QC_OK && r->st->nunsettled > 0)
 		status = finish_log_all(rc, finish_put_decisions,
 								qc_effect_size(QC_EFFECT_DECISION, NULL, finish_decisions_max(rc)), err);
+	if (status == QC_OK && rc->following)
+		status = finish_log_entry(rc, finish_put_takeover, qc_effect_size(QC_EFFECT_REPLICATION, NULL, 0), 0, &put, err);
 	rc->nreleased = finish_count_lost(r->st, &lost);
 	if (status == QC_OK && lost)
 		status = finish_log_all(rc, finish_put_releases,
 								finish_releases_max(rc) * qc_effect_size(QC_EFFECT_RELEASE, NULL, 0), err);
-	return status == QC_OK ? finish_flush(rc, err) : status;
+	return status == QC_OK ? qc_restore_flush(rc, err) : status;
 }

@@ -216,18 +216,22 @@ recover_settle_checkpoint(QcRecovery *rc)
 		rc->decisions.base = qc_unsettled_oldest(st);
 }
 
-/*
- * The step "decide": make the missing decisions and log them. Settling cannot return an error, so
- * an answer that found no memory is noticed here. Serving without it would deliver a message twice.
- */
+/* The step "decide": make the missing decisions and log them. */
 static QcStatus
 recover_decide_and_finish(QcRecovery *rc, QcError *err)
 {
 	QcStatus	status = qc_recover_decide(rc, err);
 
-	if (status == QC_OK && rc->r->st->effect_lost)
-		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	return status == QC_OK ? qc_recover_finish(rc, err) : status;
+}
+
+/* The step "sync". Afterwards the ring begins behind the durable logs. */
+static QcStatus
+recover_sync(QcRecovery *rc, QcError *err)
+{
+	qc_assert(rc->r->st->seq + 1 == rc->r->end);
+	(void) qc_ring_init(rc->r->ring, rc->r->ring->size, rc->r->st->seq);
+	return qc_recover_sync(rc, err);
 }
 
 /*
@@ -279,10 +283,11 @@ recover_steps(QcRecovery *rc, QcError *err)
 		{"end", qc_recover_find_end},
 		{"replay", qc_recover_replay},
 		{"judge", qc_recover_judge_stash},
+		{"resend", qc_recover_resend},
 		{"retire", qc_recover_retire},
 		{"cut", qc_recover_cut},
 		{"settle", qc_recover_settle_logs},
-		{"sync", qc_recover_sync},
+		{"sync", recover_sync},
 		{"restore", qc_recover_restore},
 		{"decide", recover_decide_and_finish},
 	};
@@ -292,6 +297,8 @@ recover_steps(QcRecovery *rc, QcError *err)
 		status = recover_check_shards(rc->r->st, err);
 	for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]) && status == QC_OK; i++)
 	{
+		if (rc->following && steps[i].run == qc_recover_restore)
+			break;
 		status = qc_recover_tick(rc, steps[i].phase, 0, 0, err);
 		if (status == QC_OK)
 			status = steps[i].run(rc, err);
@@ -304,34 +311,50 @@ recover_steps(QcRecovery *rc, QcError *err)
 QcStatus
 qc_recover(QcRecover *r, QcError *err)
 {
-	QcRecovery	rc;
+	QcRecovery *rc = calloc(1, sizeof(QcRecovery));
 	QcStatus	status;
 
 	assert(r->redo_end != 0);
-	memset(&rc, 0, sizeof(rc));
-	rc.r = r;
+	if (rc == NULL)
+		return qc_error_no_memory(err);
+	rc->r = r;
 	r->mark = r->st->seq;
 	r->required = r->end = r->replayed = r->cut_bytes = 0;
 	r->restored = r->committed = r->aborted = r->damaged_queues = 0;
-	r->voided = 0;
+	r->voided = r->resent = 0;
 	r->changed = r->refused = false;
 	r->given_seq = r->given_entries = r->given_logs = 0;
 	r->foreign_seq = 0;
-	status = recover_steps(&rc, err);
-	qc_merge_end(&rc);
-	free(rc.logs);
-	free(rc.heap);
-	free(rc.damages);
-	free(rc.bundle.parts);
-	free(rc.bundle.records);
-	free(rc.bundle.bytes);
-	free(rc.epochs.rows);
-	free(rc.decisions.bits);
-	free(rc.decisions.again);
-	free(rc.decisions.proven);
-	free(rc.stash.entries);
-	free(rc.stash.barriers);
-	free(rc.line.epochs);
-	free(rc.given.ranges);
+	status = recover_steps(rc, err);
+	r->follower = status == QC_OK && rc->following ? rc : NULL;
+	if (r->follower == NULL)
+		qc_recover_free(rc);
 	return status;
+}
+
+void
+qc_recover_free(QcRecovery *rc)
+{
+	for (uint32_t i = 0; i < rc->stash.count; i++)
+		free(rc->stash.entries[i].body);
+	qc_merge_end(rc);
+	free(rc->logs);
+	free(rc->heap);
+	free(rc->damages);
+	free(rc->bundle.parts);
+	free(rc->bundle.records);
+	free(rc->bundle.bytes);
+	free(rc->epochs.rows);
+	free(rc->decisions.bits);
+	free(rc->decisions.again);
+	free(rc->decisions.proven);
+	free(rc->stash.entries);
+	free(rc->stash.barriers);
+	free(rc->line.epochs);
+	free(rc->given.ranges);
+	free(rc->parcel.pieces);
+	free(rc->parcel.stubs);
+	free(rc->parcel.stripped);
+	free(rc->reader.bytes);
+	free(rc);
 }

@@ -16,6 +16,7 @@
  *	 replay		Apply the complete entries below E in the order of their seqs.
  *	 judge		Find out which entries of the stash count, and whether an entry that the logs lack
  *				had committed.
+ *	resend		On a replicating primary, insert into the WAL the entries that only the logs have.
  *	 retire		Rename the log directories that the state does not know, unfinished creations, to
  *				*.dead.
  *	 cut		Remove every record with seq >= E.  The bytes are kept in <file>.cut.<seq> and
@@ -32,6 +33,9 @@
  *				leases whose pop did not commit, and make all this durable.
  *
  * Only then does the caller remove the stash and open the gate.
+ *
+ * A standby stops after "sync" and goes on as a follower (follow.h). Its end E is at most one past
+ * the last seq that the WAL has vouched for.
  *
  * Nothing is written unless something must change. Crashes during recovery do not change its
  * result. It runs in one process (pg/worker/recover.c) before the state is shared, so it takes no
@@ -73,6 +77,16 @@ typedef struct QcRecoverHooks
 
 	/* Report positions [first, end) that salvage gives up, or would give up. May be NULL. */
 	void		(*given_up) (void *context, uint64_t partition, uint64_t first, uint64_t end);
+
+	/* Insert the WAL record (QC_WAL_ENTRY) of a replicated entry. The caller flushes it in the end. */
+	QcStatus	(*send) (void *context, const uint8_t *body, size_t len, QcError *err);
+
+	/*
+	 * While a follower shares the state with readers, these take or release the exclusive state
+	 * lock, and write the ring out. They are NULL while it has the state to itself.
+	 */
+	void		(*lock) (void *context, bool take);
+	QcStatus	(*write_ring) (void *context, QcError *err);
 } QcRecoverHooks;
 
 /* The arguments of qc_recover, followed by its report. */
@@ -82,8 +96,10 @@ typedef struct QcRecover
 	QcRing	   *ring;
 	QcFiles    *files;
 	uint64_t	segment_size;
-	const uint8_t *stash;		/* the whole stash file, or NULL */
-	size_t		stash_len;
+	const QcIo *stash;			/* reaches the segments of the stash; NULL if there are none */
+	bool		follows;		/* the directory is a standby's (core/dir/following.h) */
+	uint64_t	vouched;		/* the seq that its mark holds */
+	bool		in_recovery;	/* redo goes on, and redo_end is its position */
 	uint32_t	timeline;
 	uint64_t	redo_end;		/* never 0; the LSN of the decisions made here */
 	bool		copied;			/* a copy: ignore durable_seq and cut at the first gap */
@@ -115,6 +131,8 @@ typedef struct QcRecover
 	uint64_t	given_seq;		/* the first entry to give up, or 0 */
 	uint64_t	given_entries;	/* the number of entries from there on */
 	uint32_t	given_logs;		/* logs whose files are gone or too short */
+	uint64_t	resent;			/* entries that the logs had and the WAL lacked */
+	struct QcRecovery *follower;	/* not NULL if the start goes on as a follower (follow.h) */
 } QcRecover;
 
 /*

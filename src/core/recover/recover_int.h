@@ -14,6 +14,7 @@
 #include "core/apply/apply.h"
 #include "core/base/array.h"
 #include "core/base/intervals.h"
+#include "core/dir/stash_segments.h"
 #include "core/format/walrec.h"
 #include "core/read/scan.h"
 #include "core/recover/recover.h"
@@ -35,8 +36,6 @@ typedef struct QcLogTail
 	uint64_t	tail_file;		/* the end of the last record taken */
 	uint64_t	tail_position;
 	bool		clean;			/* only zeros follow the tail */
-	uint64_t	written_first;	/* files that restoring wrote to, 0 = none */
-	uint64_t	written_last;
 } QcLogTail;
 
 /* A place in a log where a valid record was expected and not found. */
@@ -156,6 +155,9 @@ typedef struct QcStashEntry
 	uint64_t	seq;
 	uint64_t	end_lsn;
 	bool		committed;		/* looked up only for referenced entries from the end on */
+	uint64_t	segment;		/* its place in the stash, for errors */
+	uint64_t	position;
+	uint8_t    *body;			/* a copy, into which `wal` points */
 	QcWalEntry	wal;
 } QcStashEntry;
 
@@ -169,7 +171,29 @@ typedef struct QcStash
 	uint32_t	nbarriers;
 	uint32_t	cap_barriers;
 	QcWalMark  *barriers;
+	uint64_t	last_entry;		/* the seq of the last replicated entry */
 } QcStash;
+
+/* One record of a parcel. */
+typedef struct QcPiece
+{
+	uint64_t	log;
+	uint8_t    *bytes;			/* unsalted */
+	uint32_t	order;			/* in its log */
+	QcRecord	record;
+} QcPiece;
+
+/* The records of one entry on their way from the WAL into the logs. Its memory is reused. */
+typedef struct QcParcel
+{
+	uint32_t	count;
+	uint32_t	cap;
+	QcPiece    *pieces;			/* the entry record comes last, until qc_parcel_finish */
+	bool		solo;
+	QcEntry		entry;			/* without effects if solo */
+	uint8_t    *stubs;
+	uint8_t    *stripped;		/* the entry record that qc_parcel_strip has made */
+} QcParcel;
 
 /* A recovery under way. */
 typedef struct QcRecovery
@@ -200,7 +224,27 @@ typedef struct QcRecovery
 	QcError		lost_error;		/* the error of the first lost log */
 	uint64_t	ticks;
 	const char *phase;			/* the phase that was reported last */
+	QcParcel	parcel;
+	bool		replicated;		/* the checkpoint, the logs or the stash show a replicating server */
+	uint64_t	vouched;		/* the WAL has every replicated entry up to this seq */
+	bool		following;		/* this start ends as a follower */
+	bool		folding;		/* ... and has done so: entries now come from the WAL */
+	QcStashReader reader;		/* the follower's place */
+	uint64_t	scanned_lsn;	/* the start has checked the epochs up to here */
+	uint32_t	empty_rounds;	/* left in which queues that do not travel are emptied */
+	uint64_t	empty_until;	/* a round ends when the entries up to this seq are settled */
 } QcRecovery;
+
+/* Take or release the state lock, if a follower shares the state. */
+static inline void
+qc_recover_lock(QcRecovery *rc, bool take)
+{
+	if (rc->r->hooks.lock != NULL)
+		rc->r->hooks.lock(rc->r->hooks.context, take);
+}
+
+/* Free a recovery with everything that it owns. */
+extern void qc_recover_free(QcRecovery *rc);
 
 static inline QcLog *
 qc_recover_log(QcRecovery *rc, const QcLogTail *tail)
@@ -346,7 +390,45 @@ extern QcStatus qc_salvage_judge_logs(QcRecovery *rc, QcError *err);
 /* Continue a lost log in a new file, and put its queues out of service. */
 extern QcStatus qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err);
 
+/* ---- parcels ---- */
+
+/* Check and decode the records of a carried entry. They stay in the memory of the WAL record. */
+extern QcStatus qc_parcel_open(QcParcel *parcel, const QcWalEntry *wal, QcError *err);
+
+/* Make a parcel of an entry record for the system log. */
+extern QcStatus qc_parcel_wrap(QcParcel *parcel, uint8_t *record, size_t size, QcError *err);
+
+/* Add the stubs, and sort the pieces by log. */
+extern QcStatus qc_parcel_finish(QcParcel *parcel, QcError *err);
+
+/* Take out of rc->parcel everything that does not travel. Its count is 0 if nothing remains. */
+extern QcStatus qc_parcel_strip(QcRecovery *rc, QcError *err);
+
+/*
+ * Check, append and apply rc->parcel, whose seq is the next. After QC_NOSPACE nothing has changed.
+ * After any other error the state is unusable.
+ */
+extern QcStatus qc_restore_parcel(QcRecovery *rc, QcError *err);
+
+/* Append void entries until the state has reached `last`. Errors are as above. */
+extern QcStatus qc_restore_void(QcRecovery *rc, uint64_t last, QcError *err);
+
+/* Write out the ring, sync the dirty files and publish the durable seq. */
+extern QcStatus qc_restore_flush(QcRecovery *rc, QcError *err);
+
 /* ---- steps ---- */
+
+/* Insert into the WAL the replicated entries below the end that it lacks. */
+extern QcStatus qc_recover_resend(QcRecovery *rc, QcError *err);
+
+/* Does allow_gap skip a record of the stash that had this error? If so, that is noted. */
+extern bool qc_recover_gives_up(QcRecovery *rc, QcStatus status);
+
+/* Decode a record of the stash. QC_NOTFOUND means that it belongs to another directory. */
+extern QcStatus qc_recover_decode(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, QcError *err);
+
+/* Find the epoch that a QC_WAL_EPOCH record begins. QC_DAMAGED unless it agrees with the record. */
+extern QcStatus qc_recover_epoch_of(const QcWalEntry *wal, QcEpoch *epoch, QcError *err);
 
 /* Pass 1: set `required` and `end`. Returns QC_DAMAGED if a required entry is missing. */
 extern QcStatus qc_recover_find_end(QcRecovery *rc, QcError *err);

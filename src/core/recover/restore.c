@@ -10,7 +10,9 @@
  * log, in the epoch in force there. No epoch begins within a range, because such entries are
  * carried. The positions of void entries later become aborted ranges (replay.c).
  *
- * The WAL does not carry the decision of an ordered entry (core/commit/order.h), so that seq is
+ * A follower (follow.c) appends its entries in the same way, while readers share the state.
+ *
+ * Unless the server replicates, the WAL does not carry the decision of an ordered entry (core/commit/order.h), so that seq is
  * void too. The first void entry after an ordered entry therefore decides it. That is never later
  * than on the server that wrote it, so a seek or purge cannot hit messages pushed after its COMMIT.
  *
@@ -26,283 +28,256 @@
 #include <string.h>
 
 #include "core/base/mutant.h"
+#include "core/commit/place.h"
 
+#define FILES_MAX 64
 #define VOID_DECISIONS	8		/* most decisions in one void entry */
 #define VOID_PAYLOAD	512		/* bytes that suffice for such an entry */
 
-/* A record to append. */
-typedef struct Piece
-{
-	uint64_t	log;
-	const uint8_t *bytes;
-	uint32_t	size;
-	uint32_t	order;			/* in its log */
-	QcPlace		place;
-} Piece;
-
-/* The records of the entry being restored. The array is reused for the next entry. */
-typedef struct Pieces
-{
-	uint32_t	count;
-	uint32_t	cap;
-	Piece	   *items;
-	uint8_t    *stubs;			/* memory of the stubs among them */
-} Pieces;
-
+/* Build rc->bundle from the parcel, as yet without places. QC_DAMAGED unless it is whole. */
 static QcStatus
-restore_malformed(uint64_t seq, const char *why, QcError *err)
+restore_make_bundle(QcRecovery *rc, QcWhole *whole, QcError *err)
 {
-	return qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, UINT64_MAX,
-					   "entry %" PRIu64 " of the stash cannot be restored: %s", seq, why);
-}
-
-/* Add a record to the list. Its bytes are not copied. */
-static QcStatus
-restore_add_piece(Pieces *pieces, uint64_t log, const uint8_t *bytes, uint32_t size, uint32_t order,
-				  QcError *err)
-{
-	QcStatus	status = qc_array_grow(&pieces->items, &pieces->cap, pieces->count + 1,
-									   sizeof(Piece), err);
-
-	qc_assert(pieces->count <= pieces->cap);
-	if (status == QC_OK)
-		pieces->items[pieces->count++] = (Piece)
-	{
-		.log = log, .bytes = bytes, .size = size, .order = order
-	};
-	return status;
-}
-
-static int
-restore_compare_pieces(const void *a, const void *b)
-{
-	const Piece *left = a;
-	const Piece *right = b;
-
-	if (left->log != right->log)
-		return left->log < right->log ? -1 : 1;
-	return left->order < right->order ? -1 : left->order > right->order;
-}
-
-/* Make a stub for every log of the entry but the first. It sorts last in its log. */
-static QcStatus
-restore_add_stubs(Pieces *pieces, const QcRecord *record, const QcEntry *entry, QcError *err)
-{
-	QcStatus	status = QC_OK;
-
-	qc_assert(record->kind == QC_KIND_ENTRY);
-	free(pieces->stubs);
-	pieces->stubs = malloc((size_t) entry->nlogs * QC_STUB_SIZE);
-	if (pieces->stubs == NULL)
-		return qc_error_no_memory(err);
-	for (uint32_t i = 1; i < entry->nlogs && status == QC_OK; i++)
-	{
-		uint8_t    *stub = pieces->stubs + (size_t) i * QC_STUB_SIZE;
-
-		qc_record_put_stub(stub, record->payload, record->payload_len, record->seq,
-						   record->copies, record->epoch, record->created_at);
-		status = restore_add_piece(pieces, qc_entry_log(entry, i), stub, QC_STUB_SIZE, UINT32_MAX, err);
-	}
-	return status;
-}
-
-/* Check the records of a carried entry, decode it into *entry, add its stubs and sort by log. */
-static QcStatus
-restore_collect_pieces(Pieces *pieces, const QcStashEntry *stashed, QcEntry *entry, QcError *err)
-{
-	QcReader	parts = stashed->wal.parts;
-	uint64_t	log;
-	const uint8_t *bytes;
-	uint32_t	size;
-	QcRecord	record;
-	QcStatus	status;
-
-	qc_assert((stashed->wal.flags & QC_ENTRY_CARRIED) != 0);
-	pieces->count = 0;
-	memset(&record, 0, sizeof(record));
-	while ((status = qc_wal_part_get(&parts, &log, &bytes, &size, err)) == QC_OK)
-	{
-		status = qc_record_decode(bytes, size, &record, err);
-		if (status != QC_OK || record.seq != stashed->seq ||
-			(record.kind != QC_KIND_MESSAGES && record.kind != QC_KIND_ENTRY))
-			return restore_malformed(stashed->seq, "a record in it is damaged", err);
-		status = restore_add_piece(pieces, log, bytes, size, pieces->count, err);
-		if (status != QC_OK)
-			return status;
-	}
-	if (status != QC_END)
-		return status;
-	if (record.kind != QC_KIND_ENTRY || record.epoch != stashed->wal.epoch)
-		return restore_malformed(stashed->seq, "it does not end with its entry", err);
-	status = qc_entry_decode(record.payload, record.payload_len, entry, err);
-	if (status == QC_DAMAGED || (status == QC_OK && entry->xid != stashed->wal.xid))
-		return restore_malformed(stashed->seq, "its entry is malformed", err);
-	if (status == QC_OK)
-		status = restore_add_stubs(pieces, &record, entry, err);
-	if (status == QC_OK && pieces->count > 1)
-		qsort(pieces->items, pieces->count, sizeof(Piece), restore_compare_pieces);
-	return status;
-}
-
-/* Build rc->bundle from the pieces as if they had been read. QC_DAMAGED unless it is whole. */
-static QcStatus
-restore_make_bundle(QcRecovery *rc, const Pieces *pieces, uint64_t seq, QcWhole *whole, QcError *err)
-{
+	const QcPiece *pieces = rc->parcel.pieces;
 	QcBundleState state;
 	const char *why;
 	uint32_t	log_index = 0;
 	QcStatus	status = QC_OK;
 
-	qc_assert(pieces->count > 0);
-	qc_bundle_clear(&rc->bundle, seq);
-	for (uint32_t i = 0; i < pieces->count && status == QC_OK; i++)
+	qc_assert(rc->parcel.count > 0 && pieces[0].record.seq == rc->r->st->seq + 1);
+	qc_bundle_clear(&rc->bundle, pieces[0].record.seq);
+	for (uint32_t i = 0; i < rc->parcel.count && status == QC_OK; i++)
 	{
-		const Piece *piece = &pieces->items[i];
-		QcRecord	record;
-
-		log_index += i > 0 && piece->log != pieces->items[i - 1].log;
-		status = qc_record_decode(piece->bytes, piece->size, &record, err);
-		if (status == QC_OK)
-			status = qc_bundle_add(&rc->bundle, log_index, piece->log, &record, piece->place.file,
-								   piece->place.position, err);
+		log_index += i > 0 && pieces[i].log != pieces[i - 1].log;
+		status = qc_bundle_add(&rc->bundle, log_index, pieces[i].log, &pieces[i].record, 0, 0, err);
 	}
-	if (status != QC_OK)
-		return status;
-	qc_bundle_sort(&rc->bundle);
-	status = qc_bundle_judge(rc, &state, whole, &why, err);
+	if (status == QC_OK)
+		status = qc_bundle_judge(rc, &state, whole, &why, err);
 	if (status == QC_OK && state != QC_BUNDLE_WHOLE)
-		status = restore_malformed(seq, why == NULL ? "its epoch has ended" : why, err);
+		return qc_error_set(err, QC_DAMAGED, "entry %" PRIu64 " of the stash cannot be restored: %s",
+							rc->bundle.seq, why == NULL ? "its epoch has ended" : why);
 	return status;
 }
 
-/* Create the logs of the entry's new queues, which a backup may lack. */
+/* Create the log of a new queue, unless the state has it. */
 static QcStatus
-restore_make_logs(QcRecovery *rc, const QcEntry *entry, QcError *err)
+restore_make_log(QcRecovery *rc, uint64_t id, QcError *err)
 {
-	QcReader	r = entry->effects;
-	QcEffect	effect;
+	QcLog	   *log;
+	QcError		ignored;
 	QcStatus	status;
 
-	qc_assert_exclusive(rc->r->st);
-	while ((status = qc_effect_get(&r, &effect, err)) == QC_OK)
-	{
-		uint64_t	log = effect.u.queue_create.log;
-
-		if (effect.kind != QC_EFFECT_QUEUE_CREATE || qc_log_by_id(rc->r->st, log) != NULL)
-			continue;
-		status = qc_log_create_files(rc->r->files, log, QC_EXTEND_MIN, err);
-		if (status == QC_OK)
-			status = qc_recover_add_tail(rc, log, false, 1, QC_FILE_HEADER_SIZE, err);
-		if (status != QC_OK)
-			return status;
-		if (qc_log_add(rc->r->st, log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, false) == NULL)
-			return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
-	}
-	return status == QC_END ? QC_OK : status;
+	qc_recover_lock(rc, true);
+	log = qc_log_by_id(rc->r->st, id);
+	qc_recover_lock(rc, false);
+	if (log != NULL)
+		return QC_OK;
+	status = qc_log_create_files(rc->r->files, id, QC_EXTEND_MIN, err);
+	if (status == QC_NOSPACE)
+		(void) qc_log_remove_files(rc->r->files, &id, 1, &ignored);
+	if (status != QC_OK)
+		return status;
+	qc_recover_lock(rc, true);
+	log = qc_log_add(rc->r->st, id, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, false);
+	qc_recover_lock(rc, false);
+	return log != NULL ? QC_OK : qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 }
 
-/* Take credit for one record, extending its log as needed. */
+/* Take credit for one record. The caller holds the state lock, which is released while the log is extended. */
 static QcStatus
-restore_make_room(QcRecovery *rc, QcLog *log, uint64_t size, QcError *err)
+restore_credit_piece(QcRecovery *rc, const QcPiece *piece, QcError *err)
 {
 	QcRecover  *r = rc->r;
+	QcLog	   *log = qc_log_by_id(r->st, piece->log);
+	uint64_t	size = (uint64_t) piece->record.len + 4;
 	QcExtend	extend;
-	QcStatus	status;
+	QcStatus	status = QC_OK;
 
-	qc_assert(size <= r->segment_size / 2);
-	while (qc_log_credit(r->st, log, size, size, r->segment_size, &extend) == QC_BUSY)
+	qc_assert_exclusive(r->st);
+	if (log == NULL)
+		return qc_error_set(err, QC_DAMAGED, "entry %" PRIu64 " names a log that does not exist", rc->bundle.seq);
+	if (size > r->segment_size / 2)
+		return qc_error_set(err, QC_LIMIT, "entry %" PRIu64 " has a record larger than half of qlog.segment_size", rc->bundle.seq);
+	while (status == QC_OK && qc_log_credit(r->st, log, size, size, r->segment_size, &extend) == QC_BUSY)
 	{
+		qc_recover_lock(rc, false);
 		status = qc_log_extend_io(r->files, &extend, err);
-		if (status != QC_OK)
-			return status;
-		qc_log_extended(r->st, &extend, r->segment_size);
+		qc_recover_lock(rc, true);
+		if (status == QC_OK)
+			qc_log_extended(r->st, &extend, r->segment_size);
+	}
+	return status;
+}
+
+/* Take credit for all records of the parcel, or for none. The lock is as above. */
+static QcStatus
+restore_credit(QcRecovery *rc, QcError *err)
+{
+	const QcPiece *pieces = rc->parcel.pieces;
+
+	for (uint32_t i = 0; i < rc->parcel.count; i++)
+	{
+		QcStatus	status = restore_credit_piece(rc, &pieces[i], err);
+
+		if (status == QC_OK)
+			continue;
+		while (i-- > 0)
+			qc_log_uncredit(rc->r->st, qc_log_by_id(rc->r->st, pieces[i].log), (uint64_t) pieces[i].record.len + 4);
+		return status;
 	}
 	return QC_OK;
 }
 
-/* Write a placed record with its file's salt, preceded by the header if it begins the file. */
-static QcStatus
-restore_write_piece(QcRecovery *rc, const Piece *piece, uint64_t seq, QcError *err)
+/* The space that the parcel needs in the ring. */
+typedef struct RingRoom
 {
-	QcFiles    *files = rc->r->files;
-	QcFileHeader header = {piece->place.file, seq, qc_file_salt(rc->r->st->directory_id, piece->log, piece->place.file)};
-	uint8_t		encoded[QC_FILE_HEADER_SIZE];
-	uint8_t		begin[QC_RECORD_HEADER_SIZE];
-	QcIoSlice	slices[3] = {{encoded, sizeof(encoded)}, {begin, sizeof(begin)},
-		{piece->bytes + sizeof(begin), piece->size - sizeof(begin)}};
-	int			first = piece->place.rolled ? 0 : 1;
-	uint64_t	position = piece->place.position - (first == 0 ? QC_FILE_HEADER_SIZE : 0);
-	char		path[QC_PATH_MAX];
-	QcHandle	handle;
-	QcStatus	status = qc_files_get(files, piece->log, piece->place.file, true, &handle, err);
-	int			error;
+	uint32_t	nparts;
+	uint64_t	need;
+	bool		big;
+} RingRoom;
 
-	qc_assert(piece->place.position >= QC_FILE_HEADER_SIZE);
-	if (status == QC_OK && first != 0)
-		status = qc_files_salt(files, piece->log, piece->place.file, &header.salt, err);
-	if (status != QC_OK)
-		return status;
-	memcpy(begin, piece->bytes, sizeof(begin));
-	qc_record_salt(begin, header.salt);
-	qc_file_header_encode(encoded, &header);
-	error = files->io->write(files->io->context, handle, slices + first, 3 - first, position);
-	if (error == 0)
+/* Measure the parcel, and write the ring out if it lacks room. No other process appends. */
+static QcStatus
+restore_make_ring_room(QcRecovery *rc, RingRoom *room, QcError *err)
+{
+	QcRecover  *r = rc->r;
+	uint64_t	bytes = 0;
+	uint32_t	rolls;
+
+	qc_assert(rc->bundle.nparts > 0);
+	for (uint32_t i = 0; i < rc->parcel.count; i++)
+		bytes += (uint64_t) rc->parcel.pieces[i].record.len + 4;
+	rolls = qc_place_rolls(bytes, r->segment_size) + (rc->bundle.nparts - 1) * qc_place_rolls(0, r->segment_size);
+	room->nparts = rc->parcel.count + rolls;
+	room->need = qc_ring_need(r->ring, room->nparts, bytes + (uint64_t) rolls * QC_FILE_HEADER_SIZE, &room->big);
+	if (room->need > qc_ring_need_max(r->ring))
+		return qc_error_set(err, QC_LIMIT, "entry %" PRIu64 " touches too many logs for qlog.buffers", rc->bundle.seq);
+	if (qc_ring_has_room(r->ring, room->need))
 		return QC_OK;
-	qc_path_file(path, files->layout, piece->log, piece->place.file, "qlog");
-	return qc_error_sys(err, error, path, "could not write log file");
+	return r->hooks.write_ring != NULL ? r->hooks.write_ring(r->hooks.context, err) : qc_ring_write(r->st, r->ring, r->files, err);
 }
 
-/* Place the pieces and write them directly to their logs, noting the files to sync. */
-static QcStatus
-restore_append_pieces(QcRecovery *rc, Pieces *pieces, uint64_t seq, QcError *err)
+/* Place the credited records, and note the places in the bundle, which has the same order. Needs the state lock. */
+static void
+restore_place(QcRecovery *rc, QcRingEntry *entry)
 {
-	QcStatus	status = QC_OK;
+	QcState    *st = rc->r->st;
+	QcPlacer	placer = {.st = st, .entry = entry, .segment_size = rc->r->segment_size};
+	QcBundlePart *part = rc->bundle.parts;
+	uint32_t	n = 0;
 
-	qc_assert(seq == rc->r->st->seq + 1);
-	for (uint32_t i = 0; i < pieces->count && status == QC_OK; i++)
+	for (uint32_t i = 0; i < rc->parcel.count; i++)
 	{
-		Piece	   *piece = &pieces->items[i];
-		QcLog	   *log = qc_log_by_id(rc->r->st, piece->log);
-		QcLogTail  *tail = qc_recover_tail(rc, piece->log);
+		const QcPiece *piece = &rc->parcel.pieces[i];
+		QcPlace		place = qc_place_record(&placer, qc_log_by_id(st, piece->log), piece->record.len + 4);
 
-		if (log == NULL || tail == NULL)
-			return restore_malformed(seq, "it names a log that does not exist", err);
-		if (piece->size > rc->r->segment_size / 2)
-			return restore_malformed(seq, "a record is larger than half a log file", err);
-		status = restore_make_room(rc, log, piece->size, err);
-		if (status != QC_OK)
-			return status;
-		piece->place = qc_log_place(rc->r->st, log, piece->size, rc->r->segment_size);
-		if (tail->written_first == 0)
-			tail->written_first = piece->place.file;
-		tail->written_last = piece->place.file;
-		status = restore_write_piece(rc, piece, seq, err);
+		part += part->log != piece->log;
+		qc_assert(part->log == piece->log);
+		part->end_file = place.file;
+		part->end_position = place.position + piece->record.len + 4;
+		if (piece->record.count == 0)
+			continue;
+		rc->bundle.records[n].file = place.file;
+		rc->bundle.records[n++].position = place.position;
 	}
+	entry->nparts = placer.n;
+	st->counters.entries++;
+	st->counters.bytes += placer.offset;
+}
+
+/*
+ * Place and apply the entry in one hold of the state lock, and then fill it. An entry that fails is
+ * filled with nothing: readers must not wait for it, and the logs must not get it.
+ */
+static QcStatus
+restore_append(QcRecovery *rc, const QcWhole *whole, const RingRoom *room, QcError *err)
+{
+	QcRecover  *r = rc->r;
+	QcFiller	filler = {r->st, r->files, NULL, rc->bundle.seq, room->big, 0, err};
+	QcStatus	status;
+
+	qc_assert(whole->last >= rc->bundle.seq);
+	qc_recover_lock(rc, true);
+	status = restore_credit(rc, err);
+	if (status == QC_OK)
+	{
+		filler.entry = qc_ring_take(r->ring, room->need, whole->last, room->nparts);
+		restore_place(rc, filler.entry);
+		status = qc_recover_apply(rc, whole, err);
+
+		/* A follower's entries all have a durable WAL record, so the commit log may decide them. */
+		if (rc->folding)
+			r->st->confirmed_seq = r->st->seq;
+	}
+	qc_recover_lock(rc, false);
+	if (filler.entry == NULL)
+		return status;
+	for (uint32_t i = 0; i < rc->parcel.count && status == QC_OK; i++)
+		status = qc_place_fill(&filler, rc->parcel.pieces[i].bytes);
+	if (status != QC_OK)
+		filler.entry->nparts = 0;
+	qc_ring_fill(filler.entry);
+	return status == QC_NOSPACE ? QC_IO : status;
+}
+
+QcStatus
+qc_restore_parcel(QcRecovery *rc, QcError *err)
+{
+	QcReader	effects = rc->parcel.entry.effects;
+	QcEffect	effect;
+	QcWhole		whole;
+	RingRoom	room = {0};
+	QcStatus	status = qc_parcel_finish(&rc->parcel, err);
+
+	if (status == QC_OK)
+		status = restore_make_bundle(rc, &whole, err);
+	while (status == QC_OK && qc_effect_get(&effects, &effect, NULL) == QC_OK)
+		if (effect.kind == QC_EFFECT_QUEUE_CREATE)
+			status = restore_make_log(rc, effect.u.queue_create.log, err);
+	if (status == QC_OK)
+		status = restore_make_ring_room(rc, &room, err);
+	rc->r->changed = true;
+	return status == QC_OK ? restore_append(rc, &whole, &room, err) : status;
+}
+
+QcStatus
+qc_restore_flush(QcRecovery *rc, QcError *err)
+{
+	QcRecover  *r = rc->r;
+	QcDirtyFile files[FILES_MAX];
+	uint64_t	seq;
+	bool		more = true;
+	QcStatus	status = qc_ring_write(r->st, r->ring, r->files, err);
+
+	qc_assert(qc_ring_filled_seq(r->ring) == r->st->seq);
+	while (status == QC_OK && more)
+	{
+		uint32_t	n = qc_ring_take_dirty(r->st, r->ring, files, FILES_MAX, &seq, &more);
+
+		for (uint32_t i = 0; i < n && status == QC_OK; i++)
+			status = qc_ring_sync_file(r->files, &files[i], err);
+	}
+	if (status == QC_OK)
+		qc_ring_publish(r->ring, seq);
 	return status;
 }
 
-/* Check, append and apply one carried entry. Nothing is written unless it is whole. */
+/* Restore one carried entry. An error that names no file gets the entry's place in the stash. */
 static QcStatus
-restore_entry(QcRecovery *rc, Pieces *pieces, const QcStashEntry *stashed, QcError *err)
+restore_entry(QcRecovery *rc, const QcStashEntry *stashed, QcError *err)
 {
-	QcEntry		entry;
-	QcWhole		whole;
-	QcStatus	status = restore_collect_pieces(pieces, stashed, &entry, err);
+	char		path[QC_PATH_MAX];
+	QcStatus	status = qc_parcel_open(&rc->parcel, &stashed->wal, err);
 
 	qc_assert(stashed->seq >= rc->r->end);
 	if (status == QC_OK)
-		status = restore_make_bundle(rc, pieces, stashed->seq, &whole, err);
-	if (status == QC_OK)
-		status = restore_make_logs(rc, &entry, err);
-	if (status == QC_OK)
-		status = restore_append_pieces(rc, pieces, stashed->seq, err);
-
-	/* Build the bundle again, now with the places that the memory index needs. */
-	if (status == QC_OK)
-		status = restore_make_bundle(rc, pieces, stashed->seq, &whole, err);
-	if (status == QC_OK)
-		status = qc_recover_apply(rc, &whole, err);
+		status = qc_restore_parcel(rc, err);
 	rc->r->restored += status == QC_OK;
+	if (status != QC_OK && err != NULL && err->file[0] == '\0')
+	{
+		qc_stash_path(path, stashed->segment);
+		qc_error_locate(err, path, stashed->position);
+	}
 	return status;
 }
 
@@ -325,8 +300,8 @@ restore_put_void(QcRecovery *rc, QcVoid *range, QcWriter *w, QcError *err)
 	static const uint64_t log = 0;
 	QcDecision	decision = {.timeline = rc->r->timeline};
 	QcDecisionItem items[VOID_DECISIONS];
-	uint32_t	n;
-	QcStatus	status = qc_decisions_ordered(rc, items, VOID_DECISIONS, &n, err);
+	uint32_t	n = 0;
+	QcStatus	status = rc->r->st->replicating || rc->folding ? QC_OK : qc_decisions_ordered(rc, items, VOID_DECISIONS, &n, err);
 
 	if (status != QC_OK)
 		return status;
@@ -344,12 +319,11 @@ restore_put_void(QcRecovery *rc, QcVoid *range, QcWriter *w, QcError *err)
 
 /* Append and apply one void entry for the lost seqs from `first` up to `last` at most. */
 static QcStatus
-restore_void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last, QcError *err)
+restore_void_entry(QcRecovery *rc, uint64_t first, uint64_t last, QcError *err)
 {
 	uint8_t		record[QC_RECORD_HEADER_SIZE + VOID_PAYLOAD];
 	QcVoid		range = {first, last - first + 1};
 	QcWriter	w;
-	QcWhole		whole;
 	QcStatus	status;
 
 	qc_assert(rc->r->end <= first && first <= last);
@@ -360,16 +334,21 @@ restore_void_entry(QcRecovery *rc, Pieces *pieces, uint64_t first, uint64_t last
 	if (status != QC_OK)
 		return status;
 	qc_record_seal_entry(record, w.len, first, 1, restore_epoch_of_gap(rc->r->st), rc->r->st->last_created_at);
-	pieces->count = 0;
-	status = restore_add_piece(pieces, 0, record, (uint32_t) (QC_RECORD_HEADER_SIZE + w.len), 0, err);
+	status = qc_parcel_wrap(&rc->parcel, record, QC_RECORD_HEADER_SIZE + w.len, err);
 	if (status == QC_OK)
-		status = restore_append_pieces(rc, pieces, first, err);
-	if (status == QC_OK)
-		status = restore_make_bundle(rc, pieces, first, &whole, err);
-	if (status == QC_OK)
-		status = qc_recover_apply(rc, &whole, err);
+		status = qc_restore_parcel(rc, err);
 	if (status == QC_OK)
 		rc->r->voided += range.count;
+	return status;
+}
+
+QcStatus
+qc_restore_void(QcRecovery *rc, uint64_t last, QcError *err)
+{
+	QcStatus	status = QC_OK;
+
+	while (status == QC_OK && rc->r->st->seq < last)
+		status = restore_void_entry(rc, rc->r->st->seq + 1, last, err);
 	return status;
 }
 
@@ -394,32 +373,11 @@ restore_find_last(QcRecovery *rc, uint64_t *last, QcError *err)
 		else if (!entry->committed)
 			continue;
 		else if (!rc->r->allow_gap && rc->r->given_seq == 0)
-			return qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, UINT64_MAX,
+			return qc_error_at(err, QC_DAMAGED, QC_STASH_DIRECTORY, UINT64_MAX,
 							   "entry %" PRIu64 " of a committed transaction is missing from the "
 							   "logs and too large for the WAL to carry it", entry->seq);
 	}
 	return QC_OK;
-}
-
-/* Sync all files to which restored or void entries were written. */
-static QcStatus
-restore_sync_written(QcRecovery *rc, QcError *err)
-{
-	QcStatus	status = QC_OK;
-
-	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
-	{
-		QcLogTail  *tail = &rc->logs[i];
-
-		for (uint64_t file = tail->written_first; file != 0 && file <= tail->written_last &&
-			 status == QC_OK; file++)
-		{
-			QcDirtyFile dirty = {tail->log, file};
-
-			status = qc_ring_sync_file(rc->r->files, &dirty, err);
-		}
-	}
-	return status;
 }
 
 /* Advance *at to the stash's next carried entry above the state's seq. Returns it, or NULL. */
@@ -440,7 +398,6 @@ restore_next_carried(const QcRecovery *rc, uint32_t *at)
 QcStatus
 qc_recover_restore(QcRecovery *rc, QcError *err)
 {
-	Pieces		pieces = {0, 0, NULL, NULL};
 	uint32_t	at = 0;
 	uint64_t	last;
 	QcStatus	status = restore_find_last(rc, &last, err);
@@ -451,15 +408,12 @@ qc_recover_restore(QcRecovery *rc, QcError *err)
 		const QcStashEntry *stashed = restore_next_carried(rc, &at);
 		uint64_t	seq = rc->r->st->seq + 1;
 
-		rc->r->changed = true;
 		if (stashed != NULL && stashed->seq == seq)
-			status = restore_entry(rc, &pieces, stashed, err);
+			status = restore_entry(rc, stashed, err);
 		else
-			status = restore_void_entry(rc, &pieces, seq, stashed == NULL ? last : stashed->seq - 1, err);
+			status = qc_restore_void(rc, stashed == NULL ? last : stashed->seq - 1, err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "restore", rc->r->st->seq, last, err);
 	}
-	free(pieces.items);
-	free(pieces.stubs);
-	return status == QC_OK ? restore_sync_written(rc, err) : status;
+	return status == QC_OK ? qc_restore_flush(rc, err) : status;
 }

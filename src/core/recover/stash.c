@@ -18,39 +18,49 @@
 
 #include "core/base/mutant.h"
 #include "core/base/search.h"
+#include "core/dir/following.h"
 
-static QcStatus
-stash_error_at(QcStatus code, uint64_t position, const QcError *why, QcError *err)
+QcStatus
+qc_recover_decode(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, QcError *err)
 {
-	qc_assert(code != QC_OK);
-	return qc_error_at(err, code, QC_STASH_PATH, position, "%s", why->text);
-}
+	QcStatus	status = qc_wal_decode(record->kind, record->body, record->body_len, wal, err);
 
-/* Decode and list an entry's WAL record, unless it belongs to another directory. */
-static QcStatus
-stash_add_entry(QcRecovery *rc, const QcStashRecord *record, QcError *err)
-{
-	QcStash    *stash = &rc->stash;
-	QcStashEntry entry = {.end_lsn = record->end_lsn};
-	QcStatus	status = qc_wal_entry_decode(record->body, record->body_len, &entry.wal, err);
-
-	qc_assert(record->kind == QC_WAL_ENTRY || record->kind == QC_WAL_EPOCH);
-	if (status != QC_OK || entry.wal.directory != rc->r->st->directory_id)
-		return status;
-	entry.seq = entry.wal.seq;
-	status = qc_array_grow(&stash->entries, &stash->cap, stash->count + 1, sizeof(QcStashEntry),
-						   err);
-	if (status == QC_OK)
-		stash->entries[stash->count++] = entry;
-	return status;
+	return status == QC_OK && !wal->solo && wal->directory != rc->r->st->directory_id ? QC_NOTFOUND : status;
 }
 
 /*
- * Find the epoch effect in the entry record, which is the last part of a carried WAL record.
- * Returns QC_DAMAGED unless it agrees with the WAL record's epoch and seq.
+ * List a copy of an entry's WAL record, unless the checkpoint has settled the entry. A follower
+ * needs no list, because it reads the stash again.
  */
 static QcStatus
-stash_find_epoch(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
+stash_add_entry(QcRecovery *rc, const QcStashReader *reader, const QcStashRecord *record, uint64_t seq, QcError *err)
+{
+	QcStash    *stash = &rc->stash;
+	uint64_t	oldest = qc_unsettled_oldest(rc->r->st);
+	QcStashEntry *entry;
+	QcStatus	status;
+
+	qc_assert(record->kind == QC_WAL_ENTRY || record->kind == QC_WAL_EPOCH);
+	if ((rc->r->follows && rc->replicated) || (seq <= rc->r->mark && (oldest == 0 || seq < oldest)))
+		return QC_OK;
+	status = qc_array_grow(&stash->entries, &stash->cap, stash->count + 1, sizeof(QcStashEntry), err);
+	if (status != QC_OK)
+		return status;
+	entry = &stash->entries[stash->count++];
+	*entry = (QcStashEntry)
+	{
+		.seq = seq, .end_lsn = record->end_lsn, .segment = reader->segment, .position = reader->last,
+		.body = malloc(record->body_len)
+	};
+	if (entry->body == NULL)
+		return qc_error_no_memory(err);
+	memcpy(entry->body, record->body, record->body_len);
+	return qc_wal_entry_decode(entry->body, record->body_len, &entry->wal, err);
+}
+
+/* The effect is in the entry record, which is the last part. */
+QcStatus
+qc_recover_epoch_of(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
 {
 	QcReader	parts = wal->parts;
 	uint64_t	log;
@@ -63,7 +73,7 @@ stash_find_epoch(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
 
 	while (qc_wal_part_get(&parts, &log, &bytes, &size, NULL) == QC_OK)
 		continue;
-	if (wal->nparts == 0)
+	if (wal->nparts == 0 || wal->solo)
 		return qc_error_set(err, QC_DAMAGED, "epoch is not carried");
 	status = qc_record_decode(bytes, size, &record, err);
 	if (status == QC_OK && record.kind != QC_KIND_ENTRY)
@@ -81,36 +91,17 @@ stash_find_epoch(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
 	return qc_error_set(err, QC_DAMAGED, "entry begins another epoch than its own");
 }
 
-/* Add an epoch of this directory to the lineage, and list its entry like any other. */
-static QcStatus
-stash_add_epoch(QcRecovery *rc, const QcStashRecord *record, QcError *err)
-{
-	QcWalEntry	wal;
-	QcEpoch		epoch;
-	QcStatus	status = qc_wal_entry_decode(record->body, record->body_len, &wal, err);
-
-	qc_assert(record->kind == QC_WAL_EPOCH);
-	if (status != QC_OK || wal.directory != rc->r->st->directory_id)
-		return status;
-	status = stash_find_epoch(&wal, &epoch, err);
-	if (status == QC_OK)
-		status = qc_lineage_add(rc, &epoch, record->end_lsn, err);
-	if (status != QC_OK || QC_MUTATED(QC_MUTANT_EPOCH_NOT_CARRIED))
-		return status;
-	return stash_add_entry(rc, record, err);
-}
-
 /* Note a barrier of this directory above the mark. It proves that the seqs up to it were used. */
 static QcStatus
-stash_add_barrier(QcRecovery *rc, const QcStashRecord *record, QcError *err)
+stash_add_barrier(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 {
 	QcStash    *stash = &rc->stash;
-	QcWalMark	mark;
-	QcStatus	status = qc_wal_mark_decode(record->body, record->body_len, &mark, err);
+	QcWalMark	mark = {.epoch = wal->epoch, .seq = wal->seq};
+	QcStatus	status;
 
 	qc_assert(stash->nbarriers <= stash->cap_barriers);
-	if (status != QC_OK || mark.directory != rc->r->st->directory_id || mark.seq <= rc->r->mark)
-		return status;
+	if (mark.seq <= rc->r->mark)
+		return QC_OK;
 
 	/* The highest barrier of each epoch is enough, and an epoch's barriers are mostly adjacent. */
 	if (stash->nbarriers > 0 && stash->barriers[stash->nbarriers - 1].epoch == mark.epoch)
@@ -126,70 +117,42 @@ stash_add_barrier(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 	return status;
 }
 
-/* Handle the record at offset `at` according to its kind, if it lies in this server's history. */
-static QcStatus
-stash_take_record(QcRecovery *rc, const QcStashRecord *record, size_t at, QcError *err)
+/* Replicated records are in seq order, so each vouches for all seqs before it. Only an epoch can go back. */
+static void
+stash_note_replicated(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal)
 {
-	const QcRecoverHooks *hooks = &rc->r->hooks;
-	QcError		why;
-	QcStatus	status = QC_OK;
-
-	qc_assert(at < rc->r->stash_len);
-	qc_error_clear(&why);
-	if (!hooks->in_history(hooks->context, record->timeline, record->end_lsn))
-		return QC_OK;
-	if (record->kind == QC_WAL_ENTRY)
-		status = stash_add_entry(rc, record, &why);
-	else if (record->kind == QC_WAL_EPOCH)
-		status = stash_add_epoch(rc, record, &why);
-	else
-		status = stash_add_barrier(rc, record, &why);
-	return status == QC_OK ? QC_OK : stash_error_at(status, at, &why, err);
+	qc_assert(wal->replicated);
+	rc->replicated = true;
+	if (kind == QC_WAL_EPOCH || wal->seq > rc->vouched)
+		rc->vouched = wal->seq;
+	if (kind != QC_WAL_BARRIER)
+		rc->stash.last_entry = wal->seq;
 }
 
-/* Read all records up to the end or a torn tail. Damage is an error unless allow_gap is set. */
+/* Handle a record according to its kind, if it belongs to this directory and this server's history. */
 static QcStatus
-stash_read_records(QcRecovery *rc, QcError *err)
+stash_take_record(QcRecovery *rc, const QcStashReader *reader, const QcStashRecord *record, QcError *err)
 {
-	QcRecover  *r = rc->r;
-	uint64_t	salt;
-	size_t		at = qc_stash_begin(r->stash, r->stash_len, &salt);
-	QcStatus	status = QC_OK;
+	const QcRecoverHooks *hooks = &rc->r->hooks;
+	QcWalEntry	wal;
+	QcEpoch		epoch;
+	QcStatus	status;
 
-	qc_assert(r->stash_len >= QC_STASH_MAGIC_SIZE && rc->stash.count == 0);
-	while (status == QC_OK)
-	{
-		QcStashRecord record;
-		QcError		why;
-		size_t		size;
-
-		qc_error_clear(&why);
-		status = qc_stash_get_salted(r->stash + at, r->stash_len - at, salt, &record, &size, &why);
-		if (status == QC_END)
-			return QC_OK;
-		if (status == QC_VERSION)
-			return stash_error_at(status, at, &why, err);
-		if (status != QC_OK)
-		{
-			size_t		next = qc_stash_damage_end(r->stash, r->stash_len, at, salt);
-
-			if (next == 0)
-				return QC_OK;
-			if (!r->allow_gap)
-				return stash_error_at(QC_DAMAGED, at, &why, err);
-
-			/*
-			 * This may have been an entry's only copy. Skip it, and have the caller keep the file.
-			 */
-			r->stash_damaged = true;
-			at = next;
-			status = QC_OK;
-			continue;
-		}
-		status = stash_take_record(rc, &record, at, err);
-		at += size;
-	}
-	return status;
+	qc_assert(reader->last < reader->at);
+	if (!hooks->in_history(hooks->context, record->timeline, record->end_lsn))
+		return QC_OK;
+	status = qc_recover_decode(rc, record, &wal, err);
+	if (status == QC_OK && record->kind == QC_WAL_EPOCH && (status = qc_recover_epoch_of(&wal, &epoch, err)) == QC_OK)
+		status = qc_lineage_add(rc, &epoch, record->end_lsn, err);
+	if (status != QC_OK)
+		return status == QC_NOTFOUND ? QC_OK : status;
+	if (wal.replicated)
+		stash_note_replicated(rc, record->kind, &wal);
+	if (record->kind == QC_WAL_BARRIER)
+		return stash_add_barrier(rc, &wal, err);
+	if (record->kind == QC_WAL_EPOCH && QC_MUTATED(QC_MUTANT_EPOCH_NOT_CARRIED))
+		return QC_OK;
+	return stash_add_entry(rc, reader, record, wal.seq, err);
 }
 
 /* By seq, the highest LSN first. */
@@ -227,6 +190,7 @@ stash_filter_entries(QcRecovery *rc, QcError *err)
 	for (uint32_t i = 0; i < stash->count; i++)
 	{
 		QcStashEntry *entry = &stash->entries[i];
+		QcStashEntry dropped;
 
 		if ((entry->seq >= rc->r->end ? !qc_epochs_live(&rc->epochs, entry->wal.epoch, entry->seq) :
 			 qc_epochs_ended(&rc->epochs, entry->wal.epoch, entry->seq)) ||
@@ -242,32 +206,48 @@ stash_filter_entries(QcRecovery *rc, QcError *err)
 				return status;
 		}
 		rc->live_stash |= entry->seq >= rc->r->end;
+		dropped = stash->entries[kept];
 		stash->entries[kept++] = *entry;
+		*entry = dropped;
 	}
-	stash->count = kept;
+	while (stash->count > kept)
+		free(stash->entries[--stash->count].body);
 	return QC_OK;
 }
 
+/* A damaged record may have been an entry's only copy, so only allow_gap permits skipping it. */
 QcStatus
 qc_recover_read_stash(QcRecovery *rc, QcError *err)
 {
-	const QcRecover *r = rc->r;
-	uint64_t	salt;
-	QcStatus	status;
+	QcRecover  *r = rc->r;
+	QcStashReader reader = {.io = r->stash};
+	QcStatus	status = r->stash == NULL ? QC_END : QC_OK;
 
-	/* A stash that did not get as far as its magic holds nothing. */
-	if (r->stash == NULL || r->stash_len < QC_STASH_MAGIC_SIZE)
-		return qc_lineage_check_mark(rc, err);
-	if (qc_stash_begin(r->stash, r->stash_len, &salt) == 0)
+	qc_assert(rc->stash.count == 0);
+	rc->replicated = r->st->replicating;
+	rc->vouched = r->vouched;
+	rc->scanned_lsn = r->redo_end;
+	while (status == QC_OK)
 	{
-		if (r->stash_len < QC_STASH_BEGIN_SIZE)
-			return qc_lineage_check_mark(rc, err);
-		if (!r->allow_gap)
-			return qc_error_at(err, QC_DAMAGED, QC_STASH_PATH, 0, "file does not begin as a stash");
-		rc->r->stash_damaged = true;
+		QcStashRecord record;
+
+		status = qc_stash_next(&reader, r->in_recovery ? r->redo_end : UINT64_MAX, &record, err);
+		if (status == QC_OK && (status = stash_take_record(rc, &reader, &record, err)) != QC_OK)
+			qc_error_locate(err, reader.path, reader.last);
+		if (qc_recover_gives_up(rc, status) || status == QC_OK)
+			status = qc_recover_tick(rc, rc->phase, 0, 0, err);
 	}
-	status = stash_read_records(rc, err);
-	return status == QC_OK ? qc_lineage_check_mark(rc, err) : status;
+	free(reader.bytes);
+	return status == QC_END ? qc_lineage_check_mark(rc, err) : status;
+}
+
+bool
+qc_recover_gives_up(QcRecovery *rc, QcStatus status)
+{
+	bool		skip = rc->r->allow_gap && (status == QC_DAMAGED || (status == QC_VERSION && rc->r->follows));
+
+	rc->r->stash_damaged |= skip;
+	return skip;
 }
 
 QcStatus
@@ -283,7 +263,9 @@ qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 		if (mark->seq > rc->stash.told && qc_epochs_live(&rc->epochs, mark->epoch, mark->seq))
 			rc->stash.told = mark->seq;
 	}
-	return status == QC_OK ? stash_filter_entries(rc, err) : status;
+	if (status == QC_OK && rc->following && rc->vouched != rc->r->vouched)
+		status = qc_following_write(rc->r->files->io, rc->vouched, err);
+	return status == QC_OK && !rc->following ? stash_filter_entries(rc, err) : status;
 }
 
 const QcStashEntry *

@@ -43,6 +43,13 @@
 #define QLOG_PROC_NUMBER()	(MyProc->pgprocno)
 #endif
 
+/* The local part of this process's virtual transaction id. */
+#if PG_VERSION_NUM >= 170000
+#define QLOG_MY_LXID		(MyProc->vxid.lxid)
+#else
+#define QLOG_MY_LXID		(MyProc->lxid)
+#endif
+
 /* No particular backend, for SendProcSignal. */
 #if PG_VERSION_NUM >= 170000
 #define QLOG_NO_BACKEND		INVALID_PROC_NUMBER

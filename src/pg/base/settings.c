@@ -59,7 +59,6 @@ int			qlog_snapshot_interval = 300;
 int			qlog_sweep_naptime = 60;
 int			qlog_state_memory = 256 * MB_IN_KB;
 int			qlog_sync_method = QLOG_SYNC_AUTO;
-int			qlog_wal_carry = QLOG_WAL_CARRY_JOINT;
 int			qlog_wal_payload_limit = 8192;
 
 static const struct config_enum_entry layout_options[] = {
@@ -79,12 +78,6 @@ static const struct config_enum_entry sync_method_options[] = {
 	{"auto", QLOG_SYNC_AUTO, false},
 	{"files", QLOG_SYNC_FILES, false},
 	{"syncfs", QLOG_SYNC_SYNCFS, false},
-	{NULL, 0, false}
-};
-
-static const struct config_enum_entry wal_carry_options[] = {
-	{"joint", QLOG_WAL_CARRY_JOINT, false},
-	{"all", QLOG_WAL_CARRY_ALL, false},
 	{NULL, 0, false}
 };
 
@@ -213,9 +206,7 @@ static const EnumSetting enums[] = {
 	{"qlog.directory_layout", "Layout of the log directories, fixed when the data directory is made.",
 	&qlog_directory_layout, layout_options, PGC_POSTMASTER, NULL},
 	{"qlog.sync_method", "How log files are synced: one by one, or with the whole file system.",
-	&qlog_sync_method, sync_method_options, PGC_SIGHUP, setting_check_sync_method},
-	{"qlog.wal_carry", "Transactions whose queue work travels in the WAL.",
-	&qlog_wal_carry, wal_carry_options, PGC_SUSET, NULL}
+	&qlog_sync_method, sync_method_options, PGC_SIGHUP, setting_check_sync_method}
 };
 
 /* Can a setting with this context be defined now? PGC_POSTMASTER requires preloading. */

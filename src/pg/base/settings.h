@@ -9,12 +9,6 @@
 
 #include "core/dir/site.h"
 
-typedef enum QlogWalCarry
-{
-	QLOG_WAL_CARRY_JOINT,
-	QLOG_WAL_CARRY_ALL
-} QlogWalCarry;
-
 typedef enum QlogSyncMethod
 {
 	QLOG_SYNC_AUTO,				/* each file, or syncfs from 16 dirty logs on where it is reliable */
@@ -62,7 +56,6 @@ extern int	qlog_sweep_naptime; /* s */
 extern int	qlog_state_memory;	/* kB */
 extern int	qlog_sync_method;	/* QlogSyncMethod */
 extern int	qlog_retention_naptime; /* ms */
-extern int	qlog_wal_carry;		/* QlogWalCarry */
 extern int	qlog_wal_payload_limit; /* bytes */
 
 /* The part of max_worker_processes that qlog leaves to others, if it gets as many itself. */

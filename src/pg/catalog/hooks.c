@@ -24,6 +24,7 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
+#include "pg/commit/replication.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
@@ -185,7 +186,13 @@ hook_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void
 	if (previous_hook != NULL)
 		previous_hook(access, class, object, sub, arg);
 	if (access == OAT_FUNCTION_EXECUTE && object == F_PG_BACKUP_START)
+		{
+		qlog_replication_demand("a base backup");
 		qlog_backup_session();
+	}
+	if (access == OAT_FUNCTION_EXECUTE && (object == F_PG_CREATE_PHYSICAL_REPLICATION_SLOT || object == F_PG_CREATE_LOGICAL_REPLICATION_SLOT) &&
+		(superuser() || has_rolreplication(GetUserId())))
+		qlog_replication_demand("a replication slot");
 	if (access == OAT_POST_CREATE && class == ExtensionRelationId && !IsBinaryUpgrade && qlog_is_extension(object))
 		hook_create_extension();
 	if (access != OAT_DROP || IsBinaryUpgrade)

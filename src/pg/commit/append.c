@@ -10,48 +10,15 @@
 #include "miscadmin.h"
 #include "storage/ipc.h"
 
-#include "pg/base/orphan.h"
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/commit/carry.h"
 #include "pg/commit/dependency.h"
+#include "pg/commit/entry.h"
 #include "pg/commit/flush.h"
-#include "pg/commit/room.h"
-#include "pg/shared/open_files.h"
-
-/* The newest entry of this process. */
-static uint64 last_seq;
-
-void
-qlog_append_flush_if_leaving(void)
-{
-	if (pg_atomic_read_u32(&qlog_shared->leaving) != 0 && qc_ring_durable(qlog_ring) < last_seq)
-		qlog_flush(last_seq);
-}
-
-static void
-append_flush_at_exit(int code, Datum arg)
-{
-	(void) code;
-	(void) arg;
-	qlog_append_flush_if_leaving();
-}
-
-/*
- * Before its first entry a process provides for its own exit and for the death of the postmaster.
- */
-static void
-append_register(void)
-{
-	static bool registered = false;
-
-	if (registered)
-		return;
-	registered = true;
-	before_shmem_exit(append_flush_at_exit, 0);
-	qlog_orphan_watch();
-}
+#include "pg/commit/guard.h"
 
 /* QcAlloc over a memory context. */
 static void *
@@ -67,41 +34,18 @@ qlog_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64 xid, uint16 f
 						 CurrentMemoryContext, err);
 }
 
-/*
- * Ask for the plan's credit until it is granted or refused. If a log or the ring lacks room, make
- * room without the state lock and ask again. A plan that adds nothing to the queues may draw on
- * the disk reserve.
- *
- * On QC_OK the state lock is held and the ring has room for the entry.  Otherwise nothing is held.
- */
+/* Is this process the guard of the entry that it has sequenced? */
+static bool own_guard;
+
+/* Take the plan's credit, after everything that it would need in the WAL. Returns as qlog_entry_credit. */
 static QcStatus
 append_credit(QcPlan *plan, QcError *err)
 {
-	Assert(!plan->credited && plan->seq == 0);
-	Assert(!qlog_holds_state());
-	append_register();
-	for (;;)
-	{
-		QcLack		lack;
-		QcExtend	extend;
-		QcStatus	status;
+	QcStatus	status;
 
-		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state();
-		status = qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), &lack, &extend,
-								err);
-		if (status == QC_OK)
-			return QC_OK;
-		qlog_unlock_state();
-		if (status != QC_BUSY)
-			return status;
-		if (lack == QC_LACK_LOG)
-			status = qlog_extend(&extend, !plan->grows, err);
-		else
-			status = qlog_write_noerror(qlog_newest_seq(), err) ? QC_OK : err->code;
-		if (status != QC_OK)
-			return status;
-	}
+	qlog_guard_provide();
+	status = qlog_carry_prepare(plan, err);
+	return status == QC_OK ? qlog_entry_credit(plan, err) : status;
 }
 
 QcStatus
@@ -146,67 +90,50 @@ qlog_append_prepare(QcPlan *plan)
 		qlog_report(ERROR, &err, "could not log queue work");
 }
 
-/* A credit includes no room in the ring, so write the ring out until the entry fits. */
 void
 qlog_append_resume(const QcPlan *plan)
 {
-	Assert(plan->credited);
-	START_CRIT_SECTION();
-	qc_plan_touch(qlog_ring, plan);
-	qlog_lock_state();
-	while (!qc_plan_has_room(qlog_ring, plan))
-	{
-		uint64		seq = qlog_state->seq;
-		QcError		err;
-
-		qlog_unlock_state();
-		qc_error_clear(&err);
-		if (!qlog_write_noerror(seq, &err))
-			qlog_report(PANIC, &err, "could not write to the log");
-		qlog_lock_state();
-	}
+	qlog_guard_provide();
+	qlog_entry_resume(plan);
 }
 
 void
 qlog_append_cancel(QcPlan *plan)
 {
-	if (!plan->credited)
-		return;
-	qlog_lock_state();
-	qc_plan_uncredit(qlog_state, plan);
-	qlog_unlock_state();
+	qlog_entry_cancel(plan);
+	qlog_carry_forget(plan);
 }
 
 void
 qlog_append_sequence(QcPlan *plan)
 {
-	Assert(CritSectionCount > 0 && qlog_holds_state_exclusive());
-	qc_plan_sequence(qlog_state, qlog_ring, plan, qlog_segment_bytes(), qlog_now(),
-					 qlog_monotonic());
+	qlog_entry_sequence(plan);
+	if (plan->travels)
+		qlog_carry_take_ticket();
+	if (plan->travels || plan->flags != 0)
+		own_guard = qlog_guard_cover(plan);
 }
 
 /*
- * Copy a sequenced entry into the ring, or a big one straight into the files. Runs in a critical
- * section, without the state lock.
+ * Fill a sequenced entry, and insert its WAL record if it has one. An entry that travels enters the
+ * WAL first, so that no copy of the logs is ahead of the WAL that comes with it. A referenced entry
+ * must be durable before the record that refers to it.
  */
 static void
 append_fill(QcPlan *plan)
 {
-	QcError		err;
-
-	Assert(CritSectionCount > 0 && !qlog_holds_state());
-	qc_error_clear(&err);
-	QLOG_STOP("after-reserve");
-	if (qc_plan_fill(qlog_state, qlog_ring, plan, qlog_files(), &err) != QC_OK)
-		qlog_report(PANIC, &err, "could not write to the log");
-	qlog_filled();
-	QLOG_STOP("after-fill");
-	last_seq = plan->seq;
-
-	/* The checkpointer worker rests while nothing is logged. */
-	if (pg_atomic_read_u32(&qlog_shared->resting) != 0 &&
-		pg_atomic_exchange_u32(&qlog_shared->resting, 0) != 0)
-		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+	if (plan->travels)
+		qlog_carry_in_turn(plan);
+	qlog_entry_fill(plan);
+	if (plan->flags & QC_ENTRY_REFERENCED)
+		qlog_flush(plan->seq);
+	if (!plan->travels && plan->flags != 0)
+		qlog_carry_now(plan);
+	if (plan->travels || plan->flags != 0)
+	{
+		QLOG_STOP("after-wal-insert");
+		qlog_guard_inserted(plan, own_guard);
+	}
 }
 
 /*
@@ -228,6 +155,7 @@ append_end(QcPlan *plan, bool dependent)
 		append_fill(plan);
 	}
 	END_CRIT_SECTION();
+	qlog_carry_forget(plan);
 	return plan->seq;
 }
 
@@ -272,11 +200,25 @@ void
 qlog_settle_queue_only(const QcPlan *plan, bool sync)
 {
 	Assert(plan->xid == 0 && plan->unsettled != 0);
-	if (sync && qlog_flush_settling(plan->seq, plan->unsettled))
+	if (sync && plan->travels)
+	{
+		/* Its answers may rest on asynchronous pushes that only our log has. */
+		if (plan->needs.nitems > 0)
+			qlog_dependency_flush_log();
+		qlog_carry_await();
+	}
+	else if (sync && qlog_flush_settling(plan->seq, plan->unsettled))
 		return;
 	qlog_lock_state();
 	if (!sync)
 		qlog_dependency_visible_loose(plan->seq);
 	qc_settle(qlog_state, QC_AT(qlog_state, QcUnsettled, plan->unsettled), true, 0, qlog_monotonic());
 	qlog_unlock_state();
+}
+
+void
+qlog_append_flush(uint64 seq)
+{
+	qlog_flush(seq);
+	qlog_carry_await();
 }

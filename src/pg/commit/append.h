@@ -17,6 +17,9 @@
  * 3. Through the WAL, for an entry on which joint transactions may depend: qlog_commit_in_wal.
  * 4. With the transaction: qlog_commit_pre, then qlog_commit_event or qlog_commit_abort.
  *
+ * In all four ways, an entry that turns out to travel (core/state/travel.h) gets its WAL record
+ * before qlog_append_end returns. carry.h has the functions that wait for it.
+ *
  * Between begin (or resume) and end the caller holds the state lock and is in a critical section:
  * it must not allocate, wait or raise. Before sequencing it may encode the effects of a small
  * plan; afterwards it sees the state with the effects applied.
@@ -86,7 +89,7 @@ extern void qlog_settle(QcRef unsettled, bool committed, uint64 lsn);
 /* Settle a queue-only entry as committed; if sync is set, make it durable first.  Never raises. */
 extern void qlog_settle_queue_only(const QcPlan *plan, bool sync);
 
-/* Flush the entries of an exiting process if the checkpointer has gone. Never raises. */
-extern void qlog_append_flush_if_leaving(void);
+/* Make an entry of this process durable: in our log and, if it travels, on the standbys. Never raises. */
+extern void qlog_append_flush(uint64 seq);
 
 #endif							/* QLOG_COMMIT_APPEND_H */

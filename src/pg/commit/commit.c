@@ -14,68 +14,32 @@
 
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
+#include "pg/commit/decisions.h"
 #include "pg/commit/flush.h"
-#include "pg/base/times.h"
 #include "pg/commit/guard.h"
-#include "pg/commit/rmgr.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/disk.h"
-#include "pg/shared/open_files.h"
 
 #include "core/commit/order.h"
 
 #define AHEAD_FLIGHTS 500		/* freed per hold of the state lock */
 
-/* Allocate the body of the plan's WAL record, while an error is still possible. */
-static uint8 *
-commit_wal_body(const QcPlan *plan, uint64 *len)
-{
-	*len = qc_plan_wal_size(plan);
-	if (*len > MaxAllocHugeSize || *len > UINT32_MAX)
-		ereport(ERROR,
-				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("queue work of the transaction is too large for the WAL")));
-	return MemoryContextAllocHuge(CurrentMemoryContext, *len);
-}
-
 /*
- * Credit, sequence and fill an entry, and insert its WAL record. The caller has called
- * qlog_guard_prepare and holds no lock. A referenced entry is flushed first, because it must be
- * durable before the record that refers to it.
- *
+ * Append an entry that has a WAL record. The caller has called qlog_guard_prepare and holds no lock.
  * `check` may be NULL. It runs under the state lock; if it objects, the result is QC_OK and
  * plan->seq stays 0.
  */
 static QcStatus
 commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
 {
-	uint64		len;
-	uint8	   *body = commit_wal_body(plan, &len);
-	QcWriter	w;
 	QcStatus	status = qlog_append_try_begin(plan, err);
 
-	if (status == QC_OK && (check == NULL || check(context)))
-	{
-		bool		own = qlog_guard_sequence_locked(plan);
-
-		/* Guards wait for a sequenced entry's WAL record, so the critical section goes on. */
-		START_CRIT_SECTION();
-		(void) qlog_append_end(plan);
-		if (plan->flags & QC_ENTRY_REFERENCED)
-			qlog_flush(plan->seq);
-		QLOG_STOP("before-wal-insert");
-		qc_writer_init(&w, body, len);
-		qc_plan_wal_put(qlog_state, plan, &w);
-		Assert(!w.full && w.len == len);
-		(void) qlog_wal_entry(QC_WAL_ENTRY, body, (uint32) len);
-		QLOG_STOP("after-wal-insert");
-		qlog_guard_inserted(plan, own);
-		END_CRIT_SECTION();
-	}
-	else if (status == QC_OK)
-		(void) qlog_append_end(plan);
-	pfree(body);
-	return status;
+	if (status != QC_OK)
+		return status;
+	if (check == NULL || check(context))
+		qlog_append_sequence(plan);
+	(void) qlog_append_end(plan);
+	return QC_OK;
 }
 
 /*
@@ -89,7 +53,7 @@ commit_suits_backup(void *context)
 	const QcPlan *plan = context;
 
 	Assert(qlog_holds_state_exclusive());
-	return (plan->flags & QC_ENTRY_REFERENCED) == 0 || !qlog_backup_runs();
+	return (plan->flags & QC_ENTRY_REFERENCED) == 0 || !(qlog_backup_runs() || qc_plan_would_travel(qlog_state, plan));
 }
 
 /*
@@ -111,7 +75,7 @@ commit_refuse_if_full(const QcPlan *plan)
 }
 
 /*
- * An entry that was to be referenced is carried instead if a base backup turns out to be running.
+ * An entry that was to be referenced is carried instead if it travels, or if a base backup is running.
  */
 void
 qlog_commit_in_wal(QcPlan *plan)
@@ -132,24 +96,16 @@ qlog_commit_in_wal(QcPlan *plan)
 		qlog_report(ERROR, &err, "could not commit queue work");
 }
 
-/* This process may have to be its own guard, and the delay flag works only inside a transaction. */
 QcStatus
 qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *context, QcError *err)
 {
-	MemoryContext caller = CurrentMemoryContext;
-	QcStatus	status;
+	QcStatus	status = qlog_guard_try_prepare(err);
 
 	Assert(plan->xid == 0 && (plan->flags & QC_ENTRY_CARRIED));
-	status = qlog_guard_try_prepare(err);
-	if (status != QC_OK)
-		return status;
-	StartTransactionCommand();
-	MemoryContextSwitchTo(caller);
-	status = commit_append(plan, check, context, err);
+	if (status == QC_OK)
+		status = commit_append(plan, check, context, err);
 	if (status == QC_OK && plan->seq != 0 && !plan->immediate)
 		qlog_settle(plan->unsettled, true, 0);
-	CommitTransactionCommand();
-	MemoryContextSwitchTo(caller);
 	return status;
 }
 

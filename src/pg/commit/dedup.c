@@ -15,6 +15,7 @@
 #include "utils/wait_event.h"
 
 #include "pg/base/settings.h"
+#include "pg/commit/carry.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/flush.h"
 #include "pg/shared/shmem.h"
@@ -89,12 +90,13 @@ dedup_count_duplicate(uint64 queue_id)
 	qc_dirty_queue(qlog_state, queue);
 }
 
-/* Make the entry of a visible twin durable: in our log and, if it is joint, in the WAL. */
+/* Make the entry of a visible twin durable: in our log and, if it has a record, in the WAL and on the standbys. */
 static void
 dedup_flush_twin(uint64 seq)
 {
 	qlog_flush(seq);
 	qlog_dependency_flush();
+	qlog_carry_await_all();
 }
 
 bool

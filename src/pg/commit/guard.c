@@ -16,9 +16,8 @@
 #include "pg/base/orphan.h"
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
-#include "pg/commit/append.h"
-#include "pg/commit/commit.h"
-#include "pg/commit/dependency.h"
+#include "pg/commit/carry.h"
+#include "pg/commit/entry.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/rmgr.h"
 
@@ -56,6 +55,7 @@ qlog_confirm_credit(QlogConfirm *confirm, uint32 decisions, QcError *err)
 {
 	QcDecision	decision = {0};
 	QcConfirm	fixed = {0};
+	QcStatus	status;
 
 	if (confirm->small.plan.credited)
 		return QC_OK;
@@ -67,13 +67,16 @@ qlog_confirm_credit(QlogConfirm *confirm, uint32 decisions, QcError *err)
 		confirm->buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(confirm->effect_max));
 	}
 	qc_plan_small(&confirm->small, confirm->buffer, confirm->effect_max);
-	return qlog_append_try_prepare(&confirm->small.plan, err);
+	status = qlog_entry_credit(&confirm->small.plan, err);
+	if (status == QC_OK)
+		qlog_unlock_state();
+	return status;
 }
 
 void
 qlog_confirm_release(QlogConfirm *confirm)
 {
-	qlog_append_cancel(&confirm->small.plan);
+	qlog_entry_cancel(&confirm->small.plan);
 }
 
 /* Does any process still have to insert the WAL record of an entry up to seq? Needs no lock. */
@@ -111,15 +114,23 @@ qlog_guard_wait_inserted(uint64 seq)
 	qlog_orphan_waiting = 0;
 }
 
+static XLogRecPtr
+guard_insert_barrier(uint64 seq)
+{
+	QcWalMark	mark = {.directory = qlog_state->directory_id, .epoch = qc_epoch(qlog_state), .seq = seq,
+	.replicated = qlog_state->replicating, .previous = qlog_carry_last_seq()};
+
+	return qlog_wal_barrier(&mark);
+}
+
 XLogRecPtr
 qlog_guard_barrier(uint64 seq)
 {
-	QcWalMark	mark = {.directory = qlog_state->directory_id, .epoch = qc_epoch(qlog_state), .seq = seq};
 	XLogRecPtr	lsn;
 
 	Assert(!qlog_holds_state());
 	QLOG_STOP("guard-before-barrier");
-	lsn = qlog_wal_barrier(&mark);
+	lsn = guard_insert_barrier(seq);
 	XLogFlush(lsn);
 	qlog_lock_state();
 	if (seq > qlog_shared->barrier_seq)
@@ -127,6 +138,16 @@ qlog_guard_barrier(uint64 seq)
 	qlog_unlock_state();
 	QLOG_STOP("guard-after-barrier");
 	return lsn;
+}
+
+void
+qlog_guard_announce(uint64 seq)
+{
+	Assert(seq <= qc_ring_durable(qlog_ring));
+	if (seq <= qlog_shared->barrier_seq)
+		return;
+	qlog_guard_wait_inserted(seq);
+	(void) qlog_guard_barrier(seq);
 }
 
 /*
@@ -141,11 +162,11 @@ guard_sequence_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 
 	uint32		n = 0;
 
 	Assert(qlog_holds_state_exclusive());
-	if (decisions > 0)
+	if (decisions > 0 && !qlog_state->replicating)
 		n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, lsn, decisions, &w);
 	qc_effect_put(&w, QC_EFFECT_CONFIRM, &fixed, 0);
 	qc_plan_small_done(&confirm->small, &w, n > 0 ? 2 : 1);
-	qlog_append_sequence(&confirm->small.plan);
+	qlog_entry_sequence(&confirm->small.plan);
 	return n;
 }
 
@@ -155,64 +176,22 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 	QcPlan	   *plan = &confirm->small.plan;
 	uint32		n;
 
-	qlog_append_resume(plan);
+	qlog_entry_resume(plan);
 	n = guard_sequence_confirm(confirm, seq, lsn, decisions);
-	(void) qlog_append_end(plan);
+	qlog_unlock_state();
+	qlog_entry_fill(plan);
+	END_CRIT_SECTION();
 	qlog_flush(plan->seq);
+
+	/* On a quiet server, tell the standbys of the confirm's own seq, so that they stand where we do. */
+	if (qlog_state->replicating && plan->seq == seq + 1)
+		XLogSetAsyncXactLSN(guard_insert_barrier(plan->seq));
 	qlog_lock_state();
 	if (seq > qlog_shared->confirmed_durable)
 		qlog_shared->confirmed_durable = seq;
 	qlog_unlock_state();
 	QLOG_STOP("guard-after-confirm");
 	return n;
-}
-
-QcStatus
-qlog_decisions_log(bool all, QcError *err)
-{
-	static uint8 *buffer = NULL;
-	QcDecision	decision = {0};
-	size_t		size = qc_effect_size(QC_EFFECT_DECISION, &decision, QLOG_DECISIONS_MAX);
-	QcStatus	status;
-	uint32		n;
-
-	if (buffer == NULL)
-		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(size));
-	pg_atomic_write_u32(&qlog_shared->decisions_called, 0);
-
-	/* A decision may be logged only after its commit record is flushed. */
-	qlog_dependency_flush_wal();
-	do
-	{
-		QcSmallPlan small;
-		QcWriter	w;
-
-		qc_plan_small(&small, buffer, size);
-		status = qlog_append_try_begin(&small.plan, err);
-		if (status != QC_OK)
-			break;
-		w = qc_plan_small_writer(&small);
-		n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
-								   QLOG_DECISIONS_MAX, &w);
-		if (n > 0)
-		{
-			qc_plan_small_done(&small, &w, 1);
-			qlog_append_sequence(&small.plan);
-		}
-		(void) qlog_append_end(&small.plan);
-	} while (all && n == QLOG_DECISIONS_MAX);
-	return status;
-}
-
-void
-qlog_decisions_help(void)
-{
-	QcError		err;
-
-	/* Errors are ignored: if the commit lacks room too, it reports that itself. */
-	qc_error_clear(&err);
-	if (*(volatile uint32 *) &qlog_state->ndecided >= QLOG_DECISIONS_HELP)
-		(void) qlog_decisions_log(false, &err);
 }
 
 /*
@@ -251,6 +230,18 @@ guard_release_own_at_exit(int code, Datum arg)
 	qlog_confirm_release(&own_confirm);
 }
 
+/* Take that credit. It is given back only after the rollback of an exiting session, which may need it. */
+static QcStatus
+guard_credit_own(QcError *err)
+{
+	static bool registered = false;
+
+	if (!registered)
+		on_shmem_exit(guard_release_own_at_exit, 0);
+	registered = true;
+	return qlog_confirm_credit(&own_confirm, QLOG_DECISIONS_OWN, err);
+}
+
 /*
  * A backend learns whether a guard's flag is set only as it sequences its entry, and by then
  * nothing may fail. So every backend with joint work holds the credit for a confirm of its own.
@@ -258,19 +249,20 @@ guard_release_own_at_exit(int code, Datum arg)
 QcStatus
 qlog_guard_try_prepare(QcError *err)
 {
-	static bool registered = false;
-	QcStatus	status;
-
 	if (pg_atomic_read_u32(&qlog_shared->confirm_short) != 0)
 		return qc_error_set(err, QC_NOSPACE,
 							"the log has no room for the records that allow PostgreSQL to complete its checkpoints");
-	status = qlog_confirm_credit(&own_confirm, QLOG_DECISIONS_OWN, err);
-	if (status == QC_OK && !registered)
-	{
-		registered = true;
-		before_shmem_exit(guard_release_own_at_exit, 0);
-	}
-	return status;
+	return guard_credit_own(err);
+}
+
+/* Only a joint entry cannot do without a confirm, and that has passed qlog_guard_prepare. */
+void
+qlog_guard_provide(void)
+{
+	QcError		ignored;
+
+	if (qlog_state->replicating && !own_confirm.small.plan.credited)
+		(void) guard_credit_own(&ignored);
 }
 
 void
@@ -284,17 +276,18 @@ qlog_guard_prepare(void)
 }
 
 bool
-qlog_guard_sequence_locked(QcPlan *plan)
+qlog_guard_cover(const QcPlan *plan)
 {
 	bool		own = qlog_shared->nguards == 0;
 
-	Assert(own_confirm.small.plan.credited);
+	Assert(plan->xid == 0 || own_confirm.small.plan.credited);
 	Assert(qlog_holds_state_exclusive());
 	if (own)
 		qlog_guard_flag(true);
-	qlog_append_sequence(plan);
 	pg_atomic_write_u64(&inserting[QLOG_PROC_NUMBER()], plan->seq);
 	qlog_shared->joint_seq = plan->seq;
+	if (plan->travels)
+		qlog_shared->travelled_at = plan->created_at;
 	return own;
 }
 
@@ -315,7 +308,10 @@ qlog_guard_inserted(QcPlan *plan, bool own)
 	 */
 	qlog_guard_wait_inserted(plan->seq);
 	lsn = qlog_guard_barrier(plan->seq);
-	(void) qlog_guard_confirm(&own_confirm, plan->seq, lsn, QLOG_DECISIONS_OWN);
+	if (own_confirm.small.plan.credited)
+		(void) qlog_guard_confirm(&own_confirm, plan->seq, lsn, QLOG_DECISIONS_OWN);
+	else
+		qlog_flush(plan->seq);
 	qlog_lock_state();
 	qlog_guard_flag(false);
 	qlog_unlock_state();

@@ -10,7 +10,7 @@
  * A joint commit that finds no guard's flag set acts as its own guard. Its flag does not count in
  * QlogShared.nguards, because its cycle does not cover later entries.
  *
- * The callers are commit.c and pg/worker/guard.c.
+ * The callers are append.c, commit.c and pg/worker/guard.c.
  */
 #ifndef QLOG_COMMIT_GUARD_H
 #define QLOG_COMMIT_GUARD_H
@@ -58,15 +58,18 @@ extern void qlog_guard_prepare(void);
 /* The same for workers, returning the error. */
 extern QcStatus qlog_guard_try_prepare(QcError *err);
 
+/* On a replicating server any entry may travel. Take the same credit if there is room. Hold no lock. */
+extern void qlog_guard_provide(void);
+
 /*
- * Sequence the plan and announce its pending WAL record. If no guard's flag is set, set this
+ * Announce the pending WAL record of a plan that was just sequenced. If no guard's flag is set, set this
  * process's flag and return true. The caller holds the state lock exclusively, in a critical
  * section.
  */
-extern bool qlog_guard_sequence_locked(QcPlan *plan);
+extern bool qlog_guard_cover(const QcPlan *plan);
 
 /*
- * Announce that the WAL record is inserted. `own` is the result of qlog_guard_sequence_locked; if
+ * Announce that the WAL record is inserted. `own` is the result of qlog_guard_cover; if
  * it is true, also write a barrier and a confirm, and clear the flag. Runs in a critical section,
  * without the state lock.
  */
@@ -76,15 +79,6 @@ extern void qlog_guard_inserted(QcPlan *plan, bool own);
 extern void qlog_guard_wake(void);
 
 /*
- * Log the waiting decisions, either all or one batch, without a confirm. Stops with an error
- * status if the log has no room. Takes the state lock.
- */
-extern QcStatus qlog_decisions_log(bool all, QcError *err);
-
-/* Before a joint commit, log one batch if too many decisions are waiting. Hold no lock. */
-extern void qlog_decisions_help(void);
-
-/*
  * Wait until the WAL records of all entries up to seq are inserted, as a barrier requires. Hold no
  * lock. Not interruptible.
  */
@@ -92,6 +86,9 @@ extern void qlog_guard_wait_inserted(uint64 seq);
 
 /* Insert a barrier for everything up to seq and flush the WAL through it; returns its end. */
 extern XLogRecPtr qlog_guard_barrier(uint64 seq);
+
+/* Make sure that a flushed barrier covers this seq, which is durable in our log. Hold no lock. */
+extern void qlog_guard_announce(uint64 seq);
 
 /*
  * Use the credit to log a confirm up to seq, with at most `decisions` decisions whose commit

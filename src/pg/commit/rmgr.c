@@ -2,7 +2,7 @@
  * rmgr.c
  *		qlog's resource manager.
  *
- * Redo decodes nothing and decides nothing: it copies every record into the stash, from where
+ * Redo decides nothing: it copies every record into the stash, from where
  * recovery of our own log takes it. There is no rm_decode, so logical decoding never sees our
  * records.
  */
@@ -90,6 +90,7 @@ static const RmgrData rmgr = {
 	.rm_redo = rmgr_redo,
 	.rm_desc = rmgr_describe,
 	.rm_identify = rmgr_identify,
+	.rm_startup = qlog_stash_begin,
 	.rm_cleanup = rmgr_cleanup
 };
 
@@ -110,7 +111,7 @@ qlog_wal_entry(QcWalKind kind, const uint8 *body, uint32 len)
 XLogRecPtr
 qlog_wal_barrier(const QcWalMark *mark)
 {
-	uint8		body[QC_WALREC_MARK_SIZE];
+	uint8		body[QC_WALREC_MARK_SIZE + QC_WALREC_PREVIOUS_SIZE];
 	QcWriter	w;
 
 	qc_writer_init(&w, body, sizeof(body));

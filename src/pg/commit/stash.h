@@ -1,10 +1,10 @@
 /*
  * stash.h
- *		The stash: the file into which redo copies our WAL records (core/format/walrec.h).
+ *		Redo's side of the stash (core/dir/stash_segments.h).
  *
- * Only the startup process writes it, through rmgr.c, and only our recovery removes it. The first
- * record opens the file and cuts off a torn tail. A failure to write or sync is FATAL and ends the
- * server's recovery, because going on would lose committed messages.
+ * Only the startup process writes the stash, through rmgr.c. Redo never fails because of a
+ * record's content. A failure to write or sync is FATAL and ends the server's recovery, because
+ * going on would lose committed messages.
  */
 #ifndef QLOG_COMMIT_STASH_H
 #define QLOG_COMMIT_STASH_H
@@ -13,7 +13,13 @@
 
 #include "core/format/walrec.h"
 
-/* Append a record.	Startup process. */
+/* In the postmaster: if a signal file asks for archive recovery, mark the directory as a standby's. */
+extern void qlog_stash_mark_standby(void);
+
+/* Cut the stash back to the point from which redo begins. */
+extern void qlog_stash_begin(void);
+
+/* Append a record, and publish it to the follower. */
 extern void qlog_stash_append(const QcStashRecord *record);
 
 /* Make the appended records durable. */

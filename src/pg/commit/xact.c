@@ -16,9 +16,11 @@
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
 #include "pg/base/times.h"
+#include "pg/commit/carry.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/dedup.h"
 #include "pg/commit/dependency.h"
+#include "pg/commit/entry.h"
 #include "pg/commit/parts.h"
 #include "pg/commit/room.h"
 #include "pg/commit/stage.h"
@@ -222,9 +224,8 @@ xact_may_redrive(void)
 }
 
 /*
- * Choose how an entry travels in the WAL; a queue-only one (xid 0) does not. Small entries are
- * carried and large ones referenced. An entry is always carried if it changes the catalog, if
- * qlog.wal_carry is "all", or during a base backup, whose copy of our log may be older than the
+ * Choose the form of a joint entry's WAL record. Small entries are
+ * carried and large ones referenced. An entry is always carried if it changes the catalog, or during a base backup, whose copy of our log may be older than the
  * WAL replayed over it.
  */
 static uint16
@@ -232,8 +233,7 @@ xact_entry_flags(uint64 xid, uint64 bytes, bool catalog)
 {
 	if (xid == 0)
 		return 0;
-	if (catalog || qlog_wal_carry == QLOG_WAL_CARRY_ALL ||
-		bytes <= (uint64) qlog_wal_payload_limit || qlog_backup_runs())
+	if (catalog || bytes <= (uint64) qlog_wal_payload_limit || qlog_backup_runs())
 		return QC_ENTRY_CARRIED;
 	return QC_ENTRY_REFERENCED;
 }
@@ -424,7 +424,7 @@ xact_consumes(void)
 
 /*
  * Return the xid with which the queue work commits, or 0 if it is queue-only. An xid is assigned
- * if qlog.wal_carry is "all", if letters are redriven, or if the work may depend on an unflushed
+ * if letters are redriven, or if the work may depend on an unflushed
  * commit record. A synchronous joint consumer also flushes its dependencies in our log here
  * (dependency.h).
  */
@@ -433,7 +433,7 @@ xact_choose_xid(void)
 {
 	bool		rests = xact_consumes();
 
-	if (qlog_wal_carry == QLOG_WAL_CARRY_ALL || xact_may_redrive() ||
+	if (xact_may_redrive() ||
 		(rests && qlog_dependency_wal_pending()))
 		(void) GetTopTransactionId();
 	if (!FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
@@ -449,6 +449,8 @@ xact_flush_dependencies(void)
 {
 	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
 		qlog_dependency_flush();
+	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && qlog_stage.ndone > 0)
+		qlog_carry_await_all();
 }
 
 /*
@@ -485,7 +487,9 @@ xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
 	MemoryContextSwitchTo(caller);
 	xact_pin_leases();
 	plan_begun = true;
+	caller = MemoryContextSwitchTo(qlog_stage_context());
 	qlog_commit_pre(plan);
+	MemoryContextSwitchTo(caller);
 }
 
 /*
@@ -565,6 +569,7 @@ xact_commit(void)
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
 	qlog_xact_leases_commit();
+	qlog_carry_end_xact(true);
 	xact_reset();
 }
 
@@ -592,10 +597,11 @@ xact_abort(void)
 			qlog_log_abandon(qlog_stage.changes[i].queue.log);
 	}
 	qlog_xact_leases_abort(0);
+	qlog_carry_end_xact(false);
 
 	/* PostgreSQL aborts an exiting session only after our own exit callback has run. */
 	if (proc_exit_inprogress)
-		qlog_append_flush_if_leaving();
+		qlog_entry_flush_if_leaving();
 	xact_reset();
 }
 

@@ -4,11 +4,13 @@
  */
 #include "pg/message/pop_take.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 
 #include "pg/base/report.h"
 #include "pg/base/uuid.h"
 #include "pg/commit/append.h"
+#include "pg/commit/carry.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/group.h"
@@ -352,6 +354,7 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 			pop_note_name(pop, partition);
 		}
 		Assert(pop->nlocs < pop->batch);
+		pop->redelivers |= flight->attempt > 1;
 		if (flight->attempt == 1 || flight->hint == 0)
 			flight->hint = cursor->hint;
 		qlog_locate(partition, flight->position, flight->attempt, &flight->hint,
@@ -422,6 +425,10 @@ pop_lease(Pop *pop)
 	}
 	if (qlog_append_end(plan) != 0)
 		qlog_write(plan->seq);
+
+	/* A lost first delivery is simply repeated, but no failover may take back a higher attempt. */
+	if (plan->travels && pop->redelivers && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
+		qlog_carry_await();
 	return next;
 }
 

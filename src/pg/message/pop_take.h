@@ -78,6 +78,7 @@ typedef struct Pop
 	QcSmallPlan *small;
 	uint8	   *buffer;
 	size_t		effect_max;
+	bool		redelivers;		/* it has taken a message that was delivered before */
 } Pop;
 
 /* Allocate room for the largest delivery, since nothing can be allocated under the state lock. */

@@ -14,6 +14,7 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/drop_owned.h"
 #include "pg/catalog/hooks.h"
+#include "pg/commit/replication.h"
 #include "pg/commit/rmgr.h"
 #include "pg/commit/xact.h"
 #include "pg/module/startup.h"
@@ -37,6 +38,7 @@ _PG_init(void)
 	qlog_shmem_init();
 	qlog_rmgr_init();
 	qlog_xact_init();
+	qlog_replication_init();
 	qlog_hooks_init();
 	qlog_drop_owned_init();
 

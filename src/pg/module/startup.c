@@ -8,7 +8,9 @@
 #include "storage/ipc.h"
 #include "storage/shmem.h"
 
+#include "pg/commit/carry.h"
 #include "pg/commit/guard.h"
+#include "pg/commit/stash.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/in_use.h"
 #include "pg/shared/invalidation.h"
@@ -29,6 +31,7 @@ static const SharedPiece pieces[] = {
 	{"qlog followers", qlog_leader_size, qlog_leader_init},
 	{"qlog removed files", qlog_inval_size, qlog_inval_init},
 	{"qlog partitions pushed to", qlog_in_use_size, qlog_in_use_init},
+	{"qlog tickets", qlog_carry_size, qlog_carry_init},
 	{"qlog inserts", qlog_guard_size, qlog_guard_init}
 };
 
@@ -55,6 +58,7 @@ startup_attach_shmem(void)
 	if (!IsUnderPostmaster)
 	{
 		qlog_backup_restored();
+		qlog_stash_mark_standby();
 		qlog_syncfs_hold();
 	}
 	LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);

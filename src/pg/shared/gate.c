@@ -4,6 +4,8 @@
  */
 #include "pg/shared/gate.h"
 
+#include "storage/ipc.h"
+#include "access/xlog.h"
 #include "miscadmin.h"
 
 #include "pg/base/args.h"
@@ -11,6 +13,8 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+
+#define CATCH_UP_US 2000000		/* the longest wait of a reader for the follower */
 
 /* Raise an error if the server had no room for the process that would open the gate. */
 static void
@@ -50,6 +54,15 @@ gate_timed_out(void)
 			 errhint("Look for its message in the server log.")));
 }
 
+/* Read the gate. A promoted standby counts as starting until its follower has finished. */
+static QlogGate
+gate_read(void)
+{
+	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
+
+	return gate == QLOG_GATE_FOLLOWING && !RecoveryInProgress() ? QLOG_GATE_STARTING : gate;
+}
+
 /* Wait up to qlog.recovery_wait for the gate to leave STARTING, and return it. Interruptible. */
 static QlogGate
 gate_wait(void)
@@ -58,7 +71,8 @@ gate_wait(void)
 	QlogGate	gate;
 
 	ConditionVariablePrepareToSleep(&qlog_shared->gate_cv);
-	while ((gate = pg_atomic_read_u32(&qlog_shared->gate)) == QLOG_GATE_STARTING)
+	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+	while ((gate = gate_read()) == QLOG_GATE_STARTING)
 	{
 		int64		left = (end - qlog_monotonic()) / 1000;
 
@@ -78,7 +92,7 @@ qlog_gate_check(void)
 
 	if (qlog_shared == NULL)
 		qlog_report_not_preloaded();
-	gate = pg_atomic_read_u32(&qlog_shared->gate);
+	gate = gate_read();
 	if (likely(gate == QLOG_GATE_READY))
 		return;
 	if (gate == QLOG_GATE_STARTING)
@@ -103,14 +117,88 @@ qlog_gate_serves(void)
 	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
 }
 
+/*
+ * Wait for the follower to fold the records that redo has stashed so far. With synchronous_commit =
+ * remote_apply a client thus reads its own pushes. A follower that is far behind is not waited for.
+ */
+static void
+gate_await_follower(void)
+{
+	QlogFollower *follower = &qlog_shared->follower;
+	uint64		lsn = Max(pg_atomic_read_u64(&follower->received_lsn), 1);
+	int64		end = qlog_monotonic() + CATCH_UP_US;
+
+	while (pg_atomic_read_u64(&follower->folded_lsn) < lsn && pg_atomic_read_u32(&follower->paused) == 0 &&
+		   gate_read() == QLOG_GATE_FOLLOWING && qlog_monotonic() < end)
+	{
+		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+		(void) ConditionVariableTimedSleep(&qlog_shared->gate_cv, 100, QLOG_WAIT_EVENT("QlogFollower"));
+	}
+	ConditionVariableCancelSleep();
+}
+
+/* This process's calls that count among the readers of a standby. */
+static uint32 reading = 0;
+
+static void
+gate_end_reading(void *arg)
+{
+	(void) arg;
+	if (reading == 0)
+		return;
+	reading--;
+	pg_atomic_fetch_sub_u32(&qlog_shared->follower.readers, 1);
+}
+
+static void
+gate_end_reading_at_exit(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	while (reading > 0)
+		gate_end_reading(NULL);
+}
+
+/*
+ * Count this call as a reader until its memory context is reset. A follower that has stopped builds
+ * the state anew, and waits for the readers first. Returns false if the gate has moved meanwhile.
+ */
+static bool
+gate_begin_reading(void)
+{
+	static bool registered = false;
+	MemoryContextCallback *callback = palloc0(sizeof(MemoryContextCallback));
+
+	if (!registered)
+		before_shmem_exit(gate_end_reading_at_exit, 0);
+	registered = true;
+	reading++;
+	pg_atomic_fetch_add_u32(&qlog_shared->follower.readers, 1);
+	if (gate_read() != QLOG_GATE_FOLLOWING)
+	{
+		gate_end_reading(NULL);
+		return false;
+	}
+	callback->func = gate_end_reading;
+	MemoryContextRegisterResetCallback(CurrentMemoryContext, callback);
+	return true;
+}
+
 void
 qlog_enter_read(const char *function)
 {
-	if (qlog_shared == NULL)
+	(void) function;
+	if (qlog_shared != NULL)
+		qlog_encoding_check();
+	for (;;)
+	{
 		qlog_gate_check();
-	PreventCommandDuringRecovery(function);
-	qlog_encoding_check();
-	qlog_gate_check();
+		if (likely(gate_read() == QLOG_GATE_READY))
+			return;
+		gate_await_follower();
+		if (gate_begin_reading())
+			return;
+	}
 }
 
 void
@@ -118,6 +206,7 @@ qlog_enter(const char *function)
 {
 	if (qlog_shared != NULL)
 	{
+		PreventCommandDuringRecovery(function);
 		PreventCommandIfReadOnly(function);
 
 		/* A parallel worker's staged work and leases would have no owner after its exit. */

@@ -27,7 +27,7 @@ extern void qlog_gate_check(void);
 /* Wait like qlog_gate_check, but return false if qlog is out of service. It must be preloaded. */
 extern bool qlog_gate_serves(void);
 
-/* Like qlog_enter, for a function that only reads. It may run in a read-only transaction. */
+/* Like qlog_enter, for a function that only reads. It may run in a read-only transaction and on a standby. */
 extern void qlog_enter_read(const char *function);
 
 /*

@@ -37,7 +37,9 @@
 static bool
 io_recovery_is_over(void)
 {
-	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
+	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
+
+	return gate == QLOG_GATE_READY || gate == QLOG_GATE_FOLLOWING;
 }
 
 /* Prefix a path with the table's root, which is its context. Returns false if that is too long. */

@@ -8,6 +8,7 @@
  */
 #include "pg/shared/shmem.h"
 
+#include "storage/sinvaladt.h"
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
 #include "miscadmin.h"
@@ -88,6 +89,16 @@ shmem_initial_next_xid(void)
 	return xid;
 }
 
+static void
+shmem_initialize_follower(QlogFollower *follower)
+{
+	pg_atomic_init_u64(&follower->received_lsn, 0);
+	pg_atomic_init_u64(&follower->received_seq, 0);
+	pg_atomic_init_u64(&follower->folded_lsn, 0);
+	pg_atomic_init_u32(&follower->paused, 0);
+	pg_atomic_init_u32(&follower->readers, 0);
+}
+
 /*
  * Initialize QlogShared, the state and the ring in a new segment, with the gate closed. No other
  * process is attached yet.
@@ -132,6 +143,7 @@ shmem_initialize(void)
 	pg_atomic_init_u32(&qlog_shared->backup_sessions, 0);
 	ConditionVariableInit(&qlog_shared->checkpoint_cv);
 	pg_atomic_init_u32(&qlog_shared->fill_waiter, 0);
+	shmem_initialize_follower(&qlog_shared->follower);
 	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
 		pg_atomic_init_u32(&qlog_shared->homes[i], QLOG_NOWHERE);
 	qlog_shared->next_xid = shmem_initial_next_xid();
@@ -194,13 +206,29 @@ qlog_told(int64 at)
 	return qc_clock_told(qlog_state, at, qlog_now());
 }
 
+/*
+ * A checkpoint heeds the flag only in a process with a virtual transaction id. Workers have none,
+ * and neither has a backend whose transaction is ending, so they borrow one.
+ */
 void
 qlog_guard_flag(bool set)
 {
+	static bool borrowed = false;
+
 	if (set)
+	{
+		if (QLOG_MY_LXID == InvalidLocalTransactionId)
+		{
+			borrowed = true;
+			QLOG_MY_LXID = GetNextLocalTransactionId();
+		}
 		MyProc->delayChkptFlags |= DELAY_CHKPT_START;
-	else
-		MyProc->delayChkptFlags &= ~DELAY_CHKPT_START;
+		return;
+	}
+	MyProc->delayChkptFlags &= ~DELAY_CHKPT_START;
+	if (borrowed)
+		QLOG_MY_LXID = InvalidLocalTransactionId;
+	borrowed = false;
 }
 
 /*

@@ -38,6 +38,7 @@
 typedef enum QlogGate
 {
 	QLOG_GATE_STARTING,			/* recovery is running or has not begun: functions wait for it */
+	QLOG_GATE_FOLLOWING,		/* on a standby: functions may read */
 	QLOG_GATE_READY,
 	QLOG_GATE_FAILED			/* gate_error says why; functions raise it */
 } QlogGate;
@@ -148,6 +149,16 @@ typedef struct QlogRefusedStart
 	QlogRun		runs[QLOG_REFUSED_START_RUNS];
 } QlogRefusedStart;
 
+/* The progress of redo and of the follower on a standby (pg/worker/follower.c). */
+typedef struct QlogFollower
+{
+	pg_atomic_uint64 received_lsn;	/* end of the last record that redo has stashed */
+	pg_atomic_uint64 received_seq;	/* of the last replicated one */
+	pg_atomic_uint64 folded_lsn;	/* all records up to here are folded */
+	pg_atomic_uint32 paused;	/* 1 while a base backup or a full disk stops folding */
+	pg_atomic_uint32 readers;	/* function calls that have passed the gate of a standby */
+} QlogFollower;
+
 /* The locks, flags and counters that the processes share, apart from the state and the ring. */
 typedef struct QlogShared
 {
@@ -176,6 +187,7 @@ typedef struct QlogShared
 	uint64		joint_seq;		/* newest entry that has, or will have, a WAL record */
 	uint64		confirmed_durable;	/* a confirm up to here is durable */
 	uint64		barrier_seq;	/* the last barrier in the WAL covers seqs up to here */
+	int64		travelled_at;	/* created_at of the newest entry that travels */
 	pg_atomic_uint32 joint_work;	/* set by joint commits, cleared by guards going to sleep */
 	pg_atomic_uint32 confirm_short; /* guards have no room for confirms: joint commits are refused */
 	pg_atomic_uint32 decisions_called;	/* the guard in office has been called to log decisions */
@@ -226,6 +238,8 @@ typedef struct QlogShared
 	pg_atomic_uint32 fill_waiter;	/* pgprocno + 1 of a leader that waits for an entry to be
 									 * filled */
 
+	bool		copy_announced; /* a process has demanded replication (pg/commit/replication.h) */
+	QlogFollower follower;
 	uint64		end_of_redo;	/* set by rm_cleanup: end LSN of redo, 0 = none was needed */
 	uint64		next_xid;		/* full xid: first one not handed out at the end of redo */
 	uint32		timeline;		/* of this run, set by the checkpointer worker at start */

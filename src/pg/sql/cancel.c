@@ -132,7 +132,7 @@ cancel_put(Cancel *cancel, QcSmallPlan *small)
 static void
 cancel_forget_dedup(const Cancel *cancel, const CancelItem *item)
 {
-	qlog_flush(cancel->seq);
+	qlog_append_flush(cancel->seq);
 	qlog_lock_state();
 	qc_dedup_forget(qlog_state, item->dedup_partition, item->hash, item->id, qlog_now(),
 					cancel->queue.options.value[QC_OPT_DEDUP_WINDOW]);
@@ -256,7 +256,7 @@ queue_cancel(PG_FUNCTION_ARGS)
 	if (cancel->queue.own ||
 		(!cancel_in_side(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
 		PG_RETURN_BOOL(false);
-	qlog_flush(cancel->seq);
+	qlog_append_flush(cancel->seq);
 	PG_RETURN_BOOL(true);
 }
 
@@ -292,6 +292,6 @@ queue_cancel_delayed(PG_FUNCTION_ARGS)
 		cancelled += cancel_submit(cancel);
 	}
 	if (cancelled > 0)
-		qlog_flush(cancel->seq);
+		qlog_append_flush(cancel->seq);
 	PG_RETURN_INT64(cancelled);
 }

@@ -17,6 +17,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/commit/append.h"
+#include "pg/commit/carry.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/stage.h"
 #include "pg/commit/xact_leases.h"
@@ -385,6 +386,7 @@ nack_give_back(FunctionCallInfo fcinfo, Answer *answer)
 {
 	int64		count;
 
+	qlog_carry_await_later();
 	do
 	{
 		count = nack_try(fcinfo, answer);

@@ -254,7 +254,7 @@ repair_log_end(Repair *repair)
 	w = qc_plan_small_writer(&small);
 	qc_effect_put(&w, QC_EFFECT_REPAIR, &effect, 0);
 	qc_plan_small_done(&small, &w, 1);
-	qlog_flush(qlog_append(&small.plan));
+	qlog_append_flush(qlog_append(&small.plan));
 }
 
 /* Run the five steps described at the top. The caller holds the queue's heavyweight lock. */
@@ -271,7 +271,7 @@ repair_run_steps(Repair *repair)
 	for (uint32 i = 0; i < verify->nmissing; i += ITEMS_MAX)
 		repair_log_lost(repair, verify->missing + i, Min(ITEMS_MAX, verify->nmissing - i));
 	if (repair->seq != 0)
-		qlog_flush(repair->seq);
+		qlog_append_flush(repair->seq);
 	QLOG_STOP("repair-after-lost");
 	repair_await_low_water(qlog_newest_seq());
 	QLOG_STOP("repair-after-floor");

@@ -17,7 +17,6 @@
 
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
-#include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/fetch.h"
@@ -27,15 +26,12 @@
 
 #include "core/delivery/view.h"
 #include "core/delivery/volume.h"
-#include "core/format/effect.h"
-#include "core/dir/dir.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_queues);
 PG_FUNCTION_INFO_V1(qlog_leases);
 PG_FUNCTION_INFO_V1(qlog_stat_log);
 PG_FUNCTION_INFO_V1(qlog_stat_workers);
 PG_FUNCTION_INFO_V1(qlog_stat_reset);
-PG_FUNCTION_INFO_V1(qlog_stat_server);
 
 #define STEP 256				/* objects copied per hold of the lock */
 #define QUEUE_COLUMNS_MAX 24
@@ -503,35 +499,5 @@ qlog_stat_workers(PG_FUNCTION_ARGS)
 		values[7] = Float8GetDatum((double) worker->last_pass_us / 1000.0);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
-	return (Datum) 0;
-}
-
-/*
- * Tell whether qlog serves. This neither waits nor looks at the state, so it works on a standby
- * and out of service.
- */
-Datum
-qlog_stat_server(PG_FUNCTION_ARGS)
-{
-	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	struct stat stash;
-	QlogGate	gate;
-	Datum		values[2] = {0};
-	bool		nulls[2] = {false};
-
-	if (qlog_shared == NULL)
-		qlog_gate_check();
-	InitMaterializedSRF(fcinfo, 0);
-	gate = pg_atomic_read_u32(&qlog_shared->gate);
-	values[0] = CStringGetTextDatum(RecoveryInProgress() ? "standby" :
-									gate == QLOG_GATE_READY ? "ready" :
-									gate == QLOG_GATE_STARTING ? "starting" : "out of service");
-	if (stat(psprintf("%s/%s", qlog_directory(), QC_STASH_PATH), &stash) != 0)
-	{
-		nulls[1] = errno != ENOENT;
-		stash.st_size = 0;
-	}
-	values[1] = Int64GetDatum(stash.st_size);
-	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	return (Datum) 0;
 }

@@ -30,9 +30,11 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
-#include "pg/commit/flush.h"
 #include "pg/base/times.h"
+#include "pg/commit/decisions.h"
+#include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
+#include "pg/commit/replication.h"
 #include "pg/damage/refused_start.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/disk.h"
@@ -41,6 +43,7 @@
 #include "pg/shared/low_water.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/duty.h"
+#include "pg/worker/follower.h"
 #include "pg/worker/start_memory.h"
 #include "pg/worker/start_retry.h"
 
@@ -306,6 +309,10 @@ checkpoint_store_batch(QlogWorker *worker, QcError *err)
 		if (batch.mark.commit_lsn != 0)
 			XLogFlush(batch.mark.commit_lsn);
 		qlog_flush(batch.mark.seq);
+
+		/* A standby that takes over must begin above the mark, or this server could not follow it. */
+		if (qlog_state->replicating && qlog_recover_following() == NULL)
+			qlog_guard_announce(batch.mark.seq);
 	}
 	else if (batch.nremoved == 0)
 		return QC_OK;
@@ -456,15 +463,15 @@ checkpoint_upkeep(QlogWorker *worker)
 	qlog_disk_upkeep(false);
 	busy = qlog_upkeep_dedups() || busy;
 	busy = qlog_upkeep_extend(worker) || busy;
-	return qlog_upkeep_estimates(worker) || busy;
+	return (qlog_recover_following() == NULL && qlog_upkeep_estimates(worker)) || busy;
 }
 
 /*
  * Once anything is dirty, schedule a checkpoint after qlog.checkpoint_timeout, and do upkeep until
  * then. An urgent checkpoint is taken at once.
  */
-int64
-qlog_checkpointer_step(QlogWorker *row)
+static int64
+checkpoint_step(QlogWorker *row)
 {
 	static int64 due = 0;		/* time of the next checkpoint, or 0 */
 	bool		urgent = false;
@@ -497,18 +504,72 @@ qlog_checkpointer_step(QlogWorker *row)
 }
 
 /*
- * At shutdown, write the newest seq into the WAL. A standby that takes over then begins above that
- * seq, and this server can follow it without giving up any entries.
+ * Close the gate with the reason, which is logged only once, and wait until another start is worthwhile
+ * (start_retry.h). QC_RETRY is no failure, so functions wait for that start.
  */
 static void
-checkpoint_log_last_seq(void)
+checkpoint_refuse(QlogWorker *worker, QcError *err)
 {
-	uint64		seq = qlog_newest_seq();
-
-	if (!qlog_worker_shutdown() || seq <= qlog_shared->barrier_seq)
+	if (err->code == QC_RETRY)
+	{
+		qlog_worker_error(worker, err, "cannot follow yet");
+		qlog_gate_set(QLOG_GATE_STARTING, NULL);
 		return;
-	qlog_guard_wait_inserted(seq);
-	(void) qlog_guard_barrier(seq);
+	}
+	if (!qlog_worker_told(worker, err, WHAT_FAILED))
+		qlog_report_refused(LOG, err, qlog_shared->refused_start.possible);
+	qlog_worker_error(worker, err, WHAT_FAILED);
+	qlog_gate_set(QLOG_GATE_FAILED, err);
+	pg_atomic_fetch_add_u32(&qlog_shared->failed_starts, 1);
+	qlog_retry_wait(worker, err);
+}
+
+/* On a primary, begin to replicate if that is called for, and log the decisions that no guard will. */
+static void
+checkpoint_serve_standbys(QlogWorker *worker)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	if (qlog_replication_check(&err) != QC_OK)
+		qlog_worker_error(worker, &err, "could not begin to replicate the queues");
+	if (qlog_state->replicating && qlog_state->ndecided > 0 && qlog_shared->workers[QLOG_WORKER_GUARD_1].pid == 0)
+		(void) qlog_decisions_log(true, &err);
+}
+
+static void
+checkpoint_open_gate(QlogWorker *worker)
+{
+	qlog_meter_watch(qlog_state);
+	checkpoint_serve_standbys(worker);
+	qlog_gate_set(QLOG_GATE_READY, NULL);
+}
+
+/* On a standby the follower has its turn first. If it fails, its state must not be stored, so the process ends. */
+int64
+qlog_checkpointer_step(QlogWorker *row)
+{
+	QcRecover  *start = qlog_recover_following();
+	int64		again = -1;
+	QcError		err;
+	QcStatus	status = QC_OK;
+
+	qc_error_clear(&err);
+	if (start == NULL)
+		checkpoint_serve_standbys(row);
+	else
+		status = qlog_follower_step(row, start, &again, &err);
+	if (status == QC_END && (status = qlog_recover_promote(row, &err)) == QC_OK)
+	{
+		checkpoint_open_gate(row);
+		return 0;
+	}
+	if (status != QC_OK)
+	{
+		checkpoint_refuse(row, &err);
+		proc_exit(1);
+	}
+	return qlog_sooner(again, checkpoint_step(row));
 }
 
 void
@@ -532,9 +593,15 @@ checkpoint_on_exit(int code, Datum arg)
 	pg_atomic_write_u32(&qlog_shared->leaving, 1);
 	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
 	{
-		qlog_flush(qlog_newest_seq());
-		checkpoint_log_last_seq();
+		uint64		seq = qlog_newest_seq();
+
+		/* A standby that takes over begins above this seq, so this server can follow it as it is. */
+		qlog_flush(seq);
+		if (qlog_worker_shutdown())
+			qlog_guard_announce(seq);
 	}
+	else if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING)
+		qlog_gate_set(QLOG_GATE_STARTING, NULL);
 	if (batch.len > 0)
 		qlog_shared->batch_lost = true;
 	if (store != NULL)
@@ -563,19 +630,16 @@ checkpoint_first_start(QlogWorker *worker)
 		/* If salvage has moved logs on to new files, store that fact for all later starts. */
 		while (qlog_shared->refused_start.logs > 0 && !checkpoint_take(worker) && !qlog_worker_shutdown())
 			qlog_worker_sleep(RETRY_MS);
-		qlog_meter_watch(qlog_state);
-		qlog_gate_set(QLOG_GATE_READY, NULL);
+		if (qlog_recover_following() != NULL)
+			qlog_follower_begin(qlog_recover_following());
+		else
+			checkpoint_open_gate(worker);
 		return;
 	}
 	if (err.code == QC_INTERRUPTED)
 		return;
 	qlog_start_memory_explain(&err);
-	if (!qlog_worker_told(worker, &err, WHAT_FAILED))
-		qlog_report_refused(LOG, &err, qlog_shared->refused_start.possible);
-	qlog_worker_error(worker, &err, WHAT_FAILED);
-	qlog_gate_set(QLOG_GATE_FAILED, &err);
-	pg_atomic_fetch_add_u32(&qlog_shared->failed_starts, 1);
-	qlog_retry_wait(worker, &err);
+	checkpoint_refuse(worker, &err);
 }
 
 /*
@@ -613,5 +677,6 @@ qlog_checkpointer_begin(void)
 		checkpoint_resume(worker);
 	else
 		checkpoint_first_start(worker);
-	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
+	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY ||
+		pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING;
 }

@@ -10,6 +10,7 @@
 
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/dir.h"
+#include "core/recover/recover.h"
 #include "store/store.h"
 
 #include "pg/shared/shmem.h"
@@ -19,6 +20,15 @@
  * closed. The store stays open. Returns QC_OK, or the reason why qlog must not serve.
  */
 extern QcStatus qlog_recover(QlogWorker *worker, QsStore **store, QcError *err);
+
+/* recover.c: the start of a standby, which goes on until its promotion; otherwise NULL. */
+extern QcRecover *qlog_recover_following(void);
+
+/* recover.c: finish that start, once the server is promoted and the whole stash is folded. */
+extern QcStatus qlog_recover_promote(QlogWorker *worker, QcError *err);
+
+/* recover.c: warn that qlog.allow_gap has skipped records of the stash. */
+extern void qlog_recover_warn_given_up(void);
 
 /*
  * load.c: the search for a state to start from. The first choice is the store, unless it is

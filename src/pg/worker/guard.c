@@ -38,9 +38,11 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/commit/decisions.h"
 #include "pg/commit/guard.h"
 #include "pg/worker/worker.h"
 
+#define LINGER_US 3000000		/* terms go on this long after an entry that travels */
 #define RETRY_MS	1000
 #define RELIEF_MS	200			/* how long a relief may take to come */
 
@@ -84,6 +86,25 @@ guard_stop_counting(void)
 	return seq;
 }
 
+/* Is an entry left to confirm, or a decision to log? The caller holds the state lock. */
+static bool
+guard_is_owed_locked(void)
+{
+	qc_assert_locked(qlog_state);
+	return qlog_shared->joint_seq > qlog_shared->confirmed_durable || qlog_state->decided.head != 0;
+}
+
+static bool
+guard_is_owed(void)
+{
+	bool		owed;
+
+	qlog_lock_state_shared();
+	owed = guard_is_owed_locked();
+	qlog_unlock_state();
+	return owed;
+}
+
 /* Carry out steps 2 to 5. The caller holds the credit for the confirm, and no lock. */
 static void
 guard_end_term(int me)
@@ -92,9 +113,12 @@ guard_end_term(int me)
 	XLogRecPtr	lsn;
 
 	Assert(in_office);
-	qlog_guard_wait_inserted(seq);
-	lsn = qlog_guard_barrier(seq);
-	(void) qlog_guard_confirm(&confirm, seq, lsn, QLOG_DECISIONS_MAX);
+	if (guard_is_owed())
+	{
+		qlog_guard_wait_inserted(seq);
+		lsn = qlog_guard_barrier(seq);
+		(void) qlog_guard_confirm(&confirm, seq, lsn, QLOG_DECISIONS_MAX);
+	}
 	qlog_lock_state();
 	qlog_guard_flag(false);
 	if (qlog_shared->guard_office == me)
@@ -124,13 +148,16 @@ guard_on_exit(int code, Datum arg)
 	qlog_confirm_release(&confirm);
 }
 
-/* Is an entry left to confirm, or a decision to log? The caller holds the state lock. */
+/*
+ * Is another term worthwhile? An entry that finds no guard pays two syncs, so the guards stay for a
+ * while after the last one. A term in which nothing happens writes nothing. Needs the state lock.
+ */
 static bool
 guard_has_work_locked(void)
 {
-	qc_assert_locked(qlog_state);
-	return qlog_shared->joint_seq > qlog_shared->confirmed_durable ||
-		qlog_state->decided.head != 0;
+	int64		idle = qlog_now() - qlog_shared->travelled_at;
+
+	return guard_is_owed_locked() || (idle > -LINGER_US && idle < LINGER_US);
 }
 
 static bool
@@ -211,6 +238,8 @@ guard_serve_term(QlogWorker *worker, int me, int other)
 		qlog_worker_sleep((long) (qlog_log_flush_interval -
 								  (qlog_monotonic() - began) / 1000) + 1);
 	}
+	if (qlog_state->replicating && qlog_state->ndecided > 0)
+		guard_log_decisions(worker);
 	if (guard_has_work() && !qlog_worker_shutdown())
 		guard_call_relief(other);
 	guard_end_term(me);

@@ -87,7 +87,7 @@ launch_describe_worker(BackgroundWorker *worker, QlogWorkerKind process)
 
 	memset(worker, 0, sizeof(*worker));
 	worker->bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker->bgw_start_time = BgWorkerStart_RecoveryFinished;
+	worker->bgw_start_time = BgWorkerStart_ConsistentState;
 	worker->bgw_restart_time = RESTART_SECONDS;
 	worker->bgw_main_arg = Int32GetDatum(process);
 	snprintf(worker->bgw_library_name, BGW_MAXLEN, "qlog");
@@ -215,6 +215,14 @@ qlog_launch(void)
 	bool		all = true;
 	bool		soon = false;
 
+	/* A standby logs nothing, so it has only the duties that concern its own files. */
+	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING)
+	{
+		pg_atomic_write_u32(&qlog_shared->homes[QLOG_WORKER_CHECKPOINTER], QLOG_WORKER_CHECKPOINTER);
+		pg_atomic_write_u32(&qlog_shared->homes[QLOG_WORKER_RECLAIM], QLOG_WORKER_CHECKPOINTER);
+		pg_atomic_write_u32(&qlog_shared->homes[QLOG_WORKER_SCRUB], QLOG_WORKER_CHECKPOINTER);
+		return -1;
+	}
 	statuses[QLOG_WORKER_CHECKPOINTER] = PROCESS_RUNNING;
 	for (int i = 0; i < (int) lengthof(order); i++)
 	{

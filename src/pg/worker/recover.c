@@ -26,6 +26,8 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/commit/flush.h"
+#include "pg/commit/guard.h"
 #include "pg/commit/rmgr.h"
 #include "pg/damage/refused_start.h"
 #include "pg/message/fetch.h"
@@ -36,8 +38,11 @@
 #include "pg/shared/syncfs.h"
 #include "pg/worker/worker.h"
 
+#include "core/dir/stash_segments.h"
+#include "core/dir/following.h"
 #include "core/dir/whole_file.h"
 #include "core/recover/dedup_rebuild.h"
+#include "core/recover/follow.h"
 #include "core/recover/recover.h"
 
 /* The context of the recovery hooks. */
@@ -48,15 +53,21 @@ typedef struct Recovery
 	TimeLineID	timeline;
 	XLogRecPtr	redo_end;
 	const char *phase;
+	bool		sent;			/* entries went to the standbys, and hold checkpoints back */
 } Recovery;
+
+/* The start under way. On a standby it lasts until the promotion. */
+static Recovery hook_context;
+static QcRecover start;
 
 /*
  * Turn a caught error into a status and release its locks, because an error must not jump over the
- * core that called the hook. Recovery holds no lock of its own when it calls a hook.
+ * core that called the hook. A promotion gets its state lock back.
  */
 static QcStatus
 recover_catch_error(MemoryContext context, QcError *err)
 {
+	bool		locked = qlog_holds_state();
 	ErrorData  *edata;
 	QcStatus	status;
 
@@ -64,6 +75,8 @@ recover_catch_error(MemoryContext context, QcError *err)
 	edata = CopyErrorData();
 	FlushErrorState();
 	LWLockReleaseAll();
+	if (locked)
+		qlog_lock_state();
 	pgstat_report_wait_end();
 	status = qc_error_set(err, edata->sqlerrcode == ERRCODE_DATA_CORRUPTED ? QC_DAMAGED : QC_IO, "%s%s%s",
 						  edata->message, edata->detail == NULL ? "" : ": ",
@@ -149,19 +162,24 @@ recover_xid_committed(void *context, uint64_t xid, bool *committed, QcError *err
 	return status;
 }
 
-/* Write the record of a new epoch to the WAL and flush it. Errors are returned, not raised. */
+/*
+ * Insert a record into the WAL, and flush that of an epoch. Errors are returned, not raised. On a
+ * replicating server the start is the guard of its entries, until recover_end_sending.
+ */
 static QcStatus
-recover_write_epoch_to_wal(void *context, uint64_t epoch, uint64_t first_seq, const uint8_t *body, size_t len, QcError *err)
+recover_insert(Recovery *recovery, QcWalKind kind, const uint8_t *body, size_t len, QcError *err)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	volatile QcStatus status = QC_OK;
 
-	(void) context;
-	(void) epoch;
-	(void) first_seq;
+	recovery->sent = qlog_state->replicating;
+	qlog_guard_flag(recovery->sent);
 	PG_TRY();
 	{
-		XLogFlush(qlog_wal_entry(QC_WAL_EPOCH, body, (uint32) len));
+		XLogRecPtr	lsn = qlog_wal_entry(kind, body, (uint32) len);
+
+		if (kind == QC_WAL_EPOCH)
+			XLogFlush(lsn);
 	}
 	PG_CATCH();
 	{
@@ -170,6 +188,54 @@ recover_write_epoch_to_wal(void *context, uint64_t epoch, uint64_t first_seq, co
 	}
 	PG_END_TRY();
 	return status;
+}
+
+static QcStatus
+recover_write_epoch_to_wal(void *context, uint64_t epoch, uint64_t first_seq, const uint8_t *body, size_t len, QcError *err)
+{
+	(void) epoch;
+	(void) first_seq;
+	return recover_insert(context, QC_WAL_EPOCH, body, len, err);
+}
+
+static QcStatus
+recover_send(void *context, const uint8_t *body, size_t len, QcError *err)
+{
+	return recover_insert(context, QC_WAL_ENTRY, body, len, err);
+}
+
+/* Let checkpoints go on. If the entries of the start are durable in our log, a barrier says so first. */
+static void
+recover_end_sending(QcStatus status)
+{
+	if (hook_context.sent && status == QC_OK)
+		(void) qlog_guard_barrier(qlog_state->seq);
+	hook_context.sent = false;
+	qlog_guard_flag(false);
+}
+
+/* Give the start this server's timeline and history, and the point that redo has reached. */
+static void
+recover_find_position(QcRecover *recover)
+{
+	Recovery   *recovery = recover->hooks.context;
+
+	recover->in_recovery = RecoveryInProgress();
+	if (recover->in_recovery)
+		recovery->redo_end = GetXLogReplayRecPtr(&recovery->timeline);
+	else
+	{
+		recovery->timeline = GetWALInsertionTimeLine();
+		recovery->redo_end = qlog_shared->end_of_redo != 0 ? qlog_shared->end_of_redo : GetFlushRecPtr(NULL);
+	}
+
+	/* On a standby this raises the minimum recovery point, so that no later redo stops earlier. */
+	XLogFlush(recovery->redo_end);
+	recovery->history = readTimeLineHistory(recovery->timeline);
+	qlog_shared->timeline = recover->timeline = recovery->timeline;
+	recover->redo_end = recovery->redo_end;
+	recover->now = qlog_now();
+	recover->monotonic = qlog_monotonic();
 }
 
 /* Show the phase of recovery in the worker's row. Returns false to stop at shutdown. */
@@ -208,47 +274,32 @@ recover_syncfs(void *context, bool *done, QcError *err)
 		qc_error_sys(err, rc, "", "could not sync the file system of the data directory");
 }
 
-/* Read the whole stash into memory that the caller frees. *bytes is NULL if there is no stash. */
-static QcStatus
-recover_read_stash(uint8 **bytes, size_t *len, QcError *err)
-{
-	char		path[MAXPGPATH];
-	struct stat st;
-
-	*bytes = NULL;
-	*len = 0;
-	snprintf(path, sizeof(path), "%s/%s", qlog_directory(), QC_STASH_PATH);
-	if (stat(path, &st) != 0)
-		return errno == ENOENT ? QC_OK : qc_error_sys(err, errno, QC_STASH_PATH, "could not stat");
-	*bytes = MemoryContextAllocExtended(TopMemoryContext, (Size) st.st_size + 1,
-										MCXT_ALLOC_HUGE | MCXT_ALLOC_NO_OOM);
-	if (*bytes == NULL)
-		return qc_error_no_memory(err);
-	return qc_dir_read_file(qlog_io(), QC_STASH_PATH, *bytes, (size_t) st.st_size, len, err);
-}
-
 /*
- * Remove the stash durably. If `keep` is set, damaged records in it were given up, so the file is
- * renamed instead.
+ * Remove the mark of a standby and then the stash, durably. If `keep` is set, damaged records were
+ * given up, so the segments are renamed instead.
  */
 static QcStatus
 recover_remove_stash(bool keep, QcError *err)
 {
-	const QcIo *io = qlog_io();
-	char		aside[64];
-	int			rc;
+	QcStatus	status;
 
-	snprintf(aside, sizeof(aside), QC_STASH_PATH ".damaged." UINT64_FORMAT, (uint64) qlog_now());
-	rc = keep ? io->rename(io->context, QC_STASH_PATH, aside) : io->unlink(io->context, QC_STASH_PATH);
-	if (keep && rc == 0)
-		ereport(WARNING,
-				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("qlog: damaged records of \"%s\" are given up, as \"qlog.allow_gap\" is on", QC_STASH_PATH),
-				 errdetail("The file is kept as \"%s\". Transactions whose rows are there may lack their messages.", aside)));
-	if (rc == 0)
-		rc = io->sync_directory(io->context, "replication");
-	return rc == 0 || rc == ENOENT ? QC_OK :
-		qc_error_sys(err, rc, QC_STASH_PATH, "could not remove");
+	QLOG_STOP("recovery-before-stash-removal");
+	status = qc_following_remove(qlog_io(), err);
+	if (status == QC_OK)
+		status = qc_stash_remove(qlog_io(), 0, UINT64_MAX, keep, err);
+	if (keep && status == QC_OK)
+		qlog_recover_warn_given_up();
+	QLOG_STOP("recovery-after-stash-removal");
+	return status;
+}
+
+void
+qlog_recover_warn_given_up(void)
+{
+	ereport(WARNING,
+			(errcode(ERRCODE_DATA_CORRUPTED),
+			 errmsg("qlog: damaged or missing records of the stash are given up, as \"qlog.allow_gap\" is on"),
+			 errdetail("Its files are kept as \"%s/*.damaged\". Transactions whose rows are there may lack their messages.", QC_STASH_DIRECTORY)));
 }
 
 /* Lock the sites. They must be known to be ours, so that no file is left in a foreign one. */
@@ -324,44 +375,35 @@ recover_adopt_copy(QcIdentity *identity, QcError *err)
 static QcStatus
 recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover, QcError *err)
 {
-	Recovery	recovery = {.worker = worker, .timeline = GetWALInsertionTimeLine()};
-	uint8	   *stash = NULL;
-	size_t		stash_len = 0;
-	uint64_t	low_water = 0;
-	uint64_t	snapshot = 0;
-	QcStatus	status = qc_dir_read_low_water(qlog_io(), &low_water, err);
+	QcStatus	status;
 
-	qlog_state->directory_id = identity->directory_id;
-	qlog_state->shards = identity->shards;
-	if (status == QC_OK)
-		status = qc_snapshot_oldest(qlog_io(), low_water, &snapshot, err);
-	if (status == QC_OK)
-		status = recover_read_stash(&stash, &stash_len, err);
-	if (status != QC_OK)
-		return status;
-	recovery.history = readTimeLineHistory(recovery.timeline);
-	recovery.redo_end = qlog_shared->end_of_redo != 0 ? qlog_shared->end_of_redo :
-		GetFlushRecPtr(NULL);
-	qlog_shared->timeline = recovery.timeline;
+	hook_context = (Recovery) {.worker = worker};
 	*recover = (QcRecover)
 	{
-		.st = qlog_state, .ring = qlog_ring, .files = qlog_files(),
-		.segment_size = qlog_segment_bytes(), .stash = stash, .stash_len = stash_len,
-		.timeline = recovery.timeline, .redo_end = recovery.redo_end,
-		.copied = identity->copied, .low_water = low_water, .snapshot = snapshot, .allow_gap = qlog_allow_gap,
-		.new_timeline = qlog_state->nepochs > 0 &&
-		qlog_state->epochs[qlog_state->nepochs - 1].timeline != recovery.timeline,
-		.now = qlog_now(), .monotonic = qlog_monotonic(),
+		.st = qlog_state, .ring = qlog_ring, .files = qlog_files(), .segment_size = qlog_segment_bytes(),
+		.stash = qlog_io(), .copied = identity->copied, .allow_gap = qlog_allow_gap,
 		.hooks =
 		{
-		&recovery, recover_lsn_in_history, recover_xid_committed, recover_write_epoch_to_wal, recover_random_id, recover_show_progress, recover_syncfs, qlog_refused_start_run
+			.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
+			.new_epoch = recover_write_epoch_to_wal, .random = recover_random_id, .progress = recover_show_progress,
+			.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send
 		}
 	};
+	qlog_state->directory_id = identity->directory_id;
+	qlog_state->shards = identity->shards;
+	status = qc_dir_read_low_water(qlog_io(), &recover->low_water, err);
+	if (status == QC_OK)
+		status = qc_snapshot_oldest(qlog_io(), recover->low_water, &recover->snapshot, err);
+	if (status == QC_OK)
+		status = qc_following_read(qlog_io(), &recover->follows, &recover->vouched, err);
+	if (status != QC_OK)
+		return status;
+	recover_find_position(recover);
+	recover->follows |= recover->in_recovery;
+	recover->new_timeline = qlog_state->nepochs > 0 && qlog_state->epochs[qlog_state->nepochs - 1].timeline != recover->timeline;
 	qlog_refused_start_begin(recover);
 	status = qc_recover(recover, err);
 	qlog_refused_start_end(recover, status);
-	if (stash != NULL)
-		pfree(stash);
 	return status;
 }
 
@@ -499,17 +541,39 @@ recover_from_loaded(QlogWorker *worker, QlogLoad *load, const QcIdentity *identi
 	return status;
 }
 
+/* The last steps of a start or a promotion whose outcome so far is `status`. */
+static QcStatus
+recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
+{
+	if (status == QC_OK)
+		status = recover_remove_stash(start.stash_damaged, err);
+	recover_end_sending(status);
+	if (status == QC_OK)
+	{
+		qlog_lock_state();
+		status = recover_rebuild_dedups(worker, err);
+		qlog_unlock_state();
+	}
+	if (status != QC_OK)
+		return status;
+	recover_report_ready(&start, began);
+	recover_report_size_limit();
+	return QC_OK;
+}
+
 QcStatus
 qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 {
 	int64		began = qlog_monotonic();
 	QcIdentity	identity;
 	QlogLoad	load = {0};
-	QcRecover	recover = {0};
 	QcStatus	status;
 
+	/* Readers of a follower that has stopped may still be looking at its state. */
+	while (pg_atomic_read_u32(&qlog_shared->follower.readers) > 0)
+		qlog_worker_sleep(10);
 	qlog_shmem_reset();
-	qlog_shared->refused_start.possible = false;
+	qlog_shared->refused_start.possible = qlog_shared->batch_lost = false;
 	qlog_worker_state(worker, "recovering");
 	status = recover_open_directory(&identity, err);
 	if (status == QC_OK)
@@ -518,27 +582,41 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		status = qlog_load_first(&load, &identity, err);
 	}
 	if (status == QC_OK)
-		status = recover_from_loaded(worker, &load, &identity, &recover, err);
+		status = recover_from_loaded(worker, &load, &identity, &start, err);
 	*store = load.store;
 	if (status == QC_OK)
-		status = qc_snapshot_remove_from(qlog_io(), recover.end, err);
+		status = qc_snapshot_remove_from(qlog_io(), start.end, err);
 	if (status == QC_OK && identity.copied)
 		status = recover_adopt_copy(&identity, err);
-	if (status == QC_OK)
-	{
-		QLOG_STOP("recovery-before-stash-removal");
-		status = recover_remove_stash(recover.stash_damaged, err);
-		QLOG_STOP("recovery-after-stash-removal");
-	}
-	if (status == QC_OK && recover.changed)
+	if (status == QC_OK && start.changed)
 		recover_sweep_retired(identity.layout);
 	if (status == QC_OK)
-		status = recover_rebuild_dedups(worker, err);
-	if (status == QC_OK)
-	{
 		qlog_snapshot_start();
-		recover_report_ready(&recover, began);
-		recover_report_size_limit();
-	}
-	return status;
+	return status == QC_OK && start.follower != NULL ? QC_OK : recover_complete(worker, status, began, err);
+}
+
+QcRecover *
+qlog_recover_following(void)
+{
+	return start.follower != NULL ? &start : NULL;
+}
+
+/*
+ * No process appends yet, so the state lock is held throughout. Readers of the standby wait for it.
+ */
+QcStatus
+qlog_recover_promote(QlogWorker *worker, QcError *err)
+{
+	int64		began = qlog_monotonic();
+	QcStatus	status;
+
+	qlog_flush(qlog_newest_seq());
+	recover_find_position(&start);
+	start.hooks.lock = NULL;
+	start.hooks.write_ring = NULL;
+	qlog_lock_state();
+	status = qc_follow_promote(&start, err);
+	qlog_unlock_state();
+	qc_follow_end(&start);
+	return recover_complete(worker, status, began, err);
 }

@@ -4,6 +4,7 @@
  */
 #include "recovery.h"
 
+#include "memory_stash.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -246,13 +247,12 @@ run_recovery(Run *run, Hand *hand, Server *server, const RunOptions *options)
 	run->r = (QcRecover)
 	{
 		.st = run->st, .ring = run->ring, .files = &hand->files, .segment_size = SEGMENT,
-		.stash = options->stash == NULL ? NULL : options->stash->bytes,
-		.stash_len = options->stash == NULL ? 0 : options->stash->len,
+		.stash = options->stash == NULL ? NULL : memory_stash(options->stash->bytes, options->stash->len),
 		.timeline = server->timeline, .redo_end = server->redo_end, .copied = options->copied,
 		.allow_gap = options->allow_gap, .give_up_seq = options->give_up_seq, .give_up_logs = options->give_up_logs, .low_water = options->low_water, .snapshot = options->snapshot, .now = 2000000, .monotonic = 5000,
 		.hooks =
 		{
-		server, in_history, xid_committed, new_epoch, draw, progress, NULL, given_up
+		server, in_history, xid_committed, new_epoch, draw, progress, NULL, .given_up = given_up
 		}
 	};
 	return status == QC_OK ? qc_recover(&run->r, &run->err) : status;

@@ -1,0 +1,107 @@
+/*
+ * standby.c
+ *		The changes that a standby makes to its state without an entry.
+ */
+#include "core/apply/standby.h"
+
+#include "core/delivery/delay.h"
+#include "core/delivery/due.h"
+#include "core/delivery/lease.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/side_queue.h"
+#include "core/state/dedup.h"
+#include "core/state/timer.h"
+#include "core/state/travel.h"
+
+#define TICK_TIMERS 256
+
+/* Finish every message of a lease, and free it. */
+static void
+standby_drop_lease(QcState *st, QcLease *lease)
+{
+	qc_assert_exclusive(st);
+	while (lease->flights.head != 0)
+	{
+		QcFlight   *flight = QC_AT(st, QcFlight, lease->flights.head);
+		QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
+
+		(void) qc_lease_done(st, lease, QC_AT(st, QcPartition, cursor->partition), flight->position, 1);
+	}
+	qc_lease_destroy(st, lease);
+}
+
+/* Remove all messages of the side queue with this id, if it exists. */
+static void
+standby_empty_side(QcState *st, uint64_t id)
+{
+	QcPartition *side = id == 0 ? NULL : qc_partition_by_id(st, id);
+	QcRef		next;
+
+	qc_assert(side == NULL || side->side != QC_SIDE_NONE);
+	for (QcRef ref = side == NULL ? 0 : side->items.head; ref != 0; ref = next)
+	{
+		next = QC_AT(st, QcSideItem, ref)->of_side.next;
+		qc_side_remove(st, QC_AT(st, QcSideItem, ref));
+	}
+}
+
+/* Empty one queue. A purge spares leased messages and side queues, so these go first. */
+static void
+standby_empty_queue(QcState *st, QcQueue *queue)
+{
+	bool		waiting = queue->visible > 0;
+
+	qc_assert(!qc_queue_travels(st, queue));
+	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
+	{
+		while (group->leases.head != 0)
+			standby_drop_lease(st, QC_AT(st, QcLease, group->leases.head));
+		standby_empty_side(st, group->dead_partition);
+		waiting |= qc_group_lag(group) > 0;
+	}
+	standby_empty_side(st, queue->delay_partition);
+	(void) qc_dedup_free_all(st, queue, UINT32_MAX);
+	if (queue->last_dedup > 0 && queue->last_dedup >= queue->options.value[QC_OPT_DEDUP_SINCE])
+	{
+		/* The records stay in the files for a while. No start may take their dedup ids. */
+		queue->options.set |= 1u << QC_OPT_DEDUP_SINCE;
+		queue->options.value[QC_OPT_DEDUP_SINCE] = queue->last_dedup + 1;
+		qc_dirty_queue(st, queue);
+	}
+	if (waiting)
+		qc_purge_queue(st, queue, (QcPurgeKept) {.from = UINT64_MAX});
+}
+
+void
+qc_standby_empty_queues(QcState *st)
+{
+	qc_assert_exclusive(st);
+	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+	{
+		if (queue->state != QC_QUEUE_DEAD && queue->options.value[QC_OPT_REPLICATION] == QC_REPLICATION_NONE)
+			standby_empty_queue(st, queue);
+	}
+}
+
+bool
+qc_standby_tick(QcState *st, int64_t now, int64_t monotonic)
+{
+	uint64_t	expired[TICK_TIMERS];
+	uint32_t	fired;
+	uint32_t	n = qc_timers_step(st, monotonic, TICK_TIMERS, &fired, expired, TICK_TIMERS);
+
+	qc_assert_exclusive(st);
+
+	/* The primary will log the release. Until then the timer need not fire again. */
+	for (uint32_t i = 0; i < n; i++)
+		qc_timer_postpone(st, QC_AT(st, QcTimer, qc_lease_listed(st, expired[i])->timer), INT64_MAX);
+	return qc_delay_clock(st, now, monotonic, TICK_TIMERS) || fired >= TICK_TIMERS;
+}
+
+void
+qc_standby_restart_leases(QcState *st, int64_t monotonic)
+{
+	qc_assert_exclusive(st);
+	for (QcLease *lease = QC_AT(st, QcLease, st->leases.head); lease != NULL; lease = QC_AT(st, QcLease, lease->all.next))
+		(void) qc_lease_start(st, lease, monotonic, false);
+}

@@ -1,0 +1,29 @@
+/*
+ * standby.h
+ *		The changes that a standby makes to its state without an entry.
+ *
+ * A standby empties the queues that do not travel, and lets time pass without expiring anything.
+ * The callers are core/recover/follow.c and the effect that records a promotion. All functions
+ * need the exclusive state lock.
+ */
+#ifndef QC_APPLY_STANDBY_H
+#define QC_APPLY_STANDBY_H
+
+#include "core/state/state.h"
+
+/*
+ * Remove all messages, leases and dedup ids of the queues that do not travel. Their definitions,
+ * groups and partitions stay. A queue that is empty already costs a few comparisons.
+ */
+extern void qc_standby_empty_queues(QcState *st);
+
+/*
+ * Fire a slice of the due timers, so that retry times pass and delayed messages come due. Leases do
+ * not expire. Returns true if more may be due. Times are in microseconds.
+ */
+extern bool qc_standby_tick(QcState *st, int64_t now, int64_t monotonic);
+
+/* At a promotion, give every lease its whole time again, as a restart does. */
+extern void qc_standby_restart_leases(QcState *st, int64_t monotonic);
+
+#endif							/* QC_APPLY_STANDBY_H */

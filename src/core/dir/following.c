@@ -1,0 +1,50 @@
+/*
+ * following.c
+ *		The file that marks a standby's directory until its promotion is complete.
+ */
+#include "core/dir/following.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/dir/text_file.h"
+#include "core/dir/whole_file.h"
+
+QcStatus
+qc_following_read(const QcIo *io, bool *exists, uint64_t *vouched, QcError *err)
+{
+	QcTextField field = {.key = "vouched_seq"};
+	bool		missing = false;
+	char		bytes[QC_TEXT_MAX];
+	size_t		len = 0;
+	QcStatus	status = qc_text_or_missing(qc_dir_read_file(io, QC_FOLLOWING_PATH, bytes, sizeof(bytes), &len, err), &missing, err);
+
+	*exists = !missing;
+	*vouched = 0;
+	if (status != QC_OK || len == 0)
+		return status;
+	status = qc_text_read(io, QC_FOLLOWING_PATH, &field, 1, err);
+	if (status == QC_OK && !qc_text_number(field.value, vouched))
+		return qc_text_damaged(QC_FOLLOWING_PATH, err);
+	return status;
+}
+
+QcStatus
+qc_following_write(const QcIo *io, uint64_t vouched, QcError *err)
+{
+	char		line[48];
+
+	(void) snprintf(line, sizeof(line), "vouched_seq = %" PRIu64 "\n", vouched);
+	return qc_text_write(io, QC_FOLLOWING_PATH, line, err);
+}
+
+QcStatus
+qc_following_remove(const QcIo *io, QcError *err)
+{
+	int			rc = io->unlink(io->context, QC_FOLLOWING_PATH);
+
+	if (rc == 0)
+		return qc_dir_sync_parent(io, QC_FOLLOWING_PATH, err);
+	return rc == ENOENT ? QC_OK : qc_error_sys(err, rc, QC_FOLLOWING_PATH, "could not remove file");
+}

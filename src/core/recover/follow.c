@@ -1,0 +1,225 @@
+/*
+ * follow.c
+ *		The follower: folding the stash into a standby's own logs, and its promotion.
+ */
+#include "core/recover/follow.h"
+
+#include <inttypes.h>
+
+#include "core/apply/standby.h"
+#include "core/recover/recover_int.h"
+
+#define SEQ_MAX (UINT64_C(1) << 62) /* no real entry gets this far */
+
+/*
+ * Empty the queues that do not travel, for as long as they may get messages. After an alter that
+ * takes two rounds: until the alter is settled, and until all entries up to its decision are.
+ */
+static void
+follow_empty_queues(QcRecovery *rc)
+{
+	QcState    *st = rc->r->st;
+	uint64_t	oldest;
+
+	qc_assert(rc->folding);
+	if (rc->empty_rounds == 0)
+		return;
+	qc_recover_lock(rc, true);
+	qc_standby_empty_queues(st);
+	oldest = qc_unsettled_oldest(st);
+	qc_recover_lock(rc, false);
+	if (oldest == 0 || oldest > rc->empty_until)
+	{
+		rc->empty_rounds--;
+		rc->empty_until = st->seq;
+	}
+}
+
+/* The entry at the state's seq may have stopped a queue from travelling. */
+static void
+follow_expect_emptying(QcRecovery *rc)
+{
+	rc->empty_rounds = 2;
+	rc->empty_until = rc->r->st->seq;
+}
+
+void
+qc_follow_begin(QcRecover *r)
+{
+	QcRecovery *rc = r->follower;
+
+	qc_assert(rc->following && r->st->seq <= rc->vouched);
+	rc->folding = true;
+	rc->reader.io = r->stash;
+	r->st->confirmed_seq = r->st->seq;
+	follow_expect_emptying(rc);
+	follow_empty_queues(rc);
+}
+
+/* Report that entries up to `needed` are missing, unless allow_gap gives them up. */
+static QcStatus
+follow_check_gap(QcRecovery *rc, uint64_t needed, QcError *err)
+{
+	if (needed <= rc->r->st->seq || qc_recover_gives_up(rc, QC_DAMAGED))
+		return QC_OK;
+	return qc_error_set(err, QC_HISTORY,
+						"entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL: it needs a new base backup",
+						rc->r->st->seq + 1, needed);
+}
+
+/* Learn an epoch that the start has not seen. Only a start can go back to one that replaces our entries. */
+static QcStatus
+follow_learn_epoch(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
+{
+	QcEpoch		epoch;
+	QcStatus	status = qc_recover_epoch_of(wal, &epoch, err);
+
+	qc_assert(wal->replicated);
+	if (status != QC_OK || qc_epochs_live(&rc->epochs, wal->epoch, wal->seq))
+		return status;
+	if (wal->seq <= rc->r->st->seq)
+		return qc_error_set(err, QC_RETRY, "the primary has given up its entries from %" PRIu64 " on", wal->seq);
+	return qc_epochs_add(rc, wal->epoch, wal->seq, err);
+}
+
+/*
+ * Check a record, and open its parcel unless it is a barrier. This changes nothing in the state.
+ * Returns QC_NOTFOUND if the record is not for us, or is folded already.
+ */
+static QcStatus
+follow_examine(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, QcError *err)
+{
+	const QcState *st = rc->r->st;
+	bool		barrier = record->kind == QC_WAL_BARRIER;
+	QcStatus	status = qc_recover_decode(rc, record, wal, err);
+
+	if (status == QC_OK && wal->replicated && record->kind == QC_WAL_EPOCH && record->end_lsn > rc->scanned_lsn)
+		status = follow_learn_epoch(rc, wal, err);
+	if (status != QC_OK)
+		return status;
+	if (!wal->replicated || wal->seq <= st->seq || qc_epochs_ended(&rc->epochs, wal->epoch, wal->seq))
+		return QC_NOTFOUND;
+
+	/* Before replication began, every entry mattered. */
+	status = follow_check_gap(rc, st->replicating ? wal->previous : wal->seq - !barrier, err);
+	if (status == QC_OK && (wal->seq > SEQ_MAX || !qc_epochs_live(&rc->epochs, wal->epoch, wal->seq)))
+		return qc_error_set(err, QC_DAMAGED, "entry %" PRIu64 " belongs to no known epoch", wal->seq);
+	rc->parcel.count = 0;
+	return status != QC_OK || barrier ? status : qc_parcel_open(&rc->parcel, wal, err);
+}
+
+/* Does the parcel's entry alter a queue? */
+static bool
+follow_alters(const QcParcel *parcel)
+{
+	QcReader	r = parcel->entry.effects;
+	QcEffect	effect;
+
+	while (parcel->entry.xid != 0 && qc_effect_get(&r, &effect, NULL) == QC_OK)
+		if (effect.kind == QC_EFFECT_QUEUE_ALTER)
+			return true;
+	return false;
+}
+
+/* Bring the state up to the seq of an examined record. Void entries use the parcel too. */
+static QcStatus
+follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
+{
+	QcState    *st = rc->r->st;
+	QcStatus	status = QC_OK;
+
+	qc_assert(wal->seq > st->seq);
+	if (wal->nparts == 0)
+		return qc_restore_void(rc, wal->seq, err);
+	if (wal->seq > st->seq + 1 && (status = qc_restore_void(rc, wal->seq - 1, err)) == QC_OK)
+		status = qc_parcel_open(&rc->parcel, wal, err);
+	if (status == QC_OK)
+		status = qc_parcel_strip(rc, err);
+	if (status != QC_OK)
+		return status;
+	if (rc->parcel.count == 0)
+		return qc_restore_void(rc, wal->seq, err);
+	status = qc_restore_parcel(rc, err);
+	if (status != QC_OK)
+		return status;
+	st->replicated_seq = wal->seq;
+	rc->r->restored++;
+	if (follow_alters(&rc->parcel))
+		follow_expect_emptying(rc);
+	return st->effect_lost ? qc_error_set(err, QC_FULL, "qlog.state_memory is full") : QC_OK;
+}
+
+/* Examine and fold the record that was just read. Errors that concern its content get its place. */
+static QcStatus
+follow_record(QcRecovery *rc, const QcStashRecord *record, QcError *err)
+{
+	QcWalEntry	wal;
+	QcStatus	status = follow_examine(rc, record, &wal, err);
+
+	qc_assert(rc->reader.last < rc->reader.at);
+	if (status == QC_NOTFOUND || qc_recover_gives_up(rc, status))
+		return QC_OK;
+	if (status == QC_OK)
+		status = follow_fold(rc, &wal, err);
+	if (status == QC_NOSPACE)
+		rc->reader.at = rc->reader.last;
+	if (status != QC_OK && err->sys_errno == 0)
+	{
+		QcError		why = *err;
+
+		(void) qc_error_at(err, status, rc->reader.path, rc->reader.last, "%s", why.text);
+	}
+	return status;
+}
+
+QcStatus
+qc_follow_step(QcRecover *r, uint64_t limit, uint64_t budget, QcFollowPlace *place, QcError *err)
+{
+	QcRecovery *rc = r->follower;
+	QcStatus	status = QC_OK;
+
+	qc_assert(rc->folding && budget > 0);
+	for (uint64_t done = 0; status == QC_OK && done < budget;)
+	{
+		QcStashRecord record;
+
+		status = qc_stash_next(&rc->reader, limit, &record, err);
+		if (status != QC_OK)
+			status = qc_recover_gives_up(rc, status) ? QC_OK : status;
+		else if ((status = follow_record(rc, &record, err)) == QC_OK)
+		{
+			*place = (QcFollowPlace) {record.end_lsn, rc->reader.segment};
+			done += QC_STASH_HEAD_SIZE + record.body_len;
+		}
+	}
+	if (status == QC_OK || status == QC_END)
+		follow_empty_queues(rc);
+	return status;
+}
+
+QcStatus
+qc_follow_promote(QcRecover *r, QcError *err)
+{
+	QcRecovery *rc = r->follower;
+	QcStatus	status = follow_check_gap(rc, rc->vouched, err);
+
+	qc_assert(rc->folding && r->hooks.lock == NULL);
+	if (status == QC_OK)
+		status = qc_restore_void(rc, rc->vouched, err);
+	if (status == QC_OK)
+		status = qc_restore_flush(rc, err);
+	if (status == QC_OK)
+		status = qc_recover_decide(rc, err);
+	if (status != QC_OK)
+		return status;
+	qc_standby_restart_leases(r->st, r->monotonic);
+	return qc_recover_finish(rc, err);
+}
+
+void
+qc_follow_end(QcRecover *r)
+{
+	if (r->follower != NULL)
+		qc_recover_free(r->follower);
+	r->follower = NULL;
+}

@@ -1,0 +1,204 @@
+/*
+ * carry.c
+ *		The WAL records of entries, and waiting for them (doc/protocol.md, W1 to W3).
+ */
+#include "pg/commit/carry.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "replication/syncrep.h"
+#include "storage/latch.h"
+#include "storage/proc.h"
+#include "utils/memutils.h"
+#include "utils/wait_event.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/orphan.h"
+#include "pg/base/stop.h"
+#include "pg/commit/rmgr.h"
+#include "pg/shared/shmem.h"
+
+#include "core/format/walrec.h"
+
+#define BODY_SMALL (128 * 1024)
+#define TURN_SPINS 200
+
+/* The queue of insertions. A process has at most one ticket, so the slots never collide. */
+typedef struct Tickets
+{
+	uint64		next;			/* under the state lock */
+	pg_atomic_uint64 serving;
+	pg_atomic_uint64 lsn;		/* the end of the last record */
+	pg_atomic_uint64 seq;		/* of the last replicated one */
+	pg_atomic_uint32 sleepers[FLEXIBLE_ARRAY_MEMBER];	/* by ticket: process number + 1, or 0 */
+} Tickets;
+
+static Tickets *tickets;
+static uint64 ticket;
+static XLogRecPtr unawaited;	/* the end of this process's last record, or 0 after a wait */
+static bool owed;				/* the commit must wait for it */
+static uint8 small_body[BODY_SMALL];
+
+Size
+qlog_carry_size(void)
+{
+	return add_size(offsetof(Tickets, sleepers), mul_size((Size) QLOG_MAX_PROCS, sizeof(pg_atomic_uint32)));
+}
+
+void
+qlog_carry_init(void *block, bool fresh)
+{
+	tickets = block;
+	if (!fresh)
+		return;
+	tickets->next = 0;
+	pg_atomic_init_u64(&tickets->serving, 0);
+	pg_atomic_init_u64(&tickets->lsn, 0);
+	pg_atomic_init_u64(&tickets->seq, 0);
+	for (int i = 0; i < QLOG_MAX_PROCS; i++)
+		pg_atomic_init_u32(&tickets->sleepers[i], 0);
+}
+
+/* Whether the entry travels is not known yet. If it does not, the memory is never touched. */
+QcStatus
+qlog_carry_prepare(QcPlan *plan, QcError *err)
+{
+	uint64		size = qc_plan_wal_size(plan);
+
+	if (size <= BODY_SMALL || plan->wal_body != NULL)
+		return QC_OK;
+	if (size > MaxAllocSize - 8 * 1024 * 1024)
+		return qc_error_set(err, QC_LIMIT, "the entry is too large for a WAL record");
+	plan->wal_body = palloc_extended(size, MCXT_ALLOC_NO_OOM);
+	return plan->wal_body != NULL ? QC_OK : qc_error_no_memory(err);
+}
+
+void
+qlog_carry_forget(QcPlan *plan)
+{
+	if (plan->wal_body != NULL)
+		pfree(plan->wal_body);
+	plan->wal_body = NULL;
+}
+
+/* Encode the body of the plan's record in the memory that was provided for it. */
+static QcWriter
+carry_encode(const QcPlan *plan)
+{
+	QcWriter	w;
+
+	if (plan->wal_body != NULL)
+		qc_writer_init(&w, plan->wal_body, qc_plan_wal_size(plan));
+	else
+		qc_writer_init(&w, small_body, BODY_SMALL);
+	qc_plan_wal_put(qlog_state, plan, &w);
+	Assert(!w.full);
+	QLOG_STOP("before-wal-insert");
+	return w;
+}
+
+void
+qlog_carry_now(const QcPlan *plan)
+{
+	QcWriter	w = carry_encode(plan);
+
+	(void) qlog_wal_entry(QC_WAL_ENTRY, w.buf, (uint32) w.len);
+}
+
+void
+qlog_carry_take_ticket(void)
+{
+	Assert(qlog_holds_state_exclusive());
+	ticket = tickets->next++;
+}
+
+/* Wait until our ticket is served. The predecessor only copies bytes, so spin first. Not interruptible. */
+static void
+carry_wait_turn(void)
+{
+	pg_atomic_uint32 *slot = &tickets->sleepers[ticket % QLOG_MAX_PROCS];
+
+	for (int i = 0; i < TURN_SPINS && pg_atomic_read_u64(&tickets->serving) + 1 == ticket; i++)
+		pg_spin_delay();
+	if (pg_atomic_read_u64(&tickets->serving) == ticket)
+		return;
+	(void) pg_atomic_exchange_u32(slot, (uint32) QLOG_PROC_NUMBER() + 1);
+	qlog_orphan_waiting = 1;
+	while (pg_atomic_read_u64(&tickets->serving) != ticket)
+	{
+		if (WaitLatch(MyLatch, WL_LATCH_SET | WL_POSTMASTER_DEATH, -1, QLOG_WAIT_EVENT("QlogWalTurn")) & WL_POSTMASTER_DEATH)
+			pg_usleep(1000);
+		ResetLatch(MyLatch);
+	}
+	qlog_orphan_waiting = 0;
+	pg_atomic_write_u32(slot, 0);
+
+	/* We may have consumed a wake-up that was meant for another wait. */
+	SetLatch(MyLatch);
+}
+
+void
+qlog_carry_in_turn(QcPlan *plan)
+{
+	QcWriter	w;
+	uint32		sleeper;
+
+	Assert(CritSectionCount > 0 && !qlog_holds_state());
+	qc_plan_seal(qlog_ring, plan);
+	w = carry_encode(plan);
+	carry_wait_turn();
+	unawaited = qlog_wal_entry(QC_WAL_ENTRY, w.buf, (uint32) w.len);
+	pg_atomic_write_u64(&tickets->lsn, unawaited);
+	if (plan->replicated)
+		pg_atomic_write_u64(&tickets->seq, plan->seq);
+	(void) pg_atomic_fetch_add_u64(&tickets->serving, 1);
+	sleeper = pg_atomic_read_u32(&tickets->sleepers[(ticket + 1) % QLOG_MAX_PROCS]);
+	if (sleeper != 0)
+		SetLatch(&ProcGlobal->allProcs[sleeper - 1].procLatch);
+}
+
+uint64
+qlog_carry_last_seq(void)
+{
+	return pg_atomic_read_u64(&tickets->seq);
+}
+
+void
+qlog_carry_await(void)
+{
+	Assert(!qlog_holds_state());
+	if (unawaited == InvalidXLogRecPtr)
+		return;
+	HOLD_INTERRUPTS();
+	XLogFlush(unawaited);
+	QLOG_STOP("after-wal-flush");
+	SyncRepWaitForLSN(unawaited, true);
+	RESUME_INTERRUPTS();
+	unawaited = InvalidXLogRecPtr;
+}
+
+/* A joint entry is complete only with its commit record, which follows its own record. */
+void
+qlog_carry_await_all(void)
+{
+	unawaited = pg_atomic_read_u64(&tickets->lsn);
+	if (unawaited != InvalidXLogRecPtr)
+		unawaited = Max(unawaited, pg_atomic_read_u64(&qlog_shared->visible_lsn));
+	qlog_carry_await();
+}
+
+void
+qlog_carry_await_later(void)
+{
+	owed = true;
+}
+
+void
+qlog_carry_end_xact(bool committed)
+{
+	if (owed && committed && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
+		qlog_carry_await();
+	owed = false;
+	unawaited = InvalidXLogRecPtr;
+}

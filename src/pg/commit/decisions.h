@@ -1,0 +1,25 @@
+/*
+ * decisions.h
+ *		Logging the decisions on joint entries, in entries of their own (doc/protocol.md, C10).
+ *
+ * Unless the server replicates, most decisions go with a guard's confirm instead (guard.h). A
+ * confirm does not travel, so a replicating server logs them all here. The callers are the guards,
+ * joint commits and the checkpointer.
+ */
+#ifndef QLOG_COMMIT_DECISIONS_H
+#define QLOG_COMMIT_DECISIONS_H
+
+#include "postgres.h"
+
+#include "core/base/error.h"
+
+/*
+ * Log the waiting decisions, either all or one batch, without a confirm. Stops with an error
+ * status if the log has no room. Takes the state lock.
+ */
+extern QcStatus qlog_decisions_log(bool all, QcError *err);
+
+/* Before a joint commit, log one batch if too many decisions are waiting. Hold no lock. */
+extern void qlog_decisions_help(void);
+
+#endif							/* QLOG_COMMIT_DECISIONS_H */

@@ -1,0 +1,140 @@
+/*
+ * entry.c
+ *		The steps of an entry in our own log, without regard to the WAL.
+ */
+#include "pg/commit/entry.h"
+
+#include "miscadmin.h"
+#include "storage/ipc.h"
+
+#include "pg/base/orphan.h"
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/base/times.h"
+#include "pg/commit/flush.h"
+#include "pg/commit/room.h"
+#include "pg/shared/open_files.h"
+#include "pg/shared/shmem.h"
+
+/* The newest entry of this process. */
+static uint64 last_seq;
+
+void
+qlog_entry_flush_if_leaving(void)
+{
+	if (pg_atomic_read_u32(&qlog_shared->leaving) != 0 && qc_ring_durable(qlog_ring) < last_seq)
+		qlog_flush(last_seq);
+}
+
+static void
+entry_flush_at_exit(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	qlog_entry_flush_if_leaving();
+}
+
+/*
+ * Before its first entry a process provides for its own exit and for the death of the postmaster.
+ */
+static void
+entry_register(void)
+{
+	static bool registered = false;
+
+	if (registered)
+		return;
+	registered = true;
+	before_shmem_exit(entry_flush_at_exit, 0);
+	qlog_orphan_watch();
+}
+
+QcStatus
+qlog_entry_credit(QcPlan *plan, QcError *err)
+{
+	Assert(!plan->credited && plan->seq == 0);
+	Assert(!qlog_holds_state());
+	entry_register();
+	for (;;)
+	{
+		QcLack		lack;
+		QcExtend	extend;
+		QcStatus	status;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state();
+		status = qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), &lack, &extend,
+								err);
+		if (status == QC_OK)
+			return QC_OK;
+		qlog_unlock_state();
+		if (status != QC_BUSY)
+			return status;
+		if (lack == QC_LACK_LOG)
+			status = qlog_extend(&extend, !plan->grows, err);
+		else
+			status = qlog_write_noerror(qlog_newest_seq(), err) ? QC_OK : err->code;
+		if (status != QC_OK)
+			return status;
+	}
+}
+
+/* A credit includes no room in the ring, so write the ring out until the entry fits. */
+void
+qlog_entry_resume(const QcPlan *plan)
+{
+	Assert(plan->credited);
+	START_CRIT_SECTION();
+	qc_plan_touch(qlog_ring, plan);
+	qlog_lock_state();
+	while (!qc_plan_has_room(qlog_ring, plan))
+	{
+		uint64		seq = qlog_state->seq;
+		QcError		err;
+
+		qlog_unlock_state();
+		qc_error_clear(&err);
+		if (!qlog_write_noerror(seq, &err))
+			qlog_report(PANIC, &err, "could not write to the log");
+		qlog_lock_state();
+	}
+}
+
+void
+qlog_entry_cancel(QcPlan *plan)
+{
+	if (!plan->credited)
+		return;
+	qlog_lock_state();
+	qc_plan_uncredit(qlog_state, plan);
+	qlog_unlock_state();
+}
+
+void
+qlog_entry_sequence(QcPlan *plan)
+{
+	Assert(CritSectionCount > 0 && qlog_holds_state_exclusive());
+	qc_plan_sequence(qlog_state, qlog_ring, plan, qlog_segment_bytes(), qlog_now(),
+					 qlog_monotonic());
+}
+
+void
+qlog_entry_fill(QcPlan *plan)
+{
+	QcError		err;
+
+	Assert(CritSectionCount > 0 && !qlog_holds_state());
+	qc_error_clear(&err);
+	QLOG_STOP("after-reserve");
+	if (qc_plan_fill(qlog_state, qlog_ring, plan, qlog_files(), &err) != QC_OK)
+		qlog_report(PANIC, &err, "could not write to the log");
+	qlog_filled();
+	QLOG_STOP("after-fill");
+	last_seq = plan->seq;
+
+	/* The checkpointer worker rests while nothing is logged. */
+	if (pg_atomic_read_u32(&qlog_shared->resting) != 0 &&
+		pg_atomic_exchange_u32(&qlog_shared->resting, 0) != 0)
+		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+}

@@ -1,0 +1,169 @@
+/*
+ * follower.c
+ *		The follower of a standby: connects core/recover/follow.h to the server.
+ */
+#include "pg/worker/follower.h"
+
+#include "access/xlog.h"
+#include "access/xlogrecovery.h"
+
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/base/times.h"
+#include "pg/commit/flush.h"
+#include "pg/shared/backup.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/io.h"
+#include "pg/worker/checkpoint.h"
+#include "pg/worker/worker.h"
+
+#include "core/dir/stash_segments.h"
+#include "core/apply/standby.h"
+#include "core/recover/follow.h"
+
+#define SLICE_BYTES (1024 * 1024)
+#define LOOK_MS 100				/* between two rounds; a reader asks for one at once */
+
+static XLogRecPtr limit;		/* of the round under way, or 0 */
+static QcFollowPlace place;
+
+/* The segments below `segment` can go once a checkpoint has reached `seq`; 0 if they are gone. */
+static struct
+{
+	uint64		segment;
+	uint64		seq;
+	bool		damaged;		/* damage was known at the last removal, so it lies in these */
+}			obsolete;
+
+static void
+follower_lock(void *context, bool take)
+{
+	(void) context;
+	if (take)
+		qlog_lock_state();
+	else
+		qlog_unlock_state();
+}
+
+static QcStatus
+follower_write_ring(void *context, QcError *err)
+{
+	(void) context;
+	return qlog_write_noerror(qlog_state->seq, err) ? QC_OK : err->code;
+}
+
+void
+qlog_follower_begin(QcRecover *start)
+{
+	qc_follow_begin(start);
+	start->hooks.lock = follower_lock;
+	start->hooks.write_ring = follower_write_ring;
+	pg_atomic_write_u64(&qlog_shared->follower.folded_lsn, 0);
+	ereport(LOG,
+			(errmsg("qlog: follows the WAL from entry " UINT64_FORMAT ": " UINT64_FORMAT " entries replayed, " UINT64_FORMAT " bytes cut",
+					(uint64) start->end, (uint64) start->replayed, (uint64) start->cut_bytes),
+			 start->cut_bytes > 0 ? errdetail("The WAL does not vouch for those bytes. They are kept beside the logs, in files named *.cut." UINT64_FORMAT ".", (uint64) start->end) : 0));
+	qlog_meter_watch(qlog_state);
+	qlog_gate_set(QLOG_GATE_FOLLOWING, NULL);
+}
+
+/*
+ * Remove the segments that a stored checkpoint has passed, and ask for a checkpoint if more are
+ * folded. The last segment always stays.
+ */
+static void
+follower_trim_stash(QlogWorker *worker, QcRecover *start)
+{
+	QcError		err;
+
+	if (obsolete.seq != 0 && qlog_state->checkpoint_seq >= obsolete.seq && qlog_backup_keep_out())
+	{
+		QLOG_STOP("follow-before-trim");
+		if (qc_stash_remove(qlog_io(), 0, obsolete.segment, start->stash_damaged, &err) != QC_OK)
+			qlog_worker_error(worker, &err, "could not remove folded segments of the stash");
+		qlog_backup_let_in();
+		QLOG_STOP("follow-after-trim");
+		if (start->stash_damaged)
+			qlog_recover_warn_given_up();
+		start->stash_damaged &= !obsolete.damaged;
+		obsolete.damaged = start->stash_damaged;
+		obsolete.seq = 0;
+	}
+	if (obsolete.seq == 0 && place.segment > obsolete.segment)
+	{
+		obsolete.segment = place.segment;
+		obsolete.seq = qlog_state->seq;
+		pg_atomic_fetch_add_u32(&qlog_shared->checkpoints_asked, 1);
+	}
+}
+
+/*
+ * Begin a round if redo has stashed more. The minimum recovery point is raised first, as it is before
+ * a table's page is written: our files must never be ahead of the point at which a redo may stop.
+ */
+static bool
+follower_begin_round(void)
+{
+	uint64		received = pg_atomic_read_u64(&qlog_shared->follower.received_lsn);
+	uint64		folded = pg_atomic_read_u64(&qlog_shared->follower.folded_lsn);
+
+	if (folded != 0 && received <= folded)
+		return false;
+	limit = GetXLogReplayRecPtr(NULL);
+	limit = Max(limit, received);
+	if (RecoveryInProgress())
+		XLogFlush(limit);
+	else
+		limit = PG_INT64_MAX;
+	return true;
+}
+
+/* Fold a slice of the round, and tell the readers. Returns as qc_follow_step does. */
+static QcStatus
+follower_fold(QcRecover *start, QcError *err)
+{
+	QcStatus	status;
+
+	QLOG_STOP("follow-before-fold");
+	start->now = qlog_now();
+	start->monotonic = qlog_monotonic();
+	start->allow_gap = qlog_allow_gap;
+	status = qc_follow_step(start, limit, SLICE_BYTES, &place, err);
+	QLOG_STOP("follow-after-fold");
+	if (status != QC_OK && status != QC_END && status != QC_NOSPACE)
+		return status;
+	pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
+	pg_atomic_write_u64(&qlog_shared->follower.folded_lsn, status == QC_END ? limit : place.lsn);
+	ConditionVariableBroadcast(&qlog_shared->gate_cv);
+	if (status == QC_END)
+		limit = 0;
+	return status;
+}
+
+/* Checkpoints pause during a base backup, and the state cannot grow without them, so folding pauses too. */
+QcStatus
+qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *err)
+{
+	bool		promoted = !RecoveryInProgress();
+	bool		paused = !promoted && (qlog_backup_runs() || pg_atomic_read_u32(&qlog_shared->store_full) != 0);
+	QcStatus	status = QC_END;
+	bool		ticking;
+
+	if (!paused && (limit != 0 || follower_begin_round()))
+		status = follower_fold(start, err);
+	if (status == QC_NOSPACE)
+		qlog_worker_error(worker, err, "could not fold queue work from the WAL");
+	else if (status != QC_OK && status != QC_END)
+		return status;
+	paused |= status == QC_NOSPACE;
+	if (pg_atomic_exchange_u32(&qlog_shared->follower.paused, paused) != 0 && !paused)
+		qlog_worker_error(worker, NULL, NULL);
+	if (promoted && status == QC_END && !follower_begin_round())
+		return QC_END;
+	follower_trim_stash(worker, start);
+	qlog_lock_state();
+	ticking = qc_standby_tick(qlog_state, qlog_now(), qlog_monotonic());
+	qlog_unlock_state();
+	*again = ticking || (limit != 0 && !paused) ? 0 : LOOK_MS;
+	return QC_OK;
+}

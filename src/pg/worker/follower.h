@@ -1,0 +1,28 @@
+/*
+ * follower.h
+ *		The follower of a standby: connects core/recover/follow.h to the server.
+ *
+ * On a standby the checkpointer's process is the only one of qlog. It folds the stash between its
+ * checkpoints, and also reclaims and scrubs (launch.c). No other process changes the state. Called
+ * by checkpoint.c.
+ */
+#ifndef QLOG_WORKER_FOLLOWER_H
+#define QLOG_WORKER_FOLLOWER_H
+
+#include "postgres.h"
+
+#include "pg/shared/shmem.h"
+
+#include "core/base/error.h"
+#include "core/recover/recover.h"
+
+/* Share the state that qlog_recover has built, and open the gate for readers. */
+extern void qlog_follower_begin(QcRecover *start);
+
+/*
+ * Fold a slice of the stash, and set *again as a QlogDutyStep would. Returns QC_END if the server is
+ * promoted and everything is folded. After an error the state is unusable.
+ */
+extern QcStatus qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *err);
+
+#endif							/* QLOG_WORKER_FOLLOWER_H */
