@@ -248,7 +248,7 @@ test_dedup(void)
 	expect("?");
 	hashes[QC_HASH_SIZE] = 9;
 	CHECK(!qc_live_dedup(m.st, 101, hashes, QC_HASH_SIZE, 2, m.now));
-	CHECK(qc_dedup_load(m.st, queue, 101, hashes + QC_HASH_SIZE, id, m.now));
+	CHECK(qc_dedup_load(m.st, queue, 101, hashes + QC_HASH_SIZE, id, m.now, 0));
 	CHECK(qc_live_dedup(m.st, 101, hashes, QC_HASH_SIZE, 2, m.now));
 	CHECK(!qc_live_dedup(m.st, 101, hashes, QC_HASH_SIZE, 1, m.now));
 	CHECK(!qc_live_dedup(m.st, 102, hashes, QC_HASH_SIZE, 2, m.now));

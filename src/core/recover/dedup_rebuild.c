@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "core/delivery/cursor.h"
+#include "core/delivery/delay.h"
 #include "core/delivery/side_queue.h"
 #include "core/dir/dir.h"
 #include "core/read/hashes.h"
@@ -38,14 +39,18 @@ rebuild_enter_id(QcState *st, QcPartition *partition, uint64_t p, uint64_t targe
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
-	qc_assert(queue->dedup_rebuilt && p < partition->stable);
+	qc_assert(st->dedups_unchecked || (queue->dedup_rebuilt && p < partition->stable));
 	if (qc_clock_told(st, qc_dedup_time(id, created_at), now) < qc_dedup_since(queue, now))
 		return QC_OK;
 
 	/* An undone push counts here too: it must remain known as undone throughout the window. */
 	if (created_at > queue->last_dedup)
 		qc_dedup_note(st, queue, created_at);
-	if (!qc_range_undone(st, partition, p) && !qc_dedup_load(st, queue, target, hash, id, created_at))
+	if (qc_range_undone(st, partition, p))
+		return QC_OK;
+	if (st->dedups_unchecked)
+		st->dedups_lacking |= !qc_dedup_load(st, queue, target, hash, id, created_at, 2 * p + (partition->side == QC_SIDE_DELAY));
+	else if (!qc_dedup_load(st, queue, target, hash, id, created_at, 0))
 		return qc_error_set(err, QC_FULL,
 							"qlog.dedup_memory is too small for the dedup ids in the logs");
 	return QC_OK;
@@ -62,7 +67,7 @@ rebuild_find_target(QcState *st, const QcPartition *partition, uint64_t p, uint6
 
 	qc_assert(partition->side != QC_SIDE_DEAD);
 	*target = partition->id;
-	if (p >= partition->stable)
+	if (p >= (st->dedups_unchecked ? partition->next : partition->stable))
 		return false;
 	if (partition->side != QC_SIDE_DELAY)
 		return true;
@@ -311,4 +316,62 @@ qc_dedup_rebuild(QcState *st, QcReadCache *cache, int64_t now, uint32_t *damaged
 			status = rebuild_log(st, cache, log, now, damaged, err);
 	}
 	return status;
+}
+
+QcStatus
+qc_dedup_follow(QcState *st, const QcRecord *record, QcReader frames, int64_t now, QcError *err)
+{
+	QcPartition *partition = qc_partition_by_id(st, record->partition);
+	QcStatus	status = QC_OK;
+
+	qc_assert_exclusive(st);
+	qc_assert(st->dedups_unchecked);
+	if (partition == NULL || partition->side == QC_SIDE_DEAD)
+		return QC_OK;
+	for (uint32_t i = 0; i < record->count && status == QC_OK; i++)
+	{
+		QcMessage	message;
+		uint64_t	target;
+
+		if (qc_frame_get(&frames, &message, NULL) != QC_OK)
+			return qc_error_set(err, QC_DAMAGED, "a message of the entry is malformed");
+		if (message.dedup_len > 0 && rebuild_find_target(st, partition, record->first + i, &target))
+			status = rebuild_enter_id(st, partition, record->first + i, target, record->hashes + (size_t) i * QC_HASH_SIZE,
+									  message.id, record->created_at, now, err);
+	}
+	return status;
+}
+
+/* Was the message of an unchecked record rolled back or cancelled? */
+static bool
+rebuild_is_undone(QcState *st, const QcQueue *queue, const QcDedup *dedup)
+{
+	uint64_t	place = dedup->seq;
+	const QcPartition *partition = qc_partition_by_id(st, dedup->partition);
+
+	qc_assert(st->nunsettled == 0);
+	if (place % 2 == 1)
+		return !qc_delay_waits(st, queue->delay_partition, place / 2);
+	return partition == NULL || qc_range_undone(st, partition, place / 2);
+}
+
+bool
+qc_dedup_check(QcState *st)
+{
+	bool		complete = st->dedups_unchecked && !st->dedups_lacking;
+
+	qc_assert_exclusive(st);
+	st->dedups_unchecked = st->dedups_lacking = false;
+	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+	{
+		if (!complete)
+			(void) qc_dedup_free_all(st, queue, UINT32_MAX);
+		for (QcDedup *dedup = QC_AT(st, QcDedup, queue->dedups.head); dedup != NULL; dedup = QC_AT(st, QcDedup, dedup->link))
+		{
+			if (rebuild_is_undone(st, queue, dedup))
+				dedup->pushed_at = 0;
+			dedup->seq = 0;
+		}
+	}
+	return complete;
 }

@@ -17,4 +17,16 @@
 extern QcStatus qc_dedup_rebuild(QcState *st, QcReadCache *cache, int64_t now, uint32_t *damaged,
 								 QcError *err);
 
+/*
+ * A follower rebuilds its table at its start, and then enters the ids of each record that it has
+ * applied. `frames` is the unpacked payload. Needs the exclusive state lock.
+ */
+extern QcStatus qc_dedup_follow(QcState *st, const QcRecord *record, QcReader frames, int64_t now, QcError *err);
+
+/*
+ * Once all entries are settled, forget a follower's ids of undone messages. Returns false if there
+ * was no follower, or its table is incomplete. The table is then empty and must be rebuilt.
+ */
+extern bool qc_dedup_check(QcState *st);
+
 #endif							/* QC_RECOVER_DEDUP_REBUILD_H */

@@ -7,7 +7,9 @@
 #include <inttypes.h>
 
 #include "core/apply/standby.h"
+#include "core/recover/dedup_rebuild.h"
 #include "core/recover/recover_int.h"
+#include "core/state/dedup.h"
 
 #define SEQ_MAX (UINT64_C(1) << 62) /* no real entry gets this far */
 
@@ -49,7 +51,7 @@ qc_follow_begin(QcRecover *r)
 	QcRecovery *rc = r->follower;
 
 	qc_assert(rc->following && r->st->seq <= rc->vouched);
-	rc->folding = true;
+	rc->folding = r->st->dedups_unchecked = true;
 	rc->reader.io = r->stash;
 	r->st->confirmed_seq = r->st->seq;
 	follow_expect_emptying(rc);
@@ -121,6 +123,28 @@ follow_alters(const QcParcel *parcel)
 	return false;
 }
 
+/* Enter the dedup ids of a message record, so that a promotion need not read the logs for them. */
+static QcStatus
+follow_enter_dedups(QcRecovery *rc, const QcRecord *record, QcError *err)
+{
+	QcReader	frames;
+	size_t		size = record->payload_len;
+	QcStatus	status = record->compressed ? qc_record_raw_size(record, &size, err) : QC_OK;
+
+	qc_assert(record->count > 0);
+	if (status == QC_OK && record->compressed &&
+		(status = qc_array_grow(&rc->unpacked, &rc->cap_unpacked, (uint32_t) size, 1, err)) == QC_OK)
+		status = qc_record_unpack(record, rc->unpacked, size, err);
+	if (status != QC_OK)
+		return status;
+	qc_reader_init(&frames, record->compressed ? rc->unpacked : record->payload, size);
+	qc_recover_lock(rc, true);
+	(void) qc_dedup_sweep(rc->r->st, rc->r->now, 2 * record->count);
+	status = qc_dedup_follow(rc->r->st, record, frames, rc->r->now, err);
+	qc_recover_lock(rc, false);
+	return status;
+}
+
 /* Bring the state up to the seq of an examined record. Void entries use the parcel too. */
 static QcStatus
 follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
@@ -140,6 +164,9 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 	if (rc->parcel.count == 0)
 		return qc_restore_void(rc, wal->seq, err);
 	status = qc_restore_parcel(rc, err);
+	for (uint32_t i = 0; i < rc->parcel.count && status == QC_OK; i++)
+		if (rc->parcel.pieces[i].record.count > 0)
+			status = follow_enter_dedups(rc, &rc->parcel.pieces[i].record, err);
 	if (status != QC_OK)
 		return status;
 	st->replicated_seq = wal->seq;

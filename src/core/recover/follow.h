@@ -26,7 +26,7 @@ typedef struct QcFollowPlace
 	uint64_t	segment;		/* earlier segments are not needed once a checkpoint has this state */
 } QcFollowPlace;
 
-/* Prepare a follower's state for readers. Call it once, directly after qc_recover. */
+/* Prepare a follower's state for readers. Call it once, after qc_recover and before qc_dedup_rebuild. */
 extern void qc_follow_begin(QcRecover *r);
 
 /*

@@ -356,5 +356,6 @@ qc_recover_free(QcRecovery *rc)
 	free(rc->parcel.stubs);
 	free(rc->parcel.stripped);
 	free(rc->reader.bytes);
+	free(rc->unpacked);
 	free(rc);
 }

@@ -230,6 +230,8 @@ typedef struct QcRecovery
 	bool		following;		/* this start ends as a follower */
 	bool		folding;		/* ... and has done so: entries now come from the WAL */
 	QcStashReader reader;		/* the follower's place */
+	uint8_t    *unpacked;		/* the messages of a compressed record */
+	uint32_t	cap_unpacked;
 	uint64_t	scanned_lsn;	/* the start has checked the epochs up to here */
 	uint32_t	empty_rounds;	/* left in which queues that do not travel are emptied */
 	uint64_t	empty_until;	/* a round ends when the entries up to this seq are settled */

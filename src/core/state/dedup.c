@@ -9,6 +9,8 @@
 
 #include "core/state/clock.h"
 
+#define SEQ_MASK UINT64_C(0x3fffffffffffffff)
+
 _Static_assert(sizeof(QcDedup) <= 64, "dedup entry");
 
 /* The hash is as good as random: some of its bits choose the bucket. */
@@ -127,7 +129,7 @@ qc_dedup_sequenced(QcState *st, QcUnsettled *unsettled, QcRef ref, int64_t creat
 	assert(dedup->state == QC_DEDUP_CLAIMED);
 	qc_assert_exclusive(st);
 	dedup->state = QC_DEDUP_UNSETTLED;
-	dedup->seq = unsettled->seq & UINT64_C(0x3fffffffffffffff);
+	dedup->seq = unsettled->seq & SEQ_MASK;
 	dedup->pushed_at = qc_dedup_time(dedup->id, created_at);
 	dedup->link = unsettled->dedups;
 	unsettled->dedups = ref;
@@ -264,21 +266,27 @@ qc_dedup_free_all(QcState *st, QcQueue *queue, uint32_t budget)
 
 bool
 qc_dedup_load(QcState *st, QcQueue *queue, uint64_t partition, const uint8_t *hash,
-			  const uint8_t *id, int64_t created_at)
+			  const uint8_t *id, int64_t created_at, uint64_t place)
 {
 	QcRef		ref;
 
 	/* A redriven message is in the log several times, but took only one record while it lived. */
-	for (const QcDedup *known = QC_AT(st, QcDedup, *dedup_bucket(st, partition, hash)); known != NULL;
+	for (QcDedup *known = QC_AT(st, QcDedup, *dedup_bucket(st, partition, hash)); known != NULL;
 		 known = QC_AT(st, QcDedup, known->next))
 	{
 		if (known->partition == partition && memcmp(known->hash, hash, QC_HASH_SIZE) == 0 &&
 			memcmp(known->id, id, QC_ID_SIZE) == 0)
+		{
+			/* A delayed message has moved into its partition. */
+			if (known->seq % 2 == 1)
+				known->seq = place & SEQ_MASK;
 			return true;
+		}
 	}
 	ref = qc_dedup_claim(st, partition, hash, id);
 	if (ref == 0)
 		return false;
+	QC_AT(st, QcDedup, ref)->seq = place & SEQ_MASK;
 	QC_AT(st, QcDedup, ref)->pushed_at = qc_dedup_time(id, created_at);
 	dedup_append_settled(st, queue, ref);
 	return true;

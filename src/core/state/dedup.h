@@ -12,7 +12,11 @@
  * the window. The message of a settled record is visible.
  *
  * The table is not stored. Recovery rebuilds it from the logs once all entries are settled
- * (core/recover/dedup_rebuild.h). The caller holds the state lock.
+ * (core/recover/dedup_rebuild.h).
+ *
+ * A follower enters every id as it folds, before it knows the fate of the message. Such a record is
+ * settled, and its `seq` holds the place of the message until the promotion has checked it.
+ * The caller holds the state lock.
  */
 #ifndef QC_STATE_DEDUP_H
 #define QC_STATE_DEDUP_H
@@ -94,10 +98,11 @@ extern bool qc_dedup_sweep(QcState *st, int64_t now, uint32_t budget);
 extern bool qc_dedup_free_all(QcState *st, QcQueue *queue, uint32_t budget);
 
 /*
- * Add a visible message that recovery found in the logs. Calls must come in order of time. Returns
+ * Add a visible message that recovery found in the logs. `place` is 0 except on a follower, where it is twice the position, plus 1 in the delay side queue.
+ * Calls must come in order of time. Returns
  * false if qlog.dedup_memory is full.
  */
 extern bool qc_dedup_load(QcState *st, QcQueue *queue, uint64_t partition, const uint8_t *hash,
-						  const uint8_t *id, int64_t created_at);
+						  const uint8_t *id, int64_t created_at, uint64_t place);
 
 #endif							/* QC_STATE_DEDUP_H */

@@ -624,6 +624,8 @@ typedef struct QcState
 	uint64_t	directory_id;
 	uint64_t	replicated_seq; /* newest entry that standbys need, 0 = unknown; never stored */
 	bool		replicating;	/* the server has or may get standbys, for good (travel.h) */
+	bool		dedups_unchecked;	/* a follower has entered them (dedup.h); never stored */
+	bool		dedups_lacking; /* ... and has lacked memory for some */
 	uint32_t	shards;			/* shared logs of the directory, 0 = each queue has its own (log.h) */
 	uint32_t	nepochs;
 	uint32_t	max_leased;		/* qlog.max_leases_per_cursor */

@@ -179,20 +179,30 @@ hook_drop_role(Oid role)
 				 errhint("Use DROP OWNED or REASSIGN OWNED, or queue_owner(), queue_revoke() and queue_drop(), in the database of the queues; the view qlog_queues of each database lists them.")));
 }
 
+/* Notice the functions with which a session lets the server be copied. */
+static void
+hook_function_call(Oid function)
+{
+	if (function == F_PG_BACKUP_START)
+	{
+		qlog_replication_demand("a base backup");
+		qlog_backup_session();
+	}
+	else if (function == F_PG_LS_DIR_TEXT_BOOL_BOOL)
+		qlog_backup_listing();
+	else if ((function == F_PG_CREATE_PHYSICAL_REPLICATION_SLOT || function == F_PG_CREATE_LOGICAL_REPLICATION_SLOT) &&
+			 (superuser() || has_rolreplication(GetUserId())))
+		qlog_replication_demand("a replication slot");
+}
+
 /* The object_access_hook. Drops are ignored during a binary upgrade. */
 static void
 hook_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg)
 {
 	if (previous_hook != NULL)
 		previous_hook(access, class, object, sub, arg);
-	if (access == OAT_FUNCTION_EXECUTE && object == F_PG_BACKUP_START)
-		{
-		qlog_replication_demand("a base backup");
-		qlog_backup_session();
-	}
-	if (access == OAT_FUNCTION_EXECUTE && (object == F_PG_CREATE_PHYSICAL_REPLICATION_SLOT || object == F_PG_CREATE_LOGICAL_REPLICATION_SLOT) &&
-		(superuser() || has_rolreplication(GetUserId())))
-		qlog_replication_demand("a replication slot");
+	if (access == OAT_FUNCTION_EXECUTE)
+		hook_function_call(object);
 	if (access == OAT_POST_CREATE && class == ExtensionRelationId && !IsBinaryUpgrade && qlog_is_extension(object))
 		hook_create_extension();
 	if (access != OAT_DROP || IsBinaryUpgrade)

@@ -15,6 +15,7 @@
 #include "pg/base/report.h"
 #include "pg/commit/append.h"
 #include "pg/commit/guard.h"
+#include "pg/shared/backup.h"
 #include "pg/shared/shmem.h"
 
 #include "core/base/bytes.h"
@@ -105,8 +106,10 @@ replication_on_connection(Port *port, int status)
 	if (!am_walsender || status != STATUS_OK)
 		return;
 	role = get_role_oid(port->user_name, true);
-	if (OidIsValid(role) && (superuser_arg(role) || has_rolreplication(role)))
-		qlog_replication_demand("a replication connection");
+	if (!OidIsValid(role) || !(superuser_arg(role) || has_rolreplication(role)))
+		return;
+	qlog_backup_sender();
+	qlog_replication_demand("a replication connection");
 }
 
 void

@@ -10,9 +10,14 @@
  * The same holds for sessions that call pg_backup_start(). PostgreSQL does not expose their
  * number, so we count them ourselves: from just before the call until the end of the transaction
  * that ends the backup, or the end of the session.
+ *
+ * Neither pg_rewind nor a backup of a standby waits for the flag. So sessions and walsenders also
+ * wait by themselves for the changes under way. A walsender can do so only as it connects, and
+ * therefore counts as a backup of a standby while it may be about to ask for one.
  */
 #include "pg/shared/backup.h"
 
+#include "commands/prepare.h"
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
@@ -25,6 +30,7 @@
 #include <unistd.h>
 
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
 
@@ -32,21 +38,43 @@
 
 /* Is this session counted in QlogShared.backup_sessions? */
 static bool counted = false;
+static bool rewinding = false;	/* ... until it ends, because it serves pg_rewind */
 
-bool
-qlog_backup_runs(void)
+#define CONNECTING_US	500000	/* a walsender takes at most this long to show itself */
+#define STARTING_US		10000000	/* and this long to begin a backup */
+
+/* Is any walsender in this state? */
+static bool
+backup_has_sender(WalSndState state)
 {
-	bool		found = pg_atomic_read_u32(&qlog_shared->backup_sessions) > 0;
+	bool		found = false;
 
 	for (int i = 0; i < max_wal_senders && !found; i++)
 	{
 		WalSnd	   *sender = &WalSndCtl->walsnds[i];
 
 		SpinLockAcquire(&sender->mutex);
-		found = sender->pid != 0 && sender->state == WALSNDSTATE_BACKUP;
+		found = sender->pid != 0 && sender->state == state;
 		SpinLockRelease(&sender->mutex);
 	}
 	return found;
+}
+
+bool
+qlog_backup_runs(void)
+{
+	return pg_atomic_read_u32(&qlog_shared->backup_sessions) > 0 || backup_has_sender(WALSNDSTATE_BACKUP);
+}
+
+/* Wait for the changes of files that began before this process showed itself. They take milliseconds. */
+static void
+backup_await_changes(void)
+{
+	while (pg_atomic_read_u32(&qlog_shared->changing_files) > 0)
+	{
+		CHECK_FOR_INTERRUPTS();
+		pg_usleep(1000);
+	}
 }
 
 static void
@@ -77,47 +105,71 @@ qlog_backup_session(void)
 	registered = true;
 	pg_atomic_fetch_add_u32(&qlog_shared->backup_sessions, 1);
 	counted = true;
+	backup_await_changes();
+}
+
+/* pg_rewind prepares this statement before it lists the files. */
+void
+qlog_backup_listing(void)
+{
+	if (FetchPreparedStatement("fetch_chunks_stmt", false) == NULL)
+		return;
+	rewinding = true;
+	qlog_backup_session();
+}
+
+void
+qlog_backup_sender(void)
+{
+	if (!RecoveryInProgress())
+		return;
+	(void) pg_atomic_exchange_u64(&qlog_shared->sender_at, (uint64) qlog_monotonic());
+	backup_await_changes();
 }
 
 void
 qlog_backup_follow(void)
 {
-	if (unlikely(counted) && get_backup_status() == SESSION_BACKUP_NONE)
+	if (unlikely(counted) && !rewinding && get_backup_status() == SESSION_BACKUP_NONE)
 		backup_uncount_session();
 }
 
-/*
- * Set or clear this process's checkpoint delay flag. PostgreSQL heeds the flag only in a process
- * with a virtual transaction id, so a transaction stays open while it is set. Takes the state
- * lock.
- */
+/* Does this process count in QlogShared.changing_files? */
+static bool changing = false;
+
 static void
-backup_delay_checkpoints(bool set)
+backup_let_in_at_exit(int code, Datum arg)
 {
-	if (set)
-		StartTransactionCommand();
-	qlog_lock_state();
-	qlog_guard_flag(set);
-	qlog_unlock_state();
-	if (!set)
-		CommitTransactionCommand();
+	(void) code;
+	(void) arg;
+	if (changing)
+		qlog_backup_let_in();
 }
 
 bool
 qlog_backup_keep_out(void)
 {
-	backup_delay_checkpoints(true);
-	pg_memory_barrier();
-	if (!qlog_backup_runs())
-		return true;
-	backup_delay_checkpoints(false);
-	return false;
+	static bool registered = false;
+	int64		since;
+
+	Assert(!changing);
+	if (!registered)
+		before_shmem_exit(backup_let_in_at_exit, 0);
+	registered = changing = true;
+	qlog_guard_flag(true);
+	pg_atomic_fetch_add_u32(&qlog_shared->changing_files, 1);
+	since = qlog_monotonic() - (int64) pg_atomic_read_u64(&qlog_shared->sender_at);
+	if (since < CONNECTING_US || (since < STARTING_US && backup_has_sender(WALSNDSTATE_STARTUP)) || qlog_backup_runs())
+		qlog_backup_let_in();
+	return changing;
 }
 
 void
 qlog_backup_let_in(void)
 {
-	backup_delay_checkpoints(false);
+	pg_atomic_fetch_sub_u32(&qlog_shared->changing_files, 1);
+	qlog_guard_flag(false);
+	changing = false;
 }
 
 void

@@ -27,6 +27,12 @@ extern bool qlog_backup_runs(void);
  */
 extern void qlog_backup_session(void);
 
+/* This session is about to list a directory. If it serves pg_rewind, it counts as a backup until it ends. */
+extern void qlog_backup_listing(void);
+
+/* This process is a walsender that has just connected. */
+extern void qlog_backup_sender(void);
+
 /*
  * At the end of a transaction, stop counting this session if its backup has ended or never began.
  */

@@ -141,6 +141,8 @@ shmem_initialize(void)
 	pg_atomic_init_u32(&qlog_shared->checkpoint_failures, 0);
 	pg_atomic_init_u32(&qlog_shared->snapshot_wish, 0);
 	pg_atomic_init_u32(&qlog_shared->backup_sessions, 0);
+	pg_atomic_init_u32(&qlog_shared->changing_files, 0);
+	pg_atomic_init_u64(&qlog_shared->sender_at, 0);
 	ConditionVariableInit(&qlog_shared->checkpoint_cv);
 	pg_atomic_init_u32(&qlog_shared->fill_waiter, 0);
 	shmem_initialize_follower(&qlog_shared->follower);

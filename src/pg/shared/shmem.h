@@ -210,6 +210,8 @@ typedef struct QlogShared
 	pg_atomic_uint32 checkpoint_failures;
 	pg_atomic_uint32 snapshot_wish; /* 1 if a snapshot would free disk space */
 	pg_atomic_uint32 backup_sessions;	/* that are between pg_backup_start() and pg_backup_stop() */
+	pg_atomic_uint32 changing_files;	/* processes that keep base backups out (backup.h) */
+	pg_atomic_uint64 sender_at; /* monotonic time at which the last walsender connected */
 	ConditionVariable checkpoint_cv;	/* any of the above has changed */
 
 	/*

@@ -55,7 +55,6 @@ follower_write_ring(void *context, QcError *err)
 void
 qlog_follower_begin(QcRecover *start)
 {
-	qc_follow_begin(start);
 	start->hooks.lock = follower_lock;
 	start->hooks.write_ring = follower_write_ring;
 	pg_atomic_write_u64(&qlog_shared->follower.folded_lsn, 0);

@@ -551,7 +551,8 @@ recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
 	if (status == QC_OK)
 	{
 		qlog_lock_state();
-		status = recover_rebuild_dedups(worker, err);
+		if (!qc_dedup_check(qlog_state))
+			status = recover_rebuild_dedups(worker, err);
 		qlog_unlock_state();
 	}
 	if (status != QC_OK)
@@ -592,7 +593,10 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		recover_sweep_retired(identity.layout);
 	if (status == QC_OK)
 		qlog_snapshot_start();
-	return status == QC_OK && start.follower != NULL ? QC_OK : recover_complete(worker, status, began, err);
+	if (status != QC_OK || start.follower == NULL)
+		return recover_complete(worker, status, began, err);
+	qc_follow_begin(&start);
+	return recover_rebuild_dedups(worker, err);
 }
 
 QcRecover *
