@@ -142,9 +142,9 @@ sub poll_sql
 sub lock_holds
 {
 	my ($self) = @_;
-	my @columns = qw(caller holds slow_holds steps cpu_us);
+	my @columns = qw(caller holds slow_holds steps cpu_us faults);
 	my $rows = $self->sql(q{
-		create function pg_temp.holds(out caller text, out holds int8, out slow_holds int8, out steps int8, out cpu_us int8)
+		create function pg_temp.holds(out caller text, out holds int8, out slow_holds int8, out steps int8, out cpu_us int8, out faults int8)
 			returns setof record language c as 'qlog', 'qlog_debug_holds';
 		select * from pg_temp.holds() order by steps desc});
 

@@ -6,6 +6,7 @@
 
 #ifdef QLOG_DEBUG
 
+#include <sys/resource.h>
 #include <time.h>
 
 #define SLOW_US 1000
@@ -17,6 +18,7 @@ static QcHold hold;
 static const char *hold_file;
 static const char *hold_function;	/* NULL = there is none */
 static uint64 hold_began_us;	/* 0 = it is not timed */
+static uint64 hold_began_faults;
 
 /* CPU time of this thread, which stands still while a busy machine runs others. */
 static uint64
@@ -26,6 +28,16 @@ meter_cpu_us(void)
 
 	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
 	return (uint64) now.tv_sec * 1000000 + (uint64) now.tv_nsec / 1000;
+}
+
+/* The page faults of this process so far. */
+static uint64
+meter_faults(void)
+{
+	struct rusage usage;
+
+	getrusage(RUSAGE_SELF, &usage);
+	return (uint64) usage.ru_minflt;
 }
 
 /* The row of a function, or the free row that it will get.  The caller holds the mutex. */
@@ -59,7 +71,11 @@ qlog_meter_begin(QcLockMode mode, const char *file, const char *function)
 	hold.steps = 0;
 	hold_file = file;
 	hold_function = function;
-	hold_began_us = meter->timing ? meter_cpu_us() : 0;
+	hold_began_us = 0;
+	if (!meter->timing)
+		return;
+	hold_began_faults = meter_faults();
+	hold_began_us = meter_cpu_us();
 }
 
 /* Holders of the shared lock come here at the same time, hence the mutex. */
@@ -68,11 +84,13 @@ qlog_meter_end(void)
 {
 	QlogMeterRow *row;
 	uint64		cpu_us;
+	uint64		faults;
 
 	hold.mode = QC_UNLOCKED;
 	if (hold_function == NULL)
 		return;
 	cpu_us = hold_began_us == 0 ? 0 : meter_cpu_us() - hold_began_us;
+	faults = hold_began_us == 0 ? 0 : meter_faults() - hold_began_faults;
 	SpinLockAcquire(&meter->mutex);
 	row = meter_row(hold_function);
 	row->file = hold_file;
@@ -80,6 +98,7 @@ qlog_meter_end(void)
 	row->holds++;
 	row->slow_holds += cpu_us > SLOW_US;
 	row->max_steps = Max(row->max_steps, hold.steps);
+	row->max_faults = Max(row->max_faults, faults);
 	row->max_cpu_us = Max(row->max_cpu_us, cpu_us);
 	SpinLockRelease(&meter->mutex);
 	hold_function = NULL;

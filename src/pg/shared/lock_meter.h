@@ -29,6 +29,7 @@ typedef struct QlogMeterRow
 	uint64		slow_holds;		/* that took more than a millisecond of CPU time */
 	uint64		max_steps;
 	uint64		max_cpu_us;		/* not necessarily of the hold with most steps */
+	uint64		max_faults;		/* page faults; likewise */
 } QlogMeterRow;
 
 /*

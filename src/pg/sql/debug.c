@@ -18,7 +18,7 @@ PG_FUNCTION_INFO_V1(qlog_debug_holds);
 
 /*
  * One row for each function that has held the state lock, in any process, since the previous call
- * or the start of the server. CPU time is measured from the first call on.
+ * or the start of the server. CPU time and page faults are measured from the first call on.
  */
 Datum
 qlog_debug_holds(PG_FUNCTION_ARGS)
@@ -31,8 +31,8 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 	qlog_meter_take(rows);
 	for (const QlogMeterRow *row = rows; row < rows + QLOG_METER_CALLERS; row++)
 	{
-		Datum		values[5];
-		bool		nulls[5] = {false};
+		Datum		values[6];
+		bool		nulls[6] = {false};
 
 		if (row->function == NULL)
 			continue;
@@ -41,6 +41,7 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 		values[2] = Int64GetDatum((int64) row->slow_holds);
 		values[3] = Int64GetDatum((int64) row->max_steps);
 		values[4] = Int64GetDatum((int64) row->max_cpu_us);
+		values[5] = Int64GetDatum((int64) row->max_faults);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
 	return (Datum) 0;
