@@ -47,7 +47,7 @@ sweep_ranges(QcState *st, QcPartition *partition, uint32_t *budget)
 	partition->visible = 0;
 	partition->start = partition->next;
 	qc_dirty_partition(st, partition);
-	return qc_range_sweep(st, partition, budget);
+	return qc_range_sweep(st, partition, budget) && qc_block_sweep(st, QC_REF(st, partition), budget);
 }
 
 /*

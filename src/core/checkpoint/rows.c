@@ -237,8 +237,11 @@ rows_split(QcState *st, QcClass class, QcRef ref)
 	if (members <= st->row_members)
 		return rows_weight(class, members);
 
-	/* Without memory the row stays large, and ends its slice. */
-	if (!qc_mem_credit(&st->mem, QC_CLASS_ROW_BLOCK, 1, QC_URGENCY_ADDS))
+	/*
+	 * Blocks draw on the reserve that pushes and pops leave, which is several times as large as
+	 * the blocks of a state full of flights. If even that is gone, the row stays large.
+	 */
+	if (!qc_mem_credit(&st->mem, QC_CLASS_ROW_BLOCK, 1, QC_URGENCY_BURIES))
 		return UINT32_MAX;
 	qc_assert(st->pass.phase == PASS_ALL);
 	span = qc_block_span(st, class, ref);

@@ -213,9 +213,9 @@ qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed, in
 }
 
 /*
- * Free a partition's obsolete ranges and, if it is about to be dropped, its index entries, so that
- * no entry has to free them all at once. Each counts as one look. Returns false if the step is full
- * and the next one must continue here.
+ * Free a partition's obsolete ranges. If it is about to be dropped, free all its ranges and index
+ * entries, so that no entry has to free them at once. Each counts as one look. Returns false if the
+ * step is full and the next one must continue here.
  */
 static bool
 retain_tidy_partition(QcState *st, QcRetainStep *step, QcQueue *queue, QcPartition *partition)
@@ -228,7 +228,7 @@ retain_tidy_partition(QcState *st, QcRetainStep *step, QcQueue *queue, QcPartiti
 	done = qc_range_tidy(st, partition, &budget);
 	if (done && partition->idle_seq != 0 && retain_partition_is_unused(st, partition) &&
 		retain_partition_is_idle(st, queue, partition, step->now))
-		done = qc_index_forget(st, partition, &budget);
+		done = qc_index_forget(st, partition, &budget) && qc_range_sweep(st, partition, &budget);
 	step->looked = QC_RETAIN_LOOK - budget;
 	return done;
 }

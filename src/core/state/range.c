@@ -74,19 +74,6 @@ qc_range_from(const QcState *st, const QcPartition *partition, uint64_t p)
 }
 
 uint64_t
-qc_skip_aborted(const QcState *st, const QcPartition *partition, uint64_t p)
-{
-	const QcAbortedRange *range = qc_range_seek(st, partition, p);
-
-	for (; range != NULL && range->first <= p; range = QC_AT(st, QcAbortedRange, range->next))
-	{
-		qc_step(st);
-		p = range_end(range);
-	}
-	return p;
-}
-
-uint64_t
 qc_range_next(const QcState *st, const QcPartition *partition, uint64_t p)
 {
 	const QcAbortedRange *range = qc_range_from(st, partition, p);
@@ -152,6 +139,42 @@ range_covered_below(const QcState *st, const QcPartition *partition, uint64_t p)
 	return covered;
 }
 
+/*
+ * Return the end of the run of adjacent ranges that covers p. The ranges of one run have the same
+ * number of uncovered positions below them, so one descent finds the last of them.
+ */
+static uint64_t
+range_end_of_run(const QcState *st, const QcPartition *partition, uint64_t p)
+{
+	uint64_t	uncovered = p - range_covered_below(st, partition, p);
+	uint64_t	covered = 0;
+
+	for (QcRef ref = partition->aborted_tree; ref != 0;)
+	{
+		const QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
+		uint64_t	below = covered + range_subtree_sum(st, range->tree.left);
+		bool		beyond = range->first - below > uncovered;
+
+		qc_step(st);
+		if (!beyond)
+			covered = below + range->count;
+		ref = beyond ? range->tree.left : range->tree.right;
+	}
+	return uncovered + covered;
+}
+
+uint64_t
+qc_skip_aborted(const QcState *st, const QcPartition *partition, uint64_t p)
+{
+	const QcAbortedRange *range = qc_range_seek(st, partition, p);
+
+	if (range == NULL || range->first > p)
+		return p;
+	if (range->next == 0 || QC_AT(st, QcAbortedRange, range->next)->first > range_end(range))
+		return range_end(range);
+	return range_end_of_run(st, partition, p);
+}
+
 uint64_t
 qc_range_covered(const QcState *st, const QcPartition *partition, uint64_t from, uint64_t end)
 {
@@ -212,23 +235,25 @@ range_free_next(QcState *st, QcPartition *partition, QcRef prev)
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
 }
 
-/* Let a range absorb its successors for as long as they can be merged. */
-static void
+/*
+ * Let a range absorb its successor if they can be merged, and return whether it did. It takes only
+ * one, because any number may become mergeable at once when they leave the dedup window.
+ */
+static bool
 range_merge_following(QcState *st, QcPartition *partition, QcRef ref)
 {
 	QcAbortedRange *range = QC_AT(st, QcAbortedRange, ref);
-	QcAbortedRange *next;
+	QcAbortedRange *next = QC_AT(st, QcAbortedRange, range->next);
 
 	qc_assert_exclusive(st);
-	while ((next = QC_AT(st, QcAbortedRange, range->next)) != NULL &&
-		   range_can_merge(st, partition, range, next))
-	{
-		range->gone = range->gone || next->gone;
-		range->at = range->at > next->at ? range->at : next->at;
-		range->count += next->count;
-		range_free_next(st, partition, ref);
-		range_changed(st, partition, range->first);
-	}
+	if (next == NULL || !range_can_merge(st, partition, range, next))
+		return false;
+	range->gone = range->gone || next->gone;
+	range->at = range->at > next->at ? range->at : next->at;
+	range->count += next->count;
+	range_free_next(st, partition, ref);
+	range_changed(st, partition, range->first);
+	return true;
 }
 
 /*
@@ -254,10 +279,10 @@ range_insert_after(QcState *st, QcPartition *partition, QcRef prev, const QcAbor
 		partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
-	range_merge_following(st, partition, ref);
+	(void) range_merge_following(st, partition, ref);
 	if (prev == 0)
 		return ref;
-	range_merge_following(st, partition, prev);
+	(void) range_merge_following(st, partition, prev);
 	return QC_AT(st, QcAbortedRange, prev)->next == ref ? ref : prev;
 }
 
@@ -287,7 +312,7 @@ qc_range_add(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, 
 		prev = range_insert_after(st, partition, prev, &model, credited);
 		ref = QC_AT(st, QcAbortedRange, prev)->next;
 
-		/* The new range may have absorbed its successors, and then ends beyond `stop`. */
+		/* The new range may have absorbed its successor, and then ends beyond `stop`. */
 		first = range_end(QC_AT(st, QcAbortedRange, prev));
 	}
 	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
@@ -331,12 +356,9 @@ qc_range_trim(QcState *st, QcPartition *partition)
 
 		qc_step(st);
 		if (range_is_obsolete(st, partition, range))
-		{
 			range_free_next(st, partition, prev);
-			continue;
-		}
-		range_merge_following(st, partition, ref);
-		prev = ref;
+		else if (!range_merge_following(st, partition, ref))
+			prev = ref;
 	}
 }
 
@@ -357,7 +379,8 @@ qc_range_tidy(QcState *st, QcPartition *partition, uint32_t *budget)
 bool
 qc_range_sweep(QcState *st, QcPartition *partition, uint32_t *budget)
 {
+	qc_assert(partition->start == partition->next);
 	for (; partition->aborted.head != 0 && *budget > 0; (*budget)--)
 		range_free_next(st, partition, 0);
-	return partition->aborted.head == 0 && qc_block_sweep(st, QC_REF(st, partition), budget);
+	return partition->aborted.head == 0;
 }
