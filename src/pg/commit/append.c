@@ -19,6 +19,7 @@
 #include "pg/commit/flush.h"
 #include "pg/commit/room.h"
 #include "pg/shared/open_files.h"
+#include "pg/shared/prefault.h"
 
 /* The newest entry of this process. */
 static uint64 last_seq;
@@ -80,6 +81,8 @@ append_credit(QcPlan *plan, QcError *err)
 	Assert(!plan->credited && plan->seq == 0);
 	Assert(!qlog_holds_state());
 	append_register();
+	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nitems +
+						plan->needs.nside_items + plan->needs.nflights);
 	for (;;)
 	{
 		QcLack		lack;

@@ -39,6 +39,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/io.h"
 #include "pg/shared/low_water.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/duty.h"
 #include "pg/worker/start_memory.h"
@@ -103,13 +104,15 @@ checkpoint_grow_batch(uint64 more, QcError *err)
 	return QC_OK;
 }
 
-/* Return a writer that appends to the batch. The caller stores its length back. */
+/* Return a writer that appends to the batch during one hold. The caller stores its length back. */
 static QcWriter
 checkpoint_writer(void)
 {
 	QcWriter	w;
 
 	Assert(!batch.whole);
+	qlog_prefault_state(COPY_ROWS);
+	qlog_prefault_private(batch.bytes + batch.len, Min(batch.cap - batch.len, COPY_BYTES));
 	qc_writer_init(&w, batch.bytes, batch.cap);
 	w.len = batch.len;
 	return w;

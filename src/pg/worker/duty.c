@@ -26,6 +26,7 @@
 #include "pg/base/orphan.h"
 #include "pg/base/times.h"
 #include "pg/shared/disk.h"
+#include "pg/shared/prefault.h"
 #include "pg/worker/worker.h"
 
 static const QlogDutyStep *steps;	/* by duty */
@@ -135,6 +136,7 @@ duty_follow_home(int duty)
 	return row->pid == MyProcPid;
 }
 
+/* Run one step of a duty, perhaps inside a less urgent one, and return when it is due again. */
 static int64
 duty_run_step(int duty)
 {
@@ -143,6 +145,7 @@ duty_run_step(int duty)
 
 	Assert(duty < running);
 	running = duty;
+	qlog_prefault_state(QLOG_SLICE_OBJECTS);
 	again = steps[duty] (&qlog_shared->workers[duty]);
 	running = outer;
 	return again;

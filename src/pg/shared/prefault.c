@@ -1,0 +1,52 @@
+/*
+ * prefault.c
+ *		Touching memory ahead of a hold of the state lock (prefault.h).
+ */
+#include "pg/shared/prefault.h"
+
+#include "pg/shared/shmem.h"
+
+#define OS_PAGE			4096	/* the smallest that any platform has */
+#define AHEAD_BYTES		(4 * QC_PAGE_SIZE)	/* one entry may need new pages for several classes */
+#define OBJECT_BYTES	128		/* a generous average */
+#define MANY_OBJECTS	256		/* from here on, the pages in use are mapped too */
+#define MAP_PER_OBJECT	(128 * 1024)	/* about as costly as the faults that one object can cause */
+
+/* Offsets in the state's block. This process has touched all pages below the first one. */
+static uint64 used_touched;
+static uint64 unused_touched;
+
+/* Read a byte of each page from *at to `end`. That also maps a shared page for writing. */
+static void
+prefault_advance(uint64 *at, uint64 end)
+{
+	for (; *at < end; *at += OS_PAGE)
+		(void) ((const volatile uint8 *) qlog_state)[*at];
+}
+
+/*
+ * New objects come from the allocator's next pages. Existing objects may lie anywhere, so a process
+ * that does bulk work gradually maps all pages in use. Other processes are spared the page tables.
+ * The allocator's position is read without the lock, since any value within the block will do.
+ */
+void
+qlog_prefault_state(uint64 objects)
+{
+	const volatile QcMem *mem = &qlog_state->mem;
+	uint64		size = mem->size;
+	uint64		next = mem->next_page;
+
+	Assert(!qlog_holds_state());
+	next = Min(next, size);
+	unused_touched = Max(unused_touched, next);
+	prefault_advance(&unused_touched, Min(size, next + AHEAD_BYTES + objects * OBJECT_BYTES));
+	if (objects >= MANY_OBJECTS)
+		prefault_advance(&used_touched, Min(next, used_touched + objects * MAP_PER_OBJECT));
+}
+
+void
+qlog_prefault_private(void *memory, Size size)
+{
+	for (Size at = 0; at < size; at += OS_PAGE)
+		((volatile uint8 *) memory)[at] = 0;
+}

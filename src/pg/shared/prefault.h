@@ -1,0 +1,26 @@
+/*
+ * prefault.h
+ *		Taking page faults before the state lock instead of under it.
+ *
+ * The kernel allocates a page of shared memory at its first use, and maps it into each process at
+ * that process's first use. Either costs as much as the work on dozens of objects. Nothing here
+ * takes a lock or raises an error, and correctness never depends on it.
+ */
+#ifndef QLOG_SHARED_PREFAULT_H
+#define QLOG_SHARED_PREFAULT_H
+
+#include "postgres.h"
+
+/* About as many objects as a slice of long work visits. */
+#define QLOG_SLICE_OBJECTS 1000
+
+/*
+ * Prepare for a hold that makes or visits up to this many objects of the state. The cost is at
+ * most proportional to their number, and next to nothing once the process has mapped the state.
+ */
+extern void qlog_prefault_state(uint64 objects);
+
+/* Prepare private memory that a hold is about to fill. Its contents become undefined. */
+extern void qlog_prefault_private(void *memory, Size size);
+
+#endif							/* QLOG_SHARED_PREFAULT_H */
