@@ -71,7 +71,7 @@ SELECT ready FROM depth WHERE queue = 'wide';
 BEGIN;
 SELECT count(queue_push('wide', '4', i::text)) FROM generate_series(1, 5000) AS i;
 ROLLBACK;
-SELECT messages, count(*) FROM (SELECT partition, string_agg(payload::text, ' ' ORDER BY "position") AS messages FROM queue_pop('wide', 20000, auto_ack => true) GROUP BY 1) AS m GROUP BY 1;
+SELECT messages, count(*) FROM (SELECT partition, string_agg(payload::text, ' ' ORDER BY "position") AS messages FROM generate_series(1, 5) AS i, queue_pop('wide', 20000 + i, auto_ack => true) GROUP BY 1) AS m GROUP BY 1;
 -- Messages with dedup ids, delayed ones, and an answer beside them; the twins of the second time are dropped.
 SELECT count(*) FROM queue_push_batch('wide', array_fill('5'::text, ARRAY[3000]), (SELECT array_agg(i::text) FROM generate_series(1, 3000) AS i), (SELECT array_agg('d' || i) FROM generate_series(1, 3000) AS i));
 BEGIN;
@@ -97,7 +97,7 @@ SELECT queue_subscribe('wide 2', 'g', 'oldest');
 SELECT count(queue_push('wide 2', to_json(i), i::text)) FROM generate_series(1, 3000) AS i;
 SELECT queue_drop('wide');
 COMMIT;
-SELECT count(*), sum((payload #>> '{}')::int) FROM queue_pop('wide 2', 4000, consumer_group => 'g');
+SELECT count(*), sum((payload #>> '{}')::int) FROM generate_series(1, 3) AS i, queue_pop('wide 2', 4000 + i, consumer_group => 'g');
 SELECT outcome($$SELECT queue_pop('wide')$$);
 -- Too much for max_bytes: nothing of it is there.
 SELECT queue_set('wide 2', 'max_bytes', '300000');

@@ -87,8 +87,7 @@ BEGIN;
 UPDATE bulk SET v = 1;
 ROLLBACK;
 UPDATE bulk SET v = v + 2;
-SELECT count(*), count(DISTINCT partition), bool_and(payload->'new'->>'id' = partition AND (payload->'new'->>'v')::int = 2) AS right FROM queue_pop('bulk', 10000, auto_ack => true);
-SELECT count(*), count(DISTINCT partition), bool_and(payload->'new'->>'id' = partition AND (payload->'new'->>'v')::int = 2) AS right FROM queue_pop('bulk', 10000, auto_ack => true);
+SELECT count(*), count(DISTINCT partition), bool_and(payload->'new'->>'id' = partition AND (payload->'new'->>'v')::int = 2) AS right FROM generate_series(1, 6) AS i, queue_pop('bulk', 10000 + i, auto_ack => true);
 DROP TABLE bulk;
 
 -- The rights are those of whoever changes the row.

@@ -132,7 +132,7 @@ foreach my $n (1 .. 20)
 {
 	$node->sql("select count(*) from queue_push_batch('many', (select array_agg('1'::text) from generate_series(1, 3000)), (select array_agg('p$n.' || i) from generate_series(1, 3000) i))");
 }
-$node->sql("select count(*) from (select queue_ack(lease_id) from queue_pop('many', 3000, max_partitions => 3000) group by lease_id) a") foreach 1 .. 20;
+$node->sql("select count(*) from (select queue_ack(lease_id) from queue_pop('many', 1000) group by lease_id) a;" x 60);
 is($node->sql("select acked from qlog_stat_queues where queue = 'many'"), '60000', 'all are done');
 my $passes = $node->sql("select passes from qlog_stat_workers where role = 'retention'");
 $node->sql("alter system set qlog.retention_naptime = '10 ms'");

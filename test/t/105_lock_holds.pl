@@ -89,9 +89,9 @@ sub drop_scene
 	return;
 }
 
-# ---- One lease of the largest size. It is delivered and answered in one hold each, at a cost per message. ----
+# ---- One lease of the largest size. It is delivered or given back in one hold, at a cost per message. ----
 
-my @whole = (limit => 150 * 10_000);
+my @whole = (limit => 25 * 10_000);
 $node->sql("call fill('q', 10000, 'p')");
 scene('an ordered batch of 10000 is delivered again',
 	"select queue_nack(l) from take('q', 10000, 10000) l; select count(*), max(attempt) from queue_pop('q', 10000)", "10000\n10000|2", @whole);
@@ -100,12 +100,12 @@ scene('nack of every second id of 10000',
 	"select queue_nack(min(lease_id), array_agg(message_id)) from queue_pop('r', 10000) where position % 2 = 1", 5000, @whole);
 $node->sql("call fill('s', 10000)");
 my @acks = scene('acks one by one', "select sum(queue_ack(lease_id, array[message_id])) from queue_pop('s', 10000)", 10000, @whole);
-cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{message/lease} } @acks), '<', 200, 'an ack looks only at the message that it names');
+cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @acks), '<', 200, 'an ack looks only at the message that it names');
 $node->sql("call fill('t', 1200)");
 my @others = scene('nacks, releases, rejections and renewals one by one', "select count(queue_renew(lease_id)), sum(case position % 3
 	when 0 then queue_nack(lease_id, array[message_id]) when 1 then queue_release(lease_id, array[message_id])
 	else queue_reject(lease_id, array[message_id]) end) from queue_pop('t', 1200)", '1200|1200', @whole);
-cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{message/lease} } @others), '<', 200, 'so does every other answer');
+cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @others), '<', 200, 'so does every other answer');
 drop_scene('large leases');
 
 # ---- Many slots of one cursor. ----

@@ -566,7 +566,7 @@ test_lease_clock(void)
 	machine_end(&m);
 }
 
-/* Two entries answer the same lease: the first one holds it, the second finds nothing left to do. */
+/* Two parts of a transaction answer the same lease. It stays pinned until the last one is settled. */
 static void
 test_two_answers(void)
 {
@@ -578,11 +578,11 @@ test_two_answers(void)
 	machine_push(&m, 1, 101, 2);
 	CHECK_U64(machine_pop(&m, 1, 101, 77, 2, true), 2);
 	first = open_ack(9, 77, 101, 0, 1);
-	second = open_ack(10, 77, 101, 0, 1);
-	CHECK_U64(lease(77)->pin_seq, first->seq);
-	settle(second, false);
-	CHECK_U64(lease(77)->pin_seq, first->seq);
+	second = open_ack(9, 77, 101, 0, 1);
 	settle(first, true);
+	CHECK_U64(lease(77)->pin_seq, second->seq);
+	settle(second, true);
+	CHECK_U64(lease(77)->pin_seq, 0);
 	expect_held(77, 101, 1, 1, 1);
 	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 1);
 	machine_end(&m);

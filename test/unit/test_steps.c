@@ -10,6 +10,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/due.h"
 #include "core/delivery/retain.h"
+#include "core/state/range.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"
 
@@ -252,6 +253,93 @@ test_seek_ahead(void)
 	machine_end(&m);
 }
 
+/* One nack names every other message. In an ordered partition, each of them stands for the rest. */
+static void
+test_scattered_nack(void)
+{
+	static QcNackItem items[N / 2];
+
+	for (int ordered = 0; ordered < 2; ordered++)
+	{
+		uint64_t	partition = ordered ? ORDERED : 101;
+		QcNack		effect = {.lease = 1};
+
+		begin();
+		machine_push(&m, 1, partition, N);
+		CHECK_U64(machine_pop(&m, 1, partition, 1, N, true), N);
+		took("delivery", 2 * N);
+		for (uint32_t i = 0; i < N / 2; i++)
+			items[i] = (QcNackItem) {.partition = partition, .first = 2 * i + 1, .count = ordered ? QC_NACK_REST : 1};
+		machine_op_effect(&m, QC_EFFECT_NACK, &effect, items, sizeof(items[0]), N / 2);
+		(void) machine_log(&m, 0, true, NULL);
+		took("nack", 2 * N);
+		CHECK_U64(qc_lease_by_id(m.st, 1)->nflights, ordered ? 1 : N / 2);
+		CHECK_U64(machine_flight(&m, partition, N - 1)->state, QC_FLIGHT_RETRY);
+		machine_end(&m);
+	}
+}
+
+/* Many entries commit behind an undecided one, in pairs whose second is settled first. One aborts. */
+static void
+test_long_undecided(void)
+{
+	QcUnsettled *blocker;
+
+	begin();
+	machine_op_push(&m, 101, 1, 1);
+	blocker = machine_log(&m, 999, false, NULL);
+	for (uint32_t i = 0; i < N / 2; i++)
+	{
+		QcUnsettled *late;
+
+		machine_op_push(&m, 101, 1, 1);
+		late = machine_log(&m, 1000 + i, false, NULL);
+		machine_push(&m, 1, 101, 1);
+		machine_settle(&m, late, i != 7);
+	}
+	took("pushes", PER_MESSAGE * N);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 4);
+	machine_settle(&m, blocker, true);
+	took("the decision", PER_MESSAGE);
+	CHECK_U64(qc_queue_by_id(m.st, 1)->unsettled_bytes, 0);
+	CHECK_U64(machine_pop(&m, 1, 101, 1, N + 1, true), N);
+	CHECK(machine_flight(&m, 101, 15) == NULL);
+	machine_end(&m);
+}
+
+/* Cancelled and removed messages alternate in two runs, and the dedup window keeps their ranges apart. */
+static void
+test_adjacent_ranges(void)
+{
+	QcPartition *partition;
+
+	begin();
+	machine_push(&m, 1, 101, N + 1);
+	partition = qc_partition_by_id(m.st, 101);
+	qc_queue_by_id(m.st, 1)->last_dedup = m.now;
+	for (uint64_t p = 1; p < N; p++)
+	{
+		if (p != N / 2)
+			qc_range_add(m.st, partition, p, p + 1, p % 2 == 0, false);
+	}
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, N - 2);
+	took("removals", PER_MESSAGE * N);
+	for (uint64_t p = 1; p < N; p += 7)
+	{
+		CHECK_U64(qc_skip_aborted(m.st, partition, p), p <= N / 2 ? N / 2 : N);
+		took("skipping", 3 * PER_MESSAGE);
+	}
+
+	/* Now they could all be merged. */
+	qc_queue_by_id(m.st, 1)->last_dedup = 0;
+	qc_range_add(m.st, partition, N / 2, N / 2 + 1, true, false);
+	took("closing the gap", 10 * PER_MESSAGE);
+	qc_range_trim(m.st, partition);
+	took("trimming", 100 * PER_MESSAGE);
+	CHECK_U64(qc_skip_aborted(m.st, partition, 1), N);
+	machine_end(&m);
+}
+
 int
 main(void)
 {
@@ -262,5 +350,8 @@ main(void)
 	UNIT_RUN(test_one_moment);
 	UNIT_RUN(test_undone_ranges);
 	UNIT_RUN(test_seek_ahead);
+	UNIT_RUN(test_scattered_nack);
+	UNIT_RUN(test_long_undecided);
+	UNIT_RUN(test_adjacent_ranges);
 	return unit_end();
 }

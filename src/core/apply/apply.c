@@ -56,7 +56,7 @@ apply_take_positions(QcState *st, const QcApply *apply, QcPartition *partition, 
 		qc_dirty_partition(st, partition);
 	}
 	else
-		qc_partition_advance(st, partition);
+		qc_partition_advance(st, pending);
 	return QC_OK;
 }
 
@@ -318,6 +318,8 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 	QcLease    *lease = qc_lease_by_id(st, effect->u.nack.lease);
 	QcReturn	how = {(int64_t) effect->u.nack.delay_us, apply->created_at, apply->monotonic,
 		QC_DEAD_NACKED, effect->u.nack.spared ? QC_CHARGE_NOT : QC_CHARGE_COUNTS, false};
+	QcNackItem	rest = {0};		/* the last range that took the rest of a partition */
+	QcFlight   *near = NULL;
 
 	for (uint32_t i = 0; lease != NULL && i < effect->nitems; i++)
 	{
@@ -325,9 +327,13 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 		QcPartition *partition;
 
 		qc_effect_item(effect, i, &range);
+		if (range.partition == rest.partition && range.first >= rest.first)
+			continue;
+		if (range.count == QC_NACK_REST)
+			rest = range;
 		partition = qc_partition_by_id(st, range.partition);
 		if (partition != NULL)
-			(void) qc_lease_nack(st, lease, partition, range.first, range.count, &how);
+			(void) qc_lease_nack(st, lease, partition, range.first, range.count, &how, &near);
 	}
 	if (lease != NULL)
 		(void) qc_lease_end_if_empty(st, lease);

@@ -28,6 +28,22 @@ qc_apply_find_queue(QcState *st, uint64_t id)
 	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : queue;
 }
 
+/*
+ * Does the entry pin the lease that it answers? The parts of one transaction pass the pin on, so
+ * that it lasts until the last part is settled. A live transaction has pinned the lease beforehand.
+ * Only a replay can find the pin of another transaction, whose decision is logged later.
+ */
+static bool
+common_takes_pin(QcState *st, const QcApply *apply, const QcLease *lease)
+{
+	const QcUnsettled *holder;
+
+	if (lease->pin_seq == 0 || lease->pin_seq == apply->seq || !apply->recovering)
+		return true;
+	holder = qc_unsettled_by_seq(st, lease->pin_seq);
+	return holder != NULL && apply->xid != 0 && holder->xid == apply->xid;
+}
+
 QcStatus
 qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *model, QcError *err)
 {
@@ -45,8 +61,7 @@ qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *mode
 	unsettled->items = ref;
 	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);
 	item->delivered = lease == NULL ? apply->seq : lease->delivered;
-	if (lease != NULL && (lease->pin_seq == 0 || lease->pin_seq == QC_PIN_CREDITED ||
-						  lease->pin_seq == apply->seq))
+	if (lease != NULL && common_takes_pin(st, apply, lease))
 		qc_lease_pin(st, lease, apply->seq);
 	return QC_OK;
 }

@@ -24,6 +24,7 @@
 #include "core/delivery/visible.h"
 #include "core/state/acked.h"
 #include "core/state/dedup.h"
+#include "core/state/steps.h"
 
 #define ALL offsetof(QcUnsettled, all)
 
@@ -130,6 +131,7 @@ unsettled_finish_positions(QcState *st, QcUnsettled *unsettled, bool committed)
 		QcPartition *partition = QC_AT(st, QcPartition, pending->partition);
 		QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
+		qc_step(st);
 		next = pending->of_unsettled;
 		pending->settled = committed ? COMMITTED : ABORTED;
 		if (committed && partition->side != QC_SIDE_DEAD && !unsettled->moved)
@@ -138,7 +140,7 @@ unsettled_finish_positions(QcState *st, QcUnsettled *unsettled, bool committed)
 			 c = QC_AT(st, QcCursor, c)->next)
 			qc_cursor_void(st, QC_AT(st, QcCursor, c), pending->first, pending->count);
 		qc_dirty_queue(st, queue);
-		qc_partition_advance(st, partition);
+		qc_partition_advance(st, pending);
 	}
 	unsettled->pendings = 0;
 }

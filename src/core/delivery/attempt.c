@@ -119,6 +119,20 @@ attempt_charge(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
 	return delay == (int64_t) QC_DELAY_RULE ? attempt_backoff(queue, flight->attempt) : delay;
 }
 
+/* Offer a waiting flight again. The caller marks it as dirty and refreshes the cursor. */
+static void
+attempt_offer_again(QcState *st, QcCursor *cursor, QcFlight *flight)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+	assert(flight->state == QC_FLIGHT_WAITING && cursor->nwaiting > 0 && group->nwaiting > 0);
+	cursor->nwaiting--;
+	group->nwaiting--;
+	flight->state = QC_FLIGHT_RETRY;
+	qc_list_append(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
+	qc_cursor_add_ready(st, cursor, 1);
+}
+
 void
 qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcReturn *how, bool charged)
 {
@@ -155,7 +169,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	/* Without memory for a timer, an early retry is better than none. */
 	else if (delay <= 0 ||
 			 !qc_timer_arm_flight(st, flight, how->monotonic + delay, how->monotonic, false))
-		qc_flight_due(st, flight);
+		attempt_offer_again(st, cursor, flight);
 }
 
 bool
@@ -183,7 +197,6 @@ void
 qc_flight_due(QcState *st, QcFlight *flight)
 {
 	QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
-	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 
 	qc_assert_exclusive(st);
@@ -198,12 +211,7 @@ qc_flight_due(QcState *st, QcFlight *flight)
 		qc_flight_list_exhausted(st, flight);
 		return;
 	}
-	assert(flight->state == QC_FLIGHT_WAITING && cursor->nwaiting > 0 && group->nwaiting > 0);
-	cursor->nwaiting--;
-	group->nwaiting--;
-	flight->state = QC_FLIGHT_RETRY;
-	qc_list_append(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
-	qc_cursor_add_ready(st, cursor, 1);
+	attempt_offer_again(st, cursor, flight);
 	qc_dirty_flight(st, cursor, flight);
 	qc_cursor_refresh(st, cursor);
 }

@@ -58,7 +58,7 @@ extern bool qc_queue_exhausted(const QcQueue *queue, uint32_t attempt);
  * Put back a flight that has been detached from its lease. It waits for its retry time, or is
  * exhausted if retry_limit is used up. If `charged` is false, the delivery does not count and
  * there is no delay, whatever `how` says. That is for the messages after the failed one in an
- * ordered partition.
+ * ordered partition. The caller refreshes the cursor.
  */
 extern void qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcReturn *how,
 							   bool charged);

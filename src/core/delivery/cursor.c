@@ -2,7 +2,7 @@
  * cursor.c
  *		Cursors, the progress of one consumer group in one partition: made, cleared and freed.
  *
- * A cursor's flights are listed by ascending position, lie below `fetch`, and are also in
+ * A cursor's flights are listed by ascending position and lie below `fetch`. Some are also in
  * flight_tree. Always nleased + nwaiting <= nflights, and the remaining flights are exactly its
  * retry list. An ordered cursor keeps that list too, so that the option `ordered` can change
  * without a walk. An exhausted flight counts as waiting, and is in QcState.exhausted unless it has

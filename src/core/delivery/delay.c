@@ -7,6 +7,7 @@
 #include <assert.h>
 
 #include "core/delivery/side_queue.h"
+#include "core/state/steps.h"
 #include "core/state/timer.h"
 #include "core/state/walk.h"
 
@@ -61,6 +62,7 @@ qc_delay_settle(QcState *st, QcPartition *side, uint64_t first, uint32_t count, 
 		QcSideItem *item = qc_side_find(st, side, first + i);
 		bool		live = item != NULL && item->state == QC_SIDE_ITEM_UNSETTLED && committed;
 
+		qc_step(st);
 		if (item != NULL)
 			qc_side_settle(st, item, committed);
 		if (live)

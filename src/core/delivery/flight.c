@@ -34,17 +34,34 @@ flight_before(const QcState *st, QcRef flight, uint64_t position)
 
 static const QcTreeKind flight_tree = {offsetof(QcFlight, tree), compare_flights, flight_before};
 
+/*
+ * Only one flight in eight is in the tree, because keeping the tree would otherwise be most of the
+ * work of a pop and an ack. A hash of the ref picks them, so the list between two of them is short
+ * whichever positions are in flight.
+ */
+static bool
+flight_is_in_tree(QcRef ref)
+{
+	return qc_hash_id(ref) >> 61 == 0;
+}
+
 QcFlight *
 qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position)
 {
-	QcFlight   *first = QC_AT(st, QcFlight, cursor->flights.head);
+	QcFlight   *flight = QC_AT(st, QcFlight, cursor->flights.head);
+	QcRef		below;
 
 	qc_assert_locked(st);
 
 	/* Most answers and retries concern the first flight. */
-	if (first == NULL || first->position >= position)
-		return first;
-	return QC_AT(st, QcFlight, qc_tree_seek(st, &flight_tree, cursor->flight_tree, position, NULL));
+	if (flight == NULL || flight->position >= position)
+		return flight;
+	(void) qc_tree_seek(st, &flight_tree, cursor->flight_tree, position, &below);
+	if (below != 0)
+		flight = QC_AT(st, QcFlight, below);
+	for (; flight != NULL && flight->position < position; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+		qc_step(st);
+	return flight;
 }
 
 QcFlight *
@@ -64,7 +81,8 @@ qc_cursor_append(QcState *st, QcCursor *cursor, QcFlight *flight)
 		   QC_AT(st, QcFlight, cursor->flights.tail)->position < flight->position);
 	flight->cursor = QC_REF(st, cursor);
 	qc_list_append(st, &cursor->flights, ref, OF_CURSOR);
-	(void) qc_tree_insert(st, &flight_tree, &cursor->flight_tree, ref);
+	if (flight_is_in_tree(ref))
+		(void) qc_tree_insert(st, &flight_tree, &cursor->flight_tree, ref);
 	qc_cursor_count(st, cursor, 1);
 }
 
@@ -89,7 +107,8 @@ qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight)
 
 	qc_assert(flight->cursor == QC_REF(st, cursor) && cursor->nflights > 0);
 	qc_timer_disarm(st, &flight->timer);
-	qc_tree_remove(st, &flight_tree, &cursor->flight_tree, ref);
+	if (flight_is_in_tree(ref))
+		qc_tree_remove(st, &flight_tree, &cursor->flight_tree, ref);
 	qc_list_remove(st, &cursor->flights, ref, OF_CURSOR);
 	qc_cursor_count(st, cursor, -1);
 	qc_dirty_flight(st, cursor, flight);

@@ -22,6 +22,8 @@
 #define ALL			offsetof(QcLease, all)
 #define OF_GROUP	offsetof(QcLease, of_group)
 
+#define NEAR_POSITIONS 32		/* a walk over so many flights costs about as much as a search */
+
 QcLease *
 qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool credited)
 {
@@ -111,7 +113,7 @@ qc_lease_renew(QcState *st, QcLease *lease, int64_t lease_us, int64_t monotonic)
 void
 qc_lease_pin(QcState *st, QcLease *lease, uint64_t seq)
 {
-	assert(lease->pin_seq == 0 || lease->pin_seq == QC_PIN_CREDITED || lease->pin_seq == seq);
+	assert(lease->pin_seq == QC_PIN_CREDITED || lease->pin_seq <= seq);
 	lease->pin_seq = seq;
 	qc_dirty_lease(st, lease);
 }
@@ -144,8 +146,25 @@ static QcFlight *
 lease_seek_in_cursor(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position)
 {
 	QcCursor   *cursor = qc_cursor_of(st, partition, QC_AT(st, QcGroup, lease->group));
+	QcFlight   *first = QC_AT(st, QcFlight, lease->flights.head);
 
+	/* An answer to the whole lease never needs a search. */
+	if (first != NULL && first->position == position && first->cursor == QC_REF(st, cursor))
+		return first;
 	return cursor == NULL ? NULL : qc_cursor_seek(st, cursor, position);
+}
+
+/* Like lease_seek_in_cursor, but walk on from the flight `near` if it lies just below. */
+static QcFlight *
+lease_seek_near(QcState *st, const QcLease *lease, const QcPartition *partition, uint64_t position,
+				QcFlight *near)
+{
+	if (near == NULL || position - near->position > NEAR_POSITIONS ||
+		QC_AT(st, QcCursor, near->cursor)->partition != QC_REF(st, partition))
+		return lease_seek_in_cursor(st, lease, partition, position);
+	while (near != NULL && near->position < position)
+		near = QC_AT(st, QcFlight, near->of_cursor.next);
+	return near;
 }
 
 /*
@@ -166,15 +185,14 @@ lease_lowest_of_run(QcState *st, const QcFlight *flight)
 	return lowest;
 }
 
-/* Count the positions of an unsettled answer that the lease still holds. */
-static uint32_t
-lease_count_answered(QcState *st, const QcLease *lease, const QcUnsettledItem *item)
+uint32_t
+qc_lease_count(QcState *st, const QcLease *lease, uint64_t partition_id, uint64_t first, uint32_t count)
 {
-	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcFlight   *flight = partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, item->first);
+	QcPartition *partition = qc_partition_by_id(st, partition_id);
+	QcFlight   *flight = partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, first);
 	uint32_t	n = 0;
 
-	for (; flight != NULL && flight->position - item->first < item->count;
+	for (; flight != NULL && flight->position - first < count;
 		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 	{
 		qc_step(st);
@@ -241,7 +259,7 @@ lease_release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcR
 				if (item->lease != lease->id)
 					continue;
 				if (pass == 0)
-					answered += lease_count_answered(st, lease, item);
+					answered += qc_lease_count(st, lease, item->partition, item->first, item->count);
 				else
 					lease_put_back_answered(st, lease, item, how, rolled_back);
 			}
@@ -254,6 +272,7 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, lease->queue);
 	QcCursor   *last = NULL;
+	bool		ordered = false;
 	uint64_t	lowest = 0;
 	QcRef		ref;
 
@@ -273,11 +292,14 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 		QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 
 		if (cursor != last)
-			lowest = lease_lowest_of_run(st, flight);
+		{
+			ordered = qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition));
+			lowest = ordered ? lease_lowest_of_run(st, flight) : 0;
+		}
 		lease_detach_flight(st, lease, flight);
-		qc_cursor_put_back(st, cursor, flight, how, flight->position == lowest ||
-						   !qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)));
-		qc_cursor_refresh(st, cursor);
+		qc_cursor_put_back(st, cursor, flight, how, !ordered || flight->position == lowest);
+		if (lease->flights.head == 0 || QC_AT(st, QcFlight, lease->flights.head)->cursor != flight->cursor)
+			qc_cursor_refresh(st, cursor);
 		last = cursor;
 	}
 	lease->pin_seq = 0;
@@ -286,7 +308,7 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 
 uint32_t
 qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t first, uint32_t count,
-			  const QcReturn *how)
+			  const QcReturn *how, QcFlight **near)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, lease->queue);
 	bool		rest = count == QC_NACK_REST;
@@ -298,9 +320,9 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
-	flight = lease_seek_in_cursor(st, lease, partition, first);
+	flight = lease_seek_near(st, lease, partition, first, *near);
 	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
-	while (flight != NULL && flight->position < end)
+	while (flight != NULL && flight->position < end && lease->nflights > 0)
 	{
 		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
@@ -313,6 +335,7 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 		}
 		flight = next;
 	}
+	*near = flight;
 	if (n > 0)
 		qc_cursor_refresh(st, cursor);
 	if (how->charge != QC_CHARGE_NOT)

@@ -30,10 +30,10 @@ extern void qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, con
  * Put back the lease's messages in [first, first + count), and return their number. QC_NACK_REST
  * means all from `first` on, with only that one charged. A nack in an ordered partition is logged
  * this way, so replay need not know whether the partition was ordered. The caller ends the lease
- * if it is empty.
+ * if it is empty. *near saves a search between the ranges of one nack, and is NULL at first.
  */
 extern uint32_t qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t first,
-							  uint32_t count, const QcReturn *how);
+							  uint32_t count, const QcReturn *how, QcFlight **near);
 
 /*
  * Finish the lease's messages in [first, first + count) and return their number. The lease stays,
@@ -63,6 +63,10 @@ extern void qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic);
 /* The flight of a position in a lease; NULL if the lease does not hold it. */
 extern QcFlight *qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition,
 								 uint64_t position);
+
+/* Count the positions of [first, first + count) that the lease holds. */
+extern uint32_t qc_lease_count(QcState *st, const QcLease *lease, uint64_t partition_id, uint64_t first,
+							   uint32_t count);
 
 /* Make an empty lease.  Returns NULL if the state memory is full. */
 extern QcLease *qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool credited);

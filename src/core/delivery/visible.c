@@ -12,6 +12,7 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 #include "core/state/range.h"
+#include "core/state/steps.h"
 
 #define OF_PARTITION offsetof(QcPending, of_partition)
 
@@ -67,13 +68,38 @@ visible_add_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t 
 	}
 }
 
-void
-qc_partition_advance(QcState *st, QcPartition *partition)
+/*
+ * If these positions and the ones before them are both committed, merge them. However many entries
+ * wait behind an undecided one, they then take one object, and one step to become visible. The
+ * result does not depend on the order in which they were settled.
+ */
+static void
+visible_absorb_previous(QcState *st, QcPartition *partition, QcPending *pending)
 {
+	QcRef		ref = pending == NULL ? 0 : pending->of_partition.prev;
+	QcPending  *previous = QC_AT(st, QcPending, ref);
+
+	if (previous == NULL || previous->settled != 1 || pending->settled != 1 ||
+		previous->count > UINT32_MAX - pending->count)
+		return;
+	qc_assert(previous->first + previous->count == pending->first);
+	pending->first = previous->first;
+	pending->count += previous->count;
+	pending->bytes += previous->bytes;
+	qc_list_remove(st, &partition->pending, ref, OF_PARTITION);
+	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
+}
+
+void
+qc_partition_advance(QcState *st, QcPending *settled)
+{
+	QcPartition *partition = QC_AT(st, QcPartition, settled->partition);
 	QcRef		ref;
 
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
+	visible_absorb_previous(st, partition, settled);
+	visible_absorb_previous(st, partition, QC_AT(st, QcPending, settled->of_partition.next));
 	while ((ref = partition->pending.head) != 0)
 	{
 		QcPending	pending = *QC_AT(st, QcPending, ref);
@@ -81,6 +107,7 @@ qc_partition_advance(QcState *st, QcPartition *partition)
 
 		if (pending.settled == 0)
 			break;
+		qc_step(st);
 		assert(pending.first == partition->stable);
 		partition->stable = end;
 		qc_list_remove(st, &partition->pending, ref, OF_PARTITION);

@@ -10,9 +10,9 @@
 #include "core/state/state.h"
 
 /*
- * Move `stable` over the settled entries at the head of the pending list, and refresh the cursors.
- * Committed messages become visible; positions that were rolled back become ranges.
+ * These positions have just been settled: advance their partition over its settled prefix, and
+ * refresh its cursors. This may free `settled`.
  */
-extern void qc_partition_advance(QcState *st, QcPartition *partition);
+extern void qc_partition_advance(QcState *st, QcPending *settled);
 
 #endif							/* QC_DELIVERY_VISIBLE_H */

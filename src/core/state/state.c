@@ -263,7 +263,14 @@ qc_list_insert(QcState *st, QcList *list, QcRef after, QcRef ref, size_t offset)
 void
 qc_list_append(QcState *st, QcList *list, QcRef ref, size_t offset)
 {
-	qc_list_insert(st, list, list->tail, ref, offset);
+	qc_assert_exclusive(st);
+	qc_assert(ref != list->tail && (list->head == 0) == (list->tail == 0));
+	*state_link_at(st, ref, offset) = (QcLink) {.prev = list->tail};
+	if (list->tail == 0)
+		list->head = ref;
+	else
+		state_link_at(st, list->tail, offset)->next = ref;
+	list->tail = ref;
 }
 
 void

@@ -4,6 +4,7 @@
  *
  * A test cannot assert how long a hold takes on a busy machine, but it can assert how many objects
  * the hold visits. All builds count, since one addition is cheap beside a likely cache miss.
+ * The leader of group commit also ends its holds by this count.
  * Readers under the shared lock may overwrite each other's counts.
  */
 #ifndef QC_STATE_STEPS_H

@@ -20,6 +20,9 @@
 
 #define PARTS_FIRST 16
 
+/* The partitions of a large transaction are rarely in the CPU's caches, so its parts take fewer. */
+#define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 3)
+
 /* The unsettled entries of the parts logged so far, in qlog_stage_context(). */
 static QcRef *parts;
 static uint32 nparts;
@@ -68,18 +71,26 @@ qlog_parts_first(uint32 op)
 }
 
 /*
- * Should answers and removals of letters be spread over parts? If so, the answers to each lease
- * are tied together, because a lease is pinned by one entry.
- *
- * They stay in one entry if they are few, or all for one lease. They also stay with any change of
- * the catalog, whose order with them matters. And they must get through on a full disk, where
- * joint commits may be refused.
+ * May the transaction's removals be settled after this operation, even those that were staged
+ * before it? Not if it ends leases or side queues, as a seek or a drop does.
+ */
+static bool
+parts_may_precede_removals(const QlogStaged *staged)
+{
+	return qlog_staged_messages(staged) || staged->effect == QC_EFFECT_QUEUE_CREATE ||
+		staged->effect == QC_EFFECT_QUEUE_ALTER || staged->effect == QC_EFFECT_PARTITION_CREATE ||
+		staged->effect == QC_EFFECT_GROUP_CREATE || staged->effect == QC_EFFECT_PURGE;
+}
+
+/*
+ * Should answers and removals of letters be spread over parts? They stay in one entry if they are
+ * few, or if their order with another operation matters. They must also get through on a full
+ * disk, where joint commits may be refused.
  */
 static bool
 parts_spread_removals(const uint32 *ops, uint32 nops)
 {
 	uint64		total = 0;
-	bool		divisible = qlog_stage.ntaken > 0;
 
 	for (uint32 i = 0; i < nops; i++)
 	{
@@ -87,21 +98,10 @@ parts_spread_removals(const uint32 *ops, uint32 nops)
 
 		if (parts_is_removal(staged))
 			total += parts_op_weight(staged);
-		else if (!qlog_staged_messages(staged))
+		else if (!parts_may_precede_removals(staged))
 			return false;
 	}
-	if (total <= QLOG_PART_REMOVALS || pg_atomic_read_u32(&qlog_shared->confirm_short) != 0)
-		return false;
-	for (uint32 i = 0; i < qlog_stage.ndone; i++)
-	{
-		const QlogDone *done = &qlog_stage.done[i];
-
-		Assert(done->count > 0);
-		CHECK_FOR_INTERRUPTS();
-		qlog_stage.ops[done->op].tied_to = qlog_stage_last_answer(done->lease);
-		divisible = divisible || done->lease != qlog_stage.done[0].lease;
-	}
-	return divisible;
+	return total > QLOG_PART_REMOVALS && pg_atomic_read_u32(&qlog_shared->confirm_short) == 0;
 }
 
 bool
@@ -141,15 +141,15 @@ typedef struct Part
 
 /*
  * Collect the next part from ops[*at] on, and advance *at. It has only removals or only other
- * operations: as many as the limits allow, but at least one, and all that are tied to them.
+ * operations: as many as the limits allow, but at least one. A receipt stays with its ack.
  * Spilled messages are read back. An empty part means that none is left.
  */
 static Part
 parts_take_next(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 {
-	Size		room = QLOG_PART_WEIGHT;
+	uint32		weight_max = removals ? QLOG_PART_WEIGHT : PUSH_PART_WEIGHT;
+	Size		room = weight_max;
 	Part		part = {.ops = palloc(room * sizeof(QcOp))};
-	uint32		tied_to = 0;
 
 	for (; *at < nops; (*at)++)
 	{
@@ -157,8 +157,8 @@ parts_take_next(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 
 		if (qlog_parts_first(ops[*at]) || parts_is_removal(staged) != removals)
 			continue;
-		if (part.nops > 0 && ops[*at] > tied_to && staged->effect != QC_EFFECT_RECEIPT &&
-			(part.weight + parts_op_weight(staged) > QLOG_PART_WEIGHT ||
+		if (part.nops > 0 && staged->effect != QC_EFFECT_RECEIPT &&
+			(part.weight + parts_op_weight(staged) > weight_max ||
 			 part.bytes + parts_op_bytes(&staged->op) > QLOG_PART_BYTES))
 			break;
 		if (part.nops == room)
@@ -166,7 +166,6 @@ parts_take_next(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 			room *= 2;
 			part.ops = repalloc_huge(part.ops, room * sizeof(QcOp));
 		}
-		tied_to = Max(tied_to, staged->tied_to);
 		part.weight += parts_op_weight(staged);
 		part.bytes += parts_op_bytes(&staged->op);
 		part.catalog = part.catalog || staged->effect == QC_EFFECT_PARTITION_CREATE;

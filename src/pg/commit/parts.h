@@ -9,7 +9,7 @@
  *
  * The first part has the operations that must stay together: answers, dead letters, and changes to
  * queues and groups. If there are many removals (answers, and letters that leave a side queue) and
- * no catalog change, several parts of removals take its place. The remaining parts have the new
+ * no seek or drop, they follow it in parts of their own. The remaining parts have the new
  * partitions of the transaction's own queues and the messages, in the order of the calls.
  *
  * Each part is an ordinary entry. It is sequenced, filled and put into the WAL before the next is

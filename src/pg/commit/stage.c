@@ -499,7 +499,6 @@ qlog_stage_subabort(int nest_level)
 	Assert(level->nest_level == nest_level);
 	qlog_stage.nops = level->nops;
 	qlog_stage.ndone = level->ndone;
-	qlog_stage.nindexed = Min(qlog_stage.nindexed, level->ndone);
 	qlog_stage.ntaken = level->ntaken;
 	qlog_stage.ndedups = level->ndedups;
 	qlog_stage.nchanges = level->nchanges;

@@ -97,7 +97,10 @@ typedef struct QlogDone
 	uint64		partition;
 	uint64		first;
 	uint32		count;
-	uint32		op;				/* number of the operation that answers them */
+
+	/* Set once it is indexed (stage_answer.c). */
+	uint32		previous;		/* index + 1 of the previous range of this lease and partition */
+	uint64		reach;			/* the highest end of this range and the previous ones */
 } QlogDone;
 
 /* A range of dead letters that the transaction takes out of a side queue. */
@@ -114,8 +117,7 @@ typedef struct QlogStaged
 	QcOp		op;
 	uint64		queue;
 	QcEffectKind effect;		/* of an effect without items, and of queue_alter */
-	uint32		removes;		/* messages that it answers, or takes out of a side queue */
-	uint32		tied_to;		/* number of a later operation that must be in the same entry */
+	uint32		removes;		/* weight of the messages that it answers or takes out of a side queue */
 	bool		superseded;		/* by a later queue_alter */
 	bool		alone;			/* a single message with a dedup id; never extended */
 	bool		dropped;		/* a message with this dedup id has come first */
@@ -154,7 +156,7 @@ typedef struct QlogStage
 	uint32		ndone;
 	uint32		maxdone;
 	uint32		nindexed;		/* so many of `done` are known to done_index */
-	struct HTAB *done_index;	/* by lease (stage_answer.c); NULL = not made yet */
+	struct HTAB *done_index;	/* by lease and partition (stage_answer.c); NULL = not made yet */
 	QlogTaken  *taken;
 	uint32		ntaken;
 	uint32		maxtaken;
@@ -243,8 +245,8 @@ extern bool qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position);
 /* Return a later position of the lease and partition that this transaction answers, or 0. */
 extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position);
 
-/* The number of the last operation that answers the lease; there must be one. */
-extern uint32 qlog_stage_last_answer(uint64 lease);
+/* Keep only the first n of qlog_stage.done indexed, before the others change. Never raises. */
+extern void qlog_stage_unindex(uint32 n);
 
 /* Has this transaction taken the dead letter out of the side queue already? */
 extern bool qlog_stage_is_taken(uint64 side, uint64 position);

@@ -12,40 +12,72 @@
 #include "pg/shared/shmem.h"
 
 #define LETTERS_MAX 1000		/* that one operation takes out of a side queue */
+#define ACK_WEIGHT_MAX 990		/* of one ack operation, so that it fits into a part (parts.h) */
+#define RANGE_WEIGHT 2			/* of finding a further range; each message weighs 1 */
 #define INDEX_FROM 32			/* fewer answers are searched without an index */
 
-/*
- * All answers to a lease lie at [first, end) of qlog_stage.done.  Other answers may lie there too.
- */
-typedef struct AnswerSpan
+/* The answered ranges of one lease in one partition, chained through QlogDone.previous. */
+typedef struct AnswerChain
 {
-	uint64		lease;
-	uint32		first;
-	uint32		end;
-} AnswerSpan;
+	uint64		key[2];			/* lease and partition */
+	uint32		newest;			/* index + 1 in qlog_stage.done; 0 = none */
+} AnswerChain;
 
 /* Remember positions of a lease that end with the transaction, through the newest operation. */
 static void
 stage_add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
 {
+	qlog_stage_unindex(qlog_stage.ndone);
 	qlog_stage.done = qlog_stage_grow(qlog_stage.done, qlog_stage.ndone, &qlog_stage.maxdone,
 									  sizeof(QlogDone), 16);
 	qlog_stage.done[qlog_stage.ndone++] = (QlogDone)
 	{
-		lease, partition, first, count, qlog_stage.nops - 1
+		lease, partition, first, count, 0, 0
 	};
 	if (count > 0)
 		qlog_stage.ops[qlog_stage.nops - 1].removes += count;
 }
 
+/* Stage one operation that acknowledges these ranges. */
+static void
+stage_ack_op(const QcAck *ack, const QcAckItem *ranges, uint32 nranges)
+{
+	qlog_stage_items(0, QC_EFFECT_ACK, ack, ranges, sizeof(*ranges), nranges);
+	qlog_stage.ops[qlog_stage.nops - 1].removes = (nranges - 1) * RANGE_WEIGHT;
+	for (uint32 i = 0; i < nranges; i++)
+		stage_add_done(ack->lease, ranges[i].partition, ranges[i].first, ranges[i].count);
+}
+
+/* A large ack becomes several operations, which the commit can spread over parts. */
 void
 qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges)
 {
 	QcAck		ack = {.lease = lease, .group = group};
+	QcAckItem	items[ACK_WEIGHT_MAX / (1 + RANGE_WEIGHT) + 1];
+	uint32		nitems = 0;
+	uint32		weight = 0;
 
-	qlog_stage_items(0, QC_EFFECT_ACK, &ack, ranges, sizeof(*ranges), nranges);
 	for (uint32 i = 0; i < nranges; i++)
-		stage_add_done(lease, ranges[i].partition, ranges[i].first, ranges[i].count);
+	{
+		for (QcAckItem rest = ranges[i]; rest.count > 0;)
+		{
+			uint32		count = Min(rest.count, ACK_WEIGHT_MAX - weight);
+
+			Assert(nitems < lengthof(items));
+			items[nitems] = rest;
+			items[nitems++].count = count;
+			rest.first += count;
+			rest.count -= count;
+			weight += count + RANGE_WEIGHT;
+			if (weight >= ACK_WEIGHT_MAX)
+			{
+				stage_ack_op(&ack, items, nitems);
+				nitems = weight = 0;
+			}
+		}
+	}
+	if (nitems > 0)
+		stage_ack_op(&ack, items, nitems);
 }
 
 void
@@ -70,86 +102,104 @@ qlog_stage_repeated(uint64 lease)
 	stage_add_done(lease, 0, 0, 0);
 }
 
+/* Find a chain in the index, or with HASH_ENTER begin it. */
+static AnswerChain *
+stage_chain(uint64 lease, uint64 partition, HASHACTION action)
+{
+	uint64		key[2] = {lease, partition};
+	bool		found;
+	AnswerChain *chain = hash_search(qlog_stage.done_index, key, action, &found);
+
+	if (chain != NULL && !found)
+		chain->newest = 0;
+	return chain;
+}
+
 /*
- * Add the newest answers to the index. A rollback to a savepoint takes nothing out: it only leaves
- * spans too wide.
+ * Bring the index up to date. A rollback to a savepoint only lowers ndone. Its answers leave the
+ * index here, or just before they are overwritten.
  */
 static void
 stage_index_done(void)
 {
 	if (qlog_stage.done_index == NULL)
 	{
-		HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(AnswerSpan),
+		HASHCTL		control = {.keysize = offsetof(AnswerChain, newest), .entrysize = sizeof(AnswerChain),
 			.hcxt = qlog_stage_context()};
 
 		qlog_stage.done_index = hash_create("qlog answered leases", INDEX_FROM, &control,
 											HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	}
-	for (; qlog_stage.nindexed < qlog_stage.ndone; qlog_stage.nindexed++)
+	qlog_stage_unindex(qlog_stage.ndone);
+	while (qlog_stage.nindexed < qlog_stage.ndone)
 	{
-		uint32		i = qlog_stage.nindexed;
-		bool		found;
-		AnswerSpan *span = hash_search(qlog_stage.done_index, &qlog_stage.done[i].lease, HASH_ENTER, &found);
+		QlogDone   *done = &qlog_stage.done[qlog_stage.nindexed];
+		AnswerChain *chain = stage_chain(done->lease, done->partition, HASH_ENTER);
 
-		span->first = found ? Min(span->first, i) : i;
-		span->end = i + 1;
+		done->previous = chain->newest;
+		done->reach = done->first + done->count;
+		if (done->previous != 0)
+			done->reach = Max(done->reach, qlog_stage.done[done->previous - 1].reach);
+		chain->newest = ++qlog_stage.nindexed;
 	}
 }
 
-/* Where to look for the answers to a lease; end <= first if there are none. */
-static AnswerSpan
-stage_span(uint64 lease)
+void
+qlog_stage_unindex(uint32 n)
 {
-	const AnswerSpan *span;
+	while (qlog_stage.nindexed > n)
+	{
+		const QlogDone *done = &qlog_stage.done[--qlog_stage.nindexed];
+
+		stage_chain(done->lease, done->partition, HASH_FIND)->newest = done->previous;
+	}
+}
+
+/*
+ * Return the newest answered range that overlaps [first, end), or NULL. The search covers one lease
+ * at worst. It ends at once if the messages are answered in their order.
+ */
+static const QlogDone *
+stage_find_done(uint64 lease, uint64 partition, uint64 first, uint64 end)
+{
+	bool		indexed = qlog_stage.ndone >= INDEX_FROM;
+	uint32		at = qlog_stage.ndone;
 
 	Assert(!qlog_holds_state());
-	if (qlog_stage.ndone < INDEX_FROM)
-		return (AnswerSpan) {lease, 0, qlog_stage.ndone};
-	stage_index_done();
-	span = hash_search(qlog_stage.done_index, &lease, HASH_FIND, NULL);
-	if (span == NULL)
-		return (AnswerSpan) {lease, 0, 0};
-	return (AnswerSpan) {lease, span->first, Min(span->end, qlog_stage.ndone)};
+	if (indexed)
+	{
+		const AnswerChain *chain;
+
+		stage_index_done();
+		chain = stage_chain(lease, partition, HASH_FIND);
+		at = chain == NULL ? 0 : chain->newest;
+	}
+	while (at > 0)
+	{
+		const QlogDone *done = &qlog_stage.done[at - 1];
+
+		if (done->first < end && done->first + done->count > first &&
+			done->lease == lease && done->partition == partition)
+			return done;
+		if (indexed && done->reach <= first)
+			break;
+		at = indexed ? done->previous : at - 1;
+	}
+	return NULL;
 }
 
 bool
 qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position)
 {
-	AnswerSpan	span = stage_span(lease);
-
-	for (uint32 i = span.end; i-- > span.first;)
-	{
-		const QlogDone *done = &qlog_stage.done[i];
-
-		if (position - done->first < done->count && done->lease == lease && done->partition == partition)
-			return true;
-	}
-	return false;
+	return stage_find_done(lease, partition, position, position + 1) != NULL;
 }
 
 uint64
 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position)
 {
-	AnswerSpan	span = stage_span(lease);
+	const QlogDone *done = stage_find_done(lease, partition, position + 1, PG_UINT64_MAX);
 
-	for (uint32 i = span.first; i < span.end; i++)
-	{
-		const QlogDone *done = &qlog_stage.done[i];
-
-		if (done->lease == lease && done->partition == partition && done->first > position)
-			return done->first;
-	}
-	return 0;
-}
-
-uint32
-qlog_stage_last_answer(uint64 lease)
-{
-	uint32		i = stage_span(lease).end - 1;
-
-	while (qlog_stage.done[i].lease != lease)
-		i--;
-	return qlog_stage.done[i].op;
+	return done == NULL ? 0 : Max(done->first, position + 1);
 }
 
 /* Remember that these letters are taken. */

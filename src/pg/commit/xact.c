@@ -31,8 +31,8 @@
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
 
-#define PIN_BUDGET 500			/* leases or messages per hold of the state lock; a lease is not
-								 * divided */
+#define PIN_BUDGET 500			/* leases or ranges per hold of the state lock */
+#define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
 
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
 static QcPlan *plan;
@@ -41,9 +41,8 @@ static bool plan_begun;			/* qlog_commit_pre was called */
 static bool in_parts;			/* further entries may follow (parts.h) */
 static bool catalog_changed;	/* by that plan */
 
-/* Leases that this transaction acknowledges from, ascending, and how many of them are pinned. */
+/* The leases that this transaction has pinned for its answers, ascending. */
 static uint64 *leases;
-static uint32 nleases;
 static uint32 npinned;
 
 /* Order QlogDone by lease, partition and position. */
@@ -264,62 +263,31 @@ xact_raise_lease_lost(void)
 			 errhint("Retry the transaction with a new queue_pop().")));
 }
 
-/* Count the lease's flights that lie in these sorted ranges. The caller holds the state lock. */
-static uint64
-xact_count_answered(const QcLease *lease, const QlogDone *done, uint32 ndone)
-{
-	uint64		n = 0;
-
-	Assert(qlog_holds_state());
-	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head); flight != NULL;
-		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
-	{
-		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
-		QlogDone	key = {lease->id, QC_AT(qlog_state, QcPartition, cursor->partition)->id,
-			flight->position, 1, 0};
-		uint32		low = 0;
-		uint32		high = ndone;
-
-		/* Find the last range that begins at or before the flight. */
-		while (low < high)
-		{
-			uint32		middle = (low + high) / 2;
-
-			if (xact_compare_done(&done[middle], &key) <= 0)
-				low = middle + 1;
-			else
-				high = middle;
-		}
-		if (low > 0 && done[low - 1].partition == key.partition &&
-			flight->position - done[low - 1].first < done[low - 1].count)
-			n++;
-	}
-	return n;
-}
-
 /*
- * Pin a lease, so that it can neither expire nor be answered by others until this transaction
- * ends. Returns false if the lease or its queue is gone, if it is pinned already or owned by
- * another process, or if it lacks any of the positions. The caller holds the state lock
- * exclusively.
+ * Check that the lease holds an answered range. At its first range the lease is pinned, so that it
+ * can neither expire nor be answered by others until this transaction ends. Returns QC_BUSY if
+ * another commit has pinned it, and QC_NOTFOUND if the range is lost. The caller holds the state
+ * lock exclusively.
  */
-static bool
-xact_pin_lease(uint64 id, const QlogDone *done, uint32 ndone)
+static QcStatus
+xact_pin_range(const QlogDone *done)
 {
-	QcLease    *lease = qc_lease_by_id(qlog_state, id);
-	uint64		wanted = 0;
+	QcLease    *lease = qc_lease_by_id(qlog_state, done->lease);
+	bool		pinned = npinned > 0 && leases[npinned - 1] == done->lease;
 
 	Assert(qlog_holds_state_exclusive());
-	if (lease == NULL || lease->pin_seq != 0 ||
-		QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
-		(lease->owner != 0 && lease->owner != (uint32) MyProcPid))
-		return false;
-	for (uint32 i = 0; i < ndone; i++)
-		wanted += done[i].count;
-	if (xact_count_answered(lease, done, ndone) != wanted)
-		return false;
-	qc_lease_pin(qlog_state, lease, QC_PIN_CREDITED);
-	return true;
+	if (lease != NULL && !pinned && lease->pin_seq != 0)
+		return QC_BUSY;
+	if (lease == NULL || QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
+		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) ||
+		qc_lease_count(qlog_state, lease, done->partition, done->first, done->count) != done->count)
+		return QC_NOTFOUND;
+	if (!pinned)
+	{
+		qc_lease_pin(qlog_state, lease, QC_PIN_CREDITED);
+		leases[npinned++] = done->lease;
+	}
+	return QC_OK;
 }
 
 /*
@@ -337,35 +305,22 @@ xact_pin_leases(void)
 
 	if (ndone == 0)
 		return;
+	qlog_stage_unindex(0);
 	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
 	leases = MemoryContextAllocHuge(qlog_stage_context(), (Size) ndone * sizeof(uint64));
-	nleases = npinned = 0;
+	npinned = 0;
 	while (at < ndone)
 	{
-		bool		lost = false;
-		bool		busy;
+		QcStatus	status = QC_OK;
+		uint32		work = 0;
 
 		qlog_lock_state();
-		for (uint32 messages = 0; at < ndone && messages < PIN_BUDGET;)
-		{
-			const QcLease *lease = qc_lease_by_id(qlog_state, done[at].lease);
-			uint32		end = at;
-
-			while (end < ndone && done[end].lease == done[at].lease)
-				end++;
-			leases[nleases] = done[at].lease;
-			lost = !xact_pin_lease(leases[nleases], done + at, end - at);
-			if (lost)
-				break;
-			npinned = ++nleases;
-			messages += lease->nflights;
-			at = end;
-		}
-		busy = lost && qlog_lease_pinned(done[at].lease);
+		while (at < ndone && work < PIN_BUDGET && (status = xact_pin_range(&done[at])) == QC_OK)
+			work += 1 + done[at++].count / PIN_MESSAGES;
 		qlog_unlock_state();
-		if (busy)
+		if (status == QC_BUSY)
 			qlog_lease_await(done[at].lease);
-		else if (lost)
+		else if (status != QC_OK)
 			xact_raise_lease_lost();
 		if (at < ndone)
 			qlog_yield_state();
@@ -544,7 +499,7 @@ xact_reset(void)
 	order = NULL;
 	plan_begun = catalog_changed = in_parts = false;
 	leases = NULL;
-	nleases = npinned = 0;
+	npinned = 0;
 	qlog_dedup_forget();
 	qlog_in_use_end();
 	qlog_stage_reset();

@@ -140,14 +140,14 @@ qlog_xact_leases_add(uint64 lease, uint32 messages)
 
 /*
  * Remove the leases that have ended, such as acknowledged ones, from the credit, and note how many
- * messages each other lease holds. Takes the state lock.
+ * messages each other lease holds. The caller holds the state lock.
  */
 static void
 xact_leases_prune(LeaseCredit *credit)
 {
 	uint32		n = 0;
 
-	qlog_lock_state();
+	Assert(qlog_holds_state());
 	for (uint32 i = 0; i < credit->n; i++)
 	{
 		const QcLease *lease = qc_lease_by_id(qlog_state, credit->leases[i]);
@@ -157,13 +157,12 @@ xact_leases_prune(LeaseCredit *credit)
 		credit->messages[n] = lease->nflights;
 		credit->leases[n++] = credit->leases[i];
 	}
-	qlog_unlock_state();
 	credit->n = n;
 }
 
 /*
  * Log one entry that commits or releases the credit's leases, or cancel the credit if it has none.
- * Call xact_leases_prune first. Takes the state lock; never raises.
+ * Takes the state lock; never raises.
  */
 static void
 xact_leases_log_end(LeaseCredit *credit, const LeaseOutcome *end)
@@ -171,9 +170,11 @@ xact_leases_log_end(LeaseCredit *credit, const LeaseOutcome *end)
 	QcWriter	w;
 
 	Assert(credit->small.plan.credited);
+	qlog_append_resume(&credit->small.plan);
+	xact_leases_prune(credit);
 	if (credit->n == 0)
 	{
-		qlog_append_cancel(&credit->small.plan);
+		(void) qlog_append_end(&credit->small.plan);
 		return;
 	}
 	w = qc_plan_small_writer(&credit->small);
@@ -189,7 +190,8 @@ xact_leases_log_end(LeaseCredit *credit, const LeaseOutcome *end)
 			qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 	}
 	qc_plan_small_done(&credit->small, &w, credit->n);
-	(void) qlog_append(&credit->small.plan);
+	qlog_append_sequence(&credit->small.plan);
+	(void) qlog_append_end(&credit->small.plan);
 }
 
 void
@@ -207,7 +209,9 @@ xact_leases_prune_and_count(uint32 from)
 
 	for (uint32 i = from; i < ncredits; i++)
 	{
+		qlog_lock_state_shared();
 		xact_leases_prune(credits[i]);
+		qlog_unlock_state();
 		for (uint32 k = 0; k < credits[i]->n; k++)
 			messages += credits[i]->messages[k];
 	}
@@ -244,7 +248,6 @@ qlog_xact_leases_commit(void)
 
 	while (ncredits > 0)
 	{
-		xact_leases_prune(credits[ncredits - 1]);
 		xact_leases_log_end(credits[ncredits - 1], &end);
 		ncredits--;
 	}

@@ -4,92 +4,163 @@
  */
 #include "pg/message/lease.h"
 
-#include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 #include "utils/uuid.h"
 
-#include "pg/base/report.h"
 #include "pg/base/sqlstates.h"
+#include "pg/base/stop.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 
 #include "core/state/acked.h"
 
-#define LOCS_FIRST		128
-#define REMEMBER_MAX	10000
-#define NAMED_MAX		LOCS_FIRST	/* messages that are looked up one by one */
+#define WALK_SLICE		2000	/* flights that a walk visits in one hold of the state lock */
+#define PARTITION_COST	8		/* a change of partition counts as this many flights */
+#define NAMED_SLICE		500		/* named messages that are looked up in one hold */
 
-/* A message of this session's last delivery. */
-typedef struct Remembered
+/* A copy of a lease in the making. */
+typedef struct Copy
 {
-	uint64		partition;
-	uint64		position;
-	uint8		id[QC_ID_SIZE];
-} Remembered;
+	QlogLease  *lease;
+	bool		locate;			/* find the records too, which updates hints in the state */
+	bool		whole;			/* copy all messages, instead of those in lease->named */
+	uint32		nnamed;
+	uint32		at;				/* the next named message to look up */
+} Copy;
 
-static uint64 remembered_lease;
-static Remembered *remembered;
-static uint32 nremembered;
-static uint32 maxremembered;
-static uint16 remembered_by_id[REMEMBER_MAX];	/* indexes into `remembered`, in the order of the
-												 * ids */
-static bool remembered_sorted;	/* ... which is made at first use */
-
-/* Some messages of the remembered delivery. */
-typedef struct Named
-{
-	uint32		n;
-	uint16		indexes[NAMED_MAX]; /* into `remembered`, ascending */
-} Named;
-
-/* The result of copying a lease from the state. */
+/* The result of the first hold of a copy. */
 typedef enum CopyResult
 {
 	COPY_NO_LEASE,
 	COPY_FOREIGN,				/* it belongs to another session's open transaction */
-	COPY_NO_ROOM,				/* more messages than there is room for */
 	COPY_OK
 } CopyResult;
 
-/* Note each named message that the lease still holds. For `find` and the lock see lease_copy(). */
-static void
-lease_note_named(const QcLease *found, const Named *named, bool find, QlogLease *lease)
+/*
+ * Visit the flights of a lease from `ref` on, counting them in *n. Returns the flight at which the
+ * budget ran out, or 0 at the end. The caller holds the state lock exclusively.
+ */
+static QcRef
+lease_walk_slice(QcRef ref, int budget, QlogFlightVisitor visit, void *context, uint32 *n)
 {
-	qc_assert_exclusive(qlog_state);
-	lease->nlocs = 0;
-	for (uint32 i = 0; i < named->n; i++)
-	{
-		const Remembered *message = &remembered[named->indexes[i]];
-		QcPartition *partition = qc_partition_by_id(qlog_state, message->partition);
-		QcFlight   *flight = partition == NULL ? NULL :
-			qc_lease_flight(qlog_state, found, partition, message->position);
+	QcPartition *partition = NULL;
+	QcRef		cursor = 0;
 
-		if (flight != NULL)
-			qlog_locate(partition, flight->position, flight->attempt, find ? &flight->hint : NULL,
-						&lease->locs[lease->nlocs++]);
+	qc_assert_exclusive(qlog_state);
+	for (; ref != 0 && budget > 0; budget--)
+	{
+		QcFlight   *flight = QC_AT(qlog_state, QcFlight, ref);
+
+		if (flight->cursor != cursor)
+		{
+			cursor = flight->cursor;
+			partition = QC_AT(qlog_state, QcPartition, QC_AT(qlog_state, QcCursor, cursor)->partition);
+			budget -= PARTITION_COST;
+		}
+		visit(context, partition, flight, (*n)++);
+		ref = flight->of_lease.next;
+	}
+	return ref;
+}
+
+uint32
+qlog_lease_walk_small(const QcLease *lease, QlogFlightVisitor visit, void *context)
+{
+	uint32		n = 0;
+
+	if (lease->nflights <= QLOG_LEASE_SMALL)
+		(void) lease_walk_slice(lease->flights.head, INT_MAX, visit, context, &n);
+	return n;
+}
+
+/* A lease only shrinks, and each new beginning follows the loss of a flight, so the walk ends. */
+uint32
+qlog_lease_walk(uint64 id, QlogFlightVisitor visit, void *context)
+{
+	QcRef		next = 0;
+	uint32		n = 0;
+
+	for (;;)
+	{
+		const QcLease *lease;
+
+		qlog_lock_state();
+		lease = qc_lease_by_id(qlog_state, id);
+		if (lease == NULL || !qc_mem_is(&qlog_state->mem, QC_CLASS_FLIGHT, next) ||
+			QC_AT(qlog_state, QcFlight, next)->lease != QC_REF(qlog_state, lease))
+		{
+			next = lease == NULL ? 0 : lease->flights.head;
+			n = 0;
+		}
+		next = lease_walk_slice(next, WALK_SLICE, visit, context, &n);
+		qlog_unlock_state();
+		if (next == 0)
+			return n;
+		QLOG_STOP("lease-between-slices");
+		qlog_yield_state();
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
+/* A QlogFlightVisitor that adds the message to the Copy at context. */
+static void
+lease_copy_flight(void *context, QcPartition *partition, QcFlight *flight, uint32 n)
+{
+	const Copy *copy = context;
+
+	Assert(n < copy->lease->held);
+	qlog_locate(partition, flight->position, flight->attempt, copy->locate ? &flight->hint : NULL,
+				&copy->lease->locs[n]);
+}
+
+/*
+ * Look up the next slice of the named messages, and keep those that the lease still holds. They
+ * are in the order of the lease, so the flight after the previous one is tried before a search.
+ * The caller holds the state lock exclusively.
+ */
+static void
+lease_copy_named(Copy *copy, const QcLease *found)
+{
+	QlogLease  *lease = copy->lease;
+	QcRef		guess = found->flights.head;
+
+	qc_assert_exclusive(qlog_state);
+	for (uint32 end = Min(copy->nnamed, copy->at + NAMED_SLICE); copy->at < end; copy->at++)
+	{
+		const QlogLeasedId *message = lease->named[copy->at];
+		QcPartition *partition = qc_partition_by_id(qlog_state, message->partition);
+		QcFlight   *flight = QC_AT(qlog_state, QcFlight, guess);
+
+		if (partition == NULL)
+			continue;
+		if (flight == NULL || flight->position != message->position ||
+			QC_AT(qlog_state, QcCursor, flight->cursor)->partition != QC_REF(qlog_state, partition))
+			flight = qc_lease_flight(qlog_state, found, partition, message->position);
+		if (flight == NULL)
+			continue;
+		guess = flight->of_lease.next;
+		lease->named[lease->nlocs] = message;
+		lease_copy_flight(copy, partition, flight, lease->nlocs++);
 	}
 }
 
 /*
- * Copy a lease of this database, with the named messages or with all if `named` is NULL. The
- * queue's name goes into `name`. lease->locs has room for `max` messages; after COPY_NO_ROOM,
- * lease->nlocs is the number needed.
- *
- * With `find`, the records are located too. That updates hints in the state, so the caller holds
- * the state lock exclusively.
+ * Copy the facts of a lease of this database, with the queue's name going into `name`. A few
+ * messages are copied in the same hold. The caller holds the state lock exclusively.
  */
 static CopyResult
-lease_copy(uint64 id, bool find, const Named *named, QlogLease *lease, char *name, uint32 max)
+lease_copy_first(Copy *copy, char *name)
 {
-	QcLease    *found = qc_lease_by_id(qlog_state, id);
+	QlogLease  *lease = copy->lease;
+	QcLease    *found = qc_lease_by_id(qlog_state, lease->id);
 	QcQueue    *queue;
 
 	qc_assert_exclusive(qlog_state);
-	Assert(named == NULL || named->n <= max);
 	if (found == NULL || found->nflights == 0)
 		return COPY_NO_LEASE;
 	queue = QC_AT(qlog_state, QcQueue, found->queue);
@@ -100,54 +171,78 @@ lease_copy(uint64 id, bool find, const Named *named, QlogLease *lease, char *nam
 	lease->queue_name.len = queue->name_len;
 	lease->group = QC_AT(qlog_state, QcGroup, found->group)->id;
 	lease->taken = found->taken;
-	lease->held = lease->nlocs = found->nflights;
+	lease->held = found->nflights;
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
 		return COPY_FOREIGN;
-	if (named != NULL)
-	{
-		lease_note_named(found, named, find, lease);
-		return COPY_OK;
-	}
-	if (found->nflights > max)
-		return COPY_NO_ROOM;
-	lease->nlocs = 0;
-	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, found->flights.head); flight != NULL;
-		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
-	{
-		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
-
-		qlog_locate(QC_AT(qlog_state, QcPartition, cursor->partition), flight->position,
-					flight->attempt, find ? &flight->hint : NULL, &lease->locs[lease->nlocs++]);
-	}
+	if (copy->whole)
+		lease->nlocs = qlog_lease_walk_small(found, lease_copy_flight, copy);
+	else
+		lease_copy_named(copy, found);
 	return COPY_OK;
 }
 
+/* Allocate the locations of n messages, ready to be filled under the state lock. */
+static QlogLocation *
+lease_allocate_locations(uint32 n)
+{
+	QlogLocation *locs = palloc(n * sizeof(QlogLocation));
+
+	if (n > QLOG_LEASE_SMALL)
+	{
+		qlog_prefault_private(locs, n * sizeof(QlogLocation));
+		qlog_prefault_state(n);
+	}
+	return locs;
+}
+
+/* Copy the messages that the first hold has left, in slices. Returns false if the lease ends. */
+static bool
+lease_copy_rest(Copy *copy)
+{
+	QlogLease  *lease = copy->lease;
+
+	if (copy->whole && lease->nlocs == 0)
+	{
+		pfree(lease->locs);
+		lease->locs = lease_allocate_locations(lease->held);
+		lease->nlocs = qlog_lease_walk(lease->id, lease_copy_flight, copy);
+		return lease->nlocs > 0;
+	}
+	while (copy->at < copy->nnamed)
+	{
+		const QcLease *found;
+
+		qlog_yield_state();
+		qlog_lock_state();
+		found = qc_lease_by_id(qlog_state, lease->id);
+		if (found != NULL)
+			lease_copy_named(copy, found);
+		qlog_unlock_state();
+		if (found == NULL)
+			return false;
+	}
+	return true;
+}
+
 /*
- * Like qlog_lease_look(), but only for the named messages unless `named` is NULL. Memory cannot be
- * allocated under the state lock, so the copy is retried if the array is too small.
+ * Like qlog_lease_look(), for the named messages, or for all if `named` is NULL. The array becomes
+ * lease->named.
  */
 static bool
-lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
+lease_look_at(uint64 id, bool read, const QlogLeasedId **named, uint32 nnamed, QlogLease *lease)
 {
+	Copy		copy = {.lease = lease, .locate = read, .whole = named == NULL, .nnamed = nnamed};
 	char	   *name = palloc(QLOG_NAME_MAX);
-	uint32		max = LOCS_FIRST;
 	CopyResult	result;
 
 	memset(lease, 0, sizeof(*lease));
 	lease->id = id;
 	lease->queue_name.text = name;
-	do
-	{
-		lease->locs = MemoryContextAllocHuge(CurrentMemoryContext, (Size) max * sizeof(QlogLocation));
-		qlog_lock_state();
-		result = lease_copy(id, read, named, lease, name, max);
-		qlog_unlock_state();
-		if (result == COPY_NO_ROOM)
-		{
-			pfree(lease->locs);
-			max = lease->nlocs + LOCS_FIRST;
-		}
-	} while (result == COPY_NO_ROOM);
+	lease->named = named;
+	lease->locs = lease_allocate_locations(copy.whole ? QLOG_LEASE_SMALL : nnamed);
+	qlog_lock_state();
+	result = lease_copy_first(&copy, name);
+	qlog_unlock_state();
 	if (result == COPY_NO_LEASE || !qlog_queue_by_id(lease->queue.id, &lease->queue))
 		return false;
 	qlog_acl_check(&lease->queue, QLOG_POP, lease->queue_name);
@@ -157,75 +252,43 @@ lease_look_at(uint64 id, bool read, const Named *named, QlogLease *lease)
 				 errmsg("lease " INT64_FORMAT " belongs to a transaction of another session that is still open",
 						(int64) id),
 				 errhint("Commit the transaction of its queue_pop() first.")));
-	return true;
+	return lease_copy_rest(&copy);
 }
 
 bool
 qlog_lease_find(uint64 id, QlogLease *lease)
 {
-	static const Named none;
+	static const QlogLeasedId *none[1];
 
-	return lease_look_at(id, false, &none, lease);
+	return lease_look_at(id, false, none, 0, lease);
 }
 
-void
-qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n)
+/* Only the first answer by id to a lease that is not cached costs the whole lease. */
+bool
+qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease)
 {
-	remembered_lease = 0;
-	remembered_sorted = false;
-	if (n > REMEMBER_MAX)
-		return;
-	if (n > maxremembered)
+	QlogLeaseIds *known;
+	const QlogLeasedId **named;
+	uint32		nnamed;
+	uint8	   *ids;
+	uint32		nids;
+
+	if (!by_id)
+		return lease_look_at(id, read, NULL, 0, lease);
+	ids = qlog_ids_sorted(message_ids, &nids);
+	if (nids == 0)
+		return qlog_lease_find(id, lease);
+	known = qlog_lease_ids_cached(id);
+	if (known == NULL)
 	{
-		if (remembered != NULL)
-			pfree(remembered);
-		remembered = NULL;
-		maxremembered = 0;
-		remembered = MemoryContextAlloc(TopMemoryContext, n * sizeof(Remembered));
-		maxremembered = n;
+		if (!lease_look_at(id, true, NULL, 0, lease))
+			return false;
+		known = qlog_lease_ids_read(id, lease->locs, lease->nlocs);
+		pfree(lease->locs);
 	}
-	for (uint32 i = 0; i < n; i++)
-	{
-		remembered[i].partition = locs[i].partition;
-		remembered[i].position = locs[i].position;
-		memcpy(remembered[i].id, ids + (size_t) i * QC_ID_SIZE, QC_ID_SIZE);
-	}
-	nremembered = n;
-	remembered_lease = lease;
-}
-
-/*
- * Return the id of a message, from the remembered delivery or else from its record. Returns NULL
- * if the message is gone or lost. *at is the place reached in the remembered delivery; callers ask
- * in the order of delivery, so one walk suffices. No lock may be held.
- */
-static const uint8 *
-lease_message_id(uint64 lease, const QlogLocation *loc, uint32 *at, QcMessage *message)
-{
-	int64_t		created_at;
-	QcError		err;
-
-	if (lease == remembered_lease)
-	{
-		while (*at < nremembered)
-		{
-			const Remembered *r = &remembered[(*at)++];
-
-			if (r->partition == loc->partition && r->position == loc->position)
-				return r->id;
-		}
-	}
-	if (qlog_fetch_try(loc, message, &created_at, &err) == QC_OK)
-		return message->id;
-	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
-		qlog_report(ERROR, &err, "could not read a message");
-	return NULL;
-}
-
-static int
-lease_compare_ids(const void *a, const void *b)
-{
-	return memcmp(a, b, QC_ID_SIZE);
+	named = qlog_lease_ids_match(known, ids, nids, &nnamed);
+	pfree(ids);
+	return lease_look_at(id, read, named, nnamed, lease);
 }
 
 bool
@@ -236,31 +299,6 @@ qlog_ids_given(FunctionCallInfo fcinfo, int n)
 	if (array_contains_nulls(PG_GETARG_ARRAYTYPE_P(n)))
 		qlog_arg_missing("message_ids");
 	return true;
-}
-
-uint8 *
-qlog_ids_sorted(Datum message_ids, uint32 *n)
-{
-	ArrayType  *array = DatumGetArrayTypeP(message_ids);
-	Datum	   *values;
-	int			count;
-	uint8	   *ids;
-
-	deconstruct_array(array, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &values, NULL, &count);
-	ids = MemoryContextAllocHuge(CurrentMemoryContext, (Size) count * QC_ID_SIZE + 1);
-	for (int i = 0; i < count; i++)
-		memcpy(ids + (size_t) i * QC_ID_SIZE, DatumGetUUIDP(values[i])->data, QC_ID_SIZE);
-	qsort(ids, count, QC_ID_SIZE, lease_compare_ids);
-	*n = (uint32) count;
-	return ids;
-}
-
-int64
-qlog_ids_find(const uint8 *id, const uint8 *ids, uint32 nids)
-{
-	const uint8 *found = id == NULL ? NULL : bsearch(id, ids, nids, QC_ID_SIZE, lease_compare_ids);
-
-	return found == NULL ? -1 : (found - ids) / QC_ID_SIZE;
 }
 
 /*
@@ -275,7 +313,7 @@ lease_first_missing(const uint8 *ids, uint32 nids, const bool *met)
 		uint32		first = i;
 		bool		held = false;
 
-		for (; i < nids && lease_compare_ids(ids + (size_t) first * QC_ID_SIZE,
+		for (; i < nids && qlog_ids_compare(ids + (size_t) first * QC_ID_SIZE,
 											 ids + (size_t) i * QC_ID_SIZE) == 0; i++)
 			held = held || met[i];
 		if (!held)
@@ -291,29 +329,21 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 	uint8	   *ids = by_id ? qlog_ids_sorted(message_ids, &nids) : NULL;
 	bool	   *met = MemoryContextAllocExtended(CurrentMemoryContext, (Size) nids + 1,
 												 MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
-	uint32		at = 0;
 	uint32		n = 0;
 
 	for (uint32 i = 0; i < lease->nlocs; i++)
 	{
 		const QlogLocation *loc = &lease->locs[i];
-		QcMessage	message;
 
+		CHECK_FOR_INTERRUPTS();
 		if (by_id)
-		{
-			int64		which;
-
-			CHECK_FOR_INTERRUPTS();
-			which = qlog_ids_find(nids == 0 ? NULL : lease_message_id(lease->id, loc, &at, &message), ids, nids);
-			if (which < 0)
-				continue;
-			met[which] = true;
-		}
+			met[qlog_ids_find(lease->named[i]->id, ids, nids)] = true;
 		if (qlog_stage_is_done(lease->id, loc->partition, loc->position))
 			continue;
 		lease->locs[n++] = *loc;
 	}
 	lease->nlocs = n;
+	lease->named = NULL;
 	return lease_first_missing(ids, nids, met);
 }
 
@@ -352,7 +382,7 @@ lease_count_ids(Datum message_ids)
 	int64		distinct = 0;
 
 	for (uint32 i = 0; i < nids; i++)
-		distinct += i == 0 || lease_compare_ids(ids + (size_t) (i - 1) * QC_ID_SIZE,
+		distinct += i == 0 || qlog_ids_compare(ids + (size_t) (i - 1) * QC_ID_SIZE,
 												ids + (size_t) i * QC_ID_SIZE) != 0;
 	return distinct;
 }
@@ -405,89 +435,6 @@ lease_repeat_ack(uint64 id, bool by_id, Datum message_ids)
 	if (count > 0)
 		qlog_stage_repeated(id);
 	return count;
-}
-
-static int
-lease_compare_remembered(const void *a, const void *b)
-{
-	return lease_compare_ids(remembered[*(const uint16 *) a].id, remembered[*(const uint16 *) b].id);
-}
-
-static int
-lease_compare_indexes(const void *a, const void *b)
-{
-	return *(const uint16 *) a - *(const uint16 *) b;
-}
-
-/*
- * Add the remembered messages with this id; redriven copies share one. False if there is none, or
- * no room.
- */
-static bool
-lease_add_named(const uint8 *id, Named *named)
-{
-	uint32		before = named->n;
-	uint32		low = 0;
-	uint32		high = nremembered;
-
-	Assert(remembered_sorted);
-	while (low < high)
-	{
-		uint32		middle = (low + high) / 2;
-
-		if (lease_compare_ids(remembered[remembered_by_id[middle]].id, id) < 0)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	for (; low < nremembered && lease_compare_ids(remembered[remembered_by_id[low]].id, id) == 0; low++)
-	{
-		if (named->n == NAMED_MAX)
-			return false;
-		named->indexes[named->n++] = remembered_by_id[low];
-	}
-	return named->n > before;
-}
-
-/*
- * Find the messages with these ids in the remembered delivery. False if they are many, or an id is
- * not among them.
- */
-static bool
-lease_find_named(Datum message_ids, Named *named)
-{
-	uint32		nids;
-	uint8	   *ids = qlog_ids_sorted(message_ids, &nids);
-
-	if (nids > NAMED_MAX)
-		return false;
-	if (!remembered_sorted)
-	{
-		for (uint32 i = 0; i < nremembered; i++)
-			remembered_by_id[i] = (uint16) i;
-		qsort(remembered_by_id, nremembered, sizeof(uint16), lease_compare_remembered);
-		remembered_sorted = true;
-	}
-	named->n = 0;
-	for (const uint8 *id = ids; id < ids + nids * QC_ID_SIZE; id += QC_ID_SIZE)
-	{
-		if ((id == ids || lease_compare_ids(id - QC_ID_SIZE, id) != 0) && !lease_add_named(id, named))
-			return false;
-	}
-	qsort(named->indexes, named->n, sizeof(uint16), lease_compare_indexes);
-	return true;
-}
-
-bool
-qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease)
-{
-	Named		named;
-	bool		known = id == remembered_lease;
-
-	/* A consumer that answers its batch one by one must not copy the whole lease each time. */
-	bool		few = by_id && known && lease_find_named(message_ids, &named);
-
-	return lease_look_at(id, read || (by_id && !known), few ? &named : NULL, lease);
 }
 
 /*

@@ -9,7 +9,7 @@
 #define QLOG_MESSAGE_LEASE_H
 
 #include "pg/commit/stage.h"
-#include "pg/message/fetch.h"
+#include "pg/message/lease_ids.h"
 
 #include "core/delivery/lease.h"
 
@@ -24,13 +24,32 @@ typedef struct QlogLease
 	uint32		held;			/* messages that it still holds */
 	uint32		nlocs;
 	QlogLocation *locs;			/* its messages in the order of their delivery */
+	const QlogLeasedId **named; /* their ids, from a look by id until qlog_lease_select() */
 } QlogLease;
+
+/* A lease of up to this many messages is copied in the hold of the state lock that finds it. */
+#define QLOG_LEASE_SMALL 128
+
+/* Called under the exclusive state lock for the n-th flight of a lease, counted from 0. */
+typedef void (*QlogFlightVisitor) (void *context, QcPartition *partition, QcFlight *flight, uint32 n);
+
+/*
+ * Visit the flights of a small lease and return their number. Returns 0 for a larger lease. The
+ * caller holds the state lock exclusively.
+ */
+extern uint32 qlog_lease_walk_small(const QcLease *lease, QlogFlightVisitor visit, void *context);
+
+/*
+ * Visit the flights of any lease in short holds of the state lock, and return their number, or 0
+ * if the lease is gone. If the lease loses flights meanwhile, the visits may begin again at 0.
+ */
+extern uint32 qlog_lease_walk(uint64 id, QlogFlightVisitor visit, void *context);
 
 /*
  * Copy a lease of this database, or return false if there is none. Set `read` if its messages will
  * be read. Takes the state lock. Raises 42501 if the current role may not pop from its queue, and
- * 55006 if it belongs to another session's open transaction. With by_id, the copy may leave out
- * messages that are not in message_ids; qlog_lease_select() makes the exact choice.
+ * 55006 if it belongs to another session's open transaction. With by_id, only the messages in
+ * message_ids (a uuid[] without NULLs) are copied. That may read the log (lease_ids.h).
  */
 extern bool qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease);
 
@@ -40,16 +59,10 @@ extern bool qlog_lease_find(uint64 id, QlogLease *lease);
 /* Is argument n, message_ids, given? Raises 22004 if it contains a NULL. */
 extern bool qlog_ids_given(FunctionCallInfo fcinfo, int n);
 
-/* The ids of a uuid[] without NULLs, sorted and palloc'ed: *n times 16 bytes. */
-extern uint8 *qlog_ids_sorted(Datum message_ids, uint32 *n);
-
-/* The index of an id (which may be NULL) among sorted ids; -1 if it is not there. */
-extern int64 qlog_ids_find(const uint8 *id, const uint8 *ids, uint32 nids);
-
 /*
- * Narrow the copy to the messages that this transaction has not answered yet and, with by_id, that
- * are in message_ids (a uuid[] without NULLs). Their ids are read from the log, unless this is the
- * session's last delivery. Returns an id that the lease does not hold, or NULL if it holds all.
+ * Narrow the copy to the messages that this transaction has not answered yet. The arguments must
+ * be those of qlog_lease_look(). Returns an id that the lease does not hold, or NULL if it holds
+ * all.
  */
 extern const uint8 *qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids);
 
@@ -68,9 +81,6 @@ extern int64 qlog_lease_ack(uint64 id, bool by_id, Datum message_ids);
  * lease lacks a named message or holds none. `who` names the caller in the DETAIL.
  */
 extern int64 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who);
-
-/* Remember the n ids (16 bytes each) of a delivery, so that an answer by id reads nothing. */
-extern void qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n);
 
 /* Lease id out of an argument; 0 is none. */
 static inline uint64

@@ -12,7 +12,9 @@
 #include "pg/commit/flush.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/group.h"
+#include "pg/message/lease.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/wait.h"
 
 #include "core/delivery/cursor.h"
@@ -229,6 +231,7 @@ pop_measure(Pop *pop)
 		pop->limit = 1;
 		return POP_LEASE;
 	}
+	qlog_prefault_private(pop->locs, pop->batch * sizeof(QlogLocation));
 	qlog_lock_state();
 	next = pop_choose(pop, true);
 	if (next == POP_LEASE)
@@ -324,41 +327,54 @@ pop_note_name(Pop *pop, const QcPartition *partition)
 }
 
 /*
- * Hand the new lease to the transaction, and note the locations of its messages. The caller holds
- * the state lock exclusively.
- *
- * This walks the flights rather than pop->runs, because each flight remembers its place in the
- * memory index for the answer and for later deliveries. The search for a new message begins where
- * the previous one was found.
+ * A QlogFlightVisitor that notes the location of a leased message in the Pop at context. Each
+ * flight remembers its place in the memory index for the answer and for later deliveries. The
+ * search for a new message begins where the previous one was found.
+ */
+static void
+pop_note_flight(void *context, QcPartition *partition, QcFlight *flight, uint32 n)
+{
+	Pop		   *pop = context;
+	QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
+
+	Assert(n < pop->batch);
+	if (n == 0)
+		pop->nnames = 0;
+	if (n == 0 || pop->locs[n - 1].partition != partition->id)
+		pop_note_name(pop, partition);
+	if (flight->attempt == 1 || flight->hint == 0)
+		flight->hint = cursor->hint;
+	qlog_locate(partition, flight->position, flight->attempt, &flight->hint, &pop->locs[n]);
+	cursor->hint = flight->hint;
+}
+
+/*
+ * Hand the new lease to the transaction. If it is small, note the locations of its messages too.
+ * The caller holds the state lock exclusively.
  */
 static void
 pop_note_lease(Pop *pop, const QcPlan *plan)
 {
 	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
-	QcPartition *partition = NULL;
 
 	qc_assert_exclusive(qlog_state);
 	qlog_xact_leases_add(pop->lease, lease->nflights);
 	pop->created_at = plan->created_at;
-	pop->nlocs = pop->nnames = 0;
-	for (QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head); flight != NULL;
-		 flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next))
-	{
-		QcCursor   *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
-
-		if (cursor->partition != QC_REF(qlog_state, partition))
-		{
-			partition = QC_AT(qlog_state, QcPartition, cursor->partition);
-			pop_note_name(pop, partition);
-		}
-		Assert(pop->nlocs < pop->batch);
-		if (flight->attempt == 1 || flight->hint == 0)
-			flight->hint = cursor->hint;
-		qlog_locate(partition, flight->position, flight->attempt, &flight->hint,
-					&pop->locs[pop->nlocs++]);
-		cursor->hint = flight->hint;
-	}
+	pop->taken = lease->nflights;
+	pop->nlocs = qlog_lease_walk_small(lease, pop_note_flight, pop);
 	qc_wait_popped(qlog_state, pop->waiter, QC_AT(qlog_state, QcGroup, lease->group), true);
+}
+
+/*
+ * Note the locations of a large lease in holds of their own. A seek or a drop may have taken some
+ * or all of its messages by then.
+ */
+static void
+pop_note_large_lease(Pop *pop)
+{
+	qlog_prefault_private(pop->locs, pop->taken * sizeof(QlogLocation));
+	qlog_prefault_private(pop->names, Min(pop->nruns, pop->max_partitions) * sizeof(PopName));
+	pop->nlocs = qlog_lease_walk(pop->lease, pop_note_flight, pop);
 }
 
 void
@@ -373,6 +389,8 @@ qlog_pop_allocate(Pop *pop)
 	pop->effect_max = qc_effect_size(QC_EFFECT_DELIVER, &nothing, pop->max_runs);
 	pop->small = palloc(sizeof(QcSmallPlan));
 	pop->buffer = palloc(QC_SMALL_BUFFER(pop->effect_max));
+	qlog_prefault_private(pop->runs, pop->max_runs * sizeof(QcRun));
+	qlog_prefault_private(pop->buffer, pop->effect_max);
 }
 
 /*
@@ -422,6 +440,8 @@ pop_lease(Pop *pop)
 	}
 	if (qlog_append_end(plan) != 0)
 		qlog_write(plan->seq);
+	if (next == POP_LEASED && pop->nlocs == 0)
+		pop_note_large_lease(pop);
 	return next;
 }
 

@@ -17,7 +17,7 @@
 
 #include "core/delivery/pop.h"
 
-#define POP_RUNS_MAX 4096		/* runs per delivery; may shorten a batch */
+#define POP_RUNS_MAX 1000		/* runs per delivery; may shorten a batch */
 
 /* Has this attempt helped its group to scan the partitions in which the group has no cursor yet? */
 typedef enum PopScan
@@ -66,6 +66,7 @@ typedef struct Pop
 	uint64		damage_file;
 	uint64		damage_position;
 	int64		created_at;
+	uint32		taken;			/* messages of the lease */
 	QcRun	   *runs;
 	uint32		max_runs;
 	uint32		nruns;

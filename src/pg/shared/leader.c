@@ -21,6 +21,7 @@
 
 #define LEADING			UINT32_C(0x80000000)
 #define SETTLED_AT_ONCE 32		/* entries settled in one hold of the state lock */
+#define SETTLE_STEPS	500		/* that hold also ends after so much work (core/state/steps.h) */
 #define GATHER_STEP_US	100
 #define GATHER_SHARE	4		/* gathering may take a quarter of the time of a sync */
 #define GATHER_SKIP_MAX 63
@@ -322,15 +323,17 @@ qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 		int64		monotonic = qlog_monotonic();
 		uint32		settled = covered;
 		int			n = 0;
+		uint64		enough;
 
 		qlog_lock_state();
+		enough = qlog_state->steps + SETTLE_STEPS;
 		if (first)
 		{
 			leader_settle_entry(unsettled, monotonic);
 			leader_count_work(work);
 			first = false;
 		}
-		for (; covered != 0 && n < SETTLED_AT_ONCE; n++)
+		for (; covered != 0 && n < SETTLED_AT_ONCE && qlog_state->steps < enough; n++)
 		{
 			leader_settle_entry(leader_follower(covered)->unsettled, monotonic);
 			covered = leader_follower(covered)->next;

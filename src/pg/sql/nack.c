@@ -23,6 +23,7 @@
 #include "pg/message/dead_letter.h"
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 
 /* Arguments. */
@@ -147,10 +148,11 @@ static bool
 nack_log_answer(Answer *answer, size_t effect_size, bool (*encode) (Answer *, QcSmallPlan *))
 {
 	QcSmallPlan *small = palloc(sizeof(QcSmallPlan));
+	uint8	   *buffer = MemoryContextAllocHuge(CurrentMemoryContext, QC_SMALL_BUFFER(effect_size));
 	uint64		seq;
 
-	qc_plan_small(small, MemoryContextAllocHuge(CurrentMemoryContext, QC_SMALL_BUFFER(effect_size)),
-				  effect_size);
+	qc_plan_small(small, buffer, effect_size);
+	qlog_prefault_private(buffer + QC_SMALL_BUFFER(0), effect_size);
 	small->plan.pid = (uint32) MyProcPid;
 	qlog_append_begin(&small->plan);
 	if (encode(answer, small))

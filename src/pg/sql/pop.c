@@ -286,7 +286,7 @@ pop_deliver(FunctionCallInfo fcinfo, PopCall *call)
 		pop_return_rows(fcinfo, pop);
 		if (pop->nlocs > 0)
 			return true;
-		qlog_ttl_sweep(pop->queue->id, pop->group_id, pop->by_partition ? pop->names[0].partition : 0);
+		qlog_ttl_sweep(pop->queue->id, pop->group_id, pop->by_partition ? pop->runs[0].partition : 0);
 		call->wait_us = deadline - qlog_monotonic();
 		call->wait_us = Max(call->wait_us, 0);
 		pop->may_wait = false;

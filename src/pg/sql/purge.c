@@ -94,6 +94,6 @@ queue_purge(PG_FUNCTION_ARGS)
 	}
 	(void) GetCurrentTransactionId();
 	purge.queue = queue.id;
-	qlog_stage_items(queue.id, QC_EFFECT_PURGE, &purge, NULL, sizeof(QcPurgeItem), 0);
+	qlog_stage_effect(queue.id, QC_EFFECT_PURGE, &purge);
 	PG_RETURN_INT64((int64) n);
 }

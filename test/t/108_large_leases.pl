@@ -1,0 +1,83 @@
+# Large leases are copied and answered in several short holds of the state lock, and an answer costs only the messages that it
+# names. The limits are counts from the meter of the debug build.
+
+use strict;
+use warnings;
+
+use List::Util qw(max sum0);
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('leases', conf => [ 'fsync = off', 'log_statement = none' ]);
+
+# A new queue q with 10000 messages. So many leases share them, and the table `held` lists them.
+sub fresh
+{
+	my ($leases) = @_;
+
+	$node->sql(qq{
+		set client_min_messages = error;
+		select queue_drop(queue) from qlog_queues;
+		drop table if exists held;
+		select queue_create('q', '{"lease": "1h"}');
+		select count(queue_push('q', i::text)) from generate_series(1, 10000) i;
+		create table held as select p.lease_id, p.message_id, p.position
+			from generate_series(1, $leases) i, queue_pop('q', 10000 / greatest($leases, i)) p});
+	$node->lock_holds;
+	return;
+}
+
+# One column of the holds whose callers match.
+sub of { my ($column, $callers, @holds) = @_; return map { $_->{$column} } grep { $_->{caller} =~ $callers } @holds; }
+sub counts { return $node->sql("select ready, leased, acked from qlog_stat_queues where queue = 'q'"); }
+
+my $ack = 'select queue_ack(min(lease_id)) from held';
+
+fresh(0);
+is($node->sql("select queue_ack(min(lease_id)) from queue_pop('q', 10000)"), 10000, 'a new session pops and acks 10000 messages');
+my @holds = $node->lock_holds;
+cmp_ok(max(of('faults', qr{pg/(commit|message)/}, @holds)), '<', 60, 'its page faults happen outside the lock');
+cmp_ok(max(of('steps', qr{settle}, @holds)), '<', 50_000, 'the ack is settled in parts');
+
+fresh(2);
+is($node->sql("begin; select queue_create('other');
+	select sum(queue_ack(lease_id, array[message_id])) from (select * from held order by position % 5000) h; commit") =~ s/.*\n//sr,
+	10000, 'a transaction creates a queue, and answers two leases of another session in turns');
+@holds = $node->lock_holds;
+is(sum0(of('holds', qr{qlog_lease_walk}, @holds)), 6, 'each lease is copied once, in three slices');
+cmp_ok(max(of('steps', qr{pg/commit/}, @holds)), '<', 50_000, 'the answers are committed in parts');
+is(counts(), '0|0|10000', 'and take effect');
+
+fresh(1);
+is($node->sql('select queue_ack(lease_id, array[message_id]) from held where position = 7777'), 1, 'an ack of one message');
+cmp_ok(max(of('steps', qr{xact_pin}, $node->lock_holds)), '<', 200, 'its COMMIT does not go through the lease');
+
+# The ack has copied a slice when the message at which it would resume leaves the lease.
+my $session = $node->stop_at('lease-between-slices', $ack);
+$node->sql('select queue_release(min(lease_id), array_agg(message_id)) from held where position between 1000 and 2999');
+my $go_on = $node->data_dir . '/pgsql_tmp.qlog_go_on';
+PostgreSQL::Test::Utils::append_to_file($go_on, '');
+$session->finish;
+unlink $go_on;
+is(counts(), '2000|0|8000', 'a copy of a lease that shrinks begins again');
+
+fresh(1);
+$session = $node->stop_at('between-parts', $ack);
+$node->kill9_everything;
+$session->finish;
+$node->start;
+is(counts(), '0|10000|0', 'a crash before the commit record undoes the parts of one ack');
+
+$session = $node->stop_at('commit-event-between-parts', $ack);
+is($node->sqlstate("set statement_timeout = '300ms'; select queue_nack(min(lease_id)) from held"), '57014',
+	'the lease stays pinned between its parts');
+$node->sql('select qlog_checkpoint()');
+$node->kill9_everything;
+$session->finish;
+$node->start;
+is(counts(), '0|0|10000', 'a crash after the commit record keeps all parts');
+is($node->sql($ack), 10000, 'and the ack is remembered');
+
+$node->stop;
+
+done_testing();
