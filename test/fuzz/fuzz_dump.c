@@ -27,7 +27,7 @@
 #define HEX			16
 #define REPAIR		32
 
-static const char *const names[] = {"r00000001.qlog", "r00000001.qidx", "stash",
+static const char *const names[] = {"r00000001.qlog", "r00000001.qidx", "stash.0000000000000001",
 "r00000001.qlog.cut.5"};
 
 /* The input as a file in the current directory. */

@@ -56,6 +56,14 @@ my $libc = qr{<(?:assert|ctype|dirent|errno|fcntl|inttypes|limits|pthread|signal
 
 rule('core includes libc, xxhash, zstd and itself only',
 	wrong_includes(\@core, qr{^(?:$libc|<xxhash\.h>|<zstd(?:_errors)?\.h>|"core/\w+/\w+\.h")$}));
+# An effect that stays behind by mistake would let a standby drift without any error.
+{
+	my %travel = code_of('src/core/format/effect.h') =~ /^\tEFFECT\(\d+, (\w+), \w+, \w+, (\w*)/mg;
+
+	rule('every effect says how it travels, and only those on our own log do not',
+		(keys %travel ? () : 'no effects found'),
+		grep { $travel{$_} !~ (/^(?:CONFIRM|VOID)$/ ? qr/^QC_WITH_NOTHING$/ : qr/^QC_WITH_(?:QUEUE|PARTITION|LEASE|ITEMS|CATALOG|SERVER)$/) } sort keys %travel);
+}
 rule('store includes libc, xxhash, lmdb, the core and itself only',
 	wrong_includes(\@store, qr{^(?:$libc|<xxhash\.h>|<lmdb\.h>|"(?:core/\w+|store)/\w+\.h")$}));
 rule('programs of src/bin include no header of PostgreSQL or of the shell',

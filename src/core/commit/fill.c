@@ -72,7 +72,7 @@ qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *e
 uint64_t
 qc_plan_wal_size(const QcPlan *plan)
 {
-	uint64_t	size = QC_WALREC_CARRIED_HEAD + QC_WALREC_PREVIOUS_SIZE;
+	uint64_t	size = QC_WALREC_CARRIED_HEAD + (plan->seq == 0 || plan->replicated ? QC_WALREC_PREVIOUS_SIZE : 0);
 
 	if (plan->flags & QC_ENTRY_REFERENCED)
 		return QC_WALREC_REFERENCED_SIZE;

@@ -15,6 +15,7 @@
 #include "pg/commit/flush.h"
 #include "pg/commit/room.h"
 #include "pg/shared/open_files.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 
 /* The newest entry of this process. */
@@ -56,6 +57,8 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 	Assert(!plan->credited && plan->seq == 0);
 	Assert(!qlog_holds_state());
 	entry_register();
+	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nitems +
+						plan->needs.nside_items + plan->needs.nflights);
 	for (;;)
 	{
 		QcLack		lack;
