@@ -72,7 +72,8 @@ reload_with("qlog.debug_fault = 'reserve=ENOSPC'", 'qlog.disk_reserve = 2MB', 'f
 $node->wait_for_log(qr/the disk is full/);
 finds('disk_marks', 'error', 'whole reserve');
 finds('durability', 'error', 'fsync is off');
-reload_with();
+reload_with('qlog.default_replication = none');
+finds('durability', 'warning', 'new queues are empty');
 
 foreach my $mode (0440, 0600)
 {

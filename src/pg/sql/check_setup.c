@@ -185,7 +185,10 @@ check_durability(void)
 	if (qlog_allow_gap)
 		return VERDICT_WARNING("qlog.allow_gap is on, so a start goes on even if messages are missing.",
 							   "Reset qlog.allow_gap after the start that needed it.");
-	return VERDICT_OK("fsync is on, and qlog.allow_gap is off.");
+	if (qlog_default_replication == QC_REPLICATION_NONE)
+		return VERDICT_WARNING("qlog.default_replication is none, so new queues are empty after a failover or a restore.",
+							   "Reset qlog.default_replication, and set the option replication of single queues instead.");
+	return VERDICT_OK("fsync is on, qlog.allow_gap is off, and new queues can be replicated.");
 }
 
 /* Queues reach a standby only through the WAL. */
