@@ -8,6 +8,9 @@
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites (root, an hour)
 #   make bench      the measurements, in a private server; make bench CASES="push joint" for a part
+#   make deb        the Debian package for the PostgreSQL that pg_config names, in build/deb
+#   make dist       the source archive, with META.json for PGXN, in build/dist
+#   make packages   the packages for PostgreSQL 15 and 17 in build/packages, each checked and tried in a clean root (root, ten minutes)
 #   make reference  write doc/reference.md from the COMMENTs of the extension
 #   make indent     format the C sources the way PostgreSQL does
 #
@@ -134,14 +137,17 @@ override MKDIR_P := sudo mkdir -p
 endif
 endif
 
+# Debian keeps the manual pages of each PostgreSQL in a directory that man does not search.
+MANDIR ?= $(if $(filter /usr/share/postgresql/%,$(mandir)),/usr/local/share/man,$(mandir))
+
 # PGXS knows nothing of manual pages, and does not find a program again that was built in a directory.
 install: install-man
 uninstall: uninstall-rest
 install-man:
-	$(MKDIR_P) '$(DESTDIR)$(mandir)/man1'
-	$(INSTALL_DATA) doc/man/qlog_dump.1 '$(DESTDIR)$(mandir)/man1/qlog_dump.1'
+	$(MKDIR_P) '$(DESTDIR)$(MANDIR)/man1'
+	$(INSTALL_DATA) doc/man/qlog_dump.1 '$(DESTDIR)$(MANDIR)/man1/qlog_dump.1'
 uninstall-rest:
-	rm -f '$(DESTDIR)$(mandir)/man1/qlog_dump.1' '$(DESTDIR)$(bindir)/qlog_dump'
+	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_dump.1' '$(DESTDIR)$(bindir)/qlog_dump'
 .PHONY: install-man uninstall-rest
 
 else
@@ -259,6 +265,17 @@ $(stages): deps
 # Takes an hour or so, as root: everything on PostgreSQL 17 and 18, in roots made from the Debian suites that have them.
 versions:
 	@test/versions all
+
+dist:
+	@doc/dist/package.sh dist
+
+deb: build-deps
+	@PG_CONFIG='$(PG_CONFIG)' doc/dist/package.sh deb
+
+packages:
+	@test/versions packages
+
+.PHONY: dist deb packages
 
 demo: build-deps
 	@echo "== Building with $$('$(PG_CONFIG)' --version), half a minute"

@@ -355,6 +355,9 @@ rule('no return or goto out of PG_TRY',
 
 {
 	my %top = map { $_ => 1 } qw(Makefile README.md LICENSE qlog.control sql src expected test doc);
+
+	# "make dist" adds these to the source archive.
+	@top{qw(META.json CHANGELOG.md SECURITY.md)} = (1) x 3 unless -e '.git';
 	my %extra;
 	foreach my $file (@tracked)
 	{
