@@ -4,7 +4,8 @@
  *
  * PostgreSQL finds a role's objects in pg_shdepend, which does not list queues. Our utility hook
  * therefore handles the queues after the server has run the command, and so has checked the user's
- * permission. The hook also announces an explicit ROLLBACK to pg/commit/xact_leases.c.
+ * permission. The hook also announces an explicit ROLLBACK to pg/commit/xact_leases.c, and has
+ * the objects of our extension script checked (extension.h).
  */
 #include "pg/catalog/drop_owned.h"
 
@@ -15,6 +16,7 @@
 #include "utils/acl.h"
 
 #include "pg/catalog/alter.h"
+#include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
 #include "pg/commit/xact_leases.h"
@@ -114,6 +116,15 @@ owned_apply_statement(const Node *statement)
 	}
 }
 
+/* Could the statement run a script of qlog? With CASCADE, the creation of any extension could. */
+static bool
+owned_may_run_script(const Node *statement)
+{
+	if (IsA(statement, AlterExtensionStmt))
+		return strcmp(((const AlterExtensionStmt *) statement)->extname, "qlog") == 0;
+	return IsA(statement, CreateExtensionStmt) && !OidIsValid(qlog_extension_oid());
+}
+
 /* The ProcessUtility_hook: announce a ROLLBACK, run the statement, then handle owned queues. */
 static void
 owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
@@ -125,12 +136,15 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	/* Look now: running a statement such as COMMIT may free it. */
 	bool		ours = IsA(planned->utilityStmt, DropOwnedStmt) ||
 		IsA(planned->utilityStmt, ReassignOwnedStmt);
+	bool		script = owned_may_run_script(planned->utilityStmt);
 
 	if (IsA(planned->utilityStmt, TransactionStmt) &&
 		((const TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_ROLLBACK)
 		qlog_xact_leases_ending();
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	if (script)
+		qlog_extension_check_calls();
 
 	/* If qlog is out of service, the queues stay as they are and DROP ROLE is refused. */
 	if (ours && !IsBinaryUpgrade && pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED)

@@ -1,13 +1,19 @@
 /*
  * extension.c
- *		qlog's row in pg_extension.
+ *		qlog's row in pg_extension, and its member objects.
  */
 #include "pg/catalog/extension.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "access/xact.h"
+#include "catalog/dependency.h"
+#include "catalog/pg_depend.h"
 #include "catalog/pg_extension.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_proc.h"
+#include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -36,10 +42,75 @@ extension_read_row(void)
 	return row;
 }
 
-bool
-qlog_is_extension(Oid extension)
+Oid
+qlog_extension_oid(void)
 {
-	return extension_read_row().oid == extension;
+	return extension_read_row().oid;
+}
+
+/* Return copies of the pg_depend rows that point to an object, or else of those that start at it. */
+static List *
+extension_read_dependencies(Oid class, Oid object, bool incoming)
+{
+	Relation	relation = table_open(DependRelationId, AccessShareLock);
+	List	   *rows = NIL;
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&keys[0], incoming ? Anum_pg_depend_refclassid : Anum_pg_depend_classid,
+				BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(class));
+	ScanKeyInit(&keys[1], incoming ? Anum_pg_depend_refobjid : Anum_pg_depend_objid,
+				BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(object));
+	scan = systable_beginscan(relation, incoming ? DependReferenceIndexId : DependDependerIndexId, true, NULL, 2, keys);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		HeapTuple	copy = heap_copytuple(tuple);
+
+		rows = lappend(rows, GETSTRUCT(copy));
+	}
+	systable_endscan(scan);
+	table_close(relation, AccessShareLock);
+	return rows;
+}
+
+/* Check the calls of an object and of its parts, such as the members of an extension or a view's rule. */
+static void
+extension_check_object(Oid extension, Oid class, Oid object)
+{
+	List	   *uses = extension_read_dependencies(class, object, false);
+	List	   *users = extension_read_dependencies(class, object, true);
+	ListCell   *cell;
+
+	check_stack_depth();
+	foreach(cell, uses)
+	{
+		Form_pg_depend row = lfirst(cell);
+
+		if ((row->refclassid == ProcedureRelationId || row->refclassid == OperatorRelationId) &&
+			row->refobjid >= FirstNormalObjectId && getExtensionOfObject(row->refclassid, row->refobjid) != extension)
+			ereport(ERROR,
+					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+					 errmsg("qlog would call %s, which is not its own", getObjectDescriptionOids(row->refclassid, row->refobjid)),
+					 errdetail("That object hides a built-in one from %s.", getObjectDescriptionOids(class, object)),
+					 errhint("Put qlog into a schema of its own, or drop that object.")));
+	}
+	foreach(cell, users)
+	{
+		Form_pg_depend row = lfirst(cell);
+
+		if ((row->deptype == DEPENDENCY_EXTENSION || row->deptype == DEPENDENCY_INTERNAL) && row->objsubid == 0)
+			extension_check_object(extension, row->classid, row->objid);
+	}
+}
+
+void
+qlog_extension_check_calls(void)
+{
+	Oid			extension = qlog_extension_oid();
+
+	CommandCounterIncrement();
+	extension_check_object(extension, ExtensionRelationId, extension);
 }
 
 const char *

@@ -203,13 +203,13 @@ hook_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void
 		previous_hook(access, class, object, sub, arg);
 	if (access == OAT_FUNCTION_EXECUTE)
 		hook_function_call(object);
-	if (access == OAT_POST_CREATE && class == ExtensionRelationId && !IsBinaryUpgrade && qlog_is_extension(object))
+	if (access == OAT_POST_CREATE && class == ExtensionRelationId && !IsBinaryUpgrade && object == qlog_extension_oid())
 		hook_create_extension();
 	if (access != OAT_DROP || IsBinaryUpgrade)
 		return;
 	if (class == DatabaseRelationId)
 		hook_drop_database(object);
-	else if (class == ExtensionRelationId && qlog_is_extension(object))
+	else if (class == ExtensionRelationId && object == qlog_extension_oid())
 		hook_drop_all_queues("The count includes delayed messages and dead letters. All are deleted when this transaction commits.");
 	else if (class == AuthIdRelationId)
 		hook_drop_role(object);
