@@ -37,7 +37,7 @@ COMMENT ON TYPE qlog_json IS
 The function that receives it checks the JSON. It is not meant for columns.';
 
 CREATE TYPE qlog_interval;
-CREATE FUNCTION qlog_interval_in(cstring, oid, int) RETURNS qlog_interval AS 'interval_in' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+CREATE FUNCTION qlog_interval_in(cstring) RETURNS qlog_interval AS 'MODULE_PATHNAME', 'qlog_interval_in' LANGUAGE C STABLE STRICT PARALLEL SAFE;
 CREATE FUNCTION qlog_interval_out(qlog_interval) RETURNS cstring AS 'interval_out' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
 CREATE FUNCTION qlog_interval_recv(internal, oid, int) RETURNS qlog_interval AS 'interval_recv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
 CREATE FUNCTION qlog_interval_send(qlog_interval) RETURNS bytea AS 'interval_send' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
@@ -50,9 +50,13 @@ COMMENT ON FUNCTION qlog_interval_send IS 'I/O';
 CREATE CAST (interval AS qlog_interval) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (text AS qlog_interval) WITH INOUT AS IMPLICIT;
 CREATE CAST (varchar AS qlog_interval) WITH INOUT AS IMPLICIT;
+-- With these casts, "lease => 30" gets the hint to add a unit instead of "function does not exist".
+CREATE CAST (smallint AS qlog_interval) WITH INOUT AS IMPLICIT;
+CREATE CAST (int AS qlog_interval) WITH INOUT AS IMPLICIT;
+CREATE CAST (bigint AS qlog_interval) WITH INOUT AS IMPLICIT;
 COMMENT ON TYPE qlog_interval IS
 'An argument that holds a duration. It accepts an interval, or a text or varchar such as "30 s", without a cast.
-It is not meant for columns.';
+A number without a unit raises 22023, unless it is zero. It is not meant for columns.';
 
 -- Queues
 

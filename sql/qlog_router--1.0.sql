@@ -433,16 +433,16 @@ DECLARE
 	ready bigint[];
 BEGIN
 	LOOP
-		ready := ARRAY(SELECT (SELECT sum(r) FROM qlog_router.ready(qlog_router.nodes_of(q), q, coalesce(consumer_group, '')) AS r)
-			FROM unnest(queues) AS q);
-		IF ready = '{}' OR array_position(ready, NULL) IS NOT NULL THEN
-			RAISE undefined_object USING MESSAGE = format('cannot wait for queue "%s"', queues[array_position(ready, NULL)]),
+		ready := ARRAY(SELECT (SELECT pg_catalog.sum(r) FROM qlog_router.ready(qlog_router.nodes_of(q), q, coalesce(consumer_group, '')) AS r)
+			FROM pg_catalog.unnest(queues) AS q);
+		IF pg_catalog.cardinality(ready) = 0 OR pg_catalog.array_position(ready, NULL) IS NOT NULL THEN
+			RAISE undefined_object USING MESSAGE = pg_catalog.format('cannot wait for queue "%s"', queues[pg_catalog.array_position(ready, NULL)]),
 				DETAIL = 'The queue or the consumer group does not exist, or the role may not use it.',
 				HINT = 'The view qlog_stat_consumer_groups lists the groups.';
 		END IF;
 		COMMIT;
 		EXIT WHEN 0 < ANY (ready) OR remaining <= '0';
-		PERFORM pg_sleep_for(least(remaining, '200 ms'));
+		PERFORM pg_catalog.pg_sleep_for(least(remaining, '200 ms'));
 		remaining := remaining - '200 ms';
 	END LOOP;
 END $$;
@@ -566,5 +566,22 @@ BEGIN
 			COMMENT ON VIEW %1$I IS 'The view of qlog with this name, from all nodes.';
 			GRANT SELECT ON %1$I TO PUBLIC
 			$view$, v.name, v.columns, regexp_replace(v.columns, '(\w+) \w+', '\1', 'g'));
+	END LOOP;
+END $$;
+
+-- The bodies above must not find a closer match for a built-in function in the caller's search_path. A procedure that commits
+-- cannot have a SET clause, so the procedures qualify their calls instead.
+DO $$
+DECLARE
+	signature regprocedure;
+BEGIN
+	FOR signature IN SELECT p.oid
+		FROM pg_proc AS p
+		JOIN pg_language AS l ON l.oid = p.prolang AND l.lanname <> 'plproxy'
+		JOIN pg_depend AS d ON d.classid = 'pg_proc'::regclass::oid AND d.objid = p.oid AND d.deptype = 'e'
+		JOIN pg_extension AS e ON e.oid = d.refobjid AND e.extname = 'qlog_router'
+		WHERE p.prokind = 'f'
+	LOOP
+		EXECUTE pg_catalog.format('ALTER FUNCTION %s SET search_path = pg_catalog, pg_temp', signature);
 	END LOOP;
 END $$;

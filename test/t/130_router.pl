@@ -187,6 +187,9 @@ gives(q{
 is($router->sqlstate("begin; create user mapping for current_user server qlog options (user 'app'); select qlog_router.spread('{0}')"),
 	'42501', 'a role that cannot see all queues cannot change placements');
 
+gives(q{begin; create function cardinality(int[]) returns int return 1 / (random() * 0)::int;
+	select qlog_router.nodes_of('e'); rollback}, '{1}', "a closer match in the caller's search_path is not called");
+
 # A third node.
 $nodes[1]->sql('create database third');
 $nodes[1]->safe_psql('third', 'create extension qlog');

@@ -58,7 +58,8 @@ foreach my $case (
 	[ q{select queue_create('r', '{"lease": "30"}')}, qr/"30 s" or "30 ms"/ ],
 	[ q{select queue_create('r', '{"lease": 30}')}, qr/with a unit/ ],
 	[ q{select queue_transaction('[{"op": "push", "queue": "q", "payload": 1, "delay": "5"}]')}, qr/"5 s"/ ],
-	[ q{select queue_pop('q', lease => '86400000')}, qr/without a unit means seconds/ ])
+	[ q{select queue_pop('q', lease => '30000')}, qr/"30000 ms"/ ],
+	[ q{call queue_wait('q', 30)}, qr/"30 s"/ ])
 {
 	like(told($case->[0]), qr/HINT: .*$case->[1]/, "a hint for: $case->[0]");
 }

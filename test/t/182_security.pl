@@ -44,6 +44,7 @@ $session->value(q{select queue_create('../q', '{"retry_limit": 0, "compression_l
 is($push->('{"topsecret": 1}', $_), 'ok', "pushed$_")
   foreach ', headers => $1::json', ", dedup_id => 'd'", ", dedup_id => 'd'", ", ttl => '1 us'", ", delay => '1 ms'", ", '../p'";
 is($push->('{"topsecret": topsecret}', ''), '22P02', 'a payload that is not JSON is refused');
+is($session->execute('select queue_transaction($1)', [25], '[topsecret]')->{error}, '22P02', 'also in queue_transaction');
 is($push->('"' . 'topsecret' x 100000 . '"', ''), '54000', 'and so is one that is too large');
 $session->value($_)
   foreach q{select queue_nack(lease_id) from queue_pop('../q')}, q{select queue_reject(lease_id) from queue_pop('../q')},

@@ -153,20 +153,18 @@ qlog_interval_us(const Interval *interval, const char *argument, int64 min, int6
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("interval for \"%s\" is out of range", argument),
 				 errdetail("It must be between %s and %s.", qlog_interval_text(min),
-						   qlog_interval_text(max)),
-				 days == 0 && interval->time > max ?
-				 errhint("A number without a unit means seconds. Write the unit, as in '500 ms'.") : 0));
+						   qlog_interval_text(max))));
 	return us;
 }
 
-/* PostgreSQL would read "30000" as seconds, although many clients count in milliseconds. */
+/* PostgreSQL would read "30000" as seconds, although many clients count in milliseconds. `argument` may be NULL. */
 Interval *
 qlog_interval_parse(const char *text, const char *argument)
 {
 	if (text[strspn(text, " +.0123456789")] == '\0' && strpbrk(text, "123456789") != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("interval for \"%s\" has no unit", argument),
+				 argument == NULL ? errmsg("interval has no unit") : errmsg("interval for \"%s\" has no unit", argument),
 				 errhint("Write it as a string with a unit, such as \"%.20s s\" or \"%.20s ms\".", text, text)));
 	return DatumGetIntervalP(DirectFunctionCall3(interval_in, CStringGetDatum(text),
 												 ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));

@@ -283,6 +283,33 @@ transaction_name_operation(void *arg)
 	errcontext("operation %d of queue_transaction(), counted from 0", *(int *) arg);
 }
 
+/* Convert the argument to jsonb. A syntax error is raised again, so that the log quotes no payload. */
+static Jsonb *
+transaction_parse_json(const char *text)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	Datum		json;
+
+	PG_TRY();
+	{
+		json = DirectFunctionCall1(jsonb_in, CStringGetDatum(text));
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(caller);
+		error = CopyErrorData();
+		FlushErrorState();
+		error->context = NULL;
+		if (error->detail != NULL)
+			error->detail_log = "The argument of queue_transaction() is not logged.";
+		ReThrowError(error);
+	}
+	PG_END_TRY();
+	return DatumGetJsonbP(json);
+}
+
 /* Stage a JSON array of operations in order, and return the array of their results. */
 Datum
 queue_transaction(PG_FUNCTION_ARGS)
@@ -297,8 +324,7 @@ queue_transaction(PG_FUNCTION_ARGS)
 
 	qlog_enter("queue_transaction()");
 	qlog_require(fcinfo, 0, "operations");
-	operations = DatumGetJsonbP(DirectFunctionCall1(jsonb_in,
-													CStringGetDatum(TextDatumGetCString(PG_GETARG_DATUM(0)))));
+	operations = transaction_parse_json(TextDatumGetCString(PG_GETARG_DATUM(0)));
 	if (!JB_ROOT_IS_ARRAY(operations) || JB_ROOT_IS_SCALAR(operations))
 		qlog_arg_invalid("operations", "It must be a JSON array of objects.");
 	initStringInfo(&result);
