@@ -59,7 +59,7 @@ find_packages() {
   [ "$kind" = test ] || return 0
   clang=$(number_in clang clang-)
   [ -n "$clang" ] || return
-  packages+=(clang "libclang-rt-$clang-dev" libc6-dbg binutils libipc-run-perl python3 spin valgrind pgbouncer)
+  packages+=(clang "libclang-rt-$clang-dev" libc6-dbg binutils libipc-run-perl python3 python3-psycopg spin valgrind pgbouncer)
   packages+=(${pg_version:+postgresql-$pg_version-plproxy})
 
   # From PostgreSQL 16 on it comes with PostgreSQL, in a version that formats otherwise; where there is none, lint skips it.

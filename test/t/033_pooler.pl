@@ -28,11 +28,13 @@ append_to_file("$dir/users", qq{"$user" ""\n});
 append_to_file("$dir/pgbouncer.ini", qq{
 [databases]
 * = host=$host port=$server_port
+workers = host=$host port=$server_port dbname=postgres
 [pgbouncer]
 listen_addr =
 listen_port = $port
 unix_socket_dir = $dir
 auth_type = trust
+admin_users = $user
 auth_file = $dir/users
 pool_mode = transaction
 default_pool_size = 3
@@ -46,7 +48,7 @@ logfile = $dir/pgbouncer.log
 my ($out, $err) = ('', '');
 my $bouncer = IPC::Run::start([ 'pgbouncer', "$dir/pgbouncer.ini" ], '<', \undef, '>', \$out, '2>', \$err);
 
-sub client { return QlogWire->new(host => $dir, port => $port, dbname => 'postgres', user => $user); }
+sub client { return QlogWire->new(host => $dir, port => $port, dbname => $_[0] // 'postgres', user => $user); }
 
 $node->wait_until(sub { -S "$dir/.s.PGSQL.$port" && eval { client()->close; 1 } }, 'PgBouncer to come up');
 
@@ -214,6 +216,52 @@ is($direct->value('select count(*) from pushed full join done using (n) where pu
 	'what was pushed is done, and nothing else');
 is($direct->value('select count(*) - count(distinct n) from done'), '0', 'nothing is done twice');
 is($direct->value("select ready + leased + waiting from qlog_stat_queues where queue = 'q'"), '0', 'nothing is left');
+
+# ------------------------------------------------------------------------------------------------
+# Waiters and producers in one pool (doc/operations/pools.md)
+# ------------------------------------------------------------------------------------------------
+
+sub console { return client('pgbouncer')->value(@_); }
+
+my $wait = "select payload from queue_pop('q', wait => '1 h', auto_ack => true)";
+
+sub start_waiters
+{
+	my ($count, $database) = @_;
+	my @waiters = map { client($database) } 1 .. $count;
+
+	$_->send_query($wait) foreach @waiters;
+	$node->poll_sql("select count(*) from pg_stat_activity where wait_event_type = 'Extension' and query like '%queue_pop%'", $count);
+	return @waiters;
+}
+
+sub producer_wakes
+{
+	my ($what, @waiters) = @_;
+
+	client()->value("select queue_push('q', '7')") foreach @waiters;
+	return is_deeply([ map { $_->result->{rows}[0][0] } @waiters ], [ ('7') x @waiters ], $what);
+}
+
+{
+	my @waiters = start_waiters(3);
+
+	console("set query_wait_timeout = '0.1'");
+	is(client()->query("select queue_push('q', '7')")->{message}, 'query_wait_timeout', 'waiters that fill the pool starve a producer');
+	console("set query_wait_timeout = '0'");
+	console("set query_timeout = '0.1'");
+	ok($_->result->{closed}, 'query_timeout disconnects a waiter') foreach @waiters;
+	console("set query_timeout = '0'");
+	$node->poll_sql("select waiting = 0 from qlog_stat_queues where queue = 'q'");
+
+	producer_wakes('waiters in a pool of their own leave room for producers', start_waiters(3, 'workers'));
+
+	$direct->query('alter database postgres set qlog.max_waiters = 2');
+	console($_) foreach 'reconnect', 'wait_close';
+	@waiters = start_waiters(2);
+	is(client()->query($wait)->{error}, '53400', 'qlog.max_waiters keeps a waiter from the last connection');
+	producer_wakes('so a producer gets it', @waiters);
+}
 
 $bouncer->signal('INT');
 $bouncer->finish;

@@ -9,6 +9,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPage;
 use Test::More;
 
 my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
@@ -38,37 +39,13 @@ my ($hint) = ($node->psql('postgres', q{create extension if not exists qlog; sel
 my @options = slurp_doc('doc/contract.md') =~ /^\| `(\w+)` \|.*$/mg;
 is(join(', ', @options), $hint, 'doc/contract.md has every option of a queue');
 
-# Runs one block; returns what it printed.
-sub run_block
-{
-	my ($database, $code) = @_;
-	my ($printed, $errors) = ('', '');
-
-	IPC::Run::run([ 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-d', $node->connstr($database), '-f', '-' ],
-		'<', \$code, '>', \$printed, '2>', \$errors);
-	return ($printed, $errors);
-}
-
 foreach my $doc ('doc/tutorial.md', 'doc/cookbook.md', 'README.md')
 {
 	my ($database) = $doc =~ /(\w+)\.md/;
-	my $text = slurp_doc($doc);
-	my $n = 0;
 
 	$database = lc $database;
 	$node->safe_psql('postgres', "create database $database");
-	while ($text =~ /^```sql\n(.*?)^```$/msg)
-	{
-		my $code = $1;
-		my $line = 1 + (substr($text, 0, $-[0]) =~ tr/\n//);
-		my @expected = $code =~ /-- => ?(.*)$/mg;
-		my ($printed, $errors) = run_block($database, $code);
-
-		$n++;
-		is($errors, '', "$doc:$line runs");
-		is($printed, join('', map { "$_\n" } @expected), "$doc:$line gives what it says") if @expected;
-	}
-	cmp_ok($n, '>', 0, "$doc has code");
+	page_sql_ok($node, $database, $doc);
 }
 $node->stop;
 done_testing();

@@ -1,0 +1,19 @@
+# The programs of doc/howto/node.md, and the helper package.
+# Needs from npm: pg@8 ./doc/clients/node
+
+use strict;
+use warnings;
+
+use QlogClient;
+use QlogPage;
+use Test::More;
+
+my $node = client_server();
+my ($producer, $worker, $answers) = page_blocks('doc/howto/node.md', 'js');
+
+producer_ok($producer, [ 'node', save_block($producer, 'push.mjs') ]);
+answers_ok($answers, [ 'node', save_block($answers, 'answers.mjs') ]);
+worker_ok([ 'node', save_block($worker, 'worker.mjs') ]);
+$node->stop;
+
+done_testing();

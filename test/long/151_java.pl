@@ -1,0 +1,20 @@
+# The programs of doc/howto/java.md.
+# Needs: default-jdk-headless libpostgresql-jdbc-java
+
+use strict;
+use warnings;
+
+use QlogClient;
+use QlogPage;
+use Test::More;
+
+my $node = client_server();
+my ($producer) = page_blocks('doc/howto/java.md', 'java');
+my @java = qw(java -XX:TieredStopAtLevel=1 -cp /usr/share/java/postgresql.jar);
+my $url = "jdbc:postgresql://127.0.0.1:$ENV{PGPORT}/postgres?user=$ENV{PGUSER}";
+
+producer_ok($producer, [ @java, save_block($producer, 'Push.java'), $url ]);
+worker_ok([ @java, "$ENV{TEST_INPUTS}/doc/clients/java/Worker.java", $url ], stop_status => 143);
+$node->stop;
+
+done_testing();

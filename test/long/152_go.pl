@@ -1,0 +1,22 @@
+# The programs of doc/howto/go.md.
+# Needs: golang-go golang-github-lib-pq-dev
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogClient;
+use QlogPage;
+use Test::More;
+
+my $node = client_server();
+my ($producer) = page_blocks('doc/howto/go.md', 'go');
+my $worker = $node->basedir . '/worker';
+
+@ENV{qw(GO111MODULE GOPATH)} = qw(off /usr/share/gocode);
+producer_ok($producer, [ 'go', 'run', save_block($producer, 'push.go') ]);
+system_or_bail('go', 'build', '-o', $worker, "$ENV{TEST_INPUTS}/doc/clients/go/worker.go");
+worker_ok([$worker]);
+$node->stop;
+
+done_testing();

@@ -1,0 +1,22 @@
+# The recipe of doc/howto/schedules.md. It waits up to a minute for a real tick.
+# Needs: postgresql-VERSION-cron
+
+use strict;
+use warnings;
+
+use QlogNode;
+use QlogPage;
+use Test::More;
+
+my $page = 'doc/howto/schedules.md';
+my ($settings) = page_blocks($page, 'ini');
+my $node = QlogNode->started('main', conf => [ $settings->{code}, "listen_addresses = 'localhost'", "qlog.max_pop_wait = '3min'" ]);
+
+page_sql_ok($node, 'postgres', $page);
+is($node->sql(q{
+	select payload->>'job', push_tick('refresh', '1 min', (payload->>'tick')::timestamptz + '59 s') = message_id
+	from queue_pop('ticks', partition => 'refresh', wait => '3 min')}),
+	'refresh|t', 'pg_cron pushes a tick, and a second push within its minute is dropped');
+$node->stop;
+
+done_testing();

@@ -1,0 +1,194 @@
+# The trials that the example programs of every language must pass (doc/howto/workers.md).
+#
+# A trigger on the examples' table lets the test hold a worker in the middle of a message, or make the message fail.
+# Leases last an hour unless the test ends them, so nothing depends on the speed of the machine.
+
+package QlogClient;
+
+use strict;
+use warnings;
+
+use Exporter 'import';
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogWire;
+use Test::More;
+
+our @EXPORT = qw(client_server save_block producer_ok answers_ok worker_ok);
+
+my ($node, $db, $worker, $output);
+my $dir = PostgreSQL::Test::Utils::tempdir;
+my $runs = 0;
+
+END { local $?; $worker->kill_kill(grace => 1) if $worker; }
+
+# Starts a server with the examples' schema, and points the PG* variables at it.
+sub client_server
+{
+	$node = QlogNode->started('main', conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
+	$node->sql(slurp_file("$ENV{TEST_INPUTS}/doc/clients/schema.sql") . q{
+		select queue_set(queue, 'lease', '1 h'), queue_set(queue, 'retry_delay', '0'), queue_set(queue, 'retry_limit', '1') from qlog_queues;
+		create sequence calls;
+		create table failure (call int, state text);
+		create function interfere() returns trigger language plpgsql as $$
+		declare
+			number int := nextval('calls');
+			code text := (select state from failure where call = number);
+		begin
+			perform pg_advisory_xact_lock(1);
+			if code is not null then
+				raise 'planned failure' using errcode = code;
+			end if;
+			return new;
+		end $$;
+		create trigger interfere before insert on payment for each row execute function interfere()});
+	$db = QlogWire->to($node);
+	@ENV{qw(PGPORT PGDATABASE PGUSER PGSSLMODE)} = ($node->port, 'postgres', $db->value('select current_user'), 'disable');
+	return $node;
+}
+
+# Writes a block of QlogPage to a file of this name, and returns its path.
+sub save_block
+{
+	my ($block, $name) = @_;
+
+	append_to_file("$dir/$name", $block->{code});
+	return "$dir/$name";
+}
+
+sub await { my ($sql) = @_; return $node->wait_until(sub { $db->value($sql) eq 't' }, $sql); }
+sub await_output { my ($pattern) = @_; return $node->wait_until(sub { slurp_file($output) =~ $pattern }, "$pattern in $output"); }
+
+sub block_ok
+{
+	my ($block, $command) = @_;
+
+	ok(IPC::Run::run($command, '<', \undef, '>', \my $printed, '2>', \my $errors), "$block->{place} runs");
+	return is($printed, $block->{output}, "$block->{place} prints what it says") || diag $errors;
+}
+
+# The producer of each page pushes the same three payments. They stay in their queues.
+sub producer_ok
+{
+	block_ok(@_);
+	return is($db->value(q{select string_agg(concat_ws(' ', q, payload->>'amount', headers->>'from'), ', ')
+		from unnest(array['urgent', 'payments']) as q, queue_peek(q)}), 'urgent 10 shop, payments 20, payments 30', 'the pushed messages');
+}
+
+# A helper package rejects the first of these payments, snoozes the second and acknowledges the third.
+sub answers_ok
+{
+	block_ok(@_);
+	is($db->value('select reason from qlog_dead_letters'), 'unknown customer', 'Reject makes a dead letter');
+	return is($db->value("select (delayed, depth) from qlog_stat_queues where queue = 'payments'"), '(1,1)', 'Snooze delays');
+}
+
+# Pushes payments to one ordered partition. A negative id gives an amount that the table refuses.
+sub push_payments
+{
+	my ($queue, @ids) = @_;
+
+	return $db->value("select count(queue_push('$queue', json_build_object('id', id, 'amount', id), 'p')) from unnest(array[" . join(',', @ids) . ']) as id');
+}
+
+# Pushes payments, and returns when the worker is stuck in the first one.
+sub hold_worker_in
+{
+	$db->value('select pg_advisory_lock(1)');
+	push_payments('payments', @_);
+	return await("select count(*) = 1 from pg_locks where locktype = 'advisory' and not granted");
+}
+
+sub expire_leases { return $db->value("select count(queue_renew(lease_id, '1 ms')) from qlog_leases"); }
+
+# Waits until the queues are empty. Compares the rows in the order of their transactions, and the calls of the handler.
+sub handled_is
+{
+	my ($ids, $calls, $what) = @_;
+
+	await('select sum(ready + blocked + leased + delayed) = 0 from qlog_stat_queues');
+	is($db->value("select string_agg(id::text, ' ' order by xmin::text::bigint) from payment"), $ids, $what);
+	is($db->value('select last_value from calls'), $calls, "$what: calls of the handler") if defined $calls;
+	return $db->value("delete from payment; delete from failure; select setval('calls', 1, false)");
+}
+
+sub try_failures
+{
+	$db->query("insert into failure values (1, 'P0001')");
+	push_payments('payments', 1, 2);
+	handled_is('1 2', 3, 'a failed message is retried before its successor');
+
+	$db->query("insert into failure values (1, '40001'), (2, '40P01'), (3, '40001')");
+	push_payments('urgent', 1);
+	handled_is('1', 4, 'conflicts do not use up attempts');
+
+	push_payments('payments', 1, -2, 3);
+	handled_is('1 3', 4, 'a bad message does not stop the others');
+	like($db->value('select reason from qlog_dead_letters'), qr/amount_positive/, 'its dead letter has the reason');
+
+	hold_worker_in(1, 2);
+	expire_leases();
+	await('select count(*) = 0 from qlog_leases');
+	$db->value('select pg_advisory_unlock(1)');
+	return handled_is('1 2', 3, 'work under a lost lease is rolled back and done once');
+}
+
+# The server crashes in the middle of a message. It comes back without places for waiters.
+sub try_crash
+{
+	hold_worker_in(1, 2);
+	my $lease = $db->value('select lease_id from qlog_leases');
+	$db->query('alter system set qlog.max_waiters = 0');
+	$node->kill9_everything;
+	await_output(qr/trying again/);
+	my $mark = -s $node->logfile;
+	$node->start;
+	$db = QlogWire->to($node);
+	$db->value("select queue_renew($lease, '1 ms')");
+	handled_is('1 2', undef, 'the worker reconnects after a crash');
+
+	$node->wait_until(sub { $node->log_contains('too many sessions are waiting', $mark) }, 'a refused wait');
+	$db->query($_) foreach 'alter system reset qlog.max_waiters', 'select pg_reload_conf()';
+	return await('select sum(waiting) = 2 from qlog_stat_queues');
+}
+
+sub try_stop
+{
+	my (%params) = @_;
+
+	hold_worker_in(1, 2, 3);
+	$worker->signal('TERM');
+	await_output(qr/stopping$/m) unless $params{stops_silently};
+	$db->value('select pg_advisory_unlock(1)');
+	$worker->finish;
+	is($?, ($params{stop_status} // 0) << 8, 'SIGTERM stops the worker');
+	undef $worker;
+	is($db->value("select string_agg((payload->>'id') || '/' || attempt, ' ') from queue_pop('payments', 10, auto_ack => true)"),
+		'2/1 3/1', 'the rest of the batch is free, with all its attempts');
+	unlike(slurp_file($output), qr/too many sessions/, 'a refused wait was not treated as a failure');
+	return handled_is('1', 1, 'the current message was finished');
+}
+
+# worker_ok(COMMAND, stop_status => exit code after SIGTERM, stops_silently => it does not print "stopping")
+sub worker_ok
+{
+	my ($command, %params) = @_;
+
+	$db->value('select count(queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
+	push_payments('payments', 2, 3);
+	push_payments('urgent', 1);
+	$output = $node->logfile =~ s/\.log$/_worker${\ ++$runs}.log/r;
+	$worker = IPC::Run::start($command, '<', '/dev/null', '&>', $output);
+	handled_is('1 2 3', 3, 'the urgent queue comes first');
+	try_failures();
+	try_crash();
+	try_stop(%params);
+
+	$db->value("select queue_rename('urgent', 'away')");
+	ok(!IPC::Run::run($command, '<', \undef, '&>', \my $said), 'a missing queue ends the worker');
+	like($said, qr/"urgent" does not exist/, 'and it says why');
+	return $db->value("select queue_rename('away', 'urgent')");
+}
+
+1;

@@ -1,0 +1,47 @@
+# Runs the code on the pages of the documentation. Pages are named by their path in the source tree.
+
+package QlogPage;
+
+use strict;
+use warnings;
+
+use Exporter 'import';
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+our @EXPORT = qw(page_blocks page_sql_ok);
+
+# Returns the code blocks of one language, as hashes of code, place and output. Each comment "=> text" stands for a line of output.
+sub page_blocks
+{
+	my ($page, $language) = @_;
+	my $text = slurp_file("$ENV{TEST_INPUTS}/$page");
+	my @blocks;
+
+	while ($text =~ /^```$language\n(.*?)^```$/msg)
+	{
+		my ($code, $line) = ($1, 1 + (substr($text, 0, $-[0]) =~ tr/\n//));
+
+		push @blocks, { code => $code, place => "$page:$line", output => join('', $code =~ m{(?:--|//|\#) => ?(.*\n)}g) };
+	}
+	die "$page has no $language code" unless @blocks;
+	return @blocks;
+}
+
+# Runs the SQL blocks of a page in order, each in a session of its own, and compares their rows.
+sub page_sql_ok
+{
+	my ($node, $database, $page) = @_;
+
+	foreach my $block (page_blocks($page, 'sql'))
+	{
+		IPC::Run::run([ 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-d', $node->connstr($database), '-f', '-' ],
+			'<', \$block->{code}, '>', \my $printed, '2>', \my $errors);
+		is($errors, '', "$block->{place} runs");
+		is($printed, $block->{output}, "$block->{place} gives what it says") if $block->{output} ne '';
+	}
+	return;
+}
+
+1;

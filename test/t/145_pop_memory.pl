@@ -1,0 +1,31 @@
+# A backend keeps the memory of one batch for the next, instead of faulting its pages in again.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogWire;
+use Test::More;
+
+plan skip_all => 'needs the allocator of glibc' if system('getconf GNU_LIBC_VERSION >/dev/null') != 0;
+
+my $node = QlogNode->started('main');
+my $client = QlogWire->to($node);
+
+# Pops batches of about 100 pages, and returns the backend's minor page faults so far.
+sub faults_after_pops
+{
+	$client->value("select count(*) from queue_pop('q', 100, auto_ack => true)") == 100 || die 'short batch' foreach 1 .. $_[0];
+	return (split ' ', slurp_file('/proc/' . $client->pid . '/stat'))[9];
+}
+
+$node->sql("select count(queue_push('q', to_json(repeat('x', 4000)))) from generate_series(1, 100);\n" x 25);
+my $before = faults_after_pops(5);
+my $faults = (faults_after_pops(20) - $before) / 20;
+
+note "$faults page faults per pop";
+cmp_ok($faults, '<', 20, 'a pop touches few new pages');
+$node->stop;
+
+done_testing();
