@@ -309,6 +309,26 @@ test_idle_partition_goes(void)
 	end();
 }
 
+/* An idle partition loses the ranges that dedup needed before the entry that drops it. */
+static void
+test_idle_partition_with_ranges(void)
+{
+	begin_idle();
+	machine_push(&m, 1, 300, 2000);
+	queue(1)->last_dedup = m.now;
+	for (uint64_t p = 2; p < 2002; p += 2)
+		qc_retain_undo(m.st, partition(300), p, false);
+	below(300, 2002, 1000);
+	CHECK_U64(look(), 0);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 1000);
+	machine_go_on(&m, 10 * QC_DAY);
+	CHECK_U64(look() + look(), 1);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 0);
+	CHECK_U64(put(), 1);
+	CHECK(partition(300) == NULL);
+	end();
+}
+
 /* What keeps a partition. */
 static void
 test_what_keeps_a_partition(void)
@@ -411,6 +431,7 @@ main(void)
 	UNIT_RUN(test_judged_again);
 	UNIT_RUN(test_bytes);
 	UNIT_RUN(test_idle_partition_goes);
+	UNIT_RUN(test_idle_partition_with_ranges);
 	UNIT_RUN(test_what_keeps_a_partition);
 	UNIT_RUN(test_partition_never_used);
 	UNIT_RUN(test_staged_for_a_partition_that_goes);

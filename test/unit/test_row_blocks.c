@@ -325,6 +325,23 @@ test_no_memory(void)
 	drop_and_end();
 }
 
+/* Pops cannot use up the memory for blocks. */
+static void
+test_full_of_flights(void)
+{
+	uint32_t	credits = 0;
+
+	begin();
+	make_flights();
+	while (qc_mem_credit(&m.st->mem, QC_CLASS_QUEUE, 1, QC_URGENCY_DELIVERS))
+		credits++;
+	(void) checkpoint();
+	expect_holds("checkpoint of a full state", HOLD_STEPS);
+	CHECK_U64(blocks(), (many - 1) / QC_ROW_MEMBERS);
+	qc_mem_uncredit(&m.st->mem, QC_CLASS_QUEUE, credits);
+	drop_and_end();
+}
+
 /* Push twice `many` messages and cancel those at odd positions. */
 static void
 make_ranges(void)
@@ -447,6 +464,7 @@ main(int argc, char **argv)
 	UNIT_RUN(test_random_work);
 	UNIT_RUN(test_many_flights);
 	UNIT_RUN(test_no_memory);
+	UNIT_RUN(test_full_of_flights);
 	UNIT_RUN(test_many_ranges);
 	UNIT_RUN(test_trimming);
 	UNIT_RUN(test_judging);

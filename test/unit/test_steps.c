@@ -340,6 +340,26 @@ test_adjacent_ranges(void)
 	machine_end(&m);
 }
 
+/* One entry with many answers is too much for the last hold of a checkpoint, though it is one row. */
+static void
+test_heavy_unsettled_row(void)
+{
+	static QcAckItem items[1000];
+	QcAck		ack = {.lease = 1};
+
+	begin();
+	machine_push(&m, 1, 101, 1000);
+	CHECK_U64(machine_pop(&m, 1, 101, 1, 1000, true), 1000);
+	machine_reload(&m);
+	CHECK(qc_rows_are_few(m.st, 100));
+	for (uint32_t i = 0; i < 1000; i++)
+		items[i] = (QcAckItem) {.partition = 101, .first = i, .count = 1};
+	machine_op_effect(&m, QC_EFFECT_ACK, &ack, items, sizeof(items[0]), 1000);
+	(void) machine_log(&m, 1000, false, NULL);
+	CHECK(!qc_rows_are_few(m.st, 100));
+	machine_end(&m);
+}
+
 int
 main(void)
 {
@@ -353,5 +373,6 @@ main(void)
 	UNIT_RUN(test_scattered_nack);
 	UNIT_RUN(test_long_undecided);
 	UNIT_RUN(test_adjacent_ranges);
+	UNIT_RUN(test_heavy_unsettled_row);
 	return unit_end();
 }

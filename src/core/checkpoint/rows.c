@@ -35,9 +35,22 @@ rows_is_deleted(QcState *st, QcClass class, QcRef ref)
 	return (qc_dirty_of(st, class, ref)->flags & QC_DIRTY_DELETED) != 0;
 }
 
+/* Count the appends and items of an unsettled entry, but stop at `limit`. Needs the state lock. */
+static uint32_t
+rows_count_unsettled(QcState *st, const QcUnsettled *unsettled, uint32_t limit)
+{
+	uint32_t	n = 0;
+
+	for (QcRef ref = unsettled->pendings; ref != 0 && n < limit; n++)
+		ref = QC_AT(st, QcPending, ref)->of_unsettled;
+	for (QcRef ref = unsettled->items; ref != 0 && n < limit; n++)
+		ref = QC_AT(st, QcUnsettledItem, ref)->next;
+	return n;
+}
+
 /*
- * Count the flights or ranges in an object's row, but stop at `limit`. *last receives the position
- * of the last one counted. Needs the state lock.
+ * Count the members of an object's row, but stop at `limit`. *last receives the position of the
+ * last flight or range counted. Needs the state lock.
  */
 static uint32_t
 rows_count_members(QcState *st, QcClass class, QcRef ref, uint32_t limit, uint64_t *last)
@@ -47,6 +60,8 @@ rows_count_members(QcState *st, QcClass class, QcRef ref, uint32_t limit, uint64
 	QcRowSpan	span;
 	uint32_t	n = 0;
 
+	if (class == QC_CLASS_UNSETTLED)
+		return rows_count_unsettled(st, QC_AT(st, QcUnsettled, ref), limit);
 	if ((class != QC_CLASS_CURSOR && class != QC_CLASS_PARTITION && class != QC_CLASS_ROW_BLOCK) ||
 		rows_is_deleted(st, class, ref))
 		return 0;
@@ -234,7 +249,7 @@ rows_split(QcState *st, QcClass class, QcRef ref)
 	QcRowBlock *block;
 	QcRowSpan	span;
 
-	if (members <= st->row_members)
+	if (members <= st->row_members || class == QC_CLASS_UNSETTLED)
 		return rows_weight(class, members);
 
 	/*

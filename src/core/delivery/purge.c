@@ -148,15 +148,41 @@ purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept, ui
 	return pending == NULL || QC_MUTATED(QC_MUTANT_PURGE_UNDECIDED) ? partition->next : pending->first;
 }
 
-/* Update the queue's partitions that hold surviving messages. A lazy update would remove them. */
+/* Return the last part of a surviving entry's transaction that `kept` lists, or else the entry. */
+static const QcUnsettled *
+purge_last_kept_part(QcState *st, QcPurgeKept kept, const QcUnsettled *entry)
+{
+	const QcUnsettled *last = entry;
+
+	for (const QcUnsettled *part = entry; part != NULL && kept.list != NULL;
+		 part = QC_AT(st, QcUnsettled, part->all.next))
+	{
+		if (part->xid == entry->xid && part->xid != 0 && purge_lists(kept.list, part->seq))
+			last = part;
+	}
+	return last;
+}
+
+/*
+ * Update the queue's partitions that hold surviving messages. A lazy update would remove them.
+ * Judging an entry takes a walk over all entries, so the parts up to `last` share one judgement.
+ */
 static void
 purge_spare_kept(QcState *st, const QcQueue *queue, QcPurgeKept kept)
 {
+	const QcUnsettled *last = NULL;
+
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		QcRef		ref = unsettled->pendings != 0 && purge_keeps_entry(st, kept, unsettled->seq) ? unsettled->pendings : 0;
+		QcRef		ref = unsettled->pendings;
 
+		if (last == NULL || unsettled->xid != last->xid || unsettled->seq > last->seq)
+		{
+			if (ref == 0 || !purge_keeps_entry(st, kept, unsettled->seq))
+				continue;
+			last = purge_last_kept_part(st, kept, unsettled);
+		}
 		for (; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
 		{
 			QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition);
