@@ -15,6 +15,7 @@ import sys
 import time
 
 import curves
+import holds
 import reclaim
 import retention
 import scale
@@ -253,11 +254,13 @@ def case_wait():
 CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_joint, "curves": curves.case_curves,
          "restart": case_restart, "grid": case_grid, "wait": case_wait,
          "reclaim": reclaim.case_reclaim, "retention": retention.case_retention,
-         "idle": scale.case_idle, "history": scale.case_history}
+         "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds}
 
 
 def main():
-    wanted = sys.argv[1:] or list(CASES)
+    wanted = sys.argv[1:] or [name for name in CASES if name != "holds"]
+    if "holds" in wanted and len(wanted) > 1:
+        sys.exit("The case holds needs a debug build, so it must run alone.")
     if "--list" in wanted:
         for name, function in CASES.items():
             print("%-10s %s" % (name, function.__doc__))

@@ -9,8 +9,10 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../lib/common.sh
 pg_locate || { echo "PostgreSQL is not installed; run make deps" >&2; exit 1; }
 private_dir bench
+debug=
+[ "$*" != holds ] || debug=1    # only the debug build meters the state lock
 pg_copy "$private/pg" && unset MAKEFLAGS MAKELEVEL MFLAGS &&
-  make -s -j2 -C "$top" PG_CONFIG="$pg_config" all install DESTDIR="$private/pg" >"$private/build.log" 2>&1 ||
+  make -s -j2 -C "$top" PG_CONFIG="$pg_config" DEBUG=$debug all install DESTDIR="$private/pg" >"$private/build.log" 2>&1 ||
   { tail -20 "$private/build.log" >&2; exit 1; }
 cp ./*.py "$private/"
 chmod 755 "$private"/*.py

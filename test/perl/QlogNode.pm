@@ -143,12 +143,16 @@ sub lock_holds
 {
 	my ($self) = @_;
 	my @columns = qw(caller holds slow_holds steps cpu_us faults);
-	my $rows = $self->sql(q{
-		create function pg_temp.holds(out caller text, out holds int8, out slow_holds int8, out steps int8, out cpu_us int8, out faults int8)
-			returns setof record language c as 'qlog', 'qlog_debug_holds';
-		select * from pg_temp.holds() order by steps desc});
+	my $rows = $self->sql($self->meter_function . 'select * from pg_temp.holds() order by steps desc');
 
 	return map { my %row; @row{@columns} = split /\|/; \%row } split /\n/, $rows;
+}
+
+# The SQL that declares pg_temp.holds(), for a session that reads the meter itself.
+sub meter_function
+{
+	return q{create function pg_temp.holds(out caller text, out holds int8, out slow_holds int8, out steps int8, out cpu_us int8,
+		out faults int8) returns setof record language c as 'qlog', 'qlog_debug_holds';};
 }
 
 # Waits until a backend waits in the named wait event.

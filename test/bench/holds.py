@@ -1,0 +1,36 @@
+"""The holds of the state lock, by operation.  This case needs the meter of the debug build."""
+from measure import psql
+
+METER = """CREATE FUNCTION pg_temp.holds(OUT caller text, OUT holds int8, OUT slow_holds int8, OUT steps int8, OUT cpu_us int8,
+    OUT faults int8) RETURNS SETOF record LANGUAGE c AS 'qlog', 'qlog_debug_holds';"""
+READ = """SELECT 'held', sum(holds), max(steps), max(faults), max(cpu_us) FROM pg_temp.holds()
+    WHERE caller ~ 'pg/(commit|message|catalog|sql|shared/leader)';"""
+PUSH = "SELECT count(queue_push('holds', '1', {partition})) FROM generate_series(1, {n}) i;"
+POP = "SELECT min(lease_id) AS lease, array_agg(message_id) AS ids FROM queue_pop('holds', {n}) \\gset"
+
+# One round leaves the queue empty.  An operation without a name only prepares the next one.
+ROUND = [("push", PUSH), ("pop", POP), ("renew", "SELECT queue_renew(:lease);"), ("nack", "SELECT queue_nack(:lease);"),
+         ("pop again", POP), ("ack", "SELECT queue_ack(:lease);"),
+         (None, PUSH), (None, POP), ("ack by ids", "SELECT queue_ack(:lease, :'ids'::uuid[]);"),
+         (None, PUSH), (None, POP), ("reject", "SELECT queue_reject(:lease);"),
+         (None, PUSH), ("auto_ack", "SELECT count(*) FROM queue_pop('holds', {n}, auto_ack => true);")]
+ROUNDS = 7
+
+
+def measure(n, partitions):
+    """Print the median of each figure over the rounds.  That leaves out cold caches and most holds of the workers."""
+    partition = "NULL" if partitions == 1 else "(i %% %d)::text" % partitions
+    steps = [sql.format(n=n, partition=partition) + "\n" + READ for _, sql in ROUND]
+    output = psql("\n".join([METER, "SELECT queue_create('holds');"] + steps * ROUNDS + ["SELECT queue_drop('holds');"]))
+    rows = [[int(x) for x in line.split("|")[1:]] for line in output.split("\n") if line.startswith("held|")]
+    for i, (name, _) in enumerate(ROUND):
+        if name:
+            figures = [sorted(column)[ROUNDS // 2] for column in zip(*rows[i::len(ROUND)])]
+            print("%-12s %8d %10d %12d %8d %7d %7d" % (name, n, partitions, *figures), flush=True)
+
+
+def case_holds():
+    """acquisitions of the state lock by each operation, and the work of its longest hold (only when named alone)"""
+    print("%-12s %8s %10s %12s %8s %7s %7s" % ("operation", "messages", "partitions", "acquisitions", "steps", "faults", "CPU us"))
+    for n, partitions in (1, 1), (100, 1), (100, 100), (10000, 1), (10000, 1000):
+        measure(n, partitions)

@@ -1,0 +1,34 @@
+# How often the common operations take the state lock, and how much work one hold does.
+
+use strict;
+use warnings;
+
+use List::Util qw(min);
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('acquisitions', conf => ['log_statement = none']);
+
+$node->sql(q{select queue_create('q'); select count(queue_push('q', '1')) from generate_series(1, 5000)});
+
+# Runs the SQL ten times in one session. Cold caches and the workers can only add holds, so the least figures count.
+sub check
+{
+	my ($name, $sql, $acquisitions, $steps) = @_;
+	my $output = $node->sql($node->meter_function . "$sql; select 'held', sum(holds), max(steps) from pg_temp.holds()
+		where caller !~ '/worker/';" x 10);
+
+	is(min($output =~ /^held\|(\d+)/mg), $acquisitions, "$name: acquisitions");
+	cmp_ok(min($output =~ /^held\|\d+\|(\d+)/mg), '<', $steps, "$name: steps of the longest hold");
+	return;
+}
+
+check('push', q{select queue_push('q', '1')}, 3, 200);
+check('push of 100', q{select count(queue_push('q', '1')) from generate_series(1, 100)}, 3, 200);
+check('pop, then ack', "select lease_id from queue_pop('q') \\gset\n select queue_ack(:lease_id)", 8, 200);
+check('pop of 100, then ack', "select min(lease_id) from queue_pop('q', 100) \\gset\n select queue_ack(:min)", 8, 3500);
+check('pop with auto_ack', q{select from queue_pop('q', auto_ack => true)}, 7, 200);
+
+$node->stop;
+
+done_testing();
