@@ -40,7 +40,11 @@ common_takes_pin(QcState *st, const QcApply *apply, const QcLease *lease)
 
 	if (lease->pin_seq == 0 || lease->pin_seq == apply->seq || !apply->recovering)
 		return true;
-	holder = qc_unsettled_by_seq(st, lease->pin_seq);
+
+	/* An earlier part is usually close by, however many there are. */
+	holder = QC_AT(st, QcUnsettled, apply->unsettled);
+	while (holder != NULL && holder->seq != lease->pin_seq)
+		holder = QC_AT(st, QcUnsettled, holder->all.prev);
 	return holder != NULL && apply->xid != 0 && holder->xid == apply->xid;
 }
 

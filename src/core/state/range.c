@@ -345,9 +345,7 @@ qc_range_trim(QcState *st, QcPartition *partition)
 {
 	QcRef		prev = 0;
 	QcRef		ref;
-
-	/* A replay trims everything, because no worker tidies up behind it. */
-	uint32_t	budget = st->clock.running ? TRIM_RANGES : UINT32_MAX;
+	uint32_t	budget = TRIM_RANGES;
 
 	while (budget-- > 0 &&
 		   (ref = prev == 0 ? partition->aborted.head : QC_AT(st, QcAbortedRange, prev)->next) != 0)
@@ -356,7 +354,12 @@ qc_range_trim(QcState *st, QcPartition *partition)
 
 		qc_step(st);
 		if (range_is_obsolete(st, partition, range))
+		{
 			range_free_next(st, partition, prev);
+
+			/* A replay frees all of them, because no worker tidies up behind it. */
+			budget += !st->clock.running;
+		}
 		else if (!range_merge_following(st, partition, ref))
 			prev = ref;
 	}

@@ -29,11 +29,12 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/in_use.h"
 #include "pg/shared/open_files.h"
+#include "pg/shared/prefault.h"
 
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
 
-#define PIN_BUDGET 500			/* leases or ranges per hold of the state lock */
+#define PIN_BUDGET 250			/* leases or ranges per hold of the state lock */
 #define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
 
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
@@ -305,6 +306,7 @@ xact_pin_leases(void)
 
 	if (ndone == 0)
 		return;
+	qlog_prefault_state(ndone);
 	qlog_stage_unindex(0);
 	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
 	leases = MemoryContextAllocHuge(qlog_stage_context(), (Size) ndone * sizeof(uint64));

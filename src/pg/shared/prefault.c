@@ -10,7 +10,7 @@
 #define AHEAD_BYTES		(4 * QC_PAGE_SIZE)	/* one entry may need new pages for several classes */
 #define OBJECT_BYTES	128		/* a generous average */
 #define MANY_OBJECTS	256		/* from here on, the pages in use are mapped too */
-#define MAP_PER_OBJECT	(128 * 1024)	/* about as costly as the faults that one object can cause */
+#define MAP_PER_OBJECT	(256 * 1024)	/* about as costly as the faults that one object can cause */
 
 /* Offsets in the state's block. This process has touched all pages below the first one. */
 static uint64 used_touched;

@@ -22,6 +22,7 @@
 #include "pg/message/fetch.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/view.h"
@@ -301,6 +302,8 @@ stat_copy_leases(LeaseWalk *walk)
 	uint32		n = 0;
 
 	walk->nrows = 0;
+	qlog_prefault_private(walk->rows, STEP * sizeof(LeaseRow));
+	qlog_prefault_state(STEP);
 	qlog_lock_state_shared();
 	for (lease = stat_resume_lease_walk(walk); lease != NULL && n < STEP; lease = QC_AT(qlog_state, QcLease, lease->all.next))
 	{
