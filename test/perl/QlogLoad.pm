@@ -139,6 +139,28 @@ sub advance
 	return;
 }
 
+# Halts the clients, and checks that all servers have the same queues once they have reached the same entry.
+sub compare
+{
+	my ($self, $what) = @_;
+	my @nodes = @{ $self->{nodes} };
+	my $sql = "select seq, undecided, digest from unnest(array['joint', 'alone']) q, qlog_state_digest(q)";
+	my @answers;
+
+	kill 'STOP', values %{ $self->{pids} };
+	my $level = eval {
+		$nodes[0]->wait_until(
+			sub {
+				@answers = map { $_->sql($sql) } @nodes;
+				return join(' ', uniq map { /^(\d+\|\d+)/mg } @answers) =~ /^\d+\|0$/;
+			},
+			'all servers to reach the same entry');
+	};
+	kill 'CONT', values %{ $self->{pids} };
+	die $@, "@answers" unless $level;
+	return is_deeply(\@answers, [ ($answers[0]) x @nodes ], "$what: the digests are equal");
+}
+
 sub _stop
 {
 	my ($self, $kind) = @_;

@@ -120,12 +120,14 @@ sub scenario
 		$manager{rejoin}->($victim, $primary);
 		is(_settle(\%manager, @$nodes)->name, $primary->name, "round $round: the old primary has rejoined as a standby");
 		$load->advance;
+		$load->compare("round $round, after the rejoin");
 
 		my ($target) = $round == 1 ? $victim : grep { $_ != $primary } @survivors;
 		$manager{switch}->($primary, $target);
 		$primary = _settle(\%manager, @$nodes);
 		is($primary->name, $target->name, "round $round: the switchover has reached its target");
 		$load->advance;
+		$load->compare("round $round, after the switchover");
 	}
 	$load->finish($primary);
 	is($primary->sql('select * from qlog_verify(deep => true)'), '', 'the logs are sound');

@@ -85,7 +85,8 @@ chmod 0640, $node->qlog_dir . '/qlog/LANES' or die $!;
 # Standbys.
 my $standby = QlogLine::standby('second', $node);
 $node->wait_for_catchup($standby);
-finds($_, 'ok', '', $standby) foreach qw(preload worker_slots replication_slots file_modes disk_marks);
+$standby->sql('select from qlog_queues');
+is($standby->sql($others), 'synchronous_standbys skipped', 'a sound standby passes all checks that it can make');
 finds('synchronous_standbys', 'skipped', 'Only a primary', $standby);
 finds('synchronous_standbys', 'warning', 'No standby is synchronous');
 foreach (

@@ -63,5 +63,8 @@ $old->stop;
 command_checks_all([ 'pg_rewind', '--no-sync', '-D', $old->data_dir, '--source-server', $new->connstr('postgres') ],
 	0, [], [qr/Done!/], 'pg_rewind');
 is(reserves_in($old->qlog_dir), 0, 'pg_rewind does not copy the reserve');
-$new->stop;
+$old->append_conf('postgresql.conf', 'port = ' . $old->port);
+QlogLine::follow($old, $new);
+ok($old->wait_until(sub { reserves_in($old->qlog_dir) == 1 }, 'the reserve'), 'a standby makes its own reserve');
+$_->stop foreach $old, $new;
 done_testing();
