@@ -74,6 +74,7 @@ finds('disk_marks', 'error', 'whole reserve');
 finds('durability', 'error', 'fsync is off');
 reload_with('qlog.default_replication = none');
 finds('durability', 'warning', 'new queues are empty');
+reload_with();
 
 foreach my $mode (0440, 0600)
 {
@@ -101,6 +102,10 @@ foreach (
 }
 reload_with('synchronous_standby_names = second', 'synchronous_commit = local');
 finds('synchronous_standbys', 'warning', 'do not wait');
+$standby->append_conf('postgresql.conf', 'qlog.shards = 7');
+$standby->restart;
+is($standby->sqlstate('select from qlog_queues'), '55006', 'a standby with another layout cannot follow');
+finds('service', 'error', 'out of service', $standby);
 $standby->stop;
 
 $node->sql("select pg_create_physical_replication_slot('away', true)");
@@ -145,6 +150,9 @@ restart_with('max_worker_processes = 0', 'wal_level = minimal', 'max_wal_senders
 finds('worker_slots', 'error', 'No worker slot');
 finds('service', 'warning', 'not started');
 finds('wal_level', 'warning', 'minimal');
+
+restart_with('hot_standby = off');
+finds('wal_level', 'warning', 'hot_standby is off');
 
 restart_with("shared_preload_libraries = ''");
 like($node->sql($others), qr/^preload error(, \w+ skipped)+$/, 'without preloading, the first check says so');

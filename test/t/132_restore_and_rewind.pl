@@ -39,7 +39,7 @@ my $new = QlogNode->new('new');
 $new->init_from_backup($old, 'base', has_restoring => 1, standby => 0);
 foreach (
 	[ "shared_preload_libraries = ''", 'recovery aborted because of insufficient parameter settings' ],
-	[ 'max_worker_processes = 32', "resource manager with ID $id not registered" ])
+	[ 'max_worker_processes = ' . $old->sql('show max_worker_processes'), "resource manager with ID $id not registered" ])
 {
 	my ($setting, $error) = @$_;
 

@@ -114,11 +114,13 @@ check_service(void)
 
 	if (gate == QLOG_GATE_READY)
 		return VERDICT_OK("qlog has started.");
+	if (gate == QLOG_GATE_FOLLOWING)
+		return VERDICT_OK("qlog follows the primary.");
 	if (gate == QLOG_GATE_STARTING)
 		return VERDICT_WARNING("qlog has not started yet.", "The view qlog_stat_workers shows its progress.");
 	pg_read_barrier();
 	qc_error_format(&qlog_shared->gate_error, reason, sizeof(reason));
-	return VERDICT_ERROR(psprintf("The start of qlog was refused: %s.", reason), "The server log says what to do.");
+	return VERDICT_ERROR(psprintf("qlog is out of service: %s.", reason), "The server log says what to do.");
 }
 
 /* Judge by the setting too, because a standby needs most of the slots only after its promotion. */
@@ -142,7 +144,7 @@ check_worker_slots(void)
 
 /*
  * Return how much of a memory budget is in use, in percent of the part that pushes may take. Takes
- * the state lock.
+ * the state lock. Only counters are read, so it is harmless if a follower rebuilds the state.
  */
 static int
 setup_memory_pct(QcBudget budget)
@@ -162,11 +164,12 @@ setup_memory_pct(QcBudget budget)
 static Verdict
 check_memory(void)
 {
+	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
 	int			state;
 	int			dedup;
 	const char *detail;
 
-	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
+	if (gate != QLOG_GATE_READY && gate != QLOG_GATE_FOLLOWING)
 		return VERDICT_SKIPPED("The queues are not loaded.");
 	state = setup_memory_pct(QC_BUDGET_STATE);
 	dedup = setup_memory_pct(QC_BUDGET_DEDUP);
@@ -200,6 +203,9 @@ check_wal_level(void)
 							   "Set wal_level to replica.");
 	if (max_wal_senders == 0)
 		return VERDICT_WARNING("max_wal_senders is 0, so no standby can connect.", "Raise max_wal_senders.");
+	if (!EnableHotStandby)
+		return VERDICT_WARNING("hot_standby is off, so a standby with these settings piles up queue work until its promotion.",
+							   "Set hot_standby to on.");
 	return VERDICT_OK("The WAL can be sent to standbys.");
 }
 
