@@ -624,7 +624,7 @@ line_stop(Line *line, LineNode *node)
 	line_checkpoint(line, node, false);
 	mark = (QcWalMark)
 	{
-		node->st->directory_id, qc_epoch(node->st), node->st->seq
+		node->st->directory_id, qc_epoch(node->st), node->st->seq, false, 0
 	};
 	qc_writer_init(&w, body, sizeof(body));
 	qc_wal_mark_put(&w, &mark);
