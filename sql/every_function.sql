@@ -30,6 +30,8 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('pop', 'queue_release', format('SELECT queue_release(%s, ''{}'')', :'lease_id')),
 	('pop', 'queue_reject', format('SELECT queue_reject(%s)', :'lease_id')),
 	('pop', 'queue_renew', format('SELECT queue_renew(%s)', :'lease_id')),
+	('pop', 'queue_trace', format('SELECT queue_trace(''every'', %L, ''note'')', :'message_id')),
+	('pop', 'queue_traces', 'SELECT queue_traces(''every'')'),
 	('manage', 'queue_set', 'SELECT queue_set(''every'', ''lease'', ''1 min'')'),
 	('manage', 'queue_reset', 'SELECT queue_reset(''every'', ''lease'')'),
 	('manage', 'queue_pause', 'SELECT queue_pause(''every'')'),
@@ -94,7 +96,7 @@ END $$;
 SELECT c.relname AS view, shows('regress_qlog_push', c.relname) AS push, shows('regress_qlog_pop', c.relname) AS pop, shows('regress_qlog_manage', c.relname) AS manage,
 	shows('regress_qlog_owner', c.relname) AS owner, shows('regress_qlog_none', c.relname) AS none, shows('regress_qlog_monitor', c.relname) AS monitor
 FROM pg_class c JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e' JOIN pg_extension e ON d.refobjid = e.oid AND e.extname = 'qlog'
-WHERE c.relkind = 'v' AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attname = 'queue') ORDER BY c.relname COLLATE "C";
+WHERE c.relkind = 'v' AND c.relname <> 'qlog_stat_history' AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attname = 'queue') ORDER BY c.relname COLLATE "C";
 CREATE FUNCTION secret(role text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
 	result text;

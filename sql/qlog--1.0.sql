@@ -536,18 +536,90 @@ AS 'MODULE_PATHNAME', 'qlog_checkpoint' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_checkpoint(boolean) IS
 'Stores the state of all queues now, which is done every qlog.checkpoint_timeout anyway. snapshot: true also copies what was stored into a file below snapshots/ of qlog.data_directory, which a start uses when the store is damaged, lost, or in a copy does not fit the logs; the two newest are kept; NULL means false. Returns the number of the newest log entry that the store covers. Waits while a base backup runs. For members of pg_checkpoint. Errors: 58030 it could not be written (the DETAIL says why), 57P03 still recovering, XX001 out of service, 25006 on a standby, 55000 library not preloaded.';
 
+-- History, latency and traces
+
+CREATE FUNCTION qlog_stat_history(OUT at timestamptz, OUT period interval, OUT queue text, OUT pushed bigint, OUT popped bigint,
+                                  OUT acked bigint, OUT nacked bigint, OUT expired bigint, OUT depth bigint, OUT dead bigint,
+                                  OUT live_bytes bigint, OUT oldest_age interval, OUT wait_p50 interval, OUT wait_p99 interval) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_history' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10000;
+COMMENT ON FUNCTION qlog_stat_history() IS 'Rows of the view qlog_stat_history.';
+CREATE VIEW qlog_stat_history AS SELECT * FROM qlog_stat_history();
+COMMENT ON VIEW qlog_stat_history IS
+'The last 1440 periods of qlog.history_interval (a day of minutes) for the queues that the role may use; a restart empties it.
+pushed, popped, acked, nacked and expired count the period that ends at "at"; depth, dead and live_bytes are those of qlog_stat_queues at its end.
+oldest_age is the age of the oldest unfinished message of the group that is furthest behind, and wait_p50 and wait_p99 estimate the wait for a first delivery; they are NULL without such messages.
+A queue has no row for a period in which it was idle and empty, or was not among the 100 busiest of the server.';
+
+CREATE FUNCTION qlog_stat_log_history(OUT at timestamptz, OUT period interval, OUT entries bigint, OUT bytes bigint, OUT fsyncs bigint,
+                                      OUT group_size_avg double precision, OUT sync_p50 interval, OUT sync_p99 interval,
+                                      OUT state_memory_used bigint, OUT disk_free bigint, OUT active_queues bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_log_history' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1440;
+COMMENT ON FUNCTION qlog_stat_log_history() IS 'Rows of the view qlog_stat_log_history.';
+CREATE VIEW qlog_stat_log_history AS SELECT * FROM qlog_stat_log_history();
+COMMENT ON VIEW qlog_stat_log_history IS
+'The figures of qlog_stat_log for each period of qlog_stat_history.
+sync_p50 and sync_p99 estimate the time that a group commit took to write and sync the log; they are NULL without one.
+active_queues counts the queues of all databases that had traffic or a backlog.
+For members of pg_monitor.';
+
+CREATE FUNCTION qlog_stat_latency(OUT kind text, OUT queue text, OUT le_seconds double precision, OUT count bigint,
+                                  OUT sum_seconds double precision) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_latency' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 220;
+COMMENT ON FUNCTION qlog_stat_latency() IS 'Rows of the view qlog_stat_latency.';
+CREATE VIEW qlog_stat_latency AS SELECT * FROM qlog_stat_latency();
+COMMENT ON VIEW qlog_stat_latency IS
+'Histograms since the start of the server: count is the number of durations up to le_seconds, and sum_seconds is their total in the last bucket (Infinity) and NULL in the others.
+Kind wait is the time from pushed_at to the first attempt in each consumer group, for the queues that the role may use and that have delivered something; at most 4096 queues are measured.
+Kind sync, whose queue is NULL, is the time that a group commit takes to write and sync the log; only members of pg_monitor see it.';
+
+CREATE FUNCTION qlog_stat_traces(OUT events bigint, OUT dropped bigint, OUT buffered_bytes bigint, OUT files bigint,
+                                 OUT bytes bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_traces' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION qlog_stat_traces() IS 'The row of the view qlog_stat_traces.';
+CREATE VIEW qlog_stat_traces AS SELECT * FROM qlog_stat_traces();
+COMMENT ON VIEW qlog_stat_traces IS
+'The health of message traces: the events since the start of the server, and how many of them were dropped because the buffer or the disk was full or a write failed.
+buffered_bytes are waiting to be written; files and bytes are on disk, and NULL if the directory cannot be read.
+For members of pg_monitor.';
+
+CREATE FUNCTION queue_traces(queue text DEFAULT NULL, message_id uuid DEFAULT NULL, trace_id text DEFAULT NULL,
+                             since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL, batch int DEFAULT 1000,
+                             OUT at timestamptz, OUT queue text, OUT message_id uuid, OUT event text, OUT consumer_group text,
+                             OUT partition text, OUT "position" bigint, OUT attempt int, OUT lease_id bigint, OUT role regrole,
+                             OUT application_name text, OUT client text, OUT pid int, OUT trace_id text, OUT span_id text,
+                             OUT detail text) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'queue_traces' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_traces(text, uuid, text, timestamptz, timestamptz, int) IS
+'Tells who pushed, received and answered the messages of queues with the option trace_every, oldest event first.
+Returns the newest batch (at most 100,000) events in [since, until) that match, and the answer to each delivery among them; NULL matches everything, and trace_id is that of the header traceparent.
+Needs the privilege pop or manage, or pg_monitor; detail is NULL without pop, and client is NULL without pg_monitor.
+Errors: 42704 no such queue, 42501, 22023 trace_id or batch, 58030 a file cannot be read.';
+
+CREATE FUNCTION queue_trace(queue text, message_id uuid, note text) RETURNS boolean
+AS 'MODULE_PATHNAME', 'queue_trace' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_trace(text, uuid, text) IS
+'Adds a note, cut to 1,024 bytes, to the trace of a message at once; the note survives a rollback.
+Returns false, and does nothing, if trace_every does not select this id or the queue is not committed yet.
+Needs the privilege pop.
+Errors: 42704 no such queue, 42501, 22004 NULL argument, 25006.';
+
+GRANT SELECT ON qlog_stat_history, qlog_stat_latency TO PUBLIC;
+REVOKE ALL ON FUNCTION qlog_stat_log_history(), qlog_stat_traces() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_stat_log_history(), qlog_stat_traces() TO pg_monitor;
+GRANT SELECT ON qlog_stat_log_history, qlog_stat_traces TO pg_monitor;
+
 -- For exporters
 
 -- The subquery on "server" is evaluated before its branch, so the functions that would raise are not called.
 CREATE VIEW qlog_metrics AS
 WITH server AS MATERIALIZED (SELECT * FROM qlog_stat_server())
-SELECT 'qlog_server_' || m.name AS metric, '{}'::jsonb AS labels, m.value
+SELECT 'qlog_server_' || m.name AS metric, '{}'::jsonb AS labels, m.value, 'server' AS subsystem
 FROM server AS s CROSS JOIN LATERAL (VALUES
      ('up', (s.state = 'ready')::int::double precision), ('standby', (s.state = 'standby')::int),
      ('stash_bytes', s.stash_bytes)) AS m (name, value)
 WHERE m.value IS NOT NULL
 UNION ALL
-SELECT 'qlog_queue_' || m.name AS metric, jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value
+SELECT 'qlog_queue_' || m.name AS metric, jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
 FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('ready', q.ready::double precision), ('leased', q.leased), ('delayed', q.delayed), ('dead', q.dead),
      ('blocked', q.blocked), ('depth', q.depth),
@@ -560,7 +632,7 @@ FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_group_' || m.name,
-       jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value
+       jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
 FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
      ('ready', g.ready), ('blocked', g.blocked),
@@ -568,7 +640,7 @@ FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop))) AS m (name, value)
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
-SELECT 'qlog_log_' || m.name, '{}', m.value
+SELECT 'qlog_log_' || m.name, '{}', m.value, 'log'
 FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
      ('entries_total', l.entries::double precision), ('bytes_total', l.bytes), ('fsyncs_total', l.fsyncs),
      ('fsync_seconds_total', l.fsync_time / 1000), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
@@ -577,17 +649,33 @@ FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
      ('state_memory_limit_bytes', l.state_memory_limit), ('index_memory_used_bytes', l.index_memory_used),
      ('index_memory_limit_bytes', l.index_memory_limit), ('disk_free_bytes', l.disk_free),
      ('disk_reserve_bytes', l.disk_reserve), ('pushes_refused', l.pushes_refused::int),
-     ('unlogged_decisions', l.unlogged_decisions)) AS m (name, value)
+     ('unlogged_decisions', l.unlogged_decisions), ('damaged_places', (SELECT count(*) FROM qlog_damage()))) AS m (name, value)
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
-SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value
+SELECT CASE h.kind WHEN 'sync' THEN 'qlog_log_sync_seconds_' ELSE 'qlog_queue_wait_seconds_' END || m.name,
+       jsonb_strip_nulls(jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
+                                            'queue', h.queue, 'le', m.le)), m.value, 'latency'
+FROM qlog_stat_latency() AS h CROSS JOIN LATERAL (VALUES
+     ('bucket', replace(h.le_seconds::text, 'Infinity', '+Inf'), h.count::double precision), ('sum', NULL, h.sum_seconds),
+     ('count', NULL, CASE h.le_seconds WHEN 'Infinity' THEN h.count END)) AS m (name, le, value)
+WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
+UNION ALL
+SELECT 'qlog_trace_' || m.name, '{}', m.value, 'trace'
+FROM qlog_stat_traces() AS t CROSS JOIN LATERAL (VALUES
+     ('events_total', t.events::double precision), ('dropped_total', t.dropped), ('bytes', t.bytes)) AS m (name, value)
+WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
+UNION ALL
+SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value, 'worker'
 FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
      ('up', (w.pid IS NOT NULL)::int::double precision), ('failing', (w.last_error IS NOT NULL)::int),
      ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000),
      ('last_pass_timestamp_seconds', extract(epoch FROM w.last_pass_at))) AS m (name, value)
 WHERE m.value IS NOT NULL;
 COMMENT ON VIEW qlog_metrics IS
-'What the views qlog_stat_queues and qlog_stat_consumer_groups (of this database), qlog_stat_server, qlog_stat_log and qlog_stat_workers (of the server) tell, one figure a row, for any exporter. On a standby, during the start and out of service, qlog_server_up is 0 and only qlog_server_* and qlog_worker_* are shown. metric: qlog_server_*, qlog_queue_*, qlog_group_*, qlog_log_* or qlog_worker_*; those that end with _total only grow, until a restart or for ever, as the view says. labels: database and queue, consumer_group (empty = the default one), or role. value: messages, bytes, seconds, Unix times, or 1 and 0 for yes and no; what the view has no value for is left out. For members of pg_monitor. Cheap enough to be read every second.';
+'The statistics of the server and of this database''s queues, one figure a row, with names, labels and base units as Prometheus wants them.
+Names that end in _total are counters, _bucket, _sum and _count form histograms, and the others are gauges; a condition on subsystem skips the work for all other rows.
+The view answers in every state: while qlog does not serve, qlog_server_up is 0 and the figures that are unknown are left out.
+For members of pg_monitor.';
 
 -- What concerns the whole server is for monitoring roles.
 REVOKE ALL ON FUNCTION qlog_stat_server(), qlog_stat_log(), qlog_stat_memory(), qlog_stat_workers(), qlog_files(), qlog_stat_progress_reclaim() FROM PUBLIC;

@@ -50,7 +50,8 @@ typedef enum QcOptionType
 	OPTION(14, DEDUP_SINCE, "dedup_since", COUNT, 0, 0, INT64_MAX) \
 	OPTION(15, AUTO_SUBSCRIBE, "auto_subscribe", BOOL, 0, 0, 1) \
 	OPTION(16, NOTIFY, "notify", BOOL, 0, 0, 1) \
-	OPTION(17, REPLICATION, "replication", NAMED, QC_REPLICATION_AUTO, 0, QC_REPLICATION_NONE)
+	OPTION(17, REPLICATION, "replication", NAMED, QC_REPLICATION_AUTO, 0, QC_REPLICATION_NONE) \
+	OPTION(18, TRACE_EVERY, "trace_every", COUNT, 0, 0, 1000000000)
 
 typedef enum QcOption
 {

@@ -38,6 +38,7 @@ int			qlog_disk_high_pct = 85;
 int			qlog_disk_low_pct = 80;
 int			qlog_disk_reserve = 32;
 bool		qlog_drop_page_cache = false;
+int			qlog_history_interval = 60 * 1000;
 int			qlog_index_memory = 64 * MB_IN_KB;
 int			qlog_keep_old_files = 0;
 int			qlog_log_flush_interval = 100;
@@ -58,6 +59,8 @@ int			qlog_shards = 0;
 int			qlog_snapshot_interval = 300;
 int			qlog_sweep_naptime = 60;
 int			qlog_state_memory = 256 * MB_IN_KB;
+int			qlog_trace_max_size = 1024;
+int			qlog_trace_retention = 3 * 24 * 3600;
 int			qlog_sync_method = QLOG_SYNC_AUTO;
 int			qlog_wal_payload_limit = 8192;
 
@@ -143,6 +146,8 @@ static const IntSetting ints[] = {
 	&qlog_disk_low_pct, 1, 100, PGC_SIGHUP, 0},
 	{"qlog.disk_reserve", "Room kept on the disk for acknowledgements, checkpoints and recovery.",
 	&qlog_disk_reserve, 0, 1024 * 1024, PGC_SIGHUP, GUC_UNIT_MB},
+	{"qlog.history_interval", "Time between two samples of qlog_stat_history, which keeps 1440; 0 takes none.",
+	&qlog_history_interval, 0, 24 * 3600 * 1000, PGC_SIGHUP, GUC_UNIT_MS},
 	{"qlog.index_memory", "Shared memory for the positions of recent messages in the log files.",
 	&qlog_index_memory, 256, 1024 * 1024 * MB_IN_KB, PGC_POSTMASTER, GUC_UNIT_KB},
 	{"qlog.keep_old_files", "Log files of each queue that are kept though nothing in them is needed.",
@@ -183,6 +188,10 @@ static const IntSetting ints[] = {
 	&qlog_sweep_naptime, 1, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
 	{"qlog.state_memory", "Shared memory for queues, partitions, cursors and leases.",
 	&qlog_state_memory, 4 * MB_IN_KB, 1024 * 1024 * 32, PGC_POSTMASTER, GUC_UNIT_KB},
+	{"qlog.trace_max_size", "Disk space for message traces; the oldest are deleted to stay within it.",
+	&qlog_trace_max_size, 1, 1024 * 1024, PGC_SIGHUP, GUC_UNIT_MB},
+	{"qlog.trace_retention", "Time for which message traces are kept.",
+	&qlog_trace_retention, 1, 366 * 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
 	{"qlog.wal_payload_limit", "Larger transactions put only a reference to the log into the WAL.",
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };

@@ -32,6 +32,7 @@ extern int	qlog_disk_high_pct;
 extern int	qlog_disk_low_pct;
 extern int	qlog_disk_reserve;	/* MB */
 extern bool qlog_drop_page_cache;
+extern int	qlog_history_interval;	/* ms */
 extern int	qlog_index_memory;	/* kB */
 extern int	qlog_keep_old_files;
 extern int	qlog_log_flush_interval;	/* ms */
@@ -54,6 +55,8 @@ extern int	qlog_shards;		/* as configured; QcState has the actual number */
 extern int	qlog_snapshot_interval; /* s */
 extern int	qlog_sweep_naptime; /* s */
 extern int	qlog_state_memory;	/* kB */
+extern int	qlog_trace_max_size;	/* MB */
+extern int	qlog_trace_retention;	/* s */
 extern int	qlog_sync_method;	/* QlogSyncMethod */
 extern int	qlog_retention_naptime; /* ms */
 extern int	qlog_wal_payload_limit; /* bytes */

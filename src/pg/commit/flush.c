@@ -21,6 +21,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
 #include "pg/base/times.h"
 #include "pg/shared/open_files.h"
@@ -207,6 +208,8 @@ flush_write_and_sync(uint64 seq, QlogFlushWork *work)
 	}
 	work->us = qlog_monotonic() - start;
 	work->entries = synced - before;
+	if (work->syncs > 0)
+		qlog_latency_synced(work->us);
 	QLOG_STOP("after-sync");
 	qc_ring_publish(qlog_ring, synced);
 }

@@ -44,6 +44,7 @@ typedef struct QlogTarget
 	uint64		log;
 	int			level;			/* zstd, 0 = off */
 	int64		dedup_us;		/* window within which dedup ids count, 0 = they do not */
+	uint32		trace_every;	/* the queue's option */
 	uint64		side;			/* delay side queue to wait in; 0 = deliver now */
 	int64		due;			/* if delayed: microseconds since the Unix epoch */
 	int64		expires_at;		/* end of the time to live, on the same clock; 0 = none */

@@ -8,6 +8,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
 
 #include "core/format/record.h"
 
@@ -51,6 +52,7 @@ qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const QcGroup *gr
 	memcpy(letters->name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	letters->level = level >= 0 ? (int) level : qlog_compression_level;
 	letters->keep = queue->options.value[QC_OPT_DEAD_LETTERS] != 0;
+	letters->trace_every = (uint32) queue->options.value[QC_OPT_TRACE_EVERY];
 	letters->side = group->dead_partition;
 	letters->reason = (QcStr) {NULL, 0};
 	letters->n = 0;
@@ -226,4 +228,24 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 		bytes += letter_put_copy(letters, &letters->exhausted[i], &message, &ops[i]);
 	}
 	return QC_OK;
+}
+
+void
+qlog_letters_trace(const QlogLetters *letters, const QcOp *ops)
+{
+	for (uint32 i = 0; letters->trace_every != 0 && letters->keep && i < letters->n; i++)
+	{
+		const QlogExhausted *exhausted = &letters->exhausted[i];
+		QcTraceEvent event = {.kind = QC_TRACE_DEAD, .queue = letters->queue, .attempt = exhausted->loc.attempt,
+			.partition = exhausted->loc.partition, .position = exhausted->loc.position};
+		QcMessage	message;
+		QcReader	r;
+
+		event.partition_name = (QcStr) {(const uint8 *) exhausted->partition, exhausted->partition_len};
+		event.detail = qlog_dead_reason(exhausted->cause);
+		qc_reader_init(&r, ops[i].frames, ops[i].frames_len);
+		if (qc_frame_get(&r, &message, NULL) == QC_OK && !qc_trace_id_empty(message.id, QC_ID_SIZE) &&
+			qlog_trace_samples(letters->trace_every, message.id))
+			qlog_trace_message(event, &message);
+	}
 }

@@ -39,6 +39,7 @@ typedef struct QlogLetters
 	char		name[QLOG_NAME_MAX];
 	int			level;			/* zstd */
 	bool		keep;			/* option dead_letters; otherwise they are dropped */
+	uint32		trace_every;	/* the queue's option */
 	uint64		side;			/* 0 = the group has none yet */
 	QcStr		reason;			/* the consumer's reason; bytes is NULL without one */
 	uint32		n;
@@ -68,6 +69,9 @@ extern bool qlog_letters_still_due(const QlogLetters *letters);
  * letters->n is then 1.
  */
 extern QcStatus qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err);
+
+/* Trace the letters after these operations have been logged. No lock may be held. */
+extern void qlog_letters_trace(const QlogLetters *letters, const QcOp *ops);
 
 /*
  * Turn a message into its dead letter: drop its time to live, and add the partition's name and the

@@ -16,6 +16,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
 
 #include "core/state/acked.h"
 
@@ -373,6 +374,31 @@ qlog_lease_ranges(const QlogLease *lease, uint32 *nranges)
 	return ranges;
 }
 
+void
+qlog_lease_trace(const QlogLease *lease, QcTraceKind kind, int64 at, const QcStr *reason)
+{
+	bool		gives_back = kind == QC_TRACE_NACKED || kind == QC_TRACE_RELEASED;
+
+	if (qlog_trace_every(&lease->queue) == 0)
+		return;
+	for (const QlogLocation *loc = lease->locs, *end = loc + lease->nlocs; loc < end;)
+	{
+		QcTraceEvent event = {.kind = kind, .at = at, .queue = lease->queue.id, .lease = lease->id,
+			.partition = loc->partition, .position = loc->position};
+
+		for (; loc < end && loc->partition == event.partition && loc->position == event.position + event.count; loc++)
+			event.count++;
+
+		/* In an ordered partition, all later messages are given back too. */
+		if (gives_back &&
+			(lease->queue.options.value[QC_OPT_ORDERED] != 0 || event.partition != lease->queue.default_partition))
+			event.count = QC_NACK_REST;
+		if (reason != NULL)
+			event.detail = *reason;
+		qlog_trace_answer(event);
+	}
+}
+
 /* How many different ids are in a uuid[]? */
 static int64
 lease_count_ids(Datum message_ids)
@@ -449,6 +475,7 @@ lease_stage_ack(const QlogLease *lease, bool by_id, Datum message_ids)
 
 	Assert(lease->nlocs > 0);
 	qlog_stage_ack(lease->id, lease->group, ranges, nranges);
+	qlog_lease_trace(lease, QC_TRACE_ACKED, 0, NULL);
 	if (lease->nlocs < lease->taken)
 	{
 		QcReceipt	receipt = {.lease = lease->id, .queue = lease->queue.id,

@@ -12,6 +12,7 @@
 #include "pg/message/lease_ids.h"
 
 #include "core/delivery/lease.h"
+#include "core/format/trace.h"
 
 /* A private copy of a lease, palloc'ed in the caller's memory context. */
 typedef struct QlogLease
@@ -68,6 +69,12 @@ extern const uint8 *qlog_lease_select(QlogLease *lease, bool by_id, Datum messag
 
 /* Return the messages as at most lease->nlocs palloc'ed ranges, for use in effects. */
 extern QcAckItem *qlog_lease_ranges(const QlogLease *lease, uint32 *nranges);
+
+/*
+ * Trace an answer to the selected messages, if their queue is traced. `at` is its time, or 0 for
+ * now, and `reason` may be NULL.
+ */
+extern void qlog_lease_trace(const QlogLease *lease, QcTraceKind kind, int64 at, const QcStr *reason);
 
 /*
  * Stage an ack of the lease, or of the messages with these ids, and return their number. If the

@@ -18,6 +18,7 @@
 #include "pg/commit/dedup.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
 
 #define CHANNEL_PREFIX "qlog."
 #define DEDUP_ID_MAX 1024
@@ -126,6 +127,19 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 		qlog_push_notify(queue, queue_name);
 }
 
+/* Trace a push that returns `id`. A duplicate goes into the trace of the first message. */
+static inline void
+message_trace_push(const QlogTarget *target, QcTraceKind kind, const QcMessage *message, const uint8 *id)
+{
+	QcMessage	named;
+
+	if (!qlog_trace_samples(target->trace_every, id))
+		return;
+	named = *message;
+	memcpy(named.id, id, QC_ID_SIZE);
+	qlog_trace_message((QcTraceEvent) {.kind = kind, .queue = target->queue}, &named);
+}
+
 /*
  * Stage a message unless its dedup id is known. `id` receives the id of the first message with
  * that dedup id. With `strict`, a duplicate is an error.
@@ -141,9 +155,12 @@ message_stage_once(const QlogTarget *target, const QcMessage *message, bool stri
 	{
 		qlog_stage_dedup(target, message, hash, strict);
 		memcpy(id, message->id, QLOG_UUID_SIZE);
+		message_trace_push(target, QC_TRACE_PUSHED, message, id);
 	}
 	else if (strict)
 		qlog_dedup_refuse(message);
+	else
+		message_trace_push(target, QC_TRACE_DEDUPLICATED, message, id);
 }
 
 void
@@ -180,4 +197,5 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 	}
 	qlog_stage_message(target, &message);
 	memcpy(id, message.id, QLOG_UUID_SIZE);
+	message_trace_push(target, QC_TRACE_PUSHED, &message, id);
 }

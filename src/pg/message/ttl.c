@@ -8,6 +8,7 @@
 
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
+#include "pg/trace/capture.h"
 
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
@@ -27,7 +28,7 @@ typedef struct TtlLiving
 /* The place of a sweep, and room for one slice. */
 typedef struct TtlSweep
 {
-	uint64		queue;
+	const QlogQueue *queue;
 	uint64		partition;		/* 0 = any */
 	QcRun		runs[SLICE_MAX];
 	QlogLocation locs[SLICE_MAX];
@@ -50,6 +51,8 @@ qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 		ttl->living[ttl->nliving++] = (TtlLiving) {loc->partition, loc->position, message->expires_at};
 		return false;
 	}
+	if (qlog_trace_samples(qlog_trace_every(ttl->queue), message->id))
+		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_TTL_EXPIRED, .queue = ttl->queue->id}, message);
 	last = ttl->nexpired == 0 ? NULL : &ttl->expired[ttl->nexpired - 1];
 	if (last != NULL && last->partition == loc->partition && last->first + last->count == loc->position)
 		last->count++;
@@ -167,7 +170,7 @@ ttl_locate_next(TtlSweep *sweep, QlogTtl *ttl)
 
 	qc_assert_exclusive(qlog_state);
 	ttl->seq = qlog_state->seq;
-	request.queue = qc_queue_by_id(qlog_state, sweep->queue);
+	request.queue = qc_queue_by_id(qlog_state, sweep->queue->id);
 	if (request.queue == NULL || request.queue->state == QC_QUEUE_DEAD || request.queue->damaged)
 		return 0;
 	request.group = qc_group_by_id(qlog_state, request.queue, ttl->group);
@@ -193,7 +196,7 @@ ttl_locate_next(TtlSweep *sweep, QlogTtl *ttl)
 static bool
 ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
 {
-	QlogTtl		ttl = {.group = group, .max = max};
+	QlogTtl		ttl = {.queue = sweep->queue, .group = group, .max = max};
 	uint32		n;
 	bool		expired;
 
@@ -222,7 +225,7 @@ ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
  * would need a flight for each message that the sweep had passed.
  */
 void
-qlog_ttl_sweep(uint64 queue, uint64 group, uint64 partition)
+qlog_ttl_sweep(const QlogQueue *queue, uint64 group, uint64 partition)
 {
 	TtlSweep   *sweep = palloc(sizeof(TtlSweep));
 	uint32		max = SLICE_FIRST;

@@ -14,6 +14,7 @@
 #define QLOG_MESSAGE_TTL_H
 
 #include "pg/base/times.h"
+#include "pg/commit/stage.h"
 #include "pg/message/fetch.h"
 
 /*
@@ -22,6 +23,7 @@
  */
 typedef struct QlogTtl
 {
+	const QlogQueue *queue;
 	uint64		lease;			/* 0 = the messages were only looked at */
 	uint64		group;
 	uint32		max;			/* messages in the delivery */
@@ -52,6 +54,6 @@ extern void qlog_ttl_finish(QlogTtl *ttl);
  * End the expired messages that the group would pop next, up to the first unexpired one. Partition
  * 0 means any. No lock may be held.
  */
-extern void qlog_ttl_sweep(uint64 queue, uint64 group, uint64 partition);
+extern void qlog_ttl_sweep(const QlogQueue *queue, uint64 group, uint64 partition);
 
 #endif							/* QLOG_MESSAGE_TTL_H */

@@ -18,6 +18,7 @@
 #include "pg/commit/rmgr.h"
 #include "pg/commit/xact.h"
 #include "pg/module/startup.h"
+#include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 #include "pg/worker/worker.h"
 
@@ -37,8 +38,10 @@ _PG_init(void)
 		return;
 	qlog_shmem_init();
 	qlog_rmgr_init();
+	qlog_trace_init_commit();
 	qlog_xact_init();
 	qlog_replication_init();
+	qlog_trace_init_rollback();
 	qlog_hooks_init();
 	qlog_drop_owned_init();
 

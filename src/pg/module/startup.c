@@ -12,11 +12,14 @@
 #include "pg/commit/guard.h"
 #include "pg/commit/stash.h"
 #include "pg/shared/backup.h"
+#include "pg/shared/history.h"
 #include "pg/shared/in_use.h"
 #include "pg/shared/invalidation.h"
+#include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/syncfs.h"
+#include "pg/trace/buffer.h"
 #include "pg/worker/duty.h"
 
 /* A piece of shared memory that one file owns. */
@@ -29,6 +32,9 @@ typedef struct SharedPiece
 
 static const SharedPiece pieces[] = {
 	{"qlog followers", qlog_leader_size, qlog_leader_init},
+	{"qlog history", qlog_history_size, qlog_history_init},
+	{"qlog latencies", qlog_latency_size, qlog_latency_init},
+	{"qlog traces", qlog_trace_buffer_size, qlog_trace_buffer_init},
 	{"qlog removed files", qlog_inval_size, qlog_inval_init},
 	{"qlog partitions pushed to", qlog_in_use_size, qlog_in_use_init},
 	{"qlog tickets", qlog_carry_size, qlog_carry_init},

@@ -202,5 +202,6 @@ queue_reject(PG_FUNCTION_ARGS)
 		CHECK_FOR_INTERRUPTS();
 		ack_stage_reject(&reject, &lease->locs[i]);
 	}
+	qlog_lease_trace(lease, QC_TRACE_REJECTED, 0, &reject.reason);
 	PG_RETURN_INT64(lease->nlocs);
 }

@@ -22,6 +22,7 @@
 #include "pg/shared/gate.h"
 #include "pg/message/search.h"
 #include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
 
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
@@ -43,6 +44,7 @@ PG_FUNCTION_INFO_V1(queue_cancel_delayed);
 typedef struct CancelItem
 {
 	QcCancel	effect;
+	bool		traced;
 	uint64		dedup_partition;	/* scope of its dedup id, or 0 without one */
 	uint8		hash[QC_HASH_SIZE];
 	uint8		id[QC_ID_SIZE];
@@ -69,11 +71,14 @@ cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessa
 	Assert(cancel->n <= lengthof(cancel->items));
 	item->effect = (QcCancel) {.side = loc->partition, .position = loc->position};
 	item->dedup_partition = 0;
-	if (message == NULL || message->dedup_len == 0)
+	item->traced = message != NULL && qlog_trace_samples(qlog_trace_every(&cancel->queue), message->id);
+	if (message == NULL)
+		return;
+	memcpy(item->id, message->id, QC_ID_SIZE);
+	if (message->dedup_len == 0)
 		return;
 	item->dedup_partition = target;
 	qc_frame_hash(message, item->hash);
-	memcpy(item->id, message->id, QC_ID_SIZE);
 }
 
 /*
@@ -139,6 +144,15 @@ cancel_forget_dedup(const Cancel *cancel, const CancelItem *item)
 	qlog_unlock_state();
 }
 
+static void
+cancel_trace(const Cancel *cancel, const CancelItem *item)
+{
+	QcMessage	message = {0};
+
+	memcpy(message.id, item->id, QC_ID_SIZE);
+	qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_CANCELLED, .queue = cancel->queue.id}, &message);
+}
+
 /*
  * Log the entry and return how many messages it cancelled. At most one may lie in an ordinary
  * partition, where it needs a range. The entry is dependent, because a message may be free only
@@ -167,6 +181,8 @@ cancel_submit(Cancel *cancel)
 	cancel->seq = Max(cancel->seq, small.plan.seq);
 	for (n = 0; n < cancel->n; n++)
 	{
+		if (cancel->items[n].traced)
+			cancel_trace(cancel, &cancel->items[n]);
 		if (cancel->items[n].dedup_partition != 0)
 			cancel_forget_dedup(cancel, &cancel->items[n]);
 	}

@@ -30,6 +30,7 @@
 #include "pg/message/lease.h"
 #include "pg/message/message.h"
 #include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
 
 #include "core/delivery/side_queue.h"
 
@@ -526,6 +527,8 @@ dead_redrive_letter(const Removal *removal, const Letter *letter)
 		message.dedup_len = 0;
 		qlog_stage_message(&target, &message);
 	}
+	if (qlog_trace_samples(target.trace_every, message.id))
+		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_REDRIVEN, .queue = target.queue}, &message);
 	return true;
 }
 

@@ -26,6 +26,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
 
 /* Arguments. */
 enum
@@ -321,6 +322,7 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 	if (qlog_append_end(plan) == 0)
 		return false;
 	qlog_write(plan->seq);
+	qlog_letters_trace(answer->letters, ops + 1);
 	return true;
 }
 
@@ -364,6 +366,7 @@ nack_try(FunctionCallInfo fcinfo, Answer *answer)
 {
 	bool		by_id = qlog_ids_given(fcinfo, ARG_MESSAGE_IDS);
 	QlogLease	lease;
+	int64		at;
 
 	answer->lease = answer->nack.lease = qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID));
 	if (!qlog_lease_look(answer->lease, false, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS), &lease))
@@ -375,11 +378,15 @@ nack_try(FunctionCallInfo fcinfo, Answer *answer)
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	nack_check_staged_answers(answer, &lease);
 
+	/* In a trace, the answer must come before the next delivery and before the dead letter. */
+	at = qlog_trace_every(&lease.queue) == 0 ? 0 : qlog_trace_now(QC_TRACE_NACKED);
+
 	/* A spared failure cannot exhaust a message. */
-	if (answer->nack.spared == 0 && nack_with_letters(answer, &lease))
-		return answer->nflights;
-	return nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode) ?
-		answer->nflights : 0;
+	if (!(answer->nack.spared == 0 && nack_with_letters(answer, &lease)) &&
+		!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode))
+		return 0;
+	qlog_lease_trace(&lease, answer->nack.spared ? QC_TRACE_RELEASED : QC_TRACE_NACKED, at, &answer->nack.reason);
+	return answer->nflights;
 }
 
 /* Repeat nack_try() until no other transaction is committing an answer to the lease. */

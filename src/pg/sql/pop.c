@@ -25,7 +25,9 @@
 #include "pg/message/pop_take.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/latency.h"
 #include "pg/shared/wait.h"
+#include "pg/trace/capture.h"
 
 /* Arguments. */
 enum
@@ -183,6 +185,18 @@ pop_wait_and_take(PopCall *call)
 	return taken;
 }
 
+/* Trace the delivery of a sampled message. */
+static void
+pop_trace(const Pop *pop, const QlogLocation *loc, const PopName *name, const QcMessage *message)
+{
+	QcTraceEvent event = {.kind = QC_TRACE_DELIVERED, .queue = pop->queue->id, .lease = pop->lease,
+		.partition = loc->partition, .position = loc->position, .attempt = loc->attempt};
+
+	event.group_name = (QcStr) {(const uint8 *) pop->group.text, pop->group.len};
+	event.partition_name = (QcStr) {(const uint8 *) name->text, name->len};
+	qlog_trace_message(event, message);
+}
+
 /*
  * Read and emit the leased messages. The emitted ones stay in pop->locs, with their ids in `ids`.
  * Unreadable ones are noted in `unread` and expired ones in `ttl`. A temporary read error is
@@ -200,6 +214,7 @@ pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unre
 											  ALLOCSET_DEFAULT_SIZES);
 	Datum		values[COLUMN_COUNT];
 	bool		nulls[COLUMN_COUNT] = {false};
+	QlogHistogram waits = {0};
 	uint32		n = 0;
 
 	if (rsinfo->setDesc->natts > COLUMN_QUEUE)
@@ -237,8 +252,13 @@ pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unre
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(row);
 		pop->locs[n++] = loc;
+		if (loc.attempt == 1)
+			qlog_histogram_add(&waits, pop->created_at - created_at);
+		if (qlog_trace_samples(qlog_trace_every(pop->queue), message.id))
+			pop_trace(pop, &loc, name, &message);
 	}
 	MemoryContextDelete(row);
+	qlog_latency_delivered(pop->queue->id, &waits);
 	pop->nlocs = n;
 }
 
@@ -251,10 +271,12 @@ pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
 {
 	uint8	   *ids = palloc(pop->nlocs * QC_ID_SIZE);
 	QlogUnreadable unread = {0};
-	QlogTtl		ttl = {.lease = pop->lease, .group = pop->group_id, .max = pop->nlocs};
+	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .max = pop->nlocs};
 
 	pop_put_rows(fcinfo, pop, ids, &unread, &ttl);
 	qlog_ttl_finish(&ttl);
+	if (qlog_trace_every(pop->queue) != 0)
+		qlog_trace_popped(pop->lease);
 	if (unread.n > 0)
 	{
 		qlog_unreadable_give_back(&unread, pop->queue, pop->lease);
@@ -286,7 +308,7 @@ pop_deliver(FunctionCallInfo fcinfo, PopCall *call)
 		pop_return_rows(fcinfo, pop);
 		if (pop->nlocs > 0)
 			return true;
-		qlog_ttl_sweep(pop->queue->id, pop->group_id, pop->by_partition ? pop->runs[0].partition : 0);
+		qlog_ttl_sweep(pop->queue, pop->group_id, pop->by_partition ? pop->runs[0].partition : 0);
 		call->wait_us = deadline - qlog_monotonic();
 		call->wait_us = Max(call->wait_us, 0);
 		pop->may_wait = false;
@@ -297,12 +319,13 @@ pop_deliver(FunctionCallInfo fcinfo, PopCall *call)
 static void
 pop_ack_at_commit(const Pop *pop)
 {
-	QlogLease	lease = {.nlocs = pop->nlocs, .locs = pop->locs};
+	QlogLease	lease = {.id = pop->lease, .queue = *pop->queue, .nlocs = pop->nlocs, .locs = pop->locs};
 	QcAckItem  *ranges;
 	uint32		nranges;
 
 	ranges = qlog_lease_ranges(&lease, &nranges);
 	qlog_stage_ack(pop->lease, pop->group_id, ranges, nranges);
+	qlog_lease_trace(&lease, QC_TRACE_ACKED, 0, NULL);
 }
 
 /*

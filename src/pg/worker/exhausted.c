@@ -207,7 +207,10 @@ exhausted_log_batch(QlogLetters *letters, QcError *err)
 	if (still_exhausted(letters))
 		qlog_append_sequence(plan);
 	if (qlog_append_end(plan) != 0)
+	{
 		QLOG_STOP("dying-after-log");
+		qlog_letters_trace(letters, ops);
+	}
 	return status;
 }
 

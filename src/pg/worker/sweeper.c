@@ -33,6 +33,7 @@
 #include "pg/catalog/alter.h"
 #include "pg/catalog/list.h"
 #include "pg/commit/append.h"
+#include "pg/worker/monitor.h"
 #include "pg/worker/worker.h"
 
 #define MISSING_MAX 1024		/* per scan; more are found by the next ones */
@@ -399,8 +400,8 @@ sweeper_has_queues(void)
 }
 
 /* Run a pass if qlog.sweep_naptime is over and any queue exists. */
-int64
-qlog_sweeper_step(QlogWorker *row)
+static int64
+sweeper_pass_if_due(QlogWorker *row)
 {
 	static int64 last = 0;
 	int64		left;
@@ -414,8 +415,17 @@ qlog_sweeper_step(QlogWorker *row)
 	{
 		qlog_worker_state(row, "scan");
 		sweeper_run_pass(row);
+		qlog_monitor_sweep();
 		qlog_worker_state(row, "idle");
 	}
 	last = qlog_monotonic();
 	return qlog_duty_left(last + (int64) qlog_sweep_naptime * USECS_PER_SEC);
+}
+
+int64
+qlog_sweeper_step(QlogWorker *row)
+{
+	int64		again = sweeper_pass_if_due(row);
+
+	return qlog_sooner(again, qlog_monitor_step(row));
 }

@@ -17,6 +17,7 @@
 
 #include "pg/commit/append.h"
 #include "pg/base/times.h"
+#include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 
 #include "core/delivery/delay.h"
@@ -34,6 +35,7 @@
 typedef struct Expired
 {
 	uint64		ids[EXPIRED_MAX];
+	bool		traced[EXPIRED_MAX];	/* the lease is released, and its queue is traced */
 	uint32		n;
 	uint32		from;			/* the first one of the next entry */
 	uint32		to;				/* ... and the one behind its last */
@@ -62,8 +64,10 @@ timer_encode_releases(Expired *expired, QcSmallPlan *small)
 			.reason = QC_RELEASE_EXPIRED};
 		QcLease    *lease = qc_lease_by_id(qlog_state, expired->ids[i]);
 
+		expired->traced[i] = false;
 		if (lease == NULL || lease->owner != 0 || lease->pin_seq != 0 || lease->deadline > now)
 			continue;
+		expired->traced[i] = QC_AT(qlog_state, QcQueue, lease->queue)->options.value[QC_OPT_TRACE_EVERY] != 0;
 		release.messages = lease->nflights;
 		release.batch = lease->nflights > 1;
 		messages += lease->nflights;
@@ -73,6 +77,17 @@ timer_encode_releases(Expired *expired, QcSmallPlan *small)
 	if (n > 0)
 		qc_plan_small_done(small, &w, n);
 	return n > 0;
+}
+
+/* Trace the releases of the entry that was logged at this time. No lock is held. */
+static void
+timer_trace_releases(const Expired *expired, int64 at)
+{
+	for (uint32 i = expired->from; i < expired->to; i++)
+	{
+		if (expired->traced[i])
+			qlog_trace_answer((QcTraceEvent) {.kind = QC_TRACE_LEASE_EXPIRED, .at = at, .lease = expired->ids[i]});
+	}
 }
 
 /*
@@ -101,7 +116,8 @@ timer_release_expired(QlogWorker *worker, Expired *expired)
 		}
 		if (timer_encode_releases(expired, &small))
 			qlog_append_sequence(&small.plan);
-		(void) qlog_append_end(&small.plan);
+		if (qlog_append_end(&small.plan) != 0)
+			timer_trace_releases(expired, small.plan.created_at);
 	}
 	qlog_worker_error(worker, NULL, NULL);
 }

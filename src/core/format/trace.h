@@ -1,0 +1,136 @@
+/*
+ * trace.h
+ *		The events of message traces, and the blocks in which they are stored (doc/format.md).
+ *
+ * An event about a message names it by its id. An answer names a lease and a range of positions
+ * instead, because the process that records it has not read the messages. The reader matches each
+ * answer with its deliveries.
+ *
+ * A block is a header, a Bloom filter and the compressed events. The header and the filter let a
+ * search skip the block without reading the events.
+ */
+#ifndef QC_FORMAT_TRACE_H
+#define QC_FORMAT_TRACE_H
+
+#include "core/format/effect.h"
+#include "core/format/frame.h"
+
+#define QC_TRACE_EVENT_MAX	2048	/* bytes of an encoded event */
+#define QC_TRACE_RAW_MAX	65536	/* bytes of the events in one block */
+#define QC_TRACE_FILTER_MAX	4096
+#define QC_TRACE_HEADER_SIZE 48
+#define QC_TRACE_BLOCK_MAX	(QC_TRACE_HEADER_SIZE + QC_TRACE_FILTER_MAX + QC_TRACE_RAW_MAX)
+#define QC_SPAN_ID_SIZE		8
+
+/* KIND(NAME, "name in SQL"). The place in this list is stored, so a new kind goes to its end. */
+#define QC_TRACE_KIND_LIST(KIND) \
+	KIND(ACKED, "acked") \
+	KIND(REJECTED, "rejected") \
+	KIND(NACKED, "nacked") \
+	KIND(RELEASED, "released") \
+	KIND(ROLLED_BACK, "rolled back") \
+	KIND(LEASE_EXPIRED, "lease expired") \
+	KIND(PUSHED, "pushed") \
+	KIND(DEDUPLICATED, "deduplicated") \
+	KIND(DELIVERED, "delivered") \
+	KIND(DEAD, "dead") \
+	KIND(REDRIVEN, "redriven") \
+	KIND(CANCELLED, "cancelled") \
+	KIND(TTL_EXPIRED, "ttl expired") \
+	KIND(NOTE, "note")
+
+typedef enum QcTraceKind
+{
+#define QC_TRACE_KIND_ENUM(NAME, name) QC_TRACE_##NAME,
+	QC_TRACE_KIND_LIST(QC_TRACE_KIND_ENUM)
+#undef QC_TRACE_KIND_ENUM
+	QC_TRACE_KINDS
+} QcTraceKind;
+
+/* A W3C trace context. All zeros mean that there is none, as in the standard. */
+typedef struct QcTraceContext
+{
+	uint8_t		trace_id[QC_ID_SIZE];
+	uint8_t		span_id[QC_SPAN_ID_SIZE];
+} QcTraceContext;
+
+/* One event. The strings are borrowed, and a field that does not apply is zero or empty. */
+typedef struct QcTraceEvent
+{
+	QcTraceKind kind;
+	int64_t		at;				/* microseconds since the Unix epoch */
+	uint64_t	queue;
+	uint64_t	lease;
+	uint64_t	partition;		/* in an answer, 0 stands for the whole lease */
+	uint64_t	position;		/* in an answer, the first one */
+	uint32_t	count;			/* of an answer's positions */
+	uint32_t	attempt;
+	uint32_t	role;			/* 0 = a background process */
+	uint32_t	pid;
+	uint8_t		message_id[QC_ID_SIZE];
+	QcTraceContext context;
+	QcStr		group_name;
+	QcStr		partition_name;
+	QcStr		application;
+	QcStr		client;
+	QcStr		detail;
+} QcTraceEvent;
+
+/* The header of a block. */
+typedef struct QcTraceBlock
+{
+	uint32_t	filter_len;
+	uint32_t	body_len;		/* equal to raw_len if the events are not compressed */
+	uint32_t	raw_len;
+	int64_t		oldest;			/* the times of its events */
+	int64_t		newest;
+	uint64_t	checksum;		/* of the body */
+} QcTraceBlock;
+
+static inline bool
+qc_trace_is_answer(QcTraceKind kind)
+{
+	return kind <= QC_TRACE_LEASE_EXPIRED;
+}
+
+extern const char *qc_trace_kind_name(QcTraceKind kind);
+
+/* Are all bytes of an id zero? */
+extern bool qc_trace_id_empty(const uint8_t *id, size_t len);
+
+/* Decode 2 * len lowercase hex digits. Returns false at any other character. */
+extern bool qc_trace_hex(const uint8_t *digits, uint8_t *bytes, size_t len);
+
+/*
+ * Return the context in the top-level member "traceparent" of JSON headers, or an empty one if the
+ * member is missing or malformed. Escapes in its name and value are not resolved.
+ */
+extern QcTraceContext qc_trace_context(const uint8_t *headers, size_t len);
+
+/* Encode an event, or decode the next one. Decoding returns false unless a whole event follows. */
+extern void qc_trace_put(QcWriter *w, const QcTraceEvent *event);
+extern bool qc_trace_get(QcReader *r, QcTraceEvent *event);
+
+/* Return the filter key of a message id or trace id, or of a queue id or lease id. */
+extern uint64_t qc_trace_key(const uint8_t id[QC_ID_SIZE]);
+extern uint64_t qc_trace_number_key(uint64_t number);
+
+/* May the block hold an event with this key? Only answers are found by their lease. */
+extern bool qc_trace_filter_has(const uint8_t *filter, uint32_t len, uint64_t key);
+
+/*
+ * Make a block of the whole events at the start of `raw`, and return its size. There must be at
+ * least one. *len is at most QC_TRACE_RAW_MAX, and is lowered to the bytes taken.
+ */
+extern size_t qc_trace_block_put(uint8_t out[QC_TRACE_BLOCK_MAX], const uint8_t *raw, size_t *len,
+								 uint32_t *nevents);
+
+/* Decode a header. Returns QC_END if it is all zeros, QC_VERSION or QC_DAMAGED if it is wrong. */
+extern QcStatus qc_trace_block_get(const uint8_t header[QC_TRACE_HEADER_SIZE], QcTraceBlock *block,
+								   QcError *err);
+
+/* Check a block's body, and unpack its block->raw_len bytes of events. */
+extern QcStatus qc_trace_block_unpack(const QcTraceBlock *block, const uint8_t *body, uint8_t *raw,
+									  QcError *err);
+
+#endif							/* QC_FORMAT_TRACE_H */

@@ -1,0 +1,77 @@
+/*
+ * history.c
+ *		The ring of recent statistics in shared memory (history.h).
+ */
+#include "pg/shared/history.h"
+
+#include "storage/lwlock.h"
+
+/* Sample n lies at n modulo the length. The unused rows of a sample are never touched. */
+typedef struct History
+{
+	LWLock		lock;
+	uint64		count;
+	QlogSample	samples[QLOG_HISTORY_SAMPLES];
+} History;
+
+static History *history;
+
+Size
+qlog_history_size(void)
+{
+	return sizeof(History);
+}
+
+void
+qlog_history_init(void *block, bool fresh)
+{
+	history = block;
+	if (fresh)
+	{
+		LWLockInitialize(&history->lock, LWLockNewTrancheId());
+		history->count = 0;
+	}
+	LWLockRegisterTranche(history->lock.tranche, "QlogHistory");
+}
+
+static void
+history_copy(QlogSample *to, const QlogSample *from)
+{
+	Assert(LWLockHeldByMe(&history->lock));
+	memcpy(to, from, offsetof(QlogSample, queues) + qlog_sample_nqueues(from) * sizeof(QlogQueueSample));
+}
+
+uint64
+qlog_history_count(void)
+{
+	uint64		count;
+
+	LWLockAcquire(&history->lock, LW_SHARED);
+	count = history->count;
+	LWLockRelease(&history->lock);
+	return count;
+}
+
+void
+qlog_history_add(const QlogSample *sample)
+{
+	LWLockAcquire(&history->lock, LW_EXCLUSIVE);
+	history_copy(&history->samples[history->count++ % QLOG_HISTORY_SAMPLES], sample);
+	LWLockRelease(&history->lock);
+}
+
+bool
+qlog_history_next(uint64 *next, uint64 end, QlogSample *sample)
+{
+	bool		found;
+
+	LWLockAcquire(&history->lock, LW_SHARED);
+	Assert(end <= history->count);
+	if (*next + QLOG_HISTORY_SAMPLES < history->count)
+		*next = history->count - QLOG_HISTORY_SAMPLES;
+	found = *next < end;
+	if (found)
+		history_copy(sample, &history->samples[(*next)++ % QLOG_HISTORY_SAMPLES]);
+	LWLockRelease(&history->lock);
+	return found;
+}

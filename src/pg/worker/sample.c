@@ -1,0 +1,250 @@
+/*
+ * sample.c
+ *		Taking the samples of the history.
+ *
+ * A sample is the difference between two readings of the counters. The previous reading is private
+ * to this process, so a process that takes over the duty begins with a reading and no sample.
+ * The state lock is taken in shared mode, for a slice of the queues at a time.
+ */
+#include "pg/worker/sample.h"
+
+#include "utils/memutils.h"
+
+#include "pg/base/settings.h"
+#include "pg/base/times.h"
+#include "pg/message/fetch.h"
+#include "pg/shared/disk.h"
+#include "pg/shared/history.h"
+#include "pg/shared/latency.h"
+#include "pg/worker/duty.h"
+
+#include "core/base/search.h"
+#include "core/delivery/group.h"
+#include "core/delivery/view.h"
+#include "core/delivery/volume.h"
+#include "core/state/walk.h"
+
+#define SLICE 64				/* queues and groups for each hold of the lock */
+
+/* The totals of a queue. */
+typedef struct QueueReading
+{
+	uint64		id;
+	uint64		traffic[QLOG_TRAFFIC_COUNT];
+	uint64		depth;
+	uint64		dead;
+	QlogHistogram *waits;		/* NULL if the queue has none */
+} QueueReading;
+
+/* All totals at one moment. */
+typedef struct Reading
+{
+	MemoryContext context;		/* owns `queues`; NULL before the first reading */
+	int64		monotonic;
+	uint64		samples;		/* in the history after this reading */
+	QcCounters	counters;
+	uint64		memory_used;
+	QlogHistogram syncs;
+	QueueReading *queues;		/* by id */
+	Size		nqueues;
+} Reading;
+
+static Reading previous;
+
+/* Read one slice of the queues after *after, and return false at their end. */
+static bool
+sample_read_slice(Reading *reading, uint64 *after)
+{
+	const QcQueue *queue;
+
+	qlog_lock_state_shared();
+	for (uint32 cost = 0; (queue = qc_queue_after(qlog_state, *after)) != NULL && cost < SLICE;)
+	{
+		QueueReading totals = {.id = queue->id, .dead = queue->dead,
+		.traffic = {queue->pushed, queue->popped, queue->acked, queue->nacked, queue->expired}};
+
+		*after = queue->id;
+		cost += 1 + queue->ngroups;
+		if (queue->state != QC_QUEUE_LIVE && queue->state != QC_QUEUE_DROPPING)
+			continue;
+		totals.depth = qc_view_depth(qlog_state, queue);
+		reading->queues[reading->nqueues++] = totals;
+	}
+	qlog_unlock_state();
+	return queue != NULL;
+}
+
+/* Read all totals into a new memory context. */
+static void
+sample_read(Reading *reading)
+{
+	Size		room = SLICE;
+	uint64		after = 0;
+	uint64		limit;
+	QlogHistogram waits;
+
+	reading->context = AllocSetContextCreate(TopMemoryContext, "qlog sample", ALLOCSET_DEFAULT_SIZES);
+	reading->monotonic = qlog_monotonic();
+	qlog_lock_state_shared();
+	reading->counters = qlog_state->counters;
+	qc_mem_usage(&qlog_state->mem, QC_BUDGET_STATE, &reading->memory_used, &limit);
+	qlog_unlock_state();
+	qlog_latency_of_syncs(true, &reading->syncs);
+	reading->queues = MemoryContextAlloc(reading->context, room * sizeof(QueueReading));
+	reading->nqueues = 0;
+	while (sample_read_slice(reading, &after))
+	{
+		if (reading->nqueues + SLICE > room)
+		{
+			room *= 2;
+			reading->queues = repalloc_huge(reading->queues, room * sizeof(QueueReading));
+		}
+		qlog_yield_state();
+	}
+	for (QueueReading *queue = reading->queues; queue < reading->queues + reading->nqueues; queue++)
+	{
+		if (qlog_latency_of_queue(queue->id, true, &waits))
+			queue->waits = memcpy(MemoryContextAlloc(reading->context, sizeof(waits)), &waits, sizeof(waits));
+	}
+}
+
+/* How much does this row deserve a place in the sample? An idle, empty queue weighs nothing. */
+static int64
+sample_weight(const QlogQueueSample *row)
+{
+	int64		weight = row->depth + row->dead;
+
+	for (int i = 0; i < QLOG_TRAFFIC_COUNT; i++)
+		weight += row->traffic[i];
+	return weight;
+}
+
+/* Subtract a queue's previous reading. A queue without one was created during the period. */
+static QlogQueueSample
+sample_difference(const QueueReading *now)
+{
+	static const QueueReading nothing;
+	const QueueReading *before = bsearch(now, previous.queues, previous.nqueues, sizeof(*now), qc_compare_u64);
+	QlogQueueSample row = {.id = now->id, .depth = now->depth, .dead = now->dead, .oldest_age = -1};
+
+	if (before == NULL)
+		before = &nothing;
+	for (int i = 0; i < QLOG_TRAFFIC_COUNT; i++)
+		row.traffic[i] = now->traffic[i] - Min(before->traffic[i], now->traffic[i]);
+	row.wait_p50 = now->waits == NULL ? -1 : qlog_histogram_quantile(now->waits, before->waits, 0.5);
+	row.wait_p99 = now->waits == NULL ? -1 : qlog_histogram_quantile(now->waits, before->waits, 0.99);
+	return row;
+}
+
+/* Insert a row into the sample's list, which is ordered by weight. The lightest row falls off. */
+static void
+sample_rank(QlogSample *sample, QlogQueueSample row)
+{
+	int64		weight = sample_weight(&row);
+	uint32		at = qlog_sample_nqueues(sample);
+
+	if (weight == 0)
+		return;
+	sample->active_queues++;
+	while (at > 0 && sample_weight(&sample->queues[at - 1]) < weight)
+		at--;
+	if (at == QLOG_HISTORY_QUEUES)
+		return;
+	memmove(&sample->queues[at + 1], &sample->queues[at], (qlog_sample_nqueues(sample) - 1 - at) * sizeof(row));
+	sample->queues[at] = row;
+}
+
+/* Return the live group with the largest lag, or NULL. The caller holds the state lock. */
+static const QcGroup *
+sample_slowest_group(const QcQueue *queue)
+{
+	const QcGroup *slowest = NULL;
+
+	qc_assert_locked(qlog_state);
+	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(qlog_state, QcGroup, group->next))
+	{
+		if (group->state == QC_GROUP_LIVE && (slowest == NULL || qc_group_lag(group) > qc_group_lag(slowest)))
+			slowest = group;
+	}
+	return slowest;
+}
+
+/* Add the bytes and the age of the backlog. The age is read from the log, without the lock. */
+static void
+sample_backlog(QlogQueueSample *row, int64 now)
+{
+	const QcQueue *queue;
+	QcView		oldest[3];
+	QlogLocation locs[3];
+	uint32		n = 0;
+	int64		pushed_at;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, row->id);
+	if (queue != NULL && queue->state == QC_QUEUE_LIVE && !queue->damaged)
+	{
+		const QcGroup *group = sample_slowest_group(queue);
+
+		row->live_bytes = qc_volume_queue(qlog_state, queue);
+		n = group == NULL ? 0 : qc_view_oldest(qlog_state, group, oldest);
+	}
+	for (uint32 i = 0; i < n; i++)
+		qlog_locate(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint, &locs[i]);
+	qlog_unlock_state();
+	for (uint32 i = 0; i < n; i++)
+	{
+		if (!qlog_fetch_time(&locs[i], &pushed_at))
+			continue;
+		pushed_at = qlog_told(pushed_at);
+		row->oldest_age = Max(row->oldest_age, Max(now - pushed_at, 0));
+	}
+}
+
+/* Add the period between the previous reading and this one to the history. */
+static void
+sample_publish(const Reading *now)
+{
+	QlogSample	sample = {.at = qlog_now(), .period = now->monotonic - previous.monotonic};
+	int64		reserve;
+	bool		refused;
+
+	sample.entries = now->counters.entries - previous.counters.entries;
+	sample.bytes = now->counters.bytes - previous.counters.bytes;
+	sample.fsyncs = now->counters.fsyncs - previous.counters.fsyncs;
+	sample.groups = now->counters.groups - previous.counters.groups;
+	sample.grouped = now->counters.grouped - previous.counters.grouped;
+	sample.sync_p50 = qlog_histogram_quantile(&now->syncs, &previous.syncs, 0.5);
+	sample.sync_p99 = qlog_histogram_quantile(&now->syncs, &previous.syncs, 0.99);
+	sample.state_memory_used = now->memory_used;
+	qlog_disk_figures(&sample.disk_free, &reserve, &refused);
+	for (Size i = 0; i < now->nqueues; i++)
+		sample_rank(&sample, sample_difference(&now->queues[i]));
+	for (uint32 i = 0; i < qlog_sample_nqueues(&sample); i++)
+		sample_backlog(&sample.queues[i], sample.at);
+	qlog_history_add(&sample);
+}
+
+int64
+qlog_sample_step(void)
+{
+	int64		interval = qlog_history_interval * INT64CONST(1000);
+	Reading		now;
+
+	if (interval == 0)
+		return -1;
+	if (previous.context == NULL || qlog_duty_left(previous.monotonic + interval) == 0)
+	{
+		sample_read(&now);
+		if (previous.context != NULL)
+		{
+			/* If another process has had the duty meanwhile, it has covered a part of the period. */
+			if (previous.samples == qlog_history_count())
+				sample_publish(&now);
+			MemoryContextDelete(previous.context);
+		}
+		now.samples = qlog_history_count();
+		previous = now;
+	}
+	return qlog_duty_left(previous.monotonic + interval);
+}
