@@ -84,7 +84,7 @@ core_lib := $(B)/libqlogcore.a
 test_lib := $(B)/libqlogtest.a
 sim_lib := $(B)/libqlogsim.a
 OBJS = $(call objects,$(pg_src))
-SCRIPTS_built = src/bin/qlog_dump
+SCRIPTS_built = src/bin/qlog_dump build/qlog_report
 EXTRA_CLEAN = build
 
 # ---------------------------------------------------------------------------------------------
@@ -145,9 +145,10 @@ install: install-man
 uninstall: uninstall-rest
 install-man:
 	$(MKDIR_P) '$(DESTDIR)$(MANDIR)/man1'
-	$(INSTALL_DATA) doc/man/qlog_dump.1 '$(DESTDIR)$(MANDIR)/man1/qlog_dump.1'
+	$(INSTALL_DATA) doc/man/qlog_dump.1 doc/man/qlog_report.1 '$(DESTDIR)$(MANDIR)/man1/'
 uninstall-rest:
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_dump.1' '$(DESTDIR)$(bindir)/qlog_dump'
+	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_report.1' '$(DESTDIR)$(bindir)/qlog_report'
 .PHONY: install-man uninstall-rest
 
 else
@@ -239,6 +240,13 @@ $(B)/src/bin/qlog_dump: $(call objects,$(bin_src)) $(core_lib)
 src/bin/qlog_dump: $(B)/src/bin/qlog_dump FORCE
 	@cmp -s $< $@ || cp $< $@
 
+# One script from the parts in src/report.
+build/qlog_report: $(wildcard src/report/*) qlog.control
+	@mkdir -p $(@D)
+	awk '$$1 == "@include" { while ((getline line < ("src/report/" $$2)) > 0) print line; next } \
+		{ sub(/@version@/, "$(version)"); print }' src/report/command.sh >$@
+	chmod +x $@
+
 -include $(patsubst %.o,%.d,$(call objects,$(core_src) $(pg_src) $(bin_src) $(test_src)) $(mutants))
 
 # ---------------------------------------------------------------------------------------------
@@ -291,6 +299,7 @@ bench: deps
 reference: deps
 	@$(MAKE) --no-print-directory -s -j2 all
 	@PG_CONFIG='$(PG_CONFIG)' test/docs/reference.sh
+	@test/docs/monitoring.pl doc/monitoring
 
 indent: deps
 	@$(MAKE) --no-print-directory -s -j2 DEBUG=1 objects

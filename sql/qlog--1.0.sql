@@ -665,6 +665,23 @@ FROM qlog_stat_traces() AS t CROSS JOIN LATERAL (VALUES
      ('events_total', t.events::double precision), ('dropped_total', t.dropped), ('bytes', t.bytes)) AS m (name, value)
 WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
 UNION ALL
+SELECT 'qlog_follower_' || m.name, '{}', m.value, 'follower'
+FROM qlog_stat_follower() AS f CROSS JOIN LATERAL (VALUES
+     ('paused', (f.state = 'paused')::int::double precision), ('received_seq', f.received_seq), ('folded_seq', f.folded_seq),
+     ('decided_seq', f.decided_seq), ('lag_entries', f.lag_entries), ('lag_bytes', f.lag_bytes),
+     ('lag_seconds', extract(epoch FROM f.lag))) AS m (name, value)
+WHERE m.value IS NOT NULL
+UNION ALL
+-- Standbys without slots may share a name, but two series must not.
+SELECT 'qlog_replication_' || m.name, jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
+       max(m.value), 'replication'
+FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
+     ('away', (r.state = 'away')::int::double precision), ('flush_lag_bytes', r.flush_lag_bytes),
+     ('replay_lag_bytes', r.replay_lag_bytes), ('held_bytes', r.held_bytes),
+     ('slot_lost', (r.wal_status = 'lost')::int)) AS m (name, value)
+WHERE m.value IS NOT NULL AND r.application_name IS DISTINCT FROM 'pg_basebackup'
+GROUP BY 1, 2
+UNION ALL
 SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value, 'worker'
 FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
      ('up', (w.pid IS NOT NULL)::int::double precision), ('failing', (w.last_error IS NOT NULL)::int),

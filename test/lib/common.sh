@@ -113,7 +113,7 @@ pg_copy() {
     case "${entry##*/}" in qlog.* | qlog--* | qlog_router* | extension | bitcode | man) continue ;; esac
     ln -s "$entry" "$1$entry" || return
   done
-  rm -f "$1$pg_bindir/qlog_dump"
+  rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report"
   pg_bindir=$1$pg_bindir
   pg_pkglibdir=$1$pg_pkglibdir
 }

@@ -1,0 +1,155 @@
+# The files of doc/monitoring with the real programs: both exporters, Prometheus, the dashboard's queries and the alert rules.
+#
+# Needs: prometheus prometheus-postgres-exporter prometheus-sql-exporter
+
+use strict;
+use warnings;
+
+use HTTP::Tiny;
+use IPC::Run ();
+use JSON::PP;
+use List::Util qw(pairs uniq);
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my $shipped = "$ENV{TEST_INPUTS}/doc/monitoring";
+my $dir = PostgreSQL::Test::Utils::tempdir;
+my $http = HTTP::Tiny->new;
+my $node = QlogNode->started('main', init => { allows_streaming => 1 });
+my (@running, %targets);
+
+END { local $?; $_->kill_kill foreach @running }
+
+# Starts a program on a free port, and returns its address.
+sub serve
+{
+	my $address = '127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port();
+
+	push @running, IPC::Run::start([ @_, "--web.listen-address=$address" ], '<', \undef);
+	return $address;
+}
+
+sub export
+{
+	my ($server) = @_;
+	my ($host, $port) = ($server->host, $server->port);
+	local %ENV = (PATH => $ENV{PATH}, DATA_SOURCE_NAME => "host=$host port=$port dbname=shop user=prometheus");
+
+	append_to_file("$dir/$port.yml", slurp_file("$shipped/sql_exporter.yml") =~ s/5432/$port/gr =~ s{/var/run/postgresql}{$host}gr =~ s/15s/1s/gr);
+	push @{ $targets{9187} }, serve('prometheus-postgres-exporter', "--extend.query-path=$shipped/postgres_exporter.yml");
+	push @{ $targets{9237} }, serve('prometheus-sql-exporter', "--config.file=$dir/$port.yml");
+	return;
+}
+
+$node->sql('create database shop; create role prometheus login in role pg_monitor');
+$node->safe_psql('shop', 'create extension qlog');
+$node->backup('base');
+my $standby = QlogNode->new('standby');
+$standby->init_from_backup($node, 'base', has_streaming => 1);
+$node->sql("select pg_create_physical_replication_slot('second', true)");
+$standby->append_conf('postgresql.conf', 'primary_slot_name = second');
+$standby->start;
+$node->safe_psql('shop', q{
+	select queue_create('orders'), queue_subscribe('orders', 'audit'), queue_create('an "odd" \ name');
+	select count(queue_push('orders', '1')) from generate_series(1, 10);
+	select count(*) from queue_pop('orders', 3, auto_ack => true);
+	select queue_reject(lease_id) from queue_pop('orders');
+	select qlog_checkpoint()});
+$node->wait_for_catchup($standby);
+export($_) foreach $node, $standby;
+append_to_file("$dir/prometheus.yml",
+	slurp_file("$shipped/prometheus.yml") =~ s/15s/3s/r =~ s{alerts\.yml}{$shipped/$&}r =~ s/\['localhost:(\d+)'\]/encode_json($targets{$1})/ger);
+my $prometheus = serve('prometheus', "--config.file=$dir/prometheus.yml", "--storage.tsdb.path=$dir/data");
+
+sub ask
+{
+	my $response = $http->post_form("http://$prometheus/api/v1/query", { query => $_[0] });
+	return $response->{success} ? @{ decode_json($response->{content})->{data}{result} } : ();
+}
+
+# One line for a series, with its value unless that changes by itself.
+sub series
+{
+	my ($name, $labels, $value) = @_;
+	my @own = grep { !/^(?:__name__|instance|job|server|sql_job)$/ && $labels->{$_} ne '' } sort keys %$labels;
+
+	return if $value eq 'NaN' || $name =~ /last_pass/;
+	return join ' ', $name, (map { "$_=$labels->{$_}" } @own), $name =~ /^qlog_(?:queue|group)_/ && $name !~ /age_|bytes/ ? 0 + $value : ();
+}
+
+$node->wait_until(sub { 4 == (() = ask('count_over_time(qlog_server_up[5m]) > 3')) }, 'four scrapes of each exporter');
+foreach my $i (0, 1)
+{
+	my $server = ($node, $standby)[$i];
+	my $rows = decode_json($server->safe_psql('shop', 'select json_agg(m) from qlog_metrics m'));
+	my @expected = sort map { series(@$_{qw(metric labels value)}) } @$rows;
+
+	foreach my $port (sort keys %targets)
+	{
+		my @found = map { series($_->{metric}{__name__}, $_->{metric}, $_->{value}[1]) } ask(qq[{__name__=~"qlog_.+", instance="$targets{$port}[$i]"}]);
+		is_deeply([ sort @found ], \@expected, $server->name . ": the exporter of port $port delivers the " . @expected . ' series of the view');
+	}
+}
+is(join(' ', grep { !(() = ask("$_ or ${_}_count")) } slurp_file("$shipped/../operations/metrics.md") =~ /^\| `(\w+)`/mg),
+	'', 'every documented metric arrives');
+is(scalar(() = ask('pg_exporter_last_scrape_error > 0 or sql_exporter_last_scrape_failed > 0')), 0, 'no exporter reports an error');
+
+my $exposed = join '', grep { /^(?:# \w+ )?qlog_/ } split /^/, $http->get("http://$targets{9187}[0]/metrics")->{content};
+like($exposed, qr/^# TYPE qlog_queue_wait_seconds histogram$/m, 'histograms have their type');
+ok(IPC::Run::run([qw(promtool check metrics)], '<', \$exposed), 'promtool approves of the names, types and help texts');
+
+foreach my $panel (grep { $_->{targets} } @{ decode_json(slurp_file("$shipped/grafana.json"))->{panels} })
+{
+	my @empty = grep { !(() = ask($_)) } map { $_->{expr} =~ s/\$__rate_interval/5m/gr =~ s/\$\w+/.*/gr } @{ $panel->{targets} };
+	is("@empty", '', "the panel $panel->{title} has data");
+}
+
+# For each alert: the series that raises it within 70 minutes. Everything else stays healthy, and no other alert may fire.
+my %healthy = (
+	server_up => '1x70', server_standby => '0x70', log_pushes_refused => '0x70', log_damaged_places => '0x70',
+	log_disk_free_bytes => '10000-1x70', log_state_memory_used_bytes => '80x70', log_state_memory_limit_bytes => '100x70',
+	worker_failing => '0x65 1x4', log_durable_seq => '5+9x70', log_checkpoint_seq => '0+9x70', trace_dropped_total => '7x70',
+	'log_sync_seconds_bucket{le="0.1"}' => '0+9x70', 'log_sync_seconds_bucket{le="1"}' => '0+9x70', 'log_sync_seconds_bucket{le="+Inf"}' => '0+9x70',
+	group_ready => '5x70', group_acked_total => '0+9x70', group_oldest_unacked_age_seconds => '60x70', queue_expired_total => '0+1x70',
+	queue_popped_total => '0+100x70', queue_dead => '9x60 3x9', queue_removed_unread_total => '4x70',
+	replication_slot_lost => '0x70', replication_away => '0x65 1x4', replication_flush_lag_bytes => '9000x70', follower_lag_seconds => '1x70');
+my @cases = (
+	'' => {},
+	'' => { server_up => '0x70', server_standby => '1x70', group_acked_total => '0x70', queue_dead => '0+1x70' },
+	QlogDown => { server_up => '1x60 0x9' },
+	QlogMetricsMissing => { server_up => '1x50' },
+	QlogPushesRefused => { log_pushes_refused => '1x70' },
+	QlogDamage => { log_damaged_places => '1x70' },
+	QlogDiskFilling => { log_disk_free_bytes => '10000-20x70' },
+	QlogStateMemoryHigh => { log_state_memory_used_bytes => '90x70' },
+	QlogDutyFailing => { worker_failing => '1x70' },
+	QlogCheckpointStalled => { log_checkpoint_seq => '0x70' },
+	QlogSlowSyncs => { 'log_sync_seconds_bucket{le="0.1"}' => '0+8x70' },
+	QlogTracesDropped => { trace_dropped_total => '0+1x70' },
+	QlogStandbySlotLost => { replication_slot_lost => '1x70' },
+	QlogStandbyAway => { replication_away => '1x70' },
+	QlogStandbyBehind => { replication_flush_lag_bytes => '99000000x70' },
+	QlogFollowerBehind => { follower_lag_seconds => '0+60x70' },
+	QlogConsumersStopped => { group_acked_total => '9x70' },
+	QlogConsumersBehind => { group_oldest_unacked_age_seconds => '0+60x70' },
+	QlogLeasesExpiring => { queue_expired_total => '0+10x70' },
+	QlogNewDeadLetters => { queue_dead => '0x60 1x9' },
+	QlogUnreadMessagesRemoved => { queue_removed_unread_total => '0x60 1x9' });
+
+sub rule_test
+{
+	my ($alert, $changes) = @_;
+	my %series = (%healthy, %$changes);
+
+	return { name => $alert, interval => '1m', input_series => [ map { { series => "qlog_$_", values => $series{$_} } } keys %series ],
+		promql_expr_test => [ { expr => 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time => '70m',
+			exp_samples => [ $alert ? { labels => qq[{alertname="$alert"}], value => 1 } : () ] } ] };
+}
+append_to_file("$dir/cases.yml", encode_json({ rule_files => ["$shipped/alerts.yml"], tests => [ map { rule_test(@$_) } pairs @cases ] }));
+command_ok([ qw(promtool test rules), "$dir/cases.yml" ], 'each alert fires for its fault alone');
+my $rules = slurp_file("$shipped/alerts.yml");
+is_deeply([ sort $rules =~ /alert: (\w+)/g ], [ sort grep { /^Qlog/ } @cases ], 'each alert has a case');
+is(join(' ', grep { !(() = ask($_)) } uniq $rules =~ s/description:.*//gr =~ /\bqlog_\w+/g), '', 'the alerts use metrics that exist');
+
+done_testing();
