@@ -11,6 +11,7 @@ package QlogLine;
 use strict;
 use warnings;
 
+use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
@@ -19,7 +20,8 @@ sub primary
 	my ($name, @conf) = @_;
 	my $node = QlogNode->started($name,
 		init => { allows_streaming => 1, has_archiving => 1 },
-		conf => [ 'wal_log_hints = on', 'wal_keep_size = 512MB', "qlog.recovery_wait = '60s'", @conf ]);
+		conf => [ 'wal_log_hints = on', 'wal_keep_size = 512MB', 'wal_retrieve_retry_interval = 100ms',
+			 "qlog.recovery_wait = '60s'", @conf ]);
 
 	$node->sql(q{
 		select queue_create('q'); select queue_create('o');
@@ -30,7 +32,7 @@ sub primary
 
 sub standby
 {
-	my ($name, $of) = @_;
+	my ($name, $of, @conf) = @_;
 	my $node = QlogNode->new($name);
 
 	$of->backup("for_$name");
@@ -38,7 +40,7 @@ sub standby
 
 	# The test module's copy does not keep the mode of directories, as backup tools do.
 	chmod 0700, $node->qlog_dir or die $!;
-	$node->append_conf('postgresql.conf', "recovery_target_timeline = 'latest'\n");
+	$node->append_conf('postgresql.conf', join "\n", @conf);
 	$node->start;
 	return $node;
 }
@@ -57,10 +59,57 @@ sub follow
 sub replayed
 {
 	my ($node, $of) = @_;
-	my $lsn = $of->sql('select pg_current_wal_insert_lsn()');
+	my $lsn = $of->sql('select pg_current_wal_flush_lsn()');
 
 	$node->poll_sql("select pg_last_wal_replay_lsn() >= '$lsn'");
 	return;
+}
+
+# A stopped or killed server is rewound to a running one, and follows it.
+sub rewind
+{
+	my ($node, $of) = @_;
+	my $file = $node->data_dir . '/postgresql.conf';
+	my $conf = slurp_file($file);
+
+	$of->sql('checkpoint');
+	$node->_remove_stale_locks;
+	system_or_bail('pg_rewind', '--no-sync', '--target-pgdata', $node->data_dir, '--source-server', $of->connstr('postgres'));
+	unlink $file;
+	append_to_file($file, $conf);
+	follow($node, $of);
+	return;
+}
+
+# The digest of each queue that travels, and the seq; nothing while they are not of one decided moment.
+sub digests
+{
+	my ($node) = @_;
+
+	return split /\|/, eval {
+		$node->sql(q{select string_agg(q.queue || ' ' || digest, ', ' order by q.queue), min(seq)
+			from qlog_queues q, qlog_state_digest(q.queue) where q.options->>'replication' is distinct from 'none'
+			having min(seq) = max(seq) and sum(undecided) = 0});
+	} // '';
+}
+
+# Waits until a standby stands at the seq of its primary, and compares their digests.
+sub same
+{
+	my ($node, $of, $what) = @_;
+	my (@ours, @theirs);
+
+	$node->wait_until(
+		sub {
+			my $error = $node->sql("select error from qlog_stat_follower where state = 'stopped'");
+
+			die $error if $error ne '';
+			@theirs = digests($of);
+			@ours = digests($node);
+			return @ours && @theirs && $ours[1] == $theirs[1];
+		},
+		'equal seqs');
+	return is($ours[0], $theirs[0], "$what: the digests are equal");
 }
 
 # One transaction for each number: a row and its message.
