@@ -1,16 +1,16 @@
-# A physical standby keeps joint queue work in the stash until its promotion: over restarts, with records larger than the
-# window in which it is read, and with a torn tail.
+# A physical standby follows its primary over restarts, with large records and a torn stash, and keeps seeks and purges in order.
 
 use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogLine;
 use QlogNode;
 use Test::More;
 
 my $node = QlogNode->started('main',
 	init => { allows_streaming => 1 },
-	conf => [ "qlog.wal_payload_limit = '8MB'", "qlog.max_message_size = '4MB'" ]);
+	conf => [ "qlog.max_message_size = '4MB'" ]);
 my $number = 0;
 
 $node->sql("select queue_create('q'); create table t(n int primary key, len int)");
@@ -35,7 +35,7 @@ sub joint
 	return;
 }
 
-sub stash_size { return -s $standby->qlog_dir . '/replication/stash' }
+sub segments { return glob $standby->qlog_dir . '/replication/stash.*' }
 
 sub agrees
 {
@@ -49,23 +49,20 @@ sub agrees
 }
 
 joint(7);
-$node->wait_for_catchup($standby);
-is($standby->sqlstate("select * from queue_peek('q')"), '25006', 'nothing is served on a standby');
-my $size = stash_size();
-cmp_ok($size, '>', 2000000, 'its stash holds the joint work');
-is( $standby->sql(q{select metric, least(value, 2000000) from qlog_metrics where metric !~ '^qlog_worker_' order by 1}),
-	"qlog_server_standby|1\nqlog_server_stash_bytes|2000000\nqlog_server_up|0",
-	'an exporter is told that this is a standby, and the size of its stash');
-is($node->sql(q{select metric, value from qlog_metrics where metric ~ '^qlog_server_' order by 1}),
-	"qlog_server_standby|0\nqlog_server_stash_bytes|0\nqlog_server_up|1", 'and that the primary serves');
+QlogLine::same($standby, $node, 'following');
+is(agrees($standby), agrees($node), 'a standby shows the messages of its rows');
+is($standby->sql('select state, stash_bytes > 2000000 from qlog_stat_server'), 'standby|t', 'it tells its role, and the size of its stash');
+is($node->sql('select state, stash_bytes from qlog_stat_server'), 'ready|0', 'and so does the primary');
+my $size = $standby->sql('select stash_bytes from qlog_stat_server');
 
 # Restarts read the stash again; a crash in the middle of a record leaves a torn tail.
 $standby->restart;
+QlogLine::replayed($standby, $node);
+cmp_ok($standby->sql('select stash_bytes from qlog_stat_server'), '<', $size + 1000, 'a restart does not add to the stash');
 joint(5);
 $node->wait_for_catchup($standby);
-cmp_ok(stash_size(), '>=', $size, 'after a restart the stash goes on');
 $standby->kill9_everything;
-open(my $fh, '>>', $standby->qlog_dir . '/replication/stash') or die $!;
+open(my $fh, '>>', (segments())[-1]) or die $!;
 binmode $fh;
 print $fh pack('V', 5000000) . 'half of a record, then nothing';
 close $fh;
@@ -81,16 +78,15 @@ my %changes = (
 	purged => [ "queue_purge('purged')", '4' ],
 	back => [ "queue_seek('back', '', '', 0)", '2,3,4' ],
 	timed => [ "queue_seek('timed', '', to_time => (select pushed_at from queue_peek('timed')))", '3,4' ]);
-my $carry = 'set qlog.wal_carry = "all"';
 foreach my $q (sort keys %changes)
 {
 	my $ack = "select queue_pop('$q', auto_ack => true)";
 
-	$node->sql(qq{$carry; select queue_create('$q', '{"consumed_retention": "1 h"}');
+	$node->sql(qq{select queue_create('$q', '{"consumed_retention": "1 h"}');
 		select queue_push('$q', '1'); $ack; select queue_push('$q', '2'); select $changes{$q}[0];
 		select queue_push('$q', '3'); select queue_push('$q', '4', delay => '1 ms')});
 	$node->poll_sql('select count(*) = 0 from qlog_delayed_messages');
-	$node->sql("$carry; $ack");
+	$node->sql($ack);
 }
 $node->wait_for_catchup($standby);
 
@@ -99,7 +95,7 @@ my $expected = agrees($node);
 $node->stop;
 $standby->promote;
 is(agrees($standby), $expected, 'promoted: every row has its message');
-ok(!-e $standby->qlog_dir . '/replication/stash', 'and the stash is gone');
+is_deeply([ segments() ], [], 'and the stash is gone');
 is($standby->sql("select string_agg(payload::text, ',') from queue_pop('$_', 10)"),
 	$changes{$_}[1], "promoted: queue $_ delivers what the primary would") foreach sort keys %changes;
 $standby->sql("begin; insert into t values (1000, 1); select queue_push('q', '{\"n\": 1000, \"x\": \"y\"}'); commit");

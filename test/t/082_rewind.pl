@@ -11,7 +11,7 @@ use Test::More;
 
 foreach my $how ('stopped', 'crashed')
 {
-	my $x = QlogLine::primary("x_$how", "qlog.wal_carry = 'all'");
+	my $x = QlogLine::primary("x_$how");
 	my $y = QlogLine::standby("y_$how", $x);
 
 	QlogLine::joint($x, 1 .. 10);
@@ -24,19 +24,10 @@ foreach my $how ('stopped', 'crashed')
 	$x->sql(q{select queue_push('o', '9')}) for 1 .. 10;
 	QlogLine::joint($y, 101 .. 110);
 	QlogLine::consume($y, 1);
-	$y->sql('checkpoint');
 	$how eq 'stopped' ? $x->stop : $x->kill9_everything;
-	my $conf = slurp_file($x->data_dir . '/postgresql.conf');
-	command_ok(
-		[ 'pg_rewind', '--target-pgdata', $x->data_dir, '--source-server', $y->connstr('postgres'), '--config-file', $x->data_dir . '/postgresql.conf' ],
-		"$how: rewound");
-	open(my $fh, '>', $x->data_dir . '/postgresql.conf') or die $!;
-	print $fh $conf;
-	close $fh;
-	$x->append_conf('postgresql.conf', "recovery_target_timeline = 'latest'\n");
-	QlogLine::follow($x, $y);
+	QlogLine::rewind($x, $y);
 	QlogLine::joint($y, 111 .. 120);
-	$y->wait_for_catchup($x, 'replay');
+	QlogLine::same($x, $y, "$how: rewound");
 	$y->stop;
 	$x->promote;
 	QlogLine::agree($x, "$how: the old primary takes over again");

@@ -14,8 +14,10 @@ $node->sql("select queue_create('q'); create table t(n int primary key)");
 $node->backup('base');
 my $standby = QlogNode->new('standby');
 $standby->init_from_backup($node, 'base', has_streaming => 1);
+
+# Without a follower, the stash holds the only copy.
+$standby->append_conf('postgresql.conf', 'hot_standby = off');
 $standby->start;
-my $stash = $standby->qlog_dir . '/replication/stash';
 
 sub joint
 {
@@ -29,11 +31,12 @@ joint($_) foreach 1 .. 5;
 $node->wait_for_catchup($standby);
 
 # Redo is to begin behind all of this.
+$node->poll_sql("select count(*) = 0 from qlog_stat_workers where state = 'on guard'");
 $node->sql('checkpoint; select pg_switch_wal(); checkpoint');
 $node->wait_for_catchup($standby);
-$standby->sql('checkpoint');
-my $redo = $standby->sql('select redo_lsn from pg_control_checkpoint()');
 $standby->stop;
+$standby->append_conf('postgresql.conf', 'hot_standby = on');
+my ($stash) = glob $standby->qlog_dir . '/replication/stash.*';
 my $before = slurp_file($stash);
 is(substr($before, 0, 8), 'QNSTASH2', 'a stash has a salt');
 my $third = index $before, '"number" : 3';
@@ -56,33 +59,34 @@ my $after = slurp_file($stash);
 substr($before, $third + 1, 1) = 'N';
 my $header = 56;
 ok(substr($after, $header, length($before) - $header) eq substr($before, $header), 'nothing was cut');
-cmp_ok(length $after, '>', length $before, 'what came later stands behind it');
-like(slurp_file($standby->logfile, $mark), qr/WARNING:.*file ".*replication\/stash" is damaged at byte (\d+)/, 'the server log tells the place');
-my ($place) = slurp_file($standby->logfile, $mark) =~ /stash" is damaged at byte (\d+)/;
+
+like(slurp_file($standby->logfile, $mark), qr/WARNING:.*file ".*replication\/stash\.\w+" is damaged at byte (\d+)/, 'the server log tells the place');
+my ($place) = slurp_file($standby->logfile, $mark) =~ /stash\.\w+" is damaged at byte (\d+)/;
 cmp_ok($place, '<', $third, 'which is the beginning of the record');
 command_checks_all([ 'qlog_dump', $stash ], 2, [qr/^damage.*at=$place\b/m], [], 'qlog_dump calls it damage');
 
 # A record that was not completed is cut all the same.
-append_to_file($stash, 'half a record');
+my $last = (glob $standby->qlog_dir . '/replication/stash.*')[-1];
+append_to_file($last, 'half a record');
 $mark = -s $standby->logfile;
 $standby->start;
 joint(8);
 $node->wait_for_catchup($standby);
-like(slurp_file($standby->logfile, $mark), qr/the last 13 bytes of file ".*" are a record that was not completed, they are cut/, 'a torn tail is cut, and told');
+unlike(slurp_file($last), qr/half a record/, 'a torn tail is cut');
 $node->stop;
 $standby->promote;
 my (undef, undef, $err) = $standby->psql('postgres', "\\set VERBOSITY verbose\nselect queue_push('q', '1')", on_error_stop => 0);
-like($err, qr/XX001: qlog is out of service.*replication\/stash at byte $place/s, 'promoted: refused with file and position');
+like($err, qr/XX001: qlog is out of service.*replication\/stash\.\w+ at byte $place/s, 'promoted: refused with file and position');
 is($standby->sql('select count(*) from t'), '8', 'promoted: the rows are there');
 $standby->sql('alter system set qlog.allow_gap = on');
 $standby->reload;
 $standby->poll_sql("select count(*) > 0 from qlog_queues");
 is($standby->sql(q{select string_agg(payload->>'number', ' ' order by (payload->>'number')::int) from queue_peek('q', batch => 100)}), '1 2 4 5 6 7 8',
 	'given up: every message but the damaged one is there');
-my @kept = glob "$stash.damaged.*";
+my @kept = glob "$stash.damaged";
 is(scalar(@kept), 1, 'given up: the damaged file is kept');
 ok(!-e $stash, 'and is the stash no more');
-like(slurp_file($standby->logfile, $mark), qr/damaged records of "replication\/stash" are given up/, 'given up: told');
+like(slurp_file($standby->logfile, $mark), qr/records of the stash are given up/, 'given up: told');
 $standby->stop;
 
 done_testing();

@@ -37,9 +37,9 @@ sub there
 
 my $async = 'set synchronous_commit = off; begin; insert into t values (1); ';
 
-foreach my $carry ('joint', 'all')
+foreach my $replication ('auto', 'wal')
 {
-	$node->sql("alter system set qlog.wal_carry = '$carry'");
+	$node->sql("alter system set qlog.default_replication = '$replication'");
 	$node->sql('select pg_reload_conf()');
 
 	my $fresh = sub {
@@ -52,17 +52,17 @@ foreach my $carry ('joint', 'all')
 	# A duplicate, answered at the call, and refused at COMMIT.
 	$fresh->();
 	my $first = $node->sql(qq{$async select queue_push('in', '1', null, 'id'); commit});
-	is($node->sql(q{select queue_push('in', '2', null, 'id')}), $first, "$carry: a duplicate is answered with the first id");
+	is($node->sql(q{select queue_push('in', '2', null, 'id')}), $first, "$replication: a duplicate is answered with the first id");
 	crash();
-	is(there(), '1 1 0', "$carry: and the first one stays, with its row");
-	is($node->sql(q{select message_id from queue_peek('in')}), $first, "$carry: under its id");
+	is(there(), '1 1 0', "$replication: and the first one stays, with its row");
+	is($node->sql(q{select message_id from queue_peek('in')}), $first, "$replication: under its id");
 
 	# Consumed, with a result in another queue, in one transaction.
 	$fresh->();
 	$node->sql(qq{$async select queue_push('in', '1'); commit});
 	$node->sql(q{begin; select payload from queue_pop('in', auto_ack => true); select queue_push('out', '"result"'); commit});
 	crash();
-	is(there(), '1 0 1', "$carry: what was consumed stays consumed, with row and result");
+	is(there(), '1 0 1', "$replication: what was consumed stays consumed, with row and result");
 
 	# Popped in one transaction, the result in another, which consumes nothing itself.
 	$fresh->();
@@ -70,16 +70,16 @@ foreach my $carry ('joint', 'all')
 	my $lease = $node->sql(q{select lease_id from queue_pop('in')});
 	$node->sql(q{select queue_push('out', '"result"')});
 	crash();
-	is($node->sql('select count(*) from t'), 1, "$carry: what was handed out cannot vanish under a result in a later transaction");
+	is($node->sql('select count(*) from t'), 1, "$replication: what was handed out cannot vanish under a result in a later transaction");
 
 	# An answer that is repeated.
 	$fresh->();
 	$node->sql(q{select queue_push('in', '1')});
 	$lease = $node->sql(q{select lease_id from queue_pop('in')});
-	is($node->sql(qq{$async select queue_ack($lease); commit}), 1, "$carry: an acknowledgement with a row, asynchronous");
-	is($node->sql(qq{select queue_ack($lease)}), 1, "$carry: repeated by somebody who waits");
+	is($node->sql(qq{$async select queue_ack($lease); commit}), 1, "$replication: an acknowledgement with a row, asynchronous");
+	is($node->sql(qq{select queue_ack($lease)}), 1, "$replication: repeated by somebody who waits");
 	crash();
-	is(there(), '1 0 0', "$carry: stays, with the row");
+	is(there(), '1 0 0', "$replication: stays, with the row");
 
 	# A consumer that does not wait either is not ahead of what it consumed.
 	$fresh->();
@@ -88,14 +88,14 @@ foreach my $carry ('joint', 'all')
 		select queue_push('out', '"result"'); commit});
 	$node->sql(q{select queue_push('in', '"flushes our log"')});
 	crash();
-	like(there(), qr{^(?:1 1 1|1 2 0|0 1 0)$}, "$carry: asynchronous all through: no result without what it was made of");
+	like(there(), qr{^(?:1 1 1|1 2 0|0 1 0)$}, "$replication: asynchronous all through: no result without what it was made of");
 
 	# A queue that was made without waiting.
 	$fresh->();
 	$node->sql(q{set synchronous_commit = off; select queue_create('made')});
 	$node->sql(q{select queue_push('made', '1')});
 	crash();
-	is($node->sql(q{select count(*) from queue_peek('made')}), 1, "$carry: a queue that others push to stays");
+	is($node->sql(q{select count(*) from queue_peek('made')}), 1, "$replication: a queue that others push to stays");
 
 	# Queue work alone does not wait for the log; rows that come of it do.
 	$fresh->();
@@ -104,12 +104,12 @@ foreach my $carry ('joint', 'all')
 	$node->sql(q{begin; insert into t values (1); select queue_ack(lease_id) from queue_pop('in'); commit});
 	$node->thaw;
 	crash();
-	is(there(), '1 0 0', "$carry: rows made of a message that was pushed without waiting");
+	is(there(), '1 0 0', "$replication: rows made of a message that was pushed without waiting");
 }
 
 # Work that rests on nothing of others waits for nobody's WAL: a push alone.
 {
-	$node->sql('alter system reset qlog.wal_carry');
+	$node->sql('alter system reset qlog.default_replication');
 	$node->sql('select pg_reload_conf()');
 	$node->sql(q{select queue_create('alone')});
 	quiet();

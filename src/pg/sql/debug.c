@@ -10,6 +10,8 @@
 #include "funcapi.h"
 #include "utils/builtins.h"
 
+#include "pg/base/compat.h"
+#include "pg/commit/rmgr.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/lock_meter.h"
 #include "pg/shared/shmem.h"
@@ -45,6 +47,19 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
 	return (Datum) 0;
+}
+
+PG_FUNCTION_INFO_V1(qlog_debug_wal);
+
+/* Insert a WAL record of our resource manager, of any kind and with any body. */
+Datum
+qlog_debug_wal(PG_FUNCTION_ARGS)
+{
+	bytea	   *body = PG_GETARG_BYTEA_PP(1);
+
+	qlog_enter("qlog_debug_wal()");
+	(void) qlog_wal_entry((QcWalKind) PG_GETARG_INT32(0), (uint8 *) VARDATA_ANY(body), VARSIZE_ANY_EXHDR(body));
+	PG_RETURN_VOID();
 }
 
 #endif							/* QLOG_DEBUG */

@@ -1,4 +1,4 @@
-# qlog.wal_carry = all: queue work without tables is restored from the WAL too, exactly up to the point of the restore, and a
+# Queue work without tables is restored from the WAL too, exactly up to the point of the restore, and a
 # crash with nothing of qlog's own log on the disk loses nothing of it.
 
 use strict;
@@ -10,7 +10,7 @@ use QlogNode;
 use Test::More;
 
 my $node = QlogNode->started('main', init => { has_archiving => 1, allows_streaming => 1 },
-	conf => [ "qlog.wal_carry = 'all'", "qlog.wal_payload_limit = '1kB'" ]);
+	conf => [ "qlog.wal_payload_limit = '1kB'" ]);
 
 # Larger than qlog.wal_payload_limit, which does not count here, and not to be compressed below it.
 my $body = q{string_agg(md5(random()::text), '')};
@@ -66,8 +66,8 @@ $node->kill9_everything;
 $node->start;
 is(left($node), "$newest,34", 'a crash loses nothing');
 
-# The WAL has this ack but not the expiry of the messages before it, so a restore needs memory for each of them.
-$node->sql(q{select count(*) from queue_push_batch('stale', array_fill('0'::text, '{60000}'), ttl => '1 us');
+# A restore needs memory for each delayed message.
+$node->sql(q{select count(*) from queue_push_batch('stale', array_fill('0'::text, '{60000}'), delay => '1 h');
 	select queue_push_batch('stale', '{1,2}'); select queue_pop('stale', auto_ack => true)});
 
 my $last = $node->sql('select pg_walfile_name(pg_switch_wal())');
@@ -101,10 +101,10 @@ chmod 0700, $small->qlog_dir or die $!;
 $small->append_conf('postgresql.conf', "archive_mode = off\nqlog.state_memory = '4MB'\n");
 $small->start;
 $small->poll_sql("select state in ('ready', 'out of service') from qlog_stat_server");
-is($small->sql('select state from qlog_stat_server'), 'out of service', 'a restore that has no memory for an ack is refused');
+is($small->sql('select state from qlog_stat_server'), 'out of service', 'a restore that has no memory for its messages is refused');
 $small->append_conf('postgresql.conf', "qlog.state_memory = '32MB'\n");
 $small->restart;
-is($small->sql("select payload from queue_pop('stale')"), '2', 'with more memory the ack counts');
+is($small->sql("select payload from queue_pop('stale')"), '2', 'with more memory it is complete');
 $small->stop;
 
 done_testing();

@@ -1,0 +1,65 @@
+# A standby is killed at every step of its start, of folding, of trimming the stash and of its promotion.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogLine;
+use QlogMixed;
+use Test::More;
+
+my $x = QlogLine::primary('x', 'archive_mode = off');
+my $y = QlogLine::standby('y', $x);
+my $load = QlogMixed->new($x, pause => 0.03);
+
+# Starts the standby, does something, and kills it at the point.
+sub kill_at
+{
+	my ($point, $action) = @_;
+	my $mark = -s $y->logfile;
+
+	$y->append_conf('postgresql.conf', "qlog.debug_stop = '$point'");
+	$y->start;
+	$action->() if $action;
+	$y->wait_until(sub { $y->log_contains("stopped at \"$point\"", $mark) }, $point);
+	$y->kill9_everything;
+	$y->append_conf('postgresql.conf', "qlog.debug_stop = ''");
+	return;
+}
+
+$x->sql(q{select queue_create('bulk', '{"compression_level": 0}');
+	select queue_push('bulk', repeat('x', 900000)::bytea) from generate_series(1, 20)});
+$load->start($x);
+$y->kill9_everything;
+kill_at($_) foreach map("recovery-$_", qw(stash end replay judge retire cut settle sync)),
+  qw(follow-before-fold follow-after-fold after-write-before-sync after-sync checkpoint-before-apply checkpoint-after-apply
+  follow-before-trim follow-after-trim);
+$y->start;
+$load->stop;
+QlogLine::same($y, $x, 'after a kill at every step');
+$y->poll_sql('select stash_bytes < 2 << 20 from qlog_stat_follower');
+is($y->sql('select * from qlog_verify(deep => true)'), '', 'its logs are sound');
+
+$y->sql("select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'qlog checkpointer'");
+QlogLine::joint($x, 1 .. 3);
+QlogLine::same($y, $x, 'after its worker was ended');
+
+# A base backup of the standby finds its files at rest.
+my $backup = QlogWire->to($y);
+$backup->query("select pg_backup_start('b', true)");
+$y->poll_sql("select state = 'paused' from qlog_stat_follower");
+QlogLine::joint($x, 4);
+$y->poll_sql("select lag_entries > 0 and lag_bytes > 0 and lag > '0' from qlog_stat_follower");
+$backup->close;
+QlogLine::same($y, $x, 'after a pause for a base backup');
+
+$x->stop;
+$y->stop;
+kill_at('recovery-before-stash-removal', sub { $y->promote });
+kill_at('recovery-after-stash-removal');
+$y->start;
+QlogLine::agree($y, 'promoted over two kills');
+$load->check($y, 'promoted over two kills');
+$load->drain($y);
+
+done_testing();
