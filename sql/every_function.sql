@@ -24,6 +24,8 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('pop', 'queue_pop', 'SELECT queue_pop(''every'')'),
 	('pop', 'queue_peek', 'SELECT queue_peek(''every'')'),
 	('pop', 'queue_peek_message', format('SELECT queue_peek_message(''every'', %L)', :'message_id')),
+	('pop', 'queue_export', 'SELECT queue_export(''every'', dead_letters => true)'),
+	('both', 'queue_import', 'SELECT queue_import(''every'', json_populate_record(NULL::qlog_export_row, ''{"payload": 1}''), NULL)'),
 	('pop', 'queue_ack', format('SELECT queue_ack(%s)', :'lease_id')),
 	('pop', 'queue_ack_all', format('SELECT queue_ack_all(ARRAY[%s]::bigint[])', :'lease_id')),
 	('pop', 'queue_nack', format('SELECT queue_nack(%s, ''{}'')', :'lease_id')),

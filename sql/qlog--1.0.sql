@@ -488,6 +488,83 @@ CREATE VIEW qlog_stat_progress_reclaim AS SELECT * FROM qlog_stat_progress_recla
 COMMENT ON VIEW qlog_stat_progress_reclaim IS
 'The pass of the reclaim worker that is running, no row when none is: looking (files looked at, and how many the pass looks at), copying, deleting (files done, and how many there are), since when. The last pass: qlog_stat_workers.';
 
+-- Moving in and out
+
+CREATE TYPE qlog_export_row AS (ordinal bigint, state text, message_id uuid, partition text, attempts int,
+                                pushed_at timestamptz, deliver_at timestamptz, expires_at timestamptz, dedup_id text,
+                                headers json, payload json, payload_bytes bytea, reason text);
+COMMENT ON TYPE qlog_export_row IS
+'A message outside a queue, as queue_export returns it and queue_import takes it.
+ordinal counts the rows of an export from 1. state is waiting, delayed or dead, and reason says why a dead letter died.';
+
+CREATE FUNCTION queue_export(queue text, partition text DEFAULT NULL, consumer_group text DEFAULT NULL,
+                             dead_letters boolean DEFAULT false) RETURNS SETOF qlog_export_row
+AS 'MODULE_PATHNAME', 'queue_export' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10000;
+COMMENT ON FUNCTION queue_export(text, text, text, boolean) IS
+'Returns the committed messages that a consumer group (NULL = the default one) has not finished, including delayed ones, and changes nothing.
+A message that is leased or waits for a retry is exported as waiting. With dead_letters, the dead letters of the group are returned instead.
+partition: NULL = all, '''' = the default one.
+Errors: 42704 no such queue or group, 42501 no privilege pop, 22004 NULL queue, XX001 a message is damaged.';
+
+CREATE FUNCTION queue_import(queue text, message qlog_export_row, ledger regclass) RETURNS boolean
+AS 'MODULE_PATHNAME', 'queue_import' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_import(text, qlog_export_row, regclass) IS
+'Pushes a message at COMMIT with its id, partition, times, attempts, dedup id and headers; only the payload is required.
+ledger is a table of yours with the primary key "message_id uuid", which records the id in the same transaction, so that an import can be repeated; NULL = none.
+Returns false, and pushes nothing, if the ledger has the id or the queue knows the dedup id.
+Errors: those of queue_push, 42704 no such queue, 42501 not both privileges push and manage, 22023 a bad field or an unsuitable ledger.';
+
+-- pg_dump dumps no views, but it dumps a table of an extension through a filter. This table stays empty: its filter supplies
+-- the rows, and its trigger turns restored rows into queues. The filter calls its function by a cast, which needs no schema.
+CREATE TABLE qlog_dumped_queues (queue text, calls text[]);
+COMMENT ON TABLE qlog_dumped_queues IS
+'Carries the definitions of queues through pg_dump and pg_restore. The table is always empty; qlog_queues lists the queues.';
+GRANT SELECT, INSERT ON qlog_dumped_queues TO PUBLIC;
+
+CREATE FUNCTION qlog_dump_definitions(qlog_dumped_queues) RETURNS json
+AS 'MODULE_PATHNAME', 'qlog_dump_definitions' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_dump_definitions(qlog_dumped_queues) IS
+'Internal: supplies pg_dump with the definitions of this database''s queues; the argument is ignored.
+It warns and returns none if qlog is not in service. Errors: 42501 the role may not see every queue.';
+CREATE CAST (qlog_dumped_queues AS json) WITH FUNCTION qlog_dump_definitions(qlog_dumped_queues);
+SELECT pg_catalog.pg_extension_config_dump('qlog_dumped_queues',
+    'AS empty (q, c) RIGHT JOIN (SELECT) AS one ON false, '
+    'pg_catalog.json_to_recordset(empty::pg_catalog.json) AS dumped (queue pg_catalog.text, calls pg_catalog.text[])');
+
+CREATE FUNCTION qlog_restore_definition() RETURNS trigger
+AS 'MODULE_PATHNAME', 'qlog_restore_definition' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_restore_definition() IS
+'Internal: creates the queue that a row of a dump describes, with the rights of the restoring role. An existing queue is left alone.
+Errors: those of queue_create, 22023 a malformed row, 39P01 not a suitable trigger.';
+CREATE TRIGGER restore BEFORE INSERT ON qlog_dumped_queues FOR EACH ROW EXECUTE FUNCTION qlog_restore_definition();
+ALTER TABLE qlog_dumped_queues ENABLE ALWAYS TRIGGER restore;
+
+CREATE FUNCTION qlog_upgrade_check()
+RETURNS TABLE (database text, queue text, owner text, unfinished bigint, delayed bigint, dead bigint, problem text)
+AS 'MODULE_PATHNAME', 'qlog_upgrade_check' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_upgrade_check() IS
+'Lists the queues of all databases with the messages that pg_upgrade alone would lose, and that qlog_adopt keeps.
+unfinished counts for the consumer group that is furthest behind. problem is NULL unless something should be mended before the upgrade.
+For superusers.';
+
+CREATE FUNCTION qlog_adopt(dry_run boolean DEFAULT true, databases jsonb DEFAULT NULL, roles jsonb DEFAULT NULL)
+RETURNS TABLE (database text, queue text, owner text, unfinished bigint, delayed bigint, dead bigint, problem text)
+AS 'MODULE_PATHNAME', 'qlog_adopt' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_adopt(boolean, jsonb, jsonb) IS
+'Takes over the files of another, cleanly stopped cluster in qlog.data_directory, and lists their queues as qlog_upgrade_check does.
+With dry_run (also NULL) nothing is changed; otherwise it acts at once, whatever becomes of the transaction.
+databases and roles map old OIDs to names here, as in {"16384": "shop"}; they are not needed after pg_upgrade. For superusers.
+Errors: 55000 nothing to adopt, 42704 a database or role is missing, 22023 a bad map, 53200 qlog.state_memory is too small, XX001 damaged files.';
+
+CREATE FUNCTION qlog_remove_files(dry_run boolean DEFAULT true, directory text DEFAULT NULL, force boolean DEFAULT false)
+RETURNS TABLE (path text, bytes bigint, action text)
+AS 'MODULE_PATHNAME', 'qlog_remove_files' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 20;
+COMMENT ON FUNCTION qlog_remove_files(boolean, text, boolean) IS
+'Lists the files of qlog. With dry_run => false it deletes them for good, which works only after qlog has left shared_preload_libraries.
+directory is the former qlog.data_directory (NULL = the default). force also deletes queues that were not dropped. For superusers.
+Errors: 55006 the files are in use, 2BP01 queues remain, 55000 the directory is not this cluster''s, 42501 not a superuser.';
+REVOKE ALL ON FUNCTION qlog_upgrade_check(), qlog_adopt(boolean, jsonb, jsonb), qlog_remove_files(boolean, text, boolean) FROM PUBLIC;
+
 -- Damage
 
 CREATE FUNCTION qlog_verify(queue text DEFAULT NULL, deep boolean DEFAULT false, OUT queue text, OUT file text, OUT "position" bigint, OUT bytes bigint,

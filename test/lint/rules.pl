@@ -104,7 +104,9 @@ rule('no unbounded or blocking libc call',
 	matches(qr/(?<![\w.>])((?:v?sprintf|strcpy|strcat|strtok|gets|system|popen|alloca|usleep|sleep)\s*\()/,
 		\@src));
 rule('no subtransaction of our own, which would fill the cache of those of PostgreSQL',
-	matches(qr/\b(BeginInternalSubTransaction|SPI_exec\w*)\s*\(/, \@pg));
+	matches(qr/\b(BeginInternalSubTransaction)\s*\(/, \@pg));
+rule('no SQL is run from C, except for the ledger of an import and the restore of a dump',
+	matches(qr/\b(SPI_exec\w*)\s*\(/, [ except(\@pg, 'import.c', 'dump.c') ]));
 rule('no libc allocation in src/pg',
 	matches(qr/(?<![\w.>])((?:malloc|calloc|realloc|free|strdup|strndup|asprintf)\s*\()/, \@pg));
 rule('files are opened in io.c and stash.c only',

@@ -39,7 +39,7 @@ my ($hint) = ($node->psql('postgres', q{create extension if not exists qlog; sel
 my @options = slurp_doc('doc/contract.md') =~ /^\| `(\w+)` \|.*$/mg;
 is(join(', ', @options), $hint, 'doc/contract.md has every option of a queue');
 
-foreach my $doc ('doc/tutorial.md', 'doc/cookbook.md', 'README.md')
+foreach my $doc ('doc/tutorial.md', 'doc/cookbook.md', 'README.md', 'doc/operations/move-a-queue.md', 'doc/howto/from-kafka-sqs.md')
 {
 	my ($database) = $doc =~ /(\w+)\.md/;
 

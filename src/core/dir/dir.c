@@ -58,6 +58,12 @@ dir_read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcErro
 	return QC_OK;
 }
 
+QcStatus
+qc_dir_read_ids(const QcIo *io, QcIdentity *identity, QcError *err)
+{
+	return dir_read_identity(io, IDENTITY_PATH, identity, err);
+}
+
 /* Read the layout from LANES. On failure *layout is left alone. */
 static QcStatus
 dir_read_layout(const QcIo *io, QcLayout *layout, QcError *err)

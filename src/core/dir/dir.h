@@ -17,6 +17,7 @@
 
 #define QC_DIR_VERSION 1
 #define QC_SHARDS_MAX  1024
+#define QC_ADOPT_NAME  "ADOPT"	/* a request to take over the directory of another cluster */
 #define QC_MARKER_NAME "pgsql_tmp.qlog_node"
 #define QC_RESERVE_NAME "pgsql_tmp.qlog_reserve"	/* backups and pg_rewind skip this prefix */
 #define QC_PLACE_NAME "pgsql_tmp.qlog_place"	/* src/pg detects copied markers by it */
@@ -52,6 +53,9 @@ typedef struct QcIdentity
  */
 extern QcStatus qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice,
 							uint64_t new_id, uint64_t new_node, QcIdentity *identity, QcError *err);
+
+/* Read the three ids from IDENTITY, and nothing else. Return QC_MISSING if there is no such file. */
+extern QcStatus qc_dir_read_ids(const QcIo *io, QcIdentity *identity, QcError *err);
 
 /* Make a copy a node of its own: write a new node id into IDENTITY, the sites and the marker. */
 extern QcStatus qc_dir_adopt(const QcIo *io, uint64_t new_node, QcIdentity *identity, QcError *err);

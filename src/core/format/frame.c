@@ -7,7 +7,6 @@
  */
 #include "core/format/frame.h"
 
-#include <assert.h>
 #include <xxhash.h>
 
 #include "core/base/assertion.h"
@@ -27,6 +26,8 @@ qc_frame_size(const QcMessage *message)
 		size += 4 + (uint64_t) message->partition_len + message->reason_len;
 	if (message->flags & QC_FRAME_EXPIRES)
 		size += 8;
+	if (message->flags & QC_FRAME_IMPORTED)
+		size += 8 + 4;
 	size += message->data_len;
 	return size - 4 > UINT32_MAX ? 0 : size;
 }
@@ -36,7 +37,6 @@ qc_frame_put(QcWriter *w, const QcMessage *message)
 {
 	uint64_t	size = qc_frame_size(message);
 
-	assert((message->flags & ~QC_FRAME_FLAGS_ALL) == 0);
 	qc_assert(w->len <= w->cap);
 	if (size == 0 || size > w->cap - w->len)
 	{
@@ -63,13 +63,18 @@ qc_frame_put(QcWriter *w, const QcMessage *message)
 	}
 	if (message->flags & QC_FRAME_EXPIRES)
 		qc_put_u64(w, (uint64_t) message->expires_at);
+	if (message->flags & QC_FRAME_IMPORTED)
+	{
+		qc_put_u64(w, (uint64_t) message->pushed_at);
+		qc_put_u32(w, message->attempts);
+	}
 	qc_assert(w->full || message->data_len <= w->cap - w->len);
 	qc_put_bytes(w, message->data, message->data_len);
 }
 
 /*
  * Decode one frame after its length field. The reader holds exactly that frame, and the data is
- * whatever follows the other fields. Return QC_DAMAGED for unknown flags or fields that overrun.
+ * whatever follows the other fields. Return QC_DAMAGED for fields that overrun.
  */
 static QcStatus
 frame_get_body(QcReader *r, QcMessage *message, QcError *err)
@@ -79,9 +84,6 @@ frame_get_body(QcReader *r, QcMessage *message, QcError *err)
 	qc_assert(qc_reader_left(r) >= QC_FRAME_LEN_MIN);
 	memset(message, 0, sizeof(*message));
 	message->flags = qc_get_u8(r);
-	if (message->flags & ~QC_FRAME_FLAGS_ALL)
-		return qc_error_set(err, QC_DAMAGED, "message frame has unknown flags 0x%02x",
-							message->flags);
 	id = qc_get_bytes(r, QC_ID_SIZE);
 	if (id != NULL)
 		memcpy(message->id, id, QC_ID_SIZE);
@@ -102,6 +104,11 @@ frame_get_body(QcReader *r, QcMessage *message, QcError *err)
 	}
 	if (message->flags & QC_FRAME_EXPIRES)
 		message->expires_at = (int64_t) qc_get_u64(r);
+	if (message->flags & QC_FRAME_IMPORTED)
+	{
+		message->pushed_at = (int64_t) qc_get_u64(r);
+		message->attempts = qc_get_u32(r);
+	}
 	message->data_len = (uint32_t) qc_reader_left(r);
 	message->data = qc_get_bytes(r, message->data_len);
 	if (r->bad)

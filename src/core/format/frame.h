@@ -12,6 +12,7 @@
  *	 u16 + n	name of the partition that it comes from, only with QC_FRAME_DEAD
  *	 u16 + n	the reason for the dead letter, only with QC_FRAME_DEAD
  *	 i64		end of its time to live, only with QC_FRAME_EXPIRES
+ *	 i64, u32	time of its first push and its earlier deliveries, only with QC_FRAME_IMPORTED
  *	 rest		data: JSON text in UTF-8, or bytes with QC_FRAME_BINARY
  */
 #ifndef QC_FORMAT_FRAME_H
@@ -27,7 +28,8 @@
 #define QC_FRAME_BINARY		16
 #define QC_FRAME_DEAD		32	/* a dead letter */
 #define QC_FRAME_EXPIRES	64	/* it has a time to live */
-#define QC_FRAME_FLAGS_ALL	127
+#define QC_FRAME_IMPORTED	128 /* it brings a history from another queue */
+#define QC_FRAME_FLAGS_ALL	255
 #define QC_FRAME_LEN_MIN	19
 #define QC_ID_SIZE			16
 #define QC_HASH_SIZE		16
@@ -49,9 +51,27 @@ typedef struct QcMessage
 	const uint8_t *reason;
 	uint16_t	reason_len;
 	int64_t		expires_at;		/* wall clock, microseconds since the Unix epoch */
+	int64_t		pushed_at;		/* into the queue that it was imported from; same clock */
+	uint32_t	attempts;		/* deliveries there */
 	const uint8_t *data;
 	uint32_t	data_len;
 } QcMessage;
+
+/* Return the time of a message's first push, given the time of its record. */
+static inline int64_t
+qc_message_pushed_at(const QcMessage *message, int64_t created_at)
+{
+	return (message->flags & QC_FRAME_IMPORTED) ? message->pushed_at : created_at;
+}
+
+/* Add the deliveries before a message's import to those here. The sum stops at INT32_MAX. */
+static inline int32_t
+qc_message_attempts(const QcMessage *message, uint32_t here)
+{
+	uint64_t	sum = (uint64_t) here + ((message->flags & QC_FRAME_IMPORTED) ? message->attempts : 0);
+
+	return sum > INT32_MAX ? INT32_MAX : (int32_t) sum;
+}
 
 /* Return the size of the frame with its length field, or 0 if the length exceeds 32 bits. */
 extern uint64_t qc_frame_size(const QcMessage *message);

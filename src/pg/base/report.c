@@ -93,7 +93,7 @@ report_hint(QcStatus code)
 		case QC_VERSION:
 			return "The directory was written by a newer version of qlog.";
 		case QC_FOREIGN:
-			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one.";
+			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one. After pg_upgrade, take the directory over with qlog_adopt().";
 		case QC_HISTORY:
 			return "Make this server anew from a base backup of the one that it follows or followed, or with pg_rewind.";
 		case QC_CONFLICT:

@@ -338,11 +338,11 @@ qlog_message_row(const QlogLocation *loc, const QcMessage *message, int64 create
 	values[QLOG_COLUMN_MESSAGE_ID] = UUIDPGetDatum(id);
 	values[QLOG_COLUMN_PARTITION] = qlog_text_datum(partition.text, partition.len);
 	values[QLOG_COLUMN_POSITION] = Int64GetDatum((int64) loc->position);
-	values[QLOG_COLUMN_ATTEMPT] = Int32GetDatum((int32) loc->attempt);
+	values[QLOG_COLUMN_ATTEMPT] = Int32GetDatum(qc_message_attempts(message, loc->attempt));
 	values[payload] = qlog_text_datum(message->data, message->data_len);
 	if (!nulls[QLOG_COLUMN_HEADERS])
 		values[QLOG_COLUMN_HEADERS] = qlog_text_datum(message->headers, message->headers_len);
 	if (!nulls[QLOG_COLUMN_DEDUP_ID])
 		values[QLOG_COLUMN_DEDUP_ID] = qlog_text_datum(message->dedup_id, message->dedup_len);
-	values[QLOG_COLUMN_PUSHED_AT] = TimestampTzGetDatum(qlog_timestamptz(created_at));
+	values[QLOG_COLUMN_PUSHED_AT] = TimestampTzGetDatum(qlog_timestamptz(qc_message_pushed_at(message, created_at)));
 }

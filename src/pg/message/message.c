@@ -184,7 +184,15 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 	message.expires_at = target->expires_at;
 	message.data = (const uint8_t *) payload->data;
 	message.data_len = payload->len;
-	qlog_uuid_make(message.id);
+	if (payload->history == NULL)
+		qlog_uuid_make(message.id);
+	else
+	{
+		memcpy(message.id, payload->history->id, QLOG_UUID_SIZE);
+		message.flags |= QC_FRAME_IMPORTED;
+		message.pushed_at = payload->history->pushed_at;
+		message.attempts = payload->history->attempts;
+	}
 	if (payload->dedup_id != NULL)
 	{
 		message.dedup_id = (const uint8_t *) payload->dedup_id;

@@ -10,6 +10,14 @@
 #include "pg/base/uuid.h"
 #include "pg/commit/stage.h"
 
+/* The history that an imported message brings along. */
+typedef struct QlogHistory
+{
+	uint8		id[QLOG_UUID_SIZE];
+	int64		pushed_at;		/* microseconds since the Unix epoch */
+	uint32		attempts;
+} QlogHistory;
+
 /* Borrowed bytes of one message. */
 typedef struct QlogPayload
 {
@@ -21,6 +29,7 @@ typedef struct QlogPayload
 	bool		strict;			/* a duplicate is an error */
 	const char *headers;		/* JSON text, checked by the caller; NULL = none */
 	uint32		headers_len;
+	const QlogHistory *history; /* NULL for a new message */
 } QlogPayload;
 
 /*

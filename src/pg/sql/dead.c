@@ -31,6 +31,7 @@
 #include "pg/message/message.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
+#include "pg/sql/visit.h"
 
 #include "core/delivery/side_queue.h"
 
@@ -219,6 +220,17 @@ dead_partition_datum(uint64 id, bool *null)
 	return qlog_text_datum(name, len);
 }
 
+/* Return the name of a letter's partition. The frame of a very large letter lacks that name. */
+static QlogName
+dead_partition_name(const Letter *letter, const QcMessage *message)
+{
+	bool		gone;
+
+	if (message->flags & QC_FRAME_DEAD)
+		return (QlogName) {(const char *) message->partition, message->partition_len};
+	return qlog_partition_name(dead_partition_datum(letter->target, &gone));
+}
+
 /*
  * Fill in the columns that come from the frame. The letter of an unreadable message has no id or
  * payload. Payload and headers are shown only with show_payload.
@@ -239,6 +251,7 @@ dead_form_message(const Letter *letter, const QcMessage *message, int64 created_
 		dead_partition_datum(letter->target, &nulls[COLUMN_PARTITION]);
 	values[COLUMN_REASON] = dead ? qlog_text_datum(message->reason, message->reason_len) :
 		qlog_text_datum(reason.bytes, reason.len);
+	values[COLUMN_ATTEMPTS] = Int32GetDatum(qc_message_attempts(message, letter->loc.attempt));
 	values[COLUMN_DIED_AT] = TimestampTzGetDatum(qlog_timestamptz(created_at));
 	if (letter->cause == QC_DEAD_UNREADABLE)
 	{
@@ -387,6 +400,29 @@ dead_side_of_group(const QlogQueue *queue, QlogName group_name)
 	return side;
 }
 
+void
+qlog_visit_dead(const QlogSelection *selection, QlogVisitor visit, void *context)
+{
+	LetterWalk *walk = dead_begin_walk(dead_side_of_group(&selection->queue, selection->group));
+
+	while (dead_next_letters(walk))
+	{
+		for (uint32 i = 0; i < walk->n; i++)
+		{
+			const Letter *letter = &walk->letters[i];
+			QlogVisited visited = {.loc = &letter->loc};
+
+			CHECK_FOR_INTERRUPTS();
+			if (letter->cause == QC_DEAD_UNREADABLE ||
+				!qlog_fetch_if_there(&letter->loc, &visited.message, &visited.created_at))
+				continue;
+			visited.partition = dead_partition_name(letter, &visited.message);
+			visit(context, &visited);
+		}
+	}
+	pfree(walk);
+}
+
 /*
  * Check the arguments and the manage privilege, and lock the side queue until the transaction
  * ends. The group may get another side queue during the wait, so the lookup is repeated.
@@ -486,25 +522,6 @@ dead_add_letter(Removal *removal, const Letter *letter)
 	};
 }
 
-/*
- * A letter goes to the partition with the name of its own partition. The frame of a very large
- * letter lacks that name.
- */
-static void
-dead_find_target(const Removal *removal, const Letter *letter, const QcMessage *message,
-				 QlogTarget *target)
-{
-	QlogName	name;
-	bool		gone;
-
-	if (message->flags & QC_FRAME_DEAD)
-		name = (QlogName) {(const char *) message->partition, message->partition_len};
-	else
-		name = qlog_partition_name(dead_partition_datum(letter->target, &gone));
-	qlog_partition_for_push(&removal->to, removal->to_name, name, target);
-	qlog_push_notify(&removal->to, removal->to_name);
-}
-
 /* Stage the copy of one letter. Returns false if it has no payload to deliver. */
 static bool
 dead_redrive_letter(const Removal *removal, const Letter *letter)
@@ -517,8 +534,8 @@ dead_redrive_letter(const Removal *removal, const Letter *letter)
 		return false;
 	if (!qlog_fetch_if_there(&letter->loc, &message, &created_at))
 		return false;
-	dead_find_target(removal, letter, &message, &target);
-	message.flags &= (uint8) ~QC_FRAME_DEAD;
+	qlog_partition_for_push(&removal->to, removal->to_name, dead_partition_name(letter, &message), &target);
+	message.flags &= (uint8) ~(QC_FRAME_DEAD | QC_FRAME_IMPORTED);
 	if (removal->to.id == removal->queue.id)
 		qlog_stage_moved(&target, &message);
 	else

@@ -87,7 +87,7 @@ delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delaye
 	{
 		if (id)
 			delayed_set(&row, COLUMN_MESSAGE_ID, PointerGetDatum(message.id));
-		delayed_set(&row, COLUMN_PUSHED_AT, TimestampTzGetDatum(qlog_timestamptz(created_at)));
+		delayed_set(&row, COLUMN_PUSHED_AT, TimestampTzGetDatum(qlog_timestamptz(qc_message_pushed_at(&message, created_at))));
 		if (message.flags & QC_FRAME_EXPIRES)
 			delayed_set(&row, COLUMN_EXPIRES_AT, TimestampTzGetDatum(qlog_timestamptz(message.expires_at)));
 		if (content)

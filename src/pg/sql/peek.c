@@ -22,6 +22,7 @@
 #include "pg/shared/gate.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/visit.h"
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
@@ -51,6 +52,9 @@ typedef struct Peek
 {
 	QlogName	name;
 	QlogQueue	queue;
+	QlogName	group;
+	QlogVisitor visit;			/* receives each message */
+	void	   *context;
 	bool		by_partition;
 	QlogName	partition;
 	bool		all;			/* include finished messages */
@@ -105,7 +109,7 @@ peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 	qlog_queue_get(peek->name, QLOG_POP, &peek->queue);
 }
 
-/* The progress of the default group in one partition. */
+/* The progress of the group in one partition. */
 typedef struct PeekProgress
 {
 	const QcCursor *cursor;		/* NULL if nothing is in flight */
@@ -132,14 +136,14 @@ peek_next_flight(const PeekProgress *progress, QcRef ref)
 }
 
 /*
- * Compute the default group's progress from its cursor or, failing that, its starting point.
+ * Compute the group's progress from its cursor or, failing that, its starting point.
  * Nothing is brought up to date, so a shared hold is enough. The caller holds the state lock.
  */
 static PeekProgress
-peek_group_progress(const QcPartition *partition)
+peek_group_progress(const Peek *peek, const QcPartition *partition)
 {
 	QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
-	QcGroup    *group = qc_group_default(qlog_state, queue);
+	QcGroup    *group = qc_group_by_name(qlog_state, queue, peek->group.text, peek->group.len);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
 	uint64		start = qc_partition_start(qlog_state, partition);
 	PeekProgress progress = {.stale = qc_partition_stale(qlog_state, partition),
@@ -178,7 +182,7 @@ peek_open_partition(Peek *peek, const QcPartition *partition)
 	qc_assert_locked(qlog_state);
 	if (partition->side != QC_SIDE_NONE)
 		return;
-	progress = peek_group_progress(partition);
+	progress = peek_group_progress(peek, partition);
 	peek->at = peek->all ? Max(peek->from_position, qc_partition_start(qlog_state, partition)) :
 		progress.first;
 	peek->stable = partition->stable;
@@ -249,7 +253,7 @@ peek_note_messages(Peek *peek)
 		peek->at = peek->stable;
 		return;
 	}
-	progress = peek_group_progress(partition);
+	progress = peek_group_progress(peek, partition);
 	if (progress.cursor != NULL)
 		flight = peek_next_flight(&progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, progress.cursor, peek->at)));
 	while (peek->at < peek->stable && peek->nlocs < Min(peek->left, MESSAGES_STEP))
@@ -277,40 +281,33 @@ peek_note_messages(Peek *peek)
 }
 
 /*
- * Read and emit the noted messages, skipping expired ones unless peek->all is set. No lock is
+ * Read and visit the noted messages, skipping expired ones unless peek->all is set. No lock is
  * held.
  */
 static void
-peek_put_rows(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
+peek_visit_messages(Peek *peek, MemoryContext row)
 {
-	QlogName	partition = {peek->current_name, peek->current_name_len};
+	QlogVisited visited = {.partition = {peek->current_name, peek->current_name_len}};
 	MemoryContext caller = MemoryContextSwitchTo(row);
 
 	for (uint32 i = 0; i < peek->nlocs; i++)
 	{
-		const QlogLocation *loc = &peek->locs[i];
-		Datum		values[QLOG_COLUMN_COUNT];
-		bool		nulls[QLOG_COLUMN_COUNT];
-		QcMessage	message;
-		int64_t		created_at;
-
 		CHECK_FOR_INTERRUPTS();
-		if (!qlog_fetch_if_there(loc, &message, &created_at))
+		visited.loc = &peek->locs[i];
+		if (!qlog_fetch_if_there(visited.loc, &visited.message, &visited.created_at))
 			continue;			/* purged meanwhile, as if it had been before */
-		if (!peek->all && qlog_ttl_is_over(&message))
+		if (!peek->all && qlog_ttl_is_over(&visited.message))
 			continue;
 		peek->left--;
-		qlog_message_row(loc, &message, created_at, partition, values, nulls);
-		nulls[QLOG_COLUMN_ATTEMPT] = loc->attempt == ATTEMPT_UNKNOWN;
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
+		peek->visit(peek->context, &visited);
 		MemoryContextReset(row);
 	}
 	MemoryContextSwitchTo(caller);
 }
 
-/* Emit the messages of the current partition in steps. Takes the state lock in shared mode. */
+/* Visit the messages of the current partition in steps. Takes the state lock in shared mode. */
 static void
-peek_partition(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
+peek_partition(Peek *peek, MemoryContext row)
 {
 	if (peek->by_time)
 		peek->at = qlog_position_at(peek->current, peek->at, peek->stable, peek->from_time);
@@ -320,7 +317,7 @@ peek_partition(ReturnSetInfo *rsinfo, Peek *peek, MemoryContext row)
 		peek_note_messages(peek);
 		qlog_unlock_state();
 		qlog_write(peek->seq);
-		peek_put_rows(rsinfo, peek, row);
+		peek_visit_messages(peek, row);
 	}
 }
 
@@ -349,18 +346,14 @@ peek_refuse_damaged(const Peek *peek)
 		qlog_refuse_damaged(peek->name, peek->queue.log, file, position);
 }
 
-/* Return up to `batch` messages. A queue created by this transaction has none to show. */
-Datum
-queue_peek(PG_FUNCTION_ARGS)
+/* Visit up to peek->left messages. A queue created by this transaction has none. */
+static void
+peek_walk(Peek *peek)
 {
-	Peek	   *peek = palloc0(sizeof(Peek));
 	MemoryContext row;
 
-	qlog_enter_read("queue_peek()");
-	peek_arguments(fcinfo, peek);
-	InitMaterializedSRF(fcinfo, 0);
 	if (peek->queue.own)
-		PG_RETURN_NULL();
+		return;
 	peek_refuse_damaged(peek);
 	peek->locs = palloc(MESSAGES_STEP * sizeof(QlogLocation));
 	row = AllocSetContextCreate(CurrentMemoryContext, "queue_peek row", ALLOCSET_DEFAULT_SIZES);
@@ -371,8 +364,45 @@ queue_peek(PG_FUNCTION_ARGS)
 		peek_next_partition(peek);
 		qlog_unlock_state();
 		if (peek->current != 0)
-			peek_partition((ReturnSetInfo *) fcinfo->resultinfo, peek, row);
+			peek_partition(peek, row);
 		QLOG_STOP("between-partitions");
 	} while (peek->next != 0 && peek->left > 0);
+}
+
+void
+qlog_visit_unfinished(const QlogSelection *selection, QlogVisitor visit, void *context)
+{
+	Peek		peek = {
+		.name = selection->name, .queue = selection->queue, .group = selection->group,
+		.by_partition = selection->by_partition, .partition = selection->partition,
+		.left = PG_UINT64_MAX, .visit = visit, .context = context
+	};
+
+	peek_walk(&peek);
+}
+
+/* A QlogVisitor that emits a row of queue_peek. */
+static void
+peek_put_row(void *context, const QlogVisited *visited)
+{
+	ReturnSetInfo *result = context;
+	Datum		values[QLOG_COLUMN_COUNT];
+	bool		nulls[QLOG_COLUMN_COUNT];
+
+	qlog_message_row(visited->loc, &visited->message, visited->created_at, visited->partition, values, nulls);
+	nulls[QLOG_COLUMN_ATTEMPT] = visited->loc->attempt == ATTEMPT_UNKNOWN;
+	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+}
+
+/* Return up to `batch` messages. */
+Datum
+queue_peek(PG_FUNCTION_ARGS)
+{
+	Peek		peek = {.group = {"", 0}, .visit = peek_put_row, .context = fcinfo->resultinfo};
+
+	qlog_enter_read("queue_peek()");
+	peek_arguments(fcinfo, &peek);
+	InitMaterializedSRF(fcinfo, 0);
+	peek_walk(&peek);
 	PG_RETURN_NULL();
 }

@@ -43,6 +43,7 @@
 #include "pg/shared/low_water.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/snapshot.h"
+#include "pg/worker/adopt.h"
 #include "pg/worker/duty.h"
 #include "pg/worker/follower.h"
 #include "pg/worker/start_memory.h"
@@ -623,7 +624,7 @@ checkpoint_first_start(QlogWorker *worker)
 
 	qc_error_clear(&err);
 	map_max = qlog_checkpoint_max_size;
-	if (qlog_recover(worker, &store, &err) == QC_OK)
+	if (qlog_recover(worker, &store, &err) == QC_OK && qlog_adopt_finish(worker, checkpoint_take, &err) == QC_OK)
 	{
 		qlog_worker_error(worker, NULL, NULL);
 		qlog_retry_done();

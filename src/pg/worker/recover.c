@@ -36,6 +36,7 @@
 #include "pg/shared/open_files.h"
 #include "pg/shared/root.h"
 #include "pg/shared/syncfs.h"
+#include "pg/worker/adopt.h"
 #include "pg/worker/worker.h"
 
 #include "core/dir/stash_segments.h"
@@ -325,6 +326,7 @@ recover_open_directory(QcIdentity *identity, QcError *err)
 	QcDirChoice choice = {.layout = (QcLayout) qlog_directory_layout, .shards = (uint32) qlog_shards};
 	uint64		new_id = 0;
 	uint64		new_node = 0;
+	uint64		system = 0;
 	uint32_t	strays;
 	QcStatus	status = qlog_root_make(err);
 
@@ -344,7 +346,9 @@ recover_open_directory(QcIdentity *identity, QcError *err)
 	if (status == QC_OK)
 		status = qlog_copy_check(err);
 	if (status == QC_OK)
-		status = qc_dir_open(qlog_io(), GetSystemIdentifier(), &choice, new_id, new_node, identity, err);
+		status = qlog_adopt_begin(&system, err);
+	if (status == QC_OK)
+		status = qc_dir_open(qlog_io(), system, &choice, new_id, new_node, identity, err);
 	if (status == QC_OK)
 		status = recover_lock_sites(err);
 	if (status == QC_OK)
@@ -401,6 +405,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	recover_find_position(recover);
 	recover->follows |= recover->in_recovery;
 	recover->new_timeline = qlog_state->nepochs > 0 && qlog_state->epochs[qlog_state->nepochs - 1].timeline != recover->timeline;
+	qlog_adopt_trust_history(recover);
 	qlog_refused_start_begin(recover);
 	status = qc_recover(recover, err);
 	qlog_refused_start_end(recover, status);

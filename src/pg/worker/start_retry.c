@@ -7,6 +7,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/damage/refused_start.h"
+#include "pg/shared/adoption.h"
 #include "pg/shared/io.h"
 #include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
@@ -68,6 +69,8 @@ qlog_retry_wait(QlogWorker *worker, const QcError *refused)
 	while (!qlog_worker_shutdown() && qlog_allow_gap <= allow_gap && !qlog_refused_start_granted())
 	{
 		if (retry && qlog_monotonic() >= again && !retry_obstacle_remains(refused))
+			return;
+		if (qlog_adoption_helps(refused) && retry_can_open(QC_ADOPT_NAME))
 			return;
 		qlog_worker_sleep(retry ? (long) Min(delay_ms, LOOK_MS) : -1);
 	}

@@ -1,0 +1,236 @@
+/*
+ * import.c
+ *		queue_import: a push that keeps the id and the history of its message.
+ *
+ * A ledger, which is a table of the caller's, makes an import repeatable. The id is inserted there
+ * in the transaction that pushes, so both commit or neither does. Unlike a dedup id, this needs no
+ * shared memory and has no time limit.
+ */
+#include "postgres.h"
+
+#include "catalog/pg_class.h"
+#include "catalog/pg_type.h"
+#include "executor/executor.h"
+#include "executor/spi.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/uuid.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/times.h"
+#include "pg/catalog/partition.h"
+#include "pg/message/message.h"
+#include "pg/shared/gate.h"
+#include "pg/sql/message_row.h"
+
+/* Arguments. */
+enum
+{
+	ARG_QUEUE,
+	ARG_MESSAGE,
+	ARG_LEDGER
+};
+
+PG_FUNCTION_INFO_V1(queue_import);
+
+/* The prepared INSERT of one call site. It lives as long as the calling query. */
+typedef struct Ledger
+{
+	Oid			table;
+	SPIPlanPtr	plan;			/* NULL if there is none yet */
+	MemoryContextCallback release;
+} Ledger;
+
+/* Raise 22023 unless the ledger has a column for the ids and survives a crash, as the queue does. */
+static void
+import_check_ledger(Oid ledger)
+{
+	if (get_atttype(ledger, get_attnum(ledger, "message_id")) != UUIDOID ||
+		get_rel_persistence(ledger) != RELPERSISTENCE_PERMANENT)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("relation cannot serve as the ledger of an import"),
+				 errdetail("A ledger has a unique column \"message_id\" of type uuid, and is neither temporary nor unlogged."),
+				 errhint("Create one with CREATE TABLE imported (message_id uuid PRIMARY KEY).")));
+}
+
+static void
+import_release_plan(void *arg)
+{
+	Ledger	   *ledger = arg;
+
+	if (ledger->plan != NULL)
+		(void) SPI_freeplan(ledger->plan);
+	ledger->plan = NULL;
+}
+
+/* Return the plan that inserts into this table. The caller is connected to SPI. */
+static SPIPlanPtr
+import_prepare(FmgrInfo *site, Oid table)
+{
+	Ledger	   *ledger = site->fn_extra;
+	Oid			type = UUIDOID;
+	char	   *name;
+	SPIPlanPtr	plan;
+
+	if (ledger == NULL)
+	{
+		ledger = site->fn_extra = MemoryContextAllocZero(site->fn_mcxt, sizeof(Ledger));
+		ledger->release = (MemoryContextCallback) {.func = import_release_plan, .arg = ledger};
+		MemoryContextRegisterResetCallback(site->fn_mcxt, &ledger->release);
+	}
+	if (ledger->plan != NULL && ledger->table == table)
+		return ledger->plan;
+	import_release_plan(ledger);
+	LockRelationOid(table, AccessShareLock);
+	import_check_ledger(table);
+	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(table)), get_rel_name(table));
+	plan = SPI_prepare(psprintf("INSERT INTO %s (message_id) VALUES ($1) ON CONFLICT (message_id) DO NOTHING", name),
+					   1, &type);
+	if (plan == NULL || SPI_keepplan(plan) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg_internal("could not prepare the insertion into %s", name)));
+	ledger->table = table;
+	ledger->plan = plan;
+	return plan;
+}
+
+/*
+ * Enter an id in the ledger with the caller's rights, and return false if it was there. If another
+ * transaction is entering the same id, this waits for its outcome.
+ */
+static bool
+import_enter_id(FmgrInfo *site, Oid ledger, const QlogMessageRow *row)
+{
+	Datum		id = row->values[QLOG_FIELD_MESSAGE_ID];
+	bool		entered;
+
+	if (row->nulls[QLOG_FIELD_MESSAGE_ID])
+		qlog_arg_invalid("message_id", "A ledger cannot record a message without an id.");
+	(void) SPI_connect();
+	if (SPI_execute_plan(import_prepare(site, ledger), &id, NULL, false, 0) != SPI_OK_INSERT)
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg_internal("could not insert into the ledger")));
+	entered = SPI_processed > 0;
+	(void) SPI_finish();
+	return entered;
+}
+
+/* Return a time field in microseconds since the Unix epoch, or `otherwise` if it is NULL. */
+static int64
+import_time(const QlogMessageRow *row, QlogField field, const char *name, int64 otherwise)
+{
+	if (row->nulls[field])
+		return otherwise;
+	if (TIMESTAMP_NOT_FINITE(DatumGetTimestampTz(row->values[field])))
+		qlog_arg_invalid(name, "It must be finite.");
+	return qlog_unix_us(DatumGetTimestampTz(row->values[field]));
+}
+
+/* Read the id and the history. Searches and dedup windows rely on the time in a UUIDv7. */
+static void
+import_history(const QlogMessageRow *row, QlogHistory *history)
+{
+	int32		attempts = row->nulls[QLOG_FIELD_ATTEMPTS] ? 0 : DatumGetInt32(row->values[QLOG_FIELD_ATTEMPTS]);
+
+	if (attempts < 0)
+		qlog_arg_invalid("attempts", "It must not be negative.");
+	history->attempts = (uint32) attempts;
+	history->pushed_at = import_time(row, QLOG_FIELD_PUSHED_AT, "pushed_at", qlog_now());
+	if (row->nulls[QLOG_FIELD_MESSAGE_ID])
+		qlog_uuid_make(history->id);
+	else
+		memcpy(history->id, DatumGetUUIDP(row->values[QLOG_FIELD_MESSAGE_ID])->data, UUID_LEN);
+	if (history->id[6] >> 4 != 7)
+		qlog_arg_invalid("message_id", "It must be a UUID of version 7, or NULL for a new id.");
+}
+
+/* Read the payload, the headers and the dedup id. */
+static void
+import_payload(const QlogMessageRow *row, QlogPayload *payload)
+{
+	struct varlena *value;
+
+	if (row->nulls[QLOG_FIELD_PAYLOAD] == row->nulls[QLOG_FIELD_PAYLOAD_BYTES])
+		qlog_arg_invalid("message", "It must have either \"payload\" or \"payload_bytes\".");
+	payload->binary = row->nulls[QLOG_FIELD_PAYLOAD];
+	value = PG_DETOAST_DATUM_PACKED(row->values[payload->binary ? QLOG_FIELD_PAYLOAD_BYTES : QLOG_FIELD_PAYLOAD]);
+	payload->data = VARDATA_ANY(value);
+	payload->len = VARSIZE_ANY_EXHDR(value);
+	if (!row->nulls[QLOG_FIELD_HEADERS])
+	{
+		value = PG_DETOAST_DATUM_PACKED(row->values[QLOG_FIELD_HEADERS]);
+		payload->headers = VARDATA_ANY(value);
+		payload->headers_len = VARSIZE_ANY_EXHDR(value);
+	}
+	if (!row->nulls[QLOG_FIELD_DEDUP_ID])
+		qlog_payload_dedup(payload, row->values[QLOG_FIELD_DEDUP_ID]);
+}
+
+static bool
+import_was_delayed(const QlogMessageRow *row)
+{
+	return !row->nulls[QLOG_FIELD_STATE] && strcmp(TextDatumGetCString(row->values[QLOG_FIELD_STATE]), "delayed") == 0;
+}
+
+/*
+ * Find the message's partition and set its times. The queue's option "delay" does not apply, as
+ * the message has served its delay. A dedup id whose window is over is kept but not claimed,
+ * because a later message of the export may rightly have the same one.
+ */
+static void
+import_target(QlogName name, const QlogMessageRow *row, const QlogHistory *history, QlogTarget *target)
+{
+	int64		now = qlog_now();
+	int64		due = import_time(row, QLOG_FIELD_DELIVER_AT, "deliver_at", now);
+	int64		expires_at = import_time(row, QLOG_FIELD_EXPIRES_AT, "expires_at", 0);
+	QlogName	partition = {"", 0};
+	QlogQueue	queue;
+
+	if (!row->nulls[QLOG_FIELD_PARTITION])
+		partition = qlog_partition_name(row->values[QLOG_FIELD_PARTITION]);
+	qlog_queue_for_push(name, &queue);
+	qlog_partition_for_push(&queue, name, partition, target);
+
+	/* An overdue message stays delayed, so that it enters its partition behind the waiting ones. */
+	target->due = Max(due, 1);
+	target->side = due > now || import_was_delayed(row) ? qlog_delay_side(&queue, name) : 0;
+	target->expires_at = row->nulls[QLOG_FIELD_EXPIRES_AT] ? 0 : Max(expires_at, 1);
+	if (qc_id_time(history->id) < now - target->dedup_us)
+		target->dedup_us = 0;
+}
+
+/* Stage one message, and return false if it is a duplicate. Choosing ids needs the privilege manage. */
+Datum
+queue_import(PG_FUNCTION_ARGS)
+{
+	HeapTupleHeader tuple;
+	QlogMessageRow row;
+	QlogHistory history;
+	QlogPayload payload = {.history = &history};
+	QlogName	name;
+	QlogQueue	queue;
+	QlogTarget	target;
+	uint8		id[QLOG_UUID_SIZE];
+	uint64		staged;
+
+	qlog_enter("queue_import()");
+	qlog_require(fcinfo, ARG_QUEUE, "queue");
+	qlog_require(fcinfo, ARG_MESSAGE, "message");
+	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
+	tuple = PG_GETARG_HEAPTUPLEHEADER(ARG_MESSAGE);
+	for (int i = 0; i < QLOG_FIELD_COUNT; i++)
+		row.values[i] = GetAttributeByNum(tuple, i + 1, &row.nulls[i]);
+	import_history(&row, &history);
+	import_payload(&row, &payload);
+	qlog_queue_get(name, QLOG_MANAGE, &queue);
+	if (!PG_ARGISNULL(ARG_LEDGER) && !import_enter_id(fcinfo->flinfo, PG_GETARG_OID(ARG_LEDGER), &row))
+		PG_RETURN_BOOL(false);
+	import_target(name, &row, &history, &target);
+	staged = qlog_stage.bytes;
+	qlog_push(&target, &payload, id);
+	PG_RETURN_BOOL(qlog_stage.bytes > staged);
+}

@@ -1,0 +1,26 @@
+# doc/migrate/pgmq.sql on real pgmq, while producers go on. Debian has no pgmq: QLOG_PGMQ_SQL names its file pgmq.sql.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogMove;
+use QlogNode;
+use Test::More;
+
+plan skip_all => 'QLOG_PGMQ_SQL is not set' unless $ENV{QLOG_PGMQ_SQL};
+
+my $node = QlogNode->started('main');
+
+$node->sql(slurp_file($_)) foreach $ENV{QLOG_PGMQ_SQL}, "$ENV{TEST_INPUTS}/doc/migrate/pgmq.sql";
+$node->sql(q{select pgmq.create('Orders'), queue_create('some');
+	select pgmq.send('Orders', '1', '{"h": 1}'::jsonb); select pgmq.read('Orders', 0, 1);
+	select pgmq.send('Orders', '2', 3600); select pgmq.send('Orders', null)});
+my $times = $node->sql('select enqueued_at from pgmq.q_orders order by 1');
+is($node->sql(q{select move_from_pgmq('Orders', 'some')}), 3, 'three messages are moved');
+is($node->sql(q{select state, payload, headers, attempts from queue_export('some')}),
+	qq{delayed|2||0\nwaiting|1|{"h": 1}|1\nwaiting|null||0}, 'with their delays, headers and read counts');
+is($node->sql(q{select pushed_at from queue_export('some') order by 1}), $times, 'and their times');
+check_migration($node, send => q{select pgmq.send('Orders', to_jsonb(:n))}, move => q{select nullif(move_from_pgmq('Orders', 'target'), 0)});
+$node->stop;
+done_testing();
