@@ -30,7 +30,7 @@ my ($options) = ($node->psql('postgres', q{select q.queue_create('x', '{"?": 1}'
 $fuzz->{options} = [ split /, /, $options ];
 
 # The victim has a dead, a leased, a ready and a delayed message, and the attackers know all ids.
-$fuzz->learn($node->sql(q{set search_path = q;
+$fuzz->learn($node->sql(q{set search_path = q; select queue_create('victim', '{"trace_every": 1}');
 	select queue_push('victim', '"topsecret"', headers => '{"topsecret": 1}') from generate_series(1, 3);
 	select queue_push('victim', '"topsecret"', delay => '1 day');
 	select queue_reject(lease_id) from queue_pop('victim');
@@ -64,7 +64,7 @@ sub replenish
 
 	judge($session->query($_), $_)
 	  foreach (rand() < 0.3 ? q{select q.queue_drop('a', true)} : ()), q{select q.queue_push('a', '1') from generate_series(1, 5)},
-	  q{select q.queue_subscribe('a', 'g')}, q{select q.queue_pop('a', 3)};
+	  q{select q.queue_subscribe('a', 'g'), q.queue_set('a', 'trace_every', '1')}, q{select q.queue_pop('a', 3)};
 	return;
 }
 

@@ -40,7 +40,7 @@ $node->append_conf('postgresql.conf', "log_min_messages = debug5\nlog_error_verb
 $node->restart;
 my $session = QlogWire->to($node);
 my $push = sub { $session->execute("select queue_push('../q', \$1 $_[1])", [25], $_[0])->{error} // 'ok' };
-$session->value(q{select queue_create('../q', '{"retry_limit": 0, "compression_level": 0}')});
+$session->value(q{select queue_create('../q', '{"retry_limit": 0, "trace_every": 1, "compression_level": 0}')});
 is($push->('{"topsecret": 1}', $_), 'ok', "pushed$_")
   foreach ', headers => $1::json', ", dedup_id => 'd'", ", dedup_id => 'd'", ", ttl => '1 us'", ", delay => '1 ms'", ", '../p'";
 is($push->('{"topsecret": topsecret}', ''), '22P02', 'a payload that is not JSON is refused');
