@@ -32,8 +32,6 @@ is($node->sql(q{select dead from qlog_stat_queues where queue = 'q'}), '50', 'th
 is($node->sql(q{select queue_purge_dead('q')}), '50', 'and can be removed');
 
 # Batches that do not fit get shorter, until leased messages have used up the share of pops.
-# One lease stays throughout, so that the pages of leases and timers are not given away.
-$node->sql(q{select from queue_pop('q', lease => '1 h')});
 my $pop = q{count(*) from queue_pop('deep', 10000, lease => '1 h')};
 my $taken = $node->sql("select $pop");
 ok($taken > 0 && $taken < 10000, "a batch that does not fit is cut, to $taken");

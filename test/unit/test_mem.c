@@ -116,10 +116,31 @@ test_fullest_page(void)
 	free(mem);
 }
 
+/* The reserve stays free even if it consists of the empty pages of the class that asks. */
+static void
+test_reserve_of_used_pages(void)
+{
+	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 32 * QC_PAGE_SIZE};
+	static QcRef refs[32 * QC_PAGE_SIZE / 64 + 1];
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	QcMem	   *mem = malloc(size);
+	uint32_t	n;
+
+	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	for (n = fill(mem, QC_CLASS_SIDE_ITEM, refs); n > 0; n--)
+		qc_mem_free(mem, QC_CLASS_SIDE_ITEM, refs[n - 1]);
+	for (; qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, 1, QC_URGENCY_ADDS); n++)
+		(void) qc_mem_alloc_credited(mem, QC_CLASS_SIDE_ITEM);
+	CHECK_U64(n * 64, 32 * QC_PAGE_SIZE - mem->spare);
+	CHECK(qc_mem_credit(mem, QC_CLASS_LEASE, 1, QC_URGENCY_DELIVERS));
+	free(mem);
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_pages_return);
 	UNIT_RUN(test_fullest_page);
+	UNIT_RUN(test_reserve_of_used_pages);
 	return unit_end();
 }

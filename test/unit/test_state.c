@@ -680,29 +680,29 @@ test_urgency(void)
 	qc_mem_init(mem, size, sizeof(QcMem), budgets);
 	spare = mem->spare / QC_PAGE_SIZE;
 	CHECK(spare >= 4 && spare <= 32);
-	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_ADDS); n++)
+	for (n = 0; qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, per_page, QC_URGENCY_ADDS); n++)
 		;
 	CHECK_U64(n, 128 - spare);
-	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_DELIVERS); n++)
+	for (n = 0; qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, per_page, QC_URGENCY_DELIVERS); n++)
 		;
-	CHECK_U64(n, spare / 2);
-	for (n = 0; qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page, QC_URGENCY_EMPTIES); n++)
+	CHECK_U64(n, spare / 4);
+	for (n = 0; qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, per_page, QC_URGENCY_EMPTIES); n++)
 		;
-	CHECK_U64(n, (spare + 1) / 2 - (spare + 15) / 16);
+	CHECK_U64(n, spare - spare / 4 - (spare + 15) / 16);
 
 	/* a promise is whole or none, and belongs to nobody else */
-	CHECK_U64(mem->pools[QC_CLASS_FLIGHT].ncredited, mem->pools[QC_CLASS_FLIGHT].nfree);
-	CHECK(qc_mem_alloc(mem, QC_CLASS_FLIGHT) != 0);
-	qc_mem_uncredit(mem, QC_CLASS_FLIGHT, 5);
-	CHECK(qc_mem_credit(mem, QC_CLASS_FLIGHT, 5, QC_URGENCY_ADDS));
-	CHECK(!qc_mem_credit(mem, QC_CLASS_FLIGHT, per_page + 1, QC_URGENCY_ADDS));
+	CHECK_U64(mem->pools[QC_CLASS_SIDE_ITEM].ncredited, mem->pools[QC_CLASS_SIDE_ITEM].nfree);
+	CHECK(qc_mem_alloc(mem, QC_CLASS_SIDE_ITEM) != 0);
+	qc_mem_uncredit(mem, QC_CLASS_SIDE_ITEM, 6);
+	CHECK(qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, 5, QC_URGENCY_ADDS));
+	CHECK(!qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, per_page + 1, QC_URGENCY_ADDS));
 
 	/* recovery and promised objects take all there is */
 	for (n = 0; qc_mem_alloc(mem, QC_CLASS_QUEUE) != 0; n++)
 		;
 	CHECK(n > 0);
 	CHECK_U64(mem->left[QC_BUDGET_STATE], 0);
-	CHECK(qc_mem_alloc_credited(mem, QC_CLASS_FLIGHT) != 0);
+	CHECK(qc_mem_alloc_credited(mem, QC_CLASS_SIDE_ITEM) != 0);
 
 	/* the other budgets are their own */
 	CHECK(qc_mem_alloc(mem, QC_CLASS_INDEX) != 0);

@@ -100,6 +100,8 @@ credit_only_creates_dead_sides(const QcPlan *plan)
 static QcUrgency
 credit_urgency(const QcPlan *plan)
 {
+	if (plan->last_resort)
+		return QC_URGENCY_LAST_RESORT;
 	if (credit_only_dead_letters(plan) || credit_only_creates_dead_sides(plan))
 		return QC_URGENCY_BURIES;
 	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||

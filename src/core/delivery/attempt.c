@@ -133,6 +133,17 @@ attempt_offer_again(QcState *st, QcCursor *cursor, QcFlight *flight)
 	qc_cursor_add_ready(st, cursor, 1);
 }
 
+/*
+ * Start the timer of a flight. Returns false if that would take the part of the reserve that
+ * answers, drops and pops need.
+ */
+static bool
+attempt_postpone(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monotonic)
+{
+	return qc_mem_credit(&st->mem, QC_CLASS_TIMER, 1, QC_URGENCY_POSTPONES) &&
+		qc_timer_arm_flight(st, flight, monotonic + delay_us, monotonic, true);
+}
+
 void
 qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcReturn *how, bool charged)
 {
@@ -167,8 +178,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	}
 
 	/* Without memory for a timer, an early retry is better than none. */
-	else if (delay <= 0 ||
-			 !qc_timer_arm_flight(st, flight, how->monotonic + delay, how->monotonic, false))
+	else if (delay <= 0 || !attempt_postpone(st, flight, delay, how->monotonic))
 		attempt_offer_again(st, cursor, flight);
 }
 
@@ -178,7 +188,7 @@ qc_flight_defer(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monoton
 	assert(flight->state == QC_FLIGHT_EXHAUSTED && flight->timer == 0);
 	qc_list_remove(st, &st->exhausted, QC_REF(st, flight), OF_LEASE);
 
-	if (qc_timer_arm_flight(st, flight, monotonic + delay_us, monotonic, false))
+	if (attempt_postpone(st, flight, delay_us, monotonic))
 		return true;
 	qc_list_append(st, &st->exhausted, QC_REF(st, flight), OF_LEASE);
 	return false;

@@ -230,17 +230,55 @@ mem_add_page(QcMem *mem, QcClass class, uint64_t spare)
 	return true;
 }
 
+/* Return the number of free objects that the class must have to grant a credit for n. */
+static uint32_t
+mem_objects_wanted(QcClass class, uint32_t n, QcUrgency urgency)
+{
+	bool		of_pops = class == QC_CLASS_LEASE || class == QC_CLASS_FLIGHT || class == QC_CLASS_TIMER;
+
+	return n > 0 && of_pops && urgency > QC_URGENCY_LAST_RESORT ? n + QC_LAST_RESORT_OBJECTS : n;
+}
+
+/*
+ * Would n more objects fill empty pages of the class that must stay in the reserve? Once every page
+ * has been used, the reserve consists of such pages only. A class may always use one page, because
+ * each commit needs a few short-lived objects.
+ */
+static bool
+mem_invades_reserve(const QcMem *mem, QcClass class, uint32_t n, uint64_t spare)
+{
+	const QcClassInfo *info = &class_info[class];
+	const QcPool *pool = &mem->pools[class];
+	uint64_t	remaining;
+
+	qc_assert(pool->nfree - pool->ncredited >= n);
+	if (mem->left[QC_BUDGET_STATE] >= spare || info->budget != QC_BUDGET_STATE ||
+		pool->nused + pool->ncredited + n <= info->per_page)
+		return false;
+	remaining = (pool->nfree - pool->ncredited - n) / info->per_page;
+	return remaining < mem_surplus_pages(mem, class) &&
+		mem_bytes_available(mem, class) + remaining * QC_PAGE_SIZE < spare;
+}
+
 bool
 qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
 {
 	QcPool	   *pool = &mem->pools[class];
+	uint64_t	spare;
+	uint32_t	wanted;
 
 	qc_assert(pool->ncredited <= pool->nfree);
-	while (pool->nfree - pool->ncredited < n)
+	if (n == 0)
+		return true;
+	spare = mem->spare / QC_URGENCY_ADDS * urgency;
+	wanted = mem_objects_wanted(class, n, urgency);
+	while (pool->nfree - pool->ncredited < wanted)
 	{
-		if (!mem_add_page(mem, class, mem->spare / QC_URGENCY_ADDS * urgency))
+		if (!mem_add_page(mem, class, spare))
 			return false;
 	}
+	if (mem_invades_reserve(mem, class, wanted, spare))
+		return false;
 	pool->ncredited += n;
 	return true;
 }
@@ -264,11 +302,12 @@ qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urge
 	{
 		const QcPool *pool = &mem->pools[i];
 		uint32_t	have = pool->nfree - pool->ncredited;
+		uint32_t	objects = mem_objects_wanted((QcClass) i, n[i], urgency);
 
 		if (class_info[i].budget != QC_BUDGET_STATE)
 			continue;
-		if (n[i] > have)
-			wanted += ((n[i] - have - 1) / class_info[i].per_page + 1) * (uint64_t) QC_PAGE_SIZE;
+		if (objects > have)
+			wanted += ((objects - have - 1) / class_info[i].per_page + 1) * (uint64_t) QC_PAGE_SIZE;
 		else if (n[i] == 0)
 			left += (uint64_t) mem_surplus_pages(mem, (QcClass) i) * QC_PAGE_SIZE;
 	}

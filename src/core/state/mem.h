@@ -123,12 +123,21 @@ extern void qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed,
  */
 typedef enum QcUrgency
 {
+	QC_URGENCY_REPLAYS = 0,		/* recovery may use all of it */
 	QC_URGENCY_EMPTIES = 1,		/* acknowledgements, drops, decisions: also in a state that was
 								 * loaded anew and has spread over more pages */
-	QC_URGENCY_BURIES = 3,		/* dead letters: also after pops have used up their share */
-	QC_URGENCY_DELIVERS = 8,
+	QC_URGENCY_LAST_RESORT = 3, /* one message for a consumer group that has none leased */
+	QC_URGENCY_BURIES = 6,		/* dead letters: also after pops have used up their share */
+	QC_URGENCY_POSTPONES = 9,	/* timers of retries */
+	QC_URGENCY_DELIVERS = 12,
 	QC_URGENCY_ADDS = 16
 } QcUrgency;
+
+/*
+ * Less urgent credits than QC_URGENCY_LAST_RESORT leave this many leases, flights and timers free.
+ * Otherwise they would fill every page that a pop of the last resort has added.
+ */
+#define QC_LAST_RESORT_OBJECTS 128
 
 /* Set n objects aside. Returns false, and sets none aside, if the budget is full. */
 extern bool qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency);

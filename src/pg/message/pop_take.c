@@ -397,28 +397,55 @@ qlog_pop_allocate(Pop *pop)
 }
 
 /*
+ * Ask for the credit for a lease and nflights flights. Returns true with the state lock held, or
+ * false if state memory is short.
+ */
+static bool
+pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
+{
+	QcError		err;
+
+	plan->needs.nflights = nflights;
+	plan->needs.nleases = 1;
+	pop->limit = Max(nflights, 1);
+	qc_error_clear(&err);
+	if (qlog_append_try_begin(plan, &err) == QC_OK)
+		return true;
+	if (err.code != QC_FULL)
+		qlog_report(ERROR, &err, "could not log queue work");
+	pop->shortage = err;
+	return false;
+}
+
+/*
  * Get the credit for a delivery, and with it the state lock. If state memory is short, halve
- * pop->limit until the flights fit. The last resort is a credit for no flight, which is enough for
- * one message that has been delivered before.
+ * pop->limit until the flights fit.
+ *
+ * If not even one fits, a group that has nothing leased may go deeper into the reserve, so that no
+ * other group can stop it. It gets no new message while it has waiting retries, or a failing
+ * consumer would fill this room too. A credit for no flight is still enough for one message that
+ * has been delivered before.
  */
 static void
 pop_begin_append(Pop *pop, QcPlan *plan)
 {
-	plan->needs.nflights = pop->limit;
-	plan->needs.nleases = 1;
-	for (;;)
-	{
-		QcError		err;
+	QcQueue    *queue;
+	QcGroup    *group;
+	bool		idle;
 
-		qc_error_clear(&err);
-		if (qlog_append_try_begin(plan, &err) == QC_OK)
+	for (uint32 n = pop->limit; n > 0; n /= 2)
+	{
+		if (pop_try_credit(pop, plan, n))
 			return;
-		if (err.code != QC_FULL || plan->needs.nflights == 0)
-			qlog_report(ERROR, &err, "could not log queue work");
-		pop->shortage = err;
-		plan->needs.nflights /= 2;
-		pop->limit = Max(plan->needs.nflights, 1);
 	}
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, pop->queue->id);
+	group = queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, pop->group.text, pop->group.len);
+	plan->last_resort = group != NULL && group->nleased == 0;
+	idle = plan->last_resort && group->nwaiting == 0;
+	qlog_unlock_state();
+	if (!(idle && pop_try_credit(pop, plan, 1)) && !pop_try_credit(pop, plan, 0))
+		qlog_report(ERROR, &pop->shortage, "could not log queue work");
 }
 
 /*
