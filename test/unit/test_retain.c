@@ -3,8 +3,8 @@
  *		Retention: what may go and what stays, and what removing does to partitions, groups and counts; over a checkpoint and
  *		in a replay where what led to it is decided later.
  */
-#include "machine.h"
 #include "portrait.h"
+#include "retaining.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,34 +20,7 @@
 
 #define ALL UINT64_MAX
 
-static Machine m;
 static QcRetainVerdict verdict;
-
-static void
-begin(void)
-{
-	machine_begin(&m);
-	machine_queue(&m, 1, NULL);
-}
-
-static void
-end(void)
-{
-	CHECK(portrait_counts(m.st));
-	machine_end(&m);
-}
-
-static QcPartition *
-partition(uint64_t id)
-{
-	return qc_partition_by_id(m.st, id);
-}
-
-static QcQueue *
-queue(uint64_t id)
-{
-	return qc_queue_by_id(m.st, id);
-}
 
 static void
 group_make(uint64_t id, uint8_t start, const char *name)
@@ -57,16 +30,6 @@ group_make(uint64_t id, uint8_t start, const char *name)
 	create.name.bytes = (const uint8_t *) name;
 	create.name.len = (uint16_t) strlen(name);
 	machine_op_effect(&m, QC_EFFECT_GROUP_CREATE, &create, NULL, 0, 0);
-	(void) machine_log(&m, 0, true, NULL);
-}
-
-static void
-below(uint64_t id, uint64_t start, uint64_t unread)
-{
-	QcWatermark effect = {.queue = 1};
-	QcWatermarkItem item = {.partition = id, .start = start, .unread = unread};
-
-	machine_op_effect(&m, QC_EFFECT_WATERMARK, &effect, &item, sizeof(item), 1);
 	(void) machine_log(&m, 0, true, NULL);
 }
 
@@ -85,7 +48,7 @@ judge(uint64_t id, uint64_t done_to, uint64_t any_to)
 {
 	QcRetainBounds bounds = {.done_to = done_to, .any_to = any_to};
 
-	return qc_retain_judge(m.st, partition(id), &bounds, &verdict);
+	return qc_retain_judge(m.st, partition_of(id), &bounds, &verdict);
 }
 
 static void
@@ -98,27 +61,12 @@ nack(uint64_t lease, uint64_t id, uint64_t first, uint32_t count)
 	(void) machine_log(&m, 0, true, NULL);
 }
 
-/* The whole state, before and after a checkpoint. */
-static void
-expect_stored(void)
-{
-	char	   *before = portrait(m.st);
-	char	   *after;
-
-	machine_reload(&m);
-	after = portrait(m.st);
-	CHECK(portrait_same(after, before, "after a checkpoint"));
-	CHECK(portrait_counts(m.st));
-	free(before);
-	free(after);
-}
-
 /* ---- judging ---- */
 
 static void
 test_finished_messages_go(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 10);
 	CHECK(!judge(101, ALL, 0));
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 4, true), 4);
@@ -135,14 +83,14 @@ test_finished_messages_go(void)
 	machine_ack(&m, 7, 101, 3, 1);
 	CHECK(judge(101, ALL, 0));
 	CHECK_U64(verdict.start, 4);
-	end();
+	retaining_end();
 }
 
 /* The group that is furthest behind decides; one that begins with new messages waits for none. */
 static void
 test_every_group_counts(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 10);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 10, true), 10);
 	machine_ack(&m, 7, 101, 0, 10);
@@ -150,10 +98,10 @@ test_every_group_counts(void)
 	CHECK(!judge(101, ALL, 0));
 	group_make(2, QC_START_NEW, "new");
 	CHECK(!judge(101, ALL, 0));
-	CHECK(qc_group_place(m.st, qc_group_by_id(m.st, queue(1), 1), partition(101), 6, false));
+	CHECK(qc_group_place(m.st, qc_group_by_id(m.st, queue_of(1), 1), partition_of(101), 6, false));
 	CHECK(judge(101, ALL, 0));
 	CHECK_U64(verdict.start, 6);
-	end();
+	retaining_end();
 }
 
 /* Without a group nobody has finished anything. */
@@ -162,23 +110,23 @@ test_queue_without_groups_keeps_all(void)
 {
 	QcGroupDrop drop = {.queue = 1, .group = QC_DEFAULT_GROUP};
 
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 10);
 	machine_op_effect(&m, QC_EFFECT_GROUP_DROP, &drop, NULL, 0, 0);
 	machine_settle(&m, machine_log(&m, 50, false, NULL), true);
-	CHECK_U64(queue(1)->ngroups, 0);
+	CHECK_U64(queue_of(1)->ngroups, 0);
 	CHECK(!judge(101, ALL, 0));
 	CHECK(judge(101, ALL, 4));
 	CHECK_U64(verdict.start, 4);
 	CHECK_U64(verdict.unread, 4);
-	end();
+	retaining_end();
 }
 
 /* Age takes unread messages too, but not one that somebody holds. */
 static void
 test_age_takes_all_but_what_is_leased(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 10);
 	CHECK(judge(101, ALL, 6));
 	CHECK_U64(verdict.start, 6);
@@ -200,7 +148,7 @@ test_age_takes_all_but_what_is_leased(void)
 		CHECK_U64(verdict.ranges[0].unread, 2);
 	}
 	CHECK(!judge(101, ALL, 0));
-	end();
+	retaining_end();
 }
 
 /* What is on its way to the dead letters is read once more. */
@@ -222,7 +170,7 @@ test_dying_message_stays(void)
 	CHECK(judge(101, ALL, ALL));
 	CHECK_U64(verdict.start, 1);
 	CHECK_U64(verdict.ranges[0].first, 2);
-	end();
+	retaining_end();
 }
 
 /* An entry that is not settled holds up what is behind it. */
@@ -231,7 +179,7 @@ test_open_entry_stays(void)
 {
 	QcUnsettled *unsettled;
 
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 2);
 	machine_op_push(&m, 101, 1, 2);
 	unsettled = machine_log(&m, 60, false, NULL);
@@ -243,14 +191,14 @@ test_open_entry_stays(void)
 	CHECK(judge(101, ALL, ALL));
 	CHECK_U64(verdict.start, 6);
 	CHECK_U64(verdict.unread, 4);
-	end();
+	retaining_end();
 }
 
 /* Large runs of finished messages behind an unfinished one become ranges, small ones are not worth it. */
 static void
 test_runs_behind_a_held_message(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 9);
 	for (uint64_t i = 0; i < 9; i++)
 		CHECK_U64(machine_pop(&m, 1, 101, 10 + i, 1, true), 1);
@@ -262,7 +210,7 @@ test_runs_behind_a_held_message(void)
 	CHECK(!judge(101, ALL, 0));
 
 	/* as if messages were large */
-	partition(101)->bytes = 9 * 20000;
+	partition_of(101)->bytes = 9 * 20000;
 	CHECK(judge(101, ALL, 0));
 	CHECK_U64(verdict.start, 0);
 	if (CHECK_U64(verdict.nranges, 1))
@@ -276,9 +224,9 @@ test_runs_behind_a_held_message(void)
 	machine_ack(&m, 10, 101, 0, 1);
 	CHECK(judge(101, ALL, 0));
 	CHECK_U64(verdict.start, 5);
-	below(101, 5, 0);
-	CHECK_U64(partition(101)->aborted.head, 0);
-	end();
+	remove_below(101, 5, 0);
+	CHECK_U64(partition_of(101)->aborted.head, 0);
+	retaining_end();
 }
 
 /* ---- removing ---- */
@@ -288,58 +236,58 @@ test_removing_below(void)
 {
 	QcGroup    *old;
 
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 10);
 	group_make(1, QC_START_OLDEST, "old");
-	old = qc_group_by_id(m.st, queue(1), 1);
+	old = qc_group_by_id(m.st, queue_of(1), 1);
 	CHECK_U64(old->unscanned, 10);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 4, true), 4);
 	nack(7, 101, 1, 1);
-	below(101, 3, 2);
-	CHECK_U64(partition(101)->start, 3);
-	CHECK_U64(partition(101)->visible, 7);
-	CHECK_U64(queue(1)->visible, 7);
-	CHECK_U64(queue(1)->unread, 2);
+	remove_below(101, 3, 2);
+	CHECK_U64(partition_of(101)->start, 3);
+	CHECK_U64(partition_of(101)->visible, 7);
+	CHECK_U64(queue_of(1)->visible, 7);
+	CHECK_U64(queue_of(1)->unread, 2);
 	CHECK_U64(old->unscanned, 7);
 	CHECK(machine_flight(&m, 101, 0) != NULL);
 	CHECK(machine_flight(&m, 101, 1) == NULL);
 	expect_stored();
-	CHECK_U64(queue(1)->unread, 2);
+	CHECK_U64(queue_of(1)->unread, 2);
 
 	/* what was leased goes on, though its place is gone */
 	machine_ack(&m, 7, 101, 0, 1);
 	CHECK(machine_flight(&m, 101, 0) == NULL);
 
 	/* never delivered: passed over */
-	below(101, 6, 2);
-	CHECK_U64(qc_group_default(m.st, queue(1))->nready, 4);
+	remove_below(101, 6, 2);
+	CHECK_U64(qc_group_default(m.st, queue_of(1))->nready, 4);
 	CHECK_U64(machine_pop(&m, 1, 101, 8, 10, true), 4);
 	CHECK(machine_flight(&m, 101, 6) != NULL);
 
 	/* to the end, and never back */
-	below(101, 10, 0);
-	CHECK_U64(partition(101)->visible, 0);
-	below(101, 4, 0);
-	CHECK_U64(partition(101)->start, 10);
+	remove_below(101, 10, 0);
+	CHECK_U64(partition_of(101)->visible, 0);
+	remove_below(101, 4, 0);
+	CHECK_U64(partition_of(101)->start, 10);
 	machine_push(&m, 1, 101, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 9, 10, true), 1);
 	CHECK(machine_flight(&m, 101, 10) != NULL);
 	expect_stored();
-	end();
+	retaining_end();
 }
 
 static void
 test_removing_a_range(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 10);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 2, true), 2);
 	gone(101, 4, 3, 3);
-	CHECK_U64(partition(101)->visible, 7);
-	CHECK_U64(queue(1)->unread, 3);
-	CHECK_U64(qc_group_default(m.st, queue(1))->nready, 5);
+	CHECK_U64(partition_of(101)->visible, 7);
+	CHECK_U64(queue_of(1)->unread, 3);
+	CHECK_U64(qc_group_default(m.st, queue_of(1))->nready, 5);
 	expect_stored();
-	CHECK_U64(qc_skip_aborted(m.st, partition(101), 4), 7);
+	CHECK_U64(qc_skip_aborted(m.st, partition_of(101), 4), 7);
 	CHECK_U64(machine_pop(&m, 1, 101, 8, 10, true), 5);
 	CHECK(machine_flight(&m, 101, 3) != NULL);
 	CHECK(machine_flight(&m, 101, 4) == NULL);
@@ -348,10 +296,10 @@ test_removing_a_range(void)
 	/* neighbours become one, on either side and in the middle */
 	gone(101, 8, 1, 0);
 	gone(101, 7, 1, 0);
-	CHECK_U64(QC_AT(m.st, QcAbortedRange, partition(101)->aborted.head)->count, 5);
-	CHECK_U64(QC_AT(m.st, QcAbortedRange, partition(101)->aborted.head)->next, 0);
+	CHECK_U64(QC_AT(m.st, QcAbortedRange, partition_of(101)->aborted.head)->count, 5);
+	CHECK_U64(QC_AT(m.st, QcAbortedRange, partition_of(101)->aborted.head)->next, 0);
 	expect_stored();
-	end();
+	retaining_end();
 }
 
 /* Where the groups stand that come later: never below the start, never in a range. */
@@ -363,25 +311,25 @@ test_groups_below_the_start(void)
 	QcGroup    *late;
 	uint32_t	used;
 
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 10);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 10, true), 10);
 	machine_ack(&m, 7, 101, 0, 10);
-	below(101, 3, 0);
+	remove_below(101, 3, 0);
 	gone(101, 4, 2, 0);
 	group_make(1, QC_START_OLDEST, "late");
-	late = qc_group_by_id(m.st, queue(1), 1);
+	late = qc_group_by_id(m.st, queue_of(1), 1);
 	CHECK_U64(late->unscanned, 5);
-	CHECK_U64(qc_group_cursor(m.st, late, partition(101), false, &used)->fetch, 3);
+	CHECK_U64(qc_group_cursor(m.st, late, partition_of(101), false, &used)->fetch, 3);
 	CHECK_U64(late->nready, 5);
 	machine_op_effect(&m, QC_EFFECT_SEEK, &seek, &place, sizeof(place), 1);
 	machine_settle(&m, machine_log(&m, 70, false, NULL), true);
-	CHECK_U64(qc_cursor_of(m.st, partition(101), qc_group_default(m.st, queue(1)))->fetch, 3);
+	CHECK_U64(qc_cursor_of(m.st, partition_of(101), qc_group_default(m.st, queue_of(1)))->fetch, 3);
 	place.position = 5;
 	machine_op_effect(&m, QC_EFFECT_SEEK, &seek, &place, sizeof(place), 1);
 	machine_settle(&m, machine_log(&m, 71, false, NULL), true);
-	CHECK_U64(qc_cursor_of(m.st, partition(101), qc_group_default(m.st, queue(1)))->fetch, 6);
-	end();
+	CHECK_U64(qc_cursor_of(m.st, partition_of(101), qc_group_default(m.st, queue_of(1)))->fetch, 6);
+	retaining_end();
 }
 
 /*
@@ -396,26 +344,26 @@ test_decided_later(void)
 	QcUnsettled *pushed;
 	QcUnsettled *answered;
 
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 3);
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 2, true), 2);
 	machine_op_effect(&m, QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
 	answered = machine_log(&m, 80, false, NULL);
 	machine_op_push(&m, 101, 1, 4);
 	pushed = machine_log(&m, 81, false, NULL);
-	below(101, 2, 0);
+	remove_below(101, 2, 0);
 	gone(101, 4, 2, 0);
 	CHECK(machine_flight(&m, 101, 0) != NULL);
-	CHECK_U64(partition(101)->visible, 1);
+	CHECK_U64(partition_of(101)->visible, 1);
 	machine_settle(&m, answered, true);
 	CHECK(machine_flight(&m, 101, 0) == NULL);
 	machine_settle(&m, pushed, true);
-	CHECK_U64(partition(101)->visible, 3);
-	CHECK_U64(qc_group_default(m.st, queue(1))->nready, 3);
+	CHECK_U64(partition_of(101)->visible, 3);
+	CHECK_U64(qc_group_default(m.st, queue_of(1))->nready, 3);
 	CHECK_U64(machine_pop(&m, 1, 101, 9, 10, true), 3);
 	CHECK(machine_flight(&m, 101, 2) != NULL && machine_flight(&m, 101, 3) != NULL &&
 		  machine_flight(&m, 101, 6) != NULL);
-	end();
+	retaining_end();
 }
 
 static void
@@ -445,7 +393,7 @@ test_impossible_removals(void)
 	QcGone		effect = {.queue = 1};
 	QcGoneItem	range = {.partition = 101, .first = 2, .count = 2};
 
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 3);
 	expect_refused(QC_EFFECT_WATERMARK, &watermark, &start, QC_DAMAGED);
 	expect_refused(QC_EFFECT_GONE, &effect, &range, QC_DAMAGED);
@@ -458,8 +406,8 @@ test_impossible_removals(void)
 	start.partition = range.partition = 77;
 	expect_refused(QC_EFFECT_WATERMARK, &watermark, &start, QC_OK);
 	expect_refused(QC_EFFECT_GONE, &effect, &range, QC_OK);
-	CHECK_U64(partition(101)->start, 0);
-	end();
+	CHECK_U64(partition_of(101)->start, 0);
+	retaining_end();
 }
 
 /* ---- ranges of undone entries ---- */
@@ -475,22 +423,51 @@ undone(uint32_t count)
 static void
 test_replay_without_memory(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 5);
 	while (qc_mem_alloc(&m.st->mem, QC_CLASS_PENDING) != 0)
 		continue;
-	qc_retain_undo(m.st, partition(101), 1, false);
-	qc_retain_range(m.st, partition(101), 3, 4, false);
+	qc_retain_undo(m.st, partition_of(101), 1, false);
+	qc_retain_range(m.st, partition_of(101), 3, 4, false);
 	CHECK_U64(m.st->effect_lost, 1);
-	CHECK_U64(partition(101)->visible, 5);
+	CHECK_U64(partition_of(101)->visible, 5);
 	machine_end(&m);
+}
+
+/* Undone entries with dedup ids split a replayed removal into three ranges. It needs room for all of them. */
+static void
+test_replay_needs_several_ranges(void)
+{
+	for (int room = 1; room <= 3; room++)
+	{
+		QcRef		kept[3];
+
+		retaining_begin();
+		for (int i = 0; i < 3; i++)
+		{
+			machine_push(&m, 1, 101, 2);
+			undone(1);
+			kept[i] = qc_mem_alloc(&m.st->mem, QC_CLASS_PENDING);
+		}
+		queue_of(1)->last_dedup = m.st->last_created_at;
+		while (qc_mem_alloc(&m.st->mem, QC_CLASS_PENDING) != 0)
+			continue;
+		for (int i = 0; i < room; i++)
+			qc_mem_free(&m.st->mem, QC_CLASS_PENDING, kept[i]);
+		qc_retain_range(m.st, partition_of(101), 1, 7, false);
+		CHECK_U64(m.st->effect_lost, room < 3);
+		CHECK_U64(partition_of(101)->visible, room < 3 ? 6 : 2);
+		CHECK(qc_range_undone(m.st, partition_of(101), 2));
+		CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].ncredited, 0);
+		machine_end(&m);
+	}
 }
 
 /* Many undone entries cut the finished messages behind a held one into small pieces. All of them go. */
 static void
 test_small_runs_between_ranges(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 10, 1, true), 1);
 	for (uint64_t i = 1; i <= 300; i++)
@@ -500,63 +477,63 @@ test_small_runs_between_ranges(void)
 		CHECK_U64(machine_pop(&m, 1, 101, 10 + i, 1, true), 1);
 		machine_ack(&m, 10 + i, 101, 2 * i, 1);
 	}
-	partition(101)->bytes = 601 * 1000;
+	partition_of(101)->bytes = 601 * 1000;
 	for (int pass = 0; pass < 300 && judge(101, ALL, 0); pass++)
 	{
 		for (uint32_t i = 0; i < verdict.nranges; i++)
 			gone(101, verdict.ranges[i].first, verdict.ranges[i].count, 0);
 	}
-	CHECK_U64(partition(101)->visible, 1);
-	end();
+	CHECK_U64(partition_of(101)->visible, 1);
+	retaining_end();
 }
 
 /* While a dedup id of it could be asked for, an undone entry is told apart from messages that are gone, below the start too. */
 static void
 test_undone_entries_are_remembered(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 2);
 	undone(2);
 	machine_push(&m, 1, 101, 2);
-	queue(1)->last_dedup = m.now;
+	queue_of(1)->last_dedup = m.now;
 	CHECK_U64(machine_pop(&m, 1, 101, 7, 4, true), 4);
 	machine_ack(&m, 7, 101, 0, 2);
 	machine_ack(&m, 7, 101, 4, 2);
 	gone(101, 4, 1, 0);
 	gone(101, 0, 2, 0);
-	CHECK(qc_range_undone(m.st, partition(101), 2) && qc_range_undone(m.st, partition(101), 3));
-	CHECK(!qc_range_undone(m.st, partition(101), 1) && !qc_range_undone(m.st, partition(101), 4));
+	CHECK(qc_range_undone(m.st, partition_of(101), 2) && qc_range_undone(m.st, partition_of(101), 3));
+	CHECK(!qc_range_undone(m.st, partition_of(101), 1) && !qc_range_undone(m.st, partition_of(101), 4));
 	expect_stored();
-	below(101, 6, 0);
+	remove_below(101, 6, 0);
 	expect_stored();
-	CHECK(qc_range_undone(m.st, partition(101), 3));
-	CHECK(!qc_range_undone(m.st, partition(101), 4));
+	CHECK(qc_range_undone(m.st, partition_of(101), 3));
+	CHECK(!qc_range_undone(m.st, partition_of(101), 4));
 
 	/* an hour later nobody asks any more */
 	machine_go_on(&m, QC_HOUR);
 	machine_push(&m, 1, 101, 1);
 	CHECK_U64(machine_pop(&m, 1, 101, 8, 4, true), 1);
 	machine_ack(&m, 8, 101, 6, 1);
-	below(101, 7, 0);
-	CHECK_U64(partition(101)->aborted.head, 0);
-	CHECK_U64(partition(101)->aborted.tail, 0);
-	end();
+	remove_below(101, 7, 0);
+	CHECK_U64(partition_of(101)->aborted.head, 0);
+	CHECK_U64(partition_of(101)->aborted.tail, 0);
+	retaining_end();
 }
 
 /* A queue without dedup ids has nothing to remember. */
 static void
 test_undone_entries_are_forgotten(void)
 {
-	begin();
+	retaining_begin();
 	machine_push(&m, 1, 101, 2);
 	undone(2);
 	machine_push(&m, 1, 101, 2);
 	gone(101, 0, 2, 0);
 	gone(101, 4, 1, 0);
-	CHECK_U64(QC_AT(m.st, QcAbortedRange, partition(101)->aborted.head)->count, 5);
-	below(101, 6, 0);
-	CHECK_U64(partition(101)->aborted.head, 0);
-	end();
+	CHECK_U64(QC_AT(m.st, QcAbortedRange, partition_of(101)->aborted.head)->count, 5);
+	remove_below(101, 6, 0);
+	CHECK_U64(partition_of(101)->aborted.head, 0);
+	retaining_end();
 }
 
 static void
@@ -566,7 +543,7 @@ test_impossible_drops(void)
 	QcPartitionDropItem item = {.partition = 101};
 	QcUnsettled *unsettled;
 
-	begin();
+	retaining_begin();
 	expect_refused(QC_EFFECT_PARTITION_DROP, &drop, &item, QC_DAMAGED);
 	machine_partition(&m, 1, 300, "p", QC_SIDE_NONE);
 	machine_op_push(&m, 300, 1, 1);
@@ -576,7 +553,7 @@ test_impossible_drops(void)
 	machine_settle(&m, unsettled, true);
 	item.partition = 77;
 	expect_refused(QC_EFFECT_PARTITION_DROP, &drop, &item, QC_OK);
-	end();
+	retaining_end();
 }
 
 int
@@ -595,6 +572,7 @@ main(void)
 	UNIT_RUN(test_decided_later);
 	UNIT_RUN(test_impossible_removals);
 	UNIT_RUN(test_replay_without_memory);
+	UNIT_RUN(test_replay_needs_several_ranges);
 	UNIT_RUN(test_small_runs_between_ranges);
 	UNIT_RUN(test_undone_entries_are_remembered);
 	UNIT_RUN(test_undone_entries_are_forgotten);

@@ -2,8 +2,8 @@
  * test_retain_pass.c
  *		Retention's walk over all partitions: its steps, the limits of age and bytes, and idle partitions.
  */
-#include "machine.h"
 #include "portrait.h"
+#include "retaining.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,59 +16,6 @@
 #include "core/delivery/volume.h"
 #include "core/space/retain_pass.h"
 #include "core/state/range.h"
-
-static Machine m;
-
-static void
-begin(void)
-{
-	machine_begin(&m);
-	machine_queue(&m, 1, NULL);
-}
-
-static void
-end(void)
-{
-	CHECK(portrait_counts(m.st));
-	machine_end(&m);
-}
-
-static QcPartition *
-partition(uint64_t id)
-{
-	return qc_partition_by_id(m.st, id);
-}
-
-static QcQueue *
-queue(uint64_t id)
-{
-	return qc_queue_by_id(m.st, id);
-}
-
-static void
-below(uint64_t id, uint64_t start, uint64_t unread)
-{
-	QcWatermark effect = {.queue = 1};
-	QcWatermarkItem item = {.partition = id, .start = start, .unread = unread};
-
-	machine_op_effect(&m, QC_EFFECT_WATERMARK, &effect, &item, sizeof(item), 1);
-	(void) machine_log(&m, 0, true, NULL);
-}
-
-/* The whole state, before and after a checkpoint. */
-static void
-expect_stored(void)
-{
-	char	   *before = portrait(m.st);
-	char	   *after;
-
-	machine_reload(&m);
-	after = portrait(m.st);
-	CHECK(portrait_same(after, before, "after a checkpoint"));
-	CHECK(portrait_counts(m.st));
-	free(before);
-	free(after);
-}
 
 /* ---- the walk ---- */
 
@@ -134,7 +81,7 @@ test_walk_in_steps(void)
 	uint32_t	budget = 1000;
 	bool		more = true;
 
-	begin();
+	retaining_begin();
 	machine_queue(&m, 2, NULL);
 	for (uint64_t i = 0; i < 1200; i++)
 	{
@@ -160,7 +107,7 @@ test_walk_in_steps(void)
 	}
 	CHECK(noted > 380 && noted <= 400);
 	CHECK_U64(look(), 0);
-	end();
+	retaining_end();
 }
 
 /* An age that is enforced: what the search found, and what is too young for one. */
@@ -190,8 +137,8 @@ test_ages(void)
 	step.notes[0].any.position = 4;
 	step.notes[0].any.at = m.now - QC_HOUR / 2 - QC_HOUR / 20;
 	CHECK_U64(put(), 1);
-	CHECK_U64(partition(101)->start, 4);
-	CHECK_U64(queue(1)->unread, 4);
+	CHECK_U64(partition_of(101)->start, 4);
+	CHECK_U64(queue_of(1)->unread, 4);
 	CHECK_U64(step.nreports, 1);
 	CHECK_U64(step.reports[0].unread, 4);
 	CHECK_U64(look(), 0);
@@ -201,13 +148,13 @@ test_ages(void)
 	CHECK_U64(look(), 1);
 	CHECK(!step.notes[0].any.search);
 	CHECK_U64(put(), 1);
-	CHECK_U64(partition(101)->start, 7);
+	CHECK_U64(partition_of(101)->start, 7);
 
 	/* the next message is as old as itself */
 	machine_push(&m, 1, 101, 1);
 	machine_go_on(&m, QC_HOUR / 2);
 	CHECK_U64(look(), 0);
-	end();
+	retaining_end();
 }
 
 /* A push between the look and the entry makes the partition younger: nothing goes that was not searched for. */
@@ -220,8 +167,8 @@ test_judged_again(void)
 	CHECK_U64(look(), 1);
 	machine_push(&m, 1, 101, 1);
 	CHECK_U64(put(), 0);
-	CHECK_U64(partition(101)->start, 0);
-	end();
+	CHECK_U64(partition_of(101)->start, 0);
+	retaining_end();
 }
 
 static void
@@ -229,27 +176,27 @@ test_bytes(void)
 {
 	begin_with(QC_OPT_RETENTION_BYTES, 300);
 	machine_push(&m, 1, 101, 3);
-	CHECK(qc_volume_kept(queue(1)) < 300);
+	CHECK(qc_volume_kept(queue_of(1)) < 300);
 	CHECK_U64(look(), 0);
 	CHECK_U64(step.nfull, 0);
 	machine_go_on(&m, QC_SECOND);
 	machine_push(&m, 1, 101, 3);
-	CHECK(qc_volume_kept(queue(1)) > 300);
+	CHECK(qc_volume_kept(queue_of(1)) > 300);
 	CHECK_U64(look(), 0);
 	CHECK_U64(step.nfull, 1);
 	CHECK_U64(step.full[0], 1);
-	qc_retain_bytes(m.st, queue(1), 200, 3, m.now);
+	qc_retain_bytes(m.st, queue_of(1), 200, 3, m.now);
 	CHECK_U64(look(), 1);
 	CHECK_U64(step.nfull, 0);
 	step.notes[0].any.found = true;
 	step.notes[0].any.position = 3;
 	step.notes[0].any.at = m.now;
 	CHECK_U64(put(), 1);
-	CHECK_U64(partition(101)->start, 3);
-	CHECK_U64(qc_volume_kept(queue(1)), 200);
+	CHECK_U64(partition_of(101)->start, 3);
+	CHECK_U64(qc_volume_kept(queue_of(1)), 200);
 	expect_stored();
-	CHECK_U64(qc_volume_kept(queue(1)), 200);
-	end();
+	CHECK_U64(qc_volume_kept(queue_of(1)), 200);
+	retaining_end();
 }
 
 /* ---- partitions ---- */
@@ -257,11 +204,11 @@ test_bytes(void)
 static void
 consume(uint64_t id, uint64_t lease)
 {
-	uint64_t	first = partition(id)->start;
+	uint64_t	first = partition_of(id)->start;
 	uint32_t	n = machine_pop(&m, 1, id, lease, 64, true);
 
 	machine_ack(&m, lease, id, first, n);
-	below(id, first + n, 0);
+	remove_below(id, first + n, 0);
 }
 
 static void
@@ -286,11 +233,11 @@ test_idle_partition_goes(void)
 	CHECK(step.notes[0].drop);
 	CHECK_U64(put(), 1);
 	CHECK_U64(step.ndropped, 1);
-	CHECK(partition(300) == NULL);
-	CHECK(qc_partition_by_name(m.st, queue(1), "p", 1) == NULL);
-	CHECK_U64(queue(1)->npartitions, 1);
+	CHECK(partition_of(300) == NULL);
+	CHECK(qc_partition_by_name(m.st, queue_of(1), "p", 1) == NULL);
+	CHECK_U64(queue_of(1)->npartitions, 1);
 	expect_stored();
-	CHECK(partition(300) == NULL);
+	CHECK(partition_of(300) == NULL);
 
 	/* the default partition stays */
 	machine_go_on(&m, QC_DAY);
@@ -299,14 +246,14 @@ test_idle_partition_goes(void)
 	machine_partition(&m, 1, 301, "p", QC_SIDE_NONE);
 	machine_push(&m, 1, 301, 3);
 	machine_partition(&m, 1, 302, "q", QC_SIDE_NONE);
-	CHECK_U64(partition(301)->next, 5);
-	CHECK_U64(partition(302)->next, 2);
+	CHECK_U64(partition_of(301)->next, 5);
+	CHECK_U64(partition_of(302)->next, 2);
 	expect_stored();
-	CHECK_U64(partition(301)->start, 2);
-	CHECK_U64(queue(1)->first_position, 2);
+	CHECK_U64(partition_of(301)->start, 2);
+	CHECK_U64(queue_of(1)->first_position, 2);
 	consume(301, 8);
-	CHECK_U64(partition(301)->start, 5);
-	end();
+	CHECK_U64(partition_of(301)->start, 5);
+	retaining_end();
 }
 
 /* An idle partition loses the ranges that dedup needed before the entry that drops it. */
@@ -315,18 +262,18 @@ test_idle_partition_with_ranges(void)
 {
 	begin_idle();
 	machine_push(&m, 1, 300, 2000);
-	queue(1)->last_dedup = m.now;
+	queue_of(1)->last_dedup = m.now;
 	for (uint64_t p = 2; p < 2002; p += 2)
-		qc_retain_undo(m.st, partition(300), p, false);
-	below(300, 2002, 1000);
+		qc_retain_undo(m.st, partition_of(300), p, false);
+	remove_below(300, 2002, 1000);
 	CHECK_U64(look(), 0);
 	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 1000);
 	machine_go_on(&m, 10 * QC_DAY);
 	CHECK_U64(look() + look(), 1);
 	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 0);
 	CHECK_U64(put(), 1);
-	CHECK(partition(300) == NULL);
-	end();
+	CHECK(partition_of(300) == NULL);
+	retaining_end();
 }
 
 /* What keeps a partition. */
@@ -346,7 +293,7 @@ test_what_keeps_a_partition(void)
 	/* a push, between the look and the entry or before */
 	machine_push(&m, 1, 300, 1);
 	CHECK_U64(put(), 0);
-	CHECK(partition(300) != NULL);
+	CHECK(partition_of(300) != NULL);
 	machine_go_on(&m, QC_HOUR + 1);
 	CHECK_U64(machine_pop(&m, 1, 300, 8, 1, true), 1);
 	CHECK_U64(look() + look(), 0);
@@ -356,18 +303,18 @@ test_what_keeps_a_partition(void)
 	dead.lease = 8;
 	machine_op_dead(&m, &dead, 1);
 	machine_settle(&m, machine_log(&m, 0, false, NULL), true);
-	below(300, 3, 0);
-	CHECK_U64(partition(300)->aimed, 1);
+	remove_below(300, 3, 0);
+	CHECK_U64(partition_of(300)->aimed, 1);
 	CHECK_U64(look() + look(), 0);
 	machine_reload(&m);
-	CHECK_U64(partition(300)->aimed, 1);
+	CHECK_U64(partition_of(300)->aimed, 1);
 	machine_op_effect(&m, QC_EFFECT_PURGE_DEAD, &purged, &range, sizeof(range), 1);
 	machine_settle(&m, machine_log(&m, 0, false, NULL), true);
-	CHECK_U64(partition(300)->aimed, 0);
+	CHECK_U64(partition_of(300)->aimed, 0);
 
 	/* a dedup id within its window */
-	queue(1)->last_dedup = m.now;
-	partition(300)->last_push = m.now - QC_HOUR / 2;
+	queue_of(1)->last_dedup = m.now;
+	partition_of(300)->last_push = m.now - QC_HOUR / 2;
 	CHECK_U64(look() + look(), 0);
 	machine_go_on(&m, QC_HOUR);
 
@@ -380,8 +327,8 @@ test_what_keeps_a_partition(void)
 	qc_unsettled_forget(m.st, unsettled);
 	CHECK_U64(look(), 1);
 	CHECK_U64(put(), 1);
-	CHECK(partition(300) == NULL);
-	end();
+	CHECK(partition_of(300) == NULL);
+	retaining_end();
 }
 
 /* Made by a push that was rolled back: its time begins when it is seen. */
@@ -396,7 +343,7 @@ test_partition_never_used(void)
 	machine_go_on(&m, QC_HOUR / 2 + 1);
 	CHECK_U64(look() + look(), 1);
 	CHECK_U64(put(), 1);
-	end();
+	retaining_end();
 }
 
 /* Whoever comes too late with what he staged is told to try again. */
@@ -420,7 +367,7 @@ test_staged_for_a_partition_that_goes(void)
 	CHECK_U64(status, QC_RETRY);
 	machine_op_effect(&m, QC_EFFECT_SEEK, &seek, &place, sizeof(place), 1);
 	machine_settle(&m, machine_log(&m, 61, false, NULL), true);
-	end();
+	retaining_end();
 }
 
 int

@@ -111,22 +111,25 @@ qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
 }
 
 /*
- * Is there memory for a range? A replay has no credit. If it finds none, the removal is left out,
- * which keeps the counts right, and the start is refused at its end.
+ * Remove the messages of [first, end); for `gone`, see qc_range_add.
+ *
+ * A replay comes without a credit. It may need several ranges where the server needed one, because
+ * it can find undone entries in between. If they do not all fit, the removal is left out, which
+ * keeps the counts right, and the start is refused at its end.
  */
-static bool
-retain_has_room(QcState *st, bool credited)
+static void
+retain_remove(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool gone, bool credited)
 {
-	QcRef		trial;
-
-	if (credited)
-		return true;
-	trial = qc_mem_alloc(&st->mem, QC_CLASS_PENDING);
-	if (trial == 0)
+	qc_assert(first < end);
+	if (!credited &&
+		!qc_mem_credit(&st->mem, QC_CLASS_PENDING, qc_range_holes(st, partition, first, end), QC_URGENCY_REPLAYS))
+	{
 		st->effect_lost = 1;
-	else
-		qc_mem_free(&st->mem, QC_CLASS_PENDING, trial);
-	return trial != 0;
+		return;
+	}
+	retain_uncount(st, partition, first, end);
+	qc_range_add(st, partition, first, end, gone, true);
+	retain_move_cursors(st, partition);
 }
 
 void
@@ -136,11 +139,8 @@ qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t en
 	qc_partition_touch(st, partition);
 	if (first < partition->start)
 		first = partition->start;
-	if (first >= end || !retain_has_room(st, credited))
-		return;
-	retain_uncount(st, partition, first, end);
-	qc_range_add(st, partition, first, end, true, credited);
-	retain_move_cursors(st, partition);
+	if (first < end)
+		retain_remove(st, partition, first, end, true, credited);
 }
 
 void
@@ -160,9 +160,5 @@ qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool cred
 {
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
-	if (!retain_has_room(st, credited))
-		return;
-	retain_uncount(st, partition, position, position + 1);
-	qc_range_add(st, partition, position, position + 1, false, credited);
-	retain_move_cursors(st, partition);
+	retain_remove(st, partition, position, position + 1, false, credited);
 }

@@ -186,6 +186,20 @@ qc_range_covered(const QcState *st, const QcPartition *partition, uint64_t from,
 	return range_covered_below(st, partition, end) - range_covered_below(st, partition, from);
 }
 
+uint32_t
+qc_range_holes(const QcState *st, const QcPartition *partition, uint64_t first, uint64_t end)
+{
+	uint32_t	holes = 0;
+
+	for (const QcAbortedRange *range = qc_range_seek(st, partition, first);
+		 range != NULL && range->first < end; range = QC_AT(st, QcAbortedRange, range->next))
+	{
+		holes += range->first > first;
+		first = range_end(range);
+	}
+	return holes + (first < end);
+}
+
 bool
 qc_range_undone(const QcState *st, const QcPartition *partition, uint64_t p)
 {

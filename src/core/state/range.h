@@ -35,6 +35,10 @@ extern uint64_t qc_range_next(const QcState *st, const QcPartition *partition, u
 extern uint64_t qc_range_covered(const QcState *st, const QcPartition *partition, uint64_t from,
 								 uint64_t end);
 
+/* Count the runs of [first, end) that lie in no range. qc_range_add takes one object for each. */
+extern uint32_t qc_range_holes(const QcState *st, const QcPartition *partition, uint64_t first,
+							   uint64_t end);
+
 /* Was the entry of this position undone? This is remembered only while dedup needs it. */
 extern bool qc_range_undone(const QcState *st, const QcPartition *partition, uint64_t p);
 
