@@ -115,3 +115,44 @@ SELECT 'SELECT fail(attempt, ''40001'') FROM queue_pop(''bound'')' FROM generate
 CALL await_dead('bound', 1);
 SELECT attempts, reason FROM qlog_dead_letters WHERE queue = 'bound';
 \set VERBOSITY default
+
+-- Errors that an exception block catches are judged alike.
+SELECT queue_create('caught', '{"retry_limit": -1}');
+SELECT queue_push('caught', '1') IS NOT NULL AS pushed;
+CREATE FUNCTION caught(work text) RETURNS int LANGUAGE plpgsql AS $$
+DECLARE
+	before int;
+	after record;
+BEGIN
+	BEGIN
+		SELECT attempt INTO STRICT before FROM queue_pop('caught');
+		EXECUTE format('DO %L', 'BEGIN ' || work || '; END');
+	EXCEPTION WHEN OTHERS OR query_canceled THEN
+	END;
+	SELECT * INTO STRICT after FROM queue_pop('caught');
+	PERFORM queue_release(after.lease_id);
+	RETURN after.attempt - before;
+END $$;
+SELECT caught(work) AS charged, work FROM unnest(ARRAY[
+	'RAISE serialization_failure',
+	'RAISE division_by_zero',
+	'RAISE deadlock_detected',
+	'RAISE query_canceled',
+	'RAISE deadlock_detected; EXCEPTION WHEN unique_violation THEN NULL',
+	'RAISE deadlock_detected; EXCEPTION WHEN OTHERS THEN RAISE WARNING ''again''; RAISE',
+	'RAISE deadlock_detected; EXCEPTION WHEN OTHERS THEN RAISE division_by_zero']) work;
+
+-- A conflict that was handled does not excuse a later ROLLBACK: attempt 3 fails, and attempt 4 follows.
+DO $$
+BEGIN
+	BEGIN
+		RAISE NOTICE 'attempt %', (SELECT attempt FROM queue_pop('caught'));
+	EXCEPTION WHEN OTHERS THEN
+	END;
+	BEGIN
+		RAISE deadlock_detected;
+	EXCEPTION WHEN OTHERS THEN
+	END;
+	ROLLBACK;
+END $$;
+SELECT attempt FROM queue_pop('caught', auto_ack => true);

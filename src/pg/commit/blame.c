@@ -11,6 +11,42 @@
 
 #include "core/format/effect.h"
 
+/* The SQLSTATE of the newest error that blame_note_error has seen since the last pop, or 0. */
+static int	noted_sqlstate;
+
+/* An error context callback that adds no context. It is called for notices and warnings too. */
+static void
+blame_note_error(void *arg)
+{
+	int			code = geterrcode();
+
+	(void) arg;
+	if (code != ERRCODE_SUCCESSFUL_COMPLETION && ERRCODE_TO_CATEGORY(code) != ERRCODE_WARNING)
+		noted_sqlstate = code;
+}
+
+/*
+ * PostgreSQL has no hook for errors that are caught; only the context callbacks see them. Ours must
+ * outlive the pop, so it goes to the bottom of their stack, where our callers do not remove it with
+ * their own. It is static and may safely stay there until an error resets the stack.
+ */
+void
+qlog_blame_watch(void)
+{
+	static ErrorContextCallback watcher = {.callback = blame_note_error};
+	ErrorContextCallback *bottom = error_context_stack;
+
+	noted_sqlstate = 0;
+	if (bottom == NULL || !IsSubTransaction())
+		return;
+	while (bottom != &watcher && bottom->previous != NULL)
+		bottom = bottom->previous;
+	if (bottom == &watcher)
+		return;
+	watcher.previous = NULL;
+	bottom->previous = &watcher;
+}
+
 /*
  * Return the SQLSTATE of the error that is being handled, or 0 if there is none.
  *
@@ -73,6 +109,8 @@ qlog_blame(void)
 	if (TransactionBlockStatusCode() == 'E')
 		return QC_RELEASE_ABORT;
 	code = blame_current_sqlstate();
+	if (code == 0 && IsSubTransaction())
+		code = noted_sqlstate;
 	return blame_sqlstate_matches(code, conflicts) ? QC_RELEASE_CONFLICT :
 		blame_sqlstate_matches(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;
 }

@@ -2,10 +2,13 @@
  * blame.h
  *		Deciding whether a rollback counts as a failure of the leased messages.
  *
- * The only evidence is the SQLSTATE of the error being handled, and whether the process is
- * exiting. A caught error (EXCEPTION in PL/pgSQL, PG_TRY with FlushErrorState) is already
- * forgotten by the time its subtransaction rolls back. ROLLBACK and ROLLBACK TO come without any
- * error. All these cases are charged to the messages.
+ * The only evidence is the SQLSTATE of the error, and whether the process is exiting. ROLLBACK and
+ * ROLLBACK TO come without any error, and are charged to the messages.
+ *
+ * An exception block of PL/pgSQL forgets the error before it rolls its subtransaction back, even if
+ * no handler matches. So the SQLSTATE is noted when the error is raised, and the newest error since
+ * the last pop decides. That is the wrong one only if a handler catches a second error or pops, and
+ * then raises the first again. The price is one attempt more or less.
  *
  * The caller is xact_leases.c.
  */
@@ -13,6 +16,9 @@
 #define QLOG_COMMIT_BLAME_H
 
 #include "postgres.h"
+
+/* Call this before each pop, so that errors are noted even if an exception block catches them. */
+extern void qlog_blame_watch(void);
 
 /* QC_RELEASE_* for leases of the (sub)transaction that is being rolled back.	 Never raises. */
 extern uint8 qlog_blame(void);

@@ -94,6 +94,7 @@ qlog_xact_leases_prepare(uint32 below)
 
 	Assert(below <= ncredits);
 	ending = ending_batch = false;
+	qlog_blame_watch();
 	if (ncredits > below && credits[ncredits - 1]->n < credits[ncredits - 1]->max &&
 		credits[ncredits - 1]->delivered < MESSAGES_MAX)
 		return;
