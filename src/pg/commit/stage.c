@@ -140,7 +140,8 @@ stage_check_entry_size(uint64 effect_bytes)
 
 /*
  * Enter the current level, and raise 54000 unless `bytes` more can be staged and effect_bytes more
- * fit into the entry. The caller adds the bytes to the totals.
+ * fit into the entry. The caller adds the bytes to the totals. The list of operations counts too:
+ * it is never spilled, and with small messages it is larger than they are.
  */
 static Level *
 stage_admit_bytes(uint64 bytes, uint64 effect_bytes)
@@ -148,7 +149,7 @@ stage_admit_bytes(uint64 bytes, uint64 effect_bytes)
 	Level	   *level = stage_enter_level();
 	uint64		limit = (uint64) qlog_max_transaction_bytes * 1024;
 
-	if (qlog_stage.bytes + bytes > limit)
+	if (qlog_stage.bytes + (uint64) qlog_stage.nops * sizeof(QlogStaged) + bytes > limit)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("transaction has too much queue work"),
