@@ -8,6 +8,7 @@
 #ifdef QLOG_DEBUG
 
 #include "funcapi.h"
+#include "storage/lwlock.h"
 #include "utils/builtins.h"
 
 #include "pg/base/compat.h"
@@ -17,6 +18,7 @@
 #include "pg/shared/shmem.h"
 
 PG_FUNCTION_INFO_V1(qlog_debug_holds);
+PG_FUNCTION_INFO_V1(qlog_debug_block_wal);
 
 /*
  * One row for each function that has held the state lock, in any process, since the previous call
@@ -59,6 +61,16 @@ qlog_debug_wal(PG_FUNCTION_ARGS)
 
 	qlog_enter("qlog_debug_wal()");
 	(void) qlog_wal_entry((QcWalKind) PG_GETARG_INT32(0), (uint8 *) VARDATA_ANY(body), VARSIZE_ANY_EXHDR(body));
+	PG_RETURN_VOID();
+}
+
+/* Take WALWriteLock and keep it, so that no process can flush the WAL. The test kills this one. */
+Datum
+qlog_debug_block_wal(PG_FUNCTION_ARGS)
+{
+	(void) fcinfo;
+	qlog_gate_check();
+	LWLockAcquire(WALWriteLock, LW_EXCLUSIVE);
 	PG_RETURN_VOID();
 }
 
