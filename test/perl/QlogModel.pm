@@ -8,6 +8,8 @@
 #
 # A row of a delivery is [n, partition, attempt]. limit: retries before a message dies, -1 = none. How messages come back:
 # 'counts' as a failure of theirs, or 'spares' them, which it does so often only.
+#
+# An expired message is never delivered. A pop drops it unseen, so it stays 'ready' here until a delivery proves that it is gone.
 
 package QlogModel;
 
@@ -30,6 +32,7 @@ sub new
 		alone => { map { $_ => {} } @{ $params{groups} } },        # group => n => 1: handed out by itself
 		leases => {},                                              # id => { group, ns => [ ... ] }
 		purged => {},                                              # n => 1: not to be had by a seek or a new group
+		expired => {},                                             # n => 1: its time to live is over
 		deaths => { map { $_ => [] } @{ $params{groups} } },       # group => [ n, ... ], one for each dead letter
 	}, $class;
 }
@@ -48,7 +51,7 @@ sub commit_push
 	return;
 }
 
-# Numbers of a partition that can be delivered to a group now, in order.
+# Numbers of a partition that a pop of the group can reach now, in order, expired ones included.
 sub deliverable
 {
 	my ($self, $group, $partition) = @_;
@@ -58,6 +61,50 @@ sub deliverable
 	return grep { $state->{$_} eq 'ready' } @open if $partition eq '';
 	return () if grep { $state->{$_} eq 'leased' } @open;
 	return @open;
+}
+
+# The time to live of these messages is over. A consumer that holds one may still answer it.
+sub expire
+{
+	my ($self, @ns) = @_;
+
+	$self->{expired}{$_} = 1 foreach @ns;
+	return;
+}
+
+# Takes over the answer of queue_cancel; returns '' or the reason why it is wrong. A message can be cancelled if no group holds it
+# and some group still wants it. An expired one may have been dropped already.
+sub cancel
+{
+	my ($self, $n, $cancelled) = @_;
+	my @states = grep { exists $_->{$n} } values %{ $self->{state} };
+	my @wanting = grep { $_->{$n} eq 'ready' } @states;
+
+	return $cancelled ? "message $n was cancelled while it was leased" : '' if grep { $_->{$n} eq 'leased' } @states;
+	return "message $n was cancelled though no group wanted it" if $cancelled && !@wanting;
+	return "message $n is ready and was not cancelled" if !$cancelled && @wanting && !$self->{expired}{$n};
+	$_->{$n} = 'done' foreach @wanting;
+	$self->{purged}{$n} = 1 if $cancelled;
+	return '';
+}
+
+# A pop has dropped the expired messages in front of one that it delivers for the first time, and all of them if it found nothing.
+sub _drop_expired
+{
+	my ($self, $group, $rows, $reachable) = @_;
+	my %first_time = map { $_->[0] => !$self->{attempted}{$group}{ $_->[0] } } @$rows;
+
+	foreach my $ns (values %$reachable)
+	{
+		my $passed = !@$rows;
+
+		foreach my $n (reverse @$ns)
+		{
+			$passed ||= $first_time{$n};
+			$self->{state}{$group}{$n} = 'done' if $passed && $self->{expired}{$n};
+		}
+	}
+	return;
 }
 
 # The parts of a delivery: [partition, [numbers]], as the pop went through the partitions.
@@ -116,7 +163,9 @@ sub deliver
 {
 	my ($self, $lease, $group, $batch, $partition, $rows) = @_;
 	my ($state, $attempts, $alone) = map { $self->{$_}{$group} } qw(state attempts alone);
-	my %may = map { $_ => [ $self->deliverable($group, $_) ] } defined $partition ? $partition : @{ $self->{partitions} };
+	my %reachable = map { $_ => [ $self->deliverable($group, $_) ] } defined $partition ? $partition : @{ $self->{partitions} };
+	my %may = map { $_ => [ grep { !$self->{expired}{$_} } @{ $reachable{$_} } ] } keys %reachable;
+	my @expired = grep { $self->{expired}{$_} } map { @$_ } values %reachable;
 	my @parts = _parts($rows);
 	my $there = 0;
 	my %seen;
@@ -128,6 +177,7 @@ sub deliver
 	{
 		my ($n, $p, $attempt) = @$row;
 
+		return "message $n was delivered after its time to live" if $self->{expired}{$n};
 		return "message $n delivered from '$p'" unless $may{$p} && ($self->{partition}{$n} // 'a purge') eq $p;
 		return "message $n of '$p' is " . ($state->{$n} // 'unknown') . ' and was delivered'
 		  unless grep { $_ == $n } @{ $may{$p} };
@@ -140,12 +190,15 @@ sub deliver
 	{
 		return "two parts of partition '$part->[0]'" if $seen{ $part->[0] }++;
 	}
-	if (@$rows && @$rows < $batch && !$alone->{ $rows->[0][0] })
+
+	# Expired messages may have taken places in the batch, or ended it.
+	if (@$rows && @$rows + @expired < $batch && !grep { $alone->{$_} } $rows->[0][0], @expired)
 	{
 		my $why = $self->_ends_rightly($group, \%may, @parts);
 
 		return 'delivered ' . scalar(@$rows) . " messages of $batch: $why" if $why;
 	}
+	$self->_drop_expired($group, $rows, \%reachable);
 	foreach my $row (@$rows)
 	{
 		$state->{ $row->[0] } = 'leased';

@@ -1,7 +1,7 @@
 # Random work of several sessions against a model that knows what each statement must answer: pushes, pops, acks, nacks,
-# rejects, renewals, expiries, seeks, purges, groups that come and go, queues that are renamed or nearly dropped while others
+# rejects, renewals, expiries, times to live, cancellations, seeks, purges, groups that come and go, queues that are renamed or nearly dropped while others
 # work, twins of a dedup id, savepoints, rollbacks, kills and restarts, in log files of 1 MB. One statement runs at a time, so
-# the model is exact, and the same seed makes the same statements again.
+# the model is exact, and the same seed makes the same statements again, unless a slow pop misses a time to live (do_outlive).
 #
 # QLOG_SEED replays a run; QLOG_SECONDS makes it longer (15).
 
@@ -34,12 +34,12 @@ $node->sql("select queue_subscribe('$_', 'g')") foreach sort keys %models;
 # What a queue is called now; its model keeps its first name.
 my %name = map { $_ => $_ } keys %models;
 
-# Message ids by queue and number, of what was delivered.
+# Message ids by queue and number.
 my %ids;
 
 # [queue, partition, dedup id, message id] of messages that were pushed with one.
 my @remembered;
-my ($number, $steps, $kills, $renames) = (0, 0, 0, 0);
+my ($number, $steps, $kills, $renames, $cancels, $outlived) = (0) x 6;
 my @trace;
 my @clients;
 
@@ -197,7 +197,13 @@ sub do_push
 
 	my $headers = rand() < 0.2 ? ', headers => array[' . join(', ', map { "'" . ballast() . "'" } @pushes) . ']' : '';
 
-	run($client, "select queue_push_batch('$name{$queue}', array[$payloads], array[$partitions]$headers)");
+	# The short time to live is over before the next statement, and the long one outlasts the test.
+	my $ttl = pick('1 us', '30 days', (undef) x 6);
+	my $rows = run($client,
+		"select queue_push_batch('$name{$queue}', array[$payloads], array[$partitions]$headers, ttl => " . literal($ttl) . ')');
+
+	$ids{$queue}{ $pushes[$_][1] } = $rows->[$_][0] foreach 0 .. $#pushes;
+	$models{$queue}->expire(map { $_->[1] } @pushes) if ($ttl // '') eq '1 us';
 	if ($client->{tx}) { push @{ $client->{pushes} }, @pushes }
 	else { $models{$queue}->commit_push(@$_[ 1, 2 ]) foreach @pushes }
 	return;
@@ -215,7 +221,7 @@ sub take
 
 	$trace[-1] .= ' -> ' . ($lease // 'none') . ': ' . join ' ', map { $_->[0] } @$rows;
 	give_up($why) if $why;
-	$ids{$queue}{ $_->[0] } = $_->[4] foreach @$rows;
+	give_up("message $_->[0] has another id than its push returned") foreach grep { $ids{$queue}{ $_->[0] } ne $_->[4] } @$rows;
 	return $lease;
 }
 
@@ -245,6 +251,51 @@ sub do_expire
 		usleep(20_000);
 	}
 	release_together('counts', [ $queue, $lease ]);
+	return;
+}
+
+# A message whose time to live ends while one group holds it and the others have not seen it. On a busy machine it may end
+# before the pop, which then looks like a pop that has not come to it.
+sub do_outlive
+{
+	my ($client, $queue) = @_;
+	return if $client->{tx};
+	my $model = $models{$queue};
+	my ($n, $group, $partition) = (++$number, pick(@{ $model->{groups} }), pick('', 'a', 'b'));
+
+	$ids{$queue}{$n} = value($client, "select queue_push('$name{$queue}', '$n', '$partition', ttl => '30 ms')");
+	$model->commit_push($n, $partition);
+	my $rows = run($client,
+		"select payload, partition, attempt, lease_id from queue_pop('$name{$queue}', 100, '$group', '$partition', lease => '1 hour')");
+
+	if (grep { $_->[0] == $n } @$rows) { $outlived++ }
+	else { $model->expire($n) }
+	my $why = $model->deliver(@$rows ? $rows->[0][3] : undef, $group, 100, $partition, $rows);
+	give_up($why) if $why;
+	run($client, 'select pg_sleep(0.031)');
+	$model->expire($n);
+	return;
+}
+
+# Cancels a recent message in any state, even an uncommitted one. This acts at once, and frees the message's dedup id.
+sub do_cancel
+{
+	my ($client, $queue) = @_;
+	my $n = pick(grep { $ids{$queue}{$_} } $number - 60 .. $number) // return;
+	my $cancelled = value($client, "select queue_cancel('$name{$queue}', '$ids{$queue}{$n}') -- $n") eq 't';
+	my $why = $models{$queue}->cancel($n, $cancelled);
+
+	give_up($why) if $why;
+	return unless $cancelled;
+	$cancels++;
+	foreach my $dedup (grep { $_->[3] eq $ids{$queue}{$n} } @remembered)
+	{
+		$number++;
+		$dedup->[3] = $ids{$queue}{$number} =
+		  $node->sql("select queue_push('$name{$queue}', '$number', '$dedup->[1]', '$dedup->[2]')");
+		give_up("the dedup id of the cancelled message $n is not free") if $dedup->[3] eq $ids{$queue}{$n};
+		$models{$queue}->commit_push($number, $dedup->[1]);
+	}
 	return;
 }
 
@@ -425,6 +476,7 @@ sub do_twins
 		run($twin, $commits ? 'commit' : 'rollback');
 		next if $winner || !$commits;
 		$winner = $twin->{twin};
+		$ids{$queue}{ $winner->[0] } = $winner->[1];
 		$models{$queue}->commit_push($winner->[0], $partition);
 	}
 	push @remembered, [ $queue, $partition, $id, $winner->[1] ] if $winner;
@@ -518,7 +570,8 @@ sub do_restart
 	# commit that is waited for brings it to disk.
 	if ($crash)
 	{
-		$node->sql("select queue_push('$name{free}', '" . ++$number . "', 'a')");
+		$number++;
+		$ids{free}{$number} = $node->sql("select queue_push('$name{free}', '$number', 'a')");
 		$models{free}->commit_push($number, 'a');
 	}
 	push @trace, $crash ? 'crash' : 'restart';
@@ -546,7 +599,7 @@ sub check_waiting
 		foreach my $partition ('', 'a', 'b')
 		{
 			my $state = $model->{state}{''};
-			my @expected = grep { $state->{$_} eq 'ready' || $state->{$_} eq 'leased' } @{ $model->{order}{$partition} };
+			my @expected = grep { $state->{$_} =~ /ready|leased/ && !$model->{expired}{$_} } @{ $model->{order}{$partition} };
 			my $got = $node->sql("select string_agg(payload::text, ' ' order by \"position\") from queue_peek('$name{$queue}', '$partition', batch => 1000000)");
 
 			give_up("queue $queue, partition '$partition' holds '$got' instead of '@expected'") if $got ne "@expected";
@@ -561,6 +614,7 @@ sub check_waiting
 
 my %weights = (
 	do_push => 12, do_pop => 16, do_ack => 14, do_nack => 6, do_reject => 2, do_renew => 2, do_expire => 1, do_stale => 1,
+	do_cancel => 4, do_outlive => 1,
 	do_seek => 1, do_purge => 1, do_subscribe => 1, do_definition => 2, do_twins => 1, do_repeat => 1, do_begin => 10, do_commit => 8, do_rollback => 3, do_savepoint => 4, do_rollback_to => 3);
 delete $weights{do_seek} unless $node->sql("select to_regproc('queue_seek') is not null") eq 't';
 my @operations = map { ($_) x $weights{$_} } sort keys %weights;
@@ -581,7 +635,7 @@ while (time < $end)
 	do_restart();
 	$next_kill = $steps + 200 + int rand 800;
 }
-pass("$steps steps, $kills restarts, $number messages");
+pass("$steps steps, $kills restarts, $number messages, $cancels cancelled, $outlived expired while leased");
 
 # Drain: every message of every group that is neither done nor dead is delivered, each once, in order.
 foreach my $client (@clients)
