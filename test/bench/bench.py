@@ -17,6 +17,7 @@ import time
 import curves
 import holds
 import reclaim
+import replication
 import retention
 import scale
 from measure import REPS, RESULTS, SECS, WORK, array, compare, doc, fill, pgbench, psql, restart, script
@@ -254,7 +255,7 @@ def case_wait():
 CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_joint, "curves": curves.case_curves,
          "restart": case_restart, "grid": case_grid, "wait": case_wait,
          "reclaim": reclaim.case_reclaim, "retention": retention.case_retention,
-         "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds}
+         "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds, **replication.CASES}
 
 
 def main():

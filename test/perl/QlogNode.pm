@@ -126,15 +126,15 @@ sub poll_sql
 {
 	my ($self, $sql, $expected) = @_;
 	my $end = time() + $PostgreSQL::Test::Utils::timeout_default;
-	my $found;
+	my ($out, $err);
 
 	# A psql that is not let in may end before it has read the statement, of which the run dies.
-	until (defined $found)
+	until (eval { $self->psql('postgres', $sql, stdout => \$out, stderr => \$err) == 0 } && $out eq ($expected // 't'))
 	{
-		$found = eval { $self->poll_query_until('postgres', $sql, defined $expected ? $expected : 't') };
-		croak $@ if !defined $found && ($@ !~ /Broken pipe/ || time() > $end);
+		croak "gave up waiting for: $sql\n", grep { defined } $out, $err if time() > $end;
+		select undef, undef, undef, 0.1;
 	}
-	return $found || croak "gave up waiting for: $sql";
+	return 1;
 }
 
 # The holds of the state lock since the previous call or the start of the server: a hash for each calling function, the one with

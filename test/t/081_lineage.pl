@@ -37,6 +37,7 @@ sub point
 		sub {
 			my @before = QlogLine::digests($node) or return 0;
 
+			return 0 if $node->sql('select unlogged_decisions from qlog_stat_log') > 0;
 			$try++;
 			$node->sql("select pg_create_restore_point('$name $try')");
 			return "@before" eq "@{[ QlogLine::digests($node) ]}" && ($digest_at{"$name $try"} = $before[0]);

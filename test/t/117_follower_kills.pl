@@ -20,6 +20,7 @@ sub kill_at
 
 	$y->append_conf('postgresql.conf', "qlog.debug_stop = '$point'");
 	$y->start;
+	$load->stop if $point eq 'follow-after-fold';
 	$action->() if $action;
 	$y->wait_until(sub { $y->log_contains("stopped at \"$point\"", $mark) }, $point);
 	$y->kill9_everything;
@@ -29,15 +30,14 @@ sub kill_at
 
 $x->sql(q{select queue_create('bulk', '{"compression_level": 0}');
 	select queue_push('bulk', repeat('x', 900000)::bytea) from generate_series(1, 20)});
-$load->start($x);
 $y->kill9_everything;
+$load->start($x);
 kill_at($_) foreach map("recovery-$_", qw(stash end replay judge retire cut settle sync)),
   qw(follow-before-fold follow-after-fold after-write-before-sync after-sync checkpoint-before-apply checkpoint-after-apply
   follow-before-trim follow-after-trim);
 $y->start;
-$load->stop;
 QlogLine::same($y, $x, 'after a kill at every step');
-$y->poll_sql('select stash_bytes < 2 << 20 from qlog_stat_follower');
+$y->wait_until(sub { 1 == (() = glob $y->qlog_dir . '/replication/stash.*') }, 'the removal of all folded segments');
 is($y->sql('select * from qlog_verify(deep => true)'), '', 'its logs are sound');
 
 $y->sql("select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'qlog checkpointer'");

@@ -22,7 +22,7 @@ QlogLine::same($y, $x, 'before');
 $x->sql("select insert_record(16, '\\x01000101ff')");
 QlogLine::joint($x, 4);
 $y->poll_sql("select state = 'stopped' from qlog_stat_follower");
-like($y->sql('select error from qlog_stat_follower'), qr{replication/stash\.\w{16} at byte \d+: WAL record is too short}, 'file, place and reason');
+like($y->sql('select error from qlog_stat_follower'), qr{WAL record is too short: replication/stash\.\w{16} at byte \d+}, 'file, place and reason');
 is($y->sqlstate("select queue_peek('q')"), 'XX001', 'no stale queue is served');
 
 $y->sql('alter system set qlog.allow_gap = on; select pg_reload_conf()');

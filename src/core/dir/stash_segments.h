@@ -61,7 +61,7 @@ extern QcStatus qc_stash_remove(const QcIo *io, uint64_t from, uint64_t to, bool
 
 /*
  * Return the next record, unless it ends after `limit`. It stays valid until the next call. The
- * result is QC_END if there is none for now, or only a torn tail. After QC_DAMAGED or QC_VERSION
+ * result is QC_END if there is none yet, or only a torn tail. After QC_DAMAGED or QC_VERSION
  * the next call goes on behind the bad bytes.
  */
 extern QcStatus qc_stash_next(QcStashReader *reader, uint64_t limit, QcStashRecord *record, QcError *err);

@@ -23,8 +23,8 @@
 #include "core/dir/following.h"
 #include "core/dir/stash_segments.h"
 
-#define WARN_SEGMENTS 16		/* the first number of segments that is worth a warning */
-#define LOW_SEGMENTS 8			/* room for fewer than these is too */
+#define WARN_BYTES (UINT64CONST(256) << 20)	/* a stash of this size is worth a warning */
+#define LOW_SEGMENTS 8			/* and so is room for fewer segments than these */
 
 static QcStashWriter writer;
 
@@ -96,22 +96,23 @@ stash_before_segment(void)
 {
 	char		path[MAXPGPATH];
 	struct statvfs disk;
-	uint64_t   *segments;
-	uint32_t	n;
+	static uint64 warn_at = WARN_BYTES;
+	uint64_t	bytes;
 	QcError		err;
 
 	snprintf(path, sizeof(path), "%s/" QC_STASH_DIRECTORY, qlog_directory());
 	(void) pg_mkdir_p(path, pg_dir_create_mode);
 	if (!InArchiveRecovery)
 		return;
-	(void) qc_stash_list(writer.io, &segments, &n, &err);
-	free(segments);
-	if (n >= WARN_SEGMENTS && (n & (n - 1)) == 0)
+	(void) qc_stash_bytes(writer.io, &bytes, &err);
+	if (bytes >= warn_at)
 		ereport(WARNING,
-				(errmsg("qlog: %u segments of queue work from the WAL wait in \"%s\"", n, path),
-				 errdetail("They take up to 16 MB each, and queues open after a promotion only when all are folded."),
+				(errmsg("qlog: %u MB of queue work from the WAL wait in \"%s\"", (uint32) (bytes >> 20), path),
+				 errdetail("Queues open after a promotion only when all of it is folded."),
 				 EnableHotStandby ? errhint("The view qlog_stat_follower shows why the follower is behind.") :
 				 errhint("Turn \"hot_standby\" on, so that they are folded during recovery.")));
+	if (bytes >= warn_at || bytes < WARN_BYTES)
+		warn_at = bytes < WARN_BYTES ? WARN_BYTES : 2 * bytes;
 	if (statvfs(path, &disk) == 0 && (uint64) disk.f_bavail * disk.f_frsize < LOW_SEGMENTS * writer.segment_size)
 		ereport(WARNING,
 				(errcode(ERRCODE_DISK_FULL),

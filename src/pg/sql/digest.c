@@ -91,7 +91,7 @@ qlog_state_digest(PG_FUNCTION_ARGS)
 	qlog_queue_require(name, &queue);
 	digest = digest_steady(queue.id, name);
 	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
+		ereport(ERROR, (errcode(ERRCODE_DATATYPE_MISMATCH), errmsg("return type must be a row type")));
 	values[0] = Int64GetDatum((int64) digest.seq);
 	values[1] = CStringGetTextDatum(psprintf("%016llx", (unsigned long long) digest.value));
 	values[2] = Int64GetDatum(digest.undecided);
