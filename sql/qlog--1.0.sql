@@ -73,7 +73,7 @@ COMMENT ON FUNCTION queue_drop(text, boolean) IS
 CREATE FUNCTION queue_set(queue text, option text, value text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_set' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_set(text, text, text) IS
-'Sets an option of a queue, at COMMIT; the transaction itself sees it at once. value: as text, with a unit where it has one: "90 s", "10 MB", "3", "on". Errors: 42704 no such queue, 42501 neither owner nor privilege manage, 22023 unknown option (the HINT lists them), wrong type or out of range, 22007 not an interval, 22004 NULL argument, 25006 read-only.';
+'Sets an option of a queue, at COMMIT; the transaction itself sees it at once. value: as text, with a unit where it has one: "90 s", "10 MB", "3", "on". If replication is changed from none, COMMIT waits for the leases of the queue to end (55P03) and copies it, while its other users wait; such a transaction must not work on messages (25001). Errors: 42704 no such queue, 42501 neither owner nor privilege manage, 22023 unknown option (the HINT lists them), wrong type or out of range, 22007 not an interval, 22004 NULL argument, 25006 read-only.';
 
 CREATE FUNCTION queue_reset(queue text, option text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_reset' LANGUAGE C VOLATILE PARALLEL UNSAFE;
@@ -331,12 +331,13 @@ COMMENT ON FUNCTION queue_purge(text, text) IS
 -- Views
 
 CREATE FUNCTION qlog_queues(OUT queue text, OUT owner regrole, OUT options jsonb, OUT acl aclitem[], OUT created_at timestamptz,
-                            OUT log_id bigint, OUT directory text, OUT partitions bigint, OUT damage text, OUT paused text) RETURNS SETOF record
+                            OUT log_id bigint, OUT directory text, OUT partitions bigint, OUT damage text, OUT paused text,
+                            OUT replicated boolean) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_queues' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_queues() IS 'Rows of the view qlog_queues.';
 CREATE VIEW qlog_queues AS SELECT * FROM qlog_queues();
 COMMENT ON VIEW qlog_queues IS
-'Queues of this database that the role has a privilege on (pg_monitor: all), with the uncommitted changes of the transaction: owner, options that were set, privileges (NULL = the owner''s alone; in the letters of PostgreSQL a is push, r is pop, w is manage), time of the creation (NULL = not committed yet), log id, directory below qlog.data_directory, number of partitions, where it is damaged (NULL = in service), and which side is paused: push, pop, both or NULL.';
+'Queues of this database that the role has a privilege on (pg_monitor: all), with the uncommitted changes of the transaction: owner, options that were set, privileges (NULL = the owner''s alone; in the letters of PostgreSQL a is push, r is pop, w is manage), time of the creation (NULL = not committed yet), log id, directory below qlog.data_directory, number of partitions, where it is damaged (NULL = in service), and which side is paused: push, pop, both or NULL. replicated is true if its messages are written to the WAL now, and so reach standbys and archives; it follows the committed option replication.';
 
 CREATE FUNCTION qlog_stat_queues(OUT queue text, OUT ready bigint, OUT leased bigint, OUT delayed bigint, OUT dead bigint,
                                  OUT pushed bigint, OUT popped bigint, OUT acked bigint, OUT nacked bigint, OUT expired bigint,

@@ -13,6 +13,7 @@
 #include "core/apply/common.h"
 #include "core/apply/define.h"
 #include "core/apply/deliver.h"
+#include "core/apply/inherit.h"
 #include "core/apply/repair.h"
 #include "core/apply/standby.h"
 #include "core/delivery/delay.h"
@@ -661,6 +662,10 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 		case QC_EFFECT_REPLICATION:
 		case QC_EFFECT_VOID:
 			return apply_bookkeeping(st, apply, effect, err);
+		case QC_EFFECT_INHERIT_HOLE:
+		case QC_EFFECT_INHERIT_CURSOR:
+		case QC_EFFECT_INHERIT_QUEUE:
+			return qc_apply_inheritance(st, apply, effect, err);
 		case QC_EFFECT_KIND_END:
 			break;
 	}

@@ -18,6 +18,7 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 #include "core/state/index.h"
+#include "core/state/succession.h"
 
 #define INDEX_EVICT_MIN 1024
 
@@ -199,8 +200,8 @@ credit_check_delay_targets(QcState *st, const QcPlan *plan, QcError *err)
 
 /*
  * Check that every append has a partition in a usable queue. Returns QC_RETRY if only the
- * partition is gone, QC_NOTFOUND if the queue was dropped, and QC_DAMAGED if it is out of service.
- * Needs the state lock.
+ * partition is gone or the queue is being replaced, QC_NOTFOUND if the queue was dropped, and
+ * QC_DAMAGED if it is out of service. Needs the state lock.
  */
 static QcStatus
 credit_check_appends(QcState *st, const QcPlan *plan, QcError *err)
@@ -212,6 +213,9 @@ credit_check_appends(QcState *st, const QcPlan *plan, QcError *err)
 
 		if (queue == NULL && credit_creates_partition(plan, plan->appends[a].partition))
 			continue;
+		if ((queue == NULL || queue->handover == QC_HANDOVER_FROZEN) &&
+			qc_succession_check(st, queue == NULL ? plan->appends[a].queue : queue->id, err) != QC_OK)
+			return QC_RETRY;
 		if (queue == NULL && !credit_queue_dropped(st, plan->appends[a].queue))
 			return credit_partition_removed(err);
 		if (queue == NULL || queue->state == QC_QUEUE_DEAD)

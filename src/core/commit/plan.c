@@ -462,6 +462,43 @@ plan_need_name(QcPlanNeeds *needs, size_t len)
 	needs->names[qc_mem_name_class(len) - QC_CLASS_NAME32]++;
 }
 
+/* Add the state objects for an effect that defines a queue, a partition or a group. */
+static void
+plan_count_definition(QcPlanNeeds *needs, const QcEffect *effect)
+{
+	switch (effect->kind)
+	{
+		case QC_EFFECT_QUEUE_CREATE:
+			needs->nitems++;
+			needs->nqueues++;
+			plan_need_name(needs, effect->u.queue_create.name.len);
+			needs->names[0] += 2;	/* the empty names of its default partition and group */
+			break;
+		case QC_EFFECT_QUEUE_ALTER:
+			needs->nitems++;
+			needs->nalters++;
+			needs->ngrants += effect->nitems;
+			plan_need_name(needs, effect->u.queue_alter.name.len);
+			break;
+		case QC_EFFECT_GROUP_CREATE:
+			needs->nitems++;
+			needs->ngroups++;
+			plan_need_name(needs, effect->u.group_create.name.len);
+			break;
+		case QC_EFFECT_SEEK:
+			needs->nitems += effect->u.seek.mode == QC_SEEK_GROUP ? 1 : effect->nitems;
+			needs->ngroups += effect->u.seek.mode == QC_SEEK_GROUP;
+			needs->nsought += effect->nitems;
+			break;
+		case QC_EFFECT_PARTITION_CREATE:
+			needs->npartitions++;
+			plan_need_name(needs, effect->u.partition_create.name.len);
+			break;
+		default:
+			break;
+	}
+}
+
 /* Add the state objects that applying one effect may allocate. */
 static void
 plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
@@ -488,28 +525,11 @@ plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 		case QC_EFFECT_PURGE:
 			needs->nitems++;
 			break;
-		case QC_EFFECT_QUEUE_CREATE:
-			needs->nitems++;
-			needs->nqueues++;
-			plan_need_name(needs, effect->u.queue_create.name.len);
-			needs->names[0] += 2;	/* the empty names of its default partition and group */
+		case QC_EFFECT_INHERIT_CURSOR:
+			needs->nsought++;
+			needs->nflights += effect->nitems;
 			break;
-		case QC_EFFECT_QUEUE_ALTER:
-			needs->nitems++;
-			needs->nalters++;
-			needs->ngrants += effect->nitems;
-			plan_need_name(needs, effect->u.queue_alter.name.len);
-			break;
-		case QC_EFFECT_GROUP_CREATE:
-			needs->nitems++;
-			needs->ngroups++;
-			plan_need_name(needs, effect->u.group_create.name.len);
-			break;
-		case QC_EFFECT_SEEK:
-			needs->nitems += effect->u.seek.mode == QC_SEEK_GROUP ? 1 : effect->nitems;
-			needs->ngroups += effect->u.seek.mode == QC_SEEK_GROUP;
-			needs->nsought += effect->nitems;
-			break;
+		case QC_EFFECT_INHERIT_HOLE:
 		case QC_EFFECT_CANCEL:
 			needs->npending++;
 			break;
@@ -517,11 +537,8 @@ plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 		case QC_EFFECT_LOST:
 			needs->npending += effect->nitems;
 			break;
-		case QC_EFFECT_PARTITION_CREATE:
-			needs->npartitions++;
-			plan_need_name(needs, effect->u.partition_create.name.len);
-			break;
 		default:
+			plan_count_definition(needs, effect);
 			break;
 	}
 }

@@ -165,7 +165,7 @@ qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t ma
 
 	qc_assert_locked(st);
 	*nruns = 0;
-	if (request->queue->flags & QC_QUEUE_NO_POP)
+	if (!qc_queue_delivers(request->queue))
 		return 0;
 	if (request->partition == NULL)
 		pop_choose_from_ready(st, request, &chosen);

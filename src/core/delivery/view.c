@@ -34,7 +34,7 @@ view_undelivered(QcState *st, const QcGroup *group, const QcPartition *partition
 static bool
 view_paused(QcState *st, const QcGroup *group)
 {
-	return (QC_AT(st, QcQueue, group->queue)->flags & QC_QUEUE_NO_POP) != 0;
+	return !qc_queue_delivers(QC_AT(st, QcQueue, group->queue));
 }
 
 void

@@ -110,6 +110,14 @@
  * replication: With QC_REPLICATION_BEGINS the server replicates from now on. With
  * QC_REPLICATION_TAKEOVER a standby has been promoted, and queues that do not travel become empty.
  *
+ * inherit_hole: The positions [first, end) of a successor's partition hold no messages, as if
+ * retention had removed them. The partition now ends at `end`.
+ *
+ * inherit_cursor: The group moves forward to `fetch`. The messages that it passes are done, except
+ * for the items, which can be delivered again from `due` on.
+ *
+ * inherit_queue: The successor takes over these fields, and each item's group its counters.
+ *
  * void: The seqs [first, first + count) belong to entries that this server lacks and that were
  * never reported to anyone. The first is the entry's own seq. The entry holds nothing else.
  */
@@ -188,7 +196,16 @@
 	EFFECT(39, VOID, void_range, QcVoid, QC_WITH_NOTHING, \
 		U64(first) U64(count), QC_NO_ITEMS) \
 	EFFECT(48, REPLICATION, replication, QcReplication, QC_WITH_SERVER, \
-		U8(event), QC_NO_ITEMS)
+		U8(event), QC_NO_ITEMS) \
+	EFFECT(49, INHERIT_HOLE, inherit_hole, QcInheritHole, QC_WITH_PARTITION(partition), \
+		U64(partition) U64(first) U64(end), QC_NO_ITEMS) \
+	EFFECT(50, INHERIT_CURSOR, inherit_cursor, QcInheritCursor, QC_WITH_PARTITION(partition), \
+		U64(partition) U64(group) U64(fetch), \
+		U64(position) I64(due) U32(attempt) U8(cause) U8(spared) U8(alone)) \
+	EFFECT(51, INHERIT_QUEUE, inherit_queue, QcInheritQueue, QC_WITH_QUEUE(queue), \
+		U64(queue) U64(first_position) I64(created_at) U64(pushed) U64(popped) U64(acked) \
+		U64(nacked) U64(expired) U64(deduplicated) U64(dropped) U64(unread), \
+		U64(group) U64(acked) U64(redelivered))
 
 /* The delay_us of a release or nack that defers to retry_delay and retry_delay_max. */
 #define QC_DELAY_RULE		UINT64_MAX
@@ -210,6 +227,9 @@
 #define QC_DEAD_CONFLICT	7	/* its consumer's transaction failed once too often because of
 								 * others */
 #define QC_DEAD_BROKEN		8	/* its consumer's session or statement was ended once too often */
+
+/* value of QcDead.group for a letter that is only copied, and so ends no message */
+#define QC_NO_GROUP			UINT32_MAX
 
 /* value of QcNackItem.count */
 #define QC_NACK_REST		UINT32_MAX

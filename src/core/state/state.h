@@ -106,6 +106,15 @@ typedef enum QcQueueState
 	QC_QUEUE_DEAD				/* dropped; rows are being freed */
 } QcQueueState;
 
+#define QC_SUCCESSIONS 128
+
+/* The ids of a replaced queue and of its successor. */
+typedef struct QcSuccession
+{
+	uint64_t	queue;
+	uint64_t	successor;
+} QcSuccession;
+
 /* A number of messages and their bytes, as last counted (core/delivery/volume.h). */
 typedef struct QcVolume
 {
@@ -129,6 +138,7 @@ typedef struct QcQueue
 	uint8_t		damaged;		/* out of service: damage_file and damage_position say where */
 	uint8_t		flags;			/* QC_QUEUE_* */
 	uint8_t		dedup_rebuilt;	/* at this start its dedup ids are read from the logs */
+	uint8_t		handover;		/* QcHandover (succession.h), 0 = none; never stored */
 	uint32_t	ngrants;
 	QcRef		grants;			/* ACL, first; through QcGrant.next */
 	uint32_t	nalters;		/* unsettled entries that alter it */
@@ -704,6 +714,10 @@ typedef struct QcState
 	QcList		turns;			/* woken before, oldest first */
 	QcList		wait_buckets[QC_WAIT_BUCKETS];	/* waiters for one partition */
 
+	/* A ring of the queues that were replaced last (succession.h); never stored. */
+	uint64_t	nsuccessions;
+	QcSuccession successions[QC_SUCCESSIONS];
+
 	uint64_t	index_bytes_limit;
 	QcCounters	counters;
 	_Atomic uint64_t steps;		/* steps.h */
@@ -852,6 +866,13 @@ qc_hash_id(uint64_t id)
 	id *= UINT64_C(0xff51afd7ed558ccd);
 	id ^= id >> 33;
 	return id;
+}
+
+/* May pops take messages from the queue? */
+static inline bool
+qc_queue_delivers(const QcQueue *queue)
+{
+	return (queue->flags & QC_QUEUE_NO_POP) == 0 && queue->handover == 0;
 }
 
 /* Does the group have partitions left to scan? */

@@ -50,7 +50,7 @@ wait_has_turn(const QcWaiter *waiter)
 static bool
 wait_is_paused(const QcState *st, const QcGroup *group)
 {
-	return (QC_AT(st, QcQueue, group->queue)->flags & QC_QUEUE_NO_POP) != 0;
+	return !qc_queue_delivers(QC_AT(st, QcQueue, group->queue));
 }
 
 /* Would a pop find a message, or have unscanned partitions to examine? */

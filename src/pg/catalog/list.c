@@ -12,6 +12,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/apply/alter.h"
+#include "core/state/travel.h"
 #include "core/state/walk.h"
 
 /* The arguments of qlog_list_queues. */
@@ -136,6 +137,7 @@ qlog_list_get(uint64 id, QlogListed *listed)
 			list_set_name(listed, qc_name_at(qlog_state, queue->name), queue->name_len);
 			listed->created_at = queue->created_at;
 			listed->npartitions = queue->npartitions;
+			listed->replicated = qc_queue_travels(qlog_state, queue);
 			listed->damaged = queue->damaged;
 			listed->damage_file = queue->damage_file;
 			listed->damage_position = queue->damage_position;

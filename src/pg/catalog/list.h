@@ -18,6 +18,7 @@ typedef struct QlogListed
 	QlogName	name;			/* in text */
 	int64		created_at;		/* microseconds since the Unix epoch; 0 = not committed yet */
 	uint64		npartitions;
+	bool		replicated;		/* by its committed definition */
 	bool		damaged;
 	uint64		damage_file;
 	uint64		damage_position;

@@ -22,6 +22,7 @@
 #include "pg/commit/room.h"
 
 #include "core/delivery/volume.h"
+#include "core/state/succession.h"
 
 /* Copy a queue's definition, without its ACL. Needs the state lock. */
 static void
@@ -118,7 +119,8 @@ lookup_read_queue(const QlogName *name, uint64 id, QlogQueue *queue)
 
 /*
  * The QlogNamedCheck for queues: does the name or id still mean this queue? An altered definition
- * is read again. Takes the state lock in shared mode.
+ * is read again. A queue that is being replaced leaves the cache, so that the lookup waits for the
+ * lock on its name. Takes the state lock in shared mode.
  */
 static bool
 lookup_revalidate(uint64 scope, QlogName name, QlogNamed *named)
@@ -132,7 +134,7 @@ lookup_revalidate(uint64 scope, QlogName name, QlogNamed *named)
 	Assert(scope == QLOG_NAMES_QUEUES || scope == QLOG_NAMES_BY_ID);
 	qlog_lock_state_shared();
 	found = lookup_in_state(by_name, named->queue.id);
-	same = found != NULL && found->id == named->queue.id;
+	same = found != NULL && found->id == named->queue.id && found->handover < QC_HANDOVER_CLOSING;
 	if (same)
 		altered = found->altered_seq != named->queue.altered_seq;
 	qlog_unlock_state();
@@ -439,6 +441,20 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 }
 
 void
+qlog_queue_check_replaced(const QlogQueue *queue)
+{
+	QcError		err;
+	QcStatus	status;
+
+	qc_error_clear(&err);
+	qlog_lock_state_shared();
+	status = qc_succession_check(qlog_state, queue->id, &err);
+	qlog_unlock_state();
+	if (status != QC_OK)
+		qlog_report(ERROR, &err, "could not log queue work");
+}
+
+void
 qlog_queue_lock(const QlogQueue *queue, QlogName name)
 {
 	LOCKTAG		database = qlog_tag_database(MyDatabaseId);
@@ -448,6 +464,7 @@ qlog_queue_lock(const QlogQueue *queue, QlogName name)
 
 	(void) LockAcquire(&database, RowExclusiveLock, false, false);
 	(void) LockAcquire(&tag, RowShareLock, false, false);
+	qlog_queue_check_replaced(queue);
 	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	live = found != NULL && found->state == QC_QUEUE_LIVE;

@@ -56,6 +56,12 @@ extern int	qlog_queue_level(const QlogQueue *queue);
 extern void qlog_queue_lock(const QlogQueue *queue, QlogName name);
 extern void qlog_queue_unlock(const QlogQueue *queue);
 
+/*
+ * Raise 40001 if the queue has been frozen or replaced since it was looked up, because its
+ * replication was switched on. Takes the state lock in shared mode.
+ */
+extern void qlog_queue_check_replaced(const QlogQueue *queue);
+
 /* Commit one catalog effect at once, outside the transaction, in the log and in the WAL. */
 extern void qlog_submit_catalog(QcEffectKind kind, const void *fixed);
 

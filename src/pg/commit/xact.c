@@ -37,6 +37,8 @@
 #define PIN_BUDGET 250			/* leases or ranges per hold of the state lock */
 #define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
 
+QlogXactSteps qlog_xact_steps;
+
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
 static QcPlan *plan;
 static QcSmallPlan *order;		/* credit for its decision, if it is ordered */
@@ -470,6 +472,7 @@ xact_pre_commit(void)
 		return;
 	}
 	qlog_gate_check();
+	qlog_xact_steps.prepare();
 	qlog_dedup_claim();
 	xid = xact_choose_xid();
 	catalog_changed = xact_changes_catalog();
@@ -495,6 +498,7 @@ xact_pre_commit(void)
 	xact_begin_first_entry(ops, nops, xid);
 	if (in_parts)
 		qlog_parts_log(ops, nops, plan, xid, xact_entry_flags);
+	qlog_xact_steps.logged();
 }
 
 /* Reset all per-transaction state, after a commit, an abort or a PREPARE. */
@@ -526,6 +530,7 @@ xact_commit(void)
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
 	qlog_xact_leases_commit();
+	qlog_xact_steps.ended(true);
 	qlog_carry_end_xact(true);
 	xact_reset();
 }
@@ -554,6 +559,7 @@ xact_abort(void)
 			qlog_log_abandon(qlog_stage.changes[i].queue.log);
 	}
 	qlog_xact_leases_abort(0);
+	qlog_xact_steps.ended(false);
 	qlog_carry_end_xact(false);
 
 	/* PostgreSQL aborts an exiting session only after our own exit callback has run. */

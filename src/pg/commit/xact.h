@@ -10,6 +10,18 @@
 #ifndef QLOG_COMMIT_XACT_H
 #define QLOG_COMMIT_XACT_H
 
+#include "postgres.h"
+
+/* The steps that a higher room adds to the end of a transaction, to replace queues by copies. */
+typedef struct QlogXactSteps
+{
+	void		(*prepare) (void);	/* at PRE_COMMIT, while work can still be staged */
+	void		(*logged) (void);	/* at the end of PRE_COMMIT */
+	void		(*ended) (bool committed);	/* after the entries are settled; must not raise */
+} QlogXactSteps;
+
+extern QlogXactSteps qlog_xact_steps;
+
 /*
  * Register the callbacks, from _PG_init while preloading. This is not left to the first use,
  * because PostgreSQL calls callbacks in reverse order of registration: the first library in

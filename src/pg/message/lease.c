@@ -19,6 +19,7 @@
 #include "pg/trace/capture.h"
 
 #include "core/state/acked.h"
+#include "core/state/succession.h"
 
 #define WALK_SLICE		2000	/* flights that a walk visits in one hold of the state lock */
 #define PARTITION_COST	8		/* a change of partition counts as this many flights */
@@ -445,6 +446,8 @@ lease_repeat_ack(uint64 id, bool by_id, Datum message_ids)
 	if (answer == NULL)
 		answer = qc_acked_find(qlog_state, id);
 	queue = answer == NULL ? NULL : qc_queue_by_id(qlog_state, answer->queue);
+	if (answer != NULL && (queue == NULL || queue->state == QC_QUEUE_DEAD))
+		queue = qc_queue_by_id(qlog_state, qc_successor_of(qlog_state, answer->queue));
 	if (queue != NULL && queue->database == MyDatabaseId && queue->state != QC_QUEUE_DEAD)
 	{
 		count = answer->count;

@@ -23,6 +23,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
+#include "core/state/succession.h"
 
 #define LEASE_ID_BITS 57		/* qlog_router keeps a node number in the bits above */
 #define MEASURE_TRIES 10		/* lost races before settling for one message */
@@ -47,6 +48,7 @@ typedef enum PopState
 	POP_EMPTY,					/* there is nothing to deliver */
 	POP_NO_MEMORY,				/* state memory has no room for a single message */
 	POP_DROPPED,				/* the queue has been dropped */
+	POP_REPLACED,				/* the next call will find the queue's successor */
 	POP_DAMAGED					/* the queue is out of service */
 } PopState;
 
@@ -141,7 +143,7 @@ pop_choose(Pop *pop, bool dry_run)
 	Assert(pop->limit >= 1 && pop->limit <= pop->batch);
 	qc_assert_exclusive(qlog_state);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
-		return POP_DROPPED;
+		return qc_successor_of(qlog_state, pop->queue->id) != 0 ? POP_REPLACED : POP_DROPPED;
 	if (queue->damaged)
 	{
 		pop->damage_file = queue->damage_file;
@@ -536,6 +538,9 @@ qlog_pop_take(Pop *pop)
 			case POP_NO_MEMORY:
 				qlog_report(ERROR, &pop->shortage, "could not log queue work");
 				break;
+			case POP_REPLACED:
+				pop->may_wait = false;
+				return false;
 			case POP_DROPPED:
 				ereport(ERROR,
 						(errcode(ERRCODE_UNDEFINED_OBJECT),

@@ -17,6 +17,7 @@
 #include "pg/commit/replication.h"
 #include "pg/commit/rmgr.h"
 #include "pg/commit/xact.h"
+#include "pg/message/replace.h"
 #include "pg/module/startup.h"
 #include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
@@ -40,6 +41,7 @@ _PG_init(void)
 	qlog_rmgr_init();
 	qlog_trace_init_commit();
 	qlog_xact_init();
+	qlog_replace_init();
 	qlog_replication_init();
 	qlog_trace_init_rollback();
 	qlog_hooks_init();

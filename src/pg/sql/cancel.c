@@ -28,6 +28,7 @@
 #include "core/delivery/discard.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/dedup.h"
+#include "core/state/succession.h"
 
 /* Arguments. */
 enum
@@ -165,6 +166,7 @@ cancel_submit(Cancel *cancel)
 	size_t		size = cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0);
 	QcSmallPlan small;
 	uint8	   *buffer;
+	QcError		err;
 	uint32		n;
 
 	if (cancel->n == 0)
@@ -173,10 +175,13 @@ cancel_submit(Cancel *cancel)
 	qc_plan_small(&small, buffer, size);
 	small.plan.pid = (uint32) MyProcPid;
 	small.plan.needs.npending = 1;
+	qc_error_clear(&err);
 	qlog_append_begin(&small.plan);
-	if (cancel_put(cancel, &small))
+	if (qc_succession_check(qlog_state, cancel->queue.id, &err) == QC_OK && cancel_put(cancel, &small))
 		qlog_append_sequence(&small.plan);
 	(void) qlog_append_end_dependent(&small.plan);
+	if (err.code != QC_OK)
+		qlog_report(ERROR, &err, "could not log queue work");
 	pfree(buffer);
 	cancel->seq = Max(cancel->seq, small.plan.seq);
 	for (n = 0; n < cancel->n; n++)
@@ -271,7 +276,10 @@ queue_cancel(PG_FUNCTION_ARGS)
 	id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
 	if (cancel->queue.own ||
 		(!cancel_in_side(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
+	{
+		qlog_queue_check_replaced(&cancel->queue);
 		PG_RETURN_BOOL(false);
+	}
 	qlog_append_flush(cancel->seq);
 	PG_RETURN_BOOL(true);
 }
@@ -309,5 +317,6 @@ queue_cancel_delayed(PG_FUNCTION_ARGS)
 	}
 	if (cancelled > 0)
 		qlog_append_flush(cancel->seq);
+	qlog_queue_check_replaced(&cancel->queue);
 	PG_RETURN_INT64(cancelled);
 }

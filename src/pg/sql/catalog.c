@@ -29,7 +29,7 @@
 PG_FUNCTION_INFO_V1(qlog_queues);
 PG_FUNCTION_INFO_V1(queue_definitions);
 
-#define QUEUE_COLUMNS 10
+#define QUEUE_COLUMNS 11
 
 /* Calls `form` for each queue that the role may know about. */
 static void
@@ -83,6 +83,7 @@ catalog_put_queue(FunctionCallInfo fcinfo, const QlogListed *listed)
 	nulls[9] = paused == NULL;
 	if (paused != NULL)
 		values[9] = CStringGetTextDatum(paused);
+	values[10] = BoolGetDatum(listed->replicated);
 	catalog_put_row(fcinfo, values, nulls);
 }
 

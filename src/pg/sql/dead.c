@@ -450,6 +450,7 @@ dead_begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, R
 		if (before == 0)
 			return;
 		qlog_lock_side(before);
+		qlog_queue_check_replaced(&removal->queue);
 		removal->side = dead_side_of_group(&removal->queue, group);
 	} while (removal->side != before);
 }

@@ -25,6 +25,7 @@
 
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
+#include "core/state/succession.h"
 
 /* Arguments. */
 enum
@@ -112,7 +113,9 @@ wait_check_ready(Wait *wait, uint32 i, bool last_try)
 	qlog_lock_state();
 	queue = qc_queue_by_id(qlog_state, wait->sources[i].queue.id);
 	wait->dropped = queue == NULL || queue->state == QC_QUEUE_DEAD;
-	if (!wait->dropped)
+	if (wait->dropped)			/* let the client try the successor, if there is one */
+		found = qc_successor_of(qlog_state, wait->sources[i].queue.id) != 0;
+	else
 		group = qc_group_by_name(qlog_state, queue, wait->group.text, wait->group.len);
 	wait->no_group = !wait->dropped && group == NULL;
 	wait->unscanned = group != NULL && group->ready.head == 0 && qc_group_scanning(group);

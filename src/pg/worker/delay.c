@@ -25,6 +25,7 @@
 #include "pg/message/fetch.h"
 
 #include "core/delivery/delay.h"
+#include "core/state/succession.h"
 
 #define DUE_MAX		256			/* messages moved by one entry */
 #define BYTES_MAX	(4 * 1024 * 1024)	/* ... and about as many bytes */
@@ -56,13 +57,36 @@ delay_compression_level(uint64 id)
 }
 
 /*
+ * Postpone those of the batch's first n messages whose queue is being replaced, and return the
+ * number of the others. They all come back at the next full second, so they stay in order. The
+ * caller holds the state lock exclusively.
+ */
+static uint32
+delay_skip_closing(DelayBatch *batch, uint32 n)
+{
+	int64		now = qlog_monotonic();
+	uint32		kept = 0;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		QcDelayed	delayed = batch->delayed[i];
+
+		if (qc_queue_by_id(qlog_state, delayed.queue)->handover < QC_HANDOVER_CLOSING)
+			batch->delayed[kept++] = delayed;
+		else
+			qc_delay_put_off(qlog_state, delayed.side, delayed.position, now - now % QC_SECOND + QC_SECOND, now);
+	}
+	return kept;
+}
+
+/*
  * Fill the batch with the messages that are due first. After a failure, stop at the first message
  * of another queue. The caller holds the state lock exclusively.
  */
 static void
 delay_collect_due(DelayBatch *batch)
 {
-	uint32		n = qc_delay_next(qlog_state, batch->delayed, DUE_MAX);
+	uint32		n = delay_skip_closing(batch, qc_delay_next(qlog_state, batch->delayed, DUE_MAX));
 
 	qc_assert_exclusive(qlog_state);
 	batch->one_queue = true;
@@ -277,6 +301,7 @@ qlog_move_delayed(QlogWorker *worker)
 	qlog_lock_state();
 	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), CLOCK_STEP);
 	delay_collect_due(batch);
+	more |= qlog_state->due.head != 0;
 	seq = qlog_state->seq;
 	qlog_unlock_state();
 	if (batch->n == 0)

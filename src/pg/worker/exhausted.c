@@ -22,6 +22,7 @@
 #include "core/delivery/attempt.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
+#include "core/state/succession.h"
 
 #define LOOK_MAX	256			/* flights examined per hold of the state lock */
 #define SOON_US		1000000		/* retry delay if the queue is being changed */
@@ -32,7 +33,8 @@ static bool
 exhausted_can_move(const QcQueue *queue, const QcGroup *group)
 {
 	qc_assert_locked(qlog_state);
-	return queue->state == QC_QUEUE_LIVE && !queue->damaged && group->state == QC_GROUP_LIVE;
+	return queue->state == QC_QUEUE_LIVE && !queue->damaged && queue->handover < QC_HANDOVER_CLOSING &&
+		group->state == QC_GROUP_LIVE;
 }
 
 /*

@@ -1,0 +1,27 @@
+/*
+ * replace.h
+ *		Switching on the replication of a queue, by replacing the queue with a copy.
+ *
+ * Standbys lack the records and positions of a queue whose option replication is "none", so its id
+ * can never begin to travel. queue_set stages an ordinary alter. PRE_COMMIT turns that alter into
+ * the drop of the queue and the creation of a successor with the same definition:
+ *
+ * 1. Pops find nothing, until all leases have ended. Answers and pushes go on.
+ * 2. The name is locked, so that new calls wait. Pushes that were staged earlier get 40001.
+ * 3. The transaction's entry is logged. The successor now exists, but nobody sees it.
+ * 4. Entries without a transaction fill the successor (copy.h). They travel as any others do.
+ * 5. PostgreSQL's commit record decides the drop and the creation together.
+ *
+ * After an error, a crash or a failover before step 5, the creation is undone and takes the copy
+ * with it. The old queue has not been changed.
+ *
+ * This is done even if the server does not replicate. A plain alter would be wrong as soon as a
+ * base backup began before its decision.
+ */
+#ifndef QLOG_MESSAGE_REPLACE_H
+#define QLOG_MESSAGE_REPLACE_H
+
+/* Register the steps with pg/commit/xact.c, while preloading. */
+extern void qlog_replace_init(void);
+
+#endif							/* QLOG_MESSAGE_REPLACE_H */
