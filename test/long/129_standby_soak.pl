@@ -1,4 +1,4 @@
-# A standby under an hour of load (QLOG_SECONDS), killed 20 times. Its stash stays small, and its disk shrinks with retention.
+# A standby under an hour of load (QLOG_SECONDS), killed 20 times (QLOG_ROUNDS). Its stash stays small, and its disk shrinks with retention.
 
 use strict;
 use warnings;
@@ -9,6 +9,7 @@ use QlogMixed;
 use Test::More;
 
 my $seconds = $ENV{QLOG_SECONDS} || 3600;
+my $rounds = $ENV{QLOG_ROUNDS} || 20;
 my $x = QlogLine::primary('x', 'archive_mode = off', 'log_statement = none', "qlog.segment_size = '16MB'");
 my $y = QlogLine::standby('y', $x);
 my $load = QlogMixed->new($x, pause => 0.1);
@@ -20,10 +21,10 @@ $x->sql(q{select queue_create('bulk', '{"retention": "60 s", "compression_level"
 my $bulk = QlogWire->to($x);
 $bulk->send_query(q{do $$ begin loop
 	perform queue_push('bulk', repeat('x', 100000)::bytea) from generate_series(1, 10); commit; perform pg_sleep(1); end loop; end $$});
-foreach my $round (1 .. 20)
+foreach my $round (1 .. $rounds)
 {
 	$load->start($x);
-	sleep 1 while time < $began + $seconds * $round / 20;
+	sleep 1 while time < $began + $seconds * $round / $rounds;
 	$y->kill9_everything;
 	$y->start;
 	$load->stop;
@@ -33,7 +34,8 @@ foreach my $round (1 .. 20)
 	$y->poll_sql('select stash_bytes <= 64 << 20 from qlog_stat_follower');
 }
 $x->sql('select pg_terminate_backend(' . $bulk->pid . "), queue_set('bulk', 'retention', '1 s')");
-$_->poll_sql("select coalesce(sum(bytes), 0) <= 32 << 20 from qlog_files where queue = 'bulk'") foreach $x, $y;
+$_->poll_sql("select * from qlog_files where queue = 'bulk' and state not in ('active', 'ahead')", '') foreach $x, $y;
+note $_->sql("select file, bytes, state from qlog_files where queue = 'bulk'") foreach $x, $y;
 note sprintf '%d MB pushed; at rest the logs have %d MB on the standby and %d MB on the primary',
   $x->sql("select pushed / 10 from qlog_stat_queues where queue = 'bulk'"), log_mb($y), log_mb($x);
 $x->stop;
