@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "miscadmin.h"
+#include "nodes/pg_list.h"
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
@@ -214,23 +215,31 @@ archive_read(const QlogTraceFile *file, QcHandle handle, uint64 at, Size len)
 	return done;
 }
 
-/* Visit the block at this place if it is wanted. Returns the place of the next block. */
+/*
+ * If the block at this place is wanted, visit it, or add the place to *later if that is given.
+ * Returns the place of the next block.
+ */
 static uint64
-archive_scan_block(const QlogTraceFile *file, QcHandle handle, uint64 at, const QlogTraceScan *scan)
+archive_scan_block(const QlogTraceFile *file, QcHandle handle, uint64 at, const QlogTraceScan *scan,
+				   List **later)
 {
 	uint64		end = file->bytes;
 	QcTraceBlock block;
 	QcStatus	status;
 	QcError		err;
 
+	CHECK_FOR_INTERRUPTS();
 	if (archive_read(file, handle, at, QC_TRACE_HEADER_SIZE + QC_TRACE_FILTER_MAX) < QC_TRACE_HEADER_SIZE)
 		return end;
 	status = qc_trace_block_get(packed, &block, &err);
 	if (status == QC_OK)
 	{
 		end = at + QC_TRACE_HEADER_SIZE + block.filter_len + block.body_len;
-		if (end > file->bytes || !scan->wants(scan->context, &block, packed + QC_TRACE_HEADER_SIZE) ||
-			archive_read(file, handle, end - block.body_len, block.body_len) < block.body_len)
+		if (end > file->bytes || !scan->wants(scan->context, &block, packed + QC_TRACE_HEADER_SIZE))
+			return end;
+		if (later != NULL)
+			*later = lappend_int(*later, (int) at);
+		if (later != NULL || archive_read(file, handle, end - block.body_len, block.body_len) < block.body_len)
 			return end;
 		status = qc_trace_block_unpack(&block, packed, raw, &err);
 	}
@@ -243,6 +252,19 @@ archive_scan_block(const QlogTraceFile *file, QcHandle handle, uint64 at, const 
 				 errdetail("File \"%s\", byte " UINT64_FORMAT ": %s.", archive_path(file->number), at, err.text),
 				 errhint("No message is affected. The file may be deleted at any time.")));
 	return end;
+}
+
+/* Blocks can only be found from the front, so a backward scan first notes their places. */
+static void
+archive_scan_blocks(const QlogTraceFile *file, QcHandle handle, const QlogTraceScan *scan)
+{
+	List	   *later = NIL;
+
+	for (uint64 at = 0; at < Min(file->bytes, FILE_MAX);)
+		at = archive_scan_block(file, handle, at, scan, scan->backward ? &later : NULL);
+	for (int i = list_length(later); i-- > 0;)
+		(void) archive_scan_block(file, handle, list_nth_int(later, i), scan, NULL);
+	list_free(later);
 }
 
 void
@@ -258,8 +280,7 @@ qlog_archive_scan(const QlogTraceFile *file, const QlogTraceScan *scan)
 		archive_raise(file, rc);
 	PG_TRY();
 	{
-		for (uint64 at = 0; at < file->bytes; at = archive_scan_block(file, handle, at, scan))
-			CHECK_FOR_INTERRUPTS();
+		archive_scan_blocks(file, handle, scan);
 	}
 	PG_FINALLY();
 	{

@@ -34,6 +34,7 @@ typedef struct QlogTraceScan
 	bool		(*wants) (void *context, const QcTraceBlock *block, const uint8 *filter);
 	void		(*visit) (void *context, const uint8 *events, Size len);
 	void	   *context;
+	bool		backward;		/* visit the newest block first; `wants` is then asked twice */
 } QlogTraceScan;
 
 /* List the files. A missing directory is empty. */

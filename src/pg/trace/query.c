@@ -246,7 +246,7 @@ query_visit_answers(void *context, const uint8 *events, Size len)
 static void
 query_find_answers(TraceSearch *search)
 {
-	QlogTraceScan scan = {query_wants_answers, query_visit_answers, search};
+	QlogTraceScan scan = {query_wants_answers, query_visit_answers, search, .backward = false};
 	uint32		source = PG_UINT32_MAX;
 
 	qsort(search->hits, search->nhits, sizeof(Hit), query_by_lease);
@@ -284,7 +284,7 @@ QcTraceEvent *
 qlog_trace_query(const QlogTraceQuery *query, uint32 *n)
 {
 	TraceSearch search = {.query = *query, .hits = palloc(2 * query->limit * sizeof(Hit))};
-	QlogTraceScan scan = {query_wants_events, query_visit_events, &search};
+	QlogTraceScan scan = {query_wants_events, query_visit_events, &search, .backward = true};
 	QcTraceEvent *events;
 
 	Assert(query->limit > 0);
