@@ -10,7 +10,7 @@ use Test::More;
 
 my $seconds = $ENV{QLOG_SECONDS} || 3600;
 my $rounds = $ENV{QLOG_ROUNDS} || 20;
-my $x = QlogLine::primary('x', 'archive_mode = off', 'log_statement = none', "qlog.segment_size = '16MB'");
+my $x = QlogLine::primary('x', "qlog.retention_naptime = '1s'", 'archive_mode = off', 'log_statement = none', "qlog.segment_size = '16MB'");
 my $y = QlogLine::standby('y', $x);
 my $load = QlogMixed->new($x, pause => 0.1);
 my $began = time;

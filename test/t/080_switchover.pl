@@ -9,7 +9,7 @@ use QlogLine;
 use QlogMixed;
 use Test::More;
 
-my $x = QlogLine::primary('x', 'archive_mode = off');
+my $x = QlogLine::primary('x', "qlog.retention_naptime = '1s'", 'archive_mode = off');
 my $y = QlogLine::standby('y', $x);
 my $load = QlogMixed->new($x);
 

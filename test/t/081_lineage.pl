@@ -9,7 +9,7 @@ use QlogLine;
 use QlogMixed;
 use Test::More;
 
-my $x = QlogLine::primary('x');
+my $x = QlogLine::primary('x', "qlog.retention_naptime = '1s'");
 my $load = QlogMixed->new($x);
 my %digest_at;
 
