@@ -14,14 +14,26 @@
 /* The SQLSTATE of the newest error that blame_note_error has seen since the last pop, or 0. */
 static int	noted_sqlstate;
 
+/* Does the SQLSTATE begin with one of the prefixes in this NULL-terminated list? */
+static bool
+blame_sqlstate_matches(int code, const char *const *prefixes)
+{
+	const char *state = unpack_sql_state(code);
+
+	while (*prefixes != NULL && strncmp(state, *prefixes, strlen(*prefixes)) != 0)
+		prefixes++;
+	return *prefixes != NULL;
+}
+
 /* An error context callback that adds no context. It is called for notices and warnings too. */
 static void
 blame_note_error(void *arg)
 {
+	static const char *const no_errors[] = {"00", "01", NULL};
 	int			code = geterrcode();
 
 	(void) arg;
-	if (code != ERRCODE_SUCCESSFUL_COMPLETION && ERRCODE_TO_CATEGORY(code) != ERRCODE_WARNING)
+	if (!blame_sqlstate_matches(code, no_errors))
 		noted_sqlstate = code;
 }
 
@@ -78,17 +90,6 @@ blame_current_sqlstate(void)
 	}
 	PG_END_TRY();
 	return code;
-}
-
-/* Does the SQLSTATE begin with one of the prefixes in this NULL-terminated list? */
-static bool
-blame_sqlstate_matches(int code, const char *const *prefixes)
-{
-	const char *state = unpack_sql_state(code);
-
-	while (*prefixes != NULL && strncmp(state, *prefixes, strlen(*prefixes)) != 0)
-		prefixes++;
-	return *prefixes != NULL;
 }
 
 uint8
