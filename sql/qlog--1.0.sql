@@ -505,7 +505,7 @@ COMMENT ON FUNCTION queue_export(text, text, text, boolean) IS
 'Returns the committed messages that a consumer group (NULL = the default one) has not finished, including delayed ones, and changes nothing.
 A message that is leased or waits for a retry is exported as waiting. With dead_letters, the dead letters of the group are returned instead.
 partition: NULL = all, '''' = the default one.
-Errors: 42704 no such queue or group, 42501 no privilege pop, 22004 NULL queue, XX001 a message is damaged.';
+Errors: 42704 no such queue or group, 42501 no privilege pop, 22004 NULL queue, 40001 the queue was dropped meanwhile, XX001 a message is damaged.';
 
 CREATE FUNCTION queue_import(queue text, message qlog_export_row, ledger regclass) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_import' LANGUAGE C VOLATILE PARALLEL UNSAFE;

@@ -56,6 +56,13 @@ $node->sql(q{select queue_import('due', m, null) from json_populate_recordset(nu
 $node->poll_sql(q{select count(*) = 3 from queue_peek('due')});
 is($node->sql(q{select payload from queue_peek('due')}), "1\n2\n3", 'an overdue message does not overtake waiting ones');
 
+unlink $node->data_dir . '/pgsql_tmp.qlog_go_on' or die $!;
+$export = $node->stop_at('export-after-delayed', q{select queue_export('due')});
+$node->sql(q{select queue_drop('due')});
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$export->finish;
+ok($node->log_contains('dropped or replaced during the export'), 'an export is never cut short silently');
+
 # Another schema, INSERTs, and a role that is no superuser.
 $node->safe_psql('shop', 'create schema "My Schema"; alter extension qlog set schema "My Schema"; grant usage on schema "My Schema" to public');
 command_fails_like([ 'pg_dump', '--role=alice', $node->connstr('shop') ], qr/permission denied to dump the definitions/, 'a dump does not skip queues silently');

@@ -189,6 +189,24 @@ export_mention_dead(const QlogSelection *selection)
 				 errhint("Dead letters are exported with dead_letters => true.")));
 }
 
+/* Raise 40001 if the queue is gone, because the walks end early then. Takes the state lock, shared. */
+static void
+export_require_complete(const QlogSelection *selection)
+{
+	const QcQueue *queue;
+	bool		gone;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, selection->queue.id);
+	gone = queue == NULL || queue->state == QC_QUEUE_DEAD;
+	qlog_unlock_state();
+	if (gone && !selection->queue.own)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("queue \"%.*s\" was dropped or replaced during the export", QLOG_NAME(selection->name)),
+				 errhint("Repeat the export.")));
+}
+
 /* Return the selected messages. The rows spill to a temporary file beyond work_mem. */
 Datum
 queue_export(PG_FUNCTION_ARGS)
@@ -217,5 +235,6 @@ queue_export(PG_FUNCTION_ARGS)
 		qlog_visit_unfinished(selection, export_visit_waiting, &export);
 		export_mention_dead(selection);
 	}
+	export_require_complete(selection);
 	return (Datum) 0;
 }
