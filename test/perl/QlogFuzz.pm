@@ -32,7 +32,7 @@ my %by_type = (
 	timestamptz => [ qw(now yesterday tomorrow epoch infinity -infinity), '4713-01-01 BC', '294276-12-31' ],
 	uuid => [ '01900000000070008000000000000000', '0' x 32, 'f' x 32 ],
 	regrole => [qw(tenant tenant - stranger pg_monitor 10 4294967295)],
-	regclass => [qw(public.ledger public.scratch public.private pg_authid pg_roles pg_class_oid_index 0 4294967295)],
+	regclass => [qw(public.ledger public.ledger public.scratch public.private pg_authid pg_roles pg_class_oid_index 0 4294967295)],
 	oid => [qw(0 10 4294967295)],
 	bytea => [ $mark, '\x00ff', '', $mark x 9000 ]);
 
@@ -140,12 +140,12 @@ sub _array
 	return $hostile && @values ? pick($list, $list, "{$list,$list}", '[-7:' . (@values - 8) . "]=$list") : $list;
 }
 
-# A row, with at most one hostile field.
+# A row, with at most one hostile field. Optional fields are mostly NULL.
 sub _row
 {
 	my ($self, $fields, $hostile) = @_;
 	my $bad = $hostile ? pick(split /,/, $fields) : '';
-	my @values = map { rand() < 0.4 ? undef : $self->value(split(' '), $_ eq $bad) } split /,/, $fields;
+	my @values = map { $_ ne $bad && rand() < (/ (payload|message_id)$/ ? 0.1 : 0.7) ? undef : $self->value(split(' '), $_ eq $bad) } split /,/, $fields;
 
 	return '(' . join(',', map { defined $_ ? _quoted($_) : '' } @values) . ')';
 }
@@ -162,6 +162,7 @@ sub value
 	return $self->value($type->{base}, $name, $hostile) if $type->{base};
 	return $self->_array($type->{element}, $name, $hostile) if $type->{category} eq 'A';
 	return $self->_row($type->{fields}, $hostile) if $type->{fields};
+	return sprintf '019000000000700080000000%08x', rand 2**32 if $type->{name} eq 'uuid' && rand() < 0.3;
 	return $self->_id($type->{name}) if !$hostile && ($type->{name} eq 'uuid' || $name eq 'lease_id');
 	return pick($hostile ? @$list : @$list[ 0, 1 ]) if $list;
 	return $self->_json($type->{name}, $name, $hostile) if $type->{name} =~ /json/ || $name =~ /^(payload|header)/;

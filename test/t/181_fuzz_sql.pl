@@ -1,7 +1,8 @@
 # Unprivileged roles call every function of the extension with random values (QlogFuzz). No call may crash, hang, raise an internal
 # error, show or change the queue "victim", or put a payload into the server log.
 #
-# QLOG_SEED chooses the values, and QLOG_CALLS the number of calls for each function and role.
+# QLOG_SEED chooses the values, and QLOG_CALLS the number of the tenant's calls of each function. QLOG_FUNCTIONS is a pattern that
+# selects functions by name.
 
 use strict;
 use warnings;
@@ -22,10 +23,11 @@ my $node = QlogNode->started('main', extension => 0,
 $node->sql(q{create schema q; create extension qlog schema q; grant usage on schema q to public;
 	create role stranger login; create role tenant login; create role watcher login in role pg_monitor; create role deputy login;
 	grant create on database postgres to tenant; grant execute on all routines in schema q to deputy;
-	create table ledger (queue text, message_id uuid, primary key (queue, message_id)); create table scratch (n int);
+	create table ledger (message_id uuid primary key); create table scratch (n int);
 	create table private (like ledger including all); grant all on ledger, scratch to public});
 my $admin = QlogWire->to($node);
 my $fuzz = QlogFuzz->new($admin, 'qlog');
+@{ $fuzz->{functions} } = grep { $_->{name} =~ ($ENV{QLOG_FUNCTIONS} // '.') } @{ $fuzz->{functions} };
 my ($options) = ($node->psql('postgres', q{select q.queue_create('x', '{"?": 1}')}))[2] =~ /Valid options are: (.*)\./;
 $fuzz->{options} = [ split /, /, $options ];
 
