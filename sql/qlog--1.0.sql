@@ -513,7 +513,7 @@ COMMENT ON FUNCTION queue_import(text, qlog_export_row, regclass) IS
 'Pushes a message at COMMIT with its id, partition, times, attempts, dedup id and headers; only the payload is required.
 ledger is a table of yours with the primary key "message_id uuid", which records the id in the same transaction, so that an import can be repeated; NULL = none.
 Returns false, and pushes nothing, if the ledger has the id or the queue knows the dedup id.
-Errors: those of queue_push, 42704 no such queue, 42501 not both privileges push and manage, 22023 a bad field or an unsuitable ledger.';
+Errors: those of queue_push, 42704 no such queue, 42501 not both privileges push and manage, 22023 a bad field or an unsuitable ledger, XX000 a fault of qlog.';
 
 -- pg_dump dumps no views, but it dumps a table of an extension through a filter. This table stays empty: its filter supplies
 -- the rows, and its trigger turns restored rows into queues. The filter calls its function by a cast, which needs no schema.
@@ -536,7 +536,7 @@ CREATE FUNCTION qlog_restore_definition() RETURNS trigger
 AS 'MODULE_PATHNAME', 'qlog_restore_definition' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_restore_definition() IS
 'Internal: creates the queue that a row of a dump describes, with the rights of the restoring role. An existing queue is left alone.
-Errors: those of queue_create, 22023 a malformed row, 39P01 not a suitable trigger.';
+Errors: those of queue_create, 22023 a malformed row, 39P01 not a suitable trigger, XX000 a fault of qlog.';
 CREATE TRIGGER restore BEFORE INSERT ON qlog_dumped_queues FOR EACH ROW EXECUTE FUNCTION qlog_restore_definition();
 ALTER TABLE qlog_dumped_queues ENABLE ALWAYS TRIGGER restore;
 
