@@ -39,13 +39,15 @@ fuzz_entry(const uint8_t *body, size_t len)
 	out = malloc(len);
 	qc_writer_init(&w, out, len);
 	qc_wal_entry_put(&w, &entry);
-	for (uint32_t i = 0; i < entry.nparts; i++)
+	if (entry.solo)
+		qc_put_bytes(&w, entry.parts.at, qc_reader_left(&entry.parts));
+	for (uint32_t i = 0; i < entry.nparts && !entry.solo; i++)
 	{
 		FUZZ_CHECK(qc_wal_part_get(&entry.parts, &log, &record, &size, &err) == QC_OK);
 		qc_wal_part_put_head(&w, log, size);
 		qc_put_bytes(&w, record, size);
 	}
-	if (entry.flags == QC_ENTRY_CARRIED)
+	if (entry.flags == QC_ENTRY_CARRIED && !entry.solo)
 		FUZZ_CHECK(qc_wal_part_get(&entry.parts, &log, &record, &size, &err) == QC_END);
 	FUZZ_CHECK(!w.full && w.len == len && memcmp(out, body, len) == 0);
 	free(out);
@@ -54,7 +56,7 @@ fuzz_entry(const uint8_t *body, size_t len)
 static void
 fuzz_mark(const uint8_t *body, size_t len)
 {
-	uint8_t		out[QC_WALREC_MARK_SIZE];
+	uint8_t		out[QC_WALREC_MARK_SIZE + QC_WALREC_PREVIOUS_SIZE];
 	QcWalMark	mark;
 	QcError		err;
 	QcWriter	w;
@@ -148,7 +150,10 @@ add_seeds(void)
 	buf[0] = AS_ENTRY;
 	fuzz_seed(buf, 1 + sample_wal_carried(buf + 1));
 	fuzz_seed(buf, 1 + sample_wal_referenced(buf + 1));
+	fuzz_seed(buf, 1 + sample_wal_replicated(buf + 1));
+	fuzz_seed(buf, 1 + sample_wal_solo(buf + 1));
 	buf[0] = AS_BARRIER;
+	fuzz_seed(buf, 1 + sample_wal_replicated_barrier(buf + 1));
 	fuzz_seed(buf, 1 + sample_wal_barrier(buf + 1));
 	buf[0] = AS_EPOCH;
 	fuzz_seed(buf, 1 + sample_wal_epoch(buf + 1));

@@ -315,6 +315,51 @@ sample_wal_barrier(uint8_t out[SAMPLE_MAX])
 	return w.len;
 }
 
+/* The carried example, as the successor of entry 9. */
+size_t
+sample_wal_replicated(uint8_t out[SAMPLE_MAX])
+{
+	uint8_t		carried[SAMPLE_MAX];
+	QcWalEntry	entry;
+	QcWriter	w;
+
+	(void) qc_wal_entry_decode(carried, sample_wal_carried(carried), &entry, NULL);
+	entry.replicated = true;
+	entry.previous = 9;
+	qc_writer_init(&w, out, SAMPLE_MAX);
+	qc_wal_entry_put(&w, &entry);
+	qc_put_bytes(&w, entry.parts.at, qc_reader_left(&entry.parts));
+	return w.len;
+}
+
+/* The solo record in the short form, two seqs after its predecessor. */
+size_t
+sample_wal_solo(uint8_t out[SAMPLE_MAX])
+{
+	uint8_t		record[SAMPLE_MAX];
+	size_t		size = sample_solo_record(record);
+	QcWalEntry	entry = {.flags = QC_ENTRY_CARRIED, .epoch = 2, .replicated = true, .solo = true, .log = 7};
+	QcWriter	w;
+
+	entry.seq = qc_load_u64(record + 12);
+	entry.previous = entry.seq - 2;
+	qc_writer_init(&w, out, SAMPLE_MAX);
+	qc_wal_entry_put(&w, &entry);
+	qc_put_bytes(&w, record, size);
+	return w.len;
+}
+
+size_t
+sample_wal_replicated_barrier(uint8_t out[SAMPLE_MAX])
+{
+	QcWalMark	mark = {.directory = UINT64_C(0xd1d2d3d4d5d6d7d8), .epoch = 3, .seq = 12, .replicated = true, .previous = 11};
+	QcWriter	w;
+
+	qc_writer_init(&w, out, SAMPLE_MAX);
+	qc_wal_mark_put(&w, &mark);
+	return w.len;
+}
+
 size_t
 sample_wal_epoch(uint8_t out[SAMPLE_MAX])
 {
@@ -414,6 +459,9 @@ const Sample samples[] = {
 	{"wal carried", sample_wal_carried},
 	{"wal referenced", sample_wal_referenced},
 	{"wal barrier", sample_wal_barrier},
+	{"wal replicated", sample_wal_replicated},
+	{"wal solo", sample_wal_solo},
+	{"wal replicated barrier", sample_wal_replicated_barrier},
 	{"wal epoch", sample_wal_epoch},
 	{"stash", sample_stash},
 	{"snapshot", sample_snapshot},

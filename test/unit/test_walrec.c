@@ -233,12 +233,84 @@ test_stash_of_an_unknown_type(void)
 	CHECK_STR(err.text, "stash record has the unknown type 0x40");
 }
 
+/* Decode an example, and check that it is refused with any other length. */
+static QcWalEntry
+decode_exactly(QcWalKind kind, size_t (*example) (uint8_t *out))
+{
+	static uint8_t body[SAMPLE_MAX];
+	size_t		len = example(body);
+	QcWalEntry	entry;
+
+	for (size_t n = 0; n <= len + 1; n++)
+		CHECK_U64(qc_wal_decode(kind, body, n, &entry, NULL), n == len ? QC_OK : QC_DAMAGED);
+	(void) qc_wal_decode(kind, body, len, &entry, NULL);
+	return entry;
+}
+
+/* Replicated entries and barriers name their predecessor. */
+static void
+test_replicated(void)
+{
+	QcWalEntry	entry = decode_exactly(QC_WAL_ENTRY, sample_wal_replicated);
+
+	CHECK(entry.replicated && !entry.solo && entry.flags == QC_ENTRY_CARRIED);
+	CHECK(entry.seq == 11 && entry.previous == 9 && entry.nparts == 2);
+	entry = decode_exactly(QC_WAL_BARRIER, sample_wal_replicated_barrier);
+	CHECK(entry.replicated && entry.directory == DIRECTORY && entry.epoch == 3);
+	CHECK(entry.seq == 12 && entry.previous == 11 && entry.nparts == 0);
+	entry = decode_exactly(QC_WAL_BARRIER, sample_wal_barrier);
+	CHECK(!entry.replicated && entry.previous == 0);
+}
+
+/* The short form takes its seq from its record. It is never referenced, and follows no seq below 1. */
+static void
+test_solo(void)
+{
+	QcWalEntry	entry = decode_exactly(QC_WAL_ENTRY, sample_wal_solo);
+	uint8_t		body[SAMPLE_MAX];
+	size_t		len = sample_wal_solo(body);
+	QcRecord	record;
+
+	CHECK(entry.solo && entry.replicated && entry.epoch == 2 && entry.log == 7 && entry.xid == 0);
+	CHECK_U64(qc_record_decode(entry.parts.at, qc_reader_left(&entry.parts), &record, NULL), QC_OK);
+	CHECK(entry.seq == record.seq && entry.previous == record.seq - 2);
+	body[2] = QC_ENTRY_REFERENCED;
+	CHECK_U64(qc_wal_entry_decode(body, len, &entry, NULL), QC_DAMAGED);
+	body[2] = QC_ENTRY_CARRIED;
+	body[16] = (uint8_t) record.seq;
+	CHECK_U64(qc_wal_entry_decode(body, len, &entry, NULL), QC_DAMAGED);
+}
+
+/* A predecessor that is too far away for the short form becomes unknown, and never a wrong one. */
+static void
+test_solo_distances(void)
+{
+	static const uint64_t distances[] = {1, UINT16_MAX, UINT16_MAX + 1, UINT16_MAX + 2, 100000};
+
+	for (size_t i = 0; i < sizeof(distances) / sizeof(distances[0]); i++)
+	{
+		QcWalEntry	entry = {.flags = QC_ENTRY_CARRIED, .seq = 100000, .previous = 100000 - distances[i], .solo = true};
+		uint8_t		body[SAMPLE_MAX];
+		size_t		len = sample_wal_solo(body);
+		QcWriter	w;
+
+		qc_writer_init(&w, body, len);
+		qc_wal_entry_put(&w, &entry);
+		qc_record_seal_message(body + w.len, entry.seq, 0, 0, 0);
+		CHECK_U64(qc_wal_entry_decode(body, len, &entry, NULL), QC_OK);
+		CHECK_U64(entry.previous, distances[i] > UINT16_MAX ? 0 : 100000 - distances[i]);
+	}
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_carried);
 	UNIT_RUN(test_referenced);
 	UNIT_RUN(test_marks);
+	UNIT_RUN(test_replicated);
+	UNIT_RUN(test_solo);
+	UNIT_RUN(test_solo_distances);
 	UNIT_RUN(test_bodies_that_are_not_whole);
 	UNIT_RUN(test_flags_exclude_each_other);
 	UNIT_RUN(test_parts_that_disagree);
