@@ -218,7 +218,7 @@ $(core_lib) $(test_lib) $(sim_lib):
 	rm -f $@
 	ar rcs $@ $^
 
-$(call programs,sim): $(sim_lib)
+$(call programs,sim) $(B)/test/fuzz/fuzz_follower: $(sim_lib)
 $(patsubst %.c,$(B)/%,$(test_main)): %: %.o $(test_lib) $(core_lib)
 	$(CC) $(core_flags) -o $@ $(filter %.o,$^) $(filter $(sim_lib),$^) $(test_lib) $(core_lib) $(core_libs) -lpthread -lm
 

@@ -201,6 +201,13 @@ sim_disk_reboot(SimDisk *disk, SimLoss data, SimLoss names)
 		}
 	for (int i = 0; i < SIM_FAULTS_MAX; i++)
 		disk->faults[i].left = 0;
+	sim_disk_spare(disk);
+}
+
+void
+sim_disk_spare(SimDisk *disk)
+{
+	void_handles(disk);
 	disk->crashed = false;
 	disk->crashing = false;
 	disk->halfway = false;

@@ -107,6 +107,9 @@ extern void sim_disk_reboot(SimDisk *disk, SimLoss data, SimLoss names);
  */
 extern void sim_disk_kill(SimDisk *disk);
 
+/* As sim_disk_kill, but a planned crash is called off. If it has happened, it hit only the process. */
+extern void sim_disk_spare(SimDisk *disk);
+
 /* Steps done so far, and calls of one kind. */
 extern uint64_t sim_disk_steps(const SimDisk *disk);
 extern uint64_t sim_disk_count(const SimDisk *disk, SimOp op);

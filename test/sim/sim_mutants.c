@@ -1,6 +1,6 @@
 /*
  * sim_mutants.c
- *		Would the simulation notice? Twenty deliberate faults of the core (core/base/mutant.h), one test for each: the simulation
+ *		Would the simulation notice? Deliberate faults of the core (core/base/mutant.h), one test for each: the simulation
  *		finds it within a few seeds, and finds nothing in the same seed without the fault.
  *
  * Linked with copies of those core files that can have the faults, in place of the core's own.
@@ -50,6 +50,19 @@ static const Mutant mutants[] = {
 	{"a checkpoint of another line is taken", QC_MUTANT_MARK_OF_ANY_LINE, {"lineage"}},
 	{"the entry of an epoch is not carried", QC_MUTANT_EPOCH_NOT_CARRIED, {"lineage"}},
 	{"a range of void entries is too long", QC_MUTANT_VOID_RANGE_LONG, {"lineage"}},
+	{"entries that the WAL has lost are not sent again", QC_MUTANT_NO_RESEND, {"cluster-async"}},
+	{"a lost joint entry is sent again with its own xid", QC_MUTANT_RESEND_REAL_XID, {"cluster-async"}},
+	{"a standby keeps entries that the WAL does not vouch for", QC_MUTANT_NO_VOUCHED_CUT, {"cluster-async"}},
+	{"a follower overlooks a missing entry", QC_MUTANT_NO_GAP_CHECK, {"cluster-async"}},
+	{"a checkpoint does not announce its mark", QC_MUTANT_MARK_UNANNOUNCED, {"cluster-async"}},
+	{"the stash is trimmed before a checkpoint has passed it", QC_MUTANT_TRIM_EARLY, {"cluster-async"}},
+	{"a follower keeps the work on local queues", QC_MUTANT_NO_STRIP, {"cluster-async"}},
+	{"a promotion does not log the emptying of local queues", QC_MUTANT_NO_TAKEOVER, {"cluster-async"}},
+	{"a start does not confirm its entries", QC_MUTANT_START_UNCONFIRMED, {"cluster-async"}},
+	{"a promotion uses the seqs again that a start has cut", QC_MUTANT_CUT_SEQS_REUSED, {"cluster-async"}},
+	{"a start removes the stash during a base backup", QC_MUTANT_STASH_GONE_IN_BACKUP, {"cluster-async"}},
+	{"folding does not raise the minimum recovery point", QC_MUTANT_FOLD_AHEAD, {"cluster-async"}},
+	{"the stash is synced only at barriers", QC_MUTANT_STASH_SYNC_AT_BARRIER, {"cluster-async"}},
 };
 
 /* Run a seed with this fault. */

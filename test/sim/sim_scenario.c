@@ -2,6 +2,7 @@
  * sim_scenario.c
  *		The scenarios of the simulation.
  */
+#include "sim_cluster.h"
 #include "sim_line.h"
 #include "sim_scenario.h"
 
@@ -241,6 +242,12 @@ run_churn(SimWorld *world, const SimScenario *scenario)
 }
 
 static bool
+run_cluster(SimWorld *world, const SimScenario *scenario)
+{
+	return sim_cluster(world, scenario->kind != 0);
+}
+
+static bool
 run_lineage(SimWorld *world, const SimScenario *scenario)
 {
 	(void) scenario;
@@ -291,6 +298,8 @@ const SimScenario sim_scenarios[] = {
 	{"damage-checkpoint", "the checkpoint lost", 3, unreclaimed, run_damage, SIM_DAMAGE_CHECKPOINT},
 	{"damage-copy", "a copy taken while the server ran", 4, unreclaimed_no_groups, run_damage, SIM_DAMAGE_COPY},
 	{"lineage", "several servers and timelines: failovers, returns, restores", 10, NULL, run_lineage, 0},
+	{"cluster-sync", "replicating servers with a synchronous standby", 15, NULL, run_cluster, 1},
+	{"cluster-async", "replicating servers with asynchronous standbys", 15, NULL, run_cluster, 0},
 	{NULL, NULL, 0, NULL, NULL, 0}
 };
 

@@ -600,7 +600,7 @@ apply_bookkeeping(QcState *st, const QcApply *apply, const QcEffect *effect, QcE
 		case QC_EFFECT_REPLICATION:
 			st->replicating = true;
 			if (effect->u.replication.event == QC_REPLICATION_TAKEOVER)
-				qc_standby_empty_queues(st);
+				qc_standby_take_over(st, apply->monotonic);
 			return QC_OK;
 		case QC_EFFECT_VOID:
 			return apply_void(st, apply, &effect->u.void_range, err);

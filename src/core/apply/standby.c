@@ -4,6 +4,7 @@
  */
 #include "core/apply/standby.h"
 
+#include "core/apply/apply.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/due.h"
 #include "core/delivery/lease.h"
@@ -81,6 +82,25 @@ qc_standby_empty_queues(QcState *st)
 		if (queue->state != QC_QUEUE_DEAD && queue->options.value[QC_OPT_REPLICATION] == QC_REPLICATION_NONE)
 			standby_empty_queue(st, queue);
 	}
+}
+
+void
+qc_standby_take_over(QcState *st, int64_t monotonic)
+{
+	QcRef		next;
+
+	qc_assert_exclusive(st);
+	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
+	{
+		QcUnsettled *unsettled = QC_AT(st, QcUnsettled, ref);
+
+		next = unsettled->all.next;
+		if (unsettled->xid != 0)
+			qc_settle(st, unsettled, false, 0, monotonic);
+	}
+	while (st->decided.head != 0)
+		qc_unsettled_forget(st, QC_AT(st, QcUnsettled, st->decided.head));
+	qc_standby_empty_queues(st);
 }
 
 bool

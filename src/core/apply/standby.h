@@ -18,6 +18,13 @@
 extern void qc_standby_empty_queues(QcState *st);
 
 /*
+ * Apply a promotion. The new primary has decided every joint entry that it knows. Any other came from
+ * the old primary's logs and did not travel, so no decision will ever follow: it is rolled back. Then
+ * the queues that do not travel are emptied.
+ */
+extern void qc_standby_take_over(QcState *st, int64_t monotonic);
+
+/*
  * Fire a slice of the due timers, so that retry times pass and delayed messages come due. Leases do
  * not expire. Returns true if more may be due. Times are in microseconds.
  */

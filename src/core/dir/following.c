@@ -12,30 +12,30 @@
 #include "core/dir/whole_file.h"
 
 QcStatus
-qc_following_read(const QcIo *io, bool *exists, uint64_t *vouched, QcError *err)
+qc_following_read(const QcIo *io, bool *exists, QcFollowing *seqs, QcError *err)
 {
-	QcTextField field = {.key = "vouched_seq"};
+	QcTextField fields[2] = {{.key = "vouched_seq"}, {.key = "used_seq"}};
 	bool		missing = false;
 	char		bytes[QC_TEXT_MAX];
 	size_t		len = 0;
 	QcStatus	status = qc_text_or_missing(qc_dir_read_file(io, QC_FOLLOWING_PATH, bytes, sizeof(bytes), &len, err), &missing, err);
 
 	*exists = !missing;
-	*vouched = 0;
+	seqs->vouched = seqs->used = 0;
 	if (status != QC_OK || len == 0)
 		return status;
-	status = qc_text_read(io, QC_FOLLOWING_PATH, &field, 1, err);
-	if (status == QC_OK && !qc_text_number(field.value, vouched))
+	status = qc_text_read(io, QC_FOLLOWING_PATH, fields, 2, err);
+	if (status == QC_OK && !(qc_text_number(fields[0].value, &seqs->vouched) && qc_text_number(fields[1].value, &seqs->used)))
 		return qc_text_damaged(QC_FOLLOWING_PATH, err);
 	return status;
 }
 
 QcStatus
-qc_following_write(const QcIo *io, uint64_t vouched, QcError *err)
+qc_following_write(const QcIo *io, QcFollowing seqs, QcError *err)
 {
-	char		line[48];
+	char		line[96];
 
-	(void) snprintf(line, sizeof(line), "vouched_seq = %" PRIu64 "\n", vouched);
+	(void) snprintf(line, sizeof(line), "vouched_seq = %" PRIu64 "\nused_seq = %" PRIu64 "\n", seqs.vouched, seqs.used);
 	return qc_text_write(io, QC_FOLLOWING_PATH, line, err);
 }
 

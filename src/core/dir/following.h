@@ -3,8 +3,7 @@
  *		The file that marks a standby's directory until its promotion is complete.
  *
  * A directory with this file folds its stash as a follower does (core/recover/follow.h). The file
- * also keeps the highest seq that the WAL is known to have vouched for, because a start may cut
- * the log entry that proved it.
+ * also keeps the facts that a start has learnt from the log entries that it cuts.
  */
 #ifndef QC_DIR_FOLLOWING_H
 #define QC_DIR_FOLLOWING_H
@@ -14,11 +13,18 @@
 
 #define QC_FOLLOWING_PATH "replication/FOLLOWING"
 
-/* Read the file. *vouched is 0 if it is missing, or still empty. */
-extern QcStatus qc_following_read(const QcIo *io, bool *exists, uint64_t *vouched, QcError *err);
+/* The content of the file. */
+typedef struct QcFollowing
+{
+	uint64_t	vouched;		/* the WAL has every replicated entry up to this seq */
+	uint64_t	used;			/* the highest seq that a start has cut, or 0 */
+} QcFollowing;
+
+/* Read the file. The seqs are 0 if it is missing, or still empty. */
+extern QcStatus qc_following_read(const QcIo *io, bool *exists, QcFollowing *seqs, QcError *err);
 
 /* Write or remove the file, durably. */
-extern QcStatus qc_following_write(const QcIo *io, uint64_t vouched, QcError *err);
+extern QcStatus qc_following_write(const QcIo *io, QcFollowing seqs, QcError *err);
 extern QcStatus qc_following_remove(const QcIo *io, QcError *err);
 
 #endif							/* QC_DIR_FOLLOWING_H */

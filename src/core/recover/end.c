@@ -19,6 +19,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/mutant.h"
+
 /* Pass 1 under way. */
 typedef struct EndSearch
 {
@@ -376,8 +378,11 @@ end_search(EndSearch *search, QcError *err)
 			r->end = search->soft[i];
 
 	/* Later entries either come again in the WAL, or the next primary will use their seqs. */
-	if (rc->following && r->end > rc->vouched + 1)
+	if (rc->following && r->end > rc->vouched + 1 && !QC_MUTATED(QC_MUTANT_NO_VOUCHED_CUT))
+	{
+		rc->used = rc->used < r->end ? r->end - 1 : rc->used;
 		r->end = rc->vouched + 1;
+	}
 	return QC_OK;
 }
 

@@ -15,6 +15,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "core/base/mutant.h"
+
 #define ITEMS_MAX	1000		/* decisions or releases per entry */
 
 /* ---- logging ---- */
@@ -292,6 +294,47 @@ finish_count_lost(QcState *st, bool *any)
 	return messages;
 }
 
+/* ---- confirm ---- */
+
+static uint32_t
+finish_put_confirm(QcRecovery *rc, QcWriter *w)
+{
+	QcConfirm	effect = {.seq = rc->r->st->seq + 1, .timeline = rc->r->timeline, .lsn = rc->barrier_lsn};
+
+	qc_effect_put(w, QC_EFFECT_CONFIRM, &effect, 0);
+	return 1;
+}
+
+/*
+ * Record in the logs that the WAL has all their replicated entries, unless they end with the mark or such
+ * a confirm. The stash, which has shown this so far, is about to go. A standby made from this directory
+ * would cut the entries that nothing vouches for, and its WAL might begin behind them.
+ *
+ * No other process appends yet, so the barrier and the confirm can cover the confirm's own seq.
+ */
+static QcStatus
+finish_confirm(QcRecovery *rc, QcError *err)
+{
+	QcRecover  *r = rc->r;
+	const QcState *st = r->st;
+	QcWalMark	mark = {st->directory_id, qc_epoch(st), st->seq + 1, true, st->replicated_seq};
+	uint8_t		body[QC_WALREC_MARK_SIZE + QC_WALREC_PREVIOUS_SIZE];
+	QcWriter	w;
+	uint32_t	put;
+	QcStatus	status;
+
+	qc_assert(st->nunsettled == 0);
+	if (!st->replicating || r->hooks.barrier == NULL || st->seq == r->mark || st->seq == st->confirmed_seq ||
+		QC_MUTATED(QC_MUTANT_START_UNCONFIRMED))
+		return QC_OK;
+	qc_writer_init(&w, body, sizeof(body));
+	qc_wal_mark_put(&w, &mark);
+	status = r->hooks.barrier(r->hooks.context, body, w.len, &rc->barrier_lsn, err);
+	if (status != QC_OK)
+		return status;
+	return finish_log_entry(rc, finish_put_confirm, qc_effect_size(QC_EFFECT_CONFIRM, NULL, 0), 0, &put, err);
+}
+
 QcStatus
 qc_recover_finish(QcRecovery *rc, QcError *err)
 {
@@ -306,11 +349,13 @@ qc_recover_finish(QcRecovery *rc, QcError *err)
 	if (status == QC_OK && r->st->nunsettled > 0)
 		status = finish_log_all(rc, finish_put_decisions,
 								qc_effect_size(QC_EFFECT_DECISION, NULL, finish_decisions_max(rc)), err);
-	if (status == QC_OK && rc->following)
+	if (status == QC_OK && rc->following && !QC_MUTATED(QC_MUTANT_NO_TAKEOVER))
 		status = finish_log_entry(rc, finish_put_takeover, qc_effect_size(QC_EFFECT_REPLICATION, NULL, 0), 0, &put, err);
 	rc->nreleased = finish_count_lost(r->st, &lost);
 	if (status == QC_OK && lost)
 		status = finish_log_all(rc, finish_put_releases,
 								finish_releases_max(rc) * qc_effect_size(QC_EFFECT_RELEASE, NULL, 0), err);
+	if (status == QC_OK)
+		status = finish_confirm(rc, err);
 	return status == QC_OK ? qc_restore_flush(rc, err) : status;
 }

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "core/apply/standby.h"
+#include "core/base/mutant.h"
 #include "core/recover/dedup_rebuild.h"
 #include "core/recover/recover_int.h"
 #include "core/state/dedup.h"
@@ -50,7 +51,7 @@ qc_follow_begin(QcRecover *r)
 {
 	QcRecovery *rc = r->follower;
 
-	qc_assert(rc->following && r->st->seq <= rc->vouched);
+	qc_assert(rc->following && (r->st->seq <= rc->vouched || QC_MUTATED(QC_MUTANT_NO_VOUCHED_CUT)));
 	rc->folding = r->st->dedups_unchecked = true;
 	rc->reader.io = r->stash;
 	r->st->confirmed_seq = r->st->seq;
@@ -62,7 +63,7 @@ qc_follow_begin(QcRecover *r)
 static QcStatus
 follow_check_gap(QcRecovery *rc, uint64_t needed, QcError *err)
 {
-	if (needed <= rc->r->st->seq || qc_recover_gives_up(rc, QC_DAMAGED))
+	if (needed <= rc->r->st->seq || qc_recover_gives_up(rc, QC_DAMAGED) || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
 		return QC_OK;
 	return qc_error_set(err, QC_HISTORY,
 						"entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL: it needs a new base backup",
@@ -157,7 +158,7 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 		return qc_restore_void(rc, wal->seq, err);
 	if (wal->seq > st->seq + 1 && (status = qc_restore_void(rc, wal->seq - 1, err)) == QC_OK)
 		status = qc_parcel_open(&rc->parcel, wal, err);
-	if (status == QC_OK)
+	if (status == QC_OK && !QC_MUTATED(QC_MUTANT_NO_STRIP))
 		status = qc_parcel_strip(rc, err);
 	if (status != QC_OK)
 		return status;
@@ -233,6 +234,10 @@ qc_follow_promote(QcRecover *r, QcError *err)
 	qc_assert(rc->folding && r->hooks.lock == NULL);
 	if (status == QC_OK)
 		status = qc_restore_void(rc, rc->vouched, err);
+
+	/* A barrier from before our redo may have told other servers of the seqs that a start has cut. */
+	if (status == QC_OK && !QC_MUTATED(QC_MUTANT_CUT_SEQS_REUSED))
+		status = qc_restore_void(rc, rc->used, err);
 	if (status == QC_OK)
 		status = qc_restore_flush(rc, err);
 	if (status == QC_OK)

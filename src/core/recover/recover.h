@@ -30,7 +30,8 @@
  *				they are in the stash or confirmed, otherwise as aborted.  Begin a new epoch, its
  *				WAL record flushed first, if anything was cut, restored or voided, if the stash
  *				holds a seq >= E, on a new timeline, or in a copy.  Log the decisions, release the
- *				leases whose pop did not commit, and make all this durable.
+ *				leases whose pop did not commit, confirm the entries of a replicating server, and
+ *				make all this durable.
  *
  * Only then does the caller remove the stash and open the gate.
  *
@@ -46,6 +47,7 @@
 
 #include "core/commit/plan.h"
 #include "core/dir/dir.h"
+#include "core/dir/following.h"
 
 /* Callbacks into the server. They never throw: a failure is reported in err and ends recovery. */
 typedef struct QcRecoverHooks
@@ -81,6 +83,9 @@ typedef struct QcRecoverHooks
 	/* Insert the WAL record (QC_WAL_ENTRY) of a replicated entry. The caller flushes it in the end. */
 	QcStatus	(*send) (void *context, const uint8_t *body, size_t len, QcError *err);
 
+	/* Insert and flush a barrier, and return its end in *lsn. May be NULL in tests. */
+	QcStatus	(*barrier) (void *context, const uint8_t *body, size_t len, uint64_t *lsn, QcError *err);
+
 	/*
 	 * While a follower shares the state with readers, these take or release the exclusive state
 	 * lock, and write the ring out. They are NULL while it has the state to itself.
@@ -98,7 +103,7 @@ typedef struct QcRecover
 	uint64_t	segment_size;
 	const QcIo *stash;			/* reaches the segments of the stash; NULL if there are none */
 	bool		follows;		/* the directory is a standby's (core/dir/following.h) */
-	uint64_t	vouched;		/* the seq that its mark holds */
+	QcFollowing known;			/* the seqs that its mark holds */
 	bool		in_recovery;	/* redo goes on, and redo_end is its position */
 	uint32_t	timeline;
 	uint64_t	redo_end;		/* never 0; the LSN of the decisions made here */

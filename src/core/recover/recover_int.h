@@ -216,6 +216,7 @@ typedef struct QcRecovery
 	bool		cut;			/* something was cut */
 	bool		live_stash;		/* the stash holds a seq at or above the end */
 	uint64_t	new_epoch;		/* the one that recovery begins */
+	uint64_t	barrier_lsn;	/* the end of the barrier that the start confirms */
 	QcIntervals given;			/* messages of entries given up */
 	uint64_t	given_last;		/* the last of these that was seen */
 	uint64_t	confirmed;		/* the largest seq that they confirm */
@@ -226,6 +227,7 @@ typedef struct QcRecovery
 	const char *phase;			/* the phase that was reported last */
 	QcParcel	parcel;
 	bool		replicated;		/* the checkpoint, the logs or the stash show a replicating server */
+	uint64_t	used;			/* as QcFollowing.used */
 	uint64_t	vouched;		/* the WAL has every replicated entry up to this seq */
 	bool		following;		/* this start ends as a follower */
 	bool		folding;		/* ... and has done so: entries now come from the WAL */
@@ -405,6 +407,9 @@ extern QcStatus qc_parcel_finish(QcParcel *parcel, QcError *err);
 
 /* Take out of rc->parcel everything that does not travel. Its count is 0 if nothing remains. */
 extern QcStatus qc_parcel_strip(QcRecovery *rc, QcError *err);
+
+/* Return QC_DAMAGED if no primary can have made this effect of the current bundle. Needs the state lock. */
+extern QcStatus qc_follow_vet(const QcRecovery *rc, const QcEffect *effect, bool joint, QcError *err);
 
 /*
  * Check, append and apply rc->parcel, whose seq is the next. After QC_NOSPACE nothing has changed.

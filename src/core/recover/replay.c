@@ -51,6 +51,8 @@ replay_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcEr
 	QcStatus	status;
 
 	qc_assert(apply->recovering && apply->seq == rc->bundle.seq);
+	if (rc->folding && (status = qc_follow_vet(rc, effect, apply->xid != 0, err)) != QC_OK)
+		return status;
 	switch (effect->kind)
 	{
 		case QC_EFFECT_DECISION:

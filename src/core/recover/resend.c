@@ -13,6 +13,7 @@
 
 #include <stdlib.h>
 
+#include "core/base/mutant.h"
 #include "core/dir/salt.h"
 #include "core/state/travel.h"
 
@@ -93,6 +94,8 @@ resend_bundle(QcRecovery *rc, const QcWhole *whole, QcError *err)
 	QcStatus	status = QC_OK;
 
 	qc_assert(bundle->seq > rc->vouched);
+	if (QC_MUTATED(QC_MUTANT_RESEND_REAL_XID))
+		wal.xid = whole->entry.xid;
 	for (uint32_t i = 0; i < bundle->nrecords; i++)
 		size += QC_WALREC_PART_HEAD + (size_t) bundle->records[i].size;
 	for (uint32_t i = 0; i < bundle->nparts; i++)
@@ -144,7 +147,7 @@ qc_recover_resend(QcRecovery *rc, QcError *err)
 	st->replicated_seq = rc->stash.last_entry;
 	if (st->nepochs > 0 && st->epochs[st->nepochs - 1].first_seq > rc->vouched)
 		rc->vouched = st->epochs[st->nepochs - 1].first_seq;
-	if (rc->vouched >= st->seq)
+	if (rc->vouched >= st->seq || QC_MUTATED(QC_MUTANT_NO_RESEND))
 		return QC_OK;
 	status = qc_merge_begin(rc, err);
 	while (status == QC_OK && qc_merge_peek(rc) < rc->r->end)

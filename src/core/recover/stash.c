@@ -225,7 +225,8 @@ qc_recover_read_stash(QcRecovery *rc, QcError *err)
 
 	qc_assert(rc->stash.count == 0);
 	rc->replicated = r->st->replicating;
-	rc->vouched = r->vouched;
+	rc->vouched = r->known.vouched;
+	rc->used = r->known.used;
 	rc->scanned_lsn = r->redo_end;
 	while (status == QC_OK)
 	{
@@ -263,8 +264,8 @@ qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 		if (mark->seq > rc->stash.told && qc_epochs_live(&rc->epochs, mark->epoch, mark->seq))
 			rc->stash.told = mark->seq;
 	}
-	if (status == QC_OK && rc->following && rc->vouched != rc->r->vouched)
-		status = qc_following_write(rc->r->files->io, rc->vouched, err);
+	if (status == QC_OK && rc->following && (rc->vouched != rc->r->known.vouched || rc->used != rc->r->known.used))
+		status = qc_following_write(rc->r->files->io, (QcFollowing) {rc->vouched, rc->used}, err);
 	return status == QC_OK && !rc->following ? stash_filter_entries(rc, err) : status;
 }
 

@@ -14,9 +14,12 @@
 #include "access/xlogreader.h"
 #include "access/xlogrecovery.h"
 #include "access/xlogutils.h"
+#include "catalog/pg_control.h"
 
 #include "pg/base/compat.h"
 #include "pg/commit/stash.h"
+
+static void (*previous_xlog_redo) (XLogReaderState *record);
 
 /* rm_redo: append the record to the stash. Runs in the startup process; a failure is FATAL. */
 static void
@@ -31,12 +34,33 @@ rmgr_redo(XLogReaderState *record)
 	stash.timeline = timeline;
 	qlog_stash_append(&stash);
 
-	/*
-	 * On a standby a restartpoint may follow, so the records before a barrier must no longer
-	 * depend on the WAL.
-	 */
+	/* Once records are synced, damage to them is no longer taken for a torn tail. */
 	if (stash.kind == QC_WAL_BARRIER && InArchiveRecovery)
 		qlog_stash_sync();
+}
+
+/*
+ * Replay one of PostgreSQL's own XLOG records. A checkpoint record permits a restartpoint, after which
+ * earlier records are never replayed again, so the stash is synced first. Barriers are not enough for
+ * that: none precedes the checkpoint that follows a crash or a promotion of the primary.
+ */
+static void
+rmgr_redo_xlog(XLogReaderState *record)
+{
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+
+	if (info == XLOG_CHECKPOINT_SHUTDOWN || info == XLOG_CHECKPOINT_ONLINE)
+		qlog_stash_sync();
+	previous_xlog_redo(record);
+}
+
+/* rm_startup. PostgreSQL has no hook for restartpoints, so the startup process wraps its own table's entry. */
+static void
+rmgr_startup(void)
+{
+	previous_xlog_redo = RmgrTable[RM_XLOG_ID].rm_redo;
+	RmgrTable[RM_XLOG_ID].rm_redo = rmgr_redo_xlog;
+	qlog_stash_begin();
 }
 
 /* rm_desc: show the seq, and an entry's xid and form. An undecodable record shows nothing. */
@@ -90,7 +114,7 @@ static const RmgrData rmgr = {
 	.rm_redo = rmgr_redo,
 	.rm_desc = rmgr_describe,
 	.rm_identify = rmgr_identify,
-	.rm_startup = qlog_stash_begin,
+	.rm_startup = rmgr_startup,
 	.rm_cleanup = rmgr_cleanup
 };
 

@@ -362,11 +362,11 @@ static void
 upgrade_require_recovered(void)
 {
 	bool		standby = false;
-	uint64_t	vouched;
+	QcFollowing seqs;
 	uint64_t	stashed = 0;
 	QcError		err;
 
-	if (qc_following_read(qlog_io(), &standby, &vouched, &err) != QC_OK ||
+	if (qc_following_read(qlog_io(), &standby, &seqs, &err) != QC_OK ||
 		qc_stash_bytes(qlog_io(), &stashed, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not examine the directory of the old cluster");
 	if (standby || stashed > 0)

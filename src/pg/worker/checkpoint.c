@@ -535,6 +535,8 @@ checkpoint_serve_standbys(QlogWorker *worker)
 	QcError		err;
 
 	qc_error_clear(&err);
+	if (qlog_recover_tidy(&err) != QC_OK)
+		qlog_worker_error(worker, &err, "could not remove the stash");
 	if (qlog_replication_check(&err) != QC_OK)
 		qlog_worker_error(worker, &err, "could not begin to replicate the queues");
 	if (qlog_state->replicating && qlog_state->ndecided > 0 && qlog_shared->workers[QLOG_WORKER_GUARD_1].pid == 0)

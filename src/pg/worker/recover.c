@@ -31,6 +31,7 @@
 #include "pg/commit/rmgr.h"
 #include "pg/damage/refused_start.h"
 #include "pg/message/fetch.h"
+#include "pg/shared/backup.h"
 #include "pg/shared/copy_check.h"
 #include "pg/shared/io.h"
 #include "pg/shared/open_files.h"
@@ -54,12 +55,12 @@ typedef struct Recovery
 	TimeLineID	timeline;
 	XLogRecPtr	redo_end;
 	const char *phase;
-	bool		sent;			/* entries went to the standbys, and hold checkpoints back */
 } Recovery;
 
 /* The start under way. On a standby it lasts until the promotion. */
 static Recovery hook_context;
 static QcRecover start;
+static bool stash_left;			/* a base backup has kept the start from removing it */
 
 /*
  * Turn a caught error into a status and release its locks, because an error must not jump over the
@@ -164,22 +165,21 @@ recover_xid_committed(void *context, uint64_t xid, bool *committed, QcError *err
 }
 
 /*
- * Insert a record into the WAL, and flush that of an epoch. Errors are returned, not raised. On a
- * replicating server the start is the guard of its entries, until recover_end_sending.
+ * Insert a record into the WAL, and flush an epoch or a barrier. Errors are returned, not raised. On a
+ * replicating server the start is the guard of its entries, until recover_complete.
  */
 static QcStatus
-recover_insert(Recovery *recovery, QcWalKind kind, const uint8_t *body, size_t len, QcError *err)
+recover_insert(QcWalKind kind, const uint8_t *body, size_t len, QcError *err)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	volatile QcStatus status = QC_OK;
 
-	recovery->sent = qlog_state->replicating;
-	qlog_guard_flag(recovery->sent);
+	qlog_guard_flag(qlog_state->replicating);
 	PG_TRY();
 	{
 		XLogRecPtr	lsn = qlog_wal_entry(kind, body, (uint32) len);
 
-		if (kind == QC_WAL_EPOCH)
+		if (kind != QC_WAL_ENTRY)
 			XLogFlush(lsn);
 	}
 	PG_CATCH();
@@ -196,23 +196,25 @@ recover_write_epoch_to_wal(void *context, uint64_t epoch, uint64_t first_seq, co
 {
 	(void) epoch;
 	(void) first_seq;
-	return recover_insert(context, QC_WAL_EPOCH, body, len, err);
+	(void) context;
+	return recover_insert(QC_WAL_EPOCH, body, len, err);
 }
 
 static QcStatus
 recover_send(void *context, const uint8_t *body, size_t len, QcError *err)
 {
-	return recover_insert(context, QC_WAL_ENTRY, body, len, err);
+	(void) context;
+	return recover_insert(QC_WAL_ENTRY, body, len, err);
 }
 
-/* Let checkpoints go on. If the entries of the start are durable in our log, a barrier says so first. */
-static void
-recover_end_sending(QcStatus status)
+static QcStatus
+recover_barrier(void *context, const uint8_t *body, size_t len, uint64_t *lsn, QcError *err)
 {
-	if (hook_context.sent && status == QC_OK)
-		(void) qlog_guard_barrier(qlog_state->seq);
-	hook_context.sent = false;
-	qlog_guard_flag(false);
+	QcStatus	status = recover_insert(QC_WAL_BARRIER, body, len, err);
+
+	(void) context;
+	*lsn = XactLastRecEnd;
+	return status;
 }
 
 /* Give the start this server's timeline and history, and the point that redo has reached. */
@@ -278,6 +280,8 @@ recover_syncfs(void *context, bool *done, QcError *err)
 /*
  * Remove the mark of a standby and then the stash, durably. If `keep` is set, damaged records were
  * given up, so the segments are renamed instead.
+ *
+ * A running base backup may have copied the logs before this start, and then it needs the stash.
  */
 static QcStatus
 recover_remove_stash(bool keep, QcError *err)
@@ -286,12 +290,19 @@ recover_remove_stash(bool keep, QcError *err)
 
 	QLOG_STOP("recovery-before-stash-removal");
 	status = qc_following_remove(qlog_io(), err);
-	if (status == QC_OK)
+	stash_left = !keep && qlog_backup_runs();
+	if (status == QC_OK && !stash_left)
 		status = qc_stash_remove(qlog_io(), 0, UINT64_MAX, keep, err);
 	if (keep && status == QC_OK)
 		qlog_recover_warn_given_up();
 	QLOG_STOP("recovery-after-stash-removal");
 	return status;
+}
+
+QcStatus
+qlog_recover_tidy(QcError *err)
+{
+	return stash_left && !qlog_backup_runs() ? recover_remove_stash(false, err) : QC_OK;
 }
 
 void
@@ -390,7 +401,8 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		{
 			.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
 			.new_epoch = recover_write_epoch_to_wal, .random = recover_random_id, .progress = recover_show_progress,
-			.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send
+			.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send,
+			.barrier = recover_barrier
 		}
 	};
 	qlog_state->directory_id = identity->directory_id;
@@ -399,7 +411,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	if (status == QC_OK)
 		status = qc_snapshot_oldest(qlog_io(), recover->low_water, &recover->snapshot, err);
 	if (status == QC_OK)
-		status = qc_following_read(qlog_io(), &recover->follows, &recover->vouched, err);
+		status = qc_following_read(qlog_io(), &recover->follows, &recover->known, err);
 	if (status != QC_OK)
 		return status;
 	recover_find_position(recover);
@@ -552,7 +564,7 @@ recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
 {
 	if (status == QC_OK)
 		status = recover_remove_stash(start.stash_damaged, err);
-	recover_end_sending(status);
+	qlog_guard_flag(false);
 	if (status == QC_OK)
 	{
 		qlog_lock_state();

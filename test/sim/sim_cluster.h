@@ -1,0 +1,193 @@
+/*
+ * sim_cluster.h
+ *		A cluster of servers that replicate their queues through a modelled WAL.
+ *
+ * Each node runs the real core on a simulated disk. The code of src/pg is modelled: the WAL with
+ * its timelines, the commit log, redo, guards, PostgreSQL's checkpoints and restartpoints. A node
+ * has no processes. Instead, commits, guards and checkpoints are split into steps that interleave.
+ *
+ * A node can die at any step of its disk or WAL. All its later steps then have no effect, until
+ * node_crash has decided which of its unsynced bytes survive.
+ *
+ *	 sim_cluster_wal.c		the WAL, streaming and redo
+ *	 sim_cluster_node.c		starts, crashes, checkpoints, folding and promotion
+ *	 sim_cluster_work.c		transactions and guards of a primary
+ *	 sim_cluster_check.c	the oracle
+ *	 sim_cluster_run.c		the events of the scenarios "cluster-*"
+ *
+ * Reclaim and snapshots do not run here. sim_line.h covers servers that do not replicate.
+ */
+#ifndef SIM_CLUSTER_H
+#define SIM_CLUSTER_H
+
+#include "sim_store.h"
+#include "sim_world.h"
+
+#include "core/dir/stash_segments.h"
+#include "core/recover/follow.h"
+
+#define CLUSTER_NODES	5
+#define CLUSTER_RECORDS 8192
+#define CLUSTER_TXNS	2048
+#define CLUSTER_QUEUES	8		/* ids stay below this */
+#define CLUSTER_OPEN	3		/* transactions that commit at the same time */
+#define CLUSTER_SEGMENT 65536
+#define CLUSTER_PARTITION(queue) (100 + (queue))
+
+/* Kinds of PostgreSQL's own records, beside QcWalKind. */
+#define WAL_COMMIT		1
+#define WAL_CHECKPOINT	2
+#define WAL_SWITCH		3		/* the first record of a timeline */
+
+/* A WAL record. All nodes that have it share this object. */
+typedef struct WalRecord
+{
+	uint32_t	kind;
+	uint32_t	timeline;
+	uint64_t	lsn;
+	uint64_t	xid;			/* as PostgreSQL sees it */
+	uint32_t	txn;			/* that commits with this record, or 0 */
+	uint64_t	redo;			/* of a checkpoint */
+	uint8_t    *body;
+	uint32_t	len;
+	QcWalEntry	decoded;
+	uint64_t	digest;			/* of the state behind this entry, 0 until a node shows it */
+} WalRecord;
+
+/* A transaction, as its client remembers it. Numbers begin at 1. */
+typedef struct ClusterTxn
+{
+	uint32_t	timeline;
+	uint64_t	epoch;
+	uint64_t	seq;
+	uint64_t	xid;
+	bool		travels;
+	bool		told;			/* its synchronous commit has returned */
+	bool		promised;		/* a synchronous standby had it by then */
+	uint8_t		pushes[CLUSTER_QUEUES]; /* messages for each queue */
+	uint64_t	acks;			/* the queue of the message that it acknowledges, or 0 */
+	uint64_t	position;		/* of that message */
+	uint64_t	creates;		/* a queue, or 0 */
+	uint64_t	drops;
+	uint64_t	localizes;		/* a queue that gets the option "none", or 0 */
+} ClusterTxn;
+
+/* Everything that a node forgets in a crash. */
+typedef struct NodeMemory
+{
+	bool		up;				/* PostgreSQL runs */
+	bool		open;			/* qlog serves as a primary */
+	QcState    *st;
+	QcRing	   *ring;
+	void	   *blocks[2];		/* that hold these two */
+	QsStore    *store;
+	QcRecover	start;
+
+	/* redo and the follower */
+	QcStashWriter stash;
+	uint64_t	replayed;
+	uint64_t	redo_xid;		/* the next xid at the end of redo */
+	QcFollowPlace place;
+	uint64_t	obsolete_segment;	/* earlier ones go once obsolete_seq is checkpointed */
+	uint64_t	obsolete_seq;
+
+	/* a primary */
+	uint64_t	next_xid;
+	uint64_t	visible_lsn;	/* of the newest commit record */
+	uint64_t	carried_seq;	/* the last replicated entry since the start */
+	uint64_t	guarded_seq;	/* the last entry that relies on a guard */
+	uint64_t	barrier_seq;
+	uint64_t	confirmed_seq;
+	QcConfirm	confirm;		/* that the guard is about to log, if seq is not 0 */
+	uint64_t	checkpoint_redo;	/* of PostgreSQL's running checkpoint, or 0 */
+	uint64_t	checkpoint_waits;	/* for the confirm of this seq */
+	uint32_t	committing[CLUSTER_OPEN];	/* transactions, or 0 */
+} NodeMemory;
+
+/* A server. LSNs count records, so wal[lsn] is the record that ends at lsn. */
+typedef struct Node
+{
+	struct Cluster *cluster;
+	uint32_t	number;
+	SimDisk    *disk;
+	QcFiles		files;
+	QcError		err;
+	bool		standby;		/* it has a signal file */
+	bool		doomed;			/* a crash is planned */
+	bool		torn;			/* it will tear a write, so it must be a power failure */
+	bool		diverged;		/* its directory was left out of a rewind */
+	bool		cut_off;		/* it receives no WAL */
+	bool		in_backup;
+	uint64_t	end;
+	uint64_t	flushed;
+	uint64_t	redo;			/* the next redo begins behind this */
+	uint64_t	min_recovery;
+	NodeMemory	m;
+	WalRecord  *wal[CLUSTER_RECORDS];
+} Node;
+
+/* The servers, and the memory of their clients. */
+typedef struct Cluster
+{
+	SimWorld   *w;
+	bool		sync;			/* commits wait for one standby */
+	uint64_t	stash_segment;	/* bytes */
+	uint32_t	nnodes;
+	Node		nodes[CLUSTER_NODES];
+	Node		backup;			/* never started; restores copy it */
+	Node	   *leader;			/* the primary that the failover manager has chosen */
+	const WalRecord *promised;	/* the last record that a commit has waited for, or NULL */
+	uint32_t	ntimelines;
+	uint32_t	nrecords;
+	WalRecord	records[CLUSTER_RECORDS];
+	uint32_t	ntxns;
+	ClusterTxn	txns[CLUSTER_TXNS];
+} Cluster;
+
+/* sim_cluster_wal.c */
+extern WalRecord *wal_insert(Node *node, uint32_t kind, const uint8_t *body, size_t len);
+extern void wal_free_records(Cluster *cluster, uint32_t keep);
+extern void wal_flush(Node *node, uint64_t lsn);
+extern void wal_barrier(Node *node, uint64_t seq, bool flush);
+extern void wal_checkpoint(Node *node, uint64_t redo);
+extern uint64_t wal_common(const Node *a, const Node *b);
+extern uint64_t wal_last_checkpoint(const Node *node, uint64_t lsn);
+extern bool wal_stream(Node *to, const Node *from, uint64_t lsn);
+extern void wal_redo(Node *node, uint64_t lsn);
+extern void wal_restartpoint(Node *node);
+extern QcRecoverHooks wal_hooks(Node *node);
+
+/* sim_cluster_node.c */
+extern bool node_alive(const Node *node);
+extern bool node_ok(Node *node, QcStatus status, const char *what);
+extern void node_trace(const Node *node, const char *event);
+extern void node_crash(Node *node, bool power);
+extern void node_set_disk(Node *node, SimDisk *disk);
+extern void node_copy(Node *to, const Node *from);
+extern void node_boot(Node *node);
+extern void node_end_redo(Node *node);
+extern void node_start(Node *node);
+extern bool node_flush(Node *node);
+extern void node_checkpoint(Node *node);
+extern QcStatus node_fold(Node *node, uint64_t budget);
+extern bool node_take_over(Node *node);
+extern void node_follow(Node *node, uint64_t budget);
+
+/* sim_cluster_work.c; the node must be open */
+extern void work_set_up(Node *node);
+extern void work_push_alone(Node *node);
+extern void work_step(Node *node);
+extern void work_full_checkpoint(Node *node);
+extern void work_quiesce(Node *node);
+
+/* sim_cluster_check.c */
+extern void check_digest(Node *node, uint64_t lsn);
+extern void check_primary(Node *node);
+extern void check_follower(Node *node);
+
+/* sim_cluster_run.c */
+extern Cluster *sim_cluster_new(SimWorld *w, bool sync);
+extern void sim_cluster_free(Cluster *cluster);
+extern bool sim_cluster(SimWorld *w, bool sync);
+
+#endif							/* SIM_CLUSTER_H */

@@ -1,0 +1,239 @@
+/*
+ * sim_cluster_check.c
+ *		The oracle of a simulated cluster (sim_cluster.h).
+ *
+ * A node's WAL says which transactions have committed: a joint one by its commit record, which stands
+ * for its rows, and any other by its entry. A primary must show exactly their work in the queues that
+ * travel, once and in order. So rows and messages agree, and a failover loses one suffix of both.
+ * Queues that do not travel hold only the work of the primary's own timeline.
+ */
+#include "sim_cluster.h"
+
+#include <stdlib.h>
+
+#include "core/apply/apply.h"
+#include "core/delivery/digest.h"
+#include "core/delivery/flight.h"
+#include "core/delivery/purge.h"
+#include "core/read/read.h"
+#include "core/state/index.h"
+#include "core/state/range.h"
+#include "core/state/travel.h"
+#include "sim_random.h"
+
+/* The outcome that a node's WAL implies. */
+typedef struct Expected
+{
+	bool		committed[CLUSTER_TXNS];
+	bool		exists[CLUSTER_QUEUES];
+	uint32_t	local_since[CLUSTER_QUEUES];	/* the timeline on which it became "none", or 0 */
+} Expected;
+
+/* Fail the run, unless the node has died and its state no longer matters. */
+static void
+check_that(Node *node, bool holds, const char *complaint, uint64_t queue, uint64_t number)
+{
+	if (!holds && node_alive(node))
+		(void) sim_world_fail(node->cluster->w, "node %u, queue %u: %s %u", node->number, (unsigned) queue, complaint, (unsigned) number);
+}
+
+static QcQueue *
+check_live_queue(Node *node, uint64_t id)
+{
+	QcQueue    *queue = qc_queue_by_id(node->m.st, id);
+
+	return queue != NULL && queue->state == QC_QUEUE_LIVE ? queue : NULL;
+}
+
+/* All nodes that have applied the entries up to lsn, and have none undecided, must have one digest. */
+void
+check_digest(Node *node, uint64_t lsn)
+{
+	QcState    *st = node->m.st;
+	uint64_t	sum = 1;
+
+	if (!node_alive(node))
+		return;
+	while (lsn > 0 && (node->wal[lsn]->kind == QC_WAL_BARRIER || !node->wal[lsn]->decoded.replicated))
+		lsn--;
+	if (lsn == 0 || st->nunsettled > st->ndecided)
+		return;
+	for (uint64_t id = 1; id < CLUSTER_QUEUES; id++)
+	{
+		const QcQueue *queue = check_live_queue(node, id);
+
+		if (queue != NULL)
+			sum = sim_mix(sum + (qc_queue_travels(st, queue) ? qc_queue_digest(st, queue) : id));
+	}
+	if (node->wal[lsn]->digest == 0)
+		node->wal[lsn]->digest = sum;
+	if (node->wal[lsn]->digest != sum)
+		(void) sim_world_fail(node->cluster->w, "node %u has another digest at entry %u", node->number, (unsigned) node->wal[lsn]->decoded.seq);
+}
+
+/*
+ * A follower that has folded everything has all entries of its WAL, has used no seq that the WAL does
+ * not mention, and has empty local queues. It may lack a barrier that precedes its base backup.
+ */
+void
+check_follower(Node *node)
+{
+	QcState    *st = node->m.st;
+	uint64_t	seq = 0;
+	uint64_t	needed = 0;
+
+	for (uint64_t lsn = 1; lsn <= node->m.replayed; lsn++)
+	{
+		if (!node->wal[lsn]->decoded.replicated || node->wal[lsn]->decoded.seq <= seq)
+			continue;
+		seq = node->wal[lsn]->decoded.seq;
+		if (node->wal[lsn]->kind != QC_WAL_BARRIER || lsn > node->redo)
+			needed = seq;
+	}
+	if (st->seq < needed || st->seq > seq)
+		(void) sim_world_fail(node->cluster->w, "node %u stands at entry %u, and its WAL at %u", node->number, (unsigned) st->seq, (unsigned) seq);
+	for (uint64_t id = 1; id < CLUSTER_QUEUES; id++)
+	{
+		const QcQueue *queue = check_live_queue(node, id);
+
+		if (queue != NULL && !qc_queue_travels(st, queue))
+			check_that(node, queue->visible == 0, "a follower has local messages:", id, queue->visible);
+	}
+	check_digest(node, node->m.replayed);
+}
+
+static void *
+check_alloc(void *context, size_t size)
+{
+	(void) context;
+	return malloc(size);
+}
+
+static void
+check_free(void *context, void *memory)
+{
+	(void) context;
+	free(memory);
+}
+
+/* Read the number of the message at a position from the log. Returns 0 if that fails. */
+static uint64_t
+check_read(Node *node, QcReadCache *cache, QcPartition *partition, uint64_t position)
+{
+	QcLocation	location = {0};
+	QcRef		hint = 0;
+	QcMessage	message;
+	int64_t		created_at;
+	uint64_t	number = 0;
+	QcStatus	status = QC_OK;
+
+	if (!qc_index_find(node->m.st, partition, position, &hint, &location))
+		status = qc_read_locate(cache, QC_AT(node->m.st, QcQueue, partition->queue)->log_id, partition->id, position,
+								0, 0, &location, &node->err);
+	if (status == QC_OK)
+		status = qc_read_message(cache, &location, partition->id, position, &message, &created_at, &node->err);
+	if (!node_ok(node, status, "read a message") || status != QC_OK)
+		return 0;
+	for (uint32_t i = 0; message.data[i] != '.'; i++)
+		number = 10 * number + message.data[i] - '0';
+	return number;
+}
+
+/* A message of a queue that travels is finished exactly if its acknowledgement has committed. */
+static void
+check_finished(Node *node, const Expected *expected, QcQueue *queue, QcPartition *partition, uint64_t position)
+{
+	const Cluster *cluster = node->cluster;
+	QcState    *st = node->m.st;
+	QcCursor   *cursor = qc_cursor_of(st, partition, qc_group_by_id(st, queue, QC_DEFAULT_GROUP));
+	bool		finished = cursor != NULL && position < cursor->fetch && qc_cursor_flight(st, cursor, position) == NULL;
+	bool		acked = false;
+
+	for (uint32_t i = 1; i <= cluster->ntxns; i++)
+		acked |= expected->committed[i] && cluster->txns[i].acks == queue->id && cluster->txns[i].position == position;
+	check_that(node, finished == acked, acked ? "an acknowledged message is back at" : "an unanswered message is finished at",
+			   queue->id, position);
+}
+
+/* Read a queue, and compare its messages with the transactions. */
+static void
+check_queue(Node *node, const Expected *expected, QcQueue *queue)
+{
+	QcState    *st = node->m.st;
+	QcPartition *partition = qc_partition_by_id(st, CLUSTER_PARTITION(queue->id));
+	uint32_t	since = expected->local_since[queue->id];
+	uint8_t		seen[CLUSTER_TXNS] = {0};
+	uint64_t	last = 0;
+	QcReadCache cache;
+
+	qc_read_init(&cache, &node->files, check_alloc, check_free, NULL);
+	for (uint64_t at = qc_partition_start(st, partition); (at = qc_skip_aborted(st, partition, at)) < partition->stable; at++)
+	{
+		uint64_t	number = check_read(node, &cache, partition, at);
+
+		check_that(node, number > last, "a message is out of order or repeated:", queue->id, number);
+		seen[number / 10]++;
+		last = number;
+		if (since == 0)
+			check_finished(node, expected, queue, partition, at);
+	}
+	qc_read_end(&cache);
+	for (uint32_t i = 1; i <= node->cluster->ntxns; i++)
+	{
+		const ClusterTxn *txn = &node->cluster->txns[i];
+		bool		ours = txn->timeline == node->m.start.timeline;
+		bool		kept = expected->committed[i] && (ours || since == 0 || since == node->m.start.timeline);
+
+		/* An asynchronous commit without a WAL record may or may not survive a crash. */
+		if (txn->xid == 0 && !txn->travels)
+			kept = ours && (txn->told || seen[i] > 0);
+		check_that(node, seen[i] == (kept ? txn->pushes[queue->id] : 0),
+				   kept ? "it lacks messages of transaction" : "it must not show transaction", queue->id, i);
+	}
+}
+
+/* An epoch begins above every seq that the WAL has announced, or some server could not follow it (L1). */
+static void
+check_epochs(Node *node)
+{
+	uint64_t	announced = 0;
+
+	for (uint64_t lsn = 1; lsn <= node->end; lsn++)
+	{
+		const QcWalEntry *entry = &node->wal[lsn]->decoded;
+
+		if (node->wal[lsn]->kind == QC_WAL_EPOCH)
+			check_that(node, entry->seq > announced, "an epoch begins at the used seq", 0, entry->seq);
+		if (entry->replicated && entry->seq > announced)
+			announced = entry->seq;
+	}
+}
+
+/* Judge a primary on which no transaction is committing, and whose logs are written out. */
+void
+check_primary(Node *node)
+{
+	const Cluster *cluster = node->cluster;
+	Expected	expected = {0};
+
+	for (uint64_t lsn = 1; lsn <= node->end; lsn++)
+	{
+		const ClusterTxn *txn = &cluster->txns[node->wal[lsn]->txn];
+
+		expected.committed[node->wal[lsn]->txn] = expected.exists[txn->creates] = true;
+		expected.exists[txn->drops] = false;
+		expected.local_since[txn->localizes] = txn->timeline;
+	}
+	for (uint32_t i = 1; i <= cluster->ntxns && node == cluster->leader; i++)
+		check_that(node, expected.committed[i] || !cluster->txns[i].promised, "it has lost the promised transaction", 0, i);
+	for (uint64_t id = 1; id < CLUSTER_QUEUES && node_alive(node); id++)
+	{
+		QcQueue    *queue = check_live_queue(node, id);
+
+		check_that(node, (queue != NULL) == expected.exists[id], "its existence should be", id, expected.exists[id]);
+		if (queue != NULL)
+			check_queue(node, &expected, queue);
+	}
+	check_epochs(node);
+	check_digest(node, node->end);
+}

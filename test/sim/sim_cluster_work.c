@@ -1,0 +1,533 @@
+/*
+ * sim_cluster_work.c
+ *		The work of a primary: transactions, guards and PostgreSQL's checkpoints (sim_cluster.h).
+ *
+ * The steps are those of src/pg/commit. Entries are staged with staging.h, whose `plan` is global.
+ * Message i of transaction t begins with the number 10 * t + i.
+ */
+#include "sim_cluster.h"
+
+#include <assert.h>
+
+#include "core/apply/apply.h"
+#include "core/delivery/lease.h"
+#include "core/delivery/pop.h"
+#include "core/state/travel.h"
+#include "staging.h"
+
+#define DECISIONS_MAX 40
+#define EFFECTS_BYTES 1024
+
+/* ---- entries ---- */
+
+/* Take a plan's credit, and make room as often as needed. */
+static bool
+work_credit(Node *node, QcPlan *p)
+{
+	QcLack		lack;
+	QcExtend	extend;
+	QcStatus	status;
+
+	while ((status = qc_plan_credit(node->m.st, node->m.ring, p, CLUSTER_SEGMENT, &lack, &extend, &node->err)) == QC_BUSY)
+	{
+		status = lack == QC_LACK_LOG ? qc_log_extend_io(&node->files, &extend, &node->err) :
+			qc_ring_write(node->m.st, node->m.ring, &node->files, &node->err);
+		if (status != QC_OK)
+			break;
+		if (lack == QC_LACK_LOG)
+			qc_log_extended(node->m.st, &extend, CLUSTER_SEGMENT);
+	}
+	return node_ok(node, status, "take credit");
+}
+
+/* Insert the WAL record of a sequenced plan, under a guard. */
+static void
+work_carry(Node *node, QcPlan *p)
+{
+	size_t		size = (size_t) qc_plan_wal_size(p);
+	QcWriter	w;
+
+	qc_plan_seal(node->m.ring, p);
+	qc_writer_init(&w, stage_alloc(NULL, size), size);
+	qc_plan_wal_put(node->m.st, p, &w);
+	wal_insert(node, QC_WAL_ENTRY, w.buf, w.len)->xid = p->xid;
+	node->m.guarded_seq = p->seq;
+	if (p->replicated)
+		node->m.carried_seq = p->seq;
+}
+
+/* Log a plan, which belongs to txn unless that is NULL. A lost transaction gives up its claim on the seq. */
+static bool
+work_append(Node *node, QcPlan *p, ClusterTxn *txn)
+{
+	Cluster    *cluster = node->cluster;
+
+	if (!node_alive(node) || !work_credit(node, p))
+		return false;
+	qc_plan_sequence(node->m.st, node->m.ring, p, CLUSTER_SEGMENT, cluster->w->now, cluster->w->monotonic);
+	for (uint32_t i = 1; i <= cluster->ntxns; i++)
+		if (cluster->txns[i].seq == p->seq && cluster->txns[i].epoch == p->epoch)
+			cluster->txns[i].seq = 0;
+	if (txn != NULL)
+	{
+		txn->epoch = p->epoch;
+		txn->seq = p->seq;
+		txn->travels = p->travels;
+	}
+	if (p->travels || p->flags != 0)
+		work_carry(node, p);
+	return node_ok(node, qc_plan_fill(node->m.st, node->m.ring, p, &node->files, &node->err), "fill an entry");
+}
+
+/* Log the staged operations, as an immediate entry if txn is NULL. */
+static bool
+work_log(Node *node, ClusterTxn *txn)
+{
+	uint64_t	xid = txn == NULL ? 0 : txn->xid;
+	bool		good = node_ok(node, build(xid, xid == 0 ? 0 : QC_ENTRY_CARRIED, CLUSTER_SEGMENT), "build a plan");
+
+	plan.immediate = txn == NULL;
+	good = good && work_append(node, &plan, txn);
+	stage_clear();
+	return good;
+}
+
+/* Log one effect without items as an immediate entry. */
+static bool
+work_log_effect(Node *node, QcEffectKind kind, const void *fixed)
+{
+	stage_effect(kind, fixed, NULL, 0, 0);
+	return work_log(node, NULL);
+}
+
+/* ---- commits ---- */
+
+/* Flush the WAL and wait for a synchronous standby. A primary that finds none promises nothing. */
+static void
+work_await(Node *node, ClusterTxn *txn)
+{
+	Cluster    *cluster = node->cluster;
+	uint64_t	first = sim_below(cluster->w, cluster->nnodes);
+
+	wal_flush(node, node->end);
+	txn->told = node_alive(node);
+	for (uint32_t i = 0; i < cluster->nnodes && txn->told && cluster->sync && node == cluster->leader && !txn->promised; i++)
+	{
+		Node	   *standby = &cluster->nodes[(first + i) % cluster->nnodes];
+
+		txn->promised = standby->standby && node_alive(standby) && !standby->cut_off && wal_stream(standby, node, node->end);
+	}
+	if (txn->promised)
+		cluster->promised = node->wal[node->end];
+}
+
+/* Insert the commit record of a transaction. */
+static void
+work_insert_commit(Node *node, ClusterTxn *txn)
+{
+	WalRecord  *record = wal_insert(node, WAL_COMMIT, NULL, 0);
+
+	record->xid = txn->xid;
+	record->txn = (uint32_t) (txn - node->cluster->txns);
+	node->m.visible_lsn = record->lsn;
+}
+
+/* End a transaction whose entry is logged. Unless `surely` is set, it may roll back or commit asynchronously. */
+static void
+work_finish(Node *node, ClusterTxn *txn, bool surely)
+{
+	SimWorld   *w = node->cluster->w;
+	bool		committed = surely || txn->xid == 0 || !sim_chance(w, w->config.rollback);
+	bool		waits = surely || txn->creates + txn->drops != 0 || !sim_chance(w, w->config.weak);
+
+	if (committed && txn->xid != 0)
+		work_insert_commit(node, txn);
+	if (committed && waits && (txn->travels || txn->xid != 0))
+		work_await(node, txn);
+	else if (committed && waits)
+		txn->told = node_flush(node);
+	if (node_alive(node))
+		qc_settle(node->m.st, qc_unsettled_by_seq(node->m.st, txn->seq), committed,
+				  committed && txn->xid != 0 ? node->m.visible_lsn : 0, w->monotonic);
+}
+
+/* End the transaction that is committing in this slot, if there is one. */
+static void
+work_finish_slot(Node *node, uint64_t slot)
+{
+	if (node->m.committing[slot] != 0)
+		work_finish(node, &node->cluster->txns[node->m.committing[slot]], false);
+	node->m.committing[slot] = 0;
+}
+
+static void
+work_finish_all(Node *node)
+{
+	for (uint64_t slot = 0; slot < CLUSTER_OPEN; slot++)
+		work_finish_slot(node, slot);
+}
+
+/* Begin the cluster's next transaction. */
+static ClusterTxn *
+work_begin(Node *node, bool joint)
+{
+	ClusterTxn *txn = &node->cluster->txns[++node->cluster->ntxns];
+
+	assert(node->cluster->ntxns < CLUSTER_TXNS);
+	node->cluster->w->totals.transactions++;
+	txn->timeline = node->m.start.timeline;
+	txn->xid = joint ? node->m.next_xid++ : 0;
+	sim_trace(node->cluster->w->oracle, "node %u: transaction %u, xid %u, seq %u", node->number, node->cluster->ntxns,
+			  (unsigned) txn->xid, (unsigned) node->m.st->seq + 1);
+	return txn;
+}
+
+/* ---- messages ---- */
+
+/* Choose a live queue. Queue 1 always is. */
+static QcQueue *
+work_any_queue(Node *node)
+{
+	for (;;)
+	{
+		QcQueue    *queue = qc_queue_by_id(node->m.st, 1 + sim_below(node->cluster->w, CLUSTER_QUEUES - 1));
+
+		if (queue != NULL && queue->state == QC_QUEUE_LIVE)
+			return queue;
+	}
+}
+
+/* Stage a push of the newest transaction. Large messages bypass the ring and fill log files. */
+static void
+work_stage_push(Node *node, ClusterTxn *txn, uint64_t queue)
+{
+	SimWorld   *w = node->cluster->w;
+	uint8_t		count = (uint8_t) (1 + sim_below(w, 2));
+	size_t		size = sim_chance(w, w->config.large) ? 4000 : 16;
+
+	stage_push(CLUSTER_PARTITION(queue), qc_log_of_queue(node->m.st->shards, queue),
+			   10 * node->cluster->ntxns + txn->pushes[queue], count, size);
+	txn->pushes[queue] += count;
+	w->totals.messages += count;
+}
+
+/* Choose a lease that can be answered, or NULL. */
+static QcLease *
+work_any_lease(Node *node)
+{
+	QcState    *st = node->m.st;
+
+	for (QcLease *lease = QC_AT(st, QcLease, st->leases.head); lease != NULL; lease = QC_AT(st, QcLease, lease->all.next))
+		if (lease->pin_seq == 0 && lease->nflights > 0 && lease->committed && !qc_lease_gone(st, lease) &&
+			sim_chance(node->cluster->w, 60))
+			return lease;
+	return NULL;
+}
+
+/* Stage the acknowledgement of a lease's first message, after making its push durable (C14). */
+static void
+work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
+{
+	const QcQueue *queue = QC_AT(node->m.st, QcQueue, lease->queue);
+	QcAck		ack = {.lease = lease->id, .group = QC_DEFAULT_GROUP};
+	QcAckItem	item = {.partition = CLUSTER_PARTITION(queue->id), .count = 1};
+
+	if (txn->xid == 0)
+		wal_flush(node, node->m.visible_lsn);
+	if (!qc_queue_travels(node->m.st, queue))
+		(void) node_flush(node);
+	txn->acks = queue->id;
+	txn->position = item.first = QC_AT(node->m.st, QcFlight, lease->flights.head)->position;
+	stage_effect(QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
+}
+
+/* Log a transaction that pushes, acknowledges or both. It may stay undecided for a while. */
+static void
+work_transaction(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	uint64_t	slot = sim_below(w, CLUSTER_OPEN);
+	const QcLease *lease;
+	ClusterTxn *txn;
+
+	work_finish_slot(node, slot);
+	txn = work_begin(node, sim_chance(w, w->config.joint));
+	lease = work_any_lease(node);
+	if (lease != NULL)
+		work_stage_ack(node, txn, lease);
+	while (nstaged == 0 || (nstaged < 3 && sim_chance(w, w->config.several)))
+		work_stage_push(node, txn, work_any_queue(node)->id);
+	if (work_log(node, txn))
+		node->m.committing[slot] = node->cluster->ntxns;
+	if (sim_chance(w, 60))
+		work_finish_slot(node, slot);
+}
+
+/* Commit a push into queue 1, which always travels once the server replicates. */
+void
+work_push_alone(Node *node)
+{
+	ClusterTxn *txn = work_begin(node, false);
+
+	work_stage_push(node, txn, 1);
+	if (work_log(node, txn))
+		work_finish(node, txn, true);
+}
+
+/* Deliver some messages. A few pops never commit, so that a start has leases to release. */
+static void
+work_pop(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	QcPopRequest request = {.queue = work_any_queue(node), .batch = 2, .max_partitions = 1};
+	QcDeliver	deliver = {sim_below(w, INT64_MAX) | 1, request.queue->id, QC_DEFAULT_GROUP, 60 * QC_SECOND};
+	QcPopCommit commit = {deliver.lease};
+	QcDeliverItem item;
+	QcRun		run;
+	uint32_t	nruns;
+
+	request.group = qc_group_by_id(node->m.st, request.queue, QC_DEFAULT_GROUP);
+	if (qc_pop_choose(node->m.st, &request, &run, 1, &nruns) == 0)
+		return;
+	node_trace(node, "pops");
+	item = (QcDeliverItem) {run.partition, run.first, run.count, run.attempt, 0};
+	stage_effect(QC_EFFECT_DELIVER, &deliver, &item, sizeof(item), 1);
+	stage_needs(run.count, 1);
+	if (work_log(node, NULL) && sim_chance(w, 90))
+		(void) work_log_effect(node, QC_EFFECT_POP_COMMIT, &commit);
+}
+
+/* Let a lease expire. */
+static void
+work_release(Node *node)
+{
+	const QcLease *lease = work_any_lease(node);
+	QcRelease	release = {.reason = QC_RELEASE_EXPIRED};
+
+	if (lease == NULL)
+		return;
+	node_trace(node, "releases a lease");
+	release.lease = lease->id;
+	release.messages = lease->nflights;
+	(void) work_log_effect(node, QC_EFFECT_RELEASE, &release);
+}
+
+/* ---- definitions ---- */
+
+/* Encode the option "replication", in memory that lasts until the entry is logged. */
+static QcStr
+work_options(int64_t replication)
+{
+	QcOptions	options = {.set = 1u << QC_OPT_REPLICATION};
+	QcWriter	w;
+
+	options.value[QC_OPT_REPLICATION] = replication;
+	qc_writer_init(&w, stage_alloc(NULL, QC_OPTIONS_ENCODED_MAX), QC_OPTIONS_ENCODED_MAX);
+	qc_options_put(&w, &options);
+	return (QcStr) {w.buf, (uint16_t) w.len};
+}
+
+static QcStr
+work_name(uint64_t queue)
+{
+	return (QcStr) {(const uint8_t *) "0123456789" + queue, 1};
+}
+
+/* Create a queue and push into it, in one entry. Other timelines may use the same id. */
+static void
+work_create(Node *node, int64_t replication, bool surely)
+{
+	QcState    *st = node->m.st;
+	uint64_t	id = st->next_queue_id;
+	QcQueueCreate create = {.queue = id, .database = 5, .owner = 10, .log = qc_log_of_queue(st->shards, id),
+	.default_partition = CLUSTER_PARTITION(id), .name = work_name(id)};
+	ClusterTxn *txn;
+
+	if (id >= CLUSTER_QUEUES)
+		return;
+	if (qc_log_by_id(st, create.log) == NULL &&
+		node_ok(node, qc_log_create_files(&node->files, create.log, QC_EXTEND_MIN, &node->err), "create a log"))
+		(void) qc_log_add(st, create.log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, false);
+	node_trace(node, "creates a queue");
+	txn = work_begin(node, true);
+	txn->creates = id;
+	txn->localizes = replication == QC_REPLICATION_NONE ? id : 0;
+	create.options = work_options(replication);
+	stage_effect(QC_EFFECT_QUEUE_CREATE, &create, NULL, 0, 0);
+	work_stage_push(node, txn, id);
+	if (work_log(node, txn))
+		work_finish(node, txn, surely);
+}
+
+/* Stop a queue from travelling. The entry is ordered, so its commit logs the decision (C11). */
+static void
+work_localize(Node *node, uint64_t queue)
+{
+	ClusterTxn *txn = work_begin(node, true);
+	QcQueueAlter alter = {queue, 10, 0, work_name(queue), work_options(QC_REPLICATION_NONE)};
+	QcDecision	decision = {txn->timeline};
+	QcDecisionItem item = {.committed = 1};
+
+	node_trace(node, "alters a queue");
+	txn->localizes = queue;
+	stage_effect(QC_EFFECT_QUEUE_ALTER, &alter, NULL, 0, 0);
+	if (!work_log(node, txn))
+		return;
+	work_insert_commit(node, txn);
+	work_await(node, txn);
+	item.seq = txn->seq;
+	item.lsn = node->m.visible_lsn;
+	stage_effect(QC_EFFECT_DECISION, &decision, &item, sizeof(item), 1);
+	if (work_log(node, NULL))
+		(void) node_flush(node);
+}
+
+/* Create, alter or drop a queue. A drop waits for the transactions that may use it. */
+static void
+work_define(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	const QcQueue *queue = work_any_queue(node);
+	QcQueueDrop drop = {queue->id};
+	ClusterTxn *txn;
+
+	if (queue->id == 1 || queue->id == 3)
+		work_create(node, (int64_t) sim_below(w, 3), false);
+	else if (qc_queue_travels(node->m.st, queue) && sim_chance(w, 60))
+		work_localize(node, queue->id);
+	else
+	{
+		work_finish_all(node);
+		node_trace(node, "drops a queue");
+		txn = work_begin(node, true);
+		txn->drops = drop.queue;
+		stage_effect(QC_EFFECT_QUEUE_DROP, &drop, NULL, 0, 0);
+		if (work_log(node, txn))
+			work_finish(node, txn, false);
+	}
+}
+
+/* ---- guards and checkpoints ---- */
+
+/* Log the decisions that are waiting, after their commit records are flushed (C10). */
+static void
+work_log_decisions(Node *node)
+{
+	uint8_t		bytes[EFFECTS_BYTES];
+	QcWriter	w;
+
+	wal_flush(node, node->m.visible_lsn);
+	do
+	{
+		qc_writer_init(&w, bytes, sizeof(bytes));
+		if (qc_unsettled_decisions(node->m.st, node->m.start.timeline, node->flushed, DECISIONS_MAX, &w) == 0)
+			return;
+		stage_bytes(bytes, w.len);
+	} while (work_log(node, NULL));
+}
+
+/* Take the guard's next step, which is either its barrier or its confirm (G1). */
+static void
+work_guard(Node *node)
+{
+	NodeMemory *m = &node->m;
+
+	if (m->confirm.seq == 0)
+	{
+		wal_barrier(node, m->st->seq, true);
+		m->confirm = (QcConfirm) {m->st->seq, m->start.timeline, node->end};
+		return;
+	}
+	if (!work_log_effect(node, QC_EFFECT_CONFIRM, &m->confirm) || !node_flush(node))
+		return;
+	node_trace(node, "has confirmed");
+	if (m->st->replicating && m->st->seq == m->confirm.seq + 1)
+		wal_barrier(node, m->st->seq, false);
+	m->confirmed_seq = m->confirm.seq;
+	m->confirm.seq = 0;
+}
+
+/* Begin a checkpoint of PostgreSQL, or complete it if the guards allow that. */
+static void
+work_pg_checkpoint(Node *node)
+{
+	NodeMemory *m = &node->m;
+
+	if (m->checkpoint_redo == 0)
+	{
+		m->checkpoint_redo = node->end;
+		m->checkpoint_waits = m->guarded_seq;
+	}
+	if (m->confirmed_seq < m->checkpoint_waits)
+		return;
+	wal_checkpoint(node, m->checkpoint_redo);
+	m->checkpoint_redo = 0;
+}
+
+/* Run a whole checkpoint of PostgreSQL, as a base backup or a shutdown does. */
+void
+work_full_checkpoint(Node *node)
+{
+	node->m.checkpoint_redo = 0;
+	for (work_pg_checkpoint(node); node->m.checkpoint_redo != 0 && node_alive(node); work_pg_checkpoint(node))
+		work_guard(node);
+}
+
+/* End all transactions, and do the work of a shutdown. */
+void
+work_quiesce(Node *node)
+{
+	work_finish_all(node);
+	work_log_decisions(node);
+	work_full_checkpoint(node);
+	node_checkpoint(node);
+	work_full_checkpoint(node);
+}
+
+/* Create the queues 1 (auto), 2 (wal) and 3 (none), and then begin to replicate. */
+void
+work_set_up(Node *node)
+{
+	QcReplication begins = {QC_REPLICATION_BEGINS};
+
+	work_create(node, QC_REPLICATION_AUTO, true);
+	work_create(node, QC_REPLICATION_WAL, true);
+	work_create(node, QC_REPLICATION_NONE, true);
+	if (sim_chance(node->cluster->w, 50))
+		work_quiesce(node);
+	(void) work_log_effect(node, QC_EFFECT_REPLICATION, &begins);
+}
+
+/* Do one random piece of work. */
+void
+work_step(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	uint64_t	lot = sim_below(w, 100);
+
+	w->now += 1000;
+	w->monotonic += 1000;
+	if (sim_chance(w, w->config.catalog))
+		work_define(node);
+	else if (lot < 42)
+		work_transaction(node);
+	else if (lot < 54)
+		work_pop(node);
+	else if (lot < 57)
+		work_release(node);
+	else if (lot < 62)
+		work_finish_all(node);
+	else if (lot < 70)
+		work_log_decisions(node);
+	else if (lot < 80)
+		work_guard(node);
+	else if (lot < 86)
+		work_pg_checkpoint(node);
+	else if (lot < 90)
+		node_checkpoint(node);
+	else if (lot < 97)
+		(void) node_flush(node);
+	else
+		wal_flush(node, node->end);
+	check_digest(node, node->end);
+}
