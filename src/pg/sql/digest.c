@@ -90,8 +90,7 @@ qlog_state_digest(PG_FUNCTION_ARGS)
 	name = qlog_queue_name(PG_GETARG_DATUM(0));
 	qlog_queue_require(name, &queue);
 	digest = digest_steady(queue.id, name);
-	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_DATATYPE_MISMATCH), errmsg("return type must be a row type")));
+	(void) get_call_result_type(fcinfo, NULL, &desc);
 	values[0] = Int64GetDatum((int64) digest.seq);
 	values[1] = CStringGetTextDatum(psprintf("%016llx", (unsigned long long) digest.value));
 	values[2] = Int64GetDatum(digest.undecided);
