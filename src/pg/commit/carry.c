@@ -20,6 +20,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/format/walrec.h"
+#include "core/state/travel.h"
 
 #define BODY_SMALL (128 * 1024)
 #define TURN_SPINS 200
@@ -180,12 +181,18 @@ qlog_carry_await(void)
 
 /* A joint entry is complete only with its commit record, which follows its own record. */
 void
-qlog_carry_await_all(void)
+qlog_carry_rest_on(const QcQueue *queue)
 {
-	unawaited = pg_atomic_read_u64(&tickets->lsn);
-	if (unawaited != InvalidXLogRecPtr)
-		unawaited = Max(unawaited, pg_atomic_read_u64(&qlog_shared->visible_lsn));
-	qlog_carry_await();
+	XLogRecPtr	entries = pg_atomic_read_u64(&tickets->lsn);
+	XLogRecPtr	commits = pg_atomic_read_u64(&qlog_shared->visible_lsn);
+
+	Assert(qlog_holds_state());
+	if (!qc_queue_travels(qlog_state, queue))
+		return;
+
+	/* After a start, the transaction may lie anywhere in the WAL so far. */
+	unawaited = entries == InvalidXLogRecPtr ? GetFlushRecPtr(NULL) : Max(entries, commits);
+	owed = true;
 }
 
 void

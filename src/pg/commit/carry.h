@@ -43,8 +43,11 @@ extern uint64 qlog_carry_last_seq(void);
  */
 extern void qlog_carry_await(void);
 
-/* The same for the entries of all processes, before an answer that rests on one of them. */
-extern void qlog_carry_await_all(void);
+/*
+ * An answer rests on a settled transaction of this queue, as a duplicate or a repeated ack does. The
+ * next wait, at the latest that of the commit, covers that transaction. Needs the state lock.
+ */
+extern void qlog_carry_rest_on(const QcQueue *queue);
 
 /* Have qlog_carry_end_xact wait for this process's entries, if the transaction commits synchronously. */
 extern void qlog_carry_await_later(void);

@@ -86,6 +86,7 @@ dedup_count_duplicate(uint64 queue_id)
 	Assert(qlog_holds_state_exclusive());
 	if (queue == NULL)
 		return;
+	qlog_carry_rest_on(queue);
 	queue->deduplicated++;
 	qc_dirty_queue(qlog_state, queue);
 }
@@ -96,7 +97,7 @@ dedup_flush_twin(uint64 seq)
 {
 	qlog_flush(seq);
 	qlog_dependency_flush();
-	qlog_carry_await_all();
+	qlog_carry_await();
 }
 
 bool

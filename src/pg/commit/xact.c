@@ -408,8 +408,6 @@ xact_flush_dependencies(void)
 {
 	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
 		qlog_dependency_flush();
-	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && qlog_stage.ndone > 0)
-		qlog_carry_await_all();
 }
 
 /*

@@ -14,6 +14,7 @@
 #include "pg/base/stop.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
+#include "pg/commit/carry.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
@@ -450,6 +451,7 @@ lease_repeat_ack(uint64 id, bool by_id, Datum message_ids)
 		queue = qc_queue_by_id(qlog_state, qc_successor_of(qlog_state, answer->queue));
 	if (queue != NULL && queue->database == MyDatabaseId && queue->state != QC_QUEUE_DEAD)
 	{
+		qlog_carry_rest_on(queue);
 		count = answer->count;
 		queue_id = queue->id;
 		queue_name.len = queue->name_len;
