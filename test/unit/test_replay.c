@@ -6,10 +6,12 @@
  *	 test_replay [FIRST [LAST]]		these seeds
  *
  * Each entry goes through plan, credit, ring and files.  Joint entries stay open for a while and are decided by effects,
- * as their own commits log it.
+ * as their own commits log it.  Each seed runs again with outcomes that are logged late, and with a follower (shadow.h).
  */
 #include "fixture.h"
+#include "play.h"
 #include "portrait.h"
+#include "shadow.h"
 #include "staging.h"
 
 #include "core/apply/apply.h"
@@ -18,15 +20,14 @@
 #include "core/checkpoint/rows.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
-#include "core/delivery/digest.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/group.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/retain.h"
 #include "core/delivery/standing.h"
-#include "sim_random.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,185 +35,8 @@
 
 #define SEEDS		60
 #define STEPS		400
-#define CLOCK		INT64_C(2000000)	/* as run_recovery has it: nothing is due in between */
-#define QUEUES_MAX	12
-#define PARTITIONS_MAX 60
-#define LEASES		10
-#define OPENS_MAX	5
 
-typedef struct Play
-{
-	uint64_t	random;
-	uint64_t	xid;
-	uint64_t	lease;			/* id of the newest lease: none is used twice */
-	uint64_t	leases[LEASES];
-	uint32_t	nopen;
-	uint64_t	open[OPENS_MAX];	/* seqs of entries that are not decided */
-	uint64_t	purges[OPENS_MAX];	/* queue that they purge, 0 = none */
-	uint64_t	purged[OPENS_MAX];	/* ... and partition, 0 = all */
-	uint64_t	alters[OPENS_MAX];	/* queue that they define anew */
-	uint32_t	nqueues;
-	uint64_t	queues[QUEUES_MAX];
-	uint32_t	npartitions;
-	uint64_t	partitions[PARTITIONS_MAX];
-} Play;
-
-static Play play;
 static Rows middle;				/* a checkpoint on the way */
-
-static uint64_t
-below(uint64_t bound)
-{
-	return sim_random_below(&play.random, bound);
-}
-
-/* ---- logging ---- */
-
-/* Log what is staged; false = it was refused. */
-static bool
-log_staged(uint64_t xid, bool immediate)
-{
-	QcStatus	status = build(xid, xid == 0 ? 0 : QC_ENTRY_CARRIED, run.r.segment_size);
-	QcLack		lack;
-	QcExtend	extend;
-
-	plan.immediate = immediate;
-	while (status == QC_OK &&
-		   (status = qc_plan_credit(run.st, run.ring, &plan, run.r.segment_size, &lack, &extend,
-									&err)) == QC_BUSY)
-	{
-		if (lack == QC_LACK_LOG)
-		{
-			status = qc_log_extend_io(run.r.files, &extend, &err);
-			qc_log_extended(run.st, &extend, run.r.segment_size);
-		}
-		else
-			status = qc_ring_write(run.st, run.ring, run.r.files, &err);
-	}
-	stage_done();
-	if (status != QC_OK)
-	{
-		/* The only limit that is reached here. */
-		CHECK_U64(status, QC_LIMIT);
-		return false;
-	}
-	qc_plan_sequence(run.st, run.ring, &plan, run.r.segment_size, CLOCK, CLOCK);
-	CHECK_U64(qc_plan_fill(run.st, run.ring, &plan, run.r.files, &err), QC_OK);
-	CHECK_U64(qc_ring_write(run.st, run.ring, run.r.files, &err), QC_OK);
-	return true;
-}
-
-static void
-log_at_once(void)
-{
-	(void) log_staged(0, true);
-}
-
-/* The decision of an open entry, and what its purge means now. */
-static void
-decide(uint32_t i, bool committed)
-{
-	QcDecision	decision = {.timeline = 1};
-	QcDecisionItem item = {.seq = play.open[i], .lsn = committed ? 1 : 0, .committed = committed};
-	QcPurge		purge = {.queue = play.purges[i], .partition = play.purged[i], .entry = play.open[i]};
-	QcQueue    *queue = purge.queue == 0 ? NULL : qc_queue_by_id(run.st, purge.queue);
-
-	if (committed && queue != NULL && queue->state != QC_QUEUE_DEAD)
-	{
-		static uint8_t bytes[4096];
-		QcWriter	w;
-
-		qc_writer_init(&w, bytes, sizeof(bytes));
-		qc_purge_put(run.st, queue, &purge, &w);
-		CHECK(!w.full);
-		stage_bytes(bytes, w.len);
-	}
-	stage_effect(QC_EFFECT_DECISION, &decision, &item, sizeof(item), 1);
-	log_at_once();
-	CHECK(qc_unsettled_by_seq(run.st, item.seq) == NULL);
-	play.nopen--;
-	play.open[i] = play.open[play.nopen];
-	play.purges[i] = play.purges[play.nopen];
-	play.purged[i] = play.purged[play.nopen];
-	play.alters[i] = play.alters[play.nopen];
-}
-
-static void
-decide_one(void)
-{
-	if (play.nopen > 0)
-		decide((uint32_t) below(play.nopen), below(4) > 0);
-}
-
-/* Log what is staged as a joint entry. */
-static bool
-log_joint(void)
-{
-	bool		logged;
-
-	if (play.nopen == OPENS_MAX)
-	{
-		QcOp		kept[STAGED_MAX];
-		uint32_t	n = nstaged;
-
-		/* deciding stages something itself: do it before */
-		memcpy(kept, staged, sizeof(kept));
-		nstaged = 0;
-		decide_one();
-		stage_undone();
-		memcpy(staged, kept, sizeof(kept));
-		nstaged = n;
-	}
-	logged = log_staged(++play.xid, false);
-	if (!logged)
-		return false;
-	play.open[play.nopen] = plan.seq;
-	play.purges[play.nopen] = play.purged[play.nopen] = play.alters[play.nopen] = 0;
-	play.nopen++;
-	return true;
-}
-
-/* Log it as a transaction of either kind; a queue-only one is committed. */
-static void
-log_any(void)
-{
-	if (below(2) == 0)
-		(void) log_joint();
-	else if (log_staged(0, false))
-		qc_settle(run.st, QC_AT(run.st, QcUnsettled, plan.unsettled), true, 0, CLOCK);
-}
-
-/* ---- choosing ---- */
-
-static QcQueue *
-some_queue(void)
-{
-	QcQueue    *queue = play.nqueues == 0 ? NULL :
-		qc_queue_by_id(run.st, play.queues[below(play.nqueues)]);
-
-	return queue != NULL && queue->state == QC_QUEUE_LIVE ? queue : NULL;
-}
-
-static QcGroup *
-some_group(const QcQueue *queue)
-{
-	QcGroup    *group = qc_group_by_id(run.st, queue, below(queue->next_group));
-
-	return group != NULL && group->state == QC_GROUP_LIVE ? group : NULL;
-}
-
-/* An ordinary partition of the queue. */
-static QcPartition *
-some_partition(const QcQueue *queue)
-{
-	QcPartition *partition = play.npartitions == 0 ? NULL :
-		qc_partition_by_id(run.st, play.partitions[below(play.npartitions)]);
-
-	if (partition == NULL || partition->side != QC_SIDE_NONE ||
-		QC_AT(run.st, QcQueue, partition->queue) != queue)
-		return qc_partition_by_id(run.st, queue->default_partition_id);
-	return partition;
-}
 
 static QcStr
 name_of(const char *kind, uint64_t number)
@@ -235,7 +59,7 @@ create_queue(void)
 	uint8_t		bytes[QC_OPTIONS_ENCODED_MAX];
 	QcWriter	w;
 
-	if (play.nqueues == QUEUES_MAX)
+	if (play.nqueues == QUEUES_MAX || (play.late && below(6) > 0 && some_queue() != NULL))
 		return;
 	create.log = create.queue;
 	create.default_partition = run.st->next_partition_id;
@@ -328,6 +152,11 @@ alter_queue(void)
 	alter.name = below(3) == 0 ? name_of("r", run.st->seq) : name_of("q", queue->id);
 	options = queue->options;
 	options.set |= 1u << QC_OPT_LEASE | 1u << QC_OPT_ORDERED;
+	if (play.late)
+	{
+		options.set |= 1u << QC_OPT_RETRY_LIMIT;
+		options.value[QC_OPT_RETRY_LIMIT] = (int64_t) below(4);
+	}
 	options.value[QC_OPT_LEASE] = 1000 + (int64_t) below(1000);
 	options.value[QC_OPT_ORDERED] = below(2) == 0;
 	qc_writer_init(&w, bytes, sizeof(bytes));
@@ -607,13 +436,12 @@ pop_something(uint64_t lease)
 	log_at_once();
 }
 
-/* Acknowledge or reject the first message of the lease. */
+/* Stage an ack or a rejection of one message of the lease. */
 static void
-answer(QcLease *lease)
+stage_answer(const QcLease *lease, const QcFlight *flight)
 {
 	QcQueue    *queue = QC_AT(run.st, QcQueue, lease->queue);
 	QcGroup    *group = QC_AT(run.st, QcGroup, lease->group);
-	const QcFlight *flight = QC_AT(run.st, QcFlight, lease->flights.head);
 	uint64_t	partition = QC_AT(run.st, QcPartition,
 								  QC_AT(run.st, QcCursor, flight->cursor)->partition)->id;
 	QcAck		ack = {lease->id, group->id};
@@ -629,7 +457,73 @@ answer(QcLease *lease)
 	}
 	else
 		stage_effect(QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
-	log_any();
+}
+
+/* Answer the first or the last message of the lease, or both in two parts of one transaction. */
+static void
+answer(const QcLease *lease)
+{
+	bool		parts = play.late && lease->nflights > 1 && below(4) == 0;
+
+	stage_answer(lease, QC_AT(run.st, QcFlight, parts || below(3) > 0 ? lease->flights.head : lease->flights.tail));
+	if (!parts)
+		log_any();
+	else if (log_joint())
+	{
+		stage_answer(lease, QC_AT(run.st, QcFlight, lease->flights.tail));
+		CHECK(log_staged(play.xid, false));
+	}
+}
+
+/* A replicating server logs the rollback of an answer at once, so that it precedes a release (doc/protocol.md, W6). */
+static void
+log_rollbacks(void)
+{
+	const QcUnsettled *known = QC_AT(run.st, QcUnsettled, run.st->decided.head);
+
+	while (known != NULL && known->decided == 1)
+		known = QC_AT(run.st, QcUnsettled, known->all.next);
+	if (known != NULL)
+		log_decisions(STEPS);
+}
+
+/* Retention removes finished messages of a partition, and perhaps unread ones. */
+static void
+retain_something(void)
+{
+	QcQueue    *queue = some_queue();
+	QcPartition *partition = queue == NULL ? NULL : some_partition(queue);
+	QcRetainBounds bounds = {UINT64_MAX, queue == NULL ? 0 : below(partition->next + 1)};
+	QcRetainVerdict verdict;
+
+	if (queue == NULL || !qc_retain_judge(run.st, partition, &bounds, &verdict))
+		return;
+	stage_effect(QC_EFFECT_WATERMARK, &(QcWatermark) {.queue = queue->id},
+				 &(QcWatermarkItem) {.partition = partition->id, .start = verdict.start}, sizeof(QcWatermarkItem), 1);
+	if (verdict.nranges > 0)
+	{
+		QcGoneItem	item = {.partition = partition->id, .first = verdict.ranges[0].first, .count = verdict.ranges[0].count};
+
+		stage_effect(QC_EFFECT_GONE, &(QcGone) {.queue = queue->id}, &item, sizeof(item), 1);
+	}
+	log_at_once();
+}
+
+/* The oldest message without attempts left is dropped, as the timer worker does. */
+static void
+drop_exhausted(void)
+{
+	const QcFlight *flight = QC_AT(run.st, QcFlight, run.st->exhausted.head);
+	const QcCursor *cursor = flight == NULL ? NULL : QC_AT(run.st, QcCursor, flight->cursor);
+	QcDead		dead = {.cause = QC_DEAD_NACKED};
+
+	if (flight == NULL || qc_partition_stale(run.st, QC_AT(run.st, QcPartition, cursor->partition)))
+		return;
+	dead.group = QC_AT(run.st, QcGroup, cursor->group)->id;
+	dead.partition = QC_AT(run.st, QcPartition, cursor->partition)->id;
+	dead.position = flight->position;
+	stage_effect(QC_EFFECT_DEAD, &dead, NULL, 0, 0);
+	log_at_once();
 }
 
 static void
@@ -640,7 +534,7 @@ give_back(const QcLease *lease)
 										 QC_AT(run.st, QcCursor, flight->cursor)->partition);
 	QcNack		nack = {.lease = lease->id, .delay_us = below(3) == 0 ? 3600000000u : 0};
 	QcNackItem	item = {partition->id, flight->position, 1, 0};
-	QcRelease	release = {.lease = lease->id};
+	QcRelease	release = {.lease = lease->id, .messages = lease->nflights, .batch = below(4) == 0};
 	QcRenew		renew = {lease->id, 1000000 + below(5) * 1000000};
 
 	switch (below(3))
@@ -651,6 +545,7 @@ give_back(const QcLease *lease)
 			stage_effect(QC_EFFECT_NACK, &nack, &item, sizeof(item), 1);
 			break;
 		case 1:
+			log_rollbacks();
 			release.reason = below(2) == 0 ? QC_RELEASE_EXPIRED : QC_RELEASE_ABORT;
 			stage_effect(QC_EFFECT_RELEASE, &release, NULL, 0, 0);
 			break;
@@ -664,7 +559,7 @@ give_back(const QcLease *lease)
 static void
 use_lease(void)
 {
-	uint64_t   *held = &play.leases[below(LEASES)];
+	uint64_t   *held = &play.leases[below(play.late ? 3 : LEASES)];
 	uint64_t	id = *held;
 	QcRelease	over = {.lease = id, .reason = QC_RELEASE_EXPIRED};
 	QcLease    *lease = qc_lease_by_id(run.st, id);
@@ -735,17 +630,6 @@ sweep(QcState *st)
 		;
 }
 
-/* The sum of the digests of all queues. */
-static uint64_t
-digest_all(QcState *st)
-{
-	uint64_t	sum = 0;
-
-	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
-		sum += queue->state == QC_QUEUE_DEAD ? 0 : qc_queue_digest(st, queue);
-	return sum;
-}
-
 /* A server that starts from these rows (NULL = none) knows the same. */
 static bool
 expect_same(const char *want, const Rows *rows, const char *what)
@@ -778,11 +662,7 @@ expect_rows(const Rows *rows)
 	char	   *want = portrait(run.st);
 	char	   *got;
 
-	for (size_t i = 0; i < rows->count; i++)
-		CHECK_U64(qc_rows_load(st, rows->rows[i].key, rows->rows[i].key_len,
-							   rows->rows[i].key + rows->rows[i].key_len,
-							   rows->rows[i].value_len, &err), QC_OK);
-	CHECK_U64(qc_rows_loaded(st, CLOCK, CLOCK, &err), QC_OK);
+	CHECK_U64(rows_load(rows, st, CLOCK, &err), QC_OK);
 	CHECK(portrait_counts(st));
 	got = portrait(st);
 	CHECK(portrait_same(got, want, "from rows"));
@@ -792,19 +672,62 @@ expect_rows(const Rows *rows)
 }
 
 static void
+begin(uint64_t seed, bool late)
+{
+	play = (Play) {.random = seed, .late = late, .nqueues = late ? 1 : 2, .queues = {1, 2}};
+	fixture_begin();
+	CHECK(run_ok(&run, &hand, &server, NULL));
+}
+
+/* One step of a server that does most of its work on a few leases, and seldom logs decisions. */
+static void
+step_late(void)
+{
+	uint64_t	what = below(100);
+
+	if (what < 20 || play.nopen == OPENS_MAX)
+		decide_one();
+	else if (what < 22)
+		log_decisions(1 + (uint32_t) below(20));
+	else if (what < 24)
+		retain_something();
+	else if (what < 26)
+		drop_exhausted();
+	else if (what < 55)
+		use_lease();
+	else
+		step();
+}
+
+/* A follower agrees with its primary throughout, whenever it restarts from a checkpoint. */
+static void
+test_follower(const void *argument)
+{
+	bool		good = true;
+
+	begin(*(const uint64_t *) argument, true);
+	shadow_begin(run.st, play.random);
+	for (int i = 1; good && i <= 2 * STEPS; i++)
+	{
+		step_late();
+		if (i % 16 != 0)
+			continue;
+		finish_sync();
+		good = shadow_agrees(run.st);
+	}
+	shadow_end();
+	stage_clear();
+	fixture_end();
+}
+
+static void
 test_seed(const void *argument)
 {
 	uint64_t	seed = *(const uint64_t *) argument;
 	uint64_t	digest;
 	char	   *want;
 
-	memset(&play, 0, sizeof(play));
-	play.random = seed;
-	fixture_begin();
-	CHECK(run_ok(&run, &hand, &server, NULL));
-	play.nqueues = 2;
-	play.queues[0] = 1;
-	play.queues[1] = 2;
+	begin(seed, false);
 	for (int i = 0; i < STEPS; i++)
 	{
 		step();
@@ -831,6 +754,31 @@ test_seed(const void *argument)
 	fixture_end();
 }
 
+/* An undecided push that waits behind another one and a gap keeps its own positions in a checkpoint. */
+static void
+test_gap_in_rows(void)
+{
+	QcStateConfig config = {.state_bytes = 2u << 20, .index_bytes = 1u << 20, .max_leased = 8};
+	QcState    *st = qc_state_init(malloc(qc_state_size(&config)), &config);
+
+	begin(1, true);
+	for (uint64_t first = 0; first <= 5; first += 5)
+	{
+		QcApply		apply = {.seq = run.st->seq + 1, .xid = 700 + first, .recovering = true};
+		QcEffect	push = {.kind = QC_EFFECT_APPEND, .u.append = {101, 1, first, 1, 1}};
+
+		CHECK(qc_apply_begin(run.st, &apply) && qc_apply_effect(run.st, &apply, &push, &err) == QC_OK);
+	}
+	rows_take(&middle, run.st);
+	CHECK_U64(rows_load(&middle, st, CLOCK, &err), QC_OK);
+	while (st->unsettled.tail != 0)
+		qc_settle(st, QC_AT(st, QcUnsettled, st->unsettled.tail), true, 1, CLOCK);
+	CHECK_U64(qc_partition_by_id(st, 101)->visible, 2);
+	free(st);
+	rows_free(&middle);
+	fixture_end();
+}
+
 int
 main(int argc, char **argv)
 {
@@ -843,6 +791,9 @@ main(int argc, char **argv)
 
 		(void) snprintf(name, sizeof(name), "seed %llu", (unsigned long long) seed);
 		unit_run_with(name, test_seed, &seed);
+		(void) snprintf(name, sizeof(name), "seed %llu, followed", (unsigned long long) seed);
+		unit_run_with(name, test_follower, &seed);
 	}
+	UNIT_RUN(test_gap_in_rows);
 	return unit_end();
 }

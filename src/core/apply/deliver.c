@@ -10,8 +10,8 @@
 #include "core/delivery/standing.h"
 
 /*
- * Attach one run of positions to the lease. A position that cannot be taken is skipped in
- * recovery, and is an error otherwise.
+ * Attach one run of positions to the lease. A position that is done or leased is skipped in
+ * recovery, and is an error otherwise. A lack of memory is always an error.
  */
 static QcStatus
 deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverItem *run,
@@ -43,6 +43,8 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 		if (apply->recovering && position > cursor->fetch && cursor->fetch < partition->stable)
 			continue;
 		flight = qc_cursor_take(st, cursor, position, run->attempt, !apply->recovering);
+		if (flight == NULL && position >= cursor->fetch)
+			return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 		if (flight == NULL && apply->recovering)
 			continue;
 		if (flight == NULL)

@@ -519,7 +519,9 @@ load_unsettled_pending(Row *row, QcUnsettled *unsettled, QcError *err)
 	QcRef		ref = partition == NULL ? 0 : partition->pending.head;
 
 	qc_assert(unsettled->seq == row->id1);
-	while (ref != 0 && QC_AT(st, QcPending, ref)->seq != unsettled->seq)
+
+	/* A gap that a replay has found before the entry's positions has the same seq, but is settled. */
+	while (ref != 0 && (QC_AT(st, QcPending, ref)->seq != unsettled->seq || QC_AT(st, QcPending, ref)->settled != 0))
 		ref = QC_AT(st, QcPending, ref)->of_partition.next;
 	if (ref == 0)
 		return load_bad_row("pending entry", err);

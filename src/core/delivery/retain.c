@@ -115,7 +115,7 @@ qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
  *
  * A replay comes without a credit. It may need several ranges where the server needed one, because
  * it can find undone entries in between. If they do not all fit, the removal is left out, which
- * keeps the counts right, and the start is refused at its end.
+ * keeps the counts right, and the start is refused.
  */
 static void
 retain_remove(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, bool gone, bool credited)

@@ -292,16 +292,27 @@ qc_side_sweep(QcState *st, QcPartition *side, uint32_t *budget)
 	return true;
 }
 
-/* Find the unsettled dead letter of a message. It is recent, so search from the end. */
+/*
+ * Find the dead letter of an answer among the positions that its entry took. In a replay another
+ * entry may have a letter for the same message, because the rollback of one is not known yet.
+ */
 static QcSideItem *
-side_find_unsettled_letter(QcState *st, const QcPartition *side, uint64_t target, uint64_t origin)
+side_find_unsettled_letter(QcState *st, const QcUnsettled *unsettled, const QcPartition *side,
+						   const QcUnsettledItem *answer)
 {
-	QcSideItem *item = QC_AT(st, QcSideItem, side->items.tail);
+	const QcPending *pending = QC_AT(st, QcPending, unsettled->pendings);
 
-	while (item != NULL && (item->state == QC_SIDE_ITEM_LIVE || item->target != target ||
-							item->origin != origin))
-		item = QC_AT(st, QcSideItem, item->of_side.prev);
-	return item;
+	while (pending != NULL && pending->partition != QC_REF(st, side))
+		pending = QC_AT(st, QcPending, pending->of_unsettled);
+	for (uint32_t i = 0; pending != NULL && i < pending->count; i++)
+	{
+		QcSideItem *item = qc_side_find(st, side, pending->first + i);
+
+		if (item != NULL && item->state != QC_SIDE_ITEM_LIVE && item->target == answer->partition &&
+			item->origin == answer->first)
+			return item;
+	}
+	return NULL;
 }
 
 /* The dead side queue of the item's group, for rows that do not name the side queue. */
@@ -329,6 +340,6 @@ qc_side_bind(QcState *st, QcUnsettled *unsettled)
 		side = item->side_item != 0 ? QC_AT(st, QcPartition, item->side_item) :
 			side_of_group(st, item);
 		item->side_item = side == NULL ? 0 :
-			QC_REF(st, side_find_unsettled_letter(st, side, item->partition, item->first));
+			QC_REF(st, side_find_unsettled_letter(st, unsettled, side, item));
 	}
 }

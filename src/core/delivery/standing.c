@@ -79,7 +79,11 @@ qc_group_prepare(QcState *st, QcGroup *group, QcPartition *partition, bool credi
 		return true;
 	cursor = QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, credited));
 	if (cursor == NULL)
+	{
+		/* Appends, answers and expiries go on without the cursor, so a replay must be stopped. */
+		st->effect_lost = 1;
 		return false;
+	}
 	cursor->fetch = QC_UNSET;
 	return true;
 }

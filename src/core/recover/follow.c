@@ -174,7 +174,7 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 	rc->r->restored++;
 	if (follow_alters(&rc->parcel))
 		follow_expect_emptying(rc);
-	return st->effect_lost ? qc_error_set(err, QC_FULL, "qlog.state_memory is full") : QC_OK;
+	return QC_OK;
 }
 
 /* Examine and fold the record that was just read. Errors that concern its content get its place. */

@@ -184,6 +184,8 @@ qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *err)
 	}
 	if (apply.xid == 0)
 		qc_settle(st, QC_AT(st, QcUnsettled, apply.unsettled), true, 0, apply.monotonic);
+	if (st->effect_lost)
+		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	replay_move_tails(rc);
 	replay_index_bundle(rc);
 	return QC_OK;

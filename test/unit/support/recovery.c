@@ -193,16 +193,15 @@ rows_free(Rows *rows)
 
 /* ---- running ---- */
 
-static QcStatus
-load_rows(Run *run, const Rows *rows)
+QcStatus
+rows_load(const Rows *rows, QcState *st, int64_t now, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
 	for (size_t i = 0; i < rows->count && status == QC_OK; i++)
-		status = qc_rows_load(run->st, rows->rows[i].key, rows->rows[i].key_len,
-							  rows->rows[i].key + rows->rows[i].key_len, rows->rows[i].value_len,
-							  &run->err);
-	return status == QC_OK ? qc_rows_loaded(run->st, 1, 1, &run->err) : status;
+		status = qc_rows_load(st, rows->rows[i].key, rows->rows[i].key_len,
+							  rows->rows[i].key + rows->rows[i].key_len, rows->rows[i].value_len, err);
+	return status == QC_OK ? qc_rows_loaded(st, now, now, err) : status;
 }
 
 static void
@@ -241,7 +240,7 @@ run_recovery(Run *run, Hand *hand, Server *server, const RunOptions *options)
 	hand_read_init(hand, &run->cache);
 	qc_error_clear(&run->err);
 	if (options->rows != NULL)
-		status = load_rows(run, options->rows);
+		status = rows_load(options->rows, run->st, 1, &run->err);
 	run->st->directory_id = hand->identity.directory_id;
 	run->st->shards = hand->identity.shards;
 	run->r = (QcRecover)

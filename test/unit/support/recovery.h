@@ -111,6 +111,9 @@ extern void rows_take(Rows *rows, QcState *st);
 extern void rows_apply(Rows *rows, const QcWriter *batch);
 extern void rows_free(Rows *rows);
 
+/* Load the rows into a new state, with both clocks at `now`. */
+extern QcStatus rows_load(const Rows *rows, QcState *st, int64_t now, QcError *err);
+
 /* A digest of everything that a checkpoint of the state would hold, but for file positions and counters. */
 extern uint64_t state_digest(QcState *st);
 
