@@ -236,7 +236,8 @@ lease_put_back_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item
  *
  * If they are no more than the surplus, they were all acknowledged and are not charged. Otherwise
  * one of the answers was rolled back, and it is unknown which. Then all are charged: no attempt
- * may be forgotten, and the acknowledged messages will be done anyway.
+ * may be forgotten, and the acknowledged messages will be done anyway. A replicating server avoids
+ * this guess by logging rollbacks at once (doc/protocol.md, W6).
  */
 static void
 lease_release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcReturn *how)

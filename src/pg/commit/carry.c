@@ -11,6 +11,7 @@
 #include "storage/latch.h"
 #include "storage/proc.h"
 #include "utils/memutils.h"
+#include "utils/timeout.h"
 #include "utils/wait_event.h"
 
 #include "pg/base/compat.h"
@@ -177,6 +178,24 @@ qlog_carry_await(void)
 	SyncRepWaitForLSN(unawaited, true);
 	RESUME_INTERRUPTS();
 	unawaited = InvalidXLogRecPtr;
+
+	/*
+	 * PostgreSQL turns statement_timeout off before a commit, but some of our waits lie within a
+	 * statement. The wait swallows the timeout, and the statement must not succeed because of that.
+	 */
+	if (IsTransactionState() && StatementTimeout > 0 && get_timeout_indicator(STATEMENT_TIMEOUT, false))
+	{
+		QueryCancelPending = true;
+		InterruptPending = true;
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
+void
+qlog_carry_started(void)
+{
+	if (qlog_state->replicating)
+		pg_atomic_write_u64(&tickets->lsn, GetFlushRecPtr(NULL));
 }
 
 /* A joint entry is complete only with its commit record, which follows its own record. */

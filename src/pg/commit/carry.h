@@ -39,7 +39,8 @@ extern uint64 qlog_carry_last_seq(void);
 
 /*
  * Flush the travelling entries of this process, and wait for the standbys that synchronous_commit
- * asks for. A cancel ends the wait with a warning, as it does for a commit. Hold no lock.
+ * asks for. A cancel ends the wait with a warning, as it does for a commit. Within a statement,
+ * statement_timeout raises its error. Hold no lock.
  */
 extern void qlog_carry_await(void);
 
@@ -48,6 +49,9 @@ extern void qlog_carry_await(void);
  * next wait, at the latest that of the commit, covers that transaction. Needs the state lock.
  */
 extern void qlog_carry_rest_on(const QcQueue *queue);
+
+/* Before the gate opens, make that wait cover the entries from before the start, which a standby may lack. */
+extern void qlog_carry_started(void);
 
 /* Have qlog_carry_end_xact wait for this process's entries, if the transaction commits synchronously. */
 extern void qlog_carry_await_later(void);

@@ -213,7 +213,7 @@ qlog_commit_abort(QcPlan *plan)
 {
 	if (plan->seq != 0)
 	{
-		qlog_settle(plan->unsettled, false, 0);
+		qlog_decisions_roll_back(plan->unsettled);
 		qlog_guard_wake();
 	}
 	else

@@ -17,6 +17,8 @@
 #include "core/commit/plan.h"
 #include "core/format/effect.h"
 
+#define ONE_DECISION 64			/* bytes that suffice for an effect with one item */
+
 QcStatus
 qlog_decisions_log(bool all, QcError *err)
 {
@@ -63,4 +65,30 @@ qlog_decisions_help(void)
 	qc_error_clear(&err);
 	if (*(volatile uint32 *) &qlog_state->ndecided >= QLOG_DECISIONS_HELP)
 		(void) qlog_decisions_log(false, &err);
+}
+
+void
+qlog_decisions_roll_back(QcRef unsettled)
+{
+	const QcUnsettled *own = QC_AT(qlog_state, QcUnsettled, unsettled);
+	QcDecision	decision = {.timeline = qlog_shared->timeline};
+	QcDecisionItem item = {.seq = own->seq};
+	uint8		buffer[QC_SMALL_BUFFER(ONE_DECISION)];
+	QcSmallPlan small;
+	QcWriter	w;
+	QcError		ignored;
+
+	Assert(own->xid != 0);
+	qc_plan_small(&small, buffer, ONE_DECISION);
+	if (!qlog_state->replicating || own->items == 0 || qlog_append_try_begin(&small.plan, &ignored) != QC_OK)
+	{
+		qlog_settle(unsettled, false, 0);
+		return;
+	}
+	w = qc_plan_small_writer(&small);
+	qc_effect_put(&w, QC_EFFECT_DECISION, &decision, 1);
+	qc_effect_put_item(&w, QC_EFFECT_DECISION, &item);
+	qc_plan_small_done(&small, &w, 1);
+	qlog_append_sequence(&small.plan);
+	(void) qlog_append_end(&small.plan);
 }

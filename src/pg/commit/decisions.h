@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "core/base/error.h"
+#include "core/state/mem.h"
 
 /*
  * Log the waiting decisions, either all or one batch, without a confirm. Stops with an error
@@ -21,5 +22,12 @@ extern QcStatus qlog_decisions_log(bool all, QcError *err);
 
 /* Before a joint commit, log one batch if too many decisions are waiting. Hold no lock. */
 extern void qlog_decisions_help(void);
+
+/*
+ * Settle a joint entry as rolled back. If the server replicates and the entry does more than push,
+ * its decision is logged in the same hold of the state lock, room permitting (W6). The caller is
+ * aborting, with interrupts held.
+ */
+extern void qlog_decisions_roll_back(QcRef unsettled);
 
 #endif							/* QLOG_COMMIT_DECISIONS_H */

@@ -91,6 +91,13 @@ dedup_count_duplicate(uint64 queue_id)
 	qc_dirty_queue(qlog_state, queue);
 }
 
+/* The seq to flush for a twin. An id from before the start has none, but a standby may still lack its push. */
+static uint64
+dedup_twin_seq(const QcDedup *twin)
+{
+	return twin->seq != 0 ? twin->seq : 1;
+}
+
 /* Make the entry of a visible twin durable: in our log and, if it has a record, in the WAL and on the standbys. */
 static void
 dedup_flush_twin(uint64 seq)
@@ -120,7 +127,7 @@ qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZ
 		if (known)
 		{
 			memcpy(id, dedup->id, QC_ID_SIZE);
-			seq = dedup->seq;
+			seq = dedup_twin_seq(dedup);
 		}
 	}
 	if (known)
@@ -185,7 +192,7 @@ dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 	qlog_stage.ops[dedup->op].dropped = twin != NULL;
 	if (twin != NULL)
 	{
-		*seq = Max(*seq, twin->seq);
+		*seq = Max(*seq, dedup_twin_seq(twin));
 		return CLAIM_DONE;
 	}
 	ref = qc_dedup_claim(qlog_state, dedup->partition, dedup->hash, dedup->id);

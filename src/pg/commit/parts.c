@@ -13,6 +13,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/commit/commit.h"
+#include "pg/commit/decisions.h"
 #include "pg/commit/dedup.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/stage.h"
@@ -259,10 +260,13 @@ qlog_parts_settle(bool committed)
 	{
 		if (i > 0)
 			qlog_yield_state();
-		qlog_settle(parts[committed ? i : nparts - 1 - i], committed,
-					committed ? XactLastCommitEnd : 0);
 		if (committed)
+		{
+			qlog_settle(parts[i], true, XactLastCommitEnd);
 			QLOG_STOP("commit-event-between-parts");
+		}
+		else
+			qlog_decisions_roll_back(parts[nparts - 1 - i]);
 	}
 	if (nparts > 0)
 		qlog_guard_wake();

@@ -133,12 +133,12 @@ cancel_put(Cancel *cancel, QcSmallPlan *small)
 
 /*
  * Free the dedup id of a cancelled message. The entry is made durable first, so that no crash
- * keeps both it and its successor.
+ * keeps both it and its successor. A standby gets them in order, so it need not be waited for yet.
  */
 static void
 cancel_forget_dedup(const Cancel *cancel, const CancelItem *item)
 {
-	qlog_append_flush(cancel->seq);
+	qlog_flush(cancel->seq);
 	qlog_lock_state();
 	qc_dedup_forget(qlog_state, item->dedup_partition, item->hash, item->id, qlog_now(),
 					cancel->queue.options.value[QC_OPT_DEDUP_WINDOW]);

@@ -34,10 +34,12 @@
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
+#include "utils/guc.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/commit/carry.h"
 #include "pg/commit/decisions.h"
 #include "pg/commit/guard.h"
 #include "pg/worker/worker.h"
@@ -220,6 +222,23 @@ guard_log_decisions(QlogWorker *worker)
 }
 
 /*
+ * A restore to a time stops only at the end of a transaction, and queue work alone has no such
+ * record. If the WAL is archived, a term after new entries therefore takes an xid (doc/protocol.md, W7).
+ */
+static void
+guard_stamp_time(void)
+{
+	static uint64 stamped = 0;
+	uint64		seq = qlog_carry_last_seq();
+
+	if (!XLogArchivingActive() || seq == stamped)
+		return;
+	stamped = seq;
+	SetConfigOption("synchronous_commit", "off", PGC_SUSET, PGC_S_OVERRIDE);
+	(void) GetTopTransactionId();
+}
+
+/*
  * Serve one term of qlog.log_flush_interval, logging decisions on request. The caller has taken
  * the office and the credit for the confirm.
  */
@@ -243,6 +262,7 @@ guard_serve_term(QlogWorker *worker, int me, int other)
 	if (guard_has_work() && !qlog_worker_shutdown())
 		guard_call_relief(other);
 	guard_end_term(me);
+	guard_stamp_time();
 	CommitTransactionCommand();
 	if (qlog_state->ndecided >= QLOG_DECISIONS_CALL)
 		guard_log_decisions(worker);

@@ -26,6 +26,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/commit/carry.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/rmgr.h"
@@ -574,6 +575,7 @@ recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
 	}
 	if (status != QC_OK)
 		return status;
+	qlog_carry_started();
 	recover_report_ready(&start, began);
 	recover_report_size_limit();
 	return QC_OK;
