@@ -59,6 +59,7 @@ kill 'KILL', $victim->pid;
 $x->wait_until(sub { $x->log_contains('terminating any other', $mark) }, 'the crash');
 $x->thaw;
 $x->wait_until(sub { $x->log_contains('qlog: ready', $mark) }, 'the restart');
+$x->reload;
 QlogLine::same($y, $x, 'after the crash of a backend');
 cmp_ok($y->sql("select leased from qlog_stat_queues where queue = 'o'"), '>=', 2, 'the standby has the deliveries');
 
