@@ -185,9 +185,8 @@ gate_begin_reading(void)
 }
 
 void
-qlog_enter_read(const char *function)
+qlog_enter_read(void)
 {
-	(void) function;
 	if (qlog_shared != NULL)
 		qlog_encoding_check();
 	for (;;)
@@ -212,5 +211,5 @@ qlog_enter(const char *function)
 		/* A parallel worker's staged work and leases would have no owner after its exit. */
 		PreventCommandIfParallelMode(function);
 	}
-	qlog_enter_read(function);
+	qlog_enter_read();
 }

@@ -28,7 +28,7 @@ extern void qlog_gate_check(void);
 extern bool qlog_gate_serves(void);
 
 /* Like qlog_enter, for a function that only reads. It may run in a read-only transaction and on a standby. */
-extern void qlog_enter_read(const char *function);
+extern void qlog_enter_read(void);
 
 /*
  * Call this first in a function that changes queues. Raises 25006 on a standby or in a read-only

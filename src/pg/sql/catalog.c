@@ -90,7 +90,7 @@ catalog_put_queue(FunctionCallInfo fcinfo, const QlogListed *listed)
 Datum
 qlog_queues(PG_FUNCTION_ARGS)
 {
-	qlog_enter_read("qlog_queues");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	catalog_for_each_queue(fcinfo, catalog_put_queue);
 	return (Datum) 0;
@@ -121,7 +121,7 @@ catalog_put_definition(FunctionCallInfo fcinfo, const QlogListed *listed)
 Datum
 queue_definitions(PG_FUNCTION_ARGS)
 {
-	qlog_enter_read("queue_definitions()");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	catalog_for_each_queue(fcinfo, catalog_put_definition);
 	return (Datum) 0;

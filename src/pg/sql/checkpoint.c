@@ -15,6 +15,6 @@ PG_FUNCTION_INFO_V1(qlog_checkpoint);
 Datum
 qlog_checkpoint(PG_FUNCTION_ARGS)
 {
-	qlog_enter_read("qlog_checkpoint()");
+	qlog_enter_read();
 	PG_RETURN_INT64((int64) qlog_checkpoint_now(!PG_ARGISNULL(0) && PG_GETARG_BOOL(0)));
 }

@@ -335,7 +335,7 @@ qlog_dead_letters(PG_FUNCTION_ARGS)
 	uint32		nids;
 	uint64	   *ids;
 
-	qlog_enter_read("qlog_dead_letters");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_visible(&nids);
 	for (uint32 i = 0; i < nids; i++)

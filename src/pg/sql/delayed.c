@@ -128,7 +128,7 @@ qlog_delayed_messages(PG_FUNCTION_ARGS)
 	uint32		nids;
 	uint64	   *ids;
 
-	qlog_enter_read("qlog_delayed_messages");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_visible(&nids);
 	for (uint32 i = 0; i < nids; i++)

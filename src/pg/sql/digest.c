@@ -85,7 +85,7 @@ qlog_state_digest(PG_FUNCTION_ARGS)
 	Datum		values[3];
 	bool		nulls[3] = {0};
 
-	qlog_enter_read("qlog_state_digest()");
+	qlog_enter_read();
 	qlog_require(fcinfo, 0, "queue");
 	name = qlog_queue_name(PG_GETARG_DATUM(0));
 	qlog_queue_require(name, &queue);

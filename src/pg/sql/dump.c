@@ -130,7 +130,7 @@ qlog_dump_definitions(PG_FUNCTION_ARGS)
 	initStringInfo(&json);
 	if (dump_is_possible())
 	{
-		qlog_enter_read("qlog_dump_definitions()");
+		qlog_enter_read();
 		dump_append_queues(&json);
 	}
 	else

@@ -215,7 +215,7 @@ queue_export(PG_FUNCTION_ARGS)
 	QlogSelection *selection = &export.selection;
 	uint64		group;
 
-	qlog_enter_read("queue_export()");
+	qlog_enter_read();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	selection->name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	selection->group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);

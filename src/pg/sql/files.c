@@ -296,7 +296,7 @@ qlog_files_view(PG_FUNCTION_ARGS)
 	ListedLog  *logs;
 	uint32		n;
 
-	qlog_enter_read("qlog_files");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 
 	/* Write the ring out, so that the files are complete. */

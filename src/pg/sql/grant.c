@@ -136,7 +136,7 @@ grant_role_has_any(Oid role, Datum queue_name, Datum names)
 Datum
 has_queue_privilege(PG_FUNCTION_ARGS)
 {
-	qlog_enter_read("has_queue_privilege()");
+	qlog_enter_read();
 	if (PG_ARGISNULL(ARG_HAS_ROLE) || PG_ARGISNULL(ARG_HAS_QUEUE) || PG_ARGISNULL(ARG_PRIVILEGE))
 		PG_RETURN_NULL();
 	PG_RETURN_BOOL(grant_role_has_any(grant_parse_role(PG_GETARG_DATUM(ARG_HAS_ROLE)), PG_GETARG_DATUM(ARG_HAS_QUEUE),
@@ -146,7 +146,7 @@ has_queue_privilege(PG_FUNCTION_ARGS)
 Datum
 has_queue_privilege_current(PG_FUNCTION_ARGS)
 {
-	qlog_enter_read("has_queue_privilege()");
+	qlog_enter_read();
 	if (PG_ARGISNULL(ARG_HAS_QUEUE - 1) || PG_ARGISNULL(ARG_PRIVILEGE - 1))
 		PG_RETURN_NULL();
 	PG_RETURN_BOOL(grant_role_has_any(GetUserId(), PG_GETARG_DATUM(ARG_HAS_QUEUE - 1),

@@ -400,7 +400,7 @@ queue_peek(PG_FUNCTION_ARGS)
 {
 	Peek		peek = {.group = {"", 0}, .visit = peek_put_row, .context = fcinfo->resultinfo};
 
-	qlog_enter_read("queue_peek()");
+	qlog_enter_read();
 	peek_arguments(fcinfo, &peek);
 	InitMaterializedSRF(fcinfo, 0);
 	peek_walk(&peek);

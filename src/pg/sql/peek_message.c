@@ -139,7 +139,7 @@ queue_peek_message(PG_FUNCTION_ARGS)
 	bool		nulls[QLOG_COLUMN_COUNT];
 	int64_t		created_at;
 
-	qlog_enter_read("queue_peek_message()");
+	qlog_enter_read();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_MESSAGE_ID, "message_id");
 	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_POP, &search->queue);

@@ -200,7 +200,7 @@ stat_form_queue(const QueueRow *row, Datum *values, bool *nulls)
 Datum
 qlog_stat_queues(PG_FUNCTION_ARGS)
 {
-	qlog_enter_read("qlog_stat_queues");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	stat_for_each_queue(fcinfo, stat_form_queue);
 	return (Datum) 0;
@@ -354,7 +354,7 @@ qlog_leases(PG_FUNCTION_ARGS)
 	int64		monotonic = qlog_monotonic();
 	LeaseWalk  *walk;
 
-	qlog_enter_read("qlog_leases");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	walk = stat_begin_lease_walk();
 	while (stat_copy_leases(walk))
@@ -403,7 +403,7 @@ qlog_stat_reset(PG_FUNCTION_ARGS)
 	TimestampTz now = GetCurrentTimestamp();
 
 	(void) fcinfo;
-	qlog_enter_read("qlog_stat_reset()");
+	qlog_enter_read();
 	qlog_lock_state();
 	qlog_shared->counters_reset = qlog_state->counters;
 	qlog_state->counters.group_max = 0;
@@ -431,7 +431,7 @@ qlog_stat_log(PG_FUNCTION_ARGS)
 	Datum		values[19];
 	bool		nulls[19] = {false};
 
-	qlog_enter_read("qlog_stat_log");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_disk_figures(&space, &reserve, &refused);
 	qlog_lock_state_shared();

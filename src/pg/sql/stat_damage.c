@@ -158,7 +158,7 @@ qlog_damage(PG_FUNCTION_ARGS)
 	uint32		n;
 	uint32		nids;
 
-	qlog_enter_read("qlog_damage");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	LWLockAcquire(&qlog_shared->damage_lock, LW_SHARED);
 	n = qlog_shared->ndamage;

@@ -193,7 +193,7 @@ qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 	uint64	   *ids;
 	uint32		nids;
 
-	qlog_enter_read("qlog_stat_consumer_groups");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
@@ -317,7 +317,7 @@ qlog_stat_partitions(PG_FUNCTION_ARGS)
 	uint64	   *ids;
 	uint32		nids;
 
-	qlog_enter_read("qlog_stat_partitions");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
@@ -387,7 +387,7 @@ qlog_blocked_partitions(PG_FUNCTION_ARGS)
 	uint64	   *ids;
 	uint32		nids;
 
-	qlog_enter_read("qlog_blocked_partitions");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)

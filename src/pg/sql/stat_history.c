@@ -75,7 +75,7 @@ qlog_stat_history(PG_FUNCTION_ARGS)
 	HTAB	   *names = hash_create("qlog queue names", 128, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	QlogSample	sample;
 
-	qlog_enter_read("qlog_stat_history");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	for (uint64 next = 0, end = qlog_history_count(); qlog_history_next(&next, end, &sample);)
 	{
@@ -100,7 +100,7 @@ qlog_stat_log_history(PG_FUNCTION_ARGS)
 {
 	QlogSample	sample;
 
-	qlog_enter_read("qlog_stat_log_history");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	for (uint64 next = 0, end = qlog_history_count(); qlog_history_next(&next, end, &sample);)
 	{
@@ -152,7 +152,7 @@ qlog_stat_latency(PG_FUNCTION_ARGS)
 	uint64	   *ids;
 	uint32		n;
 
-	qlog_enter_read("qlog_stat_latency");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_latency_of_syncs(false, &histogram);
 	if (qlog_acl_monitors())

@@ -27,7 +27,7 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 	QcClassUse	use[QC_CLASS_COUNT];
 	uint64		limit[QC_BUDGET_COUNT];
 
-	qlog_enter_read("qlog_stat_memory");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_lock_state_shared();
 	for (int i = 0; i < QC_CLASS_COUNT; i++)

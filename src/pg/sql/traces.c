@@ -166,7 +166,7 @@ queue_traces(PG_FUNCTION_ARGS)
 	QcTraceEvent *events;
 	uint32		n;
 
-	qlog_enter_read("queue_traces()");
+	qlog_enter_read();
 	query.context = hash_create("qlog traced queues", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	traces_arguments(fcinfo, &query);
 	InitMaterializedSRF(fcinfo, 0);
@@ -211,7 +211,7 @@ qlog_stat_traces(PG_FUNCTION_ARGS)
 	QcError		err;
 	bool		listed;
 
-	qlog_enter_read("qlog_stat_traces");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	figures = qlog_trace_buffer_figures();
 	listed = qlog_archive_list(&list, &err) == QC_OK;

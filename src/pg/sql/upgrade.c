@@ -186,7 +186,7 @@ qlog_upgrade_check(PG_FUNCTION_ARGS)
 {
 	uint64		messages;
 
-	qlog_enter_read("qlog_upgrade_check()");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	messages = upgrade_put_queues(fcinfo, qlog_state, NULL);
 	ereport(NOTICE,

@@ -221,7 +221,7 @@ qlog_verify(PG_FUNCTION_ARGS)
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	QlogVerify	verify;
 
-	qlog_enter_read("qlog_verify()");
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_verify_begin(&verify, !PG_ARGISNULL(ARG_DEEP) && PG_GETARG_BOOL(ARG_DEEP), "verify");
 	if (PG_ARGISNULL(ARG_QUEUE))
