@@ -11,7 +11,7 @@
 #   make deb        the Debian package for the PostgreSQL that pg_config names, in build/deb
 #   make dist       the source archive, with META.json for PGXN, in build/dist
 #   make packages   the packages for PostgreSQL 15 and 17 in build/packages, each checked and tried in a clean root (root, ten minutes)
-#   make reference  write doc/reference.md from the COMMENTs of the extension
+#   make reference  renew the generated parts of doc/reference, and run its examples
 #   make indent     format the C sources the way PostgreSQL does
 #
 # demo first installs the Debian packages that are missing of those it needs (make build-deps), test and bench of all (make

@@ -14,7 +14,9 @@ GRANT USAGE ON SCHEMA qlog_router TO PUBLIC;
 
 CREATE TABLE qlog_router.placements (queue text COLLATE "C" PRIMARY KEY, nodes int[] NOT NULL);
 COMMENT ON TABLE qlog_router.placements IS
-'The nodes of the queues that were placed explicitly. The row with the empty name lists the nodes over which all other queues are spread. Change it only with spread() and place().';
+'Lists the nodes of the queues that were placed explicitly.
+The row with the empty name lists the nodes over which all other queues are spread.
+Change the table only with spread() and place().';
 GRANT SELECT ON qlog_router.placements TO PUBLIC;
 SELECT pg_catalog.pg_extension_config_dump('qlog_router.placements', '');
 
@@ -39,7 +41,10 @@ BEGIN
 		ELSE placement.nodes END;
 END $$;
 COMMENT ON FUNCTION qlog_router.nodes_of(text, text) IS
-'Returns the nodes that hold a queue, whether or not it exists. partition: NULL = all, '''' = the default one; a partition has exactly one node. Errors: 55000 spread() was never called.';
+'Returns the nodes that hold a queue, whether or not it exists.
+A partition has exactly one node; NULL means all partitions, and the empty string the
+  default one.
+Errors: 55000 (spread was never called).';
 
 -- Returns the one node of an atomic call, as an array.
 CREATE FUNCTION qlog_router.sole_node(nodes int[]) RETURNS int[] LANGUAGE plpgsql AS $$
@@ -87,12 +92,16 @@ $$;
 CREATE FUNCTION qlog_router.lease_node(lease_id bigint) RETURNS int LANGUAGE sql IMMUTABLE AS $$
 	SELECT ((coalesce(lease_id, 0) >> 57) & 63)::int
 $$;
-COMMENT ON FUNCTION qlog_router.lease_node(bigint) IS 'Returns the node of a lease that was taken through the router; 0 for NULL.';
+COMMENT ON FUNCTION qlog_router.lease_node(bigint) IS
+'Returns the node of a lease that was taken through the router.
+The result for NULL is 0.';
 
 CREATE FUNCTION qlog_router.local_lease(lease_id bigint) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
 	SELECT lease_id & ~(63::bigint << 57)
 $$;
-COMMENT ON FUNCTION qlog_router.local_lease(bigint) IS 'Returns the id under which a lease is known on its node; NULL for NULL.';
+COMMENT ON FUNCTION qlog_router.local_lease(bigint) IS
+'Returns the id under which a lease is known on its node.
+The result for NULL is NULL.';
 
 -- Changing placements
 
@@ -101,7 +110,9 @@ CREATE FUNCTION qlog_router.nodes() RETURNS SETOF int LANGUAGE sql STABLE AS $$
 	FROM pg_catalog.pg_foreign_server AS s, pg_catalog.pg_options_to_table(s.srvoptions) AS o
 	WHERE s.srvname = 'qlog' AND o.option_name ~ '^(p|partition_)\d+$' ORDER BY 1
 $$;
-COMMENT ON FUNCTION qlog_router.nodes() IS 'Returns the numbers of all nodes of the server "qlog".';
+COMMENT ON FUNCTION qlog_router.nodes() IS
+'Returns the numbers of all nodes of the server "qlog".
+Its option p0 is node 0, p1 is node 1, and so on.';
 
 CREATE FUNCTION qlog_router.sees_all_queues() RETURNS SETOF boolean LANGUAGE plproxy AS $$
 	CLUSTER 'qlog'; RUN ON ALL; SELECT pg_catalog.pg_has_role('pg_monitor', 'usage');
@@ -140,7 +151,10 @@ BEGIN
 	RETURN pinned;
 END $$;
 COMMENT ON FUNCTION qlog_router.spread(int[]) IS
-'Spreads new queues over these nodes by a hash of their names, from COMMIT on. Existing queues stay where they are, and get a placement if the hash would miss them. Returns the number of new placements. Waits for running calls. Errors: 22023 NULL, empty or unknown nodes, 42501.';
+'Spreads new queues over these nodes by a hash of their names, from COMMIT on.
+Existing queues stay where they are, and get a placement if the hash would miss them.
+It waits for running calls, and returns the number of new placements.
+Errors: 22023 (NULL, empty or unknown nodes), 42501.';
 
 CREATE FUNCTION qlog_router.place(queue text, nodes int[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -159,7 +173,11 @@ BEGIN
 	INSERT INTO qlog_router.placements VALUES (queue, sorted) ON CONFLICT ON CONSTRAINT placements_pkey DO UPDATE SET nodes = sorted;
 END $$;
 COMMENT ON FUNCTION qlog_router.place(text, int[]) IS
-'Places a queue on one node, or splits it by partition over several, from COMMIT on. Call queue_create() afterwards. Waits for running calls. Errors: 55006 the queue exists on other nodes, 22023 NULL, empty or unknown nodes, 42602 NULL or empty name, 42501.';
+'Places a queue on one node, or splits it by partition over several, from COMMIT on.
+It waits for running calls.
+Call queue_create afterwards.
+Errors: 55006 (the queue exists on other nodes), 22023 (NULL, empty or unknown nodes),
+  42602 (NULL or empty name), 42501.';
 
 REVOKE ALL ON FUNCTION qlog_router.begin_change(int[]), qlog_router.spread(int[]), qlog_router.place(text, int[]) FROM PUBLIC;
 
@@ -446,7 +464,9 @@ BEGIN
 		remaining := remaining - '200 ms';
 	END LOOP;
 END $$;
-COMMENT ON PROCEDURE queue_wait(text[], interval, text) IS 'As queue_wait(queue), for any of several queues.';
+COMMENT ON PROCEDURE queue_wait(text[], interval, text) IS
+'Sleeps until any of several queues has a ready message, or the time is over.
+Errors: those of queue_wait for one queue.';
 
 CREATE PROCEDURE queue_wait(queue text, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL) LANGUAGE plpgsql AS $$ BEGIN
 	CALL @extschema@.queue_wait(ARRAY[queue], wait, consumer_group);
@@ -544,7 +564,9 @@ BEGIN
 	END LOOP;
 END $$;
 COMMENT ON PROCEDURE queue_wait(text, interval, text) IS
-'Returns when the consumer group has a ready message on any node, or when the time is over. Asks the nodes every 200 ms. Errors: 42704 no such queue or group, 2D000 in a transaction block.';
+'Sleeps until the consumer group has a ready message on any node, or the time is over.
+It asks the nodes every 200 ms.
+Errors: 42704 (no such queue or group), 2D000 (in a transaction block).';
 
 -- Views: the main columns of the nodes' views, after the number of the node.
 DO $$

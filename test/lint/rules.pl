@@ -313,6 +313,31 @@ rule('no return or goto out of PG_TRY',
 	rule('no comment and no page names a page that is not there', @dangling);
 }
 
+# A COMMENT must be readable in psql; details belong in doc/reference. Each sentence begins a line, and its further lines
+# are indented. The functions behind types and views only carry a label.
+{
+	my @found;
+
+	foreach my $file (grep { m{^sql/.*--.*\.sql$} } @tracked)
+	{
+		my $sql = text_of($file);
+
+		while ($sql =~ /^COMMENT ON \w+ ([\w.]+)[^']*'((?:[^']|'')*)'/mg)
+		{
+			my ($place, $quoted) = ("$file: $1", $2);
+			my $text = $quoted =~ s/''/'/gr;
+			my @sentences = split /\n(?! )/, $text;
+
+			next if $text =~ m{\A(?:I/O|(?:Rows|The row) of the view \w+\.)\z};
+			push @found, "$place: not two to four sentences" if @sentences < 2 || @sentences > 4;
+			push @found, "$place: each sentence must begin a line and end with a period" if grep { /[.?]\s/ || !/\.\z/ } @sentences;
+			push @found, "$place: a sentence of more than 30 words" if grep { !/^Errors: / && split(' ') > 30 } @sentences;
+			push @found, "$place: a line of more than 88 characters" if $text =~ /.{89}/;
+		}
+	}
+	rule('each COMMENT has two to four short sentences on lines of their own', @found);
+}
+
 # Errors: what is raised is what the contract and the COMMENTs say.
 {
 	my $server = `\${PG_CONFIG:-pg_config} --includedir-server`;

@@ -1,4 +1,4 @@
-# doc/reference.md is what the COMMENTs say, and the code of the tutorial, the cookbook and the README runs and gives what it says.
+# The code of the tutorial, the cookbook and the README runs and gives what it says.
 #
 # A block of SQL is run by psql as it stands; each line that ends with "-- => text" stands for one line of its output,
 # rows unaligned, in order. Blocks of one document run in one database, one after the other, each in a session of its own.
@@ -6,7 +6,6 @@
 use strict;
 use warnings;
 
-use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogPage;
@@ -16,22 +15,6 @@ my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
 my $node = QlogNode->started('main');
 
 sub slurp_doc { return slurp_file("$inputs/$_[0]") }
-
-# The reference.
-my ($out, $err) = ('', '');
-IPC::Run::run([ 'psql', '-X', '-q', '-d', $node->connstr('postgres'), '-f', "$inputs/test/docs/reference.sql" ],
-	'<', \undef, '>', \$out, '2>', \$err);
-is($err, '', 'the reference can be made');
-my @now = split /\n/, $out;
-my @written = split /\n/, slurp_doc('doc/reference.md');
-my $differs = '';
-foreach my $i (0 .. ($#now > $#written ? $#now : $#written))
-{
-	next if ($now[$i] // '') eq ($written[$i] // '');
-	$differs = 'line ' . ($i + 1) . ': ' . ($now[$i] // '(nothing)');
-	last;
-}
-is($differs, '', 'doc/reference.md is what the COMMENTs say ("make reference" writes it)');
 
 # The options in the contract are those that there are, in the same order.
 my ($hint) = ($node->psql('postgres', q{create extension if not exists qlog; select queue_create('q', '{"no such": 1}')}))[2]
