@@ -170,10 +170,15 @@ static QcStatus
 end_choose_role(QcRecovery *rc, QcError *err)
 {
 	QcRecover  *r = rc->r;
+	const QcLineageEpoch *last = rc->line.count > 0 ? &rc->line.epochs[rc->line.count - 1] : NULL;
 
 	qc_assert(r->follows || !r->in_recovery);
 	if (rc->vouched < r->mark)
 		rc->vouched = r->mark;
+
+	/* An epoch in the stash overrules an earlier start, but not if the logs have that epoch already. */
+	if (last != NULL && rc->vouched < r->known.vouched && qc_epochs_live(&rc->epochs, last->epoch, last->first_seq))
+		rc->vouched = r->known.vouched;
 	rc->following = r->follows && rc->replicated;
 	r->copied |= rc->following;
 	if (r->in_recovery && !rc->following)
