@@ -12,16 +12,40 @@
 #include "sample.h"
 #include "sim_cluster.h"
 #include "sim_random.h"
+#include "staging.h"
 
 #include <stdlib.h>
 
 #define RECORDS 24				/* that the standby has still to replay */
 #define INVENT	0x80
 #define EFFECTS_MAX 6
+#define SPARE	97				/* plus QC_SIDE_*: further partitions of queue 1 */
 
 static Cluster *cluster;
 static Node *standby;
 static uint64_t lease;			/* the id of one that the standby knows */
+
+/* Give queue 1 a second group, an empty partition, a dead letter and delayed messages. */
+static void
+furnish(Node *leader)
+{
+	QcGroupCreate group = {.group = QC_DEFAULT_GROUP + 1, .queue = 1, .name = {(const uint8_t *) "g", 1}};
+
+	for (uint8_t side = QC_SIDE_NONE; side <= QC_SIDE_DELAY; side++)
+	{
+		QcPartitionCreate create = {SPARE + side, 1, side, QC_DEFAULT_GROUP, {(const uint8_t *) "abc" + side, 1}};
+
+		stage_effect(QC_EFFECT_PARTITION_CREATE, &create, NULL, 0, 0);
+	}
+	work_commit_staged(leader);
+	stage_push(SPARE + QC_SIDE_DELAY, 1, 0, 3, 16);
+	staged[0].kind = QC_OP_DELAY;
+	staged[0].delay = (QcDelay) {.partition = CLUSTER_PARTITION(1), .due = cluster->w->now + 60 * QC_SECOND};
+	stage_dead(SPARE + QC_SIDE_DEAD, 1, 0);
+	work_commit_staged(leader);
+	stage_effect(QC_EFFECT_GROUP_CREATE, &group, NULL, 0, 0);
+	work_commit_staged(leader);
+}
 
 /* Let the leader work, back it up, and give the backup some more WAL. */
 static void
@@ -32,10 +56,13 @@ set_up(void)
 
 	w->config = (SimConfig) {.joint = 40, .several = 40, .rollback = 10};
 	cluster = sim_cluster_new(w, false);
+	cluster->unjudged = true;
 	leader = cluster->leader;
 	standby = &cluster->nodes[1];
 	while (cluster->ntxns < 12 || leader->m.st->leases.head == 0)
 		work_step(leader);
+	work_quiesce(leader);
+	furnish(leader);
 	work_quiesce(leader);
 	lease = leader->m.st->leases.head == 0 ? 0 : QC_AT(leader->m.st, QcLease, leader->m.st->leases.head)->id;
 	node_copy(standby, leader);
@@ -83,9 +110,9 @@ invent_number(uint64_t *r, const char *field, size_t size)
 	if (byte >= 235)
 		return edges[byte % 6];
 	if (byte < 220 && (strstr(field, "partition") != NULL || strcmp(field, "side") == 0) && size == 8)
-		return CLUSTER_PARTITION(byte < 120 ? 1 : byte % 5);
+		return byte >= 120 ? SPARE + byte % 8 : field[0] == 's' ? SPARE + 1 + byte % 2 : CLUSTER_PARTITION(1);
 	if (byte < 180 && (strcmp(field, "queue") == 0 || strcmp(field, "group") == 0))
-		return field[0] == 'q' ? 1 : QC_DEFAULT_GROUP;
+		return field[0] == 'q' ? 1 : QC_DEFAULT_GROUP + byte % 2;
 	if (byte < 128 && strcmp(field, "lease") == 0)
 		return lease;
 	return byte % (byte < 192 ? 5 : 28);
@@ -146,7 +173,7 @@ invent_body(QcWalEntry wal, uint64_t *r, bool joint, QcWriter *body)
 	qc_put_bytes(body, record, QC_RECORD_HEADER_SIZE + w.len);
 }
 
-/* Fold, take a checkpoint, perhaps start again, and take over. The oracle's complaints only end the run. */
+/* Fold, take a checkpoint, perhaps start again, and take over. An error only ends the run. */
 static void
 follow(Node *node, bool restart)
 {

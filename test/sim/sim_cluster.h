@@ -131,6 +131,7 @@ typedef struct Cluster
 {
 	SimWorld   *w;
 	bool		sync;			/* commits wait for one standby */
+	bool		unjudged;		/* it does work that the oracle does not know */
 	uint64_t	stash_segment;	/* bytes */
 	uint32_t	nnodes;
 	Node		nodes[CLUSTER_NODES];
@@ -175,6 +176,7 @@ extern void node_follow(Node *node, uint64_t budget);
 
 /* sim_cluster_work.c; the node must be open */
 extern void work_set_up(Node *node);
+extern void work_commit_staged(Node *node);
 extern void work_push_alone(Node *node);
 extern void work_step(Node *node);
 extern void work_full_checkpoint(Node *node);

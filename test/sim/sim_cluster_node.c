@@ -193,7 +193,7 @@ node_find_position(Node *node)
 static QcStatus
 node_recover(Node *node, const QcIdentity *identity)
 {
-	QcStateConfig config = {.state_bytes = 1u << 20, .index_bytes = 128u << 10, .dedup_bytes = 64u << 10, .max_leased = 100};
+	QcStateConfig config = {.state_bytes = 2u << 20, .index_bytes = 128u << 10, .dedup_bytes = 64u << 10, .max_leased = 100};
 	NodeMemory *m = &node->m;
 	QcStatus	status;
 
@@ -231,7 +231,8 @@ node_complete(Node *node)
 		return;
 	node->m.open = true;
 	node_trace(node, "is open");
-	check_primary(node);
+	if (!node->cluster->unjudged)
+		check_primary(node);
 }
 
 /*

@@ -274,6 +274,16 @@ work_push_alone(Node *node)
 		work_finish(node, txn, true);
 }
 
+/* Commit the operations that the caller has staged. The oracle knows nothing of them. */
+void
+work_commit_staged(Node *node)
+{
+	ClusterTxn *txn = work_begin(node, true);
+
+	if (work_log(node, txn))
+		work_finish(node, txn, true);
+}
+
 /* Deliver some messages. A few pops never commit, so that a start has leases to release. */
 static void
 work_pop(Node *node)
