@@ -466,7 +466,7 @@ work_pg_checkpoint(Node *node)
 	if (m->checkpoint_redo == 0)
 	{
 		m->checkpoint_redo = node->end;
-		m->checkpoint_waits = m->guarded_seq;
+		m->checkpoint_waits = m->guarded_seq > m->confirm.seq ? m->guarded_seq : m->confirm.seq;
 	}
 	if (m->confirmed_seq < m->checkpoint_waits)
 		return;

@@ -44,7 +44,7 @@ typedef enum QcMutant
 	QC_MUTANT_FOLD_AHEAD,	/* folding does not raise the minimum recovery point */
 	QC_MUTANT_STASH_SYNC_AT_BARRIER,	/* the stash is synced only at barriers */
 	QC_MUTANT_STASH_GONE_IN_BACKUP,	/* a start removes the stash during a base backup */
-	QC_MUTANT_CUT_SEQS_REUSED,	/* a promotion uses the seqs again that a start has cut */
+	QC_MUTANT_CUT_SEQS_REUSED,	/* a promotion reuses the seq of a confirm that was cut */
 } QcMutant;
 
 #ifdef QC_MUTANTS

@@ -17,7 +17,7 @@
 typedef struct QcFollowing
 {
 	uint64_t	vouched;		/* the WAL has every replicated entry up to this seq */
-	uint64_t	used;			/* the highest seq that a start has cut, or 0 */
+	uint64_t	used;			/* the next seq if it was the confirm of that one, or 0 */
 } QcFollowing;
 
 /* Read the file. The seqs are 0 if it is missing, or still empty. */

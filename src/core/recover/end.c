@@ -153,6 +153,8 @@ end_note_vouched(QcRecovery *rc, const QcEffect *effect)
 
 	if (effect->kind == QC_EFFECT_CONFIRM && hooks->in_history(hooks->context, confirm->timeline, confirm->lsn))
 		seq = confirm->seq;
+	if (seq != 0 && seq + 1 == rc->bundle.seq && rc->bundle.seq > rc->used)
+		rc->used = rc->bundle.seq;
 	if (effect->kind == QC_EFFECT_REPLICATION && effect->u.replication.event == QC_REPLICATION_BEGINS)
 	{
 		rc->replicated = true;
@@ -179,6 +181,8 @@ end_choose_role(QcRecovery *rc, QcError *err)
 	/* An epoch in the stash overrules an earlier start, but not if the logs have that epoch already. */
 	if (last != NULL && rc->vouched < r->known.vouched && qc_epochs_live(&rc->epochs, last->epoch, last->first_seq))
 		rc->vouched = r->known.vouched;
+	if (rc->used != rc->vouched + 1 || (last != NULL && !qc_epochs_live(&rc->epochs, last->epoch, last->first_seq)))
+		rc->used = 0;
 	rc->following = r->follows && rc->replicated;
 	r->copied |= rc->following;
 	if (r->in_recovery && !rc->following)
@@ -384,10 +388,7 @@ end_search(EndSearch *search, QcError *err)
 
 	/* Later entries either come again in the WAL, or the next primary will use their seqs. */
 	if (rc->following && r->end > rc->vouched + 1 && !QC_MUTATED(QC_MUTANT_NO_VOUCHED_CUT))
-	{
-		rc->used = rc->used < r->end ? r->end - 1 : rc->used;
 		r->end = rc->vouched + 1;
-	}
 	return QC_OK;
 }
 

@@ -313,16 +313,19 @@ checkpoint_store_batch(QlogWorker *worker, QcError *err)
 		if (batch.mark.commit_lsn != 0)
 			XLogFlush(batch.mark.commit_lsn);
 		qlog_flush(batch.mark.seq);
-
-		/* A standby that takes over must begin above the mark, or this server could not follow it. */
-		if (qlog_state->replicating && qlog_recover_following() == NULL)
-			qlog_guard_announce(batch.mark.seq);
 	}
 	else if (batch.nremoved == 0)
 		return QC_OK;
 	QLOG_STOP("checkpoint-before-apply");
 	if (!qlog_backup_keep_out())
 		return QC_BUSY;
+
+	/*
+	 * A standby that takes over must begin above the mark, or this server could not follow it. No backup
+	 * can begin now, so a copy whose WAL lacks the barrier has the checkpoint.
+	 */
+	if (batch.whole && qlog_state->replicating && qlog_recover_following() == NULL)
+		qlog_guard_announce(batch.mark.seq);
 	if (batch.whole)
 		status = checkpoint_commit_batch(worker, err);
 	else
