@@ -280,7 +280,7 @@ run_restore(Node *node)
 	run_promote(node);
 }
 
-/* Back up a leader that is idle or is just starting, and promote the copy at once. */
+/* Back up a leader that may be just starting, perhaps again when it is idle, and promote the copy. */
 static void
 run_clone(Node *node)
 {
@@ -289,13 +289,18 @@ run_clone(Node *node)
 	if (node == leader || !leader->m.open || leader->doomed)
 		return;
 	if (sim_chance(node->cluster->w, 50))
-		work_full_checkpoint(leader);
-	else
 	{
 		node_crash(leader, true);
 		node_boot(leader);
 	}
 	(void) run_base_backup(node, leader);
+	if (leader->m.open && sim_chance(node->cluster->w, 70))
+	{
+		work_full_checkpoint(leader);
+		(void) run_base_backup(node, leader);
+		run_catch_up(node);
+		node_crash(node, false);
+	}
 	node_boot(node);
 	run_promote(node);
 }

@@ -61,6 +61,7 @@ static const Mutant mutants[] = {
 	{"a start does not confirm its entries", QC_MUTANT_START_UNCONFIRMED, {"cluster-async"}},
 	{"a promotion reuses the seq of a confirm that was cut", QC_MUTANT_CUT_SEQS_REUSED, {"cluster-async"}},
 	{"a start removes the stash during a base backup", QC_MUTANT_STASH_GONE_IN_BACKUP, {"cluster-async"}},
+	{"an old epoch in the stash lowers the vouched seq", QC_MUTANT_OLD_EPOCH_LOWERS, {"cluster-async"}},
 	{"folding does not raise the minimum recovery point", QC_MUTANT_FOLD_AHEAD, {"cluster-async"}},
 	{"the stash is synced only at barriers", QC_MUTANT_STASH_SYNC_AT_BARRIER, {"cluster-async"}},
 };

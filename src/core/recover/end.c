@@ -179,7 +179,8 @@ end_choose_role(QcRecovery *rc, QcError *err)
 		rc->vouched = r->mark;
 
 	/* An epoch in the stash overrules an earlier start, but not if the logs have that epoch already. */
-	if (last != NULL && rc->vouched < r->known.vouched && qc_epochs_live(&rc->epochs, last->epoch, last->first_seq))
+	if (last != NULL && rc->vouched < r->known.vouched && qc_epochs_live(&rc->epochs, last->epoch, last->first_seq) &&
+		!QC_MUTATED(QC_MUTANT_OLD_EPOCH_LOWERS))
 		rc->vouched = r->known.vouched;
 	if (rc->used != rc->vouched + 1 || (last != NULL && !qc_epochs_live(&rc->epochs, last->epoch, last->first_seq)))
 		rc->used = 0;
