@@ -16,6 +16,7 @@ import time
 
 import curves
 import holds
+import picture
 import reclaim
 import replication
 import retention
@@ -255,11 +256,12 @@ def case_wait():
 CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_joint, "curves": curves.case_curves,
          "restart": case_restart, "grid": case_grid, "wait": case_wait,
          "reclaim": reclaim.case_reclaim, "retention": retention.case_retention,
-         "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds, **replication.CASES}
+         "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds,
+         "picture": picture.case_picture, **replication.CASES}
 
 
 def main():
-    wanted = sys.argv[1:] or [name for name in CASES if name != "holds"]
+    wanted = sys.argv[1:] or [name for name in CASES if name not in ("holds", "picture")]
     if "holds" in wanted and len(wanted) > 1:
         sys.exit("The case holds needs a debug build, so it must run alone.")
     if "--list" in wanted:

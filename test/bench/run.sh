@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measurements side by side: qlog and hand-written peers on the same private cluster in the same run, so that
-# only ratios count.  Usage: test/bench/run.sh [CASE...]   (no CASE: all; see bench.py --list)
+# only ratios count.  Usage: test/bench/run.sh [CASE...]   (no CASE: all but holds and picture; see bench.py --list)
 # Builds this tree and installs it into a private copy of PostgreSQL: what is installed neither matters nor is
 # disturbed.  On a shared machine run it as root under "nice -n -15".
 # Environment: SECS (per run, default 3), REPS (default 5), BENCH_DIR (keep results there), HISTORY_GB (of the case history, 1,10).
@@ -33,5 +33,6 @@ as_user PGHOST="$private/c" PGUSER=postgres PGDATABASE=postgres PGDATA="$private
   SECS="${SECS:-3}" REPS="${REPS:-5}" HISTORY_GB="${HISTORY_GB:-1,10}" python3 "$private/bench.py" "$@"
 status=$?
 [ -z "${BENCH_DIR:-}" ] || cp "$private"/results.json "$BENCH_DIR"/
+[ ! -e "$private/picture.svg" ] || { cp "$private/picture.svg" "$top/doc/benchmarks/" && echo "Wrote doc/benchmarks/picture.svg"; }
 cluster_stop "$private/c"
 exit $status
