@@ -267,11 +267,10 @@ rule('no return or goto out of PG_TRY',
 	}
 }
 
-# doc/protocol.md: comments cite its rules by name, and it cites tests. No comment or page names a page or a file that is not there.
+# doc/protocol.md: comments cite its rules by name, and it cites tests. No comment names a page that is not there.
 {
 	my (%rule, @unknown, @untested, @dangling);
 	my %place = (unit => 'test/unit/', tap => 'test/t/', long => 'test/long/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
-	my @pages = grep { m{^(?:README|doc/.*|test/.*README|test/CASES)\.md$} } @tracked;
 
 	each_line(text_of('doc/protocol.md'), sub {
 		my ($line, $number) = @_;
@@ -298,19 +297,9 @@ rule('no return or goto out of PG_TRY',
 			push @dangling, map { "$file:$number: $_" } grep { !-e "doc/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/-]+\.md)\b/g;
 		});
 	}
-	foreach my $page (@pages)
-	{
-		my $home = $page =~ s{[^/]*$}{}r;
-
-		each_line(text_of($page), sub {
-			my ($line, $number) = @_;
-
-			push @dangling, map { "$page:$number: $_" } grep { !-e "$home$_" } $line =~ /\]\((?!https?:)([^)#]+)/g;
-		});
-	}
 	rule('each rule of doc/protocol.md that a comment cites is there', @unknown);
 	rule('each test that doc/protocol.md names is there', @untested);
-	rule('no comment and no page names a page that is not there', @dangling);
+	rule('no comment names a page that is not there', @dangling);
 }
 
 # A COMMENT must be readable in psql; details belong in doc/reference. Each sentence begins a line, and its further lines

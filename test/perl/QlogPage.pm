@@ -13,20 +13,29 @@ use Test::More;
 our @EXPORT = qw(page_blocks page_sql_ok);
 
 # Returns the code blocks of one language, as hashes of code, place and output. Each comment "=> text" stands for a line of output.
+# A block of the language "output" may follow directly instead. It shows psql's tables, and is returned as "tables".
 sub page_blocks
 {
 	my ($page, $language) = @_;
 	my $text = slurp_file("$ENV{TEST_INPUTS}/$page");
 	my @blocks;
 
-	while ($text =~ /^```$language\n(.*?)^```$/msg)
+	while ($text =~ /^```$language\n(.*?)^```\n(?:```output\n(.*?)^```\n)?/msg)
 	{
-		my ($code, $line) = ($1, 1 + (substr($text, 0, $-[0]) =~ tr/\n//));
+		my ($code, $tables, $line) = ($1, $2, 1 + (substr($text, 0, $-[0]) =~ tr/\n//));
 
-		push @blocks, { code => $code, place => "$page:$line", output => join('', $code =~ m{(?:--|//|\#) => ?(.*\n)}g) };
+		push @blocks, { code => $code, place => "$page:$line", tables => $tables, output => join('', $code =~ m{(?:--|//|\#) => ?(.*\n)}g) };
 	}
 	die "$page has no $language code" unless @blocks;
 	return @blocks;
+}
+
+# Removes trailing space and message ids from psql's tables.
+sub comparable_tables
+{
+	my ($tables) = @_;
+
+	return $tables =~ s/\s+$//mgr =~ s/[0-9a-f]{8}-[0-9a-f-]{27}/ID/gr;
 }
 
 # Runs the SQL blocks of a page in order, each in a session of its own, and compares their rows.
@@ -36,10 +45,14 @@ sub page_sql_ok
 
 	foreach my $block (page_blocks($page, 'sql'))
 	{
-		IPC::Run::run([ 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-d', $node->connstr($database), '-f', '-' ],
+		my $format = defined $block->{tables} ? '--pset=footer=off' : '-At';
+
+		IPC::Run::run([ 'psql', '-Xq', $format, '-v', 'ON_ERROR_STOP=1', '-d', $node->connstr($database), '-f', '-' ],
 			'<', \$block->{code}, '>', \my $printed, '2>', \my $errors);
 		is($errors, '', "$block->{place} runs");
 		is($printed, $block->{output}, "$block->{place} gives what it says") if $block->{output} ne '';
+		is(comparable_tables($printed), comparable_tables($block->{tables}), "$block->{place} prints its tables")
+		  if defined $block->{tables};
 	}
 	return;
 }

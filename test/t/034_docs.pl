@@ -1,4 +1,4 @@
-# The code of the tutorial, the cookbook and the README runs and gives what it says.
+# The code of the tutorial and the README runs and gives what it says.
 #
 # A block of SQL is run by psql as it stands; each line that ends with "-- => text" stands for one line of its output,
 # rows unaligned, in order. Blocks of one document run in one database, one after the other, each in a session of its own.
@@ -19,10 +19,10 @@ sub slurp_doc { return slurp_file("$inputs/$_[0]") }
 # The options in the contract are those that there are, in the same order.
 my ($hint) = ($node->psql('postgres', q{create extension if not exists qlog; select queue_create('q', '{"no such": 1}')}))[2]
 	=~ /Valid options are: (.*)\./;
-my @options = slurp_doc('doc/contract.md') =~ /^\| `(\w+)` \|.*$/mg;
-is(join(', ', @options), $hint, 'doc/contract.md has every option of a queue');
+my @options = slurp_doc('doc/contract/options.md') =~ /^\| `(\w+)` \|.*$/mg;
+is(join(', ', @options), $hint, 'doc/contract/options.md has every option of a queue');
 
-foreach my $doc ('doc/tutorial.md', 'doc/cookbook.md', 'README.md', 'doc/operations/move-a-queue.md', 'doc/howto/from-kafka-sqs.md')
+foreach my $doc ('doc/tutorial.md', 'README.md', 'doc/operations/move-a-queue.md', 'doc/howto/from-kafka-sqs.md')
 {
 	my ($database) = $doc =~ /(\w+)\.md/;
 

@@ -1,0 +1,49 @@
+#!/usr/bin/perl
+# The links between our pages lead to files and headings that exist. Needs no build and no network.
+
+use strict;
+use warnings;
+
+use Cwd 'abs_path';
+use FindBin;
+use lib $FindBin::Bin;
+use Lint;
+
+my @pages = grep { /\.md$/ } @tracked;
+
+# Returns a page without its blocks of code.
+sub prose_of
+{
+	return text_of($_[0]) =~ s/^ *```.*?^ *```$//msgr;
+}
+
+# Returns the set of a page's anchors. A heading gets its anchor as on GitHub, and doc/dist/website.py does the same.
+sub anchors_of
+{
+	return { map { (lc =~ s/[^\w -]//gr =~ tr/ /-/r) => 1 } prose_of($_[0]) =~ /^#+ (.*)/mg };
+}
+
+my %anchors = map { abs_path($_) => anchors_of($_) } @pages;
+my (@no_file, @no_heading, %listed);
+
+foreach my $page (@pages)
+{
+	foreach my $link (prose_of($page) =~ s/`[^`\n]*`//gr =~ /\]\((?!https?:|mailto:)([^)]+)\)/g)
+	{
+		my ($path, $anchor) = split /#/, $link;
+		my $target = $path eq '' ? $page : $page =~ s{[^/]*$}{$path}r;
+
+		unless (-e $target)
+		{
+			push @no_file, "$page: $link";
+			next;
+		}
+		push @no_heading, "$page: $link" if defined $anchor && !$anchors{ abs_path($target) }{$anchor};
+		$listed{$target} = 1 if $page eq 'doc/README.md';
+	}
+}
+rule('each link leads to a file', @no_file);
+rule('each anchor is a heading of its page', @no_heading);
+rule('doc/README.md lists each page', grep { m{^doc/(?!README)} && !$listed{$_} } @pages);
+
+done_linting();
