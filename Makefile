@@ -12,6 +12,7 @@
 #   make dist       the source archive, with META.json for PGXN, in build/dist
 #   make packages   the packages for PostgreSQL 15 and 17 in build/packages, each checked and tried in a clean root (root, ten minutes)
 #   make reference  renew the generated parts of doc/reference, and run its examples
+#   make site       the documentation as a website, in build/site
 #   make indent     format the C sources the way PostgreSQL does
 #
 # demo first installs the Debian packages that are missing of those it needs (make build-deps), test and bench of all (make
@@ -283,7 +284,11 @@ deb: build-deps
 packages:
 	@test/versions packages
 
-.PHONY: dist deb packages
+site:
+	@test/lib/deps.sh only mkdocs mkdocs-material
+	@doc/dist/website.py
+
+.PHONY: dist deb packages site
 
 demo: build-deps
 	@echo "== Building with $$('$(PG_CONFIG)' --version), half a minute"

@@ -4,6 +4,7 @@
 #
 #   deps.sh build   to build it, install it and try it out (make demo)
 #   deps.sh test    that and what only the tests use (make test)
+#   deps.sh only    nothing but the packages named after it (make site)
 #
 # Further arguments name more packages. VERSION in such a name stands for the version of PostgreSQL.
 #
@@ -53,6 +54,7 @@ find_pg_version() {
 # Sets $packages; false as above.
 find_packages() {
   local clang
+  [ "$kind" != only ] || { pg_version= packages=("${more[@]}"); return 0; }
   find_pg_version || return
   packages=(${pg_version:+postgresql-$pg_version postgresql-server-dev-$pg_version}
     liblmdb-dev libzstd-dev libxxhash-dev libkrb5-dev gcc libc6-dev make perl procps util-linux "${more[@]/VERSION/$pg_version}")
@@ -102,6 +104,7 @@ restore_cluster_default() {
 announce() {
   apt --simulate install "$@" || fail "cannot be installed together: $*"
   say "installing, with what they depend on $(grep -c '^Inst ' "$log") packages:" "$@"
+  [ "$kind" != only ] || return 0
   say "PostgreSQL's headers alone bring a compiler of some hundred megabytes; a minute or two where packages come quickly"
 }
 
