@@ -17,8 +17,12 @@
 #include "catalog/pg_control.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/times.h"
 #include "pg/commit/stash.h"
 
+#define SYNC_US 1000000			/* between two syncs of the stash at barriers */
+
+static int64 synced_at;
 static void (*previous_xlog_redo) (XLogReaderState *record);
 
 /* rm_redo: append the record to the stash. Runs in the startup process; a failure is FATAL. */
@@ -34,9 +38,12 @@ rmgr_redo(XLogReaderState *record)
 	stash.timeline = timeline;
 	qlog_stash_append(&stash);
 
-	/* Once records are synced, damage to them is no longer taken for a torn tail. */
-	if (stash.kind == QC_WAL_BARRIER && InArchiveRecovery)
+	/* Once records are synced, damage to them is no longer taken for a torn tail. A restore must not pay for every barrier. */
+	if (stash.kind == QC_WAL_BARRIER && InArchiveRecovery && qlog_monotonic() - synced_at > SYNC_US)
+	{
 		qlog_stash_sync();
+		synced_at = qlog_monotonic();
+	}
 }
 
 /*
