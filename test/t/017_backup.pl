@@ -246,14 +246,12 @@ sub copy_with_wal
 	$copy->stop;
 }
 
-# One that the WAL only refers to: the reason is told, and not what became of the older checkpoints.
+# Since the first backup, the WAL carries large entries too.
 $node->sql(q{begin; insert into t values (15); select queue_push('late', to_json(repeat('x', 20000))::text); commit});
 {
 	my $copy = copy_with_wal('copy_beyond');
-	my ($rc, $out, $err) = $copy->psql('postgres', q{\set VERBOSITY verbose
-		select * from queue_peek('kept')});
 
-	like($err, qr/XX001.*too large for the WAL to carry/s, 'beyond a large one: refused');
+	is($copy->sql("select max(length(payload::text)) from queue_peek('late')"), 20002, 'a large one comes back');
 	$copy->stop;
 }
 $node->stop;

@@ -1,5 +1,5 @@
 # VACUUM cuts the commit log behind joint transactions: a crash does not need what it said about them, as the log has decided them;
-# the promotion of a standby does, and says so.
+# nor does the promotion of a standby.
 
 use strict;
 use warnings;
@@ -33,6 +33,8 @@ foreach my $n (1 .. 5)
 {
 	$node->sql("begin; insert into t values ($n); select queue_push('q', '$n'); commit");
 }
+$node->poll_sql('select unlogged_decisions = 0 from qlog_stat_log');
+
 # The log is decided and synced behind its last entry.
 $node->sql('select qlog_checkpoint()');
 $node->safe_psql($_, 'vacuum freeze') foreach 'template0', 'template1', 'postgres';
@@ -46,12 +48,8 @@ is($node->sql("select string_agg(payload::text, ' ' order by position) from queu
 $node->teardown_node;
 
 $standby->promote;
-is($standby->sqlstate("select * from queue_peek('q')"), 'XX001', 'a promotion that cannot know refuses to open');
-like(slurp_file($standby->logfile), qr/commit log does not reach back.*qlog\.allow_gap/, 'and names the setting');
-$standby->sql('alter system set qlog.allow_gap = on');
-$standby->sql('select pg_reload_conf()');
-ok($standby->poll_sql("select count(*) = 0 from queue_peek('q')"), 'which gives up what is in doubt');
+is($standby->sql("select string_agg(payload::text, ' ' order by position) from queue_peek('q')"), '1 2 3 4 5', 'nor after a promotion');
 $standby->sql("select queue_push('q', '6')");
-is($standby->sql("select payload from queue_pop('q')"), '6', 'and then it works');
+is($standby->sql("select payload from queue_pop('q', 6) offset 5"), '6', 'and then it works');
 $standby->stop;
 done_testing();
