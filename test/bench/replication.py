@@ -42,8 +42,14 @@ def per_cpu_second(path):
     return 20000 / (server_cpu() - before)
 
 
+def wal_overhead(path):
+    lsn = psql("SELECT pg_current_wal_insert_lsn()")
+    pgbench(path, 4, each=2500)
+    return int(psql("SELECT pg_current_wal_insert_lsn() - '%s'" % lsn)) / 10000 - len(doc(1))
+
+
 def replicate():
-    psql("""SELECT pg_create_physical_replication_slot('bench', temporary => true);
+    psql("""VACUUM ANALYZE; SELECT pg_create_physical_replication_slot('bench', temporary => true);
         SELECT queue_create(q, jsonb_build_object('replication', q), true) FROM unnest('{wal,none}'::text[]) q;""")
 
 
@@ -51,10 +57,7 @@ def case_wal():
     """pushes on a replicating server against a one-row INSERT, and their WAL"""
     replicate()
     wal, none, peer = script("wal", push("wal")), script("none", push("none")), script("insert", INSERT)
-    lsn = psql("SELECT pg_current_wal_insert_lsn()")
-    pgbench(wal, 4, each=5000)
-    print("WAL per push: payload + %s bytes (target <= 150)" % psql(
-        "SELECT round((pg_current_wal_insert_lsn() - '%s') / 20000 - %d, 1)" % (lsn, len(doc(1)))))
+    print("WAL per push: payload + %.1f bytes (target <= 150)" % statistics.median(wal_overhead(wal) for _ in range(REPS)))
     compare("push wal, per second of CPU", ">= 1.0", lambda: per_cpu_second(wal), lambda: per_cpu_second(peer))
     joint, outbox = script("joint", WITH_ROW % push("wal")), script("outbox", WITH_ROW % INSERT.replace("skq", "outbox"))
     for name, ours, theirs in (("push wal", wal, peer), ("push none", none, peer), ("row + push wal", joint, outbox)):
