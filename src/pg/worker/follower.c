@@ -22,6 +22,8 @@
 #include "core/recover/follow.h"
 
 #define SLICE_BYTES (1024 * 1024)
+#define STEP_US 50000			/* of folding before the other duties have their turn ... */
+#define STEP_ROWS 20000			/* ... unless so many rows wait for a checkpoint */
 #define LOOK_MS 100				/* between two rounds; a reader asks for one at once */
 
 static XLogRecPtr limit;		/* of the round under way, or 0 */
@@ -127,7 +129,9 @@ follower_fold(QcRecover *start, QcError *err)
 	start->now = qlog_now();
 	start->monotonic = qlog_monotonic();
 	start->allow_gap = qlog_allow_gap;
-	status = qc_follow_step(start, limit, SLICE_BYTES, &place, err);
+	do
+		status = qc_follow_step(start, limit, SLICE_BYTES, &place, err);
+	while (status == QC_OK && qlog_monotonic() - start->monotonic < STEP_US && qlog_state->ndirty < STEP_ROWS);
 	QLOG_STOP("follow-after-fold");
 	if (status != QC_OK && status != QC_END && status != QC_NOSPACE)
 		return status;
