@@ -144,6 +144,10 @@ vet_is_possible(const QcRecovery *rc, const QcEffect *effect, bool joint)
 			return vet_delay(rc, &effect->u.delay, effect->nitems);
 		case QC_EFFECT_PURGE:
 			return vet_range(rc, effect->u.purge.queue, effect->u.purge.partition, QC_SIDE_NONE, 0, 0);
+		case QC_EFFECT_WATERMARK:
+			return vet_items(rc, effect, effect->u.watermark.queue, false);
+		case QC_EFFECT_GONE:
+			return vet_items(rc, effect, effect->u.gone.queue, false);
 		case QC_EFFECT_RECEIPT:
 			return effect->u.receipt.key != 0;
 		case QC_EFFECT_EPOCH:
