@@ -26,6 +26,17 @@
 #define MEMORY_MAX		(16 * 1024 * 1024)	/* messages that stay in memory */
 #define DELAYED_MAX		500		/* messages of one operation: its effect is applied in one hold of
 								 * the state lock */
+#define RECENT_OPS		64		/* operations among which a push looks for its partition */
+#define SPARE_GROWTH	4		/* from one operation of a partition to its next */
+#define SPARE_MAX		(64 * 1024) /* bytes of frames that an operation reserves */
+
+/* The unused room after the frames and hashes of a recent push. */
+typedef struct Spare
+{
+	uint32		op;				/* the number of the push */
+	uint32		count;			/* hashes */
+	size_t		bytes;			/* of frames */
+} Spare;
 
 /* The end of each list before a subtransaction staged anything. Its rollback cuts back to here. */
 typedef struct Level
@@ -53,6 +64,7 @@ static QlogArena hashes = {NULL, CHUNK_MIN / 4};
 static QlogArena effects = {NULL, CHUNK_MIN / 4};	/* also dead letters; never spilled */
 static uint64 memory;			/* bytes of frames and hashes */
 static QlogArena plans = {NULL, CHUNK_MIN};
+static Spare spares[RECENT_OPS];	/* by the number of the operation, modulo RECENT_OPS */
 static Level *levels;
 static uint32 nlevels;
 static uint32 maxlevels;
@@ -201,6 +213,7 @@ stage_add_op(uint64 queue, QcOpKind kind, uint64 partition)
 	Assert(!qlog_stage.closed && nlevels > 0);
 	qlog_stage.ops = qlog_stage_grow(qlog_stage.ops, qlog_stage.nops, &qlog_stage.maxops, sizeof(QlogStaged),
 									 8);
+	spares[qlog_stage.nops % RECENT_OPS].count = 0;
 	staged = &qlog_stage.ops[qlog_stage.nops++];
 	memset(staged, 0, sizeof(*staged));
 	staged->queue = staged->op.queue = queue;
@@ -318,6 +331,21 @@ qlog_stage_read(uint32 number)
 	return op;
 }
 
+/* Encode a message after the frames and hashes of op. The caller has taken the room for it. */
+static void
+stage_put_message(QcOp *op, const QcMessage *message, size_t size)
+{
+	QcWriter	w;
+
+	qc_writer_init(&w, unconstify(uint8 *, op->frames) + op->frames_len, size);
+	qc_frame_put(&w, message);
+	Assert(!w.full && w.len == size);
+	qc_frame_hash(message, unconstify(uint8 *, op->hashes) + (size_t) op->count * QC_HASH_SIZE);
+	op->frames_len += size;
+	op->count++;
+	qlog_stage.bytes += size + QC_HASH_SIZE;
+}
+
 /*
  * Encode a message's frame and hash into the arena and add them to op. If op has messages already,
  * stage_extendable_push must have found that the new bytes will adjoin them.
@@ -327,23 +355,80 @@ stage_encode_message(QlogArena *arena, QcOp *op, const QcMessage *message, size_
 {
 	uint8	   *frame = qlog_arena_take(arena, size);
 	uint8	   *hash = qlog_arena_take(arena == &frames ? &hashes : arena, QC_HASH_SIZE);
-	QcWriter	w;
 
 	Assert(op->count == 0 || frame == op->frames + op->frames_len);
-	qc_writer_init(&w, frame, size);
-	qc_frame_put(&w, message);
-	Assert(!w.full && w.len == size);
-	qc_frame_hash(message, hash);
 	if (op->count == 0)
 	{
 		op->frames = frame;
 		op->hashes = hash;
 	}
-	op->frames_len += size;
-	op->count++;
-	qlog_stage.bytes += size + QC_HASH_SIZE;
+	stage_put_message(op, message, size);
 	if (arena == &frames)
 		memory += size + QC_HASH_SIZE;
+}
+
+/*
+ * Find the last push to the target's partition among the recent operations of this subtransaction
+ * that are in memory. Only plain pushes to other partitions may follow it, since a message that
+ * joins it overtakes them.
+ */
+static bool
+stage_find_recent_push(const Level *level, const QlogTarget *target, uint32 *number)
+{
+	uint32		from = Max(level->nops, qlog_stage.nspilled);
+
+	for (uint32 i = qlog_stage.nops; i > from && qlog_stage.nops - i < RECENT_OPS; i--)
+	{
+		const QlogStaged *staged = &qlog_stage.ops[i - 1];
+
+		if (staged->op.kind != QC_OP_PUSH || staged->op.moved || staged->alone)
+			return false;
+		if (stage_same_target(&staged->op, target))
+		{
+			*number = i - 1;
+			return staged->op.level == target->level;
+		}
+	}
+	return false;
+}
+
+/*
+ * Stage a message in the spare room of a recent push to its partition. If the room is used up, begin
+ * an operation with more of it. Pushes that alternate between a few partitions thus share
+ * operations. Returns false, and stages nothing, if there is no such push or the message is large.
+ */
+static bool
+stage_join_recent_push(const Level *level, const QlogTarget *target, const QcMessage *message, size_t size)
+{
+	uint32		number;
+	Spare	   *spare;
+
+	if (size > SPARE_MAX / SPARE_GROWTH || !stage_find_recent_push(level, target, &number))
+		return false;
+	spare = &spares[number % RECENT_OPS];
+	if (spare->op != number || spare->count == 0 || spare->bytes < size)
+	{
+		const QcOp *full = &qlog_stage.ops[number].op;
+		size_t		bytes = Min((full->frames_len + size) * SPARE_GROWTH, SPARE_MAX);
+		uint32		count = (uint32) (bytes / Min(size, full->frames_len / full->count));
+		QcOp	   *op;
+
+		/* Consecutive pushes need no spare room, because the last operation grows in place. */
+		if (number == qlog_stage.nops - 1)
+			return false;
+		op = stage_add_push(target);
+		op->frames = qlog_arena_take(&frames, bytes);
+		op->hashes = qlog_arena_take(&hashes, (size_t) count * QC_HASH_SIZE);
+		memory += bytes + (size_t) count * QC_HASH_SIZE;
+		number = qlog_stage.nops - 1;
+		spare = &spares[number % RECENT_OPS];
+		*spare = (Spare) {number, count, bytes};
+	}
+	Assert(spare->count > 0 && spare->bytes >= size);
+	spare->count--;
+	spare->bytes -= size;
+	stage_put_message(&qlog_stage.ops[number].op, message, size);
+	return true;
 }
 
 /*
@@ -363,6 +448,9 @@ stage_message(const QlogTarget *target, const QcMessage *message, bool moved)
 	op = stage_extendable_push(level, target, moved, size);
 	if (op == NULL)
 	{
+		/* A short list is not worth the search. */
+		if (qlog_stage.nops > QLOG_PART_WEIGHT && !moved && stage_join_recent_push(level, target, message, size))
+			return;
 		op = stage_add_push(target);
 		op->moved = moved;
 	}
