@@ -78,6 +78,59 @@ $node->start;
 is(counts(), '0|0|10000', 'a crash after the commit record keeps all parts');
 is($node->sql($ack), 10000, 'and the ack is remembered');
 
+# ---- Many answers beside an operation that ends their leases. ----
+
+my $rewind = "select queue_seek('q', '', '', 0)";
+
+foreach my $case ([ $rewind, '10000|0|10000' ], [ "select queue_seek('q', '', to_position => 0)", '10000|0|10000' ],
+	[ "select queue_drop('q')", '' ])
+{
+	my ($sql, $counts) = @$case;
+
+	fresh(1);
+	$node->sql("begin; $ack; $sql; commit");
+	my $steps = max(of('steps', qr{pg/commit/}, $node->lock_holds));
+	cmp_ok($steps, '<', 50_000, "$sql: the ack is settled in parts of $steps steps");
+	is(counts(), $counts, 'and both take effect');
+}
+
+# PostgreSQL refuses these tables at COMMIT, after all parts are logged.
+fresh(1);
+is($node->sqlstate("begin; $ack; $rewind;
+	create temp table a(i int primary key) on commit delete rows; create temp table b(i int references a); commit"),
+	'0A000', 'the COMMIT of an ack and a seek fails');
+is(counts(), '0|10000|0', 'and neither takes effect');
+
+foreach my $point (qw(commit-event-between-parts commit-event-after-decision))
+{
+	fresh(1);
+	$session = $node->stop_at($point, "$ack; $rewind");
+	$node->sql("select queue_push('q', '0')");
+	$node->kill9_everything;
+	$session->finish;
+	$node->start;
+	is(counts(), '10001|0|10000', "a crash at $point keeps the ack and the seek");
+	is($node->sql($ack), 10000, 'and the ack is remembered');
+}
+
+# ---- A purge does not meet the unsettled parts of another transaction. ----
+
+my $spray = "select count(queue_push('q', '1', i::text)) from generate_series(1, 1100) i";
+my $purge = "select queue_purge('q')";
+
+foreach my $case ([ 'commit-event-between-parts', $spray, $purge, 'a purge waits for a large COMMIT' ],
+	[ 'commit-event-before-settle', $purge, $spray, 'a large COMMIT waits for a purge' ])
+{
+	my ($point, $first, $second, $name) = @$case;
+
+	$session = $node->stop_at($point, $first);
+	is($node->sqlstate("set lock_timeout = '50ms'; $second"), '55P03', $name);
+	like($node->sql("set lock_timeout = '50ms'; $first"), qr/^\d+$/, 'two of the same kind do not wait');
+	PostgreSQL::Test::Utils::append_to_file($go_on, '');
+	ok($session->finish, 'the first one commits');
+	unlink $go_on;
+}
+
 $node->stop;
 
 done_testing();

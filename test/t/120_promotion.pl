@@ -40,6 +40,13 @@ is($y->sql("select count(*) > 0 from qlog_metrics where labels->>'queue' = 'q'")
 is($y->sqlstate("select $_"), '25006', "$_ is refused") foreach "queue_push('q', '1')", "queue_pop('q')", 'queue_ack(1)', "queue_purge('q')", 'qlog_repair(null)';
 is($y->sqlstate("call queue_wait('q', '1 s')"), '25006', 'and so is waiting');
 
+# Many answers are logged in parts ahead of the seek, but their decisions are logged after it.
+$x->sql(q{select queue_create('big'); select count(queue_push('big', '1')) from generate_series(1, 4500);
+	begin; select queue_ack(min(lease_id)) from queue_pop('big', 4000); select queue_reject(min(lease_id)) from queue_pop('big', 400);
+	select queue_seek('big', '', to_position => 0); commit});
+QlogLine::same($y, $x, 'after many answers and a seek');
+is(content($y, 'big'), '4500|0|0|400', 'the seek has followed the answers');
+
 # Each id is pushed once before and once after a restart of the standby.
 foreach my $round (1, 2)
 {

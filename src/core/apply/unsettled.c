@@ -437,6 +437,25 @@ qc_unsettled_list_decided(QcState *st, QcUnsettled *unsettled)
 	st->ndecided++;
 }
 
+/*
+ * Before a committed ordered entry, settle the earlier entries of its transaction. They hold answers
+ * that its seeks must follow. The committing backend has settled them already, so only a replay finds
+ * any, because their decisions are logged later.
+ */
+static void
+unsettled_finish_leading(QcState *st, const QcUnsettled *ordered, uint64_t lsn, int64_t monotonic)
+{
+	QcUnsettled *next;
+
+	qc_assert(ordered->xid != 0 && ordered->decided == UNDECIDED);
+	for (QcUnsettled *part = QC_AT(st, QcUnsettled, st->unsettled.head); part != ordered; part = next)
+	{
+		next = QC_AT(st, QcUnsettled, part->all.next);
+		if (part->xid == ordered->xid)
+			qc_settle(st, part, true, lsn, monotonic);
+	}
+}
+
 void
 qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int64_t monotonic)
 {
@@ -444,6 +463,8 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 
 	qc_assert_exclusive(st);
 	assert(unsettled->decided == UNDECIDED);
+	if (committed && unsettled->xid != 0 && qc_unsettled_is_ordered(st, unsettled))
+		unsettled_finish_leading(st, unsettled, lsn, monotonic);
 	qc_unsettled_turn(st, unsettled);
 	for (QcRef ref = committed ? unsettled->items : 0; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 	{

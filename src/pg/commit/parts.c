@@ -7,6 +7,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
+#include "storage/lock.h"
 #include "utils/memutils.h"
 
 #include "pg/base/report.h"
@@ -20,6 +21,7 @@
 #include "pg/shared/shmem.h"
 
 #define PARTS_FIRST 16
+#define PURGE_LOCK_CLASS 0x7100 /* just below the classes of pg/catalog/namelock.c */
 
 /* The partitions of a large transaction are rarely in the CPU's caches, so its parts take fewer. */
 #define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 3)
@@ -30,6 +32,8 @@ static uint32 nparts;
 static uint32 maxparts;
 static QcPlan *current;			/* part that is about to be logged */
 static bool removals_apart;		/* may removals go into parts other than the first? */
+static bool removals_lead;		/* do those parts precede the first? */
+static uint32 nleading;			/* parts that were logged before the first */
 
 /* Estimate the operation's work under the state lock, in the units of QLOG_PART_WEIGHT. */
 static uint64
@@ -85,14 +89,15 @@ parts_may_precede_removals(const QlogStaged *staged)
 
 /*
  * Should answers and removals of letters be spread over parts? They stay in one entry if they are
- * few, or if their order with another operation matters. They must also get through on a full
- * disk, where joint commits may be refused.
+ * few. They must also get through on a full disk, where joint commits may be refused. *lead is
+ * set if they must take effect before another operation.
  */
 static bool
-parts_spread_removals(const uint32 *ops, uint32 nops)
+parts_spread_removals(const uint32 *ops, uint32 nops, bool *lead)
 {
 	uint64		total = 0;
 
+	*lead = false;
 	for (uint32 i = 0; i < nops; i++)
 	{
 		const QlogStaged *staged = &qlog_stage.ops[ops[i]];
@@ -100,7 +105,7 @@ parts_spread_removals(const uint32 *ops, uint32 nops)
 		if (parts_is_removal(staged))
 			total += parts_op_weight(staged);
 		else if (!parts_may_precede_removals(staged))
-			return false;
+			*lead = true;
 	}
 	return total > QLOG_PART_REMOVALS && pg_atomic_read_u32(&qlog_shared->confirm_short) == 0;
 }
@@ -111,7 +116,7 @@ qlog_parts_needed(const uint32 *ops, uint32 nops)
 	uint64		total = 0;
 	uint64		bytes = 0;
 
-	removals_apart = parts_spread_removals(ops, nops);
+	removals_apart = parts_spread_removals(ops, nops, &removals_lead);
 
 	/* Only parts read spilled messages back, however few a rollback to a savepoint has left. */
 	if (qlog_stage.nspilled > 0)
@@ -128,6 +133,26 @@ qlog_parts_needed(const uint32 *ops, uint32 nops)
 			return true;
 	}
 	return false;
+}
+
+/* The lock is one for all databases, because a purge looks at the unsettled entries of all queues. */
+void
+qlog_parts_exclude_purges(const uint32 *ops, uint32 nops)
+{
+	LOCKTAG		tag = {.locktag_field4 = PURGE_LOCK_CLASS, .locktag_type = LOCKTAG_USERLOCK,
+		.locktag_lockmethodid = DEFAULT_LOCKMETHOD};
+	uint32		appends = 0;
+	bool		purges = false;
+
+	for (uint32 i = 0; i < nops; i++)
+	{
+		appends += qlog_staged_messages(&qlog_stage.ops[ops[i]]);
+		purges |= qlog_stage.ops[ops[i]].effect == QC_EFFECT_PURGE;
+	}
+	if (appends > QLOG_PART_WEIGHT)
+		(void) LockAcquire(&tag, purges ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
+	else if (purges)
+		(void) LockAcquire(&tag, ShareLock, false, false);
 }
 
 /* Operations of one part. */
@@ -216,13 +241,13 @@ parts_log_one(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, ui
 	QLOG_STOP("between-parts");
 }
 
-void
-qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, QlogPartFlags flags)
+/* Log either the parts with removals or the other parts. Only one is in memory at a time. */
+static void
+parts_log_all(const uint32 *ops, uint32 nops, bool removals, const QcPlan *first, uint64 xid, QlogPartFlags flags)
 {
 	MemoryContext context = AllocSetContextCreate(qlog_stage_context(), "qlog part",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
-	bool		removals = removals_apart;
 	uint32		at = 0;
 
 	for (;;)
@@ -231,13 +256,6 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 
 		CHECK_FOR_INTERRUPTS();
 		part = parts_take_next(ops, nops, removals, &at);
-		if (part.nops == 0 && removals)
-		{
-			/* Once more from the beginning, for the messages. */
-			removals = false;
-			at = 0;
-			continue;
-		}
 		if (part.nops == 0)
 			break;
 
@@ -251,12 +269,27 @@ qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, 
 }
 
 void
-qlog_parts_settle(bool committed)
+qlog_parts_log_leading(const uint32 *ops, uint32 nops, uint64 xid, QlogPartFlags flags)
 {
-	Assert(!committed || current == NULL);
-	if (current != NULL)
-		qlog_commit_abort(current);
-	for (uint32 i = 0; i < nparts; i++)
+	Assert(nparts == 0);
+	if (removals_apart && removals_lead)
+		parts_log_all(ops, nops, true, NULL, xid, flags);
+	nleading = nparts;
+}
+
+void
+qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, QlogPartFlags flags)
+{
+	if (removals_apart && !removals_lead)
+		parts_log_all(ops, nops, true, first, xid, flags);
+	parts_log_all(ops, nops, false, first, xid, flags);
+}
+
+/* Settle the parts [from, end), one per hold of the state lock. An abort counts from the last part. */
+static void
+parts_settle_range(uint32 from, uint32 end, bool committed)
+{
+	for (uint32 i = from; i < end; i++)
 	{
 		if (i > 0)
 			qlog_yield_state();
@@ -268,9 +301,24 @@ qlog_parts_settle(bool committed)
 		else
 			qlog_decisions_roll_back(parts[nparts - 1 - i]);
 	}
+}
+
+void
+qlog_parts_commit_leading(void)
+{
+	parts_settle_range(0, nleading, true);
+}
+
+void
+qlog_parts_settle(bool committed)
+{
+	Assert(!committed || current == NULL);
+	if (current != NULL)
+		qlog_commit_abort(current);
+	parts_settle_range(committed ? nleading : 0, nparts, committed);
 	if (nparts > 0)
 		qlog_guard_wake();
 	parts = NULL;
-	nparts = maxparts = 0;
+	nparts = maxparts = nleading = 0;
 	current = NULL;
 }

@@ -8,8 +8,9 @@
  * parts.
  *
  * The first part has the operations that must stay together: answers, dead letters, and changes to
- * queues and groups. If there are many removals (answers, and letters that leave a side queue) and
- * no seek or drop, they follow it in parts of their own. The remaining parts have the new
+ * queues and groups. If there are many removals (answers, and letters that leave a side queue), they
+ * follow it in parts of their own. If the transaction also seeks or drops, these parts lead instead:
+ * they are logged and settled before the first part, which ends their leases. The remaining parts have the new
  * partitions of the transaction's own queues and the messages, in the order of the calls.
  *
  * Each part is an ordinary entry. It is sequenced, filled and put into the WAL before the next is
@@ -36,6 +37,13 @@
 /* Do these operations (numbers in qlog_stage) need more than one entry? */
 extern bool qlog_parts_needed(const uint32 *ops, uint32 nops);
 
+/*
+ * Keep the commits of purges and of many pushes apart, by a heavyweight lock that lasts until the
+ * transaction ends. A purge visits all unsettled pushes in one hold of the state lock. Call this
+ * before pinning leases, since the deadlock detector does not see pins. May wait and raise.
+ */
+extern void qlog_parts_exclude_purges(const uint32 *ops, uint32 nops);
+
 /* Does the operation belong in the first part? Valid after qlog_parts_needed. */
 extern bool qlog_parts_first(uint32 op);
 
@@ -44,15 +52,21 @@ extern bool qlog_parts_first(uint32 op);
  */
 typedef uint16 (*QlogPartFlags) (uint64 xid, uint64 bytes, bool catalog);
 
+/* At PRE_COMMIT, log the leading parts, if there are any. Their leases are pinned. May raise. */
+extern void qlog_parts_log_leading(const uint32 *ops, uint32 nops, uint64 xid, QlogPartFlags flags);
+
+/* At COMMIT, settle the leading parts, before the first part. Never raises. */
+extern void qlog_parts_commit_leading(void);
+
 /*
- * At PRE_COMMIT, log all operations that do not belong in the first part. `first` is that part,
+ * At PRE_COMMIT, log all other operations that do not belong in the first part. `first` is that part,
  * already logged, or NULL if there is none. May raise at any point.
  */
 extern void qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid,
 						   QlogPartFlags flags);
 
 /*
- * Settle the logged parts at the transaction's end, one per hold of the state lock. Never raises.
+ * Settle the remaining parts at the transaction's end, one per hold of the state lock. Never raises.
  */
 extern void qlog_parts_settle(bool committed);
 

@@ -411,8 +411,8 @@ xact_flush_dependencies(void)
 }
 
 /*
- * Build the plan of the only entry or the first part, and pin the answered leases. A joint plan is
- * logged here; a queue-only one just takes its credit. May wait and raise.
+ * Build the plan of the only entry or the first part. The only entry also pins the answered leases.
+ * A joint plan is logged here; a queue-only one just takes its credit. May wait and raise.
  */
 static void
 xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
@@ -424,10 +424,7 @@ xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
 
 	Assert(qlog_stage.closed && plan == NULL);
 	if (nops == 0)
-	{
-		xact_pin_leases();		/* for the answers in the other parts */
 		return;
-	}
 	plan = MemoryContextAlloc(qlog_stage_context(), sizeof(QcPlan));
 	qc_error_clear(&err);
 	if (qc_plan_build(plan, ops, nops, xid, xact_entry_flags(xid, qlog_stage.bytes, catalog_changed),
@@ -442,7 +439,8 @@ xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
 	caller = MemoryContextSwitchTo(qlog_stage_context());
 	order = qlog_commit_order(plan);
 	MemoryContextSwitchTo(caller);
-	xact_pin_leases();
+	if (!in_parts)
+		xact_pin_leases();
 	plan_begun = true;
 	caller = MemoryContextSwitchTo(qlog_stage_context());
 	qlog_commit_pre(plan);
@@ -492,7 +490,13 @@ xact_pre_commit(void)
 		(void) GetTopTransactionId();
 		xid = xact_choose_xid();
 	}
+	qlog_parts_exclude_purges(ops, nops);
 	xact_create_logs(&dropped);
+	if (in_parts)
+	{
+		xact_pin_leases();
+		qlog_parts_log_leading(ops, nops, xid, xact_entry_flags);
+	}
 	xact_begin_first_entry(ops, nops, xid);
 	if (in_parts)
 		qlog_parts_log(ops, nops, plan, xid, xact_entry_flags);
@@ -520,6 +524,8 @@ xact_reset(void)
 static void
 xact_commit(void)
 {
+	if (in_parts)
+		qlog_parts_commit_leading();
 	if (plan_begun)
 		qlog_commit_event(plan, order);
 	if (in_parts)
