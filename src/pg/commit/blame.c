@@ -14,12 +14,20 @@
 /* The SQLSTATE of the newest error that blame_note_error has seen since the last pop, or 0. */
 static int	noted_sqlstate;
 
-/* Does the SQLSTATE begin with one of the prefixes in this NULL-terminated list? */
+/* Was that error raised outside all subtransactions, where no exception block can catch it? */
+static bool noted_at_top;
+
+/*
+ * Does the SQLSTATE begin with one of the prefixes in this NULL-terminated list? This runs inside
+ * the reports of other code, so it must not overwrite the static buffer of unpack_sql_state().
+ */
 static bool
 blame_sqlstate_matches(int code, const char *const *prefixes)
 {
-	const char *state = unpack_sql_state(code);
+	char		state[6] = "";
 
+	for (int i = 0; i < 5; i++)
+		state[i] = (char) PGUNSIXBIT(code >> (6 * i));
 	while (*prefixes != NULL && strncmp(state, *prefixes, strlen(*prefixes)) != 0)
 		prefixes++;
 	return *prefixes != NULL;
@@ -33,14 +41,20 @@ blame_note_error(void *arg)
 	int			code = geterrcode();
 
 	(void) arg;
-	if (!blame_sqlstate_matches(code, no_errors))
-		noted_sqlstate = code;
+	if (blame_sqlstate_matches(code, no_errors))
+		return;
+	noted_sqlstate = code;
+	noted_at_top = !IsSubTransaction();
 }
 
 /*
  * PostgreSQL has no hook for errors that are caught; only the context callbacks see them. Ours must
  * outlive the pop, so it goes to the bottom of their stack, where our callers do not remove it with
  * their own. It is static and may safely stay there until an error resets the stack.
+ *
+ * PG_TRY saves and restores only the top of the stack, so a longjmp can lose our callback but
+ * cannot leave it dangling. It is lost only after the outermost caller has ended, and the next pop
+ * adds it again. It is never linked twice, so the list cannot become a cycle.
  */
 void
 qlog_blame_watch(void)
@@ -49,7 +63,7 @@ qlog_blame_watch(void)
 	ErrorContextCallback *bottom = error_context_stack;
 
 	noted_sqlstate = 0;
-	if (bottom == NULL || !IsSubTransaction())
+	if (bottom == NULL)
 		return;
 	while (bottom != &watcher && bottom->previous != NULL)
 		bottom = bottom->previous;
@@ -63,8 +77,9 @@ qlog_blame_watch(void)
  * Return the SQLSTATE of the error that is being handled, or 0 if there is none.
  *
  * PostgreSQL offers no way to ask whether there is one. Without one, geterrcode() raises an error
- * of its own, which we catch. That error would be fatal in an exiting process. It also resets the
- * interrupt holdoff counts, which the rollback needs, so we restore them.
+ * of its own, which we catch. That error would be fatal in an exiting process, or with
+ * exit_on_error. It also resets the interrupt holdoff counts, which the rollback needs, so we
+ * restore them.
  */
 static int
 blame_current_sqlstate(void)
@@ -72,9 +87,11 @@ blame_current_sqlstate(void)
 	MemoryContext caller = CurrentMemoryContext;
 	uint32		interrupts = InterruptHoldoffCount;
 	uint32		cancels = QueryCancelHoldoffCount;
+	bool		exit_on_error = ExitOnAnyError;
 	volatile int code = 0;
 
 	Assert(!proc_exit_inprogress && CritSectionCount == 0);
+	ExitOnAnyError = false;
 	PG_TRY();
 	{
 		/* The context callbacks may belong to code that has ended or was interrupted. */
@@ -89,6 +106,7 @@ blame_current_sqlstate(void)
 		QueryCancelHoldoffCount = cancels;
 	}
 	PG_END_TRY();
+	ExitOnAnyError = exit_on_error;
 	return code;
 }
 
@@ -110,7 +128,7 @@ qlog_blame(void)
 	if (TransactionBlockStatusCode() == 'E')
 		return QC_RELEASE_ABORT;
 	code = blame_current_sqlstate();
-	if (code == 0 && IsSubTransaction())
+	if (code == 0 && (IsSubTransaction() || noted_at_top))
 		code = noted_sqlstate;
 	return blame_sqlstate_matches(code, conflicts) ? QC_RELEASE_CONFLICT :
 		blame_sqlstate_matches(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;

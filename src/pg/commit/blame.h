@@ -6,9 +6,11 @@
  * ROLLBACK TO come without any error, and are charged to the messages.
  *
  * An exception block of PL/pgSQL forgets the error before it rolls its subtransaction back, even if
- * no handler matches. So the SQLSTATE is noted when the error is raised, and the newest error since
- * the last pop decides. That is the wrong one only if a handler catches a second error or pops, and
- * then raises the first again. The price is one attempt more or less.
+ * no handler matches. A procedure's COMMIT that fails does the same. So the SQLSTATE is noted when
+ * the error is raised, and the newest error since the last pop decides. That is the wrong one if a
+ * handler catches a second error or pops, and then raises the first again. A notice with the
+ * SQLSTATE of an error misleads us too, because a callback cannot ask for the level on all versions
+ * of PostgreSQL. The price is one attempt more or less.
  *
  * The caller is xact_leases.c.
  */
