@@ -64,7 +64,10 @@ qlog_confirm_credit(QlogConfirm *confirm, uint32 decisions, QcError *err)
 		confirm->effect_max = qc_effect_size(QC_EFFECT_CONFIRM, &fixed, 0);
 		if (decisions > 0)
 			confirm->effect_max += qc_effect_size(QC_EFFECT_DECISION, &decision, decisions);
-		confirm->buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(confirm->effect_max));
+		confirm->buffer = MemoryContextAllocExtended(TopMemoryContext, QC_SMALL_BUFFER(confirm->effect_max),
+													 MCXT_ALLOC_NO_OOM);
+		if (confirm->buffer == NULL)
+			return qc_error_no_memory(err);
 	}
 	qc_plan_small(&confirm->small, confirm->buffer, confirm->effect_max);
 	status = qlog_entry_credit(&confirm->small.plan, err);

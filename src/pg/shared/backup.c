@@ -26,6 +26,8 @@
 #include "replication/walsender_private.h"
 #include "storage/fd.h"
 #include "storage/ipc.h"
+#include "storage/latch.h"
+#include "utils/wait_event.h"
 
 #include <unistd.h>
 
@@ -72,8 +74,9 @@ backup_await_changes(void)
 {
 	while (pg_atomic_read_u32(&qlog_shared->changing_files) > 0)
 	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		pg_usleep(1000);
 	}
 }
 

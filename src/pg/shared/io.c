@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "common/file_perm.h"
+#include "miscadmin.h"
 #include "port/pg_iovec.h"
 #include "storage/fd.h"
 
@@ -77,11 +78,16 @@ io_raw_descriptor(QcHandle handle)
 	return FileGetRawDesc((File) handle);
 }
 
-/* Call PathNameOpenFile, but turn its out-of-memory error into -1 with errno ENOMEM. */
+/*
+ * Call PathNameOpenFile, but turn its out-of-memory error into -1 with errno ENOMEM. An error
+ * resets the interrupt holdoff counts, which the caller's LWLocks need, so we restore them.
+ */
 static File
 io_open_noerror(const char *full, int mode)
 {
 	MemoryContext caller = CurrentMemoryContext;
+	uint32		interrupts = InterruptHoldoffCount;
+	uint32		cancels = QueryCancelHoldoffCount;
 	volatile File file = -1;
 
 	PG_TRY();
@@ -92,6 +98,8 @@ io_open_noerror(const char *full, int mode)
 	{
 		MemoryContextSwitchTo(caller);
 		FlushErrorState();
+		InterruptHoldoffCount = interrupts;
+		QueryCancelHoldoffCount = cancels;
 		errno = ENOMEM;
 	}
 	PG_END_TRY();

@@ -20,7 +20,9 @@
 
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "storage/latch.h"
 #include "utils/builtins.h"
+#include "utils/wait_event.h"
 
 #include "pg/base/args.h"
 #include "pg/base/report.h"
@@ -40,7 +42,7 @@
 #include "core/apply/repair.h"
 
 #define ITEMS_MAX	512			/* lost ranges of one entry */
-#define LOW_WATER_US	100000	/* between checks of the low-water mark */
+#define LOW_WATER_MS	100		/* between checks of the low-water mark */
 
 PG_FUNCTION_INFO_V1(qlog_repair);
 
@@ -176,7 +178,8 @@ repair_await_low_water(uint64 seq)
 		(void) qlog_checkpoint_now(true);
 		qlog_snapshot_wish();
 		if (qlog_low_water() < seq)
-			pg_usleep(LOW_WATER_US);
+			(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, LOW_WATER_MS, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
 	}
 }

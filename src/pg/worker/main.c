@@ -22,7 +22,10 @@ static const QlogDutyStep steps[QLOG_WORKER_COUNT] = {
 	[QLOG_WORKER_SCRUB] = qlog_scrub_step
 };
 
-/* The entry point of the processes that the launcher starts once the gate is open. */
+/*
+ * The entry point of the processes that the launcher starts once the gate is open. The postmaster
+ * restarts a worker only if it exits with 1, so 0 is reserved for a duplicate of a running process.
+ */
 void
 qlog_duties_main(Datum arg)
 {
