@@ -268,6 +268,10 @@ def main():
         for name, function in CASES.items():
             print("%-10s %s" % (name, function.__doc__))
         return
+    with open("/proc/cpuinfo") as info:
+        model = next((line.split(":", 1)[1].strip() for line in info if line.startswith("model name")), os.uname().machine)
+    print("%s, %d MB of memory, shared_buffers %s, wal_sync_method %s" % (
+        model, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20, psql("SHOW shared_buffers"), psql("SHOW wal_sync_method")))
     print("%d CPUs, fsync %s, synchronous_commit %s, PostgreSQL %s; %g s a run, %d repetitions" % (
         os.cpu_count(), psql("SHOW fsync"), psql("SHOW synchronous_commit"), psql("SHOW server_version"), SECS, REPS),
         flush=True)

@@ -177,6 +177,87 @@ rule('no return or goto out of PG_TRY',
 	between(\@pg, qr/\bPG_TRY\s*\(/, qr/\bPG_END_TRY\s*\(/, qr/\b(return|goto)\b/));
 
 # ------------------------------------------------------------------------------------------------
+# Living in the server (doc/checklist.md)
+# ------------------------------------------------------------------------------------------------
+
+# Offences of a pattern in files of any kind, comments and strings included.
+sub text_matches
+{
+	my ($pattern, @files) = @_;
+	return map { my $file = $_; map { "$file: '$_'" } text_of($file) =~ /($pattern)/g } @files;
+}
+
+my %body;    # of each function of src/pg; their names are unique
+foreach my $file (@pg)
+{
+	my @lines = split /\n/, code_of($file);
+	$body{ $_->{name} } = join "\n", @lines[ $_->{open} .. $_->{close} - 1 ] foreach functions_of($file);
+}
+
+sub functions_with { my ($pattern) = @_; return grep { $body{$_} =~ $pattern } sort keys %body; }
+
+# The chains of calls that lead from the given functions to a pattern. Calls through tables of pointers are not followed.
+sub chains_to
+{
+	my ($pattern, @chains) = @_;
+	my (%seen, @found);
+
+	while (my $chain = shift @chains)
+	{
+		my ($name) = $chain =~ /(\w+)$/;
+		my $body = $body{$name} // die "there is no function $name\n";
+
+		next if $seen{$name}++;
+		push @found, "$chain: '$1'" if $body =~ /($pattern)/;
+		push @chains, map { "$chain > $_" } grep { $body{$_} } $body =~ /(?<![\w.>])(\w+)/g;
+	}
+	return @found;
+}
+
+{
+	my $allocation = qr/\b(?:(?:re)?palloc\w*|pn?strdup|psprintf|MemoryContext(?:Alloc|Strdup)\w*|hash_create|lappend\w*|\w+StringInfo\w*)\(/;
+	my $catalog = qr/\b(?:StartTransactionCommand|\w*SysCache\w*|table_open|systable_\w+|SPI_\w+|superuser\w*|GetUserNameFromId|get_\w+_(?:name|oid))\(/;
+	my @ends = (qw(xact_commit xact_abort xact_subxact_callback qlog_files_catch_up qlog_backup_follow),
+		qw(capture_on_commit capture_on_abort verify_progress_at_xact_end),
+		map { code_of($_) =~ /qlog_xact_steps\.ended = (\w+)/ } @pg);
+	my @setting_hooks = functions_with(qr/\bGUC_check_err/);
+
+	# At COMMIT the plan has its credit, so qlog_append skips qlog_append_begin.
+	local $body{qlog_append} = $body{qlog_append} =~ s/qlog_append_begin//r;
+	rule('the end of a transaction raises no error', chains_to(qr/\(ERROR\b|$allocation(?![^;]*NO_OOM)/, @ends));
+	rule('the end of a transaction reads no catalog', chains_to($catalog, @ends));
+	rule('hooks of settings neither raise nor read a catalog',
+		chains_to(qr/\(ERROR\b|$catalog/, @setting_hooks, grep { /_assign$/ } keys %body));
+	rule('no palloc in a critical section',
+		chains_to($allocation, qw(qlog_entry_resume qlog_append_sequence), grep({ /^io_/ } sort keys %body),
+			functions_with(qr/END_CRIT_SECTION|Assert\(CritSectionCount > 0/)));
+}
+rule('critical sections begin only where an entry is appended or flushed',
+	grep { !m{^src/pg/commit/(?:append|entry|flush)\.c} } matches(qr/\b(START_CRIT_SECTION)/, \@pg));
+rule('each hook calls the one that it has replaced', map {
+	my ($file, $code) = ($_, code_of($_));
+	map { "$file: $_" } grep { !($code =~ /(previous\w+) = $_;/ && $code =~ /$1\(|\? $1 :/) } $code =~ /^\t(?!previous)(\w+_hook) = /mg
+} @pg);
+rule('each wait on a latch notices the death of the postmaster',
+	grep { $body{$_} !~ /WL_EXIT_ON_PM_DEATH|WL_POSTMASTER_DEATH/ } functions_with(qr/\bWaitLatch\w*\(/));
+rule('a wait that can be cancelled uses a latch, not pg_usleep',
+	grep { $body{$_} =~ /CHECK_FOR_INTERRUPTS/ } functions_with(qr/\bpg_usleep\(/));
+rule('no thread, child process or SIGKILL', matches(qr/\b(pthread_create|thrd_create|v?fork|ZSTD_c_nbWorkers|SIGKILL)\b/, \@src));
+rule('no socket and no libpq connection', matches(qr/\b(socket|listen|PQ\w+|walrcv_connect)\(/, \@src));
+rule('no dynamic shared memory', matches(qr/\b(ds[am]_\w+|GetNamedDSM\w+)\(/, \@pg));
+rule('only the checkpointer opens LMDB for writing',
+	text_matches(qr/\bqs_open\([^;]*, false,\s+&\w+, &?err\)/, grep { !m{^src/pg/worker/(?:checkpoint|load)\.c} } @pg, @bin));
+rule('a setting that is no string boots with the value of its variable',
+	text_matches(qr/DefineCustom(?!String)\w+\((?![^;]*s->value, \*s->value)/, @pg));
+rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse)/, 'Makefile', 'doc/dist/debian/rules'));
+{
+	my @scripts = grep { m{^sql/.*--} } @tracked;
+
+	rule('extension scripts adopt no object and drop nothing by CASCADE',
+		text_matches(qr/\bOR REPLACE\b|\bCREATE [A-Z ]+ IF NOT EXISTS\b|\bDROP\b[^;']*\bCASCADE\b/i, @scripts));
+}
+
+# ------------------------------------------------------------------------------------------------
 # Shape
 # ------------------------------------------------------------------------------------------------
 
@@ -225,11 +306,12 @@ rule('no return or goto out of PG_TRY',
 		grep { !$spec{ base($_) =~ s/\.out$//r } } grep { m{^test/isolation/expected/} } @tracked);
 }
 
-# test/CASES.md and doc/features.md name tests as `file::words of it`; both must be there. There is a row for each case of our
+# These pages name tests as `file::words of it`; both must be there. There is a row for each case of our
 # collection that this version can meet, and for each feature, and each row says something.
 {
 	my %wanted = (
 		'test/CASES.md' => { A => '1-24 38 40-60', C => '2 4-13 16-20 25-35 39 40 46 49 54-60', Q => '1-3 5-8 10 11 13-15 17-25 27 29 30 32-39 42-47 49-53 55-60 63-71' },
+		'doc/checklist.md' => { E => '1-70' },
 		'doc/features.md' => { 'S3-' => '01-50', 'S4-' => '01-34' });
 
 	foreach my $page (sort keys %wanted)
@@ -251,7 +333,7 @@ rule('no return or goto out of PG_TRY',
 			my @cells = $line =~ /^\|/ ? map { s/^\s+|\s+$//gr } split /\|/, $line : ();
 			push @rows, "$page:$number: nothing is said" if @cells && $cells[1] !~ /^-/ && ($cells[2] // '') . ($cells[3] // '') ne ''
 			  && (($cells[2] // '') eq '' || ($cells[3] // '') eq '');
-			$seen{$_} = 1 foreach @cells ? $cells[1] =~ /\b([ACQ]\d+|S[34]-\d+)\b/g : ();
+			$seen{$_} = 1 foreach @cells ? $cells[1] =~ /\b([ACEQ]\d+|S[34]-\d+)\b/g : ();
 		});
 		foreach my $kind (sort keys %{ $wanted{$page} })
 		{

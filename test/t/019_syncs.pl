@@ -209,6 +209,17 @@ $node->sql("begin; select queue_push('a', '11'); select queue_push('b', '11'); c
 @new = news();
 cmp_ok(last_of('S', qr{^(?:qlog)?$}, @new), '>', last_of('W', $a, @new), 'syncfs: behind the write to the first log');
 cmp_ok(last_of('S', qr{^(?:qlog)?$}, @new), '>', last_of('W', $b, @new), 'syncfs: and to the second');
+
+$node->append_conf('postgresql.conf', 'fsync = off');
+$node->sql('alter system reset qlog.sync_method');
+{
+	local $ENV{LD_PRELOAD} = "$tmp/note.so";
+	$node->restart;
+}
+news();
+$node->sql("select queue_push('a', '12')");
+@new = news();
+ok(last_of('W', $a, @new) >= 0 && last_of('S', $a, @new) < 0, 'with fsync = off a log is written and not synced');
 $node->stop;
 
 done_testing();
