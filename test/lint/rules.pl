@@ -352,7 +352,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 # doc/protocol.md: comments cite its rules by name, and it cites tests. No comment names a page that is not there.
 {
 	my (%rule, @unknown, @untested, @dangling);
-	my %place = (unit => 'test/unit/', tap => 'test/t/', long => 'test/long/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
+	my %place = (unit => 'test/unit/', fuzz => 'test/fuzz/', tap => 'test/t/', long => 'test/long/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
 
 	each_line(text_of('doc/protocol.md'), sub {
 		my ($line, $number) = @_;
@@ -360,7 +360,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 		$rule{$1} = 1 if $line =~ /^\| ([A-Z]\d+) /;
 		my ($tests) = $line =~ /^\| [A-Z]\d+ .*\| ([^|]+) \|$/ or return;
-		while ($tests =~ /\b(unit|tap|regress|isolation|lint)\b|`(\w+)`|\b(\d{3}(?:_\w+)?)\b|simulator|model/g)
+		while ($tests =~ /\b(unit|fuzz|tap|regress|isolation|lint)\b|`(\w+)`|\b(\d{3}(?:_\w+)?)\b|simulator|model/g)
 		{
 			my ($word, $name) = ($1, $2 // $3);
 
