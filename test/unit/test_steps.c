@@ -340,6 +340,29 @@ test_adjacent_ranges(void)
 	machine_end(&m);
 }
 
+/* A follower frees all obsolete ranges, but only a few in each hold. */
+static void
+test_follower_trims_in_slices(void)
+{
+	QcPartition *partition;
+
+	begin();
+	machine_push(&m, 1, 101, N);
+	partition = qc_partition_by_id(m.st, 101);
+	for (uint64_t p = 1; p < N; p += 2)
+		qc_retain_range(m.st, partition, p, p + 1, false);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, N / 2);
+	mark = m.st->steps;
+	m.st->clock.running = 0;
+	m.st->trims_later = true;
+	qc_retain_below(m.st, partition, N - 100);
+	do
+		took("a slice", 100 * PER_MESSAGE);
+	while (qc_range_trim_more(m.st));
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 50);
+	machine_end(&m);
+}
+
 /* One entry with many answers is too much for the last hold of a checkpoint, though it is one row. */
 static void
 test_heavy_unsettled_row(void)
@@ -373,6 +396,7 @@ main(void)
 	UNIT_RUN(test_scattered_nack);
 	UNIT_RUN(test_long_undecided);
 	UNIT_RUN(test_adjacent_ranges);
+	UNIT_RUN(test_follower_trims_in_slices);
 	UNIT_RUN(test_heavy_unsettled_row);
 	return unit_end();
 }

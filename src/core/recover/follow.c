@@ -11,6 +11,7 @@
 #include "core/recover/dedup_rebuild.h"
 #include "core/recover/recover_int.h"
 #include "core/state/dedup.h"
+#include "core/state/range.h"
 
 #define SEQ_MAX (UINT64_C(1) << 62) /* no real entry gets this far */
 
@@ -146,6 +147,29 @@ follow_enter_dedups(QcRecovery *rc, const QcRecord *record, QcError *err)
 	return status;
 }
 
+/*
+ * Restore the parcel's entry. The ranges that it makes obsolete are freed in further short holds of
+ * the state lock, before the next entry can need their memory.
+ */
+static QcStatus
+follow_restore_parcel(QcRecovery *rc, QcError *err)
+{
+	QcState    *st = rc->r->st;
+	QcStatus	status;
+
+	qc_recover_lock(rc, true);
+	st->trims_later = true;
+	qc_recover_lock(rc, false);
+	status = qc_restore_parcel(rc, err);
+	while (st->trims_later)
+	{
+		qc_recover_lock(rc, true);
+		st->trims_later = qc_range_trim_more(st);
+		qc_recover_lock(rc, false);
+	}
+	return status;
+}
+
 /* Bring the state up to the seq of an examined record. Void entries use the parcel too. */
 static QcStatus
 follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
@@ -164,7 +188,7 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 		return status;
 	if (rc->parcel.count == 0)
 		return qc_restore_void(rc, wal->seq, err);
-	status = qc_restore_parcel(rc, err);
+	status = follow_restore_parcel(rc, err);
 	for (uint32_t i = 0; i < rc->parcel.count && status == QC_OK; i++)
 		if (rc->parcel.pieces[i].record.count > 0)
 			status = follow_enter_dedups(rc, &rc->parcel.pieces[i].record, err);

@@ -358,8 +358,10 @@ void
 qc_range_trim(QcState *st, QcPartition *partition)
 {
 	QcRef		prev = 0;
-	QcRef		ref;
+	QcRef		ref = 0;
 	uint32_t	budget = TRIM_RANGES;
+	bool		later = st->trims_later && st->nuntrimmed < QC_UNTRIMMED_MAX;
+	bool		freed = false;
 
 	while (budget-- > 0 &&
 		   (ref = prev == 0 ? partition->aborted.head : QC_AT(st, QcAbortedRange, prev)->next) != 0)
@@ -370,13 +372,30 @@ qc_range_trim(QcState *st, QcPartition *partition)
 		if (range_is_obsolete(st, partition, range))
 		{
 			range_free_next(st, partition, prev);
+			freed = true;
 
-			/* A replay frees all of them, because no worker tidies up behind it. */
-			budget += !st->clock.running;
+			/* A replay frees all of them, unless a follower will come back for the rest. */
+			budget += !st->clock.running && !later;
 		}
 		else if (!range_merge_following(st, partition, ref))
 			prev = ref;
 	}
+	if (later && freed && ref != 0)
+		st->untrimmed[st->nuntrimmed++] = partition->id;
+}
+
+bool
+qc_range_trim_more(QcState *st)
+{
+	QcPartition *partition;
+
+	qc_assert_exclusive(st);
+	if (st->nuntrimmed == 0)
+		return false;
+	partition = qc_partition_by_id(st, st->untrimmed[--st->nuntrimmed]);
+	if (partition != NULL)
+		qc_range_trim(st, partition);
+	return st->nuntrimmed > 0;
 }
 
 bool

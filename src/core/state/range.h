@@ -60,6 +60,12 @@ extern void qc_range_append(QcState *st, QcPartition *partition, QcRef ref);
 extern void qc_range_trim(QcState *st, QcPartition *partition);
 
 /*
+ * While st->trims_later is set, qc_range_trim notes the partitions in which it stopped early. Trim
+ * one more slice of them, and return true if any remain. Needs the exclusive lock.
+ */
+extern bool qc_range_trim_more(QcState *st);
+
+/*
  * Free ranges from the first one on while they are obsolete. This needs no entry, since it changes
  * no message. Returns false if *budget ran out first.
  */

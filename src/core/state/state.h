@@ -559,6 +559,8 @@ typedef struct QcTable
 	uint32_t	count;
 } QcTable;
 
+#define QC_UNTRIMMED_MAX 256	/* partitions that a follower can note for later (range.h) */
+
 /* Current epoch and the boundary at which each older one ended. */
 #define QC_EPOCHS_MAX 64
 
@@ -640,6 +642,11 @@ typedef struct QcState
 	uint32_t	nepochs;
 	uint32_t	max_leased;		/* qlog.max_leases_per_cursor */
 	QcEpochRow	epochs[QC_EPOCHS_MAX];	/* oldest first; the last is current */
+
+	/* The ids of partitions whose ranges a follower has yet to trim (range.h); never stored. */
+	bool		trims_later;
+	uint32_t	nuntrimmed;
+	uint64_t	untrimmed[QC_UNTRIMMED_MAX];
 
 	QcTable		queue_names;
 	QcTable		queue_ids;
