@@ -61,6 +61,7 @@ is($rc, 0, 'following a queue under load') or diag $errors;
 is(scalar(() = $text =~ /^record /mg), 500, 'as many records as asked for');
 $load->signal('INT');
 eval { $load->finish };
+$node->poll_sql(q{select count(*) = 0 from pg_stat_activity where application_name = 'pgbench'});
 is($node->sql("select coalesce(string_agg(v::text, ' '), 'nothing') from qlog_verify(deep => true) v"), 'nothing', 'nor in the end');
 
 # Files and entries were taken away, but none that a start from the older snapshot needs.

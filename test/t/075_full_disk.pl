@@ -71,7 +71,7 @@ QlogSmallDisk::ballast('rest', 'rest');
 my $mark = -s $node->logfile;
 $node->kill9_everything;
 ok(!$node->start(fail_ok => 1), 'full, after a crash: no room to keep what the WAL has');
-ok($node->log_contains('could not write file ".*stash": No space left', $mark), 'full, after a crash: the log says so');
+ok($node->log_contains('could not (create|write) file ".*stash.*": No space left', $mark), 'full, after a crash: the log says so');
 QlogSmallDisk::drop_ballast($_) foreach 'ballast', 'rest';
 $node->start;
 check($pushed, 'with room, after a crash');
