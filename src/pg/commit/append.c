@@ -54,6 +54,7 @@ qlog_append_try_begin(QcPlan *plan, QcError *err)
 	QcStatus	status;
 
 	qc_plan_touch(qlog_ring, plan);
+	qlog_carry_avoid_stall();
 	status = append_credit(plan, err);
 	if (status == QC_OK)
 		START_CRIT_SECTION();
@@ -94,6 +95,7 @@ void
 qlog_append_resume(const QcPlan *plan)
 {
 	qlog_guard_provide();
+	qlog_carry_avoid_stall();
 	qlog_entry_resume(plan);
 }
 

@@ -33,6 +33,7 @@ typedef struct Tickets
 	pg_atomic_uint64 serving;
 	pg_atomic_uint64 lsn;		/* the end of the last record */
 	pg_atomic_uint64 seq;		/* of the last replicated one */
+	LWLock		stall;			/* held in shared mode by the sleepers */
 	pg_atomic_uint32 sleepers[FLEXIBLE_ARRAY_MEMBER];	/* by ticket: process number + 1, or 0 */
 } Tickets;
 
@@ -52,6 +53,9 @@ void
 qlog_carry_init(void *block, bool fresh)
 {
 	tickets = block;
+	if (fresh)
+		LWLockInitialize(&tickets->stall, LWLockNewTrancheId());
+	LWLockRegisterTranche(tickets->stall.tranche, "QlogWalStall");
 	if (!fresh)
 		return;
 	tickets->next = 0;
@@ -108,6 +112,19 @@ qlog_carry_now(const QcPlan *plan)
 	(void) qlog_wal_entry(QC_WAL_ENTRY, w.buf, (uint32) w.len);
 }
 
+/*
+ * Sleepers can only be served one by one, each after a trip through the scheduler. If newcomers
+ * joined them, that queue would never end on a busy machine.
+ */
+void
+qlog_carry_avoid_stall(void)
+{
+	Assert(!qlog_holds_state());
+	if (*(volatile uint64 *) &tickets->next > pg_atomic_read_u64(&tickets->serving) + 1 &&
+		LWLockAcquireOrWait(&tickets->stall, LW_EXCLUSIVE))
+		LWLockRelease(&tickets->stall);
+}
+
 void
 qlog_carry_take_ticket(void)
 {
@@ -115,8 +132,8 @@ qlog_carry_take_ticket(void)
 	ticket = tickets->next++;
 }
 
-/* Wait until our ticket is served. The predecessor only copies bytes, so spin first. Not interruptible. */
-static void
+/* Wait until our ticket is served. The predecessor only copies bytes, so spin first. Not interruptible. Returns true if it has slept, and then holds the stall lock. */
+static bool
 carry_wait_turn(void)
 {
 	pg_atomic_uint32 *slot = &tickets->sleepers[ticket % QLOG_MAX_PROCS];
@@ -124,7 +141,8 @@ carry_wait_turn(void)
 	for (int i = 0; i < TURN_SPINS && pg_atomic_read_u64(&tickets->serving) + 1 == ticket; i++)
 		pg_spin_delay();
 	if (pg_atomic_read_u64(&tickets->serving) == ticket)
-		return;
+		return false;
+	LWLockAcquire(&tickets->stall, LW_SHARED);
 	(void) pg_atomic_exchange_u32(slot, (uint32) QLOG_PROC_NUMBER() + 1);
 	qlog_orphan_waiting = 1;
 	while (pg_atomic_read_u64(&tickets->serving) != ticket)
@@ -138,6 +156,7 @@ carry_wait_turn(void)
 
 	/* We may have consumed a wake-up that was meant for another wait. */
 	SetLatch(MyLatch);
+	return true;
 }
 
 void
@@ -145,11 +164,12 @@ qlog_carry_in_turn(QcPlan *plan)
 {
 	QcWriter	w;
 	uint32		sleeper;
+	bool		slept;
 
 	Assert(CritSectionCount > 0 && !qlog_holds_state());
 	qc_plan_seal(qlog_ring, plan);
 	w = carry_encode(plan);
-	carry_wait_turn();
+	slept = carry_wait_turn();
 	unawaited = qlog_wal_entry(QC_WAL_ENTRY, w.buf, (uint32) w.len);
 	pg_atomic_write_u64(&tickets->lsn, unawaited);
 	if (plan->replicated)
@@ -158,6 +178,8 @@ qlog_carry_in_turn(QcPlan *plan)
 	sleeper = pg_atomic_read_u32(&tickets->sleepers[(ticket + 1) % QLOG_MAX_PROCS]);
 	if (sleeper != 0)
 		SetLatch(&ProcGlobal->allProcs[sleeper - 1].procLatch);
+	if (slept)
+		LWLockRelease(&tickets->stall);
 }
 
 uint64
@@ -181,7 +203,8 @@ qlog_carry_await(void)
 
 	/*
 	 * PostgreSQL turns statement_timeout off before a commit, but some of our waits lie within a
-	 * statement. The wait swallows the timeout, and the statement must not succeed because of that.
+	 * statement. The wait swallows the timeout, and the statement must not succeed because of
+	 * that.
 	 */
 	if (IsTransactionState() && StatementTimeout > 0 && get_timeout_indicator(STATEMENT_TIMEOUT, false))
 	{

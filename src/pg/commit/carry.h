@@ -25,6 +25,9 @@
 extern QcStatus qlog_carry_prepare(QcPlan *plan, QcError *err);
 extern void qlog_carry_forget(QcPlan *plan);
 
+/* Before taking the state lock, wait while other processes sleep for their turn. Not interruptible. */
+extern void qlog_carry_avoid_stall(void);
+
 /* Take the next ticket, under the exclusive state lock. qlog_carry_in_turn must follow. */
 extern void qlog_carry_take_ticket(void);
 
