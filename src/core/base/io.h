@@ -62,6 +62,12 @@ typedef struct QcIo
 	int			(*rename) (void *context, const char *from, const char *to);
 	int			(*unlink) (void *context, const char *path);
 	int			(*remove_directory) (void *context, const char *path);
+
+	/*
+	 * Extend a file over [from, to) with space that reads as zeros, without writing it. May be
+	 * NULL.
+	 */
+	int			(*allocate) (void *context, QcHandle handle, uint64_t from, uint64_t to);
 } QcIo;
 
 #endif							/* QC_BASE_IO_H */

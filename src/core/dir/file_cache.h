@@ -34,6 +34,7 @@ typedef struct QcFiles
 	uint64_t	directory_id;	/* if 0, salts are taken from the file headers */
 	uint64_t	clock;
 	QcOpenFile	open[QC_FILES_MAX];
+	bool		seldom_synced;	/* no commit waits for the log that is extended next */
 } QcFiles;
 
 extern void qc_files_init(QcFiles *files, const QcIo *io, QcLayout layout);

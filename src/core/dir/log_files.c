@@ -20,6 +20,10 @@ log_file_zero_fill(QcFiles *files, QcHandle handle, uint64_t from, uint64_t to)
 	static const uint8_t zeros[65536];
 
 	qc_assert(handle >= 0);
+
+	/* Written zeros make each later sync cheaper, but they double the bytes that reach the disk. */
+	if (files->seldom_synced && files->io->allocate != NULL && files->io->allocate(files->io->context, handle, from, to) == 0)
+		return 0;
 	while (from < to)
 	{
 		QcIoSlice	slices[16];

@@ -249,6 +249,15 @@ mount_truncate(void *context, QcHandle handle, uint64_t size)
 	return base->truncate(base->context, handle, size);
 }
 
+static int
+mount_allocate(void *context, QcHandle handle, uint64_t from, uint64_t to)
+{
+	const QcIo *base = ((const QcMounts *) context)->base;
+
+	qc_assert(handle >= 0);
+	return base->allocate == NULL ? ENOSYS : base->allocate(base->context, handle, from, to);
+}
+
 void
 qc_mounts_init(QcMounts *self, const QcIo *base)
 {
@@ -265,6 +274,7 @@ qc_mounts_init(QcMounts *self, const QcIo *base)
 		.sync = mount_sync,
 		.size = mount_size,
 		.truncate = mount_truncate,
+		.allocate = mount_allocate,
 		.make_directory = mount_make_directory,
 		.sync_directory = mount_sync_directory,
 		.list = mount_list,

@@ -17,7 +17,18 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/open_files.h"
 
+#include "core/state/travel.h"
+
 #define EXTEND_WAIT_MS 100		/* retry the lock after this time, even if not woken */
+
+/* Is this a standby's log, or that of one queue whose commits go through the WAL? Needs the state lock. */
+static bool
+room_is_seldom_synced(uint64 log)
+{
+	const QcQueue *queue = qc_log_stays(qlog_state->shards, log) ? NULL : qc_queue_by_id(qlog_state, log);
+
+	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING || (queue != NULL && qc_queue_travels(qlog_state, queue));
+}
 
 /* Does the log still need this extension? The caller holds the state lock. */
 static bool
@@ -80,6 +91,7 @@ qlog_extend(const QcExtend *extend, bool entitled, QcError *err)
 	room_take_extend_lock();
 	qlog_lock_state();
 	wanted = room_is_still_needed(extend);
+	qlog_files()->seldom_synced = room_is_seldom_synced(extend->log);
 	qlog_unlock_state();
 	QLOG_STOP("extend-before-io");
 	if (wanted)
@@ -90,6 +102,7 @@ qlog_extend(const QcExtend *extend, bool entitled, QcError *err)
 		qc_log_extended(qlog_state, &done, qlog_segment_bytes());
 		qlog_unlock_state();
 	}
+	qlog_files()->seldom_synced = false;
 	LWLockRelease(&qlog_shared->extend_lock);
 	ConditionVariableBroadcast(&qlog_shared->extend_cv);
 	return status;

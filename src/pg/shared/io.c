@@ -399,6 +399,20 @@ io_truncate(void *context, QcHandle handle, uint64_t size)
 	return ftruncate(fd, (off_t) size) == 0 ? 0 : errno;
 }
 
+/* After any failure the caller writes zeros instead, which deals with full disks and injected faults. */
+static int
+io_allocate(void *context, QcHandle handle, uint64_t from, uint64_t to)
+{
+	(void) context;
+	if (qlog_fault(QLOG_FAULT_EXTEND) != 0 || qlog_fault(QLOG_FAULT_WRITE) != 0)
+		return ENOSYS;
+#ifdef HAVE_POSIX_FALLOCATE
+	return posix_fallocate(io_raw_descriptor(handle), (off_t) from, (off_t) (to - from));
+#else
+	return ENOSYS;
+#endif
+}
+
 /* Create a directory. Its parent is not synced. */
 static int
 io_make_directory(void *context, const char *path)
@@ -556,6 +570,7 @@ io_table_for_root(const char *root)
 			.sync = io_sync,
 			.size = io_size,
 			.truncate = io_truncate,
+			.allocate = io_allocate,
 			.make_directory = io_make_directory,
 			.sync_directory = io_sync_directory,
 			.list = io_list,

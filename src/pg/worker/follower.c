@@ -94,8 +94,11 @@ follower_trim_stash(QlogWorker *worker, QcRecover *start)
 	{
 		obsolete.segment = place.segment;
 		obsolete.seq = qlog_state->seq;
-		pg_atomic_fetch_add_u32(&qlog_shared->checkpoints_asked, 1);
 	}
+
+	/* A follower that is behind leaves it to the regular checkpoints, which sync less often. */
+	if (limit == 0 && obsolete.seq > qlog_state->checkpoint_seq)
+		pg_atomic_fetch_add_u32(&qlog_shared->checkpoints_asked, 1);
 }
 
 /*
@@ -129,9 +132,11 @@ follower_fold(QcRecover *start, QcError *err)
 	start->now = qlog_now();
 	start->monotonic = qlog_monotonic();
 	start->allow_gap = qlog_allow_gap;
+	start->files->seldom_synced = true;
 	do
 		status = qc_follow_step(start, limit, SLICE_BYTES, &place, err);
 	while (status == QC_OK && qlog_monotonic() - start->monotonic < STEP_US && qlog_state->ndirty < STEP_ROWS);
+	start->files->seldom_synced = false;
 	QLOG_STOP("follow-after-fold");
 	if (status != QC_OK && status != QC_END && status != QC_NOSPACE)
 		return status;
