@@ -217,7 +217,7 @@ judge(void)
 {
 	QcStatus	status = run_recovery(&run, &hand, &server, NULL);
 	Judgement	judgement = {status, run.r.required, run.r.end, run.r.damaged_queues,
-	status == QC_OK ? state_digest(run.st) : run.err.position};
+		status == QC_OK ? state_digest(run.st) : run.err.position};
 	unsigned	whole = 0;
 
 	while (whole < nplaced && !placed[whole].damaged)

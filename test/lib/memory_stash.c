@@ -52,7 +52,7 @@ memory_stash(const uint8_t *bytes, size_t len)
 {
 	static QcIoSlice all;
 	static const QcIo io = {.context = &all, .open = open_segment, .close = close_segment, .read = read_segment,
-	.size = measure_segment, .list = list_segment};
+		.size = measure_segment, .list = list_segment};
 
 	all = (QcIoSlice) {bytes, len};
 	return &io;

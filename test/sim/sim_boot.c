@@ -303,12 +303,12 @@ run_recovery(SimServer *server)
 	if (status == QC_OK)
 		status = qc_snapshot_oldest(&p->io, low_water, &snapshot, &p->err);
 	if (status == QC_OK)
-		{
+	{
 		server->recover = (QcRecover)
 		{
 			.st = server->st, .ring = server->ring, .files = &p->files,
 			.segment_size = w->config.segment, .stash = &p->io,
- .timeline = SIM_TIMELINE, .redo_end = server->redo_end,
+			.timeline = SIM_TIMELINE, .redo_end = server->redo_end,
 			.copied = server->identity.copied, .low_water = low_water, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
 			.hooks =
 			{

@@ -241,7 +241,7 @@ QcRecoverHooks
 wal_hooks(Node *node)
 {
 	QcRecoverHooks hooks = {node, wal_in_history, wal_xid_committed, wal_new_epoch, wal_random, .send = wal_send,
-	.barrier = wal_send_barrier};
+		.barrier = wal_send_barrier};
 
 	return hooks;
 }

@@ -350,7 +350,7 @@ work_create(Node *node, int64_t replication, bool surely)
 	QcState    *st = node->m.st;
 	uint64_t	id = st->next_queue_id;
 	QcQueueCreate create = {.queue = id, .database = 5, .owner = 10, .log = qc_log_of_queue(st->shards, id),
-	.default_partition = CLUSTER_PARTITION(id), .name = work_name(id)};
+		.default_partition = CLUSTER_PARTITION(id), .name = work_name(id)};
 	ClusterTxn *txn;
 
 	if (id >= CLUSTER_QUEUES)

@@ -79,11 +79,11 @@ test_misfits(void)
 {
 	QcApply		apply = {.recovering = true};
 	QcEffect	effects[] = {
-		{.kind = QC_EFFECT_INHERIT_HOLE, .u.inherit_hole = {PLAIN, FAR + 13, FAR + 14}},
-		{.kind = QC_EFFECT_INHERIT_HOLE, .u.inherit_hole = {PLAIN, FAR, FAR + 11}},
-		{.kind = QC_EFFECT_INHERIT_HOLE, .u.inherit_hole = {PLAIN, FAR + 12, 2 * FAR}},
-		{.kind = QC_EFFECT_INHERIT_CURSOR, .u.inherit_cursor = {PLAIN, QC_DEFAULT_GROUP, FAR + 13}},
-		{.kind = QC_EFFECT_INHERIT_CURSOR, .u.inherit_cursor = {PLAIN, 7, FAR}}};
+		{.kind = QC_EFFECT_INHERIT_HOLE,.u.inherit_hole = {PLAIN, FAR + 13, FAR + 14}},
+		{.kind = QC_EFFECT_INHERIT_HOLE,.u.inherit_hole = {PLAIN, FAR, FAR + 11}},
+		{.kind = QC_EFFECT_INHERIT_HOLE,.u.inherit_hole = {PLAIN, FAR + 12, 2 * FAR}},
+		{.kind = QC_EFFECT_INHERIT_CURSOR,.u.inherit_cursor = {PLAIN, QC_DEFAULT_GROUP, FAR + 13}},
+	{.kind = QC_EFFECT_INHERIT_CURSOR,.u.inherit_cursor = {PLAIN, 7, FAR}}};
 
 	begin();
 	for (size_t i = 0; i < sizeof(effects) / sizeof(effects[0]); i++)

@@ -674,7 +674,13 @@ expect_rows(const Rows *rows)
 static void
 begin(uint64_t seed, bool late)
 {
-	play = (Play) {.random = seed, .late = late, .nqueues = late ? 1 : 2, .queues = {1, 2}};
+	play = (Play)
+	{
+		.random = seed, .late = late, .nqueues = late ? 1 : 2,.queues =
+		{
+		1, 2
+		}
+	};
 	fixture_begin();
 	CHECK(run_ok(&run, &hand, &server, NULL));
 }
@@ -765,7 +771,7 @@ test_gap_in_rows(void)
 	for (uint64_t first = 0; first <= 5; first += 5)
 	{
 		QcApply		apply = {.seq = run.st->seq + 1, .xid = 700 + first, .recovering = true};
-		QcEffect	push = {.kind = QC_EFFECT_APPEND, .u.append = {101, 1, first, 1, 1}};
+		QcEffect	push = {.kind = QC_EFFECT_APPEND,.u.append = {101, 1, first, 1, 1}};
 
 		CHECK(qc_apply_begin(run.st, &apply) && qc_apply_effect(run.st, &apply, &push, &err) == QC_OK);
 	}

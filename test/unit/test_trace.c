@@ -56,7 +56,7 @@ static void
 test_event_bytes(void)
 {
 	static const uint8_t expected[108] = {8, 1,[9] = 2,[17] = 3,[25] = 4,[33] = 5,[41] = 6,[45] = 7,[49] = 8,
-	[53] = 9,[57] = 10,[73] = 11,[89] = 12,[97] = 1,[99] = 'g'};
+		[53] = 9,[57] = 10,[73] = 11,[89] = 12,[97] = 1,[99] = 'g'};
 	QcTraceEvent event;
 	QcReader	r;
 	QcWriter	w;

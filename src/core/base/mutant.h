@@ -32,20 +32,20 @@ typedef enum QcMutant
 	QC_MUTANT_MARK_OF_ANY_LINE, /* a checkpoint is not compared with the epochs of the stash */
 	QC_MUTANT_EPOCH_NOT_CARRIED,	/* the entry that begins an epoch is not taken from the stash */
 	QC_MUTANT_VOID_RANGE_LONG,	/* a range of void entries takes one seq too many */
-	QC_MUTANT_NO_RESEND,	/* entries that the WAL has lost are not sent again */
+	QC_MUTANT_NO_RESEND,		/* entries that the WAL has lost are not sent again */
 	QC_MUTANT_RESEND_REAL_XID,	/* a lost joint entry is sent again with its own xid */
 	QC_MUTANT_NO_VOUCHED_CUT,	/* a standby keeps entries that the WAL does not vouch for */
-	QC_MUTANT_NO_GAP_CHECK,	/* a follower overlooks a missing entry */
-	QC_MUTANT_MARK_UNANNOUNCED,	/* a checkpoint does not announce its mark */
-	QC_MUTANT_TRIM_EARLY,	/* the stash is trimmed before a checkpoint has passed it */
-	QC_MUTANT_NO_STRIP,	/* a follower keeps the work on local queues */
-	QC_MUTANT_NO_TAKEOVER,	/* a promotion does not log the emptying of local queues */
+	QC_MUTANT_NO_GAP_CHECK,		/* a follower overlooks a missing entry */
+	QC_MUTANT_MARK_UNANNOUNCED, /* a checkpoint does not announce its mark */
+	QC_MUTANT_TRIM_EARLY,		/* the stash is trimmed before a checkpoint has passed it */
+	QC_MUTANT_NO_STRIP,			/* a follower keeps the work on local queues */
+	QC_MUTANT_NO_TAKEOVER,		/* a promotion does not log the emptying of local queues */
 	QC_MUTANT_START_UNCONFIRMED,	/* a start does not confirm its entries */
-	QC_MUTANT_FOLD_AHEAD,	/* folding does not raise the minimum recovery point */
+	QC_MUTANT_FOLD_AHEAD,		/* folding does not raise the minimum recovery point */
 	QC_MUTANT_STASH_SYNC_AT_BARRIER,	/* the stash is synced only at barriers */
-	QC_MUTANT_STASH_GONE_IN_BACKUP,	/* a start removes the stash during a base backup */
+	QC_MUTANT_STASH_GONE_IN_BACKUP, /* a start removes the stash during a base backup */
 	QC_MUTANT_CUT_SEQS_REUSED,	/* a promotion reuses the seq of a confirm that was cut */
-	QC_MUTANT_OLD_EPOCH_LOWERS,	/* an old epoch in the stash lowers the vouched seq */
+	QC_MUTANT_OLD_EPOCH_LOWERS, /* an old epoch in the stash lowers the vouched seq */
 } QcMutant;
 
 #ifdef QC_MUTANTS

@@ -95,7 +95,7 @@ qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w)
 	QcWalEntry	entry = {.flags = plan->travels ? QC_ENTRY_CARRIED : plan->flags, .directory = st->directory_id, .epoch = plan->epoch,
 		.seq = plan->seq, .xid = plan->xid, .nparts = plan->nrecords + !plan->solo,
 		.replicated = plan->replicated, .previous = plan->previous,
-	.solo = plan->solo && plan->logs[0] <= UINT32_MAX, .log = (uint32_t) plan->logs[0]};
+		.solo = plan->solo && plan->logs[0] <= UINT32_MAX, .log = (uint32_t) plan->logs[0]};
 
 	assert(plan->sealed);
 	qc_assert(plan->seq != 0);
@@ -122,5 +122,5 @@ qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w)
 	}
 	if (!plan->solo)
 		fill_wal_part(w, plan->logs[0], plan->payload - QC_RECORD_HEADER_SIZE,
-				  QC_RECORD_HEADER_SIZE + plan->payload_len);
+					  QC_RECORD_HEADER_SIZE + plan->payload_len);
 }

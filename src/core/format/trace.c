@@ -112,7 +112,7 @@ void
 qc_trace_put(QcWriter *w, const QcTraceEvent *event)
 {
 	const QcStr *strings[] = {&event->group_name, &event->partition_name, &event->application,
-	&event->client, &event->detail};
+		&event->client, &event->detail};
 
 	qc_assert(event->kind < QC_TRACE_KINDS);
 	qc_assert(!qc_trace_is_answer(event->kind) || event->lease != 0);
@@ -137,7 +137,7 @@ bool
 qc_trace_get(QcReader *r, QcTraceEvent *event)
 {
 	QcStr	   *strings[] = {&event->group_name, &event->partition_name, &event->application,
-	&event->client, &event->detail};
+		&event->client, &event->detail};
 	const uint8_t *ids;
 
 	event->kind = (QcTraceKind) qc_get_u8(r);

@@ -178,7 +178,10 @@ end_choose_role(QcRecovery *rc, QcError *err)
 	if (rc->vouched < r->mark)
 		rc->vouched = r->mark;
 
-	/* An epoch in the stash overrules an earlier start, but not if the logs have that epoch already. */
+	/*
+	 * An epoch in the stash overrules an earlier start, but not if the logs have that epoch
+	 * already.
+	 */
 	if (last != NULL && rc->vouched < r->known.vouched && qc_epochs_live(&rc->epochs, last->epoch, last->first_seq) &&
 		!QC_MUTATED(QC_MUTANT_OLD_EPOCH_LOWERS))
 		rc->vouched = r->known.vouched;
@@ -205,7 +208,7 @@ end_note_entry(EndSearch *search, const QcWhole *whole, QcError *err)
 		return QC_OK;
 	status = qc_epochs_learn(rc, &whole->entry, err);
 	while (status == QC_OK && (status = qc_effect_get(&r, &effect, err)) == QC_OK)
-		{
+	{
 		end_note_vouched(rc, &effect);
 		if (effect.kind == QC_EFFECT_DECISION)
 			status = qc_decisions_note(rc, rc->bundle.seq, &effect, err);

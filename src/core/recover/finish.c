@@ -67,7 +67,7 @@ finish_carry(QcRecovery *rc, const QcPlan *plan, QcError *err)
 		return qc_error_no_memory(err);
 	qc_writer_init(&w, body, (size_t) size);
 	qc_plan_wal_put(r->st, plan, &w);
-	assert(!w.full );
+	assert(!w.full);
 	if (plan->flags & QC_ENTRY_CARRIED)
 		status = r->hooks.new_epoch(r->hooks.context, plan->epoch, plan->seq, body, w.len, err);
 	else

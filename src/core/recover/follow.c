@@ -260,8 +260,9 @@ qc_follow_promote(QcRecover *r, QcError *err)
 		status = qc_restore_void(rc, rc->vouched, err);
 
 	/*
-	 * A barrier from before our redo may have announced the seq of the last confirm, which a start has
-	 * cut. No further seq may be skipped: another server could hold a lost entry there, and keep it.
+	 * A barrier from before our redo may have announced the seq of the last confirm, which a start
+	 * has cut. No further seq may be skipped: another server could hold a lost entry there, and
+	 * keep it.
 	 */
 	if (status == QC_OK && !QC_MUTATED(QC_MUTANT_CUT_SEQS_REUSED))
 		status = qc_restore_void(rc, rc->used, err);

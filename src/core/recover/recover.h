@@ -80,7 +80,10 @@ typedef struct QcRecoverHooks
 	/* Report positions [first, end) that salvage gives up, or would give up. May be NULL. */
 	void		(*given_up) (void *context, uint64_t partition, uint64_t first, uint64_t end);
 
-	/* Insert the WAL record (QC_WAL_ENTRY) of a replicated entry. The caller flushes it in the end. */
+	/*
+	 * Insert the WAL record (QC_WAL_ENTRY) of a replicated entry. The caller flushes it in the
+	 * end.
+	 */
 	QcStatus	(*send) (void *context, const uint8_t *body, size_t len, QcError *err);
 
 	/* Insert and flush a barrier, and return its end in *lsn. May be NULL in tests. */

@@ -88,7 +88,7 @@ resend_bundle(QcRecovery *rc, const QcWhole *whole, QcError *err)
 	QcRecover  *r = rc->r;
 	QcWalEntry	wal = {.flags = QC_ENTRY_CARRIED, .directory = r->st->directory_id, .epoch = qc_epoch(r->st),
 		.seq = bundle->seq, .xid = whole->entry.xid == 0 ? 0 : XID_LOST, .nparts = !whole->solo,
-	.replicated = true, .previous = r->st->replicated_seq};
+		.replicated = true, .previous = r->st->replicated_seq};
 	size_t		size = QC_WALREC_CARRIED_HEAD + QC_WALREC_PREVIOUS_SIZE + QC_WALREC_PART_HEAD + QC_RECORD_HEADER_SIZE + (size_t) whole->part->payload_len;
 	QcWriter	w;
 	QcStatus	status = QC_OK;

@@ -177,7 +177,16 @@ qc_parcel_strip(QcRecovery *rc, QcError *err)
 		return qc_error_no_memory(err);
 	free(parcel->stripped);
 	parcel->stripped = (uint8_t *) block;
-	strip = (Strip) {rc->r->st, {0, all, block}, {0, all, block + all}};
+	strip = (Strip)
+	{
+		rc->r->st,
+		{
+		0, all, block
+		},
+		{
+		0, all, block + all
+		}
+	};
 	qc_writer_init(&effects, parcel->stripped + before, size);
 	qc_recover_lock(rc, true);
 	kept = strip_effects(&strip, &parcel->entry, &effects);

@@ -121,7 +121,7 @@ static XLogRecPtr
 guard_insert_barrier(uint64 seq)
 {
 	QcWalMark	mark = {.directory = qlog_state->directory_id, .epoch = qc_epoch(qlog_state), .seq = seq,
-	.replicated = qlog_state->replicating, .previous = qlog_carry_last_seq()};
+		.replicated = qlog_state->replicating, .previous = qlog_carry_last_seq()};
 
 	return qlog_wal_barrier(&mark);
 }
@@ -186,7 +186,10 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 	END_CRIT_SECTION();
 	qlog_flush(plan->seq);
 
-	/* On a quiet server, tell the standbys of the confirm's own seq, so that they stand where we do. */
+	/*
+	 * On a quiet server, tell the standbys of the confirm's own seq, so that they stand where we
+	 * do.
+	 */
 	if (qlog_state->replicating && plan->seq == seq + 1)
 		XLogSetAsyncXactLSN(guard_insert_barrier(plan->seq));
 	qlog_lock_state();

@@ -38,7 +38,10 @@ rmgr_redo(XLogReaderState *record)
 	stash.timeline = timeline;
 	qlog_stash_append(&stash);
 
-	/* Once records are synced, damage to them is no longer taken for a torn tail. A restore must not pay for every barrier. */
+	/*
+	 * Once records are synced, damage to them is no longer taken for a torn tail. A restore must
+	 * not pay for every barrier.
+	 */
 	if (stash.kind == QC_WAL_BARRIER && InArchiveRecovery && qlog_monotonic() - synced_at > SYNC_US)
 	{
 		qlog_stash_sync();

@@ -118,7 +118,8 @@ typedef struct QlogStaged
 	QcOp		op;
 	uint64		queue;
 	QcEffectKind effect;		/* of an effect without items, and of queue_alter */
-	uint32		removes;		/* weight of the messages that it answers or takes out of a side queue */
+	uint32		removes;		/* weight of the messages that it answers or takes out of a side
+								 * queue */
 	bool		superseded;		/* by a later queue_alter */
 	bool		alone;			/* a single message with a dedup id; never extended */
 	bool		dropped;		/* a message with this dedup id has come first */

@@ -23,7 +23,7 @@
 #include "core/dir/following.h"
 #include "core/dir/stash_segments.h"
 
-#define WARN_BYTES (UINT64CONST(256) << 20)	/* a stash of this size is worth a warning */
+#define WARN_BYTES (UINT64CONST(256) << 20) /* a stash of this size is worth a warning */
 #define LOW_SEGMENTS 8			/* and so is room for fewer segments than these */
 
 static QcStashWriter writer;

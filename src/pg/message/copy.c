@@ -331,7 +331,7 @@ copy_note_flights(const QcPartition *old, const QcGroup *group, QcInheritCursor 
 		items[n++] = (QcInheritCursorItem)
 	{
 		.position = flight->position, .due = flight->state == QC_FLIGHT_WAITING ? flight->due : 0,
-			.attempt = flight->attempt, .cause = flight->cause, .spared = flight->spared, .alone = flight->alone
+		.attempt = flight->attempt, .cause = flight->cause, .spared = flight->spared, .alone = flight->alone
 	};
 	effect->fetch = n == QLOG_COPY_SLICE ? items[n - 1].position + 1 : Min(effect->fetch, old->next);
 	qlog_unlock_state();
@@ -418,8 +418,11 @@ copy_item(Copy *copy, const QcSideItem *item, uint64 new_side, QcRef *hint)
 	if (side->side == QC_SIDE_DEAD)
 	{
 		op.kind = QC_OP_DEAD;
-		op.dead = (QcDead) {.group = QC_NO_GROUP, .partition = target, .position = item->origin,
-			.attempt = item->attempt, .cause = item->reason};
+		op.dead = (QcDead)
+		{
+			.group = QC_NO_GROUP, .partition = target, .position = item->origin,
+			.attempt = item->attempt, .cause = item->reason
+		};
 	}
 	else
 	{
@@ -476,8 +479,11 @@ copy_counters(Copy *copy)
 	QcWriter	w;
 
 	qlog_lock_state_shared();
-	effect = (QcInheritQueue) {copy->to->id, old->first_position, old->created_at, old->pushed, old->popped,
-		old->acked, old->nacked, old->expired, old->deduplicated, old->dropped, old->unread};
+	effect = (QcInheritQueue)
+	{
+		copy->to->id, old->first_position, old->created_at, old->pushed, old->popped,
+		old->acked, old->nacked, old->expired, old->deduplicated, old->dropped, old->unread
+	};
 	qlog_unlock_state();
 	w = qlog_copy_effect(copy->batch, QC_EFFECT_INHERIT_QUEUE, &effect, copy->ngroups, 1);
 	for (uint32 i = 0; i < copy->ngroups; i++)

@@ -317,7 +317,7 @@ lease_first_missing(const uint8 *ids, uint32 nids, const bool *met)
 		bool		held = false;
 
 		for (; i < nids && qlog_ids_compare(ids + (size_t) first * QC_ID_SIZE,
-											 ids + (size_t) i * QC_ID_SIZE) == 0; i++)
+											ids + (size_t) i * QC_ID_SIZE) == 0; i++)
 			held = held || met[i];
 		if (!held)
 			return ids + (size_t) first * QC_ID_SIZE;
@@ -411,7 +411,7 @@ lease_count_ids(Datum message_ids)
 
 	for (uint32 i = 0; i < nids; i++)
 		distinct += i == 0 || qlog_ids_compare(ids + (size_t) (i - 1) * QC_ID_SIZE,
-												ids + (size_t) i * QC_ID_SIZE) != 0;
+											   ids + (size_t) i * QC_ID_SIZE) != 0;
 	return distinct;
 }
 

@@ -99,7 +99,7 @@ pop_arguments(FunctionCallInfo fcinfo, PopCall *call)
 	pop->group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
 	if (!PG_ARGISNULL(ARG_WAIT))
 		call->wait_us = Min(qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_WAIT), "wait", 0, 365 * QC_DAY),
-						   (int64) qlog_max_pop_wait * 1000);
+							(int64) qlog_max_pop_wait * 1000);
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
 	pop->batch = (uint32) Min(Min(batch, BATCH_MAX), qlog_max_leases_per_cursor);

@@ -321,8 +321,8 @@ checkpoint_store_batch(QlogWorker *worker, QcError *err)
 		return QC_BUSY;
 
 	/*
-	 * A standby that takes over must begin above the mark, or this server could not follow it. No backup
-	 * can begin now, so a copy whose WAL lacks the barrier has the checkpoint.
+	 * A standby that takes over must begin above the mark, or this server could not follow it. No
+	 * backup can begin now, so a copy whose WAL lacks the barrier has the checkpoint.
 	 */
 	if (batch.whole && qlog_state->replicating && qlog_recover_following() == NULL)
 		qlog_guard_announce(batch.mark.seq);

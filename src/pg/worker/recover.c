@@ -400,10 +400,10 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		.stash = qlog_io(), .copied = identity->copied, .allow_gap = qlog_allow_gap,
 		.hooks =
 		{
-			.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
-			.new_epoch = recover_write_epoch_to_wal, .random = recover_random_id, .progress = recover_show_progress,
-			.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send,
-			.barrier = recover_barrier
+		.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
+				.new_epoch = recover_write_epoch_to_wal, .random = recover_random_id, .progress = recover_show_progress,
+				.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send,
+				.barrier = recover_barrier
 		}
 	};
 	qlog_state->directory_id = identity->directory_id;

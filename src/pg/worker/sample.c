@@ -61,7 +61,7 @@ sample_read_slice(Reading *reading, uint64 *after)
 	for (uint32 cost = 0; (queue = qc_queue_after(qlog_state, *after)) != NULL && cost < SLICE;)
 	{
 		QueueReading totals = {.id = queue->id, .dead = queue->dead,
-		.traffic = {queue->pushed, queue->popped, queue->acked, queue->nacked, queue->expired}};
+			.traffic = {queue->pushed, queue->popped, queue->acked, queue->nacked, queue->expired}};
 
 		*after = queue->id;
 		cost += 1 + queue->ngroups;

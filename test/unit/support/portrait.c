@@ -151,7 +151,10 @@ draw_groups(QcState *st, Paper *paper, const QcQueue *queue)
 static void
 draw_queue(QcState *st, Paper *paper, const QcQueue *queue)
 {
-	/* Taken before any partition is touched, but shown last, so that a difference is explained first. */
+	/*
+	 * Taken before any partition is touched, but shown last, so that a difference is explained
+	 * first.
+	 */
 	uint64_t	digest = qc_queue_digest(st, queue);
 
 	say(paper, "  queue %" PRIu64 " '%.*s' state %u damaged %u owner %u flags %u altered %" PRIu64

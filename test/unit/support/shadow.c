@@ -79,14 +79,14 @@ static QcStatus
 shadow_apply(QcState *st, const QcPlan *sequenced)
 {
 	QcApply		apply = {.seq = sequenced->seq, .xid = sequenced->xid, .created_at = sequenced->created_at,
-	.monotonic = now, .owner = UINT32_MAX, .recovering = true};
+		.monotonic = now, .owner = UINT32_MAX, .recovering = true};
 	QcStatus	status = qc_apply_begin(st, &apply) ? QC_OK : QC_FULL;
 
 	qc_clock_replay(st, apply.created_at);
 	if (status == QC_OK && sequenced->solo)
 	{
 		const QcPlanAppend *only = sequenced->appends;
-		QcEffect	effect = {.kind = QC_EFFECT_APPEND, .u.append = {only->partition, only->log, only->first, only->count, 1}};
+		QcEffect	effect = {.kind = QC_EFFECT_APPEND,.u.append = {only->partition, only->log, only->first, only->count, 1}};
 
 		status = qc_apply_effect(st, &apply, &effect, &why);
 	}
