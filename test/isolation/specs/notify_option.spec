@@ -19,14 +19,19 @@ step a_long_name { SELECT count(queue_push(repeat('x', 70), '1')); }
 step a_off       { SELECT queue_reset('loud', 'notify'); }
 step a_redrive   { SELECT queue_redrive('loud'); }
 session b
+step b_reject    { SELECT sum(queue_reject(lease_id)) FROM queue_pop('loud', 10); }
+
+# A notification reaches an idle session at any moment, so the listener waits inside a transaction.
+session l
 setup
 {
   SET client_min_messages = warning;
   LISTEN "qlog.loud";
   DO $$ BEGIN EXECUTE format('LISTEN %I', 'qlog.' || repeat('x', 70)); END $$;
 }
-step b_reject    { SELECT sum(queue_reject(lease_id)) FROM queue_pop('loud', 10); }
+step l_begin     { BEGIN; }
+step l_hear      { COMMIT; }
 
-permutation a_begin a_push b_reject a_commit b_reject a_redrive b_reject
-permutation a_begin a_savepoint a_push a_undo a_commit a_delayed a_off a_push b_reject
-permutation a_long_name b_reject
+permutation l_begin a_begin a_push l_hear l_begin a_commit l_hear l_begin b_reject a_redrive l_hear
+permutation l_begin a_begin a_savepoint a_push a_undo a_commit a_delayed a_off a_push l_hear
+permutation l_begin a_long_name l_hear
