@@ -28,7 +28,6 @@
 #include "pg/message/message.h"
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
-#include "pg/message/message.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 #include "pg/sql/visit.h"
@@ -536,6 +535,7 @@ dead_redrive_letter(const Removal *removal, const Letter *letter)
 	if (!qlog_fetch_if_there(&letter->loc, &message, &created_at))
 		return false;
 	qlog_partition_for_push(&removal->to, removal->to_name, dead_partition_name(letter, &message), &target);
+	qlog_push_notify(&removal->to, removal->to_name);
 	message.flags &= (uint8) ~(QC_FRAME_DEAD | QC_FRAME_IMPORTED);
 	if (removal->to.id == removal->queue.id)
 		qlog_stage_moved(&target, &message);
