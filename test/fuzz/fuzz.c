@@ -16,7 +16,7 @@
 #include <string.h>
 #include <time.h>
 
-#define CORPUS_MAX 256
+#define CORPUS_MAX 512
 
 typedef struct Input
 {

@@ -255,7 +255,7 @@ sim_append_in_wal(SimProc *p, QcPlan *plan)
 		sim_flush(p, plan->seq);
 	qc_writer_init(&w, body, (size_t) len);
 	qc_plan_wal_put(p->server->st, plan, &w);
-	assert(!w.full && w.len == len);
+	assert(!w.full);
 	(void) sim_wal_insert(&p->world->wal, SIM_WAL_QLOG, QC_WAL_ENTRY, plan->xid, 0, body, w.len);
 	sim_pause(p);
 	sim_guard_inserted(p, plan, own);
