@@ -39,7 +39,7 @@ sub standby
 	$node->init_from_backup($of, "for_$name", has_streaming => 1);
 
 	# The test module's copy does not keep the mode of directories, as backup tools do.
-	chmod 0700, $node->qlog_dir or die $!;
+	chmod 0700, $node->qlog_dir;
 	$node->append_conf('postgresql.conf', join "\n", @conf);
 	$node->start;
 	return $node;

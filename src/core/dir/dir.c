@@ -215,6 +215,7 @@ qc_dir_adopt(const QcIo *io, uint64_t new_node, QcIdentity *identity, QcError *e
 typedef struct DirContents
 {
 	bool		site;			/* input: store* is in a site, and is checked there */
+	bool		follows;		/* input: the stash does not count */
 	bool		identity;
 	bool		identity_tmp;
 	bool		other;			/* anything that is not the server's lock */
@@ -234,7 +235,7 @@ dir_classify_name(void *context, const char *name, bool is_directory)
 		found->identity_tmp = true;
 	else if (found->site && strncmp(name, "store", 5) == 0 && (name[5] == '\0' || name[5] == '.'))
 		return true;
-	else if (strcmp(name, "LOCK") != 0)
+	else if (strcmp(name, "LOCK") != 0 && !(found->follows && strcmp(name, "replication") == 0))
 		found->other = true;
 	return true;
 }
@@ -461,7 +462,7 @@ QcStatus
 qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice, uint64_t new_id,
 			uint64_t new_node, QcIdentity *identity, QcError *err)
 {
-	DirContents found = {.site = choice->sites.path[QC_SITE_CHECKPOINT][0] != '\0'};
+	DirContents found = {.site = choice->sites.path[QC_SITE_CHECKPOINT][0] != '\0', .follows = choice->follows};
 	QcStatus	status = QC_OK;
 	int			rc = io->list(io->context, "", dir_classify_name, &found);
 

@@ -28,6 +28,7 @@ typedef struct QcDirChoice
 	QcLayout	layout;
 	uint32_t	shards;			/* 0 = a log for each queue; at most QC_SHARDS_MAX */
 	QcSitePaths sites;
+	bool		follows;		/* a new directory may hold a stash already */
 } QcDirChoice;
 
 /* The facts about a directory that qc_dir_open has read or created. */

@@ -7,9 +7,13 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "core/base/assertion.h"
+#include "core/dir/stash_segments.h"
 #include "core/dir/text_file.h"
 #include "core/dir/whole_file.h"
+#include "core/format/walrec.h"
 
 QcStatus
 qc_following_read(const QcIo *io, bool *exists, QcFollowing *seqs, QcError *err)
@@ -47,4 +51,23 @@ qc_following_remove(const QcIo *io, QcError *err)
 	if (rc == 0)
 		return qc_dir_sync_parent(io, QC_FOLLOWING_PATH, err);
 	return rc == ENOENT ? QC_OK : qc_error_sys(err, rc, QC_FOLLOWING_PATH, "could not remove file");
+}
+
+QcStatus
+qc_following_origin(const QcIo *io, uint64_t limit, uint64_t *directory, QcError *err)
+{
+	QcStashReader reader = {.io = io};
+	QcStashRecord record;
+	QcWalEntry	wal;
+	QcStatus	status = qc_stash_next(&reader, limit, &record, err);
+
+	qc_assert(limit > 0);
+	if (status == QC_OK)
+		status = qc_wal_decode(record.kind, record.body, record.body_len, &wal, err);
+	if (status == QC_OK && (record.kind != QC_WAL_EPOCH || wal.seq != 1))
+		status = qc_error_set(err, QC_HISTORY, "the primary has queues, but this server has no copy of their data directory");
+	if (status == QC_OK)
+		*directory = wal.directory;
+	free(reader.bytes);
+	return status;
 }

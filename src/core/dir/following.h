@@ -27,4 +27,10 @@ extern QcStatus qc_following_read(const QcIo *io, bool *exists, QcFollowing *seq
 extern QcStatus qc_following_write(const QcIo *io, QcFollowing seqs, QcError *err);
 extern QcStatus qc_following_remove(const QcIo *io, QcError *err);
 
+/*
+ * Find the directory id for a standby that was copied before qlog was loaded. Its stash must begin with
+ * the primary's very first entry, or the result is QC_HISTORY. Returns QC_END if no record ends by `limit`.
+ */
+extern QcStatus qc_following_origin(const QcIo *io, uint64_t limit, uint64_t *directory, QcError *err);
+
 #endif							/* QC_DIR_FOLLOWING_H */

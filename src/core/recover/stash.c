@@ -25,7 +25,13 @@ qc_recover_decode(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, 
 {
 	QcStatus	status = qc_wal_decode(record->kind, record->body, record->body_len, wal, err);
 
-	return status == QC_OK && !wal->solo && wal->directory != rc->r->st->directory_id ? QC_NOTFOUND : status;
+	if (status != QC_OK || wal->solo || wal->directory == rc->r->st->directory_id)
+		return status;
+
+	/* A standby that passed over such records would take over without the primary's queues. */
+	if (rc->r->follows && !qc_recover_gives_up(rc, QC_DAMAGED))
+		return qc_error_set(err, QC_HISTORY, "the WAL has queue work of another data directory than this server's");
+	return QC_NOTFOUND;
 }
 
 /*

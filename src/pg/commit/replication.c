@@ -13,9 +13,11 @@
 #include "utils/acl.h"
 
 #include "pg/base/report.h"
+#include "pg/base/settings.h"
 #include "pg/commit/append.h"
 #include "pg/commit/guard.h"
 #include "pg/shared/backup.h"
+#include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
 
 #include "core/base/bytes.h"
@@ -64,7 +66,13 @@ qlog_replication_demand(const char *reason)
 		return;
 	qlog_shared->copy_announced = true;
 	pg_memory_barrier();
-	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY || qlog_state->replicating)
+	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
+		return;
+
+	/* A base backup misses a directory outside PGDATA. A record tells the standby that it lacks one. */
+	if (qlog_state->replicating && am_walsender && !qlog_root_in_pgdata(qlog_directory()))
+		(void) qlog_guard_barrier(0);
+	if (qlog_state->replicating)
 		return;
 	qc_error_clear(&err);
 	if (replication_begin(reason, &err) != QC_OK)

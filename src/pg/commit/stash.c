@@ -102,6 +102,7 @@ stash_before_segment(void)
 
 	snprintf(path, sizeof(path), "%s/" QC_STASH_DIRECTORY, qlog_directory());
 	(void) pg_mkdir_p(path, pg_dir_create_mode);
+	qlog_stash_mark_standby();
 	if (!InArchiveRecovery)
 		return;
 	(void) qc_stash_bytes(writer.io, &bytes, &err);

@@ -13,7 +13,7 @@
 
 #include "core/format/walrec.h"
 
-/* In the postmaster: if a signal file asks for archive recovery, mark the directory as a standby's. */
+/* If a signal file asks for archive recovery, mark the directory as a standby's. */
 extern void qlog_stash_mark_standby(void);
 
 /* Cut the stash back to the point from which redo begins. */

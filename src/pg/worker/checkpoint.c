@@ -19,6 +19,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
@@ -85,6 +86,7 @@ typedef struct Batch
 static QsStore *store;
 static int	map_max;			/* qlog.checkpoint_max_size with which it was opened */
 static Batch batch;
+static XLogRecPtr replayed;		/* the position of redo when this process began */
 
 /* Make room for `more` bytes at the end of the batch. Returns QC_FULL if memory runs out. */
 static QcStatus
@@ -521,6 +523,8 @@ checkpoint_refuse(QlogWorker *worker, QcError *err)
 	{
 		qlog_worker_error(worker, err, "cannot follow yet");
 		qlog_gate_set(QLOG_GATE_STARTING, NULL);
+		while (RecoveryInProgress() && !qlog_worker_shutdown() && pg_atomic_read_u64(&qlog_shared->follower.received_lsn) <= replayed)
+			qlog_worker_sleep(UPKEEP_MS);
 		return;
 	}
 	if (!qlog_worker_told(worker, err, WHAT_FAILED))
@@ -679,6 +683,7 @@ qlog_checkpointer_begin(void)
 {
 	QlogWorker *worker = &qlog_shared->workers[QLOG_WORKER_CHECKPOINTER];
 
+	replayed = GetXLogReplayRecPtr(NULL);
 	(void) qlog_duty_take(QLOG_WORKER_CHECKPOINTER);
 	before_shmem_exit(checkpoint_on_exit, 0);
 	pg_atomic_write_u32(&qlog_shared->leaving, 0);

@@ -315,6 +315,30 @@ qlog_recover_warn_given_up(void)
 			 errdetail("Its files are kept as \"%s/*.damaged\". Transactions whose rows are there may lack their messages.", QC_STASH_DIRECTORY)));
 }
 
+/*
+ * A standby without a directory must not invent one, or it would take over with no queues. It waits for
+ * the primary's first start, and takes that directory's id.
+ */
+static QcStatus
+recover_inherit_id(QcDirChoice *choice, uint64_t *id, QcError *err)
+{
+	bool		in_recovery = RecoveryInProgress();
+	QcIdentity	identity;
+	QcFollowing seqs;
+	QcError		ignored;
+	QcStatus	status;
+
+	if (qc_dir_read_ids(qlog_io(), &identity, &ignored) != QC_MISSING)
+		return QC_OK;
+	status = qc_following_read(qlog_io(), &choice->follows, &seqs, err);
+	choice->follows |= in_recovery;
+	if (status == QC_OK && choice->follows)
+		status = qc_following_origin(qlog_io(), in_recovery ? GetXLogReplayRecPtr(NULL) : UINT64_MAX, id, err);
+	if (status == QC_END && in_recovery)
+		return qc_error_set(err, QC_RETRY, "this server has no queues, and the WAL has shown none yet");
+	return status == QC_END ? QC_OK : status;
+}
+
 /* Lock the sites. They must be known to be ours, so that no file is left in a foreign one. */
 static QcStatus
 recover_lock_sites(QcError *err)
@@ -355,6 +379,8 @@ recover_open_directory(QcIdentity *identity, QcError *err)
 	status = recover_random_id(NULL, &new_id, err);
 	if (status == QC_OK)
 		status = recover_random_id(NULL, &new_node, err);
+	if (status == QC_OK)
+		status = recover_inherit_id(&choice, &new_id, err);
 	if (status == QC_OK)
 		status = qlog_copy_check(err);
 	if (status == QC_OK)

@@ -1,0 +1,47 @@
+# A standby or a backup that has no directory of qlog. It follows from the primary's first entry, or it refuses. It never takes over
+# with no queues.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogLine;
+use Test::More;
+
+my $preload = "shared_preload_libraries = 'qlog'";
+my $x = QlogNode->started('x', init => { allows_streaming => 1, has_archiving => 1 }, extension => 0,
+	conf => [ "shared_preload_libraries = ''", 'max_worker_processes = 16', 'wal_retrieve_retry_interval = 100ms', 'wal_keep_size = 256MB' ]);
+my $y = QlogLine::standby('y', $x, $preload);
+
+$y->wait_until(sub { $y->log_contains('the WAL has shown none yet') }, 'the standby to wait');
+$x->append_conf('postgresql.conf', "$preload\nqlog.data_directory = '@{[ $x->basedir ]}/outside'");
+$x->restart;
+$x->sql("create extension qlog; create table t(n int); create table done(n int); select queue_push('o', '1')");
+QlogLine::joint($x, 1 .. 5);
+QlogLine::replayed($y, $x);
+QlogLine::same($y, $x, 'a standby from before qlog');
+
+$x->poll_sql("select count(*) = 0 from qlog_stat_workers where state = 'on guard'");
+my $z = QlogLine::standby('z', $x, 'archive_mode = off', "qlog.data_directory = 'qlog'");
+$z->poll_sql("select state = 'stopped' from qlog_stat_follower");
+$z->promote;
+$z->restart;
+is($z->sqlstate("select queue_pop('q')"), '55000', 'a copy that has missed the directory serves nothing');
+$z->stop;
+
+my $last = $x->sql('select pg_walfile_name(pg_switch_wal())');
+$x->poll_sql("select last_archived_wal >= '$last' from pg_stat_archiver");
+my $copy = QlogNode->new('copy');
+$copy->init_from_backup($x, 'for_y', has_restoring => 1, standby => 0);
+$copy->append_conf('postgresql.conf', "$preload\nhot_standby = off\narchive_mode = off\nrecovery_target_timeline = 'current'");
+$copy->start;
+$copy->poll_sql('select not pg_is_in_recovery()');
+is($copy->sql('select sum(depth) from qlog_stat_queues'), 6, 'a backup from before qlog is restored with all messages');
+
+# The primary begins again with a new directory.
+$x->append_conf('postgresql.conf', "qlog.data_directory = 'qlog'");
+$x->restart;
+$y->poll_sql("select state = 'stopped' from qlog_stat_follower");
+like($y->sql('select error from qlog_stat_follower'), qr/another data directory/, 'a standby does not pass over the work of another directory');
+
+done_testing();
