@@ -13,6 +13,20 @@ my $x = QlogNode->started('x', init => { allows_streaming => 1, has_archiving =>
 	conf => [ "shared_preload_libraries = ''", 'max_worker_processes = 16', 'wal_retrieve_retry_interval = 100ms', 'wal_keep_size = 256MB' ]);
 my $y = QlogLine::standby('y', $x, $preload);
 
+# A standby is promoted before it has seen any queue, while another one streams from it.
+{
+	my $first = QlogLine::standby('first', $x, $preload, 'archive_mode = off');
+	my $second = QlogLine::standby('second', $first, "qlog.dedup_memory = '64kB'");
+
+	$first->poll_sql("select count(*) = 1 from pg_stat_replication where state = 'streaming'");
+	$first->promote;
+	$first->sql("create extension qlog; select count(queue_push('q', '1', dedup_id => g::text)) from generate_series(1, 3000) g");
+	QlogLine::replayed($second, $first);
+	QlogLine::same($second, $first, 'a standby that was connected before the promotion');
+	$second->poll_sql("select error ~ 'dedup_memory is too small' from qlog_stat_follower");
+	$_->stop foreach $second, $first;
+}
+
 $y->wait_until(sub { $y->log_contains('the WAL has shown none yet') }, 'the standby to wait');
 $x->append_conf('postgresql.conf', "$preload\nqlog.data_directory = '@{[ $x->basedir ]}/outside'");
 $x->restart;

@@ -62,8 +62,10 @@ qlog_replication_demand(const char *reason)
 {
 	QcError		err;
 
-	if (qlog_shared == NULL || RecoveryInProgress())
+	if (qlog_shared == NULL)
 		return;
+
+	/* On a standby too, since the connection outlives a promotion. */
 	qlog_shared->copy_announced = true;
 	pg_memory_barrier();
 	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)

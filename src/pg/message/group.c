@@ -61,6 +61,7 @@ qlog_group_missing(QlogName name)
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
 			 name.len == 0 ? errmsg("the default consumer group does not exist") :
 			 errmsg("consumer group \"%.*s\" does not exist", QLOG_NAME(name)),
+			 name.len == 0 ? errhint("Name a group with the argument consumer_group, or create the default one again with queue_subscribe().") :
 			 errhint("Create it with queue_subscribe(), which needs the privilege manage.")));
 }
 
