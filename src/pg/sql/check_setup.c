@@ -32,7 +32,8 @@
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
-#define MEMORY_WARNING_PCT 80
+/* In the smallest budget, pushes are refused at just under 80 percent. The warning must come first. */
+#define MEMORY_WARNING_PCT 75
 
 /* The result of one check: the last three columns of its row. */
 typedef struct Verdict
