@@ -97,7 +97,10 @@ follow_examine(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, QcE
 	bool		barrier = record->kind == QC_WAL_BARRIER;
 	QcStatus	status = qc_recover_decode(rc, record, wal, err);
 
-	/* The primary's first entry precedes its replication. A standby that began with nothing needs it. */
+	/*
+	 * The primary's first entry precedes its replication. A standby that began with nothing needs
+	 * it.
+	 */
 	wal->replicated |= st->seq == 0 && wal->seq == 1 && record->kind == QC_WAL_EPOCH;
 	if (status == QC_OK && wal->replicated && record->kind == QC_WAL_EPOCH && record->end_lsn > rc->scanned_lsn)
 		status = follow_learn_epoch(rc, wal, err);

@@ -71,7 +71,10 @@ qlog_replication_demand(const char *reason)
 	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
 		return;
 
-	/* A base backup misses a directory outside PGDATA. A record tells the standby that it lacks one. */
+	/*
+	 * A base backup misses a directory outside PGDATA. A record tells the standby that it lacks
+	 * one.
+	 */
 	if (qlog_state->replicating && am_walsender && !qlog_root_in_pgdata(qlog_directory()))
 		(void) qlog_guard_barrier(0);
 	if (qlog_state->replicating)
