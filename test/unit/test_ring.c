@@ -453,6 +453,39 @@ test_publish(void)
 	end();
 }
 
+/* Fill up to n entries of 128 bytes, as far as there is room, and write them out. Returns their number. */
+static uint64_t
+burst(uint64_t n)
+{
+	Spot		spot = {1, 1, QC_FILE_HEADER_SIZE, 64, 'a', false};
+	uint64_t	seq = atomic_load(&ring->written_seq);
+	uint64_t	fitted = 0;
+
+	for (; fitted < n && qc_ring_has_room(ring, 128); fitted++)
+		qc_ring_fill(take(++seq, &spot, 1));
+	CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_OK);
+	CHECK_U64(atomic_load(&ring->written_seq), seq);
+	return fitted;
+}
+
+/* A writer that keeps up confines the ring to its start. */
+static void
+test_rewind(void)
+{
+	begin(512 * 128, 1);
+	CHECK_U64(burst(1000), 512);
+
+	/* The second burst begins with a rewind, and must stop short of the filler. */
+	CHECK_U64(burst(40), 40);
+	CHECK_U64(burst(1000), 40);
+	for (int i = 0; i < 100; i++)
+	{
+		CHECK_U64(burst(10), 10);
+		CHECK(atomic_load(&ring->head) % ring->size < ring->size / 8);
+	}
+	end();
+}
+
 int
 main(void)
 {
@@ -464,6 +497,7 @@ main(void)
 	UNIT_RUN(test_written_by_owner);
 	UNIT_RUN(test_write_fails);
 	UNIT_RUN(test_around);
+	UNIT_RUN(test_rewind);
 	UNIT_RUN(test_take_dirty);
 	UNIT_RUN(test_publish);
 	return unit_end();

@@ -12,6 +12,7 @@
 #define ROUND16(n) (((n) + 15) / 16 * 16)
 #define SLICES_MAX 256
 #define PAGE 4096
+#define REWIND_SHARE 16			/* the head may return to the start after this fraction of the buffer */
 
 _Static_assert(sizeof(QcRingEntry) == 32 && sizeof(QcPart) == 32, "ring layout");
 
@@ -80,6 +81,20 @@ qc_ring_touch(QcRing *ring, uint64_t need)
 	(void) *(volatile uint8_t *) (ring_buffer(ring) + (head + need) % ring->size);
 }
 
+/*
+ * Should the head return to the start early? If the writer keeps up, all processes then work in a
+ * few pages that they have mapped and cached. The start must be nearly free, because it is the only
+ * room until the writer has passed the filler.
+ */
+static bool
+ring_should_rewind(QcRing *ring, uint64_t head, uint64_t need)
+{
+	uint64_t	offset = head % ring->size;
+
+	return offset >= ring->size / REWIND_SHARE &&
+		head + need - atomic_load_explicit(&ring->written, memory_order_acquire) <= offset / 8;
+}
+
 QcRingEntry *
 qc_ring_take(QcRing *ring, uint64_t need, uint64_t seq, uint32_t nparts)
 {
@@ -89,7 +104,7 @@ qc_ring_take(QcRing *ring, uint64_t need, uint64_t seq, uint32_t nparts)
 
 	assert(qc_ring_has_room(ring, need));
 	qc_assert(seq != 0 && need >= sizeof(QcRingEntry));
-	if (to_end < need)
+	if (to_end < need || ring_should_rewind(ring, head, need))
 	{
 		/* Skip the rest of the buffer. If it is too small for a header, the filler is implied. */
 		if (to_end >= sizeof(QcRingEntry))

@@ -82,7 +82,7 @@ extern void qc_ring_touch(QcRing *ring, uint64_t need);
 
 /*
  * Take space for an entry that is yet to be filled. If it does not fit before the end of the
- * buffer, it goes to the start. qc_ring_has_room must have returned true in this exclusive hold of
+ * buffer, or if the ring is nearly empty, it goes to the start. qc_ring_has_room must have returned true in this exclusive hold of
  * the state lock.
  */
 extern QcRingEntry *qc_ring_take(QcRing *ring, uint64_t need, uint64_t seq, uint32_t nparts);
