@@ -57,7 +57,10 @@ credit_return_objects(QcState *st, const QcWants *wants, int classes)
 	qc_assert_exclusive(st);
 	qc_assert(classes <= QC_CLASS_COUNT);
 	for (int i = 0; i < classes; i++)
-		qc_mem_uncredit(&st->mem, (QcClass) i, wants->n[i]);
+	{
+		if (wants->n[i] > 0)
+			qc_mem_uncredit(&st->mem, (QcClass) i, wants->n[i]);
+	}
 }
 
 /*
@@ -119,7 +122,7 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *er
 	qc_assert_exclusive(st);
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
-		while (!qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency))
+		while (wants->n[i] > 0 && !qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency))
 		{
 			uint32_t	evict = wants->n[i] > INDEX_EVICT_MIN ? wants->n[i] : INDEX_EVICT_MIN;
 
@@ -247,7 +250,7 @@ static void
 credit_release_spare_cursors(QcState *st)
 {
 	qc_assert_exclusive(st);
-	if (st->npins > 0)
+	if (st->npins > 0 || st->credited_cursors == 0)
 		return;
 	qc_mem_uncredit(&st->mem, QC_CLASS_CURSOR, st->credited_cursors);
 	st->credited_cursors = 0;
@@ -611,7 +614,8 @@ qc_credit_end(QcState *st, QcPlan *plan, const QcWants *before)
 		uint32_t	used = before->n[i] - st->mem.pools[i].ncredited;
 
 		assert(used <= wants.n[i]);
-		qc_mem_uncredit(&st->mem, (QcClass) i, wants.n[i] - used);
+		if (used < wants.n[i])
+			qc_mem_uncredit(&st->mem, (QcClass) i, wants.n[i] - used);
 	}
 
 	/* A small plan took log credit for the largest size that its effects might have. */

@@ -91,6 +91,12 @@ qlog_append_prepare(QcPlan *plan)
 		qlog_report(ERROR, &err, "could not log queue work");
 }
 
+bool
+qlog_append_prepare_in_passing(QcPlan *plan)
+{
+	return qlog_carry_is_prepared(plan) && qlog_entry_credit_in_passing(plan);
+}
+
 void
 qlog_append_resume(const QcPlan *plan)
 {

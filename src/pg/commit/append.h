@@ -72,6 +72,12 @@ extern void qlog_append_prepare(QcPlan *plan);
 extern QcStatus qlog_append_try_prepare(QcPlan *plan, QcError *err);
 
 /*
+ * The same in an exclusive hold of the state lock that the caller needs anyway. Neither waits nor
+ * raises. If the result is false, qlog_append_prepare will make room or say what is wrong.
+ */
+extern bool qlog_append_prepare_in_passing(QcPlan *plan);
+
+/*
  * Begin the entry of a prepared plan. Never raises: it is a PANIC if a full ring cannot be written
  * out.
  */

@@ -24,7 +24,7 @@
 #include "core/state/travel.h"
 
 #define BODY_SMALL (128 * 1024)
-#define TURN_SPINS 200
+#define TURN_SPINS 1500			/* enough for an insertion that takes a page fault */
 
 /* The queue of insertions. A process has at most one ticket, so the slots never collide. */
 typedef struct Tickets
@@ -66,14 +66,21 @@ qlog_carry_init(void *block, bool fresh)
 		pg_atomic_init_u32(&tickets->sleepers[i], 0);
 }
 
+bool
+qlog_carry_is_prepared(const QcPlan *plan)
+{
+	return plan->wal_body != NULL || qc_plan_wal_size(plan) <= BODY_SMALL;
+}
+
 /* Whether the entry travels is not known yet. If it does not, the memory is never touched. */
 QcStatus
 qlog_carry_prepare(QcPlan *plan, QcError *err)
 {
-	uint64		size = qc_plan_wal_size(plan);
+	uint64		size;
 
-	if (size <= BODY_SMALL || plan->wal_body != NULL)
+	if (qlog_carry_is_prepared(plan))
 		return QC_OK;
+	size = qc_plan_wal_size(plan);
 	if (size > MaxAllocSize - 8 * 1024 * 1024)
 		return qc_error_set(err, QC_LIMIT, "the entry is too large for a WAL record");
 	plan->wal_body = palloc_extended(size, MCXT_ALLOC_NO_OOM);

@@ -25,6 +25,9 @@
 extern QcStatus qlog_carry_prepare(QcPlan *plan, QcError *err);
 extern void qlog_carry_forget(QcPlan *plan);
 
+/* Would qlog_carry_prepare have nothing to do? */
+extern bool qlog_carry_is_prepared(const QcPlan *plan);
+
 /* Before taking the state lock, wait while other processes sleep for their turn. Not interruptible. */
 extern void qlog_carry_avoid_stall(void);
 

@@ -121,7 +121,7 @@ qlog_commit_pre(QcPlan *plan)
 	}
 	qc_error_clear(&err);
 	commit_refuse_if_full(plan);
-	if (qlog_append_try_prepare(plan, &err) != QC_OK)
+	if (!plan->credited && qlog_append_try_prepare(plan, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
 }
 

@@ -21,6 +21,9 @@
 /* The newest entry of this process. */
 static uint64 last_seq;
 
+/* Has entry_register been called? */
+static bool registered;
+
 void
 qlog_entry_flush_if_leaving(void)
 {
@@ -42,8 +45,6 @@ entry_flush_at_exit(int code, Datum arg)
 static void
 entry_register(void)
 {
-	static bool registered = false;
-
 	if (registered)
 		return;
 	registered = true;
@@ -81,6 +82,18 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 		if (status != QC_OK)
 			return status;
 	}
+}
+
+bool
+qlog_entry_credit_in_passing(QcPlan *plan)
+{
+	QcLack		lack;
+	QcExtend	extend;
+	QcError		ignored;
+
+	Assert(qlog_holds_state_exclusive());
+	return registered &&
+		qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), &lack, &extend, &ignored) == QC_OK;
 }
 
 /* A credit includes no room in the ring, so write the ring out until the entry fits. */

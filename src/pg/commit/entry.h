@@ -20,6 +20,9 @@
  */
 extern QcStatus qlog_entry_credit(QcPlan *plan, QcError *err);
 
+/* Ask once, in the caller's exclusive hold of the state lock. Returns true if the credit is granted. */
+extern bool qlog_entry_credit_in_passing(QcPlan *plan);
+
 /* Give back the plan's credit, if it has one. Takes the state lock. */
 extern void qlog_entry_cancel(QcPlan *plan);
 

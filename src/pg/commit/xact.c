@@ -42,7 +42,7 @@ QlogXactSteps qlog_xact_steps;
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
 static QcPlan *plan;
 static QcSmallPlan *order;		/* credit for its decision, if it is ordered */
-static bool plan_begun;			/* qlog_commit_pre was called */
+static bool plan_begun;			/* it may hold a credit or a seq */
 static bool in_parts;			/* further entries may follow (parts.h) */
 static bool catalog_changed;	/* by that plan */
 
@@ -321,6 +321,10 @@ xact_pin_leases(void)
 		qlog_lock_state();
 		while (at < ndone && work < PIN_BUDGET && (status = xact_pin_range(&done[at])) == QC_OK)
 			work += 1 + done[at++].count / PIN_MESSAGES;
+
+		/* A small queue-only entry would need a hold just for its credit. */
+		if (at == ndone && plan_begun && plan->xid == 0 && work + plan->neffects < PIN_BUDGET)
+			(void) qlog_append_prepare_in_passing(plan);
 		qlog_unlock_state();
 		if (status == QC_BUSY)
 			qlog_lease_await(done[at].lease);
@@ -439,9 +443,9 @@ xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
 	caller = MemoryContextSwitchTo(qlog_stage_context());
 	order = qlog_commit_order(plan);
 	MemoryContextSwitchTo(caller);
+	plan_begun = true;
 	if (!in_parts)
 		xact_pin_leases();
-	plan_begun = true;
 	caller = MemoryContextSwitchTo(qlog_stage_context());
 	qlog_commit_pre(plan);
 	MemoryContextSwitchTo(caller);

@@ -56,7 +56,7 @@ qlog_xact_leases_count(void)
 	return ncredits;
 }
 
-/* Allocate a credit for `max` leases and prepare its entry. May wait and raise. */
+/* Allocate a credit for `max` leases with an entry that is not prepared yet. */
 static LeaseCredit *
 xact_leases_new_credit(uint32 max)
 {
@@ -70,7 +70,6 @@ xact_leases_new_credit(uint32 max)
 	credit->messages = MemoryContextAlloc(context, max * sizeof(uint32));
 	credit->buffer = MemoryContextAlloc(context, QC_SMALL_BUFFER(room));
 	qc_plan_small(&credit->small, credit->buffer, room);
-	qlog_append_prepare(&credit->small.plan);
 	return credit;
 }
 
@@ -118,6 +117,8 @@ qlog_xact_leases_prepare(uint32 below)
 	}
 	credit = xact_leases_new_credit(Max(n * 2, LEASES_FIRST));
 	credit->delivered = delivered;
+	if (n > 0)
+		qlog_append_prepare(&credit->small.plan);
 	for (uint32 i = from; i < ncredits; i++)
 	{
 		memcpy(credit->leases + credit->n, credits[i]->leases, credits[i]->n * sizeof(uint64));
@@ -129,12 +130,26 @@ qlog_xact_leases_prepare(uint32 below)
 	ncredits = from + 1;
 }
 
+bool
+qlog_xact_leases_credit_in_passing(void)
+{
+	QcPlan	   *plan = &credits[ncredits - 1]->small.plan;
+
+	return plan->credited || qlog_append_prepare_in_passing(plan);
+}
+
+void
+qlog_xact_leases_credit(void)
+{
+	qlog_append_prepare(&credits[ncredits - 1]->small.plan);
+}
+
 void
 qlog_xact_leases_add(uint64 lease, uint32 messages)
 {
 	LeaseCredit *credit = credits[ncredits - 1];
 
-	Assert(credit->n < credit->max);
+	Assert(credit->small.plan.credited && credit->n < credit->max);
 	credit->leases[credit->n++] = lease;
 	credit->delivered += messages;
 }
@@ -170,7 +185,9 @@ xact_leases_log_end(LeaseCredit *credit, const LeaseOutcome *end)
 {
 	QcWriter	w;
 
-	Assert(credit->small.plan.credited);
+	Assert(credit->small.plan.credited || credit->n == 0);
+	if (!credit->small.plan.credited)
+		return;
 	qlog_append_resume(&credit->small.plan);
 	xact_leases_prune(credit);
 	if (credit->n == 0)

@@ -4,7 +4,7 @@
  *
  * A lease must be released if its (sub)transaction rolls back, and made to outlive it if it
  * commits. No error may be raised at either moment, so the credit for that entry is taken before
- * the pop. The leases of one subtransaction share credits. A full credit is replaced by one of
+ * the delivery. The leases of one subtransaction share credits. A full credit is replaced by one of
  * twice the size, up to a limit.
  *
  * Pops add leases; stage.c and xact.c end them.
@@ -15,14 +15,22 @@
 #include "postgres.h"
 
 /*
- * Make sure that one more lease of the current subtransaction can be held. below is the number of
+ * Provide the memory for one more lease of the current subtransaction. below is the number of
  * credits of the outer subtransactions, as qlog_stage_enter returns it. May wait, may raise 53100,
  * 53200.
  */
 extern void qlog_xact_leases_prepare(uint32 below);
 
 /*
- * Hold this lease: cannot fail, after qlog_xact_leases_prepare. May be called under the state lock.
+ * Make sure that this lease has its credit. The first form runs in the pop's own hold of the state
+ * lock, so a pop that finds nothing takes no credit. If it returns false, call the second form
+ * without the lock. That may wait, and may raise 53100.
+ */
+extern bool qlog_xact_leases_credit_in_passing(void);
+extern void qlog_xact_leases_credit(void);
+
+/*
+ * Hold this lease, once it has its credit. Cannot fail. May be called under the state lock.
  */
 extern void qlog_xact_leases_add(uint64 lease, uint32 messages);
 

@@ -29,11 +29,11 @@
 #define MEASURE_TRIES 10		/* lost races before settling for one message */
 
 /*
- * The states of one attempt to take a lease (qlog_pop_take). Each of the first five names the next
+ * The states of one attempt to take a lease (qlog_pop_take). Each of the first six names the next
  * step; the others are the outcomes.
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
- *	 MEASURE or LEASE -> MAKE_GROUP, SCAN or RACED -> MEASURE
+ *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, SCAN or RACED -> MEASURE
  *	 MEASURE or LEASE -> EMPTY, NO_MEMORY, DROPPED or DAMAGED
  */
 typedef enum PopState
@@ -41,6 +41,7 @@ typedef enum PopState
 	POP_MEASURE,				/* find out how many messages fit into max_bytes */
 	POP_LEASE,					/* choose messages and log their delivery */
 	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
+	POP_MAKE_ROOM,				/* the entry that will end the lease lacks room */
 	POP_SCAN,					/* the group must scan more partitions first */
 	POP_RACED,					/* another pop took the measured messages or the lease id */
 
@@ -304,6 +305,8 @@ pop_put_delivery(Pop *pop)
 		return POP_RACED;
 	if (pop->small->plan.needs.nflights == 0 && pop_needs_flight(pop))
 		return POP_NO_MEMORY;
+	if (!qlog_xact_leases_credit_in_passing())
+		return POP_MAKE_ROOM;
 	deliver.group = pop->group_id;
 	qc_effect_put(&w, QC_EFFECT_DELIVER, &deliver, pop->nruns);
 	for (uint32 i = 0; i < pop->nruns; i++)
@@ -521,6 +524,10 @@ qlog_pop_take(Pop *pop)
 			case POP_MAKE_GROUP:
 				qlog_group_make(pop->queue, pop->name, pop->group);
 				pop->scan = POP_SCAN_NOT_YET;
+				state = POP_MEASURE;
+				break;
+			case POP_MAKE_ROOM:
+				qlog_xact_leases_credit();
 				state = POP_MEASURE;
 				break;
 			case POP_SCAN:

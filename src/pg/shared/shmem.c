@@ -26,6 +26,7 @@
 #include "core/state/wait.h"
 
 #define WAKES_AT_ONCE 64
+#define LOCK_SPINS_MAX 256		/* the longest pause between two tries, some microseconds */
 
 QlogShared *qlog_shared = NULL;
 QcState    *qlog_state = NULL;
@@ -264,4 +265,22 @@ qlog_wake_and_unlock(void)
 	}
 	if (alarm)
 		qlog_worker_wake(QLOG_WORKER_TIMER);
+}
+
+/*
+ * An ordinary hold is much shorter than a sleep, but an LWLock sleeps at once. The holder must then
+ * wake the sleeper, and often loses its CPU to it while others wait for its entry. So try for a few
+ * microseconds first, with pauses that double.
+ */
+void
+qlog_acquire_state(LWLockMode mode)
+{
+	for (int spins = 16; spins <= LOCK_SPINS_MAX; spins *= 2)
+	{
+		if (LWLockConditionalAcquire(&qlog_shared->state_lock, mode))
+			return;
+		for (int i = 0; i < spins; i++)
+			pg_spin_delay();
+	}
+	LWLockAcquire(&qlog_shared->state_lock, mode);
 }

@@ -270,12 +270,15 @@ extern void qlog_shmem_reset(void);
 /* Set the latch of the process that performs this duty, if there is one. Needs no lock. */
 extern void qlog_worker_wake(QlogWorkerKind kind);
 
+/* Acquire the lock without telling the meter; only for the two macros below. */
+extern void qlog_acquire_state(LWLockMode mode);
+
 /* Take the state lock, to change the state or to read it.  qlog_unlock_state() ends either hold. */
 #define qlog_lock_state() \
-	(LWLockAcquire(&qlog_shared->state_lock, LW_EXCLUSIVE), \
+	(qlog_acquire_state(LW_EXCLUSIVE), \
 	 qlog_meter_begin(QC_LOCKED_EXCLUSIVE, __FILE__, __func__))
 #define qlog_lock_state_shared() \
-	(LWLockAcquire(&qlog_shared->state_lock, LW_SHARED), \
+	(qlog_acquire_state(LW_SHARED), \
 	 qlog_meter_begin(QC_LOCKED_SHARED, __FILE__, __func__))
 
 /* Does this process hold the state lock, in any mode or exclusively? For assertions. */
