@@ -17,6 +17,7 @@ import time
 import curves
 import holds
 import picture
+import plots
 import reclaim
 import replication
 import retention
@@ -258,23 +259,41 @@ CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_
          "reclaim": reclaim.case_reclaim, "retention": retention.case_retention,
          "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds,
          "picture": picture.case_picture, **replication.CASES}
+CASES.update(plots.CASES)
+
+GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint"],
+          "all": [name for name in CASES if name != "holds"]}
+
+
+def expand(names):
+    """Replace groups by their cases, and check the names."""
+    wanted = [case for name in names or ["default"] for case in GROUPS.get(name, [name])]
+    for name in wanted:
+        if name not in CASES:
+            sys.exit("There is no case %s. CASES=--list names them all." % name)
+    if "holds" in wanted and len(wanted) > 1:
+        sys.exit("The case holds needs a debug build, so it must run alone.")
+    return wanted
 
 
 def main():
-    wanted = sys.argv[1:] or [name for name in CASES if name not in ("holds", "picture")]
-    if "holds" in wanted and len(wanted) > 1:
-        sys.exit("The case holds needs a debug build, so it must run alone.")
+    wanted = sys.argv[1:]
+    if "--names" in wanted:
+        print(*expand(wanted[1:]))
+        return
     if "--list" in wanted:
         for name, function in CASES.items():
             print("%-10s %s" % (name, function.__doc__))
+        for name, cases in GROUPS.items():
+            print("%-10s = %s" % (name, " ".join(cases)))
         return
     with open("/proc/cpuinfo") as info:
         model = next((line.split(":", 1)[1].strip() for line in info if line.startswith("model name")), os.uname().machine)
     print("%s, %d MB of memory, shared_buffers %s, wal_sync_method %s" % (
         model, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20, psql("SHOW shared_buffers"), psql("SHOW wal_sync_method")))
     print("%d CPUs, fsync %s, synchronous_commit %s, PostgreSQL %s; %g s a run, %d repetitions" % (
-        os.cpu_count(), psql("SHOW fsync"), psql("SHOW synchronous_commit"), psql("SHOW server_version"), SECS, REPS),
-        flush=True)
+        os.cpu_count(), psql("SHOW fsync"), psql("SHOW synchronous_commit"), psql("SHOW server_version"),
+        plots.SECS if wanted[0] in plots.CASES else SECS, REPS), flush=True)
     for name in wanted:
         setup_peer()
         CASES[name]()

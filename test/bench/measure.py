@@ -1,4 +1,5 @@
 """What the measurements have in common: SQL, pgbench, messages, side by side comparison."""
+import math
 import os
 import statistics
 import subprocess
@@ -35,7 +36,7 @@ def script(name, text):
 
 def pgbench(path, clients, mode="prepared", secs=None, per=1, each=None, more=()):
     """Transactions per second times `per`.  each: so many transactions per client instead of a time."""
-    extent = ["-T", str(int(secs or SECS))] if each is None else ["-t", str(each)]
+    extent = ["-T", str(math.ceil(secs or SECS))] if each is None else ["-t", str(each)]
     cmd = ["pgbench", "-n", "-M", mode, "-c", str(clients), "-j", "2"] + extent + list(more) + ["-f", path]
     run = subprocess.run(cmd, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     if run.returncode:

@@ -1,21 +1,33 @@
 #!/usr/bin/env bash
-# Measurements side by side: qlog and hand-written peers on the same private cluster in the same run, so that
-# only ratios count.  Usage: test/bench/run.sh [CASE...]   (no CASE: all but holds and picture; see bench.py --list)
+# Measurements side by side: qlog and its peers on the same private cluster in the same run, so that
+# only ratios count.  Usage: test/bench/run.sh [CASE...]   (--list names the cases)
 # Builds this tree and installs it into a private copy of PostgreSQL: what is installed neither matters nor is
 # disturbed.  On a shared machine run it as root under "nice -n -15".
-# Environment: SECS (per run, default 3), REPS (default 5), BENCH_DIR (keep results there), HISTORY_GB (of the case history, 1,10).
+# Each case gets a new cluster.  If a run is cut short, the same command continues with the unfinished cases.
+# doc/benchmarks.md describes the environment variables.
 set -u
+[ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
+[ -z "${BENCH_DIR:-}" ] || BENCH_DIR=$(realpath -m "$BENCH_DIR")
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../lib/common.sh
 pg_locate || { echo "PostgreSQL is not installed; run make deps" >&2; exit 1; }
 private_dir bench
+install -m 755 ./*.py "$private/"
+[ "$*" != --list ] || { as_user python3 bench.py --list; exit; }
+cases=$(as_user python3 bench.py --names "$@") || exit 1
+
+../lib/deps.sh build postgresql-VERSION-pgq3 || echo "PgQ could not be installed, so it is left out."
+if [ -n "${QLOG_PGMQ_SQL:-}" ]; then
+  install -m 644 "$QLOG_PGMQ_SQL" "$private/pgmq.sql" || exit 1
+else
+  echo "pgmq is left out, because QLOG_PGMQ_SQL does not name its file pgmq.sql."
+fi
+
 debug=
 [ "$*" != holds ] || debug=1    # only the debug build meters the state lock
 pg_copy "$private/pg" && unset MAKEFLAGS MAKELEVEL MFLAGS &&
   make -s -j2 -C "$top" PG_CONFIG="$pg_config" DEBUG=$debug all install DESTDIR="$private/pg" >"$private/build.log" 2>&1 ||
   { tail -20 "$private/build.log" >&2; exit 1; }
-cp ./*.py "$private/"
-chmod 755 "$private"/*.py
 mapfile -t conf <<'CONF'
 max_connections = 200
 shared_buffers = 1GB
@@ -27,12 +39,48 @@ qlog.state_memory = 1GB
 qlog.index_memory = 256MB
 qlog.max_leases_per_cursor = 200000
 CONF
-cluster_init "$private/c" "${conf[@]}" || exit 1
-cluster_start "$private/c" || { tail -20 "$private/c/server.log"; exit 1; }
-as_user PGHOST="$private/c" PGUSER=postgres PGDATABASE=postgres PGDATA="$private/c/data" \
-  SECS="${SECS:-3}" REPS="${REPS:-5}" HISTORY_GB="${HISTORY_GB:-1,10}" python3 "$private/bench.py" "$@"
-status=$?
-[ -z "${BENCH_DIR:-}" ] || cp "$private"/results.json "$BENCH_DIR"/
-[ ! -e "$private/picture.svg" ] || { cp "$private/picture.svg" "$top/doc/benchmarks/" && echo "Wrote doc/benchmarks/picture.svg"; }
-cluster_stop "$private/c"
-exit $status
+settings=()
+for name in SECS REPS LARGEST HISTORY_GB; do
+  [ -z "${!name:-}" ] || settings+=("$name=${!name}")
+done
+
+# This file lists the finished cases of an unfinished run.  Its name stands for all that the results depend on.
+results=${BENCH_DIR:-$top/build/bench}
+mkdir -p "$results" || exit 1
+finished=$results/finished.$({ echo $cases "${settings[@]}"
+  cat "$pg_pkglibdir/qlog.so" "$top"/sql/qlog--*.sql run.sh ./*.py "${QLOG_PGMQ_SQL:-/dev/null}"; } | md5sum | cut -c 1-12)
+
+# run_case NAME SECONDS: returns 124 if the time runs out.
+run_case() {
+  local status picture
+  cluster_init "$private/c" "${conf[@]}" || exit 1
+  cluster_start "$private/c" || { tail -20 "$private/c/server.log"; exit 1; }
+  sync -f "$private"
+  as_user PGHOST="$private/c" PGUSER=postgres PGDATABASE=postgres PGDATA="$private/c/data" "${settings[@]}" \
+    timeout --foreground "$2" python3 -u "$private/bench.py" "$1" | tee "$results/$1.txt"
+  status=${PIPESTATUS[0]}
+  cluster_stop "$private/c" immediate
+  rm -rf "$private/c"
+  for picture in "$private"/*.svg; do
+    [ ! -e "$picture" ] || { cp "$picture" "$top/doc/benchmarks/" && rm "$picture" && echo "Wrote doc/benchmarks/${picture##*/}"; }
+  done
+  [ "$status" -eq 0 ] || return "$status"
+  cp "$private/results.json" "$results/$1.json" && echo "$1" >>"$finished"
+}
+
+unfinished=
+for name in $cases; do
+  left=$((${MINUTES:-45} * 60 - SECONDS))
+  if grep -qsx "$name" "$finished"; then
+    echo "== $name, from an earlier run"
+    cat "$results/$name.txt"
+  elif [ "$left" -gt 0 ]; then
+    echo "== $name, after $SECONDS s"
+    run_case "$name" "$left" || unfinished+=" $name"
+  else
+    unfinished+=" $name"
+  fi
+done
+[ -z "$unfinished" ] || { echo "Failed or out of time:$unfinished.  Run the same command to continue." >&2; exit 1; }
+rm -f "$finished"
+echo "Finished after $SECONDS s.  The results are in $results."
