@@ -17,7 +17,7 @@ my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc') . '-de
 my $dir = tempdir(CLEANUP => 1);
 
 my @sources = map { glob } map { ("src/$_/*.[ch]") } qw(core/* store pg/* bin);
-push @sources, map { glob "test/$_/*.[ch]" } qw(lib unit unit/support fuzz sim);
+push @sources, map { glob "test/$_/*.[ch]" } qw(lib unit unit/support fuzz sim bench/cores);
 my @files = @ARGV ? @ARGV : @sources;
 
 sub slurp
@@ -145,7 +145,7 @@ if (!grep { -x "$_/pg_bsd_indent" } split /:/, $ENV{PATH})
 
 # PostgreSQL has types with everyday names ("text"), which are names of variables elsewhere.
 my @shell = glob "$build/src/pg/*/*.o";
-my @other = grep { -f && !m{/src/pg/} } "$build/libqlogcore.a", glob("$build/{src,test}/*/*.o");
+my @other = grep { -f && !m{/src/pg/} } "$build/libqlogcore.a", glob("$build/{src,test,test/bench}/*/*.o");
 my @known = (own_types(), foreign_types(@other));
 spew("$dir/types", join("\n", sort @known) . "\n");
 spew("$dir/types.pg", join("\n", sort(@known, foreign_types(@shell))) . "\n");
