@@ -33,7 +33,10 @@ COMMENT ON FUNCTION qlog_json_send IS 'I/O';
 CREATE CAST (text AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (varchar AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (json AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
-CREATE CAST (jsonb AS qlog_json) WITH INOUT AS IMPLICIT;
+CREATE FUNCTION qlog_json_from_jsonb(jsonb) RETURNS qlog_json
+AS 'MODULE_PATHNAME', 'qlog_json_from_jsonb' LANGUAGE C STABLE STRICT PARALLEL SAFE;
+COMMENT ON FUNCTION qlog_json_from_jsonb IS 'I/O';
+CREATE CAST (jsonb AS qlog_json) WITH FUNCTION qlog_json_from_jsonb(jsonb) AS IMPLICIT;
 COMMENT ON TYPE qlog_json IS
 'An argument that holds JSON, which the receiving function checks.
 It accepts json, jsonb, text and varchar without a cast, and qlog_json[] accepts arrays
@@ -244,6 +247,26 @@ COMMENT ON FUNCTION queue_push_row() IS
 The trigger''s arguments are the queue and, optionally, the column that names the
   partition.
 Errors: 39P01 (not such a trigger), 42703 (no such column), and those of queue_push.';
+
+CREATE FUNCTION qlog_copy_handler() RETURNS fdw_handler
+AS 'MODULE_PATHNAME', 'qlog_copy_handler' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_copy_handler() IS
+'Internal: implements the foreign-data wrapper queue_copy.
+Only PostgreSQL calls it.';
+CREATE FUNCTION qlog_copy_validator(options text[], catalog oid) RETURNS void
+AS 'MODULE_PATHNAME', 'qlog_copy_validator' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_copy_validator(text[], oid) IS
+'Internal: checks the options of a foreign table on the server queue_copy.
+Only PostgreSQL calls it.';
+CREATE FOREIGN DATA WRAPPER queue_copy HANDLER qlog_copy_handler VALIDATOR qlog_copy_validator;
+COMMENT ON FOREIGN DATA WRAPPER queue_copy IS 'Implements the server queue_copy.';
+CREATE SERVER queue_copy FOREIGN DATA WRAPPER queue_copy;
+COMMENT ON SERVER queue_copy IS
+'Each row that COPY or INSERT adds to a foreign table on this server is pushed at COMMIT.
+The columns are named like the arguments of queue_push, and the option queue may take the
+  place of that column.
+The current role needs the privilege push.';
+GRANT USAGE ON FOREIGN SERVER queue_copy TO PUBLIC;
 
 CREATE FUNCTION queue_cancel(queue text, message_id uuid) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_cancel' LANGUAGE C VOLATILE PARALLEL UNSAFE;

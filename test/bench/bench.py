@@ -14,6 +14,7 @@ import subprocess
 import sys
 import time
 
+import bulk
 import curves
 import holds
 import picture
@@ -259,9 +260,9 @@ CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_
          "reclaim": reclaim.case_reclaim, "retention": retention.case_retention,
          "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds,
          "picture": picture.case_picture, **replication.CASES}
-CASES.update(plots.CASES)
+CASES.update(plots.CASES, bulk=bulk.case_bulk)
 
-GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint"],
+GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk"],
           "all": [name for name in CASES if name != "holds"]}
 
 

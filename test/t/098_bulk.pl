@@ -119,6 +119,15 @@ is( $node->sql(
 		qq{select count(*), bool_and(payload #>> '{}' = md5(("position" - 9)::text) || repeat('x', 7900))
 		from queue_peek('large', '', from_position => $from, batch => 1000000)}),
 	"$shown|t", 'as they were pushed');
+
+# ---- COPY keeps nothing of a row, although a jsonb payload is printed into memory first
+
+my $peak = q{select substring(pg_read_file('/proc/self/status') from 'VmHWM:\s*(\d+)')};
+my ($start, $end) = split /\n/, $node->sql(
+	qq{create foreign table loader (payload jsonb) server queue_copy options (queue 'copied'); $peak;
+	copy loader from program \$\$perl -e 'print q("), "x" x 7998, qq("\\n) for 1 .. $count'\$\$; $peak});
+cmp_ok($end - $start, '<', 120_000 + $count / 1000 * 16, sprintf('COPY of %.0f MB took %.0f MB of memory', $bytes / 1e6, ($end - $start) / 1024));
+is($node->sql("select depth from qlog_stat_queues where queue = 'copied'"), $count, 'and loaded every row');
 $node->stop;
 
 done_testing();

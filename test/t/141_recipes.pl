@@ -15,7 +15,7 @@ page_sql_ok($node, 'postgres', "doc/howto/$_.md")
 # These recipes use some of the same names.
 $node->sql('create database more');
 $node->safe_psql('more', 'create extension qlog');
-page_sql_ok($node, 'more', "doc/howto/$_.md") foreach qw(outbox sql-worker failures delays);
+page_sql_ok($node, 'more', "doc/howto/$_.md") foreach qw(outbox sql-worker failures delays bulk-load);
 $node->stop;
 
 done_testing();

@@ -23,12 +23,15 @@ sub client
 
 fill_shop($node);
 $node->safe_psql('shop', q{select queue_create('it''s "ä" \\'), queue_pause('it''s "ä" \\', 'pop'), queue_revoke('orders', 'alice', 'pop')});
+$node->safe_psql('shop', q{create foreign table public.loader (payload text) server queue_copy options (queue 'it''s "ä" \\')});
 my $expected = $node->safe_psql('shop', $definitions);
 is(client('pg_dump', 'shop', '-Fc', '-f', "$tmp/custom"), '', 'pg_dump has no complaint');
 $node->sql('create database restored');
 is(client('pg_restore', 'restored', '-j', 2, "$tmp/custom"), '', 'nor has pg_restore');
 is($node->safe_psql('restored', $definitions), $expected, 'options, owners, privileges, groups and pauses are restored');
 is($node->safe_psql('restored', q{select pg_relation_size('qlog_dumped_queues')}), 0, 'the table stays empty');
+is($node->safe_psql('restored', q{insert into loader values ('7'); select payload from queue_peek('it''s "ä" \\')}),
+	7, 'a table of queue_copy is restored, and pushes');
 like(client('pg_restore', 'restored', '-v', '--data-only', "$tmp/custom"), qr/"orders" already exists and keeps/, 'existing queues are left alone');
 
 # Messages through a file. The import is repeated after a crash.

@@ -1,6 +1,6 @@
 /*
  * json.c
- *		Validation of JSON text, in one pass that builds nothing.
+ *		Validation and splitting of JSON text, in one pass that builds nothing.
  *
  * Every payload that arrives as text is checked here. There is no recursion: the enclosing
  * containers are kept as one bit per level. pg/base passes a refused text on to PostgreSQL's
@@ -12,6 +12,14 @@
 #include "core/base/json.h"
 
 #include <string.h>
+
+#if defined(__SSE2__)
+#include <emmintrin.h>
+#define JSON_VECTOR_BITS 1		/* bits for each byte in the result of json_vector_bits */
+#elif defined(__ARM_NEON) && !defined(__ARM_BIG_ENDIAN)
+#include <arm_neon.h>
+#define JSON_VECTOR_BITS 4
+#endif
 
 #include "core/base/assertion.h"
 #include "core/base/bytes.h"
@@ -44,6 +52,30 @@ json_special_bits(uint64_t word)
 	return ((word - BYTES(0x20)) | (quote - BYTES(1)) | (backslash - BYTES(1))) & ~word & BYTES(0x80);
 }
 
+#ifdef JSON_VECTOR_BITS
+/* Likewise for sixteen bytes. Each such byte sets JSON_VECTOR_BITS bits, the first byte lowest. */
+static inline uint64_t
+json_vector_bits(const uint8_t *at)
+{
+#ifdef __SSE2__
+	__m128i		bytes = _mm_loadu_si128((const void *) at);
+	__m128i		quotes = _mm_cmpeq_epi8(bytes, _mm_set1_epi8('"'));
+	__m128i		backslashes = _mm_cmpeq_epi8(bytes, _mm_set1_epi8('\\'));
+	__m128i		controls = _mm_cmpeq_epi8(bytes, _mm_min_epu8(bytes, _mm_set1_epi8(0x1f)));
+
+	return (uint32_t) _mm_movemask_epi8(_mm_or_si128(_mm_or_si128(quotes, backslashes), controls));
+#else
+	uint8x16_t	bytes = vld1q_u8(at);
+	uint8x16_t	quotes = vceqq_u8(bytes, vdupq_n_u8('"'));
+	uint8x16_t	backslashes = vceqq_u8(bytes, vdupq_n_u8('\\'));
+	uint8x16_t	found = vorrq_u8(vorrq_u8(quotes, backslashes), vcltq_u8(bytes, vdupq_n_u8(0x20)));
+
+	/* NEON has no movemask. A narrowing shift keeps half of each byte instead. */
+	return vreinterpret_u64_u8(vshrn_n_u16(vreinterpretq_u16_u8(found), 4))[0];
+#endif
+}
+#endif
+
 static bool
 json_is_digit(uint8_t c)
 {
@@ -55,9 +87,14 @@ static inline int
 json_next_token(JsonScan *s)
 {
 	qc_assert(s->at <= s->end);
-	while (s->at < s->end && (*s->at == ' ' || *s->at == '\n' || *s->at == '\t' || *s->at == '\r'))
-		s->at++;
-	return s->at < s->end ? *s->at++ : END;
+	while (s->at < s->end)
+	{
+		uint8_t		c = *s->at++;
+
+		if (c > ' ' || (c != ' ' && c != '\n' && c != '\t' && c != '\r'))
+			return c;
+	}
+	return END;
 }
 
 /* Skip the rest of an escape sequence whose backslash has been consumed. */
@@ -82,12 +119,9 @@ json_skip_escape(JsonScan *s)
 	return true;
 }
 
-/*
- * Return the address of the next quote, backslash or byte below 0x20, or `end` if there is none.
- * Eight bytes are tested at a time.
- */
-static inline const uint8_t *
-json_find_special(const uint8_t *at, const uint8_t *end)
+/* Eight bytes are tested at a time. */
+const uint8_t *
+qc_json_special_portable(const uint8_t *at, const uint8_t *end)
 {
 	qc_assert(at <= end);
 	for (; end - at >= 8; at += 8)
@@ -100,6 +134,28 @@ json_find_special(const uint8_t *at, const uint8_t *end)
 	while (at < end && *at >= 0x20 && *at != '"' && *at != '\\')
 		at++;
 	return at;
+}
+
+/* The inline form of qc_json_special. It reads nothing beyond `end`. */
+static inline const uint8_t *
+json_find_special(const uint8_t *at, const uint8_t *end)
+{
+#ifdef JSON_VECTOR_BITS
+	for (; end - at >= 16; at += 16)
+	{
+		uint64_t	found = json_vector_bits(at);
+
+		if (found != 0)
+			return at + __builtin_ctzll(found) / JSON_VECTOR_BITS;
+	}
+#endif
+	return qc_json_special_portable(at, end);
+}
+
+const uint8_t *
+qc_json_special(const uint8_t *at, const uint8_t *end)
+{
+	return json_find_special(at, end);
 }
 
 /* Skip the rest of a string whose opening quote has been consumed. */
@@ -226,7 +282,7 @@ json_enter_container(JsonScan *s, bool object)
 
 /*
  * After a complete value, consume closing brackets up to the next comma and key. Return 1 if the
- * whole text is complete, 0 if another value must follow, or -1 if the text is malformed.
+ * outermost value is complete, 0 if another must follow, or -1 if the text is malformed.
  */
 static int
 json_finish_value(JsonScan *s)
@@ -244,13 +300,17 @@ json_finish_value(JsonScan *s)
 		s->depth--;
 	}
 	qc_assert(s->objects == 0);
-	return json_next_token(s) == END ? 1 : -1;
+	return 1;
 }
 
-bool
-qc_json_valid(const void *text, size_t len)
+/*
+ * Return the end of the value that begins at `at`, perhaps after white space. Return NULL if it is
+ * malformed or nested too deeply. All calls are inlined, so that the scan stays in registers.
+ */
+static __attribute__((flatten)) const uint8_t *
+json_value_end(const uint8_t *at, const uint8_t *end)
 {
-	JsonScan	s = {text, (const uint8_t *) text + len, 0, 0};
+	JsonScan	s = {at, end, 0, 0};
 	int			done = 0;
 
 	while (done == 0)
@@ -264,9 +324,62 @@ qc_json_valid(const void *text, size_t len)
 				continue;
 		}
 		else if (token == END || !json_skip_scalar(&s, token))
-			return false;
+			return NULL;
 		done = json_finish_value(&s);
 	}
-	qc_assert(done < 0 || (s.depth == 0 && s.at == s.end));
-	return done > 0;
+	return done > 0 ? s.at : NULL;
+}
+
+/* Return the end of a container of any depth, by counting brackets. It is known to be valid. */
+static const uint8_t *
+json_deep_end(const uint8_t *at, const uint8_t *end)
+{
+	JsonScan	s = {at, end, 0, 0};
+
+	do
+	{
+		int			token = json_next_token(&s);
+
+		if (token == END || (token == '"' && !json_skip_string(&s)))
+			return NULL;
+		s.depth += (token == '[' || token == '{') - (token == ']' || token == '}');
+	} while (s.depth > 0);
+	return s.at;
+}
+
+bool
+qc_json_valid(const void *text, size_t len)
+{
+	JsonScan	s = {text, (const uint8_t *) text + len, 0, 0};
+
+	s.at = json_value_end(s.at, s.end);
+	return s.at != NULL && json_next_token(&s) == END;
+}
+
+bool
+qc_json_split(const void *text, size_t len, bool known_valid, QcJsonVisit visit, void *arg)
+{
+	JsonScan	s = {text, (const uint8_t *) text + len, 0, 0};
+	int			token;
+
+	if (json_next_token(&s) != '[')
+		return false;
+	token = json_next_token(&s);
+	if (token == ']')
+		return json_next_token(&s) == END;
+	for (; token != END; token = json_next_token(&s))
+	{
+		const uint8_t *element = s.at - 1;
+
+		s.at = json_value_end(element, s.end);
+		if (s.at == NULL && known_valid)
+			s.at = json_deep_end(element, s.end);
+		if (s.at == NULL)
+			return false;
+		visit(arg, (size_t) (element - (const uint8_t *) text), (size_t) (s.at - element));
+		token = json_next_token(&s);
+		if (token != ',')
+			return token == ']' && json_next_token(&s) == END;
+	}
+	return false;
 }

@@ -1,6 +1,6 @@
 /*
  * json.h
- *		Validation of JSON text, in one pass that builds nothing.
+ *		Validation and splitting of JSON text, in one pass that builds nothing.
  */
 #ifndef QC_BASE_JSON_H
 #define QC_BASE_JSON_H
@@ -17,5 +17,22 @@
  * deeply. Neither the encoding of strings nor the code points of \u escapes are checked.
  */
 extern bool qc_json_valid(const void *text, size_t len);
+
+/* Receives the place of an array element in the text, without the white space around it. */
+typedef void (*QcJsonVisit) (void *arg, size_t offset, size_t len);
+
+/*
+ * Check a JSON array and visit its elements in order. Return false if the text is not an array
+ * whose elements qc_json_valid would accept; some may have been visited by then. If a full parser
+ * has accepted the text, set known_valid, which permits any depth. `visit` may leave by longjmp.
+ */
+extern bool qc_json_split(const void *text, size_t len, bool known_valid, QcJsonVisit visit, void *arg);
+
+/*
+ * Return the address of the first quote, backslash or byte below 0x20, or `end` if there is none.
+ * The first form uses SSE2 or NEON if the target has them. It leaves the last bytes to the second.
+ */
+extern const uint8_t *qc_json_special(const uint8_t *at, const uint8_t *end);
+extern const uint8_t *qc_json_special_portable(const uint8_t *at, const uint8_t *end);
 
 #endif							/* QC_BASE_JSON_H */

@@ -5,122 +5,96 @@
  * This is a hot path. The only catalog lookup is for role membership, the payload is copied once
  * into its frame, and JSON is checked without building a value.
  */
-#include "postgres.h"
+#include "pg/sql/push.h"
 
+#include "catalog/pg_type.h"
 #include "utils/builtins.h"
-#include "utils/jsonb.h"
 #include "utils/uuid.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/jsonb_text.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/message/message.h"
 #include "pg/shared/gate.h"
-
-/* Arguments of queue_push. */
-enum
-{
-	ARG_QUEUE,
-	ARG_PAYLOAD,
-	ARG_PARTITION,
-	ARG_DEDUP_ID,
-	ARG_HEADERS,
-	ARG_TIMES					/* deliver_at, delay, ttl */
-};
 
 PG_FUNCTION_INFO_V1(queue_push_text);
 PG_FUNCTION_INFO_V1(queue_push_json);
 PG_FUNCTION_INFO_V1(queue_push_jsonb);
 PG_FUNCTION_INFO_V1(queue_push_bytea);
+PG_FUNCTION_INFO_V1(qlog_json_from_jsonb);
 
-/* Checks that do not depend on the type of the payload. */
-static void
-push_begin(FunctionCallInfo fcinfo)
+/* Return the bytes of a payload. Only text is checked, because json and jsonb always hold JSON. */
+static QlogPayload
+push_payload(Datum datum, Oid type)
 {
-	qlog_enter("queue_push()");
-	qlog_require(fcinfo, ARG_QUEUE, "queue");
-	qlog_require(fcinfo, ARG_PAYLOAD, "payload");
+	struct varlena *value = type == JSONBOID ? qlog_jsonb_text(datum) : PG_DETOAST_DATUM_PACKED(datum);
+	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value), .binary = type == BYTEAOID};
+
+	if (type == TEXTOID)
+		qlog_json_check(payload.data, (int) payload.len);
+	return payload;
 }
 
-/* Read the remaining arguments, find the target, stage the message and return its id. */
-static Datum
-push_finish(FunctionCallInfo fcinfo, QlogPayload *payload)
+void
+qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_SIZE])
 {
-	QlogName	name = qlog_queue_name(fcinfo->args[ARG_QUEUE].value);
+	QlogPayload payload = push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
+	QlogName	name = qlog_queue_name(args[QLOG_PUSH_QUEUE].value);
 	QlogName	partition = {"", 0};
-	pg_uuid_t  *id = palloc(sizeof(pg_uuid_t));
 	QlogQueue	queue;
 	QlogTarget	target;
 
-	if (!fcinfo->args[ARG_PARTITION].isnull)
-		partition = qlog_partition_name(fcinfo->args[ARG_PARTITION].value);
-	if (!fcinfo->args[ARG_HEADERS].isnull)
-		qlog_payload_headers(payload, fcinfo->args[ARG_HEADERS].value);
-	if (!fcinfo->args[ARG_DEDUP_ID].isnull)
-		qlog_payload_dedup(payload, fcinfo->args[ARG_DEDUP_ID].value);
+	if (!args[QLOG_PUSH_PARTITION].isnull)
+		partition = qlog_partition_name(args[QLOG_PUSH_PARTITION].value);
+	if (!args[QLOG_PUSH_HEADERS].isnull)
+		qlog_payload_headers(&payload, args[QLOG_PUSH_HEADERS].value);
+	if (!args[QLOG_PUSH_DEDUP_ID].isnull)
+		qlog_payload_dedup(&payload, args[QLOG_PUSH_DEDUP_ID].value);
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
-	qlog_delay_target(&queue, name, &fcinfo->args[ARG_TIMES], &target);
-	qlog_push(&target, payload, id->data);
-	PG_RETURN_UUID_P(id);
+	qlog_delay_target(&queue, name, &args[QLOG_PUSH_TIMES], &target);
+	qlog_push(&target, &payload, id);
 }
 
-/* Return the payload argument, pointing into its detoasted varlena. */
-static QlogPayload
-push_payload_arg(FunctionCallInfo fcinfo)
+static Datum
+push_call(FunctionCallInfo fcinfo, Oid payload_type)
 {
-	struct varlena *value = PG_DETOAST_DATUM_PACKED(fcinfo->args[ARG_PAYLOAD].value);
-	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value)};
+	pg_uuid_t  *id = palloc(sizeof(pg_uuid_t));
 
-	return payload;
+	qlog_enter("queue_push()");
+	qlog_require(fcinfo, QLOG_PUSH_QUEUE, "queue");
+	qlog_require(fcinfo, QLOG_PUSH_PAYLOAD, "payload");
+	qlog_push_args(fcinfo->args, payload_type, id->data);
+	PG_RETURN_UUID_P(id);
 }
 
 Datum
 queue_push_text(PG_FUNCTION_ARGS)
 {
-	QlogPayload payload;
-
-	push_begin(fcinfo);
-	payload = push_payload_arg(fcinfo);
-	qlog_json_check(payload.data, (int) payload.len);
-	return push_finish(fcinfo, &payload);
+	return push_call(fcinfo, TEXTOID);
 }
 
-/* A json value has been checked when it was made. */
 Datum
 queue_push_json(PG_FUNCTION_ARGS)
 {
-	QlogPayload payload;
-
-	push_begin(fcinfo);
-	payload = push_payload_arg(fcinfo);
-	return push_finish(fcinfo, &payload);
+	return push_call(fcinfo, JSONOID);
 }
 
-/* Push a jsonb value, which is stored as text. */
 Datum
 queue_push_jsonb(PG_FUNCTION_ARGS)
 {
-	Jsonb	   *value;
-	StringInfoData printed;
-	QlogPayload payload = {0};
-
-	push_begin(fcinfo);
-	value = DatumGetJsonbP(fcinfo->args[ARG_PAYLOAD].value);
-	initStringInfo(&printed);
-	(void) JsonbToCString(&printed, &value->root, VARSIZE(value));
-	payload.data = printed.data;
-	payload.len = (uint32) printed.len;
-	return push_finish(fcinfo, &payload);
+	return push_call(fcinfo, JSONBOID);
 }
 
 Datum
 queue_push_bytea(PG_FUNCTION_ARGS)
 {
-	QlogPayload payload;
+	return push_call(fcinfo, BYTEAOID);
+}
 
-	push_begin(fcinfo);
-	payload = push_payload_arg(fcinfo);
-	payload.binary = true;
-	return push_finish(fcinfo, &payload);
+/* The cast from jsonb to qlog_json. */
+Datum
+qlog_json_from_jsonb(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_TEXT_P(qlog_jsonb_text(PG_GETARG_DATUM(0)));
 }

@@ -21,6 +21,8 @@
 #include "pg/message/message.h"
 #include "pg/shared/gate.h"
 
+#include "core/base/json.h"
+
 /* Arguments of queue_push_batch. */
 enum
 {
@@ -64,6 +66,32 @@ typedef struct Ids
 	int			next;
 	pg_uuid_t	ids[FLEXIBLE_ARRAY_MEMBER];
 } Ids;
+
+/* The place of an element in the text of a JSON array. */
+typedef struct JsonSpan
+{
+	uint32		offset;
+	uint32		len;
+} JsonSpan;
+
+/* A JSON array that has been checked and split. */
+typedef struct JsonArray
+{
+	const char *text;
+	JsonSpan   *spans;
+	int			n;
+	int			max;
+} JsonArray;
+
+static Ids *
+batch_make_ids(MemoryContext context, int n)
+{
+	Ids		   *ids = MemoryContextAllocHuge(context, offsetof(Ids, ids) + (Size) n * sizeof(pg_uuid_t));
+
+	ids->n = n;
+	ids->next = 0;
+	return ids;
+}
 
 /* Add to an error the number of the element that is being staged. *arg counts from 0. */
 static void
@@ -201,10 +229,7 @@ push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 	batch_check_length(&batch.partitions, &batch.payloads, "partitions");
 	batch_check_length(&batch.headers, &batch.payloads, "headers");
 	batch_check_length(&batch.dedup_ids, &batch.payloads, "dedup_ids");
-	ids = MemoryContextAllocHuge(result_context, offsetof(Ids, ids) +
-								 (Size) batch.payloads.n * sizeof(pg_uuid_t));
-	ids->n = batch.payloads.n;
-	ids->next = 0;
+	ids = batch_make_ids(result_context, batch.payloads.n);
 	if (ids->n > 0)
 	{
 		qlog_queue_for_push(batch.name, &batch.queue);
@@ -225,85 +250,61 @@ push_bytea(FunctionCallInfo fcinfo, MemoryContext result_context)
 	return push_batch(fcinfo, true, result_context);
 }
 
-static bool
-batch_is_json_space(char c)
+/* QcJsonVisit: append an element to a JsonArray. */
+static void
+batch_note_span(void *arg, size_t offset, size_t len)
 {
-	return c == ' ' || c == '\t' || c == '\n' || c == '\r';
-}
+	JsonArray  *array = arg;
 
-/* Return the comma or bracket after the array element at p. The JSON is known to be valid. */
-static const char *
-batch_json_element_end(const char *p, const char *end)
-{
-	bool		in_string = false;
-	int			depth = 0;
-
-	for (; p < end; p++)
+	CHECK_FOR_INTERRUPTS();
+	if (array->n == array->max)
 	{
-		if (in_string)
-		{
-			if (*p == '\\')
-				p++;
-			else if (*p == '"')
-				in_string = false;
-		}
-		else if (*p == '"')
-			in_string = true;
-		else if (*p == '[' || *p == '{')
-			depth++;
-		else if ((*p == ',' || *p == ']') && depth == 0)
-			return p;
-		else if (*p == ']' || *p == '}')
-			depth--;
+		array->max *= 2;
+		array->spans = repalloc_huge(array->spans, (Size) array->max * sizeof(JsonSpan));
 	}
-	return end;
+	array->spans[array->n++] = (JsonSpan) {(uint32) offset, (uint32) len};
 }
 
 /*
- * Stage each element of a valid JSON array; p points just past its opening bracket. `payload`
- * supplies the common headers. Returns the ids in result_context.
+ * Check and split a JSON array in one pass. If that fails, PostgreSQL's parser either raises the
+ * error or finds the text valid. It is then deeply nested, or no array.
  */
+static JsonArray
+batch_split_json(Datum payloads)
+{
+	text	   *value = DatumGetTextPP(payloads);
+	size_t		len = VARSIZE_ANY_EXHDR(value);
+	JsonArray	array = {.text = VARDATA_ANY(value), .max = 128};
+
+	array.spans = palloc(array.max * sizeof(JsonSpan));
+	if (qc_json_split(array.text, len, false, batch_note_span, &array))
+		return array;
+	qlog_json_check(array.text, (int) len);
+	array.n = 0;
+	if (!qc_json_split(array.text, len, true, batch_note_span, &array))
+		qlog_arg_invalid("payloads", "It must be a JSON array.");
+	return array;
+}
+
+/* Stage each element, and return the ids in result_context. `payload` has the common headers. */
 static Ids *
-push_json_elements(const QlogTarget *target, const char *p, const char *end, QlogPayload payload,
+push_json_elements(const QlogTarget *target, const JsonArray *array, QlogPayload payload,
 				   MemoryContext result_context)
 {
-	Size		max = 64;
-	Ids		   *ids = MemoryContextAlloc(result_context, offsetof(Ids, ids) + max * sizeof(pg_uuid_t));
-	int			n = 0;
-	ErrorContextCallback context = {error_context_stack, batch_name_element, &n};
+	Ids		   *ids = batch_make_ids(result_context, array->n);
+	int			i = 0;
+	ErrorContextCallback context = {error_context_stack, batch_name_element, &i};
 
 	error_context_stack = &context;
-	for (;;)
+	for (i = 0; i < array->n; i++)
 	{
-		const char *last;
-
-		while (p < end && batch_is_json_space(*p))
-			p++;
-		last = batch_json_element_end(p, end);
-
-		payload.data = p;
-		payload.len = last - p;
-
-		while (payload.len > 0 && batch_is_json_space(p[payload.len - 1]))
-			payload.len--;
-		if (payload.len == 0)
-			break;				/* an empty array: no other element is empty */
-		if (n % INTERRUPT_EVERY == 0)
+		if (i % INTERRUPT_EVERY == 0)
 			CHECK_FOR_INTERRUPTS();
-		if ((Size) n == max)
-		{
-			max *= 2;
-			ids = repalloc_huge(ids, offsetof(Ids, ids) + max * sizeof(pg_uuid_t));
-		}
-		qlog_push(target, &payload, ids->ids[n].data);
-		n++;
-		if (last >= end || *last == ']')
-			break;
-		p = last + 1;
+		payload.data = array->text + array->spans[i].offset;
+		payload.len = array->spans[i].len;
+		qlog_push(target, &payload, ids->ids[i].data);
 	}
 	error_context_stack = context.previous;
-	ids->n = n;
-	ids->next = 0;
 	return ids;
 }
 
@@ -316,9 +317,7 @@ push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 	QlogName	partition = {"", 0};
 	QlogQueue	queue;
 	QlogTarget	target;
-	text	   *array;
-	const char *p;
-	const char *end;
+	JsonArray	array;
 
 	qlog_enter("queue_push_batch_json()");
 	qlog_require(fcinfo, JSON_ARG_QUEUE, "queue");
@@ -328,18 +327,11 @@ push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 		partition = qlog_partition_name(fcinfo->args[JSON_ARG_PARTITION].value);
 	if (!fcinfo->args[JSON_ARG_HEADERS].isnull)
 		qlog_payload_headers(&payload, fcinfo->args[JSON_ARG_HEADERS].value);
-	array = DatumGetTextPP(fcinfo->args[JSON_ARG_PAYLOADS].value);
-	p = VARDATA_ANY(array);
-	end = p + VARSIZE_ANY_EXHDR(array);
-	qlog_json_check(p, (int) (end - p));
-	while (p < end && batch_is_json_space(*p))
-		p++;
-	if (p == end || *p != '[')
-		qlog_arg_invalid("payloads", "It must be a JSON array.");
+	array = batch_split_json(fcinfo->args[JSON_ARG_PAYLOADS].value);
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, &fcinfo->args[JSON_ARG_TIMES], &target);
-	return push_json_elements(&target, p + 1, end, payload, result_context);
+	return push_json_elements(&target, &array, payload, result_context);
 }
 
 /* Stage the whole batch with `push` on the first call, then return one id per call. */

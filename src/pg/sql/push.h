@@ -1,0 +1,30 @@
+/*
+ * push.h
+ *		One push, from the arguments of queue_push or from a row with the same values.
+ */
+#ifndef QLOG_SQL_PUSH_H
+#define QLOG_SQL_PUSH_H
+
+#include "pg/message/message.h"
+
+/* Arguments of queue_push. */
+enum
+{
+	QLOG_PUSH_QUEUE,
+	QLOG_PUSH_PAYLOAD,
+	QLOG_PUSH_PARTITION,
+	QLOG_PUSH_DEDUP_ID,
+	QLOG_PUSH_HEADERS,
+	QLOG_PUSH_TIMES,			/* deliver_at, delay, ttl */
+	QLOG_PUSH_ARGS = QLOG_PUSH_TIMES + QLOG_TIME_COUNT
+};
+
+/*
+ * Check the arguments and the role's privilege, stage the message and return its id. The caller has
+ * passed qlog_enter. Neither the queue nor the payload is NULL, and the payload's type is text,
+ * json, jsonb or bytea. Raises the errors of queue_push, and may leave garbage in the current
+ * memory context.
+ */
+extern void qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_SIZE]);
+
+#endif							/* QLOG_SQL_PUSH_H */

@@ -1,0 +1,201 @@
+/*
+ * push_copy.c
+ *		The foreign-data wrapper queue_copy, through which COPY and INSERT push messages.
+ *
+ * The columns of a foreign table are named like the arguments of queue_push, and each row is
+ * treated exactly like one such call. So this file has no rules of its own about privileges,
+ * limits or transactions.
+ *
+ * A view with an INSTEAD OF trigger could take a COPY too. But it silently discards the rows if
+ * session_replication_role is "replica", which loading tools like to set.
+ */
+#include "postgres.h"
+
+#include "access/reloptions.h"
+#include "catalog/pg_foreign_table.h"
+#include "catalog/pg_type.h"
+#include "commands/defrem.h"
+#include "executor/executor.h"
+#include "foreign/fdwapi.h"
+#include "foreign/foreign.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+
+#include "pg/base/jsonb_text.h"
+#include "pg/shared/gate.h"
+#include "pg/sql/push.h"
+
+PG_FUNCTION_INFO_V1(qlog_copy_handler);
+PG_FUNCTION_INFO_V1(qlog_copy_validator);
+
+/* A column that a table may have, and its permitted types. Text includes varchar. */
+typedef struct CopyColumn
+{
+	const char *name;
+	const char *type_names;
+	Oid			types[4];
+} CopyColumn;
+
+/* These are in the order of the arguments of queue_push. */
+static const CopyColumn copy_columns[QLOG_PUSH_ARGS] = {
+	{"queue", "text", {TEXTOID}},
+	{"payload", "text, json, jsonb or bytea", {TEXTOID, JSONOID, JSONBOID, BYTEAOID}},
+	{"partition", "text", {TEXTOID}},
+	{"dedup_id", "text", {TEXTOID}},
+	{"headers", "text, json or jsonb", {TEXTOID, JSONOID, JSONBOID}},
+	{"deliver_at", "timestamptz", {TIMESTAMPTZOID}},
+	{"delay", "interval", {INTERVALOID}},
+	{"ttl", "interval", {INTERVALOID}}
+};
+
+/* The state of one statement for one table. Each array is indexed by argument. */
+typedef struct CopyTable
+{
+	Oid			types[QLOG_PUSH_ARGS];	/* InvalidOid if the table lacks the column */
+	int			columns[QLOG_PUSH_ARGS];	/* counted from 0 */
+	NullableDatum args[QLOG_PUSH_ARGS]; /* of the current row; constant if there is no column */
+} CopyTable;
+
+static _Noreturn void
+copy_refuse_table(Relation relation, const char *detail)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_TABLE_DEFINITION),
+			 errmsg("foreign table \"%s\" cannot push messages", RelationGetRelationName(relation)),
+			 errdetail_internal("%s", detail),
+			 errhint("Name the columns like the arguments of queue_push(). ALTER FOREIGN TABLE changes them.")));
+}
+
+/* Note which argument a column supplies. Raises 42P16 if its name or its type fits none. */
+static void
+copy_match_column(CopyTable *table, Relation relation, Form_pg_attribute column)
+{
+	const char *name = NameStr(column->attname);
+	Oid			type = getBaseType(column->atttypid);
+
+	for (int arg = 0; arg < QLOG_PUSH_ARGS; arg++)
+	{
+		const CopyColumn *known = &copy_columns[arg];
+
+		if (strcmp(known->name, name) != 0)
+			continue;
+		table->columns[arg] = column->attnum - 1;
+		table->types[arg] = type == VARCHAROID ? TEXTOID : type;
+		for (size_t i = 0; i < lengthof(known->types); i++)
+			if (known->types[i] == table->types[arg])
+				return;
+		copy_refuse_table(relation, psprintf("Column \"%s\" must have the type %s.", name, known->type_names));
+	}
+	copy_refuse_table(relation, psprintf("Column \"%s\" is not an argument of queue_push().", name));
+}
+
+/* Check the table's definition, before a COPY or before the first row is routed to the table. */
+static void
+copy_begin_insert(ModifyTableState *modify, ResultRelInfo *result)
+{
+	Relation	relation = result->ri_RelationDesc;
+	TupleDesc	desc = RelationGetDescr(relation);
+	List	   *options = GetForeignTable(RelationGetRelid(relation))->options;
+	CopyTable  *table = palloc0(sizeof(CopyTable));
+
+	(void) modify;
+	for (int i = 0; i < desc->natts; i++)
+		if (!TupleDescAttr(desc, i)->attisdropped)
+			copy_match_column(table, relation, TupleDescAttr(desc, i));
+	if (!OidIsValid(table->types[QLOG_PUSH_PAYLOAD]))
+		copy_refuse_table(relation, "It has no column \"payload\".");
+	if (OidIsValid(table->types[QLOG_PUSH_QUEUE]) == (options != NIL))
+		copy_refuse_table(relation, "It needs either the option \"queue\" or a column \"queue\", but not both.");
+	for (int arg = 0; arg < QLOG_PUSH_ARGS; arg++)
+		table->args[arg].isnull = true;
+
+	/* The validator permits no other option. */
+	if (options != NIL)
+		table->args[QLOG_PUSH_QUEUE] = (NullableDatum) {CStringGetTextDatum(defGetString(linitial(options))), false};
+	result->ri_FdwState = table;
+}
+
+static void
+copy_begin_modify(ModifyTableState *modify, ResultRelInfo *result, List *private, int subplan, int flags)
+{
+	(void) private;
+	(void) subplan;
+	(void) flags;
+	copy_begin_insert(modify, result);
+}
+
+/* Stage one row as a message. The executor frees the garbage before the next row. */
+static TupleTableSlot *
+copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, TupleTableSlot *plan_slot)
+{
+	CopyTable  *table = result->ri_FdwState;
+	NullableDatum *args = table->args;
+	MemoryContext caller = MemoryContextSwitchTo(GetPerTupleMemoryContext(estate));
+	uint8		id[QLOG_UUID_SIZE];
+
+	(void) plan_slot;
+	qlog_enter("a push");
+	slot_getallattrs(slot);
+	for (int arg = 0; arg < QLOG_PUSH_ARGS; arg++)
+	{
+		if (!OidIsValid(table->types[arg]))
+			continue;
+		args[arg].value = slot->tts_values[table->columns[arg]];
+		args[arg].isnull = slot->tts_isnull[table->columns[arg]];
+		if (args[arg].isnull && (arg == QLOG_PUSH_QUEUE || arg == QLOG_PUSH_PAYLOAD))
+			qlog_arg_missing(copy_columns[arg].name);
+	}
+	if (table->types[QLOG_PUSH_HEADERS] == JSONBOID && !args[QLOG_PUSH_HEADERS].isnull)
+		args[QLOG_PUSH_HEADERS].value = PointerGetDatum(qlog_jsonb_text(args[QLOG_PUSH_HEADERS].value));
+	qlog_push_args(args, table->types[QLOG_PUSH_PAYLOAD], id);
+	MemoryContextSwitchTo(caller);
+	return slot;
+}
+
+/* The planner calls this first for any scan, so the other callbacks of scans are never reached. */
+static void
+copy_refuse_scan(PlannerInfo *root, RelOptInfo *rel, Oid table)
+{
+	(void) root;
+	(void) rel;
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("cannot read foreign table \"%s\"", get_rel_name(table)),
+			 errdetail("It only pushes the rows of COPY and INSERT to a queue."),
+			 errhint("Read the messages with queue_peek() or queue_pop().")));
+}
+
+Datum
+qlog_copy_handler(PG_FUNCTION_ARGS)
+{
+	FdwRoutine *routine = makeNode(FdwRoutine);
+
+	routine->GetForeignRelSize = copy_refuse_scan;
+	routine->BeginForeignInsert = copy_begin_insert;
+	routine->BeginForeignModify = copy_begin_modify;
+	routine->ExecForeignInsert = copy_push_row;
+	PG_RETURN_POINTER(routine);
+}
+
+/* Permit only the option "queue" of a table. The queue need not exist yet, as during a restore. */
+Datum
+qlog_copy_validator(PG_FUNCTION_ARGS)
+{
+	ListCell   *cell;
+
+	qlog_require(fcinfo, 0, "options");
+	qlog_require(fcinfo, 1, "catalog");
+	foreach(cell, untransformRelOptions(PG_GETARG_DATUM(0)))
+	{
+		DefElem    *option = lfirst(cell);
+
+		if (PG_GETARG_OID(1) != ForeignTableRelationId || strcmp(option->defname, "queue") != 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					 errmsg("invalid option \"%s\"", option->defname),
+					 errhint("The only option is \"queue\", and it belongs to the foreign table.")));
+		(void) qlog_queue_name(CStringGetTextDatum(defGetString(option)));
+	}
+	PG_RETURN_VOID();
+}
