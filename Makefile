@@ -104,10 +104,13 @@ endif
 ifdef debug
 core_opt += -DQLOG_DEBUG
 endif
-core_flags := -std=c11 $(core_opt) -fPIC -fno-omit-frame-pointer $(warnings) $(COPT)
+
+# Calls within the module go straight to their function, and others skip the linker's stubs.
+direct_calls := -fno-semantic-interposition -fno-plt
+core_flags := -std=c11 $(core_opt) -fPIC $(direct_calls) -fno-omit-frame-pointer $(warnings) $(COPT)
 test_flags := $(core_flags) $(addprefix -I,src test/lib test/unit/support test/fuzz test/sim)
 
-SHLIB_LINK += $(core_lib) $(core_libs) -Wl,--exclude-libs,$(notdir $(core_lib))
+SHLIB_LINK += $(core_lib) $(core_libs) -Wl,--exclude-libs,$(notdir $(core_lib)) -Wl,-Bsymbolic
 
 # ---------------------------------------------------------------------------------------------
 # The extension: PGXS
@@ -121,7 +124,7 @@ include $(PGXS)
 pg_cppflags := $(patsubst -I/%,-isystem /%,$(filter-out -I. -I./,$(CPPFLAGS))) -Isrc
 pg_cflags := $(filter-out -W% $(if $(filter clang,$(cc_name)),-fexcess-precision=%),$(CFLAGS))
 version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
-pg_flags := -std=c11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(warnings) $(COPT) $(pg_cppflags)
+pg_flags := -std=c11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(direct_calls) $(warnings) $(COPT) $(pg_cppflags)
 
 # PostgreSQL lets an extension check its own Assert() in a server that was built without assertions.
 ifdef debug
