@@ -54,6 +54,13 @@ index_sift_down(QcIdxEntry *entries, uint32_t root, uint32_t count)
 static void
 index_sort(QcIdxEntry *entries, uint32_t count)
 {
+	uint32_t	sorted = 1;
+
+	/* The records of a single partition are in order already. */
+	while (sorted < count && index_sorts_before(&entries[sorted - 1], &entries[sorted]))
+		sorted++;
+	if (sorted >= count)
+		return;
 	for (uint32_t i = count / 2; i > 0; i--)
 		index_sift_down(entries, i - 1, count);
 	for (uint32_t last = count; last > 1; last--)

@@ -16,6 +16,7 @@
 
 #define OF_LOG			offsetof(QcIndexEntry, of_log)
 #define EVICT_CANDIDATES 64
+#define TREE_SHARE		8		/* one entry in so many is in the tree */
 
 static int
 index_compare(const QcState *st, QcRef a, QcRef b)
@@ -36,7 +37,17 @@ index_before(const QcState *st, QcRef ref, uint64_t position)
 
 static const QcTreeKind index_tree = {offsetof(QcIndexEntry, tree), index_compare, index_before};
 
-/* A new entry that is in the partition's tree and in no list yet; NULL if the budget is full. */
+/*
+ * Only a random sample of the entries is in the tree, and a search walks the last few steps along
+ * the chain. Every push adds an entry, but few readers search.
+ */
+static bool
+index_is_in_tree(QcRef ref)
+{
+	return qc_hash_id(ref) % TREE_SHARE == 0;
+}
+
+/* A new entry that is in no list yet; NULL if the budget is full. */
 static QcIndexEntry *
 index_make_entry(QcState *st, QcLog *log, QcPartition *partition, uint64_t first, uint32_t count,
 				 uint64_t file, uint64_t position, uint32_t size, bool credited)
@@ -55,7 +66,8 @@ index_make_entry(QcState *st, QcLog *log, QcPartition *partition, uint64_t first
 	entry->position = (uint32_t) position;
 	entry->size = size;
 	qc_assert(QC_AT(st, QcQueue, partition->queue)->log == QC_REF(st, log));
-	(void) qc_tree_insert(st, &index_tree, &partition->index_tree, ref);
+	if (index_is_in_tree(ref))
+		(void) qc_tree_insert(st, &index_tree, &partition->index_tree, ref);
 	log->nindexed++;
 	qc_log_list(st, log, QC_LOGS_INDEXED);
 	return entry;
@@ -118,6 +130,21 @@ qc_index_message_size(const QcState *st, const QcPartition *partition, uint64_t 
 	return entry != NULL && index_entry_holds(entry, position) ? entry->size / entry->count : 0;
 }
 
+/* The first entry that ends after the position, or NULL. Needs the state lock. */
+static QcIndexEntry *
+index_seek(QcState *st, const QcPartition *partition, uint64_t position)
+{
+	QcRef		ref;
+
+	qc_assert_locked(st);
+	(void) qc_tree_seek(st, &index_tree, partition->index_tree, position, &ref);
+	if (ref == 0)
+		ref = partition->index.head;
+	while (ref != 0 && index_before(st, ref, position))
+		ref = QC_AT(st, QcIndexEntry, ref)->next;
+	return QC_AT(st, QcIndexEntry, ref);
+}
+
 /*
  * The entry that holds a position, or NULL. Readers mostly go on where they were, so the tree is
  * asked last.
@@ -134,7 +161,7 @@ index_search(QcState *st, const QcPartition *partition, uint64_t position, QcRef
 	if (entry != NULL && !index_entry_holds(entry, position))
 		entry = QC_AT(st, QcIndexEntry, entry->next);
 	if (entry == NULL || !index_entry_holds(entry, position))
-		entry = QC_AT(st, QcIndexEntry, qc_tree_seek(st, &index_tree, partition->index_tree, position, NULL));
+		entry = index_seek(st, partition, position);
 	return entry != NULL && index_entry_holds(entry, position) ? entry : NULL;
 }
 
@@ -179,7 +206,8 @@ index_free_entry(QcState *st, QcIndexEntry *entry)
 	partition->index.head = entry->next;
 	if (entry->next == 0)
 		partition->index.tail = 0;
-	qc_tree_remove(st, &index_tree, &partition->index_tree, ref);
+	if (index_is_in_tree(ref))
+		qc_tree_remove(st, &index_tree, &partition->index_tree, ref);
 	qc_list_remove(st, &log->index, ref, OF_LOG);
 	if (--log->nindexed == 0)
 		qc_log_unlist(st, log, QC_LOGS_INDEXED);

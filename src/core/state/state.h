@@ -284,7 +284,7 @@ typedef struct QcPartition
 	QcRef		id_next;
 	QcLink		of_queue;
 	QcTreeLink	by_id;			/* in QcQueue.partition_tree */
-	QcRef		index_tree;		/* the entries of `index`, to find one */
+	QcRef		index_tree;		/* some entries of `index`, to find one */
 	uint64_t	start;			/* lowest position kept; leases from before a purge may lie below */
 	uint64_t	next;			/* position that the next message gets */
 	uint64_t	stable;			/* below it everything is settled */
