@@ -127,6 +127,29 @@ foreach my $limit (8192, 0)
 $node->sql('alter system reset qlog.wal_payload_limit');
 $node->sql('select pg_reload_conf()');
 
+# A busy guard goes on without syncing our log, and its flag stays set.
+{
+	my $mark = -s $node->logfile;
+
+	stop_at('guard-prolongs');
+	$node->wait_until(
+		sub {
+			$node->sql(qq{set synchronous_commit = off; do \$\$ begin for n in $number + 1 .. $number + 300 loop
+				insert into t values (n); perform queue_push('q', json_build_object('n', n)); commit; end loop; end \$\$});
+			$number += 300;
+			joint();
+			return $node->log_contains('stopped at "guard-prolongs"', $mark);
+		},
+		'a prolonged term');
+	my $checkpoint = checkpoint_start();
+
+	usleep(300_000);
+	$checkpoint->pump_nb;
+	ok($checkpoint->pumpable, 'a checkpoint waits for a prolonged term');
+	after_a_kill('a prolonged term');
+	eval { $checkpoint->finish };
+}
+
 # A confirm says that the WAL is durable up to its barrier: it is flushed by the guard, when nobody else does.
 {
 	my $mark = -s $node->logfile;
@@ -256,6 +279,20 @@ foreach my $mode ('fast', 'immediate', 'fast')
 	$node->start;
 	is(messages(), rows(), "$mode shutdown under load: rows and messages agree");
 }
+$node->stop;
+
+# A restore to a time needs commit records during a prolonged term too. Its end alone accounts for at most two.
+$node->append_conf('postgresql.conf', "wal_level = replica\narchive_mode = on\narchive_command = 'true'\nautovacuum = off");
+$node->start;
+my $surplus = q{select pg_snapshot_xmax(pg_current_snapshot())::text::int8 - 2 * sum(passes) from qlog_stat_workers where role ~ 'guard'};
+$node->wait_until(
+	sub {
+		my @seen = split /\n/, $node->sql(qq{$surplus; set synchronous_commit = off; do \$\$ begin for n in 1 .. 6000 loop
+			perform queue_push('probe', '3'), pg_sleep((n % 10 = 0)::int / 1000.0); commit; end loop; end \$\$; $surplus});
+		return $seen[1] - $seen[0] > 4;
+	},
+	'commit records during a prolonged term');
+pass('the time is stamped during a prolonged term');
 $node->stop;
 
 done_testing();

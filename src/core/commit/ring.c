@@ -430,6 +430,17 @@ qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, uint32_t max, ui
 	return n;
 }
 
+uint32_t
+qc_ring_list_dirty(QcState *st, const QcRing *ring, QcDirtyFile *out, uint32_t max)
+{
+	const QcLog *log = QC_AT(st, QcLog, ring->dirty_logs);
+	uint32_t	n = 0;
+
+	for (; log != NULL && n < max; log = QC_AT(st, QcLog, log->dirty_next))
+		out[n++] = (QcDirtyFile) {log->id, log->dirty_last};
+	return n;
+}
+
 QcStatus
 qc_ring_sync_file(QcFiles *files, const QcDirtyFile *file, QcError *err)
 {

@@ -131,6 +131,9 @@ typedef struct QcDirtyFile
 extern uint32_t qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, uint32_t max,
 								   uint64_t *seq, bool *more);
 
+/* List the newest dirty file of up to max logs, and leave them dirty. Needs the write lock. */
+extern uint32_t qc_ring_list_dirty(QcState *st, const QcRing *ring, QcDirtyFile *out, uint32_t max);
+
 /* Sync one file.  An error is final: the caller must not go on. */
 extern QcStatus qc_ring_sync_file(QcFiles *files, const QcDirtyFile *file, QcError *err);
 

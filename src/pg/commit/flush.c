@@ -21,6 +21,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/shared/io.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
 #include "pg/base/times.h"
@@ -111,6 +112,26 @@ qlog_write(uint64 seq)
 	qc_error_clear(&err);
 	if (!qlog_write_noerror(seq, &err))
 		qlog_report(ERROR, &err, "could not write to the log");
+}
+
+/* Many files get few bytes each, so for them an early start would only multiply the writes. */
+void
+qlog_write_behind(uint64 seq)
+{
+	QcDirtyFile files[SYNCFS_FROM];
+	QcError		ignored;
+	QcHandle	handle;
+	uint32		n;
+
+	(void) qlog_write_noerror(seq, &ignored);
+	LWLockAcquire(&qlog_shared->write_lock, LW_SHARED);
+	n = qc_ring_list_dirty(qlog_state, qlog_ring, files, SYNCFS_FROM);
+	LWLockRelease(&qlog_shared->write_lock);
+	for (uint32 i = 0; i < n && n < SYNCFS_FROM; i++)
+	{
+		if (qc_files_get(qlog_files(), files[i].log, files[i].file, true, &handle, &ignored) == QC_OK)
+			qlog_io_writeback(handle);
+	}
 }
 
 /*

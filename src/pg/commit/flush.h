@@ -33,4 +33,10 @@ extern bool qlog_flush_settling(uint64 seq, QcRef unsettled);
 /* An entry has been filled: wake the process that waits to write it out, if there is one. */
 extern void qlog_filled(void);
 
+/*
+ * Write out the entries up to seq and let the kernel begin to store them, so that a later sync is
+ * short. A failed write is left to that flush. Hold no lock.
+ */
+extern void qlog_write_behind(uint64 seq);
+
 #endif							/* QLOG_COMMIT_FLUSH_H */

@@ -661,3 +661,12 @@ qlog_io_lock_sites(const char **which)
 	}
 	return rc;
 }
+
+void
+qlog_io_writeback(QcHandle handle)
+{
+	int			fd = io_raw_descriptor(handle);
+
+	if (fd >= 0)
+		pg_flush_data(fd, 0, 0);
+}

@@ -43,6 +43,9 @@ extern void qlog_io_drop_cached(int fd);
 /* The same for a handle of the I/O table. */
 extern void qlog_io_drop_handle(QcHandle handle);
 
+/* Ask the kernel to begin storing the dirty pages of a file. This makes nothing durable. */
+extern void qlog_io_writeback(QcHandle handle);
+
 /* Open a directory by its absolute path, to keep it open. Returns -1 and sets errno on failure. */
 extern int	qlog_io_open_directory(const char *full);
 

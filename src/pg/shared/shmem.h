@@ -162,8 +162,18 @@ typedef struct QlogFollower
 /* The locks, flags and counters that the processes share, apart from the state and the ring. */
 typedef struct QlogShared
 {
+	/* Every commit writes the first cache line. The fields that it only reads are kept away from it. */
 	LWLock		state_lock;
+	uint64		joint_seq;		/* newest entry that has, or will have, a WAL record */
+	int64		travelled_at;	/* created_at of the newest entry that travels */
+
+	/* The newest visible commits (pg/commit/dependency.h). They advance under the state lock. */
+	pg_atomic_uint64 visible_lsn;	/* end of the newest commit record of a joint entry */
+	pg_atomic_uint64 visible_loose; /* newest queue-only entry settled without a sync */
+
+	char		pad_state[PG_CACHE_LINE_SIZE];
 	LWLock		write_lock;
+	char		pad_write[PG_CACHE_LINE_SIZE];
 	LWLock		extend_lock;
 	LWLock		disk_lock;
 	LWLock		low_water_lock;
@@ -184,17 +194,11 @@ typedef struct QlogShared
 	uint32		nguards;		/* guard workers with DELAY_CHKPT_START set */
 	int			guard_office;	/* the guard whose flag is oldest, or -1 */
 	int			guard_called;	/* the guard asked to set its flag, or -1 */
-	uint64		joint_seq;		/* newest entry that has, or will have, a WAL record */
 	uint64		confirmed_durable;	/* a confirm up to here is durable */
 	uint64		barrier_seq;	/* the last barrier in the WAL covers seqs up to here */
-	int64		travelled_at;	/* created_at of the newest entry that travels */
 	pg_atomic_uint32 joint_work;	/* set by joint commits, cleared by guards going to sleep */
 	pg_atomic_uint32 confirm_short; /* guards have no room for confirms: joint commits are refused */
 	pg_atomic_uint32 decisions_called;	/* the guard in office has been called to log decisions */
-
-	/* The newest visible commits (pg/commit/dependency.h). They advance under the state lock. */
-	pg_atomic_uint64 visible_lsn;	/* end of the newest commit record of a joint entry */
-	pg_atomic_uint64 visible_loose; /* newest queue-only entry settled without a sync */
 
 	/* Sleep of the checkpointer worker. */
 	pg_atomic_uint32 resting;	/* 1 if it is idle: the next entry must wake it */

@@ -20,6 +20,10 @@
  * 5. The flag is cleared and the transaction that gave it a vxid ends, so a waiting checkpoint can
  * complete.
  *
+ * A term lasts one qlog.log_flush_interval. The syncs of step 4 delay those of the WAL, and only a
+ * checkpoint needs them. So on a busy server a term is prolonged until a checkpoint begins, but
+ * not beyond TERM_MAX_US.
+ *
  * If nothing is left to confirm or decide, step 1 is skipped and both guards sleep: an idle server
  * writes nothing. A guard that cannot proceed keeps its flag. A guard that must exit ends its term
  * first, and panics if it cannot, because its flag would vanish.
@@ -38,13 +42,17 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
+#include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/commit/carry.h"
 #include "pg/commit/decisions.h"
+#include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
 #include "pg/worker/worker.h"
 
 #define LINGER_US 3000000		/* terms go on this long after an entry that travels */
+#define TERM_MAX_US 1000000		/* no term is prolonged beyond this */
+#define BUSY_ENTRIES 32			/* in one interval, for a term to be prolonged */
 #define RETRY_MS	1000
 #define RELIEF_MS	200			/* how long a relief may take to come */
 
@@ -238,17 +246,12 @@ guard_stamp_time(void)
 	(void) GetTopTransactionId();
 }
 
-/*
- * Serve one term of qlog.log_flush_interval, logging decisions on request. The caller has taken
- * the office and the credit for the confirm.
- */
+/* Wait for one qlog.log_flush_interval, logging decisions on request. */
 static void
-guard_serve_term(QlogWorker *worker, int me, int other)
+guard_wait_interval(QlogWorker *worker)
 {
 	int64		began = qlog_monotonic();
 
-	guard_begin_term(me);
-	qlog_worker_state(worker, "on guard");
 	while (qlog_monotonic() - began < (int64) qlog_log_flush_interval * 1000 &&
 		   !qlog_worker_shutdown())
 	{
@@ -259,6 +262,59 @@ guard_serve_term(QlogWorker *worker, int me, int other)
 	}
 	if (qlog_state->replicating && qlog_state->ndecided > 0)
 		guard_log_decisions(worker);
+}
+
+/*
+ * Within a prolonged term, give the standbys and the archive all that the end of a term gives them.
+ * The other guard stamps the time, since our own transaction must go on.
+ */
+static void
+guard_pass_on(uint64 seq, int other)
+{
+	if (qlog_state->replicating)
+	{
+		qlog_guard_wait_inserted(seq);
+		(void) qlog_guard_barrier(seq);
+	}
+	if (XLogArchivingActive())
+		qlog_worker_wake((QlogWorkerKind) other);
+	qlog_write_behind(seq);
+}
+
+/* Wait until the term is over. A checkpoint moves the redo pointer before it waits for our flag. */
+static void
+guard_wait_term(QlogWorker *worker, int64 began, int other)
+{
+	XLogRecPtr	redo = GetRedoRecPtr();
+	uint64		seq = qlog_newest_seq();
+
+	for (;;)
+	{
+		uint64		before = seq;
+
+		guard_wait_interval(worker);
+		seq = qlog_newest_seq();
+		if (seq - before < BUSY_ENTRIES || !guard_is_owed() || GetRedoRecPtr() != redo ||
+			qlog_monotonic() - began + (int64) qlog_log_flush_interval * 1000 > TERM_MAX_US ||
+			(XLogArchivingActive() && qlog_shared->workers[other].pid == 0) || qlog_worker_shutdown())
+			return;
+		guard_pass_on(seq, other);
+		QLOG_STOP("guard-prolongs");
+	}
+}
+
+/*
+ * Serve one term. The caller has taken
+ * the office and the credit for the confirm.
+ */
+static void
+guard_serve_term(QlogWorker *worker, int me, int other)
+{
+	int64		began = qlog_monotonic();
+
+	guard_begin_term(me);
+	qlog_worker_state(worker, "on guard");
+	guard_wait_term(worker, began, other);
 	if (guard_has_work() && !qlog_worker_shutdown())
 		guard_call_relief(other);
 	guard_end_term(me);
@@ -270,6 +326,17 @@ guard_serve_term(QlogWorker *worker, int me, int other)
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();
 	qlog_worker_state(worker, "idle");
+}
+
+/* Stamp the time while the other guard is in office. */
+static void
+guard_stamp_for(int other)
+{
+	if (!XLogArchivingActive() || qlog_shared->guard_office != other)
+		return;
+	StartTransactionCommand();
+	guard_stamp_time();
+	CommitTransactionCommand();
 }
 
 /* Free the office if our predecessor took it and exited before setting its flag. */
@@ -351,7 +418,10 @@ qlog_guard_main(Datum arg)
 		if (guard_take_office(me))
 			guard_serve_term(worker, me, other);
 		else
+		{
+			guard_stamp_for(other);
 			guard_wait_for_work();
+		}
 	}
 	proc_exit(1);
 }
