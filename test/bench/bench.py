@@ -15,6 +15,7 @@ import sys
 import time
 
 import bulk
+import costs
 import curves
 import holds
 import picture
@@ -91,12 +92,7 @@ DELETE FROM skq WHERE id = ANY (:ids::bigint[]);
 
 def case_joint():
     """INSERT of a row + push against the same with a second INSERT into an outbox table"""
-    qlog = script("joint", "BEGIN;\nINSERT INTO biz(v) VALUES ('x');\nSELECT queue_push('bench', '%s');\nCOMMIT;\n" % doc(1))
-    peer = script("outbox", "BEGIN;\nINSERT INTO biz(v) VALUES ('x');\nINSERT INTO outbox(payload) VALUES ('%s') "
-                  "RETURNING id;\nCOMMIT;\n" % doc(1))
-    for clients in (1, 16, 64):
-        compare("row + push, %d clients" % clients, ">= 0.9", lambda: pgbench(qlog, clients),
-                lambda: pgbench(peer, clients))
+    replication.compare_with_outbox("bench")
 
 
 def timed(text):
@@ -256,7 +252,7 @@ def case_wait():
 
 
 CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_joint, "curves": curves.case_curves,
-         "restart": case_restart, "grid": case_grid, "wait": case_wait,
+         "costs": costs.case_costs, "restart": case_restart, "grid": case_grid, "wait": case_wait,
          "reclaim": reclaim.case_reclaim, "retention": retention.case_retention,
          "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds,
          "picture": picture.case_picture, **replication.CASES}

@@ -55,9 +55,9 @@ def array(n):
 RESULTS = []
 
 
-def compare(name, target, a, b, note=""):
+def compare(name, target, a, b, note="", reps=REPS):
     ratios, sides = [], {"a": [], "b": []}
-    for rep in range(REPS):
+    for rep in range(reps):
         order = (("a", a), ("b", b)) if rep % 2 == 0 else (("b", b), ("a", a))
         got = {}
         for key, side in order:

@@ -9,6 +9,7 @@ from measure import REPS, WORK, compare, doc, pgbench, psql, script
 STANDBY = os.path.join(WORK, "standby")
 ON_STANDBY = "\\c - - - 5433\n"
 INSERT = "INSERT INTO skq(payload) VALUES ('%s') RETURNING id;\n" % doc(1)
+OUTBOX = INSERT.replace("skq", "outbox")
 WITH_ROW = "BEGIN;\nINSERT INTO biz(v) VALUES ('x');\n%sCOMMIT;\n"
 
 
@@ -53,14 +54,33 @@ def replicate():
         SELECT queue_create(q, jsonb_build_object('replication', q), true) FROM unnest('{wal,none}'::text[]) q;""")
 
 
+def compare_with_outbox(queue):
+    """Row + push. The sides are close, so there are nine pairs.
+
+    A constant payload becomes jsonb once, when the outbox's statement is prepared. Applications
+    pass a parameter instead, which both sides must read each time.
+    """
+    for note, payload, counts in (("constant", "'%s'" % doc(1), (1, 4, 16, 64)), ("parameter", ":payload", (16,))):
+        ours, theirs = (script(name, WITH_ROW % sql.replace("'%s'" % doc(1), payload)) for name, sql in (("joint", push(queue)), ("outbox", OUTBOX)))
+        more = ["-D", "payload=" + doc(1)]
+        for clients in counts:
+            compare("row + push, %d clients" % clients, ">= 1.0", lambda: pgbench(ours, clients, more=more),
+                    lambda: pgbench(theirs, clients, more=more), note, reps=2 * REPS - 1)
+
+
+def case_joint_wal():
+    """the case joint on a replicating server"""
+    replicate()
+    compare_with_outbox("wal")
+
+
 def case_wal():
     """pushes on a replicating server against a one-row INSERT, and their WAL"""
     replicate()
     wal, none, peer = script("wal", push("wal")), script("none", push("none")), script("insert", INSERT)
     print("WAL per push: payload + %.1f bytes (target <= 150)" % statistics.median(wal_overhead(wal) for _ in range(REPS)))
     compare("push wal, per second of CPU", ">= 1.0", lambda: per_cpu_second(wal), lambda: per_cpu_second(peer))
-    joint, outbox = script("joint", WITH_ROW % push("wal")), script("outbox", WITH_ROW % INSERT.replace("skq", "outbox"))
-    for name, ours, theirs in (("push wal", wal, peer), ("push none", none, peer), ("row + push wal", joint, outbox)):
+    for name, ours, theirs in (("push wal", wal, peer), ("push none", none, peer)):
         for clients in (1, 16, 64):
             compare("%s, %d clients" % (name, clients), ">= 1.0", lambda: pgbench(ours, clients), lambda: pgbench(theirs, clients))
 
@@ -108,4 +128,4 @@ def case_standby():
 
 
 # A server replicates for good, so these cases come last.
-CASES = {"wal": case_wal, "standby": case_standby}
+CASES = {"wal": case_wal, "joint_wal": case_joint_wal, "standby": case_standby}
