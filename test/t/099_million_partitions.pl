@@ -1,5 +1,5 @@
 # One statement that pushes to a great many partitions, most of them new: what its transaction costs. The time and the bytes are
-# told, the memory of the backend is checked: beyond the operations themselves it does not grow with the rows.
+# told, the memory of the backend is checked: only PostgreSQL's own list of trigger events grows with the rows.
 #
 # QLOG_BULK_ROWS (50000) makes it larger, up to the million that is promised, which takes some minutes and 1 GB of memory.
 
@@ -74,8 +74,8 @@ foreach my $round ('new partitions', 'partitions that are there')
 	diag(sprintf('%d rows, %s: update %.1f s, commit %.1f s, backend %.0f and %.0f MB more, WAL %.0f MB, log %.0f MB',
 		$rows, $round, $updated - $start, $committed - $updated, ($peak - $base) / 1024, ($commit_peak - $base) / 1024,
 		($wal_after - $wal) / 1e6, ($log_after - $log) / 1e6));
-	cmp_ok($peak, '<', $base + 60_000 + $rows * 0.25, "$round: the statement's memory");
-	cmp_ok($commit_peak, '<', $base + 60_000 + $rows * 0.25, "$round: the commit's");
+	cmp_ok($peak, '<', $base + 40_000 + $rows * 0.02, "$round: the statement's memory");
+	cmp_ok($commit_peak, '<', $base + 40_000 + $rows * 0.02, "$round: the commit's");
 }
 $session->finish;
 is($node->sql("select lag from qlog_stat_consumer_groups where queue = 'q'"), 2 * $rows, 'all there');

@@ -46,6 +46,7 @@ int			qlog_max_leases_per_cursor = 1000 * 1000;
 int			qlog_max_message_size = 16 * MB_IN_KB;
 int			qlog_max_pop_wait = 5000;
 int			qlog_max_transaction_bytes = QLOG_MAX_TRANSACTION_KB;
+int			qlog_transaction_memory = 32 * MB_IN_KB;
 int			qlog_max_waiters = -1;
 int			qlog_preallocate = 16 * MB_IN_KB;
 int			qlog_reclaim_naptime = 5000;
@@ -192,6 +193,8 @@ static const IntSetting ints[] = {
 	&qlog_trace_max_size, 1, 1024 * 1024, PGC_SIGHUP, GUC_UNIT_MB},
 	{"qlog.trace_retention", "Time for which message traces are kept.",
 	&qlog_trace_retention, 1, 366 * 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
+	{"qlog.transaction_memory", "Memory for the pushes of one transaction; the rest waits in temporary files.",
+	&qlog_transaction_memory, MB_IN_KB, 1024 * MB_IN_KB, PGC_USERSET, GUC_UNIT_KB},
 	{"qlog.wal_payload_limit", "Larger transactions put only a reference to the log into the WAL.",
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };

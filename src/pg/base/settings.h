@@ -43,6 +43,7 @@ extern int	qlog_max_pop_wait;	/* ms */
 /* The maximum of qlog.max_transaction_bytes, and also its default. */
 #define QLOG_MAX_TRANSACTION_KB PG_INT32_MAX
 extern int	qlog_max_transaction_bytes; /* kB */
+extern int	qlog_transaction_memory;	/* kB */
 extern int	qlog_max_waiters;	/* -1 = no limit */
 extern int	qlog_preallocate;	/* kB */
 extern int	qlog_reclaim_naptime;	/* ms */
@@ -80,5 +81,12 @@ qlog_segment_bytes(void)
  */
 extern const char *qlog_directory(void);
 extern const char *qlog_site(QcSite site);
+
+/* qlog.transaction_memory in bytes. */
+static inline uint64
+qlog_transaction_memory_bytes(void)
+{
+	return (uint64) qlog_transaction_memory * 1024;
+}
 
 #endif							/* QLOG_BASE_SETTINGS_H */

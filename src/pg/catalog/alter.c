@@ -110,14 +110,14 @@ qlog_alter_stage(const QlogQueue *queue, QlogName name)
 	alter.options.len = (uint16) w.len;
 	(void) GetCurrentTransactionId();
 	qlog_stage_alter(&alter, items, nitems);
-	qlog_stage_change(QLOG_CHANGE_ALTERED, &changed, 0, name);
+	qlog_stage_change(QLOG_CHANGE_ALTERED, &changed, name);
 	pfree(items);
 }
 
 void
 qlog_alter_rename(const QlogQueue *queue, QlogName name, QlogName new_name)
 {
-	qlog_stage_change(QLOG_CHANGE_RENAMED, queue, 0, name);
+	qlog_stage_change(QLOG_CHANGE_RENAMED, queue, name);
 	qlog_alter_stage(queue, new_name);
 }
 

@@ -115,15 +115,14 @@ hook_create_extension(void)
 		hook_drop_all_queues("They belonged to an earlier qlog extension, which was dropped while the library was not loaded.");
 }
 
-/* Is staged change i the transaction's last one for its queue, apart from new partitions? */
+/* Is staged change i the transaction's last one for its queue? */
 static bool
 hook_is_last_change(uint32 i)
 {
 	Assert(i < qlog_stage.nchanges);
 	for (uint32 k = i + 1; k < qlog_stage.nchanges; k++)
 	{
-		if (qlog_stage.changes[k].kind != QLOG_CHANGE_PARTITION &&
-			qlog_stage.changes[k].queue.id == qlog_stage.changes[i].queue.id)
+		if (qlog_stage.changes[k].queue.id == qlog_stage.changes[i].queue.id)
 			return false;
 	}
 	return true;
@@ -144,7 +143,7 @@ hook_count_role_queues(Oid role)
 	{
 		const QlogChange *change = &qlog_stage.changes[i];
 
-		if (change->kind == QLOG_CHANGE_PARTITION || !hook_is_last_change(i))
+		if (!hook_is_last_change(i))
 			continue;
 		for (uint32 k = 0; k < n; k++)
 			naming -= ids[k] == change->queue.id;

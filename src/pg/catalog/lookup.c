@@ -11,6 +11,7 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
+#include "utils/memutils.h"
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
@@ -257,6 +258,8 @@ qlog_queue_level(const QlogQueue *queue)
 void
 qlog_submit_catalog(QcEffectKind kind, const void *fixed)
 {
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog creation", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(context);
 	size_t		size = qc_effect_size(kind, fixed, 0);
 	uint8	   *bytes = palloc(size);
 	QcOp		op = {.kind = QC_OP_EFFECT, .effect = bytes, .effect_len = size};
@@ -273,6 +276,10 @@ qlog_submit_catalog(QcEffectKind kind, const void *fixed)
 	plan->immediate = true;
 	plan->pid = (uint32) MyProcPid;
 	qlog_commit_in_wal(plan);
+
+	/* One call of an SQL function may create any number of partitions. */
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(context);
 }
 
 /*
@@ -322,7 +329,7 @@ qlog_create_queue(QlogName name, const QcOptions *options)
 	create = lookup_new_queue(name, options, bytes, &queue);
 	queue.own = true;
 	qlog_stage_effect(queue.id, QC_EFFECT_QUEUE_CREATE, &create);
-	qlog_stage_change(QLOG_CHANGE_CREATED, &queue, 0, name);
+	qlog_stage_change(QLOG_CHANGE_CREATED, &queue, name);
 }
 
 void
@@ -332,7 +339,7 @@ qlog_drop_queue(const QlogQueue *queue, QlogName name)
 
 	(void) GetCurrentTransactionId();
 	qlog_stage_effect(queue->id, QC_EFFECT_QUEUE_DROP, &drop);
-	qlog_stage_change(QLOG_CHANGE_DROPPED, queue, 0, name);
+	qlog_stage_change(QLOG_CHANGE_DROPPED, queue, name);
 }
 
 /*

@@ -30,10 +30,9 @@ typedef struct CacheEntry
 } CacheEntry;
 
 static HTAB *cache;
-static MemoryContext cache_context;
+static MemoryContext acl_context;	/* the ACLs of its entries, or NULL */
 static uint32 asked_generation; /* catalog generation at the last qlog_names_find */
 static uint32 forgotten;		/* dead entries and ACLs that still take memory */
-static bool cache_has_acl;		/* a caller may hold a pointer into cache_context */
 
 static uint32
 names_hash_key(const void *key, Size size)
@@ -70,14 +69,12 @@ names_copy_key(void *to, const void *from, Size size)
 static void
 names_discard(void)
 {
-	Assert(!cache_has_acl || TopTransactionContext != NULL);
+	Assert(acl_context == NULL || TopTransactionContext != NULL);
+	hash_destroy(cache);
 	cache = NULL;
-	if (cache_has_acl)
-		MemoryContextSetParent(cache_context, TopTransactionContext);
-	else
-		MemoryContextDelete(cache_context);
-	cache_context = NULL;
-	cache_has_acl = false;
+	if (acl_context != NULL)
+		MemoryContextSetParent(acl_context, TopTransactionContext);
+	acl_context = NULL;
 	forgotten = 0;
 }
 
@@ -91,14 +88,7 @@ names_table(void)
 	if (cache != NULL && hash_get_num_entries(cache) + forgotten >= CACHE_MAX)
 		names_discard();
 	if (cache == NULL)
-	{
-		if (cache_context == NULL)
-			cache_context = AllocSetContextCreate(TopMemoryContext, "qlog names",
-												  ALLOCSET_DEFAULT_SIZES);
-		ctl.hcxt = cache_context;
-		cache = hash_create("qlog names", 64, &ctl,
-							HASH_ELEM | HASH_FUNCTION | HASH_COMPARE | HASH_KEYCOPY | HASH_CONTEXT);
-	}
+		cache = hash_create("qlog names", 64, &ctl, HASH_ELEM | HASH_FUNCTION | HASH_COMPARE | HASH_KEYCOPY);
 	return cache;
 }
 
@@ -106,8 +96,9 @@ MemoryContext
 qlog_names_acl_context(void)
 {
 	(void) names_table();
-	cache_has_acl = true;
-	return cache_context;
+	if (acl_context == NULL)
+		acl_context = AllocSetContextCreate(TopMemoryContext, "qlog privileges", ALLOCSET_SMALL_SIZES);
+	return acl_context;
 }
 
 static CacheKey

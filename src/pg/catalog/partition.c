@@ -99,8 +99,7 @@ partition_find_or_stage(const QlogQueue *queue, QlogName name, uint8 side)
 	create.partition = partition_draw_id();
 	create.name.bytes = (const uint8_t *) name.text;
 	create.name.len = side == QC_SIDE_NONE ? name.len : 0;
-	qlog_stage_effect(queue->id, QC_EFFECT_PARTITION_CREATE, &create);
-	qlog_stage_change(QLOG_CHANGE_PARTITION, queue, create.partition, name);
+	qlog_stage_partition(&create, name);
 	return create.partition;
 }
 

@@ -10,14 +10,13 @@
 
 #include "miscadmin.h"
 #include "storage/condition_variable.h"
-#include "utils/hsearch.h"
-#include "utils/memutils.h"
 #include "utils/wait_event.h"
 
 #include "pg/base/settings.h"
 #include "pg/commit/carry.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/parts.h"
 #include "pg/shared/shmem.h"
 
 #include "core/state/dedup.h"
@@ -26,55 +25,33 @@
 #define SWEEP_BUDGET 1000		/* entries and queues looked at when the memory is full */
 #define WAIT_MS		1000		/* for a twin, before looking again */
 
-/* The hash of a dedup id, and the partition in which it counts. */
-typedef struct OwnKey
-{
-	uint64		partition;
-	uint8		hash[QC_HASH_SIZE];
-} OwnKey;
-
 /*
- * An element of the table of this transaction's pushes. A rollback to a savepoint leaves stale
- * elements behind, whose number no longer leads to a push with this key.
+ * The claims that no entry has taken yet, in the order of the pushes. They are chained in shared
+ * memory through QcDedup.link, because an abort must find them without reading a temporary file.
  */
-typedef struct OwnPush
+static QcRef claims;
+static bool has_claimed;		/* other transactions may be waiting for this one */
+
+/* The claims of the newest plan. Each push weighs at least 1, so they fit. */
+static QcRef attached[QLOG_PART_WEIGHT];
+static QcRef unattached;		/* the rest of the chain */
+static uint32 nattached;		/* elements of qlog_stage.dedups that the plans have covered */
+
+static QlogDedup *
+dedup_staged(uint32 number, bool change)
 {
-	OwnKey		key;
-	uint32		number;			/* in qlog_stage.dedups */
-} OwnPush;
-
-static HTAB *own = NULL;
-
-/* Claims of the current commit, in qlog_stage_context(). */
-static QcRef *claims = NULL;
-static uint32 nclaims = 0;
-static uint32 *claim_ops;		/* operation of each, ascending */
-static uint32 nattached;		/* the first nattached claims belong to a plan */
-static uint32 nsequenced;		/* the first nsequenced claims belong to an entry */
-
-static OwnKey
-dedup_own_key(uint64 partition, const uint8 *hash)
-{
-	OwnKey		key;
-
-	memset(&key, 0, sizeof(key));
-	key.partition = partition;
-	memcpy(key.hash, hash, QC_HASH_SIZE);
-	return key;
+	Assert(number < qlog_stage.dedups.count && !qlog_holds_state());
+	return qlog_paged_at(&qlog_stage.dedups.elements, sizeof(QlogDedup), number, change);
 }
 
-/* Return this transaction's staged push with the key, or NULL if it has none. */
+/* Return this transaction's staged push with this dedup id, or NULL if it has none. */
 static const QlogDedup *
-dedup_find_staged(const OwnKey *key)
+dedup_find_staged(uint64 partition, const uint8 *hash)
 {
-	const OwnPush *found = own == NULL ? NULL : hash_search(own, key, HASH_FIND, NULL);
-	const QlogDedup *dedup;
+	QlogDedup	key = {.partition = partition};
 
-	if (found == NULL || found->number >= qlog_stage.ndedups)
-		return NULL;
-	dedup = &qlog_stage.dedups[found->number];
-	return dedup->partition == key->partition && memcmp(dedup->hash, key->hash, QC_HASH_SIZE) == 0 ?
-		dedup : NULL;
+	memcpy(key.hash, hash, QC_HASH_SIZE);
+	return qlog_keyed_find(&qlog_stage.dedups, &key);
 }
 
 /* Count a duplicate for its queue, if that exists. The caller holds the state lock exclusively. */
@@ -110,8 +87,7 @@ dedup_flush_twin(uint64 seq)
 bool
 qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZE])
 {
-	OwnKey		key = dedup_own_key(target->partition, hash);
-	const QlogDedup *mine = dedup_find_staged(&key);
+	const QlogDedup *mine = dedup_find_staged(target->partition, hash);
 	uint64		seq = 0;
 	bool		known = mine != NULL;
 
@@ -137,19 +113,6 @@ qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZ
 	/* A twin that committed asynchronously could still be lost after we have reported it. */
 	if (seq != 0)
 		dedup_flush_twin(seq);
-	if (!known)
-	{
-		OwnPush    *entry;
-
-		if (own == NULL)
-		{
-			HASHCTL		ctl = {.keysize = sizeof(OwnKey), .entrysize = sizeof(OwnPush), .hcxt = qlog_stage_context()};
-
-			own = hash_create("qlog dedup ids of the transaction", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-		}
-		entry = hash_search(own, &key, HASH_ENTER, NULL);
-		entry->number = qlog_stage.ndedups;
-	}
 	return known;
 }
 
@@ -171,7 +134,7 @@ typedef enum ClaimResult
 } ClaimResult;
 
 /*
- * Claim one dedup id. If its twin has committed, mark the push as dropped instead, and raise *seq
+ * Claim one dedup id. If its twin has committed, mark the push as a duplicate instead, and raise *seq
  * to the twin's entry. If the memory is full, sweep expired ids and try once more. The caller
  * holds the state lock exclusively.
  */
@@ -187,9 +150,10 @@ dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 		return CLAIM_BUSY;
 
 	/* An earlier round may have counted it already. */
-	if (twin != NULL && !qlog_stage.ops[dedup->op].dropped)
+	if (twin != NULL && !dedup->duplicate)
 		dedup_count_duplicate(dedup->queue);
-	qlog_stage.ops[dedup->op].dropped = twin != NULL;
+	dedup->duplicate = twin != NULL;
+	dedup->claim = 0;
 	if (twin != NULL)
 	{
 		*seq = Max(*seq, dedup_twin_seq(twin));
@@ -203,32 +167,65 @@ dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 	}
 	if (ref == 0)
 		return CLAIM_FULL;
-	claim_ops[nclaims] = dedup->op;
-	claims[nclaims++] = ref;
+	dedup->next_claim = QC_AT(qlog_state, QcDedup, ref)->link = claims;
+	dedup->claim = claims = ref;
+	has_claimed = true;
 	return CLAIM_DONE;
 }
 
 /*
- * Claim all staged dedup ids, in short holds of the state lock. If one cannot be claimed, give all
- * claims back and return the reason, with that id in *last.
+ * Claim n staged dedup ids from `first` on, backwards, in one hold of the state lock. They are copied,
+ * since their list may be in a file. If one cannot be claimed, return the reason and put it in *last.
  */
 static ClaimResult
-dedup_claim_all(uint64 *seq, const QlogDedup **last)
+dedup_claim_slice(uint32 first, uint32 n, uint64 *seq, QlogDedup *last)
+{
+	QlogDedup	slice[CLAIMS_STEP];
+	bool		superseded[CLAIMS_STEP];
+	ClaimResult result = CLAIM_DONE;
+	int64		now;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		slice[i] = *dedup_staged(first + i, false);
+		superseded[i] = qlog_stage_op(slice[i].op)->superseded;
+	}
+	qlog_lock_state();
+	now = qlog_now_looked();
+	for (uint32 i = n; result == CLAIM_DONE && i-- > 0;)
+	{
+		if (!superseded[i] && (result = dedup_claim_one(&slice[i], now, seq)) != CLAIM_DONE)
+			*last = slice[i];
+	}
+	qlog_unlock_state();
+	for (uint32 i = 0; i < n; i++)
+	{
+		QlogDedup  *dedup = dedup_staged(first + i, true);
+
+		if (dedup->duplicate != slice[i].duplicate)
+			qlog_stage_edit(dedup->op)->dropped = slice[i].duplicate;
+		*dedup = slice[i];
+	}
+	return result;
+}
+
+/*
+ * Claim all staged dedup ids, beginning with the newest so that the chain begins with the oldest.
+ * If one cannot be claimed, give all claims back and return the reason, with that id in *last.
+ */
+static ClaimResult
+dedup_claim_all(uint64 *seq, QlogDedup *last)
 {
 	ClaimResult result = CLAIM_DONE;
 
-	Assert(nclaims == 0);
-	for (uint32 i = 0; i < qlog_stage.ndedups && result == CLAIM_DONE;)
+	Assert(claims == 0);
+	for (uint32 end = qlog_stage.dedups.count; end > 0 && result == CLAIM_DONE;)
 	{
-		int64		now;
+		uint32		n = Min(end, CLAIMS_STEP);
 
 		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state();
-		now = qlog_now_looked();
-		for (int n = 0; n < CLAIMS_STEP && i < qlog_stage.ndedups && result == CLAIM_DONE; n++)
-			result = dedup_claim_one(&qlog_stage.dedups[i++], now, seq);
-		qlog_unlock_state();
-		*last = &qlog_stage.dedups[i - 1];
+		end -= n;
+		result = dedup_claim_slice(end, n, seq, last);
 	}
 	if (result != CLAIM_DONE)
 		qlog_dedup_end(false);
@@ -262,14 +259,14 @@ dedup_await_twin(const QlogDedup *dedup)
 static void
 dedup_refuse_strict(void)
 {
-	for (uint32 i = 0; i < qlog_stage.ndedups; i++)
+	for (uint32 i = 0; i < qlog_stage.dedups.count; i++)
 	{
-		const QlogDedup *dedup = &qlog_stage.dedups[i];
+		const QlogDedup *dedup = dedup_staged(i, false);
 		QcOp		op;
 		QcMessage	message;
 		QcReader	r;
 
-		if (!dedup->strict || !qlog_stage.ops[dedup->op].dropped)
+		if (!dedup->strict || !dedup->duplicate)
 			continue;
 		op = qlog_stage_read(dedup->op);
 		qc_reader_init(&r, op.frames, op.frames_len);
@@ -282,17 +279,13 @@ void
 qlog_dedup_claim(void)
 {
 	uint64		seq = 0;
-	const QlogDedup *last = NULL;
+	QlogDedup	last;
 	ClaimResult result;
 
-	if (qlog_stage.ndedups == 0)
+	if (qlog_stage.dedups.count == 0)
 		return;
-	claims = MemoryContextAllocHuge(qlog_stage_context(), (Size) qlog_stage.ndedups * sizeof(QcRef));
-	claim_ops = MemoryContextAllocHuge(qlog_stage_context(),
-									   (Size) qlog_stage.ndedups * sizeof(uint32));
-	nclaims = nattached = nsequenced = 0;
 	while ((result = dedup_claim_all(&seq, &last)) == CLAIM_BUSY)
-		dedup_await_twin(last);
+		dedup_await_twin(&last);
 	if (result == CLAIM_FULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
@@ -310,41 +303,48 @@ qlog_dedup_claim(void)
 void
 qlog_dedup_attach(QcPlan *plan, uint32 upto)
 {
-	uint32		from = nattached;
+	plan->dedups = attached;
+	plan->ndedups = 0;
+	unattached = claims;
+	for (; nattached < qlog_stage.dedups.count; nattached++)
+	{
+		const QlogDedup *dedup = dedup_staged(nattached, false);
 
-	while (nattached < nclaims && claim_ops[nattached] < upto)
-		nattached++;
-	plan->dedups = claims + from;
-	plan->ndedups = nattached - from;
+		if (dedup->op >= upto)
+			break;
+		if (dedup->claim == 0)
+			continue;
+		if (plan->ndedups == lengthof(attached))
+			elog(ERROR, "an entry has too many dedup ids");
+		Assert(dedup->claim == unattached);
+		attached[plan->ndedups++] = dedup->claim;
+		unattached = dedup->next_claim;
+	}
 }
 
 void
 qlog_dedup_sequenced(void)
 {
-	nsequenced = nattached;
+	claims = unattached;
 }
 
 void
 qlog_dedup_end(bool sequenced)
 {
-	bool		wake = nclaims > 0;
-
-	Assert(nsequenced <= nattached && nattached <= nclaims);
-	while (!sequenced && nclaims > nsequenced)
+	while (!sequenced && claims != 0)
 	{
 		qlog_lock_state();
-		for (int n = 0; n < CLAIMS_STEP && nclaims > nsequenced; n++)
-			qc_dedup_unclaim(qlog_state, claims[--nclaims]);
+		for (int n = 0; n < CLAIMS_STEP && claims != 0; n++)
+		{
+			QcRef		claim = claims;
+
+			claims = QC_AT(qlog_state, QcDedup, claim)->link;
+			qc_dedup_unclaim(qlog_state, claim);
+		}
 		qlog_unlock_state();
 	}
-	nclaims = nattached = nsequenced = 0;
-	if (wake)
+	claims = nattached = 0;
+	if (has_claimed)
 		ConditionVariableBroadcast(&qlog_shared->dedup_cv);
-}
-
-void
-qlog_dedup_forget(void)
-{
-	own = NULL;
-	claims = NULL;
+	has_claimed = false;
 }

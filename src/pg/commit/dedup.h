@@ -43,7 +43,4 @@ extern void qlog_dedup_sequenced(void);
  */
 extern void qlog_dedup_end(bool sequenced);
 
-/* Forget all pointers into qlog_stage_context(), which is about to be reset. */
-extern void qlog_dedup_forget(void);
-
 #endif							/* QLOG_COMMIT_DEDUP_H */

@@ -53,12 +53,6 @@ parts_op_weight(const QlogStaged *staged)
 	}
 }
 
-static uint64
-parts_op_bytes(const QcOp *op)
-{
-	return op->frames_len + (uint64) op->count * QC_HASH_SIZE + op->effect_len;
-}
-
 /* Is it an answer, the receipt that follows an answer, or a removal of letters? */
 static bool
 parts_is_removal(const QlogStaged *staged)
@@ -67,12 +61,9 @@ parts_is_removal(const QlogStaged *staged)
 }
 
 bool
-qlog_parts_first(uint32 op)
+qlog_parts_first(const QlogStaged *staged)
 {
-	const QlogStaged *staged = &qlog_stage.ops[op];
-
-	return !qlog_staged_messages(staged) && staged->effect != QC_EFFECT_PARTITION_CREATE &&
-		!(removals_apart && parts_is_removal(staged));
+	return !qlog_staged_spills(staged) && !(removals_apart && parts_is_removal(staged));
 }
 
 /*
@@ -93,15 +84,17 @@ parts_may_precede_removals(const QlogStaged *staged)
  * set if they must take effect before another operation.
  */
 static bool
-parts_spread_removals(const uint32 *ops, uint32 nops, bool *lead)
+parts_spread_removals(bool *lead)
 {
 	uint64		total = 0;
 
 	*lead = false;
-	for (uint32 i = 0; i < nops; i++)
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
-		const QlogStaged *staged = &qlog_stage.ops[ops[i]];
+		const QlogStaged *staged = qlog_stage_op(i);
 
+		if (!qlog_staged_survives(staged))
+			continue;
 		if (parts_is_removal(staged))
 			total += parts_op_weight(staged);
 		else if (!parts_may_precede_removals(staged))
@@ -111,24 +104,24 @@ parts_spread_removals(const uint32 *ops, uint32 nops, bool *lead)
 }
 
 bool
-qlog_parts_needed(const uint32 *ops, uint32 nops)
+qlog_parts_needed(void)
 {
 	uint64		total = 0;
 	uint64		bytes = 0;
 
-	removals_apart = parts_spread_removals(ops, nops, &removals_lead);
+	removals_apart = parts_spread_removals(&removals_lead);
 
 	/* Only parts read spilled messages back, however few a rollback to a savepoint has left. */
 	if (qlog_stage.nspilled > 0)
 		return true;
-	for (uint32 i = 0; i < nops; i++)
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
-		const QlogStaged *staged = &qlog_stage.ops[ops[i]];
+		const QlogStaged *staged = qlog_stage_op(i);
 
-		if (qlog_parts_first(ops[i]))
+		if (!qlog_staged_survives(staged) || qlog_parts_first(staged))
 			continue;
 		total += parts_op_weight(staged);
-		bytes += parts_op_bytes(&staged->op);
+		bytes += qlog_staged_bytes(staged);
 		if (total > QLOG_PART_WEIGHT || bytes > QLOG_PART_BYTES)
 			return true;
 	}
@@ -137,17 +130,21 @@ qlog_parts_needed(const uint32 *ops, uint32 nops)
 
 /* The lock is one for all databases, because a purge looks at the unsettled entries of all queues. */
 void
-qlog_parts_exclude_purges(const uint32 *ops, uint32 nops)
+qlog_parts_exclude_purges(void)
 {
 	LOCKTAG		tag = {.locktag_field4 = PURGE_LOCK_CLASS, .locktag_type = LOCKTAG_USERLOCK,
 		.locktag_lockmethodid = DEFAULT_LOCKMETHOD};
 	uint32		appends = 0;
 	bool		purges = false;
 
-	for (uint32 i = 0; i < nops; i++)
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
-		appends += qlog_staged_messages(&qlog_stage.ops[ops[i]]);
-		purges |= qlog_stage.ops[ops[i]].effect == QC_EFFECT_PURGE;
+		const QlogStaged *staged = qlog_stage_op(i);
+
+		if (!qlog_staged_survives(staged))
+			continue;
+		appends += qlog_staged_messages(staged);
+		purges |= staged->effect == QC_EFFECT_PURGE;
 	}
 	if (appends > QLOG_PART_WEIGHT)
 		(void) LockAcquire(&tag, purges ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
@@ -166,26 +163,27 @@ typedef struct Part
 } Part;
 
 /*
- * Collect the next part from ops[*at] on, and advance *at. It has only removals or only other
+ * Collect the next part from operation *at on, and advance *at. It has only removals or only other
  * operations: as many as the limits allow, but at least one. A receipt stays with its ack.
  * Spilled messages are read back. An empty part means that none is left.
  */
 static Part
-parts_take_next(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
+parts_take_next(bool removals, uint32 *at)
 {
 	uint32		weight_max = removals ? QLOG_PART_WEIGHT : PUSH_PART_WEIGHT;
+	uint64		bytes_max = Min(QLOG_PART_BYTES, qlog_transaction_memory_bytes() / 2);
 	Size		room = weight_max;
 	Part		part = {.ops = palloc(room * sizeof(QcOp))};
 
-	for (; *at < nops; (*at)++)
+	for (; *at < qlog_stage.nops; (*at)++)
 	{
-		const QlogStaged *staged = &qlog_stage.ops[ops[*at]];
+		const QlogStaged *staged = qlog_stage_op(*at);
 
-		if (qlog_parts_first(ops[*at]) || parts_is_removal(staged) != removals)
+		if (!qlog_staged_survives(staged) || qlog_parts_first(staged) || parts_is_removal(staged) != removals)
 			continue;
 		if (part.nops > 0 && staged->effect != QC_EFFECT_RECEIPT &&
 			(part.weight + parts_op_weight(staged) > weight_max ||
-			 part.bytes + parts_op_bytes(&staged->op) > QLOG_PART_BYTES))
+			 part.bytes + qlog_staged_bytes(staged) > bytes_max))
 			break;
 		if (part.nops == room)
 		{
@@ -193,9 +191,9 @@ parts_take_next(const uint32 *ops, uint32 nops, bool removals, uint32 *at)
 			part.ops = repalloc_huge(part.ops, room * sizeof(QcOp));
 		}
 		part.weight += parts_op_weight(staged);
-		part.bytes += parts_op_bytes(&staged->op);
+		part.bytes += qlog_staged_bytes(staged);
 		part.catalog = part.catalog || staged->effect == QC_EFFECT_PARTITION_CREATE;
-		part.ops[part.nops++] = qlog_stage_read(ops[*at]);
+		part.ops[part.nops++] = qlog_stage_read(*at);
 	}
 	return part;
 }
@@ -243,7 +241,7 @@ parts_log_one(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, ui
 
 /* Log either the parts with removals or the other parts. Only one is in memory at a time. */
 static void
-parts_log_all(const uint32 *ops, uint32 nops, bool removals, const QcPlan *first, uint64 xid, QlogPartFlags flags)
+parts_log_all(bool removals, const QcPlan *first, uint64 xid, QlogPartFlags flags)
 {
 	MemoryContext context = AllocSetContextCreate(qlog_stage_context(), "qlog part",
 												  ALLOCSET_DEFAULT_SIZES);
@@ -255,12 +253,12 @@ parts_log_all(const uint32 *ops, uint32 nops, bool removals, const QcPlan *first
 		Part		part;
 
 		CHECK_FOR_INTERRUPTS();
-		part = parts_take_next(ops, nops, removals, &at);
+		part = parts_take_next(removals, &at);
 		if (part.nops == 0)
 			break;
 
 		/* The whole size decides, or a standby could get the removals without their copies. */
-		parts_log_one(&part, removals ? 0 : at < nops ? ops[at] : PG_UINT32_MAX, first, xid,
+		parts_log_one(&part, removals ? 0 : at, first, xid,
 					  flags(xid, qlog_stage.bytes, part.catalog));
 		MemoryContextReset(context);
 	}
@@ -269,20 +267,20 @@ parts_log_all(const uint32 *ops, uint32 nops, bool removals, const QcPlan *first
 }
 
 void
-qlog_parts_log_leading(const uint32 *ops, uint32 nops, uint64 xid, QlogPartFlags flags)
+qlog_parts_log_leading(uint64 xid, QlogPartFlags flags)
 {
 	Assert(nparts == 0);
 	if (removals_apart && removals_lead)
-		parts_log_all(ops, nops, true, NULL, xid, flags);
+		parts_log_all(true, NULL, xid, flags);
 	nleading = nparts;
 }
 
 void
-qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid, QlogPartFlags flags)
+qlog_parts_log(const QcPlan *first, uint64 xid, QlogPartFlags flags)
 {
 	if (removals_apart && !removals_lead)
-		parts_log_all(ops, nops, true, first, xid, flags);
-	parts_log_all(ops, nops, false, first, xid, flags);
+		parts_log_all(true, first, xid, flags);
+	parts_log_all(false, first, xid, flags);
 }
 
 /* Settle the parts [from, end), one per hold of the state lock. An abort counts from the last part. */

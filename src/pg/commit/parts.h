@@ -25,7 +25,7 @@
 #ifndef QLOG_COMMIT_PARTS_H
 #define QLOG_COMMIT_PARTS_H
 
-#include "postgres.h"
+#include "pg/commit/stage.h"
 
 #include "core/commit/plan.h"
 
@@ -34,18 +34,18 @@
 								 * hold */
 #define QLOG_PART_BYTES (16 * 1024 * 1024)
 
-/* Do these operations (numbers in qlog_stage) need more than one entry? */
-extern bool qlog_parts_needed(const uint32 *ops, uint32 nops);
+/* Do the surviving operations of the closed stage need more than one entry? */
+extern bool qlog_parts_needed(void);
 
 /*
  * Keep the commits of purges and of many pushes apart, by a heavyweight lock that lasts until the
  * transaction ends. A purge visits all unsettled pushes in one hold of the state lock. Call this
  * before pinning leases, since the deadlock detector does not see pins. May wait and raise.
  */
-extern void qlog_parts_exclude_purges(const uint32 *ops, uint32 nops);
+extern void qlog_parts_exclude_purges(void);
 
 /* Does the operation belong in the first part? Valid after qlog_parts_needed. */
-extern bool qlog_parts_first(uint32 op);
+extern bool qlog_parts_first(const QlogStaged *staged);
 
 /*
  * Choose the QC_ENTRY_* flags for a part of this size. `catalog` says that it creates partitions.
@@ -53,7 +53,7 @@ extern bool qlog_parts_first(uint32 op);
 typedef uint16 (*QlogPartFlags) (uint64 xid, uint64 bytes, bool catalog);
 
 /* At PRE_COMMIT, log the leading parts, if there are any. Their leases are pinned. May raise. */
-extern void qlog_parts_log_leading(const uint32 *ops, uint32 nops, uint64 xid, QlogPartFlags flags);
+extern void qlog_parts_log_leading(uint64 xid, QlogPartFlags flags);
 
 /* At COMMIT, settle the leading parts, before the first part. Never raises. */
 extern void qlog_parts_commit_leading(void);
@@ -62,7 +62,7 @@ extern void qlog_parts_commit_leading(void);
  * At PRE_COMMIT, log all other operations that do not belong in the first part. `first` is that part,
  * already logged, or NULL if there is none. May raise at any point.
  */
-extern void qlog_parts_log(const uint32 *ops, uint32 nops, const QcPlan *first, uint64 xid,
+extern void qlog_parts_log(const QcPlan *first, uint64 xid,
 						   QlogPartFlags flags);
 
 /*

@@ -10,23 +10,41 @@
 #include "utils/resowner.h"
 
 static BufFile *file;
-static ResourceOwner owner;		/* owns nothing but the file */
+static ResourceOwner owner;		/* owns nothing but the files */
 
-/* Create the file.  It outlives subtransactions, so it must not belong to any of them. */
-static void
-spill_create(void)
+/* Switch to the owner of the files, and return the caller's. The files outlive subtransactions. */
+static ResourceOwner
+spill_switch_owner(void)
 {
-	MemoryContext caller_context = MemoryContextSwitchTo(TopTransactionContext);
-	ResourceOwner caller_owner = CurrentResourceOwner;
+	ResourceOwner caller = CurrentResourceOwner;
 
 	/* This reads catalogs, whose locks and buffers belong to the caller. */
 	PrepareTempTablespaces();
 	if (owner == NULL)
 		owner = ResourceOwnerCreate(TopTransactionResourceOwner, "qlog spill");
 	CurrentResourceOwner = owner;
+	return caller;
+}
+
+static void
+spill_create(void)
+{
+	MemoryContext caller_context = MemoryContextSwitchTo(TopTransactionContext);
+	ResourceOwner caller_owner = spill_switch_owner();
+
 	file = BufFileCreateTemp(false);
 	CurrentResourceOwner = caller_owner;
 	MemoryContextSwitchTo(caller_context);
+}
+
+File
+qlog_spill_open_file(void)
+{
+	ResourceOwner caller = spill_switch_owner();
+	File		opened = OpenTemporaryFile(false);
+
+	CurrentResourceOwner = caller;
+	return opened;
 }
 
 static void

@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "storage/fd.h"
+
 /* A position in the file, as BufFileTell returns it. */
 typedef struct QlogSpilled
 {
@@ -32,7 +34,10 @@ extern QlogSpilled qlog_spill_put(const void *bytes, size_t size);
 /* Read bytes at a position, or after the previous read if at is NULL. May raise. */
 extern void qlog_spill_get(const QlogSpilled *at, void *bytes, size_t size);
 
-/* Remove the file at the end of the transaction, before its resources are released. Never raises. */
+/* Create a further temporary file with the same lifetime, for a paged array (paged.h). May raise. */
+extern File qlog_spill_open_file(void);
+
+/* Remove the files at the end of the transaction, before its resources are released. Never raises. */
 extern void qlog_spill_reset(void);
 
 #endif							/* QLOG_COMMIT_SPILL_H */

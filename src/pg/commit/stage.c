@@ -4,8 +4,9 @@
  *
  * Frames, hashes and effects are kept in arenas (arena.h). Consecutive pushes to one partition in
  * one subtransaction extend the same operation, so a batch of messages is one operation. Beyond
- * MEMORY_MAX the messages are spilled to a temporary file, in order, and only the operations stay
- * in memory. All of this is private to the backend and needs no lock.
+ * half of qlog.transaction_memory, messages and new partitions are spilled to a temporary file, in
+ * order. The lists that grow with the pushes have files of their own (paged.h). All of this is
+ * private to the backend and needs no lock.
  */
 #include "pg/commit/stage.h"
 
@@ -14,7 +15,6 @@
 #include "utils/memutils.h"
 
 #include "pg/base/settings.h"
-#include "pg/commit/new_partitions.h"
 #include "pg/commit/parts.h"
 #include "pg/commit/spill.h"
 #include "pg/commit/stage_int.h"
@@ -23,7 +23,6 @@
 #include "core/format/record.h"
 
 #define CHUNK_MIN		4096
-#define MEMORY_MAX		(16 * 1024 * 1024)	/* messages that stay in memory */
 #define DELAYED_MAX		500		/* messages of one operation: its effect is applied in one hold of
 								 * the state lock */
 #define RECENT_OPS		64		/* operations among which a push looks for its partition */
@@ -46,6 +45,7 @@ typedef struct Level
 	uint32		ndone;
 	uint32		ntaken;
 	uint32		ndedups;
+	uint32		npartitions;
 	uint32		nchanges;
 	uint32		ngroups;
 	uint32		nlease_credits;
@@ -59,7 +59,7 @@ typedef struct Level
 
 QlogStage	qlog_stage;
 
-static QlogArena frames = {NULL, CHUNK_MIN};
+static QlogArena frames = {NULL, CHUNK_MIN};	/* also the effects that create partitions */
 static QlogArena hashes = {NULL, CHUNK_MIN / 4};
 static QlogArena effects = {NULL, CHUNK_MIN / 4};	/* also dead letters; never spilled */
 static uint64 memory;			/* bytes of frames and hashes */
@@ -109,7 +109,8 @@ stage_enter_level(void)
 	level->nops = qlog_stage.nops;
 	level->ndone = qlog_stage.ndone;
 	level->ntaken = qlog_stage.ntaken;
-	level->ndedups = qlog_stage.ndedups;
+	level->ndedups = qlog_stage.dedups.count;
+	level->npartitions = qlog_stage.partitions.count;
 	level->nchanges = qlog_stage.nchanges;
 	level->ngroups = qlog_stage.ngroups;
 	level->nlease_credits = qlog_xact_leases_count();
@@ -153,7 +154,7 @@ stage_check_entry_size(uint64 effect_bytes)
 /*
  * Enter the current level, and raise 54000 unless `bytes` more can be staged and effect_bytes more
  * fit into the entry. The caller adds the bytes to the totals. The list of operations counts too:
- * it is never spilled, and with small messages it is larger than they are.
+ * with small messages it is larger than they are.
  */
 static Level *
 stage_admit_bytes(uint64 bytes, uint64 effect_bytes)
@@ -211,10 +212,8 @@ stage_add_op(uint64 queue, QcOpKind kind, uint64 partition)
 	QlogStaged *staged;
 
 	Assert(!qlog_stage.closed && nlevels > 0);
-	qlog_stage.ops = qlog_stage_grow(qlog_stage.ops, qlog_stage.nops, &qlog_stage.maxops, sizeof(QlogStaged),
-									 8);
 	spares[qlog_stage.nops % RECENT_OPS].count = 0;
-	staged = &qlog_stage.ops[qlog_stage.nops++];
+	staged = qlog_stage_edit(qlog_stage.nops++);
 	memset(staged, 0, sizeof(*staged));
 	staged->queue = staged->op.queue = queue;
 	staged->op.kind = kind;
@@ -253,12 +252,14 @@ stage_same_target(const QcOp *op, const QlogTarget *target)
 static QcOp *
 stage_extendable_push(const Level *level, const QlogTarget *target, bool moved, size_t size)
 {
+	QlogStaged *last;
 	QcOp	   *op;
 
 	if (qlog_stage.nops == level->nops || qlog_stage.nops == qlog_stage.nspilled)
 		return NULL;
-	op = &qlog_stage.ops[qlog_stage.nops - 1].op;
-	if (qlog_stage.ops[qlog_stage.nops - 1].alone || !stage_same_target(op, target) || op->moved != moved ||
+	last = qlog_stage_edit(qlog_stage.nops - 1);
+	op = &last->op;
+	if (last->alone || !stage_same_target(op, target) || op->moved != moved ||
 		op->level != target->level || (target->side != 0 && op->count >= DELAYED_MAX) ||
 		!qlog_arena_follows(&frames, op->frames + op->frames_len, size) ||
 		!qlog_arena_follows(&hashes, op->hashes + (size_t) op->count * QC_HASH_SIZE, QC_HASH_SIZE))
@@ -267,7 +268,7 @@ stage_extendable_push(const Level *level, const QlogTarget *target, bool moved, 
 }
 
 /*
- * Move all pushed messages from memory to the end of the spill file. If that fails, they are still
+ * Move all messages and new partitions from memory to the end of the spill file. If that fails, they are still
  * in memory. Afterwards the arena marks of all levels are reset, because any message that enters
  * memory later is newer than all of them.
  */
@@ -276,31 +277,28 @@ stage_spill_messages(void)
 {
 	uint32		last = qlog_stage.nspilled;
 
-	while (last > 0 && !qlog_staged_messages(&qlog_stage.ops[last - 1]))
+	while (last > 0 && !qlog_staged_spills(qlog_stage_op(last - 1)))
 		last--;
 	if (last == 0)
 		qlog_spill_begin(NULL, 0);
 	else
 	{
-		const QlogStaged *before = &qlog_stage.ops[last - 1];
+		const QlogStaged *before = qlog_stage_op(last - 1);
 
-		qlog_spill_begin(&before->spilled,
-						 before->op.frames_len + (uint64) before->op.count * QC_HASH_SIZE);
+		qlog_spill_begin(&before->spilled, qlog_staged_bytes(before));
 	}
 	for (uint32 i = qlog_stage.nspilled; i < qlog_stage.nops; i++)
 	{
-		QlogStaged *staged = &qlog_stage.ops[i];
+		QlogStaged *staged = qlog_stage_edit(i);
 
-		if (!qlog_staged_messages(staged))
-			continue;
 		CHECK_FOR_INTERRUPTS();
-		staged->spilled = qlog_spill_put(staged->op.frames, staged->op.frames_len);
-		(void) qlog_spill_put(staged->op.hashes, (size_t) staged->op.count * QC_HASH_SIZE);
-	}
-	for (uint32 i = qlog_stage.nspilled; i < qlog_stage.nops; i++)
-	{
-		if (qlog_staged_messages(&qlog_stage.ops[i]))
-			qlog_stage.ops[i].op.frames = qlog_stage.ops[i].op.hashes = NULL;
+		if (qlog_staged_messages(staged))
+		{
+			staged->spilled = qlog_spill_put(staged->op.frames, staged->op.frames_len);
+			(void) qlog_spill_put(staged->op.hashes, (size_t) staged->op.count * QC_HASH_SIZE);
+		}
+		else if (qlog_staged_spills(staged))
+			staged->spilled = qlog_spill_put(staged->op.effect, staged->op.effect_len);
 	}
 	qlog_stage.nspilled = qlog_stage.nops;
 	qlog_arena_reset(&frames);
@@ -313,21 +311,33 @@ stage_spill_messages(void)
 	}
 }
 
+/* Spill if `size` more bytes would not fit into memory. */
+static inline void
+stage_make_room(uint64 size)
+{
+	if (memory + size > qlog_transaction_memory_bytes() / 2 && memory > 0)
+		stage_spill_messages();
+}
+
 QcOp
 qlog_stage_read(uint32 number)
 {
-	const QlogStaged *staged = &qlog_stage.ops[number];
+	const QlogStaged *staged = qlog_stage_op(number);
 	QcOp		op = staged->op;
-	size_t		size = op.frames_len + (size_t) op.count * QC_HASH_SIZE;
+	size_t		size = qlog_staged_bytes(staged);
 	uint8	   *bytes;
 
-	Assert(number < qlog_stage.nops);
-	if (number >= qlog_stage.nspilled || !qlog_staged_messages(staged))
+	if (number >= qlog_stage.nspilled || !qlog_staged_spills(staged))
 		return op;
 	bytes = MemoryContextAllocHuge(CurrentMemoryContext, size);
 	qlog_spill_get(&staged->spilled, bytes, size);
-	op.frames = bytes;
-	op.hashes = bytes + op.frames_len;
+	if (op.kind == QC_OP_EFFECT)
+		op.effect = bytes;
+	else
+	{
+		op.frames = bytes;
+		op.hashes = bytes + op.frames_len;
+	}
 	return op;
 }
 
@@ -379,7 +389,7 @@ stage_find_recent_push(const Level *level, const QlogTarget *target, uint32 *num
 
 	for (uint32 i = qlog_stage.nops; i > from && qlog_stage.nops - i < RECENT_OPS; i--)
 	{
-		const QlogStaged *staged = &qlog_stage.ops[i - 1];
+		const QlogStaged *staged = qlog_stage_op(i - 1);
 
 		if (staged->op.kind != QC_OP_PUSH || staged->op.moved || staged->alone)
 			return false;
@@ -408,7 +418,7 @@ stage_join_recent_push(const Level *level, const QlogTarget *target, const QcMes
 	spare = &spares[number % RECENT_OPS];
 	if (spare->op != number || spare->count == 0 || spare->bytes < size)
 	{
-		const QcOp *full = &qlog_stage.ops[number].op;
+		const QcOp *full = &qlog_stage_op(number)->op;
 		size_t		bytes = Min((full->frames_len + size) * SPARE_GROWTH, SPARE_MAX);
 		uint32		count = (uint32) (bytes / Min(size, full->frames_len / full->count));
 		QcOp	   *op;
@@ -427,7 +437,7 @@ stage_join_recent_push(const Level *level, const QlogTarget *target, const QcMes
 	Assert(spare->count > 0 && spare->bytes >= size);
 	spare->count--;
 	spare->bytes -= size;
-	stage_put_message(&qlog_stage.ops[number].op, message, size);
+	stage_put_message(&qlog_stage_edit(number)->op, message, size);
 	return true;
 }
 
@@ -443,8 +453,7 @@ stage_message(const QlogTarget *target, const QcMessage *message, bool moved)
 	QcOp	   *op;
 
 	Assert(size > 0);
-	if (memory + size > MEMORY_MAX)
-		stage_spill_messages();
+	stage_make_room(size);
 	op = stage_extendable_push(level, target, moved, size);
 	if (op == NULL)
 	{
@@ -473,23 +482,16 @@ void
 qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, bool strict)
 {
 	uint64		size = stage_check_frame_size(message);
-	QlogDedup  *dedup;
+	QlogDedup	dedup = {.partition = target->partition, .queue = target->queue, .window_us = target->dedup_us,
+		.op = qlog_stage.nops, .strict = strict};
 
 	(void) stage_admit_bytes(size + QC_HASH_SIZE + sizeof(QlogDedup), 0);
-	if (memory + size > MEMORY_MAX)
-		stage_spill_messages();
-	qlog_stage.dedups = qlog_stage_grow(qlog_stage.dedups, qlog_stage.ndedups, &qlog_stage.maxdedups,
-										sizeof(QlogDedup), 8);
+	stage_make_room(size);
 	stage_encode_message(&frames, stage_add_push(target), message, size);
-	qlog_stage.ops[qlog_stage.nops - 1].alone = true;
-	dedup = &qlog_stage.dedups[qlog_stage.ndedups++];
-	dedup->op = qlog_stage.nops - 1;
-	dedup->strict = strict;
-	dedup->queue = target->queue;
-	dedup->partition = target->partition;
-	dedup->window_us = target->dedup_us;
-	memcpy(dedup->hash, hash, QC_HASH_SIZE);
-	memcpy(dedup->id, message->id, QC_ID_SIZE);
+	qlog_stage_edit(qlog_stage.nops - 1)->alone = true;
+	memcpy(dedup.hash, hash, QC_HASH_SIZE);
+	memcpy(dedup.id, message->id, QC_ID_SIZE);
+	qlog_keyed_add(&qlog_stage.dedups, &dedup, sizeof(QlogDedup), offsetof(QlogDedup, id));
 	qlog_stage.bytes += sizeof(QlogDedup);
 }
 
@@ -517,7 +519,7 @@ qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *m
 
 /*
  * Stage an effect of this size, and return a writer with which the caller encodes it. If `splits`
- * is set, the effect may go into any part, so it does not count against the size of the first
+ * is set, the effect may be spilled and go into any part, so it does not count against the size of the first
  * entry.
  */
 static QcWriter
@@ -527,9 +529,14 @@ stage_add_effect(uint64 queue, size_t size, bool splits)
 	QcWriter	w;
 
 	(void) stage_admit_bytes(size, splits ? 0 : size);
+	if (splits)
+	{
+		stage_make_room(size);
+		memory += size;
+	}
 	op = stage_add_op(queue, QC_OP_EFFECT, 0);
 	op->effect_len = size;
-	op->effect = qlog_arena_take(&effects, size);
+	op->effect = qlog_arena_take(splits ? &frames : &effects, size);
 	qlog_stage.bytes += size;
 	qlog_stage.effect_bytes += splits ? 0 : size;
 	qc_writer_init(&w, unconstify(uint8 *, op->effect), size);
@@ -543,7 +550,7 @@ qlog_stage_effect(uint64 queue, QcEffectKind kind, const void *fixed)
 
 	qc_effect_put(&w, kind, fixed, 0);
 	Assert(!w.full);
-	qlog_stage.ops[qlog_stage.nops - 1].effect = kind;
+	qlog_stage_edit(qlog_stage.nops - 1)->effect = kind;
 }
 
 void
@@ -589,7 +596,8 @@ qlog_stage_subabort(int nest_level)
 	qlog_stage.nops = level->nops;
 	qlog_stage.ndone = level->ndone;
 	qlog_stage.ntaken = level->ntaken;
-	qlog_stage.ndedups = level->ndedups;
+	qlog_stage.dedups.count = level->ndedups;
+	qlog_stage.partitions.count = level->npartitions;
 	qlog_stage.nchanges = level->nchanges;
 	qlog_stage.ngroups = level->ngroups;
 	qlog_stage.bytes = level->bytes;
@@ -607,7 +615,6 @@ qlog_stage_reset(void)
 {
 	qlog_xact_leases_forget();
 	qlog_spill_reset();
-	qlog_new_partitions_reset();
 	memory = 0;
 	memset(&qlog_stage, 0, sizeof(qlog_stage));
 	qlog_arena_reset(&frames);

@@ -1,6 +1,6 @@
 /*
  * stage.h
- *		The queue work of the current transaction, kept in backend memory until it commits.
+ *		The queue work of the current transaction, kept by the backend until it commits.
  *
  * Nothing here is shared. Subtransactions form a stack, and the work of an inner one follows that
  * of the outer ones in every list. So a rollback cuts the tail off each list, and a release only
@@ -17,6 +17,7 @@
 #include "utils/acl.h"
 
 #include "pg/commit/arena.h"
+#include "pg/commit/keyed.h"
 #include "pg/commit/spill.h"
 
 #include "core/commit/plan.h"
@@ -56,8 +57,7 @@ typedef enum QlogChangeKind
 	QLOG_CHANGE_CREATED,
 	QLOG_CHANGE_ALTERED,		/* the name is the new one */
 	QLOG_CHANGE_RENAMED,		/* the queue does not have this name any more */
-	QLOG_CHANGE_DROPPED,
-	QLOG_CHANGE_PARTITION		/* of a queue that this transaction created */
+	QLOG_CHANGE_DROPPED
 } QlogChangeKind;
 
 /* A catalog change that only this transaction sees until it commits. */
@@ -65,7 +65,6 @@ typedef struct QlogChange
 {
 	QlogChangeKind kind;
 	QlogQueue	queue;			/* after the change; `own` is valid for DROPPED too */
-	uint64		partition;
 	uint16		name_len;
 	char		name[QLOG_NAME_MAX];
 } QlogChange;
@@ -120,29 +119,55 @@ typedef struct QlogStaged
 	QcEffectKind effect;		/* of an effect without items, and of queue_alter */
 	uint32		removes;		/* weight of the messages that it answers or takes out of a side
 								 * queue */
-	bool		superseded;		/* by a later queue_alter */
+	bool		superseded;		/* by a later queue_alter, or by the drop of its queue */
 	bool		alone;			/* a single message with a dedup id; never extended */
 	bool		dropped;		/* a message with this dedup id has come first */
-	QlogSpilled spilled;		/* once spilled: its frames, followed by its hashes */
+	QlogSpilled spilled;		/* once spilled: its frames and hashes, or its effect */
 } QlogStaged;
 
-/* Does the operation consist of messages only? Only such operations are spilled. */
+/* Does the operation consist of messages only? */
 static inline bool
 qlog_staged_messages(const QlogStaged *staged)
 {
 	return staged->op.kind == QC_OP_PUSH || staged->op.kind == QC_OP_DELAY;
 }
 
-/* A push with a dedup id. */
+/* Is it a push or a new partition? Only such operations are spilled, and they may go into any part. */
+static inline bool
+qlog_staged_spills(const QlogStaged *staged)
+{
+	return qlog_staged_messages(staged) || staged->effect == QC_EFFECT_PARTITION_CREATE;
+}
+
+/* Must the operation be logged? The answer is final once the stage is closed. */
+static inline bool
+qlog_staged_survives(const QlogStaged *staged)
+{
+	return !staged->superseded && !staged->dropped;
+}
+
+/* The bytes of an operation's frames, hashes and effect. */
+static inline uint64
+qlog_staged_bytes(const QlogStaged *staged)
+{
+	return staged->op.frames_len + (uint64) staged->op.count * QC_HASH_SIZE + staged->op.effect_len;
+}
+
+/* A push with a dedup id. The first two fields are its key. */
 typedef struct QlogDedup
 {
-	uint32		op;				/* its number */
-	bool		strict;			/* a duplicate refuses the transaction */
-	uint64		queue;
 	uint64		partition;		/* for which the id counts */
-	int64		window_us;
 	uint8		hash[QC_HASH_SIZE];
 	uint8		id[QC_ID_SIZE]; /* of the message */
+	uint64		queue;
+	int64		window_us;
+	uint32		op;				/* its number */
+	bool		strict;			/* a duplicate refuses the transaction */
+
+	/* Set at PRE_COMMIT (dedup.c). */
+	bool		duplicate;
+	QcRef		claim;			/* 0 if the push is not logged */
+	QcRef		next_claim;		/* of a later push, or 0 */
 } QlogDedup;
 
 /*
@@ -150,9 +175,8 @@ typedef struct QlogDedup
  */
 typedef struct QlogStage
 {
-	QlogStaged *ops;
+	QlogPaged	ops;			/* of QlogStaged */
 	uint32		nops;
-	uint32		maxops;
 	uint32		nspilled;		/* operations below this number are spilled */
 	QlogDone   *done;
 	uint32		ndone;
@@ -162,9 +186,8 @@ typedef struct QlogStage
 	QlogTaken  *taken;
 	uint32		ntaken;
 	uint32		maxtaken;
-	QlogDedup  *dedups;
-	uint32		ndedups;
-	uint32		maxdedups;
+	QlogKeyed	dedups;			/* of QlogDedup */
+	QlogKeyed	partitions;		/* of the queues that this transaction creates */
 	QlogChange *changes;
 	uint32		nchanges;
 	uint32		maxchanges;
@@ -178,11 +201,33 @@ typedef struct QlogStage
 
 extern QlogStage qlog_stage;
 
+/* Return an operation for reading. The rules of paged.h apply: this may raise, and the pointer is short-lived. */
+static inline const QlogStaged *
+qlog_stage_op(uint32 number)
+{
+	Assert(number < qlog_stage.nops);
+	return qlog_paged_at(&qlog_stage.ops, sizeof(QlogStaged), number, false);
+}
+
+/* The same, for changing the operation. */
+static inline QlogStaged *
+qlog_stage_edit(uint32 number)
+{
+	Assert(number < qlog_stage.nops);
+	return qlog_paged_at(&qlog_stage.ops, sizeof(QlogStaged), number, true);
+}
+
 /*
  * The operation with this number, its messages read back into the current memory context if need
  * be. May raise.
  */
 extern QcOp qlog_stage_read(uint32 number);
+
+/*
+ * Make room for one more element in an array of n, which starts with room for `first`. Returns the
+ * array.
+ */
+extern void *qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first);
 
 /*
  * QcAlloc: memory for the plan, until the end of the transaction; NULL if there is none. Never
@@ -261,8 +306,7 @@ extern void qlog_stage_alter(const QcQueueAlter *alter, const QcQueueAlterItem *
 							 uint32 nitems);
 
 /* Remember a catalog change of this transaction. */
-extern void qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, uint64 partition,
-							  QlogName name);
+extern void qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, QlogName name);
 
 /* The newest change of this queue name; NULL if there is none. */
 extern const QlogChange *qlog_stage_find_queue(QlogName name);
@@ -271,6 +315,9 @@ extern const QlogChange *qlog_stage_find_queue(QlogName name);
  * The newest change of the queue with this id: CREATED, ALTERED or DROPPED; NULL if there is none.
  */
 extern const QlogChange *qlog_stage_find_queue_id(uint64 id);
+
+/* Stage a new partition of a queue that this transaction creates, and remember it under `name`. */
+extern void qlog_stage_partition(const QcPartitionCreate *create, QlogName name);
 
 /* The id of a partition that this transaction made in its own queue; 0 if there is none. */
 extern uint64 qlog_stage_find_partition(uint64 queue, QlogName name);

@@ -35,7 +35,7 @@ stage_add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
 		lease, partition, first, count, 0, 0
 	};
 	if (count > 0)
-		qlog_stage.ops[qlog_stage.nops - 1].removes += count;
+		qlog_stage_edit(qlog_stage.nops - 1)->removes += count;
 }
 
 /* Stage one operation that acknowledges these ranges. */
@@ -43,7 +43,7 @@ static void
 stage_ack_op(const QcAck *ack, const QcAckItem *ranges, uint32 nranges)
 {
 	qlog_stage_items(0, QC_EFFECT_ACK, ack, ranges, sizeof(*ranges), nranges);
-	qlog_stage.ops[qlog_stage.nops - 1].removes = (nranges - 1) * RANGE_WEIGHT;
+	qlog_stage_edit(qlog_stage.nops - 1)->removes = (nranges - 1) * RANGE_WEIGHT;
 	for (uint32 i = 0; i < nranges; i++)
 		stage_add_done(ack->lease, ranges[i].partition, ranges[i].first, ranges[i].count);
 }
@@ -228,7 +228,7 @@ stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, u
 		QcPurgeDeadItem purge = {.first = first + at, .count = n};
 
 		qlog_stage_items(0, kind, fixed, kind == QC_EFFECT_REDRIVE ? (void *) &redrive : (void *) &purge, 0, 1);
-		qlog_stage.ops[qlog_stage.nops - 1].removes = n;
+		qlog_stage_edit(qlog_stage.nops - 1)->removes = n;
 	}
 	stage_add_taken(side, first, count);
 }

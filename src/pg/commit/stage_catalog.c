@@ -6,29 +6,33 @@
  */
 #include "pg/commit/stage_int.h"
 
-#include "pg/commit/new_partitions.h"
+/* An element of QlogStage.partitions. All fields before `id` are its key. */
+typedef struct NewPartition
+{
+	uint64		queue;
+	uint8		name_len;
+	char		name[QLOG_NAME_MAX];	/* filled up with zeros */
+	uint64		id;
+} NewPartition;
 
 void
 qlog_stage_alter(const QcQueueAlter *alter, const QcQueueAlterItem *items, uint32 nitems)
 {
 	qlog_stage_items(alter->queue, QC_EFFECT_QUEUE_ALTER, alter, items, sizeof(*items), nitems);
-	qlog_stage.ops[qlog_stage.nops - 1].effect = QC_EFFECT_QUEUE_ALTER;
+	qlog_stage_edit(qlog_stage.nops - 1)->effect = QC_EFFECT_QUEUE_ALTER;
 }
 
 void
-qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, uint64 partition, QlogName name)
+qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, QlogName name)
 {
 	QlogChange *change;
 
 	qlog_stage_charge(sizeof(QlogChange));
-	if (kind == QLOG_CHANGE_PARTITION)
-		qlog_new_partitions_note(queue->id, name, qlog_stage.nchanges);
 	qlog_stage.changes = qlog_stage_grow(qlog_stage.changes, qlog_stage.nchanges, &qlog_stage.maxchanges,
 										 sizeof(QlogChange), 4);
 	change = &qlog_stage.changes[qlog_stage.nchanges++];
 	change->kind = kind;
 	change->queue = *queue;
-	change->partition = partition;
 	change->name_len = name.len;
 	memcpy(change->name, name.text, name.len);
 }
@@ -46,7 +50,7 @@ qlog_stage_find_queue(QlogName name)
 	{
 		const QlogChange *change = &qlog_stage.changes[i];
 
-		if (change->kind != QLOG_CHANGE_PARTITION && stage_is_named(change, name))
+		if (stage_is_named(change, name))
 			return change;
 	}
 	return NULL;
@@ -59,30 +63,39 @@ qlog_stage_find_queue_id(uint64 id)
 	{
 		const QlogChange *change = &qlog_stage.changes[i];
 
-		if (change->kind != QLOG_CHANGE_PARTITION && change->kind != QLOG_CHANGE_RENAMED &&
-			change->queue.id == id)
+		if (change->kind != QLOG_CHANGE_RENAMED && change->queue.id == id)
 			return change;
 	}
 	return NULL;
 }
 
+static NewPartition
+stage_new_partition(uint64 queue, QlogName name, uint64 id)
+{
+	NewPartition partition = {.queue = queue, .name_len = (uint8) name.len, .id = id};
+
+	StaticAssertStmt(QLOG_NAME_MAX == PG_UINT8_MAX, "the key must have no padding");
+	memcpy(partition.name, name.text, name.len);
+	return partition;
+}
+
+void
+qlog_stage_partition(const QcPartitionCreate *create, QlogName name)
+{
+	NewPartition partition = stage_new_partition(create->queue, name, create->partition);
+
+	qlog_stage_effect(create->queue, QC_EFFECT_PARTITION_CREATE, create);
+	qlog_stage_charge(sizeof(NewPartition));
+	qlog_keyed_add(&qlog_stage.partitions, &partition, sizeof(NewPartition), offsetof(NewPartition, id));
+}
+
 uint64
 qlog_stage_find_partition(uint64 queue, QlogName name)
 {
-	uint32		number;
+	NewPartition key = stage_new_partition(queue, name, 0);
+	const NewPartition *found = qlog_keyed_find(&qlog_stage.partitions, &key);
 
-	/* No match can follow the noted change, but one may precede it if two names share a hash. */
-	if (!qlog_new_partitions_find(queue, name, &number))
-		return 0;
-	for (uint32 i = Min(number + 1, qlog_stage.nchanges); i-- > 0;)
-	{
-		const QlogChange *change = &qlog_stage.changes[i];
-
-		if (change->kind == QLOG_CHANGE_PARTITION && change->queue.id == queue &&
-			stage_is_named(change, name))
-			return change->partition;
-	}
-	return 0;
+	return found == NULL ? 0 : found->id;
 }
 
 void

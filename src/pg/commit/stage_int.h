@@ -12,12 +12,6 @@
 #include "pg/commit/stage.h"
 
 /*
- * Make room for one more element in an array of n, which starts with room for `first`. Returns the
- * array.
- */
-extern void *qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first);
-
-/*
  * Enter the current subtransaction and count bytes against the transaction's limit. May raise
  * 25000, 54000.
  */

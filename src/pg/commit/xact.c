@@ -112,84 +112,64 @@ xact_ids_contain(const uint64 *ids, uint32 n, uint64 id)
 	return n > 0 && bsearch(&id, ids, n, sizeof(uint64), qc_compare_u64) != NULL;
 }
 
-/* Must the operation be logged? Not if it is a duplicate, or if dropping its queue discards it. */
-static bool
-xact_op_survives(const QlogStaged *staged, const Dropped *dropped)
+/* Mark the operations that the drop of their queue discards. */
+static void
+xact_supersede_dropped(const Dropped *dropped)
 {
-	if (staged->dropped)
-		return false;
-	if (dropped->nall == 0 || staged->queue == 0)
-		return true;
-	if (xact_ids_contain(dropped->own, dropped->nown, staged->queue))
-		return false;
-	return staged->op.kind == QC_OP_EFFECT ||
-		!xact_ids_contain(dropped->all, dropped->nall, staged->queue);
-}
+	for (uint32 i = 0; dropped->nall > 0 && i < qlog_stage.nops; i++)
+	{
+		const QlogStaged *staged = qlog_stage_op(i);
 
-/* Order the numbers of operations by queue, and then in the order of the calls. */
-static int
-xact_compare_alters(const void *a, const void *b)
-{
-	uint32		x = *(const uint32 *) a;
-	uint32		y = *(const uint32 *) b;
-	int			c = qc_compare_u64(&qlog_stage.ops[x].queue, &qlog_stage.ops[y].queue);
-
-	return c != 0 ? c : (x > y) - (x < y);
+		if (xact_ids_contain(dropped->own, dropped->nown, staged->queue) ||
+			(staged->op.kind != QC_OP_EFFECT && xact_ids_contain(dropped->all, dropped->nall, staged->queue)))
+			qlog_stage_edit(i)->superseded = true;
+	}
 }
 
 /* Mark all but the last alter of each queue as superseded. Each holds a complete definition. */
 static void
 xact_supersede_alters(void)
 {
-	uint32	   *alters = NULL;
-	uint32		n = 0;
+	QlogKeyed	altered = {0};
 
-	for (uint32 i = 0; i < qlog_stage.nops; i++)
+	for (uint32 i = qlog_stage.nops; i-- > 0;)
 	{
-		if (qlog_stage.ops[i].effect != QC_EFFECT_QUEUE_ALTER)
+		const QlogStaged *staged = qlog_stage_op(i);
+
+		if (staged->effect != QC_EFFECT_QUEUE_ALTER)
 			continue;
-		if (alters == NULL)
-			alters = MemoryContextAllocHuge(qlog_stage_context(),
-											(Size) (qlog_stage.nops - i) * sizeof(uint32));
-		alters[n++] = i;
-	}
-	if (n > 1)
-		qsort(alters, n, sizeof(uint32), xact_compare_alters);
-	for (uint32 i = 1; i < n; i++)
-	{
-		if (qlog_stage.ops[alters[i - 1]].queue == qlog_stage.ops[alters[i]].queue)
-			qlog_stage.ops[alters[i - 1]].superseded = true;
+		if (qlog_keyed_find(&altered, &staged->queue) != NULL)
+			qlog_stage_edit(i)->superseded = true;
+		else
+			qlog_keyed_add(&altered, &staged->queue, sizeof(uint64), sizeof(uint64));
 	}
 }
 
-/* Return the numbers of the staged operations that must be logged, in ascending order. */
-static uint32 *
-xact_collect_ops(const Dropped *dropped, uint32 *nops)
+static bool
+xact_has_surviving_op(void)
 {
-	uint32	   *ops = MemoryContextAllocHuge(qlog_stage_context(),
-											 (Size) qlog_stage.nops * sizeof(uint32));
-
-	*nops = 0;
-	xact_supersede_alters();
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
-	{
-		if (!qlog_stage.ops[i].superseded && xact_op_survives(&qlog_stage.ops[i], dropped))
-			ops[(*nops)++] = i;
-	}
-	return ops;
+		if (qlog_staged_survives(qlog_stage_op(i)))
+			return true;
+	return false;
 }
 
 /* Copy the operations of the transaction's only entry, or of its first part, into an array. */
 static QcOp *
-xact_first_entry_ops(const uint32 *numbers, uint32 n, size_t *nops)
+xact_first_entry_ops(size_t *nops)
 {
-	QcOp	   *ops = MemoryContextAllocHuge(qlog_stage_context(), (Size) n * sizeof(QcOp));
+	QcOp	   *ops = NULL;
+	uint32		max = 0;
 
 	*nops = 0;
-	for (uint32 i = 0; i < n; i++)
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
-		if (!in_parts || qlog_parts_first(numbers[i]))
-			ops[(*nops)++] = qlog_stage.ops[numbers[i]].op;
+		const QlogStaged *staged = qlog_stage_op(i);
+
+		if (!qlog_staged_survives(staged) || (in_parts && !qlog_parts_first(staged)))
+			continue;
+		ops = qlog_stage_grow(ops, (uint32) *nops, &max, sizeof(QcOp), Min(qlog_stage.nops, QLOG_PART_WEIGHT));
+		ops[(*nops)++] = staged->op;
 	}
 	return ops;
 }
@@ -203,7 +183,7 @@ xact_changes_catalog(void)
 {
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
-		if (qlog_stage.ops[i].op.kind == QC_OP_EFFECT && qlog_stage.ops[i].queue != 0)
+		if (qlog_stage_op(i)->op.kind == QC_OP_EFFECT && qlog_stage_op(i)->queue != 0)
 			return true;
 	}
 	return false;
@@ -217,9 +197,9 @@ xact_changes_catalog(void)
 static bool
 xact_may_redrive(void)
 {
-	for (uint32 i = 0; i < qlog_stage.nops; i++)
+	for (uint32 i = 0; qlog_stage.ntaken > 0 && i < qlog_stage.nops; i++)
 	{
-		if (qlog_stage.ntaken > 0 && qlog_stage.ops[i].op.kind == QC_OP_PUSH)
+		if (qlog_stage_op(i)->op.kind == QC_OP_PUSH)
 			return true;
 	}
 	return false;
@@ -419,10 +399,10 @@ xact_flush_dependencies(void)
  * A joint plan is logged here; a queue-only one just takes its credit. May wait and raise.
  */
 static void
-xact_begin_first_entry(const uint32 *numbers, uint32 n, uint64 xid)
+xact_begin_first_entry(uint64 xid)
 {
 	size_t		nops;
-	QcOp	   *ops = xact_first_entry_ops(numbers, n, &nops);
+	QcOp	   *ops = xact_first_entry_ops(&nops);
 	MemoryContext caller;
 	QcError		err;
 
@@ -460,8 +440,6 @@ static void
 xact_pre_commit(void)
 {
 	Dropped		dropped;
-	uint32	   *ops;
-	uint32		nops;
 	uint64		xid;
 
 	xact_refuse_repeated_ack();
@@ -473,37 +451,40 @@ xact_pre_commit(void)
 	}
 	qlog_gate_check();
 	qlog_xact_steps.prepare();
+	dropped = xact_dropped_queues();
+	xact_supersede_dropped(&dropped);
 	qlog_dedup_claim();
 	xid = xact_choose_xid();
 	catalog_changed = xact_changes_catalog();
 
 	/* Others use a queue as soon as they see it, so it must survive any crash that they survive. */
 	if (catalog_changed)
+	{
 		ForceSyncCommit();
-	dropped = xact_dropped_queues();
-	ops = xact_collect_ops(&dropped, &nops);
+		xact_supersede_alters();
+	}
 	qlog_stage.closed = true;
-	if (nops == 0)
+	if (!xact_has_surviving_op())
 	{
 		xact_flush_dependencies();
 		return;
 	}
-	in_parts = qlog_parts_needed(ops, nops);
+	in_parts = qlog_parts_needed();
 	if (in_parts && xid == 0)
 	{
 		(void) GetTopTransactionId();
 		xid = xact_choose_xid();
 	}
-	qlog_parts_exclude_purges(ops, nops);
+	qlog_parts_exclude_purges();
 	xact_create_logs(&dropped);
 	if (in_parts)
 	{
 		xact_pin_leases();
-		qlog_parts_log_leading(ops, nops, xid, xact_entry_flags);
+		qlog_parts_log_leading(xid, xact_entry_flags);
 	}
-	xact_begin_first_entry(ops, nops, xid);
+	xact_begin_first_entry(xid);
 	if (in_parts)
-		qlog_parts_log(ops, nops, plan, xid, xact_entry_flags);
+		qlog_parts_log(plan, xid, xact_entry_flags);
 	qlog_xact_steps.logged();
 }
 
@@ -516,7 +497,6 @@ xact_reset(void)
 	plan_begun = catalog_changed = in_parts = false;
 	leases = NULL;
 	npinned = 0;
-	qlog_dedup_forget();
 	qlog_in_use_end();
 	qlog_stage_reset();
 }

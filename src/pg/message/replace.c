@@ -141,7 +141,7 @@ replace_check_alone(const Replacement *r)
 
 	for (uint32 i = 0; i < qlog_stage.nops && alone; i++)
 	{
-		const QlogStaged *staged = &qlog_stage.ops[i];
+		const QlogStaged *staged = qlog_stage_op(i);
 
 		alone = staged->effect == QC_EFFECT_QUEUE_ALTER ||
 			(staged->op.kind == QC_OP_EFFECT && staged->queue != 0 && staged->queue != r->change.queue.id);
@@ -194,7 +194,8 @@ replace_stage(Replacement *r)
 	QcOptions	options = old->options;
 
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
-		qlog_stage.ops[i].superseded |= qlog_stage.ops[i].queue == old->id;
+		if (qlog_stage_op(i)->queue == old->id)
+			qlog_stage_edit(i)->superseded = true;
 	qlog_drop_queue(old, r->name);
 
 	/* After queue_reset the option is not set, and qlog.default_replication must not fill it in. */
@@ -218,15 +219,17 @@ replace_stage(Replacement *r)
 static void
 replace_amend_creation(const QlogQueue *queue)
 {
-	QlogStaged *staged = qlog_stage.ops;
+	QlogStaged *staged;
+	uint32		number = 0;
 	uint8		encoded[QC_OPTIONS_ENCODED_MAX];
 	QcEffect	effect;
 	QcQueueCreate *create = &effect.u.queue_create;
 	QcReader	r;
 	QcWriter	w;
 
-	while (staged->queue != queue->id)
-		staged++;
+	while (qlog_stage_op(number)->queue != queue->id)
+		number++;
+	staged = qlog_stage_edit(number);
 	qc_reader_init(&r, staged->op.effect, staged->op.effect_len);
 	if (qc_effect_get(&r, &effect, NULL) != QC_OK || effect.kind != QC_EFFECT_QUEUE_CREATE)
 		elog(ERROR, "the first operation on a new queue is not its creation");

@@ -128,7 +128,7 @@ capture_on_commit(XactEvent event, void *arg)
 		if (event == XACT_EVENT_COMMIT && item->lease == 0)
 			qlog_trace_buffer_append(item->bytes, item->len);
 		if (event == XACT_EVENT_COMMIT ||
-			(event == XACT_EVENT_PRE_COMMIT && item->nops > 0 && qlog_stage.ops[item->nops - 1].dropped))
+			(event == XACT_EVENT_PRE_COMMIT && item->nops > 0 && qlog_stage_op(item->nops - 1)->dropped))
 			capture_forget(item);
 	}
 }
