@@ -94,7 +94,7 @@ typedef struct NodeMemory
 	/* a primary */
 	uint64_t	next_xid;
 	uint64_t	visible_lsn;	/* of the newest commit record */
-	uint64_t	carried_seq;	/* the last replicated entry since the start */
+	uint64_t	carried_seq;	/* the last replicated entry in the WAL */
 	uint64_t	guarded_seq;	/* the last entry that relies on a guard */
 	uint64_t	barrier_seq;
 	uint64_t	confirmed_seq;

@@ -229,6 +229,7 @@ node_complete(Node *node)
 		status = qc_stash_remove(node->files.io, 0, UINT64_MAX, false, &node->err);
 	if (!node_ok(node, status, "remove the stash"))
 		return;
+	node->m.carried_seq = node->m.st->replicated_seq;
 	node->m.open = true;
 	node_trace(node, "is open");
 	if (!node->cluster->unjudged)

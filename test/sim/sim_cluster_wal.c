@@ -31,6 +31,15 @@ wal_find_txn(const Cluster *cluster, const QcWalEntry *entry)
 	return 0;
 }
 
+/* Only the first replicated entry of a history may lack a predecessor (doc/protocol.md, F3). */
+static void
+wal_check_chain(Node *node, const QcWalEntry *entry)
+{
+	for (uint64_t lsn = node->end; entry->replicated && entry->previous == 0 && lsn > 0; lsn--)
+		if (node->wal[lsn]->kind == QC_WAL_ENTRY && node->wal[lsn]->decoded.replicated)
+			(void) sim_world_fail(node->cluster->w, "node %u: entry %u names no predecessor", node->number, (unsigned) entry->seq);
+}
+
 /* Append a record. The record of a dead node is returned too, but enters no WAL. */
 WalRecord *
 wal_insert(Node *node, uint32_t kind, const uint8_t *body, size_t len)
@@ -51,6 +60,7 @@ wal_insert(Node *node, uint32_t kind, const uint8_t *body, size_t len)
 		record->txn = wal_find_txn(cluster, &record->decoded);
 	if (kind != WAL_SWITCH && !wal_step(node))
 		return record;
+	wal_check_chain(node, &record->decoded);
 	node->wal[++node->end] = record;
 	sim_trace(cluster->w->oracle, "node %u: WAL %u/%u kind 0x%x seq %u after %u xid %d", node->number, record->timeline,
 			  (unsigned) record->lsn, kind, (unsigned) record->decoded.seq, (unsigned) record->decoded.previous,

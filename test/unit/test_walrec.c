@@ -281,12 +281,13 @@ test_solo(void)
 	CHECK_U64(qc_wal_entry_decode(body, len, &entry, NULL), QC_DAMAGED);
 }
 
-/* A predecessor that is too far away for the short form becomes unknown, and never a wrong one. */
+/* The short form keeps its predecessor exactly, and is not used if that is too far away. */
 static void
 test_solo_distances(void)
 {
-	static const uint64_t distances[] = {1, UINT16_MAX, UINT16_MAX + 1, UINT16_MAX + 2, 100000};
+	static const uint64_t distances[] = {1, UINT16_MAX, 100000};
 
+	CHECK(!qc_wal_solo_fits(1, 100000, 100000 - UINT16_MAX - 1));
 	for (size_t i = 0; i < sizeof(distances) / sizeof(distances[0]); i++)
 	{
 		QcWalEntry	entry = {.flags = QC_ENTRY_CARRIED, .seq = 100000, .previous = 100000 - distances[i], .solo = true};
@@ -298,7 +299,7 @@ test_solo_distances(void)
 		qc_wal_entry_put(&w, &entry);
 		qc_record_seal_message(body + w.len, entry.seq, 0, 0, 0);
 		CHECK_U64(qc_wal_entry_decode(body, len, &entry, NULL), QC_OK);
-		CHECK_U64(entry.previous, distances[i] > UINT16_MAX ? 0 : 100000 - distances[i]);
+		CHECK_U64(entry.previous, 100000 - distances[i]);
 	}
 }
 

@@ -126,6 +126,7 @@ load_mark(Row *row, QcError *err)
 		return err->code;
 	load_clock(r, &st->clock);
 	st->replicating = qc_reader_left(r) > 0 && qc_get_u8(r) != 0;
+	st->replicated_seq = st->replicating ? qc_get_u64(r) : 0;
 	return QC_OK;
 }
 

@@ -139,7 +139,10 @@ rows_dump_mark(Dump *d)
 	}
 	rows_put_clock(w, &st->clock);
 	if (st->replicating)
+	{
 		qc_put_u8(w, 1);
+		qc_put_u64(w, st->replicated_seq);
+	}
 	rows_end_row(d, &key, at);
 }
 

@@ -95,7 +95,7 @@ qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w)
 	QcWalEntry	entry = {.flags = plan->travels ? QC_ENTRY_CARRIED : plan->flags, .directory = st->directory_id, .epoch = plan->epoch,
 		.seq = plan->seq, .xid = plan->xid, .nparts = plan->nrecords + !plan->solo,
 		.replicated = plan->replicated, .previous = plan->previous,
-		.solo = plan->solo && plan->logs[0] <= UINT32_MAX, .log = (uint32_t) plan->logs[0]};
+		.solo = plan->solo && qc_wal_solo_fits(plan->logs[0], plan->seq, plan->previous), .log = (uint32_t) plan->logs[0]};
 
 	assert(plan->sealed);
 	qc_assert(plan->seq != 0);

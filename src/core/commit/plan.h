@@ -170,7 +170,7 @@ typedef struct QcPlan
 	QcRingEntry *entry;
 	bool		travels;		/* it enters the WAL whole and in seq order (core/state/travel.h) */
 	bool		replicated;		/* it travels, and the server replicates */
-	uint64_t	previous;		/* the replicated entry before it, 0 = unknown */
+	uint64_t	previous;		/* the replicated entry before it, 0 = none */
 
 	bool		sealed;			/* set by qc_plan_seal */
 	uint8_t    *wal_body;		/* the caller's memory for a large WAL record */

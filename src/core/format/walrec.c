@@ -31,9 +31,10 @@ qc_wal_entry_put(QcWriter *w, const QcWalEntry *entry)
 	qc_put_u16(w, (uint16_t) (entry->flags | (entry->replicated ? QC_WALREC_REPLICATED : 0) | (entry->solo ? QC_WALREC_SOLO : 0)));
 	if (entry->solo)
 	{
+		assert(qc_wal_solo_fits(entry->log, entry->seq, entry->previous));
 		qc_put_u64(w, entry->epoch);
 		qc_put_u32(w, entry->log);
-		qc_put_u16(w, (uint16_t) (entry->previous == 0 || entry->seq - entry->previous > UINT16_MAX ? 0 : entry->seq - entry->previous));
+		qc_put_u16(w, (uint16_t) (entry->previous == 0 ? 0 : entry->seq - entry->previous));
 		return;
 	}
 	qc_put_u64(w, entry->directory);

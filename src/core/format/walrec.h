@@ -18,7 +18,7 @@
  * in one more u64, which follows an entry's xid or a barrier's seq.
  *
  * A push of one solo record has a short form: u16 version, u16 flags with QC_WALREC_SOLO, u64 epoch,
- * u32 log, u16 distance to the previous entry (0 if unknown), and the record.
+ * u32 log, u16 distance to the previous entry (0 if there is none), and the record.
  *
  * Each segment of the stash begins with the magic "QNSTASH2", a random salt twice and the synced size, each a u64
  * followed by its XXH3_64. An unsalted stash begins with "QNSTASH1" alone. Each record is u32 body
@@ -68,10 +68,17 @@ typedef struct QcWalEntry
 	uint64_t	digest;			/* referenced */
 	uint32_t	entry_len;		/* referenced */
 	bool		replicated;		/* standbys fold it; such records are in seq order */
-	uint64_t	previous;		/* the replicated entry before it, 0 = unknown */
+	uint64_t	previous;		/* the replicated entry before it, 0 = none */
 	bool		solo;			/* the short form: `parts` is one bare record, and directory is 0 */
 	uint32_t	log;			/* of that record */
 } QcWalEntry;
+
+/* Can the short form express this log and this predecessor? */
+static inline bool
+qc_wal_solo_fits(uint64_t log, uint64_t seq, uint64_t previous)
+{
+	return log <= UINT32_MAX && (previous == 0 || seq - previous <= UINT16_MAX);
+}
 
 /* The body of a barrier record. */
 typedef struct QcWalMark
@@ -80,7 +87,7 @@ typedef struct QcWalMark
 	uint64_t	epoch;
 	uint64_t	seq;			/* the seq for which the barrier was written */
 	bool		replicated;
-	uint64_t	previous;		/* the last replicated entry before it in the WAL, 0 = unknown */
+	uint64_t	previous;		/* the last replicated entry before it in the WAL, 0 = none */
 } QcWalMark;
 
 /*

@@ -199,7 +199,6 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 			status = follow_enter_dedups(rc, &rc->parcel.pieces[i].record, err);
 	if (status != QC_OK)
 		return status;
-	st->replicated_seq = wal->seq;
 	rc->r->restored++;
 	if (follow_alters(&rc->parcel))
 		follow_expect_emptying(rc);

@@ -17,6 +17,7 @@
 
 #include "core/delivery/volume.h"
 #include "core/state/index.h"
+#include "core/state/travel.h"
 
 #define LOST_OWNER	UINT32_MAX	/* owner of leases whose pop has not been seen to commit */
 #define EVICT		1024
@@ -40,6 +41,20 @@ replay_prepare_log(QcRecovery *rc, const QcQueueCreate *create, QcError *err)
 }
 
 /*
+ * Continue the chain of replicated entries (doc/protocol.md, F3), before the effect is applied. An
+ * entry that the WAL may lack is left to resend.c, which needs to know its predecessor.
+ */
+static void
+replay_note_replicated(QcRecovery *rc, uint64_t seq, const QcEffect *effect)
+{
+	QcState    *st = rc->r->st;
+
+	if (seq > st->replicated_seq && (rc->folding || seq <= rc->vouched) &&
+		(effect->kind == QC_EFFECT_REPLICATION || (st->replicating && qc_effect_travels(st, effect))))
+		st->replicated_seq = seq;
+}
+
+/*
  * Apply one effect. Three kinds differ from live work: decisions go through decide.c, a confirm
  * from outside this server's history is ignored, and a new queue first needs its log.
  */
@@ -53,6 +68,7 @@ replay_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcEr
 	qc_assert(apply->recovering && apply->seq == rc->bundle.seq);
 	if (rc->folding && (status = qc_follow_vet(rc, effect, apply->xid != 0, err)) != QC_OK)
 		return status;
+	replay_note_replicated(rc, apply->seq, effect);
 	switch (effect->kind)
 	{
 		case QC_EFFECT_DECISION:

@@ -144,9 +144,10 @@ qc_recover_resend(QcRecovery *rc, QcError *err)
 	qc_assert(st->seq + 1 == rc->r->end);
 	if (!st->replicating || rc->following)
 		return QC_OK;
-	st->replicated_seq = rc->stash.last_entry;
+	if (st->replicated_seq < rc->stash.last_entry)
+		st->replicated_seq = rc->stash.last_entry;
 	if (st->nepochs > 0 && st->epochs[st->nepochs - 1].first_seq > rc->vouched)
-		rc->vouched = st->epochs[st->nepochs - 1].first_seq;
+		st->replicated_seq = rc->vouched = st->epochs[st->nepochs - 1].first_seq;
 	if (rc->vouched >= st->seq || QC_MUTATED(QC_MUTANT_NO_RESEND))
 		return QC_OK;
 	status = qc_merge_begin(rc, err);

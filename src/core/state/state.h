@@ -634,7 +634,7 @@ typedef struct QcState
 	QcClock		clock;
 
 	uint64_t	directory_id;
-	uint64_t	replicated_seq; /* newest entry that standbys need, 0 = unknown; never stored */
+	uint64_t	replicated_seq; /* newest entry that standbys need, 0 = none */
 	bool		replicating;	/* the server has or may get standbys, for good (travel.h) */
 	bool		dedups_unchecked;	/* a follower has entered them (dedup.h); never stored */
 	bool		dedups_lacking; /* ... and has lacked memory for some */

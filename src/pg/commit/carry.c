@@ -224,6 +224,7 @@ qlog_carry_await(void)
 void
 qlog_carry_started(void)
 {
+	pg_atomic_write_u64(&tickets->seq, qlog_state->replicated_seq);
 	if (qlog_state->replicating)
 		pg_atomic_write_u64(&tickets->lsn, GetFlushRecPtr(NULL));
 }

@@ -40,7 +40,7 @@ extern void qlog_carry_in_turn(QcPlan *plan);
 /* Insert the record of a filled entry that does not travel. */
 extern void qlog_carry_now(const QcPlan *plan);
 
-/* The seq of the last replicated entry that has been inserted since the start, or 0. */
+/* The seq of the last replicated entry in the WAL, or 0. */
 extern uint64 qlog_carry_last_seq(void);
 
 /*

@@ -10,13 +10,16 @@
 #include "replication/slot.h"
 #include "replication/syncrep.h"
 #include "replication/walsender.h"
+#include "storage/latch.h"
 #include "utils/acl.h"
+#include "utils/wait_event.h"
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/commit/append.h"
 #include "pg/commit/guard.h"
 #include "pg/shared/backup.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
 
@@ -56,19 +59,30 @@ replication_begin(const char *reason, QcError *err)
 	return QC_OK;
 }
 
+/* Announce a copy. Returns false if the gate is closed; the process that opens it will then see the announcement. */
+static bool
+replication_announce(void)
+{
+	qlog_shared->copy_announced = true;
+	pg_memory_barrier();
+	while (qlog_shared->gate_opening)
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+	}
+	pg_read_barrier();
+	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
+}
+
 /* A base backup begins with a checkpoint, which waits for the guard of the entry and so for the logs. */
 void
 qlog_replication_demand(const char *reason)
 {
 	QcError		err;
 
-	if (qlog_shared == NULL)
-		return;
-
 	/* On a standby too, since the connection outlives a promotion. */
-	qlog_shared->copy_announced = true;
-	pg_memory_barrier();
-	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
+	if (qlog_shared == NULL || !replication_announce())
 		return;
 
 	/*
@@ -81,7 +95,7 @@ qlog_replication_demand(const char *reason)
 		return;
 	qc_error_clear(&err);
 	if (replication_begin(reason, &err) != QC_OK)
-		qlog_report(WARNING, &err, "could not begin to replicate the queues");
+		qlog_report(ERROR, &err, "could not begin to replicate the queues");
 }
 
 /* Does any replication slot exist? The flags are read without their lock, as the check is repeated. */
@@ -106,6 +120,26 @@ qlog_replication_check(QcError *err)
 	if (replication_has_slot())
 		return replication_begin("a replication slot", err);
 	return qlog_shared->copy_announced ? replication_begin("a replication connection or base backup", err) : QC_OK;
+}
+
+/* Nothing can fail or wait while gate_opening is set. If a copy was announced just before, a second round begins to replicate. */
+QcStatus
+qlog_replication_open_gate(QcError *err)
+{
+	QcStatus	status = QC_OK;
+	bool		open = false;
+
+	while (!open && (status = qlog_replication_check(err)) == QC_OK)
+	{
+		qlog_shared->gate_opening = true;
+		pg_memory_barrier();
+		open = qlog_state->replicating || !qlog_shared->copy_announced;
+		if (open)
+			qlog_gate_set(QLOG_GATE_READY, NULL);
+		pg_write_barrier();
+		qlog_shared->gate_opening = false;
+	}
+	return status;
 }
 
 /* The ClientAuthentication_hook. PostgreSQL checks the right to replicate only later, so it is checked here too. */

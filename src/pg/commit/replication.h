@@ -19,11 +19,14 @@ extern void qlog_replication_init(void);
 
 /*
  * This process is about to let the server be copied: begin to replicate, and log `reason`. If qlog is
- * still starting, its start will do that. A failure is only a warning, so that the tables are copied.
+ * not in service, it begins before its gate opens. Raises an error if the entry cannot be logged.
  */
 extern void qlog_replication_demand(const char *reason);
 
 /* Begin to replicate if a setting, a slot or an earlier demand calls for it. For the checkpointer of a primary. */
 extern QcStatus qlog_replication_check(QcError *err);
+
+/* Make that check, and open the gate only if it succeeds. No demand can slip between the two. */
+extern QcStatus qlog_replication_open_gate(QcError *err);
 
 #endif							/* QLOG_COMMIT_REPLICATION_H */

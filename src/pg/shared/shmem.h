@@ -245,6 +245,7 @@ typedef struct QlogShared
 									 * filled */
 
 	bool		copy_announced; /* a process has demanded replication (pg/commit/replication.h) */
+	bool		gate_opening;	/* the checkpointer may have read that flag for the last time */
 	QlogFollower follower;
 	uint64		end_of_redo;	/* set by rm_cleanup: end LSN of redo, 0 = none was needed */
 	uint64		next_xid;		/* full xid: first one not handed out at the end of redo */

@@ -550,12 +550,19 @@ checkpoint_serve_standbys(QlogWorker *worker)
 		(void) qlog_decisions_log(true, &err);
 }
 
+/* Open the gate. If the server must replicate and cannot, the start is refused and the process ends. */
 static void
 checkpoint_open_gate(QlogWorker *worker)
 {
+	QcError		err;
+
 	qlog_meter_watch(qlog_state);
 	checkpoint_serve_standbys(worker);
-	qlog_gate_set(QLOG_GATE_READY, NULL);
+	qc_error_clear(&err);
+	if (qlog_replication_open_gate(&err) == QC_OK)
+		return;
+	checkpoint_refuse(worker, &err);
+	proc_exit(1);
 }
 
 /* On a standby the follower has its turn first. If it fails, its state must not be stored, so the process ends. */
