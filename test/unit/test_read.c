@@ -138,6 +138,43 @@ test_two_records_in_turn(void)
 	end();
 }
 
+/* Records that were read ahead need no read of their own, and are checked like any other. */
+static void
+test_read_ahead(void)
+{
+	QcLocation	at[4];
+	QcLocation	span;
+	QcMessage	message;
+	int64_t		created_at;
+	uint64_t	reads;
+
+	begin();
+	for (uint64_t i = 0; i < 4; i++)
+		at[i] = location_of(1, hand_solo(&hand, 1, i + 1, 101, i, 1), i, 1);
+	expect_message(&at[2], 101, 2);
+	span = at[0];
+	span.size = (uint32_t) (at[3].position + at[3].size - 1 - span.position);
+	reads = sim_disk_count(hand.disk, SIM_OP_READ);
+	qc_read_ahead(&cache, &span);
+	for (int i = 2; i >= 0; i--)
+		expect_message(&at[i], 101, (uint64_t) i);
+	CHECK_U64(sim_disk_count(hand.disk, SIM_OP_READ) - reads, 1);
+
+	/* The last record lacks one byte, and its own read replaces the span. */
+	expect_message(&at[3], 101, 3);
+	expect_message(&at[0], 101, 0);
+	CHECK_U64(sim_disk_count(hand.disk, SIM_OP_READ) - reads, 3);
+
+	CHECK_U64(sim_disk_flip(hand.disk, "qlog/q1/r00000001.qlog", at[2].position - 1, 0x10), 0);
+	qc_read_ahead(&cache, &span);
+	CHECK_U64(qc_read_message(&cache, &at[1], 101, 1, &message, &created_at, &err), QC_DAMAGED);
+	expect_message(&at[2], 101, 2);
+	CHECK_U64(sim_disk_flip(hand.disk, "qlog/q1/r00000001.qlog", at[2].position - 1, 0x10), 0);
+	qc_read_forget(&cache, 1, 1);
+	expect_message(&at[1], 101, 1);
+	end();
+}
+
 /* Every byte of the record is covered: flip each in turn. */
 static void
 test_damage_everywhere(void)
@@ -850,7 +887,7 @@ test_no_memory(void)
 		status = qc_read_locate(&cache, 1, 101, 44, 0, 0, &location, &err);
 		if (status == QC_OK)
 			status = qc_read_message(&cache, &location, 101, 44, &message, &created_at, &err);
-		CHECK(status == QC_FULL || (status == QC_OK && n > 4));
+		CHECK(status == QC_FULL || (status == QC_OK && n > 3));
 		budget = -1;
 		expect_found(101, 44, 0, 3);
 	}
@@ -862,6 +899,7 @@ main(void)
 {
 	UNIT_RUN(test_messages_of_a_record);
 	UNIT_RUN(test_two_records_in_turn);
+	UNIT_RUN(test_read_ahead);
 	UNIT_RUN(test_damage_everywhere);
 	UNIT_RUN(test_wrong_promise);
 	UNIT_RUN(test_frames_do_not_fit);

@@ -15,6 +15,8 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "core/base/assertion.h"
+
 /* A buffer of cap bytes, of which the first len are written. */
 typedef struct QcWriter
 {
@@ -94,22 +96,78 @@ extern void qc_put_bytes(QcWriter *w, const void *bytes, size_t len);
 /* Write a u16 length and then the bytes. A length above 65535 makes the writer full. */
 extern void qc_put_str16(QcWriter *w, const void *bytes, size_t len);
 
-extern void qc_reader_init(QcReader *r, const void *buf, size_t len);
-extern uint8_t qc_get_u8(QcReader *r);
-extern uint16_t qc_get_u16(QcReader *r);
-extern uint32_t qc_get_u32(QcReader *r);
-extern uint64_t qc_get_u64(QcReader *r);
-
-/* Consume len bytes and return their address. If fewer are left, set `bad` and return NULL. */
-extern const uint8_t *qc_get_bytes(QcReader *r, size_t len);
-
-/* Consume a string that qc_put_str16 wrote, and return its address without copying it. */
-extern const uint8_t *qc_get_str16(QcReader *r, uint16_t *len);
-
+/* The gets are inline because a pop decodes several fields of every message. */
 static inline size_t
 qc_reader_left(const QcReader *r)
 {
 	return (size_t) (r->end - r->at);
+}
+
+static inline void
+qc_reader_init(QcReader *r, const void *buf, size_t len)
+{
+	qc_assert(len <= PTRDIFF_MAX);
+	r->at = buf;
+	/* NULL + 0 is not defined in C */
+	r->end = len > 0 ? r->at + len : r->at;
+	r->bad = false;
+}
+
+/* Consume len bytes and return their address. If fewer are left, set `bad` and return NULL. */
+static inline const uint8_t *
+qc_get_bytes(QcReader *r, size_t len)
+{
+	const uint8_t *at = r->at;
+
+	qc_assert(r->at <= r->end);
+	if (r->bad || len > qc_reader_left(r))
+	{
+		r->bad = true;
+		return NULL;
+	}
+	if (len > 0)
+		r->at += len;
+	return at;
+}
+
+static inline uint8_t
+qc_get_u8(QcReader *r)
+{
+	const uint8_t *at = qc_get_bytes(r, 1);
+
+	return at == NULL ? 0 : *at;
+}
+
+static inline uint16_t
+qc_get_u16(QcReader *r)
+{
+	const uint8_t *at = qc_get_bytes(r, 2);
+
+	return at == NULL ? 0 : qc_load_u16(at);
+}
+
+static inline uint32_t
+qc_get_u32(QcReader *r)
+{
+	const uint8_t *at = qc_get_bytes(r, 4);
+
+	return at == NULL ? 0 : qc_load_u32(at);
+}
+
+static inline uint64_t
+qc_get_u64(QcReader *r)
+{
+	const uint8_t *at = qc_get_bytes(r, 8);
+
+	return at == NULL ? 0 : qc_load_u64(at);
+}
+
+/* Consume a string that qc_put_str16 wrote, and return its address without copying it. */
+static inline const uint8_t *
+qc_get_str16(QcReader *r, uint16_t *len)
+{
+	*len = qc_get_u16(r);
+	return qc_get_bytes(r, *len);
 }
 
 #endif							/* QC_BASE_BYTES_H */

@@ -48,6 +48,8 @@ qc_read_forget(QcReadCache *cache, uint64_t log, uint64_t file)
 {
 	if (cache->log == log && (file == 0 || cache->file == file))
 		cache->file = 0;
+	if (cache->ahead.log == log && (file == 0 || cache->ahead.file == file))
+		cache->ahead.file = 0;
 	for (int i = 0; i < QC_READ_INDEXES; i++)
 		if (cache->indexes[i].log == log && (file == 0 || cache->indexes[i].file == file))
 			cache->indexes[i].file = 0;
@@ -88,24 +90,48 @@ read_name_damage(const QcReadCache *cache, const QcLocation *location, QcStatus 
 	return status;
 }
 
+/* Read a part of a file into cache->record, whose old content is forgotten. */
+static QcStatus
+read_span(QcReadCache *cache, const QcLocation *span, QcError *err)
+{
+	QcStatus	status = read_ensure_buffer(cache, &cache->record, &cache->record_cap, span->size, err);
+
+	cache->file = cache->ahead.file = 0;
+	if (status != QC_OK)
+		return status;
+	return qc_files_read(cache->files, span->log, span->file, span->position, cache->record, span->size, err);
+}
+
+void
+qc_read_ahead(QcReadCache *cache, const QcLocation *span)
+{
+	QcError		ignored;
+
+	if (read_span(cache, span, &ignored) == QC_OK)
+		cache->ahead = *span;
+}
+
 /*
- * Read a record into cache->record. Returns QC_DAMAGED if its checksum is wrong, or if it is not
+ * Decode a record, reading it unless it was read ahead. Returns QC_DAMAGED if its checksum is wrong, or if it is not
  * the record that the location describes.
  */
 static QcStatus
 read_checked_record(QcReadCache *cache, const QcLocation *location, uint64_t partition, QcRecord *record,
 					QcError *err)
 {
-	QcStatus	status = read_ensure_buffer(cache, &cache->record, &cache->record_cap, location->size, err);
+	const QcLocation *ahead = &cache->ahead;
+	uint64_t	offset = 0;
+	QcStatus	status = QC_OK;
 
 	qc_assert(cache->file == 0);
+	if (ahead->file == location->file && ahead->log == location->log && ahead->position <= location->position &&
+		location->position + location->size <= ahead->position + ahead->size)
+		offset = location->position - ahead->position;
+	else
+		status = read_span(cache, location, err);
 	if (status != QC_OK)
 		return status;
-	status = qc_files_read(cache->files, location->log, location->file, location->position,
-						   cache->record, location->size, err);
-	if (status != QC_OK)
-		return status;
-	status = qc_files_decode(cache->files, location->log, location->file, cache->record, location->size, record, err);
+	status = qc_files_decode(cache->files, location->log, location->file, cache->record + offset, location->size, record, err);
 	if (status == QC_END)
 		return qc_error_set(err, QC_DAMAGED, "no record stands here");
 	if (status != QC_OK)
@@ -121,13 +147,11 @@ read_checked_record(QcReadCache *cache, const QcLocation *location, uint64_t par
 static QcStatus
 read_check_frames(const QcReadCache *cache, uint32_t count, QcError *err)
 {
-	QcReader	r;
+	QcReader	r = cache->all_frames;
 	QcMessage	message;
 	QcStatus	status = QC_OK;
 	uint32_t	n = 0;
 
-	qc_assert(cache->raw_len <= cache->raw_cap);
-	qc_reader_init(&r, cache->raw, cache->raw_len);
 	while ((status = qc_frame_get(&r, &message, err)) == QC_OK)
 		n++;
 	if (status != QC_END)
@@ -137,27 +161,41 @@ read_check_frames(const QcReadCache *cache, uint32_t count, QcError *err)
 	return QC_OK;
 }
 
+/* Set cache->all_frames. The frames of an uncompressed record are used where they are. */
+static QcStatus
+read_unpack(QcReadCache *cache, const QcRecord *record, QcError *err)
+{
+	size_t		raw_len = 0;
+	QcStatus	status;
+
+	if (!record->compressed)
+	{
+		qc_reader_init(&cache->all_frames, record->payload, record->payload_len);
+		return QC_OK;
+	}
+	status = qc_record_raw_size(record, &raw_len, err);
+	if (status == QC_OK)
+		status = read_ensure_buffer(cache, &cache->raw, &cache->raw_cap, raw_len, err);
+	if (status != QC_OK)
+		return status;
+	qc_reader_init(&cache->all_frames, cache->raw, raw_len);
+	return qc_record_unpack(record, cache->raw, raw_len, err);
+}
+
 /* Read, check and unpack a record, and make it the cached one. An error leaves the cache empty. */
 static QcStatus
 read_load_record(QcReadCache *cache, const QcLocation *location, uint64_t partition, QcError *err)
 {
 	QcRecord	record;
-	size_t		raw_len = 0;
 	QcStatus	status;
 
 	qc_assert(location->count > 0);
 	cache->file = 0;
 	status = read_checked_record(cache, location, partition, &record, err);
 	if (status == QC_OK)
-		status = qc_record_raw_size(&record, &raw_len, err);
+		status = read_unpack(cache, &record, err);
 	if (status == QC_OK)
-		status = read_ensure_buffer(cache, &cache->raw, &cache->raw_cap, raw_len, err);
-	if (status == QC_OK)
-		status = qc_record_unpack(&record, cache->raw, raw_len, err);
-	if (status != QC_OK)
-		return read_name_damage(cache, location, status, err);
-	cache->raw_len = raw_len;
-	status = read_check_frames(cache, record.count, err);
+		status = read_check_frames(cache, record.count, err);
 	if (status != QC_OK)
 		return read_name_damage(cache, location, status, err);
 	cache->log = location->log;
@@ -168,7 +206,7 @@ read_load_record(QcReadCache *cache, const QcLocation *location, uint64_t partit
 	cache->count = record.count;
 	cache->created_at = record.created_at;
 	cache->at = 0;
-	qc_reader_init(&cache->frames, cache->raw, raw_len);
+	cache->frames = cache->all_frames;
 	return QC_OK;
 }
 
@@ -192,7 +230,7 @@ qc_read_message(QcReadCache *cache, const QcLocation *location, uint64_t partiti
 	wanted = (uint32_t) (position - cache->first);
 	if (wanted < cache->at)
 	{
-		qc_reader_init(&cache->frames, cache->raw, cache->raw_len);
+		cache->frames = cache->all_frames;
 		cache->at = 0;
 	}
 	while (status == QC_OK && cache->at <= wanted)

@@ -36,11 +36,12 @@ typedef struct QcReadCache
 	QcAlloc		alloc;			/* new buffer; the old one is given to release */
 	void		(*release) (void *context, void *buffer);
 	void	   *alloc_context;
-	uint8_t    *record;			/* record as on disk */
+	uint8_t    *record;			/* one or more records as on disk */
 	size_t		record_cap;
-	uint8_t    *raw;			/* frames */
+	QcLocation	ahead;			/* their place, if qc_read_ahead has read them; else file is 0 */
+	uint8_t    *raw;			/* the frames of a compressed record */
 	size_t		raw_cap;
-	size_t		raw_len;
+	QcReader	all_frames;		/* of the cached record, in either buffer */
 	uint64_t	log;			/* the cached record; there is none if file is 0 */
 	uint64_t	file;
 	uint64_t	position;
@@ -82,6 +83,13 @@ extern void qc_read_forget(QcReadCache *cache, uint64_t log, uint64_t file);
 extern QcStatus qc_read_message(QcReadCache *cache, const QcLocation *location, uint64_t partition,
 								uint64_t position, QcMessage *message, int64_t *created_at,
 								QcError *err);
+
+/*
+ * Read span->size bytes of a file with one system call, so that qc_read_message needs none for the
+ * records among them. Each record is still checked when it is used. A failure is ignored here,
+ * and shows when a record is read by itself.
+ */
+extern void qc_read_ahead(QcReadCache *cache, const QcLocation *span);
 
 /*
  * Find a record that the memory index does not hold. The search uses the .qidx of each file, or

@@ -334,6 +334,8 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 												 MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
 	uint32		n = 0;
 
+	if (!by_id && qlog_stage.ndone == 0)
+		return NULL;
 	for (uint32 i = 0; i < lease->nlocs; i++)
 	{
 		const QlogLocation *loc = &lease->locs[i];
