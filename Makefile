@@ -30,13 +30,13 @@ DATA = $(wildcard sql/qlog--*.sql sql/qlog_router--*.sql) sql/qlog_router.contro
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
 # fails when one is missing here.
 REGRESS = install names options queue_create queue_drop auto_create queue_push push_batch push_batch_json queue_copy push_limits dedup delay ttl queue_cancel \
-	queue_pop pop_several argument_types pop_limits consumer_groups queue_subscribe queue_seek queue_purge stat_groups blocked plans pop_wait queue_wait pop_rollback queue_ack repeated_ack queue_nack queue_release queue_reject retry failures dead_letters dead_by_id queue_renew lease_expiry queue_peek peek_message \
+	queue_pop pop_json queue_next pop_several argument_types pop_limits consumer_groups queue_subscribe queue_seek queue_purge stat_groups blocked plans pop_wait queue_wait pop_rollback queue_ack repeated_ack queue_nack queue_release queue_reject retry failures dead_letters dead_by_id queue_renew lease_expiry queue_peek peek_message \
 	queue_set queue_rename queue_pause max_bytes grants every_function roles definitions export_import \
 	queue_transaction savepoints triggers statements parallel push_row joint prepare time_zones footprint null_arguments read_only privileges \
 	views traces settings encoding state_digest retention partition_idle drop_database
 
 # Those that run under valgrind as well; twenty times slower there.
-VALGRIND_REGRESS = install queue_push push_batch queue_pop pop_wait queue_wait pop_rollback queue_ack queue_nack \
+VALGRIND_REGRESS = install queue_push push_batch queue_pop pop_json queue_next pop_wait queue_wait pop_rollback queue_ack queue_nack \
 	queue_reject retry dead_letters queue_peek queue_transaction joint views
 
 # Those that run in servers with shared logs and with hierarchical directories as well.

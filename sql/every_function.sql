@@ -22,6 +22,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('push', 'queue_cancel', format('SELECT queue_cancel(''every'', %L)', :'later')),
 	('pop', 'queue_transaction', format('SELECT queue_transaction(''[{"op": "ack", "lease_id": "%s"}]'')', :'lease_id')),
 	('pop', 'queue_pop', 'SELECT queue_pop(''every'')'),
+	('pop', 'queue_pop_json', 'SELECT queue_pop_json(''every'', partition => ''empty'')'),
 	('pop', 'queue_peek', 'SELECT queue_peek(''every'')'),
 	('pop', 'queue_peek_message', format('SELECT queue_peek_message(''every'', %L)', :'message_id')),
 	('pop', 'queue_export', 'SELECT queue_export(''every'', dead_letters => true)'),
@@ -65,7 +66,7 @@ EXCEPTION
 END $$;
 SELECT needs, name, may('regress_qlog_push', call) AS push, may('regress_qlog_pop', call) AS pop, may('regress_qlog_manage', call) AS manage,
 	may('regress_qlog_owner', call) AS owner, may('regress_qlog_none', call) AS none, may('regress_qlog_monitor', call) AS monitor FROM calls;
--- None is missing but queue_create, which has no queue yet, queue_wait, which cannot be called there, and what asks about a role.
+-- None is missing but queue_create, which has no queue yet, the procedures, which cannot be called there, and what asks about a role.
 SELECT DISTINCT p.proname AS not_tried FROM pg_proc p JOIN pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
 JOIN pg_extension e ON d.refobjid = e.oid AND e.extname = 'qlog'
 WHERE (p.proargnames)[1:p.pronargs] && ARRAY['queue', 'lease_id', 'message_id'] AND p.proname ~ 'queue' AND p.proname NOT IN (SELECT name FROM calls) ORDER BY 1;

@@ -18,6 +18,7 @@ SELECT outcome(statement) FROM unnest(ARRAY[
 	$$SELECT queue_pause(NULL)$$, $$SELECT queue_resume(NULL)$$, $$SELECT queue_owner(NULL, current_user::regrole)$$, $$SELECT queue_owner('null', NULL)$$,
 	$$SELECT queue_grant(NULL, current_user, 'push')$$, $$SELECT queue_grant('null', NULL, 'push')$$, $$SELECT queue_grant('null', current_user, NULL)$$,
 	$$SELECT queue_revoke(NULL, current_user, 'push')$$, $$SELECT queue_revoke('null', NULL, 'push')$$, $$SELECT queue_revoke('null', current_user, NULL)$$]) AS statement;
+CALL queue_next(NULL);
 CALL queue_wait(NULL);
 \echo :LAST_ERROR_SQLSTATE
 -- No function takes a NULL queue for anything else, whatever its other arguments: those that do not refuse it only look, or answer NULL.

@@ -329,6 +329,57 @@ The queues are tried in the order given, or in a random order if fair is true.
 Errors: 22023 (empty array), 22004 (NULL element), 54000 (too many queues), and those of
   queue_pop for each queue.';
 
+CREATE TYPE qlog_batch AS (lease_id bigint, leased_until timestamptz, messages json);
+COMMENT ON TYPE qlog_batch IS
+'A lease and its messages, as queue_pop_json returns them.
+The messages are one JSON array of objects.';
+
+CREATE FUNCTION queue_pop_json(queue text, batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
+                               wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL)
+RETURNS SETOF qlog_batch
+AS 'MODULE_PATHNAME', 'queue_pop_json' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION queue_pop_json(text, int, text, text, qlog_interval, qlog_interval, boolean, int, bigint) IS
+'Pops as queue_pop does, but returns the whole batch as a JSON array in one row.
+It returns no row if no message is ready.
+Errors: 54000 (the array exceeds 1 GB), and those of queue_pop.';
+
+CREATE FUNCTION queue_pop_json(queues text[], batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
+                               wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair boolean DEFAULT false)
+RETURNS SETOF qlog_batch
+AS 'MODULE_PATHNAME', 'queue_pop_json_several' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION queue_pop_json(text[], int, text, text, qlog_interval, qlog_interval, boolean, int, bigint, boolean) IS
+'Pops from the first of up to 64 queues that has messages.
+Each message in the array also names its queue.
+Errors: 22023 (empty array), 22004 (NULL element), 54000 (too many queues), and those of
+  queue_pop_json for each queue.';
+
+CREATE PROCEDURE queue_next(queue text, INOUT lease_id bigint DEFAULT NULL, batch int DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition text DEFAULT NULL, wait qlog_interval DEFAULT '30 s', lease qlog_interval DEFAULT NULL,
+                            max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL)
+AS 'MODULE_PATHNAME', 'queue_next' LANGUAGE C;
+COMMENT ON PROCEDURE queue_next(text, bigint, int, text, text, qlog_interval, qlog_interval, int, bigint, bigint, json) IS
+'Acknowledges a lease unless it is NULL, commits, and then waits for the next batch
+  without holding a snapshot.
+Returns the new lease, the number of acknowledged messages, and the batch as a JSON array.
+If the time runs out, the lease is NULL and the array is empty.
+Errors: 25001 (in a transaction block, or after a change), 2D000 (in a function, or a
+  block with an exception handler), 40001 (the lease was lost during the call), 55006,
+  54000 (the array exceeds 1 GB), and those of queue_pop.';
+
+CREATE PROCEDURE queue_next(queues text[], INOUT lease_id bigint DEFAULT NULL, batch int DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition text DEFAULT NULL, wait qlog_interval DEFAULT '30 s', lease qlog_interval DEFAULT NULL,
+                            max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair boolean DEFAULT false,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL)
+AS 'MODULE_PATHNAME', 'queue_next_several' LANGUAGE C;
+COMMENT ON PROCEDURE queue_next(text[], bigint, int, text, text, qlog_interval, qlog_interval, int, bigint, boolean, bigint, json) IS
+'Takes the next batch from the first of up to 64 queues that has messages.
+Each message in the array also names its queue.
+Errors: 22023 (empty array), 22004 (NULL element), 54000 (too many queues), and those of
+  queue_next for each queue.';
+
 CREATE PROCEDURE queue_wait(queue text, wait qlog_interval DEFAULT '30 s', consumer_group text DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'queue_wait' LANGUAGE C;
 COMMENT ON PROCEDURE queue_wait(text, qlog_interval, text) IS

@@ -438,6 +438,78 @@ BEGIN
 	END LOOP;
 END $$;
 
+-- The arrays are made here from the rows of queue_pop. Their elements leave out NULL columns, but keep the nulls within a payload.
+CREATE TYPE qlog_router.batch AS (lease_id bigint, leased_until timestamptz, messages json);
+CREATE FUNCTION qlog_router.element(m anyelement, queue text) RETURNS json LANGUAGE sql STABLE SET TimeZone = UTC SET bytea_output = hex AS $$
+	SELECT json_object_agg(key, value) FROM (VALUES ('message_id', to_json(m.message_id)), ('partition', to_json(m.partition)),
+		('position', to_json(m.position)), ('attempt', to_json(m.attempt)), ('payload', m.payload), ('payload_bytes', to_json(m.payload_bytes)),
+		('headers', m.headers), ('dedup_id', to_json(m.dedup_id)), ('queue', to_json(queue)), ('pushed_at', to_json(m.pushed_at))) AS c (key, value)
+	WHERE value IS NOT NULL
+$$;
+
+CREATE FUNCTION queue_pop_json(queue text, batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
+                               wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL)
+RETURNS SETOF qlog_router.batch LANGUAGE plpgsql AS $$ BEGIN
+	RETURN QUERY SELECT min(m.lease_id), min(m.leased_until), json_agg(qlog_router.element(m, NULL))
+	FROM @extschema@.queue_pop(queue, batch, consumer_group, partition, wait, lease, auto_ack, max_partitions, max_bytes) AS m HAVING count(*) > 0;
+END $$;
+
+CREATE FUNCTION queue_pop_json(queues text[], batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
+                               wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair boolean DEFAULT false)
+RETURNS SETOF qlog_router.batch LANGUAGE plpgsql AS $$ BEGIN
+	RETURN QUERY SELECT min(m.lease_id), min(m.leased_until), json_agg(qlog_router.element(m, m.queue))
+	FROM @extschema@.queue_pop(queues, batch, consumer_group, partition, wait, lease, auto_ack, max_partitions, max_bytes, fair) AS m HAVING count(*) > 0;
+END $$;
+
+-- The wait is cut into pops of a second, with a commit before each, so that no snapshot or lock grows old.
+CREATE PROCEDURE queue_next(queue text, INOUT lease_id bigint DEFAULT NULL, batch int DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition text DEFAULT NULL, wait interval DEFAULT '30 s', lease interval DEFAULT NULL,
+                            max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+	remaining interval := coalesce(wait, '30 s');
+BEGIN
+	COMMIT;
+	acked := CASE WHEN lease_id IS NULL THEN 0 ELSE @extschema@.queue_ack(lease_id, NULL::uuid[], false) END;
+	LOOP
+		SELECT b.lease_id, b.messages INTO lease_id, messages FROM @extschema@.queue_pop_json(queue,
+			batch, consumer_group, partition, least(remaining, '1 s'), lease, false, max_partitions, max_bytes) AS b;
+		remaining := remaining - '1 s';
+		EXIT WHEN FOUND OR remaining <= '0';
+		COMMIT;
+	END LOOP;
+	messages := coalesce(messages, '[]');
+END $$;
+COMMENT ON PROCEDURE queue_next(text, bigint, int, text, text, interval, interval, int, bigint, bigint, json) IS
+'Acknowledges a lease on its node, and then waits for the next batch on any node.
+Errors: 2D000 (in a transaction block), and those of queue_ack and queue_pop.';
+
+CREATE PROCEDURE queue_next(queues text[], INOUT lease_id bigint DEFAULT NULL, batch int DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition text DEFAULT NULL, wait interval DEFAULT '30 s', lease interval DEFAULT NULL,
+                            max_partitions int DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair boolean DEFAULT false,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+	remaining interval := coalesce(wait, '30 s');
+BEGIN
+	COMMIT;
+	acked := CASE WHEN lease_id IS NULL THEN 0 ELSE @extschema@.queue_ack(lease_id, NULL::uuid[], false) END;
+	LOOP
+		SELECT b.lease_id, b.messages INTO lease_id, messages FROM @extschema@.queue_pop_json(queues,
+			batch, consumer_group, partition, least(remaining, '1 s'), lease, false, max_partitions, max_bytes, fair) AS b;
+		remaining := remaining - '1 s';
+		EXIT WHEN FOUND OR remaining <= '0';
+		COMMIT;
+	END LOOP;
+	messages := coalesce(messages, '[]');
+END $$;
+COMMENT ON PROCEDURE queue_next(text[], bigint, int, text, text, interval, interval, int, bigint, boolean, bigint, json) IS
+'Acknowledges a lease on its node, and then waits for the next batch on any node.
+Errors: 2D000 (in a transaction block), and those of queue_ack and queue_pop.';
+
 -- Returns the ready messages of a consumer group on each node.
 CREATE FUNCTION qlog_router.ready(int[], text, text) RETURNS SETOF bigint LANGUAGE plproxy AS $$
 	CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1);

@@ -140,7 +140,7 @@ sub renew_section
 	my $synopsis = join '', map { synopsis($_, $forms->[0]) } @$forms;
 	my $errors = error_table($name);
 	my %rows = (argument => '', column => '', $text =~ /^\| (argument|column) \|.*\n.*\n((?:\|.*\n)+)/mg);
-	my %real = (argument => [ map { /(\w+)/ } map { arguments_of($_) } @$forms ], column => [ keys %$columns ]);
+	my %real = (argument => [ map { /(?:INOUT )?(\w+)/ } map { arguments_of($_) } @$forms ], column => [ keys %$columns ]);
 	my $types = sub {
 		my @types = map { short_types($columns->{$_} // '') } names_in("$_[0]");
 		return uniq(@types) == 1 ? $types[0] : join ', ', @types;

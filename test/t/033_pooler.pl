@@ -100,6 +100,19 @@ foreach my $answer ('queue_ack(%s)', 'queue_ack(%s, %s)', 'queue_nack(%s)', 'que
 	is($direct->value("select ready + leased from qlog_stat_queues where queue = 'q'"), '0', "$answer: nothing is left");
 }
 
+# Each call of the loop meets another server connection.
+{
+	my ($lease, @seen) = ('null');
+
+	$direct->query("select queue_push_batch('q', '{1,2}', '{p,p}')");
+	foreach my $pid (@pids)
+	{
+		($lease, my ($acked, $messages)) = @{ on_connection($pid, "call queue_next('q', $lease, wait => '10 ms')")->{rows}[0] };
+		push @seen, "acked $acked", $messages =~ /"payload":(\d)/;
+	}
+	is("@seen", 'acked 0 1 acked 1 2 acked 1', 'queue_next: on three server connections');
+}
+
 # A transaction of a client: one server connection from BEGIN to COMMIT, which decides about rows and messages.
 {
 	my $c = client();

@@ -149,6 +149,18 @@ gives(q{
 	select queue, queue_ack(lease_id) from queue_pop(array['e', 'a']);
 	select count(*) from queue_pop(array['e', 'c'], wait => '60 ms')}, '3 e|1 c|1 a|1 0', 'a pop takes from the first queue that has messages');
 
+gives(q{
+	select count(queue_push('e', p)) from unnest('{"null",2,3,4}'::text[]) p;
+	select lease_id, messages as m from queue_pop_json('e', 2) \gset
+	select e - 'message_id' - 'pushed_at' - 'position' - 'partition' from jsonb_array_elements(:'m') e;
+	call queue_next('e', :lease_id) \gset
+	select :acked, :'messages'::json -> 0 -> 'payload';
+	call queue_next(array['c', 'e'], :lease_id) \gset
+	select :acked, :'messages'::json -> 0 -> 'queue';
+	call queue_next('split', :lease_id, wait => '10 ms');
+	select count(*) from queue_pop_json('e')},
+	'4 {"attempt": 1, "payload": null} {"attempt": 1, "payload": 2} 2|3 1|"e" |1|[] 0', 'batches as JSON, and the loop of one call');
+
 # The hash would send "f" to node 0.
 my ($admin, $producer) = map { QlogWire->to($router) } 1, 2;
 $producer->value("select count(qlog_router.nodes_of('f')) from generate_series(1, 10)");

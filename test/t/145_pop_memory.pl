@@ -1,4 +1,5 @@
 # A backend keeps the memory of one batch for the next, instead of faulting its pages in again.
+# It also reads the records of a batch together.
 
 use strict;
 use warnings;
@@ -26,6 +27,21 @@ my $faults = (faults_after_pops(20) - $before) / 20;
 
 note "$faults page faults per pop";
 cmp_ok($faults, '<', 20, 'a pop touches few new pages');
+
+sub reads { return (slurp_file('/proc/' . $client->pid . '/io') =~ /^syscr: (\d+)/m)[0] }
+
+SKIP:
+{
+	skip 'the kernel does not count reads', 2 unless -r '/proc/self/io';
+	my $pop = "select sum(payload::text::int) from queue_pop('q', 100, auto_ack => true)";
+
+	$client->value("select queue_push('q', '0')");
+	$client->value($pop);
+	$node->sql(join '', 'set synchronous_commit = off;', map { "select queue_push('q', '$_', 'p' || $_ % 5);" } 1 .. 100);
+	$before = reads();
+	is($client->value($pop), 5050, 'a pop returns 100 records of five interleaved partitions');
+	cmp_ok(reads() - $before, '<', 10, 'with few reads');
+}
 $node->stop;
 
 done_testing();

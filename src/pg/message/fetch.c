@@ -5,16 +5,17 @@
 #include "pg/message/fetch.h"
 
 #include "utils/memutils.h"
-#include "utils/uuid.h"
 
 #include "pg/base/report.h"
-#include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/shared/invalidation.h"
 #include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
 
 #include "core/space/live.h"
+
+#define AHEAD_PER_RECORD 4096	/* copying so many bytes costs about as much as a system call */
+#define AHEAD_MAX (128 * 1024)
 
 /* The last record found by searching the files. It usually holds the next message too. */
 typedef struct Searched
@@ -208,6 +209,38 @@ qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at, Q
 	}
 }
 
+/* The records of several partitions interleave, so the span may grow at both ends. */
+uint32
+qlog_fetch_ahead(const QlogLocation *locs, uint32 n)
+{
+	QcLocation	span = locs[0].location;
+	uint64		records = 1;
+	uint32		i;
+
+	if (span.file == 0)
+		return 1;
+	for (i = 1; i < n && locs[i].location.file == span.file; i++)
+	{
+		const QcLocation *next = &locs[i].location;
+		uint64		begin = Min(span.position, next->position);
+		uint64		end = Max(span.position + span.size, next->position + next->size);
+
+		if (next->position == locs[i - 1].location.position)
+			continue;
+		if (end - begin > Min((records + 1) * AHEAD_PER_RECORD, AHEAD_MAX))
+			break;
+		span.position = begin;
+		span.size = (uint32) (end - begin);
+		records++;
+	}
+	if (records > 1)
+	{
+		fetch_prepare_cache();
+		qc_read_ahead(&cache, &span);
+	}
+	return i;
+}
+
 bool
 qlog_fetch_lost(QcStatus status)
 {
@@ -319,30 +352,4 @@ qlog_refuse_damaged(const QlogName queue, uint64 log, uint64 file, uint64 positi
 					   QLOG_NAME(queue));
 	qlog_report(ERROR, &err, "queue is damaged");
 	pg_unreachable();
-}
-
-void
-qlog_message_row(const QlogLocation *loc, const QcMessage *message, int64 created_at,
-				 QlogName partition, Datum *values, bool *nulls)
-{
-	pg_uuid_t  *id = palloc(sizeof(pg_uuid_t));
-	bool		binary = (message->flags & QC_FRAME_BINARY) != 0;
-	int			payload = binary ? QLOG_COLUMN_PAYLOAD_BYTES : QLOG_COLUMN_PAYLOAD;
-
-	memcpy(id->data, message->id, UUID_LEN);
-	memset(nulls, 0, QLOG_COLUMN_COUNT * sizeof(bool));
-	nulls[QLOG_COLUMN_PAYLOAD] = binary;
-	nulls[QLOG_COLUMN_PAYLOAD_BYTES] = !binary;
-	nulls[QLOG_COLUMN_HEADERS] = (message->flags & QC_FRAME_HEADERS) == 0;
-	nulls[QLOG_COLUMN_DEDUP_ID] = message->dedup_len == 0;
-	values[QLOG_COLUMN_MESSAGE_ID] = UUIDPGetDatum(id);
-	values[QLOG_COLUMN_PARTITION] = qlog_text_datum(partition.text, partition.len);
-	values[QLOG_COLUMN_POSITION] = Int64GetDatum((int64) loc->position);
-	values[QLOG_COLUMN_ATTEMPT] = Int32GetDatum(qc_message_attempts(message, loc->attempt));
-	values[payload] = qlog_text_datum(message->data, message->data_len);
-	if (!nulls[QLOG_COLUMN_HEADERS])
-		values[QLOG_COLUMN_HEADERS] = qlog_text_datum(message->headers, message->headers_len);
-	if (!nulls[QLOG_COLUMN_DEDUP_ID])
-		values[QLOG_COLUMN_DEDUP_ID] = qlog_text_datum(message->dedup_id, message->dedup_len);
-	values[QLOG_COLUMN_PUSHED_AT] = TimestampTzGetDatum(qlog_timestamptz(qc_message_pushed_at(message, created_at)));
 }

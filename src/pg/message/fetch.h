@@ -45,6 +45,13 @@ extern void qlog_fetch(const QlogLocation *loc, QcMessage *message, int64 *creat
 extern QcStatus qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at,
 							   QcError *err);
 
+/*
+ * Prepare to fetch these n messages in order. If the first few are in small records that lie close
+ * together, they are read with one system call. Returns the number of messages, at least one,
+ * after which to call again. No lock may be held.
+ */
+extern uint32 qlog_fetch_ahead(const QlogLocation *locs, uint32 n);
+
 /* Is a message that could not be read lost for good, rather than out of reach for the moment? */
 extern bool qlog_fetch_lost(QcStatus status);
 
@@ -75,24 +82,5 @@ extern bool qlog_fetch_time(const QlogLocation *loc, int64 *created_at);
 
 /* Raise XX001 for a queue that recovery or a reader found damaged. */
 extern _Noreturn void qlog_refuse_damaged(const QlogName queue, uint64 log, uint64 file, uint64 position);
-
-/* The columns that every row of messages begins with. */
-typedef enum QlogColumn
-{
-	QLOG_COLUMN_MESSAGE_ID,
-	QLOG_COLUMN_PARTITION,
-	QLOG_COLUMN_POSITION,
-	QLOG_COLUMN_ATTEMPT,
-	QLOG_COLUMN_PAYLOAD,
-	QLOG_COLUMN_PAYLOAD_BYTES,
-	QLOG_COLUMN_HEADERS,
-	QLOG_COLUMN_DEDUP_ID,
-	QLOG_COLUMN_PUSHED_AT,
-	QLOG_COLUMN_COUNT
-} QlogColumn;
-
-/* Fill in these columns with palloc'ed copies from a fetched message and its partition's name. */
-extern void qlog_message_row(const QlogLocation *loc, const QcMessage *message, int64 created_at,
-							 QlogName partition, Datum *values, bool *nulls);
 
 #endif							/* QLOG_MESSAGE_FETCH_H */

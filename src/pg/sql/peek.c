@@ -17,10 +17,11 @@
 #include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/flush.h"
+#include "pg/message/columns.h"
 #include "pg/message/fetch.h"
 #include "pg/message/position.h"
-#include "pg/shared/gate.h"
 #include "pg/message/ttl.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/visit.h"
 
@@ -388,8 +389,10 @@ peek_put_row(void *context, const QlogVisited *visited)
 	ReturnSetInfo *result = context;
 	Datum		values[QLOG_COLUMN_COUNT];
 	bool		nulls[QLOG_COLUMN_COUNT];
+	QlogStrings strings;
 
-	qlog_message_row(visited->loc, &visited->message, visited->created_at, visited->partition, values, nulls);
+	qlog_strings_init(&strings);
+	qlog_message_row(visited->loc, &visited->message, visited->created_at, visited->partition, &strings, values, nulls);
 	nulls[QLOG_COLUMN_ATTEMPT] = visited->loc->attempt == ATTEMPT_UNKNOWN;
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }

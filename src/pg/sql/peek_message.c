@@ -14,9 +14,10 @@
 #include "pg/base/uuid.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/flush.h"
+#include "pg/message/columns.h"
 #include "pg/message/fetch.h"
-#include "pg/shared/gate.h"
 #include "pg/message/search.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/invalidation.h"
 #include "pg/shared/shmem.h"
 
@@ -149,11 +150,13 @@ queue_peek_message(PG_FUNCTION_ARGS)
 	if (qlog_search(search->queue.log, PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data, peek_visit_candidate, search))
 	{
 		ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
+		QlogStrings strings;
 
 		if (!qlog_fetch_if_there(&search->loc, &message, &created_at))
 			PG_RETURN_NULL();
+		qlog_strings_init(&strings);
 		qlog_message_row(&search->loc, &message, created_at,
-						 (QlogName) {search->partition, search->partition_len}, values, nulls);
+						 (QlogName) {search->partition, search->partition_len}, &strings, values, nulls);
 		nulls[QLOG_COLUMN_ATTEMPT] = search->done;
 		nulls[QLOG_COLUMN_POSITION] = search->delayed;
 		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);

@@ -1,16 +1,18 @@
 /*
  * pop.c
- *		queue_pop: take a lease on a batch of messages and return them.
+ *		queue_pop, queue_pop_json and queue_next: lease a batch of messages and return it.
  *
  * This file reads the arguments, goes round the queues until one delivers (pop_take.h), and forms
- * the rows. The rows are read from the log files without any lock.
+ * the result. The messages are read from the log files without any lock.
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "common/pg_prng.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
@@ -20,20 +22,24 @@
 #include "pg/base/times.h"
 #include "pg/catalog/sources.h"
 #include "pg/damage/unreadable.h"
+#include "pg/message/columns.h"
 #include "pg/message/group.h"
+#include "pg/message/json_array.h"
 #include "pg/message/lease.h"
 #include "pg/message/pop_take.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/wait.h"
+#include "pg/sql/procedure.h"
 #include "pg/trace/capture.h"
 
-/* Arguments. */
+/* Arguments. queue_next has lease_id second and no auto_ack, so those in between move up by one. */
 enum
 {
 	ARG_QUEUE,
 	ARG_BATCH,
+	ARG_LEASE_ID = ARG_BATCH,
 	ARG_CONSUMER_GROUP,
 	ARG_PARTITION,
 	ARG_WAIT,
@@ -58,18 +64,39 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_pop);
 PG_FUNCTION_INFO_V1(queue_pop_several);
+PG_FUNCTION_INFO_V1(queue_pop_json);
+PG_FUNCTION_INFO_V1(queue_pop_json_several);
+PG_FUNCTION_INFO_V1(queue_next);
+PG_FUNCTION_INFO_V1(queue_next_several);
 
-/* One call of queue_pop. */
+/* The SQL routine that was called. */
+typedef enum PopForm
+{
+	FORM_ROWS,
+	FORM_JSON,
+	FORM_NEXT
+} PopForm;
+
+static const char *const form_names[] = {"queue_pop()", "queue_pop_json()", "queue_next()"};
+
+/* One call of any form. */
 typedef struct PopCall
 {
 	Pop			pop;
-	const QlogSource *sources;	/* the queues, in the order given */
+	PopForm		form;
+	bool		several;		/* the first argument is an array */
+	QlogSource *sources;		/* the queues, in the order given */
 	uint8		order[QLOG_WAIT_QUEUES];	/* indexes into sources, in the order of trial */
 	uint32		norder;
 	bool		fair;			/* shuffle the order for each round */
 	bool		auto_ack;
 	int64		lease_us;		/* 0 means the option of the queue */
 	int64		wait_us;		/* 0 means not to wait */
+
+	/* The result: FORM_ROWS uses the first two fields, and the other forms use the third. */
+	ReturnSetInfo *rows;
+	QlogStrings strings;
+	QlogJsonArray array;
 } PopCall;
 
 /* Check the arguments max_partitions and max_bytes. pop->batch must be set. */
@@ -89,27 +116,31 @@ pop_limits(FunctionCallInfo fcinfo, Pop *pop)
 	pop->max_bytes = (uint64) PG_GETARG_INT64(ARG_MAX_BYTES);
 }
 
-/* Check the arguments that both forms of queue_pop share. */
+/* Check the arguments that all forms share. */
 static void
 pop_arguments(FunctionCallInfo fcinfo, PopCall *call)
 {
 	Pop		   *pop = &call->pop;
-	int32		batch = PG_ARGISNULL(ARG_BATCH) ? 1 : PG_GETARG_INT32(ARG_BATCH);
+	bool		next = call->form == FORM_NEXT;
+	int			shift = next ? 1 : 0;
+	int32		batch = PG_ARGISNULL(ARG_BATCH + shift) ? 1 : PG_GETARG_INT32(ARG_BATCH + shift);
 
-	pop->group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
-	if (!PG_ARGISNULL(ARG_WAIT))
-		call->wait_us = Min(qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_WAIT), "wait", 0, 365 * QC_DAY),
-							(int64) qlog_max_pop_wait * 1000);
+	pop->group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP + shift);
+	if (!PG_ARGISNULL(ARG_WAIT + shift))
+		call->wait_us = qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_WAIT + shift), "wait", 0, 365 * QC_DAY);
+	if (!next)
+		call->wait_us = Min(call->wait_us, (int64) qlog_max_pop_wait * 1000);
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
 	pop->batch = (uint32) Min(Min(batch, BATCH_MAX), qlog_max_leases_per_cursor);
 	pop_limits(fcinfo, pop);
-	pop->by_partition = !PG_ARGISNULL(ARG_PARTITION);
+	pop->by_partition = !PG_ARGISNULL(ARG_PARTITION + shift);
 	if (pop->by_partition)
-		pop->partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
-	call->auto_ack = !PG_ARGISNULL(ARG_AUTO_ACK) && PG_GETARG_BOOL(ARG_AUTO_ACK);
-	if (!PG_ARGISNULL(ARG_LEASE))
-		call->lease_us = qlog_lease_us(PG_GETARG_INTERVAL_P(ARG_LEASE));
+		pop->partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION + shift));
+	call->fair = call->several && !PG_ARGISNULL(ARG_FAIR) && PG_GETARG_BOOL(ARG_FAIR);
+	call->auto_ack = !next && !PG_ARGISNULL(ARG_AUTO_ACK) && PG_GETARG_BOOL(ARG_AUTO_ACK);
+	if (!PG_ARGISNULL(ARG_LEASE + shift))
+		call->lease_us = qlog_lease_us(PG_GETARG_INTERVAL_P(ARG_LEASE + shift));
 }
 
 /*
@@ -156,6 +187,41 @@ pop_round(PopCall *call)
 }
 
 /*
+ * Read the queues again after queue_next has committed, and check the privilege anew. The call may
+ * have slept for hours. If a queue is gone, the next round reports it.
+ */
+static void
+pop_refresh_sources(PopCall *call)
+{
+	qlog_enter(form_names[FORM_NEXT]);
+	AcceptInvalidationMessages();
+	for (QlogSource *source = call->sources; source < call->sources + call->norder; source++)
+	{
+		QlogQueue	queue;
+
+		source->queue.acl = NULL;
+		if (!qlog_queue_by_id(source->queue.id, &queue))
+			continue;
+		qlog_acl_check(&queue, QLOG_POP, source->name);
+		source->queue = queue;
+	}
+}
+
+/*
+ * Sleep after an empty round. queue_next commits first, to give up its snapshot and the credit for
+ * its lease. The round has listed it as a waiter, so it cannot miss a message during the commit.
+ */
+static void
+pop_sleep(PopCall *call, int64 deadline)
+{
+	if (call->form == FORM_NEXT)
+		qlog_procedure_commit(form_names[FORM_NEXT]);
+	(void) qlog_wait_sleep(deadline);
+	if (call->form == FORM_NEXT)
+		pop_refresh_sources(call);
+}
+
+/*
  * Take a lease, sleeping between rounds for up to call->wait_us. Returns false if nothing arrived
  * in time. An error removes the process from the waiters.
  */
@@ -173,7 +239,7 @@ pop_wait_and_take(PopCall *call)
 			taken = pop_round(call);
 			if (taken || !call->pop.may_wait)
 				break;
-			(void) qlog_wait_sleep(deadline);
+			pop_sleep(call, deadline);
 		}
 	}
 	PG_CATCH();
@@ -197,6 +263,33 @@ pop_trace(const Pop *pop, const QlogLocation *loc, const PopName *name, const Qc
 	qlog_trace_message(event, message);
 }
 
+static Datum
+pop_leased_until(const Pop *pop)
+{
+	return TimestampTzGetDatum(qlog_timestamptz(pop->created_at + pop->lease_us));
+}
+
+/* Add a message to the result. `queue` is the queue's name as text, if the rows have that column. */
+static void
+pop_emit(PopCall *call, const QlogLocation *loc, const QcMessage *message, int64 created_at,
+		 QlogName partition, Datum queue)
+{
+	Datum		values[COLUMN_COUNT];
+	bool		nulls[COLUMN_COUNT] = {false};
+
+	if (call->form != FORM_ROWS)
+	{
+		qlog_json_array_add(&call->array, loc, message, created_at, partition,
+							call->several ? &call->pop.name : NULL);
+		return;
+	}
+	qlog_message_row(loc, message, created_at, partition, &call->strings, values, nulls);
+	values[COLUMN_LEASE_ID] = Int64GetDatum((int64) call->pop.lease);
+	values[COLUMN_LEASED_UNTIL] = pop_leased_until(&call->pop);
+	values[COLUMN_QUEUE] = queue;
+	tuplestore_putvalues(call->rows->setResult, call->rows->setDesc, values, nulls);
+}
+
 /*
  * Read and emit the leased messages. The emitted ones stay in pop->locs, with their ids in `ids`.
  * Unreadable ones are noted in `unread` and expired ones in `ttl`. A temporary read error is
@@ -206,31 +299,25 @@ pop_trace(const Pop *pop, const QlogLocation *loc, const PopName *name, const Qc
  * until a message is readable, which is passed over; the rest are skipped without being read.
  */
 static void
-pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)
+pop_put_rows(PopCall *call, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)
 {
-	ReturnSetInfo *rsinfo = (ReturnSetInfo *) fcinfo->resultinfo;
+	Pop		   *pop = &call->pop;
 	const PopName *name = pop->names;
-	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "queue_pop row",
-											  ALLOCSET_DEFAULT_SIZES);
-	Datum		values[COLUMN_COUNT];
-	bool		nulls[COLUMN_COUNT] = {false};
+	Datum		queue = call->several ? qlog_text_datum(pop->name.text, pop->name.len) : (Datum) 0;
 	QlogHistogram waits = {0};
+	uint32		ahead = 0;
 	uint32		n = 0;
 
-	if (rsinfo->setDesc->natts > COLUMN_QUEUE)
-		values[COLUMN_QUEUE] = qlog_text_datum(pop->name.text, pop->name.len);
-	values[COLUMN_LEASE_ID] = Int64GetDatum((int64) pop->lease);
-	values[COLUMN_LEASED_UNTIL] =
-		TimestampTzGetDatum(qlog_timestamptz(pop->created_at + pop->lease_us));
 	for (uint32 i = 0; i < pop->nlocs; i++)
 	{
 		const QlogLocation loc = pop->locs[i];
 		QcMessage	message;
 		int64_t		created_at;
 		QcError		err;
-		MemoryContext caller;
 
 		CHECK_FOR_INTERRUPTS();
+		if (i == ahead)
+			ahead += qlog_fetch_ahead(pop->locs + i, pop->nlocs - i);
 		if (name->partition != loc.partition)
 			name++;
 		if (qlog_unreadable_skips(unread, &loc))
@@ -244,20 +331,14 @@ pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unre
 			continue;
 		if ((message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(ttl, &loc, &message))
 			continue;
-		caller = MemoryContextSwitchTo(row);
 		memcpy(ids + (size_t) n * QC_ID_SIZE, message.id, QC_ID_SIZE);
-		qlog_message_row(&loc, &message, created_at, (QlogName) {name->text, name->len}, values,
-						 nulls);
-		tuplestore_putvalues(rsinfo->setResult, rsinfo->setDesc, values, nulls);
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(row);
+		pop_emit(call, &loc, &message, created_at, (QlogName) {name->text, name->len}, queue);
 		pop->locs[n++] = loc;
 		if (loc.attempt == 1)
 			qlog_histogram_add(&waits, pop->created_at - created_at);
 		if (qlog_trace_samples(qlog_trace_every(pop->queue), message.id))
 			pop_trace(pop, &loc, name, &message);
 	}
-	MemoryContextDelete(row);
 	qlog_latency_delivered(pop->queue->id, &waits);
 	pop->nlocs = n;
 }
@@ -267,13 +348,14 @@ pop_put_rows(FunctionCallInfo fcinfo, Pop *pop, uint8 *ids, QlogUnreadable *unre
  * back with a warning, or with an error if there are no others.
  */
 static void
-pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
+pop_return_rows(PopCall *call)
 {
+	Pop		   *pop = &call->pop;
 	uint8	   *ids = palloc(pop->nlocs * QC_ID_SIZE);
 	QlogUnreadable unread = {0};
 	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .max = pop->nlocs};
 
-	pop_put_rows(fcinfo, pop, ids, &unread, &ttl);
+	pop_put_rows(call, ids, &unread, &ttl);
 	qlog_ttl_finish(&ttl);
 	if (qlog_trace_every(pop->queue) != 0)
 		qlog_trace_popped(pop->lease);
@@ -293,7 +375,7 @@ pop_return_rows(FunctionCallInfo fcinfo, Pop *pop)
  * nothing arrived in time.
  */
 static bool
-pop_deliver(FunctionCallInfo fcinfo, PopCall *call)
+pop_deliver(PopCall *call)
 {
 	Pop		   *pop = &call->pop;
 	int64		deadline = call->wait_us == 0 ? 0 : qlog_monotonic() + call->wait_us;
@@ -305,7 +387,7 @@ pop_deliver(FunctionCallInfo fcinfo, PopCall *call)
 		qlog_wait_finish(QLOG_WAIT_NONE);
 		if (!taken)
 			return false;
-		pop_return_rows(fcinfo, pop);
+		pop_return_rows(call);
 		if (pop->nlocs > 0)
 			return true;
 		qlog_ttl_sweep(pop->queue, pop->group_id, pop->by_partition ? pop->runs[0].partition : 0);
@@ -347,45 +429,147 @@ pop_keep_memory(void)
 	done = true;
 }
 
-/* Lease a batch from the first queue that has messages, and return them. */
-static Datum
-pop_call(FunctionCallInfo fcinfo, bool several)
+/* Check the arguments and privileges, find the queues, and allocate the memory of the call. */
+static void
+pop_begin(FunctionCallInfo fcinfo, PopCall *call)
 {
-	QlogSource	sources[QLOG_WAIT_QUEUES];
-	PopCall		call = {.sources = sources};
+	QlogSource *sources = call->sources;
 	uint32		nsources;
 
-	qlog_enter("queue_pop()");
-	qlog_require(fcinfo, ARG_QUEUE, several ? "queues" : "queue");
-	pop_arguments(fcinfo, &call);
-	call.fair = several && !PG_ARGISNULL(ARG_FAIR) && PG_GETARG_BOOL(ARG_FAIR);
-	nsources = qlog_sources_get(PG_GETARG_DATUM(ARG_QUEUE), several, sources);
+	qlog_enter(form_names[call->form]);
+	qlog_require(fcinfo, ARG_QUEUE, call->several ? "queues" : "queue");
+	pop_arguments(fcinfo, call);
+	nsources = qlog_sources_get(PG_GETARG_DATUM(ARG_QUEUE), call->several, sources);
 
 	/* A queue or group that only this transaction sees has no committed messages. */
 	for (uint32 i = 0; i < nsources; i++)
 	{
-		if (!qlog_group_may_pop(&sources[i].queue, call.pop.group))
+		if (!qlog_group_may_pop(&sources[i].queue, call->pop.group))
 			continue;
-		sources[call.norder] = sources[i];
-		call.order[call.norder] = (uint8) call.norder;
-		call.norder++;
+		sources[call->norder] = sources[i];
+		call->order[call->norder] = (uint8) call->norder;
+		call->norder++;
 	}
 	pop_keep_memory();
+	qlog_pop_allocate(&call->pop);
+	if (call->form == FORM_ROWS)
+		qlog_strings_init(&call->strings);
+	else
+		qlog_json_array_begin(&call->array);
+}
+
+/*
+ * queue_pop and queue_pop_json: lease a batch from the first queue that has messages.
+ *
+ * The result is materialized. In FROM, PostgreSQL would copy rows that come one per call into a
+ * tuplestore anyway. Elsewhere a LIMIT could stop the calls before all leased messages are read.
+ */
+static Datum
+pop_function(FunctionCallInfo fcinfo, PopForm form, bool several)
+{
+	QlogSource	sources[QLOG_WAIT_QUEUES];
+	PopCall		call = {.form = form, .several = several, .sources = sources,
+		.rows = (ReturnSetInfo *) fcinfo->resultinfo};
+
+	pop_begin(fcinfo, &call);
 	InitMaterializedSRF(fcinfo, 0);
-	qlog_pop_allocate(&call.pop);
-	if (call.norder > 0 && pop_deliver(fcinfo, &call) && call.auto_ack)
+	if (call.norder == 0 || !pop_deliver(&call))
+		PG_RETURN_NULL();
+	if (call.auto_ack)
 		pop_ack_at_commit(&call.pop);
+	if (form == FORM_JSON)
+	{
+		QlogRow		row = {0};
+
+		qlog_row_add(&row, Int64GetDatum((int64) call.pop.lease));
+		qlog_row_add(&row, pop_leased_until(&call.pop));
+		qlog_row_add(&row, qlog_json_array_end(&call.array));
+		qlog_row_put(fcinfo, &row);
+	}
 	PG_RETURN_NULL();
+}
+
+/* Return the row type of queue_next. Reading it from the catalog is slow, so it is kept. */
+static TupleDesc
+pop_next_row_type(FunctionCallInfo fcinfo)
+{
+	static TupleDesc kept;
+	TupleDesc	found;
+	MemoryContext caller;
+
+	if (kept != NULL)
+		return kept;
+	(void) get_call_result_type(fcinfo, NULL, &found);
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	kept = BlessTupleDesc(CreateTupleDescCopy(found));
+	MemoryContextSwitchTo(caller);
+	return kept;
+}
+
+/*
+ * queue_next: acknowledge a lease, commit, and wait for the next batch.
+ *
+ * The ack has a transaction of its own. If it stayed open during the wait, its lease could expire,
+ * and its ordered partitions would withhold the very messages that the call waits for. A failure
+ * of the pop would also undo it.
+ */
+static Datum
+pop_next(FunctionCallInfo fcinfo, bool several)
+{
+	QlogSource	sources[QLOG_WAIT_QUEUES];
+	PopCall		call = {.form = FORM_NEXT, .several = several, .sources = sources, .wait_us = QLOG_WAIT_DEFAULT};
+	TupleDesc	type = pop_next_row_type(fcinfo);
+	QlogRow		row = {0};
+	int64		acked = 0;
+	bool		delivered;
+
+	pop_begin(fcinfo, &call);
+	qlog_procedure_check(fcinfo, form_names[FORM_NEXT]);
+	if (!PG_ARGISNULL(ARG_LEASE_ID))
+	{
+		acked = qlog_lease_ack(qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID)), false, (Datum) 0);
+		qlog_procedure_commit(form_names[FORM_NEXT]);
+		pop_refresh_sources(&call);
+	}
+	delivered = pop_deliver(&call);
+	qlog_row_add_if(&row, delivered, Int64GetDatum((int64) call.pop.lease));
+	qlog_row_add(&row, Int64GetDatum(acked));
+	qlog_row_add(&row, qlog_json_array_end(&call.array));
+	return HeapTupleGetDatum(heap_form_tuple(type, row.values, row.nulls));
 }
 
 Datum
 queue_pop(PG_FUNCTION_ARGS)
 {
-	return pop_call(fcinfo, false);
+	return pop_function(fcinfo, FORM_ROWS, false);
 }
 
 Datum
 queue_pop_several(PG_FUNCTION_ARGS)
 {
-	return pop_call(fcinfo, true);
+	return pop_function(fcinfo, FORM_ROWS, true);
+}
+
+Datum
+queue_pop_json(PG_FUNCTION_ARGS)
+{
+	return pop_function(fcinfo, FORM_JSON, false);
+}
+
+Datum
+queue_pop_json_several(PG_FUNCTION_ARGS)
+{
+	return pop_function(fcinfo, FORM_JSON, true);
+}
+
+Datum
+queue_next(PG_FUNCTION_ARGS)
+{
+	return pop_next(fcinfo, false);
+}
+
+Datum
+queue_next_several(PG_FUNCTION_ARGS)
+{
+	return pop_next(fcinfo, true);
 }

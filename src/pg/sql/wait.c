@@ -1,27 +1,19 @@
 /*
  * wait.c
  *		CALL queue_wait: sleeps until a pop would find something, holding no snapshot or lock.
- *
- * A function cannot release the snapshot of its caller's statement, but a procedure can, by ending
- * the transaction. So the call is refused where it cannot commit, or would commit the caller's
- * work.
  */
 #include "postgres.h"
 
-#include "access/xact.h"
-#include "executor/spi.h"
 #include "miscadmin.h"
-#include "nodes/parsenodes.h"
-#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/sources.h"
-#include "pg/commit/xact_leases.h"
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
+#include "pg/sql/procedure.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
@@ -34,8 +26,6 @@ enum
 	ARG_WAIT,
 	ARG_CONSUMER_GROUP
 };
-
-#define WAIT_DEFAULT (30 * USECS_PER_SEC)
 
 PG_FUNCTION_INFO_V1(queue_wait);
 PG_FUNCTION_INFO_V1(queue_wait_several);
@@ -54,50 +44,6 @@ typedef struct Wait
 	bool		no_group;
 	bool		unscanned;		/* the group must scan partitions first */
 } Wait;
-
-/* Raise an error unless this call may commit and the transaction has changed nothing. */
-static void
-wait_check_transaction(FunctionCallInfo fcinfo)
-{
-	const char *detail = "It gives its snapshot back by ending the transaction.";
-
-	/* IsTransactionBlock() is also true in a subtransaction, which gets the next error. */
-	if (IsTransactionBlock() && !IsSubTransaction())
-		ereport(ERROR,
-				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-				 errmsg("queue_wait() cannot run inside a transaction block"),
-				 errdetail_internal("%s", detail),
-				 errhint("Send it as a statement of its own, with your driver's autocommit on, or use queue_pop(..., wait => '5 s').")));
-	if (IsSubTransaction() || fcinfo->context == NULL || !IsA(fcinfo->context, CallContext) ||
-		castNode(CallContext, fcinfo->context)->atomic)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_TRANSACTION_TERMINATION),
-				 errmsg("queue_wait() cannot be called here"),
-				 errdetail_internal("%s", detail),
-				 errhint("Call it by itself, or from a procedure or DO block that may use COMMIT.")));
-	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || qlog_stage.nops > 0 ||
-		qlog_xact_leases_count() > 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-				 errmsg("queue_wait() cannot run in a transaction that has changed something"),
-				 errdetail_internal("%s", detail),
-				 errhint("COMMIT before the call.")));
-}
-
-/* End the transaction, and with it its snapshots and locks; begin one that has none. */
-static void
-wait_end_transaction(void)
-{
-	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
-	SPI_commit();
-	(void) SPI_finish();
-	InvalidateCatalogSnapshot();
-	if (HaveRegisteredOrActiveSnapshot())
-		ereport(ERROR,
-				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-				 errmsg("queue_wait() cannot run while a statement around it holds a snapshot"),
-				 errhint("Call it outside of loops over query results.")));
-}
 
 /*
  * Would a pop find something in queue i? If not, join its waiters, unless this is the last try or
@@ -199,14 +145,14 @@ static Datum
 wait_call(FunctionCallInfo fcinfo, bool several)
 {
 	Wait		wait;
-	int64		wait_us = WAIT_DEFAULT;
+	int64		wait_us = QLOG_WAIT_DEFAULT;
 
 	qlog_enter("queue_wait()");
 	qlog_require(fcinfo, ARG_QUEUE, several ? "queues" : "queue");
 	wait.group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
 	if (!PG_ARGISNULL(ARG_WAIT))
 		wait_us = qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_WAIT), "wait", 0, 365 * QC_DAY);
-	wait_check_transaction(fcinfo);
+	qlog_procedure_check(fcinfo, "queue_wait()");
 	wait.nsources = qlog_sources_get(PG_GETARG_DATUM(ARG_QUEUE), several, wait.sources);
 
 	/* The arguments do not outlive the transaction. */
@@ -218,7 +164,7 @@ wait_call(FunctionCallInfo fcinfo, bool several)
 		source->name.text = memcpy(wait.queue_names[i], source->name.text, source->name.len);
 		source->queue.acl = NULL;
 	}
-	wait_end_transaction();
+	qlog_procedure_commit("queue_wait()");
 	wait_for_message(&wait, wait_us);
 	PG_RETURN_VOID();
 }
