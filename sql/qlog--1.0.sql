@@ -314,8 +314,8 @@ The lease cannot expire while the transaction is open, and a rollback gives the 
 NULL arguments mean the default consumer group, any partition, no wait and the queue''s
   lease time.
 Errors: 42704 (no such queue or group), 22023 (an argument is out of range), 54000 (more
-  than 64 groups), 53400 (qlog.max_waiters reached), 42501, 42602, 42622, 22004, 53200,
-  XX001, 25006.';
+  than 64 groups), 53400 (qlog.max_waiters reached), 42501, 42602, 42622, 22004, 53200
+  (no memory to create the group), XX001, 25006.';
 
 CREATE FUNCTION queue_pop(queues text[], batch int DEFAULT 1, consumer_group text DEFAULT NULL, partition text DEFAULT NULL,
                           wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -582,7 +582,8 @@ COMMENT ON VIEW qlog_stat_consumer_groups IS
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';
 
 CREATE FUNCTION qlog_blocked_partitions(OUT queue text, OUT consumer_group text, OUT partition text, OUT reason text,
-                                        OUT blocked_until timestamptz, OUT messages bigint, OUT lease_id bigint) RETURNS SETOF record
+                                        OUT blocked_until timestamptz, OUT messages bigint, OUT lease_id bigint,
+                                        OUT memory_needed bigint) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_blocked_partitions' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_blocked_partitions() IS 'Rows of the view qlog_blocked_partitions.';
 CREATE VIEW qlog_blocked_partitions AS SELECT * FROM qlog_blocked_partitions();

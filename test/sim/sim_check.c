@@ -161,6 +161,7 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 	QcState    *st = found->st;
 	uint64_t	ready = 0;
 	uint64_t	offered = 0;
+	uint64_t	retrying = 0;
 	uint64_t	leased = 0;
 	uint64_t	waiting = 0;
 	uint64_t	unscanned = 0;
@@ -183,11 +184,13 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 			   counts.retry + count_fresh(found, partition, cursor));
 		ready += cursor->nready;
 		offered += cursor->is_ready ? cursor->nready : 0;
+		retrying += cursor->is_ready && counts.retry > 0;
 		leased += counts.leased;
 		waiting += counts.waiting;
 	}
 	expect(found, "ready messages of a group", group->nready, ready);
 	expect(found, "messages that a pop finds", group->noffered, offered);
+	expect(found, "cursors that offer a retry", group->nretrying, retrying);
 	expect(found, "leased messages of a group", group->nleased, leased);
 	expect(found, "waiting messages of a group", group->nwaiting, waiting);
 	expect(found, "messages that a group has not looked at", group->unscanned, unscanned);

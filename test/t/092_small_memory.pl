@@ -35,9 +35,10 @@ is($node->sql(q{select queue_purge_dead('q')}), '50', 'and can be removed');
 my $pop = q{count(*) from queue_pop('deep', 10000, lease => '1 h')};
 my $taken = $node->sql("select $pop");
 ok($taken > 0 && $taken < 10000, "a batch that does not fit is cut, to $taken");
-my (undef, undef, $error) = $node->psql('postgres', "select $pop;\n" x 100);
+like($node->sql("select $pop;\n" x 30), qr/\n0$/, 'with no room for one more message, a pop returns nothing');
+my (undef, undef, $error) = $node->psql('postgres', "select queue_push('fill', '1', 'more' || i) from generate_series(1, 1000) i");
 my ($enough) = $error =~ /is full, (\d+) kB would be enough.*HINT:  Raise "qlog.state_memory" to that size/s;
-cmp_ok($enough, '>', 4096, 'with no room for one more message, the error gives the size needed');
+cmp_ok($enough, '>', 4096, 'the error of a push gives the size needed');
 
 # Messages that come back keep their memory, and can still be finished.
 $node->sql(q{select queue_release(lease_id) from qlog_leases where queue = 'deep'});

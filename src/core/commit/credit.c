@@ -112,7 +112,13 @@ credit_urgency(const QcPlan *plan)
 		(plan->needs.ngroups > 0 && plan->needs.names[0] + plan->needs.names[1] +
 		 plan->needs.names[2] + plan->needs.names[3] > 0))
 		return QC_URGENCY_ADDS;
-	return plan->needs.nleases > 0 ? QC_URGENCY_DELIVERS : QC_URGENCY_EMPTIES;
+	if (plan->needs.nleases > 0 || plan->needs.nflights > 0)
+		return QC_URGENCY_DELIVERS;
+
+	/* These objects stay, so they must not use up the room of answers. */
+	if (plan->needs.npending > 0 || (plan->needs.nsought > 0 && plan->ordered))
+		return QC_URGENCY_CANCELS;
+	return QC_URGENCY_EMPTIES;
 }
 
 /* Take credit for all wanted objects, or for none (QC_FULL). Needs the exclusive state lock. */

@@ -71,7 +71,7 @@ purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		/* The purge has emptied the lists. */
-		cursor->is_ready = 0;
+		cursor->is_ready = cursor->offers_retry = 0;
 		cursor->nready = 0;
 		cursor->ready.prev = cursor->ready.next = 0;
 	}
@@ -209,7 +209,7 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 		 group = QC_AT(st, QcGroup, group->next))
 	{
 		/* Start rules stay, since they place a group among the surviving messages. */
-		group->ready.head = group->ready.tail = 0;
+		group->ready.head = group->ready.tail = group->nretrying = 0;
 		group->nready = group->noffered = group->nwaiting = group->unscanned = 0;
 	}
 	queue->visible = 0;

@@ -47,7 +47,7 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	QcRef		ref = QC_REF(st, cursor);
-	uint32_t	ready;
+	bool		ready;
 
 	qc_assert_exclusive(st);
 	if (ready_list_abandoned(st, group))
@@ -62,6 +62,9 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 		cursor->is_ready = ready;
 		group->noffered += ready ? cursor->nready : -cursor->nready;
 	}
+	group->nretrying -= cursor->offers_retry;
+	cursor->offers_retry = ready && cursor->retry.head != 0;
+	group->nretrying += cursor->offers_retry;
 
 	/* Even a cursor that was ready before may have gained messages. */
 	if (ready && group->nlisted > 0)
@@ -91,6 +94,7 @@ qc_cursor_unlist(QcState *st, QcCursor *cursor)
 	{
 		qc_list_remove(st, &group->ready, QC_REF(st, cursor), READY);
 		group->noffered -= cursor->nready;
+		group->nretrying -= cursor->offers_retry;
 	}
-	cursor->is_ready = 0;
+	cursor->is_ready = cursor->offers_retry = 0;
 }

@@ -8,10 +8,12 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
 #include "core/state/clock.h"
 #include "core/state/index.h"
 #include "core/state/range.h"
+#include "core/state/wait.h"
 
 /* Messages of the partition that the group could take now, or after the messages before them. */
 static uint64_t
@@ -40,7 +42,8 @@ view_paused(QcState *st, const QcGroup *group)
 void
 qc_view_group(QcState *st, const QcGroup *group, QcBacklog *sum)
 {
-	uint64_t	ready = view_paused(st, group) ? 0 : group->noffered + group->unscanned;
+	uint64_t	unscanned = qc_wait_cursor_starves(group, NULL) ? 0 : group->unscanned;
+	uint64_t	ready = view_paused(st, group) || qc_wait_group_starves(group) ? 0 : group->noffered + unscanned;
 
 	qc_assert_locked(st);
 	sum->ready += ready;
@@ -51,10 +54,10 @@ void
 qc_view_partition(QcState *st, const QcGroup *group, const QcPartition *partition, QcBacklog *sum)
 {
 	uint64_t	n = view_undelivered(st, group, partition);
+	const QcCursor *cursor = qc_group_lacks(st, partition, group) ? NULL : qc_cursor_of(st, partition, group);
 
 	qc_assert_locked(st);
-	if (!view_paused(st, group) &&
-		(qc_group_lacks(st, partition, group) || qc_cursor_of(st, partition, group)->is_ready))
+	if (!view_paused(st, group) && (cursor == NULL || cursor->is_ready) && !qc_wait_cursor_starves(group, cursor))
 		sum->ready += n;
 	else
 		sum->blocked += n;
@@ -126,7 +129,12 @@ qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, i
 	else if (view_paused(st, group))
 		block.reason = QC_BLOCK_PAUSE;
 	else if (cursor == NULL || cursor->is_ready)
-		return block;
+	{
+		if (!qc_wait_cursor_starves(group, cursor))
+			return block;
+		block.reason = QC_BLOCK_MEMORY;
+		block.memory_needed = qc_shortage_needed(st, group);
+	}
 	else if (qc_cursor_room(st, cursor) == 0)
 		block.reason = QC_BLOCK_LIMIT;
 	else if (!qc_partition_ordered(st, partition))

@@ -36,6 +36,7 @@ typedef enum QcBlockReason
 	QC_BLOCK_LEASE,				/* it is ordered, and a consumer holds an earlier message */
 	QC_BLOCK_RETRY,				/* the next message waits for its retry time */
 	QC_BLOCK_ORDER,				/* an earlier message is being committed, or is exhausted */
+	QC_BLOCK_MEMORY,			/* pops find no state memory (shortage.h) */
 	QC_BLOCK_LIMIT				/* max_leases_per_cursor messages are leased */
 } QcBlockReason;
 
@@ -46,6 +47,7 @@ typedef struct QcBlock
 	uint64_t	messages;		/* visible, unfinished and not leased */
 	uint64_t	lease;			/* id, with QC_BLOCK_LEASE; otherwise 0 */
 	int64_t		until;			/* wall clock, microseconds; 0 = no time ends it */
+	uint64_t	memory_needed;	/* bytes, with QC_BLOCK_MEMORY; otherwise 0 */
 } QcBlock;
 
 /* Add the backlog of a live group, or its backlog in one partition, to *sum. */

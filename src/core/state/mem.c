@@ -260,6 +260,30 @@ mem_invades_reserve(const QcMem *mem, QcClass class, uint32_t n, uint64_t spare)
 		mem_bytes_available(mem, class) + remaining * QC_PAGE_SIZE < spare;
 }
 
+/* Return the bytes that a credit must leave free, if it adds this many flights. */
+static uint64_t
+mem_bytes_reserved(const QcMem *mem, QcUrgency urgency, uint32_t flights)
+{
+	const QcPool *pool = &mem->pools[QC_CLASS_FLIGHT];
+	uint64_t	answers = urgency > QC_URGENCY_BURIES ? (uint64_t) pool->nused + pool->ncredited + flights : 0;
+
+	if (answers > QC_ANSWERS_RESERVED)
+		answers = QC_ANSWERS_RESERVED;
+
+	/* Whole pages only, since each urgency leaves some slack to the next. */
+	return mem->spare / QC_URGENCY_ADDS * urgency +
+		answers * (class_info[QC_CLASS_UNSETTLED_ITEM].bytes + class_info[QC_CLASS_SIDE_ITEM].bytes) / QC_PAGE_SIZE * QC_PAGE_SIZE;
+}
+
+bool
+qc_mem_can_answer(const QcMem *mem, uint32_t n)
+{
+	uint64_t	reserved = mem_bytes_reserved(mem, QC_URGENCY_POSTPONES, n) + QC_PAGE_SIZE;
+
+	return mem->left[QC_BUDGET_STATE] >= reserved ||
+		mem_bytes_available(mem, QC_CLASS_FLIGHT) + (uint64_t) mem_surplus_pages(mem, QC_CLASS_FLIGHT) * QC_PAGE_SIZE >= reserved;
+}
+
 bool
 qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
 {
@@ -270,7 +294,11 @@ qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
 	qc_assert(pool->ncredited <= pool->nfree);
 	if (n == 0)
 		return true;
-	spare = mem->spare / QC_URGENCY_ADDS * urgency;
+
+	/* Flights are reused, so their own pages do not show that dead letters have filled the memory. */
+	if (class == QC_CLASS_FLIGHT && urgency == QC_URGENCY_DELIVERS && !qc_mem_can_answer(mem, n))
+		return false;
+	spare = mem_bytes_reserved(mem, urgency, class == QC_CLASS_FLIGHT ? n : 0);
 	wanted = mem_objects_wanted(class, n, urgency);
 	while (pool->nfree - pool->ncredited < wanted)
 	{
@@ -296,7 +324,7 @@ uint64_t
 qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urgency)
 {
 	uint64_t	left = mem->left[QC_BUDGET_STATE];
-	uint64_t	wanted = mem->spare / QC_URGENCY_ADDS * urgency;
+	uint64_t	wanted = mem_bytes_reserved(mem, urgency, n[QC_CLASS_FLIGHT]);
 
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{

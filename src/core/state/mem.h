@@ -128,6 +128,7 @@ typedef enum QcUrgency
 								 * loaded anew and has spread over more pages */
 	QC_URGENCY_LAST_RESORT = 3, /* one message for a consumer group that has none leased */
 	QC_URGENCY_BURIES = 6,		/* dead letters: also after pops have used up their share */
+	QC_URGENCY_CANCELS = 8,		/* the gaps of cancelled messages, and the cursors of seeks */
 	QC_URGENCY_POSTPONES = 9,	/* timers of retries */
 	QC_URGENCY_DELIVERS = 12,
 	QC_URGENCY_ADDS = 16
@@ -138,6 +139,15 @@ typedef enum QcUrgency
  * Otherwise they would fill every page that a pop of the last resort has added.
  */
 #define QC_LAST_RESORT_OBJECTS 128
+
+/*
+ * Less urgent credits than QC_URGENCY_BURIES also leave room to reject the messages in flight, which
+ * is the most costly answer. They do so for this many at most: the size of the largest lease.
+ */
+#define QC_ANSWERS_RESERVED 10000
+
+/* Is that room there, with n more messages in flight? */
+extern bool qc_mem_can_answer(const QcMem *mem, uint32_t n);
 
 /* Set n objects aside. Returns false, and sets none aside, if the budget is full. */
 extern bool qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency);

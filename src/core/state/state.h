@@ -266,6 +266,11 @@ typedef struct QcGroup
 	uint32_t	nturns;
 	uint64_t	turns_weight;
 	uint64_t	wakeups;		/* since the start of the server */
+
+	/* A shortage of state memory (core/delivery/shortage.h), never stored. */
+	QcLink		lacking;		/* in QcState.lacking */
+	uint32_t	lacks;			/* QC_LACKS_* of wait.h */
+	uint32_t	nretrying;		/* cursors with offers_retry */
 } QcGroup;
 
 /*
@@ -367,7 +372,8 @@ typedef struct QcCursor
 	QcRef		flight_tree;	/* the same, to find one */
 	QcList		retry;			/* flights that can be taken again, FIFO */
 	QcLink		ready;			/* in the group's ready list */
-	uint32_t	is_ready;
+	uint16_t	offers_retry;	/* it is ready, and its next message has a flight already */
+	uint16_t	is_ready;
 	uint32_t	seeking;		/* a committed seek is freeing its flights, so a message without a
 								 * flight need not be done (qc_order_ahead); never stored */
 	QcRef		hint;			/* index entry of `fetch`, may be stale: checked on use */
@@ -719,6 +725,7 @@ typedef struct QcState
 	uint32_t	nwaiters;
 	QcList		wakes;			/* woken, latch not set yet; empty whenever the lock is free */
 	QcList		turns;			/* woken before, oldest first */
+	QcList		lacking;		/* groups that wait for state memory */
 	QcList		wait_buckets[QC_WAIT_BUCKETS];	/* waiters for one partition */
 
 	/* A ring of the queues that were replaced last (succession.h); never stored. */

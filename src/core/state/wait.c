@@ -46,18 +46,25 @@ wait_has_turn(const QcWaiter *waiter)
 
 /* ---- what is deliverable, and what of it is covered ---- */
 
-/* Pops are paused: nothing is deliverable, whatever is ready. */
+/* Pops are paused or lack memory: nothing is deliverable, whatever is ready. */
 static bool
 wait_is_paused(const QcState *st, const QcGroup *group)
 {
-	return !qc_queue_delivers(QC_AT(st, QcQueue, group->queue));
+	return !qc_queue_delivers(QC_AT(st, QcQueue, group->queue)) || qc_wait_group_starves(group);
+}
+
+/* Could a pop find messages by scanning further partitions? */
+static bool
+wait_can_scan(const QcGroup *group)
+{
+	return group->unscanned > 0 && !qc_wait_cursor_starves(group, NULL);
 }
 
 /* Would a pop find a message, or have unscanned partitions to examine? */
 static bool
 wait_is_deliverable(const QcState *st, const QcGroup *group)
 {
-	return !wait_is_paused(st, group) && (group->ready.head != 0 || group->unscanned > 0);
+	return !wait_is_paused(st, group) && (group->ready.head != 0 || wait_can_scan(group));
 }
 
 /*
@@ -84,7 +91,7 @@ wait_competing_messages(const QcState *st, const QcCursor *cursor)
 static bool
 wait_group_covered(QcState *st, const QcGroup *group)
 {
-	uint64_t	ordered = group->unscanned > 0;
+	uint64_t	ordered = wait_can_scan(group);
 	uint64_t	competing = 0;
 
 	qc_assert_locked(st);
@@ -117,7 +124,7 @@ wait_partition_covered(QcState *st, const QcGroup *group, const QcCursor *cursor
 	uint64_t	taken = 0;
 
 	qc_assert_locked(st);
-	if (!cursor->is_ready || wait_is_paused(st, group))
+	if (!cursor->is_ready || wait_is_paused(st, group) || qc_wait_cursor_starves(group, cursor))
 		return true;
 	for (const QcWaiter *turn = QC_AT(st, QcWaiter, group->turns.head);
 		 turn != NULL && taken < messages; turn = QC_AT(st, QcWaiter, turn->of_group.next))
@@ -305,6 +312,9 @@ qc_wait_group_gone(QcState *st, QcGroup *group)
 {
 	QcRef		ref;
 
+	if (group->lacks != 0)
+		qc_list_remove(st, &st->lacking, QC_REF(st, group), offsetof(QcGroup, lacking));
+	group->lacks = 0;
 	wait_wake_listed(st, group, false);
 	while ((ref = group->turns.head) != 0)
 		wait_drop_turn(st, QC_AT(st, QcWaiter, ref));

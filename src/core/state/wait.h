@@ -22,7 +22,7 @@
  * messages as its process asks for: its weight. If both kinds are deliverable, a turn counts as
  * one, since its pop may go to either; a pop that leaves messages wakes the next waiter at once.
  * All partitions that the group has not scanned (core/delivery/group.h) together need one turn.
- * Nothing is deliverable while pops are paused.
+ * Nothing is deliverable while pops are paused, nor is a message for which the group lacks memory.
  *
  * The caller holds the state lock. Nothing here fails, allocates or is stored.
  */
@@ -73,6 +73,27 @@ typedef struct QcWaitFor
 	uint32_t	weight;
 } QcWaitFor;
 
+/* The objects for which a group's pops have found no state memory (core/delivery/shortage.h). */
+#define QC_LACKS_LEASE	1u		/* nothing can be delivered */
+#define QC_LACKS_FLIGHT 2u		/* only due retries can */
+#define QC_LACKS_CURSOR 4u		/* no further partition can be scanned */
+
+/* Does a lack of memory hold up this ready cursor? NULL stands for the unscanned partitions. */
+static inline bool
+qc_wait_cursor_starves(const QcGroup *group, const QcCursor *cursor)
+{
+	if (cursor == NULL)
+		return group->lacks != 0;
+	return (group->lacks & QC_LACKS_LEASE) || ((group->lacks & QC_LACKS_FLIGHT) && !cursor->offers_retry);
+}
+
+/* Does it hold up all cursors of the group? */
+static inline bool
+qc_wait_group_starves(const QcGroup *group)
+{
+	return (group->lacks & QC_LACKS_LEASE) || ((group->lacks & QC_LACKS_FLIGHT) && group->nretrying == 0);
+}
+
 extern QcWaiter *qc_waiter(QcState *st, uint32_t process);
 
 /* Hash the name of an awaited partition, which need not exist. Never returns 0. */
@@ -106,7 +127,7 @@ extern bool qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t 
 extern void qc_wake(QcState *st, QcGroup *group, QcCursor *cursor);
 
 /*
- * Wake waiters after a pause has ended. All waiters for one partition wake and check for
+ * Wake waiters after a pause or a shortage has ended. All waiters for one partition wake and check for
  * themselves.
  */
 extern void qc_wake_resumed(QcState *st, QcGroup *group);

@@ -16,7 +16,9 @@
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
+#include "core/state/wait.h"
 
 /* Get the id of a group from the state, or return false. Takes the state lock, shared. */
 static bool
@@ -207,9 +209,9 @@ group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, St
 
 /*
  * Resolve the names and call group_make_cursors(), unless an object is gone or no cursor is
- * lacking. Returns false if the state memory is full. The caller holds the state lock exclusively.
+ * lacking. A lack of state memory is noted in the group. The caller holds the state lock exclusively.
  */
-static bool
+static void
 group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName *partition_name,
 						   StartSearches *searches)
 {
@@ -220,15 +222,16 @@ group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName
 
 	qc_assert_exclusive(qlog_state);
 	if (group == NULL || !qc_group_scanning(group))
-		return true;
+		return;
 	if (partition_name != NULL)
 	{
 		partition = qc_partition_by_name(qlog_state, found, partition_name->text,
 										 partition_name->len);
 		if (partition == NULL || !qc_group_lacks(qlog_state, partition, group))
-			return true;
+			return;
 	}
-	return group_make_cursors(group, partition, QC_URGENCY_DELIVERS, searches);
+	if (!group_make_cursors(group, partition, QC_URGENCY_DELIVERS, searches))
+		qc_shortage_note(qlog_state, group, QC_LACKS_CURSOR);
 }
 
 /*
@@ -280,31 +283,18 @@ group_search_starts(uint64 queue, const StartSearches *searches)
 	group_log_starts(&seek, items, searches->n);
 }
 
-bool
-qlog_group_try_look(const QlogQueue *queue, QlogName name, const QlogName *partition)
+void
+qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition)
 {
 	StartSearches *searches = palloc(sizeof(StartSearches));
-	bool		room;
 
 	searches->n = 0;
 	qlog_lock_state();
-	room = group_make_cursors_by_name(queue, name, partition, searches);
+	group_make_cursors_by_name(queue, name, partition, searches);
 	qlog_unlock_state();
 	if (searches->n > 0)
 		group_search_starts(queue->id, searches);
 	pfree(searches);
-	return room;
-}
-
-void
-qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition)
-{
-	QcError		err;
-
-	if (qlog_group_try_look(queue, name, partition))
-		return;
-	(void) qc_error_set(&err, QC_FULL, "qlog.state_memory is full");
-	qlog_report(ERROR, &err, "could not look at the partitions of a queue");
 }
 
 bool

@@ -55,9 +55,8 @@ extern bool qlog_group_look_ahead(uint64 queue, uint64 group);
 /*
  * Find where the group starts in the given partition, or in its next unvisited ones if that is
  * NULL. A start by time is searched in the log files and logged. If the state memory is full, the
- * first function returns false and the second raises 53200.
+ * group gets QC_LACKS_CURSOR instead (core/delivery/shortage.h).
  */
-extern bool qlog_group_try_look(const QlogQueue *queue, QlogName name, const QlogName *partition);
 extern void qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition);
 
 #endif							/* QLOG_MESSAGE_GROUP_H */

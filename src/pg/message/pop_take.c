@@ -22,6 +22,7 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
 #include "core/state/succession.h"
 
@@ -34,7 +35,7 @@
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
  *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, SCAN or RACED -> MEASURE
- *	 MEASURE or LEASE -> EMPTY, NO_MEMORY, DROPPED or DAMAGED
+ *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
  */
 typedef enum PopState
 {
@@ -43,18 +44,17 @@ typedef enum PopState
 	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
 	POP_MAKE_ROOM,				/* the entry that will end the lease lacks room */
 	POP_SCAN,					/* the group must scan more partitions first */
-	POP_RACED,					/* another pop took the measured messages or the lease id */
+	POP_RACED,					/* the next messages are not the expected ones, or the lease id is taken */
 
 	POP_LEASED,					/* the lease is logged */
-	POP_EMPTY,					/* there is nothing to deliver */
-	POP_NO_MEMORY,				/* state memory has no room for a single message */
+	POP_EMPTY,					/* there is nothing to deliver, or no state memory for it */
 	POP_DROPPED,				/* the queue has been dropped */
 	POP_REPLACED,				/* the next call will find the queue's successor */
 	POP_DAMAGED					/* the queue is out of service */
 } PopState;
 
 /*
- * Does the request cover a partition that the group has not scanned yet? The caller holds the
+ * Does the request cover a partition that the group has not scanned yet, and can? The caller holds the
  * state lock.
  */
 static bool
@@ -63,7 +63,7 @@ pop_has_unscanned(const Pop *pop, const QcPopRequest *request)
 	const QcPartition *partition = request->partition;
 
 	qc_assert_locked(qlog_state);
-	if (!qc_group_scanning(request->group))
+	if (!qc_group_scanning(request->group) || (request->group->lacks & QC_LACKS_CURSOR))
 		return false;
 	return !pop->by_partition ||
 		(partition != NULL && qc_partition_start(qlog_state, partition) < partition->next &&
@@ -118,9 +118,9 @@ pop_must_scan(Pop *pop, const QcPopRequest *request)
 	qc_assert_exclusive(qlog_state);
 	if (!pop_has_unscanned(pop, request))
 		return false;
-	if (pop->scan == POP_SCAN_NOT_YET)
+	if (!pop->scanned)
 		return true;
-	if (pop->by_partition || pop->scan == POP_SCAN_NO_MEMORY)
+	if (pop->by_partition)
 		return false;
 	if (request->group->nready < request->batch)
 		return true;
@@ -271,17 +271,30 @@ pop_as_measured(const Pop *pop)
 }
 
 /*
- * Is the first chosen message new to the group, so that it needs a flight? The caller holds the
- * state lock.
+ * The pop has no credit for a flight, and perhaps none for a lease. Returns POP_LEASE if its one
+ * message is a retry that can go out all the same. Otherwise it turns to a retry in another partition,
+ * or ends as if it had found nothing. The caller holds the state lock exclusively.
  */
-static bool
-pop_needs_flight(const Pop *pop)
+static PopState
+pop_without_flight(const Pop *pop)
 {
 	QcPartition *partition = qc_partition_by_id(qlog_state, pop->runs[0].partition);
-	QcGroup    *group = qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), pop->group_id);
+	QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
+	QcGroup    *group = qc_group_by_id(qlog_state, queue, pop->group_id);
+	QcPopRequest request = {.queue = queue, .group = group, .partition = pop->by_partition ? partition : NULL};
+	bool		has_lease = pop->small->plan.needs.nleases > 0;
 
-	qc_assert_locked(qlog_state);
-	return pop->runs[0].first >= qc_cursor_of(qlog_state, partition, group)->fetch;
+	qc_assert_exclusive(qlog_state);
+	if (has_lease && pop->runs[0].first < qc_cursor_of(qlog_state, partition, group)->fetch)
+		return POP_LEASE;
+	if (has_lease && !pop->by_partition && group->nretrying > 0)
+	{
+		qc_shortage_seek_retry(qlog_state, group);
+		return POP_RACED;
+	}
+	qc_shortage_note(qlog_state, group, has_lease ? QC_LACKS_FLIGHT : QC_LACKS_LEASE);
+	pop_found_nothing(pop, &request);
+	return POP_EMPTY;
 }
 
 /*
@@ -303,8 +316,8 @@ pop_put_delivery(Pop *pop)
 		return next;
 	if (pop->measured && !pop_as_measured(pop))
 		return POP_RACED;
-	if (pop->small->plan.needs.nflights == 0 && pop_needs_flight(pop))
-		return POP_NO_MEMORY;
+	if (pop->small->plan.needs.nflights == 0 && (next = pop_without_flight(pop)) != POP_LEASE)
+		return next;
 	if (!qlog_xact_leases_credit_in_passing())
 		return POP_MAKE_ROOM;
 	deliver.group = pop->group_id;
@@ -418,7 +431,6 @@ pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
 		return true;
 	if (err.code != QC_FULL)
 		qlog_report(ERROR, &err, "could not log queue work");
-	pop->shortage = err;
 	return false;
 }
 
@@ -426,10 +438,9 @@ pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
  * Get the credit for a delivery, and with it the state lock. If state memory is short, halve
  * pop->limit until the flights fit.
  *
- * If not even one fits, a group that has nothing leased may go deeper into the reserve, so that no
- * other group can stop it. It gets no new message while it has waiting retries, or a failing
- * consumer would fill this room too. A credit for no flight is still enough for one message that
- * has been delivered before.
+ * If not even one fits, try the last resort (core/delivery/shortage.h). A credit for a lease alone
+ * is enough for one message that has been delivered before. Failing that too, the pop takes the lock
+ * with no credit for objects, to find out whether it misses any message.
  */
 static void
 pop_begin_append(Pop *pop, QcPlan *plan)
@@ -446,11 +457,14 @@ pop_begin_append(Pop *pop, QcPlan *plan)
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, pop->queue->id);
 	group = queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, pop->group.text, pop->group.len);
-	plan->last_resort = group != NULL && group->nleased == 0;
-	idle = plan->last_resort && group->nwaiting == 0;
+	plan->last_resort = group != NULL && qc_shortage_last_resort(qlog_state, group, false);
+	idle = plan->last_resort && qc_shortage_last_resort(qlog_state, group, true);
 	qlog_unlock_state();
 	if (!(idle && pop_try_credit(pop, plan, 1)) && !pop_try_credit(pop, plan, 0))
-		qlog_report(ERROR, &pop->shortage, "could not log queue work");
+	{
+		plan->needs.nleases = 0;
+		qlog_append_begin(plan);
+	}
 }
 
 /*
@@ -484,22 +498,12 @@ pop_lease(Pop *pop)
 	return next;
 }
 
-/*
- * POP_SCAN: give the group cursors in more partitions. If state memory is full, the pop makes do
- * with the messages that are ready. If there are none it comes here again, and then the lack of
- * memory is an error.
- */
+/* POP_SCAN: give the group cursors in more partitions, if there is state memory for them. */
 static void
 pop_scan(Pop *pop)
 {
-	const QlogName *partition = pop->by_partition ? &pop->partition : NULL;
-	bool		scanned = true;
-
-	if (pop->scan == POP_SCAN_NO_MEMORY)
-		qlog_group_look(pop->queue, pop->group, partition);
-	else
-		scanned = qlog_group_try_look(pop->queue, pop->group, partition);
-	pop->scan = scanned ? POP_SCAN_HELPED : POP_SCAN_NO_MEMORY;
+	qlog_group_look(pop->queue, pop->group, pop->by_partition ? &pop->partition : NULL);
+	pop->scanned = true;
 }
 
 bool
@@ -509,7 +513,7 @@ qlog_pop_take(Pop *pop)
 
 	qlog_xact_leases_prepare(qlog_stage_enter());
 	pop->races = 0;
-	pop->scan = POP_SCAN_NOT_YET;
+	pop->scanned = false;
 	for (;;)
 	{
 		switch (state)
@@ -523,7 +527,7 @@ qlog_pop_take(Pop *pop)
 				break;
 			case POP_MAKE_GROUP:
 				qlog_group_make(pop->queue, pop->name, pop->group);
-				pop->scan = POP_SCAN_NOT_YET;
+				pop->scanned = false;
 				state = POP_MEASURE;
 				break;
 			case POP_MAKE_ROOM:
@@ -542,9 +546,6 @@ qlog_pop_take(Pop *pop)
 				return true;
 			case POP_EMPTY:
 				return false;
-			case POP_NO_MEMORY:
-				qlog_report(ERROR, &pop->shortage, "could not log queue work");
-				break;
 			case POP_REPLACED:
 				pop->may_wait = false;
 				return false;

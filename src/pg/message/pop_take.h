@@ -19,14 +19,6 @@
 
 #define POP_RUNS_MAX 1000		/* runs per delivery; may shorten a batch */
 
-/* Has this attempt helped its group to scan the partitions in which the group has no cursor yet? */
-typedef enum PopScan
-{
-	POP_SCAN_NOT_YET,
-	POP_SCAN_HELPED,
-	POP_SCAN_NO_MEMORY			/* the last scan found no state memory for cursors */
-} PopScan;
-
 /* The name of a partition, copied under the state lock. */
 typedef struct PopName
 {
@@ -54,11 +46,10 @@ typedef struct Pop
 
 	/* Progress. */
 	bool		may_wait;		/* join the waiters if nothing is found */
-	PopScan		scan;
+	bool		scanned;		/* this attempt has helped its group to scan partitions */
 	uint32		races;			/* how often this attempt has been in POP_RACED */
 	uint32		limit;			/* messages to take at most: batch, or fewer for max_bytes */
 	bool		measured;		/* only the messages in locs may be taken */
-	QcError		shortage;		/* the last refusal for lack of state memory */
 
 	/* The findings, noted under the state lock. */
 	uint64		lease;

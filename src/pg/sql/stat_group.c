@@ -336,9 +336,10 @@ stat_put_block(ReturnSetInfo *result, const QueueName *queue, const GroupRow *gr
 		[QC_BLOCK_RETRY] = "retry",
 		[QC_BLOCK_ORDER] = "order",
 		[QC_BLOCK_LIMIT] = "limit",
+		[QC_BLOCK_MEMORY] = "memory",
 	};
-	Datum		values[7];
-	bool		nulls[7] = {false};
+	Datum		values[8];
+	bool		nulls[8] = {false};
 
 	values[0] = qlog_text_datum(queue->name, queue->name_len);
 	values[1] = qlog_text_datum(group->name, group->name_len);
@@ -348,6 +349,8 @@ stat_put_block(ReturnSetInfo *result, const QueueName *queue, const GroupRow *gr
 	values[5] = Int64GetDatum((int64) row->block.messages);
 	values[6] = Int64GetDatum((int64) row->block.lease);
 	nulls[6] = row->block.lease == 0 || !shows_leases;
+	values[7] = Int64GetDatum((int64) row->block.memory_needed);
+	nulls[7] = row->block.memory_needed == 0;
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 

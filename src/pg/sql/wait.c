@@ -64,7 +64,8 @@ wait_check_ready(Wait *wait, uint32 i, bool last_try)
 	else
 		group = qc_group_by_name(qlog_state, queue, wait->group.text, wait->group.len);
 	wait->no_group = !wait->dropped && group == NULL;
-	wait->unscanned = group != NULL && group->ready.head == 0 && qc_group_scanning(group);
+	wait->unscanned = group != NULL && group->ready.head == 0 && qc_group_scanning(group) &&
+		(group->lacks & QC_LACKS_CURSOR) == 0;
 	if (group != NULL && !wait->unscanned)
 		found = qc_wait_tell(qlog_state, qlog_waiter(i), group, qlog_monotonic());
 	if (last_try && !found)

@@ -23,6 +23,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/due.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/shortage.h"
 #include "core/state/timer.h"
 
 #define EXPIRED_MAX 256			/* leases released by one entry */
@@ -30,6 +31,9 @@
 #define FIRE_MAX	128			/* timers fired per hold of the state lock */
 #define CLOCK_MS	5000		/* clock checks while messages are delayed */
 #define STUCK_MS	1000
+#define SHORTAGE_LOG_US (60 * USECS_PER_SEC)
+
+static int64 review_at;			/* of the groups that lack memory, on the monotonic clock */
 
 /* Leases whose time is over, for one entry of releases. */
 typedef struct Expired
@@ -150,6 +154,43 @@ timer_fire_due(QlogWorker *worker)
 }
 
 /*
+ * Wake the groups that have state memory again, and report a shortage once a minute. Takes the state
+ * lock. The first look needs none, because timer_go_idle repeats it.
+ */
+static void
+timer_review_shortage(void)
+{
+	static int64 log_at = 0;
+	char		name[QLOG_NAME_MAX + 1] = {0};
+	const QcGroup *group;
+	uint64		needed = 0;
+
+	if (qlog_state->lacking.head == 0 || qlog_monotonic() < review_at)
+		return;
+	review_at = qlog_monotonic() + QC_SHORTAGE_US;
+	qlog_lock_state();
+	group = QC_AT(qlog_state, QcGroup, qlog_state->lacking.head);
+	if (group != NULL && review_at >= log_at)
+	{
+		const QcQueue *queue = QC_AT(qlog_state, QcQueue, group->queue);
+
+		memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
+		needed = qc_shortage_needed(qlog_state, group);
+	}
+	qc_shortage_review(qlog_state);
+	qlog_unlock_state();
+	if (needed == 0)
+		return;
+	log_at = review_at + SHORTAGE_LOG_US;
+	ereport(LOG,
+			(errcode(ERRCODE_OUT_OF_MEMORY),
+			 errmsg("qlog: pops of queue \"%s\" are held back because \"qlog.state_memory\" is full", name),
+			 errdetail("The view qlog_blocked_partitions lists all partitions that wait for memory."),
+			 errhint("Answer leased messages, purge dead letters or drop a queue. Or raise \"qlog.state_memory\" to at least %llu kB and restart the server.",
+					 (unsigned long long) needed / 1024)));
+}
+
+/*
  * Ask to be woken for earlier timers, and return the milliseconds until the next deadline, or -1.
  * The sleep is limited if exhausted messages are stuck, or if delayed messages depend on the wall
  * clock. Takes the state lock.
@@ -164,6 +205,8 @@ timer_go_idle(QlogWorker *worker, bool stuck)
 	qlog_worker_state(worker, "idle");
 	qlog_lock_state();
 	until = qc_timers_rest(qlog_state);
+	if (qlog_state->lacking.head != 0)
+		until = Min(until, review_at);
 	if (qlog_state->exhausted.head != 0 && !stuck)
 		until = INT64_MIN;
 	clock = qc_delay_any(qlog_state);
@@ -185,6 +228,7 @@ qlog_timer_step(QlogWorker *row)
 	bool		more = timer_fire_due(row);
 	QlogMoved	moved = qlog_move_exhausted(row);
 
+	timer_review_shortage();
 	more = qlog_move_delayed(row) || more;
 	return more || moved == QLOG_MOVED_SOME ? 0 : timer_go_idle(row, moved == QLOG_MOVED_STUCK);
 }
