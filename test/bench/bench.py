@@ -15,6 +15,7 @@ import sys
 import time
 
 import bulk
+import consumers
 import costs
 import curves
 import holds
@@ -257,8 +258,9 @@ CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_
          "idle": scale.case_idle, "history": scale.case_history, "holds": holds.case_holds,
          "picture": picture.case_picture, **replication.CASES}
 CASES.update(plots.CASES, bulk=bulk.case_bulk)
+CASES.update(consumers.CASES)
 
-GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk"],
+GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk", *consumers.CASES],
           "all": [name for name in CASES if name != "holds"]}
 
 
