@@ -1,10 +1,12 @@
 /*
  * platform.c
- *		Facts about the operating system that only a running server can find out.
+ *		Peculiarities of the operating system and its C library.
  */
 #include "pg/base/platform.h"
 
 #include <sys/utsname.h>
+
+#define KEPT_MAX (62 * 1024 * 1024) /* glibc ignores blocks of 32 MB and more */
 
 /* Linux reports such failures since version 5.8. The answer is cached. */
 bool
@@ -24,4 +26,22 @@ qlog_syncfs_reliable(void)
 #else
 	return false;
 #endif
+}
+
+/*
+ * glibc returns free memory beyond 128 kB to the kernel. Once a large block has been freed, it
+ * keeps up to twice that size (M_MMAP_THRESHOLD in mallopt(3)). Any large sort has the same effect.
+ * Unlike mallopt(), this respects the tunables of the administrator and does no harm with another
+ * allocator.
+ */
+void
+qlog_keep_memory(size_t bytes)
+{
+	static size_t kept = 0;
+
+	bytes = Min(bytes, KEPT_MAX);
+	if (bytes <= kept)
+		return;
+	pfree(palloc(bytes / 2));
+	kept = bytes;
 }

@@ -1,6 +1,6 @@
 /*
  * platform.h
- *		Facts about the operating system that only a running server can find out.
+ *		Peculiarities of the operating system and its C library.
  */
 #ifndef QLOG_BASE_PLATFORM_H
 #define QLOG_BASE_PLATFORM_H
@@ -9,5 +9,8 @@
 
 /* Does this system have a syncfs() that reports failed write-back? */
 extern bool qlog_syncfs_reliable(void);
+
+/* Let this process keep about so many freed bytes, so that it need not fault their pages in again. */
+extern void qlog_keep_memory(size_t bytes);
 
 #endif							/* QLOG_BASE_PLATFORM_H */

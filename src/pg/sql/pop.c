@@ -16,6 +16,7 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
+#include "pg/base/platform.h"
 #include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
@@ -60,7 +61,7 @@ enum
 
 #define BATCH_MAX 10000			/* messages of one delivery: they are taken in one hold of the
 								 * state lock */
-#define KEPT_BLOCK (2 * 1024 * 1024)	/* see pop_keep_memory */
+#define KEPT_MEMORY (4 * 1024 * 1024)	/* the executor frees the rows after each statement */
 
 PG_FUNCTION_INFO_V1(queue_pop);
 PG_FUNCTION_INFO_V1(queue_pop_several);
@@ -410,25 +411,6 @@ pop_ack_at_commit(const Pop *pop)
 	qlog_lease_trace(&lease, QC_TRACE_ACKED, 0, NULL);
 }
 
-/*
- * Let this backend keep the memory of a batch for the next one.
- *
- * The rows of a batch live in the executor's memory, which is freed after each statement. glibc
- * returns free memory beyond 128 kB to the kernel, so every pop would fault its pages in again.
- * Once a large block has been freed, glibc keeps up to twice its size (M_MMAP_THRESHOLD in
- * mallopt(3)). Any large sort has the same effect. Unlike mallopt(), this respects the tunables of
- * the administrator and does no harm with another allocator.
- */
-static void
-pop_keep_memory(void)
-{
-	static bool done = false;
-
-	if (!done)
-		pfree(palloc(KEPT_BLOCK));
-	done = true;
-}
-
 /* Check the arguments and privileges, find the queues, and allocate the memory of the call. */
 static void
 pop_begin(FunctionCallInfo fcinfo, PopCall *call)
@@ -450,7 +432,7 @@ pop_begin(FunctionCallInfo fcinfo, PopCall *call)
 		call->order[call->norder] = (uint8) call->norder;
 		call->norder++;
 	}
-	pop_keep_memory();
+	qlog_keep_memory(KEPT_MEMORY);
 	qlog_pop_allocate(&call->pop);
 	if (call->form == FORM_ROWS)
 		qlog_strings_init(&call->strings);

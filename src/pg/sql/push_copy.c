@@ -23,6 +23,8 @@
 #include "utils/rel.h"
 
 #include "pg/base/jsonb_text.h"
+#include "pg/base/platform.h"
+#include "pg/base/settings.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/push.h"
 
@@ -114,6 +116,9 @@ copy_begin_insert(ModifyTableState *modify, ResultRelInfo *result)
 	if (options != NIL)
 		table->args[QLOG_PUSH_QUEUE] = (NullableDatum) {CStringGetTextDatum(defGetString(linitial(options))), false};
 	result->ri_FdwState = table;
+
+	/* A large load frees and refills this memory at every spill, and for every part of its commit. */
+	qlog_keep_memory(qlog_transaction_memory_bytes());
 }
 
 static void
