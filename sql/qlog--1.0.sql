@@ -252,19 +252,23 @@ CREATE FUNCTION qlog_copy_handler() RETURNS fdw_handler
 AS 'MODULE_PATHNAME', 'qlog_copy_handler' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_copy_handler() IS
 'Internal: implements the foreign-data wrapper queue_copy.
-Only PostgreSQL calls it.';
+Only PostgreSQL calls it.
+Errors: 42P16 (unsuitable columns), 0A000 (a table is read), and those of queue_push.';
 CREATE FUNCTION qlog_copy_validator(options text[], catalog oid) RETURNS void
 AS 'MODULE_PATHNAME', 'qlog_copy_validator' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_copy_validator(text[], oid) IS
 'Internal: checks the options of a foreign table on the server queue_copy.
-Only PostgreSQL calls it.';
+Only PostgreSQL calls it.
+Errors: 22023 (unknown option), 42602, 42622, 42939, 22004.';
 CREATE FOREIGN DATA WRAPPER queue_copy HANDLER qlog_copy_handler VALIDATOR qlog_copy_validator;
-COMMENT ON FOREIGN DATA WRAPPER queue_copy IS 'Implements the server queue_copy.';
+COMMENT ON FOREIGN DATA WRAPPER queue_copy IS
+'Implements the server queue_copy.
+It has no options.';
 CREATE SERVER queue_copy FOREIGN DATA WRAPPER queue_copy;
 COMMENT ON SERVER queue_copy IS
-'Each row that COPY or INSERT adds to a foreign table on this server is pushed at COMMIT.
-The columns are named like the arguments of queue_push, and the option queue may take the
-  place of that column.
+'Each row that COPY or INSERT adds to a table on this server is pushed at COMMIT.
+The columns are named like the arguments of queue_push, and the option queue may take
+  the place of that column.
 The current role needs the privilege push.';
 GRANT USAGE ON FOREIGN SERVER queue_copy TO PUBLIC;
 
