@@ -114,28 +114,43 @@ capture_on_subabort(SubXactEvent event, SubTransactionId mine, SubTransactionId 
 		capture_roll_back(mine);
 }
 
-/* At PRE_COMMIT, discard the pushes that lost the race for a dedup id. At COMMIT, publish the rest. */
+/* At PRE_COMMIT, discard the pushes that lost the race for a dedup id. This may read a file, and raise. */
 static void
-capture_on_commit(XactEvent event, void *arg)
+capture_on_pre_commit(XactEvent event, void *arg)
 {
 	dlist_mutable_iter iter;
 
 	(void) arg;
+	if (event != XACT_EVENT_PRE_COMMIT)
+		return;
 	dlist_foreach_modify(iter, &held)
 	{
 		Held	   *item = dlist_container(Held, node, iter.cur);
 
-		if (event == XACT_EVENT_COMMIT && item->lease == 0)
-			qlog_trace_buffer_append(item->bytes, item->len);
-		if (event == XACT_EVENT_COMMIT ||
-			(event == XACT_EVENT_PRE_COMMIT && item->nops > 0 && qlog_stage_op(item->nops - 1)->dropped))
+		if (item->nops > 0 && qlog_stage_op(item->nops - 1)->dropped)
 			capture_forget(item);
+	}
+}
+
+/* At COMMIT, publish the remaining events. */
+static void
+capture_on_commit(XactEvent event, void *arg)
+{
+	(void) arg;
+	while (event == XACT_EVENT_COMMIT && !dlist_is_empty(&held))
+	{
+		Held	   *item = dlist_head_element(Held, node, &held);
+
+		if (item->lease == 0)
+			qlog_trace_buffer_append(item->bytes, item->len);
+		capture_forget(item);
 	}
 }
 
 void
 qlog_trace_init_commit(void)
 {
+	RegisterXactCallback(capture_on_pre_commit, NULL);
 	RegisterXactCallback(capture_on_commit, NULL);
 }
 
