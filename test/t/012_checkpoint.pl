@@ -45,6 +45,29 @@ $before = counts();
 $node->restart;
 is(counts(), $before, 'after checkpoints under load: all is there');
 is($node->sql("select count(*) from queue_peek('q', partition => 'p$partitions', batch => 100)"), 12, 'messages can be read');
+
+# A writer undoes the work of 21 passes in a row. It is slowed down, and the checkpoint still ends with a short hold.
+my $dirty = "select count(queue_push('q', '4', 'p' || i)) from generate_series(1, 1000) i";
+
+$node->append_conf('postgresql.auto.conf', "qlog.debug_stop = 'checkpoint-after-pass'\n");
+$mark = -s $node->logfile;
+$node->restart;
+for my $pass (0 .. 21)
+{
+	$node->sql($dirty);
+	if ($pass > 0)
+	{
+		$mark = -s $node->logfile;
+		PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/pgsql_tmp.qlog_step', '');
+	}
+	$node->wait_until(sub { $node->log_contains('stopped at "checkpoint-after-pass"', $mark) }, "pass $pass");
+}
+my $writer = $node->stop_at('braked', $dirty);
+PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+ok($writer->finish, 'a writer waits for a checkpoint that cannot catch up');
+$node->sql('select qlog_checkpoint()');
+my ($copy) = grep { $_->{caller} =~ /checkpoint_try_copy/ } $node->lock_holds;
+cmp_ok($copy->{steps}, '<', 6000, 'the last hold of that checkpoint is short');
 $node->stop;
 
 done_testing();

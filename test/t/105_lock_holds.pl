@@ -21,7 +21,7 @@ my $node = QlogNode->started('holds',
 		'synchronous_commit = off', 'fsync = off', 'log_statement = none' ]);
 
 # Steps of a hold that changes a slice of objects, and of one that only reads a slice.
-my $slice = 150_000;
+my $slice = 50_000;
 my $look = 10_000;
 
 $node->sql(qq{
@@ -34,24 +34,20 @@ $node->sql(qq{
 
 # Checks the holds since the previous check against a limit, and returns them. A limit below $slice does not apply to the workers,
 # which may still be busy with the previous scene.
-#
-# The checkpoint has a scene of its own. In the others its last hold depends on how much a backend changes while the checkpointer
-# waits for a processor.
 sub check_holds
 {
 	my ($name, $limit, $began) = @_;
-	my @all = $node->lock_holds;
-	my @dumps = grep { $_->{caller} =~ m{worker/checkpoint} } @all;
-	my @holds = grep { $_->{caller} !~ m{worker/checkpoint} } @all;
-	my ($slowest) = sort { $b->{cpu_us} <=> $a->{cpu_us} } @holds;
+	my @holds = $node->lock_holds;
+	my @slowest = grep { $_ } (sort { $b->{cpu_us} <=> $a->{cpu_us} } @holds)[ 0 .. 2 ];
 	my @over = grep { $_->{steps} > ($_->{caller} =~ m{/worker/} ? max($limit, $slice) : $limit) } @holds;
 
 	ok($holds[0]{steps} > 0 && !@over, "$name: holds are short") or diag(map { "$_->{caller}: $_->{steps} steps\n" } @over);
-	diag(sprintf('%s: %.1f s; %d steps in %s; %d us in %s; %d of %d holds above 1 ms; checkpoint %d us',
-			$name, time - $began, $holds[0]{steps}, $holds[0]{caller}, $slowest->{cpu_us}, $slowest->{caller},
-			sum(map { $_->{slow_holds} } @holds), sum(map { $_->{holds} } @holds), max(0, map { $_->{cpu_us} } @dumps)))
+	diag(sprintf('%s: %.1f s; %d steps in %s; %d of %d holds above 1 ms; %s',
+			$name, time - $began, $holds[0]{steps}, $holds[0]{caller} =~ s/.*://r, sum(map { $_->{slow_holds} } @holds),
+			sum(map { $_->{holds} } @holds),
+			join(', ', map { "$_->{cpu_us} us ($_->{steps} steps, $_->{faults} faults) in " . $_->{caller} =~ s/.*://r } @slowest)))
 	  if $ENV{QLOG_HOLDS};
-	return @all;
+	return @holds;
 }
 
 # scene(NAME, SQL, OUTPUT, limit => STEPS, until => SQL): runs the SQL, waits until the workers have made the condition true, and
@@ -89,23 +85,26 @@ sub drop_scene
 	return;
 }
 
-# ---- One lease of the largest size. It is delivered or given back in one hold, at a cost per message. ----
+# ---- One lease of the largest size. ----
 
-my @whole = (limit => 25 * 10_000);
 $node->sql("call fill('q', 10000, 'p')");
 scene('an ordered batch of 10000 is delivered again',
-	"select queue_nack(l) from take('q', 10000, 10000) l; select count(*), max(attempt) from queue_pop('q', 10000)", "10000\n10000|2", @whole);
+	"select queue_nack(l) from take('q', 10000, 10000) l; select count(*), max(attempt) from queue_pop('q', 10000)", "10000\n10000|2");
 $node->sql("call fill('r', 10000)");
 scene('nack of every second id of 10000',
-	"select queue_nack(min(lease_id), array_agg(message_id)) from queue_pop('r', 10000) where position % 2 = 1", 5000, @whole);
+	"select queue_nack(min(lease_id), array_agg(message_id)) from queue_pop('r', 10000) where position % 2 = 1", 5000);
 $node->sql("call fill('s', 10000)");
-my @acks = scene('acks one by one', "select sum(queue_ack(lease_id, array[message_id])) from queue_pop('s', 10000)", 10000, @whole);
+my @acks = scene('acks one by one', "select sum(queue_ack(lease_id, array[message_id])) from queue_pop('s', 10000)", 10000);
 cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @acks), '<', 200, 'an ack looks only at the message that it names');
 $node->sql("call fill('t', 1200)");
 my @others = scene('nacks, releases, rejections and renewals one by one', "select count(queue_renew(lease_id)), sum(case position % 3
 	when 0 then queue_nack(lease_id, array[message_id]) when 1 then queue_release(lease_id, array[message_id])
-	else queue_reject(lease_id, array[message_id]) end) from queue_pop('t', 1200)", '1200|1200', @whole);
+	else queue_reject(lease_id, array[message_id]) end) from queue_pop('t', 1200)", '1200|1200');
 cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @others), '<', 200, 'so does every other answer');
+$node->sql("call fill('u', 10000); call fill('v', 10000, 'p')");
+scene('rollback of a lease of 10000', "begin; select count(*) from queue_pop('u', 10000); rollback", 10000);
+scene('expiry of a lease of 10000', "select count(*) from queue_pop('v', 10000, lease => '1s')", 10000,
+	until => "select expired = 10000 from qlog_stat_queues where queue = 'v'");
 drop_scene('large leases');
 
 # ---- Many slots of one cursor. ----
@@ -154,6 +153,12 @@ drop_scene('leases');
 $node->sql("select queue_create('q')");
 scene('push to new partitions', "select count(queue_push('q', '1', i::text)) from generate_series(1, $n) i", $n);
 scene('views of partitions', 'select sum(ready) from qlog_stat_partitions; select lag from qlog_stat_consumer_groups', "$n\n$n");
+scene('a push to many partitions that also purges', "begin; select count(queue_push('q', '2', (i::bigint * 7919 % $n + 1)::text))
+	from generate_series(1, $n) i; select queue_purge('q'); commit;" . stat_of('ready'), "$n\n$n\n$n");
+my @cold = scene('a new session pops scattered partitions', "select queue_nack(min(lease_id)), min(payload::text) from queue_pop('q', 1000)", '1000|2');
+cmp_ok(max(map { $_->{faults} } grep { $_->{caller} !~ m{/worker/} } @cold), '<', 30, 'its page faults happen outside the lock');
+scene('the largest push in one entry', "select count(queue_push('q', '3', (i * 7919 % $n + 1)::text)) from generate_series(1, 1000) i", 1000);
+scene('an ack of scattered partitions', "select queue_ack(min(lease_id)) from queue_pop('q', 1000)", 1000);
 scene('seek and purge of partitions', "select queue_seek('q', '', to_position => 0); select queue_purge('q')", $n, until => objects('group', 1));
 drop_scene('partitions');
 
@@ -221,6 +226,13 @@ scene('a pop behind undone ranges', "select position + 1 from queue_pop('q')", 2
 scene('a seek counts undone ranges', "$rewind;" . stat_of('ready'), $ranges, limit => $look);
 $node->sql("alter system set qlog.retention_naptime = '100ms'; select pg_reload_conf()");
 scene('a purge of undone ranges', "select queue_purge('q', '')", $ranges, until => objects('pending', 0));
+
+my $spray = "select count(queue_push('q', '0', i::text)) from generate_series(1, 1000) i;";
+$node->psql('postgres', "begin; $spray create temp table a(i int primary key) on commit delete rows;
+	create temp table b(i int references a); commit; $spray" x ($n / 1000), on_error_stop => 0, stdout => \$out, stderr => \$err);
+check_holds('undone ranges in many partitions', $slice, time);
+scene('a pop between these ranges', objects('pending', $n) . "; select queue_ack(min(lease_id)) from queue_pop('q', 1000)", "t\n1000");
+scene('a purge of these ranges', "select queue_purge('q')", $n - 1000, until => objects('pending', 0));
 
 $node->stop;
 

@@ -44,7 +44,7 @@ is($node->sql("begin; select queue_create('other');
 	select sum(queue_ack(lease_id, array[message_id])) from (select * from held order by position % 5000) h; commit") =~ s/.*\n//sr,
 	10000, 'a transaction creates a queue, and answers two leases of another session in turns');
 @holds = $node->lock_holds;
-is(sum0(of('holds', qr{qlog_lease_walk}, @holds)), 6, 'each lease is copied once, in three slices');
+is(sum0(of('holds', qr{qlog_lease_walk}, @holds)), 12, 'each lease is copied once, in six slices');
 cmp_ok(max(of('steps', qr{pg/commit/}, @holds)), '<', 50_000, 'the answers are committed in parts');
 is(counts(), '0|0|10000', 'and take effect');
 
@@ -77,6 +77,72 @@ $session->finish;
 $node->start;
 is(counts(), '0|0|10000', 'a crash after the commit record keeps all parts');
 is($node->sql($ack), 10000, 'and the ack is remembered');
+
+# ---- Pops, nacks and releases in slices. ----
+
+sub go_on
+{
+	PostgreSQL::Test::Utils::append_to_file($go_on, '');
+	$_[0]->finish;
+	unlink $go_on;
+	return;
+}
+
+# A new queue q with so many messages in each partition.
+sub spread
+{
+	my ($partitions, $each) = @_;
+
+	$node->sql("select queue_drop('q'); select queue_create('q');
+		select count(queue_push('q', '1', p::text)) from generate_series(1, $partitions) p, generate_series(1, $each)");
+	return;
+}
+
+my $shape = 'select count(*), count(distinct lease_id), count(distinct partition), sum(attempt - 1) from';
+
+spread(5, 1500);
+is($node->sql("$shape queue_pop('q', 10000, max_partitions => 2)"), '3000|1|2|0', 'slices share max_partitions');
+is($node->sql("$shape queue_pop('q', 10000, max_bytes => 2000)"), '2000|1|2|0', 'and max_bytes');
+spread(1100, 1);
+is($node->sql("$shape queue_pop('q', 10000)"), '1000|1|1000|0', 'and the limit of runs');
+
+spread(2, 2500);
+is($node->sql("select queue_nack(min(lease_id), array_agg(message_id)) from queue_pop('q', 5000) where position in (100, 2000);
+	select nacked from qlog_stat_queues where queue = 'q'; select queue_ack(lease_id) from qlog_leases;
+	select count(*), string_agg(position::text, ',') filter (where attempt > 1) from queue_pop('q', 5000)"),
+	"4800\n4800\n200\n4800|100,100", 'a nack in slices charges only its first message in an ordered partition');
+spread(2, 1100);
+is($node->sql(q{set synchronous_commit = off; begin; select count(*) from queue_pop('q', 5000); rollback;
+	do $$ begin for i in 1 .. 2200 loop
+		assert (select queue_ack(lease_id) = 1 and (attempt = 2) = (position = 0) from queue_pop('q', 10)); commit;
+	end loop; end $$}), 2200, 'so does a rollback, after which each message comes alone');
+
+fresh(0);
+$session = $node->stop_at('pop-between-slices', "select count(*) from queue_pop('q', 10000)");
+$node->sql("select queue_seek('q', '', '', 5000)");
+go_on($session);
+is(counts(), '0|5000|0', 'a pop begins again if a seek takes its first slice');
+
+fresh(0);
+$session = $node->stop_at('pop-between-slices', "select count(*) from queue_pop('q', 4000)");
+$node->sql("select queue_ack(lease_id) from queue_pop('q'); select qlog_checkpoint()");
+go_on($session);
+$node->sql("select queue_push('q', '0')");
+$node->kill9_everything;
+$node->start;
+is($node->sql('select queue_ack(lease_id) from qlog_leases'), 4000, 'a replay joins the slices on both sides of a checkpoint');
+
+fresh(1);
+$node->sql("alter system set qlog.debug_stop = 'put-back-between-slices'");
+$node->restart;
+$node->sql("alter system reset qlog.debug_stop; select queue_renew(min(lease_id), '1s') from held");
+$node->poll_sql("select leased = 9000 from qlog_stat_queues where queue = 'q'");
+is($node->sql('select queue_ack(min(lease_id)), queue_nack(min(lease_id)), queue_renew(min(lease_id)) from held'), '0|0|',
+	'a lease that has begun to expire is lost as a whole');
+$node->sql("select queue_push('q', '0')");
+$node->kill9_everything;
+$node->start;
+is(counts(), '10001|0|0', 'and a start releases the rest');
 
 # ---- Many answers beside an operation that ends their leases. ----
 

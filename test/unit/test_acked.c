@@ -112,7 +112,7 @@ check_checkpoint(uint32_t n)
 	for (uint32_t i = 0; i < n; i++)
 		qc_acked_remember(st, lease_id(i), i % 7, i);
 	st->seq = 1;
-	cap = qc_rows_estimate(st);
+	cap = 65536;
 	bytes = malloc(cap);
 	qc_writer_init(&batch, bytes, cap);
 	CHECK_U64(qc_rows_dump(st, &batch, &mark, &err), QC_OK);

@@ -9,6 +9,7 @@
 #include "core/commit/order.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/due.h"
+#include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
 #include "core/state/range.h"
 #include "core/state/steps.h"
@@ -298,7 +299,7 @@ test_long_undecided(void)
 		machine_settle(&m, late, i != 7);
 	}
 	took("pushes", PER_MESSAGE * N);
-	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 4);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 3);
 	machine_settle(&m, blocker, true);
 	took("the decision", PER_MESSAGE);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->unsettled_bytes, 0);
@@ -344,6 +345,7 @@ test_adjacent_ranges(void)
 static void
 test_follower_trims_in_slices(void)
 {
+	QcTrimWalk	walk = {0};
 	QcPartition *partition;
 
 	begin();
@@ -358,8 +360,101 @@ test_follower_trims_in_slices(void)
 	qc_retain_below(m.st, partition, N - 100);
 	do
 		took("a slice", 100 * PER_MESSAGE);
-	while (qc_range_trim_more(m.st));
+	while (qc_range_trim_more(m.st, &walk));
 	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 50);
+	machine_end(&m);
+}
+
+/* The same holds if more partitions are trimmed than the follower can note. */
+static void
+test_follower_trims_many_partitions(void)
+{
+	QcTrimWalk	walk = {0};
+
+	begin();
+	for (uint64_t id = 1000; id < 1000 + QC_UNTRIMMED_MAX + 10; id++)
+	{
+		char		name[24];
+
+		snprintf(name, sizeof(name), "%llu", (unsigned long long) id);
+		machine_partition(&m, 1, id, name, QC_SIDE_NONE);
+		machine_push(&m, 1, id, 400);
+		for (uint64_t p = 1; p < 400; p += 2)
+			qc_retain_range(m.st, qc_partition_by_id(m.st, id), p, p + 1, false);
+	}
+	m.st->clock.running = 0;
+	m.st->trims_later = true;
+	qc_purge_queue(m.st, qc_queue_by_id(m.st, 1), (QcPurgeKept) {0});
+	mark = m.st->steps;
+	for (uint64_t id = 1000; id < 1000 + QC_UNTRIMMED_MAX + 10; id++)
+	{
+		qc_partition_touch(m.st, qc_partition_by_id(m.st, id));
+		took("a reader", 8 * PER_MESSAGE);
+	}
+	while (qc_range_trim_more(m.st, &walk))
+		took("a slice", 8 * PER_MESSAGE);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_PENDING].nused, 0);
+	machine_end(&m);
+}
+
+/* Behind an undecided entry, two of every three commits fail. A restart comes before the decision. */
+static void
+test_failures_behind_undecided(void)
+{
+	uint64_t	blocker;
+
+	begin();
+	machine_op_push(&m, 101, 1, 1);
+	blocker = machine_log(&m, 999, false, NULL)->seq;
+	for (uint32_t i = 0; i < 3000; i++)
+	{
+		machine_op_push(&m, 101, 1, 1);
+		machine_settle(&m, machine_log(&m, 1000 + i, false, NULL), i % 3 == 2);
+		took("a push", 8 * PER_MESSAGE);
+	}
+	CHECK_U64(machine_pop(&m, 1, 101, 1, 10, true), 0);
+	machine_reload(&m);
+	mark = m.st->steps;
+	machine_settle(&m, qc_unsettled_by_seq(m.st, blocker), true);
+	took("the decision", 4 * PER_MESSAGE);
+	CHECK_U64(qc_queue_by_id(m.st, 1)->unsettled_bytes, 0);
+	CHECK_U64(qc_queue_by_id(m.st, 1)->kept.count, 1001);
+	CHECK_U64(qc_queue_by_id(m.st, 1)->visible, 1001);
+	CHECK_U64(machine_pop(&m, 1, 101, 1, 3, true), 3);
+	CHECK(machine_flight(&m, 101, 3) != NULL && machine_flight(&m, 101, 6) != NULL);
+	machine_end(&m);
+}
+
+/*
+ * A purge of the queue frees the retries of an ordered partition ahead, which meanwhile delivers
+ * nothing. A nack just before its decision does not make it walk over the leased messages.
+ */
+static void
+test_purge_ahead(void)
+{
+	QcPurge		purge = {.queue = 1};
+	QcOrderAhead ahead = {0};
+	QcUnsettled *unsettled;
+
+	begin();
+	machine_push(&m, 1, 101, N);
+	machine_push(&m, 1, ORDERED, N);
+	CHECK_U64(machine_pop(&m, 1, 101, 1, N, true), N);
+	CHECK_U64(machine_pop(&m, 1, ORDERED, 2, N, true), N);
+	nack(2, ORDERED, 0, QC_NACK_REST);
+	machine_op_effect(&m, QC_EFFECT_PURGE, &purge, NULL, 0, 0);
+	unsettled = machine_log(&m, 1000, false, NULL);
+	mark = m.st->steps;
+	while (qc_order_ahead(m.st, unsettled, 4711, &ahead, 100))
+		took("a slice", 10 * PER_MESSAGE);
+	CHECK_U64(machine_pop(&m, 1, ORDERED, 3, 1, true), 0);
+	nack(1, 101, N - 1, 1);
+	machine_settle(&m, unsettled, true);
+	nack(1, 101, 0, 1);
+	machine_push(&m, 1, ORDERED, 1);
+	took("the decision and the first use of each partition", 10 * PER_MESSAGE);
+	CHECK_U64(machine_pop(&m, 1, 101, 3, N, true), 1);
+	CHECK_U64(machine_pop(&m, 1, ORDERED, 4, N, true), 1);
 	machine_end(&m);
 }
 
@@ -397,6 +492,9 @@ main(void)
 	UNIT_RUN(test_long_undecided);
 	UNIT_RUN(test_adjacent_ranges);
 	UNIT_RUN(test_follower_trims_in_slices);
+	UNIT_RUN(test_follower_trims_many_partitions);
+	UNIT_RUN(test_failures_behind_undecided);
+	UNIT_RUN(test_purge_ahead);
 	UNIT_RUN(test_heavy_unsettled_row);
 	return unit_end();
 }

@@ -24,6 +24,7 @@
 #include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"
 #include "core/delivery/visible.h"
+#include "core/state/travel.h"
 
 #define OF_PARTITION offsetof(QcPending, of_partition)
 
@@ -342,9 +343,9 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 	return QC_OK;
 }
 
-/* End a lease without an answer. The reason decides whether its messages are charged or spared. */
-static void
-apply_release(QcState *st, const QcApply *apply, QcLease *lease, const QcRelease *release)
+/* Translate the QC_RELEASE_* reason, which decides whether the messages are charged or spared. */
+static QcReturn
+apply_way_back(const QcApply *apply, uint8_t reason, uint64_t delay_us, uint8_t batch)
 {
 	static const struct
 	{
@@ -356,33 +357,50 @@ apply_release(QcState *st, const QcApply *apply, QcLease *lease, const QcRelease
 		[QC_RELEASE_LOST] = {QC_DEAD_LOST, QC_CHARGE_SPARES},
 		[QC_RELEASE_CONFLICT] = {QC_DEAD_CONFLICT, QC_CHARGE_SPARES},
 		[QC_RELEASE_BROKEN] = {QC_DEAD_BROKEN, QC_CHARGE_SPARES},
+		[QC_RELEASE_NACKED] = {QC_DEAD_NACKED, QC_CHARGE_COUNTS},
+		[QC_RELEASE_HANDED_BACK] = {QC_DEAD_NACKED, QC_CHARGE_NOT},
 	};
-	uint32_t	end = release->reason < sizeof(ends) / sizeof(ends[0]) ? release->reason : 0;
-	QcReturn	how = {(int64_t) release->delay_us, apply->created_at, apply->monotonic,
-		ends[end].cause, ends[end].charge, release->batch != 0};
+	uint32_t	end = reason < sizeof(ends) / sizeof(ends[0]) ? reason : 0;
+
+	return (QcReturn) {(int64_t) delay_us, apply->created_at, apply->monotonic, ends[end].cause, ends[end].charge, batch != 0};
+}
+
+static void
+apply_release(QcState *st, const QcApply *apply, QcLease *lease, const QcRelease *release)
+{
+	QcReturn	how = apply_way_back(apply, release->reason, release->delay_us, release->batch);
 
 	qc_assert(lease->id == release->lease);
 	qc_lease_release(st, lease, release->messages, &how);
 }
 
+static void
+apply_put_back(QcState *st, const QcApply *apply, QcLease *lease, const QcEffect *effect)
+{
+	QcReturn	how = apply_way_back(apply, effect->u.put_back.reason, QC_DELAY_RULE, effect->u.put_back.batch);
+
+	qc_lease_put_back(st, lease, effect, &how);
+}
+
 /*
- * Apply a pop_commit, renew or release effect. An unknown lease was answered or lost, and is
+ * Apply a pop_commit, renew, put_back or release effect. An unknown lease was answered or lost, and is
  * ignored.
  */
 static QcStatus
 apply_lease(QcState *st, const QcApply *apply, const QcEffect *effect)
 {
-	uint64_t	id = effect->kind == QC_EFFECT_POP_COMMIT ? effect->u.pop_commit.lease :
-		effect->kind == QC_EFFECT_RENEW ? effect->u.renew.lease : effect->u.release.lease;
-	QcLease    *lease = qc_lease_by_id(st, id);
+	QcSubject	subject = qc_effect_subject(effect);
+	QcLease    *lease = qc_lease_by_id(st, subject.id);
 
-	qc_assert(effect->kind == QC_EFFECT_POP_COMMIT || effect->kind == QC_EFFECT_RENEW || effect->kind == QC_EFFECT_RELEASE);
+	qc_assert(subject.kind == QC_SUBJECT_LEASE);
 	if (lease == NULL)
 		return QC_OK;
 	if (effect->kind == QC_EFFECT_POP_COMMIT)
 		qc_lease_commit(st, lease, apply->monotonic);
 	else if (effect->kind == QC_EFFECT_RENEW)
 		qc_lease_renew(st, lease, (int64_t) effect->u.renew.lease_us, apply->monotonic);
+	else if (effect->kind == QC_EFFECT_PUT_BACK)
+		apply_put_back(st, apply, lease, effect);
 	else
 		apply_release(st, apply, lease, &effect->u.release);
 	return QC_OK;
@@ -453,7 +471,7 @@ apply_purge_now(QcState *st, QcQueue *queue, const QcEffect *effect)
 	const QcPurge *purge = &effect->u.purge;
 	QcUnsettled *unsettled = qc_unsettled_by_seq(st, purge->entry);
 	QcPartition *partition = qc_partition_by_id(st, purge->partition);
-	QcPurgeKept kept = {.list = effect};
+	QcPurgeKept kept = {.list = effect, .xid = unsettled == NULL ? 0 : unsettled->xid};
 
 	qc_assert_exclusive(st);
 	if (partition != NULL)
@@ -625,6 +643,7 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 		case QC_EFFECT_POP_COMMIT:
 		case QC_EFFECT_RELEASE:
 		case QC_EFFECT_RENEW:
+		case QC_EFFECT_PUT_BACK:
 			return apply_lease(st, apply, effect);
 		case QC_EFFECT_ACK:
 			return apply_ack(st, apply, effect, err);

@@ -22,7 +22,7 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 	QcCursor   *cursor;
 	uint32_t	used;
 
-	qc_assert(lease->delivered == apply->seq);
+	qc_assert(lease->delivered <= apply->seq);
 	if (partition == NULL)
 		return qc_error_set(err, QC_DAMAGED, "delivery from unknown partition %llu",
 							(unsigned long long) run->partition);
@@ -59,29 +59,40 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 	return QC_OK;
 }
 
+/* Make an empty lease with its timer. Returns NULL if memory is full, which only a replay meets. */
+static QcLease *
+deliver_new_lease(QcState *st, const QcApply *apply, const QcDeliver *deliver, QcGroup *group)
+{
+	QcLease    *lease = qc_lease_make(st, deliver->lease, QC_AT(st, QcQueue, group->queue), group, !apply->recovering);
+
+	if (lease == NULL)
+		return NULL;
+	lease->owner = apply->owner;
+	lease->lease_us = (int64_t) deliver->lease_us;
+	lease->leased_at = apply->created_at;
+	lease->delivered = apply->seq;
+	return qc_lease_start(st, lease, apply->monotonic, !apply->recovering) ? lease : NULL;
+}
+
 QcStatus
 qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
 				 const QcApply *apply, QcError *err)
 {
 	QcQueue    *queue = qc_queue_by_id(st, deliver->queue);
 	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(st, queue, deliver->group);
-	QcLease    *lease;
+	QcLease    *lease = qc_lease_listed(st, deliver->lease);
+	uint32_t	held = lease == NULL ? 0 : lease->nflights;
 
 	qc_assert_exclusive(st);
 	if (group == NULL)
 		return qc_error_set(err, QC_NOTFOUND, "delivery to unknown queue %llu or group %llu",
 							(unsigned long long) deliver->queue,
 							(unsigned long long) deliver->group);
-	if (qc_lease_listed(st, deliver->lease) != NULL)
+
+	/* A further slice of a large pop adds to its lease. */
+	if (lease != NULL && (lease->committed || lease->group != QC_REF(st, group)))
 		return qc_error_set(err, QC_EXISTS, "lease id is in use");
-	lease = qc_lease_make(st, deliver->lease, queue, group, !apply->recovering);
-	if (lease == NULL)
-		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
-	lease->owner = apply->owner;
-	lease->lease_us = (int64_t) deliver->lease_us;
-	lease->leased_at = apply->created_at;
-	lease->delivered = apply->seq;
-	if (!qc_lease_start(st, lease, apply->monotonic, !apply->recovering))
+	if (lease == NULL && (lease = deliver_new_lease(st, apply, deliver, group)) == NULL)
 		return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
@@ -93,9 +104,10 @@ qc_lease_deliver(QcState *st, const QcDeliver *deliver, const QcEffect *effect,
 		if (status != QC_OK)
 			return status;
 	}
-	lease->taken = lease->nflights;
-	queue->popped += lease->nflights;
+	lease->taken += lease->nflights - held;
+	queue->popped += lease->nflights - held;
 	queue->last_pop = group->last_pop = apply->created_at;
+	qc_dirty_lease(st, lease);
 	qc_dirty_queue(st, queue);
 	qc_dirty_group(st, group);
 	(void) qc_lease_end_if_empty(st, lease);

@@ -5,63 +5,81 @@
 #include "core/apply/standby.h"
 
 #include "core/apply/apply.h"
+#include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/due.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/dedup.h"
 #include "core/state/timer.h"
 #include "core/state/travel.h"
+#include "core/state/walk.h"
 
-#define TICK_TIMERS 256
+#define TICK_TIMERS 64
+#define EMPTY_OBJECTS 250		/* freed in one slice */
 
-/* Finish every message of a lease, and free it. */
+/* Finish the messages of a lease within *budget, and free it if none is left. */
 static void
-standby_drop_lease(QcState *st, QcLease *lease)
+standby_drop_lease(QcState *st, QcLease *lease, uint32_t *budget)
 {
 	qc_assert_exclusive(st);
-	while (lease->flights.head != 0)
+	for (; lease->flights.head != 0 && *budget > 0; (*budget)--)
 	{
 		QcFlight   *flight = QC_AT(st, QcFlight, lease->flights.head);
 		QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
 
 		(void) qc_lease_done(st, lease, QC_AT(st, QcPartition, cursor->partition), flight->position, 1);
 	}
-	qc_lease_destroy(st, lease);
+	(void) qc_lease_end_if_empty(st, lease);
+	*budget -= *budget > 0;
 }
 
-/* Remove all messages of the side queue with this id, if it exists. */
+/* Remove the messages of the side queue with this id, if it exists, within *budget. */
 static void
-standby_empty_side(QcState *st, uint64_t id)
+standby_empty_side(QcState *st, uint64_t id, uint32_t *budget)
 {
 	QcPartition *side = id == 0 ? NULL : qc_partition_by_id(st, id);
 	QcRef		next;
 
 	qc_assert(side == NULL || side->side != QC_SIDE_NONE);
-	for (QcRef ref = side == NULL ? 0 : side->items.head; ref != 0; ref = next)
+	for (QcRef ref = side == NULL ? 0 : side->items.head; ref != 0 && *budget > 0; ref = next)
 	{
 		next = QC_AT(st, QcSideItem, ref)->of_side.next;
+		*budget -= QC_AT(st, QcSideItem, ref)->state == QC_SIDE_ITEM_LIVE;
 		qc_side_remove(st, QC_AT(st, QcSideItem, ref));
 	}
 }
 
-/* Empty one queue. A purge spares leased messages and side queues, so these go first. */
-static void
+/*
+ * Empty one queue, and return false if that takes more than a slice. A purge spares leased messages
+ * and side queues, so these go first. So do the flights of the default partition, which may be many.
+ */
+static bool
 standby_empty_queue(QcState *st, QcQueue *queue)
 {
+	uint32_t	budget = EMPTY_OBJECTS;
 	bool		waiting = queue->visible > 0;
 
 	qc_assert(!qc_queue_travels(st, queue));
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
 	{
-		while (group->leases.head != 0)
-			standby_drop_lease(st, QC_AT(st, QcLease, group->leases.head));
-		standby_empty_side(st, group->dead_partition);
+		QcCursor   *cursor = qc_cursor_of(st, QC_AT(st, QcPartition, queue->default_partition), group);
+
+		while (group->leases.head != 0 && budget > 0)
+			standby_drop_lease(st, QC_AT(st, QcLease, group->leases.head), &budget);
+		if (cursor != NULL && cursor->nflights > EMPTY_OBJECTS)
+		{
+			(void) qc_cursor_sweep(st, cursor, &budget);
+			qc_cursor_refresh(st, cursor);
+		}
+		standby_empty_side(st, group->dead_partition, &budget);
 		waiting |= qc_group_lag(group) > 0;
 	}
-	standby_empty_side(st, queue->delay_partition);
-	(void) qc_dedup_free_all(st, queue, UINT32_MAX);
+	standby_empty_side(st, queue->delay_partition, &budget);
+	if (budget == 0 || qc_dedup_free_all(st, queue, budget))
+		return false;
 	if (queue->last_dedup > 0 && queue->last_dedup >= queue->options.value[QC_OPT_DEDUP_SINCE])
 	{
 		/* The records stay in the files for a while. No start may take their dedup ids. */
@@ -71,17 +89,21 @@ standby_empty_queue(QcState *st, QcQueue *queue)
 	}
 	if (waiting)
 		qc_purge_queue(st, queue, (QcPurgeKept) {.from = UINT64_MAX});
+	return true;
 }
 
-void
-qc_standby_empty_queues(QcState *st)
+bool
+qc_standby_empty_slice(QcState *st, uint64_t *after)
 {
+	QcQueue    *queue = qc_queue_after(st, *after);
+
 	qc_assert_exclusive(st);
-	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
-	{
-		if (queue->state != QC_QUEUE_DEAD && queue->options.value[QC_OPT_REPLICATION] == QC_REPLICATION_NONE)
-			standby_empty_queue(st, queue);
-	}
+	if (queue == NULL)
+		return false;
+	if (queue->state == QC_QUEUE_DEAD || queue->options.value[QC_OPT_REPLICATION] != QC_REPLICATION_NONE ||
+		standby_empty_queue(st, queue))
+		*after = queue->id;
+	return true;
 }
 
 void
@@ -100,7 +122,8 @@ qc_standby_take_over(QcState *st, int64_t monotonic)
 	}
 	while (st->decided.head != 0)
 		qc_unsettled_forget(st, QC_AT(st, QcUnsettled, st->decided.head));
-	qc_standby_empty_queues(st);
+	for (uint64_t after = 0; qc_standby_empty_slice(st, &after);)
+		continue;
 }
 
 bool

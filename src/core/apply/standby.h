@@ -13,9 +13,10 @@
 
 /*
  * Remove all messages, leases and dedup ids of the queues that do not travel. Their definitions,
- * groups and partitions stay. A queue that is empty already costs a few comparisons.
+ * groups and partitions stay. One call does a slice of this work, and returns true if more remains.
+ * *after is the id of the last queue that is done, and 0 at first.
  */
-extern void qc_standby_empty_queues(QcState *st);
+extern bool qc_standby_empty_slice(QcState *st, uint64_t *after);
 
 /*
  * Apply a promotion. The new primary has decided every joint entry that it knows. Any other came from

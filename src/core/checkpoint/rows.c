@@ -253,10 +253,11 @@ rows_split(QcState *st, QcClass class, QcRef ref)
 		return rows_weight(class, members);
 
 	/*
-	 * Blocks draw on the reserve that pushes and pops leave, which is several times as large as
-	 * the blocks of a state full of flights. If even that is gone, the row stays large.
+	 * Blocks may draw on the last sixteenth of the reserve, which no other credit reaches. It has
+	 * room for the blocks of a state that is full of flights. A row stays large only in a state
+	 * that a replay has filled beyond the limits of a running server.
 	 */
-	if (!qc_mem_credit(&st->mem, QC_CLASS_ROW_BLOCK, 1, QC_URGENCY_BURIES))
+	if (!qc_mem_credit(&st->mem, QC_CLASS_ROW_BLOCK, 1, QC_URGENCY_REPLAYS))
 		return UINT32_MAX;
 	qc_assert(st->pass.phase == PASS_ALL);
 	span = qc_block_span(st, class, ref);
@@ -368,13 +369,6 @@ qc_rows_are_few(QcState *st, uint32_t max_rows)
 		}
 	}
 	return true;
-}
-
-uint64_t
-qc_rows_estimate(const QcState *st)
-{
-	qc_assert_locked(st);
-	return 16384 + (uint64_t) st->ndirty * 300 + (uint64_t) st->nunsettled * 300;
 }
 
 QcStatus

@@ -65,9 +65,6 @@ typedef struct QcRowsMark
  */
 extern bool qc_rows_are_few(QcState *st, uint32_t max_rows);
 
-/* Estimate the size in bytes of a dump of all dirty objects. Needs the state lock. */
-extern uint64_t qc_rows_estimate(const QcState *st);
-
 /*
  * Dump one slice of a pass over the objects that were dirty when the pass began. A slice has up to
  * max_rows rows, and fewer if they are large. After the first slice, the batch must eventually be

@@ -11,6 +11,14 @@
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/state/walk.h"
+
+/*
+ * A purge of a queue reaches its partitions lazily, and one hold may touch hundreds of them. So if
+ * the server has many flights, the purge visits all partitions, and leaves only a few in each cursor.
+ */
+#define MANY_FLIGHTS	2000
+#define LAZY_FLIGHTS	8
 
 size_t
 qc_order_size(const QcPlan *plan, uint32_t transactions)
@@ -58,12 +66,11 @@ qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn, Q
 	return n + 1;
 }
 
-/* The unordered partition that an item purges or seeks in, or NULL. Needs the state lock. */
+/* Return the next partition above the id `after` that an item purges or seeks in, or NULL. Needs the state lock. */
 static QcPartition *
-order_partition(QcState *st, const QcUnsettledItem *item)
+order_partition(QcState *st, const QcUnsettledItem *item, uint64_t after)
 {
 	uint64_t	id = item->partition;
-	QcPartition *partition;
 
 	qc_assert_locked(st);
 	if (item->kind != QC_UNSETTLED_PURGE && item->kind != QC_UNSETTLED_SEEK)
@@ -72,34 +79,34 @@ order_partition(QcState *st, const QcUnsettledItem *item)
 	{
 		const QcQueue *queue = qc_queue_by_id(st, item->first);
 
-		id = queue == NULL ? 0 : queue->default_partition_id;
+		if (queue == NULL)
+			return NULL;
+		if (st->mem.pools[QC_CLASS_FLIGHT].nused > MANY_FLIGHTS)
+			return qc_partition_after(st, queue, after);
+		id = queue->default_partition_id;
 	}
-	partition = qc_partition_by_id(st, id);
-	return partition == NULL || qc_partition_ordered(st, partition) ? NULL : partition;
+	return id > after ? qc_partition_by_id(st, id) : NULL;
 }
 
 /*
- * Find the next cursor in which the item has flights to free, and move *ahead to it. Returns NULL
+ * Find the next cursor of the partition that the item concerns and that has more than `few` flights,
+ * and move *ahead to it. Returns NULL
  * if there is none. Cursors come and go between two holds, so they are visited in the order of
  * their groups' ids. Needs the exclusive state lock.
  */
 static QcCursor *
-order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
+order_next_cursor(QcState *st, const QcUnsettledItem *item, QcPartition *partition, uint32_t few, QcOrderAhead *ahead)
 {
-	QcPartition *partition = order_partition(st, item);
 	QcCursor   *next = NULL;
 	uint64_t	lowest = UINT64_MAX;
 
 	qc_assert_exclusive(st);
-	if (partition == NULL)
-		return NULL;
 	qc_partition_touch(st, partition);
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		uint64_t	id = QC_AT(st, QcGroup, cursor->group)->id;
-		bool		frees = item->kind == QC_UNSETTLED_SEEK ? id == item->group && cursor->nflights > 0 :
-			cursor->nflights > cursor->nleased;
+		bool		frees = cursor->nflights > few && (item->kind == QC_UNSETTLED_PURGE || id == item->group);
 
 		if (frees && id >= ahead->group && id < lowest)
 		{
@@ -108,7 +115,7 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
 		}
 	}
 	if (next != NULL && (lowest != ahead->group || ahead->end == 0))
-		*ahead = (QcOrderAhead) {ahead->done, lowest, 0, next->fetch};
+		*ahead = (QcOrderAhead) {ahead->done, ahead->partition, lowest, 0, next->fetch};
 	return next;
 }
 
@@ -119,11 +126,12 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
 static void
 order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
 {
-	QcFlight   *flight = qc_cursor_seek(st, cursor, ahead->position);
+	QcFlight   *flight = seek || cursor->nflights > cursor->nleased ? qc_cursor_seek(st, cursor, ahead->position) : NULL;
 
 	qc_assert_exclusive(st);
 	qc_assert(budget > 0);
 	cursor->seeking |= seek;
+	cursor->purging |= !seek;
 	for (; flight != NULL && budget > 0; budget--)
 	{
 		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
@@ -138,7 +146,7 @@ order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead
 	if (flight != NULL && flight->position < ahead->end)
 		ahead->position = flight->position;
 	else
-		*ahead = (QcOrderAhead) {.done = ahead->done, .group = ahead->group + 1};
+		*ahead = (QcOrderAhead) {.done = ahead->done, .partition = ahead->partition, .group = ahead->group + 1};
 }
 
 bool
@@ -147,18 +155,16 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 	QcRef		ref = ahead->done == 0 ? unsettled->items : QC_AT(st, QcUnsettledItem, ahead->done)->next;
 
 	qc_assert_exclusive(st);
-	for (; ref != 0 && budget > 0; budget--)
+	for (uint32_t n = 0; ref != 0 && n < budget; n++)
 	{
 		const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
-		QcCursor   *cursor = order_next_cursor(st, item, ahead);
+		QcPartition *partition = order_partition(st, item, ahead->partition);
 
-		/*
-		 * Leave a few flights to the decision, so that a small purge or seek takes effect at one
-		 * moment.
-		 */
-		if (cursor != NULL && cursor->nflights <= budget)
-			*ahead = (QcOrderAhead) {.done = ahead->done, .group = ahead->group + 1};
-		else if (cursor != NULL)
+		/* A few flights are left to the decision, so that a small purge or seek takes effect at one moment. */
+		uint32_t	few = item->partition == 0 && ahead->partition != 0 ? LAZY_FLIGHTS : budget;
+		QcCursor   *cursor = partition == NULL ? NULL : order_next_cursor(st, item, partition, few, ahead);
+
+		if (cursor != NULL)
 		{
 			/* From now on a checkpoint is of use only in a history that has this commit. */
 			if (lsn > st->commit_lsn)
@@ -166,6 +172,8 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 			order_free_flights(st, cursor, item->kind == QC_UNSETTLED_SEEK, ahead, budget);
 			return true;
 		}
+		if (partition != NULL)
+			*ahead = (QcOrderAhead) {.done = ahead->done, .partition = partition->id};
 		else
 		{
 			*ahead = (QcOrderAhead) {.done = ref};

@@ -38,7 +38,8 @@ extern uint32_t qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline,
 typedef struct QcOrderAhead
 {
 	QcRef		done;			/* last item of the entry that is dealt with */
-	uint64_t	group;			/* for the next item, so are the groups with a lower id */
+	uint64_t	partition;		/* for the next item, so are the partitions up to this id */
+	uint64_t	group;			/* in the next partition, so are the groups with a lower id */
 	uint64_t	position;		/* so are this group's flights below this position */
 	uint64_t	end;			/* the cursor's fetch at the first visit; 0 before that */
 } QcOrderAhead;
@@ -49,8 +50,8 @@ typedef struct QcOrderAhead
  * the flushed commit record. Needs the exclusive state lock.
  *
  * Nothing is logged. A replay frees the same flights at the decision, and a checkpoint in between
- * holds the unsettled entry, which recovery then settles as committed. Ordered partitions are left
- * alone: a pop must not find a gap in them, and they have at most one batch in flight.
+ * holds the unsettled entry, which recovery then settles as committed. A pop must not find a gap in
+ * an ordered partition, so it delivers nothing until the decision.
  */
 extern bool qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget);
 

@@ -153,8 +153,13 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	qc_assert_exclusive(st);
 	qc_assert(flight->cursor == QC_REF(st, cursor) && flight->state == QC_FLIGHT_LEASED);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
-	attempt_uncount_lease(st, cursor, flight);
 	flight->lease = 0;
+	if (cursor->purging)
+	{
+		qc_cursor_finish(st, cursor, flight);
+		return;
+	}
+	attempt_uncount_lease(st, cursor, flight);
 	flight->cause = how->cause;
 	if (how->batch)
 		flight->alone = 1;

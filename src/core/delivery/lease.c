@@ -169,15 +169,15 @@ lease_seek_near(QcState *st, const QcLease *lease, const QcPartition *partition,
 
 /*
  * Return the lowest position in the run of one cursor's flights that begins here in the lease's
- * list.
+ * list. The flight `end`, which may be NULL, ends the run early.
  */
 static uint64_t
-lease_lowest_of_run(QcState *st, const QcFlight *flight)
+lease_lowest_of_run(QcState *st, const QcFlight *flight, const QcFlight *end)
 {
 	uint64_t	lowest = flight->position;
 	QcRef		of_cursor = flight->cursor;
 
-	for (; flight != NULL && flight->cursor == of_cursor; flight = QC_AT(st, QcFlight, flight->of_lease.next))
+	for (; flight != end && flight->cursor == of_cursor; flight = QC_AT(st, QcFlight, flight->of_lease.next))
 	{
 		qc_step(st);
 		lowest = flight->position < lowest ? flight->position : lowest;
@@ -201,33 +201,113 @@ qc_lease_count(QcState *st, const QcLease *lease, uint64_t partition_id, uint64_
 	return n;
 }
 
-/* Put back the positions of an unsettled answer that the lease still holds. */
+/* Put back the positions of the range that the lease still holds. */
 static void
-lease_put_back_answered(QcState *st, QcLease *lease, const QcUnsettledItem *item, const QcReturn *how, bool charged)
+lease_put_back_range(QcState *st, QcLease *lease, QcPutBackItem range, const QcReturn *how)
 {
-	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcFlight   *flight = NULL;
+	QcPartition *partition = qc_partition_by_id(st, range.partition);
+	QcCursor   *cursor = NULL;
+	QcFlight   *flight;
 
-	qc_assert(item->lease == lease->id);
-	if (partition != NULL)
-	{
-		qc_partition_touch(st, partition);
-		flight = lease_seek_in_cursor(st, lease, partition, item->first);
-	}
-	while (flight != NULL && flight->position - item->first < item->count)
+	qc_assert_exclusive(st);
+	if (partition == NULL)
+		return;
+	qc_partition_touch(st, partition);
+	flight = lease_seek_in_cursor(st, lease, partition, range.first);
+	while (flight != NULL && flight->position - range.first < range.count)
 	{
 		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
 		if (flight->lease == QC_REF(st, lease))
 		{
-			QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
-
+			cursor = QC_AT(st, QcCursor, flight->cursor);
 			lease_detach_flight(st, lease, flight);
-			qc_cursor_put_back(st, cursor, flight, how, charged);
-			qc_cursor_refresh(st, cursor);
+			qc_cursor_put_back(st, cursor, flight, how, range.charged != 0);
 		}
 		flight = next;
 	}
+	if (cursor != NULL)
+		qc_cursor_refresh(st, cursor);
+}
+
+/* Return the flight behind the slice that begins at `flight`, or NULL if the lease ends first. */
+static const QcFlight *
+lease_slice_end(QcState *st, const QcFlight *flight)
+{
+	const QcFlight *last = NULL;
+	uint32_t	runs = 0;
+
+	for (uint32_t n = 0; flight != NULL && n < QC_SLICE_MESSAGES; n++)
+	{
+		/* The lowest position of a partition may need a range of its own. */
+		if (last == NULL || last->cursor != flight->cursor)
+			runs += 2;
+		else
+			runs += last->position + 1 != flight->position;
+		if (runs > QC_SLICE_RUNS)
+			break;
+		last = flight;
+		flight = QC_AT(st, QcFlight, flight->of_lease.next);
+	}
+	return flight;
+}
+
+uint32_t
+qc_lease_slice(QcState *st, const QcFlight *from, QcPutBackItem items[QC_SLICE_RUNS])
+{
+	const QcFlight *end = lease_slice_end(st, from);
+	uint32_t	n = 0;
+
+	qc_assert_locked(st);
+	for (const QcFlight *flight = from; end != NULL && flight != end;)
+	{
+		QcRef		cursor = flight->cursor;
+		const QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, cursor)->partition);
+		bool		ordered = qc_partition_ordered(st, partition);
+		uint64_t	lowest = ordered ? lease_lowest_of_run(st, flight, end) : 0;
+		QcPutBackItem *last = NULL;
+
+		for (; flight != end && flight->cursor == cursor; flight = QC_AT(st, QcFlight, flight->of_lease.next))
+		{
+			bool		charged = !ordered || flight->position == lowest;
+
+			if (ordered && charged && end->cursor == cursor)
+				continue;
+			if (last == NULL || last->charged != charged || last->first + last->count != flight->position)
+			{
+				assert(n < QC_SLICE_RUNS);
+				last = &items[n++];
+				*last = (QcPutBackItem) {.partition = partition->id, .first = flight->position, .charged = charged};
+			}
+			last->count++;
+		}
+	}
+	return n;
+}
+
+void
+qc_lease_put_back(QcState *st, QcLease *lease, const QcEffect *effect, const QcReturn *how)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, lease->queue);
+	uint32_t	held = lease->nflights;
+
+	qc_assert(effect->kind == QC_EFFECT_PUT_BACK);
+	for (uint32_t i = 0; i < effect->nitems; i++)
+	{
+		QcPutBackItem range;
+
+		qc_effect_item(effect, i, &range);
+		lease_put_back_range(st, lease, range, how);
+	}
+	if (how->cause == QC_DEAD_EXPIRED)
+		queue->expired += held - lease->nflights;
+	if (how->cause != QC_DEAD_NACKED)
+		lease->committed = 0;
+	else if (how->charge != QC_CHARGE_NOT)
+		queue->nacked += held - lease->nflights;
+	qc_dirty_queue(st, queue);
+	qc_dirty_lease(st, lease);
+	(void) qc_lease_end_if_empty(st, lease);
 }
 
 /*
@@ -255,6 +335,8 @@ lease_release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcR
 			for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 			{
 				const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
+				QcPutBackItem range = {.partition = item->partition, .first = item->first, .count = item->count,
+					.charged = rolled_back};
 
 				qc_step(st);
 				if (item->lease != lease->id)
@@ -262,7 +344,7 @@ lease_release_answered(QcState *st, QcLease *lease, uint32_t messages, const QcR
 				if (pass == 0)
 					answered += qc_lease_count(st, lease, item->partition, item->first, item->count);
 				else
-					lease_put_back_answered(st, lease, item, how, rolled_back);
+					lease_put_back_range(st, lease, range, how);
 			}
 		}
 	}
@@ -295,11 +377,11 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 		if (cursor != last)
 		{
 			ordered = qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition));
-			lowest = ordered ? lease_lowest_of_run(st, flight) : 0;
+			lowest = ordered ? lease_lowest_of_run(st, flight, NULL) : 0;
 		}
 		lease_detach_flight(st, lease, flight);
 		qc_cursor_put_back(st, cursor, flight, how, !ordered || flight->position == lowest);
-		if (lease->flights.head == 0 || QC_AT(st, QcFlight, lease->flights.head)->cursor != flight->cursor)
+		if (lease->flights.head == 0 || QC_AT(st, QcFlight, lease->flights.head)->cursor != QC_REF(st, cursor))
 			qc_cursor_refresh(st, cursor);
 		last = cursor;
 	}

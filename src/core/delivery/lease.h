@@ -16,6 +16,27 @@
 extern void qc_lease_commit(QcState *st, QcLease *lease, int64_t monotonic);
 extern void qc_lease_renew(QcState *st, QcLease *lease, int64_t lease_us, int64_t monotonic);
 
+/* One hold of the state lock delivers or puts back at most so many messages, in so many runs. */
+#define QC_SLICE_MESSAGES	1000
+#define QC_SLICE_RUNS		128
+
+/*
+ * Choose the ranges of a put_back effect among the lease's flights from `from` on, and return their
+ * number. Returns 0 if all these flights fit into one slice. If the slice ends within an ordered
+ * partition, the lowest position there stays leased, so that a later effect charges it.
+ */
+extern uint32_t qc_lease_slice(QcState *st, const QcFlight *from, QcPutBackItem items[QC_SLICE_RUNS]);
+
+/* Put back the lease's messages in the ranges of a put_back effect. */
+extern void qc_lease_put_back(QcState *st, QcLease *lease, const QcEffect *effect, const QcReturn *how);
+
+/* Has the timer begun to release the lease in slices? Then it is lost to its consumer. */
+static inline bool
+qc_lease_expiring(const QcLease *lease)
+{
+	return lease->owner == 0 && !lease->committed;
+}
+
 /*
  * End a lease without an answer, putting its messages back. In an ordered partition only the
  * lowest is charged, since the consumer may not have reached the others.

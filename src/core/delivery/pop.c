@@ -18,6 +18,7 @@ typedef struct PopChoice
 	uint32_t	count;
 	uint32_t	batch;
 	bool		closed;			/* the batch has ended at a message that must be delivered alone */
+	bool		continues;		/* earlier slices have taken messages */
 } PopChoice;
 
 /*
@@ -58,7 +59,7 @@ pop_add_retry(PopChoice *chosen, uint64_t partition, const QcFlight *flight)
 	if (flight->alone)
 	{
 		chosen->closed = true;
-		if (chosen->count > 0)
+		if (chosen->count > 0 || chosen->continues)
 			return false;
 	}
 	return pop_add_run(chosen, partition, flight->position, 1, flight->attempt + 1) > 0 && !flight->alone;
@@ -86,14 +87,14 @@ pop_add_fresh(QcState *st, const QcCursor *cursor, PopChoice *chosen, uint32_t r
 }
 
 /*
- * Choose from an ordered cursor: its flights by position, then fresh messages. Stop at a flight
+ * Choose from an ordered cursor: its flights from `from` on, then fresh messages. Stop at a flight
  * that is waiting or exhausted, since nothing may overtake it.
  */
 static void
-pop_choose_ordered(QcState *st, const QcCursor *cursor, PopChoice *chosen)
+pop_choose_ordered(QcState *st, const QcCursor *cursor, QcRef from, PopChoice *chosen)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	QcFlight   *flight = QC_AT(st, QcFlight, cursor->flights.head);
+	QcFlight   *flight = QC_AT(st, QcFlight, from);
 	uint32_t	room = qc_cursor_room(st, cursor);
 
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next), room--)
@@ -127,9 +128,39 @@ pop_choose_from_cursor(QcState *st, QcCursor *cursor, PopChoice *chosen)
 {
 	qc_assert(cursor->is_ready);
 	if (qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
-		pop_choose_ordered(st, cursor, chosen);
+		pop_choose_ordered(st, cursor, cursor->flights.head, chosen);
 	else
 		pop_choose_unordered(st, cursor, chosen);
+}
+
+/*
+ * Go on behind the last message of a lease. An ordered cursor is not ready now, but the lease that
+ * holds its first message may take more.
+ */
+static void
+pop_choose_behind(QcState *st, const QcLease *lease, PopChoice *chosen)
+{
+	const QcFlight *last = QC_AT(st, QcFlight, lease->flights.tail);
+	QcCursor   *cursor = QC_AT(st, QcCursor, last->cursor);
+	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
+
+	qc_assert(chosen->continues && chosen->count == 0);
+	qc_partition_touch(st, partition);
+	if (!qc_partition_ordered(st, partition))
+		pop_choose_unordered(st, cursor, chosen);
+	else if (!cursor->seeking && !cursor->purging && QC_AT(st, QcFlight, cursor->flights.head)->lease == last->lease)
+		pop_choose_ordered(st, cursor, last->of_cursor.next, chosen);
+}
+
+/*
+ * Must a further slice pass over this ready cursor? The messages of a partition stay together in a
+ * lease. And a replay would ignore answers in a cursor that was sought after the lease began.
+ */
+static bool
+pop_passes_over(const QcPopRequest *request, const QcCursor *cursor)
+{
+	return request->lease != NULL && (cursor->sought > request->lease->delivered ||
+									  (request->had_default && cursor->partition == request->queue->default_partition));
 }
 
 /*
@@ -141,6 +172,7 @@ static void
 pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chosen)
 {
 	uint32_t	n = 0;
+	uint32_t	passed = 0;
 
 	for (QcCursor *cursor = QC_AT(st, QcCursor, request->group->ready.head);
 		 cursor != NULL && n < request->max_partitions && chosen->count < request->batch && !chosen->closed;
@@ -148,12 +180,18 @@ pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chose
 	{
 		uint32_t	before = chosen->count;
 
+		if (pop_passes_over(request, cursor))
+		{
+			if (++passed == chosen->max_runs + 1)
+				break;
+			continue;
+		}
 		pop_choose_from_cursor(st, cursor, chosen);
 		if (chosen->count == before)
 			break;
 		n++;
 	}
-	while (n-- > 0 && !request->look)
+	for (n += passed; n > 0 && !request->look; n--)
 		qc_cursor_rotate(st, QC_AT(st, QcCursor, request->group->ready.head));
 }
 
@@ -161,15 +199,17 @@ uint32_t
 qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t max_runs,
 			  uint32_t *nruns)
 {
-	PopChoice	chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch};
+	PopChoice	chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch, .continues = request->lease != NULL};
 
 	qc_assert_locked(st);
 	*nruns = 0;
 	if (!qc_queue_delivers(request->queue))
 		return 0;
+	if (request->lease != NULL)
+		pop_choose_behind(st, request->lease, &chosen);
 	if (request->partition == NULL)
 		pop_choose_from_ready(st, request, &chosen);
-	else
+	else if (request->lease == NULL)
 	{
 		QcCursor   *cursor;
 

@@ -30,6 +30,13 @@ typedef struct QcPopRequest
 	uint32_t	batch;			/* messages at most */
 	uint32_t	max_partitions;
 	bool		look;			/* nothing will be taken: the order of the ready list stays */
+
+	/*
+	 * A further slice of a large pop names its lease, which must not be empty. It goes on in the
+	 * lease's last partition, which does not count against max_partitions.
+	 */
+	const QcLease *lease;
+	bool		had_default;	/* the lease has messages of the default partition */
 } QcPopRequest;
 
 /*

@@ -13,6 +13,8 @@
 #include "core/state/log.h"
 #include "core/state/range.h"
 
+#define VERDICTS 16
+
 /* Messages of [from, stable): all but the positions of aborted ranges. */
 static uint64_t
 purge_count_from(const QcState *st, const QcPartition *partition, uint64_t from)
@@ -54,6 +56,7 @@ purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound)
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		qc_cursor_drop_waiting(st, cursor);
+		cursor->purging = 0;
 		if (cursor->fetch < partition->start)
 			cursor->fetch = qc_skip_aborted(st, partition, partition->start);
 		qc_dirty_cursor(st, cursor);
@@ -82,7 +85,7 @@ purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 void
 qc_partition_follow_purge(QcState *st, QcPartition *partition)
 {
-	purge_catch_up(st, partition, partition->next);
+	purge_catch_up(st, partition, partition->stable);
 }
 
 static bool
@@ -107,8 +110,9 @@ purge_lists(const QcEffect *purge, uint64_t seq)
 }
 
 /*
- * Do the entry's messages survive? They do if `kept` lists the entry, or parts of its transaction
- * on both sides of it. Without a list, they do if the entry is undecided and not older than the purge.
+ * Do the entry's messages survive? They do if it belongs to the purging transaction, or if `kept`
+ * lists it or parts of its transaction on both sides of it.
+ * Without a list, they do if the entry is undecided and not older than the purge.
  */
 static bool
 purge_keeps_entry(QcState *st, QcPurgeKept kept, uint64_t seq)
@@ -123,6 +127,8 @@ purge_keeps_entry(QcState *st, QcPurgeKept kept, uint64_t seq)
 		return true;
 	if (entry == NULL || entry->xid == 0)
 		return false;
+	if (entry->xid == kept.xid)
+		return true;
 	for (const QcUnsettled *part = QC_AT(st, QcUnsettled, st->unsettled.head); part != NULL;
 		 part = QC_AT(st, QcUnsettled, part->all.next))
 	{
@@ -134,61 +140,51 @@ purge_keeps_entry(QcState *st, QcPurgeKept kept, uint64_t seq)
 	return before && after;
 }
 
-/*
- * Return the position at which the purge stops: that of the first surviving entry, or the end.
- * `known` is the seq of an entry that is known to survive, or 0.
- */
+/* The latest verdicts of one purge. Judging an entry walks over all, and many partitions ask about the same. */
+typedef struct PurgeVerdicts
+{
+	uint64_t	seq[VERDICTS];	/* by its remainder */
+	bool		keeps[VERDICTS];
+} PurgeVerdicts;
+
+/* Return the position at which the purge stops: that of the first surviving entry, or the end. */
 static uint64_t
-purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept, uint64_t known)
+purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept, PurgeVerdicts *verdicts)
 {
-	const QcPending *pending = QC_AT(st, QcPending, partition->pending.head);
-
-	while (pending != NULL && pending->seq != known && !purge_keeps_entry(st, kept, pending->seq))
-		pending = QC_AT(st, QcPending, pending->of_partition.next);
-	return pending == NULL || QC_MUTATED(QC_MUTANT_PURGE_UNDECIDED) ? partition->next : pending->first;
-}
-
-/* Return the last part of a surviving entry's transaction that `kept` lists, or else the entry. */
-static const QcUnsettled *
-purge_last_kept_part(QcState *st, QcPurgeKept kept, const QcUnsettled *entry)
-{
-	const QcUnsettled *last = entry;
-
-	for (const QcUnsettled *part = entry; part != NULL && kept.list != NULL;
-		 part = QC_AT(st, QcUnsettled, part->all.next))
+	for (const QcPending *pending = QC_AT(st, QcPending, partition->pending.head);
+		 pending != NULL && !QC_MUTATED(QC_MUTANT_PURGE_UNDECIDED); pending = QC_AT(st, QcPending, pending->of_partition.next))
 	{
-		if (part->xid == entry->xid && part->xid != 0 && purge_lists(kept.list, part->seq))
-			last = part;
+		uint64_t	i = pending->seq % VERDICTS;
+
+		if (verdicts->seq[i] != pending->seq)
+			verdicts->keeps[i] = purge_keeps_entry(st, kept, pending->seq);
+		verdicts->seq[i] = pending->seq;
+		if (verdicts->keeps[i])
+			return pending->first;
 	}
-	return last;
+	return partition->next;
 }
 
 /*
- * Update the queue's partitions that hold surviving messages. A lazy update would remove them.
- * Judging an entry takes a walk over all entries, so the parts up to `last` share one judgement.
+ * Update the partitions of the queue in which the purge takes unsettled messages. A lazy update
+ * would spare them. The purging transaction keeps all its messages, so it may be of any size.
  */
 static void
-purge_spare_kept(QcState *st, const QcQueue *queue, QcPurgeKept kept)
+purge_take_unsettled(QcState *st, const QcQueue *queue, QcPurgeKept kept)
 {
-	const QcUnsettled *last = NULL;
+	PurgeVerdicts verdicts = {0};
 
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
-		QcRef		ref = unsettled->pendings;
-
-		if (last == NULL || unsettled->xid != last->xid || unsettled->seq > last->seq)
-		{
-			if (ref == 0 || !purge_keeps_entry(st, kept, unsettled->seq))
-				continue;
-			last = purge_last_kept_part(st, kept, unsettled);
-		}
-		for (; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
+		if (kept.xid != 0 && unsettled->xid == kept.xid)
+			continue;
+		for (QcRef ref = unsettled->pendings; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
 		{
 			QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition);
 
 			if (partition->queue == QC_REF(st, queue) && qc_partition_stale(st, partition))
-				purge_catch_up(st, partition, purge_first_kept(st, partition, kept, unsettled->seq));
+				purge_catch_up(st, partition, purge_first_kept(st, partition, kept, &verdicts));
 		}
 	}
 }
@@ -197,14 +193,6 @@ void
 qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 {
 	qc_assert_exclusive(st);
-
-	/* Catch up with earlier purges first, so that this one cannot spare messages that they took. */
-	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
-		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
-	{
-		for (QcRef ref = unsettled->pendings; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
-			qc_partition_touch(st, QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition));
-	}
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
@@ -216,7 +204,7 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 	queue->purges++;
 	qc_log_note_removal(st, queue);
 	qc_dirty_queue(st, queue);
-	purge_spare_kept(st, queue, kept);
+	purge_take_unsettled(st, queue, kept);
 }
 
 /*
@@ -253,7 +241,7 @@ qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 	queue->visible -= partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), false);
-	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, 0));
+	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, &(PurgeVerdicts) {0}));
 	queue->visible += partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), true);
@@ -300,24 +288,44 @@ purge_must_list(QcState *st, const QcQueue *queue, const QcUnsettled *entry)
 		!(purge_meets_other_part(st, queue, entry, false) && purge_meets_other_part(st, queue, entry, true));
 }
 
-void
-qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w)
+/*
+ * Count the entries that a purge effect lists, and write them unless `w` is NULL. The first and
+ * last parts of the purging transaction `xid` are listed without a look at their messages.
+ */
+static uint32_t
+purge_list_entries(QcState *st, const QcQueue *queue, uint64_t xid, QcWriter *w)
 {
+	const QcUnsettled *last = QC_AT(st, QcUnsettled, st->unsettled.tail);
+	bool		first = true;
 	uint32_t	n = 0;
 
-	qc_assert_locked(st);
-	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
-		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
-		n += purge_must_list(st, queue, unsettled);
-	qc_effect_put(w, QC_EFFECT_PURGE, purge, n);
+	while (last != NULL && (last->xid != xid || last->pendings == 0))
+		last = QC_AT(st, QcUnsettled, last->all.prev);
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
 		QcPurgeItem item = {.seq = unsettled->seq};
+		bool		own = xid != 0 && unsettled->xid == xid && unsettled->pendings != 0;
 
-		if (purge_must_list(st, queue, unsettled))
+		if (own ? !first && unsettled != last : !purge_must_list(st, queue, unsettled))
+			continue;
+		first &= !own;
+		n++;
+		if (w != NULL)
 			qc_effect_put_item(w, QC_EFFECT_PURGE, &item);
 	}
+	return n;
+}
+
+void
+qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w)
+{
+	const QcUnsettled *request = qc_unsettled_by_seq(st, purge->entry);
+	uint64_t	xid = request == NULL ? 0 : request->xid;
+
+	qc_assert_locked(st);
+	qc_effect_put(w, QC_EFFECT_PURGE, purge, purge_list_entries(st, queue, xid, NULL));
+	(void) purge_list_entries(st, queue, xid, w);
 }
 
 uint64_t

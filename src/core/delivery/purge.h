@@ -7,11 +7,11 @@
  *
  * A purge of a whole queue increments QcQueue.purges and empties the counts and ready lists of the
  * queue and its groups, without visiting the partitions. A partition whose own `purges` lags
- * behind is stale. It appears unchanged but is empty up to `next`, since it has had no push since.
+ * behind is stale. It appears unchanged but is empty up to `stable`, which has not moved since.
  * Call qc_partition_touch before using its cursors, flights or start.
  *
- * In a partition with undecided messages the purge must stop short of them, so such partitions are
- * updated at once. The caller holds the state lock.
+ * The unsettled messages of a stale partition survive. If the purge takes some of those too, it
+ * updates their partition at once. The caller holds the state lock.
  */
 #ifndef QC_DELIVERY_PURGE_H
 #define QC_DELIVERY_PURGE_H
@@ -28,7 +28,7 @@ qc_partition_stale(const QcState *st, const QcPartition *partition)
 }
 
 /*
- * Empty a stale partition up to partition->next. This is the slow path of qc_partition_touch. Both
+ * Empty a stale partition up to partition->stable. This is the slow path of qc_partition_touch. Both
  * need the exclusive state lock.
  */
 extern void qc_partition_follow_purge(QcState *st, QcPartition *partition);
@@ -45,7 +45,7 @@ qc_partition_touch(QcState *st, QcPartition *partition)
 static inline uint64_t
 qc_partition_start(const QcState *st, const QcPartition *partition)
 {
-	return qc_partition_stale(st, partition) ? partition->next : partition->start;
+	return qc_partition_stale(st, partition) && partition->start < partition->stable ? partition->stable : partition->start;
 }
 
 /* Count the messages of [start, stable) from the ranges, without relying on `visible`. */
@@ -59,6 +59,7 @@ typedef struct QcPurgeKept
 {
 	const QcEffect *list;		/* the purge effect that lists them, or NULL */
 	uint64_t	from;			/* without a list: the undecided joint entries from this seq on */
+	uint64_t	xid;			/* with a list: the purging transaction, or 0 if it is unknown */
 } QcPurgeKept;
 
 /* Purge a queue or a partition, stopping at the messages of the kept entries. */

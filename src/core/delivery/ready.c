@@ -15,7 +15,7 @@
 /*
  * Could a pop take a message from the cursor now? Never at the limit of leased messages. An
  * unordered cursor needs a due retry or a fresh message. An ordered cursor must have nothing
- * leased, and its first unfinished message must be due.
+ * leased, and its first unfinished message must be due. It rests while a seek or a purge leaves gaps in it.
  */
 static bool
 ready_can_deliver(const QcState *st, const QcCursor *cursor)
@@ -27,7 +27,7 @@ ready_can_deliver(const QcState *st, const QcCursor *cursor)
 		return false;
 	if (!qc_partition_ordered(st, partition))
 		return cursor->retry.head != 0 || fresh;
-	if (cursor->nleased > 0)
+	if (cursor->nleased > 0 || cursor->seeking || cursor->purging)
 		return false;
 	if (cursor->flights.head != 0)
 		return QC_AT(st, QcFlight, cursor->flights.head)->state == QC_FLIGHT_RETRY;

@@ -188,12 +188,12 @@ qc_group_seek(QcState *st, QcGroup *group, QcPartition *partition, uint64_t posi
 	}
 	else
 	{
+		cursor->seeking = 0;
 		qc_cursor_clear(st, cursor);
 		qc_cursor_add_ready(st, cursor, -(int64_t) cursor->nready);
 		standing_set_position(st, partition, cursor, position);
 	}
 	cursor->sought = seq;
-	cursor->seeking = 0;
 }
 
 uint32_t

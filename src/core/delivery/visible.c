@@ -16,6 +16,10 @@
 
 #define OF_PARTITION offsetof(QcPending, of_partition)
 
+/* values of QcPending.settled */
+#define ABORTED 2
+#define MIXED	3
+
 /* Add newly visible messages to the scanning groups that lack a cursor in the partition. */
 static void
 visible_add_unscanned(QcState *st, const QcPartition *partition, uint64_t count)
@@ -69,25 +73,35 @@ visible_add_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t 
 }
 
 /*
- * If these positions and the ones before them are both committed, merge them. However many entries
- * wait behind an undecided one, they then take one object, and one step to become visible. The
- * result does not depend on the order in which they were settled.
+ * If these positions and the ones before them are both settled, merge them. However many entries
+ * wait behind an undecided one, they then take one step to become visible. Aborted positions beside
+ * committed ones become a range now, in the object that the merge frees. The result does not depend
+ * on the order in which they were settled.
  */
 static void
 visible_absorb_previous(QcState *st, QcPartition *partition, QcPending *pending)
 {
 	QcRef		ref = pending == NULL ? 0 : pending->of_partition.prev;
 	QcPending  *previous = QC_AT(st, QcPending, ref);
+	QcPending	hole = {0};
 
-	if (previous == NULL || previous->settled != 1 || pending->settled != 1 ||
+	if (previous == NULL || previous->settled == 0 || pending->settled == 0 ||
 		previous->count > UINT32_MAX - pending->count)
 		return;
 	qc_assert(previous->first + previous->count == pending->first);
+	if ((previous->settled == ABORTED) != (pending->settled == ABORTED))
+		hole = previous->settled == ABORTED ? *previous : *pending;
+	if (previous->settled != pending->settled)
+		pending->settled = MIXED;
 	pending->first = previous->first;
 	pending->count += previous->count;
-	pending->bytes += previous->bytes;
+	pending->bytes += previous->bytes - hole.bytes;
 	qc_list_remove(st, &partition->pending, ref, OF_PARTITION);
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
+	if (hole.count == 0)
+		return;
+	qc_volume_settled(st, partition, &hole);
+	qc_range_add(st, partition, hole.first, hole.first + hole.count, false, false);
 }
 
 void
@@ -112,8 +126,10 @@ qc_partition_advance(QcState *st, QcPending *settled)
 		partition->stable = end;
 		qc_list_remove(st, &partition->pending, ref, OF_PARTITION);
 		qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
+		if (pending.settled == MIXED)
+			pending.count = (uint32_t) visible_count_messages(st, partition, pending.first, end);
 		qc_volume_settled(st, partition, &pending);
-		if (pending.settled == 1)
+		if (pending.settled != ABORTED)
 			visible_add_range(st, partition, pending.first, end);
 		else
 			qc_range_add(st, partition, pending.first, end, false, false);

@@ -153,7 +153,7 @@ qc_volume_settled(QcState *st, QcPartition *partition, const QcPending *pending)
 	assert(queue->unsettled_bytes >= pending->bytes);
 	qc_assert(pending->settled != 0);
 	queue->unsettled_bytes -= pending->bytes;
-	if (pending->settled == 1)
+	if (pending->settled != 2)
 		volume_add_visible(st, partition, pending->count, pending->bytes);
 }
 

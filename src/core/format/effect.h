@@ -31,7 +31,8 @@
  * aborted: These positions hold no message, because their entry was rolled back or lost.
  *
  * deliver: A pop took these runs under a lease of lease_us. All positions of a run have the same
- * attempt number, which is 1 for the first delivery.
+ * attempt number, which is 1 for the first delivery. A large pop logs several of these effects for
+ * one lease, all before its pop_commit.
  *
  * pop_commit: The transaction of that pop committed, so the lease now runs for its time.
  *
@@ -46,6 +47,9 @@
  * nack: These ranges can be delivered again delay_us after the entry's created_at. A count of
  * QC_NACK_REST covers all of the lease's messages in the partition from `first` on. `spared` is 1
  * if the deliveries do not count, because the consumer only handed the messages back.
+ *
+ * put_back: A slice of a large release or nack. These ranges leave the lease for the QC_RELEASE_*
+ * reason, and the delivery counts only for those that are `charged`. A release or a nack follows.
  *
  * dead: A message became a dead letter. The same entry appends its copy to the side queue `side`
  * at side_position; if `side` is 0, the message is dropped. `lease` is the lease that held it, or
@@ -205,7 +209,10 @@
 	EFFECT(51, INHERIT_QUEUE, inherit_queue, QcInheritQueue, QC_WITH_QUEUE(queue), \
 		U64(queue) U64(first_position) I64(created_at) U64(pushed) U64(popped) U64(acked) \
 		U64(nacked) U64(expired) U64(deduplicated) U64(dropped) U64(unread), \
-		U64(group) U64(acked) U64(redelivered))
+		U64(group) U64(acked) U64(redelivered)) \
+	EFFECT(52, PUT_BACK, put_back, QcPutBack, QC_WITH_LEASE(lease), \
+		U64(lease) U8(reason) U8(batch), \
+		U64(partition) U64(first) U32(count) U8(charged))
 
 /* The delay_us of a release or nack that defers to retry_delay and retry_delay_max. */
 #define QC_DELAY_RULE		UINT64_MAX
@@ -216,6 +223,8 @@
 #define QC_RELEASE_LOST		3	/* recovery found no commit of the pop */
 #define QC_RELEASE_CONFLICT 4	/* it rolled back because of others or the server */
 #define QC_RELEASE_BROKEN	5	/* it rolled back as its session or statement was ended */
+#define QC_RELEASE_NACKED	6	/* only in put_back: the consumer has failed at an earlier message */
+#define QC_RELEASE_HANDED_BACK 7	/* only in put_back: it has handed an earlier message back */
 
 /* values of QcDead.cause */
 #define QC_DEAD_REJECTED	1	/* its consumer rejected it */

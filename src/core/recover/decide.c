@@ -173,9 +173,13 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
 		if (unsettled == NULL || unsettled->xid == 0 || !decide_in_history(rc, effect, &item) ||
 			decide_is_overridden(rc, item.seq, at))
 			continue;
+		if (rc->folding && unsettled->decided == 0 && item.committed)
+			qc_ahead_of_commit(rc, unsettled, item.lsn);
 		if (unsettled->decided == 0)
 			qc_settle(st, unsettled, item.committed != 0, item.lsn, rc->r->monotonic);
 		qc_unsettled_forget(st, unsettled);
+		if (rc->folding && i + 1 < effect->nitems)
+			qc_recover_pause(rc);
 	}
 }
 

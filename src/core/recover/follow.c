@@ -29,7 +29,8 @@ follow_empty_queues(QcRecovery *rc)
 	if (rc->empty_rounds == 0)
 		return;
 	qc_recover_lock(rc, true);
-	qc_standby_empty_queues(st);
+	for (uint64_t after = 0; qc_standby_empty_slice(st, &after);)
+		qc_recover_pause(rc);
 	oldest = qc_unsettled_oldest(st);
 	qc_recover_lock(rc, false);
 	if (oldest == 0 || oldest > rc->empty_until)
@@ -53,7 +54,7 @@ qc_follow_begin(QcRecover *r)
 	QcRecovery *rc = r->follower;
 
 	qc_assert(rc->following && (r->st->seq <= rc->vouched || QC_MUTATED(QC_MUTANT_NO_VOUCHED_CUT)));
-	rc->folding = r->st->dedups_unchecked = true;
+	rc->folding = r->st->dedups_unchecked = r->st->trims_later = true;
 	rc->reader.io = r->stash;
 	r->st->confirmed_seq = r->st->seq;
 	follow_expect_emptying(rc);
@@ -159,19 +160,13 @@ follow_enter_dedups(QcRecovery *rc, const QcRecord *record, QcError *err)
 static QcStatus
 follow_restore_parcel(QcRecovery *rc, QcError *err)
 {
-	QcState    *st = rc->r->st;
-	QcStatus	status;
+	QcStatus	status = qc_restore_parcel(rc, err);
+	QcTrimWalk	walk = {0};
 
 	qc_recover_lock(rc, true);
-	st->trims_later = true;
+	while (qc_range_trim_more(rc->r->st, &walk))
+		qc_recover_pause(rc);
 	qc_recover_lock(rc, false);
-	status = qc_restore_parcel(rc, err);
-	while (st->trims_later)
-	{
-		qc_recover_lock(rc, true);
-		st->trims_later = qc_range_trim_more(st);
-		qc_recover_lock(rc, false);
-	}
 	return status;
 }
 
@@ -260,6 +255,7 @@ qc_follow_promote(QcRecover *r, QcError *err)
 	QcStatus	status = follow_check_gap(rc, rc->vouched, err);
 
 	qc_assert(rc->folding && r->hooks.lock == NULL);
+	r->st->trims_later = false;
 	if (status == QC_OK)
 		status = qc_restore_void(rc, rc->vouched, err);
 

@@ -247,6 +247,21 @@ qc_recover_lock(QcRecovery *rc, bool take)
 		rc->r->hooks.lock(rc->r->hooks.context, take);
 }
 
+/* Let the readers of a standby in between two slices of work. The caller holds the state lock. */
+static inline void
+qc_recover_pause(QcRecovery *rc)
+{
+	qc_recover_lock(rc, false);
+	qc_recover_lock(rc, true);
+}
+
+/*
+ * ahead.c: do most of the work of an effect, or of committing an entry, in slices beforehand. Only a
+ * follower calls these. It holds the state lock, which they release between slices.
+ */
+extern void qc_ahead_of_effect(QcRecovery *rc, const QcEffect *effect);
+extern void qc_ahead_of_commit(QcRecovery *rc, const QcUnsettled *unsettled, uint64_t lsn);
+
 /* Free a recovery with everything that it owns. */
 extern void qc_recover_free(QcRecovery *rc);
 

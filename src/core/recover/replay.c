@@ -69,6 +69,8 @@ replay_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcEr
 	if (rc->folding && (status = qc_follow_vet(rc, effect, apply->xid != 0, err)) != QC_OK)
 		return status;
 	replay_note_replicated(rc, apply->seq, effect);
+	if (rc->folding)
+		qc_ahead_of_effect(rc, effect);
 	switch (effect->kind)
 	{
 		case QC_EFFECT_DECISION:

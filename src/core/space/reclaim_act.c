@@ -14,7 +14,7 @@
 #include "core/dir/dir.h"
 #include "core/read/scan.h"
 
-#define EVICT_ENTRIES	500		/* of the memory index, under one hold of the state lock */
+#define EVICT_ENTRIES	128		/* of the memory index, under one hold of the state lock */
 #define BATCH_FILES		16		/* removed while base backups are kept out */
 
 /* Leave work in this log to the next pass. */

@@ -123,7 +123,7 @@ extern void qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed,
  */
 typedef enum QcUrgency
 {
-	QC_URGENCY_REPLAYS = 0,		/* recovery may use all of it */
+	QC_URGENCY_REPLAYS = 0,		/* recovery and the blocks of checkpoints may use all of it */
 	QC_URGENCY_EMPTIES = 1,		/* acknowledgements, drops, decisions: also in a state that was
 								 * loaded anew and has spread over more pages */
 	QC_URGENCY_LAST_RESORT = 3, /* one message for a consumer group that has none leased */

@@ -13,8 +13,9 @@
 #include "core/state/log.h"
 #include "core/state/steps.h"
 #include "core/state/tree.h"
+#include "core/state/walk.h"
 
-#define TRIM_RANGES 32			/* that qc_range_trim looks at; one entry trims many partitions */
+#define TRIM_RANGES 8			/* that qc_range_trim looks at; one entry trims many partitions */
 
 static uint64_t
 range_end(const QcAbortedRange *range)
@@ -360,7 +361,6 @@ qc_range_trim(QcState *st, QcPartition *partition)
 	QcRef		prev = 0;
 	QcRef		ref = 0;
 	uint32_t	budget = TRIM_RANGES;
-	bool		later = st->trims_later && st->nuntrimmed < QC_UNTRIMMED_MAX;
 	bool		freed = false;
 
 	while (budget-- > 0 &&
@@ -375,27 +375,53 @@ qc_range_trim(QcState *st, QcPartition *partition)
 			freed = true;
 
 			/* A replay frees all of them, unless a follower will come back for the rest. */
-			budget += !st->clock.running && !later;
+			budget += !st->clock.running && !st->trims_later;
 		}
 		else if (!range_merge_following(st, partition, ref))
 			prev = ref;
 	}
-	if (later && freed && ref != 0)
+	if (!st->trims_later || !freed || ref == 0)
+		return;
+	if (st->nuntrimmed < QC_UNTRIMMED_MAX)
 		st->untrimmed[st->nuntrimmed++] = partition->id;
+	else
+		st->untrimmed_lost = true;
+}
+
+/* Trim the next partition of a walk over all, or move to the next queue. */
+static void
+range_trim_next(QcState *st, QcTrimWalk *walk)
+{
+	const QcQueue *queue = qc_queue_after(st, walk->queue);
+	QcPartition *partition = queue == NULL ? NULL : qc_partition_after(st, queue, walk->partition);
+
+	walk->active = queue != NULL;
+	walk->partition = partition == NULL ? 0 : partition->id;
+	if (partition != NULL)
+		qc_range_trim(st, partition);
+	else if (queue != NULL)
+		walk->queue = queue->id;
 }
 
 bool
-qc_range_trim_more(QcState *st)
+qc_range_trim_more(QcState *st, QcTrimWalk *walk)
 {
-	QcPartition *partition;
-
 	qc_assert_exclusive(st);
-	if (st->nuntrimmed == 0)
-		return false;
-	partition = qc_partition_by_id(st, st->untrimmed[--st->nuntrimmed]);
-	if (partition != NULL)
-		qc_range_trim(st, partition);
-	return st->nuntrimmed > 0;
+	if (st->nuntrimmed > 0)
+	{
+		QcPartition *partition = qc_partition_by_id(st, st->untrimmed[--st->nuntrimmed]);
+
+		if (partition != NULL)
+			qc_range_trim(st, partition);
+	}
+	else if (walk->active)
+		range_trim_next(st, walk);
+	else
+	{
+		*walk = (QcTrimWalk) {.active = st->untrimmed_lost};
+		st->untrimmed_lost = false;
+	}
+	return st->nuntrimmed > 0 || st->untrimmed_lost || walk->active;
 }
 
 bool

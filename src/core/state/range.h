@@ -59,11 +59,20 @@ extern void qc_range_append(QcState *st, QcPartition *partition, QcRef ref);
  */
 extern void qc_range_trim(QcState *st, QcPartition *partition);
 
+/* The place of a walk over all partitions; all zero at first. */
+typedef struct QcTrimWalk
+{
+	bool		active;
+	uint64_t	queue;			/* the last one that is done */
+	uint64_t	partition;		/* the same in the next queue */
+} QcTrimWalk;
+
 /*
  * While st->trims_later is set, qc_range_trim notes the partitions in which it stopped early. Trim
- * one more slice of them, and return true if any remain. Needs the exclusive lock.
+ * one more slice of them, and return true if any remain. If there were too many to note, all
+ * partitions are visited. Needs the exclusive lock.
  */
-extern bool qc_range_trim_more(QcState *st);
+extern bool qc_range_trim_more(QcState *st, QcTrimWalk *walk);
 
 /*
  * Free ranges from the first one on while they are obsolete. This needs no entry, since it changes

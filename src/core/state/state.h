@@ -374,8 +374,10 @@ typedef struct QcCursor
 	QcLink		ready;			/* in the group's ready list */
 	uint16_t	offers_retry;	/* it is ready, and its next message has a flight already */
 	uint16_t	is_ready;
-	uint32_t	seeking;		/* a committed seek is freeing its flights, so a message without a
+	uint16_t	seeking;		/* a committed seek is freeing its flights, so a message without a
 								 * flight need not be done (qc_order_ahead); never stored */
+	uint16_t	purging;		/* a committed purge is freeing them, so a message that is put back
+								 * is freed at once; never stored */
 	QcRef		hint;			/* index entry of `fetch`, may be stale: checked on use */
 	uint64_t	sought;			/* seq that set the position; deliveries before it are void */
 	QcDirty		dirty;
@@ -435,7 +437,7 @@ typedef struct QcLease
 	int64_t		deadline;		/* monotonic microseconds; meaningful when owner = 0 */
 	int64_t		leased_at;		/* wall clock */
 	QcRef		timer;
-	uint32_t	committed;		/* pop_commit applied */
+	uint32_t	committed;		/* pop_commit applied, and no release has begun */
 	uint32_t	taken;			/* messages delivered under it */
 	uint32_t	acked;			/* of these, acknowledged */
 	uint64_t	delivered;		/* seq of its delivery */
@@ -450,7 +452,8 @@ typedef struct QcPending
 	uint64_t	seq;
 	uint64_t	first;
 	uint32_t	count;
-	uint8_t		settled;		/* 0 unsettled, 1 visible, 2 aborted */
+	uint8_t		settled;		/* 0 unsettled, 1 visible, 2 aborted, 3 visible except for the
+								 * ranges that lie in it */
 	uint8_t		unused[3];
 	QcRef		partition;
 	QcLink		of_partition;
@@ -651,6 +654,7 @@ typedef struct QcState
 
 	/* The ids of partitions whose ranges a follower has yet to trim (range.h); never stored. */
 	bool		trims_later;
+	bool		untrimmed_lost; /* the array was full, so any partition may have some */
 	uint32_t	nuntrimmed;
 	uint64_t	untrimmed[QC_UNTRIMMED_MAX];
 

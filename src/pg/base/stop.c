@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #define GO_ON	"pgsql_tmp.qlog_go_on"
+#define STEP	"pgsql_tmp.qlog_step"	/* lets one process pass once, and is then removed */
 
 char	   *qlog_debug_stop = NULL;
 
@@ -19,7 +20,7 @@ qlog_stop_at(const char *name)
 			(errmsg("stopped at \"%s\"", name),
 			 errhint("The setting qlog.debug_stop asked for it. Only a signal that kills ends this process, or it goes on when the file \"%s\" appears in the data directory.",
 					 GO_ON)));
-	while (access(GO_ON, F_OK) != 0)
+	while (access(GO_ON, F_OK) != 0 && unlink(STEP) != 0)
 		pg_usleep(100000);
 }
 

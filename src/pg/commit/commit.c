@@ -19,10 +19,11 @@
 #include "pg/commit/guard.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/disk.h"
+#include "pg/shared/prefault.h"
 
 #include "core/commit/order.h"
 
-#define AHEAD_FLIGHTS 500		/* freed per hold of the state lock */
+#define AHEAD_FLIGHTS 250		/* freed per hold of the state lock */
 
 /*
  * Append an entry that has a WAL record. The caller has called qlog_guard_prepare and holds no lock.
@@ -153,6 +154,7 @@ commit_free_ahead(const QcPlan *plan)
 {
 	QcOrderAhead ahead = {0};
 
+	qlog_prefault_state(AHEAD_FLIGHTS);
 	for (;;)
 	{
 		bool		more;

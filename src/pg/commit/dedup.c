@@ -22,7 +22,7 @@
 #include "core/state/dedup.h"
 
 #define CLAIMS_STEP	256			/* per hold of the state lock */
-#define SWEEP_BUDGET 1000		/* entries and queues looked at when the memory is full */
+#define SWEEP_BUDGET 250		/* entries and queues looked at when the memory is full */
 #define WAIT_MS		1000		/* for a twin, before looking again */
 
 /*

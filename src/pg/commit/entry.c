@@ -52,12 +52,24 @@ entry_register(void)
 	qlog_orphan_watch();
 }
 
+/* Give a checkpoint that cannot catch up with the writers some time. The wait is bounded. */
+static void
+entry_brake(void)
+{
+	for (uint32 ms = 0; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
+	{
+		QLOG_STOP("braked");
+		pg_usleep(1000);
+	}
+}
+
 QcStatus
 qlog_entry_credit(QcPlan *plan, QcError *err)
 {
 	Assert(!plan->credited && plan->seq == 0);
 	Assert(!qlog_holds_state());
 	entry_register();
+	entry_brake();
 	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nitems +
 						plan->needs.nside_items + plan->needs.nflights);
 	for (;;)

@@ -24,7 +24,7 @@
 #define PURGE_LOCK_CLASS 0x7100 /* just below the classes of pg/catalog/namelock.c */
 
 /* The partitions of a large transaction are rarely in the CPU's caches, so its parts take fewer. */
-#define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 3)
+#define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 5)
 
 /* The unsettled entries of the parts logged so far, in qlog_stage_context(). */
 static QcRef *parts;
@@ -80,8 +80,7 @@ parts_may_precede_removals(const QlogStaged *staged)
 
 /*
  * Should answers and removals of letters be spread over parts? They stay in one entry if they are
- * few. They must also get through on a full disk, where joint commits may be refused. *lead is
- * set if they must take effect before another operation.
+ * few. *lead is set if they must take effect before another operation.
  */
 static bool
 parts_spread_removals(bool *lead)
@@ -100,7 +99,7 @@ parts_spread_removals(bool *lead)
 		else if (!parts_may_precede_removals(staged))
 			*lead = true;
 	}
-	return total > QLOG_PART_REMOVALS && pg_atomic_read_u32(&qlog_shared->confirm_short) == 0;
+	return total > QLOG_PART_REMOVALS;
 }
 
 bool
@@ -136,6 +135,7 @@ qlog_parts_exclude_purges(void)
 		.locktag_lockmethodid = DEFAULT_LOCKMETHOD};
 	uint32		appends = 0;
 	bool		purges = false;
+	QcError		ignored;
 
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
@@ -144,12 +144,16 @@ qlog_parts_exclude_purges(void)
 		if (!qlog_staged_survives(staged))
 			continue;
 		appends += qlog_staged_messages(staged);
-		purges |= staged->effect == QC_EFFECT_PURGE;
+		purges |= staged->effect == QC_EFFECT_PURGE || staged->effect == QC_EFFECT_SEEK;
 	}
-	if (appends > QLOG_PART_WEIGHT)
+	if (appends > QLOG_PART_WEIGHT || removals_apart)
 		(void) LockAcquire(&tag, purges ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
 	else if (purges)
 		(void) LockAcquire(&tag, ShareLock, false, false);
+
+	/* On a standby an entry stays unsettled until its decision arrives, so that must come first. */
+	if (purges && qlog_state->replicating && qlog_state->ndecided > 1)
+		(void) qlog_decisions_log(true, &ignored);
 }
 
 /* Operations of one part. */

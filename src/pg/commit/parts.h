@@ -38,8 +38,9 @@
 extern bool qlog_parts_needed(void);
 
 /*
- * Keep the commits of purges and of many pushes apart, by a heavyweight lock that lasts until the
- * transaction ends. A purge visits all unsettled pushes in one hold of the state lock. Call this
+ * Keep the commits of purges and seeks apart from those of large transactions, by a heavyweight lock
+ * that lasts until the transaction ends. In one hold of the state lock, a purge visits the unsettled
+ * pushes of others, and a seek frees the flights that others have pinned. Call this
  * before pinning leases, since the deadlock detector does not see pins. May wait and raise.
  */
 extern void qlog_parts_exclude_purges(void);

@@ -34,7 +34,7 @@
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
 
-#define PIN_BUDGET 250			/* leases or ranges per hold of the state lock */
+#define PIN_BUDGET 128			/* leases or ranges per hold of the state lock */
 #define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
 
 QlogXactSteps qlog_xact_steps;
@@ -262,7 +262,7 @@ xact_pin_range(const QlogDone *done)
 	if (lease != NULL && !pinned && lease->pin_seq != 0)
 		return QC_BUSY;
 	if (lease == NULL || QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
-		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) ||
+		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) || qc_lease_expiring(lease) ||
 		qc_lease_count(qlog_state, lease, done->partition, done->first, done->count) != done->count)
 		return QC_NOTFOUND;
 	if (!pinned)

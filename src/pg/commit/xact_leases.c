@@ -13,11 +13,12 @@
 #include "pg/commit/append.h"
 #include "pg/commit/arena.h"
 #include "pg/commit/blame.h"
+#include "pg/commit/put_back.h"
 
 #define AWAIT_MS_MAX	50		/* between two looks at a pinned lease */
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
-#define LEASES_MAX	1024		/* of one credit, which is used up under one hold of the state lock */
-#define MESSAGES_MAX 1000		/* a credit takes no further lease once it covers so many messages */
+#define LEASES_MAX	256		/* of one credit, which is used up under one hold of the state lock */
+#define MESSAGES_MAX 250		/* a credit takes no further lease once it covers so many messages */
 
 /* Some leases of the transaction, and the prepared entry that will commit or release them. */
 typedef struct LeaseCredit
@@ -149,9 +150,11 @@ qlog_xact_leases_add(uint64 lease, uint32 messages)
 {
 	LeaseCredit *credit = credits[ncredits - 1];
 
+	credit->delivered += messages;
+	if (credit->n > 0 && credit->leases[credit->n - 1] == lease)
+		return;
 	Assert(credit->small.plan.credited && credit->n < credit->max);
 	credit->leases[credit->n++] = lease;
-	credit->delivered += messages;
 }
 
 /*
@@ -236,6 +239,26 @@ xact_leases_prune_and_count(uint32 from)
 	return messages;
 }
 
+static uint32
+xact_leases_choose_slice(const QcLease *lease, const void *context, QcPutBackItem *items)
+{
+	(void) context;
+	return qc_lease_slice(qlog_state, QC_AT(qlog_state, QcFlight, lease->flights.head), items);
+}
+
+/* Put back all but one slice of each large lease of a pruned credit. Takes the state lock. */
+static void
+xact_leases_shrink(const LeaseCredit *credit, const LeaseOutcome *end)
+{
+	for (uint32 i = 0; i < credit->n; i++)
+	{
+		QcPutBack	effect = {.lease = credit->leases[i], .reason = end->reason, .batch = end->batch};
+
+		if (credit->messages[i] > QC_SLICE_RUNS)
+			(void) qlog_put_back(&effect, xact_leases_choose_slice, NULL);
+	}
+}
+
 /* Nothing can be raised here; an interrupt would leave the rest unreleased. */
 void
 qlog_xact_leases_abort(uint32 from)
@@ -250,6 +273,7 @@ qlog_xact_leases_abort(uint32 from)
 	ending_batch = end.batch && (ending || proc_exit_inprogress);
 	while (ncredits > from)
 	{
+		xact_leases_shrink(credits[ncredits - 1], &end);
 		xact_leases_log_end(credits[ncredits - 1], &end);
 		if (ncredits > from + 1 && credits[ncredits - 1]->delivered >= MESSAGES_MAX / 2)
 			qlog_yield_state();

@@ -30,7 +30,8 @@ extern bool qlog_xact_leases_credit_in_passing(void);
 extern void qlog_xact_leases_credit(void);
 
 /*
- * Hold this lease, once it has its credit. Cannot fail. May be called under the state lock.
+ * Hold this lease, once it has its credit, or count a further slice of it.
+ * Cannot fail. May be called under the state lock.
  */
 extern void qlog_xact_leases_add(uint64 lease, uint32 messages);
 

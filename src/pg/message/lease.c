@@ -19,12 +19,13 @@
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 
+#include "core/delivery/lease.h"
 #include "core/state/acked.h"
 #include "core/state/succession.h"
 
-#define WALK_SLICE		2000	/* flights that a walk visits in one hold of the state lock */
+#define WALK_SLICE		1000	/* flights that a walk visits in one hold of the state lock */
 #define PARTITION_COST	8		/* a change of partition counts as this many flights */
-#define NAMED_SLICE		500		/* named messages that are looked up in one hold */
+#define NAMED_SLICE		128		/* named messages that are looked up in one hold */
 
 /* A copy of a lease in the making. */
 typedef struct Copy
@@ -81,7 +82,7 @@ qlog_lease_walk_small(const QcLease *lease, QlogFlightVisitor visit, void *conte
 	return n;
 }
 
-/* A lease only shrinks, and each new beginning follows the loss of a flight, so the walk ends. */
+/* A complete lease only shrinks, and each new beginning follows the loss of a flight, so the walk ends. */
 uint32
 qlog_lease_walk(uint64 id, QlogFlightVisitor visit, void *context)
 {
@@ -164,7 +165,7 @@ lease_copy_first(Copy *copy, char *name)
 	QcQueue    *queue;
 
 	qc_assert_exclusive(qlog_state);
-	if (found == NULL || found->nflights == 0)
+	if (found == NULL || found->nflights == 0 || qc_lease_expiring(found))
 		return COPY_NO_LEASE;
 	queue = QC_AT(qlog_state, QcQueue, found->queue);
 	if (queue->database != MyDatabaseId || queue->state == QC_QUEUE_DEAD)
@@ -177,10 +178,10 @@ lease_copy_first(Copy *copy, char *name)
 	lease->held = found->nflights;
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
 		return COPY_FOREIGN;
-	if (copy->whole)
-		lease->nlocs = qlog_lease_walk_small(found, lease_copy_flight, copy);
-	else
+	if (!copy->whole)
 		lease_copy_named(copy, found);
+	else if (qlog_prefault_done(found->nflights))
+		lease->nlocs = qlog_lease_walk_small(found, lease_copy_flight, copy);
 	return COPY_OK;
 }
 
@@ -191,10 +192,7 @@ lease_allocate_locations(uint32 n)
 	QlogLocation *locs = palloc(n * sizeof(QlogLocation));
 
 	if (n > QLOG_LEASE_SMALL)
-	{
 		qlog_prefault_private(locs, n * sizeof(QlogLocation));
-		qlog_prefault_state(n);
-	}
 	return locs;
 }
 
@@ -206,6 +204,7 @@ lease_copy_rest(Copy *copy)
 
 	if (copy->whole && lease->nlocs == 0)
 	{
+		qlog_prefault_state(lease->held);
 		pfree(lease->locs);
 		lease->locs = lease_allocate_locations(lease->held);
 		lease->nlocs = qlog_lease_walk(lease->id, lease_copy_flight, copy);
@@ -243,6 +242,8 @@ lease_look_at(uint64 id, bool read, const QlogLeasedId **named, uint32 nnamed, Q
 	lease->queue_name.text = name;
 	lease->named = named;
 	lease->locs = lease_allocate_locations(copy.whole ? QLOG_LEASE_SMALL : nnamed);
+	if (nnamed > 1)
+		qlog_prefault_state(nnamed);
 	qlog_lock_state();
 	result = lease_copy_first(&copy, name);
 	qlog_unlock_state();

@@ -8,6 +8,7 @@
 #include "miscadmin.h"
 
 #include "pg/base/report.h"
+#include "pg/base/stop.h"
 #include "pg/base/uuid.h"
 #include "pg/commit/append.h"
 #include "pg/commit/carry.h"
@@ -21,6 +22,7 @@
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
+#include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
@@ -34,8 +36,11 @@
  * step; the others are the outcomes.
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
+ *	 LEASE -> MEASURE					for the next slice of a large lease
  *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, SCAN or RACED -> MEASURE
  *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
+ *
+ * After the first slice, every outcome means that the lease is complete.
  */
 typedef enum PopState
 {
@@ -92,17 +97,22 @@ pop_found_nothing(const Pop *pop, const QcPopRequest *request)
 	qc_wait_list(qlog_state, pop->waiter, &what);
 }
 
-/* Could the chosen batch of `messages` messages take more from other partitions? */
+/* Count the partitions of the lease, including those of the chosen runs. */
+static uint32
+pop_count_partitions(const Pop *pop)
+{
+	uint32		partitions = pop->taken_partitions;
+
+	for (uint32 i = 0; i < pop->nruns; i++)
+		partitions += pop->runs[i].partition != (i == 0 ? pop->last_partition : pop->runs[i - 1].partition);
+	return partitions;
+}
+
+/* Could the chosen slice of `messages` messages take more from other partitions? */
 static bool
 pop_batch_has_room(const Pop *pop, const QcPopRequest *request, uint32 messages)
 {
-	uint32		partitions = 0;
-
-	if (messages >= request->batch || pop->nruns >= pop->max_runs)
-		return false;
-	for (uint32 i = 0; i < pop->nruns; i++)
-		partitions += i == 0 || pop->runs[i].partition != pop->runs[i - 1].partition;
-	return partitions < pop->max_partitions;
+	return messages < request->batch && pop->nruns < pop->max_runs && pop_count_partitions(pop) < pop->max_partitions;
 }
 
 /*
@@ -139,7 +149,8 @@ pop_choose(Pop *pop, bool dry_run)
 {
 	QcQueue    *queue = qc_queue_by_id(qlog_state, pop->queue->id);
 	QcPopRequest request = {.queue = queue, .batch = pop->limit,
-		.max_partitions = pop->max_partitions, .look = dry_run};
+		.max_partitions = pop->max_partitions - pop->taken_partitions, .look = dry_run,
+		.had_default = pop->had_default};
 
 	Assert(pop->limit >= 1 && pop->limit <= pop->batch);
 	qc_assert_exclusive(qlog_state);
@@ -151,6 +162,11 @@ pop_choose(Pop *pop, bool dry_run)
 		pop->damage_position = queue->damage_position;
 		return POP_DAMAGED;
 	}
+
+	/* A lease grows no further once a seek has taken messages from it. */
+	if (pop->taken > 0 &&
+		((request.lease = qc_lease_by_id(qlog_state, pop->lease)) == NULL || request.lease->nflights != pop->taken))
+		return POP_EMPTY;
 	request.group = qc_group_by_name(qlog_state, queue, pop->group.text, pop->group.len);
 	if (request.group == NULL)
 		return POP_MAKE_GROUP;
@@ -163,6 +179,8 @@ pop_choose(Pop *pop, bool dry_run)
 	if ((!pop->by_partition || request.partition != NULL) &&
 		qc_pop_choose(qlog_state, &request, pop->runs, pop->max_runs, &pop->nruns) > 0)
 		return POP_LEASE;
+	if (pop->taken > 0)
+		return POP_EMPTY;
 	if (pop_has_unscanned(pop, &request))
 		return POP_SCAN;
 	pop_found_nothing(pop, &request);
@@ -186,14 +204,14 @@ pop_note_runs(Pop *pop)
 }
 
 /*
- * Read the messages in pop->locs and count how many fit into max_bytes; the first always does. An
+ * Read the messages in pop->locs and count how many fit into max_bytes; a lease's first always does. An
  * unreadable message weighs nothing, because it must be delivered to become a dead letter. No lock
  * is held.
  */
 static uint32
-pop_count_fitting(const Pop *pop)
+pop_count_fitting(Pop *pop)
 {
-	uint64		bytes = 0;
+	uint64		bytes = pop->taken_bytes;
 	uint32		n = 0;
 
 	while (n < pop->nlocs)
@@ -209,8 +227,9 @@ pop_count_fitting(const Pop *pop)
 			bytes += (uint64) message.data_len + message.headers_len;
 		else if (status != QC_NOTFOUND && !qlog_fetch_lost(status))
 			qlog_report(ERROR, &err, "could not read a message");
-		if (n > 0 && bytes > pop->max_bytes)
+		if (pop->taken + n > 0 && bytes > pop->max_bytes)
 			break;
+		pop->measured_bytes = bytes;
 		n++;
 	}
 	return n;
@@ -227,16 +246,18 @@ pop_measure(Pop *pop)
 	PopState	next;
 	uint64		seq;
 
-	pop->limit = pop->batch;
+	pop->limit = Min(pop->batch - pop->taken, QC_SLICE_MESSAGES);
+	pop->max_runs = Min(pop->limit, Min(POP_RUNS_MAX - pop->taken_runs, QC_SLICE_RUNS));
 	pop->measured = false;
 	if (pop->max_bytes == 0)
 		return POP_LEASE;
 	if (pop->races >= MEASURE_TRIES)
 	{
 		pop->limit = 1;
-		return POP_LEASE;
+		return pop->taken > 0 ? POP_EMPTY : POP_LEASE;
 	}
-	qlog_prefault_private(pop->locs, pop->batch * sizeof(QlogLocation));
+	qlog_prefault_state(pop->limit);
+	qlog_prefault_private(pop->locs, pop->limit * sizeof(QlogLocation));
 	qlog_lock_state();
 	next = pop_choose(pop, true);
 	if (next == POP_LEASE)
@@ -248,7 +269,7 @@ pop_measure(Pop *pop)
 	qlog_write(seq);
 	pop->limit = pop_count_fitting(pop);
 	pop->measured = true;
-	return POP_LEASE;
+	return pop->limit == 0 ? POP_EMPTY : POP_LEASE;
 }
 
 /* Are the chosen messages the ones that were measured? */
@@ -309,7 +330,7 @@ pop_put_delivery(Pop *pop)
 	PopState	next;
 
 	qc_assert_exclusive(qlog_state);
-	if (qc_lease_listed(qlog_state, pop->lease) != NULL)
+	if (pop->taken == 0 && qc_lease_listed(qlog_state, pop->lease) != NULL)
 		return POP_RACED;
 	next = pop_choose(pop, false);
 	if (next != POP_LEASE)
@@ -370,20 +391,37 @@ pop_note_flight(void *context, QcPartition *partition, QcFlight *flight, uint32 
 }
 
 /*
- * Hand the new lease to the transaction. If it is small, note the locations of its messages too.
- * The caller holds the state lock exclusively.
+ * Hand the lease with its new slice to the transaction. Returns POP_MEASURE if only the size of a
+ * slice has ended the choice. Otherwise the lease is complete, and if it is small the locations of
+ * its messages are noted too. The caller holds the state lock exclusively.
  */
-static void
+static PopState
 pop_note_lease(Pop *pop, const QcPlan *plan)
 {
 	QcLease    *lease = qc_lease_by_id(qlog_state, pop->lease);
+	uint32		added = lease->nflights - pop->taken;
 
 	qc_assert_exclusive(qlog_state);
-	qlog_xact_leases_add(pop->lease, lease->nflights);
-	pop->created_at = plan->created_at;
-	pop->taken = lease->nflights;
-	pop->nlocs = qlog_lease_walk_small(lease, pop_note_flight, pop);
-	qc_wait_popped(qlog_state, pop->waiter, QC_AT(qlog_state, QcGroup, lease->group), true);
+	qlog_xact_leases_add(pop->lease, added);
+	if (pop->taken == 0)
+	{
+		pop->created_at = plan->created_at;
+		qc_wait_popped(qlog_state, pop->waiter, QC_AT(qlog_state, QcGroup, lease->group), true);
+	}
+	pop->taken += added;
+	pop->taken_runs += pop->nruns;
+	pop->taken_partitions = pop_count_partitions(pop);
+	if (pop->taken == pop->batch || pop->taken_runs == POP_RUNS_MAX ||
+		(added < QC_SLICE_MESSAGES && pop->nruns < QC_SLICE_RUNS))
+	{
+		pop->nlocs = qlog_lease_walk_small(lease, pop_note_flight, pop);
+		return POP_LEASED;
+	}
+	for (uint32 i = 0; i < pop->nruns; i++)
+		pop->had_default |= pop->runs[i].partition == pop->queue->default_partition;
+	pop->last_partition = pop->runs[pop->nruns - 1].partition;
+	pop->taken_bytes = pop->measured_bytes;
+	return POP_MEASURE;
 }
 
 /*
@@ -394,7 +432,7 @@ static void
 pop_note_large_lease(Pop *pop)
 {
 	qlog_prefault_private(pop->locs, pop->taken * sizeof(QlogLocation));
-	qlog_prefault_private(pop->names, Min(pop->nruns, pop->max_partitions) * sizeof(PopName));
+	qlog_prefault_private(pop->names, pop->taken_partitions * sizeof(PopName));
 	pop->nlocs = qlog_lease_walk(pop->lease, pop_note_flight, pop);
 }
 
@@ -403,7 +441,7 @@ qlog_pop_allocate(Pop *pop)
 {
 	QcDeliver	nothing = {0};
 
-	pop->max_runs = Min(pop->batch, POP_RUNS_MAX);
+	pop->max_runs = Min(pop->batch, QC_SLICE_RUNS);
 	pop->runs = palloc(pop->max_runs * sizeof(QcRun));
 	pop->locs = palloc(pop->batch * sizeof(QlogLocation));
 	pop->names = palloc(pop->max_partitions * sizeof(PopName));
@@ -424,12 +462,12 @@ pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
 	QcError		err;
 
 	plan->needs.nflights = nflights;
-	plan->needs.nleases = 1;
+	plan->needs.nleases = pop->taken == 0;
 	pop->limit = Max(nflights, 1);
 	qc_error_clear(&err);
 	if (qlog_append_try_begin(plan, &err) == QC_OK)
 		return true;
-	if (err.code != QC_FULL)
+	if (err.code != QC_FULL && pop->taken == 0)
 		qlog_report(ERROR, &err, "could not log queue work");
 	return false;
 }
@@ -441,8 +479,10 @@ pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
  * If not even one fits, try the last resort (core/delivery/shortage.h). A credit for a lease alone
  * is enough for one message that has been delivered before. Failing that too, the pop takes the lock
  * with no credit for objects, to find out whether it misses any message.
+ *
+ * A further slice gives up instead, and only then is the result false.
  */
-static void
+static bool
 pop_begin_append(Pop *pop, QcPlan *plan)
 {
 	QcQueue    *queue;
@@ -452,8 +492,10 @@ pop_begin_append(Pop *pop, QcPlan *plan)
 	for (uint32 n = pop->limit; n > 0; n /= 2)
 	{
 		if (pop_try_credit(pop, plan, n))
-			return;
+			return true;
 	}
+	if (pop->taken > 0)
+		return false;
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, pop->queue->id);
 	group = queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, pop->group.text, pop->group.len);
@@ -465,37 +507,50 @@ pop_begin_append(Pop *pop, QcPlan *plan)
 		plan->needs.nleases = 0;
 		qlog_append_begin(plan);
 	}
+	return true;
 }
 
-/*
- * POP_LEASE: choose messages and log their delivery in one hold of the state lock, then write the
- * entry out.
- */
+/* POP_LEASE: choose the messages of one slice and log their delivery, in one hold of the state lock. */
 static PopState
 pop_lease(Pop *pop)
 {
 	QcPlan	   *plan = &pop->small->plan;
 	PopState	next;
 
-	pop->lease = qlog_random(LEASE_ID_BITS);
+	if (pop->taken == 0)
+		pop->lease = qlog_random(LEASE_ID_BITS);
 	qc_plan_small(pop->small, pop->buffer, pop->effect_max);
 	plan->pid = plan->owner = (uint32) MyProcPid;
-	pop_begin_append(pop, plan);
+	if (!pop_begin_append(pop, plan))
+		return POP_EMPTY;
 	next = pop_put_delivery(pop);
 	if (next == POP_LEASED)
 	{
 		qlog_append_sequence(plan);
-		pop_note_lease(pop, plan);
+		next = pop_note_lease(pop, plan);
+		pop->seq = plan->seq;
+		pop->travels = plan->travels;
 	}
-	if (qlog_append_end(plan) != 0)
-		qlog_write(plan->seq);
-	if (next == POP_LEASED && pop->nlocs == 0)
+	(void) qlog_append_end(plan);
+	if (next == POP_MEASURE)
+	{
+		QLOG_STOP("pop-between-slices");
+		qlog_yield_state();
+	}
+	return next;
+}
+
+/* Write the entries of a complete lease out, and note its messages unless the last slice has. */
+static void
+pop_finish_lease(Pop *pop, PopState outcome)
+{
+	qlog_write(pop->seq);
+	if (outcome != POP_LEASED || pop->nlocs == 0)
 		pop_note_large_lease(pop);
 
 	/* A lost first delivery is simply repeated, but no failover may take back a higher attempt. */
-	if (plan->travels && pop->redelivers && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
+	if (pop->travels && pop->redelivers && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
 		qlog_carry_await();
-	return next;
 }
 
 /* POP_SCAN: give the group cursors in more partitions, if there is state memory for them. */
@@ -506,15 +561,24 @@ pop_scan(Pop *pop)
 	pop->scanned = true;
 }
 
+/* Forget the previous attempt. */
+static void
+pop_begin_attempt(Pop *pop)
+{
+	pop->races = pop->taken = pop->taken_runs = pop->taken_partitions = 0;
+	pop->taken_bytes = pop->last_partition = 0;
+	pop->had_default = false;
+	pop->scanned = false;
+}
+
 bool
 qlog_pop_take(Pop *pop)
 {
 	PopState	state = POP_MEASURE;
 
 	qlog_xact_leases_prepare(qlog_stage_enter());
-	pop->races = 0;
-	pop->scanned = false;
-	for (;;)
+	pop_begin_attempt(pop);
+	while (pop->taken == 0 || state < POP_LEASED)
 	{
 		switch (state)
 		{
@@ -543,7 +607,7 @@ qlog_pop_take(Pop *pop)
 				state = POP_MEASURE;
 				break;
 			case POP_LEASED:
-				return true;
+				pg_unreachable();
 			case POP_EMPTY:
 				return false;
 			case POP_REPLACED:
@@ -560,4 +624,6 @@ qlog_pop_take(Pop *pop)
 				break;
 		}
 	}
+	pop_finish_lease(pop, state);
+	return true;
 }

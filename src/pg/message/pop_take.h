@@ -48,16 +48,26 @@ typedef struct Pop
 	bool		may_wait;		/* join the waiters if nothing is found */
 	bool		scanned;		/* this attempt has helped its group to scan partitions */
 	uint32		races;			/* how often this attempt has been in POP_RACED */
-	uint32		limit;			/* messages to take at most: batch, or fewer for max_bytes */
+	uint32		limit;			/* messages that this slice takes at most */
 	bool		measured;		/* only the messages in locs may be taken */
+
+	/* A large lease is taken in slices. These fields describe the slices so far. */
+	uint32		taken;			/* messages */
+	uint32		taken_runs;
+	uint32		taken_partitions;
+	uint64		last_partition;
+	bool		had_default;	/* one of the partitions is the default one */
+	uint64		taken_bytes;	/* only if max_bytes is set */
+	uint64		measured_bytes; /* the same, including the slice that was measured last */
 
 	/* The findings, noted under the state lock. */
 	uint64		lease;
+	uint64		seq;			/* of its last slice */
+	bool		travels;
 	uint64		group_id;
 	uint64		damage_file;
 	uint64		damage_position;
 	int64		created_at;
-	uint32		taken;			/* messages of the lease */
 	QcRun	   *runs;
 	uint32		max_runs;
 	uint32		nruns;

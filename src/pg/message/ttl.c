@@ -15,7 +15,7 @@
 
 #define SLICE_FIRST	4			/* messages of a sweep's first slice; each further one has twice as
 								 * many */
-#define SLICE_MAX	512			/* messages per hold of the state lock */
+#define SLICE_MAX	256			/* messages per hold of the state lock */
 
 /* A message that is delivered before its time to live is over. */
 typedef struct TtlLiving
@@ -34,7 +34,7 @@ typedef struct TtlSweep
 	QlogLocation locs[SLICE_MAX];
 } TtlSweep;
 
-/* Expired neighbours become one range. */
+/* Expired neighbours become one range, up to the size of a slice. */
 bool
 qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 {
@@ -54,7 +54,8 @@ qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 	if (qlog_trace_samples(qlog_trace_every(ttl->queue), message->id))
 		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_TTL_EXPIRED, .queue = ttl->queue->id}, message);
 	last = ttl->nexpired == 0 ? NULL : &ttl->expired[ttl->nexpired - 1];
-	if (last != NULL && last->partition == loc->partition && last->first + last->count == loc->position)
+	if (last != NULL && last->partition == loc->partition && last->first + last->count == loc->position &&
+		last->count < SLICE_MAX)
 		last->count++;
 	else
 		ttl->expired[ttl->nexpired++] = (QcExpireItem) {loc->partition, loc->position, 1, 0};
@@ -120,6 +121,25 @@ ttl_submit(QlogTtl *ttl)
 	pfree(buffer);
 }
 
+/* A large pop may have met many expired messages, so each slice of them gets an entry of its own. */
+static void
+ttl_submit_slices(const QlogTtl *ttl)
+{
+	QlogTtl		slice = *ttl;
+
+	for (uint32 at = 0; at < ttl->nexpired; at += slice.nexpired)
+	{
+		uint32		messages = 0;
+
+		slice.expired = ttl->expired + at;
+		for (slice.nexpired = 0; at + slice.nexpired < ttl->nexpired && messages < SLICE_MAX; slice.nexpired++)
+			messages += slice.expired[slice.nexpired].count;
+		if (at > 0)
+			qlog_yield_state();
+		ttl_submit(&slice);
+	}
+}
+
 /*
  * Store the expiry of n leased messages in their flights, so that none waits beyond it for a
  * retry. Takes the state lock exclusively.
@@ -149,8 +169,7 @@ qlog_ttl_finish(QlogTtl *ttl)
 {
 	if (ttl->expired == NULL)
 		return;
-	if (ttl->nexpired > 0)
-		ttl_submit(ttl);
+	ttl_submit_slices(ttl);
 	for (uint32 i = 0; ttl->lease != 0 && i < ttl->nliving; i += SLICE_MAX)
 		ttl_mark_flights(ttl->lease, ttl->living + i, Min(ttl->nliving - i, SLICE_MAX));
 	pfree(ttl->expired);

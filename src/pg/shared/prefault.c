@@ -9,8 +9,7 @@
 #define OS_PAGE			4096	/* the smallest that any platform has */
 #define AHEAD_BYTES		(4 * QC_PAGE_SIZE)	/* one entry may need new pages for several classes */
 #define OBJECT_BYTES	128		/* a generous average */
-#define MANY_OBJECTS	256		/* from here on, the pages in use are mapped too */
-#define MAP_PER_OBJECT	(256 * 1024)	/* about as costly as the faults that one object can cause */
+#define MANY_OBJECTS	32		/* from here on, the pages in use are mapped too */
 
 /* Offsets in the state's block. This process has touched all pages below the first one. */
 static uint64 used_touched;
@@ -26,7 +25,7 @@ prefault_advance(uint64 *at, uint64 end)
 
 /*
  * New objects come from the allocator's next pages. Existing objects may lie anywhere, so a process
- * that does bulk work gradually maps all pages in use. Other processes are spared the page tables.
+ * that does bulk work maps all pages in use. Other processes are spared the page tables.
  * The allocator's position is read without the lock, since any value within the block will do.
  */
 void
@@ -41,7 +40,13 @@ qlog_prefault_state(uint64 objects)
 	unused_touched = Max(unused_touched, next);
 	prefault_advance(&unused_touched, Min(size, next + AHEAD_BYTES + objects * OBJECT_BYTES));
 	if (objects >= MANY_OBJECTS)
-		prefault_advance(&used_touched, Min(next, used_touched + objects * MAP_PER_OBJECT));
+		prefault_advance(&used_touched, next);
+}
+
+bool
+qlog_prefault_done(uint64 objects)
+{
+	return objects < MANY_OBJECTS || qlog_state->mem.next_page <= used_touched + MANY_OBJECTS * QC_PAGE_SIZE;
 }
 
 void

@@ -15,10 +15,13 @@
 #define QLOG_SLICE_OBJECTS 1000
 
 /*
- * Prepare for a hold that makes or visits up to this many objects of the state. The cost is at
- * most proportional to their number, and next to nothing once the process has mapped the state.
+ * Prepare for a hold that makes or visits up to this many objects of the state. For dozens or
+ * more, the process maps all of the state that is in use. After that a call costs next to nothing.
  */
 extern void qlog_prefault_state(uint64 objects);
+
+/* Can a hold visit so many objects without a call of qlog_prefault_state? */
+extern bool qlog_prefault_done(uint64 objects);
 
 /* Prepare private memory that a hold is about to fill. Its contents become undefined. */
 extern void qlog_prefault_private(void *memory, Size size);

@@ -31,6 +31,7 @@
 QlogShared *qlog_shared = NULL;
 QcState    *qlog_state = NULL;
 QcRing	   *qlog_ring = NULL;
+bool		qlog_state_wanted = false;
 
 static void *state_block;
 static void *ring_block;
@@ -125,6 +126,7 @@ shmem_initialize(void)
 	qlog_shared->guard_office = qlog_shared->guard_called = -1;
 	pg_atomic_init_u32(&qlog_shared->joint_work, 0);
 	pg_atomic_init_u32(&qlog_shared->confirm_short, 0);
+	pg_atomic_init_u32(&qlog_shared->brake_ms, 0);
 	pg_atomic_init_u32(&qlog_shared->decisions_called, 0);
 	pg_atomic_init_u64(&qlog_shared->visible_lsn, 0);
 	pg_atomic_init_u64(&qlog_shared->visible_loose, 0);

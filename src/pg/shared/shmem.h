@@ -28,6 +28,7 @@
 #include "port/atomics.h"
 #include "storage/condition_variable.h"
 #include "storage/lwlock.h"
+#include "storage/proclist.h"
 #include "utils/timestamp.h"
 
 #include "core/commit/ring.h"
@@ -197,6 +198,7 @@ typedef struct QlogShared
 	uint64		confirmed_durable;	/* a confirm up to here is durable */
 	uint64		barrier_seq;	/* the last barrier in the WAL covers seqs up to here */
 	pg_atomic_uint32 joint_work;	/* set by joint commits, cleared by guards going to sleep */
+	pg_atomic_uint32 brake_ms;	/* wait of each new entry while a checkpoint cannot catch up, or 0 */
 	pg_atomic_uint32 confirm_short; /* guards have no room for confirms: joint commits are refused */
 	pg_atomic_uint32 decisions_called;	/* the guard in office has been called to log decisions */
 
@@ -278,6 +280,12 @@ extern void qlog_worker_wake(QlogWorkerKind kind);
 /* Acquire the lock without telling the meter; only for the two macros below. */
 extern void qlog_acquire_state(LWLockMode mode);
 
+/*
+ * Has another process waited for one of our holds since qlog_yield_state? This is only a hint,
+ * because the list of waiters is read without its lock.
+ */
+extern bool qlog_state_wanted;
+
 /* Take the state lock, to change the state or to read it.  qlog_unlock_state() ends either hold. */
 #define qlog_lock_state() \
 	(qlog_acquire_state(LW_EXCLUSIVE), \
@@ -291,7 +299,9 @@ extern void qlog_acquire_state(LWLockMode mode);
 #define qlog_holds_state_exclusive() LWLockHeldByMeInMode(&qlog_shared->state_lock, LW_EXCLUSIVE)
 
 /* Release the lock and wake nobody; only for the two functions below. */
-#define qlog_release_state() (qlog_meter_end(), LWLockRelease(&qlog_shared->state_lock))
+#define qlog_release_state() \
+	(qlog_meter_end(), qlog_state_wanted |= !proclist_is_empty(&qlog_shared->state_lock.waiters), \
+	 LWLockRelease(&qlog_shared->state_lock))
 
 /*
  * The slow path of qlog_unlock_state. Release the lock, then set the latches of the waiters that
@@ -311,12 +321,14 @@ qlog_unlock_state(void)
 /*
  * Call this between two slices of a long piece of work. An LWLock is not fair: a process that
  * takes it again at once is quicker than the waiters that it has just woken, and to them the
- * slices are one long hold. Never raises.
+ * slices are one long hold. It costs nothing if no process has waited. Never raises.
  */
 static inline void
 qlog_yield_state(void)
 {
-	pg_usleep(100);
+	if (qlog_state_wanted)
+		pg_usleep(100);
+	qlog_state_wanted = false;
 }
 
 /*

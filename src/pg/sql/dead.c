@@ -62,7 +62,7 @@ enum
 	COLUMN_COUNT
 };
 
-#define STEP 256				/* letters noted per hold of the lock */
+#define STEP 128				/* letters noted per hold of the lock */
 #define RANGES_FIRST 64
 
 PG_FUNCTION_INFO_V1(qlog_dead_letters);

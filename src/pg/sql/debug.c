@@ -30,7 +30,7 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	QlogMeterRow *rows = palloc(QLOG_METER_CALLERS * sizeof(QlogMeterRow));
 
-	qlog_gate_check();
+	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_meter_take(rows);
 	for (const QlogMeterRow *row = rows; row < rows + QLOG_METER_CALLERS; row++)

@@ -5,6 +5,8 @@
  * Each is an entry of its own and survives a rollback. The lease is checked again in the hold of
  * the state lock that sequences the entry. If another transaction is committing an answer to the
  * lease, the call waits for the outcome and starts over.
+ *
+ * A large nack takes several entries, each with a slice of its messages.
  */
 #include "postgres.h"
 
@@ -19,6 +21,7 @@
 #include "pg/commit/append.h"
 #include "pg/commit/carry.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/put_back.h"
 #include "pg/commit/stage.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/dead_letter.h"
@@ -56,6 +59,7 @@ typedef struct Answer
 	uint32		nranges;
 	uint32		held;			/* messages of the lease when it was looked at */
 	bool		ordered;		/* the queue's option at that time */
+	int64		given;			/* messages given back by all slices so far */
 	QlogLetters *letters;		/* the exhausted messages, or NULL */
 
 	/* renew */
@@ -72,7 +76,8 @@ nack_find_lease(Answer *answer)
 	QcLease    *lease = qc_lease_by_id(qlog_state, answer->lease);
 
 	qc_assert_exclusive(qlog_state);
-	if (lease == NULL || lease->nflights == 0 || !qlog_lease_mine(lease, (uint32) MyProcPid))
+	if (lease == NULL || lease->nflights == 0 || qc_lease_expiring(lease) ||
+		!qlog_lease_mine(lease, (uint32) MyProcPid))
 		return NULL;
 	answer->pinned = lease->pin_seq != 0;
 	answer->nflights = lease->nflights;
@@ -357,11 +362,135 @@ nack_check_staged_answers(const Answer *answer, const QlogLease *lease)
 	}
 }
 
+/* Return the flight at this location if the lease still holds it. The caller holds the state lock. */
+static const QcFlight *
+nack_flight_at(const QcLease *lease, const QlogLocation *loc)
+{
+	const QcPartition *partition = qc_partition_by_id(qlog_state, loc->partition);
+
+	return lease == NULL || partition == NULL ? NULL : qc_lease_flight(qlog_state, lease, partition, loc->position);
+}
+
 /*
- * Try once to give back the named messages, or all if none are named. Returns their number, or 0
- * if the lease is gone, is pinned, or holds none of them.
+ * A QlogSliceChooser for the messages behind the QlogLocation at context, in an ordered partition.
+ * It stops once a slice would reach any other message, and leaves the rest to the nack.
  */
-static int64
+static uint32
+nack_choose_behind(const QcLease *lease, const void *context, QcPutBackItem *items)
+{
+	const QlogLocation *loc = context;
+	uint32		n = qc_lease_expiring(lease) ? 0 : qc_lease_slice(qlog_state, nack_flight_at(lease, loc), items);
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		if (items[i].partition != loc->partition || items[i].first <= loc->position)
+			return 0;
+	}
+	return n;
+}
+
+/*
+ * Count the messages that a nack at this location of an ordered partition gives back, but stop just
+ * above the size of a slice. The caller holds the state lock.
+ */
+static uint32
+nack_count_rest(uint64 id, const QlogLocation *loc)
+{
+	const QcFlight *first = nack_flight_at(qc_lease_by_id(qlog_state, id), loc);
+	uint32		n = 0;
+
+	for (const QcFlight *flight = first; flight != NULL && flight->cursor == first->cursor && n <= QC_SLICE_MESSAGES; n++)
+		flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next);
+	return n;
+}
+
+/*
+ * Move the first selected messages of `rest` into a slice, and return it. In an ordered partition
+ * a message stands for all later ones, so these are left out. If they are many, they are put back
+ * here. Takes the state lock.
+ */
+static QlogLease
+nack_cut_slice(Answer *answer, QlogLease *rest)
+{
+	QcPutBack	behind = {.lease = answer->lease, .reason = answer->nack.spared ? QC_RELEASE_HANDED_BACK : QC_RELEASE_NACKED};
+	QlogLease	slice = *rest;
+	const QlogLocation *last = NULL;
+	const QcQueue *queue;
+	uint32		messages = 0;
+	uint32		weight = 0;
+	uint32		runs = 0;
+
+	slice.nlocs = 0;
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, rest->queue.id);
+	answer->ordered = queue != NULL && queue->options.value[QC_OPT_ORDERED] != 0;
+	for (; rest->nlocs > 0; rest->locs++, rest->nlocs--)
+	{
+		const QlogLocation *loc = rest->locs;
+		bool		ordered = nack_is_ordered(answer, rest, loc->partition);
+		bool		same = last != NULL && last->partition == loc->partition;
+
+		if (ordered && same && loc->position > last->position)
+			continue;
+		if (messages >= QC_SLICE_MESSAGES / 2 || runs == QC_SLICE_RUNS)
+			break;
+		weight = ordered ? nack_count_rest(answer->lease, loc) : 1;
+		messages += weight;
+		runs += !same || last->position + 1 != loc->position;
+		slice.locs[slice.nlocs] = *loc;
+		last = &slice.locs[slice.nlocs++];
+	}
+	qlog_unlock_state();
+	if (weight > QC_SLICE_MESSAGES)
+	{
+		uint32		n = qlog_put_back(&behind, nack_choose_behind, last);
+
+		answer->given += n;
+		answer->held -= n;
+	}
+	return slice;
+}
+
+/*
+ * Give back the selected messages in one entry, and trace that with the time `at`. Returns false if
+ * the lease is gone or pinned. Takes the state lock.
+ */
+static bool
+nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
+{
+	/* A spared failure cannot exhaust a message. */
+	if (!(answer->nack.spared == 0 && nack_with_letters(answer, slice)) &&
+		!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode))
+		return false;
+	qlog_lease_trace(slice, answer->nack.spared ? QC_TRACE_RELEASED : QC_TRACE_NACKED, at, &answer->nack.reason);
+	answer->given += answer->nflights;
+	answer->held -= answer->nflights;
+	return true;
+}
+
+/* Give back the selected messages of a large lease slice by slice, until it is gone or pinned. */
+static void
+nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
+{
+	while (lease->nlocs > 0)
+	{
+		QlogLease	slice;
+
+		qlog_prefault_state(lease->nlocs);
+		slice = nack_cut_slice(answer, lease);
+		answer->ranges = qlog_lease_ranges(&slice, &answer->nranges);
+		if (!nack_log_slice(answer, &slice, at))
+			return;
+		if (lease->nlocs > 0)
+			qlog_yield_state();
+	}
+}
+
+/*
+ * Try once to give back the named messages, or all if none are named, and count them in
+ * answer->given. Stops if the lease is gone or pinned.
+ */
+static void
 nack_try(FunctionCallInfo fcinfo, Answer *answer)
 {
 	bool		by_id = qlog_ids_given(fcinfo, ARG_MESSAGE_IDS);
@@ -370,37 +499,32 @@ nack_try(FunctionCallInfo fcinfo, Answer *answer)
 
 	answer->lease = answer->nack.lease = qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID));
 	if (!qlog_lease_look(answer->lease, false, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS), &lease))
-		return 0;
+		return;
 	answer->held = lease.held;
 	(void) qlog_lease_select(&lease, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS));
 	if (lease.nlocs == 0)
-		return 0;
+		return;
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	nack_check_staged_answers(answer, &lease);
 
 	/* In a trace, the answer must come before the next delivery and before the dead letter. */
 	at = qlog_trace_every(&lease.queue) == 0 ? 0 : qlog_trace_now(QC_TRACE_NACKED);
-
-	/* A spared failure cannot exhaust a message. */
-	if (!(answer->nack.spared == 0 && nack_with_letters(answer, &lease)) &&
-		!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode))
-		return 0;
-	qlog_lease_trace(&lease, answer->nack.spared ? QC_TRACE_RELEASED : QC_TRACE_NACKED, at, &answer->nack.reason);
-	return answer->nflights;
+	if (lease.held > QC_SLICE_RUNS)
+		nack_log_slices(answer, &lease, at);
+	else
+		(void) nack_log_slice(answer, &lease, at);
 }
 
 /* Repeat nack_try() until no other transaction is committing an answer to the lease. */
 static int64
 nack_give_back(FunctionCallInfo fcinfo, Answer *answer)
 {
-	int64		count;
-
 	qlog_carry_await_later();
 	do
 	{
-		count = nack_try(fcinfo, answer);
+		nack_try(fcinfo, answer);
 	} while (nack_waited(answer));
-	return count;
+	return answer->given;
 }
 
 /* Convert the delay before redelivery to microseconds; it may be up to a year. */

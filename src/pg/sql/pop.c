@@ -59,8 +59,7 @@ enum
 	COLUMN_COUNT
 };
 
-#define BATCH_MAX 10000			/* messages of one delivery: they are taken in one hold of the
-								 * state lock */
+#define BATCH_MAX 10000			/* messages of one lease */
 #define KEPT_MEMORY (4 * 1024 * 1024)	/* the executor frees the rows after each statement */
 
 PG_FUNCTION_INFO_V1(queue_pop);

@@ -60,10 +60,12 @@
 
 #define BATCH_MIN		(1024 * 1024)
 #define DIRTY_MAX		20000	/* dirty rows that cause an early checkpoint */
-#define SLICE_ROWS		400		/* dumped ahead under one hold of the state lock */
-#define COPY_BYTES		(512 * 1024)	/* free in the batch when the copy is tried */
-#define COPY_ROWS		800		/* dirty rows that the consistent copy may begin with ... */
-#define PASSES_MAX		20		/* ... unless this many passes have not brought it down to them */
+#define SLICE_ROWS		100		/* dumped ahead under one hold of the state lock */
+#define COPY_BYTES		(128 * 1024)	/* free in the batch when the copy is tried */
+#define COPY_ROWS		400		/* the most that the consistent copy may dump */
+#define CALM_PASSES		3		/* before holds grow from SLICE_ROWS to COPY_ROWS */
+#define FREE_PASSES		10		/* before writers are slowed down */
+#define BRAKE_MS_MAX	50
 #define REMOVE_MAX		256		/* logs removed per checkpoint */
 #define RETRY_MS		1000
 #define UPKEEP_MS		100		/* between rounds of upkeep */
@@ -126,7 +128,7 @@ checkpoint_writer(void)
 
 /* Dump the rows that are dirty now in slices, yielding the state lock between them. */
 static QcStatus
-checkpoint_dump_pass(QcError *err)
+checkpoint_dump_pass(uint32 rows, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
@@ -135,7 +137,7 @@ checkpoint_dump_pass(QcError *err)
 		QcWriter	w = checkpoint_writer();
 
 		qlog_lock_state();
-		status = qc_rows_ahead(qlog_state, &w, SLICE_ROWS, err);
+		status = qc_rows_ahead(qlog_state, &w, rows, err);
 		qlog_unlock_state();
 		batch.len = w.len;
 		if (status == QC_SHORT)
@@ -148,28 +150,22 @@ checkpoint_dump_pass(QcError *err)
 }
 
 /*
- * Finish the batch with the consistent copy and set batch.whole, if few rows are dirty or `force`
- * is set. The test and the copy share one hold of the state lock, so no work can come in between.
+ * Finish the batch with the consistent copy and set batch.whole, if at most `rows` rows are
+ * dirty. The test and the copy share one hold of the state lock, so no work can come in between.
  * Returns QC_END if nothing has changed.
  */
 static QcStatus
-checkpoint_try_copy(bool force, QcError *err)
+checkpoint_try_copy(uint32 rows, QcError *err)
 {
 	QcStatus	status;
 	uint64		want = COPY_BYTES;
 
-	if (force)
-	{
-		qlog_lock_state_shared();
-		want += qc_rows_estimate(qlog_state) * 2;
-		qlog_unlock_state();
-	}
 	for (; (status = checkpoint_grow_batch(want, err)) == QC_OK; want *= 2)
 	{
 		QcWriter	w = checkpoint_writer();
 
 		qlog_lock_state();
-		if (force || qc_rows_are_few(qlog_state, COPY_ROWS))
+		if (qc_rows_are_few(qlog_state, rows))
 		{
 			status = qc_rows_dump(qlog_state, &w, &batch.mark, err);
 			batch.whole = status == QC_OK;
@@ -184,8 +180,9 @@ checkpoint_try_copy(bool force, QcError *err)
 
 /*
  * Dump the changed rows into the batch, or finish a batch that an earlier call left incomplete.
- * The copy is forced after PASSES_MAX passes, because writers may dirty rows as fast as they are
- * dumped. Returns QC_END if nothing has changed. Takes the state lock.
+ * Writers may dirty rows as fast as they are dumped. After FREE_PASSES passes each entry therefore
+ * waits a little longer with every pass, until the copy succeeds.
+ * Returns QC_END if nothing has changed. Takes the state lock.
  */
 static QcStatus
 checkpoint_dump(QcError *err)
@@ -196,10 +193,16 @@ checkpoint_dump(QcError *err)
 		batch.nremoved = qlog_upkeep_removable(batch.removed, REMOVE_MAX);
 	for (int pass = 0; status == QC_OK && !batch.whole; pass++)
 	{
-		status = checkpoint_try_copy(pass == PASSES_MAX, err);
-		if (status == QC_OK && !batch.whole)
-			status = checkpoint_dump_pass(err);
+		uint32		rows = pass < CALM_PASSES ? SLICE_ROWS : COPY_ROWS;
+
+		status = checkpoint_try_copy(rows, err);
+		if (status != QC_OK || batch.whole)
+			break;
+		if (pass >= FREE_PASSES)
+			pg_atomic_write_u32(&qlog_shared->brake_ms, (uint32) Min(pass - FREE_PASSES + 1, BRAKE_MS_MAX));
+		status = checkpoint_dump_pass(rows, err);
 	}
+	pg_atomic_write_u32(&qlog_shared->brake_ms, 0);
 	return status;
 }
 
@@ -610,6 +613,7 @@ checkpoint_on_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
+	pg_atomic_write_u32(&qlog_shared->brake_ms, 0);
 	pg_atomic_write_u32(&qlog_shared->leaving, 1);
 	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
 	{

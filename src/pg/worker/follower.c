@@ -14,6 +14,7 @@
 #include "pg/shared/backup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/io.h"
+#include "pg/shared/prefault.h"
 #include "pg/worker/checkpoint.h"
 #include "pg/worker/worker.h"
 
@@ -37,14 +38,24 @@ static struct
 	bool		damaged;		/* damage was known at the last removal, so it lies in these */
 }			obsolete;
 
+/* Take or release the state lock. Waiting readers get their turn after each slice of work. */
 static void
 follower_lock(void *context, bool take)
 {
+	static uint64 yielded_at;
+
 	(void) context;
 	if (take)
+	{
+		qlog_prefault_state(QLOG_SLICE_OBJECTS);
 		qlog_lock_state();
-	else
-		qlog_unlock_state();
+		return;
+	}
+	qlog_unlock_state();
+	if (qlog_state->steps - yielded_at < QLOG_SLICE_OBJECTS)
+		return;
+	qlog_yield_state();
+	yielded_at = qlog_state->steps;
 }
 
 static QcStatus

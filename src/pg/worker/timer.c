@@ -17,6 +17,7 @@
 
 #include "pg/commit/append.h"
 #include "pg/base/times.h"
+#include "pg/commit/put_back.h"
 #include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 
@@ -26,9 +27,9 @@
 #include "core/delivery/shortage.h"
 #include "core/state/timer.h"
 
-#define EXPIRED_MAX 256			/* leases released by one entry */
-#define RELEASE_MAX 1000		/* messages after which an entry takes no more */
-#define FIRE_MAX	128			/* timers fired per hold of the state lock */
+#define EXPIRED_MAX 64			/* leases released by one entry */
+#define RELEASE_MAX 100		/* messages after which an entry takes no more */
+#define FIRE_MAX	64			/* timers fired per hold of the state lock */
 #define CLOCK_MS	5000		/* clock checks while messages are delayed */
 #define STUCK_MS	1000
 #define SHORTAGE_LOG_US (60 * USECS_PER_SEC)
@@ -43,11 +44,29 @@ typedef struct Expired
 	uint32		n;
 	uint32		from;			/* the first one of the next entry */
 	uint32		to;				/* ... and the one behind its last */
+	uint64		shrunk;			/* the large lease that was cut down to one slice last */
+	int64		shrunk_at;		/* when that began */
 } Expired;
 
+/* Is the lease still expired? It may have been answered or renewed since its timer fired. */
+static bool
+timer_has_expired(const QcLease *lease, int64 now)
+{
+	return lease != NULL && lease->owner == 0 && lease->pin_seq == 0 && lease->deadline <= now;
+}
+
+static uint32
+timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem *items)
+{
+	(void) context;
+	if (!timer_has_expired(lease, qlog_monotonic()))
+		return 0;
+	return qc_lease_slice(qlog_state, QC_AT(qlog_state, QcFlight, lease->flights.head), items);
+}
+
 /*
- * Encode a release for each lease that is still expired; it may have been answered since its timer
- * fired. Sets expired->to, and returns false if nothing was encoded. The caller holds the state
+ * Encode a release for each lease that is still expired, but stop at a large one that is not shrunk
+ * yet. Sets expired->to, and returns false if nothing was encoded. The caller holds the state
  * lock exclusively.
  */
 static bool
@@ -69,11 +88,13 @@ timer_encode_releases(Expired *expired, QcSmallPlan *small)
 		QcLease    *lease = qc_lease_by_id(qlog_state, expired->ids[i]);
 
 		expired->traced[i] = false;
-		if (lease == NULL || lease->owner != 0 || lease->pin_seq != 0 || lease->deadline > now)
+		if (!timer_has_expired(lease, now))
 			continue;
+		if (lease->nflights > QC_SLICE_RUNS && lease->id != expired->shrunk)
+			break;
 		expired->traced[i] = QC_AT(qlog_state, QcQueue, lease->queue)->options.value[QC_OPT_TRACE_EVERY] != 0;
 		release.messages = lease->nflights;
-		release.batch = lease->nflights > 1;
+		release.batch = lease->nflights > 1 || qc_lease_expiring(lease);
 		messages += lease->nflights;
 		qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
@@ -90,7 +111,8 @@ timer_trace_releases(const Expired *expired, int64 at)
 	for (uint32 i = expired->from; i < expired->to; i++)
 	{
 		if (expired->traced[i])
-			qlog_trace_answer((QcTraceEvent) {.kind = QC_TRACE_LEASE_EXPIRED, .at = at, .lease = expired->ids[i]});
+			qlog_trace_answer((QcTraceEvent) {.kind = QC_TRACE_LEASE_EXPIRED, .lease = expired->ids[i],
+							  .at = expired->ids[i] == expired->shrunk ? expired->shrunk_at : at});
 	}
 }
 
@@ -122,6 +144,14 @@ timer_release_expired(QlogWorker *worker, Expired *expired)
 			qlog_append_sequence(&small.plan);
 		if (qlog_append_end(&small.plan) != 0)
 			timer_trace_releases(expired, small.plan.created_at);
+		if (expired->to == expired->from)
+		{
+			QcPutBack	slice = {.lease = expired->ids[expired->to], .reason = QC_RELEASE_EXPIRED, .batch = 1};
+
+			expired->shrunk_at = qlog_now();
+			expired->shrunk = slice.lease;
+			(void) qlog_put_back(&slice, timer_choose_slice, NULL);
+		}
 	}
 	qlog_worker_error(worker, NULL, NULL);
 }
@@ -138,6 +168,7 @@ timer_fire_due(QlogWorker *worker)
 	uint32		fired;
 
 	expired.from = expired.to = 0;
+	expired.shrunk = 0;
 	qlog_lock_state();
 	qc_timers_awake(qlog_state);
 	expired.n = qc_timers_step(qlog_state, began, FIRE_MAX, &fired, expired.ids, EXPIRED_MAX);

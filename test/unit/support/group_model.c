@@ -23,9 +23,7 @@ model_stable(const Model *m, int partition)
 uint64_t
 model_skip(const Model *m, int partition, uint64_t p)
 {
-	uint64_t	stable = model_stable(m, partition);
-
-	while (p < stable && m->partitions[partition].messages[p].status == MODEL_ABORTED)
+	while (p < m->partitions[partition].next && m->partitions[partition].messages[p].status == MODEL_ABORTED)
 		p++;
 	return p;
 }
