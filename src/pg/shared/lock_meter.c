@@ -101,6 +101,11 @@ qlog_meter_end(void)
 	row->max_faults = Max(row->max_faults, faults);
 	row->max_cpu_us = Max(row->max_cpu_us, cpu_us);
 	SpinLockRelease(&meter->mutex);
+
+	/* The steps of this very hold tell long work from a stall of the machine. */
+	if (cpu_us > SLOW_US)
+		fprintf(stderr, "slow hold in %s: " UINT64_FORMAT " us, " UINT64_FORMAT " steps, " UINT64_FORMAT " faults\n",
+				hold_function, cpu_us, (uint64) hold.steps, faults);
 	hold_function = NULL;
 }
 
