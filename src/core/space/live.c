@@ -81,14 +81,10 @@ live_skip_aborted(Judge *j, uint64_t p)
 	const QcAbortedRange *range = j->range;
 
 	qc_assert(j->range == NULL || p < j->range->first + j->range->count);
-	while (range != NULL && range->first <= p)
-	{
-		if (p < range->first + range->count)
-			p = range->first + range->count;
-		range = QC_AT(j->st, QcAbortedRange, range->next);
-		j->steps++;
-	}
-	return p;
+	if (range == NULL || range->first > p)
+		return p;
+	j->steps += 4;
+	return qc_skip_aborted(j->st, j->partition, p);
 }
 
 /* Are the record and the queue's last push with a dedup id both within the dedup window? */

@@ -463,7 +463,7 @@ reclaim_consider_logs(QcReclaimPass *pass, QcError *err)
 			return status;
 		}
 		r->skip = 0;
-		if (n > 0)
+		if (n > 0 || r->at < r->st->log_ids.nbuckets)
 			continue;
 		r->at = 0;
 		if (around || first == 0)

@@ -12,6 +12,8 @@
 
 #include "core/base/mutant.h"
 
+#define SLICE_BUCKETS 4096		/* that one call of qc_log_ids examines; most are empty */
+
 QcLog *
 qc_log_add(QcState *st, uint64_t id, uint64_t file, uint64_t tail, uint64_t allocated,
 		   bool credited)
@@ -145,7 +147,7 @@ qc_log_ids(QcState *st, uint32_t *at, uint64_t *ids, uint32_t max)
 	qc_assert_locked(st);
 
 	/* A bucket is taken whole, so that one number tells where to go on. */
-	for (; *at < st->log_ids.nbuckets; (*at)++)
+	for (uint32_t end = *at + SLICE_BUCKETS; *at < st->log_ids.nbuckets && *at < end; (*at)++)
 	{
 		uint32_t	in_bucket = 0;
 

@@ -81,7 +81,7 @@ index_list_all_logs(void)
 				qc_log_list(qlog_state, log, QC_LOGS_ROLLED);
 		}
 		qlog_unlock_state();
-	} while (n > 0);
+	} while (at < qlog_state->log_ids.nbuckets);
 }
 
 /* Take a log off the work list, or return false if it is empty. Takes the state lock. */

@@ -332,7 +332,7 @@ scrub_run_pass(Scrub *scrub)
 				scrub_log(scrub, ids[i], active);
 			qlog_duty_yield(0);
 		}
-	} while (n > 0 && !qlog_worker_shutdown());
+	} while (at < qlog_state->log_ids.nbuckets && !qlog_worker_shutdown());
 	MemoryContextReset(scrub->seen.context);
 	scrub_forget_deleted_files();
 	worker->passes++;

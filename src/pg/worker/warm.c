@@ -59,7 +59,7 @@ warm_build_work_list(void)
 				warming.nlogs++;
 		}
 		qlog_unlock_state();
-	} while (n > 0);
+	} while (at < qlog_state->log_ids.nbuckets);
 }
 
 /* Read a log's active file without a lock, then index STEP records per hold of the state lock. */
