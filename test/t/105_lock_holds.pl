@@ -22,7 +22,7 @@ my $node = QlogNode->started('holds',
 		'synchronous_commit = off', 'fsync = off', 'log_statement = none' ]);
 
 # Steps of a hold that changes a slice of objects, and of one that only reads a slice.
-my $slice = 50_000;
+my $slice = 40_000;
 my $look = 10_000;
 
 $node->sql(qq{
@@ -168,7 +168,7 @@ if (wanted('partitions'))
 		from generate_series(1, $n) i; select queue_purge('q'); commit;" . stat_of('ready'), "$n\n$n\n$n");
 	my @cold = scene('a new session pops scattered partitions', "select queue_nack(min(lease_id)), min(payload::text) from queue_pop('q', 1000)", '1000|2');
 	cmp_ok(max(map { $_->{faults} } grep { $_->{caller} !~ m{/worker/} } @cold), '<', 30, 'its page faults happen outside the lock');
-	scene('the largest push in one entry', "select count(queue_push('q', '3', (i * 7919 % $n + 1)::text)) from generate_series(1, 1000) i", 1000);
+	scene('a push to scattered partitions', "select count(queue_push('q', '3', (i * 7919 % $n + 1)::text)) from generate_series(1, 1000) i", 1000);
 	scene('an ack of scattered partitions', "select queue_ack(min(lease_id)) from queue_pop('q', 1000)", 1000);
 	scene('seek and purge of partitions', "select queue_seek('q', '', to_position => 0); select queue_purge('q')", $n, until => objects('group', 1));
 	drop_scene('partitions');

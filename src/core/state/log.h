@@ -128,8 +128,8 @@ extern void qc_log_abandon(QcState *st, QcLog *log);
 extern bool qc_log_seal(QcState *st, QcLog *log, uint64_t segment_size);
 
 /*
- * Fetch up to max log ids and return their number, which is 0 at the end. *at is the place to
- * resume from; start with 0.
+ * Fetch up to max log ids and return their number, which may be 0. *at is the place to resume from.
+ * Start with 0, and go on until it reaches st->log_ids.nbuckets, which never changes.
  */
 extern uint32_t qc_log_ids(QcState *st, uint32_t *at, uint64_t *ids, uint32_t max);
 

@@ -26,6 +26,9 @@
 /* The partitions of a large transaction are rarely in the CPU's caches, so its parts take fewer. */
 #define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 5)
 
+/* A partition outside those caches costs up to 2 microseconds, so a single entry takes only so many. */
+#define PARTITIONS_MAX 250
+
 /* The unsettled entries of the parts logged so far, in qlog_stage_context(). */
 static QcRef *parts;
 static uint32 nparts;
@@ -79,6 +82,30 @@ parts_may_precede_removals(const QlogStaged *staged)
 }
 
 /*
+ * Does the transaction answer in too many partitions for one entry, or else push to too many? The
+ * ids are only told apart by a hash, so the count may be a little low.
+ */
+static bool
+parts_many_partitions(bool answers)
+{
+	uint32		count = answers ? qlog_stage.ndone : qlog_stage.nops;
+	bool		seen[16 * PARTITIONS_MAX];
+	uint32		n = 0;
+
+	if (count <= PARTITIONS_MAX)
+		return false;
+	memset(seen, 0, sizeof(seen));
+	for (uint32 i = 0; i < count && n <= PARTITIONS_MAX; i++)
+	{
+		uint64		hash = qc_hash_id(answers ? qlog_stage.done[i].partition : qlog_stage_op(i)->op.partition);
+
+		n += !seen[hash % lengthof(seen)];
+		seen[hash % lengthof(seen)] = true;
+	}
+	return n > PARTITIONS_MAX;
+}
+
+/*
  * Should answers and removals of letters be spread over parts? They stay in one entry if they are
  * few. *lead is set if they must take effect before another operation.
  */
@@ -99,7 +126,7 @@ parts_spread_removals(bool *lead)
 		else if (!parts_may_precede_removals(staged))
 			*lead = true;
 	}
-	return total > QLOG_PART_REMOVALS;
+	return total > QLOG_PART_REMOVALS || parts_many_partitions(true);
 }
 
 bool
@@ -109,6 +136,8 @@ qlog_parts_needed(void)
 	uint64		bytes = 0;
 
 	removals_apart = parts_spread_removals(&removals_lead);
+	if (removals_apart || parts_many_partitions(false))
+		return true;
 
 	/* Only parts read spilled messages back, however few a rollback to a savepoint has left. */
 	if (qlog_stage.nspilled > 0)
@@ -146,7 +175,7 @@ qlog_parts_exclude_purges(void)
 		appends += qlog_staged_messages(staged);
 		purges |= staged->effect == QC_EFFECT_PURGE || staged->effect == QC_EFFECT_SEEK;
 	}
-	if (appends > QLOG_PART_WEIGHT || removals_apart)
+	if (appends > PARTITIONS_MAX || removals_apart)
 		(void) LockAcquire(&tag, purges ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
 	else if (purges)
 		(void) LockAcquire(&tag, ShareLock, false, false);

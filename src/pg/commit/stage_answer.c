@@ -13,7 +13,7 @@
 
 #define LETTERS_MAX 1000		/* that one operation takes out of a side queue */
 #define ACK_WEIGHT_MAX 990		/* of one ack operation, so that it fits into a part (parts.h) */
-#define RANGE_WEIGHT 2			/* of finding a further range; each message weighs 1 */
+#define RANGE_WEIGHT 4			/* of finding a further range; each message weighs 1 */
 #define INDEX_FROM 32			/* fewer answers are searched without an index */
 
 /* The answered ranges of one lease in one partition, chained through QlogDone.previous. */
