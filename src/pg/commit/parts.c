@@ -18,6 +18,7 @@
 #include "pg/commit/dedup.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/stage.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 
 #define PARTS_FIRST 16
@@ -126,6 +127,10 @@ parts_spread_removals(bool *lead)
 		else if (!parts_may_precede_removals(staged))
 			*lead = true;
 	}
+
+	/* A few ranges may stand for many objects, which the plan does not count. */
+	if (!qlog_prefault_done(total))
+		qlog_prefault_state(total);
 	return total > QLOG_PART_REMOVALS || parts_many_partitions(true);
 }
 

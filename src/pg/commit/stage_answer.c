@@ -11,7 +11,8 @@
 
 #include "pg/shared/shmem.h"
 
-#define LETTERS_MAX 1000		/* that one operation takes out of a side queue */
+#define LETTERS_MAX 330		/* that one operation takes out of a side queue */
+#define LETTER_WEIGHT 3			/* each of them is found through a hash table */
 #define ACK_WEIGHT_MAX 990		/* of one ack operation, so that it fits into a part (parts.h) */
 #define RANGE_WEIGHT 4			/* of finding a further range; each message weighs 1 */
 #define INDEX_FROM 32			/* fewer answers are searched without an index */
@@ -228,7 +229,7 @@ stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, u
 		QcPurgeDeadItem purge = {.first = first + at, .count = n};
 
 		qlog_stage_items(0, kind, fixed, kind == QC_EFFECT_REDRIVE ? (void *) &redrive : (void *) &purge, 0, 1);
-		qlog_stage_edit(qlog_stage.nops - 1)->removes = n;
+		qlog_stage_edit(qlog_stage.nops - 1)->removes = n * LETTER_WEIGHT;
 	}
 	stage_add_taken(side, first, count);
 }
