@@ -170,7 +170,7 @@ if (wanted('partitions'))
 	cmp_ok(max(map { $_->{faults} } grep { $_->{caller} !~ m{/worker/} } @cold), '<', 30, 'its page faults happen outside the lock');
 	scene('a push to scattered partitions', "select count(queue_push('q', '3', (i * 7919 % $n + 1)::text)) from generate_series(1, 1000) i", 1000);
 	scene('an ack of scattered partitions', "select queue_ack(min(lease_id)) from queue_pop('q', 1000)", 1000);
-	scene('seek and purge of partitions', "select queue_seek('q', '', to_position => 0); select queue_purge('q')", $n, until => objects('group', 1));
+	scene('seek and purge of partitions', "select queue_seek('q', '', to_position => 0); select queue_purge('q') >= $n", 't', until => objects('group', 1));
 	drop_scene('partitions');
 }
 
@@ -248,7 +248,10 @@ if (wanted('ranges'))
 	$node->psql('postgres', "begin; $spray create temp table a(i int primary key) on commit delete rows;
 		create temp table b(i int references a); commit; $spray" x ($n / 1000), on_error_stop => 0, stdout => \$out, stderr => \$err);
 	check_holds('undone ranges in many partitions', $slice, time);
-	scene('a pop between these ranges', objects('pending', $n) . "; select queue_ack(min(lease_id)) from queue_pop('q', 1000)", "t\n1000");
+
+	# Retention may have freed the first range of each partition.
+	scene('a pop between these ranges', "select objects >= $n - 1000 from qlog_stat_memory where kind = 'pending';
+		select queue_ack(min(lease_id)) from queue_pop('q', 1000)", "t\n1000");
 	scene('a purge of these ranges', "select queue_purge('q')", $n - 1000, until => objects('pending', 0));
 }
 

@@ -18,7 +18,8 @@
 #include "core/state/steps.h"
 
 #define AHEAD_ROW_BYTES 128		/* per row of a slice, on average */
-#define MEMBERS_PER_WEIGHT 8	/* flights or ranges that cost as much as a plain row */
+#define MEMBERS_PER_WEIGHT 8	/* flights that cost as much as a plain row */
+#define RANGES_PER_WEIGHT 2		/* the same for ranges, which lie scattered in memory */
 #define BLOCK_WEIGHT	8		/* of the search for a block's first member */
 
 /* The classes that have rows. Blocks follow their owners, which a pass may split. */
@@ -86,9 +87,12 @@ rows_count_members(QcState *st, QcClass class, QcRef ref, uint32_t limit, uint64
 }
 
 static uint32_t
-rows_weight(QcClass class, uint32_t members)
+rows_weight(QcState *st, QcClass class, QcRef ref, uint32_t members)
 {
-	return (class == QC_CLASS_ROW_BLOCK ? BLOCK_WEIGHT : 1) + members / MEMBERS_PER_WEIGHT;
+	QcClass		owner = class == QC_CLASS_ROW_BLOCK ? QC_AT(st, QcRowBlock, ref)->span.class : class;
+
+	return (class == QC_CLASS_ROW_BLOCK ? BLOCK_WEIGHT : 1) +
+		members / (owner == QC_CLASS_PARTITION ? RANGES_PER_WEIGHT : MEMBERS_PER_WEIGHT);
 }
 
 /* Does the dump remove the object? It removes deleted objects and blocks without members. */
@@ -250,7 +254,7 @@ rows_split(QcState *st, QcClass class, QcRef ref)
 	QcRowSpan	span;
 
 	if (members <= st->row_members || class == QC_CLASS_UNSETTLED)
-		return rows_weight(class, members);
+		return rows_weight(st, class, ref, members);
 
 	/*
 	 * Blocks may draw on the last sixteenth of the reserve, which no other credit reaches. It has
@@ -272,7 +276,7 @@ rows_split(QcState *st, QcClass class, QcRef ref)
 	block->dirty.next = *list;
 	*list = QC_REF(st, block);
 	st->ndirty++;
-	return rows_weight(class, members);
+	return rows_weight(st, class, ref, members);
 }
 
 /*
@@ -363,7 +367,7 @@ qc_rows_are_few(QcState *st, uint32_t max_rows)
 		{
 			uint32_t	limit = (max_rows - weight) * MEMBERS_PER_WEIGHT;
 
-			weight += rows_weight(class, rows_count_members(st, class, ref, limit, &last));
+			weight += rows_weight(st, class, ref, rows_count_members(st, class, ref, limit, &last));
 			if (weight > max_rows)
 				return false;
 		}

@@ -25,10 +25,10 @@
 #define PURGE_LOCK_CLASS 0x7100 /* just below the classes of pg/catalog/namelock.c */
 
 /* The partitions of a large transaction are rarely in the CPU's caches, so its parts take fewer. */
-#define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 5)
+#define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 10)
 
-/* A partition outside those caches costs up to 2 microseconds, so a single entry takes only so many. */
-#define PARTITIONS_MAX 250
+/* A partition outside those caches costs several microseconds, so a single entry takes only so many. */
+#define PARTITIONS_MAX 128
 
 /* The unsettled entries of the parts logged so far, in qlog_stage_context(). */
 static QcRef *parts;
