@@ -10,7 +10,7 @@
 #include "core/read/hashes.h"
 #include "core/read/read_int.h"
 
-#define JUDGE_STEPS		1000	/* under one hold of the state lock: some ten microseconds */
+#define JUDGE_STEPS		250		/* under one hold of the state lock */
 #define HASHES_MAX		256		/* dedup hashes asked for at a time */
 
 void
