@@ -11,7 +11,7 @@ use Test::More;
 use Time::HiRes qw(usleep);
 
 my $node = QlogNode->started('main',
-	conf => [ "qlog.log_flush_interval = '50ms'", "qlog.checkpoint_timeout = '200ms'", 'max_connections = 40' ]);
+	conf => [ "qlog.log_flush_interval = '50ms'", "qlog.checkpoint_timeout = '200ms'", 'max_connections = 40', 'autovacuum = off' ]);
 my $number = 0;
 
 $node->sql("select queue_create('q'); create table t(n int primary key); select queue_create('probe'); create table probe(n int)");
@@ -153,13 +153,16 @@ $node->sql('select pg_reload_conf()');
 # A confirm says that the WAL is durable up to its barrier: it is flushed by the guard, when nobody else does.
 {
 	my $mark = -s $node->logfile;
+	my $unflushed = 'select pg_current_wal_insert_lsn() - pg_current_wal_flush_lsn()';
 
+	# The query's first run may prune catalog pages, which writes WAL.
+	$node->sql($unflushed);
 	freeze_without_locks('walwriter', 'qlog checkpointer');
 	stop_at('guard-after-barrier');
 	$number++;
 	$node->sql("set qlog.debug_stop = ''; set synchronous_commit = off; begin; insert into t values ($number); select queue_push('q', '{\"n\": $number}'); commit");
 	$node->wait_until(sub { $node->log_contains('stopped at "guard-after-barrier"', $mark) }, 'a guard to flush the WAL');
-	cmp_ok($node->sql('select pg_current_wal_insert_lsn() - pg_current_wal_flush_lsn()'), '<', 200, 'the WAL is flushed through the barrier');
+	cmp_ok($node->sql($unflushed), '<', 200, 'the WAL is flushed through the barrier');
 	after_a_kill('barrier');
 }
 

@@ -190,7 +190,13 @@ sub consume
 			$wait = '0';
 		}
 		next if $c->{closed};
-		$c->query('begin');
+
+		# If a cancel hits the BEGIN, the pop would commit by itself, and no rollback would end its lease.
+		if ($c->query('begin')->{error})
+		{
+			$c->query('rollback') unless $c->{closed};
+			next;
+		}
 		$result = $c->query(
 			"with p as materialized (select * from queue_pop('stress', $batch, wait => '$wait'$partition)),
 				i as (insert into done select payload::text::int from p)
