@@ -18,10 +18,10 @@
 #include "core/dir/dir.h"
 #include "core/dir/whole_file.h"
 #include "core/format/derived.h"
+#include "core/read/cell_search.h"
 #include "core/read/read.h"
 
 #define HEAD_SIZE	(QC_DERIVED_HEAD_SIZE + QC_MERGED_CELL)
-#define ASK_CELLS	64			/* a search reads this many cells at once */
 
 static const QcDerived merged_kind = {"QQDIR1\0", QC_MERGED_CELL, "directory"};
 
@@ -152,54 +152,21 @@ merged_answer(QcIdxSide side, const uint8_t *cell, const QcMergedIndex *merged, 
 	}
 }
 
-/*
- * Binary search in an open merged index. Single cells are read until few are left. These are read
- * at once, with a neighbour on each side, which shows whether the position lies in a gap.
- */
-static QcMergedAnswer
-merged_search_cells(const QcIo *io, QcHandle handle, const QcMergedIndex *merged, uint32_t count, uint64_t partition,
-					uint64_t position, uint64_t *file)
-{
-	uint8_t		cells[(ASK_CELLS + 2) * QC_MERGED_CELL];
-	uint32_t	low = 0;
-	uint32_t	high = count;
-	uint32_t	at;
-	QcIdxSide	side;
-
-	while (high - low > ASK_CELLS)
-	{
-		uint32_t	middle = low + (high - low) / 2;
-
-		if (!merged_read_exactly(io, handle, HEAD_SIZE + (uint64_t) middle * QC_MERGED_CELL, cells, QC_MERGED_CELL))
-			return QC_MERGED_NONE;
-		if (qc_cells_begun(cells, QC_MERGED_CELL, 1, partition, position) == 1)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	low -= low > 0;
-	high += high < count;
-	if (!merged_read_exactly(io, handle, HEAD_SIZE + (uint64_t) low * QC_MERGED_CELL, cells,
-							 (size_t) (high - low) * QC_MERGED_CELL))
-		return QC_MERGED_NONE;
-	side = qc_cells_seek(cells, QC_MERGED_CELL, high - low, partition, position, &at);
-	return merged_answer(side, cells + (size_t) at * QC_MERGED_CELL, merged, file);
-}
-
 QcMergedAnswer
 qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, uint64_t partition,
 			  uint64_t position, uint64_t *file)
 {
 	uint8_t		head[HEAD_SIZE];
-	QcHandle	handle;
-	uint32_t	count;
-	QcMergedAnswer answer = QC_MERGED_NONE;
+	uint8_t		cell[QC_MERGED_CELL];
+	QcCellFile	cells = {.io = files->io, .offset = HEAD_SIZE, .size = QC_MERGED_CELL};
+	QcIdxSide	side;
+	bool		answered;
 
-	if (!merged_open(files, log, merged, &handle, head, &count))
+	if (!merged_open(files, log, merged, &cells.handle, head, &cells.count))
 		return QC_MERGED_NONE;
-	answer = merged_search_cells(files->io, handle, merged, count, partition, position, file);
-	files->io->close(files->io->context, handle);
-	return answer;
+	answered = qc_cell_search(&cells, partition, position, cell, &side);
+	files->io->close(files->io->context, cells.handle);
+	return answered ? merged_answer(side, cell, merged, file) : QC_MERGED_NONE;
 }
 
 /* ---- reading the parts ---- */

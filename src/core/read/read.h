@@ -58,6 +58,7 @@ typedef struct QcReadCache
 	size_t		file_ids_cap;
 	uint64_t	asked_log;		/* the last file whose .qidx was searched on disk */
 	uint64_t	asked_file;
+	uint32_t	asks_left;		/* further searches in a row, after which loading it pays */
 	uint64_t	lacking_log;	/* a file that lacked a usable .qidx, for the caller to have
 								 * rebuilt (if it is closed) and to reset */
 	uint64_t	lacking_file;	/* 0 = none */

@@ -19,10 +19,12 @@
 
 #include "core/dir/dir.h"
 #include "core/dir/whole_file.h"
+#include "core/read/cell_search.h"
 #include "core/read/hashes.h"
 #include "core/read/scan.h"
 
 #define HOP_WINDOW	65536
+#define ASK_ENTRIES 256			/* loading this many entries costs about as much as one search on disk */
 
 _Static_assert(sizeof(QcIdxEntry) == QC_IDX_ENTRY_SIZE, "entries are encoded where they were collected");
 
@@ -361,18 +363,8 @@ index_load_qidx(QcReadCache *cache, Hop *hop, QcReadIndex *index, bool *loaded, 
 
 /* ---- searching a .qidx without loading it ---- */
 
-#define ASK_ENTRIES 64			/* a search reads this many entries at once */
-
-/* An open .qidx and the number of its entries. */
-typedef struct QidxFile
-{
-	const QcIo *io;
-	QcHandle	handle;
-	uint32_t	count;
-} QidxFile;
-
 static bool
-index_read_exactly(const QidxFile *qidx, uint64_t position, void *buf, size_t len)
+index_read_exactly(const QcCellFile *qidx, uint64_t position, void *buf, size_t len)
 {
 	size_t		done = 0;
 
@@ -382,7 +374,7 @@ index_read_exactly(const QidxFile *qidx, uint64_t position, void *buf, size_t le
 
 /* Are header and size valid, and does the log file end where the header says? Sets qidx->count. */
 static bool
-index_header_fits(QidxFile *qidx, QcFiles *files, uint64_t log, uint64_t file)
+index_header_fits(QcCellFile *qidx, QcFiles *files, uint64_t log, uint64_t file)
 {
 	uint8_t		header[QC_IDX_HEADER_SIZE];
 	uint64_t	size = 0;
@@ -395,46 +387,12 @@ index_header_fits(QidxFile *qidx, QcFiles *files, uint64_t log, uint64_t file)
 		qc_files_ends_at(files, log, file, qc_derived_length(header));
 }
 
-/*
- * Binary search in an open .qidx. Single entries are read until few are left. These are read at
- * once, with a neighbour on each side. Returns false if a read fails.
- */
-static bool
-index_search_on_disk(const QidxFile *qidx, uint64_t partition, uint64_t position, QcIdxEntry *found,
-					 QcIdxSide *side)
-{
-	uint8_t		entries[(ASK_ENTRIES + 2) * QC_IDX_ENTRY_SIZE];
-	uint32_t	low = 0;
-	uint32_t	high = qidx->count;
-
-	while (high - low > ASK_ENTRIES)
-	{
-		uint32_t	middle = low + (high - low) / 2;
-		QcIdxEntry	entry;
-
-		if (!index_read_exactly(qidx, QC_IDX_HEADER_SIZE + (uint64_t) middle * QC_IDX_ENTRY_SIZE, entries,
-								QC_IDX_ENTRY_SIZE))
-			return false;
-		qc_idx_entry_decode(entries, &entry);
-		if (entry.partition < partition || (entry.partition == partition && entry.first <= position))
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	low -= low > 0;
-	high += high < qidx->count;
-	if (!index_read_exactly(qidx, QC_IDX_HEADER_SIZE + (uint64_t) low * QC_IDX_ENTRY_SIZE, entries,
-							(size_t) (high - low) * QC_IDX_ENTRY_SIZE))
-		return false;
-	*side = qc_idx_seek(entries, high - low, partition, position, found);
-	return true;
-}
-
 bool
 qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t partition,
 				 uint64_t position, QcIdxEntry *found, QcIdxSide *side)
 {
-	QidxFile	qidx = {cache->files->io, 0, 0};
+	QcCellFile	qidx = {.io = cache->files->io, .offset = QC_IDX_HEADER_SIZE, .size = QC_IDX_ENTRY_SIZE};
+	uint8_t		cell[QC_IDX_ENTRY_SIZE];
 	char		path[QC_PATH_MAX];
 	bool		answered;
 
@@ -442,15 +400,25 @@ qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t parti
 	if (qidx.io->open(qidx.io->context, path, 0, &qidx.handle) != 0)
 		return false;
 	answered = index_header_fits(&qidx, cache->files, log, file) &&
-		index_search_on_disk(&qidx, partition, position, found, side);
+		qc_cell_search(&qidx, partition, position, cell, side);
 	qidx.io->close(qidx.io->context, qidx.handle);
-	return answered;
+	if (!answered)
+		return false;
+	if (*side == QC_IDX_HERE)
+		qc_idx_entry_decode(cell, found);
+	if (cache->asked_log != log || cache->asked_file != file)
+		cache->asks_left = qidx.count / ASK_ENTRIES;
+	else if (cache->asks_left > 0)
+		cache->asks_left--;
+	cache->asked_log = log;
+	cache->asked_file = file;
+	return true;
 }
 
 bool
 qc_read_idx_usable(QcFiles *files, uint64_t log, uint64_t file)
 {
-	QidxFile	qidx = {files->io, 0, 0};
+	QcCellFile	qidx = {.io = files->io};
 	char		path[QC_PATH_MAX];
 	bool		good;
 

@@ -40,7 +40,7 @@ extern QcStatus qc_read_find_in_file(QcReadCache *cache, uint64_t log, uint64_t 
 /*
  * Search the file's .qidx with a few short reads, without loading it. Returns false if it is
  * unusable. The checksum of the entries is not verified, so a hit must be confirmed with
- * qc_read_entry_right(), and a miss proves nothing.
+ * qc_read_entry_right(), and a miss proves nothing. The search is counted in cache->asks_left.
  */
 extern bool qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t partition,
 							 uint64_t position, QcIdxEntry *found, QcIdxSide *side);

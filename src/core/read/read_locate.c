@@ -156,8 +156,8 @@ locate_in_cache(Search *s, uint64_t file)
 
 /*
  * Find out whether the position lies in, before or after this file. The first probe of a file
- * searches its .qidx on disk. The index is loaded or built if that fails, or if the same file is
- * probed twice in a row. A deleted file gives QC_IDX_NOWHERE.
+ * searches its .qidx on disk. The index is loaded or built if that fails, or if the same file has
+ * been probed so often in a row that loading pays. A deleted file gives QC_IDX_NOWHERE.
  */
 static QcStatus
 locate_probe_file(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
@@ -165,7 +165,7 @@ locate_probe_file(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
 	QcReadCache *cache = s->cache;
 	QcReadIndex *index = qc_read_slot(cache, s->log, file);
 	bool		loaded = index->file == file && index->log == s->log;
-	bool		again = cache->asked_file == file && cache->asked_log == s->log;
+	bool		again = cache->asked_file == file && cache->asked_log == s->log && cache->asks_left == 0;
 	QcStatus	status = QC_OK;
 
 	qc_assert(file != 0);
@@ -173,8 +173,6 @@ locate_probe_file(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
 	if (!loaded && !again &&
 		qc_read_ask_qidx(cache, s->log, file, s->partition, s->position, &s->found, side))
 	{
-		cache->asked_log = s->log;
-		cache->asked_file = file;
 		if (*side != QC_IDX_HERE || qc_read_entry_right(cache->files, s->log, file, &s->found))
 			return QC_OK;
 	}
