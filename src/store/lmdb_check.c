@@ -40,6 +40,7 @@
 #define TREE_SIZE		48
 #define TREE_FLAGS		4
 #define TREE_DEPTH		6
+#define TREE_LEAVES		16
 #define TREE_ROOT		40
 #define FLAGS_OF_TREE	0x7f	/* higher bits are flags of the environment */
 #define FLAGS_FREE		0x08	/* integers as keys */
@@ -51,6 +52,9 @@
 #define KEY_MAX			511
 
 #define NO_PAGE			UINT64_MAX
+
+#define DROP_BYTES		(2 * 1024 * 1024)	/* the kernel drops only whole folios, which may be this large */
+#define PREFETCH_BYTES	(128 * 1024)	/* the kernel may ignore the rest of a longer request */
 
 typedef enum TreeKind
 {
@@ -430,6 +434,33 @@ lmdb_pick_meta(LmdbCheck *check, uint8_t meta[META_SIZE], uint64_t *number)
 	return QC_OK;
 }
 
+/*
+ * Have the meta pages read from the disk, because after a failed sync the cache may hold a newer
+ * one. The cache is right about all other pages: LMDB syncs them before a meta page names them.
+ */
+static void
+lmdb_drop_cached_meta(const LmdbCheck *check)
+{
+#ifdef POSIX_FADV_DONTNEED
+	(void) posix_fadvise(check->fd, 0, DROP_BYTES, POSIX_FADV_DONTNEED);
+#endif
+}
+
+/*
+ * Have the kernel read the file from front to back, unless most of it is free. The walk over the
+ * tree jumps about, and would wait for the disk once for each page.
+ */
+static void
+lmdb_prefetch_file(const LmdbCheck *check, uint64_t leaves)
+{
+#ifdef POSIX_FADV_WILLNEED
+	if (leaves < check->last_page / 8)
+		return;
+	for (uint64_t at = 0; at < check->file_size; at += PREFETCH_BYTES)
+		(void) posix_fadvise(check->fd, (off_t) at, PREFETCH_BYTES, POSIX_FADV_WILLNEED);
+#endif
+}
+
 /* Check the meta pages, and then both trees against one bitmap of used pages. */
 static QcStatus
 lmdb_check_file(LmdbCheck *check)
@@ -448,6 +479,7 @@ lmdb_check_file(LmdbCheck *check)
 	check->used = calloc(1, (size_t) (check->last_page / 8 + 1));
 	if (check->used == NULL)
 		return qc_error_sys(check->err, ENOMEM, check->file, "could not check the store");
+	lmdb_prefetch_file(check, lmdb_native_u64(meta + META_TREES + TREE_SIZE + TREE_LEAVES));
 	status = lmdb_check_tree(check, TREE_ROWS, number, meta + META_TREES + TREE_SIZE);
 	if (status == QC_OK)
 		status = lmdb_check_tree(check, TREE_FREE, number, meta + META_TREES);
@@ -470,6 +502,7 @@ qs_lmdb_check(const char *path, const char *file, QcError *err)
 	else
 	{
 		check.file_size = (uint64_t) st.st_size;
+		lmdb_drop_cached_meta(&check);
 		status = lmdb_check_file(&check);
 	}
 	close(check.fd);

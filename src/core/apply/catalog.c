@@ -14,6 +14,7 @@
 #include "core/dir/log_files.h"
 #include "core/format/logfile.h"
 #include "core/state/log.h"
+#include "core/state/partition_hash.h"
 #include "core/state/wait.h"
 #include "core/state/walk.h"
 
@@ -67,6 +68,7 @@ catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *na
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_PARTITION, credited);
 	QcPartition *partition = QC_AT(st, QcPartition, ref);
+	uint64_t	hash;
 
 	qc_assert_exclusive(st);
 	if (partition == NULL)
@@ -83,11 +85,13 @@ catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *na
 		qc_mem_free(&st->mem, QC_CLASS_PARTITION, ref);
 		return NULL;
 	}
-	qc_table_link(st, &st->partition_names,
-				  qc_hash_name(queue->id, qc_name_at(st, partition->name), name->len), ref,
-				  &partition->name_next);
-	qc_table_link(st, &st->partition_ids, qc_hash_id(id), ref, &partition->id_next);
+
+	/* The name's bucket is rarely in the processor's cache. It arrives during the other insertions. */
+	hash = qc_hash_name(queue->id, qc_name_at(st, partition->name), name->len);
+	__builtin_prefetch(qc_table_bucket(st, &st->partition_names, hash));
+	qc_table_link(st, &st->partition_ids, qc_hash_partition(id), ref, &partition->id_next);
 	qc_walk_add_partition(st, queue, ref);
+	qc_table_link(st, &st->partition_names, hash, ref, &partition->name_next);
 	queue->npartitions += side == QC_SIDE_NONE;
 	partition->purges = queue->purges;
 	if (st->next_partition_id <= id)

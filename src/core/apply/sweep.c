@@ -9,14 +9,15 @@
 
 #include "core/apply/alter.h"
 #include "core/delivery/cursor.h"
-#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
+#include "core/delivery/side_queue.h"
 #include "core/state/block.h"
 #include "core/state/dedup.h"
 #include "core/state/index.h"
 #include "core/state/log.h"
+#include "core/state/partition_hash.h"
 #include "core/state/range.h"
 #include "core/state/walk.h"
 
@@ -94,7 +95,7 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	qc_table_unlink(st, &st->partition_names,
 					qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
 					ref, offsetof(QcPartition, name_next));
-	qc_table_unlink(st, &st->partition_ids, qc_hash_id(partition->id), ref,
+	qc_table_unlink(st, &st->partition_ids, qc_hash_partition(partition->id), ref,
 					offsetof(QcPartition, id_next));
 	qc_walk_remove_partition(st, queue, ref);
 	queue->npartitions -= partition->side == QC_SIDE_NONE;

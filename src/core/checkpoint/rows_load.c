@@ -47,11 +47,7 @@ load_bad_row(const char *what, QcError *err)
 static uint64_t
 load_be64(const uint8_t *at)
 {
-	uint64_t	value = 0;
-
-	for (int i = 0; i < 8; i++)
-		value = value << 8 | at[i];
-	return value;
+	return __builtin_bswap64(qc_load_u64(at));
 }
 
 static QcStr

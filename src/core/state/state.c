@@ -13,6 +13,7 @@
 #include "core/state/block.h"
 #include "core/state/index.h"
 #include "core/state/log.h"
+#include "core/state/partition_hash.h"
 #include "core/state/wait.h"
 
 /* An object must fit the bytes that its class hands out. */
@@ -99,7 +100,7 @@ qc_partition_by_name(QcState *st, const QcQueue *queue, const char *name, size_t
 QcPartition *
 qc_partition_by_id(QcState *st, uint64_t id)
 {
-	QcRef		ref = *qc_table_bucket(st, &st->partition_ids, qc_hash_id(id));
+	QcRef		ref = *qc_table_bucket(st, &st->partition_ids, qc_hash_partition(id));
 	QcPartition *partition;
 
 	while ((partition = QC_AT(st, QcPartition, ref)) != NULL && partition->id != id)

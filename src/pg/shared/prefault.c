@@ -4,10 +4,13 @@
  */
 #include "pg/shared/prefault.h"
 
+#include <sys/mman.h>
+
 #include "pg/shared/shmem.h"
 
 #define OS_PAGE			4096	/* the smallest that any platform has */
 #define AHEAD_BYTES		(4 * QC_PAGE_SIZE)	/* one entry may need new pages for several classes */
+#define LOAD_BYTES		(256 * 1024)	/* mapped at once; a multiple of any ordinary page size */
 #define OBJECT_BYTES	128		/* a generous average */
 #define MANY_OBJECTS	32		/* from here on, the pages in use are mapped too */
 
@@ -47,6 +50,20 @@ bool
 qlog_prefault_done(uint64 objects)
 {
 	return objects < MANY_OBJECTS || qlog_state->mem.next_page <= used_touched + MANY_OBJECTS * QC_PAGE_SIZE;
+}
+
+void
+qlog_prefault_load(void)
+{
+#ifdef MADV_POPULATE_WRITE
+	static uintptr_t mapped;
+	uintptr_t	next = TYPEALIGN(LOAD_BYTES, (uintptr_t) qlog_state + qlog_state->mem.next_page);
+
+	if (next == mapped || next + LOAD_BYTES > (uintptr_t) qlog_state + qlog_state->mem.size)
+		return;
+	(void) madvise((void *) next, LOAD_BYTES, MADV_POPULATE_WRITE);
+	mapped = next;
+#endif
 }
 
 void

@@ -23,6 +23,9 @@ extern void qlog_prefault_state(uint64 objects);
 /* Can a hold visit so many objects without a call of qlog_prefault_state? */
 extern bool qlog_prefault_done(uint64 objects);
 
+/* Call this for each row of a checkpoint that is loaded. It maps the next pages, many in one call. */
+extern void qlog_prefault_load(void);
+
 /* Prepare private memory that a hold is about to fill. Its contents become undefined. */
 extern void qlog_prefault_private(void *memory, Size size);
 

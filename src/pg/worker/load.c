@@ -21,6 +21,7 @@
 #include "pg/base/times.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/io.h"
+#include "pg/shared/prefault.h"
 
 #include "core/checkpoint/rows.h"
 
@@ -34,15 +35,16 @@ qlog_store_path(char path[MAXPGPATH])
 	snprintf(path, MAXPGPATH, "%s/store", site[0] == '\0' ? qlog_directory() : site);
 }
 
+/* Opening the file through the I/O table would drop all its cached pages. */
 static bool
 load_store_exists(void)
 {
-	QcHandle	handle;
+	char		path[MAXPGPATH];
+	struct stat st;
 
-	if (qlog_io()->open(qlog_io()->context, "store/data.mdb", 0, &handle) != 0)
-		return false;
-	qlog_io()->close(qlog_io()->context, handle);
-	return true;
+	qlog_store_path(path);
+	strlcat(path, "/data.mdb", sizeof(path));
+	return stat(path, &st) == 0;
 }
 
 /*
@@ -90,6 +92,7 @@ load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 		 size_t value_len, QcError *err)
 {
 	(void) context;
+	qlog_prefault_load();
 	return qc_rows_load(qlog_state, key, key_len, value, value_len, err);
 }
 
