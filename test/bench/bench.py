@@ -25,6 +25,7 @@ import reclaim
 import replication
 import retention
 import scale
+import start
 from measure import REPS, RESULTS, SECS, WORK, array, compare, doc, fill, pgbench, psql, restart, script
 
 
@@ -259,6 +260,7 @@ CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_
          "picture": picture.case_picture, **replication.CASES}
 CASES.update(plots.CASES, bulk=bulk.case_bulk)
 CASES.update(consumers.CASES)
+CASES.update(start.CASES)
 
 GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk", *consumers.CASES],
           "all": [name for name in CASES if name != "holds"]}

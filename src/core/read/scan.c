@@ -323,7 +323,7 @@ scan_begin_file(QcScan *scan, QcError *err)
 static QcStatus
 scan_end_cleanly(QcScan *scan, uint32_t at, uint64_t position, QcError *err)
 {
-	QcStatus	status = scan_enter_file(scan, at, err);
+	QcStatus	status = at == scan->at ? QC_OK : scan_enter_file(scan, at, err);
 
 	qc_assert(scan->end == QC_SCAN_RECORD);
 	scan->position = scan->next = position;

@@ -6,6 +6,9 @@
  * smallest seq. After that every log has advanced past this seq, so all damaged places that may
  * have held an earlier entry are known. Both passes (end.c, replay.c) see the same bundles and
  * damaged places. Only logs with unread records keep a scanner and its buffer.
+ *
+ * Of thousands of logs most are idle: they have only zeros above the mark, and need no repair. The
+ * first pass establishes that, and neither later passes nor the step "settle" open them again.
  */
 #include "core/recover/recover_int.h"
 
@@ -13,6 +16,10 @@
 #include <string.h>
 
 #include "core/base/mutant.h"
+#include "core/dir/salt.h"
+
+#define PREFETCH_LOGS	(QC_FILES_MAX / 4)	/* their files must stay open until their turn */
+#define PREFETCH_BYTES	(256 * 1024)
 
 /* ---- heap ---- */
 
@@ -117,6 +124,27 @@ merge_note_damage(QcRecovery *rc, uint32_t log_index, QcError *err)
 }
 
 /*
+ * A scan has found only zeros above the mark. Note the log as idle if its active file is the newest
+ * one, is writable, and has the usual header. Anything else is left to the step "settle".
+ */
+static void
+merge_note_idle(QcRecovery *rc, QcLogTail *tail)
+{
+	QcFiles    *files = rc->r->files;
+	uint8_t		bytes[QC_FILE_HEADER_SIZE];
+	QcFileHeader header;
+	QcHandle	handle;
+
+	qc_assert(tail->clean && tail->last_seq == 0);
+	if (tail->scan->at + 1 == tail->scan->nfiles &&
+		qc_files_get(files, tail->log, tail->tail_file, true, &handle, NULL) == QC_OK &&
+		qc_files_read(files, tail->log, tail->tail_file, 0, bytes, sizeof(bytes), NULL) == QC_OK &&
+		qc_file_header_decode(bytes, sizeof(bytes), &header, NULL) == QC_OK && header.file_id == tail->tail_file &&
+		header.salt != 0 && header.salt == qc_file_salt(files->directory_id, tail->log, tail->tail_file))
+		tail->idle_size = tail->scan->file_size;
+}
+
+/*
  * Read a log's next valid record, noting and skipping damaged places, and set *head if there is
  * one. At a torn or clean end the scan is closed; only the latter marks the tail as clean.
  */
@@ -148,6 +176,8 @@ merge_advance(QcRecovery *rc, uint32_t log_index, bool *head, QcError *err)
 		tail->tail_file = qc_scan_file(tail->scan);
 		tail->tail_position = tail->scan->position;
 		tail->clean = true;
+		if (tail->last_seq == 0 && rc->ndamages == first_damage)
+			merge_note_idle(rc, tail);
 		merge_close_scan(tail);
 		return QC_OK;
 	}
@@ -201,6 +231,8 @@ merge_open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
 	QcStatus	status;
 
 	qc_assert(tail->scan == NULL);
+	if (tail->idle_size != 0)
+		return QC_OK;
 	tail->last_seq = 0;
 	tail->tail_file = tail->start_file;
 	tail->tail_position = tail->start_position;
@@ -235,6 +267,21 @@ merge_open_tail(QcRecovery *rc, uint32_t log_index, QcError *err)
 	return status;
 }
 
+/* Have the disk fetch the header and the tail of a log. Errors are left for its scan to find. */
+static void
+merge_prefetch(QcRecovery *rc, const QcLogTail *tail)
+{
+	uint64_t	from = tail->start_position < QC_EXTEND_MIN ? 0 : tail->start_position;
+	QcHandle	handle;
+
+	if (rc->r->hooks.prefetch == NULL || tail->gone || tail->start_file == 0 || tail->idle_size != 0 ||
+		qc_files_get(rc->r->files, tail->log, tail->start_file, true, &handle, NULL) != QC_OK)
+		return;
+	if (from > 0)
+		rc->r->hooks.prefetch(handle, 0, QC_FILE_HEADER_SIZE);
+	rc->r->hooks.prefetch(handle, from, PREFETCH_BYTES);
+}
+
 QcStatus
 qc_merge_begin(QcRecovery *rc, QcError *err)
 {
@@ -246,8 +293,12 @@ qc_merge_begin(QcRecovery *rc, QcError *err)
 	rc->heap = malloc((rc->nlogs + 1) * sizeof(uint32_t));
 	if (rc->heap == NULL)
 		return qc_error_no_memory(err);
-	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
+	for (uint32_t i = 0, ahead = 0; i < rc->nlogs && status == QC_OK; i++)
+	{
+		for (; ahead < rc->nlogs && ahead <= i + PREFETCH_LOGS; ahead++)
+			merge_prefetch(rc, &rc->logs[ahead]);
 		status = merge_open_tail(rc, i, err);
+	}
 	return status;
 }
 

@@ -77,6 +77,9 @@ typedef struct QcRecoverHooks
 	 */
 	QcStatus	(*sync_all) (void *context, bool *done, QcError *err);
 
+	/* Begin to read a range of an open file in the background. May be NULL. */
+	void		(*prefetch) (QcHandle handle, uint64_t position, uint64_t len);
+
 	/* Report positions [first, end) that salvage gives up, or would give up. May be NULL. */
 	void		(*given_up) (void *context, uint64_t partition, uint64_t first, uint64_t end);
 

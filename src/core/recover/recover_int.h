@@ -36,6 +36,7 @@ typedef struct QcLogTail
 	uint64_t	tail_file;		/* the end of the last record taken */
 	uint64_t	tail_position;
 	bool		clean;			/* only zeros follow the tail */
+	uint64_t	idle_size;		/* of the active file if the log is idle (merge.c), or else 0 */
 } QcLogTail;
 
 /* A place in a log where a valid record was expected and not found. */

@@ -112,6 +112,25 @@ sync_adopt_salt(QcRecovery *rc, QcLog *log, QcError *err)
 	return status;
 }
 
+/* Find out from its files how much space a log has, and whether its active file has a salt. */
+static QcStatus
+sync_adopt_files(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
+{
+	uint64_t   *files;
+	uint32_t	n;
+	QcStatus	status = sync_list_files(rc, tail, &files, &n, err);
+
+	if (status != QC_OK)
+		return status;
+	status = sync_prepare_file(rc, log->id, log->file, log->tail == QC_FILE_HEADER_SIZE,
+							   &log->allocated, err);
+	log->last_allocated = log->allocated;
+	if (status == QC_OK)
+		status = sync_adopt_later_files(rc, log, files, n, err);
+	free(files);
+	return status == QC_OK ? sync_adopt_salt(rc, log, err) : status;
+}
+
 /*
  * Record in the state a cut log's tail, its allocated space and its blank files. If the memory
  * index has none of its records, the index covers the log from the tail on.
@@ -119,29 +138,19 @@ sync_adopt_salt(QcRecovery *rc, QcLog *log, QcError *err)
 static QcStatus
 sync_adopt_log(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
 {
-	uint64_t   *files;
-	uint32_t	n;
-	QcStatus	status = sync_list_files(rc, tail, &files, &n, err);
-
 	qc_assert(tail->log == log->id && tail->clean);
-	if (status != QC_OK)
-		return status;
 	log->file = log->last_file = tail->tail_file;
 	log->tail = tail->tail_position;
-	status = sync_prepare_file(rc, log->id, log->file, log->tail == QC_FILE_HEADER_SIZE,
-							   &log->allocated, err);
-	log->last_allocated = log->allocated;
-	if (status == QC_OK)
-		status = sync_adopt_later_files(rc, log, files, n, err);
-	free(files);
-	if (status == QC_OK)
-		status = sync_adopt_salt(rc, log, err);
-	if (status == QC_OK && log->index.head == 0)
+	if (log->index.head == 0)
 	{
 		log->index_file = log->file;
 		log->index_position = log->tail;
 	}
-	return status;
+	if (tail->idle_size == 0)
+		return sync_adopt_files(rc, tail, log, err);
+	log->allocated = log->last_allocated = tail->idle_size;
+	log->plain_file = 0;
+	return QC_OK;
 }
 
 /*

@@ -34,6 +34,8 @@
 
 #define CREATE_BYTES 4096		/* assumed size of a new name on a simulated full disk */
 
+bool		qlog_io_rereading;
+
 /* Has recovery ended? */
 static bool
 io_recovery_is_over(void)
@@ -125,6 +127,12 @@ qlog_io_drop_handle(QcHandle handle)
 		qlog_io_drop_cached(fd);
 }
 
+void
+qlog_io_prefetch(QcHandle handle, uint64_t position, uint64_t len)
+{
+	(void) FilePrefetch((File) handle, (off_t) position, (int) len, QLOG_WAIT_EVENT("QlogRead"));
+}
+
 /*
  * Return the error to inject for creating this name, or 0. An existing name gets none, so that it
  * fails with EEXIST as usual.
@@ -185,7 +193,7 @@ io_open(void *context, const char *path, int flags, QcHandle *handle)
 	if (rc != 0)
 		return rc;
 	qlog_inval_opened();
-	if ((flags & QC_OPEN_CREATE) == 0 && !io_recovery_is_over())
+	if ((flags & QC_OPEN_CREATE) == 0 && !io_recovery_is_over() && !qlog_io_rereading)
 		qlog_io_drop_cached(FileGetRawDesc(file));
 	*handle = (QcHandle) file;
 	return 0;

@@ -46,6 +46,12 @@ extern void qlog_io_drop_handle(QcHandle handle);
 /* Ask the kernel to begin storing the dirty pages of a file. This makes nothing durable. */
 extern void qlog_io_writeback(QcHandle handle);
 
+/* Recovery sets this while it opens only files that it has read before. Their pages then stay. */
+extern bool qlog_io_rereading;
+
+/* Ask the kernel to read a range of a file in the background. */
+extern void qlog_io_prefetch(QcHandle handle, uint64_t position, uint64_t len);
+
 /* Open a directory by its absolute path, to keep it open. Returns -1 and sets errno on failure. */
 extern int	qlog_io_open_directory(const char *full);
 

@@ -83,6 +83,7 @@ typedef struct Batch
 	QcRowsMark	mark;
 	uint64		removed[REMOVE_MAX];
 	uint32		nremoved;
+	bool		removing;		/* a full list was removed, and the next need not wait */
 } Batch;
 
 static QsStore *store;
@@ -251,6 +252,7 @@ checkpoint_remove_logs(QlogWorker *worker)
 		return;
 	}
 	qlog_upkeep_remove(worker, batch.removed, batch.nremoved);
+	batch.removing = batch.nremoved == REMOVE_MAX;
 	batch.nremoved = qlog_upkeep_removable(batch.removed, REMOVE_MAX);
 }
 
@@ -370,6 +372,7 @@ checkpoint_take(QlogWorker *worker)
 
 	qc_error_clear(&err);
 	qlog_worker_state(worker, "checkpoint");
+	batch.removing = false;
 	if (batch.len == 0 && qlog_backup_runs())
 		status = QC_BUSY;
 	else if (!batch.whole)
@@ -416,7 +419,7 @@ checkpoint_has_work(bool *urgent)
 	qc_log_removal(qlog_state, &waits, &ready);
 	found = ready || qlog_state->ndirty > 0 || qlog_state->seq != qlog_state->checkpoint_seq ||
 		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || checkpoint_is_requested();
-	*urgent = checkpoint_is_requested() || qlog_state->ndirty > DIRTY_MAX ||
+	*urgent = checkpoint_is_requested() || (batch.removing && batch.nremoved > 0) || qlog_state->ndirty > DIRTY_MAX ||
 		qlog_state->counters.bytes - bytes_seen > CHECKPOINT_BYTES;
 	if (*urgent)
 		bytes_seen = qlog_state->counters.bytes;

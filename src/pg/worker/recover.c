@@ -252,6 +252,10 @@ recover_show_progress(void *context, const char *phase, uint64_t done, uint64_t 
 	if (recovery->phase == NULL || strcmp(recovery->phase, phase) != 0)
 	{
 		recovery->phase = phase;
+
+		/* These steps come back to files that the steps "end" and "cut" have read from the disk. */
+		qlog_io_rereading = strcmp(phase, "replay") == 0 || strcmp(phase, "resend") == 0 ||
+			strcmp(phase, "settle") == 0 || strcmp(phase, "sync") == 0;
 		qlog_stop_at_step("recovery", phase);
 	}
 	if (total > 0)
@@ -429,7 +433,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
 				.new_epoch = recover_write_epoch_to_wal, .random = recover_random_id, .progress = recover_show_progress,
 				.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send,
-				.barrier = recover_barrier
+				.barrier = recover_barrier, .prefetch = qlog_io_prefetch
 		}
 	};
 	qlog_state->directory_id = identity->directory_id;
@@ -447,6 +451,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	qlog_adopt_trust_history(recover);
 	qlog_refused_start_begin(recover);
 	status = qc_recover(recover, err);
+	qlog_io_rereading = false;
 	qlog_refused_start_end(recover, status);
 	return status;
 }
