@@ -45,8 +45,8 @@ ignore_startup_parameters = extra_float_digits
 logfile = $dir/pgbouncer.log
 } . ($names_statements ? "max_prepared_statements = 10\n" : ''));
 
-my ($out, $err) = ('', '');
-my $bouncer = IPC::Run::start([ 'pgbouncer', "$dir/pgbouncer.ini" ], '<', \undef, '>', \$out, '2>', \$err);
+# Its messages would fill a pipe that is never read.
+my $bouncer = IPC::Run::start([ 'pgbouncer', "$dir/pgbouncer.ini" ], '<', \undef, '>&', "$dir/output");
 
 sub client { return QlogWire->new(host => $dir, port => $port, dbname => $_[0] // 'postgres', user => $user); }
 
@@ -203,13 +203,15 @@ select queue_ack(:lease);
 commit;
 \endif
 SQL
+
+# pgbench blocks its thread while it prepares a statement, so a client in a transaction must not share that thread.
 foreach my $mode ('simple', 'extended', $names_statements ? 'prepared' : ())
 {
 	my @runs = map {
 		my $run = { script => $_ };
 
 		$run->{handle} = IPC::Run::start(
-			[ 'pgbench', '-n', '-M', $mode, '-c', 10, '-t', 60, '-h', $dir, '-p', $port, '-U', $user, '-f', $_, 'postgres' ],
+			[ 'pgbench', '-n', '-M', $mode, '-c', 10, '-j', 10, '-t', 60, '-h', $dir, '-p', $port, '-U', $user, '-f', $_, 'postgres' ],
 			'<', \undef, '>', \$run->{out}, '2>', \$run->{err});
 		$run;
 	} $producer, $consumer, $consumer;

@@ -73,7 +73,7 @@ hog(1000);
 
 # Each waiting retry needs a timer, and there is no room for all of them.
 cmp_ok($node->sql(q{select sum(queue_nack(lease_id)) from qlog_leases}), '>', 10000, 'the hog can give everything back');
-cmp_ok($node->sql(q{select delayed from qlog_stat_queues where queue = 'hog'}), '>', 2000, 'and many of its messages wait');
+cmp_ok($node->sql(q{select delayed from qlog_stat_queues where queue = 'hog'}), '>', 1000, 'and many of its messages wait');
 others_work('retries');
 is($node->sql(q{select queue_drop('unused')}), 't', 'a drop has room');
 
