@@ -97,6 +97,14 @@ dir_report_gap(const LogFiles *files, DumpStats *stats, uint64_t first, uint64_t
 	}
 }
 
+/* A running server may remove a log or a file after it was listed. Only a verification fails for that. */
+static void
+dir_fail_unless_removed(Dump *dump, const QcError *err)
+{
+	if (err->code != QC_MISSING || dump->options.verify)
+		dump_fail(dump, err);
+}
+
 /*
  * Dump the files of one log, oldest first, until --limit is reached. Add its counters to the
  * total.
@@ -110,7 +118,7 @@ dir_dump_log(Dump *dump, QcLayout layout, uint64_t id)
 
 	if (qc_dir_files(dump->io, layout, id, &files.ids, &files.count, &err) != QC_OK)
 	{
-		dump_fail(dump, &err);
+		dir_fail_unless_removed(dump, &err);
 		return;
 	}
 	for (uint32_t i = 1; i < files.count; i++)
@@ -129,7 +137,7 @@ dir_dump_log(Dump *dump, QcLayout layout, uint64_t id)
 		qc_path_file(path, layout, id, files.ids[files.at], "qlog");
 		if (dump_read_file(dump, path, &file, &err) != QC_OK)
 		{
-			dump_fail(dump, &err);
+			dir_fail_unless_removed(dump, &err);
 			continue;
 		}
 		dump_find_salt(dump, &file, id, files.ids[files.at]);

@@ -196,7 +196,9 @@ summary_print_log(Dump *dump, QcLayout layout, uint64_t log)
 
 	if (qc_dir_files(dump->io, layout, log, &files, &n, &err) != QC_OK)
 	{
-		dump_fail(dump, &err);
+		/* A running server may have removed the log since it was listed. */
+		if (err.code != QC_MISSING)
+			dump_fail(dump, &err);
 		return;
 	}
 	for (uint32_t i = 0; i < n; i++)

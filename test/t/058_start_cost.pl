@@ -3,6 +3,7 @@
 use strict;
 use warnings;
 
+use Fcntl qw(F_SETPIPE_SZ);
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
@@ -43,10 +44,30 @@ $node->start;
 is($node->sql("select sum(payload::text::int) from generate_series(1, $queues) i, queue_peek('q' || i, batch => 5)"),
 	2.5 * $queues + 1, 'idle logs go on at their tails');
 
+# Starts qlog_dump and returns when it has listed the logs. Its small pipe then holds it up.
+sub stalled_dump
+{
+	pipe(my $from, my $to) or die $!;
+	fcntl($to, F_SETPIPE_SZ, 4096) or die $!;
+	my $pid = fork() // die $!;
+	open(STDOUT, '>&', $to) && exec 'qlog_dump', @_, $node->qlog_dir or die $! if $pid == 0;
+	close $to;
+	1 until (readline($from) // die 'qlog_dump shows no log') =~ m{qlog/q1\b};
+	return [ $pid, $from ];
+}
+
+my @dumps = (stalled_dump('--summary'), stalled_dump());
+
 # No checkpoint comes by itself here, and each one removes a limited number of logs.
 each_queue("queue_drop('q' || i)");
 $node->wait_until(sub { $node->sql('select qlog_checkpoint()'); (() = glob "$logs/q*") < $queues - 200 }, 'the removal to begin');
 ok($node->wait_until(sub { (() = glob "$logs/q*") == 1 }, 'the other logs to go'), 'the removal of many logs does not wait for checkpoints');
+foreach my $dump (@dumps)
+{
+	1 while readline $dump->[1];
+	waitpid($dump->[0], 0);
+	is($?, 0, 'qlog_dump skips the logs that were removed while it ran');
+}
 
 # Each partition has a message in each of several closed files, whose indexes have some 400 kB.
 $node->sql(q{select count(*) from queue_push_batch('keys', array_fill('1'::text, array[9000]),
