@@ -133,8 +133,11 @@ expect('rollback', 0, 0, '... nor does it after a shutdown');
 foreach my $round ('kill', 'restart')
 {
 	make_queues($round);
-	$node->sql("insert into t values ('guard $round'); begin; update t set n = n; select queue_push('guarded', '1'); commit");
-	$node->poll_sql(q{select count(*) > 0 from qlog_stat_workers where state = 'on guard'});
+	$node->sql("insert into t values ('guard $round')");
+
+	# A term may be over before the next look, so each look calls a guard again.
+	$node->poll_sql(q{do $$ begin update t set n = n; perform queue_push('guarded', '1'); commit; perform pg_sleep(0.02); end $$;
+		select count(*) > 0 from qlog_stat_workers where state = 'on guard'});
 	$node->freeze($_) foreach 'qlog guard', 'qlog checkpointer', 'walwriter';
 	$node->sql('begin; ' . statements($round) . '; commit');
 	$node->sql("begin; insert into t values ('$round'); " . push_more($round) . '; commit');
