@@ -156,7 +156,7 @@ def consume(loop, ready, pushed, pipe):
         seen.append((time.time(), batch))
         if not batch and pushed.is_set():
             break
-    pipe.send([1000 * (now - then) for now, batch in seen for then in push_times(batch)])
+    pipe.send([1000 * (arrival - push) for arrival, batch in seen for push in push_times(batch)])
 
 
 def ages(system, loop):
