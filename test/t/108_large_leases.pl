@@ -54,7 +54,7 @@ cmp_ok(max(of('steps', qr{xact_pin}, $node->lock_holds)), '<', 200, 'its COMMIT 
 
 # The ack has copied a slice when the message at which it would resume leaves the lease.
 my $session = $node->stop_at('lease-between-slices', $ack);
-$node->sql('select queue_release(min(lease_id), array_agg(message_id)) from held where position between 1000 and 2999');
+$node->sql('select queue_release(min(lease_id), array_agg(message_id)) from held where position between 500 and 2499');
 my $go_on = $node->data_dir . '/pgsql_tmp.qlog_go_on';
 PostgreSQL::Test::Utils::append_to_file($go_on, '');
 $session->finish;

@@ -24,7 +24,7 @@
 #include "core/state/succession.h"
 
 #define WALK_SLICE		1000	/* flights that a walk visits in one hold of the state lock */
-#define PARTITION_COST	8		/* a change of partition counts as this many flights */
+#define PARTITION_COST	32		/* a change of partition counts as this many flights */
 #define NAMED_SLICE		128		/* named messages that are looked up in one hold */
 
 /* A copy of a lease in the making. */
