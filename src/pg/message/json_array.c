@@ -9,6 +9,7 @@
 #include "utils/json.h"
 #include "utils/memutils.h"
 
+#include "pg/base/compat.h"
 #include "pg/base/times.h"
 
 #define ELEMENT_FIXED	(256 + MAXDATELEN)	/* bounds the keys, numbers, id and time of an element */
