@@ -25,6 +25,7 @@
 
 #define WALK_SLICE		1000	/* flights that a walk visits in one hold of the state lock */
 #define PARTITION_COST	32		/* a change of partition counts as this many flights */
+#define GAP_COST		7		/* the same for a gap, after which the memory index is searched */
 #define NAMED_SLICE		128		/* named messages that are looked up in one hold */
 
 /* A copy of a lease in the making. */
@@ -54,6 +55,7 @@ lease_walk_slice(QcRef ref, int budget, QlogFlightVisitor visit, void *context, 
 {
 	QcPartition *partition = NULL;
 	QcRef		cursor = 0;
+	uint64		expected = 0;
 
 	qc_assert_exclusive(qlog_state);
 	for (; ref != 0 && budget > 0; budget--)
@@ -66,6 +68,9 @@ lease_walk_slice(QcRef ref, int budget, QlogFlightVisitor visit, void *context, 
 			partition = QC_AT(qlog_state, QcPartition, QC_AT(qlog_state, QcCursor, cursor)->partition);
 			budget -= PARTITION_COST;
 		}
+		else if (flight->position != expected)
+			budget -= GAP_COST;
+		expected = flight->position + 1;
 		visit(context, partition, flight, (*n)++);
 		ref = flight->of_lease.next;
 	}
