@@ -14,6 +14,7 @@
 #define WAITING		0
 #define FINISHED	1			/* durable and settled */
 #define AGAIN		2
+#define WAKE_OTHERS	3
 
 byte filled;
 byte durable;
@@ -93,6 +94,11 @@ sleep:	skip;
 		if
 		:: told[me] == WAITING -> goto sleep
 		:: told[me] == AGAIN -> goto load
+		:: told[me] == WAKE_OTHERS ->
+#if VARIANT != 5
+			covered = next[me];
+#endif
+			goto wake
 		:: told[me] == FINISHED -> goto out
 		fi;
 
@@ -173,13 +179,24 @@ back:			saw = head;
 			:: else
 			fi
 		fi;
-		settled[seq]++;
-		do
+		d_step {
+			settled[seq]++;
+			at = covered;
+			do
+			:: at == 0 -> break
+			:: at != 0 -> settled[want[at]]++; at = next[at]
+			od;
+			skip
+		};
+		if				/* a batch of two is the largest that three processes can make */
+		:: d_step { covered != 0 && next[covered] != 0 -> tell(covered, WAKE_OTHERS); covered = 0 }
+		:: true
+		fi;
+wake:	do
 		:: covered == 0 -> break
 		:: covered != 0 ->
 			d_step {
 				after = next[covered];
-				settled[want[covered]]++;
 				tell(covered, FINISHED);
 				covered = after
 			}

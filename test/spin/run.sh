@@ -141,6 +141,7 @@ followers 1 "variant 1 is caught: the next leader is told before nobody leads"
 followers 2 "variant 2 is caught: none of those left is told to lead"
 followers 3 "variant 3 is caught: those left are not listed again"
 followers 4 "variant 4 is caught: the last look at the list and the end of the office are two steps"
+followers 5 "variant 5 is caught: a follower does not wake the rest of its batch"
 
 echo "1..$count"
 [ $failed -eq 0 ]

@@ -6,6 +6,10 @@
  * by compare-and-swap. Only the leader removes them, all at once, so there is no ABA problem.
  * Followers sleep on their process semaphore, which LWLocks use too, so they give back any wake-up
  * that was not meant for this wait.
+ *
+ * A wake-up is a system call, which costs far more than settling an entry. So the leader of a large
+ * group wakes only one follower of each batch that it has settled, and that follower wakes the
+ * rest. The leader wakes the last batch itself.
  */
 #include "pg/shared/leader.h"
 
@@ -30,6 +34,7 @@ enum
 {
 	WAITING,
 	DONE,						/* durable and settled */
+	WAKE_OTHERS,				/* the same for the whole chain that begins here: wake the rest */
 	TRY_TO_LEAD					/* there is no leader: try to become it */
 };
 
@@ -88,6 +93,29 @@ leader_follower(uint32 number)
 	return &list->followers[number - 1];
 }
 
+/* Wake a follower that is no longer listed. Its Follower must not be touched afterwards. */
+static void
+leader_wake_follower(uint32 number, uint32 state)
+{
+	Assert(pg_atomic_read_u32(&leader_follower(number)->state) == WAITING);
+	pg_write_barrier();
+	pg_atomic_write_u32(&leader_follower(number)->state, state);
+	PGSemaphoreUnlock(ProcGlobal->allProcs[number - 1].sem);
+}
+
+/* Wake a chain of followers whose entries are settled. */
+static void
+leader_wake_chain(uint32 number)
+{
+	while (number != 0)
+	{
+		uint32		next = leader_follower(number)->next;
+
+		leader_wake_follower(number, DONE);
+		number = next;
+	}
+}
+
 /* Sleep until the leader changes our state, and return DONE or TRY_TO_LEAD. Not interruptible. */
 static uint32
 wait_for_leader(Follower *me)
@@ -111,7 +139,10 @@ wait_for_leader(Follower *me)
 	while (extra_wakeups-- > 0)
 		PGSemaphoreUnlock(MyProc->sem);
 	pg_read_barrier();
-	return state;
+	if (state != WAKE_OTHERS)
+		return state;
+	leader_wake_chain(me->next);
+	return DONE;
 }
 
 QlogFlushRole
@@ -198,16 +229,6 @@ qlog_leader_gather(void)
 		}
 		leader_adapt_gathering(before, now, us);
 	}
-}
-
-/* Wake a follower that is no longer listed. Its Follower must not be touched afterwards. */
-static void
-leader_wake_follower(uint32 number, uint32 state)
-{
-	Assert(pg_atomic_read_u32(&leader_follower(number)->state) == WAITING);
-	pg_write_barrier();
-	pg_atomic_write_u32(&leader_follower(number)->state, state);
-	PGSemaphoreUnlock(ProcGlobal->allProcs[number - 1].sem);
 }
 
 /*
@@ -322,6 +343,7 @@ qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 	{
 		int64		monotonic = qlog_monotonic();
 		uint32		settled = covered;
+		Follower   *last = NULL;
 		int			n = 0;
 		uint64		enough;
 
@@ -335,16 +357,17 @@ qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 		}
 		for (; covered != 0 && n < SETTLED_AT_ONCE && qlog_state->steps < enough; n++)
 		{
-			leader_settle_entry(leader_follower(covered)->unsettled, monotonic);
-			covered = leader_follower(covered)->next;
+			last = leader_follower(covered);
+			leader_settle_entry(last->unsettled, monotonic);
+			covered = last->next;
 		}
 		qlog_unlock_state();
-		while (settled != covered)
+		if (covered == 0)
+			leader_wake_chain(settled);
+		else if (last != NULL)
 		{
-			uint32		next = leader_follower(settled)->next;
-
-			leader_wake_follower(settled, DONE);
-			settled = next;
+			last->next = 0;
+			leader_wake_follower(settled, WAKE_OTHERS);
 		}
 	}
 }
