@@ -236,9 +236,10 @@ $(B)/mutant/%.o: %.c $(B)/compile.flags
 	$(call compile,$(test_flags) -DQC_MUTANTS)
 
 # The programs of "make bench CASES=cores". In the second, gcc reports each access to memory to test/bench/cores/traced.c.
-traced := $(patsubst %.c,build/traced/%.o,test/bench/cores/work.c \
-	$(filter-out src/store/% src/core/read/% src/core/space/% src/core/recover/%,$(core_src)))
-build/cores/timed: $(call objects,test/bench/cores/timed.c test/bench/cores/work.c) $(core_lib)
+driven_src := test/bench/cores/work.c $(wildcard $(patsubst %,src/core/%/*.c,base format state delivery apply commit)) \
+	$(patsubst %,src/core/%.c,checkpoint/rows checkpoint/rows_put dir/file_cache dir/salt)
+traced := $(patsubst %.c,build/traced/%.o,$(driven_src))
+build/cores/timed: $(call objects,test/bench/cores/timed.c $(driven_src))
 	@mkdir -p $(@D)
 	$(CC) -o $@ $^ $(core_libs) -lpthread
 build/cores/traced: $(B)/test/bench/cores/traced.o $(traced)

@@ -388,9 +388,41 @@ test_other_versions(void)
 	machine_end(&m);
 }
 
+/* A small queue-only entry is freed as it is settled, unless a checkpoint has met it. */
+static void
+test_fleeting(void)
+{
+	QcUnsettled *entry;
+
+	machine_begin(&m);
+	machine_queue(&m, 1, NULL);
+	machine_push(&m, 1, 101, 1);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_UNSETTLED].nused, 0);
+
+	/* A dump finds it behind a joint entry, which was dirty from the start. */
+	for (uint64_t xid = 0; xid < 2; xid++)
+	{
+		machine_op_push(&m, 101, 1, 1);
+		(void) machine_log(&m, xid, false, NULL);
+	}
+	machine_reload(&m);
+	CHECK_U64(m.st->nunsettled, 2);
+
+	/* Once it has a row, the next dump must delete that. */
+	machine_op_push(&m, 101, 1, 1);
+	entry = machine_log(&m, 0, false, NULL);
+	rows_take(&m.rows, m.st);
+	machine_settle(&m, entry, true);
+	CHECK_U64(m.st->mem.pools[QC_CLASS_UNSETTLED].nused, 3);
+	machine_reload(&m);
+	CHECK_U64(m.st->nunsettled, 2);
+	machine_end(&m);
+}
+
 int
 main(void)
 {
+	UNIT_RUN(test_fleeting);
 	UNIT_RUN(test_made_again);
 	UNIT_RUN(test_ahead);
 	UNIT_RUN(test_ahead_of_nothing);

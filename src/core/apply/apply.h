@@ -33,6 +33,8 @@ typedef struct QcApply
 								 * open */
 	bool		recovering;		/* leases of unknown fate and unknown partitions are tolerated */
 	bool		immediate;		/* settle at once */
+	bool		fleeting;		/* small and soon settled: its row is not marked as dirty until a
+								 * checkpoint meets it, so it can usually be freed at once */
 	uint32_t	pid;			/* of the backend, for views */
 	QcRef		unsettled;		/* the entry's QcUnsettled; 0 if it is immediate */
 } QcApply;

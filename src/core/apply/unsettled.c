@@ -56,7 +56,8 @@ qc_apply_begin(QcState *st, QcApply *apply)
 	unsettled->since = apply->created_at;
 	qc_list_append(st, &st->unsettled, apply->unsettled, ALL);
 	st->nunsettled++;
-	qc_dirty_unsettled(st, unsettled);
+	if (!apply->fleeting)
+		qc_dirty_unsettled(st, unsettled);
 	return true;
 }
 

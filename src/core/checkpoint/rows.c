@@ -192,6 +192,18 @@ rows_clear_list(QcState *st, QcClass class)
 	}
 }
 
+/*
+ * Mark the fleeting entries (core/apply/apply.h) as dirty; a process has at most one. Every pass and
+ * every dump begins with this, so none is left before a stored entry. Needs the exclusive state lock.
+ */
+static void
+rows_list_fleeting(QcState *st)
+{
+	for (QcUnsettled *entry = QC_AT(st, QcUnsettled, st->unsettled.tail);
+		 entry != NULL && (entry->dirty.flags & QC_DIRTY_STORED) == 0; entry = QC_AT(st, QcUnsettled, entry->all.prev))
+		qc_dirty_unsettled(st, entry);
+}
+
 /* ---- ahead of the copy ---- */
 
 /*
@@ -329,6 +341,7 @@ qc_rows_ahead(QcState *st, QcWriter *batch, uint32_t max_rows, QcError *err)
 	if (st->pass.phase == 0)
 	{
 		/* A new pass takes over the dirty lists. */
+		rows_list_fleeting(st);
 		memcpy(st->pass.rows, st->dirty, sizeof(st->dirty));
 		memset(st->dirty, 0, sizeof(st->dirty));
 		st->pass.phase = PASS_DELETED;
@@ -386,6 +399,7 @@ qc_rows_dump(QcState *st, QcWriter *batch, QcRowsMark *mark, QcError *err)
 	if (st->ndirty == 0 && st->seq == st->checkpoint_seq && begin == 0)
 		return QC_END;
 	rows_abandon_pass(st);
+	rows_list_fleeting(st);
 	qc_rows_put_mark(st, batch);
 
 	/* Deletions come first, because a new object may have the same key. */

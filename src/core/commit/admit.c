@@ -75,7 +75,7 @@ admit_bytes(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t byte
 	admit_limits(plan, queue, &flags, &max_bytes);
 	if (flags & QC_QUEUE_NO_PUSH)
 		return qc_error_set(err, QC_PAUSED, "queue \"%.*s\" is paused", name_len, name);
-	if (qc_volume_queue(st, queue) + bytes > max_bytes)
+	if (max_bytes != QC_FOREVER && qc_volume_queue(st, queue) + bytes > max_bytes)
 		return qc_error_set(err, QC_OVERFLOW,
 							"queue \"%.*s\" would hold more than its max_bytes, %llu",
 							name_len, name, (unsigned long long) max_bytes);

@@ -27,6 +27,7 @@ static QcWants
 credit_wants(const QcPlan *plan)
 {
 	const QcPlanNeeds *needs = &plan->needs;
+	static const uint32_t none[QC_CLASS_COUNT - QC_COMMON_CLASSES];
 	QcWants		wants;
 
 	memset(&wants, 0, sizeof(wants));
@@ -47,6 +48,7 @@ credit_wants(const QcPlan *plan)
 	wants.n[QC_CLASS_GRANT] = needs->ngrants;
 	for (int i = 0; i < 4; i++)
 		wants.n[QC_CLASS_NAME32 + i] = needs->names[i];
+	wants.nclasses = memcmp(&wants.n[QC_COMMON_CLASSES], none, sizeof(none)) == 0 ? QC_COMMON_CLASSES : QC_CLASS_COUNT;
 	return wants;
 }
 
@@ -126,7 +128,7 @@ static QcStatus
 credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *err)
 {
 	qc_assert_exclusive(st);
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
+	for (int i = 0; i < wants->nclasses; i++)
 	{
 		while (wants->n[i] > 0 && !qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency))
 		{
@@ -567,7 +569,7 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	}
 	if (status != QC_OK)
 	{
-		credit_return_objects(st, &wants, QC_CLASS_COUNT);
+		credit_return_objects(st, &wants, wants.nclasses);
 		return status;
 	}
 	credit_pin_queues(st, plan, true);
@@ -587,14 +589,14 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 	qc_volume_uncredit(st, plan);
 	credit_announce_groups(st, plan, false);
 	credit_return_logs(st, plan);
-	credit_return_objects(st, &wants, QC_CLASS_COUNT);
+	credit_return_objects(st, &wants, wants.nclasses);
 	plan->credited = false;
 }
 
 QcWants
 qc_credit_use(QcState *st, QcPlan *plan)
 {
-	QcWants		before;
+	QcWants		others;
 
 	qc_assert_exclusive(st);
 	qc_assert(plan->credited);
@@ -603,25 +605,24 @@ qc_credit_use(QcState *st, QcPlan *plan)
 	qc_volume_uncredit(st, plan);
 	if (plan->xid == 0)
 		credit_announce_groups(st, plan, false);
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
-		before.n[i] = st->mem.pools[i].ncredited;
-	return before;
+	others = credit_wants(plan);
+	for (int i = 0; i < others.nclasses; i++)
+		others.n[i] = st->mem.pools[i].ncredited - others.n[i];
+	return others;
 }
 
 void
-qc_credit_end(QcState *st, QcPlan *plan, const QcWants *before)
+qc_credit_end(QcState *st, QcPlan *plan, const QcWants *others)
 {
-	QcWants		wants = credit_wants(plan);
-
 	qc_assert_exclusive(st);
 	qc_assert(plan->credited && plan->seq != 0);
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
+	for (int i = 0; i < others->nclasses; i++)
 	{
-		uint32_t	used = before->n[i] - st->mem.pools[i].ncredited;
+		uint32_t	credited = st->mem.pools[i].ncredited;
 
-		assert(used <= wants.n[i]);
-		if (used < wants.n[i])
-			qc_mem_uncredit(&st->mem, (QcClass) i, wants.n[i] - used);
+		assert(credited >= others->n[i]);
+		if (credited > others->n[i])
+			qc_mem_uncredit(&st->mem, (QcClass) i, credited - others->n[i]);
 	}
 
 	/* A small plan took log credit for the largest size that its effects might have. */

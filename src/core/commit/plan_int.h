@@ -22,12 +22,13 @@ qc_plan_effect_reader(const QcPlan *plan)
 typedef struct QcWants
 {
 	uint32_t	n[QC_CLASS_COUNT];
+	int			nclasses;		/* the classes from this one on are not wanted */
 } QcWants;
 
 /*
  * Begin to use a plan's credit: release its pins and its share of max_bytes, and recount its
- * cursors. Returns the number of credited objects in the whole state, from which qc_credit_end
- * learns how many were used. Needs the exclusive state lock.
+ * cursors. Returns the numbers of objects that are credited to other plans, for
+ * qc_credit_end. Needs the exclusive state lock.
  */
 extern QcWants qc_credit_use(QcState *st, QcPlan *plan);
 
@@ -35,6 +36,6 @@ extern QcWants qc_credit_use(QcState *st, QcPlan *plan);
  * Return the credit that sequencing did not use, for example because fewer messages were
  * delivered. The state lock must have been held exclusively since qc_credit_use.
  */
-extern void qc_credit_end(QcState *st, QcPlan *plan, const QcWants *before);
+extern void qc_credit_end(QcState *st, QcPlan *plan, const QcWants *others);
 
 #endif							/* QC_COMMIT_PLAN_INT_H */

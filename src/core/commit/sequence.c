@@ -17,6 +17,8 @@
 #include "core/state/index.h"
 #include "core/state/travel.h"
 
+#define FLEETING_MEMBERS 4		/* the most appends and items of a fleeting entry (QcApply) */
+
 /* Place one record of the plan out of its credit. Needs the exclusive state lock. */
 static QcPlace
 sequence_place_record(QcPlacer *p, QcPlan *plan, uint32_t log_index, uint32_t size)
@@ -156,8 +158,9 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 				 int64_t monotonic)
 {
 	QcApply		apply = {.seq = st->seq + 1, .xid = plan->xid, .monotonic = monotonic,
-		.owner = plan->owner, .immediate = plan->immediate, .pid = plan->pid};
-	QcWants		before;
+		.owner = plan->owner, .immediate = plan->immediate, .pid = plan->pid,
+		.fleeting = plan->xid == 0 && plan->needs.npending + plan->needs.nitems <= FLEETING_MEMBERS};
+	QcWants		others;
 	QcPlacer	placer = {.st = st, .segment_size = segment_size};
 
 	assert(plan->credited);
@@ -165,7 +168,7 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	plan->seq = apply.seq;
 	plan->created_at = apply.created_at = qc_clock_take(st, now, monotonic);
 	plan->epoch = qc_epoch(st);
-	before = qc_credit_use(st, plan);
+	others = qc_credit_use(st, plan);
 	sequence_take_positions(st, plan);
 	(void) qc_apply_begin(st, &apply);
 	plan->unsettled = apply.unsettled;
@@ -191,7 +194,7 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 									 (uint32_t) (QC_RECORD_HEADER_SIZE + plan->payload_len) :
 									 (uint32_t) QC_STUB_SIZE);
 	plan->entry->nparts = placer.n;
-	qc_credit_end(st, plan, &before);
+	qc_credit_end(st, plan, &others);
 	st->counters.entries++;
 	st->counters.bytes += placer.offset;
 }

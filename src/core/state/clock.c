@@ -6,6 +6,7 @@
 
 #define BACK_US		INT64_C(1000000)	/* a smaller step back is not followed */
 #define FORWARD_US	INT64_C(60000000)	/* a smaller step forward counts as drift */
+#define JITTER_US	100			/* between the readings of the two clocks */
 #define DAY_US		INT64_C(86400000000)
 
 /* Record that the clock was set back to `now`. A forward step that this undoes is forgotten. */
@@ -71,6 +72,10 @@ qc_clock_take(QcState *st, int64_t now, int64_t monotonic)
 	}
 	else if (now > st->last_created_at)
 		st->last_created_at = now;
+
+	/* Other cores keep their copies of the struct as long as nobody writes it. */
+	if (clock->running && offset > clock->offset - JITTER_US && offset < clock->offset + JITTER_US)
+		return st->last_created_at;
 	if (!clock->running)
 		clock->run_from = now;
 	clock->running = 1;

@@ -27,21 +27,24 @@ typedef struct QcLog
 	QcRef		id_next;
 	QcRef		next;			/* of all logs */
 	QcRef		previous;
-	QcLink		links[QC_LOGS_LISTS];
 	uint32_t	lists;			/* in which it is: bits, by QcLogList */
-	uint32_t	unused;
 	uint64_t	file;			/* active file */
-	uint64_t	tail;			/* where its next record goes */
 	uint64_t	allocated;		/* its zero-filled and synced size */
+	uint64_t	plain_file;		/* found by recovery, partly written and without salt; 0 = none */
+	QcDirty		dirty;
 	uint64_t	last_file;		/* newest file that exists; those after `file` are empty */
-	uint64_t	last_allocated; /* zero-filled size of last_file; files between are full */
+
+	/* An entry changes only the second cache line. */
+	uint64_t	tail;			/* where its next record goes */
 	uint64_t	credit;			/* bytes credited and not used yet */
 	uint64_t	record_max;		/* largest record among them */
-	uint64_t	index_file;		/* the memory index holds every record of this log from */
-	uint64_t	index_position; /* this file and position on */
-	uint64_t	plain_file;		/* found by recovery, partly written and without salt; 0 = none */
 	uint64_t	nindexed;		/* index entries of this log in memory */
 	QcList		index;			/* its entries, oldest first, through QcIndexEntry.of_log */
+
+	QcLink		links[QC_LOGS_LISTS];
+	uint64_t	last_allocated; /* zero-filled size of last_file; files between are full */
+	uint64_t	index_file;		/* the memory index holds every record of this log from */
+	uint64_t	index_position; /* this file and position on */
 	uint64_t	dirty_first;	/* write lock: files written and not synced, 0 = none */
 	uint64_t	dirty_last;
 	QcRef		dirty_next;		/* write lock: list of such logs */
@@ -54,7 +57,6 @@ typedef struct QcLog
 								 * there */
 	uint64_t	removals;		/* grows when messages in it are gone: reclaim looks again */
 	uint64_t	first_file;		/* no file below it exists, as far as reclaim knows */
-	QcDirty		dirty;
 } QcLog;
 
 /* Where a record goes. */

@@ -117,12 +117,11 @@ static void
 mem_link_page(QcMem *mem, uint32_t number)
 {
 	QcPage	   *page = mem_page_at(mem, number);
-	QcPool	   *pool = &mem->pools[page->class];
 	uint32_t   *head;
 
 	page->list = mem_list_for((QcClass) page->class, page->nfree);
-	head = &pool->pages[page->list];
-	pool->nempty += page->list == QC_PAGE_EMPTY;
+	head = &mem->lists[page->class][page->list];
+	mem->nempty[page->class] += page->list == QC_PAGE_EMPTY;
 	page->prev = 0;
 	page->next = *head;
 	if (*head != 0)
@@ -135,14 +134,13 @@ static void
 mem_unlink_page(QcMem *mem, uint32_t number)
 {
 	QcPage	   *page = mem_page_at(mem, number);
-	QcPool	   *pool = &mem->pools[page->class];
 
-	qc_assert(page->prev != 0 || pool->pages[page->list] == number);
-	pool->nempty -= page->list == QC_PAGE_EMPTY;
+	qc_assert(page->prev != 0 || mem->lists[page->class][page->list] == number);
+	mem->nempty[page->class] -= page->list == QC_PAGE_EMPTY;
 	if (page->prev != 0)
 		mem_page_at(mem, page->prev)->next = page->next;
 	else
-		pool->pages[page->list] = page->next;
+		mem->lists[page->class][page->list] = page->next;
 	if (page->next != 0)
 		mem_page_at(mem, page->next)->prev = page->prev;
 }
@@ -154,8 +152,8 @@ mem_surplus_pages(const QcMem *mem, QcClass class)
 	const QcPool *pool = &mem->pools[class];
 	uint32_t	pages = (pool->nfree - pool->ncredited) / class_info[class].per_page;
 
-	qc_assert(pool->nempty <= pool->npages);
-	return pages < pool->nempty ? pages : pool->nempty;
+	qc_assert(mem->nempty[class] <= pool->npages);
+	return pages < mem->nempty[class] ? pages : mem->nempty[class];
 }
 
 /* Return the bytes that the class could still get, including surplus pages of other classes. */
@@ -180,7 +178,7 @@ mem_steal_page(QcMem *mem, QcClass class)
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
 		QcPool	   *pool = &mem->pools[i];
-		uint32_t	number = pool->pages[QC_PAGE_EMPTY];
+		uint32_t	number = mem->lists[i][QC_PAGE_EMPTY];
 
 		if (class_info[i].budget != class_info[class].budget || i == (int) class ||
 			mem_surplus_pages(mem, (QcClass) i) == 0)
@@ -363,16 +361,16 @@ mem_relist_page(QcMem *mem, uint32_t number, bool was_full)
 
 /* The fullest page of the class that has a free object. */
 static uint32_t
-mem_fullest_page(const QcPool *pool)
+mem_fullest_page(const QcMem *mem, QcClass class)
 {
 	int			list = 0;
 
-	while (pool->pages[list] == 0)
+	while (mem->lists[class][list] == 0)
 	{
 		list++;
 		assert(list < QC_PAGE_LISTS);
 	}
-	return pool->pages[list];
+	return mem->lists[class][list];
 }
 
 /*
@@ -383,7 +381,7 @@ static QcRef
 mem_take_object(QcMem *mem, QcClass class)
 {
 	QcPool	   *pool = &mem->pools[class];
-	uint32_t	number = mem_fullest_page(pool);
+	uint32_t	number = mem_fullest_page(mem, class);
 	QcPage	   *page = mem_page_at(mem, number);
 	QcRef		ref = page->free;
 	void	   *object;

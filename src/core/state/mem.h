@@ -24,31 +24,36 @@
 
 typedef uint32_t QcRef;
 
+#define QC_CACHE_LINE	64
 #define QC_REF_UNIT		16
 #define QC_PAGE_SIZE	65536
 
-/* CLASS(NAME, bytes, budget) */
+/*
+ * CLASS(NAME, bytes, budget). Ordinary pushes, pops and acks use only the first QC_COMMON_CLASSES,
+ * whose counts share two cache lines.
+ */
+#define QC_COMMON_CLASSES 7
 #define QC_CLASS_LIST(CLASS) \
+	CLASS(UNSETTLED, 80, STATE) \
+	CLASS(UNSETTLED_ITEM, 64, STATE) \
+	CLASS(PENDING, 48, STATE) \
+	CLASS(INDEX, 48, INDEX) \
+	CLASS(LEASE, 128, STATE) \
+	CLASS(FLIGHT, 64, STATE) \
+	CLASS(TIMER, 32, STATE) \
 	CLASS(QUEUE, 576, STATE) \
 	CLASS(GROUP, 256, STATE) \
 	CLASS(PARTITION, 192, STATE) \
 	CLASS(CURSOR, 112, STATE) \
-	CLASS(LEASE, 128, STATE) \
-	CLASS(FLIGHT, 64, STATE) \
-	CLASS(PENDING, 48, STATE) \
-	CLASS(UNSETTLED, 80, STATE) \
-	CLASS(UNSETTLED_ITEM, 64, STATE) \
 	CLASS(SIDE_ITEM, 64, STATE) \
 	CLASS(ROW_BLOCK, 64, STATE) \
 	CLASS(LOG, 256, STATE) \
-	CLASS(TIMER, 32, STATE) \
 	CLASS(ALTER, 192, STATE) \
 	CLASS(GRANT, 16, STATE) \
 	CLASS(NAME32, 32, STATE) \
 	CLASS(NAME64, 64, STATE) \
 	CLASS(NAME128, 128, STATE) \
 	CLASS(NAME256, 256, STATE) \
-	CLASS(INDEX, 48, INDEX) \
 	CLASS(DEDUP, 64, DEDUP)
 
 typedef enum QcClass
@@ -84,12 +89,10 @@ typedef struct QcPage
 	uint16_t	unused;
 } QcPage;
 
-/* The pages and object counts of one class. Always ncredited <= nfree. */
+/* The counts of one class. Always ncredited <= nfree. */
 typedef struct QcPool
 {
-	uint32_t	pages[QC_PAGE_LISTS];	/* first page of each list */
 	uint32_t	npages;
-	uint32_t	nempty;			/* of these, without objects */
 	uint32_t	nfree;
 	uint32_t	ncredited;		/* of the free ones, credited */
 	uint32_t	nused;
@@ -98,6 +101,9 @@ typedef struct QcPool
 /* The allocator's header, at the start of the block. */
 typedef struct QcMem
 {
+	QcPool		pools[QC_CLASS_COUNT];
+	uint32_t	lists[QC_CLASS_COUNT][QC_PAGE_LISTS];	/* the first page of each list */
+	uint32_t	nempty[QC_CLASS_COUNT]; /* pages without objects */
 	uint64_t	size;			/* of the whole block */
 	uint64_t	pages;			/* byte offset of the QcPage of the block's first 64 KiB */
 	uint64_t	next_page;		/* byte offset of the first page not given out */
@@ -106,7 +112,6 @@ typedef struct QcMem
 	uint64_t	spare;			/* of the state budget: not for credits, so that recovery finds
 								 * room for what was live */
 	QcHold	   *hold;			/* set in the shared state of a debug build, otherwise NULL */
-	QcPool		pools[QC_CLASS_COUNT];
 } QcMem;
 
 /* Bytes of block needed for these budgets when `fixed` bytes stand before the first page. */

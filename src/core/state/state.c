@@ -35,6 +35,11 @@ _Static_assert(sizeof(QcGrant) <= 16, "grant");
 _Static_assert(sizeof(QcIndexEntry) <= 48, "index entry");
 _Static_assert(sizeof(QcWaiter) % QC_REF_UNIT == 0, "waiter");
 
+/* Fields that change together share a cache line, so that few lines move between cores. */
+_Static_assert(offsetof(QcState, seq) % QC_CACHE_LINE == 0 && offsetof(QcState, leases) % QC_CACHE_LINE == 0, "root");
+_Static_assert(offsetof(QcQueue, pins) == QC_CACHE_LINE && offsetof(QcGroup, nready) == QC_CACHE_LINE, "queue");
+_Static_assert(offsetof(QcPartition, next) == QC_CACHE_LINE && offsetof(QcLog, tail) == QC_CACHE_LINE, "log");
+
 QcRef *
 qc_table_bucket(QcState *st, QcTable *table, uint64_t hash)
 {

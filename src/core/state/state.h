@@ -26,7 +26,7 @@
 
 #include "core/format/effect.h"
 #include "core/format/options.h"
-#include "core/state/mem.h"
+#include "core/state/links.h"
 
 #define QC_DEFAULT_GROUP		0	/* id of a new queue's default group; a seek replaces the group
 									 * and its id: find it with qc_group_default() */
@@ -43,27 +43,6 @@
 #define QC_WHEEL_SIZE			256
 #define QC_TICK_US				10000
 #define QC_WAIT_BUCKETS			64
-
-/* An object's neighbors in a doubly linked list. */
-typedef struct QcLink
-{
-	QcRef		prev;
-	QcRef		next;
-} QcLink;
-
-/* The two ends of a list; both are 0 if it is empty. */
-typedef struct QcList
-{
-	QcRef		head;
-	QcRef		tail;
-} QcList;
-
-/* An object's children in a tree (tree.h). */
-typedef struct QcTreeLink
-{
-	QcRef		left;
-	QcRef		right;
-} QcTreeLink;
 
 /* Lists of logs that need attention, so that workers need not scan all logs. */
 typedef enum QcLogList
@@ -82,21 +61,6 @@ typedef enum QcEstimates
 	QC_ESTIMATES_SEEN,			/* one was made or met during the current walk */
 	QC_ESTIMATES_UNSEEN			/* the current walk has met none so far */
 } QcEstimates;
-
-/*
- * Dirty bookkeeping of an object that has a checkpoint row. A deleted object whose row is stored
- * stays allocated until the next dump has written the deletion.
- */
-#define QC_DIRTY_LISTED		1	/* in the dirty list of its kind */
-#define QC_DIRTY_DELETED	2	/* gone; only its ids are still good */
-#define QC_DIRTY_STORED		4	/* the last checkpoint has a row of it */
-
-/* An object's link in the dirty list of its class, and its QC_DIRTY_* flags. */
-typedef struct QcDirty
-{
-	QcRef		next;
-	uint32_t	flags;
-} QcDirty;
 
 typedef enum QcQueueState
 {
@@ -128,10 +92,6 @@ typedef struct QcQueue
 	uint64_t	id;
 	uint64_t	log_id;
 	uint64_t	default_partition_id;
-	uint64_t	delay_partition;	/* id of the delay side queue, 0 = none yet */
-	int64_t		created_at;
-	uint32_t	database;
-	uint32_t	owner;
 	QcRef		name;
 	uint16_t	name_len;
 	uint8_t		state;			/* QcQueueState */
@@ -139,46 +99,55 @@ typedef struct QcQueue
 	uint8_t		flags;			/* QC_QUEUE_* */
 	uint8_t		dedup_rebuilt;	/* at this start its dedup ids are read from the logs */
 	uint8_t		handover;		/* QcHandover (succession.h), 0 = none; never stored */
+	QcRef		id_next;		/* chain in ids table */
+	QcRef		log;
+	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
+	uint32_t	group_changes;	/* groups opened so far; see QcPartition.group_changes */
+	uint32_t	purges;			/* of the whole queue so far, see QcPartition.purges */
+	uint32_t	credited_groups;	/* the same, including successors made by seeks */
+	uint32_t	nscanning;		/* of these, with partitions they have not scanned */
+
+	/* Pushes and pops read the first cache line and change the second. Settling changes the third. */
+	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
+								 * stay */
+	uint32_t	nalters;		/* unsettled entries that alter it */
+	uint64_t	unsettled_bytes;	/* of messages that are not settled */
+	uint64_t	credited_bytes; /* of messages that hold a credit */
+	int64_t		last_push;
+	int64_t		last_pop;
+	uint64_t	popped;			/* deliveries */
+	uint64_t	visible;		/* messages kept in ordinary partitions */
+	QcDirty		dirty;
+	QcVolume	kept;			/* messages kept in ordinary partitions, finished or not */
+	QcVolume	sides;			/* messages in hidden side queues */
+	uint64_t	pushed_count;	/* messages ever visible, and their bytes: what an average one has */
+	uint64_t	pushed_bytes;
+	uint64_t	pushed;
+	uint64_t	recounted;		/* copies of redriven letters that are about to be settled and must
+								 * not add to pushed; a checkpoint subtracts them from it */
+
+	uint64_t	delay_partition;	/* id of the delay side queue, 0 = none yet */
+	int64_t		created_at;
+	uint32_t	database;
+	uint32_t	owner;
 	uint32_t	ngrants;
 	QcRef		grants;			/* ACL, first; through QcGrant.next */
-	uint32_t	nalters;		/* unsettled entries that alter it */
 	uint64_t	altered_seq;	/* entry whose queue_alter is in force, 0 = none */
 	uint64_t	damage_file;
 	uint64_t	damage_position;
 	QcRef		name_next;		/* chain in names table */
-	QcRef		id_next;		/* chain in ids table */
 	QcLink		all;			/* list of all queues */
 	QcTreeLink	by_id;			/* in QcState.queue_tree */
-	QcRef		log;
 	QcRef		default_partition;
 	QcList		partitions;
 	QcRef		partition_tree; /* the same by id (walk.h) */
-	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
-	uint32_t	nscanning;		/* of these, with partitions they have not scanned */
 	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the
 								 * positions under one name never go back */
 	uint32_t	next_group;		/* id that the next group gets */
-	uint32_t	group_changes;	/* groups opened so far; see QcPartition.group_changes */
-	uint32_t	purges;			/* of the whole queue so far, see QcPartition.purges */
 	uint32_t	creating;		/* credited groups that are not live yet */
-	uint32_t	credited_groups;	/* the same, including successors made by seeks */
-	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
-								 * stay */
-	uint64_t	visible;		/* messages kept in ordinary partitions */
-	QcVolume	sides;			/* messages in hidden side queues */
-	QcVolume	kept;			/* messages kept in ordinary partitions, finished or not */
-	uint64_t	unsettled_bytes;	/* of messages that are not settled */
-	uint64_t	credited_bytes; /* of messages that hold a credit */
-	uint64_t	pushed_count;	/* messages ever visible, and their bytes: what an average one has */
-	uint64_t	pushed_bytes;
-	QcDirty		dirty;
 	QcOptions	options;
-	uint64_t	pushed;
-	uint64_t	recounted;		/* copies of redriven letters that are about to be settled and must
-								 * not add to pushed; a checkpoint subtracts them from it */
-	uint64_t	popped;			/* deliveries */
 	uint64_t	acked;
 	uint64_t	nacked;
 	uint64_t	expired;
@@ -189,8 +158,6 @@ typedef struct QcQueue
 								 * messages whose time to live was over */
 	uint64_t	unread;			/* messages that retention has removed before every group had
 								 * finished them */
-	int64_t		last_push;
-	int64_t		last_pop;
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
 	QcList		dedups;			/* settled ones, oldest first, through QcDedup.link */
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
@@ -241,22 +208,25 @@ typedef struct QcGroup
 	uint8_t		state;			/* QcGroupState */
 	int64_t		start_at;
 	uint64_t	deleted_queue_id;	/* deleted: for the key of its row */
-	QcList		ready;			/* cursors with something to deliver */
-	QcList		leases;			/* oldest first */
+	uint64_t	dead_partition; /* id of the dead side queue, 0 = none yet */
+	QcDirty		dirty;
+	uint64_t	nfull;			/* cursors with max_leased leased, from which nothing new is
+								 * delivered */
+
+	/* The second cache line has the counts that each push reads. */
 	uint64_t	nready;			/* messages visible and not delivered, retries included */
 	uint64_t	noffered;		/* of these, in cursors of the ready list: a pop finds them now */
 	uint64_t	nleased;		/* messages */
 	uint64_t	nwaiting;		/* messages that wait for a retry time, or are exhausted */
-	uint64_t	nfull;			/* cursors with max_leased leased, from which nothing new is
-								 * delivered */
 	uint64_t	unscanned;		/* messages of partitions without cursor; 0 with QC_START_NEW */
+	QcVolume	volume;			/* of the messages that are visible and not done */
+	QcList		ready;			/* cursors with something to deliver */
+
+	QcList		leases;			/* oldest first */
 	uint64_t	acked;
 	uint64_t	redelivered;	/* deliveries but the first of a message */
 	int64_t		last_pop;
-	QcVolume	volume;			/* of the messages that are visible and not done */
 	QcRef		scan;			/* partition to look at next; dead: to free the cursor of next */
-	uint64_t	dead_partition; /* id of the dead side queue, 0 = none yet */
-	QcDirty		dirty;
 
 	/* Waiting (wait.h), never stored. */
 	QcList		waiters;		/* for any partition, first come first */
@@ -289,21 +259,26 @@ typedef struct QcPartition
 	QcRef		id_next;
 	QcLink		of_queue;
 	QcTreeLink	by_id;			/* in QcQueue.partition_tree */
-	QcRef		index_tree;		/* some entries of `index`, to find one */
+	QcRef		cursors;		/* through QcCursor.next */
+	uint32_t	group_changes;	/* if behind the queue's, some groups may lack a cursor here */
+	uint32_t	purges;			/* if behind the queue's, the partition is empty up to next */
 	uint64_t	start;			/* lowest position kept; leases from before a purge may lie below */
+
+	/* A push changes only the second cache line. */
 	uint64_t	next;			/* position that the next message gets */
-	uint64_t	stable;			/* below it everything is settled */
 	uint64_t	visible;		/* messages in [start, stable) */
 	uint64_t	bytes;			/* of its message records */
 	int64_t		last_push;		/* created_at of the last entry that pushed to it, 0 = none */
-	uint32_t	group_changes;	/* if behind the queue's, some groups may lack a cursor here */
-	uint32_t	purges;			/* if behind the queue's, the partition is empty up to next */
 	QcList		pending;		/* entries with positions at or above stable, by seq */
+	QcList		index;			/* QcIndexEntry chain, by position */
+	uint64_t	idle_seq;		/* no entry after this one has touched it, 0 = not known; never
+								 * stored */
+	QcDirty		dirty;
+
+	QcRef		index_tree;		/* some entries of `index`, to find one */
+	uint64_t	stable;			/* below it everything is settled */
 	QcList		aborted;		/* ranges without messages, by position */
 	QcRef		aborted_tree;	/* the same, to find one */
-	QcRef		cursors;		/* through QcCursor.next */
-	QcList		index;			/* QcIndexEntry chain, by position */
-	QcDirty		dirty;
 	uint32_t	group;			/* QC_SIDE_DEAD: the group whose dead letters these are */
 	union
 	{
@@ -320,8 +295,6 @@ typedef struct QcPartition
 	 */
 	int64_t		done_low_water;
 	int64_t		any_low_water;
-	uint64_t	idle_seq;		/* no entry after this one has touched it, 0 = not known; never
-								 * stored */
 } QcPartition;
 
 typedef enum QcSideState
@@ -560,14 +533,6 @@ typedef enum QcTimerKind
 #define QC_TIMER_IDLE	255		/* of a message whose entry is not settled */
 #define QC_TIMER_DUE	254		/* in QcState.due */
 
-/* Chained hash table of refs; nbuckets is a power of two, buckets are in the block. */
-typedef struct QcTable
-{
-	uint64_t	buckets;		/* byte offset in the block */
-	uint32_t	nbuckets;
-	uint32_t	count;
-} QcTable;
-
 #define QC_UNTRIMMED_MAX 256	/* partitions that a follower can note for later (range.h) */
 
 /* Current epoch and the boundary at which each older one ended. */
@@ -627,9 +592,31 @@ typedef struct QcClock
 typedef struct QcState
 {
 	QcMem		mem;			/* first: refs count from here */
+	uint8_t		padding[QC_CACHE_LINE - sizeof(QcMem) % QC_CACHE_LINE];
+
+	/* Each entry changes one cache line, which ends with the first two counters. */
+	uint64_t	seq;			/* of the newest entry */
+	int64_t		last_created_at;	/* what the clock said for the newest entry (clock.h) */
+	_Atomic uint64_t steps;		/* steps.h */
+	QcList		unsettled;		/* entries that are not settled, by seq */
+	uint32_t	nunsettled;		/* in that list and in `decided` */
+	uint32_t	ndecided;		/* in `decided` */
+	uint32_t	npins;			/* sum of QcQueue.pins */
+	uint32_t	credited_cursors;	/* credited for pushes whose credit is older than a group */
+	QcCounters	counters;
+	uint64_t	replicated_seq; /* newest entry that standbys need, 0 = none */
+
+	/* Each lease changes this line too. */
+	QcList		leases;
+	QcTable		lease_ids;
+	uint64_t	nanswers;		/* acknowledged leases that were ever remembered */
+	uint32_t	ntimers;
+	uint32_t	ndirty;			/* rows in the dirty lists and in those of the pass */
+	uint64_t	commit_lsn;		/* largest commit LSN among decisions taken */
+	QcRef		dirty[QC_CLASS_COUNT];	/* the changed and deleted rows of each class */
+	QcRowsPass	pass;
 
 	/* Numbers that only grow. */
-	uint64_t	seq;			/* of the newest entry */
 	uint64_t	next_queue_id;
 	uint64_t	next_partition_id;
 	uint64_t	confirmed_seq;	/* newest confirm applied */
@@ -638,12 +625,9 @@ typedef struct QcState
 								 * UINT64_MAX = none holds anything back */
 	uint64_t	copies;			/* checkpoints taken, and the newest one that is stored */
 	uint64_t	copies_stored;
-	uint64_t	commit_lsn;		/* largest commit LSN among decisions taken */
-	int64_t		last_created_at;	/* what the clock said for the newest entry (clock.h) */
 	QcClock		clock;
 
 	uint64_t	directory_id;
-	uint64_t	replicated_seq; /* newest entry that standbys need, 0 = none */
 	bool		replicating;	/* the server has or may get standbys, for good (travel.h) */
 	bool		dedups_unchecked;	/* a follower has entered them (dedup.h); never stored */
 	bool		dedups_lacking; /* ... and has lacked memory for some */
@@ -662,7 +646,6 @@ typedef struct QcState
 	QcTable		queue_ids;
 	QcTable		partition_names;
 	QcTable		partition_ids;
-	QcTable		lease_ids;
 	QcTable		log_ids;
 	QcTable		side_items;		/* by side queue and position */
 	QcTable		delayed_ids;	/* items of delay side queues, by the hash of their message id */
@@ -671,9 +654,7 @@ typedef struct QcState
 
 	QcList		queues;
 	QcRef		queue_tree;		/* the same by id (walk.h) */
-	QcList		leases;
 	QcList		exhausted;		/* flights to be moved to the dead letters, through of_lease */
-	QcList		unsettled;		/* entries that are not settled, by seq */
 	QcList		decided;		/* joint ones whose decision is not logged yet, by seq */
 	QcRef		logs;			/* all logs, through QcLog.next */
 	QcList		log_lists[QC_LOGS_LISTS];	/* some of them */
@@ -682,22 +663,13 @@ typedef struct QcState
 	QcRef		dead_groups;	/* dropped or replaced, rows left to free; through QcGroup.next */
 	uint32_t	estimates;		/* QcEstimates */
 	uint32_t	effect_lost;	/* 1 = an effect was not applied for lack of memory */
-	uint32_t	npins;			/* sum of QcQueue.pins */
-	uint32_t	credited_cursors;	/* credited for pushes whose credit is older than a group */
 
-	/* Dirty rows, deleted ones included, one list per class of objects that have rows. */
-	QcRef		dirty[QC_CLASS_COUNT];
-	QcRowsPass	pass;
 	QcRef		blocks;			/* tree of all live blocks (block.h) */
 	QcRef		recent_block;	/* the live block that was touched last, or 0 */
 	uint32_t	row_members;	/* QC_ROW_MEMBERS; tests lower it */
-	uint32_t	ndirty;			/* rows in these lists and those of the pass */
-	uint32_t	nunsettled;		/* in both lists of unsettled entries */
-	uint32_t	ndecided;		/* in the second one */
 
 	/* Acknowledged leases that are remembered (acked.h). */
 	uint64_t	acked_leases;	/* byte offset in the block */
-	uint64_t	nanswers;		/* ever remembered */
 	uint32_t	acked_max;
 
 	/* The timer worker sleeps until rest_until. `alarm` is set if it must be woken earlier. */
@@ -705,7 +677,6 @@ typedef struct QcState
 	uint32_t	alarm;
 	uint32_t	unused;
 	uint64_t	wheel_tick;		/* every timer below it has fired */
-	uint32_t	ntimers;
 	QcList		wheel[QC_WHEEL_LEVELS][QC_WHEEL_SIZE];
 
 	/* Delayed messages (core/delivery/delay.h). */
@@ -737,8 +708,6 @@ typedef struct QcState
 	QcSuccession successions[QC_SUCCESSIONS];
 
 	uint64_t	index_bytes_limit;
-	QcCounters	counters;
-	_Atomic uint64_t steps;		/* steps.h */
 } QcState;
 
 #define QC_AT(st, type, ref) ((type *) qc_mem_at(&(st)->mem, (ref)))

@@ -60,6 +60,7 @@
 
 #define BATCH_MIN		(1024 * 1024)
 #define DIRTY_MAX		20000	/* dirty rows that cause an early checkpoint */
+#define ENTRIES_MAX		60000	/* entries that do so */
 #define SLICE_ROWS		100		/* dumped ahead under one hold of the state lock */
 #define COPY_BYTES		(128 * 1024)	/* free in the batch when the copy is tried */
 #define COPY_ROWS		400		/* the most that the consistent copy may dump */
@@ -410,7 +411,7 @@ checkpoint_take(QlogWorker *worker)
 static bool
 checkpoint_has_work(bool *urgent)
 {
-	static uint64 bytes_seen = 0;
+	static QcCounters seen;
 	bool		found;
 	bool		waits;
 	bool		ready;
@@ -420,9 +421,10 @@ checkpoint_has_work(bool *urgent)
 	found = ready || qlog_state->ndirty > 0 || qlog_state->seq != qlog_state->checkpoint_seq ||
 		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || checkpoint_is_requested();
 	*urgent = checkpoint_is_requested() || (batch.removing && batch.nremoved > 0) || qlog_state->ndirty > DIRTY_MAX ||
-		qlog_state->counters.bytes - bytes_seen > CHECKPOINT_BYTES;
+		qlog_state->counters.bytes - seen.bytes > CHECKPOINT_BYTES ||
+		qlog_state->counters.entries - seen.entries > ENTRIES_MAX;
 	if (*urgent)
-		bytes_seen = qlog_state->counters.bytes;
+		seen = qlog_state->counters;
 	qlog_unlock_state();
 	if (waits)
 		qlog_snapshot_wish();

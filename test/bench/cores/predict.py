@@ -3,6 +3,7 @@
 
 Usage: predict.py DIRECTORY, which holds the programs timed and traced. "make bench CASES=cores" builds them and runs this.
 """
+import collections
 import os
 import re
 import statistics
@@ -16,17 +17,26 @@ GROUP = 32      # WORK_GROUP
 BATCH = 16      # holds that one process would run for others
 CPU_NS = {"push": 40000, "pop": 85000}      # roughly, of a whole operation in a server (the case curves measures their sum)
 
+# The cost of a line depends on the two cores that a run happens to get. So the prediction uses fixed figures, which these
+# programs measured between distant cores of an AMD EPYC. Misses overlap, so a line in a hold costs less than a transfer.
+TRANSFER_NS = 140
+LINE_NS = 45
+
 # The data that a lock for each queue could guard. Leases and timers are linked into server-wide lists.
 OF_QUEUE = {"QUEUE", "GROUP", "PARTITION", "CURSOR", "FLIGHT", "PENDING", "UNSETTLED_ITEM", "LOG", "INDEX", "NAME32"}
 
 
-def run(*command):
-    words = subprocess.run([str(word) for word in command], check=True, stdout=subprocess.PIPE, text=True, timeout=60).stdout.split()
+def run(*command, timeout=None):
+    words = subprocess.run([str(word) for word in command], check=True, stdout=subprocess.PIPE, text=True, timeout=timeout).stdout.split()
     return dict(zip(words[::2], map(float, words[1::2])))
 
 
 def timed(*arguments):
-    runs = [run(TIMED, *arguments) for _ in range(REPS)]
+    """Two threads that take turns need two free cores. Without them the figures are nan."""
+    try:
+        runs = [run(TIMED, *arguments, timeout=10) for _ in range(REPS)]
+    except subprocess.TimeoutExpired:
+        return collections.defaultdict(lambda: float("nan"))
     return {name: statistics.median(one[name] for one in runs) for name in runs[0]}
 
 
@@ -51,10 +61,10 @@ def predict(load, queues, machine):
     warm, lines, holds = one["held"], total(many, "lines"), total(many, "parts", {"write"})
     common = total(many, "lines", OF_QUEUE)
 
-    # Misses overlap, so a line costs less than one transfer. The lock's own line moves twice, and overlaps with nothing.
-    per_line = (two["held"] - warm) / total(pair, "lines")
-    handover = 2 * machine["line"]
-    whole = warm + lines * per_line + holds * handover
+    # The lock's own line moves twice in each hold, and overlaps with nothing.
+    measured = (two["held"] - warm) / total(pair, "lines")
+    handover = 2 * TRANSFER_NS
+    whole = warm + lines * LINE_NS + holds * handover
     per_queue = (whole + holds * handover) / queues
     common_warm = warm * total(many, "accesses", OF_QUEUE) / total(many, "accesses")
     entries = 1 if load == "push" else 3
@@ -62,18 +72,19 @@ def predict(load, queues, machine):
 
     print("\n%s, %d queue%s" % ("push" if load == "push" else "pop and ack", queues, "s" * (queues > 1)))
     print("  under the lock: %.2f holds, %.0f instructions, %.0f ns on one core" % (holds, instructions(load, queues), warm))
-    print("  two cores in turns: %.0f ns and %.1f lines, so %.0f ns a line" % (two["held"], total(pair, "lines"), per_line))
+    print("  two cores in turns: %.0f ns and %.1f lines, so %.0f ns a line" % (two["held"], total(pair, "lines"), measured))
     print("  64 cores: %.1f lines, %.1f of them server-wide" % (lines, common))
     print("    " + ", ".join("%s %.1f" % (name.lower(), n) for name, n in by_data(many, "lines").items() if n >= 0.5))
     for name, ns in (
             ("one lock", whole),
-            ("one lock, if no misses overlap", warm + lines * machine["line"] + holds * handover),
-            ("a lock per queue and a common lock", max(per_queue, common_warm + common * per_line + holds * handover)),
-            ("a state per queue, seq and ring apart", max(per_queue, (many["lines.RING"] + entries) * per_line + entries * handover)),
+            ("one lock, with this run's cost of a line", warm + lines * measured + holds * 2 * machine["line"]),
+            ("one lock, if no misses overlap", warm + lines * TRANSFER_NS + holds * handover),
+            ("a lock per queue and a common lock", max(per_queue, common_warm + common * LINE_NS + holds * handover)),
+            ("a state per queue, seq and ring apart", max(per_queue, (many["lines.RING"] + entries) * LINE_NS + entries * handover)),
             ("one process runs %d holds for others" % BATCH,
-             warm + (total(batched, "lines") + 2 * holds) * per_line + holds * handover / BATCH),
+             warm + (total(batched, "lines") + 2 * holds) * LINE_NS + holds * handover / BATCH),
             ("the leader's writes, groups of %d" % GROUP,
-             one["writing"] + (many["moved.write"] + 1) * machine["line"] + many["writes"] * machine["write_one"] + per_record)):
+             one["writing"] + (many["moved.write"] + 1) * TRANSFER_NS + many["writes"] * machine["write_one"] + per_record)):
         print("  %-40s %6.0f ns %9.0f a second %4.0f busy cores" % (name, ns, round(1e9 / ns, -3), CPU_NS[load] / ns), flush=True)
 
 
