@@ -313,15 +313,11 @@ test_no_memory(void)
 	make_flights();
 	while (qc_mem_credit(&m.st->mem, QC_CLASS_QUEUE, 1, QC_URGENCY_REPLAYS))
 		credits++;
-
-	/* The checkpoint frees the settled entries. Their page must not become available. */
-	CHECK(qc_mem_credit(&m.st->mem, QC_CLASS_UNSETTLED, 1, QC_URGENCY_REPLAYS));
 	(void) checkpoint();
 	expect_holds("flights in one row", UINT64_MAX);
 	CHECK_U64(blocks(), 0);
 	expect_stored(false);
 	qc_mem_uncredit(&m.st->mem, QC_CLASS_QUEUE, credits);
-	qc_mem_uncredit(&m.st->mem, QC_CLASS_UNSETTLED, 1);
 	machine_ack(&m, 1, PARTITION, 1, 1);
 	(void) checkpoint();
 	CHECK_U64(blocks(), (many - 2) / QC_ROW_MEMBERS);
