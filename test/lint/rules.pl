@@ -117,7 +117,7 @@ rule('SQL functions raise with an SQLSTATE, not with elog(ERROR)',
 rule('the core does not end the process or jump',
 	matches(qr/(?<![\w.>])((?:abort|exit|_exit|longjmp|siglongjmp|raise|kill)\s*\()/, [ @core, @store ]));
 rule('the state lock is taken by qlog_lock_state() or qlog_lock_state_shared(), and released by qlog_unlock_state()',
-	matches(qr/\b(LWLock(?:Acquire|Release))\(&qlog_shared->state_lock/, [ grep { /\.c$/ } @pg ]));
+	matches(qr/\b(LWLock(?:Acquire|Release))\(&qlog_shared->state_lock/, [ except(\@pg, 'shmem.c', 'shmem.h') ]));
 rule('comments are /* */', matches(qr{(//)}, \@c));
 
 # Words that say "not finished". In pieces, so that this file does not match itself.
