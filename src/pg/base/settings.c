@@ -153,7 +153,7 @@ static const IntSetting ints[] = {
 	&qlog_index_memory, 256, 1024 * 1024 * MB_IN_KB, PGC_POSTMASTER, GUC_UNIT_KB},
 	{"qlog.keep_old_files", "Log files of each queue that are kept though nothing in them is needed.",
 	&qlog_keep_old_files, 0, 1000 * 1000, PGC_SIGHUP, 0},
-	{"qlog.log_flush_interval", "Time by which the log may lag behind the WAL.",
+	{"qlog.log_flush_interval", "Time by which writing the log may lag behind the WAL.",
 	&qlog_log_flush_interval, 1, 60 * 1000, PGC_SIGHUP, GUC_UNIT_MS},
 	{"qlog.max_leases_per_cursor", "Messages of one partition that a consumer group may have leased.",
 	&qlog_max_leases_per_cursor, 1, 100 * 1000 * 1000, PGC_POSTMASTER, 0},

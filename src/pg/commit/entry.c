@@ -59,6 +59,7 @@ entry_brake(void)
 	for (uint32 ms = 0; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
 	{
 		QLOG_STOP("braked");
+		CHECK_FOR_INTERRUPTS();
 		pg_usleep(1000);
 	}
 }

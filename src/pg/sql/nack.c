@@ -472,6 +472,8 @@ nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 static void
 nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
 {
+	/* The work is short, and a cancel must not leave it half done. */
+	HOLD_CANCEL_INTERRUPTS();
 	while (lease->nlocs > 0)
 	{
 		QlogLease	slice;
@@ -480,10 +482,11 @@ nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
 		slice = nack_cut_slice(answer, lease);
 		answer->ranges = qlog_lease_ranges(&slice, &answer->nranges);
 		if (!nack_log_slice(answer, &slice, at))
-			return;
+			break;
 		if (lease->nlocs > 0)
 			qlog_yield_state();
 	}
+	RESUME_CANCEL_INTERRUPTS();
 }
 
 /*

@@ -66,7 +66,7 @@
 #define COPY_ROWS		400		/* the most that the consistent copy may dump */
 #define CALM_PASSES		3		/* before holds grow from SLICE_ROWS to COPY_ROWS */
 #define FREE_PASSES		10		/* before writers are slowed down */
-#define BRAKE_MS_MAX	50
+#define BRAKE_DOUBLINGS 12		/* from a millisecond to four seconds */
 #define REMOVE_MAX		256		/* logs removed per checkpoint */
 #define RETRY_MS		1000
 #define UPKEEP_MS		100		/* between rounds of upkeep */
@@ -183,7 +183,8 @@ checkpoint_try_copy(uint32 rows, QcError *err)
 /*
  * Dump the changed rows into the batch, or finish a batch that an earlier call left incomplete.
  * Writers may dirty rows as fast as they are dumped. After FREE_PASSES passes each entry therefore
- * waits a little longer with every pass, until the copy succeeds.
+ * waits twice as long with every pass. Once the wait outlasts a pass, the copy succeeds, however
+ * many writers there are. That ends all waits.
  * Returns QC_END if nothing has changed. Takes the state lock.
  */
 static QcStatus
@@ -201,7 +202,7 @@ checkpoint_dump(QcError *err)
 		if (status != QC_OK || batch.whole)
 			break;
 		if (pass >= FREE_PASSES)
-			pg_atomic_write_u32(&qlog_shared->brake_ms, (uint32) Min(pass - FREE_PASSES + 1, BRAKE_MS_MAX));
+			pg_atomic_write_u32(&qlog_shared->brake_ms, 1U << Min(pass - FREE_PASSES, BRAKE_DOUBLINGS));
 		status = checkpoint_dump_pass(rows, err);
 	}
 	pg_atomic_write_u32(&qlog_shared->brake_ms, 0);
