@@ -53,7 +53,8 @@
 
 #define NO_PAGE			UINT64_MAX
 
-#define DROP_BYTES		(2 * 1024 * 1024)	/* the kernel drops only whole folios, which may be this large */
+#define DROP_BYTES		(2 * 1024 * 1024)	/* the kernel drops only whole folios, which may be
+											 * this large */
 #define PREFETCH_BYTES	(128 * 1024)	/* the kernel may ignore the rest of a longer request */
 
 typedef enum TreeKind

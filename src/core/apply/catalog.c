@@ -86,7 +86,10 @@ catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *na
 		return NULL;
 	}
 
-	/* The name's bucket is rarely in the processor's cache. It arrives during the other insertions. */
+	/*
+	 * The name's bucket is rarely in the processor's cache. It arrives during the other
+	 * insertions.
+	 */
 	hash = qc_hash_name(queue->id, qc_name_at(st, partition->name), name->len);
 	__builtin_prefetch(qc_table_bucket(st, &st->partition_names, hash));
 	qc_table_link(st, &st->partition_ids, qc_hash_partition(id), ref, &partition->id_next);

@@ -307,7 +307,8 @@ json_finish_value(JsonScan *s)
  * Return the end of the value that begins at `at`, perhaps after white space. Return NULL if it is
  * malformed or nested too deeply. All calls are inlined, so that the scan stays in registers.
  */
-static __attribute__((flatten)) const uint8_t *
+static __attribute__((flatten))
+const uint8_t *
 json_value_end(const uint8_t *at, const uint8_t *end)
 {
 	JsonScan	s = {at, end, 0, 0};

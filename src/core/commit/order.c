@@ -160,7 +160,10 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 		const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 		QcPartition *partition = order_partition(st, item, ahead->partition);
 
-		/* A few flights are left to the decision, so that a small purge or seek takes effect at one moment. */
+		/*
+		 * A few flights are left to the decision, so that a small purge or seek takes effect at
+		 * one moment.
+		 */
 		uint32_t	few = item->partition == 0 && ahead->partition != 0 ? LAZY_FLIGHTS : budget;
 		QcCursor   *cursor = partition == NULL ? NULL : order_next_cursor(st, item, partition, few, ahead);
 

@@ -12,7 +12,8 @@
 #define ROUND16(n) (((n) + 15) / 16 * 16)
 #define SLICES_MAX 256
 #define PAGE 4096
-#define REWIND_SHARE 16			/* the head may return to the start after this fraction of the buffer */
+#define REWIND_SHARE 16			/* the head may return to the start after this fraction of the
+								 * buffer */
 
 _Static_assert(sizeof(QcRingEntry) == 32 && sizeof(QcPart) == 32, "ring layout");
 

@@ -109,7 +109,7 @@ uint64_t
 qc_shortage_needed(const QcState *st, const QcGroup *group)
 {
 	uint64_t	waiting = group->noffered + group->unscanned;
-	uint32_t	n[QC_CLASS_COUNT] = {[QC_CLASS_LEASE] = 1, [QC_CLASS_TIMER] = 1};
+	uint32_t	n[QC_CLASS_COUNT] = {[QC_CLASS_LEASE] = 1,[QC_CLASS_TIMER] = 1};
 
 	n[QC_CLASS_FLIGHT] = waiting < QC_ANSWERS_RESERVED ? (uint32_t) waiting : QC_ANSWERS_RESERVED;
 	if (group->lacks & QC_LACKS_CURSOR)

@@ -24,7 +24,8 @@
 #include "core/read/scan.h"
 
 #define HOP_WINDOW	65536
-#define ASK_ENTRIES 256			/* loading this many entries costs about as much as one search on disk */
+#define ASK_ENTRIES 256			/* loading this many entries costs about as much as one search on
+								 * disk */
 
 _Static_assert(sizeof(QcIdxEntry) == QC_IDX_ENTRY_SIZE, "entries are encoded where they were collected");
 

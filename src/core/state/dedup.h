@@ -42,7 +42,8 @@ typedef struct QcDedup
 	uint64_t	seq:62;			/* of the entry; 0 = claimed */
 	uint64_t	state:2;		/* QcDedupState */
 	QcRef		next;			/* in its bucket */
-	QcRef		link;			/* next of the claiming transaction, the unsettled entry or the queue */
+	QcRef		link;			/* next of the claiming transaction, the unsettled entry or the
+								 * queue */
 } QcDedup;
 
 /*

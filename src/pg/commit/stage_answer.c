@@ -11,7 +11,7 @@
 
 #include "pg/shared/shmem.h"
 
-#define LETTERS_MAX 330		/* that one operation takes out of a side queue */
+#define LETTERS_MAX 330			/* that one operation takes out of a side queue */
 #define LETTER_WEIGHT 3			/* each of them is found through a hash table */
 #define ACK_WEIGHT_MAX 990		/* of one ack operation, so that it fits into a part (parts.h) */
 #define RANGE_WEIGHT 4			/* of finding a further range; each message weighs 1 */

@@ -17,7 +17,7 @@
 
 #define AWAIT_MS_MAX	50		/* between two looks at a pinned lease */
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
-#define LEASES_MAX	256		/* of one credit, which is used up under one hold of the state lock */
+#define LEASES_MAX	256			/* of one credit, which is used up under one hold of the state lock */
 #define MESSAGES_MAX 250		/* a credit takes no further lease once it covers so many messages */
 
 /* Some leases of the transaction, and the prepared entry that will commit or release them. */

@@ -49,7 +49,8 @@ typedef enum PopState
 	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
 	POP_MAKE_ROOM,				/* the entry that will end the lease lacks room */
 	POP_SCAN,					/* the group must scan more partitions first */
-	POP_RACED,					/* the next messages are not the expected ones, or the lease id is taken */
+	POP_RACED,					/* the next messages are not the expected ones, or the lease id is
+								 * taken */
 
 	POP_LEASED,					/* the lease is logged */
 	POP_EMPTY,					/* there is nothing to deliver, or no state memory for it */

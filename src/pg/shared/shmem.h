@@ -163,7 +163,10 @@ typedef struct QlogFollower
 /* The locks, flags and counters that the processes share, apart from the state and the ring. */
 typedef struct QlogShared
 {
-	/* Every commit writes the first cache line. The fields that it only reads are kept away from it. */
+	/*
+	 * Every commit writes the first cache line. The fields that it only reads are kept away from
+	 * it.
+	 */
 	LWLock		state_lock;
 	uint64		joint_seq;		/* newest entry that has, or will have, a WAL record */
 	int64		travelled_at;	/* created_at of the newest entry that travels */

@@ -43,7 +43,7 @@ enum
 	ARG_BATCH
 };
 
-#define MESSAGES_STEP	256	/* noted per hold of the lock */
+#define MESSAGES_STEP	256		/* noted per hold of the lock */
 #define ATTEMPT_UNKNOWN	UINT32_MAX	/* of a message that is done */
 
 PG_FUNCTION_INFO_V1(queue_peek);

@@ -300,7 +300,7 @@ push_json_elements(const QlogTarget *target, const JsonArray *array, QlogPayload
 	{
 		if (i % INTERRUPT_EVERY == 0)
 			CHECK_FOR_INTERRUPTS();
-		payload.data = array->text + array->spans[i].offset;
+		payload.data = array->text +array->spans[i].offset;
 		payload.len = array->spans[i].len;
 		qlog_push(target, &payload, ids->ids[i].data);
 	}

@@ -34,7 +34,7 @@ PG_FUNCTION_INFO_V1(qlog_stat_log);
 PG_FUNCTION_INFO_V1(qlog_stat_workers);
 PG_FUNCTION_INFO_V1(qlog_stat_reset);
 
-#define STEP 64				/* objects copied per hold of the lock */
+#define STEP 64					/* objects copied per hold of the lock */
 #define QUEUE_COLUMNS_MAX 24
 
 /* A queue's figures, copied under the state lock. */

@@ -29,7 +29,7 @@
 
 #define DUE_MAX		128			/* messages moved by one entry */
 #define BYTES_MAX	(4 * 1024 * 1024)	/* ... and about as many bytes */
-#define CLOCK_STEP	256		/* timers armed anew per hold of the state lock */
+#define CLOCK_STEP	256			/* timers armed anew per hold of the state lock */
 #define PUT_OFF_US	10000000	/* before a failed move is retried */
 #define LOST_US		600000000	/* the same for a damaged message */
 #define APART		DUE_MAX		/* single-queue entries after a failure */

@@ -136,13 +136,33 @@ trace(const volatile void *address, size_t size, bool write)
 	T __tsan_atomic##n##_load(T *p, int order) { trace(p, n / 8, false); return *p; } \
 	void __tsan_atomic##n##_store(T *p, T v, int order) { trace(p, n / 8, true); *p = v; }
 PLAIN(1) PLAIN(2) PLAIN(4) PLAIN(8) PLAIN(16) ATOMIC(32, uint32_t) ATOMIC(64, uint64_t)
-void __tsan_read_range(void *p, size_t n) { trace(p, n, false); }
-void __tsan_write_range(void *p, size_t n) { trace(p, n, true); }
-void __tsan_init(void) { }
-void *__real_memset(void *p, int c, size_t n);
-void *__real_memcpy(void *p, const void *q, size_t n);
-void *__wrap_memset(void *p, int c, size_t n) { trace(p, n, true); return __real_memset(p, c, n); }
-void *__wrap_memcpy(void *p, const void *q, size_t n) { trace(q, n, false); trace(p, n, true); return __real_memcpy(p, q, n); }
+void
+__tsan_read_range(void *p, size_t n)
+{
+	trace(p, n, false);
+}
+void
+__tsan_write_range(void *p, size_t n)
+{
+	trace(p, n, true);
+}
+void		__tsan_init(void) {}
+void	   *__real_memset(void *p, int c, size_t n);
+void	   *__real_memcpy(void *p, const void *q, size_t n);
+void *
+__wrap_memset(void *p, int c, size_t n)
+{
+	trace(p, n, true);
+	return __real_memset(p, c, n);
+}
+void *
+__wrap_memcpy(void *p, const void *q, size_t n)
+{
+	trace(q, n, false);
+	trace(p, n, true);
+	return __real_memcpy(p, q, n);
+}
+
 /* *INDENT-ON* */
 
 /* Run rounds with each client on a fixed core. Two cores take turns, as the threads of timed.c do. */
