@@ -367,7 +367,8 @@ AS 'MODULE_PATHNAME', 'queue_next' LANGUAGE C;
 COMMENT ON PROCEDURE queue_next(text, bigint, int, text, text, qlog_interval, qlog_interval, int, bigint, bigint, json) IS
 'Acknowledges a lease unless it is NULL, commits, and then waits for the next batch
   without holding a snapshot.
-Returns the new lease, the number of acknowledged messages, and the batch as a JSON array.
+Returns the new lease, the number of acknowledged messages, and the batch as a JSON
+  array.
 If the time runs out, the lease is NULL and the array is empty.
 Errors: 25001 (in a transaction block, or after a change), 2D000 (in a function, or a
   block with an exception handler), 40001 (the lease was lost during the call), 55006,

@@ -6,6 +6,8 @@
 
 #include "miscadmin.h"
 #include "storage/ipc.h"
+#include "storage/latch.h"
+#include "utils/wait_event.h"
 
 #include "pg/base/orphan.h"
 #include "pg/base/report.h"
@@ -56,12 +58,19 @@ entry_register(void)
 static void
 entry_brake(void)
 {
-	for (uint32 ms = 0; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
+	uint32		ms = 0;
+
+	for (; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
 	{
 		QLOG_STOP("braked");
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_POSTMASTER_DEATH, 1, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		pg_usleep(1000);
 	}
+
+	/* We may have consumed a wake-up that was meant for another wait. */
+	if (ms > 0)
+		SetLatch(MyLatch);
 }
 
 QcStatus

@@ -28,7 +28,7 @@
 #include "core/state/timer.h"
 
 #define EXPIRED_MAX 64			/* leases released by one entry */
-#define RELEASE_MAX 100		/* messages after which an entry takes no more */
+#define RELEASE_MAX 100			/* messages after which an entry takes no more */
 #define FIRE_MAX	64			/* timers fired per hold of the state lock */
 #define CLOCK_MS	5000		/* clock checks while messages are delayed */
 #define STUCK_MS	1000
@@ -110,9 +110,12 @@ timer_trace_releases(const Expired *expired, int64 at)
 {
 	for (uint32 i = expired->from; i < expired->to; i++)
 	{
+		QcTraceEvent event = {.kind = QC_TRACE_LEASE_EXPIRED, .lease = expired->ids[i], .at = at};
+
+		if (event.lease == expired->shrunk)
+			event.at = expired->shrunk_at;
 		if (expired->traced[i])
-			qlog_trace_answer((QcTraceEvent) {.kind = QC_TRACE_LEASE_EXPIRED, .lease = expired->ids[i],
-							  .at = expired->ids[i] == expired->shrunk ? expired->shrunk_at : at});
+			qlog_trace_answer(event);
 	}
 }
 

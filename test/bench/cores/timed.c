@@ -33,13 +33,21 @@ static _Thread_local uint64_t spent[2]; /* in this step: under the lock, and wri
 static struct
 {
 	_Alignas(128) _Atomic uint32_t turn;
-	_Alignas(128) uint32_t threads;
+				_Alignas(128) uint32_t threads;
 	uint32_t	round;
 	uint32_t	rounds;
 	uint64_t	samples[2][SAMPLES];
 	sem_t		semaphore;
-	_Alignas(128) volatile uint8_t chain[CHAIN][CHAIN_STRIDE];
+				_Alignas(128) volatile uint8_t chain[CHAIN][CHAIN_STRIDE];
 }			run;
+
+static void
+nap(long nanoseconds)
+{
+	struct timespec length = {.tv_nsec = nanoseconds};
+
+	nanosleep(&length, NULL);
+}
 
 static uint64_t
 nanoseconds(void)
@@ -101,7 +109,7 @@ await_turn(uint32_t thread)
 	for (uint32_t spins = 1; atomic_load(&run.turn) != thread; spins++)
 	{
 		if (spins % 500000 == 0)
-			nanosleep(&(struct timespec) {.tv_nsec = 1000}, NULL);
+			nap(1000);
 	}
 }
 
@@ -186,7 +194,7 @@ run_wakes(void *argument)
 			sem_wait(&run.semaphore);
 			continue;
 		}
-		nanosleep(&(struct timespec) {.tv_nsec = 100000}, NULL);
+		nap(100000);
 		began = nanoseconds();
 		sem_post(&run.semaphore);
 		run.samples[0][i] = nanoseconds() - began;
@@ -225,7 +233,8 @@ time_machine(void)
 }
 
 /* Callgrind begins to count as this function is entered. */
-static __attribute__((noinline)) void
+static __attribute__((noinline))
+void
 time_rounds(uint32_t threads, uint32_t rounds)
 {
 	run.rounds = WORK_WARM_UP + rounds;

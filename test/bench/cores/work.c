@@ -39,7 +39,7 @@ typedef struct Client
 	uint8_t		buffers[2][QC_SMALL_BUFFER(EFFECT_MAX)];
 	QcRef		group[WORK_GROUP];	/* the entries that it settles as the leader */
 	size_t		used;
-	_Alignas(16) uint8_t arena[8192];
+				_Alignas(16) uint8_t arena[8192];
 } Client;
 
 typedef void (*Action) (Client *c);
@@ -161,7 +161,8 @@ fill(QcPlan *plan)
 }
 
 /* Callgrind counts the instructions inside this function. The last look is qlog_unlock_state's. */
-static __attribute__((noinline)) void
+static __attribute__((noinline))
+void
 work_held(Action action, Client *c)
 {
 	action(c);
@@ -246,11 +247,13 @@ push_build(Client *c)
 	uint8_t		frame[PAYLOAD + 128];
 	uint8_t		hash[QC_HASH_SIZE] = {0};
 	QcWriter	w;
+	QcOp		op = {.kind = QC_OP_PUSH, .partition = c->queue, .queue = c->queue, .log = c->queue,
+		.count = 1, .frames = frame, .hashes = hash};
 
 	qc_writer_init(&w, frame, sizeof(frame));
 	qc_frame_put(&w, &message);
-	build(c, &(QcOp) {.kind = QC_OP_PUSH, .partition = c->queue, .queue = c->queue, .log = c->queue,
-		  .count = 1, .frames = frame, .frames_len = w.len, .hashes = hash});
+	op.frames_len = w.len;
+	build(c, &op);
 }
 
 static void
