@@ -34,6 +34,7 @@ typedef struct JsonScan
 } JsonScan;
 
 #define END (-1)
+#define FLATTEN __attribute__((flatten))
 
 #define BYTES(b) (UINT64_C(0x0101010101010101) * (b))
 
@@ -307,8 +308,7 @@ json_finish_value(JsonScan *s)
  * Return the end of the value that begins at `at`, perhaps after white space. Return NULL if it is
  * malformed or nested too deeply. All calls are inlined, so that the scan stays in registers.
  */
-static __attribute__((flatten))
-const uint8_t *
+static FLATTEN const uint8_t *
 json_value_end(const uint8_t *at, const uint8_t *end)
 {
 	JsonScan	s = {at, end, 0, 0};
