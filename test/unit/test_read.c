@@ -765,13 +765,37 @@ test_locate_behind_damage(void)
 	CHECK_U64(sim_disk_flip(hand.disk, "qlog/q1/r00000001.qlog", position + 3, 0x70), 0);
 	expect_found(101, 1, 0, 1);
 	expect_found(101, 6, 0, 2);
-	CHECK_U64(qc_read_locate(&cache, 1, 101, 4, 0, 0, &location, &err), QC_DAMAGED);
+	expect_found(101, 4, 0, 1);
+	CHECK_U64(qc_read_locate(&cache, 1, 101, 2, 0, 0, &location, &err), QC_DAMAGED);
 	CHECK_STR(err.file, "qlog/q1/r00000001.qlog");
 	CHECK_U64(err.position, position);
 	CHECK_U64(qc_read_build_idx(&hand.files, 1, 1, &err), QC_DAMAGED);
 	CHECK_U64(err.position, position);
 	CHECK_U64(hand_size(&hand, "qlog/q1/r00000001.qidx"), UINT64_MAX);
 	end();
+}
+
+/* Whatever a damaged length says, even zero, it costs only its own record, also if the file grows. */
+static void
+test_locate_behind_any_length(void)
+{
+	for (unsigned mask = 1; mask <= 255; mask++)
+	{
+		uint64_t	position;
+
+		begin();
+		(void) hand_solo(&hand, 1, 1, 101, 0, 1);
+		position = hand_solo(&hand, 1, 2, 101, 1, 1);
+		CHECK(hand_solo(&hand, 1, 3, 101, 2, 1) - position < 256);
+		CHECK_U64(sim_disk_flip(hand.disk, "qlog/q1/r00000001.qlog", position, (uint8_t) mask), 0);
+		expect_found(101, 2, 0, 1);
+		(void) hand_solo(&hand, 1, 4, 101, 3, 1);
+		expect_found(101, 3, 0, 1);
+		expect_found(101, 0, 0, 1);
+		CHECK_U64(qc_read_locate(&cache, 1, 101, 1, 0, 0, &(QcLocation) {0}, &err), QC_DAMAGED);
+		CHECK_U64(err.position, position);
+		end();
+	}
 }
 
 /* Building an index that is cut short anywhere leaves none or a whole one. */
@@ -845,6 +869,7 @@ main(void)
 	UNIT_RUN(test_large_positions);
 	UNIT_RUN(test_many_files);
 	UNIT_RUN(test_locate_behind_damage);
+	UNIT_RUN(test_locate_behind_any_length);
 	UNIT_RUN(test_build_cut_short);
 	UNIT_RUN(test_no_memory);
 	return unit_end();

@@ -23,6 +23,7 @@ typedef struct QcReadIndex
 	uint64_t	file;			/* 0 = none */
 	uint64_t	length;			/* of the part of the log file that it describes */
 	uint64_t	bad_position;	/* offset of an unusable header, or UINT64_MAX */
+	bool		unverified;		/* made from headers whose checksums nobody has checked */
 	uint64_t	used;
 	uint32_t	count;
 	uint8_t    *bytes;			/* header and entries as in a .qidx */

@@ -3,7 +3,8 @@
  *		The index of one log file: loading it, building it, and writing .qidx and .qhsh files.
  *
  * If a file has no valid .qidx, its index is built in memory by hopping from one record header to
- * the next. The hops trust the headers, because the reader of a record checks it.
+ * the next. The hops trust the headers, because the reader of a record checks it. A damaged header
+ * hides the records behind it, so the last resort of a search scans such a file (index_salvage).
  *
  * An index describes its log file up to `length`, and is complete if no record starts there. This
  * test exposes both a stale .qidx and an active file that has grown.
@@ -225,7 +226,9 @@ index_extend(QcReadCache *cache, Hop *hop, QcReadIndex *index, uint64_t file, Qc
 	if (status != QC_OK)
 		return status;
 	index_decode(index);
-	index->bad_position = QC_NO_BAD_PLACE;
+	index->unverified = true;
+	if (index->bad_position >= position)
+		index->bad_position = QC_NO_BAD_PLACE;
 	for (;;)
 	{
 		bool		nothing;
@@ -239,7 +242,8 @@ index_extend(QcReadCache *cache, Hop *hop, QcReadIndex *index, uint64_t file, Qc
 		if (h == NULL || qc_record_peek(h, QC_RECORD_HEADER_SIZE, &size, NULL) != QC_OK ||
 			size > hop->file_size - position)
 		{
-			index->bad_position = position;
+			if (index->bad_position == QC_NO_BAD_PLACE)
+				index->bad_position = position;
 			break;
 		}
 		if (qc_read_entry_of(h, position, &entry))
@@ -250,6 +254,83 @@ index_extend(QcReadCache *cache, Hop *hop, QcReadIndex *index, uint64_t file, Qc
 	}
 	index->length = position;
 	return status == QC_OK ? index_encode(cache, index, file, err) : status;
+}
+
+/* ---- finding the records behind a damaged header ---- */
+
+/*
+ * Read the next intact record, passing over damage within the index's file and noting its first
+ * place. A bad place is read twice, because the first look may have met a write in progress.
+ */
+static QcStatus
+index_next_intact(QcScan *scan, QcReadIndex *index, QcError *err)
+{
+	QcFiles    *files = scan->files;
+	QcStatus	status = qc_scan_next(scan, err);
+	uint64_t	bad = scan->position;
+	QcScan		again;
+
+	if (status != QC_END || !scan->found || scan->file_ids[scan->found_at] != index->file)
+		return status;
+	status = qc_scan_begin(&again, files, index->log, index->file, bad, err);
+	if (status != QC_OK)
+		return status;
+	qc_scan_end(scan);
+	*scan = again;
+	status = qc_scan_next(scan, err);
+	if (status != QC_END || !scan->found || scan->position != bad)
+		return status;
+	if (index->bad_position == QC_NO_BAD_PLACE)
+		index->bad_position = bad;
+	return qc_scan_resync(scan, err);
+}
+
+/* Fill an empty index with all intact records of its file. */
+static QcStatus
+index_collect_intact(QcReadCache *cache, QcReadIndex *index, QcError *err)
+{
+	QcScan		scan;
+	QcIdxEntry	entry;
+	QcStatus	status = qc_scan_begin(&scan, cache->files, index->log, index->file, QC_FILE_HEADER_SIZE, err);
+
+	qc_assert(index->count == 0);
+	if (status != QC_OK)
+		return status;
+	status = index_grow(cache, index, err);
+	while (status == QC_OK && (status = index_next_intact(&scan, index, err)) == QC_OK &&
+		   qc_scan_file(&scan) == index->file)
+	{
+		if (qc_read_entry_of(qc_scan_bytes(&scan), scan.position, &entry))
+			status = index_add_entry(cache, index, &entry, err);
+		index->length = scan.position + scan.size;
+	}
+	qc_scan_end(&scan);
+	return status == QC_OK || status == QC_END ? index_encode(cache, index, index->file, err) : status;
+}
+
+/*
+ * Scan the file of an index that was made by hopping. If intact records follow a damaged place,
+ * replace the index with one that has them. Its bad_position then lies before its length, and stays
+ * if the index is extended. A file that cannot be scanned keeps its index.
+ */
+static QcStatus
+index_salvage(QcReadCache *cache, QcReadIndex *index, QcError *err)
+{
+	QcReadIndex intact = {.log = index->log, .file = index->file, .used = index->used,
+		.length = QC_FILE_HEADER_SIZE, .bad_position = QC_NO_BAD_PLACE};
+	QcStatus	status = index_collect_intact(cache, &intact, err);
+	uint8_t    *unused = intact.bytes;
+
+	qc_assert(index->unverified);
+	if (status == QC_OK && intact.bad_position != QC_NO_BAD_PLACE)
+	{
+		unused = index->bytes;
+		*index = intact;
+	}
+	if (unused != NULL)
+		cache->release(cache->alloc_context, unused);
+	index->unverified = status != QC_OK;
+	return status == QC_DAMAGED || status == QC_SHORT || status == QC_VERSION ? QC_OK : status;
 }
 
 /* ---- .qidx files ---- */
@@ -358,7 +439,6 @@ index_load_qidx(QcReadCache *cache, Hop *hop, QcReadIndex *index, bool *loaded, 
 		!index_last_record_matches(cache, hop, index))
 		return QC_OK;
 	index->length = length;
-	index->bad_position = QC_NO_BAD_PLACE;
 	return index_hop_at_end(hop, length, loaded, err);
 }
 
@@ -478,6 +558,8 @@ qc_read_refresh(QcReadCache *cache, QcReadIndex *index, uint64_t log, uint64_t f
 	index->file = 0;
 	if (!known)
 	{
+		index->bad_position = QC_NO_BAD_PLACE;
+		index->unverified = false;
 		status = index_load_qidx(cache, &hop, index, &complete, err);
 		if (!complete)
 		{
@@ -522,6 +604,8 @@ qc_read_find_in_file(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t p
 	if (!*hit)
 	{
 		status = qc_read_refresh(cache, index, log, file, err);
+		if (status == QC_OK && index->unverified && !index_find_entry(index, partition, position, found))
+			status = index_salvage(cache, index, err);
 		*hit = status == QC_OK && index_find_entry(index, partition, position, found);
 	}
 	*bad_position = index->bad_position;
