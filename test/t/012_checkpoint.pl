@@ -70,4 +70,14 @@ my ($copy) = grep { $_->{caller} =~ /checkpoint_try_copy/ } $node->lock_holds;
 cmp_ok($copy->{steps}, '<', 6000, 'the last hold of that checkpoint is short');
 $node->stop;
 
+# A push between the two requests of qlog_checkpoint(true) does not make it wait for the next timed checkpoint.
+my $slow = QlogNode->started('slow', conf => ["qlog.checkpoint_timeout = '1h'"]);
+
+$slow->sql("select queue_create('q')");
+my $asker = $slow->stop_at('before-snapshot-request', "set statement_timeout = '60s'; select qlog_checkpoint(true)");
+$slow->sql("select queue_push('q', '1')");
+PostgreSQL::Test::Utils::append_to_file($slow->data_dir . '/pgsql_tmp.qlog_go_on', '');
+ok($asker->finish, 'a snapshot is taken although a push came first');
+$slow->stop;
+
 done_testing();

@@ -42,6 +42,9 @@ is(memory($used, "max(objects) filter (where kind = 'side_item')"), $delayed, 't
 cmp_ok(memory($used, "max(pages) filter (where kind = 'side_item')"), '>=', int($delayed * 64 / 65536), 'and their pages');
 $used->poll_sql("select ready = $delayed from qlog_stat_queues where queue = 'later'");
 $used->poll_sql("select count(*) = 0 from queue_pop('later', 10000, auto_ack => true)");
+
+# An object is freed once a checkpoint has deleted its row.
+$used->sql('select qlog_checkpoint()');
 is(memory($used, "max(objects) filter (where kind = 'side_item')"), 0, 'no longer when they are done');
 my $again = fill($used);
 cmp_ok($again, '>=', $fits - 600, "$again partitions fit after $delayed delayed messages");

@@ -5,6 +5,7 @@
 #include "pg/shared/snapshot.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/stop.h"
 #include "pg/shared/shmem.h"
 
 #include "core/state/state.h"
@@ -54,6 +55,10 @@ snapshot_request_and_wait(pg_atomic_uint32 *asked, pg_atomic_uint32 *done)
 	uint32		number = pg_atomic_add_fetch_u32(asked, 1);
 
 	Assert(!qlog_holds_state());
+
+	/* If anything has changed, a snapshot follows the next checkpoint, so that must not wait. */
+	if (asked == &qlog_shared->snapshots_asked)
+		pg_atomic_fetch_add_u32(&qlog_shared->checkpoints_asked, 1);
 	pg_atomic_write_u32(&qlog_shared->resting, 0);
 	qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
 	ConditionVariablePrepareToSleep(&qlog_shared->checkpoint_cv);
@@ -76,6 +81,7 @@ qlog_checkpoint_now(bool snapshot)
 	qlog_unlock_state();
 	if (!snapshot)
 		return mark;
+	QLOG_STOP("before-snapshot-request");
 	snapshot_request_and_wait(&qlog_shared->snapshots_asked, &qlog_shared->snapshots_done);
 	return pg_atomic_read_u64(&qlog_shared->snapshot_mark);
 }
