@@ -176,6 +176,7 @@ qlog_copy_handler(PG_FUNCTION_ARGS)
 {
 	FdwRoutine *routine = makeNode(FdwRoutine);
 
+	(void) fcinfo;
 	routine->GetForeignRelSize = copy_refuse_scan;
 	routine->BeginForeignInsert = copy_begin_insert;
 	routine->BeginForeignModify = copy_begin_modify;
