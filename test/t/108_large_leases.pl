@@ -199,4 +199,19 @@ foreach my $case ([ 'commit-event-between-parts', $spray, $purge, 'a purge waits
 
 $node->stop;
 
+# A cancel between two slices of a nack takes effect only after the last one.
+{
+	my $other = QlogNode->started('cancel');
+
+	$other->sql(q{select queue_create('q'); select count(queue_push('q', '1', 'p')) from generate_series(1, 3000)});
+	my $held = $other->sql(q{select min(lease_id) from queue_pop('q', 3000, lease => '1h')});
+	my $nacker = $other->stop_at('put-back-between-slices', "select queue_nack($held)");
+
+	is($other->sql(q{select pg_cancel_backend(pid) from pg_stat_activity where query ~ '^select queue_nack'}), 't', 'a nack is cancelled');
+	PostgreSQL::Test::Utils::append_to_file($other->data_dir . '/pgsql_tmp.qlog_go_on', '');
+	$nacker->finish;
+	is($other->sql('select leased from qlog_stat_queues'), 0, 'it is not left half done');
+	$other->stop;
+}
+
 done_testing();
