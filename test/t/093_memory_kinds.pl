@@ -48,7 +48,7 @@ $used->sql('select qlog_checkpoint()');
 is(memory($used, "max(objects) filter (where kind = 'side_item')"), 0, 'no longer when they are done');
 my $again = fill($used);
 cmp_ok($again, '>=', $fits - 600, "$again partitions fit after $delayed delayed messages");
-is(memory($used, "sum(bytes) <= max(limit_bytes) and sum(pages) * 65536 <= max(limit_bytes)"), 't', 'all kinds together fit in the setting');
+is(memory($used, "sum(bytes) <= max(limit_bytes) and sum(pages) filter (where kind <> 'row_block') * 65536 <= max(limit_bytes)"), 't', 'all kinds together fit in the setting');
 is(memory($used, 'sum(bytes) = (select state_memory_used from qlog_stat_log)'), 't', 'and are what is used');
 $used->stop;
 

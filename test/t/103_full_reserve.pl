@@ -105,6 +105,21 @@ is($node->sql("select from queue_release($first); select payload from queue_pop(
 is($node->sqlstate($_), undef, $_)
   foreach "select queue_renew(lease_id, '1 h') from qlog_leases", "select queue_purge('bad')", "select queue_unsubscribe('calm', '')",
   'select queue_ack_all(array_agg(lease_id)) from qlog_leases', 'drop extension qlog';
+
+# One transaction can answer all the messages that pops have delivered, in the most costly ways.
+$node->append_conf('postgresql.conf', "qlog.state_memory = '6MB'");
+$node->restart;
+$node->sql('create extension qlog');
+foreach my $answer (qw(ack reject))
+{
+	$node->sql(qq{select count(queue_push('$answer', '1')) from generate_series(1, 80000);
+		create table $answer as select lease_id, message_id from generate_series(1, 80) i, queue_pop('$answer', 1000 + 0 * i, lease => '1 h')});
+	my $held = $node->sql("select count(*) from $answer");
+
+	ok($held > 20000 && $held < 80000, "$held leased messages fill the memory");
+	is(eval { $node->sql("select sum(queue_$answer(lease_id, array[message_id])) from $answer") }, $held, "one transaction can $answer them all");
+	$node->sql("select queue_drop('$answer'); select qlog_checkpoint()");
+}
 $node->stop;
 
 done_testing();

@@ -303,7 +303,7 @@ test_many_flights(void)
 	drop_and_end();
 }
 
-/* If a replay has left no memory for blocks, a row stays whole. It is split once there is memory again. */
+/* If even the blocks' own pages are used up, a row stays whole. It is split once there is memory again. */
 static void
 test_no_memory(void)
 {
@@ -311,13 +311,13 @@ test_no_memory(void)
 
 	begin();
 	make_flights();
-	while (qc_mem_credit(&m.st->mem, QC_CLASS_QUEUE, 1, QC_URGENCY_REPLAYS))
+	while (qc_mem_credit(&m.st->mem, QC_CLASS_ROW_BLOCK, 1, QC_URGENCY_REPLAYS))
 		credits++;
 	(void) checkpoint();
 	expect_holds("flights in one row", UINT64_MAX);
 	CHECK_U64(blocks(), 0);
 	expect_stored(false);
-	qc_mem_uncredit(&m.st->mem, QC_CLASS_QUEUE, credits);
+	qc_mem_uncredit(&m.st->mem, QC_CLASS_ROW_BLOCK, credits);
 	machine_ack(&m, 1, PARTITION, 1, 1);
 	(void) checkpoint();
 	CHECK_U64(blocks(), (many - 2) / QC_ROW_MEMBERS);
@@ -325,7 +325,7 @@ test_no_memory(void)
 	drop_and_end();
 }
 
-/* No work of a running server can use up the memory for blocks. */
+/* Not even a replay can use up the memory for blocks. */
 static void
 test_full_of_flights(void)
 {
@@ -333,7 +333,7 @@ test_full_of_flights(void)
 
 	begin();
 	make_flights();
-	while (qc_mem_credit(&m.st->mem, QC_CLASS_QUEUE, 1, QC_URGENCY_EMPTIES))
+	while (qc_mem_credit(&m.st->mem, QC_CLASS_QUEUE, 1, QC_URGENCY_REPLAYS))
 		credits++;
 	(void) checkpoint();
 	expect_holds("checkpoint of a full state", HOLD_STEPS);

@@ -269,9 +269,8 @@ rows_split(QcState *st, QcClass class, QcRef ref)
 		return rows_weight(st, class, ref, members);
 
 	/*
-	 * Blocks may draw on the last sixteenth of the reserve, which no other credit reaches. It has
-	 * room for the blocks of a state that is full of flights. A row stays large only in a state
-	 * that a replay has filled beyond the limits of a running server.
+	 * Blocks have pages of their own, enough for a state that is full of flights, and may also use
+	 * all of the reserve. If even that fails, a large row is better than no checkpoint.
 	 */
 	if (!qc_mem_credit(&st->mem, QC_CLASS_ROW_BLOCK, 1, QC_URGENCY_REPLAYS))
 		return UINT32_MAX;

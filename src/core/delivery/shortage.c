@@ -10,6 +10,7 @@
 
 #define LACKING offsetof(QcGroup, lacking)
 #define STEPS_MAX 64			/* cursors or groups per hold of the state lock */
+#define ADVICE_FLIGHTS 10000	/* the advised size has room for the largest lease */
 #define LETTERS_MANY 100		/* a group with so many dead letters may have caused the shortage */
 
 /*
@@ -111,7 +112,7 @@ qc_shortage_needed(const QcState *st, const QcGroup *group)
 	uint64_t	waiting = group->noffered + group->unscanned;
 	uint32_t	n[QC_CLASS_COUNT] = {[QC_CLASS_LEASE] = 1,[QC_CLASS_TIMER] = 1};
 
-	n[QC_CLASS_FLIGHT] = waiting < QC_ANSWERS_RESERVED ? (uint32_t) waiting : QC_ANSWERS_RESERVED;
+	n[QC_CLASS_FLIGHT] = waiting < ADVICE_FLIGHTS ? (uint32_t) waiting : ADVICE_FLIGHTS;
 	if (group->lacks & QC_LACKS_CURSOR)
 		n[QC_CLASS_CURSOR] = n[QC_CLASS_FLIGHT] + QC_POP_UNSCANNED_MAX;
 	return qc_mem_needed(&st->mem, n, QC_URGENCY_DELIVERS);

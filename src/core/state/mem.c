@@ -38,6 +38,17 @@ mem_round_to_page(uint64_t bytes)
 	return (bytes + QC_PAGE_SIZE - 1) / QC_PAGE_SIZE * QC_PAGE_SIZE;
 }
 
+/*
+ * Return the number of pages that the class has beyond its budget, and never gives away. Only the
+ * blocks of checkpoints have any. A block takes less than a 128th of the memory of its members, so
+ * there is room to cut the rows of a state that a replay has filled to the last page.
+ */
+static uint32_t
+mem_own_pages(uint64_t state_bytes, QcClass class)
+{
+	return class == QC_CLASS_ROW_BLOCK ? (uint32_t) (mem_round_to_page(state_bytes) / QC_PAGE_SIZE / 128 + 1) : 0;
+}
+
 /* Return the size of the page table for a block with `pages` bytes of pages. */
 static uint64_t
 mem_page_table_bytes(uint64_t fixed, uint64_t pages)
@@ -51,7 +62,7 @@ mem_page_table_bytes(uint64_t fixed, uint64_t pages)
 uint64_t
 qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
 {
-	uint64_t	pages = 0;
+	uint64_t	pages = (uint64_t) mem_own_pages(budgets[QC_BUDGET_STATE], QC_CLASS_ROW_BLOCK) * QC_PAGE_SIZE;
 
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 		pages += mem_round_to_page(budgets[i]);
@@ -62,7 +73,7 @@ void
 qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
 {
 	uint64_t	state_bytes = budgets[QC_BUDGET_STATE];
-	uint64_t	pages = 0;
+	uint64_t	pages = (uint64_t) mem_own_pages(budgets[QC_BUDGET_STATE], QC_CLASS_ROW_BLOCK) * QC_PAGE_SIZE;
 
 	assert(size >= qc_mem_block_size(fixed, budgets));
 	assert(size / QC_REF_UNIT <= UINT32_MAX);
@@ -151,8 +162,11 @@ mem_surplus_pages(const QcMem *mem, QcClass class)
 {
 	const QcPool *pool = &mem->pools[class];
 	uint32_t	pages = (pool->nfree - pool->ncredited) / class_info[class].per_page;
+	uint32_t	own = mem_own_pages(mem->total[QC_BUDGET_STATE], class);
 
 	qc_assert(mem->nempty[class] <= pool->npages);
+	if (pages + own > pool->npages)
+		pages = pool->npages > own ? pool->npages - own : 0;
 	return pages < mem->nempty[class] ? pages : mem->nempty[class];
 }
 
@@ -203,15 +217,16 @@ mem_add_page(QcMem *mem, QcClass class, uint64_t spare)
 	const QcClassInfo *info = &class_info[class];
 	QcPool	   *pool = &mem->pools[class];
 	uint64_t	needed = QC_PAGE_SIZE + (info->budget == QC_BUDGET_STATE ? spare : 0);
+	bool		own = pool->npages < mem_own_pages(mem->total[QC_BUDGET_STATE], class);
 	uint32_t	number;
 
-	if (mem->left[info->budget] < needed && mem_bytes_available(mem, class) < needed)
+	if (!own && mem->left[info->budget] < needed && mem_bytes_available(mem, class) < needed)
 		return false;
-	if (mem->left[info->budget] >= QC_PAGE_SIZE)
+	if (own || mem->left[info->budget] >= QC_PAGE_SIZE)
 	{
 		assert(mem->next_page + QC_PAGE_SIZE <= mem->size);
 		number = (uint32_t) (mem->next_page / QC_PAGE_SIZE);
-		mem->left[info->budget] -= QC_PAGE_SIZE;
+		mem->left[info->budget] -= own ? 0 : QC_PAGE_SIZE;
 		mem->next_page += QC_PAGE_SIZE;
 	}
 	else
@@ -264,9 +279,6 @@ mem_bytes_reserved(const QcMem *mem, QcUrgency urgency, uint32_t flights)
 {
 	const QcPool *pool = &mem->pools[QC_CLASS_FLIGHT];
 	uint64_t	answers = urgency > QC_URGENCY_BURIES ? (uint64_t) pool->nused + pool->ncredited + flights : 0;
-
-	if (answers > QC_ANSWERS_RESERVED)
-		answers = QC_ANSWERS_RESERVED;
 
 	/* Whole pages only, since each urgency leaves some slack to the next. */
 	return mem->spare / QC_URGENCY_ADDS * urgency +

@@ -146,12 +146,9 @@ typedef enum QcUrgency
 #define QC_LAST_RESORT_OBJECTS 128
 
 /*
- * Less urgent credits than QC_URGENCY_BURIES also leave room to reject the messages in flight, which
- * is the most costly answer. They do so for this many at most: the size of the largest lease.
+ * Less urgent credits than QC_URGENCY_BURIES also leave room to reject all messages in flight, which
+ * is the most costly answer. Is that room there, with n more messages in flight?
  */
-#define QC_ANSWERS_RESERVED 10000
-
-/* Is that room there, with n more messages in flight? */
 extern bool qc_mem_can_answer(const QcMem *mem, uint32_t n);
 
 /* Set n objects aside. Returns false, and sets none aside, if the budget is full. */
