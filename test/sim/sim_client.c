@@ -300,7 +300,7 @@ pin_leases(SimWork *work)
 			work->pinned[work->npinned - 1] == reply->held->lease;
 
 		if (lease == NULL || partition == NULL || (!mine && lease->pin_seq != 0) ||
-			(lease->owner != 0 && lease->owner != work->p->number) ||
+			(lease->owner != 0 && lease->owner != work->p->number) || (!reply->held->own && qc_lease_expiring(lease)) ||
 			qc_lease_flight(st, lease, partition, reply->damage.position) == NULL)
 			return false;
 		if (mine)

@@ -473,7 +473,7 @@ answerable(const SimProc *p, const SimHeld *held)
 {
 	const QcLease *lease = qc_lease_by_id(p->server->st, held->lease);
 
-	return lease != NULL && lease->pin_seq == 0 &&
+	return lease != NULL && lease->pin_seq == 0 && (held->own || !qc_lease_expiring(lease)) &&
 		(lease->owner == 0 || lease->owner == p->number) ? lease : NULL;
 }
 

@@ -132,7 +132,29 @@ typedef struct Expired
 	uint32_t	n;
 } Expired;
 
-/* SimChoose: a release for each lease that is still over. */
+/*
+ * Encode a put_back of the lease's last message, as a slice of its expiry. Returns false if that is its only message, or may be the one
+ * that is charged in an ordered partition.
+ */
+static bool
+put_slice(QcState *st, const QcLease *lease, QcWriter *w)
+{
+	QcPutBack	slice = {.lease = lease->id, .reason = QC_RELEASE_EXPIRED};
+	const QcFlight *last = QC_AT(st, QcFlight, lease->flights.tail);
+	const QcFlight *before = last == NULL ? NULL : QC_AT(st, QcFlight, last->of_lease.prev);
+	const QcPartition *partition;
+	QcPutBackItem item;
+
+	if (before == NULL || before->cursor != last->cursor || before->position > last->position)
+		return false;
+	partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, last->cursor)->partition);
+	item = (QcPutBackItem) {partition->id, last->position, 1, !qc_partition_ordered(st, partition), 0};
+	qc_effect_put(w, QC_EFFECT_PUT_BACK, &slice, 1);
+	qc_effect_put_item(w, QC_EFFECT_PUT_BACK, &item);
+	return true;
+}
+
+/* SimChoose: a release for each lease that is still over. Some only lose a slice, and the rest when their timer fires again. */
 static bool
 put_releases(void *context, SimProc *p, QcSmallPlan *small)
 {
@@ -149,7 +171,8 @@ put_releases(void *context, SimProc *p, QcSmallPlan *small)
 			lease->deadline > p->world->monotonic)
 			continue;
 		release.messages = lease->nflights;
-		qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
+		if ((lease->id + p->server->st->seq) % 2 == 0 || !put_slice(p->server->st, lease, &w))
+			qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
 	}
 	if (n > 0)
@@ -160,8 +183,8 @@ put_releases(void *context, SimProc *p, QcSmallPlan *small)
 static void
 expire_leases(SimProc *p)
 {
-	QcRelease	release = {0};
-	size_t		room = EXPIRED_MAX * qc_effect_size(QC_EFFECT_RELEASE, &release, 0);
+	QcPutBack	larger = {0};
+	size_t		room = EXPIRED_MAX * qc_effect_size(QC_EFFECT_PUT_BACK, &larger, 1);
 	Expired		expired;
 	QcSmallPlan *small;
 
