@@ -106,7 +106,11 @@ sub same
 			die $error if $error ne '';
 			@theirs = digests($of);
 			@ours = digests($node);
-			return @ours && @theirs && $ours[1] == $theirs[1];
+			return 0 unless @ours && @theirs && $ours[1] == $theirs[1];
+
+			# The standby may have listed its queues before it reached this seq.
+			@ours = digests($node) if $ours[0] ne $theirs[0];
+			return @ours && $ours[1] == $theirs[1];
 		},
 		'equal seqs');
 	return is($ours[0], $theirs[0], "$what: the digests are equal");

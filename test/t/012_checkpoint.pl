@@ -63,8 +63,11 @@ for my $pass (0 .. 21)
 	$node->wait_until(sub { $node->log_contains('stopped at "checkpoint-after-pass"', $mark) }, "pass $pass");
 }
 my $writer = $node->stop_at('braked', $dirty);
+my $acker = $node->stop_at('braked',
+	q{set qlog.debug_stop = ''; select queue_ack(lease_id) from queue_pop('q'); set qlog.debug_stop = 'braked'});
 PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 ok($writer->finish, 'a writer waits for a checkpoint that cannot catch up');
+ok($acker->finish, 'so does a small ack');
 $node->sql('select qlog_checkpoint()');
 my ($copy) = grep { $_->{caller} =~ /checkpoint_try_copy/ } $node->lock_holds;
 cmp_ok($copy->{steps}, '<', 6000, 'the last hold of that checkpoint is short');

@@ -236,6 +236,17 @@ is(letters('compete'), '2 2 lost true', 'mended: the letter is as it was');
 $node->sql("select queue_seek('compete', '', '', to_position => 0)");
 is(pop_of('compete'), 'compete 1 1, compete 2 1, compete 3 1, compete 4 1, compete 5 1', 'mended: queue_seek delivers all of them');
 
+# A large lease goes back in slices: the messages of the damaged record, and the others behind them.
+$node->sql(q{select queue_create('large', '{"compression_level": 0, "retry_limit": 0}'); select queue_push('large', '"first"', 'p');
+	select count(queue_push('large', '"large ' || i || '"', 'p')) from generate_series(1, 500) i;
+	select count(queue_push('large', '1', 'p')) from generate_series(1, 9000)});
+damage('large 1');
+$node->lock_holds;
+is(pop_of('large', '10000, auto_ack => true'), 'first 1 WARNING XX001', 'large lease: the message before the damage is delivered');
+cmp_ok(($node->lock_holds)[0]{steps}, '<', 40_000, 'large lease: the rest goes back in short holds');
+$node->wait_until(sub { counts('large') eq '9000 0 0 500' }, 'the letters');
+is($node->sql("select count(*), max(attempt) from queue_pop('large', 10000)"), '9000|1', 'large lease: only unreadable messages are charged');
+
 is($node->sql('select count(*) from qlog_stat_workers where last_error is not null'), '0', 'no worker complains');
 $node->stop;
 done_testing();

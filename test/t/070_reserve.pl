@@ -22,6 +22,7 @@ $node->sql(q{
 	select queue_create('work', '{"retry_limit": -1, "lease": "1 day"}'); select queue_create('poison', '{"retry_limit": 0}');
 	select count(queue_push('work', i::text)) from generate_series(1, 4000) i;
 	select count(queue_push('poison', i::text)) from generate_series(1, 100) i;
+	select count(queue_push('large', '1')) from generate_series(1, 10000);
 	create function noise(n int) returns text language sql as
 	$$ select string_agg(md5(random()::text), '') from generate_series(1, n / 32) $$});
 
@@ -171,6 +172,8 @@ like(refusal(q{select queue_push('q', '1')}), qr/ERROR:  53100: could not push t
 	'full: pushes are refused for the sake of the reserve');
 is($node->sql(q{with p as materialized (select * from queue_pop('work', 10)) select queue_ack(lease_id) from p limit 1}), '10', 'full: acks go on');
 is($node->sql(q{with p as materialized (select * from queue_pop('poison', 10)) select queue_reject(lease_id) from p limit 1}), '10', 'full: rejects go on');
+is($node->sql(q{select queue_ack(min(lease_id)) from queue_pop('large', 10000);
+	select acked from qlog_stat_queues where queue = 'large'}), "10000\n10000", 'full: an ack that commits in parts goes on');
 my $seq = $node->sql('select durable_seq from qlog_stat_log');
 $node->poll_sql("select checkpoint_seq >= $seq from qlog_stat_log");
 pass('full: checkpoints go on');

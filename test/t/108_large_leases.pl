@@ -197,6 +197,18 @@ foreach my $case ([ 'commit-event-between-parts', $spray, $purge, 'a purge waits
 	unlink $go_on;
 }
 
+# ---- A rollback needs no room in the log that its pop has not set aside. ----
+
+fresh(0);
+$node->freeze('qlog checkpointer');
+is($node->sql(q{begin; select queue_release(min(lease_id), array_agg(message_id)) from queue_pop('q', 10000) where position % 2 = 0;
+	do $$ declare l int8 := (select lease_id from qlog_leases); begin
+		set qlog.debug_fault = 'create=EIO, extend=EIO'; loop perform queue_renew(l); end loop; exception when io_error then end $$;
+	set qlog.debug_fault = 'create=EIO, extend=EIO'; rollback}), 5000, 'a scattered lease is rolled back while the log is full');
+$node->thaw;
+cmp_ok(max(of('steps', qr{pg/commit/}, $node->lock_holds)), '<', 40_000, 'its holds are short');
+is(counts(), '10000|0|0', 'and all its messages are back');
+
 $node->stop;
 
 # A cancel between two slices of a nack takes effect only after the last one.

@@ -8,7 +8,8 @@ use QlogLine;
 use Test::More;
 
 my $n = $ENV{QLOG_HOLDS} || 10_000;
-my $x = QlogLine::primary('x', 'archive_mode = off', 'log_statement = none', 'qlog.state_memory = ' . (32_768 + int($n * 0.7)));
+my $x = QlogLine::primary('x', 'archive_mode = off', 'log_statement = none', 'qlog.shards = 2',
+	'max_locks_per_transaction = 500', 'qlog.state_memory = ' . (32_768 + int($n * 0.7)));
 
 $x->sql($x->meter_function =~ s/pg_temp/public/r);
 my $y = QlogLine::standby('y', $x);
@@ -40,5 +41,18 @@ scene('an unsubscribe', "select queue_subscribe('q', 'g', 'oldest'); select coun
 scene('a purge just after a large push', "$spray; select queue_purge('q')");
 scene('a large push that also purges', "begin; $spray; select queue_purge('q'); commit");
 is($y->sql("select ready from qlog_stat_queues where queue = 'q'"), $n / 2, 'its own messages survive');
+
+scene('many definitions', "select count(queue_create('m' || i)), count(queue_subscribe('m' || i, 'g')) from generate_series(1, 1000) i");
+scene('an exchange of names in different parts', "begin; select queue_rename('m1', 'm'), queue_rename('m999', 'm1'), queue_rename('m', 'm999');
+	select count(queue_purge('m' || i)) from generate_series(1, 100) i; commit");
+
+my $z = QlogLine::standby('z', $y);
+QlogLine::same($z, $x, 'a second standby');
+$z->sql('select from holds()');
+$x->stop;
+$y->promote;
+$y->sql("select queue_push('o', '1')");
+QlogLine::same($z, $y, 'a promotion');
+cmp_ok($z->sql("select max(steps) from holds() where caller ~ 'follower'"), '<', 3000, 'it is applied in short holds');
 
 done_testing();

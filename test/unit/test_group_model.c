@@ -808,7 +808,7 @@ check_promises(void)
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 		(void) expect("promised objects", m.st->mem.pools[i].ncredited, 0);
 	(void) expect("groups on their way", queue()->credited_groups + queue()->creating, 0);
-	(void) expect("dead groups", m.st->dead_groups, 0);
+	(void) expect("dead groups", m.st->dead_groups.head, 0);
 }
 
 static void

@@ -170,3 +170,16 @@ qc_queue_names_role(const QcState *st, const QcQueue *queue, uint32_t role)
 	}
 	return false;
 }
+
+void
+qc_alter_mark_changing(QcState *st, uint64_t id, bool changing)
+{
+	QcQueue    *queue = qc_apply_find_queue(st, id);
+
+	qc_assert_exclusive(st);
+	if (queue == NULL || queue->changing == changing)
+		return;
+	queue->changing = changing;
+	for (QcRef ref = qc_queue_delivers(queue) ? queue->groups : 0; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
+		qc_wake_resumed(st, QC_AT(st, QcGroup, ref));
+}

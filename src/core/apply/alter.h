@@ -43,4 +43,11 @@ extern void qc_alter_discard(QcState *st, QcRef alter);
 /* Does the role own the queue, or is it a grantee in its ACL? */
 extern bool qc_queue_names_role(const QcState *st, const QcQueue *queue, uint32_t role);
 
+/*
+ * Mark the queue with this id as changing, or end that, unless it is gone. A transaction does so
+ * while it settles changes in several holds. The queue then delivers nothing, its pushes get no
+ * credit, and retention leaves it alone. Needs the exclusive state lock.
+ */
+extern void qc_alter_mark_changing(QcState *st, uint64_t id, bool changing);
+
 #endif							/* QC_APPLY_ALTER_H */

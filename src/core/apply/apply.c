@@ -56,6 +56,7 @@ apply_take_positions(QcState *st, const QcApply *apply, QcPartition *partition, 
 
 		pending->of_unsettled = unsettled->pendings;
 		unsettled->pendings = ref;
+		QC_AT(st, QcQueue, partition->queue)->nappending++;
 		qc_dirty_partition(st, partition);
 	}
 	else
@@ -617,8 +618,9 @@ apply_bookkeeping(QcState *st, const QcApply *apply, const QcEffect *effect, QcE
 			return apply_epoch(st, &effect->u.epoch);
 		case QC_EFFECT_REPLICATION:
 			st->replicating = true;
-			if (effect->u.replication.event == QC_REPLICATION_TAKEOVER)
-				qc_standby_take_over(st, apply->monotonic);
+			for (uint64_t after = 0; effect->u.replication.event == QC_REPLICATION_TAKEOVER &&
+				 qc_standby_take_over(st, apply->monotonic, &after);)
+				continue;
 			return QC_OK;
 		case QC_EFFECT_VOID:
 			return apply_void(st, apply, &effect->u.void_range, err);

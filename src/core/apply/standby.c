@@ -106,24 +106,21 @@ qc_standby_empty_slice(QcState *st, uint64_t *after)
 	return true;
 }
 
-void
-qc_standby_take_over(QcState *st, int64_t monotonic)
+bool
+qc_standby_take_over(QcState *st, int64_t monotonic, uint64_t *after)
 {
-	QcRef		next;
+	QcUnsettled *joint = QC_AT(st, QcUnsettled, st->unsettled.head);
 
 	qc_assert_exclusive(st);
-	for (QcRef ref = st->unsettled.head; ref != 0; ref = next)
-	{
-		QcUnsettled *unsettled = QC_AT(st, QcUnsettled, ref);
-
-		next = unsettled->all.next;
-		if (unsettled->xid != 0)
-			qc_settle(st, unsettled, false, 0, monotonic);
-	}
-	while (st->decided.head != 0)
+	while (joint != NULL && joint->xid == 0)
+		joint = QC_AT(st, QcUnsettled, joint->all.next);
+	if (st->decided.head != 0)
 		qc_unsettled_forget(st, QC_AT(st, QcUnsettled, st->decided.head));
-	for (uint64_t after = 0; qc_standby_empty_slice(st, &after);)
-		continue;
+	else if (joint != NULL)
+		qc_settle(st, joint, false, 0, monotonic);
+	else
+		return qc_standby_empty_slice(st, after);
+	return true;
 }
 
 bool

@@ -21,9 +21,9 @@ extern bool qc_standby_empty_slice(QcState *st, uint64_t *after);
 /*
  * Apply a promotion. The new primary has decided every joint entry that it knows. Any other came from
  * the old primary's logs and did not travel, so no decision will ever follow: it is rolled back. Then
- * the queues that do not travel are emptied.
+ * the queues that do not travel are emptied. One call does a slice, as with qc_standby_empty_slice.
  */
-extern void qc_standby_take_over(QcState *st, int64_t monotonic);
+extern bool qc_standby_take_over(QcState *st, int64_t monotonic, uint64_t *after);
 
 /*
  * Fire a slice of the due timers, so that retry times pass and delayed messages come due. Leases do

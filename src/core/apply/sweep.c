@@ -81,7 +81,7 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 		return false;
 	*budget -= *budget > 0;
 	sweep_move_scans(st, partition, queue->groups);
-	sweep_move_scans(st, partition, st->dead_groups);
+	sweep_move_scans(st, partition, queue->dead_groups);
 	if (st->retain_partition == ref)
 		st->retain_partition = partition->of_queue.next;
 	for (QcRef c = partition->cursors; c != 0; c = next)
@@ -158,15 +158,15 @@ sweep_leases(QcState *st, QcGroup *group, uint32_t *budget)
 }
 
 /*
- * Run sweep_leases for the queue's groups in the list at `first`. Returns true if no lease is
+ * Run sweep_leases for the groups in the list at `first`. Returns true if no lease is
  * left.
  */
 static bool
-sweep_queue_leases(QcState *st, const QcQueue *queue, QcRef first, uint32_t *budget)
+sweep_queue_leases(QcState *st, QcRef first, uint32_t *budget)
 {
 	for (QcGroup *group = QC_AT(st, QcGroup, first); group != NULL; group = QC_AT(st, QcGroup, group->next))
 	{
-		if (group->queue == QC_REF(st, queue) && !sweep_leases(st, group, budget))
+		if (!sweep_leases(st, group, budget))
 			return false;
 	}
 	return true;
@@ -207,50 +207,36 @@ sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
 	return sweep_leases(st, group, budget) && sweep_dead_letters(st, group, budget);
 }
 
+/* Unlink and free a dead group that has no cursors and no leases left. */
+static void
+sweep_free_dead_group(QcState *st, QcGroup *group)
+{
+	QcRef	   *at = &QC_AT(st, QcQueue, group->queue)->dead_groups;
+
+	while (*at != QC_REF(st, group))
+		at = &QC_AT(st, QcGroup, *at)->next;
+	*at = group->next;
+	qc_list_remove(st, &st->dead_groups, QC_REF(st, group), offsetof(QcGroup, dead));
+	qc_group_free(st, group);
+}
+
 bool
 qc_group_sweep(QcState *st, uint32_t budget)
 {
-	QcRef	   *at = &st->dead_groups;
+	QcGroup    *next;
 
 	qc_assert_exclusive(st);
-	while (*at != 0)
+	for (QcGroup *group = QC_AT(st, QcGroup, st->dead_groups.head); group != NULL; group = next)
 	{
-		QcGroup    *group = QC_AT(st, QcGroup, *at);
+		next = QC_AT(st, QcGroup, group->dead.next);
 
 		/* A queue that goes away takes its groups along. */
-		if (QC_AT(st, QcQueue, group->queue)->state == QC_QUEUE_DEAD ||
-			!sweep_group(st, group, &budget))
-		{
-			if (budget == 0)
-				return true;
-			at = &group->next;
-			continue;
-		}
-		*at = group->next;
-		qc_group_free(st, group);
+		if (QC_AT(st, QcQueue, group->queue)->state != QC_QUEUE_DEAD && sweep_group(st, group, &budget))
+			sweep_free_dead_group(st, group);
+		else if (budget == 0)
+			return true;
 	}
 	return false;
-}
-
-void
-qc_group_free_dead(QcState *st, const QcQueue *queue)
-{
-	QcRef	   *at = &st->dead_groups;
-	QcRef		of_queue = QC_REF(st, queue);
-
-	qc_assert_exclusive(st);
-	while (*at != 0)
-	{
-		QcGroup    *group = QC_AT(st, QcGroup, *at);
-
-		if (group->queue != of_queue)
-		{
-			at = &group->next;
-			continue;
-		}
-		*at = group->next;
-		qc_group_free(st, group);
-	}
 }
 
 /*
@@ -278,7 +264,8 @@ sweep_free_queue(QcState *st, QcQueue *queue)
 		qc_group_free(st, QC_AT(st, QcGroup, g));
 	}
 	queue->groups = 0;
-	qc_group_free_dead(st, queue);
+	while (queue->dead_groups != 0)
+		sweep_free_dead_group(st, QC_AT(st, QcGroup, queue->dead_groups));
 	qc_grants_free(st, queue->grants);
 	queue->grants = 0;
 	qc_table_unlink(st, &st->queue_ids, qc_hash_id(queue->id), ref, offsetof(QcQueue, id_next));
@@ -316,8 +303,8 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 			at = &queue->name_next;
 			continue;
 		}
-		if (!sweep_queue_leases(st, queue, queue->groups, &budget) ||
-			!sweep_queue_leases(st, queue, st->dead_groups, &budget))
+		if (!sweep_queue_leases(st, queue->groups, &budget) ||
+			!sweep_queue_leases(st, queue->dead_groups, &budget))
 			return true;
 		*at = queue->name_next;
 		sweep_free_queue(st, queue);

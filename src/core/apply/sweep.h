@@ -24,9 +24,6 @@ extern void qc_group_free(QcState *st, QcGroup *group);
 /* Free up to budget rows of dead groups. Returns true if there is more to do. */
 extern bool qc_group_sweep(QcState *st, uint32_t budget);
 
-/* Free the dead groups of a queue whose partitions are gone. */
-extern void qc_group_free_dead(QcState *st, const QcQueue *queue);
-
 /* Free up to budget rows of dropped queues. Returns true if there is more to do. */
 extern bool qc_queue_sweep(QcState *st, uint32_t budget);
 

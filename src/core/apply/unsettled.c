@@ -134,6 +134,8 @@ unsettled_finish_positions(QcState *st, QcUnsettled *unsettled, bool committed)
 
 		qc_step(st);
 		next = pending->of_unsettled;
+		qc_assert(queue->nappending > 0);
+		queue->nappending--;
 		pending->settled = committed ? COMMITTED : ABORTED;
 		if (committed && partition->side != QC_SIDE_DEAD && !unsettled->moved)
 			unsettled_count_pushed(queue, pending->count);

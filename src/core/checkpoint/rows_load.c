@@ -524,6 +524,7 @@ load_unsettled_pending(Row *row, QcUnsettled *unsettled, QcError *err)
 		return load_bad_row("pending entry", err);
 	QC_AT(st, QcPending, ref)->of_unsettled = unsettled->pendings;
 	unsettled->pendings = ref;
+	QC_AT(st, QcQueue, partition->queue)->nappending++;
 	return QC_OK;
 }
 

@@ -211,8 +211,8 @@ credit_check_delay_targets(QcState *st, const QcPlan *plan, QcError *err)
 
 /*
  * Check that every append has a partition in a usable queue. Returns QC_RETRY if only the
- * partition is gone or the queue is being replaced, QC_NOTFOUND if the queue was dropped, and
- * QC_DAMAGED if it is out of service. Needs the state lock.
+ * partition is gone or the queue is being replaced, QC_NOTFOUND if the queue was dropped,
+ * QC_DAMAGED if it is out of service, and QC_BUSY if it is changing. Needs the state lock.
  */
 static QcStatus
 credit_check_appends(QcState *st, const QcPlan *plan, QcError *err)
@@ -233,6 +233,8 @@ credit_check_appends(QcState *st, const QcPlan *plan, QcError *err)
 			return qc_error_set(err, QC_NOTFOUND, "queue has been dropped");
 		if (queue->damaged)
 			return qc_error_set(err, QC_DAMAGED, "queue is out of service");
+		if (queue->changing)
+			return QC_BUSY;
 	}
 	return QC_OK;
 }
@@ -537,7 +539,7 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	assert(plan->effects != NULL ||
 		   plan->needs.npartitions + plan->needs.ngroups + plan->needs.ntimers == 0);
 	qc_assert_exclusive(st);
-	*lack = QC_LACK_NOTHING;
+	*lack = status == QC_BUSY ? QC_LACK_QUEUE : QC_LACK_NOTHING;
 	if (status == QC_OK)
 		status = credit_check_delay_targets(st, plan, err);
 	if (status != QC_OK)
@@ -576,6 +578,26 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	credit_announce_groups(st, plan, true);
 	plan->credited = true;
 	return QC_OK;
+}
+
+void
+qc_plan_small_pass(QcSmallPlan *from, QcSmallPlan *to, uint64_t bytes)
+{
+	assert(from->plan.credited && to->plan.credited && from->log_bytes >= bytes);
+	from->log_bytes -= bytes;
+	to->log_bytes += bytes;
+}
+
+void
+qc_plan_small_borrow(const QcRing *ring, QcSmallPlan *small, QcSmallPlan *lender)
+{
+	QcPlan	   *plan = &small->plan;
+
+	assert(!plan->credited && plan->immediate);
+	plan->ring_need = qc_ring_need(ring, plan->nparts, plan->bytes, &plan->big);
+	plan->credited = true;
+	small->log_bytes = 0;
+	qc_plan_small_pass(lender, small, small->log_record);
 }
 
 void

@@ -162,9 +162,10 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 
 		/*
 		 * A few flights are left to the decision, so that a small purge or seek takes effect at
-		 * one moment.
+		 * one moment. A changing queue delivers nothing anyway.
 		 */
-		uint32_t	few = item->partition == 0 && ahead->partition != 0 ? LAZY_FLIGHTS : budget;
+		bool		changing = partition != NULL && QC_AT(st, QcQueue, partition->queue)->changing;
+		uint32_t	few = changing || (item->partition == 0 && ahead->partition != 0) ? LAZY_FLIGHTS : budget;
 		QcCursor   *cursor = partition == NULL ? NULL : order_next_cursor(st, item, partition, few, ahead);
 
 		if (cursor != NULL)

@@ -180,6 +180,7 @@ typedef struct QcPlan
 typedef enum QcLack
 {
 	QC_LACK_NOTHING,
+	QC_LACK_QUEUE,				/* wait a moment, because a queue is changing */
 	QC_LACK_RING,				/* write out the ring */
 	QC_LACK_LOG					/* extend the log as *extend describes */
 } QcLack;
@@ -243,6 +244,14 @@ extern void qc_plan_small_done(QcSmallPlan *small, const QcWriter *w, uint32_t n
  */
 extern QcStatus qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 							   QcLack *lack, QcExtend *extend, QcError *err);
+
+/*
+ * Pass spare bytes of log credit from one small plan to another. The second form gives a new plan
+ * its whole credit in this way. That plan must need no objects, and the lender's spare bytes must
+ * have been credited for records of its size. Neither form needs a lock.
+ */
+extern void qc_plan_small_pass(QcSmallPlan *from, QcSmallPlan *to, uint64_t bytes);
+extern void qc_plan_small_borrow(const QcRing *ring, QcSmallPlan *small, QcSmallPlan *lender);
 
 /* Return the credit of a plan that will not be sequenced. Needs the exclusive state lock. */
 extern void qc_plan_uncredit(QcState *st, QcPlan *plan);

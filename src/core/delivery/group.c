@@ -105,8 +105,9 @@ qc_group_kill(QcState *st, QcGroup *group)
 	group->ready.head = group->ready.tail = 0;
 	qc_wait_group_gone(st, group);
 	group_unlink(st, group);
-	group->next = st->dead_groups;
-	st->dead_groups = QC_REF(st, group);
+	group->next = queue->dead_groups;
+	queue->dead_groups = QC_REF(st, group);
+	qc_list_prepend(st, &st->dead_groups, QC_REF(st, group), offsetof(QcGroup, dead));
 	group->scan = queue->partitions.head;
 	qc_dirty_group(st, group);
 }

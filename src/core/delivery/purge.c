@@ -204,7 +204,8 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 	queue->purges++;
 	qc_log_note_removal(st, queue);
 	qc_dirty_queue(st, queue);
-	purge_take_unsettled(st, queue, kept);
+	if (queue->nappending > 0)
+		purge_take_unsettled(st, queue, kept);
 }
 
 /*
@@ -299,6 +300,9 @@ purge_list_entries(QcState *st, const QcQueue *queue, uint64_t xid, QcWriter *w)
 	bool		first = true;
 	uint32_t	n = 0;
 
+	/* The unsettled entries may be thousands of parts that push nothing. */
+	if (queue->nappending == 0)
+		return 0;
 	while (last != NULL && (last->xid != xid || last->pendings == 0))
 		last = QC_AT(st, QcUnsettled, last->all.prev);
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->unsettled.head); unsettled != NULL;

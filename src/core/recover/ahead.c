@@ -8,6 +8,7 @@
  */
 #include "core/recover/recover_int.h"
 
+#include "core/apply/standby.h"
 #include "core/commit/order.h"
 #include "core/state/index.h"
 
@@ -71,4 +72,13 @@ qc_ahead_of_commit(QcRecovery *rc, const QcUnsettled *unsettled, uint64_t lsn)
 		qc_recover_pause(rc);
 	}
 	ahead_free_flights(rc, unsettled);
+}
+
+void
+qc_ahead_take_over(QcRecovery *rc)
+{
+	qc_assert(rc->folding);
+	rc->r->st->replicating = true;
+	for (uint64_t after = 0; qc_standby_take_over(rc->r->st, rc->r->monotonic, &after);)
+		qc_recover_pause(rc);
 }

@@ -263,6 +263,9 @@ qc_recover_pause(QcRecovery *rc)
 extern void qc_ahead_of_effect(QcRecovery *rc, const QcEffect *effect);
 extern void qc_ahead_of_commit(QcRecovery *rc, const QcUnsettled *unsettled, uint64_t lsn);
 
+/* Apply the whole effect of a promotion in such slices. */
+extern void qc_ahead_take_over(QcRecovery *rc);
+
 /* Free a recovery with everything that it owns. */
 extern void qc_recover_free(QcRecovery *rc);
 

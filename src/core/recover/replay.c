@@ -55,8 +55,9 @@ replay_note_replicated(QcRecovery *rc, uint64_t seq, const QcEffect *effect)
 }
 
 /*
- * Apply one effect. Three kinds differ from live work: decisions go through decide.c, a confirm
- * from outside this server's history is ignored, and a new queue first needs its log.
+ * Apply one effect. Four kinds differ from live work: decisions go through decide.c, a confirm
+ * from outside this server's history is ignored, a follower applies a promotion in slices, and a
+ * new queue first needs its log.
  */
 static QcStatus
 replay_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcError *err)
@@ -80,6 +81,11 @@ replay_effect(QcRecovery *rc, const QcApply *apply, const QcEffect *effect, QcEr
 			if (!hooks->in_history(hooks->context, confirm->timeline, confirm->lsn))
 				return QC_OK;
 			break;
+		case QC_EFFECT_REPLICATION:
+			if (!rc->folding || effect->u.replication.event != QC_REPLICATION_TAKEOVER)
+				break;
+			qc_ahead_take_over(rc);
+			return QC_OK;
 		case QC_EFFECT_QUEUE_CREATE:
 			status = replay_prepare_log(rc, &effect->u.queue_create, err);
 			if (status != QC_OK)

@@ -175,11 +175,11 @@ qc_retain_begin(QcState *st)
 	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
 }
 
-/* Retention leaves a queue alone unless it is live and in service. */
+/* Retention leaves a queue alone unless it is live, in service and not changing. */
 static bool
 retain_applies_to(const QcQueue *queue)
 {
-	return queue->state == QC_QUEUE_LIVE && !queue->damaged;
+	return queue->state == QC_QUEUE_LIVE && !queue->damaged && !queue->changing;
 }
 
 /*
@@ -272,6 +272,9 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 		QcQueue    *queue = QC_AT(st, QcQueue, st->retain_queue);
 
 		step->looked++;
+
+		/* No entry marks the end of a change, so ask for another walk. */
+		step->aged |= queue->state == QC_QUEUE_LIVE && queue->changing;
 		if (retain_applies_to(queue))
 			retain_look_at_queue(st, step, queue);
 		else

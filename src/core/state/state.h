@@ -99,6 +99,7 @@ typedef struct QcQueue
 	uint8_t		flags;			/* QC_QUEUE_* */
 	uint8_t		dedup_rebuilt;	/* at this start its dedup ids are read from the logs */
 	uint8_t		handover;		/* QcHandover (succession.h), 0 = none; never stored */
+	uint8_t		changing;		/* see qc_alter_mark_changing; never stored */
 	QcRef		id_next;		/* chain in ids table */
 	QcRef		log;
 	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
@@ -110,7 +111,7 @@ typedef struct QcQueue
 	/* Pushes and pops read the first cache line and change the second. Settling changes the third. */
 	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
 								 * stay */
-	uint32_t	nalters;		/* unsettled entries that alter it */
+	uint32_t	nappending;		/* appends of unsettled entries; never stored */
 	uint64_t	unsettled_bytes;	/* of messages that are not settled */
 	uint64_t	credited_bytes; /* of messages that hold a credit */
 	int64_t		last_push;
@@ -143,8 +144,10 @@ typedef struct QcQueue
 	QcRef		partition_tree; /* the same by id (walk.h) */
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
+	QcRef		dead_groups;	/* newest first, through QcGroup.next */
 	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the
 								 * positions under one name never go back */
+	uint32_t	nalters;		/* unsettled entries that alter it */
 	uint32_t	next_group;		/* id that the next group gets */
 	uint32_t	creating;		/* credited groups that are not live yet */
 	QcOptions	options;
@@ -201,7 +204,7 @@ typedef struct QcGroup
 {
 	uint64_t	id;				/* within its queue, never used again */
 	QcRef		queue;
-	QcRef		next;			/* of the queue, or of the dead groups */
+	QcRef		next;			/* of the queue, or of its dead groups */
 	QcRef		name;
 	uint16_t	name_len;
 	uint8_t		start;			/* QC_START_*: where it is in partitions without cursor */
@@ -227,6 +230,7 @@ typedef struct QcGroup
 	uint64_t	redelivered;	/* deliveries but the first of a message */
 	int64_t		last_pop;
 	QcRef		scan;			/* partition to look at next; dead: to free the cursor of next */
+	QcLink		dead;			/* in QcState.dead_groups */
 
 	/* Waiting (wait.h), never stored. */
 	QcList		waiters;		/* for any partition, first come first */
@@ -660,7 +664,7 @@ typedef struct QcState
 	QcList		log_lists[QC_LOGS_LISTS];	/* some of them */
 	uint32_t	nlisted[QC_LOGS_LISTS]; /* how many */
 	QcRef		dead_queues;	/* dropped, rows left to free; through QcQueue.name_next */
-	QcRef		dead_groups;	/* dropped or replaced, rows left to free; through QcGroup.next */
+	QcList		dead_groups;	/* dropped or replaced, rows left to free; newest first */
 	uint32_t	estimates;		/* QcEstimates */
 	uint32_t	effect_lost;	/* 1 = an effect was not applied for lack of memory */
 
@@ -859,7 +863,7 @@ qc_hash_id(uint64_t id)
 static inline bool
 qc_queue_delivers(const QcQueue *queue)
 {
-	return (queue->flags & QC_QUEUE_NO_POP) == 0 && queue->handover == 0;
+	return (queue->flags & QC_QUEUE_NO_POP) == 0 && queue->handover == 0 && !queue->changing;
 }
 
 /* Does the group have partitions left to scan? */

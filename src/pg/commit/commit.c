@@ -170,13 +170,8 @@ commit_free_ahead(const QcPlan *plan)
 	}
 }
 
-/*
- * Settle an ordered entry by logging its decision. The decision is flushed before the commit
- * returns. Otherwise later commits might survive a crash in the WAL alone, and recovery would
- * have to guess their order. Takes the state lock; never raises.
- */
-static void
-commit_settle_in_order(QcPlan *plan, QcSmallPlan *order)
+void
+qlog_commit_in_order(QcPlan *plan, QcSmallPlan *order)
 {
 	QcWriter	w;
 
@@ -189,7 +184,6 @@ commit_settle_in_order(QcPlan *plan, QcSmallPlan *order)
 	qlog_append_sequence(&order->plan);
 	(void) qlog_append_end(&order->plan);
 	QLOG_STOP("commit-event-after-decision");
-	qlog_flush(order->plan.seq);
 }
 
 void
@@ -199,7 +193,10 @@ qlog_commit_event(QcPlan *plan, QcSmallPlan *order)
 	{
 		QLOG_STOP("commit-event-before-settle");
 		if (order != NULL)
-			commit_settle_in_order(plan, order);
+		{
+			qlog_commit_in_order(plan, order);
+			qlog_flush(order->plan.seq);
+		}
 		else
 			qlog_settle(plan->unsettled, true, XactLastCommitEnd);
 		qlog_guard_wake();

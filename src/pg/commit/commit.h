@@ -30,6 +30,13 @@ extern QcStatus qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *cont
 extern QcSmallPlan *qlog_commit_order(const QcPlan *plan);
 
 /*
+ * Settle a committed ordered entry by logging its decision. The caller must flush the decision
+ * before the commit returns. Otherwise later commits might survive a crash in the WAL alone, and
+ * recovery would have to guess their order. Takes the state lock; never raises.
+ */
+extern void qlog_commit_in_order(QcPlan *plan, QcSmallPlan *order);
+
+/*
  * XACT_EVENT_PRE_COMMIT. A queue-only plan (xid 0) is prepared; a joint one goes through
  * qlog_commit_in_wal. May wait and raise. Exactly one of qlog_commit_event and qlog_commit_abort
  * must follow.

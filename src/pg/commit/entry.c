@@ -58,19 +58,12 @@ entry_register(void)
 static void
 entry_brake(void)
 {
-	uint32		ms = 0;
-
-	for (; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
+	for (uint32 ms = 0; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
 	{
 		QLOG_STOP("braked");
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_POSTMASTER_DEATH, 1, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
+		(void) WaitLatch(NULL, WL_TIMEOUT | WL_POSTMASTER_DEATH, 1, PG_WAIT_EXTENSION);
 		CHECK_FOR_INTERRUPTS();
 	}
-
-	/* We may have consumed a wake-up that was meant for another wait. */
-	if (ms > 0)
-		SetLatch(MyLatch);
 }
 
 QcStatus
@@ -97,6 +90,12 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 		qlog_unlock_state();
 		if (status != QC_BUSY)
 			return status;
+		if (lack == QC_LACK_QUEUE)
+		{
+			/* The transaction that changes the queue may have died with the postmaster. */
+			(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+			continue;
+		}
 		if (lack == QC_LACK_LOG)
 			status = qlog_extend(&extend, !plan->grows, err);
 		else

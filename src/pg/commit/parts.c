@@ -16,6 +16,8 @@
 #include "pg/commit/commit.h"
 #include "pg/commit/decisions.h"
 #include "pg/commit/dedup.h"
+#include "pg/commit/definitions.h"
+#include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/stage.h"
 #include "pg/shared/prefault.h"
@@ -30,11 +32,20 @@
 /* A partition outside those caches costs several microseconds, so a single entry takes only so many. */
 #define PARTITIONS_MAX 128
 
-/* The unsettled entries of the parts logged so far, in qlog_stage_context(). */
-static QcRef *parts;
+/* A part that is logged. Only an ordered part keeps its plan, and the credit for its decision. */
+typedef struct LoggedPart
+{
+	QcRef		unsettled;
+	QcPlan	   *plan;
+	QcSmallPlan *order;
+} LoggedPart;
+
+/* The parts logged so far, in qlog_stage_context(). */
+static LoggedPart *parts;
 static uint32 nparts;
 static uint32 maxparts;
-static QcPlan *current;			/* part that is about to be logged */
+static LoggedPart current;		/* part that is about to be logged */
+static bool definitions_apart;	/* do the changes of definitions have parts of their own? */
 static bool removals_apart;		/* may removals go into parts other than the first? */
 static bool removals_lead;		/* do those parts precede the first? */
 static uint32 nleading;			/* parts that were logged before the first */
@@ -67,7 +78,8 @@ parts_is_removal(const QlogStaged *staged)
 bool
 qlog_parts_first(const QlogStaged *staged)
 {
-	return !qlog_staged_spills(staged) && !(removals_apart && parts_is_removal(staged));
+	return !qlog_staged_spills(staged) && !(removals_apart && parts_is_removal(staged)) &&
+		!(definitions_apart && qlog_staged_defines(staged));
 }
 
 /*
@@ -134,8 +146,9 @@ parts_spread_removals(bool *lead)
 	return total > QLOG_PART_REMOVALS || parts_many_partitions(true);
 }
 
-bool
-qlog_parts_needed(void)
+/* Are the messages and answers too many for one entry? */
+static bool
+parts_needed_for_messages(void)
 {
 	uint64		total = 0;
 	uint64		bytes = 0;
@@ -161,6 +174,19 @@ qlog_parts_needed(void)
 	return false;
 }
 
+bool
+qlog_parts_needed(void)
+{
+	bool		needed;
+
+	definitions_apart = false;
+	needed = parts_needed_for_messages();
+	definitions_apart = qlog_definitions_need_parts(needed);
+	if (definitions_apart)
+		qlog_definitions_arrange();
+	return needed || definitions_apart;
+}
+
 /* The lock is one for all databases, because a purge looks at the unsettled entries of all queues. */
 void
 qlog_parts_exclude_purges(void)
@@ -180,8 +206,8 @@ qlog_parts_exclude_purges(void)
 		appends += qlog_staged_messages(staged);
 		purges |= staged->effect == QC_EFFECT_PURGE || staged->effect == QC_EFFECT_SEEK;
 	}
-	if (appends > PARTITIONS_MAX || removals_apart)
-		(void) LockAcquire(&tag, purges ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
+	if (appends > PARTITIONS_MAX || removals_apart || definitions_apart)
+		(void) LockAcquire(&tag, purges || definitions_apart ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
 	else if (purges)
 		(void) LockAcquire(&tag, ShareLock, false, false);
 
@@ -217,7 +243,8 @@ parts_take_next(bool removals, uint32 *at)
 	{
 		const QlogStaged *staged = qlog_stage_op(*at);
 
-		if (!qlog_staged_survives(staged) || qlog_parts_first(staged) || parts_is_removal(staged) != removals)
+		if (!qlog_staged_survives(staged) || qlog_parts_first(staged) || qlog_staged_defines(staged) ||
+			parts_is_removal(staged) != removals)
 			continue;
 		if (part.nops > 0 && staged->effect != QC_EFFECT_RECEIPT &&
 			(part.weight + parts_op_weight(staged) > weight_max ||
@@ -243,37 +270,54 @@ parts_grow_list(void)
 	if (parts == NULL)
 	{
 		maxparts = PARTS_FIRST;
-		parts = MemoryContextAlloc(qlog_stage_context(), maxparts * sizeof(QcRef));
+		parts = MemoryContextAlloc(qlog_stage_context(), maxparts * sizeof(LoggedPart));
 	}
 	if (nparts < maxparts)
 		return;
-	parts = repalloc_huge(parts, (Size) maxparts * 2 * sizeof(QcRef));
+	parts = repalloc_huge(parts, (Size) maxparts * 2 * sizeof(LoggedPart));
 	maxparts *= 2;
 }
 
-/*
- * Plan and log one part, in the current memory context. It takes the dedup ids of operations below
- * `upto`.
- */
-static void
-parts_log_one(const Part *part, uint32 upto, const QcPlan *first, uint64 xid, uint16 flags)
+/* Build a plan in the current memory context. May raise. */
+static QcPlan *
+parts_plan(const QcOp *ops, uint32 nops, uint64 xid, uint16 flags)
 {
 	QcPlan	   *plan = palloc(sizeof(QcPlan));
 	QcError		err;
 
-	Assert(xid != 0 && part->nops > 0 && current == NULL);
 	qc_error_clear(&err);
-	parts_grow_list();
-	if (qlog_plan_build(plan, part->ops, part->nops, xid, flags, &err) != QC_OK)
+	if (qlog_plan_build(plan, ops, nops, xid, flags, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
 	plan->pid = (uint32) MyProcPid;
-	plan->defined_by = first;
-	qlog_dedup_attach(plan, upto);
-	current = plan;
+	return plan;
+}
+
+/* Gather the alters of the queues that a part pushes to, for QcPlan.defined_by. NULL means none. */
+static const QcPlan *
+parts_gather_alters(const Part *part, uint64 xid)
+{
+	QcOp	   *alters = palloc(part->nops * sizeof(QcOp));
+	uint32		n = 0;
+
+	for (uint32 i = 0; i < part->nops; i++)
+	{
+		if (part->ops[i].kind != QC_OP_EFFECT)
+			n += qlog_definitions_find_alter(part->ops[i].queue, &alters[n]);
+	}
+	return n == 0 ? NULL : parts_plan(alters, n, xid, QC_ENTRY_CARRIED);
+}
+
+/* Log one part. If it is ordered, its decision is prepared in the current memory context. */
+static void
+parts_log_one(QcPlan *plan)
+{
+	Assert(plan->xid != 0 && current.plan == NULL);
+	parts_grow_list();
+	current.order = qlog_commit_order(plan);
+	current.plan = plan;
 	qlog_commit_pre(plan);
-	qlog_dedup_sequenced();
-	parts[nparts++] = plan->unsettled;
-	current = NULL;
+	parts[nparts++] = (LoggedPart) {plan->unsettled, plan->ordered ? plan : NULL, current.order};
+	current = (LoggedPart) {0};
 	QLOG_STOP("between-parts");
 }
 
@@ -289,6 +333,7 @@ parts_log_all(bool removals, const QcPlan *first, uint64 xid, QlogPartFlags flag
 	for (;;)
 	{
 		Part		part;
+		QcPlan	   *plan;
 
 		CHECK_FOR_INTERRUPTS();
 		part = parts_take_next(removals, &at);
@@ -296,12 +341,31 @@ parts_log_all(bool removals, const QcPlan *first, uint64 xid, QlogPartFlags flag
 			break;
 
 		/* The whole size decides, or a standby could get the removals without their copies. */
-		parts_log_one(&part, removals ? 0 : at, first, xid,
-					  flags(xid, qlog_stage.bytes, part.catalog));
+		plan = parts_plan(part.ops, part.nops, xid, flags(xid, qlog_stage.bytes, part.catalog));
+		plan->defined_by = definitions_apart ? parts_gather_alters(&part, xid) : first;
+		qlog_dedup_attach(plan, removals ? 0 : at);
+		parts_log_one(plan);
+		qlog_dedup_sequenced();
 		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(context);
+}
+
+/* Log the parts with changes of definitions. Their plans stay until the transaction ends. */
+static void
+parts_log_definitions(bool seeks, uint64 xid)
+{
+	MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
+	QcOp	   *ops;
+	uint32		nops;
+
+	while (definitions_apart && (ops = qlog_definitions_next(seeks, &nops)) != NULL)
+	{
+		parts_log_one(parts_plan(ops, nops, xid, QC_ENTRY_CARRIED));
+		pfree(ops);
+	}
+	MemoryContextSwitchTo(caller);
 }
 
 void
@@ -318,43 +382,68 @@ qlog_parts_log(const QcPlan *first, uint64 xid, QlogPartFlags flags)
 {
 	if (removals_apart && !removals_lead)
 		parts_log_all(true, first, xid, flags);
+	parts_log_definitions(false, xid);
 	parts_log_all(false, first, xid, flags);
+	parts_log_definitions(true, xid);
 }
 
-/* Settle the parts [from, end), one per hold of the state lock. An abort counts from the last part. */
+/*
+ * Settle the parts [from, end), one per hold of the state lock. An abort counts from the last part.
+ * The decisions of ordered parts share one flush.
+ */
 static void
 parts_settle_range(uint32 from, uint32 end, bool committed)
 {
+	uint64		decided = 0;
+
 	for (uint32 i = from; i < end; i++)
 	{
+		const LoggedPart *part = &parts[committed ? i : nparts - 1 - i];
+
 		if (i > 0)
 			qlog_yield_state();
-		if (committed)
+		if (!committed)
 		{
-			qlog_settle(parts[i], true, XactLastCommitEnd);
-			QLOG_STOP("commit-event-between-parts");
+			if (part->order != NULL)
+				qlog_append_cancel(&part->order->plan);
+			qlog_decisions_roll_back(part->unsettled);
+			continue;
+		}
+		if (part->order != NULL)
+		{
+			qlog_commit_in_order(part->plan, part->order);
+			decided = part->order->plan.seq;
 		}
 		else
-			qlog_decisions_roll_back(parts[nparts - 1 - i]);
+			qlog_settle(part->unsettled, true, XactLastCommitEnd);
+		QLOG_STOP("commit-event-between-parts");
 	}
+	if (decided != 0)
+		qlog_flush(decided);
 }
 
 void
 qlog_parts_commit_leading(void)
 {
+	if (definitions_apart)
+		qlog_definitions_mark(true);
 	parts_settle_range(0, nleading, true);
 }
 
 void
 qlog_parts_settle(bool committed)
 {
-	Assert(!committed || current == NULL);
-	if (current != NULL)
-		qlog_commit_abort(current);
+	Assert(!committed || current.plan == NULL);
+	if (current.plan != NULL)
+		qlog_commit_abort(current.plan);
+	if (current.order != NULL)
+		qlog_append_cancel(&current.order->plan);
 	parts_settle_range(committed ? nleading : 0, nparts, committed);
+	if (committed && definitions_apart)
+		qlog_definitions_mark(false);
 	if (nparts > 0)
 		qlog_guard_wake();
 	parts = NULL;
 	nparts = maxparts = nleading = 0;
-	current = NULL;
+	current = (LoggedPart) {0};
 }

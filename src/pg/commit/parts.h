@@ -11,7 +11,8 @@
  * queues and groups. If there are many removals (answers, and letters that leave a side queue), they
  * follow it in parts of their own. If the transaction also seeks or drops, these parts lead instead:
  * they are logged and settled before the first part, which ends their leases. The remaining parts have the new
- * partitions of the transaction's own queues and the messages, in the order of the calls.
+ * partitions of the transaction's own queues and the messages, in the order of the calls. Many
+ * changes to queues and groups also get parts of their own (definitions.h).
  *
  * Each part is an ordinary entry. It is sequenced, filled and put into the WAL before the next is
  * planned, so only one is in memory. PostgreSQL's commit record follows them all and decides: if a
@@ -40,7 +41,8 @@ extern bool qlog_parts_needed(void);
 /*
  * Keep the commits of purges and seeks apart from those of large transactions, by a heavyweight lock
  * that lasts until the transaction ends. In one hold of the state lock, a purge visits the unsettled
- * pushes of others, and a seek frees the flights that others have pinned. Call this
+ * pushes of others, and a seek frees the flights that others have pinned. A transaction with many
+ * changes of definitions excludes all of these, and others of its kind. Call this
  * before pinning leases, since the deadlock detector does not see pins. May wait and raise.
  */
 extern void qlog_parts_exclude_purges(void);

@@ -563,6 +563,7 @@ qlog_stage_items(uint64 queue, QcEffectKind kind, const void *fixed, const void 
 	for (uint32 i = 0; i < nitems; i++)
 		qc_effect_put_item(&w, kind, (const uint8 *) items + i * item_size);
 	Assert(!w.full);
+	qlog_stage_edit(qlog_stage.nops - 1)->effect = kind;
 }
 
 void *

@@ -116,10 +116,10 @@ typedef struct QlogStaged
 {
 	QcOp		op;
 	uint64		queue;
-	QcEffectKind effect;		/* of an effect without items, and of queue_alter */
+	QcEffectKind effect;		/* of a QC_OP_EFFECT */
 	uint32		removes;		/* weight of the messages that it answers or takes out of a side
 								 * queue */
-	bool		superseded;		/* by a later queue_alter, or by the drop of its queue */
+	bool		superseded;		/* by a later change of the same thing, or by the drop of its queue */
 	bool		alone;			/* a single message with a dedup id; never extended */
 	bool		dropped;		/* a message with this dedup id has come first */
 	QlogSpilled spilled;		/* once spilled: its frames and hashes, or its effect */

@@ -19,7 +19,6 @@ void
 qlog_stage_alter(const QcQueueAlter *alter, const QcQueueAlterItem *items, uint32 nitems)
 {
 	qlog_stage_items(alter->queue, QC_EFFECT_QUEUE_ALTER, alter, items, sizeof(*items), nitems);
-	qlog_stage_edit(qlog_stage.nops - 1)->effect = QC_EFFECT_QUEUE_ALTER;
 }
 
 void

@@ -131,18 +131,50 @@ qlog_xact_leases_prepare(uint32 below)
 	ncredits = from + 1;
 }
 
-bool
-qlog_xact_leases_credit_in_passing(void)
+/*
+ * Plan the further room that a rollback in slices needs if the credit gets so many more messages.
+ * Returns false if it needs none.
+ */
+static bool
+xact_leases_lacks_room(const LeaseCredit *credit, uint32 messages, QcSmallPlan *room)
 {
-	QcPlan	   *plan = &credits[ncredits - 1]->small.plan;
+	uint64		spare = credit->small.log_bytes - credit->small.log_record;
 
-	return plan->credited || qlog_append_prepare_in_passing(plan);
+	if (credit->delivered + messages < MESSAGES_MAX)
+		return false;
+	qlog_put_back_plan_room(room, credit->delivered + messages);
+	room->log_bytes -= Min(spare, room->log_bytes);
+	return room->log_bytes > 0;
+}
+
+bool
+qlog_xact_leases_credit_in_passing(uint32 messages)
+{
+	LeaseCredit *credit = credits[ncredits - 1];
+	QcSmallPlan room;
+
+	if (!credit->small.plan.credited && !qlog_append_prepare_in_passing(&credit->small.plan))
+		return false;
+	if (!xact_leases_lacks_room(credit, messages, &room))
+		return true;
+	if (!qlog_append_prepare_in_passing(&room.plan))
+		return false;
+	qc_plan_small_pass(&room, &credit->small, room.log_bytes);
+	return true;
 }
 
 void
-qlog_xact_leases_credit(void)
+qlog_xact_leases_credit(uint32 messages)
 {
-	qlog_append_prepare(&credits[ncredits - 1]->small.plan);
+	LeaseCredit *credit = credits[ncredits - 1];
+	QcSmallPlan room;
+
+	if (!credit->small.plan.credited)
+		qlog_append_prepare(&credit->small.plan);
+	if (!xact_leases_lacks_room(credit, messages, &room))
+		return;
+	qlog_append_prepare(&room.plan);
+	qc_plan_small_pass(&room, &credit->small, room.log_bytes);
 }
 
 void
@@ -246,17 +278,19 @@ xact_leases_choose_slice(const QcLease *lease, const void *context, QcPutBackIte
 	return qc_lease_slice(qlog_state, QC_AT(qlog_state, QcFlight, lease->flights.head), items);
 }
 
-/* Put back all but one slice of each large lease of a pruned credit. Takes the state lock. */
+/* Put back all but one slice of the large lease that a pruned credit may have. Takes the state lock. */
 static void
-xact_leases_shrink(const LeaseCredit *credit, const LeaseOutcome *end)
+xact_leases_shrink(LeaseCredit *credit, const LeaseOutcome *end)
 {
 	for (uint32 i = 0; i < credit->n; i++)
 	{
-		QcPutBack	effect = {.lease = credit->leases[i], .reason = end->reason, .batch = end->batch};
+		QlogPutBack work = {.effect = {.lease = credit->leases[i], .reason = end->reason, .batch = end->batch},
+			.choose = xact_leases_choose_slice, .lender = &credit->small};
 
-		if (credit->messages[i] > QC_SLICE_RUNS)
-			(void) qlog_put_back(&effect, xact_leases_choose_slice, NULL);
+		if (credit->messages[i] >= MESSAGES_MAX)
+			(void) qlog_put_back(&work, NULL);
 	}
+	Assert(credit->small.log_bytes >= credit->small.log_record);
 }
 
 /* Nothing can be raised here; an interrupt would leave the rest unreleased. */

@@ -22,12 +22,13 @@
 extern void qlog_xact_leases_prepare(uint32 below);
 
 /*
- * Make sure that this lease has its credit. The first form runs in the pop's own hold of the state
+ * Make sure that this lease has its credit, with room to put back so many more messages in slices.
+ * The first form runs in the pop's own hold of the state
  * lock, so a pop that finds nothing takes no credit. If it returns false, call the second form
  * without the lock. That may wait, and may raise 53100.
  */
-extern bool qlog_xact_leases_credit_in_passing(void);
-extern void qlog_xact_leases_credit(void);
+extern bool qlog_xact_leases_credit_in_passing(uint32 messages);
+extern void qlog_xact_leases_credit(uint32 messages);
 
 /*
  * Hold this lease, once it has its credit, or count a further slice of it.

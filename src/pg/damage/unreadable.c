@@ -9,6 +9,7 @@
 #include "pg/base/report.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/put_back.h"
 #include "pg/damage/damage.h"
 
 #include "core/delivery/lease.h"
@@ -16,13 +17,6 @@
 #define ITEMS_FIRST		16
 #define WAIT_US			1000000 /* first delay if retries are unlimited */
 #define DOUBLINGS_MAX	20
-
-/* A nack that is being logged, and its messages. */
-typedef struct GiveBack
-{
-	QcNack		nack;
-	const QlogUnreadable *unreadable;
-} GiveBack;
 
 /* Is this the first unreadable message of an ordered partition? */
 static bool
@@ -47,7 +41,6 @@ qlog_unreadable_note(QlogUnreadable *unreadable, const QlogQueue *queue, const Q
 	unreadable->attempt = Max(unreadable->attempt, loc->attempt);
 	if (item.ordered)
 	{
-		unreadable->nordered++;
 		unreadable->ordered = loc->partition;
 		unreadable->passed = false;
 	}
@@ -79,51 +72,60 @@ unreadable_delay_us(const QlogUnreadable *unreadable, const QcOptions *options)
 }
 
 /*
- * Encode a nack of each unreadable message, which charges it with an attempt, and then of the
- * messages behind it in ordered partitions. Returns false if the lease is gone. State lock.
+ * Log a nack of `count` positions from each of n messages on, unless the lease is gone. Raises *seq
+ * to that of the entry. Takes the state lock.
  */
-static bool
-unreadable_put_nack(const GiveBack *give, QcSmallPlan *small)
+static void
+unreadable_nack(const QcNack *nack, const QlogUnreadableItem *items, uint32 n, uint32 count, uint64 *seq)
 {
-	const QlogUnreadable *unreadable = give->unreadable;
+	size_t		size = qc_effect_size(QC_EFFECT_NACK, nack, n);
+	QcSmallPlan small;
 	QcWriter	w;
 
-	qc_assert_exclusive(qlog_state);
-	if (qc_lease_by_id(qlog_state, give->nack.lease) == NULL)
-		return false;
-	w = qc_plan_small_writer(small);
-	qc_effect_put(&w, QC_EFFECT_NACK, &give->nack, unreadable->n + unreadable->nordered);
-	for (uint32 pass = 0; pass < 2; pass++)
+	qc_plan_small(&small, palloc(QC_SMALL_BUFFER(size)), size);
+	small.plan.pid = (uint32) MyProcPid;
+	w = qc_plan_small_writer(&small);
+	qc_effect_put(&w, QC_EFFECT_NACK, nack, n);
+	for (uint32 i = 0; i < n; i++)
 	{
-		for (uint32 i = 0; i < unreadable->n; i++)
-		{
-			const QlogUnreadableItem *item = &unreadable->items[i];
-			QcNackItem	range = {.partition = item->partition, .first = item->position,
-				.count = pass == 0 ? 1 : QC_NACK_REST};
+		QcNackItem	range = {.partition = items[i].partition, .first = items[i].position, .count = count};
 
-			if (pass == 0 || item->ordered)
-				qc_effect_put_item(&w, QC_EFFECT_NACK, &range);
-		}
+		qc_effect_put_item(&w, QC_EFFECT_NACK, &range);
 	}
-	qc_plan_small_done(small, &w, 1);
-	return true;
+	qc_plan_small_done(&small, &w, 1);
+	qlog_append_begin(&small.plan);
+	if (qc_lease_by_id(qlog_state, nack->lease) != NULL)
+		qlog_append_sequence(&small.plan);
+	if (qlog_append_end(&small.plan) != 0)
+		*seq = small.plan.seq;
+	qlog_yield_state();
 }
 
+/*
+ * First each unreadable message is charged with an attempt. Then the messages behind them go back
+ * uncharged. An ordered partition delivers nothing in between, because the lease still holds these.
+ */
 void
 qlog_unreadable_give_back(QlogUnreadable *unreadable, const QlogQueue *queue, uint64 lease)
 {
-	GiveBack	give = {.nack = {.lease = lease, .delay_us = unreadable_delay_us(unreadable, &queue->options)},
-		.unreadable = unreadable};
-	size_t		size = qc_effect_size(QC_EFFECT_NACK, &give.nack, unreadable->n + unreadable->nordered);
-	QcSmallPlan *small = palloc(sizeof(QcSmallPlan));
-	uint64		seq;
+	QcNack		nack = {.lease = lease, .delay_us = unreadable_delay_us(unreadable, &queue->options)};
+	QcPutBack	behind = {.lease = lease, .reason = QC_RELEASE_NACKED};
+	const QlogUnreadableItem *items = unreadable->items;
+	uint64		seq = 0;
 
-	qc_plan_small(small, palloc(QC_SMALL_BUFFER(size)), size);
-	small->plan.pid = (uint32) MyProcPid;
-	qlog_append_begin(&small->plan);
-	if (unreadable_put_nack(&give, small))
-		qlog_append_sequence(&small->plan);
-	seq = qlog_append_end(&small->plan);
+	for (uint32 i = 0; i < unreadable->n; i += QC_SLICE_RUNS)
+		unreadable_nack(&nack, &items[i], Min(unreadable->n - i, QC_SLICE_RUNS), 1, &seq);
+	for (uint32 i = 0; i < unreadable->n; i++)
+	{
+		const QlogUnreadableItem *first = &items[i];
+
+		if (!first->ordered)
+			continue;
+		while (i + 1 < unreadable->n && items[i + 1].partition == first->partition)
+			i++;
+		(void) qlog_put_back_behind(&behind, first->partition, items[i].position + 1);
+		unreadable_nack(&nack, first, 1, QC_NACK_REST, &seq);
+	}
 	if (seq != 0)
 		qlog_write(seq);
 }

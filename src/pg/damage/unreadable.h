@@ -28,7 +28,6 @@ typedef struct QlogUnreadableItem
 typedef struct QlogUnreadable
 {
 	uint32		n;				/* messages that could not be read */
-	uint32		nordered;
 	uint32		max;
 	QlogUnreadableItem *items;
 	uint32		attempt;		/* the highest of theirs */

@@ -319,6 +319,16 @@ pop_without_flight(const Pop *pop)
 	return POP_EMPTY;
 }
 
+static uint32
+pop_count_chosen(const Pop *pop)
+{
+	uint32		messages = 0;
+
+	for (uint32 i = 0; i < pop->nruns; i++)
+		messages += pop->runs[i].count;
+	return messages;
+}
+
 /*
  * Choose the messages and encode their delivery. Returns POP_LEASED if it is to be logged. The
  * caller holds the state lock exclusively.
@@ -340,7 +350,7 @@ pop_put_delivery(Pop *pop)
 		return POP_RACED;
 	if (pop->small->plan.needs.nflights == 0 && (next = pop_without_flight(pop)) != POP_LEASE)
 		return next;
-	if (!qlog_xact_leases_credit_in_passing())
+	if (!qlog_xact_leases_credit_in_passing(pop_count_chosen(pop)))
 		return POP_MAKE_ROOM;
 	deliver.group = pop->group_id;
 	qc_effect_put(&w, QC_EFFECT_DELIVER, &deliver, pop->nruns);
@@ -596,7 +606,7 @@ qlog_pop_take(Pop *pop)
 				state = POP_MEASURE;
 				break;
 			case POP_MAKE_ROOM:
-				qlog_xact_leases_credit();
+				qlog_xact_leases_credit(pop_count_chosen(pop));
 				state = POP_MEASURE;
 				break;
 			case POP_SCAN:

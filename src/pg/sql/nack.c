@@ -372,24 +372,6 @@ nack_flight_at(const QcLease *lease, const QlogLocation *loc)
 }
 
 /*
- * A QlogSliceChooser for the messages behind the QlogLocation at context, in an ordered partition.
- * It stops once a slice would reach any other message, and leaves the rest to the nack.
- */
-static uint32
-nack_choose_behind(const QcLease *lease, const void *context, QcPutBackItem *items)
-{
-	const QlogLocation *loc = context;
-	uint32		n = qc_lease_expiring(lease) ? 0 : qc_lease_slice(qlog_state, nack_flight_at(lease, loc), items);
-
-	for (uint32 i = 0; i < n; i++)
-	{
-		if (items[i].partition != loc->partition || items[i].first <= loc->position)
-			return 0;
-	}
-	return n;
-}
-
-/*
  * Count the messages that a nack at this location of an ordered partition gives back, but stop just
  * above the size of a slice. The caller holds the state lock.
  */
@@ -443,7 +425,7 @@ nack_cut_slice(Answer *answer, QlogLease *rest)
 	qlog_unlock_state();
 	if (weight > QC_SLICE_MESSAGES)
 	{
-		uint32		n = qlog_put_back(&behind, nack_choose_behind, last);
+		uint32		n = qlog_put_back_behind(&behind, last->partition, last->position);
 
 		answer->given += n;
 		answer->held -= n;

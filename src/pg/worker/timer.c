@@ -139,24 +139,26 @@ timer_release_expired(QlogWorker *worker, Expired *expired)
 	{
 		qc_plan_small(&small, buffer, room);
 		if (qlog_append_try_begin(&small.plan, &err) != QC_OK)
-		{
-			qlog_worker_error(worker, &err, "could not release expired leases");
-			return;
-		}
+			break;
 		if (timer_encode_releases(expired, &small))
 			qlog_append_sequence(&small.plan);
 		if (qlog_append_end(&small.plan) != 0)
 			timer_trace_releases(expired, small.plan.created_at);
 		if (expired->to == expired->from)
 		{
-			QcPutBack	slice = {.lease = expired->ids[expired->to], .reason = QC_RELEASE_EXPIRED, .batch = 1};
+			QlogPutBack slices = {.effect = {.lease = expired->ids[expired->to], .reason = QC_RELEASE_EXPIRED, .batch = 1},
+				.choose = timer_choose_slice};
 
 			expired->shrunk_at = qlog_now();
-			expired->shrunk = slice.lease;
-			(void) qlog_put_back(&slice, timer_choose_slice, NULL);
+			expired->shrunk = slices.effect.lease;
+			if (qlog_put_back(&slices, &err) != QC_OK)
+				break;
 		}
 	}
-	qlog_worker_error(worker, NULL, NULL);
+	if (expired->from < expired->n)
+		qlog_worker_error(worker, &err, "could not release expired leases");
+	else
+		qlog_worker_error(worker, NULL, NULL);
 }
 
 /*

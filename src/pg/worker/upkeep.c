@@ -35,7 +35,9 @@ qlog_upkeep_dropped(void)
 
 	qlog_lock_state();
 	more = qlog_state->dead_queues != 0 && qc_queue_sweep(qlog_state, SWEEP_ROWS);
-	more = (qlog_state->dead_groups != 0 && qc_group_sweep(qlog_state, SWEEP_ROWS)) || more;
+
+	/* The groups wait for the queues, or each slice would pass over the groups of all dead queues. */
+	more = more || (qlog_state->dead_groups.head != 0 && qc_group_sweep(qlog_state, SWEEP_ROWS));
 	qlog_unlock_state();
 	if (more)
 		qlog_yield_state();
