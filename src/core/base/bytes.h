@@ -34,39 +34,37 @@ typedef struct QcReader
 	bool		bad;
 } QcReader;
 
-/*
- * Loads and stores are spelled out byte by byte. Compilers turn that into one instruction, which
- * they do not do for a loop.
- */
+/* Store the low `size` bytes of a value. Compilers make poor vector code of adjacent byte stores. */
+static inline void
+qc_store(uint8_t *at, uint64_t value, size_t size)
+{
+#if defined(__BYTE_ORDER__) && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
+	memcpy(at, &value, size);
+#else
+	for (size_t i = 0; i < size; i++)
+		at[i] = (uint8_t) (value >> (8 * i));
+#endif
+}
+
 static inline void
 qc_store_u16(uint8_t *at, uint16_t value)
 {
-	at[0] = (uint8_t) value;
-	at[1] = (uint8_t) (value >> 8);
+	qc_store(at, value, sizeof(value));
 }
 
 static inline void
 qc_store_u32(uint8_t *at, uint32_t value)
 {
-	at[0] = (uint8_t) value;
-	at[1] = (uint8_t) (value >> 8);
-	at[2] = (uint8_t) (value >> 16);
-	at[3] = (uint8_t) (value >> 24);
+	qc_store(at, value, sizeof(value));
 }
 
 static inline void
 qc_store_u64(uint8_t *at, uint64_t value)
 {
-	at[0] = (uint8_t) value;
-	at[1] = (uint8_t) (value >> 8);
-	at[2] = (uint8_t) (value >> 16);
-	at[3] = (uint8_t) (value >> 24);
-	at[4] = (uint8_t) (value >> 32);
-	at[5] = (uint8_t) (value >> 40);
-	at[6] = (uint8_t) (value >> 48);
-	at[7] = (uint8_t) (value >> 56);
+	qc_store(at, value, sizeof(value));
 }
 
+/* Loads are spelled out, because compilers turn that into one instruction, but not a loop. */
 static inline uint16_t
 qc_load_u16(const uint8_t *at)
 {

@@ -30,6 +30,7 @@ typedef struct CacheEntry
 } CacheEntry;
 
 static HTAB *cache;
+static CacheEntry *recent[2];	/* the last two entries found, or NULL: often a queue and its partition */
 static MemoryContext acl_context;	/* the ACLs of its entries, or NULL */
 static uint32 asked_generation; /* catalog generation at the last qlog_names_find */
 static uint32 forgotten;		/* dead entries and ACLs that still take memory */
@@ -71,6 +72,7 @@ names_discard(void)
 {
 	Assert(acl_context == NULL || TopTransactionContext != NULL);
 	hash_destroy(cache);
+	recent[0] = recent[1] = NULL;
 	cache = NULL;
 	if (acl_context != NULL)
 		MemoryContextSetParent(acl_context, TopTransactionContext);
@@ -113,6 +115,23 @@ names_make_key(uint64 scope, QlogName name)
 	return key;
 }
 
+/* Find the entry of a key, or return NULL. Most sessions repeat their names, and are spared the table. */
+static CacheEntry *
+names_search(const CacheKey *key)
+{
+	CacheEntry *entry;
+
+	for (size_t i = 0; i < lengthof(recent); i++)
+	{
+		if (recent[i] != NULL && names_match_key(&recent[i]->key, key, 0) == 0)
+			return recent[i];
+	}
+	entry = hash_search(names_table(), key, HASH_FIND, NULL);
+	recent[1] = recent[0];
+	recent[0] = entry;
+	return entry;
+}
+
 QlogNamed *
 qlog_names_find(uint64 scope, QlogName name, QlogNamedCheck check)
 {
@@ -122,7 +141,7 @@ qlog_names_find(uint64 scope, QlogName name, QlogNamedCheck check)
 	bool		found;
 
 	asked_generation = pg_atomic_read_u32(&qlog_shared->catalog_generation);
-	entry = hash_search(names_table(), &key, HASH_FIND, NULL);
+	entry = names_search(&key);
 	if (entry == NULL || entry->generation == asked_generation)
 		return entry == NULL ? NULL : &entry->named;
 
@@ -131,6 +150,7 @@ qlog_names_find(uint64 scope, QlogName name, QlogNamedCheck check)
 	if (!check(scope, name, &now))
 	{
 		(void) hash_search(names_table(), &key, HASH_REMOVE, NULL);
+		recent[0] = recent[1] = NULL;
 		forgotten++;
 		return NULL;
 	}
