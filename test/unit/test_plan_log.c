@@ -598,6 +598,39 @@ test_carried(void)
 	end();
 }
 
+/* The WAL leaves out the entry record of a joint push, which must come back byte for byte. */
+static void
+test_carried_short(void)
+{
+	uint8_t		body[4096];
+	uint8_t		implied[QC_WALREC_IMPLIED_SIZE];
+	QcWriter	w;
+	QcWalEntry	decoded;
+	QcRecord	record;
+
+	begin();
+	stage_push(101, 1, 5, 2, 100);
+	CHECK_U64(build(99, QC_ENTRY_CARRIED, segment), QC_OK);
+	(void) credit(&plan);
+	reserve();
+	qc_plan_seal(run.ring, &plan);
+	qc_writer_init(&w, body, qc_plan_wal_size(&plan));
+	qc_plan_wal_put(run.st, &plan, &w);
+	CHECK_U64(w.len, 42 + plan.records[0].size);
+	CHECK_U64(qc_wal_entry_decode(body, w.len, &decoded, &err), QC_OK);
+	CHECK_U64(decoded.directory, HAND_DIRECTORY);
+	CHECK(decoded.durable_seq > 0);
+	CHECK_U64(qc_record_decode(decoded.parts.at, qc_reader_left(&decoded.parts), &record, &err), QC_OK);
+	qc_wal_implied_entry(&decoded, &record, implied);
+	CHECK_U64(sizeof(implied), QC_RECORD_HEADER_SIZE + plan.payload_len);
+	CHECK(memcmp(implied, plan.payload - QC_RECORD_HEADER_SIZE, sizeof(implied)) == 0);
+
+	/* Without its xid, the push would pass for one that commits by itself. */
+	qc_store_u64(body + 26, 0);
+	CHECK_U64(qc_wal_entry_decode(body, w.len, &decoded, &err), QC_DAMAGED);
+	end();
+}
+
 static void
 test_referenced(void)
 {
@@ -639,6 +672,7 @@ main(void)
 	UNIT_RUN(test_dead);
 	UNIT_RUN(test_small);
 	UNIT_RUN(test_carried);
+	UNIT_RUN(test_carried_short);
 	UNIT_RUN(test_referenced);
 	return unit_end();
 }

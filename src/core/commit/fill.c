@@ -22,6 +22,7 @@ qc_plan_seal(QcRing *ring, QcPlan *plan)
 	uint64_t	durable = qc_ring_durable(ring);
 
 	plan->sealed = true;
+	plan->durable_seq = durable;
 	qc_assert(durable < plan->seq);
 	for (uint32_t a = 0; a < plan->nappends; a++)
 	{
@@ -89,13 +90,22 @@ fill_wal_part(QcWriter *w, uint64_t log, const uint8_t *record, size_t size)
 	qc_put_bytes(w, record, size);
 }
 
+/* Is the entry a push of one record and nothing else, which the short form can express? */
+static bool
+fill_is_short(const QcPlan *plan)
+{
+	bool		joint = plan->xid != 0 && plan->flags == QC_ENTRY_CARRIED && plan->neffects == 1 && plan->nrecords == 1;
+
+	return (plan->solo || joint) && qc_wal_solo_fits(plan->logs[0], plan->seq, plan->previous);
+}
+
 void
 qc_plan_wal_put(const QcState *st, const QcPlan *plan, QcWriter *w)
 {
 	QcWalEntry	entry = {.flags = plan->travels ? QC_ENTRY_CARRIED : plan->flags, .directory = st->directory_id, .epoch = plan->epoch,
 		.seq = plan->seq, .xid = plan->xid, .nparts = plan->nrecords + !plan->solo,
 		.replicated = plan->replicated, .previous = plan->previous,
-		.solo = plan->solo && qc_wal_solo_fits(plan->logs[0], plan->seq, plan->previous), .log = (uint32_t) plan->logs[0]};
+		.solo = fill_is_short(plan), .log = (uint32_t) plan->logs[0], .durable_seq = plan->durable_seq};
 
 	assert(plan->sealed);
 	qc_assert(plan->seq != 0);

@@ -173,6 +173,7 @@ typedef struct QcPlan
 	uint64_t	previous;		/* the replicated entry before it, 0 = none */
 
 	bool		sealed;			/* set by qc_plan_seal */
+	uint64_t	durable_seq;	/* as it was when the plan was sealed */
 	uint8_t    *wal_body;		/* the caller's memory for a large WAL record */
 } QcPlan;
 

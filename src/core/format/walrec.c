@@ -14,7 +14,6 @@
 
 #include "core/base/assertion.h"
 #include "core/format/entry.h"
-#include "core/format/record.h"
 
 /* A WAL record is either carried or referenced, never both or neither. */
 static bool
@@ -23,20 +22,35 @@ walrec_flags_valid(uint16_t flags)
 	return flags == QC_ENTRY_CARRIED || flags == QC_ENTRY_REFERENCED;
 }
 
+/* Write the head of the short form, from its flags on. */
+static void
+walrec_put_solo(QcWriter *w, const QcWalEntry *entry, uint16_t flags)
+{
+	assert(qc_wal_solo_fits(entry->log, entry->seq, entry->previous));
+	qc_put_u16(w, (uint16_t) (flags | QC_WALREC_SOLO | (entry->xid != 0 ? QC_WALREC_JOINT : 0)));
+	qc_put_u64(w, entry->epoch);
+	qc_put_u32(w, entry->log);
+	qc_put_u16(w, (uint16_t) (entry->previous == 0 ? 0 : entry->seq - entry->previous));
+	if (entry->xid == 0)
+		return;
+	qc_put_u64(w, entry->directory);
+	qc_put_u64(w, entry->xid);
+	qc_put_u64(w, entry->durable_seq);
+}
+
 void
 qc_wal_entry_put(QcWriter *w, const QcWalEntry *entry)
 {
+	uint16_t	flags = (uint16_t) (entry->flags | (entry->replicated ? QC_WALREC_REPLICATED : 0));
+
 	assert(walrec_flags_valid(entry->flags));
 	qc_put_u16(w, QC_WALREC_VERSION);
-	qc_put_u16(w, (uint16_t) (entry->flags | (entry->replicated ? QC_WALREC_REPLICATED : 0) | (entry->solo ? QC_WALREC_SOLO : 0)));
 	if (entry->solo)
 	{
-		assert(qc_wal_solo_fits(entry->log, entry->seq, entry->previous));
-		qc_put_u64(w, entry->epoch);
-		qc_put_u32(w, entry->log);
-		qc_put_u16(w, (uint16_t) (entry->previous == 0 ? 0 : entry->seq - entry->previous));
+		walrec_put_solo(w, entry, flags);
 		return;
 	}
+	qc_put_u16(w, flags);
 	qc_put_u64(w, entry->directory);
 	qc_put_u64(w, entry->epoch);
 	qc_put_u64(w, entry->seq);
@@ -125,7 +139,7 @@ walrec_check_parts(const QcWalEntry *entry, QcError *err)
 
 /* Decode the rest of the short form. Its seq is that of its record. */
 static QcStatus
-walrec_decode_solo(QcReader *r, QcWalEntry *entry, QcError *err)
+walrec_decode_solo(QcReader *r, bool joint, QcWalEntry *entry, QcError *err)
 {
 	uint16_t	distance;
 	uint64_t	size;
@@ -135,12 +149,20 @@ walrec_decode_solo(QcReader *r, QcWalEntry *entry, QcError *err)
 	entry->epoch = qc_get_u64(r);
 	entry->log = qc_get_u32(r);
 	distance = qc_get_u16(r);
+	if (joint)
+	{
+		entry->directory = qc_get_u64(r);
+		entry->xid = qc_get_u64(r);
+		entry->durable_seq = qc_get_u64(r);
+	}
 	entry->nparts = 1;
 	entry->parts = *r;
 	record = qc_get_bytes(r, QC_RECORD_HEADER_SIZE);
 	if (r->bad || entry->flags != QC_ENTRY_CARRIED || qc_record_peek(record, QC_RECORD_HEADER_SIZE, &size, NULL) != QC_OK ||
 		size != qc_reader_left(&entry->parts))
 		return qc_error_set(err, QC_DAMAGED, "WAL record of a single push is not one record");
+	if (joint && entry->xid == 0)
+		return qc_error_set(err, QC_DAMAGED, "WAL record of a joint push has no transaction");
 	entry->seq = qc_load_u64(record + 12);
 	if (distance >= entry->seq)
 		return qc_error_set(err, QC_DAMAGED, "WAL record follows an impossible entry");
@@ -148,11 +170,26 @@ walrec_decode_solo(QcReader *r, QcWalEntry *entry, QcError *err)
 	return QC_OK;
 }
 
+void
+qc_wal_implied_entry(const QcWalEntry *entry, const QcRecord *messages, uint8_t record[QC_WALREC_IMPLIED_SIZE])
+{
+	QcAppend	append = {messages->partition, entry->log, messages->first, messages->count, 1};
+	QcWriter	w;
+
+	qc_assert(entry->solo && entry->xid != 0);
+	qc_writer_init(&w, record + QC_RECORD_HEADER_SIZE, QC_WALREC_IMPLIED_SIZE - QC_RECORD_HEADER_SIZE);
+	qc_entry_put_head(&w, QC_ENTRY_CARRIED, entry->durable_seq, entry->xid, &append.log, 1, 1);
+	qc_effect_put(&w, QC_EFFECT_APPEND, &append, 0);
+	assert(!w.full && w.len == w.cap);
+	qc_record_seal_entry(record, w.len, entry->seq, 1, entry->epoch, messages->created_at);
+}
+
 QcStatus
 qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError *err)
 {
 	QcReader	r;
 	uint16_t	version;
+	bool		joint;
 	QcStatus	status;
 
 	memset(entry, 0, sizeof(*entry));
@@ -161,14 +198,15 @@ qc_wal_entry_decode(const uint8_t *body, size_t len, QcWalEntry *entry, QcError 
 	entry->flags = qc_get_u16(&r);
 	entry->replicated = (entry->flags & QC_WALREC_REPLICATED) != 0;
 	entry->solo = (entry->flags & QC_WALREC_SOLO) != 0;
-	entry->flags &= (uint16_t) ~(QC_WALREC_REPLICATED | QC_WALREC_SOLO);
+	joint = entry->solo && (entry->flags & QC_WALREC_JOINT) != 0;
+	entry->flags &= (uint16_t) ~(QC_WALREC_REPLICATED | QC_WALREC_SOLO | (joint ? QC_WALREC_JOINT : 0));
 	status = walrec_check_version(&r, version, err);
 	if (status != QC_OK)
 		return status;
 	if (!walrec_flags_valid(entry->flags))
 		return qc_error_set(err, QC_VERSION, "WAL record has unknown flags 0x%04x", entry->flags);
 	if (entry->solo)
-		return walrec_decode_solo(&r, entry, err);
+		return walrec_decode_solo(&r, joint, entry, err);
 	entry->directory = qc_get_u64(&r);
 	entry->epoch = qc_get_u64(&r);
 	entry->seq = qc_get_u64(&r);

@@ -19,6 +19,8 @@
  *
  * A push of one solo record has a short form: u16 version, u16 flags with QC_WALREC_SOLO, u64 epoch,
  * u32 log, u16 distance to the previous entry (0 if there is none), and the record.
+ * A joint push of one record has that form too, with QC_WALREC_JOINT. Its record follows u64 directory id,
+ * u64 full xid and u64 durable seq. Its entry record is implied (qc_wal_implied_entry).
  *
  * Each segment of the stash begins with the magic "QNSTASH2", a random salt twice and the synced size, each a u64
  * followed by its XXH3_64. An unsalted stash begins with "QNSTASH1" alone. Each record is u32 body
@@ -31,6 +33,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "core/format/record.h"
 
 #define QC_WALREC_VERSION		1
 #define QC_WALREC_CARRIED_HEAD	40	/* bytes before the first part */
@@ -40,6 +43,8 @@
 #define QC_WALREC_PREVIOUS_SIZE 8	/* added to a replicated record */
 #define QC_WALREC_REPLICATED 0x100
 #define QC_WALREC_SOLO 0x200
+#define QC_WALREC_JOINT 0x400
+#define QC_WALREC_IMPLIED_SIZE 125	/* of an entry record with one log and one append */
 #define QC_STASH_MAGIC			"QNSTASH1"
 #define QC_STASH_MAGIC_SIZE		8
 #define QC_STASH_SALTED			"QNSTASH2"
@@ -69,8 +74,9 @@ typedef struct QcWalEntry
 	uint32_t	entry_len;		/* referenced */
 	bool		replicated;		/* standbys fold it; such records are in seq order */
 	uint64_t	previous;		/* the replicated entry before it, 0 = none */
-	bool		solo;			/* the short form: `parts` is one bare record, and directory is 0 */
+	bool		solo;			/* the short form: `parts` is one bare record; without an xid, directory is 0 */
 	uint32_t	log;			/* of that record */
+	uint64_t	durable_seq;	/* of the entry that a short form with an xid implies */
 } QcWalEntry;
 
 /* Can the short form express this log and this predecessor? */
@@ -117,6 +123,12 @@ extern QcStatus qc_wal_decode(QcWalKind kind, const uint8_t *body, size_t len, Q
  */
 extern QcStatus qc_wal_part_get(QcReader *parts, uint64_t *log, const uint8_t **record,
 								uint32_t *size, QcError *err);
+
+/*
+ * Write the entry record that a short form with an xid implies. `messages` is its decoded record.
+ * The result is identical to the record in the primary's log, but for the salt.
+ */
+extern void qc_wal_implied_entry(const QcWalEntry *entry, const QcRecord *messages, uint8_t record[QC_WALREC_IMPLIED_SIZE]);
 
 /* One WAL record as the stash holds it. The body is borrowed. */
 typedef struct QcStashRecord

@@ -31,6 +31,20 @@ parcel_add(QcParcel *parcel, uint64_t log, const uint8_t *bytes, size_t size, Qc
 	return QC_OK;
 }
 
+/* Add the record of a short form, and the entry record that it implies if it is joint. */
+static QcStatus
+parcel_add_short(QcParcel *parcel, const QcWalEntry *wal, QcReader *parts, QcError *err)
+{
+	size_t		size = qc_reader_left(parts);
+	QcStatus	status = parcel_add(parcel, wal->log, qc_get_bytes(parts, size), size, err);
+
+	qc_assert(wal->solo);
+	if (status != QC_OK || wal->xid == 0)
+		return status;
+	qc_wal_implied_entry(wal, &parcel->pieces[0].record, parcel->implied);
+	return parcel_add(parcel, wal->log, parcel->implied, sizeof(parcel->implied), err);
+}
+
 /* Decode the entry in the last piece, unless that is a solo record. */
 static QcStatus
 parcel_decode_entry(QcParcel *parcel, QcError *err)
@@ -67,7 +81,6 @@ QcStatus
 qc_parcel_open(QcParcel *parcel, const QcWalEntry *wal, QcError *err)
 {
 	QcReader	parts = wal->parts;
-	size_t		left = qc_reader_left(&parts);
 	uint64_t	log;
 	const uint8_t *bytes;
 	uint32_t	size;
@@ -77,7 +90,7 @@ qc_parcel_open(QcParcel *parcel, const QcWalEntry *wal, QcError *err)
 	if (wal->nparts == 0)
 		return qc_error_set(err, QC_DAMAGED, "WAL record does not carry its entry");
 	if (wal->solo)
-		status = parcel_add(parcel, wal->log, qc_get_bytes(&parts, left), left, err);
+		status = parcel_add_short(parcel, wal, &parts, err);
 	while (status == QC_OK && (status = qc_wal_part_get(&parts, &log, &bytes, &size, err)) == QC_OK)
 		status = parcel_add(parcel, log, bytes, size, err);
 	if (status == QC_END)

@@ -194,6 +194,7 @@ typedef struct QcParcel
 	QcEntry		entry;			/* without effects if solo */
 	uint8_t    *stubs;
 	uint8_t    *stripped;		/* the entry record that qc_parcel_strip has made */
+	uint8_t		implied[QC_WALREC_IMPLIED_SIZE];	/* the entry record of a short joint push */
 } QcParcel;
 
 /* A recovery under way. */
@@ -232,6 +233,7 @@ typedef struct QcRecovery
 	uint64_t	vouched;		/* the WAL has every replicated entry up to this seq */
 	bool		following;		/* this start ends as a follower */
 	bool		folding;		/* ... and has done so: entries now come from the WAL */
+	uint64_t	behind;			/* bytes of WAL that the follower has yet to fold in this round */
 	QcStashReader reader;		/* the follower's place */
 	uint8_t    *unpacked;		/* the messages of a compressed record */
 	uint32_t	cap_unpacked;

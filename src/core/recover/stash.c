@@ -25,7 +25,7 @@ qc_recover_decode(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, 
 {
 	QcStatus	status = qc_wal_decode(record->kind, record->body, record->body_len, wal, err);
 
-	if (status != QC_OK || wal->solo || wal->directory == rc->r->st->directory_id)
+	if (status != QC_OK || (wal->solo && wal->xid == 0) || wal->directory == rc->r->st->directory_id)
 		return status;
 
 	/* A standby that passed over such records would take over without the primary's queues. */
