@@ -267,10 +267,12 @@ ring_add_to_run(QcState *st, QcFiles *files, Run *run, const QcPart *part, const
 		run->file = part->file;
 		run->position = part->position;
 	}
-	run->slices[run->n++] = (QcIoSlice)
-	{
-		bytes + part->offset, part->size
-	};
+
+	/* The records of one entry are neighbours in the ring too. */
+	if (run->n > 0 && (const uint8_t *) run->slices[run->n - 1].bytes + run->slices[run->n - 1].len == bytes + part->offset)
+		run->slices[run->n - 1].len += part->size;
+	else
+		run->slices[run->n++] = (QcIoSlice) {bytes + part->offset, part->size};
 	run->end = part->position + part->size;
 	return QC_OK;
 }

@@ -114,7 +114,7 @@ qlog_write(uint64 seq)
 		qlog_report(ERROR, &err, "could not write to the log");
 }
 
-/* Many files get few bytes each, so for them an early start would only multiply the writes. */
+/* For a few bytes, an early start would only multiply the writes. Many files, and the system log, get few. */
 void
 qlog_write_behind(uint64 seq)
 {
@@ -129,7 +129,7 @@ qlog_write_behind(uint64 seq)
 	LWLockRelease(&qlog_shared->write_lock);
 	for (uint32 i = 0; i < n && n < SYNCFS_FROM; i++)
 	{
-		if (qc_files_get(qlog_files(), files[i].log, files[i].file, true, &handle, &ignored) == QC_OK)
+		if (files[i].log != 0 && qc_files_get(qlog_files(), files[i].log, files[i].file, true, &handle, &ignored) == QC_OK)
 			qlog_io_writeback(handle);
 	}
 }

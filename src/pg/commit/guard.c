@@ -25,6 +25,7 @@
 #include "core/format/walrec.h"
 
 #define INSERT_SPINS 1000
+#define PASSING_US 2000			/* the time that a barrier waits for a commit to flush it */
 
 /*
  * For each process, the seq of the entry whose WAL record it is about to insert, or 0. It is set
@@ -126,14 +127,16 @@ guard_insert_barrier(uint64 seq)
 	return qlog_wal_barrier(&mark);
 }
 
-XLogRecPtr
-qlog_guard_barrier(uint64 seq)
+/* Insert a barrier for seq, and flush it after `pause_us`. Returns its end. Takes the state lock. */
+static XLogRecPtr
+guard_flush_barrier(uint64 seq, long pause_us)
 {
 	XLogRecPtr	lsn;
 
 	Assert(!qlog_holds_state());
 	QLOG_STOP("guard-before-barrier");
 	lsn = guard_insert_barrier(seq);
+	pg_usleep(pause_us);
 	XLogFlush(lsn);
 	qlog_lock_state();
 	if (seq > qlog_shared->barrier_seq)
@@ -141,6 +144,18 @@ qlog_guard_barrier(uint64 seq)
 	qlog_unlock_state();
 	QLOG_STOP("guard-after-barrier");
 	return lsn;
+}
+
+XLogRecPtr
+qlog_guard_barrier(uint64 seq)
+{
+	return guard_flush_barrier(seq, 0);
+}
+
+XLogRecPtr
+qlog_guard_barrier_in_passing(uint64 seq)
+{
+	return guard_flush_barrier(seq, PASSING_US);
 }
 
 void

@@ -87,6 +87,9 @@ extern void qlog_guard_wait_inserted(uint64 seq);
 /* Insert a barrier for everything up to seq and flush the WAL through it; returns its end. */
 extern XLogRecPtr qlog_guard_barrier(uint64 seq);
 
+/* The same on a busy server. It pauses briefly, so that the next commit flushes the barrier and no sync is added. */
+extern XLogRecPtr qlog_guard_barrier_in_passing(uint64 seq);
+
 /* Make sure that a flushed barrier covers this seq, which is durable in our log. Hold no lock. */
 extern void qlog_guard_announce(uint64 seq);
 

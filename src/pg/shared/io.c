@@ -32,6 +32,9 @@
 
 #include "core/dir/mount.h"
 
+/* PG_IOV_MAX would cut a run of small records into writes of 12 kB. */
+#define VECTOR_MAX Min(IOV_MAX, 256)
+
 #define CREATE_BYTES 4096		/* assumed size of a new name on a simulated full disk */
 
 bool		qlog_io_rereading;
@@ -259,7 +262,7 @@ io_write_vector(int fd, struct iovec *iov, int n, off_t position)
 {
 	int			first = 0;
 
-	Assert(n <= PG_IOV_MAX);
+	Assert(n <= VECTOR_MAX);
 	while (first < n)
 	{
 		ssize_t		done;
@@ -303,7 +306,7 @@ io_write_fault(QcHandle handle, const QcIoSlice *slices, int *nslices, uint64_t 
 	return qlog_fault(QLOG_FAULT_EXTEND);
 }
 
-/* Make one attempt to write the slices at a position, PG_IOV_MAX of them at a time. */
+/* Make one attempt to write the slices at a position, VECTOR_MAX of them at a time. */
 static int
 io_write_slices(QcHandle handle, const QcIoSlice *slices, int nslices, uint64_t position)
 {
@@ -315,12 +318,12 @@ io_write_slices(QcHandle handle, const QcIoSlice *slices, int nslices, uint64_t 
 	fault = io_write_fault(handle, slices, &nslices, position);
 	for (int i = 0; i < nslices;)
 	{
-		struct iovec iov[PG_IOV_MAX];
+		struct iovec iov[VECTOR_MAX];
 		size_t		total = 0;
 		int			n = 0;
 		int			rc;
 
-		for (; i < nslices && n < PG_IOV_MAX; i++)
+		for (; i < nslices && n < VECTOR_MAX; i++)
 		{
 			if (slices[i].len == 0)
 				continue;

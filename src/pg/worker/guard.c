@@ -274,7 +274,7 @@ guard_pass_on(uint64 seq, int other)
 	if (qlog_state->replicating)
 	{
 		qlog_guard_wait_inserted(seq);
-		(void) qlog_guard_barrier(seq);
+		(void) qlog_guard_barrier_in_passing(seq);
 	}
 	if (XLogArchivingActive())
 		qlog_worker_wake((QlogWorkerKind) other);
