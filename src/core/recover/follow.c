@@ -235,6 +235,7 @@ qc_follow_step(QcRecover *r, uint64_t limit, uint64_t budget, QcFollowPlace *pla
 		QcStashRecord record;
 
 		status = qc_stash_next(&rc->reader, limit, &record, err);
+		rc->behind = status == QC_OK ? limit - record.end_lsn : 0;
 		if (status != QC_OK)
 			status = qc_recover_gives_up(rc, status) ? QC_OK : status;
 		else if ((status = follow_record(rc, &record, err)) == QC_OK)

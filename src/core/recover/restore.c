@@ -83,6 +83,29 @@ restore_make_log(QcRecovery *rc, uint64_t id, QcError *err)
 	return log != NULL ? QC_OK : qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 }
 
+/*
+ * Extend a log. Each step costs a sync, which waits for the records before it. So a follower that
+ * is far behind gives the successor of a full file its whole size at once, if the disk has room.
+ */
+static QcStatus
+restore_extend(QcRecovery *rc, QcExtend *extend, QcError *err)
+{
+	QcExtend	whole = *extend;
+
+	qc_assert(extend->to <= rc->r->segment_size);
+	whole.to = rc->r->segment_size;
+	if (extend->create && rc->behind >= whole.to / 4)
+	{
+		QcStatus	status = qc_log_extend_io(rc->r->files, &whole, err);
+
+		if (status == QC_OK)
+			*extend = whole;
+		if (status != QC_NOSPACE)
+			return status;
+	}
+	return qc_log_extend_io(rc->r->files, extend, err);
+}
+
 /* Take credit for one record. The caller holds the state lock, which is released while the log is extended. */
 static QcStatus
 restore_credit_piece(QcRecovery *rc, const QcPiece *piece, QcError *err)
@@ -101,7 +124,7 @@ restore_credit_piece(QcRecovery *rc, const QcPiece *piece, QcError *err)
 	while (status == QC_OK && qc_log_credit(r->st, log, size, size, r->segment_size, &extend) == QC_BUSY)
 	{
 		qc_recover_lock(rc, false);
-		status = qc_log_extend_io(r->files, &extend, err);
+		status = restore_extend(rc, &extend, err);
 		qc_recover_lock(rc, true);
 		if (status == QC_OK)
 			qc_log_extended(r->st, &extend, r->segment_size);

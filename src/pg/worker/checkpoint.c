@@ -446,7 +446,9 @@ checkpoint_write_derived(QlogWorker *worker)
 	if (more)
 		qlog_snapshot_take(worker, store);
 	more = qlog_upkeep_warm(worker) || more;
-	more = qlog_upkeep_index(worker) || more;
+
+	/* A promotion waits for the folding, but not for the indexes. */
+	more = qlog_follower_is_behind() || qlog_upkeep_index(worker) || more;
 	(void) qlog_disk_entitle(true);
 	return more;
 }
@@ -480,7 +482,7 @@ checkpoint_upkeep(QlogWorker *worker)
 
 	qlog_disk_upkeep(false);
 	busy = qlog_upkeep_dedups() || busy;
-	busy = qlog_upkeep_extend(worker) || busy;
+	busy = (!qlog_follower_is_behind() && qlog_upkeep_extend(worker)) || busy;
 	return (qlog_recover_following() == NULL && qlog_upkeep_estimates(worker)) || busy;
 }
 

@@ -58,11 +58,15 @@ follower_lock(void *context, bool take)
 	yielded_at = qlog_state->steps;
 }
 
+/* Empty the full ring. The disk then works while we fold, and the next sync finds little to do. */
 static QcStatus
 follower_write_ring(void *context, QcError *err)
 {
 	(void) context;
-	return qlog_write_noerror(qlog_state->seq, err) ? QC_OK : err->code;
+	if (!qlog_write_noerror(qlog_state->seq, err))
+		return err->code;
+	qlog_write_behind(qlog_state->seq);
+	return QC_OK;
 }
 
 void
@@ -143,6 +147,21 @@ follower_warn_dedups(QlogWorker *worker)
 	qlog_worker_error(worker, &err, "could not keep all dedup ids");
 }
 
+/* A folded segment is not read again, so its pages in the kernel's cache can serve the logs. */
+static void
+follower_drop_segment(uint64 segment)
+{
+	const QcIo *io = qlog_io();
+	char		path[QC_PATH_MAX];
+	QcHandle	handle;
+
+	qc_stash_path(path, segment);
+	if (io->open(io->context, path, 0, &handle) != 0)
+		return;
+	qlog_io_drop_handle(handle);
+	io->close(io->context, handle);
+}
+
 /* Fold a slice of the round, and tell the readers. Returns as qc_follow_step does. */
 static QcStatus
 follower_fold(QcRecover *start, QcError *err)
@@ -155,8 +174,13 @@ follower_fold(QcRecover *start, QcError *err)
 	start->allow_gap = qlog_allow_gap;
 	start->files->seldom_synced = true;
 	do
+	{
+		uint64		segment = place.segment;
+
 		status = qc_follow_step(start, limit, SLICE_BYTES, &place, err);
-	while (status == QC_OK && qlog_monotonic() - start->monotonic < STEP_US && qlog_state->ndirty < STEP_ROWS);
+		if (segment != 0 && place.segment != segment)
+			follower_drop_segment(segment);
+	} while (status == QC_OK && qlog_monotonic() - start->monotonic < STEP_US && qlog_state->ndirty < STEP_ROWS);
 	start->files->seldom_synced = false;
 	QLOG_STOP("follow-after-fold");
 	if (status != QC_OK && status != QC_END && status != QC_NOSPACE)
@@ -167,6 +191,12 @@ follower_fold(QcRecover *start, QcError *err)
 	if (status == QC_END)
 		limit = 0;
 	return status;
+}
+
+bool
+qlog_follower_is_behind(void)
+{
+	return limit != 0 && pg_atomic_read_u32(&qlog_shared->follower.paused) == 0;
 }
 
 /* Checkpoints pause during a base backup, and the state cannot grow without them, so folding pauses too. */

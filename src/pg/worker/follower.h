@@ -25,4 +25,7 @@ extern void qlog_follower_begin(QcRecover *start);
  */
 extern QcStatus qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *err);
 
+/* Has the follower stopped in the middle of a round, only to let other duties have their turn? */
+extern bool qlog_follower_is_behind(void);
+
 #endif							/* QLOG_WORKER_FOLLOWER_H */
