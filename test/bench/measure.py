@@ -56,17 +56,19 @@ RESULTS = []
 
 
 def compare(name, target, a, b, note="", reps=REPS):
-    ratios, sides = [], {"a": [], "b": []}
+    sides = [(a, []), (b, [])]
     for rep in range(reps):
-        order = (("a", a), ("b", b)) if rep % 2 == 0 else (("b", b), ("a", a))
-        got = {}
-        for key, side in order:
-            got[key] = side()
-            sides[key].append(got[key])
-        ratios.append(got["a"] / got["b"])
+        for side, rates in sides if rep % 2 == 0 else reversed(sides):
+            rates.append(side())
+    report(name, target, sides[0][1], sides[1][1], note)
+
+
+def report(name, target, ours, theirs, note):
+    """Print and keep the median and the spread of the ratios of paired rates."""
+    ratios = [a / b for a, b in zip(ours, theirs)]
     row = {"case": name, "target": target, "ratio": round(statistics.median(ratios), 3),
            "min": round(min(ratios), 3), "max": round(max(ratios), 3),
-           "qlog": round(statistics.median(sides["a"])), "peer": round(statistics.median(sides["b"])), "note": note}
+           "qlog": round(statistics.median(ours)), "peer": round(statistics.median(theirs)), "note": note}
     RESULTS.append(row)
     print("%-34s %6.2fx [%5.2f..%5.2f]  target %-8s qlog %9d/s  peer %9d/s  %s" % (
         name, row["ratio"], row["min"], row["max"], target, row["qlog"], row["peer"], note), flush=True)

@@ -5,6 +5,7 @@ import subprocess
 import time
 
 from measure import REPS, WORK, compare, doc, pgbench, psql, script
+from turns import compare_in_turns
 
 STANDBY = os.path.join(WORK, "standby")
 ON_STANDBY = "\\c - - - 5433\n"
@@ -64,8 +65,7 @@ def compare_with_outbox(queue):
         ours, theirs = (script(name, WITH_ROW % sql.replace("'%s'" % doc(1), payload)) for name, sql in (("joint", push(queue)), ("outbox", OUTBOX)))
         more = ["-D", "payload=" + doc(1)]
         for clients in counts:
-            compare("row + push, %d clients" % clients, ">= 1.0", lambda: pgbench(ours, clients, more=more),
-                    lambda: pgbench(theirs, clients, more=more), note, reps=2 * REPS - 1)
+            compare_in_turns("row + push, %d clients" % clients, ">= 1.0", ours, theirs, clients, note, 2 * REPS - 1, more)
 
 
 def case_joint_wal():
@@ -86,7 +86,10 @@ def case_wal():
 
 
 def fold_rates():
-    """MB per second of batched pushes on the primary, and of folding them once they are all in the stash."""
+    """MB per second of batched pushes on the primary, and of folding them once they are all in the stash.
+
+    The third rate also counts the follower's checkpoint, its indexes and the removal of the stash.
+    """
     batch = script("bulk", "SELECT count(*) FROM queue_push_batch('bulk', array_fill('%s'::text, '{1000}'));\n" % doc(1))
     follower = psql(ON_STANDBY + "SELECT pid FROM pg_stat_activity WHERE backend_type = 'qlog checkpointer'")
     megabytes = 4 * 200 * 1000 * len(doc(1)) / 1e6
@@ -98,7 +101,9 @@ def fold_rates():
     began = time.time()
     run("kill", "-CONT", follower)
     wait("SELECT lag_entries = 0 FROM qlog_stat_follower")
-    return pushed, megabytes / (time.time() - began)
+    folded = time.time()
+    wait("SELECT stash_bytes < 20e6 FROM qlog_stat_follower")
+    return pushed, megabytes / (folded - began), megabytes / (time.time() - began)
 
 
 def case_standby():
@@ -111,11 +116,11 @@ def case_standby():
         psql("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf(); CHECKPOINT")
         wal, peer = script("wal", push("wal")), script("insert", INSERT)
         for clients in (1, 16, 64):
-            compare("synchronous push, %d clients" % clients, ">= 1.0", lambda: pgbench(wal, clients), lambda: pgbench(peer, clients))
+            compare_in_turns("synchronous push, %d clients" % clients, ">= 1.0", wal, peer, clients)
         psql("ALTER SYSTEM RESET synchronous_standby_names; SELECT pg_reload_conf(); CHECKPOINT")
-        pushed, folded = zip(*(fold_rates() for _ in range(REPS)))
-        print("folding %.0f MB/s [%.0f..%.0f] (target >= 200), batched pushes %.0f MB/s" % (
-            statistics.median(folded), min(folded), max(folded), statistics.median(pushed)))
+        pushed, folded, tidied = zip(*(fold_rates() for _ in range(REPS)))
+        print("folding %.0f MB/s [%.0f..%.0f] (target >= 200), %.0f with the work afterwards, batched pushes %.0f MB/s" % (
+            statistics.median(folded), min(folded), max(folded), statistics.median(tidied), statistics.median(pushed)))
         psql("SELECT count(queue_push('wal', '1', dedup_id => g::text)) FROM generate_series(1, 200000) g")
         pgbench(wal, 4)
         print("first push %s s after pg_promote (target <= 1), with %s messages" % tuple(psql(ON_STANDBY + """
