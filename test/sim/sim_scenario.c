@@ -90,6 +90,19 @@ groups(SimConfig *c)
 	c->clients = c->clients < 3 ? 3 : c->clients;
 }
 
+/* Little but seeks and purges flushes the log, so a crash leaves many commits in the WAL alone. */
+static void
+ordered(SimConfig *c)
+{
+	groups(c);
+	carry_all(c);
+	c->clients = 6;
+	c->names = 1;
+	c->guards = 2;
+	c->catalog = c->delay = c->weak = 0;
+	c->checkpoint = 100000;
+}
+
 /* What stands where, and what was cancelled, cannot be told when a part of the logs is lost. */
 static void
 no_groups(SimConfig *c)
@@ -271,6 +284,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-catalog", "... with queues that come and go", 6, catalog, run_life, 0},
 	{"life-shared", "... that come and go in shared logs", 6, shared, run_life, 0},
 	{"life-groups", "... with consumer groups that begin, end and are sought, and purges", 8, groups, run_life, 0},
+	{"life-ordered", "... among commits that only the WAL makes durable", 4, ordered, run_life, 0},
 	{"life-reclaim", "... whose files go and are rewritten", 8, reclaimed, run_life, 0},
 	{"life-retained", "... that removes what is done", 8, retained, run_life, 0},
 	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 8, snapshots, run_life, 0},
