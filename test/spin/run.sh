@@ -66,18 +66,20 @@ variant() {
 	report "variant $1 is caught: $3"
 }
 
-# The list of followers: quiet when nothing is wrong, a process that sleeps for ever or two leaders when something is.
-followers() {
+# small MODEL VARIANT TEXT: variant 0 must pass. Any other must fail an assertion or leave a process waiting for ever.
+small() {
+	model=$1
+	shift
 	rm -f pan pan.* out ./*.trail
-	nice spin -a -DVARIANT="$1" "$here/followers.pml" >out 2>&1 &&
-		nice "${CC:-gcc}" -w -O2 -DSAFETY -DNOFAIR -DCOLLAPSE -DMEMLIM=4000 -o pan pan.c >>out 2>&1 &&
+	nice spin -a -DVARIANT="$1" "$here/$model.pml" >out 2>&1 &&
+		nice "${CC:-gcc}" -w "-O$(($1 == 0 ? 2 : 0))" -DSAFETY -DNOFAIR -DCOLLAPSE -DMEMLIM=4000 -o pan pan.c >>out 2>&1 &&
 		nice ./pan -m5000 >>out 2>&1
 	if [ "$1" -eq 0 ]; then
 		grep -q 'errors: 0$' out && ! grep -Eq 'not completed|search depth too small|out of memory|rror:' out
 	else
 		grep -q 'errors: 1$' out && grep -Eq 'invalid end state|assertion violated' out
 	fi
-	report "followers, $2"
+	report "$model, $2"
 }
 
 # A situation that the correct model must reach, or the search would prove little.
@@ -136,12 +138,25 @@ variant 90 6 "joint commits rely on the flag of another commit, not of a guard"
 variant 100 1 "recovery serves before it has synced"
 variant 110 5 "the stash goes before the verdicts are synced"
 
-followers 0 "correct model"
-followers 1 "variant 1 is caught: the next leader is told before nobody leads"
-followers 2 "variant 2 is caught: none of those left is told to lead"
-followers 3 "variant 3 is caught: those left are not listed again"
-followers 4 "variant 4 is caught: the last look at the list and the end of the office are two steps"
-followers 5 "variant 5 is caught: a follower does not wake the rest of its batch"
+small followers 0 "correct model"
+small followers 1 "variant 1 is caught: the next leader is told before nobody leads"
+small followers 2 "variant 2 is caught: none of those left is told to lead"
+small followers 3 "variant 3 is caught: those left are not listed again"
+small followers 4 "variant 4 is caught: the last look at the list and the end of the office are two steps"
+small followers 5 "variant 5 is caught: a follower does not wake the rest of its batch"
+
+small errands 0 "correct model"
+small errands 1 "variant 1 is caught: the owner withdraws an errand that a holder has taken"
+small errands 2 "variant 2 is caught: an errand is marked as done before its result is written"
+small errands 3 "variant 3 is caught: the owner gets the lock and leaves its errand posted"
+small errands 4 "variant 4 is caught: an errand is posted before its request is written"
+
+small stocks 0 "correct model"
+small stocks 1 "variant 1 is caught: a pause leaves the stock open"
+small stocks 2 "variant 2 is caught: a recall reads and clears the word in two steps"
+small stocks 3 "variant 3 is caught: a taker compares only the count"
+small stocks 4 "variant 4 is caught: a refill stores the count instead of adding to it"
+small stocks 5 "variant 5 is caught: a refill opens the stock of a paused queue"
 
 echo "1..$count"
 [ $failed -eq 0 ]

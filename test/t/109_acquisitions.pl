@@ -10,6 +10,7 @@ use Test::More;
 my $node = QlogNode->started('acquisitions', conf => ['log_statement = none']);
 
 $node->sql(q{create table t (id uuid); select queue_create('q'); select count(queue_push('q', '1')) from generate_series(1, 5000)});
+$node->sql(q{select queue_create('limited', '{"max_bytes": 1000000}')});
 
 # Runs the SQL ten times in one session. Cold caches and the workers can only add holds, so the least figures count.
 sub check
@@ -23,8 +24,9 @@ sub check
 	return;
 }
 
-check('push', q{select queue_push('q', '1')}, 3, 200);
-check('push of 100', q{select count(queue_push('q', '1')) from generate_series(1, 100)}, 3, 200);
+check('push', q{select queue_push('q', '1')}, 2, 200);
+check('push with max_bytes', q{select queue_push('limited', '1')}, 4, 200);
+check('push of 100', q{select count(queue_push('q', '1')) from generate_series(1, 100)}, 2, 200);
 check('pop, then ack', "select lease_id from queue_pop('q') \\gset\n select queue_ack(:lease_id)", 6, 200);
 check('pop of 100, then ack', "select min(lease_id) from queue_pop('q', 100) \\gset\n select queue_ack(:min)", 6, 3500);
 check('pop with auto_ack', q{select from queue_pop('q', auto_ack => true)}, 5, 200);

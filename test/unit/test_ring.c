@@ -132,10 +132,10 @@ test_need(void)
 
 	begin(RING, 0);
 
-	/* header 32, 32 for each part, bytes in steps of 16 */
-	CHECK_U64(qc_ring_need(ring, 1, 1, &big), 32 + 32 + 16);
+	/* header 32, 32 for each part, and the bytes, in whole cache lines */
+	CHECK_U64(qc_ring_need(ring, 1, 1, &big), 32 + 32 + 64);
 	CHECK(!big);
-	CHECK_U64(qc_ring_need(ring, 3, 48, &big), 32 + 96 + 48);
+	CHECK_U64(qc_ring_need(ring, 3, 48, &big), 32 + 96 + 64);
 
 	/* up to an eighth of the ring the bytes stand in it */
 	CHECK_U64(qc_ring_need(ring, 1, RING / 8 - 64, &big), RING / 8);

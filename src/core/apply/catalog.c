@@ -15,6 +15,7 @@
 #include "core/format/logfile.h"
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
+#include "core/state/stock.h"
 #include "core/state/wait.h"
 #include "core/state/walk.h"
 
@@ -264,6 +265,7 @@ qc_queue_kill(QcState *st, QcQueue *queue)
 	if (queue->state == QC_QUEUE_DEAD)
 		return;
 	catalog_unlink_name(st, queue);
+	qc_stocks_close(st, queue);
 	queue->state = QC_QUEUE_DEAD;
 	queue->name_next = st->dead_queues;
 	st->dead_queues = ref;

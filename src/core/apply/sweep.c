@@ -19,6 +19,7 @@
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
 #include "core/state/range.h"
+#include "core/state/stock.h"
 #include "core/state/walk.h"
 
 /*
@@ -140,7 +141,7 @@ sweep_dead_letters(QcState *st, QcGroup *group, uint32_t *budget)
 
 	if (side == NULL)
 		return true;
-	if (side->pending.head != 0 || queue->pins > 0)
+	if (side->pending.head != 0 || qc_queue_is_pinned(st, queue))
 		return false;
 	return qc_partition_free(st, side, budget);
 }
@@ -291,14 +292,14 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 		if (qc_dedup_free_all(st, queue, budget))
 			return true;
 		while ((partition = QC_AT(st, QcPartition, queue->partitions.head)) != NULL &&
-			   partition->pending.head == 0 && queue->pins == 0)
+			   partition->pending.head == 0 && !qc_queue_is_pinned(st, queue))
 		{
 			if (!qc_partition_free(st, partition, &budget))
 				return true;
 		}
 
 		/* An unsettled entry or a credit still points at a partition: come back when it is gone. */
-		if (partition != NULL || queue->pins > 0)
+		if (partition != NULL || qc_queue_is_pinned(st, queue))
 		{
 			at = &queue->name_next;
 			continue;

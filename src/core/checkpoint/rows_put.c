@@ -497,7 +497,7 @@ rows_put_unsettled(Dump *d, QcRef ref)
 
 	qc_assert_locked(st);
 	qc_put_u64(w, unsettled->xid);
-	qc_put_u64(w, unsettled->lsn);
+	qc_put_u64(w, unsettled->decided == 0 ? 0 : unsettled->lsn);
 	qc_put_u8(w, unsettled->decided);
 	qc_put_u8(w, unsettled->carried);
 	for (QcRef r = unsettled->pendings; r != 0; r = QC_AT(st, QcPending, r)->of_unsettled)

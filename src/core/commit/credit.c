@@ -6,7 +6,8 @@
  * log space or objects. Its effects fit the state, because they were checked and their queues
  * pinned in the same hold. Room in the ring needs no credit (ring.h).
  *
- * Every function here that takes the state runs under the exclusive state lock.
+ * Every function here that takes the state runs under the exclusive state lock, except
+ * qc_plan_credit_from_stock.
  */
 #include <assert.h>
 #include <string.h>
@@ -18,9 +19,8 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 #include "core/state/index.h"
+#include "core/state/stock.h"
 #include "core/state/succession.h"
-
-#define INDEX_EVICT_MIN 1024
 
 /* Translate the plan's needs into numbers of state objects by class. */
 static QcWants
@@ -130,12 +130,10 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *er
 	qc_assert_exclusive(st);
 	for (int i = 0; i < wants->nclasses; i++)
 	{
-		while (wants->n[i] > 0 && !qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency))
+		while (wants->n[i] > 0 && !(i == QC_CLASS_INDEX ? qc_index_credit(st, wants->n[i]) :
+									qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency)))
 		{
-			uint32_t	evict = wants->n[i] > INDEX_EVICT_MIN ? wants->n[i] : INDEX_EVICT_MIN;
-
-			/* The index is derived: its oldest entries make room for the new ones. */
-			if (i == QC_CLASS_INDEX && qc_index_evict(st, evict))
+			if (qc_stocks_recall(st, NULL))
 				continue;
 			credit_return_objects(st, wants, i);
 			if (i == QC_CLASS_INDEX)
@@ -213,6 +211,8 @@ credit_check_delay_targets(QcState *st, const QcPlan *plan, QcError *err)
  * Check that every append has a partition in a usable queue. Returns QC_RETRY if only the
  * partition is gone or the queue is being replaced, QC_NOTFOUND if the queue was dropped,
  * QC_DAMAGED if it is out of service, and QC_BUSY if it is changing. Needs the state lock.
+ *
+ * A credit from a stock skips this. So any new reason to refuse must also close stocks (stock.h).
  */
 static QcStatus
 credit_check_appends(QcState *st, const QcPlan *plan, QcError *err)
@@ -252,31 +252,12 @@ credit_visit_effects(QcState *st, const QcPlan *plan, EffectVisitor visit, void 
 		visit(st, &plan->effects[i], context);
 }
 
-/*
- * Return the cursors that were set aside for plans older than a new group, once no plan pins a
- * queue. Every later plan counts all present and announced groups itself.
- */
-static void
-credit_release_spare_cursors(QcState *st)
-{
-	qc_assert_exclusive(st);
-	if (st->npins > 0 || st->credited_cursors == 0)
-		return;
-	qc_mem_uncredit(&st->mem, QC_CLASS_CURSOR, st->credited_cursors);
-	st->credited_cursors = 0;
-}
-
 /* Pin or unpin a queue, which may be NULL. */
 static void
 credit_pin_queue(QcState *st, QcQueue *queue, bool on)
 {
-	qc_assert_exclusive(st);
-	if (queue == NULL)
-		return;
-	assert(on || (queue->pins > 0 && st->npins > 0));
-	queue->pins += on ? 1 : (uint32_t) -1;
-	st->npins += on ? 1 : (uint32_t) -1;
-	credit_release_spare_cursors(st);
+	if (queue != NULL)
+		qc_queue_pin(st, queue, on ? 1 : -1);
 }
 
 /* An EffectVisitor that pins or unpins the queue of a new partition. context points to `on`. */
@@ -348,6 +329,8 @@ credit_logs(QcState *st, const QcPlan *plan, uint64_t segment_size, QcExtend *ex
 		else
 			status = qc_log_credit(st, log, plan->log_bytes[l], plan->log_record[l], segment_size,
 								   extend);
+		if (status == QC_BUSY && qc_stocks_recall(st, NULL))
+			status = qc_log_credit(st, log, plan->log_bytes[l], plan->log_record[l], segment_size, extend);
 		if (status == QC_OK)
 			continue;
 		while (l-- > 0)
@@ -363,7 +346,10 @@ credit_return_logs(QcState *st, const QcPlan *plan)
 {
 	qc_assert_exclusive(st);
 	for (uint32_t l = 0; l < plan->nlogs; l++)
-		qc_log_uncredit(st, qc_log_by_id(st, plan->logs[l]), plan->log_bytes[l]);
+	{
+		if (plan->log_bytes[l] > 0)
+			qc_log_uncredit(st, qc_log_by_id(st, plan->logs[l]), plan->log_bytes[l]);
+	}
 }
 
 /* The cursors that a plan needs: `now` for existing groups, `later` for announced ones. */
@@ -427,7 +413,7 @@ typedef struct NewGroups
 /*
  * An EffectVisitor, with a NewGroups as context, that enforces QC_GROUPS_MAX. For a created or
  * sought group it also asks for one spare cursor per pin of the queue, because the plans that hold
- * those pins did not count this group. Needs the state lock.
+ * those pins did not count this group. Needs the exclusive state lock.
  */
 static void
 credit_check_group(QcState *st, const QcEffect *effect, void *context)
@@ -453,6 +439,9 @@ credit_check_group(QcState *st, const QcEffect *effect, void *context)
 		new->made--;
 		return;
 	}
+
+	/* Other queues' stocks go too, because their pins keep the spare cursors of earlier groups. */
+	(void) qc_stocks_recall(st, NULL);
 	new->plan->needs.nspare += queue->pins;
 	if (!create)
 		return;
@@ -477,7 +466,8 @@ credit_check_groups(QcState *st, QcPlan *plan, QcError *err)
 /*
  * Recount the plan's cursors just before it is sequenced. Groups that appeared after its credit
  * need more, which come from the spare cursors that their creators set aside. The plan's own spare
- * cursors then join that pool. Needs the exclusive state lock.
+ * cursors then join that pool, unless no plan is left to need them.
+ * Needs the exclusive state lock.
  */
 static void
 credit_recount_cursors(QcState *st, QcPlan *plan)
@@ -492,9 +482,10 @@ credit_recount_cursors(QcState *st, QcPlan *plan)
 		st->credited_cursors -= needed - credited;
 		plan->needs.ncursors = needed;
 	}
+	if (st->npins == 0)
+		return;
 	st->credited_cursors += plan->needs.nspare;
 	plan->needs.nspare = 0;
-	credit_release_spare_cursors(st);
 }
 
 void
@@ -580,6 +571,31 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	return QC_OK;
 }
 
+bool
+qc_plan_credit_from_stock(QcState *st, const QcRing *ring, QcPlan *plan, uint64_t *last_partition)
+{
+	uint32_t	bytes;
+
+	qc_assert(!plan->credited && plan->seq == 0);
+	if (!plan->solo || plan->immediate || plan->records[0].size > QC_STOCK_RECORD_MAX)
+		return false;
+	plan->refills = *last_partition == plan->appends[0].partition;
+	*last_partition = plan->appends[0].partition;
+
+	/* A full ring must be written out now, while a failure can still abort the transaction. */
+	plan->ring_need = qc_ring_need(ring, plan->nparts, plan->bytes, &plan->big);
+	if (plan->big || !qc_plan_has_room(ring, plan))
+		return false;
+	bytes = qc_stock_take(st, plan->appends[0].partition, plan->records[0].size, &plan->refills);
+	if (bytes == 0)
+		return false;
+	qc_assert(plan->needs.nindex == 1 && plan->needs.npending == 1 && plan->needs.nitems == 0);
+	plan->needs.ncursors = 0;
+	plan->log_bytes[0] = bytes;
+	plan->credited = plan->stocked = true;
+	return true;
+}
+
 void
 qc_plan_small_pass(QcSmallPlan *from, QcSmallPlan *to, uint64_t bytes)
 {
@@ -612,25 +628,46 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 	credit_announce_groups(st, plan, false);
 	credit_return_logs(st, plan);
 	credit_return_objects(st, &wants, wants.nclasses);
-	plan->credited = false;
+	if (plan->stocked)
+		plan->log_bytes[0] = plan->records[0].size;
+	plan->credited = plan->stocked = false;
 }
 
-QcWants
-qc_credit_use(QcState *st, QcPlan *plan)
+/*
+ * The short way of qc_credit_use for a credit from a stock, whose three objects are always used up.
+ * Returns false if a new group needs a cursor as well. Needs the exclusive state lock.
+ */
+static bool
+credit_use_stocked(QcState *st, const QcPlan *plan)
 {
-	QcWants		others;
+	const QcPartition *partition = qc_partition_by_id(st, plan->appends[0].partition);
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
+	qc_assert(queue->stocked_bytes >= plan->log_bytes[0] && queue->log_id == plan->logs[0]);
+	qc_volume_level(st, queue);
+	if (partition->group_changes != queue->group_changes)
+		return false;
+	queue->stocked_bytes -= (uint32_t) plan->log_bytes[0];
+	qc_queue_pin(st, queue, -1);
+	return true;
+}
+
+void
+qc_credit_use(QcState *st, QcPlan *plan, QcWants *others)
+{
 	qc_assert_exclusive(st);
 	qc_assert(plan->credited);
+	others->nclasses = 0;
+	if (plan->stocked && credit_use_stocked(st, plan))
+		return;
 	credit_recount_cursors(st, plan);
 	credit_pin_queues(st, plan, false);
 	qc_volume_uncredit(st, plan);
 	if (plan->xid == 0)
 		credit_announce_groups(st, plan, false);
-	others = credit_wants(plan);
-	for (int i = 0; i < others.nclasses; i++)
-		others.n[i] = st->mem.pools[i].ncredited - others.n[i];
-	return others;
+	*others = credit_wants(plan);
+	for (int i = 0; i < others->nclasses; i++)
+		others->n[i] = st->mem.pools[i].ncredited - others->n[i];
 }
 
 void
@@ -647,7 +684,7 @@ qc_credit_end(QcState *st, QcPlan *plan, const QcWants *others)
 			qc_mem_uncredit(&st->mem, (QcClass) i, credited - others->n[i]);
 	}
 
-	/* A small plan took log credit for the largest size that its effects might have. */
+	/* The log credit of a small plan, or from a stock, was for the largest possible size. */
 	credit_return_logs(st, plan);
 	plan->credited = false;
 }

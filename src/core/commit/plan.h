@@ -159,6 +159,8 @@ typedef struct QcPlan
 
 	/* Set by qc_plan_credit. */
 	bool		credited;
+	bool		stocked;		/* the credit came from a stock, and log_bytes is rounded up */
+	bool		refills;		/* sequencing also refills the stock of its partition */
 	uint64_t	ring_need;
 	bool		big;			/* qc_plan_fill writes it directly, bypassing the ring */
 
@@ -253,6 +255,13 @@ extern QcStatus qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t
  */
 extern void qc_plan_small_pass(QcSmallPlan *from, QcSmallPlan *to, uint64_t bytes);
 extern void qc_plan_small_borrow(const QcRing *ring, QcSmallPlan *small, QcSmallPlan *lender);
+
+/*
+ * Try to take the credit of a small solo plan from a stock (core/state/stock.h). Needs no lock. If
+ * this returns false, call qc_plan_credit. *last_partition is the session's memory of its previous
+ * push, at first 0: the second push in a row to a partition opens a stock.
+ */
+extern bool qc_plan_credit_from_stock(QcState *st, const QcRing *ring, QcPlan *plan, uint64_t *last_partition);
 
 /* Return the credit of a plan that will not be sequenced. Needs the exclusive state lock. */
 extern void qc_plan_uncredit(QcState *st, QcPlan *plan);

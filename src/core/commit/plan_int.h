@@ -27,10 +27,10 @@ typedef struct QcWants
 
 /*
  * Begin to use a plan's credit: release its pins and its share of max_bytes, and recount its
- * cursors. Returns the numbers of objects that are credited to other plans, for
+ * cursors. *others gets the numbers of objects that are credited to other plans, for
  * qc_credit_end. Needs the exclusive state lock.
  */
-extern QcWants qc_credit_use(QcState *st, QcPlan *plan);
+extern void qc_credit_use(QcState *st, QcPlan *plan, QcWants *others);
 
 /*
  * Return the credit that sequencing did not use, for example because fewer messages were

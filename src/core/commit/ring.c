@@ -10,6 +10,7 @@
 #include "core/base/mutant.h"
 
 #define ROUND16(n) (((n) + 15) / 16 * 16)
+#define ROUND_LINE(n) (((n) + QC_CACHE_LINE - 1) / QC_CACHE_LINE * QC_CACHE_LINE)
 #define SLICES_MAX 256
 #define PAGE 4096
 #define REWIND_SHARE 16			/* the head may return to the start after this fraction of the
@@ -20,7 +21,7 @@ _Static_assert(sizeof(QcRingEntry) == 32 && sizeof(QcPart) == 32, "ring layout")
 static uint8_t *
 ring_buffer(QcRing *ring)
 {
-	return (uint8_t *) ring + ROUND16(sizeof(QcRing));
+	return (uint8_t *) ring + ROUND_LINE(sizeof(QcRing));
 }
 
 static QcRingEntry *
@@ -33,7 +34,7 @@ ring_entry_at(QcRing *ring, uint64_t offset)
 uint64_t
 qc_ring_block_size(uint64_t size)
 {
-	return ROUND16(sizeof(QcRing)) + ROUND16(size);
+	return ROUND_LINE(sizeof(QcRing)) + ROUND16(size);
 }
 
 QcRing *
@@ -54,7 +55,9 @@ qc_ring_need(const QcRing *ring, uint32_t nparts, uint64_t bytes, bool *big)
 	uint64_t	need = sizeof(QcRingEntry) + (uint64_t) nparts * sizeof(QcPart) + ROUND16(bytes);
 
 	*big = need > ring->size / 8;
-	return *big ? need - ROUND16(bytes) : need;
+
+	/* The header and the first part then share a cache line, and two entries never do. */
+	return ROUND_LINE(*big ? need - ROUND16(bytes) : need);
 }
 
 /*

@@ -70,7 +70,7 @@ qc_ring_need_max(const QcRing *ring)
 	return ring->size / 4;
 }
 
-/* Is there room now? If not, writing out all entries makes room. Needs the state lock. */
+/* Is there room now? If not, writing out all entries makes room. Without the state lock, a hint. */
 extern bool qc_ring_has_room(const QcRing *ring, uint64_t need);
 
 /*

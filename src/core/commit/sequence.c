@@ -15,17 +15,18 @@
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/index.h"
+#include "core/state/stock.h"
 #include "core/state/travel.h"
 
 #define FLEETING_MEMBERS 4		/* the most appends and items of a fleeting entry (QcApply) */
 
 /* Place one record of the plan out of its credit. Needs the exclusive state lock. */
 static QcPlace
-sequence_place_record(QcPlacer *p, QcPlan *plan, uint32_t log_index, uint32_t size)
+sequence_place_record(QcPlacer *p, QcPlan *plan, uint32_t log_index, QcLog *log, uint32_t size)
 {
-	qc_assert(log_index < plan->nlogs);
+	qc_assert(log->id == plan->logs[log_index]);
 	plan->log_bytes[log_index] -= size;
-	return qc_place_record(p, qc_log_by_id(p->st, plan->logs[log_index]), size);
+	return qc_place_record(p, log, size);
 }
 
 /*
@@ -45,7 +46,7 @@ sequence_place_append(QcPlacer *p, QcPlan *plan, QcPlanAppend *append)
 	for (uint32_t r = 0; r < append->nrecords; r++)
 	{
 		QcPlanRecord *record = &plan->records[append->record + r];
-		QcPlace		place = sequence_place_record(p, plan, append->log_index, record->size);
+		QcPlace		place = sequence_place_record(p, plan, append->log_index, log, record->size);
 
 		(void) qc_index_add(p->st, log, partition, first, record->count, place.file,
 							place.position, record->size, true);
@@ -168,7 +169,7 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	plan->seq = apply.seq;
 	plan->created_at = apply.created_at = qc_clock_take(st, now, monotonic);
 	plan->epoch = qc_epoch(st);
-	others = qc_credit_use(st, plan);
+	qc_credit_use(st, plan, &others);
 	sequence_take_positions(st, plan);
 	(void) qc_apply_begin(st, &apply);
 	plan->unsettled = apply.unsettled;
@@ -190,11 +191,13 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	for (uint32_t a = 0; a < plan->nappends; a++)
 		sequence_place_append(&placer, plan, &plan->appends[a]);
 	for (uint32_t l = 0; l < plan->nlogs && !plan->solo; l++)
-		(void) sequence_place_record(&placer, plan, l, l == 0 ?
+		(void) sequence_place_record(&placer, plan, l, qc_log_by_id(st, plan->logs[l]), l == 0 ?
 									 (uint32_t) (QC_RECORD_HEADER_SIZE + plan->payload_len) :
 									 (uint32_t) QC_STUB_SIZE);
 	plan->entry->nparts = placer.n;
 	qc_credit_end(st, plan, &others);
 	st->counters.entries++;
 	st->counters.bytes += placer.offset;
+	if (plan->refills)
+		qc_stock_refill(st, qc_partition_by_id(st, plan->appends[0].partition), plan->records[0].size, segment_size);
 }

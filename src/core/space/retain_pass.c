@@ -14,6 +14,7 @@
 #include "core/state/dedup.h"
 #include "core/state/index.h"
 #include "core/state/range.h"
+#include "core/state/stock.h"
 
 /* A queue's cutoff times: older messages may be removed if they are finished, or in any case. */
 typedef struct Ages
@@ -68,13 +69,13 @@ retain_edge_bound(const QcState *st, const QcPartition *partition, QcRetainEdge 
 
 /* Is the partition empty, with nothing that refers to it? The default partition never is. */
 static bool
-retain_partition_is_unused(const QcState *st, const QcPartition *partition)
+retain_partition_is_unused(QcState *st, const QcPartition *partition)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 
-	qc_assert_locked(st);
+	qc_assert_exclusive(st);
 	if (QC_REF(st, partition) == queue->default_partition || partition->start != partition->next ||
-		partition->pending.head != 0 || partition->aimed > 0 || queue->pins > 0)
+		partition->pending.head != 0 || partition->aimed > 0 || qc_queue_is_pinned(st, queue))
 		return false;
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))

@@ -16,6 +16,7 @@
 
 #define OF_LOG			offsetof(QcIndexEntry, of_log)
 #define EVICT_CANDIDATES 64
+#define EVICT_MIN		1024
 #define TREE_SHARE		8		/* one entry in so many is in the tree */
 
 static int
@@ -267,6 +268,17 @@ qc_index_evict(QcState *st, uint32_t n)
 	while (n-- > 0 && most->index.head != 0)
 		index_free_entry(st, QC_AT(st, QcIndexEntry, most->index.head));
 	index_update_start(st, most);
+	return true;
+}
+
+bool
+qc_index_credit(QcState *st, uint32_t n)
+{
+	while (!qc_mem_credit(&st->mem, QC_CLASS_INDEX, n, QC_URGENCY_ADDS))
+	{
+		if (!qc_index_evict(st, n > EVICT_MIN ? n : EVICT_MIN))
+			return false;
+	}
 	return true;
 }
 

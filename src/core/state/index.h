@@ -74,6 +74,9 @@ extern uint32_t qc_index_message_size(const QcState *st, const QcPartition *part
  */
 extern bool qc_index_evict(QcState *st, uint32_t n);
 
+/* Take credit for n entries, evicting old ones if necessary. Returns false if that is not enough. */
+extern bool qc_index_credit(QcState *st, uint32_t n);
+
 /*
  * Drop entries of a log that lie in this file or in older ones, at most n of them: the file is
  * going to be rewritten or removed. Returns true if none is left.

@@ -354,17 +354,21 @@ qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urge
 	return mem->total[QC_BUDGET_STATE] + (wanted > left ? (wanted - left) / 3 * 4 : 0) + QC_PAGE_SIZE;
 }
 
-/* Move a page to the right list after it has gained or lost one free object. */
+/* Is a listed page still in the right list, after it has gained or lost one free object? */
+static inline bool
+mem_page_stays(const QcPage *page, const QcClassInfo *info)
+{
+	return page->nfree > 0 && page->nfree < info->per_page &&
+		page->nfree - page->list * info->per_list < info->per_list;
+}
+
+/* Move a page to the list that matches its free objects. A full page is in no list. */
 static void
 mem_relist_page(QcMem *mem, uint32_t number, bool was_full)
 {
 	QcPage	   *page = mem_page_at(mem, number);
-	const QcClassInfo *info = &class_info[page->class];
 
-	qc_assert(page->nused_ever <= info->per_page);
-	if (!was_full && page->nfree > 0 && page->nfree < info->per_page &&
-		page->nfree - page->list * info->per_list < info->per_list)
-		return;
+	qc_assert(page->nused_ever <= class_info[page->class].per_page);
 	if (!was_full)
 		mem_unlink_page(mem, number);
 	if (page->nfree > 0)
@@ -407,7 +411,8 @@ mem_take_object(QcMem *mem, QcClass class)
 		memcpy(&page->free, qc_mem_at(mem, ref), sizeof(QcRef));
 	object = qc_mem_at(mem, ref);
 	page->nfree--;
-	mem_relist_page(mem, number, false);
+	if (!mem_page_stays(page, &class_info[class]))
+		mem_relist_page(mem, number, false);
 	pool->nfree--;
 	pool->nused++;
 	memset(object, 0, class_info[class].bytes);
@@ -443,9 +448,10 @@ qc_mem_free(QcMem *mem, QcClass class, QcRef ref)
 	memcpy(qc_mem_at(mem, ref), &page->free, sizeof(QcRef));
 	page->free = ref;
 	page->nfree++;
-	mem_relist_page(mem, mem_page_of(ref), page->nfree == 1);
 	pool->nused--;
 	pool->nfree++;
+	if (page->nfree == 1 || !mem_page_stays(page, &class_info[class]))
+		mem_relist_page(mem, mem_page_of(ref), page->nfree == 1);
 }
 
 bool

@@ -110,7 +110,7 @@ typedef struct QcQueue
 
 	/* Pushes and pops read the first cache line and change the second. Settling changes the third. */
 	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
-								 * stay */
+								 * stay; ask qc_queue_is_pinned */
 	uint32_t	nappending;		/* appends of unsettled entries; never stored */
 	uint64_t	unsettled_bytes;	/* of messages that are not settled */
 	uint64_t	credited_bytes; /* of messages that hold a credit */
@@ -145,6 +145,7 @@ typedef struct QcQueue
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
 	QcRef		dead_groups;	/* newest first, through QcGroup.next */
+	uint32_t	stocked_bytes;	/* of credits that are in a stock or came from one (stock.h) */
 	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the
 								 * positions under one name never go back */
 	uint32_t	nalters;		/* unsettled entries that alter it */
@@ -493,12 +494,16 @@ typedef struct QcUnsettledItem
 	uint64_t	delivered;		/* ACK, DEAD: as in the lease, or else the answer's own seq */
 } QcUnsettledItem;
 
-/* An entry that is applied but not settled. */
+/* An entry that is applied but not settled. It fills one cache line. */
 typedef struct QcUnsettled
 {
 	uint64_t	seq;
 	uint64_t	xid;			/* 0 = queue-only: settled by durability */
-	uint64_t	lsn;			/* decided: end of the commit record, 0 = aborted */
+	union
+	{
+		int64_t		since;		/* undecided: created_at, for views; 0 after recovery */
+		uint64_t	lsn;		/* decided: end of the commit record, 0 = aborted */
+	};
 	QcRef		pendings;		/* through QcPending.of_unsettled */
 	QcRef		items;
 	QcLink		all;			/* by seq: in QcState.unsettled, or decided */
@@ -508,7 +513,6 @@ typedef struct QcUnsettled
 	uint8_t		moved;			/* recovery: its messages were in the queue before, in the delay
 								 * side queue */
 	uint32_t	pid;			/* of its backend, for views; 0 after recovery */
-	int64_t		since;			/* created_at, for views; 0 after recovery */
 	QcRef		dedups;			/* through QcDedup.link */
 	QcDirty		dirty;
 } QcUnsettled;
@@ -592,11 +596,23 @@ typedef struct QcClock
 	uint32_t	unused;
 } QcClock;
 
+#define QC_STOCKS 64
+
+/* Credits for pushes to one partition (stock.h). The partition's id chooses the place. */
+typedef struct QcStock
+{
+	_Atomic uint64_t word;		/* its count is lowered without the lock */
+	uint64_t	filled_seq;		/* the newest entry at its last refill */
+	QcRef		queue;			/* may be stale while the count is 0 */
+	uint32_t	padding[11];
+} QcStock;
+
 /* The root of the state, at the start of the block. */
 typedef struct QcState
 {
 	QcMem		mem;			/* first: refs count from here */
 	uint8_t		padding[QC_CACHE_LINE - sizeof(QcMem) % QC_CACHE_LINE];
+	QcStock		stocks[QC_STOCKS];
 
 	/* Each entry changes one cache line, which ends with the first two counters. */
 	uint64_t	seq;			/* of the newest entry */

@@ -15,6 +15,7 @@
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/commit/carry.h"
+#include "pg/commit/delegate.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/entry.h"
 #include "pg/commit/flush.h"
@@ -37,17 +38,6 @@ qlog_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64 xid, uint16 f
 /* Is this process the guard of the entry that it has sequenced? */
 static bool own_guard;
 
-/* Take the plan's credit, after everything that it would need in the WAL. Returns as qlog_entry_credit. */
-static QcStatus
-append_credit(QcPlan *plan, QcError *err)
-{
-	QcStatus	status;
-
-	qlog_guard_provide();
-	status = qlog_carry_prepare(plan, err);
-	return status == QC_OK ? qlog_entry_credit(plan, err) : status;
-}
-
 QcStatus
 qlog_append_try_begin(QcPlan *plan, QcError *err)
 {
@@ -55,7 +45,10 @@ qlog_append_try_begin(QcPlan *plan, QcError *err)
 
 	qc_plan_touch(qlog_ring, plan);
 	qlog_carry_avoid_stall();
-	status = append_credit(plan, err);
+	qlog_guard_provide();
+	status = qlog_carry_prepare(plan, err);
+	if (status == QC_OK)
+		status = qlog_entry_credit(plan, err);
 	if (status == QC_OK)
 		START_CRIT_SECTION();
 	return status;
@@ -74,8 +67,13 @@ qlog_append_begin(QcPlan *plan)
 QcStatus
 qlog_append_try_prepare(QcPlan *plan, QcError *err)
 {
-	QcStatus	status = append_credit(plan, err);
+	QcStatus	status;
 
+	qlog_guard_provide();
+	status = qlog_carry_prepare(plan, err);
+	if (status != QC_OK || (plan->solo && qlog_entry_credit_from_stock(plan)))
+		return status;
+	status = qlog_entry_credit(plan, err);
 	if (status == QC_OK)
 		qlog_unlock_state();
 	return status;
@@ -179,9 +177,34 @@ qlog_append_end_dependent(QcPlan *plan)
 	return append_end(plan, true);
 }
 
+/*
+ * Append a solo plan that has its credit. Either another process sequences it, or we do, together
+ * with the pushes that are waiting. An entry that travels serves none, because it has a turn in the
+ * WAL to keep.
+ */
+static uint64
+append_solo(QcPlan *plan)
+{
+	qlog_guard_provide();
+	qlog_carry_avoid_stall();
+	if (!qlog_entry_resume_or_delegate(plan))
+	{
+		qlog_append_sequence(plan);
+		if (!plan->travels)
+			qlog_delegate_serve();
+		qlog_unlock_state();
+	}
+	append_fill(plan);
+	END_CRIT_SECTION();
+	qlog_carry_forget(plan);
+	return plan->seq;
+}
+
 uint64
 qlog_append(QcPlan *plan)
 {
+	if (plan->credited && plan->solo)
+		return append_solo(plan);
 	if (plan->credited)
 		qlog_append_resume(plan);
 	else

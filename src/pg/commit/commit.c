@@ -203,6 +203,7 @@ qlog_commit_event(QcPlan *plan, QcSmallPlan *order)
 		return;
 	}
 	Assert(plan->credited);
+	QLOG_STOP("commit-event-before-append");
 	(void) qlog_append(plan);
 	qlog_settle_queue_only(plan, synchronous_commit > SYNCHRONOUS_COMMIT_OFF);
 }

@@ -14,6 +14,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/commit/delegate.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/room.h"
 #include "pg/shared/open_files.h"
@@ -106,6 +107,17 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 }
 
 bool
+qlog_entry_credit_from_stock(QcPlan *plan)
+{
+	static uint64_t last_partition;
+
+	entry_register();
+	CHECK_FOR_INTERRUPTS();
+	return pg_atomic_read_u32(&qlog_shared->brake_ms) == 0 &&
+		qc_plan_credit_from_stock(qlog_state, qlog_ring, plan, &last_partition);
+}
+
+bool
 qlog_entry_credit_in_passing(QcPlan *plan)
 {
 	QcLack		lack;
@@ -118,13 +130,10 @@ qlog_entry_credit_in_passing(QcPlan *plan)
 }
 
 /* A credit includes no room in the ring, so write the ring out until the entry fits. */
-void
-qlog_entry_resume(const QcPlan *plan)
+static void
+entry_await_room(const QcPlan *plan)
 {
-	Assert(plan->credited);
-	START_CRIT_SECTION();
-	qc_plan_touch(qlog_ring, plan);
-	qlog_lock_state();
+	Assert(plan->credited && qlog_holds_state_exclusive());
 	while (!qc_plan_has_room(qlog_ring, plan))
 	{
 		uint64		seq = qlog_state->seq;
@@ -136,6 +145,26 @@ qlog_entry_resume(const QcPlan *plan)
 			qlog_report(PANIC, &err, "could not write to the log");
 		qlog_lock_state();
 	}
+}
+
+void
+qlog_entry_resume(const QcPlan *plan)
+{
+	START_CRIT_SECTION();
+	qc_plan_touch(qlog_ring, plan);
+	qlog_lock_state();
+	entry_await_room(plan);
+}
+
+bool
+qlog_entry_resume_or_delegate(QcPlan *plan)
+{
+	START_CRIT_SECTION();
+	qc_plan_touch(qlog_ring, plan);
+	if (qlog_delegate_or_lock(plan))
+		return true;
+	entry_await_room(plan);
+	return false;
 }
 
 void

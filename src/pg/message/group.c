@@ -18,6 +18,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
+#include "core/state/stock.h"
 #include "core/state/wait.h"
 
 /* Get the id of a group from the state, or return false. Takes the state lock, shared. */
@@ -188,7 +189,7 @@ group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, St
 	uint32		used;
 
 	qc_assert_exclusive(qlog_state);
-	if (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, credited, urgency))
+	if (!qc_stocks_yield_credit(qlog_state, QC_CLASS_CURSOR, credited, urgency))
 		return false;
 	searches->group = group->id;
 	searches->time = group->start_at;

@@ -15,7 +15,7 @@ TIMED, TRACED = (os.path.join(sys.argv[1], name) for name in ("timed", "traced")
 REPS = int(os.environ.get("REPS", 5))
 GROUP = 32      # WORK_GROUP
 BATCH = 16      # holds that one process would run for others
-CPU_NS = {"push": 40000, "pop": 85000}      # roughly, of a whole operation in a server (the case curves measures their sum)
+CPU_NS = {"push": 40000, "unstocked": 40000, "pop": 85000}      # roughly, of a whole operation in a server (the case curves measures their sum)
 
 # The cost of a line depends on the two cores that a run happens to get. So the prediction uses fixed figures, which these
 # programs measured between distant cores of an AMD EPYC. Misses overlap, so a line in a hold costs less than a transfer.
@@ -55,6 +55,25 @@ def total(trace, prefix, without=()):
     return sum(value for name, value in by_data(trace, prefix).items() if name not in without)
 
 
+def report(name, ns, load):
+    print("  %-58s %6.0f ns %9.0f a second %4.0f busy cores" % (name, ns, round(1e9 / ns, -3), CPU_NS[load] / ns), flush=True)
+
+
+def predict_pushes(queues):
+    """Pushes as the server runs them, with so many errands in a hold.
+
+    An errand costs two moves that traced cannot see, because they are caused during the hold: its owner spins on its line, and
+    arriving pushes read the head of the ring.
+    """
+    print("\npush, %d queue%s: %.0f instructions under the lock" % (queues, "s" * (queues > 1), instructions("push16", queues)))
+    for kind, batch in ("push", 0), ("push", 4), ("push", 8), ("push", 16), ("push", 24), ("unstocked", 16):
+        load = kind + str(batch)
+        trace = run(TRACED, load, queues, 64, 1)
+        warm, lines, holds = timed(load, queues, 1, 21)["held"], total(trace, "lines") + 2 * (batch > 0), total(trace, "parts", {"write"})
+        report("%s, %d errands: %.0f ns, %.1f lines, %.2f holds" % ("stock" if kind == "push" else "no stock", batch, warm, lines, holds),
+               warm + lines * LINE_NS + holds * 2 * TRANSFER_NS, kind)
+
+
 def predict(load, queues, machine):
     one, two = (timed(load, queues, threads, 21) for threads in (1, 2))
     pair, many, batched = (run(TRACED, load, queues, cores, batch) for cores, batch in ((2, 1), (64, 1), (64, BATCH)))
@@ -67,10 +86,10 @@ def predict(load, queues, machine):
     whole = warm + lines * LINE_NS + holds * handover
     per_queue = (whole + holds * handover) / queues
     common_warm = warm * total(many, "accesses", OF_QUEUE) / total(many, "accesses")
-    entries = 1 if load == "push" else 3
+    entries = 3 if load == "pop" else 1
     per_record = (machine["write_group"] - machine["write_one"]) / (GROUP - 1)
 
-    print("\n%s, %d queue%s" % ("push" if load == "push" else "pop and ack", queues, "s" * (queues > 1)))
+    print("\n%s, %d queue%s" % ("pop and ack" if load == "pop" else "push without stock or errands", queues, "s" * (queues > 1)))
     print("  under the lock: %.2f holds, %.0f instructions, %.0f ns on one core" % (holds, instructions(load, queues), warm))
     print("  two cores in turns: %.0f ns and %.1f lines, so %.0f ns a line" % (two["held"], total(pair, "lines"), measured))
     print("  64 cores: %.1f lines, %.1f of them server-wide" % (lines, common))
@@ -85,13 +104,15 @@ def predict(load, queues, machine):
              warm + (total(batched, "lines") + 2 * holds) * LINE_NS + holds * handover / BATCH),
             ("the leader's writes, groups of %d" % GROUP,
              one["writing"] + (many["moved.write"] + 1) * TRANSFER_NS + many["writes"] * machine["write_one"] + per_record)):
-        print("  %-40s %6.0f ns %9.0f a second %4.0f busy cores" % (name, ns, round(1e9 / ns, -3), CPU_NS[load] / ns), flush=True)
+        report(name, ns, load)
 
 
 def main():
     machine = timed()
     print("Moving a cache line takes %(line).0f ns, waking a follower %(wake).0f ns, and a small write %(write_one).0f ns." % machine)
-    for load in "push", "pop":
+    for queues in 1, 16:
+        predict_pushes(queues)
+    for load in "unstocked", "pop":
         for queues in 1, 16:
             predict(load, queues, machine)
 

@@ -146,6 +146,12 @@ __tsan_write_range(void *p, size_t n)
 {
 	trace(p, n, true);
 }
+#define CHANGE(name, new) \
+	uint64_t __tsan_atomic64_##name(uint64_t *p, uint64_t v, int order) { uint64_t old = *p; trace(p, 8, true); *p = (new); return old; }
+#define SWAP(n, T) \
+	bool __tsan_atomic##n##_compare_exchange_strong(T *p, T *old, T v, int order, int failed) \
+	{ trace(p, n / 8, true); return __atomic_compare_exchange_n(p, old, v, false, __ATOMIC_RELAXED, __ATOMIC_RELAXED); }
+CHANGE(exchange, v) CHANGE(fetch_or, old | v) CHANGE(fetch_and, old & v) CHANGE(fetch_add, old + v) SWAP(32, uint32_t) SWAP(64, uint64_t)
 void		__tsan_init(void) {}
 void	   *__real_memset(void *p, int c, size_t n);
 void	   *__real_memcpy(void *p, const void *q, size_t n);

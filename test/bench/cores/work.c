@@ -13,6 +13,7 @@
 
 #include "core/apply/apply.h"
 #include "core/checkpoint/rows.h"
+#include "core/commit/errand.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
 #include "core/state/index.h"
@@ -28,8 +29,10 @@ typedef struct Client
 {
 	_Alignas(64) uint32_t number;
 	uint32_t	step;
-	bool		waiting;		/* for a leader */
+	bool		waiting;		/* for a leader, or for its errand */
+	bool		posted;			/* it has an errand to collect */
 	uint64_t	queue;
+	uint64_t	last_partition;
 	uint64_t	lease;
 	int64_t		now;
 	QcRun		run;			/* the popped message */
@@ -59,6 +62,7 @@ uint64_t	work_writes;
 
 static Client clients[WORK_CLIENTS + 1];	/* the last one prepares the rounds */
 static QcFiles files;
+static QcErrands *errands;
 
 /* The driver's own data. It has its own cache lines, which no hold touches. */
 static struct
@@ -68,6 +72,8 @@ static struct
 	uint32_t	queues;
 	uint64_t	ticks;
 	uint32_t	done;			/* operations of this round */
+	uint32_t	batch;			/* errands served in one hold, or 0 if none is posted */
+	bool		unstocked;		/* pushes take their credit under the lock */
 	uint32_t	nwaiting;
 	Client	   *waiting[WORK_GROUP];
 }			driver;
@@ -274,8 +280,16 @@ plan_sequence(Client *c)
 	sequence(c, &c->plan);
 }
 
+static void
+push_begin(Client *c)
+{
+	push_build(c);
+	if (!driver.unstocked)
+		(void) qc_plan_credit_from_stock(work_state, work_ring, &c->plan, &c->last_partition);
+}
+
 static const Step push_steps[] = {
-	{push_build, plan_credit, NULL},
+	{push_begin, plan_credit, NULL},
 	{plan_touch, plan_sequence, commit},
 };
 
@@ -418,10 +432,13 @@ work_init(const char *load, uint32_t queues)
 	uint8_t    *block;
 
 	assert(queues >= 1 && queues <= WORK_CLIENTS);
-	work_bytes = (state_bytes + qc_ring_block_size(RING_BYTES) + 4095) / 4096 * 4096;
+	work_bytes = (state_bytes + sizeof(QcErrands) + qc_ring_block_size(RING_BYTES) + 4095) / 4096 * 4096;
 	block = memset(aligned_alloc(4096, work_bytes), 1, work_bytes);
 	work_state = qc_state_init(block, &config);
 	work_ring = qc_ring_init(block + state_bytes, RING_BYTES, 0);
+	errands = memset(block + work_bytes - sizeof(QcErrands), 0, sizeof(QcErrands));
+	(void) sscanf(load, "%*[a-z]%u", &driver.batch);
+	driver.unstocked = strstr(load, "unstocked") != NULL;
 	qc_files_init(&files, &io, layout);
 	driver.queues = queues;
 	driver.steps = pops ? pop_steps : push_steps;
@@ -474,17 +491,54 @@ work_choose(uint32_t thread, uint32_t threads)
 	}
 }
 
+static void
+errands_serve(Client *c)
+{
+	qc_errands_serve(errands, qc_errands_take(errands), work_state, work_ring, SEGMENT, c->now, c->now);
+}
+
+/* Post the client's hold as an errand. The client that completes a batch serves it. */
+static void
+errand_post(Client *c)
+{
+	uint64_t	posted;
+
+	if (qc_errand_post(errands, c->number, &c->plan) != c->number)
+		abort();
+	c->posted = c->waiting = true;
+	posted = errands->posted;
+	if ((uint32_t) __builtin_popcountll(posted) < driver.batch)
+		return;
+	hold(SERIAL_CLIENT, errands_serve, c);
+	for (; posted != 0; posted &= posted - 1)
+		clients[__builtin_ctzll(posted)].waiting = false;
+}
+
 bool
 work_step(uint32_t client)
 {
 	Client	   *c = &clients[client];
 	const Step *step = &driver.steps[c->step];
 
-	c->step = (c->step + 1) % driver.nsteps;
 	c->now = (int64_t) driver.ticks;
-	if (step->before != NULL)
+	if (step->before != NULL && !c->posted)
 		step->before(c);
-	hold(SERIAL_CLIENT, step->hold, c);
+	if (step->hold == plan_credit)
+	{
+		if (!c->plan.credited)
+			hold(SERIAL_CLIENT, plan_credit, c);
+	}
+	else if (driver.batch == 0)
+		hold(SERIAL_CLIENT, step->hold, c);
+	else if (!c->posted)
+	{
+		errand_post(c);
+		return true;
+	}
+	else if (!qc_errand_collect(errands, client, work_ring, &c->plan))
+		abort();
+	c->posted = false;
+	c->step = (c->step + 1) % driver.nsteps;
 	if (step->after != NULL)
 		step->after(c);
 	if (driver.done < WORK_ROUND)

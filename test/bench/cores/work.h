@@ -31,7 +31,11 @@ extern QcRing *work_ring;
 extern uint64_t work_bytes;		/* of the block that holds the state and then the ring */
 extern uint64_t work_writes;	/* calls of the write function so far */
 
-/* Set up the load "push" or "pop" on so many queues, which the clients share evenly. */
+/*
+ * Set up a load on so many queues, which the clients share evenly: "pop", "push", or "unstocked"
+ * for pushes that find no stock. With a number up to 32, as in "push16", so many pushes are
+ * sequenced in each hold as errands (on one thread only).
+ */
 extern void work_init(const char *load, uint32_t queues);
 
 /* Begin a round. The messages that it will pop are pushed here, outside any serial part. */
