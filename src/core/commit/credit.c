@@ -634,20 +634,26 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 }
 
 /*
- * The short way of qc_credit_use for a credit from a stock, whose three objects are always used up.
- * Returns false if a new group needs a cursor as well. Needs the exclusive state lock.
+ * The short way of qc_credit_use for a solo plan, whose three objects are always used up.
+ * Returns false if cursors are involved as well. Needs the exclusive state lock.
  */
 static bool
-credit_use_stocked(QcState *st, const QcPlan *plan)
+credit_use_solo(QcState *st, const QcPlan *plan)
 {
 	const QcPartition *partition = qc_partition_by_id(st, plan->appends[0].partition);
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
-	qc_assert(queue->stocked_bytes >= plan->log_bytes[0] && queue->log_id == plan->logs[0]);
-	qc_volume_level(st, queue);
-	if (partition->group_changes != queue->group_changes)
+	qc_assert(plan->needs.nindex == 1 && plan->needs.npending == 1 && plan->needs.nitems == 0);
+
+	/* An ordinary credit has done this at its admission. */
+	if (plan->stocked)
+		qc_volume_level(st, queue);
+	if (plan->needs.ncursors > 0 || partition->group_changes != queue->group_changes)
 		return false;
-	queue->stocked_bytes -= (uint32_t) plan->log_bytes[0];
+	if (plan->stocked)
+		queue->stocked_bytes -= (uint32_t) plan->log_bytes[0];
+	else
+		queue->credited_bytes -= plan->records[0].size;
 	qc_queue_pin(st, queue, -1);
 	return true;
 }
@@ -658,7 +664,7 @@ qc_credit_use(QcState *st, QcPlan *plan, QcWants *others)
 	qc_assert_exclusive(st);
 	qc_assert(plan->credited);
 	others->nclasses = 0;
-	if (plan->stocked && credit_use_stocked(st, plan))
+	if (plan->solo && credit_use_solo(st, plan))
 		return;
 	credit_recount_cursors(st, plan);
 	credit_pin_queues(st, plan, false);

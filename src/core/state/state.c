@@ -17,7 +17,7 @@
 #include "core/state/wait.h"
 
 /* An object must fit the bytes that its class hands out. */
-_Static_assert(sizeof(QcQueue) <= 576, "queue");
+_Static_assert(sizeof(QcQueue) <= 640, "queue");
 _Static_assert(sizeof(QcGroup) <= 256, "group");
 _Static_assert(sizeof(QcPartition) <= 192, "partition");
 _Static_assert(sizeof(QcCursor) <= 112, "cursor");

@@ -187,6 +187,7 @@ append_solo(QcPlan *plan)
 {
 	qlog_guard_provide();
 	qlog_carry_avoid_stall();
+	START_CRIT_SECTION();
 	if (!qlog_entry_resume_or_delegate(plan))
 	{
 		qlog_append_sequence(plan);

@@ -159,7 +159,6 @@ qlog_entry_resume(const QcPlan *plan)
 bool
 qlog_entry_resume_or_delegate(QcPlan *plan)
 {
-	START_CRIT_SECTION();
 	qc_plan_touch(qlog_ring, plan);
 	if (qlog_delegate_or_lock(plan))
 		return true;

@@ -32,7 +32,10 @@ extern void qlog_entry_cancel(QcPlan *plan);
 /* For a credited plan, begin a critical section and take the state lock, with room in the ring. */
 extern void qlog_entry_resume(const QcPlan *plan);
 
-/* The same, unless the lock's holder sequences the plan for us. Then return true, without the lock. */
+/*
+ * The same in the caller's critical section, unless the lock's holder sequences the plan for us. Then
+ * return true, without the lock.
+ */
 extern bool qlog_entry_resume_or_delegate(QcPlan *plan);
 
 /* Give the entry its seq and its places, and apply its effects. Cannot fail. */
