@@ -185,8 +185,6 @@ qlog_append_end_dependent(QcPlan *plan)
 static uint64
 append_solo(QcPlan *plan)
 {
-	qlog_guard_provide();
-	qlog_carry_avoid_stall();
 	START_CRIT_SECTION();
 	if (!qlog_entry_resume_or_delegate(plan))
 	{
@@ -205,7 +203,11 @@ uint64
 qlog_append(QcPlan *plan)
 {
 	if (plan->credited && plan->solo)
+	{
+		qlog_guard_provide();
+		qlog_carry_avoid_stall();
 		return append_solo(plan);
+	}
 	if (plan->credited)
 		qlog_append_resume(plan);
 	else
