@@ -409,6 +409,56 @@ test_checked(void)
 	end();
 }
 
+/* Write a closed file that has one message for each of 200 partitions, from this one on. */
+static void
+put_wide_file(uint64_t file, uint64_t partition)
+{
+	static uint8_t bytes[200 * 512];
+	QcFileHeader header = {.file_id = file, .first_seq = file};
+	size_t		len = QC_FILE_HEADER_SIZE;
+	char		path[QC_PATH_MAX];
+
+	qc_file_header_encode(bytes, &header);
+	for (uint64_t i = 0; i < 200; i++)
+		len += hand_message(&hand, bytes + len, true, file, partition + i, 0, 1);
+	qc_files_close(&hand.files);
+	qc_path_file(path, QC_LAYOUT_FLAT, 1, file, "qlog");
+	(void) hand.io->unlink(hand.io->context, path);
+	hand_make_file(&hand, path, bytes, len);
+	CHECK_U64(qc_read_build_idx(&hand.files, 1, file, &err), QC_OK);
+}
+
+/* Find and read the message of a partition, and return the number of reads. */
+static uint64_t
+reads_for(uint64_t partition)
+{
+	uint64_t	before = sim_disk_count(hand.disk, SIM_OP_READ);
+	QcLocation	location;
+	QcMessage	message;
+	int64_t		at;
+
+	if (CHECK_U64(qc_read_locate(&cache, 1, partition, 0, 0, 8, &location, &err), QC_OK))
+		CHECK_U64(qc_read_message(&cache, &location, partition, 0, &message, &at, &err), QC_OK);
+	return sim_disk_count(hand.disk, SIM_OP_READ) - before;
+}
+
+/* A process reads the head and ends of an index once. Stale outlines hide no message. */
+static void
+test_three_reads(void)
+{
+	begin(0);
+	for (uint64_t file = 1; file <= 8; file++)
+		put_wide_file(file, file * 200);
+	CHECK_U64(make(1, 9, true, MAX_BYTES, NULL), QC_OK);
+	for (uint64_t file = 1; file <= 8; file++)
+		(void) reads_for(file * 200);
+	for (uint64_t file = 1; file <= 8; file++)
+		CHECK_U64(reads_for(file * 200 + 117), 3);
+	put_wide_file(3, 5000);
+	CHECK(reads_for(5100) > 3);
+	end();
+}
+
 int
 main(void)
 {
@@ -421,5 +471,6 @@ main(void)
 	UNIT_RUN(test_not_made);
 	UNIT_RUN(test_wrong_ones);
 	UNIT_RUN(test_checked);
+	UNIT_RUN(test_three_reads);
 	return unit_end();
 }

@@ -11,14 +11,6 @@
 #define WINDOW_CELLS	64		/* read at once; less than a block of 4 KiB */
 #define GUESSES			3		/* before the search begins to halve */
 
-/* A cell that has been read: its number and its key. */
-typedef struct CellBound
-{
-	uint32_t	at;
-	uint64_t	partition;
-	uint64_t	first;
-} CellBound;
-
 static bool
 cell_read(const QcCellFile *file, uint32_t at, uint32_t n, uint8_t *cells)
 {
@@ -30,15 +22,15 @@ cell_read(const QcCellFile *file, uint32_t at, uint32_t n, uint8_t *cells)
 						  &done) == 0 && done == len;
 }
 
-static CellBound
+static QcCellBound
 cell_bound(uint32_t at, const uint8_t *cell)
 {
-	return (CellBound) {at, qc_load_u64(cell), qc_load_u64(cell + 8)};
+	return (QcCellBound) {at, qc_load_u64(cell), qc_load_u64(cell + 8)};
 }
 
 /* Estimate how far a key lies on the way from `low` to `high`, as a number from 0 to 1. */
 static double
-cell_guess(const CellBound *low, const CellBound *high, uint64_t partition, uint64_t position)
+cell_guess(const QcCellBound *low, const QcCellBound *high, uint64_t partition, uint64_t position)
 {
 	if (partition < low->partition || (partition == low->partition && position <= low->first))
 		return 0;
@@ -51,7 +43,7 @@ cell_guess(const CellBound *low, const CellBound *high, uint64_t partition, uint
 
 /* Return the first of n cells that lie between the bounds, as near to `share` of the way as possible. */
 static uint32_t
-cell_place_window(const CellBound *low, const CellBound *high, uint32_t n, double share)
+cell_place_window(const QcCellBound *low, const QcCellBound *high, uint32_t n, double share)
 {
 	uint32_t	span = high->at - low->at + 1;
 	uint32_t	middle = (uint32_t) (share * span);
@@ -61,18 +53,54 @@ cell_place_window(const CellBound *low, const CellBound *high, uint32_t n, doubl
 	return low->at + (skip < span - n ? skip : span - n);
 }
 
-/* Read the first and the last cell. All searches share these, so their blocks stay cached. */
+/* Get the first and the last cell from the outline, or read them and note them there. */
 static bool
-cell_read_ends(const QcCellFile *file, CellBound *low, CellBound *high)
+cell_read_ends(const QcCellFile *file, QcCellBound *low, QcCellBound *high)
 {
 	uint8_t		first[QC_IDX_ENTRY_SIZE];
 	uint8_t		last[QC_IDX_ENTRY_SIZE];
 
+	if (file->outline != NULL && file->outline->high.at == file->count - 1)
+	{
+		*low = file->outline->low;
+		*high = file->outline->high;
+		return true;
+	}
 	if (!cell_read(file, 0, 1, first) || !cell_read(file, file->count - 1, 1, last))
 		return false;
 	*low = cell_bound(0, first);
 	*high = cell_bound(file->count - 1, last);
+	if (file->outline != NULL)
+	{
+		file->outline->low = *low;
+		file->outline->high = *high;
+	}
 	return true;
+}
+
+QcCellOutline *
+qc_cell_outline(QcCellOutline outlines[QC_CELL_OUTLINES], uint64_t log, uint64_t first_file, uint64_t last_file)
+{
+	/* Neighboring files get neighboring slots, and merged indexes lie far from their files. */
+	QcCellOutline *slot = &outlines[(log * 37 + first_file + (last_file - first_file) * 23) % QC_CELL_OUTLINES];
+
+	qc_assert(first_file != 0 && first_file <= last_file);
+	if (slot->log != log || slot->first_file != first_file || slot->last_file != last_file)
+		*slot = (QcCellOutline) {.log = log, .first_file = first_file, .last_file = last_file};
+	return slot;
+}
+
+bool
+qc_cell_recognize(QcCellFile *file)
+{
+	uint64_t	size = 0;
+
+	file->count = file->outline->high.at + 1;
+	if (file->count > 1 && file->io->size(file->io->context, file->handle, &size) == 0 &&
+		size == file->offset + (uint64_t) file->count * file->size)
+		return true;
+	file->outline->high.at = 0;
+	return false;
 }
 
 /*
@@ -83,8 +111,8 @@ bool
 qc_cell_search(const QcCellFile *file, uint64_t partition, uint64_t position, uint8_t *found, QcIdxSide *side)
 {
 	uint8_t		cells[WINDOW_CELLS * QC_IDX_ENTRY_SIZE];
-	CellBound	low = {.at = 0};
-	CellBound	high = {.at = file->count - 1};
+	QcCellBound low = {.at = 0};
+	QcCellBound high = {.at = file->count - 1};
 
 	qc_assert(file->size <= QC_IDX_ENTRY_SIZE);
 	*side = QC_IDX_NOWHERE;
@@ -92,6 +120,8 @@ qc_cell_search(const QcCellFile *file, uint64_t partition, uint64_t position, ui
 		return true;
 	if (file->count > WINDOW_CELLS && !cell_read_ends(file, &low, &high))
 		return false;
+	if (file->count > WINDOW_CELLS && (partition < low.partition || partition > high.partition))
+		return true;
 	for (int tries = 0;; tries++)
 	{
 		uint32_t	n = high.at - low.at < WINDOW_CELLS ? high.at - low.at + 1 : WINDOW_CELLS;

@@ -12,6 +12,30 @@
 #include "core/base/io.h"
 #include "core/format/logfile.h"
 
+/* A cell that has been read: its number and its key. */
+typedef struct QcCellBound
+{
+	uint32_t	at;
+	uint64_t	partition;
+	uint64_t	first;
+} QcCellBound;
+
+/*
+ * The first and last cell of a large index, which a process remembers between searches. If the file
+ * still has the same size, its head and ends are not read again. A stale outline can only cause a
+ * miss, and the reader then searches with verified indexes.
+ */
+typedef struct QcCellOutline
+{
+	uint64_t	log;
+	uint64_t	first_file;		/* the log files that the index covers */
+	uint64_t	last_file;
+	QcCellBound low;
+	QcCellBound high;			/* its `at` is 0 if nothing is known */
+} QcCellOutline;
+
+#define QC_CELL_OUTLINES 127
+
 /* The cells in an open file. Each begins with a partition, a first position and an end position. */
 typedef struct QcCellFile
 {
@@ -20,7 +44,15 @@ typedef struct QcCellFile
 	uint32_t	offset;			/* of the first cell */
 	uint32_t	size;			/* of a cell; at most QC_IDX_ENTRY_SIZE */
 	uint32_t	count;
+	QcCellOutline *outline;		/* may be NULL */
 } QcCellFile;
+
+/* Return the outline of an index. It takes over the slot of another one if necessary. */
+extern QcCellOutline *qc_cell_outline(QcCellOutline outlines[QC_CELL_OUTLINES], uint64_t log, uint64_t first_file,
+									  uint64_t last_file);
+
+/* Set file->count from its outline. If that does not fit the file's size, clear it and return false. */
+extern bool qc_cell_recognize(QcCellFile *file);
 
 /*
  * Answer as qc_cells_seek does. If *side is QC_IDX_HERE, the cell is copied to `found`. Returns

@@ -100,36 +100,35 @@ merged_read_exactly(const QcIo *io, QcHandle handle, uint64_t position, void *bu
 	return io->read(io->context, handle, buf, len, position, &done) == 0 && done == len;
 }
 
-/*
- * Open a merged index and read its head. Returns false if it is missing, or if its head or size is
- * wrong. Otherwise the caller must close *handle, and *count is the number of cells after the
- * first.
- */
+/* Open a merged index, or return false. The caller must close cells->handle. */
 static bool
-merged_open(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcHandle *handle,
-			uint8_t head[HEAD_SIZE], uint32_t *count)
+merged_open(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, QcCellFile *cells)
 {
-	const QcIo *io = files->io;
 	char		path[QC_PATH_MAX];
-	uint64_t	size = 0;
-	uint32_t	cells;
 
 	qc_assert(merged->last - merged->first + 1 == merged_span(merged->level));
+	*cells = (QcCellFile) {.io = files->io, .offset = HEAD_SIZE, .size = QC_MERGED_CELL};
 	qc_merged_path(path, files->layout, log, merged);
-	if (io->open(io->context, path, 0, handle) != 0)
+	return files->io->open(files->io->context, path, 0, &cells->handle) == 0;
+}
+
+/*
+ * Read the head of an open merged index, and set cells->count to the number of cells after the
+ * first. Returns false if its head or size is wrong.
+ */
+static bool
+merged_read_head(QcCellFile *cells, const QcMergedIndex *merged, uint8_t head[HEAD_SIZE])
+{
+	uint64_t	size = 0;
+	uint32_t	all;
+
+	if (!merged_read_exactly(cells->io, cells->handle, 0, head, HEAD_SIZE) ||
+		qc_derived_count(head, &merged_kind, merged->first, &all, NULL) != QC_OK || all == 0)
 		return false;
-	if (merged_read_exactly(io, *handle, 0, head, HEAD_SIZE) &&
-		qc_derived_count(head, &merged_kind, merged->first, &cells, NULL) == QC_OK && cells > 0 &&
-		qc_derived_length(head) == merged->last &&
-		qc_load_u64(head + QC_DERIVED_HEAD_SIZE) == merged->last &&
-		io->size(io->context, *handle, &size) == 0 &&
-		size == QC_DERIVED_HEAD_SIZE + (uint64_t) cells * QC_MERGED_CELL)
-	{
-		*count = cells - 1;
-		return true;
-	}
-	io->close(io->context, *handle);
-	return false;
+	cells->count = all - 1;
+	return qc_derived_length(head) == merged->last && qc_load_u64(head + QC_DERIVED_HEAD_SIZE) == merged->last &&
+		cells->io->size(cells->io->context, cells->handle, &size) == 0 &&
+		size == QC_DERIVED_HEAD_SIZE + (uint64_t) all * QC_MERGED_CELL;
 }
 
 /*
@@ -153,19 +152,21 @@ merged_answer(QcIdxSide side, const uint8_t *cell, const QcMergedIndex *merged, 
 }
 
 QcMergedAnswer
-qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged, uint64_t partition,
+qc_merged_ask(QcReadCache *cache, uint64_t log, const QcMergedIndex *merged, uint64_t partition,
 			  uint64_t position, uint64_t *file)
 {
 	uint8_t		head[HEAD_SIZE];
 	uint8_t		cell[QC_MERGED_CELL];
-	QcCellFile	cells = {.io = files->io, .offset = HEAD_SIZE, .size = QC_MERGED_CELL};
+	QcCellFile	cells;
 	QcIdxSide	side;
 	bool		answered;
 
-	if (!merged_open(files, log, merged, &cells.handle, head, &cells.count))
+	if (!merged_open(cache->files, log, merged, &cells))
 		return QC_MERGED_NONE;
-	answered = qc_cell_search(&cells, partition, position, cell, &side);
-	files->io->close(files->io->context, cells.handle);
+	cells.outline = qc_cell_outline(cache->outlines, log, merged->first, merged->last);
+	answered = (qc_cell_recognize(&cells) || merged_read_head(&cells, merged, head)) &&
+		qc_cell_search(&cells, partition, position, cell, &side);
+	cells.io->close(cells.io->context, cells.handle);
 	return answered ? merged_answer(side, cell, merged, file) : QC_MERGED_NONE;
 }
 
@@ -539,14 +540,17 @@ merged_exists(const QcMergedMake *make, const QcMergedIndex *merged)
 	const QcIo *io = make->files->io;
 	uint8_t		head[HEAD_SIZE];
 	char		path[QC_PATH_MAX];
-	QcHandle	handle;
-	uint32_t	count;
+	QcCellFile	cells;
+	bool		valid;
 	uint64_t	size;
 
 	qc_assert(merged->last < make->active);
-	if (!merged_open(make->files, make->log, merged, &handle, head, &count))
+	if (!merged_open(make->files, make->log, merged, &cells))
 		return false;
-	io->close(io->context, handle);
+	valid = merged_read_head(&cells, merged, head);
+	io->close(io->context, cells.handle);
+	if (!valid)
+		return false;
 
 	/* Deleting or rewriting a file adds no records, so only a longer file is a mismatch. */
 	if (!make->check || qc_files_size(make->files, make->log, merged->last, false, &size, NULL) != QC_OK ||

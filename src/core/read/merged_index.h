@@ -23,6 +23,7 @@
 #define QC_READ_MERGED_INDEX_H
 
 #include "core/dir/file_cache.h"
+#include "core/read/read.h"
 
 #define QC_MERGED_CELL	32
 #define QC_MERGED_FAN		4	/* parts that become one */
@@ -57,7 +58,7 @@ typedef enum QcMergedAnswer
  * Search one merged index; *file is valid for QC_MERGED_HERE. The cells are not verified, because
  * their one checksum would require reading them all.
  */
-extern QcMergedAnswer qc_merged_ask(const QcFiles *files, uint64_t log, const QcMergedIndex *merged,
+extern QcMergedAnswer qc_merged_ask(QcReadCache *cache, uint64_t log, const QcMergedIndex *merged,
 									uint64_t partition, uint64_t position, uint64_t *file);
 
 /* The arguments of qc_merged_make(). */

@@ -12,6 +12,7 @@
 #include "core/commit/plan.h"
 #include "core/format/frame.h"
 #include "core/format/record.h"
+#include "core/read/cell_search.h"
 #include "core/state/index.h"
 
 #define QC_READ_INDEXES	4
@@ -54,6 +55,7 @@ typedef struct QcReadCache
 	QcReader	frames;
 	uint64_t	clock;			/* counts uses, for LRU replacement of the indexes */
 	QcReadIndex indexes[QC_READ_INDEXES];
+	QcCellOutline outlines[QC_CELL_OUTLINES];	/* of the indexes that were searched on disk */
 	uint8_t    *hop;			/* window on a log file while its headers are read */
 	uint64_t   *file_ids;		/* of one log, while it is searched */
 	size_t		file_ids_cap;
@@ -100,7 +102,8 @@ extern void qc_read_ahead(QcReadCache *cache, const QcLocation *span);
  * Files before from_file (0 for the oldest) are not searched. The record is expected in from_file,
  * the next one, or a file up to last_file (0 for the newest). If last_file is given, the merged
  * indexes are tried first. A binary search over the files comes next, and a search of every file
- * last. The record's checksum is left to qc_read_message().
+ * last. The record's checksum is left to qc_read_message(). The search may read the record ahead,
+ * so earlier messages of this cache become invalid.
  *
  * Returns QC_NOTFOUND if no record holds the position, or QC_DAMAGED if none was found and the
  * headers of some file could not be followed to its end.

@@ -378,16 +378,34 @@ index_read_qidx(QcReadCache *cache, QcReadIndex *index, const char *path, uint64
 	return status;
 }
 
+static bool
+index_entry_matches(const uint8_t *header, const QcIdxEntry *entry)
+{
+	QcIdxEntry	there;
+
+	return qc_read_entry_of(header, entry->position, &there) && there.partition == entry->partition &&
+		there.first == entry->first && there.count == entry->count &&
+		there.created_at == entry->created_at && there.len == entry->len;
+}
+
 bool
 qc_read_entry_right(QcFiles *files, uint64_t log, uint64_t file, const QcIdxEntry *entry)
 {
 	uint8_t		h[QC_RECORD_HEADER_SIZE];
-	QcIdxEntry	there;
 
-	return qc_files_read(files, log, file, entry->position, h, sizeof(h), NULL) == QC_OK &&
-		qc_read_entry_of(h, entry->position, &there) && there.partition == entry->partition &&
-		there.first == entry->first && there.count == entry->count &&
-		there.created_at == entry->created_at && there.len == entry->len;
+	return qc_files_read(files, log, file, entry->position, h, sizeof(h), NULL) == QC_OK && index_entry_matches(h, entry);
+}
+
+bool
+qc_read_entry_ahead(QcReadCache *cache, uint64_t log, uint64_t file, const QcIdxEntry *entry)
+{
+	QcLocation	span = {.log = log, .file = file, .position = entry->position, .size = entry->len + 4};
+
+	/* The length is unchecked, so it must not cause a large allocation. */
+	if (entry->len < QC_RECORD_HEADER_SIZE || entry->len > HOP_WINDOW)
+		return qc_read_entry_right(cache->files, log, file, entry);
+	qc_read_ahead(cache, &span);
+	return cache->ahead.file != 0 && index_entry_matches(cache->record, entry);
 }
 
 /*
@@ -480,7 +498,8 @@ qc_read_ask_qidx(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t parti
 	qc_path_file(path, cache->files->layout, log, file, "qidx");
 	if (qidx.io->open(qidx.io->context, path, 0, &qidx.handle) != 0)
 		return false;
-	answered = index_header_fits(&qidx, cache->files, log, file) &&
+	qidx.outline = qc_cell_outline(cache->outlines, log, file, file);
+	answered = (qc_cell_recognize(&qidx) || index_header_fits(&qidx, cache->files, log, file)) &&
 		qc_cell_search(&qidx, partition, position, cell, side);
 	qidx.io->close(qidx.io->context, qidx.handle);
 	if (!answered)

@@ -18,6 +18,9 @@ extern bool qc_read_entry_of(const uint8_t *h, uint64_t position, QcIdxEntry *en
 /* Does the record header in the log file match this index entry? */
 extern bool qc_read_entry_right(QcFiles *files, uint64_t log, uint64_t file, const QcIdxEntry *entry);
 
+/* The same for a record that is about to be used. A small one is read whole, as by qc_read_ahead. */
+extern bool qc_read_entry_ahead(QcReadCache *cache, uint64_t log, uint64_t file, const QcIdxEntry *entry);
+
 /* Return the cache slot with this file's index, else a free or the least recently used slot. */
 extern QcReadIndex *qc_read_slot(QcReadCache *cache, uint64_t log, uint64_t file);
 

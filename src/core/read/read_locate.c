@@ -173,7 +173,7 @@ locate_probe_file(Search *s, uint64_t file, QcIdxSide *side, QcError *err)
 	if (!loaded && !again &&
 		qc_read_ask_qidx(cache, s->log, file, s->partition, s->position, &s->found, side))
 	{
-		if (*side != QC_IDX_HERE || qc_read_entry_right(cache->files, s->log, file, &s->found))
+		if (*side != QC_IDX_HERE || qc_read_entry_ahead(cache, s->log, file, &s->found))
 			return QC_OK;
 	}
 	index->used = ++cache->clock;
@@ -290,7 +290,7 @@ locate_in_subtree(MergedSearch *tree, uint32_t level, uint64_t first, uint64_t *
 	qc_assert(merged.first == first);
 	if (merged.last < tree->from || merged.first > tree->last)
 		return QC_MERGED_ELSEWHERE;
-	answer = qc_merged_ask(tree->s->cache->files, tree->s->log, &merged, tree->s->partition,
+	answer = qc_merged_ask(tree->s->cache, tree->s->log, &merged, tree->s->partition,
 						   tree->s->position, file);
 	tree->answers += answer != QC_MERGED_NONE;
 	if (answer != QC_MERGED_NONE)
