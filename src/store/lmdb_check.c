@@ -53,6 +53,7 @@
 
 #define NO_PAGE			UINT64_MAX
 
+#define RUN_BYTES		(128 * 1024)
 #define DROP_BYTES		(2 * 1024 * 1024)	/* the kernel drops only whole folios, which may be
 											 * this large */
 #define PREFETCH_BYTES	(128 * 1024)	/* the kernel may ignore the rest of a longer request */
@@ -62,6 +63,14 @@ typedef enum TreeKind
 	TREE_FREE,
 	TREE_ROWS
 } TreeKind;
+
+/* Neighboring pages that were read with one call. */
+typedef struct LmdbRun
+{
+	uint64_t	position;
+	size_t		len;
+	uint8_t    *bytes;			/* RUN_BYTES of them, or NULL */
+} LmdbRun;
 
 /* The check of one file in progress. */
 typedef struct LmdbCheck
@@ -74,6 +83,7 @@ typedef struct LmdbCheck
 	uint64_t	last_page;
 	uint8_t    *used;			/* a bit per page */
 	uint8_t    *pages;			/* a page per level of a tree */
+	LmdbRun    *run;
 } LmdbCheck;
 
 /* A decoded node of a branch or leaf page. It points into the page. */
@@ -121,6 +131,12 @@ check_failed(const LmdbCheck *check, uint64_t page, const char *what)
 {
 	return qc_error_at(check->err, QC_DAMAGED, check->file, page * check->page_size,
 					   "the store is damaged: %s", what);
+}
+
+static bool
+check_run_has(const LmdbRun *run, uint64_t position, size_t len)
+{
+	return position >= run->position && len <= run->len && position - run->position <= run->len - len;
 }
 
 /* Read exactly len bytes. A file that ends before them is damaged. */
@@ -237,17 +253,24 @@ lmdb_check_nodes(const LmdbCheck *check, TreeKind kind, uint64_t number, const u
 	return QC_OK;
 }
 
-/* Read a tree page into buf, mark it as used, and check its header and its *count nodes. */
+/*
+ * Read a tree page into *page, mark it as used, and check its header and its *count nodes. For a leaf
+ * of the current run, *page is pointed there instead.
+ */
 static QcStatus
-check_load_page(const LmdbCheck *check, TreeKind kind, uint64_t number, bool branch, uint8_t *buf,
+check_load_page(const LmdbCheck *check, TreeKind kind, uint64_t number, bool branch, uint8_t **page,
 				uint32_t *count)
 {
+	uint64_t	position = number * check->page_size;
+	uint8_t    *buf = *page;
 	uint32_t	lower;
 	uint32_t	upper;
 	QcStatus	status = check_mark_used(check, number, 1);
 
-	if (status == QC_OK)
-		status = check_read(check, number * check->page_size, buf, check->page_size);
+	if (!branch && check_run_has(check->run, position, check->page_size))
+		*page = buf = check->run->bytes + (position - check->run->position);
+	else if (status == QC_OK)
+		status = check_read(check, position, buf, check->page_size);
 	if (status != QC_OK)
 		return status;
 	if (lmdb_native_u64(buf) != number)
@@ -346,6 +369,39 @@ lmdb_check_value(const LmdbCheck *check, TreeKind kind, uint64_t number, const L
 	return status;
 }
 
+/*
+ * Read the children [from, count) of a branch with one call, as far as they lie close together.
+ * Returns the first child that is left out. A failure is ignored, and shows when the page is read
+ * by itself.
+ */
+static uint32_t
+lmdb_read_run(const LmdbCheck *check, const uint8_t *page, uint32_t from, uint32_t count)
+{
+	uint64_t	low = NO_PAGE;
+	uint64_t	high = 0;
+	uint32_t	n = 0;
+	LmdbNode	node;
+	ssize_t		got;
+
+	for (; from + n < count && lmdb_get_node(check, page, from + n, true, &node); n++)
+	{
+		uint64_t	first = node.child < low ? node.child : low;
+		uint64_t	last = node.child > high ? node.child : high;
+
+		if (last - first > 2 * n || last - first >= RUN_BYTES / check->page_size)
+			break;
+		low = first;
+		high = last;
+	}
+	if (n > 1 && check->run->bytes != NULL)
+	{
+		check->run->position = low * check->page_size;
+		got = pread(check->fd, check->run->bytes, (high - low + 1) * check->page_size, (off_t) check->run->position);
+		check->run->len = got < 0 ? 0 : (size_t) got;
+	}
+	return from + n;
+}
+
 /* Check a page and, recursively, everything below it. A leaf has depth 1. */
 static QcStatus
 lmdb_check_subtree(const LmdbCheck *check, TreeKind kind, uint64_t number, uint32_t depth)
@@ -353,13 +409,15 @@ lmdb_check_subtree(const LmdbCheck *check, TreeKind kind, uint64_t number, uint3
 	uint8_t    *page = check->pages + (size_t) (depth - 1) * check->page_size;
 	bool		branch = depth > 1;
 	uint32_t	count = 0;
-	QcStatus	status = check_load_page(check, kind, number, branch, page, &count);
+	QcStatus	status = check_load_page(check, kind, number, branch, &page, &count);
 
 	qc_assert(depth >= 1 && depth <= DEPTH_MAX);
-	for (uint32_t i = 0; status == QC_OK && i < count; i++)
+	for (uint32_t i = 0, unread = 0; status == QC_OK && i < count; i++)
 	{
 		LmdbNode	node = {0};
 
+		if (depth == 2 && i == unread)
+			unread = lmdb_read_run(check, page, i, count);
 		if (!lmdb_get_node(check, page, i, branch, &node))
 			return check_failed(check, number, "a node sticks out of its page");
 		status = branch ? lmdb_check_subtree(check, kind, node.child, depth - 1) :
@@ -480,10 +538,12 @@ lmdb_check_file(LmdbCheck *check)
 	check->used = calloc(1, (size_t) (check->last_page / 8 + 1));
 	if (check->used == NULL)
 		return qc_error_sys(check->err, ENOMEM, check->file, "could not check the store");
+	check->run->bytes = malloc(RUN_BYTES);
 	lmdb_prefetch_file(check, lmdb_native_u64(meta + META_TREES + TREE_SIZE + TREE_LEAVES));
 	status = lmdb_check_tree(check, TREE_ROWS, number, meta + META_TREES + TREE_SIZE);
 	if (status == QC_OK)
 		status = lmdb_check_tree(check, TREE_FREE, number, meta + META_TREES);
+	free(check->run->bytes);
 	free(check->used);
 	return status;
 }
@@ -491,7 +551,8 @@ lmdb_check_file(LmdbCheck *check)
 QcStatus
 qs_lmdb_check(const char *path, const char *file, QcError *err)
 {
-	LmdbCheck	check = {.file = file, .err = err};
+	LmdbRun		run = {0};
+	LmdbCheck	check = {.file = file, .err = err, .run = &run};
 	struct stat st;
 	QcStatus	status;
 
