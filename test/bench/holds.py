@@ -29,8 +29,33 @@ def measure(n, partitions):
             print("%-12s %8d %10d %12d %8d %7d %7d" % (name, n, partitions, *figures), flush=True)
 
 
+# This leaves work for checkpoints, retention, the sweep, and the timers of delays and leases.
+BACKGROUND = """SELECT queue_create('gone');
+    SELECT count(queue_push('busy', '1', i::text)), count(queue_push('gone', '1', i::text)) FROM generate_series(1, 2000) i;
+    SELECT count(*) FROM generate_series(1, 10) i, queue_pop('busy', 1000 + 0 * i, auto_ack => true);
+    BEGIN; SELECT count(queue_push('busy', '1', i::text, deliver_at => now() + '0.5 s')) FROM generate_series(1, 1000) i;
+    SELECT count(*) FROM generate_series(1, 100) i, queue_pop('expiring', 10 + 0 * i, lease => '1 s');
+    SELECT queue_drop('gone'); COMMIT;
+    SELECT FROM pg_temp.holds(); SELECT pg_sleep(1.3); SELECT 'held', caller, holds, steps, cpu_us FROM pg_temp.holds();"""
+
+
+def workers():
+    """Print the longest hold of each function while only the workers run, as the median over the rounds."""
+    output = psql("\n".join([METER, """ALTER SYSTEM SET qlog.retention_naptime = '1s'; SELECT pg_reload_conf();
+        SELECT queue_create('expiring', '{"retry_limit": -1}'); SELECT count(queue_push('expiring', '1')) FROM generate_series(1, 1000);"""]
+                            + [BACKGROUND] * ROUNDS))
+    callers = {}
+    for row in (line.split("|") for line in output.split("\n") if line.startswith("held|")):
+        callers.setdefault(row[1].split(":")[-1], []).append([int(x) for x in row[2:]])
+    medians = {name: [sorted(column)[len(column) // 2] for column in zip(*rows)] for name, rows in callers.items()}
+    print("\n%-32s %12s %8s %7s" % ("in the workers", "acquisitions", "steps", "CPU us"))
+    for name, figures in sorted(medians.items(), key=lambda item: -item[1][2])[:12]:
+        print("%-32s %12d %8d %7d" % (name, *figures), flush=True)
+
+
 def case_holds():
     """acquisitions of the state lock by each operation, and the work of its longest hold (only when named alone)"""
     print("%-12s %8s %10s %12s %8s %7s %7s" % ("operation", "messages", "partitions", "acquisitions", "steps", "faults", "CPU us"))
     for n, partitions in (1, 1), (100, 1), (100, 100), (10000, 1), (10000, 1000):
         measure(n, partitions)
+    workers()

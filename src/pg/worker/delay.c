@@ -28,6 +28,7 @@
 #include "core/state/succession.h"
 
 #define DUE_MAX		128			/* messages moved by one entry */
+#define TARGETS_MAX 24			/* partitions that they may go to */
 #define BYTES_MAX	(4 * 1024 * 1024)	/* ... and about as many bytes */
 #define CLOCK_STEP	256			/* timers armed anew per hold of the state lock */
 #define PUT_OFF_US	10000000	/* before a failed move is retried */
@@ -79,6 +80,18 @@ delay_skip_closing(DelayBatch *batch, uint32 n)
 	return kept;
 }
 
+/* Is message i the first of the batch that goes to its partition? */
+static bool
+delay_has_new_target(const DelayBatch *batch, uint32 i)
+{
+	for (uint32 k = i; k-- > 0;)
+	{
+		if (batch->delayed[k].target == batch->delayed[i].target)
+			return false;
+	}
+	return true;
+}
+
 /*
  * Fill the batch with the messages that are due first. After a failure, stop at the first message
  * of another queue. The caller holds the state lock exclusively.
@@ -87,6 +100,7 @@ static void
 delay_collect_due(DelayBatch *batch)
 {
 	uint32		n = delay_skip_closing(batch, qc_delay_next(qlog_state, batch->delayed, DUE_MAX));
+	uint32		targets = 0;
 
 	qc_assert_exclusive(qlog_state);
 	batch->one_queue = true;
@@ -94,7 +108,8 @@ delay_collect_due(DelayBatch *batch)
 	{
 		bool		same = batch->delayed[batch->n].queue == batch->delayed[0].queue;
 
-		if (!same && batch->apart > 0)
+		targets += delay_has_new_target(batch, batch->n);
+		if ((!same && batch->apart > 0) || targets > TARGETS_MAX)
 			break;
 		batch->one_queue = batch->one_queue && same;
 		batch->levels[batch->n] = delay_compression_level(batch->delayed[batch->n].queue);
