@@ -356,8 +356,8 @@ work_create(Node *node, int64_t replication, bool surely)
 	if (id >= CLUSTER_QUEUES)
 		return;
 	if (qc_log_by_id(st, create.log) == NULL &&
-		node_ok(node, qc_log_create_files(&node->files, create.log, QC_EXTEND_MIN, &node->err), "create a log"))
-		(void) qc_log_add(st, create.log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, false);
+		node_ok(node, qc_log_create_files(&node->files, create.log, QC_FIRST_FILE_SIZE, &node->err), "create a log"))
+		(void) qc_log_add(st, create.log, 1, QC_FILE_HEADER_SIZE, QC_FIRST_FILE_SIZE, false);
 	node_trace(node, "creates a queue");
 	txn = work_begin(node, true);
 	txn->creates = id;

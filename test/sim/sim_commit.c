@@ -339,7 +339,7 @@ bool
 sim_make_log(SimProc *p, uint64_t log)
 {
 	uint64_t	segment = p->world->config.segment;
-	uint64_t	allocated = segment < QC_EXTEND_MIN ? segment : QC_EXTEND_MIN;
+	uint64_t	allocated = segment < QC_FIRST_FILE_SIZE ? segment : QC_FIRST_FILE_SIZE;
 
 	if (qc_log_stays(p->server->st->shards, log))
 		return true;

@@ -49,7 +49,7 @@ is($node->sql(q{select sum((select count(*) from queue_pop('many' || i))) from g
 my @logs = split /\n/, $node->sql(q{select log_id from qlog_queues where queue like 'many%'});
 my $bytes = 0;
 $bytes += -s $_ foreach map { glob $node->log_dir($_) . '/*' } @logs;
-is($bytes, 65536 * @logs, 'a queue that holds one message takes 64 KiB');
+is($bytes, 16384 * @logs, 'a queue that holds one message takes 16 KiB');
 
 # Idle: no CPU, no writes. Times in clock ticks over three seconds, of our workers.
 $node->sql('select pg_sleep(3)');

@@ -61,7 +61,11 @@ my ($pushed, $state) = fill();
 is($state, '53100', "full after $pushed pushes: 53100");
 cmp_ok($pushed, '>', 20, 'which took a while');
 check($pushed, 'full');
+
+# A new log needs less room than the extension that has failed.
+QlogSmallDisk::ballast('crumbs', 'rest');
 is($node->sqlstate(q{select queue_create('new')}), '53100', 'no queue can be made');
+QlogSmallDisk::drop_ballast('crumbs');
 $node->sql('checkpoint');
 pass('a checkpoint completes');
 

@@ -169,7 +169,7 @@ qc_queue_create(QcState *st, const QcQueueCreate *create, int64_t created_at, bo
 	/* A live caller has added the log already. Recovery adds it here and finds its size later. */
 	log = qc_log_by_id(st, create->log);
 	if (log == NULL)
-		log = qc_log_add(st, create->log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, credited);
+		log = qc_log_add(st, create->log, 1, QC_FILE_HEADER_SIZE, QC_FIRST_FILE_SIZE, credited);
 	else if (credited)
 		qc_mem_uncredit(&st->mem, QC_CLASS_LOG, 1);
 	if (log == NULL)

@@ -14,6 +14,9 @@
 
 #define QC_EXTEND_MAX	(16u * 1024 * 1024)
 
+/* The size of a new queue's first file. It is small because each start reads its zeros. */
+#define QC_FIRST_FILE_SIZE 16384
+
 /* The bytes [from, to) of a log file that must be zero-filled before a credit can be given. */
 typedef struct QcExtend
 {

@@ -72,13 +72,13 @@ restore_make_log(QcRecovery *rc, uint64_t id, QcError *err)
 	qc_recover_lock(rc, false);
 	if (log != NULL)
 		return QC_OK;
-	status = qc_log_create_files(rc->r->files, id, QC_EXTEND_MIN, err);
+	status = qc_log_create_files(rc->r->files, id, QC_FIRST_FILE_SIZE, err);
 	if (status == QC_NOSPACE)
 		(void) qc_log_remove_files(rc->r->files, &id, 1, &ignored);
 	if (status != QC_OK)
 		return status;
 	qc_recover_lock(rc, true);
-	log = qc_log_add(rc->r->st, id, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, false);
+	log = qc_log_add(rc->r->st, id, 1, QC_FILE_HEADER_SIZE, QC_FIRST_FILE_SIZE, false);
 	qc_recover_lock(rc, false);
 	return log != NULL ? QC_OK : qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 }

@@ -161,13 +161,13 @@ sync_adopt_log(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
 static QcStatus
 sync_create_log(QcRecovery *rc, QcLog *log, QcError *err)
 {
-	QcStatus	status = qc_log_create_files(rc->r->files, log->id, QC_EXTEND_MIN, err);
+	QcStatus	status = qc_log_create_files(rc->r->files, log->id, QC_FIRST_FILE_SIZE, err);
 
 	qc_assert(rc->r->copied && log->nqueues > 0);
 	rc->r->changed = true;
 	log->file = log->last_file = log->index_file = 1;
 	log->tail = log->index_position = QC_FILE_HEADER_SIZE;
-	log->allocated = log->last_allocated = QC_EXTEND_MIN;
+	log->allocated = log->last_allocated = QC_FIRST_FILE_SIZE;
 	qc_dirty_log(rc->r->st, log);
 	return status == QC_OK ?
 		qc_recover_add_tail(rc, log->id, false, 1, QC_FILE_HEADER_SIZE, err) : status;

@@ -203,7 +203,8 @@ log_clamp(uint64_t value, uint64_t low, uint64_t high)
 static void
 log_size_extension(QcExtend *extend, uint64_t want, uint64_t segment_size)
 {
-	uint64_t	to = extend->from + log_clamp(extend->from, QC_EXTEND_MIN, QC_EXTEND_MAX);
+	uint64_t	to = extend->from < QC_EXTEND_MIN ? QC_EXTEND_MIN :
+		extend->from + log_clamp(extend->from, QC_EXTEND_MIN, QC_EXTEND_MAX);
 	uint64_t	least = (want + QC_EXTEND_MIN - 1) / QC_EXTEND_MIN * QC_EXTEND_MIN;
 
 	if (to < least)

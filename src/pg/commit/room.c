@@ -120,11 +120,11 @@ qlog_log_make(uint64 log)
 	if (qc_log_stays(qlog_state->shards, log))
 		return;
 	qc_error_clear(&err);
-	status = qc_log_create_files(qlog_files(), log, QC_EXTEND_MIN, &err);
+	status = qc_log_create_files(qlog_files(), log, QC_FIRST_FILE_SIZE, &err);
 	if (status == QC_OK)
 	{
 		qlog_lock_state();
-		added = qc_log_add(qlog_state, log, 1, QC_FILE_HEADER_SIZE, QC_EXTEND_MIN, false);
+		added = qc_log_add(qlog_state, log, 1, QC_FILE_HEADER_SIZE, QC_FIRST_FILE_SIZE, false);
 		qlog_unlock_state();
 	}
 	if (added != NULL)
