@@ -8,7 +8,7 @@ use List::Util qw(max sum0);
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('leases', conf => [ 'fsync = off', 'log_statement = none' ]);
+my $node = QlogNode->started('leases', conf => [ 'fsync = off', 'log_statement = none', 'huge_pages = off' ]);
 
 # A new queue q with 10000 messages. So many leases share them, and the table `held` lists them.
 sub fresh
@@ -208,6 +208,18 @@ is($node->sql(q{begin; select queue_release(min(lease_id), array_agg(message_id)
 $node->thaw;
 cmp_ok(max(of('steps', qr{pg/commit/}, $node->lock_holds)), '<', 40_000, 'its holds are short');
 is(counts(), '10000|0|0', 'and all its messages are back');
+
+# ---- A short session does not map a large state. ----
+
+$node->sql("select count(queue_push('later', '1', deliver_at => now() + '1 day')) from generate_series(1, 200000)");
+spread(100, 10);
+my $batch = "select count(*), count(distinct lease_id), count(distinct partition), queue_ack(min(lease_id)) from queue_pop('q', 50);";
+my $mapped = q{select substring(pg_read_file('/proc/self/status') from 'RssShmem:\s*(\d+)');};
+$node->lock_holds;
+my @lines = split /\n/, $node->sql($batch . $mapped . $batch x 9 . $mapped);
+is($lines[0], '50|1|5|50', 'the first pop of a session takes a whole batch');
+cmp_ok($lines[-1] - $lines[1], '>', 15_000, 'the state is mapped only after several pops');
+cmp_ok(max(of('faults', qr{pg/(commit|message)/}, $node->lock_holds)), '<', 60, 'until then, each hold takes few faults');
 
 $node->stop;
 

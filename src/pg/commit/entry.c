@@ -74,8 +74,7 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 	Assert(!qlog_holds_state());
 	entry_register();
 	entry_brake();
-	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nitems +
-						plan->needs.nside_items + plan->needs.nflights);
+	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nside_items + plan->needs.nflights);
 	for (;;)
 	{
 		QcLack		lack;

@@ -20,7 +20,6 @@
 #include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/stage.h"
-#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 
 #define PARTS_FIRST 16
@@ -141,8 +140,7 @@ parts_spread_removals(bool *lead)
 	}
 
 	/* A few ranges may stand for many objects, which the plan does not count. */
-	if (!qlog_prefault_done(total))
-		qlog_prefault_state(total);
+	qlog_stage_prefault_removals(total);
 	return total > QLOG_PART_REMOVALS || parts_many_partitions(true);
 }
 

@@ -292,6 +292,9 @@ extern bool qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position);
 /* Return a later position of the lease and partition that this transaction answers, or 0. */
 extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position);
 
+/* Map the state for holds that visit so many objects of the staged answers and leaving letters. */
+extern void qlog_stage_prefault_removals(uint64 objects);
+
 /* Keep only the first n of qlog_stage.done indexed, before the others change. Never raises. */
 extern void qlog_stage_unindex(uint32 n);
 

@@ -11,6 +11,8 @@
 
 #include "pg/shared/shmem.h"
 
+#include "pg/shared/prefault.h"
+
 #define LETTERS_MAX 330			/* that one operation takes out of a side queue */
 #define LETTER_WEIGHT 3			/* each of them is found through a hash table */
 #define ACK_WEIGHT_MAX 990		/* of one ack operation, so that it fits into a part (parts.h) */
@@ -264,4 +266,13 @@ qlog_stage_is_taken(uint64 side, uint64 position)
 			return true;
 	}
 	return false;
+}
+
+void
+qlog_stage_prefault_removals(uint64 objects)
+{
+	if (qlog_stage.ntaken > 0)
+		qlog_prefault_state(objects);
+	for (uint32 i = 0; i < qlog_stage.ndone && !qlog_prefault_done(objects); i++)
+		qlog_prefault_lease(qlog_stage.done[i].lease, objects);
 }

@@ -29,7 +29,6 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/in_use.h"
 #include "pg/shared/open_files.h"
-#include "pg/shared/prefault.h"
 
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
@@ -288,7 +287,7 @@ xact_pin_leases(void)
 
 	if (ndone == 0)
 		return;
-	qlog_prefault_state(ndone);
+	qlog_stage_prefault_removals(ndone);
 	qlog_stage_unindex(0);
 	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
 	leases = MemoryContextAllocHuge(qlog_stage_context(), (Size) ndone * sizeof(uint64));

@@ -24,6 +24,7 @@
 #include "core/state/succession.h"
 
 #define WALK_SLICE		1000	/* flights that a walk visits in one hold of the state lock */
+#define UNMAPPED_SLICE	64		/* the same if each may cost a page fault */
 #define PARTITION_COST	32		/* a change of partition counts as this many flights */
 #define GAP_COST		7		/* the same for a gap, after which the memory index is searched */
 #define NAMED_SLICE		128		/* named messages that are looked up in one hold */
@@ -106,7 +107,7 @@ qlog_lease_walk(uint64 id, QlogFlightVisitor visit, void *context)
 			next = lease == NULL ? 0 : lease->flights.head;
 			n = 0;
 		}
-		next = lease_walk_slice(next, WALK_SLICE, visit, context, &n);
+		next = lease_walk_slice(next, qlog_prefault_done(WALK_SLICE) ? WALK_SLICE : UNMAPPED_SLICE, visit, context, &n);
 		qlog_unlock_state();
 		if (next == 0)
 			return n;
@@ -209,7 +210,7 @@ lease_copy_rest(Copy *copy)
 
 	if (copy->whole && lease->nlocs == 0)
 	{
-		qlog_prefault_state(lease->held);
+		qlog_prefault_lease(lease->id, lease->held);
 		pfree(lease->locs);
 		lease->locs = lease_allocate_locations(lease->held);
 		lease->nlocs = qlog_lease_walk(lease->id, lease_copy_flight, copy);
@@ -248,7 +249,7 @@ lease_look_at(uint64 id, bool read, const QlogLeasedId **named, uint32 nnamed, Q
 	lease->named = named;
 	lease->locs = lease_allocate_locations(copy.whole ? QLOG_LEASE_SMALL : nnamed);
 	if (nnamed > 1)
-		qlog_prefault_state(nnamed);
+		qlog_prefault_lease(id, nnamed);
 	qlog_lock_state();
 	result = lease_copy_first(&copy, name);
 	qlog_unlock_state();

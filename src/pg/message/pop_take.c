@@ -98,6 +98,12 @@ pop_found_nothing(const Pop *pop, const QcPopRequest *request)
 	qc_wait_list(qlog_state, pop->waiter, &what);
 }
 
+static uint32
+pop_slice_messages(const Pop *pop)
+{
+	return pop->unmapped ? QLOG_UNMAPPED_SLICE : QC_SLICE_MESSAGES;
+}
+
 /* Count the partitions of the lease, including those of the chosen runs. */
 static uint32
 pop_count_partitions(const Pop *pop)
@@ -247,7 +253,7 @@ pop_measure(Pop *pop)
 	PopState	next;
 	uint64		seq;
 
-	pop->limit = Min(pop->batch - pop->taken, QC_SLICE_MESSAGES);
+	pop->limit = Min(pop->batch - pop->taken, pop_slice_messages(pop));
 	pop->max_runs = Min(pop->limit, Min(POP_RUNS_MAX - pop->taken_runs, QC_SLICE_RUNS));
 	pop->measured = false;
 	if (pop->max_bytes == 0)
@@ -419,13 +425,15 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 		pop->created_at = plan->created_at;
 		qc_wait_popped(qlog_state, pop->waiter, QC_AT(qlog_state, QcGroup, lease->group), true);
 	}
+	if (pop->unmapped)
+		qlog_prefault_note_slice(pop->lease, added);
 	pop->taken += added;
 	pop->taken_runs += pop->nruns;
 	pop->taken_partitions = pop_count_partitions(pop);
 	if (pop->taken == pop->batch || pop->taken_runs == POP_RUNS_MAX ||
-		(added < QC_SLICE_MESSAGES && pop->nruns < QC_SLICE_RUNS))
+		(added < pop_slice_messages(pop) && pop->nruns < QC_SLICE_RUNS))
 	{
-		pop->nlocs = qlog_lease_walk_small(lease, pop_note_flight, pop);
+		pop->nlocs = pop->unmapped ? 0 : qlog_lease_walk_small(lease, pop_note_flight, pop);
 		return POP_LEASED;
 	}
 	for (uint32 i = 0; i < pop->nruns; i++)
@@ -578,6 +586,7 @@ pop_begin_attempt(Pop *pop)
 {
 	pop->races = pop->taken = pop->taken_runs = pop->taken_partitions = 0;
 	pop->taken_bytes = pop->last_partition = 0;
+	pop->unmapped = qlog_prefault_can_wait(pop->batch);
 	pop->had_default = false;
 	pop->scanned = false;
 }

@@ -52,6 +52,7 @@ typedef struct Pop
 	bool		measured;		/* only the messages in locs may be taken */
 
 	/* A large lease is taken in slices. These fields describe the slices so far. */
+	bool		unmapped;		/* they are small, because the state is not mapped (prefault.h) */
 	uint32		taken;			/* messages */
 	uint32		taken_runs;
 	uint32		taken_partitions;

@@ -13,10 +13,16 @@
 #define LOAD_BYTES		(256 * 1024)	/* mapped at once; a multiple of any ordinary page size */
 #define OBJECT_BYTES	128		/* a generous average */
 #define MANY_OBJECTS	32		/* from here on, the pages in use are mapped too */
+#define CHEAP_BYTES		(16 * 1024 * 1024)	/* take about 2 ms to map */
+#define MESSAGE_BYTES	(256 * 1024)	/* take as long to map as the faults of a scattered message */
 
 /* Offsets in the state's block. This process has touched all pages below the first one. */
 static uint64 used_touched;
 static uint64 unused_touched;
+
+/* The messages that this process has popped without mapping the state, and their last lease. */
+static uint64 unmapped_messages;
+static uint64 touched_lease;
 
 /* Read a byte of each page from *at to `end`. That also maps a shared page for writing. */
 static void
@@ -50,6 +56,29 @@ bool
 qlog_prefault_done(uint64 objects)
 {
 	return objects < MANY_OBJECTS || qlog_state->mem.next_page <= used_touched + MANY_OBJECTS * QC_PAGE_SIZE;
+}
+
+bool
+qlog_prefault_can_wait(uint32 messages)
+{
+	uint64		next = qlog_state->mem.next_page;
+
+	return messages >= MANY_OBJECTS && used_touched == 0 && next > qlog_state->mem.pages + CHEAP_BYTES &&
+		(unmapped_messages + messages) * MESSAGE_BYTES <= next;
+}
+
+void
+qlog_prefault_note_slice(uint64 lease, uint32 messages)
+{
+	unmapped_messages += messages;
+	touched_lease = lease;
+}
+
+void
+qlog_prefault_lease(uint64 lease, uint64 objects)
+{
+	if (lease != touched_lease)
+		qlog_prefault_state(objects);
 }
 
 void

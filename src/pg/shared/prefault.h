@@ -23,6 +23,18 @@ extern void qlog_prefault_state(uint64 objects);
 /* Can a hold visit so many objects without a call of qlog_prefault_state? */
 extern bool qlog_prefault_done(uint64 objects);
 
+/*
+ * Mapping a large state takes longer than a short session would ever spend on faults. So a session's
+ * first pops take QLOG_UNMAPPED_SLICE messages in each hold instead. The first function says whether
+ * a pop of so many messages should do that. The second counts such a slice.
+ */
+#define QLOG_UNMAPPED_SLICE 16
+extern bool qlog_prefault_can_wait(uint32 messages);
+extern void qlog_prefault_note_slice(uint64 lease, uint32 messages);
+
+/* Like qlog_prefault_state for a lease, unless the last of those pops has touched its pages already. */
+extern void qlog_prefault_lease(uint64 lease, uint64 objects);
+
 /* Call this for each row of a checkpoint that is loaded. It maps the next pages, many in one call. */
 extern void qlog_prefault_load(void);
 
