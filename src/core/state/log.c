@@ -216,7 +216,8 @@ log_size_extension(QcExtend *extend, uint64_t want, uint64_t segment_size)
 /*
  * Choose the next step towards room for `credit` bytes. Grow the active file if it is the last one
  * and can hold them all. Otherwise grow the last of the following files or, if there is none or it
- * has its full size, create a file.
+ * has its full size, create a file. Before that, a queue's small first file grows to hold an
+ * ordinary record, or it would be closed empty.
  */
 static void
 log_plan_extension(const QcLog *log, uint64_t credit, uint64_t segment_size, QcExtend *extend)
@@ -227,6 +228,8 @@ log_plan_extension(const QcLog *log, uint64_t credit, uint64_t segment_size, QcE
 	extend->create = false;
 	if (log->last_file == log->file && log->tail + credit <= segment_size)
 		log_size_extension(extend, log->tail + credit, segment_size);
+	else if (log->last_file == log->file && log->allocated == QC_FIRST_FILE_SIZE && log->allocated < segment_size)
+		log_size_extension(extend, QC_EXTEND_MIN, segment_size);
 	else if (log->last_file != log->file && log->last_allocated < segment_size)
 		log_size_extension(extend, QC_FILE_HEADER_SIZE + credit, segment_size);
 	else
