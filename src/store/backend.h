@@ -17,12 +17,16 @@ typedef struct QsBackend
 	QcStatus	(*apply) (QsStore *store, const void *batch, size_t len, QcError *err);
 	QcStatus	(*read) (QsStore *store, QsVisitor visit, void *context, QcError *err);
 	void		(*size) (QsStore *store, uint64_t *used, uint64_t *limit);
+	QcStatus	(*read_prefix) (QsStore *store, const uint8_t *prefix, size_t len, QsVisitor visit, void *context,
+								QcError *err);
+	QcStatus	(*stage) (QsStore *store, const void *batch, size_t len, QcError *err);
 } QsBackend;
 
 /* The part of an open store that all implementations share. */
 struct QsStore
 {
 	const QsBackend *backend;
+	bool		staged;
 };
 
 #endif							/* QS_BACKEND_H */

@@ -34,6 +34,8 @@
 #include "core/base/assertion.h"
 
 #define MAP_START		(UINT64_C(64) * 1024 * 1024)
+#define LOCK_BYTES		8192	/* of lock.mdb, with its 126 slots for readers */
+#define SLOT_TRIES		60000	/* a millisecond apart */
 #define CHECKSUM_SIZE	8
 #define FREE_DBI		0		/* LMDB's own table of free pages */
 #define FILE_MODE		0640	/* the server's umask decides on group access */
@@ -48,7 +50,7 @@ typedef struct RowSums
 #define SUMS_SIZE		16
 static const uint8_t sums_key[1] = {0};
 
-/* An open LMDB store. It is private to one process. */
+ /* An open LMDB store. It is private to one process. */
 typedef struct QsLmdb
 {
 	QsStore		base;
@@ -57,9 +59,13 @@ typedef struct QsLmdb
 	uint64_t	map;			/* current size of the map */
 	uint64_t	map_max;
 	char		file[64];		/* for errors: "store/data.mdb" */
+	MDB_txn    *staging;		/* holds the staged batches; NULL if there are none, or if they are
+								 * lost */
+	int			staging_error;	/* the reason why they are lost */
+	MDB_cursor *nested;			/* for qs_read_prefix, while qs_read runs */
 } QsLmdb;
 
-/* Turn an LMDB return code into a status.  A positive one is an errno value. */
+ /* Turn an LMDB return code into a status.  A positive one is an errno value. */
 static QcStatus
 lmdb_error(const char *file, int rc, const char *what, QcError *err)
 {
@@ -105,11 +111,30 @@ lmdb_row_checksum(const void *key, size_t key_len, const void *value, size_t val
 	return qc_digest(both, sizeof(both));
 }
 
+/* Begin to read. The writer may have enlarged the map, and other readers may have all slots for a moment. */
+static int
+lmdb_begin_read(const QsLmdb *store, MDB_txn **txn)
+{
+	int			rc = 0;
+
+	for (int i = 0; i < SLOT_TRIES; i++)
+	{
+		rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, txn);
+		if (rc == MDB_READERS_FULL)
+			(void) usleep(1000);
+		else if (rc != MDB_MAP_RESIZED || mdb_env_set_mapsize(store->env, 0) != 0)
+			break;
+	}
+	return rc;
+}
+
 static void
 lmdb_close(QsStore *base)
 {
 	QsLmdb	   *store = (QsLmdb *) base;
 
+	if (store->staging != NULL)
+		mdb_txn_abort(store->staging);
 	mdb_env_close(store->env);
 	free(store);
 }
@@ -198,24 +223,70 @@ lmdb_apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, RowSums *sums)
 	return rc;
 }
 
-/* Apply the whole batch and the new sums in one transaction. A failure changes nothing. */
+/* Write a batch and the new sums. After a failure the caller must abort the transaction. */
 static int
-lmdb_try_batch(const QsLmdb *store, const void *batch, size_t len)
+lmdb_write_batch(const QsLmdb *store, MDB_txn *txn, const void *batch, size_t len)
 {
 	QcReader	reader;
 	QsOp		op;
 	RowSums		sums;
+	int			rc = lmdb_get_sums(store, txn, &sums);
+
+	qc_reader_init(&reader, batch, len);
+	while (rc == 0 && qs_batch_get(&reader, &op, NULL) == QC_OK)
+		rc = lmdb_apply_op(store, txn, &op, &sums);
+	return rc == 0 ? lmdb_put_sums(store, txn, &sums) : rc;
+}
+
+/*
+ * Add a batch to the staging transaction. That cannot be repeated, so the map gets its full size first.
+ * LMDB moves the pages of a large transaction to free places in the file.
+ */
+static QcStatus
+lmdb_stage(QsStore *base, const void *batch, size_t len, QcError *err)
+{
+	QsLmdb	   *store = (QsLmdb *) base;
+	int			rc = store->staging_error;
+
+	if (!base->staged && (rc = mdb_env_set_mapsize(store->env, (size_t) store->map_max)) == 0)
+	{
+		store->map = store->map_max;
+		rc = mdb_txn_begin(store->env, NULL, 0, &store->staging);
+	}
+	base->staged = true;
+	if (rc == 0 && (rc = lmdb_write_batch(store, store->staging, batch, len)) != 0)
+	{
+		mdb_txn_abort(store->staging);
+		store->staging = NULL;
+	}
+	store->staging_error = rc;
+	return rc == 0 ? QC_OK : lmdb_error(store->file, rc, "could not write a checkpoint", err);
+}
+
+/* Commit the staged batches together with this one. */
+static QcStatus
+lmdb_commit_staged(QsLmdb *store, const void *batch, size_t len, QcError *err)
+{
+	QcStatus	status = lmdb_stage(&store->base, batch, len, err);
+
+	if (status != QC_OK)
+		return status;
+	store->staging_error = mdb_txn_commit(store->staging);
+	store->staging = NULL;
+	store->base.staged = store->staging_error != 0;
+	return store->base.staged ? lmdb_error(store->file, store->staging_error, "could not write a checkpoint", err) : QC_OK;
+}
+
+/* Apply the whole batch and the new sums in one transaction. A failure changes nothing. */
+static int
+lmdb_try_batch(const QsLmdb *store, const void *batch, size_t len)
+{
 	MDB_txn    *txn;
 	int			rc = mdb_txn_begin(store->env, NULL, 0, &txn);
 
 	if (rc != 0)
 		return rc;
-	rc = lmdb_get_sums(store, txn, &sums);
-	qc_reader_init(&reader, batch, len);
-	while (rc == 0 && qs_batch_get(&reader, &op, NULL) == QC_OK)
-		rc = lmdb_apply_op(store, txn, &op, &sums);
-	if (rc == 0)
-		rc = lmdb_put_sums(store, txn, &sums);
+	rc = lmdb_write_batch(store, txn, batch, len);
 	if (rc == 0)
 		return mdb_txn_commit(txn);
 	mdb_txn_abort(txn);
@@ -248,6 +319,8 @@ lmdb_apply(QsStore *base, const void *batch, size_t len, QcError *err)
 	int			rc;
 
 	qc_assert(len > 0);
+	if (base->staged)
+		return lmdb_commit_staged(store, batch, len, err);
 	do
 		rc = lmdb_try_batch(store, batch, len);
 	while (rc == MDB_MAP_FULL && lmdb_grow_map(store, &rc) && rc == 0);
@@ -255,7 +328,7 @@ lmdb_apply(QsStore *base, const void *batch, size_t len, QcError *err)
 }
 
 /*
- * Verify a row's checksum, add the row to *sums and pass it to the visitor. The row of sums is
+ * Verify a row's checksum, add the row to *sums and pass it to the visitor, if there is one. The row of sums is
  * only verified.
  */
 static QcStatus
@@ -274,7 +347,7 @@ lmdb_visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, Row
 		return QC_OK;
 	sums->rows++;
 	sums->checksums += qc_load_u64(stored);
-	return visit(context, key->mv_data, key->mv_size, value, len, err);
+	return visit == NULL ? QC_OK : visit(context, key->mv_data, key->mv_size, value, len, err);
 }
 
 /*
@@ -312,16 +385,75 @@ lmdb_read_rows(const QsLmdb *store, MDB_txn *txn, QsVisitor visit, void *context
 static QcStatus
 lmdb_read(QsStore *base, QsVisitor visit, void *context, QcError *err)
 {
-	const QsLmdb *store = (const QsLmdb *) base;
+	QsLmdb	   *store = (QsLmdb *) base;
 	MDB_txn    *txn;
 	QcStatus	status;
-	int			rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn);
+	int			rc = lmdb_begin_read(store, &txn);
 
 	if (rc != 0)
 		return lmdb_error(store->file, rc, "could not read the store", err);
-	status = lmdb_read_rows(store, txn, visit, context, err);
+	rc = mdb_cursor_open(txn, store->dbi, &store->nested);
+	status = rc == 0 ? lmdb_read_rows(store, txn, visit, context, err) :
+		lmdb_error(store->file, rc, "could not read the store", err);
+	if (rc == 0)
+		mdb_cursor_close(store->nested);
+	store->nested = NULL;
 	mdb_txn_abort(txn);
 	return status;
+}
+
+/*
+ * Visit the rows with a prefix. The row behind them is verified too, and so is the one before them
+ * if `both` is set, so that a row with a damaged key is not taken to be absent.
+ */
+static QcStatus
+lmdb_scan_prefix(const QsLmdb *store, MDB_cursor *cursor, MDB_val prefix, bool both, QsVisitor visit,
+				 void *context, QcError *err)
+{
+	MDB_val		key = prefix;
+	MDB_val		data;
+	RowSums		sums = {0, 0};
+	QcStatus	status = QC_OK;
+	int			rc = mdb_cursor_get(cursor, &key, &data, MDB_SET_RANGE);
+
+	if (both && (rc == 0 || rc == MDB_NOTFOUND))
+	{
+		if (mdb_cursor_get(cursor, &key, &data, rc == 0 ? MDB_PREV : MDB_LAST) == 0)
+			status = lmdb_visit_row(store, &key, &data, &sums, NULL, NULL, err);
+		key = prefix;
+		rc = mdb_cursor_get(cursor, &key, &data, MDB_SET_RANGE);
+	}
+	for (; rc == 0 && status == QC_OK; rc = mdb_cursor_get(cursor, &key, &data, MDB_NEXT))
+	{
+		if (key.mv_size < prefix.mv_size || memcmp(key.mv_data, prefix.mv_data, prefix.mv_size) != 0)
+			return lmdb_visit_row(store, &key, &data, &sums, NULL, NULL, err);
+		status = lmdb_visit_row(store, &key, &data, &sums, visit, context, err);
+	}
+	return status != QC_OK || rc == MDB_NOTFOUND ? status : lmdb_error(store->file, rc, "could not read the store", err);
+}
+
+/* Read within the transaction that is open, or else in a new one. */
+static QcStatus
+lmdb_read_prefix(QsStore *base, const uint8_t *prefix, size_t len, QsVisitor visit, void *context, QcError *err)
+{
+	const QsLmdb *store = (const QsLmdb *) base;
+	MDB_val		key = {.mv_size = len, .mv_data = (void *) (uintptr_t) prefix};
+	MDB_txn    *txn = store->staging;
+	MDB_cursor *cursor;
+	QcStatus	status = QC_OK;
+	int			rc;
+
+	if (store->nested != NULL)
+		return lmdb_scan_prefix(store, store->nested, key, false, visit, context, err);
+	rc = base->staged ? store->staging_error : lmdb_begin_read(store, &txn);
+	if (rc == 0 && (rc = mdb_cursor_open(txn, store->dbi, &cursor)) == 0)
+	{
+		status = lmdb_scan_prefix(store, cursor, key, true, visit, context, err);
+		mdb_cursor_close(cursor);
+	}
+	if (txn != store->staging)
+		mdb_txn_abort(txn);
+	return rc == 0 ? status : lmdb_error(store->file, rc, "could not read the store", err);
 }
 
 /* Count the free pages inside the used part of the map. Return 0 if LMDB fails. */
@@ -334,7 +466,7 @@ lmdb_count_free_pages(const QsLmdb *store)
 	MDB_val		data;
 	uint64_t	count = 0;
 
-	if (mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn) != 0)
+	if (lmdb_begin_read(store, &txn) != 0)
 		return 0;
 	if (mdb_cursor_open(txn, FREE_DBI, &cursor) == 0)
 	{
@@ -370,6 +502,8 @@ static const QsBackend lmdb_backend = {
 	.apply = lmdb_apply,
 	.read = lmdb_read,
 	.size = lmdb_size,
+	.read_prefix = lmdb_read_prefix,
+	.stage = lmdb_stage,
 };
 
 /* Make the names in a directory durable. */
@@ -446,7 +580,7 @@ lmdb_prepare_file(const char *directory, const char *file, bool create, QcError 
 
 /* Open the environment and its one table. After a failure nothing is left open. */
 static int
-lmdb_open_environment(QsLmdb *store, const char *directory, bool read_only)
+lmdb_open_environment(QsLmdb *store, const char *directory, unsigned int flags)
 {
 	MDB_envinfo info;
 	MDB_txn    *txn;
@@ -458,10 +592,10 @@ lmdb_open_environment(QsLmdb *store, const char *directory, bool read_only)
 	rc = mdb_env_set_mapsize(store->env,
 							 (size_t) (store->map_max < MAP_START ? store->map_max : MAP_START));
 	if (rc == 0)
-		rc = mdb_env_open(store->env, directory, read_only ? MDB_RDONLY | MDB_NOLOCK : 0,
+		rc = mdb_env_open(store->env, directory, flags | MDB_NOTLS,
 						  FILE_MODE);
 	if (rc == 0)
-		rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn);
+		rc = lmdb_begin_read(store, &txn);
 	if (rc == 0)
 	{
 		rc = mdb_dbi_open(txn, NULL, 0, &store->dbi);
@@ -477,16 +611,31 @@ lmdb_open_environment(QsLmdb *store, const char *directory, bool read_only)
 	return rc;
 }
 
-QcStatus
-qs_open(const char *directory, uint64_t map_max, bool create, bool read_only, QsStore **store,
-		QcError *err)
+/* Give lock.mdb its blocks. LMDB maps it, so a reader that touched a hole on a full disk would be killed. */
+static void
+lmdb_allocate_lock_file(const char *directory)
+{
+	char		path[PATH_MAX];
+	int			fd = -1;
+
+	if (snprintf(path, sizeof(path), "%s/lock.mdb", directory) < (int) sizeof(path))
+		fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, FILE_MODE);
+	if (fd < 0)
+		return;
+	(void) fallocate(fd, 0, 0, LOCK_BYTES);
+	close(fd);
+}
+
+/* Open the store with these flags of LMDB. A registered reader cannot check a file that is being written. */
+static QcStatus
+lmdb_open(const char *directory, uint64_t map_max, bool create, unsigned int flags, QsStore **store, QcError *err)
 {
 	const char *slash = strrchr(directory, '/');
 	QsLmdb	   *self;
 	QcStatus	status;
 	int			rc;
 
-	assert(!(create && read_only));
+	assert(!create || flags == 0);
 	self = calloc(1, sizeof(QsLmdb));
 	if (self == NULL)
 		return qc_error_sys(err, ENOMEM, "", "could not open the store");
@@ -495,10 +644,12 @@ qs_open(const char *directory, uint64_t map_max, bool create, bool read_only, Qs
 	(void) snprintf(self->file, sizeof(self->file), "%.40s/data.mdb",
 					slash == NULL ? directory : slash + 1);
 
-	status = lmdb_prepare_file(directory, self->file, create, err);
+	status = (flags & (MDB_RDONLY | MDB_NOLOCK)) == MDB_RDONLY ? QC_OK : lmdb_prepare_file(directory, self->file, create, err);
+	if (status == QC_OK && flags == 0)
+		lmdb_allocate_lock_file(directory);
 	if (status == QC_OK)
 	{
-		rc = lmdb_open_environment(self, directory, read_only);
+		rc = lmdb_open_environment(self, directory, flags);
 		if (rc != 0)
 			status = lmdb_error(self->file, rc, "could not open the store", err);
 	}
@@ -507,4 +658,16 @@ qs_open(const char *directory, uint64_t map_max, bool create, bool read_only, Qs
 	else
 		*store = &self->base;
 	return status;
+}
+
+QcStatus
+qs_open(const char *directory, uint64_t map_max, bool create, bool read_only, QsStore **store, QcError *err)
+{
+	return lmdb_open(directory, map_max, create, read_only ? MDB_RDONLY | MDB_NOLOCK : 0, store, err);
+}
+
+QcStatus
+qs_open_reader(const char *directory, QsStore **store, QcError *err)
+{
+	return lmdb_open(directory, MAP_START, false, MDB_RDONLY | MDB_NORDAHEAD, store, err);
 }

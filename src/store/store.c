@@ -34,21 +34,47 @@ qs_batch_get(QcReader *batch, QsOp *op, QcError *err)
 	return QC_OK;
 }
 
-QcStatus
-qs_apply(QsStore *store, const void *batch, size_t len, QcError *err)
+/* Validate every operation, before any is applied. */
+static QcStatus
+store_check_batch(const void *batch, size_t len, QcError *err)
 {
 	QcReader	reader;
 	QsOp		op;
 	QcStatus	status;
 
-	/* Validate every operation before any is applied. */
 	qc_reader_init(&reader, batch, len);
 	do
 		status = qs_batch_get(&reader, &op, err);
 	while (status == QC_OK);
-	if (status != QC_END)
-		return status;
-	return len == 0 ? QC_OK : store->backend->apply(store, batch, len, err);
+	return status == QC_END ? QC_OK : status;
+}
+
+QcStatus
+qs_apply(QsStore *store, const void *batch, size_t len, QcError *err)
+{
+	QcStatus	status = store_check_batch(batch, len, err);
+
+	return status != QC_OK || len == 0 ? status : store->backend->apply(store, batch, len, err);
+}
+
+QcStatus
+qs_stage(QsStore *store, const void *batch, size_t len, QcError *err)
+{
+	QcStatus	status = store_check_batch(batch, len, err);
+
+	return status != QC_OK || len == 0 ? status : store->backend->stage(store, batch, len, err);
+}
+
+bool
+qs_has_staged(const QsStore *store)
+{
+	return store->staged;
+}
+
+QcStatus
+qs_read_prefix(QsStore *store, const uint8_t *prefix, size_t len, QsVisitor visit, void *context, QcError *err)
+{
+	return store->backend->read_prefix(store, prefix, len, visit, context, err);
 }
 
 QcStatus

@@ -36,6 +36,12 @@ extern QcStatus qs_open(const char *directory, uint64_t map_max, bool create, bo
 						QsStore **store, QcError *err);
 extern void qs_close(QsStore *store);
 
+/*
+ * Open a store that another process writes and has checked, for qs_read_prefix. Such a reader is
+ * registered with LMDB while it reads, and always sees the last committed batch.
+ */
+extern QcStatus qs_open_reader(const char *directory, QsStore **store, QcError *err);
+
 /* One decoded operation. Its key and value point into the batch. */
 typedef struct QsOp
 {
@@ -71,5 +77,18 @@ extern QcStatus qs_read(QsStore *store, QsVisitor visit, void *context, QcError 
 
 /* Report the bytes of the map that are in use, and its limit. */
 extern void qs_size(QsStore *store, uint64_t *used, uint64_t *limit);
+
+/* Visit the rows whose keys begin with the prefix. A visitor of qs_read may call this. */
+extern QcStatus qs_read_prefix(QsStore *store, const uint8_t *prefix, size_t len, QsVisitor visit, void *context,
+							   QcError *err);
+
+/*
+ * Apply a batch without committing it. Only qs_read_prefix on this handle sees it. The next qs_apply
+ * commits it, and qs_close discards it. If either write fails, all later ones on this handle fail too.
+ */
+extern QcStatus qs_stage(QsStore *store, const void *batch, size_t len, QcError *err);
+
+/* Has a batch been staged and not committed? */
+extern bool qs_has_staged(const QsStore *store);
 
 #endif							/* QS_STORE_H */

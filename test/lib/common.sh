@@ -134,6 +134,7 @@ cluster_init() {
     echo "unix_socket_directories = '$dir'"
     echo "log_line_prefix = '%m [%p] %q%a '"
     echo "max_prepared_transactions = 10"
+    [ -z "${QLOG_SLEEP:-}" ] || printf '%s\n' "qlog.debug_sleep = always" "qlog.checkpoint_timeout = 10ms"
     [ $# -eq 0 ] || printf '%s\n' "$@"
   } >>"$dir/data/postgresql.conf"
 }

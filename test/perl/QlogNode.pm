@@ -66,6 +66,10 @@ qlog.retention_naptime = '1d'
 qlog.history_interval = '1d'
 });
 
+	# QLOG_SLEEP=1 runs any test with partitions that sleep as soon as they can.
+	$self->append_conf('postgresql.conf', "qlog.debug_sleep = always\nqlog.checkpoint_timeout = 10ms\n")
+	  if $ENV{QLOG_SLEEP};
+
 	# LAYOUT of test/run; not in tests that have called plain_layout()
 	my $layout = $ENV{QLOG_LAYOUT} || '';
 	$self->append_conf('postgresql.conf', "qlog.shards = 3\n") if $layout eq 'shared';
@@ -400,6 +404,16 @@ sub fault
 	$self->sql($fault eq '' ? 'alter system reset qlog.debug_fault' : "alter system set qlog.debug_fault = '$fault'");
 	$self->sql('select pg_reload_conf()');
 	$self->poll_sql('show qlog.debug_fault', $fault);
+	return;
+}
+
+# Sets qlog.debug_sleep: when partitions leave shared memory.
+sub sleep_mode
+{
+	my ($self, $mode) = @_;
+
+	$self->sql("alter system set qlog.debug_sleep = $mode; select pg_reload_conf()");
+	$self->poll_sql('show qlog.debug_sleep', $mode);
 	return;
 }
 

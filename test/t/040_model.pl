@@ -622,12 +622,24 @@ my @operations = map { ($_) x $weights{$_} } sort keys %weights;
 @clients = map { fresh_client($_) } 1 .. $sessions;
 my $end = time + $seconds;
 my $next_kill = 400;
+my $slept = 0;
+
+# In every other run of 300 steps, partitions sleep as soon as they can. Returns the number of sleepers.
+sub put_to_sleep
+{
+	my ($client) = @_;
+
+	run($client, 'select qlog_checkpoint()');
+	return value($client, "select objects from qlog_stat_memory where kind = 'sleeping_partition'");
+}
 
 while (time < $end)
 {
 	my ($client, $operation, $queue) = (pick(@clients), pick(@operations), pick(sort keys %models));
 
 	$steps++;
+	$node->sleep_mode($steps % 600 ? 'always' : 'if_short') if $steps % 300 == 0 && !$ENV{QLOG_SLEEP};
+	$slept += put_to_sleep($client) if ($steps % 600 >= 300 || $ENV{QLOG_SLEEP}) && $steps % 5 == 0;
 	no strict 'refs';
 	&$operation($client, $queue);
 	await_dead() if grep { $_->{died} } values %models;
@@ -635,7 +647,7 @@ while (time < $end)
 	do_restart();
 	$next_kill = $steps + 200 + int rand 800;
 }
-pass("$steps steps, $kills restarts, $number messages, $cancels cancelled, $outlived expired while leased");
+pass("$steps steps, $kills restarts, $number messages, $cancels cancelled, $outlived expired while leased, $slept sleepers seen");
 
 # Drain: every message of every group that is neither done nor dead is delivered, each once, in order.
 foreach my $client (@clients)

@@ -448,12 +448,45 @@ test_killed_process_leaves_whole_batches(void)
 	home_end(&home);
 }
 
+/* Staged rows are seen by their own handle, and become durable only with the next batch. */
+static void
+test_staged_rows(void)
+{
+	Home		home;
+	uint8_t		bytes[64];
+	QcWriter	w;
+	QcError		err;
+
+	home_begin(&home, false);
+	qc_writer_init(&w, bytes, sizeof(bytes));
+	qc_batch_put(&w, "b2", 2, "s", 1);
+	for (int commits = 0; commits < 2; commits++)
+	{
+		QsStore    *store = home_must_open(&home, 8 * MIB, true, false);
+		int			n = 0;
+
+		CHECK(apply_row(store, "a", "1") == QC_OK && apply_row(store, "b1", "2") == QC_OK);
+		CHECK_U64(qs_stage(store, bytes, w.len, &err), QC_OK);
+		CHECK_U64(qs_read_prefix(store, (const uint8_t *) "b", 1, count_row, &n, &err), QC_OK);
+		CHECK_U64(n, 2);
+		if (commits)
+			CHECK_U64(apply_row(store, "c", "3"), QC_OK);
+		CHECK(qs_has_staged(store) == !commits);
+		qs_close(store);
+		CHECK_U64(qs_open_reader(home.directory, &store, &err), QC_OK);
+		check_rows(store, commits ? "a=1;b1=2;b2=s;c=3;" : "a=1;b1=2;");
+		qs_close(store);
+	}
+	home_end(&home);
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_files_and_modes);
 	UNIT_RUN(test_no_new_store_in_place_of_a_damaged_one);
 	UNIT_RUN(test_damaged_value);
+	UNIT_RUN(test_staged_rows);
 	UNIT_RUN(test_damage_never_kills);
 	UNIT_RUN(test_pages_of_different_moments);
 	UNIT_RUN(test_killed_process_leaves_whole_batches);

@@ -335,7 +335,7 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 			continue;
 		if (range.count == QC_NACK_REST)
 			rest = range;
-		partition = qc_partition_by_id(st, range.partition);
+		partition = qc_resident_by_id(st, range.partition);
 		if (partition != NULL)
 			(void) qc_lease_nack(st, lease, partition, range.first, range.count, &how, &near);
 	}

@@ -77,6 +77,7 @@ catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *na
 	partition->id = id;
 	partition->queue = QC_REF(st, queue);
 	partition->side = side;
+	partition->used = 1;
 	if (side == QC_SIDE_DELAY)
 		queue->delay_partition = id;
 	partition->name_len = name->len;
@@ -198,7 +199,7 @@ qc_partition_create(QcState *st, const QcPartitionCreate *create, bool credited,
 {
 	QcQueue    *queue = qc_queue_by_id(st, create->queue);
 	QcPartition *partition;
-	const QcPartition *before;
+	QcPartition *before;
 
 	if (queue == NULL)
 		return qc_error_set(err, QC_NOTFOUND, "partition of unknown queue %llu",
@@ -212,6 +213,12 @@ qc_partition_create(QcState *st, const QcPartitionCreate *create, bool credited,
 	partition = catalog_make_partition(st, create->partition, queue, &create->name, create->side, credited);
 	if (partition == NULL)
 		return qc_apply_full(err);
+	if (before != NULL)
+	{
+		before->flags |= QC_PARTITION_TWIN;
+		partition->flags |= QC_PARTITION_TWIN;
+		qc_dirty_partition(st, before);
+	}
 	if (create->side == QC_SIDE_NONE)
 		partition->start = partition->next = partition->stable = queue->first_position;
 	if (create->side == QC_SIDE_DEAD)

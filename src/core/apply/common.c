@@ -5,6 +5,7 @@
 #include "core/apply/common.h"
 
 #include "core/delivery/lease.h"
+#include "core/state/sleep.h"
 
 QcStatus
 qc_apply_full(QcError *err)
@@ -61,6 +62,7 @@ qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *mode
 	if (item == NULL)
 		return qc_apply_full(err);
 	*item = *model;
+	qc_sleep_pin(st, qc_item_partition(item), true);
 	item->next = unsettled->items;
 	unsettled->items = ref;
 	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);

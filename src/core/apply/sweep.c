@@ -19,6 +19,7 @@
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
 #include "core/state/range.h"
+#include "core/state/sleep.h"
 #include "core/state/stock.h"
 #include "core/state/walk.h"
 
@@ -69,6 +70,24 @@ sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
 		sweep_ranges(st, partition, budget);
 }
 
+void
+qc_partition_unlink(QcState *st, QcPartition *partition)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+	QcRef		ref = QC_REF(st, partition);
+
+	sweep_move_scans(st, partition, queue->groups);
+	sweep_move_scans(st, partition, queue->dead_groups);
+	if (st->retain_partition == ref)
+		st->retain_partition = partition->of_queue.next;
+	qc_table_unlink(st, &st->partition_names,
+					qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
+					ref, offsetof(QcPartition, name_next));
+	qc_table_unlink(st, &st->partition_ids, qc_hash_partition(partition->id), ref,
+					offsetof(QcPartition, id_next));
+	qc_walk_remove_partition(st, queue, ref);
+}
+
 bool
 qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 {
@@ -81,10 +100,6 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	if (*budget == 0 || !sweep_contents(st, partition, budget))
 		return false;
 	*budget -= *budget > 0;
-	sweep_move_scans(st, partition, queue->groups);
-	sweep_move_scans(st, partition, queue->dead_groups);
-	if (st->retain_partition == ref)
-		st->retain_partition = partition->of_queue.next;
 	for (QcRef c = partition->cursors; c != 0; c = next)
 	{
 		next = QC_AT(st, QcCursor, c)->next;
@@ -93,15 +108,13 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	}
 	partition->cursors = 0;
 	qc_log_note_removal(st, queue);
-	qc_table_unlink(st, &st->partition_names,
-					qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len),
-					ref, offsetof(QcPartition, name_next));
-	qc_table_unlink(st, &st->partition_ids, qc_hash_partition(partition->id), ref,
-					offsetof(QcPartition, id_next));
-	qc_walk_remove_partition(st, queue, ref);
+	qc_partition_unlink(st, partition);
 	queue->npartitions -= partition->side == QC_SIDE_NONE;
-	qc_mem_free(&st->mem, qc_mem_name_class(partition->name_len), partition->name);
-	partition->name = 0;
+
+	/* The dump needs the queue and the name to delete a name row. */
+	partition->bytes = queue->id;
+	if ((partition->flags & QC_PARTITION_NAMED) == 0)
+		qc_partition_free_name(st, partition);
 	qc_free_row(st, QC_CLASS_PARTITION, ref, &partition->dirty);
 	return true;
 }
@@ -126,6 +139,10 @@ sweep_cursor(QcState *st, QcPartition *partition, const QcGroup *group, uint32_t
 		return false;
 	*at = cursor->next;
 	qc_cursor_free(st, cursor);
+
+	/* The partition must not sleep before the cursor's row is deleted. */
+	if (partition->flags & QC_PARTITION_NAMED)
+		qc_dirty_partition(st, partition);
 	return true;
 }
 
@@ -205,7 +222,7 @@ sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
 		if (*budget == 0)
 			return false;
 	}
-	return sweep_leases(st, group, budget) && sweep_dead_letters(st, group, budget);
+	return !qc_sleep_scan_remains(st, group) && sweep_leases(st, group, budget) && sweep_dead_letters(st, group, budget);
 }
 
 /* Unlink and free a dead group that has no cursors and no leases left. */
@@ -298,8 +315,11 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 				return true;
 		}
 
-		/* An unsettled entry or a credit still points at a partition: come back when it is gone. */
-		if (partition != NULL || qc_queue_is_pinned(st, queue))
+		/*
+		 * An unsettled entry or a credit still points at a partition: come back when it is gone.
+		 * Sleepers must be roused first.
+		 */
+		if (partition != NULL || qc_queue_is_pinned(st, queue) || queue->chunks != 0)
 		{
 			at = &queue->name_next;
 			continue;

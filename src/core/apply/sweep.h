@@ -27,4 +27,7 @@ extern bool qc_group_sweep(QcState *st, uint32_t budget);
 /* Free up to budget rows of dropped queues. Returns true if there is more to do. */
 extern bool qc_queue_sweep(QcState *st, uint32_t budget);
 
+/* Take a partition out of its tables and its list, and move the walks that stand at it. */
+extern void qc_partition_unlink(QcState *st, QcPartition *partition);
+
 #endif							/* QC_APPLY_SWEEP_H */

@@ -24,6 +24,7 @@
 #include "core/delivery/visible.h"
 #include "core/state/acked.h"
 #include "core/state/dedup.h"
+#include "core/state/sleep.h"
 #include "core/state/steps.h"
 
 #define ALL offsetof(QcUnsettled, all)
@@ -491,6 +492,7 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 	for (QcRef ref = unsettled->items; ref != 0; ref = next)
 	{
 		next = QC_AT(st, QcUnsettledItem, ref)->next;
+		qc_sleep_pin(st, qc_item_partition(QC_AT(st, QcUnsettledItem, ref)), false);
 		qc_mem_free(&st->mem, QC_CLASS_UNSETTLED_ITEM, ref);
 	}
 	unsettled->items = 0;

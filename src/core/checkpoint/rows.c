@@ -15,6 +15,7 @@
 #include "core/delivery/flight.h"
 #include "core/state/block.h"
 #include "core/state/range.h"
+#include "core/state/sleep.h"
 #include "core/state/steps.h"
 
 #define AHEAD_ROW_BYTES 128		/* per row of a slice, on average */
@@ -168,11 +169,15 @@ rows_finish_object(QcState *st, QcClass class, QcRef ref)
 	{
 		if ((dirty->flags & QC_DIRTY_DELETED) == 0)
 			qc_block_unlink(st, QC_AT(st, QcRowBlock, ref));
+		if (class == QC_CLASS_PARTITION)
+			qc_partition_free_name(st, QC_AT(st, QcPartition, ref));
 		qc_mem_free(&st->mem, class, ref);
 		return;
 	}
 	dirty->flags = rows_should_store(st, class, ref) ? QC_DIRTY_STORED : 0;
-	dirty->next = 0;
+	dirty->copy = (uint32_t) (st->copies + 1);
+	if (class == QC_CLASS_PARTITION && qc_sleep_wants_name(st, QC_AT(st, QcPartition, ref)))
+		QC_AT(st, QcPartition, ref)->flags |= QC_PARTITION_NAMED;
 }
 
 /* Empty a dirty list whose objects are all in the batch. Needs the exclusive state lock. */
@@ -360,6 +365,26 @@ qc_rows_ahead(QcState *st, QcWriter *batch, uint32_t max_rows, QcError *err)
 	return st->pass.phase == 0 ? QC_END : QC_OK;
 }
 
+/* The logs stay dirty, because the start has yet to find out which of them exist and where they end. */
+bool
+qc_rows_stage(QcState *st, QcWriter *batch)
+{
+	QcRef		logs = st->dirty[QC_CLASS_LOG];
+	QcStatus	status;
+
+	st->dirty[QC_CLASS_LOG] = 0;
+	do
+		status = qc_rows_ahead(st, batch, UINT16_MAX, NULL);
+	while (status == QC_OK);
+	st->dirty[QC_CLASS_LOG] = logs;
+	st->pass.staged = 1;
+	if (status != QC_END)
+		return false;
+	st->copies_stored = ++st->copies;
+	st->sleep.idle_laps = 0;
+	return true;
+}
+
 /* ---- the copy ---- */
 
 bool
@@ -395,7 +420,7 @@ qc_rows_dump(QcState *st, QcWriter *batch, QcRowsMark *mark, QcError *err)
 	qc_assert_exclusive(st);
 	mark->seq = st->seq;
 	mark->commit_lsn = st->commit_lsn;
-	if (st->ndirty == 0 && st->seq == st->checkpoint_seq && begin == 0)
+	if (st->ndirty == 0 && st->seq == st->checkpoint_seq && begin == 0 && !st->pass.staged)
 		return QC_END;
 	rows_abandon_pass(st);
 	rows_list_fleeting(st);
@@ -413,7 +438,7 @@ qc_rows_dump(QcState *st, QcWriter *batch, QcRowsMark *mark, QcError *err)
 	for (size_t i = 0; i < ROW_TYPES; i++)
 		rows_clear_list(st, row_classes[i]);
 	assert(st->ndirty == 0);
-	st->pass.begun = 0;
+	st->pass.begun = st->pass.staged = 0;
 	mark->copy = ++st->copies;
 	return QC_OK;
 }
@@ -424,6 +449,7 @@ qc_rows_stored(QcState *st, const QcRowsMark *mark)
 	qc_assert_exclusive(st);
 	st->checkpoint_seq = mark->seq;
 	st->copies_stored = mark->copy;
+	st->sleep.idle_laps = 0;
 }
 
 uint64_t

@@ -36,6 +36,10 @@
 #define QC_ROW_CURSOR		'G' /* partition, group */
 #define QC_ROW_UNSETTLED			'H' /* seq */
 #define QC_ROW_SIDE_ITEM	'I' /* side queue, position */
+#define QC_ROW_NAME			'J' /* queue, name, partition; finds a sleeper by its name */
+
+#define QC_ROW_NAME_MAX		256
+#define QC_NAME_KEY_MAX		(1 + 8 + 2 + QC_ROW_NAME_MAX + 8)
 
 /* The format of all rows; a row of any other version is refused. */
 #define QC_ROW_VERSION		1
@@ -49,6 +53,13 @@ qc_row_is_block(const uint8_t *key, size_t key_len)
 {
 	return (key_len == 17 && key[0] == QC_ROW_PARTITION) ||
 		(key_len == 25 && key[0] == QC_ROW_CURSOR);
+}
+
+/* Decode an id of a key. */
+static inline uint64_t
+qc_row_id(const uint8_t *at)
+{
+	return __builtin_bswap64(qc_load_u64(at));
 }
 
 /* Identifies a dump. It may be stored once seq and commit_lsn are durable. */
@@ -108,5 +119,18 @@ extern QcStatus qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, co
  * the wall clock; both times are in microseconds. The state is not shared yet.
  */
 extern QcStatus qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err);
+
+/*
+ * The part of qc_rows_loaded for one partition: count its visible messages and each cursor's ready ones,
+ * add them to the sums, and wake the flights. Returns false if memory runs out.
+ */
+extern bool qc_rows_derive_partition(QcState *st, QcPartition *partition, int64_t now, int64_t monotonic);
+
+/*
+ * Dump dirty rows during a start, so that their partitions can sleep. Returns false if the batch is full;
+ * the caller then goes on with another. Afterwards the rows count as stored. The QcSleepHost must read
+ * them from then on, and they must become durable together with the next checkpoint, not before.
+ */
+extern bool qc_rows_stage(QcState *st, QcWriter *batch);
 
 #endif							/* QC_CHECKPOINT_ROWS_H */

@@ -16,6 +16,7 @@
 #include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"
 #include "core/state/clock.h"
+#include "core/state/sleep.h"
 #include "core/state/timer.h"
 
 /*
@@ -59,14 +60,11 @@ derive_stale(QcState *st, QcPartition *partition)
 	}
 }
 
-/*
- * Count a partition's visible messages and each cursor's ready ones, and wake the flights. Returns
- * false if memory runs out.
- */
-static bool
-derive_partition(QcState *st, QcQueue *queue, QcPartition *partition, int64_t now, int64_t monotonic)
+bool
+qc_rows_derive_partition(QcState *st, QcPartition *partition, int64_t now, int64_t monotonic)
 {
-	qc_assert(partition->queue == QC_REF(st, queue));
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+
 	if (qc_partition_stale(st, partition))
 	{
 		derive_stale(st, partition);
@@ -142,7 +140,9 @@ derive_queue(QcState *st, QcQueue *queue, int64_t now, int64_t monotonic, QcErro
 	queue->default_partition = QC_REF(st, partition);
 	for (QcRef p = queue->partitions.head; p != 0; p = QC_AT(st, QcPartition, p)->of_queue.next)
 	{
-		if (!derive_partition(st, queue, QC_AT(st, QcPartition, p), now, monotonic))
+		/* A partition that has slept was counted before that. */
+		if ((QC_AT(st, QcPartition, p)->flags & QC_PARTITION_SLEPT) == 0 &&
+			!qc_rows_derive_partition(st, QC_AT(st, QcPartition, p), now, monotonic))
 			return qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
 	}
 	derive_groups(st, queue);
@@ -196,7 +196,11 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 			return status;
 	}
 	for (QcRef ref = st->unsettled.head; ref != 0; ref = QC_AT(st, QcUnsettled, ref)->all.next)
+	{
 		qc_side_bind(st, QC_AT(st, QcUnsettled, ref));
+		for (QcRef item = QC_AT(st, QcUnsettled, ref)->items; item != 0; item = QC_AT(st, QcUnsettledItem, item)->next)
+			qc_sleep_pin(st, qc_item_partition(QC_AT(st, QcUnsettledItem, item)), true);
+	}
 	for (QcRef ref = st->leases.head; ref != 0; ref = QC_AT(st, QcLease, ref)->all.next)
 	{
 		if (!qc_lease_start(st, QC_AT(st, QcLease, ref), monotonic, false))

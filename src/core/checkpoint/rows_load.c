@@ -4,7 +4,7 @@
  *
  * Rows come in key order (rows.h), so the objects that a row refers to are already loaded.
  * rows_derive.c then derives ready lists, counts and timers. The starting process is the only
- * owner of the state and takes no lock. After an error the state is unusable.
+ * owner of the state and takes no lock. After an error the state is unusable. sleeper.c also loads the rows of single partitions here, under the lock, after it has ruled errors out.
  */
 #include <assert.h>
 #include <stddef.h>
@@ -42,12 +42,6 @@ static QcStatus
 load_bad_row(const char *what, QcError *err)
 {
 	return qc_error_set(err, QC_DAMAGED, "checkpoint row does not fit: %s", what);
-}
-
-static uint64_t
-load_be64(const uint8_t *at)
-{
-	return __builtin_bswap64(qc_load_u64(at));
 }
 
 static QcStr
@@ -355,6 +349,11 @@ load_partition(Row *row, QcError *err)
 	partition->purges = qc_get_u32(r);
 	partition->bytes = qc_get_u64(r);
 	partition->last_push = (int64_t) qc_get_u64(r);
+	if (qc_reader_left(r) == 0)
+		return QC_OK;
+	partition->flags = qc_get_u8(r) & QC_PARTITION_STORED_FLAGS;
+	partition->done_low_water = (int64_t) qc_get_u64(r);
+	partition->any_low_water = (int64_t) qc_get_u64(r);
 	return QC_OK;
 }
 
@@ -455,7 +454,7 @@ load_cursor(Row *row, QcError *err)
 	QcState    *st = row->st;
 	QcPartition *partition = qc_partition_by_id(st, row->id1);
 	QcGroup    *group = partition == NULL ? NULL :
-		qc_group_by_id(st, QC_AT(st, QcQueue, partition->queue), row->id2);
+		qc_group_listed(st, QC_AT(st, QcQueue, partition->queue), row->id2);
 	QcCursor   *cursor;
 	QcStatus	status = QC_OK;
 	uint32_t	count;
@@ -679,6 +678,8 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 	bool		block;
 	QcStatus	status;
 
+	if (kind == QC_ROW_NAME - QC_ROW_MARK && value_len == 1 && value[0] == QC_ROW_VERSION)
+		return QC_OK;
 	if (kind < 0 || kind >= (int) (sizeof(loaders) / sizeof(loaders[0])))
 		return qc_error_set(err, QC_VERSION, "unknown kind of checkpoint row");
 	block = qc_row_is_block(key, key_len);
@@ -686,12 +687,12 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 		return load_bad_row("key", err);
 	if (value[0] != QC_ROW_VERSION)
 		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u", value[0]);
-	row.id1 = key_len > 1 ? load_be64(key + 1) : 0;
-	row.id2 = key_len > 9 ? load_be64(key + 9) : 0;
+	row.id1 = key_len > 1 ? qc_row_id(key + 1) : 0;
+	row.id2 = key_len > 9 ? qc_row_id(key + 9) : 0;
 	qc_reader_init(&row.value, value + 1, value_len - 1);
 	if (block)
 		status = load_block(&row, key[0] == QC_ROW_CURSOR ? QC_CLASS_CURSOR : QC_CLASS_PARTITION,
-							load_be64(key + key_len - 8), err);
+							qc_row_id(key + key_len - 8), err);
 	else
 		status = loaders[kind] (&row, err);
 	if (status == QC_OK && (row.value.bad || qc_reader_left(&row.value) > 0))

@@ -14,6 +14,7 @@
 #include "core/state/acked.h"
 #include "core/state/block.h"
 #include "core/state/range.h"
+#include "core/state/sleep.h"
 #include "core/state/steps.h"
 
 /* The source and the destination of a dump. */
@@ -309,6 +310,7 @@ rows_put_partition(Dump *d, QcRef ref)
 	QcState    *st = d->st;
 	QcPartition *partition = QC_AT(st, QcPartition, ref);
 	QcWriter   *w = d->batch;
+	uint8_t		flags = qc_sleep_wants_name(st, partition) ? QC_PARTITION_NAMED : partition->flags & QC_PARTITION_STORED_FLAGS;
 
 	qc_assert_locked(st);
 	qc_put_u64(w, QC_AT(st, QcQueue, partition->queue)->id);
@@ -335,6 +337,11 @@ rows_put_partition(Dump *d, QcRef ref)
 	qc_put_u32(w, partition->purges);
 	qc_put_u64(w, partition->bytes);
 	qc_put_u64(w, (uint64_t) partition->last_push);
+	if (flags == 0)
+		return;
+	qc_put_u8(w, flags);
+	qc_put_u64(w, (uint64_t) partition->done_low_water);
+	qc_put_u64(w, (uint64_t) partition->any_low_water);
 }
 
 static Key
@@ -584,6 +591,34 @@ qc_rows_put_mark(QcState *st, QcWriter *batch)
 	rows_dump_mark(&d);
 }
 
+uint16_t
+qc_row_name_key(uint8_t *key, uint64_t queue, QcStr name, uint64_t partition)
+{
+	QcWriter	w;
+
+	qc_writer_init(&w, key, QC_NAME_KEY_MAX);
+	qc_put_u8(&w, QC_ROW_NAME);
+	qc_put_u64(&w, __builtin_bswap64(queue));
+	qc_put_str16(&w, name.bytes, name.len);
+	qc_put_u64(&w, __builtin_bswap64(partition));
+	return (uint16_t) w.len;
+}
+
+/* Append the name row of a partition, or its deletion if the partition is deleted. */
+static void
+rows_put_name_row(QcState *st, QcWriter *batch, const QcPartition *partition)
+{
+	static const uint8_t version = QC_ROW_VERSION;
+	QcStr		name = {(const uint8_t *) qc_name_at(st, partition->name), partition->name_len};
+	uint8_t		key[QC_NAME_KEY_MAX];
+
+	if (partition->dirty.flags & QC_DIRTY_DELETED)
+		qc_batch_delete(batch, key, qc_row_name_key(key, partition->bytes, name, partition->id));
+	else
+		qc_batch_put(batch, key, qc_row_name_key(key, QC_AT(st, QcQueue, partition->queue)->id, name, partition->id),
+					 &version, 1);
+}
+
 void
 qc_rows_put(QcState *st, QcWriter *batch, QcClass class, QcRef ref)
 {
@@ -593,6 +628,8 @@ qc_rows_put(QcState *st, QcWriter *batch, QcClass class, QcRef ref)
 
 	row_types[class].put(&d, ref);
 	rows_end_row(&d, &key, at);
+	if (class == QC_CLASS_PARTITION && qc_sleep_wants_name(st, QC_AT(st, QcPartition, ref)))
+		rows_put_name_row(st, batch, QC_AT(st, QcPartition, ref));
 }
 
 void
@@ -602,4 +639,6 @@ qc_rows_put_deletion(QcState *st, QcWriter *batch, QcClass class, QcRef ref)
 	uint8_t		encoded[KEY_MAX];
 
 	qc_batch_delete(batch, encoded, rows_encode_key(encoded, &key));
+	if (class == QC_CLASS_PARTITION && (QC_AT(st, QcPartition, ref)->flags & QC_PARTITION_NAMED))
+		rows_put_name_row(st, batch, QC_AT(st, QcPartition, ref));
 }

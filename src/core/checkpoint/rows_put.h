@@ -19,4 +19,10 @@ extern void qc_rows_put(QcState *st, QcWriter *batch, QcClass class, QcRef ref);
 /* Append the deletion of an object's row. The object may be live or deleted. */
 extern void qc_rows_put_deletion(QcState *st, QcWriter *batch, QcClass class, QcRef ref);
 
+/*
+ * Encode the key of a name row into QC_NAME_KEY_MAX bytes, and return its length. The partition's id is
+ * its last eight bytes. This needs no lock.
+ */
+extern uint16_t qc_row_name_key(uint8_t *key, uint64_t queue, QcStr name, uint64_t partition);
+
 #endif							/* QC_CHECKPOINT_ROWS_PUT_H */

@@ -268,13 +268,50 @@ credit_pin_effect(QcState *st, const QcEffect *effect, void *context)
 		credit_pin_queue(st, qc_queue_by_id(st, effect->u.partition_create.queue), *(bool *) context);
 }
 
-/* Pin or unpin the plan's queues, once for each append and each new partition. */
+/* Pin or unpin the partitions that the plan uses, so that none sleeps before it is sequenced. */
+static void
+credit_pin_partitions(QcState *st, const QcPlan *plan, bool on)
+{
+	uint64_t	id;
+
+	if (plan->solo)
+		qc_sleep_pin(st, plan->appends[0].partition, on);
+	for (uint32_t e = 0; plan->effects != NULL && e < plan->neffects; e++)
+	{
+		for (uint32_t i = 0; qc_effect_partition(&plan->effects[e], i, &id); i++)
+			qc_sleep_pin(st, id, on);
+	}
+}
+
+bool
+qc_plan_sleepers(QcState *st, const QcPlan *plan, QcSleepers *sleepers)
+{
+	uint64_t	id;
+
+	sleepers->n = 0;
+	if (plan->solo)
+		qc_sleepers_add(st, sleepers, plan->appends[0].partition);
+	for (uint32_t e = 0; plan->effects != NULL && e < plan->neffects; e++)
+	{
+		for (uint32_t i = 0; qc_effect_partition(&plan->effects[e], i, &id); i++)
+			qc_sleepers_add(st, sleepers, id);
+	}
+	for (uint32_t i = 0; i < plan->nuses; i++)
+	{
+		memcpy(&id, plan->uses + (size_t) i * plan->use_stride, sizeof(id));
+		qc_sleepers_add(st, sleepers, id);
+	}
+	return sleepers->n > 0;
+}
+
+/* Pin or unpin the plan's queues, once for each append and each new partition, and its partitions. */
 static void
 credit_pin_queues(QcState *st, const QcPlan *plan, bool on)
 {
 	for (uint32_t a = 0; a < plan->nappends; a++)
 		credit_pin_queue(st, credit_append_queue(st, &plan->appends[a]), on);
 	credit_visit_effects(st, plan, credit_pin_effect, &on);
+	credit_pin_partitions(st, plan, on);
 }
 
 /*
@@ -522,7 +559,8 @@ QcStatus
 qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, QcLack *lack,
 			   QcExtend *extend, QcError *err)
 {
-	QcStatus	status = credit_check_appends(st, plan, err);
+	QcStatus	status;
+	QcSleepers	sleepers;
 	CursorCount cursors;
 	QcWants		wants;
 
@@ -530,6 +568,10 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	assert(plan->effects != NULL ||
 		   plan->needs.npartitions + plan->needs.ngroups + plan->needs.ntimers == 0);
 	qc_assert_exclusive(st);
+	*lack = QC_LACK_PARTITIONS;
+	if (st->sleep.count > 0 && qc_plan_sleepers(st, plan, &sleepers))
+		return QC_BUSY;
+	status = credit_check_appends(st, plan, err);
 	*lack = status == QC_BUSY ? QC_LACK_QUEUE : QC_LACK_NOTHING;
 	if (status == QC_OK)
 		status = credit_check_delay_targets(st, plan, err);
@@ -640,7 +682,7 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 static bool
 credit_use_solo(QcState *st, const QcPlan *plan)
 {
-	const QcPartition *partition = qc_partition_by_id(st, plan->appends[0].partition);
+	QcPartition *partition = qc_partition_by_id(st, plan->appends[0].partition);
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
 	qc_assert(plan->needs.nindex == 1 && plan->needs.npending == 1 && plan->needs.nitems == 0);
@@ -655,6 +697,8 @@ credit_use_solo(QcState *st, const QcPlan *plan)
 	else
 		queue->credited_bytes -= plan->records[0].size;
 	qc_queue_pin(st, queue, -1);
+	partition->pins--;
+	partition->used = 1;
 	return true;
 }
 

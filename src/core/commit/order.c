@@ -82,7 +82,7 @@ order_partition(QcState *st, const QcUnsettledItem *item, uint64_t after)
 		if (queue == NULL)
 			return NULL;
 		if (st->mem.pools[QC_CLASS_FLIGHT].nused > MANY_FLIGHTS)
-			return qc_partition_after(st, queue, after);
+			return qc_resident_after(st, queue, after);
 		id = queue->default_partition_id;
 	}
 	return id > after ? qc_partition_by_id(st, id) : NULL;

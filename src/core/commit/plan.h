@@ -27,6 +27,7 @@
 #include "core/format/entry.h"
 #include "core/format/frame.h"
 #include "core/format/record.h"
+#include "core/state/sleep.h"
 
 /* An allocator. It returns NULL if there is no memory, and never throws. */
 typedef void *(*QcAlloc) (void *context, size_t size);
@@ -157,7 +158,12 @@ typedef struct QcPlan
 	QcRef	   *dedups;
 	uint32_t	ndedups;
 
-	/* Set by qc_plan_credit. */
+	/* Set by qc_plan_small_uses. */
+	const uint8_t *uses;
+	uint32_t	nuses;
+	uint32_t	use_stride;
+
+/* Set by qc_plan_credit. */
 	bool		credited;
 	bool		stocked;		/* the credit came from a stock, and log_bytes is rounded up */
 	bool		refills;		/* sequencing also refills the stock of its partition */
@@ -184,6 +190,7 @@ typedef enum QcLack
 {
 	QC_LACK_NOTHING,
 	QC_LACK_QUEUE,				/* wait a moment, because a queue is changing */
+	QC_LACK_PARTITIONS,			/* rouse qc_plan_sleepers */
 	QC_LACK_RING,				/* write out the ring */
 	QC_LACK_LOG					/* extend the log as *extend describes */
 } QcLack;
@@ -230,6 +237,18 @@ typedef struct QcSmallPlan
 /* Set up an immediate plan in a buffer of QC_SMALL_BUFFER(effect_max) bytes. Needs no lock. */
 extern void qc_plan_small(QcSmallPlan *small, uint8_t *buffer, size_t effect_max);
 
+/*
+ * Name the partitions that the effects will use and that may sleep: n ids, `stride` bytes apart. They
+ * are resident in the hold that takes the credit, so the plan must be sequenced in that hold.
+ */
+static inline void
+qc_plan_small_uses(QcSmallPlan *small, const void *first_id, uint32_t n, uint32_t stride)
+{
+	small->plan.uses = first_id;
+	small->plan.nuses = n;
+	small->plan.use_stride = stride;
+}
+
 /* Encode the effects into this writer, then pass it and their number to qc_plan_small_done. */
 extern QcWriter qc_plan_small_writer(QcSmallPlan *small);
 extern void qc_plan_small_done(QcSmallPlan *small, const QcWriter *w, uint32_t neffects);
@@ -262,6 +281,9 @@ extern void qc_plan_small_borrow(const QcRing *ring, QcSmallPlan *small, QcSmall
  * push, at first 0: the second push in a row to a partition opens a stock.
  */
 extern bool qc_plan_credit_from_stock(QcState *st, const QcRing *ring, QcPlan *plan, uint64_t *last_partition);
+
+/* List the first sleepers that the plan uses, and return true if there are any. Needs the state lock. */
+extern bool qc_plan_sleepers(QcState *st, const QcPlan *plan, QcSleepers *sleepers);
 
 /* Return the credit of a plan that will not be sequenced. Needs the exclusive state lock. */
 extern void qc_plan_uncredit(QcState *st, QcPlan *plan);

@@ -33,7 +33,7 @@ enum
 
 #define FACT_NUMBERS 8
 
-/* The hash of a fact. Missing numbers are zero. */
+ /* The hash of a fact. Missing numbers are zero. */
 #define FACT(...) digest_hash((const uint64_t[FACT_NUMBERS]) {__VA_ARGS__})
 
 static uint64_t
@@ -205,7 +205,7 @@ digest_item(QcState *st, const QcPartition *side, QcDigest *digest)
 bool
 qc_digest_step(QcState *st, const QcQueue *queue, QcDigest *digest, uint32_t budget)
 {
-	const QcPartition *partition = qc_partition_by_id(st, digest->partition);
+	const QcPartition *partition = digest->stage == QC_DIGEST_PARTITION ? NULL : qc_partition_by_id(st, digest->partition);
 
 	qc_assert_locked(st);
 	if (digest->seq != st->seq || digest->undecided != st->nunsettled - st->ndecided)
@@ -217,6 +217,8 @@ qc_digest_step(QcState *st, const QcQueue *queue, QcDigest *digest, uint32_t bud
 		switch (digest->stage)
 		{
 			case QC_DIGEST_PARTITION:
+				if (qc_walk_meets_sleeper(st, queue, digest->partition))
+					return false;
 				partition = qc_partition_after(st, queue, digest->partition);
 				if (partition == NULL)
 					return true;
@@ -244,6 +246,7 @@ qc_queue_digest(QcState *st, const QcQueue *queue)
 {
 	QcDigest	digest;
 
+	assert(queue->chunks == 0);
 	qc_digest_begin(st, queue, &digest);
 	while (!qc_digest_step(st, queue, &digest, QC_DIGEST_SLICE))
 		continue;

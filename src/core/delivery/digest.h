@@ -51,11 +51,18 @@ extern void qc_digest_begin(QcState *st, const QcQueue *queue, QcDigest *digest)
 
 /*
  * Examine up to `budget` further objects, and return true if the pass is complete. If the pass was
- * disturbed, its value may mix several states of the queue.
+ * disturbed, its value may mix several states of the queue. A step ends before a sleeper. The caller first rouses the partition after qc_digest_passed.
  */
 extern bool qc_digest_step(QcState *st, const QcQueue *queue, QcDigest *digest, uint32_t budget);
 
-/* Return the digest of a queue in one go. This is for callers that do not share the state. */
+/* The id up to which the pass has finished with the partitions. */
+static inline uint64_t
+qc_digest_passed(const QcDigest *digest)
+{
+	return digest->partition - (digest->stage != QC_DIGEST_PARTITION);
+}
+
+/* Return the digest of a queue without sleepers in one go. This is for callers that do not share the state. */
 extern uint64_t qc_queue_digest(QcState *st, const QcQueue *queue);
 
 #endif							/* QC_DELIVERY_DIGEST_H */

@@ -67,6 +67,7 @@ qc_group_open(QcState *st, QcGroup *group)
 	queue->nscanning++;
 	group->unscanned = queue->visible;
 	group->scan = queue->partitions.head;
+	group->scan_asleep = queue->chunks != 0;
 	if (group->scan == 0)
 		qc_group_stop_scanning(st, group);
 	else if (qc_group_estimates(group))
@@ -109,6 +110,7 @@ qc_group_kill(QcState *st, QcGroup *group)
 	queue->dead_groups = QC_REF(st, group);
 	qc_list_prepend(st, &st->dead_groups, QC_REF(st, group), offsetof(QcGroup, dead));
 	group->scan = queue->partitions.head;
+	group->scan_asleep = queue->chunks != 0;
 	qc_dirty_group(st, group);
 }
 

@@ -188,7 +188,7 @@ lease_lowest_of_run(QcState *st, const QcFlight *flight, const QcFlight *end)
 uint32_t
 qc_lease_count(QcState *st, const QcLease *lease, uint64_t partition_id, uint64_t first, uint32_t count)
 {
-	QcPartition *partition = qc_partition_by_id(st, partition_id);
+	QcPartition *partition = qc_resident_by_id(st, partition_id);
 	QcFlight   *flight = partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, first);
 	uint32_t	n = 0;
 
@@ -205,7 +205,7 @@ qc_lease_count(QcState *st, const QcLease *lease, uint64_t partition_id, uint64_
 static void
 lease_put_back_range(QcState *st, QcLease *lease, QcPutBackItem range, const QcReturn *how)
 {
-	QcPartition *partition = qc_partition_by_id(st, range.partition);
+	QcPartition *partition = qc_resident_by_id(st, range.partition);
 	QcCursor   *cursor = NULL;
 	QcFlight   *flight;
 

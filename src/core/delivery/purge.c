@@ -147,7 +147,7 @@ typedef struct PurgeVerdicts
 	bool		keeps[VERDICTS];
 } PurgeVerdicts;
 
-/* Return the position at which the purge stops: that of the first surviving entry, or the end. */
+ /* Return the position at which the purge stops: that of the first surviving entry, or the end. */
 static uint64_t
 purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept, PurgeVerdicts *verdicts)
 {
@@ -198,6 +198,7 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 	{
 		/* Start rules stay, since they place a group among the surviving messages. */
 		group->ready.head = group->ready.tail = group->nretrying = 0;
+		group->backlogs.head = group->backlogs.tail = 0;
 		group->nready = group->noffered = group->nwaiting = group->unscanned = 0;
 	}
 	queue->visible = 0;

@@ -151,6 +151,7 @@ qc_retain_next_queue(QcState *st)
 	if (queue == NULL)
 		return;
 	st->retain_queue = queue->all.next;
+	st->retain_asleep = st->retain_chunk_end = 0;
 	queue = QC_AT(st, QcQueue, st->retain_queue);
 	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
 }

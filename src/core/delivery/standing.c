@@ -11,6 +11,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/state/range.h"
+#include "core/state/sleep.h"
 #include "core/state/walk.h"
 
 void
@@ -221,7 +222,7 @@ qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX],
 		partition = QC_AT(st, QcPartition, partition->of_queue.next);
 	}
 	group->scan = held != 0 ? held : QC_REF(st, partition);
-	if (group->scan == 0)
+	if (group->scan == 0 && !qc_sleep_scan_remains(st, group))
 		qc_group_stop_scanning(st, group);
 	return made;
 }

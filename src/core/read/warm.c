@@ -80,7 +80,7 @@ qc_warm_step(QcState *st, QcWarm *warm, uint32_t n)
 	while (warm->left > 0 && n-- > 0)
 	{
 		const QcIdxEntry *entry = &warm->entries[warm->left - 1];
-		QcPartition *partition = qc_partition_by_id(st, entry->partition);
+		QcPartition *partition = qc_resident_by_id(st, entry->partition);
 
 		/* Skip records whose messages have all been removed. */
 		if (partition != NULL && entry->end > qc_partition_start(st, partition) &&

@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "core/checkpoint/rouse.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/side_queue.h"
@@ -108,23 +109,28 @@ rebuild_record(QcState *st, QcReadCache *cache, QcPartition *partition,
 	return QC_OK;
 }
 
-/* The partition with this id if its dedup ids are being rebuilt, or NULL. */
-static QcPartition *
-rebuild_wanted_partition(QcState *st, uint64_t id)
+/* Find or rouse the partition with this id. *wanted is NULL unless its dedup ids are being rebuilt. */
+static QcStatus
+rebuild_wanted_partition(QcState *st, uint64_t id, QcPartition **wanted, QcError *err)
 {
-	QcPartition *partition = qc_partition_by_id(st, id);
-	const QcQueue *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
+	const QcQueue *queue = qc_partition_queue(st, id);
+	QcStatus	status;
 
-	return queue == NULL || !queue->dedup_rebuilt || partition->side == QC_SIDE_DEAD || queue->damaged ||
-		queue->state == QC_QUEUE_DEAD ? NULL : partition;
+	*wanted = NULL;
+	if (queue == NULL || !queue->dedup_rebuilt || queue->damaged || queue->state == QC_QUEUE_DEAD)
+		return QC_OK;
+	status = qc_rouse_id(st, id, err);
+	if (status == QC_OK && qc_partition_by_id(st, id)->side != QC_SIDE_DEAD)
+		*wanted = qc_partition_by_id(st, id);
+	return status;
 }
 
 /* Enter the dedup ids of one record of a .qhsh. */
 static QcStatus
 rebuild_listed(QcState *st, const QcHashesRecord *record, int64_t now, QcError *err)
 {
-	QcPartition *partition = rebuild_wanted_partition(st, record->partition);
-	QcStatus	status = QC_OK;
+	QcPartition *partition;
+	QcStatus	status = rebuild_wanted_partition(st, record->partition, &partition, err);
 
 	for (uint32_t i = 0; partition != NULL && i < record->count && status == QC_OK; i++)
 	{
@@ -190,6 +196,24 @@ rebuild_mark_damaged(QcState *st, const QcPartition *partition, const QcLocation
 	}
 }
 
+/* Is this a sleeper's record that can be read and has no dedup ids? The sleeper is then left alone. */
+static bool
+rebuild_spares_sleeper(QcState *st, QcReadCache *cache, uint64_t id, const QcLocation *location)
+{
+	QcMessage	message;
+	int64_t		created_at;
+	QcError		ignored;
+
+	if (!qc_partition_sleeps(st, id))
+		return false;
+	for (uint64_t p = location->first; p < location->first + location->count; p++)
+	{
+		if (qc_read_message(cache, location, id, p, &message, &created_at, &ignored) != QC_OK || message.dedup_len > 0)
+			return false;
+	}
+	return true;
+}
+
 /*
  * Enter the dedup ids of a file by reading its messages. Damage puts queues out of service and is
  * no error. *followed is cleared if damage kept us from reaching the end of the file.
@@ -206,8 +230,13 @@ rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t 
 	qc_assert(log->dedup_since < now);
 	while ((status = qc_read_walk(cache, &walk, &id, &location, err)) == QC_OK)
 	{
-		QcPartition *partition = rebuild_wanted_partition(st, id);
+		QcPartition *partition;
 
+		if (rebuild_spares_sleeper(st, cache, id, &location))
+			continue;
+		status = rebuild_wanted_partition(st, id, &partition, err);
+		if (status != QC_OK)
+			return status;
 		if (partition == NULL)
 			continue;
 		status = rebuild_record(st, cache, partition, &location, now, err);
@@ -342,17 +371,17 @@ qc_dedup_follow(QcState *st, const QcRecord *record, QcReader frames, int64_t no
 	return status;
 }
 
-/* Was the message of an unchecked record rolled back or cancelled? */
+/* Was the message of an unchecked record rolled back or cancelled? Its partition is resident or intact. */
 static bool
 rebuild_is_undone(QcState *st, const QcQueue *queue, const QcDedup *dedup)
 {
 	uint64_t	place = dedup->seq;
-	const QcPartition *partition = qc_partition_by_id(st, dedup->partition);
+	const QcPartition *partition = qc_resident_by_id(st, dedup->partition);
 
 	qc_assert(st->nunsettled == 0);
 	if (place % 2 == 1)
 		return !qc_delay_waits(st, queue->delay_partition, place / 2);
-	return partition == NULL || qc_range_undone(st, partition, place / 2);
+	return partition == NULL ? !qc_partition_sleeps(st, dedup->partition) : qc_range_undone(st, partition, place / 2);
 }
 
 bool
@@ -364,14 +393,15 @@ qc_dedup_check(QcState *st)
 	st->dedups_unchecked = st->dedups_lacking = false;
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
 	{
-		if (!complete)
-			(void) qc_dedup_free_all(st, queue, UINT32_MAX);
-		for (QcDedup *dedup = QC_AT(st, QcDedup, queue->dedups.head); dedup != NULL; dedup = QC_AT(st, QcDedup, dedup->link))
+		for (QcDedup *dedup = QC_AT(st, QcDedup, queue->dedups.head); dedup != NULL && complete; dedup = QC_AT(st, QcDedup, dedup->link))
 		{
+			complete = qc_sleeper_is_intact(st, dedup->partition) || qc_rouse_id(st, dedup->partition, NULL) == QC_OK;
 			if (rebuild_is_undone(st, queue, dedup))
 				dedup->pushed_at = 0;
 			dedup->seq = 0;
 		}
 	}
+	for (QcRef ref = complete ? 0 : st->queues.head; ref != 0; ref = QC_AT(st, QcQueue, ref)->all.next)
+		(void) qc_dedup_free_all(st, QC_AT(st, QcQueue, ref), UINT32_MAX);
 	return complete;
 }

@@ -234,6 +234,9 @@ qc_follow_step(QcRecover *r, uint64_t limit, uint64_t budget, QcFollowPlace *pla
 	{
 		QcStashRecord record;
 
+		status = qc_resident_release(rc, err);
+		if (status != QC_OK)
+			break;
 		status = qc_stash_next(&rc->reader, limit, &record, err);
 		rc->behind = status == QC_OK ? limit - record.end_lsn : 0;
 		if (status != QC_OK)

@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "core/apply/sweep.h"
+#include "core/checkpoint/rouse.h"
 
 #define SWEEP_ROWS 1000
 
@@ -111,18 +112,27 @@ recover_missing_log(QcRecovery *rc, uint64_t log, const char *clause, QcError *e
 }
 
 /*
- * Does a queue need this log? Dead queues are swept first, because a snapshot may still have the
+ * Handle a log without a directory, if a queue needs it. Dead queues are swept first, because a snapshot may still have the
  * rows of dropped queues whose log has been removed.
  */
-static bool
-recover_log_is_needed(QcRecovery *rc, const QcLog *log)
+static QcStatus
+recover_absent_log(QcRecovery *rc, const QcLog *log, QcError *err)
 {
+	QcStatus	status = QC_OK;
+
 	qc_assert_exclusive(rc->r->st);
 	if (log->nqueues == 0)
-		return false;
-	while (qc_queue_sweep(rc->r->st, SWEEP_ROWS))
-		;
-	return log->nqueues > 0;
+		return QC_OK;
+	while (status == QC_OK)
+	{
+		if (!qc_queue_sweep(rc->r->st, SWEEP_ROWS))
+			status = rc->r->st->dead_queues == 0 ? QC_END : qc_rouse_for_sweep(rc->r->st, QC_URGENCY_REPLAYS, err);
+		if (status == QC_OK)
+			status = qc_resident_release(rc, err);
+	}
+	if (status != QC_END)
+		return status;
+	return log->nqueues == 0 ? QC_OK : recover_missing_log(rc, log->id, "the checkpoint expects", err);
 }
 
 /*
@@ -142,8 +152,8 @@ recover_check_expected(QcRecovery *rc, QcError *err)
 			status = recover_missing_log(rc, id, "was made with the data directory", err);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL && status == QC_OK;
 		 log = QC_AT(st, QcLog, log->next))
-		if (qc_recover_tail(rc, log->id) == NULL && recover_log_is_needed(rc, log))
-			status = recover_missing_log(rc, log->id, "the checkpoint expects", err);
+		if (qc_recover_tail(rc, log->id) == NULL)
+			status = recover_absent_log(rc, log, err);
 	return status;
 }
 
@@ -357,5 +367,6 @@ qc_recover_free(QcRecovery *rc)
 	free(rc->parcel.stripped);
 	free(rc->reader.bytes);
 	free(rc->unpacked);
+	free(rc->pinned);
 	free(rc);
 }

@@ -98,6 +98,13 @@ typedef struct QcRecoverHooks
 	 */
 	void		(*lock) (void *context, bool take);
 	QcStatus	(*write_ring) (void *context, QcError *err);
+
+	/*
+	 * Memory is short between two entries: store the dirty rows, so that their partitions can
+	 * sleep. A start uses qc_rows_stage, and a follower takes a checkpoint. No lock is held. May
+	 * be NULL.
+	 */
+	QcStatus	(*store_rows) (void *context, QcError *err);
 } QcRecoverHooks;
 
 /* The arguments of qc_recover, followed by its report. */

@@ -240,6 +240,9 @@ typedef struct QcRecovery
 	uint64_t	scanned_lsn;	/* the start has checked the epochs up to here */
 	uint32_t	empty_rounds;	/* left in which queues that do not travel are emptied */
 	uint64_t	empty_until;	/* a round ends when the entries up to this seq are settled */
+	uint64_t   *pinned;			/* the partitions of the current entry (resident.c) */
+	uint32_t	npinned;
+	uint32_t	cap_pinned;
 } QcRecovery;
 
 /* Take or release the state lock, if a follower shares the state. */
@@ -528,5 +531,13 @@ extern QcStatus qc_recover_decide(QcRecovery *rc, QcError *err);
 
 /* Begin a new epoch if one is needed, log the decisions and releases, and make them durable. */
 extern QcStatus qc_recover_finish(QcRecovery *rc, QcError *err);
+
+/* ---- resident.c ---- */
+
+/* Before an entry is applied: rouse its partitions, and pin them. */
+extern QcStatus qc_resident_hold(QcRecovery *rc, const QcWhole *whole, QcError *err);
+
+/* Between two entries: end these pins, and make room if the state memory is short. */
+extern QcStatus qc_resident_release(QcRecovery *rc, QcError *err);
 
 #endif							/* QC_RECOVER_RECOVER_INT_H */

@@ -337,13 +337,15 @@ replay_bundle(QcRecovery *rc, QcError *err)
 		return status;
 	assert(state != QC_BUNDLE_PARTIAL);
 	replay_skip_damaged(rc, rc->bundle.seq);
-	status = qc_recover_apply(rc, &whole, err);
+	status = qc_resident_hold(rc, &whole, err);
+	if (status == QC_OK)
+		status = qc_recover_apply(rc, &whole, err);
 	if (status == QC_OK && !whole.solo)
 		status = qc_epochs_learn(rc, &whole.entry, err);
 	if (status == QC_OK && state == QC_BUNDLE_DAMAGED)
 		replay_damage_appends(rc, &whole.entry);
 	rc->r->replayed++;
-	return status;
+	return status == QC_OK ? qc_resident_release(rc, err) : status;
 }
 
 QcStatus

@@ -159,7 +159,7 @@ typedef struct RingRoom
 	bool		big;
 } RingRoom;
 
-/* Measure the parcel, and write the ring out if it lacks room. No other process appends. */
+ /* Measure the parcel, and write the ring out if it lacks room. No other process appends. */
 static QcStatus
 restore_make_ring_room(QcRecovery *rc, RingRoom *room, QcError *err)
 {
@@ -259,6 +259,8 @@ qc_restore_parcel(QcRecovery *rc, QcError *err)
 			status = restore_make_log(rc, effect.u.queue_create.log, err);
 	if (status == QC_OK)
 		status = restore_make_ring_room(rc, &room, err);
+	if (status == QC_OK)
+		status = qc_resident_hold(rc, &whole, err);
 	rc->r->changed = true;
 	return status == QC_OK ? restore_append(rc, &whole, &room, err) : status;
 }
@@ -435,6 +437,8 @@ qc_recover_restore(QcRecovery *rc, QcError *err)
 			status = restore_entry(rc, stashed, err);
 		else
 			status = qc_restore_void(rc, stashed == NULL ? last : stashed->seq - 1, err);
+		if (status == QC_OK)
+			status = qc_resident_release(rc, err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "restore", rc->r->st->seq, last, err);
 	}

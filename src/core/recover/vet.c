@@ -21,11 +21,11 @@ static bool
 vet_range(const QcRecovery *rc, uint64_t queue, uint64_t id, uint8_t side, uint64_t first, uint64_t count)
 {
 	QcState    *st = rc->r->st;
-	const QcPartition *partition = qc_partition_by_id(st, id);
+	const QcPartition *partition = qc_resident_by_id(st, id);
 
 	qc_assert_locked(st);
 	if (partition == NULL)
-		return true;
+		return !qc_partition_sleeps(st, id);	/* it was named as a side queue */
 	if (partition->side != side || (queue != 0 && QC_AT(st, QcQueue, partition->queue)->id != queue))
 		return false;
 	return rc->r->allow_gap || (first <= partition->next && count <= partition->next - first);
@@ -65,7 +65,7 @@ vet_letters(const QcRecovery *rc, const QcEffect *effect, uint64_t side)
 static bool
 vet_delay(const QcRecovery *rc, const QcDelay *delay, uint32_t count)
 {
-	const QcPartition *side = qc_partition_by_id(rc->r->st, delay->side);
+	const QcPartition *side = qc_resident_by_id(rc->r->st, delay->side);
 
 	if (side != NULL && side->items.tail != 0 && QC_AT(rc->r->st, QcSideItem, side->items.tail)->position >= delay->first)
 		return false;
@@ -84,7 +84,7 @@ vet_append(QcState *st, const QcAppend *append)
 static bool
 vet_new_partition(QcState *st, uint64_t id)
 {
-	return id != 0 && id < ID_MAX && qc_partition_by_id(st, id) == NULL;
+	return id != 0 && id < ID_MAX && qc_partition_queue(st, id) == NULL;
 }
 
 /* Check an effect on the definitions. Effects of other kinds pass. */
@@ -142,6 +142,8 @@ vet_is_possible(const QcRecovery *rc, const QcEffect *effect, bool joint)
 			return vet_letters(rc, effect, effect->u.purge_dead.side);
 		case QC_EFFECT_DELAY:
 			return vet_delay(rc, &effect->u.delay, effect->nitems);
+		case QC_EFFECT_FIRE:
+			return !qc_partition_sleeps(rc->r->st, effect->u.fire.side);
 		case QC_EFFECT_PURGE:
 			return vet_range(rc, effect->u.purge.queue, effect->u.purge.partition, QC_SIDE_NONE, 0, 0);
 		case QC_EFFECT_WATERMARK:

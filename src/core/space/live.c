@@ -8,6 +8,7 @@
 #include "core/space/live.h"
 
 #include "core/base/mutant.h"
+#include "core/checkpoint/rouse.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/side_queue.h"
@@ -32,14 +33,14 @@ typedef struct Judge
 	uint32_t	steps;
 } Judge;
 
-/* Look up the partition of the next records, and cache the facts that apply to all of them. */
+ /* Look up the partition of the next records, and cache the facts that apply to all of them. */
 static void
 live_enter_partition(Judge *j, uint64_t id)
 {
 	qc_assert_locked(j->st);
 	j->id = id;
 	j->steps += 4;
-	j->partition = qc_partition_by_id(j->st, id);
+	j->partition = qc_resident_by_id(j->st, id);
 	if (j->partition == NULL)
 		return;
 	j->queue = QC_AT(j->st, QcQueue, j->partition->queue);
@@ -142,6 +143,45 @@ live_judge_side(Judge *j, const QcIdxEntry *entry)
 	return QC_LIVE_NOT;
 }
 
+/* Judge a record of a sleeper without its rows. QC_LIVE_UNKNOWN means that only they could tell. */
+static QcLive
+live_judge_sleeper(QcState *st, uint64_t id)
+{
+	const QcQueue *queue = qc_partition_queue(st, id);
+
+	if (queue->state == QC_QUEUE_DEAD)
+		return QC_LIVE_NOT;
+	if (queue->damaged)
+		return QC_LIVE_DAMAGED;
+	return qc_sleeper_is_intact(st, id) ? QC_LIVE_MESSAGE : QC_LIVE_UNKNOWN;
+}
+
+static bool
+live_must_rouse(QcState *st, uint64_t id)
+{
+	return qc_partition_sleeps(st, id) && live_judge_sleeper(st, id) == QC_LIVE_UNKNOWN;
+}
+
+/* Rouse the partitions that the first of these records need. Returns false if that fails. */
+static bool
+live_rouse(QcState *st, const uint8_t *entries, uint32_t n)
+{
+	QcRoom		room = {.urgency = QC_URGENCY_ADDS, .waits = true};
+	QcSleepers	sleepers = {0};
+
+	for (uint32_t i = 0; i < n && i < QC_ROUSE_MAX; i++)
+	{
+		QcIdxEntry	entry;
+
+		qc_idx_entry_decode(entries + (size_t) i * QC_IDX_ENTRY_SIZE, &entry);
+		if (live_must_rouse(st, entry.partition))
+			qc_sleepers_add(st, &sleepers, entry.partition);
+		else if (i == 0)
+			break;
+	}
+	return qc_rouse(st, &sleepers, &room, NULL) == QC_OK;
+}
+
 /*
  * Judge one record. It is not needed if its partition or queue was dropped. It is kept if its
  * queue is out of service, or if the state never assigned its partition or positions.
@@ -154,6 +194,8 @@ live_judge_record(Judge *j, const QcIdxEntry *entry)
 		live_enter_partition(j, entry->partition);
 	if (QC_MUTATED(QC_MUTANT_NOTHING_GONE))
 		return QC_LIVE_MESSAGE;
+	if (j->partition == NULL && qc_partition_sleeps(j->st, j->id))
+		return live_judge_sleeper(j->st, j->id);
 	if (j->partition == NULL)
 		return entry->partition != 0 && entry->partition < j->st->next_partition_id ?
 			QC_LIVE_NOT : QC_LIVE_UNKNOWN;
@@ -172,6 +214,7 @@ qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, int64_t now, uint
 {
 	Judge		j = {.st = st, .now = now};
 	uint32_t	done = 0;
+	bool		rouses = st->sleep.count > 0 && live_rouse(st, entries, n);
 
 	qc_assert_locked(st);
 	while (done < n && (done == 0 || j.steps < budget))
@@ -179,6 +222,8 @@ qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, int64_t now, uint
 		QcIdxEntry	entry;
 
 		qc_idx_entry_decode(entries + (size_t) done * QC_IDX_ENTRY_SIZE, &entry);
+		if (rouses && done > 0 && live_must_rouse(st, entry.partition))
+			break;
 		answers[done++] = (uint8_t) live_judge_record(&j, &entry);
 	}
 	return done;
@@ -205,14 +250,14 @@ bool
 qc_live_dedup(QcState *st, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
 			  int64_t now)
 {
-	const QcPartition *p = qc_partition_by_id(st, partition);
+	const QcQueue *queue = qc_partition_queue(st, partition);
 	int64_t		window;
 
 	qc_assert_locked(st);
 	qc_assert(stride >= QC_HASH_SIZE);
-	if (p == NULL)
+	if (queue == NULL)
 		return false;
-	window = QC_AT(st, QcQueue, p->queue)->options.value[QC_OPT_DEDUP_WINDOW];
+	window = queue->options.value[QC_OPT_DEDUP_WINDOW];
 	for (uint32_t i = 0; i < n; i++)
 		if (qc_dedup_find(st, partition, hashes + i * stride, now, window) != NULL)
 			return true;

@@ -38,12 +38,12 @@ typedef enum QcLive
 /*
  * Judge the records of n encoded .qidx entries, sorted by partition and position, and store a
  * QcLive for each. Stops after about `budget` steps and returns the number judged, at least one.
- * `now` is the wall clock in microseconds.
+ * `now` is the wall clock in microseconds. It may pause to rouse sleepers (core/checkpoint/rouse.h). If that fails, their records are needed.
  */
 extern uint32_t qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, int64_t now,
 							  uint8_t *answers, uint32_t budget);
 
-/* Is the message at this position needed, as far as the state says? */
+/* Is the message at this position needed, as far as the state says? For a sleeper the answer is yes. */
 extern bool qc_live_position(QcState *st, uint64_t partition, uint64_t position);
 
 /* Is one of these n dedup hashes of the partition, `stride` bytes apart, within the window? */

@@ -8,6 +8,7 @@
 
 #include <assert.h>
 
+#include "core/checkpoint/rouse.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/volume.h"
 #include "core/state/clock.h"
@@ -23,7 +24,7 @@ typedef struct Ages
 	int64_t		any_before;		/* INT64_MIN: never */
 } Ages;
 
-/* Compute a queue's cutoff times from consumed_retention, retention and retention_bytes. */
+ /* Compute a queue's cutoff times from consumed_retention, retention and retention_bytes. */
 static Ages
 retain_cutoffs(const QcQueue *queue, int64_t now)
 {
@@ -46,12 +47,12 @@ retain_cutoffs(const QcQueue *queue, int64_t now)
  * Returns 0 if none is, or if a search is not due yet, and UINT64_MAX if all are. If only a search
  * can decide, this sets edge->search and also returns UINT64_MAX.
  *
- * low_water is the partition's bound on the time of its oldest message, or 0 if unknown.
+ * pushed_at is the partition's last push. low_water is its bound on the time of its oldest message, or 0 if unknown.
  */
 static uint64_t
-retain_edge_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
+retain_edge_bound(const QcState *st, int64_t pushed_at, QcRetainEdge *edge, int64_t low_water, int64_t now)
 {
-	int64_t		last_push = qc_clock_told(st, partition->last_push, now);
+	int64_t		last_push = qc_clock_told(st, pushed_at, now);
 
 	qc_assert_locked(st);
 	if (low_water != 0)
@@ -86,18 +87,22 @@ retain_partition_is_unused(QcState *st, const QcPartition *partition)
 	return true;
 }
 
+/* Have partition_idle and the dedup window passed since this time? */
+static bool
+retain_is_idle_since(const QcState *st, const QcQueue *queue, int64_t since, int64_t now)
+{
+	int64_t		idle = queue->options.value[QC_OPT_PARTITION_IDLE];
+
+	since = qc_clock_told(st, since, now);
+	return idle < now && since < now - idle && (queue->last_dedup == 0 || since < qc_dedup_since(queue, now));
+}
+
 /* Has the partition had no push for partition_idle, and have its dedup ids left the window? */
 static bool
 retain_partition_is_idle(const QcState *st, const QcQueue *queue, const QcPartition *partition, int64_t now)
 {
-	int64_t		idle = queue->options.value[QC_OPT_PARTITION_IDLE];
-	int64_t		since = partition->last_push > partition->done_low_water ? partition->last_push :
-		partition->done_low_water;
-
 	qc_assert(partition->queue == QC_REF(st, queue));
-	since = qc_clock_told(st, since, now);
-	return idle < now && since < now - idle &&
-		(queue->last_dedup == 0 || since < qc_dedup_since(queue, now));
+	return retain_is_idle_since(st, queue, qc_partition_idle_since(partition), now);
 }
 
 /*
@@ -119,7 +124,11 @@ retain_look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
 
 	/* If the partition has never had a push, its idle time begins now. */
 	if (partition->last_push == 0 && partition->done_low_water == 0)
+	{
 		partition->done_low_water = step->now;
+		if (partition->flags & QC_PARTITION_NAMED)
+			qc_dirty_partition(st, partition);
+	}
 	if (!retain_partition_is_idle(st, queue, partition, step->now) || !retain_partition_is_unused(st, partition))
 		return;
 	if (partition->idle_seq == 0)
@@ -153,8 +162,8 @@ retain_look_at_partition(QcState *st, QcRetainStep *step, QcPartition *partition
 	note->done.before = ages->done_before;
 	note->any.before = ages->any_before;
 	note->done.found = note->any.found = false;
-	bounds.done_to = retain_edge_bound(st, partition, &note->done, partition->done_low_water, step->now);
-	bounds.any_to = retain_edge_bound(st, partition, &note->any, partition->any_low_water, step->now);
+	bounds.done_to = retain_edge_bound(st, partition->last_push, &note->done, partition->done_low_water, step->now);
+	bounds.any_to = retain_edge_bound(st, partition->last_push, &note->any, partition->any_low_water, step->now);
 	if ((bounds.done_to == 0 && bounds.any_to == 0) ||
 		!qc_retain_judge(st, partition, &bounds, verdict))
 		return;
@@ -172,6 +181,7 @@ qc_retain_begin(QcState *st)
 
 	qc_assert_exclusive(st);
 	st->retain_queue = st->queues.head;
+	st->retain_asleep = st->retain_chunk_end = 0;
 	queue = QC_AT(st, QcQueue, st->retain_queue);
 	st->retain_partition = queue == NULL ? 0 : queue->partitions.head;
 }
@@ -262,13 +272,82 @@ retain_look_at_queue(QcState *st, QcRetainStep *step, QcQueue *queue)
 	}
 }
 
+/* Could retention remove anything from a sleeper of the chunk? */
+static bool
+retain_chunk_is_due(QcState *st, QcRetainStep *step, const QcQueue *queue, QcSleepChunk *chunk)
+{
+	const int64_t *at = chunk->ages.at;
+	Ages		ages = retain_cutoffs(queue, step->now);
+	QcRetainEdge done = {.before = ages.done_before};
+	QcRetainEdge any = {.before = ages.any_before};
+
+	qc_sleep_chunk_touch(st, chunk);
+	if (at[QC_AGE_IDLE] != INT64_MAX && queue->options.value[QC_OPT_PARTITION_IDLE] <= QC_HOUR)
+		step->aged = true;
+	return (at[QC_AGE_IDLE] != INT64_MAX && retain_is_idle_since(st, queue, at[QC_AGE_IDLE], step->now)) ||
+		(at[QC_AGE_DONE_PUSH] != INT64_MAX && queue->ngroups > 0 &&
+		 retain_edge_bound(st, at[QC_AGE_DONE_PUSH], &done, at[QC_AGE_DONE_LOW], step->now) != 0) ||
+		(at[QC_AGE_ANY_PUSH] != INT64_MAX &&
+		 retain_edge_bound(st, at[QC_AGE_ANY_PUSH], &any, at[QC_AGE_ANY_LOW], step->now) != 0);
+}
+
+/*
+ * Look at the queue's next chunk, and list its next sleepers if it is due. Once all have been roused,
+ * only the ones that were evicted again count for its ages. Returns false after the last chunk.
+ */
+static bool
+retain_look_at_chunk(QcState *st, QcRetainStep *step, const QcQueue *queue)
+{
+	QcSleepChunk *chunk = qc_sleep_chunk_from(st, queue, st->retain_asleep);
+	uint64_t	end;
+
+	if (chunk == NULL)
+		return false;
+	end = chunk->first + QC_CHUNK_IDS;
+	if (st->retain_chunk_end != end && retain_chunk_is_due(st, step, queue, chunk))
+	{
+		st->retain_chunk_end = end;
+		chunk->recent = QC_NO_AGES;
+	}
+	if (st->retain_chunk_end == end)
+	{
+		qc_sleepers_between(st, queue, st->retain_asleep, end, &step->sleepers);
+		if (step->sleepers.n > 0)
+			return true;
+		chunk->ages = chunk->recent;
+	}
+	st->retain_asleep = end;
+	return true;
+}
+
+/* The walk passes the roused ones at once, before they can sleep again. */
+QcStatus
+qc_retain_rouse(QcState *st, QcRetainStep *step, QcError *err)
+{
+	QcRoom		room = {.urgency = QC_URGENCY_ADDS, .waits = true};
+	QcStatus	status = qc_rouse(st, &step->sleepers, &room, err);
+
+	/* If the queue was freed meanwhile, the walk has left the chunk. */
+	if (status == QC_OK && step->sleepers.n > 0 && st->retain_chunk_end != 0)
+	{
+		const QcQueue *queue = QC_AT(st, QcQueue, st->retain_queue);
+		uint64_t	next = qc_sleeper_after(st, queue, step->sleepers.ids[0]);
+		QcSleepChunk *chunk = qc_sleep_chunk_from(st, queue, step->sleepers.ids[0]);
+
+		st->retain_asleep = next != 0 && next < st->retain_chunk_end ? next : st->retain_chunk_end;
+		if (st->retain_asleep == st->retain_chunk_end && chunk != NULL && chunk->first < st->retain_chunk_end)
+			chunk->ages = chunk->recent;
+	}
+	return status;
+}
+
 bool
 qc_retain_look(QcState *st, QcRetainStep *step)
 {
 	qc_assert_exclusive(st);
-	step->looked = step->n = step->nranges = step->nfull = 0;
+	step->looked = step->n = step->nranges = step->nfull = step->sleepers.n = 0;
 	step->aged = false;
-	while (st->retain_queue != 0 && step->looked < QC_RETAIN_LOOK && step->n < QC_RETAIN_STEP)
+	while (st->retain_queue != 0 && step->looked < QC_RETAIN_LOOK && step->n < QC_RETAIN_STEP && step->sleepers.n == 0)
 	{
 		QcQueue    *queue = QC_AT(st, QcQueue, st->retain_queue);
 
@@ -280,7 +359,7 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 			retain_look_at_queue(st, step, queue);
 		else
 			st->retain_partition = 0;
-		if (st->retain_partition == 0)
+		if (st->retain_partition == 0 && !(retain_applies_to(queue) && retain_look_at_chunk(st, step, queue)))
 			qc_retain_next_queue(st);
 	}
 	return st->retain_queue != 0;
@@ -290,7 +369,7 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 static uint64_t
 retain_final_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
 {
-	uint64_t	bound = retain_edge_bound(st, partition, edge, low_water, now);
+	uint64_t	bound = retain_edge_bound(st, partition->last_push, edge, low_water, now);
 
 	if (!edge->search)
 		return bound;
@@ -306,7 +385,7 @@ retain_judge_note(QcState *st, QcRetainStep *step, uint32_t i)
 {
 	QcRetainNote *note = &step->notes[i];
 	QcRetainVerdict *verdict = &step->verdicts[i];
-	QcPartition *partition = qc_partition_by_id(st, note->partition);
+	QcPartition *partition = qc_resident_by_id(st, note->partition);
 	QcRetainBounds bounds;
 	bool		goes;
 

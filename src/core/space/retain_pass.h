@@ -15,6 +15,9 @@
  * all of its entries decided. So the drop waits until each entry from before the partition was
  * seen idle (idle_seq) has its decision in the log.
  *
+ * After a queue's resident partitions come its chunks of sleepers. If the ages of a chunk show that
+ * there may be work, its sleepers are roused, and the walk meets them at the end of the list.
+ *
  * The retention worker calls these functions, holding the state lock exclusively.
  */
 #ifndef QC_SPACE_RETAIN_PASS_H
@@ -22,6 +25,7 @@
 
 #include "core/delivery/retain.h"
 #include "core/format/effect.h"
+#include "core/state/sleep.h"
 
 #define QC_RETAIN_LOOK		128 /* partitions that a step looks at */
 #define QC_RETAIN_STEP		32	/* ... and notes */
@@ -62,6 +66,7 @@ typedef struct QcRetainStep
 	uint64_t	full[QC_RETAIN_FULL];	/* ids of queues that may hold more than their
 										 * retention_bytes; others are noted by a later walk */
 	QcRetainNote notes[QC_RETAIN_STEP];
+	QcSleepers	sleepers;		/* the walk goes on once qc_retain_rouse has roused these */
 
 	/* Results of qc_retain_put(): dropped partitions, and unread messages lost per queue. */
 	uint32_t	ndropped;
@@ -97,5 +102,8 @@ extern uint32_t qc_retain_put(QcState *st, QcRetainStep *step, QcWriter *w);
  */
 extern void qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed,
 							int64_t before);
+
+/* Rouse step->sleepers, if there are any. This pauses and fails as qc_rouse does. */
+extern QcStatus qc_retain_rouse(QcState *st, QcRetainStep *step, QcError *err);
 
 #endif							/* QC_SPACE_RETAIN_PASS_H */

@@ -134,6 +134,12 @@ qc_block_sweep(QcState *st, QcRef owner, uint32_t *budget)
 	return block == NULL;
 }
 
+bool
+qc_block_any(const QcState *st, QcRef owner)
+{
+	return block_find(st, owner, UINT64_MAX, NULL) != NULL;
+}
+
 void
 qc_block_touch(QcState *st, QcRef owner, uint64_t position)
 {

@@ -58,6 +58,9 @@ extern void qc_block_unlink(QcState *st, QcRowBlock *block);
  */
 extern bool qc_block_sweep(QcState *st, QcRef owner, uint32_t *budget);
 
+/* Does the owner have a block? */
+extern bool qc_block_any(const QcState *st, QcRef owner);
+
 /* If one of the owner's blocks spans the position, make it dirty. */
 extern void qc_block_touch(QcState *st, QcRef owner, uint64_t position);
 

@@ -35,14 +35,6 @@ dedup_has_expired(const QcState *st, const QcQueue *queue, const QcDedup *dedup,
 		(queue != NULL && pushed_at < queue->options.value[QC_OPT_DEDUP_SINCE]);
 }
 
-static const QcQueue *
-dedup_queue_of(QcState *st, uint64_t partition)
-{
-	const QcPartition *found = qc_partition_by_id(st, partition);
-
-	return found == NULL ? NULL : QC_AT(st, QcQueue, found->queue);
-}
-
 int64_t
 qc_dedup_since(const QcQueue *queue, int64_t now)
 {
@@ -61,7 +53,7 @@ qc_dedup_find(QcState *st, uint64_t partition, const uint8_t *hash, int64_t now,
 	for (; dedup != NULL; dedup = QC_AT(st, QcDedup, dedup->next))
 	{
 		if (dedup->partition == partition && memcmp(dedup->hash, hash, QC_HASH_SIZE) == 0)
-			return dedup_has_expired(st, dedup_queue_of(st, partition), dedup, now, window) ? NULL : dedup;
+			return dedup_has_expired(st, qc_partition_queue(st, partition), dedup, now, window) ? NULL : dedup;
 	}
 	return NULL;
 }

@@ -4,7 +4,7 @@
  *
  * Invariant: the entries of a partition are in ascending, disjoint ranges of positions, and those
  * of a log in the order in which the records are in its files, without a hole from (index_file,
- * index_position) on. All records of a partition are in the log of its queue, so the oldest entry
+ * index_position) on, except for partitions that have slept. All records of a partition are in the log of its queue, so the oldest entry
  * of a log is also the first one of its partition.
  */
 #include "core/state/index.h"
@@ -179,7 +179,7 @@ qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hin
 	{
 		const QcLog *log = QC_AT(st, QcLog, queue->log);
 
-		location->last_file = log == NULL ? 0 : log->index_file;
+		location->last_file = log == NULL ? 0 : (partition->flags & QC_PARTITION_SLEPT) ? log->file : log->index_file;
 		location->first_file = log == NULL ? 0 : log->first_file;
 		*hint = 0;
 		return false;

@@ -12,7 +12,7 @@
 #include "core/state/acked.h"
 #include "core/state/wait.h"
 
-#define QC_TABLES 9
+#define QC_TABLES	10
 
 /*
  * Choose the number of buckets of each hash table: a power of two, about one per object that fits.
@@ -21,7 +21,7 @@
 static void
 state_table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
 {
-	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 64};
+	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 2048, 64};
 
 	for (int i = 0; i < QC_TABLES; i++)
 	{
@@ -76,7 +76,8 @@ qc_state_init(void *block, const QcStateConfig *config)
 	tables[5] = &st->log_ids;
 	tables[6] = &st->side_items;
 	tables[7] = &st->delayed_ids;
-	tables[8] = &st->dedups;
+	tables[8] = &st->sleep.chunks;
+	tables[9] = &st->dedups;
 	state_table_sizes(config, sizes);
 	for (int i = 0; i < QC_TABLES; i++)
 	{

@@ -47,7 +47,11 @@ typedef struct QcTable
 /* An object's link in the dirty list of its class, and its QC_DIRTY_* flags. */
 typedef struct QcDirty
 {
-	QcRef		next;
+	union
+	{
+		QcRef		next;		/* while it is listed */
+		uint32_t	copy;		/* otherwise: the checkpoint for which it was last dumped, or 0 */
+	};
 	uint32_t	flags;
 } QcDirty;
 

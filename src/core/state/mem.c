@@ -28,8 +28,8 @@ static const QcClassInfo class_info[QC_CLASS_COUNT] = {
 QC_CLASS_LIST(QC_CLASS_CHECK)
 #undef QC_CLASS_CHECK
 
-/* The smallest reserve has a page for each class but the two that have budgets of their own. */
-#define SPARE_PAGES_MIN 20
+ /* The smallest reserve has a page for each class but the two that have budgets of their own. */
+#define SPARE_PAGES_MIN	21
 _Static_assert(SPARE_PAGES_MIN >= QC_CLASS_COUNT - 2, "a spare page for each class");
 
 static uint64_t
@@ -458,6 +458,33 @@ bool
 qc_mem_is(const QcMem *mem, QcClass class, QcRef ref)
 {
 	return ref != 0 && mem_page_at(mem, mem_page_of(ref))->class == class;
+}
+
+QcRef
+qc_mem_next(const QcMem *mem, QcClass class, QcRef after)
+{
+	const uint32_t page_units = QC_PAGE_SIZE / QC_REF_UNIT;
+	uint32_t	units = class_info[class].bytes / QC_REF_UNIT;
+	uint32_t	number = mem_page_of(after);
+	uint32_t	next = after % page_units / units + 1;
+	const QcPage *page = mem_page_at(mem, number);
+
+	if (page->class == class && page->list != QC_PAGE_EMPTY && next < page->nused_ever)
+		return number * page_units + next * units;
+	return (uint64_t) (number + 1) * QC_PAGE_SIZE < mem->next_page ? (number + 1) * page_units : 0;
+}
+
+int64_t
+qc_mem_headroom(const QcMem *mem)
+{
+	uint64_t	bytes = mem->left[QC_BUDGET_STATE];
+
+	for (int i = 0; i < QC_CLASS_COUNT; i++)
+	{
+		if (mem->nempty[i] > 0 && class_info[i].budget == QC_BUDGET_STATE)
+			bytes += (uint64_t) mem_surplus_pages(mem, (QcClass) i) * QC_PAGE_SIZE;
+	}
+	return (int64_t) bytes - (int64_t) mem_bytes_reserved(mem, QC_URGENCY_ADDS, 0);
 }
 
 void

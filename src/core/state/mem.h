@@ -47,6 +47,8 @@ typedef uint32_t QcRef;
 	CLASS(CURSOR, 112, STATE) \
 	CLASS(SIDE_ITEM, 64, STATE) \
 	CLASS(ROW_BLOCK, 64, STATE) \
+	CLASS(SLEEP_CHUNK, 192, STATE) \
+	CLASS(SLEEP_BACKLOG, 64, STATE) \
 	CLASS(LOG, 256, STATE) \
 	CLASS(ALTER, 192, STATE) \
 	CLASS(GRANT, 16, STATE) \
@@ -172,6 +174,15 @@ extern void qc_mem_free(QcMem *mem, QcClass class, QcRef ref);
  * zeros, or freed. The first four bytes of a freed object are 0 or a ref of the same class.
  */
 extern bool qc_mem_is(const QcMem *mem, QcClass class, QcRef ref);
+
+/*
+ * Step through the block by address, beginning and ending with 0. The result is the next place for an
+ * object of the class, or else the start of a page of another class. Check it with qc_mem_is.
+ */
+extern QcRef qc_mem_next(const QcMem *mem, QcClass class, QcRef after);
+
+/* Bytes of whole pages that QC_URGENCY_ADDS could still get. It is negative if the reserve is in use. */
+extern int64_t qc_mem_headroom(const QcMem *mem);
 
 /* The memory use of one class: its live objects, their bytes, and the bytes of its pages. */
 typedef struct QcClassUse

@@ -393,7 +393,7 @@ static void
 range_trim_next(QcState *st, QcTrimWalk *walk)
 {
 	const QcQueue *queue = qc_queue_after(st, walk->queue);
-	QcPartition *partition = queue == NULL ? NULL : qc_partition_after(st, queue, walk->partition);
+	QcPartition *partition = queue == NULL ? NULL : qc_resident_after(st, queue, walk->partition);
 
 	walk->active = queue != NULL;
 	walk->partition = partition == NULL ? 0 : partition->id;
@@ -409,7 +409,7 @@ qc_range_trim_more(QcState *st, QcTrimWalk *walk)
 	qc_assert_exclusive(st);
 	if (st->nuntrimmed > 0)
 	{
-		QcPartition *partition = qc_partition_by_id(st, st->untrimmed[--st->nuntrimmed]);
+		QcPartition *partition = qc_resident_by_id(st, st->untrimmed[--st->nuntrimmed]);
 
 		if (partition != NULL)
 			qc_range_trim(st, partition);

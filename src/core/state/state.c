@@ -103,7 +103,7 @@ qc_partition_by_name(QcState *st, const QcQueue *queue, const char *name, size_t
 }
 
 QcPartition *
-qc_partition_by_id(QcState *st, uint64_t id)
+qc_resident_by_id(QcState *st, uint64_t id)
 {
 	QcRef		ref = *qc_table_bucket(st, &st->partition_ids, qc_hash_partition(id));
 	QcPartition *partition;
@@ -111,6 +111,55 @@ qc_partition_by_id(QcState *st, uint64_t id)
 	while ((partition = QC_AT(st, QcPartition, ref)) != NULL && partition->id != id)
 		ref = partition->id_next;
 	return partition;
+}
+
+QcSleepChunk *
+qc_sleep_chunk_of(QcState *st, uint64_t id)
+{
+	QcSleepChunk *chunk = QC_AT(st, QcSleepChunk, *qc_table_bucket(st, &st->sleep.chunks, qc_hash_id(id / QC_CHUNK_IDS)));
+
+	while (chunk != NULL && (id - chunk->first >= QC_CHUNK_IDS || !qc_chunk_bit(chunk->asleep, id)))
+		chunk = QC_AT(st, QcSleepChunk, chunk->next);
+	return chunk;
+}
+
+/* Callers take NULL to mean that the partition was dropped. For a sleeper, that could lose its messages. */
+QcPartition *
+qc_partition_by_id(QcState *st, uint64_t id)
+{
+	QcPartition *partition = qc_resident_by_id(st, id);
+
+	assert(partition != NULL || !qc_partition_sleeps(st, id));
+	return partition;
+}
+
+QcQueue *
+qc_partition_queue(QcState *st, uint64_t id)
+{
+	const QcPartition *partition = qc_resident_by_id(st, id);
+	const QcSleepChunk *chunk = partition != NULL ? NULL : qc_sleep_chunk_of(st, id);
+
+	return QC_AT(st, QcQueue, partition != NULL ? partition->queue : chunk != NULL ? chunk->queue : 0);
+}
+
+void
+qc_partition_free_name(QcState *st, QcPartition *partition)
+{
+	qc_mem_free(&st->mem, qc_mem_name_class(partition->name_len), partition->name);
+	partition->name = 0;
+}
+
+QcGroup *
+qc_group_listed(QcState *st, const QcQueue *queue, uint64_t id)
+{
+	QcGroup    *group = qc_group_by_id(st, queue, id);
+
+	if (group != NULL)
+		return group;
+	group = QC_AT(st, QcGroup, queue->dead_groups);
+	while (group != NULL && group->id != id)
+		group = QC_AT(st, QcGroup, group->next);
+	return group;
 }
 
 QcGroup *

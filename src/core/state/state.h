@@ -167,6 +167,11 @@ typedef struct QcQueue
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
 								 * stored */
 	int64_t		bytes_counted;	/* last_push when that was found out; never stored */
+
+	/* Sleeping (sleep.h), never stored. */
+	QcRef		chunks;			/* tree of QcSleepChunk; 0 if no partition sleeps */
+	uint32_t	ids_left;		/* in the run of partition ids that begins at next_id */
+	uint64_t	next_id;
 } QcQueue;
 
 /* One element of a queue's ACL, as PostgreSQL's aclitem; in the order of the array. */
@@ -246,7 +251,19 @@ typedef struct QcGroup
 	QcLink		lacking;		/* in QcState.lacking */
 	uint32_t	lacks;			/* QC_LACKS_* of wait.h */
 	uint32_t	nretrying;		/* cursors with offers_retry */
+
+	/* Sleeping (sleep.h), never stored. */
+	QcList		backlogs;		/* of sleepers with something to deliver */
+	uint64_t	scan_asleep;	/* id from which the scan must visit the sleepers, 0 = none */
+	uint32_t	rouse_in;		/* turns of ready cursors until the sleepers have theirs */
 } QcGroup;
+
+/* bits of QcPartition.flags */
+#define QC_PARTITION_NAMED	1	/* the checkpoint has its name row */
+#define QC_PARTITION_TWIN	2	/* another partition has had its name at the same time, so it never
+								 * sleeps */
+#define QC_PARTITION_SLEPT	4	/* the memory index may lack even its newest records */
+#define QC_PARTITION_STORED_FLAGS	(QC_PARTITION_NAMED | QC_PARTITION_TWIN)
 
 /*
  * A partition or a side queue. Call qc_partition_touch before using its start or its cursors,
@@ -259,7 +276,7 @@ typedef struct QcPartition
 	QcRef		name;
 	uint16_t	name_len;
 	uint8_t		side;			/* QC_SIDE_* */
-	uint8_t		unused;
+	uint8_t		flags;			/* QC_PARTITION_* */
 	QcRef		name_next;		/* chain in (queue, name) table */
 	QcRef		id_next;
 	QcLink		of_queue;
@@ -272,7 +289,7 @@ typedef struct QcPartition
 	/* A push changes only the second cache line. */
 	uint64_t	next;			/* position that the next message gets */
 	uint64_t	visible;		/* messages in [start, stable) */
-	uint64_t	bytes;			/* of its message records */
+	uint64_t	bytes;			/* of its message records; deleted: the id of its queue */
 	int64_t		last_push;		/* created_at of the last entry that pushed to it, 0 = none */
 	QcList		pending;		/* entries with positions at or above stable, by seq */
 	QcList		index;			/* QcIndexEntry chain, by position */
@@ -281,6 +298,7 @@ typedef struct QcPartition
 	QcDirty		dirty;
 
 	QcRef		index_tree;		/* some entries of `index`, to find one */
+	uint32_t	pins;			/* credits and unsettled items that keep it from sleeping */
 	uint64_t	stable;			/* below it everything is settled */
 	QcList		aborted;		/* ranges without messages, by position */
 	QcRef		aborted_tree;	/* the same, to find one */
@@ -292,11 +310,13 @@ typedef struct QcPartition
 								 * it */
 	};
 	QcList		items;			/* of a side queue: QcSideItem, by position */
+	uint32_t	used;			/* since the hand of eviction last came by */
 
 	/*
 	 * Retention by age has nothing left to remove among the messages pushed before these times:
 	 * the first is for finished messages, the second for all. They are microseconds since the Unix
-	 * epoch, or 0 if unknown, and are never stored.
+	 * epoch, or 0 if unknown. They are stored only with a name row, and changing them need not
+	 * make the row dirty.
 	 */
 	int64_t		done_low_water;
 	int64_t		any_low_water;
@@ -579,6 +599,7 @@ typedef struct QcRowsPass
 	uint32_t	type;			/* whose turn it is (row_classes of core/checkpoint/rows.c) */
 	QcRef		before;			/* last object of that list that was examined and stays */
 	uint32_t	splits;			/* new blocks that may still join this pass */
+	uint32_t	staged;			/* qc_rows_stage has dumped rows for it */
 } QcRowsPass;
 
 /* The known steps of the wall clock (clock.h). A field is 0 if no such step is known. */
@@ -606,6 +627,59 @@ typedef struct QcStock
 	QcRef		queue;			/* may be stale while the count is 0 */
 	uint32_t	padding[11];
 } QcStock;
+
+#define QC_CHUNK_IDS	256
+#define QC_CHUNK_WORDS	(QC_CHUNK_IDS / 64)
+
+/* The times that tell retention when it has work in a sleeper. */
+typedef enum QcSleepAge
+{
+	QC_AGE_IDLE,				/* if it is empty: since when it is idle */
+	QC_AGE_DONE_PUSH,			/* if it has finished messages: last_push and done_low_water */
+	QC_AGE_DONE_LOW,
+	QC_AGE_ANY_PUSH,			/* if it has messages: last_push and any_low_water */
+	QC_AGE_ANY_LOW,
+	QC_AGE_COUNT
+} QcSleepAge;
+
+/* Lower bounds of these times over some sleepers. A time is INT64_MAX if it applies to none. */
+typedef struct QcSleepAges
+{
+	int64_t		at[QC_AGE_COUNT];
+} QcSleepAges;
+
+#define QC_NO_AGES	((QcSleepAges) {{INT64_MAX, INT64_MAX, INT64_MAX, INT64_MAX, INT64_MAX}})
+
+/* The sleepers of one queue among QC_CHUNK_IDS consecutive ids (sleep.h). */
+typedef struct QcSleepChunk
+{
+	uint64_t	first;			/* a multiple of QC_CHUNK_IDS */
+	QcRef		queue;
+	QcRef		next;			/* in its bucket */
+	QcTreeLink	tree;			/* in QcQueue.chunks */
+	QcRef		backlogs;		/* through QcSleepBacklog.next */
+	uint32_t	purges;			/* as QcPartition.purges */
+	uint64_t	asleep[QC_CHUNK_WORDS];
+	uint64_t	intact[QC_CHUNK_WORDS]; /* every position of the sleeper still holds its message */
+	uint64_t	seq;			/* no later entry has touched a sleeper */
+	QcSleepAges ages;
+	QcSleepAges recent;			/* of the partitions evicted since retention last began to rouse
+								 * the chunk */
+} QcSleepChunk;
+
+/* The sleepers as a whole, and the progress of eviction (core/checkpoint/evict.h). Never stored. */
+typedef struct QcSleep
+{
+	const struct QcSleepHost *host; /* NULL if no partition can sleep */
+	uint64_t	count;
+	QcTable		chunks;
+	bool		active;			/* checkpoints write name rows */
+	QcRef		loading;		/* at a start: the partition that was loaded last */
+	QcRef		hand;
+	uint32_t	idle_laps;		/* since the last eviction, rouse or checkpoint */
+	uint64_t	laps;
+	int64_t		replay_headroom;	/* a replay makes room if it has less */
+} QcSleep;
 
 /* The root of the state, at the start of the block. */
 typedef struct QcState
@@ -714,6 +788,10 @@ typedef struct QcState
 	 */
 	QcRef		retain_queue;
 	QcRef		retain_partition;
+	uint64_t	retain_asleep;	/* the id at which it goes on among the sleepers */
+	uint64_t	retain_chunk_end;	/* the end of the chunk that it is rousing, or 0 */
+
+	QcSleep		sleep;
 
 	/* Waiting (wait.h). */
 	uint64_t	waiters;		/* byte offset in the block of nwaiters nodes, one per process */
@@ -750,6 +828,9 @@ extern QcState *qc_state_init(void *block, const QcStateConfig *config);
 /*
  * These lookups need the state lock in either mode, and return NULL if there is no such object. A
  * queue is found by name only if it is LIVE or DROPPING.
+ *
+ * Partitions may sleep (sleep.h). qc_partition_by_id must not be asked for a sleeper, and
+ * qc_partition_by_name does not find one. core/checkpoint/rouse.h has the lookups that do.
  */
 extern QcQueue *qc_queue_by_name(QcState *st, uint32_t database, const char *name, size_t len);
 extern QcQueue *qc_queue_by_id(QcState *st, uint64_t id);
@@ -757,6 +838,40 @@ extern QcPartition *qc_partition_by_name(QcState *st, const QcQueue *queue, cons
 										 size_t len);
 extern QcPartition *qc_partition_by_id(QcState *st, uint64_t id);
 extern QcGroup *qc_group_by_id(QcState *st, const QcQueue *queue, uint64_t id);
+
+/* Find a group even if it is dead and awaits the sweep. */
+extern QcGroup *qc_group_listed(QcState *st, const QcQueue *queue, uint64_t id);
+
+/* Return NULL for a sleeper too. This is for callers that have nothing to do in a plain partition. */
+extern QcPartition *qc_resident_by_id(QcState *st, uint64_t id);
+
+/* Return the chunk in which this partition sleeps, or NULL if it does not. */
+extern QcSleepChunk *qc_sleep_chunk_of(QcState *st, uint64_t id);
+
+/* Return the queue of a partition, resident or not, or NULL if there is no such partition. */
+extern QcQueue *qc_partition_queue(QcState *st, uint64_t id);
+
+/* Free the name of a partition that is in no table. Eviction takes an object without a name as free. */
+extern void qc_partition_free_name(QcState *st, QcPartition *partition);
+
+static inline bool
+qc_partition_sleeps(QcState *st, uint64_t id)
+{
+	return st->sleep.count > 0 && qc_sleep_chunk_of(st, id) != NULL;
+}
+
+static inline bool
+qc_chunk_bit(const uint64_t *bits, uint64_t id)
+{
+	return bits[id % QC_CHUNK_IDS / 64] >> id % 64 & 1;
+}
+
+/* The time from which partition_idle counts for an empty partition. */
+static inline int64_t
+qc_partition_idle_since(const QcPartition *partition)
+{
+	return partition->last_push > partition->done_low_water ? partition->last_push : partition->done_low_water;
+}
 
 /* Live groups by name; the default one is named ''. */
 extern QcGroup *qc_group_by_name(QcState *st, const QcQueue *queue, const char *name, size_t len);

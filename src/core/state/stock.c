@@ -85,6 +85,7 @@ stock_empty(QcState *st, QcStock *stock)
 	qc_log_uncredit(st, QC_AT(st, QcLog, queue->log), bytes);
 	queue->stocked_bytes -= bytes;
 	qc_queue_pin(st, queue, -(int32_t) n);
+	qc_partition_by_id(st, word >> PARTITION_SHIFT)->pins -= n;
 	return true;
 }
 
@@ -111,6 +112,15 @@ qc_stocks_recall(QcState *st, const QcQueue *queue)
 			any |= stock_empty(st, &st->stocks[i]);
 	}
 	return any;
+}
+
+void
+qc_stock_recall(QcState *st, uint64_t partition)
+{
+	QcStock    *stock = &st->stocks[partition % QC_STOCKS];
+
+	if (atomic_load(&stock->word) >> PARTITION_SHIFT == partition)
+		(void) stock_empty(st, stock);
 }
 
 bool
@@ -183,6 +193,7 @@ stock_top_up(QcState *st, QcStock *stock, uint64_t word, uint64_t segment_size)
 	(void) qc_log_credit(st, log, (uint64_t) n * size, size, segment_size, &unused);
 	queue->stocked_bytes += n * size;
 	qc_queue_pin(st, queue, (int32_t) n);
+	qc_partition_by_id(st, word >> PARTITION_SHIFT)->pins += n;
 	stock->filled_seq = st->seq;
 	atomic_fetch_add(&stock->word, n);
 }

@@ -3,7 +3,7 @@
  *		Credits that are taken in advance for a busy partition, and handed out without the state lock.
  *
  * Each credit in a stock is an ordinary credit for a queue-only push of one record: three state
- * objects, room in the log, and a pin on the queue. A push takes one with a compare-and-swap, and
+ * objects, room in the log, and pins on the queue and the partition. A push takes one with a compare-and-swap, and
  * so saves a hold of the lock. The stock is refilled in a hold that sequences such a push.
  *
  * Two rules keep stocks invisible to users:
@@ -47,6 +47,9 @@ extern void qc_stocks_close(QcState *st, const QcQueue *queue);
  * credits of others to stay as they are.
  */
 extern bool qc_stocks_recall(QcState *st, const QcQueue *queue);
+
+/* The same for the stock of one partition, if it has one. */
+extern void qc_stock_recall(QcState *st, uint64_t partition);
 
 /* Do qc_mem_credit, and recall all stocks if that is necessary. The same restriction applies. */
 extern bool qc_stocks_yield_credit(QcState *st, QcClass class, uint32_t n, QcUrgency urgency);

@@ -43,11 +43,7 @@ qc_subject_queue(QcState *st, QcSubject subject)
 {
 	qc_assert_locked(st);
 	if (subject.kind == QC_SUBJECT_PARTITION)
-	{
-		const QcPartition *partition = qc_partition_by_id(st, subject.id);
-
-		return partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
-	}
+		return qc_partition_queue(st, subject.id);
 	if (subject.kind == QC_SUBJECT_LEASE)
 	{
 		const QcLease *lease = qc_lease_listed(st, subject.id);

@@ -53,11 +53,11 @@ wait_is_paused(const QcState *st, const QcGroup *group)
 	return !qc_queue_delivers(QC_AT(st, QcQueue, group->queue)) || qc_wait_group_starves(group);
 }
 
-/* Could a pop find messages by scanning further partitions? */
+/* Could a pop find messages by scanning further partitions, or by rousing sleepers? */
 static bool
 wait_can_scan(const QcGroup *group)
 {
-	return group->unscanned > 0 && !qc_wait_cursor_starves(group, NULL);
+	return (group->unscanned > 0 || group->backlogs.head != 0) && !qc_wait_cursor_starves(group, NULL);
 }
 
 /* Would a pop find a message, or have unscanned partitions to examine? */
@@ -255,18 +255,6 @@ qc_wake(QcState *st, QcGroup *group, QcCursor *cursor)
 		wait_wake_with_turn(st, group, QC_AT(st, QcWaiter, group->waiters.head), 0);
 }
 
-/* End a turn, and wake the waiters that must take its place. */
-static void
-wait_end_turn(QcState *st, QcWaiter *waiter)
-{
-	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
-	QcPartition *one = waiter->partition == 0 ? NULL : qc_partition_by_id(st, waiter->partition);
-
-	wait_drop_turn(st, waiter);
-	if (group->nlisted > 0)
-		qc_wake(st, group, one == NULL ? NULL : qc_cursor_of(st, one, group));
-}
-
 /* Wake the group's waiters in one list without giving them turns. */
 static void
 wait_wake_list(QcState *st, QcGroup *group, const QcList *list)
@@ -298,6 +286,22 @@ wait_wake_listed(QcState *st, QcGroup *group, bool one)
 	for (uint32_t i = 0; i < QC_WAIT_BUCKETS && group->nlisted_one > 0; i++)
 		wait_wake_list(st, group, &st->wait_buckets[i]);
 	qc_assert((one ? group->nlisted_one : group->nlisted) == 0);
+}
+
+/* End a turn, and wake the waiters that must take its place. */
+static void
+wait_end_turn(QcState *st, QcWaiter *waiter)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, waiter->group);
+	QcPartition *one = waiter->partition == 0 ? NULL : qc_resident_by_id(st, waiter->partition);
+
+	wait_drop_turn(st, waiter);
+
+	/* If the partition has gone to sleep, its waiters must look for themselves. */
+	if (one == NULL && qc_partition_sleeps(st, waiter->partition))
+		wait_wake_listed(st, group, true);
+	if (group->nlisted > 0)
+		qc_wake(st, group, one == NULL ? NULL : qc_cursor_of(st, one, group));
 }
 
 void

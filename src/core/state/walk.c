@@ -4,6 +4,7 @@
  */
 #include "core/state/walk.h"
 
+#include "core/state/sleep.h"
 #include "core/state/tree.h"
 
 _Static_assert(offsetof(QcQueue, id) == 0 && offsetof(QcPartition, id) == 0, "both begin with their id");
@@ -34,9 +35,25 @@ qc_queue_after(QcState *st, uint64_t after)
 }
 
 QcPartition *
-qc_partition_after(QcState *st, const QcQueue *queue, uint64_t after)
+qc_resident_after(QcState *st, const QcQueue *queue, uint64_t after)
 {
 	return QC_AT(st, QcPartition, qc_tree_seek(st, &partition_tree, queue->partition_tree, after, NULL));
+}
+
+bool
+qc_walk_meets_sleeper(QcState *st, const QcQueue *queue, uint64_t after)
+{
+	uint64_t	sleeper = queue->chunks == 0 ? 0 : qc_sleeper_after(st, queue, after);
+	const QcPartition *resident = sleeper == 0 ? NULL : qc_resident_after(st, queue, after);
+
+	return sleeper != 0 && (resident == NULL || sleeper < resident->id);
+}
+
+QcPartition *
+qc_partition_after(QcState *st, const QcQueue *queue, uint64_t after)
+{
+	assert(!qc_walk_meets_sleeper(st, queue, after));
+	return qc_resident_after(st, queue, after);
 }
 
 void

@@ -19,8 +19,14 @@
 /* Return the queue with the lowest id above `after`, in any state, or NULL. Begin with 0. */
 extern QcQueue *qc_queue_after(QcState *st, uint64_t after);
 
-/* The same for the partitions of a queue, including its side queues. */
+/* The same for the partitions of a queue, including its side queues. The next one must not sleep. */
 extern QcPartition *qc_partition_after(QcState *st, const QcQueue *queue, uint64_t after);
+
+/* Does the next partition sleep? */
+extern bool qc_walk_meets_sleeper(QcState *st, const QcQueue *queue, uint64_t after);
+
+/* Like qc_partition_after, but pass over the sleepers. */
+extern QcPartition *qc_resident_after(QcState *st, const QcQueue *queue, uint64_t after);
 
 /* Enter an object in its list and its tree, or remove it from both. These need the exclusive lock. */
 extern void qc_walk_add_queue(QcState *st, QcRef ref);

@@ -15,6 +15,7 @@
 #include "pg/base/platform.h"
 #include "pg/base/stop.h"
 
+#include "core/checkpoint/evict.h"
 #include "core/dir/dir.h"
 #include "core/format/options.h"
 
@@ -59,11 +60,19 @@ int			qlog_segment_size = 64;
 int			qlog_shards = 0;
 int			qlog_snapshot_interval = 300;
 int			qlog_sweep_naptime = 60;
+int			qlog_debug_sleep = QC_SLEEP_IF_SHORT;
 int			qlog_state_memory = 256 * MB_IN_KB;
 int			qlog_trace_max_size = 1024;
 int			qlog_trace_retention = 3 * 24 * 3600;
 int			qlog_sync_method = QLOG_SYNC_AUTO;
 int			qlog_wal_payload_limit = 8192;
+
+static const struct config_enum_entry sleep_options[] = {
+	{"if_short", QC_SLEEP_IF_SHORT, false},
+	{"never", QC_SLEEP_NEVER, false},
+	{"always", QC_SLEEP_ALWAYS, false},
+	{NULL, 0, false}
+};
 
 static const struct config_enum_entry layout_options[] = {
 	{"flat", QC_LAYOUT_FLAT, false},
@@ -94,7 +103,7 @@ typedef struct BoolSetting
 	GucContext	context;
 } BoolSetting;
 
-/* The definition of an integer setting. `flags` holds its GUC_UNIT_*. */
+ /* The definition of an integer setting. `flags` holds its GUC_UNIT_*. */
 typedef struct IntSetting
 {
 	const char *name;
@@ -106,7 +115,7 @@ typedef struct IntSetting
 	int			flags;
 } IntSetting;
 
-/* The definition of an enum setting. `check` may be NULL. */
+ /* The definition of an enum setting. `check` may be NULL. */
 typedef struct EnumSetting
 {
 	const char *name;
@@ -199,7 +208,7 @@ static const IntSetting ints[] = {
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };
 
-/* Check hook: refuse syncfs on a system where it would not report failed write-back. */
+ /* Check hook: refuse syncfs on a system where it would not report failed write-back. */
 static bool
 setting_check_sync_method(int *value, void **extra, GucSource source)
 {
@@ -215,6 +224,8 @@ setting_check_sync_method(int *value, void **extra, GucSource source)
 static const EnumSetting enums[] = {
 	{"qlog.default_replication", "Value of the option replication for new queues that do not set it.",
 	&qlog_default_replication, replication_options, PGC_SUSET, NULL},
+	{"qlog.debug_sleep", "When partitions leave shared memory, for tests.",
+	&qlog_debug_sleep, sleep_options, PGC_SIGHUP, NULL},
 	{"qlog.directory_layout", "Layout of the log directories, fixed when the data directory is made.",
 	&qlog_directory_layout, layout_options, PGC_POSTMASTER, NULL},
 	{"qlog.sync_method", "How log files are synced: one by one, or with the whole file system.",
@@ -306,7 +317,8 @@ qlog_settings_init(void)
 
 		if (setting_is_definable(s->context))
 			DefineCustomEnumVariable(s->name, s->text, NULL, s->value, *s->value, s->options,
-									 s->context, 0, s->check, NULL, NULL);
+									 s->context, s->value == &qlog_debug_sleep ? GUC_NOT_IN_SAMPLE | GUC_NO_SHOW_ALL : 0,
+									 s->check, NULL, NULL);
 	}
 	settings_define_strings();
 	MarkGUCPrefixReserved("qlog");

@@ -55,6 +55,7 @@ extern int	qlog_segment_size;	/* MB */
 extern int	qlog_shards;		/* as configured; QcState has the actual number */
 extern int	qlog_snapshot_interval; /* s */
 extern int	qlog_sweep_naptime; /* s */
+extern int	qlog_debug_sleep;	/* QcSleepMode */
 extern int	qlog_state_memory;	/* kB */
 extern int	qlog_trace_max_size;	/* MB */
 extern int	qlog_trace_retention;	/* s */

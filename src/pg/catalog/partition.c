@@ -13,6 +13,7 @@
 #include "pg/catalog/names.h"
 #include "pg/shared/in_use.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/delay.h"
 
@@ -35,19 +36,19 @@ partition_read_id(uint64 queue_id, QlogName name, uint8 side)
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL)
 		partition = side == QC_SIDE_DELAY ? qc_delay_side(qlog_state, queue) :
-			qc_partition_by_name(qlog_state, queue, name.text, name.len);
+			qlog_rouse_name(queue_id, name.text, name.len);
 	id = partition == NULL ? 0 : partition->id;
 	qlog_unlock_state();
 	return id;
 }
 
 static uint64
-partition_draw_id(void)
+partition_draw_id(uint64 queue)
 {
 	uint64		id;
 
 	qlog_lock_state();
-	id = qlog_state->next_partition_id++;
+	id = qc_sleep_draw_id(qlog_state, qc_queue_by_id(qlog_state, queue));
 	qlog_unlock_state();
 	return id;
 }
@@ -76,7 +77,7 @@ partition_find_or_create(const QlogQueue *queue, QlogName queue_name, QlogName n
 	{
 		QcPartitionCreate create = {.queue = queue->id, .side = side};
 
-		id = create.partition = partition_draw_id();
+		id = create.partition = partition_draw_id(create.queue);
 		create.name.bytes = (const uint8_t *) name.text;
 		create.name.len = side == QC_SIDE_NONE ? name.len : 0;
 		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create);
@@ -96,7 +97,7 @@ partition_find_or_stage(const QlogQueue *queue, QlogName name, uint8 side)
 	Assert(queue->own);
 	if (id != 0)
 		return id;
-	create.partition = partition_draw_id();
+	create.partition = partition_draw_id(create.queue);
 	create.name.bytes = (const uint8_t *) name.text;
 	create.name.len = side == QC_SIDE_NONE ? name.len : 0;
 	qlog_stage_partition(&create, name);
@@ -171,7 +172,7 @@ typedef struct SideGroup
 	char		name[QLOG_NAME_MAX];
 } SideGroup;
 
-/* Fill in *found for a group of the named queue. Takes the state lock in shared mode. */
+ /* Fill in *found for a group of the named queue. Takes the state lock in shared mode. */
 static void
 partition_read_side_group(uint64 queue_id, QlogName name, uint64 group_id, SideGroup *found)
 {
@@ -217,7 +218,7 @@ partition_find_or_create_dead(Oid database, uint64 queue, QlogName name, uint64 
 	partition_read_side_group(queue, name, group_id, &group);
 	if (group.live)
 	{
-		*side = create.partition = partition_draw_id();
+		*side = create.partition = partition_draw_id(create.queue);
 		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create);
 	}
 	LockRelease(&tag, ExclusiveLock, false);

@@ -21,6 +21,8 @@
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 
+#include "core/checkpoint/rouse.h"
+
 /* The newest entry of this process. */
 static uint64 last_seq;
 
@@ -67,6 +69,34 @@ entry_brake(void)
 	}
 }
 
+/*
+ * Try for the plan's credit, rousing its partitions and evicting others as needed. The caller holds the
+ * state lock exclusively, which may be released meanwhile. A pop takes less instead of waiting for memory.
+ */
+static QcStatus
+entry_credit_with_room(QcPlan *plan, QcLack *lack, QcExtend *extend, QcError *err)
+{
+	QcRoom		room = {.urgency = plan->grows ? QC_URGENCY_ADDS : QC_URGENCY_LAST_RESORT,
+		.waits = plan->needs.nleases + plan->needs.nflights == 0 || plan->effects != NULL};
+
+	for (;;)
+	{
+		QcStatus	status = qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), lack, extend, err);
+		QcSleepers	sleepers;
+
+		if (*lack == QC_LACK_PARTITIONS)
+		{
+			(void) qc_plan_sleepers(qlog_state, plan, &sleepers);
+			if ((status = qc_rouse(qlog_state, &sleepers, &room, err)) != QC_OK)
+				return status;
+		}
+		else if (status == QC_FULL && strstr(err->text, "qlog.state_memory") != NULL && qc_evict_for_room(qlog_state, &room))
+			qc_error_clear(err);
+		else
+			return status;
+	}
+}
+
 QcStatus
 qlog_entry_credit(QcPlan *plan, QcError *err)
 {
@@ -83,11 +113,11 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state();
-		status = qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), &lack, &extend,
-								err);
+		status = entry_credit_with_room(plan, &lack, &extend, err);
 		if (status == QC_OK)
 			return QC_OK;
 		qlog_unlock_state();
+		CHECK_FOR_INTERRUPTS();
 		if (status != QC_BUSY)
 			return status;
 		if (lack == QC_LACK_QUEUE)

@@ -85,7 +85,7 @@ static uint32
 put_back_choose_behind(const QcLease *lease, const void *context, QcPutBackItem *items)
 {
 	const QcPutBackItem *from = context;
-	const QcPartition *partition = qc_partition_by_id(qlog_state, from->partition);
+	const QcPartition *partition = qc_resident_by_id(qlog_state, from->partition);
 	QcCursor   *cursor = partition == NULL ? NULL : qc_cursor_of(qlog_state, partition, QC_AT(qlog_state, QcGroup, lease->group));
 	const QcFlight *first = cursor == NULL ? NULL : qc_cursor_seek(qlog_state, cursor, from->first);
 	uint32		n;

@@ -9,6 +9,7 @@
 #include "pg/shared/open_files.h"
 
 #include "core/apply/repair.h"
+#include "core/checkpoint/rouse.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/state/log.h"
@@ -108,12 +109,12 @@ qlog_damage_forget(uint64 log, uint64 file)
 bool
 qlog_damage_belongs(uint64 log, uint64 id)
 {
-	const QcPartition *partition;
+	const QcQueue *queue;
 	bool		belongs;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, id);
-	belongs = partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->log_id == log;
+	queue = qc_partition_queue(qlog_state, id);
+	belongs = queue == NULL || queue->log_id == log;
 	qlog_unlock_state();
 	return belongs;
 }
@@ -125,11 +126,14 @@ qlog_damage_belongs(uint64 log, uint64 id)
 static bool
 damage_needs_locked(const QlogLost *lost)
 {
-	QcPartition *partition = qc_partition_by_id(qlog_state, lost->partition);
+	QcPartition *partition;
 	uint64		end = lost->first + lost->count;
 	uint64		p = lost->first;
 
 	qc_assert_locked(qlog_state);
+	if (qc_rouse_id(qlog_state, lost->partition, NULL) != QC_OK)
+		return true;
+	partition = qc_partition_by_id(qlog_state, lost->partition);
 	if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->state == QC_QUEUE_DEAD)
 		return false;
 	if (partition->side != QC_SIDE_NONE)
@@ -175,8 +179,7 @@ damage_affected_queues(const QlogLost *lost, uint32 nlost, QlogDamageName *names
 	qlog_lock_state_shared();
 	for (uint32 i = 0; i < nlost && n < QUEUES_MAX; i++)
 	{
-		const QcPartition *partition = damage_needs_locked(&lost[i]) ? qc_partition_by_id(qlog_state, lost[i].partition) : NULL;
-		const QcQueue *queue = partition == NULL ? NULL : QC_AT(qlog_state, QcQueue, partition->queue);
+		const QcQueue *queue = damage_needs_locked(&lost[i]) ? qc_partition_queue(qlog_state, lost[i].partition) : NULL;
 		bool		named = queue == NULL;
 
 		for (uint32 k = 0; k < n && !named; k++)

@@ -40,15 +40,13 @@ qlog_refused_start_run(void *context, uint64_t partition, uint64_t first, uint64
 bool
 qlog_refused_start_names(uint64 id, char *queue, uint16 *queue_len, char *name, uint16 *name_len)
 {
-	const QcPartition *partition;
+	const QcQueue *of;
 	bool		known = false;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, id);
-	if (partition != NULL)
+	of = qc_partition_queue(qlog_state, id);
+	if (of != NULL)
 	{
-		const QcQueue *of = QC_AT(qlog_state, QcQueue, partition->queue);
-
 		known = of->name != 0;
 		*queue_len = known ? of->name_len : 0;
 		if (known)

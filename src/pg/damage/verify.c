@@ -18,6 +18,7 @@
 #include "pg/message/fetch.h"
 #include "pg/shared/logfiles.h"
 #include "pg/shared/open_files.h"
+#include "pg/shared/sleepers.h"
 #include "pg/shared/snapshot.h"
 
 #include "core/delivery/side_queue.h"
@@ -410,16 +411,18 @@ verify_walk_side(Walk *w, QcPartition *side)
 static bool
 verify_walk_step(Walk *w)
 {
-	QcQueue    *queue;
+	QcError		err;
 	QcPartition *partition = NULL;
 
 	w->n = 0;
 	w->budget = ITEMS_MAX;
 	qlog_lock_state_shared();
-	queue = qc_queue_by_id(qlog_state, w->queue);
-	for (int i = 0; queue != NULL && i < PARTITIONS_MAX; i++)
+	for (int i = 0; i < PARTITIONS_MAX; i++)
 	{
-		partition = qc_partition_after(qlog_state, queue, w->inside ? w->partition - 1 : w->partition);
+		QcStatus	status = qc_rouse_after(qlog_state, w->queue, w->partition - w->inside, &partition, &err);
+
+		if (!w->v->forgiving)
+			qlog_rouse_check(status, &err);
 		if (partition == NULL)
 			break;
 		if (partition->id != w->partition)
@@ -460,7 +463,10 @@ verify_probe(QlogVerify *v, uint64 id, uint64 p)
 	QcStatus	status;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, id);
+	status = qc_rouse_id(qlog_state, id, &err);
+	if (v != NULL && !v->forgiving)
+		qlog_rouse_check(status, &err);
+	partition = qc_resident_by_id(qlog_state, id);
 	needed = partition != NULL &&
 		(partition->side != QC_SIDE_NONE ? qc_side_find(qlog_state, partition, p) != NULL :
 		 p >= qc_partition_start(qlog_state, partition) && qc_skip_aborted(qlog_state, partition, p) == p);
@@ -469,7 +475,7 @@ verify_probe(QlogVerify *v, uint64 id, uint64 p)
 	qlog_unlock_state();
 	CHECK_FOR_INTERRUPTS();
 	if (!needed)
-		return PROBE_GONE;
+		return status == QC_OK ? PROBE_GONE : PROBE_THERE;
 	if (v != NULL && (loc.location.file > v->file ||
 					  (loc.location.file == v->file && loc.location.position >= v->tail)))
 		return PROBE_NEW;
@@ -578,9 +584,14 @@ qlog_verify_partition(uint64 id, char *name)
 	static const char *const sides[] = {"", "(dead letters)", "(delayed messages)"};
 	const QcPartition *partition;
 	uint16		len = 0;
+	uint32		gate = pg_atomic_read_u32(&qlog_shared->gate);
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, id);
+
+	/* After a refused start, the store need not match the state. A sleeper then has no name. */
+	if (gate == QLOG_GATE_READY || gate == QLOG_GATE_FOLLOWING)
+		(void) qc_rouse_id(qlog_state, id, NULL);
+	partition = qc_resident_by_id(qlog_state, id);
 	if (partition != NULL && partition->side != QC_SIDE_NONE)
 	{
 		len = (uint16) strlen(sides[partition->side]);
@@ -603,7 +614,7 @@ typedef struct LostRecords
 	uint32		max;
 } LostRecords;
 
-/* A QcLostVisitor that collects records. It must not raise, so it skips one if memory is short. */
+ /* A QcLostVisitor that collects records. It must not raise, so it skips one if memory is short. */
 static void
 verify_note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {

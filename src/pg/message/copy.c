@@ -7,8 +7,7 @@
  * copied without its payload, because a start reads the dedup ids from the records. A hole then
  * removes it again.
  *
- * The queue, its groups and its partitions cannot go away meanwhile, so pointers to them stay
- * valid, and their ids and names may be read without the state lock.
+ * The queue, its groups and its partitions cannot go away meanwhile, so pointers to the queue, the groups and the side queues stay valid, and their ids and names may be read without the state lock. An ordinary partition may sleep, so it is looked up in each hold.
  */
 #include "pg/message/copy.h"
 
@@ -25,6 +24,7 @@
 #include "pg/shared/invalidation.h"
 #include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
@@ -40,7 +40,7 @@
 typedef struct CopyPartition
 {
 	uint64		id;				/* in the old queue; the hash key */
-	QcPartition *old;
+	uint64		end;			/* of the old partition */
 	uint64		new_id;
 	uint64		seen;			/* the positions below this one have been examined */
 	uint64		next;			/* the end of the new partition */
@@ -48,7 +48,7 @@ typedef struct CopyPartition
 	uint64		slice;			/* the last slice with a message of it */
 } CopyPartition;
 
-/* The copy of one queue. */
+ /* The copy of one queue. */
 typedef struct Copy
 {
 	QcQueue    *old;
@@ -65,7 +65,7 @@ typedef struct Copy
 	uint64		failed_inval;
 } Copy;
 
-/* The id of a group in the successor, whose default group was created with it. */
+ /* The id of a group in the successor, whose default group was created with it. */
 static uint64
 copy_group_id(const QcGroup *group)
 {
@@ -106,10 +106,9 @@ copy_groups(Copy *copy, uint64 queue)
 
 /* Create the counterpart of a partition or side queue, and return its id. */
 static uint64
-copy_create_partition(Copy *copy, const QcPartition *old, uint64 group)
+copy_create_partition(Copy *copy, uint8 side, QcStr name, uint64 group)
 {
-	QcPartitionCreate create = {.queue = copy->to->id, .side = old->side, .group = group,
-		.name = copy_name(old->name, old->name_len)};
+	QcPartitionCreate create = {.queue = copy->to->id, .side = side, .group = group, .name = name};
 
 	qlog_lock_state();
 	create.partition = qlog_state->next_partition_id++;
@@ -126,21 +125,29 @@ copy_partitions(Copy *copy)
 	{
 		QcPartition *old;
 		CopyPartition *part;
+		uint8		bytes[QLOG_NAME_MAX];
+		QcStr		name = {bytes, 0};
+		uint64		end = 0;
 
 		qlog_lock_state();
-		old = qc_partition_after(qlog_state, copy->old, id);
+		old = qlog_rouse_after(copy->old->id, id);
 		while (old != NULL && old->side != QC_SIDE_NONE)
-			old = qc_partition_after(qlog_state, copy->old, old->id);
+			old = qlog_rouse_after(copy->old->id, old->id);
 		if (old != NULL)
+		{
 			qc_partition_touch(qlog_state, old);
+			id = old->id;
+			end = old->next;
+			name.len = old->name_len;
+			memcpy(bytes, qc_name_at(qlog_state, old->name), name.len);
+		}
 		qlog_unlock_state();
 		if (old == NULL)
 			break;
-		id = old->id;
 		part = hash_search(copy->partitions, &id, HASH_ENTER, NULL);
-		*part = (CopyPartition) {.id = id, .old = old};
+		*part = (CopyPartition) {.id = id, .end = end};
 		part->new_id = id == copy->old->default_partition_id ? copy->to->default_partition :
-			copy_create_partition(copy, old, 0);
+			copy_create_partition(copy, QC_SIDE_NONE, name, 0);
 	}
 	qlog_copy_submit(copy->batch);
 }
@@ -201,6 +208,7 @@ static QcStatus
 copy_position(Copy *copy, CopyPartition *part, const QcLocation *record, bool lenient, QcError *err)
 {
 	uint64		p = part->seen;
+	const QcPartition *old;
 	bool		visible;
 	bool		needed;
 	bool		dedup;
@@ -209,9 +217,10 @@ copy_position(Copy *copy, CopyPartition *part, const QcLocation *record, bool le
 	QcStatus	status;
 
 	qlog_lock_state_shared();
-	visible = p >= part->old->start && qc_range_covered(qlog_state, part->old, p, p + 1) == 0;
+	old = qlog_rouse_id(part->id);
+	visible = p >= old->start && qc_range_covered(qlog_state, old, p, p + 1) == 0;
 	needed = visible || qc_live_position(qlog_state, part->id, p);
-	dedup = copy->old->dedups.head != 0 && !qc_range_undone(qlog_state, part->old, p);
+	dedup = copy->old->dedups.head != 0 && !qc_range_undone(qlog_state, old, p);
 	qlog_unlock_state();
 	if (!needed && !dedup)
 		return QC_OK;
@@ -256,7 +265,7 @@ copy_record(Copy *copy, uint64 partition, const QcLocation *record, QcError *err
 	if (part == NULL)
 		return QC_OK;
 	for (part->seen = Max(part->seen, record->first);
-		 part->seen < Min(record->first + record->count, part->old->next); part->seen++)
+		 part->seen < Min(record->first + record->count, part->end); part->seen++)
 	{
 		QcStatus	status = copy_position(copy, part, record, copy_failed_before(copy, record), err);
 
@@ -309,12 +318,14 @@ copy_messages(Copy *copy)
  * them. If the slice is not full, it becomes the group's own position. Takes the state lock.
  */
 static uint32
-copy_note_flights(const QcPartition *old, const QcGroup *group, QcInheritCursor *effect, QcInheritCursorItem *items)
+copy_note_flights(uint64 partition, const QcGroup *group, QcInheritCursor *effect, QcInheritCursorItem *items)
 {
 	const QcFlight *flight = NULL;
+	const QcPartition *old;
 	uint32		n = 0;
 
 	qlog_lock_state_shared();
+	old = qlog_rouse_id(partition);
 	if (qc_group_lacks(qlog_state, old, group))
 	{
 		Assert(group->start != QC_START_TIME);
@@ -350,7 +361,7 @@ copy_cursor(Copy *copy, const CopyPartition *part, const QcGroup *group)
 	{
 		QcWriter	w;
 
-		n = copy_note_flights(part->old, group, &effect, items);
+		n = copy_note_flights(part->id, group, &effect, items);
 		w = qlog_copy_effect(copy->batch, QC_EFFECT_INHERIT_CURSOR, &effect, n, 1 + n);
 		for (uint32 i = 0; i < n; i++)
 			qc_effect_put_item(&w, QC_EFFECT_INHERIT_CURSOR, &items[i]);
@@ -369,7 +380,7 @@ copy_progress(Copy *copy)
 	hash_seq_init(&scan, copy->partitions);
 	while ((part = hash_seq_search(&scan)) != NULL)
 	{
-		copy_hole(copy, part, part->old->next);
+		copy_hole(copy, part, part->end);
 		for (uint32 i = 0; i < copy->ngroups; i++)
 			copy_cursor(copy, part, copy->groups[i]);
 	}
@@ -463,7 +474,7 @@ copy_side(Copy *copy, uint64 id, uint64 group)
 	Assert(n == side->nitems);
 	if (side->side == QC_SIDE_DELAY)
 		qsort(items, n, sizeof(QcSideItem *), copy_compare_due);
-	new_side = copy_create_partition(copy, side, group);
+	new_side = copy_create_partition(copy, side->side, copy_name(side->name, side->name_len), group);
 	for (uint32 i = 0; i < n; i++)
 		copy_item(copy, items[i], new_side, &hint);
 	qlog_copy_submit(copy->batch);

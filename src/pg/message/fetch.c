@@ -12,6 +12,7 @@
 #include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
 
+#include "core/checkpoint/rouse.h"
 #include "core/space/live.h"
 
 #define AHEAD_PER_RECORD 4096	/* copying so many bytes costs about as much as a system call */
@@ -166,6 +167,7 @@ fetch_is_needed(const QlogLocation *loc)
 	bool		there;
 
 	qlog_lock_state_shared();
+	(void) qc_rouse_id(qlog_state, loc->partition, NULL);
 	there = qc_live_position(qlog_state, loc->partition, loc->position);
 	qlog_unlock_state();
 	return there;

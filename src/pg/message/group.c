@@ -13,6 +13,7 @@
 #include "pg/commit/commit.h"
 #include "pg/commit/flush.h"
 #include "pg/message/position.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
@@ -156,7 +157,7 @@ typedef struct StartSearch
 	uint64		high;
 } StartSearch;
 
-/* The searches that are collected under the state lock and made after its release. */
+ /* The searches that are collected under the state lock and made after its release. */
 typedef struct StartSearches
 {
 	uint64		group;
@@ -209,33 +210,6 @@ group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, St
 }
 
 /*
- * Resolve the names and call group_make_cursors(), unless an object is gone or no cursor is
- * lacking. A lack of state memory is noted in the group. The caller holds the state lock exclusively.
- */
-static void
-group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName *partition_name,
-						   StartSearches *searches)
-{
-	QcQueue    *found = qc_queue_by_id(qlog_state, queue->id);
-	QcGroup    *group = found == NULL || found->state == QC_QUEUE_DEAD ? NULL :
-		qc_group_by_name(qlog_state, found, name.text, name.len);
-	QcPartition *partition = NULL;
-
-	qc_assert_exclusive(qlog_state);
-	if (group == NULL || !qc_group_scanning(group))
-		return;
-	if (partition_name != NULL)
-	{
-		partition = qc_partition_by_name(qlog_state, found, partition_name->text,
-										 partition_name->len);
-		if (partition == NULL || !qc_group_lacks(qlog_state, partition, group))
-			return;
-	}
-	if (!group_make_cursors(group, partition, QC_URGENCY_DELIVERS, searches))
-		qc_shortage_note(qlog_state, group, QC_LACKS_CURSOR);
-}
-
-/*
  * Log where the group starts in these partitions, and flush. The entry travels in the WAL, because
  * an answer may reach a standby or survive a power failure in the WAL alone, and cannot be applied
  * to a group without a start. No lock may be held.
@@ -250,6 +224,7 @@ group_log_starts(const QcSeek *seek, const QcSeekItem *items, uint32 n)
 
 	qc_plan_small(&small, palloc(QC_SMALL_BUFFER(size)), size);
 	small.plan.flags = QC_ENTRY_CARRIED;
+	qc_plan_small_uses(&small, &items[0].partition, n, sizeof(items[0]));
 	w = qc_plan_small_writer(&small);
 	qc_effect_put(&w, QC_EFFECT_SEEK, seek, n);
 	for (uint32 i = 0; i < n; i++)
@@ -284,6 +259,75 @@ group_search_starts(uint64 queue, const StartSearches *searches)
 	group_log_starts(&seek, items, searches->n);
 }
 
+/*
+ * Before a group scans: rouse its next sleepers, and make room for their cursors. Returns false if the
+ * state memory is full. The caller holds the state lock exclusively, which may be released meanwhile.
+ */
+static bool
+group_prepare_scan(QcGroup *group, QcUrgency urgency)
+{
+	QcRoom		room = {.urgency = urgency, .waits = true};
+	QcError		err;
+	QcStatus	status;
+
+	if (group == NULL || !qc_group_scanning(group))
+		return true;
+	status = qc_rouse_for_scan(qlog_state, group, &room, &err);
+	if (status == QC_FULL)
+		return false;
+	qlog_rouse_check(status, &err);
+	while (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, urgency))
+	{
+		if (!qc_evict_for_room(qlog_state, &room))
+			return true;		/* a single cursor may still fit */
+	}
+	qc_mem_uncredit(&qlog_state->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX);
+	return true;
+}
+
+QcGroup *
+qlog_group_in_state(uint64 queue, QlogName name)
+{
+	QcQueue    *found = qc_queue_by_id(qlog_state, queue);
+
+	return found == NULL || found->state == QC_QUEUE_DEAD ? NULL : qc_group_by_name(qlog_state, found, name.text, name.len);
+}
+
+static QcGroup *
+group_of_live_queue(uint64 queue, uint64 id)
+{
+	QcQueue    *found = qc_queue_by_id(qlog_state, queue);
+
+	return found == NULL || found->state != QC_QUEUE_LIVE ? NULL : qc_group_by_id(qlog_state, found, id);
+}
+
+/*
+ * Resolve the names and call group_make_cursors(), unless an object is gone or no cursor is
+ * lacking. A lack of state memory is noted in the group. The caller holds the state lock exclusively.
+ */
+static void
+group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName *partition_name,
+						   StartSearches *searches)
+{
+	bool		room = group_prepare_scan(qlog_group_in_state(queue->id, name), QC_URGENCY_DELIVERS);
+	QcGroup    *group = qlog_group_in_state(queue->id, name);
+	QcPartition *partition = NULL;
+
+	qc_assert_exclusive(qlog_state);
+	if (group == NULL || !qc_group_scanning(group))
+		return;
+	if (partition_name != NULL)
+	{
+		/* If it has gone to sleep, the pop rouses it and comes back. */
+		partition = qc_partition_by_name(qlog_state, QC_AT(qlog_state, QcQueue, group->queue), partition_name->text,
+										 partition_name->len);
+		if (partition == NULL || !qc_group_lacks(qlog_state, partition, group))
+			return;
+	}
+	if (!room || !group_make_cursors(group, partition, QC_URGENCY_DELIVERS, searches))
+		qc_shortage_note(qlog_state, group, QC_LACKS_CURSOR);
+}
+
 void
 qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition)
 {
@@ -302,16 +346,14 @@ bool
 qlog_group_look_ahead(uint64 queue_id, uint64 group_id)
 {
 	StartSearches *searches = palloc(sizeof(StartSearches));
-	QcQueue    *queue;
-	QcGroup    *group = NULL;
-	bool		room = true;
+	QcGroup    *group;
+	bool		room;
 
 	searches->n = 0;
 	qlog_lock_state();
-	queue = qc_queue_by_id(qlog_state, queue_id);
-	if (queue != NULL && queue->state == QC_QUEUE_LIVE)
-		group = qc_group_by_id(qlog_state, queue, group_id);
-	if (group != NULL && qc_group_scanning(group))
+	room = group_prepare_scan(group_of_live_queue(queue_id, group_id), QC_URGENCY_ADDS);
+	group = group_of_live_queue(queue_id, group_id);
+	if (room && group != NULL && qc_group_scanning(group))
 		room = group_make_cursors(group, NULL, QC_URGENCY_ADDS, searches);
 	qlog_unlock_state();
 	if (searches->n > 0)

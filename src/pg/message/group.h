@@ -14,6 +14,8 @@
 
 #include "pg/catalog/lookup.h"
 
+#include "core/state/state.h"
+
 typedef enum QlogGroupFound
 {
 	QLOG_GROUP_MISSING,
@@ -58,5 +60,8 @@ extern bool qlog_group_look_ahead(uint64 queue, uint64 group);
  * group gets QC_LACKS_CURSOR instead (core/delivery/shortage.h).
  */
 extern void qlog_group_look(const QlogQueue *queue, QlogName name, const QlogName *partition);
+
+/* Return the live group of this name, or NULL. The caller holds the state lock. */
+extern QcGroup *qlog_group_in_state(uint64 queue, QlogName name);
 
 #endif							/* QLOG_MESSAGE_GROUP_H */

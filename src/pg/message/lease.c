@@ -39,7 +39,7 @@ typedef struct Copy
 	uint32		at;				/* the next named message to look up */
 } Copy;
 
-/* The result of the first hold of a copy. */
+ /* The result of the first hold of a copy. */
 typedef enum CopyResult
 {
 	COPY_NO_LEASE,
@@ -143,7 +143,7 @@ lease_copy_named(Copy *copy, const QcLease *found)
 	for (uint32 end = Min(copy->nnamed, copy->at + NAMED_SLICE); copy->at < end; copy->at++)
 	{
 		const QlogLeasedId *message = lease->named[copy->at];
-		QcPartition *partition = qc_partition_by_id(qlog_state, message->partition);
+		QcPartition *partition = qc_resident_by_id(qlog_state, message->partition);
 		QcFlight   *flight = QC_AT(qlog_state, QcFlight, guess);
 
 		if (partition == NULL)

@@ -18,6 +18,7 @@
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/prefault.h"
+#include "pg/shared/sleepers.h"
 #include "pg/shared/wait.h"
 
 #include "core/delivery/cursor.h"
@@ -32,12 +33,12 @@
 #define MEASURE_TRIES 10		/* lost races before settling for one message */
 
 /*
- * The states of one attempt to take a lease (qlog_pop_take). Each of the first six names the next
+ * The states of one attempt to take a lease (qlog_pop_take). Each of the first seven names the next
  * step; the others are the outcomes.
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
  *	 LEASE -> MEASURE					for the next slice of a large lease
- *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, SCAN or RACED -> MEASURE
+ *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, SCAN, ROUSE or RACED -> MEASURE
  *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
  *
  * After the first slice, every outcome means that the lease is complete.
@@ -49,6 +50,7 @@ typedef enum PopState
 	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
 	POP_MAKE_ROOM,				/* the entry that will end the lease lacks room */
 	POP_SCAN,					/* the group must scan more partitions first */
+	POP_ROUSE,					/* sleeping partitions may have messages for this pop */
 	POP_RACED,					/* the next messages are not the expected ones, or the lease id is
 								 * taken */
 
@@ -147,6 +149,30 @@ pop_must_scan(Pop *pop, const QcPopRequest *request)
 }
 
 /*
+ * Must sleepers be roused before this batch is taken? They are if it is their turn, and for as long as
+ * that makes a short batch longer. The caller holds the state lock exclusively.
+ */
+static bool
+pop_must_rouse(Pop *pop, const QcPopRequest *request)
+{
+	QcPopRequest trial = *request;
+	uint32		messages;
+
+	if (request->queue->chunks == 0 || !qc_queue_delivers(request->queue) || (request->group->lacks & QC_LACKS_CURSOR))
+		return false;
+	if (pop->by_partition)
+		return request->partition == NULL && pop->absent_in != qlog_state->copies_stored + 1;
+	if (request->group->backlogs.head == 0 || qc_rouse_is_due(request->group))
+		return request->group->backlogs.head != 0;
+	trial.look = true;
+	messages = qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns);
+	if (!pop_batch_has_room(pop, request, messages) || pop->taken + messages < pop->roused_at)
+		return false;
+	pop->roused_at = pop->taken + messages + 1;
+	return true;
+}
+
+/*
  * Choose up to pop->limit messages into pop->runs. Returns POP_LEASE if there are any, otherwise
  * the state that says why not. A dry run leaves the order of the ready partitions alone, so that
  * the next run finds the same messages. The caller holds the state lock exclusively.
@@ -181,6 +207,8 @@ pop_choose(Pop *pop, bool dry_run)
 	if (pop->by_partition)
 		request.partition = qc_partition_by_name(qlog_state, queue, pop->partition.text,
 												 pop->partition.len);
+	if (pop_must_rouse(pop, &request))
+		return POP_ROUSE;
 	if (pop_must_scan(pop, &request))
 		return POP_SCAN;
 	if ((!pop->by_partition || request.partition != NULL) &&
@@ -580,6 +608,32 @@ pop_scan(Pop *pop)
 	pop->scanned = true;
 }
 
+/* POP_ROUSE: rouse the named partition, or the next ones with messages. A lack of memory is noted in the group. */
+static void
+pop_rouse(Pop *pop)
+{
+	QcRoom		room = {.urgency = QC_URGENCY_LAST_RESORT, .waits = true};
+	QcStr		name = {(const uint8 *) pop->partition.text, pop->partition.len};
+	QcPartition *partition;
+	QcGroup    *group;
+	QcError		err;
+	QcStatus	status = QC_OK;
+
+	qlog_lock_state();
+	if (pop->by_partition)
+	{
+		status = qc_rouse_name(qlog_state, pop->queue->id, name, &partition, &err);
+		pop->absent_in = status == QC_OK && partition == NULL ? qlog_state->copies_stored + 1 : 0;
+	}
+	else if ((group = qlog_group_in_state(pop->queue->id, pop->group)) != NULL)
+		status = qc_rouse_for_pop(qlog_state, group, &room, &err);
+	if (status != QC_FULL)
+		qlog_rouse_check(status, &err);
+	else if ((group = qlog_group_in_state(pop->queue->id, pop->group)) != NULL)
+		qc_shortage_note(qlog_state, group, QC_LACKS_CURSOR);
+	qlog_unlock_state();
+}
+
 /* Forget the previous attempt. */
 static void
 pop_begin_attempt(Pop *pop)
@@ -587,6 +641,7 @@ pop_begin_attempt(Pop *pop)
 	pop->races = pop->taken = pop->taken_runs = pop->taken_partitions = 0;
 	pop->taken_bytes = pop->last_partition = 0;
 	pop->unmapped = qlog_prefault_can_wait(pop->batch);
+	pop->absent_in = pop->roused_at = 0;
 	pop->had_default = false;
 	pop->scanned = false;
 }
@@ -620,6 +675,10 @@ qlog_pop_take(Pop *pop)
 				break;
 			case POP_SCAN:
 				pop_scan(pop);
+				state = POP_MEASURE;
+				break;
+			case POP_ROUSE:
+				pop_rouse(pop);
 				state = POP_MEASURE;
 				break;
 			case POP_RACED:

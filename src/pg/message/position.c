@@ -10,7 +10,9 @@
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
+#include "core/checkpoint/rouse.h"
 #include "core/delivery/cursor.h"
 #include "core/state/range.h"
 
@@ -26,21 +28,21 @@ qlog_position_time(TimestampTz instant)
 }
 
 /*
- * Note the place of the first message in [p, search->high); false if there is none. Takes the
- * state lock, shared.
- */
-static bool
+ * Note the place of the first message in [p, search->high); QC_END if there is none. Takes the state lock. */
+static QcStatus
 position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogLocation *loc)
 {
 	QcPartition *partition;
+	QcStatus	status;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, search->partition);
+	status = qc_rouse_id(qlog_state, search->partition, NULL);
+	partition = qc_resident_by_id(qlog_state, search->partition);
 	p = partition == NULL ? search->high : qc_skip_aborted(qlog_state, partition, p);
 	if (p < search->high)
 		qlog_locate(partition, p, 0, hint, loc);
 	qlog_unlock_state();
-	return p < search->high;
+	return status != QC_OK || p < search->high ? status : QC_END;
 }
 
 /* Read the time of a message's push. Returns false if that is not possible. */
@@ -79,12 +81,14 @@ position_probe(QlogPositionSearch *search, uint64 p, QcRef *hint, PositionClock 
 {
 	QlogLocation loc;
 	int64		time;
+	QcStatus	status;
 
 	Assert(search->low <= p && p < search->high);
 	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
-	if (!position_locate(search, p, hint, &loc))
+	status = position_locate(search, p, hint, &loc);
+	if (status == QC_END)
 		search->high = p;
-	else if (!read_time(&loc, &time))
+	else if (status != QC_OK || !read_time(&loc, &time))
 		return false;
 	else if (time < search->time)
 		search->low = loc.position + 1;
@@ -106,7 +110,13 @@ qlog_position_at(uint64 partition, uint64 low, uint64 high, int64 time)
 		QcRef		hint = 0;
 
 		CHECK_FOR_INTERRUPTS();
-		(void) position_probe(&s, s.low + (s.high - s.low) / 2, &hint, position_time_checked);
+		if (position_probe(&s, s.low + (s.high - s.low) / 2, &hint, position_time_checked))
+			continue;
+
+		/* The partition could not be roused. This raises the reason, unless it has passed. */
+		qlog_lock_state();
+		(void) qlog_rouse_id(partition);
+		qlog_unlock_state();
 	}
 	return s.low;
 }

@@ -25,7 +25,7 @@ typedef struct TtlLiving
 	int64		expires_at;
 } TtlLiving;
 
-/* The place of a sweep, and room for one slice. */
+ /* The place of a sweep, and room for one slice. */
 typedef struct TtlSweep
 {
 	const QlogQueue *queue;
@@ -34,7 +34,7 @@ typedef struct TtlSweep
 	QlogLocation locs[SLICE_MAX];
 } TtlSweep;
 
-/* Expired neighbours become one range, up to the size of a slice. */
+ /* Expired neighbours become one range, up to the size of a slice. */
 bool
 qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 {
@@ -113,6 +113,7 @@ ttl_submit(QlogTtl *ttl)
 	QcSmallPlan small;
 
 	qc_plan_small(&small, buffer, size);
+	qc_plan_small_uses(&small, &ttl->expired[0].partition, ttl->nexpired, sizeof(ttl->expired[0]));
 	small.plan.pid = (uint32) MyProcPid;
 	qlog_append_begin(&small.plan);
 	if (ttl_put(ttl, &small))
@@ -154,7 +155,7 @@ ttl_mark_flights(uint64 lease_id, const TtlLiving *living, uint32 n)
 	lease = qc_lease_by_id(qlog_state, lease_id);
 	for (uint32 i = 0; lease != NULL && i < n; i++)
 	{
-		QcPartition *partition = qc_partition_by_id(qlog_state, living[i].partition);
+		QcPartition *partition = qc_resident_by_id(qlog_state, living[i].partition);
 		QcFlight   *flight = partition == NULL ? NULL :
 			qc_lease_flight(qlog_state, lease, partition, living[i].position);
 
@@ -193,7 +194,7 @@ ttl_locate_next(TtlSweep *sweep, QlogTtl *ttl)
 	if (request.queue == NULL || request.queue->state == QC_QUEUE_DEAD || request.queue->damaged)
 		return 0;
 	request.group = qc_group_by_id(qlog_state, request.queue, ttl->group);
-	request.partition = qc_partition_by_id(qlog_state, sweep->partition);
+	request.partition = qc_resident_by_id(qlog_state, sweep->partition);
 	if (request.group == NULL || (request.partition == NULL && sweep->partition != 0))
 		return 0;
 	(void) qc_pop_choose(qlog_state, &request, sweep->runs, SLICE_MAX, &nruns);

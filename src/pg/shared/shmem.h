@@ -190,6 +190,7 @@ typedef struct QlogShared
 	ConditionVariable dedup_cv; /* claims of dedup ids were given back or settled */
 	QcError		gate_error;		/* valid when the gate is FAILED */
 	pg_atomic_uint32 failed_starts; /* how often the gate became FAILED */
+	uint32		loads;			/* of a store, while the gate is closed */
 	uint32		start_retries;	/* since the last success; checkpointer only */
 	pg_atomic_uint32 refused_start_granted; /* 1 lets the next start salvage */
 	QlogRefusedStart refused_start;

@@ -16,6 +16,7 @@
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 /* Arguments. */
 enum
@@ -111,7 +112,7 @@ ack_partition_name(const QlogLocation *loc, char name[QLOG_NAME_MAX])
 	QcPartition *partition;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, loc->partition);
+	partition = qlog_rouse_id(loc->partition);
 	if (partition != NULL)
 	{
 		result.len = partition->name_len;

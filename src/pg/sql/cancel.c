@@ -22,6 +22,7 @@
 #include "pg/shared/gate.h"
 #include "pg/message/search.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 #include "pg/trace/capture.h"
 
 #include "core/delivery/delay.h"
@@ -41,7 +42,7 @@ enum
 PG_FUNCTION_INFO_V1(queue_cancel);
 PG_FUNCTION_INFO_V1(queue_cancel_delayed);
 
-/* A message that is to be cancelled. */
+ /* A message that is to be cancelled. */
 typedef struct CancelItem
 {
 	QcCancel	effect;
@@ -51,7 +52,7 @@ typedef struct CancelItem
 	uint8		id[QC_ID_SIZE];
 } CancelItem;
 
-/* One call, and the messages of its next entry. */
+ /* One call, and the messages of its next entry. */
 typedef struct Cancel
 {
 	QlogQueue	queue;
@@ -173,6 +174,7 @@ cancel_submit(Cancel *cancel)
 		return 0;
 	buffer = palloc(QC_SMALL_BUFFER(size));
 	qc_plan_small(&small, buffer, size);
+	qc_plan_small_uses(&small, &cancel->items[0].effect.side, cancel->n, sizeof(cancel->items[0]));
 	small.plan.pid = (uint32) MyProcPid;
 	small.plan.needs.npending = 1;
 	qc_error_clear(&err);
@@ -251,7 +253,7 @@ cancel_in_partition(void *context, const QlogLocation *loc, const QcMessage *mes
 	bool		ordinary;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, loc->partition);
+	partition = qlog_rouse_id(loc->partition);
 	ordinary = partition != NULL && partition->side == QC_SIDE_NONE;
 	qlog_unlock_state();
 	if (ordinary)

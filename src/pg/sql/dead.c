@@ -29,6 +29,7 @@
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 #include "pg/trace/capture.h"
 #include "pg/sql/visit.h"
 
@@ -45,7 +46,7 @@ enum
 	ARG_PURGE_IDS = ARG_BATCH	/* of queue_purge_dead */
 };
 
-/* Columns of the view. */
+ /* Columns of the view. */
 enum
 {
 	COLUMN_QUEUE,
@@ -69,9 +70,9 @@ PG_FUNCTION_INFO_V1(qlog_dead_letters);
 PG_FUNCTION_INFO_V1(queue_redrive);
 PG_FUNCTION_INFO_V1(queue_purge_dead);
 
-/* ---- walking through a side queue ---- */
+ /* ---- walking through a side queue ---- */
 
-/* A dead letter as the state describes it. */
+ /* A dead letter as the state describes it. */
 typedef struct Letter
 {
 	QlogLocation loc;			/* in the side queue; attempt counts deliveries */
@@ -80,7 +81,7 @@ typedef struct Letter
 	uint8		cause;			/* QC_DEAD_* */
 } Letter;
 
-/* A walk through a side queue, with the letters of the current step. */
+ /* A walk through a side queue, with the letters of the current step. */
 typedef struct LetterWalk
 {
 	uint64		side;
@@ -208,7 +209,7 @@ dead_partition_datum(uint64 id, bool *null)
 	QcPartition *partition;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, id);
+	partition = qlog_rouse_id(id);
 	if (partition != NULL)
 	{
 		len = partition->name_len;

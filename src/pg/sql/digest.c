@@ -11,6 +11,7 @@
 
 #include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/digest.h"
 
@@ -33,6 +34,8 @@ digest_pass(uint64 id, QcDigest *digest)
 
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
+		if (begun)
+			(void) qlog_rouse_after(id, qc_digest_passed(digest));
 		queue = qc_queue_by_id(qlog_state, id);
 		exists = queue != NULL && queue->state != QC_QUEUE_DEAD;
 		if (exists && !begun)

@@ -18,6 +18,7 @@
 #include "pg/message/position.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/purge.h"
 
@@ -37,7 +38,7 @@ PG_FUNCTION_INFO_V1(queue_subscribe);
 PG_FUNCTION_INFO_V1(queue_unsubscribe);
 PG_FUNCTION_INFO_V1(queue_seek);
 
-/* The group that a call names. Its name is locked, whether or not the group exists. */
+ /* The group that a call names. Its name is locked, whether or not the group exists. */
 typedef struct LockedGroup
 {
 	QlogName	queue_name;
@@ -47,14 +48,14 @@ typedef struct LockedGroup
 	uint64		id;
 } LockedGroup;
 
-/* The point at which a group is to start; start_at is a time or a position. */
+ /* The point at which a group is to start; start_at is a time or a position. */
 typedef struct GroupStart
 {
 	uint8		start;			/* QC_START_* */
 	int64		start_at;
 } GroupStart;
 
-/* Reject a NULL queue or group before any other argument is examined. */
+ /* Reject a NULL queue or group before any other argument is examined. */
 static void
 group_require_arguments(FunctionCallInfo fcinfo)
 {
@@ -219,17 +220,14 @@ static uint64
 group_partition_bounds(const LockedGroup *group, QlogName name, uint64 *low, uint64 *high)
 {
 	const QlogQueue *queue = &group->queue;
-	QcQueue    *found;
-	QcPartition *partition = NULL;
+	QcPartition *partition;
 	uint64		id = 0;
 
 	*low = *high = 0;
 	if (queue->own)
 		id = name.len == 0 ? queue->default_partition : qlog_stage_find_partition(queue->id, name);
 	qlog_lock_state_shared();
-	found = qc_queue_by_id(qlog_state, queue->id);
-	if (found != NULL)
-		partition = qc_partition_by_name(qlog_state, found, name.text, name.len);
+	partition = qlog_rouse_name(queue->id, name.text, name.len);
 	if (partition != NULL)
 	{
 		id = partition->id;

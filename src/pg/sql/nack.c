@@ -47,7 +47,7 @@ PG_FUNCTION_INFO_V1(queue_nack);
 PG_FUNCTION_INFO_V1(queue_release);
 PG_FUNCTION_INFO_V1(queue_renew);
 
-/* One call of queue_nack, queue_release or queue_renew. */
+ /* One call of queue_nack, queue_release or queue_renew. */
 typedef struct Answer
 {
 	uint64		lease;
@@ -102,7 +102,7 @@ nack_encode(Answer *answer, QcSmallPlan *small)
 	qc_effect_put(&w, QC_EFFECT_NACK, &answer->nack, answer->nranges);
 	for (uint32 i = 0; i < answer->nranges; i++)
 	{
-		QcPartition *partition = qc_partition_by_id(qlog_state, answer->ranges[i].partition);
+		QcPartition *partition = qc_resident_by_id(qlog_state, answer->ranges[i].partition);
 		QcNackItem	item = {.partition = answer->ranges[i].partition,
 			.first = answer->ranges[i].first, .count = answer->ranges[i].count};
 
@@ -216,7 +216,7 @@ nack_note_exhausted(Answer *answer, const QlogLease *lease)
 	for (uint32 i = 0; i < lease->nlocs && answer->letters->n < QLOG_LETTERS_MAX; i++)
 	{
 		const QlogLocation *loc = &lease->locs[i];
-		QcPartition *partition = qc_partition_by_id(qlog_state, loc->partition);
+		QcPartition *partition = qc_resident_by_id(qlog_state, loc->partition);
 		bool		behind = loc->partition == last && nack_is_ordered(answer, lease, last);
 		QcRef		hint = 0;
 
@@ -368,7 +368,7 @@ nack_check_staged_answers(const Answer *answer, const QlogLease *lease)
 static const QcFlight *
 nack_flight_at(const QcLease *lease, const QlogLocation *loc)
 {
-	const QcPartition *partition = qc_partition_by_id(qlog_state, loc->partition);
+	const QcPartition *partition = qc_resident_by_id(qlog_state, loc->partition);
 
 	return lease == NULL || partition == NULL ? NULL : qc_lease_flight(qlog_state, lease, partition, loc->position);
 }

@@ -23,6 +23,7 @@
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 #include "pg/sql/visit.h"
 
 #include "core/delivery/cursor.h"
@@ -48,7 +49,7 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_peek);
 
-/* One call of queue_peek: its arguments, and how far it has got. */
+ /* One call of queue_peek: its arguments, and how far it has got. */
 typedef struct Peek
 {
 	QlogName	name;
@@ -78,7 +79,7 @@ typedef struct Peek
 	uint32		nlocs;
 } Peek;
 
-/* Check the arguments and find the queue. */
+ /* Check the arguments and find the queue. */
 static void
 peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 {
@@ -218,18 +219,18 @@ peek_next_partition(Peek *peek)
 	}
 	if (peek->by_partition)
 	{
-		partition = qc_partition_by_name(qlog_state, queue, peek->partition.text,
-										 peek->partition.len);
+		partition = qlog_rouse_name(peek->queue.id, peek->partition.text,
+									peek->partition.len);
 		peek->next = 0;
 		if (partition != NULL)
 			peek_open_partition(peek, partition);
 		return;
 	}
-	partition = qc_partition_after(qlog_state, queue, peek->next == 0 ? 0 : peek->next - 1);
+	partition = qlog_rouse_after(peek->queue.id, peek->next == 0 ? 0 : peek->next - 1);
 	for (int n = 0; partition != NULL && n < QC_WALK_SLICE && peek->current == 0; n++)
 	{
 		peek_open_partition(peek, partition);
-		partition = qc_partition_after(qlog_state, queue, partition->id);
+		partition = qlog_rouse_after(peek->queue.id, partition->id);
 	}
 	peek->next = partition == NULL ? 0 : partition->id;
 }
@@ -241,7 +242,7 @@ peek_next_partition(Peek *peek)
 static void
 peek_note_messages(Peek *peek)
 {
-	QcPartition *partition = qc_partition_by_id(qlog_state, peek->current);
+	QcPartition *partition = qlog_rouse_id(peek->current);
 	PeekProgress progress = {0};
 	const QcFlight *flight = NULL;
 	QcRef		hint = 0;

@@ -20,6 +20,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/invalidation.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
@@ -36,7 +37,7 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_peek_message);
 
-/* The search for one message, and the facts that the state holds about it. */
+ /* The search for one message, and the facts that the state holds about it. */
 typedef struct Search
 {
 	QlogQueue	queue;
@@ -47,7 +48,7 @@ typedef struct Search
 	bool		delayed;		/* it has no position yet */
 } Search;
 
-/* Copy the name of the message's partition. The caller holds the state lock. */
+ /* Copy the name of the message's partition. The caller holds the state lock. */
 static void
 peek_note_partition_name(Search *search, const QcPartition *partition)
 {
@@ -114,7 +115,7 @@ peek_visit_candidate(void *context, const QlogLocation *loc, const QcMessage *me
 	(void) message;
 	search->loc = *loc;
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, loc->partition);
+	partition = qlog_rouse_id(loc->partition);
 	queue = partition == NULL ? NULL : QC_AT(qlog_state, QcQueue, partition->queue);
 	if (queue == NULL || queue->id != search->queue.id)
 		visible = false;

@@ -10,6 +10,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/purge.h"
 
@@ -29,15 +30,12 @@ PG_FUNCTION_INFO_V1(queue_purge);
 static uint64
 purge_count_in_partition(uint64 queue_id, QlogName name, uint64 *partition)
 {
-	QcQueue    *queue;
-	QcPartition *found = NULL;
+	QcPartition *found;
 	uint64		n = 0;
 
 	*partition = 0;
 	qlog_lock_state();
-	queue = qc_queue_by_id(qlog_state, queue_id);
-	if (queue != NULL)
-		found = qc_partition_by_name(qlog_state, queue, name.text, name.len);
+	found = qlog_rouse_name(queue_id, name.text, name.len);
 	if (found != NULL)
 	{
 		*partition = found->id;

@@ -24,6 +24,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/view.h"
 #include "core/delivery/volume.h"
@@ -201,6 +202,7 @@ Datum
 qlog_stat_queues(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read();
+	qlog_rouse_for_views();
 	InitMaterializedSRF(fcinfo, 0);
 	stat_for_each_queue(fcinfo, stat_form_queue);
 	return (Datum) 0;

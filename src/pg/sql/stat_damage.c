@@ -60,19 +60,17 @@ damage_queue_of_log(uint64 log, QlogDamageName *name, bool *out)
 static bool
 damage_queue_of_partition(uint64 id, QlogDamageName *name, bool *out)
 {
-	const QcPartition *partition;
+	const QcQueue *queue;
 
 	qlog_lock_state_shared();
-	partition = qc_partition_by_id(qlog_state, id);
-	if (partition != NULL)
+	queue = qc_partition_queue(qlog_state, id);
+	if (queue != NULL)
 	{
-		const QcQueue *queue = QC_AT(qlog_state, QcQueue, partition->queue);
-
 		*out = queue->damaged != 0;
 		qlog_damage_name(name, queue);
 	}
 	qlog_unlock_state();
-	return partition != NULL && name->len > 0;
+	return queue != NULL && name->len > 0;
 }
 
 /* Add the row for a note to the result. Unknown values are NULL. No lock may be held. */

@@ -20,6 +20,7 @@
 #include "pg/message/fetch.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
@@ -43,7 +44,7 @@ typedef struct QueueName
 	char		name[QLOG_NAME_MAX];
 } QueueName;
 
-/* A consumer group's figures, copied under the state lock. */
+ /* A consumer group's figures, copied under the state lock. */
 typedef struct GroupRow
 {
 	uint64		id;
@@ -60,7 +61,7 @@ typedef struct GroupRow
 	QlogLocation oldest[3];		/* one of these is its oldest message */
 } GroupRow;
 
-/* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
+ /* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
 typedef struct PartitionRow
 {
 	uint64		id;
@@ -77,7 +78,7 @@ typedef struct PartitionRow
 	int64		blocked_since;	/* 0 = not known */
 } PartitionRow;
 
-/* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
+ /* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
 static const QcQueue *
 stat_copy_queue_name(uint64 id, QueueName *name)
 {
@@ -194,6 +195,7 @@ qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 	uint32		nids;
 
 	qlog_enter_read();
+	qlog_rouse_for_views();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
@@ -245,6 +247,20 @@ stat_copy_partition(const QcQueue *queue, const QcPartition *partition, const Gr
 }
 
 /*
+ * Return the queue's next partition, or NULL. The search for the obstacles of a group passes over the
+ * sleepers, unless the whole group is held up. The caller holds the state lock, which may be released.
+ */
+static const QcPartition *
+stat_next_partition(const QcQueue *queue, uint64 after, const GroupRow *only)
+{
+	const QcGroup *group = only == NULL ? NULL : qc_group_by_id(qlog_state, queue, only->id);
+
+	if (queue->chunks == 0 || (group != NULL && group->lacks == 0 && qc_queue_delivers(queue)))
+		return qc_resident_after(qlog_state, queue, after);
+	return qlog_rouse_after(queue->id, after);
+}
+
+/*
  * Copy up to STEP partitions that follow the one with id `after`, or the first ones if it is 0.
  * Side queues are left out. Returns 0 at the end. Takes the state lock in shared mode.
  */
@@ -257,7 +273,7 @@ stat_copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *n
 
 	qlog_lock_state_shared();
 	queue = stat_copy_queue_name(id, name);
-	while (queue != NULL && n < STEP && (partition = qc_partition_after(qlog_state, queue, after)) != NULL)
+	while (queue != NULL && n < STEP && (partition = stat_next_partition(queue, after, only)) != NULL)
 	{
 		after = partition->id;
 		if (partition->side == QC_SIDE_NONE)

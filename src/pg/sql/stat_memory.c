@@ -24,7 +24,7 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 		[QC_BUDGET_DEDUP] = "qlog.dedup_memory"
 	};
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	QcClassUse	use[QC_CLASS_COUNT];
+	QcClassUse	use[QC_CLASS_COUNT + 1];
 	uint64		limit[QC_BUDGET_COUNT];
 
 	qlog_enter_read();
@@ -34,8 +34,9 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 		qc_mem_class_use(&qlog_state->mem, (QcClass) i, &use[i]);
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 		limit[i] = qlog_state->mem.total[i];
+	use[QC_CLASS_COUNT] = (QcClassUse) {.name = "sleeping_partition", .objects = qlog_state->sleep.count};
 	qlog_unlock_state();
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
+	for (int i = 0; i <= QC_CLASS_COUNT; i++)
 	{
 		Datum		values[6];
 		bool		nulls[6] = {false};

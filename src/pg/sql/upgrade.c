@@ -27,6 +27,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/checkpoint/rows.h"
+#include "core/checkpoint/sleeper.h"
 #include "core/delivery/view.h"
 #include "core/dir/following.h"
 #include "core/dir/stash_segments.h"
@@ -43,7 +44,7 @@ enum
 	ARG_ROLES
 };
 
-/* Columns. */
+ /* Columns. */
 enum
 {
 	COLUMN_DATABASE,
@@ -63,7 +64,7 @@ enum
 PG_FUNCTION_INFO_V1(qlog_upgrade_check);
 PG_FUNCTION_INFO_V1(qlog_adopt);
 
-/* The facts about one queue, copied from a state. */
+ /* The facts about one queue, copied from a state. */
 typedef struct Inventory
 {
 	uint64		id;
@@ -79,7 +80,7 @@ typedef struct Inventory
 	bool		committing;
 } Inventory;
 
-/* Copy the facts about a queue. The caller holds the state lock, at least shared. */
+ /* Copy the facts about a queue. The caller holds the state lock, at least shared. */
 static void
 upgrade_copy_queue(QcState *st, const QcQueue *queue, Inventory *item)
 {
@@ -270,9 +271,9 @@ upgrade_check_oids(QcState *st, const QlogAdoption *adoption)
 }
 
 static QcStatus
-upgrade_load_row(void *st, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len, QcError *err)
+upgrade_read_rows(void *store, const uint8_t *prefix, size_t len, QcRowVisitor visit, void *arg, QcError *err)
 {
-	return qc_rows_load(st, key, key_len, value, value_len, err);
+	return qs_read_prefix(store, prefix, len, visit, arg, err);
 }
 
 /* Load the checkpoint into private memory. A refused start does not have the store open. */
@@ -294,11 +295,15 @@ upgrade_load_checkpoint(void)
 	status = qs_open(path, (uint64) qlog_checkpoint_max_size * 1024 * 1024, false, true, &store, &err);
 	if (status == QC_OK)
 	{
-		status = qs_read(store, upgrade_load_row, st, &err);
+		QcSleepHost host = {.context = store, .read = upgrade_read_rows};
+
+		st->sleep.host = &host;
+		status = qs_read(store, qc_sleeper_load, st, &err);
+		if (status == QC_OK)
+			status = qc_sleeper_loaded(st, qlog_now(), qlog_monotonic(), &err);
+		st->sleep.host = NULL;
 		qs_close(store);
 	}
-	if (status == QC_OK)
-		status = qc_rows_loaded(st, qlog_now(), qlog_monotonic(), &err);
 	if (status == QC_OK && st->nepochs == 0)
 		status = qc_error_at(&err, QC_MISSING, "store", UINT64_MAX, "the old cluster has not stored a checkpoint");
 	if (status != QC_OK)

@@ -4,7 +4,7 @@
  *
  * A checkpoint dumps the changed rows as a consistent copy at one seq, the mark. It then flushes
  * the WAL through the newest commit record that the copy relies on, makes our logs durable through
- * the mark, and stores the rows in one LMDB transaction. Only this process touches LMDB.
+ * the mark, and stores the rows in one LMDB transaction. Only this process writes to LMDB.
  *
  * The copy is taken in one hold of the state lock. To keep that hold short, rows are dumped ahead
  * while many are dirty, in slices that take a fraction of a millisecond each.
@@ -43,6 +43,7 @@
 #include "pg/shared/io.h"
 #include "pg/shared/low_water.h"
 #include "pg/shared/prefault.h"
+#include "pg/shared/sleepers.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/duty.h"
@@ -73,7 +74,6 @@
 #define DISK_MS			1000	/* between checks of a full disk */
 #define WHAT_FAILED		"could not recover"
 
-
 /* A dump that is not stored yet. */
 typedef struct Batch
 {
@@ -92,7 +92,7 @@ static int	map_max;			/* qlog.checkpoint_max_size with which it was opened */
 static Batch batch;
 static XLogRecPtr replayed;		/* the position of redo when this process began */
 
-/* Make room for `more` bytes at the end of the batch. Returns QC_FULL if memory runs out. */
+ /* Make room for `more` bytes at the end of the batch. Returns QC_FULL if memory runs out. */
 static QcStatus
 checkpoint_grow_batch(uint64 more, QcError *err)
 {
@@ -228,7 +228,7 @@ checkpoint_open_store(QcError *err)
 static QcStatus
 checkpoint_reopen_store(QcError *err)
 {
-	if (store != NULL && map_max == qlog_checkpoint_max_size)
+	if (store != NULL && (map_max == qlog_checkpoint_max_size || qs_has_staged(store)))
 		return QC_OK;
 	if (store != NULL)
 		qs_close(store);
@@ -271,7 +271,7 @@ checkpoint_try_apply(QcError *err)
 		status = qs_apply(store, batch.bytes, batch.len, err);
 
 	/* LMDB may refuse to continue after an I/O error, so the next attempt reopens it. */
-	if (status == QC_IO && store != NULL)
+	if (status == QC_IO && store != NULL && !qs_has_staged(store))
 	{
 		qs_close(store);
 		store = NULL;
@@ -294,7 +294,7 @@ checkpoint_commit_batch(QlogWorker *worker, QcError *err)
 	qlog_store_path(path);
 	do
 		status = checkpoint_try_apply(err);
-	while (status == QC_NOSPACE && qlog_disk_give(qlog_disk_device(path)));
+	while (status == QC_NOSPACE && (store == NULL || !qs_has_staged(store)) && qlog_disk_give(qlog_disk_device(path)));
 	if (status != QC_OK)
 		return status;
 	QLOG_STOP("checkpoint-after-apply");
@@ -400,6 +400,9 @@ checkpoint_take(QlogWorker *worker)
 	worker->passes++;
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();
+	qlog_lock_state();
+	qc_evict_ahead(qlog_state);
+	qlog_unlock_state();
 	checkpoint_wake_requesters(asked);
 	return true;
 }
@@ -546,7 +549,7 @@ checkpoint_refuse(QlogWorker *worker, QcError *err)
 	qlog_retry_wait(worker, err);
 }
 
-/* On a primary, begin to replicate if that is called for, and log the decisions that no guard will. */
+/* On a primary, begin to replicate if that is called for, and log the decisions that no guard will. If partitions sleep, the decisions are logged before each checkpoint, because a standby cannot evict without them. */
 static void
 checkpoint_serve_standbys(QlogWorker *worker)
 {
@@ -557,7 +560,7 @@ checkpoint_serve_standbys(QlogWorker *worker)
 		qlog_worker_error(worker, &err, "could not remove the stash");
 	if (qlog_replication_check(&err) != QC_OK)
 		qlog_worker_error(worker, &err, "could not begin to replicate the queues");
-	if (qlog_state->replicating && qlog_state->ndecided > 0 && qlog_shared->workers[QLOG_WORKER_GUARD_1].pid == 0)
+	if (qlog_state->replicating && qlog_state->ndecided > 0 && (qlog_shared->workers[QLOG_WORKER_GUARD_1].pid == 0 || qlog_state->sleep.active))
 		(void) qlog_decisions_log(true, &err);
 }
 
@@ -641,6 +644,31 @@ checkpoint_on_exit(int code, Datum arg)
 	store = NULL;
 }
 
+/* The follower's QcRecoverHooks.store_rows. QC_NOSPACE makes it pause and try again. */
+static QcStatus
+checkpoint_for_follower(void *context, QcError *err)
+{
+	(void) context;
+	if (checkpoint_take(&qlog_shared->workers[QLOG_WORKER_CHECKPOINTER]))
+		return QC_OK;
+	return qc_error_set(err, QC_NOSPACE, "qlog.state_memory is full until a checkpoint can be stored");
+}
+
+/* If the start has staged rows, commit them with a checkpoint. No other process could read them before. */
+static QcStatus
+checkpoint_commit_staged(QlogWorker *worker, QcError *err)
+{
+	while (qs_has_staged(store) && !checkpoint_take(worker))
+	{
+		if (qlog_worker_shutdown())
+			return qc_error_set(err, QC_INTERRUPTED, "the server is shutting down");
+		if (pg_atomic_exchange_u32(&qlog_shared->store_full, 0) != 0)
+			return qc_error_set(err, QC_NOSPACE, "%s", worker->last_error);
+		qlog_worker_sleep(RETRY_MS);
+	}
+	return QC_OK;
+}
+
 /*
  * Recover and open the gate. If recovery fails, close the gate with the reason, which is logged
  * only once, and wait until another attempt is worthwhile (start_retry.h).
@@ -652,7 +680,8 @@ checkpoint_first_start(QlogWorker *worker)
 
 	qc_error_clear(&err);
 	map_max = qlog_checkpoint_max_size;
-	if (qlog_recover(worker, &store, &err) == QC_OK && qlog_adopt_finish(worker, checkpoint_take, &err) == QC_OK)
+	if (qlog_recover(worker, &store, &err) == QC_OK && qlog_adopt_finish(worker, checkpoint_take, &err) == QC_OK &&
+		checkpoint_commit_staged(worker, &err) == QC_OK)
 	{
 		qlog_worker_error(worker, NULL, NULL);
 		qlog_retry_done();
@@ -663,7 +692,10 @@ checkpoint_first_start(QlogWorker *worker)
 		while (qlog_shared->refused_start.logs > 0 && !checkpoint_take(worker) && !qlog_worker_shutdown())
 			qlog_worker_sleep(RETRY_MS);
 		if (qlog_recover_following() != NULL)
+		{
+			qlog_recover_following()->hooks.store_rows = checkpoint_for_follower;
 			qlog_follower_begin(qlog_recover_following());
+		}
 		else
 			checkpoint_open_gate(worker);
 		return;
@@ -689,6 +721,7 @@ checkpoint_resume(QlogWorker *worker)
 				 errmsg("the checkpointer of qlog ended with a checkpoint that it could not store"),
 				 errdetail("The state in memory cannot be stored any more; it is rebuilt from the last checkpoint and the log.")));
 	qc_error_clear(&err);
+	qlog_sleepers_attach(&store);
 
 	/* If the store cannot be opened now, each checkpoint tries again. */
 	if (checkpoint_open_store(&err) == QC_OK)

@@ -77,9 +77,6 @@ extern void qlog_snapshot_take(QlogWorker *worker, QsStore *store);
 /* Like qlog_worker_error(), but also wake the backends that wait for a checkpoint. */
 extern void qlog_checkpoint_failed(QlogWorker *worker, const QcError *err, const char *what);
 
-/* Absolute path of the store's directory. */
-extern void qlog_store_path(char path[MAXPGPATH]);
-
 /* upkeep.c: free a slice of the dropped queues and groups. Returns true if more remain. */
 extern bool qlog_upkeep_dropped(void);
 

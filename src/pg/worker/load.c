@@ -22,18 +22,12 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/io.h"
 #include "pg/shared/prefault.h"
+#include "pg/shared/sleepers.h"
 
 #include "core/checkpoint/rows.h"
+#include "core/checkpoint/sleeper.h"
 
 #include "store/store.h"
-
-void
-qlog_store_path(char path[MAXPGPATH])
-{
-	const char *site = qlog_site(QC_SITE_CHECKPOINT);
-
-	snprintf(path, MAXPGPATH, "%s/store", site[0] == '\0' ? qlog_directory() : site);
-}
 
 /* Opening the file through the I/O table would drop all its cached pages. */
 static bool
@@ -93,7 +87,7 @@ load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 {
 	(void) context;
 	qlog_prefault_load();
-	return qc_rows_load(qlog_state, key, key_len, value, value_len, err);
+	return qc_sleeper_load(qlog_state, key, key_len, value, value_len, err);
 }
 
 /* Open or create the store, drawing on the disk reserve if the device is full. */
@@ -114,15 +108,18 @@ load_open_store(QlogLoad *load, QcError *err)
 	return status;
 }
 
+/* Load the rows of the store into the empty state. */
 static QcStatus
 load_store(QlogLoad *load, QcError *err)
 {
 	QcStatus	status = load->store != NULL ? QC_OK : load_open_store(load, err);
 
+	qlog_shared->loads++;
+	qlog_sleepers_attach(&load->store);
 	if (status == QC_OK)
 		status = qs_read(load->store, load_row, NULL, err);
 	if (status == QC_OK)
-		status = qc_rows_loaded(qlog_state, qlog_now(), qlog_monotonic(), err);
+		status = qc_sleeper_loaded(qlog_state, qlog_now(), qlog_monotonic(), err);
 	return status;
 }
 

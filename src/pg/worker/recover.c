@@ -37,6 +37,7 @@
 #include "pg/shared/io.h"
 #include "pg/shared/open_files.h"
 #include "pg/shared/root.h"
+#include "pg/shared/sleepers.h"
 #include "pg/shared/syncfs.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/worker.h"
@@ -58,7 +59,7 @@ typedef struct Recovery
 	const char *phase;
 } Recovery;
 
-/* The start under way. On a standby it lasts until the promotion. */
+ /* The start under way. On a standby it lasts until the promotion. */
 static Recovery hook_context;
 static QcRecover start;
 static bool stash_left;			/* a base backup has kept the start from removing it */
@@ -433,7 +434,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
 				.new_epoch = recover_write_epoch_to_wal, .random = recover_random_id, .progress = recover_show_progress,
 				.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send,
-				.barrier = recover_barrier, .prefetch = qlog_io_prefetch
+				.barrier = recover_barrier, .prefetch = qlog_io_prefetch, .store_rows = qlog_sleepers_stage
 		}
 	};
 	qlog_state->directory_id = identity->directory_id;
@@ -635,6 +636,7 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 	if (status == QC_OK)
 		status = recover_from_loaded(worker, &load, &identity, &start, err);
 	*store = load.store;
+	qlog_sleepers_attach(store);
 	if (status == QC_OK)
 		status = qc_snapshot_remove_from(qlog_io(), start.end, err);
 	if (status == QC_OK && identity.copied)

@@ -44,11 +44,11 @@ typedef struct Report
 static Report reports[REPORTS_MAX];
 static uint32 nreports = 0;
 
-/* Queues that this pass has found above their retention_bytes. */
+ /* Queues that this pass has found above their retention_bytes. */
 static uint64 full[FULL_MAX];
 static uint32 nfull = 0;
 
-/* ---- ages ---- */
+ /* ---- ages ---- */
 
 /*
  * Find the first message that is not too old. If the search stops early, the next pass goes on
@@ -195,7 +195,7 @@ retention_keep_in_use(QcRetainStep *step)
 	for (; i < step->n; i++)
 	{
 		QcRetainNote *note = &step->notes[i];
-		const QcPartition *partition = note->drop ? qc_partition_by_id(qlog_state, note->partition) : NULL;
+		const QcPartition *partition = note->drop ? qc_resident_by_id(qlog_state, note->partition) : NULL;
 
 		if (partition != NULL &&
 			qlog_in_use_has(&in_use, QC_AT(qlog_state, QcQueue, partition->queue)->id,
@@ -261,12 +261,21 @@ retention_take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 	QcError		err;
 	uint64		seq;
 	bool		more;
+	QcStatus	status;
 
 	qlog_lock_state();
 	step->now = qlog_now_looked();
 	more = qc_retain_look(qlog_state, step);
+	status = qc_retain_rouse(qlog_state, step, &err);
+	if (status != QC_OK)
+	{
+		qc_retain_next_queue(qlog_state);
+		step->aged = true;
+	}
 	seq = qlog_state->seq;
 	qlog_unlock_state();
+	if (status != QC_OK && status != QC_FULL)
+		qlog_worker_error(worker, &err, "could not load a sleeping partition");
 	*aged = *aged || step->aged;
 	for (uint32 i = 0; i < step->nfull && nfull < FULL_MAX; i++)
 		full[nfull++] = step->full[i];

@@ -17,6 +17,7 @@
 #include "pg/message/fetch.h"
 #include "pg/worker/duty.h"
 
+#include "core/checkpoint/rouse.h"
 #include "core/space/retain_pass.h"
 #include "core/state/range.h"
 
@@ -33,7 +34,7 @@ typedef struct Record
 	int64		created_at;
 } Record;
 
-/* Bytes that records of the queue take in a file. */
+ /* Bytes that records of the queue take in a file. */
 typedef struct FileSum
 {
 	uint64		file;
@@ -41,7 +42,7 @@ typedef struct FileSum
 	uint64		messages;
 } FileSum;
 
-/* The measurement of a queue: first the sums by file, then the records of the file with the cut. */
+ /* The measurement of a queue: first the sums by file, then the records of the file with the cut. */
 typedef struct Count
 {
 	uint64		queue;
@@ -92,12 +93,20 @@ retention_read_limit(Count *count)
 static bool
 retention_keeps_record(const Count *count, const Record *record)
 {
-	QcPartition *partition = qc_partition_by_id(qlog_state, record->partition);
+	QcPartition *partition;
+	const QcQueue *queue = qc_partition_queue(qlog_state, record->partition);
 	uint64		end = record->first + record->count;
 
 	qc_assert_locked(qlog_state);
+	if (queue == NULL || queue->id != count->queue)
+		return false;
+	if (qc_sleeper_is_intact(qlog_state, record->partition))
+		return true;
+
+	/* A record that is not counted lets the queue keep more, never less. */
+	(void) qc_rouse_id(qlog_state, record->partition, NULL);
+	partition = qc_resident_by_id(qlog_state, record->partition);
 	return partition != NULL && partition->side == QC_SIDE_NONE &&
-		QC_AT(qlog_state, QcQueue, partition->queue)->id == count->queue &&
 		end > partition->start &&
 		qc_range_covered(qlog_state, partition, record->first, end) < record->count;
 }

@@ -16,6 +16,7 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/history.h"
 #include "pg/shared/latency.h"
+#include "pg/shared/sleepers.h"
 #include "pg/worker/duty.h"
 
 #include "core/base/search.h"
@@ -36,7 +37,7 @@ typedef struct QueueReading
 	QlogHistogram *waits;		/* NULL if the queue has none */
 } QueueReading;
 
-/* All totals at one moment. */
+ /* All totals at one moment. */
 typedef struct Reading
 {
 	MemoryContext context;		/* owns `queues`; NULL before the first reading */
@@ -51,7 +52,7 @@ typedef struct Reading
 
 static Reading previous;
 
-/* Read one slice of the queues after *after, and return false at their end. */
+ /* Read one slice of the queues after *after, and return false at their end. */
 static bool
 sample_read_slice(Reading *reading, uint64 *after)
 {
@@ -220,6 +221,7 @@ sample_publish(const Reading *now)
 	qlog_disk_figures(&sample.disk_free, &reserve, &refused);
 	for (Size i = 0; i < now->nqueues; i++)
 		sample_rank(&sample, sample_difference(&now->queues[i]));
+	qlog_rouse_for_views();
 	for (uint32 i = 0; i < qlog_sample_nqueues(&sample); i++)
 		sample_backlog(&sample.queues[i], sample.at);
 	qlog_history_add(&sample);

@@ -9,7 +9,6 @@
 
 #include "access/xact.h"
 
-
 #include "pg/base/settings.h"
 #include "pg/commit/room.h"
 #include "pg/base/times.h"
@@ -20,6 +19,7 @@
 
 #include "core/apply/catalog.h"
 #include "core/apply/sweep.h"
+#include "core/checkpoint/rouse.h"
 #include "core/delivery/group.h"
 #include "core/state/dedup.h"
 
@@ -38,6 +38,9 @@ qlog_upkeep_dropped(void)
 
 	/* The groups wait for the queues, or each slice would pass over the groups of all dead queues. */
 	more = more || (qlog_state->dead_groups.head != 0 && qc_group_sweep(qlog_state, SWEEP_ROWS));
+
+	/* After a failure, the next round of upkeep tries again. */
+	more = more || qc_rouse_for_sweep(qlog_state, QC_URGENCY_ADDS, NULL) == QC_OK;
 	qlog_unlock_state();
 	if (more)
 		qlog_yield_state();

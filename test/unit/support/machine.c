@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/checkpoint/rouse.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/pop.h"
 #include "core/state/log.h"
@@ -221,8 +222,11 @@ machine_log(Machine *m, uint64_t xid, bool immediate, QcStatus *status)
 	while (result == QC_OK &&
 		   (result = qc_plan_credit(m->st, m->ring, &plan, SEGMENT, &lack, &extend, &m->err)) == QC_BUSY)
 	{
+		QcRoom		room = {.urgency = QC_URGENCY_ADDS};
+		QcSleepers	sleepers;
+
 		make_room(m, lack, &extend);
-		result = QC_OK;
+		result = qc_plan_sleepers(m->st, &plan, &sleepers) ? qc_rouse(m->st, &sleepers, &room, &m->err) : QC_OK;
 	}
 	if (result == QC_OK)
 	{
