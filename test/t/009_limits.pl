@@ -8,7 +8,7 @@ use Test::More;
 
 # state_memory: partitions until it is full.
 {
-	my $node = QlogNode->started('state', conf => [ "qlog.state_memory = '8MB'", "qlog.index_memory = '1MB'" ]);
+	my $node = QlogNode->started('state', conf => [ "qlog.state_memory = '8MB'", 'qlog.debug_sleep = never', "qlog.index_memory = '1MB'" ]);
 	my $made = 0;
 	my $state;
 

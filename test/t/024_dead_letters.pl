@@ -273,7 +273,7 @@ $node->stop;
 
 # Memory that is full has room for a dead letter, the first one of its group, too.
 {
-	my $small = QlogNode->started('small', conf => [ "qlog.state_memory = '4MB'", "qlog.index_memory = '1MB'" ]);
+	my $small = QlogNode->started('small', conf => [ "qlog.state_memory = '4MB'", 'qlog.debug_sleep = never', "qlog.index_memory = '1MB'" ]);
 
 	$small->sql("select queue_create('q', '{\"retry_limit\": 0}'); select queue_push('q', '1')");
 	my $lease = $small->sql("select lease_id from queue_pop('q', lease => '1 h')");

@@ -7,7 +7,7 @@ use warnings;
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('small', conf => [ "qlog.state_memory = '4MB'", "qlog.index_memory = '1MB'" ]);
+my $node = QlogNode->started('small', conf => [ "qlog.state_memory = '4MB'", 'qlog.debug_sleep = never', "qlog.index_memory = '1MB'" ]);
 
 $node->sql(q{select queue_create('q', '{"retry_limit": 1, "retry_delay": "0"}'), queue_create('fill')});
 $node->sql(q{select count(queue_push('q', i::text)) from generate_series(1, 200) i});

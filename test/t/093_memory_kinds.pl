@@ -7,7 +7,7 @@ use warnings;
 use QlogNode;
 use Test::More;
 
-my @conf = ("qlog.state_memory = '8MB'", "qlog.index_memory = '4MB'");
+my @conf = ("qlog.state_memory = '8MB'", 'qlog.debug_sleep = never', "qlog.index_memory = '4MB'");
 my $delayed = 40_000;
 
 # A hundred partitions a transaction until there is no room; how many there are.

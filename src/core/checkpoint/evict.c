@@ -194,6 +194,7 @@ qc_evict_partition(QcState *st, QcPartition *partition)
 	qc_partition_free_name(st, partition);
 	qc_mem_free(&st->mem, QC_CLASS_PARTITION, QC_REF(st, partition));
 	st->sleep.idle_laps = 0;
+	st->sleep.evictions++;
 	return true;
 }
 
@@ -295,29 +296,47 @@ qc_evict_ahead(QcState *st)
 		(void) evict_until(st, always ? INT64_MAX : evict_share(st, AHEAD_SHARE), always ? LAPS : 1);
 }
 
+/* QcSleepHost.await, in a pause. */
+static bool
+evict_await(QcState *st)
+{
+	const QcSleepHost *host = st->sleep.host;
+	bool		held = qc_evict_pause(st);
+	bool		stored = host->await != NULL && host->await(host->context);
+
+	qc_evict_resume(st, held);
+	return stored;
+}
+
+bool
+qc_evict_is_behind(QcState *st)
+{
+	return st->sleep.count > 0 && (int64_t) (st->ndirty * sizeof(QcPartition)) >= evict_share(st, ROUND_SHARE) &&
+		!evict_until(st, evict_share(st, SHORT_SHARE), LAPS) && !evict_await(st);
+}
+
 bool
 qc_evict_for_room(QcState *st, QcRoom *room)
 {
-	const QcSleepHost *host = st->sleep.host;
 	int64_t		headroom = qc_mem_headroom(&st->mem);
 	uint64_t	copies = st->copies_stored;
 	bool		stored;
 
 	if (room->failures >= FAILURES_MAX || room->rounds++ >= ROUNDS_MAX || !evict_activate(st))
 		return false;
+
+	/* A round has not failed just because other processes have taken the room. */
+	if ((int64_t) ((st->sleep.evictions - room->evictions) * sizeof(QcPartition)) >= evict_share(st, ROUND_SHARE))
+		room->failures = 0;
+	room->evictions = st->sleep.evictions;
 	if (evict_until(st, (headroom > 0 ? headroom : 0) + evict_share(st, ROUND_SHARE), LAPS))
 	{
 		room->failures = 0;
 		return true;
 	}
 	stored = st->copies_stored != copies;
-	if (!stored && room->waits && host->await != NULL && (st->ndirty > 0 || st->pass.begun || st->copies != st->copies_stored))
-	{
-		bool		held = qc_evict_pause(st);
-
-		stored = host->await(host->context);
-		qc_evict_resume(st, held);
-	}
+	if (!stored && room->waits && (st->ndirty > 0 || st->pass.begun || st->copies != st->copies_stored))
+		stored = evict_await(st);
 	room->failures = stored ? room->failures + 1 : FAILURES_MAX;
 	return true;
 }

@@ -65,6 +65,7 @@ typedef struct QcRoom
 	bool		waits;			/* may the caller wait for checkpoints? */
 	uint32_t	rounds;
 	uint32_t	failures;		/* rounds in a row that freed too little */
+	uint64_t	evictions;		/* QcSleep.evictions in the previous round */
 } QcRoom;
 
 /* Begin and end a pause. The second function takes the result of the first. */
@@ -91,5 +92,11 @@ extern bool qc_evict_for_room(QcState *st, QcRoom *room);
  * storing the dirty rows may help. Pauses.
  */
 extern bool qc_evict_for_replay(QcState *st);
+
+/*
+ * Should background work wait for a checkpoint before it rouses more partitions to change them? It
+ * must not take the last room from the clients. If so, the checkpoint has been asked for. Pauses.
+ */
+extern bool qc_evict_is_behind(QcState *st);
 
 #endif							/* QC_CHECKPOINT_EVICT_H */

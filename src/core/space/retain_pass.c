@@ -325,7 +325,8 @@ QcStatus
 qc_retain_rouse(QcState *st, QcRetainStep *step, QcError *err)
 {
 	QcRoom		room = {.urgency = QC_URGENCY_ADDS, .waits = true};
-	QcStatus	status = qc_rouse(st, &step->sleepers, &room, err);
+	QcStatus	status = step->sleepers.n > 0 && qc_evict_is_behind(st) ?
+		qc_error_set(err, QC_FULL, "qlog.state_memory is full") : qc_rouse(st, &step->sleepers, &room, err);
 
 	/* If the queue was freed meanwhile, the walk has left the chunk. */
 	if (status == QC_OK && step->sleepers.n > 0 && st->retain_chunk_end != 0)

@@ -28,9 +28,12 @@ static const QcClassInfo class_info[QC_CLASS_COUNT] = {
 QC_CLASS_LIST(QC_CLASS_CHECK)
 #undef QC_CLASS_CHECK
 
- /* The smallest reserve has a page for each class but the two that have budgets of their own. */
-#define SPARE_PAGES_MIN	21
-_Static_assert(SPARE_PAGES_MIN >= QC_CLASS_COUNT - 2, "a spare page for each class");
+ /*
+  * The smallest reserve has a page for each class but the three that have budgets or pages of
+  * their own.
+  */
+#define SPARE_PAGES_MIN	20
+_Static_assert(SPARE_PAGES_MIN >= QC_CLASS_COUNT - 3, "a spare page for each class");
 
 static uint64_t
 mem_round_to_page(uint64_t bytes)

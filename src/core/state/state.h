@@ -678,6 +678,7 @@ typedef struct QcSleep
 	QcRef		hand;
 	uint32_t	idle_laps;		/* since the last eviction, rouse or checkpoint */
 	uint64_t	laps;
+	uint64_t	evictions;
 	int64_t		replay_headroom;	/* a replay makes room if it has less */
 } QcSleep;
 

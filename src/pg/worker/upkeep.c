@@ -40,7 +40,8 @@ qlog_upkeep_dropped(void)
 	more = more || (qlog_state->dead_groups.head != 0 && qc_group_sweep(qlog_state, SWEEP_ROWS));
 
 	/* After a failure, the next round of upkeep tries again. */
-	more = more || qc_rouse_for_sweep(qlog_state, QC_URGENCY_ADDS, NULL) == QC_OK;
+	if (!more && (qlog_state->dead_queues != 0 || qlog_state->dead_groups.head != 0) && !qc_evict_is_behind(qlog_state))
+		more = qc_rouse_for_sweep(qlog_state, QC_URGENCY_ADDS, NULL) == QC_OK;
 	qlog_unlock_state();
 	if (more)
 		qlog_yield_state();

@@ -93,7 +93,6 @@ my $slow = $node->stop_at('rouse-after-read', "select queue_push('q', '-4', 'key
 $node->sql("select queue_push('q', '4', 'key4')");
 asleep('');
 append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
-$node->wait_until(sub { append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', ''); $node->sql("select count(*) from pg_stat_activity where query ~ '-[4]'") == 0 }, 'the push');
 $slow->finish;
 is(asleep("select string_agg(payload::text, ' ') from queue_peek('q', 'key4')"), '4 4 -4', 'outdated rows are not installed');
 
