@@ -35,7 +35,6 @@
 
 #define MAP_START		(UINT64_C(64) * 1024 * 1024)
 #define LOCK_BYTES		8192	/* of lock.mdb, with its 126 slots for readers */
-#define SLOT_TRIES		60000	/* a millisecond apart */
 #define CHECKSUM_SIZE	8
 #define FREE_DBI		0		/* LMDB's own table of free pages */
 #define FILE_MODE		0640	/* the server's umask decides on group access */
@@ -82,6 +81,9 @@ lmdb_error(const char *file, int rc, const char *what, QcError *err)
 		case MDB_TXN_FULL:
 			code = QC_LIMIT;
 			break;
+		case MDB_READERS_FULL:
+			code = QC_BUSY;
+			break;
 		case MDB_PANIC:
 			code = QC_IO;
 			break;
@@ -111,20 +113,15 @@ lmdb_row_checksum(const void *key, size_t key_len, const void *value, size_t val
 	return qc_digest(both, sizeof(both));
 }
 
-/* Begin to read. The writer may have enlarged the map, and other readers may have all slots for a moment. */
+/* Begin to read. The writer may have enlarged the map. */
 static int
 lmdb_begin_read(const QsLmdb *store, MDB_txn **txn)
 {
-	int			rc = 0;
+	int			rc;
 
-	for (int i = 0; i < SLOT_TRIES; i++)
-	{
+	do
 		rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, txn);
-		if (rc == MDB_READERS_FULL)
-			(void) usleep(1000);
-		else if (rc != MDB_MAP_RESIZED || mdb_env_set_mapsize(store->env, 0) != 0)
-			break;
-	}
+	while (rc == MDB_MAP_RESIZED && (rc = mdb_env_set_mapsize(store->env, 0)) == 0);
 	return rc;
 }
 

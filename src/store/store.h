@@ -38,7 +38,7 @@ extern void qs_close(QsStore *store);
 
 /*
  * Open a store that another process writes and has checked, for qs_read_prefix. Such a reader is
- * registered with LMDB while it reads, and always sees the last committed batch.
+ * registered with LMDB while it reads, and always sees the last committed batch. While 126 processes are reading, others get QC_BUSY.
  */
 extern QcStatus qs_open_reader(const char *directory, QsStore **store, QcError *err);
 

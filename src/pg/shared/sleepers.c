@@ -68,13 +68,12 @@ sleepers_open_reader(QcError *err)
 	return status;
 }
 
-/* QcSleepHost.read */
+/* Make one attempt to read rows. After an error, the next one opens the store anew. */
 static QcStatus
-sleepers_read(void *context, const uint8_t *prefix, size_t len, QcRowVisitor visit, void *arg, QcError *err)
+sleepers_try_read(const uint8_t *prefix, size_t len, QcRowVisitor visit, void *arg, QcError *err)
 {
 	QcStatus	status = owned != NULL ? QC_OK : sleepers_open_reader(err);
 
-	(void) context;
 	Assert(!qlog_holds_state() && CritSectionCount == 0);
 	if (owned != NULL && *owned == NULL)
 		return qc_error_at(err, QC_IO, "store", UINT64_MAX, "the checkpoint store is not open");
@@ -84,6 +83,22 @@ sleepers_read(void *context, const uint8_t *prefix, size_t len, QcRowVisitor vis
 		sleepers_close_reader();
 	if (prefix[0] == QC_ROW_CURSOR)
 		QLOG_STOP("rouse-after-read");
+	return status;
+}
+
+/* QcSleepHost.read. It waits if other processes have all of LMDB's slots for readers. */
+static QcStatus
+sleepers_read(void *context, const uint8_t *prefix, size_t len, QcRowVisitor visit, void *arg, QcError *err)
+{
+	QcStatus	status;
+
+	(void) context;
+	while ((status = sleepers_try_read(prefix, len, visit, arg, err)) == QC_BUSY)
+	{
+		if (QueryCancelPending || ProcDiePending)
+			return qc_error_set(err, QC_INTERRUPTED, "too many processes are reading the checkpoint");
+		(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POLL_MS, QLOG_WAIT_EVENT("QlogCheckpoint"));
+	}
 	return status;
 }
 
