@@ -121,6 +121,7 @@ typedef struct QcPlan
 	bool		immediate;		/* settled when sequenced, like deliveries and nacks */
 	bool		ordered;		/* its decision is logged as it is settled (order.h) */
 	bool		grows;			/* adds new data, so a full disk refuses it */
+	bool		spares_residents;	/* no partition is evicted to make room for it */
 	bool		last_resort;	/* deliver: its credit has QC_URGENCY_LAST_RESORT */
 	uint32_t	pid;			/* of the backend, for views */
 	uint32_t	owner;			/* deliver: as QcApply.owner */

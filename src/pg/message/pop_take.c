@@ -455,6 +455,7 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 	}
 	if (pop->unmapped)
 		qlog_prefault_note_slice(pop->lease, added);
+	pop->roused = false;
 	pop->taken += added;
 	pop->taken_runs += pop->nruns;
 	pop->taken_partitions = pop_count_partitions(pop);
@@ -501,7 +502,8 @@ qlog_pop_allocate(Pop *pop)
 
 /*
  * Ask for the credit for a lease and nflights flights. Returns true with the state lock held, or
- * false if state memory is short.
+ * false if state memory is short. After rousing, the pop evicts nothing: it would evict the very
+ * partitions that it needs, and rouse them again for ever.
  */
 static bool
 pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
@@ -510,6 +512,7 @@ pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
 
 	plan->needs.nflights = nflights;
 	plan->needs.nleases = pop->taken == 0;
+	plan->spares_residents = pop->roused;
 	pop->limit = Max(nflights, 1);
 	qc_error_clear(&err);
 	if (qlog_append_try_begin(plan, &err) == QC_OK)
@@ -632,6 +635,7 @@ pop_rouse(Pop *pop)
 	else if ((group = qlog_group_in_state(pop->queue->id, pop->group)) != NULL)
 		qc_shortage_note(qlog_state, group, QC_LACKS_CURSOR);
 	qlog_unlock_state();
+	pop->roused = true;
 }
 
 /* Forget the previous attempt. */
@@ -642,7 +646,7 @@ pop_begin_attempt(Pop *pop)
 	pop->taken_bytes = pop->last_partition = 0;
 	pop->unmapped = qlog_prefault_can_wait(pop->batch);
 	pop->absent_in = pop->roused_at = 0;
-	pop->had_default = false;
+	pop->had_default = pop->roused = false;
 	pop->scanned = false;
 }
 

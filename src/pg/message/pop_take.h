@@ -49,6 +49,7 @@ typedef struct Pop
 	uint32		roused_at;		/* 1 + the messages that it had found when it last roused sleepers,
 								 * or 0 */
 	uint64		absent_in;		/* 1 + the checkpoint in which no sleeper had the name, or 0 */
+	bool		roused;			/* it has roused sleepers for this slice */
 	bool		scanned;		/* this attempt has helped its group to scan partitions */
 	uint32		races;			/* how often this attempt has been in POP_RACED */
 	uint32		limit;			/* messages that this slice takes at most */

@@ -1,0 +1,55 @@
+# Sleeping partitions while no checkpoint can make room, because a base backup runs or the disk is full.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my $keys = 12_000;    # about 8,000 fit
+my $node = QlogNode->started(
+	'main',
+	init => { allows_streaming => 1 },
+	conf => [
+		'qlog.state_memory = 4MB', 'qlog.disk_reserve = 4MB',
+		"statement_timeout = '${PostgreSQL::Test::Utils::timeout_default}s'"
+	]);
+
+$node->sql(q{select queue_create('k');
+	create procedure fill(keys int, step int) language plpgsql as $$ begin for low in 1 .. keys by step loop
+		perform queue_push('k', '1', 'key' || i) from generate_series(low, low + step - 1) i; commit; end loop; end $$;
+	create procedure drain(g text, inout n bigint = 0) language plpgsql as $$ declare got bigint; begin loop
+		select count(*) into got from queue_pop('k', 500, g, auto_ack => true, max_partitions => 500);
+		exit when got = 0; n = n + got; commit; end loop; end $$});
+$node->sql("call fill($keys, 500)");
+my $backup = $node->background_psql('postgres');
+
+sub begin_backup
+{
+	$backup->query("select qlog_checkpoint(); select pg_backup_start('b', true)");
+	return;
+}
+
+# Ends the backup, and returns the number of messages that the group still gets.
+sub drain_after_backup
+{
+	my ($group) = @_;
+	my $n = 0;
+
+	$backup->query('select lsn from pg_backup_stop(false); select qlog_checkpoint()');
+	$node->wait_until(
+		sub {
+			$n += $node->sql("call drain('$group')");
+			$node->sql('select sum(ready) from qlog_stat_consumer_groups') == 0;
+		},
+		'the group to finish');
+	return $n;
+}
+
+begin_backup();
+my $early = $node->sql("call drain('')");
+cmp_ok($early, '<', $keys, 'a pop returns if there is no room for further partitions');
+is($early + drain_after_backup(''), $keys, '... and their messages follow after the backup');
+$node->stop('immediate');
+done_testing();
