@@ -51,5 +51,12 @@ begin_backup();
 my $early = $node->sql("call drain('')");
 cmp_ok($early, '<', $keys, 'a pop returns if there is no room for further partitions');
 is($early + drain_after_backup(''), $keys, '... and their messages follow after the backup');
+
+$node->sql("select queue_subscribe('k', 'late', 'oldest')");
+begin_backup();
+$early = $node->sql("call drain('late')");
+$early += $node->sql("select count(*) from generate_series(1, $keys, 1000) i, queue_pop('k', 5, 'late', 'key' || i, auto_ack => true)");
+cmp_ok($early, '<', $keys, 'the pops of a new group return too, with or without a key');
+is($early + drain_after_backup('late'), $keys, '... and it gets each message once');
 $node->stop('immediate');
 done_testing();

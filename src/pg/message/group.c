@@ -260,29 +260,36 @@ group_search_starts(uint64 queue, const StartSearches *searches)
 }
 
 /*
- * Before a group scans: rouse its next sleepers, and make room for their cursors. Returns false if the
- * state memory is full. The caller holds the state lock exclusively, which may be released meanwhile.
+ * Before a group scans: make room for its cursors, and rouse its next sleepers. In the other order,
+ * making room could evict these again. Returns false if the state memory is full. The caller holds the
+ * state lock exclusively, which may be released meanwhile.
  */
 static bool
 group_prepare_scan(QcGroup *group, QcUrgency urgency)
 {
 	QcRoom		room = {.urgency = urgency, .waits = true};
+	const QcQueue *queue;
+	uint64		queue_id;
+	uint64		group_id;
 	QcError		err;
 	QcStatus	status;
 
 	if (group == NULL || !qc_group_scanning(group))
 		return true;
-	status = qc_rouse_for_scan(qlog_state, group, &room, &err);
-	if (status == QC_FULL)
-		return false;
-	qlog_rouse_check(status, &err);
-	while (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, urgency))
+	queue_id = QC_AT(qlog_state, QcQueue, group->queue)->id;
+	group_id = group->id;
+	while (!qc_stocks_yield_credit(qlog_state, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, urgency))
 	{
 		if (!qc_evict_for_room(qlog_state, &room))
-			return true;		/* a single cursor may still fit */
+			return false;
 	}
+	queue = qc_queue_by_id(qlog_state, queue_id);
+	group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, group_id);
+	status = group == NULL ? QC_OK : qc_rouse_for_scan(qlog_state, group, &room, &err);
 	qc_mem_uncredit(&qlog_state->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX);
-	return true;
+	if (status != QC_FULL)
+		qlog_rouse_check(status, &err);
+	return status == QC_OK;
 }
 
 QcGroup *
@@ -309,7 +316,8 @@ static void
 group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName *partition_name,
 						   StartSearches *searches)
 {
-	bool		room = group_prepare_scan(qlog_group_in_state(queue->id, name), QC_URGENCY_DELIVERS);
+	/* Preparing a scan could evict the named partition, which the pop has just roused. */
+	bool		room = partition_name != NULL || group_prepare_scan(qlog_group_in_state(queue->id, name), QC_URGENCY_DELIVERS);
 	QcGroup    *group = qlog_group_in_state(queue->id, name);
 	QcPartition *partition = NULL;
 
