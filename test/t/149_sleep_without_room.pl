@@ -58,5 +58,10 @@ $early = $node->sql("call drain('late')");
 $early += $node->sql("select count(*) from generate_series(1, $keys, 1000) i, queue_pop('k', 5, 'late', 'key' || i, auto_ack => true)");
 cmp_ok($early, '<', $keys, 'the pops of a new group return too, with or without a key');
 is($early + drain_after_backup('late'), $keys, '... and it gets each message once');
+
+$node->sql("select queue_create('other'); select count(queue_push('other', '1')) from generate_series(1, 100)");
+begin_backup();
+is($node->sqlstate("set synchronous_commit = off; call fill($keys, 1)"), '53200', 'single pushes fill the memory');
+is($node->sql("select count(*) from queue_pop('other', 100, auto_ack => true)"), 100, '... but leave the reserve to pops');
 $node->stop('immediate');
 done_testing();

@@ -242,14 +242,14 @@ test_rows_of_a_name(void)
 	checkpoint();
 	rows = sleepy.rows.count;
 	hidden = QC_ROW_PARTITION;
-	CHECK_U64(qc_rouse_name(sleepy.st, 1, name, &found, &sleepy.err), QC_DAMAGED);
+	CHECK_U64(qc_rouse_name(sleepy.st, 1, name, QC_URGENCY_ADDS, &found, &sleepy.err), QC_DAMAGED);
 	hidden = QC_ROW_CURSOR;
-	CHECK_U64(qc_rouse_name(sleepy.st, 1, name, &found, &sleepy.err), QC_DAMAGED);
+	CHECK_U64(qc_rouse_name(sleepy.st, 1, name, QC_URGENCY_ADDS, &found, &sleepy.err), QC_DAMAGED);
 	hidden = 0;
-	CHECK(qc_rouse_name(sleepy.st, 1, name, &found, &sleepy.err) == QC_OK && found->id == ID(3));
+	CHECK(qc_rouse_name(sleepy.st, 1, name, QC_URGENCY_ADDS, &found, &sleepy.err) == QC_OK && found->id == ID(3));
 	machine_op_effect(&sleepy, QC_EFFECT_PARTITION_DROP, &drop, &item, sizeof(item), 1);
 	(void) machine_log(&sleepy, 0, true, NULL);
-	CHECK(qc_rouse_name(sleepy.st, 1, name, &found, &sleepy.err) == QC_OK && found == NULL);
+	CHECK(qc_rouse_name(sleepy.st, 1, name, QC_URGENCY_ADDS, &found, &sleepy.err) == QC_OK && found == NULL);
 	checkpoint();
 	CHECK_U64(sleepy.rows.count, rows - 3);
 	machine_end(&sleepy);

@@ -103,8 +103,9 @@ rouse_note_id(void *id, const uint8_t *key, size_t key_len, const uint8_t *value
 
 /* A name row may be left from a partition that was dropped after the checkpoint. Its id does not sleep. */
 QcStatus
-qc_rouse_name(QcState *st, uint64_t queue, QcStr name, QcPartition **partition, QcError *err)
+qc_rouse_name(QcState *st, uint64_t queue, QcStr name, QcUrgency urgency, QcPartition **partition, QcError *err)
 {
+	QcRoom		room = {.urgency = urgency, .waits = true};
 	uint64_t	absent = UINT64_MAX;	/* the checkpoint in which no sleeper had the name */
 
 	for (;;)
@@ -124,7 +125,7 @@ qc_rouse_name(QcState *st, uint64_t queue, QcStr name, QcPartition **partition, 
 									  rouse_note_id, &id, err);
 		qc_evict_resume(st, held);
 		if (status == QC_OK)
-			status = qc_rouse_id(st, id, err);
+			status = qc_rouse(st, &(QcSleepers) {1, {id}}, &room, err);
 		if (status != QC_OK)
 			return status;
 		absent = stored;

@@ -21,11 +21,12 @@
 /* Make the first of these partitions resident, and as many of the others as is cheap. */
 extern QcStatus qc_rouse(QcState *st, const QcSleepers *sleepers, QcRoom *room, QcError *err);
 
-/* Make one partition resident, if it exists. This and the next two may use the reserve. */
+/* Make one partition resident, if it exists. This and qc_rouse_after may use the reserve. */
 extern QcStatus qc_rouse_id(QcState *st, uint64_t id, QcError *err);
 
 /* Find a partition of a queue by name. *partition is NULL if there is none, or after an error. */
-extern QcStatus qc_rouse_name(QcState *st, uint64_t queue, QcStr name, QcPartition **partition, QcError *err);
+extern QcStatus qc_rouse_name(QcState *st, uint64_t queue, QcStr name, QcUrgency urgency,
+							  QcPartition **partition, QcError *err);
 
 /* The same for the queue's partition with the lowest id above `after`. */
 extern QcStatus qc_rouse_after(QcState *st, uint64_t queue, uint64_t after, QcPartition **partition,

@@ -46,7 +46,7 @@ resident_pin_effect(QcRecovery *rc, const QcEffect *effect, QcError *err)
 	uint64_t	id;
 
 	if (effect->kind == QC_EFFECT_PARTITION_CREATE && create->side == QC_SIDE_NONE)
-		status = qc_rouse_name(rc->r->st, create->queue, create->name, &twin, err);
+		status = qc_rouse_name(rc->r->st, create->queue, create->name, QC_URGENCY_REPLAYS, &twin, err);
 	if (twin != NULL)
 		return resident_pin(rc, twin->id, err);
 	for (uint32_t i = 0; status == QC_OK && qc_effect_partition(effect, i, &id); i++)

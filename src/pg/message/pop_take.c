@@ -615,7 +615,7 @@ pop_scan(Pop *pop)
 static void
 pop_rouse(Pop *pop)
 {
-	QcRoom		room = {.urgency = QC_URGENCY_LAST_RESORT, .waits = true};
+	QcRoom		room = {.urgency = qlog_rouse_urgency(), .waits = true};
 	QcStr		name = {(const uint8 *) pop->partition.text, pop->partition.len};
 	QcPartition *partition;
 	QcGroup    *group;
@@ -625,7 +625,7 @@ pop_rouse(Pop *pop)
 	qlog_lock_state();
 	if (pop->by_partition)
 	{
-		status = qc_rouse_name(qlog_state, pop->queue->id, name, &partition, &err);
+		status = qc_rouse_name(qlog_state, pop->queue->id, name, room.urgency, &partition, &err);
 		pop->absent_in = status == QC_OK && partition == NULL ? qlog_state->copies_stored + 1 : 0;
 	}
 	else if ((group = qlog_group_in_state(pop->queue->id, pop->group)) != NULL)

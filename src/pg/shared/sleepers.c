@@ -197,6 +197,14 @@ qlog_sleepers_stage(void *context, QcError *err)
 
 /* ---- lookups ---- */
 
+QcUrgency
+qlog_rouse_urgency(void)
+{
+	if (qlog_state->sleep.count > 0 && (pg_atomic_read_u32(&qlog_shared->store_full) != 0 || qlog_backup_runs()))
+		return QC_URGENCY_ADDS;
+	return QC_URGENCY_LAST_RESORT;
+}
+
 void
 qlog_rouse_check(QcStatus status, const QcError *err)
 {
@@ -222,7 +230,8 @@ qlog_rouse_name(uint64 queue, const char *name, uint16 len)
 	QcPartition *partition;
 	QcError		err;
 
-	qlog_rouse_check(qc_rouse_name(qlog_state, queue, (QcStr) {(const uint8 *) name, len}, &partition, &err), &err);
+	qlog_rouse_check(qc_rouse_name(qlog_state, queue, (QcStr) {(const uint8 *) name, len}, qlog_rouse_urgency(),
+								   &partition, &err), &err);
 	return partition;
 }
 

@@ -34,6 +34,12 @@ extern QcPartition *qlog_rouse_id(uint64 id);
 extern QcPartition *qlog_rouse_name(uint64 queue, const char *name, uint16 len);
 extern QcPartition *qlog_rouse_after(uint64 queue, uint64 after);
 
+/*
+ * Return the urgency for rousing a partition that is about to change. While checkpoints pause, it could
+ * not sleep again, so it must leave the reserve to pops and answers. The caller holds the state lock.
+ */
+extern QcUrgency qlog_rouse_urgency(void);
+
 /* Unless the status of a rouse is QC_OK, release the state lock and raise the error. */
 extern void qlog_rouse_check(QcStatus status, const QcError *err);
 
