@@ -7,12 +7,12 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
-my $keys = 12_000;    # about 8,000 fit
+my $keys = 12_000;    # about 10,000 fit
 my $node = QlogNode->started(
 	'main',
 	init => { allows_streaming => 1 },
 	conf => [
-		'qlog.state_memory = 4MB', 'qlog.disk_reserve = 4MB',
+		'qlog.state_memory = 4608kB', 'qlog.disk_reserve = 4MB',
 		"statement_timeout = '${PostgreSQL::Test::Utils::timeout_default}s'"
 	]);
 
@@ -63,5 +63,15 @@ $node->sql("select queue_create('other'); select count(queue_push('other', '1'))
 begin_backup();
 is($node->sqlstate("set synchronous_commit = off; call fill($keys, 1)"), '53200', 'single pushes fill the memory');
 is($node->sql("select count(*) from queue_pop('other', 100, auto_ack => true)"), 100, '... but leave the reserve to pops');
+
+# With less memory, the replay of those pushes must store rows before the start can end.
+my $ready = $node->sql('select sum(ready) from qlog_stat_consumer_groups');
+$node->fault('store=ENOSPC');
+$node->append_conf('postgresql.conf', "qlog.state_memory = 4MB\nqlog.debug_stop = 'recovery-after-stage'");
+$node->kill9_everything;
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$node->start;
+is($node->sql('select sum(ready) from qlog_stat_consumer_groups'), $ready, 'a start on a full disk draws on the disk reserve');
+ok($node->log_contains('recovery-after-stage'), '... for the rows that it has staged');
 $node->stop('immediate');
 done_testing();

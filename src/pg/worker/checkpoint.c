@@ -292,9 +292,11 @@ checkpoint_commit_batch(QlogWorker *worker, QcError *err)
 
 	Assert(batch.whole);
 	qlog_store_path(path);
+
+	/* If LMDB has lost staged rows, every attempt fails. The next start then finds the whole reserve free. */
 	do
 		status = checkpoint_try_apply(err);
-	while (status == QC_NOSPACE && (store == NULL || !qs_has_staged(store)) && qlog_disk_give(qlog_disk_device(path)));
+	while (status == QC_NOSPACE && qlog_disk_give(qlog_disk_device(path)));
 	if (status != QC_OK)
 		return status;
 	QLOG_STOP("checkpoint-after-apply");
