@@ -120,6 +120,12 @@ foreach my $answer (qw(ack reject))
 	is(eval { $node->sql("select sum(queue_$answer(lease_id, array[message_id])) from $answer") }, $held, "one transaction can $answer them all");
 	$node->sql("select queue_drop('$answer'); select qlog_checkpoint()");
 }
+
+# Dead letters fill the smallest memory, and take the empty pages of all other kinds. The last batch can still be rejected.
+$node->append_conf('postgresql.conf', "qlog.state_memory = '4MB'");
+$node->restart;
+$node->sql("select count(queue_push('letters', '1')) from generate_series(1, 68000)");
+is(eval { exhaust('letters', 1000, 'commit; perform queue_reject(l);') }, 'memory', 'pops stop before a reject fails');
 $node->stop;
 
 done_testing();

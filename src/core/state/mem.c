@@ -288,11 +288,20 @@ mem_bytes_reserved(const QcMem *mem, QcUrgency urgency, uint32_t flights)
 		answers * (class_info[QC_CLASS_UNSETTLED_ITEM].bytes + class_info[QC_CLASS_SIDE_ITEM].bytes) / QC_PAGE_SIZE * QC_PAGE_SIZE;
 }
 
+/*
+ * A pop and its reject may together begin one page each for flights, leases, timers, entries, their items, pending
+ * appends and dead letters. In a small reserve, the slack between two urgencies does not cover these.
+ */
+#define ANSWER_PAGES	7
+
 bool
 qc_mem_can_answer(const QcMem *mem, uint32_t n)
 {
 	uint64_t	reserved = mem_bytes_reserved(mem, QC_URGENCY_POSTPONES, n) + QC_PAGE_SIZE;
+	uint64_t	slack = mem->spare / QC_URGENCY_ADDS * (QC_URGENCY_POSTPONES - QC_URGENCY_BURIES);
 
+	if (slack < (ANSWER_PAGES - 1) * QC_PAGE_SIZE)
+		reserved = mem_bytes_reserved(mem, QC_URGENCY_DELIVERS, n) + QC_PAGE_SIZE;
 	return mem->left[QC_BUDGET_STATE] >= reserved ||
 		mem_bytes_available(mem, QC_CLASS_FLIGHT) + (uint64_t) mem_surplus_pages(mem, QC_CLASS_FLIGHT) * QC_PAGE_SIZE >= reserved;
 }
