@@ -49,7 +49,7 @@ typedef struct RowSums
 #define SUMS_SIZE		16
 static const uint8_t sums_key[1] = {0};
 
- /* An open LMDB store. It is private to one process. */
+/* An open LMDB store. It is private to one process. */
 typedef struct QsLmdb
 {
 	QsStore		base;
@@ -64,7 +64,7 @@ typedef struct QsLmdb
 	MDB_cursor *nested;			/* for qs_read_prefix, while qs_read runs */
 } QsLmdb;
 
- /* Turn an LMDB return code into a status.  A positive one is an errno value. */
+/* Turn an LMDB return code into a status.  A positive one is an errno value. */
 static QcStatus
 lmdb_error(const char *file, int rc, const char *what, QcError *err)
 {

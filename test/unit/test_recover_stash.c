@@ -312,7 +312,7 @@ test_restore_creation(void)
 		CHECK_U64(run.r.restored, 2);
 		CHECK_U64(qc_queue_by_id(run.st, 3)->state, QC_QUEUE_LIVE);
 		expect_readable(&run, 3, 0, 2);
-		CHECK(hand_size(&hand, "qlog/q3/r00000001.qlog") >= 65536);
+		CHECK(hand_size(&hand, "qlog/q3/r00000001.qlog") >= QC_FIRST_FILE_SIZE);
 		expect_logged();
 	}
 	fixture_end();

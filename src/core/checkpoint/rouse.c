@@ -21,7 +21,7 @@ typedef struct RousedRows
 	uint8_t		bytes[2 * QC_SLEEPER_BYTES];
 } RousedRows;
 
- /* Read the rows of as many sleepers as fit. An error counts only for the first one. Pauses. */
+/* Read the rows of as many sleepers as fit. An error counts only for the first one. Pauses. */
 static QcStatus
 rouse_read(QcState *st, const QcSleepers *sleepers, RousedRows *read, QcError *err)
 {
@@ -113,7 +113,7 @@ qc_rouse_name(QcState *st, uint64_t queue, QcStr name, QcUrgency urgency, QcPart
 		const QcQueue *of = qc_queue_by_id(st, queue);
 		uint64_t	stored = st->copies_stored;
 		uint8_t		key[QC_NAME_KEY_MAX];
-		uint64_t	id = 0;
+		QcSleepers	named = {.n = 1};
 		QcStatus	status;
 		bool		held;
 
@@ -122,10 +122,10 @@ qc_rouse_name(QcState *st, uint64_t queue, QcStr name, QcUrgency urgency, QcPart
 			return QC_OK;
 		held = qc_evict_pause(st);
 		status = st->sleep.host->read(st->sleep.host->context, key, qc_row_name_key(key, queue, name, 0) - 8u,
-									  rouse_note_id, &id, err);
+									  rouse_note_id, &named.ids[0], err);
 		qc_evict_resume(st, held);
 		if (status == QC_OK)
-			status = qc_rouse(st, &(QcSleepers) {1, {id}}, &room, err);
+			status = qc_rouse(st, &named, &room, err);
 		if (status != QC_OK)
 			return status;
 		absent = stored;

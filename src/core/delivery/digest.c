@@ -33,7 +33,7 @@ enum
 
 #define FACT_NUMBERS 8
 
- /* The hash of a fact. Missing numbers are zero. */
+/* The hash of a fact. Missing numbers are zero. */
 #define FACT(...) digest_hash((const uint64_t[FACT_NUMBERS]) {__VA_ARGS__})
 
 static uint64_t

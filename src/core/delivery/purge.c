@@ -147,7 +147,7 @@ typedef struct PurgeVerdicts
 	bool		keeps[VERDICTS];
 } PurgeVerdicts;
 
- /* Return the position at which the purge stops: that of the first surviving entry, or the end. */
+/* Return the position at which the purge stops: that of the first surviving entry, or the end. */
 static uint64_t
 purge_first_kept(QcState *st, const QcPartition *partition, QcPurgeKept kept, PurgeVerdicts *verdicts)
 {

@@ -74,7 +74,8 @@ typedef struct QcWalEntry
 	uint32_t	entry_len;		/* referenced */
 	bool		replicated;		/* standbys fold it; such records are in seq order */
 	uint64_t	previous;		/* the replicated entry before it, 0 = none */
-	bool		solo;			/* the short form: `parts` is one bare record; without an xid, directory is 0 */
+	bool		solo;			/* the short form: `parts` is one bare record; without an xid,
+								 * directory is 0 */
 	uint32_t	log;			/* of that record */
 	uint64_t	durable_seq;	/* of the entry that a short form with an xid implies */
 } QcWalEntry;

@@ -159,7 +159,7 @@ typedef struct RingRoom
 	bool		big;
 } RingRoom;
 
- /* Measure the parcel, and write the ring out if it lacks room. No other process appends. */
+/* Measure the parcel, and write the ring out if it lacks room. No other process appends. */
 static QcStatus
 restore_make_ring_room(QcRecovery *rc, RingRoom *room, QcError *err)
 {

@@ -33,7 +33,7 @@ typedef struct Judge
 	uint32_t	steps;
 } Judge;
 
- /* Look up the partition of the next records, and cache the facts that apply to all of them. */
+/* Look up the partition of the next records, and cache the facts that apply to all of them. */
 static void
 live_enter_partition(Judge *j, uint64_t id)
 {

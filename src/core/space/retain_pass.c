@@ -24,7 +24,7 @@ typedef struct Ages
 	int64_t		any_before;		/* INT64_MIN: never */
 } Ages;
 
- /* Compute a queue's cutoff times from consumed_retention, retention and retention_bytes. */
+/* Compute a queue's cutoff times from consumed_retention, retention and retention_bytes. */
 static Ages
 retain_cutoffs(const QcQueue *queue, int64_t now)
 {

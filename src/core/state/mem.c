@@ -28,7 +28,7 @@ static const QcClassInfo class_info[QC_CLASS_COUNT] = {
 QC_CLASS_LIST(QC_CLASS_CHECK)
 #undef QC_CLASS_CHECK
 
- /*
+/*
   * The smallest reserve has a page for each class but the three that have budgets or pages of
   * their own.
   */

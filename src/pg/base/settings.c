@@ -103,7 +103,7 @@ typedef struct BoolSetting
 	GucContext	context;
 } BoolSetting;
 
- /* The definition of an integer setting. `flags` holds its GUC_UNIT_*. */
+/* The definition of an integer setting. `flags` holds its GUC_UNIT_*. */
 typedef struct IntSetting
 {
 	const char *name;
@@ -115,7 +115,7 @@ typedef struct IntSetting
 	int			flags;
 } IntSetting;
 
- /* The definition of an enum setting. `check` may be NULL. */
+/* The definition of an enum setting. `check` may be NULL. */
 typedef struct EnumSetting
 {
 	const char *name;
@@ -208,7 +208,7 @@ static const IntSetting ints[] = {
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };
 
- /* Check hook: refuse syncfs on a system where it would not report failed write-back. */
+/* Check hook: refuse syncfs on a system where it would not report failed write-back. */
 static bool
 setting_check_sync_method(int *value, void **extra, GucSource source)
 {

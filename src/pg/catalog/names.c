@@ -30,7 +30,8 @@ typedef struct CacheEntry
 } CacheEntry;
 
 static HTAB *cache;
-static CacheEntry *recent[2];	/* the last two entries found, or NULL: often a queue and its partition */
+static CacheEntry *recent[2];	/* the last two entries found, or NULL: often a queue and its
+								 * partition */
 static MemoryContext acl_context;	/* the ACLs of its entries, or NULL */
 static uint32 asked_generation; /* catalog generation at the last qlog_names_find */
 static uint32 forgotten;		/* dead entries and ACLs that still take memory */

@@ -172,7 +172,7 @@ typedef struct SideGroup
 	char		name[QLOG_NAME_MAX];
 } SideGroup;
 
- /* Fill in *found for a group of the named queue. Takes the state lock in shared mode. */
+/* Fill in *found for a group of the named queue. Takes the state lock in shared mode. */
 static void
 partition_read_side_group(uint64 queue_id, QlogName name, uint64 group_id, SideGroup *found)
 {

@@ -301,7 +301,10 @@ xact_pin_leases(void)
 		while (at < ndone && work < PIN_BUDGET && (status = xact_pin_range(&done[at])) == QC_OK)
 			work += 1 + done[at++].count / PIN_MESSAGES;
 
-		/* A small queue-only entry would need a hold just for its credit. It must not evade the brake. */
+		/*
+		 * A small queue-only entry would need a hold just for its credit. It must not evade the
+		 * brake.
+		 */
 		if (at == ndone && plan_begun && plan->xid == 0 && work + plan->neffects < PIN_BUDGET &&
 			pg_atomic_read_u32(&qlog_shared->brake_ms) == 0)
 			(void) qlog_append_prepare_in_passing(plan);

@@ -614,7 +614,7 @@ typedef struct LostRecords
 	uint32		max;
 } LostRecords;
 
- /* A QcLostVisitor that collects records. It must not raise, so it skips one if memory is short. */
+/* A QcLostVisitor that collects records. It must not raise, so it skips one if memory is short. */
 static void
 verify_note_lost(void *context, uint64_t partition, uint64_t first, uint32_t count)
 {

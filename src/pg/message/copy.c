@@ -48,7 +48,7 @@ typedef struct CopyPartition
 	uint64		slice;			/* the last slice with a message of it */
 } CopyPartition;
 
- /* The copy of one queue. */
+/* The copy of one queue. */
 typedef struct Copy
 {
 	QcQueue    *old;
@@ -65,7 +65,7 @@ typedef struct Copy
 	uint64		failed_inval;
 } Copy;
 
- /* The id of a group in the successor, whose default group was created with it. */
+/* The id of a group in the successor, whose default group was created with it. */
 static uint64
 copy_group_id(const QcGroup *group)
 {

@@ -157,7 +157,7 @@ typedef struct StartSearch
 	uint64		high;
 } StartSearch;
 
- /* The searches that are collected under the state lock and made after its release. */
+/* The searches that are collected under the state lock and made after its release. */
 typedef struct StartSearches
 {
 	uint64		group;

@@ -39,7 +39,7 @@ typedef struct Copy
 	uint32		at;				/* the next named message to look up */
 } Copy;
 
- /* The result of the first hold of a copy. */
+/* The result of the first hold of a copy. */
 typedef enum CopyResult
 {
 	COPY_NO_LEASE,

@@ -25,7 +25,7 @@ typedef struct TtlLiving
 	int64		expires_at;
 } TtlLiving;
 
- /* The place of a sweep, and room for one slice. */
+/* The place of a sweep, and room for one slice. */
 typedef struct TtlSweep
 {
 	const QlogQueue *queue;
@@ -34,7 +34,7 @@ typedef struct TtlSweep
 	QlogLocation locs[SLICE_MAX];
 } TtlSweep;
 
- /* Expired neighbours become one range, up to the size of a slice. */
+/* Expired neighbours become one range, up to the size of a slice. */
 bool
 qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 {

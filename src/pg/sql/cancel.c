@@ -42,7 +42,7 @@ enum
 PG_FUNCTION_INFO_V1(queue_cancel);
 PG_FUNCTION_INFO_V1(queue_cancel_delayed);
 
- /* A message that is to be cancelled. */
+/* A message that is to be cancelled. */
 typedef struct CancelItem
 {
 	QcCancel	effect;
@@ -52,7 +52,7 @@ typedef struct CancelItem
 	uint8		id[QC_ID_SIZE];
 } CancelItem;
 
- /* One call, and the messages of its next entry. */
+/* One call, and the messages of its next entry. */
 typedef struct Cancel
 {
 	QlogQueue	queue;

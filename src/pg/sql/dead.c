@@ -46,7 +46,7 @@ enum
 	ARG_PURGE_IDS = ARG_BATCH	/* of queue_purge_dead */
 };
 
- /* Columns of the view. */
+/* Columns of the view. */
 enum
 {
 	COLUMN_QUEUE,
@@ -70,9 +70,9 @@ PG_FUNCTION_INFO_V1(qlog_dead_letters);
 PG_FUNCTION_INFO_V1(queue_redrive);
 PG_FUNCTION_INFO_V1(queue_purge_dead);
 
- /* ---- walking through a side queue ---- */
+/* ---- walking through a side queue ---- */
 
- /* A dead letter as the state describes it. */
+/* A dead letter as the state describes it. */
 typedef struct Letter
 {
 	QlogLocation loc;			/* in the side queue; attempt counts deliveries */
@@ -81,7 +81,7 @@ typedef struct Letter
 	uint8		cause;			/* QC_DEAD_* */
 } Letter;
 
- /* A walk through a side queue, with the letters of the current step. */
+/* A walk through a side queue, with the letters of the current step. */
 typedef struct LetterWalk
 {
 	uint64		side;

@@ -38,7 +38,7 @@ PG_FUNCTION_INFO_V1(queue_subscribe);
 PG_FUNCTION_INFO_V1(queue_unsubscribe);
 PG_FUNCTION_INFO_V1(queue_seek);
 
- /* The group that a call names. Its name is locked, whether or not the group exists. */
+/* The group that a call names. Its name is locked, whether or not the group exists. */
 typedef struct LockedGroup
 {
 	QlogName	queue_name;
@@ -48,14 +48,14 @@ typedef struct LockedGroup
 	uint64		id;
 } LockedGroup;
 
- /* The point at which a group is to start; start_at is a time or a position. */
+/* The point at which a group is to start; start_at is a time or a position. */
 typedef struct GroupStart
 {
 	uint8		start;			/* QC_START_* */
 	int64		start_at;
 } GroupStart;
 
- /* Reject a NULL queue or group before any other argument is examined. */
+/* Reject a NULL queue or group before any other argument is examined. */
 static void
 group_require_arguments(FunctionCallInfo fcinfo)
 {

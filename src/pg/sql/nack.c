@@ -47,7 +47,7 @@ PG_FUNCTION_INFO_V1(queue_nack);
 PG_FUNCTION_INFO_V1(queue_release);
 PG_FUNCTION_INFO_V1(queue_renew);
 
- /* One call of queue_nack, queue_release or queue_renew. */
+/* One call of queue_nack, queue_release or queue_renew. */
 typedef struct Answer
 {
 	uint64		lease;

@@ -49,7 +49,7 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_peek);
 
- /* One call of queue_peek: its arguments, and how far it has got. */
+/* One call of queue_peek: its arguments, and how far it has got. */
 typedef struct Peek
 {
 	QlogName	name;
@@ -79,7 +79,7 @@ typedef struct Peek
 	uint32		nlocs;
 } Peek;
 
- /* Check the arguments and find the queue. */
+/* Check the arguments and find the queue. */
 static void
 peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 {

@@ -37,7 +37,7 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_peek_message);
 
- /* The search for one message, and the facts that the state holds about it. */
+/* The search for one message, and the facts that the state holds about it. */
 typedef struct Search
 {
 	QlogQueue	queue;
@@ -48,7 +48,7 @@ typedef struct Search
 	bool		delayed;		/* it has no position yet */
 } Search;
 
- /* Copy the name of the message's partition. The caller holds the state lock. */
+/* Copy the name of the message's partition. The caller holds the state lock. */
 static void
 peek_note_partition_name(Search *search, const QcPartition *partition)
 {

@@ -52,7 +52,7 @@ enum
 	ARG_DRY_RUN
 };
 
- /* One call of qlog_repair for a queue. */
+/* One call of qlog_repair for a queue. */
 typedef struct Repair
 {
 	ReturnSetInfo *result;
@@ -63,9 +63,9 @@ typedef struct Repair
 	uint64		seq;			/* newest entry that was logged */
 } Repair;
 
- /* ---- result rows ---- */
+/* ---- result rows ---- */
 
- /* Emit a row for a damaged place in a file, with the action taken or proposed. */
+/* Emit a row for a damaged place in a file, with the action taken or proposed. */
 static void
 repair_put_place(const Repair *repair, const QcFinding *finding, const char *action)
 {

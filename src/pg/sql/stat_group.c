@@ -44,7 +44,7 @@ typedef struct QueueName
 	char		name[QLOG_NAME_MAX];
 } QueueName;
 
- /* A consumer group's figures, copied under the state lock. */
+/* A consumer group's figures, copied under the state lock. */
 typedef struct GroupRow
 {
 	uint64		id;
@@ -61,7 +61,7 @@ typedef struct GroupRow
 	QlogLocation oldest[3];		/* one of these is its oldest message */
 } GroupRow;
 
- /* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
+/* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
 typedef struct PartitionRow
 {
 	uint64		id;
@@ -78,7 +78,7 @@ typedef struct PartitionRow
 	int64		blocked_since;	/* 0 = not known */
 } PartitionRow;
 
- /* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
+/* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
 static const QcQueue *
 stat_copy_queue_name(uint64 id, QueueName *name)
 {

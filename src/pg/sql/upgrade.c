@@ -44,7 +44,7 @@ enum
 	ARG_ROLES
 };
 
- /* Columns. */
+/* Columns. */
 enum
 {
 	COLUMN_DATABASE,
@@ -64,7 +64,7 @@ enum
 PG_FUNCTION_INFO_V1(qlog_upgrade_check);
 PG_FUNCTION_INFO_V1(qlog_adopt);
 
- /* The facts about one queue, copied from a state. */
+/* The facts about one queue, copied from a state. */
 typedef struct Inventory
 {
 	uint64		id;
@@ -80,7 +80,7 @@ typedef struct Inventory
 	bool		committing;
 } Inventory;
 
- /* Copy the facts about a queue. The caller holds the state lock, at least shared. */
+/* Copy the facts about a queue. The caller holds the state lock, at least shared. */
 static void
 upgrade_copy_queue(QcState *st, const QcQueue *queue, Inventory *item)
 {

@@ -92,7 +92,7 @@ static int	map_max;			/* qlog.checkpoint_max_size with which it was opened */
 static Batch batch;
 static XLogRecPtr replayed;		/* the position of redo when this process began */
 
- /* Make room for `more` bytes at the end of the batch. Returns QC_FULL if memory runs out. */
+/* Make room for `more` bytes at the end of the batch. Returns QC_FULL if memory runs out. */
 static QcStatus
 checkpoint_grow_batch(uint64 more, QcError *err)
 {
@@ -293,7 +293,10 @@ checkpoint_commit_batch(QlogWorker *worker, QcError *err)
 	Assert(batch.whole);
 	qlog_store_path(path);
 
-	/* If LMDB has lost staged rows, every attempt fails. The next start then finds the whole reserve free. */
+	/*
+	 * If LMDB has lost staged rows, every attempt fails. The next start then finds the whole
+	 * reserve free.
+	 */
 	do
 		status = checkpoint_try_apply(err);
 	while (status == QC_NOSPACE && qlog_disk_give(qlog_disk_device(path)));

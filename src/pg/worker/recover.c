@@ -59,7 +59,7 @@ typedef struct Recovery
 	const char *phase;
 } Recovery;
 
- /* The start under way. On a standby it lasts until the promotion. */
+/* The start under way. On a standby it lasts until the promotion. */
 static Recovery hook_context;
 static QcRecover start;
 static bool stash_left;			/* a base backup has kept the start from removing it */

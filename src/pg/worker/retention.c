@@ -44,11 +44,11 @@ typedef struct Report
 static Report reports[REPORTS_MAX];
 static uint32 nreports = 0;
 
- /* Queues that this pass has found above their retention_bytes. */
+/* Queues that this pass has found above their retention_bytes. */
 static uint64 full[FULL_MAX];
 static uint32 nfull = 0;
 
- /* ---- ages ---- */
+/* ---- ages ---- */
 
 /*
  * Find the first message that is not too old. If the search stops early, the next pass goes on

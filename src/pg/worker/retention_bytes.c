@@ -34,7 +34,7 @@ typedef struct Record
 	int64		created_at;
 } Record;
 
- /* Bytes that records of the queue take in a file. */
+/* Bytes that records of the queue take in a file. */
 typedef struct FileSum
 {
 	uint64		file;
@@ -42,7 +42,7 @@ typedef struct FileSum
 	uint64		messages;
 } FileSum;
 
- /* The measurement of a queue: first the sums by file, then the records of the file with the cut. */
+/* The measurement of a queue: first the sums by file, then the records of the file with the cut. */
 typedef struct Count
 {
 	uint64		queue;

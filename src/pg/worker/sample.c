@@ -37,7 +37,7 @@ typedef struct QueueReading
 	QlogHistogram *waits;		/* NULL if the queue has none */
 } QueueReading;
 
- /* All totals at one moment. */
+/* All totals at one moment. */
 typedef struct Reading
 {
 	MemoryContext context;		/* owns `queues`; NULL before the first reading */
@@ -52,7 +52,7 @@ typedef struct Reading
 
 static Reading previous;
 
- /* Read one slice of the queues after *after, and return false at their end. */
+/* Read one slice of the queues after *after, and return false at their end. */
 static bool
 sample_read_slice(Reading *reading, uint64 *after)
 {
