@@ -325,8 +325,8 @@ lmdb_apply(QsStore *base, const void *batch, size_t len, QcError *err)
 }
 
 /*
- * Verify a row's checksum, add the row to *sums and pass it to the visitor, if there is one. The row of sums is
- * only verified.
+ * Verify a row's checksum, add the row to *sums and pass it to the visitor, if there is one. The
+ * row of sums is only verified.
  */
 static QcStatus
 lmdb_visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, RowSums *sums,

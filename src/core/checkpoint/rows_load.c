@@ -3,8 +3,9 @@
  *		Loading checkpoint rows into a new state; the counterpart of rows_put.c.
  *
  * Rows come in key order (rows.h), so the objects that a row refers to are already loaded.
- * rows_derive.c then derives ready lists, counts and timers. The starting process is the only
- * owner of the state and takes no lock. After an error the state is unusable. sleeper.c also loads the rows of single partitions here, under the lock, after it has ruled errors out.
+ * rows_derive.c then derives ready lists, counts and timers. The starting process is the only owner
+ * of the state and takes no lock. After an error the state is unusable. sleeper.c also loads the
+ * rows of single partitions here, under the lock, after it has ruled errors out.
  */
 #include <assert.h>
 #include <stddef.h>

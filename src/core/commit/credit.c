@@ -125,7 +125,7 @@ credit_urgency(const QcPlan *plan)
 
 /* Take credit for all wanted objects, or for none (QC_FULL). Needs the exclusive state lock. */
 static QcStatus
-credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *err)
+credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcLack *lack, QcError *err)
 {
 	qc_assert_exclusive(st);
 	for (int i = 0; i < wants->nclasses; i++)
@@ -138,6 +138,7 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcError *er
 			credit_return_objects(st, wants, i);
 			if (i == QC_CLASS_INDEX)
 				return qc_error_set(err, QC_FULL, "qlog.index_memory is full");
+			*lack = QC_LACK_STATE;
 			return qc_error_set(err, QC_FULL, "qlog.state_memory is full, %llu kB would be enough for this",
 								(unsigned long long) qc_mem_needed(&st->mem, wants->n, urgency) / 1024);
 		}
@@ -591,7 +592,7 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		return QC_BUSY;
 	}
 	wants = credit_wants(plan);
-	status = credit_objects(st, &wants, credit_urgency(plan), err);
+	status = credit_objects(st, &wants, credit_urgency(plan), lack, err);
 	if (status != QC_OK)
 		return status;
 	status = credit_logs(st, plan, segment_size, extend, err);

@@ -192,6 +192,7 @@ typedef enum QcLack
 	QC_LACK_NOTHING,
 	QC_LACK_QUEUE,				/* wait a moment, because a queue is changing */
 	QC_LACK_PARTITIONS,			/* rouse qc_plan_sleepers */
+	QC_LACK_STATE,				/* with QC_FULL: evicting partitions may help */
 	QC_LACK_RING,				/* write out the ring */
 	QC_LACK_LOG					/* extend the log as *extend describes */
 } QcLack;

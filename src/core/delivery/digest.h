@@ -51,7 +51,8 @@ extern void qc_digest_begin(QcState *st, const QcQueue *queue, QcDigest *digest)
 
 /*
  * Examine up to `budget` further objects, and return true if the pass is complete. If the pass was
- * disturbed, its value may mix several states of the queue. A step ends before a sleeper. The caller first rouses the partition after qc_digest_passed.
+ * disturbed, its value may mix several states of the queue. A step ends before a sleeper. The
+ * caller first rouses the partition after qc_digest_passed.
  */
 extern bool qc_digest_step(QcState *st, const QcQueue *queue, QcDigest *digest, uint32_t budget);
 

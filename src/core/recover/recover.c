@@ -112,8 +112,8 @@ recover_missing_log(QcRecovery *rc, uint64_t log, const char *clause, QcError *e
 }
 
 /*
- * Handle a log without a directory, if a queue needs it. Dead queues are swept first, because a snapshot may still have the
- * rows of dropped queues whose log has been removed.
+ * Handle a log without a directory, if a queue needs it. Dead queues are swept first, because a
+ * snapshot may still have the rows of dropped queues whose log has been removed.
  */
 static QcStatus
 recover_absent_log(QcRecovery *rc, const QcLog *log, QcError *err)

@@ -38,7 +38,8 @@ typedef enum QcLive
 /*
  * Judge the records of n encoded .qidx entries, sorted by partition and position, and store a
  * QcLive for each. Stops after about `budget` steps and returns the number judged, at least one.
- * `now` is the wall clock in microseconds. It may pause to rouse sleepers (core/checkpoint/rouse.h). If that fails, their records are needed.
+ * `now` is the wall clock in microseconds. It may pause to rouse sleepers
+ * (core/checkpoint/rouse.h). If that fails, their records are needed.
  */
 extern uint32_t qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, int64_t now,
 							  uint8_t *answers, uint32_t budget);

@@ -47,7 +47,8 @@ retain_cutoffs(const QcQueue *queue, int64_t now)
  * Returns 0 if none is, or if a search is not due yet, and UINT64_MAX if all are. If only a search
  * can decide, this sets edge->search and also returns UINT64_MAX.
  *
- * pushed_at is the partition's last push. low_water is its bound on the time of its oldest message, or 0 if unknown.
+ * pushed_at is the partition's last push. low_water is its bound on the time of its oldest message,
+ * or 0 if unknown.
  */
 static uint64_t
 retain_edge_bound(const QcState *st, int64_t pushed_at, QcRetainEdge *edge, int64_t low_water, int64_t now)

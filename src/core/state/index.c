@@ -4,8 +4,8 @@
  *
  * Invariant: the entries of a partition are in ascending, disjoint ranges of positions, and those
  * of a log in the order in which the records are in its files, without a hole from (index_file,
- * index_position) on, except for partitions that have slept. All records of a partition are in the log of its queue, so the oldest entry
- * of a log is also the first one of its partition.
+ * index_position) on, except for partitions that have slept. All records of a partition are in the
+ * log of its queue, so the oldest entry of a log is also the first one of its partition.
  */
 #include "core/state/index.h"
 

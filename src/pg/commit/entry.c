@@ -90,7 +90,7 @@ entry_credit_with_room(QcPlan *plan, QcLack *lack, QcExtend *extend, QcError *er
 			if ((status = qc_rouse(qlog_state, &sleepers, &room, err)) != QC_OK)
 				return status;
 		}
-		else if (status == QC_FULL && !plan->spares_residents && strstr(err->text, "qlog.state_memory") != NULL && qc_evict_for_room(qlog_state, &room))
+		else if (*lack == QC_LACK_STATE && !plan->spares_residents && qc_evict_for_room(qlog_state, &room))
 			qc_error_clear(err);
 		else
 			return status;

@@ -7,7 +7,9 @@
  * copied without its payload, because a start reads the dedup ids from the records. A hole then
  * removes it again.
  *
- * The queue, its groups and its partitions cannot go away meanwhile, so pointers to the queue, the groups and the side queues stay valid, and their ids and names may be read without the state lock. An ordinary partition may sleep, so it is looked up in each hold.
+ * The queue, its groups and its partitions cannot go away meanwhile, so pointers to the queue, the
+ * groups and the side queues stay valid, and their ids and names may be read without the state
+ * lock. An ordinary partition may sleep, so it is looked up in each hold.
  */
 #include "pg/message/copy.h"
 

@@ -28,7 +28,8 @@ qlog_position_time(TimestampTz instant)
 }
 
 /*
- * Note the place of the first message in [p, search->high); QC_END if there is none. Takes the state lock. */
+ * Note the place of the first message in [p, search->high); QC_END if there is none. Takes the state lock.
+ */
 static QcStatus
 position_locate(const QlogPositionSearch *search, uint64 p, QcRef *hint, QlogLocation *loc)
 {
