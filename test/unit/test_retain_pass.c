@@ -370,6 +370,25 @@ test_staged_for_a_partition_that_goes(void)
 	retaining_end();
 }
 
+/* The sweep of a dropped group logs nothing, but can leave sleepers that have messages to remove. */
+static void
+test_walks_go_on_during_a_sweep(void)
+{
+	QcGroupCreate create = {.queue = 1, .name = {(const uint8_t *) "g", 1}};
+	QcGroupDrop drop = {.queue = 1};
+
+	begin_with(QC_OPT_RETENTION, QC_FOREVER);
+	drop.group = create.group = qc_queue_by_id(m.st, 1)->next_group;
+	machine_op_effect(&m, QC_EFFECT_GROUP_CREATE, &create, NULL, 0, 0);
+	machine_settle(&m, machine_log(&m, 61, false, NULL), true);
+	machine_op_effect(&m, QC_EFFECT_GROUP_DROP, &drop, NULL, 0, 0);
+	machine_settle(&m, machine_log(&m, 62, false, NULL), true);
+	CHECK(look() == 0 && step.aged);
+	CHECK(!qc_group_sweep(m.st, 100));
+	CHECK(look() == 0 && !step.aged);
+	retaining_end();
+}
+
 int
 main(void)
 {
@@ -382,5 +401,6 @@ main(void)
 	UNIT_RUN(test_what_keeps_a_partition);
 	UNIT_RUN(test_partition_never_used);
 	UNIT_RUN(test_staged_for_a_partition_that_goes);
+	UNIT_RUN(test_walks_go_on_during_a_sweep);
 	return unit_end();
 }
