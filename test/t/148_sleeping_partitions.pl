@@ -134,7 +134,7 @@ ok($node->poll_sql('select partitions from qlog_queues', 1), 'old messages and i
 $node->sql(q{select queue_create('f', '{"compression_level": 0}')});
 $node->sql(join '', map { "select queue_push('f', to_json(repeat('x', 400000))::text, '$_');" } qw(a b b b b b b a a a a));
 $node->sql("select from queue_pop('f', partition => 'a', auto_ack => true); select queue_purge('f', 'b')");
-asleep("select qlog_checkpoint(true); alter system set qlog.reclaim_naptime = 50; alter system set qlog.snapshot_interval = 0; select pg_reload_conf()");
+asleep("alter system set qlog.reclaim_naptime = 50; select pg_reload_conf()");
 ok($node->poll_sql("select count(*) <= 3 from qlog_files where queue = 'f' and records > 0"), 'reclaim deletes the files that no sleeper needs');
 is(asleep("select count(payload) from queue_peek('f')"), 4, '... and keeps the others');
 
