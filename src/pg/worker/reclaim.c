@@ -28,6 +28,7 @@
 #include "pg/shared/invalidation.h"
 #include "pg/shared/low_water.h"
 #include "pg/shared/snapshot.h"
+#include "pg/worker/follower.h"
 #include "pg/worker/worker.h"
 
 #include "core/checkpoint/rows.h"
@@ -42,6 +43,7 @@
 #define LOOK_US			50000	/* between checks for that checkpoint */
 #define AGAIN_US		INT64CONST(60000000)	/* how long a verdict on a file is valid */
 #define STILL_US		INT64CONST(30000000)	/* a file unchanged this long is stable */
+#define BEHIND_US		INT64CONST(30000000)	/* the longest pause for a busy follower */
 #define COPY_REST_US	20000	/* after each piece of a copy */
 
 static QlogWorker *self;
@@ -308,6 +310,10 @@ qlog_reclaim_step(QlogWorker *row)
 	left = qlog_duty_left(last + (int64) qlog_reclaim_naptime * 1000);
 	if (left > 0)
 		return left;
+
+	/* A pass would read whole files, because a follower that is behind postpones their indexes. */
+	if (qlog_follower_is_behind() && qlog_monotonic() - last < BEHIND_US)
+		return LOOK_US / 1000;
 	more = reclaim_run_pass(&reclaim, growth);
 	growth = !more ? 1 : Min(growth * GROWTH, GROWTH_MAX);
 	qlog_worker_state(row, "idle");
