@@ -7,7 +7,7 @@ import time
 from measure import PAD, SECS, WORK, array, compare, doc, pgbench, psql, script
 from peers import QLOG, REPLICATED
 
-ROWS = int(300000 * SECS)
+ROWS = int(100000 * SECS)
 FILE = os.path.join(WORK, "bulk.txt")
 
 
@@ -59,6 +59,9 @@ def case_bulk():
     write_file(lambda i: doc(i).replace(PAD, random.randbytes(len(PAD) // 2).hex()))
     compare_copy("random", QLOG, "text")
     compare_copy("random, replicated", REPLICATED, "text")
+    psql("ALTER DATABASE postgres SET qlog.compression_level = 0")
+    compare_copy("random, uncompressed", QLOG, "text")
+    psql("ALTER DATABASE postgres RESET qlog.compression_level")
     write_file(doc)
     for kind in ("text", "jsonb"):
         compare_copy("similar", QLOG, kind)

@@ -17,7 +17,7 @@ from measure import REPS, RESULTS, WORK, doc, fill, psql, script
 from peers import CREATE_AGES, DELETING, PGMQ, PGQ, QLOG, REPLICATED, TABLE, available
 from picture import machine_is_busy
 
-SECS = float(os.environ.get("SECS", "1.5"))
+SECS = float(os.environ.get("SECS", "1"))
 LARGEST = int(os.environ.get("LARGEST", "1000000"))
 LEASING = (QLOG, REPLICATED, PGMQ, TABLE)
 
