@@ -139,11 +139,15 @@ qc_sleepers_ready(QcState *st, QcGroup *group, uint32_t max, QcSleepers *sleeper
 	}
 }
 
+/*
+ * Once no messages are left to scan, the other sleepers can be skipped. But a group that starts at a time
+ * must log its start even in a partition that has only gaps, or a replay could not place it there.
+ */
 bool
 qc_sleep_scan_remains(QcState *st, QcGroup *group)
 {
 	qc_assert_exclusive(st);
-	if (group->state == QC_GROUP_LIVE && group->unscanned == 0)
+	if (group->state == QC_GROUP_LIVE && group->unscanned == 0 && group->start != QC_START_TIME)
 		group->scan_asleep = 0;
 	if (group->scan_asleep != 0)
 		group->scan_asleep = qc_sleeper_after(st, QC_AT(st, QcQueue, group->queue), group->scan_asleep - 1);

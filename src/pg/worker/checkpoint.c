@@ -556,8 +556,8 @@ checkpoint_refuse(QlogWorker *worker, QcError *err)
 
 /*
  * On a primary, begin to replicate if that is called for, and log the decisions that no guard will.
- * If partitions sleep, the decisions are logged before each checkpoint, because a standby cannot
- * evict without them.
+ * If partitions sleep, the decisions are logged before each checkpoint, because neither a standby nor a
+ * replay from a snapshot can evict without them.
  */
 static void
 checkpoint_serve_standbys(QlogWorker *worker)
@@ -569,8 +569,8 @@ checkpoint_serve_standbys(QlogWorker *worker)
 		qlog_worker_error(worker, &err, "could not remove the stash");
 	if (qlog_replication_check(&err) != QC_OK)
 		qlog_worker_error(worker, &err, "could not begin to replicate the queues");
-	if (qlog_state->replicating && qlog_state->ndecided > 0 &&
-		(qlog_shared->workers[QLOG_WORKER_GUARD_1].pid == 0 || qlog_state->sleep.active))
+	if (qlog_state->ndecided > 0 &&
+		(qlog_state->sleep.active || (qlog_state->replicating && qlog_shared->workers[QLOG_WORKER_GUARD_1].pid == 0)))
 		(void) qlog_decisions_log(true, &err);
 }
 
