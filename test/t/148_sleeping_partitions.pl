@@ -146,4 +146,24 @@ my $bytes = slurp_file($file);
 QlogNode::patch($file, pos($bytes) - 1, 'a') while $bytes =~ /needle/g;
 is($node->sqlstate("select queue_push('f', '2', 'needle')"), 'XX001', 'a damaged row is reported');
 $node->stop;
+
+# Many small queues have more partitions than fit. The views must still show the age of each backlog.
+my $queues = 300;    # with 60 keys each, of which about 7,000 fit
+$node = QlogNode->started('small_queues', conf => [ 'qlog.state_memory = 4MB', 'qlog.shards = 2' ]);
+
+$node->sql(q{create procedure fill(queues int) language plpgsql as $$ begin for q in 1 .. queues loop
+	perform queue_create('q' || q); commit;
+	perform queue_push('q' || q, '1', 'key' || i) from generate_series(1, 60) i; commit; end loop; end $$});
+$node->sql("call fill($queues); select qlog_checkpoint(); select qlog_checkpoint()");
+cmp_ok($node->sql("select $asleep"), '>', $queues * 30, 'most partitions sleep');
+is($node->sql('select count(oldest_ready_age) from qlog_stat_queues'), $queues, 'each queue has an age');
+is($node->sql('select count(oldest_unacked_age) from qlog_stat_consumer_groups'), $queues, 'and each group');
+
+$node->sql('create database other');
+$node->safe_psql('other', 'create extension qlog');
+$node->restart;
+$before = $node->sql("select $asleep");
+$node->safe_psql('other', 'select from qlog_stat_queues');
+is($node->sql("select $asleep"), $before, 'a view in another database rouses nothing');
+$node->stop;
 done_testing();

@@ -274,19 +274,12 @@ sleepers_rouse_oldest(const QcQueue *queue)
 
 /* The count of sleepers is read without the lock, as a hint. */
 void
-qlog_rouse_for_views(void)
+qlog_rouse_for_view(uint64 queue)
 {
-	for (uint64 id = 0; qlog_state->sleep.count > 0;)
-	{
-		const QcQueue *queue;
-
-		qlog_lock_state();
-		queue = qc_queue_after(qlog_state, id);
-		id = queue == NULL ? 0 : queue->id;
-		for (int i = 0; i < QC_GROUPS_MAX && sleepers_rouse_oldest(queue) == QC_OK; i++)
-			queue = qc_queue_by_id(qlog_state, id);
-		qlog_unlock_state();
-		if (id == 0)
-			return;
-	}
+	if (qlog_state->sleep.count == 0)
+		return;
+	qlog_lock_state();
+	for (int i = 0; i < QC_GROUPS_MAX && sleepers_rouse_oldest(qc_queue_by_id(qlog_state, queue)) == QC_OK; i++)
+		continue;
+	qlog_unlock_state();
 }

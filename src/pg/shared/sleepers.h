@@ -43,7 +43,10 @@ extern QcUrgency qlog_rouse_urgency(void);
 /* Unless the status of a rouse is QC_OK, release the state lock and raise the error. */
 extern void qlog_rouse_check(QcStatus status, const QcError *err);
 
-/* Rouse the partitions in which the views look for the oldest messages. Takes the state lock; never raises. */
-extern void qlog_rouse_for_views(void);
+/*
+ * Rouse the partitions in which the views look for a queue's oldest messages. Look at once, because rousing
+ * for the next queue may evict them. Takes the state lock; never raises.
+ */
+extern void qlog_rouse_for_view(uint64 queue);
 
 #endif							/* QLOG_SHARED_SLEEPERS_H */

@@ -123,7 +123,7 @@ stat_copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
 
 typedef void (*QueueForm) (const QueueRow *row, Datum *values, bool *nulls);
 
-/* Put a row for each queue that the role may use. */
+/* Put a row for each queue that the role may use. If partitions sleep, the queues are copied one by one. */
 static void
 stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 {
@@ -131,11 +131,14 @@ stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 	QueueRow   *rows = palloc(STEP * sizeof(QueueRow));
 	uint32		nids;
 	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
+	uint32		step = qlog_state->sleep.count > 0 ? 1 : STEP;
 
-	for (uint32 at = 0; at < nids; at += STEP)
+	for (uint32 at = 0; at < nids; at += step)
 	{
-		uint32		n = stat_copy_queues(ids + at, Min(STEP, nids - at), rows);
+		uint32		n;
 
+		qlog_rouse_for_view(ids[at]);
+		n = stat_copy_queues(ids + at, Min(step, nids - at), rows);
 		for (uint32 i = 0; i < n; i++)
 		{
 			Datum		values[QUEUE_COLUMNS_MAX];
@@ -202,7 +205,6 @@ Datum
 qlog_stat_queues(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read();
-	qlog_rouse_for_views();
 	InitMaterializedSRF(fcinfo, 0);
 	stat_for_each_queue(fcinfo, stat_form_queue);
 	return (Datum) 0;

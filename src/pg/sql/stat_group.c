@@ -195,13 +195,14 @@ qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 	uint32		nids;
 
 	qlog_enter_read();
-	qlog_rouse_for_views();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	for (uint32 i = 0; i < nids; i++)
 	{
-		uint32		n = stat_copy_groups(ids[i], &name, rows);
+		uint32		n;
 
+		qlog_rouse_for_view(ids[i]);
+		n = stat_copy_groups(ids[i], &name, rows);
 		CHECK_FOR_INTERRUPTS();
 		if (n == 0 || !qlog_queue_seen(ids[i], name.owner, name.flags))
 			continue;

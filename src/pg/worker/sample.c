@@ -181,6 +181,7 @@ sample_backlog(QlogQueueSample *row, int64 now)
 	uint32		n = 0;
 	int64		pushed_at;
 
+	qlog_rouse_for_view(row->id);
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, row->id);
 	if (queue != NULL && queue->state == QC_QUEUE_LIVE && !queue->damaged)
@@ -221,7 +222,6 @@ sample_publish(const Reading *now)
 	qlog_disk_figures(&sample.disk_free, &reserve, &refused);
 	for (Size i = 0; i < now->nqueues; i++)
 		sample_rank(&sample, sample_difference(&now->queues[i]));
-	qlog_rouse_for_views();
 	for (uint32 i = 0; i < qlog_sample_nqueues(&sample); i++)
 		sample_backlog(&sample.queues[i], sample.at);
 	qlog_history_add(&sample);
