@@ -255,11 +255,43 @@ test_rows_of_a_name(void)
 	machine_end(&sleepy);
 }
 
+/* The dead letters of a dropped group give their memory back, even if no sleeper can be roused. */
+static void
+test_letters_of_a_dropped_group(void)
+{
+	QcDead		dead = {.lease = 1, .group = QC_DEFAULT_GROUP, .partition = ID(0), .attempt = 1, .side = ID(KEYS),
+		.cause = QC_DEAD_REJECTED};
+	QcGroupDrop drop = {.queue = 1, .group = QC_DEFAULT_GROUP};
+
+	begin(&sleepy);
+	machine_partition(&sleepy, 1, ID(KEYS), "", QC_SIDE_DEAD);
+	CHECK_U64(machine_pop(&sleepy, 1, ID(0), 1, 1, true), 1);
+	machine_op_dead(&sleepy, &dead, 1);
+	machine_settle(&sleepy, machine_log(&sleepy, 0, false, NULL), true);
+	checkpoint();
+	CHECK_U64(sleepy.st->sleep.count, KEYS - 1);
+	CHECK_U64(QUEUE(&sleepy)->dead, 1);
+	machine_op_effect(&sleepy, QC_EFFECT_GROUP_DROP, &drop, NULL, 0, 0);
+	machine_settle(&sleepy, machine_log(&sleepy, 77, false, NULL), true);
+	while (qc_group_sweep(sleepy.st, 20))
+		continue;
+	CHECK_U64(QUEUE(&sleepy)->dead, 0);
+
+	/* The group itself stays until its sleepers have been roused, even across a restart. */
+	restart();
+	CHECK(sleepy.st->dead_groups.head != 0);
+	while (qc_group_sweep(sleepy.st, 20) || qc_rouse_for_sweep(sleepy.st, QC_URGENCY_ADDS, &sleepy.err) == QC_OK)
+		continue;
+	CHECK_U64(sleepy.st->dead_groups.head, 0);
+	machine_end(&sleepy);
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_random_work);
 	UNIT_RUN(test_who_sleeps);
 	UNIT_RUN(test_rows_of_a_name);
+	UNIT_RUN(test_letters_of_a_dropped_group);
 	return unit_end();
 }

@@ -164,7 +164,7 @@ sweep_dead_letters(QcState *st, QcGroup *group, uint32_t *budget)
 }
 
 /*
- * Free the leases of a group that has no cursors left: a seek has emptied them. True if none is
+ * Free the leases of a group that has no flights left: a seek has emptied them. True if none is
  * left.
  */
 static bool
@@ -206,6 +206,9 @@ qc_group_free(QcState *st, QcGroup *group)
 /*
  * Free a dead group's cursors, leases and dead letters within *budget, resuming at group->scan.
  * Returns true if only the group object is left.
+ *
+ * Sleepers have no flights, so the leases and dead letters need not wait for them. Rousing the sleepers
+ * may take the very memory that these hold.
  */
 static bool
 sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
@@ -222,7 +225,7 @@ sweep_group(QcState *st, QcGroup *group, uint32_t *budget)
 		if (*budget == 0)
 			return false;
 	}
-	return !qc_sleep_scan_remains(st, group) && sweep_leases(st, group, budget) && sweep_dead_letters(st, group, budget);
+	return sweep_leases(st, group, budget) && sweep_dead_letters(st, group, budget) && !qc_sleep_scan_remains(st, group);
 }
 
 /* Unlink and free a dead group that has no cursors and no leases left. */
