@@ -18,10 +18,10 @@ sub each_of { return "select count(*) from (select $_[0] from generate_series(1,
 # Makes the call for each i in one transaction, and checks the holds and then the result of a query.
 sub scene
 {
-	my ($call, $query, $result) = @_;
+	my ($call, $query, $result, $times) = @_;
 
 	$node->lock_holds;
-	$node->sql(each_of($call));
+	$node->sql(each_of($call, $times));
 	my @holds = grep { $_->{caller} =~ m{pg/commit/} } $node->lock_holds;
 	cmp_ok($holds[0]{steps}, '<', 5000, "$call: holds are short");
 	diag("$call: $holds[0]{steps} steps, " . max(map { $_->{cpu_us} } @holds) . ' us') if $ENV{QLOG_HOLDS};
@@ -42,6 +42,7 @@ scene("queue_seek('q1', 'g', i::text, 1)", $groups, "$n|0");
 scene("queue_seek('q1', 'g', to_position => $n - i)", $groups, "$n|$n");
 scene("queue_unsubscribe('q1', 'g'), queue_subscribe('q1', 'g'), queue_seek('q1', 'g', to_position => 0)", $groups, "$n|$n");
 scene("queue_purge('q1', i::text)", $groups, "$n|0");
+scene("queue_purge('q1', '1'), case when i = 1 then queue_push('q1', '1', '1') end", $groups, "$n|1", 20 * $n);
 scene("queue_drop('q' || i)", 'select count(*) from qlog_queues', 0);
 
 # Each dropped queue has a dead group that is not freed yet.

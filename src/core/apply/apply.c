@@ -54,6 +54,7 @@ apply_take_positions(QcState *st, const QcApply *apply, QcPartition *partition, 
 	{
 		QcUnsettled *unsettled = QC_AT(st, QcUnsettled, apply->unsettled);
 
+		pending->joint = unsettled->xid != 0;
 		pending->of_unsettled = unsettled->pendings;
 		unsettled->pendings = ref;
 		QC_AT(st, QcQueue, partition->queue)->nappending++;

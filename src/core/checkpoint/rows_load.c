@@ -522,6 +522,7 @@ load_unsettled_pending(Row *row, QcUnsettled *unsettled, QcError *err)
 		ref = QC_AT(st, QcPending, ref)->of_partition.next;
 	if (ref == 0)
 		return load_bad_row("pending entry", err);
+	QC_AT(st, QcPending, ref)->joint = unsettled->xid != 0;
 	QC_AT(st, QcPending, ref)->of_unsettled = unsettled->pendings;
 	unsettled->pendings = ref;
 	QC_AT(st, QcQueue, partition->queue)->nappending++;

@@ -12,6 +12,7 @@
 #include "core/delivery/ready.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
+#include "core/state/steps.h"
 
 #define VERDICTS 16
 
@@ -117,14 +118,16 @@ purge_lists(const QcEffect *purge, uint64_t seq)
 static bool
 purge_keeps_entry(QcState *st, QcPurgeKept kept, uint64_t seq)
 {
-	const QcUnsettled *entry = qc_unsettled_by_seq(st, seq);
+	const QcUnsettled *entry;
 	bool		before = false;
 	bool		after = false;
 
+	/* The list comes first, because finding the entry may pass thousands of parts. */
+	if (kept.list != NULL && purge_lists(kept.list, seq))
+		return true;
+	entry = qc_unsettled_by_seq(st, seq);
 	if (kept.list == NULL)
 		return seq >= kept.from && purge_is_undecided(entry);
-	if (purge_lists(kept.list, seq))
-		return true;
 	if (entry == NULL || entry->xid == 0)
 		return false;
 	if (entry->xid == kept.xid)
@@ -312,9 +315,42 @@ purge_list_entries(QcState *st, const QcQueue *queue, uint64_t xid, QcWriter *w)
 		QcPurgeItem item = {.seq = unsettled->seq};
 		bool		own = xid != 0 && unsettled->xid == xid && unsettled->pendings != 0;
 
+		qc_step(st);
 		if (own ? !first && unsettled != last : !purge_must_list(st, queue, unsettled))
 			continue;
 		first &= !own;
+		n++;
+		if (w != NULL)
+			qc_effect_put_item(w, QC_EFFECT_PURGE, &item);
+	}
+	return n;
+}
+
+/* Has the partition at most two pending appends? A purge effect always has room for so many. */
+static bool
+purge_has_few_pendings(const QcState *st, const QcPartition *partition)
+{
+	const QcPending *first = QC_AT(st, QcPending, partition->pending.head);
+
+	return first == NULL || first->of_partition.next == 0 || first->of_partition.next == partition->pending.tail;
+}
+
+/*
+ * Like purge_list_entries, for the purge of such a partition. It lists every undecided entry with
+ * messages there, and so need not walk over the parts of a large transaction.
+ */
+static uint32_t
+purge_list_pendings(const QcState *st, const QcPartition *partition, QcWriter *w)
+{
+	uint32_t	n = 0;
+
+	for (const QcPending *pending = QC_AT(st, QcPending, partition->pending.head); pending != NULL;
+		 pending = QC_AT(st, QcPending, pending->of_partition.next))
+	{
+		QcPurgeItem item = {.seq = pending->seq};
+
+		if (pending->settled != 0 || !pending->joint)
+			continue;
 		n++;
 		if (w != NULL)
 			qc_effect_put_item(w, QC_EFFECT_PURGE, &item);
@@ -326,9 +362,16 @@ void
 qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w)
 {
 	const QcUnsettled *request = qc_unsettled_by_seq(st, purge->entry);
+	const QcPartition *partition = purge->partition == 0 ? NULL : qc_resident_by_id(st, purge->partition);
 	uint64_t	xid = request == NULL ? 0 : request->xid;
 
 	qc_assert_locked(st);
+	if (partition != NULL && purge_has_few_pendings(st, partition))
+	{
+		qc_effect_put(w, QC_EFFECT_PURGE, purge, purge_list_pendings(st, partition, NULL));
+		(void) purge_list_pendings(st, partition, w);
+		return;
+	}
 	qc_effect_put(w, QC_EFFECT_PURGE, purge, purge_list_entries(st, queue, xid, NULL));
 	(void) purge_list_entries(st, queue, xid, w);
 }

@@ -453,7 +453,8 @@ typedef struct QcPending
 	uint32_t	count;
 	uint8_t		settled;		/* 0 unsettled, 1 visible, 2 aborted, 3 visible except for the
 								 * ranges that lie in it */
-	uint8_t		unused[3];
+	uint8_t		joint;			/* while unsettled: its entry has a transaction id */
+	uint8_t		unused[2];
 	QcRef		partition;
 	QcLink		of_partition;
 	QcRef		of_unsettled;	/* next one of the same entry */
