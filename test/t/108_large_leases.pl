@@ -223,19 +223,28 @@ cmp_ok(max(of('faults', qr{pg/(commit|message)/}, $node->lock_holds)), '<', 60, 
 
 $node->stop;
 
-# A cancel between two slices of a nack takes effect only after the last one.
+# Sends a signal to a nack of 3000 messages between two of its slices, and returns the number that stay leased.
+sub interrupt_nack
 {
-	my $other = QlogNode->started('cancel');
+	my ($how, @conf) = @_;
+	my $other = QlogNode->started($how, init => { allows_streaming => 1 }, conf => \@conf);
 
+	$other->sql(q{select pg_create_physical_replication_slot('s')}) if @conf;
 	$other->sql(q{select queue_create('q'); select count(queue_push('q', '1', 'p')) from generate_series(1, 3000)});
 	my $held = $other->sql(q{select min(lease_id) from queue_pop('q', 3000, lease => '1h')});
 	my $nacker = $other->stop_at('put-back-between-slices', "select queue_nack($held)");
 
-	is($other->sql(q{select pg_cancel_backend(pid) from pg_stat_activity where query ~ '^select queue_nack'}), 't', 'a nack is cancelled');
+	$other->sql("select pg_${how}_backend(pid) from pg_stat_activity where query ~ '^select queue_nack'") eq 't' or die;
 	PostgreSQL::Test::Utils::append_to_file($other->data_dir . '/pgsql_tmp.qlog_go_on', '');
 	$nacker->finish;
-	is($other->sql('select leased from qlog_stat_queues'), 0, 'it is not left half done');
+	my $leased = $other->sql('select leased from qlog_stat_queues');
 	$other->stop;
+	return $leased;
 }
+
+is(interrupt_nack('cancel'), 0, 'a cancelled nack is not left half done');
+
+# Without guards, each slice asks for a new credit, which checks for interrupts. No view shows the room that would be lost.
+cmp_ok(interrupt_nack('terminate', 'max_worker_processes = 2'), '<', 2000, 'a terminated nack goes on until its room is returned');
 
 done_testing();

@@ -4,6 +4,8 @@
  */
 #include "pg/commit/put_back.h"
 
+#include "miscadmin.h"
+
 #include "pg/base/stop.h"
 #include "pg/commit/append.h"
 #include "pg/shared/prefault.h"
@@ -119,7 +121,11 @@ qlog_put_back_behind(const QcPutBack *effect, uint64 partition, uint64 position)
 		return 0;
 	qlog_put_back_plan_room(&room, held);
 	qlog_append_prepare(&room.plan);
+
+	/* No abort knows of this credit, so an interrupt between two slices would lose it. */
+	HOLD_INTERRUPTS();
 	(void) qlog_put_back(&work, NULL);
 	qlog_append_cancel(&room.plan);
+	RESUME_INTERRUPTS();
 	return work.messages;
 }
