@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/format/derived.h"
 #include "core/read/merged_index.h"
 #include "core/read/read.h"
 #include "sample.h"
@@ -459,6 +460,31 @@ test_three_reads(void)
 	end();
 }
 
+/* A process that has seen a damaged end of an index does not distrust the rebuilt one for ever. */
+static void
+test_outline_heals(void)
+{
+	QcMergedIndex merged = qc_merged_of(1, 1);
+	uint64_t	at = QC_DERIVED_HEAD_SIZE + QC_MERGED_CELL + 1; /* in the partition of the first cell */
+	char		path[QC_PATH_MAX];
+
+	begin(0);
+	for (uint64_t file = 1; file <= 8; file++)
+		put_wide_file(file, file * 200);
+	CHECK_U64(make(1, 9, true, MAX_BYTES, NULL), QC_OK);
+	qc_merged_path(path, QC_LAYOUT_FLAT, 1, &merged);
+	CHECK_U64(sim_disk_flip(hand.disk, path, at, 0x04), 0);
+	(void) reads_for(517);
+	CHECK(cache.lacking_file == 2 && cache.lacking_merged);
+
+	/* The checkpointer takes the request, and writes the right bytes again. */
+	cache.lacking_file = 0;
+	CHECK_U64(sim_disk_flip(hand.disk, path, at, 0x04), 0);
+	(void) reads_for(717);
+	CHECK_U64(cache.lacking_file, 0);
+	end();
+}
+
 int
 main(void)
 {
@@ -472,5 +498,6 @@ main(void)
 	UNIT_RUN(test_wrong_ones);
 	UNIT_RUN(test_checked);
 	UNIT_RUN(test_three_reads);
+	UNIT_RUN(test_outline_heals);
 	return unit_end();
 }

@@ -90,6 +90,14 @@ qc_cell_outline(QcCellOutline outlines[QC_CELL_OUTLINES], uint64_t log, uint64_t
 	return slot;
 }
 
+void
+qc_cell_forget(QcCellOutline outlines[QC_CELL_OUTLINES], uint64_t log, uint64_t file)
+{
+	for (QcCellOutline *outline = outlines; outline < outlines + QC_CELL_OUTLINES; outline++)
+		if (outline->log == log && (file == 0 || (outline->first_file <= file && file <= outline->last_file)))
+			outline->high.at = 0;
+}
+
 bool
 qc_cell_recognize(QcCellFile *file)
 {

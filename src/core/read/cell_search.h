@@ -51,6 +51,9 @@ typedef struct QcCellFile
 extern QcCellOutline *qc_cell_outline(QcCellOutline outlines[QC_CELL_OUTLINES], uint64_t log, uint64_t first_file,
 									  uint64_t last_file);
 
+/* Clear the outlines of the indexes that cover this file of the log, or any of its files if that is 0. */
+extern void qc_cell_forget(QcCellOutline outlines[QC_CELL_OUTLINES], uint64_t log, uint64_t file);
+
 /* Set file->count from its outline. If that does not fit the file's size, clear it and return false. */
 extern bool qc_cell_recognize(QcCellFile *file);
 

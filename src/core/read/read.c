@@ -53,9 +53,7 @@ qc_read_forget(QcReadCache *cache, uint64_t log, uint64_t file)
 	for (int i = 0; i < QC_READ_INDEXES; i++)
 		if (cache->indexes[i].log == log && (file == 0 || cache->indexes[i].file == file))
 			cache->indexes[i].file = 0;
-	for (QcCellOutline *outline = cache->outlines; outline < cache->outlines + QC_CELL_OUTLINES; outline++)
-		if (outline->log == log && (file == 0 || (outline->first_file <= file && file <= outline->last_file)))
-			outline->high.at = 0;
+	qc_cell_forget(cache->outlines, log, file);
 }
 
 /* Make the buffer hold at least `size` bytes. Its content is lost if it has to grow. */

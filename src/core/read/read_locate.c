@@ -431,6 +431,10 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
 		if (status == QC_OK && side != QC_IDX_HERE)
 			status = locate_in_every_file(&s, &list, err);
 
+		/* An index has missed the record. Its replacement may have the same size, so its ends must be read again. */
+		if (status == QC_OK && (sure || side != QC_IDX_HERE))
+			qc_cell_forget(cache->outlines, log, s.file);
+
 		/* The merged indexes missed the record, so the one over this file is wrong. */
 		if (status == QC_OK && sure && cache->lacking_file == 0)
 		{
