@@ -152,8 +152,8 @@ my $queues = 300;    # with 60 keys each, of which about 7,000 fit
 $node = QlogNode->started('small_queues', conf => [ 'qlog.state_memory = 4MB', 'qlog.shards = 2' ]);
 
 $node->sql(q{create procedure fill(queues int) language plpgsql as $$ begin for q in 1 .. queues loop
-	perform queue_create('q' || q); commit;
 	perform queue_push('q' || q, '1', 'key' || i) from generate_series(1, 60) i; commit; end loop; end $$});
+$node->sql("select count(queue_create('q' || q)) from generate_series(1, $queues) q");
 $node->sql("call fill($queues); select qlog_checkpoint(); select qlog_checkpoint()");
 cmp_ok($node->sql("select $asleep"), '>', $queues * 30, 'most partitions sleep');
 is($node->sql('select count(oldest_ready_age) from qlog_stat_queues'), $queues, 'each queue has an age');

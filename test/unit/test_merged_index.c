@@ -465,7 +465,8 @@ static void
 test_outline_heals(void)
 {
 	QcMergedIndex merged = qc_merged_of(1, 1);
-	uint64_t	at = QC_DERIVED_HEAD_SIZE + QC_MERGED_CELL + 1; /* in the partition of the first cell */
+	uint64_t	at = QC_DERIVED_HEAD_SIZE + QC_MERGED_CELL + 1; /* in the partition of the first
+																 * cell */
 	char		path[QC_PATH_MAX];
 
 	begin(0);

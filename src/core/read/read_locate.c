@@ -431,7 +431,10 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
 		if (status == QC_OK && side != QC_IDX_HERE)
 			status = locate_in_every_file(&s, &list, err);
 
-		/* An index has missed the record. Its replacement may have the same size, so its ends must be read again. */
+		/*
+		 * An index has missed the record. Its replacement may have the same size, so its ends must
+		 * be read again.
+		 */
 		if (status == QC_OK && (sure || side != QC_IDX_HERE))
 			qc_cell_forget(cache->outlines, log, s.file);
 

@@ -356,8 +356,8 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 		step->looked++;
 
 		/*
-		 * No entry marks the end of a change, or of the sweep that renews the ages of sleepers after
-		 * a group is dropped. So ask for another walk.
+		 * No entry marks the end of a change, or of the sweep that renews the ages of sleepers
+		 * after a group is dropped. So ask for another walk.
 		 */
 		step->aged |= queue->state == QC_QUEUE_LIVE && (queue->changing || queue->dead_groups != 0);
 		if (retain_applies_to(queue))
