@@ -11,6 +11,7 @@
  * first fault of either kind above M is the end.
  *
  * In a copy nothing above the mark is required, because its files date from different moments.
+ * If that cuts entries which were durable, the host is told.
  */
 #include "core/recover/recover_int.h"
 
@@ -351,6 +352,24 @@ end_refuse_or_salvage(EndSearch *search, QcError *err)
 }
 
 /*
+ * Tell the host if a copy ends before entries that were durable in the original. The gaps of a base
+ * backup are normal, and its WAL fills them, so on a replicating server only bad bytes count.
+ */
+static void
+end_note_durable_cut(const EndSearch *search)
+{
+	const QcRecovery *rc = search->rc;
+	QcRecover  *r = rc->r;
+	const QcDamagedPlace *damage = qc_merge_suspect(rc, r->end);
+
+	if (!r->copied || rc->following || search->foreign || r->end > rc->durable_seq || r->end == r->give_up_seq ||
+		(damage == NULL && (rc->replicated || r->end != search->hard)))
+		return;
+	r->cut_durable = rc->durable_seq;
+	r->cut_reason = damage != NULL ? damage->fault : search->hard_error;
+}
+
+/*
  * Read all logs, compute M, and either refuse the start or set the end to the first fault above M.
  */
 static QcStatus
@@ -389,6 +408,7 @@ end_search(EndSearch *search, QcError *err)
 	for (uint32_t i = 0; i < search->nsoft; i++)
 		if (search->soft[i] > r->required && search->soft[i] < r->end)
 			r->end = search->soft[i];
+	end_note_durable_cut(search);
 
 	/* Later entries either come again in the WAL, or the next primary will use their seqs. */
 	if (rc->following && r->end > rc->vouched + 1 && !QC_MUTATED(QC_MUTANT_NO_VOUCHED_CUT))

@@ -137,6 +137,8 @@ typedef struct QcRecover
 	uint64_t	end;			/* E, the first seq that is not replayed */
 	uint64_t	replayed;		/* entries */
 	uint64_t	cut_bytes;
+	uint64_t	cut_durable;	/* a copy lost [end, this seq], which the original had; or 0 */
+	QcError		cut_reason;		/* ... and the place and cause of that */
 	bool		stash_damaged;	/* allow_gap made us skip damage in the stash */
 	uint32_t	restored;
 	uint64_t	voided;

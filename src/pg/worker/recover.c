@@ -502,6 +502,24 @@ recover_report_ready(const QcRecover *recover, int64 began)
 				 errhint("The view qlog_leases shows the leases, and queue_release() ends one at once.")));
 }
 
+/* Warn if a copy has lost committed entries. It cannot tell damage from a copy of changing files. */
+static void
+recover_report_cut_copy(const QcRecover *recover)
+{
+	const QcError *why = &recover->cut_reason;
+
+	if (recover->cut_durable == 0)
+		return;
+	ereport(WARNING,
+			(errcode(ERRCODE_DATA_CORRUPTED),
+			 errmsg("qlog: this copy of the data directory is cut at entry " UINT64_FORMAT ", although the original had committed entries up to at least " UINT64_FORMAT,
+					recover->end, recover->cut_durable),
+			 errdetail("File \"%s\", position " UINT64_FORMAT ": %s. The WAL has restored %u entries, and the others are lost.",
+					   why->file, why->position, why->text, recover->restored),
+			 errhint("The file is damaged, or was copied while it changed. Use another copy if you have one. The cut bytes are kept in files named *.cut." UINT64_FORMAT ".",
+					 recover->end)));
+}
+
 /* Log a note if qlog.max_message_size exceeds half a log file, which is the real limit. */
 static void
 recover_report_size_limit(void)
@@ -608,6 +626,7 @@ recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
 	if (status != QC_OK)
 		return status;
 	qlog_carry_started();
+	recover_report_cut_copy(&start);
 	recover_report_ready(&start, began);
 	recover_report_size_limit();
 	return QC_OK;
