@@ -59,6 +59,13 @@ $early += $node->sql("select count(*) from generate_series(1, $keys, 1000) i, qu
 cmp_ok($early, '<', $keys, 'the pops of a new group return too, with or without a key');
 is($early + drain_after_backup('late'), $keys, '... and it gets each message once');
 
+# The checkpointer makes this lag exact, and needs several checkpoints of its own for the room.
+$node->sql("select queue_subscribe('k', 'timed', now()::text)");
+ok($node->poll_sql("select lag from qlog_stat_consumer_groups where consumer_group = 'timed'", 0), 'a lag becomes exact without a pop');
+ok(!$node->log_contains('could not look ahead'), '... and without an error');
+$node->sql("select queue_unsubscribe('k', 'timed')");
+$node->poll_sql("select objects from qlog_stat_memory where kind = 'group'", 2);
+
 $node->sql("select queue_create('other'); select count(queue_push('other', '1')) from generate_series(1, 100)");
 begin_backup();
 is($node->sqlstate("set synchronous_commit = off; call fill($keys, 1)"), '53200', 'single pushes fill the memory');

@@ -29,6 +29,12 @@ qlog_snapshot_wish(void)
 		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
 }
 
+bool
+qlog_checkpoint_is_requested(void)
+{
+	return pg_atomic_read_u32(&qlog_shared->checkpoints_asked) != pg_atomic_read_u32(&qlog_shared->checkpoints_done);
+}
+
 /* Raise the checkpointer's last error if its count of failures is no longer `failures`. */
 static void
 snapshot_check_failure(uint32 failures)

@@ -30,4 +30,7 @@ extern void qlog_snapshot_wish(void);
  */
 extern uint64 qlog_checkpoint_now(bool snapshot);
 
+/* Has any process asked for a checkpoint that is not stored yet? Needs no lock. */
+extern bool qlog_checkpoint_is_requested(void);
+
 #endif							/* QLOG_SHARED_SNAPSHOT_H */

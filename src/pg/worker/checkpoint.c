@@ -358,13 +358,6 @@ checkpoint_wake_requesters(uint32 asked)
 	ConditionVariableBroadcast(&qlog_shared->checkpoint_cv);
 }
 
-static bool
-checkpoint_is_requested(void)
-{
-	return pg_atomic_read_u32(&qlog_shared->checkpoints_asked) !=
-		pg_atomic_read_u32(&qlog_shared->checkpoints_done);
-}
-
 /*
  * Take one checkpoint, and return true if it was stored. A base backup merely postpones it. A
  * failure sets store_full, which refuses new work until a later call succeeds. No lock is held.
@@ -428,8 +421,8 @@ checkpoint_has_work(bool *urgent)
 	qlog_lock_state_shared();
 	qc_log_removal(qlog_state, &waits, &ready);
 	found = ready || qlog_state->ndirty > 0 || qlog_state->seq != qlog_state->checkpoint_seq ||
-		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || checkpoint_is_requested();
-	*urgent = checkpoint_is_requested() || (batch.removing && batch.nremoved > 0) || qlog_state->ndirty > DIRTY_MAX ||
+		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || qlog_checkpoint_is_requested();
+	*urgent = qlog_checkpoint_is_requested() || (batch.removing && batch.nremoved > 0) || qlog_state->ndirty > DIRTY_MAX ||
 		qlog_state->counters.bytes - seen.bytes > CHECKPOINT_BYTES ||
 		qlog_state->counters.entries - seen.entries > ENTRIES_MAX;
 	if (*urgent)
@@ -463,7 +456,7 @@ checkpoint_write_derived(QlogWorker *worker)
 
 /*
  * Announce that the checkpointer is idle, so that the next entry wakes it. Returns the time to
- * sleep, as a QlogDutyStep does: until a snapshot is due or a full disk needs checking.
+ * sleep, as a QlogDutyStep does: until a snapshot or a retry is due, or a full disk needs checking.
  */
 static int64
 checkpoint_go_idle(QlogWorker *worker)
@@ -476,7 +469,7 @@ checkpoint_go_idle(QlogWorker *worker)
 	/* From now on, new work wakes us. Earlier work and wishes for a snapshot are seen below. */
 	pg_atomic_write_u32(&qlog_shared->resting, 1);
 	pg_memory_barrier();
-	due = qlog_snapshot_due_in();
+	due = qlog_sooner(qlog_snapshot_due_in(), qlog_estimates_due_in());
 	if (qlog_disk_watch())
 		due = due < 0 ? DISK_MS : Min(due, DISK_MS);
 	return checkpoint_has_work(&urgent) ? 0 : due;
@@ -491,7 +484,7 @@ checkpoint_upkeep(QlogWorker *worker)
 	qlog_disk_upkeep(false);
 	busy = qlog_upkeep_dedups() || busy;
 	busy = (!qlog_follower_is_behind() && qlog_upkeep_extend(worker)) || busy;
-	return (qlog_recover_following() == NULL && qlog_upkeep_estimates(worker)) || busy;
+	return qlog_upkeep_estimates(worker) || busy;
 }
 
 /*
@@ -512,8 +505,9 @@ checkpoint_step(QlogWorker *row)
 		qlog_disk_upkeep(false);
 		if (!checkpoint_has_work(&urgent) && batch.len == 0)
 		{
-			/* Dropped objects are freed completely, even if nothing is being logged. */
-			return qlog_upkeep_dropped() || checkpoint_write_derived(row) ? 0 : checkpoint_go_idle(row);
+			/* Dropped objects are freed and lags become exact, even if nothing is being logged. */
+			busy = qlog_upkeep_dropped() || qlog_upkeep_estimates(row) || checkpoint_write_derived(row);
+			return busy ? 0 : checkpoint_go_idle(row);
 		}
 		qlog_worker_state(row, "waiting");
 		due = qlog_monotonic() + (int64) qlog_checkpoint_timeout * 1000;

@@ -89,6 +89,9 @@ extern bool qlog_upkeep_extend(QlogWorker *worker);
 /* estimate.c: take one step towards exact lags. Returns true if work may remain. */
 extern bool qlog_upkeep_estimates(QlogWorker *worker);
 
+/* Return the milliseconds until a failed step is to be repeated, or -1 if none has failed. */
+extern int64 qlog_estimates_due_in(void);
+
 /*
  * index.c: rebuild the index that a reader asked for, then spend a limited time on the indexes
  * that closed files lack. Returns true if work remains.

@@ -13,12 +13,19 @@
 
 #include "pg/base/times.h"
 #include "pg/message/group.h"
+#include "pg/shared/shmem.h"
+#include "pg/shared/snapshot.h"
+#include "pg/worker/duty.h"
 #include "pg/worker/worker.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
 
 #define PAUSE_US INT64CONST(10000000)	/* after a failure */
+#define RETRIES 3				/* after checkpoints that may make room, before that pause */
+
+static int64 pause_until;
+static int	failures;			/* in a row */
 
 /*
  * Examine the next partitions for a group. Returns false with *err set on failure; errors are
@@ -75,31 +82,62 @@ estimate_find_group(uint64 *queue, uint64 *group)
 	return status == QC_OK;
 }
 
+/* Withdraw the report of a failure, unless a failed checkpoint has replaced it. */
+static void
+estimate_forget_failures(QlogWorker *worker)
+{
+	if (failures > RETRIES && pg_atomic_read_u32(&qlog_shared->store_full) == 0)
+		qlog_worker_error(worker, NULL, NULL);
+	failures = 0;
+}
+
+/*
+ * A step that lacks memory has asked for a checkpoint if that lets partitions sleep. Any other
+ * failure is reported. Lags remain upper bounds meanwhile, and the next queue is served after the pause.
+ */
+static void
+estimate_note_failure(QlogWorker *worker, const QcError *err)
+{
+	if (err->code == QC_FULL && qlog_checkpoint_is_requested() && ++failures <= RETRIES)
+		return;
+	failures = RETRIES + 1;
+	qlog_worker_error(worker, err, "could not look ahead for a consumer group");
+	pause_until = qlog_monotonic() + PAUSE_US;
+}
+
+int64
+qlog_estimates_due_in(void)
+{
+	return failures == 0 ? -1 : qlog_duty_left(pause_until);
+}
+
 bool
 qlog_upkeep_estimates(QlogWorker *worker)
 {
 	static MemoryContext context = NULL;
-	static int64 pause_until = 0;
 	static uint64 last = 0;		/* queue whose turn it was */
 	MemoryContext caller;
 	QcError		err;
 	uint64		group;
 	bool		good;
 
-	if (qlog_monotonic() < pause_until || !estimate_find_group(&last, &group))
+	if (qlog_recover_following() != NULL || qlog_monotonic() < pause_until)
 		return false;
+	if (!estimate_find_group(&last, &group))
+	{
+		estimate_forget_failures(worker);
+		return false;
+	}
 	if (context == NULL)
 		context = AllocSetContextCreate(TopMemoryContext, "qlog estimates", ALLOCSET_DEFAULT_SIZES);
 	qc_error_clear(&err);
 	caller = MemoryContextSwitchTo(context);
 	good = estimate_look_ahead(last, group, &err);
 	MemoryContextSwitchTo(caller);
-	if (!good)
-	{
-		/* Lags remain upper bounds meanwhile. The next queue is served after the pause. */
-		qlog_worker_error(worker, &err, "could not look ahead for a consumer group");
-		pause_until = qlog_monotonic() + PAUSE_US;
-	}
+	if (good)
+		estimate_forget_failures(worker);
+	else
+		estimate_note_failure(worker, &err);
 	MemoryContextReset(context);
 	return good;
 }
