@@ -38,4 +38,19 @@ foreach my $q (qw(replay checkpoint))
 		'f|t', "$q: a cancellation frees the dedup id, an expiry does not");
 }
 $node->stop;
+
+# A group that starts at a time has finished the earlier messages, even before it has searched their partition.
+{
+	my $timed = QlogNode->started('timed');
+	my $early = $timed->sql(q{select queue_push('q', '1', 'key')});
+	my $time = $timed->sql('select clock_timestamp()');
+	my $late = $timed->sql(q{select queue_push('q', '2', 'key')});
+
+	$timed->freeze('qlog checkpointer');
+	$timed->sql("select queue_subscribe('q', 'g', '$time'), queue_unsubscribe('q', '')");
+	is($timed->sql("select queue_cancel('q', '$early'), queue_cancel('q', '$late')"), 'f|t', 'a cancel obeys the time of a start');
+	$timed->thaw;
+	$timed->stop;
+}
+
 done_testing();

@@ -54,7 +54,7 @@ cancel(uint64_t partition, uint64_t position)
 {
 	QcCancel	effect = {.side = partition, .position = position};
 
-	if (!qc_discard_may_cancel(m.st, partition, position))
+	if (!qc_discard_may_cancel(m.st, partition, position, INT64_MAX))
 		return false;
 	log_effect(QC_EFFECT_CANCEL, &effect, NULL, 0);
 	return true;

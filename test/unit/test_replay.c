@@ -390,7 +390,7 @@ discard_run(const QcDeliver *deliver, const QcRun *chosen, bool leased)
 	QcExpireItem item = {chosen->partition, chosen->first, chosen->count, 0};
 	QcCancel	cancel = {chosen->partition, chosen->first + chosen->count - 1};
 
-	if (below(2) == 0 && qc_discard_may_cancel(run.st, cancel.side, cancel.position))
+	if (below(2) == 0 && qc_discard_may_cancel(run.st, cancel.side, cancel.position, INT64_MAX))
 		stage_effect(QC_EFFECT_CANCEL, &cancel, NULL, 0, 0);
 	else
 		stage_effect(QC_EFFECT_EXPIRE, &expire, &item, sizeof(item), 1);

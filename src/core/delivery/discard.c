@@ -18,13 +18,13 @@
  */
 static bool
 discard_is_ahead(const QcGroup *group, const QcPartition *partition, const QcCursor *cursor,
-				 uint64_t position)
+				 uint64_t position, int64_t pushed_at)
 {
 	uint64_t	start;
 
 	if (cursor != NULL && cursor->fetch != QC_UNSET)
 		return position >= cursor->fetch;
-	return !qc_group_start(group, partition, &start) || position >= start;
+	return qc_group_start(group, partition, &start) ? position >= start : pushed_at >= group->start_at;
 }
 
 /*
@@ -32,7 +32,7 @@ discard_is_ahead(const QcGroup *group, const QcPartition *partition, const QcCur
  * shows that it exists.
  */
 bool
-qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
+qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position, int64_t pushed_at)
 {
 	QcPartition *partition = qc_partition_by_id(st, partition_id);
 	const QcQueue *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
@@ -58,7 +58,7 @@ qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position)
 			continue;
 		if (flight != NULL && flight->state == QC_FLIGHT_LEASED)
 			return false;
-		if (flight != NULL || (visible && discard_is_ahead(group, partition, cursor, position)))
+		if (flight != NULL || (visible && discard_is_ahead(group, partition, cursor, position, pushed_at)))
 			wanted = true;
 	}
 	return wanted;

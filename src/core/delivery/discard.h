@@ -19,8 +19,11 @@
  * May the message be cancelled now? It must wait in a delay side queue, or be visible in an
  * ordinary partition, where no consumer may hold it and some group must still want it. In a queue
  * without groups every visible message counts as wanted.
+ *
+ * `pushed_at` decides for a group that starts at a time and has not searched the partition yet. It is
+ * the message's time by the present clock (core/state/clock.h), or INT64_MAX if that is unknown.
  */
-extern bool qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position);
+extern bool qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position, int64_t pushed_at);
 
 /*
  * Apply a cancel effect, which needs one range object. Returns QC_DAMAGED if the partition has no

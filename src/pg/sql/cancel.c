@@ -46,6 +46,7 @@ PG_FUNCTION_INFO_V1(queue_cancel_delayed);
 typedef struct CancelItem
 {
 	QcCancel	effect;
+	int64		pushed_at;		/* see qc_discard_may_cancel */
 	bool		traced;
 	uint64		dedup_partition;	/* scope of its dedup id, or 0 without one */
 	uint8		hash[QC_HASH_SIZE];
@@ -72,6 +73,7 @@ cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessa
 
 	Assert(cancel->n <= lengthof(cancel->items));
 	item->effect = (QcCancel) {.side = loc->partition, .position = loc->position};
+	item->pushed_at = PG_INT64_MAX;
 	item->dedup_partition = 0;
 	item->traced = message != NULL && qlog_trace_samples(qlog_trace_every(&cancel->queue), message->id);
 	if (message == NULL)
@@ -121,7 +123,7 @@ cancel_put(Cancel *cancel, QcSmallPlan *small)
 		const QcPartition *partition = qc_partition_by_id(qlog_state, item.effect.side);
 
 		if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
-			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position))
+			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position, item.pushed_at))
 			continue;
 		qc_effect_put(&w, QC_EFFECT_CANCEL, &item.effect, 0);
 		cancel->items[n++] = item;
@@ -249,16 +251,21 @@ cancel_in_side(Cancel *cancel, const uint8 *id)
 static bool
 cancel_in_partition(void *context, const QlogLocation *loc, const QcMessage *message)
 {
+	Cancel	   *cancel = context;
 	const QcPartition *partition;
 	bool		ordinary;
+	int64		pushed_at;
 
 	qlog_lock_state_shared();
 	partition = qlog_rouse_id(loc->partition);
 	ordinary = partition != NULL && partition->side == QC_SIDE_NONE;
 	qlog_unlock_state();
-	if (ordinary)
-		cancel_add(context, loc, loc->partition, message);
-	return cancel_submit(context) > 0;
+	if (!ordinary)
+		return false;
+	cancel_add(cancel, loc, loc->partition, message);
+	if (qlog_fetch_time(loc, &pushed_at))
+		cancel->items[cancel->n - 1].pushed_at = qlog_told(pushed_at);
+	return cancel_submit(cancel) > 0;
 }
 
 /*
