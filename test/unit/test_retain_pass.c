@@ -185,7 +185,7 @@ test_bytes(void)
 	CHECK_U64(look(), 0);
 	CHECK_U64(step.nfull, 1);
 	CHECK_U64(step.full[0], 1);
-	qc_retain_bytes(m.st, queue_of(1), 200, 3, m.now);
+	qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 6, 3, m.now, 200});
 	CHECK_U64(look(), 1);
 	CHECK_U64(step.nfull, 0);
 	step.notes[0].any.found = true;
@@ -370,6 +370,24 @@ test_staged_for_a_partition_that_goes(void)
 	retaining_end();
 }
 
+/* A push that came during a count is not taken for counted. */
+static void
+test_push_during_a_count(void)
+{
+	QcRetainCount count = {.messages = 3};
+
+	begin_with(QC_OPT_RETENTION_BYTES, 300);
+	machine_push(&m, 1, 101, 3);
+	count.last_push = queue_of(1)->last_push;
+	count.bytes = qc_volume_kept(queue_of(1));
+	machine_go_on(&m, QC_SECOND);
+	machine_push(&m, 1, 101, 3);
+	qc_retain_bytes(m.st, queue_of(1), &count);
+	CHECK_U64(look(), 0);
+	CHECK_U64(step.nfull, 1);
+	retaining_end();
+}
+
 /* The sweep of a dropped group logs nothing, but can leave sleepers that have messages to remove. */
 static void
 test_walks_go_on_during_a_sweep(void)
@@ -396,6 +414,7 @@ main(void)
 	UNIT_RUN(test_ages);
 	UNIT_RUN(test_judged_again);
 	UNIT_RUN(test_bytes);
+	UNIT_RUN(test_push_during_a_count);
 	UNIT_RUN(test_idle_partition_goes);
 	UNIT_RUN(test_idle_partition_with_ranges);
 	UNIT_RUN(test_what_keeps_a_partition);

@@ -211,16 +211,16 @@ retain_note_oversized(const QcState *st, QcRetainStep *step, const QcQueue *queu
 }
 
 void
-qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed, int64_t before)
+qc_retain_bytes(QcState *st, QcQueue *queue, const QcRetainCount *count)
 {
+	uint64_t	messages = count->messages < queue->visible ? count->messages : queue->visible;
+
 	qc_assert_exclusive(st);
-	queue->kept = (QcVolume)
-	{
-		removed < queue->visible ? queue->visible - removed : 0, kept
-	};
-	queue->bytes_counted = queue->last_push;
-	if (before > queue->bytes_before)
-		queue->bytes_before = before;
+	queue->kept.count = count->removed < messages ? messages - count->removed : 0;
+	queue->kept.bytes = count->bytes;
+	queue->bytes_counted = count->last_push;
+	if (count->before > queue->bytes_before)
+		queue->bytes_before = count->before;
 	qc_dirty_queue(st, queue);
 }
 

@@ -95,13 +95,18 @@ extern bool qc_retain_look(QcState *st, QcRetainStep *step);
  */
 extern uint32_t qc_retain_put(QcState *st, QcRetainStep *step, QcWriter *w);
 
-/*
- * Store the result of counting a queue's records: `kept` bytes remain once about `removed`
- * messages, pushed before the time `before`, are gone. Later walks remove them. `before` is 0 if
- * none has to go.
- */
-extern void qc_retain_bytes(QcState *st, QcQueue *queue, uint64_t kept, uint64_t removed,
-							int64_t before);
+/* The result of counting a queue's records without the state lock. */
+typedef struct QcRetainCount
+{
+	int64_t		last_push;		/* of the queue, before the count began */
+	uint64_t	messages;		/* that were counted */
+	uint64_t	removed;		/* about so many of them are to go */
+	int64_t		before;			/* ... those pushed before this time; 0 if none */
+	uint64_t	bytes;			/* of the others */
+} QcRetainCount;
+
+/* Store a count. Later walks remove the messages, and count again if a push came in between. */
+extern void qc_retain_bytes(QcState *st, QcQueue *queue, const QcRetainCount *count);
 
 /* Rouse step->sleepers, if there are any. This pauses and fails as qc_rouse does. */
 extern QcStatus qc_retain_rouse(QcState *st, QcRetainStep *step, QcError *err);

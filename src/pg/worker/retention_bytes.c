@@ -48,6 +48,8 @@ typedef struct Count
 	uint64		queue;
 	uint64		log;
 	uint64		limit;
+	int64		last_push;		/* of the queue, before the first walk */
+	uint64		messages;		/* that the first walk has met */
 	uint64		total;			/* bytes; after the cut: those that stay */
 	uint64		removed;		/* messages that the cut takes */
 	FileSum    *files;
@@ -64,7 +66,7 @@ typedef struct Count
 } Count;
 
 /*
- * Fetch the queue's log and limit. Returns false if the queue or the limit is gone. Takes the
+ * Fetch the queue's log, last push and limit. Returns false if the queue or the limit is gone. Takes the
  * state lock in shared mode.
  */
 static bool
@@ -80,6 +82,7 @@ retention_read_limit(Count *count)
 	if (found)
 	{
 		count->log = queue->log_id;
+		count->last_push = queue->last_push;
 		count->limit = (uint64) queue->options.value[QC_OPT_RETENTION_BYTES];
 	}
 	qlog_unlock_state();
@@ -118,6 +121,7 @@ retention_sum_record(Count *count, const Record *record)
 	FileSum    *last = count->nfiles == 0 ? NULL : &count->files[count->nfiles - 1];
 
 	count->total += record->size;
+	count->messages += record->count;
 	if (last != NULL && last->file == record->file)
 	{
 		last->bytes += record->size;
@@ -267,12 +271,13 @@ retention_measure_queue(Count *count, int64 *before, QcError *err)
 static void
 retention_publish_cut(const Count *count, int64 before)
 {
+	QcRetainCount result = {count->last_push, count->messages, count->removed, before, count->total};
 	QcQueue    *queue;
 
 	qlog_lock_state();
 	queue = qc_queue_by_id(qlog_state, count->queue);
 	if (queue != NULL && queue->state == QC_QUEUE_LIVE)
-		qc_retain_bytes(qlog_state, queue, count->total, count->removed, before);
+		qc_retain_bytes(qlog_state, queue, &result);
 	qlog_unlock_state();
 }
 
@@ -283,7 +288,6 @@ qlog_retention_bytes(QlogWorker *worker, uint64 queue)
 	MemoryContext caller;
 	Count	   *count;
 	int64		before = 0;
-	uint64		seq;
 	QcError		err;
 	bool		cut = false;
 
@@ -292,11 +296,10 @@ qlog_retention_bytes(QlogWorker *worker, uint64 queue)
 	caller = MemoryContextSwitchTo(context);
 	count = palloc0(sizeof(Count));
 	count->queue = queue;
-	seq = qlog_newest_seq();
 	qc_error_clear(&err);
 	if (retention_read_limit(count))
 	{
-		if (qlog_write_noerror(seq, &err) && retention_measure_queue(count, &before, &err) == QC_OK)
+		if (qlog_write_noerror(qlog_newest_seq(), &err) && retention_measure_queue(count, &before, &err) == QC_OK)
 			cut = before > 0;
 		else if (!qlog_worker_shutdown())
 			qlog_worker_error(worker, &err, "could not count what a queue keeps");
