@@ -145,10 +145,47 @@ test_steps(void)
 	}
 }
 
+/* Mostly ascending keys, with stragglers and removals in between, as partitions come and go. */
+static void
+test_append(void)
+{
+	static bool there[N];
+	QcRef		finger = 0;
+	uint64_t	steps;
+
+	begin();
+	steps = m.st->steps;
+	for (uint32_t i = 0; i < N / 2; i += 2)
+	{
+		qc_tree_append(m.st, &kind, &root, &finger, refs[i]);
+		there[i] = true;
+	}
+	CHECK(m.st->steps - steps < 5 * (N / 4));
+	for (uint32_t i = N / 2; i < N; i++)
+	{
+		uint32_t	k = i % 7 == 0 ? i + 3 : i % 7 == 1 ? 2 * (i - N / 2) % (N / 2) + 1 : i;
+
+		if (k < N && !there[k])
+			qc_tree_append(m.st, &kind, &root, &finger, refs[k]);
+		there[k % N] |= k < N;
+		if (i % 11 == 0 && there[i - 2])
+		{
+			qc_tree_remove(m.st, &kind, &root, refs[i - 2]);
+			there[i - 2] = false;
+			finger = 0;
+		}
+	}
+	steps = m.st->steps;
+	check(there);
+	CHECK(m.st->steps - steps < 40 * N);
+	machine_end(&m);
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_model);
 	UNIT_RUN(test_steps);
+	UNIT_RUN(test_append);
 	return unit_end();
 }

@@ -143,6 +143,7 @@ typedef struct QcQueue
 	QcRef		default_partition;
 	QcList		partitions;
 	QcRef		partition_tree; /* the same by id (walk.h) */
+	QcRef		partition_finger;	/* see qc_tree_append */
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
 	QcRef		dead_groups;	/* newest first, through QcGroup.next */

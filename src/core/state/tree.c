@@ -11,6 +11,8 @@
 
 #include "core/state/steps.h"
 
+#define FINGER_PRIORITY	(UINT32_MAX / 16 * 15)
+
 static QcTreeLink *
 tree_link(const QcState *st, const QcTreeKind *kind, QcRef ref)
 {
@@ -76,6 +78,40 @@ qc_tree_insert(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef ref)
 	*left = *right = 0;
 	*at = ref;
 	return previous;
+}
+
+/*
+ * The last object belongs on the right edge of the tree, and finding its place there needs no keys.
+ * One object in sixteen becomes the finger, so the others pass only the few nodes below it.
+ */
+void
+qc_tree_append(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef *finger, QcRef ref)
+{
+	uint32_t	mine = tree_priority(ref);
+	QcRef		last = *finger != 0 && tree_priority(*finger) > mine ? *finger : 0;
+	QcRef	   *at = last != 0 ? &tree_link(st, kind, last)->right : root;
+
+	qc_assert_exclusive(st);
+	if (last == 0 || mine >= FINGER_PRIORITY)
+		*finger = ref;
+	for (; *at != 0 && tree_priority(*at) > mine; at = &tree_link(st, kind, last)->right)
+	{
+		qc_step(st);
+		last = *at;
+	}
+	for (QcRef node = *at; node != 0; node = tree_link(st, kind, node)->right)
+	{
+		qc_step(st);
+		last = node;
+	}
+	if (last != 0 && kind->compare(st, last, ref) > 0)
+	{
+		*finger = 0;
+		(void) qc_tree_insert(st, kind, root, ref);
+		return;
+	}
+	*tree_link(st, kind, ref) = (QcTreeLink) {.left = *at};
+	*at = ref;
 }
 
 void

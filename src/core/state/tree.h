@@ -27,6 +27,12 @@ typedef struct QcTreeKind
 /* Insert an object and return its predecessor, or 0 if it is the first. */
 extern QcRef qc_tree_insert(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef ref);
 
+/*
+ * Insert an object that probably sorts last; it then takes a few steps. The function keeps a node of the
+ * tree's right edge in *finger. After any other change of the tree, the caller must set that to 0.
+ */
+extern void qc_tree_append(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef *finger, QcRef ref);
+
 /* Remove an object that is in the tree. */
 extern void qc_tree_remove(QcState *st, const QcTreeKind *kind, QcRef *root, QcRef ref);
 

@@ -76,7 +76,7 @@ qc_walk_add_partition(QcState *st, QcQueue *queue, QcRef ref)
 {
 	qc_assert(QC_AT(st, QcPartition, ref)->queue == QC_REF(st, queue));
 	qc_list_append(st, &queue->partitions, ref, offsetof(QcPartition, of_queue));
-	(void) qc_tree_insert(st, &partition_tree, &queue->partition_tree, ref);
+	qc_tree_append(st, &partition_tree, &queue->partition_tree, &queue->partition_finger, ref);
 }
 
 void
@@ -84,5 +84,6 @@ qc_walk_remove_partition(QcState *st, QcQueue *queue, QcRef ref)
 {
 	qc_list_remove(st, &queue->partitions, ref, offsetof(QcPartition, of_queue));
 	qc_tree_remove(st, &partition_tree, &queue->partition_tree, ref);
+	queue->partition_finger = 0;
 	qc_assert((queue->partitions.head == 0) == (queue->partition_tree == 0));
 }
