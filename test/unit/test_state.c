@@ -738,6 +738,27 @@ test_zeroed(void)
 	machine_end(&m);
 }
 
+/* A page is not cleared when it changes class, so its unused part must not pass for objects. */
+static void
+test_stale_ref(void)
+{
+	QcMem	   *mem;
+	QcRef		first;
+	QcRef		next;
+
+	machine_begin(&m);
+	mem = &m.st->mem;
+	first = qc_mem_alloc(mem, QC_CLASS_FLIGHT);
+	next = first + sizeof(QcFlight) / QC_REF_UNIT;
+	CHECK(qc_mem_is(mem, QC_CLASS_FLIGHT, first) && !qc_mem_is(mem, QC_CLASS_LEASE, first));
+	CHECK(!qc_mem_is(mem, QC_CLASS_FLIGHT, next));
+	CHECK_U64(qc_mem_alloc(mem, QC_CLASS_FLIGHT), next);
+	qc_mem_free(mem, QC_CLASS_FLIGHT, first);
+	qc_mem_free(mem, QC_CLASS_FLIGHT, next);
+	CHECK(qc_mem_is(mem, QC_CLASS_FLIGHT, next));
+	machine_end(&m);
+}
+
 /* ---- options ---- */
 
 static void
@@ -792,6 +813,7 @@ main(void)
 	UNIT_RUN(test_bad_deliveries);
 	UNIT_RUN(test_urgency);
 	UNIT_RUN(test_zeroed);
+	UNIT_RUN(test_stale_ref);
 	UNIT_RUN(test_options);
 	return unit_end();
 }

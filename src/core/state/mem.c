@@ -210,7 +210,7 @@ mem_steal_page(QcMem *mem, QcClass class)
 }
 
 /*
- * Give the class one more zeroed page: an unused one if possible, otherwise one from another
+ * Give the class one more page: an unused one if possible, otherwise one from another
  * class. Returns false if there is none, or if fewer than `spare` bytes of the state budget would
  * remain.
  */
@@ -238,8 +238,6 @@ mem_add_page(QcMem *mem, QcClass class, uint64_t spare)
 	{
 		.nfree = (uint16_t) info->per_page, .class = (uint8_t) class
 	};
-	/* A stale ref must not find leftovers of another class (qc_mem_is). */
-	memset((uint8_t *) mem + (uint64_t) number * QC_PAGE_SIZE, 0, QC_PAGE_SIZE);
 	pool->npages++;
 	pool->nfree += info->per_page;
 	mem_link_page(mem, number);
@@ -417,8 +415,11 @@ mem_take_object(QcMem *mem, QcClass class)
 	assert(page->nfree > 0 && page->class == class);
 	qc_assert(pool->ncredited < pool->nfree);
 	if (ref == 0)
+	{
 		ref = (QcRef) (((uint64_t) number * QC_PAGE_SIZE +
 						(uint64_t) page->nused_ever++ * class_info[class].bytes) / QC_REF_UNIT);
+		qc_prefetch_successors(qc_mem_at(mem, ref));
+	}
 	else
 		memcpy(&page->free, qc_mem_at(mem, ref), sizeof(QcRef));
 	object = qc_mem_at(mem, ref);
@@ -466,10 +467,14 @@ qc_mem_free(QcMem *mem, QcClass class, QcRef ref)
 		mem_relist_page(mem, mem_page_of(ref), page->nfree == 1);
 }
 
+/* Behind the objects that a page has handed out, it may hold leftovers of another class. */
 bool
 qc_mem_is(const QcMem *mem, QcClass class, QcRef ref)
 {
-	return ref != 0 && mem_page_at(mem, mem_page_of(ref))->class == class;
+	const QcPage *page = mem_page_at(mem, mem_page_of(ref));
+
+	return ref != 0 && page->class == class &&
+		(uint64_t) ref * QC_REF_UNIT % QC_PAGE_SIZE < (uint64_t) page->nused_ever * class_info[class].bytes;
 }
 
 QcRef

@@ -170,8 +170,8 @@ extern QcRef qc_mem_alloc_credited(QcMem *mem, QcClass class);
 extern void qc_mem_free(QcMem *mem, QcClass class, QcRef ref);
 
 /*
- * Does a possibly stale ref still point into a page of its class? If so, the object is live, all
- * zeros, or freed. The first four bytes of a freed object are 0 or a ref of the same class.
+ * Does a possibly stale ref still point to an object of its class? If so, the object is live or
+ * freed. The first four bytes of a freed object are 0 or a ref of the same class.
  */
 extern bool qc_mem_is(const QcMem *mem, QcClass class, QcRef ref);
 
@@ -221,6 +221,17 @@ qc_mem_ref(const QcMem *mem, const void *object)
 {
 	return object == NULL ? 0 :
 		(QcRef) (((uintptr_t) object - (uintptr_t) mem) / QC_REF_UNIT);
+}
+
+/*
+ * Fresh objects of a class lie one after the other, and a start also visits them in that order.
+ * This asks the processor for the memory that comes next.
+ */
+static inline void
+qc_prefetch_successors(const void *object)
+{
+	for (uintptr_t ahead = 1024; ahead < 1024 + 192; ahead += 64)
+		__builtin_prefetch((const void *) ((uintptr_t) object + ahead));
 }
 
 /* Allocate an object out of a credit, or else out of free memory, which may fail with 0. */
