@@ -2,7 +2,7 @@
  * lmdb_backend.c
  *		The store in LMDB: data.mdb and lock.mdb in a directory of their own.
  *
- * Each stored value begins with a u64 checksum, the digest of digest(key) and digest(value). One
+ * Each stored value begins with a u64 checksum, the XXH3 of XXH3(key) and XXH3(value). One
  * extra row, under a key that callers may not use, holds the number of all other rows and the sum
  * of their checksums. Every transaction updates these sums, and a reader recomputes them. That
  * detects a file whose pages are each valid but date from different moments, as in a copy that was
@@ -16,7 +16,6 @@
  * qs_open, all calls come through store.c.
  */
 #define _GNU_SOURCE
-#include "core/format/record.h"
 #include "store/backend.h"
 #include "store/lmdb_check.h"
 
@@ -31,11 +30,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+/* A start hashes millions of short keys and values, so the calls into the library would count. */
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
 #include "core/base/assertion.h"
 
 #define MAP_START		(UINT64_C(64) * 1024 * 1024)
 #define LOCK_BYTES		8192	/* of lock.mdb, with its 126 slots for readers */
 #define CHECKSUM_SIZE	8
+#define PREFETCH_BYTES	4096	/* the usual page of LMDB */
 #define FREE_DBI		0		/* LMDB's own table of free pages */
 #define FILE_MODE		0640	/* the server's umask decides on group access */
 
@@ -49,6 +53,16 @@ typedef struct RowSums
 #define SUMS_SIZE		16
 static const uint8_t sums_key[1] = {0};
 
+/* A cursor, and the row at which it stands unless `rc` is an error. */
+typedef struct LmdbScan
+{
+	MDB_cursor *cursor;
+	MDB_val		key;
+	MDB_val		data;
+	int			rc;
+	uintptr_t	page;			/* the address that was prefetched last */
+} LmdbScan;
+
 /* An open LMDB store. It is private to one process. */
 typedef struct QsLmdb
 {
@@ -61,7 +75,8 @@ typedef struct QsLmdb
 	MDB_txn    *staging;		/* holds the staged batches; NULL if there are none, or if they are
 								 * lost */
 	int			staging_error;	/* the reason why they are lost */
-	MDB_cursor *nested;			/* for qs_read_prefix, while qs_read runs */
+	LmdbScan	nested;			/* for qs_read_prefix, while qs_read runs */
+	size_t		nested_len;		/* it stands just behind the rows of a prefix of this length, or 0 */
 } QsLmdb;
 
 /* Turn an LMDB return code into a status.  A positive one is an errno value. */
@@ -108,9 +123,9 @@ lmdb_row_checksum(const void *key, size_t key_len, const void *value, size_t val
 {
 	uint8_t		both[16];
 
-	qc_store_u64(both, qc_digest(key, key_len));
-	qc_store_u64(both + 8, qc_digest(value, value_len));
-	return qc_digest(both, sizeof(both));
+	qc_store_u64(both, XXH3_64bits(key, key_len));
+	qc_store_u64(both + 8, XXH3_64bits(value, value_len));
+	return XXH3_64bits(both, sizeof(both));
 }
 
 /* Begin to read. The writer may have enlarged the map. */
@@ -329,9 +344,11 @@ lmdb_apply(QsStore *base, const void *batch, size_t len, QcError *err)
  * row of sums is only verified.
  */
 static QcStatus
-lmdb_visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, RowSums *sums,
-			   QsVisitor visit, void *context, QcError *err)
+lmdb_visit_row(const QsLmdb *store, const LmdbScan *scan, RowSums *sums, QsVisitor visit, void *context,
+			   QcError *err)
 {
+	const MDB_val *key = &scan->key;
+	const MDB_val *data = &scan->data;
 	const uint8_t *stored = data->mv_data;
 	const uint8_t *value = stored + CHECKSUM_SIZE;
 	size_t		len = data->mv_size - CHECKSUM_SIZE;
@@ -347,6 +364,46 @@ lmdb_visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, Row
 	return visit == NULL ? QC_OK : visit(context, key->mv_data, key->mv_size, value, len, err);
 }
 
+/* Move a scan, and return whether it has found a row. The rows of a page lie in no order that the processor could guess. */
+static bool
+lmdb_move(LmdbScan *scan, MDB_cursor_op op)
+{
+	uintptr_t	page;
+
+	scan->rc = mdb_cursor_get(scan->cursor, &scan->key, &scan->data, op);
+	page = (uintptr_t) scan->key.mv_data / PREFETCH_BYTES * PREFETCH_BYTES;
+	if (op == MDB_NEXT && page != scan->page)
+	{
+		for (uintptr_t at = PREFETCH_BYTES; at > 0; at -= 64)
+			__builtin_prefetch((const void *) (page + at - 64));
+		scan->page = page;
+	}
+	return scan->rc == 0;
+}
+
+/* Move a scan to the first row that does not sort before the key. */
+static bool
+lmdb_seek(LmdbScan *scan, MDB_val key)
+{
+	scan->key = key;
+	return lmdb_move(scan, MDB_SET_RANGE);
+}
+
+static bool
+lmdb_has_prefix(const LmdbScan *scan, MDB_val prefix)
+{
+	return scan->rc == 0 && scan->key.mv_size >= prefix.mv_size &&
+		memcmp(scan->key.mv_data, prefix.mv_data, prefix.mv_size) == 0;
+}
+
+/* Return the outcome of a scan that has stopped with this status. */
+static QcStatus
+lmdb_scan_status(const QsLmdb *store, const LmdbScan *scan, QcStatus status, QcError *err)
+{
+	return status != QC_OK || scan->rc == 0 || scan->rc == MDB_NOTFOUND ? status :
+		lmdb_error(store->file, scan->rc, "could not read the store", err);
+}
+
 /*
  * Visit all rows in key order, then compare their sums with the stored ones. A mismatch is thus
  * reported as QC_DAMAGED only after the visitor has seen every row.
@@ -354,24 +411,20 @@ lmdb_visit_row(const QsLmdb *store, const MDB_val *key, const MDB_val *data, Row
 static QcStatus
 lmdb_read_rows(const QsLmdb *store, MDB_txn *txn, QsVisitor visit, void *context, QcError *err)
 {
-	MDB_cursor *cursor;
-	MDB_val		key;
-	MDB_val		data;
+	LmdbScan	scan = {0};
 	RowSums		expected;
 	RowSums		sums = {0, 0};
 	QcStatus	status = QC_OK;
 	int			rc = lmdb_get_sums(store, txn, &expected);
 
 	if (rc == 0)
-		rc = mdb_cursor_open(txn, store->dbi, &cursor);
-
+		rc = mdb_cursor_open(txn, store->dbi, &scan.cursor);
 	if (rc != 0)
 		return lmdb_error(store->file, rc, "could not read the store", err);
-	while (status == QC_OK && (rc = mdb_cursor_get(cursor, &key, &data, MDB_NEXT)) == 0)
-		status = lmdb_visit_row(store, &key, &data, &sums, visit, context, err);
-	mdb_cursor_close(cursor);
-	if (status == QC_OK && rc != MDB_NOTFOUND)
-		status = lmdb_error(store->file, rc, "could not read the store", err);
+	while (status == QC_OK && lmdb_move(&scan, MDB_NEXT))
+		status = lmdb_visit_row(store, &scan, &sums, visit, context, err);
+	mdb_cursor_close(scan.cursor);
+	status = lmdb_scan_status(store, &scan, status, err);
 	if (status == QC_OK && memcmp(&sums, &expected, sizeof(sums)) != 0)
 		status = qc_error_at(err, QC_DAMAGED, store->file, UINT64_MAX,
 							 "the rows of the store are of different moments");
@@ -389,64 +442,84 @@ lmdb_read(QsStore *base, QsVisitor visit, void *context, QcError *err)
 
 	if (rc != 0)
 		return lmdb_error(store->file, rc, "could not read the store", err);
-	rc = mdb_cursor_open(txn, store->dbi, &store->nested);
+	rc = mdb_cursor_open(txn, store->dbi, &store->nested.cursor);
 	status = rc == 0 ? lmdb_read_rows(store, txn, visit, context, err) :
 		lmdb_error(store->file, rc, "could not read the store", err);
 	if (rc == 0)
-		mdb_cursor_close(store->nested);
-	store->nested = NULL;
+		mdb_cursor_close(store->nested.cursor);
+	store->nested.cursor = NULL;
+	store->nested_len = 0;
 	mdb_txn_abort(txn);
 	return status;
 }
 
+/* Visit the rows from the scan's position on, as long as they have the prefix. */
+static QcStatus
+lmdb_visit_prefix(const QsLmdb *store, LmdbScan *scan, MDB_val prefix, QsVisitor visit, void *context, QcError *err)
+{
+	RowSums		ignored = {0, 0};
+	QcStatus	status = QC_OK;
+
+	for (; status == QC_OK && lmdb_has_prefix(scan, prefix); (void) lmdb_move(scan, MDB_NEXT))
+		status = lmdb_visit_row(store, scan, &ignored, visit, context, err);
+	return lmdb_scan_status(store, scan, status, err);
+}
+
 /*
- * Visit the rows with a prefix. The row behind them is verified too, and so is the one before them
- * if `both` is set, so that a row with a damaged key is not taken to be absent.
+ * Visit the rows with a prefix during qs_read, which will verify all other rows. A start asks for one
+ * prefix after the other, so the cursor mostly stands at the right row already.
  */
 static QcStatus
-lmdb_scan_prefix(const QsLmdb *store, MDB_cursor *cursor, MDB_val prefix, bool both, QsVisitor visit,
-				 void *context, QcError *err)
+lmdb_scan_nested(QsLmdb *store, MDB_val prefix, QsVisitor visit, void *context, QcError *err)
 {
-	MDB_val		key = prefix;
-	MDB_val		data;
-	RowSums		sums = {0, 0};
-	QcStatus	status = QC_OK;
-	int			rc = mdb_cursor_get(cursor, &key, &data, MDB_SET_RANGE);
+	QcStatus	status;
 
-	if (both && (rc == 0 || rc == MDB_NOTFOUND))
+	if (store->nested_len != prefix.mv_size || prefix.mv_size == 0 || !lmdb_has_prefix(&store->nested, prefix))
+		(void) lmdb_seek(&store->nested, prefix);
+	status = lmdb_visit_prefix(store, &store->nested, prefix, visit, context, err);
+	store->nested_len = status == QC_OK ? prefix.mv_size : 0;
+	return status;
+}
+
+/*
+ * Visit the rows with a prefix. The rows before and behind them are verified too, so that a row with
+ * a damaged key is not taken to be absent.
+ */
+static QcStatus
+lmdb_scan_prefix(const QsLmdb *store, LmdbScan *scan, MDB_val prefix, QsVisitor visit, void *context, QcError *err)
+{
+	RowSums		ignored = {0, 0};
+	QcStatus	status = QC_OK;
+
+	if (lmdb_seek(scan, prefix) || scan->rc == MDB_NOTFOUND)
 	{
-		if (mdb_cursor_get(cursor, &key, &data, rc == 0 ? MDB_PREV : MDB_LAST) == 0)
-			status = lmdb_visit_row(store, &key, &data, &sums, NULL, NULL, err);
-		key = prefix;
-		rc = mdb_cursor_get(cursor, &key, &data, MDB_SET_RANGE);
+		if (lmdb_move(scan, scan->rc == 0 ? MDB_PREV : MDB_LAST))
+			status = lmdb_visit_row(store, scan, &ignored, NULL, NULL, err);
+		(void) lmdb_seek(scan, prefix);
 	}
-	for (; rc == 0 && status == QC_OK; rc = mdb_cursor_get(cursor, &key, &data, MDB_NEXT))
-	{
-		if (key.mv_size < prefix.mv_size || memcmp(key.mv_data, prefix.mv_data, prefix.mv_size) != 0)
-			return lmdb_visit_row(store, &key, &data, &sums, NULL, NULL, err);
-		status = lmdb_visit_row(store, &key, &data, &sums, visit, context, err);
-	}
-	return status != QC_OK || rc == MDB_NOTFOUND ? status : lmdb_error(store->file, rc, "could not read the store", err);
+	if (status == QC_OK)
+		status = lmdb_visit_prefix(store, scan, prefix, visit, context, err);
+	return status == QC_OK && scan->rc == 0 ? lmdb_visit_row(store, scan, &ignored, NULL, NULL, err) : status;
 }
 
 /* Read within the transaction that is open, or else in a new one. */
 static QcStatus
 lmdb_read_prefix(QsStore *base, const uint8_t *prefix, size_t len, QsVisitor visit, void *context, QcError *err)
 {
-	const QsLmdb *store = (const QsLmdb *) base;
+	QsLmdb	   *store = (QsLmdb *) base;
 	MDB_val		key = {.mv_size = len, .mv_data = (void *) (uintptr_t) prefix};
 	MDB_txn    *txn = store->staging;
-	MDB_cursor *cursor;
+	LmdbScan	scan = {0};
 	QcStatus	status = QC_OK;
 	int			rc;
 
-	if (store->nested != NULL)
-		return lmdb_scan_prefix(store, store->nested, key, false, visit, context, err);
+	if (store->nested.cursor != NULL)
+		return lmdb_scan_nested(store, key, visit, context, err);
 	rc = base->staged ? store->staging_error : lmdb_begin_read(store, &txn);
-	if (rc == 0 && (rc = mdb_cursor_open(txn, store->dbi, &cursor)) == 0)
+	if (rc == 0 && (rc = mdb_cursor_open(txn, store->dbi, &scan.cursor)) == 0)
 	{
-		status = lmdb_scan_prefix(store, cursor, key, true, visit, context, err);
-		mdb_cursor_close(cursor);
+		status = lmdb_scan_prefix(store, &scan, key, visit, context, err);
+		mdb_cursor_close(scan.cursor);
 	}
 	if (txn != store->staging)
 		mdb_txn_abort(txn);

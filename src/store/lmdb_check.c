@@ -187,7 +187,7 @@ check_mark_used(const LmdbCheck *check, uint64_t page, uint64_t count)
  * Decode one node of a page whose bounds have been checked. Return false if the node overruns the
  * page, its key is too long, or it has flags that we never use.
  */
-static bool
+static inline bool
 lmdb_get_node(const LmdbCheck *check, const uint8_t *page, uint32_t index, bool branch, LmdbNode *node)
 {
 	uint32_t	offset = lmdb_native_u16(page + PAGE_HEADER + 2 * index);
@@ -229,10 +229,13 @@ lmdb_compare_keys(TreeKind kind, const LmdbNode *a, const LmdbNode *b)
 	return order != 0 ? order : (a->key_len > b->key_len) - (a->key_len < b->key_len);
 }
 
-/* Check that the nodes lie inside their page, and that their keys have valid lengths and ascend. */
+/*
+ * Check that the nodes lie inside their page, and that their keys have valid lengths and ascend.
+ * *refers tells whether the nodes refer to other pages.
+ */
 static QcStatus
 lmdb_check_nodes(const LmdbCheck *check, TreeKind kind, uint64_t number, const uint8_t *page,
-				 uint32_t count, bool branch)
+				 uint32_t count, bool branch, bool *refers)
 {
 	LmdbNode	before = {0};
 
@@ -248,13 +251,14 @@ lmdb_check_nodes(const LmdbCheck *check, TreeKind kind, uint64_t number, const u
 			return check_failed(check, number, "a key has a wrong length");
 		if (i > (branch ? 1u : 0u) && lmdb_compare_keys(kind, &before, &node) >= 0)
 			return check_failed(check, number, "keys are out of order");
+		*refers |= branch || kind == TREE_FREE || (node.flags & NODE_BIG);
 		before = node;
 	}
 	return QC_OK;
 }
 
 /*
- * Read a tree page into *page, mark it as used, and check its header and its *count nodes. For a leaf
+ * Read a tree page into *page, mark it as used, and check its header. It has *count nodes. For a leaf
  * of the current run, *page is pointed there instead.
  */
 static QcStatus
@@ -284,7 +288,7 @@ check_load_page(const LmdbCheck *check, TreeKind kind, uint64_t number, bool bra
 	*count = (lower - PAGE_HEADER) / 2;
 	if (*count < (branch && kind == TREE_ROWS ? 2u : 1u))
 		return check_failed(check, number, "a page has too few nodes");
-	return lmdb_check_nodes(check, kind, number, buf, *count, branch);
+	return QC_OK;
 }
 
 /*
@@ -408,11 +412,14 @@ lmdb_check_subtree(const LmdbCheck *check, TreeKind kind, uint64_t number, uint3
 {
 	uint8_t    *page = check->pages + (size_t) (depth - 1) * check->page_size;
 	bool		branch = depth > 1;
+	bool		refers = false;
 	uint32_t	count = 0;
 	QcStatus	status = check_load_page(check, kind, number, branch, &page, &count);
 
 	qc_assert(depth >= 1 && depth <= DEPTH_MAX);
-	for (uint32_t i = 0, unread = 0; status == QC_OK && i < count; i++)
+	if (status == QC_OK)
+		status = lmdb_check_nodes(check, kind, number, page, count, branch, &refers);
+	for (uint32_t i = 0, unread = 0; status == QC_OK && refers && i < count; i++)
 	{
 		LmdbNode	node = {0};
 

@@ -480,6 +480,50 @@ test_staged_rows(void)
 	home_end(&home);
 }
 
+/* A visitor that reads prefixes in the middle of qs_read. Its cursor goes on from one prefix to the next. */
+static QcStatus
+read_prefixes(void *store, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len, QcError *err)
+{
+	static const struct
+	{
+		const char *prefix;
+		QcStatus	stop;
+		const char *rows;
+	}			reads[] =
+	{
+		{"b1", QC_OK, "b1x=2;b1y=3;"}, {"b2", QC_OK, "b2x=4;"}, {"b3", QC_OK, ""}, {"b4", QC_OK, "b4x=5;b4y=6;"},
+		{"b4", QC_OK, "b4x=5;b4y=6;"}, {"b2", QC_OK, "b2x=4;"}, {"b", QC_END, "b1x=2;"}, {"b", QC_END, "b1x=2;"},
+		{"b1x", QC_OK, "b1x=2;"}, {"b1", QC_OK, "b1x=2;b1y=3;"}, {"c", QC_OK, ""}, {"a", QC_OK, "a=1;"}
+	};
+
+	(void) key, (void) key_len, (void) value, (void) value_len;
+	for (size_t i = 0; i < sizeof(reads) / sizeof(reads[0]); i++)
+	{
+		Text		text = {.stop = reads[i].stop};
+
+		CHECK_U64(qs_read_prefix(store, (const uint8_t *) reads[i].prefix, strlen(reads[i].prefix), add_text, &text, err), reads[i].stop);
+		CHECK_BYTES(text.bytes, text.len, reads[i].rows, strlen(reads[i].rows));
+	}
+	return QC_OK;
+}
+
+static void
+test_nested_reads(void)
+{
+	static const char *const rows[][2] = {{"a", "1"}, {"b1x", "2"}, {"b1y", "3"}, {"b2x", "4"}, {"b4x", "5"}, {"b4y", "6"}};
+	Home		home;
+	QsStore    *store;
+	QcError		err;
+
+	home_begin(&home, false);
+	store = home_must_open(&home, 8 * MIB, true, false);
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+		CHECK_U64(apply_row(store, rows[i][0], rows[i][1]), QC_OK);
+	CHECK_U64(qs_read(store, read_prefixes, store, &err), QC_OK);
+	qs_close(store);
+	home_end(&home);
+}
+
 int
 main(void)
 {
@@ -487,6 +531,7 @@ main(void)
 	UNIT_RUN(test_no_new_store_in_place_of_a_damaged_one);
 	UNIT_RUN(test_damaged_value);
 	UNIT_RUN(test_staged_rows);
+	UNIT_RUN(test_nested_reads);
 	UNIT_RUN(test_damage_never_kills);
 	UNIT_RUN(test_pages_of_different_moments);
 	UNIT_RUN(test_killed_process_leaves_whole_batches);
