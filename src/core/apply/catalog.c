@@ -60,16 +60,15 @@ qc_queue_load(QcState *st, uint64_t id, uint32_t database, const QcStr *name)
 }
 
 /*
- * Allocate a partition or side queue, and enter it in both tables and its queue's list. Earlier
- * purges do not apply to it. Returns NULL if the state memory is full.
+ * Allocate a partition or side queue that is in no table yet. Earlier purges do not apply to it.
+ * Returns NULL if the state memory is full.
  */
 static QcPartition *
-catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side,
-					   bool credited)
+catalog_alloc_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side,
+						bool credited)
 {
 	QcRef		ref = qc_mem_take(&st->mem, QC_CLASS_PARTITION, credited);
 	QcPartition *partition = QC_AT(st, QcPartition, ref);
-	uint64_t	hash;
 
 	qc_assert_exclusive(st);
 	if (partition == NULL)
@@ -87,28 +86,45 @@ catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *na
 		qc_mem_free(&st->mem, QC_CLASS_PARTITION, ref);
 		return NULL;
 	}
-
-	/*
-	 * The name's bucket is rarely in the processor's cache. It arrives during the other
-	 * insertions.
-	 */
-	hash = qc_hash_name(queue->id, qc_name_at(st, partition->name), name->len);
-	__builtin_prefetch(qc_table_bucket(st, &st->partition_names, hash));
-	qc_table_link(st, &st->partition_ids, qc_hash_partition(id), ref, &partition->id_next);
-	qc_walk_add_partition(st, queue, ref);
-	qc_table_link(st, &st->partition_names, hash, ref, &partition->name_next);
 	queue->npartitions += side == QC_SIDE_NONE;
 	partition->purges = queue->purges;
 	if (st->next_partition_id <= id)
 		st->next_partition_id = id + 1;
-	qc_dirty_partition(st, partition);
 	return partition;
 }
 
 QcPartition *
 qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side)
 {
-	return catalog_make_partition(st, id, queue, name, side, false);
+	return catalog_alloc_partition(st, id, queue, name, side, false);
+}
+
+/* The name's bucket is rarely in the processor's cache. It arrives during the other insertions. */
+void
+qc_partition_link(QcState *st, QcPartition *partition)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+	QcRef		ref = QC_REF(st, partition);
+	uint64_t	hash = qc_hash_name(queue->id, qc_name_at(st, partition->name), partition->name_len);
+
+	__builtin_prefetch(qc_table_bucket(st, &st->partition_names, hash));
+	qc_table_link(st, &st->partition_ids, qc_hash_partition(partition->id), ref, &partition->id_next);
+	qc_walk_add_partition(st, queue, ref);
+	qc_table_link(st, &st->partition_names, hash, ref, &partition->name_next);
+}
+
+/* Make a new partition or side queue. Returns NULL if the state memory is full. */
+static QcPartition *
+catalog_make_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, uint8_t side,
+					   bool credited)
+{
+	QcPartition *partition = catalog_alloc_partition(st, id, queue, name, side, credited);
+
+	if (partition == NULL)
+		return NULL;
+	qc_partition_link(st, partition);
+	qc_dirty_partition(st, partition);
+	return partition;
 }
 
 /*

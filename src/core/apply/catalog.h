@@ -25,11 +25,14 @@ extern QcStatus qc_partition_create(QcState *st, const QcPartitionCreate *create
 
 /*
  * Make a bare object for a checkpoint row, without cursors or default partition. Returns NULL if
- * the state memory is full.
+ * the state memory is full. No lookup finds the partition until it is linked.
  */
 extern QcQueue *qc_queue_load(QcState *st, uint64_t id, uint32_t database, const QcStr *name);
 extern QcPartition *qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name,
 									  uint8_t side);
+
+/* Enter a partition in both tables and in its queue's list. qc_partition_unlink does the reverse. */
+extern void qc_partition_link(QcState *st, QcPartition *partition);
 
 /*
  * Before a partition is removed, ensure that the queue's future partitions begin at or above its

@@ -159,8 +159,9 @@ qc_evict_tell_groups(QcState *st, const QcPartition *partition, bool sleeps)
 	}
 }
 
-bool
-qc_evict_partition(QcState *st, QcPartition *partition)
+/* Put a plain partition to sleep. It must have no index entries. Returns false if memory is full. */
+static bool
+evict_partition(QcState *st, QcPartition *partition, bool linked)
 {
 	QcSleepAges ages = evict_ages(st, partition);
 	QcRef		next;
@@ -190,12 +191,19 @@ qc_evict_partition(QcState *st, QcPartition *partition)
 		next = QC_AT(st, QcAbortedRange, ref)->next;
 		qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
 	}
-	qc_partition_unlink(st, partition);
+	if (linked)
+		qc_partition_unlink(st, partition);
 	qc_partition_free_name(st, partition);
 	qc_mem_free(&st->mem, QC_CLASS_PARTITION, QC_REF(st, partition));
 	st->sleep.idle_laps = 0;
 	st->sleep.evictions++;
 	return true;
+}
+
+bool
+qc_evict_unlinked(QcState *st, QcPartition *partition)
+{
+	return evict_partition(st, partition, false);
 }
 
 /* ---- the hand ---- */
@@ -223,7 +231,7 @@ evict_visit(QcState *st, QcPartition *partition, uint32_t *cost)
 	if (!qc_index_forget(st, partition, &budget))
 		return false;
 	*cost += EVICT_COST + SLICE_COST - budget;
-	(void) qc_evict_partition(st, partition);
+	(void) evict_partition(st, partition, true);
 	return true;
 }
 

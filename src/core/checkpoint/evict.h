@@ -75,8 +75,8 @@ extern void qc_evict_resume(QcState *st, bool held);
 /* Is the partition plain, and does the stored checkpoint hold its rows? */
 extern bool qc_evict_is_possible(QcState *st, const QcPartition *partition);
 
-/* Put such a partition to sleep. It must have no index entries. Returns false if memory is full. */
-extern bool qc_evict_partition(QcState *st, QcPartition *partition);
+/* Put such a partition to sleep that a start has loaded but not linked. Returns false if memory is full. */
+extern bool qc_evict_unlinked(QcState *st, QcPartition *partition);
 
 /* Tell the scans and sweeps that a partition is about to sleep, or has just been roused. */
 extern void qc_evict_tell_groups(QcState *st, const QcPartition *partition, bool sleeps);

@@ -115,6 +115,13 @@ extern QcStatus qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, co
 							 size_t value_len, QcError *err);
 
 /*
+ * The same, but a partition's row sets *partition instead of linking it (core/apply/catalog.h). A cursor's
+ * row belongs to *partition unless that is NULL. So a partition can go to sleep without entering any table.
+ */
+extern QcStatus qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, size_t key_len,
+									  const uint8_t *value, size_t value_len, QcError *err);
+
+/*
  * After the last row, derive the data that is not stored: ready lists, counts and timers. now is
  * the wall clock; both times are in microseconds. The state is not shared yet.
  */

@@ -140,6 +140,9 @@ derive_queue(QcState *st, QcQueue *queue, int64_t now, int64_t monotonic, QcErro
 	queue->default_partition = QC_REF(st, partition);
 	for (QcRef p = queue->partitions.head; p != 0; p = QC_AT(st, QcPartition, p)->of_queue.next)
 	{
+		qc_prefetch_successors(QC_AT(st, QcPartition, p));
+		qc_prefetch_successors(QC_AT(st, QcCursor, QC_AT(st, QcPartition, p)->cursors));
+
 		/* A partition that has slept was counted before that. */
 		if ((QC_AT(st, QcPartition, p)->flags & QC_PARTITION_SLEPT) == 0 &&
 			!qc_rows_derive_partition(st, QC_AT(st, QcPartition, p), now, monotonic))

@@ -31,6 +31,8 @@ typedef struct Row
 	QcReader	value;
 	uint64_t	id1;
 	uint64_t	id2;
+	QcPartition *partition;		/* that the row has made, or that its cursor belongs to if that is
+								 * known */
 } Row;
 
 static QcStatus
@@ -52,6 +54,19 @@ load_string(QcReader *r)
 
 	name.bytes = qc_get_str16(r, &name.len);
 	return name;
+}
+
+/* Leave a new object clean while it is in the processor's cache. If it is dirty, it heads its list. */
+static void
+load_mark_stored(QcState *st, QcClass class, QcDirty *dirty)
+{
+	if (dirty->flags & QC_DIRTY_LISTED)
+	{
+		qc_assert(qc_dirty_of(st, class, st->dirty[class]) == dirty);
+		st->dirty[class] = dirty->next;
+		st->ndirty--;
+	}
+	*dirty = (QcDirty) {.flags = QC_DIRTY_STORED};
 }
 
 /* Load the recently acknowledged leases, which are part of the mark's row. */
@@ -314,7 +329,7 @@ load_pending(Row *row, QcPartition *partition, QcError *err)
 	return QC_OK;
 }
 
-/* Load a partition with its aborted ranges (tag 1) and pending appends (tag 2). */
+/* Load a partition with its aborted ranges (tag 1) and pending appends (tag 2). The caller links it. */
 static QcStatus
 load_partition(Row *row, QcError *err)
 {
@@ -332,7 +347,7 @@ load_partition(Row *row, QcError *err)
 	qc_assert_exclusive(row->st);
 	if (r->bad || queue == NULL)
 		return load_bad_row("partition", err);
-	partition = qc_partition_load(row->st, row->id1, queue, &name, side);
+	row->partition = partition = qc_partition_load(row->st, row->id1, queue, &name, side);
 	if (partition == NULL)
 		return load_out_of_memory(err);
 	partition->group = group;
@@ -346,6 +361,7 @@ load_partition(Row *row, QcError *err)
 	}
 	if (status != QC_OK)
 		return status;
+	load_mark_stored(row->st, QC_CLASS_PARTITION, &partition->dirty);
 	partition->start = qc_get_u64(r);
 	partition->purges = qc_get_u32(r);
 	partition->bytes = qc_get_u64(r);
@@ -453,7 +469,7 @@ static QcStatus
 load_cursor(Row *row, QcError *err)
 {
 	QcState    *st = row->st;
-	QcPartition *partition = qc_partition_by_id(st, row->id1);
+	QcPartition *partition = row->partition != NULL ? row->partition : qc_partition_by_id(st, row->id1);
 	QcGroup    *group = partition == NULL ? NULL :
 		qc_group_listed(st, QC_AT(st, QcQueue, partition->queue), row->id2);
 	QcCursor   *cursor;
@@ -463,6 +479,7 @@ load_cursor(Row *row, QcError *err)
 	qc_assert_exclusive(st);
 	if (group == NULL)
 		return load_bad_row("cursor", err);
+	qc_prefetch_successors(partition);
 	cursor = QC_AT(st, QcCursor, qc_cursor_create(st, partition, group, false));
 	if (cursor == NULL)
 		return load_out_of_memory(err);
@@ -471,6 +488,7 @@ load_cursor(Row *row, QcError *err)
 		status = load_flights(row, cursor, count, err);
 	if (status == QC_OK)
 		cursor->sought = qc_get_u64(&row->value);
+	load_mark_stored(st, QC_CLASS_CURSOR, &cursor->dirty);
 	return status;
 }
 
@@ -667,15 +685,15 @@ load_side_item(Row *row, QcError *err)
 }
 
 QcStatus
-qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *value,
-			 size_t value_len, QcError *err)
+qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, size_t key_len,
+					  const uint8_t *value, size_t value_len, QcError *err)
 {
 	static QcStatus (*const loaders[]) (Row *row, QcError *err) = {
 		load_mark, load_log, load_queue, load_group, load_partition, load_lease, load_cursor,
 		load_unsettled, load_side_item
 	};
 	static const size_t key_lens[] = {1, 9, 9, 17, 9, 9, 17, 9, 17};
-	Row			row = {.st = st};
+	Row			row = {.st = st, .partition = *partition};
 	int			kind = key_len == 0 ? -1 : key[0] - QC_ROW_MARK;
 	bool		block;
 	QcStatus	status;
@@ -699,5 +717,18 @@ qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *val
 		status = loaders[kind] (&row, err);
 	if (status == QC_OK && (row.value.bad || qc_reader_left(&row.value) > 0))
 		return load_bad_row("length", err);
+	*partition = row.partition;
+	return status;
+}
+
+QcStatus
+qc_rows_load(QcState *st, const uint8_t *key, size_t key_len, const uint8_t *value,
+			 size_t value_len, QcError *err)
+{
+	QcPartition *partition = NULL;
+	QcStatus	status = qc_rows_load_unlinked(st, &partition, key, key_len, value, value_len, err);
+
+	if (status == QC_OK && partition != NULL)
+		qc_partition_link(st, partition);
 	return status;
 }

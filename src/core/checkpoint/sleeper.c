@@ -2,12 +2,13 @@
  * sleeper.c
  *		The rows of one sleeper, and loading a checkpoint with sleepers (sleeper.h).
  *
- * Rows are kept as pairs of strings, the key and the value. qc_rows_load makes the objects.
+ * Rows are kept as pairs of strings, the key and the value. rows_load.c makes the objects.
  */
 #include "core/checkpoint/sleeper.h"
 
 #include <inttypes.h>
 
+#include "core/apply/catalog.h"
 #include "core/checkpoint/rows.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
@@ -118,32 +119,16 @@ sleeper_has_room(QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urgency
 	return granted == QC_CLASS_COUNT;
 }
 
-/* Take the object that was loaded last off its dirty list, because its row is stored. */
-static void
-sleeper_mark_clean(QcState *st, QcClass class)
-{
-	QcDirty    *dirty = qc_dirty_of(st, class, st->dirty[class]);
-
-	st->dirty[class] = dirty->next;
-	st->ndirty--;
-	*dirty = (QcDirty) {.flags = QC_DIRTY_STORED};
-}
-
-/* Make the objects of these rows, and leave them clean. */
+/* Make the objects of these rows. *partition is set by its own row, and is not linked yet. */
 static QcStatus
-sleeper_load_rows(QcState *st, QcReader rows, QcError *err)
+sleeper_load_rows(QcState *st, QcPartition **partition, QcReader rows, QcError *err)
 {
 	SleeperRow	row;
+	QcStatus	status = QC_OK;
 
-	while (sleeper_next_row(&rows, &row))
-	{
-		QcStatus	status = qc_rows_load(st, row.key.bytes, row.key.len, row.value.bytes, row.value.len, err);
-
-		if (status != QC_OK)
-			return status;
-		sleeper_mark_clean(st, row.key.bytes[0] == QC_ROW_CURSOR ? QC_CLASS_CURSOR : QC_CLASS_PARTITION);
-	}
-	return QC_OK;
+	while (status == QC_OK && sleeper_next_row(&rows, &row))
+		status = qc_rows_load_unlinked(st, partition, row.key.bytes, row.key.len, row.value.bytes, row.value.len, err);
+	return status;
 }
 
 /* Count the messages of a roused partition, and offer them. The sums of its queue and groups include them already. */
@@ -164,7 +149,7 @@ qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, Q
 {
 	uint32_t	n[QC_CLASS_COUNT] = {0};
 	uint64_t	seq = qc_sleep_chunk_of(st, id)->seq;
-	QcPartition *partition;
+	QcPartition *partition = NULL;
 	QcStatus	status;
 
 	qc_assert_exclusive(st);
@@ -174,9 +159,9 @@ qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, Q
 		return qc_error_set(err, QC_FULL, "qlog.state_memory is full, %" PRIu64 " kB would be enough for this",
 							qc_mem_needed(&st->mem, n, urgency) / 1024);
 	qc_sleep_leave(st, id);
-	status = sleeper_load_rows(st, rows, err);
+	status = sleeper_load_rows(st, &partition, rows, err);
 	assert(status == QC_OK);
-	partition = qc_partition_by_id(st, id);
+	qc_partition_link(st, partition);
 	QC_AT(st, QcQueue, partition->queue)->npartitions--;	/* loading has counted it again */
 	partition->flags |= QC_PARTITION_SLEPT;
 	partition->used = 1;
@@ -194,32 +179,50 @@ qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, Q
 /* ---- the start ---- */
 
 /*
- * If the partition that was loaded last is plain, load its cursors ahead of their turn, count its
- * messages and evict it. The row that follows it and its blocks has been reached.
+ * If a named partition is plain, load its cursors ahead of their turn, count its messages and evict it.
+ * Returns QC_END, without a change, if it is not.
  */
 static QcStatus
-sleeper_finish_loading(QcState *st, QcError *err)
+sleeper_begin_asleep(QcState *st, QcPartition *partition, QcError *err)
 {
-	QcPartition *partition = QC_AT(st, QcPartition, st->sleep.loading);
 	uint8_t		bytes[QC_SLEEP_CURSORS * (2 + 17 + 2 + CURSOR_BYTES)];
 	QcWriter	w;
 	QcReader	rows;
 	QcStatus	status;
 
-	st->sleep.loading = 0;
-	if (partition == NULL || (partition->flags & QC_PARTITION_NAMED) == 0)
-		return QC_OK;
-	st->sleep.active = true;
-	sleeper_mark_clean(st, QC_CLASS_PARTITION);
 	qc_writer_init(&w, bytes, sizeof(bytes));
 	status = qc_evict_is_possible(st, partition) ? sleeper_read_kind(st->sleep.host, QC_ROW_CURSOR, partition->id, &w, err) : QC_END;
 	qc_reader_init(&rows, bytes, w.len);
 	if (status == QC_OK)
-		status = sleeper_load_rows(st, rows, err);
+		status = sleeper_load_rows(st, &partition, rows, err);
 	if (status != QC_OK)
-		return status == QC_END ? QC_OK : status;
+		return status;
 	(void) qc_rows_derive_partition(st, partition, 0, 0);
-	return qc_evict_partition(st, partition) ? QC_OK : qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
+	return qc_evict_unlinked(st, partition) ? QC_OK : qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
+}
+
+/*
+ * Put the partition of the previous row to sleep, or else link it. Only now is it known whether a
+ * block follows, which would keep it resident.
+ */
+static QcStatus
+sleeper_finish_loading(QcState *st, bool has_block, QcError *err)
+{
+	QcPartition *partition = QC_AT(st, QcPartition, st->sleep.loading);
+	QcStatus	status = QC_END;
+
+	st->sleep.loading = 0;
+	if (partition == NULL)
+		return QC_OK;
+	if (partition->flags & QC_PARTITION_NAMED)
+	{
+		st->sleep.active = true;
+		status = has_block ? QC_END : sleeper_begin_asleep(st, partition, err);
+	}
+	if (status != QC_END)
+		return status;
+	qc_partition_link(st, partition);
+	return QC_OK;
 }
 
 /* Bring a partition back if a later row shows that it is not plain after all. */
@@ -244,23 +247,23 @@ qc_sleeper_load(void *state, const uint8_t *key, size_t key_len, const uint8_t *
 				QcError *err)
 {
 	QcState    *st = state;
-	QcStatus	status = st->sleep.loading == 0 || qc_row_is_block(key, key_len) ? QC_OK : sleeper_finish_loading(st, err);
+	QcPartition *partition = NULL;
+	QcStatus	status = sleeper_finish_loading(st, qc_row_is_block(key, key_len), err);
 
 	if (status != QC_OK || (key_len == 17 && key[0] == QC_ROW_CURSOR && qc_partition_sleeps(st, qc_row_id(key + 1))))
 		return status;
 	if (key_len == 17 && key[0] == QC_ROW_SIDE_ITEM && value_len >= ITEM_TARGET_AT + 8)
 		status = sleeper_load_again(st, qc_load_u64(value + ITEM_TARGET_AT), err);
 	if (status == QC_OK)
-		status = qc_rows_load(st, key, key_len, value, value_len, err);
-	if (status == QC_OK && key_len == 9 && key[0] == QC_ROW_PARTITION)
-		st->sleep.loading = st->dirty[QC_CLASS_PARTITION];
+		status = qc_rows_load_unlinked(st, &partition, key, key_len, value, value_len, err);
+	st->sleep.loading = QC_REF(st, partition);
 	return status;
 }
 
 QcStatus
 qc_sleeper_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 {
-	QcStatus	status = sleeper_finish_loading(st, err);
+	QcStatus	status = sleeper_finish_loading(st, false, err);
 
 	for (const QcUnsettled *entry = QC_AT(st, QcUnsettled, st->unsettled.head); entry != NULL;
 		 entry = QC_AT(st, QcUnsettled, entry->all.next))

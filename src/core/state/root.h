@@ -118,7 +118,7 @@ typedef struct QcSleep
 	uint64_t	count;
 	QcTable		chunks;
 	bool		active;			/* checkpoints write name rows */
-	QcRef		loading;		/* at a start: the partition that was loaded last */
+	QcRef		loading;		/* at a start: the partition of the last row, not linked yet */
 	QcRef		hand;
 	uint32_t	idle_laps;		/* since the last eviction, rouse or checkpoint */
 	uint64_t	laps;

@@ -206,10 +206,13 @@ qc_sleep_chunk_touch(QcState *st, QcSleepChunk *chunk)
 static QcSleepChunk *
 sleep_provide_chunk(QcState *st, QcQueue *queue, uint64_t id)
 {
-	QcSleepChunk *chunk = qc_sleep_chunk_from(st, queue, id);
-	QcRef		ref;
+	QcRef		ref = *qc_table_bucket(st, &st->sleep.chunks, qc_hash_id(id / QC_CHUNK_IDS));
+	QcSleepChunk *chunk;
 
-	if (chunk != NULL && chunk->first <= id)
+	while ((chunk = QC_AT(st, QcSleepChunk, ref)) != NULL &&
+		   (id - chunk->first >= QC_CHUNK_IDS || chunk->queue != QC_REF(st, queue)))
+		ref = chunk->next;
+	if (chunk != NULL)
 	{
 		qc_sleep_chunk_touch(st, chunk);
 		return chunk;
