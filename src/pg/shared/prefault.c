@@ -10,7 +10,6 @@
 
 #define OS_PAGE			4096	/* the smallest that any platform has */
 #define AHEAD_BYTES		(4 * QC_PAGE_SIZE)	/* one entry may need new pages for several classes */
-#define LOAD_BYTES		(256 * 1024)	/* mapped at once; a multiple of any ordinary page size */
 #define OBJECT_BYTES	128		/* a generous average */
 #define MANY_OBJECTS	32		/* from here on, the pages in use are mapped too */
 #define CHEAP_BYTES		(16 * 1024 * 1024)	/* take about 2 ms to map */
@@ -81,18 +80,22 @@ qlog_prefault_lease(uint64 lease, uint64 objects)
 		qlog_prefault_state(objects);
 }
 
+/*
+ * One system call is cheaper than a fault for each page. Linux has it since 5.14. If it fails for another
+ * reason than its absence, touching the pages could raise SIGBUS, although they may never be needed.
+ */
 void
-qlog_prefault_load(void)
+qlog_prefault_range(uint64 offset, uint64 bytes)
 {
-#ifdef MADV_POPULATE_WRITE
-	static uintptr_t mapped;
-	uintptr_t	next = TYPEALIGN(LOAD_BYTES, (uintptr_t) qlog_state + qlog_state->mem.next_page);
+	uint64		end = Min(offset + bytes, qlog_state->mem.size);
 
-	if (next == mapped || next + LOAD_BYTES > (uintptr_t) qlog_state + qlog_state->mem.size)
+#ifdef MADV_POPULATE_READ
+	uintptr_t	first = TYPEALIGN_DOWN(QC_PAGE_SIZE, (uintptr_t) qlog_state + offset);
+
+	if (offset >= end || madvise((void *) first, (uintptr_t) qlog_state + end - first, MADV_POPULATE_READ) == 0 || errno != EINVAL)
 		return;
-	(void) madvise((void *) next, LOAD_BYTES, MADV_POPULATE_WRITE);
-	mapped = next;
 #endif
+	prefault_advance(&offset, end);
 }
 
 void

@@ -35,8 +35,8 @@ extern void qlog_prefault_note_slice(uint64 lease, uint32 messages);
 /* Like qlog_prefault_state for a lease, unless the last of those pops has touched its pages already. */
 extern void qlog_prefault_lease(uint64 lease, uint64 objects);
 
-/* Call this for each row of a checkpoint that is loaded. It maps the next pages, many in one call. */
-extern void qlog_prefault_load(void);
+/* Map a part of the state's block, as far as the block reaches. */
+extern void qlog_prefault_range(uint64 offset, uint64 bytes);
 
 /* Prepare private memory that a hold is about to fill. Its contents become undefined. */
 extern void qlog_prefault_private(void *memory, Size size);

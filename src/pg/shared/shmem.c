@@ -4,7 +4,7 @@
  *
  * Three pieces in the main segment: QlogShared, the core's state block, the ring. They are laid
  * out when the segment is made, that is at start and after every crash of a backend, and the
- * latter two once more by the checkpointer worker before each attempt at recovery.
+ * latter two once more by the checkpointer worker before each further attempt at recovery.
  */
 #include "pg/shared/shmem.h"
 
@@ -63,13 +63,22 @@ shmem_ring_size(void)
 	return (Size) qc_ring_block_size((uint64) qlog_buffers * 1024);
 }
 
-void
-qlog_shmem_reset(void)
+static void
+shmem_lay_out(void)
 {
 	QcStateConfig config = shmem_state_config();
 
 	qlog_state = qc_state_init(state_block, &config);
 	qlog_ring = qc_ring_init(ring_block, (uint64) qlog_buffers * 1024, 0);
+}
+
+/* The first start finds them as the postmaster has laid them out, and need not clear the tables again. */
+void
+qlog_shmem_reset(void)
+{
+	if (qlog_shared->state_used)
+		shmem_lay_out();
+	qlog_shared->state_used = true;
 }
 
 /*
@@ -152,7 +161,7 @@ shmem_initialize(void)
 	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
 		pg_atomic_init_u32(&qlog_shared->homes[i], QLOG_NOWHERE);
 	qlog_shared->next_xid = shmem_initial_next_xid();
-	qlog_shmem_reset();
+	shmem_lay_out();
 }
 
 Size

@@ -190,6 +190,7 @@ typedef struct QlogShared
 	ConditionVariable dedup_cv; /* claims of dedup ids were given back or settled */
 	QcError		gate_error;		/* valid when the gate is FAILED */
 	pg_atomic_uint32 failed_starts; /* how often the gate became FAILED */
+	bool		state_used;		/* a start has begun to fill it */
 	uint32		loads;			/* of a store, while the gate is closed */
 	uint32		start_retries;	/* since the last success; checkpointer only */
 	pg_atomic_uint32 refused_start_granted; /* 1 lets the next start salvage */
@@ -275,7 +276,7 @@ extern QlogShared *qlog_shared; /* NULL when the library was not preloaded */
 extern QcState *qlog_state;
 extern QcRing *qlog_ring;
 
-/* Lay out an empty state and ring. The checkpointer does this before each attempt at recovery. */
+/* Make the state and the ring empty. The checkpointer does this before each attempt at recovery. */
 extern void qlog_shmem_reset(void);
 
 /* Set the latch of the process that performs this duty, if there is one. Needs no lock. */

@@ -21,8 +21,8 @@
 #include "pg/base/times.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/io.h"
-#include "pg/shared/prefault.h"
 #include "pg/shared/sleepers.h"
+#include "pg/worker/load_helper.h"
 
 #include "core/checkpoint/rows.h"
 #include "core/checkpoint/sleeper.h"
@@ -86,7 +86,7 @@ load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 		 size_t value_len, QcError *err)
 {
 	(void) context;
-	qlog_prefault_load();
+	qlog_load_helper_advance();
 	return qc_sleeper_load(qlog_state, key, key_len, value, value_len, err);
 }
 
@@ -118,6 +118,7 @@ load_store(QlogLoad *load, QcError *err)
 	qlog_sleepers_attach(&load->store);
 	if (status == QC_OK)
 		status = qs_read(load->store, load_row, NULL, err);
+	qlog_load_helper_end();
 	if (status == QC_OK)
 		status = qc_sleeper_loaded(qlog_state, qlog_now(), qlog_monotonic(), err);
 	return status;
