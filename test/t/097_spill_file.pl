@@ -25,6 +25,20 @@ foreach my $case ([ 'rollback', 200 ], [ "rollback to s; select from queue_push(
 	is(join(',', $err =~ /([A-Z]+:\s+\w+)/g), 'ERROR:  53400', "$end: only the push fails");
 	is($out, $total, "$end: the session goes on");
 }
+
+# Earlier spills survive a failed one. Each message is an operation of its own, and their sizes lie on both sides of the buffer's.
+my $payload = q{convert_to(repeat(md5(i::text), 1 + i * 7919 % 2500), 'UTF8')};
+my $mixed = "select count(queue_push('mixed', $payload, (i % 100)::text)) from generate_series";
+foreach my $more (0, 60)
+{
+	my (undef, undef, $err) = $node->psql('postgres', qq{\\set VERBOSITY sqlstate
+		set qlog.transaction_memory = '1MB'; begin; $mixed(1, 100) i;
+		savepoint s; set temp_file_limit = '6MB'; $mixed(1001, 1200) i; rollback to s; $mixed(101, 100 + $more) i; commit}, on_error_stop => 0);
+
+	is(join(',', $err =~ /([A-Z]+:\s+\w+)/g), 'ERROR:  53400', "a later spill fails, and $more pushes follow");
+	is($node->sql(q{select sum(hashtext(md5(payload_bytes))) from queue_pop('mixed', 1000, auto_ack => true)}),
+		$node->sql("select sum(hashtext(md5($payload))) from generate_series(1, 100 + $more) i"), '... and exactly the other messages arrive');
+}
 $node->stop;
 
 done_testing();

@@ -6,7 +6,6 @@
 
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
-#include "utils/wait_event.h"
 
 #include "pg/base/settings.h"
 #include "pg/commit/arena.h"
@@ -76,24 +75,19 @@ paged_begin_cache(QlogPaged *array, size_t size)
 
 /* Put another page into a slot, whose memory is `bytes`. The old page stays if it cannot be written. */
 static void
-paged_replace(PagedCache *cache, PagedSlot *slot, char *bytes, int len, uint32 page)
+paged_replace(PagedCache *cache, PagedSlot *slot, char *bytes, size_t len, uint32 page)
 {
 	CHECK_FOR_INTERRUPTS();
 	if (slot->dirty)
 	{
-		if (FileWrite(cache->file, bytes, len, (off_t) slot->page * len, WAIT_EVENT_BUFFILE_WRITE) != len)
-			ereport(ERROR,
-					(errcode_for_file_access(),
-					 errmsg("could not write to the temporary file of queue work: %m")));
+		qlog_spill_write(cache->file, bytes, len, (uint64) slot->page * len);
 		cache->npages = Max(cache->npages, slot->page + 1);
 	}
 	*slot = (PagedSlot) {NO_PAGE, false};
 	if (page >= cache->npages)
 		memset(bytes, 0, len);
-	else if (FileRead(cache->file, bytes, len, (off_t) page * len, WAIT_EVENT_BUFFILE_READ) != len)
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not read from the temporary file of queue work")));
+	else
+		qlog_spill_read(cache->file, bytes, len, (uint64) page * len);
 	slot->page = page;
 }
 
@@ -118,7 +112,7 @@ qlog_paged_fetch(QlogPaged *array, size_t size, uint32 number, bool change)
 	slot = &cache->slots[page % cache->nslots];
 	bytes = array->bytes + (slot - cache->slots) * cache->page_elements * size;
 	if (slot->page != page)
-		paged_replace(cache, slot, bytes, (int) (cache->page_elements * size), page);
+		paged_replace(cache, slot, bytes, cache->page_elements * size, page);
 	slot->dirty |= change;
 	return bytes + number % cache->page_elements * size;
 }

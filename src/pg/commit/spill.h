@@ -12,30 +12,25 @@
 
 #include "storage/fd.h"
 
-/* A position in the file, as BufFileTell returns it. */
-typedef struct QlogSpilled
-{
-	int			file;
-	off_t		offset;
-} QlogSpilled;
-
 /*
- * Prepare to write `behind` bytes past *at, or at the beginning if at is NULL, over any old
- * contents. Creates the file at first use. May raise.
+ * Prepare to write from this position on. All later bytes are given up. Creates the file at first use.
+ * This and the following functions may raise. All bytes put since this call are then invalid.
  */
-extern void qlog_spill_begin(const QlogSpilled *at, uint64 behind);
+extern void qlog_spill_begin(uint64 position);
 
-/*
- * Write bytes and return their position. After an error, all bytes written since qlog_spill_begin
- * are invalid.
- */
-extern QlogSpilled qlog_spill_put(const void *bytes, size_t size);
+/* Append bytes and return their position. They can be read only after qlog_spill_flush. */
+extern uint64 qlog_spill_put(const void *bytes, size_t size);
+extern void qlog_spill_flush(void);
 
-/* Read bytes at a position, or after the previous read if at is NULL. May raise. */
-extern void qlog_spill_get(const QlogSpilled *at, void *bytes, size_t size);
+/* Read bytes that were put at this position. */
+extern void qlog_spill_get(uint64 position, void *bytes, size_t size);
 
 /* Create a further temporary file with the same lifetime, for a paged array (paged.h). May raise. */
 extern File qlog_spill_open_file(void);
+
+/* Write or read exactly these bytes of such a file, or raise. */
+extern void qlog_spill_write(File to, const void *bytes, size_t size, uint64 position);
+extern void qlog_spill_read(File from, void *bytes, size_t size, uint64 position);
 
 /* Remove the files at the end of the transaction, before its resources are released. Never raises. */
 extern void qlog_spill_reset(void);

@@ -280,12 +280,12 @@ stage_spill_messages(void)
 	while (last > 0 && !qlog_staged_spills(qlog_stage_op(last - 1)))
 		last--;
 	if (last == 0)
-		qlog_spill_begin(NULL, 0);
+		qlog_spill_begin(0);
 	else
 	{
 		const QlogStaged *before = qlog_stage_op(last - 1);
 
-		qlog_spill_begin(&before->spilled, qlog_staged_bytes(before));
+		qlog_spill_begin(before->spilled + qlog_staged_bytes(before));
 	}
 	for (uint32 i = qlog_stage.nspilled; i < qlog_stage.nops; i++)
 	{
@@ -300,6 +300,7 @@ stage_spill_messages(void)
 		else if (qlog_staged_spills(staged))
 			staged->spilled = qlog_spill_put(staged->op.effect, staged->op.effect_len);
 	}
+	qlog_spill_flush();
 	qlog_stage.nspilled = qlog_stage.nops;
 	qlog_arena_reset(&frames);
 	qlog_arena_reset(&hashes);
@@ -330,7 +331,7 @@ qlog_stage_read(uint32 number)
 	if (number >= qlog_stage.nspilled || !qlog_staged_spills(staged))
 		return op;
 	bytes = MemoryContextAllocHuge(CurrentMemoryContext, size);
-	qlog_spill_get(&staged->spilled, bytes, size);
+	qlog_spill_get(staged->spilled, bytes, size);
 	if (op.kind == QC_OP_EFFECT)
 		op.effect = bytes;
 	else

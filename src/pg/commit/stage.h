@@ -122,7 +122,8 @@ typedef struct QlogStaged
 	bool		superseded;		/* by a later change of the same thing, or by the drop of its queue */
 	bool		alone;			/* a single message with a dedup id; never extended */
 	bool		dropped;		/* a message with this dedup id has come first */
-	QlogSpilled spilled;		/* once spilled: its frames and hashes, or its effect */
+	uint64		spilled;		/* once spilled: the position of its frames and hashes, or its
+								 * effect */
 } QlogStaged;
 
 /* Does the operation consist of messages only? */
