@@ -20,6 +20,8 @@ typedef enum Shape
 	TEN_EACH,
 	ONE_PARTITION,
 	SOME_PARTITIONS,			/* a tenth of them, chosen by chance */
+	TWO_DENSITIES,				/* the first half of the cells has four for each partition, the
+								 * rest one */
 	SKEWED,						/* one huge partition, gaps in its positions, and a far outlier */
 	SHAPES
 } Shape;
@@ -48,7 +50,8 @@ fill(Shape shape, uint32_t count)
 
 	for (uint32_t i = 0; i < count; i++)
 	{
-		uint64_t	steps[SHAPES] = {1, i % 10 == 0, 0, 1 + sim_mix(i) % 19, i + 1 == count ? UINT64_MAX / 2 : i > count / 2};
+		uint64_t	steps[SHAPES] = {1, i % 10 == 0, 0, 1 + sim_mix(i) % 19, i > count / 2 || i % 4 == 0,
+			i + 1 == count ? UINT64_MAX / 2 : i > count / 2};
 
 		partition += steps[shape];
 		first = steps[shape] > 0 ? 1 : first + 2 + (shape == SKEWED ? i : 0);
@@ -107,6 +110,41 @@ test_large_files(void)
 	CHECK(most_reads(SKEWED, MANY, 97) <= ENDS + 15);
 }
 
+/* Search 1,000 scattered cells, check the answers, and return the number of reads. */
+static uint64_t
+scattered_reads(QcCellOutline *outline)
+{
+	QcCellFile	file = {.io = &io, .size = CELL, .count = MANY, .outline = outline};
+	uint64_t	wrong = 0;
+
+	reads = 0;
+	for (uint64_t i = 0; i < 1000; i++)
+	{
+		const uint8_t *cell = cells + sim_mix(i) % MANY * CELL;
+		uint8_t		found[CELL];
+		QcIdxSide	side;
+
+		wrong += !qc_cell_search(&file, qc_load_u64(cell), qc_load_u64(cell + 8), found, &side) ||
+			side != QC_IDX_HERE || memcmp(found, cell, CELL) != 0;
+	}
+	CHECK_U64(wrong, 0);
+	return reads;
+}
+
+/* With an outline, an uneven index soon takes little more than one read. Stale marks cost reads, but no answer. */
+static void
+test_marks(void)
+{
+	QcCellOutline outline = {0};
+
+	fill(TWO_DENSITIES, MANY);
+	CHECK(scattered_reads(NULL) - ENDS * 1000 > 5000);
+	CHECK(scattered_reads(&outline) < 1500);
+	for (int i = 0; i < QC_CELL_MARKS; i++)
+		outline.marks[i] = (QcCellBound) {(uint32_t) sim_mix((uint64_t) i) % (2 * MANY), sim_mix((uint64_t) i + 99) % MANY, 1};
+	CHECK(scattered_reads(&outline) < 1500);
+}
+
 /* The search ends on cells that are not sorted, and reports each read that fails. */
 static void
 test_bad_files(void)
@@ -134,6 +172,7 @@ main(void)
 {
 	UNIT_RUN(test_small_files);
 	UNIT_RUN(test_large_files);
+	UNIT_RUN(test_marks);
 	UNIT_RUN(test_bad_files);
 	return unit_end();
 }

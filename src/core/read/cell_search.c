@@ -41,12 +41,30 @@ cell_guess(const QcCellBound *low, const QcCellBound *high, uint64_t partition, 
 	return ((double) (partition - low->partition) + 0.5) / ((double) (high->partition - low->partition) + 1);
 }
 
-/* Return the first of n cells that lie between the bounds, as near to `share` of the way as possible. */
+/* Guess the number of a key's cell from the nearest known cells. The marks may be stale, so they are never bounds. */
 static uint32_t
-cell_place_window(const QcCellBound *low, const QcCellBound *high, uint32_t n, double share)
+cell_aim(const QcCellFile *file, QcCellBound low, QcCellBound high, uint64_t partition, uint64_t position)
+{
+	for (int i = 0; i < QC_CELL_MARKS && file->outline != NULL; i++)
+	{
+		const QcCellBound *mark = &file->outline->marks[i];
+
+		if (mark->at <= low.at || mark->at >= high.at)
+			continue;
+		if (mark->partition < partition || (mark->partition == partition && mark->first <= position))
+			low = *mark;
+		else
+			high = *mark;
+	}
+	return low.at + (uint32_t) (cell_guess(&low, &high, partition, position) * (high.at - low.at + 1));
+}
+
+/* Return the first of n cells that lie between the bounds, with the cell `aim` as near to their middle as possible. */
+static uint32_t
+cell_place_window(const QcCellBound *low, const QcCellBound *high, uint32_t n, uint32_t aim)
 {
 	uint32_t	span = high->at - low->at + 1;
-	uint32_t	middle = (uint32_t) (share * span);
+	uint32_t	middle = aim - low->at;
 	uint32_t	skip = middle < n / 2 ? 0 : middle - n / 2;
 
 	qc_assert(n <= span && middle <= span);
@@ -74,6 +92,7 @@ cell_read_ends(const QcCellFile *file, QcCellBound *low, QcCellBound *high)
 	{
 		file->outline->low = *low;
 		file->outline->high = *high;
+		memset(file->outline->marks, 0, sizeof(file->outline->marks));
 	}
 	return true;
 }
@@ -133,12 +152,14 @@ qc_cell_search(const QcCellFile *file, uint64_t partition, uint64_t position, ui
 	for (int tries = 0;; tries++)
 	{
 		uint32_t	n = high.at - low.at < WINDOW_CELLS ? high.at - low.at + 1 : WINDOW_CELLS;
-		double		share = tries < GUESSES ? cell_guess(&low, &high, partition, position) : 0.5;
-		uint32_t	at = cell_place_window(&low, &high, n, share);
+		uint32_t	aim = tries < GUESSES ? cell_aim(file, low, high, partition, position) : low.at + (high.at - low.at + 1) / 2;
+		uint32_t	at = cell_place_window(&low, &high, n, aim);
 		uint32_t	begun;
 
 		if (!cell_read(file, at, n, cells))
 			return false;
+		if (file->outline != NULL)
+			file->outline->marks[(uint64_t) at * QC_CELL_MARKS / file->count] = cell_bound(at, cells);
 		begun = qc_cells_begun(cells, file->size, n, partition, position);
 		if (begun == 0 && at > low.at)
 			high = cell_bound(at, cells);

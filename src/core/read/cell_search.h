@@ -3,8 +3,8 @@
  *		Searching the sorted cells of a .qidx or a merged index without loading the file.
  *
  * Each block that is not cached costs a trip to the disk, so the search guesses the place of a cell
- * from its key. If the keys are spread evenly, one read finds it. If they are not, the search falls
- * back to halving. Nothing is allocated, no lock is needed, and no checksum is verified.
+ * from its key. If the keys are spread evenly, one read finds it. If they are not, the cells that earlier
+ * searches have seen improve the guess, and at worst the search falls back to halving. Nothing is allocated, no lock is needed, and no checksum is verified.
  */
 #ifndef QC_READ_CELL_SEARCH_H
 #define QC_READ_CELL_SEARCH_H
@@ -20,6 +20,8 @@ typedef struct QcCellBound
 	uint64_t	first;
 } QcCellBound;
 
+#define QC_CELL_MARKS 16
+
 /*
  * The first and last cell of a large index, which a process remembers between searches. If the file
  * still has the same size, its head and ends are not read again. A stale outline can only cause a
@@ -32,6 +34,7 @@ typedef struct QcCellOutline
 	uint64_t	last_file;
 	QcCellBound low;
 	QcCellBound high;			/* its `at` is 0 if nothing is known */
+	QcCellBound marks[QC_CELL_MARKS];	/* a cell from each equal part of the index, or `at` is 0 */
 } QcCellOutline;
 
 #define QC_CELL_OUTLINES 127
