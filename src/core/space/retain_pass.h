@@ -27,8 +27,8 @@
 #include "core/format/effect.h"
 #include "core/state/sleep.h"
 
-#define QC_RETAIN_LOOK		128 /* partitions that a step looks at */
-#define QC_RETAIN_STEP		32	/* ... and notes */
+#define QC_RETAIN_LOOK		64	/* partitions that a step looks at */
+#define QC_RETAIN_STEP		16	/* ... and notes */
 #define QC_RETAIN_SLACK		32
 #define QC_RETAIN_FULL		16	/* queues above their retention_bytes that a step notes */
 

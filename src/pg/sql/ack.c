@@ -100,26 +100,28 @@ typedef struct Reject
 	QlogTarget	side;			/* partition is 0 if dead letters are not kept */
 	bool		has_reason;		/* the consumer gave a reason */
 	QcStr		reason;
+	uint64		partition;		/* of the previous letter, or 0 */
+	uint16		name_len;		/* its name */
+	char		name[QLOG_NAME_MAX];
 } Reject;
 
-/*
- * Copy the name of a leased message's partition into `name`. Takes the state lock in shared mode.
- */
+/* Return the name of a leased message's partition. Takes the state lock, shared, if the partition is a new one. */
 static QlogName
-ack_partition_name(const QlogLocation *loc, char name[QLOG_NAME_MAX])
+ack_partition_name(Reject *reject, const QlogLocation *loc)
 {
-	QlogName	result = {name, 0};
-	QcPartition *partition;
-
-	qlog_lock_state_shared();
-	partition = qlog_rouse_id(loc->partition);
-	if (partition != NULL)
+	if (reject->partition != loc->partition)
 	{
-		result.len = partition->name_len;
-		memcpy(name, qc_name_at(qlog_state, partition->name), partition->name_len);
+		const QcPartition *partition;
+
+		qlog_lock_state_shared();
+		partition = qlog_rouse_id(loc->partition);
+		reject->name_len = partition == NULL ? 0 : partition->name_len;
+		if (partition != NULL)
+			memcpy(reject->name, qc_name_at(qlog_state, partition->name), partition->name_len);
+		qlog_unlock_state();
+		reject->partition = loc->partition;
 	}
-	qlog_unlock_state();
-	return result;
+	return (QlogName) {reject->name, reject->name_len};
 }
 
 /*
@@ -128,14 +130,13 @@ ack_partition_name(const QlogLocation *loc, char name[QLOG_NAME_MAX])
  * letter without a payload. No lock is held.
  */
 static void
-ack_stage_reject(const Reject *reject, const QlogLocation *loc)
+ack_stage_reject(Reject *reject, const QlogLocation *loc)
 {
 	QcDead		dead = {.lease = reject->lease.id, .group = reject->lease.group,
 		.partition = loc->partition, .position = loc->position, .attempt = loc->attempt,
 		.side = reject->side.partition, .cause = QC_DEAD_REJECTED, .reason = reject->reason};
 	QcMessage	message;
 	int64_t		created_at;
-	char		name[QLOG_NAME_MAX];
 	QcError		err;
 
 	if (reject->side.partition == 0)
@@ -144,11 +145,11 @@ ack_stage_reject(const Reject *reject, const QlogLocation *loc)
 		return;
 	}
 	if (qlog_fetch_try(loc, &message, &created_at, &err) == QC_OK)
-		qlog_dead_frame(&message, ack_partition_name(loc, name), reject->has_reason ? reject->reason :
+		qlog_dead_frame(&message, ack_partition_name(reject, loc), reject->has_reason ? reject->reason :
 						qlog_dead_reason(QC_DEAD_REJECTED));
 	else if (qlog_fetch_lost(err.code))
 	{
-		qlog_dead_lost(&message, ack_partition_name(loc, name), &err);
+		qlog_dead_lost(&message, ack_partition_name(reject, loc), &err);
 		dead.cause = QC_DEAD_UNREADABLE;
 	}
 	else

@@ -62,7 +62,7 @@
 #define BATCH_MIN		(1024 * 1024)
 #define DIRTY_MAX		20000	/* dirty rows that cause an early checkpoint */
 #define ENTRIES_MAX		60000	/* entries that do so */
-#define SLICE_ROWS		100		/* dumped ahead under one hold of the state lock */
+#define SLICE_ROWS		50		/* dumped ahead under one hold of the state lock */
 #define COPY_BYTES		(128 * 1024)	/* free in the batch when the copy is tried */
 #define COPY_ROWS		400		/* the most that the consistent copy may dump */
 #define CALM_PASSES		3		/* before holds grow from SLICE_ROWS to COPY_ROWS */
@@ -196,14 +196,14 @@ checkpoint_dump(QcError *err)
 		batch.nremoved = qlog_upkeep_removable(batch.removed, REMOVE_MAX);
 	for (int pass = 0; status == QC_OK && !batch.whole; pass++)
 	{
-		uint32		rows = pass < CALM_PASSES ? SLICE_ROWS : COPY_ROWS;
+		bool		calm = pass < CALM_PASSES;
 
-		status = checkpoint_try_copy(rows, err);
+		status = checkpoint_try_copy(calm ? 2 * SLICE_ROWS : COPY_ROWS, err);
 		if (status != QC_OK || batch.whole)
 			break;
 		if (pass >= FREE_PASSES)
 			pg_atomic_write_u32(&qlog_shared->brake_ms, 1U << Min(pass - FREE_PASSES, BRAKE_DOUBLINGS));
-		status = checkpoint_dump_pass(rows, err);
+		status = checkpoint_dump_pass(calm ? SLICE_ROWS : COPY_ROWS, err);
 	}
 	pg_atomic_write_u32(&qlog_shared->brake_ms, 0);
 	return status;

@@ -26,7 +26,7 @@
 #define LOOK_US		50000		/* between rounds over the growing logs */
 #define LOOK_LOGS	200			/* looked at under one hold of the state lock */
 #define BUSY_LOOKS	3			/* rounds of growth that make a log busy */
-#define SWEEP_ROWS	50			/* objects of dropped queues freed per hold of the state lock */
+#define SWEEP_ROWS	32			/* objects of dropped queues freed per hold of the state lock */
 
 bool
 qlog_upkeep_dropped(void)
