@@ -13,6 +13,22 @@ OPERATIONS = [("SELECT 1", "SELECT 1;\n"), ("INSERT", INSERT), ("push", push("no
               ("pop + ack", POP % ("none", 1)), ("pop + ack, replicated", POP % ("wal", 1)), ("pop of 100 + ack", POP % ("none", 100))]
 WARM, TIMES = 50, 300
 
+# These operations are counted per message. A COPY has 1,000 messages, and the others 100.
+TAKEN = "queue_pop('rows', 100, auto_ack => true)"
+ARRAY = "[%s]" % ",".join(map(doc, range(100)))
+BATCH_JSON = "SELECT count(*) FROM queue_push_batch_json('none', %s);\n"
+LINES = os.path.join(WORK, "lines.txt")
+PER_MESSAGE = [("pop, no column sent", f"SELECT count(*) FROM {TAKEN};\n"),
+               ("pop, all columns", f"SELECT * FROM {TAKEN};\n"), ("the same from a table", "SELECT * FROM popped;\n"),
+               ("pop, lease_id and payload", f"SELECT lease_id, payload FROM {TAKEN};\n"),
+               ("the same from a table", "SELECT lease_id, payload FROM popped;\n"),
+               ("queue_pop_json", "SELECT * FROM queue_pop_json('rows', 100, auto_ack => true);\n"),
+               ("json_agg over a pop", f"SELECT json_agg(m) FROM {TAKEN} m;\n"),
+               ("batch_json, constant text", BATCH_JSON % f"'{ARRAY}'"), ("batch_json, constant jsonb", BATCH_JSON % f"'{ARRAY}'::jsonb"),
+               ("batch_json, parsed as json", BATCH_JSON % f"(SELECT '{ARRAY}'::text)::json"),
+               ("batch_json, parsed as jsonb", BATCH_JSON % f"(SELECT '{ARRAY}'::text)::jsonb"),
+               ("COPY into a queue", f"COPY to_queue FROM '{LINES}';\n"), ("COPY into a table", f"COPY to_table FROM '{LINES}';\n")]
+
 
 def read_profile(path):
     """Instructions in all, instructions in qlog.so, and system calls of an ended process. Reading a clock counts as a call."""
@@ -40,10 +56,26 @@ def session(path, times):
     return (*read_profile(os.path.join(WORK, "profile." + pid)), *(int(a) - int(b) for a, b in zip(after, before)))
 
 
+def show(name, sql, warm, times, messages=1):
+    """Print the difference between a long session and a short one, for one operation or one message."""
+    path = script("operation", sql)
+    short, long = session(path, warm), session(path, warm + times)
+    print("%-28s %12d %10d %12.1f %9d %9d" % (name, *((b - a) / times / messages for a, b in zip(short, long))), flush=True)
+
+
+def prepare_messages():
+    with open(LINES, "w") as f:
+        f.writelines(doc(i) + "\n" for i in range(1000))
+    fill("rows", 30000, step=100)
+    psql(f"""CREATE TABLE popped AS SELECT * FROM {TAKEN}; CREATE TABLE to_table (payload text);
+        CREATE FOREIGN TABLE to_queue (payload text) SERVER queue_copy OPTIONS (queue 'none')""")
+
+
 def case_costs():
     """instructions, system calls and bytes of each operation (needs valgrind)"""
     replicate()
     fill("none", 1000, step=100)
+    prepare_messages()
     run("pg_ctl", "stop")
     with open(os.path.join(WORK, "server.log"), "w") as log:
         subprocess.Popen(["valgrind", "-q", "--tool=callgrind", "--collect-systime=yes", "--compress-strings=no", "--compress-pos=no",
@@ -51,8 +83,9 @@ def case_costs():
                           "--log_line_prefix=%p ", "--shared_buffers=64MB", "--qlog.recovery_wait=300s"], stdout=log, stderr=log)
     while subprocess.run(["pg_isready", "-q"]).returncode:
         time.sleep(0.5)
-    print("%-22s %12s %10s %12s %9s %9s" % ("operation", "instructions", "in qlog", "system calls", "WAL bytes", "log bytes"))
+    print("%-28s %12s %10s %12s %9s %9s" % ("operation", "instructions", "in qlog", "system calls", "WAL bytes", "log bytes"))
     for name, sql in OPERATIONS:
-        path = script("operation", sql)
-        short, long = session(path, WARM), session(path, WARM + TIMES)
-        print("%-22s %12d %10d %12.1f %9d %9d" % (name, *((b - a) / TIMES for a, b in zip(short, long))), flush=True)
+        show(name, sql, WARM, TIMES)
+    print("\nfor each message")
+    for name, sql in PER_MESSAGE:
+        show(name, sql, 7, 20, 1000 if name.startswith("COPY") else 100)
