@@ -58,10 +58,10 @@ def replicate():
 def compare_with_outbox(queue):
     """Row + push. The sides are close, so there are nine pairs.
 
-    A constant payload becomes jsonb once, when the outbox's statement is prepared. Applications
-    pass a parameter instead, which both sides must read each time.
+    Applications pass the payload as a parameter, which both sides must read each time. A constant
+    favours the outbox, because it becomes jsonb only once, when the statement is prepared.
     """
-    for note, payload, counts in (("constant", "'%s'" % doc(1), (1, 4, 16, 64)), ("parameter", ":payload", (16,))):
+    for note, payload, counts in (("parameter", ":payload", (1, 4, 16, 64)), ("constant", "'%s'" % doc(1), (16,))):
         ours, theirs = (script(name, WITH_ROW % sql.replace("'%s'" % doc(1), payload)) for name, sql in (("joint", push(queue)), ("outbox", OUTBOX)))
         more = ["-D", "payload=" + doc(1)]
         for clients in counts:
