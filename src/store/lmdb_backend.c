@@ -30,8 +30,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* A start hashes millions of short keys and values, so the calls into the library would count. */
+/*
+ * A start hashes millions of short keys and values, so the calls into the library would count. Inlining
+ * is left to the compiler, because forcing it fails with gcc -Og and xxHash 0.8.2 or later.
+ */
 #define XXH_INLINE_ALL
+#define XXH_NO_INLINE_HINTS 1
 #include <xxhash.h>
 
 #include "core/base/assertion.h"
