@@ -39,6 +39,8 @@ SELECT entries < 5 AS entries, bytes < 5000 AS bytes, fsyncs < 5 AS fsyncs, grou
        group_size_max < 5 AS largest, checkpoints < 5 AS checkpoints, durable_seq > 5 AS durable, checkpoint_seq >= :before_stored AS stored, now() - stats_reset < '1 min' AS reset FROM qlog_stat_log;
 SELECT pushed FROM qlog_stat_queues WHERE queue = 'views';
 SELECT count(queue_push('views 2', i::text)) FROM generate_series(1, 30) i;
+-- The WAL has made the pushes durable. Our log is synced a little later, at the latest by a checkpoint.
+DO $$ BEGIN PERFORM qlog_checkpoint(); END $$;
 SELECT entries BETWEEN 1 AND 9 AS entries, bytes > 500 AS bytes, fsyncs > 0 AS fsyncs FROM qlog_stat_log;
 
 -- A queue that is created before another one and committed after it is shown all the same.

@@ -24,7 +24,6 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
-#include "pg/commit/replication.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
@@ -183,15 +182,9 @@ static void
 hook_function_call(Oid function)
 {
 	if (function == F_PG_BACKUP_START)
-	{
-		qlog_replication_demand("a base backup");
 		qlog_backup_session();
-	}
 	else if (function == F_PG_LS_DIR_TEXT_BOOL_BOOL)
 		qlog_backup_listing();
-	else if ((function == F_PG_CREATE_PHYSICAL_REPLICATION_SLOT || function == F_PG_CREATE_LOGICAL_REPLICATION_SLOT) &&
-			 (superuser() || has_rolreplication(GetUserId())))
-		qlog_replication_demand("a replication slot");
 }
 
 /* The object_access_hook. Drops are ignored during a binary upgrade. */

@@ -8,6 +8,7 @@
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
+#include "pg/commit/flush.h"
 #include "pg/shared/invalidation.h"
 #include "pg/shared/open_files.h"
 #include "pg/shared/shmem.h"
@@ -332,9 +333,15 @@ qlog_fetch_time(const QlogLocation *loc, int64 *created_at)
 	uint8		header[QC_RECORD_HEADER_SIZE];
 
 	fetch_prepare_cache();
-	if (!fetch_record_header(loc, loc->location.file == 0 ? NULL : &loc->location, header))
+	if (!fetch_record_header(loc, loc->location.file == 0 ? NULL : &loc->location, header) ||
+		qc_record_created_at(header) == 0)
 	{
-		/* Its file may have been rewritten since the place was noted. */
+		QcError		ignored;
+
+		/* A record that the WAL has made durable may still be in the ring. */
+		(void) qlog_write_noerror(qlog_newest_seq(), &ignored);
+
+		/* Or its file may have been rewritten since the place was noted. */
 		qlog_files_forget(loc->location.log, 0);
 		if (!fetch_record_header(loc, NULL, header))
 			return false;

@@ -549,7 +549,7 @@ checkpoint_refuse(QlogWorker *worker, QcError *err)
 }
 
 /*
- * On a primary, begin to replicate if that is called for, and log the decisions that no guard will.
+ * On a primary, remove a leftover stash, and log the decisions that no guard will.
  * If partitions sleep, the decisions are logged before each checkpoint, because neither a standby nor a
  * replay from a snapshot can evict without them.
  */
@@ -561,8 +561,6 @@ checkpoint_serve_standbys(QlogWorker *worker)
 	qc_error_clear(&err);
 	if (qlog_recover_tidy(&err) != QC_OK)
 		qlog_worker_error(worker, &err, "could not remove the stash");
-	if (qlog_replication_check(&err) != QC_OK)
-		qlog_worker_error(worker, &err, "could not begin to replicate the queues");
 	if (qlog_state->ndecided > 0 &&
 		(qlog_state->sleep.active || (qlog_state->replicating && qlog_shared->workers[QLOG_WORKER_GUARD_1].pid == 0)))
 		(void) qlog_decisions_log(true, &err);
@@ -577,10 +575,12 @@ checkpoint_open_gate(QlogWorker *worker)
 	qlog_meter_watch(qlog_state);
 	checkpoint_serve_standbys(worker);
 	qc_error_clear(&err);
-	if (qlog_replication_open_gate(&err) == QC_OK)
-		return;
-	checkpoint_refuse(worker, &err);
-	proc_exit(1);
+	if (qlog_replication_begin(&err) != QC_OK)
+	{
+		checkpoint_refuse(worker, &err);
+		proc_exit(1);
+	}
+	qlog_gate_set(QLOG_GATE_READY, NULL);
 }
 
 /* On a standby the follower has its turn first. If it fails, its state must not be stored, so the process ends. */
