@@ -209,7 +209,7 @@ extern QcStatus qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64
 /* Turn a referenced joint plan into a carried one. It must not be sequenced yet. */
 extern void qc_plan_carry(QcPlan *plan);
 
-/* Would a joint plan travel if it were sequenced now? Needs the state lock. */
+/* Would a plan of qc_plan_build travel if it were sequenced now? Needs the state lock. */
 extern bool qc_plan_would_travel(QcState *st, const QcPlan *plan);
 
 /*

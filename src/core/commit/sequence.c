@@ -108,7 +108,13 @@ sequence_apply_effect(QcState *st, QcPlan *plan, const QcApply *apply, const QcE
 bool
 qc_plan_would_travel(QcState *st, const QcPlan *plan)
 {
-	qc_assert(plan->xid != 0 && plan->seq == 0);
+	qc_assert(plan->seq == 0);
+	if (plan->solo)
+	{
+		const QcQueue *queue = qc_subject_queue(st, (QcSubject) {QC_SUBJECT_PARTITION, plan->appends[0].partition});
+
+		return queue != NULL && qc_queue_travels(st, queue);
+	}
 	for (uint32_t i = 0; i < plan->neffects; i++)
 		if (qc_effect_travels(st, &plan->effects[i]))
 			return true;

@@ -21,6 +21,7 @@
 #include "pg/catalog/options.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/room.h"
+#include "pg/commit/stamp.h"
 
 #include "core/delivery/volume.h"
 #include "core/state/succession.h"
@@ -356,6 +357,7 @@ lookup_auto_create(QlogName name, QlogQueue *queue)
 	qc_options_default(&options);
 	create = lookup_new_queue(name, &options, bytes, queue);
 	queue->own = false;
+	qlog_stamp_await(&queue->options, false);
 	qlog_log_make(queue->log);
 	PG_TRY();
 	{

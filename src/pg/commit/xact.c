@@ -24,6 +24,7 @@
 #include "pg/commit/parts.h"
 #include "pg/commit/room.h"
 #include "pg/commit/stage.h"
+#include "pg/commit/stamp.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/gate.h"
@@ -34,6 +35,7 @@
 #include "core/delivery/lease.h"
 
 #define PIN_BUDGET 128			/* leases or ranges per hold of the state lock */
+#define MASS_ANSWER 1000		/* messages from which an ack counts as a destructive call */
 #define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
 
 QlogXactSteps qlog_xact_steps;
@@ -491,6 +493,17 @@ xact_pre_commit(void)
 	qlog_xact_steps.logged();
 }
 
+/* Does the transaction finish so many messages that a restore must not pass it by a moment? */
+static bool
+xact_answers_many(void)
+{
+	uint64		messages = 0;
+
+	for (uint32 i = 0; i < qlog_stage.ndone && messages < MASS_ANSWER; i++)
+		messages += qlog_stage.done[i].count;
+	return messages >= MASS_ANSWER;
+}
+
 /* Reset all per-transaction state, after a commit, an abort or a PREPARE. */
 static void
 xact_reset(void)
@@ -583,13 +596,16 @@ xact_callback(XactEvent event, void *arg)
 	{
 		case XACT_EVENT_PRE_COMMIT:
 			xact_pre_commit();
+			qlog_stamp_pre_commit(plan, xact_answers_many());
 			break;
 		case XACT_EVENT_COMMIT:
+			qlog_stamp_end_xact(true);
 			xact_commit();
 			qlog_files_catch_up();
 			qlog_backup_follow();
 			break;
 		case XACT_EVENT_ABORT:
+			qlog_stamp_end_xact(false);
 			xact_abort();
 			qlog_files_catch_up();
 			qlog_backup_follow();

@@ -13,6 +13,7 @@
 #include "pg/commit/append.h"
 #include "pg/commit/carry.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/stamp.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/group.h"
 #include "pg/message/lease.h"
@@ -38,7 +39,7 @@
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
  *	 LEASE -> MEASURE					for the next slice of a large lease
- *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, SCAN, ROUSE or RACED -> MEASURE
+ *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, STAMP, SCAN, ROUSE or RACED -> MEASURE
  *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
  *
  * After the first slice, every outcome means that the lease is complete.
@@ -49,6 +50,7 @@ typedef enum PopState
 	POP_LEASE,					/* choose messages and log their delivery */
 	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
 	POP_MAKE_ROOM,				/* the entry that will end the lease lacks room */
+	POP_STAMP,					/* the delivery needs a commit record before it */
 	POP_SCAN,					/* the group must scan more partitions first */
 	POP_ROUSE,					/* sleeping partitions may have messages for this pop */
 	POP_RACED,					/* the next messages are not the expected ones, or the lease id is
@@ -384,6 +386,8 @@ pop_put_delivery(Pop *pop)
 		return POP_RACED;
 	if (pop->small->plan.needs.nflights == 0 && (next = pop_without_flight(pop)) != POP_LEASE)
 		return next;
+	if (pop->taken == 0 && !pop->stamped && qlog_stamp_is_due(&pop->queue->options))
+		return POP_STAMP;
 	if (!qlog_xact_leases_credit_in_passing(pop_count_chosen(pop)))
 		return POP_MAKE_ROOM;
 	deliver.group = pop->group_id;
@@ -594,6 +598,8 @@ pop_lease(Pop *pop)
 static void
 pop_finish_lease(Pop *pop, PopState outcome)
 {
+	if (pop->travels)
+		qlog_stamp_commit_too();
 	qlog_write(pop->seq);
 	if (outcome != POP_LEASED || pop->nlocs == 0)
 		pop_note_large_lease(pop);
@@ -647,7 +653,7 @@ pop_begin_attempt(Pop *pop)
 	pop->unmapped = qlog_prefault_can_wait(pop->batch);
 	pop->absent_in = pop->roused_at = 0;
 	pop->had_default = pop->roused = false;
-	pop->scanned = false;
+	pop->scanned = pop->stamped = false;
 }
 
 bool
@@ -675,6 +681,11 @@ qlog_pop_take(Pop *pop)
 				break;
 			case POP_MAKE_ROOM:
 				qlog_xact_leases_credit(pop_count_chosen(pop));
+				state = POP_MEASURE;
+				break;
+			case POP_STAMP:
+				qlog_stamp_await(&pop->queue->options, false);
+				pop->stamped = true;
 				state = POP_MEASURE;
 				break;
 			case POP_SCAN:

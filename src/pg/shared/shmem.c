@@ -101,6 +101,15 @@ shmem_initial_next_xid(void)
 }
 
 static void
+shmem_initialize_stamps(QlogStamps *stamps)
+{
+	pg_atomic_init_u64(&stamps->at, 0);
+	pg_atomic_init_u64(&stamps->asked, 0);
+	pg_atomic_init_u64(&stamps->served, 0);
+	ConditionVariableInit(&stamps->cv);
+}
+
+static void
 shmem_initialize_follower(QlogFollower *follower)
 {
 	pg_atomic_init_u64(&follower->received_lsn, 0);
@@ -129,6 +138,7 @@ shmem_initialize(void)
 	pg_atomic_init_u32(&qlog_shared->gate, QLOG_GATE_STARTING);
 	pg_atomic_init_u32(&qlog_shared->failed_starts, 0);
 	pg_atomic_init_u32(&qlog_shared->refused_start_granted, 0);
+	shmem_initialize_stamps(&qlog_shared->stamps);
 	ConditionVariableInit(&qlog_shared->extend_cv);
 	ConditionVariableInit(&qlog_shared->gate_cv);
 	ConditionVariableInit(&qlog_shared->dedup_cv);

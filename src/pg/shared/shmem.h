@@ -160,6 +160,15 @@ typedef struct QlogFollower
 	pg_atomic_uint32 readers;	/* function calls that have passed the gate of a standby */
 } QlogFollower;
 
+/* The commit records that give queue work a time (pg/commit/stamp.h). */
+typedef struct QlogStamps
+{
+	pg_atomic_uint64 at;		/* TimestampTz of a recent one that is in the WAL */
+	pg_atomic_uint64 asked;		/* the number of the newest request for one */
+	pg_atomic_uint64 served;	/* requests up to this number have theirs */
+	ConditionVariable cv;
+} QlogStamps;
+
 /* The locks, flags and counters that the processes share, apart from the state and the ring. */
 typedef struct QlogShared
 {
@@ -251,8 +260,7 @@ typedef struct QlogShared
 	pg_atomic_uint32 fill_waiter;	/* pgprocno + 1 of a leader that waits for an entry to be
 									 * filled */
 
-	bool		copy_announced; /* a process has demanded replication (pg/commit/replication.h) */
-	bool		gate_opening;	/* the checkpointer may have read that flag for the last time */
+	QlogStamps	stamps;
 	QlogFollower follower;
 	uint64		end_of_redo;	/* set by rm_cleanup: end LSN of redo, 0 = none was needed */
 	uint64		next_xid;		/* full xid: first one not handed out at the end of redo */

@@ -17,6 +17,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/stamp.h"
 #include "pg/message/delayed.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/gate.h"
@@ -174,6 +175,7 @@ cancel_submit(Cancel *cancel)
 
 	if (cancel->n == 0)
 		return 0;
+	qlog_stamp_await(&cancel->queue.options, cancel->seq == 0);
 	buffer = palloc(QC_SMALL_BUFFER(size));
 	qc_plan_small(&small, buffer, size);
 	qc_plan_small_uses(&small, &cancel->items[0].effect.side, cancel->n, sizeof(cancel->items[0]));

@@ -11,6 +11,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
@@ -620,6 +621,10 @@ queue_purge_dead(PG_FUNCTION_ARGS)
 		}
 	}
 	if (purged > 0)
+	{
+		/* With a commit record of its own, a restore to an earlier time keeps the letters. */
+		(void) GetCurrentTransactionId();
 		qlog_stage_purge_dead(removal.side, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
+	}
 	PG_RETURN_INT64(purged);
 }

@@ -23,6 +23,7 @@
 #include "pg/commit/flush.h"
 #include "pg/commit/put_back.h"
 #include "pg/commit/stage.h"
+#include "pg/commit/stamp.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/lease.h"
@@ -493,6 +494,7 @@ nack_try(FunctionCallInfo fcinfo, Answer *answer)
 		return;
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	nack_check_staged_answers(answer, &lease);
+	qlog_stamp_await(&lease.queue.options, false);
 
 	/* In a trace, the answer must come before the next delivery and before the dead letter. */
 	at = qlog_trace_every(&lease.queue) == 0 ? 0 : qlog_trace_now(QC_TRACE_NACKED);
@@ -566,6 +568,7 @@ queue_renew(PG_FUNCTION_ARGS)
 	if (PG_ARGISNULL(ARG_LEASE))
 		lease_us = lease.queue.options.value[QC_OPT_LEASE];
 	answer.renew.lease_us = (uint64) lease_us;
+	qlog_stamp_await(&lease.queue.options, false);
 	while (!nack_log_answer(&answer, qc_effect_size(QC_EFFECT_RENEW, &answer.renew, 0), nack_encode_renewal))
 	{
 		if (!nack_waited(&answer))

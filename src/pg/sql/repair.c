@@ -31,6 +31,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/stamp.h"
 #include "pg/damage/damage.h"
 #include "pg/damage/refused_start.h"
 #include "pg/damage/verify.h"
@@ -268,6 +269,8 @@ repair_run_steps(Repair *repair)
 	const QlogVerify *verify = &repair->verify;
 
 	Assert(!repair->dry_run);
+	qlog_stamp_await(&repair->queue.options, true);
+
 	/* Verify again once the queue can no longer change. */
 	repair_stop_queue(repair);
 	repair_verify_queue(repair);

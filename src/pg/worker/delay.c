@@ -22,6 +22,7 @@
 #include "pg/base/times.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/stamp.h"
 #include "pg/message/fetch.h"
 
 #include "core/delivery/delay.h"
@@ -279,6 +280,7 @@ delay_move_batch(DelayBatch *batch, uint64 seq, QcError *err)
 	status = qlog_plan_build(plan, ops, nops, 0, QC_ENTRY_CARRIED, err);
 	if (status != QC_OK)
 		return status;
+	qlog_stamp_duty();
 	status = qlog_commit_try_in_wal(plan, delay_still_due, batch, err);
 	if (status == QC_OK && plan->seq != 0)
 		QLOG_STOP("delay-after-log");

@@ -17,6 +17,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/commit/append.h"
+#include "pg/commit/stamp.h"
 #include "pg/message/dead_letter.h"
 
 #include "core/delivery/attempt.h"
@@ -203,6 +204,7 @@ exhausted_log_batch(QlogLetters *letters, QcError *err)
 	if (status != QC_OK)
 		return status;
 	plan->immediate = true;
+	qlog_stamp_duty();
 	status = qlog_append_try_begin(plan, err);
 	if (status != QC_OK)
 		return status;

@@ -38,7 +38,6 @@
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
-#include "utils/guc.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
@@ -229,23 +228,6 @@ guard_log_decisions(QlogWorker *worker)
 					  "could not log decisions");
 }
 
-/*
- * A restore to a time stops only at the end of a transaction, and queue work alone has no such
- * record. If the WAL is archived, a term after new entries therefore takes an xid (doc/protocol.md, W7).
- */
-static void
-guard_stamp_time(void)
-{
-	static uint64 stamped = 0;
-	uint64		seq = qlog_carry_last_seq();
-
-	if (!XLogArchivingActive() || seq == stamped)
-		return;
-	stamped = seq;
-	SetConfigOption("synchronous_commit", "off", PGC_SUSET, PGC_S_OVERRIDE);
-	(void) GetTopTransactionId();
-}
-
 /* Wait for one qlog.log_flush_interval, logging decisions on request. */
 static void
 guard_wait_interval(QlogWorker *worker)
@@ -264,26 +246,21 @@ guard_wait_interval(QlogWorker *worker)
 		guard_log_decisions(worker);
 }
 
-/*
- * Within a prolonged term, give the standbys and the archive all that the end of a term gives them.
- * The other guard stamps the time, since our own transaction must go on.
- */
+/* Within a prolonged term, give the standbys and the archive all that the end of a term gives them. */
 static void
-guard_pass_on(uint64 seq, int other)
+guard_pass_on(uint64 seq)
 {
 	if (qlog_state->replicating)
 	{
 		qlog_guard_wait_inserted(seq);
 		(void) qlog_guard_barrier_in_passing(seq);
 	}
-	if (XLogArchivingActive())
-		qlog_worker_wake((QlogWorkerKind) other);
 	qlog_write_behind(seq);
 }
 
 /* Wait until the term is over. A checkpoint moves the redo pointer before it waits for our flag. */
 static void
-guard_wait_term(QlogWorker *worker, int64 began, int other)
+guard_wait_term(QlogWorker *worker, int64 began)
 {
 	XLogRecPtr	redo = GetRedoRecPtr();
 	uint64		seq = qlog_newest_seq();
@@ -296,9 +273,9 @@ guard_wait_term(QlogWorker *worker, int64 began, int other)
 		seq = qlog_newest_seq();
 		if (seq - before < BUSY_ENTRIES || !guard_is_owed() || GetRedoRecPtr() != redo ||
 			qlog_monotonic() - began + (int64) qlog_log_flush_interval * 1000 > TERM_MAX_US ||
-			(XLogArchivingActive() && qlog_shared->workers[other].pid == 0) || qlog_worker_shutdown())
+			qlog_worker_shutdown())
 			return;
-		guard_pass_on(seq, other);
+		guard_pass_on(seq);
 		QLOG_STOP("guard-prolongs");
 	}
 }
@@ -314,11 +291,10 @@ guard_serve_term(QlogWorker *worker, int me, int other)
 
 	guard_begin_term(me);
 	qlog_worker_state(worker, "on guard");
-	guard_wait_term(worker, began, other);
+	guard_wait_term(worker, began);
 	if (guard_has_work() && !qlog_worker_shutdown())
 		guard_call_relief(other);
 	guard_end_term(me);
-	guard_stamp_time();
 	CommitTransactionCommand();
 	if (qlog_state->ndecided >= QLOG_DECISIONS_CALL)
 		guard_log_decisions(worker);
@@ -326,17 +302,6 @@ guard_serve_term(QlogWorker *worker, int me, int other)
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();
 	qlog_worker_state(worker, "idle");
-}
-
-/* Stamp the time while the other guard is in office. */
-static void
-guard_stamp_for(int other)
-{
-	if (!XLogArchivingActive() || qlog_shared->guard_office != other)
-		return;
-	StartTransactionCommand();
-	guard_stamp_time();
-	CommitTransactionCommand();
 }
 
 /* Free the office if our predecessor took it and exited before setting its flag. */
@@ -418,10 +383,7 @@ qlog_guard_main(Datum arg)
 		if (guard_take_office(me))
 			guard_serve_term(worker, me, other);
 		else
-		{
-			guard_stamp_for(other);
 			guard_wait_for_work();
-		}
 	}
 	proc_exit(1);
 }

@@ -19,6 +19,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
+#include "pg/commit/stamp.h"
 #include "pg/message/fetch.h"
 #include "pg/message/position.h"
 #include "pg/shared/in_use.h"
@@ -235,6 +236,7 @@ retention_log_step(QcRetainStep *step, QcError *err)
 		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(QC_RETAIN_EFFECTS));
 	qc_plan_small(&small, buffer, QC_RETAIN_EFFECTS);
 	small.plan.needs.npending = step->nranges;
+	qlog_stamp_duty();
 	status = qlog_append_try_begin(&small.plan, err);
 	if (status == QC_FULL && step->nranges > 0)
 	{

@@ -18,6 +18,7 @@
 #include "pg/commit/append.h"
 #include "pg/base/times.h"
 #include "pg/commit/put_back.h"
+#include "pg/commit/stamp.h"
 #include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 
@@ -137,6 +138,7 @@ timer_release_expired(QlogWorker *worker, Expired *expired)
 	qc_error_clear(&err);
 	for (; expired->from < expired->n; expired->from = expired->to)
 	{
+		qlog_stamp_duty();
 		qc_plan_small(&small, buffer, room);
 		if (qlog_append_try_begin(&small.plan, &err) != QC_OK)
 			break;
