@@ -13,7 +13,6 @@ unset MAKEFLAGS MAKELEVEL MFLAGS
 read -r _ version released < <(grep -m 1 '^## ' doc/changelog.md)
 status=stable
 [ "$released" != '(unreleased)' ] || { version+=-dev status=unstable; }
-sql_version=$(sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
 maintainer="${DEBFULLNAME:-Unnamed local build} <${DEBEMAIL:-nobody@example.org}>"
 epoch=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || stat -c %Y doc/changelog.md)}
 name=qlog-$version
@@ -45,7 +44,7 @@ make_dist() {
   rm -rf build/dist
   mkdir -p "$tree"
   sources | tar -c -T - | tar -x -C "$tree"
-  fill VERSION="$version" STATUS="$status" SQL_VERSION="$sql_version" <doc/dist/META.json.in >"$tree/META.json"
+  fill VERSION="$version" STATUS="$status" <doc/dist/META.json.in >"$tree/META.json"
   lift_page changelog.md >"$tree/CHANGELOG.md"
   lift_page security.md >"$tree/SECURITY.md"
   tar -c -C build/dist --sort=name --mtime="@$epoch" --owner=0 --group=0 --numeric-owner --mode=u+rw,go=rX "$name" | gzip -n >"$archive"
