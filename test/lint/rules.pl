@@ -414,7 +414,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 	my $server = `\${PG_CONFIG:-pg_config} --includedir-server`;
 	my (%sqlstate, %used, %comment, %functions, @undocumented, @unsaid, @unlisted);
 	my ($table) = text_of('doc/contract.md') =~ /^## Errors\n(.*)/ms;
-	my $sql = text_of('sql/qlog--1.0.sql');
+	my $sql = join '', map { text_of($_) } grep { m{^sql/qlog--} } @tracked;
 
 	chomp $server;
 	open(my $codes, '<', "$server/utils/errcodes.h") or die "cannot read $server/utils/errcodes.h: $!\n";
