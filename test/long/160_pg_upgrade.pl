@@ -39,7 +39,7 @@ foreach my $mode ('copy', 'link')
 	is($new->sql('select * from qlog_adopt(dry_run => false)'), $check, "$mode: so does the adoption");
 	is(shop_contents($new), $contents, "$mode: all messages and definitions are there");
 	check_shop_works($new, $lease);
-	command_like([ $new->installed_command('pg_dump'), $new->connstr('shop') ], qr/^orders\t.*queue_subscribe,audit/m, "$mode: pg_dump still carries definitions");
+	command_like([ $new->installed_command('pg_dump'), $new->connstr('shop') ], qr/^orders\t.*audit/m, "$mode: pg_dump still carries definitions");
 
 	$new->backup('adopted');
 	my $standby = QlogNode->new("standby_$mode", @newer);

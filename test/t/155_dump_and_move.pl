@@ -29,7 +29,7 @@ is(client('pg_dump', 'shop', '-Fc', '-f', "$tmp/custom"), '', 'pg_dump has no co
 $node->sql('create database restored');
 is(client('pg_restore', 'restored', '-j', 2, "$tmp/custom"), '', 'nor has pg_restore');
 is($node->safe_psql('restored', $definitions), $expected, 'options, owners, privileges, groups and pauses are restored');
-is($node->safe_psql('restored', q{select pg_relation_size('qlog_dumped_queues')}), 0, 'the table stays empty');
+is($node->safe_psql('restored', q{select count(*) from qlog_dumped_queues}), 2, 'each queue has one row');
 is($node->safe_psql('restored', q{insert into loader values ('7'); select payload from queue_peek('it''s "ä" \\')}),
 	7, 'a table of queue_copy is restored, and pushes');
 like(client('pg_restore', 'restored', '-v', '--data-only', "$tmp/custom"), qr/"orders" already exists and keeps/, 'existing queues are left alone');
@@ -68,7 +68,7 @@ ok($node->log_contains('dropped or replaced during the export'), 'an export is n
 
 # Another schema, INSERTs, and a role that is no superuser.
 $node->safe_psql('shop', 'create schema "My Schema"; alter extension qlog set schema "My Schema"; grant usage on schema "My Schema" to public');
-command_fails_like([ 'pg_dump', '--role=alice', $node->connstr('shop') ], qr/permission denied to dump the definitions/, 'a dump does not skip queues silently');
+command_like([ 'pg_dump', '--role=alice', $node->connstr('shop') ], qr/^it's .*^orders\t|^orders\t.*^it's /ms, 'a dump skips no queue, whoever makes it');
 is(client('pg_dump', 'shop', '--role=pg_read_all_data', '--inserts', '-f', "$tmp/plain"), '', 'pg_read_all_data dumps everything');
 $node->sql('create database plain; alter role "Bob B" rename to bob');
 like(client('psql', 'plain', '-X1', '-v', 'ON_ERROR_STOP=1', '-f', "$tmp/plain"), qr/Role Bob B does not exist/, 'a missing role is reported');
@@ -84,6 +84,6 @@ check_migration($node, send => 'insert into jobs (payload) select to_jsonb(:n)',
 
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''");
 $node->restart;
-like(client('pg_dump', 'shop', '-v'), qr/the dump lacks the definitions of queues/, 'without the library, pg_dump warns and succeeds');
+command_like([ 'pg_dump', $node->connstr('shop') ], qr/^orders\t.*\talice\t/m, 'a dump has the definitions even without the library');
 $node->stop;
 done_testing();

@@ -118,15 +118,27 @@ define_group_create(QcState *st, const QcApply *apply, const QcGroupCreate *crea
 	return QC_OK;
 }
 
-/* Attach an item that kills the group if the joint entry commits. */
+/*
+ * Attach an item that kills the group if the joint entry commits. An entry without an xid can drop
+ * only the default group of a queue that it has just created, and does so at once.
+ */
 static QcStatus
 define_group_drop(QcState *st, const QcApply *apply, const QcGroupDrop *drop, QcError *err)
 {
 	QcUnsettledItem item = {.kind = QC_UNSETTLED_GROUP_DROP, .partition = drop->queue,
 		.group = (uint32_t) drop->group};
+	QcQueue    *queue = qc_apply_find_queue(st, drop->queue);
+	QcGroup    *group;
 
-	assert(apply->xid != 0);
-	return qc_apply_find_queue(st, drop->queue) == NULL ? QC_OK : qc_apply_add_item(st, apply, &item, err);
+	assert(apply->xid != 0 || drop->group == QC_DEFAULT_GROUP);
+	if (queue == NULL)
+		return QC_OK;
+	if (apply->xid != 0)
+		return qc_apply_add_item(st, apply, &item, err);
+	group = qc_group_by_id(st, queue, drop->group);
+	if (group != NULL && group->state == QC_GROUP_LIVE)
+		qc_group_kill(st, group);
+	return QC_OK;
 }
 
 /* Seek a whole group: make the successor that replaces it if the entry commits. */

@@ -110,7 +110,7 @@ vet_definition(const QcRecovery *rc, const QcEffect *effect, bool joint)
 		case QC_EFFECT_GROUP_CREATE:
 			return effect->u.group_create.group < UINT32_MAX && effect->u.group_create.name.len <= NAME_BYTES;
 		case QC_EFFECT_GROUP_DROP:
-			return joint;
+			return joint || effect->u.group_drop.group == QC_DEFAULT_GROUP;
 		case QC_EFFECT_SEEK:
 			return joint == (seek->mode != QC_SEEK_FOUND) && seek->successor < UINT32_MAX && vet_items(rc, effect, seek->queue, false);
 		default:

@@ -12,8 +12,6 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 
-#define QLOG_GRANTS_MAX 1000	/* elements of an ACL */
-
 /*
  * Find the queue and lock it against other changes until the transaction ends. The current role
  * must own it or, unless by_owner is set, have QLOG_MANAGE. mode is ShareUpdateExclusiveLock, or

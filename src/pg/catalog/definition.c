@@ -35,6 +35,20 @@ qlog_paused_side(uint8 flags)
 	}
 }
 
+uint8
+qlog_paused_flags(const char *side)
+{
+	if (side == NULL)
+		return 0;
+	if (pg_strcasecmp(side, "push") == 0)
+		return QC_QUEUE_NO_PUSH;
+	if (pg_strcasecmp(side, "pop") == 0)
+		return QC_QUEUE_NO_POP;
+	if (pg_strcasecmp(side, "both") != 0)
+		qlog_arg_invalid("side", "It must be \"push\", \"pop\" or \"both\".");
+	return QC_QUEUE_NO_PUSH | QC_QUEUE_NO_POP;
+}
+
 /* Return a role as the text of a regrole. A role that is gone stays a number. */
 static const char *
 definition_role_text(Oid role)
@@ -53,9 +67,8 @@ definition_grantee_text(Oid role)
 	return name != NULL ? name : definition_role_text(role);
 }
 
-/* Format privileges as a list such as "push, pop". */
-static const char *
-definition_privilege_list(AclMode privileges)
+const char *
+qlog_privilege_list(AclMode privileges)
 {
 	StringInfoData list;
 
@@ -70,8 +83,15 @@ definition_privilege_list(AclMode privileges)
 	return list.data;
 }
 
-static List *
-definition_add(List *calls, const char *function, const char *first, const char *second)
+AclMode
+qlog_privileges_of_list(const char *list)
+{
+	return (strstr(list, "push") != NULL ? QLOG_PUSH : 0) | (strstr(list, "pop") != NULL ? QLOG_POP : 0) |
+		(strstr(list, "manage") != NULL ? QLOG_MANAGE : 0);
+}
+
+List *
+qlog_definition_add(List *calls, const char *function, const char *first, const char *second)
 {
 	QlogCall   *call = palloc(sizeof(QlogCall));
 
@@ -84,7 +104,7 @@ definition_add_privileges(List *calls, const char *function, Oid role, AclMode p
 {
 	if (privileges == ACL_NO_RIGHTS)
 		return calls;
-	return definition_add(calls, function, definition_grantee_text(role), definition_privilege_list(privileges));
+	return qlog_definition_add(calls, function, definition_grantee_text(role), qlog_privilege_list(privileges));
 }
 
 /* Add the grants and revokes that turn the default ACL into the queue's ACL. */
@@ -107,10 +127,7 @@ definition_add_acl(List *calls, const QlogQueue *queue)
 	return definition_add_privileges(calls, "queue_revoke", queue->owner, QLOG_PRIVILEGES & ~owners);
 }
 
-/*
- * Copy the names of a queue's groups, except the default group, and return their number. Takes the
- * state lock in shared mode.
- */
+/* Copy the names of a queue's groups, and return their number. Takes the state lock in shared mode. */
 static uint32
 definition_copy_group_names(uint64 id, GroupName *names)
 {
@@ -122,10 +139,10 @@ definition_copy_group_names(uint64 id, GroupName *names)
 	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
 		 group != NULL; group = QC_AT(qlog_state, QcGroup, group->next))
 	{
-		if (group->state != QC_GROUP_LIVE || group->name_len == 0)
+		if (group->state != QC_GROUP_LIVE)
 			continue;
 		Assert(n < QC_GROUPS_MAX);
-		names[n].id = group->id;
+		names[n].id = group->name_len == 0 ? QC_DEFAULT_GROUP : group->id;
 		names[n].len = group->name_len;
 		memcpy(names[n++].text, qc_name_at(qlog_state, group->name), group->name_len);
 	}
@@ -142,33 +159,46 @@ definition_compare_groups(const void *a, const void *b)
 	return (x->id > y->id) - (x->id < y->id);
 }
 
-/*
- * Add a subscription for each group, in order of creation. The recreated queue is empty, so every
- * group starts at the oldest message.
- */
-static List *
-definition_add_groups(List *calls, uint64 queue)
+List *
+qlog_definition_groups(const QlogQueue *queue)
 {
 	GroupName  *names = palloc(QC_GROUPS_MAX * sizeof(GroupName));
-	uint32		n = definition_copy_group_names(queue, names);
+	uint32		n = definition_copy_group_names(queue->id, names);
+	List	   *groups = queue->own ? list_make1(makeString("")) : NIL;
 
 	qsort(names, n, sizeof(GroupName), definition_compare_groups);
 	for (uint32 i = 0; i < n; i++)
-		calls = definition_add(calls, "queue_subscribe", pnstrdup(names[i].text, names[i].len), "oldest");
+		groups = lappend(groups, makeString(pnstrdup(names[i].text, names[i].len)));
 	pfree(names);
-	return calls;
+	for (uint32 i = 0; i < qlog_stage.ngroups; i++)
+	{
+		const QlogGroupChange *change = &qlog_stage.groups[i];
+		String	   *name;
+
+		if (change->queue != queue->id || change->kind == QLOG_GROUP_SOUGHT)
+			continue;
+		name = makeString(pnstrdup(change->name, change->name_len));
+		groups = list_delete(groups, name);
+		if (change->kind == QLOG_GROUP_CREATED)
+			groups = change->name_len == 0 ? lcons(name, groups) : lappend(groups, name);
+	}
+	return groups;
 }
 
+/* The recreated queue is empty, so every group starts at the oldest message. */
 List *
-qlog_definition(const QlogListed *listed)
+qlog_definition(const QlogQueue *queue, List *groups)
 {
-	const QlogQueue *queue = &listed->queue;
 	Datum		options = DirectFunctionCall1(jsonb_out, qlog_options_show(&queue->options));
 	const char *paused = qlog_paused_side(queue->flags);
-	List	   *calls = definition_add(NIL, "queue_create", DatumGetCString(options), NULL);
+	List	   *calls = qlog_definition_add(NIL, "queue_create", DatumGetCString(options), NULL);
 
-	calls = definition_add(calls, "queue_owner", definition_role_text(queue->owner), NULL);
+	calls = qlog_definition_add(calls, "queue_owner", definition_role_text(queue->owner), NULL);
 	calls = definition_add_acl(calls, queue);
-	calls = definition_add_groups(calls, queue->id);
-	return paused == NULL ? calls : definition_add(calls, "queue_pause", paused, NULL);
+	if (!list_member(groups, makeString("")))
+		calls = qlog_definition_add(calls, "queue_unsubscribe", "", NULL);
+	for (int i = 0; i < list_length(groups); i++)
+		if (strVal(list_nth(groups, i))[0] != '\0')
+			calls = qlog_definition_add(calls, "queue_subscribe", strVal(list_nth(groups, i)), "oldest");
+	return paused == NULL ? calls : qlog_definition_add(calls, "queue_pause", paused, NULL);
 }

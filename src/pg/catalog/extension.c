@@ -9,6 +9,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "catalog/dependency.h"
+#include "catalog/pg_class.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_extension.h"
 #include "catalog/pg_operator.h"
@@ -46,6 +47,15 @@ Oid
 qlog_extension_oid(void)
 {
 	return extension_read_row().oid;
+}
+
+Oid
+qlog_extension_relation(const char *name)
+{
+	FormData_pg_extension row = extension_read_row();
+	Oid			relation = OidIsValid(row.oid) ? get_relname_relid(name, row.extnamespace) : InvalidOid;
+
+	return OidIsValid(relation) && getExtensionOfObject(RelationRelationId, relation) == row.oid ? relation : InvalidOid;
 }
 
 /* Return copies of the pg_depend rows that point to an object, or else of those that start at it. */

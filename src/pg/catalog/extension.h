@@ -10,6 +10,9 @@
 /* Return the OID of qlog in this database, even while it is being created, or InvalidOid. */
 extern Oid	qlog_extension_oid(void);
 
+/* Return the OID of our table or view with this name, or InvalidOid. */
+extern Oid	qlog_extension_relation(const char *name);
+
 /*
  * Raise 42501 if one of our objects calls a function or operator that is neither ours nor built in.
  * Call this after our script has run. The script looks up names in the target schema, where another

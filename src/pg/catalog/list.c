@@ -89,8 +89,12 @@ qlog_list_of_log(uint64 log, uint32 *n)
 uint64 *
 qlog_list_queues(Oid database, Oid role, uint32 *n)
 {
+	static bool complete = false;
 	ListScope	scope = {database, role};
 
+	/* A session's first listing also brings in the queues of a clone or a restore. */
+	if (!complete && OidIsValid(database) && database == MyDatabaseId)
+		complete = qlog_queue_create_stored(QLOG_STRANDED_WARN);
 	return qlog_list_where(list_matches, &scope, n);
 }
 

@@ -1,27 +1,23 @@
 /*
  * lookup.c
  *		Finding, creating and dropping queues (lookup.h).
- *
- * A push that creates a missing object logs the creation as an entry of its own, and in the WAL
- * too. Any joint transaction may refer to the object, and its WAL record must not be restored
- * without the creation. A backend briefly takes the object's lock before its first use, so its own
- * WAL records follow that of the creation.
  */
 #include "pg/catalog/lookup.h"
 
+#include "access/table.h"
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "miscadmin.h"
-#include "utils/memutils.h"
+#include "nodes/value.h"
+#include "utils/rel.h"
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/acl.h"
+#include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"
-#include "pg/catalog/options.h"
-#include "pg/commit/commit.h"
-#include "pg/commit/room.h"
-#include "pg/commit/stamp.h"
+#include "pg/shared/shmem.h"
 
 #include "core/delivery/volume.h"
 #include "core/state/succession.h"
@@ -148,6 +144,118 @@ lookup_revalidate(uint64 scope, QlogName name, QlogNamed *named)
 	return true;
 }
 
+/* Does the state have a committed queue of this name? Takes the state lock in shared mode. */
+static bool
+lookup_exists(QlogName name)
+{
+	bool		found;
+
+	qlog_lock_state_shared();
+	found = lookup_in_state(&name, 0) != NULL;
+	qlog_unlock_state();
+	return found;
+}
+
+bool
+qlog_queue_is_stranded(const QlogStored *row)
+{
+	return qlog_moved_strands(row) && !lookup_exists(row->name);
+}
+
+/* Undo qlog_lock_name after a creation that has committed at once. */
+static void
+lookup_unlock_creation(QlogName name)
+{
+	LOCKTAG		database = qlog_tag_database(MyDatabaseId);
+	LOCKTAG		tag = qlog_tag_queue(MyDatabaseId, name);
+
+	LockRelease(&tag, ExclusiveLock, false);
+	LockRelease(&database, RowExclusiveLock, false);
+}
+
+/*
+ * Read the stored row of a name that the state lacks, and the owner of the table. Unless `stranded`
+ * allows it, raise 55000 if the database's queues are stranded. The first row tells that for all,
+ * so a new name is refused too: its messages would stand in the way of the old directory.
+ */
+static bool
+lookup_read_row(QlogName name, bool stranded, QlogStored *row, Oid *table_owner)
+{
+	Relation	table = RecoveryInProgress() ? NULL : qlog_stored_open(AccessShareLock, NULL);
+	bool		found;
+
+	if (table == NULL)
+		return false;
+	found = qlog_stored_find(table, name, row);
+	if (!stranded && (found || qlog_stored_next(table, (QlogName) {"", 0}, row)) && qlog_queue_is_stranded(row))
+		qlog_moved_report_stranded(ERROR, row);
+	*table_owner = table->rd_rel->relowner;
+	table_close(table, AccessShareLock);
+	return found;
+}
+
+/*
+ * Read a queue from the state, after creating it from its stored row if need be. Returns false if
+ * there is neither. No privilege is needed, because only qlog and the owner of the table can store
+ * a row. The caller holds the lock on the name exclusively.
+ */
+static bool
+lookup_create_from_row(QlogName name, bool stranded, QlogQueue *queue)
+{
+	QlogQueue	described = {0};
+	QlogStored	row;
+	Oid			heir;
+	List	   *groups;
+
+	if (lookup_read_queue(&name, 0, queue))
+		return true;
+	if (!lookup_read_row(name, stranded, &row, &heir))
+		return false;
+	groups = qlog_stored_decode(&row, heir, &described);
+	qlog_create_at_once(name, &described, groups);
+	return lookup_read_queue(&name, 0, queue);
+}
+
+/* Likewise for a name that the state has just lacked. It is locked only if it has a row. */
+static bool
+lookup_find_stored(QlogName name, bool stranded, QlogQueue *queue)
+{
+	QlogStored	row;
+	Oid			heir;
+	bool		found;
+
+	if (!lookup_read_row(name, stranded, &row, &heir))
+		return false;
+	qlog_lock_name(name, ExclusiveLock);
+	found = lookup_create_from_row(name, stranded, queue);
+	lookup_unlock_creation(name);
+	return found;
+}
+
+bool
+qlog_queue_create_stored(QlogStranded stranded)
+{
+	Relation	table = RecoveryInProgress() ? NULL : qlog_stored_open(AccessShareLock, NULL);
+	QlogStored	row = {.name = {"", 0}};
+	bool		complete = table != NULL;
+	QlogQueue	queue;
+
+	while (complete && qlog_stored_next(table, row.name, &row))
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (lookup_exists(row.name) || qlog_stage_find_queue(row.name) != NULL)
+			continue;
+		complete = stranded == QLOG_STRANDED_CREATE || !qlog_moved_strands(&row);
+		if (complete)
+			(void) lookup_find_stored(row.name, true, &queue);
+		else
+			qlog_moved_report_stranded(stranded == QLOG_STRANDED_WARN ? WARNING : ERROR, &row);
+	}
+	if (table != NULL)
+		table_close(table, AccessShareLock);
+	return complete;
+}
+
 bool
 qlog_queue_find(QlogName name, QlogQueue *queue)
 {
@@ -171,9 +279,11 @@ qlog_queue_find(QlogName name, QlogQueue *queue)
 	(void) LockAcquire(&tag, RowShareLock, false, false);
 	found = lookup_read_queue(&name, 0, queue);
 	LockRelease(&tag, RowShareLock, false);
-	if (found)
-		qlog_names_enter(QLOG_NAMES_QUEUES, name)->queue = *queue;
-	return found;
+	if (!found && !lookup_find_stored(name, false, queue))
+		return false;
+	qlog_moved_meet(name, queue);
+	qlog_names_enter(QLOG_NAMES_QUEUES, name)->queue = *queue;
+	return true;
 }
 
 bool
@@ -257,69 +367,6 @@ qlog_queue_level(const QlogQueue *queue)
 }
 
 void
-qlog_submit_catalog(QcEffectKind kind, const void *fixed)
-{
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog creation", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext caller = MemoryContextSwitchTo(context);
-	size_t		size = qc_effect_size(kind, fixed, 0);
-	uint8	   *bytes = palloc(size);
-	QcOp		op = {.kind = QC_OP_EFFECT, .effect = bytes, .effect_len = size};
-	QcPlan	   *plan = palloc(sizeof(QcPlan));
-	QcWriter	w;
-	QcError		err;
-
-	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
-	qc_writer_init(&w, bytes, size);
-	qc_effect_put(&w, kind, fixed, 0);
-	qc_error_clear(&err);
-	if (qlog_plan_build(plan, &op, 1, 0, QC_ENTRY_CARRIED, &err) != QC_OK)
-		qlog_report(ERROR, &err, "could not log the creation");
-	plan->immediate = true;
-	plan->pid = (uint32) MyProcPid;
-	qlog_commit_in_wal(plan);
-
-	/* One call of an SQL function may create any number of partitions. */
-	MemoryContextSwitchTo(caller);
-	MemoryContextDelete(context);
-}
-
-/*
- * Describe a new queue of the current role in *queue, and return the effect that creates it.
- * The effect points into `bytes`, which receives the encoded options. Locks the role, and takes the
- * state lock to draw ids that are not reused even if the creation fails.
- */
-static QcQueueCreate
-lookup_new_queue(QlogName name, const QcOptions *options, uint8 bytes[QC_OPTIONS_ENCODED_MAX],
-				 QlogQueue *queue)
-{
-	QcQueueCreate create = {.database = MyDatabaseId, .owner = GetUserId()};
-	QcWriter	w;
-
-	qlog_acl_lock_role(GetUserId());
-	qlog_lock_state();
-	queue->id = qlog_state->next_queue_id++;
-	queue->default_partition = qlog_state->next_partition_id++;
-	qlog_unlock_state();
-	queue->log = qc_log_of_queue(qlog_state->shards, queue->id);
-	queue->owner = create.owner;
-	queue->flags = 0;
-	queue->altered_seq = 0;
-	queue->acl = NULL;
-	queue->options = *options;
-	qlog_options_inherit(&queue->options);
-	qc_writer_init(&w, bytes, QC_OPTIONS_ENCODED_MAX);
-	qc_options_put(&w, &queue->options);
-	create.options.bytes = bytes;
-	create.options.len = (uint16) w.len;
-	create.queue = queue->id;
-	create.log = queue->log;
-	create.default_partition = queue->default_partition;
-	create.name.bytes = (const uint8_t *) name.text;
-	create.name.len = name.len;
-	return create;
-}
-
-void
 qlog_create_queue(QlogName name, const QcOptions *options)
 {
 	uint8		bytes[QC_OPTIONS_ENCODED_MAX];
@@ -327,7 +374,8 @@ qlog_create_queue(QlogName name, const QcOptions *options)
 	QcQueueCreate create;
 
 	(void) GetCurrentTransactionId();
-	create = lookup_new_queue(name, options, bytes, &queue);
+	qlog_create_describe(options, &queue);
+	create = qlog_create_effect(name, &queue, bytes);
 	queue.own = true;
 	qlog_stage_effect(queue.id, QC_EFFECT_QUEUE_CREATE, &create);
 	qlog_stage_change(QLOG_CHANGE_CREATED, &queue, name);
@@ -343,32 +391,16 @@ qlog_drop_queue(const QlogQueue *queue, QlogName name)
 	qlog_stage_change(QLOG_CHANGE_DROPPED, queue, name);
 }
 
-/*
- * Create a queue with default options and commit it at once, abandoning its log if that fails. The
- * caller holds the lock on the name exclusively.
- */
+/* Create a queue with default options at once. The caller holds the lock on the name exclusively. */
 static void
 lookup_auto_create(QlogName name, QlogQueue *queue)
 {
-	uint8		bytes[QC_OPTIONS_ENCODED_MAX];
 	QcOptions	options;
-	QcQueueCreate create;
 
 	qc_options_default(&options);
-	create = lookup_new_queue(name, &options, bytes, queue);
-	queue->own = false;
-	qlog_stamp_await(&queue->options, false);
-	qlog_log_make(queue->log);
-	PG_TRY();
-	{
-		qlog_submit_catalog(QC_EFFECT_QUEUE_CREATE, &create);
-	}
-	PG_CATCH();
-	{
-		qlog_log_abandon(queue->log);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
+	qlog_create_describe(&options, queue);
+	qlog_create_at_once(name, queue, list_make1(makeString("")));
+	qlog_moved_note_stale(queue->id);
 }
 
 /*
@@ -413,9 +445,6 @@ lookup_check_push(const QlogQueue *queue, QlogName name)
 void
 qlog_queue_for_push(QlogName name, QlogQueue *queue)
 {
-	LOCKTAG		database;
-	LOCKTAG		tag;
-
 	if (qlog_queue_find(name, queue))
 	{
 		lookup_check_push(queue, name);
@@ -437,14 +466,10 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 		(void) qlog_queue_find(name, queue);
 		return;
 	}
-	database = qlog_tag_database(MyDatabaseId);
-	tag = qlog_tag_queue(MyDatabaseId, name);
-	(void) LockAcquire(&database, RowExclusiveLock, false, false);
-	(void) LockAcquire(&tag, ExclusiveLock, false, false);
-	if (!lookup_read_queue(&name, 0, queue))
+	qlog_lock_name(name, ExclusiveLock);
+	if (!lookup_create_from_row(name, false, queue))
 		lookup_auto_create(name, queue);
-	LockRelease(&tag, ExclusiveLock, false);
-	LockRelease(&database, RowExclusiveLock, false);
+	lookup_unlock_creation(name);
 	lookup_check_push(queue, name);
 	qlog_names_enter(QLOG_NAMES_QUEUES, name)->queue = *queue;
 }

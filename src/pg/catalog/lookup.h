@@ -10,13 +10,31 @@
 #define QLOG_CATALOG_LOOKUP_H
 
 #include "pg/catalog/acl.h"
-#include "pg/commit/stage.h"
+#include "pg/catalog/create.h"
+#include "pg/catalog/stored.h"
 
 /*
  * Fill in *queue if the name exists for this transaction. If the name is not cached, this waits
  * for any transaction that is creating, dropping or renaming it. No privilege is checked.
+ *
+ * A queue that only has a stored row is created from it at once. Raises 55000 for any missing name
+ * while the database's queues are stranded (moved.h).
  */
 extern bool qlog_queue_find(QlogName name, QlogQueue *queue);
+
+/* What to do about stranded queues. */
+typedef enum QlogStranded
+{
+	QLOG_STRANDED_WARN,
+	QLOG_STRANDED_REFUSE,
+	QLOG_STRANDED_CREATE		/* without their messages */
+} QlogStranded;
+
+/* Create all queues that only have a stored row. Returns false if some are left, or there is no table. */
+extern bool qlog_queue_create_stored(QlogStranded stranded);
+
+/* Is the queue of this row stranded? */
+extern bool qlog_queue_is_stranded(const QlogStored *row);
 
 /* Like qlog_queue_find, but raise 42704 if the queue does not exist. */
 extern void qlog_queue_require(QlogName name, QlogQueue *queue);
@@ -61,9 +79,6 @@ extern void qlog_queue_unlock(const QlogQueue *queue);
  * replication was switched on. Takes the state lock in shared mode.
  */
 extern void qlog_queue_check_replaced(const QlogQueue *queue);
-
-/* Commit one catalog effect at once, outside the transaction, in the log and in the WAL. */
-extern void qlog_submit_catalog(QcEffectKind kind, const void *fixed);
 
 /* Stage a new queue whose name the caller has locked. Assigns an xid, as the commit decides it. */
 extern void qlog_create_queue(QlogName name, const QcOptions *options);

@@ -16,7 +16,8 @@ typedef enum LockClass
 	LOCK_PARTITION,
 	LOCK_GROUP,
 	LOCK_QUEUE_ID,
-	LOCK_SIDE
+	LOCK_SIDE,
+	LOCK_ROWS
 } LockClass;
 
 static LOCKTAG
@@ -107,4 +108,12 @@ qlog_lock_side(uint64 side)
 	LOCKTAG		tag = namelock_tag(LOCK_SIDE, MyDatabaseId, side);
 
 	(void) LockAcquire(&tag, ExclusiveLock, false, false);
+}
+
+bool
+qlog_lock_rows(uint32 stripe, bool wait)
+{
+	LOCKTAG		tag = namelock_tag(LOCK_ROWS, MyDatabaseId, stripe);
+
+	return LockAcquire(&tag, ExclusiveLock, false, !wait) != LOCKACQUIRE_NOT_AVAIL;
 }

@@ -41,4 +41,7 @@ extern void qlog_lock_database(Oid database);
 /* Keep others from removing dead letters from the side queue until the transaction ends. */
 extern void qlog_lock_side(uint64 side);
 
+/* Lock a stripe of stored rows (record.c) until the transaction ends. Returns false if it would have to wait. */
+extern bool qlog_lock_rows(uint32 stripe, bool wait);
+
 #endif							/* QLOG_CATALOG_NAMELOCK_H */

@@ -12,12 +12,13 @@
 
 #include "postgres.h"
 
-/* The steps that a higher room adds to the end of a transaction, to replace queues by copies. */
+/* The steps that higher rooms add to the end of a transaction, to replace queues and to store definitions. */
 typedef struct QlogXactSteps
 {
 	void		(*prepare) (void);	/* at PRE_COMMIT, while work can still be staged */
 	void		(*logged) (void);	/* at the end of PRE_COMMIT */
 	void		(*ended) (bool committed);	/* after the entries are settled; must not raise */
+	void		(*record) (void);	/* after `prepare`, while rows can still be written */
 } QlogXactSteps;
 
 extern QlogXactSteps qlog_xact_steps;

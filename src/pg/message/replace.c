@@ -16,6 +16,7 @@
 
 #include "pg/base/times.h"
 #include "pg/catalog/alter.h"
+#include "pg/catalog/definition.h"
 #include "pg/commit/xact.h"
 #include "pg/commit/xact_leases.h"
 #include "pg/message/copy.h"
@@ -186,6 +187,21 @@ replace_freeze(const Replacement *r)
 	}
 }
 
+/* The copy makes the successor's groups later, but its stored row needs their names now. */
+static void
+replace_note_groups(const Replacement *r)
+{
+	List	   *groups = qlog_definition_groups(&r->change.queue);
+
+	qlog_stage_group(QLOG_GROUP_DROPPED, r->successor.id, QC_DEFAULT_GROUP, true, (QlogName) {"", 0});
+	for (int i = 0; i < list_length(groups); i++)
+	{
+		const char *name = strVal(list_nth(groups, i));
+
+		qlog_stage_group(QLOG_GROUP_CREATED, r->successor.id, 0, true, (QlogName) {name, (uint16) strlen(name)});
+	}
+}
+
 /* Withdraw the queue's alters, and stage its drop and a successor that has the new definition. */
 static void
 replace_stage(Replacement *r)
@@ -213,6 +229,7 @@ replace_stage(Replacement *r)
 
 		qlog_stage_effect(drop.queue, QC_EFFECT_GROUP_DROP, &drop);
 	}
+	replace_note_groups(r);
 }
 
 /* A queue that this transaction creates needs no copy: its staged creation gets the final value. */
@@ -333,5 +350,7 @@ replace_end(bool committed)
 void
 qlog_replace_init(void)
 {
-	qlog_xact_steps = (QlogXactSteps) {replace_prepare, replace_fill, replace_end};
+	qlog_xact_steps.prepare = replace_prepare;
+	qlog_xact_steps.logged = replace_fill;
+	qlog_xact_steps.ended = replace_end;
 }

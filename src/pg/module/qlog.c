@@ -14,6 +14,7 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/drop_owned.h"
 #include "pg/catalog/hooks.h"
+#include "pg/catalog/record.h"
 #include "pg/commit/replication.h"
 #include "pg/commit/rmgr.h"
 #include "pg/commit/xact.h"
@@ -42,6 +43,7 @@ _PG_init(void)
 	qlog_trace_init_commit();
 	qlog_xact_init();
 	qlog_replace_init();
+	qlog_record_init();
 	qlog_replication_init();
 	qlog_trace_init_rollback();
 	qlog_hooks_init();

@@ -14,6 +14,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/catalog/alter.h"
+#include "pg/catalog/definition.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/options.h"
 #include "pg/shared/gate.h"
@@ -100,16 +101,7 @@ queue_rename(PG_FUNCTION_ARGS)
 static uint8
 alter_pause_flags(FunctionCallInfo fcinfo)
 {
-	char	   *side = PG_ARGISNULL(ARG_SIDE) ? "both" :
-		TextDatumGetCString(PG_GETARG_DATUM(ARG_SIDE));
-
-	if (pg_strcasecmp(side, "push") == 0)
-		return QC_QUEUE_NO_PUSH;
-	if (pg_strcasecmp(side, "pop") == 0)
-		return QC_QUEUE_NO_POP;
-	if (pg_strcasecmp(side, "both") != 0)
-		qlog_arg_invalid("side", "It must be \"push\", \"pop\" or \"both\".");
-	return QC_QUEUE_NO_PUSH | QC_QUEUE_NO_POP;
+	return qlog_paused_flags(PG_ARGISNULL(ARG_SIDE) ? "both" : TextDatumGetCString(PG_GETARG_DATUM(ARG_SIDE)));
 }
 
 /* Stage the pausing or resuming of a queue's pushes, its pops, or both. */

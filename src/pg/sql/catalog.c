@@ -102,7 +102,7 @@ catalog_put_definition(FunctionCallInfo fcinfo, const QlogListed *listed)
 {
 	char	   *schema = get_namespace_name(get_func_namespace(fcinfo->flinfo->fn_oid));
 	char	   *queue = quote_literal_cstr(pnstrdup(listed->name.text, listed->name.len));
-	List	   *calls = qlog_definition(listed);
+	List	   *calls = qlog_definition(&listed->queue, qlog_definition_groups(&listed->queue));
 	ListCell   *cell;
 
 	foreach(cell, calls)

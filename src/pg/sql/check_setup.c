@@ -29,6 +29,7 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/move.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
@@ -418,6 +419,15 @@ check_disk_marks(void)
 	return VERDICT_OK(psprintf("The disks are at most %d%% full.", qlog_disk_low_pct));
 }
 
+static Verdict
+check_moved_queues(void)
+{
+	Verdict		verdict;
+
+	verdict.status = qlog_move_check(&verdict.detail, &verdict.hint);
+	return verdict;
+}
+
 /* A check and its name in the result. */
 typedef struct Check
 {
@@ -438,7 +448,8 @@ static const Check checks[] = {
 	{"synchronous_standbys", check_synchronous_standbys},
 	{"directories", check_directories},
 	{"file_modes", check_file_modes},
-	{"disk_marks", check_disk_marks}
+	{"disk_marks", check_disk_marks},
+	{"moved_queues", check_moved_queues}
 };
 
 /* Return one row for each check. */

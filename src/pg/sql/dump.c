@@ -1,10 +1,13 @@
 /*
  * dump.c
- *		The definitions of queues in a dump: the two ends of the table qlog_dumped_queues.
+ *		The triggers of qlog_dumped_queues, through which restores and subscriptions bring queues.
  *
- * A row has the name of a queue and its calls (pg/catalog/definition.h), three strings for each.
- * The rows are made up when pg_dump reads the table, and are carried out instead of stored when
- * they are restored. A restore calls only the functions that are listed here, as the current role.
+ * An inserted row is not stored as it is. It is turned into calls (pg/catalog/definition.h), which
+ * run as the current role, and the new queue gets a row of its own (pg/catalog/record.h). Only the
+ * functions that are listed here are called.
+ *
+ * In version 1.0 a row was the name of a queue and its calls, three strings for each, and was made up
+ * when pg_dump read the table. Its dumps and its SQL objects keep working.
  */
 #include "postgres.h"
 
@@ -13,6 +16,7 @@
 #include "commands/trigger.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
+#include "replication/logicalworker.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/json.h"
@@ -20,8 +24,11 @@
 #include "utils/rel.h"
 #include "utils/varlena.h"
 
+#include "pg/catalog/alter.h"
 #include "pg/catalog/definition.h"
-#include "pg/catalog/lookup.h"
+#include "pg/catalog/list.h"
+#include "pg/catalog/moved.h"
+#include "pg/catalog/record.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
@@ -29,6 +36,7 @@
 
 PG_FUNCTION_INFO_V1(qlog_dump_definitions);
 PG_FUNCTION_INFO_V1(qlog_restore_definition);
+PG_FUNCTION_INFO_V1(qlog_keep_definitions);
 
 /* A function that a dump may name. The exact argument types keep overloads from being called. */
 typedef struct Restorable
@@ -62,6 +70,7 @@ static const Restorable restorables[] = {
 	{"queue_grant", "$1, $2, $3", dump_grantee_exists},
 	{"queue_revoke", "$1, $2, $3", dump_grantee_exists},
 	{"queue_subscribe", "$1, $2, $3", NULL},
+	{"queue_unsubscribe", "$1, $2", NULL},
 	{"queue_pause", "$1, $2", NULL}
 };
 
@@ -69,7 +78,7 @@ static const Restorable restorables[] = {
 static void
 dump_append_queue(StringInfo json, const QlogListed *listed)
 {
-	List	   *calls = qlog_definition(listed);
+	List	   *calls = qlog_definition(&listed->queue, qlog_definition_groups(&listed->queue));
 	ListCell   *cell;
 
 	appendStringInfoString(json, json->len == 0 ? "{\"queue\":" : ",{\"queue\":");
@@ -120,7 +129,7 @@ dump_is_possible(void)
 		pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED;
 }
 
-/* Return all rows as a JSON array. Tables must remain dumpable while qlog is out of service. */
+/* Return all rows of 1.0 as a JSON array. Tables must remain dumpable while qlog is out of service. */
 Datum
 qlog_dump_definitions(PG_FUNCTION_ARGS)
 {
@@ -141,16 +150,16 @@ qlog_dump_definitions(PG_FUNCTION_ARGS)
 }
 
 /*
- * Carry out one call, given as CALL_STRINGS texts. The caller is connected to SPI. A missing role
- * is no error: dumps are often restored without their roles, and one error would undo all queues.
+ * Carry out one call. The caller is connected to SPI. A missing role is no error: dumps are often
+ * restored without their roles, and one error would undo all queues.
  */
 static void
-dump_restore_call(const char *schema, Datum queue, const Datum *call)
+dump_restore_call(const char *schema, Datum queue, const QlogCall *call)
 {
-	char	   *function = TextDatumGetCString(call[0]);
+	const char *function = call->function;
 	const Restorable *restorable = NULL;
 	Oid			types[] = {TEXTOID, TEXTOID, TEXTOID};
-	Datum		values[] = {queue, call[1], call[2]};
+	Datum		values[] = {queue, CStringGetTextDatum(call->first), CStringGetTextDatum(call->second == NULL ? "" : call->second)};
 	char	   *statement;
 
 	for (size_t i = 0; i < lengthof(restorables); i++)
@@ -158,12 +167,11 @@ dump_restore_call(const char *schema, Datum queue, const Datum *call)
 			restorable = &restorables[i];
 	if (restorable == NULL)
 		qlog_arg_invalid("calls", "It names a function that does not define a queue.");
-	if (restorable->role_is_usable != NULL && !restorable->role_is_usable(TextDatumGetCString(call[1])))
+	if (restorable->role_is_usable != NULL && !restorable->role_is_usable(pstrdup(call->first)))
 	{
 		ereport(WARNING,
 				(errmsg("skipping %s() for queue \"%s\"", function, TextDatumGetCString(queue)),
-				 errdetail("Role %s does not exist, or the current role cannot act for it.",
-						   TextDatumGetCString(call[1]))));
+				 errdetail("Role %s does not exist, or the current role cannot act for it.", call->first)));
 		return;
 	}
 	statement = psprintf("SELECT %s(%s)", quote_qualified_identifier(schema, function), restorable->arguments);
@@ -192,30 +200,155 @@ dump_column(FunctionCallInfo fcinfo, int column, Oid type)
 	return value;
 }
 
-/* The trigger: stage the queue of a row unless it exists, and discard the row. */
-Datum
-qlog_restore_definition(PG_FUNCTION_ARGS)
+/* Carry out QlogCalls on the queue of the trigger's row. */
+static void
+dump_restore_calls(FunctionCallInfo fcinfo, List *calls)
 {
 	Datum		name = dump_column(fcinfo, 1, TEXTOID);
-	ArrayType  *calls = DatumGetArrayTypeP(dump_column(fcinfo, 2, TEXTARRAYOID));
 	char	   *schema = get_namespace_name(get_func_namespace(fcinfo->flinfo->fn_oid));
-	QlogQueue	queue;
+
+	(void) SPI_connect();
+	for (int i = 0; i < list_length(calls); i++)
+		dump_restore_call(schema, name, list_nth(calls, i));
+	(void) SPI_finish();
+}
+
+/* Return the QlogCalls of a row of 1.0. */
+static List *
+dump_listed_calls(FunctionCallInfo fcinfo)
+{
+	List	   *calls = NIL;
 	Datum	   *strings;
 	int			n;
 
-	qlog_enter("qlog_restore_definition()");
-	deconstruct_array(calls, TEXTOID, -1, false, TYPALIGN_INT, &strings, NULL, &n);
+	deconstruct_array(DatumGetArrayTypeP(dump_column(fcinfo, 2, TEXTARRAYOID)), TEXTOID, -1, false, TYPALIGN_INT, &strings, NULL, &n);
 	if (n % CALL_STRINGS != 0)
 		qlog_arg_invalid("calls", "Each call must have three elements.");
-	if (qlog_queue_find(qlog_queue_name(name), &queue))
+	for (int i = 0; i < n; i += CALL_STRINGS)
+		calls = qlog_definition_add(calls, TextDatumGetCString(strings[i]), TextDatumGetCString(strings[i + 1]),
+							  TextDatumGetCString(strings[i + 2]));
+	return calls;
+}
+
+/* The trigger for INSERT: stage the queue of a row unless it exists, and note where its messages are. */
+Datum
+qlog_restore_definition(PG_FUNCTION_ARGS)
+{
+	QlogName	name = qlog_queue_name(dump_column(fcinfo, 1, TEXTOID));
+	TriggerData *trigger = (TriggerData *) fcinfo->context;
+	bool		stores = qlog_stored_is_table(trigger->tg_relation);
+	QlogQueue	queue = {0};
+	QlogStored	given = {0};
+	QlogStored	row;
+	List	   *calls;
+
+	qlog_enter("qlog_restore_definition()");
+	if (stores && qlog_stored_deform(trigger->tg_relation, trigger->tg_trigtuple, &given))
+	{
+		List	   *groups = qlog_stored_decode(&given, GetUserId(), &queue);
+
+		calls = qlog_definition(&queue, groups);
+	}
+	else
+		calls = dump_listed_calls(fcinfo);
+	if (qlog_queue_find(name, &queue))
 	{
 		ereport(WARNING,
-				(errmsg("queue \"%s\" already exists and keeps its definition", TextDatumGetCString(name))));
+				(errmsg("queue \"%.*s\" already exists and keeps its definition", QLOG_NAME(name))));
 		return PointerGetDatum(NULL);
 	}
-	(void) SPI_connect();
-	for (int i = 0; i < n; i += CALL_STRINGS)
-		dump_restore_call(schema, name, &strings[i]);
-	(void) SPI_finish();
+	dump_restore_calls(fcinfo, calls);
+	if (stores && qlog_queue_find(name, &queue))
+	{
+		qlog_stored_encode(trigger->tg_relation, name, &queue, &row);
+		row.left_behind = given.home != NULL ? given.home : "the database of which the dump was made";
+		qlog_stored_write(trigger->tg_relation, &row);
+	}
+	return PointerGetDatum(NULL);
+}
+
+/* Give a subscriber's queue the definition that the publisher now has for it. */
+static void
+dump_follow_publisher(FunctionCallInfo fcinfo, const QlogStored *given)
+{
+	QlogQueue	queue;
+	List	   *calls = NIL;
+	List	   *had;
+	List	   *wanted;
+	ListCell   *cell;
+
+	qlog_enter("qlog_keep_definitions()");
+	qlog_alter_begin(given->name, true, ShareUpdateExclusiveLock, &queue);
+	had = qlog_definition_groups(&queue);
+	wanted = qlog_stored_decode(given, queue.owner, &queue);
+	qlog_acl_lock_roles(&queue);
+	qlog_alter_stage(&queue, given->name);
+	foreach(cell, had)
+		if (!list_member(wanted, lfirst(cell)))
+			calls = qlog_definition_add(calls, "queue_unsubscribe", strVal(lfirst(cell)), NULL);
+	foreach(cell, wanted)
+		if (!list_member(had, lfirst(cell)))
+			calls = qlog_definition_add(calls, "queue_subscribe", strVal(lfirst(cell)), "oldest");
+	dump_restore_calls(fcinfo, calls);
+}
+
+/*
+ * Handle the UPDATE or DELETE of a row, which takes effect only for a row of 1.0 that was restored
+ * with the trigger disabled. A subscriber's queue follows the publisher until it is first used.
+ */
+static HeapTuple
+dump_keep_row(FunctionCallInfo fcinfo, TriggerData *trigger)
+{
+	bool		update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
+	QlogStored	old;
+	QlogStored	given;
+
+	if (!qlog_stored_deform(trigger->tg_relation, trigger->tg_trigtuple, &old))
+		return update ? NULL : trigger->tg_trigtuple;
+	if (update && IsLogicalWorker() && old.left_behind != NULL && !old.warned &&
+		qlog_stored_deform(trigger->tg_relation, trigger->tg_newtuple, &given))
+		dump_follow_publisher(fcinfo, &given);
+	return NULL;
+}
+
+/*
+ * Before a TRUNCATE, create the queues that only have rows. After it, write the rows of all queues.
+ * An empty table may be truncated while qlog is out of service, because our scripts do that.
+ */
+static void
+dump_keep_table(TriggerData *trigger)
+{
+	QlogStored	row;
+
+	if (TRIGGER_FIRED_BEFORE(trigger->tg_event))
+	{
+		if (!qlog_stored_next(trigger->tg_relation, (QlogName) {"", 0}, &row))
+			return;
+		qlog_enter("TRUNCATE");
+		(void) qlog_queue_create_stored(QLOG_STRANDED_REFUSE);
+	}
+	else if (qlog_shared != NULL && qlog_gate_serves())
+		qlog_record_all(trigger->tg_relation);
+	else
+		ereport(WARNING,
+				(errmsg("the definitions of existing queues are not stored yet, so a dump would lack them"),
+				 errdetail("qlog is out of service."),
+				 errhint("Once it serves again, run TRUNCATE %s, which stores them.", RelationGetRelationName(trigger->tg_relation))));
+}
+
+/* The trigger for UPDATE, DELETE and TRUNCATE, so that tools which empty every table lose nothing. */
+Datum
+qlog_keep_definitions(PG_FUNCTION_ARGS)
+{
+	TriggerData *trigger = (TriggerData *) fcinfo->context;
+
+	if (!CALLED_AS_TRIGGER(fcinfo) || !qlog_stored_is_table(trigger->tg_relation) ||
+		!(TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event) || TRIGGER_FIRED_FOR_ROW(trigger->tg_event)))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("qlog_keep_definitions() must be a trigger on qlog_dumped_queues")));
+	if (TRIGGER_FIRED_FOR_ROW(trigger->tg_event))
+		return PointerGetDatum(dump_keep_row(fcinfo, trigger));
+	dump_keep_table(trigger);
 	return PointerGetDatum(NULL);
 }

@@ -347,7 +347,11 @@ upgrade_require_foreign(void)
 
 	if (qlog_shared == NULL)
 		qlog_gate_check();
-	PreventCommandDuringRecovery("qlog_adopt()");
+	if (RecoveryInProgress())
+		ereport(ERROR,
+				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+				 errmsg("cannot execute qlog_adopt() during recovery"),
+				 errhint("Call it on the primary. Then stop the primary and this standby, and replace this server's directory with a copy of the primary's.")));
 	qlog_lock_database(InvalidOid);
 	upgrade_wait_while(upgrade_is_starting);
 	if (qlog_adoption_read(palloc(sizeof(QlogAdoption)), &ignored) == QC_OK)
@@ -378,7 +382,8 @@ upgrade_require_recovered(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the directory does not come from a cleanly stopped primary"),
-				 errhint("Start the old primary, call qlog_upgrade_check(), stop it cleanly, and take its directory again.")));
+				 errhint("Start the old primary, call qlog_upgrade_check(), stop it cleanly, and take its directory again. "
+						 "After pg_createsubscriber the publisher has the messages: stop this server, move its directory away, start it, and call qlog_finish_move().")));
 }
 
 /* Check the foreign directory. Unless this is a dry run, have it adopted and wait for the result. */

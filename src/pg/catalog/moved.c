@@ -1,0 +1,129 @@
+/*
+ * moved.c
+ *		Reading the stamps of stored rows, and telling users about moves (moved.h).
+ */
+#include "pg/catalog/moved.h"
+
+#include "access/table.h"
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "replication/logicalworker.h"
+#include "utils/memutils.h"
+
+#include "pg/base/settings.h"
+#include "pg/catalog/extension.h"
+#include "pg/shared/shmem.h"
+
+List	   *qlog_moved_stale = NIL;
+
+static const char *
+moved_home(const QlogStored *row)
+{
+	return row->home != NULL ? row->home : "the database that it came from";
+}
+
+bool
+qlog_moved_strands(const QlogStored *row)
+{
+	return row->database == MyDatabaseId && row->directory != qlog_state->directory_id;
+}
+
+/*
+ * A note holds only under its own stamp: a clone misses no messages, and an adopted directory has
+ * brought them. A stamp that is foreign in both parts was restored with the trigger disabled.
+ */
+const char *
+qlog_moved_left_behind(const QlogStored *row)
+{
+	bool		same_directory = row->directory == qlog_state->directory_id;
+
+	if (row->database == MyDatabaseId)
+		return same_directory ? row->left_behind : NULL;
+	return same_directory ? NULL : moved_home(row);
+}
+
+char *
+qlog_moved_hint(bool stranded)
+{
+	const char *finish = qlog_extension_qualify("qlog_finish_move");
+
+	if (stranded)
+		return psprintf("To keep the messages, stop the server, move \"%s\" away, put the old directory in its place, and start again. "
+						"If it is another cluster's, as after pg_upgrade, then call qlog_adopt(). To go on with empty queues instead, call %s().",
+						qlog_directory(), finish);
+	return psprintf("Bring them over with queue_export() and queue_import(), or take over the whole directory with qlog_adopt(). "
+					"If no more are needed, call %s().", finish);
+}
+
+void
+qlog_moved_report_stranded(int level, const QlogStored *row)
+{
+	char	   *hint = qlog_moved_hint(true);
+
+	ereport(level,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the queues of this database were left behind in another directory"),
+			 errdetail("Queue \"%.*s\" and its messages were last in %s.", QLOG_NAME(row->name), moved_home(row)),
+			 errhint("%s", hint)));
+}
+
+void
+qlog_moved_note_stale(uint64 queue)
+{
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+	uint64	   *id = palloc(sizeof(uint64));
+
+	*id = queue;
+	qlog_moved_stale = lappend(qlog_moved_stale, id);
+	MemoryContextSwitchTo(caller);
+}
+
+/* Compare a queue with its row, and warn if that is due. Returns true if the row needs writing. */
+static bool
+moved_check_row(Relation table, QlogName name, const QlogQueue *queue)
+{
+	QlogStored	stored;
+	QlogStored	wanted;
+
+	if (!qlog_stored_find(table, name, &stored))
+		return true;
+	if (qlog_moved_left_behind(&stored) != NULL && !(stored.warned && stored.database == MyDatabaseId))
+	{
+		char	   *hint = qlog_moved_hint(false);
+
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("queue \"%.*s\" was moved here without its messages", QLOG_NAME(name)),
+				 errdetail("Any that it had are still in %s.", qlog_moved_left_behind(&stored)),
+				 errhint("%s", hint)));
+		return true;
+	}
+	qlog_stored_encode(table, name, queue, &wanted);
+	return !qlog_stored_equal(table, &stored, &wanted);
+}
+
+/* A subscription that follows the publisher's definitions does not count as a use. */
+void
+qlog_moved_meet(QlogName name, const QlogQueue *queue)
+{
+	MemoryContext context;
+	MemoryContext caller;
+	Relation	table;
+	bool		stale;
+
+	if (RecoveryInProgress() || IsLogicalWorker())
+		return;
+	table = qlog_stored_open(AccessShareLock, &stale);
+	if (table != NULL)
+	{
+		/* One call of an SQL function may meet any number of queues. */
+		context = AllocSetContextCreate(CurrentMemoryContext, "qlog stored row", ALLOCSET_DEFAULT_SIZES);
+		caller = MemoryContextSwitchTo(context);
+		stale = moved_check_row(table, name, queue);
+		MemoryContextSwitchTo(caller);
+		MemoryContextDelete(context);
+		table_close(table, AccessShareLock);
+	}
+	if (stale)
+		qlog_moved_note_stale(queue->id);
+}

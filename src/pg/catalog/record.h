@@ -1,0 +1,21 @@
+/*
+ * record.h
+ *		Keeping the stored rows (stored.h) equal to the queues.
+ *
+ * A transaction that changes a definition writes the row at PRE_COMMIT, so both commit together.
+ * A push that creates its queue, and a pop that creates its group, do so outside any transaction.
+ * Such a row is stale until the session next commits queue work, or any session that meets the queue
+ * later does (moved.h). These commits never wait for a row: if it is busy, a later one tries again.
+ */
+#ifndef QLOG_CATALOG_RECORD_H
+#define QLOG_CATALOG_RECORD_H
+
+#include "pg/catalog/stored.h"
+
+/* Add the writing of rows to PRE_COMMIT. Called by _PG_init. */
+extern void qlog_record_init(void);
+
+/* Write the rows of all queues anew, with nothing left behind. The caller has locked out all writers. */
+extern void qlog_record_all(Relation table);
+
+#endif							/* QLOG_CATALOG_RECORD_H */

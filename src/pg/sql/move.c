@@ -1,0 +1,105 @@
+/*
+ * move.c
+ *		qlog_finish_move, and the check for messages that a move has left behind (pg/catalog/moved.h).
+ */
+#include "pg/sql/move.h"
+
+#include "access/table.h"
+#include "catalog/pg_authid.h"
+#include "fmgr.h"
+#include "miscadmin.h"
+
+#include "pg/catalog/lookup.h"
+#include "pg/catalog/moved.h"
+#include "pg/catalog/namelock.h"
+#include "pg/catalog/record.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/shmem.h"
+
+PG_FUNCTION_INFO_V1(qlog_finish_move);
+
+/* The queues that lack messages, and the place of the first one's. */
+typedef struct MoveCount
+{
+	int			queues;
+	bool		stranded;
+	const char *place;
+} MoveCount;
+
+/* Count the queues that are stranded or have left messages behind. A stranded one gives the place. */
+static MoveCount
+move_count(Relation table)
+{
+	MoveCount	count = {0};
+	QlogStored	row = {.name = {"", 0}};
+
+	while (qlog_stored_next(table, row.name, &row))
+	{
+		bool		stranded = qlog_queue_is_stranded(&row);
+		const char *place = stranded && row.home != NULL ? row.home : stranded ? "another directory" : qlog_moved_left_behind(&row);
+
+		CHECK_FOR_INTERRUPTS();
+		if (place == NULL)
+			continue;
+		if (count.queues++ == 0 || stranded > count.stranded)
+			count.place = place;
+		count.stranded |= stranded;
+	}
+	return count;
+}
+
+const char *
+qlog_move_check(const char **detail, const char **hint)
+{
+	bool		busy;
+	Relation	table;
+	MoveCount	count;
+
+	*hint = NULL;
+	*detail = "Only a primary that has loaded its queues can tell.";
+	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
+		return "skipped";
+	table = qlog_stored_open(AccessShareLock, &busy);
+	*detail = busy ? "The table qlog_dumped_queues is locked." :
+		"This database stores no definitions of queues until ALTER EXTENSION qlog UPDATE.";
+	if (table == NULL)
+		return "skipped";
+	count = move_count(table);
+	table_close(table, AccessShareLock);
+	*detail = "No queue of this database has left messages behind.";
+	if (count.queues == 0)
+		return "ok";
+	*detail = psprintf("%d queue%s of this database came without messages. Any that there were are in %s.",
+					   count.queues, count.queues == 1 ? "" : "s", count.place);
+	*hint = qlog_moved_hint(count.stranded);
+	return count.stranded ? "error" : "warning";
+}
+
+/*
+ * Do without the messages that were left behind, and return the number of their queues. Stranded
+ * queues are created at once, like any that is created from its row. The locks keep out all other
+ * creators of queues, and then all writers of rows.
+ */
+Datum
+qlog_finish_move(PG_FUNCTION_ARGS)
+{
+	Relation	table;
+	MoveCount	count;
+
+	(void) fcinfo;
+	qlog_enter("qlog_finish_move()");
+	if (!has_privs_of_role(GetUserId(), ROLE_PG_DATABASE_OWNER))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied for function qlog_finish_move"),
+				 errhint("Call it as the owner of the database, or as a superuser.")));
+	qlog_lock_database(MyDatabaseId);
+	table = qlog_stored_open(ExclusiveLock, NULL);
+	if (table == NULL)
+		PG_RETURN_INT32(0);
+	count = move_count(table);
+	(void) qlog_queue_create_stored(QLOG_STRANDED_CREATE);
+	qlog_record_all(table);
+	table_close(table, NoLock);
+	PG_RETURN_INT32(count.queues);
+}
