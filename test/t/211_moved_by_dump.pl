@@ -42,7 +42,7 @@ is(complaints($target, 'clone', q{select queue_push('implicit', '1')}), '', 'a c
 $source->safe_psql('app', "\\copy (select * from queue_export('mail')) to '$tmp/mail'");
 $target->safe_psql('restored', "create table incoming of qlog_export_row;\n\\copy incoming from '$tmp/mail'
 	select queue_import('mail', m, null) from incoming m order by ordinal");
-is($target->safe_psql('restored', q{select string_agg(payload::text, '') from queue_peek('mail', 10)}), '6712345', 'the messages can be brought after that use');
+is($target->safe_psql('restored', q{select string_agg(payload::text, '') from queue_peek('mail')}), '6712345', 'the messages can be brought after that use');
 is($target->safe_psql('restored', 'select qlog_finish_move()'), 3, 'the move is finished');
 like(moved_check($target, 'restored'), qr/^ok/, 'and the check is content');
 is(complaints($target, 'restored', q{select queue_push('topic', '1')}), '', 'as is the first use of another queue');

@@ -15,7 +15,7 @@ define_queues($old, 'app');
 my $expected = definitions_of($old, 'app');
 $old->stop;
 my $place = qr/database "app" of system \d+, directory "\Q${\ $old->qlog_dir }\E"/;
-my $payloads = q{select string_agg(payload::text, '') from queue_peek('mail', 10)};
+my $payloads = q{select string_agg(payload::text, '') from queue_peek('mail')};
 
 my $new = QlogNode->new('new');
 $new->init(allows_streaming => 1);

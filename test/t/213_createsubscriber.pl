@@ -20,7 +20,7 @@ sub renew_identifier
 	defined $length or die 'no checksum in pg_control';
 	substr $control, 0, 8, pack 'Q', 1 + unpack 'Q', $control;
 	substr $control, $length, 4, pack 'L', crc32c(substr $control, 0, $length);
-	$node->patch($path, 0, $control);
+	QlogNode::patch($path, 0, $control);
 	return system_or_bail('pg_resetwal', '-D', $node->data_dir);
 }
 
