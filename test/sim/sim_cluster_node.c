@@ -271,7 +271,7 @@ node_start(Node *node)
 
 /* ---- running ---- */
 
-/* Make the logs durable. Returns false if the node has died. */
+/* Make the logs durable. Returns false if the node has died, or has started again. */
 bool
 node_flush(Node *node)
 {
@@ -304,7 +304,7 @@ node_checkpoint(Node *node)
 	QcRowsMark	mark;
 	QcStatus	status;
 
-	if (node->in_backup || !node_flush(node))
+	if (node->in_backup || qc_provisional_stands(&node->m.start) || !node_flush(node))
 		return;
 	qc_writer_init(&batch, bytes, sizeof(bytes));
 	status = qc_rows_dump(node->m.st, &batch, &mark, &node->err);
@@ -352,24 +352,60 @@ node_trim_stash(Node *node)
 bool
 node_take_over(Node *node)
 {
+	QcStatus	status;
+
 	node_find_position(node);
-	if (!node_flush(node) || !node_ok(node, qc_follow_promote(&node->m.start, &node->err), "take over"))
+	if (!node_flush(node))
+		return false;
+	status = qc_follow_promote(&node->m.start, &node->err);
+	if (status == QC_RETRY && qc_provisional_stands(&node->m.start))
+	{
+		node_start(node);
+		if (node_alive(node) && node->m.start.follower != NULL)
+			node_follow(node, UINT64_MAX);
+		return false;
+	}
+	if (!node_ok(node, status, "take over"))
 		return false;
 	qc_follow_end(&node->m.start);
 	return true;
+}
+
+/* A QcXidEnded. The model's WAL has no records of rollbacks. */
+static bool
+node_xid_ended(void *context, uint64_t xid, bool *committed)
+{
+	const Node *node = context;
+
+	*committed = false;
+	for (uint64_t lsn = 1; lsn <= node->m.replayed; lsn++)
+		*committed |= node->wal[lsn]->kind == WAL_COMMIT && node->wal[lsn]->xid == xid;
+	return *committed;
 }
 
 /* Give the follower a turn. If redo has ended and all is folded, it completes the promotion. */
 void
 node_follow(Node *node, uint64_t budget)
 {
+	bool		provisional = qc_provisional_stands(&node->m.start);
 	QcStatus	status = node_fold(node, budget);
 
 	node_trace(node, "has folded");
+	if (provisional && status == QC_RETRY)
+	{
+		node_start(node);
+		if (node_alive(node) && node->m.start.follower != NULL)
+			node_follow(node, budget);
+		return;
+	}
 	if (!node_ok(node, status == QC_END ? QC_OK : status, "fold"))
 		return;
-	if (status == QC_END)
+	if (status == QC_END && !qc_provisional_stands(&node->m.start))
 		check_follower(node);
+
+	/* A reader asks for the commits whose decisions have not come (F6). */
+	if (status == QC_END && node->standby && sim_chance(node->cluster->w, 15))
+		qc_provisional_settle(&node->m.start, node_xid_ended, node->m.replayed);
 	if (status != QC_END || node->standby)
 		node_trim_stash(node);
 	else if (node_take_over(node))

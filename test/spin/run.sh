@@ -145,6 +145,15 @@ small followers 3 "variant 3 is caught: those left are not listed again"
 small followers 4 "variant 4 is caught: the last look at the list and the end of the office are two steps"
 small followers 5 "variant 5 is caught: a follower does not wake the rest of its batch"
 
+small stamps 0 "correct model"
+small stamps 1 "variant 1 is caught: a stamp is noted before its record is in the WAL"
+small stamps 2 "variant 2 is caught: a stamp serves requests that came after it"
+small stamps 3 "variant 3 is caught: a destructive call is content with a young stamp"
+
+small provisional 0 "correct model"
+small provisional 1 "variant 1 is caught: a purge is decided over a provisional outcome"
+small provisional 2 "variant 2 is caught: a checkpoint stores a provisional outcome"
+
 small errands 0 "correct model"
 small errands 1 "variant 1 is caught: the owner withdraws an errand that a holder has taken"
 small errands 2 "variant 2 is caught: an errand is marked as done before its result is written"

@@ -11,13 +11,10 @@ use Test::More;
 my $x = QlogLine::primary('x', 'autovacuum = off');
 my $y = QlogLine::standby('y', $x);
 
-# No session commits with an xid from here to the end of the archive.
+# No table changes from here to the end of the archive.
 $x->sql("select queue_push('q', '1')");
 my $time = $x->sql('select clock_timestamp()');
-my $xmax = 'pg_snapshot_xmax(pg_current_snapshot())::text::bigint';
-my $before = $x->sql("select $xmax");
-$x->sql("select queue_push('o', '0')");
-$x->poll_sql("select $xmax > $before + 1");
+$x->sql('select pg_sleep(0.101)');
 $x->sql("select queue_ack(lease_id) from queue_pop('q')");
 my $file = $x->sql('select pg_walfile_name(pg_switch_wal())');
 $x->poll_sql("select last_archived_wal >= '$file' from pg_stat_archiver");

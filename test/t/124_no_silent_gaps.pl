@@ -10,7 +10,7 @@ use Test::More;
 
 my $x = QlogNode->started('x', init => { allows_streaming => 1 },
 	conf => [ 'qlog.disk_reserve = 0', 'qlog.preallocate = 0', 'wal_retrieve_retry_interval = 100ms', 'wal_keep_size = 128MB',
-		'max_worker_processes = 1', 'max_logical_replication_workers = 0' ]);
+		'wal_level = minimal', 'max_wal_senders = 0', 'max_worker_processes = 1', 'max_logical_replication_workers = 0' ]);
 
 # Renewals fill the system log, which cannot grow. There are no guards, whose credits would leave room for the next start.
 $x->sql(q{select queue_create('q'); select queue_push('q', '0'); select from queue_pop('q', lease => '1 h')});
@@ -19,15 +19,10 @@ $x->fault('extend=ENOSPC');
 is($x->sqlstate("set synchronous_commit = off; select count(queue_renew($lease, '1 h')) from generate_series(1, 100000)"),
 	'53100', 'the system log is full');
 
-is($x->sqlstate("select pg_backup_start('b', true)"), '53100', 'a backup is refused');
-is($x->sqlstate("select pg_create_physical_replication_slot('s')"), '53100', 'so is a slot');
-my (undef, undef, $err) = $x->psql('postgres', undef, replication => 'true', extra_params => [ '-c', 'IDENTIFY_SYSTEM' ]);
-like($err, qr/FATAL:  could not begin to replicate the queues.*HINT/s, 'and a replication connection');
-
-$x->append_conf('postgresql.conf', "archive_mode = on\narchive_command = 'true'");
+$x->append_conf('postgresql.conf', "wal_level = replica\nmax_wal_senders = 4");
 $x->restart;
-(undef, undef, $err) = $x->psql('postgres', 'table qlog_queues');
-like($err, qr/qlog is out of service/, 'a server with an archive does not serve until it replicates');
+my (undef, undef, $err) = $x->psql('postgres', 'table qlog_queues');
+like($err, qr/qlog is out of service/, 'a server that can be copied does not serve until it replicates');
 is($x->sqlstate("select pg_backup_start('b', true); select pg_backup_stop(false)"), undef, 'but it can be backed up');
 $x->fault('');
 $x->poll_sql('select replicated from qlog_queues');

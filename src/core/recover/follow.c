@@ -211,6 +211,8 @@ follow_record(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 	if (status == QC_NOTFOUND || qc_recover_gives_up(rc, status))
 		return QC_OK;
 	if (status == QC_OK)
+		status = qc_provisional_check(rc, record->kind == QC_WAL_EPOCH, err);
+	if (status == QC_OK)
 		status = follow_fold(rc, &wal, err);
 	if (status == QC_NOSPACE)
 		rc->reader.at = rc->reader.last;
@@ -260,6 +262,8 @@ qc_follow_promote(QcRecover *r, QcError *err)
 
 	qc_assert(rc->folding && r->hooks.lock == NULL);
 	r->st->trims_later = false;
+	if (status == QC_OK)
+		status = qc_provisional_check(rc, false, err);
 	if (status == QC_OK)
 		status = qc_restore_void(rc, rc->vouched, err);
 

@@ -8,8 +8,8 @@
  * hole.
  *
  * Folding is a replay. Joint entries are settled where the primary has logged their decisions, and
- * the commit log is asked only at the promotion. Asking it earlier would be wrong: a purge spares
- * the entries that were undecided on the primary.
+ * the commit log decides only at the promotion. An earlier answer is provisional, because a purge
+ * spares the entries that were undecided on the primary.
  *
  * One process calls these functions (pg/worker/follower.c), and keeps QcRecover.now and
  * QcRecover.monotonic current. Readers may share the state through QcRecoverHooks.lock.
@@ -36,6 +36,18 @@ extern void qc_follow_begin(QcRecover *r);
  * QC_RETRY says that a new start can go on.
  */
 extern QcStatus qc_follow_step(QcRecover *r, uint64_t limit, uint64_t budget, QcFollowPlace *place, QcError *err);
+
+/* Has redo replayed the end of this full xid? If so, *committed is set. */
+typedef bool (*QcXidEnded) (void *context, uint64_t xid, bool *committed);
+
+/*
+ * Settle the joint entries whose transactions have ended, except ordered ones, without their
+ * decisions. `lsn` is the position of redo. Call this between two steps.
+ */
+extern void qc_provisional_settle(QcRecover *r, QcXidEnded ended, uint64_t lsn);
+
+/* Does one of these entries still lack its decision? The state must not be stored meanwhile. */
+extern bool qc_provisional_stands(const QcRecover *r);
 
 /*
  * After the end of redo and QC_END, finish the start: decide by the commit log, begin an epoch and

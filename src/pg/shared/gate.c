@@ -5,6 +5,7 @@
 #include "pg/shared/gate.h"
 
 #include "storage/ipc.h"
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
 
@@ -13,7 +14,9 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/shared/standby_commits.h"
 
+#define DECISION_US 300000		/* a primary at work has sent a decision by then */
 #define CATCH_UP_US 2000000		/* the longest wait of a reader for the follower */
 
 /* Raise an error if the server had no room for the process that would open the gate. */
@@ -117,22 +120,48 @@ qlog_gate_serves(void)
 	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
 }
 
+/* Say once in a statement that its answer may not match the tables. */
+static void
+gate_warn_behind(void)
+{
+	static TimestampTz warned;
+
+	if (warned == GetCurrentStatementStartTimestamp())
+		return;
+	warned = GetCurrentStatementStartTimestamp();
+	ereport(WARNING,
+			(errmsg("the queues of this standby are behind its tables"),
+			 errhint("The view qlog_stat_follower shows how far, and why.")));
+}
+
 /*
- * Wait for the follower to fold the records that redo has stashed so far. With synchronous_commit =
- * remote_apply a client thus reads its own pushes. A follower that is far behind is not waited for.
+ * Wait for the follower to fold the records that redo has stashed so far, and to settle the
+ * transactions whose rows this statement sees. With synchronous_commit = remote_apply a client thus
+ * reads its own pushes. A follower that is far behind is not waited for. The caller counts as a reader.
  */
 static void
 gate_await_follower(void)
 {
 	QlogFollower *follower = &qlog_shared->follower;
 	uint64		lsn = Max(pg_atomic_read_u64(&follower->received_lsn), 1);
-	int64		end = qlog_monotonic() + CATCH_UP_US;
+	int64		began = qlog_monotonic();
 
-	while (pg_atomic_read_u64(&follower->folded_lsn) < lsn && pg_atomic_read_u32(&follower->paused) == 0 &&
-		   gate_read() == QLOG_GATE_FOLLOWING && qlog_monotonic() < end)
+	while (gate_read() == QLOG_GATE_FOLLOWING)
 	{
+		bool		folded = pg_atomic_read_u64(&follower->folded_lsn) >= lsn;
+		int64		waited = qlog_monotonic() - began;
+
+		if (folded && !qlog_standby_lacks_commit())
+			break;
+		if (waited >= CATCH_UP_US || (!folded && pg_atomic_read_u32(&follower->paused) != 0))
+		{
+			gate_warn_behind();
+			break;
+		}
+		if (folded && waited >= DECISION_US)
+			pg_atomic_write_u32(&follower->commits_wanted, 1);
 		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
-		(void) ConditionVariableTimedSleep(&qlog_shared->gate_cv, 100, QLOG_WAIT_EVENT("QlogFollower"));
+		(void) ConditionVariableTimedSleep(&qlog_shared->gate_cv, 10, QLOG_WAIT_EVENT("QlogFollower"));
 	}
 	ConditionVariableCancelSleep();
 }
@@ -140,11 +169,11 @@ gate_await_follower(void)
 /* This process's calls that count among the readers of a standby. */
 static uint32 reading = 0;
 
+/* End the count of one call. `count` is NULL if that has been done ahead of its callback. */
 static void
-gate_end_reading(void *arg)
+gate_end_reading(void *count)
 {
-	(void) arg;
-	if (reading == 0)
+	if (count == NULL || reading == 0)
 		return;
 	reading--;
 	pg_atomic_fetch_sub_u32(&qlog_shared->follower.readers, 1);
@@ -156,14 +185,14 @@ gate_end_reading_at_exit(int code, Datum arg)
 	(void) code;
 	(void) arg;
 	while (reading > 0)
-		gate_end_reading(NULL);
+		gate_end_reading(&reading);
 }
 
 /*
  * Count this call as a reader until its memory context is reset. A follower that has stopped builds
- * the state anew, and waits for the readers first. Returns false if the gate has moved meanwhile.
+ * the state anew, and waits for the readers first. Returns the callback that ends the count.
  */
-static bool
+static MemoryContextCallback *
 gate_begin_reading(void)
 {
 	static bool registered = false;
@@ -174,14 +203,10 @@ gate_begin_reading(void)
 	registered = true;
 	reading++;
 	pg_atomic_fetch_add_u32(&qlog_shared->follower.readers, 1);
-	if (gate_read() != QLOG_GATE_FOLLOWING)
-	{
-		gate_end_reading(NULL);
-		return false;
-	}
 	callback->func = gate_end_reading;
+	callback->arg = callback;
 	MemoryContextRegisterResetCallback(CurrentMemoryContext, callback);
-	return true;
+	return callback;
 }
 
 void
@@ -191,12 +216,19 @@ qlog_enter_read(void)
 		qlog_encoding_check();
 	for (;;)
 	{
+		MemoryContextCallback *count;
+
 		qlog_gate_check();
 		if (likely(gate_read() == QLOG_GATE_READY))
 			return;
+		count = gate_begin_reading();
 		gate_await_follower();
-		if (gate_begin_reading())
+		if (gate_read() == QLOG_GATE_FOLLOWING)
 			return;
+
+		/* The gate has moved, and the next start waits for its readers. */
+		gate_end_reading(count);
+		count->arg = NULL;
 	}
 }
 

@@ -117,6 +117,7 @@ shmem_initialize_follower(QlogFollower *follower)
 	pg_atomic_init_u64(&follower->folded_lsn, 0);
 	pg_atomic_init_u32(&follower->paused, 0);
 	pg_atomic_init_u32(&follower->readers, 0);
+	pg_atomic_init_u32(&follower->commits_wanted, 0);
 }
 
 /*

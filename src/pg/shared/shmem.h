@@ -158,6 +158,7 @@ typedef struct QlogFollower
 	pg_atomic_uint64 folded_lsn;	/* all records up to here are folded */
 	pg_atomic_uint32 paused;	/* 1 while a base backup or a full disk stops folding */
 	pg_atomic_uint32 readers;	/* function calls that have passed the gate of a standby */
+	pg_atomic_uint32 commits_wanted;	/* 1 if a reader has waited too long for a decision */
 } QlogFollower;
 
 /* The commit records that give queue work a time (pg/commit/stamp.h). */

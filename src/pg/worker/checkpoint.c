@@ -370,6 +370,8 @@ checkpoint_take(QlogWorker *worker)
 	QcError		err;
 	QcStatus	status = QC_OK;
 
+	if (qlog_follower_is_provisional())
+		return false;
 	qc_error_clear(&err);
 	qlog_worker_state(worker, "checkpoint");
 	batch.removing = false;
@@ -653,6 +655,8 @@ static QcStatus
 checkpoint_for_follower(void *context, QcError *err)
 {
 	(void) context;
+	if (qlog_follower_is_provisional())
+		return qc_error_set(err, QC_RETRY, "qlog.state_memory is short while decisions are awaited, so the state is built again");
 	if (checkpoint_take(&qlog_shared->workers[QLOG_WORKER_CHECKPOINTER]))
 		return QC_OK;
 	return qc_error_set(err, QC_NOSPACE, "qlog.state_memory is full until a checkpoint can be stored");

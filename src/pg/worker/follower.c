@@ -15,6 +15,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/io.h"
 #include "pg/shared/prefault.h"
+#include "pg/shared/standby_commits.h"
 #include "pg/worker/checkpoint.h"
 #include "pg/worker/worker.h"
 
@@ -193,6 +194,22 @@ follower_fold(QcRecover *start, QcError *err)
 	return status;
 }
 
+/* Settle the entries that readers wait for, provisionally, and tell them. */
+static void
+follower_show_commits(QcRecover *start)
+{
+	start->monotonic = qlog_monotonic();
+	qc_provisional_settle(start, qlog_standby_xid_ended, GetXLogReplayRecPtr(NULL));
+	pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
+	ConditionVariableBroadcast(&qlog_shared->gate_cv);
+}
+
+bool
+qlog_follower_is_provisional(void)
+{
+	return qlog_recover_following() != NULL && qc_provisional_stands(qlog_recover_following());
+}
+
 bool
 qlog_follower_is_behind(void)
 {
@@ -221,6 +238,8 @@ qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *
 		follower_warn_dedups(worker);
 	if (promoted && status == QC_END && !follower_begin_round())
 		return QC_END;
+	if (limit == 0 && pg_atomic_exchange_u32(&qlog_shared->follower.commits_wanted, 0) != 0)
+		follower_show_commits(start);
 	follower_trim_stash(worker, start);
 	qlog_lock_state();
 	ticking = qc_standby_tick(qlog_state, qlog_now(), qlog_monotonic());
