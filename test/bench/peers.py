@@ -50,7 +50,7 @@ class System:
 
 
 class Qlog(System):
-    """A queue of qlog. Creating a replicated one makes the server replicate for good, though no standby is attached."""
+    """A queue of qlog. No standby is attached."""
 
     def __init__(self, name, label, replication):
         super().__init__(name, label)
@@ -58,11 +58,7 @@ class Qlog(System):
 
     def create(self):
         self.drop()
-        if self.replication == "wal":
-            psql("SELECT pg_create_physical_replication_slot('peers', temporary => true);"
-                 f"""SELECT queue_create('{self.name}', '{{"replication": "wal"}}');""")
-        else:
-            psql(f"""SELECT queue_create('{self.name}', '{{"replication": "none"}}');""")
+        psql(f"""SELECT queue_create('{self.name}', '{{"replication": "{self.replication}"}}');""")
 
     def drop(self):
         psql(f"SELECT queue_drop('{self.name}', true)")

@@ -51,7 +51,7 @@ def wal_overhead(path):
 
 
 def replicate():
-    psql("""VACUUM ANALYZE; SELECT pg_create_physical_replication_slot('bench', temporary => true);
+    psql("""VACUUM ANALYZE;
         SELECT queue_create(q, jsonb_build_object('replication', q), true) FROM unnest('{wal,none}'::text[]) q;""")
 
 
@@ -69,7 +69,7 @@ def compare_with_outbox(queue):
 
 
 def case_joint_wal():
-    """the case joint on a replicating server"""
+    """the case joint with a replicated queue"""
     replicate()
     compare_with_outbox("wal")
 
@@ -132,5 +132,4 @@ def case_standby():
         run("rm", "-r", STANDBY)
 
 
-# A server replicates for good, so these cases come last.
 CASES = {"wal": case_wal, "joint_wal": case_joint_wal, "standby": case_standby}

@@ -35,6 +35,7 @@ max_wal_size = 8GB
 checkpoint_timeout = 30min
 autovacuum_naptime = 10s
 jit = off
+qlog.default_replication = none
 qlog.state_memory = 1GB
 qlog.index_memory = 256MB
 qlog.max_leases_per_cursor = 200000
