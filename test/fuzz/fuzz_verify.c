@@ -125,6 +125,10 @@ add_seeds(void)
 
 	len += sample_solo_record(buf + len);
 	fuzz_seed(buf, len);
+
+	/* Files that end within the length of their first record. */
+	for (size_t cut = 1; cut < 4; cut++)
+		fuzz_seed(buf, 1 + QC_FILE_HEADER_SIZE + cut);
 	len += sample_solo_record(buf + len);
 	len += sample_entry_record(buf + len);
 	len += sample_stub_record(buf + len);

@@ -76,6 +76,12 @@ salt_find(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *fin
 	uint64_t	first;
 	QcStatus	status = qc_files_read(files, log, file, 0, bytes, sizeof(bytes), err);
 
+	/* A file that is cut within the length of its first record still has a header. */
+	if (status == QC_SHORT)
+	{
+		memset(bytes, 0, sizeof(bytes));
+		status = qc_files_read(files, log, file, 0, bytes, QC_FILE_HEADER_SIZE, err);
+	}
 	if (status != QC_OK)
 		return status;
 	*salt = qc_load_u64(bytes + 24);
