@@ -6,6 +6,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPlatform;
 use Test::More;
 
 # The names of log directories stand in here.
@@ -207,8 +208,12 @@ $node->poll_sql('show qlog.sync_method', 'syncfs');
 news();
 $node->sql("begin; select queue_push('a', '11'); select queue_push('b', '11'); commit");
 @new = news();
-cmp_ok(last_of('S', qr{^(?:qlog)?$}, @new), '>', last_of('W', $a, @new), 'syncfs: behind the write to the first log');
-cmp_ok(last_of('S', qr{^(?:qlog)?$}, @new), '>', last_of('W', $b, @new), 'syncfs: and to the second');
+SKIP:
+{
+	skip 'syncfs is not reliable here', 2 unless QlogPlatform::uses_syncfs();
+	cmp_ok(last_of('S', qr{^(?:qlog)?$}, @new), '>', last_of('W', $a, @new), 'syncfs: behind the write to the first log');
+	cmp_ok(last_of('S', qr{^(?:qlog)?$}, @new), '>', last_of('W', $b, @new), 'syncfs: and to the second');
+}
 
 $node->append_conf('postgresql.conf', 'fsync = off');
 $node->sql('alter system reset qlog.sync_method');

@@ -6,6 +6,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPlatform;
 use Test::More;
 
 # Each queue has its own log here.
@@ -156,8 +157,7 @@ SKIP:
 	$node->sql("select queue_create('many ' || i) from generate_series(1, 40) i");
 	set('qlog.sync_method = files');
 	is($syncs->(40), 40, 'files: each file is synced');
-	my $can = !defined $node->sqlstate('alter system set qlog.sync_method = syncfs');
-	if ($can)
+	if (QlogPlatform::uses_syncfs())
 	{
 		set('qlog.sync_method = syncfs');
 		is($syncs->(40), 1, 'syncfs: one sync for all');
@@ -166,7 +166,8 @@ SKIP:
 	}
 	else
 	{
-		is($node->sqlstate('alter system set qlog.sync_method = syncfs'), '22023', 'a system that would not report failures: refused');
+		set('qlog.sync_method = syncfs');
+		is($syncs->(40), 40, 'syncfs where it is not reliable: each file is synced');
 		set('qlog.sync_method = auto');
 		is($syncs->(40), 40, 'auto: each file is synced');
 	}

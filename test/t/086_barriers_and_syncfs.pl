@@ -8,6 +8,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPlatform;
 use Test::More;
 
 # The names of log directories stand in here.
@@ -72,7 +73,8 @@ $node->sql(q{create extension qlog; create table t(n int); select queue_create('
 # ------------------------------------------------------------------------------------------------
 SKIP:
 {
-	skip 'syncfs does not report failures here', 2 if defined $node->sqlstate(q{alter system set qlog.sync_method = 'syncfs'});
+	skip 'syncfs is not reliable here', 2 unless QlogPlatform::uses_syncfs();
+	$node->sql(q{alter system set qlog.sync_method = 'syncfs'});
 	$node->sql('select pg_reload_conf()');
 	$node->poll_sql('show qlog.sync_method', 'syncfs');
 	$node->sql(q{begin; select queue_push('a', '1'); select queue_push('b', '1'); commit}) for 1 .. 3;

@@ -5,25 +5,32 @@
 #include "pg/base/platform.h"
 
 #include <sys/utsname.h>
+#ifdef HAVE_SYNCFS
+#include <linux/magic.h>
+#include <sys/vfs.h>
+#endif
 
 #define KEPT_MAX (62 * 1024 * 1024) /* glibc ignores blocks of 32 MB and more */
 
-/* Linux reports such failures since version 5.8. The answer is cached. */
+/*
+ * Before 5.17, Linux dropped the failures of a file system's journal and of the cache flush. Only
+ * file systems whose syncfs() is known are trusted: that of FUSE, for one, returns without syncing.
+ */
 bool
-qlog_syncfs_reliable(void)
+qlog_syncfs_reliable(int fd)
 {
 #ifdef HAVE_SYNCFS
-	static int	known = -1;
 	struct utsname name;
+	struct statfs fs;
 	int			major = 0;
 	int			minor = 0;
 
-	if (known < 0)
-		known = uname(&name) == 0 && strcmp(name.sysname, "Linux") == 0 &&
-			sscanf(name.release, "%d.%d", &major, &minor) == 2 &&
-			(major > 5 || (major == 5 && minor >= 8));
-	return known == 1;
+	return uname(&name) == 0 && strcmp(name.sysname, "Linux") == 0 &&
+		sscanf(name.release, "%d.%d", &major, &minor) == 2 && (major > 5 || (major == 5 && minor >= 17)) &&
+		fstatfs(fd, &fs) == 0 &&
+		(fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == XFS_SUPER_MAGIC || fs.f_type == TMPFS_MAGIC);
 #else
+	(void) fd;
 	return false;
 #endif
 }

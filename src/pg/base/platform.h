@@ -7,8 +7,8 @@
 
 #include "postgres.h"
 
-/* Does this system have a syncfs() that reports failed write-back? */
-extern bool qlog_syncfs_reliable(void);
+/* Does syncfs() write out all of this descriptor's file system, and report every failure? */
+extern bool qlog_syncfs_reliable(int fd);
 
 /* Let this process keep about so many freed bytes, so that it need not fault their pages in again. */
 extern void qlog_keep_memory(size_t bytes);

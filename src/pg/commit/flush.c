@@ -134,6 +134,33 @@ qlog_write_behind(uint64 seq)
 	}
 }
 
+static void
+flush_sync_file(const QcDirtyFile *file)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	if (qc_ring_sync_file(qlog_files(), file, &err) != QC_OK)
+		qlog_report(PANIC, &err, "could not sync the log");
+}
+
+/* After syncfs(), flush the cache of each device, by syncing one of the files on it (syncfs.h). */
+static void
+flush_device_caches(const QcDirtyFile *files, uint32 n)
+{
+	bool		journal_apart = qlog_site(QC_SITE_JOURNAL)[0] != '\0';
+	bool		flushed[2] = {false, false};
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		bool		in_journal = journal_apart && files[i].log == 0;
+
+		if (!flushed[in_journal])
+			flush_sync_file(&files[i]);
+		flushed[in_journal] = true;
+	}
+}
+
 /*
  * Sync the files and count the syncs in *work. Several files are synced with one syncfs() if
  * qlog.sync_method calls for it and the system supports it. Leader only, with no lock held; a
@@ -152,6 +179,7 @@ flush_sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 
 		if (rc == 0)
 		{
+			flush_device_caches(files, n);
 			work->syncs++;
 			return;
 		}
@@ -164,13 +192,7 @@ flush_sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 		}
 	}
 	for (uint32 i = 0; i < n; i++)
-	{
-		QcError		err;
-
-		qc_error_clear(&err);
-		if (qc_ring_sync_file(qlog_files(), &files[i], &err) != QC_OK)
-			qlog_report(PANIC, &err, "could not sync the log");
-	}
+		flush_sync_file(&files[i]);
 	work->syncs += n;
 }
 

@@ -28,6 +28,7 @@ typedef struct Held
 {
 	int			fd;				/* -1 = none */
 	dev_t		device;
+	bool		reliable;		/* syncfs() may be used on it */
 } Held;
 
 static Held held[PARTS] = {{.fd = -1}, {.fd = -1}};
@@ -74,14 +75,14 @@ qlog_syncfs_hold(void)
 				close(held[part].fd);
 			else
 				ReserveExternalFD();
-			held[part] = (Held) {.fd = fd, .device = st.st_dev};
+			held[part] = (Held) {.fd = fd, .device = st.st_dev, .reliable = qlog_syncfs_reliable(fd)};
 		}
 		else if (fd >= 0)
 			close(fd);
 	}
 }
 
-/* Return the inherited descriptor on this directory's file system, or -1 if there is none. */
+/* Return the inherited descriptor on this directory's file system, or -1 if there is no usable one. */
 static int
 syncfs_inherited_descriptor(const char *directory)
 {
@@ -92,7 +93,7 @@ syncfs_inherited_descriptor(const char *directory)
 	for (int part = 0; part < PARTS; part++)
 	{
 		if (held[part].fd >= 0 && held[part].device == st.st_dev)
-			return held[part].fd;
+			return held[part].reliable ? held[part].fd : -1;
 	}
 	return -1;
 }
@@ -105,8 +106,6 @@ qlog_syncfs(void)
 
 	if (!enableFsync)
 		return 0;
-	if (!qlog_syncfs_reliable())
-		return ENOSYS;
 	for (int part = 0; part < PARTS; part++)
 	{
 		const char *directory = syncfs_part_directory(part);

@@ -16,9 +16,11 @@ extern void qlog_syncfs_hold(void);
 
 /*
  * Sync the file systems that hold the data directory and the journal. Returns 0 or an errno value.
- * ENOSYS means that the caller must sync each file instead: the system has no syncfs(), or it
- * would not report failed write-back (Linux before 5.8), or the file system was mounted after the
- * server's start.
+ * ENOSYS means that the caller must sync each file instead: syncfs() is missing or not reliable
+ * here (pg/base/platform.h), or the file system was mounted after the server's start.
+ *
+ * After a success the data may still lie in the cache of the device: XFS flushes that only if its
+ * journal is dirty. The caller must then sync one file on each of the file systems.
  */
 extern int	qlog_syncfs(void);
 
