@@ -2,12 +2,17 @@
  * compat.h
  *		Differences between PostgreSQL versions: the only place that tests PG_VERSION_NUM.
  *
- * Written for 15, kept buildable on 17 and 18.
+ * qlog uses internals of the server (doc/internals/postgresql.md), so a version that has not been
+ * checked against them is refused.
  */
 #ifndef QLOG_BASE_COMPAT_H
 #define QLOG_BASE_COMPAT_H
 
 #include "postgres.h"
+
+#if PG_VERSION_NUM < 150000 || PG_VERSION_NUM >= 190000
+#error "qlog needs PostgreSQL 15 to 18; choose one with PG_CONFIG=/path/to/pg_config"
+#endif
 
 #include "access/transam.h"
 #include "access/xloginsert.h"
@@ -121,6 +126,39 @@ qlog_worker_registered(const char *name)
 	}
 #endif
 	return false;
+}
+
+/* Does this process hold a lock by the fast path? Only locks on relations take it. */
+static inline bool
+qlog_holds_fast_path_lock(void)
+{
+#if PG_VERSION_NUM >= 180000
+	for (int group = 0; group < FastPathLockGroupsPerBackend; group++)
+	{
+		if (MyProc->fpLockBits[group] != 0)
+			return true;
+	}
+	return false;
+#else
+	return MyProc->fpLockBits != 0;
+#endif
+}
+
+/*
+ * This process's next lock in a partition of the lock table, or its first if `after` is NULL. Returns
+ * NULL at the end. Without the partition's lock, the result only tells whether there is a first one.
+ */
+static inline PROCLOCK *
+qlog_next_proclock(int partition, PROCLOCK *after)
+{
+#if PG_VERSION_NUM >= 160000
+	dlist_node *head = &MyProc->myProcLocks[partition].head;
+#else
+	SHM_QUEUE  *head = &MyProc->myProcLocks[partition];
+#endif
+	void	   *next = after == NULL ? head->next : after->procLink.next;
+
+	return next == head ? NULL : (PROCLOCK *) ((char *) next - offsetof(PROCLOCK, procLink));
 }
 
 /* Does the role have the CREATE privilege on the database? */

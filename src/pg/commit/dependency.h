@@ -21,7 +21,7 @@
  * 4. Retention does not fill an entry that removes finished messages until the commits that
  * finished them are flushed.
  *
- * Only consumers have dependencies: a plain push never waits for other commits.
+ * Only consumers have such dependencies. Those on tables and sequences are the subject of seen_wal.h.
  */
 #ifndef QLOG_COMMIT_DEPENDENCY_H
 #define QLOG_COMMIT_DEPENDENCY_H
