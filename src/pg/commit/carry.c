@@ -10,6 +10,7 @@
 #include "replication/syncrep.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
+#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/timeout.h"
 #include "utils/wait_event.h"
@@ -195,30 +196,55 @@ qlog_carry_last_seq(void)
 	return pg_atomic_read_u64(&tickets->seq);
 }
 
+/*
+ * Wait for the standbys within a statement. SyncRepWaitForLSN is made for the time after a commit: it
+ * swallows a cancel or a timeout, and warns that the transaction has committed. Here the warning is
+ * kept back, and the cancel is left pending.
+ *
+ * The function does not tell how its wait has ended. But a cancel leaves InterruptPending set, and a
+ * second call swallows a cancel of our own only if the standbys still lack the position.
+ */
+static void
+carry_await_in_statement(XLogRecPtr lsn)
+{
+	int			client_level = client_min_messages;
+	int			log_level = log_min_messages;
+
+	client_min_messages = log_min_messages = ERROR;
+	SyncRepWaitForLSN(lsn, true);
+	if (InterruptPending && !QueryCancelPending)
+	{
+		QueryCancelPending = true;
+		SyncRepWaitForLSN(lsn, true);
+		QueryCancelPending = !QueryCancelPending;
+	}
+	client_min_messages = client_level;
+	log_min_messages = log_level;
+
+	/* The standbys may have answered between the two calls. */
+	if (StatementTimeout > 0 && get_timeout_indicator(STATEMENT_TIMEOUT, false))
+		QueryCancelPending = InterruptPending = true;
+}
+
 void
 qlog_carry_await(void)
 {
+	bool		in_statement = IsTransactionState();
+
 	Assert(!qlog_holds_state());
 	if (unawaited == InvalidXLogRecPtr)
 		return;
 	HOLD_INTERRUPTS();
 	XLogFlush(unawaited);
 	QLOG_STOP("after-wal-flush");
-	SyncRepWaitForLSN(unawaited, true);
+	if (in_statement)
+		carry_await_in_statement(unawaited);
+	else
+		SyncRepWaitForLSN(unawaited, true);
 	RESUME_INTERRUPTS();
 	unawaited = InvalidXLogRecPtr;
-
-	/*
-	 * PostgreSQL turns statement_timeout off before a commit, but some of our waits lie within a
-	 * statement. The wait swallows the timeout, and the statement must not succeed because of
-	 * that.
-	 */
-	if (IsTransactionState() && StatementTimeout > 0 && get_timeout_indicator(STATEMENT_TIMEOUT, false))
-	{
-		QueryCancelPending = true;
-		InterruptPending = true;
+	if (in_statement)
 		CHECK_FOR_INTERRUPTS();
-	}
 }
 
 void

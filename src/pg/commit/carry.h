@@ -45,8 +45,8 @@ extern uint64 qlog_carry_last_seq(void);
 
 /*
  * Flush the travelling entries of this process, and wait for the standbys that synchronous_commit
- * asks for. A cancel ends the wait with a warning, as it does for a commit. Within a statement,
- * statement_timeout raises its error. Hold no lock.
+ * asks for. After the commit, a cancel ends the wait with PostgreSQL's warning. Before it, a cancel
+ * or a timeout raises its error. Hold no lock.
  */
 extern void qlog_carry_await(void);
 

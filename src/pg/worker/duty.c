@@ -21,6 +21,7 @@
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
+#include "utils/guc.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/orphan.h"
@@ -71,6 +72,10 @@ qlog_process_begin(QlogWorkerKind process)
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
+
+	/* From PostgreSQL 17 on, a server-wide timeout would end a guard, whose term is a transaction. */
+	if (GetConfigOption("transaction_timeout", true, false) != NULL)
+		SetConfigOption("transaction_timeout", "0", PGC_SUSET, PGC_S_OVERRIDE);
 	BackgroundWorkerInitializeConnection(NULL, NULL, 0);
 	qlog_lock_state();
 	first = own->pid == 0;
