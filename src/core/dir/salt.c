@@ -4,11 +4,8 @@
  */
 #include "core/dir/salt.h"
 
-/* the streaming state is taken by value */
-#define XXH_STATIC_LINKING_ONLY
-#include <xxhash.h>
-
 #include "core/base/assertion.h"
+#include "core/base/hash_inline.h"
 
 #define CHECKED_FROM	12		/* first byte of a record that its checksum covers */
 

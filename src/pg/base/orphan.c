@@ -34,12 +34,14 @@ static volatile sig_atomic_t checks = 0;
  * would not notice the death.
  */
 static void
-orphan_handle_signal(int signo)
+orphan_handle_signal(int signo, siginfo_t *info, void *context)
 {
 	struct itimerspec again = {{CHECK_EVERY_S, 0}, {CHECK_EVERY_S, 0}};
 	int			saved_errno = errno;
 
-	if (previous_action.sa_handler != SIG_DFL && previous_action.sa_handler != SIG_IGN)
+	if (previous_action.sa_flags & SA_SIGINFO)
+		previous_action.sa_sigaction(signo, info, context);
+	else if (previous_action.sa_handler != SIG_DFL && previous_action.sa_handler != SIG_IGN)
 		previous_action.sa_handler(signo);
 	if (!PostmasterIsAlive())
 	{
@@ -71,8 +73,8 @@ qlog_orphan_watch(void)
 	event.sigev_signo = signo;
 	if (timer_create(CLOCK_MONOTONIC, &event, &timer) != 0)
 		return;
-	action.sa_handler = orphan_handle_signal;
-	action.sa_flags = SA_RESTART;
+	action.sa_sigaction = orphan_handle_signal;
+	action.sa_flags = SA_RESTART | SA_SIGINFO;
 	sigemptyset(&action.sa_mask);
 	(void) sigaction(signo, &action, &previous_action);
 

@@ -46,6 +46,7 @@ entry_flush_at_exit(int code, Datum arg)
 
 /*
  * Before its first entry a process provides for its own exit and for the death of the postmaster.
+ * before_shmem_exit would break a PG_ENSURE_ERROR_CLEANUP of our caller, whose entry must stay the newest.
  */
 static void
 entry_register(void)
@@ -53,7 +54,7 @@ entry_register(void)
 	if (registered)
 		return;
 	registered = true;
-	before_shmem_exit(entry_flush_at_exit, 0);
+	on_shmem_exit(entry_flush_at_exit, 0);
 	qlog_orphan_watch();
 }
 

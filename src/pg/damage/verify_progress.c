@@ -44,7 +44,7 @@ qlog_verify_progress_begin(const char *what)
 
 	if (!registered)
 	{
-		before_shmem_exit(verify_progress_at_exit, 0);
+		on_shmem_exit(verify_progress_at_exit, 0);
 		RegisterXactCallback(verify_progress_at_xact_end, NULL);
 	}
 	registered = true;

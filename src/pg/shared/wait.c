@@ -116,7 +116,7 @@ qlog_wait_begin(int64 wait_us, uint32 nqueues)
 	if (!registered)
 	{
 		registered = true;
-		before_shmem_exit(wait_stop_at_exit, 0);
+		on_shmem_exit(wait_stop_at_exit, 0);
 	}
 	call_waiters = nqueues;
 	used_waiters = Max(used_waiters, nqueues);
