@@ -6,7 +6,7 @@
 #   make test       everything that is tested; make test TESTS="unit regress" or TESTS=push for a part
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
-#   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites (root, an hour)
+#   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites, and a smoke test on 16 (root, an hour)
 #   make bench      the measurements, in a private server; make bench CASES="push joint" for a part
 #   make deb        the Debian package for the PostgreSQL that pg_config names, in build/deb
 #   make dist       the source archive, with META.json for PGXN, in build/dist

@@ -40,6 +40,10 @@
 
 #include "core/base/assertion.h"
 
+#if MDB_VERSION_MAJOR != 0
+#error "qlog needs LMDB 0.9; LMDB 1.0 has another file format"
+#endif
+
 #define MAP_START		(UINT64_C(64) * 1024 * 1024)
 #define LOCK_BYTES		8192	/* of lock.mdb, with its 126 slots for readers */
 #define CHECKSUM_SIZE	8
@@ -708,8 +712,18 @@ lmdb_open(const char *directory, uint64_t map_max, bool create, unsigned int fla
 	QsLmdb	   *self;
 	QcStatus	status;
 	int			rc;
+	int			major;
+	int			minor;
 
 	assert(!create || flags == 0);
+
+	/*
+	 * The shared library may have been replaced since the build. It would take our file for a
+	 * damaged one.
+	 */
+	(void) mdb_version(&major, &minor, NULL);
+	if (major != 0)
+		return qc_error_set(err, QC_INVALID, "the installed LMDB is version %d.%d, whose file format differs; install LMDB 0.9", major, minor);
 	self = calloc(1, sizeof(QsLmdb));
 	if (self == NULL)
 		return qc_error_sys(err, ENOMEM, "", "could not open the store");

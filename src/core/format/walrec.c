@@ -7,12 +7,10 @@
  */
 #include "core/format/walrec.h"
 
-/* the checksum of a stash record covers two places, which needs the streaming state by value */
-#define XXH_STATIC_LINKING_ONLY
 #include <assert.h>
-#include <xxhash.h>
 
 #include "core/base/assertion.h"
+#include "core/base/hash_inline.h"
 #include "core/format/entry.h"
 
 /* A WAL record is either carried or referenced, never both or neither. */

@@ -73,7 +73,8 @@ typedef struct QcRecoverHooks
 
 	/*
 	 * Sync the directory's whole file systems. If this is NULL or leaves *done false, each file is
-	 * synced separately.
+	 * synced separately. Otherwise only one log on each device is, which flushes that device's
+	 * cache.
 	 */
 	QcStatus	(*sync_all) (void *context, bool *done, QcError *err);
 

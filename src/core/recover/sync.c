@@ -264,17 +264,20 @@ qc_recover_sync(QcRecovery *rc, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	bool		done = false;
+	bool		flushed[2] = {false, false};	/* the device of the queues' logs, and of the
+												 * system log */
 	QcStatus	status = QC_OK;
 
 	qc_assert(rc->r->restored == 0 && rc->r->voided == 0);
 	if (rc->nlogs >= SYNC_ALL_FROM && hooks->sync_all != NULL)
 		status = hooks->sync_all(hooks->context, &done, err);
-	if (status != QC_OK || done)
-		return status;
 	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
 	{
-		if (rc->logs[i].gone || rc->logs[i].start_file == 0)
+		bool		system = rc->logs[i].log == 0;
+
+		if (rc->logs[i].gone || rc->logs[i].start_file == 0 || (done && flushed[system]))
 			continue;
+		flushed[system] = true;
 		status = sync_log_tail(rc, &rc->logs[i], err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "sync", i, rc->nlogs, err);

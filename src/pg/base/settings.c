@@ -12,7 +12,6 @@
 #include "utils/guc.h"
 
 #include "pg/base/fault.h"
-#include "pg/base/platform.h"
 #include "pg/base/stop.h"
 
 #include "core/checkpoint/evict.h"
@@ -115,7 +114,7 @@ typedef struct IntSetting
 	int			flags;
 } IntSetting;
 
-/* The definition of an enum setting. `check` may be NULL. */
+/* The definition of an enum setting. */
 typedef struct EnumSetting
 {
 	const char *name;
@@ -123,7 +122,6 @@ typedef struct EnumSetting
 	int		   *value;
 	const struct config_enum_entry *options;
 	GucContext	context;
-	GucEnumCheckHook check;
 } EnumSetting;
 
 static const BoolSetting bools[] = {
@@ -208,28 +206,15 @@ static const IntSetting ints[] = {
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };
 
-/* Check hook: refuse syncfs on a system where it would not report failed write-back. */
-static bool
-setting_check_sync_method(int *value, void **extra, GucSource source)
-{
-	(void) extra;
-	(void) source;
-	if (*value != QLOG_SYNC_SYNCFS || qlog_syncfs_reliable())
-		return true;
-	GUC_check_errdetail("This system cannot sync a whole file system and tell whether that failed, as Linux does since 5.8.");
-	GUC_check_errhint("Use \"auto\" or \"files\".");
-	return false;
-}
-
 static const EnumSetting enums[] = {
 	{"qlog.default_replication", "Value of the option replication for new queues that do not set it.",
-	&qlog_default_replication, replication_options, PGC_SUSET, NULL},
+	&qlog_default_replication, replication_options, PGC_SUSET},
 	{"qlog.debug_sleep", "When partitions leave shared memory, for tests.",
-	&qlog_debug_sleep, sleep_options, PGC_SIGHUP, NULL},
+	&qlog_debug_sleep, sleep_options, PGC_SIGHUP},
 	{"qlog.directory_layout", "Layout of the log directories, fixed when the data directory is made.",
-	&qlog_directory_layout, layout_options, PGC_POSTMASTER, NULL},
+	&qlog_directory_layout, layout_options, PGC_POSTMASTER},
 	{"qlog.sync_method", "How log files are synced: one by one, or with the whole file system.",
-	&qlog_sync_method, sync_method_options, PGC_SIGHUP, setting_check_sync_method}
+	&qlog_sync_method, sync_method_options, PGC_SIGHUP}
 };
 
 /* Can a setting with this context be defined now? PGC_POSTMASTER requires preloading. */
@@ -318,7 +303,7 @@ qlog_settings_init(void)
 		if (setting_is_definable(s->context))
 			DefineCustomEnumVariable(s->name, s->text, NULL, s->value, *s->value, s->options,
 									 s->context, s->value == &qlog_debug_sleep ? GUC_NOT_IN_SAMPLE | GUC_NO_SHOW_ALL : 0,
-									 s->check, NULL, NULL);
+									 NULL, NULL, NULL);
 	}
 	settings_define_strings();
 	MarkGUCPrefixReserved("qlog");

@@ -23,6 +23,7 @@
 #include "pg/commit/entry.h"
 #include "pg/commit/parts.h"
 #include "pg/commit/room.h"
+#include "pg/commit/seen_wal.h"
 #include "pg/commit/stage.h"
 #include "pg/commit/stamp.h"
 #include "pg/commit/xact_leases.h"
@@ -459,6 +460,7 @@ xact_pre_commit(void)
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
 	qlog_dedup_claim();
+	qlog_seen_wal_follow();
 	xid = xact_choose_xid();
 	catalog_changed = xact_changes_catalog();
 
@@ -638,6 +640,7 @@ xact_subxact_callback(SubXactEvent event, SubTransactionId mine, SubTransactionI
 void
 qlog_xact_init(void)
 {
+	qlog_seen_wal_init();
 	RegisterXactCallback(xact_callback, NULL);
 	RegisterSubXactCallback(xact_subxact_callback, NULL);
 }

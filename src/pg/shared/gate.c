@@ -199,7 +199,7 @@ gate_begin_reading(void)
 	MemoryContextCallback *callback = palloc0(sizeof(MemoryContextCallback));
 
 	if (!registered)
-		before_shmem_exit(gate_end_reading_at_exit, 0);
+		on_shmem_exit(gate_end_reading_at_exit, 0);
 	registered = true;
 	reading++;
 	pg_atomic_fetch_add_u32(&qlog_shared->follower.readers, 1);

@@ -137,7 +137,8 @@ recover_unknown_xid(uint64_t xid, QcStatus status)
 
 /*
  * Ask the commit log whether a full xid committed. Its WAL record was durable, so redo has moved
- * nextXid past it and the xid was not reused. VACUUM may have truncated the commit log since.
+ * nextXid past it and the xid was not reused. VACUUM may have truncated the commit log since,
+ * and after 2^31 transactions the short xid names another one.
  */
 static QcStatus
 recover_xid_committed(void *context, uint64_t xid, bool *committed, QcError *err)
@@ -150,7 +151,7 @@ recover_xid_committed(void *context, uint64_t xid, bool *committed, QcError *err
 	*committed = false;
 	if (xid >= qlog_shared->next_xid)
 		return QC_OK;
-	if (TransactionIdPrecedes(short_xid, QLOG_OLDEST_CLOG()))
+	if (QLOG_NEXT_XID() - xid > PG_INT32_MAX || TransactionIdPrecedes(short_xid, QLOG_OLDEST_CLOG()))
 		return recover_unknown_xid(xid, qc_error_set(err, QC_DAMAGED,
 													 "the commit log does not reach back to transaction %llu, whose queue work may be missing (qlog.allow_gap gives it up)",
 													 (unsigned long long) xid));
