@@ -73,7 +73,7 @@ foreach my $format ('text', 'binary')
 # Logical replication.
 restore('app', 'subscriber', '--schema-only');
 $source->safe_psql('app', 'create publication everything for all tables');
-$target->safe_psql('subscriber', "create subscription s connection '${\ $source->connstr('app') }' publication everything");
+$target->safe_psql('subscriber', "create subscription s connection '${\ $source->connstr } dbname=app' publication everything");
 $target->poll_query_until('subscriber', q{select bool_and(srsubstate = 'r') from pg_subscription_rel}) or die 'no synchronization';
 is(definitions_of($target, 'subscriber'), $expected, 'a subscriber gets the definitions');
 $source->safe_psql('app', q{select queue_push('late', '1'); select queue_subscribe('late', 'g'); select queue_set('late', 'ordered', 'on');

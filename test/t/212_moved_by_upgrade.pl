@@ -61,7 +61,7 @@ like(moved_check($plain, 'app'), qr/^ok/, 'and the check is content');
 
 # The other remedy.
 $plain->stop;
-rmtree($plain->qlog_dir);
+rmtree([ $plain->qlog_dir, $plain->data_dir . '/qlog.witness' ]);
 $plain->start;
 like(moved_check($plain, 'app'), qr/^error/, 'a lost directory is noticed in the same way');
 is($plain->safe_psql('app', 'select qlog_finish_move()'), 3, 'its messages are given up');

@@ -66,7 +66,7 @@ like(moved_check($subscriber, 'app'), qr/^ok/, 'nothing was left behind');
 
 # The other way leaves the messages to the publisher.
 $subscriber->stop;
-rmtree($subscriber->qlog_dir);
+rmtree([ $subscriber->qlog_dir, $subscriber->data_dir . '/qlog.witness' ]);
 $subscriber->start;
 $subscriber->safe_psql('app', 'select qlog_finish_move(); insert into t values (3)');
 is($subscriber->safe_psql('app', $depth), 1, 'without the directory it starts with empty queues');

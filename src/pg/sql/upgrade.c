@@ -383,7 +383,7 @@ upgrade_require_recovered(void)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the directory does not come from a cleanly stopped primary"),
 				 errhint("Start the old primary, call qlog_upgrade_check(), stop it cleanly, and take its directory again. "
-						 "After pg_createsubscriber the publisher has the messages: stop this server, move its directory away, start it, and call qlog_finish_move().")));
+						 "After pg_createsubscriber the publisher has the messages: stop this server, move its directory and the file qlog.witness away, start it, and call qlog_finish_move().")));
 }
 
 /* Check the foreign directory. Unless this is a dry run, have it adopted and wait for the result. */
