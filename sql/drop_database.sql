@@ -1,4 +1,4 @@
--- Queues belong to their database: DROP EXTENSION and DROP DATABASE take them along, a template's copy starts without any.
+-- Queues belong to their database: DROP EXTENSION and DROP DATABASE take them along, a template's copy has them empty.
 CREATE DATABASE regress_qlog_a;
 SELECT current_database() AS home \gset
 \c regress_qlog_a

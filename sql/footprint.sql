@@ -1,8 +1,7 @@
--- What queues leave in the database: nothing that could bloat or stand in anybody's way. The one table, for pg_dump, stays empty.
+-- What queues leave in the database: nothing that could bloat or stand in anybody's way. The one table has a row for each queue.
 SELECT c.relkind, count(*) > 0 AS there FROM pg_class c JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e'
 JOIN pg_extension e ON d.refobjid = e.oid AND e.extname = 'qlog' GROUP BY 1 ORDER BY 1;
-SELECT count(*) AS rows_written FROM pg_class c JOIN pg_depend d ON d.objid = c.oid WHERE d.deptype = 'e' AND pg_relation_size(c.oid) > 0
-	AND d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'qlog');
+SELECT count(*) AS rows_without_queue FROM qlog_dumped_queues WHERE queue NOT IN (SELECT queue FROM qlog_queues);
 -- Work with messages takes no transaction id; and no lock, advisory or other.
 SELECT count(*) FROM queue_push_batch('foot', ARRAY['1', '2', '3', '4'], ARRAY['p', 'p', NULL, NULL]);
 SELECT queue_subscribe('foot', 'g', 'oldest');

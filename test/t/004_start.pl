@@ -193,7 +193,7 @@ $node->safe_psql('other', "create extension qlog; select queue_create('q'); sele
 is($node->safe_psql('other', "select count(*) from queue_peek('q')"), '1', 'a queue of the same name in another database');
 is($node->sql("select count(*) from queue_peek('q')"), '5', 'does not share messages');
 $node->sql('create database copy template other');
-is($node->safe_psql('copy', 'select count(*) from qlog_queues'), '0', 'a database made from a template has no queues');
+is($node->safe_psql('copy', 'select count(*) > 0, sum(depth) from qlog_stat_queues'), 't|0', 'a database made from a template has empty queues');
 # Workers hold no connection that is in the way, and databases without the extension have nothing to do with queues.
 $node->sql('alter database other rename to another');
 is($node->safe_psql('another', "select count(*) from queue_peek('q')"), '1', 'a database is renamed with its queues');

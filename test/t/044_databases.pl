@@ -50,9 +50,9 @@ $node->sql('alter database a rename to a2');
 is(in_database('a2', "select count(*) from queue_peek('same', batch => 100)"), '10', 'queues follow a database that is renamed');
 $node->sql('alter database a2 set tablespace pg_default');
 $node->sql('create database copy template a2');
-is(in_database('copy', 'select count(*) from qlog_queues'), '0', 'a copy of a database starts without queues');
-is(in_database('copy', "select count(queue_push('same', '1')) from qlog_queues"), '0', 'and has its own names');
+is(in_database('copy', "select count(*) from queue_peek('same')"), '0', 'a copy of a database starts with empty queues');
 in_database('copy', "select count(queue_push('same', '1'))");
+is(in_database('copy', "select count(*) from queue_peek('same')"), '1', 'which are its own');
 is(in_database('a2', "select count(*) from queue_peek('same', batch => 100)"), '10', 'apart from those of its template');
 
 # DROP DATABASE takes the queues along, and their files soon after.

@@ -10,7 +10,7 @@ use Test::More;
 
 my $node = QlogNode->started('main');
 my $tmp = PostgreSQL::Test::Utils::tempdir();
-my $definitions = q{select replace(d, '"My Schema"', 'public') from queue_definitions() d};
+my $definitions = q{select replace(d, '"My Schema"', 'public') from queue_definitions() with ordinality s (d, n) order by d ~ 'orders', n};
 
 # Runs a client program that must succeed, and returns its error output.
 sub client

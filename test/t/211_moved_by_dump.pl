@@ -16,7 +16,7 @@ $target->sql('create role "Bob B"; create role backup; create role alice');
 define_queues($source, 'app');
 define_queues($source, 'old', '1.0');
 my $expected = definitions_of($source, 'app');
-my $place = qr/database "app" of system \d+, directory "\Q${\ $source->qlog_dir }\E"/;
+my $place = qr/database "app" of the PostgreSQL \d+ cluster on port ${\ $source->port }, with system identifier ${\ $source->sql('select system_identifier from pg_control_system()') }/;
 
 # Dumps a database of the source, and restores it into a new one of the target.
 sub restore

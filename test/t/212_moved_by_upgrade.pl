@@ -13,8 +13,8 @@ my $old = QlogNode->started('old', extension => 0, init => { allows_streaming =>
 $old->sql('create role alice; create role "Bob B"; create database app');
 define_queues($old, 'app');
 my $expected = definitions_of($old, 'app');
+my $place = qr/database "app" of the PostgreSQL \d+ cluster on port ${\ $old->port }, with system identifier ${\ $old->sql('select system_identifier from pg_control_system()') }/;
 $old->stop;
-my $place = qr/database "app" of system \d+, directory "\Q${\ $old->qlog_dir }\E"/;
 my $payloads = q{select string_agg(payload::text, '') from queue_peek('mail')};
 
 my $new = QlogNode->new('new');

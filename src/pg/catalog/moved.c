@@ -10,7 +10,6 @@
 #include "replication/logicalworker.h"
 #include "utils/memutils.h"
 
-#include "pg/base/settings.h"
 #include "pg/catalog/extension.h"
 #include "pg/shared/shmem.h"
 
@@ -48,9 +47,8 @@ qlog_moved_hint(bool stranded)
 	const char *finish = qlog_extension_qualify("qlog_finish_move");
 
 	if (stranded)
-		return psprintf("To keep the messages, stop the server, move \"%s\" away, put the old directory in its place, and start again. "
-						"If it is another cluster's, as after pg_upgrade, then call qlog_adopt(). To go on with empty queues instead, call %s().",
-						qlog_directory(), finish);
+		return psprintf("To keep the messages, stop the server, move its qlog.data_directory (by default \"qlog\" in PGDATA) away, put the old one in its place, and start again. "
+						"If that is another cluster's, as after pg_upgrade, then call qlog_adopt(). To go on with empty queues instead, call %s().", finish);
 	return psprintf("Bring them over with queue_export() and queue_import(), or take over the whole directory with qlog_adopt(). "
 					"If no more are needed, call %s().", finish);
 }

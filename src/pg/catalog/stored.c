@@ -17,6 +17,7 @@
 #include "catalog/pg_type.h"
 #include "commands/dbcommands.h"
 #include "miscadmin.h"
+#include "postmaster/postmaster.h"
 #include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -27,7 +28,6 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
-#include "pg/base/settings.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/extension.h"
@@ -342,9 +342,11 @@ void
 qlog_stored_write(Relation table, QlogStored *row)
 {
 	Assert(row->directory == qlog_state->directory_id && row->database == MyDatabaseId);
+
+	/* Every role may read the table, so it has no path. */
 	stored_set_string(row, COLUMN_HOME,
-					  psprintf("database \"%s\" of system " UINT64_FORMAT ", directory \"%s\"",
-							   get_database_name(MyDatabaseId), GetSystemIdentifier(), qlog_directory()));
+					  psprintf("database \"%s\" of the PostgreSQL " PG_MAJORVERSION " cluster on port %d, with system identifier " UINT64_FORMAT,
+							   get_database_name(MyDatabaseId), PostPortNumber, GetSystemIdentifier()));
 	stored_set_string(row, COLUMN_LEFT_BEHIND, row->left_behind);
 	stored_set(row, COLUMN_WARNED, BoolGetDatum(row->warned));
 	stored_replace(table, row->name, heap_form_tuple(RelationGetDescr(table), row->values, row->nulls));
