@@ -3,7 +3,8 @@
 #   make            build qlog.so and src/bin/qlog_dump
 #   make install    put them into the PostgreSQL installation that pg_config names (asks sudo when it must)
 #   make demo       the tour on real input, in a private server
-#   make test       everything that is tested; make test TESTS="unit regress" or TESTS=push for a part
+#   make test       the tests of five minutes; make test TESTS="unit regress" or TESTS=push for any others
+#   make test-all   everything that is tested
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites, and a smoke test on 16 (root, an hour)
@@ -277,7 +278,9 @@ stages := unit fuzz sim sanitized spin clang lint regress isolation layouts tap 
 run_tests := MAKE='$(MAKE)' CC='$(CC)' PG_CONFIG='$(PG_CONFIG)' REGRESS='$(REGRESS)' \
 	VALGRIND_REGRESS='$(VALGRIND_REGRESS)' LAYOUT_REGRESS='$(LAYOUT_REGRESS)' LAYOUT='$(LAYOUT)' test/run
 
-DEPS ?= test
+# Without TESTS or LAYOUT, make test runs the quick part, which needs fewer packages.
+quick := $(if $(TESTS)$(LAYOUT),,$(if $(filter-out test,$(MAKECMDGOALS)),,quick))
+DEPS ?= $(or $(quick),test)
 deps:
 	@PG_CONFIG='$(PG_CONFIG)' test/lib/deps.sh $(DEPS)
 
@@ -285,7 +288,10 @@ build-deps:
 	@PG_CONFIG='$(PG_CONFIG)' test/lib/deps.sh build
 
 test: deps
-	@+$(run_tests) $(TESTS)
+	@+$(run_tests) $(or $(TESTS),$(if $(LAYOUT),,quick))
+
+test-all: deps
+	@+$(run_tests)
 
 $(stages): deps
 	@+$(run_tests) $@ $(TESTS)
@@ -346,4 +352,4 @@ show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test versions demo bench reference indent qlog_dump objects lint-build core-lib show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all versions demo bench reference indent qlog_dump objects lint-build core-lib show-pg-flags $(stages)

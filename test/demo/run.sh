@@ -77,10 +77,6 @@ done
 wait "${workers[@]}"
 seconds=$(awk "BEGIN { printf \"%.1f\", $(date +%s.%N) - $begin }")
 
-say "Proof, from the tables"
-cluster_psql "$private/c" -f "$private/proof.sql"
-faults=$(cluster_psql "$private/c" -At -f "$private/faults.sql")
-
 say "Views"
 show "SELECT * FROM qlog_queues" -x
 show "SELECT queue, ready, leased, pushed, popped, acked, expired FROM qlog_stat_queues"
@@ -90,10 +86,10 @@ show "SELECT role, state, restarts FROM qlog_stat_workers"
 say "On disk"
 show "SELECT queue, count(*) AS files, pg_size_pretty(sum(bytes)) AS bytes FROM qlog_files GROUP BY queue ORDER BY 1"
 echo "   $total records sent and received in $seconds s, the kill and restart included: $(awk "BEGIN { printf \"%d\", $total / $seconds }") a second"
-log=$(find "$private/c/data/qlog/qlog" -name r00000001.qlog -not -path '*/q0/*' | head -1)
-say "The first bytes of ${log#"$private/c/data/"}, and what they say"
-od -A x -t x1z -N 96 "$log"
-as_user qlog_dump --limit 4 "$log"
+
+say "Proof, from the tables"
+cluster_psql "$private/c" -f "$private/proof.sql"
+faults=$(cluster_psql "$private/c" -At -f "$private/faults.sql")
 
 cluster_stop "$private/c"
 if [ "$faults" = 0 ] && [ $killed = yes ]; then

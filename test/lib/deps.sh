@@ -3,7 +3,8 @@
 # distribution's own:
 #
 #   deps.sh build   to build it, install it and try it out (make demo)
-#   deps.sh test    that and what only the tests use (make test)
+#   deps.sh quick   that and what the quick tests use (make test)
+#   deps.sh test    that and what all tests use (make test-all)
 #   deps.sh only    nothing but the packages named after it (make site)
 #
 # Further arguments name more packages. VERSION in such a name stands for the version of PostgreSQL.
@@ -58,14 +59,16 @@ find_packages() {
   find_pg_version || return
   packages=(${pg_version:+postgresql-$pg_version postgresql-server-dev-$pg_version}
     liblmdb-dev libzstd-dev libxxhash-dev libkrb5-dev gcc libc6-dev make perl procps util-linux "${more[@]/VERSION/$pg_version}")
-  [ "$kind" = test ] || return 0
-  clang=$(number_in clang clang-)
-  [ -n "$clang" ] || return
-  packages+=(clang "libclang-rt-$clang-dev" libc6-dbg binutils libipc-run-perl python3 python3-psycopg spin valgrind pgbouncer)
-  packages+=(${pg_version:+postgresql-$pg_version-plproxy})
+  [ "$kind" != build ] || return 0
+  packages+=(binutils libipc-run-perl)
 
   # From PostgreSQL 16 on it comes with PostgreSQL, in a version that formats otherwise; where there is none, lint skips it.
   ! { dpkg-query -W pg-bsd-indent || apt-cache show pg-bsd-indent; } >/dev/null 2>&1 || packages+=(pg-bsd-indent)
+  [ "$kind" = test ] || return 0
+  clang=$(number_in clang clang-)
+  [ -n "$clang" ] || return
+  packages+=(clang "libclang-rt-$clang-dev" libc6-dbg python3 python3-psycopg spin valgrind pgbouncer)
+  packages+=(${pg_version:+postgresql-$pg_version-plproxy})
 }
 
 # Prints those of the wanted packages that are not installed.
