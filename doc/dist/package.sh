@@ -25,7 +25,7 @@ fill() {
 
 # Lists the source files. In a checkout, git knows best which files those are.
 sources() {
-  local top=(Makefile README.md LICENSE qlog.control doc expected sql src test)
+  local top=(.clang-tidy .flake8 Makefile README.md LICENSE qlog.control doc expected sql src test)
   if [ -e .git ] && command -v git >/dev/null; then
     git ls-files "${top[@]}"
   else

@@ -1,0 +1,90 @@
+#!/usr/bin/env bash
+# The usual checkers of each language: clang-tidy, shellcheck, perlcritic, flake8, and outside test/ also mypy. Prints TAP.
+#
+#   test/lint/checkers.sh [FILE...]
+#
+# Without arguments it checks every file but those in checkers.exempt, which are older than this program. It needs no git.
+set -u
+set -o pipefail
+cd "$(dirname "$0")/../.." || exit 1
+exempt=test/lint/checkers.exempt
+number=0
+failed=0
+
+test/lib/deps.sh only clang-tidy shellcheck libperl-critic-perl flake8 mypy || exit 1
+out=$(mktemp -d)
+trap 'rm -rf "$out"' EXIT
+
+sources() {
+  find .ci doc sql src test -type f ! -path src/bin/qlog_dump ! -path '*/__pycache__/*' ! -path '*/node_modules/*' 2>/dev/null | sort
+}
+
+# language FILE: by its name, or else by its first line. The headers in test/spin are Promela.
+language() {
+  local first
+  case "$1" in
+    test/spin/*.h) ;;
+    *.[ch]) echo c ;;
+    *.sh) echo shell ;;
+    *.p[lm]) echo perl ;;
+    *.py) echo python ;;
+    *)
+      IFS= read -r first <"$1"
+      case "$first" in
+        '#!'*sh) echo shell ;;
+        '#!'*perl*) echo perl ;;
+        '#!'*python*) echo python ;;
+      esac
+      ;;
+  esac
+}
+
+# tidy FILE: with assertions, which tell the analyzer what cannot happen. A header is checked as a file of its own.
+tidy() {
+  local flags=(-std=c11 -Isrc -Itest/lib -Itest/unit/support -Itest/fuzz -Itest/sim)
+  case "$1" in
+    src/pg/*) flags=(-std=c11 -Isrc -D_GNU_SOURCE '-DQLOG_VERSION="0"' -DUSE_ASSERT_CHECKING -isystem "$pg_include" -include postgres.h) ;;
+  esac
+  clang-tidy --quiet "$1" -- -x c -w -DQLOG_DEBUG "${flags[@]}"
+}
+
+# check FILE: prints what the checkers of its language have to say, and fails if one objects.
+check() {
+  case "$(language "$1")" in
+    c) tidy "$1" ;;
+    shell) shellcheck --external-sources --source-path=SCRIPTDIR --format=gcc "$1" ;;
+    perl) perlcritic --noprofile --severity 5 --quiet --verbose '%f:%l:%c: %m (%p)\n' "$1" ;;
+    python) flake8 "$1" && { [[ $1 == test/* ]] || mypy --strict --ignore-missing-imports --cache-dir=/dev/null "$1"; } ;;
+  esac
+}
+
+# result NAME STATUS OUTPUT
+result() {
+  number=$((number + 1))
+  if [ "$2" -eq 0 ]; then
+    echo "ok $number - $1"
+  else
+    failed=1
+    echo "not ok $number - $1"
+    grep -v 'warnings\? generated' "$3" | head -n 40 | sed 's/^/#   /'
+  fi
+}
+
+pg_include=$("${PG_CONFIG:-pg_config}" --includedir-server)
+candidates=("$@")
+[ $# -gt 0 ] || mapfile -t candidates < <(sources | grep -vxF -f "$exempt")
+files=()
+for file in "${candidates[@]}"; do
+  [ -z "$(language "$file")" ] || files+=("$file")
+done
+
+for i in "${!files[@]}"; do
+  while [ "$(jobs -pr | wc -l)" -ge "${TEST_JOBS:-$(nproc)}" ]; do wait -n; done
+  { check "${files[i]}" >"$out/$i" 2>&1; echo $? >"$out/$i.status"; } &
+done
+wait
+for i in "${!files[@]}"; do
+  result "${files[i]}" "$(cat "$out/$i.status")" "$out/$i"
+done
+echo "1..$number"
+exit "$failed"
