@@ -7,12 +7,12 @@
 #include "bin/qlog_dump.h"
 
 #include "core/base/search.h"
-#include "core/dir/text_file.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "core/dir/dir.h"
+#include "core/dir/legacy_stash.h"
 #include "core/dir/stash_segments.h"
 
 /* The files of one log, and which of them is being read. */
@@ -178,6 +178,20 @@ dir_dump_logs(Dump *dump, QcLayout layout)
 	return found;
 }
 
+static void
+dir_dump_stash_file(Dump *dump, const char *path)
+{
+	DumpFile	file;
+	QcError		err;
+	QcStatus	status = dump_read_file(dump, path, &file, &err);
+
+	if (status == QC_OK)
+		dump_stash(dump, &file);
+	else if (status != QC_MISSING)
+		dump_fail(dump, &err);
+	free(file.bytes);
+}
+
 /* Dump the segments of the stash. A primary has some only between redo and recovery. */
 static void
 dir_dump_stash(Dump *dump)
@@ -186,21 +200,15 @@ dir_dump_stash(Dump *dump)
 	uint32_t	n;
 	QcError		err;
 
+	dir_dump_stash_file(dump, QC_LEGACY_STASH_PATH);
 	if (qc_stash_list(dump->io, &segments, &n, &err) != QC_OK)
 		dump_fail(dump, &err);
 	for (uint32_t i = 0; i < n; i++)
 	{
 		char		path[QC_PATH_MAX];
-		DumpFile	file;
-		QcStatus	status;
 
 		qc_stash_path(path, segments[i]);
-		status = dump_read_file(dump, path, &file, &err);
-		if (status == QC_OK)
-			dump_stash(dump, &file);
-		else if (status != QC_MISSING)
-			dump_fail(dump, &err);
-		free(file.bytes);
+		dir_dump_stash_file(dump, path);
 	}
 	free(segments);
 }
@@ -312,13 +320,10 @@ dir_dump_contents(Dump *dump)
 static uint64_t
 dir_read_id(const Dump *dump)
 {
-	QcTextField fields[3] = {{.key = "directory_id"}, {.key = "system_identifier"}, {.key = "node_id"}};
-	uint64_t	id = 0;
+	QcIdentity	identity;
 	QcError		ignored;
 
-	if (qc_text_read(dump->io, "IDENTITY", fields, 3, &ignored) != QC_OK || !qc_text_number(fields[0].value, &id))
-		return 0;
-	return id;
+	return qc_dir_read_ids(dump->io, &identity, &ignored) == QC_OK ? identity.directory_id : 0;
 }
 
 void

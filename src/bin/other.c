@@ -14,6 +14,7 @@
 
 #include "core/dir/dir.h"
 #include "core/format/entry.h"
+#include "core/format/legacy.h"
 #include "core/format/walrec.h"
 
 /* ---- .qidx ---- */
@@ -135,6 +136,23 @@ other_print_carried_records(DumpRow *row, QcReader parts)
 	dump_row_list_end(row);
 }
 
+/* Add the epoch that an epoch record ends, if its entry can be decoded. */
+static void
+other_print_old_epoch(DumpRow *row, QcReader parts)
+{
+	uint64_t	log;
+	const uint8_t *bytes;
+	uint32_t	size;
+	QcRecord	record;
+	QcEntry		entry;
+	QcEffect	effect;
+
+	if (qc_wal_part_get(&parts, &log, &bytes, &size, NULL) == QC_OK && qc_record_decode(bytes, size, &record, NULL) == QC_OK &&
+		record.kind == QC_KIND_ENTRY && qc_entry_decode(record.payload, record.payload_len, &entry, NULL) == QC_OK &&
+		qc_effect_get(&entry.effects, &effect, NULL) == QC_OK && effect.kind == QC_EFFECT_EPOCH)
+		dump_row_u64(row, "old_epoch", effect.u.epoch.previous);
+}
+
 /* Add a WAL entry to the open row, with its records if it is carried, or else its digest. */
 static void
 other_print_wal_entry(DumpRow *row, const QcWalEntry *entry)
@@ -195,6 +213,8 @@ other_dump_stash_record(Dump *dump, const DumpFile *file, uint64_t at, uint64_t 
 	dump_row_word(row, "kind", other_wal_kind_name(stashed->kind));
 	dump_row_u64(row, "timeline", stashed->timeline);
 	dump_row_lsn(row, "end_lsn", stashed->end_lsn);
+	if (stashed->kind == QC_WAL_EPOCH)
+		other_print_old_epoch(row, entry.parts);
 	if (is_entry)
 		other_print_wal_entry(row, &entry);
 	else
@@ -213,6 +233,7 @@ dump_stash(Dump *dump, const DumpFile *file)
 	uint64_t	salt;
 	uint64_t	at = qc_stash_begin(file->bytes, file->len, &salt);
 	QcStashRecord stashed;
+	uint8_t		carried[QC_LEGACY_CARRIED_SIZE];
 	size_t		size = 0;
 	QcError		err;
 	QcStatus	status = QC_OK;
@@ -232,6 +253,7 @@ dump_stash(Dump *dump, const DumpFile *file)
 		status = qc_stash_get_salted(file->bytes + at, file->len - (size_t) at, salt, &stashed, &size, &err);
 		if (status != QC_OK)
 			break;
+		qc_legacy_epoch_carry(&stashed, carried);
 		other_dump_stash_record(dump, file, at, size, &stashed);
 		dump->shown++;
 	}

@@ -17,6 +17,7 @@
 #include <sys/stat.h>
 
 #include "core/dir/io_posix.h"
+#include "core/dir/legacy_stash.h"
 #include "core/dir/stash_segments.h"
 
 #define PATH_SIZE 4096
@@ -105,7 +106,7 @@ run_on_file(Dump *dump, const char *directory, const char *name)
 	}
 	else if ((derived = run_derived_kind(name)) != NULL)
 		derived->dump(dump, &file, 0, NULL, 0);
-	else if (strncmp(name, QC_STASH_PREFIX, strlen(QC_STASH_PREFIX)) == 0)
+	else if (strncmp(name, QC_STASH_PREFIX, strlen(QC_STASH_PREFIX)) == 0 || strcmp(name, QC_LEGACY_STASH_NAME) == 0)
 		dump_stash(dump, &file);
 	else
 		run_on_log_file(dump, &file, directory, name);

@@ -31,6 +31,7 @@ typedef struct Row
 	QcReader	value;
 	uint64_t	id1;
 	uint64_t	id2;
+	bool		legacy;			/* the first release wrote it, so it lacks the newer fields */
 	QcPartition *partition;		/* that the row has made, or that its cursor belongs to if that is
 								 * known */
 } Row;
@@ -130,6 +131,8 @@ load_mark(Row *row, QcError *err)
 	}
 	if (load_acked_leases(row, err) != QC_OK)
 		return err->code;
+	if (row->legacy)
+		return QC_OK;
 	load_clock(r, &st->clock);
 	st->replicating = qc_reader_left(r) > 0 && qc_get_u8(r) != 0;
 	st->replicated_seq = st->replicating ? qc_get_u64(r) : 0;
@@ -196,7 +199,7 @@ load_queue_rest(Row *row, QcQueue *queue, QcError *err)
 	queue->pushed_bytes = qc_get_u64(&row->value);
 	queue->unread = qc_get_u64(&row->value);
 	queue->kept = load_volume(&row->value);
-	queue->first_position = qc_get_u64(&row->value);
+	queue->first_position = row->legacy ? 0 : qc_get_u64(&row->value);
 	return QC_OK;
 }
 
@@ -428,8 +431,8 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 	uint32_t	attempt = qc_get_u32(r);
 	int64_t		due = (int64_t) qc_get_u64(r);
 	uint8_t		cause = qc_get_u8(r);
-	uint8_t		spared = qc_get_u8(r);
-	uint8_t		alone = qc_get_u8(r);
+	uint8_t		spared = row->legacy ? 0 : qc_get_u8(r);
+	uint8_t		alone = row->legacy ? 0 : qc_get_u8(r);
 	QcLease    *lease = lease_id == 0 ? NULL : load_find_lease(st, lease_id, cursor->group);
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
@@ -693,6 +696,7 @@ qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, 
 		load_unsettled, load_side_item
 	};
 	static const size_t key_lens[] = {1, 9, 9, 17, 9, 9, 17, 9, 17};
+	static const uint8_t legacy_versions[] = {2, 1, 7, 3, 4, 3, 3, 3, 1};
 	Row			row = {.st = st, .partition = *partition};
 	int			kind = key_len == 0 ? -1 : key[0] - QC_ROW_MARK;
 	bool		block;
@@ -705,8 +709,9 @@ qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, 
 	block = qc_row_is_block(key, key_len);
 	if ((key_len != key_lens[kind] && !block) || value_len < 1)
 		return load_bad_row("key", err);
-	if (value[0] != QC_ROW_VERSION)
-		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u", value[0]);
+	row.legacy = value[0] == legacy_versions[kind];
+	if (value[0] != QC_ROW_VERSION && !row.legacy)
+		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u, this program knows %u", value[0], QC_ROW_VERSION);
 	row.id1 = key_len > 1 ? qc_row_id(key + 1) : 0;
 	row.id2 = key_len > 9 ? qc_row_id(key + 9) : 0;
 	qc_reader_init(&row.value, value + 1, value_len - 1);

@@ -22,6 +22,7 @@
 
 #include "core/base/assertion.h"
 #include "core/dir/file_cache.h"
+#include "core/dir/legacy_stash.h"
 #include "core/dir/log_files.h"
 #include "core/dir/text_file.h"
 #include "core/dir/whole_file.h"
@@ -41,12 +42,23 @@ dir_layout_name(QcLayout layout)
 	return layout == QC_LAYOUT_FLAT ? "flat" : "hierarchical";
 }
 
-/* Read the three ids from IDENTITY or IDENTITY.tmp. The other fields are left alone. */
+static bool
+dir_parse_rmgr_id(const char *text, uint32_t *id)
+{
+	uint64_t	number = 0;
+	bool		valid = qc_text_number(text, &number);
+
+	*id = (uint32_t) number;
+	return valid && (number == 0 || (number >= QC_RMGR_ID_DEFAULT && number <= QC_RMGR_ID_MAX));
+}
+
+/* Read the version and the ids from IDENTITY or IDENTITY.tmp. The other fields are left alone. */
 static QcStatus
 dir_read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcError *err)
 {
-	QcTextField fields[3] = {{.key = "directory_id"}, {.key = "system_identifier"}, {.key = "node_id"}};
-	QcStatus	status = qc_text_read(io, path, fields, 3, err);
+	QcTextField fields[5] = {{.key = "directory_id"}, {.key = "system_identifier"}, {.key = "node_id"},
+	{.key = "rmgr_id"}, {.key = "former_rmgr_id"}};
+	QcStatus	status = qc_text_read_versioned(io, path, QC_DIR_VERSION, &identity->version, fields, 5, err);
 
 	qc_assert(strcmp(path, IDENTITY_PATH) == 0 || strcmp(path, IDENTITY_TMP) == 0);
 	if (status != QC_OK)
@@ -54,6 +66,11 @@ dir_read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcErro
 	if (!qc_text_number(fields[0].value, &identity->directory_id) ||
 		!qc_text_number(fields[1].value, &identity->system_identifier) ||
 		!qc_text_number(fields[2].value, &identity->node_id))
+		return qc_text_damaged(path, err);
+	identity->rmgr_id = QC_RMGR_ID_DEFAULT;
+	identity->former_rmgr_id = 0;
+	if (identity->version == 1 ? fields[3].seen || fields[4].seen :
+		!dir_parse_rmgr_id(fields[3].value, &identity->rmgr_id) || !dir_parse_rmgr_id(fields[4].value, &identity->former_rmgr_id))
 		return qc_text_damaged(path, err);
 	return QC_OK;
 }
@@ -153,9 +170,25 @@ dir_identity_text(char out[QC_TEXT_MAX], const QcIdentity *identity)
 {
 	return (size_t) snprintf(out, QC_TEXT_MAX,
 							 "format_version = %d\ndirectory_id = %" PRIu64
-							 "\nsystem_identifier = %" PRIu64 "\nnode_id = %" PRIu64 "\n",
+							 "\nsystem_identifier = %" PRIu64 "\nnode_id = %" PRIu64
+							 "\nrmgr_id = %" PRIu32 "\nformer_rmgr_id = %" PRIu32 "\n",
 							 QC_DIR_VERSION, identity->directory_id,
-							 identity->system_identifier, identity->node_id);
+							 identity->system_identifier, identity->node_id,
+							 identity->rmgr_id, identity->former_rmgr_id);
+}
+
+QcStatus
+qc_dir_upgrade(const QcIo *io, uint32_t rmgr_id, QcIdentity *identity, QcError *err)
+{
+	char		text[QC_TEXT_MAX];
+
+	if (identity->version == QC_DIR_VERSION && identity->rmgr_id == rmgr_id)
+		return QC_OK;
+	if (identity->rmgr_id != rmgr_id)
+		identity->former_rmgr_id = identity->rmgr_id;
+	identity->rmgr_id = rmgr_id;
+	identity->version = QC_DIR_VERSION;
+	return qc_dir_write_file(io, IDENTITY_PATH, text, dir_identity_text(text, identity), err);
 }
 
 static QcStatus
@@ -463,6 +496,7 @@ qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choic
 			uint64_t new_node, QcIdentity *identity, QcError *err)
 {
 	DirContents found = {.site = choice->sites.path[QC_SITE_CHECKPOINT][0] != '\0', .follows = choice->follows};
+	uint32_t	rmgr_id = choice->rmgr_id != 0 ? choice->rmgr_id : QC_RMGR_ID_DEFAULT;
 	QcStatus	status = QC_OK;
 	int			rc = io->list(io->context, "", dir_classify_name, &found);
 
@@ -470,7 +504,12 @@ qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choic
 	if (rc != 0)
 		return qc_error_sys(err, rc, "", "could not list the data directory");
 	if (found.identity)
-		return dir_open_existing(io, system_identifier, choice, identity, err);
+	{
+		status = dir_open_existing(io, system_identifier, choice, identity, err);
+		if (status == QC_OK)
+			status = qc_dir_upgrade(io, rmgr_id, identity, err);
+		return status == QC_OK ? qc_legacy_stash_import(io, err) : status;
+	}
 	if (found.other && !found.identity_tmp)
 		return qc_error_at(err, QC_MISSING, IDENTITY_PATH, UINT64_MAX,
 						   "directory is not empty and has no such file");
@@ -483,6 +522,8 @@ qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choic
 	identity->directory_id = new_id;
 	identity->system_identifier = system_identifier;
 	identity->node_id = new_node;
+	identity->version = QC_DIR_VERSION;
+	identity->rmgr_id = rmgr_id;
 	identity->layout = choice->layout;
 	identity->shards = choice->shards;
 	identity->created = true;

@@ -3,7 +3,8 @@
  *		The data directory: its identity, its layout and the log directories in it.
  *
  * Three text files (text_file.h) describe it. IDENTITY holds the directory id, the system
- * identifier and the node id. qlog/LANES holds the layout. qlog/SHARDS exists only if logs are
+ * identifier, the node id and the ids of our WAL records. Its version is that of the whole
+ * directory. qlog/LANES holds the layout. qlog/SHARDS exists only if logs are
  * shared, and holds their number. The layout, that number and the sites (site.h) are chosen at
  * creation. The shared logs q1 .. q<number> are created along with q0 and are never removed.
  *
@@ -15,7 +16,11 @@
 
 #include "core/dir/site.h"
 
-#define QC_DIR_VERSION 1
+/* Every release that stores anything which the one before cannot read takes the next number. */
+#define QC_DIR_VERSION 2
+
+#define QC_RMGR_ID_DEFAULT 128	/* and the only id of a directory of version 1 */
+#define QC_RMGR_ID_MAX 255
 #define QC_SHARDS_MAX  1024
 #define QC_ADOPT_NAME  "ADOPT"	/* a request to take over the directory of another cluster */
 #define QC_MARKER_NAME "pgsql_tmp.qlog_node"
@@ -29,6 +34,7 @@ typedef struct QcDirChoice
 	uint32_t	shards;			/* 0 = a log for each queue; at most QC_SHARDS_MAX */
 	QcSitePaths sites;
 	bool		follows;		/* a new directory may hold a stash already */
+	uint32_t	rmgr_id;		/* may change later; 0 = QC_RMGR_ID_DEFAULT */
 } QcDirChoice;
 
 /* The facts about a directory that qc_dir_open has read or created. */
@@ -37,6 +43,9 @@ typedef struct QcIdentity
 	uint64_t	directory_id;
 	uint64_t	system_identifier;
 	uint64_t	node_id;
+	uint32_t	version;
+	uint32_t	rmgr_id;		/* of the WAL records that the last start wrote */
+	uint32_t	former_rmgr_id; /* before its last change, or 0 */
 	QcLayout	layout;
 	uint32_t	shards;			/* 0 = a log for each queue */
 	bool		copied;			/* the marker is missing or names another node */
@@ -45,7 +54,7 @@ typedef struct QcIdentity
 
 /*
  * Open the directory, which must exist. If it is empty, create its contents with the ids new_id
- * and new_node. The directory is synced in both cases. A refused directory is left unchanged.
+ * and new_node. Otherwise upgrade it. The directory is synced in both cases. A refused directory is left unchanged.
  *
  * QC_FOREIGN means that IDENTITY names another system identifier. QC_MISSING means that a
  * non-empty directory lacks IDENTITY, LANES or q0; missing shared logs are left to recovery.
@@ -55,8 +64,15 @@ typedef struct QcIdentity
 extern QcStatus qc_dir_open(const QcIo *io, uint64_t system_identifier, const QcDirChoice *choice,
 							uint64_t new_id, uint64_t new_node, QcIdentity *identity, QcError *err);
 
-/* Read the three ids from IDENTITY, and nothing else. Return QC_MISSING if there is no such file. */
+/* Read the fields that IDENTITY has, and nothing else. Return QC_MISSING if there is no such file. */
 extern QcStatus qc_dir_read_ids(const QcIo *io, QcIdentity *identity, QcError *err);
+
+/*
+ * Durably record QC_DIR_VERSION and this id of the WAL records in IDENTITY, unless *identity shows
+ * that it has both. Older programs refuse the directory from then on, so this must precede any
+ * other write.
+ */
+extern QcStatus qc_dir_upgrade(const QcIo *io, uint32_t rmgr_id, QcIdentity *identity, QcError *err);
 
 /* Make a copy a node of its own: write a new node id into IDENTITY, the sites and the marker. */
 extern QcStatus qc_dir_adopt(const QcIo *io, uint64_t new_node, QcIdentity *identity, QcError *err);

@@ -263,6 +263,7 @@ qc_stash_next(QcStashReader *reader, uint64_t limit, QcStashRecord *record, QcEr
 		return status;
 	reader->last = reader->at;
 	reader->at += size;
+	qc_legacy_epoch_carry(record, reader->carried);
 	return QC_OK;
 }
 

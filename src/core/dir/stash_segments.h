@@ -14,6 +14,7 @@
 #define QC_DIR_STASH_SEGMENTS_H
 
 #include "core/base/io.h"
+#include "core/format/legacy.h"
 #include "core/format/logfile.h"
 #include "core/format/walrec.h"
 
@@ -44,6 +45,7 @@ typedef struct QcStashReader
 	size_t		at;				/* of the next record, 0 = the header is not read yet */
 	size_t		last;			/* of the record that was returned last */
 	uint64_t	salt;
+	uint8_t		carried[QC_LEGACY_CARRIED_SIZE];	/* the last body, if it had to be made */
 } QcStashReader;
 
 /* List the names of the segments in ascending order. The caller frees *segments. */

@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "core/base/assertion.h"
-#include "core/dir/dir.h"
 #include "core/dir/whole_file.h"
 
 /*
@@ -69,7 +68,7 @@ qc_text_number(const char *text, uint64_t *value)
  * QC_VERSION and not QC_DAMAGED.
  */
 static QcStatus
-text_check_version(const char *path, const char *text, QcError *err)
+text_check_version(const char *path, const char *text, uint32_t newest, uint32_t *found, QcError *err)
 {
 	static const char key[] = "format_version = ";
 	char		number[32];
@@ -87,15 +86,16 @@ text_check_version(const char *path, const char *text, QcError *err)
 	number[len] = '\0';
 	if (!qc_text_number(number, &version) || version == 0)
 		return qc_text_damaged(path, err);
-	if (version > QC_DIR_VERSION)
+	if (version > newest)
 		return qc_error_at(err, QC_VERSION, path, UINT64_MAX,
-						   "format version is %" PRIu64 ", this program knows %d", version,
-						   QC_DIR_VERSION);
+						   "format version is %" PRIu64 ", this program knows %" PRIu32, version, newest);
+	*found = (uint32_t) version;
 	return QC_OK;
 }
 
 QcStatus
-qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields, QcError *err)
+qc_text_read_versioned(const QcIo *io, const char *path, uint32_t newest, uint32_t *version,
+					   QcTextField *fields, int nfields, QcError *err)
 {
 	char		text[QC_TEXT_MAX + 1];
 	size_t		len;
@@ -111,7 +111,7 @@ qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields,
 	qc_assert(len <= QC_TEXT_MAX);
 	text[len] = '\0';
 
-	status = text_check_version(path, text, err);
+	status = text_check_version(path, text, newest, version, err);
 	while (status == QC_OK && text_next_line(&at, &key, &value))
 	{
 		int			i = 0;
@@ -126,8 +126,18 @@ qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields,
 		fields[i].seen = true;
 		memcpy(fields[i].value, value, strlen(value) + 1);
 	}
-	if (status == QC_OK && seen != nfields)
-		return qc_text_damaged(path, err);
+	return status;
+}
+
+QcStatus
+qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields, QcError *err)
+{
+	uint32_t	version;
+	QcStatus	status = qc_text_read_versioned(io, path, QC_TEXT_VERSION, &version, fields, nfields, err);
+
+	for (int i = 0; i < nfields && status == QC_OK; i++)
+		if (!fields[i].seen)
+			status = qc_text_damaged(path, err);
 	return status;
 }
 
@@ -135,7 +145,7 @@ QcStatus
 qc_text_write(const QcIo *io, const char *path, const char *lines, QcError *err)
 {
 	char		text[QC_TEXT_MAX];
-	int			len = snprintf(text, sizeof(text), "format_version = %d\n%s", QC_DIR_VERSION, lines);
+	int			len = snprintf(text, sizeof(text), "format_version = %d\n%s", QC_TEXT_VERSION, lines);
 
 	qc_assert(lines[0] == '\0' || lines[strlen(lines) - 1] == '\n');
 	if (len >= (int) sizeof(text))

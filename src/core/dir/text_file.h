@@ -11,6 +11,7 @@
 #include "core/base/error.h"
 #include "core/base/io.h"
 
+#define QC_TEXT_VERSION 1		/* of all files but IDENTITY, which has the directory's */
 #define QC_TEXT_VALUE	1024	/* longest value, terminator included */
 #define QC_TEXT_MAX		4096	/* longest file */
 
@@ -28,6 +29,13 @@ typedef struct QcTextField
  * format is newer, or QC_LIMIT if the file exceeds QC_TEXT_MAX.
  */
 extern QcStatus qc_text_read(const QcIo *io, const char *path, QcTextField *fields, int nfields, QcError *err);
+
+/*
+ * The same for a file of any version up to `newest`, whose keys depend on *version: the caller
+ * judges which of the fields must have been seen.
+ */
+extern QcStatus qc_text_read_versioned(const QcIo *io, const char *path, uint32_t newest, uint32_t *version,
+									   QcTextField *fields, int nfields, QcError *err);
 
 /* Replace the file with the version line followed by `lines`, each of which ends in a newline. */
 extern QcStatus qc_text_write(const QcIo *io, const char *path, const char *lines, QcError *err);

@@ -15,6 +15,10 @@
 
 #define NOTHING(field)
 
+#define LEGACY_RELEASE_SIZE 21
+#define LEGACY_REASON_AT 16		/* in a nack; today's has `spared` there */
+#define LEGACY_REASON_MAX 1024	/* bytes of a nack's reason, in every release */
+
 /* Encoded bytes of the fields whose size is fixed; a string counts with its length field. */
 #define SIZE_U8(field) + 1
 #define SIZE_U16(field) + 2
@@ -209,6 +213,51 @@ effect_get_body(QcReader *r, QcEffect *effect, QcError *err)
 	return QC_OK;
 }
 
+/*
+ * Is this the body of a nack without `spared`? Today's form of queue_release fits that length too,
+ * but with a reason that begins with a zero byte, which no text does. No other body with a reason
+ * within the limit fits both forms; test/unit/test_legacy.c tries them all.
+ */
+static bool
+effect_is_legacy_nack(QcReader body)
+{
+	QcStr		reason;
+	uint64_t	nitems;
+
+	(void) qc_get_bytes(&body, LEGACY_REASON_AT);
+	reason = effect_get_str(&body);
+	nitems = qc_get_u32(&body);
+	return !body.bad && qc_reader_left(&body) == nitems * qc_effect_item_size(QC_EFFECT_NACK) &&
+		reason.len <= LEGACY_REASON_MAX && (reason.len == 0 || reason.bytes[0] != 0);
+}
+
+/*
+ * The first release wrote release without `batch` and nack without `spared`, under today's version
+ * number. If this is such a body, decode it with 0 for that field and return true.
+ */
+static bool
+effect_get_legacy(QcReader body, QcEffect *effect)
+{
+	if (effect->kind == QC_EFFECT_RELEASE && qc_reader_left(&body) == LEGACY_RELEASE_SIZE)
+	{
+		effect->u.release.lease = qc_get_u64(&body);
+		effect->u.release.delay_us = qc_get_u64(&body);
+		effect->u.release.reason = qc_get_u8(&body);
+		effect->u.release.messages = qc_get_u32(&body);
+	}
+	else if (effect->kind == QC_EFFECT_NACK && effect_is_legacy_nack(body))
+	{
+		effect->u.nack.lease = qc_get_u64(&body);
+		effect->u.nack.delay_us = qc_get_u64(&body);
+		effect->u.nack.reason = effect_get_str(&body);
+		effect->nitems = qc_get_u32(&body);
+	}
+	else
+		return false;
+	effect->items = body.at;
+	return true;
+}
+
 QcStatus
 qc_effect_get(QcReader *r, QcEffect *effect, QcError *err)
 {
@@ -234,7 +283,7 @@ qc_effect_get(QcReader *r, QcEffect *effect, QcError *err)
 		return qc_error_set(err, QC_VERSION, "effect %s has version %u, this program knows %u",
 							qc_effect_name(effect->kind), version, QC_EFFECT_VERSION);
 	qc_reader_init(&body, bytes, len);
-	return effect_get_body(&body, effect, err);
+	return version == 1 && effect_get_legacy(body, effect) ? QC_OK : effect_get_body(&body, effect, err);
 }
 
 void

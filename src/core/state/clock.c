@@ -30,7 +30,8 @@ clock_note_set_back(QcState *st, int64_t now)
 void
 qc_clock_replay(QcState *st, int64_t created_at)
 {
-	if (created_at < st->last_created_at - BACK_US)
+	/* A time of 0 is unknown (core/format/legacy.h). */
+	if (created_at != 0 && created_at < st->last_created_at - BACK_US)
 		clock_note_set_back(st, created_at);
 	else if (created_at > st->last_created_at)
 		st->last_created_at = created_at;

@@ -91,7 +91,7 @@ report_hint(QcStatus code)
 		case QC_RETRY:
 			return "Retry the transaction.";
 		case QC_VERSION:
-			return "The directory was written by a newer version of qlog.";
+			return "Install the version of qlog that has written this, or a newer one. To go back to an older version, restore a backup from before the upgrade.";
 		case QC_FOREIGN:
 			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one. After pg_upgrade, take the directory over with qlog_adopt().";
 		case QC_HISTORY:

@@ -17,7 +17,9 @@
 #include "catalog/pg_control.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/commit/rmgr_id.h"
 #include "pg/commit/stash.h"
 
 #define SYNC_US 1000000			/* between two syncs of the stash at barriers */
@@ -70,6 +72,7 @@ rmgr_startup(void)
 {
 	previous_xlog_redo = RmgrTable[RM_XLOG_ID].rm_redo;
 	RmgrTable[RM_XLOG_ID].rm_redo = rmgr_redo_xlog;
+	qlog_rmgr_id_begin_redo();
 	qlog_stash_begin();
 }
 
@@ -114,6 +117,7 @@ rmgr_identify(uint8 info)
 static void
 rmgr_cleanup(void)
 {
+	qlog_rmgr_id_end_redo();
 	qlog_stash_end();
 	qlog_shared->end_of_redo = GetXLogReplayRecPtr(NULL);
 	qlog_shared->next_xid = QLOG_NEXT_XID();
@@ -131,7 +135,7 @@ static const RmgrData rmgr = {
 void
 qlog_rmgr_init(void)
 {
-	RegisterCustomRmgr(QLOG_RMGR_ID, (RmgrData *) &rmgr);
+	qlog_rmgr_id_init(&rmgr);
 }
 
 XLogRecPtr
@@ -139,7 +143,7 @@ qlog_wal_entry(QcWalKind kind, const uint8 *body, uint32 len)
 {
 	XLogBeginInsert();
 	qlog_xlog_register(body, len);
-	return XLogInsert(QLOG_RMGR_ID, (uint8) kind);
+	return XLogInsert((RmgrId) qlog_rmgr_id, (uint8) kind);
 }
 
 XLogRecPtr
@@ -152,5 +156,5 @@ qlog_wal_barrier(const QcWalMark *mark)
 	qc_wal_mark_put(&w, mark);
 	XLogBeginInsert();
 	qlog_xlog_register(body, (uint32) w.len);
-	return XLogInsert(QLOG_RMGR_ID, QC_WAL_BARRIER);
+	return XLogInsert((RmgrId) qlog_rmgr_id, QC_WAL_BARRIER);
 }

@@ -12,9 +12,6 @@
 #include "core/commit/plan.h"
 #include "core/format/walrec.h"
 
-/* Experimental, until one is reserved for qlog. */
-#define QLOG_RMGR_ID 128
-
 /* _PG_init, while preloading. */
 extern void qlog_rmgr_init(void);
 

@@ -12,6 +12,7 @@
 #include "pg/commit/delegate.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/stash.h"
+#include "pg/module/upgrade.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/history.h"
 #include "pg/shared/in_use.h"
@@ -65,6 +66,7 @@ startup_attach_shmem(void)
 		previous_startup_hook();
 	if (!IsUnderPostmaster)
 	{
+		qlog_upgrade_directory();
 		qlog_backup_restored();
 		qlog_stash_mark_standby();
 		qlog_syncfs_hold();
