@@ -178,6 +178,7 @@ dir_dump_logs(Dump *dump, QcLayout layout)
 	return found;
 }
 
+/* Dump one file of the stash, unless it does not exist. */
 static void
 dir_dump_stash_file(Dump *dump, const char *path)
 {

@@ -50,26 +50,39 @@ put_again(QcWriter *w, const QcEffect *effect)
 	}
 }
 
-static void
+/* Returns how many effects had a form of the first release, which is one byte shorter than today's. */
+static size_t
 put_effects_again(QcWriter *w, const QcEntry *entry, const uint8_t *data, size_t size)
 {
 	QcReader	r = entry->effects;
 	QcEffect	effect;
 	QcError		err;
 	size_t		before;
+	size_t		legacy = 0;
 	Seen		seen = {.begin = data, .end = data + size};
 
 	for (uint32_t i = 0; i < entry->neffects; i++)
 	{
+		const uint8_t *read = r.at;
+
 		FUZZ_CHECK(qc_effect_get(&r, &effect, &err) == QC_OK);
 		before = w->len;
 		put_again(w, &effect);
 		FUZZ_CHECK(w->len - before == qc_effect_size(effect.kind, &effect.u, effect.nitems));
+		if (w->len - before == (size_t) (r.at - read))
+			FUZZ_CHECK(memcmp(w->buf + before, read, w->len - before) == 0);
+		else
+		{
+			FUZZ_CHECK(w->len - before == (size_t) (r.at - read) + 1);
+			FUZZ_CHECK(effect.kind == QC_EFFECT_RELEASE || effect.kind == QC_EFFECT_NACK);
+			legacy++;
+		}
 		seen.last_item = -1;
 		qc_effect_visit(&effect, see_field, &seen);
 		FUZZ_CHECK(seen.last_item == (int64_t) effect.nitems - 1);
 	}
 	FUZZ_CHECK(qc_effect_get(&r, &effect, &err) == QC_END);
+	return legacy;
 }
 
 int
@@ -80,19 +93,21 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	QcWriter	w;
 	uint8_t    *out;
 	uint64_t   *logs;
+	size_t		legacy;
 	QcStatus	status = qc_entry_decode(data, size, &entry, &err);
 
 	FUZZ_CHECK(status == QC_OK || status == QC_DAMAGED || status == QC_VERSION);
 	if (status != QC_OK)
 		return 0;
-	out = malloc(size);
+	out = malloc(size + entry.neffects);
 	logs = malloc(entry.nlogs * sizeof(uint64_t));
 	for (uint32_t i = 0; i < entry.nlogs; i++)
 		logs[i] = qc_entry_log(&entry, i);
-	qc_writer_init(&w, out, size);
+	qc_writer_init(&w, out, size + entry.neffects);
 	qc_entry_put_head(&w, entry.flags, entry.durable_seq, entry.xid, logs, entry.nlogs, entry.neffects);
-	put_effects_again(&w, &entry, data, size);
-	FUZZ_CHECK(!w.full && w.len == size && memcmp(out, data, size) == 0);
+	FUZZ_CHECK(memcmp(out, data, w.len) == 0);
+	legacy = put_effects_again(&w, &entry, data, size);
+	FUZZ_CHECK(!w.full && w.len == size + legacy);
 	free(logs);
 	free(out);
 	return 0;

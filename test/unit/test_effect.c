@@ -49,11 +49,11 @@ check_kind_truncated(const void *argument)
 		memcpy(copy, buf, cut);
 		CHECK_U64(decode(copy, cut, &effect, NULL), QC_DAMAGED);
 
-		/* the same with a length that agrees with the bytes there are */
+		/* the same with a length that agrees with the bytes there are; the first release had no `batch` */
 		if (cut >= QC_EFFECT_HEAD_SIZE)
 		{
 			qc_store_u32(copy + 4, (uint32_t) (cut - QC_EFFECT_HEAD_SIZE));
-			CHECK_U64(decode(copy, cut, &effect, NULL), QC_DAMAGED);
+			CHECK_U64(decode(copy, cut, &effect, NULL), kind == QC_EFFECT_RELEASE && cut == size - 1 ? QC_OK : QC_DAMAGED);
 		}
 		free(copy);
 	}

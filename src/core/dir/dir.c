@@ -57,7 +57,7 @@ static QcStatus
 dir_read_identity(const QcIo *io, const char *path, QcIdentity *identity, QcError *err)
 {
 	QcTextField fields[5] = {{.key = "directory_id"}, {.key = "system_identifier"}, {.key = "node_id"},
-	{.key = "rmgr_id"}, {.key = "former_rmgr_id"}};
+		{.key = "rmgr_id"}, {.key = "former_rmgr_id"}};
 	QcStatus	status = qc_text_read_versioned(io, path, QC_DIR_VERSION, &identity->version, fields, 5, err);
 
 	qc_assert(strcmp(path, IDENTITY_PATH) == 0 || strcmp(path, IDENTITY_TMP) == 0);

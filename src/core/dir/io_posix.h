@@ -1,6 +1,6 @@
 /*
  * io_posix.h
- *		The I/O table over plain POSIX calls, rooted at one directory: for qlog_dump and tests.
+ *		The I/O table over plain POSIX calls, rooted at one directory: for qlog_dump, the postmaster and tests.
  *
  * The root is opened once, following symbolic links; below it none is followed, so that a path of
  * the layout can only ever reach a file inside the root.  Paths that are absolute or hold an empty

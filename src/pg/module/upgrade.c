@@ -26,16 +26,18 @@
 #include "core/dir/io_posix.h"
 #include "core/dir/legacy_stash.h"
 
-/* Does another server hold the lock of the directory? */
+/* Does another server hold the lock of the directory? The handles of this table are descriptors. */
 static bool
 upgrade_finds_lock(const QcIoPosix *root)
 {
 	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-	int			fd = openat(root->root, "LOCK", O_RDWR | O_CLOEXEC);
-	bool		held = fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+	QcHandle	fd;
+	bool		held;
 
-	if (fd >= 0)
-		close(fd);
+	if (root->io.open(root->io.context, "LOCK", 0, &fd) != 0)
+		return false;
+	held = fcntl((int) fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+	root->io.close(root->io.context, fd);
 	return held;
 }
 

@@ -1,0 +1,92 @@
+#!/usr/bin/perl
+# A changed format has a new version number. The examples of doc/format.md are what the encoders write (test/unit/test_doc_format.c),
+# and test/stored/RELEASE.formats has their digests as a release left them. Needs no build.
+#
+#   test/lint/formats.pl --record RELEASE > test/stored/RELEASE.formats
+
+use strict;
+use warnings;
+
+use Digest::MD5 'md5_hex';
+use FindBin;
+use lib $FindBin::Bin;
+use Lint;
+
+my $FIRST_FREE_ROW_VERSION = 8;    # the first release has used those below
+my %KEY_BYTES = (A => 1, B => 9, C => 9, D => 17, E => 9, F => 9, G => 17, H => 9, I => 17);
+
+# The version number within an example. A format that has none goes by the version of the directory.
+sub version_of
+{
+	my ($name, $bytes, $directory) = @_;
+
+	return unpack('x2 v', $bytes) if $name =~ /^effect /;
+	return unpack('v', $bytes) if $name =~ /^wal /;
+	return unpack('x49 v', $bytes) if $name eq 'record entry';
+	return ord substr($bytes, $KEY_BYTES{ substr $bytes, 0, 1 } // 1) if $name =~ /^row /;
+	return $bytes =~ /^Q[A-Z]+(\d)/ ? $1 : $directory;
+}
+
+# Returns { NAME => [ VERSION, DIGEST ] } for the examples of the page, and for the data directory as a whole.
+sub formats_of
+{
+	my ($page, $header) = @_;
+	my ($directory) = $header =~ /^#define QC_DIR_VERSION (\d+)/m or die "no QC_DIR_VERSION\n";
+	my %hex = $page =~ /^```hex ([^\n]+)\n(.*?)^```/msg;
+	my %formats;
+
+	foreach my $name (keys %hex)
+	{
+		my $bytes = pack 'H*', $hex{$name} =~ s/\s//gr;
+		$formats{$name} = [ version_of($name, $bytes, $directory), md5_hex($bytes) ];
+	}
+	$formats{'data directory'} = [ $directory, md5_hex(map { "$_ @{ $formats{$_} }" } sort keys %formats) ];
+	return \%formats;
+}
+
+sub recorded
+{
+	my ($file) = @_;
+
+	return { map { /^(\d+) (\w+) (.+)$/ ? ($3 => [ $1, $2 ]) : die "$file: $_\n" } split /\n/, text_of($file) };
+}
+
+# The names of the formats that differ, or are gone, without a new version number.
+sub unversioned
+{
+	my ($then, $now) = @_;
+
+	return grep {
+		my ($old, $new) = ($then->{$_}, $now->{$_});
+		!$new || ($old->[1] ne $new->[1] && ($new->[0] <= $old->[0] || (/^row / && $new->[0] < $FIRST_FREE_ROW_VERSION)))
+	} sort keys %$then;
+}
+
+if (@ARGV == 2 && $ARGV[0] eq '--record')
+{
+	my $formats = formats_of(map { scalar `git show $ARGV[1]:$_` } 'doc/format.md', 'src/core/dir/dir.h');
+	print "@{ $formats->{$_} } $_\n" foreach sort keys %$formats;
+	exit 0;
+}
+
+my ($page, $header) = map { text_of($_) } 'doc/format.md', 'src/core/dir/dir.h';
+my $today = formats_of($page, $header);
+my @records = grep { m{^test/stored/.*\.formats$} } @tracked;
+my @releases = map { m{^test/stored/(.*)\.tar\.xz$} } @tracked;
+my $tests = join '', map { text_of($_) } grep { m{^test/t/} } @tracked;
+my (undef, @superseded) = text_of('doc/changelog.md') =~ /^## (\d+\.\d+\.\d+)/mg;
+
+rule('a format that differs from that of a release has a new version number, and so has the data directory',
+	@records ? () : 'no release is recorded',
+	map { my $file = $_; map { "$_: differs from $file" } unversioned(recorded($file), $today) } @records);
+
+my $longer = formats_of($page =~ s/(```hex effect nack\n[^`]*)/${1}00\n/r, $header);
+rule('one more byte in an effect would be noticed', join(',', unversioned($today, $longer)) eq 'data directory,effect nack' ? () : 'it is not');
+
+rule('a test opens the clusters of each release', grep { index($tests, "QlogArchived->new('$_')") < 0 } @releases);
+
+# The two releases of 1.0.0 go by their commits.
+rule('each release before the newest has stored clusters and recorded formats',
+	grep { my $v = $_; $v ne '1.0.0' && !(grep({ /\Q$v\E$/ } @releases) && grep { /\Q$v.formats\E$/ } @records) } @superseded);
+
+done_linting();

@@ -1,0 +1,135 @@
+# QlogArchived: the clusters that earlier releases have stored (test/stored/README.md).
+#
+#   my $release = QlogArchived->new('173db48');
+#   $release->opens_whole($_) foreach $release->clusters;
+
+package QlogArchived;
+
+use strict;
+use warnings;
+
+use Config;
+use POSIX qw(strftime);
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+# Skips the whole test unless this PostgreSQL can start the stored clusters.
+sub require_platform
+{
+	my ($version) = run_command([ 'postgres', '--version' ]);
+
+	plan skip_all => 'the clusters were stored by PostgreSQL 15 on a 64-bit little-endian machine'
+	  unless $version =~ /\) 15\b/ && $Config{byteorder} eq '12345678' && $Config{ptrsize} == 8;
+	QlogNode::plain_layout();
+	return;
+}
+
+# Unpacks the clusters of a release.
+sub new
+{
+	my ($class, $release) = @_;
+	my $dir = PostgreSQL::Test::Utils::tempdir;
+
+	system_or_bail('tar', '-xJf', "$ENV{TEST_INPUTS}/test/stored/$release.tar.xz", '-C', $dir);
+	my $lapsed = strftime("%Y-%m-%d\n", gmtime) ge slurp_file("$dir/LAPSES");
+	return bless { release => $release, dir => $dir, lapsed => $lapsed, nodes => 0 }, $class;
+}
+
+sub clusters
+{
+	my ($self) = @_;
+
+	return map { m{([^/]+)/DATABASES$} } sort glob "$self->{dir}/*/DATABASES";
+}
+
+sub databases
+{
+	my ($self, $cluster) = @_;
+
+	return split ' ', slurp_file("$self->{dir}/$cluster/DATABASES");
+}
+
+# node(CLUSTER, LINE...): a stopped server with a copy of the cluster, and these lines in its configuration.
+sub node
+{
+	my ($self, $cluster, @conf) = @_;
+	my $node = QlogNode->new(join '_', $self->{release}, $cluster =~ tr/-/_/r, ++$self->{nodes});
+
+	$ENV{PGUSER} = 'postgres';    ## no critic (RequireLocalizedPunctuationVars)
+	system_or_bail('cp', '-r', "$self->{dir}/$cluster/data", $node->data_dir);
+	system_or_bail('chmod', '-R', 'go=', $node->data_dir);
+	$node->append_conf('postgresql.conf',
+		join "\n", 'port = ' . $node->port, "unix_socket_directories = '" . $node->host . "'", 'fsync = off', @conf);
+	return $node;
+}
+
+# Promotes a standby, and updates the extension in each database.
+sub update
+{
+	my ($self, $node, $cluster) = @_;
+
+	$node->promote if $node->sql('select pg_is_in_recovery()') eq 't';
+	$node->safe_psql($_, 'set client_min_messages = warning; alter extension qlog update') foreach $self->databases($cluster);
+	return;
+}
+
+# The lines that are still in force. Nothing in the queues "year of ..." can be made to last longer.
+sub _in_force
+{
+	my ($self, @lines) = @_;
+
+	return grep { !($self->{lapsed} && /^(?:[^|]*\|){2}year of /) } @lines;
+}
+
+# differences(NODE, CLUSTER, STEP): runs look.sql or take.sql in each database. Returns the lines by which the output differs from
+# what the release showed, or a note if only their order does.
+sub differences
+{
+	my ($self, $node, $cluster, $step) = @_;
+	my (@seen, %surplus);
+	my @expected = $self->_in_force(split /\n/, slurp_file("$self->{dir}/$cluster/$step.out"));
+
+	local $ENV{PGCLIENTENCODING} = 'UTF8';
+	foreach my $db ($self->databases($cluster))
+	{
+		my ($failed, $out, $err) = $node->psql($db, "\\i $self->{dir}/$step.sql");
+		push @seen, $self->_in_force(map { "$db|$_" } split /\n/, $out), $failed ? $err : ();
+	}
+	$surplus{$_}++ foreach @seen;
+	$surplus{$_}-- foreach @expected;
+	my @different = map { ($surplus{$_} < 0 ? 'missing: ' : 'instead: ') . $_ } grep { $surplus{$_} } sort keys %surplus;
+	return @different ? @different : "@seen" eq "@expected" ? () : 'the order differs';
+}
+
+# shows(NODE, CLUSTER, STEP, NAME): a test that there are no differences.
+sub shows
+{
+	my ($self, $node, $cluster, $step, $name) = @_;
+
+	local $Test::Builder::Level = $Test::Builder::Level + 1;    ## no critic (ProhibitPackageVars)
+	return is(join("\n", $self->differences($node, $cluster, $step)), '', "$self->{release} $cluster: $name");
+}
+
+# The second start is a crash, so that the old forms are read once more, with new ones behind them.
+sub opens_whole
+{
+	my ($self, $cluster) = @_;
+	my $node = $self->node($cluster);
+	my ($status, $out) = $node->qlog_dump('--verify', '--quiet');
+
+	is($status, 0, "$self->{release} $cluster: qlog_dump finds no damage") or diag $out;
+	$node->start;
+	$self->update($node, $cluster);
+	$self->shows($node, $cluster, 'look', 'has all that was stored');
+	$node->stop('immediate');
+	$node->start;
+	$self->shows($node, $cluster, 'look', 'also after a crash');
+	$self->shows($node, $cluster, 'take', 'and delivers it');
+	$node->stop;
+	unlike(slurp_file($node->logfile), qr/PANIC|terminated by signal|WARNING: .*qlog/, "$self->{release} $cluster: without a complaint");
+	$node->clean_node;
+	return;
+}
+
+1;
