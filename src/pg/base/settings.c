@@ -52,6 +52,7 @@ int			qlog_preallocate = 16 * MB_IN_KB;
 int			qlog_reclaim_naptime = 5000;
 int			qlog_recovery_wait = 30000;
 int			qlog_retention_naptime = 5000;
+int			qlog_rmgr_id = QC_RMGR_ID_DEFAULT;
 int			qlog_scrub_interval = 24 * 3600;
 int			qlog_scrub_rate = 4 * MB_IN_KB;
 int			qlog_seal_age = 600000;
@@ -180,6 +181,8 @@ static const IntSetting ints[] = {
 	&qlog_recovery_wait, 0, 3600 * 1000, PGC_USERSET, GUC_UNIT_MS},
 	{"qlog.retention_naptime", "Time between two looks for messages that are not kept any longer.",
 	&qlog_retention_naptime, 10, 24 * 3600 * 1000, PGC_SIGHUP, GUC_UNIT_MS},
+	{"qlog.rmgr_id", "Id of the resource manager under which qlog writes its WAL records.",
+	&qlog_rmgr_id, QC_RMGR_ID_DEFAULT, QC_RMGR_ID_MAX, PGC_POSTMASTER, 0},
 	{"qlog.scrub_interval", "Time between two looks through all closed log files for damage; 0 takes none.",
 	&qlog_scrub_interval, 0, 366 * 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
 	{"qlog.scrub_rate", "Bytes of log files that are looked through each second.",

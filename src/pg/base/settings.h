@@ -49,6 +49,7 @@ extern int	qlog_preallocate;	/* kB */
 extern int	qlog_reclaim_naptime;	/* ms */
 extern int	qlog_recovery_wait; /* ms */
 extern int	qlog_seal_age;		/* ms */
+extern int	qlog_rmgr_id;
 extern int	qlog_scrub_interval;	/* s */
 extern int	qlog_scrub_rate;	/* kB per second */
 extern int	qlog_segment_size;	/* MB */

@@ -365,7 +365,7 @@ static QcStatus
 recover_open_directory(QcIdentity *identity, QcError *err)
 {
 	int			rc;
-	QcDirChoice choice = {.layout = (QcLayout) qlog_directory_layout, .shards = (uint32) qlog_shards};
+	QcDirChoice choice = {.layout = (QcLayout) qlog_directory_layout, .shards = (uint32) qlog_shards, .rmgr_id = (uint32) qlog_rmgr_id};
 	uint64		new_id = 0;
 	uint64		new_node = 0;
 	uint64		system = 0;
