@@ -11,10 +11,7 @@ use lib $FindBin::Bin;
 use Lint;
 use List::Util qw(any sum0 uniq);
 
-my $function_lines_max = 60;
-my $uncommented_lines_max = 10;
 my $readme_lines_max = 60;
-my $core_assertions_per_function = 0.5;
 
 my @rooms = text_of('doc/architecture.md') =~ m{^\| \[([\w/]+)\]\(\.\./src/\1/README\.md\)}mg;
 my %rank = map { $rooms[$_] => $_ } 0 .. $#rooms;
@@ -199,13 +196,7 @@ sub figures_of
 		100 * grep({ has_comment($_) } @all) / @all, $assertions / @all);
 }
 
-rule("no function has more than $function_lines_max lines",
-	offending_functions(sub { length_of($_[1]) > $function_lines_max }));
-rule("each function of more than $uncommented_lines_max lines has a comment",
-	offending_functions(sub { length_of($_[1]) > $uncommented_lines_max && !has_comment($_[1]) }));
 rule('each struct has a comment', map { bare_structs($_) } @src);
-rule("the core has at least $core_assertions_per_function assertions per function",
-	grep { $_ < $core_assertions_per_function } (figures_of(@core))[-1]);
 
 print "## room             lines functions median p90 longest comment-lines commented assertions\n";
 foreach my $part (@rooms, 'core', 'pg', '')

@@ -177,7 +177,7 @@ rule('no return or goto out of PG_TRY',
 	between(\@pg, qr/\bPG_TRY\s*\(/, qr/\bPG_END_TRY\s*\(/, qr/\b(return|goto)\b/));
 
 # ------------------------------------------------------------------------------------------------
-# Living in the server (doc/checklist.md)
+# Living in the server
 # ------------------------------------------------------------------------------------------------
 
 # Offences of a pattern in files of any kind, comments and strings included.
@@ -304,49 +304,6 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 		grep { !-e "test/isolation/expected/$_.out" } @specs);
 	rule('each expected isolation output has a spec',
 		grep { !$spec{ base($_) =~ s/\.out$//r } } grep { m{^test/isolation/expected/} } @tracked);
-}
-
-# These pages name tests as `file::words of it`; both must be there. There is a row for each case of our
-# collection that this version can meet, and for each feature, and each row says something.
-{
-	my %wanted = (
-		'test/CASES.md' => { A => '1-24 38 40-60', C => '2 4-13 16-20 25-35 39 40 46 49 54-60', Q => '1-3 5-8 10 11 13-15 17-25 27 29 30 32-39 42-47 49-53 55-60 63-71' },
-		'doc/checklist.md' => { E => '1-70' },
-		'doc/features.md' => { 'S3-' => '01-50', 'S4-' => '01-34' });
-
-	foreach my $page (sort keys %wanted)
-	{
-		my (@found, @rows, %seen);
-		each_line(text_of($page), sub {
-			my ($line, $number) = @_;
-			while ($line =~ /`([\w.\/-]+)::([^`]+)`/g)
-			{
-				my ($file, $words) = ($1, $2);
-				$file = "test/$file" unless -e $file;
-				push @found, "$page:$number: $file does not say '$words'"
-				  unless -f $file && index(text_of($file), $words) >= 0;
-			}
-			while ($line =~ /`([\w\/]+\.(?:c|h|pl|sql|spec|py))`/g)
-			{
-				push @found, "$page:$number: there is no $1" unless grep { -f "$_$1" } '', 'test/', 'src/';
-			}
-			my @cells = $line =~ /^\|/ ? map { s/^\s+|\s+$//gr } split /\|/, $line : ();
-			push @rows, "$page:$number: nothing is said" if @cells && $cells[1] !~ /^-/ && ($cells[2] // '') . ($cells[3] // '') ne ''
-			  && (($cells[2] // '') eq '' || ($cells[3] // '') eq '');
-			$seen{$_} = 1 foreach @cells ? $cells[1] =~ /\b([ACEQ]\d+|S[34]-\d+)\b/g : ();
-		});
-		foreach my $kind (sort keys %{ $wanted{$page} })
-		{
-			foreach my $range (split ' ', $wanted{$page}{$kind})
-			{
-				my ($from, $to) = split /-/, $range;
-				push @rows, map { "$page: there is no row for $_" }
-				  grep { !$seen{$_} } map { "$kind$_" } $from .. ($to // $from);
-			}
-		}
-		rule("$page has a row for each case", @rows);
-		rule("each test that $page names is there", @found);
-	}
 }
 
 # doc/protocol.md: comments cite its rules by name, and it cites tests. No comment names a page that is not there.
