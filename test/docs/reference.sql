@@ -21,7 +21,7 @@ WITH member AS (
 	UNION ALL
 	SELECT objid, typname, comment, 'type', NULL, NULL, columns
 	FROM member JOIN pg_type ON (tableoid, oid) = (classid, objid) LEFT JOIN relation ON attrelid = typrelid
-	WHERE comment IS NOT NULL
+	WHERE comment !~ '^Internal:'
 ), setting AS (
 	SELECT name, ARRAY[short_desc,
 		CASE WHEN unit = 'kB' AND boot_val <> max_val THEN pg_size_pretty(boot_val::bigint * 1024)

@@ -87,7 +87,7 @@ chmod 0640, $node->qlog_dir . '/qlog/LANES' or die $!;
 my $standby = QlogLine::standby('second', $node);
 $node->wait_for_catchup($standby);
 $standby->sql('select from qlog_queues');
-is($standby->sql($others), 'synchronous_standbys skipped', 'a sound standby passes all checks that it can make');
+is($standby->sql($others), 'synchronous_standbys skipped, moved_queues skipped', 'a sound standby passes all checks that it can make');
 finds('synchronous_standbys', 'skipped', 'Only a primary', $standby);
 finds('synchronous_standbys', 'warning', 'No standby is synchronous');
 foreach (

@@ -63,6 +63,7 @@ like(moved_check($plain, 'app'), qr/^ok/, 'and the check is content');
 $plain->stop;
 rmtree([ $plain->qlog_dir, $plain->data_dir . '/qlog.witness' ]);
 $plain->start;
+$plain->poll_query_until('app', q{select status = 'ok' from qlog_check_setup() where name = 'service'}) or die 'no start';
 like(moved_check($plain, 'app'), qr/^error/, 'a lost directory is noticed in the same way');
 is($plain->safe_psql('app', 'select qlog_finish_move()'), 3, 'its messages are given up');
 is(definitions_of($plain, 'app'), $expected, 'the queues have their definitions');

@@ -90,8 +90,7 @@ moved_check_row(Relation table, QlogName name, const QlogQueue *queue)
 		char	   *hint = qlog_moved_hint(false);
 
 		ereport(WARNING,
-				(errcode(ERRCODE_WARNING),
-				 errmsg("queue \"%.*s\" was moved here without its messages", QLOG_NAME(name)),
+				(errmsg("queue \"%.*s\" was moved here without its messages", QLOG_NAME(name)),
 				 errdetail("Any that it had are still in %s.", qlog_moved_left_behind(&stored)),
 				 errhint("%s", hint)));
 		return true;

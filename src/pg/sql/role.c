@@ -32,8 +32,7 @@ role_of_name(const char *name)
 	if (OidIsValid(role))
 		return role;
 	ereport(WARNING,
-			(errcode(ERRCODE_UNDEFINED_OBJECT),
-			 errmsg("skipping a role in the definition of a queue"),
+			(errmsg("skipping a role in the definition of a queue"),
 			 errdetail("Role %s does not exist.", name)));
 	return MISSING_ROLE;
 }

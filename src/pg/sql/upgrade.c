@@ -336,6 +336,13 @@ upgrade_wait_while(bool (*condition) (void))
 	ConditionVariableCancelSleep();
 }
 
+static void
+upgrade_hint_standby(void *unused)
+{
+	(void) unused;
+	errhint("Call it on the primary. Then stop the primary and this standby, and replace this server's directory with a copy of the primary's.");
+}
+
 /*
  * Raise an error unless a foreign directory waits for a request. The lock keeps other callers out
  * until the transaction ends, and the request of a cancelled call is waited for.
@@ -343,15 +350,14 @@ upgrade_wait_while(bool (*condition) (void))
 static void
 upgrade_require_foreign(void)
 {
+	ErrorContextCallback context = {.previous = error_context_stack, .callback = upgrade_hint_standby};
 	QcError		ignored;
 
 	if (qlog_shared == NULL)
 		qlog_gate_check();
-	if (RecoveryInProgress())
-		ereport(ERROR,
-				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
-				 errmsg("cannot execute qlog_adopt() during recovery"),
-				 errhint("Call it on the primary. Then stop the primary and this standby, and replace this server's directory with a copy of the primary's.")));
+	error_context_stack = &context;
+	PreventCommandDuringRecovery("qlog_adopt()");
+	error_context_stack = context.previous;
 	qlog_lock_database(InvalidOid);
 	upgrade_wait_while(upgrade_is_starting);
 	if (qlog_adoption_read(palloc(sizeof(QlogAdoption)), &ignored) == QC_OK)
