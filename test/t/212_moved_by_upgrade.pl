@@ -58,6 +58,17 @@ $plain->safe_psql('app', 'select qlog_adopt(dry_run => false)');
 is(definitions_of($plain, 'app'), $expected, 'the directory is adopted after these uses');
 is($plain->safe_psql('app', "select from queue_push('mail', '6'); $payloads") =~ s/\s//gr, '123456', 'with its messages');
 like(moved_check($plain, 'app'), qr/^ok/, 'and the check is content');
+is($plain->safe_psql('app', q{select home ~ system_identifier::text from qlog_dumped_queues, pg_control_system() where queue = 'mail'}), 't',
+	'a dump would name the new cluster');
+
+# The directory is adopted once more, and is now older than the database.
+$plain->safe_psql('app', q{select queue_create('newer')});
+$plain->stop;
+replace_directory($plain, $old);
+$plain->start;
+$plain->safe_psql('app', 'select qlog_adopt(dry_run => false)');
+like(complaints($plain, 'app', q{select queue_pop('newer'); select queue_drop('newer')}), qr/^[^\n]*WARNING:  queue "newer" is missing from qlog's directory[^\n]*\nDETAIL[^\n]*$/,
+	'a queue that the directory lacks comes back with a warning');
 
 # The other remedy.
 $plain->stop;

@@ -211,6 +211,7 @@ lookup_create_from_row(QlogName name, bool stranded, QlogQueue *queue)
 		return true;
 	if (!lookup_read_row(name, stranded, &row, &heir))
 		return false;
+	qlog_moved_report_lost(&row);
 	groups = qlog_stored_decode(&row, heir, &described);
 	qlog_create_at_once(name, &described, groups);
 	return lookup_read_queue(&name, 0, queue);

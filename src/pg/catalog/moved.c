@@ -66,6 +66,15 @@ qlog_moved_report_stranded(int level, const QlogStored *row)
 }
 
 void
+qlog_moved_report_lost(const QlogStored *row)
+{
+	if (row->database == MyDatabaseId && row->directory == qlog_state->directory_id)
+		ereport(WARNING,
+				(errmsg("queue \"%.*s\" is missing from qlog's directory, and is created again without messages", QLOG_NAME(row->name)),
+				 errdetail("The directory is older than the database, or the queue was given up in a repair.")));
+}
+
+void
 qlog_moved_note_stale(uint64 queue)
 {
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);

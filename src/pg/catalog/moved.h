@@ -22,6 +22,9 @@ extern bool qlog_moved_strands(const QlogStored *row);
 /* Report a stranded queue, with SQLSTATE 55000. */
 extern void qlog_moved_report_stranded(int level, const QlogStored *row);
 
+/* Before a queue is created from its row: warn if the row says that this very directory had the queue. */
+extern void qlog_moved_report_lost(const QlogStored *row);
+
 /* Say where the row's queue has left messages, or return NULL. This is not for a stranded queue. */
 extern const char *qlog_moved_left_behind(const QlogStored *row);
 

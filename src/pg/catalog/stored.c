@@ -45,6 +45,7 @@ enum
 	COLUMN_PRIVILEGES,			/* of each grantee */
 	COLUMN_GROUPS,
 	COLUMN_PAUSED,
+	COLUMN_SYSTEM,				/* so that `home` is renewed after an adoption */
 	COLUMN_DIRECTORY,
 	COLUMN_DATABASE,
 	COLUMN_HOME,
@@ -302,6 +303,7 @@ qlog_stored_encode(Relation table, QlogName name, const QlogQueue *queue, QlogSt
 		stored_encode_acl(table, queue->acl, row);
 	stored_set_array(table, row, COLUMN_GROUPS, names, list_length(groups));
 	stored_set_string(row, COLUMN_PAUSED, qlog_paused_side(queue->flags));
+	stored_set(row, COLUMN_SYSTEM, Int64GetDatum((int64) GetSystemIdentifier()));
 	stored_set(row, COLUMN_DIRECTORY, Int64GetDatum((int64) row->directory));
 	stored_set(row, COLUMN_DATABASE, ObjectIdGetDatum(row->database));
 }

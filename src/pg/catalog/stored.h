@@ -20,7 +20,7 @@
 #include "storage/lockdefs.h"
 #include "utils/relcache.h"
 
-#define QLOG_STORED_COLUMNS 13
+#define QLOG_STORED_COLUMNS 14
 
 /* A palloc'd copy of a row. */
 typedef struct QlogStored
