@@ -4,6 +4,7 @@
  */
 #include "pg/base/report.h"
 
+#include "access/xlog.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -93,7 +94,9 @@ report_hint(QcStatus code)
 		case QC_VERSION:
 			return "Install the version of qlog that has written this, or a newer one. To go back to an older version, restore a backup from before the upgrade.";
 		case QC_FOREIGN:
-			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one. After pg_upgrade, take the directory over with qlog_adopt().";
+			if (RecoveryInProgress())
+				return "The directory belongs to another database cluster, or to another copy of this one. After pg_upgrade and rsync, call qlog_adopt() on the primary, stop the primary and then this standby, and replace this directory with a copy of the primary's.";
+			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one. After pg_upgrade or pg_createsubscriber, take the directory over with qlog_adopt(dry_run => false).";
 		case QC_HISTORY:
 			return "Make this server anew from a base backup of the one that it follows or followed, or with pg_rewind.";
 		case QC_CONFLICT:

@@ -171,3 +171,12 @@ qlog_acl_lock_role(Oid role)
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("role with OID %u does not exist", role)));
 }
+
+void
+qlog_acl_lock_roles(const QlogQueue *queue)
+{
+	qlog_acl_lock_role(queue->owner);
+	for (int i = 0; queue->acl != NULL && i < ACL_NUM(queue->acl); i++)
+		if (ACL_DAT(queue->acl)[i].ai_grantee != ACL_ID_PUBLIC)
+			qlog_acl_lock_role(ACL_DAT(queue->acl)[i].ai_grantee);
+}

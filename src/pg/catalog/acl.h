@@ -20,6 +20,8 @@
 #define QLOG_MANAGE		ACL_UPDATE	/* options, pause, purge, groups, dead letters */
 #define QLOG_PRIVILEGES	(QLOG_PUSH | QLOG_POP | QLOG_MANAGE)
 
+#define QLOG_GRANTS_MAX 1000	/* elements of an ACL */
+
 /* Build a palloc'd ACL from grants in the core's format. */
 extern Acl *qlog_acl_make(const QcQueueAlterItem *items, uint32 nitems);
 
@@ -58,5 +60,8 @@ extern int	qlog_acl_hint_create(Oid role);
 
 /* Keep a role from being dropped until the transaction ends. Raises 42704 if it is gone. */
 extern void qlog_acl_lock_role(Oid role);
+
+/* Likewise for a queue's owner and all its grantees. */
+extern void qlog_acl_lock_roles(const QlogQueue *queue);
 
 #endif							/* QLOG_CATALOG_ACL_H */

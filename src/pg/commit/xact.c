@@ -457,6 +457,7 @@ xact_pre_commit(void)
 	}
 	qlog_gate_check();
 	qlog_xact_steps.prepare();
+	qlog_xact_steps.record();
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
 	qlog_dedup_claim();

@@ -9,6 +9,7 @@
 #include "storage/lock.h"
 
 #include "pg/base/report.h"
+#include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/flush.h"
@@ -144,6 +145,7 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 		create.name.bytes = (const uint8_t *) name.text;
 		create.name.len = name.len;
 		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create);
+		qlog_moved_note_stale(queue->id);
 	}
 	qlog_group_unlock(queue->id, name);
 	qlog_queue_unlock(queue);
