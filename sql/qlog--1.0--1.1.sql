@@ -1,4 +1,168 @@
 -- qlog 1.0 to 1.1. CREATE EXTENSION runs qlog--1.0.sql and then this script, so a change is written only here.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
+-- Two releases call themselves 1.0. The second has the objects of qlog--1.0.sql. The first lacks many of them, and 23 of its
+-- routines have other arguments or columns. This block brings both to one state, and keeps what users have built on them.
+DO $update$
+DECLARE
+    -- The build puts the text of that script here.
+    second_release text := $script$
+@include qlog--1.0.sql
+$script$;
+    script_path text := pg_catalog.current_setting('search_path');
+    extension oid;
+    schema text;
+    database oid;
+    old_routines pg_catalog.pg_proc[];
+    old_views pg_catalog.pg_class[];
+    old_initial pg_catalog.pg_init_privs[];
+    old_shared pg_catalog.pg_shdepend[];
+    replaced oid[] := '{}';
+    item record;
+BEGIN
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    SELECT oid, extnamespace::regnamespace INTO extension, schema FROM pg_extension WHERE extname = 'qlog';
+    SELECT oid INTO database FROM pg_database WHERE datname = current_database();
+
+    -- Note the privileges as they are.
+    SELECT array_agg(p) FILTER (WHERE p.oid IS NOT NULL), array_agg(c) FILTER (WHERE c.oid IS NOT NULL),
+           array_agg(i) FILTER (WHERE i.objoid IS NOT NULL)
+    INTO old_routines, old_views, old_initial
+    FROM pg_depend d
+    LEFT JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid)
+    LEFT JOIN pg_class c ON (c.tableoid, c.oid) = (d.classid, d.objid)
+    LEFT JOIN pg_init_privs i ON (i.classoid, i.objoid, i.objsubid) = (d.classid, d.objid, 0)
+    WHERE d.refclassid = 'pg_extension'::regclass AND d.refobjid = extension AND d.deptype = 'e';
+    SELECT array_agg(s) INTO old_shared
+    FROM pg_depend d JOIN pg_shdepend s ON (s.dbid, s.classid, s.objid, s.objsubid) = (database, d.classid, d.objid, 0)
+    WHERE d.refclassid = 'pg_extension'::regclass AND d.refobjid = extension AND d.deptype = 'e';
+
+    -- The first release has no qlog_json_in. Its changed routines step aside, and the script of the second replaces the rest.
+    IF NOT EXISTS (SELECT FROM unnest(old_routines) WHERE proname = 'qlog_json_in') THEN
+        FOR item IN
+            SELECT oid, proname FROM unnest(old_routines)
+            WHERE proname IN ('queue_push', 'queue_push_batch', 'queue_push_batch_bytea', 'queue_push_batch_json', 'queue_pop',
+                              'queue_wait', 'queue_ack', 'queue_nack', 'queue_renew', 'queue_redrive', 'queue_purge_dead',
+                              'queue_transaction', 'queue_grant', 'queue_revoke', 'qlog_queues', 'qlog_stat_queues',
+                              'qlog_stat_partitions', 'qlog_stat_consumer_groups', 'qlog_stat_log')
+               OR (proname = 'has_queue_privilege' AND pronargs = 3)
+        LOOP
+            EXECUTE format('ALTER ROUTINE %s RENAME TO %I', item.oid::regprocedure, item.proname || '_1_0');
+            replaced := replaced || item.oid;
+        END LOOP;
+        second_release := regexp_replace(second_release, '^CREATE (FUNCTION|PROCEDURE|VIEW) ', 'CREATE OR REPLACE \1 ', 'gn');
+        PERFORM set_config('search_path', script_path, true);
+        EXECUTE second_release;
+    END IF;
+
+    -- The first release took a role as a regrole. The argument has another name, as the payloads of queue_push have.
+    PERFORM pg_catalog.set_config('search_path', script_path, true);
+    CREATE FUNCTION queue_grant(queue text, role_id regrole, privilege text) RETURNS void
+    AS 'MODULE_PATHNAME', 'queue_grant' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+    CREATE FUNCTION queue_revoke(queue text, role_id regrole, privilege text) RETURNS void
+    AS 'MODULE_PATHNAME', 'queue_revoke' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+    CREATE FUNCTION has_queue_privilege(role_id regrole, queue text, privilege text) RETURNS boolean
+    AS 'MODULE_PATHNAME', 'has_queue_privilege' LANGUAGE C STABLE PARALLEL RESTRICTED;
+    SET LOCAL search_path = pg_catalog, pg_temp;
+
+    -- Each routine and view gets the owner and privileges that it had, or those of its nearest predecessor with the same name.
+    -- GRANT cannot do that here: it would record a user's privileges as the extension's own, and pg_dump would leave them out.
+    FOR item IN
+        WITH heir (classid, objid, owner, acl, source, source_owner, source_acl) AS (
+            SELECT p.tableoid, p.oid, p.proowner, p.proacl, o.oid, o.proowner, o.proacl
+            FROM pg_depend d JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid),
+            LATERAL (SELECT * FROM unnest(old_routines) o WHERE o.proname = p.proname
+                     ORDER BY o.oid = p.oid DESC, o.pronargs = p.pronargs DESC, o.proargtypes[1] = p.proargtypes[1] DESC,
+                              o.proargtypes[1] = 'text'::regtype DESC LIMIT 1) o
+            WHERE d.refclassid = 'pg_extension'::regclass AND d.refobjid = extension AND d.deptype = 'e'
+            UNION ALL
+            SELECT c.tableoid, oid, c.relowner, c.relacl, oid, o.relowner, o.relacl FROM pg_class c JOIN unnest(old_views) o USING (oid))
+        SELECT h.*, o.initprivs FROM heir h
+        LEFT JOIN pg_init_privs i ON (i.classoid, i.objoid, i.objsubid) = (h.classid, h.objid, 0)
+        LEFT JOIN unnest(old_initial) o ON (o.classoid, o.objoid) = (h.classid, h.source)
+        WHERE (h.owner, h.acl, i.initprivs) IS DISTINCT FROM (h.source_owner, h.source_acl, o.initprivs)
+    LOOP
+        UPDATE pg_proc SET proowner = item.source_owner, proacl = item.source_acl WHERE tableoid = item.classid AND oid = item.objid;
+        UPDATE pg_class SET relacl = item.source_acl WHERE tableoid = item.classid AND oid = item.objid;
+        DELETE FROM pg_init_privs WHERE (classoid, objoid, objsubid) = (item.classid, item.objid, 0);
+        INSERT INTO pg_init_privs SELECT item.objid, item.classid, 0, 'e', item.initprivs WHERE item.initprivs IS NOT NULL;
+        DELETE FROM pg_shdepend WHERE (dbid, classid, objid, objsubid) = (database, item.classid, item.objid, 0);
+        INSERT INTO pg_shdepend SELECT dbid, classid, item.objid, 0, refclassid, refobjid, deptype
+        FROM unnest(old_shared) WHERE (classid, objid) = (item.classid, item.source);
+    END LOOP;
+
+    -- A replaced function goes, unless a user's view or function calls it. Then it calls its successor, and leaves the
+    -- extension, so that a dump contains it.
+    FOR item IN
+        SELECT o.oid, o.oid::regprocedure::text AS signature, o.proname, o.provolatile,
+               (SELECT string_agg(format('$%s::%s', n + 1, successor.proargtypes[n]::regtype), ', ' ORDER BY n)
+                FROM generate_series(0, o.pronargs - 1) n) AS arguments,
+               (SELECT string_agg(quote_ident(name), ', ' ORDER BY n)
+                FROM unnest(o.proargnames, o.proargmodes) WITH ORDINALITY a (name, mode, n) WHERE mode IN ('o', 't')) AS columns
+        FROM unnest(old_routines) o,
+        LATERAL (SELECT p.proargtypes FROM pg_depend d JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid)
+                 WHERE d.refclassid = 'pg_extension'::regclass AND d.refobjid = extension AND d.deptype = 'e' AND p.proname = o.proname
+                 ORDER BY p.proargtypes[0] = o.proargtypes[0] DESC, p.proargtypes[1] = o.proargtypes[1] DESC LIMIT 1) successor
+        WHERE o.oid = ANY (replaced)
+    LOOP
+        BEGIN
+            EXECUTE format('DROP ROUTINE %s', item.signature);
+        EXCEPTION WHEN dependent_objects_still_exist THEN
+            EXECUTE format('CREATE OR REPLACE FUNCTION %s.%I(%s) RETURNS %s %s BEGIN ATOMIC SELECT %s FROM %1$s.%I(%s); END',
+                           schema, item.proname || '_1_0', pg_get_function_arguments(item.oid), pg_get_function_result(item.oid),
+                           CASE item.provolatile WHEN 's' THEN 'STABLE' END, coalesce(item.columns, '*'), item.proname, item.arguments);
+            EXECUTE format('ALTER EXTENSION qlog DROP FUNCTION %s', item.signature);
+            EXECUTE format('ALTER FUNCTION %s DEPENDS ON EXTENSION qlog', item.signature);
+            RAISE WARNING 'function % stays, because other objects call it', item.signature
+            USING HINT = format('They work as before. To be rid of it, make them call %s and drop it.', item.proname);
+        END;
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $update$;
+
+COMMENT ON FUNCTION queue_grant(text, regrole, text) IS
+'Gives a role a privilege, like queue_grant(queue, role, privilege).
+This form takes a regrole or an oid.';
+COMMENT ON FUNCTION queue_revoke(text, regrole, text) IS
+'Takes privileges from a role, like queue_revoke(queue, role, privilege).
+This form takes a regrole or an oid.';
+COMMENT ON FUNCTION has_queue_privilege(regrole, text, text) IS
+'Tells whether a role has any of the listed privileges on a queue.
+This form takes a regrole or an oid, such as the owner in qlog_queues.';
+
+-- The other types that the first release accepted for a payload or a duration.
+CREATE FUNCTION qlog_json_from_bytea(bytea) RETURNS qlog_json
+AS 'MODULE_PATHNAME', 'qlog_json_from_bytea' LANGUAGE C STABLE STRICT PARALLEL SAFE;
+COMMENT ON FUNCTION qlog_json_from_bytea IS 'I/O';
+CREATE CAST (bytea AS qlog_json) WITH FUNCTION qlog_json_from_bytea(bytea) AS IMPLICIT;
+CREATE FUNCTION qlog_json_from_char(bpchar) RETURNS qlog_json AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+COMMENT ON FUNCTION qlog_json_from_char IS 'I/O';
+CREATE CAST (bpchar AS qlog_json) WITH FUNCTION qlog_json_from_char(bpchar) AS IMPLICIT;
+CREATE CAST (name AS qlog_json) WITH INOUT AS IMPLICIT;
+CREATE CAST (time AS qlog_interval) WITH INOUT AS IMPLICIT;
+COMMENT ON TYPE qlog_json IS
+'An argument that holds JSON, which the receiving function checks.
+It accepts json, jsonb and the string types without a cast, and qlog_json[] accepts
+  arrays of them.
+As the payload of queue_push it also accepts bytea, which makes a binary message.
+It is not meant for columns.';
+COMMENT ON TYPE qlog_interval IS
+'An argument that holds a duration.
+It accepts an interval, a time, or a text or varchar such as "30 s", without a cast.
+A number without a unit means seconds, and causes a warning.
+It is not meant for columns.';
+
+COMMENT ON FUNCTION queue_cancel(text, uuid) IS
+'Removes a delayed, ready or retrying message for all consumer groups, and frees its
+  dedup id.
+It acts at once and durably, even if the transaction rolls back.
+Returns false if a consumer holds the message, or if it is finished or unknown.
+Errors: 42704, 42501 (no privilege push, or only push and another role pushed the
+  message with a dedup id), 22004, XX001, 53100, 53200, 25006.';
+COMMENT ON VIEW qlog_dead_letters IS
+'Lists the dead letters, oldest first in each consumer group.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.
+Payloads, headers and reasons are NULL without the privilege pop or pg_read_all_data.';
+
 -- New in 1.1

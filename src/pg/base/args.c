@@ -9,6 +9,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/jsonfuncs.h"
+#include "utils/lsyscache.h"
 
 #include "pg/base/compat.h"
 
@@ -38,6 +39,31 @@ qlog_arg_missing(const char *argument)
 	ereport(ERROR,
 			(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 			 errmsg("argument \"%s\" must not be null", argument)));
+}
+
+const NullableDatum *
+qlog_args_padded(FunctionCallInfo fcinfo, int n)
+{
+	NullableDatum *args;
+
+	if (likely(PG_NARGS() >= n))
+		return fcinfo->args;
+	args = palloc(n * sizeof(NullableDatum));
+	for (int i = 0; i < n; i++)
+		args[i] = i < PG_NARGS() ? fcinfo->args[i] : (NullableDatum) {.isnull = true};
+	return args;
+}
+
+/* The catalog is asked, because a call through the fast-path protocol has no expression. */
+Oid
+qlog_arg_type(FunctionCallInfo fcinfo, int n)
+{
+	Oid		   *types;
+	int			ntypes;
+
+	(void) get_func_signature(fcinfo->flinfo->fn_oid, &types, &ntypes);
+	Assert(n < ntypes);
+	return types[n];
 }
 
 void
@@ -157,14 +183,15 @@ qlog_interval_us(const Interval *interval, const char *argument, int64 min, int6
 	return us;
 }
 
-/* PostgreSQL would read "30000" as seconds, although many clients count in milliseconds. `argument` may be NULL. */
+/* PostgreSQL reads "30000" as seconds, although many clients count in milliseconds. `argument` may be NULL. */
 Interval *
 qlog_interval_parse(const char *text, const char *argument)
 {
 	if (text[strspn(text, " +.0123456789")] == '\0' && strpbrk(text, "123456789") != NULL)
-		ereport(ERROR,
+		ereport(WARNING,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 argument == NULL ? errmsg("interval has no unit") : errmsg("interval for \"%s\" has no unit", argument),
+				 argument == NULL ? errmsg("interval has no unit, and is taken as seconds") :
+				 errmsg("interval for \"%s\" has no unit, and is taken as seconds", argument),
 				 errhint("Write it as a string with a unit, such as \"%.20s s\" or \"%.20s ms\".", text, text)));
 	return DatumGetIntervalP(DirectFunctionCall3(interval_in, CStringGetDatum(text),
 												 ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));

@@ -41,6 +41,22 @@ qlog_require(FunctionCallInfo fcinfo, int n, const char *argument)
 		qlog_arg_missing(argument);
 }
 
+/*
+ * A database keeps the declarations of an older release until ALTER EXTENSION, so a call may lack
+ * the arguments that were added later. Is argument n there, and not NULL?
+ */
+static inline bool
+qlog_arg_given(FunctionCallInfo fcinfo, int n)
+{
+	return n < PG_NARGS() && !PG_ARGISNULL(n);
+}
+
+/* Return at least n arguments. Those that the declaration lacks are NULL, in a palloc'd copy. */
+extern const NullableDatum *qlog_args_padded(FunctionCallInfo fcinfo, int n);
+
+/* Return the declared type of argument n, for a function that has several declarations. */
+extern Oid	qlog_arg_type(FunctionCallInfo fcinfo, int n);
+
 /* Raise 22023 for an invalid value of an argument. `detail` must be a whole sentence. */
 extern _Noreturn void qlog_arg_invalid(const char *argument, const char *detail);
 
@@ -68,7 +84,7 @@ extern QlogName qlog_group_name(FunctionCallInfo fcinfo, int n);
 /* Convert an interval to microseconds, with 30 days to a month. Raises 22023 outside [min, max]. */
 extern int64 qlog_interval_us(const Interval *interval, const char *argument, int64 min, int64 max);
 
-/* Parse the text of an interval. Raises 22023 for a number without a unit, unless it is zero. */
+/* Parse the text of an interval. A number without a unit means seconds, and causes a warning. */
 extern Interval *qlog_interval_parse(const char *text, const char *argument);
 
 /* Convert the argument "lease", which has the same range as the queue option of that name. */

@@ -65,7 +65,12 @@ int			qlog_state_memory = 256 * MB_IN_KB;
 int			qlog_trace_max_size = 1024;
 int			qlog_trace_retention = 3 * 24 * 3600;
 int			qlog_sync_method = QLOG_SYNC_AUTO;
+int			qlog_wal_carry_all = false;
 int			qlog_wal_payload_limit = 8192;
+
+/* Settings of the first release that have no effect any more. Programs may still set and show them. */
+static int	checkpoint_bytes = 256;
+static bool track_timing = true;
 
 static const struct config_enum_entry sleep_options[] = {
 	{"if_short", QC_SLEEP_IF_SHORT, false},
@@ -91,6 +96,12 @@ static const struct config_enum_entry sync_method_options[] = {
 	{"auto", QLOG_SYNC_AUTO, false},
 	{"files", QLOG_SYNC_FILES, false},
 	{"syncfs", QLOG_SYNC_SYNCFS, false},
+	{NULL, 0, false}
+};
+
+static const struct config_enum_entry wal_carry_options[] = {
+	{"joint", false, false},
+	{"all", true, false},
 	{NULL, 0, false}
 };
 
@@ -132,12 +143,16 @@ static const BoolSetting bools[] = {
 	{"qlog.auto_create", "Creates a queue when the first message is pushed to it.",
 	&qlog_auto_create, PGC_SUSET},
 	{"qlog.drop_page_cache", "Log files leave the system's cache when they are closed.",
-	&qlog_drop_page_cache, PGC_SIGHUP}
+	&qlog_drop_page_cache, PGC_SIGHUP},
+	{"qlog.track_timing", "Deprecated, and without effect: syncs are always timed.",
+	&track_timing, PGC_SUSET}
 };
 
 static const IntSetting ints[] = {
 	{"qlog.buffers", "Shared memory between reserving an entry and writing it to the log files.",
 	&qlog_buffers, 1 * MB_IN_KB, 1024 * MB_IN_KB, PGC_POSTMASTER, GUC_UNIT_KB},
+	{"qlog.checkpoint_bytes", "Deprecated, and without effect: see qlog.checkpoint_timeout.",
+	&checkpoint_bytes, 1, 1024 * 1024, PGC_SIGHUP, GUC_UNIT_MB},
 	{"qlog.checkpoint_max_size", "Largest size of the checkpoint store; pushes are refused while it is full.",
 	&qlog_checkpoint_max_size, 1, 1024 * 1024 * 16, PGC_SIGHUP, GUC_UNIT_MB},
 	{"qlog.checkpoint_timeout", "Time between writes of the state to the checkpoint store.",
@@ -196,8 +211,8 @@ static const IntSetting ints[] = {
 	&qlog_snapshot_interval, 0, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
 	{"qlog.sweep_naptime", "Time between two looks for queues whose database or roles are gone.",
 	&qlog_sweep_naptime, 1, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
-	{"qlog.state_memory", "Shared memory for queues, partitions, cursors and leases.",
-	&qlog_state_memory, 4 * MB_IN_KB, 1024 * 1024 * 32, PGC_POSTMASTER, GUC_UNIT_KB},
+	{"qlog.state_memory", "Shared memory for queues, partitions, cursors and leases; at least 4 MB are taken.",
+	&qlog_state_memory, 1 * MB_IN_KB, 1024 * 1024 * 32, PGC_POSTMASTER, GUC_UNIT_KB},
 	{"qlog.trace_max_size", "Disk space for message traces; the oldest are deleted to stay within it.",
 	&qlog_trace_max_size, 1, 1024 * 1024, PGC_SIGHUP, GUC_UNIT_MB},
 	{"qlog.trace_retention", "Time for which message traces are kept.",
@@ -207,6 +222,16 @@ static const IntSetting ints[] = {
 	{"qlog.wal_payload_limit", "Larger transactions put only a reference to the log into the WAL.",
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };
+
+/* Check hook: the first release accepted less state memory than qlog needs now, so round it up. */
+static bool
+setting_check_state_memory(int *value, void **extra, GucSource source)
+{
+	(void) extra;
+	(void) source;
+	*value = Max(*value, 4 * MB_IN_KB);
+	return true;
+}
 
 /* Check hook: refuse syncfs on a system where it would not report failed write-back. */
 static bool
@@ -229,7 +254,9 @@ static const EnumSetting enums[] = {
 	{"qlog.directory_layout", "Layout of the log directories, fixed when the data directory is made.",
 	&qlog_directory_layout, layout_options, PGC_POSTMASTER, NULL},
 	{"qlog.sync_method", "How log files are synced: one by one, or with the whole file system.",
-	&qlog_sync_method, sync_method_options, PGC_SIGHUP, setting_check_sync_method}
+	&qlog_sync_method, sync_method_options, PGC_SIGHUP, setting_check_sync_method},
+	{"qlog.wal_carry", "Deprecated: with all, new queues get replication = wal in place of auto.",
+	&qlog_wal_carry_all, wal_carry_options, PGC_SUSET, NULL}
 };
 
 /* Can a setting with this context be defined now? PGC_POSTMASTER requires preloading. */
@@ -309,7 +336,8 @@ qlog_settings_init(void)
 
 		if (setting_is_definable(s->context))
 			DefineCustomIntVariable(s->name, s->text, NULL, s->value, *s->value, s->min, s->max,
-									s->context, s->flags, NULL, NULL, NULL);
+									s->context, s->flags, s->value == &qlog_state_memory ? setting_check_state_memory : NULL,
+									NULL, NULL);
 	}
 	for (size_t i = 0; i < lengthof(enums); i++)
 	{

@@ -9,8 +9,14 @@
 
 #include <time.h>
 
+#include "common/hashfn.h"
+
+#include "core/base/bytes.h"
+
 #define POOL_SIZE		2048
 #define FRACTION_STEPS	4096	/* 12 bits */
+
+#define PUSHER_AT		12		/* the place of the pusher in an id */
 
 /* Smallest distance of two ids in nanoseconds: one step of the fraction, rounded up. */
 #define STEP_NS			(1000000 / FRACTION_STEPS + 1)
@@ -79,4 +85,22 @@ qlog_uuid_make(uint8 id[QLOG_UUID_SIZE])
 	id[6] = (uint8) (0x70 | (fraction >> 8));
 	id[7] = (uint8) fraction;
 	id[8] = (uint8) (0x80 | (id[8] & 0x3f));
+}
+
+static uint32
+uuid_pusher_mask(const uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len)
+{
+	return (uint32) hash_bytes_extended(dedup_id, dedup_len, qc_load_u64(id + PUSHER_AT - sizeof(uint64)));
+}
+
+void
+qlog_uuid_set_pusher(uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len, Oid role)
+{
+	qc_store_u32(id + PUSHER_AT, role ^ uuid_pusher_mask(id, dedup_id, dedup_len));
+}
+
+Oid
+qlog_uuid_pusher(const uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len)
+{
+	return qc_load_u32(id + PUSHER_AT) ^ uuid_pusher_mask(id, dedup_id, dedup_len);
 }

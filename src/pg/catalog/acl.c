@@ -98,10 +98,22 @@ qlog_acl_monitors(void)
 }
 
 bool
+qlog_acl_sees_all(void)
+{
+	return qlog_acl_monitors() || has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_DATA);
+}
+
+bool
+qlog_acl_reads(const QlogQueue *queue)
+{
+	return qlog_acl_has(queue, GetUserId(), QLOG_POP, ACLMASK_ANY) || has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_DATA);
+}
+
+bool
 qlog_acl_sees(const QlogQueue *queue)
 {
 	return qlog_acl_has(queue, GetUserId(), QLOG_PRIVILEGES, ACLMASK_ANY) ||
-		qlog_acl_owns(queue) || qlog_acl_monitors();
+		qlog_acl_owns(queue) || qlog_acl_sees_all();
 }
 
 /* Raise 42501, naming the missing privilege and the statement that grants it. */

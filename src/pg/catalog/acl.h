@@ -38,10 +38,16 @@ extern bool qlog_acl_owns(const QlogQueue *queue);
 /* Does the current role have the privileges of pg_monitor? */
 extern bool qlog_acl_monitors(void);
 
+/* Does the current role see all queues, through pg_monitor or pg_read_all_data? */
+extern bool qlog_acl_sees_all(void);
+
 /* Is the role the queue's owner, or a grantee in its ACL? */
 extern bool qlog_acl_names(const QlogQueue *queue, Oid role);
 
-/* May the current role see the queue, as its owner, with any privilege or through pg_monitor? */
+/* May the current role read payloads, with the privilege pop or through pg_read_all_data? */
+extern bool qlog_acl_reads(const QlogQueue *queue);
+
+/* May the current role see the queue: as its owner, with any privilege, or as it sees all queues? */
 extern bool qlog_acl_sees(const QlogQueue *queue);
 
 /* Raise 42501 if the current role lacks the privilege. The owner may always manage the queue. */

@@ -9,6 +9,8 @@
 #include "storage/lock.h"
 
 #include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/catalog/acl.h"
 #include "pg/catalog/namelock.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/flush.h"
@@ -71,12 +73,13 @@ qlog_group_missing(QlogName name)
 
 /*
  * A group retains messages until it has finished them. So the right to pop does not include
- * creating a group, unless the queue's owner allows it.
+ * creating a group, unless the queue's owner allows it. The right to manage does.
  */
 static bool
 group_may_auto_subscribe(const QlogQueue *queue)
 {
-	return queue->options.value[QC_OPT_AUTO_SUBSCRIBE] != 0;
+	return queue->options.value[QC_OPT_AUTO_SUBSCRIBE] != 0 ||
+		(qlog_auto_create && (qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY)));
 }
 
 bool
@@ -144,6 +147,11 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 		create.name.bytes = (const uint8_t *) name.text;
 		create.name.len = name.len;
 		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create);
+		if (queue->options.value[QC_OPT_AUTO_SUBSCRIBE] == 0)
+			ereport(WARNING,
+					(errmsg("created consumer group \"%.*s\" of queue \"%.*s\"", QLOG_NAME(name), QLOG_NAME(queue_name)),
+					 errdetail("The queue keeps each message until this group has finished it."),
+					 errhint("If the name was a mistake, drop the group with queue_unsubscribe().")));
 	}
 	qlog_group_unlock(queue->id, name);
 	qlog_queue_unlock(queue);

@@ -304,7 +304,7 @@ qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *
 bool
 qlog_ids_given(FunctionCallInfo fcinfo, int n)
 {
-	if (PG_ARGISNULL(n))
+	if (!qlog_arg_given(fcinfo, n))
 		return false;
 	if (array_contains_nulls(PG_GETARG_ARRAYTYPE_P(n)))
 		qlog_arg_missing("message_ids");

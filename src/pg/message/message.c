@@ -7,6 +7,7 @@
 #include "access/xact.h"
 #include "commands/async.h"
 #include "common/int.h"
+#include "miscadmin.h"
 #include "parser/scansup.h"
 #include "utils/builtins.h"
 
@@ -197,6 +198,8 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 	{
 		message.dedup_id = (const uint8_t *) payload->dedup_id;
 		message.dedup_len = payload->dedup_len;
+		if (payload->history == NULL)
+			qlog_uuid_set_pusher(message.id, message.dedup_id, message.dedup_len, GetUserId());
 		if (target->dedup_us > 0)
 		{
 			message_stage_once(target, &message, payload->strict, id);

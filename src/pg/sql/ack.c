@@ -54,7 +54,7 @@ ack_one(Datum lease, bool by_id, Datum message_ids, bool strict, const char *who
 Datum
 queue_ack(PG_FUNCTION_ARGS)
 {
-	bool		strict = !PG_ARGISNULL(ARG_STRICT) && PG_GETARG_BOOL(ARG_STRICT);
+	bool		strict = qlog_arg_given(fcinfo, ARG_STRICT) && PG_GETARG_BOOL(ARG_STRICT);
 
 	qlog_enter("queue_ack()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");

@@ -9,10 +9,12 @@
 #include "postgres.h"
 
 #include "miscadmin.h"
+#include "utils/syscache.h"
 #include "utils/uuid.h"
 
 #include "pg/base/report.h"
 #include "pg/base/times.h"
+#include "pg/base/uuid.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
@@ -63,6 +65,28 @@ typedef struct Cancel
 } Cancel;
 
 /*
+ * Knowing the id of a message is the right to cancel it. But any role that may push learns the id
+ * by repeating the dedup id, so then it must be the pusher. Messages of version 1.0 and imported
+ * ones name no pusher; they are protected for as long as their dedup id gives their id away.
+ */
+static void
+cancel_check_pusher(const QlogQueue *queue, const QcMessage *message)
+{
+	Oid			pusher = qlog_uuid_pusher(message->id, message->dedup_id, message->dedup_len);
+
+	if (qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_POP | QLOG_MANAGE, ACLMASK_ANY))
+		return;
+	if (SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(pusher)) ? has_privs_of_role(GetUserId(), pusher) :
+		qc_id_time(message->id) < qlog_now() - queue->options.value[QC_OPT_DEDUP_WINDOW])
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("permission denied to cancel this message"),
+			 errdetail("The message has a dedup id, and is not known to come from this role."),
+			 errhint("Cancel it as the role that pushed it, or as one that also has the privilege pop or manage.")));
+}
+
+/*
  * Add a message to the next entry. `target` is the partition that it was pushed to, and `message`
  * is NULL if it is damaged.
  */
@@ -81,6 +105,7 @@ cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessa
 	memcpy(item->id, message->id, QC_ID_SIZE);
 	if (message->dedup_len == 0)
 		return;
+	cancel_check_pusher(&cancel->queue, message);
 	item->dedup_partition = target;
 	qc_frame_hash(message, item->hash);
 }

@@ -318,6 +318,7 @@ dead_put_group(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup
 			values[COLUMN_GROUP] = qlog_text_datum(group->name, group->name_len);
 			dead_form_letter(&walk->letters[i], show_payload, values, nulls);
 			nulls[COLUMN_MESSAGE_ID] |= !show_id;
+			nulls[COLUMN_REASON] |= !show_payload;
 			tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 			MemoryContextReset(row);
 		}
@@ -327,7 +328,7 @@ dead_put_group(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup
 	pfree(walk);
 }
 
-/* List the letters of all queues that the role may see. Payloads need the pop privilege. */
+/* List the letters of all queues that the role may see. Payloads, and reasons, which may quote them, need the right to read. */
 Datum
 qlog_dead_letters(PG_FUNCTION_ARGS)
 {
@@ -348,7 +349,7 @@ qlog_dead_letters(PG_FUNCTION_ARGS)
 		CHECK_FOR_INTERRUPTS();
 		if (!qlog_list_get(ids[i], &queue) || !qlog_acl_sees(&queue.queue))
 			continue;
-		show_payload = qlog_acl_has(&queue.queue, GetUserId(), QLOG_POP, ACLMASK_ANY);
+		show_payload = qlog_acl_reads(&queue.queue);
 		groups = dead_list_groups(ids[i], &n);
 		for (uint32 k = 0; k < n; k++)
 			dead_put_group(result, &queue, &groups[k], show_payload);
@@ -488,7 +489,7 @@ dead_find_destination(FunctionCallInfo fcinfo, Removal *removal)
 {
 	removal->to = removal->queue;
 	removal->to_name = removal->name;
-	if (PG_ARGISNULL(ARG_TO_QUEUE))
+	if (!qlog_arg_given(fcinfo, ARG_TO_QUEUE))
 		return;
 	removal->to_name = qlog_queue_name(PG_GETARG_DATUM(ARG_TO_QUEUE));
 	qlog_queue_require(removal->to_name, &removal->to);

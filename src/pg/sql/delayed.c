@@ -101,7 +101,7 @@ static void
 delayed_put_queue(ReturnSetInfo *result, const QlogListed *queue)
 {
 	bool		ids = qlog_queue_shows_ids(queue->queue.id, queue->queue.owner, queue->queue.flags);
-	bool		content = qlog_acl_has(&queue->queue, GetUserId(), QLOG_POP, ACLMASK_ANY);
+	bool		content = qlog_acl_reads(&queue->queue);
 	QlogDelayedWalk *walk = qlog_delayed_begin(queue->queue.id);
 	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "qlog_delayed_messages row",
 											  ALLOCSET_DEFAULT_SIZES);

@@ -222,7 +222,7 @@ queue_export(PG_FUNCTION_ARGS)
 	selection->by_partition = !PG_ARGISNULL(ARG_PARTITION);
 	if (selection->by_partition)
 		selection->partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
-	qlog_queue_get(selection->name, QLOG_POP, &selection->queue);
+	qlog_queue_get_readable(selection->name, &selection->queue);
 	if (qlog_group_find(&selection->queue, selection->group, &group) == QLOG_GROUP_MISSING)
 		qlog_group_missing(selection->group);
 	InitMaterializedSRF(fcinfo, 0);

@@ -6,6 +6,7 @@
 
 #include <ctype.h>
 
+#include "catalog/pg_type.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -73,15 +74,19 @@ grant_parse_privileges(Datum names, bool with_all)
 
 /*
  * Find a role, or return ACL_ID_PUBLIC. The exact name comes first, as in has_table_privilege(), so
- * that current_user always means that role. The argument is not a regrole, because that type
+ * that current_user always means that role. A literal chooses the form for text, because regrole
  * rejects 'public' before we could help.
  */
 static Oid
-grant_parse_role(Datum argument)
+grant_parse_role(FunctionCallInfo fcinfo, int n)
 {
-	char	   *name = TextDatumGetCString(argument);
-	Oid			role = strlen(name) < NAMEDATALEN ? get_role_oid(name, true) : InvalidOid;
+	char	   *name;
+	Oid			role;
 
+	if (qlog_arg_type(fcinfo, n) == REGROLEOID)
+		return PG_GETARG_OID(n);
+	name = TextDatumGetCString(PG_GETARG_DATUM(n));
+	role = strlen(name) < NAMEDATALEN ? get_role_oid(name, true) : InvalidOid;
 	if (OidIsValid(role))
 		return role;
 	if (pg_strcasecmp(name, "public") == 0)
@@ -104,7 +109,7 @@ grant_or_revoke(FunctionCallInfo fcinfo, bool add)
 	privileges = grant_parse_privileges(PG_GETARG_DATUM(ARG_PRIVILEGE), true);
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_alter_begin(name, true, ShareUpdateExclusiveLock, &queue);
-	qlog_alter_acl(&queue, grant_parse_role(PG_GETARG_DATUM(ARG_ROLE)), privileges, add);
+	qlog_alter_acl(&queue, grant_parse_role(fcinfo, ARG_ROLE), privileges, add);
 	qlog_alter_stage(&queue, name);
 }
 
@@ -139,7 +144,7 @@ has_queue_privilege(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	if (PG_ARGISNULL(ARG_HAS_ROLE) || PG_ARGISNULL(ARG_HAS_QUEUE) || PG_ARGISNULL(ARG_PRIVILEGE))
 		PG_RETURN_NULL();
-	PG_RETURN_BOOL(grant_role_has_any(grant_parse_role(PG_GETARG_DATUM(ARG_HAS_ROLE)), PG_GETARG_DATUM(ARG_HAS_QUEUE),
+	PG_RETURN_BOOL(grant_role_has_any(grant_parse_role(fcinfo, ARG_HAS_ROLE), PG_GETARG_DATUM(ARG_HAS_QUEUE),
 									  PG_GETARG_DATUM(ARG_PRIVILEGE)));
 }
 

@@ -11,7 +11,7 @@
 
 PG_FUNCTION_INFO_V1(qlog_interval_in);
 
-/* Like interval_in, but a number needs a unit. */
+/* Like interval_in, but warns of a number without a unit. */
 Datum
 qlog_interval_in(PG_FUNCTION_ARGS)
 {

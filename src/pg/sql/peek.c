@@ -108,7 +108,7 @@ peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 		peek->from_time = qlog_position_time(PG_GETARG_TIMESTAMPTZ(ARG_FROM_TIME));
 		peek->all = peek->by_time = true;
 	}
-	qlog_queue_get(peek->name, QLOG_POP, &peek->queue);
+	qlog_queue_get_readable(peek->name, &peek->queue);
 }
 
 /* The progress of the group in one partition. */

@@ -144,7 +144,7 @@ queue_peek_message(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_MESSAGE_ID, "message_id");
-	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_POP, &search->queue);
+	qlog_queue_get_readable(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), &search->queue);
 	InitMaterializedSRF(fcinfo, 0);
 	if (search->queue.own)
 		PG_RETURN_NULL();

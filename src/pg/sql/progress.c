@@ -9,6 +9,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/args.h"
+#include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
@@ -36,6 +37,7 @@ progress_put_row(ReturnSetInfo *result, const QlogWorker *worker, const QlogProg
 Datum
 qlog_stat_progress_reclaim(PG_FUNCTION_ARGS)
 {
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	if (qlog_shared == NULL)
 		qlog_gate_check();
 	InitMaterializedSRF(fcinfo, 0);

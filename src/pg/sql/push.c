@@ -22,6 +22,10 @@ PG_FUNCTION_INFO_V1(queue_push_json);
 PG_FUNCTION_INFO_V1(queue_push_jsonb);
 PG_FUNCTION_INFO_V1(queue_push_bytea);
 PG_FUNCTION_INFO_V1(qlog_json_from_jsonb);
+PG_FUNCTION_INFO_V1(qlog_json_from_bytea);
+
+/* The first byte of a qlog_json that was cast from bytea. No text contains it. */
+#define BINARY_MARK '\0'
 
 /* Return the bytes of a payload. Only text is checked, because json and jsonb always hold JSON. */
 static QlogPayload
@@ -30,7 +34,9 @@ push_payload(Datum datum, Oid type)
 	struct varlena *value = type == JSONBOID ? qlog_jsonb_text(datum) : PG_DETOAST_DATUM_PACKED(datum);
 	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value), .binary = type == BYTEAOID};
 
-	if (type == TEXTOID)
+	if (type == TEXTOID && payload.len > 0 && payload.data[0] == BINARY_MARK)
+		payload = (QlogPayload) {.data = payload.data + 1, .len = payload.len - 1, .binary = true};
+	else if (type == TEXTOID)
 		qlog_json_check(payload.data, (int) payload.len);
 	return payload;
 }
@@ -64,7 +70,7 @@ push_call(FunctionCallInfo fcinfo, Oid payload_type)
 	qlog_enter("queue_push()");
 	qlog_require(fcinfo, QLOG_PUSH_QUEUE, "queue");
 	qlog_require(fcinfo, QLOG_PUSH_PAYLOAD, "payload");
-	qlog_push_args(fcinfo->args, payload_type, id->data);
+	qlog_push_args(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, id->data);
 	PG_RETURN_UUID_P(id);
 }
 
@@ -97,4 +103,18 @@ Datum
 qlog_json_from_jsonb(PG_FUNCTION_ARGS)
 {
 	PG_RETURN_TEXT_P(qlog_jsonb_text(PG_GETARG_DATUM(0)));
+}
+
+/* The cast from bytea to qlog_json, for queue_push(payload => bytea). Anywhere else the mark fails as JSON. */
+Datum
+qlog_json_from_bytea(PG_FUNCTION_ARGS)
+{
+	bytea	   *bytes = PG_GETARG_BYTEA_PP(0);
+	Size		len = VARSIZE_ANY_EXHDR(bytes);
+	text	   *marked = palloc(VARHDRSZ + 1 + len);
+
+	SET_VARSIZE(marked, VARHDRSZ + 1 + len);
+	VARDATA(marked)[0] = BINARY_MARK;
+	memcpy(VARDATA(marked) + 1, VARDATA_ANY(bytes), len);
+	PG_RETURN_TEXT_P(marked);
 }

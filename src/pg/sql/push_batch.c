@@ -215,7 +215,7 @@ push_all(const Batch *batch, Ids *ids)
 static Ids *
 push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 {
-	Batch		batch = {.binary = binary, .times = &fcinfo->args[ARG_TIMES]};
+	Batch		batch = {.binary = binary, .times = qlog_args_padded(fcinfo, ARG_TIMES + QLOG_TIME_COUNT) + ARG_TIMES};
 	Ids		   *ids;
 
 	qlog_enter(binary ? "queue_push_batch_bytea()" : "queue_push_batch()");
@@ -330,7 +330,7 @@ push_json(FunctionCallInfo fcinfo, MemoryContext result_context)
 	array = batch_split_json(fcinfo->args[JSON_ARG_PAYLOADS].value);
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
-	qlog_delay_target(&queue, name, &fcinfo->args[JSON_ARG_TIMES], &target);
+	qlog_delay_target(&queue, name, qlog_args_padded(fcinfo, JSON_ARG_TIMES + QLOG_TIME_COUNT) + JSON_ARG_TIMES, &target);
 	return push_json_elements(&target, &array, payload, result_context);
 }
 

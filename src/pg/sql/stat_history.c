@@ -14,6 +14,7 @@
 
 #include "pg/base/row.h"
 #include "pg/catalog/acl.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/history.h"
@@ -100,6 +101,7 @@ qlog_stat_log_history(PG_FUNCTION_ARGS)
 {
 	QlogSample	sample;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	for (uint64 next = 0, end = qlog_history_count(); qlog_history_next(&next, end, &sample);)

@@ -9,6 +9,7 @@
 #include "utils/formatting.h"
 
 #include "pg/base/args.h"
+#include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
@@ -27,6 +28,7 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 	QcClassUse	use[QC_CLASS_COUNT + 1];
 	uint64		limit[QC_BUDGET_COUNT];
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_lock_state_shared();

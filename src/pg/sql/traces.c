@@ -16,6 +16,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
@@ -64,7 +65,7 @@ traces_queue(HTAB *queues, uint64 id)
 	queue->shown = qlog_list_get(id, &listed) && qlog_queue_shows_ids(id, listed.queue.owner, listed.queue.flags);
 	if (queue->shown)
 	{
-		queue->details = qlog_acl_has(&listed.queue, GetUserId(), QLOG_POP, ACLMASK_ANY);
+		queue->details = qlog_acl_reads(&listed.queue);
 		queue->name = qlog_text_datum(listed.name.text, listed.name.len);
 	}
 	return queue;
@@ -211,6 +212,7 @@ qlog_stat_traces(PG_FUNCTION_ARGS)
 	QcError		err;
 	bool		listed;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	figures = qlog_trace_buffer_figures();

@@ -324,7 +324,10 @@ queue_transaction(PG_FUNCTION_ARGS)
 
 	qlog_enter("queue_transaction()");
 	qlog_require(fcinfo, 0, "operations");
-	operations = transaction_parse_json(TextDatumGetCString(PG_GETARG_DATUM(0)));
+
+	/* The first release declared the argument as jsonb. */
+	operations = qlog_arg_type(fcinfo, 0) == JSONBOID ? PG_GETARG_JSONB_P(0) :
+		transaction_parse_json(TextDatumGetCString(PG_GETARG_DATUM(0)));
 	if (!JB_ROOT_IS_ARRAY(operations) || JB_ROOT_IS_SCALAR(operations))
 		qlog_arg_invalid("operations", "It must be a JSON array of objects.");
 	initStringInfo(&result);
