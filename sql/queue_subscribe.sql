@@ -61,7 +61,9 @@ SELECT queue_subscribe('subscribe', 'never');
 ROLLBACK TO s;
 SELECT queue_subscribe('subscribe', 'kept', 'oldest');
 COMMIT;
+SET qlog.auto_create = off;
 SELECT outcome($$SELECT queue_pop('subscribe', consumer_group => 'never')$$);
+RESET qlog.auto_create;
 SELECT count(*) > 0 AS found FROM queue_pop('subscribe', consumer_group => 'kept');
 
 -- Unsubscribed: its leases are gone, and it begins anew when it is made again.
@@ -100,7 +102,9 @@ SELECT queue_unsubscribe('sixty-four', 'g1');
 SELECT queue_subscribe('sixty-four', 'g64');
 COMMIT;
 SELECT outcome($$SELECT queue_subscribe('sixty-four', 'g1')$$);
+SET qlog.auto_create = off;
 SELECT outcome($$SELECT queue_pop('sixty-four', consumer_group => 'g1')$$);
+RESET qlog.auto_create;
 
 -- A queue of this transaction.
 BEGIN;
@@ -110,7 +114,9 @@ SELECT queue_push('own subscribe', '1') IS NOT NULL AS pushed;
 SELECT queue_unsubscribe('own subscribe', 'h');
 COMMIT;
 SELECT payload FROM queue_pop('own subscribe', consumer_group => 'g');
+SET qlog.auto_create = off;
 SELECT outcome($$SELECT queue_pop('own subscribe', consumer_group => 'h')$$);
+RESET qlog.auto_create;
 
 -- Bad input.
 SELECT outcome(statement) FROM unnest(ARRAY[

@@ -1,7 +1,7 @@
 # Installed = upgraded: an old version that is updated has the objects of a new installation, and keeps its messages.
 #
-# The old versions are the frozen scripts in doc/dist/released. A rehearsal also cuts today's script into an old version and its
-# upgrade script. It works before the first release, and shows that the comparison finds the usual mistakes of upgrade scripts.
+# A rehearsal cuts the script of 1.0 into an old version and its upgrade script. It shows that the comparison finds the usual
+# mistakes of upgrade scripts. 206_update_extension.pl applies that comparison to the releases.
 
 use strict;
 use warnings;
@@ -14,7 +14,7 @@ my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off' ]);
 my $scripts = $node->sql(q{select setting from pg_config where name = 'SHAREDIR'}) . '/extension';
 my $current = $node->sql(q{select extversion from pg_extension where extname = 'qlog'});
-my $script = slurp_file("$inputs/sql/qlog--$current.sql");
+my $script = slurp_file("$inputs/sql/qlog--1.0.sql");
 
 sub portrait { return split /\n/, $node->sql(slurp_file("$inputs/test/lib/portrait.sql")) }
 
@@ -37,16 +37,7 @@ sub differences_after_update
 }
 
 my $changelog = slurp_file("$inputs/doc/changelog.md");
-my @released = $changelog =~ /^## (\d+\.\d+)\.0 \(\d/mg;
 like(($changelog =~ /^## (.*)/m)[0], qr/^\Q$current\E\.\d+ \((unreleased|\d{4}-\d\d-\d\d)\)$/, 'the changelog begins with this version');
-is_deeply([ sort map { /--(.*)\.sql$/ } glob "$inputs/doc/dist/released/*.sql" ], [ sort @released ], 'each released version has a frozen script');
-foreach my $version (@released)
-{
-	my $frozen = slurp_file("$inputs/doc/dist/released/qlog--$version.sql");
-
-	if ($version eq $current) { ok($frozen eq $script, "$version was not edited after its release") }
-	else { is(differences_after_update($version, $frozen), '', "$version: installed = upgraded") }
-}
 
 # The old version of the rehearsal ends before the first view that follows queue_peek.
 my ($old, $step) = $script =~ /\A(.*^CREATE FUNCTION queue_peek\(.*?)(^CREATE VIEW .*)/ms or die 'cannot cut the script';
@@ -61,7 +52,7 @@ foreach my $case (
 {
 	my ($name, $upgrade, $expected) = @$case;
 
-	append_to_file("$scripts/qlog--rehearsal_$name--$current.sql", $upgrade);
+	append_to_file("$scripts/qlog--rehearsal_$name--1.0.sql", $upgrade);
 	like(differences_after_update("rehearsal_$name", $old), $expected, "the comparison judges the upgrade script \"$name\" rightly");
 }
 unlink glob "$scripts/qlog--rehearsal_*";

@@ -149,7 +149,8 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create);
 		if (queue->options.value[QC_OPT_AUTO_SUBSCRIBE] == 0)
 			ereport(WARNING,
-					(errmsg("created consumer group \"%.*s\" of queue \"%.*s\"", QLOG_NAME(name), QLOG_NAME(queue_name)),
+					(name.len == 0 ? errmsg("created the default consumer group of queue \"%.*s\"", QLOG_NAME(queue_name)) :
+					 errmsg("created consumer group \"%.*s\" of queue \"%.*s\"", QLOG_NAME(name), QLOG_NAME(queue_name)),
 					 errdetail("The queue keeps each message until this group has finished it."),
 					 errhint("If the name was a mistake, drop the group with queue_unsubscribe().")));
 	}

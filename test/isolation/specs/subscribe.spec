@@ -23,6 +23,7 @@ step b_new     { SELECT count(queue_push('s', '"new partition"', 'y')); }
 step b_commit  { COMMIT; }
 step b_abort   { ROLLBACK; }
 session c
+setup          { SET qlog.auto_create = off; }
 step c_sub     { SELECT queue_subscribe('s', 'g', 'oldest'); }
 step c_unsub   { SELECT queue_unsubscribe('s', 'g'); }
 step c_pop     { SELECT payload FROM queue_pop('s', 10, max_partitions => 10, consumer_group => 'g') ORDER BY partition, "position"; }

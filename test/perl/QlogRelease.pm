@@ -1,0 +1,46 @@
+# QlogRelease: the SQL objects of earlier releases, under today's library. See test/releases/README.md.
+
+package QlogRelease;
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+
+my $folder = "$ENV{TEST_INPUTS}/test/releases";
+
+# The version of the extension that each release has.
+my %version = (f6931f8 => '1.0', '173db48' => '1.0');
+
+# The releases whose surface is stored.
+sub names
+{
+	my @names = sort map { m{([^/]+)\.surface$} } glob "$folder/*.surface";
+
+	return @names;
+}
+
+# Makes a database with the name of the release, and the objects that its own script installs.
+sub install
+{
+	my ($node, $release) = @_;
+	my $version = $version{$release} or die "QlogRelease does not know the version of $release";
+
+	$node->sql(qq{create database "$release"});
+	if (!-e "$folder/$release.sql")
+	{
+		$node->safe_psql($release, "create extension qlog version '$version'");
+		return;
+	}
+
+	# Another script has taken this one's name. Tests share the folder, hence the process id.
+	my $script = $node->sql(q{select setting from pg_config where name = 'SHAREDIR'}) . "/extension/qlog--${release}_$$.sql";
+
+	append_to_file($script, slurp_file("$folder/$release.sql"));
+	$node->safe_psql($release,
+		"create extension qlog version '${release}_$$'; update pg_extension set extversion = '$version' where extname = 'qlog'");
+	unlink $script;
+	return;
+}
+
+1;
