@@ -109,9 +109,10 @@ BEGIN
         BEGIN
             EXECUTE format('DROP ROUTINE %s', item.signature);
         EXCEPTION WHEN dependent_objects_still_exist THEN
-            EXECUTE format('CREATE OR REPLACE FUNCTION %s.%I(%s) RETURNS %s %s BEGIN ATOMIC SELECT %s FROM %1$s.%I(%s); END',
+            EXECUTE format('CREATE OR REPLACE FUNCTION %s.%I(%s) RETURNS %s %s BEGIN ATOMIC SELECT %s FROM %s.%I(%s); END',
                            schema, item.proname || '_1_0', pg_get_function_arguments(item.oid), pg_get_function_result(item.oid),
-                           CASE item.provolatile WHEN 's' THEN 'STABLE' END, coalesce(item.columns, '*'), item.proname, item.arguments);
+                           CASE item.provolatile WHEN 's' THEN 'STABLE' END, coalesce(item.columns, '*'),
+                           schema, item.proname, item.arguments);
             EXECUTE format('ALTER EXTENSION qlog DROP FUNCTION %s', item.signature);
             EXECUTE format('ALTER FUNCTION %s DEPENDS ON EXTENSION qlog', item.signature);
             RAISE WARNING 'function % stays, because other objects call it', item.signature

@@ -89,7 +89,9 @@ SELECT count(*) FROM queue_pop('subscribe', 2, consumer_group => 'again', partit
 -- The default group can be dropped and made again as well.
 SELECT queue_unsubscribe('subscribe', '');
 SELECT count(*) AS kept FROM queue_peek('subscribe', batch => 100);
+SET qlog.auto_create = off;
 SELECT outcome($$SELECT queue_pop('subscribe')$$);
+RESET qlog.auto_create;
 SELECT queue_subscribe('subscribe', '', 'oldest');
 SELECT partition, payload FROM queue_pop('subscribe', 10, partition => 'b');
 

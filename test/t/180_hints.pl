@@ -55,9 +55,9 @@ foreach my $case (
 	[ q{begin; call queue_wait('q')}, qr/autocommit/ ],
 	[ q{select queue_push('q', 'hello')}, qr/to_json/ ],
 	[ q{select queue_set('q', 'lease', '30000')}, qr/"30000 s" or "30000 ms"/ ],
-	[ q{select queue_create('r', '{"lease": "30"}')}, qr/"30 s" or "30 ms"/ ],
+	[ q{begin; select queue_create('r', '{"lease": "30"}')}, qr/"30 s" or "30 ms"/ ],
 	[ q{select queue_create('r', '{"lease": 30}')}, qr/with a unit/ ],
-	[ q{select queue_transaction('[{"op": "push", "queue": "q", "payload": 1, "delay": "5"}]')}, qr/"5 s"/ ],
+	[ q{begin; select queue_transaction('[{"op": "push", "queue": "q", "payload": 1, "delay": "5"}]')}, qr/"5 s"/ ],
 	[ q{select queue_pop('q', lease => '30000')}, qr/"30000 ms"/ ],
 	[ q{call queue_wait('q', 30)}, qr/"30 s"/ ])
 {

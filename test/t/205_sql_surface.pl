@@ -61,9 +61,13 @@ foreach my $release (QlogRelease::names())
 		create table worked as select distinct call from ($calls) calls where pg_temp.resolves(call);
 		alter extension qlog update;
 		select count(*) from worked;
-		select regexp_replace(call, '^explain select', 'lost') from worked where not pg_temp.resolves(call)});
+		select call from worked where not pg_temp.resolves(call)});
 	cmp_ok($worked, '>', 500, "$release: $worked calls found their function");
-	is(join("\n", sort @lost), join("\n", sort grep { /^lost / } @accepted), "$release: and they still do");
+	foreach my $pattern (map { /^lost (.*)/ } @accepted)
+	{
+		@lost = grep { !/$pattern/ } @lost;
+	}
+	is(join("\n", sort @lost), '', "$release: and they still do");
 }
 
 foreach my $case (

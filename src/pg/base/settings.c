@@ -138,7 +138,7 @@ typedef struct EnumSetting
 static const BoolSetting bools[] = {
 	{"qlog.allow_gap", "Starts although a committed transaction is missing from the log.",
 	&qlog_allow_gap, PGC_SIGHUP},
-	{"qlog.auto_create", "Creates a queue when the first message is pushed to it.",
+	{"qlog.auto_create", "Creates a queue at its first push, and a consumer group at a manager's first pop.",
 	&qlog_auto_create, PGC_SUSET},
 	{"qlog.drop_page_cache", "Log files leave the system's cache when they are closed.",
 	&qlog_drop_page_cache, PGC_SIGHUP},
