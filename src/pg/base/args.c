@@ -41,7 +41,7 @@ qlog_arg_missing(const char *argument)
 			 errmsg("argument \"%s\" must not be null", argument)));
 }
 
-const		NullableDatum *
+const NullableDatum *
 qlog_args_padded(FunctionCallInfo fcinfo, int n)
 {
 	NullableDatum *args;
@@ -167,7 +167,7 @@ qlog_interval_text(int64 us)
 }
 
 int64
-qlog_interval_us(const Interval * interval, const char *argument, int64 min, int64 max)
+qlog_interval_us(const Interval *interval, const char *argument, int64 min, int64 max)
 {
 	int64		days = (int64) interval->month * DAYS_PER_MONTH + interval->day;
 	int64		us;
@@ -198,7 +198,7 @@ qlog_interval_parse(const char *text, const char *argument)
 }
 
 int64
-qlog_lease_us(const Interval * lease)
+qlog_lease_us(const Interval *lease)
 {
 	const QcOptionInfo *info = qc_option_info(QC_OPT_LEASE);
 

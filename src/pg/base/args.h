@@ -55,7 +55,7 @@ qlog_arg_given(FunctionCallInfo fcinfo, int n)
 extern const NullableDatum *qlog_args_padded(FunctionCallInfo fcinfo, int n);
 
 /* Return the declared type of argument n, for a function that has several declarations. */
-extern Oid qlog_arg_type(FunctionCallInfo fcinfo, int n);
+extern Oid	qlog_arg_type(FunctionCallInfo fcinfo, int n);
 
 /* Raise 22023 for an invalid value of an argument. `detail` must be a whole sentence. */
 extern _Noreturn void qlog_arg_invalid(const char *argument, const char *detail);
@@ -82,13 +82,13 @@ extern QcStr qlog_reason(Datum text);
 extern QlogName qlog_group_name(FunctionCallInfo fcinfo, int n);
 
 /* Convert an interval to microseconds, with 30 days to a month. Raises 22023 outside [min, max]. */
-extern int64 qlog_interval_us(const Interval * interval, const char *argument, int64 min, int64 max);
+extern int64 qlog_interval_us(const Interval *interval, const char *argument, int64 min, int64 max);
 
 /* Parse the text of an interval. A number without a unit means seconds, and causes a warning. */
-extern Interval * qlog_interval_parse(const char *text, const char *argument);
+extern Interval *qlog_interval_parse(const char *text, const char *argument);
 
 /* Convert the argument "lease", which has the same range as the queue option of that name. */
-extern int64 qlog_lease_us(const Interval * lease);
+extern int64 qlog_lease_us(const Interval *lease);
 
 /*
  * Format a duration like "90 s", regardless of IntervalStyle. The result is palloc'ed, and
@@ -97,7 +97,7 @@ extern int64 qlog_lease_us(const Interval * lease);
 extern char *qlog_interval_text(int64 us);
 
 /* An interval of this many microseconds, palloc'ed. */
-extern Interval * qlog_interval_make(int64 us);
+extern Interval *qlog_interval_make(int64 us);
 
 /* If the text is not JSON, raise 22P02. The server log gets no part of the text. */
 extern void qlog_json_check(const char *text, int len);

@@ -88,19 +88,19 @@ qlog_uuid_make(uint8 id[QLOG_UUID_SIZE])
 }
 
 static uint32
-uuid_pusher_mask(const uint8 id[QLOG_UUID_SIZE], const uint8 * dedup_id, int dedup_len)
+uuid_pusher_mask(const uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len)
 {
 	return (uint32) hash_bytes_extended(dedup_id, dedup_len, qc_load_u64(id + PUSHER_AT - sizeof(uint64)));
 }
 
 void
-qlog_uuid_set_pusher(uint8 id[QLOG_UUID_SIZE], const uint8 * dedup_id, int dedup_len, Oid role)
+qlog_uuid_set_pusher(uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len, Oid role)
 {
 	qc_store_u32(id + PUSHER_AT, role ^ uuid_pusher_mask(id, dedup_id, dedup_len));
 }
 
 Oid
-qlog_uuid_pusher(const uint8 id[QLOG_UUID_SIZE], const uint8 * dedup_id, int dedup_len)
+qlog_uuid_pusher(const uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len)
 {
 	return qc_load_u32(id + PUSHER_AT) ^ uuid_pusher_mask(id, dedup_id, dedup_len);
 }

@@ -19,10 +19,10 @@ extern void qlog_uuid_make(uint8 id[QLOG_UUID_SIZE]);
  * Make the last 32 bits of a new id say which role pushes its message. They are masked with a hash
  * of the dedup id, so that the ids of different messages still differ in 62 bits.
  */
-extern void qlog_uuid_set_pusher(uint8 id[QLOG_UUID_SIZE], const uint8 * dedup_id, int dedup_len, Oid role);
+extern void qlog_uuid_set_pusher(uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len, Oid role);
 
 /* Return that role. For an id that did not get one, the result is a random number. */
-extern Oid qlog_uuid_pusher(const uint8 id[QLOG_UUID_SIZE], const uint8 * dedup_id, int dedup_len);
+extern Oid	qlog_uuid_pusher(const uint8 id[QLOG_UUID_SIZE], const uint8 *dedup_id, int dedup_len);
 
 /* Return a nonzero random number of 1 to 64 bits from the strong generator. */
 extern uint64 qlog_random(int bits);

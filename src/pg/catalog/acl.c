@@ -19,7 +19,7 @@
 #include "pg/catalog/extension.h"
 
 Acl *
-qlog_acl_make(const QcQueueAlterItem * items, uint32 nitems)
+qlog_acl_make(const QcQueueAlterItem *items, uint32 nitems)
 {
 	Acl		   *acl = palloc0(ACL_N_SIZE(nitems));
 
@@ -40,9 +40,9 @@ qlog_acl_make(const QcQueueAlterItem * items, uint32 nitems)
 }
 
 QcQueueAlterItem
-qlog_acl_item(const Acl * acl, uint32 i)
+qlog_acl_item(const Acl *acl, uint32 i)
 {
-	const		AclItem *from = &ACL_DAT(acl)[i];
+	const AclItem *from = &ACL_DAT(acl)[i];
 	QcQueueAlterItem item = {.grantee = from->ai_grantee, .grantor = from->ai_grantor,
 		.privileges = (uint32) ACLITEM_GET_PRIVS(*from)};
 

@@ -21,13 +21,13 @@
 #define QLOG_PRIVILEGES	(QLOG_PUSH | QLOG_POP | QLOG_MANAGE)
 
 /* Build a palloc'd ACL from grants in the core's format. */
-extern Acl * qlog_acl_make(const QcQueueAlterItem * items, uint32 nitems);
+extern Acl *qlog_acl_make(const QcQueueAlterItem *items, uint32 nitems);
 
 /* Convert element i of an ACL to the core's format. */
-extern QcQueueAlterItem qlog_acl_item(const Acl * acl, uint32 i);
+extern QcQueueAlterItem qlog_acl_item(const Acl *acl, uint32 i);
 
 /* Build the palloc'd equivalent of having no ACL: the owner has all privileges. */
-extern Acl * qlog_acl_default(Oid owner);
+extern Acl *qlog_acl_default(Oid owner);
 
 /* Does the role have any (or, with ACLMASK_ALL, all) of these privileges? */
 extern bool qlog_acl_has(const QlogQueue *queue, Oid role, AclMode privileges, AclMaskHow how);

@@ -20,7 +20,7 @@
 
 /* Does the ACL have an item for exactly this grantee? The ACL may be NULL. */
 static bool
-admin_acl_names(const Acl * acl, Oid grantee)
+admin_acl_names(const Acl *acl, Oid grantee)
 {
 	for (int i = 0; acl != NULL && i < ACL_NUM(acl); i++)
 	{

@@ -26,7 +26,7 @@
 
 /* Get the id of a group from the state, or return false. Takes the state lock, shared. */
 static bool
-group_read_id(uint64 queue_id, QlogName name, uint64 * id)
+group_read_id(uint64 queue_id, QlogName name, uint64 *id)
 {
 	QcQueue    *queue;
 	QcGroup    *group = NULL;
@@ -42,7 +42,7 @@ group_read_id(uint64 queue_id, QlogName name, uint64 * id)
 }
 
 QlogGroupFound
-qlog_group_find(const QlogQueue *queue, QlogName name, uint64 * id)
+qlog_group_find(const QlogQueue *queue, QlogName name, uint64 *id)
 {
 	const QlogGroupChange *change = qlog_stage_find_group(queue->id, name);
 
@@ -224,7 +224,7 @@ group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, St
  * to a group without a start. No lock may be held.
  */
 static void
-group_log_starts(const QcSeek * seek, const QcSeekItem * items, uint32 n)
+group_log_starts(const QcSeek *seek, const QcSeekItem *items, uint32 n)
 {
 	size_t		size = qc_effect_size(QC_EFFECT_SEEK, seek, n);
 	QcSmallPlan small;

@@ -52,7 +52,7 @@ typedef enum CopyResult
  * budget ran out, or 0 at the end. The caller holds the state lock exclusively.
  */
 static QcRef
-lease_walk_slice(QcRef ref, int budget, QlogFlightVisitor visit, void *context, uint32 * n)
+lease_walk_slice(QcRef ref, int budget, QlogFlightVisitor visit, void *context, uint32 *n)
 {
 	QcPartition *partition = NULL;
 	QcRef		cursor = 0;
@@ -316,7 +316,7 @@ qlog_ids_given(FunctionCallInfo fcinfo, int n)
  * one need be marked.
  */
 static const uint8 *
-lease_first_missing(const uint8 * ids, uint32 nids, const bool *met)
+lease_first_missing(const uint8 *ids, uint32 nids, const bool *met)
 {
 	for (uint32 i = 0; i < nids;)
 	{
@@ -332,7 +332,7 @@ lease_first_missing(const uint8 * ids, uint32 nids, const bool *met)
 	return NULL;
 }
 
-const		uint8 *
+const uint8 *
 qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 {
 	uint32		nids = 0;
@@ -360,7 +360,7 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 }
 
 QcAckItem *
-qlog_lease_ranges(const QlogLease *lease, uint32 * nranges)
+qlog_lease_ranges(const QlogLease *lease, uint32 *nranges)
 {
 	QcAckItem  *ranges = MemoryContextAllocHuge(CurrentMemoryContext,
 												(Size) lease->nlocs * sizeof(QcAckItem) + 1);
@@ -514,7 +514,7 @@ qlog_lease_ack(uint64 id, bool by_id, Datum message_ids)
 
 /* Raise QL001: the lease does not hold this message, or any message if id is NULL. */
 static void
-lease_raise_lost(uint64 lease, const uint8 * id, const char *who)
+lease_raise_lost(uint64 lease, const uint8 *id, const char *who)
 {
 	if (id == NULL)
 		ereport(ERROR,
@@ -534,7 +534,7 @@ int64
 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 {
 	QlogLease	lease;
-	const		uint8 *missing = NULL;
+	const uint8 *missing = NULL;
 	int64		count;
 
 	if (qlog_lease_look(id, false, by_id, message_ids, &lease))

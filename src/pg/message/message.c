@@ -85,7 +85,7 @@ qlog_push_notify(const QlogQueue *queue, QlogName queue_name)
 
 /* Compute the due time from deliver_at, delay or the queue's option. It is never before now. */
 static int64
-message_due(const QlogQueue *queue, const NullableDatum * times, int64 now)
+message_due(const QlogQueue *queue, const NullableDatum *times, int64 now)
 {
 	bool		absolute = times != NULL && !times[QLOG_TIME_DELIVER_AT].isnull;
 	bool		relative = times != NULL && !times[QLOG_TIME_DELAY].isnull;
@@ -106,7 +106,7 @@ message_due(const QlogQueue *queue, const NullableDatum * times, int64 now)
 
 /* The time to live counts from the due time, so that a delay does not use it up. */
 void
-qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDatum * times,
+qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDatum *times,
 				  QlogTarget *target)
 {
 	int64		now = qlog_now();
@@ -130,7 +130,7 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 
 /* Trace a push that returns `id`. A duplicate goes into the trace of the first message. */
 static inline void
-message_trace_push(const QlogTarget *target, QcTraceKind kind, const QcMessage *message, const uint8 * id)
+message_trace_push(const QlogTarget *target, QcTraceKind kind, const QcMessage *message, const uint8 *id)
 {
 	QcMessage	named;
 
@@ -146,7 +146,7 @@ message_trace_push(const QlogTarget *target, QcTraceKind kind, const QcMessage *
  * that dedup id. With `strict`, a duplicate is an error.
  */
 static void
-message_stage_once(const QlogTarget *target, const QcMessage *message, bool strict, uint8 * id)
+message_stage_once(const QlogTarget *target, const QcMessage *message, bool strict, uint8 *id)
 {
 	uint8		hash[QC_HASH_SIZE];
 

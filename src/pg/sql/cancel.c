@@ -116,7 +116,7 @@ cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessa
  * always added, since its id cannot be checked. No lock is held.
  */
 static void
-cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const uint8 * id)
+cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const uint8 *id)
 {
 	QcMessage	message;
 	int64		created_at;
@@ -231,7 +231,7 @@ cancel_submit(Cancel *cancel)
  * lock, shared.
  */
 static bool
-cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogLocation *loc, uint64 * target)
+cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogLocation *loc, uint64 *target)
 {
 	QcQueue    *queue;
 	QcPartition *side;
@@ -258,7 +258,7 @@ cancel_find_delayed(const Cancel *cancel, uint32 hash, uint64 from, QlogLocation
  * each id, so candidates are read.
  */
 static bool
-cancel_in_side(Cancel *cancel, const uint8 * id)
+cancel_in_side(Cancel *cancel, const uint8 *id)
 {
 	QlogLocation loc;
 	uint64		target;
@@ -303,7 +303,7 @@ Datum
 queue_cancel(PG_FUNCTION_ARGS)
 {
 	Cancel	   *cancel = palloc0(sizeof(Cancel));
-	const		uint8 *id;
+	const uint8 *id;
 
 	qlog_enter("queue_cancel()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");

@@ -109,7 +109,7 @@ dead_begin_walk(uint64 side)
  * the newest seq, and returns true if more items follow. Takes the state lock in shared mode.
  */
 static bool
-dead_copy_step(LetterWalk *walk, uint64 * seq)
+dead_copy_step(LetterWalk *walk, uint64 *seq)
 {
 	QcPartition *side;
 	QcSideItem *item;
@@ -173,7 +173,7 @@ typedef struct LetterGroup
  * mode.
  */
 static LetterGroup *
-dead_list_groups(uint64 queue_id, uint32 * n)
+dead_list_groups(uint64 queue_id, uint32 *n)
 {
 	LetterGroup *groups = palloc(QC_GROUPS_MAX * sizeof(LetterGroup));
 	QcQueue    *queue;
@@ -238,7 +238,7 @@ dead_partition_name(const Letter *letter, const QcMessage *message)
  */
 static void
 dead_form_message(const Letter *letter, const QcMessage *message, int64 created_at, bool show_payload,
-				  Datum * values, bool *nulls)
+				  Datum *values, bool *nulls)
 {
 	bool		dead = (message->flags & QC_FRAME_DEAD) != 0;
 	bool		binary = (message->flags & QC_FRAME_BINARY) != 0;
@@ -274,12 +274,12 @@ dead_form_message(const Letter *letter, const QcMessage *message, int64 created_
  * not fail the whole view. No lock is held.
  */
 static void
-dead_form_letter(const Letter *letter, bool show_payload, Datum * values, bool *nulls)
+dead_form_letter(const Letter *letter, bool show_payload, Datum *values, bool *nulls)
 {
 	QcMessage	message;
 	int64		created_at;
 	QcError		err;
-	char		text[sizeof(err.file) + sizeof(err.text) + 64];
+	char text[	sizeof(err.file) + sizeof(err.text) + 64];
 
 	nulls[COLUMN_PAYLOAD] = nulls[COLUMN_PAYLOAD_BYTES] = nulls[COLUMN_HEADERS] = true;
 	values[COLUMN_POSITION] = Int64GetDatum((int64) letter->origin);
@@ -297,7 +297,7 @@ dead_form_letter(const Letter *letter, bool show_payload, Datum * values, bool *
 
 /* Emit the letters of one group, freeing the memory of each row before the next. */
 static void
-dead_put_group(ReturnSetInfo * result, const QlogListed *queue, const LetterGroup *group,
+dead_put_group(ReturnSetInfo *result, const QlogListed *queue, const LetterGroup *group,
 			   bool show_payload)
 {
 	MemoryContext row = AllocSetContextCreate(CurrentMemoryContext, "qlog_dead_letters row",
@@ -539,7 +539,7 @@ dead_redrive_letter(const Removal *removal, const Letter *letter)
 		return false;
 	qlog_partition_for_push(&removal->to, removal->to_name, dead_partition_name(letter, &message), &target);
 	qlog_push_notify(&removal->to, removal->to_name);
-	message.flags &= (uint8) ~ (QC_FRAME_DEAD | QC_FRAME_IMPORTED);
+	message.flags &= (uint8) ~(QC_FRAME_DEAD | QC_FRAME_IMPORTED);
 	if (removal->to.id == removal->queue.id)
 		qlog_stage_moved(&target, &message);
 	else

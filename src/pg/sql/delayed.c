@@ -66,7 +66,7 @@ delayed_set_content(DelayedRow *row, const QcMessage *message)
  * are set. No lock is held.
  */
 static void
-delayed_put_row(ReturnSetInfo * result, QlogName queue, const QlogDelayed *delayed, bool id,
+delayed_put_row(ReturnSetInfo *result, QlogName queue, const QlogDelayed *delayed, bool id,
 				bool content)
 {
 	DelayedRow	row = {0};
@@ -98,7 +98,7 @@ delayed_put_row(ReturnSetInfo * result, QlogName queue, const QlogDelayed *delay
 
 /* Put the rows of one queue.  The memory of each row is freed before the next is read. */
 static void
-delayed_put_queue(ReturnSetInfo * result, const QlogListed *queue)
+delayed_put_queue(ReturnSetInfo *result, const QlogListed *queue)
 {
 	bool		ids = qlog_queue_shows_ids(queue->queue.id, queue->queue.owner, queue->queue.flags);
 	bool		content = qlog_acl_reads(&queue->queue);

@@ -17,7 +17,7 @@ PG_FUNCTION_INFO_V1(qlog_stat_progress_reclaim);
 
 /* Emit a worker's progress unless it is idle. It is copied without a lock, so it may be torn. */
 static void
-progress_put_row(ReturnSetInfo * result, const QlogWorker *worker, const QlogProgress *shared)
+progress_put_row(ReturnSetInfo *result, const QlogWorker *worker, const QlogProgress *shared)
 {
 	QlogProgress progress = *shared;
 	Datum		values[5];

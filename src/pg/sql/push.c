@@ -42,7 +42,7 @@ push_payload(Datum datum, Oid type)
 }
 
 void
-qlog_push_args(const NullableDatum * args, Oid payload_type, uint8 id[QLOG_UUID_SIZE])
+qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_SIZE])
 {
 	QlogPayload payload = push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
 	QlogName	name = qlog_queue_name(args[QLOG_PUSH_QUEUE].value);

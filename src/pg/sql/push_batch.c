@@ -145,7 +145,7 @@ typedef struct Batch
 	Elements	partitions;
 	Elements	dedup_ids;
 	Elements	headers;
-	const		NullableDatum *times;
+	const NullableDatum *times;
 	bool		binary;
 } Batch;
 
@@ -171,7 +171,7 @@ batch_find_target(const Batch *batch, int i, QlogTarget *target)
 
 /* Stage message i, after checking the JSON of its headers and of a text payload. */
 static void
-push_element(const Batch *batch, int i, const QlogTarget *target, pg_uuid_t * id)
+push_element(const Batch *batch, int i, const QlogTarget *target, pg_uuid_t *id)
 {
 	struct varlena *value = PG_DETOAST_DATUM_PACKED(batch->payloads.values[i]);
 	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value),
@@ -300,7 +300,7 @@ push_json_elements(const QlogTarget *target, const JsonArray *array, QlogPayload
 	{
 		if (i % INTERRUPT_EVERY == 0)
 			CHECK_FOR_INTERRUPTS();
-		payload.data = array->text + array->spans[i].offset;
+		payload.data = array->text +array->spans[i].offset;
 		payload.len = array->spans[i].len;
 		qlog_push(target, &payload, ids->ids[i].data);
 	}

@@ -54,7 +54,7 @@ typedef struct TracedQueue
 
 /* Look a queue up, once for each call of queue_traces. */
 static const TracedQueue *
-traces_queue(HTAB * queues, uint64 id)
+traces_queue(HTAB *queues, uint64 id)
 {
 	bool		found;
 	TracedQueue *queue = hash_search(queues, &id, HASH_ENTER, &found);
@@ -79,7 +79,7 @@ traces_may_see(void *queues, uint64 id)
 
 /* Decode the argument trace_id into palloc'ed bytes. */
 static const uint8 *
-traces_parse_id(const text * digits)
+traces_parse_id(const text *digits)
 {
 	uint8	   *id = palloc(QC_ID_SIZE);
 
@@ -125,7 +125,7 @@ traces_add_text(QlogRow *row, bool known, QcStr value)
 }
 
 static void
-traces_add_hex(QlogRow *row, const uint8 * id, Size len)
+traces_add_hex(QlogRow *row, const uint8 *id, Size len)
 {
 	char		digits[2 * QC_ID_SIZE];
 

@@ -74,7 +74,7 @@ transaction_refuse(const Operation *operation, const char *detail)
 
 /* Store one member of an operation. An unknown key is an error. */
 static void
-transaction_take_member(Operation *operation, const JsonbValue * key, const JsonbValue * value)
+transaction_take_member(Operation *operation, const JsonbValue *key, const JsonbValue *value)
 {
 	for (int i = 0; i < MEMBER_COUNT; i++)
 	{
@@ -94,7 +94,7 @@ transaction_take_member(Operation *operation, const JsonbValue * key, const Json
 
 /* Split a JSON object into the members of an operation. */
 static void
-transaction_parse_operation(JsonbContainer * object, Operation *operation)
+transaction_parse_operation(JsonbContainer *object, Operation *operation)
 {
 	JsonbIterator *iterator = JsonbIteratorInit(object);
 	JsonbIteratorToken token;
@@ -122,7 +122,7 @@ transaction_has_member(const Operation *operation, Member member)
 static Datum
 transaction_string_member(const Operation *operation, Member member)
 {
-	const		JsonbValue *value = &operation->members[member];
+	const JsonbValue *value = &operation->members[member];
 
 	if (!transaction_has_member(operation, member))
 		transaction_refuse(operation, psprintf("It needs a member \"%s\".", member_names[member]));
@@ -154,7 +154,7 @@ transaction_time_member(const Operation *operation, Member member)
 
 /* A member of any kind printed as JSON. */
 static char *
-transaction_json_member(Operation *operation, Member member, uint32 * len)
+transaction_json_member(Operation *operation, Member member, uint32 *len)
 {
 	Jsonb	   *json = JsonbValueToJsonb(&operation->members[member]);
 	StringInfoData out;
@@ -169,7 +169,7 @@ transaction_json_member(Operation *operation, Member member, uint32 * len)
 static uint64
 transaction_lease_member(const Operation *operation)
 {
-	const		JsonbValue *value = &operation->members[MEMBER_LEASE_ID];
+	const JsonbValue *value = &operation->members[MEMBER_LEASE_ID];
 	char	   *digits;
 
 	if (!transaction_has_member(operation, MEMBER_LEASE_ID))
@@ -188,7 +188,7 @@ transaction_lease_member(const Operation *operation)
 static Datum
 transaction_ids_member(const Operation *operation)
 {
-	const		JsonbValue *value = &operation->members[MEMBER_MESSAGE_IDS];
+	const JsonbValue *value = &operation->members[MEMBER_MESSAGE_IDS];
 	JsonbIterator *iterator;
 	JsonbIteratorToken token;
 	JsonbValue	element;
