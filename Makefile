@@ -26,7 +26,8 @@
 
 EXTENSION = qlog
 MODULE_big = qlog
-DATA = $(wildcard sql/qlog--*.sql sql/qlog_router--*.sql) sql/qlog_router.control
+DATA_built = build/qlog--1.0--1.1.sql
+DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog--*.sql sql/qlog_router--*.sql)) sql/qlog_router.control
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
 # fails when one is missing here.
@@ -260,6 +261,11 @@ $(B)/src/bin/qlog_dump: $(call objects,$(bin_src)) $(core_lib)
 # The copy may be a newer one from another tree of objects.
 src/bin/qlog_dump: $(B)/src/bin/qlog_dump FORCE
 	@cmp -s $< $@ || cp $< $@
+
+# The update from the first release runs the script of the second.
+build/qlog--1.0--1.1.sql: sql/qlog--1.0--1.1.sql sql/qlog--1.0.sql
+	@mkdir -p $(@D)
+	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' $< >$@
 
 # One script from the parts in src/report.
 build/qlog_report: $(wildcard src/report/*) qlog.control

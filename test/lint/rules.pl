@@ -254,7 +254,8 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 	my @scripts = grep { m{^sql/.*--} } @tracked;
 
 	rule('extension scripts adopt no object and drop nothing by CASCADE',
-		text_matches(qr/\bOR REPLACE\b|\bCREATE [A-Z ]+ IF NOT EXISTS\b|\bDROP\b[^;']*\bCASCADE\b/i, @scripts));
+		text_matches(qr/\bOR REPLACE\b/i, grep { !/--.*--/ } @scripts),    # in an update, PostgreSQL replaces only members
+		text_matches(qr/\bCREATE [A-Z ]+ IF NOT EXISTS\b|\bDROP\b[^;']*\bCASCADE\b/i, @scripts));
 }
 
 # ------------------------------------------------------------------------------------------------

@@ -223,12 +223,20 @@ qlog_queue_get(QlogName name, AclMode privilege, QlogQueue *queue)
 	qlog_acl_check(queue, privilege, name);
 }
 
+void
+qlog_queue_get_readable(QlogName name, QlogQueue *queue)
+{
+	qlog_queue_require(name, queue);
+	if (!qlog_acl_reads(queue))
+		qlog_acl_check(queue, QLOG_POP, name);
+}
+
 bool
 qlog_queue_seen(uint64 id, Oid owner, uint8 flags)
 {
 	QlogQueue	queue = {.owner = owner};
 
-	if (qlog_acl_monitors())
+	if (qlog_acl_sees_all())
 		return true;
 	if ((flags & QC_QUEUE_HAS_ACL) && !qlog_queue_by_id(id, &queue))
 		return false;
@@ -240,7 +248,7 @@ qlog_queue_shows_ids(uint64 id, Oid owner, uint8 flags)
 {
 	QlogQueue	queue = {.owner = owner};
 
-	if (qlog_acl_monitors())
+	if (qlog_acl_sees_all())
 		return true;
 	if ((flags & QC_QUEUE_HAS_ACL) && !qlog_queue_by_id(id, &queue))
 		return false;

@@ -24,6 +24,9 @@ extern void qlog_queue_require(QlogName name, QlogQueue *queue);
 /* Like qlog_queue_require, and raise 42501 if the current role lacks the privilege. */
 extern void qlog_queue_get(QlogName name, AclMode privilege, QlogQueue *queue);
 
+/* Like qlog_queue_get with the privilege pop, for a call that only reads: pg_read_all_data may too. */
+extern void qlog_queue_get_readable(QlogName name, QlogQueue *queue);
+
 /* Like qlog_queue_find, but by id within this database, and without waiting for a name. */
 extern bool qlog_queue_by_id(uint64 id, QlogQueue *queue);
 

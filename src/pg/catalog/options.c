@@ -200,9 +200,12 @@ qlog_options_reset(QcOptions *options, const char *name)
 void
 qlog_options_inherit(QcOptions *options)
 {
-	if ((options->set & (1u << QC_OPT_REPLICATION)) == 0 &&
-		qlog_default_replication != options->value[QC_OPT_REPLICATION])
-		option_assign(options, QC_OPT_REPLICATION, qlog_default_replication);
+	int			replication = qlog_default_replication;
+
+	if (replication == QC_REPLICATION_AUTO && qlog_wal_carry_all)
+		replication = QC_REPLICATION_WAL;
+	if ((options->set & (1u << QC_OPT_REPLICATION)) == 0 && replication != options->value[QC_OPT_REPLICATION])
+		option_assign(options, QC_OPT_REPLICATION, replication);
 }
 
 void

@@ -26,6 +26,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
+#include "pg/catalog/admin.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
@@ -447,6 +448,7 @@ qlog_check_setup(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	InitMaterializedSRF(fcinfo, 0);
 	for (size_t i = 0; i < lengthof(checks); i++)
 	{

@@ -9,6 +9,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
+#include "pg/catalog/admin.h"
 #include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/sleepers.h"
@@ -88,6 +89,7 @@ qlog_state_digest(PG_FUNCTION_ARGS)
 	Datum		values[3];
 	bool		nulls[3] = {0};
 
+	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	qlog_enter_read();
 	qlog_require(fcinfo, 0, "queue");
 	name = qlog_queue_name(PG_GETARG_DATUM(0));

@@ -12,6 +12,7 @@
 #include "utils/builtins.h"
 
 #include "pg/base/args.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/commit/flush.h"
 #include "pg/base/times.h"
@@ -296,6 +297,7 @@ qlog_files_view(PG_FUNCTION_ARGS)
 	ListedLog  *logs;
 	uint32		n;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 

@@ -28,6 +28,7 @@
 #include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/lookup.h"
 #include "pg/commit/append.h"
 #include "pg/commit/flush.h"
@@ -299,6 +300,7 @@ qlog_repair(PG_FUNCTION_ARGS)
 	Repair		repair = {.result = (ReturnSetInfo *) fcinfo->resultinfo};
 	bool		damaged;
 
+	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	repair.dry_run = PG_ARGISNULL(ARG_DRY_RUN) || PG_GETARG_BOOL(ARG_DRY_RUN);
 	if (PG_ARGISNULL(ARG_QUEUE) && qlog_refused_start_stands())
 	{

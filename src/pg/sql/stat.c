@@ -17,6 +17,7 @@
 
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/fetch.h"
@@ -406,7 +407,7 @@ qlog_stat_reset(PG_FUNCTION_ARGS)
 {
 	TimestampTz now = GetCurrentTimestamp();
 
-	(void) fcinfo;
+	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	qlog_enter_read();
 	qlog_lock_state();
 	qlog_shared->counters_reset = qlog_state->counters;
@@ -435,6 +436,7 @@ qlog_stat_log(PG_FUNCTION_ARGS)
 	Datum		values[19];
 	bool		nulls[19] = {false};
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_disk_figures(&space, &reserve, &refused);
@@ -483,6 +485,7 @@ qlog_stat_workers(PG_FUNCTION_ARGS)
 	"timer", "sweeper", "retention", "reclaim", "scrub"};
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	if (qlog_shared == NULL)
 		qlog_gate_check();
 	InitMaterializedSRF(fcinfo, 0);

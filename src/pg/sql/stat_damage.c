@@ -14,6 +14,7 @@
 
 #include "pg/base/args.h"
 #include "pg/base/row.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/damage/damage.h"
 #include "pg/shared/gate.h"
@@ -156,6 +157,7 @@ qlog_damage(PG_FUNCTION_ARGS)
 	uint32		n;
 	uint32		nids;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	LWLockAcquire(&qlog_shared->damage_lock, LW_SHARED);
@@ -184,6 +186,7 @@ qlog_stat_progress_verify(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	if (qlog_shared == NULL)
 		qlog_gate_check();
 	InitMaterializedSRF(fcinfo, 0);

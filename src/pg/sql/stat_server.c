@@ -12,6 +12,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/times.h"
+#include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/io.h"
 #include "pg/shared/shmem.h"
@@ -27,6 +28,7 @@ PG_FUNCTION_INFO_V1(qlog_stat_follower);
 static QlogGate
 server_begin(FunctionCallInfo fcinfo)
 {
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	if (qlog_shared == NULL)
 		qlog_gate_check();
 	InitMaterializedSRF(fcinfo, 0);

@@ -20,6 +20,7 @@
 #include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/namelock.h"
 #include "pg/shared/adoption.h"
 #include "pg/shared/gate.h"
@@ -187,6 +188,7 @@ qlog_upgrade_check(PG_FUNCTION_ARGS)
 {
 	uint64		messages;
 
+	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	messages = upgrade_put_queues(fcinfo, qlog_state, NULL);
@@ -389,6 +391,7 @@ qlog_adopt(PG_FUNCTION_ARGS)
 	QcState    *foreign;
 	QcError		err;
 
+	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	adoption->system = GetSystemIdentifier();
 	upgrade_parse_map(fcinfo->args[ARG_DATABASES], "databases", get_database_oid, &adoption->databases);
 	upgrade_parse_map(fcinfo->args[ARG_ROLES], "roles", get_role_oid, &adoption->roles);

@@ -11,6 +11,7 @@
 #include "pg/base/args.h"
 #include "pg/base/report.h"
 #include "pg/base/row.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/damage/verify.h"
@@ -221,6 +222,7 @@ qlog_verify(PG_FUNCTION_ARGS)
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	QlogVerify	verify;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	qlog_verify_begin(&verify, !PG_ARGISNULL(ARG_DEEP) && PG_GETARG_BOOL(ARG_DEEP), "verify");
