@@ -1,0 +1,438 @@
+# However a server is copied or restored, its queues are as right as its tables.
+#
+# QlogTwin does seeded work on a queue with a twin table, and on queues alone. Each way of copying in PostgreSQL's manual is one case.
+# All cases run on a server that has never been copied ("before"), and on one that took over in a switchover ("after").
+# A copy must hold the right messages, or refuse with a remedy that leads there. It must then take new work, and keep that over a crash.
+#
+# QLOG_CASES is a regular expression that selects cases by name, such as 'after: cold|rewind'. QLOG_SEED changes the work.
+
+use strict;
+use warnings;
+
+use File::Path qw(rmtree);
+use List::Util qw(first pairs);
+use PostgreSQL::Test::Utils;
+use QlogCopy;
+use QlogTwin;
+use Test::More;
+use Time::HiRes qw(time);
+
+my $seed = $ENV{QLOG_SEED} // 1;
+
+# Queue work that destroys nothing may pass a recovery target by at most this time.
+my $time_bound = '100 ms';
+
+# The server that is copied and its right content, and the name of the case that runs.
+my ($source, $twin, $case);
+
+# Servers that several cases share, by name.
+my %shared;
+
+# ------------------------------------------------------------------------------------------------
+# What is asked of a copy
+# ------------------------------------------------------------------------------------------------
+
+# A copy that is open for writes holds what $right says, and is a server like any other.
+sub serves
+{
+	my ($copy, $right) = @_;
+	my $own = $right->clone;
+
+	$own->is_in($copy, "$case: the copy is equal") or return;
+	$own->step($copy, 'push_every_dedup_id', $_) foreach qw(paired alone);
+	$own->work($copy);
+	$copy->kill9_everything;
+	$own->is_in($copy->start, "$case: it takes new work, and keeps it over a crash") or return;
+	is($own->drain($copy), 0, "$case: pops deliver every message once");
+	is( $copy->value(
+			q{select concat((select string_agg(finding, '; ') from qlog_verify()),
+				(select string_agg(detail, '; ') from qlog_check_setup() where status = 'error'))}),
+		'',
+		"$case: qlog finds no fault");
+	return;
+}
+
+# A standby that shows the rows shows the messages too.
+sub shows
+{
+	my ($standby, $right) = @_;
+
+	return $right->is_in($standby, "$case: the standby is equal");
+}
+
+# A copy follows the source through more work, and takes over from it.
+sub stands_by
+{
+	my ($copy) = @_;
+
+	$copy->follow($source);
+	$twin->work($source);
+	shows($copy->catch_up($source), $twin) and serves($copy->promote, $twin);
+	return;
+}
+
+# ------------------------------------------------------------------------------------------------
+# Cases
+# ------------------------------------------------------------------------------------------------
+
+# Pairs of a name and its code, in running order. Each leaves the source running and on its timeline.
+my @cases;
+
+# The source cannot notice these copies. They come first, so that no other has told it that it is being copied.
+push @cases, 'cold copy, started' => sub { serves($source->cold_copy('cold')->start, $twin) },
+  'cold copy, rolled forward with saved WAL' => sub {
+	my $copy = $source->cold_copy('cold');
+
+	$twin->work($source);
+	$source->kill9_everything;
+	$copy->take_wal($source);
+	$source->start;
+	serves($copy->restore('restore_command = false'), $twin);
+  },
+  'crashed copy' => sub {
+	my $open = $twin->open_transaction($source);
+
+	$source->kill9_everything;
+	my $copy = $source->copy('crashed');
+	$twin->is_in($source->start, "$case: the source is equal");
+	serves($copy->start, $twin);
+  },
+  'snapshot, started' => sub { serves($source->snapshot('snapshot')->start, $twin) },
+  'cold copy, as a standby' => sub {
+	my $copy = $source->cold_copy('cold');
+
+	$twin->work($source);
+	stands_by($copy);
+  },
+  'snapshot, as a standby' => sub {
+	my $copy = $source->snapshot('snapshot');
+
+	$twin->work($source);
+	stands_by($copy);
+  };
+
+push @cases, 'low-level backup under work' => sub {
+	my $copy = $source->low_level_backup('low', sub { $twin->step($source) foreach 1 .. 2; $twin->step($source, 'push_one', 'alone') });
+
+	serves($copy->take_wal($source)->start, $twin);
+  },
+  'base backup, started' => sub { serves($source->base_backup('base')->start, $twin) },
+  'base backup, as a standby' => sub { stands_by($source->base_backup('base')) },
+  'base backup as tar, under work' => sub {
+	my @moments = ($twin->clone);
+	my $copy = $source->tar_backup('tar', sub { $twin->step($source); push @moments, $twin->clone })->start;
+
+	# The backup ends at some step. The table and all queues must agree on which.
+	serves($copy, (first { $_->matches($copy) } reverse @moments) // $twin);
+  },
+  'base backup from a standby' => sub {
+	my $standby = $source->base_backup('standby')->follow($source);
+
+	$twin->work($source);
+	my $copy = $standby->catch_up($source)->base_backup('base');
+	$standby->discard;
+
+	# Such a backup is consistent before the end of its WAL, but a start replays all of it.
+	serves($copy->start, $twin);
+  },
+  'incremental backup' => sub {
+  SKIP:
+	{
+		skip 'incremental backups need PostgreSQL 17', 1 if $source->pg_version < 17;
+		$source->set('summarize_wal = on')->stop->start;
+		my @chain = ($source->base_backup('full'));
+		foreach (1 .. 2)
+		{
+			$twin->work($source);
+			push @chain, $source->base_backup('increment', '--incremental', $chain[-1]->data_dir . '/backup_manifest');
+		}
+		my $copy = QlogCopy->named('combined');
+		QlogCopy::run('pg_combinebackup', '--no-sync', '--output', $copy->data_dir, map { $_->data_dir } @chain);
+		serves($copy->settle->start, $twin);
+	}
+  },
+  'delayed standby' => sub {
+	$twin->stock_up($source);
+	my $standby = $source->base_backup('delayed')->follow($source);
+	my $before = $twin->clone;
+
+	shows($standby->catch_up($source), $before) or return;
+	$standby->set("recovery_min_apply_delay = '1d'")->reload;
+	$standby->await("select current_setting('recovery_min_apply_delay') = '1d'");
+	$twin->step($source, $_, 'alone') foreach qw(purge_dead cancel_delayed purge);
+	$twin->step($source, 'push_one', 'paired');
+	$standby->await("select count(*) > 0 from pg_stat_activity where wait_event = 'RecoveryApplyDelay'");
+	$before->is_in($standby, "$case: purges wait as rows do");
+	$standby->set('recovery_min_apply_delay = 0')->reload;
+	serves($standby->catch_up($source)->promote, $twin);
+  };
+
+# Steps that an operator would want to undo, with their queues.
+my @mistakes = ([ 'purge_dead', 'alone' ], [ 'cancel_delayed', 'alone' ], [ 'create_or_drop', 'spare' ], [ 'purge', 'alone' ]);
+
+# Takes a base backup, and then does work. Returns the backup and, by name, the recovery targets in that work: for each the
+# right content and the settings.
+sub history
+{
+	my (@backup_options) = @_;
+	my %targets;
+	my $target = sub { my $name = shift; $targets{$name} = [ $twin->clone, @_ ] };
+	my $now = sub { "recovery_target_time = '" . $source->value('select clock_timestamp()') . "'" };
+
+	my $backup = $source->base_backup('base', @backup_options);
+	$target->('immediate', 'recovery_target = immediate');
+
+	$twin->work($source);
+	$source->value("select pg_create_restore_point('point')");
+	$target->('name', "recovery_target_name = 'point'");
+
+	$twin->work($source);
+	$target->('LSN between queue work', 'recovery_target_inclusive = off',
+		"recovery_target_lsn = '" . $source->value('select pg_current_wal_insert_lsn()') . "'");
+	$twin->step($source, 'push_one', 'alone');
+
+	# One transaction is the target in three ways. Its queue work is in the WAL before its commit record.
+	$twin->stock_up($source);
+	my ($before, $from) = ($twin->clone, $source->value('select pg_current_wal_insert_lsn()'));
+	my %commit = (xid => $twin->step($source, 'ack_and_push', 'paired'));
+	@commit{qw(LSN time)} = $source->commit_record($commit{xid}, $from);
+	foreach my $kind (keys %commit)
+	{
+		my $setting = "recovery_target_\L$kind\E = '$commit{$kind}'";
+
+		$target->("$kind, inclusive", $setting);
+		$targets{"$kind, exclusive"} = [ $before, $setting, 'recovery_target_inclusive = off' ];
+	}
+
+	# No table changes from here on, until the last transaction.
+	foreach my $mistake (@mistakes)
+	{
+		$target->("time before $mistake->[0]", $now->());
+		$twin->step($source, @$mistake);
+	}
+	$twin->step($source, 'push_some', 'alone') foreach 1 .. 3;
+	$target->('time before a mass ack', $now->());
+	$source->value("select pg_sleep_for('$time_bound')");
+	$twin->step($source, 'ack_many', 'alone');
+
+	$twin->work($source);
+	$target->('end');
+	return { backup => $backup, targets => \%targets };
+}
+
+# The history in WAL that pg_receivewal has streamed. The source has no archive_mode then.
+sub streamed
+{
+	$source->with_receivewal(sub { $shared{streamed} = history('--wal-method=none') }) unless $shared{streamed};
+	return $shared{streamed};
+}
+
+# The history in an archive. It is set up after the switchover, so it lacks the history file of the source's timeline.
+sub archived
+{
+	return $shared{archived} if $shared{archived};
+	delete $shared{streamed};
+	rmtree($source->archive_dir);
+	$source->set($source->archiving)->stop->start;
+	$shared{archived} = history('--wal-method=none');
+	$source->archive_all;
+	return $shared{archived};
+}
+
+sub restores
+{
+	my ($history, $target) = @_;
+	my ($right, @settings) = @{ $history->{targets}{$target} };
+
+	serves($history->{backup}->copy('restored')->restore(QlogCopy::restoring_from($source), @settings), $right);
+	return;
+}
+
+# An operator who looks for the last good moment: recovery pauses at each target, and goes on to the next after a restart.
+sub pauses
+{
+	my ($history) = @_;
+	my $copy = $history->{backup}->copy('paused');
+	my $right;
+
+	foreach my $mistake (@mistakes)
+	{
+		($right, my @settings) = @{ $history->{targets}{"time before $mistake->[0]"} };
+		$copy->stop->recover(QlogCopy::restoring_from($source), @settings)->await("select pg_get_wal_replay_pause_state() = 'paused'");
+		$right->is_in($copy, "$case: the copy is equal before $mistake->[0]") or return;
+	}
+	$copy->value('select pg_wal_replay_resume()');
+	$copy->await('select not pg_is_in_recovery()');
+	serves($copy, $right);
+	return;
+}
+
+foreach my $target ('end', 'time, inclusive', 'time before a mass ack')
+{
+	push @cases, "streamed WAL, to $target" => sub { restores(streamed(), $target) };
+}
+push @cases, 'streamed WAL, pausing before each mistake' => sub { pauses(streamed()) };
+
+foreach my $target ('end', 'immediate', 'name', (map { ("$_, inclusive", "$_, exclusive") } qw(xid LSN time)),
+	'LSN between queue work', 'time before a mass ack')
+{
+	push @cases, "archive, to $target" => sub { restores(archived(), $target) };
+}
+push @cases, 'archive, pausing before each mistake' => sub { pauses(archived()) },
+  'archive, shipped to a standby' => sub {
+	my $standby = archived()->{backup}->copy('shipped')->set(QlogCopy::restoring_from($source), "wal_retrieve_retry_interval = '100ms'");
+
+	$standby->set_standby_mode;
+	$standby->start;
+	$twin->work($source);
+	$standby->await("select pg_last_wal_replay_lsn() >= '" . $source->archive_all . "'");
+	shows($standby, $twin) and serves($standby->promote, $twin);
+  },
+  'archive, to each timeline' => sub {
+	my $history = archived();
+	my (@branches, %right);
+
+	# Two restores branch off the source's timeline, each with work and an archive of its own.
+	foreach my $target ('xid, exclusive', 'name')
+	{
+		my ($then, @settings) = @{ $history->{targets}{$target} };
+		my $branch = $history->{backup}->copy('branch');
+		my $own = $then->clone;
+
+		$branch->restore(QlogCopy::restoring_from($source, @branches), 'recovery_target_timeline = current', $branch->archiving, @settings);
+		$own->work($branch);
+		$branch->archive_all;
+		$right{ @branches ? 'latest' : $branch->timeline } = $own;
+		push @branches, $branch->stop;
+	}
+	$source->archive_all;
+	$right{current} = $twin;
+	foreach my $timeline (sort keys %right)
+	{
+		my $copy = $history->{backup}->copy('restored');
+
+		$case =~ s/\S+ timeline\S*$|timeline \S+$/timeline $timeline/;
+		serves($copy->restore(QlogCopy::restoring_from($source, @branches), "recovery_target_timeline = '$timeline'"), $right{$timeline});
+		$copy->discard;
+	}
+  };
+
+push @cases, 'rewind of a crashed primary' => sub {
+	my $old = $source->cold_copy('old')->start;
+	my $new = $old->base_backup('new')->follow($old);
+	my $own = $twin->clone;
+
+	$own->work($old);
+	$new->catch_up($old)->promote;
+	$own->clone->work($old);
+	$old->kill9_everything;
+	$own->work($new);
+	$new->value('checkpoint');
+	QlogCopy::run('pg_rewind', '--no-sync', '--target-pgdata', $old->data_dir, '--source-server', $new->connstr('postgres'));
+	$old->settle->follow($new);
+	$own->work($new);
+	shows($old->catch_up($new), $own) and serves($old->take_over($new), $own);
+  },
+  'rewind of a standby that was promoted by mistake' => sub {
+	my $stray = $source->base_backup('stray')->follow($source);
+
+	$twin->work($source);
+	$twin->clone->work($stray->catch_up($source)->promote);
+	$twin->work($source);
+	$_->stop foreach $stray, $source;
+	QlogCopy::run('pg_rewind', '--no-sync', '--target-pgdata', $stray->data_dir, '--source-pgdata', $source->data_dir);
+	$source->start;
+	stands_by($stray->settle);
+  };
+
+# A copy of the stopped source, and the cluster that pg_upgrade has made from it.
+sub upgraded
+{
+	return $shared{upgraded} if $shared{upgraded};
+	my ($old, $new) = ($source->cold_copy('old'), QlogCopy->initdb('new'));
+	my $bin = $source->config_data('--bindir');
+
+	QlogCopy::run('pg_upgrade', '--no-sync', '--old-bindir', $bin, '--old-datadir', $old->data_dir, '--new-datadir', $new->data_dir,
+		'--old-port', $old->port, '--new-port', $new->port, '--socketdir', $source->host);
+	return $shared{upgraded} = { old => $old, backup => $new, right => $twin->clone };
+}
+
+# Steps 3 and 4 of doc/operations/upgrade-postgresql.md.
+sub adopts
+{
+	my ($new) = @_;
+
+	QlogCopy::run('cp', '-a', upgraded()->{old}->qlog_dir, $new->data_dir);
+	$new->start->value('select count(*) from qlog_adopt(dry_run => false)');
+	return $new;
+}
+
+push @cases, 'pg_upgrade by the manual' => sub { serves(adopts(upgraded()->{backup}->copy('new')), upgraded()->{right}) },
+  'pg_upgrade, and a standby of the new cluster' => sub {
+	my $new = adopts(upgraded()->{backup}->copy('new'));
+	my $standby = $new->base_backup('standby')->follow($new);
+	my $own = upgraded()->{right}->clone;
+
+	$own->work($new);
+	serves($standby->take_over($new), $own);
+  },
+  'pg_upgrade alone' => sub {
+	my $new = upgraded()->{backup}->copy('new')->start;
+
+	foreach my $call ("queue_pop('paired')", "queue_push('alone', '1')")
+	{
+		like(($new->psql('postgres', "select from $call"))[2], qr/ERROR: .*HINT: .*qlog_adopt/s, "$case: $call is refused with the remedy");
+	}
+	like($new->value("select string_agg(hint, ' ') from qlog_check_setup() where status in ('warning', 'error')"),
+		qr/qlog_adopt/, "$case: qlog_check_setup() names it too");
+	$new->stop;
+	rename $new->qlog_dir, $new->basedir . '/qlog.empty';
+	serves(adopts($new), upgraded()->{right});
+  };
+
+# ------------------------------------------------------------------------------------------------
+# Running them
+# ------------------------------------------------------------------------------------------------
+
+sub new_source
+{
+	my ($era) = @_;
+
+	$source = QlogCopy->initdb($era)->start;
+	$source->sql('create extension qlog');
+	$twin = QlogTwin->create($source, $seed);
+	$twin->work($source);
+	return if $era eq 'before';
+
+	my $standby = $source->base_backup('successor')->follow($source);
+	$twin->work($source);
+	$source = $standby->take_over($source);
+	return;
+}
+
+note "seed $seed";
+foreach my $era (qw(before after))
+{
+	($source, %shared) = (undef);
+	foreach my $pair (pairs(@cases))
+	{
+		my ($start, $code) = (time, $pair->value);
+
+		$case = "$era: " . $pair->key;
+		next if $case !~ ($ENV{QLOG_CASES} || '.');
+		new_source($era) unless $source;
+		QlogCopy::discard_all_but($source, map { ($_->{backup}, $_->{old} // ()) } values %shared);
+
+		# A case that dies may leave the source in any state, so the next one gets another.
+		eval { $twin->work($source); $code->(); 1 } or do {
+			diag $@;
+			diag $_ foreach QlogCopy::last_complaints();
+			fail("$case: runs to its end");
+			($source, %shared) = (undef);
+		};
+		note sprintf '%s: %.1f s', $case, time - $start;
+	}
+	$twin->is_in($source, "$era: the source has come to no harm") if $source;
+	QlogCopy::discard_all_but();
+}
+done_testing();
