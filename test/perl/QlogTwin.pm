@@ -166,9 +166,7 @@ sub _pop
 	my @right = @ready[ 0 .. min($#ready, @rows ? $#rows : 0) ];
 	my ($got, $wanted) = (join(', ', map { "$_->[1] $_->[2]" } @rows), join(', ', map { "$_->{message_id} $_->{md5}" } @right));
 
-	die "a pop from \"$partition\" of $queue->{name} returned [$got] instead of [$wanted]; blocked: "
-	  . join(', ', map { join ' ', map { $_ // '' } @$_ } _rows('table qlog_blocked_partitions')) . "\n"
-	  if $got ne $wanted;
+	die "a pop from \"$partition\" of $queue->{name} returned [$got] instead of [$wanted]\n" if $got ne $wanted;
 	return ($rows[0][0], @right);
 }
 
@@ -305,11 +303,13 @@ $steps{roll_back} = sub {
 	_rows('rollback; begin');
 };
 
+# The first push is a delayed one, because a transaction cannot pop what it has pushed.
 $steps{roll_back_to} = sub {
-	$steps{push_one}->(@_);
+	$steps{push_delayed}->(@_);
 	_rows('savepoint s');
 	$steps{doomed}->(@_);
 	_rows('rollback to s');
+	$steps{push_one}->(@_);
 };
 
 # A purge spares leased messages.

@@ -4,7 +4,7 @@
 # All cases run on a server that has never been copied ("before"), and on one that took over in a switchover ("after").
 # A copy must hold the right messages, or refuse with a remedy that leads there. It must then take new work, and keep that over a crash.
 #
-# QLOG_CASES is a regular expression that selects cases by name, such as 'after: cold|rewind'. QLOG_SEED changes the work.
+# QLOG_CASES is a regular expression that selects cases by name, such as '^after: archive'. QLOG_SEED changes the work.
 
 use strict;
 use warnings;
@@ -12,7 +12,7 @@ use warnings;
 use File::Path qw(rmtree);
 use List::Util qw(first pairs);
 use PostgreSQL::Test::Utils;
-use QlogCopy;
+use QlogOperator;
 use QlogTwin;
 use Test::More;
 use Time::HiRes qw(time);
@@ -98,6 +98,12 @@ push @cases, 'cold copy, started' => sub { serves($source->cold_copy('cold')->st
 	serves($copy->start, $twin);
   },
   'snapshot, started' => sub { serves($source->snapshot('snapshot')->start, $twin) },
+  'snapshot, with the WAL of a later moment' => sub {
+	my $copy = $source->snapshot('snapshot');
+
+	$twin->work($source);
+	serves($copy->take_wal($source)->start, $twin);
+  },
   'cold copy, as a standby' => sub {
 	my $copy = $source->cold_copy('cold');
 
@@ -135,6 +141,22 @@ push @cases, 'low-level backup under work' => sub {
 	# Such a backup is consistent before the end of its WAL, but a start replays all of it.
 	serves($copy->start, $twin);
   },
+  'cold copy of a standby, started without standby.signal' => sub {
+	my $standby = $source->base_backup('standby')->follow($source);
+
+	$twin->work($source);
+	serves($standby->catch_up($source)->stop->copy('cold')->start, $twin);
+  },
+  'snapshot of a standby, as a cascading standby' => sub {
+	my $standby = $source->base_backup('standby')->follow($source);
+
+	$twin->work($source);
+	my $copy = $standby->catch_up($source)->snapshot('snapshot')->follow($standby);
+	my $own = $twin->clone;
+
+	$own->work($standby->promote);
+	shows($copy->catch_up($standby), $own) and serves($copy->take_over($standby), $own);
+  },
   'incremental backup' => sub {
   SKIP:
 	{
@@ -146,8 +168,8 @@ push @cases, 'low-level backup under work' => sub {
 			$twin->work($source);
 			push @chain, $source->base_backup('increment', '--incremental', $chain[-1]->data_dir . '/backup_manifest');
 		}
-		my $copy = QlogCopy->named('combined');
-		QlogCopy::run('pg_combinebackup', '--no-sync', '--output', $copy->data_dir, map { $_->data_dir } @chain);
+		my $copy = QlogOperator->named('combined');
+		QlogOperator::run('pg_combinebackup', '--no-sync', '--output', $copy->data_dir, map { $_->data_dir } @chain);
 		serves($copy->settle->start, $twin);
 	}
   },
@@ -244,7 +266,7 @@ sub restores
 	my ($history, $target) = @_;
 	my ($right, @settings) = @{ $history->{targets}{$target} };
 
-	serves($history->{backup}->copy('restored')->restore(QlogCopy::restoring_from($source), @settings), $right);
+	serves($history->{backup}->copy('restored')->restore(QlogOperator::restoring_from($source), @settings), $right);
 	return;
 }
 
@@ -258,7 +280,7 @@ sub pauses
 	foreach my $mistake (@mistakes)
 	{
 		($right, my @settings) = @{ $history->{targets}{"time before $mistake->[0]"} };
-		$copy->stop->recover(QlogCopy::restoring_from($source), @settings)->await("select pg_get_wal_replay_pause_state() = 'paused'");
+		$copy->stop->recover(QlogOperator::restoring_from($source), @settings)->await("select pg_get_wal_replay_pause_state() = 'paused'");
 		$right->is_in($copy, "$case: the copy is equal before $mistake->[0]") or return;
 	}
 	$copy->value('select pg_wal_replay_resume()');
@@ -279,8 +301,16 @@ foreach my $target ('end', 'immediate', 'name', (map { ("$_, inclusive", "$_, ex
 	push @cases, "archive, to $target" => sub { restores(archived(), $target) };
 }
 push @cases, 'archive, pausing before each mistake' => sub { pauses(archived()) },
+  'archive, to a shutdown at the target' => sub {
+	my ($right, @settings) = @{ archived()->{targets}{'xid, exclusive'} };
+	my $copy = archived()->{backup}->copy('restored')->set(QlogOperator::restoring_from($source), @settings);
+
+	$copy->set('recovery_target_action = shutdown')->set_recovery_mode;
+	QlogOperator::run('postgres', '-D', $copy->data_dir);
+	serves($copy->restore, $right);
+  },
   'archive, shipped to a standby' => sub {
-	my $standby = archived()->{backup}->copy('shipped')->set(QlogCopy::restoring_from($source), "wal_retrieve_retry_interval = '100ms'");
+	my $standby = archived()->{backup}->copy('shipped')->set(QlogOperator::restoring_from($source), "wal_retrieve_retry_interval = '100ms'");
 
 	$standby->set_standby_mode;
 	$standby->start;
@@ -290,6 +320,7 @@ push @cases, 'archive, pausing before each mistake' => sub { pauses(archived()) 
   },
   'archive, to each timeline' => sub {
 	my $history = archived();
+	my $name = $case;
 	my (@branches, %right);
 
 	# Two restores branch off the source's timeline, each with work and an archive of its own.
@@ -299,7 +330,7 @@ push @cases, 'archive, pausing before each mistake' => sub { pauses(archived()) 
 		my $branch = $history->{backup}->copy('branch');
 		my $own = $then->clone;
 
-		$branch->restore(QlogCopy::restoring_from($source, @branches), 'recovery_target_timeline = current', $branch->archiving, @settings);
+		$branch->restore(QlogOperator::restoring_from($source, @branches), 'recovery_target_timeline = current', $branch->archiving, @settings);
 		$own->work($branch);
 		$branch->archive_all;
 		$right{ @branches ? 'latest' : $branch->timeline } = $own;
@@ -311,8 +342,8 @@ push @cases, 'archive, pausing before each mistake' => sub { pauses(archived()) 
 	{
 		my $copy = $history->{backup}->copy('restored');
 
-		$case =~ s/\S+ timeline\S*$|timeline \S+$/timeline $timeline/;
-		serves($copy->restore(QlogCopy::restoring_from($source, @branches), "recovery_target_timeline = '$timeline'"), $right{$timeline});
+		$case = "$name ($timeline)";
+		serves($copy->restore(QlogOperator::restoring_from($source, @branches), "recovery_target_timeline = '$timeline'"), $right{$timeline});
 		$copy->discard;
 	}
   };
@@ -328,10 +359,21 @@ push @cases, 'rewind of a crashed primary' => sub {
 	$old->kill9_everything;
 	$own->work($new);
 	$new->value('checkpoint');
-	QlogCopy::run('pg_rewind', '--no-sync', '--target-pgdata', $old->data_dir, '--source-server', $new->connstr('postgres'));
+	QlogOperator::run('pg_rewind', '--no-sync', '--target-pgdata', $old->data_dir, '--source-server', $new->connstr('postgres'));
 	$old->settle->follow($new);
 	$own->work($new);
 	shows($old->catch_up($new), $own) and serves($old->take_over($new), $own);
+  },
+  'switchover and back, and a backup from before both' => sub {
+	my $old = $source->cold_copy('old')->start;
+	my $new = $old->base_backup('new');
+	my $late = $new->copy('late');
+	my $own = $twin->clone;
+
+	$own->work($old);
+	$own->work($new->follow($old)->take_over($old));
+	$own->work($old->follow($new)->take_over($new));
+	shows($late->follow($old)->catch_up($old), $own) and serves($late->take_over($old), $own);
   },
   'rewind of a standby that was promoted by mistake' => sub {
 	my $stray = $source->base_backup('stray')->follow($source);
@@ -340,7 +382,7 @@ push @cases, 'rewind of a crashed primary' => sub {
 	$twin->clone->work($stray->catch_up($source)->promote);
 	$twin->work($source);
 	$_->stop foreach $stray, $source;
-	QlogCopy::run('pg_rewind', '--no-sync', '--target-pgdata', $stray->data_dir, '--source-pgdata', $source->data_dir);
+	QlogOperator::run('pg_rewind', '--no-sync', '--target-pgdata', $stray->data_dir, '--source-pgdata', $source->data_dir);
 	$source->start;
 	stands_by($stray->settle);
   };
@@ -349,10 +391,10 @@ push @cases, 'rewind of a crashed primary' => sub {
 sub upgraded
 {
 	return $shared{upgraded} if $shared{upgraded};
-	my ($old, $new) = ($source->cold_copy('old'), QlogCopy->initdb('new'));
+	my ($old, $new) = ($source->cold_copy('old'), QlogOperator->initdb('new'));
 	my $bin = $source->config_data('--bindir');
 
-	QlogCopy::run('pg_upgrade', '--no-sync', '--old-bindir', $bin, '--old-datadir', $old->data_dir, '--new-datadir', $new->data_dir,
+	QlogOperator::run('pg_upgrade', '--no-sync', '--old-bindir', $bin, '--old-datadir', $old->data_dir, '--new-datadir', $new->data_dir,
 		'--old-port', $old->port, '--new-port', $new->port, '--socketdir', $source->host);
 	return $shared{upgraded} = { old => $old, backup => $new, right => $twin->clone };
 }
@@ -362,7 +404,7 @@ sub adopts
 {
 	my ($new) = @_;
 
-	QlogCopy::run('cp', '-a', upgraded()->{old}->qlog_dir, $new->data_dir);
+	QlogOperator::run('cp', '-a', upgraded()->{old}->qlog_dir, $new->data_dir);
 	$new->start->value('select count(*) from qlog_adopt(dry_run => false)');
 	return $new;
 }
@@ -398,7 +440,7 @@ sub new_source
 {
 	my ($era) = @_;
 
-	$source = QlogCopy->initdb($era)->start;
+	$source = QlogOperator->initdb($era)->start;
 	$source->sql('create extension qlog');
 	$twin = QlogTwin->create($source, $seed);
 	$twin->work($source);
@@ -421,18 +463,18 @@ foreach my $era (qw(before after))
 		$case = "$era: " . $pair->key;
 		next if $case !~ ($ENV{QLOG_CASES} || '.');
 		new_source($era) unless $source;
-		QlogCopy::discard_all_but($source, map { ($_->{backup}, $_->{old} // ()) } values %shared);
+		QlogOperator::discard_all_but($source, map { ($_->{backup}, $_->{old} // ()) } values %shared);
 
 		# A case that dies may leave the source in any state, so the next one gets another.
 		eval { $twin->work($source); $code->(); 1 } or do {
 			diag $@;
-			diag $_ foreach QlogCopy::last_complaints();
+			diag $_ foreach QlogOperator::last_complaints();
 			fail("$case: runs to its end");
 			($source, %shared) = (undef);
 		};
 		note sprintf '%s: %.1f s', $case, time - $start;
 	}
 	$twin->is_in($source, "$era: the source has come to no harm") if $source;
-	QlogCopy::discard_all_but();
+	QlogOperator::discard_all_but();
 }
 done_testing();
