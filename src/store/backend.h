@@ -20,6 +20,7 @@ typedef struct QsBackend
 	QcStatus	(*read_prefix) (QsStore *store, const uint8_t *prefix, size_t len, QsVisitor visit, void *context,
 								QcError *err);
 	QcStatus	(*stage) (QsStore *store, const void *batch, size_t len, QcError *err);
+	QcStatus	(*copy) (QsStore *from, QsStore *to, QcError *err);
 } QsBackend;
 
 /* The part of an open store that all implementations share. */

@@ -44,6 +44,7 @@
 #define LOCK_BYTES		8192	/* of lock.mdb, with its 126 slots for readers */
 #define CHECKSUM_SIZE	8
 #define PREFETCH_BYTES	4096	/* the usual page of LMDB */
+#define COPY_BYTES		(16 * 1024 * 1024)	/* of rows in one transaction of a copy */
 #define FREE_DBI		0		/* LMDB's own table of free pages */
 #define FILE_MODE		0640	/* the server's umask decides on group access */
 
@@ -530,6 +531,52 @@ lmdb_read_prefix(QsStore *base, const uint8_t *prefix, size_t len, QsVisitor vis
 	return rc == 0 ? status : lmdb_error(store->file, rc, "could not read the store", err);
 }
 
+/* Append the scan's next rows to a store in one transaction, which keeps its pages in memory. */
+static int
+lmdb_copy_some(LmdbScan *scan, const QsLmdb *to)
+{
+	MDB_txn    *txn;
+	int			rc = mdb_txn_begin(to->env, NULL, 0, &txn);
+
+	if (rc != 0)
+		return rc;
+	for (size_t bytes = 0; rc == 0 && bytes < COPY_BYTES && lmdb_move(scan, MDB_NEXT);)
+	{
+		bytes += scan->key.mv_size + scan->data.mv_size;
+		rc = mdb_put(txn, to->dbi, &scan->key, &scan->data, MDB_APPEND);
+	}
+	if (rc == 0)
+		return mdb_txn_commit(txn);
+	mdb_txn_abort(txn);
+	return rc;
+}
+
+/* Copy the rows as they are stored, with their checksums and the row of sums. */
+static QcStatus
+lmdb_copy(QsStore *base, QsStore *target, QcError *err)
+{
+	const QsLmdb *from = (const QsLmdb *) base;
+	QsLmdb	   *to = (QsLmdb *) target;
+	MDB_txn    *txn = from->staging;
+	LmdbScan	scan = {0};
+	int			rc = base->staged ? from->staging_error : lmdb_begin_read(from, &txn);
+
+	qc_assert(target->backend == base->backend && !target->staged);
+	memcpy(to->file, from->file, sizeof(to->file));
+	to->map = from->map > to->map_max ? from->map : to->map_max;
+	if (rc == 0)
+		rc = mdb_env_set_mapsize(to->env, (size_t) to->map);
+	if (rc == 0 && (rc = mdb_cursor_open(txn, from->dbi, &scan.cursor)) == 0)
+	{
+		while (rc == 0 && scan.rc == 0)
+			rc = lmdb_copy_some(&scan, to);
+		mdb_cursor_close(scan.cursor);
+	}
+	if (txn != from->staging)
+		mdb_txn_abort(txn);
+	return rc == 0 ? lmdb_scan_status(from, &scan, QC_OK, err) : lmdb_error(from->file, rc, "could not copy the store", err);
+}
+
 /* Count the free pages inside the used part of the map. Return 0 if LMDB fails. */
 static uint64_t
 lmdb_count_free_pages(const QsLmdb *store)
@@ -578,6 +625,7 @@ static const QsBackend lmdb_backend = {
 	.size = lmdb_size,
 	.read_prefix = lmdb_read_prefix,
 	.stage = lmdb_stage,
+	.copy = lmdb_copy,
 };
 
 /* Make the names in a directory durable. */

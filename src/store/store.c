@@ -65,6 +65,12 @@ qs_stage(QsStore *store, const void *batch, size_t len, QcError *err)
 	return status != QC_OK || len == 0 ? status : store->backend->stage(store, batch, len, err);
 }
 
+QcStatus
+qs_copy(QsStore *from, QsStore *to, QcError *err)
+{
+	return from->backend->copy(from, to, err);
+}
+
 bool
 qs_has_staged(const QsStore *store)
 {

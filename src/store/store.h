@@ -88,6 +88,12 @@ extern QcStatus qs_read_prefix(QsStore *store, const uint8_t *prefix, size_t len
  */
 extern QcStatus qs_stage(QsStore *store, const void *batch, size_t len, QcError *err);
 
+/*
+ * Durably copy all rows, including staged ones, into the empty store `to`. They are not verified, so
+ * damage stays damage. After an error `to` is useless.
+ */
+extern QcStatus qs_copy(QsStore *from, QsStore *to, QcError *err);
+
 /* Has a batch been staged and not committed? */
 extern bool qs_has_staged(const QsStore *store);
 

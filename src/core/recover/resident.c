@@ -4,13 +4,19 @@
  *
  * A server that replays an entry need not have the same partitions resident as the one that wrote
  * it. They are roused and pinned beforehand, because the readers of a standby may evict at any time.
+ * A replay may be far longer than the time between two checkpoints, so it also frees what the
+ * checkpointer would have freed: ended leases and entries, and dropped queues and groups.
  * These functions take the state lock if a follower shares the state.
  */
+#include "core/apply/sweep.h"
 #include "core/base/array.h"
 #include "core/checkpoint/rouse.h"
 #include "core/recover/recover_int.h"
 
 #define SLICE_PINS	256			/* in one hold */
+#define SWEEP_ROWS	1000
+#define LOW_SHARE	8			/* of the state memory, as a divisor: with less headroom ... */
+#define DIRTY_SHARE	64			/* ... dirty rows are stored once they take so much */
 
 /* Rouse and pin a partition, if it exists. Needs the state lock, and may pause. */
 static QcStatus
@@ -75,6 +81,26 @@ qc_resident_hold(QcRecovery *rc, const QcWhole *whole, QcError *err)
 	return status == QC_DAMAGED ? QC_IO : status;
 }
 
+/* Free the objects of dropped queues and groups. A follower leaves that to the checkpointer's upkeep. */
+static void
+resident_sweep(QcState *st)
+{
+	while (st->dead_queues != 0 && qc_queue_sweep(st, SWEEP_ROWS))
+		continue;
+	while (st->dead_groups.head != 0 && qc_group_sweep(st, SWEEP_ROWS))
+		continue;
+}
+
+/* Is it time to store the dirty rows? Deleted objects keep their memory until then. Staging leaves the logs dirty. */
+static bool
+resident_has_much_dirty(const QcState *st)
+{
+	uint64_t	total = st->mem.total[QC_BUDGET_STATE];
+
+	return st->ndirty > st->mem.pools[QC_CLASS_LOG].nused + total / DIRTY_SHARE / sizeof(QcLease) &&
+		qc_mem_headroom(&st->mem) < (int64_t) (total / LOW_SHARE);
+}
+
 QcStatus
 qc_resident_release(QcRecovery *rc, QcError *err)
 {
@@ -92,7 +118,9 @@ qc_resident_release(QcRecovery *rc, QcError *err)
 		if (rc->npinned % SLICE_PINS == SLICE_PINS - 1)
 			qc_recover_pause(rc);
 	}
-	is_short = r->hooks.store_rows != NULL && qc_evict_for_replay(r->st);
+	if (!rc->folding)
+		resident_sweep(r->st);
+	is_short = r->hooks.store_rows != NULL && (resident_has_much_dirty(r->st) || qc_evict_for_replay(r->st));
 	qc_recover_lock(rc, false);
 	if (!is_short)
 		return QC_OK;

@@ -5,7 +5,7 @@
  * A copy holds files from different moments. Recovery copes with that for logs, which only grow.
  * But the checkpoint store is overwritten in place, and the logs of dropped queues are removed.
  * Both activities pause during a base backup, so the copied store is consistent and the copy has
- * every entry above its mark.
+ * every entry above its mark. Checkpoints go to a second store meanwhile (pg/worker/divert.h).
  *
  * This covers walsenders (pg_basebackup) and tools that copy the files themselves between
  * pg_backup_start() and pg_backup_stop().

@@ -133,6 +133,7 @@ shmem_initialize(void)
 	LWLockInitialize(&qlog_shared->extend_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->disk_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->low_water_lock, LWLockNewTrancheId());
+	LWLockInitialize(&qlog_shared->store_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->damage_lock, LWLockNewTrancheId());
 	qlog_meter_init(&qlog_shared->meter);
 	qlog_shared->sync_tranche = LWLockNewTrancheId();
@@ -153,6 +154,7 @@ shmem_initialize(void)
 	pg_atomic_init_u32(&qlog_shared->resting, 0);
 	pg_atomic_init_u32(&qlog_shared->leaving, 1);
 	pg_atomic_init_u32(&qlog_shared->store_full, 0);
+	pg_atomic_init_u32(&qlog_shared->store_frozen, 0);
 	pg_atomic_init_u32(&qlog_shared->disk_state, 0);
 	pg_atomic_init_u64(&qlog_shared->disk_looked, 0);
 	pg_atomic_init_u32(&qlog_shared->catalog_generation, 0);
@@ -203,6 +205,7 @@ qlog_shmem_attach(void)
 	LWLockRegisterTranche(qlog_shared->extend_lock.tranche, "QlogExtend");
 	LWLockRegisterTranche(qlog_shared->disk_lock.tranche, "QlogDisk");
 	LWLockRegisterTranche(qlog_shared->low_water_lock.tranche, "QlogFloor");
+	LWLockRegisterTranche(qlog_shared->store_lock.tranche, "QlogStore");
 	LWLockRegisterTranche(qlog_shared->damage_lock.tranche, "QlogDamage");
 	return !found;
 }

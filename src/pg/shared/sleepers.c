@@ -4,6 +4,8 @@
  */
 #include "pg/shared/sleepers.h"
 
+#include <unistd.h>
+
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "storage/latch.h"
@@ -13,7 +15,6 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/shared/backup.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
@@ -31,12 +32,40 @@ static QsStore **owned;			/* in the checkpointer */
 static QsStore *reader;			/* in any other process, once it has met a sleeper */
 static uint32 reader_load;		/* QlogShared.loads when it was opened */
 
-void
-qlog_store_path(char path[MAXPGPATH])
+/* Make the absolute path of the first store's directory, or of a name in it. */
+static void
+sleepers_path(char path[MAXPGPATH], const char *name)
 {
 	const char *site = qlog_site(QC_SITE_CHECKPOINT);
 
-	snprintf(path, MAXPGPATH, "%s/store", site[0] == '\0' ? qlog_directory() : site);
+	snprintf(path, MAXPGPATH, "%s/store%s%s", site[0] == '\0' ? qlog_directory() : site, name[0] == '\0' ? "" : "/", name);
+}
+
+bool
+qlog_store_has(const char *name)
+{
+	char		path[MAXPGPATH];
+
+	sleepers_path(path, name);
+	return access(path, F_OK) == 0 || (errno != ENOENT && errno != ENOTDIR);
+}
+
+bool
+qlog_store_is_diverted(void)
+{
+	return qlog_store_has(QLOG_DIVERTED_STORE "/data.mdb");
+}
+
+void
+qlog_store_path(char path[MAXPGPATH])
+{
+	sleepers_path(path, qlog_store_is_diverted() ? QLOG_DIVERTED_STORE : "");
+}
+
+bool
+qlog_store_is_stuck(void)
+{
+	return pg_atomic_read_u32(&qlog_shared->store_full) != 0 || pg_atomic_read_u32(&qlog_shared->store_frozen) != 0;
 }
 
 static void
@@ -50,7 +79,7 @@ sleepers_close_reader(void)
 		ReleaseExternalFD();
 }
 
-/* Open this process's reader. A follower that has started again may have replaced the store. */
+/* Open this process's reader. A base backup, or a follower that has started again, may have replaced the store. */
 static QcStatus
 sleepers_open_reader(QcError *err)
 {
@@ -60,9 +89,11 @@ sleepers_open_reader(QcError *err)
 	if (reader != NULL && reader_load == qlog_shared->loads)
 		return QC_OK;
 	sleepers_close_reader();
+	LWLockAcquire(&qlog_shared->store_lock, LW_SHARED);
 	reader_load = qlog_shared->loads;
 	qlog_store_path(path);
 	status = qs_open_reader(path, &reader, err);
+	LWLockRelease(&qlog_shared->store_lock);
 	for (int i = 0; i < READER_FDS && status == QC_OK; i++)
 		ReserveExternalFD();
 	return status;
@@ -135,8 +166,7 @@ sleepers_may_wait(void)
 		if (qlog_shared->processes[i].pid == MyProcPid)
 			return false;
 	}
-	return !QueryCancelPending && !ProcDiePending && pg_atomic_read_u32(&qlog_shared->store_full) == 0 &&
-		pg_atomic_read_u32(&qlog_shared->leaving) == 0 && !qlog_backup_runs();
+	return !QueryCancelPending && !ProcDiePending && !qlog_store_is_stuck() && pg_atomic_read_u32(&qlog_shared->leaving) == 0;
 }
 
 /* QcSleepHost.await. It must not raise, so a cancel only ends the wait. */
@@ -200,7 +230,7 @@ qlog_sleepers_stage(void *context, QcError *err)
 QcUrgency
 qlog_rouse_urgency(void)
 {
-	if (qlog_state->sleep.count > 0 && (pg_atomic_read_u32(&qlog_shared->store_full) != 0 || qlog_backup_runs()))
+	if (qlog_state->sleep.count > 0 && qlog_store_is_stuck())
 		return QC_URGENCY_ADDS;
 	return QC_URGENCY_LAST_RESORT;
 }

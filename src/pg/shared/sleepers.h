@@ -13,8 +13,20 @@
 #include "core/checkpoint/rouse.h"
 #include "store/store.h"
 
-/* Absolute path of the store's directory. */
+/* The second store, inside the directory of the first (pg/worker/divert.h). Backup tools skip this prefix. */
+#define QLOG_DIVERTED_STORE "pgsql_tmp.qlog_store"
+
+/* Does this name exist in the directory of the first store? In doubt it does. */
+extern bool qlog_store_has(const char *name);
+
+/* Do checkpoints go to the second store? */
+extern bool qlog_store_is_diverted(void);
+
+/* Absolute path of the directory of the store in use. */
 extern void qlog_store_path(char path[MAXPGPATH]);
+
+/* Is there no hope for a checkpoint at present? */
+extern bool qlog_store_is_stuck(void);
 
 /*
  * Let the partitions of the shared state sleep. Only the checkpointer calls this. A process must not

@@ -46,6 +46,7 @@
 #include "pg/shared/sleepers.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/adopt.h"
+#include "pg/worker/divert.h"
 #include "pg/worker/duty.h"
 #include "pg/worker/follower.h"
 #include "pg/worker/start_memory.h"
@@ -281,11 +282,11 @@ checkpoint_try_apply(QcError *err)
 
 /*
  * Write the batch to the store, drawing on the disk reserve if necessary, and record that in the
- * state. The caller has made the WAL and the logs durable, and keeps base backups out. Takes the
- * state lock.
+ * state. The caller has made the WAL and the logs durable, and keeps base backups out or has diverted
+ * the checkpoints. Takes the state lock.
  */
 static QcStatus
-checkpoint_commit_batch(QlogWorker *worker, QcError *err)
+checkpoint_commit_batch(QcError *err)
 {
 	char		path[MAXPGPATH];
 	QcStatus	status;
@@ -309,18 +310,26 @@ checkpoint_commit_batch(QlogWorker *worker, QcError *err)
 	qc_rows_stored(qlog_state, &batch.mark);
 	qlog_state->counters.checkpoints++;
 	qlog_unlock_state();
-	checkpoint_remove_logs(worker);
 	return QC_OK;
+}
+
+/* Backups cannot be kept out. Returns true if the batch can go to a second store instead (divert.h). */
+static bool
+checkpoint_divert(QlogWorker *worker, QcError *err)
+{
+	return qlog_store_is_diverted() ||
+		(qlog_backup_runs() && checkpoint_reopen_store(err) == QC_OK && qlog_divert_begin(worker, &store, batch.bytes, batch.len));
 }
 
 /*
  * Flush the WAL and the logs that the batch relies on, then store it. Without a batch, only remove
- * pending logs. Returns QC_BUSY if a base backup is running. No lock is held.
+ * pending logs. Returns QC_BUSY if the batch has to wait for a base backup. No lock is held.
  */
 static QcStatus
 checkpoint_store_batch(QlogWorker *worker, QcError *err)
 {
 	QcStatus	status = QC_OK;
+	bool		alone;
 
 	if (batch.whole)
 	{
@@ -331,18 +340,20 @@ checkpoint_store_batch(QlogWorker *worker, QcError *err)
 	else if (batch.nremoved == 0)
 		return QC_OK;
 	QLOG_STOP("checkpoint-before-apply");
-	if (!qlog_backup_keep_out())
-		return QC_BUSY;
+	alone = qlog_backup_keep_out();
 
 	/*
 	 * A standby that takes over must begin above the mark, or this server could not follow it. No
-	 * backup can begin now, so a copy whose WAL lacks the barrier has the checkpoint.
+	 * backup can begin now, so a copy whose WAL lacks the barrier has the checkpoint. A diverted
+	 * checkpoint is announced once more when it is put in place.
 	 */
 	if (batch.whole && qlog_state->replicating && qlog_recover_following() == NULL)
 		qlog_guard_announce(batch.mark.seq);
 	if (batch.whole)
-		status = checkpoint_commit_batch(worker, err);
-	else
+		status = alone || checkpoint_divert(worker, err) ? checkpoint_commit_batch(err) : QC_BUSY;
+	if (!alone)
+		return status;
+	if (status == QC_OK)
 		checkpoint_remove_logs(worker);
 	qlog_backup_let_in();
 	return status;
@@ -359,7 +370,7 @@ checkpoint_wake_requesters(uint32 asked)
 }
 
 /*
- * Take one checkpoint, and return true if it was stored. A base backup merely postpones it. A
+ * Take one checkpoint, and return true if it was stored. A base backup may postpone it. A
  * failure sets store_full, which refuses new work until a later call succeeds. No lock is held.
  */
 static bool
@@ -375,9 +386,7 @@ checkpoint_take(QlogWorker *worker)
 	qc_error_clear(&err);
 	qlog_worker_state(worker, "checkpoint");
 	batch.removing = false;
-	if (batch.len == 0 && qlog_backup_runs())
-		status = QC_BUSY;
-	else if (!batch.whole)
+	if (!batch.whole)
 		status = checkpoint_dump(&err);
 	if (status == QC_OK || status == QC_END)
 		status = checkpoint_store_batch(worker, &err);
@@ -392,9 +401,10 @@ checkpoint_take(QlogWorker *worker)
 		pg_atomic_write_u32(&qlog_shared->store_full, 1);
 		return false;
 	}
-	if (pg_atomic_read_u32(&qlog_shared->store_full) != 0)
+	if (qlog_store_is_stuck())
 	{
 		pg_atomic_write_u32(&qlog_shared->store_full, 0);
+		pg_atomic_write_u32(&qlog_shared->store_frozen, 0);
 		qlog_worker_error(worker, NULL, NULL);
 	}
 	worker->passes++;
@@ -405,6 +415,14 @@ checkpoint_take(QlogWorker *worker)
 	qlog_unlock_state();
 	checkpoint_wake_requesters(asked);
 	return true;
+}
+
+/* Take a checkpoint that every later start and every copy will have, which a diverted one is not. */
+static bool
+checkpoint_take_in_place(QlogWorker *worker)
+{
+	qlog_divert_end(worker);
+	return !qlog_backup_runs() && checkpoint_take(worker) && !qlog_store_is_diverted();
 }
 
 /*
@@ -458,7 +476,8 @@ checkpoint_write_derived(QlogWorker *worker)
 
 /*
  * Announce that the checkpointer is idle, so that the next entry wakes it. Returns the time to
- * sleep, as a QlogDutyStep does: until a snapshot or a retry is due, or a full disk needs checking.
+ * sleep, as a QlogDutyStep does: until a snapshot or a retry is due, or a full disk or a
+ * base backup needs checking.
  */
 static int64
 checkpoint_go_idle(QlogWorker *worker)
@@ -472,7 +491,7 @@ checkpoint_go_idle(QlogWorker *worker)
 	pg_atomic_write_u32(&qlog_shared->resting, 1);
 	pg_memory_barrier();
 	due = qlog_sooner(qlog_snapshot_due_in(), qlog_estimates_due_in());
-	if (qlog_disk_watch())
+	if (qlog_disk_watch() || qlog_store_is_diverted())
 		due = due < 0 ? DISK_MS : Min(due, DISK_MS);
 	return checkpoint_has_work(&urgent) ? 0 : due;
 }
@@ -502,6 +521,7 @@ checkpoint_step(QlogWorker *row)
 	bool		stored;
 
 	pg_atomic_write_u32(&qlog_shared->resting, 0);
+	qlog_divert_end(row);
 	if (due == 0)
 	{
 		qlog_disk_upkeep(false);
@@ -619,6 +639,7 @@ qlog_checkpointer_end(QlogWorker *worker)
 
 	if (checkpoint_has_work(&urgent) || batch.len > 0)
 		(void) checkpoint_take(worker);
+	qlog_divert_end(worker);
 }
 
 /*
@@ -688,7 +709,7 @@ checkpoint_first_start(QlogWorker *worker)
 
 	qc_error_clear(&err);
 	map_max = qlog_checkpoint_max_size;
-	if (qlog_recover(worker, &store, &err) == QC_OK && qlog_adopt_finish(worker, checkpoint_take, &err) == QC_OK &&
+	if (qlog_recover(worker, &store, &err) == QC_OK && qlog_adopt_finish(worker, checkpoint_take_in_place, &err) == QC_OK &&
 		checkpoint_commit_staged(worker, &err) == QC_OK)
 	{
 		qlog_worker_error(worker, NULL, NULL);
@@ -697,7 +718,7 @@ checkpoint_first_start(QlogWorker *worker)
 		qlog_disk_upkeep(true);
 
 		/* If salvage has moved logs on to new files, store that fact for all later starts. */
-		while (qlog_shared->refused_start.logs > 0 && !checkpoint_take(worker) && !qlog_worker_shutdown())
+		while (qlog_shared->refused_start.logs > 0 && !checkpoint_take_in_place(worker) && !qlog_worker_shutdown())
 			qlog_worker_sleep(RETRY_MS);
 		if (qlog_recover_following() != NULL)
 		{

@@ -62,7 +62,7 @@ extern QcStatus qlog_load_next(QlogLoad *load, QcError *err);
 /* Like qlog_load_next(), but skip snapshots from seq on, which belong to another lineage. */
 extern QcStatus qlog_load_below(QlogLoad *load, uint64_t seq, QcError *err);
 
-/* snapshot.c: at startup, limit the low-water mark before any file can be removed. */
+/* snapshot.c: limit the low-water mark by the snapshots on disk. A start does so before any file can be removed. */
 extern void qlog_snapshot_start(void);
 
 /* Return the milliseconds until a snapshot is due, or -1 if none is in prospect. */

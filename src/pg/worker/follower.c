@@ -16,6 +16,7 @@
 #include "pg/shared/io.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/standby_commits.h"
+#include "pg/shared/sleepers.h"
 #include "pg/worker/checkpoint.h"
 #include "pg/worker/worker.h"
 
@@ -86,14 +87,14 @@ qlog_follower_begin(QcRecover *start)
 
 /*
  * Remove the segments that a stored checkpoint has passed, and ask for a checkpoint if more are
- * folded. The last segment always stays.
+ * folded. The last segment always stays. A diverted checkpoint does not count, because no copy has it.
  */
 static void
 follower_trim_stash(QlogWorker *worker, QcRecover *start)
 {
 	QcError		err;
 
-	if (obsolete.seq != 0 && qlog_state->checkpoint_seq >= obsolete.seq && qlog_backup_keep_out())
+	if (obsolete.seq != 0 && qlog_state->checkpoint_seq >= obsolete.seq && !qlog_store_is_diverted() && qlog_backup_keep_out())
 	{
 		QLOG_STOP("follow-before-trim");
 		if (qc_stash_remove(qlog_io(), 0, obsolete.segment, start->stash_damaged, &err) != QC_OK)
@@ -216,12 +217,12 @@ qlog_follower_is_behind(void)
 	return limit != 0 && pg_atomic_read_u32(&qlog_shared->follower.paused) == 0;
 }
 
-/* Checkpoints pause during a base backup, and the state cannot grow without them, so folding pauses too. */
+/* The state cannot grow without checkpoints, so folding pauses if they do. */
 QcStatus
 qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *err)
 {
 	bool		promoted = !RecoveryInProgress();
-	bool		paused = !promoted && (qlog_backup_runs() || pg_atomic_read_u32(&qlog_shared->store_full) != 0);
+	bool		paused = !promoted && qlog_store_is_stuck();
 	QcStatus	status = QC_END;
 	bool		ticking;
 

@@ -7,7 +7,7 @@
  * pauses, so that commits do not wait behind it.
  *
  * Removals wait for a checkpoint, which the checkpointer takes whenever anything has changed.
- * During a base backup there is no checkpoint, so nothing is removed.
+ * During a base backup nothing is removed.
  *
  * Called by duty.c. Most functions here are hooks through which the core reaches the server.
  */
@@ -108,6 +108,8 @@ reclaim_hook_stored(void *context, uint64_t stamp)
 	int64		end = qlog_monotonic() + (int64) STORED_MS * 1000;
 
 	(void) context;
+	if (qlog_backup_runs())
+		return false;
 	qlog_worker_state(self, "waiting for a checkpoint");
 	while (!reclaim_stamp_is_stored(stamp))
 	{

@@ -20,6 +20,7 @@
 #include "pg/base/times.h"
 #include "pg/shared/backup.h"
 #include "pg/shared/io.h"
+#include "pg/shared/sleepers.h"
 #include "pg/worker/worker.h"
 
 #include "core/checkpoint/snapshot.h"
@@ -276,7 +277,9 @@ qlog_snapshot_take(QlogWorker *worker, QsStore *store)
 	if (writer == NULL)
 		writer = MemoryContextAlloc(TopMemoryContext, sizeof(*writer));
 	qlog_worker_state(worker, "snapshot");
-	if (mark != last.seq)
+	if (qlog_store_is_diverted())
+		status = QC_BUSY;
+	else if (mark != last.seq)
 		status = snapshot_copy_store(store, mark, &err);
 	else if (pg_atomic_exchange_u32(&qlog_shared->snapshot_wish, 0) != 0)
 		status = snapshot_keep_only_newest(&err);

@@ -1,0 +1,212 @@
+/*
+ * divert.c
+ *		Making the second store, and putting it in place of the first (divert.h).
+ *
+ * The second store is built under a temporary name, so one that has its name is a whole checkpoint.
+ * Its existence is the only record that checkpoints are diverted. Its files are renamed only under
+ * the store lock, so that no process opens the data of one store with the lock file of the other.
+ */
+#include "pg/worker/divert.h"
+
+#include <sys/statvfs.h>
+
+#include "access/xlog.h"
+
+#include "pg/base/fault.h"
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/base/times.h"
+#include "pg/commit/guard.h"
+#include "pg/shared/backup.h"
+#include "pg/shared/io.h"
+#include "pg/shared/sleepers.h"
+#include "pg/worker/checkpoint.h"
+#include "pg/worker/worker.h"
+
+#include "core/dir/subtree.h"
+#include "core/dir/whole_file.h"
+
+#define SECOND		"store/" QLOG_DIVERTED_STORE
+#define UNFINISHED	SECOND ".tmp"
+#define RETRY_US	(10 * QC_SECOND)	/* after a copy has failed */
+
+/* Remove the second store's directory, if there is one. A crash leaves it whole, or without its name. */
+static QcStatus
+divert_discard(QcError *err)
+{
+	const QcIo *io = qlog_io();
+	QcStatus	status = qc_subtree_remove(io, UNFINISHED, err);
+
+	if (status == QC_OK && qlog_store_has(QLOG_DIVERTED_STORE) && (status = qc_dir_rename(io, SECOND, UNFINISHED, err)) == QC_OK)
+		status = qc_subtree_remove(io, UNFINISHED, err);
+	return status;
+}
+
+/* The copy must not fill the disk, so as much again has to stay free. */
+static QcStatus
+divert_check_room(QsStore *store, const char *path, QcError *err)
+{
+	struct statvfs disk;
+	uint64_t	used;
+	uint64_t	limit;
+	int			rc = qlog_fault(QLOG_FAULT_STORE);
+
+	qs_size(store, &used, &limit);
+	if (rc == 0 && statvfs(path, &disk) == 0 && (uint64) disk.f_bavail * disk.f_frsize < 2 * used)
+		rc = ENOSPC;
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, SECOND, "could not copy the checkpoint");
+}
+
+/* Build the second store under its temporary name. The caller closes *second, even after an error. */
+static QcStatus
+divert_build(QsStore *store, const void *batch, size_t len, QsStore **second, QcError *err)
+{
+	const QcIo *io = qlog_io();
+	char		path[MAXPGPATH];
+	QcStatus	status;
+	int			rc;
+
+	qlog_store_path(path);
+	status = divert_check_room(store, path, err);
+	if (status == QC_OK)
+		status = divert_discard(err);
+	if (status != QC_OK)
+		return status;
+	rc = io->make_directory(io->context, UNFINISHED);
+	if (rc != 0)
+		return qc_error_sys(err, rc, UNFINISHED, "could not create directory");
+	strlcat(path, "/" QLOG_DIVERTED_STORE ".tmp", sizeof(path));
+	status = qs_open(path, (uint64) qlog_checkpoint_max_size * 1024 * 1024, true, false, second, err);
+	if (status == QC_OK)
+		status = qs_copy(store, *second, err);
+
+	/* Rows that a start has staged make a checkpoint only together with the batch. */
+	return status == QC_OK ? qs_apply(*second, batch, len, err) : status;
+}
+
+/* The names of the stores have changed halfway. Only a start can tell which one counts. */
+static void
+divert_panic(int rc)
+{
+	errno = rc;
+	ereport(PANIC,
+			(errcode_for_file_access(),
+			 errmsg("could not switch between the checkpoint stores of qlog: %m")));
+}
+
+/* Give the second store its name, and have the other processes open it before they read again. */
+static QcStatus
+divert_publish(QcError *err)
+{
+	const QcIo *io = qlog_io();
+	int			rc;
+
+	LWLockAcquire(&qlog_shared->store_lock, LW_EXCLUSIVE);
+	rc = io->rename(io->context, UNFINISHED, SECOND);
+	qlog_shared->loads += rc == 0;
+	LWLockRelease(&qlog_shared->store_lock);
+	if (rc != 0)
+		return qc_error_sys(err, rc, UNFINISHED, "could not rename");
+	rc = io->sync_directory(io->context, "store");
+	if (rc != 0)
+		divert_panic(rc);
+	return QC_OK;
+}
+
+bool
+qlog_divert_begin(QlogWorker *worker, QsStore **store, const void *batch, size_t len)
+{
+	static int64 retry_at;
+	QsStore    *second = NULL;
+	QcError		err;
+	QcStatus	status;
+
+	if (pg_atomic_read_u32(&qlog_shared->store_frozen) != 0 && qlog_monotonic() < retry_at)
+		return false;
+	qc_error_clear(&err);
+	qlog_worker_state(worker, "copying the checkpoint");
+	status = divert_build(*store, batch, len, &second, &err);
+	QLOG_STOP("divert-before-publish");
+	if (status == QC_OK)
+		status = divert_publish(&err);
+	if (status != QC_OK)
+	{
+		if (second != NULL)
+			qs_close(second);
+		(void) qc_subtree_remove(qlog_io(), UNFINISHED, NULL);
+		qlog_worker_error(worker, &err, "checkpoints wait for the end of a base backup");
+		pg_atomic_write_u32(&qlog_shared->store_frozen, 1);
+		retry_at = qlog_monotonic() + RETRY_US;
+		return false;
+	}
+	qs_close(*store);
+	*store = second;
+
+	/* To the low-water mark, the frozen store is one more snapshot. */
+	qlog_lock_state();
+	qlog_state->snapshot_seq = qc_low_water(qlog_state);
+	qlog_unlock_state();
+	return true;
+}
+
+/* Move both files of the second store over those of the first. The caller keeps base backups out. */
+static QcStatus
+divert_replace(QcError *err)
+{
+	const QcIo *io = qlog_io();
+	int			rc;
+
+	LWLockAcquire(&qlog_shared->store_lock, LW_EXCLUSIVE);
+	rc = io->rename(io->context, SECOND "/data.mdb", "store/data.mdb");
+	if (rc != 0)
+	{
+		LWLockRelease(&qlog_shared->store_lock);
+		return qc_error_sys(err, rc, SECOND "/data.mdb", "could not rename");
+	}
+	QLOG_STOP("divert-between-renames");
+	rc = io->rename(io->context, SECOND "/lock.mdb", "store/lock.mdb");
+	if (rc == 0 || rc == ENOENT)
+		rc = io->sync_directory(io->context, "store");
+	if (rc != 0)
+		divert_panic(rc);
+	LWLockRelease(&qlog_shared->store_lock);
+	return QC_OK;
+}
+
+void
+qlog_divert_end(QlogWorker *worker)
+{
+	QcError		err;
+	QcStatus	status;
+
+	if (!qlog_store_is_diverted() || qlog_backup_runs() || !qlog_backup_keep_out())
+		return;
+	qc_error_clear(&err);
+	status = divert_replace(&err);
+
+	/* A backup that began meanwhile has neither this checkpoint nor the barrier that announced it (W5). */
+	if (status == QC_OK && qlog_state->replicating && qlog_recover_following() == NULL && qlog_shared->barrier_seq != 0)
+		(void) qlog_guard_barrier(qlog_shared->barrier_seq);
+	if (status == QC_OK)
+	{
+		qlog_snapshot_start();
+		status = divert_discard(&err);
+	}
+	qlog_backup_let_in();
+	qlog_worker_error(worker, status == QC_OK ? NULL : &err, "could not put the checkpoint in place after a base backup");
+}
+
+/* A tool that does not skip the second store may have copied it while it changed. */
+QcStatus
+qlog_divert_settle(bool copied, QcError *err)
+{
+	QcStatus	status = QC_OK;
+
+	if (!copied && qlog_store_is_diverted() && qlog_backup_keep_out())
+	{
+		status = divert_replace(err);
+		qlog_backup_let_in();
+	}
+	return status == QC_OK ? divert_discard(err) : status;
+}
