@@ -4,11 +4,8 @@
  */
 #include "core/dir/salt.h"
 
-/* the streaming state is taken by value */
-#define XXH_STATIC_LINKING_ONLY
-#include <xxhash.h>
-
 #include "core/base/assertion.h"
+#include "core/base/hash_inline.h"
 
 #define CHECKED_FROM	12		/* first byte of a record that its checksum covers */
 
@@ -76,6 +73,12 @@ salt_find(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *fin
 	uint64_t	first;
 	QcStatus	status = qc_files_read(files, log, file, 0, bytes, sizeof(bytes), err);
 
+	/* A file that is cut within the length of its first record still has a header. */
+	if (status == QC_SHORT)
+	{
+		memset(bytes, 0, sizeof(bytes));
+		status = qc_files_read(files, log, file, 0, bytes, QC_FILE_HEADER_SIZE, err);
+	}
 	if (status != QC_OK)
 		return status;
 	*salt = qc_load_u64(bytes + 24);
