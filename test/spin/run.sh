@@ -154,6 +154,12 @@ small provisional 0 "correct model"
 small provisional 1 "variant 1 is caught: a purge is decided over a provisional outcome"
 small provisional 2 "variant 2 is caught: a checkpoint stores a provisional outcome"
 
+small backup 0 "correct model"
+small backup 1 "variant 1 is caught: a checkpoint goes to the store that is being copied"
+small backup 2 "variant 2 is caught: a diverted checkpoint raises the low-water mark"
+small backup 3 "variant 3 is caught: the second store is put in place during a backup"
+small backup 4 "variant 4 is caught: a copy begins with the second store"
+
 small errands 0 "correct model"
 small errands 1 "variant 1 is caught: the owner withdraws an errand that a holder has taken"
 small errands 2 "variant 2 is caught: an errand is marked as done before its result is written"

@@ -154,18 +154,18 @@ my $backup = IPC::Run::start(
 	'<', \undef, '>', \my $out, '2>', \my $err);
 $node->poll_sql(q{select count(*) = 1 from pg_stat_replication where state = 'backup'});
 my $directory = drop_one();
-$node->poll_sql(q{select state = 'waiting for a base backup' from qlog_stat_workers where role = 'checkpointer'});
-pass('while a backup runs the checkpointer waits for it');
-my $mark = $node->sql('select checkpoint_seq from qlog_stat_log');
+my $mark = $node->sql('select qlog_checkpoint()');
+my $frozen = slurp_file($node->qlog_dir . '/store/data.mdb');
 $node->sql(q{select queue_push('other', '1'), pg_sleep(0.3)});
+cmp_ok($node->sql('select qlog_checkpoint()'), '>', $mark, 'while a backup runs checkpoints go on');
 SKIP:
 {
-	my $moved = $node->sql(q{select checkpoint_seq from qlog_stat_log}) != $mark || !-d $directory;
+	my $moved = slurp_file($node->qlog_dir . '/store/data.mdb') ne $frozen || !-d $directory;
 
 	# It has ended meanwhile: nothing can be said.
 	skip 'the backup was too fast', 1
 	  if $node->sql(q{select count(*) from pg_stat_replication where state = 'backup'}) == 0;
-	ok(!$moved, 'the checkpoint and the logs of dropped queues stay as they are');
+	ok(!$moved, 'the store and the logs of dropped queues stay as they are');
 }
 ok($backup->finish, 'the backup ends') or diag $err;
 gone($directory);

@@ -34,12 +34,14 @@ sub drop_one
 	return $node->log_dir($log);
 }
 
-sub await_waiting
+sub await_diverted
 {
 	my ($name) = @_;
 
-	$node->poll_sql(q{select state = 'waiting for a base backup' from qlog_stat_workers where role = 'checkpointer'});
-	return pass("$name: the checkpointer waits");
+	my $frozen = slurp_file($node->qlog_dir . '/store/data.mdb');
+
+	$node->sql(q{select queue_push('kept', '0'); select qlog_checkpoint()}) foreach 1, 2;
+	return ok(slurp_file($node->qlog_dir . '/store/data.mdb') eq $frozen, "$name: checkpoints leave the store as it is");
 }
 
 sub await_gone
@@ -72,7 +74,7 @@ foreach my $name (sort keys %end)
 	ok(!$result->{error}, "$name: begun");
 	is($session->query(q{select pg_backup_start('again', true)})->{error}, '55000', "$name: a second one is refused");
 	my $directory = drop_one();
-	await_waiting($name);
+	await_diverted($name);
 	ok(-d $directory, "$name: the log of a dropped queue is there");
 	$end{$name}->($session);
 	await_gone($directory, $name);
@@ -92,7 +94,7 @@ await_gone(drop_one(), 'refused');
 	$_->query(q{select pg_backup_start('tool', true)}) foreach @sessions;
 	my $directory = drop_one();
 	$sessions[0]->query('select 1 from pg_backup_stop()');
-	await_waiting('one of two has ended');
+	await_diverted('one of two has ended');
 	ok(-d $directory, 'one of two has ended: everything stays');
 	$sessions[1]->query('select 1 from pg_backup_stop()');
 	await_gone($directory, 'both have ended');
@@ -125,6 +127,9 @@ $session->query(q{select pg_backup_start('tool', true)});
 my ($rows, $pushed) = split / /, $node->sql(q{select (select count(*) from t) || ' ' || (select pushed from qlog_stat_queues where queue = 'alone')});
 my $path = $node->backup_dir . '/files';
 mkdir $node->backup_dir;
+
+# cp fails if a file vanishes, as the second store does once when it gets its name.
+$node->sql('select qlog_checkpoint()');
 
 # In two parts, so that what is copied first is older, as from a slow tool; one that copies what could be left out, too.
 system('cp', '-a', $node->data_dir, $path) == 0 or die;

@@ -44,12 +44,15 @@ $y->sql("select pg_terminate_backend(pid) from pg_stat_activity where backend_ty
 QlogLine::joint($x, 1 .. 3);
 QlogLine::same($y, $x, 'after its worker was ended');
 
-# A base backup of the standby finds its files at rest.
+# If the disk has no room for a second store, a base backup of the standby pauses the follower.
 my $backup = QlogWire->to($y);
 $backup->query("select pg_backup_start('b', true)");
+$y->fault('store=ENOSPC');
+QlogLine::joint($x, 5);
 $y->poll_sql("select state = 'paused' from qlog_stat_follower");
 QlogLine::joint($x, 4);
 $y->poll_sql("select lag_entries > 0 and lag_bytes > 0 and lag > '0' from qlog_stat_follower");
+$y->fault('');
 $backup->close;
 QlogLine::same($y, $x, 'after a pause for a base backup');
 

@@ -28,6 +28,9 @@ my $backup = $node->background_psql('postgres');
 sub begin_backup
 {
 	$backup->query("select qlog_checkpoint(); select pg_backup_start('b', true)");
+
+	# The disk has no room for a second store, so checkpoints wait for the backup.
+	$node->fault('store=ENOSPC');
 	return;
 }
 
@@ -37,6 +40,7 @@ sub drain_after_backup
 	my ($group) = @_;
 	my $n = 0;
 
+	$node->fault('');
 	$backup->query('select lsn from pg_backup_stop(false); select qlog_checkpoint()');
 	$node->wait_until(
 		sub {
@@ -73,7 +77,6 @@ is($node->sql("select count(*) from queue_pop('other', 100, auto_ack => true)"),
 
 # With less memory, the replay of those pushes must store rows before the start can end.
 my $ready = $node->sql('select sum(ready) from qlog_stat_consumer_groups');
-$node->fault('store=ENOSPC');
 $node->append_conf('postgresql.conf', "qlog.state_memory = 4MB\nqlog.debug_stop = 'recovery-after-stage'");
 $node->kill9_everything;
 append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');

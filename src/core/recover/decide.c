@@ -188,10 +188,11 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
  * Otherwise the commit log is asked, but only if the entry's WAL record was durable.
  */
 static QcStatus
-decide_outcome(const QcRecovery *rc, const QcUnsettled *unsettled, bool *committed, QcError *err)
+decide_outcome(QcRecovery *rc, const QcUnsettled *unsettled, bool *committed, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
-	const QcStashEntry *stashed = qc_recover_stashed(rc, unsettled->seq);
+	const QcStashEntry *stashed;
+	QcStatus	status;
 
 	qc_assert(unsettled->xid != 0 && unsettled->decided == 0);
 	*committed = rc->decisions.nproven > 0 &&
@@ -199,9 +200,13 @@ decide_outcome(const QcRecovery *rc, const QcUnsettled *unsettled, bool *committ
 				qc_compare_u64) != NULL;
 	if (*committed)
 		return QC_OK;
-	if ((stashed != NULL && stashed->wal.xid == unsettled->xid) || unsettled->seq <= rc->r->st->confirmed_seq)
-		return hooks->xid_committed(hooks->context, unsettled->xid, committed, err);
-	return QC_OK;
+	if (unsettled->seq > rc->r->st->confirmed_seq)
+	{
+		status = qc_stashed_from(rc, unsettled->seq, &stashed, err);
+		if (status != QC_OK || stashed == NULL || stashed->seq != unsettled->seq || stashed->wal.xid != unsettled->xid)
+			return status;
+	}
+	return hooks->xid_committed(hooks->context, unsettled->xid, committed, err);
 }
 
 static void

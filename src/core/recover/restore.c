@@ -386,51 +386,40 @@ static QcStatus
 restore_find_last(QcRecovery *rc, uint64_t *last, QcError *err)
 {
 	qc_assert(rc->r->end > rc->r->mark);
-	*last = rc->stash.told;
-	for (uint32_t i = 0; i < rc->stash.count; i++)
-	{
-		const QcStashEntry *entry = &rc->stash.entries[i];
-
-		if (entry->seq < rc->r->end)
-			continue;
-		if (entry->wal.flags & QC_ENTRY_CARRIED)
-			*last = entry->seq > *last ? entry->seq : *last;
-		else if (!entry->committed)
-			continue;
-		else if (!rc->r->allow_gap && rc->r->given_seq == 0)
-			return qc_error_at(err, QC_DAMAGED, QC_STASH_DIRECTORY, UINT64_MAX,
-							   "entry %" PRIu64 " of a committed transaction is missing from the "
-							   "logs and too large for the WAL to carry it", entry->seq);
-	}
-	return QC_OK;
+	*last = rc->stash.told > rc->stash.last_carried ? rc->stash.told : rc->stash.last_carried;
+	if (rc->stash.first_missing == 0 || rc->r->allow_gap || rc->r->given_seq != 0)
+		return QC_OK;
+	return qc_error_at(err, QC_DAMAGED, QC_STASH_DIRECTORY, UINT64_MAX,
+					   "entry %" PRIu64 " of a committed transaction is missing from the "
+					   "logs and too large for the WAL to carry it", rc->stash.first_missing);
 }
 
-/* Advance *at to the stash's next carried entry above the state's seq. Returns it, or NULL. */
-static const QcStashEntry *
-restore_next_carried(const QcRecovery *rc, uint32_t *at)
+/* Find the stash's next carried entry above the state's seq, or NULL. */
+static QcStatus
+restore_next_carried(QcRecovery *rc, const QcStashEntry **entry, QcError *err)
 {
-	qc_assert(*at <= rc->stash.count);
-	for (; *at < rc->stash.count; (*at)++)
-	{
-		const QcStashEntry *entry = &rc->stash.entries[*at];
+	QcStatus	status = qc_stashed_from(rc, rc->r->st->seq + 1, entry, err);
 
-		if (entry->seq > rc->r->st->seq && (entry->wal.flags & QC_ENTRY_CARRIED))
-			return entry;
+	while (status == QC_OK && *entry != NULL && ((*entry)->wal.flags & QC_ENTRY_CARRIED) == 0)
+	{
+		if ((*entry)->seq < rc->stash.last_carried)
+			status = qc_stashed_from(rc, (*entry)->seq + 1, entry, err);
+		else
+			*entry = NULL;
 	}
-	return NULL;
+	return status;
 }
 
 QcStatus
 qc_recover_restore(QcRecovery *rc, QcError *err)
 {
-	uint32_t	at = 0;
+	const QcStashEntry *stashed;
 	uint64_t	last;
 	QcStatus	status = restore_find_last(rc, &last, err);
 
 	assert(rc->r->st->seq + 1 == rc->r->end);
-	while (rc->r->st->seq < last && status == QC_OK)
+	while (rc->r->st->seq < last && status == QC_OK && (status = restore_next_carried(rc, &stashed, err)) == QC_OK)
 	{
-		const QcStashEntry *stashed = restore_next_carried(rc, &at);
 		uint64_t	seq = rc->r->st->seq + 1;
 
 		if (stashed != NULL && stashed->seq == seq)
