@@ -70,7 +70,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has stored no queue checkpoint for an hour.'
-          description: Disk space is not reclaimed meanwhile. A running base backup is the usual cause; see qlog_stat_workers.
+          description: Disk space is not reclaimed meanwhile. A full disk is the usual cause; see qlog_stat_workers.
 
       - alert: QlogSlowSyncs
         expr: histogram_quantile(0.99, rate(qlog_log_sync_seconds_bucket[5m])) > 0.25

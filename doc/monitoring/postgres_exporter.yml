@@ -181,7 +181,7 @@ qlog_follower:
              max(value) FILTER (WHERE metric = 'qlog_follower_lag_seconds') AS lag_seconds
       FROM qlog_metrics WHERE subsystem = 'follower' HAVING count(*) > 0
   metrics:
-    - paused: {usage: GAUGE, description: "1 while a base backup or a full disk keeps the queues from following."}
+    - paused: {usage: GAUGE, description: "1 while a full disk keeps the queues from following."}
     - received_seq: {usage: GAUGE, description: "Number of the newest entry that replay has delivered."}
     - folded_seq: {usage: GAUGE, description: "Number of the newest entry that the queues hold."}
     - decided_seq: {usage: GAUGE, description: "Number of the entry up to which all transactions are decided."}

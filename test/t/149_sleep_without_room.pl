@@ -1,4 +1,4 @@
-# Sleeping partitions while no checkpoint can make room, because a base backup runs or the disk is full.
+# Sleeping partitions while no checkpoint can make room, because the disk is full, during a base backup or at a start.
 
 use strict;
 use warnings;

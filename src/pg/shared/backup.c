@@ -104,7 +104,7 @@ qlog_backup_session(void)
 	if (counted || qlog_shared == NULL)
 		return;
 	if (!registered)
-		before_shmem_exit(backup_uncount_at_exit, 0);
+		on_shmem_exit(backup_uncount_at_exit, 0);
 	registered = true;
 	pg_atomic_fetch_add_u32(&qlog_shared->backup_sessions, 1);
 	counted = true;
