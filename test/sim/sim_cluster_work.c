@@ -457,6 +457,15 @@ work_guard(Node *node)
 	m->confirm.seq = 0;
 }
 
+/* Have a guard confirm the mark of a diverted checkpoint (W5). Returns false if the node has died. */
+bool
+work_vouch(Node *node, uint64_t mark)
+{
+	while (node_alive(node) && node->m.confirmed_seq < mark)
+		work_guard(node);
+	return node_alive(node);
+}
+
 /* Begin a checkpoint of PostgreSQL, or complete it if the guards allow that. */
 static void
 work_pg_checkpoint(Node *node)

@@ -340,15 +340,18 @@ checkpoint_store_batch(QlogWorker *worker, QcError *err)
 	else if (batch.nremoved == 0)
 		return QC_OK;
 	QLOG_STOP("checkpoint-before-apply");
-	alone = qlog_backup_keep_out();
+	alone = !qlog_store_is_diverted() && qlog_backup_keep_out();
 
 	/*
-	 * A standby that takes over must begin above the mark, or this server could not follow it. No
-	 * backup can begin now, so a copy whose WAL lacks the barrier has the checkpoint. A diverted
-	 * checkpoint is announced once more when it is put in place.
+	 * A standby that takes over must begin above the mark, or this server could not follow it. While
+	 * backups are kept out, a copy whose WAL lacks the barrier will have the checkpoint.
 	 */
 	if (batch.whole && qlog_state->replicating && qlog_recover_following() == NULL)
+	{
+		if (!alone)
+			qlog_divert_vouch(batch.mark.seq);
 		qlog_guard_announce(batch.mark.seq);
+	}
 	if (batch.whole)
 		status = alone || checkpoint_divert(worker, err) ? checkpoint_commit_batch(err) : QC_BUSY;
 	if (!alone)
