@@ -224,3 +224,10 @@ COMMENT ON FUNCTION qlog_finish_move() IS
   left behind, and returns the number of their queues.
 Queues that were refused start empty, even if the transaction rolls back.
 Errors: 42501 (not the owner of the database).';
+
+COMMENT ON FUNCTION qlog_checkpoint(boolean) IS
+'Stores the state of all queues now, and returns the number of the newest log entry that
+  is covered.
+With snapshot, it waits while a base backup runs.
+Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of service),
+  55000 (the library is not preloaded).';

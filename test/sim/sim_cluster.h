@@ -170,6 +170,7 @@ extern void node_end_redo(Node *node);
 extern void node_start(Node *node);
 extern bool node_flush(Node *node);
 extern void node_checkpoint(Node *node);
+extern void node_end_diversion(Node *node);
 extern QcStatus node_fold(Node *node, uint64_t budget);
 extern bool node_take_over(Node *node);
 extern void node_follow(Node *node, uint64_t budget);
@@ -180,6 +181,7 @@ extern void work_commit_staged(Node *node);
 extern void work_push_alone(Node *node);
 extern void work_step(Node *node);
 extern void work_full_checkpoint(Node *node);
+extern bool work_vouch(Node *node, uint64_t mark);
 extern void work_quiesce(Node *node);
 
 /* sim_cluster_check.c */

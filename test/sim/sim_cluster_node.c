@@ -14,6 +14,7 @@
 #include "core/dir/following.h"
 
 #define STORE		"store"
+#define SECOND		"second"	/* the store of diverted checkpoints; empty if there is none */
 #define RING_BYTES	16384
 #define BATCH_BYTES (1u << 20)
 #define SYSTEM_ID	77
@@ -168,6 +169,67 @@ node_end_redo(Node *node)
 		wal_insert(node, WAL_COMMIT, NULL, 0)->xid = node->m.next_xid++;
 }
 
+/* ---- the second store (K2) ---- */
+
+static bool
+node_is_diverted(const Node *node)
+{
+	size_t		len = 0;
+
+	return sim_disk_swapped(node->disk, SECOND, &len) != NULL && len > 0;
+}
+
+/* Give the store `to` the rows of `from`, or none if that is NULL. */
+static QcStatus
+node_copy_store(Node *node, const char *from, const char *to)
+{
+	size_t		len = 0;
+	const uint8_t *rows = from == NULL ? NULL : sim_disk_swapped(node->disk, from, &len);
+	int			rc = sim_disk_swap(node->disk, to, len > 0 ? (const void *) rows : "", len);
+
+	return rc == 0 ? QC_OK : qc_error_sys(&node->err, rc, to, "could not write");
+}
+
+/* Copy a store, and send the checkpoints to the copy from now on. */
+static QcStatus
+node_switch_store(Node *node, const char *from, const char *to)
+{
+	QcStatus	status = node_copy_store(node, from, to);
+
+	if (status != QC_OK)
+		return status;
+	qs_close(node->m.store);
+	node->m.store = NULL;
+	return sim_store_open(node->disk, to, 16 * BATCH_BYTES, false, false, &node->m.store, &node->err);
+}
+
+/* Before a start, put the second store in place, or discard it in a copy and during a backup. */
+static QcStatus
+node_settle_stores(Node *node, bool copied)
+{
+	QcStatus	status;
+
+	if (!node_is_diverted(node))
+		return QC_OK;
+	status = copied || node->in_backup ? QC_OK : node_copy_store(node, SECOND, STORE);
+	return status == QC_OK ? node_copy_store(node, NULL, SECOND) : status;
+}
+
+/* Put the second store in place if no backup runs. */
+void
+node_end_diversion(Node *node)
+{
+	QcStatus	status;
+
+	if (node->in_backup || node->m.store == NULL || !node_is_diverted(node))
+		return;
+	node_trace(node, "puts its second store in place");
+	status = node_switch_store(node, SECOND, STORE);
+	if (status == QC_OK)
+		status = node_copy_store(node, NULL, SECOND);
+	(void) node_ok(node, status, "replace its store");
+}
+
 /* ---- qlog's start ---- */
 
 static QcStatus
@@ -253,6 +315,8 @@ node_start(Node *node)
 	if (status == QC_OK)
 		status = qc_dir_sweep(node->files.io, QC_LAYOUT_FLAT, &strays, &node->err);
 	if (status == QC_OK)
+		status = node_settle_stores(node, identity.copied);
+	if (status == QC_OK)
 		status = node_recover(node, &identity);
 	if (status == QC_HISTORY && node->diverged && sim_disk_swap(node->disk, STORE, "", 0) == 0)
 		status = node_recover(node, &identity);
@@ -295,7 +359,7 @@ node_flush(Node *node)
 	return node_ok(node, status, "flush");
 }
 
-/* Store a checkpoint of qlog, unless a base backup runs. A primary announces its mark first (W5). */
+/* Store a checkpoint of qlog, during a base backup in the second store. A primary announces its mark first (W5). */
 void
 node_checkpoint(Node *node)
 {
@@ -304,7 +368,7 @@ node_checkpoint(Node *node)
 	QcRowsMark	mark;
 	QcStatus	status;
 
-	if (node->in_backup || qc_provisional_stands(&node->m.start) || !node_flush(node))
+	if (qc_provisional_stands(&node->m.start) || !node_flush(node))
 		return;
 	qc_writer_init(&batch, bytes, sizeof(bytes));
 	status = qc_rows_dump(node->m.st, &batch, &mark, &node->err);
@@ -312,8 +376,13 @@ node_checkpoint(Node *node)
 		return;
 	node_trace(node, "checkpoint");
 	wal_flush(node, mark.commit_lsn);
+	if (node->m.open && (node->in_backup || node_is_diverted(node)) && mark.seq > node->m.barrier_seq &&
+		!QC_MUTATED(QC_MUTANT_DIVERTED_UNVOUCHED) && !work_vouch(node, mark.seq))
+		return;
 	if (node->m.open && node->m.st->replicating && mark.seq > node->m.barrier_seq && !QC_MUTATED(QC_MUTANT_MARK_UNANNOUNCED))
 		wal_barrier(node, mark.seq, true);
+	if (node->in_backup && !node_is_diverted(node) && !node_ok(node, node_switch_store(node, STORE, SECOND), "copy its store"))
+		return;
 	if (node_ok(node, qs_apply(node->m.store, bytes, batch.len, &node->err), "store a checkpoint"))
 		qc_rows_stored(node->m.st, &mark);
 }
@@ -335,7 +404,8 @@ node_trim_stash(Node *node)
 {
 	NodeMemory *m = &node->m;
 
-	if (m->obsolete_seq != 0 && !node->in_backup && (m->st->checkpoint_seq >= m->obsolete_seq || QC_MUTATED(QC_MUTANT_TRIM_EARLY)))
+	if (m->obsolete_seq != 0 && !node->in_backup && (!node_is_diverted(node) || QC_MUTATED(QC_MUTANT_TRIM_DIVERTED)) &&
+		(m->st->checkpoint_seq >= m->obsolete_seq || QC_MUTATED(QC_MUTANT_TRIM_EARLY)))
 	{
 		node_trace(node, "trims the stash");
 		(void) node_ok(node, qc_stash_remove(node->files.io, 0, m->obsolete_segment, false, &node->err), "trim the stash");

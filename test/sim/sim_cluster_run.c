@@ -86,7 +86,7 @@ run_turn(Node *node)
 		run_replay(node);
 	if (node_alive(node) && !node->m.open && sim_chance(w, node->m.st == NULL ? 70 : 3))
 		node_start(node);
-	if (node_alive(node) && node->m.start.follower != NULL && !(node->in_backup && node->standby) && sim_chance(w, 80))
+	if (node_alive(node) && node->m.start.follower != NULL && sim_chance(w, 80))
 	{
 		node_follow(node, sim_chance(w, 70) ? UINT64_MAX : 1 + sim_below(w, 1000));
 		if (sim_chance(w, 20))
@@ -94,6 +94,8 @@ run_turn(Node *node)
 		else if (sim_chance(w, 30))
 			(void) node_flush(node);
 	}
+	if (node_alive(node) && sim_chance(w, 30))
+		node_end_diversion(node);
 	for (uint64_t n = sim_below(w, 8); n > 0 && node_alive(node) && node->m.open; n--)
 		work_step(node);
 }
@@ -157,6 +159,8 @@ run_base_backup(Node *to, Node *from)
 	node_copy(to, from);
 	from->in_backup = true;
 	run_turn(from);
+	if (node_alive(from) && from->m.st != NULL && sim_chance(from->cluster->w, 50))
+		node_checkpoint(from);
 	from->in_backup = false;
 	listed = sim_disk_copy(to->disk);
 	sim_disk_visit(listed, run_copy_late, &copying);
@@ -317,7 +321,7 @@ run_withhold(Node *node)
 	work_push_alone(leader);
 	(void) wal_stream(node, leader, leader->end);
 	wal_redo(node, node->end - 2);
-	if (node->m.start.follower == NULL || !node_alive(node))
+	if (node->m.start.follower == NULL || !node_alive(node) || qc_provisional_stands(&node->m.start))
 		return;
 	node->m.replayed++;
 	wal_redo(node, node->end);

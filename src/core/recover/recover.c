@@ -345,8 +345,7 @@ qc_recover(QcRecover *r, QcError *err)
 void
 qc_recover_free(QcRecovery *rc)
 {
-	for (uint32_t i = 0; i < rc->stash.count; i++)
-		free(rc->stash.entries[i].body);
+	qc_stashed_forget(&rc->stash);
 	qc_merge_end(rc);
 	free(rc->logs);
 	free(rc->heap);
@@ -359,6 +358,7 @@ qc_recover_free(QcRecovery *rc)
 	free(rc->decisions.again);
 	free(rc->decisions.proven);
 	free(rc->stash.entries);
+	free(rc->stash.spans);
 	free(rc->stash.barriers);
 	free(rc->line.epochs);
 	free(rc->given.ranges);

@@ -6,7 +6,7 @@
  * (replay.c). It is the only owner of the state, so no function here needs a lock.
  *
  * Memory grows with the number of logs, damaged places and parts of one entry, and by one bit per
- * entry. It never grows with the bytes or records of the logs.
+ * entry. It never grows with the bytes or records of the logs or of the stash.
  */
 #ifndef QC_RECOVER_RECOVER_INT_H
 #define QC_RECOVER_RECOVER_INT_H
@@ -155,16 +155,31 @@ typedef struct QcStashEntry
 {
 	uint64_t	seq;
 	uint64_t	end_lsn;
-	bool		committed;		/* looked up only for referenced entries from the end on */
 	uint64_t	segment;		/* its place in the stash, for errors */
 	uint64_t	position;
 	uint8_t    *body;			/* a copy, into which `wal` points */
 	QcWalEntry	wal;
 } QcStashEntry;
 
-/* The decoded stash. Its entries are sorted and filtered by qc_recover_judge_stash. */
+/* The entries in one segment of the stash. */
+typedef struct QcStashSpan
+{
+	uint64_t	segment;
+	uint64_t	position;		/* of the last one */
+	uint64_t	low;			/* their seqs */
+	uint64_t	high;
+} QcStashSpan;
+
+/* What is known of the stash, and a window of its entries (stash_window.c). */
 typedef struct QcStash
 {
+	uint32_t	nspans;
+	uint32_t	cap_spans;
+	QcStashSpan *spans;
+	uint64_t	last_carried;	/* of the entries from the end on, or 0 */
+	uint64_t	first_missing;	/* the same for those that are committed and only referenced */
+	uint64_t	after;			/* the window has the seqs in (after, through] */
+	uint64_t	through;
 	uint32_t	count;
 	uint32_t	cap;
 	QcStashEntry *entries;		/* by seq, one per seq */
@@ -234,7 +249,7 @@ typedef struct QcRecovery
 	bool		following;		/* this start ends as a follower */
 	bool		folding;		/* ... and has done so: entries now come from the WAL */
 	uint64_t	behind;			/* bytes of WAL that the follower has yet to fold in this round */
-	QcStashReader reader;		/* the follower's place */
+	QcStashReader reader;		/* the follower's place, or that of the window */
 	uint8_t    *unpacked;		/* the messages of a compressed record */
 	uint32_t	cap_unpacked;
 	uint64_t	scanned_lsn;	/* the start has checked the epochs up to here */
@@ -497,13 +512,25 @@ extern QcStatus qc_recover_sync(QcRecovery *rc, QcError *err);
 extern QcStatus qc_recover_read_stash(QcRecovery *rc, QcError *err);
 
 /*
- * After replay, drop the stash's void and repeated records, find its highest barrier, and find out
+ * After replay, find the stash's highest barrier and last entry, and find out
  * whether the referenced entries that the logs lack had committed.
  */
 extern QcStatus qc_recover_judge_stash(QcRecovery *rc, QcError *err);
 
-/* The stash's record for a seq, or NULL. The stash must have been judged. */
-extern const QcStashEntry *qc_recover_stashed(const QcRecovery *rc, uint64_t seq);
+/* Note the entry that the reader has just returned, unless the checkpoint has settled it. */
+extern QcStatus qc_stashed_note(QcRecovery *rc, const QcStashReader *reader, uint64_t seq, QcError *err);
+
+/* Look at the entries from the end on, and set live_stash, last_carried and first_missing. */
+extern QcStatus qc_stashed_survey(QcRecovery *rc, QcError *err);
+
+/*
+ * Find the stash's first entry at or above seq that counts, or NULL. It is valid until the next call.
+ * The epochs must be known, as they are from the step "judge" on.
+ */
+extern QcStatus qc_stashed_from(QcRecovery *rc, uint64_t seq, const QcStashEntry **entry, QcError *err);
+
+/* Free the entries of the window. */
+extern void qc_stashed_forget(QcStash *stash);
 
 /* Append, apply and sync the carried entries from the end on, with void entries for the gaps. */
 extern QcStatus qc_recover_restore(QcRecovery *rc, QcError *err);

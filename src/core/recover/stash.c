@@ -4,8 +4,7 @@
  *
  * The stash is read first, because it determines this server's lineage (lineage.c). Records of
  * another directory or from outside the server's history are skipped. After replay, when all
- * epochs are known, records whose epoch had ended by their seq are dropped too. Repeated redo
- * leaves duplicates, so only the record with the highest LSN is kept for each seq.
+ * epochs are known, records whose epoch had ended by their seq are dropped too (stash_window.c).
  *
  * A crash during redo leaves a torn tail, which simply ends the stash. Bad bytes elsewhere are
  * damage, because a record may be the only copy of a committed entry.
@@ -14,10 +13,7 @@
 
 #include <assert.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "core/base/mutant.h"
-#include "core/base/search.h"
 #include "core/dir/following.h"
 
 QcStatus
@@ -32,36 +28,6 @@ qc_recover_decode(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, 
 	if (rc->r->follows && !qc_recover_gives_up(rc, QC_DAMAGED))
 		return qc_error_set(err, QC_HISTORY, "the WAL has queue work of another data directory than this server's");
 	return QC_NOTFOUND;
-}
-
-/*
- * List a copy of an entry's WAL record, unless the checkpoint has settled the entry. A follower
- * needs no list, because it reads the stash again.
- */
-static QcStatus
-stash_add_entry(QcRecovery *rc, const QcStashReader *reader, const QcStashRecord *record, uint64_t seq, QcError *err)
-{
-	QcStash    *stash = &rc->stash;
-	uint64_t	oldest = qc_unsettled_oldest(rc->r->st);
-	QcStashEntry *entry;
-	QcStatus	status;
-
-	qc_assert(record->kind == QC_WAL_ENTRY || record->kind == QC_WAL_EPOCH);
-	if ((rc->r->follows && rc->replicated) || (seq <= rc->r->mark && (oldest == 0 || seq < oldest)))
-		return QC_OK;
-	status = qc_array_grow(&stash->entries, &stash->cap, stash->count + 1, sizeof(QcStashEntry), err);
-	if (status != QC_OK)
-		return status;
-	entry = &stash->entries[stash->count++];
-	*entry = (QcStashEntry)
-	{
-		.seq = seq, .end_lsn = record->end_lsn, .segment = reader->segment, .position = reader->last,
-		.body = malloc(record->body_len)
-	};
-	if (entry->body == NULL)
-		return qc_error_no_memory(err);
-	memcpy(entry->body, record->body, record->body_len);
-	return qc_wal_entry_decode(entry->body, record->body_len, &entry->wal, err);
 }
 
 /* The effect is in the entry record, which is the last part. */
@@ -156,69 +122,7 @@ stash_take_record(QcRecovery *rc, const QcStashReader *reader, const QcStashReco
 		stash_note_replicated(rc, record->kind, &wal);
 	if (record->kind == QC_WAL_BARRIER)
 		return stash_add_barrier(rc, &wal, err);
-	if (record->kind == QC_WAL_EPOCH && QC_MUTATED(QC_MUTANT_EPOCH_NOT_CARRIED))
-		return QC_OK;
-	return stash_add_entry(rc, reader, record, wal.seq, err);
-}
-
-/* By seq, the highest LSN first. */
-static int
-stash_compare_entries(const void *a, const void *b)
-{
-	const QcStashEntry *left = a;
-	const QcStashEntry *right = b;
-
-	if (left->seq != right->seq)
-		return left->seq < right->seq ? -1 : 1;
-	if (left->end_lsn != right->end_lsn)
-		return left->end_lsn > right->end_lsn ? -1 : 1;
-	return 0;
-}
-
-/*
- * Sort the entries, and drop repeated and void ones. From the end on, an entry of an unknown epoch
- * is void too.
- *
- * The commit log is asked only about referenced entries that the logs lack. Most others have a
- * logged decision, and the commit log may no longer reach back to them. qc_recover_decide asks
- * about the rest.
- */
-static QcStatus
-stash_filter_entries(QcRecovery *rc, QcError *err)
-{
-	const QcRecoverHooks *hooks = &rc->r->hooks;
-	QcStash    *stash = &rc->stash;
-	uint32_t	kept = 0;
-
-	qc_assert(rc->r->st->seq + 1 == rc->r->end);
-	if (stash->count > 1)
-		qsort(stash->entries, stash->count, sizeof(QcStashEntry), stash_compare_entries);
-	for (uint32_t i = 0; i < stash->count; i++)
-	{
-		QcStashEntry *entry = &stash->entries[i];
-		QcStashEntry dropped;
-
-		if ((entry->seq >= rc->r->end ? !qc_epochs_live(&rc->epochs, entry->wal.epoch, entry->seq) :
-			 qc_epochs_ended(&rc->epochs, entry->wal.epoch, entry->seq)) ||
-			(kept > 0 && stash->entries[kept - 1].seq == entry->seq))
-			continue;
-		entry->committed = true;
-		if (entry->wal.xid != 0 && entry->seq >= rc->r->end && !(entry->wal.flags & QC_ENTRY_CARRIED))
-		{
-			QcStatus	status = hooks->xid_committed(hooks->context, entry->wal.xid,
-													  &entry->committed, err);
-
-			if (status != QC_OK)
-				return status;
-		}
-		rc->live_stash |= entry->seq >= rc->r->end;
-		dropped = stash->entries[kept];
-		stash->entries[kept++] = *entry;
-		*entry = dropped;
-	}
-	while (stash->count > kept)
-		free(stash->entries[--stash->count].body);
-	return QC_OK;
+	return qc_stashed_note(rc, reader, wal.seq, err);
 }
 
 /* A damaged record may have been an entry's only copy, so only allow_gap permits skipping it. */
@@ -272,14 +176,9 @@ qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 	}
 	if (status == QC_OK && rc->following && (rc->vouched != rc->r->known.vouched || rc->used != rc->r->known.used))
 		status = qc_following_write(rc->r->files->io, (QcFollowing) {rc->vouched, rc->used}, err);
-	return status == QC_OK && !rc->following ? stash_filter_entries(rc, err) : status;
-}
 
-const QcStashEntry *
-qc_recover_stashed(const QcRecovery *rc, uint64_t seq)
-{
-	uint32_t	at = QC_LOWER_BOUND(rc->stash.entries, rc->stash.count, QcStashEntry, seq, seq);
-
-	return at < rc->stash.count && rc->stash.entries[at].seq == seq ?
-		&rc->stash.entries[at] : NULL;
+	/* A follower reads the stash in its own way, and removes segments as it goes. */
+	if (rc->following)
+		rc->stash.nspans = 0;
+	return status == QC_OK ? qc_stashed_survey(rc, err) : status;
 }

@@ -156,7 +156,7 @@ typedef struct QlogFollower
 	pg_atomic_uint64 received_lsn;	/* end of the last record that redo has stashed */
 	pg_atomic_uint64 received_seq;	/* of the last replicated one */
 	pg_atomic_uint64 folded_lsn;	/* all records up to here are folded */
-	pg_atomic_uint32 paused;	/* 1 while a base backup or a full disk stops folding */
+	pg_atomic_uint32 paused;	/* 1 while a lack of checkpoints or a full disk stops folding */
 	pg_atomic_uint32 readers;	/* function calls that have passed the gate of a standby */
 	pg_atomic_uint32 commits_wanted;	/* 1 if a reader has waited too long for a decision */
 } QlogFollower;
@@ -191,6 +191,7 @@ typedef struct QlogShared
 	LWLock		extend_lock;
 	LWLock		disk_lock;
 	LWLock		low_water_lock;
+	LWLock		store_lock;		/* shared to open the store, exclusive to rename its files */
 	LWLock		damage_lock;	/* guards damage[] and claims of verify_progress[]; a leaf */
 	int			sync_tranche;	/* names the wait event of group commit followers */
 
@@ -201,7 +202,7 @@ typedef struct QlogShared
 	QcError		gate_error;		/* valid when the gate is FAILED */
 	pg_atomic_uint32 failed_starts; /* how often the gate became FAILED */
 	bool		state_used;		/* a start has begun to fill it */
-	uint32		loads;			/* of a store, while the gate is closed */
+	uint32		loads;			/* of a store: by a start, or under the store lock */
 	uint32		start_retries;	/* since the last success; checkpointer only */
 	pg_atomic_uint32 refused_start_granted; /* 1 lets the next start salvage */
 	QlogRefusedStart refused_start;
@@ -252,6 +253,9 @@ typedef struct QlogShared
 
 	/* Store full: the checkpointer cannot write, new work is refused until it can. */
 	pg_atomic_uint32 store_full;
+
+	/* Checkpoints wait for the end of a base backup, because they could not be diverted. */
+	pg_atomic_uint32 store_frozen;
 
 	/* Room on the disk (disk.h). */
 	pg_atomic_uint32 disk_state;	/* QlogDiskState */

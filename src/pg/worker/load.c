@@ -22,6 +22,7 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/io.h"
 #include "pg/shared/sleepers.h"
+#include "pg/worker/divert.h"
 #include "pg/worker/load_helper.h"
 
 #include "core/checkpoint/rows.h"
@@ -233,6 +234,8 @@ qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err)
 	QcStatus	status = qc_dir_read_low_water(qlog_io(), &load->low_water, err);
 
 	load->directory_id = identity->directory_id;
+	if (status == QC_OK)
+		status = qlog_divert_settle(identity->copied, err);
 	if (status == QC_OK)
 		status = qc_snapshot_list(qlog_io(), load->snapshots, &load->nsnapshots, err);
 	if (status != QC_OK)
