@@ -42,10 +42,10 @@ my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## 
 my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
 	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' order by 1};
 
-# The router has built-in types in place of qlog_json and qlog_interval.
+# The router has built-in types in place of qlog_json and qlog_interval, and takes a role only as text.
 sub comparable
 {
-	my %seen = map { s/qlog_interval/interval/gr =~ s/payload_(?:text|jsonb?)/payload/r
+	my %seen = map { s/qlog_interval/interval/gr =~ s/role_id regrole/role text/r =~ s/payload_(?:text|jsonb?)/payload/r
 		  =~ s/\b(payloads?|headers|operations) (?:qlog_json|jsonb?|text)(\[\])?(?:( DEFAULT NULL)[^,)]*)?/"$1 JSON" . ($2 || '') . ($3 || '')/ger => 1 }
 	  @_;
 
