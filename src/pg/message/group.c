@@ -11,6 +11,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/acl.h"
+#include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/commit/commit.h"
 #include "pg/commit/flush.h"
@@ -147,6 +148,7 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 		create.name.bytes = (const uint8_t *) name.text;
 		create.name.len = name.len;
 		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create);
+		qlog_moved_note_stale(queue->id);
 		if (queue->options.value[QC_OPT_AUTO_SUBSCRIBE] == 0)
 			ereport(WARNING,
 					(name.len == 0 ? errmsg("created the default consumer group of queue \"%.*s\"", QLOG_NAME(queue_name)) :
