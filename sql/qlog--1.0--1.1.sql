@@ -192,7 +192,7 @@ DROP CAST (qlog_dumped_queues AS json);
 ALTER TABLE qlog_dumped_queues
     ALTER queue TYPE text COLLATE pg_catalog."C", ADD PRIMARY KEY (queue),
     ADD options jsonb, ADD owner qlog_role, ADD grantees qlog_role[], ADD privileges text[], ADD consumer_groups text[], ADD paused text,
-    ADD directory_id bigint, ADD database oid, ADD home text, ADD left_behind text, ADD warned boolean;
+    ADD system_id bigint, ADD directory_id bigint, ADD database oid, ADD home text, ADD left_behind text, ADD warned boolean;
 COMMENT ON TABLE qlog_dumped_queues IS
 'Holds the definitions of this database''s queues for dumps, subscribers, clones and
   pg_upgrade.

@@ -60,6 +60,12 @@ $slow->query('rollback');
 $node->safe_psql('app', q{select queue_push('orphan', '3'); select queue_set('orphan', 'auto_subscribe', 'on');
 	select queue_pop('orphan', consumer_group => 'made by a pop', auto_ack => true); select queue_push('orphan', '4')});
 rows_match_ok($node, 'app', 'later commits store what a push or a pop has created');
+
+# Only queue work that is not joint reaches this point.
+my $first = $node->stop_at('commit-event-before-append', q{select queue_push('fresh', '1')});
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$first->finish;
+is($node->sql('select queue, depth from qlog_dumped_queues join qlog_stat_queues using (queue)'), 'fresh|1', 'the row does not make a first push joint');
 my $versions = q{select string_agg(xmin::text, ' ' order by queue) from qlog_dumped_queues};
 my $before = $node->safe_psql('app', $versions);
 $node->safe_psql('app', q{select queue_push('orphan', '5'), queue_push('letters', '6'); select queue_pop('orphan', auto_ack => true)});

@@ -10,6 +10,8 @@
 #include "pg/catalog/record.h"
 
 #include "access/table.h"
+#include "access/xact.h"
+#include "access/xlog.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
@@ -17,6 +19,7 @@
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/commit/xact.h"
+#include "pg/shared/shmem.h"
 
 #define STRIPES 128
 
@@ -128,18 +131,27 @@ record_has_changes(void)
 	return qlog_stage.nchanges > 0;
 }
 
-/* The step of PRE_COMMIT, in a transaction that has queue work. The locks last until it ends. */
+/*
+ * The step of PRE_COMMIT, in a transaction that has queue work. The locks last until it ends.
+ *
+ * If queue work alone writes a stale row, its entry follows the commit record and does not depend on
+ * it. On a replicating server the entry flushes the WAL and waits for standbys, so PostgreSQL is
+ * kept from doing the same first, as for a stamp (pg/commit/stamp.c).
+ */
 static void
 record_commit(void)
 {
 	bool		changes = record_has_changes();
 	bool		busy = false;
+	bool		joint;
 	MemoryContext caller = CurrentMemoryContext;
 	MemoryContext context;
 	Relation	table;
 
 	if (likely(!changes && qlog_moved_stale == NIL))
 		return;
+	joint = TransactionIdIsValid(GetTopTransactionIdIfAny());
+	Assert(joint || !changes);
 	table = qlog_stored_open(RowExclusiveLock, changes ? NULL : &busy);
 	if (busy)
 		return;
@@ -152,6 +164,8 @@ record_commit(void)
 	MemoryContextDelete(context);
 	if (table != NULL)
 		table_close(table, NoLock);
+	if (!joint && qlog_state->replicating && TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		XactLastRecEnd = InvalidXLogRecPtr;
 }
 
 void

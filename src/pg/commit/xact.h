@@ -18,7 +18,7 @@ typedef struct QlogXactSteps
 	void		(*prepare) (void);	/* at PRE_COMMIT, while work can still be staged */
 	void		(*logged) (void);	/* at the end of PRE_COMMIT */
 	void		(*ended) (bool committed);	/* after the entries are settled; must not raise */
-	void		(*record) (void);	/* after `prepare`, while rows can still be written */
+	void		(*record) (void);	/* before a joint entry is logged, or after another is planned */
 } QlogXactSteps;
 
 extern QlogXactSteps qlog_xact_steps;
