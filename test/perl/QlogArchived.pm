@@ -127,7 +127,10 @@ sub opens_whole
 	$self->shows($node, $cluster, 'look', 'also after a crash');
 	$self->shows($node, $cluster, 'take', 'and delivers it');
 	$node->stop;
-	unlike(slurp_file($node->logfile), qr/PANIC|terminated by signal|WARNING: .*qlog/, "$self->{release} $cluster: without a complaint");
+
+	# A standby of the first release has nothing that it could follow before its promotion.
+	my @complaints = grep { /PANIC|terminated by signal|WARNING: .*qlog(?!: cannot follow yet)/ } split /\n/, slurp_file($node->logfile);
+	is(join("\n", @complaints), '', "$self->{release} $cluster: without a complaint");
 	$node->clean_node;
 	return;
 }

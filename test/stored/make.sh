@@ -142,6 +142,13 @@ store_standby() {
   catch_up
   crash standby
   start standby
+
+  # Without a follower, the work before a restartpoint is in the stash alone.
+  if is_first; then
+    run postgres -c CHECKPOINT
+    catch_up
+    sql standby postgres -c CHECKPOINT
+  fi
   joint postgres 'after the restart'
   catch_up
   crash standby

@@ -231,6 +231,32 @@ test_stash_becomes_segment(void)
 	CHECK_STR(stash_after_opening(damaged), "!23");
 }
 
+/* Take the stash over, and cut it back for a redo that begins behind the record with this digit. */
+static SimDisk *
+rewound(SimDisk *disk, uint64_t digit, QcStatus expected_damage)
+{
+	QcError		damage;
+
+	CHECK_U64(qc_legacy_stash_import(sim_disk_io(disk), &err), QC_OK);
+	CHECK_U64(qc_stash_rewind(sim_disk_io(disk), 8 * digit, &damage, &err), QC_OK);
+	CHECK_U64(damage.code, expected_damage);
+	return disk;
+}
+
+/* The records before a restartpoint are in no WAL that will be replayed. */
+static void
+test_redo_keeps_old_records(void)
+{
+	SimDisk    *damaged = old_directory(1, "1234", 0);
+
+	CHECK_STR(stash_after_opening(rewound(old_directory(1, "1234", 0), 0, QC_OK)), "");
+	CHECK_STR(stash_after_opening(rewound(old_directory(1, "1234", 0), 9, QC_OK)), "1234");
+	CHECK_STR(stash_after_opening(rewound(old_directory(1, "123234", 0), 2, QC_OK)), "12");
+	CHECK_STR(stash_after_opening(with_segment(rewound(old_directory(1, "123234", 0), 3, QC_OK), 4)), "123234");
+	CHECK_U64(sim_disk_flip(damaged, QC_LEGACY_STASH_PATH, 120, 1), 0);
+	CHECK_STR(stash_after_opening(with_segment(rewound(damaged, 2, QC_DAMAGED), 3)), "1!3");
+}
+
 /* Wherever the power fails, an older program finds either its stash or a version that it refuses. */
 static void
 test_upgrade_cut_short(void)
@@ -281,6 +307,7 @@ main(void)
 	UNIT_RUN(test_epoch_gets_its_entry);
 	UNIT_RUN(test_whose_record);
 	UNIT_RUN(test_stash_becomes_segment);
+	UNIT_RUN(test_redo_keeps_old_records);
 	UNIT_RUN(test_upgrade_cut_short);
 	UNIT_RUN(test_ids_are_recorded);
 	return unit_end();

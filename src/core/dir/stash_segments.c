@@ -281,10 +281,12 @@ segments_note_synced(const QcIo *io, QcHandle handle, uint64_t size)
 	return io->write(io->context, handle, &slice, 1, QC_STASH_SYNCED_AT);
 }
 
-/* Cut a segment at `size` durably. */
+/* Cut the reader's segment at `size` durably. One without a salt has no place for the synced size. */
 static QcStatus
-segments_truncate(const QcIo *io, const char *path, uint64_t size, QcError *err)
+segments_truncate(const QcStashReader *reader, uint64_t size, QcError *err)
 {
+	const QcIo *io = reader->io;
+	const char *path = reader->path;
 	QcHandle	handle;
 	int			rc = io->open(io->context, path, QC_OPEN_WRITE, &handle);
 
@@ -293,7 +295,7 @@ segments_truncate(const QcIo *io, const char *path, uint64_t size, QcError *err)
 	rc = io->truncate(io->context, handle, size);
 	if (rc == 0)
 		rc = io->sync(io->context, handle);
-	if (rc == 0 && size >= QC_STASH_BEGIN_SIZE)
+	if (rc == 0 && reader->salt != 0 && size >= QC_STASH_BEGIN_SIZE)
 		rc = segments_note_synced(io, handle, size);
 	io->close(io->context, handle);
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not cut file");
@@ -301,7 +303,8 @@ segments_truncate(const QcIo *io, const char *path, uint64_t size, QcError *err)
 
 /*
  * Cut the last segment behind its records up to lsn. These were synced before PostgreSQL's redo
- * pointer passed them, so bad bytes that were never synced belong to later records.
+ * pointer passed them, so bad bytes that were never synced belong to later records. A segment
+ * without a salt was synced whole (legacy_stash.h).
  */
 static QcStatus
 segments_rewind_last(QcStashReader *reader, uint64_t lsn, QcError *damage, QcError *err)
@@ -319,7 +322,7 @@ segments_rewind_last(QcStashReader *reader, uint64_t lsn, QcError *damage, QcErr
 			*err = why;
 			return status;
 		}
-		if (status != QC_OK && keep > 0 && why.position >= qc_stash_synced(reader->bytes, reader->len))
+		if (status != QC_OK && keep > 0 && reader->salt != 0 && why.position >= qc_stash_synced(reader->bytes, reader->len))
 			continue;
 		if (status != QC_OK && damage->code == QC_OK)
 			*damage = why;
@@ -327,7 +330,7 @@ segments_rewind_last(QcStashReader *reader, uint64_t lsn, QcError *damage, QcErr
 			return QC_OK;
 		keep = reader->at;
 	}
-	return keep == 0 ? QC_OK : segments_truncate(reader->io, reader->path, keep, err);
+	return keep == 0 ? QC_OK : segments_truncate(reader, keep, err);
 }
 
 QcStatus
