@@ -22,6 +22,10 @@ use QlogWire;
 # The servers that have not been discarded, and the number of all.
 my (@servers, $count);
 
+# With QLOG_HURRY=1, what takes minutes by default happens between any two steps: checkpoints, snapshots, and new and deleted files.
+my @hurry = map { "qlog.$_" } qw(checkpoint_timeout=10ms snapshot_interval=1s seal_age=50ms retention_naptime=20ms reclaim_naptime=20ms
+  segment_size=1MB);
+
 # Runs a program and returns its output. A failure ends only the case that it belongs to.
 sub run
 {
@@ -58,7 +62,9 @@ sub initdb
 	$self->append_conf('postgresql.conf', $_)
 	  foreach "shared_preload_libraries = 'qlog'", 'qlog.disk_high_pct = 100', 'wal_keep_size = 16MB',
 	  "listen_addresses = ''", "unix_socket_directories = '" . $self->host . "'",
-	  $layout eq 'shared' ? 'qlog.shards = 3' : (), $layout eq 'hierarchical' ? 'qlog.directory_layout = hierarchical' : ();
+	  $layout eq 'shared' ? 'qlog.shards = 3' : (), $layout eq 'hierarchical' ? 'qlog.directory_layout = hierarchical' : (),
+	  $ENV{QLOG_SLEEP} ? ('qlog.debug_sleep = always', 'qlog.checkpoint_timeout = 10ms') : (),
+	  $ENV{QLOG_HURRY} ? @hurry : ();
 	return $self->settle;
 }
 

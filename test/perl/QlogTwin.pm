@@ -28,7 +28,7 @@ my @partitions = ('', 'ada', 'bob', 'eve');
 my @fields = qw(state partition message_id dedup_id headers md5 note);
 
 # Each step is named as often as it shall occur. A lease and a cancellation are not transactional, so no table can follow them.
-my @transactional = ((qw(push_some) x 6), (qw(ack) x 2), qw(reject redrive ack_and_push roll_back roll_back_to));
+my @transactional = ((qw(push_some) x 8), (qw(ack) x 2), qw(reject redrive ack_and_push roll_back roll_back_to seek_audit purge_partition));
 my @mix = ((map { ([ $_, 'paired' ], [ $_, 'alone' ]) } @transactional), ([ 'lease', 'alone' ]) x 2, [ 'create_or_drop', 'spare' ]);
 
 # ------------------------------------------------------------------------------------------------
@@ -312,14 +312,23 @@ $steps{roll_back_to} = sub {
 	$steps{push_one}->(@_);
 };
 
+# The second group reads nothing. It skips to the end now and then, so that log files can go.
+$steps{seek_audit} = sub { _rows("select queue_seek('$_[1]{name}', 'audit', to_end => true)") };
+
 # A purge spares leased messages.
-$steps{purge} = sub {
-	my ($self, $queue) = @_;
+sub _purge
+{
+	my ($queue, $partition) = @_;
 	my %leased = map { $_->{message_id} => 1 } map { @{ $_->{messages} } } values %{ $queue->{leases} };
 
-	_rows("select queue_purge('$queue->{name}')");
-	_remove($queue, grep { !$leased{ $_->{message_id} } } _messages($queue, 'ready'));
-};
+	_rows("select queue_purge('$queue->{name}'" . (defined $partition ? ", '$partition')" : ')'));
+	_remove($queue, grep { !$leased{ $_->{message_id} } } _messages($queue, 'ready', $partition));
+	return;
+}
+
+$steps{purge} = sub { _purge($_[1]) };
+
+$steps{purge_partition} = sub { _purge($_[1], $_[0]->_pick(_open_partitions($_[1])) // return) };
 
 $steps{purge_dead} = sub {
 	my ($self, $queue) = @_;

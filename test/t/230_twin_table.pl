@@ -4,7 +4,8 @@
 # All cases run on a server that has never been copied ("before"), and on one that took over in a switchover ("after").
 # A copy must hold the right messages, or refuse with a remedy that leads there. It must then take new work, and keep that over a crash.
 #
-# QLOG_CASES is a regular expression that selects cases by name, such as '^after: archive'. QLOG_SEED changes the work.
+# QLOG_CASES is a regular expression that selects cases by name, such as '^after: archive'. QLOG_SEED changes the work,
+# and QLOG_HURRY=1 replaces the default settings by ones that keep qlog's workers busy.
 
 use strict;
 use warnings;
