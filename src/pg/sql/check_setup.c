@@ -26,9 +26,11 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
+#include "pg/catalog/admin.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/root.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/move.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
@@ -418,6 +420,15 @@ check_disk_marks(void)
 	return VERDICT_OK(psprintf("The disks are at most %d%% full.", qlog_disk_low_pct));
 }
 
+static Verdict
+check_moved_queues(void)
+{
+	Verdict		verdict;
+
+	verdict.status = qlog_move_check(&verdict.detail, &verdict.hint);
+	return verdict;
+}
+
 /* A check and its name in the result. */
 typedef struct Check
 {
@@ -438,7 +449,8 @@ static const Check checks[] = {
 	{"synchronous_standbys", check_synchronous_standbys},
 	{"directories", check_directories},
 	{"file_modes", check_file_modes},
-	{"disk_marks", check_disk_marks}
+	{"disk_marks", check_disk_marks},
+	{"moved_queues", check_moved_queues}
 };
 
 /* Return one row for each check. */
@@ -447,6 +459,7 @@ qlog_check_setup(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 
+	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	InitMaterializedSRF(fcinfo, 0);
 	for (size_t i = 0; i < lengthof(checks); i++)
 	{

@@ -20,6 +20,7 @@
 #include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/namelock.h"
 #include "pg/shared/adoption.h"
 #include "pg/shared/gate.h"
@@ -187,6 +188,7 @@ qlog_upgrade_check(PG_FUNCTION_ARGS)
 {
 	uint64		messages;
 
+	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	messages = upgrade_put_queues(fcinfo, qlog_state, NULL);
@@ -336,6 +338,13 @@ upgrade_wait_while(bool (*condition) (void))
 	ConditionVariableCancelSleep();
 }
 
+static void
+upgrade_hint_standby(void *unused)
+{
+	(void) unused;
+	errhint("Call it on the primary. Then stop the primary and this standby, and replace this server's directory with a copy of the primary's.");
+}
+
 /*
  * Raise an error unless a foreign directory waits for a request. The lock keeps other callers out
  * until the transaction ends, and the request of a cancelled call is waited for.
@@ -343,11 +352,14 @@ upgrade_wait_while(bool (*condition) (void))
 static void
 upgrade_require_foreign(void)
 {
+	ErrorContextCallback context = {.previous = error_context_stack, .callback = upgrade_hint_standby};
 	QcError		ignored;
 
 	if (qlog_shared == NULL)
 		qlog_gate_check();
+	error_context_stack = &context;
 	PreventCommandDuringRecovery("qlog_adopt()");
+	error_context_stack = context.previous;
 	qlog_lock_database(InvalidOid);
 	upgrade_wait_while(upgrade_is_starting);
 	if (qlog_adoption_read(palloc(sizeof(QlogAdoption)), &ignored) == QC_OK)
@@ -378,7 +390,8 @@ upgrade_require_recovered(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the directory does not come from a cleanly stopped primary"),
-				 errhint("Start the old primary, call qlog_upgrade_check(), stop it cleanly, and take its directory again.")));
+				 errhint("Start the old primary, call qlog_upgrade_check(), stop it cleanly, and take its directory again. "
+						 "After pg_createsubscriber the publisher has the messages: stop this server, move its directory and the file qlog.witness away, start it, and call qlog_finish_move().")));
 }
 
 /* Check the foreign directory. Unless this is a dry run, have it adopted and wait for the result. */
@@ -389,6 +402,7 @@ qlog_adopt(PG_FUNCTION_ARGS)
 	QcState    *foreign;
 	QcError		err;
 
+	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	adoption->system = GetSystemIdentifier();
 	upgrade_parse_map(fcinfo->args[ARG_DATABASES], "databases", get_database_oid, &adoption->databases);
 	upgrade_parse_map(fcinfo->args[ARG_ROLES], "roles", get_role_oid, &adoption->roles);
