@@ -292,6 +292,9 @@ sub catch_up
 	return $self;
 }
 
+# A primary that stops cleanly sends its last WAL only to standbys that are connected.
+sub await_streaming { return $_[0]->await("select status = 'streaming' from pg_stat_wal_receiver"); }
+
 sub promote
 {
 	my ($self) = @_;
@@ -306,7 +309,7 @@ sub take_over
 {
 	my ($self, $primary) = @_;
 
-	$self->catch_up($primary)->await("select status = 'streaming' from pg_stat_wal_receiver");
+	$self->catch_up($primary)->await_streaming;
 	$primary->stop;
 	return $self->promote;
 }

@@ -400,18 +400,35 @@ sub upgraded
 	return $shared{upgraded} = { old => $old, backup => $new, right => $twin->clone };
 }
 
+# Puts the directory of qlog of one stopped server in the place of another's.
+sub hand_over
+{
+	my ($from, $to) = @_;
+
+	rmtree($to->qlog_dir);
+	QlogOperator::run('cp', '-a', $from->qlog_dir, $to->data_dir);
+	return $to;
+}
+
 # Steps 3 and 4 of doc/operations/upgrade-postgresql.md.
 sub adopts
 {
 	my ($new) = @_;
 
-	QlogOperator::run('cp', '-a', upgraded()->{old}->qlog_dir, $new->data_dir);
-	$new->start->value('select count(*) from qlog_adopt(dry_run => false)');
+	hand_over(upgraded()->{old}, $new)->start->value('select count(*) from qlog_adopt(dry_run => false)');
 	return $new;
 }
 
+# A call gets an ERROR or a WARNING whose hint names the remedy.
+sub complains
+{
+	my ($server, $call, $level, $remedy) = @_;
+
+	return like(($server->psql('postgres', "select from $call"))[2], qr/$level: .*HINT: .*$remedy/s, "$case: $call names the remedy");
+}
+
 push @cases, 'pg_upgrade by the manual' => sub { serves(adopts(upgraded()->{backup}->copy('new')), upgraded()->{right}) },
-  'pg_upgrade, and a standby of the new cluster' => sub {
+  'pg_upgrade, and a standby from a new backup' => sub {
 	my $new = adopts(upgraded()->{backup}->copy('new'));
 	my $standby = $new->base_backup('standby')->follow($new);
 	my $own = upgraded()->{right}->clone;
@@ -419,18 +436,37 @@ push @cases, 'pg_upgrade by the manual' => sub { serves(adopts(upgraded()->{back
 	$own->work($new);
 	serves($standby->take_over($new), $own);
   },
+  'pg_upgrade, and a standby by rsync' => sub {
+	my $new = adopts(upgraded()->{backup}->copy('new'));
+	my $standby = hand_over(upgraded()->{old}, upgraded()->{backup}->copy('standby'))->follow($new);
+	my $own = upgraded()->{right}->clone;
+
+	complains($standby->catch_up($new), "queue_peek('paired')", 'ERROR', 'rsync');
+	$standby->await_streaming;
+	hand_over($new->stop, $standby->stop);
+	$standby->follow($new->start);
+	$own->work($new);
+	shows($standby->catch_up($new), $own) and serves($standby->take_over($new), $own);
+  },
   'pg_upgrade alone' => sub {
 	my $new = upgraded()->{backup}->copy('new')->start;
 
-	foreach my $call ("queue_pop('paired')", "queue_push('alone', '1')")
-	{
-		like(($new->psql('postgres', "select from $call"))[2], qr/ERROR: .*HINT: .*qlog_adopt/s, "$case: $call is refused with the remedy");
-	}
-	like($new->value("select string_agg(hint, ' ') from qlog_check_setup() where status in ('warning', 'error')"),
-		qr/qlog_adopt/, "$case: qlog_check_setup() names it too");
-	$new->stop;
-	rename $new->qlog_dir, $new->basedir . '/qlog.empty';
-	serves(adopts($new), upgraded()->{right});
+	complains($new, $_, 'ERROR', 'qlog_adopt') foreach "queue_pop('paired')", "queue_push('alone', '1')";
+	like($new->value("select hint from qlog_check_setup() where status = 'error'"), qr/qlog_adopt/, "$case: qlog_check_setup() does too");
+	serves(adopts($new->stop), upgraded()->{right});
+  },
+  'SQL dump' => sub {
+	my $new = QlogOperator->initdb('new')->start;
+	my $maps = $source->value(
+		q{select format('databases => %L, roles => %L', (select jsonb_object_agg(oid, datname) from pg_database),
+			(select jsonb_object_agg(oid, rolname) from pg_roles))});
+
+	$new->sql(QlogOperator::run('pg_dump', $source->connstr('postgres')));
+	complains($new, "queue_pop('paired')", 'WARNING', 'qlog_adopt');
+	hand_over($source->stop, $new->stop);
+	$source->start;
+	$new->start->value("select count(*) from qlog_adopt($maps, dry_run => false)");
+	serves($new, $twin);
   };
 
 # ------------------------------------------------------------------------------------------------
