@@ -51,11 +51,18 @@ $subscriber->start;
 $primary->safe_psql('app', 'insert into t values (1)');
 $primary->wait_for_catchup($subscriber);
 $subscriber->promote;
+
+# The tool works on the promoted server for a while before it stops it.
+$subscriber->safe_psql('app', $depth);
 $subscriber->stop;
 renew_identifier($subscriber);
 $subscriber->start;
 
 like(complaints($subscriber, 'app', 'insert into t values (2)'), qr/HINT:.*pg_createsubscriber.*qlog_adopt/, 'the hint names the tool and the remedy');
+append_to_file($subscriber->qlog_dir . '/replication/FOLLOWING', '');
+like(complaints($subscriber, 'app', 'select qlog_adopt(dry_run => false)'), qr/HINT:.*pg_createsubscriber.*qlog_finish_move/,
+	'if qlog had not finished the promotion, the hint names the other way');
+unlink $subscriber->qlog_dir . '/replication/FOLLOWING' or die $!;
 $subscriber->safe_psql('app', 'select qlog_adopt(dry_run => false); insert into t values (2)');
 is($subscriber->safe_psql('app', $depth), 7, 'after the adoption the subscriber has the old messages, and is writable');
 $subscriber->kill9_everything;
