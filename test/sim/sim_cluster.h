@@ -85,6 +85,7 @@ typedef struct NodeMemory
 
 	/* redo and the follower */
 	QcStashWriter stash;
+	QcWitness	stashed;		/* the highest seq of the newest epoch in this redo */
 	uint64_t	replayed;
 	uint64_t	redo_xid;		/* the next xid at the end of redo */
 	QcFollowPlace place;
@@ -118,6 +119,9 @@ typedef struct Node
 	bool		diverged;		/* its directory was left out of a rewind */
 	bool		cut_off;		/* it receives no WAL */
 	bool		in_backup;
+	bool		from_backup;	/* it had a backup label, and qlog has not started since */
+	QcWitness	had_logged;		/* the lines of the file qlog.witness */
+	QcWitness	had_stashed;
 	uint64_t	end;
 	uint64_t	flushed;
 	uint64_t	redo;			/* the next redo begins behind this */

@@ -101,6 +101,9 @@ node_copy(Node *to, const Node *from)
 	(void) wal_stream(to, from, from->end);
 	to->standby = true;
 	to->diverged = from->diverged;
+	to->from_backup = true;
+	to->had_logged = from->had_logged;
+	to->had_stashed = from->had_stashed;
 	to->redo = from->redo;
 	to->min_recovery = from->standby ? from->min_recovery : to->end;
 }
@@ -155,6 +158,8 @@ node_end_redo(Node *node)
 	wal_redo(node, node->end);
 	if (!node_alive(node) || !node_ok(node, qc_stash_close(&node->m.stash, &node->err), "close the stash"))
 		return;
+	if (node->m.stashed.seq != 0)
+		node->had_stashed = node->m.stashed;
 	for (uint64_t lsn = 1; lsn <= node->end; lsn++)
 		if (node->wal[lsn]->xid >= node->m.next_xid)
 			node->m.next_xid = node->wal[lsn]->xid + 1;
@@ -204,7 +209,8 @@ node_recover(Node *node, const QcIdentity *identity)
 	m->start = (QcRecover)
 	{
 		.st = m->st, .ring = m->ring, .files = &node->files, .segment_size = CLUSTER_SEGMENT,
-		.stash = node->files.io, .copied = identity->copied, .hooks = wal_hooks(node)
+		.stash = node->files.io, .copied = identity->copied, .from_backup = node->from_backup,
+		.had_logged = node->had_logged, .had_stashed = node->had_stashed, .hooks = wal_hooks(node)
 	};
 	node_find_position(node);
 	status = sim_store_open(node->disk, STORE, 16 * BATCH_BYTES, true, false, &m->store, &node->err);
@@ -219,12 +225,23 @@ node_recover(Node *node, const QcIdentity *identity)
 	return status == QC_OK ? qc_recover(&m->start, &node->err) : status;
 }
 
+/* Tell the witness that the logs are durable through seq. */
+static void
+node_witness_logs(Node *node, uint64_t seq)
+{
+	if (node_alive(node))
+		node->had_logged = (QcWitness) {qc_epoch(node->m.st), seq, node->flushed, node->m.start.timeline};
+}
+
 /* Finish a start or a promotion, and judge the new primary. */
 static void
 node_complete(Node *node)
 {
-	QcStatus	status = qc_following_remove(node->files.io, &node->err);
+	QcStatus	status;
 
+	node->had_stashed.seq = 0;
+	node_witness_logs(node, node->m.st->seq);
+	status = qc_following_remove(node->files.io, &node->err);
 	if (status == QC_OK && (!node->in_backup || QC_MUTATED(QC_MUTANT_STASH_GONE_IN_BACKUP)))
 		status = qc_stash_remove(node->files.io, 0, UINT64_MAX, false, &node->err);
 	if (!node_ok(node, status, "remove the stash"))
@@ -261,7 +278,7 @@ node_start(Node *node)
 	if (!node_ok(node, status, "start"))
 		return;
 	node_trace(node, "has started");
-	node->diverged = false;
+	node->diverged = node->from_backup = false;
 	w->totals.recoveries++;
 	if (node->m.start.follower != NULL)
 		qc_follow_begin(&node->m.start);
@@ -316,6 +333,8 @@ node_checkpoint(Node *node)
 		wal_barrier(node, mark.seq, true);
 	if (node_ok(node, qs_apply(node->m.store, bytes, batch.len, &node->err), "store a checkpoint"))
 		qc_rows_stored(node->m.st, &mark);
+	if (node->m.open && mark.seq <= node->m.barrier_seq)
+		node_witness_logs(node, mark.seq);
 }
 
 /* Raise the minimum recovery point (F2), and fold a slice. Returns as qc_follow_step does. */

@@ -161,6 +161,8 @@ run_base_backup(Node *to, Node *from)
 	listed = sim_disk_copy(to->disk);
 	sim_disk_visit(listed, run_copy_late, &copying);
 	sim_disk_free(listed);
+	to->had_logged = from->had_logged;
+	to->had_stashed = from->had_stashed;
 	wal_flush(from, from->end);
 	to->min_recovery = from->standby ? from->min_recovery : from->end;
 	to->end = 0;
@@ -321,7 +323,7 @@ run_withhold(Node *node)
 		return;
 	node->m.replayed++;
 	wal_redo(node, node->end);
-	if (node_fold(node, UINT64_MAX) != QC_HISTORY)
+	if (node_fold(node, UINT64_MAX) != QC_GAP)
 		(void) sim_world_fail(node->cluster->w, "node %u does not notice a missing entry", node->number);
 	node_crash(node, false);
 }

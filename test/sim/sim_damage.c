@@ -406,7 +406,7 @@ start_copy(SimWorld *w, SimWorld *copy, uint64_t redo, uint64_t xid)
 	copy->wal.redo = redo;
 	copy->wal.control_xid = xid;
 	copy->now = w->now;
-	copy->lossy = true;
+	copy->lossy = copy->from_backup = true;
 	sim_disk_reboot(copy->disk, SIM_KEEP_ALL, SIM_KEEP_ALL);
 	sim_wal_crash(&copy->wal, 0);
 	sim_oracle_crashed(copy->oracle);

@@ -98,6 +98,7 @@ typedef struct SimWorld
 	bool		machine_died;	/* since a server served last */
 	bool		crash_free;		/* nobody has died since the last server served: it was stopped */
 	bool		lossy;			/* a copy, see SimView */
+	bool		from_backup;	/* its directory was copied while a server ran */
 	bool		allow_damage;	/* recovery may refuse, queues may be out of service */
 	uint64_t	sweep_step;		/* a sweep looks at this step only, 0 = at every one */
 	uint64_t	failed_step;	/* ... and found the fault there */

@@ -449,11 +449,12 @@ test_damage_below_mark(void)
 
 /* ---- copies and epochs ---- */
 
-/* In a copy nothing above the mark is required: a late q0 may lie beside an early q1. */
+/* In a base backup a late q0 may lie beside an early q1. Any other copy is judged like its original. */
 static void
 test_copy(void)
 {
-	RunOptions	options = {.copied = true};
+	RunOptions	options = {.copied = true, .from_backup = true};
+	RunOptions	cold = {.copied = true};
 	uint64_t	position;
 
 	fixture_begin();
@@ -461,6 +462,7 @@ test_copy(void)
 	hand.durable = 8;
 	position = hand_solo(&hand, 2, 9, 102, 2, 1);
 	run_refused(&hand, &server, NULL, QC_DAMAGED, "qlog/q2/r00000001.qlog", position);
+	run_refused(&hand, &server, &cold, QC_DAMAGED, "qlog/q2/r00000001.qlog", position);
 	if (run_ok(&run, &hand, &server, &options))
 	{
 		CHECK_U64(run.r.end, 7);

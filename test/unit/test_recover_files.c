@@ -196,8 +196,8 @@ test_below_the_floor(void)
 	Rows		rows = {0};
 	RunOptions	with = {.rows = &rows, .low_water = 6};
 	RunOptions	without = {.low_water = 6};
-	RunOptions	copied = {.copied = true, .low_water = 6};
-	RunOptions	copied_with = {.rows = &rows, .copied = true, .low_water = 6};
+	RunOptions	copied = {.copied = true, .from_backup = true, .low_water = 6};
+	RunOptions	copied_with = {.rows = &rows, .copied = true, .from_backup = true, .low_water = 6};
 
 	fixture_begin();
 	put_four();

@@ -424,7 +424,7 @@ test_epoch_fails(void)
 {
 	stash_fixture_begin();
 	put_push(3, 70, 0, 2);
-	options.copied = true;
+	options.copied = options.from_backup = true;
 	expect_failure(FAIL_RANDOM, QC_INTERNAL, "no random numbers");
 	expect_failure(FAIL_EPOCH, QC_IO, "no WAL");
 	if (recovers())

@@ -32,6 +32,7 @@
 	X(BUSY, "busy") \
 	X(RETRY, "changed meanwhile") \
 	X(HISTORY, "of another line of history") \
+	X(GAP, "a part of the history is missing") \
 	X(PAUSED, "paused") \
 	X(OVERFLOW, "over its limit") \
 	X(INTERRUPTED, "interrupted") \

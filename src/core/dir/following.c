@@ -65,7 +65,7 @@ qc_following_origin(const QcIo *io, uint64_t limit, uint64_t *directory, QcError
 	if (status == QC_OK)
 		status = qc_wal_decode(record.kind, record.body, record.body_len, &wal, err);
 	if (status == QC_OK && (record.kind != QC_WAL_EPOCH || wal.seq != 1))
-		status = qc_error_set(err, QC_HISTORY, "the primary has queues, but this server has no copy of their data directory");
+		status = qc_error_set(err, QC_GAP, "the WAL has queue work, but this server has no copy of its data directory");
 	if (status == QC_OK)
 		*directory = wal.directory;
 	free(reader.bytes);

@@ -29,7 +29,7 @@ extern QcStatus qc_following_remove(const QcIo *io, QcError *err);
 
 /*
  * Find the directory id for a standby that was copied before qlog was loaded. Its stash must begin with
- * the primary's very first entry, or the result is QC_HISTORY. Returns QC_END if no record ends by `limit`.
+ * the primary's very first entry, or the result is QC_GAP. Returns QC_END if no record ends by `limit`.
  */
 extern QcStatus qc_following_origin(const QcIo *io, uint64_t limit, uint64_t *directory, QcError *err);
 

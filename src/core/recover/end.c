@@ -10,8 +10,9 @@
  * A hard fault at or below M refuses the start. A soft one only puts its queue out of service. The
  * first fault of either kind above M is the end.
  *
- * In a copy nothing above the mark is required, because its files date from different moments.
- * If that cuts entries which were durable, the host is told.
+ * A copy is judged like its original, unless it is a base backup, whose files date from different
+ * moments. There only the entries from before its WAL are required, and the stash has the others.
+ * If that may cut work which the stash lacks, the host is told.
  */
 #include "core/recover/recover_int.h"
 
@@ -21,6 +22,7 @@
 #include <stdlib.h>
 
 #include "core/base/mutant.h"
+#include "core/state/travel.h"
 
 /* Pass 1 under way. */
 typedef struct EndSearch
@@ -123,6 +125,10 @@ end_set_foreign(EndSearch *search, uint64_t seq, QcError *err)
 		search->hard = search->rc->r->foreign_seq = seq;
 		search->foreign = true;
 	}
+
+	/* Such logs have nothing in common with this server, and the cut would leave no queue. */
+	if (search->foreign && seq == 1)
+		return qc_error_set(err, QC_HISTORY, "the logs are of another line of history from their first entry on");
 	return status;
 }
 
@@ -166,7 +172,7 @@ end_note_vouched(QcRecovery *rc, const QcEffect *effect)
 }
 
 /*
- * Choose whether this start ends as a follower. A follower trusts its logs as little as a copy
+ * Choose whether this start ends as a follower. A follower trusts its logs as little as a backup
  * does, because its records state the durable seq of the primary.
  */
 static QcStatus
@@ -351,9 +357,19 @@ end_refuse_or_salvage(EndSearch *search, QcError *err)
 	return QC_DAMAGED;
 }
 
+/* Does the state have a queue whose messages are not in the WAL? */
+static bool
+end_has_local_queue(const QcState *st)
+{
+	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+		if (queue->state == QC_QUEUE_LIVE && !qc_queue_travels(st, queue))
+			return true;
+	return false;
+}
+
 /*
- * Tell the host if a copy ends before entries that were durable in the original. The gaps of a base
- * backup are normal, and its WAL fills them, so on a replicating server only bad bytes count.
+ * Tell the host if a base backup ends before entries that were durable in the original. Its holes
+ * are normal, so they count only if the WAL cannot fill them for every queue. Bad bytes always count.
  */
 static void
 end_note_durable_cut(const EndSearch *search)
@@ -362,11 +378,28 @@ end_note_durable_cut(const EndSearch *search)
 	QcRecover  *r = rc->r;
 	const QcDamagedPlace *damage = qc_merge_suspect(rc, r->end);
 
-	if (!r->copied || rc->following || search->foreign || r->end > rc->durable_seq || r->end == r->give_up_seq ||
-		(damage == NULL && (rc->replicated || r->end != search->hard)))
+	if (!qc_recover_is_ragged(rc) || rc->following || search->foreign || r->end > rc->durable_seq || r->end == r->give_up_seq ||
+		(damage == NULL && (r->end != search->hard || (rc->replicated && !end_has_local_queue(r->st)))))
 		return;
 	r->cut_durable = rc->durable_seq;
 	r->cut_reason = damage != NULL ? damage->fault : search->hard_error;
+}
+
+/*
+ * Compute M. In ragged logs it stops at the last entry that the stash cannot give back. If the
+ * stash is empty, that is the last one that a confirm covers. Both were durable before redo's
+ * starting point (G1), and so before any file was copied.
+ */
+static uint64_t
+end_required(const QcRecovery *rc)
+{
+	uint64_t	confirmed = rc->confirmed > rc->vouched ? rc->confirmed : rc->vouched;
+	uint64_t	before_wal = rc->cover.highest > 0 ? rc->cover.needed : confirmed;
+	uint64_t	required = rc->durable_seq;
+
+	if (qc_recover_is_ragged(rc) && (!rc->replicated || before_wal < required))
+		required = rc->replicated ? before_wal : 0;
+	return required > rc->r->mark ? required : rc->r->mark;
 }
 
 /*
@@ -387,7 +420,7 @@ end_search(EndSearch *search, QcError *err)
 		status = end_choose_role(rc, err);
 	if (status != QC_OK)
 		return status;
-	r->required = r->copied || rc->durable_seq < r->mark ? r->mark : rc->durable_seq;
+	r->required = end_required(rc);
 	if (search->foreign && r->required >= search->hard)
 		r->required = search->hard - 1;
 	status = end_check_required(search, err);

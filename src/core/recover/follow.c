@@ -65,11 +65,9 @@ qc_follow_begin(QcRecover *r)
 static QcStatus
 follow_check_gap(QcRecovery *rc, uint64_t needed, QcError *err)
 {
-	if (needed <= rc->r->st->seq || qc_recover_gives_up(rc, QC_DAMAGED) || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
+	if (needed <= rc->r->st->seq || needed <= rc->excused || qc_recover_gives_up(rc, QC_DAMAGED) || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
 		return QC_OK;
-	return qc_error_set(err, QC_HISTORY,
-						"entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL: it needs a new base backup",
-						rc->r->st->seq + 1, needed);
+	return qc_gap_error(rc->r->st->seq + 1, needed, err);
 }
 
 /* Learn an epoch that the start has not seen. Only a start can go back to one that replaces our entries. */
@@ -107,7 +105,7 @@ follow_examine(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, QcE
 		status = follow_learn_epoch(rc, wal, err);
 	if (status != QC_OK)
 		return status;
-	if (!wal->replicated || wal->seq <= st->seq || qc_epochs_ended(&rc->epochs, wal->epoch, wal->seq))
+	if (!wal->replicated || wal->seq <= st->seq || qc_epochs_ended(&rc->epochs, wal->epoch, wal->seq) || qc_gap_voids(rc, wal->seq))
 		return QC_NOTFOUND;
 
 	/* Before replication began, every entry mattered. */
@@ -210,8 +208,8 @@ follow_record(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 	qc_assert(rc->reader.last < rc->reader.at);
 	if (status == QC_NOTFOUND || qc_recover_gives_up(rc, status))
 		return QC_OK;
-	if (status == QC_OK)
-		status = follow_fold(rc, &wal, err);
+	if (status == QC_OK && (status = follow_fold(rc, &wal, err)) != QC_OK)
+		qc_gap_misfit(rc, wal.seq, status);
 	if (status == QC_NOSPACE)
 		rc->reader.at = rc->reader.last;
 	if (status != QC_OK && err->sys_errno == 0)

@@ -335,6 +335,7 @@ qc_recover(QcRecover *r, QcError *err)
 	r->changed = r->refused = false;
 	r->given_seq = r->given_entries = r->given_logs = 0;
 	r->foreign_seq = 0;
+	qc_error_clear(&r->gap);
 	status = recover_steps(rc, err);
 	r->follower = status == QC_OK && rc->following ? rc : NULL;
 	if (r->follower == NULL)

@@ -14,8 +14,9 @@
  *				(mark, M] are required.  The end E is the first missing or incomplete seq above M,
  *				or the first seq of an epoch that the logs reach without knowing it.
  *	 replay		Apply the complete entries below E in the order of their seqs.
- *	 judge		Find out which entries of the stash count, and whether an entry that the logs lack
- *				had committed.
+ *	 judge		Refuse a gap: queue work that neither the logs nor the stash have (QC_GAP).  Find
+ *				out which entries of the stash count, and whether an entry that the logs lack had
+ *				committed.
  *	resend		On a replicating primary, insert into the WAL the entries that only the logs have.
  *	 retire		Rename the log directories that the state does not know, unfinished creations, to
  *				*.dead.
@@ -107,6 +108,15 @@ typedef struct QcRecoverHooks
 	QcStatus	(*store_rows) (void *context, QcError *err);
 } QcRecoverHooks;
 
+/* How far the queues had come at a point of the WAL. The host keeps this outside their directory. */
+typedef struct QcWitness
+{
+	uint64_t	epoch;
+	uint64_t	seq;			/* 0 = nothing is known */
+	uint64_t	lsn;
+	uint32_t	timeline;
+} QcWitness;
+
 /* The arguments of qc_recover, followed by its report. */
 typedef struct QcRecover
 {
@@ -120,10 +130,14 @@ typedef struct QcRecover
 	bool		in_recovery;	/* redo goes on, and redo_end is its position */
 	uint32_t	timeline;
 	uint64_t	redo_end;		/* never 0; the LSN of the decisions made here */
-	bool		copied;			/* a copy: ignore durable_seq and cut at the first gap */
+	bool		copied;			/* the directory is a copy, so it begins an epoch */
+	bool		from_backup;	/* redo began at a backup label; a copy's files may differ in age */
+	uint64_t	had_directory;	/* the id of the directory that had this server's queues, or 0 */
+	QcWitness	had_logged;		/* its logs were durable up to here */
+	QcWitness	had_stashed;	/* and its stash up to here */
 	uint64_t	low_water;		/* lowest usable mark; raised if an old log is retired */
 	uint64_t	snapshot;		/* qc_snapshot_oldest or 0; kept usable if possible */
-	bool		allow_gap;		/* a committed referenced entry may be missing */
+	bool		allow_gap;		/* give up the queue work that is missing */
 	uint64_t	give_up_seq;	/* salvage: given_seq of the refused start, or 0 */
 	uint32_t	give_up_logs;	/* salvage: given_logs of the refused start */
 	bool		new_timeline;	/* the epoch's timeline is not this one */
@@ -140,6 +154,7 @@ typedef struct QcRecover
 	uint64_t	cut_durable;	/* a copy lost [end, this seq], which the original had; or 0 */
 	QcError		cut_reason;		/* ... and the place and cause of that */
 	bool		stash_damaged;	/* allow_gap made us skip damage in the stash */
+	QcError		gap;			/* the gap that was given up, unless the code is QC_OK */
 	uint32_t	restored;
 	uint64_t	voided;
 	uint32_t	committed;		/* joint entries decided here */
@@ -157,8 +172,8 @@ typedef struct QcRecover
 
 /*
  * Run all steps. On QC_OK the state is ready to serve, the ring and the logs are at their end, and
- * st->seq is the last used seq. After QC_DAMAGED, QC_MISSING, QC_VERSION or QC_HISTORY the
- * directory must not be opened; no required entry was cut.
+ * st->seq is the last used seq. After QC_DAMAGED, QC_MISSING, QC_VERSION, QC_HISTORY or
+ * QC_GAP the directory must not be opened; no required entry was cut.
  */
 extern QcStatus qc_recover(QcRecover *recover, QcError *err);
 

@@ -175,6 +175,17 @@ typedef struct QcStash
 	uint64_t	last_entry;		/* the seq of the last replicated entry */
 } QcStash;
 
+/* Which entries the stash can give back (gap.c). */
+typedef struct QcCoverage
+{
+	uint64_t	highest;		/* the highest seq that it mentions */
+	uint64_t	chain;			/* its last replicated entry */
+	uint64_t	needed;			/* the last entry that such entries rest on and that it lacks */
+	uint64_t	durable;		/* the same for the other entries */
+	uint64_t	first;			/* the latest run of these without a hole */
+	uint64_t	last;
+} QcCoverage;
+
 /* One record of a parcel. */
 typedef struct QcPiece
 {
@@ -214,6 +225,9 @@ typedef struct QcRecovery
 	QcLineage	line;
 	QcDecisions decisions;
 	QcStash		stash;
+	QcCoverage	cover;
+	uint64_t	excused;		/* the start has given up missing entries up to here */
+	uint64_t	void_from;		/* salvage gives up the stash's entries from here on, or 0 */
 	uint64_t	durable_seq;	/* largest one seen */
 	bool		cut;			/* something was cut */
 	bool		live_stash;		/* the stash holds a seq at or above the end */
@@ -394,6 +408,37 @@ extern bool qc_lineage_has_timeline(const QcRecovery *rc, uint32_t timeline);
 
 /* After replay, add the stash's epochs to rc->epochs. */
 extern QcStatus qc_lineage_learn(QcRecovery *rc, QcError *err);
+
+/* ---- gaps ---- */
+
+/* Note a record of the stash that belongs to this directory and this history. Call it in WAL order. */
+extern void qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal);
+
+/* After replay, return QC_GAP if queue work is missing, unless allow_gap or a salvage gives it up. */
+extern QcStatus qc_gap_judge(QcRecovery *rc, QcError *err);
+
+/* Report that the entries from `first` to `last` are missing. */
+extern QcStatus qc_gap_error(uint64_t first, uint64_t last, QcError *err);
+
+/*
+ * An entry of the stash could not be applied. Behind a gap that was given up, it may rest on missing
+ * work. Then propose the salvage that gives it up with all later ones.
+ */
+extern void qc_gap_misfit(QcRecovery *rc, uint64_t seq, QcStatus status);
+
+/* Does that salvage give up this entry of the stash? */
+static inline bool
+qc_gap_voids(const QcRecovery *rc, uint64_t seq)
+{
+	return rc->void_from != 0 && seq >= rc->void_from;
+}
+
+/* Were the logs written or copied in an order of their own, so that the stash has to complete them? */
+static inline bool
+qc_recover_is_ragged(const QcRecovery *rc)
+{
+	return rc->following || (rc->r->copied && rc->r->from_backup);
+}
 
 /* ---- salvage ---- */
 

@@ -152,6 +152,7 @@ stash_take_record(QcRecovery *rc, const QcStashReader *reader, const QcStashReco
 		status = qc_lineage_add(rc, &epoch, record->end_lsn, err);
 	if (status != QC_OK)
 		return status == QC_NOTFOUND ? QC_OK : status;
+	qc_gap_note(rc, record->kind, &wal);
 	if (wal.replicated)
 		stash_note_replicated(rc, record->kind, &wal);
 	if (record->kind == QC_WAL_BARRIER)
@@ -263,6 +264,8 @@ qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 	QcStatus	status = qc_lineage_learn(rc, err);
 
 	qc_assert(rc->stash.told == 0);
+	if (status == QC_OK)
+		status = qc_gap_judge(rc, err);
 	for (uint32_t i = 0; i < rc->stash.nbarriers; i++)
 	{
 		const QcWalMark *mark = &rc->stash.barriers[i];

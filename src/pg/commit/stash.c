@@ -19,6 +19,7 @@
 #include "pg/shared/disk.h"
 #include "pg/shared/io.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/witness.h"
 
 #include "core/dir/following.h"
 #include "core/dir/stash_segments.h"
@@ -27,6 +28,7 @@
 #define LOW_SEGMENTS 8			/* and so is room for fewer segments than these */
 
 static QcStashWriter writer;
+static QcWitness stashed;		/* the highest seq of the newest epoch in this redo */
 
 /* Raise FATAL unless an operation on the stash has succeeded. */
 static void
@@ -143,9 +145,13 @@ qlog_stash_append(const QcStashRecord *record)
 		stash_before_segment();
 	stash_inject_fault(QC_STASH_HEAD_SIZE + record->body_len);
 	stash_check(qc_stash_append(&writer, record, &err), &err);
-	if (qc_wal_decode(record->kind, record->body, record->body_len, &wal, NULL) == QC_OK && wal.replicated &&
-		(record->kind == QC_WAL_EPOCH || wal.seq > pg_atomic_read_u64(&qlog_shared->follower.received_seq)))
-		pg_atomic_write_u64(&qlog_shared->follower.received_seq, wal.seq);
+	if (qc_wal_decode(record->kind, record->body, record->body_len, &wal, NULL) == QC_OK &&
+		(record->kind == QC_WAL_EPOCH || wal.seq > stashed.seq))
+	{
+		stashed = (QcWitness) {wal.epoch, wal.seq, record->end_lsn, record->timeline};
+		if (wal.replicated)
+			pg_atomic_write_u64(&qlog_shared->follower.received_seq, wal.seq);
+	}
 	pg_atomic_write_u64(&qlog_shared->follower.received_lsn, record->end_lsn);
 }
 
@@ -157,10 +163,20 @@ qlog_stash_sync(void)
 	stash_check(qc_stash_sync(&writer, &err), &err);
 }
 
+/* A redo without records of ours leaves the witness of an earlier one. */
+void
+qlog_stash_secure(void)
+{
+	qlog_stash_sync();
+	if (stashed.seq != 0)
+		qlog_witness_stashed(&stashed);
+}
+
 void
 qlog_stash_end(void)
 {
 	QcError		err;
 
 	stash_check(qc_stash_close(&writer, &err), &err);
+	qlog_stash_secure();
 }

@@ -39,6 +39,7 @@
 #include "pg/shared/root.h"
 #include "pg/shared/sleepers.h"
 #include "pg/shared/syncfs.h"
+#include "pg/shared/witness.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/worker.h"
 
@@ -103,13 +104,22 @@ recover_random_id(void *context, uint64_t *id, QcError *err)
 	return QC_OK;
 }
 
-/* Does the point lie in this server's history, at or before the end of redo? */
+/*
+ * Does the point lie in this server's history, at or before the end of redo?
+ *
+ * PostgreSQL needs no history file, and a promotion without one writes a file that lacks the older
+ * timelines. So any timeline below the oldest known one may be an ancestor, and counts as one. If it
+ * is not, the epochs in the WAL show that (core/recover/lineage.c).
+ */
 static bool
 recover_lsn_in_history(void *context, uint32_t timeline, uint64_t lsn)
 {
 	const Recovery *recovery = context;
+	const TimeLineHistoryEntry *oldest = llast(recovery->history);
 	ListCell   *cell;
 
+	if (timeline != 0 && timeline < oldest->tli)
+		timeline = oldest->tli;
 	foreach(cell, recovery->history)
 	{
 		const TimeLineHistoryEntry *entry = lfirst(cell);
@@ -320,9 +330,41 @@ qlog_recover_warn_given_up(void)
 			 errdetail("Its files are kept as \"%s/*.damaged\". Transactions whose rows are there may lack their messages.", QC_STASH_DIRECTORY)));
 }
 
+/* Warn that the start goes on without the queue work that `gap` describes. */
+static void
+recover_warn_gap(const QcError *gap)
+{
+	ereport(WARNING,
+			(errcode(ERRCODE_DATA_CORRUPTED),
+			 errmsg("qlog: missing queue work is given up: %s", gap->text),
+			 errdetail("Transactions whose rows are there may lack their messages, and acknowledged messages may come again."),
+			 qlog_allow_gap ? errhint("Turn \"qlog.allow_gap\" off again.") : 0));
+}
+
+/* Give up the lost directory that *err describes. The stash is of no use without it, and is put aside. */
+static QcStatus
+recover_begin_anew(QcDirChoice *choice, QcError *err)
+{
+	recover_warn_gap(err);
+	qc_error_clear(err);
+	choice->follows = true;
+	return qc_stash_remove(qlog_io(), 0, UINT64_MAX, true, err) == QC_OK ? qc_following_remove(qlog_io(), err) : err->code;
+}
+
+/* Does the data directory have a directory for logs? Then it is not lost, whatever else it lacks. */
+static bool
+recover_has_logs(void)
+{
+	char		path[MAXPGPATH];
+	struct stat st;
+
+	snprintf(path, sizeof(path), "%s/qlog", qlog_directory());
+	return lstat(path, &st) == 0;
+}
+
 /*
- * A standby without a directory must not invent one, or it would take over with no queues. It waits for
- * the primary's first start, and takes that directory's id.
+ * A server without a directory must not invent one if it had queues, or if its WAL shows some. A standby
+ * from before qlog waits for the primary's first start, and takes that directory's id.
  */
 static QcStatus
 recover_inherit_id(QcDirChoice *choice, uint64_t *id, QcError *err)
@@ -330,15 +372,22 @@ recover_inherit_id(QcDirChoice *choice, uint64_t *id, QcError *err)
 	bool		in_recovery = RecoveryInProgress();
 	QcIdentity	identity;
 	QcFollowing seqs;
+	QcRecover	known;
 	QcError		ignored;
 	QcStatus	status;
 
-	if (qc_dir_read_ids(qlog_io(), &identity, &ignored) != QC_MISSING)
+	if (qc_dir_read_ids(qlog_io(), &identity, &ignored) != QC_MISSING || recover_has_logs())
 		return QC_OK;
 	status = qc_following_read(qlog_io(), &choice->follows, &seqs, err);
 	choice->follows |= in_recovery;
-	if (status == QC_OK && choice->follows)
+	if (status == QC_OK)
 		status = qc_following_origin(qlog_io(), in_recovery ? GetXLogReplayRecPtr(NULL) : UINT64_MAX, id, err);
+	choice->follows |= status == QC_OK;
+	qlog_witness_read(&known);
+	if (status == QC_END && known.had_directory != 0)
+		status = qc_error_set(err, QC_GAP, "this server had queues, but their data directory \"%s\" is missing or empty", qlog_directory());
+	if (status == QC_GAP && qlog_allow_gap && !in_recovery)
+		return recover_begin_anew(choice, err);
 	if (status == QC_END && in_recovery)
 		return qc_error_set(err, QC_RETRY, "this server has no queues, and the WAL has shown none yet");
 	return status == QC_END ? QC_OK : status;
@@ -446,6 +495,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		status = qc_following_read(qlog_io(), &recover->follows, &recover->known, err);
 	if (status != QC_OK)
 		return status;
+	qlog_witness_read(recover);
 	recover_find_position(recover);
 	recover->follows |= recover->in_recovery;
 	recover->new_timeline = qlog_state->nepochs > 0 && qlog_state->epochs[qlog_state->nepochs - 1].timeline != recover->timeline;
@@ -454,6 +504,8 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	status = qc_recover(recover, err);
 	qlog_io_rereading = false;
 	qlog_refused_start_end(recover, status);
+	if (status == QC_OK && recover->gap.code != QC_OK)
+		recover_warn_gap(&recover->gap);
 	return status;
 }
 
@@ -502,7 +554,7 @@ recover_report_ready(const QcRecover *recover, int64 began)
 				 errhint("The view qlog_leases shows the leases, and queue_release() ends one at once.")));
 }
 
-/* Warn if a copy has lost committed entries. It cannot tell damage from a copy of changing files. */
+/* Warn if a base backup has lost committed entries. It cannot tell damage from a copy of changing files. */
 static void
 recover_report_cut_copy(const QcRecover *recover)
 {
@@ -514,7 +566,7 @@ recover_report_cut_copy(const QcRecover *recover)
 			(errcode(ERRCODE_DATA_CORRUPTED),
 			 errmsg("qlog: this copy of the data directory is cut at entry " UINT64_FORMAT ", although the original had committed entries up to at least " UINT64_FORMAT,
 					recover->end, recover->cut_durable),
-			 errdetail("File \"%s\", position " UINT64_FORMAT ": %s. The WAL has restored %u entries, and the others are lost.",
+			 errdetail("File \"%s\", position " UINT64_FORMAT ": %s. The WAL has restored %u entries. Later work on queues that are not replicated is lost.",
 					   why->file, why->position, why->text, recover->restored),
 			 errhint("The file is damaged, or was copied while it changed. Use another copy if you have one. The cut bytes are kept in files named *.cut." UINT64_FORMAT ".",
 					 recover->end)));
@@ -549,7 +601,8 @@ recover_sweep_retired(QcLayout layout)
 /*
  * Try older snapshots, because the checkpoint belongs to another lineage. That happens on a
  * replaced server that now follows its successor; an older snapshot may lie in their common
- * history. The newer store is put aside. If none fits, the original error is returned.
+ * history. The newer store is put aside. If none fits, the original error is returned. Without a
+ * common entry no state can fit.
  */
 static QcStatus
 recover_older(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity, QcRecover *recover, QcError *err)
@@ -557,7 +610,7 @@ recover_older(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity, Qc
 	QcError		newest = *err;
 	QcStatus	status = newest.code;
 
-	while (status == QC_HISTORY)
+	while (status == QC_HISTORY && recover->foreign_seq > 1)
 	{
 		QcError		why = *err;
 
@@ -574,47 +627,15 @@ recover_older(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity, Qc
 	return newest.code;
 }
 
-/*
- * Recover from the loaded state, falling back to older ones. A copy that is not a base backup may
- * have a checkpoint that is newer than its logs. If no older state works either, the error of the
- * newest is returned.
- */
-static QcStatus
-recover_from_loaded(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity,
-					QcRecover *recover, QcError *err)
-{
-	QcStatus	status = recover_state(worker, identity, recover, err);
-	QcError		newest;
-
-	if (status == QC_HISTORY)
-		status = recover_older(worker, load, identity, recover, err);
-	newest = *err;
-	while (identity->copied && recover->mark > 0 && (status == QC_DAMAGED || status == QC_MISSING))
-	{
-		QcError		why = *err;
-
-		status = qlog_load_next(load, err);
-		if (status == QC_END)
-			break;
-		qlog_report(WARNING, &why, "the checkpoint in this copy of qlog does not fit its logs, an older one is used");
-		if (status == QC_OK)
-			status = recover_state(worker, identity, recover, err);
-	}
-	if (status == QC_END ||
-		((status == QC_DAMAGED || status == QC_MISSING) && newest.code != QC_OK))
-	{
-		*err = newest;
-		return newest.code;
-	}
-	return status;
-}
-
 /* The last steps of a start or a promotion whose outcome so far is `status`. */
 static QcStatus
 recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
 {
 	if (status == QC_OK)
+	{
+		qlog_witness_started();
 		status = recover_remove_stash(start.stash_damaged, err);
+	}
 	qlog_guard_flag(false);
 	if (status == QC_OK)
 	{
@@ -653,13 +674,17 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		status = qlog_load_first(&load, &identity, err);
 	}
 	if (status == QC_OK)
-		status = recover_from_loaded(worker, &load, &identity, &start, err);
+		status = recover_state(worker, &identity, &start, err);
+	if (status == QC_HISTORY)
+		status = recover_older(worker, &load, &identity, &start, err);
 	*store = load.store;
 	qlog_sleepers_attach(store);
 	if (status == QC_OK)
 		status = qc_snapshot_remove_from(qlog_io(), start.end, err);
 	if (status == QC_OK && identity.copied)
 		status = recover_adopt_copy(&identity, err);
+	if (status == QC_OK)
+		status = qlog_witness_forget_backup(err);
 	if (status == QC_OK && start.changed)
 		recover_sweep_retired(identity.layout);
 	if (status == QC_OK)

@@ -248,6 +248,8 @@ run_recovery(Run *run, Hand *hand, Server *server, const RunOptions *options)
 		.st = run->st, .ring = run->ring, .files = &hand->files, .segment_size = SEGMENT,
 		.stash = options->stash == NULL ? NULL : memory_stash(options->stash->bytes, options->stash->len),
 		.timeline = server->timeline, .redo_end = server->redo_end, .copied = options->copied,
+		.from_backup = options->from_backup, .follows = options->follows, .had_directory = options->had_directory,
+		.had_logged = options->had_logged, .had_stashed = options->had_stashed,
 		.allow_gap = options->allow_gap, .give_up_seq = options->give_up_seq, .give_up_logs = options->give_up_logs, .low_water = options->low_water, .snapshot = options->snapshot, .now = 2000000, .monotonic = 5000,
 		.hooks =
 		{

@@ -85,6 +85,11 @@ typedef struct RunOptions
 	const Rows *rows;
 	const HandStash *stash;
 	bool		copied;
+	bool		from_backup;
+	bool		follows;
+	uint64_t	had_directory;
+	QcWitness	had_logged;
+	QcWitness	had_stashed;
 	bool		allow_gap;
 	uint64_t	give_up_seq;
 	uint32_t	give_up_logs;

@@ -1,0 +1,177 @@
+/*
+ * gap.c
+ *		Finding queue work that is neither in the logs nor in the stash (doc/protocol.md, R11).
+ *
+ * The logs cannot tell that they end too early, so the evidence comes from outside. A replicated
+ * WAL record names its predecessor, and any other entry states the seq that was durable when it
+ * was made. Where the WAL is silent, as after a clean shutdown, the witnesses speak (recover.h).
+ *
+ * stash.c shows each record to this file. The verdict falls in the step "judge", before any file
+ * changes. Holes in the WAL that a follower receives later are found by follow.c.
+ */
+#include "core/recover/recover_int.h"
+
+#include <inttypes.h>
+
+#include "core/base/mutant.h"
+
+/* ---- the stash ---- */
+
+/* The seq that was durable when a carried entry was made, or 0 if its record does not say. */
+static uint64_t
+gap_durable_before(QcRecovery *rc, const QcWalEntry *wal)
+{
+	const QcParcel *parcel = &rc->parcel;
+
+	if (qc_parcel_open(&rc->parcel, wal, NULL) != QC_OK)
+		return 0;
+	return parcel->solo ? parcel->pieces[0].record.durable_seq : parcel->entry.durable_seq;
+}
+
+/*
+ * Note a carried entry that names no predecessor, and return the last earlier entry that the logs
+ * must have. Until replication begins, every entry matters to a follower. A server that has crashed
+ * may have lost those that were not durable yet.
+ */
+static uint64_t
+gap_note_unchained(QcRecovery *rc, const QcWalEntry *wal)
+{
+	QcCoverage *cover = &rc->cover;
+	uint64_t	before = wal->replicated && rc->r->follows ? wal->seq - 1 : gap_durable_before(rc, wal);
+
+	if (cover->last == 0 || wal->seq != cover->last + 1)
+		cover->first = wal->seq;
+	cover->last = wal->seq;
+	return before >= cover->first && before > 0 ? cover->first - 1 : before;
+}
+
+void
+qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal)
+{
+	QcCoverage *cover = &rc->cover;
+	uint64_t   *needed = wal->replicated ? &cover->needed : &cover->durable;
+	uint64_t	before = wal->previous > cover->chain ? wal->previous : 0;
+
+	if (wal->previous == 0 && wal->nparts > 0)
+		before = gap_note_unchained(rc, wal);
+	if (before > *needed)
+		*needed = before;
+	if (wal->replicated && kind != QC_WAL_BARRIER)
+		cover->chain = wal->seq;
+
+	/* An epoch replaces the entries from its first seq on. */
+	if (kind == QC_WAL_EPOCH && *needed >= wal->seq)
+		*needed = wal->seq - 1;
+	if (kind == QC_WAL_EPOCH || wal->seq > cover->highest)
+		cover->highest = wal->seq;
+}
+
+/* ---- the verdict ---- */
+
+/* Does the witness speak of this server's history, and of entries that no epoch has replaced since? */
+static bool
+gap_witness_counts(const QcRecovery *rc, const QcWitness *witness)
+{
+	const QcRecoverHooks *hooks = &rc->r->hooks;
+
+	return witness->seq != 0 && hooks->in_history(hooks->context, witness->timeline, witness->lsn) &&
+		!qc_epochs_ended(&rc->epochs, witness->epoch, witness->seq);
+}
+
+/*
+ * Compare the directory with the witnesses. The logs of a backup or a follower may be behind theirs,
+ * since the stash completes them. In all others, the queues that do not travel would have lost work.
+ */
+static QcStatus
+gap_ask_witnesses(const QcRecovery *rc, QcError *err)
+{
+	const QcRecover *r = rc->r;
+	uint64_t	reached = rc->cover.highest >= r->end ? rc->cover.highest : r->end - 1;
+	uint64_t	logged = r->from_backup || rc->following ? reached : r->end - 1;
+
+	if (r->had_directory != 0 && r->had_directory != r->st->directory_id)
+		return qc_error_set(err, QC_GAP, "the queues of this server were in another data directory, with the id %" PRIu64,
+							r->had_directory);
+	if (gap_witness_counts(rc, &r->had_logged) && logged < r->had_logged.seq)
+		return qc_error_set(err, QC_GAP,
+							"the directory of qlog is older than the database, or incomplete: it ends at entry %" PRIu64
+							", but this server had stored entry %" PRIu64, logged, r->had_logged.seq);
+	if (gap_witness_counts(rc, &r->had_stashed) && reached < r->had_stashed.seq)
+		return qc_error_at(err, QC_GAP, QC_STASH_DIRECTORY, UINT64_MAX,
+						   "a file of the stash is missing or too short, or the whole directory is old: it ends at entry %" PRIu64
+						   ", but this server had received entry %" PRIu64, reached, r->had_stashed.seq);
+	return QC_OK;
+}
+
+/* Return QC_GAP with the first reason to think that queue work is missing. */
+static QcStatus
+gap_find(const QcRecovery *rc, QcError *err)
+{
+	const QcRecover *r = rc->r;
+
+	/* The WAL of a server that does not replicate never claimed to complete a backup. end.c warns. */
+	uint64_t	needed = rc->replicated ? rc->cover.needed : qc_recover_is_ragged(rc) ? 0 : rc->cover.durable;
+
+	if (needed >= r->end)
+		return qc_gap_error(r->end, needed, err);
+	if (r->follows && r->copied && !rc->replicated)
+		return qc_error_set(err, QC_GAP,
+							"this copy was rolled forward with the WAL of a server that did not replicate its queues,"
+							" so any queue work after entry %" PRIu64 " is missing", r->end - 1);
+	return gap_ask_witnesses(rc, err);
+}
+
+QcStatus
+qc_gap_error(uint64_t first, uint64_t last, QcError *err)
+{
+	return qc_error_set(err, QC_GAP, "entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL",
+						first, last);
+}
+
+/* Report the WAL's entries from seq on as those that a salvage gives up. */
+static void
+gap_tell_salvage(QcRecovery *rc, uint64_t seq)
+{
+	rc->r->given_seq = seq;
+	rc->r->given_entries = rc->cover.highest > seq ? rc->cover.highest - seq + 1 : 1;
+}
+
+QcStatus
+qc_gap_judge(QcRecovery *rc, QcError *err)
+{
+	QcRecover  *r = rc->r;
+	QcError		why;
+
+	qc_assert(r->st->seq + 1 == r->end);
+	if (r->give_up_seq >= r->end && r->given_seq == 0)
+	{
+		rc->void_from = r->give_up_seq;
+		rc->excused = rc->cover.highest;
+		gap_tell_salvage(rc, r->give_up_seq);
+	}
+	if (gap_find(rc, &why) == QC_OK || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
+		return QC_OK;
+	if (!r->allow_gap && r->given_seq == 0 && r->given_logs == 0)
+	{
+		if (err != NULL)
+			*err = why;
+		return QC_GAP;
+	}
+
+	/* Other servers may know the missing seqs, so they are used again only in a new epoch. */
+	rc->live_stash = true;
+	rc->excused = rc->cover.highest;
+	r->gap = why;
+	r->stash_damaged |= r->allow_gap && rc->cover.highest > 0;
+	return QC_OK;
+}
+
+void
+qc_gap_misfit(QcRecovery *rc, uint64_t seq, QcStatus status)
+{
+	if ((status != QC_DAMAGED && status != QC_NOTFOUND && status != QC_EXISTS) ||
+		(!rc->r->allow_gap && rc->r->gap.code == QC_OK))
+		return;
+	rc->r->refused = true;
+	gap_tell_salvage(rc, seq);
+}
