@@ -273,7 +273,7 @@ load_store(SimServer *server)
 	status = sim_store_open(w->disk, SIM_STORE_NAME, UINT32_MAX, true, false, &server->store, &p->err);
 	if (status == QC_OK)
 		status = read_store(server);
-	if (status == QC_OK && !server->identity.copied && sim_snapshot_needed(p))
+	if (status == QC_OK && !(server->identity.copied && w->from_backup) && sim_snapshot_needed(p))
 		status = load_snapshot(server);
 	if (status == QC_IO && p->err.sys_errno == SIM_CRASHED)
 		w->crashed = true;
@@ -333,7 +333,7 @@ recover(SimServer *server)
 
 	if (status == QC_OK)
 		status = qc_dir_sweep(&p->io, server->identity.layout, &strays, &p->err);
-	if (status == QC_OK && server->identity.copied)
+	if (status == QC_OK && server->identity.copied && w->from_backup)
 		status = put_store_aside(p);
 	if (status == QC_OK)
 		status = load_store(server);

@@ -119,6 +119,7 @@ typedef struct Node
 	bool		diverged;		/* its directory was left out of a rewind */
 	bool		cut_off;		/* it receives no WAL */
 	bool		in_backup;
+	bool		robbed;			/* it has lost files, so it may be refused */
 	bool		from_backup;	/* it had a backup label, and qlog has not started since */
 	QcWitness	had_logged;		/* the lines of the file qlog.witness */
 	QcWitness	had_stashed;

@@ -24,10 +24,12 @@ node_alive(const Node *node)
 	return node->m.up && !sim_disk_crashed(node->disk) && !sim_world_failed(node->cluster->w);
 }
 
-/* Can the node go on after this result? An error fails the run, unless the node has died. */
+/* Can the node go on after this result? An error fails the run, unless the node has died or may be refused. */
 bool
 node_ok(Node *node, QcStatus status, const char *what)
 {
+	if (node->robbed && (status == QC_GAP || status == QC_DAMAGED || status == QC_MISSING))
+		node->m.up = false;
 	if (status != QC_OK && node_alive(node))
 		(void) sim_world_fail(node->cluster->w, "node %u cannot %s: %s (%s) %s", node->number, what, node->err.text,
 							  qc_status_name(status), node->err.file);

@@ -2,7 +2,7 @@
  * sim_cluster_run.c
  *		The scenarios "cluster-sync" and "cluster-async": the events in the life of a cluster (sim_cluster.h).
  *
- * No event damages a file, so every start, fold and promotion must succeed. In the end the links are
+ * No event damages a file of these nodes, so every start, fold and promotion must succeed. In the end the links are
  * mended, all standbys must reach the leader's state, and each of them is promoted and judged.
  */
 #include "sim_cluster.h"
@@ -328,6 +328,64 @@ run_withhold(Node *node)
 	node_crash(node, false);
 }
 
+/* Remove a segment of the stash, mostly the last one, or cut it short. */
+static void
+run_rob_stash(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	const QcIo *io = node->files.io;
+	char		path[QC_PATH_MAX];
+	uint64_t   *segments;
+	uint32_t	n;
+	uint64_t	size;
+	QcHandle	handle;
+
+	if (qc_stash_list(io, &segments, &n, &node->err) == QC_OK && n > 0)
+	{
+		qc_stash_path(path, segments[sim_chance(w, 60) ? n - 1 : sim_below(w, n)]);
+		if (sim_chance(w, 50))
+			(void) io->unlink(io->context, path);
+		else if (io->open(io->context, path, QC_OPEN_WRITE, &handle) == 0)
+		{
+			if (io->size(io->context, handle, &size) == 0)
+				(void) io->truncate(io->context, handle, sim_below(w, size + 1));
+			io->close(io->context, handle);
+		}
+	}
+	free(segments);
+}
+
+/*
+ * Promote a copy of a node that has lost a part of its stash, or that has the directory of an old
+ * backup. It must be refused, or have all the queue work of its WAL (R11).
+ */
+static void
+run_rob(Node *node)
+{
+	Cluster    *cluster = node->cluster;
+	Node	   *copy;
+
+	if (node->diverged || !node_alive(node))
+		return;
+	copy = sim_alloc(sizeof(Node));
+	copy->cluster = cluster;
+	copy->number = CLUSTER_NODES + 1;
+	node_copy(copy, node);
+	copy->robbed = true;
+	copy->from_backup = node->from_backup;
+	if (node->standby && sim_chance(cluster->w, 70))
+		run_rob_stash(copy);
+	else if (node->standby && wal_common(&cluster->backup, node) == cluster->backup.end)
+		node_set_disk(copy, sim_disk_copy(cluster->backup.disk));
+	node_boot(copy);
+	if (node_alive(copy))
+		node_end_redo(copy);
+	if (node_alive(copy))
+		run_catch_up(copy);
+	node_set_disk(copy, NULL);
+	free(copy);
+}
+
 /* ---- the scenario ---- */
 
 /* Let one random thing happen to a node. */
@@ -335,9 +393,11 @@ static void
 run_event(Node *node)
 {
 	Cluster    *cluster = node->cluster;
-	uint64_t	lot = sim_below(cluster->w, 200);
+	uint64_t	lot = sim_below(cluster->w, 206);
 
-	if (lot < 50)
+	if (lot >= 200)
+		run_rob(node);
+	else if (lot < 50)
 		run_turn(cluster->leader);
 	else if (lot < 130)
 		run_turn(node);

@@ -185,15 +185,19 @@ only_damaged(SimWorld *w, uint64_t log)
 	return true;
 }
 
-/* Start on the damaged directory: refused and unchanged, or all that is not damaged is whole. */
+/* Start on the damaged directory, or on a copy of it: refused and unchanged, or all that is not damaged is whole. */
 static bool
 judge(SimWorld *w, uint64_t log, bool must_refuse)
 {
-	uint64_t	digest = sim_disk_digest(w->disk);
+	const QcIo *io = sim_disk_io(w->disk);
+	uint64_t	digest;
 	SimServer  *server;
 	QcStatus	status;
 	QcError		err;
 
+	if (sim_chance(w, 50) && (io->unlink(io->context, QC_MARKER_NAME) != 0 || io->sync_directory(io->context, "") != 0))
+		abort();
+	digest = sim_disk_digest(w->disk);
 	w->allow_damage = true;
 	server = sim_server_boot(w, &status, &err);
 	if (server != NULL)

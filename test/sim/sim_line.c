@@ -156,7 +156,7 @@ line_copy(LineNode *to, const LineNode *from)
 	to->timeline = from->timeline;
 	to->lsn = from->lsn;
 	to->redo = from->redo;
-	to->copied = true;
+	to->copied = to->followed = true;
 	to->low_water = from->low_water;
 	to->hand = from->hand;
 	to->hand.disk = sim_disk_copy(from->hand.disk);
@@ -234,6 +234,8 @@ typedef struct Opening
 	uint64_t	redo_end;
 	uint64_t	xid;			/* looked for; or the largest there is */
 	bool		committed;
+	uint32_t	oldest;			/* the history file names no timeline below this one */
+	bool		allow_gap;
 } Opening;
 
 static bool
@@ -241,7 +243,16 @@ in_history(void *context, uint32_t timeline, uint64_t lsn)
 {
 	const Opening *o = context;
 
-	return line_has(o->line, o->timeline, o->redo_end, timeline, lsn);
+	return line_has(o->line, o->timeline, o->redo_end, timeline != 0 && timeline < o->oldest ? o->oldest : timeline, lsn);
+}
+
+/* The oldest timeline that a server's history file names. Now and then that file was lost, here or on an ancestor. */
+static uint32_t
+oldest_known(Line *line, uint32_t timeline)
+{
+	while (timeline > 1 && sim_chance(line->w, 70))
+		timeline = line->timelines[timeline].parent;
+	return timeline;
 }
 
 static void
@@ -329,7 +340,7 @@ recover(Opening *o, const LineRows *from)
 	{
 		.st = node->st, .ring = node->ring, .files = &node->hand.files, .segment_size = SEGMENT,
 		.stash = memory_stash(node->stash, node->stash_len),
-		.timeline = o->timeline, .redo_end = o->redo_end, .copied = node->copied, .low_water = node->low_water,
+		.timeline = o->timeline, .redo_end = o->redo_end, .copied = node->copied, .allow_gap = o->allow_gap, .low_water = node->low_water,
 		.now = 2000000, .monotonic = 5000,
 		.hooks =
 		{
@@ -337,6 +348,24 @@ recover(Opening *o, const LineRows *from)
 		}
 	};
 	return status == QC_OK ? qc_recover(&node->recover, &node->err) : status;
+}
+
+/*
+ * These servers do not replicate, so the WAL of another leaves a gap. That must be refused without a
+ * change, and giving it up must then work.
+ */
+static QcStatus
+recover_over_gap(Opening *o, const LineRows *from)
+{
+	uint64_t	digest = sim_disk_digest(o->node->hand.disk);
+	QcStatus	status = recover(o, from);
+
+	if (status != QC_GAP)
+		return status;
+	if (!o->node->followed || sim_disk_digest(o->node->hand.disk) != digest)
+		return status;
+	o->allow_gap = true;
+	return recover(o, from);
 }
 
 /* The newest checkpoint below seq; NULL = none, and *nothing says whether the logs alone will do. */
@@ -357,15 +386,15 @@ older(const LineNode *node, uint64_t seq, bool *nothing)
 bool
 line_open(Line *line, LineNode *node, uint32_t timeline)
 {
-	Opening		o = {line, node, timeline, node->lsn, 0, false};
+	Opening		o = {.line = line, .node = node, .timeline = timeline, .redo_end = node->lsn, .oldest = oldest_known(line, timeline)};
 	QcStatus	status;
 	bool		nothing = false;
 
 	line_visit(line, timeline, 0, node->lsn, find_xid, &o);
 	node->next_xid = o.xid + 1;
 	node->timeline = timeline;
-	status = recover(&o, node->store.there ? &node->store : NULL);
-	while (status == QC_HISTORY && !nothing)
+	status = recover_over_gap(&o, node->store.there ? &node->store : NULL);
+	while (status == QC_HISTORY && node->recover.foreign_seq > 1 && !nothing)
 	{
 		const LineRows *rows = older(node, node->recover.foreign_seq, &nothing);
 
@@ -378,7 +407,7 @@ line_open(Line *line, LineNode *node, uint32_t timeline)
 			rows_free(&node->store.rows);
 			node->store.there = false;
 		}
-		status = recover(&o, rows);
+		status = recover_over_gap(&o, rows);
 	}
 	if (status != QC_OK)
 	{
@@ -389,7 +418,7 @@ line_open(Line *line, LineNode *node, uint32_t timeline)
 	for (int i = 0; i < LINE_SNAPSHOTS; i++)
 		node->snapshots[i].there &= node->snapshots[i].mark < node->recover.end;
 	node->stash_len = 0;
-	node->copied = false;
+	node->copied = node->followed = false;
 	node->role = LINE_PRIMARY;
 	return true;
 }

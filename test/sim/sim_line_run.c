@@ -242,6 +242,7 @@ rejoin(Line *line, LineNode *node, LineNode *primary, LineNode *standby)
 		line_copy(node, primary);
 	}
 	node->role = LINE_STANDBY;
+	node->followed = true;
 }
 
 /* A standby takes over, and what was primary has died, was shut down, or goes on for itself for a while. */

@@ -1,0 +1,97 @@
+# QlogCopy: copies of a server's files, and the starts that they are refused.
+#
+#   my $copy = QlogCopy::of('copy', $stopped->data_dir);
+#   $copy->start;
+#   QlogCopy::refused($copy, qr/is missing/, 'a copy without its directory');
+
+package QlogCopy;
+
+use strict;
+use warnings;
+
+use Digest::MD5 qw(md5_hex);
+use File::Find ();
+use File::Path qw(rmtree);
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+# Replaces a directory with a copy of another.
+sub directory
+{
+	my ($from, $to) = @_;
+
+	rmtree($to);
+	system_or_bail('cp', '-a', $from, $to);
+	return;
+}
+
+# A stopped server with a copy of these files, and further settings.
+sub of
+{
+	my ($name, $directory, @conf) = @_;
+	my $node = QlogNode->new($name);
+
+	directory($directory, $node->data_dir);
+	unlink $node->data_dir . '/postmaster.pid';
+	$node->append_conf('postgresql.conf', join "\n", 'port = ' . $node->port, 'fsync = off', "qlog.recovery_wait = '60s'", @conf);
+	return $node;
+}
+
+# Stops a copy and frees its disk.
+sub discard
+{
+	my ($node) = @_;
+
+	$node->stop('immediate');
+	rmtree($node->data_dir);
+	return;
+}
+
+# The names and checksums of the files that hold the messages and the state of a directory.
+sub fingerprint
+{
+	my ($directory) = @_;
+	my @files;
+
+	File::Find::find({ no_chdir => 1, wanted => sub { push @files, $_ if /\.(qlog|qsnap|mdb)\b/ && !/lock\.mdb/ } }, $directory);
+	return join "\n", map { substr($_, length $directory) . ' ' . md5_hex(slurp_file($_)) } sort @files;
+}
+
+# The depth of each queue, as "a=1 b=2".
+sub depths
+{
+	my ($node) = @_;
+
+	return $node->sql(q{select string_agg(queue || '=' || depth, ' ' order by queue) from qlog_stat_queues});
+}
+
+# The error that a reader of the queues gets, with its SQLSTATE.
+sub error
+{
+	my ($node) = @_;
+
+	return ($node->psql('postgres', "\\set VERBOSITY verbose\nselect count(*) from qlog_stat_queues"))[2];
+}
+
+# The server must refuse to serve because of a gap, with this cause and the remedies.
+sub refused
+{
+	my ($node, $cause, $what) = @_;
+
+	$node->wait_until(sub { error($node) ne '' }, 'the refusal') if $node->sql('select pg_is_in_recovery()') eq 't';
+	return like(error($node), qr/55000: qlog is out of service\nDETAIL: .*$cause.*\nHINT: .*bring back.*qlog\.allow_gap/, "$what: refused");
+}
+
+# Gives up a gap as the hint says, waits for the queues, and turns the setting off again.
+sub give_up
+{
+	my ($node) = @_;
+
+	$node->sql('alter system set qlog.allow_gap = on; select pg_reload_conf()');
+	$node->wait_until(sub { error($node) eq '' }, 'the queues');
+	$node->sql('alter system reset qlog.allow_gap; select pg_reload_conf()');
+	return;
+}
+
+1;
