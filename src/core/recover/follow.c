@@ -187,6 +187,7 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 	if (rc->parcel.count == 0)
 		return qc_restore_void(rc, wal->seq, err);
 	status = follow_restore_parcel(rc, err);
+	qc_gap_misfit(rc, wal->seq, status);
 	for (uint32_t i = 0; i < rc->parcel.count && status == QC_OK; i++)
 		if (rc->parcel.pieces[i].record.count > 0)
 			status = follow_enter_dedups(rc, &rc->parcel.pieces[i].record, err);
@@ -208,8 +209,8 @@ follow_record(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 	qc_assert(rc->reader.last < rc->reader.at);
 	if (status == QC_NOTFOUND || qc_recover_gives_up(rc, status))
 		return QC_OK;
-	if (status == QC_OK && (status = follow_fold(rc, &wal, err)) != QC_OK)
-		qc_gap_misfit(rc, wal.seq, status);
+	if (status == QC_OK)
+		status = follow_fold(rc, &wal, err);
 	if (status == QC_NOSPACE)
 		rc->reader.at = rc->reader.last;
 	if (status != QC_OK && err->sys_errno == 0)
