@@ -3,7 +3,8 @@
 #   make            build qlog.so and src/bin/qlog_dump
 #   make install    put them into the PostgreSQL installation that pg_config names (asks sudo when it must)
 #   make demo       the tour on real input, in a private server
-#   make test       everything that is tested; make test TESTS="unit regress" or TESTS=push for a part
+#   make test       the tests of five minutes; make test TESTS="unit regress" or TESTS=push for any others
+#   make test-all   everything that is tested
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites, and a smoke test on 16 (root, an hour)
@@ -25,7 +26,8 @@
 
 EXTENSION = qlog
 MODULE_big = qlog
-DATA = $(wildcard sql/qlog--*.sql sql/qlog_router--*.sql) sql/qlog_router.control
+DATA_built = build/qlog--1.0--1.1.sql
+DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog--*.sql sql/qlog_router--*.sql)) sql/qlog_router.control
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
 # fails when one is missing here.
@@ -260,6 +262,11 @@ $(B)/src/bin/qlog_dump: $(call objects,$(bin_src)) $(core_lib)
 src/bin/qlog_dump: $(B)/src/bin/qlog_dump FORCE
 	@cmp -s $< $@ || cp $< $@
 
+# The update from the first release runs the script of the second.
+build/qlog--1.0--1.1.sql: sql/qlog--1.0--1.1.sql sql/qlog--1.0.sql
+	@mkdir -p $(@D)
+	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' $< >$@
+
 # One script from the parts in src/report.
 build/qlog_report: $(wildcard src/report/*) qlog.control
 	@mkdir -p $(@D)
@@ -277,7 +284,9 @@ stages := unit fuzz sim sanitized spin clang lint regress isolation layouts tap 
 run_tests := MAKE='$(MAKE)' CC='$(CC)' PG_CONFIG='$(PG_CONFIG)' REGRESS='$(REGRESS)' \
 	VALGRIND_REGRESS='$(VALGRIND_REGRESS)' LAYOUT_REGRESS='$(LAYOUT_REGRESS)' LAYOUT='$(LAYOUT)' test/run
 
-DEPS ?= test
+# Without TESTS or LAYOUT, make test runs the quick part, which needs fewer packages.
+quick := $(if $(TESTS)$(LAYOUT),,$(if $(filter-out test,$(MAKECMDGOALS)),,quick))
+DEPS ?= $(or $(quick),test)
 deps:
 	@PG_CONFIG='$(PG_CONFIG)' test/lib/deps.sh $(DEPS)
 
@@ -285,7 +294,10 @@ build-deps:
 	@PG_CONFIG='$(PG_CONFIG)' test/lib/deps.sh build
 
 test: deps
-	@+$(run_tests) $(TESTS)
+	@+$(run_tests) $(or $(TESTS),$(if $(LAYOUT),,quick))
+
+test-all: deps
+	@+$(run_tests)
 
 $(stages): deps
 	@+$(run_tests) $@ $(TESTS)
@@ -346,4 +358,4 @@ show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test versions demo bench reference indent qlog_dump objects lint-build core-lib show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all versions demo bench reference indent qlog_dump objects lint-build core-lib show-pg-flags $(stages)

@@ -20,6 +20,8 @@
 #define QLOG_MANAGE		ACL_UPDATE	/* options, pause, purge, groups, dead letters */
 #define QLOG_PRIVILEGES	(QLOG_PUSH | QLOG_POP | QLOG_MANAGE)
 
+#define QLOG_GRANTS_MAX 1000	/* elements of an ACL */
+
 /* Build a palloc'd ACL from grants in the core's format. */
 extern Acl *qlog_acl_make(const QcQueueAlterItem *items, uint32 nitems);
 
@@ -38,10 +40,16 @@ extern bool qlog_acl_owns(const QlogQueue *queue);
 /* Does the current role have the privileges of pg_monitor? */
 extern bool qlog_acl_monitors(void);
 
+/* Does the current role see all queues, through pg_monitor or pg_read_all_data? */
+extern bool qlog_acl_sees_all(void);
+
 /* Is the role the queue's owner, or a grantee in its ACL? */
 extern bool qlog_acl_names(const QlogQueue *queue, Oid role);
 
-/* May the current role see the queue, as its owner, with any privilege or through pg_monitor? */
+/* May the current role read payloads, with the privilege pop or through pg_read_all_data? */
+extern bool qlog_acl_reads(const QlogQueue *queue);
+
+/* May the current role see the queue: as its owner, with any privilege, or as it sees all queues? */
 extern bool qlog_acl_sees(const QlogQueue *queue);
 
 /* Raise 42501 if the current role lacks the privilege. The owner may always manage the queue. */
@@ -58,5 +66,8 @@ extern int	qlog_acl_hint_create(Oid role);
 
 /* Keep a role from being dropped until the transaction ends. Raises 42704 if it is gone. */
 extern void qlog_acl_lock_role(Oid role);
+
+/* Likewise for a queue's owner and all its grantees. */
+extern void qlog_acl_lock_roles(const QlogQueue *queue);
 
 #endif							/* QLOG_CATALOG_ACL_H */
