@@ -161,7 +161,11 @@ wal_redo(Node *node, uint64_t lsn)
 		if (record->len > 0 && (record->kind == QC_WAL_EPOCH || record->decoded.seq > node->m.stashed.seq))
 			node->m.stashed = (QcWitness) {record->decoded.epoch, record->decoded.seq, record->lsn, record->timeline};
 		if (record->kind == WAL_CHECKPOINT && node->standby && node->m.stashed.seq != 0 && node_alive(node))
+		{
 			node->had_stashed = node->m.stashed;
+			if (node->min_recovery < node->had_stashed.lsn)
+				node->min_recovery = node->had_stashed.lsn;
+		}
 	}
 }
 

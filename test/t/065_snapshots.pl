@@ -6,6 +6,7 @@ use warnings;
 
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QlogCopy;
 use QlogNode;
 use Test::More;
 
@@ -170,7 +171,7 @@ foreach my $point (qw(load-while-aside load-after-aside load-before-fill))
 	killed_at($point, sub { $node->stop; QlogNode::patch($store, 0, 'x' x 8192); $node->start; return });
 	is(state_of(), $state, "killed at $point: the state is as it was");
 }
-# A copy whose files are of different moments: the checkpoint and a log are older than a snapshot.	What the log has not is cut, and
+# A copy whose files are of different moments: the checkpoint and a log are older than a snapshot.	Once the missing work is given up,
 # that snapshot tells of a history that is no more.
 sub written_end { my $bytes = slurp_file($_[0]); $bytes =~ s/\0+\z//; return length $bytes }
 $node->sql(q{select queue_push('h', '"kept"')});
@@ -188,7 +189,9 @@ truncate $store, length $old or die $!;
 QlogNode::patch($file, $written, "\0" x (written_end($file) - $written));
 unlink "$dir/pgsql_tmp.qlog_node" or die $!;
 $node->start;
-is($node->sql(q{select string_agg(payload #>> '{}', ',') from queue_peek('h', batch => 10)}), 'kept', 'a copy of different moments: what is missing is cut');
+QlogCopy::refused($node, qr/older than the database/, 'a copy of different moments');
+QlogCopy::give_up($node);
+is($node->sql(q{select string_agg(payload #>> '{}', ',') from queue_peek('h', batch => 10)}), 'kept', 'what is missing is given up');
 ok(!-e "$dir/snapshots/s$mark.qsnap", 'and the snapshot that knows of it is gone');
 $node->sql(q{select queue_push('h', '"new"') from generate_series(1, 5)});
 $node->sql('select qlog_checkpoint(true)');

@@ -164,7 +164,7 @@ sub start_existing
 $restored->stop;
 $original->stop;
 
-# A copy takes damage behind its checkpoint for the end of its logs, but not silently.
+# A copy confines damage behind its checkpoint as its original would.
 {
 	my $server = QlogNode->started('cut', conf => [ "qlog.checkpoint_timeout = '1h'", 'qlog.compression_level = 0' ]);
 	my $log = $server->sql(q{select from queue_create('q'); select from qlog_checkpoint(); select log_id from qlog_queues});
@@ -175,8 +175,8 @@ $original->stop;
 	QlogNode::patch($file, index(slurp_file($file), 'message 4'), 'M');
 	unlink $server->qlog_dir . '/pgsql_tmp.qlog_node' or die $!;
 	$server->start;
-	is($server->sql('select depth from qlog_stat_queues'), 3, 'a damaged copy serves the messages before the damage');
-	like(slurp_file($server->logfile), qr/WARNING: .* is cut at entry \d+, although .*\n.*r00000001.qlog", position \d+/, 'and warns, with the place');
+	is($server->sql('select depth from qlog_stat_queues'), 8, 'a damaged copy keeps the messages around the damage');
+	is($server->sqlstate("select queue_pop('q')"), 'XX001', 'and reports it');
 	$server->stop;
 }
 

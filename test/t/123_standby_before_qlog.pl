@@ -52,8 +52,8 @@ $copy->start;
 $copy->poll_sql('select not pg_is_in_recovery()');
 is($copy->sql('select sum(depth) from qlog_stat_queues'), 6, 'a backup from before qlog is restored with all messages');
 
-# The primary begins again with a new directory.
-$x->append_conf('postgresql.conf', "qlog.data_directory = 'qlog'");
+# The primary gives up its queues, and begins again with a new directory.
+$x->append_conf('postgresql.conf', "qlog.data_directory = 'qlog'\nqlog.allow_gap = on");
 $x->restart;
 $y->poll_sql("select state = 'stopped' from qlog_stat_follower");
 like($y->sql('select error from qlog_stat_follower'), qr/another data directory/, 'a standby does not pass over the work of another directory');

@@ -43,6 +43,6 @@ $y->append_conf('postgresql.conf', 'hot_standby = on');
 $y->start;
 QlogLine::replayed($y, $x);
 is($y->sqlstate("select queue_peek('q')"), '55000', 'the first record after the restart reveals the hole');
-like($y->sql('select error from qlog_stat_follower'), qr/needs a new base backup/, 'and the follower says so');
+like($y->sql('select error from qlog_stat_follower'), qr/neither in this server's logs nor in its WAL/, 'and the follower says so');
 
 done_testing();

@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 
+use File::Path qw(rmtree);
 use PostgreSQL::Test::Utils;
 use QlogCopy;
 use QlogLine;
@@ -81,9 +82,9 @@ $z->stop;
 # A directory that was made on a timeline which this server does not have is refused, and not emptied.
 my $late = QlogCopy::of('late', $y->data_dir);
 unlink $late->data_dir . '/qlog.witness' or die $!;
-File::Path::rmtree($late->qlog_dir);
+rmtree($late->qlog_dir);
 $late->start;
-$late->sql("select queue_push('late', '1')");
+$late->sql("select qlog_finish_move(); select queue_push('q', '1')");
 $late->stop;
 QlogCopy::directory($late->qlog_dir, $x->qlog_dir);
 my $before = QlogCopy::fingerprint($x->qlog_dir);

@@ -67,6 +67,7 @@ foreach (
 		is(QlogCopy::fingerprint($copy->qlog_dir), $directory eq 'old' ? $old : '', 'no file is changed');
 		QlogCopy::give_up($copy);
 		ok($copy->log_contains('WARNING: .*missing queue work is given up'), 'giving it up is logged');
+		$copy->sql('select qlog_finish_move()') if $directory eq 'missing';
 		QlogLine::joint($copy, 10);
 		$copy->kill9_everything;
 		$copy->start;

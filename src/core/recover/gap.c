@@ -96,7 +96,7 @@ gap_ask_witnesses(const QcRecovery *rc, QcError *err)
 		return qc_error_set(err, QC_GAP,
 							"the directory of qlog is older than the database, or incomplete: it ends at entry %" PRIu64
 							", but this server had stored entry %" PRIu64, logged, r->had_logged.seq);
-	if (gap_witness_counts(rc, &r->had_stashed) && reached < r->had_stashed.seq)
+	if (gap_witness_counts(rc, &r->had_stashed) && reached < r->had_stashed.seq && !QC_MUTATED(QC_MUTANT_NO_WITNESS))
 		return qc_error_at(err, QC_GAP, QC_STASH_DIRECTORY, UINT64_MAX,
 						   "a file of the stash is missing or too short, or the whole directory is old: it ends at entry %" PRIu64
 						   ", but this server had received entry %" PRIu64, reached, r->had_stashed.seq);

@@ -1,6 +1,6 @@
 /*
  * recover.h
- *		From a checkpoint and the logs to a state that can serve (doc/protocol.md, R1 to R10).
+ *		From a checkpoint and the logs to a state that can serve (doc/protocol.md, R1 to R11).
  *
  * These are the steps, under the names and in the order of recover_steps in recover.c.  Files
  * change from "retire" on.

@@ -163,13 +163,18 @@ qlog_stash_sync(void)
 	stash_check(qc_stash_sync(&writer, &err), &err);
 }
 
-/* A redo without records of ours leaves the witness of an earlier one. */
+/*
+ * The new witness replaces one that may be needed, and counts only if later redos come as far. So the
+ * minimum recovery point is raised first. A redo without records of ours leaves the old witness.
+ */
 void
 qlog_stash_secure(void)
 {
 	qlog_stash_sync();
-	if (stashed.seq != 0)
-		qlog_witness_stashed(&stashed);
+	if (stashed.seq == 0)
+		return;
+	XLogFlush(stashed.lsn);
+	qlog_witness_stashed(&stashed);
 }
 
 void
@@ -178,5 +183,6 @@ qlog_stash_end(void)
 	QcError		err;
 
 	stash_check(qc_stash_close(&writer, &err), &err);
-	qlog_stash_secure();
+	if (stashed.seq != 0)
+		qlog_witness_stashed(&stashed);
 }

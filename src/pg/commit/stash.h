@@ -25,7 +25,7 @@ extern void qlog_stash_append(const QcStashRecord *record);
 /* Make the appended records durable. */
 extern void qlog_stash_sync(void);
 
-/* Do that before records that no redo will repeat, and tell the witness (pg/shared/witness.h). */
+/* Do that before a checkpoint record, and tell the witness (pg/shared/witness.h). */
 extern void qlog_stash_secure(void);
 
 /* Sync and close: the end of redo. */
