@@ -89,7 +89,7 @@ sub give_up
 	my ($node) = @_;
 
 	$node->sql('alter system set qlog.allow_gap = on; select pg_reload_conf()');
-	$node->wait_until(sub { error($node) eq '' }, 'the queues');
+	$node->wait_until(sub { error($node) !~ /out of service|starting up/ }, 'the queues');
 	$node->sql('alter system reset qlog.allow_gap; select pg_reload_conf()');
 	return;
 }

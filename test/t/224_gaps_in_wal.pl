@@ -85,7 +85,7 @@ foreach my $signal ('', 'recovery.signal')
 	$copy->sql('select from qlog_repair(NULL, dry_run => false)');
 	$copy->append_conf('postgresql.conf', 'qlog.allow_gap = off');
 	$copy->restart;
-	is(QlogCopy::depths($copy), 'q=115', 'the repair keeps all work before it');
+	is(QlogCopy::depths($copy), 'new=0 q=115', 'the repair keeps all work before it, and the definitions');
 	QlogCopy::discard($copy);
 }
 
