@@ -480,6 +480,45 @@ test_staged_rows(void)
 	home_end(&home);
 }
 
+/* A copy has the staged rows too, takes several transactions if it is large, and leaves the original alone. */
+static void
+test_copy(void)
+{
+	Home		homes[2];
+	QsStore    *stores[2];
+	static const char value[MIB];
+	static uint8_t bytes[2 * MIB];
+	QcWriter	w;
+	QcError		err;
+
+	for (int i = 0; i < 2; i++)
+	{
+		home_begin(&homes[i], false);
+		stores[i] = home_must_open(&homes[i], 64 * MIB, true, false);
+	}
+	for (char key = 'A'; key < 'A' + 20; key++)
+	{
+		qc_writer_init(&w, bytes, sizeof(bytes));
+		qc_batch_put(&w, &key, 1, value, sizeof(value));
+		CHECK_U64(apply_batch(stores[0], &w), QC_OK);
+	}
+	qc_writer_init(&w, bytes, sizeof(bytes));
+	qc_batch_put(&w, "s1", 2, "s", 1);
+	qc_batch_put(&w, "s2", 2, "s", 1);
+	qc_batch_delete(&w, "B", 1);
+	CHECK_U64(qs_stage(stores[0], bytes, w.len, &err), QC_OK);
+	CHECK_U64(qs_copy(stores[0], stores[1], &err), QC_OK);
+	CHECK_U64(apply_row(stores[1], "t", "1"), QC_OK);
+	for (int i = 0; i < 2; i++)
+	{
+		qs_close(stores[i]);
+		stores[i] = home_must_open(&homes[i], 64 * MIB, false, false);
+		CHECK_U64(count_rows(stores[i]), i == 0 ? 20 : 22);
+		qs_close(stores[i]);
+		home_end(&homes[i]);
+	}
+}
+
 /* A visitor that reads prefixes in the middle of qs_read. Its cursor goes on from one prefix to the next. */
 static QcStatus
 read_prefixes(void *store, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len, QcError *err)
@@ -531,6 +570,7 @@ main(void)
 	UNIT_RUN(test_no_new_store_in_place_of_a_damaged_one);
 	UNIT_RUN(test_damaged_value);
 	UNIT_RUN(test_staged_rows);
+	UNIT_RUN(test_copy);
 	UNIT_RUN(test_nested_reads);
 	UNIT_RUN(test_damage_never_kills);
 	UNIT_RUN(test_pages_of_different_moments);

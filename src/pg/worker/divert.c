@@ -223,6 +223,7 @@ qlog_divert_settle(bool copied, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
+	QLOG_STOP("divert-before-settle");
 	if (!copied && qlog_store_is_diverted() && qlog_backup_keep_out())
 	{
 		status = divert_replace(err);
