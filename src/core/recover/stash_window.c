@@ -17,30 +17,6 @@
 #include "core/base/mutant.h"
 #include "core/base/search.h"
 
-QcStatus
-qc_stashed_note(QcRecovery *rc, const QcStashReader *reader, uint64_t seq, QcError *err)
-{
-	QcStash    *stash = &rc->stash;
-	uint64_t	oldest = qc_unsettled_oldest(rc->r->st);
-	QcStashSpan *span;
-
-	if (seq <= rc->r->mark && (oldest == 0 || seq < oldest))
-		return QC_OK;
-	if (stash->nspans == 0 || stash->spans[stash->nspans - 1].segment != reader->segment)
-	{
-		QcStatus	status = qc_array_grow(&stash->spans, &stash->cap_spans, stash->nspans + 1, sizeof(QcStashSpan), err);
-
-		if (status != QC_OK)
-			return status;
-		stash->spans[stash->nspans++] = (QcStashSpan) {.segment = reader->segment, .low = seq};
-	}
-	span = &stash->spans[stash->nspans - 1];
-	span->low = seq < span->low ? seq : span->low;
-	span->high = seq > span->high ? seq : span->high;
-	span->position = reader->last;
-	return QC_OK;
-}
-
 void
 qc_stashed_forget(QcStash *stash)
 {
