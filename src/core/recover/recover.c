@@ -226,6 +226,15 @@ recover_settle_checkpoint(QcRecovery *rc)
 		rc->decisions.base = qc_unsettled_oldest(st);
 }
 
+/* The step "judge": find out what the stash adds to the logs. */
+static QcStatus
+recover_judge(QcRecovery *rc, QcError *err)
+{
+	QcStatus	status = qc_recover_judge_stash(rc, err);
+
+	return status == QC_OK ? qc_stashed_survey(rc, err) : status;
+}
+
 /* The step "decide": make the missing decisions and log them. */
 static QcStatus
 recover_decide_and_finish(QcRecovery *rc, QcError *err)
@@ -292,7 +301,7 @@ recover_steps(QcRecovery *rc, QcError *err)
 		{"stash", recover_gather},
 		{"end", qc_recover_find_end},
 		{"replay", qc_recover_replay},
-		{"judge", qc_recover_judge_stash},
+		{"judge", recover_judge},
 		{"resend", qc_recover_resend},
 		{"retire", qc_recover_retire},
 		{"cut", qc_recover_cut},

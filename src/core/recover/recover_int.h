@@ -511,14 +511,8 @@ extern QcStatus qc_recover_sync(QcRecovery *rc, QcError *err);
 /* Read the stash, if there is one, and check the checkpoint against the lineage. */
 extern QcStatus qc_recover_read_stash(QcRecovery *rc, QcError *err);
 
-/*
- * After replay, find the stash's highest barrier and last entry, and find out
- * whether the referenced entries that the logs lack had committed.
- */
+/* After replay, learn the stash's epochs and find its highest barrier. */
 extern QcStatus qc_recover_judge_stash(QcRecovery *rc, QcError *err);
-
-/* Note the entry that the reader has just returned, unless the checkpoint has settled it. */
-extern QcStatus qc_stashed_note(QcRecovery *rc, const QcStashReader *reader, uint64_t seq, QcError *err);
 
 /* Look at the entries from the end on, and set live_stash, last_carried and first_missing. */
 extern QcStatus qc_stashed_survey(QcRecovery *rc, QcError *err);

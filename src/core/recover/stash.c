@@ -30,6 +30,31 @@ qc_recover_decode(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, 
 	return QC_NOTFOUND;
 }
 
+/* Add the entry that was just read to the span of its segment, unless the checkpoint has settled it. */
+static QcStatus
+stash_note_entry(QcRecovery *rc, const QcStashReader *reader, uint64_t seq, QcError *err)
+{
+	QcStash    *stash = &rc->stash;
+	uint64_t	oldest = qc_unsettled_oldest(rc->r->st);
+	QcStashSpan *span;
+
+	if (seq <= rc->r->mark && (oldest == 0 || seq < oldest))
+		return QC_OK;
+	if (stash->nspans == 0 || stash->spans[stash->nspans - 1].segment != reader->segment)
+	{
+		QcStatus	status = qc_array_grow(&stash->spans, &stash->cap_spans, stash->nspans + 1, sizeof(QcStashSpan), err);
+
+		if (status != QC_OK)
+			return status;
+		stash->spans[stash->nspans++] = (QcStashSpan) {.segment = reader->segment, .low = seq};
+	}
+	span = &stash->spans[stash->nspans - 1];
+	span->low = seq < span->low ? seq : span->low;
+	span->high = seq > span->high ? seq : span->high;
+	span->position = reader->last;
+	return QC_OK;
+}
+
 /* The effect is in the entry record, which is the last part. */
 QcStatus
 qc_recover_epoch_of(const QcWalEntry *wal, QcEpoch *epoch, QcError *err)
@@ -122,7 +147,7 @@ stash_take_record(QcRecovery *rc, const QcStashReader *reader, const QcStashReco
 		stash_note_replicated(rc, record->kind, &wal);
 	if (record->kind == QC_WAL_BARRIER)
 		return stash_add_barrier(rc, &wal, err);
-	return qc_stashed_note(rc, reader, wal.seq, err);
+	return stash_note_entry(rc, reader, wal.seq, err);
 }
 
 /* A damaged record may have been an entry's only copy, so only allow_gap permits skipping it. */
@@ -180,5 +205,5 @@ qc_recover_judge_stash(QcRecovery *rc, QcError *err)
 	/* A follower reads the stash in its own way, and removes segments as it goes. */
 	if (rc->following)
 		rc->stash.nspans = 0;
-	return status == QC_OK ? qc_stashed_survey(rc, err) : status;
+	return status;
 }
