@@ -457,12 +457,13 @@ xact_pre_commit(void)
 	}
 	qlog_gate_check();
 	qlog_xact_steps.prepare();
-	qlog_xact_steps.record();
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
 	qlog_dedup_claim();
 	qlog_seen_wal_follow();
 	xid = xact_choose_xid();
+	if (xid != 0)
+		qlog_xact_steps.record();
 	catalog_changed = xact_changes_catalog();
 
 	/* Others use a queue as soon as they see it, so it must survive any crash that they survive. */
@@ -482,6 +483,7 @@ xact_pre_commit(void)
 	{
 		(void) GetTopTransactionId();
 		xid = xact_choose_xid();
+		qlog_xact_steps.record();
 	}
 	qlog_parts_exclude_purges();
 	xact_create_logs(&dropped);
@@ -494,6 +496,10 @@ xact_pre_commit(void)
 	if (in_parts)
 		qlog_parts_log(plan, xid, xact_entry_flags);
 	qlog_xact_steps.logged();
+
+	/* A row that is written only now does not make the entry joint. */
+	if (xid == 0)
+		qlog_xact_steps.record();
 }
 
 /* Does the transaction finish so many messages that a restore must not pass it by a moment? */
