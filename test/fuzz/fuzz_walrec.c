@@ -9,6 +9,8 @@
 
 #include "core/format/entry.h"
 #include "core/format/record.h"
+#include "core/format/legacy.h"
+#include "core/format/wal_owner.h"
 #include "core/format/walrec.h"
 #include "sample.h"
 
@@ -117,11 +119,27 @@ fuzz_stash(const uint8_t *data, size_t len, bool repaired)
 	free(bytes);
 }
 
+/* Redo looks at the records of other libraries too. Whatever is made of an old epoch record is ours. */
+static void
+fuzz_owner(QcWalKind kind, const uint8_t *data, size_t len)
+{
+	QcStashRecord record = {.kind = kind, .body = data, .body_len = (uint32_t) len};
+	uint8_t		carried[QC_LEGACY_CARRIED_SIZE];
+	uint64_t	directory = 0;
+	bool		ours = qc_wal_is_ours(&record, &directory);
+
+	FUZZ_CHECK(ours || directory == 0);
+	FUZZ_CHECK(!ours || kind != QC_WAL_BARRIER);
+	qc_legacy_epoch_carry(&record, carried);
+	FUZZ_CHECK(record.body == data || qc_wal_is_ours(&record, &directory));
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	if (size < 1)
 		return 0;
+	fuzz_owner((QcWalKind) (((data[0] & 3) + 1) << 4), data + 1, size - 1);
 	switch (data[0] & 3)
 	{
 		case AS_ENTRY:

@@ -71,6 +71,9 @@ sub upgrade_pair
 	$first->update($node, 'flat-clean');
 	$first->shows($node, 'flat-clean', 'look', 'opens from its snapshot');
 	like(slurp_file($node->logfile), qr/begins with the snapshot/, 'as the log says');
+	$node->sql("select queue_pop('rolled', auto_ack => true)");
+	like(join("\n", $first->differences($node, 'flat-clean', 'look')), qr/^missing: postgres\|message\|rolled\|/m,
+		'the comparison notices one missing message');
 	$node->stop;
 }
 
