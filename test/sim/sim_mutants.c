@@ -54,6 +54,7 @@ static const Mutant mutants[] = {
 	{"a lost joint entry is sent again with its own xid", QC_MUTANT_RESEND_REAL_XID, {"cluster-async"}},
 	{"a standby keeps entries that the WAL does not vouch for", QC_MUTANT_NO_VOUCHED_CUT, {"cluster-async"}},
 	{"a follower overlooks a missing entry", QC_MUTANT_NO_GAP_CHECK, {"cluster-async"}},
+	{"a start overlooks the loss of the last stash file", QC_MUTANT_NO_WITNESS, {"cluster-async"}},
 	{"a checkpoint does not announce its mark", QC_MUTANT_MARK_UNANNOUNCED, {"cluster-async"}},
 	{"the stash is trimmed before a checkpoint has passed it", QC_MUTANT_TRIM_EARLY, {"cluster-async"}},
 	{"the stash is trimmed behind a diverted checkpoint", QC_MUTANT_TRIM_DIVERTED, {"cluster-async"}},

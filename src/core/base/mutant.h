@@ -47,6 +47,7 @@ typedef enum QcMutant
 	QC_MUTANT_STASH_SYNC_AT_BARRIER,	/* the stash is synced only at barriers */
 	QC_MUTANT_STASH_GONE_IN_BACKUP, /* a start removes the stash during a base backup */
 	QC_MUTANT_CUT_SEQS_REUSED,	/* a promotion reuses the seq of a confirm that was cut */
+	QC_MUTANT_NO_WITNESS,		/* a start does not ask how far the stash had come */
 	QC_MUTANT_OLD_EPOCH_LOWERS, /* an old epoch in the stash lowers the vouched seq */
 } QcMutant;
 

@@ -298,6 +298,7 @@ restore_entry(QcRecovery *rc, const QcStashEntry *stashed, QcError *err)
 	if (status == QC_OK)
 		status = qc_restore_parcel(rc, err);
 	rc->r->restored += status == QC_OK;
+	qc_gap_misfit(rc, stashed->seq, status);
 	if (status != QC_OK && err != NULL && err->file[0] == '\0')
 	{
 		qc_stash_path(path, stashed->segment);
@@ -422,7 +423,9 @@ qc_recover_restore(QcRecovery *rc, QcError *err)
 	{
 		uint64_t	seq = rc->r->st->seq + 1;
 
-		if (stashed != NULL && stashed->seq == seq)
+		if (qc_gap_voids(rc, seq))
+			status = qc_restore_void(rc, last, err);
+		else if (stashed != NULL && stashed->seq == seq)
 			status = restore_entry(rc, stashed, err);
 		else
 			status = qc_restore_void(rc, stashed == NULL ? last : stashed->seq - 1, err);

@@ -52,6 +52,7 @@ qlog_sqlstate(QcStatus code)
 		case QC_VERSION:
 		case QC_FOREIGN:
 		case QC_HISTORY:
+		case QC_GAP:
 			return ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE;
 		case QC_INVALID:
 			return ERRCODE_INVALID_PARAMETER_VALUE;
@@ -99,6 +100,8 @@ report_hint(QcStatus code)
 			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one. After pg_upgrade or pg_createsubscriber, take the directory over with qlog_adopt(dry_run => false).";
 		case QC_HISTORY:
 			return "Make this server anew from a base backup of the one that it follows or followed, or with pg_rewind.";
+		case QC_GAP:
+			return "Stop the server and bring back the missing files of qlog.data_directory, or make the server anew from a base backup. To go on without the missing queue work, set \"qlog.allow_gap\" to on and reload.";
 		case QC_CONFLICT:
 			return "The layout is chosen when the data directory is made: set qlog.directory_layout, qlog.shards, qlog.journal_directory and qlog.checkpoint_directory back to what they were.";
 		case QC_DAMAGED:

@@ -62,7 +62,7 @@ rmgr_redo_xlog(XLogReaderState *record)
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
 	if (info == XLOG_CHECKPOINT_SHUTDOWN || info == XLOG_CHECKPOINT_ONLINE)
-		qlog_stash_sync();
+		qlog_stash_secure();
 	previous_xlog_redo(record);
 }
 

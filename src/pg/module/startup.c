@@ -21,6 +21,7 @@
 #include "pg/shared/leader.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/syncfs.h"
+#include "pg/shared/witness.h"
 #include "pg/trace/buffer.h"
 #include "pg/worker/duty.h"
 
@@ -68,6 +69,7 @@ startup_attach_shmem(void)
 	{
 		qlog_upgrade_directory();
 		qlog_backup_restored();
+		qlog_witness_note_backup();
 		qlog_stash_mark_standby();
 		qlog_syncfs_hold();
 	}

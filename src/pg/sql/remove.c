@@ -25,6 +25,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/witness.h"
 
 #include "core/checkpoint/rows.h"
 #include "core/dir/dir.h"
@@ -332,6 +333,8 @@ qlog_remove_files(PG_FUNCTION_ARGS)
 	for (QcSite site = 0; site < QC_SITES; site++)
 		if (leftovers.sites.path[site][0] != '\0')
 			remove_own_names(&leftovers, leftovers.sites.path[site], site_names[site]);
+	if (!leftovers.dry_run)
+		qlog_witness_remove(leftovers.identity.directory_id);
 	remove_own_names(&leftovers, leftovers.root, root_names);
 	return (Datum) 0;
 }

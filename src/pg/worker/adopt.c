@@ -73,6 +73,7 @@ qlog_adopt_trust_history(QcRecover *recover)
 	if (adoption == NULL)
 		return;
 	recover->new_timeline = true;
+	recover->had_directory = recover->had_logged.seq = recover->had_stashed.seq = 0;
 	recover->hooks.in_history = adopt_in_history;
 	if (adoption->databases.n + adoption->roles.n > 0)
 		recover->hooks.xid_committed = adopt_refuse_undecided;

@@ -45,6 +45,7 @@
 #include "pg/shared/prefault.h"
 #include "pg/shared/sleepers.h"
 #include "pg/shared/snapshot.h"
+#include "pg/shared/witness.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/divert.h"
 #include "pg/worker/duty.h"
@@ -310,6 +311,8 @@ checkpoint_commit_batch(QcError *err)
 	qc_rows_stored(qlog_state, &batch.mark);
 	qlog_state->counters.checkpoints++;
 	qlog_unlock_state();
+	if (qlog_recover_following() == NULL)
+		qlog_witness_logged(batch.mark.seq);
 	return QC_OK;
 }
 
@@ -629,6 +632,7 @@ qlog_checkpointer_step(QlogWorker *row)
 	}
 	if (status != QC_OK)
 	{
+		qlog_refused_start_end(start, status);
 		checkpoint_refuse(row, &err);
 		proc_exit(1);
 	}

@@ -54,12 +54,9 @@ typedef struct QlogLoad
 extern QcStatus qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err);
 
 /*
- * Load the next choice, because the last one does not fit the logs. Returns QC_END and changes
- * nothing if no choice is left.
+ * Load the next choice below seq, from where on the last one belongs to another lineage. Returns
+ * QC_END and changes nothing if no choice is left.
  */
-extern QcStatus qlog_load_next(QlogLoad *load, QcError *err);
-
-/* Like qlog_load_next(), but skip snapshots from seq on, which belong to another lineage. */
 extern QcStatus qlog_load_below(QlogLoad *load, uint64_t seq, QcError *err);
 
 /* snapshot.c: limit the low-water mark by the snapshots on disk. A start does so before any file can be removed. */

@@ -259,12 +259,6 @@ qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err)
 }
 
 QcStatus
-qlog_load_next(QlogLoad *load, QcError *err)
-{
-	return load->nothing ? QC_END : load_fallback(load, "copied", err);
-}
-
-QcStatus
 qlog_load_below(QlogLoad *load, uint64_t seq, QcError *err)
 {
 	while (load->tried < load->nsnapshots && load->snapshots[load->tried] >= seq)
