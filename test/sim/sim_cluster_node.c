@@ -25,10 +25,12 @@ node_alive(const Node *node)
 	return node->m.up && !sim_disk_crashed(node->disk) && !sim_world_failed(node->cluster->w);
 }
 
-/* Can the node go on after this result? An error fails the run, unless the node has died. */
+/* Can the node go on after this result? An error fails the run, unless the node has died or may be refused. */
 bool
 node_ok(Node *node, QcStatus status, const char *what)
 {
+	if (node->robbed && (status == QC_GAP || status == QC_DAMAGED || status == QC_MISSING))
+		node->m.up = false;
 	if (status != QC_OK && node_alive(node))
 		(void) sim_world_fail(node->cluster->w, "node %u cannot %s: %s (%s) %s", node->number, what, node->err.text,
 							  qc_status_name(status), node->err.file);
@@ -102,6 +104,9 @@ node_copy(Node *to, const Node *from)
 	(void) wal_stream(to, from, from->end);
 	to->standby = true;
 	to->diverged = from->diverged;
+	to->from_backup = true;
+	to->had_logged = from->had_logged;
+	to->had_stashed = from->had_stashed;
 	to->redo = from->redo;
 	to->min_recovery = from->standby ? from->min_recovery : to->end;
 }
@@ -156,6 +161,8 @@ node_end_redo(Node *node)
 	wal_redo(node, node->end);
 	if (!node_alive(node) || !node_ok(node, qc_stash_close(&node->m.stash, &node->err), "close the stash"))
 		return;
+	if (node->m.stashed.seq != 0)
+		node->had_stashed = node->m.stashed;
 	for (uint64_t lsn = 1; lsn <= node->end; lsn++)
 		if (node->wal[lsn]->xid >= node->m.next_xid)
 			node->m.next_xid = node->wal[lsn]->xid + 1;
@@ -266,7 +273,8 @@ node_recover(Node *node, const QcIdentity *identity)
 	m->start = (QcRecover)
 	{
 		.st = m->st, .ring = m->ring, .files = &node->files, .segment_size = CLUSTER_SEGMENT,
-		.stash = node->files.io, .copied = identity->copied, .hooks = wal_hooks(node)
+		.stash = node->files.io, .copied = identity->copied, .from_backup = node->from_backup,
+		.had_logged = node->had_logged, .had_stashed = node->had_stashed, .hooks = wal_hooks(node)
 	};
 	node_find_position(node);
 	status = sim_store_open(node->disk, STORE, 16 * BATCH_BYTES, true, false, &m->store, &node->err);
@@ -281,12 +289,23 @@ node_recover(Node *node, const QcIdentity *identity)
 	return status == QC_OK ? qc_recover(&m->start, &node->err) : status;
 }
 
+/* Tell the witness that the logs are durable through seq. */
+static void
+node_witness_logs(Node *node, uint64_t seq)
+{
+	if (node_alive(node))
+		node->had_logged = (QcWitness) {qc_epoch(node->m.st), seq, node->flushed, node->m.start.timeline};
+}
+
 /* Finish a start or a promotion, and judge the new primary. */
 static void
 node_complete(Node *node)
 {
-	QcStatus	status = qc_following_remove(node->files.io, &node->err);
+	QcStatus	status;
 
+	node->had_stashed.seq = 0;
+	node_witness_logs(node, node->m.st->seq);
+	status = qc_following_remove(node->files.io, &node->err);
 	if (status == QC_OK && (!node->in_backup || QC_MUTATED(QC_MUTANT_STASH_GONE_IN_BACKUP)))
 		status = qc_stash_remove(node->files.io, 0, UINT64_MAX, false, &node->err);
 	if (!node_ok(node, status, "remove the stash"))
@@ -325,7 +344,7 @@ node_start(Node *node)
 	if (!node_ok(node, status, "start"))
 		return;
 	node_trace(node, "has started");
-	node->diverged = false;
+	node->diverged = node->from_backup = false;
 	w->totals.recoveries++;
 	if (node->m.start.follower != NULL)
 		qc_follow_begin(&node->m.start);
@@ -385,6 +404,8 @@ node_checkpoint(Node *node)
 		return;
 	if (node_ok(node, qs_apply(node->m.store, bytes, batch.len, &node->err), "store a checkpoint"))
 		qc_rows_stored(node->m.st, &mark);
+	if (node->m.open && mark.seq <= node->m.barrier_seq)
+		node_witness_logs(node, mark.seq);
 }
 
 /* Raise the minimum recovery point (F2), and fold a slice. Returns as qc_follow_step does. */

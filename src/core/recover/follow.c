@@ -65,11 +65,9 @@ qc_follow_begin(QcRecover *r)
 static QcStatus
 follow_check_gap(QcRecovery *rc, uint64_t needed, QcError *err)
 {
-	if (needed <= rc->r->st->seq || qc_recover_gives_up(rc, QC_DAMAGED) || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
+	if (needed <= rc->r->st->seq || needed <= rc->excused || qc_recover_gives_up(rc, QC_DAMAGED) || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
 		return QC_OK;
-	return qc_error_set(err, QC_HISTORY,
-						"entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL: it needs a new base backup",
-						rc->r->st->seq + 1, needed);
+	return qc_gap_error(rc->r->st->seq + 1, needed, err);
 }
 
 /* Learn an epoch that the start has not seen. Only a start can go back to one that replaces our entries. */
@@ -107,7 +105,7 @@ follow_examine(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, QcE
 		status = follow_learn_epoch(rc, wal, err);
 	if (status != QC_OK)
 		return status;
-	if (!wal->replicated || wal->seq <= st->seq || qc_epochs_ended(&rc->epochs, wal->epoch, wal->seq))
+	if (!wal->replicated || wal->seq <= st->seq || qc_epochs_ended(&rc->epochs, wal->epoch, wal->seq) || qc_gap_voids(rc, wal->seq))
 		return QC_NOTFOUND;
 
 	/* Before replication began, every entry mattered. */
@@ -189,6 +187,7 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 	if (rc->parcel.count == 0)
 		return qc_restore_void(rc, wal->seq, err);
 	status = follow_restore_parcel(rc, err);
+	qc_gap_misfit(rc, wal->seq, status);
 	for (uint32_t i = 0; i < rc->parcel.count && status == QC_OK; i++)
 		if (rc->parcel.pieces[i].record.count > 0)
 			status = follow_enter_dedups(rc, &rc->parcel.pieces[i].record, err);
