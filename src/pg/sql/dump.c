@@ -226,7 +226,7 @@ dump_listed_calls(FunctionCallInfo fcinfo)
 		qlog_arg_invalid("calls", "Each call must have three elements.");
 	for (int i = 0; i < n; i += CALL_STRINGS)
 		calls = qlog_definition_add(calls, TextDatumGetCString(strings[i]), TextDatumGetCString(strings[i + 1]),
-							  TextDatumGetCString(strings[i + 2]));
+									TextDatumGetCString(strings[i + 2]));
 	return calls;
 }
 
@@ -284,11 +284,15 @@ dump_follow_publisher(FunctionCallInfo fcinfo, const QlogStored *given)
 	qlog_acl_lock_roles(&queue);
 	qlog_alter_stage(&queue, given->name);
 	foreach(cell, had)
+	{
 		if (!list_member(wanted, lfirst(cell)))
 			calls = qlog_definition_add(calls, "queue_unsubscribe", strVal(lfirst(cell)), NULL);
+	}
 	foreach(cell, wanted)
+	{
 		if (!list_member(had, lfirst(cell)))
 			calls = qlog_definition_add(calls, "queue_subscribe", strVal(lfirst(cell)), "oldest");
+	}
 	dump_restore_calls(fcinfo, calls);
 }
 
