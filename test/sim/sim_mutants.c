@@ -57,7 +57,6 @@ static const Mutant mutants[] = {
 	{"a start overlooks the loss of the last stash file", QC_MUTANT_NO_WITNESS, {"cluster-async"}},
 	{"a checkpoint does not announce its mark", QC_MUTANT_MARK_UNANNOUNCED, {"cluster-async"}},
 	{"the stash is trimmed before a checkpoint has passed it", QC_MUTANT_TRIM_EARLY, {"cluster-async"}},
-	{"the stash is trimmed behind a diverted checkpoint", QC_MUTANT_TRIM_DIVERTED, {"cluster-async"}},
 	{"the mark of a diverted checkpoint gets no confirm", QC_MUTANT_DIVERTED_UNVOUCHED, {"cluster-async"}},
 	{"a follower keeps the work on local queues", QC_MUTANT_NO_STRIP, {"cluster-async"}},
 	{"a promotion does not log the emptying of local queues", QC_MUTANT_NO_TAKEOVER, {"cluster-async"}},

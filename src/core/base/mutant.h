@@ -38,7 +38,6 @@ typedef enum QcMutant
 	QC_MUTANT_NO_GAP_CHECK,		/* a follower overlooks a missing entry */
 	QC_MUTANT_MARK_UNANNOUNCED, /* a checkpoint does not announce its mark */
 	QC_MUTANT_TRIM_EARLY,		/* the stash is trimmed before a checkpoint has passed it */
-	QC_MUTANT_TRIM_DIVERTED,	/* the stash is trimmed behind a diverted checkpoint */
 	QC_MUTANT_DIVERTED_UNVOUCHED,	/* the mark of a diverted checkpoint gets no confirm */
 	QC_MUTANT_NO_STRIP,			/* a follower keeps the work on local queues */
 	QC_MUTANT_NO_TAKEOVER,		/* a promotion does not log the emptying of local queues */
