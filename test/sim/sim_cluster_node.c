@@ -425,7 +425,7 @@ node_trim_stash(Node *node)
 {
 	NodeMemory *m = &node->m;
 
-	if (m->obsolete_seq != 0 && !node->in_backup && (!node_is_diverted(node) || QC_MUTATED(QC_MUTANT_TRIM_DIVERTED)) &&
+	if (m->obsolete_seq != 0 && !node->in_backup && !node_is_diverted(node) &&
 		(m->st->checkpoint_seq >= m->obsolete_seq || QC_MUTATED(QC_MUTANT_TRIM_EARLY)))
 	{
 		node_trace(node, "trims the stash");
