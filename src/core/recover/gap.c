@@ -103,6 +103,16 @@ gap_ask_witnesses(const QcRecovery *rc, QcError *err)
 	return QC_OK;
 }
 
+/*
+ * Is this a standby of the first release? It never received work on queues alone, and was made to be
+ * promoted with the rest. That still works, with a warning.
+ */
+static bool
+gap_is_expected(const QcRecovery *rc)
+{
+	return rc->cover.unsalted && rc->r->follows && !rc->replicated;
+}
+
 /* Return QC_GAP with the first reason to think that queue work is missing. */
 static QcStatus
 gap_find(const QcRecovery *rc, QcError *err)
@@ -113,7 +123,7 @@ gap_find(const QcRecovery *rc, QcError *err)
 	uint64_t	needed = rc->replicated ? rc->cover.needed : qc_recover_is_ragged(rc) ? 0 : rc->cover.durable;
 
 	if (needed >= r->end)
-		return qc_gap_error(r->end, needed, err);
+		return qc_gap_error(rc, needed, err);
 	if (r->follows && r->copied && !rc->replicated)
 		return qc_error_set(err, QC_GAP,
 							"this copy was rolled forward with the WAL of a server that did not replicate its queues,"
@@ -122,10 +132,10 @@ gap_find(const QcRecovery *rc, QcError *err)
 }
 
 QcStatus
-qc_gap_error(uint64_t first, uint64_t last, QcError *err)
+qc_gap_error(const QcRecovery *rc, uint64_t last, QcError *err)
 {
-	return qc_error_set(err, QC_GAP, "entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL",
-						first, last);
+	return qc_error_set(err, QC_GAP, "entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL%s",
+						rc->r->st->seq + 1, last, rc->r->follows ? ": it needs a new base backup" : "");
 }
 
 /* Report the WAL's entries from seq on as those that a salvage gives up. */
@@ -151,7 +161,7 @@ qc_gap_judge(QcRecovery *rc, QcError *err)
 	}
 	if (gap_find(rc, &why) == QC_OK || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
 		return QC_OK;
-	if (!r->allow_gap && r->given_seq == 0 && r->given_logs == 0)
+	if (!r->allow_gap && r->given_seq == 0 && r->given_logs == 0 && (!gap_is_expected(rc) || gap_ask_witnesses(rc, &why) != QC_OK))
 	{
 		if (err != NULL)
 			*err = why;

@@ -199,6 +199,7 @@ typedef struct QcCoverage
 	uint64_t	durable;		/* the same for the other entries */
 	uint64_t	first;			/* the latest run of these without a hole */
 	uint64_t	last;
+	bool		unsalted;		/* the first release has written a segment */
 } QcCoverage;
 
 /* One record of a parcel. */
@@ -433,8 +434,8 @@ extern void qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal);
 /* After replay, return QC_GAP if queue work is missing, unless allow_gap or a salvage gives it up. */
 extern QcStatus qc_gap_judge(QcRecovery *rc, QcError *err);
 
-/* Report that the entries from `first` to `last` are missing. */
-extern QcStatus qc_gap_error(uint64_t first, uint64_t last, QcError *err);
+/* Report that the entries behind the state's seq are missing, up to `last`. */
+extern QcStatus qc_gap_error(const QcRecovery *rc, uint64_t last, QcError *err);
 
 /*
  * An entry of the stash could not be applied. Behind a gap that was given up, it may rest on missing
