@@ -1,4 +1,4 @@
--- Moves the oldest messages of a pgmq queue into a qlog queue, and returns their number. See doc/howto/from-pgmq.md.
+-- Moves the oldest messages of a pgmq queue into a qlog queue, and returns their number. See doc/howto/switch.md.
 -- The DELETE and the pushes commit together, so a message is always in exactly one of the two queues.
 CREATE FUNCTION move_from_pgmq(source text, target text, batch int DEFAULT 1000) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE

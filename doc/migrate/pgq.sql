@@ -1,4 +1,4 @@
--- Moves the next batch of a PgQ consumer into a qlog queue. See doc/howto/from-pgq.md.
+-- Moves the next batch of a PgQ consumer into a qlog queue. See doc/howto/switch.md.
 -- Returns the number of events, or NULL if there is no batch. The batch is finished in the transaction that pushes.
 CREATE FUNCTION move_from_pgq(source text, consumer text, target text) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE

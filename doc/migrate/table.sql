@@ -1,4 +1,4 @@
--- Moves the oldest rows of a job table into a qlog queue, and returns their number. See doc/howto/from-skip-locked.md.
+-- Moves the oldest rows of a job table into a qlog queue, and returns their number. See doc/howto/switch.md.
 -- Adapt the names to your table. This one is jobs (id, payload, attempts, created_at, run_at).
 CREATE FUNCTION move_from_jobs(target text, batch int DEFAULT 1000) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE

@@ -1,4 +1,4 @@
-# The programs of doc/howto/java.md.
+# The Java programs of doc/howto/other-clients.md.
 # Needs: default-jdk-headless libpostgresql-jdbc-java
 
 use strict;
@@ -9,7 +9,7 @@ use QlogPage;
 use Test::More;
 
 my $node = client_server();
-my ($producer) = page_blocks('doc/howto/java.md', 'java');
+my ($producer) = page_blocks('doc/howto/other-clients.md', 'java');
 my @java = qw(java -XX:TieredStopAtLevel=1 -cp /usr/share/java/postgresql.jar);
 my $url = "jdbc:postgresql://127.0.0.1:$ENV{PGPORT}/postgres?user=$ENV{PGUSER}";
 

@@ -1,4 +1,4 @@
-# The programs of doc/howto/go.md.
+# The Go programs of doc/howto/other-clients.md.
 # Needs: golang-go golang-github-lib-pq-dev
 
 use strict;
@@ -10,7 +10,7 @@ use QlogPage;
 use Test::More;
 
 my $node = client_server();
-my ($producer) = page_blocks('doc/howto/go.md', 'go');
+my ($producer) = page_blocks('doc/howto/other-clients.md', 'go');
 my $worker = $node->basedir . '/worker';
 
 @ENV{qw(GO111MODULE GOPATH)} = qw(off /usr/share/gocode);

@@ -1,4 +1,4 @@
-# The recipe of doc/howto/schedules.md. It waits up to a minute for a real tick.
+# The recipe for pg_cron in doc/howto/scheduling.md. It waits up to a minute for a real tick.
 # Needs: postgresql-VERSION-cron
 
 use strict;
@@ -8,11 +8,12 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
-my $page = 'doc/howto/schedules.md';
+my $page = 'doc/howto/scheduling.md';
 my ($settings) = page_blocks($page, 'ini');
 my $node = QlogNode->started('main', conf => [ $settings->{code}, "listen_addresses = 'localhost'", "qlog.max_pop_wait = '3min'" ]);
 
 page_sql_ok($node, 'postgres', $page);
+$node->sql((page_blocks($page, 'plpgsql'))[0]{code});
 is($node->sql(q{
 	select payload->>'job', push_tick('refresh', '1 min', (payload->>'tick')::timestamptz + '59 s') = message_id
 	from queue_pop('ticks', partition => 'refresh', wait => '3 min')}),

@@ -233,7 +233,7 @@ is($direct->value('select count(*) - count(distinct n) from done'), '0', 'nothin
 is($direct->value("select ready + leased + waiting from qlog_stat_queues where queue = 'q'"), '0', 'nothing is left');
 
 # ------------------------------------------------------------------------------------------------
-# Waiters and producers in one pool (doc/operations/pools.md)
+# Waiters and producers in one pool (doc/howto/workers.md)
 # ------------------------------------------------------------------------------------------------
 
 sub console { return client('pgbouncer')->value(@_); }

@@ -9,13 +9,13 @@ use Test::More;
 
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 
-page_sql_ok($node, 'postgres', "doc/howto/$_.md")
-  foreach qw(priorities listen fan-out routing concurrency-limits rate-limits request-reply large-payloads sagas);
-
-# These recipes use some of the same names.
-$node->sql('create database more');
-$node->safe_psql('more', 'create extension qlog');
-page_sql_ok($node, 'more', "doc/howto/$_.md") foreach qw(outbox sql-worker failures delays bulk-load);
+# The pages use some of the same names, so each has its own database.
+foreach my $page (qw(workers failures scheduling events patterns load-and-export switch))
+{
+	$node->sql(qq{create database "$page"});
+	$node->safe_psql($page, 'create extension qlog');
+	page_sql_ok($node, $page, "doc/howto/$page.md");
+}
 $node->stop;
 
 done_testing();

@@ -1,4 +1,4 @@
-// A complete qlog worker on database/sql and lib/pq. Replace queues and handle. See doc/howto/go.md.
+// A complete qlog worker on database/sql and lib/pq. Replace queues and handle. See doc/howto/other-clients.md.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// A complete qlog worker on JDBC. Replace QUEUES and handle(). See doc/howto/java.md.
+// A complete qlog worker on JDBC. Replace QUEUES and handle(). See doc/howto/other-clients.md.
 
 import java.sql.Connection;
 import java.sql.DriverManager;

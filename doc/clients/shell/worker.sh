@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A complete qlog worker on psql. Replace queues and handle. See doc/howto/shell.md.
+# A complete qlog worker on psql. Replace queues and handle. See doc/howto/other-clients.md.
 set -u
 
 queues='{urgent,payments}'
