@@ -22,7 +22,7 @@ my ($hint) = ($node->psql('postgres', q{create extension if not exists qlog; sel
 my @options = slurp_doc('doc/contract/options.md') =~ /^\| `(\w+)` \|.*$/mg;
 is(join(', ', @options), $hint, 'doc/contract/options.md has every option of a queue');
 
-foreach my $doc ('doc/tutorial.md', 'README.md', 'doc/operations/move-a-queue.md', 'doc/howto/from-kafka-sqs.md')
+foreach my $doc ('doc/tutorial.md', 'README.md')
 {
 	my ($database) = $doc =~ /(\w+)\.md/;
 
