@@ -17,7 +17,7 @@ my $build = 'build/' . (($ENV{CC} || 'gcc') =~ /clang/ ? 'clang' : 'gcc') . '-de
 my $dir = tempdir(CLEANUP => 1);
 
 my @sources = map { glob } map { ("src/$_/*.[ch]") } qw(core/* store pg/* bin);
-push @sources, map { glob "test/$_/*.[ch]" } qw(lib unit unit/support fuzz sim bench/cores);
+push @sources, map { glob "test/$_/*.[ch]" } qw(lib unit unit/support fuzz sim);
 my @files = @ARGV ? @ARGV : @sources;
 
 sub slurp

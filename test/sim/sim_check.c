@@ -7,7 +7,6 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
-#include "core/state/stock.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -279,14 +278,13 @@ check_promises(Found *found)
 {
 	QcState    *st = found->st;
 
-	(void) qc_stocks_recall(st, NULL);
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 		expect(found, class_names[i], st->mem.pools[i].ncredited, 0);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL; log = QC_AT(st, QcLog, log->next))
 		expect(found, "a credit in a log", log->credit, 0);
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
-		expect(found, "pins of a queue", queue->pins + queue->stocked_bytes, 0);
+		expect(found, "pins of a queue", queue->pins, 0);
 }
 
 bool

@@ -66,11 +66,6 @@ make_room(SimProc *p, QcLack lack, const QcExtend *extend)
 QcStatus
 sim_credit(SimProc *p, QcPlan *plan)
 {
-	/* Every push counts as a repeated one, so that stocks are common. */
-	uint64_t	last_partition = plan->solo ? plan->appends[0].partition : 0;
-
-	if (qc_plan_credit_from_stock(p->server->st, p->server->ring, plan, &last_partition))
-		return QC_OK;
 	for (int i = 0; i < ROOM_TRIES; i++)
 	{
 		QcLack		lack;

@@ -24,10 +24,10 @@ sub check
 	return;
 }
 
-check('push', q{select queue_push('q', '1')}, 2, 200);
-check('pushes to two partitions in turn, which get no stock', q{select queue_push('keys', '1', 'a'); select queue_push('keys', '1', 'b')}, 2 * 3, 200);
+check('push', q{select queue_push('q', '1')}, 3, 200);
+check('pushes to two partitions in turn', q{select queue_push('keys', '1', 'a'); select queue_push('keys', '1', 'b')}, 2 * 3, 200);
 check('push with max_bytes', q{select queue_push('limited', '1')}, 4, 200);
-check('push of 100', q{select count(queue_push('q', '1')) from generate_series(1, 100)}, 2, 200);
+check('push of 100', q{select count(queue_push('q', '1')) from generate_series(1, 100)}, 3, 200);
 check('pop, then ack', "select lease_id from queue_pop('q') \\gset\n select queue_ack(:lease_id)", 6, 200);
 check('pop of 100, then ack', "select min(lease_id) from queue_pop('q', 100) \\gset\n select queue_ack(:min)", 6, 3500);
 check('pop of 100, then reject', "select min(lease_id) from queue_pop('q', 100) \\gset\n select queue_reject(:min)", 9, 8000);

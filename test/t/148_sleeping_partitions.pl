@@ -96,21 +96,14 @@ append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 $slow->finish;
 is(asleep("select string_agg(payload::text, ' ') from queue_peek('q', 'key4')"), '4 4 -4', 'outdated rows are not installed');
 
-# The first push takes an ordinary credit, and the third takes one from a stock.
-foreach my $earlier (0, 2)
-{
-	my $push = "select queue_push('q', '6', 'key6');";
-
-	unlink $node->data_dir . '/pgsql_tmp.qlog_go_on';
-	asleep('');
-	$node->sleep_mode('never');
-	$node->sql($push x $earlier);
-	$slow = $node->stop_at('commit-event-before-append', $push);
-	$node->sleep_mode('always');
-	is($node->sql("select 1 where qlog_checkpoint() + qlog_checkpoint() < 0; select $asleep"), 299, "a credit keeps its partition resident ($earlier)");
-	append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
-	$slow->finish;
-}
+unlink $node->data_dir . '/pgsql_tmp.qlog_go_on';
+asleep('');
+$node->sleep_mode('never');
+$slow = $node->stop_at('commit-event-before-append', "select queue_push('q', '6', 'key6')");
+$node->sleep_mode('always');
+is($node->sql("select 1 where qlog_checkpoint() + qlog_checkpoint() < 0; select $asleep"), 299, 'a credit keeps its partition resident');
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$slow->finish;
 
 $node->sql("select count(queue_push('q', '0')) from generate_series(1, 1000)");
 is(asleep("select count(distinct partition) from generate_series(1, 700) i, queue_pop('q', 1 + 0 * i, auto_ack => true)"),

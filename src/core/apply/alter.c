@@ -11,7 +11,6 @@
 #include "core/apply/common.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
-#include "core/state/stock.h"
 #include "core/state/wait.h"
 
 bool
@@ -145,7 +144,6 @@ qc_alter_install(QcState *st, QcQueue *queue, QcRef alter)
 	alter_switch_ordered(st, queue, made->options.value[QC_OPT_ORDERED]);
 	queue->altered_seq = made->seq;
 	queue->owner = made->owner;
-	qc_stocks_close(st, queue);
 	queue->flags = made->flags;
 	queue->options = made->options;
 	queue->grants = made->grants;
@@ -181,7 +179,6 @@ qc_alter_mark_changing(QcState *st, uint64_t id, bool changing)
 	qc_assert_exclusive(st);
 	if (queue == NULL || queue->changing == changing)
 		return;
-	qc_stocks_close(st, queue);
 	queue->changing = changing;
 	for (QcRef ref = qc_queue_delivers(queue) ? queue->groups : 0; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		qc_wake_resumed(st, QC_AT(st, QcGroup, ref));

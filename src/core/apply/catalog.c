@@ -15,7 +15,6 @@
 #include "core/format/logfile.h"
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
-#include "core/state/stock.h"
 #include "core/state/wait.h"
 #include "core/state/walk.h"
 
@@ -288,7 +287,6 @@ qc_queue_kill(QcState *st, QcQueue *queue)
 	if (queue->state == QC_QUEUE_DEAD)
 		return;
 	catalog_unlink_name(st, queue);
-	qc_stocks_close(st, queue);
 	queue->state = QC_QUEUE_DEAD;
 	queue->name_next = st->dead_queues;
 	st->dead_queues = ref;

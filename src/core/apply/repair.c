@@ -8,7 +8,6 @@
 #include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
-#include "core/state/stock.h"
 
 /* Remove a range of lost messages. Unlike retention, this frees their leased flights too. */
 static void
@@ -69,7 +68,6 @@ qc_queue_damage(QcState *st, QcQueue *queue, uint64_t file, uint64_t position)
 	qc_assert_exclusive(st);
 	if (queue->damaged || queue->state == QC_QUEUE_DEAD)
 		return false;
-	qc_stocks_close(st, queue);
 	queue->damaged = 1;
 	queue->damage_file = file;
 	queue->damage_position = position;

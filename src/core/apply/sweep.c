@@ -20,7 +20,6 @@
 #include "core/state/partition_hash.h"
 #include "core/state/range.h"
 #include "core/state/sleep.h"
-#include "core/state/stock.h"
 #include "core/state/walk.h"
 
 /*
@@ -158,7 +157,7 @@ sweep_dead_letters(QcState *st, QcGroup *group, uint32_t *budget)
 
 	if (side == NULL)
 		return true;
-	if (side->pending.head != 0 || qc_queue_is_pinned(st, queue))
+	if (side->pending.head != 0 || queue->pins > 0)
 		return false;
 	return qc_partition_free(st, side, budget);
 }
@@ -312,7 +311,7 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 		if (qc_dedup_free_all(st, queue, budget))
 			return true;
 		while ((partition = QC_AT(st, QcPartition, queue->partitions.head)) != NULL &&
-			   partition->pending.head == 0 && !qc_queue_is_pinned(st, queue))
+			   partition->pending.head == 0 && queue->pins == 0)
 		{
 			if (!qc_partition_free(st, partition, &budget))
 				return true;
@@ -322,7 +321,7 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 		 * An unsettled entry or a credit still points at a partition: come back when it is gone.
 		 * Sleepers must be roused first.
 		 */
-		if (partition != NULL || qc_queue_is_pinned(st, queue) || queue->chunks != 0)
+		if (partition != NULL || queue->pins > 0 || queue->chunks != 0)
 		{
 			at = &queue->name_next;
 			continue;

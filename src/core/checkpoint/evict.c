@@ -11,7 +11,6 @@
 #include "core/state/block.h"
 #include "core/state/index.h"
 #include "core/state/sleep.h"
-#include "core/state/stock.h"
 
 /* Shares of the state memory, as divisors. */
 #define SHORT_SHARE		16		/* with less headroom, eviction begins */
@@ -223,8 +222,6 @@ evict_visit(QcState *st, QcPartition *partition, uint32_t *cost)
 	partition->used = 0;
 	if (qc_sleep_wants_name(st, partition) && st->ndirty < NAMING_ROWS)
 		qc_dirty_partition(st, partition);
-	if (!used && partition->pins > 0 && (partition->flags & QC_PARTITION_NAMED))
-		qc_stock_recall(st, partition->id);
 	if (used || !evict_examine(st, partition, cost))
 		return true;
 	partition->flags |= QC_PARTITION_SLEPT;

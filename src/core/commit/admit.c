@@ -7,7 +7,6 @@
 #include <assert.h>
 
 #include "core/delivery/volume.h"
-#include "core/state/stock.h"
 
 /* The total size of an append's records. */
 static uint64_t
@@ -63,14 +62,6 @@ admit_limits(const QcPlan *plan, const QcQueue *queue, uint8_t *flags, uint64_t 
 	}
 }
 
-/* The bytes, rounded up, of pushes that took credit from a stock before max_bytes was set. */
-static uint64_t
-admit_stocked_bytes(QcState *st, const QcQueue *queue)
-{
-	(void) qc_stocks_recall(st, queue);
-	return queue->stocked_bytes;
-}
-
 /* Check that the queue is not paused and has room for new bytes. Needs the exclusive state lock. */
 static QcStatus
 admit_bytes(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t bytes, QcError *err)
@@ -84,7 +75,7 @@ admit_bytes(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t byte
 	admit_limits(plan, queue, &flags, &max_bytes);
 	if (flags & QC_QUEUE_NO_PUSH)
 		return qc_error_set(err, QC_PAUSED, "queue \"%.*s\" is paused", name_len, name);
-	if (max_bytes != QC_FOREVER && qc_volume_queue(st, queue) + admit_stocked_bytes(st, queue) + bytes > max_bytes)
+	if (max_bytes != QC_FOREVER && qc_volume_queue(st, queue) + bytes > max_bytes)
 		return qc_error_set(err, QC_OVERFLOW,
 							"queue \"%.*s\" would hold more than its max_bytes, %llu",
 							name_len, name, (unsigned long long) max_bytes);
@@ -140,10 +131,5 @@ qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err)
 void
 qc_volume_uncredit(QcState *st, const QcPlan *plan)
 {
-	uint8_t		side;
-
-	if (plan->stocked)
-		admit_queue_of(st, &plan->appends[0], &side)->stocked_bytes -= (uint32_t) plan->log_bytes[0];
-	else
-		admit_uncredit(st, plan, plan->nappends);
+	admit_uncredit(st, plan, plan->nappends);
 }

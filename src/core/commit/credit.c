@@ -6,8 +6,7 @@
  * log space or objects. Its effects fit the state, because they were checked and their queues
  * pinned in the same hold. Room in the ring needs no credit (ring.h).
  *
- * Every function here that takes the state runs under the exclusive state lock, except
- * qc_plan_credit_from_stock.
+ * Every function here that takes the state runs under the exclusive state lock.
  */
 #include <assert.h>
 #include <string.h>
@@ -19,7 +18,6 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 #include "core/state/index.h"
-#include "core/state/stock.h"
 #include "core/state/succession.h"
 
 /* Translate the plan's needs into numbers of state objects by class. */
@@ -130,11 +128,9 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcLack *lac
 	qc_assert_exclusive(st);
 	for (int i = 0; i < wants->nclasses; i++)
 	{
-		while (wants->n[i] > 0 && !(i == QC_CLASS_INDEX ? qc_index_credit(st, wants->n[i]) :
-									qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency)))
+		if (wants->n[i] > 0 && !(i == QC_CLASS_INDEX ? qc_index_credit(st, wants->n[i]) :
+								 qc_mem_credit(&st->mem, (QcClass) i, wants->n[i], urgency)))
 		{
-			if (qc_stocks_recall(st, NULL))
-				continue;
 			credit_return_objects(st, wants, i);
 			if (i == QC_CLASS_INDEX)
 				return qc_error_set(err, QC_FULL, "qlog.index_memory is full");
@@ -212,8 +208,6 @@ credit_check_delay_targets(QcState *st, const QcPlan *plan, QcError *err)
  * Check that every append has a partition in a usable queue. Returns QC_RETRY if only the
  * partition is gone or the queue is being replaced, QC_NOTFOUND if the queue was dropped,
  * QC_DAMAGED if it is out of service, and QC_BUSY if it is changing. Needs the state lock.
- *
- * A credit from a stock skips this. So any new reason to refuse must also close stocks (stock.h).
  */
 static QcStatus
 credit_check_appends(QcState *st, const QcPlan *plan, QcError *err)
@@ -253,12 +247,25 @@ credit_visit_effects(QcState *st, const QcPlan *plan, EffectVisitor visit, void 
 		visit(st, &plan->effects[i], context);
 }
 
-/* Pin or unpin a queue, which may be NULL. */
+/*
+ * Pin or unpin a queue, which may be NULL. With the last pin of the server go the cursors that were
+ * set aside for plans older than a new group. Later plans count that group themselves.
+ */
 static void
 credit_pin_queue(QcState *st, QcQueue *queue, bool on)
 {
-	if (queue != NULL)
-		qc_queue_pin(st, queue, on ? 1 : -1);
+	uint32_t	one = on ? 1 : (uint32_t) -1;
+
+	qc_assert_exclusive(st);
+	if (queue == NULL)
+		return;
+	assert(on || queue->pins > 0);
+	queue->pins += one;
+	st->npins += one;
+	if (st->npins > 0 || st->credited_cursors == 0)
+		return;
+	qc_mem_uncredit(&st->mem, QC_CLASS_CURSOR, st->credited_cursors);
+	st->credited_cursors = 0;
 }
 
 /* An EffectVisitor that pins or unpins the queue of a new partition. context points to `on`. */
@@ -367,8 +374,6 @@ credit_logs(QcState *st, const QcPlan *plan, uint64_t segment_size, QcExtend *ex
 		else
 			status = qc_log_credit(st, log, plan->log_bytes[l], plan->log_record[l], segment_size,
 								   extend);
-		if (status == QC_BUSY && qc_stocks_recall(st, NULL))
-			status = qc_log_credit(st, log, plan->log_bytes[l], plan->log_record[l], segment_size, extend);
 		if (status == QC_OK)
 			continue;
 		while (l-- > 0)
@@ -477,9 +482,6 @@ credit_check_group(QcState *st, const QcEffect *effect, void *context)
 		new->made--;
 		return;
 	}
-
-	/* Other queues' stocks go too, because their pins keep the spare cursors of earlier groups. */
-	(void) qc_stocks_recall(st, NULL);
 	new->plan->needs.nspare += queue->pins;
 	if (!create)
 		return;
@@ -614,31 +616,6 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	return QC_OK;
 }
 
-bool
-qc_plan_credit_from_stock(QcState *st, const QcRing *ring, QcPlan *plan, uint64_t *last_partition)
-{
-	uint32_t	bytes;
-
-	qc_assert(!plan->credited && plan->seq == 0);
-	if (!plan->solo || plan->immediate || plan->records[0].size > QC_STOCK_RECORD_MAX)
-		return false;
-	plan->refills = *last_partition == plan->appends[0].partition;
-	*last_partition = plan->appends[0].partition;
-
-	/* A full ring must be written out now, while a failure can still abort the transaction. */
-	plan->ring_need = qc_ring_need(ring, plan->nparts, plan->bytes, &plan->big);
-	if (plan->big || !qc_plan_has_room(ring, plan))
-		return false;
-	bytes = qc_stock_take(st, plan->appends[0].partition, plan->records[0].size, &plan->refills);
-	if (bytes == 0)
-		return false;
-	qc_assert(plan->needs.nindex == 1 && plan->needs.npending == 1 && plan->needs.nitems == 0);
-	plan->needs.ncursors = 0;
-	plan->log_bytes[0] = bytes;
-	plan->credited = plan->stocked = true;
-	return true;
-}
-
 void
 qc_plan_small_pass(QcSmallPlan *from, QcSmallPlan *to, uint64_t bytes)
 {
@@ -671,9 +648,7 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 	credit_announce_groups(st, plan, false);
 	credit_return_logs(st, plan);
 	credit_return_objects(st, &wants, wants.nclasses);
-	if (plan->stocked)
-		plan->log_bytes[0] = plan->records[0].size;
-	plan->credited = plan->stocked = false;
+	plan->credited = false;
 }
 
 /*
@@ -687,17 +662,10 @@ credit_use_solo(QcState *st, const QcPlan *plan)
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
 	qc_assert(plan->needs.nindex == 1 && plan->needs.npending == 1 && plan->needs.nitems == 0);
-
-	/* An ordinary credit has done this at its admission. */
-	if (plan->stocked)
-		qc_volume_level(st, queue);
 	if (plan->needs.ncursors > 0 || partition->group_changes != queue->group_changes)
 		return false;
-	if (plan->stocked)
-		queue->stocked_bytes -= (uint32_t) plan->log_bytes[0];
-	else
-		queue->credited_bytes -= plan->records[0].size;
-	qc_queue_pin(st, queue, -1);
+	queue->credited_bytes -= plan->records[0].size;
+	credit_pin_queue(st, queue, false);
 	partition->pins--;
 	partition->used = 1;
 	return true;
@@ -735,7 +703,7 @@ qc_credit_end(QcState *st, QcPlan *plan, const QcWants *others)
 			qc_mem_uncredit(&st->mem, (QcClass) i, credited - others->n[i]);
 	}
 
-	/* The log credit of a small plan, or from a stock, was for the largest possible size. */
+	/* The log credit of a small plan was for the largest possible size. */
 	credit_return_logs(st, plan);
 	plan->credited = false;
 }

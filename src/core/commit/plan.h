@@ -164,10 +164,8 @@ typedef struct QcPlan
 	uint32_t	nuses;
 	uint32_t	use_stride;
 
-/* Set by qc_plan_credit. */
+	/* Set by qc_plan_credit. */
 	bool		credited;
-	bool		stocked;		/* the credit came from a stock, and log_bytes is rounded up */
-	bool		refills;		/* sequencing also refills the stock of its partition */
 	uint64_t	ring_need;
 	bool		big;			/* qc_plan_fill writes it directly, bypassing the ring */
 
@@ -276,13 +274,6 @@ extern QcStatus qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t
  */
 extern void qc_plan_small_pass(QcSmallPlan *from, QcSmallPlan *to, uint64_t bytes);
 extern void qc_plan_small_borrow(const QcRing *ring, QcSmallPlan *small, QcSmallPlan *lender);
-
-/*
- * Try to take the credit of a small solo plan from a stock (core/state/stock.h). Needs no lock. If
- * this returns false, call qc_plan_credit. *last_partition is the session's memory of its previous
- * push, at first 0: the second push in a row to a partition opens a stock.
- */
-extern bool qc_plan_credit_from_stock(QcState *st, const QcRing *ring, QcPlan *plan, uint64_t *last_partition);
 
 /* List the first sleepers that the plan uses, and return true if there are any. Needs the state lock. */
 extern bool qc_plan_sleepers(QcState *st, const QcPlan *plan, QcSleepers *sleepers);

@@ -15,7 +15,6 @@
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/index.h"
-#include "core/state/stock.h"
 #include "core/state/travel.h"
 
 #define FLEETING_MEMBERS 4		/* the most appends and items of a fleeting entry (QcApply) */
@@ -204,6 +203,4 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 	qc_credit_end(st, plan, &others);
 	st->counters.entries++;
 	st->counters.bytes += placer.offset;
-	if (plan->refills)
-		qc_stock_refill(st, qc_partition_by_id(st, plan->appends[0].partition), plan->records[0].size, segment_size);
 }

@@ -6,7 +6,6 @@
  * bytes, which are deducted from the gain.
  */
 #include "core/space/reclaim_int.h"
-#include "core/state/stock.h"
 
 /* The initial size of a new file. */
 static uint64_t
@@ -89,8 +88,7 @@ qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcE
 	qc_reclaim_lock(r);
 	log = qc_log_by_id(r->st, view->log);
 	if (log != NULL && log->file == view->active)
-		sealed = qc_log_seal(r->st, log, r->segment_size) ||
-			(qc_stocks_recall(r->st, NULL) && qc_log_seal(r->st, log, r->segment_size));
+		sealed = qc_log_seal(r->st, log, r->segment_size);
 	qc_reclaim_unlock(r);
 	qc_reclaim_step(r, "sealed");
 	if (!sealed)

@@ -15,7 +15,6 @@
 #include "core/state/dedup.h"
 #include "core/state/index.h"
 #include "core/state/range.h"
-#include "core/state/stock.h"
 
 /* A queue's cutoff times: older messages may be removed if they are finished, or in any case. */
 typedef struct Ages
@@ -77,7 +76,7 @@ retain_partition_is_unused(QcState *st, const QcPartition *partition)
 
 	qc_assert_exclusive(st);
 	if (QC_REF(st, partition) == queue->default_partition || partition->start != partition->next ||
-		partition->pending.head != 0 || partition->aimed > 0 || qc_queue_is_pinned(st, queue))
+		partition->pending.head != 0 || partition->aimed > 0 || queue->pins > 0)
 		return false;
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))

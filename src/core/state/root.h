@@ -52,25 +52,15 @@ typedef struct QcClock
 	int64_t		back_at;		/* it was set back to this time */
 	int64_t		back_us;		/* ... by so much */
 	int64_t		wrong_from;		/* ... and had told wrong times from this one on */
-	int64_t		behind_from;	/* it told times of this range before it was set forward */
+	int64_t		behind_from;	/* timestamps in this range predate a forward jump of the clock,
+								 * and may be too early */
 	int64_t		behind_to;
-	int64_t		ahead_at;		/* ... to this time */
+	int64_t		ahead_at;		/* the time to which it jumped forward */
 	int64_t		run_from;		/* since when it runs as it does */
 	int64_t		offset;			/* from the monotonic one; never stored, nor what follows */
 	uint32_t	running;		/* an entry has been sequenced since the start */
 	uint32_t	unused;
 } QcClock;
-
-#define QC_STOCKS 64
-
-/* Credits for pushes to one partition (stock.h). The partition's id chooses the place. */
-typedef struct QcStock
-{
-	_Atomic uint64_t word;		/* its count is lowered without the lock */
-	uint64_t	filled_seq;		/* the newest entry at its last refill */
-	QcRef		queue;			/* may be stale while the count is 0 */
-	uint32_t	padding[11];
-} QcStock;
 
 #define QC_CHUNK_IDS	256
 #define QC_CHUNK_WORDS	(QC_CHUNK_IDS / 64)

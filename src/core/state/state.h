@@ -106,12 +106,12 @@ typedef struct QcQueue
 	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
 	uint32_t	group_changes;	/* groups opened so far; see QcPartition.group_changes */
 	uint32_t	purges;			/* of the whole queue so far, see QcPartition.purges */
-	uint32_t	credited_groups;	/* the same, including successors made by seeks */
-	uint32_t	nscanning;		/* of these, with partitions they have not scanned */
+	uint32_t	credited_groups;	/* new groups, also those of seeks, that are reserved but not settled */
+	uint32_t	nscanning;		/* groups that have yet to find their start in some partition */
 
 	/* Pushes and pops read the first cache line and change the second. Settling changes the third. */
 	uint32_t	pins;			/* credits held for messages or partitions of it: its rows must
-								 * stay; ask qc_queue_is_pinned */
+								 * stay */
 	uint32_t	nappending;		/* appends of unsettled entries; never stored */
 	uint64_t	unsettled_bytes;	/* of messages that are not settled */
 	uint64_t	credited_bytes; /* of messages that hold a credit */
@@ -147,7 +147,6 @@ typedef struct QcQueue
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
 	QcRef		dead_groups;	/* newest first, through QcGroup.next */
-	uint32_t	stocked_bytes;	/* of credits that are in a stock or came from one (stock.h) */
 	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the
 								 * positions under one name never go back */
 	uint32_t	nalters;		/* unsettled entries that alter it */
@@ -571,7 +570,6 @@ typedef struct QcState
 {
 	QcMem		mem;			/* first: refs count from here */
 	uint8_t		padding[QC_CACHE_LINE - sizeof(QcMem) % QC_CACHE_LINE];
-	QcStock		stocks[QC_STOCKS];
 
 	/* Each entry changes one cache line, which ends with the first two counters. */
 	uint64_t	seq;			/* of the newest entry */

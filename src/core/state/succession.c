@@ -4,7 +4,6 @@
  */
 #include "core/state/succession.h"
 
-#include "core/state/stock.h"
 #include "core/state/wait.h"
 
 void
@@ -12,8 +11,6 @@ qc_handover_set(QcState *st, QcQueue *queue, QcHandover stage)
 {
 	qc_assert_exclusive(st);
 	qc_assert(queue->state != QC_QUEUE_DEAD);
-	if (stage == QC_HANDOVER_FROZEN)
-		(void) qc_stocks_recall(st, queue);
 	queue->handover = (uint8_t) stage;
 	for (QcRef ref = qc_queue_delivers(queue) ? queue->groups : 0; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		qc_wake_resumed(st, QC_AT(st, QcGroup, ref));

@@ -15,7 +15,6 @@
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/commit/carry.h"
-#include "pg/commit/delegate.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/entry.h"
 #include "pg/commit/flush.h"
@@ -71,9 +70,8 @@ qlog_append_try_prepare(QcPlan *plan, QcError *err)
 
 	qlog_guard_provide();
 	status = qlog_carry_prepare(plan, err);
-	if (status != QC_OK || (plan->solo && qlog_entry_credit_from_stock(plan)))
-		return status;
-	status = qlog_entry_credit(plan, err);
+	if (status == QC_OK)
+		status = qlog_entry_credit(plan, err);
 	if (status == QC_OK)
 		qlog_unlock_state();
 	return status;
@@ -177,37 +175,9 @@ qlog_append_end_dependent(QcPlan *plan)
 	return append_end(plan, true);
 }
 
-/*
- * Append a solo plan that has its credit. Either another process sequences it, or we do, together
- * with the pushes that are waiting. An entry that travels serves none, because it has a turn in the
- * WAL to keep.
- */
-static uint64
-append_solo(QcPlan *plan)
-{
-	START_CRIT_SECTION();
-	if (!qlog_entry_resume_or_delegate(plan))
-	{
-		qlog_append_sequence(plan);
-		if (!plan->travels)
-			qlog_delegate_serve();
-		qlog_unlock_state();
-	}
-	append_fill(plan);
-	END_CRIT_SECTION();
-	qlog_carry_forget(plan);
-	return plan->seq;
-}
-
 uint64
 qlog_append(QcPlan *plan)
 {
-	if (plan->credited && plan->solo)
-	{
-		qlog_guard_provide();
-		qlog_carry_avoid_stall();
-		return append_solo(plan);
-	}
 	if (plan->credited)
 		qlog_append_resume(plan);
 	else

@@ -14,7 +14,6 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/commit/delegate.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/room.h"
 #include "pg/shared/open_files.h"
@@ -137,17 +136,6 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 }
 
 bool
-qlog_entry_credit_from_stock(QcPlan *plan)
-{
-	static uint64_t last_partition;
-
-	entry_register();
-	CHECK_FOR_INTERRUPTS();
-	return pg_atomic_read_u32(&qlog_shared->brake_ms) == 0 &&
-		qc_plan_credit_from_stock(qlog_state, qlog_ring, plan, &last_partition);
-}
-
-bool
 qlog_entry_credit_in_passing(QcPlan *plan)
 {
 	QcLack		lack;
@@ -159,11 +147,15 @@ qlog_entry_credit_in_passing(QcPlan *plan)
 		qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), &lack, &extend, &ignored) == QC_OK;
 }
 
-/* A credit includes no room in the ring, so write the ring out until the entry fits. */
-static void
-entry_await_room(const QcPlan *plan)
+void
+qlog_entry_resume(const QcPlan *plan)
 {
-	Assert(plan->credited && qlog_holds_state_exclusive());
+	Assert(plan->credited);
+	START_CRIT_SECTION();
+	qc_plan_touch(qlog_ring, plan);
+	qlog_lock_state();
+
+	/* A credit includes no room in the ring, so write the ring out until the entry fits. */
 	while (!qc_plan_has_room(qlog_ring, plan))
 	{
 		uint64		seq = qlog_state->seq;
@@ -175,25 +167,6 @@ entry_await_room(const QcPlan *plan)
 			qlog_report(PANIC, &err, "could not write to the log");
 		qlog_lock_state();
 	}
-}
-
-void
-qlog_entry_resume(const QcPlan *plan)
-{
-	START_CRIT_SECTION();
-	qc_plan_touch(qlog_ring, plan);
-	qlog_lock_state();
-	entry_await_room(plan);
-}
-
-bool
-qlog_entry_resume_or_delegate(QcPlan *plan)
-{
-	qc_plan_touch(qlog_ring, plan);
-	if (qlog_delegate_or_lock(plan))
-		return true;
-	entry_await_room(plan);
-	return false;
 }
 
 void

@@ -20,9 +20,6 @@
  */
 extern QcStatus qlog_entry_credit(QcPlan *plan, QcError *err);
 
-/* Try to take the credit without the state lock (core/state/stock.h). Checks for interrupts. */
-extern bool qlog_entry_credit_from_stock(QcPlan *plan);
-
 /* Ask once, in the caller's exclusive hold of the state lock. Returns true if the credit is granted. */
 extern bool qlog_entry_credit_in_passing(QcPlan *plan);
 
@@ -31,12 +28,6 @@ extern void qlog_entry_cancel(QcPlan *plan);
 
 /* For a credited plan, begin a critical section and take the state lock, with room in the ring. */
 extern void qlog_entry_resume(const QcPlan *plan);
-
-/*
- * The same in the caller's critical section, unless the lock's holder sequences the plan for us. Then
- * return true, without the lock.
- */
-extern bool qlog_entry_resume_or_delegate(QcPlan *plan);
 
 /* Give the entry its seq and its places, and apply its effects. Cannot fail. */
 extern void qlog_entry_sequence(QcPlan *plan);

@@ -22,7 +22,6 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
-#include "core/state/stock.h"
 #include "core/state/wait.h"
 
 /* Get the id of a group from the state, or return false. Takes the state lock, shared. */
@@ -201,7 +200,7 @@ group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, St
 	uint32		used;
 
 	qc_assert_exclusive(qlog_state);
-	if (!qc_stocks_yield_credit(qlog_state, QC_CLASS_CURSOR, credited, urgency))
+	if (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, credited, urgency))
 		return false;
 	searches->group = group->id;
 	searches->time = group->start_at;
@@ -289,7 +288,7 @@ group_prepare_scan(QcGroup *group, QcUrgency urgency)
 		return true;
 	queue_id = QC_AT(qlog_state, QcQueue, group->queue)->id;
 	group_id = group->id;
-	while (!qc_stocks_yield_credit(qlog_state, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, urgency))
+	while (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, urgency))
 	{
 		if (!qc_evict_for_room(qlog_state, &room))
 			return false;

@@ -32,7 +32,6 @@
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 
-#include "core/state/stock.h"
 
 /* Arguments. */
 enum
@@ -288,7 +287,7 @@ nack_ensure_side_queue(QlogLetters *letters, const QlogLease *lease)
 	if (!letters->keep || letters->side != 0)
 		return true;
 	qlog_lock_state();
-	room = qc_stocks_yield_credit(qlog_state, QC_CLASS_PARTITION, 1, QC_URGENCY_DELIVERS);
+	room = qc_mem_credit(&qlog_state->mem, QC_CLASS_PARTITION, 1, QC_URGENCY_DELIVERS);
 	if (room)
 		qc_mem_uncredit(&qlog_state->mem, QC_CLASS_PARTITION, 1);
 	qlog_unlock_state();
