@@ -70,7 +70,6 @@ core_src := $(wildcard src/core/*/*.c src/store/*.c)
 pg_src := $(wildcard src/pg/*/*.c)
 bin_src := $(wildcard src/bin/*.c)
 test_src := $(wildcard test/lib/*.c test/unit/*.c test/unit/support/*.c test/fuzz/*.c test/sim/*.c)
-cores_src := $(wildcard test/bench/cores/*.c)
 
 # A test program is a source file with a main(); the other ones are helpers of all of them.
 has_main := ^(int[[:space:]]+)?main[(]
@@ -237,21 +236,6 @@ $(B)/mutant/%.o: %.c $(B)/compile.flags
 	@mkdir -p $(@D)
 	$(call compile,$(test_flags) -DQC_MUTANTS)
 
-# The programs of "make bench CASES=cores". In the second, gcc reports each access to memory to test/bench/cores/traced.c.
-driven_src := test/bench/cores/work.c $(wildcard $(patsubst %,src/core/%/*.c,base format state delivery apply commit)) \
-	$(patsubst %,src/core/%.c,checkpoint/rows checkpoint/rows_put dir/file_cache dir/salt)
-traced := $(patsubst %.c,build/traced/%.o,$(driven_src))
-build/cores/timed: $(call objects,test/bench/cores/timed.c $(driven_src))
-	@mkdir -p $(@D)
-	$(CC) -o $@ $^ $(core_libs) -lpthread
-build/cores/traced: $(B)/test/bench/cores/traced.o $(traced)
-	@mkdir -p $(@D)
-	$(CC) -o $@ $^ -Wl,--gc-sections,--wrap=memset,--wrap=memcpy $(core_libs)
-
-build/traced/%.o: %.c
-	@mkdir -p $(@D)
-	gcc -std=c11 -fsanitize=thread --param tsan-instrument-func-entry-exit=0 -fno-builtin -ffunction-sections -Isrc -MMD -MP -c -o $@ $<
-
 # The tests of qlog_dump call it as a function.
 $(B)/test/unit/test_dump $(B)/test/unit/test_follow $(B)/test/fuzz/fuzz_dump: $(filter-out %/qlog_dump.o,$(call objects,$(bin_src)))
 
@@ -274,7 +258,7 @@ build/qlog_report: $(wildcard src/report/*) qlog.control
 		{ sub(/@version@/, "$(version)"); print }' src/report/command.sh >$@
 	chmod +x $@
 
--include $(patsubst %.o,%.d,$(call objects,$(core_src) $(pg_src) $(bin_src) $(test_src) $(cores_src)) $(mutants) $(traced))
+-include $(patsubst %.o,%.d,$(call objects,$(core_src) $(pg_src) $(bin_src) $(test_src)) $(mutants))
 
 # ---------------------------------------------------------------------------------------------
 # What people type
@@ -329,13 +313,8 @@ demo: build-deps
 	@PG_CONFIG='$(PG_CONFIG)' test/demo/run.sh
 
 bench: deps
-ifeq ($(CASES),cores)
-	@$(MAKE) --no-print-directory -s -j2 build/cores/timed build/cores/traced
-	@test/bench/cores/predict.py build/cores
-else
 	@$(MAKE) --no-print-directory -s -j2 all
 	@PG_CONFIG='$(PG_CONFIG)' test/bench/run.sh $(CASES)
-endif
 
 reference: deps
 	@$(MAKE) --no-print-directory -s -j2 all
@@ -349,7 +328,7 @@ indent: deps
 qlog_dump: src/bin/qlog_dump
 
 # For test/run and lint: build without installing, and say where the programs are.
-objects: $(core_lib) $(call objects,$(bin_src) $(test_src) $(cores_src)) $(if $(PGXS),$(OBJS))
+objects: $(core_lib) $(call objects,$(bin_src) $(test_src)) $(if $(PGXS),$(OBJS))
 lint-build: objects $(if $(PGXS),all)
 list-%:
 	@printf '%s\n' $(call programs,$*)

@@ -160,18 +160,5 @@ small backup 2 "variant 2 is caught: a diverted checkpoint raises the low-water 
 small backup 3 "variant 3 is caught: the second store is put in place during a backup"
 small backup 4 "variant 4 is caught: a copy begins with the second store"
 
-small errands 0 "correct model"
-small errands 1 "variant 1 is caught: the owner withdraws an errand that a holder has taken"
-small errands 2 "variant 2 is caught: an errand is marked as done before its result is written"
-small errands 3 "variant 3 is caught: the owner gets the lock and leaves its errand posted"
-small errands 4 "variant 4 is caught: an errand is posted before its request is written"
-
-small stocks 0 "correct model"
-small stocks 1 "variant 1 is caught: a pause leaves the stock open"
-small stocks 2 "variant 2 is caught: a recall reads and clears the word in two steps"
-small stocks 3 "variant 3 is caught: a taker compares only the count"
-small stocks 4 "variant 4 is caught: a refill stores the count instead of adding to it"
-small stocks 5 "variant 5 is caught: a refill opens the stock of a paused queue"
-
 echo "1..$count"
 [ $failed -eq 0 ]

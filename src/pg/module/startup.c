@@ -9,7 +9,6 @@
 #include "storage/shmem.h"
 
 #include "pg/commit/carry.h"
-#include "pg/commit/delegate.h"
 #include "pg/commit/guard.h"
 #include "pg/commit/stash.h"
 #include "pg/module/upgrade.h"
@@ -40,7 +39,6 @@ static const SharedPiece pieces[] = {
 	{"qlog traces", qlog_trace_buffer_size, qlog_trace_buffer_init},
 	{"qlog removed files", qlog_inval_size, qlog_inval_init},
 	{"qlog partitions pushed to", qlog_in_use_size, qlog_in_use_init},
-	{"qlog errands", qlog_delegate_size, qlog_delegate_init},
 	{"qlog tickets", qlog_carry_size, qlog_carry_init},
 	{"qlog inserts", qlog_guard_size, qlog_guard_init}
 };
