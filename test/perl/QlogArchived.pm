@@ -128,8 +128,9 @@ sub opens_whole
 	$self->shows($node, $cluster, 'take', 'and delivers it');
 	$node->stop;
 
-	# A standby of the first release has nothing that it could follow before its promotion.
-	my @complaints = grep { /PANIC|terminated by signal|WARNING: .*qlog(?!: cannot follow yet)/ } split /\n/, slurp_file($node->logfile);
+	# A standby of the first release has nothing that it could follow before its promotion, which says what it lacks.
+	my $lacks = $self->{release} eq 'f6931f8' && $cluster =~ /standby/ ? '|missing queue work is given up' : '';
+	my @complaints = grep { /PANIC|terminated by signal|WARNING: .*qlog(?!: (?:cannot follow yet$lacks))/ } split /\n/, slurp_file($node->logfile);
 	is(join("\n", @complaints), '', "$self->{release} $cluster: without a complaint");
 	$node->clean_node;
 	return;
