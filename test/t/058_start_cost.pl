@@ -100,19 +100,14 @@ foreach my $partition (map { 'p' . ($_ * 3571 % 9000) } 1 .. 60)
 cmp_ok(scalar(grep { $_ <= 3 } @counts[ 20 .. 59 ]), '>=', 34, "most first pops read at most three blocks (@counts)");
 $session->quit;
 
-# A large state is loaded with the help of another process, or without if no worker slot is free.
+# A large state is loaded whole, also if no worker slot is free.
 $node->sql(q{select count(*) from generate_series(1, 10) k, queue_push_batch('many', array_fill('1'::text, array[10000]),
 	(select array_agg(k || '.' || i) from generate_series(1, 10000) i)); select qlog_checkpoint()});
 foreach my $slots (16, 1)
 {
-	my $from = -s $node->logfile;
-
-	$node->append_conf('postgresql.conf', "log_min_messages = debug1\nmax_worker_processes = $slots\nmax_logical_replication_workers = 0");
+	$node->append_conf('postgresql.conf', "max_worker_processes = $slots\nmax_logical_replication_workers = 0");
 	$node->restart;
 	is($node->sql(q{select count(*) from queue_peek('many', partition => '10.10000')}), 1, "with $slots slots, the last partition is back");
-	is(slurp_file($node->logfile, $from) =~ /registering background worker "qlog load helper"/ ? 1 : 0, $slots > 1 ? 1 : 0,
-		'... and a helper was asked for if there was room');
-	ok($node->wait_until(sub { !$node->pids_named('qlog load helper') }, 'the helper to end'), '... and none is left');
 }
 $node->stop;
 
