@@ -19,6 +19,9 @@
 #include "pg/commit/entry.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
+#include "pg/shared/prefault.h"
+
+#define STACK_BYTES 512			/* a small entry of up to this size needs no allocation */
 
 /* QcAlloc over a memory context. */
 static void *
@@ -184,6 +187,85 @@ qlog_append(QcPlan *plan)
 		qlog_append_begin(plan);
 	qlog_append_sequence(plan);
 	return qlog_append_end(plan);
+}
+
+QcStatus
+qlog_try_log_small(QlogSmallEntry *entry, QcError *err)
+{
+	uint8		stack[STACK_BYTES];
+	size_t		size = QC_SMALL_BUFFER(entry->max_bytes);
+	uint8	   *buffer = size <= sizeof(stack) ? stack : append_alloc(CurrentMemoryContext, size);
+	QcSmallPlan small;
+	QcStatus	status;
+
+	entry->seq = 0;
+	if (buffer == NULL)
+		return qc_error_set(err, QC_FULL, "out of memory");
+	qlog_prefault_private(buffer, size);
+	qc_plan_small(&small, buffer, entry->max_bytes);
+	qc_plan_small_uses(&small, entry->uses, entry->nuses, entry->use_stride);
+	small.plan.needs = entry->needs;
+	small.plan.pid = (uint32) MyProcPid;
+	status = qlog_append_try_begin(&small.plan, err);
+	if (status == QC_OK)
+	{
+		QcWriter	w = qc_plan_small_writer(&small);
+		uint32		neffects = entry->encode(entry->context, &w);
+
+		if (neffects > 0)
+		{
+			qc_plan_small_done(&small, &w, neffects);
+			qlog_append_sequence(&small.plan);
+		}
+		entry->seq = append_end(&small.plan, entry->dependent);
+		entry->created_at = small.plan.created_at;
+	}
+	if (buffer != stack)
+		pfree(buffer);
+	return status;
+}
+
+uint64
+qlog_log_small(QlogSmallEntry *entry)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	if (qlog_try_log_small(entry, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not log queue work");
+	return entry->seq;
+}
+
+/* The arguments of qlog_try_log_effect. */
+typedef struct OneEffect
+{
+	QcEffectKind kind;
+	const void *fixed;
+	const void *item;
+} OneEffect;
+
+static uint32
+append_encode_one(void *context, QcWriter *w)
+{
+	const OneEffect *effect = context;
+
+	qc_effect_put(w, effect->kind, effect->fixed, effect->item != NULL);
+	if (effect->item != NULL)
+		qc_effect_put_item(w, effect->kind, effect->item);
+	return 1;
+}
+
+QcStatus
+qlog_try_log_effect(QcEffectKind kind, const void *fixed, const void *item, uint64 *seq, QcError *err)
+{
+	OneEffect	effect = {kind, fixed, item};
+	QlogSmallEntry entry = {.encode = append_encode_one, .context = &effect,
+		.max_bytes = qc_effect_size(kind, fixed, item != NULL)};
+	QcStatus	status = qlog_try_log_small(&entry, err);
+
+	if (seq != NULL)
+		*seq = entry.seq;
+	return status;
 }
 
 void

@@ -11,6 +11,7 @@
  *			qlog_append_sequence(plan);
  *		seq = qlog_append_end(plan);
  *
+ *    For an entry without messages, qlog_log_small takes these steps in one call.
  * 2. Prepared, for an entry that is due where nothing may fail (the end of a transaction's leases,
  *    a guard's confirm): qlog_append_prepare early, and later qlog_append_resume in the place of
  *    qlog_append_begin.
@@ -63,6 +64,40 @@ extern uint64 qlog_append_end_dependent(QcPlan *plan);
  * Begin (or resume, if the plan is prepared), sequence and end.  Never raises for a prepared plan.
  */
 extern uint64 qlog_append(QcPlan *plan);
+
+/* An entry without messages, which is in force as soon as it has its seq. */
+typedef struct QlogSmallEntry
+{
+	/*
+	 * Write at most max_bytes of effects and return their number, or 0 to log nothing. This runs in
+	 * a critical section and in the exclusive hold of the state lock that sequences the entry. So
+	 * it can check the state, but must not allocate, wait or raise.
+	 */
+	uint32		(*encode) (void *context, QcWriter *w);
+	void	   *context;
+	size_t		max_bytes;
+
+	/* These are optional. */
+	QcPlanNeeds needs;			/* the objects that the effects add to the state */
+	const void *uses;			/* the partitions to load first, as in qc_plan_small_uses */
+	uint32		nuses;
+	uint32		use_stride;
+	bool		dependent;		/* see qlog_append_end_dependent */
+
+	/* The results. seq is 0 if nothing was logged. */
+	uint64		seq;
+	int64		created_at;
+} QlogSmallEntry;
+
+/*
+ * Log a small entry, without flushing it. Both forms take the state lock, and wait and fail like
+ * qlog_append_begin. The first returns entry->seq.
+ */
+extern uint64 qlog_log_small(QlogSmallEntry *entry);
+extern QcStatus qlog_try_log_small(QlogSmallEntry *entry, QcError *err);
+
+/* The same for one effect that needs no check, with one item or with none (NULL). seq may be NULL. */
+extern QcStatus qlog_try_log_effect(QcEffectKind kind, const void *fixed, const void *item, uint64 *seq, QcError *err);
 
 /*
  * Take the plan's credit for later; waits and fails like qlog_append_begin. The plan must live

@@ -5,7 +5,6 @@
 #include "pg/commit/decisions.h"
 
 #include "access/xlog.h"
-#include "utils/memutils.h"
 
 #include "pg/commit/append.h"
 #include "pg/commit/dependency.h"
@@ -17,42 +16,32 @@
 #include "core/commit/plan.h"
 #include "core/format/effect.h"
 
-#define ONE_DECISION 64			/* bytes that suffice for an effect with one item */
+/* Encode the next decisions, and store their number at context. The caller holds the state lock. */
+static uint32
+decisions_encode(void *context, QcWriter *w)
+{
+	uint32	   *n = context;
+
+	*n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL), QLOG_DECISIONS_MAX, w);
+	return *n > 0;
+}
 
 QcStatus
 qlog_decisions_log(bool all, QcError *err)
 {
-	static uint8 *buffer = NULL;
 	QcDecision	decision = {0};
-	size_t		size = qc_effect_size(QC_EFFECT_DECISION, &decision, QLOG_DECISIONS_MAX);
+	uint32		n = 0;
+	QlogSmallEntry entry = {.encode = decisions_encode, .context = &n,
+		.max_bytes = qc_effect_size(QC_EFFECT_DECISION, &decision, QLOG_DECISIONS_MAX)};
 	QcStatus	status;
-	uint32		n;
 
-	if (buffer == NULL)
-		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(size));
 	pg_atomic_write_u32(&qlog_shared->decisions_called, 0);
 
 	/* A decision may be logged only after its commit record is flushed. */
 	qlog_dependency_flush_wal();
 	do
-	{
-		QcSmallPlan small;
-		QcWriter	w;
-
-		qc_plan_small(&small, buffer, size);
-		status = qlog_append_try_begin(&small.plan, err);
-		if (status != QC_OK)
-			break;
-		w = qc_plan_small_writer(&small);
-		n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL),
-								   QLOG_DECISIONS_MAX, &w);
-		if (n > 0)
-		{
-			qc_plan_small_done(&small, &w, 1);
-			qlog_append_sequence(&small.plan);
-		}
-		(void) qlog_append_end(&small.plan);
-	} while (all && n == QLOG_DECISIONS_MAX);
+		status = qlog_try_log_small(&entry, err);
+	while (status == QC_OK && all && n == QLOG_DECISIONS_MAX);
 	return status;
 }
 
@@ -73,22 +62,10 @@ qlog_decisions_roll_back(QcRef unsettled)
 	const QcUnsettled *own = QC_AT(qlog_state, QcUnsettled, unsettled);
 	QcDecision	decision = {.timeline = qlog_shared->timeline};
 	QcDecisionItem item = {.seq = own->seq};
-	uint8		buffer[QC_SMALL_BUFFER(ONE_DECISION)];
-	QcSmallPlan small;
-	QcWriter	w;
 	QcError		ignored;
 
 	Assert(own->xid != 0);
-	qc_plan_small(&small, buffer, ONE_DECISION);
-	if (!qlog_state->replicating || own->items == 0 || qlog_append_try_begin(&small.plan, &ignored) != QC_OK)
-	{
+	if (!qlog_state->replicating || own->items == 0 ||
+		qlog_try_log_effect(QC_EFFECT_DECISION, &decision, &item, NULL, &ignored) != QC_OK)
 		qlog_settle(unsettled, false, 0);
-		return;
-	}
-	w = qc_plan_small_writer(&small);
-	qc_effect_put(&w, QC_EFFECT_DECISION, &decision, 1);
-	qc_effect_put_item(&w, QC_EFFECT_DECISION, &item);
-	qc_plan_small_done(&small, &w, 1);
-	qlog_append_sequence(&small.plan);
-	(void) qlog_append_end(&small.plan);
 }

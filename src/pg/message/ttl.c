@@ -79,25 +79,24 @@ ttl_was_sought(const QlogTtl *ttl, uint64 partition_id)
 }
 
 /*
- * Encode the effect that ends the expired messages. Returns false, so that nothing is logged, if
+ * Encode the effect that ends the expired messages. Returns 0, so that nothing is logged, if
  * they were chosen without a lease and a seek has intervened. The caller holds the state lock.
  */
-static bool
-ttl_put(const QlogTtl *ttl, QcSmallPlan *small)
+static uint32
+ttl_put(void *context, QcWriter *w)
 {
+	const QlogTtl *ttl = context;
 	QcExpire	expire = {.lease = ttl->lease, .group = ttl->group};
-	QcWriter	w = qc_plan_small_writer(small);
 
 	Assert(ttl->nexpired > 0);
-	qc_effect_put(&w, QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
+	qc_effect_put(w, QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
 	for (uint32 i = 0; i < ttl->nexpired; i++)
 	{
 		if (ttl->lease == 0 && ttl_was_sought(ttl, ttl->expired[i].partition))
-			return false;
-		qc_effect_put_item(&w, QC_EFFECT_EXPIRE, &ttl->expired[i]);
+			return 0;
+		qc_effect_put_item(w, QC_EFFECT_EXPIRE, &ttl->expired[i]);
 	}
-	qc_plan_small_done(small, &w, 1);
-	return true;
+	return 1;
 }
 
 /*
@@ -108,18 +107,11 @@ static void
 ttl_submit(QlogTtl *ttl)
 {
 	QcExpire	expire = {0};
-	size_t		size = qc_effect_size(QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
-	uint8	   *buffer = palloc(QC_SMALL_BUFFER(size));
-	QcSmallPlan small;
+	QlogSmallEntry entry = {.encode = ttl_put, .context = ttl,
+		.max_bytes = qc_effect_size(QC_EFFECT_EXPIRE, &expire, ttl->nexpired),
+		.uses = &ttl->expired[0].partition, .nuses = ttl->nexpired, .use_stride = sizeof(ttl->expired[0])};
 
-	qc_plan_small(&small, buffer, size);
-	qc_plan_small_uses(&small, &ttl->expired[0].partition, ttl->nexpired, sizeof(ttl->expired[0]));
-	small.plan.pid = (uint32) MyProcPid;
-	qlog_append_begin(&small.plan);
-	if (ttl_put(ttl, &small))
-		qlog_append_sequence(&small.plan);
-	(void) qlog_append_end(&small.plan);
-	pfree(buffer);
+	(void) qlog_log_small(&entry);
 }
 
 /* A large pop may have met many expired messages, so each slice of them gets an entry of its own. */

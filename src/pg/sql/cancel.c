@@ -61,6 +61,7 @@ typedef struct Cancel
 {
 	QlogQueue	queue;
 	uint64		seq;			/* seq of the last entry, or 0 */
+	QcError		replaced;		/* set if the queue is being replaced */
 	uint32		n;
 	CancelItem	items[QLOG_DELAYED_SLICE];
 } Cancel;
@@ -132,17 +133,19 @@ cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const
 }
 
 /*
- * Keep and encode the messages that can still be cancelled, and return false if there are none.
+ * Keep and encode the messages that can still be cancelled, and return their number.
  * The queue is checked because a shared log also holds messages of other queues. The caller holds
  * the state lock exclusively.
  */
-static bool
-cancel_put(Cancel *cancel, QcSmallPlan *small)
+static uint32
+cancel_put(void *context, QcWriter *w)
 {
-	QcWriter	w = qc_plan_small_writer(small);
+	Cancel	   *cancel = context;
 	uint32		n = 0;
 
 	qc_assert_exclusive(qlog_state);
+	if (qc_succession_check(qlog_state, cancel->queue.id, &cancel->replaced) != QC_OK)
+		return 0;
 	for (uint32 i = 0; i < cancel->n; i++)
 	{
 		CancelItem	item = cancel->items[i];
@@ -151,13 +154,11 @@ cancel_put(Cancel *cancel, QcSmallPlan *small)
 		if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
 			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position, item.pushed_at))
 			continue;
-		qc_effect_put(&w, QC_EFFECT_CANCEL, &item.effect, 0);
+		qc_effect_put(w, QC_EFFECT_CANCEL, &item.effect, 0);
 		cancel->items[n++] = item;
 	}
 	cancel->n = n;
-	if (n > 0)
-		qc_plan_small_done(small, &w, n);
-	return n > 0;
+	return n;
 }
 
 /*
@@ -192,29 +193,19 @@ static uint32
 cancel_submit(Cancel *cancel)
 {
 	QcCancel	effect = {0};
-	size_t		size = cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0);
-	QcSmallPlan small;
-	uint8	   *buffer;
-	QcError		err;
+	QlogSmallEntry entry = {.encode = cancel_put, .context = cancel, .needs.npending = 1, .dependent = true,
+		.max_bytes = cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0),
+		.uses = &cancel->items[0].effect.side, .nuses = cancel->n, .use_stride = sizeof(cancel->items[0])};
 	uint32		n;
 
 	if (cancel->n == 0)
 		return 0;
 	qlog_stamp_await(&cancel->queue.options, cancel->seq == 0);
-	buffer = palloc(QC_SMALL_BUFFER(size));
-	qc_plan_small(&small, buffer, size);
-	qc_plan_small_uses(&small, &cancel->items[0].effect.side, cancel->n, sizeof(cancel->items[0]));
-	small.plan.pid = (uint32) MyProcPid;
-	small.plan.needs.npending = 1;
-	qc_error_clear(&err);
-	qlog_append_begin(&small.plan);
-	if (qc_succession_check(qlog_state, cancel->queue.id, &err) == QC_OK && cancel_put(cancel, &small))
-		qlog_append_sequence(&small.plan);
-	(void) qlog_append_end_dependent(&small.plan);
-	if (err.code != QC_OK)
-		qlog_report(ERROR, &err, "could not log queue work");
-	pfree(buffer);
-	cancel->seq = Max(cancel->seq, small.plan.seq);
+	qc_error_clear(&cancel->replaced);
+	(void) qlog_log_small(&entry);
+	if (cancel->replaced.code != QC_OK)
+		qlog_report(ERROR, &cancel->replaced, "could not log queue work");
+	cancel->seq = Max(cancel->seq, entry.seq);
 	for (n = 0; n < cancel->n; n++)
 	{
 		if (cancel->items[n].traced)

@@ -252,15 +252,13 @@ static void
 repair_log_end(Repair *repair)
 {
 	QcRepair	effect = {.queue = repair->queue.id};
-	uint8		buffer[QC_SMALL_BUFFER(64)];
-	QcSmallPlan small;
-	QcWriter	w;
+	uint64		seq;
+	QcError		err;
 
-	qc_plan_small(&small, buffer, 64);
-	w = qc_plan_small_writer(&small);
-	qc_effect_put(&w, QC_EFFECT_REPAIR, &effect, 0);
-	qc_plan_small_done(&small, &w, 1);
-	qlog_append_flush(qlog_append(&small.plan));
+	qc_error_clear(&err);
+	if (qlog_try_log_effect(QC_EFFECT_REPAIR, &effect, NULL, &seq, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not log queue work");
+	qlog_append_flush(seq);
 }
 
 /* Run the five steps described at the top. The caller holds the queue's heavyweight lock. */

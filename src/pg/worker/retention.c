@@ -206,51 +206,35 @@ retention_keep_in_use(QcRetainStep *step)
 }
 
 /*
- * Check the notes again and encode the removals that are still valid. Returns false if none is.
+ * Check the notes again and encode the removals that are still valid. Returns their number.
  * The caller holds the state lock exclusively.
  */
-static bool
-retention_encode_step(QcRetainStep *step, QcSmallPlan *small)
+static uint32
+retention_encode_step(void *step, QcWriter *w)
 {
-	QcWriter	w = qc_plan_small_writer(small);
-	uint32		effects;
-
 	qc_assert_exclusive(qlog_state);
 	retention_keep_in_use(step);
-	effects = qc_retain_put(qlog_state, step, &w);
-
-	if (effects > 0)
-		qc_plan_small_done(small, &w, effects);
-	return effects > 0;
+	return qc_retain_put(qlog_state, step, w);
 }
 
 /* Log the removals of one step as one entry. Fails if there is no credit. Takes the state lock. */
 static QcStatus
 retention_log_step(QcRetainStep *step, QcError *err)
 {
-	static uint8 *buffer = NULL;
-	QcSmallPlan small;
+	QlogSmallEntry entry = {.encode = retention_encode_step, .context = step, .max_bytes = QC_RETAIN_EFFECTS,
+		.needs.npending = step->nranges, .dependent = true};
 	QcStatus	status;
 
-	if (buffer == NULL)
-		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(QC_RETAIN_EFFECTS));
-	qc_plan_small(&small, buffer, QC_RETAIN_EFFECTS);
-	small.plan.needs.npending = step->nranges;
 	qlog_stamp_duty();
-	status = qlog_append_try_begin(&small.plan, err);
+	status = qlog_try_log_small(&entry, err);
 	if (status == QC_FULL && step->nranges > 0)
 	{
 		/* Do without the ranges: moving the starts needs no memory, and gives some back. */
 		qc_error_clear(err);
-		small.plan.needs.npending = step->nranges = 0;
-		status = qlog_append_try_begin(&small.plan, err);
+		entry.needs.npending = step->nranges = 0;
+		status = qlog_try_log_small(&entry, err);
 	}
-	if (status != QC_OK)
-		return status;
-	if (retention_encode_step(step, &small))
-		qlog_append_sequence(&small.plan);
-	(void) qlog_append_end_dependent(&small.plan);
-	return QC_OK;
+	return status;
 }
 
 /*

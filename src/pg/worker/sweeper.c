@@ -26,7 +26,6 @@
 #include "catalog/pg_authid.h"
 #include "catalog/pg_database.h"
 #include "miscadmin.h"
-#include "utils/memutils.h"
 
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
@@ -175,24 +174,22 @@ typedef struct Sweep
 } Sweep;
 
 /*
- * Encode the drop of the queue, or return false if there is nothing to do. The caller holds the
+ * Encode the drop of the queue, or return 0 if there is nothing to do. The caller holds the
  * state lock exclusively.
  */
-static bool
-sweeper_encode_drop(const Sweep *sweep, QcSmallPlan *small)
+static uint32
+sweeper_encode_drop(void *context, QcWriter *w)
 {
+	const Sweep *sweep = context;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, sweep->queue);
 	QcQueueDrop drop = {.queue = sweep->queue};
-	QcWriter	w;
 
 	qc_assert_exclusive(qlog_state);
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE ||
 		!sweeper_has_oid(sweep->missing->databases, sweep->missing->ndatabases, queue->database))
-		return false;
-	w = qc_plan_small_writer(small);
-	qc_effect_put(&w, QC_EFFECT_QUEUE_DROP, &drop, 0);
-	qc_plan_small_done(small, &w, 1);
-	return true;
+		return 0;
+	qc_effect_put(w, QC_EFFECT_QUEUE_DROP, &drop, 0);
+	return 1;
 }
 
 static bool
@@ -228,79 +225,61 @@ sweeper_put_grants(const Sweep *sweep, const QcQueue *queue, Oid owner, QcWriter
 }
 
 /*
- * Encode the queue's definition without the missing roles. Returns false if nothing changes, or if
+ * Encode the queue's definition without the missing roles. Returns 0 if nothing changes, or if
  * the queue is being altered and must wait for the next scan. The caller holds the state lock
  * exclusively.
  */
-static bool
-sweeper_encode_alter(const Sweep *sweep, QcSmallPlan *small)
+static uint32
+sweeper_encode_alter(void *context, QcWriter *w)
 {
+	const Sweep *sweep = context;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, sweep->queue);
 	uint8		options[QC_OPTIONS_ENCODED_MAX];
 	QcQueueAlter alter = {.queue = sweep->queue};
-	QcWriter	w;
+	QcWriter	options_writer;
 
 	qc_assert_exclusive(qlog_state);
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE || queue->nalters > 0)
-		return false;
+		return 0;
 	alter.owner = sweeper_role_is_missing(sweep, queue->owner) ? BOOTSTRAP_SUPERUSERID : queue->owner;
 	if (alter.owner == queue->owner && sweeper_put_grants(sweep, queue, alter.owner, NULL) == queue->ngrants)
-		return false;
+		return 0;
 	alter.flags = queue->flags;
 	alter.name.bytes = (const uint8_t *) qc_name_at(qlog_state, queue->name);
 	alter.name.len = queue->name_len;
-	qc_writer_init(&w, options, sizeof(options));
-	qc_options_put(&w, &queue->options);
+	qc_writer_init(&options_writer, options, sizeof(options));
+	qc_options_put(&options_writer, &queue->options);
 	alter.options.bytes = options;
-	alter.options.len = (uint16) w.len;
-	w = qc_plan_small_writer(small);
-	qc_effect_put(&w, QC_EFFECT_QUEUE_ALTER, &alter,
-				  sweeper_put_grants(sweep, queue, alter.owner, NULL));
-	(void) sweeper_put_grants(sweep, queue, alter.owner, &w);
-	qc_plan_small_done(small, &w, 1);
-	return true;
+	alter.options.len = (uint16) options_writer.len;
+	qc_effect_put(w, QC_EFFECT_QUEUE_ALTER, &alter, sweeper_put_grants(sweep, queue, alter.owner, NULL));
+	(void) sweeper_put_grants(sweep, queue, alter.owner, w);
+	return 1;
 }
 
-/*
- * Log the effect of at most `room` bytes that `encode` builds under the state lock. Returns false
- * if there was nothing to do or no credit for the entry.
- */
-static bool
-sweeper_log_change(QlogWorker *worker, Sweep *sweep, bool (*encode) (const Sweep *, QcSmallPlan *), size_t room)
+/* Log `entry` for each queue of a database or of a role. Returns how many queues have changed. */
+static uint32
+sweeper_change_queues(QlogWorker *worker, const Missing *missing, Oid database, Oid role, QlogSmallEntry entry)
 {
-	static uint8 *buffer = NULL;
-	QcSmallPlan small;
-	QcError		err;
+	uint32		swept = 0;
+	uint32		n;
+	uint64	   *ids = qlog_list_queues(database, role, &n);
 
-	if (buffer == NULL)
+	for (uint32 i = 0; i < n && !qlog_worker_shutdown(); i++)
 	{
-		QcQueueAlter largest = {.name = {NULL, QLOG_NAME_MAX},
-			.options = {NULL, QC_OPTIONS_ENCODED_MAX}};
+		Sweep		sweep = {ids[i], missing};
+		QcError		err;
 
-		buffer = MemoryContextAlloc(TopMemoryContext,
-									QC_SMALL_BUFFER(qc_effect_size(QC_EFFECT_QUEUE_ALTER, &largest,
-																   QLOG_GRANTS_MAX)));
+		qc_error_clear(&err);
+		entry.context = &sweep;
+		if (qlog_try_log_small(&entry, &err) != QC_OK)
+			qlog_worker_error(worker, &err, "could not sweep a queue");
+		if (entry.seq == 0)
+			continue;
+		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
+		swept++;
 	}
-	qc_error_clear(&err);
-	qc_plan_small(&small, buffer, room);
-	if (encode == sweeper_encode_alter)
-	{
-		small.plan.needs.nalters = 1;
-		small.plan.needs.ngrants = QLOG_GRANTS_MAX;
-		for (int i = 0; i < 4; i++)
-			small.plan.needs.names[i] = 1;
-	}
-	if (qlog_append_try_begin(&small.plan, &err) != QC_OK)
-	{
-		qlog_worker_error(worker, &err, "could not sweep a queue");
-		return false;
-	}
-	if (encode(sweep, &small))
-		qlog_append_sequence(&small.plan);
-	if (qlog_append_end(&small.plan) == 0)
-		return false;
-	pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
-	return true;
+	pfree(ids);
+	return swept;
 }
 
 /* Drop the queues of a database that is gone. */
@@ -308,17 +287,9 @@ static void
 sweeper_drop_database_queues(QlogWorker *worker, const Missing *missing, Oid database)
 {
 	QcQueueDrop drop = {0};
-	uint32		swept = 0;
-	uint32		n;
-	uint64	   *ids = qlog_list_queues(database, InvalidOid, &n);
+	QlogSmallEntry entry = {.encode = sweeper_encode_drop, .max_bytes = qc_effect_size(QC_EFFECT_QUEUE_DROP, &drop, 0)};
+	uint32		swept = sweeper_change_queues(worker, missing, database, InvalidOid, entry);
 
-	for (uint32 i = 0; i < n && !qlog_worker_shutdown(); i++)
-	{
-		Sweep		sweep = {ids[i], missing};
-
-		swept += sweeper_log_change(worker, &sweep, sweeper_encode_drop, qc_effect_size(QC_EFFECT_QUEUE_DROP, &drop, 0));
-	}
-	pfree(ids);
 	if (swept > 0)
 		ereport(LOG,
 				(errmsg("qlog: dropped %u queues of the database with OID %u, which does not exist any more",
@@ -331,18 +302,11 @@ sweeper_remove_role(QlogWorker *worker, const Missing *missing, Oid role)
 {
 	QcQueueAlter largest = {.name = {NULL, QLOG_NAME_MAX},
 		.options = {NULL, QC_OPTIONS_ENCODED_MAX}};
-	uint32		swept = 0;
-	uint32		n;
-	uint64	   *ids = qlog_list_queues(InvalidOid, role, &n);
+	QlogSmallEntry entry = {.encode = sweeper_encode_alter,
+		.max_bytes = qc_effect_size(QC_EFFECT_QUEUE_ALTER, &largest, QLOG_GRANTS_MAX),
+		.needs = {.nalters = 1, .ngrants = QLOG_GRANTS_MAX, .names = {1, 1, 1, 1}}};
+	uint32		swept = sweeper_change_queues(worker, missing, InvalidOid, role, entry);
 
-	for (uint32 i = 0; i < n && !qlog_worker_shutdown(); i++)
-	{
-		Sweep		sweep = {ids[i], missing};
-
-		swept += sweeper_log_change(worker, &sweep, sweeper_encode_alter,
-									qc_effect_size(QC_EFFECT_QUEUE_ALTER, &largest, QLOG_GRANTS_MAX));
-	}
-	pfree(ids);
 	if (swept > 0)
 		ereport(LOG,
 				(errmsg("qlog: took the role with OID %u, which does not exist any more, out of %u queues",

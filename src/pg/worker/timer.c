@@ -67,13 +67,13 @@ timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem *ite
 
 /*
  * Encode a release for each lease that is still expired, but stop at a large one that is not shrunk
- * yet. Sets expired->to, and returns false if nothing was encoded. The caller holds the state
+ * yet. Sets expired->to, and returns the number of releases. The caller holds the state
  * lock exclusively.
  */
-static bool
-timer_encode_releases(Expired *expired, QcSmallPlan *small)
+static uint32
+timer_encode_releases(void *context, QcWriter *w)
 {
-	QcWriter	w = qc_plan_small_writer(small);
+	Expired    *expired = context;
 	int64		now = qlog_monotonic();
 	uint64		messages = 0;
 	uint32		n = 0;
@@ -97,12 +97,10 @@ timer_encode_releases(Expired *expired, QcSmallPlan *small)
 		release.messages = lease->nflights;
 		release.batch = lease->nflights > 1 || qc_lease_expiring(lease);
 		messages += lease->nflights;
-		qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
+		qc_effect_put(w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
 	}
-	if (n > 0)
-		qc_plan_small_done(small, &w, n);
-	return n > 0;
+	return n;
 }
 
 /* Trace the releases of the entry that was logged at this time. No lock is held. */
@@ -127,25 +125,19 @@ timer_trace_releases(const Expired *expired, int64 at)
 static void
 timer_release_expired(QlogWorker *worker, Expired *expired)
 {
-	static uint8 *buffer = NULL;
 	QcRelease	effect = {0};
-	size_t		room = EXPIRED_MAX * qc_effect_size(QC_EFFECT_RELEASE, &effect, 0);
-	QcSmallPlan small;
+	QlogSmallEntry entry = {.encode = timer_encode_releases, .context = expired,
+		.max_bytes = EXPIRED_MAX * qc_effect_size(QC_EFFECT_RELEASE, &effect, 0)};
 	QcError		err;
 
-	if (buffer == NULL)
-		buffer = MemoryContextAlloc(TopMemoryContext, QC_SMALL_BUFFER(room));
 	qc_error_clear(&err);
 	for (; expired->from < expired->n; expired->from = expired->to)
 	{
 		qlog_stamp_duty();
-		qc_plan_small(&small, buffer, room);
-		if (qlog_append_try_begin(&small.plan, &err) != QC_OK)
+		if (qlog_try_log_small(&entry, &err) != QC_OK)
 			break;
-		if (timer_encode_releases(expired, &small))
-			qlog_append_sequence(&small.plan);
-		if (qlog_append_end(&small.plan) != 0)
-			timer_trace_releases(expired, small.plan.created_at);
+		if (entry.seq != 0)
+			timer_trace_releases(expired, entry.created_at);
 		if (expired->to == expired->from)
 		{
 			QlogPutBack slices = {.effect = {.lease = expired->ids[expired->to], .reason = QC_RELEASE_EXPIRED, .batch = 1},
