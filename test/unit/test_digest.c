@@ -15,6 +15,7 @@
 #include "core/delivery/retain.h"
 #include "core/delivery/standing.h"
 #include "core/state/range.h"
+#include "core/state/walk.h"
 
 #define PLAIN 101
 #define NAMED 150
@@ -176,14 +177,14 @@ test_slices(void)
 
 	qc_digest_begin(m.st, QUEUE, &digest);
 	machine_push(&m, 1, NAMED, 1);
-	CHECK(qc_digest_step(m.st, QUEUE, &digest, QC_DIGEST_SLICE) && digest.disturbed);
+	CHECK(qc_digest_step(m.st, QUEUE, &digest, QC_WALK_SLICE) && digest.disturbed);
 
 	machine_op_push(&m, NAMED, 1, 1);
 	entry = machine_log(&m, 700, false, NULL);
 	qc_digest_begin(m.st, QUEUE, &digest);
 	CHECK_U64(digest.undecided, 1);
 	machine_settle(&m, entry, true);
-	CHECK(qc_digest_step(m.st, QUEUE, &digest, QC_DIGEST_SLICE) && digest.disturbed);
+	CHECK(qc_digest_step(m.st, QUEUE, &digest, QC_WALK_SLICE) && digest.disturbed);
 	machine_end(&m);
 }
 

@@ -248,7 +248,7 @@ qc_queue_digest(QcState *st, const QcQueue *queue)
 
 	assert(queue->chunks == 0);
 	qc_digest_begin(st, queue, &digest);
-	while (!qc_digest_step(st, queue, &digest, QC_DIGEST_SLICE))
+	while (!qc_digest_step(st, queue, &digest, QC_WALK_SLICE))
 		continue;
 	qc_assert(!digest.disturbed);
 	return digest.value;

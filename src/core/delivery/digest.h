@@ -19,8 +19,6 @@
 
 #include "core/state/state.h"
 
-#define QC_DIGEST_SLICE	256		/* objects to examine in one hold */
-
 /* The stages in which each partition is examined. */
 typedef enum QcDigestStage
 {

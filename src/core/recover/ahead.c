@@ -11,8 +11,7 @@
 #include "core/apply/standby.h"
 #include "core/commit/order.h"
 #include "core/state/index.h"
-
-#define SLICE_OBJECTS 250
+#include "core/state/walk.h"
 
 /* Free most of the flights that the purges and seeks of a committed entry end. */
 static void
@@ -20,7 +19,7 @@ ahead_free_flights(QcRecovery *rc, const QcUnsettled *unsettled)
 {
 	QcOrderAhead ahead = {0};
 
-	while (unsettled != NULL && qc_order_ahead(rc->r->st, unsettled, 0, &ahead, SLICE_OBJECTS))
+	while (unsettled != NULL && qc_order_ahead(rc->r->st, unsettled, 0, &ahead, QC_WALK_SLICE))
 		qc_recover_pause(rc);
 }
 
@@ -28,7 +27,7 @@ ahead_free_flights(QcRecovery *rc, const QcUnsettled *unsettled)
 static void
 ahead_forget_index(QcRecovery *rc, const QcEffect *effect)
 {
-	uint32_t	budget = SLICE_OBJECTS;
+	uint32_t	budget = QC_WALK_SLICE;
 
 	qc_assert(effect->kind == QC_EFFECT_PARTITION_DROP);
 	for (uint32_t i = 0; i < effect->nitems; i++)
@@ -38,7 +37,7 @@ ahead_forget_index(QcRecovery *rc, const QcEffect *effect)
 
 		qc_effect_item(effect, i, &item);
 		partition = qc_partition_by_id(rc->r->st, item.partition);
-		for (; partition != NULL && !qc_index_forget(rc->r->st, partition, &budget); budget = SLICE_OBJECTS)
+		for (; partition != NULL && !qc_index_forget(rc->r->st, partition, &budget); budget = QC_WALK_SLICE)
 			qc_recover_pause(rc);
 	}
 }

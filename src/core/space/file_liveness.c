@@ -9,8 +9,8 @@
 
 #include "core/read/hashes.h"
 #include "core/read/read_int.h"
+#include "core/state/walk.h"
 
-#define JUDGE_STEPS		250		/* under one hold of the state lock */
 #define HASHES_MAX		256		/* dedup hashes asked for at a time */
 
 void
@@ -226,7 +226,7 @@ liveness_judge_records(QcLiveness *scan, int64_t now, QcError *err)
 	for (uint32_t at = 0; at < n;)
 	{
 		scan->lock->share(scan->lock->context);
-		at += qc_live_judge(scan->st, liveness_entry(scan, at), n - at, now, scan->answers + at, JUDGE_STEPS);
+		at += qc_live_judge(scan->st, liveness_entry(scan, at), n - at, now, scan->answers + at, QC_WALK_SLICE);
 		scan->lock->unlock(scan->lock->context);
 	}
 	if (n > 0)

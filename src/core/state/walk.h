@@ -14,7 +14,12 @@
 
 #include "core/state/state.h"
 
-#define QC_WALK_SLICE	128		/* objects to examine in one hold */
+/*
+ * The objects that a long loop visits in one hold of the state lock, so that the hold stays well
+ * below a millisecond. A loop has a limit of its own only if that also sizes an entry, or if its
+ * steps are much dearer or cheaper than the lookup of an object.
+ */
+#define QC_WALK_SLICE	128
 
 /* Return the queue with the lowest id above `after`, in any state, or NULL. Begin with 0. */
 extern QcQueue *qc_queue_after(QcState *st, uint64_t after);

@@ -22,8 +22,7 @@
 #include "pg/shared/prefault.h"
 
 #include "core/commit/order.h"
-
-#define AHEAD_FLIGHTS 250		/* freed per hold of the state lock */
+#include "core/state/walk.h"
 
 /*
  * Append an entry that has a WAL record. The caller has called qlog_guard_prepare and holds no lock.
@@ -154,14 +153,14 @@ commit_free_ahead(const QcPlan *plan)
 {
 	QcOrderAhead ahead = {0};
 
-	qlog_prefault_state(AHEAD_FLIGHTS);
+	qlog_prefault_state(QC_WALK_SLICE);
 	for (;;)
 	{
 		bool		more;
 
 		qlog_lock_state();
 		more = qc_order_ahead(qlog_state, QC_AT(qlog_state, QcUnsettled, plan->unsettled), XactLastCommitEnd,
-							  &ahead, AHEAD_FLIGHTS);
+							  &ahead, QC_WALK_SLICE);
 		qlog_unlock_state();
 		if (!more)
 			return;

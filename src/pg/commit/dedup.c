@@ -20,8 +20,8 @@
 #include "pg/shared/shmem.h"
 
 #include "core/state/dedup.h"
+#include "core/state/walk.h"
 
-#define CLAIMS_STEP	256			/* per hold of the state lock */
 #define SWEEP_BUDGET 250		/* entries and queues looked at when the memory is full */
 #define WAIT_MS		1000		/* for a twin, before looking again */
 
@@ -180,8 +180,8 @@ dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
 static ClaimResult
 dedup_claim_slice(uint32 first, uint32 n, uint64 *seq, QlogDedup *last)
 {
-	QlogDedup	slice[CLAIMS_STEP];
-	bool		superseded[CLAIMS_STEP];
+	QlogDedup	slice[QC_WALK_SLICE];
+	bool		superseded[QC_WALK_SLICE];
 	ClaimResult result = CLAIM_DONE;
 	int64		now;
 
@@ -221,7 +221,7 @@ dedup_claim_all(uint64 *seq, QlogDedup *last)
 	Assert(claims == 0);
 	for (uint32 end = qlog_stage.dedups.count; end > 0 && result == CLAIM_DONE;)
 	{
-		uint32		n = Min(end, CLAIMS_STEP);
+		uint32		n = Min(end, QC_WALK_SLICE);
 
 		CHECK_FOR_INTERRUPTS();
 		end -= n;
@@ -331,15 +331,17 @@ qlog_dedup_sequenced(void)
 void
 qlog_dedup_end(bool sequenced)
 {
-	while (!sequenced && claims != 0)
+	if (!sequenced && claims != 0)
 	{
 		qlog_lock_state();
-		for (int n = 0; n < CLAIMS_STEP && claims != 0; n++)
+		for (uint32 n = 1; claims != 0; n++)
 		{
 			QcRef		claim = claims;
 
 			claims = QC_AT(qlog_state, QcDedup, claim)->link;
 			qc_dedup_unclaim(qlog_state, claim);
+			if (n % QC_WALK_SLICE == 0)
+				qlog_next_slice();
 		}
 		qlog_unlock_state();
 	}

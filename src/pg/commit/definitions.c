@@ -9,8 +9,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/apply/alter.h"
-
-#define MARK_QUEUES 64			/* per hold of the state lock */
+#include "core/state/walk.h"
 
 /* The order of one queue's changes. A part may end before a purge or a seek of a partition. */
 typedef enum DefinitionRank
@@ -249,12 +248,14 @@ qlog_definitions_find_alter(uint64 queue, QcOp *op)
 void
 qlog_definitions_mark(bool changing)
 {
-	for (uint32 from = 0; from < ndefinitions; from += MARK_QUEUES)
+	if (ndefinitions == 0)
+		return;
+	qlog_lock_state();
+	for (uint32 i = 0; i < ndefinitions; i++)
 	{
-		qlog_lock_state();
-		for (uint32 i = from; i < Min(ndefinitions, from + MARK_QUEUES); i++)
-			qc_alter_mark_changing(qlog_state, definitions[i].queue, changing);
-		qlog_unlock_state();
-		qlog_yield_state();
+		if (i > 0 && i % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+		qc_alter_mark_changing(qlog_state, definitions[i].queue, changing);
 	}
+	qlog_unlock_state();
 }

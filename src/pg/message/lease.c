@@ -22,12 +22,12 @@
 #include "core/delivery/lease.h"
 #include "core/state/acked.h"
 #include "core/state/succession.h"
+#include "core/state/walk.h"
 
 #define WALK_SLICE		1000	/* flights that a walk visits in one hold of the state lock */
 #define UNMAPPED_SLICE	64		/* the same if each may cost a page fault */
 #define PARTITION_COST	32		/* a change of partition counts as this many flights */
 #define GAP_COST		7		/* the same for a gap, after which the memory index is searched */
-#define NAMED_SLICE		128		/* named messages that are looked up in one hold */
 
 /* A copy of a lease in the making. */
 typedef struct Copy
@@ -140,7 +140,7 @@ lease_copy_named(Copy *copy, const QcLease *found)
 	QcRef		guess = found->flights.head;
 
 	qc_assert_exclusive(qlog_state);
-	for (uint32 end = Min(copy->nnamed, copy->at + NAMED_SLICE); copy->at < end; copy->at++)
+	for (uint32 end = Min(copy->nnamed, copy->at + QC_WALK_SLICE); copy->at < end; copy->at++)
 	{
 		const QlogLeasedId *message = lease->named[copy->at];
 		QcPartition *partition = qc_resident_by_id(qlog_state, message->partition);

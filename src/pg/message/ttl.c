@@ -12,6 +12,7 @@
 
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
+#include "core/state/walk.h"
 
 #define SLICE_FIRST	4			/* messages of a sweep's first slice; each further one has twice as
 								 * many */
@@ -140,17 +141,19 @@ ttl_submit_slices(const QlogTtl *ttl)
 static void
 ttl_mark_flights(uint64 lease_id, const TtlLiving *living, uint32 n)
 {
-	QcLease    *lease;
-
-	Assert(n <= SLICE_MAX);
 	qlog_lock_state();
-	lease = qc_lease_by_id(qlog_state, lease_id);
-	for (uint32 i = 0; lease != NULL && i < n; i++)
+	for (uint32 i = 0; i < n; i++)
 	{
-		QcPartition *partition = qc_resident_by_id(qlog_state, living[i].partition);
-		QcFlight   *flight = partition == NULL ? NULL :
-			qc_lease_flight(qlog_state, lease, partition, living[i].position);
+		QcLease    *lease;
+		QcPartition *partition;
+		QcFlight   *flight = NULL;
 
+		if (i > 0 && i % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+		lease = qc_lease_by_id(qlog_state, lease_id);
+		partition = qc_resident_by_id(qlog_state, living[i].partition);
+		if (lease != NULL && partition != NULL)
+			flight = qc_lease_flight(qlog_state, lease, partition, living[i].position);
 		if (flight != NULL)
 			flight->expires_at = living[i].expires_at;
 	}
@@ -163,8 +166,8 @@ qlog_ttl_finish(QlogTtl *ttl)
 	if (ttl->expired == NULL)
 		return;
 	ttl_submit_slices(ttl);
-	for (uint32 i = 0; ttl->lease != 0 && i < ttl->nliving; i += SLICE_MAX)
-		ttl_mark_flights(ttl->lease, ttl->living + i, Min(ttl->nliving - i, SLICE_MAX));
+	if (ttl->lease != 0 && ttl->nliving > 0)
+		ttl_mark_flights(ttl->lease, ttl->living, ttl->nliving);
 	pfree(ttl->expired);
 	pfree(ttl->living);
 }

@@ -10,7 +10,7 @@
 #include "pg/base/compat.h"
 #include "pg/shared/shmem.h"
 
-#define SLICE_XIDS	128			/* copied in one hold of the state lock */
+#include "core/state/walk.h"
 
 bool
 qlog_standby_xid_ended(void *context, uint64_t xid, bool *committed)
@@ -30,13 +30,13 @@ qlog_standby_xid_ended(void *context, uint64_t xid, bool *committed)
 
 /* Copy the xids of the next undecided entries above *after, and advance it. Returns their number. */
 static uint32
-standby_copy_xids(uint64 *after, uint64 xids[SLICE_XIDS])
+standby_copy_xids(uint64 *after, uint64 xids[QC_WALK_SLICE])
 {
 	uint32		n = 0;
 
 	qlog_lock_state_shared();
 	for (const QcUnsettled *entry = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
-		 entry != NULL && n < SLICE_XIDS; entry = QC_AT(qlog_state, QcUnsettled, entry->all.next))
+		 entry != NULL && n < QC_WALK_SLICE; entry = QC_AT(qlog_state, QcUnsettled, entry->all.next))
 	{
 		if (entry->seq <= *after || entry->xid == 0)
 			continue;
@@ -50,11 +50,11 @@ standby_copy_xids(uint64 *after, uint64 xids[SLICE_XIDS])
 bool
 qlog_standby_lacks_commit(void)
 {
-	uint64		xids[SLICE_XIDS];
+	uint64		xids[QC_WALK_SLICE];
 	uint64		after = 0;
-	uint32		n = SLICE_XIDS;
+	uint32		n = QC_WALK_SLICE;
 
-	while (ActiveSnapshotSet() && n == SLICE_XIDS)
+	while (ActiveSnapshotSet() && n == QC_WALK_SLICE)
 	{
 		n = standby_copy_xids(&after, xids);
 		for (uint32 i = 0; i < n; i++)

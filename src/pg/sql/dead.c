@@ -35,6 +35,7 @@
 #include "pg/sql/visit.h"
 
 #include "core/delivery/side_queue.h"
+#include "core/state/walk.h"
 
 /* Arguments. */
 enum
@@ -64,7 +65,6 @@ enum
 	COLUMN_COUNT
 };
 
-#define STEP 128				/* letters noted per hold of the lock */
 #define RANGES_FIRST 64
 
 PG_FUNCTION_INFO_V1(qlog_dead_letters);
@@ -89,7 +89,7 @@ typedef struct LetterWalk
 	uint64		next;			/* position to go on with */
 	QcRef		hint;			/* item before it, may be gone */
 	uint32		n;
-	Letter		letters[STEP];
+	Letter		letters[QC_WALK_SLICE];
 } LetterWalk;
 
 static LetterWalk *
@@ -105,7 +105,7 @@ dead_begin_walk(uint64 side)
 }
 
 /*
- * Examine up to STEP items and note the letters that this transaction has not taken. Sets *seq to
+ * Examine up to QC_WALK_SLICE items and note the letters that this transaction has not taken. Sets *seq to
  * the newest seq, and returns true if more items follow. Takes the state lock in shared mode.
  */
 static bool
@@ -119,7 +119,7 @@ dead_copy_step(LetterWalk *walk, uint64 *seq)
 	qlog_lock_state_shared();
 	side = qc_partition_by_id(qlog_state, walk->side);
 	item = side == NULL ? NULL : qc_side_seek(qlog_state, side, walk->next, walk->hint);
-	for (uint32 looked = 0; item != NULL && looked < STEP; looked++)
+	for (uint32 looked = 0; item != NULL && looked < QC_WALK_SLICE; looked++)
 	{
 		walk->hint = QC_REF(qlog_state, item);
 		walk->next = item->position + 1;

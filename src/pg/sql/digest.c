@@ -15,6 +15,7 @@
 #include "pg/shared/sleepers.h"
 
 #include "core/delivery/digest.h"
+#include "core/state/walk.h"
 
 #define DIGEST_PASSES 10		/* over a queue that keeps changing, before giving up */
 
@@ -41,7 +42,7 @@ digest_pass(uint64 id, QcDigest *digest)
 		exists = queue != NULL && queue->state != QC_QUEUE_DEAD;
 		if (exists && !begun)
 			qc_digest_begin(qlog_state, queue, digest);
-		done = exists && qc_digest_step(qlog_state, queue, digest, QC_DIGEST_SLICE);
+		done = exists && qc_digest_step(qlog_state, queue, digest, QC_WALK_SLICE);
 		qlog_unlock_state();
 		if (!done)
 			qlog_yield_state();

@@ -44,7 +44,6 @@ enum
 	ARG_BATCH
 };
 
-#define MESSAGES_STEP	256		/* noted per hold of the lock */
 #define ATTEMPT_UNKNOWN	UINT32_MAX	/* of a message that is done */
 
 PG_FUNCTION_INFO_V1(queue_peek);
@@ -75,7 +74,7 @@ typedef struct Peek
 
 	uint64		seq;			/* newest entry when messages were noted: written out before they
 								 * are read */
-	QlogLocation *locs;			/* MESSAGES_STEP of them */
+	QlogLocation *locs;			/* QC_WALK_SLICE of them */
 	uint32		nlocs;
 } Peek;
 
@@ -258,7 +257,7 @@ peek_note_messages(Peek *peek)
 	progress = peek_group_progress(peek, partition);
 	if (progress.cursor != NULL)
 		flight = peek_next_flight(&progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, progress.cursor, peek->at)));
-	while (peek->at < peek->stable && peek->nlocs < Min(peek->left, MESSAGES_STEP))
+	while (peek->at < peek->stable && peek->nlocs < Min(peek->left, QC_WALK_SLICE))
 	{
 		uint64		p = qc_skip_aborted(qlog_state, partition, peek->at);
 		uint32		attempt = 0;
@@ -357,7 +356,7 @@ peek_walk(Peek *peek)
 	if (peek->queue.own)
 		return;
 	peek_refuse_damaged(peek);
-	peek->locs = palloc(MESSAGES_STEP * sizeof(QlogLocation));
+	peek->locs = palloc(QC_WALK_SLICE * sizeof(QlogLocation));
 	row = AllocSetContextCreate(CurrentMemoryContext, "queue_peek row", ALLOCSET_DEFAULT_SIZES);
 	do
 	{

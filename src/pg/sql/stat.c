@@ -29,6 +29,7 @@
 
 #include "core/delivery/view.h"
 #include "core/delivery/volume.h"
+#include "core/state/walk.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_queues);
 PG_FUNCTION_INFO_V1(qlog_leases);
@@ -36,7 +37,6 @@ PG_FUNCTION_INFO_V1(qlog_stat_log);
 PG_FUNCTION_INFO_V1(qlog_stat_workers);
 PG_FUNCTION_INFO_V1(qlog_stat_reset);
 
-#define STEP 64					/* objects copied per hold of the lock */
 #define QUEUE_COLUMNS_MAX 24
 
 /* A queue's figures, copied under the state lock. */
@@ -108,7 +108,7 @@ stat_copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
 {
 	uint32		copied = 0;
 
-	Assert(n <= STEP);
+	Assert(n <= QC_WALK_SLICE);
 	qlog_lock_state_shared();
 	for (uint32 i = 0; i < n; i++)
 	{
@@ -129,10 +129,10 @@ static void
 stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	QueueRow   *rows = palloc(STEP * sizeof(QueueRow));
+	QueueRow   *rows = palloc(QC_WALK_SLICE * sizeof(QueueRow));
 	uint32		nids;
 	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
-	uint32		step = qlog_state->sleep.count > 0 ? 1 : STEP;
+	uint32		step = qlog_state->sleep.count > 0 ? 1 : QC_WALK_SLICE;
 
 	for (uint32 at = 0; at < nids; at += step)
 	{
@@ -259,13 +259,13 @@ stat_copy_lease(const QcLease *lease, LeaseRow *row)
 	}
 }
 
-/* A walk over all leases, in holds of STEP. */
+/* A walk over all leases, in holds of QC_WALK_SLICE. */
 typedef struct LeaseWalk
 {
 	HTAB	   *seen;			/* ids of the leases seen so far */
-	uint64		last[STEP];		/* ids of the leases of the last hold */
+	uint64		last[QC_WALK_SLICE];		/* ids of the leases of the last hold */
 	uint32		nlast;
-	LeaseRow	rows[STEP];
+	LeaseRow	rows[QC_WALK_SLICE];
 	uint32		nrows;
 } LeaseWalk;
 
@@ -299,7 +299,7 @@ stat_resume_lease_walk(const LeaseWalk *walk)
 	return QC_AT(qlog_state, QcLease, qlog_state->leases.head);
 }
 
-/* Copy up to STEP more leases, or return false at the end. Takes the state lock in shared mode. */
+/* Copy up to QC_WALK_SLICE more leases, or return false at the end. Takes the state lock in shared mode. */
 static bool
 stat_copy_leases(LeaseWalk *walk)
 {
@@ -307,10 +307,10 @@ stat_copy_leases(LeaseWalk *walk)
 	uint32		n = 0;
 
 	walk->nrows = 0;
-	qlog_prefault_private(walk->rows, STEP * sizeof(LeaseRow));
-	qlog_prefault_state(STEP);
+	qlog_prefault_private(walk->rows, QC_WALK_SLICE * sizeof(LeaseRow));
+	qlog_prefault_state(QC_WALK_SLICE);
 	qlog_lock_state_shared();
-	for (lease = stat_resume_lease_walk(walk); lease != NULL && n < STEP; lease = QC_AT(qlog_state, QcLease, lease->all.next))
+	for (lease = stat_resume_lease_walk(walk); lease != NULL && n < QC_WALK_SLICE; lease = QC_AT(qlog_state, QcLease, lease->all.next))
 	{
 		walk->last[n++] = lease->id;
 

@@ -2,7 +2,7 @@
  * stat_group.c
  *		The views qlog_stat_consumer_groups, qlog_stat_partitions and qlog_blocked_partitions.
  *
- * One hold of the shared state lock copies either all groups of a queue (at most 64) or STEP
+ * One hold of the shared state lock copies either all groups of a queue (at most 64) or QC_WALK_SLICE
  * partitions. The cost of a group's row does not depend on the number of partitions: its oldest
  * message is sought in a bounded number of them (core/delivery/view.h), and its time is read
  * without the lock.
@@ -32,8 +32,6 @@
 PG_FUNCTION_INFO_V1(qlog_stat_consumer_groups);
 PG_FUNCTION_INFO_V1(qlog_stat_partitions);
 PG_FUNCTION_INFO_V1(qlog_blocked_partitions);
-
-#define STEP 64					/* partitions copied per hold of the lock */
 
 /* A queue's name, and the fields that decide which roles may see it. */
 typedef struct QueueName
@@ -262,7 +260,7 @@ stat_next_partition(const QcQueue *queue, uint64 after, const GroupRow *only)
 }
 
 /*
- * Copy up to STEP partitions that follow the one with id `after`, or the first ones if it is 0.
+ * Copy up to QC_WALK_SLICE partitions that follow the one with id `after`, or the first ones if it is 0.
  * Side queues are left out. Returns 0 at the end. Takes the state lock in shared mode.
  */
 static uint32
@@ -274,7 +272,7 @@ stat_copy_partitions(uint64 id, uint64 after, const GroupRow *only, QueueName *n
 
 	qlog_lock_state_shared();
 	queue = stat_copy_queue_name(id, name);
-	while (queue != NULL && n < STEP && (partition = stat_next_partition(queue, after, only)) != NULL)
+	while (queue != NULL && n < QC_WALK_SLICE && (partition = stat_next_partition(queue, after, only)) != NULL)
 	{
 		after = partition->id;
 		if (partition->side == QC_SIDE_NONE)
@@ -306,7 +304,7 @@ stat_put_partition(ReturnSetInfo *result, const QueueName *queue, const Partitio
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* Emit all partitions of a queue, if the role may see it. `rows` has room for STEP partitions. */
+/* Emit all partitions of a queue, if the role may see it. `rows` has room for QC_WALK_SLICE partitions. */
 static void
 stat_put_partitions(ReturnSetInfo *result, uint64 id, PartitionRow *rows)
 {
@@ -330,7 +328,7 @@ Datum
 qlog_stat_partitions(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	PartitionRow *rows = palloc(STEP * sizeof(PartitionRow));
+	PartitionRow *rows = palloc(QC_WALK_SLICE * sizeof(PartitionRow));
 	uint64	   *ids;
 	uint32		nids;
 
@@ -373,7 +371,7 @@ stat_put_block(ReturnSetInfo *result, const QueueName *queue, const GroupRow *gr
 
 /*
  * Put a row for each partition of the queue that delivers nothing to the group. rows is room for
- * STEP partitions.
+ * QC_WALK_SLICE partitions.
  */
 static void
 stat_put_blocks(ReturnSetInfo *result, uint64 id, const GroupRow *group, PartitionRow *rows)
@@ -402,7 +400,7 @@ Datum
 qlog_blocked_partitions(PG_FUNCTION_ARGS)
 {
 	GroupRow   *groups = palloc(QC_GROUPS_MAX * sizeof(GroupRow));
-	PartitionRow *rows = palloc(STEP * sizeof(PartitionRow));
+	PartitionRow *rows = palloc(QC_WALK_SLICE * sizeof(PartitionRow));
 	QueueName	name;
 	uint64	   *ids;
 	uint32		nids;

@@ -27,11 +27,11 @@
 
 #include "core/delivery/delay.h"
 #include "core/state/succession.h"
+#include "core/state/walk.h"
 
 #define DUE_MAX		128			/* messages moved by one entry */
 #define TARGETS_MAX 24			/* partitions that they may go to */
 #define BYTES_MAX	(4 * 1024 * 1024)	/* ... and about as many bytes */
-#define CLOCK_STEP	256			/* timers armed anew per hold of the state lock */
 #define PUT_OFF_US	10000000	/* before a failed move is retried */
 #define LOST_US		600000000	/* the same for a damaged message */
 #define APART		DUE_MAX		/* single-queue entries after a failure */
@@ -316,7 +316,7 @@ qlog_move_delayed(QlogWorker *worker)
 		context = AllocSetContextCreate(TopMemoryContext, "qlog delayed", ALLOCSET_DEFAULT_SIZES);
 	}
 	qlog_lock_state();
-	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), CLOCK_STEP);
+	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), QC_WALK_SLICE);
 	delay_collect_due(batch);
 	more |= qlog_state->due.head != 0;
 	seq = qlog_state->seq;

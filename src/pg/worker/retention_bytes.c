@@ -20,8 +20,7 @@
 #include "core/checkpoint/rouse.h"
 #include "core/space/retain_pass.h"
 #include "core/state/range.h"
-
-#define BATCH 256				/* records looked up per hold of the state lock */
+#include "core/state/walk.h"
 
 /* One record of the queue's log, as its index describes it. */
 typedef struct Record
@@ -55,7 +54,7 @@ typedef struct Count
 	FileSum    *files;
 	uint32		nfiles;
 	uint32		max_files;
-	Record		batch[BATCH];
+	Record		batch[QC_WALK_SLICE];
 	uint32		nbatch;
 
 	/* Records of one file, oldest first, once it is known in which one the cut is. */
@@ -157,7 +156,7 @@ retention_remember_record(Count *count, const Record *record)
 static void
 retention_flush_batch(Count *count)
 {
-	bool		kept[BATCH];
+	bool		kept[QC_WALK_SLICE];
 
 	qlog_lock_state_shared();
 	for (uint32 i = 0; i < count->nbatch; i++)
@@ -193,7 +192,7 @@ retention_walk_records(Count *count, QcReadCache *cache, QcError *err)
 			partition, location.file, location.first, location.count, location.size,
 			qlog_told(walk.created_at)
 		};
-		if (count->nbatch < BATCH)
+		if (count->nbatch < QC_WALK_SLICE)
 			continue;
 		retention_flush_batch(count);
 		qlog_duty_yield(0);

@@ -25,8 +25,6 @@
 #include "core/delivery/volume.h"
 #include "core/state/walk.h"
 
-#define SLICE 64				/* queues and groups for each hold of the lock */
-
 /* The totals of a queue. */
 typedef struct QueueReading
 {
@@ -59,7 +57,7 @@ sample_read_slice(Reading *reading, uint64 *after)
 	const QcQueue *queue;
 
 	qlog_lock_state_shared();
-	for (uint32 cost = 0; (queue = qc_queue_after(qlog_state, *after)) != NULL && cost < SLICE;)
+	for (uint32 cost = 0; (queue = qc_queue_after(qlog_state, *after)) != NULL && cost < QC_WALK_SLICE;)
 	{
 		QueueReading totals = {.id = queue->id, .dead = queue->dead,
 			.traffic = {queue->pushed, queue->popped, queue->acked, queue->nacked, queue->expired}};
@@ -79,7 +77,7 @@ sample_read_slice(Reading *reading, uint64 *after)
 static void
 sample_read(Reading *reading)
 {
-	Size		room = SLICE;
+	Size		room = QC_WALK_SLICE;
 	uint64		after = 0;
 	uint64		limit;
 	QlogHistogram waits;
@@ -95,7 +93,7 @@ sample_read(Reading *reading)
 	reading->nqueues = 0;
 	while (sample_read_slice(reading, &after))
 	{
-		if (reading->nqueues + SLICE > room)
+		if (reading->nqueues + QC_WALK_SLICE > room)
 		{
 			room *= 2;
 			reading->queues = repalloc_huge(reading->queues, room * sizeof(QueueReading));

@@ -20,7 +20,6 @@
 #include "core/state/walk.h"
 
 #define PAUSE_US	100000		/* how long the worker may be busy with this at a time */
-#define STEP		200			/* records added in one hold of the state lock */
 
 /* The work list of this process; `at` is the next log. */
 typedef struct Warming
@@ -62,14 +61,13 @@ warm_build_work_list(void)
 	} while (at < qlog_state->log_ids.nbuckets);
 }
 
-/* Read a log's active file without a lock, then index STEP records per hold of the state lock. */
+/* Read a log's active file without a lock, then index QC_WALK_SLICE records per hold of the state lock. */
 static void
 warm_log(QlogWorker *worker, QcWarm *warm)
 {
 	QcReadCache cache;
 	QcError		err;
 	QcStatus	status;
-	bool		more;
 
 	qc_error_clear(&err);
 	qlog_fetch_cache(&cache);
@@ -78,10 +76,11 @@ warm_log(QlogWorker *worker, QcWarm *warm)
 	status = qlog_write_noerror(qlog_newest_seq(), &err) ? qc_warm_load(warm, &cache, &err) : err.code;
 	if (status != QC_OK && status != QC_MISSING)
 		qlog_worker_error(worker, &err, "could not index an active log file");
-	for (more = status == QC_OK; more && !qlog_worker_shutdown();)
+	if (status == QC_OK)
 	{
 		qlog_lock_state();
-		more = qc_warm_step(qlog_state, warm, STEP);
+		while (!qlog_worker_shutdown() && qc_warm_step(qlog_state, warm, QC_WALK_SLICE))
+			qlog_next_slice();
 		qlog_unlock_state();
 	}
 	qc_warm_end(warm);
