@@ -149,10 +149,10 @@ pop_must_scan(Pop *pop, const QcPopRequest *request)
 	return pop_batch_has_room(pop, request,
 							  qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns));
 }
-
 /*
- * Must sleepers be roused before this batch is taken? They are if it is their turn, and for as long as
- * that makes a short batch longer. The caller holds the state lock exclusively.
+ * Must evicted partitions be loaded before this batch is taken? Load them when fairness requires it,
+ * or while the batch is short and the last load added messages. The caller holds the state lock
+ * exclusively.
  */
 static bool
 pop_must_rouse(Pop *pop, const QcPopRequest *request)
