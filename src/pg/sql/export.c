@@ -18,12 +18,13 @@
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
 #include "pg/commit/flush.h"
+#include "pg/message/dead_walk.h"
 #include "pg/message/delayed.h"
 #include "pg/message/group.h"
+#include "pg/message/peek_walk.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/message_row.h"
-#include "pg/sql/visit.h"
 
 /* Arguments. */
 enum
@@ -232,7 +233,7 @@ queue_export(PG_FUNCTION_ARGS)
 	else
 	{
 		export_delayed(&export);
-		qlog_visit_unfinished(selection, export_visit_waiting, &export);
+		qlog_visit_messages(selection, export_visit_waiting, &export);
 		export_mention_dead(selection);
 	}
 	export_require_complete(selection);

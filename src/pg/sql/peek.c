@@ -3,36 +3,19 @@
  *		queue_peek: reading messages without leasing them.
  *
  * By default it shows the messages that the default group has not finished, including leased ones.
- * Given a position or a time, it shows every retained message from there on. The shared state lock
- * is held for a bounded number of partitions or messages, and never while a message is read.
+ * Given a position or a time, it shows every retained message from there on.
  */
 #include "postgres.h"
 
 #include "funcapi.h"
-#include "miscadmin.h"
 #include "utils/builtins.h"
-#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-#include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/flush.h"
 #include "pg/message/columns.h"
-#include "pg/message/fetch.h"
+#include "pg/message/peek_walk.h"
 #include "pg/message/position.h"
-#include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
-#include "pg/sql/visit.h"
-
-#include "core/delivery/cursor.h"
-#include "core/delivery/flight.h"
-#include "core/delivery/group.h"
-#include "core/delivery/purge.h"
-#include "core/delivery/standing.h"
-#include "core/state/range.h"
-#include "core/state/walk.h"
 
 /* Arguments. */
 enum
@@ -44,50 +27,18 @@ enum
 	ARG_BATCH
 };
 
-#define ATTEMPT_UNKNOWN	UINT32_MAX	/* of a message that is done */
-
 PG_FUNCTION_INFO_V1(queue_peek);
-
-/* One call of queue_peek: its arguments, and how far it has got. */
-typedef struct Peek
-{
-	QlogName	name;
-	QlogQueue	queue;
-	QlogName	group;
-	QlogVisitor visit;			/* receives each message */
-	void	   *context;
-	bool		by_partition;
-	QlogName	partition;
-	bool		all;			/* include finished messages */
-	bool		by_time;
-	uint64		from_position;
-	int64		from_time;
-	uint64		left;			/* messages still to be shown */
-
-	/* The current partition and the next one. */
-	uint64		current;		/* id, 0 = none */
-	uint64		next;			/* id, 0 = end */
-	uint64		at;				/* position */
-	uint64		stable;
-	char		current_name[QLOG_NAME_MAX];
-	uint16		current_name_len;
-
-	uint64		seq;			/* newest entry when messages were noted: written out before they
-								 * are read */
-	QlogLocation *locs;			/* QC_WALK_SLICE of them */
-	uint32		nlocs;
-} Peek;
 
 /* Check the arguments and find the queue. */
 static void
-peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
+peek_arguments(FunctionCallInfo fcinfo, QlogSelection *peek)
 {
 	int32		batch = PG_ARGISNULL(ARG_BATCH) ? 10 : PG_GETARG_INT32(ARG_BATCH);
 
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
-	peek->left = (uint64) batch;
+	peek->limit = (uint64) batch;
 	peek->name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	peek->by_partition = !PG_ARGISNULL(ARG_PARTITION);
 	if (peek->by_partition)
@@ -110,278 +61,6 @@ peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 	qlog_queue_get_readable(peek->name, &peek->queue);
 }
 
-/* The progress of the group in one partition. */
-typedef struct PeekProgress
-{
-	const QcCursor *cursor;		/* NULL if nothing is in flight */
-	bool		stale;			/* after a purge, only leased flights count */
-	uint64		first;			/* lowest position to be done */
-	uint64		fetch;			/* from here on nothing has been delivered */
-	bool		by_time;		/* only messages pushed at `time` or later are to be done */
-	int64		time;
-} PeekProgress;
-
-/*
- * Return the first flight from ref on that a purge has not removed. The caller holds the state
- * lock.
- */
-static const QcFlight *
-peek_next_flight(const PeekProgress *progress, QcRef ref)
-{
-	const QcFlight *flight = QC_AT(qlog_state, QcFlight, ref);
-
-	qc_assert_locked(qlog_state);
-	while (flight != NULL && progress->stale && flight->state != QC_FLIGHT_LEASED)
-		flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next);
-	return flight;
-}
-
-/*
- * Compute the group's progress from its cursor or, failing that, its starting point.
- * Nothing is brought up to date, so a shared hold is enough. The caller holds the state lock.
- */
-static PeekProgress
-peek_group_progress(const Peek *peek, const QcPartition *partition)
-{
-	QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
-	QcGroup    *group = qc_group_by_name(qlog_state, queue, peek->group.text, peek->group.len);
-	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
-	uint64		start = qc_partition_start(qlog_state, partition);
-	PeekProgress progress = {.stale = qc_partition_stale(qlog_state, partition),
-		.first = start, .fetch = start};
-	const QcFlight *flight;
-
-	qc_assert_locked(qlog_state);
-	if (cursor != NULL && cursor->fetch != QC_UNSET)
-	{
-		progress.cursor = cursor;
-		progress.first = progress.fetch = Max(cursor->fetch, start);
-		flight = peek_next_flight(&progress, cursor->flights.head);
-		if (flight != NULL)
-			progress.first = flight->position;
-	}
-	else if (group != NULL && !qc_group_start(group, partition, &progress.fetch))
-	{
-		progress.by_time = true;
-		progress.time = group->start_at;
-		progress.fetch = start;
-	}
-	else if (group != NULL)
-		progress.first = progress.fetch = Max(progress.fetch, start);
-	return progress;
-}
-
-/*
- * Make a partition current, unless it is a side queue or has nothing to show. The caller holds the
- * state lock.
- */
-static void
-peek_open_partition(Peek *peek, const QcPartition *partition)
-{
-	PeekProgress progress;
-
-	qc_assert_locked(qlog_state);
-	if (partition->side != QC_SIDE_NONE)
-		return;
-	progress = peek_group_progress(peek, partition);
-	peek->at = peek->all ? Max(peek->from_position, qc_partition_start(qlog_state, partition)) :
-		progress.first;
-	peek->stable = partition->stable;
-	if (peek->at >= peek->stable)
-		return;
-	if (!peek->all)
-	{
-		peek->by_time = progress.by_time;
-		peek->from_time = progress.time;
-	}
-	peek->current = partition->id;
-	memcpy(peek->current_name, qc_name_at(qlog_state, partition->name), partition->name_len);
-	peek->current_name_len = partition->name_len;
-}
-
-/*
- * Search up to QC_WALK_SLICE partitions for one with something to show. Leaves peek->current 0
- * if none was found, and peek->next 0 at the end. The caller holds the state lock.
- */
-static void
-peek_next_partition(Peek *peek)
-{
-	QcQueue    *queue = qc_queue_by_id(qlog_state, peek->queue.id);
-	QcPartition *partition = NULL;
-
-	qc_assert_locked(qlog_state);
-	peek->current = 0;
-	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
-	{
-		peek->next = 0;
-		return;
-	}
-	if (peek->by_partition)
-	{
-		partition = qlog_rouse_name(peek->queue.id, peek->partition.text,
-									peek->partition.len);
-		peek->next = 0;
-		if (partition != NULL)
-			peek_open_partition(peek, partition);
-		return;
-	}
-	partition = qlog_rouse_after(peek->queue.id, peek->next == 0 ? 0 : peek->next - 1);
-	for (int n = 0; partition != NULL && n < QC_WALK_SLICE && peek->current == 0; n++)
-	{
-		peek_open_partition(peek, partition);
-		partition = qlog_rouse_after(peek->queue.id, partition->id);
-	}
-	peek->next = partition == NULL ? 0 : partition->id;
-}
-
-/*
- * Note the locations and attempts of the next messages in the current partition. Finished messages
- * are skipped unless peek->all is set. The caller holds the state lock.
- */
-static void
-peek_note_messages(Peek *peek)
-{
-	QcPartition *partition = qlog_rouse_id(peek->current);
-	PeekProgress progress = {0};
-	const QcFlight *flight = NULL;
-	QcRef		hint = 0;
-
-	qc_assert_locked(qlog_state);
-	peek->nlocs = 0;
-	peek->seq = qlog_state->seq;
-	if (partition == NULL)
-	{
-		peek->at = peek->stable;
-		return;
-	}
-	progress = peek_group_progress(peek, partition);
-	if (progress.cursor != NULL)
-		flight = peek_next_flight(&progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, progress.cursor, peek->at)));
-	while (peek->at < peek->stable && peek->nlocs < Min(peek->left, QC_WALK_SLICE))
-	{
-		uint64		p = qc_skip_aborted(qlog_state, partition, peek->at);
-		uint32		attempt = 0;
-
-		while (flight != NULL && flight->position < p)
-			flight = peek_next_flight(&progress, flight->of_cursor.next);
-		if (flight != NULL && flight->position == p)
-			attempt = flight->attempt;
-		else if (p < progress.fetch)
-		{
-			attempt = ATTEMPT_UNKNOWN;
-			if (!peek->all)
-			{
-				peek->at = flight == NULL ? progress.fetch : flight->position;
-				continue;
-			}
-		}
-		peek->at = p + 1;
-		if (p < peek->stable)
-			qlog_locate(partition, p, attempt, &hint, &peek->locs[peek->nlocs++]);
-	}
-}
-
-/*
- * Read and visit the noted messages, skipping expired ones unless peek->all is set. No lock is
- * held.
- */
-static void
-peek_visit_messages(Peek *peek, MemoryContext row)
-{
-	QlogVisited visited = {.partition = {peek->current_name, peek->current_name_len}};
-	MemoryContext caller = MemoryContextSwitchTo(row);
-
-	for (uint32 i = 0; i < peek->nlocs; i++)
-	{
-		CHECK_FOR_INTERRUPTS();
-		visited.loc = &peek->locs[i];
-		if (!qlog_fetch_if_there(visited.loc, &visited.message, &visited.created_at))
-			continue;			/* purged meanwhile, as if it had been before */
-		if (!peek->all && qlog_ttl_is_over(&visited.message))
-			continue;
-		peek->left--;
-		peek->visit(peek->context, &visited);
-		MemoryContextReset(row);
-	}
-	MemoryContextSwitchTo(caller);
-}
-
-/* Visit the messages of the current partition in steps. Takes the state lock in shared mode. */
-static void
-peek_partition(Peek *peek, MemoryContext row)
-{
-	if (peek->by_time)
-		peek->at = qlog_position_at(peek->current, peek->at, peek->stable, peek->from_time);
-	while (peek->left > 0 && peek->at < peek->stable)
-	{
-		qlog_lock_state_shared();
-		peek_note_messages(peek);
-		qlog_unlock_state();
-		qlog_write(peek->seq);
-		peek_visit_messages(peek, row);
-	}
-}
-
-/*
- * Raise an error if the queue is out of service, since the result could have gaps. Takes the state
- * lock in shared mode.
- */
-static void
-peek_refuse_damaged(const Peek *peek)
-{
-	QcQueue    *queue;
-	bool		damaged;
-	uint64		file = 0;
-	uint64		position = 0;
-
-	qlog_lock_state_shared();
-	queue = qc_queue_by_id(qlog_state, peek->queue.id);
-	damaged = queue != NULL && queue->damaged;
-	if (damaged)
-	{
-		file = queue->damage_file;
-		position = queue->damage_position;
-	}
-	qlog_unlock_state();
-	if (damaged)
-		qlog_refuse_damaged(peek->name, peek->queue.log, file, position);
-}
-
-/* Visit up to peek->left messages. A queue created by this transaction has none. */
-static void
-peek_walk(Peek *peek)
-{
-	MemoryContext row;
-
-	if (peek->queue.own)
-		return;
-	peek_refuse_damaged(peek);
-	peek->locs = palloc(QC_WALK_SLICE * sizeof(QlogLocation));
-	row = AllocSetContextCreate(CurrentMemoryContext, "queue_peek row", ALLOCSET_DEFAULT_SIZES);
-	do
-	{
-		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state_shared();
-		peek_next_partition(peek);
-		qlog_unlock_state();
-		if (peek->current != 0)
-			peek_partition(peek, row);
-		QLOG_STOP("between-partitions");
-	} while (peek->next != 0 && peek->left > 0);
-}
-
-void
-qlog_visit_unfinished(const QlogSelection *selection, QlogVisitor visit, void *context)
-{
-	Peek		peek = {
-		.name = selection->name, .queue = selection->queue, .group = selection->group,
-		.by_partition = selection->by_partition, .partition = selection->partition,
-		.left = PG_UINT64_MAX, .visit = visit, .context = context
-	};
-
-	peek_walk(&peek);
-}
-
 /* A QlogVisitor that emits a row of queue_peek. */
 static void
 peek_put_row(void *context, const QlogVisited *visited)
@@ -393,7 +72,7 @@ peek_put_row(void *context, const QlogVisited *visited)
 
 	qlog_strings_init(&strings);
 	qlog_message_row(visited->loc, &visited->message, visited->created_at, visited->partition, &strings, values, nulls);
-	nulls[QLOG_COLUMN_ATTEMPT] = visited->loc->attempt == ATTEMPT_UNKNOWN;
+	nulls[QLOG_COLUMN_ATTEMPT] = visited->loc->attempt == QLOG_ATTEMPT_UNKNOWN;
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
@@ -401,11 +80,11 @@ peek_put_row(void *context, const QlogVisited *visited)
 Datum
 queue_peek(PG_FUNCTION_ARGS)
 {
-	Peek		peek = {.group = {"", 0}, .visit = peek_put_row, .context = fcinfo->resultinfo};
+	QlogSelection peek = {.group = {"", 0}};
 
 	qlog_enter_read();
 	peek_arguments(fcinfo, &peek);
 	InitMaterializedSRF(fcinfo, 0);
-	peek_walk(&peek);
+	qlog_visit_messages(&peek, peek_put_row, fcinfo->resultinfo);
 	PG_RETURN_NULL();
 }

@@ -1,0 +1,72 @@
+/*
+ * stat_copy.h
+ *		Copies of the figures of consumer groups and partitions, for the views.
+ *
+ * One hold of the shared state lock copies either all groups of a queue (at most 64) or a slice of
+ * its partitions. The cost of a group does not depend on the number of partitions, because its
+ * oldest message is sought in a bounded number of them (core/delivery/view.h).
+ */
+#ifndef QLOG_MESSAGE_STAT_COPY_H
+#define QLOG_MESSAGE_STAT_COPY_H
+
+#include "pg/message/fetch.h"
+
+#include "core/delivery/view.h"
+#include "core/state/walk.h"
+
+/* A queue's name, and the fields that decide which roles may see it. */
+typedef struct QlogStatName
+{
+	Oid			owner;
+	uint8		flags;
+	uint16		name_len;
+	char		name[QLOG_NAME_MAX];
+} QlogStatName;
+
+/* A consumer group's figures, copied under the state lock. */
+typedef struct QlogStatGroup
+{
+	uint64		id;
+	uint16		name_len;
+	char		name[QLOG_NAME_MAX];
+	uint64		lag;
+	QcBacklog	backlog;
+	uint64		leased;
+	uint64		acked;
+	uint64		redelivered;
+	int64		last_pop;
+	uint64		full;
+	uint32		noldest;
+	QlogLocation oldest[3];		/* one of these is its oldest message */
+} QlogStatGroup;
+
+/* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
+typedef struct QlogStatPartition
+{
+	uint64		id;
+	uint16		name_len;
+	char		name[QLOG_NAME_MAX];
+	uint64		first;
+	uint64		next;
+	QcBacklog	backlog;		/* of all groups */
+	QcBlock		block;			/* of the group that was asked for */
+	uint64		bytes;
+	int64		last_push;
+	bool		blocked;
+	uint32		blocker;		/* pid, or 0 if prepared or from before a crash */
+	int64		blocked_since;	/* 0 = not known */
+} QlogStatPartition;
+
+/*
+ * Copy the live groups of a queue, at most QC_GROUPS_MAX, and return their number. Takes the state
+ * lock in shared mode.
+ */
+extern uint32 qlog_stat_copy_groups(uint64 id, QlogStatName *name, QlogStatGroup *rows);
+
+/*
+ * Copy up to QC_WALK_SLICE partitions that follow the one with id `after`, or the first ones if it is 0.
+ * Side queues are left out. Returns 0 at the end. Takes the state lock in shared mode.
+ */
+extern uint32 qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, QlogStatName *name, QlogStatPartition *rows);
+
+#endif							/* QLOG_MESSAGE_STAT_COPY_H */
