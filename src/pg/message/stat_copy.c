@@ -1,17 +1,20 @@
 /*
  * stat_copy.c
- *		Copying groups and partitions out of the state (stat_copy.h).
+ *		Copying the figures for the views out of the state (stat_copy.h).
  */
 #include "pg/message/stat_copy.h"
 
+#include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/sleepers.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
+#include "core/delivery/volume.h"
 
 /* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
 static const QcQueue *
@@ -141,4 +144,140 @@ qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, Ql
 	qlog_unlock_state();
 	QLOG_STOP("between-partitions");
 	return n;
+}
+
+/*
+ * Note the message that the default group's next pop would take first. The caller holds the state
+ * lock.
+ */
+static void
+stat_note_next_message(const QcQueue *queue, QlogStatQueue *row)
+{
+	const QcGroup *group = qc_group_default(qlog_state, queue);
+	QcView		next;
+
+	qc_assert_locked(qlog_state);
+	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);
+	if (row->has_next)
+		qlog_locate(next.partition, next.position, 0, &next.hint, &row->next);
+}
+
+/* Copy a queue and the sums over its groups. The caller holds the state lock. */
+static void
+stat_copy_queue(const QcQueue *queue, QlogStatQueue *row)
+{
+	const QcLog *log = QC_AT(qlog_state, QcLog, queue->log);
+
+	qc_assert_locked(qlog_state);
+	row->queue = *queue;
+	memcpy(row->name, qc_name_at(qlog_state, queue->name), queue->name_len);
+	row->backlog = (QcBacklog) {0};
+	row->depth = qc_view_depth(qlog_state, queue);
+	row->leased = row->waiting = row->nwaiters = row->wakeups = 0;
+	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(qlog_state, QcGroup, group->next))
+	{
+		qc_view_group(qlog_state, group, &row->backlog);
+		row->leased += group->nleased;
+		row->waiting += group->nwaiting;
+		row->nwaiters += group->nlisted;
+		row->wakeups += group->wakeups;
+	}
+	row->waiting += queue->delayed;
+	stat_note_next_message(queue, row);
+	row->live_bytes = qc_volume_queue(qlog_state, queue);
+	row->bytes = log == NULL ? 0 : (log->file - 1) * qlog_segment_bytes() + log->tail;
+}
+
+uint32
+qlog_stat_copy_queues(const uint64 *ids, uint32 n, QlogStatQueue *rows)
+{
+	uint32		copied = 0;
+
+	Assert(n <= QC_WALK_SLICE);
+	qlog_lock_state_shared();
+	for (uint32 i = 0; i < n; i++)
+	{
+		QcQueue    *queue = qc_queue_by_id(qlog_state, ids[i]);
+
+		if (queue != NULL &&
+			(queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING))
+			stat_copy_queue(queue, &rows[copied++]);
+	}
+	qlog_unlock_state();
+	return copied;
+}
+
+/*
+ * Copy a lease with the names of its queue, its group and its first partition. The caller holds
+ * the state lock.
+ */
+static void
+stat_copy_lease(const QcLease *lease, QlogStatLease *row)
+{
+	const QcQueue *queue = QC_AT(qlog_state, QcQueue, lease->queue);
+	const QcGroup *group = QC_AT(qlog_state, QcGroup, lease->group);
+	const QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head);
+
+	qc_assert_locked(qlog_state);
+	row->lease = *lease;
+	row->database = queue->database;
+	row->queue_id = queue->id;
+	row->owner = queue->owner;
+	row->flags = queue->flags;
+	row->queue_len = queue->name_len;
+	memcpy(row->queue, qc_name_at(qlog_state, queue->name), queue->name_len);
+	row->group_len = group->name_len;
+	memcpy(row->group, qc_name_at(qlog_state, group->name), group->name_len);
+	row->partition_len = 0;
+	if (flight != NULL)
+	{
+		const QcPartition *partition = QC_AT(qlog_state, QcPartition,
+											 QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
+
+		row->partition_len = partition->name_len;
+		memcpy(row->partition, qc_name_at(qlog_state, partition->name), partition->name_len);
+	}
+}
+
+/*
+ * Return the lease after the last surviving lease of the previous hold. If none survives, start
+ * over. The caller holds the state lock.
+ */
+static const QcLease *
+stat_resume_lease_walk(const QlogStatLeaseWalk *walk)
+{
+	qc_assert_locked(qlog_state);
+	for (uint32 i = walk->nlast; i-- > 0;)
+	{
+		const QcLease *lease = qc_lease_listed(qlog_state, walk->last[i]);
+
+		if (lease != NULL)
+			return QC_AT(qlog_state, QcLease, lease->all.next);
+	}
+	return QC_AT(qlog_state, QcLease, qlog_state->leases.head);
+}
+
+bool
+qlog_stat_copy_leases(QlogStatLeaseWalk *walk)
+{
+	const QcLease *lease;
+	uint32		n = 0;
+
+	walk->nrows = 0;
+	qlog_prefault_private(walk->rows, QC_WALK_SLICE * sizeof(QlogStatLease));
+	qlog_prefault_state(QC_WALK_SLICE);
+	qlog_lock_state_shared();
+	for (lease = stat_resume_lease_walk(walk); lease != NULL && n < QC_WALK_SLICE; lease = QC_AT(qlog_state, QcLease, lease->all.next))
+	{
+		walk->last[n++] = lease->id;
+
+		/* Skip leases that only wait to be freed, after a drop or a seek. */
+		if (QC_AT(qlog_state, QcQueue, lease->queue)->state != QC_QUEUE_DEAD &&
+			!qc_lease_gone(qlog_state, lease) && lease->nflights > 0)
+			stat_copy_lease(lease, &walk->rows[walk->nrows++]);
+	}
+	qlog_unlock_state();
+	walk->nlast = n;
+	return n > 0;
 }

@@ -1,9 +1,9 @@
 /*
  * stat_copy.h
- *		Copies of the figures of consumer groups and partitions, for the views.
+ *		Copies of the figures of queues, consumer groups, partitions and leases, for the views.
  *
- * One hold of the shared state lock copies either all groups of a queue (at most 64) or a slice of
- * its partitions. The cost of a group does not depend on the number of partitions, because its
+ * One hold of the shared state lock copies all groups of a queue (at most 64), or a slice of
+ * the other objects. The cost of a group does not depend on the number of partitions, because its
  * oldest message is sought in a bounded number of them (core/delivery/view.h).
  */
 #ifndef QLOG_MESSAGE_STAT_COPY_H
@@ -56,6 +56,57 @@ typedef struct QlogStatPartition
 	uint32		blocker;		/* pid, or 0 if prepared or from before a crash */
 	int64		blocked_since;	/* 0 = not known */
 } QlogStatPartition;
+
+/* A queue's figures, copied under the state lock. */
+typedef struct QlogStatQueue
+{
+	QcQueue		queue;
+	char		name[QLOG_NAME_MAX];
+	QcBacklog	backlog;
+	uint64		depth;
+	uint64		leased;
+	uint64		waiting;
+	uint64		nwaiters;		/* processes that wait for messages */
+	uint64		wakeups;
+	bool		has_next;
+	QlogLocation next;			/* the message that the next pop takes first */
+	uint64		bytes;			/* written into its log */
+	uint64		live_bytes;		/* of messages that are not done */
+} QlogStatQueue;
+
+/* A lease and its names, copied under the state lock. */
+typedef struct QlogStatLease
+{
+	QcLease		lease;
+	Oid			database;
+	uint64		queue_id;
+	Oid			owner;
+	uint8		flags;
+	char		queue[QLOG_NAME_MAX];
+	uint16		queue_len;
+	char		group[QLOG_NAME_MAX];
+	uint16		group_len;
+	char		partition[QLOG_NAME_MAX];
+	uint16		partition_len;
+} QlogStatLease;
+
+/* A walk over all leases, which begins zeroed. It may meet a lease more than once. */
+typedef struct QlogStatLeaseWalk
+{
+	uint64		last[QC_WALK_SLICE];		/* ids of the leases of the last hold */
+	uint32		nlast;
+	QlogStatLease	rows[QC_WALK_SLICE];
+	uint32		nrows;
+} QlogStatLeaseWalk;
+
+/*
+ * Copy the listed queues that still exist, and return their number. Takes the state lock in shared
+ * mode.
+ */
+extern uint32 qlog_stat_copy_queues(const uint64 *ids, uint32 n, QlogStatQueue *rows);
+
+/* Copy up to QC_WALK_SLICE more leases, or return false at the end. Takes the state lock in shared mode. */
+extern bool qlog_stat_copy_leases(QlogStatLeaseWalk *walk);
 
 /*
  * Copy the live groups of a queue, at most QC_GROUPS_MAX, and return their number. Takes the state

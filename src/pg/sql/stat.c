@@ -20,16 +20,11 @@
 #include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
-#include "pg/message/fetch.h"
+#include "pg/message/stat_copy.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/sleepers.h"
-
-#include "core/delivery/view.h"
-#include "core/delivery/volume.h"
-#include "core/state/walk.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_queues);
 PG_FUNCTION_INFO_V1(qlog_leases);
@@ -39,97 +34,14 @@ PG_FUNCTION_INFO_V1(qlog_stat_reset);
 
 #define QUEUE_COLUMNS_MAX 24
 
-/* A queue's figures, copied under the state lock. */
-typedef struct QueueRow
-{
-	QcQueue		queue;
-	char		name[QLOG_NAME_MAX];
-	QcBacklog	backlog;
-	uint64		depth;
-	uint64		leased;
-	uint64		waiting;
-	uint64		nwaiters;		/* processes that wait for messages */
-	uint64		wakeups;
-	bool		has_next;
-	QlogLocation next;			/* the message that the next pop takes first */
-	uint64		bytes;			/* written into its log */
-	uint64		live_bytes;		/* of messages that are not done */
-} QueueRow;
-
-/*
- * Note the message that the default group's next pop would take first. The caller holds the state
- * lock.
- */
-static void
-stat_note_next_message(const QcQueue *queue, QueueRow *row)
-{
-	const QcGroup *group = qc_group_default(qlog_state, queue);
-	QcView		next;
-
-	qc_assert_locked(qlog_state);
-	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);
-	if (row->has_next)
-		qlog_locate(next.partition, next.position, 0, &next.hint, &row->next);
-}
-
-/* Copy a queue and the sums over its groups. The caller holds the state lock. */
-static void
-stat_copy_queue(const QcQueue *queue, QueueRow *row)
-{
-	const QcLog *log = QC_AT(qlog_state, QcLog, queue->log);
-
-	qc_assert_locked(qlog_state);
-	row->queue = *queue;
-	memcpy(row->name, qc_name_at(qlog_state, queue->name), queue->name_len);
-	row->backlog = (QcBacklog) {0};
-	row->depth = qc_view_depth(qlog_state, queue);
-	row->leased = row->waiting = row->nwaiters = row->wakeups = 0;
-	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
-		 group = QC_AT(qlog_state, QcGroup, group->next))
-	{
-		qc_view_group(qlog_state, group, &row->backlog);
-		row->leased += group->nleased;
-		row->waiting += group->nwaiting;
-		row->nwaiters += group->nlisted;
-		row->wakeups += group->wakeups;
-	}
-	row->waiting += queue->delayed;
-	stat_note_next_message(queue, row);
-	row->live_bytes = qc_volume_queue(qlog_state, queue);
-	row->bytes = log == NULL ? 0 : (log->file - 1) * qlog_segment_bytes() + log->tail;
-}
-
-/*
- * Copy the listed queues that still exist, and return their number. Takes the state lock in shared
- * mode.
- */
-static uint32
-stat_copy_queues(const uint64 *ids, uint32 n, QueueRow *rows)
-{
-	uint32		copied = 0;
-
-	Assert(n <= QC_WALK_SLICE);
-	qlog_lock_state_shared();
-	for (uint32 i = 0; i < n; i++)
-	{
-		QcQueue    *queue = qc_queue_by_id(qlog_state, ids[i]);
-
-		if (queue != NULL &&
-			(queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING))
-			stat_copy_queue(queue, &rows[copied++]);
-	}
-	qlog_unlock_state();
-	return copied;
-}
-
-typedef void (*QueueForm) (const QueueRow *row, Datum *values, bool *nulls);
+typedef void (*QueueForm) (const QlogStatQueue *row, Datum *values, bool *nulls);
 
 /* Put a row for each queue that the role may use. If partitions sleep, the queues are copied one by one. */
 static void
 stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	QueueRow   *rows = palloc(QC_WALK_SLICE * sizeof(QueueRow));
+	QlogStatQueue   *rows = palloc(QC_WALK_SLICE * sizeof(QlogStatQueue));
 	uint32		nids;
 	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	uint32		step = qlog_state->sleep.count > 0 ? 1 : QC_WALK_SLICE;
@@ -139,7 +51,7 @@ stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 		uint32		n;
 
 		qlog_rouse_for_view(ids[at]);
-		n = stat_copy_queues(ids + at, Min(step, nids - at), rows);
+		n = qlog_stat_copy_queues(ids + at, Min(step, nids - at), rows);
 		for (uint32 i = 0; i < n; i++)
 		{
 			Datum		values[QUEUE_COLUMNS_MAX];
@@ -159,7 +71,7 @@ stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
  * still in the ring, the queue's last push is used. No lock is held.
  */
 static void
-stat_age_of_next(const QueueRow *row, Datum *value, bool *null)
+stat_age_of_next(const QlogStatQueue *row, Datum *value, bool *null)
 {
 	int64		now = qlog_now();
 	int64		pushed_at = row->queue.last_push;
@@ -174,7 +86,7 @@ stat_age_of_next(const QueueRow *row, Datum *value, bool *null)
 
 /* Fill in a row of qlog_stat_queues from the copy. No lock is held. */
 static void
-stat_form_queue(const QueueRow *row, Datum *values, bool *nulls)
+stat_form_queue(const QlogStatQueue *row, Datum *values, bool *nulls)
 {
 	const QcQueue *queue = &row->queue;
 
@@ -211,125 +123,12 @@ qlog_stat_queues(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* A lease and its names, copied under the state lock. */
-typedef struct LeaseRow
-{
-	QcLease		lease;
-	Oid			database;
-	uint64		queue_id;
-	Oid			owner;
-	uint8		flags;
-	char		queue[QLOG_NAME_MAX];
-	uint16		queue_len;
-	char		group[QLOG_NAME_MAX];
-	uint16		group_len;
-	char		partition[QLOG_NAME_MAX];
-	uint16		partition_len;
-} LeaseRow;
-
-/*
- * Copy a lease with the names of its queue, its group and its first partition. The caller holds
- * the state lock.
- */
-static void
-stat_copy_lease(const QcLease *lease, LeaseRow *row)
-{
-	const QcQueue *queue = QC_AT(qlog_state, QcQueue, lease->queue);
-	const QcGroup *group = QC_AT(qlog_state, QcGroup, lease->group);
-	const QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head);
-
-	qc_assert_locked(qlog_state);
-	row->lease = *lease;
-	row->database = queue->database;
-	row->queue_id = queue->id;
-	row->owner = queue->owner;
-	row->flags = queue->flags;
-	row->queue_len = queue->name_len;
-	memcpy(row->queue, qc_name_at(qlog_state, queue->name), queue->name_len);
-	row->group_len = group->name_len;
-	memcpy(row->group, qc_name_at(qlog_state, group->name), group->name_len);
-	row->partition_len = 0;
-	if (flight != NULL)
-	{
-		const QcPartition *partition = QC_AT(qlog_state, QcPartition,
-											 QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
-
-		row->partition_len = partition->name_len;
-		memcpy(row->partition, qc_name_at(qlog_state, partition->name), partition->name_len);
-	}
-}
-
-/* A walk over all leases, in holds of QC_WALK_SLICE. */
-typedef struct LeaseWalk
-{
-	HTAB	   *seen;			/* ids of the leases seen so far */
-	uint64		last[QC_WALK_SLICE];		/* ids of the leases of the last hold */
-	uint32		nlast;
-	LeaseRow	rows[QC_WALK_SLICE];
-	uint32		nrows;
-} LeaseWalk;
-
-static LeaseWalk *
-stat_begin_lease_walk(void)
-{
-	HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(uint64),
-		.hcxt = CurrentMemoryContext};
-	LeaseWalk  *walk = MemoryContextAllocHuge(CurrentMemoryContext, sizeof(LeaseWalk));
-
-	walk->seen = hash_create("qlog leases", 1024, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	walk->nlast = walk->nrows = 0;
-	return walk;
-}
-
-/*
- * Return the lease after the last surviving lease of the previous hold. If none survives, start
- * over; walk->seen filters the repeats. The caller holds the state lock.
- */
-static const QcLease *
-stat_resume_lease_walk(const LeaseWalk *walk)
-{
-	qc_assert_locked(qlog_state);
-	for (uint32 i = walk->nlast; i-- > 0;)
-	{
-		const QcLease *lease = qc_lease_listed(qlog_state, walk->last[i]);
-
-		if (lease != NULL)
-			return QC_AT(qlog_state, QcLease, lease->all.next);
-	}
-	return QC_AT(qlog_state, QcLease, qlog_state->leases.head);
-}
-
-/* Copy up to QC_WALK_SLICE more leases, or return false at the end. Takes the state lock in shared mode. */
-static bool
-stat_copy_leases(LeaseWalk *walk)
-{
-	const QcLease *lease;
-	uint32		n = 0;
-
-	walk->nrows = 0;
-	qlog_prefault_private(walk->rows, QC_WALK_SLICE * sizeof(LeaseRow));
-	qlog_prefault_state(QC_WALK_SLICE);
-	qlog_lock_state_shared();
-	for (lease = stat_resume_lease_walk(walk); lease != NULL && n < QC_WALK_SLICE; lease = QC_AT(qlog_state, QcLease, lease->all.next))
-	{
-		walk->last[n++] = lease->id;
-
-		/* Skip leases that only wait to be freed, after a drop or a seek. */
-		if (QC_AT(qlog_state, QcQueue, lease->queue)->state != QC_QUEUE_DEAD &&
-			!qc_lease_gone(qlog_state, lease) && lease->nflights > 0)
-			stat_copy_lease(lease, &walk->rows[walk->nrows++]);
-	}
-	qlog_unlock_state();
-	walk->nlast = n;
-	return n > 0;
-}
-
 /*
  * Emit a row of qlog_leases. The id is hidden from unauthorized roles. A lease that a transaction
  * holds or pins cannot expire, so it shows no deadline.
  */
 static void
-stat_put_lease(ReturnSetInfo *result, const LeaseRow *row, TimestampTz now, int64 monotonic)
+stat_put_lease(ReturnSetInfo *result, const QlogStatLease *row, TimestampTz now, int64 monotonic)
 {
 	bool		held = row->lease.owner != 0;
 	Datum		values[9];
@@ -357,20 +156,21 @@ qlog_leases(PG_FUNCTION_ARGS)
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	TimestampTz now = GetCurrentTimestamp();
 	int64		monotonic = qlog_monotonic();
-	LeaseWalk  *walk;
+	HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(uint64), .hcxt = CurrentMemoryContext};
+	HTAB	   *seen = hash_create("qlog leases", 1024, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	QlogStatLeaseWalk *walk = palloc0(sizeof(QlogStatLeaseWalk));
 
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
-	walk = stat_begin_lease_walk();
-	while (stat_copy_leases(walk))
+	while (qlog_stat_copy_leases(walk))
 	{
 		CHECK_FOR_INTERRUPTS();
 		for (uint32 i = 0; i < walk->nrows; i++)
 		{
-			const LeaseRow *row = &walk->rows[i];
+			const QlogStatLease *row = &walk->rows[i];
 			bool		found;
 
-			(void) hash_search(walk->seen, &row->lease.id, HASH_ENTER, &found);
+			(void) hash_search(seen, &row->lease.id, HASH_ENTER, &found);
 			if (!found && row->database == MyDatabaseId &&
 				qlog_queue_seen(row->queue_id, row->owner, row->flags))
 				stat_put_lease(result, row, now, monotonic);
