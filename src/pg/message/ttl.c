@@ -68,9 +68,9 @@ qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
  * them gone? The caller holds the state lock.
  */
 static bool
-ttl_was_sought(const QlogTtl *ttl, uint64 partition_id)
+ttl_was_sought(const QlogTtl *ttl, uint64 id)
 {
-	QcPartition *partition = qc_partition_by_id(qlog_state, partition_id);
+	QcPartition *partition = qc_partition_by_id(qlog_state, id);
 	QcGroup    *group = partition == NULL ? NULL :
 		qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), ttl->group);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
