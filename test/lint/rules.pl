@@ -228,6 +228,8 @@ sub chains_to
 	rule('the end of a transaction reads no catalog', chains_to($catalog, @ends));
 	rule('hooks of settings neither raise nor read a catalog',
 		chains_to(qr/\(ERROR\b|$catalog/, @setting_hooks, grep { /_assign$/ } keys %body));
+	rule('the encoder of a small entry neither allocates nor raises',
+		chains_to(qr/\(ERROR\b|$allocation/, map { code_of($_) =~ /\.encode = (\w+)/g } @pg));
 	rule('no palloc in a critical section',
 		chains_to($allocation, qw(qlog_entry_resume qlog_append_sequence), grep({ /^io_/ } sort keys %body),
 			functions_with(qr/END_CRIT_SECTION|Assert\(CritSectionCount > 0/)));

@@ -12,8 +12,8 @@
 #include "core/base/array.h"
 #include "core/checkpoint/rouse.h"
 #include "core/recover/recover_int.h"
+#include "core/state/walk.h"
 
-#define SLICE_PINS	256			/* in one hold */
 #define SWEEP_ROWS	1000
 #define LOW_SHARE	8			/* of the state memory, as a divisor: with less headroom ... */
 #define DIRTY_SHARE	64			/* ... dirty rows are stored once they take so much */
@@ -27,7 +27,7 @@ resident_pin(QcRecovery *rc, uint64_t id, QcError *err)
 	QcSleepers	sleepers = {1, {id}};
 	QcStatus	status = QC_OK;
 
-	if (rc->npinned == rc->cap_pinned || rc->npinned % SLICE_PINS == SLICE_PINS - 1)
+	if (rc->npinned == rc->cap_pinned || rc->npinned % QC_WALK_SLICE == QC_WALK_SLICE - 1)
 	{
 		qc_recover_lock(rc, false);
 		status = qc_array_grow(&rc->pinned, &rc->cap_pinned, rc->npinned + 1, sizeof(uint64_t), err);
@@ -115,7 +115,7 @@ qc_resident_release(QcRecovery *rc, QcError *err)
 	while (rc->npinned > 0)
 	{
 		qc_sleep_pin(r->st, rc->pinned[--rc->npinned], false);
-		if (rc->npinned % SLICE_PINS == SLICE_PINS - 1)
+		if (rc->npinned % QC_WALK_SLICE == QC_WALK_SLICE - 1)
 			qc_recover_pause(rc);
 	}
 	if (!rc->folding)

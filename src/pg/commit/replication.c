@@ -21,32 +21,21 @@
 #include "core/commit/plan.h"
 #include "core/format/effect.h"
 
-#define EFFECT_MAX 16
-
 static ClientAuthentication_hook_type previous_hook = NULL;
 
 QcStatus
 qlog_replication_begin(QcError *err)
 {
 	QcReplication effect = {.event = QC_REPLICATION_BEGINS};
-	uint8		buffer[QC_SMALL_BUFFER(EFFECT_MAX)];
-	QcSmallPlan small;
-	QcWriter	w;
 	QcStatus	status;
 
 	if (qlog_state->replicating || !XLogIsNeeded())
 		return QC_OK;
-	qc_plan_small(&small, buffer, EFFECT_MAX);
-	w = qc_plan_small_writer(&small);
-	qc_effect_put(&w, QC_EFFECT_REPLICATION, &effect, 0);
-	qc_plan_small_done(&small, &w, 1);
 	status = qlog_guard_try_prepare(err);
 	if (status == QC_OK)
-		status = qlog_append_try_begin(&small.plan, err);
+		status = qlog_try_log_effect(QC_EFFECT_REPLICATION, &effect, NULL, NULL, err);
 	if (status != QC_OK)
 		return status;
-	qlog_append_sequence(&small.plan);
-	(void) qlog_append_end(&small.plan);
 	ereport(LOG,
 			(errmsg("qlog: queues are replicated through the WAL from now on"),
 			 errdetail("\"wal_level\" is not \"minimal\"."),

@@ -34,8 +34,8 @@
 
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
+#include "core/state/walk.h"
 
-#define PIN_BUDGET 128			/* leases or ranges per hold of the state lock */
 #define MASS_ANSWER 1000		/* messages from which an ack counts as a destructive call */
 #define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
 
@@ -222,22 +222,6 @@ xact_entry_flags(uint64 xid, uint64 bytes, bool catalog)
 	return QC_ENTRY_REFERENCED;
 }
 
-/* Create the logs of the queues that this transaction creates and does not drop. May raise. */
-static void
-xact_create_logs(const Dropped *dropped)
-{
-	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
-	{
-		const QlogChange *change = &qlog_stage.changes[i];
-
-		if (change->kind != QLOG_CHANGE_CREATED ||
-			xact_ids_contain(dropped->own, dropped->nown, change->queue.id))
-			continue;
-		CHECK_FOR_INTERRUPTS();
-		qlog_log_make(change->queue.log);
-	}
-}
-
 static void
 xact_raise_lease_lost(void)
 {
@@ -301,14 +285,11 @@ xact_pin_leases(void)
 		uint32		work = 0;
 
 		qlog_lock_state();
-		while (at < ndone && work < PIN_BUDGET && (status = xact_pin_range(&done[at])) == QC_OK)
+		while (at < ndone && work < QC_WALK_SLICE && (status = xact_pin_range(&done[at])) == QC_OK)
 			work += 1 + done[at++].count / PIN_MESSAGES;
 
-		/*
-		 * A small queue-only entry would need a hold just for its credit. It must not evade the
-		 * brake.
-		 */
-		if (at == ndone && plan_begun && plan->xid == 0 && work + plan->neffects < PIN_BUDGET &&
+		/* Reserve now to save a lock acquisition, unless the checkpointer is throttling writers. */
+		if (at == ndone && plan_begun && plan->xid == 0 && work + plan->neffects < QC_WALK_SLICE &&
 			pg_atomic_read_u32(&qlog_shared->brake_ms) == 0)
 			(void) qlog_append_prepare_in_passing(plan);
 		qlog_unlock_state();
@@ -328,40 +309,21 @@ xact_pin_leases(void)
 static void
 xact_unpin_leases(void)
 {
-	for (uint32 from = 0; from < npinned; from += PIN_BUDGET)
-	{
-		qlog_lock_state();
-		for (uint32 i = from; i < Min(npinned, from + PIN_BUDGET); i++)
-		{
-			QcLease    *lease = qc_lease_by_id(qlog_state, leases[i]);
-
-			if (lease != NULL && lease->pin_seq == QC_PIN_CREDITED)
-				qc_lease_unpin(qlog_state, lease, qlog_monotonic());
-		}
-		qlog_unlock_state();
-	}
-	npinned = 0;
-}
-
-/*
- * Raise QL002 if the transaction repeats an acknowledgement and has other work too. That work
- * committed with the first acknowledgement and would happen twice (doc/contract.md).
- */
-static void
-xact_refuse_repeated_ack(void)
-{
-	if (qlog_stage.nops == 0 && !FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
+	if (npinned == 0)
 		return;
-	for (uint32 i = 0; i < qlog_stage.ndone; i++)
+	qlog_lock_state();
+	for (uint32 i = 0; i < npinned; i++)
 	{
-		if (qlog_stage.done[i].count == 0)
-			ereport(ERROR,
-					(errcode(QLOG_ERRCODE_DONE_BEFORE),
-					 errmsg("lease " INT64_FORMAT " has been acknowledged before",
-							(int64) qlog_stage.done[i].lease),
-					 errdetail("The transaction repeats an acknowledgement that has committed, and has other work as well."),
-					 errhint("Do not repeat that work: it committed with the acknowledgement.")));
+		QcLease    *lease;
+
+		if (i > 0 && i % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+		lease = qc_lease_by_id(qlog_state, leases[i]);
+		if (lease != NULL && lease->pin_seq == QC_PIN_CREDITED)
+			qc_lease_unpin(qlog_state, lease, qlog_monotonic());
 	}
+	qlog_unlock_state();
+	npinned = 0;
 }
 
 /* Does the transaction pop, answer or redrive messages, and so depend on the commits of others? */
@@ -392,116 +354,6 @@ xact_choose_xid(void)
 	return U64FromFullTransactionId(GetTopFullTransactionIdIfAny());
 }
 
-/* A synchronous commit that logs no entry must flush its dependencies explicitly. */
-static void
-xact_flush_dependencies(void)
-{
-	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
-		qlog_dependency_flush();
-}
-
-/*
- * Build the plan of the only entry or the first part. The only entry also pins the answered leases.
- * A joint plan is logged here; a queue-only one just takes its credit. May wait and raise.
- */
-static void
-xact_begin_first_entry(uint64 xid)
-{
-	size_t		nops;
-	QcOp	   *ops = xact_first_entry_ops(&nops);
-	MemoryContext caller;
-	QcError		err;
-
-	Assert(qlog_stage.closed && plan == NULL);
-	if (nops == 0)
-		return;
-	plan = MemoryContextAlloc(qlog_stage_context(), sizeof(QcPlan));
-	qc_error_clear(&err);
-	if (qc_plan_build(plan, ops, nops, xid, xact_entry_flags(xid, qlog_stage.bytes, catalog_changed),
-					  qlog_segment_bytes(), qlog_stage_alloc, NULL, &err) != QC_OK)
-	{
-		plan = NULL;
-		qlog_report(ERROR, &err, "could not commit queue work");
-	}
-	plan->pid = (uint32) MyProcPid;
-	if (!in_parts)
-		qlog_dedup_attach(plan, PG_UINT32_MAX);
-	caller = MemoryContextSwitchTo(qlog_stage_context());
-	order = qlog_commit_order(plan);
-	MemoryContextSwitchTo(caller);
-	plan_begun = true;
-	if (!in_parts)
-		xact_pin_leases();
-	caller = MemoryContextSwitchTo(qlog_stage_context());
-	qlog_commit_pre(plan);
-	MemoryContextSwitchTo(caller);
-}
-
-/*
- * XACT_EVENT_PRE_COMMIT: close the stage and do everything that can fail. A joint transaction logs
- * its entries now, and a queue-only one prepares its entry. No lock is held, and xact_abort cleans
- * up after an error.
- */
-static void
-xact_pre_commit(void)
-{
-	Dropped		dropped;
-	uint64		xid;
-
-	xact_refuse_repeated_ack();
-	if (qlog_stage.nops == 0)
-	{
-		xact_flush_dependencies();
-		qlog_stage.closed = true;
-		return;
-	}
-	qlog_gate_check();
-	qlog_xact_steps.prepare();
-	dropped = xact_dropped_queues();
-	xact_supersede_dropped(&dropped);
-	qlog_dedup_claim();
-	qlog_seen_wal_follow();
-	xid = xact_choose_xid();
-	if (xid != 0)
-		qlog_xact_steps.record();
-	catalog_changed = xact_changes_catalog();
-
-	/* Others use a queue as soon as they see it, so it must survive any crash that they survive. */
-	if (catalog_changed)
-	{
-		ForceSyncCommit();
-		xact_supersede_alters();
-	}
-	qlog_stage.closed = true;
-	if (!xact_has_surviving_op())
-	{
-		xact_flush_dependencies();
-		return;
-	}
-	in_parts = qlog_parts_needed();
-	if (in_parts && xid == 0)
-	{
-		(void) GetTopTransactionId();
-		xid = xact_choose_xid();
-		qlog_xact_steps.record();
-	}
-	qlog_parts_exclude_purges();
-	xact_create_logs(&dropped);
-	if (in_parts)
-	{
-		xact_pin_leases();
-		qlog_parts_log_leading(xid, xact_entry_flags);
-	}
-	xact_begin_first_entry(xid);
-	if (in_parts)
-		qlog_parts_log(plan, xid, xact_entry_flags);
-	qlog_xact_steps.logged();
-
-	/* A row that is written only now does not make the entry joint. */
-	if (xid == 0)
-		qlog_xact_steps.record();
-}
-
 /* Does the transaction finish so many messages that a restore must not pass it by a moment? */
 static bool
 xact_answers_many(void)
@@ -511,6 +363,155 @@ xact_answers_many(void)
 	for (uint32 i = 0; i < qlog_stage.ndone && messages < MASS_ANSWER; i++)
 		messages += qlog_stage.done[i].count;
 	return messages >= MASS_ANSWER;
+}
+
+/* PRE_COMMIT of a transaction that logs no entry. No entry flushes its dependencies, so do that here. */
+static void
+xact_pre_commit_without_entry(void)
+{
+	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
+		qlog_dependency_flush();
+	qlog_stage.closed = true;
+	qlog_stamp_pre_commit(NULL, xact_answers_many());
+}
+
+/*
+ * XACT_EVENT_PRE_COMMIT: turn the staged work into entries, and do everything that can fail.
+ *
+ * A joint transaction logs its entries here, and PostgreSQL's commit record decides them. A
+ * queue-only one just reserves its entry, which xact_commit logs when nothing can abort any more.
+ * No lock is held on entry. Any step may wait or raise, and xact_abort then undoes those before it.
+ */
+static void
+xact_pre_commit(void)
+{
+	Dropped		dropped;
+	uint64		xid;
+	QcOp	   *ops;
+	size_t		nops;
+
+	/*
+	 * 1. Refuse a repeated acknowledgement that comes with other work. That work committed with the
+	 * first acknowledgement, and would happen twice (doc/contract.md).
+	 */
+	if (qlog_stage.nops > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
+	{
+		for (uint32 i = 0; i < qlog_stage.ndone; i++)
+		{
+			if (qlog_stage.done[i].count == 0)
+				ereport(ERROR,
+						(errcode(QLOG_ERRCODE_DONE_BEFORE),
+						 errmsg("lease " INT64_FORMAT " has been acknowledged before",
+								(int64) qlog_stage.done[i].lease),
+						 errdetail("The transaction repeats an acknowledgement that has committed, and has other work as well."),
+						 errhint("Do not repeat that work: it committed with the acknowledgement.")));
+		}
+	}
+	if (qlog_stage.nops == 0)
+	{
+		xact_pre_commit_without_entry();
+		return;
+	}
+
+	/*
+	 * 2. Complete the work. The rooms above may stage more (xact.h). Then discard what a drop makes
+	 * pointless, and the pushes whose dedup ids another transaction has claimed first.
+	 */
+	qlog_gate_check();
+	qlog_xact_steps.prepare();
+	dropped = xact_dropped_queues();
+	xact_supersede_dropped(&dropped);
+	qlog_dedup_claim();
+
+	/*
+	 * 3. Choose between a joint and a queue-only commit. Work that rests on unflushed WAL gets an
+	 * xid, or a crash could keep the work and lose what it has seen. A joint transaction writes the
+	 * rows that describe its queues now, before it logs anything.
+	 */
+	qlog_seen_wal_follow();
+	xid = xact_choose_xid();
+	if (xid != 0)
+		qlog_xact_steps.record();
+	catalog_changed = xact_changes_catalog();
+	if (catalog_changed)
+	{
+		/* Commit synchronously, or a crash could keep another session's push and lose its queue. */
+		ForceSyncCommit();
+		xact_supersede_alters();
+	}
+	qlog_stage.closed = true;
+	if (!xact_has_surviving_op())
+	{
+		xact_pre_commit_without_entry();
+		return;
+	}
+
+	/* 4. Work that is too large for one entry is split. Only a commit record makes the pieces atomic. */
+	in_parts = qlog_parts_needed();
+	if (in_parts && xid == 0)
+	{
+		(void) GetTopTransactionId();
+		xid = xact_choose_xid();
+		qlog_xact_steps.record();
+	}
+	qlog_parts_exclude_purges();
+
+	/* 5. Create the logs of the new queues that stay, since a reservation needs space in them. */
+	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
+	{
+		const QlogChange *change = &qlog_stage.changes[i];
+
+		if (change->kind != QLOG_CHANGE_CREATED || xact_ids_contain(dropped.own, dropped.nown, change->queue.id))
+			continue;
+		CHECK_FOR_INTERRUPTS();
+		qlog_log_make(change->queue.log);
+	}
+
+	/* 6. Split work pins its leases before it logs anything, and then logs the entries that must lead. */
+	if (in_parts)
+	{
+		xact_pin_leases();
+		qlog_parts_log_leading(xid, xact_entry_flags);
+	}
+
+	/* 7. Log the only entry or the main one if it is joint, and reserve it if it is queue-only. */
+	ops = xact_first_entry_ops(&nops);
+	if (nops > 0)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
+		QcPlan	   *built = palloc(sizeof(QcPlan));
+		QcError		err;
+
+		Assert(plan == NULL);
+		qc_error_clear(&err);
+		if (qc_plan_build(built, ops, nops, xid, xact_entry_flags(xid, qlog_stage.bytes, catalog_changed),
+						  qlog_segment_bytes(), qlog_stage_alloc, NULL, &err) != QC_OK)
+			qlog_report(ERROR, &err, "could not commit queue work");
+		plan = built;
+		plan->pid = (uint32) MyProcPid;
+		if (!in_parts)
+			qlog_dedup_attach(plan, PG_UINT32_MAX);
+		order = qlog_commit_order(plan);
+		plan_begun = true;
+
+		/* The plan exists by now, so the hold that pins the leases can also make its reservation. */
+		if (!in_parts)
+			xact_pin_leases();
+		qlog_commit_pre(plan);
+		MemoryContextSwitchTo(caller);
+	}
+
+	/* 8. Log the remaining entries of split work. */
+	if (in_parts)
+		qlog_parts_log(plan, xid, xact_entry_flags);
+	qlog_xact_steps.logged();
+
+	/* 9. A queue-only transaction writes the rows of its queues only now, so that its entry is not joint. */
+	if (xid == 0)
+		qlog_xact_steps.record();
+
+	/* 10. Provide a commit record at which a restore can stop before this work (stamp.h). */
+	qlog_stamp_pre_commit(plan, xact_answers_many());
 }
 
 /* Reset all per-transaction state, after a commit, an abort or a PREPARE. */
@@ -605,7 +606,6 @@ xact_callback(XactEvent event, void *arg)
 	{
 		case XACT_EVENT_PRE_COMMIT:
 			xact_pre_commit();
-			qlog_stamp_pre_commit(plan, xact_answers_many());
 			break;
 		case XACT_EVENT_COMMIT:
 			qlog_stamp_end_xact(true);

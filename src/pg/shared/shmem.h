@@ -350,6 +350,12 @@ qlog_yield_state(void)
 }
 
 /*
+ * End an exclusive hold after QC_WALK_SLICE objects, let the waiters in, and begin the next hold.
+ * Pointers into the state are stale afterwards. Never raises.
+ */
+#define qlog_next_slice() (qlog_unlock_state(), qlog_yield_state(), qlog_lock_state())
+
+/*
  * Return the wall clock for computing ages, and let the state notice if the clock was stepped. The
  * caller holds the state lock.
  */

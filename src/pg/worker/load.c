@@ -21,14 +21,16 @@
 #include "pg/base/times.h"
 #include "pg/shared/disk.h"
 #include "pg/shared/io.h"
+#include "pg/shared/prefault.h"
 #include "pg/shared/sleepers.h"
 #include "pg/worker/divert.h"
-#include "pg/worker/load_helper.h"
 
 #include "core/checkpoint/rows.h"
 #include "core/checkpoint/sleeper.h"
 
 #include "store/store.h"
+
+#define MAP_BYTES (256 * 1024)	/* of the state, mapped by one system call */
 
 /* Opening the file through the I/O table would drop all its cached pages. */
 static bool
@@ -82,12 +84,21 @@ load_put_store_aside(const char *why, QcError *err)
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, "store", "could not put the checkpoint aside");
 }
 
+/* Load one row. context points to the offset up to which the state has been mapped. */
 static QcStatus
 load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value,
 		 size_t value_len, QcError *err)
 {
-	(void) context;
-	qlog_load_helper_advance();
+	uint64	   *mapped = context;
+	uint64		next = qlog_state->mem.next_page;
+
+	/* A fault for each new page would take a third of the time of a large load. */
+	if (next + QC_PAGE_SIZE >= *mapped)
+	{
+		*mapped = Max(*mapped, next);
+		qlog_prefault_range(*mapped, MAP_BYTES);
+		*mapped += MAP_BYTES;
+	}
 	return qc_sleeper_load(qlog_state, key, key_len, value, value_len, err);
 }
 
@@ -114,12 +125,12 @@ static QcStatus
 load_store(QlogLoad *load, QcError *err)
 {
 	QcStatus	status = load->store != NULL ? QC_OK : load_open_store(load, err);
+	uint64		mapped = 0;
 
 	qlog_shared->loads++;
 	qlog_sleepers_attach(&load->store);
 	if (status == QC_OK)
-		status = qs_read(load->store, load_row, NULL, err);
-	qlog_load_helper_end();
+		status = qs_read(load->store, load_row, &mapped, err);
 	if (status == QC_OK)
 		status = qc_sleeper_loaded(qlog_state, qlog_now(), qlog_monotonic(), err);
 	return status;

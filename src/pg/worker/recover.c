@@ -455,16 +455,6 @@ recover_open_directory(QcIdentity *identity, QcError *err)
 	return status;
 }
 
-/* Give a copied directory a node id of its own. */
-static QcStatus
-recover_adopt_copy(QcIdentity *identity, QcError *err)
-{
-	uint64		node;
-	QcStatus	status = recover_random_id(NULL, &node, err);
-
-	return status == QC_OK ? qc_dir_adopt(qlog_io(), node, identity, err) : status;
-}
-
 /*
  * Run the core's recovery once on the loaded state, with the stash and this server's timeline
  * history. The outcome is left in *recover, and is noted for qlog_repair(NULL).
@@ -586,48 +576,6 @@ recover_report_size_limit(void)
 			 errhint("Raise \"qlog.segment_size\", or lower \"qlog.max_message_size\".")));
 }
 
-/*
- * Delete the directories that this start has retired, including unfinished creations. Failures are
- * left to the next start.
- */
-static void
-recover_sweep_retired(QcLayout layout)
-{
-	uint32_t	strays;
-	QcError		ignored;
-
-	(void) qc_dir_sweep(qlog_io(), layout, &strays, &ignored);
-}
-
-/*
- * Try older snapshots, because the checkpoint belongs to another lineage. That happens on a
- * replaced server that now follows its successor; an older snapshot may lie in their common
- * history. The newer store is put aside. If none fits, the original error is returned. Without a
- * common entry no state can fit.
- */
-static QcStatus
-recover_older(QlogWorker *worker, QlogLoad *load, const QcIdentity *identity, QcRecover *recover, QcError *err)
-{
-	QcError		newest = *err;
-	QcStatus	status = newest.code;
-
-	while (status == QC_HISTORY && recover->foreign_seq > 1)
-	{
-		QcError		why = *err;
-
-		status = qlog_load_below(load, recover->foreign_seq, err);
-		if (status == QC_END)
-			break;
-		qlog_report(LOG, &why, "qlog begins with an older checkpoint");
-		if (status == QC_OK)
-			status = recover_state(worker, identity, recover, err);
-	}
-	if (status != QC_END)
-		return status;
-	*err = newest;
-	return newest.code;
-}
-
 /* The last steps of a start or a promotion whose outcome so far is `status`. */
 static QcStatus
 recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
@@ -654,6 +602,10 @@ recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
 	return QC_OK;
 }
 
+/*
+ * The whole start. A crash may come between any two steps, and the next start then repeats them all.
+ * After a failure the remaining steps are skipped, and the gate stays closed.
+ */
 QcStatus
 qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 {
@@ -662,34 +614,93 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 	QlogLoad	load = {0};
 	QcStatus	status;
 
-	/* Readers of a follower that has stopped may still be looking at its state. */
+	/* 1. Empty the state. Readers of a follower that has stopped may still be looking at it. */
 	while (pg_atomic_read_u32(&qlog_shared->follower.readers) > 0)
 		qlog_worker_sleep(10);
 	qlog_shmem_reset();
 	qlog_shared->refused_start.possible = qlog_shared->batch_lost = false;
 	qlog_worker_state(worker, "recovering");
+
+	/* 2. Create or open the directory, lock it, and check that it belongs to this cluster. */
 	status = recover_open_directory(&identity, err);
+
+	/* 3. Load the checkpoint, or a snapshot in its place, or nothing for a new directory. */
 	if (status == QC_OK)
 	{
 		qlog_files()->layout = identity.layout;
 		status = qlog_load_first(&load, &identity, err);
 	}
+
+	/*
+	 * 4. Replay the logs, restore from the stash what they lack, and let the commit log decide the
+	 * joint entries that are still open (core/recover/recover.h).
+	 */
 	if (status == QC_OK)
 		status = recover_state(worker, &identity, &start, err);
+
+	/*
+	 * 5. The checkpoint may belong to another lineage, as on a replaced server that now follows its
+	 * successor. An older snapshot may lie in their common history, if they have one. So put the
+	 * store aside and repeat step 4 from each snapshot. If none fits, report the first error.
+	 */
 	if (status == QC_HISTORY)
-		status = recover_older(worker, &load, &identity, &start, err);
+	{
+		QcError		first = *err;
+
+		while (status == QC_HISTORY && start.foreign_seq > 1)
+		{
+			QcError		why = *err;
+
+			status = qlog_load_below(&load, start.foreign_seq, err);
+			if (status == QC_END)
+				break;
+			qlog_report(LOG, &why, "qlog begins with an older checkpoint");
+			if (status == QC_OK)
+				status = recover_state(worker, &identity, &start, err);
+		}
+		if (status == QC_END)
+		{
+			*err = first;
+			status = first.code;
+		}
+	}
 	*store = load.store;
 	qlog_sleepers_attach(store);
+
+	/* 6. Remove the snapshots beyond the end of the logs. They belong to an abandoned history. */
 	if (status == QC_OK)
 		status = qc_snapshot_remove_from(qlog_io(), start.end, err);
+
+	/* 7. A copy becomes a directory in its own right, with its own node id. */
 	if (status == QC_OK && identity.copied)
-		status = recover_adopt_copy(&identity, err);
+	{
+		uint64		node;
+
+		status = recover_random_id(NULL, &node, err);
+		if (status == QC_OK)
+			status = qc_dir_adopt(qlog_io(), node, &identity, err);
+	}
 	if (status == QC_OK)
 		status = qlog_witness_forget_backup(err);
+
+	/*
+	 * 8. Delete the logs that step 4 has retired; a failure is left to the next start. Then let the
+	 * snapshots limit the low-water mark, before a worker can remove a file that they need.
+	 */
 	if (status == QC_OK && start.changed)
-		recover_sweep_retired(identity.layout);
+	{
+		uint32_t	strays;
+		QcError		ignored;
+
+		(void) qc_dir_sweep(qlog_io(), identity.layout, &strays, &ignored);
+	}
 	if (status == QC_OK)
 		qlog_snapshot_start();
+
+	/*
+	 * 9. A primary removes the stash, rebuilds the dedup ids and is ready. A standby goes on to follow
+	 * the stash, and takes this step at its promotion.
+	 */
 	if (status != QC_OK || start.follower == NULL)
 		return recover_complete(worker, status, began, err);
 	qc_follow_begin(&start);
