@@ -77,6 +77,17 @@ sub upgrade_pair
 	$node->stop;
 }
 
+# A standby of the first release that has received no queue work has no stash.
+{
+	my $node = $first->node('flat-clean');
+
+	$node->set_standby_mode;
+	$node->start;
+	$first->update($node, 'flat-clean');
+	$first->shows($node, 'flat-clean', 'look', 'is promoted without a stash');
+	$node->stop;
+}
+
 {
 	my ($primary, $standby) = upgrade_pair($second, 'flat');
 	my $all = q{select md5(string_agg(concat_ws(' ', q.queue, m.message_id, m.payload), ',' order by q.queue, m.message_id)), count(*) > 900

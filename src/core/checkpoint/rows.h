@@ -43,6 +43,7 @@
 
 /* The format of all rows; a row of any other version is refused. */
 #define QC_ROW_VERSION		1
+#define QC_ROW_LEGACY_MARK	2	/* the version of the mark's row in the first release */
 
 /* The message with which loading returns QC_FULL. */
 #define QC_ROWS_NO_MEMORY	"qlog.state_memory is too small for the checkpoint"

@@ -696,7 +696,7 @@ qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, 
 		load_unsettled, load_side_item
 	};
 	static const size_t key_lens[] = {1, 9, 9, 17, 9, 9, 17, 9, 17};
-	static const uint8_t legacy_versions[] = {2, 1, 7, 3, 4, 3, 3, 3, 1};
+	static const uint8_t legacy_versions[] = {QC_ROW_LEGACY_MARK, 1, 7, 3, 4, 3, 3, 3, 1};
 	Row			row = {.st = st, .partition = *partition};
 	int			kind = key_len == 0 ? -1 : key[0] - QC_ROW_MARK;
 	bool		block;

@@ -110,7 +110,7 @@ gap_ask_witnesses(const QcRecovery *rc, QcError *err)
 static bool
 gap_is_expected(const QcRecovery *rc)
 {
-	return rc->cover.unsalted && rc->r->follows && !rc->replicated;
+	return rc->r->legacy && rc->r->follows && !rc->replicated;
 }
 
 /* Return QC_GAP with the first reason to think that queue work is missing. */

@@ -132,6 +132,7 @@ typedef struct QcRecover
 	uint32_t	timeline;
 	uint64_t	redo_end;		/* never 0; the LSN of the decisions made here */
 	bool		copied;			/* the directory is a copy, so it begins an epoch */
+	bool		legacy;			/* the first release has stored the checkpoint */
 	bool		from_backup;	/* redo began at a backup label; a copy's files may differ in age */
 	uint64_t	had_directory;	/* the id of the directory that had this server's queues, or 0 */
 	QcWitness	had_logged;		/* its logs were durable up to here */

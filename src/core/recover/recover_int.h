@@ -199,7 +199,6 @@ typedef struct QcCoverage
 	uint64_t	durable;		/* the same for the other entries */
 	uint64_t	first;			/* the latest run of these without a hole */
 	uint64_t	last;
-	bool		unsalted;		/* the first release has written a segment */
 } QcCoverage;
 
 /* One record of a parcel. */

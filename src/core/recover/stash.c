@@ -143,7 +143,6 @@ stash_take_record(QcRecovery *rc, const QcStashReader *reader, const QcStashReco
 		status = qc_lineage_add(rc, &epoch, record->end_lsn, err);
 	if (status != QC_OK)
 		return status == QC_NOTFOUND ? QC_OK : status;
-	rc->cover.unsalted |= reader->salt == 0;
 	qc_gap_note(rc, record->kind, &wal);
 	if (wal.replicated)
 		stash_note_replicated(rc, record->kind, &wal);

@@ -50,6 +50,9 @@ typedef struct QlogLoad
 	bool		nothing;		/* the empty state has been tried */
 } QlogLoad;
 
+/* Has the first release stored the choice that was loaded last? */
+extern bool qlog_load_is_legacy(void);
+
 /* Load the best usable choice into the state. *load must be zeroed. */
 extern QcStatus qlog_load_first(QlogLoad *load, const QcIdentity *identity, QcError *err);
 

@@ -30,6 +30,8 @@
 
 #include "store/store.h"
 
+static bool loaded_legacy;
+
 #define MAP_BYTES (256 * 1024)	/* of the state, mapped by one system call */
 
 /* Opening the file through the I/O table would drop all its cached pages. */
@@ -99,6 +101,8 @@ load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 		qlog_prefault_range(*mapped, MAP_BYTES);
 		*mapped += MAP_BYTES;
 	}
+	if (key[0] == QC_ROW_MARK && value_len > 0)
+		loaded_legacy = value[0] == QC_ROW_LEGACY_MARK;
 	return qc_sleeper_load(qlog_state, key, key_len, value, value_len, err);
 }
 
@@ -128,6 +132,7 @@ load_store(QlogLoad *load, QcError *err)
 	uint64		mapped = 0;
 
 	qlog_shared->loads++;
+	loaded_legacy = false;
 	qlog_sleepers_attach(&load->store);
 	if (status == QC_OK)
 		status = qs_read(load->store, load_row, &mapped, err);
@@ -279,4 +284,10 @@ qlog_load_below(QlogLoad *load, uint64_t seq, QcError *err)
 	if (load->low_water > 0 && (load->tried == load->nsnapshots || load->snapshots[load->tried] < load->low_water))
 		return QC_END;
 	return load->nothing ? QC_END : load_fallback(load, "replaced", err);
+}
+
+bool
+qlog_load_is_legacy(void)
+{
+	return loaded_legacy;
 }

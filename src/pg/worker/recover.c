@@ -468,7 +468,7 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 	*recover = (QcRecover)
 	{
 		.st = qlog_state, .ring = qlog_ring, .files = qlog_files(), .segment_size = qlog_segment_bytes(),
-		.stash = qlog_io(), .copied = identity->copied, .allow_gap = qlog_allow_gap,
+		.stash = qlog_io(), .copied = identity->copied, .allow_gap = qlog_allow_gap, .legacy = qlog_load_is_legacy(),
 		.hooks =
 		{
 		.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
