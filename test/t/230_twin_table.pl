@@ -181,7 +181,9 @@ push @cases, 'low-level backup under work' => sub {
 
 	shows($standby->catch_up($source), $before) or return;
 	$standby->set("recovery_min_apply_delay = '1d'")->reload;
-	$standby->await("select current_setting('recovery_min_apply_delay') = '1d'");
+
+	# A new session shows the setting only when the postmaster has signalled all processes.
+	$standby->poll_sql('show recovery_min_apply_delay', '1d');
 	$twin->step($source, $_, 'alone') foreach qw(purge_dead cancel_delayed purge);
 	$twin->step($source, 'push_one', 'paired');
 	$standby->await("select count(*) > 0 from pg_stat_activity where wait_event = 'RecoveryApplyDelay'");
