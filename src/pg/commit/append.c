@@ -15,11 +15,13 @@
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/commit/carry.h"
-#include "pg/commit/delegate.h"
 #include "pg/commit/dependency.h"
 #include "pg/commit/entry.h"
 #include "pg/commit/flush.h"
 #include "pg/commit/guard.h"
+#include "pg/shared/prefault.h"
+
+#define STACK_BYTES 512			/* a small entry of up to this size needs no allocation */
 
 /* QcAlloc over a memory context. */
 static void *
@@ -71,9 +73,8 @@ qlog_append_try_prepare(QcPlan *plan, QcError *err)
 
 	qlog_guard_provide();
 	status = qlog_carry_prepare(plan, err);
-	if (status != QC_OK || (plan->solo && qlog_entry_credit_from_stock(plan)))
-		return status;
-	status = qlog_entry_credit(plan, err);
+	if (status == QC_OK)
+		status = qlog_entry_credit(plan, err);
 	if (status == QC_OK)
 		qlog_unlock_state();
 	return status;
@@ -177,43 +178,94 @@ qlog_append_end_dependent(QcPlan *plan)
 	return append_end(plan, true);
 }
 
-/*
- * Append a solo plan that has its credit. Either another process sequences it, or we do, together
- * with the pushes that are waiting. An entry that travels serves none, because it has a turn in the
- * WAL to keep.
- */
-static uint64
-append_solo(QcPlan *plan)
-{
-	START_CRIT_SECTION();
-	if (!qlog_entry_resume_or_delegate(plan))
-	{
-		qlog_append_sequence(plan);
-		if (!plan->travels)
-			qlog_delegate_serve();
-		qlog_unlock_state();
-	}
-	append_fill(plan);
-	END_CRIT_SECTION();
-	qlog_carry_forget(plan);
-	return plan->seq;
-}
-
 uint64
 qlog_append(QcPlan *plan)
 {
-	if (plan->credited && plan->solo)
-	{
-		qlog_guard_provide();
-		qlog_carry_avoid_stall();
-		return append_solo(plan);
-	}
 	if (plan->credited)
 		qlog_append_resume(plan);
 	else
 		qlog_append_begin(plan);
 	qlog_append_sequence(plan);
 	return qlog_append_end(plan);
+}
+
+QcStatus
+qlog_try_log_small(QlogSmallEntry *entry, QcError *err)
+{
+	uint8		stack[STACK_BYTES];
+	size_t		size = QC_SMALL_BUFFER(entry->max_bytes);
+	uint8	   *buffer = size <= sizeof(stack) ? stack : append_alloc(CurrentMemoryContext, size);
+	QcSmallPlan small;
+	QcStatus	status;
+
+	entry->seq = 0;
+	if (buffer == NULL)
+		return qc_error_set(err, QC_FULL, "out of memory");
+	qlog_prefault_private(buffer, size);
+	qc_plan_small(&small, buffer, entry->max_bytes);
+	qc_plan_small_uses(&small, entry->uses, entry->nuses, entry->use_stride);
+	small.plan.needs = entry->needs;
+	small.plan.pid = (uint32) MyProcPid;
+	status = qlog_append_try_begin(&small.plan, err);
+	if (status == QC_OK)
+	{
+		QcWriter	w = qc_plan_small_writer(&small);
+		uint32		neffects = entry->encode(entry->context, &w);
+
+		if (neffects > 0)
+		{
+			qc_plan_small_done(&small, &w, neffects);
+			qlog_append_sequence(&small.plan);
+		}
+		entry->seq = append_end(&small.plan, entry->dependent);
+		entry->created_at = small.plan.created_at;
+	}
+	if (buffer != stack)
+		pfree(buffer);
+	return status;
+}
+
+uint64
+qlog_log_small(QlogSmallEntry *entry)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	if (qlog_try_log_small(entry, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not log queue work");
+	return entry->seq;
+}
+
+/* The arguments of qlog_try_log_effect. */
+typedef struct OneEffect
+{
+	QcEffectKind kind;
+	const void *fixed;
+	const void *item;
+} OneEffect;
+
+static uint32
+append_encode_one(void *context, QcWriter *w)
+{
+	const OneEffect *effect = context;
+
+	qc_effect_put(w, effect->kind, effect->fixed, effect->item != NULL);
+	if (effect->item != NULL)
+		qc_effect_put_item(w, effect->kind, effect->item);
+	return 1;
+}
+
+QcStatus
+qlog_try_log_effect(QcEffectKind kind, const void *fixed, const void *item, uint64 *seq, QcError *err)
+{
+	OneEffect	effect = {kind, fixed, item};
+	QlogSmallEntry entry = {.encode = append_encode_one, .context = &effect,
+		.max_bytes = qc_effect_size(kind, fixed, item != NULL)};
+	QcStatus	status = qlog_try_log_small(&entry, err);
+
+	if (seq != NULL)
+		*seq = entry.seq;
+	return status;
 }
 
 void
