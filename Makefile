@@ -291,17 +291,17 @@ versions:
 	@test/versions all
 
 dist:
-	@doc/dist/package.sh dist
+	@src/packaging/package.sh dist
 
 deb: build-deps
-	@PG_CONFIG='$(PG_CONFIG)' doc/dist/package.sh deb
+	@PG_CONFIG='$(PG_CONFIG)' src/packaging/package.sh deb
 
 packages:
 	@test/versions packages
 
 site:
 	@test/lib/deps.sh only mkdocs mkdocs-material
-	@doc/dist/website.py
+	@src/packaging/website.py
 
 .PHONY: dist deb packages site
 
@@ -319,7 +319,7 @@ bench: deps
 reference: deps
 	@$(MAKE) --no-print-directory -s -j2 all
 	@PG_CONFIG='$(PG_CONFIG)' test/docs/reference.sh
-	@test/docs/monitoring.pl doc/monitoring
+	@test/docs/monitoring.pl src/monitoring
 
 indent: deps
 	@$(MAKE) --no-print-directory -s -j2 DEBUG=1 objects

@@ -6,7 +6,7 @@ use warnings;
 use JSON::PP;
 use Test::More;
 
-my ($archive, $name) = `doc/dist/package.sh dist` =~ m{(build/dist/(.*)\.tar\.gz)} or BAIL_OUT('make dist failed');
+my ($archive, $name) = `src/packaging/package.sh dist` =~ m{(build/dist/(.*)\.tar\.gz)} or BAIL_OUT('make dist failed');
 my %files = map { s{^\Q$name\E/}{}r => 1 } split /\n/, `tar -tf $archive`;
 my $meta = decode_json(scalar `tar -xOf $archive $name/META.json`);
 

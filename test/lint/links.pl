@@ -17,7 +17,7 @@ sub prose_of
 	return text_of($_[0]) =~ s/^ *```.*?^ *```$//msgr;
 }
 
-# Returns the set of a page's anchors. A heading gets its anchor as on GitHub, and doc/dist/website.py does the same.
+# Returns the set of a page's anchors. A heading gets its anchor as on GitHub, and src/packaging/website.py does the same.
 sub anchors_of
 {
 	return { map { (lc =~ s/[^\w -]//gr =~ tr/ /-/r) => 1 } prose_of($_[0]) =~ /^#+ (.*)/mg };

@@ -235,7 +235,7 @@ sub chains_to
 			functions_with(qr/END_CRIT_SECTION|Assert\(CritSectionCount > 0/)));
 }
 rule('critical sections begin only where an entry is appended or flushed',
-	grep { !m{^src/pg/commit/(?:append|entry|flush)\.c} } matches(qr/\b(START_CRIT_SECTION)/, \@pg));
+	grep { !m{^src/pg/log/(?:append|entry|flush)\.c} } matches(qr/\b(START_CRIT_SECTION)/, \@pg));
 rule('each hook calls the one that it has replaced', map {
 	my ($file, $code) = ($_, code_of($_));
 	map { "$file: $_" } grep { !($code =~ /(previous\w+) = $_;/ && $code =~ /$1\(|\? $1 :/) } $code =~ /^\t(?!previous)(\w+_hook) = /mg
@@ -251,7 +251,7 @@ rule('only the checkpointer opens LMDB for writing',
 	text_matches(qr/\bqs_open\([^;]*, false,\s+&\w+, &?err\)/, grep { !m{^src/pg/worker/(?:checkpoint|load)\.c} } @pg, @bin));
 rule('a setting that is no string boots with the value of its variable',
 	text_matches(qr/DefineCustom(?!String)\w+\((?![^;]*s->value, \*s->value)/, @pg));
-rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse)/, 'Makefile', 'doc/dist/debian/rules'));
+rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse)/, 'Makefile', 'src/packaging/debian/rules'));
 {
 	my @scripts = grep { m{^sql/.*--} } @tracked;
 
@@ -326,7 +326,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 			$stage = $word // '' unless defined $name;
 			push @untested, "doc/protocol.md:$number: no $stage test $name"
-			  if defined $name && $stage ne '' && !grep { index($_, "$place{$stage}$name") == 0 } @tracked;
+			  if defined $name && $stage ne '' && !grep { m{^\Q$place{$stage}\E(?:\w+/)?\Q$name\E} } @tracked;
 		}
 	});
 	foreach my $file (@c)

@@ -3,7 +3,7 @@
  *		Clients of a simulated server: transactions that push, pop, acknowledge, reject, create and drop queues, together
  *		with table changes or without, and roll back now and then.
  *
- * The steps of src/pg/commit/xact.c and pg/commit/commit.c.
+ * The steps of src/pg/xact/xact.c and pg/log/commit.c.
  */
 #include "sim_work.h"
 

@@ -83,7 +83,7 @@ wal_flush(Node *node, uint64_t lsn)
 		node->flushed = lsn < node->end ? lsn : node->end;
 }
 
-/* Insert a barrier, as pg/commit/guard.c does. */
+/* Insert a barrier, as pg/log/guard.c does. */
 void
 wal_barrier(Node *node, uint64_t seq, bool flush)
 {
@@ -143,7 +143,7 @@ wal_stream(Node *to, const Node *from, uint64_t lsn)
 	return true;
 }
 
-/* Replay up to lsn, as pg/commit/rmgr.c does. */
+/* Replay up to lsn, as pg/log/rmgr.c does. */
 void
 wal_redo(Node *node, uint64_t lsn)
 {

@@ -2,7 +2,7 @@
  * sim_cluster_work.c
  *		The work of a primary: transactions, guards and PostgreSQL's checkpoints (sim_cluster.h).
  *
- * The steps are those of src/pg/commit. Entries are staged with staging.h, whose `plan` is global.
+ * The steps are those of src/pg/log. Entries are staged with staging.h, whose `plan` is global.
  * Message i of transaction t begins with the number 10 * t + i.
  */
 #include "sim_cluster.h"

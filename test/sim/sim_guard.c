@@ -2,7 +2,7 @@
  * sim_guard.c
  *		Guards, joint commits that guard themselves, and PostgreSQL's own checkpointer.
  *
- * The steps of src/pg/worker/guard.c and pg/commit/guard.c.
+ * The steps of src/pg/worker/guard.c and pg/log/guard.c.
  */
 #include "sim_server.h"
 

@@ -191,7 +191,7 @@ io_write(void *context, QcHandle handle, const QcIoSlice *slices, int nslices, u
 	return sim_disk_stepped(p, disk_io(p)->write(p->world->disk, handle, slices, nslices, position));
 }
 
-/* As src/pg/shared/io.c: nobody goes on after a failed sync. */
+/* As src/pg/files/io.c: nobody goes on after a failed sync. */
 static int
 synced(SimProc *p, int rc)
 {

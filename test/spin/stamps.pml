@@ -1,6 +1,6 @@
 /*
  * stamps.pml
- *		A model of the commit records that give queue work a time (src/pg/commit/stamp.h, rule W7).
+ *		A model of the commit records that give queue work a time (src/pg/log/stamp.h, rule W7).
  *
  * Two clients log work while the clock runs, and a worker commits stamps for them. A restore to TARGET
  * replays the WAL up to the first commit record that is younger. Compile-time choice: VARIANT (a

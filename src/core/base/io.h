@@ -2,7 +2,7 @@
  * io.h
  *		The table of functions through which the core reaches files.
  *
- * There are three implementations: pg/shared/io.c over PostgreSQL's fd.c, core/dir/io_posix.c for
+ * There are three implementations: pg/files/io.c over PostgreSQL's fd.c, core/dir/io_posix.c for
  * tools and tests, and test/sim/sim_disk.c, which works in memory and loses unsynced bytes and
  * directory entries.
  *

@@ -4,7 +4,7 @@
  *
  * A joint entry is ordered if it alters a queue, changes groups, seeks or purges. Settling it does
  * not commute with pushes and deliveries (core/apply/apply.h). The committing backend
- * (pg/commit/commit.c) therefore logs the decision itself, in a second entry whose credit it took
+ * (pg/log/commit.c) therefore logs the decision itself, in a second entry whose credit it took
  * beforehand. Applying the second entry settles the first in the same hold of the state lock, and
  * every replay does the same at the same seq.
  *

@@ -15,7 +15,7 @@
  *
  * 5. The caller flushes the ring (ring.h) and then calls qc_settle.
  *
- * The server (pg/commit), recovery and the simulator all use these steps.
+ * The server (pg/log), recovery and the simulator all use these steps.
  */
 #ifndef QC_COMMIT_PLAN_H
 #define QC_COMMIT_PLAN_H

@@ -4,7 +4,7 @@
  *
  * Entries lie in the ring in seq order. Each has a header, a table of parts, and the bytes of
  * these parts. Space is taken under the state lock (sequence.c), filled without a lock (fill.c),
- * and freed by the process that writes it out under the write lock (pg/commit/flush.c). `head` and
+ * and freed by the process that writes it out under the write lock (pg/log/flush.c). `head` and
  * `written` only grow, and an entry never wraps around the end.
  *
  * There is no credit for room in the ring. An entry occupies it only from sequencing until it is

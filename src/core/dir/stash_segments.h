@@ -6,7 +6,7 @@
  * begins. Records are in WAL order, each once: redo first cuts the stash back to the point from
  * which it will replay.
  *
- * One process writes (pg/commit/stash.c) while another reads (core/recover). They share no lock,
+ * One process writes (pg/log/stash.c) while another reads (core/recover). They share no lock,
  * because the reader stops at an LSN up to which the records are complete. core/format/walrec.h
  * has the bytes.
  */

@@ -7,7 +7,7 @@
  * every time until the setting is changed. If the setting is empty, a place costs one load and a
  * branch.
  *
- * The places are in the I/O code of pg/shared, in the stash and in the checkpointer.
+ * The places are in the I/O code of pg/files, in the stash and in the checkpointer.
  */
 #ifndef QLOG_BASE_FAULT_H
 #define QLOG_BASE_FAULT_H

@@ -177,7 +177,7 @@ qlog_report_refused(int level, const QcError *err, bool repairable)
 
 /*
  * Return the statement that adds qlog to the preloaded libraries. Each name is a literal of its own,
- * because ALTER SYSTEM would take 'a, b' for one file. qlog comes first (pg/commit/xact.h), unless
+ * because ALTER SYSTEM would take 'a, b' for one file. qlog comes first (pg/xact/xact.h), unless
  * Citus is there, which refuses any other place.
  */
 static char *

@@ -12,7 +12,7 @@
 #ifndef QLOG_CATALOG_ACL_H
 #define QLOG_CATALOG_ACL_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 /* Privileges; the numbers are those that the log keeps (doc/format.md). */
 #define QLOG_PUSH		ACL_INSERT

@@ -16,9 +16,9 @@
 #include "pg/base/report.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/options.h"
-#include "pg/commit/commit.h"
-#include "pg/commit/room.h"
-#include "pg/commit/stamp.h"
+#include "pg/log/commit.h"
+#include "pg/log/room.h"
+#include "pg/log/stamp.h"
 
 /* Encode an effect in the current memory context. Only a queue_alter has an ACL. */
 static QcOp

@@ -7,7 +7,7 @@
 #ifndef QLOG_CATALOG_DEFINITION_H
 #define QLOG_CATALOG_DEFINITION_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 #include "nodes/pg_list.h"
 #include "nodes/value.h"

@@ -4,7 +4,7 @@
  *
  * PostgreSQL finds a role's objects in pg_shdepend, which does not list queues. Our utility hook
  * therefore handles the queues after the server has run the command, and so has checked the user's
- * permission. The hook also announces an explicit ROLLBACK to pg/commit/xact_leases.c, and has
+ * permission. The hook also announces an explicit ROLLBACK to pg/xact/xact_leases.c, and has
  * the objects of our extension script checked (extension.h).
  */
 #include "pg/catalog/drop_owned.h"
@@ -19,7 +19,7 @@
 #include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
-#include "pg/commit/xact_leases.h"
+#include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 

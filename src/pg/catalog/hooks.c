@@ -4,7 +4,7 @@
  *
  * DROP DATABASE and DROP EXTENSION drop the database's queues in their own transaction. DROP ROLE
  * is refused while a queue names the role. Calls of pg_backup_start() are reported to
- * pg/shared/backup.c. In a database without the extension there are no queues to drop.
+ * pg/files/backup.c. In a database without the extension there are no queues to drop.
  */
 #include "pg/catalog/hooks.h"
 
@@ -24,7 +24,7 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
-#include "pg/shared/backup.h"
+#include "pg/files/backup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 

@@ -8,7 +8,7 @@
 #ifndef QLOG_CATALOG_LIST_H
 #define QLOG_CATALOG_LIST_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 /* A queue of this database as the current transaction sees it. */
 typedef struct QlogListed

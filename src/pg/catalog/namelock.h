@@ -14,7 +14,7 @@
 #ifndef QLOG_CATALOG_NAMELOCK_H
 #define QLOG_CATALOG_NAMELOCK_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 #include "storage/lock.h"
 

@@ -12,7 +12,7 @@
 #ifndef QLOG_CATALOG_NAMES_H
 #define QLOG_CATALOG_NAMES_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 /* Scopes of names. Any other scope is a queue's id, and holds the names of its partitions. */
 #define QLOG_NAMES_QUEUES	UINT64CONST(0)	/* queues of this database */

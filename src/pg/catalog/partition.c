@@ -13,7 +13,7 @@
 #include "pg/catalog/names.h"
 #include "pg/shared/in_use.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/delay.h"
 

@@ -13,7 +13,7 @@
 #ifndef QLOG_CATALOG_STORED_H
 #define QLOG_CATALOG_STORED_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 #include "access/htup.h"
 #include "nodes/pg_list.h"

@@ -6,7 +6,7 @@
 
 #include "utils/timestamp.h"
 
-#include "pg/shared/open_files.h"
+#include "pg/files/open_files.h"
 
 #include "core/apply/repair.h"
 #include "core/checkpoint/rouse.h"

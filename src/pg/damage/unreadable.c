@@ -7,9 +7,9 @@
 #include "miscadmin.h"
 
 #include "pg/base/report.h"
-#include "pg/commit/append.h"
-#include "pg/commit/flush.h"
-#include "pg/commit/put_back.h"
+#include "pg/log/append.h"
+#include "pg/log/flush.h"
+#include "pg/xact/put_back.h"
 #include "pg/damage/damage.h"
 
 #include "core/delivery/lease.h"

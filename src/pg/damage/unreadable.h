@@ -12,7 +12,7 @@
 #ifndef QLOG_DAMAGE_UNREADABLE_H
 #define QLOG_DAMAGE_UNREADABLE_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 #include "pg/message/fetch.h"
 
 /* One unreadable message. */

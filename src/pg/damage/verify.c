@@ -13,12 +13,12 @@
 
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/damage/damage.h"
 #include "pg/message/fetch.h"
-#include "pg/shared/logfiles.h"
-#include "pg/shared/open_files.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/logfiles.h"
+#include "pg/files/open_files.h"
+#include "pg/files/sleepers.h"
 #include "pg/shared/snapshot.h"
 
 #include "core/delivery/side_queue.h"

@@ -5,7 +5,7 @@
 #ifndef QLOG_MESSAGE_COPY_H
 #define QLOG_MESSAGE_COPY_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 /*
  * Copy the groups, partitions, messages, flights, dead letters, delayed messages, dedup ids and

@@ -10,8 +10,8 @@
 #include "pg/base/report.h"
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/append.h"
-#include "pg/shared/disk.h"
+#include "pg/log/append.h"
+#include "pg/files/disk.h"
 
 #include "core/state/dedup.h"
 

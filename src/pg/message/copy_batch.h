@@ -9,7 +9,7 @@
 #ifndef QLOG_MESSAGE_COPY_BATCH_H
 #define QLOG_MESSAGE_COPY_BATCH_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 #define QLOG_COPY_SLICE 500		/* objects that one entry adds to the state */
 

@@ -7,10 +7,10 @@
 #include "miscadmin.h"
 
 #include "pg/base/row.h"
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/message/group.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/side_queue.h"
 

@@ -6,7 +6,7 @@
 
 #include "miscadmin.h"
 
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/delay.h"

@@ -8,9 +8,9 @@
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
-#include "pg/commit/flush.h"
-#include "pg/shared/invalidation.h"
-#include "pg/shared/open_files.h"
+#include "pg/log/flush.h"
+#include "pg/files/invalidation.h"
+#include "pg/files/open_files.h"
 #include "pg/shared/shmem.h"
 
 #include "core/checkpoint/rouse.h"

@@ -13,10 +13,10 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
-#include "pg/commit/commit.h"
-#include "pg/commit/flush.h"
+#include "pg/log/commit.h"
+#include "pg/log/flush.h"
 #include "pg/message/position.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"

@@ -14,7 +14,7 @@
 #include "pg/base/stop.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/carry.h"
+#include "pg/log/carry.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"

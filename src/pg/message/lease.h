@@ -8,7 +8,7 @@
 #ifndef QLOG_MESSAGE_LEASE_H
 #define QLOG_MESSAGE_LEASE_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 #include "pg/message/lease_ids.h"
 
 #include "core/delivery/lease.h"

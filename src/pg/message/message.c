@@ -16,8 +16,8 @@
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/commit/dedup.h"
-#include "pg/shared/disk.h"
+#include "pg/xact/dedup.h"
+#include "pg/files/disk.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 

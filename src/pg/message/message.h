@@ -8,7 +8,7 @@
 #define QLOG_MESSAGE_MESSAGE_H
 
 #include "pg/base/uuid.h"
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 /* The history that an imported message brings along. */
 typedef struct QlogHistory

@@ -9,11 +9,11 @@
 
 #include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/message/position.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"

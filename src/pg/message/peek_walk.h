@@ -8,7 +8,7 @@
 #ifndef QLOG_MESSAGE_PEEK_WALK_H
 #define QLOG_MESSAGE_PEEK_WALK_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 #include "pg/message/fetch.h"
 
 #define QLOG_ATTEMPT_UNKNOWN UINT32_MAX /* of a message that is finished */

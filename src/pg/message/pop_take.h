@@ -4,7 +4,7 @@
  *
  * The lease is an entry of its own, in force at once. It is written out (not synced) before any
  * row is returned, so that a message that brings its consumer down has been counted. An error, a
- * rollback or a rolled back savepoint releases the lease (pg/commit/xact_leases.h).
+ * rollback or a rolled back savepoint releases the lease (pg/xact/xact_leases.h).
  *
  * A pop that finds nothing and may wait is listed in the same hold of the state lock
  * (pg/shared/wait.h), so that no message can come in between unnoticed.
@@ -12,7 +12,7 @@
 #ifndef QLOG_MESSAGE_POP_TAKE_H
 #define QLOG_MESSAGE_POP_TAKE_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 #include "pg/message/fetch.h"
 
 #include "core/delivery/pop.h"
@@ -51,7 +51,7 @@ typedef struct Pop
 	uint64		absent_in;		/* 1 + the checkpoint in which no sleeper had the name, or 0 */
 	bool		roused;			/* it has roused sleepers for this slice */
 	bool		scanned;		/* this attempt has helped its group to scan partitions */
-	bool		stamped;		/* it has waited for a stamp (pg/commit/stamp.h) */
+	bool		stamped;		/* it has waited for a stamp (pg/log/stamp.h) */
 	uint32		races;			/* how often this attempt has been in POP_RACED */
 	uint32		limit;			/* messages that this slice takes at most */
 	bool		measured;		/* only the messages in locs may be taken */

@@ -6,11 +6,11 @@
 
 #include "miscadmin.h"
 
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/cursor.h"

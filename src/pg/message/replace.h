@@ -21,7 +21,7 @@
 #ifndef QLOG_MESSAGE_REPLACE_H
 #define QLOG_MESSAGE_REPLACE_H
 
-/* Register the steps with pg/commit/xact.c, while preloading. */
+/* Register the steps with pg/xact/xact.c, while preloading. */
 extern void qlog_replace_init(void);
 
 #endif							/* QLOG_MESSAGE_REPLACE_H */

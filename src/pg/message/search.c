@@ -6,8 +6,8 @@
 
 #include "miscadmin.h"
 
-#include "pg/commit/flush.h"
-#include "pg/shared/invalidation.h"
+#include "pg/log/flush.h"
+#include "pg/files/invalidation.h"
 #include "pg/shared/shmem.h"
 
 /* The clock may have been set back between the making of an id and its commit. */

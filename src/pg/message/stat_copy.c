@@ -9,7 +9,7 @@
 #include "pg/base/times.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"

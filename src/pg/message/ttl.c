@@ -6,8 +6,8 @@
 
 #include "miscadmin.h"
 
-#include "pg/commit/append.h"
-#include "pg/commit/flush.h"
+#include "pg/log/append.h"
+#include "pg/log/flush.h"
 #include "pg/trace/capture.h"
 
 #include "core/delivery/lease.h"

@@ -14,7 +14,7 @@
 #define QLOG_MESSAGE_TTL_H
 
 #include "pg/base/times.h"
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 #include "pg/message/fetch.h"
 
 /*

@@ -20,7 +20,7 @@
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
-#include "pg/commit/rmgr_id.h"
+#include "pg/log/rmgr_id.h"
 
 #include "core/dir/dir.h"
 #include "core/dir/io_posix.h"

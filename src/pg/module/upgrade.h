@@ -7,7 +7,7 @@
 
 #include "postgres.h"
 
-/* Run qc_dir_upgrade, and tell pg/commit/rmgr_id.h what the directory has recorded. In the postmaster. */
+/* Run qc_dir_upgrade, and tell pg/log/rmgr_id.h what the directory has recorded. In the postmaster. */
 extern void qlog_upgrade_directory(void);
 
 #endif							/* QLOG_MODULE_UPGRADE_H */

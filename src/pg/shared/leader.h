@@ -3,7 +3,7 @@
  *		Group commit: choosing a leader, and the leader's work for its followers.
  *
  * A process that needs an entry durable becomes the leader if there is none. It writes and syncs
- * all filled entries (pg/commit/flush.c, the caller). Other processes list themselves as followers
+ * all filled entries (pg/log/flush.c, the caller). Other processes list themselves as followers
  * and sleep. Afterwards the leader settles the entries of the followers that are now durable, and
  * wakes these followers. Of the rest it wakes only one, which leads next unless a newcomer is
  * faster.

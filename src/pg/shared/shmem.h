@@ -161,7 +161,7 @@ typedef struct QlogFollower
 	pg_atomic_uint32 commits_wanted;	/* 1 if a reader has waited too long for a decision */
 } QlogFollower;
 
-/* The commit records that give queue work a time (pg/commit/stamp.h). */
+/* The commit records that give queue work a time (pg/log/stamp.h). */
 typedef struct QlogStamps
 {
 	pg_atomic_uint64 at;		/* TimestampTz of a recent one that is in the WAL */
@@ -181,7 +181,7 @@ typedef struct QlogShared
 	uint64		joint_seq;		/* newest entry that has, or will have, a WAL record */
 	int64		travelled_at;	/* created_at of the newest entry that travels */
 
-	/* The newest visible commits (pg/commit/dependency.h). They advance under the state lock. */
+	/* The newest visible commits (pg/log/dependency.h). They advance under the state lock. */
 	pg_atomic_uint64 visible_lsn;	/* end of the newest commit record of a joint entry */
 	pg_atomic_uint64 visible_loose; /* newest queue-only entry settled without a sync */
 
@@ -207,7 +207,7 @@ typedef struct QlogShared
 	pg_atomic_uint32 refused_start_granted; /* 1 lets the next start salvage */
 	QlogRefusedStart refused_start;
 
-	/* Guards (doc/protocol.md, G1, pg/commit/guard.h), state lock. */
+	/* Guards (doc/protocol.md, G1, pg/log/guard.h), state lock. */
 	uint32		nguards;		/* guard workers with DELAY_CHKPT_START set */
 	int			guard_office;	/* the guard whose flag is oldest, or -1 */
 	int			guard_called;	/* the guard asked to set its flag, or -1 */

@@ -16,7 +16,7 @@
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 /* Arguments. */
 enum

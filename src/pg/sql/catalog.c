@@ -21,7 +21,7 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/options.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/open_files.h"
+#include "pg/files/open_files.h"
 #include "pg/shared/shmem.h"
 
 #include "core/format/logfile.h"

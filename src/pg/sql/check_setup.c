@@ -27,8 +27,8 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
-#include "pg/shared/disk.h"
-#include "pg/shared/root.h"
+#include "pg/files/disk.h"
+#include "pg/files/root.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/move.h"
 

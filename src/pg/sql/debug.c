@@ -12,7 +12,7 @@
 #include "utils/builtins.h"
 
 #include "pg/base/compat.h"
-#include "pg/commit/rmgr.h"
+#include "pg/log/rmgr.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/lock_meter.h"
 #include "pg/shared/shmem.h"

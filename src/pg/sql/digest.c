@@ -12,7 +12,7 @@
 #include "pg/catalog/admin.h"
 #include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/digest.h"
 #include "core/state/walk.h"

@@ -17,7 +17,7 @@
 
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/message/dead_walk.h"
 #include "pg/message/delayed.h"
 #include "pg/message/group.h"

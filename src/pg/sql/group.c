@@ -18,7 +18,7 @@
 #include "pg/message/position.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/purge.h"
 

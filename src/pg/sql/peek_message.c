@@ -13,14 +13,14 @@
 
 #include "pg/base/uuid.h"
 #include "pg/catalog/lookup.h"
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/message/columns.h"
 #include "pg/message/fetch.h"
 #include "pg/message/search.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/invalidation.h"
+#include "pg/files/invalidation.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"

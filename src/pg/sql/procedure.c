@@ -9,8 +9,8 @@
 #include "nodes/parsenodes.h"
 #include "utils/snapmgr.h"
 
-#include "pg/commit/stage.h"
-#include "pg/commit/xact_leases.h"
+#include "pg/xact/stage.h"
+#include "pg/xact/xact_leases.h"
 
 void
 qlog_procedure_check(FunctionCallInfo fcinfo, const char *name)

@@ -10,7 +10,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 #include "core/delivery/purge.h"
 

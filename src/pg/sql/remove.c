@@ -25,7 +25,7 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/witness.h"
+#include "pg/files/witness.h"
 
 #include "core/checkpoint/rows.h"
 #include "core/dir/dir.h"
@@ -189,7 +189,7 @@ remove_owns_site(const Leftovers *leftovers, QcSite site)
 	return status == QC_OK && qc_text_number(fields[1].value, &node) && node == leftovers->identity.node_id;
 }
 
-/* Is the root the directory that a server has used, and not a copy (pg/shared/copy_check.h)? */
+/* Is the root the directory that a server has used, and not a copy (pg/files/copy_check.h)? */
 static bool
 remove_is_original(const QcIoPosix *root)
 {

@@ -21,10 +21,10 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/stat_copy.h"
-#include "pg/shared/disk.h"
+#include "pg/files/disk.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_queues);
 PG_FUNCTION_INFO_V1(qlog_leases);

@@ -18,7 +18,7 @@
 #include "pg/catalog/list.h"
 #include "pg/damage/damage.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/open_files.h"
+#include "pg/files/open_files.h"
 
 PG_FUNCTION_INFO_V1(qlog_damage);
 PG_FUNCTION_INFO_V1(qlog_stat_progress_verify);

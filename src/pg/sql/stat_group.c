@@ -14,7 +14,7 @@
 #include "pg/message/stat_copy.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_consumer_groups);
 PG_FUNCTION_INFO_V1(qlog_stat_partitions);

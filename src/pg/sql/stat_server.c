@@ -14,7 +14,7 @@
 #include "pg/base/times.h"
 #include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/io.h"
+#include "pg/files/io.h"
 #include "pg/shared/shmem.h"
 
 #include "core/base/error.h"

@@ -22,9 +22,9 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
 #include "pg/catalog/namelock.h"
-#include "pg/shared/adoption.h"
+#include "pg/files/adoption.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/io.h"
+#include "pg/files/io.h"
 #include "pg/shared/shmem.h"
 
 #include "core/checkpoint/rows.h"

@@ -16,8 +16,8 @@
 #include "pg/catalog/lookup.h"
 #include "pg/damage/verify.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/io.h"
-#include "pg/shared/open_files.h"
+#include "pg/files/io.h"
+#include "pg/files/open_files.h"
 
 #include "core/checkpoint/snapshot.h"
 

@@ -15,8 +15,8 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
-#include "pg/shared/disk.h"
-#include "pg/shared/io.h"
+#include "pg/files/disk.h"
+#include "pg/files/io.h"
 
 #include "core/base/search.h"
 #include "core/format/logfile.h"

@@ -9,7 +9,7 @@
 #ifndef QLOG_TRACE_CAPTURE_H
 #define QLOG_TRACE_CAPTURE_H
 
-#include "pg/commit/stage.h"
+#include "pg/xact/stage.h"
 
 #include "core/format/trace.h"
 

@@ -11,9 +11,9 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
-#include "pg/shared/adoption.h"
-#include "pg/shared/io.h"
-#include "pg/shared/low_water.h"
+#include "pg/files/adoption.h"
+#include "pg/files/io.h"
+#include "pg/files/low_water.h"
 #include "pg/worker/checkpoint.h"
 #include "pg/worker/worker.h"
 

@@ -1,6 +1,6 @@
 /*
  * adopt.h
- *		The start that takes over the directory of another cluster (pg/shared/adoption.h).
+ *		The start that takes over the directory of another cluster (pg/files/adoption.h).
  *
  * The files name timelines and WAL positions of the old cluster, which mean nothing here. The old
  * cluster was stopped cleanly, so all of them were part of its history. An adoption is an ordinary

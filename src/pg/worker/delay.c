@@ -20,9 +20,9 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/commit/commit.h"
-#include "pg/commit/flush.h"
-#include "pg/commit/stamp.h"
+#include "pg/log/commit.h"
+#include "pg/log/flush.h"
+#include "pg/log/stamp.h"
 #include "pg/message/fetch.h"
 
 #include "core/delivery/delay.h"

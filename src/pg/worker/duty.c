@@ -26,8 +26,8 @@
 #include "pg/base/compat.h"
 #include "pg/base/orphan.h"
 #include "pg/base/times.h"
-#include "pg/commit/stamp.h"
-#include "pg/shared/disk.h"
+#include "pg/log/stamp.h"
+#include "pg/files/disk.h"
 #include "pg/shared/prefault.h"
 #include "pg/worker/worker.h"
 

@@ -16,8 +16,8 @@
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/commit/append.h"
-#include "pg/commit/stamp.h"
+#include "pg/log/append.h"
+#include "pg/log/stamp.h"
 #include "pg/message/dead_letter.h"
 
 #include "core/delivery/attempt.h"

@@ -43,10 +43,10 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/commit/carry.h"
-#include "pg/commit/decisions.h"
-#include "pg/commit/flush.h"
-#include "pg/commit/guard.h"
+#include "pg/log/carry.h"
+#include "pg/log/decisions.h"
+#include "pg/log/flush.h"
+#include "pg/log/guard.h"
 #include "pg/worker/worker.h"
 
 #define LINGER_US 3000000		/* terms go on this long after an entry that travels */

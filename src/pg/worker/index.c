@@ -15,10 +15,10 @@
 #include "utils/memutils.h"
 
 #include "pg/base/settings.h"
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/base/times.h"
-#include "pg/shared/io.h"
-#include "pg/shared/open_files.h"
+#include "pg/files/io.h"
+#include "pg/files/open_files.h"
 #include "pg/worker/worker.h"
 
 #include "core/read/hashes.h"

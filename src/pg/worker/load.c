@@ -19,10 +19,10 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/shared/disk.h"
-#include "pg/shared/io.h"
+#include "pg/files/disk.h"
+#include "pg/files/io.h"
 #include "pg/shared/prefault.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 #include "pg/worker/divert.h"
 
 #include "core/checkpoint/rows.h"

@@ -26,21 +26,21 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/commit/carry.h"
-#include "pg/commit/flush.h"
-#include "pg/commit/guard.h"
-#include "pg/commit/rmgr.h"
+#include "pg/log/carry.h"
+#include "pg/log/flush.h"
+#include "pg/log/guard.h"
+#include "pg/log/rmgr.h"
 #include "pg/damage/refused_start.h"
 #include "pg/message/fetch.h"
-#include "pg/shared/backup.h"
-#include "pg/shared/copy_check.h"
-#include "pg/shared/io.h"
-#include "pg/shared/open_files.h"
-#include "pg/shared/root.h"
-#include "pg/shared/server_link.h"
-#include "pg/shared/sleepers.h"
-#include "pg/shared/syncfs.h"
-#include "pg/shared/witness.h"
+#include "pg/files/backup.h"
+#include "pg/files/copy_check.h"
+#include "pg/files/io.h"
+#include "pg/files/open_files.h"
+#include "pg/files/root.h"
+#include "pg/files/server_link.h"
+#include "pg/files/sleepers.h"
+#include "pg/files/syncfs.h"
+#include "pg/files/witness.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/worker.h"
 
@@ -281,7 +281,7 @@ recover_show_progress(void *context, const char *phase, uint64_t done, uint64_t 
 }
 
 /*
- * Sync the whole file system, as pg/commit/flush.c does for many files. *done stays false if that
+ * Sync the whole file system, as pg/log/flush.c does for many files. *done stays false if that
  * is unavailable or disabled.
  */
 static QcStatus

@@ -13,7 +13,7 @@
 
 #include "utils/memutils.h"
 
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/worker/duty.h"
 

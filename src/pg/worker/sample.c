@@ -13,10 +13,10 @@
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
-#include "pg/shared/disk.h"
+#include "pg/files/disk.h"
 #include "pg/shared/history.h"
 #include "pg/shared/latency.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 #include "pg/worker/duty.h"
 
 #include "core/base/search.h"

@@ -24,8 +24,8 @@
 #include "pg/catalog/list.h"
 #include "pg/damage/damage.h"
 #include "pg/damage/verify.h"
-#include "pg/shared/logfiles.h"
-#include "pg/shared/open_files.h"
+#include "pg/files/logfiles.h"
+#include "pg/files/open_files.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/worker.h"
 

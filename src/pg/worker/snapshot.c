@@ -18,9 +18,9 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/shared/backup.h"
-#include "pg/shared/io.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/backup.h"
+#include "pg/files/io.h"
+#include "pg/files/sleepers.h"
 #include "pg/worker/worker.h"
 
 #include "core/checkpoint/snapshot.h"

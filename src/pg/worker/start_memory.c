@@ -7,7 +7,7 @@
 #include "lib/stringinfo.h"
 
 #include "pg/base/report.h"
-#include "pg/shared/io.h"
+#include "pg/files/io.h"
 
 #include "core/dir/text_file.h"
 

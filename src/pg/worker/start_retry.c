@@ -7,9 +7,9 @@
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/damage/refused_start.h"
-#include "pg/shared/adoption.h"
-#include "pg/shared/io.h"
-#include "pg/shared/root.h"
+#include "pg/files/adoption.h"
+#include "pg/files/io.h"
+#include "pg/files/root.h"
 #include "pg/shared/shmem.h"
 
 #define FIRST_MS	1000

@@ -31,7 +31,7 @@
 #include "pg/base/times.h"
 #include "pg/catalog/alter.h"
 #include "pg/catalog/list.h"
-#include "pg/commit/append.h"
+#include "pg/log/append.h"
 #include "pg/worker/monitor.h"
 #include "pg/worker/worker.h"
 

@@ -15,10 +15,10 @@
 
 #include "utils/memutils.h"
 
-#include "pg/commit/append.h"
+#include "pg/log/append.h"
 #include "pg/base/times.h"
-#include "pg/commit/put_back.h"
-#include "pg/commit/stamp.h"
+#include "pg/xact/put_back.h"
+#include "pg/log/stamp.h"
 #include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 

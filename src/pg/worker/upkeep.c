@@ -10,11 +10,11 @@
 #include "access/xact.h"
 
 #include "pg/base/settings.h"
-#include "pg/commit/room.h"
+#include "pg/log/room.h"
 #include "pg/base/times.h"
-#include "pg/shared/disk.h"
-#include "pg/shared/invalidation.h"
-#include "pg/shared/open_files.h"
+#include "pg/files/disk.h"
+#include "pg/files/invalidation.h"
+#include "pg/files/open_files.h"
 #include "pg/worker/worker.h"
 
 #include "core/apply/catalog.h"

@@ -10,10 +10,10 @@
 
 #include "utils/memutils.h"
 
-#include "pg/commit/flush.h"
+#include "pg/log/flush.h"
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
-#include "pg/shared/io.h"
+#include "pg/files/io.h"
 #include "pg/worker/worker.h"
 
 #include "core/read/warm.h"

@@ -14,7 +14,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/compat.h"
-#include "pg/shared/open_files.h"
+#include "pg/files/open_files.h"
 
 #define SERVER_WORKERS	8		/* PostgreSQL's default of max_worker_processes */
 

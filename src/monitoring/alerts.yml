@@ -1,0 +1,173 @@
+# Alert rules for Prometheus. Each description gives the first step to take.
+#
+# The limits suit queues that are emptied within minutes. Exempt others with a matcher such as {queue!="nightly"}.
+# The rules for queues apply to primaries only, so a standby does not repeat them.
+groups:
+  - name: qlog-server
+    rules:
+      - alert: QlogDown
+        expr: qlog_server_up == 0 and qlog_server_standby == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The queues on {{ $labels.instance }} are out of service.'
+          description: PostgreSQL runs, but qlog is still recovering or its start was refused. last_error in qlog_stat_workers says why.
+
+      - alert: QlogMetricsMissing
+        expr: >-
+          (max by (instance) (present_over_time(qlog_server_up[1d])) unless on (instance) qlog_server_up)
+          or max by (instance) (sql_exporter_last_scrape_failed{sql_job=~"qlog_.+"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has stopped reporting about its queues.'
+          description: No other alert can fire for this server. Check PostgreSQL and the log of the exporter.
+
+      - alert: QlogPushesRefused
+        expr: qlog_log_pushes_refused == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} refuses pushes for lack of disk space.'
+          description: Consumers still work. Free some space; held_by in qlog_files says why each log file is kept.
+
+      - alert: QlogDamage
+        expr: qlog_log_damaged_places > 0
+        labels: {severity: critical}
+        annotations:
+          summary: 'The queue logs on {{ $labels.instance }} are damaged.'
+          description: Read qlog_damage and check the disk. qlog_repair() lists the affected messages and changes nothing by default.
+
+      - alert: QlogDiskFilling
+        expr: predict_linear(qlog_log_disk_free_bytes[1h], 12 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} will be full within twelve hours.'
+          description: Pushes are refused earlier, at qlog.disk_high_pct. Look for the largest live_bytes in qlog_stat_queues.
+
+      - alert: QlogStateMemoryHigh
+        expr: qlog_log_state_memory_used_bytes / qlog_log_state_memory_limit_bytes > 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'qlog.state_memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
+          description: qlog_stat_memory shows what fills it. Purge dead letters, or raise the setting and restart.
+
+      - alert: QlogDutyFailing
+        expr: qlog_worker_failing == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The duty "{{ $labels.role }}" on {{ $labels.instance }} keeps failing.'
+          description: last_error in qlog_stat_workers says why. The duty is retried automatically.
+
+      - alert: QlogCheckpointStalled
+        expr: >-
+          (qlog_log_durable_seq offset 30m) > qlog_log_checkpoint_seq
+          and on (instance) qlog_server_up == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has stored no queue checkpoint for an hour.'
+          description: Disk space is not reclaimed meanwhile. A full disk is the usual cause; see qlog_stat_workers.
+
+      - alert: QlogSlowSyncs
+        expr: histogram_quantile(0.99, rate(qlog_log_sync_seconds_bucket[5m])) > 0.25
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Syncs on {{ $labels.instance }} take up to {{ $value | humanizeDuration }}.'
+          description: Commits wait for these syncs. Look for other load on the device, or for exhausted I/O credits.
+
+      - alert: QlogTracesDropped
+        expr: increase(qlog_trace_dropped_total[15m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: 'Message traces on {{ $labels.instance }} have gaps.'
+          description: No message is affected. Raise trace_every of the busiest traced queues, and check the sweeper in qlog_stat_workers.
+
+  - name: qlog-queues
+    rules:
+      - alert: QlogConsumersStopped
+        expr: >-
+          qlog_group_ready > 0 and increase(qlog_group_acked_total[5m]) == 0
+          and on (instance) qlog_server_up == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Nobody finishes the messages of {{ $labels.database }}/{{ $labels.queue }}{{ with $labels.consumer_group }} (group {{ . }}){{ end }}.'
+          description: Start its consumers. If the group is no longer needed, queue_unsubscribe() lets its messages go.
+
+      - alert: QlogConsumersBehind
+        expr: >-
+          qlog_group_oldest_unacked_age_seconds > 900
+          and on (instance) qlog_server_up == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.database }}/{{ $labels.queue }}{{ with $labels.consumer_group }} (group {{ . }}){{ end }} is {{ $value | humanizeDuration }} behind.'
+          description: Add consumers. If they are idle, qlog_blocked_partitions says what holds the messages up.
+
+      - alert: QlogLeasesExpiring
+        expr: >-
+          rate(qlog_queue_expired_total[10m]) > 0.05 * rate(qlog_queue_popped_total[10m])
+          and on (instance) qlog_server_up == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'More than 5% of the deliveries of {{ $labels.database }}/{{ $labels.queue }} time out.'
+          description: Consumers crash or work longer than their lease. Raise the option lease, or call queue_renew().
+
+      - alert: QlogNewDeadLetters
+        expr: >-
+          qlog_queue_dead > min_over_time(qlog_queue_dead[30m])
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.database }}/{{ $labels.queue }} has new dead letters.'
+          description: qlog_dead_letters has the reasons. After a fix, queue_redrive() delivers the messages again.
+
+      - alert: QlogUnreadMessagesRemoved
+        expr: >-
+          increase(qlog_queue_removed_unread_total[30m]) > 0
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: 'Retention has removed unread messages from {{ $labels.database }}/{{ $labels.queue }}.'
+          description: A consumer group is further behind than retention or retention_bytes allows.
+
+  - name: qlog-replication
+    rules:
+      - alert: QlogStandbySlotLost
+        expr: qlog_replication_slot_lost == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has removed WAL that the standby {{ $labels.standby }} needs.'
+          description: Unless an archive has that WAL, rebuild the standby from a base backup. Consider a higher max_slot_wal_keep_size.
+
+      - alert: QlogStandbyAway
+        expr: >-
+          qlog_replication_away == 1
+          and on (instance) qlog_server_up == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The standby {{ $labels.standby }} is not connected to {{ $labels.instance }}.'
+          description: It receives no messages, and its slot keeps WAL. Start the standby, or drop the slot.
+
+      - alert: QlogStandbyBehind
+        expr: qlog_replication_flush_lag_bytes > 64 * 2^20
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A failover to {{ $labels.standby }} would lose {{ $value | humanize1024 }}B of WAL.'
+          description: Check the network and the disk of the standby.
+
+      - alert: QlogFollowerBehind
+        expr: qlog_follower_lag_seconds > 60
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The queues on the standby {{ $labels.instance }} are {{ $value | humanizeDuration }} behind its WAL.'
+          description: Nothing is lost, but a promotion takes longer. See state and error in qlog_stat_follower.

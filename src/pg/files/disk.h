@@ -1,0 +1,77 @@
+/*
+ * disk.h
+ *		Disk space: refusing pushes, and the reserve that lets all other work go on.
+ *
+ * Above qlog.disk_high_pct, pushes and new queues and partitions (QcPlan.grows) are refused with
+ * 53100. They are accepted again at qlog.disk_low_pct. Backends that commit pushes measure the
+ * disks, at most once a second. So does the checkpointer while it is awake or pushes are refused.
+ * An idle server measures nothing.
+ *
+ * Each file system that holds a part of the data directory has a reserve file of qlog.disk_reserve
+ * unused bytes. If the disk fills up regardless, an entitled process shortens that file by a piece
+ * and tries again. Acknowledgements, checkpoints, recovery, reclaim and the stash are entitled.
+ * Pushes are then refused until the checkpointer has found room to refill the file. Nothing keeps
+ * other programs from taking the released space.
+ *
+ * io.c, the stash and the checkpointer release pieces. The push and commit paths check the state.
+ */
+#ifndef QLOG_FILES_DISK_H
+#define QLOG_FILES_DISK_H
+
+#include "postgres.h"
+
+#include <sys/stat.h>
+
+#include "core/commit/plan.h"
+
+typedef enum QlogDiskState
+{
+	QLOG_DISK_OPEN,
+	QLOG_DISK_HIGH,				/* went above the high limit, not yet down to the low one */
+	QLOG_DISK_FULL				/* pieces of the reserve are gone */
+} QlogDiskState;
+
+/* Raise 53100 if pushes are refused. Normally reads just one word, so every push can call it. */
+extern void qlog_disk_check_call(void);
+
+/* The same at PRE_COMMIT, if the plan grows the queues. Measures the disks first if that is due. */
+extern void qlog_disk_check(const QcPlan *plan);
+
+/* Allow or forbid this process to draw on the reserve. Returns the previous permission. */
+extern bool qlog_disk_entitle(bool entitled);
+
+/*
+ * The device is full: release a piece of its reserve, if this process is entitled or in a critical
+ * section. Returns true if the caller should try again. Takes the disk lock, preserves errno and
+ * never raises.
+ */
+extern bool qlog_disk_give(dev_t device);
+
+/* Return the device of a path, or of its nearest existing ancestor; 0 if unknown. */
+extern dev_t qlog_disk_device(const char *path);
+
+/* Return the setting of a directory whose file system is more than pct percent full, or NULL. */
+extern const char *qlog_disk_setting_above(int pct);
+
+/* Is this the errno value of a full disk? */
+extern bool qlog_disk_is_full(int error);
+
+/*
+ * Report the least free bytes on any of our file systems (-1 if unknown), the bytes in the
+ * smallest reserve, and whether pushes are refused.
+ */
+extern void qlog_disk_figures(int64 *free_bytes, int64 *reserve, bool *refused);
+
+/*
+ * For the checkpointer: refill the reserves, measure, and log a change of state. The first two
+ * happen at most once a second, unless `now` is set. Takes the disk lock.
+ */
+extern void qlog_disk_upkeep(bool now);
+
+/* Are pushes refused? */
+extern bool qlog_disk_short(void);
+
+/* Must the checkpointer keep calling qlog_disk_upkeep even if it has no other work? */
+extern bool qlog_disk_watch(void);
+
+#endif							/* QLOG_FILES_DISK_H */

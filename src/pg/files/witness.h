@@ -1,0 +1,50 @@
+/*
+ * witness.h
+ *		What PGDATA remembers of the queues, outside their directory (doc/protocol.md, R11).
+ *
+ * The file qlog.witness travels with the tables, so it shows if qlog's directory is missing or older
+ * than they are. It has two lines: how far the logs have come, and how far the stash has. Each has
+ * one writer at a time, and a checksum.
+ *
+ * Both are lower bounds, written after the work that they describe is durable. So they are
+ * overwritten in place and mostly not synced. A line that cannot be read says nothing, and one that
+ * cannot be written is only logged. No function here takes a lock.
+ */
+#ifndef QLOG_FILES_WITNESS_H
+#define QLOG_FILES_WITNESS_H
+
+#include "postgres.h"
+
+#include "core/recover/recover.h"
+
+#define QLOG_WITNESS_FILE "qlog.witness"
+
+/* Fill in had_directory, had_logged, had_stashed and from_backup. */
+extern void qlog_witness_read(QcRecover *recover);
+
+/* The id of the directory that the server in this PGDATA has last used, or 0. */
+extern uint64 qlog_witness_directory(const char *pgdata);
+
+/* For the checkpointer of a primary: the logs are durable through seq. */
+extern void qlog_witness_logged(uint64 seq);
+
+/* For the checkpointer of a standby: note whether the directory has queues, so that an empty one may be replaced. */
+extern void qlog_witness_followed(void);
+
+/* For redo: the stash is durable through this record. `directory` is the id that the WAL has named, or 0. */
+extern void qlog_witness_stashed(uint64 directory, const QcWitness *witness);
+
+/* A primary's start is complete, and has accounted for all that the file said. Replace that durably. */
+extern void qlog_witness_started(void);
+
+/*
+ * At the postmaster's start, note durably that PGDATA has a backup label. PostgreSQL renames the
+ * label long before qlog starts. The note is forgotten when a start has completed the logs.
+ */
+extern void qlog_witness_note_backup(void);
+extern QcStatus qlog_witness_forget_backup(QcError *err);
+
+/* Remove the file, if it speaks of this directory. */
+extern void qlog_witness_remove(uint64 directory_id);
+
+#endif							/* QLOG_FILES_WITNESS_H */

@@ -1,0 +1,220 @@
+/*
+ * commit.c
+ *		The two commit protocols (doc/protocol.md, C1 to C15).
+ *
+ * A queue-only transaction is committed by the sync of our log, a joint one by PostgreSQL's commit
+ * record.
+ */
+#include "pg/log/commit.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+#include "pg/base/report.h"
+#include "pg/base/stop.h"
+#include "pg/log/decisions.h"
+#include "pg/log/flush.h"
+#include "pg/log/guard.h"
+#include "pg/files/backup.h"
+#include "pg/files/disk.h"
+#include "pg/shared/prefault.h"
+
+#include "core/commit/order.h"
+#include "core/state/walk.h"
+
+/*
+ * Append an entry that has a WAL record. The caller has called qlog_guard_prepare and holds no lock.
+ * `check` may be NULL. It runs under the state lock; if it objects, the result is QC_OK and
+ * plan->seq stays 0.
+ */
+static QcStatus
+commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
+{
+	QcStatus	status = qlog_append_try_begin(plan, err);
+
+	if (status != QC_OK)
+		return status;
+	if (check == NULL || check(context))
+		qlog_append_sequence(plan);
+	(void) qlog_append_end(plan);
+	return QC_OK;
+}
+
+/*
+ * A base backup that begins after this hold of the state lock waits for a checkpoint, which waits
+ * for a guard, and so copies the log with the entry. The copy of one that began before may lack
+ * it, and a mere reference in the WAL would be of no use.
+ */
+static bool
+commit_suits_backup(void *context)
+{
+	const QcPlan *plan = context;
+
+	Assert(qlog_holds_state_exclusive());
+	return (plan->flags & QC_ENTRY_REFERENCED) == 0 || !(qlog_backup_runs() || qc_plan_would_travel(qlog_state, plan));
+}
+
+/*
+ * New messages and queues are refused while the disk is full or the state cannot be checkpointed;
+ * acknowledgements go on.
+ */
+static void
+commit_refuse_if_full(const QcPlan *plan)
+{
+	qlog_disk_check(plan);
+	if (pg_atomic_read_u32(&qlog_shared->store_full) == 0 || !plan->grows)
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_DISK_FULL),
+			 errmsg("could not push to a queue"),
+			 errdetail("The checkpoint store of qlog cannot take more: %s",
+					   qlog_shared->workers[QLOG_WORKER_CHECKPOINTER].last_error),
+			 errhint("Raise qlog.checkpoint_max_size, or make room on the file system of qlog.data_directory.")));
+}
+
+/*
+ * An entry that was to be referenced is carried instead if it travels, or if a base backup is running.
+ */
+void
+qlog_commit_in_wal(QcPlan *plan)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	commit_refuse_if_full(plan);
+	qlog_decisions_help();
+	qlog_guard_prepare();
+	QLOG_STOP("before-reserve");
+	if (commit_append(plan, commit_suits_backup, plan, &err) == QC_OK && plan->seq == 0)
+	{
+		qc_plan_carry(plan);
+		(void) commit_append(plan, NULL, NULL, &err);
+	}
+	if (plan->seq == 0)
+		qlog_report(ERROR, &err, "could not commit queue work");
+}
+
+QcStatus
+qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *context, QcError *err)
+{
+	QcStatus	status = qlog_guard_try_prepare(err);
+
+	Assert(plan->xid == 0 && (plan->flags & QC_ENTRY_CARRIED));
+	if (status == QC_OK)
+		status = commit_append(plan, check, context, err);
+	if (status == QC_OK && plan->seq != 0 && !plan->immediate)
+		qlog_settle(plan->unsettled, true, 0);
+	return status;
+}
+
+void
+qlog_commit_pre(QcPlan *plan)
+{
+	QcError		err;
+
+	if (plan->xid != 0)
+	{
+		qlog_commit_in_wal(plan);
+		return;
+	}
+	qc_error_clear(&err);
+	commit_refuse_if_full(plan);
+	if (!plan->credited && qlog_append_try_prepare(plan, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not commit queue work");
+}
+
+QcSmallPlan *
+qlog_commit_order(const QcPlan *plan)
+{
+	QcSmallPlan *order;
+	size_t		size;
+
+	if (!plan->ordered)
+		return NULL;
+	order = palloc(sizeof(QcSmallPlan));
+	size = qc_order_size(plan, (uint32) MaxBackends);
+	qc_plan_small(order, MemoryContextAllocHuge(CurrentMemoryContext, QC_SMALL_BUFFER(size)), size);
+	order->plan.pid = (uint32) MyProcPid;
+	qlog_append_prepare(&order->plan);
+
+	/* The decision must not be durable before the commit record is. */
+	ForceSyncCommit();
+	return order;
+}
+
+/*
+ * Free most of the flights that a committed purge or seek ends, in short holds of the state lock.
+ * Never raises.
+ */
+static void
+commit_free_ahead(const QcPlan *plan)
+{
+	QcOrderAhead ahead = {0};
+
+	qlog_prefault_state(QC_WALK_SLICE);
+	for (;;)
+	{
+		bool		more;
+
+		qlog_lock_state();
+		more = qc_order_ahead(qlog_state, QC_AT(qlog_state, QcUnsettled, plan->unsettled), XactLastCommitEnd,
+							  &ahead, QC_WALK_SLICE);
+		qlog_unlock_state();
+		if (!more)
+			return;
+		QLOG_STOP("commit-event-between-slices");
+		qlog_yield_state();
+	}
+}
+
+void
+qlog_commit_in_order(QcPlan *plan, QcSmallPlan *order)
+{
+	QcWriter	w;
+
+	Assert(plan->ordered && plan->seq != 0);
+	commit_free_ahead(plan);
+	qlog_append_resume(&order->plan);
+	w = qc_plan_small_writer(order);
+	qc_plan_small_done(order, &w, qc_order_put(qlog_state, plan, qlog_shared->timeline,
+											   XactLastCommitEnd, &w));
+	qlog_append_sequence(&order->plan);
+	(void) qlog_append_end(&order->plan);
+	QLOG_STOP("commit-event-after-decision");
+}
+
+void
+qlog_commit_event(QcPlan *plan, QcSmallPlan *order)
+{
+	if (plan->xid != 0)
+	{
+		QLOG_STOP("commit-event-before-settle");
+		if (order != NULL)
+		{
+			qlog_commit_in_order(plan, order);
+			qlog_flush(order->plan.seq);
+		}
+		else
+			qlog_settle(plan->unsettled, true, XactLastCommitEnd);
+		qlog_guard_wake();
+		return;
+	}
+	Assert(plan->credited);
+	QLOG_STOP("commit-event-before-append");
+	(void) qlog_append(plan);
+	qlog_settle_queue_only(plan, synchronous_commit > SYNCHRONOUS_COMMIT_OFF);
+}
+
+void
+qlog_commit_abort(QcPlan *plan)
+{
+	if (plan->seq != 0)
+	{
+		qlog_decisions_roll_back(plan->unsettled);
+		qlog_guard_wake();
+	}
+	else
+		qlog_append_cancel(plan);
+}

@@ -1,0 +1,71 @@
+/*
+ * decisions.c
+ *		Logging the decisions on joint entries, in entries of their own (doc/protocol.md, C10).
+ */
+#include "pg/log/decisions.h"
+
+#include "access/xlog.h"
+
+#include "pg/log/append.h"
+#include "pg/log/dependency.h"
+#include "pg/log/guard.h"
+#include "pg/shared/shmem.h"
+
+#include "core/apply/apply.h"
+#include "core/base/bytes.h"
+#include "core/commit/plan.h"
+#include "core/format/effect.h"
+
+/* Encode the next decisions, and store their number at context. The caller holds the state lock. */
+static uint32
+decisions_encode(void *context, QcWriter *w)
+{
+	uint32	   *n = context;
+
+	*n = qc_unsettled_decisions(qlog_state, qlog_shared->timeline, GetFlushRecPtr(NULL), QLOG_DECISIONS_MAX, w);
+	return *n > 0;
+}
+
+QcStatus
+qlog_decisions_log(bool all, QcError *err)
+{
+	QcDecision	decision = {0};
+	uint32		n = 0;
+	QlogSmallEntry entry = {.encode = decisions_encode, .context = &n,
+		.max_bytes = qc_effect_size(QC_EFFECT_DECISION, &decision, QLOG_DECISIONS_MAX)};
+	QcStatus	status;
+
+	pg_atomic_write_u32(&qlog_shared->decisions_called, 0);
+
+	/* A decision may be logged only after its commit record is flushed. */
+	qlog_dependency_flush_wal();
+	do
+		status = qlog_try_log_small(&entry, err);
+	while (status == QC_OK && all && n == QLOG_DECISIONS_MAX);
+	return status;
+}
+
+void
+qlog_decisions_help(void)
+{
+	QcError		err;
+
+	/* Errors are ignored: if the commit lacks room too, it reports that itself. */
+	qc_error_clear(&err);
+	if (*(volatile uint32 *) &qlog_state->ndecided >= QLOG_DECISIONS_HELP)
+		(void) qlog_decisions_log(false, &err);
+}
+
+void
+qlog_decisions_roll_back(QcRef unsettled)
+{
+	const QcUnsettled *own = QC_AT(qlog_state, QcUnsettled, unsettled);
+	QcDecision	decision = {.timeline = qlog_shared->timeline};
+	QcDecisionItem item = {.seq = own->seq};
+	QcError		ignored;
+
+	Assert(own->xid != 0);
+	if (!qlog_state->replicating || own->items == 0 ||
+		qlog_try_log_effect(QC_EFFECT_DECISION, &decision, &item, NULL, &ignored) != QC_OK)
+		qlog_settle(unsettled, false, 0);
+}

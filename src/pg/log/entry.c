@@ -1,0 +1,208 @@
+/*
+ * entry.c
+ *		The steps of an entry in our own log, without regard to the WAL.
+ */
+#include "pg/log/entry.h"
+
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/latch.h"
+#include "utils/wait_event.h"
+
+#include "pg/base/orphan.h"
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/base/times.h"
+#include "pg/log/flush.h"
+#include "pg/log/room.h"
+#include "pg/files/open_files.h"
+#include "pg/shared/prefault.h"
+#include "pg/shared/shmem.h"
+
+#include "core/checkpoint/rouse.h"
+
+/* The newest entry of this process. */
+static uint64 last_seq;
+
+/* Has entry_register been called? */
+static bool registered;
+
+void
+qlog_entry_flush_if_leaving(void)
+{
+	if (pg_atomic_read_u32(&qlog_shared->leaving) != 0 && qc_ring_durable(qlog_ring) < last_seq)
+		qlog_flush(last_seq);
+}
+
+static void
+entry_flush_at_exit(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	qlog_entry_flush_if_leaving();
+}
+
+/*
+ * Before its first entry a process provides for its own exit and for the death of the postmaster.
+ * before_shmem_exit would break a PG_ENSURE_ERROR_CLEANUP of our caller, whose entry must stay the newest.
+ */
+static void
+entry_register(void)
+{
+	if (registered)
+		return;
+	registered = true;
+	on_shmem_exit(entry_flush_at_exit, 0);
+	qlog_orphan_watch();
+}
+
+/* Give a checkpoint that cannot catch up with the writers some time. The wait is bounded. */
+static void
+entry_brake(void)
+{
+	for (uint32 ms = 0; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
+	{
+		QLOG_STOP("braked");
+		(void) WaitLatch(NULL, WL_TIMEOUT | WL_POSTMASTER_DEATH, 1, PG_WAIT_EXTENSION);
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
+/*
+ * Try for the plan's credit, rousing its partitions and evicting others as needed. The caller holds the
+ * state lock exclusively, which may be released meanwhile. A pop takes less instead of waiting for memory.
+ */
+static QcStatus
+entry_credit_with_room(QcPlan *plan, QcLack *lack, QcExtend *extend, QcError *err)
+{
+	QcRoom		room = {.urgency = plan->grows ? QC_URGENCY_ADDS : QC_URGENCY_LAST_RESORT,
+		.waits = plan->needs.nleases + plan->needs.nflights == 0 || plan->effects != NULL};
+
+	for (;;)
+	{
+		QcStatus	status = qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), lack, extend, err);
+		QcSleepers	sleepers;
+
+		if (*lack == QC_LACK_PARTITIONS)
+		{
+			(void) qc_plan_sleepers(qlog_state, plan, &sleepers);
+			if ((status = qc_rouse(qlog_state, &sleepers, &room, err)) != QC_OK)
+				return status;
+		}
+		else if (*lack == QC_LACK_STATE && !plan->spares_residents && qc_evict_for_room(qlog_state, &room))
+			qc_error_clear(err);
+		else
+			return status;
+	}
+}
+
+QcStatus
+qlog_entry_credit(QcPlan *plan, QcError *err)
+{
+	Assert(!plan->credited && plan->seq == 0);
+	Assert(!qlog_holds_state());
+	entry_register();
+	entry_brake();
+	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nside_items + plan->needs.nflights);
+	for (;;)
+	{
+		QcLack		lack;
+		QcExtend	extend;
+		QcStatus	status;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state();
+		status = entry_credit_with_room(plan, &lack, &extend, err);
+		if (status == QC_OK)
+			return QC_OK;
+		qlog_unlock_state();
+		CHECK_FOR_INTERRUPTS();
+		if (status != QC_BUSY)
+			return status;
+		if (lack == QC_LACK_QUEUE)
+		{
+			/* The transaction that changes the queue may have died with the postmaster. */
+			(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+			continue;
+		}
+		if (lack == QC_LACK_LOG)
+			status = qlog_extend(&extend, !plan->grows, err);
+		else
+			status = qlog_write_noerror(qlog_newest_seq(), err) ? QC_OK : err->code;
+		if (status != QC_OK)
+			return status;
+	}
+}
+
+bool
+qlog_entry_credit_in_passing(QcPlan *plan)
+{
+	QcLack		lack;
+	QcExtend	extend;
+	QcError		ignored;
+
+	Assert(qlog_holds_state_exclusive());
+	return registered &&
+		qc_plan_credit(qlog_state, qlog_ring, plan, qlog_segment_bytes(), &lack, &extend, &ignored) == QC_OK;
+}
+
+void
+qlog_entry_resume(const QcPlan *plan)
+{
+	Assert(plan->credited);
+	START_CRIT_SECTION();
+	qc_plan_touch(qlog_ring, plan);
+	qlog_lock_state();
+
+	/* A credit includes no room in the ring, so write the ring out until the entry fits. */
+	while (!qc_plan_has_room(qlog_ring, plan))
+	{
+		uint64		seq = qlog_state->seq;
+		QcError		err;
+
+		qlog_unlock_state();
+		qc_error_clear(&err);
+		if (!qlog_write_noerror(seq, &err))
+			qlog_report(PANIC, &err, "could not write to the log");
+		qlog_lock_state();
+	}
+}
+
+void
+qlog_entry_cancel(QcPlan *plan)
+{
+	if (!plan->credited)
+		return;
+	qlog_lock_state();
+	qc_plan_uncredit(qlog_state, plan);
+	qlog_unlock_state();
+}
+
+void
+qlog_entry_sequence(QcPlan *plan)
+{
+	Assert(CritSectionCount > 0 && qlog_holds_state_exclusive());
+	qc_plan_sequence(qlog_state, qlog_ring, plan, qlog_segment_bytes(), qlog_now(),
+					 qlog_monotonic());
+}
+
+void
+qlog_entry_fill(QcPlan *plan)
+{
+	QcError		err;
+
+	Assert(CritSectionCount > 0 && !qlog_holds_state());
+	qc_error_clear(&err);
+	QLOG_STOP("after-reserve");
+	if (qc_plan_fill(qlog_state, qlog_ring, plan, qlog_files(), &err) != QC_OK)
+		qlog_report(PANIC, &err, "could not write to the log");
+	qlog_filled();
+	QLOG_STOP("after-fill");
+	last_seq = plan->seq;
+
+	/* The checkpointer worker rests while nothing is logged. */
+	if (pg_atomic_read_u32(&qlog_shared->resting) != 0 &&
+		pg_atomic_exchange_u32(&qlog_shared->resting, 0) != 0)
+		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+}

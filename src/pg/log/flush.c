@@ -1,0 +1,315 @@
+/*
+ * flush.c
+ *		Group commit: one process writes the ring to the files and syncs them for all.
+ *
+ * A process that needs an entry durable becomes the leader or a follower (pg/shared/leader.h).
+ * Under the write lock, the leader writes out all filled entries and takes the list of dirty
+ * files. It syncs them with no lock held, and publishes the durable seq. No background worker is
+ * involved.
+ *
+ * A failed sync is a PANIC, and so is a failed write where no error may be raised. The files are
+ * then in an unknown state, and recovery finds out which entries are durable.
+ */
+#include "pg/log/flush.h"
+
+#include "miscadmin.h"
+#include "storage/latch.h"
+#include "storage/s_lock.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/orphan.h"
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/files/io.h"
+#include "pg/shared/latency.h"
+#include "pg/shared/leader.h"
+#include "pg/base/times.h"
+#include "pg/files/open_files.h"
+#include "pg/files/syncfs.h"
+
+#define FILES_AT_ONCE	256
+#define SYNCFS_FROM		16		/* dirty files from which syncing the file system is cheaper */
+#define FILL_SPINS		2000
+
+/*
+ * Wait until all entries up to seq are filled. Their owners are only copying bytes, so spin first;
+ * then sleep until qlog_filled wakes us. The caller holds the write lock, so there is only one
+ * waiter. Not interruptible.
+ */
+static void
+flush_wait_filled(uint64 seq)
+{
+	Assert(LWLockHeldByMeInMode(&qlog_shared->write_lock, LW_EXCLUSIVE));
+	for (int i = 0; i < FILL_SPINS; i++)
+	{
+		if (qc_ring_filled_seq(qlog_ring) >= seq)
+			return;
+		pg_spin_delay();
+	}
+	pg_atomic_write_u32(&qlog_shared->fill_waiter, (uint32) QLOG_PROC_NUMBER() + 1);
+	pg_memory_barrier();
+	qlog_orphan_waiting = 1;
+	while (qc_ring_filled_seq(qlog_ring) < seq)
+	{
+		if (WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_POSTMASTER_DEATH, 1,
+					  QLOG_WAIT_EVENT("QlogFill")) & WL_POSTMASTER_DEATH)
+			pg_usleep(1000);
+		ResetLatch(MyLatch);
+	}
+	qlog_orphan_waiting = 0;
+	pg_atomic_write_u32(&qlog_shared->fill_waiter, 0);
+
+	/* We may have consumed a wake-up that was meant for another wait. */
+	SetLatch(MyLatch);
+}
+
+void
+qlog_filled(void)
+{
+	uint32		waiter;
+
+	pg_memory_barrier();
+	waiter = pg_atomic_read_u32(&qlog_shared->fill_waiter);
+	if (waiter != 0)
+		SetLatch(&ProcGlobal->allProcs[waiter - 1].procLatch);
+}
+
+uint64
+qlog_newest_seq(void)
+{
+	uint64		seq;
+
+	qlog_lock_state_shared();
+	seq = qlog_state->seq;
+	qlog_unlock_state();
+	return seq;
+}
+
+bool
+qlog_write_noerror(uint64 seq, QcError *err)
+{
+	QcStatus	status = QC_OK;
+
+	Assert(!qlog_holds_state());
+	if (atomic_load(&qlog_ring->written_seq) >= seq)
+		return true;
+	LWLockAcquire(&qlog_shared->write_lock, LW_EXCLUSIVE);
+	if (atomic_load(&qlog_ring->written_seq) < seq)
+	{
+		flush_wait_filled(seq);
+		status = qc_ring_write(qlog_state, qlog_ring, qlog_files(), err);
+	}
+	LWLockRelease(&qlog_shared->write_lock);
+	return status == QC_OK;
+}
+
+void
+qlog_write(uint64 seq)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	if (!qlog_write_noerror(seq, &err))
+		qlog_report(ERROR, &err, "could not write to the log");
+}
+
+/* For a few bytes, an early start would only multiply the writes. Many files, and the system log, get few. */
+void
+qlog_write_behind(uint64 seq)
+{
+	QcDirtyFile files[SYNCFS_FROM];
+	QcError		ignored;
+	QcHandle	handle;
+	uint32		n;
+
+	(void) qlog_write_noerror(seq, &ignored);
+	LWLockAcquire(&qlog_shared->write_lock, LW_SHARED);
+	n = qc_ring_list_dirty(qlog_state, qlog_ring, files, SYNCFS_FROM);
+	LWLockRelease(&qlog_shared->write_lock);
+	for (uint32 i = 0; i < n && n < SYNCFS_FROM; i++)
+	{
+		if (files[i].log != 0 && qc_files_get(qlog_files(), files[i].log, files[i].file, true, &handle, &ignored) == QC_OK)
+			qlog_io_writeback(handle);
+	}
+}
+
+static void
+flush_sync_file(const QcDirtyFile *file)
+{
+	QcError		err;
+
+	qc_error_clear(&err);
+	if (qc_ring_sync_file(qlog_files(), file, &err) != QC_OK)
+		qlog_report(PANIC, &err, "could not sync the log");
+}
+
+/* After syncfs(), flush the cache of each device, by syncing one of the files on it (syncfs.h). */
+static void
+flush_device_caches(const QcDirtyFile *files, uint32 n)
+{
+	bool		journal_apart = qlog_site(QC_SITE_JOURNAL)[0] != '\0';
+	bool		flushed[2] = {false, false};
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		bool		in_journal = journal_apart && files[i].log == 0;
+
+		if (!flushed[in_journal])
+			flush_sync_file(&files[i]);
+		flushed[in_journal] = true;
+	}
+}
+
+/*
+ * Sync the files and count the syncs in *work. Several files are synced with one syncfs() if
+ * qlog.sync_method calls for it and the system supports it. Leader only, with no lock held; a
+ * failure is a PANIC.
+ */
+static void
+flush_sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
+{
+	bool		whole = qlog_sync_method == QLOG_SYNC_SYNCFS ||
+		(qlog_sync_method == QLOG_SYNC_AUTO && n >= SYNCFS_FROM);
+
+	Assert(!LWLockHeldByMe(&qlog_shared->write_lock));
+	if (whole && n > 1)
+	{
+		int			rc = qlog_syncfs();
+
+		if (rc == 0)
+		{
+			flush_device_caches(files, n);
+			work->syncs++;
+			return;
+		}
+		if (rc != ENOSYS)
+		{
+			QcError		err;
+
+			(void) qc_error_sys(&err, rc, "", "could not sync the file system of the log");
+			qlog_report(PANIC, &err, "could not sync the log");
+		}
+	}
+	for (uint32 i = 0; i < n; i++)
+		flush_sync_file(&files[i]);
+	work->syncs += n;
+}
+
+/*
+ * Write out all entries up to at least seq, and take up to FILES_AT_ONCE dirty files. Returns
+ * their number, and sets *more if others remain. Once all are synced, the log is durable up to
+ * *covered. Takes the write lock; a failure is a PANIC.
+ */
+static uint32
+flush_write_and_take_dirty(uint64 seq, QcDirtyFile *files, uint64 *covered, bool *more)
+{
+	QcError		err;
+	uint32		n;
+
+	qc_error_clear(&err);
+	LWLockAcquire(&qlog_shared->write_lock, LW_EXCLUSIVE);
+	if (atomic_load(&qlog_ring->written_seq) < seq)
+		flush_wait_filled(seq);
+
+	/* Write the filled entries beyond seq too, which saves their owners a sync. */
+	if (qc_ring_write(qlog_state, qlog_ring, qlog_files(), &err) != QC_OK)
+		qlog_report(PANIC, &err, "could not write to the log");
+	n = qc_ring_take_dirty(qlog_state, qlog_ring, files, FILES_AT_ONCE, covered, more);
+	LWLockRelease(&qlog_shared->write_lock);
+	return n;
+}
+
+/*
+ * Make all entries up to seq durable and publish that. The leader calls this in a critical
+ * section, because an error halfway would leave files that are neither synced nor listed as dirty.
+ */
+static void
+flush_write_and_sync(uint64 seq, QlogFlushWork *work)
+{
+	uint64		synced;
+	static QcDirtyFile files[FILES_AT_ONCE];
+	uint64		before = qc_ring_durable(qlog_ring);
+	int64		start;
+	bool		more;
+	uint32		n = flush_write_and_take_dirty(seq, files, &synced, &more);
+
+	Assert(CritSectionCount > 0);
+	QLOG_STOP("after-write-before-sync");
+	start = qlog_monotonic();
+	flush_sync_files(files, n, work);
+	while (more)
+	{
+		uint64		later;
+
+		/*
+		 * This batch may include files that became dirty meanwhile, but only the seq of the first
+		 * batch is safe to publish.
+		 */
+		n = flush_write_and_take_dirty(seq, files, &later, &more);
+		flush_sync_files(files, n, work);
+	}
+	work->us = qlog_monotonic() - start;
+	work->entries = synced - before;
+	if (work->syncs > 0)
+		qlog_latency_synced(work->us);
+	QLOG_STOP("after-sync");
+	qc_ring_publish(qlog_ring, synced);
+}
+
+/*
+ * Give other commits time to join, as CommitDelay does for the WAL. We count the siblings
+ * ourselves, because PostgreSQL's count of active backends misses queue-only transactions, which
+ * have no xid.
+ */
+static void
+flush_commit_delay(void)
+{
+	if (qlog_commit_delay > 0 && enableFsync &&
+		qlog_leader_others() >= (uint32) qlog_commit_siblings)
+		pg_usleep(qlog_commit_delay);
+}
+
+/*
+ * Act as the leader: flush up to seq unless the previous leader has done so, then settle and wake
+ * the followers. Any error becomes a PANIC, because the followers would otherwise sleep for ever.
+ */
+static void
+flush_as_leader(uint64 seq, QcRef unsettled)
+{
+	QlogFlushWork work = {0};
+
+	START_CRIT_SECTION();
+	if (qc_ring_durable(qlog_ring) < seq)
+	{
+		flush_commit_delay();
+		qlog_leader_gather();
+		QLOG_STOP("before-flush");
+		flush_write_and_sync(seq, &work);
+	}
+	qlog_leader_end(unsettled, &work);
+	END_CRIT_SECTION();
+}
+
+void
+qlog_flush(uint64 seq)
+{
+	if (qlog_leader_join(seq, 0) == QLOG_FLUSH_LEADS)
+		flush_as_leader(seq, 0);
+}
+
+bool
+qlog_flush_settling(uint64 seq, QcRef unsettled)
+{
+	switch (qlog_leader_join(seq, unsettled))
+	{
+		case QLOG_FLUSH_LEADS:
+			flush_as_leader(seq, unsettled);
+			break;
+		case QLOG_FLUSH_DURABLE:
+			return false;
+		case QLOG_FLUSH_SETTLED:
+			break;
+	}
+	return true;
+}

@@ -1,0 +1,150 @@
+/*
+ * room.c
+ *		Making the room in the logs that an entry needs before it is sequenced.
+ *
+ * The work can be interrupted between two steps, where no lock is held. Logs are extended under
+ * the extend lock, so only processes that lack room themselves wait for the I/O.
+ */
+#include "pg/log/room.h"
+
+#include "miscadmin.h"
+#include "storage/condition_variable.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/files/disk.h"
+#include "pg/files/open_files.h"
+
+#include "core/state/travel.h"
+
+#define EXTEND_WAIT_MS 100		/* retry the lock after this time, even if not woken */
+
+/* Is this a standby's log, or that of one queue whose commits go through the WAL? Needs the state lock. */
+static bool
+room_is_seldom_synced(uint64 log)
+{
+	const QcQueue *queue = qc_log_stays(qlog_state->shards, log) ? NULL : qc_queue_by_id(qlog_state, log);
+
+	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING || (queue != NULL && qc_queue_travels(qlog_state, queue));
+}
+
+/* Does the log still need this extension? The caller holds the state lock. */
+static bool
+room_is_still_needed(const QcExtend *extend)
+{
+	const QcLog *log = qc_log_by_id(qlog_state, extend->log);
+
+	Assert(qlog_holds_state());
+	if (log == NULL)
+		return false;
+	if (extend->create)
+		return log->last_file + 1 == extend->file;
+	return log->last_file == extend->file && log->last_allocated == extend->from;
+}
+
+/*
+ * Take the extend lock. Its holder does I/O of unknown duration, so the wait must be cancellable,
+ * which LWLockAcquire is not.
+ */
+static void
+room_take_extend_lock(void)
+{
+	Assert(!qlog_holds_state());
+	ConditionVariablePrepareToSleep(&qlog_shared->extend_cv);
+	while (!LWLockConditionalAcquire(&qlog_shared->extend_lock, LW_EXCLUSIVE))
+		(void) ConditionVariableTimedSleep(&qlog_shared->extend_cv, EXTEND_WAIT_MS,
+										   QLOG_WAIT_EVENT("QlogExtend"));
+	ConditionVariableCancelSleep();
+}
+
+/*
+ * Extend the file to the desired size without using the reserve. If the disk is full, lower
+ * extend->to to the least size needed and try again, from the reserve if entitled. The caller
+ * holds the extend lock.
+ */
+static QcStatus
+room_extend_file(QcExtend *extend, bool entitled, QcError *err)
+{
+	bool		before = qlog_disk_entitle(false);
+	QcStatus	status = qc_log_extend_io(qlog_files(), extend, err);
+
+	Assert(LWLockHeldByMe(&qlog_shared->extend_lock) && !qlog_holds_state());
+	if (status == QC_NOSPACE && extend->least > 0 && (entitled || extend->least < extend->to))
+	{
+		extend->to = extend->least;
+		(void) qlog_disk_entitle(entitled);
+		status = qc_log_extend_io(qlog_files(), extend, err);
+	}
+	(void) qlog_disk_entitle(before);
+	return status;
+}
+
+QcStatus
+qlog_extend(const QcExtend *extend, bool entitled, QcError *err)
+{
+	QcExtend	done = *extend;
+	QcStatus	status = QC_OK;
+	bool		wanted;
+
+	room_take_extend_lock();
+	qlog_lock_state();
+	wanted = room_is_still_needed(extend);
+	qlog_files()->seldom_synced = room_is_seldom_synced(extend->log);
+	qlog_unlock_state();
+	QLOG_STOP("extend-before-io");
+	if (wanted)
+		status = room_extend_file(&done, entitled, err);
+	if (wanted && status == QC_OK)
+	{
+		qlog_lock_state();
+		qc_log_extended(qlog_state, &done, qlog_segment_bytes());
+		qlog_unlock_state();
+	}
+	qlog_files()->seldom_synced = false;
+	LWLockRelease(&qlog_shared->extend_lock);
+	ConditionVariableBroadcast(&qlog_shared->extend_cv);
+	return status;
+}
+
+void
+qlog_log_make(uint64 log)
+{
+	QcLog	   *added = NULL;
+	QcError		err;
+	QcError		ignored;
+	QcStatus	status;
+
+	qlog_disk_check_call();
+	if (qc_log_stays(qlog_state->shards, log))
+		return;
+	qc_error_clear(&err);
+	status = qc_log_create_files(qlog_files(), log, QC_FIRST_FILE_SIZE, &err);
+	if (status == QC_OK)
+	{
+		qlog_lock_state();
+		added = qc_log_add(qlog_state, log, 1, QC_FILE_HEADER_SIZE, QC_FIRST_FILE_SIZE, false);
+		qlog_unlock_state();
+	}
+	if (added != NULL)
+		return;
+
+	/* Remove the half-made log. If that fails too, the next start retires its directory. */
+	(void) qc_log_remove_files(qlog_files(), &log, 1, &ignored);
+	if (status == QC_OK)
+		(void) qc_error_set(&err, QC_FULL, "qlog.state_memory is full");
+	qlog_report(ERROR, &err, "could not create the log of a queue");
+}
+
+void
+qlog_log_abandon(uint64 log)
+{
+	QcLog	   *found;
+
+	qlog_lock_state();
+	found = qc_log_by_id(qlog_state, log);
+	if (found != NULL && found->nqueues == 0)
+		qc_log_abandon(qlog_state, found);
+	qlog_unlock_state();
+}

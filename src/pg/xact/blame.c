@@ -1,0 +1,135 @@
+/*
+ * blame.c
+ *		Deciding whether a rollback counts as a failure of the leased messages.
+ */
+#include "pg/xact/blame.h"
+
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "utils/memutils.h"
+
+#include "core/format/effect.h"
+
+/* The SQLSTATE of the newest error that blame_note_error has seen since the last pop, or 0. */
+static int	noted_sqlstate;
+
+/* Was that error raised outside all subtransactions, where no exception block can catch it? */
+static bool noted_at_top;
+
+/*
+ * Does the SQLSTATE begin with one of the prefixes in this NULL-terminated list? This runs inside
+ * the reports of other code, so it must not overwrite the static buffer of unpack_sql_state().
+ */
+static bool
+blame_sqlstate_matches(int code, const char *const *prefixes)
+{
+	char		state[6] = "";
+
+	for (int i = 0; i < 5; i++)
+		state[i] = (char) PGUNSIXBIT(code >> (6 * i));
+	while (*prefixes != NULL && strncmp(state, *prefixes, strlen(*prefixes)) != 0)
+		prefixes++;
+	return *prefixes != NULL;
+}
+
+/* An error context callback that adds no context. It is called for notices and warnings too. */
+static void
+blame_note_error(void *arg)
+{
+	static const char *const no_errors[] = {"00", "01", NULL};
+	int			code = geterrcode();
+
+	(void) arg;
+	if (blame_sqlstate_matches(code, no_errors))
+		return;
+	noted_sqlstate = code;
+	noted_at_top = !IsSubTransaction();
+}
+
+/*
+ * PostgreSQL has no hook for errors that are caught; only the context callbacks see them. Ours must
+ * outlive the pop, so it goes to the bottom of their stack, where our callers do not remove it with
+ * their own. It is static and may safely stay there until an error resets the stack.
+ *
+ * PG_TRY saves and restores only the top of the stack, so a longjmp can lose our callback but
+ * cannot leave it dangling. It is lost only after the outermost caller has ended, and the next pop
+ * adds it again. It is never linked twice, so the list cannot become a cycle.
+ */
+void
+qlog_blame_watch(void)
+{
+	static ErrorContextCallback watcher = {.callback = blame_note_error};
+	ErrorContextCallback *bottom = error_context_stack;
+
+	noted_sqlstate = 0;
+	if (bottom == NULL)
+		return;
+	while (bottom != &watcher && bottom->previous != NULL)
+		bottom = bottom->previous;
+	if (bottom == &watcher)
+		return;
+	watcher.previous = NULL;
+	bottom->previous = &watcher;
+}
+
+/*
+ * Return the SQLSTATE of the error that is being handled, or 0 if there is none.
+ *
+ * PostgreSQL offers no way to ask whether there is one. Without one, geterrcode() raises an error
+ * of its own, which we catch. That error would be fatal in an exiting process, or with
+ * exit_on_error. It also resets the interrupt holdoff counts, which the rollback needs, so we
+ * restore them.
+ */
+static int
+blame_current_sqlstate(void)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	uint32		interrupts = InterruptHoldoffCount;
+	uint32		cancels = QueryCancelHoldoffCount;
+	bool		exit_on_error = ExitOnAnyError;
+	volatile int code = 0;
+
+	Assert(!proc_exit_inprogress && CritSectionCount == 0);
+	ExitOnAnyError = false;
+	PG_TRY();
+	{
+		/* The context callbacks may belong to code that has ended or was interrupted. */
+		error_context_stack = NULL;
+		code = geterrcode();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(caller);
+		FlushErrorState();
+		InterruptHoldoffCount = interrupts;
+		QueryCancelHoldoffCount = cancels;
+	}
+	PG_END_TRY();
+	ExitOnAnyError = exit_on_error;
+	return code;
+}
+
+uint8
+qlog_blame(void)
+{
+	/*
+	 * Conflicts are clashes with other transactions, lack of resources, unavailable locks and late
+	 * answers (pg/base/sqlstates.h). Breaks end a statement or a session from outside.
+	 */
+	static const char *const conflicts[] = {"40", "53", "55P03", "QL", NULL};
+	static const char *const breaks[] = {"57014", "57P01", "57P02", "57P03", "57P04", NULL};
+	int			code;
+
+	if (proc_exit_inprogress || ProcDiePending || ClientConnectionLost)
+		return QC_RELEASE_BROKEN;
+
+	/* The client asked for this rollback, so any error being handled is unrelated to it. */
+	if (TransactionBlockStatusCode() == 'E')
+		return QC_RELEASE_ABORT;
+	code = blame_current_sqlstate();
+	if (code == 0 && (IsSubTransaction() || noted_at_top))
+		code = noted_sqlstate;
+	return blame_sqlstate_matches(code, conflicts) ? QC_RELEASE_CONFLICT :
+		blame_sqlstate_matches(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;
+}

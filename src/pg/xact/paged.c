@@ -1,0 +1,132 @@
+/*
+ * paged.c
+ *		Arrays of staged work that move to a temporary file if they outgrow their memory.
+ */
+#include "pg/xact/paged.h"
+
+#include "miscadmin.h"
+#include "port/pg_bitutils.h"
+
+#include "pg/base/settings.h"
+#include "pg/xact/arena.h"
+#include "pg/xact/spill.h"
+
+#define FIRST_ELEMENTS 4
+#define PAGE_BYTES 8192			/* at most; a page holds a power of two of elements */
+#define MEMORY_SHARE 8			/* an array may use this fraction of qlog.transaction_memory */
+
+/* The page that one part of an array's memory holds. */
+typedef struct PagedSlot
+{
+	uint32		page;			/* NO_PAGE after a failed read */
+	bool		dirty;
+} PagedSlot;
+
+#define NO_PAGE PG_UINT32_MAX
+
+/* The file of an array. Page p can only be in slot p modulo nslots. */
+typedef struct PagedCache
+{
+	File		file;
+	uint32		npages;			/* the length of the file */
+	uint32		page_elements;
+	uint32		nslots;
+	PagedSlot	slots[FLEXIBLE_ARRAY_MEMBER];
+} PagedCache;
+
+/* Double the memory of an array that has no file. Returns false if that would exceed its share. */
+static bool
+paged_grow(QlogPaged *array, size_t size)
+{
+	size_t		used = array->direct * size;
+
+	if (array->bytes == NULL)
+	{
+		array->bytes = MemoryContextAllocZero(qlog_stage_context(), FIRST_ELEMENTS * size);
+		array->direct = FIRST_ELEMENTS;
+		return true;
+	}
+	if (2 * used > qlog_transaction_memory_bytes() / MEMORY_SHARE)
+		return false;
+	array->bytes = repalloc(array->bytes, 2 * used);
+	memset(array->bytes + used, 0, used);
+	array->direct *= 2;
+	return true;
+}
+
+/* Give the array a file. Its memory becomes the cache, and holds the first pages. */
+static void
+paged_begin_cache(QlogPaged *array, size_t size)
+{
+	uint32		page_elements = pg_prevpower2_32((uint32) (PAGE_BYTES / size));
+	uint32		nslots = array->direct / page_elements;
+	PagedCache *cache = MemoryContextAlloc(qlog_stage_context(), sizeof(PagedCache) + nslots * sizeof(PagedSlot));
+
+	Assert(nslots > 0 && nslots * page_elements == array->direct);
+	cache->file = qlog_spill_open_file();
+	cache->npages = 0;
+	cache->page_elements = page_elements;
+	cache->nslots = nslots;
+	for (uint32 i = 0; i < nslots; i++)
+		cache->slots[i] = (PagedSlot) {i, true};
+	array->cache = cache;
+	array->direct = 0;
+}
+
+/* Put another page into a slot, whose memory is `bytes`. The old page stays if it cannot be written. */
+static void
+paged_replace(PagedCache *cache, PagedSlot *slot, char *bytes, size_t len, uint32 page)
+{
+	CHECK_FOR_INTERRUPTS();
+	if (slot->dirty)
+	{
+		qlog_spill_write(cache->file, bytes, len, (uint64) slot->page * len);
+		cache->npages = Max(cache->npages, slot->page + 1);
+	}
+	*slot = (PagedSlot) {NO_PAGE, false};
+	if (page >= cache->npages)
+		memset(bytes, 0, len);
+	else
+		qlog_spill_read(cache->file, bytes, len, (uint64) page * len);
+	slot->page = page;
+}
+
+void *
+qlog_paged_fetch(QlogPaged *array, size_t size, uint32 number, bool change)
+{
+	PagedCache *cache;
+	uint32		page;
+	PagedSlot  *slot;
+	char	   *bytes;
+
+	Assert(CritSectionCount == 0);
+	while (array->cache == NULL)
+	{
+		if (!paged_grow(array, size))
+			paged_begin_cache(array, size);
+		else if (number < array->direct)
+			return array->bytes + number * size;
+	}
+	cache = array->cache;
+	page = number / cache->page_elements;
+	slot = &cache->slots[page % cache->nslots];
+	bytes = array->bytes + (slot - cache->slots) * cache->page_elements * size;
+	if (slot->page != page)
+		paged_replace(cache, slot, bytes, cache->page_elements * size, page);
+	slot->dirty |= change;
+	return bytes + number % cache->page_elements * size;
+}
+
+void
+qlog_paged_free(QlogPaged *array)
+{
+	QlogPaged	old = *array;
+
+	memset(array, 0, sizeof(*array));
+	if (old.bytes != NULL)
+		pfree(old.bytes);
+	if (old.cache == NULL)
+		return;
+	FileClose(old.cache->file);
+	pfree(old.cache);
+}

@@ -1,0 +1,358 @@
+/*
+ * stage.h
+ *		The queue work of the current transaction, kept by the backend until it commits.
+ *
+ * Nothing here is shared. Subtransactions form a stack, and the work of an inner one follows that
+ * of the outer ones in every list. So a rollback cuts the tail off each list, and a release only
+ * lowers a nesting level. Both cost O(1), and a subtransaction that stages nothing costs nothing.
+ *
+ * SQL functions stage work, directly or through pg/catalog and pg/message. xact.c reads it at
+ * PRE_COMMIT and calls the subtransaction callbacks.
+ */
+#ifndef QLOG_XACT_STAGE_H
+#define QLOG_XACT_STAGE_H
+
+#include "pg/base/args.h"
+
+#include "utils/acl.h"
+
+#include "pg/xact/arena.h"
+#include "pg/xact/keyed.h"
+#include "pg/xact/spill.h"
+
+#include "core/commit/plan.h"
+
+/* A queue as the current database and transaction see it. */
+typedef struct QlogQueue
+{
+	uint64		id;
+	uint64		log;
+	uint64		default_partition;
+	Oid			owner;
+	uint8		flags;			/* QC_QUEUE_* */
+	bool		own;			/* created by this transaction: nobody else sees it */
+	uint64		altered_seq;	/* identifies this version of its definition and ACL */
+	Acl		   *acl;			/* NULL = the owner has everything; valid to the end of the
+								 * transaction */
+	QcOptions	options;
+} QlogQueue;
+
+/* Where messages go. */
+typedef struct QlogTarget
+{
+	uint64		queue;
+	uint64		partition;
+	uint64		log;
+	int			level;			/* zstd, 0 = off */
+	int64		dedup_us;		/* window within which dedup ids count, 0 = they do not */
+	uint32		trace_every;	/* the queue's option */
+	uint64		side;			/* delay side queue to wait in; 0 = deliver now */
+	int64		due;			/* if delayed: microseconds since the Unix epoch */
+	int64		expires_at;		/* end of the time to live, on the same clock; 0 = none */
+} QlogTarget;
+
+/* The ways in which a transaction can change the catalog of queues. */
+typedef enum QlogChangeKind
+{
+	QLOG_CHANGE_CREATED,
+	QLOG_CHANGE_ALTERED,		/* the name is the new one */
+	QLOG_CHANGE_RENAMED,		/* the queue does not have this name any more */
+	QLOG_CHANGE_DROPPED
+} QlogChangeKind;
+
+/* A catalog change that only this transaction sees until it commits. */
+typedef struct QlogChange
+{
+	QlogChangeKind kind;
+	QlogQueue	queue;			/* after the change; `own` is valid for DROPPED too */
+	uint16		name_len;
+	char		name[QLOG_NAME_MAX];
+} QlogChange;
+
+typedef enum QlogGroupChangeKind
+{
+	QLOG_GROUP_CREATED,
+	QLOG_GROUP_DROPPED,
+	QLOG_GROUP_SOUGHT			/* after a seek, the group continues under this id */
+} QlogGroupChangeKind;
+
+/* A change of a consumer group that only this transaction sees until it commits. */
+typedef struct QlogGroupChange
+{
+	QlogGroupChangeKind kind;
+	uint64		queue;
+	uint64		group;			/* id */
+	bool		own;			/* created by this transaction: nobody else sees it */
+	uint16		name_len;
+	char		name[QLOG_NAME_MAX];
+} QlogGroupChange;
+
+/*
+ * A range of a lease's positions that the transaction acknowledges or rejects. A count of 0
+ * records that the lease had been acknowledged before.
+ */
+typedef struct QlogDone
+{
+	uint64		lease;
+	uint64		partition;
+	uint64		first;
+	uint32		count;
+
+	/* Set once it is indexed (stage_answer.c). */
+	uint32		previous;		/* index + 1 of the previous range of this lease and partition */
+	uint64		reach;			/* the highest end of this range and the previous ones */
+} QlogDone;
+
+/* A range of dead letters that the transaction takes out of a side queue. */
+typedef struct QlogTaken
+{
+	uint64		side;
+	uint64		first;
+	uint32		count;
+} QlogTaken;
+
+/* A staged operation and its queue. If `queue` is 0, dropping a queue never discards it. */
+typedef struct QlogStaged
+{
+	QcOp		op;
+	uint64		queue;
+	QcEffectKind effect;		/* of a QC_OP_EFFECT */
+	uint32		removes;		/* weight of the messages that it answers or takes out of a side
+								 * queue */
+	bool		superseded;		/* by a later change of the same thing, or by the drop of its queue */
+	bool		alone;			/* a single message with a dedup id; never extended */
+	bool		dropped;		/* a message with this dedup id has come first */
+	uint64		spilled;		/* once spilled: the position of its frames and hashes, or its
+								 * effect */
+} QlogStaged;
+
+/* Does the operation consist of messages only? */
+static inline bool
+qlog_staged_messages(const QlogStaged *staged)
+{
+	return staged->op.kind == QC_OP_PUSH || staged->op.kind == QC_OP_DELAY;
+}
+
+/* Is it a push or a new partition? Only such operations are spilled, and they may go into any part. */
+static inline bool
+qlog_staged_spills(const QlogStaged *staged)
+{
+	return qlog_staged_messages(staged) || staged->effect == QC_EFFECT_PARTITION_CREATE;
+}
+
+/* Must the operation be logged? The answer is final once the stage is closed. */
+static inline bool
+qlog_staged_survives(const QlogStaged *staged)
+{
+	return !staged->superseded && !staged->dropped;
+}
+
+/* The bytes of an operation's frames, hashes and effect. */
+static inline uint64
+qlog_staged_bytes(const QlogStaged *staged)
+{
+	return staged->op.frames_len + (uint64) staged->op.count * QC_HASH_SIZE + staged->op.effect_len;
+}
+
+/* A push with a dedup id. The first two fields are its key. */
+typedef struct QlogDedup
+{
+	uint64		partition;		/* for which the id counts */
+	uint8		hash[QC_HASH_SIZE];
+	uint8		id[QC_ID_SIZE]; /* of the message */
+	uint64		queue;
+	int64		window_us;
+	uint32		op;				/* its number */
+	bool		strict;			/* a duplicate refuses the transaction */
+
+	/* Set at PRE_COMMIT (dedup.c). */
+	bool		duplicate;
+	QcRef		claim;			/* 0 if the push is not logged */
+	QcRef		next_claim;		/* of a later push, or 0 */
+} QlogDedup;
+
+/*
+ * Everything staged.	 Arrays are in the order of the calls.
+ */
+typedef struct QlogStage
+{
+	QlogPaged	ops;			/* of QlogStaged */
+	uint32		nops;
+	uint32		nspilled;		/* operations below this number are spilled */
+	QlogDone   *done;
+	uint32		ndone;
+	uint32		maxdone;
+	uint32		nindexed;		/* so many of `done` are known to done_index */
+	struct HTAB *done_index;	/* by lease and partition (stage_answer.c); NULL = not made yet */
+	QlogTaken  *taken;
+	uint32		ntaken;
+	uint32		maxtaken;
+	QlogKeyed	dedups;			/* of QlogDedup */
+	QlogKeyed	partitions;		/* of the queues that this transaction creates */
+	QlogChange *changes;
+	uint32		nchanges;
+	uint32		maxchanges;
+	QlogGroupChange *groups;
+	uint32		ngroups;
+	uint32		maxgroups;
+	uint64		bytes;			/* of frames, hashes and effects */
+	uint64		effect_bytes;	/* of effects that must share one entry */
+	bool		closed;			/* the plan is built: nothing more can be staged */
+} QlogStage;
+
+extern QlogStage qlog_stage;
+
+/* Return an operation for reading. The rules of paged.h apply: this may raise, and the pointer is short-lived. */
+static inline const QlogStaged *
+qlog_stage_op(uint32 number)
+{
+	Assert(number < qlog_stage.nops);
+	return qlog_paged_at(&qlog_stage.ops, sizeof(QlogStaged), number, false);
+}
+
+/* The same, for changing the operation. */
+static inline QlogStaged *
+qlog_stage_edit(uint32 number)
+{
+	Assert(number < qlog_stage.nops);
+	return qlog_paged_at(&qlog_stage.ops, sizeof(QlogStaged), number, true);
+}
+
+/*
+ * The operation with this number, its messages read back into the current memory context if need
+ * be. May raise.
+ */
+extern QcOp qlog_stage_read(uint32 number);
+
+/*
+ * Make room for one more element in an array of n, which starts with room for `first`. Returns the
+ * array.
+ */
+extern void *qlog_stage_grow(void *array, uint32 n, uint32 *max, size_t size, uint32 first);
+
+/*
+ * QcAlloc: memory for the plan, until the end of the transaction; NULL if there is none. Never
+ * raises.
+ */
+extern void *qlog_stage_alloc(void *unused, size_t size);
+
+/*
+ * Stage the push of a message.
+ *
+ * All staging functions copy their arguments. They raise 54000 if qlog.max_transaction_bytes would
+ * be exceeded or a record would not fit into half a log file, and 25000 if the transaction has
+ * passed PRE_COMMIT.
+ */
+extern void qlog_stage_message(const QlogTarget *target, const QcMessage *message);
+
+/* Stage a message whose dedup id qlog_dedup_known() did not know. For `strict`, see QlogDedup. */
+extern void qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash,
+							 bool strict);
+
+/* Stage the acknowledgement of positions. The caller has checked that the lease holds them. */
+extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges);
+
+/*
+ * Note that the transaction has repeated the acknowledgement of a lease. It may then commit only
+ * if it has no other work.
+ */
+extern void qlog_stage_repeated(uint64 lease);
+
+/*
+ * Stage the end of a leased position, and a dead letter of its message in the side queue. The
+ * caller need not set dead->side or dead->side_position.
+ */
+extern void qlog_stage_dead(const QcDead *dead, const QlogTarget *side, const QcMessage *message);
+
+/* Stage an effect with items. For `queue`, see QlogStaged. */
+extern void qlog_stage_items(uint64 queue, QcEffectKind kind, const void *fixed, const void *items,
+							 size_t item_size, uint32 nitems);
+
+/* Stage the end of a leased position without a dead letter. dead->side must be 0. */
+extern void qlog_stage_drop(const QcDead *dead);
+
+/*
+ * Stage a message that the queue already holds elsewhere. Neither a pause nor max_bytes stops it.
+ */
+extern void qlog_stage_moved(const QlogTarget *target, const QcMessage *message);
+
+/*
+ * Stage the removal of dead letters from a side queue. For a redrive the caller has staged their
+ * copies.
+ */
+extern void qlog_stage_redrive(uint64 side, const QcRedriveItem *ranges, uint32 nranges);
+extern void qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges);
+
+/*
+ * Has this transaction acknowledged or rejected the position of the lease already? This function
+ * and the next two may allocate. They must not be called under the state lock, nor after
+ * PRE_COMMIT has sorted the answers.
+ */
+extern bool qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position);
+
+/* Return a later position of the lease and partition that this transaction answers, or 0. */
+extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position);
+
+/* Map the state for holds that visit so many objects of the staged answers and leaving letters. */
+extern void qlog_stage_prefault_removals(uint64 objects);
+
+/* Keep only the first n of qlog_stage.done indexed, before the others change. Never raises. */
+extern void qlog_stage_unindex(uint32 n);
+
+/* Has this transaction taken the dead letter out of the side queue already? */
+extern bool qlog_stage_is_taken(uint64 side, uint64 position);
+
+/* Stage an effect without items. For `queue`, see QlogStaged. */
+extern void qlog_stage_effect(uint64 queue, QcEffectKind kind, const void *fixed);
+
+/* The queue's new definition, with the elements of its ACL. */
+extern void qlog_stage_alter(const QcQueueAlter *alter, const QcQueueAlterItem *items,
+							 uint32 nitems);
+
+/* Remember a catalog change of this transaction. */
+extern void qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, QlogName name);
+
+/* The newest change of this queue name; NULL if there is none. */
+extern const QlogChange *qlog_stage_find_queue(QlogName name);
+
+/*
+ * The newest change of the queue with this id: CREATED, ALTERED or DROPPED; NULL if there is none.
+ */
+extern const QlogChange *qlog_stage_find_queue_id(uint64 id);
+
+/* Stage a new partition of a queue that this transaction creates, and remember it under `name`. */
+extern void qlog_stage_partition(const QcPartitionCreate *create, QlogName name);
+
+/* The id of a partition that this transaction made in its own queue; 0 if there is none. */
+extern uint64 qlog_stage_find_partition(uint64 queue, QlogName name);
+
+/* Remember a change of a consumer group. */
+extern void qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own,
+							 QlogName name);
+
+/* The newest change of this group; NULL if there is none. */
+extern const QlogGroupChange *qlog_stage_find_group(uint64 queue, QlogName name);
+
+/* Return the number of groups that this transaction creates in the queue, minus those it drops. */
+extern int64 qlog_stage_count_groups(uint64 queue);
+
+/* An id for a group of a queue that this transaction makes. */
+extern uint64 qlog_stage_next_group(uint64 queue);
+
+/*
+ * Open a level for the current subtransaction unless it has one. Returns the number of lease
+ * credits of the outer levels (xact_leases.h).
+ */
+extern uint32 qlog_stage_enter(void);
+
+/*
+ * End a subtransaction. A commit hands its work to the parent. An abort discards the work and
+ * releases its leases, which takes the state lock.
+ */
+extern void qlog_stage_subcommit(int nest_level);
+extern void qlog_stage_subabort(int nest_level);
+
+/* End of the transaction: forget everything and give the memory back. */
+extern void qlog_stage_reset(void);
+
+#endif							/* QLOG_XACT_STAGE_H */

@@ -1,0 +1,278 @@
+/*
+ * stage_answer.c
+ *		Staged answers: the leased messages and the dead letters that this transaction finishes.
+ *
+ * Each answer is an effect for the log, and a note by which later calls of the transaction know of
+ * it.
+ */
+#include "pg/xact/stage_int.h"
+
+#include "utils/hsearch.h"
+
+#include "pg/shared/shmem.h"
+
+#include "pg/shared/prefault.h"
+
+#define LETTERS_MAX 330			/* that one operation takes out of a side queue */
+#define LETTER_WEIGHT 3			/* each of them is found through a hash table */
+#define ACK_WEIGHT_MAX 990		/* of one ack operation, so that it fits into a part (parts.h) */
+#define RANGE_WEIGHT 4			/* of finding a further range; each message weighs 1 */
+#define INDEX_FROM 32			/* fewer answers are searched without an index */
+
+/* The answered ranges of one lease in one partition, chained through QlogDone.previous. */
+typedef struct AnswerChain
+{
+	uint64		key[2];			/* lease and partition */
+	uint32		newest;			/* index + 1 in qlog_stage.done; 0 = none */
+} AnswerChain;
+
+/* Remember positions of a lease that end with the transaction, through the newest operation. */
+static void
+stage_add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
+{
+	qlog_stage_unindex(qlog_stage.ndone);
+	qlog_stage.done = qlog_stage_grow(qlog_stage.done, qlog_stage.ndone, &qlog_stage.maxdone,
+									  sizeof(QlogDone), 16);
+	qlog_stage.done[qlog_stage.ndone++] = (QlogDone)
+	{
+		lease, partition, first, count, 0, 0
+	};
+	if (count > 0)
+		qlog_stage_edit(qlog_stage.nops - 1)->removes += count;
+}
+
+/* Stage one operation that acknowledges these ranges. */
+static void
+stage_ack_op(const QcAck *ack, const QcAckItem *ranges, uint32 nranges)
+{
+	qlog_stage_items(0, QC_EFFECT_ACK, ack, ranges, sizeof(*ranges), nranges);
+	qlog_stage_edit(qlog_stage.nops - 1)->removes = (nranges - 1) * RANGE_WEIGHT;
+	for (uint32 i = 0; i < nranges; i++)
+		stage_add_done(ack->lease, ranges[i].partition, ranges[i].first, ranges[i].count);
+}
+
+/* A large ack becomes several operations, which the commit can spread over parts. */
+void
+qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges)
+{
+	QcAck		ack = {.lease = lease, .group = group};
+	QcAckItem	items[ACK_WEIGHT_MAX / (1 + RANGE_WEIGHT) + 1];
+	uint32		nitems = 0;
+	uint32		weight = 0;
+
+	for (uint32 i = 0; i < nranges; i++)
+	{
+		for (QcAckItem rest = ranges[i]; rest.count > 0;)
+		{
+			uint32		count = Min(rest.count, ACK_WEIGHT_MAX - weight);
+
+			Assert(nitems < lengthof(items));
+			items[nitems] = rest;
+			items[nitems++].count = count;
+			rest.first += count;
+			rest.count -= count;
+			weight += count + RANGE_WEIGHT;
+			if (weight >= ACK_WEIGHT_MAX)
+			{
+				stage_ack_op(&ack, items, nitems);
+				nitems = weight = 0;
+			}
+		}
+	}
+	if (nitems > 0)
+		stage_ack_op(&ack, items, nitems);
+}
+
+void
+qlog_stage_dead(const QcDead *dead, const QlogTarget *side, const QcMessage *message)
+{
+	qlog_stage_letter(dead, side, message);
+	stage_add_done(dead->lease, dead->partition, dead->position, 1);
+}
+
+void
+qlog_stage_drop(const QcDead *dead)
+{
+	Assert(dead->side == 0);
+	qlog_stage_items(0, QC_EFFECT_DEAD, dead, NULL, 0, 0);
+	stage_add_done(dead->lease, dead->partition, dead->position, 1);
+}
+
+void
+qlog_stage_repeated(uint64 lease)
+{
+	qlog_stage_charge(sizeof(QlogDone));
+	stage_add_done(lease, 0, 0, 0);
+}
+
+/* Find a chain in the index, or with HASH_ENTER begin it. */
+static AnswerChain *
+stage_chain(uint64 lease, uint64 partition, HASHACTION action)
+{
+	uint64		key[2] = {lease, partition};
+	bool		found;
+	AnswerChain *chain = hash_search(qlog_stage.done_index, key, action, &found);
+
+	if (chain != NULL && !found)
+		chain->newest = 0;
+	return chain;
+}
+
+/*
+ * Bring the index up to date. A rollback to a savepoint only lowers ndone. Its answers leave the
+ * index here, or just before they are overwritten.
+ */
+static void
+stage_index_done(void)
+{
+	if (qlog_stage.done_index == NULL)
+	{
+		HASHCTL		control = {.keysize = offsetof(AnswerChain, newest), .entrysize = sizeof(AnswerChain),
+			.hcxt = qlog_stage_context()};
+
+		qlog_stage.done_index = hash_create("qlog answered leases", INDEX_FROM, &control,
+											HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	}
+	qlog_stage_unindex(qlog_stage.ndone);
+	while (qlog_stage.nindexed < qlog_stage.ndone)
+	{
+		QlogDone   *done = &qlog_stage.done[qlog_stage.nindexed];
+		AnswerChain *chain = stage_chain(done->lease, done->partition, HASH_ENTER);
+
+		done->previous = chain->newest;
+		done->reach = done->first + done->count;
+		if (done->previous != 0)
+			done->reach = Max(done->reach, qlog_stage.done[done->previous - 1].reach);
+		chain->newest = ++qlog_stage.nindexed;
+	}
+}
+
+void
+qlog_stage_unindex(uint32 n)
+{
+	while (qlog_stage.nindexed > n)
+	{
+		const QlogDone *done = &qlog_stage.done[--qlog_stage.nindexed];
+
+		stage_chain(done->lease, done->partition, HASH_FIND)->newest = done->previous;
+	}
+}
+
+/*
+ * Return the newest answered range that overlaps [first, end), or NULL. The search covers one lease
+ * at worst. It ends at once if the messages are answered in their order.
+ */
+static const QlogDone *
+stage_find_done(uint64 lease, uint64 partition, uint64 first, uint64 end)
+{
+	bool		indexed = qlog_stage.ndone >= INDEX_FROM;
+	uint32		at = qlog_stage.ndone;
+
+	Assert(!qlog_holds_state());
+	if (indexed)
+	{
+		const AnswerChain *chain;
+
+		stage_index_done();
+		chain = stage_chain(lease, partition, HASH_FIND);
+		at = chain == NULL ? 0 : chain->newest;
+	}
+	while (at > 0)
+	{
+		const QlogDone *done = &qlog_stage.done[at - 1];
+
+		if (done->first < end && done->first + done->count > first &&
+			done->lease == lease && done->partition == partition)
+			return done;
+		if (indexed && done->reach <= first)
+			break;
+		at = indexed ? done->previous : at - 1;
+	}
+	return NULL;
+}
+
+bool
+qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position)
+{
+	return stage_find_done(lease, partition, position, position + 1) != NULL;
+}
+
+uint64
+qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position)
+{
+	const QlogDone *done = stage_find_done(lease, partition, position + 1, PG_UINT64_MAX);
+
+	return done == NULL ? 0 : Max(done->first, position + 1);
+}
+
+/* Remember that these letters are taken. */
+static void
+stage_add_taken(uint64 side, uint64 first, uint32 count)
+{
+	qlog_stage.taken = qlog_stage_grow(qlog_stage.taken, qlog_stage.ntaken, &qlog_stage.maxtaken,
+									   sizeof(QlogTaken), 8);
+	qlog_stage.taken[qlog_stage.ntaken++] = (QlogTaken)
+	{
+		side, first, count
+	};
+}
+
+/*
+ * Stage the removal of a range of letters, as operations that each fit into a short hold of the
+ * state lock.
+ */
+static void
+stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, uint32 count)
+{
+	for (uint64 at = 0; at < count; at += LETTERS_MAX)
+	{
+		uint32		n = (uint32) Min(count - at, LETTERS_MAX);
+		QcRedriveItem redrive = {.first = first + at, .count = n};
+		QcPurgeDeadItem purge = {.first = first + at, .count = n};
+
+		qlog_stage_items(0, kind, fixed, kind == QC_EFFECT_REDRIVE ? (void *) &redrive : (void *) &purge, 0, 1);
+		qlog_stage_edit(qlog_stage.nops - 1)->removes = n * LETTER_WEIGHT;
+	}
+	stage_add_taken(side, first, count);
+}
+
+void
+qlog_stage_redrive(uint64 side, const QcRedriveItem *ranges, uint32 nranges)
+{
+	QcRedrive	redrive = {.side = side};
+
+	for (uint32 i = 0; i < nranges; i++)
+		stage_letters(QC_EFFECT_REDRIVE, &redrive, side, ranges[i].first, ranges[i].count);
+}
+
+void
+qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges)
+{
+	QcPurgeDead purge = {.side = side};
+
+	for (uint32 i = 0; i < nranges; i++)
+		stage_letters(QC_EFFECT_PURGE_DEAD, &purge, side, ranges[i].first, ranges[i].count);
+}
+
+bool
+qlog_stage_is_taken(uint64 side, uint64 position)
+{
+	for (uint32 i = qlog_stage.ntaken; i-- > 0;)
+	{
+		const QlogTaken *taken = &qlog_stage.taken[i];
+
+		if (taken->side == side && position >= taken->first &&
+			position - taken->first < taken->count)
+			return true;
+	}
+	return false;
+}
+
+void
+qlog_stage_prefault_removals(uint64 objects)
+{
+	if (qlog_stage.ntaken > 0)
+		qlog_prefault_state(objects);
+	for (uint32 i = 0; i < qlog_stage.ndone && !qlog_prefault_done(objects); i++)
+		qlog_prefault_lease(qlog_stage.done[i].lease, objects);
+}

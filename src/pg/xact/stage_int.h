@@ -1,0 +1,23 @@
+/*
+ * stage_int.h
+ *		The functions that the files behind stage.h share.
+ *
+ *	 stage.c			subtransaction levels, limits, the list of operations and their messages
+ *	 stage_answer.c		acknowledgements and dead letters
+ *	 stage_catalog.c	changes of queues, partitions and groups
+ */
+#ifndef QLOG_XACT_STAGE_INT_H
+#define QLOG_XACT_STAGE_INT_H
+
+#include "pg/xact/stage.h"
+
+/*
+ * Enter the current subtransaction and count bytes against the transaction's limit. May raise
+ * 25000, 54000.
+ */
+extern void qlog_stage_charge(uint64 bytes);
+
+/* Stage the operation that copies a message into a side queue of dead letters. */
+extern void qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *message);
+
+#endif							/* QLOG_XACT_STAGE_INT_H */

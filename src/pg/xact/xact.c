@@ -1,0 +1,653 @@
+/*
+ * xact.c
+ *		The transaction callbacks, which turn staged work into entries and settle them.
+ */
+#include "pg/xact/xact.h"
+
+#include "postgres.h"
+
+#include "access/transam.h"
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "utils/memutils.h"
+
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/base/sqlstates.h"
+#include "pg/base/times.h"
+#include "pg/log/carry.h"
+#include "pg/log/commit.h"
+#include "pg/xact/dedup.h"
+#include "pg/log/dependency.h"
+#include "pg/log/entry.h"
+#include "pg/xact/parts.h"
+#include "pg/log/room.h"
+#include "pg/xact/seen_wal.h"
+#include "pg/xact/stage.h"
+#include "pg/log/stamp.h"
+#include "pg/xact/xact_leases.h"
+#include "pg/files/backup.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/in_use.h"
+#include "pg/files/open_files.h"
+
+#include "core/base/search.h"
+#include "core/delivery/lease.h"
+#include "core/state/walk.h"
+
+#define MASS_ANSWER 1000		/* messages from which an ack counts as a destructive call */
+#define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
+
+QlogXactSteps qlog_xact_steps;
+
+/* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
+static QcPlan *plan;
+static QcSmallPlan *order;		/* credit for its decision, if it is ordered */
+static bool plan_begun;			/* it may hold a credit or a seq */
+static bool in_parts;			/* further entries may follow (parts.h) */
+static bool catalog_changed;	/* by that plan */
+
+/* The leases that this transaction has pinned for its answers, ascending. */
+static uint64 *leases;
+static uint32 npinned;
+
+/* Order QlogDone by lease, partition and position. */
+static int
+xact_compare_done(const void *a, const void *b)
+{
+	const QlogDone *x = a;
+	const QlogDone *y = b;
+
+	if (x->lease != y->lease)
+		return x->lease < y->lease ? -1 : 1;
+	if (x->partition != y->partition)
+		return x->partition < y->partition ? -1 : 1;
+	return x->first < y->first ? -1 : x->first > y->first;
+}
+
+/*
+ * The sorted ids of all queues that this transaction drops, and of those that it also created.
+ * Pushes to a dropped queue are discarded. For a queue in `own`, every operation is.
+ */
+typedef struct Dropped
+{
+	uint64	   *all;
+	uint32		nall;
+	uint64	   *own;
+	uint32		nown;
+} Dropped;
+
+/* Collect the dropped queues from the staged catalog changes, in qlog_stage_context(). */
+static Dropped
+xact_dropped_queues(void)
+{
+	Dropped		dropped = {NULL, 0, NULL, 0};
+	MemoryContext context = qlog_stage_context();
+
+	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
+	{
+		const QlogChange *change = &qlog_stage.changes[i];
+
+		if (change->kind != QLOG_CHANGE_DROPPED)
+			continue;
+		if (dropped.all == NULL)
+		{
+			dropped.all = MemoryContextAlloc(context, qlog_stage.nchanges * sizeof(uint64));
+			dropped.own = MemoryContextAlloc(context, qlog_stage.nchanges * sizeof(uint64));
+		}
+		dropped.all[dropped.nall++] = change->queue.id;
+		if (change->queue.own)
+			dropped.own[dropped.nown++] = change->queue.id;
+	}
+	if (dropped.nall > 0)
+	{
+		qsort(dropped.all, dropped.nall, sizeof(uint64), qc_compare_u64);
+		qsort(dropped.own, dropped.nown, sizeof(uint64), qc_compare_u64);
+	}
+	return dropped;
+}
+
+static bool
+xact_ids_contain(const uint64 *ids, uint32 n, uint64 id)
+{
+	return n > 0 && bsearch(&id, ids, n, sizeof(uint64), qc_compare_u64) != NULL;
+}
+
+/* Mark the operations that the drop of their queue discards. */
+static void
+xact_supersede_dropped(const Dropped *dropped)
+{
+	for (uint32 i = 0; dropped->nall > 0 && i < qlog_stage.nops; i++)
+	{
+		const QlogStaged *staged = qlog_stage_op(i);
+
+		if (xact_ids_contain(dropped->own, dropped->nown, staged->queue) ||
+			(staged->op.kind != QC_OP_EFFECT && xact_ids_contain(dropped->all, dropped->nall, staged->queue)))
+			qlog_stage_edit(i)->superseded = true;
+	}
+}
+
+/* Mark all but the last alter of each queue as superseded. Each holds a complete definition. */
+static void
+xact_supersede_alters(void)
+{
+	QlogKeyed	altered = {0};
+
+	for (uint32 i = qlog_stage.nops; i-- > 0;)
+	{
+		const QlogStaged *staged = qlog_stage_op(i);
+
+		if (staged->effect != QC_EFFECT_QUEUE_ALTER)
+			continue;
+		if (qlog_keyed_find(&altered, &staged->queue) != NULL)
+			qlog_stage_edit(i)->superseded = true;
+		else
+			qlog_keyed_add(&altered, &staged->queue, sizeof(uint64), sizeof(uint64));
+	}
+}
+
+static bool
+xact_has_surviving_op(void)
+{
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
+		if (qlog_staged_survives(qlog_stage_op(i)))
+			return true;
+	return false;
+}
+
+/* Copy the operations of the transaction's only entry, or of its first part, into an array. */
+static QcOp *
+xact_first_entry_ops(size_t *nops)
+{
+	QcOp	   *ops = NULL;
+	uint32		max = 0;
+
+	*nops = 0;
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
+	{
+		const QlogStaged *staged = qlog_stage_op(i);
+
+		if (!qlog_staged_survives(staged) || (in_parts && !qlog_parts_first(staged)))
+			continue;
+		ops = qlog_stage_grow(ops, (uint32) *nops, &max, sizeof(QcOp), Min(qlog_stage.nops, QLOG_PART_WEIGHT));
+		ops[(*nops)++] = staged->op;
+	}
+	return ops;
+}
+
+/*
+ * Does the transaction change the catalog of queues? This checks the operations, because DROP
+ * DATABASE and DROP EXTENSION stage effects without a QlogChange.
+ */
+static bool
+xact_changes_catalog(void)
+{
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
+	{
+		if (qlog_stage_op(i)->op.kind == QC_OP_EFFECT && qlog_stage_op(i)->queue != 0)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Might the transaction redrive dead letters, to any queue? Then it must be joint. Otherwise a
+ * consumer of the copies could survive a crash in the WAL alone, and the letters could be redriven
+ * again.
+ */
+static bool
+xact_may_redrive(void)
+{
+	for (uint32 i = 0; qlog_stage.ntaken > 0 && i < qlog_stage.nops; i++)
+	{
+		if (qlog_stage_op(i)->op.kind == QC_OP_PUSH)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Choose the form of a joint entry's WAL record. Small entries are
+ * carried and large ones referenced. An entry is always carried if it changes the catalog, or during a base backup, whose copy of our log may be older than the
+ * WAL replayed over it.
+ */
+static uint16
+xact_entry_flags(uint64 xid, uint64 bytes, bool catalog)
+{
+	if (xid == 0)
+		return 0;
+	if (catalog || bytes <= (uint64) qlog_wal_payload_limit || qlog_backup_runs())
+		return QC_ENTRY_CARRIED;
+	return QC_ENTRY_REFERENCED;
+}
+
+static void
+xact_raise_lease_lost(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+			 errmsg("a lease was lost before the transaction committed"),
+			 errdetail("Messages that the transaction acknowledged have expired, were given back, or were acknowledged by another one."),
+			 errhint("Retry the transaction with a new queue_pop().")));
+}
+
+/*
+ * Check that the lease holds an answered range. At its first range the lease is pinned, so that it
+ * can neither expire nor be answered by others until this transaction ends. Returns QC_BUSY if
+ * another commit has pinned it, and QC_NOTFOUND if the range is lost. The caller holds the state
+ * lock exclusively.
+ */
+static QcStatus
+xact_pin_range(const QlogDone *done)
+{
+	QcLease    *lease = qc_lease_by_id(qlog_state, done->lease);
+	bool		pinned = npinned > 0 && leases[npinned - 1] == done->lease;
+
+	Assert(qlog_holds_state_exclusive());
+	if (lease != NULL && !pinned && lease->pin_seq != 0)
+		return QC_BUSY;
+	if (lease == NULL || QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
+		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) || qc_lease_expiring(lease) ||
+		qc_lease_count(qlog_state, lease, done->partition, done->first, done->count) != done->count)
+		return QC_NOTFOUND;
+	if (!pinned)
+	{
+		qc_lease_pin(qlog_state, lease, QC_PIN_CREDITED);
+		leases[npinned++] = done->lease;
+	}
+	return QC_OK;
+}
+
+/*
+ * Check and pin every lease that the transaction answers, in short holds of the state lock. Raises
+ * 40001 if one is lost. If another commit has pinned one, wait for its outcome: it may fail, or
+ * answer other messages. All transactions pin in ascending order, so these waits cannot form a
+ * cycle.
+ */
+static void
+xact_pin_leases(void)
+{
+	uint32		ndone = qlog_stage.ndone;
+	QlogDone   *done = qlog_stage.done;
+	uint32		at = 0;
+
+	if (ndone == 0)
+		return;
+	qlog_stage_prefault_removals(ndone);
+	qlog_stage_unindex(0);
+	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
+	leases = MemoryContextAllocHuge(qlog_stage_context(), (Size) ndone * sizeof(uint64));
+	npinned = 0;
+	while (at < ndone)
+	{
+		QcStatus	status = QC_OK;
+		uint32		work = 0;
+
+		qlog_lock_state();
+		while (at < ndone && work < QC_WALK_SLICE && (status = xact_pin_range(&done[at])) == QC_OK)
+			work += 1 + done[at++].count / PIN_MESSAGES;
+
+		/* Reserve now to save a lock acquisition, unless the checkpointer is throttling writers. */
+		if (at == ndone && plan_begun && plan->xid == 0 && work + plan->neffects < QC_WALK_SLICE &&
+			pg_atomic_read_u32(&qlog_shared->brake_ms) == 0)
+			(void) qlog_append_prepare_in_passing(plan);
+		qlog_unlock_state();
+		if (status == QC_BUSY)
+			qlog_lease_await(done[at].lease);
+		else if (status != QC_OK)
+			xact_raise_lease_lost();
+		if (at < ndone)
+			qlog_yield_state();
+	}
+}
+
+/*
+ * At an abort, unpin the leases whose answers were never sequenced. Undoing an entry unpins the
+ * others. Takes the state lock in short holds.
+ */
+static void
+xact_unpin_leases(void)
+{
+	if (npinned == 0)
+		return;
+	qlog_lock_state();
+	for (uint32 i = 0; i < npinned; i++)
+	{
+		QcLease    *lease;
+
+		if (i > 0 && i % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+		lease = qc_lease_by_id(qlog_state, leases[i]);
+		if (lease != NULL && lease->pin_seq == QC_PIN_CREDITED)
+			qc_lease_unpin(qlog_state, lease, qlog_monotonic());
+	}
+	qlog_unlock_state();
+	npinned = 0;
+}
+
+/* Does the transaction pop, answer or redrive messages, and so depend on the commits of others? */
+static bool
+xact_consumes(void)
+{
+	return qlog_stage.ndone > 0 || qlog_xact_leases_count() > 0 || xact_may_redrive();
+}
+
+/*
+ * Return the xid with which the queue work commits, or 0 if it is queue-only. An xid is assigned
+ * if letters are redriven, or if the work may depend on an unflushed
+ * commit record. A synchronous joint consumer also flushes its dependencies in our log here
+ * (dependency.h).
+ */
+static uint64
+xact_choose_xid(void)
+{
+	bool		rests = xact_consumes();
+
+	if (xact_may_redrive() ||
+		(rests && qlog_dependency_wal_pending()))
+		(void) GetTopTransactionId();
+	if (!FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
+		return 0;
+	if (rests && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
+		qlog_dependency_flush_log();
+	return U64FromFullTransactionId(GetTopFullTransactionIdIfAny());
+}
+
+/* Does the transaction finish so many messages that a restore must not pass it by a moment? */
+static bool
+xact_answers_many(void)
+{
+	uint64		messages = 0;
+
+	for (uint32 i = 0; i < qlog_stage.ndone && messages < MASS_ANSWER; i++)
+		messages += qlog_stage.done[i].count;
+	return messages >= MASS_ANSWER;
+}
+
+/* PRE_COMMIT of a transaction that logs no entry. No entry flushes its dependencies, so do that here. */
+static void
+xact_pre_commit_without_entry(void)
+{
+	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
+		qlog_dependency_flush();
+	qlog_stage.closed = true;
+	qlog_stamp_pre_commit(NULL, xact_answers_many());
+}
+
+/*
+ * XACT_EVENT_PRE_COMMIT: turn the staged work into entries, and do everything that can fail.
+ *
+ * A joint transaction logs its entries here, and PostgreSQL's commit record decides them. A
+ * queue-only one just reserves its entry, which xact_commit logs when nothing can abort any more.
+ * No lock is held on entry. Any step may wait or raise, and xact_abort then undoes those before it.
+ */
+static void
+xact_pre_commit(void)
+{
+	Dropped		dropped;
+	uint64		xid;
+	QcOp	   *ops;
+	size_t		nops;
+
+	/*
+	 * 1. Refuse a repeated acknowledgement that comes with other work. That work committed with the
+	 * first acknowledgement, and would happen twice (doc/contract.md).
+	 */
+	if (qlog_stage.nops > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
+	{
+		for (uint32 i = 0; i < qlog_stage.ndone; i++)
+		{
+			if (qlog_stage.done[i].count == 0)
+				ereport(ERROR,
+						(errcode(QLOG_ERRCODE_DONE_BEFORE),
+						 errmsg("lease " INT64_FORMAT " has been acknowledged before",
+								(int64) qlog_stage.done[i].lease),
+						 errdetail("The transaction repeats an acknowledgement that has committed, and has other work as well."),
+						 errhint("Do not repeat that work: it committed with the acknowledgement.")));
+		}
+	}
+	if (qlog_stage.nops == 0)
+	{
+		xact_pre_commit_without_entry();
+		return;
+	}
+
+	/*
+	 * 2. Complete the work. The rooms above may stage more (xact.h). Then discard what a drop makes
+	 * pointless, and the pushes whose dedup ids another transaction has claimed first.
+	 */
+	qlog_gate_check();
+	qlog_xact_steps.prepare();
+	dropped = xact_dropped_queues();
+	xact_supersede_dropped(&dropped);
+	qlog_dedup_claim();
+
+	/*
+	 * 3. Choose between a joint and a queue-only commit. Work that rests on unflushed WAL gets an
+	 * xid, or a crash could keep the work and lose what it has seen. A joint transaction writes the
+	 * rows that describe its queues now, before it logs anything.
+	 */
+	qlog_seen_wal_follow();
+	xid = xact_choose_xid();
+	if (xid != 0)
+		qlog_xact_steps.record();
+	catalog_changed = xact_changes_catalog();
+	if (catalog_changed)
+	{
+		/* Commit synchronously, or a crash could keep another session's push and lose its queue. */
+		ForceSyncCommit();
+		xact_supersede_alters();
+	}
+	qlog_stage.closed = true;
+	if (!xact_has_surviving_op())
+	{
+		xact_pre_commit_without_entry();
+		return;
+	}
+
+	/* 4. Work that is too large for one entry is split. Only a commit record makes the pieces atomic. */
+	in_parts = qlog_parts_needed();
+	if (in_parts && xid == 0)
+	{
+		(void) GetTopTransactionId();
+		xid = xact_choose_xid();
+		qlog_xact_steps.record();
+	}
+	qlog_parts_exclude_purges();
+
+	/* 5. Create the logs of the new queues that stay, since a reservation needs space in them. */
+	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
+	{
+		const QlogChange *change = &qlog_stage.changes[i];
+
+		if (change->kind != QLOG_CHANGE_CREATED || xact_ids_contain(dropped.own, dropped.nown, change->queue.id))
+			continue;
+		CHECK_FOR_INTERRUPTS();
+		qlog_log_make(change->queue.log);
+	}
+
+	/* 6. Split work pins its leases before it logs anything, and then logs the entries that must lead. */
+	if (in_parts)
+	{
+		xact_pin_leases();
+		qlog_parts_log_leading(xid, xact_entry_flags);
+	}
+
+	/* 7. Log the only entry or the main one if it is joint, and reserve it if it is queue-only. */
+	ops = xact_first_entry_ops(&nops);
+	if (nops > 0)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
+		QcPlan	   *built = palloc(sizeof(QcPlan));
+		QcError		err;
+
+		Assert(plan == NULL);
+		qc_error_clear(&err);
+		if (qc_plan_build(built, ops, nops, xid, xact_entry_flags(xid, qlog_stage.bytes, catalog_changed),
+						  qlog_segment_bytes(), qlog_stage_alloc, NULL, &err) != QC_OK)
+			qlog_report(ERROR, &err, "could not commit queue work");
+		plan = built;
+		plan->pid = (uint32) MyProcPid;
+		if (!in_parts)
+			qlog_dedup_attach(plan, PG_UINT32_MAX);
+		order = qlog_commit_order(plan);
+		plan_begun = true;
+
+		/* The plan exists by now, so the hold that pins the leases can also make its reservation. */
+		if (!in_parts)
+			xact_pin_leases();
+		qlog_commit_pre(plan);
+		MemoryContextSwitchTo(caller);
+	}
+
+	/* 8. Log the remaining entries of split work. */
+	if (in_parts)
+		qlog_parts_log(plan, xid, xact_entry_flags);
+	qlog_xact_steps.logged();
+
+	/* 9. A queue-only transaction writes the rows of its queues only now, so that its entry is not joint. */
+	if (xid == 0)
+		qlog_xact_steps.record();
+
+	/* 10. Provide a commit record at which a restore can stop before this work (stamp.h). */
+	qlog_stamp_pre_commit(plan, xact_answers_many());
+}
+
+/* Reset all per-transaction state, after a commit, an abort or a PREPARE. */
+static void
+xact_reset(void)
+{
+	plan = NULL;
+	order = NULL;
+	plan_begun = catalog_changed = in_parts = false;
+	leases = NULL;
+	npinned = 0;
+	qlog_in_use_end();
+	qlog_stage_reset();
+}
+
+/*
+ * XACT_EVENT_COMMIT: settle the entries as committed, and let the transaction's leases outlive it.
+ * A queue-only entry is logged only now. Must not raise, because PostgreSQL can no longer abort.
+ */
+static void
+xact_commit(void)
+{
+	if (in_parts)
+		qlog_parts_commit_leading();
+	if (plan_begun)
+		qlog_commit_event(plan, order);
+	if (in_parts)
+		qlog_parts_settle(true);
+	qlog_dedup_end(plan_begun && !in_parts);
+	if (catalog_changed)
+		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
+	qlog_xact_leases_commit();
+	qlog_xact_steps.ended(true);
+	qlog_carry_end_xact(true);
+	xact_reset();
+}
+
+/*
+ * XACT_EVENT_ABORT: undo as much as PRE_COMMIT has done, and release the transaction's leases.
+ * Must not raise.
+ */
+static void
+xact_abort(void)
+{
+	/*
+	 * First, while all pins are ours: an entry that is undone frees its leases for others to pin.
+	 */
+	xact_unpin_leases();
+	if (in_parts)
+		qlog_parts_settle(false);
+	if (plan_begun)
+		qlog_commit_abort(plan);
+	qlog_dedup_end(plan_begun && !in_parts && plan->seq != 0);
+	if (order != NULL)
+		qlog_append_cancel(&order->plan);
+	for (uint32 i = 0; i < qlog_stage.nchanges; i++)
+	{
+		if (qlog_stage.changes[i].kind == QLOG_CHANGE_CREATED)
+			qlog_log_abandon(qlog_stage.changes[i].queue.log);
+	}
+	qlog_xact_leases_abort(0);
+	qlog_xact_steps.ended(false);
+	qlog_carry_end_xact(false);
+
+	/* PostgreSQL aborts an exiting session only after our own exit callback has run. */
+	if (proc_exit_inprogress)
+		qlog_entry_flush_if_leaving();
+	xact_reset();
+}
+
+static void
+xact_refuse_prepare(void)
+{
+	if (qlog_stage.nops > 0 || qlog_xact_leases_count() > 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot PREPARE a transaction that has used queues"),
+				 errdetail("The transaction has pushed, popped or acknowledged messages.")));
+}
+
+/*
+ * The transaction callback. The end of a transaction is also the time to close removed files and
+ * to notice the end of this session's base backup.
+ */
+static void
+xact_callback(XactEvent event, void *arg)
+{
+	(void) arg;
+	if (qlog_shared == NULL)
+		return;
+	switch (event)
+	{
+		case XACT_EVENT_PRE_COMMIT:
+			xact_pre_commit();
+			break;
+		case XACT_EVENT_COMMIT:
+			qlog_stamp_end_xact(true);
+			xact_commit();
+			qlog_files_catch_up();
+			qlog_backup_follow();
+			break;
+		case XACT_EVENT_ABORT:
+			qlog_stamp_end_xact(false);
+			xact_abort();
+			qlog_files_catch_up();
+			qlog_backup_follow();
+			break;
+		case XACT_EVENT_PRE_PREPARE:
+			xact_refuse_prepare();
+			break;
+		case XACT_EVENT_PREPARE:
+			xact_reset();
+			break;
+		case XACT_EVENT_PARALLEL_COMMIT:
+		case XACT_EVENT_PARALLEL_ABORT:
+		case XACT_EVENT_PARALLEL_PRE_COMMIT:
+			break;				/* workers call no function of ours */
+	}
+}
+
+static void
+xact_subxact_callback(SubXactEvent event, SubTransactionId mine, SubTransactionId parent, void *arg)
+{
+	(void) mine;
+	(void) parent;
+	(void) arg;
+	if (event == SUBXACT_EVENT_COMMIT_SUB)
+		qlog_stage_subcommit(GetCurrentTransactionNestLevel());
+	else if (event == SUBXACT_EVENT_ABORT_SUB)
+		qlog_stage_subabort(GetCurrentTransactionNestLevel());
+}
+
+void
+qlog_xact_init(void)
+{
+	qlog_seen_wal_init();
+	RegisterXactCallback(xact_callback, NULL);
+	RegisterSubXactCallback(xact_subxact_callback, NULL);
+}

@@ -1,0 +1,33 @@
+/*
+ * xact.h
+ *		The transaction callbacks, which turn staged work (stage.h) into committed entries.
+ *
+ * PRE_COMMIT does everything that can fail: it builds the plan (core/commit/plan.h), pins the
+ * answered leases and runs qlog_commit_pre. COMMIT or ABORT finishes the entry. A (sub)transaction
+ * that rolls back discards its staged work and releases its leases. PREPARE TRANSACTION is refused
+ * if there is any queue work.
+ */
+#ifndef QLOG_XACT_XACT_H
+#define QLOG_XACT_XACT_H
+
+#include "postgres.h"
+
+/* The steps that higher rooms add to the end of a transaction, to replace queues and to store definitions. */
+typedef struct QlogXactSteps
+{
+	void		(*prepare) (void);	/* at PRE_COMMIT, while work can still be staged */
+	void		(*logged) (void);	/* at the end of PRE_COMMIT */
+	void		(*ended) (bool committed);	/* after the entries are settled; must not raise */
+	void		(*record) (void);	/* before a joint entry is logged, or after another is planned */
+} QlogXactSteps;
+
+extern QlogXactSteps qlog_xact_steps;
+
+/*
+ * Register the callbacks, from _PG_init while preloading. This is not left to the first use,
+ * because PostgreSQL calls callbacks in reverse order of registration: the first library in
+ * shared_preload_libraries commits last.
+ */
+extern void qlog_xact_init(void);
+
+#endif							/* QLOG_XACT_XACT_H */

@@ -1,0 +1,66 @@
+/*
+ * xact_leases.h
+ *		The leases that the current transaction has taken, and the credits for ending them.
+ *
+ * A lease must be released if its (sub)transaction rolls back, and made to outlive it if it
+ * commits. No error may be raised at either moment, so the credit for that entry is taken before
+ * the delivery. The leases of one subtransaction share credits. A full credit is replaced by one of
+ * twice the size, up to a limit.
+ *
+ * Pops add leases; stage.c and xact.c end them.
+ */
+#ifndef QLOG_XACT_XACT_LEASES_H
+#define QLOG_XACT_XACT_LEASES_H
+
+#include "postgres.h"
+
+/*
+ * Provide the memory for one more lease of the current subtransaction. below is the number of
+ * credits of the outer subtransactions, as qlog_stage_enter returns it. May wait, may raise 53100,
+ * 53200.
+ */
+extern void qlog_xact_leases_prepare(uint32 below);
+
+/*
+ * Make sure that this lease has its credit, with room to put back so many more messages in slices.
+ * The first form runs in the pop's own hold of the state
+ * lock, so a pop that finds nothing takes no credit. If it returns false, call the second form
+ * without the lock. That may wait, and may raise 53100.
+ */
+extern bool qlog_xact_leases_credit_in_passing(uint32 messages);
+extern void qlog_xact_leases_credit(uint32 messages);
+
+/*
+ * Hold this lease, once it has its credit, or count a further slice of it.
+ * Cannot fail. May be called under the state lock.
+ */
+extern void qlog_xact_leases_add(uint64 lease, uint32 messages);
+
+/* Return the number of credits in use, which marks the beginning of a subtransaction. */
+extern uint32 qlog_xact_leases_count(void);
+
+/*
+ * Announce a ROLLBACK. All messages of the transaction then come back as one batch, whichever
+ * savepoints they were popped in.
+ */
+extern void qlog_xact_leases_ending(void);
+
+/* Release the leases of all credits from this one on.	Never raises. */
+extern void qlog_xact_leases_abort(uint32 from);
+
+/* After the commit, let the remaining leases run until they expire. Never raises. */
+extern void qlog_xact_leases_commit(void);
+
+/* Forget the list, whose memory goes away; everything has ended before. */
+extern void qlog_xact_leases_forget(void);
+
+/* Is a transaction committing an answer to the lease? The caller holds the state lock. */
+extern bool qlog_lease_pinned(uint64 id);
+
+/*
+ * Wait until no transaction is committing an answer to the lease. No lock may be held; interrupts
+ * end the wait.
+ */
+extern void qlog_lease_await(uint64 id);
+
+#endif							/* QLOG_XACT_XACT_LEASES_H */
