@@ -310,7 +310,7 @@ run_recovery(SimServer *server)
 			.segment_size = w->config.segment, .stash = &p->io,
 			.timeline = SIM_TIMELINE, .redo_end = server->redo_end,
 			.copied = server->identity.copied, .from_backup = w->from_backup,
-			 .low_water = low_water, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
+			.low_water = low_water, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
 			.hooks =
 			{
 			server, in_history, xid_committed, new_epoch, draw, .progress = progress

@@ -67,7 +67,7 @@ follow_check_gap(QcRecovery *rc, uint64_t needed, QcError *err)
 {
 	if (needed <= rc->r->st->seq || needed <= rc->excused || qc_recover_gives_up(rc, QC_DAMAGED) || QC_MUTATED(QC_MUTANT_NO_GAP_CHECK))
 		return QC_OK;
-	return qc_gap_error(rc, needed, err);
+	return qc_gap_error(rc, 0, needed, err);
 }
 
 /* Learn an epoch that the start has not seen. Only a start can go back to one that replaces our entries. */

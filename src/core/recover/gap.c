@@ -55,7 +55,10 @@ qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal)
 	if (wal->previous == 0 && wal->nparts > 0)
 		before = gap_note_unchained(rc, wal);
 	if (before > *needed)
+	{
 		*needed = before;
+		cover->hole = wal->replicated ? cover->chain : cover->hole;
+	}
 	if (wal->replicated && kind != QC_WAL_BARRIER)
 		cover->chain = wal->seq;
 
@@ -123,7 +126,7 @@ gap_find(const QcRecovery *rc, QcError *err)
 	uint64_t	needed = rc->replicated ? rc->cover.needed : qc_recover_is_ragged(rc) ? 0 : rc->cover.durable;
 
 	if (needed >= r->end)
-		return qc_gap_error(rc, needed, err);
+		return qc_gap_error(rc, rc->cover.hole < needed ? rc->cover.hole : 0, needed, err);
 	if (r->follows && r->copied && !rc->replicated)
 		return qc_error_set(err, QC_GAP,
 							"this copy was rolled forward with the WAL of a server that did not replicate its queues,"
@@ -132,10 +135,10 @@ gap_find(const QcRecovery *rc, QcError *err)
 }
 
 QcStatus
-qc_gap_error(const QcRecovery *rc, uint64_t last, QcError *err)
+qc_gap_error(const QcRecovery *rc, uint64_t after, uint64_t last, QcError *err)
 {
 	return qc_error_set(err, QC_GAP, "entries %" PRIu64 " to %" PRIu64 " are neither in this server's logs nor in its WAL%s",
-						rc->r->st->seq + 1, last, rc->r->follows ? ": it needs a new base backup" : "");
+						(after > rc->r->st->seq ? after : rc->r->st->seq) + 1, last, rc->r->follows ? ": it needs a new base backup" : "");
 }
 
 /* Report the WAL's entries from seq on as those that a salvage gives up. */

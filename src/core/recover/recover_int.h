@@ -196,7 +196,8 @@ typedef struct QcCoverage
 	uint64_t	highest;		/* the highest seq that it mentions */
 	uint64_t	chain;			/* its last replicated entry */
 	uint64_t	needed;			/* the last entry that such entries rest on and that it lacks */
-	uint64_t	durable;		/* the same for the other entries */
+	uint64_t	hole;			/* its last replicated entry before that one */
+	uint64_t	durable;		/* as `needed`, for the other entries */
 	uint64_t	first;			/* the latest run of these without a hole */
 	uint64_t	last;
 } QcCoverage;
@@ -433,8 +434,8 @@ extern void qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal);
 /* After replay, return QC_GAP if queue work is missing, unless allow_gap or a salvage gives it up. */
 extern QcStatus qc_gap_judge(QcRecovery *rc, QcError *err);
 
-/* Report that the entries behind the state's seq are missing, up to `last`. */
-extern QcStatus qc_gap_error(const QcRecovery *rc, uint64_t last, QcError *err);
+/* Report that the entries behind both `after` and the state's seq are missing, up to `last`. */
+extern QcStatus qc_gap_error(const QcRecovery *rc, uint64_t after, uint64_t last, QcError *err);
 
 /*
  * An entry of the stash could not be applied. Behind a gap that was given up, it may rest on missing

@@ -639,9 +639,9 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		status = recover_state(worker, &identity, &start, err);
 
 	/*
-	 * 5. The checkpoint may belong to another lineage, as on a replaced server that now follows its
-	 * successor. An older snapshot may lie in their common history, if they have one. So put the
-	 * store aside and repeat step 4 from each snapshot. If none fits, report the first error.
+	 * 5. The checkpoint may belong to another lineage, as on a replaced server that now follows
+	 * its successor. An older snapshot may lie in their common history, if they have one. So put
+	 * the store aside and repeat step 4 from each snapshot. If none fits, report the first error.
 	 */
 	if (status == QC_HISTORY)
 	{
@@ -684,8 +684,8 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		status = qlog_witness_forget_backup(err);
 
 	/*
-	 * 8. Delete the logs that step 4 has retired; a failure is left to the next start. Then let the
-	 * snapshots limit the low-water mark, before a worker can remove a file that they need.
+	 * 8. Delete the logs that step 4 has retired; a failure is left to the next start. Then let
+	 * the snapshots limit the low-water mark, before a worker can remove a file that they need.
 	 */
 	if (status == QC_OK && start.changed)
 	{
@@ -698,8 +698,8 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		qlog_snapshot_start();
 
 	/*
-	 * 9. A primary removes the stash, rebuilds the dedup ids and is ready. A standby goes on to follow
-	 * the stash, and takes this step at its promotion.
+	 * 9. A primary removes the stash, rebuilds the dedup ids and is ready. A standby goes on to
+	 * follow the stash, and takes this step at its promotion.
 	 */
 	if (status != QC_OK || start.follower == NULL)
 		return recover_complete(worker, status, began, err);
