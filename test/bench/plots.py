@@ -1,4 +1,4 @@
-"""qlog and its peers at several steps of one variable. Each case writes SVG files, which run.sh copies to doc/benchmarks.
+"""qlog and its peers at several steps of one variable. Each case writes SVG files, which run.sh keeps with the results.
 
 At each step every system gets a new queue. The systems then take turns, in alternating order, for REPS runs each.
 """

@@ -4,7 +4,7 @@
 # Builds this tree and installs it into a private copy of PostgreSQL: what is installed neither matters nor is
 # disturbed.  On a shared machine run it as root under "nice -n -15".
 # Each case gets a new cluster.  If a run is cut short, the same command continues with the unfinished cases.
-# doc/benchmarks.md describes the environment variables.
+# doc/contributing.md describes the environment variables.
 set -u
 [ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
 [ -z "${BENCH_DIR:-}" ] || BENCH_DIR=$(realpath -m "$BENCH_DIR")
@@ -53,7 +53,7 @@ finished=$results/finished.$({ echo $cases "${settings[@]}"
 
 # run_case NAME SECONDS: returns 124 if the time runs out.
 run_case() {
-  local status picture
+  local status picture shown
   cluster_init "$private/c" "${conf[@]}" || exit 1
   cluster_start "$private/c" || { tail -20 "$private/c/server.log"; exit 1; }
   sync -f "$private"
@@ -63,7 +63,10 @@ run_case() {
   cluster_stop "$private/c" immediate
   rm -rf "$private/c"
   for picture in "$private"/*.svg; do
-    [ ! -e "$picture" ] || { cp "$picture" "$top/doc/benchmarks/" && rm "$picture" && echo "Wrote doc/benchmarks/${picture##*/}"; }
+    [ -e "$picture" ] || continue
+    shown=doc/benchmarks/${picture##*/}    # the manual shows only some of the plots
+    [ ! -e "$top/$shown" ] || { cp "$picture" "$top/$shown" && echo "Wrote $shown"; }
+    cp "$picture" "$results/" && rm "$picture"
   done
   [ "$status" -eq 0 ] || return "$status"
   cp "$private/results.json" "$results/$1.json" && echo "$1" >>"$finished"

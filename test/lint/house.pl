@@ -2,7 +2,7 @@
 # The shape of src/: the order of rooms, no circles, names, comments and assertions. Prints TAP, and a
 # table of figures by room. It reads text only and needs no build, so it can be run by itself.
 #
-# The rooms come from the table in doc/architecture.md, the retired names from doc/glossary.md.
+# The rooms come from the table in doc/architecture.md.
 
 use strict;
 use warnings;
@@ -12,6 +12,20 @@ use Lint;
 use List::Util qw(any sum0 uniq);
 
 my $readme_lines_max = 60;
+
+# Words that no name may contain, and what to say instead. The files FLOOR, LANES and dirx-*.qdx keep their names, which are part
+# of the format on disk.
+my %retired = (
+	lane => 'side queue or layout',
+	floor => 'low-water mark',
+	dirx => 'merged index',
+	glance => 'view',
+	dying => 'exhausted',
+	spot => 'location or damaged place',
+	pushing => 'in use',
+	verifying => 'progress of verify',
+	refusal => 'refused start',
+	map { $_ => 'credit' } qw(promise promised unpromise unreserve coming));
 
 my @rooms = text_of('doc/architecture.md') =~ m{^\| \[([\w/]+)\]\(\.\./src/\1/README\.md\)}mg;
 my %rank = map { $rooms[$_] => $_ } 0 .. $#rooms;
@@ -122,16 +136,19 @@ rule('a static function carries a word of its file or room',
 	offending_functions(sub { $_[0] =~ /\.c$/ && $_[1]{static} && !carries_word($_[0], $_[1]{name}) }));
 
 {
-	my ($table) = text_of('doc/glossary.md') =~ /^## Words to avoid\n(.*)/ms;
-	my $retired = join '|', map { /`(\w+)`/g } $table =~ /^\|([^|]*)\|/mg;
+	my $words = join '|', sort keys %retired;
 	my @found;
 
 	foreach my $file (@src)
 	{
-		push @found, map { "$file: $_" }
-		  grep { lc(s/([a-z])([A-Z])/$1_$2/gr) =~ /(?:^|_)(?:$retired)s?(?:_|$)/ } uniq code_of($file) =~ /\w+/g;
+		foreach my $name (uniq code_of($file) =~ /\w+/g)
+		{
+			my ($word) = lc($name =~ s/([a-z])([A-Z])/$1_$2/gr) =~ /(?:^|_)($words)s?(?:_|$)/ or next;
+
+			push @found, "$file: $name (say $retired{$word})";
+		}
 	}
-	rule('no name contains a word that the glossary has retired', @found);
+	rule('no name contains a retired word', @found);
 }
 
 {

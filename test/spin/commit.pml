@@ -9,7 +9,7 @@
  * globals (pc[], gpc, ...) because a crash has to reset all of it at once.
  *
  * What is modelled, what is not, and why each step may be that large is told
- * in doc/model.md.  Compile-time choices: CONFIG (bounds and kinds of
+ * in test/spin/README.md.  Compile-time choices: CONFIG (bounds and kinds of
  * transaction), VARIANT (a known-bad change, 0 = none), WITNESS (a situation
  * that must be reachable, 0 = none).
  */

@@ -57,5 +57,26 @@ $x->append_conf('postgresql.conf', "qlog.data_directory = 'qlog'\nqlog.allow_gap
 $x->restart;
 $y->poll_sql("select state = 'stopped' from qlog_stat_follower");
 like($y->sql('select error from qlog_stat_follower'), qr/another data directory/, 'a standby does not pass over the work of another directory');
+$_->stop foreach $copy, $y, $x;
+
+# qlog is removed from a pair and installed again, and the standby is not made anew.
+{
+	my $primary = QlogLine::primary('primary');
+	my $standby = QlogLine::standby('standby', $primary);
+
+	$primary->sql('drop extension qlog');
+	$standby->poll_sql("select to_regclass('qlog_queues') is null");
+	$primary->append_conf('postgresql.conf', "shared_preload_libraries = ''");
+	$primary->restart;
+	QlogLine::replayed($standby, $primary);
+	$standby->stop;
+	$primary->stop;
+	system_or_bail('rm', '-r', $_->qlog_dir) foreach $primary, $standby;
+	$primary->append_conf('postgresql.conf', $preload);
+	$_->start foreach $standby, $primary;
+	$primary->sql("create extension qlog; select queue_push('q', '1')");
+	QlogLine::replayed($standby, $primary);
+	QlogLine::same($standby, $primary, 'a standby whose queues were all dropped follows a new installation');
+}
 
 done_testing();

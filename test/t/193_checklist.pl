@@ -1,4 +1,4 @@
-# The lines of doc/checklist.md that no other test covers, and the judging of rollbacks in unusual surroundings.
+# Faults known from other extensions that no other test covers, and the judging of rollbacks in unusual surroundings.
 
 use strict;
 use warnings;

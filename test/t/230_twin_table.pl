@@ -1,7 +1,7 @@
 # However a server is copied or restored, its queues are as right as its tables.
 #
 # QlogTwin does seeded work on a queue with a twin table, and on queues alone. Each way of copying in PostgreSQL's manual is one case.
-# All cases run on a server that has never been copied ("before"), and on one that took over in a switchover ("after").
+# The cases run on a server that has never been copied ("before"). Test 231 runs them on one that took over in a switchover ("after").
 # A copy must hold the right messages, or refuse with a remedy that leads there. It must then take new work, and keep that over a crash.
 #
 # QLOG_CASES is a regular expression that selects cases by name, such as '^after: archive'. QLOG_SEED changes the work,
@@ -181,7 +181,9 @@ push @cases, 'low-level backup under work' => sub {
 
 	shows($standby->catch_up($source), $before) or return;
 	$standby->set("recovery_min_apply_delay = '1d'")->reload;
-	$standby->await("select current_setting('recovery_min_apply_delay') = '1d'");
+
+	# A new session shows the setting only when the postmaster has signalled all processes.
+	$standby->poll_sql('show recovery_min_apply_delay', '1d');
 	$twin->step($source, $_, 'alone') foreach qw(purge_dead cancel_delayed purge);
 	$twin->step($source, 'push_one', 'paired');
 	$standby->await("select count(*) > 0 from pg_stat_activity where wait_event = 'RecoveryApplyDelay'");
@@ -490,7 +492,7 @@ sub new_source
 }
 
 note "seed $seed";
-foreach my $era (qw(before after))
+foreach my $era ($ENV{QLOG_ERA} || 'before')
 {
 	($source, %shared) = (undef);
 	foreach my $pair (pairs(@cases))

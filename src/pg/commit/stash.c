@@ -29,6 +29,7 @@
 
 static QcStashWriter writer;
 static QcWitness stashed;		/* the highest seq of the newest epoch in this redo */
+static uint64 stashed_directory;	/* short records do not name it */
 
 /* Raise FATAL unless an operation on the stash has succeeded. */
 static void
@@ -149,6 +150,8 @@ qlog_stash_append(const QcStashRecord *record)
 		(record->kind == QC_WAL_EPOCH || wal.seq > stashed.seq))
 	{
 		stashed = (QcWitness) {wal.epoch, wal.seq, record->end_lsn, record->timeline};
+		if (wal.directory != 0)
+			stashed_directory = wal.directory;
 		if (wal.replicated)
 			pg_atomic_write_u64(&qlog_shared->follower.received_seq, wal.seq);
 	}
@@ -174,7 +177,7 @@ qlog_stash_secure(void)
 	if (stashed.seq == 0)
 		return;
 	XLogFlush(stashed.lsn);
-	qlog_witness_stashed(&stashed);
+	qlog_witness_stashed(stashed_directory, &stashed);
 }
 
 void
@@ -184,5 +187,5 @@ qlog_stash_end(void)
 
 	stash_check(qc_stash_close(&writer, &err), &err);
 	if (stashed.seq != 0)
-		qlog_witness_stashed(&stashed);
+		qlog_witness_stashed(stashed_directory, &stashed);
 }

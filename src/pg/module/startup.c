@@ -18,6 +18,7 @@
 #include "pg/shared/invalidation.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
+#include "pg/shared/server_link.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/syncfs.h"
 #include "pg/shared/witness.h"
@@ -65,6 +66,7 @@ startup_attach_shmem(void)
 		previous_startup_hook();
 	if (!IsUnderPostmaster)
 	{
+		qlog_server_link_check();
 		qlog_upgrade_directory();
 		qlog_backup_restored();
 		qlog_witness_note_backup();

@@ -49,15 +49,23 @@ witness_format(char bytes[LINE_BYTES], const uint64 *fields)
 
 /* Read the numbers of a line, and return its witness. Everything is 0 unless the line is intact. */
 static QcWitness
-witness_get(WitnessLine line, uint64 *fields)
+witness_get(const char *path, WitnessLine line, uint64 *fields)
 {
 	char		bytes[LINE_BYTES + 1] = "";
 	char		again[LINE_BYTES];
+<<<<<<< HEAD
 	char	   *at = bytes;
 	int			fd = BasicOpenFile(QLOG_WITNESS_FILE, O_RDONLY | PG_BINARY);
 
 	if (fd >= 0 ? pread(fd, bytes, LINE_BYTES, (off_t) line * LINE_BYTES) < 0 : errno != ENOENT)
 		ereport(WARNING, (errcode_for_file_access(), errmsg("qlog: could not read file \"%s\": %m", QLOG_WITNESS_FILE)));
+=======
+	char	   *at = text;
+	int			fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
+
+	if (fd >= 0 ? pread(fd, text, LINE_BYTES, (off_t) line * LINE_BYTES) < 0 : errno != ENOENT)
+		ereport(WARNING, (errcode_for_file_access(), errmsg("qlog: could not read file \"%s\": %m", path)));
+>>>>>>> origin/main
 	if (fd >= 0)
 		close(fd);
 	for (int i = 0; i < FIELDS; i++)
@@ -70,11 +78,10 @@ witness_get(WitnessLine line, uint64 *fields)
 
 /* Overwrite a line. A failure is logged once, until a write succeeds again. */
 static void
-witness_put(WitnessLine line, const QcWitness *witness, bool sync)
+witness_put(WitnessLine line, uint64 directory, const QcWitness *witness, bool sync)
 {
 	static bool failing = false;
-	bool		logs = line == WITNESS_LOGS;
-	const uint64 fields[FIELDS] = {LINE_VERSION, logs ? qlog_state->directory_id : 0, logs ? qlog_state->queue_names.count : 0,
+	const uint64 fields[FIELDS] = {LINE_VERSION, directory, line == WITNESS_LOGS ? qlog_state->queue_names.count : 0,
 		witness->epoch, witness->seq, witness->timeline, witness->lsn};
 	char		bytes[LINE_BYTES];
 	int			fd = BasicOpenFile(QLOG_WITNESS_FILE, O_WRONLY | O_CREAT | PG_BINARY);
@@ -98,12 +105,25 @@ qlog_witness_read(QcRecover *recover)
 {
 	uint64		fields[FIELDS];
 
-	recover->had_stashed = witness_get(WITNESS_STASH, fields);
-	recover->had_logged = witness_get(WITNESS_LOGS, fields);
+	recover->had_stashed = witness_get(QLOG_WITNESS_FILE, WITNESS_STASH, fields);
+	if (fields[FIELD_DIRECTORY] != 0 && fields[FIELD_DIRECTORY] != qlog_state->directory_id)
+		recover->had_stashed.seq = 0;
+	recover->had_logged = witness_get(QLOG_WITNESS_FILE, WITNESS_LOGS, fields);
 	recover->had_directory = fields[FIELD_QUEUES] > 0 ? fields[FIELD_DIRECTORY] : 0;
 	if (fields[FIELD_DIRECTORY] != qlog_state->directory_id)
 		recover->had_logged.seq = 0;
 	recover->from_backup = access(RESTORED_FILE, F_OK) == 0;
+}
+
+uint64
+qlog_witness_directory(const char *pgdata)
+{
+	char		path[MAXPGPATH];
+	uint64		fields[FIELDS];
+
+	snprintf(path, sizeof(path), "%s/" QLOG_WITNESS_FILE, pgdata);
+	(void) witness_get(path, WITNESS_LOGS, fields);
+	return fields[FIELD_DIRECTORY];
 }
 
 static void
@@ -111,7 +131,7 @@ witness_put_logs(uint64 seq, bool sync)
 {
 	QcWitness	witness = {qc_epoch(qlog_state), seq, GetFlushRecPtr(NULL), qlog_shared->timeline};
 
-	witness_put(WITNESS_LOGS, &witness, sync);
+	witness_put(WITNESS_LOGS, qlog_state->directory_id, &witness, sync);
 }
 
 /* A base backup can copy the line at any time, so its WAL must have announced the seq (W5). */
@@ -122,16 +142,23 @@ qlog_witness_logged(uint64 seq)
 		witness_put_logs(seq, false);
 }
 
+/* How far a standby has come is in the line of the stash. */
 void
-qlog_witness_stashed(const QcWitness *witness)
+qlog_witness_followed(void)
 {
-	witness_put(WITNESS_STASH, witness, false);
+	witness_put(WITNESS_LOGS, qlog_state->directory_id, &(QcWitness) {0}, false);
+}
+
+void
+qlog_witness_stashed(uint64 directory, const QcWitness *witness)
+{
+	witness_put(WITNESS_STASH, directory, witness, false);
 }
 
 void
 qlog_witness_started(void)
 {
-	qlog_witness_stashed(&(QcWitness) {0});
+	qlog_witness_stashed(0, &(QcWitness) {0});
 	witness_put_logs(qlog_state->seq, true);
 }
 
@@ -162,7 +189,7 @@ qlog_witness_remove(uint64 directory_id)
 {
 	uint64		fields[FIELDS];
 
-	(void) witness_get(WITNESS_LOGS, fields);
+	(void) witness_get(QLOG_WITNESS_FILE, WITNESS_LOGS, fields);
 	if ((fields[FIELD_QUEUES] == 0 || fields[FIELD_DIRECTORY] == directory_id) && access(QLOG_WITNESS_FILE, F_OK) == 0)
 		(void) durable_unlink(QLOG_WITNESS_FILE, ERROR);
 }

@@ -22,11 +22,17 @@
 /* Fill in had_directory, had_logged, had_stashed and from_backup. */
 extern void qlog_witness_read(QcRecover *recover);
 
+/* The id of the directory that the server in this PGDATA has last used, or 0. */
+extern uint64 qlog_witness_directory(const char *pgdata);
+
 /* For the checkpointer of a primary: the logs are durable through seq. */
 extern void qlog_witness_logged(uint64 seq);
 
-/* For redo: the stash is durable through this record. */
-extern void qlog_witness_stashed(const QcWitness *witness);
+/* For the checkpointer of a standby: note whether the directory has queues, so that an empty one may be replaced. */
+extern void qlog_witness_followed(void);
+
+/* For redo: the stash is durable through this record. `directory` is the id that the WAL has named, or 0. */
+extern void qlog_witness_stashed(uint64 directory, const QcWitness *witness);
 
 /* A primary's start is complete, and has accounted for all that the file said. Replace that durably. */
 extern void qlog_witness_started(void);

@@ -313,6 +313,8 @@ checkpoint_commit_batch(QcError *err)
 	qlog_unlock_state();
 	if (qlog_recover_following() == NULL)
 		qlog_witness_logged(batch.mark.seq);
+	else
+		qlog_witness_followed();
 	return QC_OK;
 }
 

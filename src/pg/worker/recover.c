@@ -37,6 +37,7 @@
 #include "pg/shared/io.h"
 #include "pg/shared/open_files.h"
 #include "pg/shared/root.h"
+#include "pg/shared/server_link.h"
 #include "pg/shared/sleepers.h"
 #include "pg/shared/syncfs.h"
 #include "pg/shared/witness.h"
@@ -446,6 +447,8 @@ recover_open_directory(QcIdentity *identity, QcError *err)
 		status = recover_lock_sites(err);
 	if (status == QC_OK)
 		status = qlog_copy_note_original(err);
+	if (status == QC_OK)
+		status = qlog_server_link_note(err);
 	if (status == QC_OK)
 		status = qc_dir_sweep(qlog_io(), identity->layout, &strays, err);
 	if (status == QC_OK && strays > 0)

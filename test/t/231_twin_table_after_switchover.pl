@@ -1,0 +1,9 @@
+# The cases of 230_twin_table.pl, on a server that took over in a switchover.
+
+use strict;
+use warnings;
+
+use FindBin;
+
+local $ENV{QLOG_ERA} = 'after';
+defined do "$FindBin::Bin/230_twin_table.pl" or die $@ || $!;
