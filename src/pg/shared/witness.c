@@ -32,38 +32,38 @@ enum
 
 /* Write the numbers and their checksum, padded with blanks. */
 static void
-witness_format(char text[LINE_BYTES], const uint64 *fields)
+witness_format(char bytes[LINE_BYTES], const uint64 *fields)
 {
 	int			len = 0;
 	pg_crc32c	crc;
 
 	for (int i = 0; i < FIELDS; i++)
-		len += snprintf(text + len, (size_t) (LINE_BYTES - len), UINT64_FORMAT " ", fields[i]);
+		len += snprintf(bytes + len, (size_t) (LINE_BYTES - len), UINT64_FORMAT " ", fields[i]);
 	INIT_CRC32C(crc);
-	COMP_CRC32C(crc, text, (size_t) len);
+	COMP_CRC32C(crc, bytes, (size_t) len);
 	FIN_CRC32C(crc);
-	len += snprintf(text + len, (size_t) (LINE_BYTES - len), "%u", crc);
-	memset(text + len, ' ', (size_t) (LINE_BYTES - len));
-	text[LINE_BYTES - 1] = '\n';
+	len += snprintf(bytes + len, (size_t) (LINE_BYTES - len), "%u", crc);
+	memset(bytes + len, ' ', (size_t) (LINE_BYTES - len));
+	bytes[LINE_BYTES - 1] = '\n';
 }
 
 /* Read the numbers of a line, and return its witness. Everything is 0 unless the line is intact. */
 static QcWitness
 witness_get(const char *path, WitnessLine line, uint64 *fields)
 {
-	char		text[LINE_BYTES + 1] = "";
+	char		bytes[LINE_BYTES + 1] = "";
 	char		again[LINE_BYTES];
-	char	   *at = text;
+	char	   *at = bytes;
 	int			fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
 
-	if (fd >= 0 ? pread(fd, text, LINE_BYTES, (off_t) line * LINE_BYTES) < 0 : errno != ENOENT)
+	if (fd >= 0 ? pread(fd, bytes, LINE_BYTES, (off_t) line * LINE_BYTES) < 0 : errno != ENOENT)
 		ereport(WARNING, (errcode_for_file_access(), errmsg("qlog: could not read file \"%s\": %m", path)));
 	if (fd >= 0)
 		close(fd);
 	for (int i = 0; i < FIELDS; i++)
 		fields[i] = strtoull(at, &at, 10);
 	witness_format(again, fields);
-	if (fields[FIELD_VERSION] != LINE_VERSION || memcmp(text, again, LINE_BYTES) != 0)
+	if (fields[FIELD_VERSION] != LINE_VERSION || memcmp(bytes, again, LINE_BYTES) != 0)
 		memset(fields, 0, FIELDS * sizeof(uint64));
 	return (QcWitness) {fields[FIELD_EPOCH], fields[FIELD_SEQ], fields[FIELD_LSN], (uint32) fields[FIELD_TIMELINE]};
 }
@@ -75,12 +75,12 @@ witness_put(WitnessLine line, uint64 directory, const QcWitness *witness, bool s
 	static bool failing = false;
 	const uint64 fields[FIELDS] = {LINE_VERSION, directory, line == WITNESS_LOGS ? qlog_state->queue_names.count : 0,
 		witness->epoch, witness->seq, witness->timeline, witness->lsn};
-	char		text[LINE_BYTES];
+	char		bytes[LINE_BYTES];
 	int			fd = BasicOpenFile(QLOG_WITNESS_FILE, O_WRONLY | O_CREAT | PG_BINARY);
 	bool		done;
 
-	witness_format(text, fields);
-	done = fd >= 0 && pwrite(fd, text, LINE_BYTES, (off_t) line * LINE_BYTES) == LINE_BYTES && (!sync || pg_fsync(fd) == 0);
+	witness_format(bytes, fields);
+	done = fd >= 0 && pwrite(fd, bytes, LINE_BYTES, (off_t) line * LINE_BYTES) == LINE_BYTES && (!sync || pg_fsync(fd) == 0);
 	if (!done && !failing)
 		ereport(LOG,
 				(errcode_for_file_access(),
