@@ -58,7 +58,6 @@ witness_get(const char *path, WitnessLine line, uint64 *fields)
 
 	if (fd >= 0 ? pread(fd, text, LINE_BYTES, (off_t) line * LINE_BYTES) < 0 : errno != ENOENT)
 		ereport(WARNING, (errcode_for_file_access(), errmsg("qlog: could not read file \"%s\": %m", path)));
->>>>>>> 15ee871ed964062be7cbe0cb50c9bce618e8bfe9
 	if (fd >= 0)
 		close(fd);
 	for (int i = 0; i < FIELDS; i++)
