@@ -53,10 +53,10 @@ witness_get(const char *path, WitnessLine line, uint64 *fields)
 {
 	char		bytes[LINE_BYTES + 1] = "";
 	char		again[LINE_BYTES];
-	char	   *at = text;
+	char	   *at = bytes;
 	int			fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
 
-	if (fd >= 0 ? pread(fd, text, LINE_BYTES, (off_t) line * LINE_BYTES) < 0 : errno != ENOENT)
+	if (fd >= 0 ? pread(fd, bytes, LINE_BYTES, (off_t) line * LINE_BYTES) < 0 : errno != ENOENT)
 		ereport(WARNING, (errcode_for_file_access(), errmsg("qlog: could not read file \"%s\": %m", path)));
 	if (fd >= 0)
 		close(fd);
