@@ -111,11 +111,11 @@ test_epoch_gets_its_entry(void)
 	uint8_t		body[36];
 	uint8_t		carried[QC_LEGACY_CARRIED_SIZE];
 	QcStashRecord stashed = old_epoch_record(body, 80);
-	QcWalEntry	wal;
-	QcRecord	record;
+	QcWalEntry	wal = {0};
+	QcRecord	record = {0};
 	QcEntry		entry;
-	QcEffect	effect;
-	uint64_t	log;
+	QcEffect	effect = {0};
+	uint64_t	log = 0;
 	const uint8_t *part;
 	uint32_t	size;
 

@@ -149,7 +149,7 @@ static bool
 dir_expected_beside_logs(const char *name)
 {
 	return strcmp(name, "LANES") == 0 || strcmp(name, "SHARDS") == 0 ||
-		strcmp(name, "q0.IDENTITY") == 0 || strcmp(name, "q0.LOCK") == 0 ||
+		strcmp(name, "q0.IDENTITY") == 0 || strcmp(name, "q0.LOCK") == 0 || strcmp(name, "q0.SERVER") == 0 ||
 		strstr(name, ".cut.") != NULL || dir_name_ends_with(name, ".dead") || dir_name_ends_with(name, ".tmp");
 }
 
@@ -278,7 +278,7 @@ dir_expected_in_root(const DirName *name)
 	static const char *const directories[] = {"qlog", "store", "traces", "replication", "snapshots",
 	"groups", NULL};
 	static const char *const files[] = {"IDENTITY", "SITES", "FLOOR", "MEMORY", "LOCK", QC_RESERVE_NAME, QC_MARKER_NAME,
-	QC_PLACE_NAME, QC_SERVER_NAME, QC_ADOPT_NAME, "store.IDENTITY", "store.LOCK", NULL};
+	QC_PLACE_NAME, QC_SERVER_NAME, QC_ADOPT_NAME, "store.IDENTITY", "store.LOCK", "store.SERVER", NULL};
 	const char *const *list = name->is_directory ? directories : files;
 
 	/* checkpoints that were put aside */

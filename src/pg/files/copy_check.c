@@ -19,24 +19,16 @@
 #include "core/dir/dir.h"
 #include "core/dir/text_file.h"
 
-/* The properties of a file that its copies do not share. */
-typedef struct FileIdentity
-{
-	uint64_t	inode;
-	uint64_t	born;			/* creation time in nanoseconds; 0 if unknown */
-} FileIdentity;
-
-/* Ask the file system for the identity of a file in the data directory. */
-static QcStatus
-copy_stat_identity(const char *name, FileIdentity *identity, QcError *err)
+QcStatus
+qlog_copy_identify(const char *directory, const char *name, QlogFileIdentity *identity, QcError *err)
 {
 	char		path[MAXPGPATH];
 	struct stat st;
 
-	snprintf(path, sizeof(path), "%s/%s", qlog_directory(), name);
+	snprintf(path, sizeof(path), "%s/%s", directory, name);
 	if (lstat(path, &st) != 0)
 		return qc_error_sys(err, errno, name, "could not look at file");
-	*identity = (FileIdentity) {.inode = (uint64) st.st_ino};
+	*identity = (QlogFileIdentity) {.inode = (uint64) st.st_ino};
 #ifdef STATX_BTIME
 	{
 		struct statx more;
@@ -48,9 +40,8 @@ copy_stat_identity(const char *name, FileIdentity *identity, QcError *err)
 	return QC_OK;
 }
 
-/* Are these the same file? Creation times count only if both are known. */
-static bool
-copy_same_identity(const FileIdentity *a, const FileIdentity *b)
+bool
+qlog_copy_same_file(const QlogFileIdentity *a, const QlogFileIdentity *b)
 {
 	return a->inode == b->inode && (a->born == b->born || a->born == 0 || b->born == 0);
 }
@@ -60,22 +51,22 @@ copy_same_identity(const FileIdentity *a, const FileIdentity *b)
  * file.
  */
 static QcStatus
-copy_read_identities(FileIdentity *recorded, FileIdentity *actual, QcError *err)
+copy_read_identities(QlogFileIdentity *recorded, QlogFileIdentity *actual, QcError *err)
 {
 	QcTextField fields[2] = {{.key = "inode"}, {.key = "born"}};
 	QcStatus	status = qc_text_read(qlog_io(), QC_PLACE_NAME, fields, 2, err);
 
 	if (status == QC_OK && (!qc_text_number(fields[0].value, &recorded->inode) || !qc_text_number(fields[1].value, &recorded->born)))
 		status = qc_text_damaged(QC_PLACE_NAME, err);
-	return status == QC_OK ? copy_stat_identity(QC_PLACE_NAME, actual, err) : status;
+	return status == QC_OK ? qlog_copy_identify(qlog_directory(), QC_PLACE_NAME, actual, err) : status;
 }
 
 QcStatus
 qlog_copy_check(QcError *err)
 {
 	const QcIo *io = qlog_io();
-	FileIdentity recorded;
-	FileIdentity actual;
+	QlogFileIdentity recorded;
+	QlogFileIdentity actual;
 	int			rc;
 	QcStatus	status = copy_read_identities(&recorded, &actual, err);
 
@@ -85,7 +76,7 @@ qlog_copy_check(QcError *err)
 		qc_error_clear(err);
 		return QC_OK;
 	}
-	if (status != QC_OK || copy_same_identity(&recorded, &actual))
+	if (status != QC_OK || qlog_copy_same_file(&recorded, &actual))
 		return status;
 	rc = io->unlink(io->context, QC_MARKER_NAME);
 	if (rc == 0 || rc == ENOENT)
@@ -102,13 +93,13 @@ qlog_copy_note_original(QcError *err)
 {
 	const QcIo *io = qlog_io();
 	char		lines[64];
-	FileIdentity recorded;
-	FileIdentity actual;
+	QlogFileIdentity recorded;
+	QlogFileIdentity actual;
 	QcHandle	handle;
 	int			rc;
 	QcStatus	status = copy_read_identities(&recorded, &actual, err);
 
-	if (status == QC_OK && copy_same_identity(&recorded, &actual))
+	if (status == QC_OK && qlog_copy_same_file(&recorded, &actual))
 		return QC_OK;
 	if (status != QC_OK && status != QC_MISSING)
 		return status;
@@ -119,7 +110,7 @@ qlog_copy_note_original(QcError *err)
 	if (rc != 0)
 		return qc_error_sys(err, rc, QC_PLACE_NAME, "could not create file");
 	io->close(io->context, handle);
-	status = copy_stat_identity(QC_PLACE_NAME ".tmp", &actual, err);
+	status = qlog_copy_identify(qlog_directory(), QC_PLACE_NAME ".tmp", &actual, err);
 	snprintf(lines, sizeof(lines), "inode = " UINT64_FORMAT "\nborn = " UINT64_FORMAT "\n", actual.inode, actual.born);
 
 	/* This overwrites the temporary file, which keeps its inode, and renames it. */

@@ -16,6 +16,19 @@
 
 #include "core/base/error.h"
 
+/* The properties of a file that its copies do not share. */
+typedef struct QlogFileIdentity
+{
+	uint64_t	inode;
+	uint64_t	born;			/* creation time in nanoseconds; 0 if unknown */
+} QlogFileIdentity;
+
+/* Ask the file system for the identity of a file. */
+extern QcStatus qlog_copy_identify(const char *directory, const char *name, QlogFileIdentity *identity, QcError *err);
+
+/* Are these the same file? Creation times count only if both are known. */
+extern bool qlog_copy_same_file(const QlogFileIdentity *a, const QlogFileIdentity *b);
+
 /* Call before opening the directory. If it is a copy, remove the marker so that recovery knows. */
 extern QcStatus qlog_copy_check(QcError *err);
 

@@ -1,15 +1,22 @@
 /*
  * server_link.c
- *		Which server a data directory outside PGDATA belongs to.
+ *		Which server a directory of qlog outside PGDATA belongs to.
+ *
+ * The record also identifies the directory's lock file. A copy of the directory has another one, so
+ * the record that was copied with it says nothing.
  */
 #include "pg/files/server_link.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
 
+#include "access/xlog.h"
+#include "common/file_perm.h"
 #include "miscadmin.h"
+#include "storage/fd.h"
 
 #include "pg/base/settings.h"
-#include "pg/files/io.h"
+#include "pg/files/copy_check.h"
 #include "pg/files/root.h"
 #include "pg/files/witness.h"
 
@@ -17,25 +24,77 @@
 #include "core/dir/io_posix.h"
 #include "core/dir/text_file.h"
 
-/* Do both paths exist, and lead to one directory? */
-static bool
-link_is_same(const char *a, const char *b)
-{
-	struct stat x;
-	struct stat y;
+/* The sites, and then the data directory. */
+#define PLACES (QC_SITES + 1)
 
-	return stat(a, &x) == 0 && stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+/* One directory that may lie outside PGDATA. */
+typedef struct LinkPlace
+{
+	const char *path;			/* "" if it is not in use */
+	const char *setting;
+	const char *record;
+	const char *lock;
+} LinkPlace;
+
+static LinkPlace
+link_place(int number)
+{
+	if (number == QC_SITE_JOURNAL)
+		return (LinkPlace) {qlog_site(QC_SITE_JOURNAL), "qlog.journal_directory", "q0.SERVER", "q0.LOCK"};
+	if (number == QC_SITE_CHECKPOINT)
+		return (LinkPlace) {qlog_site(QC_SITE_CHECKPOINT), "qlog.checkpoint_directory", "store.SERVER", "store.LOCK"};
+	return (LinkPlace) {qlog_directory(), "qlog.data_directory", QC_SERVER_NAME, "LOCK"};
 }
 
-/* Read the recorded paths. A file that names another directory was copied from there, and says nothing. */
 static bool
-link_read(const QcIo *io, QcTextField fields[2])
+link_is_outside(const LinkPlace *place)
 {
-	QcError		ignored;
+	return place->path[0] != '\0' && !qlog_root_in_pgdata(place->path);
+}
 
-	fields[0] = (QcTextField) {.key = "directory"};
-	fields[1] = (QcTextField) {.key = "server"};
-	return qc_text_read(io, QC_SERVER_NAME, fields, 2, &ignored) == QC_OK && link_is_same(fields[0].value, qlog_directory());
+static bool
+link_is_this_server(const char *pgdata)
+{
+	struct stat other;
+	struct stat own;
+
+	return stat(pgdata, &other) == 0 && stat(".", &own) == 0 && other.st_dev == own.st_dev && other.st_ino == own.st_ino;
+}
+
+/* Read the path of the PGDATA that the place has recorded. Returns false if it has no record of its own. */
+static bool
+link_read(const LinkPlace *place, char server[QC_TEXT_VALUE])
+{
+	QcTextField fields[3] = {{.key = "server"}, {.key = "inode"}, {.key = "born"}};
+	QlogFileIdentity recorded;
+	QlogFileIdentity actual;
+	QcIoPosix	root;
+	QcError		ignored;
+	QcStatus	status;
+
+	if (qc_io_posix_open(&root, place->path) != 0)
+		return false;
+	status = qc_text_read(&root.io, place->record, fields, lengthof(fields), &ignored);
+	qc_io_posix_close(&root);
+	strlcpy(server, fields[0].value, QC_TEXT_VALUE);
+	return status == QC_OK && qc_text_number(fields[1].value, &recorded.inode) && qc_text_number(fields[2].value, &recorded.born) &&
+		qlog_copy_identify(place->path, place->lock, &actual, &ignored) == QC_OK && qlog_copy_same_file(&recorded, &actual);
+}
+
+/* Is PGDATA a restored backup? pg_rewind writes a label too, but its target keeps its own directories. */
+static bool
+link_finds_backup(void)
+{
+	char		line[MAXPGPATH];
+	FILE	   *label = AllocateFile(BACKUP_LABEL_FILE, "r");
+	bool		rewound = false;
+
+	if (label == NULL)
+		return false;
+	while (fgets(line, sizeof(line), label) != NULL)
+		rewound |= strcmp(line, "BACKUP METHOD: pg_rewind\n") == 0;
+	FreeFile(label);
+	return !rewound;
 }
 
 /*
@@ -45,33 +104,66 @@ link_read(const QcIo *io, QcTextField fields[2])
 void
 qlog_server_link_check(void)
 {
-	QcIoPosix	root;
-	QcTextField fields[2];
 	uint64		directory = qlog_witness_directory(".");
-	const char *other = fields[1].value;
-	bool		linked;
 
-	if (directory == 0 || qc_io_posix_open(&root, qlog_directory()) != 0)
-		return;
-	linked = link_read(&root.io, fields);
+	for (int i = 0; i < PLACES && directory != 0; i++)
+	{
+		LinkPlace	place = link_place(i);
+		char		server[QC_TEXT_VALUE];
+
+		if (!link_is_outside(&place) || !link_read(&place, server))
+			continue;
+		if (!link_is_this_server(server) && qlog_witness_directory(server) == directory)
+			ereport(FATAL,
+					(errcode(ERRCODE_OBJECT_IN_USE),
+					 errmsg("the directory \"%s\" of qlog belongs to the server in \"%s\"", place.path, server),
+					 errdetail("This server is a copy of that one, and would change its queues."),
+					 errhint("Give this server its own copy of the directory, in \"%s\". "
+							 "If it replaces the other server for good, delete \"%s/" QLOG_WITNESS_FILE "\".", place.setting, server)));
+		if (link_finds_backup())
+			ereport(FATAL,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("the directory \"%s\" of qlog was not restored with this backup", place.path),
+					 errdetail("It may be newer than the tables. This start would then undo queue work in it for good."),
+					 errhint("Restore a copy of the directory that was made with the backup. "
+							 "To start with this one all the same, delete \"%s/%s\".", place.path, place.record)));
+	}
+}
+
+static QcStatus
+link_write(const LinkPlace *place, QcError *err)
+{
+	char		lines[QC_TEXT_MAX];
+	QlogFileIdentity lock;
+	QcIoPosix	root;
+	QcStatus	status = qlog_copy_identify(place->path, place->lock, &lock, err);
+	int			rc;
+
+	if (status != QC_OK)
+		return status;
+	rc = qc_io_posix_open(&root, place->path);
+	if (rc != 0)
+		return qc_error_sys(err, rc, place->path, "could not open directory");
+	snprintf(lines, sizeof(lines), "server = %s\ninode = " UINT64_FORMAT "\nborn = " UINT64_FORMAT "\n", DataDir, (uint64) lock.inode, (uint64) lock.born);
+	status = qc_text_write(&root.io, place->record, lines, err);
+	if (status == QC_OK && fchmodat(root.root, place->record, (mode_t) pg_file_create_mode, 0) != 0)
+		status = qc_error_sys(err, errno, place->record, "could not set the mode of file");
 	qc_io_posix_close(&root);
-	if (linked && !link_is_same(other, ".") && qlog_witness_directory(other) == directory)
-		ereport(FATAL,
-				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("the directory \"%s\" of qlog belongs to the server in \"%s\"", qlog_directory(), other),
-				 errdetail("This server is a copy of that one, and would change its queues."),
-				 errhint("Give this server its own copy of the directory, in \"qlog.data_directory\". "
-						 "If it replaces the other server for good, delete \"%s/" QLOG_WITNESS_FILE "\".", other)));
+	return status;
 }
 
 QcStatus
 qlog_server_link_note(QcError *err)
 {
-	QcTextField fields[2];
-	char		lines[QC_TEXT_MAX];
+	QcStatus	status = QC_OK;
 
-	if (qlog_root_in_pgdata(qlog_directory()) || (link_read(qlog_io(), fields) && link_is_same(fields[1].value, ".")))
-		return QC_OK;
-	snprintf(lines, sizeof(lines), "directory = %s\nserver = %s\n", qlog_directory(), DataDir);
-	return qc_text_write(qlog_io(), QC_SERVER_NAME, lines, err);
+	for (int i = 0; i < PLACES && status == QC_OK; i++)
+	{
+		LinkPlace	place = link_place(i);
+		char		server[QC_TEXT_VALUE];
+
+		if (link_is_outside(&place) && !(link_read(&place, server) && link_is_this_server(server)))
+			status = link_write(&place, err);
+	}
+	return status;
 }

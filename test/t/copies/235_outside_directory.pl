@@ -34,6 +34,15 @@ like(slurp_file($trial->logfile), qr/belongs to the server in "\Q@{[ $x->data_di
 	'it names the cause and the remedy');
 is(scalar qx($sums), $before, 'and has changed nothing');
 
+my $pgdata = $x->data_dir;
+rename $pgdata, "$pgdata.kept" or die $!;
+rename $trial->data_dir, $pgdata or die $!;
+ok(!$x->start(fail_ok => 1), 'nor in the place of the original');
+like(slurp_file($x->logfile), qr/was not restored with this backup.*HINT:  Restore a copy/s, 'which it says too');
+is(scalar qx($sums), $before, 'without a change');
+rename $pgdata, $trial->data_dir or die $!;
+rename "$pgdata.kept", $pgdata or die $!;
+
 $x->backup_fs_cold('cold');
 system_or_bail('cp', '-a', $outside, "$outside.copy");
 my $own = copy_of('own', 'cold');
@@ -47,5 +56,21 @@ my $heir = copy_of('heir', 'moved');
 unlink $x->data_dir . '/qlog.witness' or die $!;
 $heir->start;
 is($heir->sql($messages), 2, 'a copy that replaces the original takes its directory');
+$heir->stop;
+
+foreach my $site (qw(journal checkpoint))
+{
+	$x = QlogNode->started($site, init => { allows_streaming => 1 }, conf => ["qlog.${site}_directory = '$outside.$site'"]);
+	$x->sql("select queue_push('q', '1')");
+	$x->backup('copy');
+	$x->stop;
+
+	my $copy = copy_of("${site}_copy", 'copy');
+	ok(!$copy->start(fail_ok => 1), "a copy does not take the original's $site");
+	like(slurp_file($copy->logfile), qr/its own copy of the directory, in "qlog.${site}_directory"/, 'and names that setting');
+	$x->start;
+	is($x->sql($messages), 1, 'the original goes on');
+	$x->stop;
+}
 
 done_testing();
