@@ -8,19 +8,20 @@
 #include "storage/ipc.h"
 #include "storage/shmem.h"
 
-#include "pg/commit/carry.h"
-#include "pg/commit/guard.h"
-#include "pg/commit/stash.h"
+#include "pg/log/carry.h"
+#include "pg/log/guard.h"
+#include "pg/log/stash.h"
 #include "pg/module/upgrade.h"
-#include "pg/shared/backup.h"
+#include "pg/files/backup.h"
 #include "pg/shared/history.h"
 #include "pg/shared/in_use.h"
-#include "pg/shared/invalidation.h"
+#include "pg/files/invalidation.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
+#include "pg/files/server_link.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/syncfs.h"
-#include "pg/shared/witness.h"
+#include "pg/files/syncfs.h"
+#include "pg/files/witness.h"
 #include "pg/trace/buffer.h"
 #include "pg/worker/duty.h"
 
@@ -65,6 +66,7 @@ startup_attach_shmem(void)
 		previous_startup_hook();
 	if (!IsUnderPostmaster)
 	{
+		qlog_server_link_check();
 		qlog_upgrade_directory();
 		qlog_backup_restored();
 		qlog_witness_note_backup();

@@ -32,20 +32,20 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/commit/decisions.h"
-#include "pg/commit/flush.h"
-#include "pg/commit/guard.h"
-#include "pg/commit/replication.h"
+#include "pg/log/decisions.h"
+#include "pg/log/flush.h"
+#include "pg/log/guard.h"
+#include "pg/log/replication.h"
 #include "pg/damage/refused_start.h"
-#include "pg/shared/backup.h"
-#include "pg/shared/disk.h"
+#include "pg/files/backup.h"
+#include "pg/files/disk.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/io.h"
-#include "pg/shared/low_water.h"
+#include "pg/files/io.h"
+#include "pg/files/low_water.h"
 #include "pg/shared/prefault.h"
-#include "pg/shared/sleepers.h"
+#include "pg/files/sleepers.h"
 #include "pg/shared/snapshot.h"
-#include "pg/shared/witness.h"
+#include "pg/files/witness.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/divert.h"
 #include "pg/worker/duty.h"
@@ -313,6 +313,8 @@ checkpoint_commit_batch(QcError *err)
 	qlog_unlock_state();
 	if (qlog_recover_following() == NULL)
 		qlog_witness_logged(batch.mark.seq);
+	else
+		qlog_witness_followed();
 	return QC_OK;
 }
 

@@ -26,20 +26,21 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/commit/carry.h"
-#include "pg/commit/flush.h"
-#include "pg/commit/guard.h"
-#include "pg/commit/rmgr.h"
+#include "pg/log/carry.h"
+#include "pg/log/flush.h"
+#include "pg/log/guard.h"
+#include "pg/log/rmgr.h"
 #include "pg/damage/refused_start.h"
 #include "pg/message/fetch.h"
-#include "pg/shared/backup.h"
-#include "pg/shared/copy_check.h"
-#include "pg/shared/io.h"
-#include "pg/shared/open_files.h"
-#include "pg/shared/root.h"
-#include "pg/shared/sleepers.h"
-#include "pg/shared/syncfs.h"
-#include "pg/shared/witness.h"
+#include "pg/files/backup.h"
+#include "pg/files/copy_check.h"
+#include "pg/files/io.h"
+#include "pg/files/open_files.h"
+#include "pg/files/root.h"
+#include "pg/files/server_link.h"
+#include "pg/files/sleepers.h"
+#include "pg/files/syncfs.h"
+#include "pg/files/witness.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/worker.h"
 
@@ -280,7 +281,7 @@ recover_show_progress(void *context, const char *phase, uint64_t done, uint64_t 
 }
 
 /*
- * Sync the whole file system, as pg/commit/flush.c does for many files. *done stays false if that
+ * Sync the whole file system, as pg/log/flush.c does for many files. *done stays false if that
  * is unavailable or disabled.
  */
 static QcStatus
@@ -446,6 +447,8 @@ recover_open_directory(QcIdentity *identity, QcError *err)
 		status = recover_lock_sites(err);
 	if (status == QC_OK)
 		status = qlog_copy_note_original(err);
+	if (status == QC_OK)
+		status = qlog_server_link_note(err);
 	if (status == QC_OK)
 		status = qc_dir_sweep(qlog_io(), identity->layout, &strays, err);
 	if (status == QC_OK && strays > 0)
@@ -639,9 +642,9 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		status = recover_state(worker, &identity, &start, err);
 
 	/*
-	 * 5. The checkpoint may belong to another lineage, as on a replaced server that now follows its
-	 * successor. An older snapshot may lie in their common history, if they have one. So put the
-	 * store aside and repeat step 4 from each snapshot. If none fits, report the first error.
+	 * 5. The checkpoint may belong to another lineage, as on a replaced server that now follows
+	 * its successor. An older snapshot may lie in their common history, if they have one. So put
+	 * the store aside and repeat step 4 from each snapshot. If none fits, report the first error.
 	 */
 	if (status == QC_HISTORY)
 	{
@@ -684,8 +687,8 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		status = qlog_witness_forget_backup(err);
 
 	/*
-	 * 8. Delete the logs that step 4 has retired; a failure is left to the next start. Then let the
-	 * snapshots limit the low-water mark, before a worker can remove a file that they need.
+	 * 8. Delete the logs that step 4 has retired; a failure is left to the next start. Then let
+	 * the snapshots limit the low-water mark, before a worker can remove a file that they need.
 	 */
 	if (status == QC_OK && start.changed)
 	{
@@ -698,8 +701,8 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 		qlog_snapshot_start();
 
 	/*
-	 * 9. A primary removes the stash, rebuilds the dedup ids and is ready. A standby goes on to follow
-	 * the stash, and takes this step at its promotion.
+	 * 9. A primary removes the stash, rebuilds the dedup ids and is ready. A standby goes on to
+	 * follow the stash, and takes this step at its promotion.
 	 */
 	if (status != QC_OK || start.follower == NULL)
 		return recover_complete(worker, status, began, err);
