@@ -1,4 +1,4 @@
-# pg_auto_failover with a monitor, a primary and two secondaries, set up as in doc/operations/pg_auto_failover.md.
+# pg_auto_failover with a monitor, a primary and two secondaries, set up as in doc/operations/failover.md.
 #
 # Needs: pg-auto-failover-cli postgresql-VERSION-auto-failover
 

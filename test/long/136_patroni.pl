@@ -1,4 +1,4 @@
-# Patroni with etcd and three servers, set up as in doc/operations/patroni.md.
+# Patroni with etcd and three servers, set up as in doc/operations/failover.md.
 #
 # Needs: patroni python3-etcd etcd-server
 

@@ -1,4 +1,4 @@
-# pg_upgrade and qlog_adopt keep all messages, by copying and with --link (doc/operations/upgrade-postgresql.md).
+# pg_upgrade and qlog_adopt keep all messages, by copying and with --link (doc/operations/upgrade.md).
 #
 # QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL in which qlog is installed. Without it, the new cluster has
 # the same version.

@@ -1,4 +1,4 @@
-# pg_basebackup under load, pg_verifybackup, and a restore to a point (doc/operations/backup-pg-basebackup.md).
+# pg_basebackup under load, pg_verifybackup, and a restore to a point (doc/operations/backup.md).
 
 use strict;
 use warnings;

@@ -1,4 +1,4 @@
-# A full and an incremental backup by pgBackRest under load, and a delta restore (doc/operations/backup-pgbackrest.md).
+# A full and an incremental backup by pgBackRest under load, and a delta restore (doc/operations/backup.md).
 #
 # Needs: pgbackrest
 

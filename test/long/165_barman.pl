@@ -1,4 +1,4 @@
-# Backups by Barman under load, streamed and by incremental rsync, and a restore of each (doc/operations/backup-barman.md).
+# Backups by Barman under load, streamed and by incremental rsync, and a restore of each (doc/operations/backup.md).
 #
 # Needs: barman rsync
 

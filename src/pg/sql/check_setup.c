@@ -4,7 +4,7 @@
  *
  * The function is needed most if something is wrong, so it does not pass the gate. It answers on a
  * standby, after a refused start, and even if the library was not preloaded. Each check reports
- * the gravest problem that it finds. doc/operations/check-setup.md explains them to operators.
+ * the gravest problem that it finds. doc/operations/going-live.md explains them to operators.
  */
 #include "postgres.h"
 

@@ -1,4 +1,4 @@
-# The promises of doc/operations/failover.md and archive-restore.md: the errors of a restore with the wrong settings, none of which
+# The promises of doc/operations/failover.md and backup.md: the errors of a restore with the wrong settings, none of which
 # loses a message; the id of the resource manager; and that neither a base backup nor pg_rewind copies the reserve.
 
 use strict;

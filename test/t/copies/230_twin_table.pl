@@ -412,7 +412,7 @@ sub hand_over
 	return $to;
 }
 
-# Steps 3 and 4 of doc/operations/upgrade-postgresql.md.
+# Steps 4 and 5 of "Upgrade PostgreSQL" in doc/operations/upgrade.md.
 sub adopts
 {
 	my ($new) = @_;

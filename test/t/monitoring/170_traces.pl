@@ -91,7 +91,7 @@ ok($bytes > 700_000 && $bytes <= 1024 * 1024, "the files use qlog.trace_max_size
 is($node->sql('select bytes from qlog_stat_traces'), $bytes, 'as the view says');
 is(story($first) . '/' . story($last), '/pushed', 'the oldest events made room');
 
-page_sql_ok($node, 'other', 'doc/howto/trace-messages.md');
+page_sql_ok($node, 'other', 'doc/operations/monitoring.md');
 
 $node->sql("alter system set qlog.trace_retention = '1s'");
 $node->reload;

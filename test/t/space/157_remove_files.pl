@@ -36,7 +36,7 @@ $node->sql('drop extension qlog');
 preload('');
 append_to_file("$dir/notes.txt", 'mine');
 symlink $node->data_dir . '/base', "$dir/snapshots/link" or die $!;
-my ($declare) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/remove.md") =~ /^(CREATE FUNCTION .*?;)/ms;
+my ($declare) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/upgrade.md") =~ /^(CREATE FUNCTION .*?;)/ms;
 is($node->sql("$declare select action from pg_temp.qlog_remove_files(dry_run => false)"),
 	"deleted\ndeleted\nkept: not a file of qlog\ndeleted", 'after DROP EXTENSION, the function of the manual deletes them');
 is(join(' ', glob "$dir/* $site/*"), "$dir/notes.txt", 'only the foreign file is left');
