@@ -3,11 +3,11 @@
 # It needs a new cluster with the extension, which it finds by the PG* variables. "make reference" and a test run it.
 #
 # The pages are written by hand, with a section "## name" for each function, view and type. This program fills in the
-# summaries and errors from the COMMENTs, the signatures, the types of columns, the facts of settings, the index, and the
-# output of the examples. It fails if an object, argument, column or setting is not described, or no longer exists.
+# summaries and errors from the COMMENTs, the signatures, the types of columns, the facts of settings, and the index.
+# It fails if an object, argument, column or setting is not described, or no longer exists, or if a function has no example.
 #
-# An example must raise an error exactly if it says "-- fails". Output after "Your rows will differ:" is kept as long as
-# its column names are right; empty the block to renew it.
+# An argument is described by an item "- `name`: ..." in its section, or among the common ones in reference.md. A column is
+# described by a row of a table. The words "arguments are as in `other`" and "columns are as in `other`" cover the rest.
 
 use strict;
 use warnings;
@@ -16,27 +16,19 @@ use File::Path qw(make_path);
 use FindBin;
 use IPC::Run ();
 use JSON::PP;
-use List::Util qw(pairs uniq);
+use List::Util qw(uniq);
 
 my ($from, $to) = @ARGV;
-my (%forms, @described, @faults);
+my (%forms, @common_arguments, @described, @faults);
 
-# The causes of the SQLSTATEs that a COMMENT may list without an explanation.
-my %usual_cause = (
-	22004 => 'a required argument is NULL',
-	25006 => 'read-only transaction or standby',
-	42501 => 'no privilege',
-	42602 => 'invalid name',
-	42622 => 'name too long',
-	42704 => 'no such queue',
-	42939 => 'reserved name',
-	53100 => 'the disk is full',
-	53200 => 'qlog.state_memory is full',
-	55006 => 'the pop is uncommitted in another session',
-	'57P03' => 'qlog is still recovering',
-	58030 => 'a file cannot be read or written',
-	XX000 => 'a fault of qlog',
-	XX001 => 'a file is damaged');
+# The SQLSTATEs that a COMMENT may list without an explanation. reference.md explains them once for all functions.
+my %usual = map { $_ => 1 } qw(22004 25006 42501 42602 42622 42704 42939 53100 53200 55006 57P03 58030 XX000 XX001);
+
+# The functions whose example cannot run in one cluster, and stands on a page for operators.
+my %needs_two_clusters = (qlog_adopt => 1);
+
+# The sentences on who sees a view, which the head of its page has once.
+my $usual_readers = qr/\n(?:A role sees the queues on which it has a privilege, and pg_monitor sees all|Only members of pg_monitor may read it)\./;
 
 sub slurp
 {
@@ -55,77 +47,104 @@ sub write_page
 	return;
 }
 
-# Returns the rows and errors that a script prints.
-sub psql
+sub query
 {
-	my ($script, @options) = @_;
+	my ($script) = @_;
 	my $output;
 
-	local @ENV{qw(PGTZ PGDATESTYLE PGOPTIONS)} = ('UTC', 'ISO', '-c client_min_messages=warning');
-	IPC::Run::run([ qw(psql -Xq -v VERBOSITY=terse), @options ], '<', \$script, '>&', \$output) or die $output;
-	return $output =~ s/ +$//mgr;
+	IPC::Run::run([qw(psql -XqAt -v ON_ERROR_STOP=1)], '<', \$script, '>&', \$output) or die $output;
+	return $output;
 }
 
-sub query { return psql($_[0], qw(-At -v ON_ERROR_STOP=1)) }
 sub short_types { return $_[0] =~ s/timestamp with time zone/timestamptz/gr }
 sub mark_names { return $_[0] =~ s/\b((?:qlog\.\w+|[a-z]+_\w+)(?:\[\]|\([\w, ]*\))?)/`$1`/gr }
 sub names_in { return $_[0] =~ /`(\w+)`/g }
+sub listed_names { return map { names_in($_) } $_[0] =~ /^- ((?:`\w+`(?:, )?)+):/mg }
+sub comment_of { return $_[0]{comment} =~ s/\n +/ /gr }
 
 sub arguments_of
 {
 	return map { s/^IN //r =~ s/::.*//r } grep { !/^OUT / } split /, /, short_types($_[0]{arguments} // '');
 }
 
+# Returns the names of the "arguments" or "columns" of an object, in all its forms.
+sub real_names
+{
+	my ($name, $kind) = @_;
+	my @forms = @{ $forms{$name} or die "$name does not exist\n" };
+
+	return keys %{ $forms[0]{columns} // {} } if $kind eq 'columns';
+	return map { /(?:INOUT )?(\w+)/ } map { arguments_of($_) } @forms;
+}
+
+# The names in "implied" need no description here, and need not exist.
 sub compare_names
 {
-	my ($what, $written, $real) = @_;
-	my %written = map { $_ => 1 } @$written;
-	my %real = map { $_ => 1 } @$real;
+	my ($what, $written, $real, @implied) = @_;
+	my (%written, %real);
 
-	push @faults, map { "$what $_ is not described" } grep { !$written{$_} } sort keys %real;
+	$written{$_}++ foreach @$written;
+	$real{$_} = 1 foreach @$real;
+	push @faults, map { "$what $_ is described twice" } grep { $written{$_} > 1 } sort keys %written;
 	push @faults, map { "$what $_ does not exist" } grep { !$real{$_} } sort keys %written;
+	delete @real{ @$written, @implied };
+	push @faults, map { "$what $_ is not described" } sort keys %real;
 	return;
 }
 
-# Returns the summary and signature of one form. A later overload omits a long tail of arguments that the first one shows.
-sub synopsis
+# Returns the signature of one form, with the optional arguments in brackets. A later overload has "..." in place of a
+# long run of arguments that the first one shows.
+sub signature
 {
 	my ($form, $first) = @_;
-	my $summary = mark_names($form->{comment} =~ s/\nErrors: .*//sr =~ s/\n +/ /gr);
-	my @arguments = arguments_of($form);
-	my @first = arguments_of($first);
+	my $shown = join '|', map { quotemeta } arguments_of($first);
+	my $required = join ', ', grep { !/ DEFAULT / } arguments_of($form);
+	my $optional = join ', ', grep { / DEFAULT / } arguments_of($form);
 
-	return "*\u$form->{kind}.* $summary\n\n" unless defined $form->{result};
-	splice(@arguments, 2, @arguments, '...')
-	  if $form != $first && @arguments > 3 && "@arguments[2 .. $#arguments]" eq "@first[2 .. $#first]";
+	$optional =~ s/(?:$shown)(?:, (?:$shown)){2,}/.../g if $form != $first;
+	$optional = $optional =~ s/ DEFAULT NULL//gr =~ s/ DEFAULT / = /gr;
 
-	my $list = length("@arguments") > 60 ? "\n    " . join(",\n    ", @arguments) . "\n" : join(', ', @arguments);
-	my $call = "$form->{name}($list)";
+	my $call = "$form->{name}($required" . ($optional eq '' ? '' : $required eq '' ? "[$optional]" : " [, $optional]") . ')';
 
 	$call = $form->{kind} eq 'procedure' ? "CALL $call" : "$call RETURNS " . short_types($form->{result});
-	return "$summary\n\n```text\n$call\n```\n\n";
+	$call =~ s/^(?=.{101})(.{1,99}[^[],) /$1\n    /m foreach 1 .. 5;
+	return "$call\n";
 }
 
-# Turns the sentences "Errors: ..." of all forms into one table. Words such as "and at COMMIT" apply to all later codes.
-sub error_table
+# Returns one sentence with the errors that the COMMENTs of all forms explain. Words such as "and at COMMIT" apply to all
+# later codes.
+sub errors_of
 {
 	my ($name) = @_;
-	my %causes;
+	my (%causes, @others);
 
-	foreach my $errors (map { $_->{comment} =~ s/\n +/ /gr =~ /^Errors: (.*)\./m } @{ $forms{$name} })
+	foreach my $errors (map { comment_of($_) =~ /^Errors: (.*)\./m } @{ $forms{$name} })
 	{
 		my $occasion = '';
 
 		while ($errors =~ /(?:, and ([\w ]+?) )?\b([0-9A-Z]{5})\b(?: \((.*?)\))?/g)
 		{
 			$occasion = "$1: " if defined $1;
-			push @{ $causes{$2} }, $occasion . ($3 // $usual_cause{$2} // die "the COMMENT of $name must explain $2\n");
+			die "the COMMENT of $name must explain $2\n" unless defined $3 || $usual{$2};
+			push @{ $causes{$2} }, "$occasion$3" if defined $3;
 		}
-		$causes{ %causes ? 'others' : 'all' } = ["as in $1"] if $errors =~ /those of (?!$name\b)(.*)/;
+		push @others, $errors =~ /(those of (?!$name\b).*)/;
 	}
-	return '' unless %causes;
-	return join '', "| SQLSTATE | cause |\n|---|---|\n",
-	  (map { "| $_ | " . mark_names(join '; ', @{ $causes{$_} }) . " |\n" } sort keys %causes), "\n";
+
+	my @errors = ((map { "$_ (" . join('; ', uniq @{ $causes{$_} }) . ')' } sort keys %causes), uniq @others);
+
+	return @errors ? 'Errors: ' . mark_names(join ', ', @errors) . ".\n\n" : '';
+}
+
+# Returns what the catalog says about an object. The summary is that of its first form.
+sub synopsis
+{
+	my ($name) = @_;
+	my @forms = @{ $forms{$name} };
+	my $summary = mark_names(comment_of($forms[0]) =~ s/\nErrors: .*//sr =~ s/$usual_readers//r);
+
+	return "*\u$forms[0]{kind}.* $summary\n\n" unless defined $forms[0]{result};
+	return join '', "```text\n", (map { signature($_, $forms[0]) } @forms), "```\n\n$summary\n\n", errors_of($name);
 }
 
 # Checks the section of one object, and returns it with its generated parts renewed.
@@ -137,69 +156,41 @@ sub renew_section
 
 	my $forms = $forms{$name} or return $text;
 	my $columns = $forms->[0]{columns} // {};
-	my $synopsis = join '', map { synopsis($_, $forms->[0]) } @$forms;
-	my $errors = error_table($name);
-	my %rows = (argument => '', column => '', $text =~ /^\| (argument|column) \|.*\n.*\n((?:\|.*\n)+)/mg);
-	my %real = (argument => [ map { /(?:INOUT )?(\w+)/ } map { arguments_of($_) } @$forms ], column => [ keys %$columns ]);
+	my $written = $text =~ s/\A\n(?:<!--catalog-->.*?<!--end-->\n\n?)?//sr;
+	my ($rows) = ($written =~ /^\| column \|.*\n.*\n((?:\|.*\n)+)/m, '');
+	my $inherited = sub {
+		my ($kind) = @_;
+		return map { real_names($_, $kind) } $written =~ /\b$kind are as in \[?`(\w+)`/g;
+	};
 	my $types = sub {
 		my @types = map { short_types($columns->{$_} // '') } names_in("$_[0]");
 		return uniq(@types) == 1 ? $types[0] : join ', ', @types;
 	};
-	my $typed = $rows{column} =~ s/^\|([^|]*)\|[^|]*/"|$1| " . $types->($1) . ' '/mger;
+	my $typed = $rows =~ s/^\|([^|]*)\|[^|]*/"|$1| " . $types->($1) . ' '/mger;
 
-	compare_names("$name: $_", [ map { names_in($_) } $rows{$_} =~ /^\|([^|]*)/mg ], $real{$_}) foreach sort keys %real;
-	$text =~ s/\| type \| meaning \|\n.*\n\K\Q$rows{column}\E/$typed/;
-	$text =~ s/\A\n(?:<!-- from the catalog -->.*?<!-- end -->\n\n)?/\n<!-- from the catalog -->\n\n$synopsis<!-- end -->\n\n/s;
-	$text =~ s/^(?:\| SQLSTATE .*\n(?:\|.*\n)+\n)?(?=\*\*Example)/$errors/m;
+	compare_names("$name: argument", [ listed_names($written) ], [ real_names($name, 'arguments') ],
+		@common_arguments, $inherited->('arguments'));
+	compare_names("$name: column", [ map { names_in($_) } $rows =~ /^\|([^|]*)/mg ], [ keys %$columns ], $inherited->('columns'));
 	push @faults, "$name has no example"
-	  unless $forms->[0]{kind} eq 'type' || $text =~ /^\*\*Example\*\*\n\n```sql\n[^`]*\b$name\b/m;
-	return $text;
+	  if defined $forms->[0]{result} && !$needs_two_clusters{$name} && $written !~ /^```sql\n[^`]*\b$name\b/m;
+	$written =~ s/\| type \| meaning \|\n.*\n\K\Q$rows\E/$typed/;
+	return "\n<!--catalog-->\n\n" . synopsis($name) . "<!--end-->\n\n$written";
 }
 
-# Returns the part of an example's output that is the same in every run.
-sub stable_part
-{
-	my ($output, $varies) = @_;
-
-	return $varies ? $output =~ s/\n.*| //sgr : $output =~ s/\b[0-9a-f]{8}-[0-9a-f-]{27}\b/id/gr;
-}
-
-# Runs the examples of a page in one session with a new extension, and returns the page with their output.
-sub renew_examples
-{
-	my ($page, $text) = @_;
-	my $script = join "\\echo NEXT\n", "SET client_min_messages = error; DROP SCHEMA public CASCADE; CREATE SCHEMA public;\n"
-	  . "CREATE EXTENSION qlog; RESET client_min_messages;\n", $text =~ /^```sql\n([^`]*)/mg;
-	my ($setup, @outputs) = map { s/\n+\z/\n/r } split /^NEXT\n/m, psql($script), -1;
-	my $renew = sub {
-		my ($code, $varies, $old) = @_;
-		my $new = shift @outputs;
-
-		push @faults, "$page: unexpected outcome of\n$code$new" if $code =~ /-- fails/ xor $new =~ /^ERROR:/m;
-		return stable_part($old, $varies) eq stable_part($new, $varies) ? $old : $new;
-	};
-
-	die $setup if $setup ne '';
-	$text =~ s/^```sql\n([^`]*)```\n\n(Your rows will differ:\n\n)?```text\n\K([^`]*)/$renew->($1, $2, $3)/mge;
-	push @faults, "$page: an example has no block for its output" if @outputs;
-	return $text;
-}
-
-# Fills in each setting's row between its name and its example, and checks that the server accepts the example.
+# Fills in each setting's row behind its name.
 sub renew_settings
 {
 	my ($text, $settings) = @_;
-	my $row = qr/^\| `(qlog\.\w+)` .*\| `(.*)` \|$/m;
-	my @examples = pairs $text =~ /$row/g;
+	my $row = qr/^\| `(qlog\.\w+)` \|.*$/m;
 
-	compare_names('setting', [ map { $_->[0] } @examples ], [ keys %$settings ]);
-	query(join '', (map { "ALTER SYSTEM SET $_->[0] = $_->[1];\n" } grep { $settings->{ $_->[0] } } @examples), 'ALTER SYSTEM RESET ALL');
-	return $text =~ s/$row/join ' | ', "| `$1`", @{ $settings->{$1} || [] }, "`$2` |"/ger;
+	compare_names('setting', [ $text =~ /$row/g ], [ keys %$settings ]);
+	return $text =~ s/$row/join(' | ', "| `$1`", @{ $settings->{$1} || [] }) . ' |'/ger;
 }
 
 my $catalog = decode_json(query(slurp("$FindBin::Bin/reference.sql")));
 my $index = slurp("$from/reference.md");
 
+@common_arguments = listed_names($index =~ /^## Common arguments\n(.*?)^## /ms);
 push @{ $forms{ $_->{name} } }, $_ foreach @{ $catalog->{objects} };
 make_path("$to/reference");
 foreach my $page (uniq $index =~ m{\((reference/[\w-]+\.md)\)}g)
@@ -209,9 +200,10 @@ foreach my $page (uniq $index =~ m{\((reference/[\w-]+\.md)\)}g)
 
 	$text =~ s/^## ([a-z]\w+)\n\K(.*?)(?=^## |\z)/renew_section($1, $2)/msge;
 	$text = renew_settings($text, $catalog->{settings}) if $page eq 'reference/settings.md';
-	write_page($page, renew_examples($page, $text));
-	$index =~ s/\(\Q$page\E\) \|\K.*/ $links |/;
+	write_page($page, $text);
+	$index =~ s/^\| \[[^]]*\]\(\Q$page\E\) \|\K.*/ $links |/m;
 }
+$index =~ s/^## (qlog_\w+)\n\K(.*?)(?=^## |\z)/renew_section($1, $2)/msge;
 write_page('reference.md', $index);
 compare_names('object', \@described, [ keys %forms ]);
 die map { "doc/reference: $_\n" } @faults if @faults;

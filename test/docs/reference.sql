@@ -27,8 +27,7 @@ WITH member AS (
 		CASE WHEN unit = 'kB' AND boot_val <> max_val THEN pg_size_pretty(boot_val::bigint * 1024)
 			ELSE concat_ws(' ', coalesce(nullif(boot_val, ''), 'empty'), unit) END,
 		coalesce(array_to_string(enumvals, ', '), min_val || ' to ' || concat_ws(' ', max_val, unit), vartype),
-		CASE context WHEN 'postmaster' THEN 'at start' WHEN 'sighup' THEN 'on reload'
-			WHEN 'superuser' THEN 'per session, superuser' WHEN 'user' THEN 'per session' ELSE context END] AS cells
+		CASE context WHEN 'postmaster' THEN 'restart' WHEN 'sighup' THEN 'reload' WHEN 'user' THEN 'session' ELSE context END] AS cells
 	FROM pg_settings WHERE name LIKE 'qlog.%' AND name NOT LIKE 'qlog.debug%'
 )
 SELECT json_build_object('objects', (SELECT json_agg(object ORDER BY objid) FROM object),

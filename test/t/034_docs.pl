@@ -16,11 +16,11 @@ my $node = QlogNode->started('main');
 
 sub slurp_doc { return slurp_file("$inputs/$_[0]") }
 
-# The options in the contract are those that there are, in the same order.
+# The options in the reference are those that there are, in the same order.
 my ($hint) = ($node->psql('postgres', q{create extension if not exists qlog; select queue_create('q', '{"no such": 1}')}))[2]
 	=~ /Valid options are: (.*)\./;
-my @options = slurp_doc('doc/contract/options.md') =~ /^\| `(\w+)` \|.*$/mg;
-is(join(', ', @options), $hint, 'doc/contract/options.md has every option of a queue');
+my @options = slurp_doc('doc/reference/options.md') =~ /^\| `(\w+)` \|.*$/mg;
+is(join(', ', @options), $hint, 'doc/reference/options.md has every option of a queue');
 
 foreach my $doc ('doc/tutorial.md', 'README.md', 'doc/operations/move-a-queue.md', 'doc/howto/from-kafka-sqs.md')
 {

@@ -24,9 +24,9 @@ $node->sql(qq{
 $node->poll_sql('select sum(pushed) = 6 from qlog_stat_history');
 
 # The metrics of replication need a standby; long/173_prometheus.pl has one.
-my @listed = grep { !/^qlog_(?:follower|replication)_/ } slurp_file("$inputs/doc/operations/metrics.md") =~ /^\| `(qlog_\w+)`/mg;
+my @listed = grep { !/^qlog_(?:follower|replication)_/ } slurp_file("$inputs/doc/reference/metrics.md") =~ /^\| `(qlog_\w+)`/mg;
 my @served = split /\n/, $node->sql(q{set role watcher; select distinct regexp_replace(metric, '_(bucket|sum|count)$', '') from qlog_metrics});
-is_deeply([ sort @listed ], [ sort @served ], 'doc/operations/metrics.md lists the metrics of the view');
+is_deeply([ sort @listed ], [ sort @served ], 'doc/reference/metrics.md lists the metrics of the view');
 unlike($node->sql("explain select * from qlog_metrics where subsystem = 'log'"), qr/qlog_stat_queues/, 'one subsystem is read alone');
 
 command_ok([ $^X, "$inputs/test/docs/monitoring.pl", $dir ], 'the files for exporters and Grafana can be made');

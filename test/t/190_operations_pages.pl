@@ -28,9 +28,6 @@ $node->sql(q{select queue_pop('orders', partition => 'ann', lease => '1 h')});
 $node->sql(q{select queue_nack(lease_id, retry_after => '1 h') from queue_pop('orders', partition => 'bob')});
 page_sql_ok($node, 'postgres', "doc/operations/$_.md") foreach qw(stuck memory disk start processes);
 
-my $guide = slurp_file("$ENV{TEST_INPUTS}/doc/operations/settings.md");
-my @settings = split /\n/, $node->sql(q{select substr(name, 6) from pg_settings where name like 'qlog.%'});
-is(join(' ', sort grep { !/^debug_/ } $guide =~ /`(\w+)`/g), join(' ', sort @settings), 'the guide to the settings names each once');
 $node->stop;
 
 done_testing();
