@@ -12,6 +12,7 @@
 
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
+#include "core/state/walk.h"
 
 #define SLICE_FIRST	4			/* messages of a sweep's first slice; each further one has twice as
 								 * many */
@@ -67,9 +68,9 @@ qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
  * them gone? The caller holds the state lock.
  */
 static bool
-ttl_was_sought(const QlogTtl *ttl, uint64 partition_id)
+ttl_was_sought(const QlogTtl *ttl, uint64 id)
 {
-	QcPartition *partition = qc_partition_by_id(qlog_state, partition_id);
+	QcPartition *partition = qc_partition_by_id(qlog_state, id);
 	QcGroup    *group = partition == NULL ? NULL :
 		qc_group_by_id(qlog_state, QC_AT(qlog_state, QcQueue, partition->queue), ttl->group);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
@@ -79,25 +80,24 @@ ttl_was_sought(const QlogTtl *ttl, uint64 partition_id)
 }
 
 /*
- * Encode the effect that ends the expired messages. Returns false, so that nothing is logged, if
+ * Encode the effect that ends the expired messages. Returns 0, so that nothing is logged, if
  * they were chosen without a lease and a seek has intervened. The caller holds the state lock.
  */
-static bool
-ttl_put(const QlogTtl *ttl, QcSmallPlan *small)
+static uint32
+ttl_put(void *context, QcWriter *w)
 {
+	const QlogTtl *ttl = context;
 	QcExpire	expire = {.lease = ttl->lease, .group = ttl->group};
-	QcWriter	w = qc_plan_small_writer(small);
 
 	Assert(ttl->nexpired > 0);
-	qc_effect_put(&w, QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
+	qc_effect_put(w, QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
 	for (uint32 i = 0; i < ttl->nexpired; i++)
 	{
 		if (ttl->lease == 0 && ttl_was_sought(ttl, ttl->expired[i].partition))
-			return false;
-		qc_effect_put_item(&w, QC_EFFECT_EXPIRE, &ttl->expired[i]);
+			return 0;
+		qc_effect_put_item(w, QC_EFFECT_EXPIRE, &ttl->expired[i]);
 	}
-	qc_plan_small_done(small, &w, 1);
-	return true;
+	return 1;
 }
 
 /*
@@ -108,18 +108,11 @@ static void
 ttl_submit(QlogTtl *ttl)
 {
 	QcExpire	expire = {0};
-	size_t		size = qc_effect_size(QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
-	uint8	   *buffer = palloc(QC_SMALL_BUFFER(size));
-	QcSmallPlan small;
+	QlogSmallEntry entry = {.encode = ttl_put, .context = ttl,
+		.max_bytes = qc_effect_size(QC_EFFECT_EXPIRE, &expire, ttl->nexpired),
+		.uses = &ttl->expired[0].partition, .nuses = ttl->nexpired, .use_stride = sizeof(ttl->expired[0])};
 
-	qc_plan_small(&small, buffer, size);
-	qc_plan_small_uses(&small, &ttl->expired[0].partition, ttl->nexpired, sizeof(ttl->expired[0]));
-	small.plan.pid = (uint32) MyProcPid;
-	qlog_append_begin(&small.plan);
-	if (ttl_put(ttl, &small))
-		qlog_append_sequence(&small.plan);
-	(void) qlog_append_end(&small.plan);
-	pfree(buffer);
+	(void) qlog_log_small(&entry);
 }
 
 /* A large pop may have met many expired messages, so each slice of them gets an entry of its own. */
@@ -148,17 +141,19 @@ ttl_submit_slices(const QlogTtl *ttl)
 static void
 ttl_mark_flights(uint64 lease_id, const TtlLiving *living, uint32 n)
 {
-	QcLease    *lease;
-
-	Assert(n <= SLICE_MAX);
 	qlog_lock_state();
-	lease = qc_lease_by_id(qlog_state, lease_id);
-	for (uint32 i = 0; lease != NULL && i < n; i++)
+	for (uint32 i = 0; i < n; i++)
 	{
-		QcPartition *partition = qc_resident_by_id(qlog_state, living[i].partition);
-		QcFlight   *flight = partition == NULL ? NULL :
-			qc_lease_flight(qlog_state, lease, partition, living[i].position);
+		QcLease    *lease;
+		QcPartition *partition;
+		QcFlight   *flight = NULL;
 
+		if (i > 0 && i % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+		lease = qc_lease_by_id(qlog_state, lease_id);
+		partition = qc_resident_by_id(qlog_state, living[i].partition);
+		if (lease != NULL && partition != NULL)
+			flight = qc_lease_flight(qlog_state, lease, partition, living[i].position);
 		if (flight != NULL)
 			flight->expires_at = living[i].expires_at;
 	}
@@ -171,8 +166,8 @@ qlog_ttl_finish(QlogTtl *ttl)
 	if (ttl->expired == NULL)
 		return;
 	ttl_submit_slices(ttl);
-	for (uint32 i = 0; ttl->lease != 0 && i < ttl->nliving; i += SLICE_MAX)
-		ttl_mark_flights(ttl->lease, ttl->living + i, Min(ttl->nliving - i, SLICE_MAX));
+	if (ttl->lease != 0 && ttl->nliving > 0)
+		ttl_mark_flights(ttl->lease, ttl->living, ttl->nliving);
 	pfree(ttl->expired);
 	pfree(ttl->living);
 }

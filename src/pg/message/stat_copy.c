@@ -1,0 +1,283 @@
+/*
+ * stat_copy.c
+ *		Copying the figures for the views out of the state (stat_copy.h).
+ */
+#include "pg/message/stat_copy.h"
+
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/base/times.h"
+#include "pg/shared/prefault.h"
+#include "pg/shared/shmem.h"
+#include "pg/shared/sleepers.h"
+
+#include "core/delivery/group.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/standing.h"
+#include "core/delivery/volume.h"
+
+/* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
+static const QcQueue *
+stat_copy_queue_name(uint64 id, QlogStatName *name)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
+
+	qc_assert_locked(qlog_state);
+	if (queue == NULL || (queue->state != QC_QUEUE_LIVE && queue->state != QC_QUEUE_DROPPING))
+		return NULL;
+	name->owner = queue->owner;
+	name->flags = queue->flags;
+	name->name_len = queue->name_len;
+	memcpy(name->name, qc_name_at(qlog_state, queue->name), queue->name_len);
+	return queue;
+}
+
+/*
+ * Copy a group's counters and the candidates for its oldest message. The caller holds the state
+ * lock.
+ */
+static void
+stat_copy_group(const QcGroup *group, QlogStatGroup *row)
+{
+	QcView		oldest[3];
+
+	qc_assert_locked(qlog_state);
+	row->name_len = group->name_len;
+	memcpy(row->name, qc_name_at(qlog_state, group->name), group->name_len);
+	row->id = group->id;
+	row->lag = qc_group_lag(group);
+	row->backlog = (QcBacklog) {0};
+	qc_view_group(qlog_state, group, &row->backlog);
+	row->leased = group->nleased;
+	row->acked = group->acked;
+	row->redelivered = group->redelivered;
+	row->last_pop = group->last_pop;
+	row->full = group->nfull;
+	row->noldest = qc_view_oldest(qlog_state, group, oldest);
+	for (uint32 i = 0; i < row->noldest; i++)
+		qlog_locate(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint,
+					&row->oldest[i]);
+}
+
+uint32
+qlog_stat_copy_groups(uint64 id, QlogStatName *name, QlogStatGroup *rows)
+{
+	const QcQueue *queue;
+	uint32		n = 0;
+
+	qlog_lock_state_shared();
+	queue = stat_copy_queue_name(id, name);
+	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
+		 group != NULL && n < QC_GROUPS_MAX; group = QC_AT(qlog_state, QcGroup, group->next))
+	{
+		if (group->state == QC_GROUP_LIVE)
+			stat_copy_group(group, &rows[n++]);
+	}
+	qlog_unlock_state();
+	return n;
+}
+
+/*
+ * Copy a partition, with the obstacle for the group `only`, or with the backlog of all groups if
+ * that is NULL. The caller holds the state lock.
+ */
+static void
+stat_copy_partition(const QcQueue *queue, const QcPartition *partition, const QlogStatGroup *only,
+					QlogStatPartition *row)
+{
+	const QcUnsettled *blocker = qc_view_blocker(qlog_state, partition);
+
+	qc_assert_locked(qlog_state);
+	row->id = partition->id;
+	row->name_len = partition->name_len;
+	memcpy(row->name, qc_name_at(qlog_state, partition->name), partition->name_len);
+	row->first = qc_partition_start(qlog_state, partition);
+	row->next = partition->next;
+	row->backlog = (QcBacklog) {0};
+	row->block.reason = QC_BLOCK_NONE;
+	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(qlog_state, QcGroup, group->next))
+	{
+		if (group->state != QC_GROUP_LIVE)
+			continue;
+		if (only == NULL)
+			qc_view_partition(qlog_state, group, partition, &row->backlog);
+		else if (group->id == only->id)
+			row->block = qc_view_block(qlog_state, group, partition, qlog_now() - qlog_monotonic());
+	}
+	row->bytes = partition->bytes;
+	row->last_push = partition->last_push;
+	row->blocked = blocker != NULL;
+	row->blocker = blocker == NULL ? 0 : blocker->pid;
+	row->blocked_since = blocker == NULL ? 0 : blocker->since;
+}
+
+/*
+ * Return the queue's next partition, or NULL. The search for the obstacles of a group passes over the
+ * sleepers, unless the whole group is held up. The caller holds the state lock, which may be released.
+ */
+static const QcPartition *
+stat_next_partition(const QcQueue *queue, uint64 after, const QlogStatGroup *only)
+{
+	const QcGroup *group = only == NULL ? NULL : qc_group_by_id(qlog_state, queue, only->id);
+
+	if (queue->chunks == 0 || (group != NULL && group->lacks == 0 && qc_queue_delivers(queue)))
+		return qc_resident_after(qlog_state, queue, after);
+	return qlog_rouse_after(queue->id, after);
+}
+
+uint32
+qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, QlogStatName *name, QlogStatPartition *rows)
+{
+	const QcQueue *queue;
+	const QcPartition *partition = NULL;
+	uint32		n = 0;
+
+	qlog_lock_state_shared();
+	queue = stat_copy_queue_name(id, name);
+	while (queue != NULL && n < QC_WALK_SLICE && (partition = stat_next_partition(queue, after, only)) != NULL)
+	{
+		after = partition->id;
+		if (partition->side == QC_SIDE_NONE)
+			stat_copy_partition(queue, partition, only, &rows[n++]);
+	}
+	qlog_unlock_state();
+	QLOG_STOP("between-partitions");
+	return n;
+}
+
+/*
+ * Note the message that the default group's next pop would take first. The caller holds the state
+ * lock.
+ */
+static void
+stat_note_next_message(const QcQueue *queue, QlogStatQueue *row)
+{
+	const QcGroup *group = qc_group_default(qlog_state, queue);
+	QcView		next;
+
+	qc_assert_locked(qlog_state);
+	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);
+	if (row->has_next)
+		qlog_locate(next.partition, next.position, 0, &next.hint, &row->next);
+}
+
+/* Copy a queue and the sums over its groups. The caller holds the state lock. */
+static void
+stat_copy_queue(const QcQueue *queue, QlogStatQueue *row)
+{
+	const QcLog *log = QC_AT(qlog_state, QcLog, queue->log);
+
+	qc_assert_locked(qlog_state);
+	row->queue = *queue;
+	memcpy(row->name, qc_name_at(qlog_state, queue->name), queue->name_len);
+	row->backlog = (QcBacklog) {0};
+	row->depth = qc_view_depth(qlog_state, queue);
+	row->leased = row->waiting = row->nwaiters = row->wakeups = 0;
+	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(qlog_state, QcGroup, group->next))
+	{
+		qc_view_group(qlog_state, group, &row->backlog);
+		row->leased += group->nleased;
+		row->waiting += group->nwaiting;
+		row->nwaiters += group->nlisted;
+		row->wakeups += group->wakeups;
+	}
+	row->waiting += queue->delayed;
+	stat_note_next_message(queue, row);
+	row->live_bytes = qc_volume_queue(qlog_state, queue);
+	row->bytes = log == NULL ? 0 : (log->file - 1) * qlog_segment_bytes() + log->tail;
+}
+
+uint32
+qlog_stat_copy_queues(const uint64 *ids, uint32 n, QlogStatQueue *rows)
+{
+	uint32		copied = 0;
+
+	Assert(n <= QC_WALK_SLICE);
+	qlog_lock_state_shared();
+	for (uint32 i = 0; i < n; i++)
+	{
+		QcQueue    *queue = qc_queue_by_id(qlog_state, ids[i]);
+
+		if (queue != NULL &&
+			(queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING))
+			stat_copy_queue(queue, &rows[copied++]);
+	}
+	qlog_unlock_state();
+	return copied;
+}
+
+/*
+ * Copy a lease with the names of its queue, its group and its first partition. The caller holds
+ * the state lock.
+ */
+static void
+stat_copy_lease(const QcLease *lease, QlogStatLease *row)
+{
+	const QcQueue *queue = QC_AT(qlog_state, QcQueue, lease->queue);
+	const QcGroup *group = QC_AT(qlog_state, QcGroup, lease->group);
+	const QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head);
+
+	qc_assert_locked(qlog_state);
+	row->lease = *lease;
+	row->database = queue->database;
+	row->queue_id = queue->id;
+	row->owner = queue->owner;
+	row->flags = queue->flags;
+	row->queue_len = queue->name_len;
+	memcpy(row->queue, qc_name_at(qlog_state, queue->name), queue->name_len);
+	row->group_len = group->name_len;
+	memcpy(row->group, qc_name_at(qlog_state, group->name), group->name_len);
+	row->partition_len = 0;
+	if (flight != NULL)
+	{
+		const QcPartition *partition = QC_AT(qlog_state, QcPartition,
+											 QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
+
+		row->partition_len = partition->name_len;
+		memcpy(row->partition, qc_name_at(qlog_state, partition->name), partition->name_len);
+	}
+}
+
+/*
+ * Return the lease after the last surviving lease of the previous hold. If none survives, start
+ * over. The caller holds the state lock.
+ */
+static const QcLease *
+stat_resume_lease_walk(const QlogStatLeaseWalk *walk)
+{
+	qc_assert_locked(qlog_state);
+	for (uint32 i = walk->nlast; i-- > 0;)
+	{
+		const QcLease *lease = qc_lease_listed(qlog_state, walk->last[i]);
+
+		if (lease != NULL)
+			return QC_AT(qlog_state, QcLease, lease->all.next);
+	}
+	return QC_AT(qlog_state, QcLease, qlog_state->leases.head);
+}
+
+bool
+qlog_stat_copy_leases(QlogStatLeaseWalk *walk)
+{
+	const QcLease *lease;
+	uint32		n = 0;
+
+	walk->nrows = 0;
+	qlog_prefault_private(walk->rows, QC_WALK_SLICE * sizeof(QlogStatLease));
+	qlog_prefault_state(QC_WALK_SLICE);
+	qlog_lock_state_shared();
+	for (lease = stat_resume_lease_walk(walk); lease != NULL && n < QC_WALK_SLICE; lease = QC_AT(qlog_state, QcLease, lease->all.next))
+	{
+		walk->last[n++] = lease->id;
+
+		/* Skip leases that only wait to be freed, after a drop or a seek. */
+		if (QC_AT(qlog_state, QcQueue, lease->queue)->state != QC_QUEUE_DEAD &&
+			!qc_lease_gone(qlog_state, lease) && lease->nflights > 0)
+			stat_copy_lease(lease, &walk->rows[walk->nrows++]);
+	}
+	qlog_unlock_state();
+	walk->nlast = n;
+	return n > 0;
+}
