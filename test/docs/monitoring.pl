@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # monitoring.pl DIRECTORY: writes the exporters' query files and the Grafana dashboard. "make reference" runs it.
 #
-# The names and help texts come from doc/operations/metrics.md. test/t/monitoring/172_monitoring.pl compares that page with the view
+# The names and help texts come from doc/reference/metrics.md. test/t/monitoring/172_monitoring.pl compares that page with the view
 # qlog_metrics, and the files in doc/monitoring with the output of this program.
 
 use strict;
