@@ -369,11 +369,11 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 	rule('each COMMENT has two to four short sentences on lines of their own', @found);
 }
 
-# Errors: what is raised is what the contract and the COMMENTs say.
+# Errors: what is raised is what the reference and the COMMENTs say.
 {
 	my $server = `\${PG_CONFIG:-pg_config} --includedir-server`;
 	my (%sqlstate, %used, %comment, %functions, @undocumented, @unsaid, @unlisted);
-	my ($table) = text_of('doc/contract.md') =~ /^## Errors\n(.*)/ms;
+	my ($table) = text_of('doc/reference.md') =~ /^## Errors\n(.*)/ms;
 	my $sql = join '', map { text_of($_) } grep { m{^sql/qlog--} } @tracked;
 
 	chomp $server;
@@ -409,9 +409,9 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 		push @unlisted, "$name: $_"
 		  foreach grep { $table !~ /\b$_\b/ } $comment{$name} =~ /\b((?:[02-4]\d|2[BD]|5[3-8]|22|QL|XX)[0-9A-Z]{3})\b(?! bytes| groups)/g;
 	}
-	rule('each SQLSTATE that is raised stands in doc/contract.md', @undocumented);
+	rule('each SQLSTATE that is raised stands in doc/reference.md', @undocumented);
 	rule('each SQLSTATE that a function raises stands in its COMMENT', @unsaid);
-	rule('each SQLSTATE of a COMMENT stands in doc/contract.md', @unlisted);
+	rule('each SQLSTATE of a COMMENT stands in doc/reference.md', @unlisted);
 }
 
 {
