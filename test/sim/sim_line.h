@@ -82,7 +82,8 @@ typedef struct LineNode
 	uint64_t	lsn;			/* of the WAL that it has */
 	uint64_t	redo;			/* where redo begins */
 	bool		copied;
-	bool		followed;		/* it may have replayed the WAL of another server since it last opened */
+	bool		followed;		/* it may have replayed the WAL of another server since it last
+								 * opened */
 	Hand		hand;			/* disk and files */
 	uint8_t    *stash;
 	size_t		stash_len;

@@ -49,7 +49,10 @@ check_kind_truncated(const void *argument)
 		memcpy(copy, buf, cut);
 		CHECK_U64(decode(copy, cut, &effect, NULL), QC_DAMAGED);
 
-		/* the same with a length that agrees with the bytes there are; the first release had no `batch` */
+		/*
+		 * the same with a length that agrees with the bytes there are; the first release had no
+		 * `batch`
+		 */
 		if (cut >= QC_EFFECT_HEAD_SIZE)
 		{
 			qc_store_u32(copy + 4, (uint32_t) (cut - QC_EFFECT_HEAD_SIZE));

@@ -106,7 +106,8 @@ typedef struct QcQueue
 	QcRef		groups;			/* first, through QcGroup.next; not those that are dead */
 	uint32_t	group_changes;	/* groups opened so far; see QcPartition.group_changes */
 	uint32_t	purges;			/* of the whole queue so far, see QcPartition.purges */
-	uint32_t	credited_groups;	/* new groups, also those of seeks, that are reserved but not settled */
+	uint32_t	credited_groups;	/* new groups, also those of seeks, that are reserved but not
+									 * settled */
 	uint32_t	nscanning;		/* groups that have yet to find their start in some partition */
 
 	/* Pushes and pops read the first cache line and change the second. Settling changes the third. */

@@ -69,9 +69,9 @@ extern uint64 qlog_append(QcPlan *plan);
 typedef struct QlogSmallEntry
 {
 	/*
-	 * Write at most max_bytes of effects and return their number, or 0 to log nothing. This runs in
-	 * a critical section and in the exclusive hold of the state lock that sequences the entry. So
-	 * it can check the state, but must not allocate, wait or raise.
+	 * Write at most max_bytes of effects and return their number, or 0 to log nothing. This runs
+	 * in a critical section and in the exclusive hold of the state lock that sequences the entry.
+	 * So it can check the state, but must not allocate, wait or raise.
 	 */
 	uint32		(*encode) (void *context, QcWriter *w);
 	void	   *context;

@@ -47,7 +47,7 @@ dead_copy_step(QlogDeadWalk *walk, uint64 *seq)
 		walk->next = item->position + 1;
 		if (item->state == QC_SIDE_ITEM_LIVE && !qlog_stage_is_taken(walk->side, item->position))
 		{
-			QlogDeadLetter	   *letter = &walk->letters[walk->n++];
+			QlogDeadLetter *letter = &walk->letters[walk->n++];
 
 			qlog_locate(side, item->position, item->attempt, &hint, &letter->loc);
 			letter->target = item->target;

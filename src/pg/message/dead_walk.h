@@ -28,7 +28,7 @@ typedef struct QlogDeadWalk
 	uint64		next;			/* position to go on with */
 	QcRef		hint;			/* item before it, may be gone */
 	uint32		n;
-	QlogDeadLetter		letters[QC_WALK_SLICE];
+	QlogDeadLetter letters[QC_WALK_SLICE];
 } QlogDeadWalk;
 
 /* A group that has letters. */

@@ -149,6 +149,7 @@ pop_must_scan(Pop *pop, const QcPopRequest *request)
 	return pop_batch_has_room(pop, request,
 							  qc_pop_choose(qlog_state, &trial, pop->runs, pop->max_runs, &pop->nruns));
 }
+
 /*
  * Must evicted partitions be loaded before this batch is taken? Load them when fairness requires it,
  * or while the batch is short and the last load added messages. The caller holds the state lock

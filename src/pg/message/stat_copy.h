@@ -93,9 +93,9 @@ typedef struct QlogStatLease
 /* A walk over all leases, which begins zeroed. It may meet a lease more than once. */
 typedef struct QlogStatLeaseWalk
 {
-	uint64		last[QC_WALK_SLICE];		/* ids of the leases of the last hold */
+	uint64		last[QC_WALK_SLICE];	/* ids of the leases of the last hold */
 	uint32		nlast;
-	QlogStatLease	rows[QC_WALK_SLICE];
+	QlogStatLease rows[QC_WALK_SLICE];
 	uint32		nrows;
 } QlogStatLeaseWalk;
 

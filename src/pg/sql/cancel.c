@@ -193,7 +193,7 @@ static uint32
 cancel_submit(Cancel *cancel)
 {
 	QcCancel	effect = {0};
-	QlogSmallEntry entry = {.encode = cancel_put, .context = cancel, .needs.npending = 1, .dependent = true,
+	QlogSmallEntry entry = {.encode = cancel_put, .context = cancel,.needs.npending = 1, .dependent = true,
 		.max_bytes = cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0),
 		.uses = &cancel->items[0].effect.side, .nuses = cancel->n, .use_stride = sizeof(cancel->items[0])};
 	uint32		n;

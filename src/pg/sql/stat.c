@@ -41,7 +41,7 @@ static void
 stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	QlogStatQueue   *rows = palloc(QC_WALK_SLICE * sizeof(QlogStatQueue));
+	QlogStatQueue *rows = palloc(QC_WALK_SLICE * sizeof(QlogStatQueue));
 	uint32		nids;
 	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	uint32		step = qlog_state->sleep.count > 0 ? 1 : QC_WALK_SLICE;

@@ -66,8 +66,8 @@ Datum
 qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	QlogStatGroup   *rows = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
-	QlogStatName	name;
+	QlogStatGroup *rows = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
+	QlogStatName name;
 	uint64	   *ids;
 	uint32		nids;
 
@@ -114,7 +114,7 @@ stat_put_partition(ReturnSetInfo *result, const QlogStatName *queue, const QlogS
 static void
 stat_put_partitions(ReturnSetInfo *result, uint64 id, QlogStatPartition *rows)
 {
-	QlogStatName	name;
+	QlogStatName name;
 	uint64		after = 0;
 	uint32		n;
 
@@ -182,7 +182,7 @@ stat_put_block(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatG
 static void
 stat_put_blocks(ReturnSetInfo *result, uint64 id, const QlogStatGroup *group, QlogStatPartition *rows)
 {
-	QlogStatName	name;
+	QlogStatName name;
 	uint32		n;
 
 	for (uint64 after = 0; (n = qlog_stat_copy_partitions(id, after, group, &name, rows)) > 0; after = rows[n - 1].id)
@@ -205,9 +205,9 @@ stat_put_blocks(ReturnSetInfo *result, uint64 id, const QlogStatGroup *group, Ql
 Datum
 qlog_blocked_partitions(PG_FUNCTION_ARGS)
 {
-	QlogStatGroup   *groups = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
+	QlogStatGroup *groups = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
 	QlogStatPartition *rows = palloc(QC_WALK_SLICE * sizeof(QlogStatPartition));
-	QlogStatName	name;
+	QlogStatName name;
 	uint64	   *ids;
 	uint32		nids;
 

@@ -348,8 +348,8 @@ checkpoint_store_batch(QlogWorker *worker, QcError *err)
 	alone = !qlog_store_is_diverted() && qlog_backup_keep_out();
 
 	/*
-	 * A standby that takes over must begin above the mark, or this server could not follow it. While
-	 * backups are kept out, a copy whose WAL lacks the barrier will have the checkpoint.
+	 * A standby that takes over must begin above the mark, or this server could not follow it.
+	 * While backups are kept out, a copy whose WAL lacks the barrier will have the checkpoint.
 	 */
 	if (batch.whole && qlog_state->replicating && qlog_recover_following() == NULL)
 	{

@@ -391,8 +391,8 @@ xact_pre_commit(void)
 	size_t		nops;
 
 	/*
-	 * 1. Refuse a repeated acknowledgement that comes with other work. That work committed with the
-	 * first acknowledgement, and would happen twice (doc/contract.md).
+	 * 1. Refuse a repeated acknowledgement that comes with other work. That work committed with
+	 * the first acknowledgement, and would happen twice (doc/contract.md).
 	 */
 	if (qlog_stage.nops > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
 	{
@@ -414,8 +414,8 @@ xact_pre_commit(void)
 	}
 
 	/*
-	 * 2. Complete the work. The rooms above may stage more (xact.h). Then discard what a drop makes
-	 * pointless, and the pushes whose dedup ids another transaction has claimed first.
+	 * 2. Complete the work. The rooms above may stage more (xact.h). Then discard what a drop
+	 * makes pointless, and the pushes whose dedup ids another transaction has claimed first.
 	 */
 	qlog_gate_check();
 	qlog_xact_steps.prepare();
@@ -425,8 +425,8 @@ xact_pre_commit(void)
 
 	/*
 	 * 3. Choose between a joint and a queue-only commit. Work that rests on unflushed WAL gets an
-	 * xid, or a crash could keep the work and lose what it has seen. A joint transaction writes the
-	 * rows that describe its queues now, before it logs anything.
+	 * xid, or a crash could keep the work and lose what it has seen. A joint transaction writes
+	 * the rows that describe its queues now, before it logs anything.
 	 */
 	qlog_seen_wal_follow();
 	xid = xact_choose_xid();
@@ -446,7 +446,10 @@ xact_pre_commit(void)
 		return;
 	}
 
-	/* 4. Work that is too large for one entry is split. Only a commit record makes the pieces atomic. */
+	/*
+	 * 4. Work that is too large for one entry is split. Only a commit record makes the pieces
+	 * atomic.
+	 */
 	in_parts = qlog_parts_needed();
 	if (in_parts && xid == 0)
 	{
@@ -467,7 +470,10 @@ xact_pre_commit(void)
 		qlog_log_make(change->queue.log);
 	}
 
-	/* 6. Split work pins its leases before it logs anything, and then logs the entries that must lead. */
+	/*
+	 * 6. Split work pins its leases before it logs anything, and then logs the entries that must
+	 * lead.
+	 */
 	if (in_parts)
 	{
 		xact_pin_leases();
@@ -506,7 +512,10 @@ xact_pre_commit(void)
 		qlog_parts_log(plan, xid, xact_entry_flags);
 	qlog_xact_steps.logged();
 
-	/* 9. A queue-only transaction writes the rows of its queues only now, so that its entry is not joint. */
+	/*
+	 * 9. A queue-only transaction writes the rows of its queues only now, so that its entry is not
+	 * joint.
+	 */
 	if (xid == 0)
 		qlog_xact_steps.record();
 

@@ -37,6 +37,9 @@ $y->wait_for_log(qr/could not connect to the primary/, $mark);
 $y->stop;
 ok(unlink(glob $y->qlog_dir . '/replication/stash.*'), 'the standby loses its stash');
 
+# A standby of an earlier release has no witness either. The WAL alone must show the hole.
+unlink $y->data_dir . '/qlog.witness';
+
 $x->start;
 $x->sql("select queue_push('q', '2')");
 $y->append_conf('postgresql.conf', 'hot_standby = on');
