@@ -60,10 +60,15 @@ qlog_move_check(const char **detail, const char **hint)
 	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
 		return "skipped";
 	table = qlog_stored_open(AccessShareLock, &busy);
-	*detail = busy ? "The table qlog_dumped_queues is locked." :
-		"This database stores no definitions of queues until ALTER EXTENSION qlog UPDATE.";
-	if (table == NULL)
+	*detail = "The table qlog_dumped_queues is locked.";
+	if (busy)
 		return "skipped";
+	if (table == NULL)
+	{
+		*detail = "This database stores no definitions of its queues, so it cannot notice that a pg_upgrade has left them behind.";
+		*hint = "Run ALTER EXTENSION qlog UPDATE. If queues are missing after a pg_upgrade, first hand over the old cluster's directory with qlog_adopt().";
+		return "warning";
+	}
 	count = move_count(table);
 	table_close(table, AccessShareLock);
 	*detail = "No queue of this database has left messages behind.";

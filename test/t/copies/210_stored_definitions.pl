@@ -86,7 +86,7 @@ like(complaints($node, 'app', 'set role alice; select qlog_finish_move()'), qr/p
 # The SQL objects of 1.0, and the update.
 $node->sql('create database old');
 define_queues($node, 'old', '1.0');
-like(moved_check($node, 'old'), qr/^skipped\|.*ALTER EXTENSION/, 'version 1.0 stores nothing');
+like(moved_check($node, 'old'), qr/^warning\|.*ALTER EXTENSION/, 'version 1.0 stores nothing, which the check warns of');
 $node->safe_psql('old', 'set client_min_messages = error; create publication everything for all tables; alter extension qlog update');
 is(definitions_of($node, 'old'), $expected, 'the update keeps the queues');
 rows_match_ok($node, 'old', 'and stores them');
