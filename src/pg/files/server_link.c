@@ -2,8 +2,9 @@
  * server_link.c
  *		Which server a directory of qlog outside PGDATA belongs to.
  *
- * The record also identifies the directory's lock file. A copy of the directory has another one, so
- * the record that was copied with it says nothing.
+ * The record also identifies the directory, by its lock file and its path. A copy has another lock
+ * file, and a snapshot that is mounted beside its original has another path. The record that came with
+ * either says nothing.
  */
 #include "pg/files/server_link.h"
 
@@ -52,20 +53,21 @@ link_is_outside(const LinkPlace *place)
 	return place->path[0] != '\0' && !qlog_root_in_pgdata(place->path);
 }
 
+/* Does `path` exist, and lead to another directory than `own`? */
 static bool
-link_is_this_server(const char *pgdata)
+link_leads_elsewhere(const char *path, const char *own)
 {
-	struct stat other;
-	struct stat own;
+	struct stat a;
+	struct stat b;
 
-	return stat(pgdata, &other) == 0 && stat(".", &own) == 0 && other.st_dev == own.st_dev && other.st_ino == own.st_ino;
+	return stat(path, &a) == 0 && stat(own, &b) == 0 && (a.st_dev != b.st_dev || a.st_ino != b.st_ino);
 }
 
 /* Read the path of the PGDATA that the place has recorded. Returns false if it has no record of its own. */
 static bool
 link_read(const LinkPlace *place, char server[QC_TEXT_VALUE])
 {
-	QcTextField fields[3] = {{.key = "server"}, {.key = "inode"}, {.key = "born"}};
+	QcTextField fields[4] = {{.key = "server"}, {.key = "inode"}, {.key = "born"}, {.key = "directory"}};
 	QlogFileIdentity recorded;
 	QlogFileIdentity actual;
 	QcIoPosix	root;
@@ -77,7 +79,8 @@ link_read(const LinkPlace *place, char server[QC_TEXT_VALUE])
 	status = qc_text_read(&root.io, place->record, fields, lengthof(fields), &ignored);
 	qc_io_posix_close(&root);
 	strlcpy(server, fields[0].value, QC_TEXT_VALUE);
-	return status == QC_OK && qc_text_number(fields[1].value, &recorded.inode) && qc_text_number(fields[2].value, &recorded.born) &&
+	return status == QC_OK && !link_leads_elsewhere(fields[3].value, place->path) &&
+		qc_text_number(fields[1].value, &recorded.inode) && qc_text_number(fields[2].value, &recorded.born) &&
 		qlog_copy_identify(place->path, place->lock, &actual, &ignored) == QC_OK && qlog_copy_same_file(&recorded, &actual);
 }
 
@@ -113,7 +116,7 @@ qlog_server_link_check(void)
 
 		if (!link_is_outside(&place) || !link_read(&place, server))
 			continue;
-		if (!link_is_this_server(server) && qlog_witness_directory(server) == directory)
+		if (link_leads_elsewhere(server, ".") && qlog_witness_directory(server) == directory)
 			ereport(FATAL,
 					(errcode(ERRCODE_OBJECT_IN_USE),
 					 errmsg("the directory \"%s\" of qlog belongs to the server in \"%s\"", place.path, server),
@@ -126,7 +129,7 @@ qlog_server_link_check(void)
 					 errmsg("the directory \"%s\" of qlog was not restored with this backup", place.path),
 					 errdetail("It may be newer than the tables. This start would then undo queue work in it for good."),
 					 errhint("Restore a copy of the directory that was made with the backup. "
-							 "To start with this one all the same, delete \"%s/%s\".", place.path, place.record)));
+							 "If this is a disk snapshot that was taken during the backup, delete \"%s/%s\".", place.path, place.record)));
 	}
 }
 
@@ -144,7 +147,8 @@ link_write(const LinkPlace *place, QcError *err)
 	rc = qc_io_posix_open(&root, place->path);
 	if (rc != 0)
 		return qc_error_sys(err, rc, place->path, "could not open directory");
-	snprintf(lines, sizeof(lines), "server = %s\ninode = " UINT64_FORMAT "\nborn = " UINT64_FORMAT "\n", DataDir, (uint64) lock.inode, (uint64) lock.born);
+	snprintf(lines, sizeof(lines), "server = %s\ninode = " UINT64_FORMAT "\nborn = " UINT64_FORMAT "\ndirectory = %s\n",
+			 DataDir, (uint64) lock.inode, (uint64) lock.born, place->path);
 	status = qc_text_write(&root.io, place->record, lines, err);
 	if (status == QC_OK && fchmodat(root.root, place->record, (mode_t) pg_file_create_mode, 0) != 0)
 		status = qc_error_sys(err, errno, place->record, "could not set the mode of file");
@@ -162,7 +166,7 @@ qlog_server_link_note(QcError *err)
 		LinkPlace	place = link_place(i);
 		char		server[QC_TEXT_VALUE];
 
-		if (link_is_outside(&place) && !(link_read(&place, server) && link_is_this_server(server)))
+		if (link_is_outside(&place) && !(link_read(&place, server) && strcmp(server, DataDir) == 0))
 			status = link_write(&place, err);
 	}
 	return status;

@@ -41,15 +41,31 @@ stamp_take_xid(void)
 	XactLastRecEnd = InvalidXLogRecPtr;
 }
 
+/*
+ * Near a wraparound PostgreSQL refuses new xids. The work then goes on without a stamp, since no
+ * table can change either, and the background process must survive.
+ */
 static void
 stamp_commit_empty(void)
 {
 	MemoryContext caller = CurrentMemoryContext;
 
 	Assert(!IsTransactionState() && !qlog_holds_state());
-	StartTransactionCommand();
-	stamp_take_xid();
-	CommitTransactionCommand();
+	PG_TRY();
+	{
+		StartTransactionCommand();
+		stamp_take_xid();
+		CommitTransactionCommand();
+	}
+	PG_CATCH();
+	{
+		HOLD_INTERRUPTS();
+		EmitErrorReport();
+		AbortCurrentTransaction();
+		FlushErrorState();
+		RESUME_INTERRUPTS();
+	}
+	PG_END_TRY();
 	MemoryContextSwitchTo(caller);
 }
 

@@ -118,6 +118,7 @@ shmem_initialize_follower(QlogFollower *follower)
 	pg_atomic_init_u32(&follower->paused, 0);
 	pg_atomic_init_u32(&follower->readers, 0);
 	pg_atomic_init_u32(&follower->commits_wanted, 0);
+	pg_atomic_init_u32(&follower->provisional, 0);
 }
 
 /*

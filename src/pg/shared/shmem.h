@@ -159,6 +159,7 @@ typedef struct QlogFollower
 	pg_atomic_uint32 paused;	/* 1 while a lack of checkpoints or a full disk stops folding */
 	pg_atomic_uint32 readers;	/* function calls that have passed the gate of a standby */
 	pg_atomic_uint32 commits_wanted;	/* 1 if a reader has waited too long for a decision */
+	pg_atomic_uint32 provisional;	/* 1 while such a commit is shown, and keeps checkpoints away */
 } QlogFollower;
 
 /* The commit records that give queue work a time (pg/log/stamp.h). */

@@ -51,6 +51,25 @@ snapshot_check_failure(uint32 failures)
 }
 
 /*
+ * Do not wait for a standby that cannot take a checkpoint. Its primary may be gone for good, and a
+ * follower that starts again waits for its readers first.
+ */
+static void
+snapshot_check_gate(void)
+{
+	uint32		gate = pg_atomic_read_u32(&qlog_shared->gate);
+	bool		follows = gate == QLOG_GATE_FOLLOWING;
+
+	if (gate != QLOG_GATE_READY && (!follows || pg_atomic_read_u32(&qlog_shared->follower.provisional) != 0))
+		ereport(ERROR,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("the checkpoint could not be taken"),
+				 follows ? errdetail("This standby shows a transaction whose outcome the primary has not confirmed yet.") :
+				 errdetail("The follower of this standby has stopped, or is starting again."),
+				 errhint("Try again later. The view qlog_stat_follower shows the state.")));
+}
+
+/*
  * Send the checkpointer a numbered request and wait, interruptibly, until *done reaches that
  * number. The numbers may wrap around. Raises an error if the checkpointer fails meanwhile.
  */
@@ -70,8 +89,9 @@ snapshot_request_and_wait(pg_atomic_uint32 *asked, pg_atomic_uint32 *done)
 	ConditionVariablePrepareToSleep(&qlog_shared->checkpoint_cv);
 	while ((int32) (pg_atomic_read_u32(done) - number) < 0)
 	{
-		ConditionVariableSleep(&qlog_shared->checkpoint_cv, QLOG_WAIT_EVENT("QlogCheckpoint"));
+		(void) ConditionVariableTimedSleep(&qlog_shared->checkpoint_cv, 100, QLOG_WAIT_EVENT("QlogCheckpoint"));
 		snapshot_check_failure(failures);
+		snapshot_check_gate();
 	}
 	ConditionVariableCancelSleep();
 }

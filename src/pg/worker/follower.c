@@ -239,8 +239,11 @@ qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *
 		follower_warn_dedups(worker);
 	if (promoted && status == QC_END && !follower_begin_round())
 		return QC_END;
-	if (limit == 0 && pg_atomic_exchange_u32(&qlog_shared->follower.commits_wanted, 0) != 0)
+
+	/* Only a checkpoint ends a pause, and provisional outcomes would forbid it. */
+	if (!paused && limit == 0 && pg_atomic_exchange_u32(&qlog_shared->follower.commits_wanted, 0) != 0)
 		follower_show_commits(start);
+	pg_atomic_write_u32(&qlog_shared->follower.provisional, qc_provisional_stands(start));
 	follower_trim_stash(worker, start);
 	qlog_lock_state();
 	ticking = qc_standby_tick(qlog_state, qlog_now(), qlog_monotonic());

@@ -92,5 +92,17 @@ $x->freeze('qlog timer');
 $x->sql("select queue_push('later', '1', delay => '1 day')");
 is($x->sql("select queue_cancel_delayed('later')"), 1, 'a call does not depend on the timer');
 $x->thaw;
+$_->stop foreach $y, $x;
+
+# No transaction ids are left, and a slot keeps VACUUM from making room.
+my $old = QlogNode->started('old', init => { allows_streaming => 'logical' });
+$old->sql("select pg_create_logical_replication_slot('s', 'pgoutput')");
+$old->sql("select queue_create('q'); select queue_push('q', '1')");
+$old->stop;
+system_or_bail('pg_resetwal', '-x', 0x7FE00000, '-D', $old->data_dir);
+my $mark = -s $old->logfile;
+$old->start;
+is($old->sqlstate("set statement_timeout = '100s'; select queue_pop('q')"), '54000', 'near a wraparound, a pop fails as a change of a table does');
+ok(!$old->log_contains('exited with exit code', $mark), 'and the background processes go on');
 
 done_testing();

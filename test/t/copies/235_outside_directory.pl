@@ -45,11 +45,18 @@ rename "$pgdata.kept", $pgdata or die $!;
 
 $x->backup_fs_cold('cold');
 system_or_bail('cp', '-a', $outside, "$outside.copy");
+
+# In a snapshot, files keep their identity. A hard link to the lock file is as near as a test gets.
+unlink "$outside.copy/LOCK" or die $!;
+link "$outside/LOCK", "$outside.copy/LOCK" or die $!;
 my $own = copy_of('own', 'cold');
 $own->append_conf('postgresql.conf', "qlog.data_directory = '$outside.copy'");
-$_->start foreach $own, $x;
-is($_->sql($messages), 2, $_->name . ' has the message, in a directory of its own') foreach $own, $x;
-$_->stop foreach $own, $x;
+foreach my $node ($own, $x)
+{
+	$node->start;
+	is($node->sql($messages), 2, $node->name . ' has the message, in a directory of its own');
+	$node->stop;
+}
 
 $x->backup_fs_cold('moved');
 my $heir = copy_of('heir', 'moved');

@@ -60,6 +60,7 @@ ok(!$y->log_contains($again), 'which needs no new start');
 # The purge spares a push that is not settled on the primary, although the standby has shown it.
 $session = held(22);
 $y->poll_sql("select ($both) = '22 22'");
+is($y->sqlstate('select qlog_checkpoint()'), '57P03', 'a checkpoint is refused meanwhile, and not waited for');
 $x->sql("select queue_purge('q')");
 let_go($session);
 is($x->sql($both), '22 1', 'a purge has spared the message');
@@ -67,14 +68,24 @@ QlogLine::same($y, $x, 'after that purge');
 is($y->sql($both), '22 1', 'and the standby has it too');
 ok($y->log_contains($again), 'because it has built its state again');
 
+# A follower that waits for a checkpoint shows nothing early, or it could never take one.
+$y->sql('select qlog_checkpoint()');
+$y->fault('store=EIO');
 $session = held(23);
+$y->wait_until(sub { $y->log_contains('could not store a checkpoint') }, 'a checkpoint to fail');
+$y->psql('postgres', $both);
+$y->fault('');
+let_go($session);
+QlogLine::same($y, $x, 'after a failed checkpoint');
+
+$session = held(24);
 $x->kill9_everything;
 $session->finish;
-$y->poll_sql("select ($both) = '23 2'");
+$y->poll_sql("select ($both) = '24 3'");
 $y->promote;
-is($y->sql($both), '23 2', 'a commit that was shown early survives the promotion');
+is($y->sql($both), '24 3', 'a commit that was shown early survives the promotion');
 $y->kill9_everything;
 $y->start;
-is($y->sql($both), '23 2', 'and a crash');
+is($y->sql($both), '24 3', 'and a crash');
 
 done_testing();
