@@ -16,7 +16,7 @@ bool logged;					/* its decision */
 bool purged;
 
 /* A follower's state, and the copy in its checkpoint. */
-typedef State
+typedef Follower
 {
 	byte at;
 	bool has_push;
@@ -26,8 +26,8 @@ typedef State
 	bool purged
 };
 
-State live;
-State stored;
+Follower live;
+Follower stored;
 bool committed;					/* redo has replayed the commit record */
 
 inline put(record)

@@ -70,13 +70,18 @@ $node->sql('checkpoint');
 pass('a checkpoint completes');
 
 # Without a reserve a server that dies needs room for what redo finds in the WAL, or does not start; nothing is lost by trying.
-$node->sql("begin; insert into t values (-$_); select queue_push('j', '{\"n\": -$_}'); commit") for 1 .. 2;
+# Which log has met the full disk depends on timing, so these commits get room first.
+QlogSmallDisk::drop_ballast('ballast');
+foreach my $n (-1, -2)
+{
+	$node->wait_until(sub { !defined $node->sqlstate("begin; insert into t values ($n); select queue_push('j', '{\"n\": $n}'); commit") }, 'a commit');
+}
 QlogSmallDisk::ballast('rest', 'rest');
 my $mark = -s $node->logfile;
 $node->kill9_everything;
 ok(!$node->start(fail_ok => 1), 'full, after a crash: no room to keep what the WAL has');
 ok($node->log_contains('could not (create|write) file ".*stash.*": No space left', $mark), 'full, after a crash: the log says so');
-QlogSmallDisk::drop_ballast($_) foreach 'ballast', 'rest';
+QlogSmallDisk::drop_ballast('rest');
 $node->start;
 check($pushed, 'with room, after a crash');
 is($node->sql('select count(*) from t where n < 0'), '2', 'with room, after a crash: the last transactions too');
