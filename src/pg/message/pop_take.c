@@ -380,6 +380,16 @@ pop_put_delivery(Pop *pop)
 	qc_assert_exclusive(qlog_state);
 	if (pop->taken == 0 && qc_lease_listed(qlog_state, pop->lease) != NULL)
 		return POP_RACED;
+
+	/*
+	 * Only a pop that finds messages needs a stamp. It just looks, or their partitions would lose
+	 * their turn.
+	 */
+	if (pop->taken == 0 && !pop->stamped && qlog_stamp_is_due(&pop->queue->options))
+	{
+		next = pop_choose(pop, true);
+		return next == POP_LEASE ? POP_STAMP : next;
+	}
 	next = pop_choose(pop, false);
 	if (next != POP_LEASE)
 		return next;
@@ -387,8 +397,6 @@ pop_put_delivery(Pop *pop)
 		return POP_RACED;
 	if (pop->small->plan.needs.nflights == 0 && (next = pop_without_flight(pop)) != POP_LEASE)
 		return next;
-	if (pop->taken == 0 && !pop->stamped && qlog_stamp_is_due(&pop->queue->options))
-		return POP_STAMP;
 	if (!qlog_xact_leases_credit_in_passing(pop_count_chosen(pop)))
 		return POP_MAKE_ROOM;
 	deliver.group = pop->group_id;

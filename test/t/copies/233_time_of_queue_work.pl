@@ -87,6 +87,10 @@ my $xid = $x->sql($next_xid);
 $x->sql(q{select pg_sleep(0.11); select queue_pop('jobs'); select queue_push('local', '1'); select queue_pop('local', auto_ack => true)});
 is($x->sql($next_xid), $xid, 'neither an empty pop nor a queue without replication takes a transaction id');
 
+$x->sql("select queue_push('turns', '1', p) from unnest(array['a', 'a', 'b', 'b']) p");
+is(join(' ', map { $x->sql("select from pg_sleep(0.11); select partition from queue_pop('turns', auto_ack => true)") =~ s/\s//gr } 1 .. 4),
+	'a b a b', 'partitions keep their turns while pops wait for stamps');
+
 # Any process of ours can stamp.
 $x->freeze('qlog timer');
 $x->sql("select queue_push('later', '1', delay => '1 day')");
