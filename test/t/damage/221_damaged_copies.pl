@@ -18,7 +18,9 @@ my $servers = 0;
 
 # The messages lie behind qlog's checkpoint, but before PostgreSQL's, so that only the logs have them.
 $node->sql(join '', map { qq{select queue_push('q', '"m$_."');} } 1 .. 1000);
-$node->sql(q{select queue_push('other', '1'); select queue_push('other', '2'); checkpoint});
+
+# A loss within the last sync looks like a torn tail (R2). The entry after the first checkpoint records that all of q was durable.
+$node->sql(q{select queue_push('other', '1'); checkpoint; select queue_push('other', '2'); checkpoint});
 $node->backup('base');
 $node->kill9_everything;
 QlogCopy::directory($node->data_dir, "$images/crashed");
