@@ -231,3 +231,35 @@ COMMENT ON FUNCTION qlog_checkpoint(boolean) IS
 With snapshot, it waits while a base backup runs.
 Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of service),
   55000 (the library is not preloaded).';
+
+
+---- Dead letters
+
+
+
+---- Memory and monitoring
+
+
+
+---- Dedup ids
+
+
+
+---- The cost of calls
+
+
+
+---- Deleting and rescheduling messages
+
+
+
+---- Messages as a table
+
+
+
+---- Partitions
+
+
+
+---- Arguments and frameworks
+
