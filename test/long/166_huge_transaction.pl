@@ -12,7 +12,7 @@ use Test::More;
 
 my $rows = $ENV{QLOG_BULK_ROWS} || 250_000;
 my $node = QlogNode->started('huge',
-	conf => [ 'qlog.state_memory = ' . (100_000 + 2 * $rows), 'qlog.dedup_memory = ' . int(1000 + $rows / 10), "max_wal_size = '4GB'" ]);
+	conf => [ 'qlog.state_memory = ' . (100_000 + 2 * $rows), "max_wal_size = '4GB'" ]);
 
 # Run SQL in a new session, and check the peak of its private memory. PostgreSQL itself may need `$more` kB.
 sub peak_ok

@@ -169,22 +169,11 @@ end(void)
 static uint64_t
 window(uint32_t *count)
 {
-	const QcQueue *queue = qc_queue_by_id(run.st, 1);
-	const QcDedup *dedup = QC_AT(run.st, QcDedup, queue->dedups.head);
 	uint64_t	sum = 0;
 
-	*count = 0;
-	for (; dedup != NULL; dedup = QC_AT(run.st, QcDedup, dedup->link))
-	{
-		uint8_t		bytes[QC_HASH_SIZE + QC_ID_SIZE + 16];
-
-		memcpy(bytes, dedup->hash, QC_HASH_SIZE);
-		memcpy(bytes + QC_HASH_SIZE, dedup->id, QC_ID_SIZE);
-		qc_store_u64(bytes + 32, dedup->partition);
-		qc_store_u64(bytes + 40, (uint64_t) dedup->pushed_at);
-		sum += qc_digest(bytes, sizeof(bytes));
-		(*count)++;
-	}
+	*count = (uint32_t) (run.st->dedups.head - run.st->dedups.tail);
+	for (uint64_t n = run.st->dedups.tail; n < run.st->dedups.head; n++)
+		sum += qc_digest(&qc_dedup_slot(run.st, n)->cell, sizeof(QcDedupCell));
 	return sum;
 }
 
@@ -203,7 +192,7 @@ rebuild(const Rows *rows, int64_t since, uint64_t *digest)
 	queue = qc_queue_by_id(run.st, 1);
 	queue->options.value[QC_OPT_DEDUP_WINDOW] = NOW - since + 1;
 	rebuild_reads = sim_disk_count(hand.disk, SIM_OP_READ);
-	CHECK_U64(qc_dedup_rebuild(run.st, &run.cache, NOW, &damaged, &err), QC_OK);
+	CHECK_U64(qc_dedup_rebuild(&(QcDedupFiles) {.st = run.st, .io = hand.io}, &run.cache, NOW, &damaged, &err), QC_OK);
 	rebuild_reads = sim_disk_count(hand.disk, SIM_OP_READ) - rebuild_reads;
 	CHECK_U64(damaged, 0);
 	*digest = window(&count);
@@ -388,7 +377,7 @@ test_since(void)
 		NOW - (hand.clock + 3 + 2 * RECORDS + 1) + 1;
 	qc_queue_by_id(run.st, 1)->last_dedup = NOW;
 	unsettled = sim_disk_opens(hand.disk);
-	CHECK_U64(qc_dedup_rebuild(run.st, cache, NOW, &damaged, &err), QC_OK);
+	CHECK_U64(qc_dedup_rebuild(&(QcDedupFiles) {.st = run.st, .io = hand.io}, cache, NOW, &damaged, &err), QC_OK);
 	unsettled = sim_disk_opens(hand.disk) - unsettled;
 	CHECK(unsettled <= 4);
 	run_end(&run);

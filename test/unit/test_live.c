@@ -11,7 +11,6 @@
 #include "core/format/effect.h"
 #include "core/format/logfile.h"
 #include "core/space/live.h"
-#include "core/state/dedup.h"
 
 #define LANE	200
 #define MAX		16
@@ -229,8 +228,6 @@ test_dropped(void)
 static void
 test_dedup(void)
 {
-	uint8_t		id[QC_ID_SIZE] = {0};
-	uint8_t		hashes[2 * QC_HASH_SIZE] = {0};
 	QcQueue    *queue;
 	int64_t		window;
 
@@ -238,22 +235,13 @@ test_dedup(void)
 	queue = qc_queue_by_id(m.st, 1);
 	window = queue->options.value[QC_OPT_DEDUP_WINDOW];
 	CHECK(window > 0);
-	for (int i = 0; i < 6; i++)
-		id[i] = (uint8_t) (m.now / 1000 >> (40 - 8 * i));
 	machine_push(&m, 1, 101, 2);
 	purge(101);
 	record_at(101, 0, 2, m.now);
 	expect("-");
 	queue->last_dedup = m.now;
 	expect("?");
-	hashes[QC_HASH_SIZE] = 9;
-	CHECK(!qc_live_dedup(m.st, 101, hashes, QC_HASH_SIZE, 2, m.now));
-	CHECK(qc_dedup_load(m.st, queue, 101, hashes + QC_HASH_SIZE, id, m.now, 0));
-	CHECK(qc_live_dedup(m.st, 101, hashes, QC_HASH_SIZE, 2, m.now));
-	CHECK(!qc_live_dedup(m.st, 101, hashes, QC_HASH_SIZE, 1, m.now));
-	CHECK(!qc_live_dedup(m.st, 102, hashes, QC_HASH_SIZE, 2, m.now));
 	m.now += window;
-	CHECK(!qc_live_dedup(m.st, 101, hashes, QC_HASH_SIZE, 2, m.now));
 	expect("-");
 	machine_end(&m);
 }

@@ -12,7 +12,6 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/delivery/side_queue.h"
-#include "core/state/dedup.h"
 #include "core/state/timer.h"
 #include "core/state/travel.h"
 #include "core/state/walk.h"
@@ -78,11 +77,11 @@ standby_empty_queue(QcState *st, QcQueue *queue)
 		waiting |= qc_group_lag(group) > 0;
 	}
 	standby_empty_side(st, queue->delay_partition, &budget);
-	if (budget == 0 || qc_dedup_free_all(st, queue, budget))
+	if (budget == 0)
 		return false;
 	if (queue->last_dedup > 0 && queue->last_dedup >= queue->options.value[QC_OPT_DEDUP_SINCE])
 	{
-		/* The records stay in the files for a while. No start may take their dedup ids. */
+		/* The records and the cells stay for a while, but their dedup ids must not count. */
 		queue->options.set |= 1u << QC_OPT_DEDUP_SINCE;
 		queue->options.value[QC_OPT_DEDUP_SINCE] = queue->last_dedup + 1;
 		qc_dirty_queue(st, queue);

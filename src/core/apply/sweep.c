@@ -14,7 +14,6 @@
 #include "core/delivery/retain.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/block.h"
-#include "core/state/dedup.h"
 #include "core/state/index.h"
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
@@ -308,8 +307,6 @@ qc_queue_sweep(QcState *st, uint32_t budget)
 		QcQueue    *queue = QC_AT(st, QcQueue, *at);
 		QcPartition *partition;
 
-		if (qc_dedup_free_all(st, queue, budget))
-			return true;
 		while ((partition = QC_AT(st, QcPartition, queue->partitions.head)) != NULL &&
 			   partition->pending.head == 0 && queue->pins == 0)
 		{

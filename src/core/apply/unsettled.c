@@ -23,7 +23,6 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/visible.h"
 #include "core/state/acked.h"
-#include "core/state/dedup.h"
 #include "core/state/sleep.h"
 #include "core/state/steps.h"
 
@@ -478,7 +477,6 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 			unsettled_expect_copies(st, QC_AT(st, QcUnsettledItem, ref));
 	}
 	unsettled_finish_positions(st, unsettled, committed);
-	qc_dedup_settle(st, unsettled, committed);
 	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
 		qc_settle_item(st, QC_AT(st, QcUnsettledItem, ref), committed, monotonic);
 	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)

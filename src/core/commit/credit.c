@@ -17,6 +17,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
+#include "core/state/dedup.h"
 #include "core/state/index.h"
 #include "core/state/succession.h"
 
@@ -593,6 +594,11 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		*lack = QC_LACK_RING;
 		return QC_BUSY;
 	}
+	if (plan->ndedups > 0 && plan->ndedups > qc_dedup_room(st))
+	{
+		*lack = QC_LACK_DEDUP;
+		return QC_BUSY;
+	}
 	wants = credit_wants(plan);
 	status = credit_objects(st, &wants, credit_urgency(plan), lack, err);
 	if (status != QC_OK)
@@ -612,6 +618,8 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	}
 	credit_pin_queues(st, plan, true);
 	credit_announce_groups(st, plan, true);
+	if (plan->ndedups > 0)
+		st->dedups.credited += plan->ndedups;
 	plan->credited = true;
 	return QC_OK;
 }
@@ -648,6 +656,7 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 	credit_announce_groups(st, plan, false);
 	credit_return_logs(st, plan);
 	credit_return_objects(st, &wants, wants.nclasses);
+	st->dedups.credited -= plan->ndedups;
 	plan->credited = false;
 }
 

@@ -153,6 +153,31 @@ plan_group_pushes(Builder *b, QcError *err)
 	return QC_OK;
 }
 
+/* List the messages with dedup ids. */
+static QcStatus
+plan_list_dedups(Builder *b, QcError *err)
+{
+	QcPlan	   *plan = b->plan;
+
+	for (uint32_t i = 0; i < b->nops; i++)
+	{
+		const QcOp *op = &b->ops[i];
+		QcPlanDedup *dedup;
+
+		if (!op->dedup)
+			continue;
+		qc_assert(op->count == 1);
+		if (plan->dedups == NULL && (plan->dedups = plan_alloc_array(b, b->nops - i, sizeof(QcPlanDedup))) == NULL)
+			return qc_error_no_memory(err);
+		dedup = &plan->dedups[plan->ndedups++];
+		*dedup = (QcPlanDedup) {.target = op->kind == QC_OP_DELAY ? op->delay.partition : op->partition,
+			.append = b->op_append[i], .index = b->op_index[i], .moved = op->moved};
+		memcpy(dedup->hash, op->hashes, QC_HASH_SIZE);
+		memcpy(dedup->id, op->frames + 5, QC_ID_SIZE);	/* after the length and the flags */
+	}
+	return QC_OK;
+}
+
 /* List the logs of the appends in ascending order. An entry without messages goes to log 0. */
 static void
 plan_collect_logs(QcPlan *plan)
@@ -647,6 +672,8 @@ qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64_t xid, uint16_t
 	status = plan_alloc_tables(&b, err);
 	if (status == QC_OK)
 		status = plan_group_pushes(&b, err);
+	if (status == QC_OK)
+		status = plan_list_dedups(&b, err);
 	if (status != QC_OK)
 		return status;
 	plan_collect_logs(plan);

@@ -54,6 +54,7 @@ typedef struct QcOp
 	const uint8_t *hashes;		/* count x 16 bytes */
 	int			level;			/* zstd, 0 = off */
 	bool		moved;			/* PUSH: the messages only move within their queue */
+	bool		dedup;			/* its only message has a dedup id that counts */
 	QcDead		dead;			/* DEAD: the plan sets side and side_position */
 	QcDelay		delay;			/* DELAY: the plan sets side and first */
 	const uint8_t *effect;		/* EFFECT: one encoded effect */
@@ -90,6 +91,17 @@ typedef struct QcPlanDead
 	uint32_t	append;
 	uint32_t	index;			/* of the message in that append */
 } QcPlanDead;
+
+/* A message with a dedup id, which gets its cell from qc_plan_sequence (core/state/dedup.h). */
+typedef struct QcPlanDedup
+{
+	uint8_t		hash[QC_HASH_SIZE];
+	uint8_t		id[QC_ID_SIZE];
+	uint64_t	target;			/* the partition in which the id counts */
+	uint32_t	append;
+	uint32_t	index;			/* of the message in that append */
+	bool		moved;
+} QcPlanDedup;
 
 /* Objects that applying this entry may need. */
 typedef struct QcPlanNeeds
@@ -155,8 +167,8 @@ typedef struct QcPlan
 	/* Another plan of the transaction, whose altered queue limits apply to this one. */
 	const struct QcPlan *defined_by;
 
-	/* Keys that were claimed for messages of the plan (core/state/dedup.h); set by the caller. */
-	QcRef	   *dedups;
+	/* The messages with dedup ids. Sequencing gives back the claims that `pid` has on them. */
+	QcPlanDedup *dedups;
 	uint32_t	ndedups;
 
 	/* Set by qc_plan_small_uses. */
@@ -192,6 +204,7 @@ typedef enum QcLack
 	QC_LACK_PARTITIONS,			/* rouse qc_plan_sleepers */
 	QC_LACK_STATE,				/* with QC_FULL: evicting partitions may help */
 	QC_LACK_RING,				/* write out the ring */
+	QC_LACK_DEDUP,				/* spill the ring of dedup ids */
 	QC_LACK_LOG					/* extend the log as *extend describes */
 } QcLack;
 

@@ -6,6 +6,7 @@
  * plan's credit covers it (credit.c).
  */
 #include <assert.h>
+#include <string.h>
 
 #include "core/apply/apply.h"
 #include "core/commit/place.h"
@@ -159,6 +160,23 @@ sequence_apply(QcState *st, QcPlan *plan, const QcApply *apply)
 	}
 }
 
+/* Turn the credit and the claim for a dedup id into its cell. */
+static void
+sequence_enter_dedup(QcState *st, const QcPlan *plan, const QcPlanDedup *dedup)
+{
+	const QcPlanAppend *append = &plan->appends[dedup->append];
+	QcDedupCell cell = {.key = qc_dedup_key(st, dedup->target, dedup->hash), .partition = append->partition,
+		.position = (append->first + dedup->index) & QC_DEDUP_POSITIONS,
+	 .kind = dedup->moved ? QC_DEDUP_MOVED : QC_DEDUP_PUSHED,
+		.pushed_at = qc_dedup_time(dedup->id, plan->created_at)};
+
+	memcpy(cell.id, dedup->id, QC_ID_SIZE);
+	st->dedups.credited--;
+	qc_dedup_enter(st, &cell, plan->seq);
+	qc_dedup_unclaim(st, cell.key, plan->pid);
+	qc_dedup_note(st, qc_partition_queue(st, append->partition), plan->created_at);
+}
+
 void
 qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, int64_t now,
 				 int64_t monotonic)
@@ -189,7 +207,7 @@ qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size,
 		st->replicated_seq = plan->seq;
 	}
 	for (uint32_t i = 0; i < plan->ndedups; i++)
-		qc_dedup_sequenced(st, QC_AT(st, QcUnsettled, plan->unsettled), plan->dedups[i], plan->created_at);
+		sequence_enter_dedup(st, plan, &plan->dedups[i]);
 
 	plan->entry = qc_ring_take(ring, plan->ring_need, plan->seq, plan->nparts);
 	placer.entry = plan->entry;

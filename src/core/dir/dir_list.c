@@ -276,7 +276,7 @@ static bool
 dir_expected_in_root(const DirName *name)
 {
 	static const char *const directories[] = {"qlog", "store", "traces", "replication", "snapshots",
-	"groups", NULL};
+	"groups", QC_DEDUP_NAME, NULL};
 	static const char *const files[] = {"IDENTITY", "SITES", "FLOOR", "MEMORY", "LOCK", QC_RESERVE_NAME, QC_MARKER_NAME,
 	QC_PLACE_NAME, QC_SERVER_NAME, QC_ADOPT_NAME, "store.IDENTITY", "store.LOCK", "store.SERVER", NULL};
 	const char *const *list = name->is_directory ? directories : files;

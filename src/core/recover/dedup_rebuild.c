@@ -1,20 +1,20 @@
 /*
  * dedup_rebuild.c
- *		Rebuilding the table of dedup ids from the logs, before the state is shared.
+ *		Reading dedup ids from the logs, before the state is shared.
  *
  * Only queues that received a dedup id within their window matter, and only the records within
- * that window. A log's records ascend in time, so a binary search finds the first file. The ids of
- * a closed file come from its .qhsh. If that is unusable, and in the active file, the messages are
- * read. Every entry is decided by now, so a message counts if it became visible.
+ * that window that the runs do not cover. A log's records ascend in time, so a binary search finds
+ * the first file. The ids of a closed file come from its .qhsh. If that is unusable, and in the
+ * active file, the messages are read.
  */
 #include "core/recover/dedup_rebuild.h"
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/cursor.h"
-#include "core/delivery/delay.h"
 #include "core/delivery/side_queue.h"
 #include "core/dir/dir.h"
 #include "core/read/hashes.h"
@@ -30,31 +30,39 @@ rebuild_is_kept(const QcState *st, const QcPartition *partition, uint64_t p)
 	return p >= partition->start && qc_skip_aborted(st, partition, p) == p;
 }
 
+QcStatus
+qc_dedup_rebuild_room(QcDedupFiles *dedups, uint32_t n, int64_t now, QcError *err)
+{
+	QcStatus	status = QC_OK;
+
+	while (status == QC_OK && qc_dedup_room(dedups->st) < n)
+		status = qc_runs_make_room(dedups, now, err);
+	qc_dedup_close(dedups);
+	return status;
+}
+
 /*
  * Enter the dedup id of the message at position p for the partition `target`, unless it is older
- * than the queue's window or its push was undone. Returns QC_FULL if the table is full.
+ * than the queue's window or its push was undone. The ring has room.
  */
-static QcStatus
+static void
 rebuild_enter_id(QcState *st, QcPartition *partition, uint64_t p, uint64_t target, const uint8_t *hash,
-				 const uint8_t *id, int64_t created_at, int64_t now, QcError *err)
+				 const uint8_t *id, int64_t created_at, int64_t now)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+	QcDedupCell cell = {.key = qc_dedup_key(st, target, hash), .pushed_at = qc_dedup_time(id, created_at),
+		.partition = partition->id, .position = p & QC_DEDUP_POSITIONS};
 
-	qc_assert(st->dedups_unchecked || (queue->dedup_rebuilt && p < partition->stable));
-	if (qc_clock_told(st, qc_dedup_time(id, created_at), now) < qc_dedup_since(queue, now))
-		return QC_OK;
+	qc_assert(st->dedups.followed || (queue->dedup_rebuilt && p < partition->stable));
+	if (qc_clock_told(st, cell.pushed_at, now) < qc_dedup_since(queue, now))
+		return;
 
 	/* An undone push counts here too: it must remain known as undone throughout the window. */
 	if (created_at > queue->last_dedup)
 		qc_dedup_note(st, queue, created_at);
-	if (qc_range_undone(st, partition, p))
-		return QC_OK;
-	if (st->dedups_unchecked)
-		st->dedups_lacking |= !qc_dedup_load(st, queue, target, hash, id, created_at, 2 * p + (partition->side == QC_SIDE_DELAY));
-	else if (!qc_dedup_load(st, queue, target, hash, id, created_at, 0))
-		return qc_error_set(err, QC_FULL,
-							"qlog.dedup_memory is too small for the dedup ids in the logs");
-	return QC_OK;
+	memcpy(cell.id, id, QC_ID_SIZE);
+	if (!qc_range_undone(st, partition, p))
+		qc_dedup_enter(st, &cell, 0);
 }
 
 /*
@@ -68,7 +76,7 @@ rebuild_find_target(QcState *st, const QcPartition *partition, uint64_t p, uint6
 
 	qc_assert(partition->side != QC_SIDE_DEAD);
 	*target = partition->id;
-	if (p >= (st->dedups_unchecked ? partition->next : partition->stable))
+	if (p >= (st->dedups.followed ? partition->next : partition->stable))
 		return false;
 	if (partition->side != QC_SIDE_DELAY)
 		return true;
@@ -80,9 +88,11 @@ rebuild_find_target(QcState *st, const QcPartition *partition, uint64_t p, uint6
 
 /* Read a record's messages and enter their dedup ids. Damage to removed messages is ignored. */
 static QcStatus
-rebuild_record(QcState *st, QcReadCache *cache, QcPartition *partition,
+rebuild_record(QcDedupFiles *dedups, QcReadCache *cache, QcPartition *partition,
 			   const QcLocation *location, int64_t now, QcError *err)
 {
+	QcState    *st = dedups->st;
+
 	qc_assert_exclusive(st);
 	for (uint64_t p = location->first; p < location->first + location->count; p++)
 	{
@@ -102,9 +112,10 @@ rebuild_record(QcState *st, QcReadCache *cache, QcPartition *partition,
 		if (message.dedup_len == 0)
 			continue;
 		qc_frame_hash(&message, hash);
-		status = rebuild_enter_id(st, partition, p, target, hash, message.id, created_at, now, err);
+		status = qc_dedup_rebuild_room(dedups, 1, now, err);
 		if (status != QC_OK)
 			return status;
+		rebuild_enter_id(st, partition, p, target, hash, message.id, created_at, now);
 	}
 	return QC_OK;
 }
@@ -127,8 +138,9 @@ rebuild_wanted_partition(QcState *st, uint64_t id, QcPartition **wanted, QcError
 
 /* Enter the dedup ids of one record of a .qhsh. */
 static QcStatus
-rebuild_listed(QcState *st, const QcHashesRecord *record, int64_t now, QcError *err)
+rebuild_listed(QcDedupFiles *dedups, const QcHashesRecord *record, int64_t now, QcError *err)
 {
+	QcState    *st = dedups->st;
 	QcPartition *partition;
 	QcStatus	status = rebuild_wanted_partition(st, record->partition, &partition, err);
 
@@ -138,8 +150,9 @@ rebuild_listed(QcState *st, const QcHashesRecord *record, int64_t now, QcError *
 		const uint8_t *id;
 		uint64_t	target;
 
-		if (rebuild_find_target(st, partition, record->first + i, &target) && qc_hashes_id(record, i, &hash, &id))
-			status = rebuild_enter_id(st, partition, record->first + i, target, hash, id, record->created_at, now, err);
+		if (rebuild_find_target(st, partition, record->first + i, &target) && qc_hashes_id(record, i, &hash, &id) &&
+			(status = qc_dedup_rebuild_room(dedups, 1, now, err)) == QC_OK)
+			rebuild_enter_id(st, partition, record->first + i, target, hash, id, record->created_at, now);
 	}
 	return status;
 }
@@ -149,8 +162,8 @@ rebuild_listed(QcState *st, const QcHashesRecord *record, int64_t now, QcError *
  * one. A damaged one is removed, so that it will be written again.
  */
 static QcStatus
-rebuild_by_hashes(QcState *st, QcFiles *files, const QcLog *log, uint64_t file, int64_t now,
-				  QcError *err)
+rebuild_by_hashes(QcDedupFiles *dedups, QcFiles *files, const QcLog *log, uint64_t file, int64_t since,
+				  int64_t now, QcError *err)
 {
 	uint8_t    *bytes;
 	size_t		len;
@@ -167,8 +180,8 @@ rebuild_by_hashes(QcState *st, QcFiles *files, const QcLog *log, uint64_t file, 
 		return QC_NOTFOUND;
 	}
 	while (status == QC_OK && qc_hashes_next(bytes, len, &at, &record))
-		if (record.created_at >= log->dedup_since)
-			status = rebuild_listed(st, &record, now, err);
+		if (record.created_at >= since)
+			status = rebuild_listed(dedups, &record, now, err);
 	free(bytes);
 	return status;
 }
@@ -219,10 +232,11 @@ rebuild_spares_sleeper(QcState *st, QcReadCache *cache, uint64_t id, const QcLoc
  * no error. *followed is cleared if damage kept us from reaching the end of the file.
  */
 static QcStatus
-rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t file, int64_t now,
-					uint32_t *damaged, bool *followed, QcError *err)
+rebuild_by_messages(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, uint64_t file, int64_t since,
+					int64_t now, uint32_t *damaged, bool *followed, QcError *err)
 {
-	QcReadWalk	walk = {.log = log->id, .since = log->dedup_since, .file = file, .last_file = file};
+	QcState    *st = dedups->st;
+	QcReadWalk	walk = {.log = log->id, .since = since, .file = file, .last_file = file};
 	QcLocation	location = {.log = log->id};
 	uint64_t	id;
 	QcStatus	status;
@@ -239,7 +253,7 @@ rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t 
 			return status;
 		if (partition == NULL)
 			continue;
-		status = rebuild_record(st, cache, partition, &location, now, err);
+		status = rebuild_record(dedups, cache, partition, &location, now, err);
 		if (status == QC_DAMAGED)
 			rebuild_mark_damaged(st, partition, &location, damaged);
 		else if (status != QC_OK)
@@ -256,10 +270,10 @@ rebuild_by_messages(QcState *st, QcReadCache *cache, const QcLog *log, uint64_t 
 	return status == QC_END ? QC_OK : status;
 }
 
-/* The index of the last file begun before log->dedup_since, or 0. No earlier file matters. */
+/* The index of the last file begun before `since`, or 0. No earlier file matters. */
 static uint32_t
 rebuild_first_file(const QcState *st, QcFiles *files, const QcLog *log, const uint64_t *ids, uint32_t n,
-				   int64_t now)
+				   int64_t since, int64_t now)
 {
 	uint32_t	low = 0;
 	uint32_t	high = n;
@@ -271,7 +285,7 @@ rebuild_first_file(const QcState *st, QcFiles *files, const QcLog *log, const ui
 
 		/* If a file's time cannot be read, assume that earlier files matter too. */
 		if (qc_read_begun_at(files, log->id, ids[middle], &begun) &&
-			qc_clock_told(st, begun, now) < log->dedup_since)
+			qc_clock_told(st, begun, now) < since)
 			low = middle + 1;
 		else
 			high = middle;
@@ -279,10 +293,10 @@ rebuild_first_file(const QcState *st, QcFiles *files, const QcLog *log, const ui
 	return low > 0 ? low - 1 : 0;
 }
 
-/* Enter the dedup ids of one log, file by file, using the .qhsh files where possible. */
+/* Enter the dedup ids of one log from `since` on, file by file, using the .qhsh files where possible. */
 static QcStatus
-rebuild_log(QcState *st, QcReadCache *cache, const QcLog *log, int64_t now, uint32_t *damaged,
-			QcError *err)
+rebuild_log(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, int64_t since, int64_t now,
+			uint32_t *damaged, QcError *err)
 {
 	QcFiles    *files = cache->files;
 	uint64_t   *ids;
@@ -291,117 +305,105 @@ rebuild_log(QcState *st, QcReadCache *cache, const QcLog *log, int64_t now, uint
 	QcStatus	status = qc_dir_files(files->io, files->layout, log->id, &ids, &n, err);
 
 	qc_assert(log->dedup_since < now);
-	for (uint32_t i = status == QC_OK ? rebuild_first_file(st, files, log, ids, n, now) : n;
+	for (uint32_t i = status == QC_OK ? rebuild_first_file(dedups->st, files, log, ids, n, since, now) : n;
 		 i < n && status == QC_OK && followed; i++)
 	{
 		status = ids[i] >= log->file ? QC_NOTFOUND :
-			rebuild_by_hashes(st, files, log, ids[i], now, err);
+			rebuild_by_hashes(dedups, files, log, ids[i], since, now, err);
 		if (status == QC_NOTFOUND)
-			status = rebuild_by_messages(st, cache, log, ids[i], now, damaged, &followed, err);
+			status = rebuild_by_messages(dedups, cache, log, ids[i], since, now, damaged, &followed, err);
 	}
 	free(ids);
 	return status;
 }
 
 /*
- * Choose the queues whose ids must be rebuilt, and set the time from which each log must be read.
- * Their last_dedup, which replay cannot know exactly, is cleared and found again by the rebuild.
+ * Choose the queues whose ids must be read, and set the time from which the ids of each log count.
+ * Replay cannot know last_dedup exactly, so it is found again as far as the runs do not cover it.
+ * Returns false if a queue that is out of service may have ids to read.
  */
-static void
-rebuild_find_windows(QcState *st, int64_t now)
+static bool
+rebuild_find_windows(QcState *st, int64_t covered, int64_t now)
 {
+	bool		complete = true;
+
 	qc_assert_exclusive(st);
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL; log = QC_AT(st, QcLog, log->next))
+	{
 		log->dedup_since = now;
+		log->dedup_rebuilt = false;
+	}
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 	{
 		QcLog	   *log = qc_log_by_id(st, queue->log_id);
 		int64_t		since = qc_dedup_since(queue, now);
 
-		queue->dedup_rebuilt = log != NULL && !queue->damaged && queue->state != QC_QUEUE_DEAD &&
-			qc_clock_told(st, queue->last_dedup, now) >= since;
-		since = qc_clock_earliest(st, since);
-		if (!queue->dedup_rebuilt)
+		queue->dedup_rebuilt = false;
+		if (log == NULL || queue->state == QC_QUEUE_DEAD || qc_clock_told(st, queue->last_dedup, now) < since)
 			continue;
+		complete = complete && !queue->damaged;
+		if (queue->damaged)
+			continue;
+		queue->dedup_rebuilt = queue->last_dedup >= covered;
+		log->dedup_rebuilt |= queue->dedup_rebuilt;
+		since = qc_clock_earliest(st, since);
 		if (since < log->dedup_since)
 			log->dedup_since = since;
-		queue->last_dedup = 0;
+		qc_dedup_note(st, queue, queue->dedup_rebuilt ? covered : queue->last_dedup);
 		qc_dirty_queue(st, queue);
 	}
+	return complete;
 }
 
 QcStatus
-qc_dedup_rebuild(QcState *st, QcReadCache *cache, int64_t now, uint32_t *damaged, QcError *err)
+qc_dedup_rebuild(QcDedupFiles *dedups, QcReadCache *cache, int64_t now, uint32_t *damaged, QcError *err)
 {
+	QcState    *st = dedups->st;
+	int64_t		covered = qc_runs_cover(st);
+	bool		complete = rebuild_find_windows(st, covered, now);
 	QcStatus	status = QC_OK;
 
 	*damaged = 0;
-	rebuild_find_windows(st, now);
+	st->dedups.incomplete = true;
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL && status == QC_OK;
 		 log = QC_AT(st, QcLog, log->next))
 	{
-		if (log->dedup_since < now)
-			status = rebuild_log(st, cache, log, now, damaged, err);
+		if (log->dedup_rebuilt && log->dedup_since < now)
+			status = rebuild_log(dedups, cache, log, log->dedup_since > covered ? log->dedup_since : covered, now, damaged, err);
 	}
+	st->dedups.incomplete = !complete || *damaged > 0;
+
+	/* The runs written so far cover nothing, since the logs were read one by one. A last one does. */
+	if (status == QC_OK && st->dedups.tail > 1)
+		status = qc_dedup_rebuild_room(dedups, st->dedups.capacity, now, err);
 	return status;
 }
 
 QcStatus
-qc_dedup_follow(QcState *st, const QcRecord *record, QcReader frames, int64_t now, QcError *err)
+qc_dedup_follow(QcDedupFiles *dedups, const QcRecord *record, QcReader frames, int64_t now, QcError *err)
 {
-	QcPartition *partition = qc_partition_by_id(st, record->partition);
+	QcState    *st = dedups->st;
 	QcStatus	status = QC_OK;
 
-	qc_assert_exclusive(st);
-	qc_assert(st->dedups_unchecked);
-	if (partition == NULL || partition->side == QC_SIDE_DEAD)
-		return QC_OK;
+	qc_assert(st->dedups.followed);
 	for (uint32_t i = 0; i < record->count && status == QC_OK; i++)
 	{
+		QcPartition *partition;
 		QcMessage	message;
 		uint64_t	target;
 
 		if (qc_frame_get(&frames, &message, NULL) != QC_OK)
 			return qc_error_set(err, QC_DAMAGED, "a message of the entry is malformed");
-		if (message.dedup_len > 0 && rebuild_find_target(st, partition, record->first + i, &target))
-			status = rebuild_enter_id(st, partition, record->first + i, target, record->hashes + (size_t) i * QC_HASH_SIZE,
-									  message.id, record->created_at, now, err);
+		if (message.dedup_len == 0 || (status = qc_dedup_rebuild_room(dedups, 1, now, err)) != QC_OK)
+			continue;
+		qc_dedup_lock(dedups, true);
+		status = qc_rouse_id(st, record->partition, err);
+		partition = status == QC_OK ? qc_partition_by_id(st, record->partition) : NULL;
+		if (partition != NULL && partition->side != QC_SIDE_DEAD && rebuild_find_target(st, partition, record->first + i, &target))
+			rebuild_enter_id(st, partition, record->first + i, target, record->hashes + (size_t) i * QC_HASH_SIZE,
+							 message.id, record->created_at, now);
+		qc_dedup_lock(dedups, false);
 	}
 	return status;
-}
-
-/* Was the message of an unchecked record rolled back or cancelled? Its partition is resident or intact. */
-static bool
-rebuild_is_undone(QcState *st, const QcQueue *queue, const QcDedup *dedup)
-{
-	uint64_t	place = dedup->seq;
-	const QcPartition *partition = qc_resident_by_id(st, dedup->partition);
-
-	qc_assert(st->nunsettled == 0);
-	if (place % 2 == 1)
-		return !qc_delay_waits(st, queue->delay_partition, place / 2);
-	return partition == NULL ? !qc_partition_sleeps(st, dedup->partition) : qc_range_undone(st, partition, place / 2);
-}
-
-bool
-qc_dedup_check(QcState *st)
-{
-	bool		complete = st->dedups_unchecked && !st->dedups_lacking;
-
-	qc_assert_exclusive(st);
-	st->dedups_unchecked = st->dedups_lacking = false;
-	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
-	{
-		for (QcDedup *dedup = QC_AT(st, QcDedup, queue->dedups.head); dedup != NULL && complete; dedup = QC_AT(st, QcDedup, dedup->link))
-		{
-			complete = qc_sleeper_is_intact(st, dedup->partition) || qc_rouse_id(st, dedup->partition, NULL) == QC_OK;
-			if (rebuild_is_undone(st, queue, dedup))
-				dedup->pushed_at = 0;
-			dedup->seq = 0;
-		}
-	}
-	for (QcRef ref = complete ? 0 : st->queues.head; ref != 0; ref = QC_AT(st, QcQueue, ref)->all.next)
-		(void) qc_dedup_free_all(st, QC_AT(st, QcQueue, ref), UINT32_MAX);
-	return complete;
 }

@@ -54,7 +54,7 @@ qc_follow_begin(QcRecover *r)
 	QcRecovery *rc = r->follower;
 
 	qc_assert(rc->following && (r->st->seq <= rc->vouched || QC_MUTATED(QC_MUTANT_NO_VOUCHED_CUT)));
-	rc->folding = r->st->dedups_unchecked = r->st->trims_later = true;
+	rc->folding = r->st->dedups.followed = r->st->trims_later = true;
 	rc->reader.io = r->stash;
 	r->st->confirmed_seq = r->st->seq;
 	follow_expect_emptying(rc);
@@ -129,10 +129,26 @@ follow_alters(const QcParcel *parcel)
 	return false;
 }
 
+static QcDedupFiles
+follow_dedup_files(const QcRecovery *rc)
+{
+	return (QcDedupFiles) {.st = rc->r->st, .io = rc->r->files->io, .lock = rc->r->hooks.lock, .context = rc->r->hooks.context};
+}
+
+/* Spill the dedup ids ahead of need. Between two entries, a full disk merely pauses the follower. */
+static QcStatus
+follow_make_dedup_room(QcRecovery *rc, QcError *err)
+{
+	QcDedupFiles dedups = follow_dedup_files(rc);
+
+	return qc_dedup_rebuild_room(&dedups, rc->r->st->dedups.capacity / 4, rc->r->now, err);
+}
+
 /* Enter the dedup ids of a message record, so that a promotion need not read the logs for them. */
 static QcStatus
 follow_enter_dedups(QcRecovery *rc, const QcRecord *record, QcError *err)
 {
+	QcDedupFiles dedups = follow_dedup_files(rc);
 	QcReader	frames;
 	size_t		size = record->payload_len;
 	QcStatus	status = record->compressed ? qc_record_raw_size(record, &size, err) : QC_OK;
@@ -144,11 +160,10 @@ follow_enter_dedups(QcRecovery *rc, const QcRecord *record, QcError *err)
 	if (status != QC_OK)
 		return status;
 	qc_reader_init(&frames, record->compressed ? rc->unpacked : record->payload, size);
-	qc_recover_lock(rc, true);
-	(void) qc_dedup_sweep(rc->r->st, rc->r->now, 2 * record->count);
-	status = qc_dedup_follow(rc->r->st, record, frames, rc->r->now, err);
-	qc_recover_lock(rc, false);
-	return status;
+	status = qc_dedup_follow(&dedups, record, frames, rc->r->now, err);
+
+	/* The entry is applied, so only a new start would come back to its ids. */
+	return status == QC_NOSPACE ? qc_error_set(err, QC_RETRY, "there is no space for dedup ids") : status;
 }
 
 /*
@@ -186,6 +201,8 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 		return status;
 	if (rc->parcel.count == 0)
 		return qc_restore_void(rc, wal->seq, err);
+	if ((status = follow_make_dedup_room(rc, err)) != QC_OK)
+		return status;
 	status = follow_restore_parcel(rc, err);
 	qc_gap_misfit(rc, wal->seq, status);
 	for (uint32_t i = 0; i < rc->parcel.count && status == QC_OK; i++)

@@ -11,8 +11,6 @@
 #include "core/read/read_int.h"
 #include "core/state/walk.h"
 
-#define HASHES_MAX		256		/* dedup hashes asked for at a time */
-
 void
 qc_liveness_init(QcLiveness *scan, QcState *st, QcReadCache *cache, const QcStateLock *lock)
 {
@@ -88,43 +86,24 @@ liveness_entry(const QcLiveness *scan, uint32_t i)
 	return scan->index->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE;
 }
 
-/* Is one of these dedup ids within the queue's window? Takes the state lock, shared. */
-static bool
-liveness_any_in_window(QcLiveness *scan, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
-					   int64_t now)
-{
-	bool		needed;
-
-	qc_assert(n > 0 && n <= HASHES_MAX);
-	scan->lock->share(scan->lock->context);
-	needed = qc_live_dedup(scan->st, partition, hashes, stride, n, now);
-	scan->lock->unlock(scan->lock->context);
-	return needed;
-}
-
-/* Resolve QC_LIVE_ASK for record i by reading its hashes from the log file, a slice at a time. */
+/* Resolve QC_LIVE_ASK for record i by reading its messages. A damaged one is kept. */
 static QcStatus
-liveness_dedup_from_record(QcLiveness *scan, uint32_t i, int64_t now, QcError *err)
+liveness_dedup_from_record(QcLiveness *scan, uint32_t i, QcError *err)
 {
-	uint8_t		hashes[HASHES_MAX * QC_HASH_SIZE];
 	QcIdxEntry	entry;
-	bool		needed = false;
+	QcLocation	location;
+	QcMessage	message = {0};
+	int64_t		created_at;
+	QcStatus	status = QC_OK;
 
 	qc_assert(scan->answers[i] == QC_LIVE_ASK);
 	qc_idx_entry_decode(liveness_entry(scan, i), &entry);
-	for (uint32_t at = 0; at < entry.count && !needed; at += HASHES_MAX)
-	{
-		uint32_t	n = entry.count - at < HASHES_MAX ? entry.count - at : HASHES_MAX;
-		QcStatus	status = qc_files_read(scan->cache->files, scan->log, scan->file,
-										   entry.position + QC_RECORD_HEADER_SIZE + (uint64_t) at * QC_HASH_SIZE, hashes,
-										   (size_t) n * QC_HASH_SIZE, err);
-
-		if (status != QC_OK)
-			return status;
-		needed = liveness_any_in_window(scan, entry.partition, hashes, QC_HASH_SIZE, n, now);
-	}
-	scan->answers[i] = needed ? QC_LIVE_DEDUP : QC_LIVE_NOT;
-	return QC_OK;
+	location = (QcLocation) {.log = scan->log, .file = scan->file, .position = entry.position, .size = entry.len + 4,
+		.first = entry.first, .count = entry.count};
+	for (uint64_t p = entry.first; p < entry.end && status == QC_OK && message.dedup_len == 0; p++)
+		status = qc_read_message(scan->cache, &location, entry.partition, p, &message, &created_at, err);
+	scan->answers[i] = status != QC_OK || message.dedup_len > 0 ? QC_LIVE_DEDUP : QC_LIVE_NOT;
+	return status == QC_DAMAGED ? QC_OK : status;
 }
 
 /*
@@ -148,7 +127,7 @@ liveness_find_undecided(const QcLiveness *scan, const QcHashesRecord *record, ui
  * ids. Returns QC_NOTFOUND if there is no usable .qhsh.
  */
 static QcStatus
-liveness_dedup_from_qhsh(QcLiveness *scan, int64_t now, QcError *err)
+liveness_dedup_from_qhsh(QcLiveness *scan, QcError *err)
 {
 	uint8_t    *bytes;
 	size_t		len;
@@ -161,14 +140,9 @@ liveness_dedup_from_qhsh(QcLiveness *scan, int64_t now, QcError *err)
 	while (qc_hashes_next(bytes, len, &at, &record))
 	{
 		uint32_t	i;
-		bool		needed = false;
 
-		if (!liveness_find_undecided(scan, &record, &i))
-			continue;
-		for (uint32_t k = 0; k < record.count && !needed; k += HASHES_MAX)
-			needed = liveness_any_in_window(scan, record.partition, record.cells + (size_t) k * QC_HASHES_CELL,
-											QC_HASHES_CELL, record.count - k < HASHES_MAX ? record.count - k : HASHES_MAX, now);
-		scan->answers[i] = needed ? QC_LIVE_DEDUP : QC_LIVE_NOT;
+		if (liveness_find_undecided(scan, &record, &i))
+			scan->answers[i] = QC_LIVE_DEDUP;
 	}
 	free(bytes);
 	for (uint32_t i = 0; i < scan->index->count; i++)
@@ -179,23 +153,23 @@ liveness_dedup_from_qhsh(QcLiveness *scan, int64_t now, QcError *err)
 
 /*
  * Decide the records that only a dedup id could keep alive, from the .qhsh or else from the
- * records themselves. The state lock is taken between reads.
+ * records themselves.
  */
 static QcStatus
-liveness_resolve_dedup(QcLiveness *scan, int64_t now, QcError *err)
+liveness_resolve_dedup(QcLiveness *scan, QcError *err)
 {
 	QcStatus	status = QC_OK;
 
 	qc_assert(scan->index->count > 0);
 	if (memchr(scan->answers, QC_LIVE_ASK, scan->index->count) == NULL)
 		return QC_OK;
-	status = liveness_dedup_from_qhsh(scan, now, err);
+	status = liveness_dedup_from_qhsh(scan, err);
 	if (status != QC_NOTFOUND)
 		return status;
 	status = QC_OK;
 	for (uint32_t i = 0; i < scan->index->count && status == QC_OK; i++)
 		if (scan->answers[i] == QC_LIVE_ASK)
-			status = liveness_dedup_from_record(scan, i, now, err);
+			status = liveness_dedup_from_record(scan, i, err);
 	return status;
 }
 
@@ -230,7 +204,7 @@ liveness_judge_records(QcLiveness *scan, int64_t now, QcError *err)
 		scan->lock->unlock(scan->lock->context);
 	}
 	if (n > 0)
-		status = liveness_resolve_dedup(scan, now, err);
+		status = liveness_resolve_dedup(scan, err);
 	for (uint32_t i = 0; i < n && status == QC_OK; i++)
 		liveness_count_record(scan, i);
 	return status;

@@ -16,7 +16,6 @@
 #include "core/format/effect.h"
 #include "core/format/logfile.h"
 #include "core/state/clock.h"
-#include "core/state/dedup.h"
 #include "core/state/range.h"
 
 /* The partition whose records are being judged. */
@@ -244,22 +243,4 @@ qc_live_position(QcState *st, uint64_t partition, uint64_t position)
 		default:
 			return true;
 	}
-}
-
-bool
-qc_live_dedup(QcState *st, uint64_t partition, const uint8_t *hashes, size_t stride, uint32_t n,
-			  int64_t now)
-{
-	const QcQueue *queue = qc_partition_queue(st, partition);
-	int64_t		window;
-
-	qc_assert_locked(st);
-	qc_assert(stride >= QC_HASH_SIZE);
-	if (queue == NULL)
-		return false;
-	window = queue->options.value[QC_OPT_DEDUP_WINDOW];
-	for (uint32_t i = 0; i < n; i++)
-		if (qc_dedup_find(st, partition, hashes + i * stride, now, window) != NULL)
-			return true;
-	return false;
 }

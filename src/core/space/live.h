@@ -24,7 +24,7 @@
 typedef enum QcLive
 {
 	QC_LIVE_NOT,				/* nobody needs it any more */
-	QC_LIVE_ASK,				/* only its dedup ids may be needed: qc_live_dedup */
+	QC_LIVE_ASK,				/* it is needed only if it has a dedup id */
 	QC_LIVE_DEDUP,				/* a dedup id is within the window */
 	QC_LIVE_MESSAGE,			/* a message that is not gone, or not settled */
 	QC_LIVE_HELD,				/* purged while somebody held it */
@@ -46,9 +46,5 @@ extern uint32_t qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, i
 
 /* Is the message at this position needed, as far as the state says? For a sleeper the answer is yes. */
 extern bool qc_live_position(QcState *st, uint64_t partition, uint64_t position);
-
-/* Is one of these n dedup hashes of the partition, `stride` bytes apart, within the window? */
-extern bool qc_live_dedup(QcState *st, uint64_t partition, const uint8_t *hashes, size_t stride,
-						  uint32_t n, int64_t now);
 
 #endif							/* QC_SPACE_LIVE_H */

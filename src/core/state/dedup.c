@@ -1,38 +1,66 @@
 /*
  * dedup.c
- *		The table of dedup ids (dedup.h).
+ *		The dedup ids in shared memory (dedup.h).
  */
 #include "core/state/dedup.h"
 
 #include <assert.h>
 #include <string.h>
 
-#include "core/state/clock.h"
+#include "core/format/record.h"
 
-#define SEQ_MASK UINT64_C(0x3fffffffffffffff)
+#define RING_MAX		(1u << 20)	/* cells; one process sorts them in its own memory */
+#define CLAIMS_MAX		(16u << 20) /* bytes */
+#define BLOCK_BYTES		(QC_FILTER_WORDS * sizeof(uint64_t))
+#define FILTER_PROBES	6
 
-_Static_assert(sizeof(QcDedup) <= 64, "dedup entry");
-
-/* The hash is as good as random: some of its bits choose the bucket. */
-static QcRef *
-dedup_bucket(QcState *st, uint64_t partition, const uint8_t *hash)
+/* A process's right to a key. Two keys that share their first word merely wait for each other. */
+typedef struct DedupClaim
 {
-	return qc_table_bucket(st, &st->dedups, qc_load_u64(hash) ^ qc_hash_id(partition));
+	QcRef		next;			/* in its bucket */
+	uint32_t	owner;
+	uint64_t	word;
+} DedupClaim;
+
+uint64_t
+qc_dedup_claim_bytes(uint64_t dedup_bytes)
+{
+	return dedup_bytes / 64 < CLAIMS_MAX ? dedup_bytes / 64 : CLAIMS_MAX;
 }
 
-/*
- * Has a settled record left its queue's window? Lengthening the window does not revive a record
- * (QC_OPT_DEDUP_SINCE). `queue` is NULL if the partition is gone.
- */
-static bool
-dedup_has_expired(const QcState *st, const QcQueue *queue, const QcDedup *dedup, int64_t now, int64_t window)
+uint64_t
+qc_dedup_size(uint64_t dedup_bytes)
 {
-	int64_t		pushed_at = qc_clock_told(st, dedup->pushed_at, now);
+	return (dedup_bytes - qc_dedup_claim_bytes(dedup_bytes)) / BLOCK_BYTES * BLOCK_BYTES;
+}
 
-	if (dedup->state != QC_DEDUP_SETTLED)
-		return false;
-	return now - pushed_at >= window ||
-		(queue != NULL && pushed_at < queue->options.value[QC_OPT_DEDUP_SINCE]);
+/* The ring gets 3/16 of the memory. The filter stays untouched until there is a run. */
+void
+qc_dedup_init(QcState *st, uint64_t at, uint64_t dedup_bytes)
+{
+	QcDedups   *dedups = &st->dedups;
+	uint64_t	cells = dedup_bytes / 16 * 3 / (sizeof(QcDedupSlot) + sizeof(uint64_t));
+
+	dedups->head = dedups->tail = dedups->next_run = 1;
+	dedups->capacity = cells < RING_MAX ? (uint32_t) cells : RING_MAX;
+	dedups->buckets = at;
+	dedups->slots = dedups->buckets + dedups->capacity * sizeof(uint64_t);
+	dedups->filter = (dedups->slots + dedups->capacity * sizeof(QcDedupSlot)) / BLOCK_BYTES * BLOCK_BYTES + BLOCK_BYTES;
+	dedups->filter_next = dedups->filter_blocks = (uint32_t) ((at + qc_dedup_size(dedup_bytes) - dedups->filter) / BLOCK_BYTES);
+	memset((uint8_t *) st + dedups->buckets, 0, dedups->slots - dedups->buckets);
+}
+
+/* Within one partition, the key tells hashes apart exactly: its words determine the hash. */
+QcDedupKey
+qc_dedup_key(const QcState *st, uint64_t partition, const uint8_t *hash)
+{
+	uint64_t	scope[3] = {st->directory_id, partition, qc_load_u64(hash + 8)};
+	QcDedupKey	key;
+
+	key.word[1] = qc_load_u64(hash) ^ qc_digest(scope, sizeof(scope));
+	scope[2] = key.word[1];
+	key.word[0] = qc_load_u64(hash + 8) ^ qc_digest(scope, sizeof(scope));
+	return key;
 }
 
 int64_t
@@ -44,89 +72,12 @@ qc_dedup_since(const QcQueue *queue, int64_t now)
 	return since > low_water ? since : low_water;
 }
 
-QcDedup *
-qc_dedup_find(QcState *st, uint64_t partition, const uint8_t *hash, int64_t now, int64_t window)
-{
-	QcDedup    *dedup = QC_AT(st, QcDedup, *dedup_bucket(st, partition, hash));
-
-	qc_assert_locked(st);
-	for (; dedup != NULL; dedup = QC_AT(st, QcDedup, dedup->next))
-	{
-		if (dedup->partition == partition && memcmp(dedup->hash, hash, QC_HASH_SIZE) == 0)
-			return dedup_has_expired(st, qc_partition_queue(st, partition), dedup, now, window) ? NULL : dedup;
-	}
-	return NULL;
-}
-
-QcRef
-qc_dedup_claim(QcState *st, uint64_t partition, const uint8_t *hash, const uint8_t *id)
-{
-	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_DEDUP);
-	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-	QcRef	   *bucket = dedup_bucket(st, partition, hash);
-
-	qc_assert_exclusive(st);
-	if (dedup == NULL)
-		return 0;
-	memcpy(dedup->hash, hash, QC_HASH_SIZE);
-	memcpy(dedup->id, id, QC_ID_SIZE);
-	dedup->partition = partition;
-	dedup->state = QC_DEDUP_CLAIMED;
-	dedup->next = *bucket;
-	*bucket = ref;
-	st->dedups.count++;
-	return ref;
-}
-
-/* Remove a record from the hash table and free it. The caller sees to the list that it is in. */
-static void
-dedup_free(QcState *st, QcRef ref)
-{
-	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-	QcRef	   *at = dedup_bucket(st, dedup->partition, dedup->hash);
-
-	qc_assert_exclusive(st);
-	qc_assert(st->dedups.count > 0);
-	while (*at != ref)
-	{
-		assert(*at != 0);
-		at = &QC_AT(st, QcDedup, *at)->next;
-	}
-	*at = dedup->next;
-	st->dedups.count--;
-	qc_mem_free(&st->mem, QC_CLASS_DEDUP, ref);
-}
-
-void
-qc_dedup_unclaim(QcState *st, QcRef ref)
-{
-	assert(QC_AT(st, QcDedup, ref)->state == QC_DEDUP_CLAIMED);
-	dedup_free(st, ref);
-}
-
 int64_t
 qc_dedup_time(const uint8_t *id, int64_t created_at)
 {
 	int64_t		made = qc_id_time(id);
 
 	return made < created_at ? made : created_at;
-}
-
-void
-qc_dedup_sequenced(QcState *st, QcUnsettled *unsettled, QcRef ref, int64_t created_at)
-{
-	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-	QcPartition *partition = qc_partition_by_id(st, dedup->partition);
-
-	assert(dedup->state == QC_DEDUP_CLAIMED);
-	qc_assert_exclusive(st);
-	dedup->state = QC_DEDUP_UNSETTLED;
-	dedup->seq = unsettled->seq & SEQ_MASK;
-	dedup->pushed_at = qc_dedup_time(dedup->id, created_at);
-	dedup->link = unsettled->dedups;
-	unsettled->dedups = ref;
-	if (partition != NULL)
-		qc_dedup_note(st, QC_AT(st, QcQueue, partition->queue), created_at);
 }
 
 void
@@ -145,141 +96,141 @@ qc_dedup_wanted(const QcLog *log, int64_t newest)
 	return log->last_dedup != 0 && newest >= log->dedup_since;
 }
 
-void
-qc_dedup_forget(QcState *st, uint64_t partition, const uint8_t *hash, const uint8_t *id,
-				int64_t now, int64_t window)
-{
-	QcDedup    *dedup = qc_dedup_find(st, partition, hash, now, window);
+/* ---- the ring ---- */
 
-	/* Outside of any window; the sweep frees it when its turn comes. */
-	if (dedup != NULL && dedup->state == QC_DEDUP_SETTLED && memcmp(dedup->id, id, QC_ID_SIZE) == 0)
-		dedup->pushed_at = 0;
+uint32_t
+qc_dedup_room(const QcState *st)
+{
+	return st->dedups.capacity - st->dedups.credited - (uint32_t) (st->dedups.head - st->dedups.tail);
 }
 
-/* Mark a record as settled and append it to its queue's list. */
-static void
-dedup_append_settled(QcState *st, QcQueue *queue, QcRef ref)
+QcDedupSlot *
+qc_dedup_slot(QcState *st, uint64_t number)
 {
-	QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-
-	qc_assert(dedup->state != QC_DEDUP_SETTLED);
-	dedup->state = QC_DEDUP_SETTLED;
-	dedup->link = 0;
-	if (queue->dedups.tail == 0)
-		queue->dedups.head = ref;
-	else
-		QC_AT(st, QcDedup, queue->dedups.tail)->link = ref;
-	queue->dedups.tail = ref;
+	return (QcDedupSlot *) (void *) ((uint8_t *) st + st->dedups.slots) + number % st->dedups.capacity;
 }
 
-void
-qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed)
+uint64_t *
+qc_dedup_bucket(QcState *st, QcDedupKey key)
 {
-	QcRef		next;
+	return (uint64_t *) (void *) ((uint8_t *) st + st->dedups.buckets) + qc_dedup_spread(qc_dedup_prefix(key), st->dedups.capacity);
+}
+
+/* A chain descends by number and ends below the tail, so cells leave the ring without being unlinked. */
+void
+qc_dedup_enter(QcState *st, const QcDedupCell *cell, uint64_t seq)
+{
+	uint64_t   *bucket = qc_dedup_bucket(st, cell->key);
 
 	qc_assert_exclusive(st);
-	for (QcRef ref = unsettled->dedups; ref != 0; ref = next)
-	{
-		QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-		QcPartition *partition = qc_partition_by_id(st, dedup->partition);
-
-		assert(dedup->state == QC_DEDUP_UNSETTLED);
-		next = dedup->link;
-		if (committed && partition != NULL)
-			dedup_append_settled(st, QC_AT(st, QcQueue, partition->queue), ref);
-		else
-			dedup_free(st, ref);
-	}
-	unsettled->dedups = 0;
+	assert(qc_dedup_room(st) > 0);
+	*qc_dedup_slot(st, st->dedups.head) = (QcDedupSlot) {*cell, seq, *bucket};
+	*bucket = st->dedups.head++;
 }
 
-static void
-dedup_free_oldest(QcState *st, QcQueue *queue)
+/* ---- claims ---- */
+
+bool
+qc_dedup_is_claimed(QcState *st, uint64_t queue, QcDedupKey key, uint32_t owner)
 {
-	QcRef		ref = queue->dedups.head;
+	uint32_t	stripe = st->dedups.stripes[queue % QC_DEDUP_STRIPES];
+	const DedupClaim *claim = QC_AT(st, DedupClaim, *qc_table_bucket(st, &st->dedups.claims, key.word[0]));
 
-	qc_assert(QC_AT(st, QcDedup, ref)->state == QC_DEDUP_SETTLED);
-	queue->dedups.head = QC_AT(st, QcDedup, ref)->link;
-	if (queue->dedups.head == 0)
-		queue->dedups.tail = 0;
-	dedup_free(st, ref);
-}
-
-/* Free up to `budget` expired records of a queue, oldest first, and return their number. */
-static uint32_t
-dedup_expire_queue(QcState *st, QcQueue *queue, int64_t now, uint32_t budget)
-{
-	int64_t		window = queue->options.value[QC_OPT_DEDUP_WINDOW];
-	uint32_t	n = 0;
-
-	while (n < budget && queue->dedups.head != 0 &&
-		   dedup_has_expired(st, queue, QC_AT(st, QcDedup, queue->dedups.head), now, window))
-	{
-		dedup_free_oldest(st, queue);
-		n++;
-	}
-	return n;
+	qc_assert_locked(st);
+	while (claim != NULL && (claim->word != key.word[0] || claim->owner == owner))
+		claim = QC_AT(st, DedupClaim, claim->next);
+	return claim != NULL || (stripe != 0 && stripe != owner);
 }
 
 bool
-qc_dedup_sweep(QcState *st, int64_t now, uint32_t budget)
+qc_dedup_claim(QcState *st, QcDedupKey key, uint32_t owner)
 {
-	QcQueue    *queue = qc_queue_by_id(st, st->dedup_queue);
-	uint32_t	freed = 0;
+	QcRef		ref = qc_mem_alloc(&st->mem, QC_CLASS_DEDUP_CLAIM);
+	QcRef	   *bucket = qc_table_bucket(st, &st->dedups.claims, key.word[0]);
 
-	/* Once over all queues at most. */
-	for (uint32_t i = 0; i < st->queue_ids.count && budget > 0 && st->dedups.count > 0; i++)
-	{
-		uint32_t	n;
-
-		if (queue == NULL)
-			queue = QC_AT(st, QcQueue, st->queues.head);
-		n = dedup_expire_queue(st, queue, now, budget);
-		freed += n;
-		budget -= n < budget ? n + 1 : budget;
-		queue = QC_AT(st, QcQueue, queue->all.next);
-	}
-	st->dedup_queue = queue == NULL ? 0 : queue->id;
-	return freed > 0;
-}
-
-bool
-qc_dedup_free_all(QcState *st, QcQueue *queue, uint32_t budget)
-{
 	qc_assert_exclusive(st);
-	while (queue->dedups.head != 0)
-	{
-		if (budget-- == 0)
-			return true;
-		dedup_free_oldest(st, queue);
-	}
-	return false;
-}
-
-bool
-qc_dedup_load(QcState *st, QcQueue *queue, uint64_t partition, const uint8_t *hash,
-			  const uint8_t *id, int64_t created_at, uint64_t place)
-{
-	QcRef		ref;
-
-	/* A redriven message is in the log several times, but took only one record while it lived. */
-	for (QcDedup *known = QC_AT(st, QcDedup, *dedup_bucket(st, partition, hash)); known != NULL;
-		 known = QC_AT(st, QcDedup, known->next))
-	{
-		if (known->partition == partition && memcmp(known->hash, hash, QC_HASH_SIZE) == 0 &&
-			memcmp(known->id, id, QC_ID_SIZE) == 0)
-		{
-			/* A delayed message has moved into its partition. */
-			if (known->seq % 2 == 1)
-				known->seq = place & SEQ_MASK;
-			return true;
-		}
-	}
-	ref = qc_dedup_claim(st, partition, hash, id);
 	if (ref == 0)
 		return false;
-	QC_AT(st, QcDedup, ref)->seq = place & SEQ_MASK;
-	QC_AT(st, QcDedup, ref)->pushed_at = qc_dedup_time(id, created_at);
-	dedup_append_settled(st, queue, ref);
+	*QC_AT(st, DedupClaim, ref) = (DedupClaim) {*bucket, owner, key.word[0]};
+	*bucket = ref;
 	return true;
+}
+
+void
+qc_dedup_unclaim(QcState *st, QcDedupKey key, uint32_t owner)
+{
+	DedupClaim *claim;
+
+	qc_assert_exclusive(st);
+	for (QcRef *at = qc_table_bucket(st, &st->dedups.claims, key.word[0]); *at != 0; at = &claim->next)
+	{
+		QcRef		ref = *at;
+
+		claim = QC_AT(st, DedupClaim, ref);
+		if (claim->word == key.word[0] && claim->owner == owner)
+		{
+			*at = claim->next;
+			qc_mem_free(&st->mem, QC_CLASS_DEDUP_CLAIM, ref);
+			return;
+		}
+	}
+}
+
+void
+qc_dedup_claim_queue(QcState *st, uint64_t queue, uint32_t owner)
+{
+	qc_assert_exclusive(st);
+	st->dedups.stripes[queue % QC_DEDUP_STRIPES] = owner;
+}
+
+void
+qc_dedup_unclaim_queues(QcState *st, uint32_t owner)
+{
+	qc_assert_exclusive(st);
+	for (int i = 0; i < QC_DEDUP_STRIPES; i++)
+		if (st->dedups.stripes[i] == owner)
+			st->dedups.stripes[i] = 0;
+}
+
+/* ---- the filter ---- */
+
+uint64_t *
+qc_dedup_filter(QcState *st, uint32_t block)
+{
+	return (uint64_t *) (void *) ((uint8_t *) st + st->dedups.filter) + (size_t) block * QC_FILTER_WORDS;
+}
+
+/* Each probe takes 9 bits of the key's second word, to choose one of the block's 512 bits. */
+void
+qc_dedup_filter_add(uint64_t *block, QcDedupKey key)
+{
+	for (int i = 0; i < FILTER_PROBES; i++, key.word[1] >>= 9)
+		block[key.word[1] / 64 % QC_FILTER_WORDS] |= UINT64_C(1) << key.word[1] % 64;
+}
+
+bool
+qc_dedup_filter_has(QcState *st, QcDedupKey key)
+{
+	const uint64_t *block = qc_dedup_filter(st, qc_dedup_spread(qc_dedup_prefix(key), st->dedups.filter_blocks));
+	uint64_t	found = st->dedups.nruns > 0;
+
+	for (int i = 0; i < FILTER_PROBES && found != 0; i++, key.word[1] >>= 9)
+		found = block[key.word[1] / 64 % QC_FILTER_WORDS] >> key.word[1] % 64 & 1;
+	return found != 0;
+}
+
+int
+qc_dedup_filter_pct(const QcState *st)
+{
+	return (int) (st->dedups.filter_ids * 100 / (st->dedups.filter_blocks * BLOCK_BYTES));
+}
+
+uint64_t
+qc_dedup_on_disk(const QcState *st)
+{
+	uint64_t	cells = 0;
+
+	for (uint32_t i = 0; i < st->dedups.nruns; i++)
+		cells += st->dedups.runs[i].cells;
+	return cells;
 }

@@ -1,65 +1,62 @@
 /*
  * dedup.h
- *		The dedup ids that were pushed within their queue's dedup_window, each with its first
- *		message.
+ *		The dedup ids in shared memory: the ring of the newest cells, the claims, and the filter.
  *
- * The key is the partition and a 128-bit hash of the dedup id. Only ids that an application
- * supplied are kept, in a budget of their own (qlog.dedup_memory). A transaction claims a key
- * before it commits. Sequencing hands the claim to the unsettled entry, and settling appends it to
- * the queue's list.
+ * Sequencing a message with a dedup id appends a cell to the ring. From there the cells go to
+ * files (core/dedup/runs.h). A cell names the place of its message and is never updated. Whether
+ * it counts is decided at each lookup (core/dedup/lookup.h).
  *
- * A key has at most one claimed or unsettled record, and none while it has a settled record within
- * the window. The message of a settled record is visible.
+ * A transaction claims its keys from PRE_COMMIT until they have cells. One that has too many, or
+ * finds no memory, claims their whole queue instead. So no push is refused for lack of memory.
  *
- * The table is not stored. Recovery rebuilds it from the logs once all entries are settled
- * (core/recover/dedup_rebuild.h).
- *
- * A follower enters every id as it folds, before it knows the fate of the message. Such a record is
- * settled, and its `seq` holds the place of the message until the promotion has checked it.
- * The caller holds the state lock.
+ * The caller holds the state lock, exclusively for changes.
  */
 #ifndef QC_STATE_DEDUP_H
 #define QC_STATE_DEDUP_H
 
-#include "core/format/frame.h"
 #include "core/state/log.h"
 
-typedef enum QcDedupState
-{
-	QC_DEDUP_CLAIMED,			/* by a transaction that has no seq yet */
-	QC_DEDUP_UNSETTLED,			/* its entry is not settled */
-	QC_DEDUP_SETTLED
-} QcDedupState;
+#define QC_FILTER_WORDS 8		/* of a block, which is one cache line */
 
-/* One dedup id, and the message that was first pushed with it. */
-typedef struct QcDedup
+/* One place of the ring. */
+typedef struct QcDedupSlot
 {
-	uint8_t		hash[QC_HASH_SIZE];
-	uint8_t		id[QC_ID_SIZE]; /* of the message */
-	uint64_t	partition;		/* id */
-	int64_t		pushed_at;		/* when the id was made; no later than its entry. Microseconds
-								 * since the Unix epoch */
-	uint64_t	seq:62;			/* of the entry; 0 = claimed */
-	uint64_t	state:2;		/* QcDedupState */
-	QcRef		next;			/* in its bucket */
-	QcRef		link;			/* next of the claiming transaction, the unsettled entry or the
-								 * queue */
-} QcDedup;
+	QcDedupCell cell;
+	uint64_t	seq;			/* of its entry; 0 if that is from before the start */
+	uint64_t	older;			/* number of the next cell in its bucket */
+} QcDedupSlot;
 
-/*
- * Return the newest record of a key, or NULL if it has none within `window` microseconds before
- * now. Claimed and unsettled records never expire.
- */
-extern QcDedup *qc_dedup_find(QcState *st, uint64_t partition, const uint8_t *hash, int64_t now,
-							  int64_t window);
+/* The bytes of qlog.dedup_memory that the allocator has for claims, and all other bytes. */
+extern uint64_t qc_dedup_claim_bytes(uint64_t dedup_bytes);
+extern uint64_t qc_dedup_size(uint64_t dedup_bytes);
+
+/* Lay out the ring and the filter at this offset of the block, which need not be zeroed. */
+extern void qc_dedup_init(QcState *st, uint64_t at, uint64_t dedup_bytes);
+
+/* Make the key for a message's hash in a partition. It is salted, so no client can choose it. */
+extern QcDedupKey qc_dedup_key(const QcState *st, uint64_t partition, const uint8_t *hash);
+
+static inline bool
+qc_dedup_same(QcDedupKey a, QcDedupKey b)
+{
+	return a.word[0] == b.word[0] && a.word[1] == b.word[1];
+}
+
+static inline uint64_t
+qc_dedup_prefix(QcDedupKey key)
+{
+	return key.word[0] >> 32;
+}
+
+/* Spread the prefixes evenly over n places, in order. */
+static inline uint32_t
+qc_dedup_spread(uint64_t prefix, uint32_t n)
+{
+	return (uint32_t) (prefix * n >> 32);
+}
 
 /* Return the earliest push time at which a dedup id of the queue still counts. */
 extern int64_t qc_dedup_since(const QcQueue *queue, int64_t now);
-
-/* Claim a key that qc_dedup_find did not find. Returns 0 if qlog.dedup_memory is full. */
-extern QcRef qc_dedup_claim(QcState *st, uint64_t partition, const uint8_t *hash,
-							const uint8_t *id);
-extern void qc_dedup_unclaim(QcState *st, QcRef ref);
 
 /*
  * Return the time at which a message's window begins. That is its push, even if its entry or a
@@ -67,18 +64,8 @@ extern void qc_dedup_unclaim(QcState *st, QcRef ref);
  */
 extern int64_t qc_dedup_time(const uint8_t *id, int64_t created_at);
 
-/* Hand a claim over to the transaction's entry, which has just been sequenced. */
-extern void qc_dedup_sequenced(QcState *st, QcUnsettled *unsettled, QcRef ref, int64_t created_at);
-
-/* The message of a settled entry was cancelled: its id can be pushed again. */
-extern void qc_dedup_forget(QcState *st, uint64_t partition, const uint8_t *hash,
-							const uint8_t *id, int64_t now, int64_t window);
-
-/*
- * Move the entry's dedup ids to their queues' lists. Free them instead if the entry was rolled
- * back or the partition is gone.
- */
-extern void qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed);
+/* A message with a dedup id was pushed into the queue, or found there after a start. */
+extern void qc_dedup_note(QcState *st, QcQueue *queue, int64_t created_at);
 
 /*
  * May a start want to know the dedup ids of a file of this log, all of whose records were made by
@@ -86,24 +73,40 @@ extern void qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed)
  */
 extern bool qc_dedup_wanted(const QcLog *log, int64_t newest);
 
-/* A message with a dedup id was pushed into the queue, or found there after a start. */
-extern void qc_dedup_note(QcState *st, QcQueue *queue, int64_t created_at);
+/* How many more cells the ring takes, beyond those for which plans hold a credit. */
+extern uint32_t qc_dedup_room(const QcState *st);
+
+/* Append a cell to the ring, which must have room. */
+extern void qc_dedup_enter(QcState *st, const QcDedupCell *cell, uint64_t seq);
+
+/* The place of a cell in the ring, and the number of the newest cell in a key's bucket. */
+extern QcDedupSlot *qc_dedup_slot(QcState *st, uint64_t number);
+extern uint64_t *qc_dedup_bucket(QcState *st, QcDedupKey key);
+
+/* Has a process other than `owner` claimed the key, or its queue? */
+extern bool qc_dedup_is_claimed(QcState *st, uint64_t queue, QcDedupKey key, uint32_t owner);
+
+/* Claim a key. Returns false if there is no memory. Giving back a key that is not claimed is harmless. */
+extern bool qc_dedup_claim(QcState *st, QcDedupKey key, uint32_t owner);
+extern void qc_dedup_unclaim(QcState *st, QcDedupKey key, uint32_t owner);
+
+/* Claim a whole queue, which no other process has claimed. Give back all such claims of a process. */
+extern void qc_dedup_claim_queue(QcState *st, uint64_t queue, uint32_t owner);
+extern void qc_dedup_unclaim_queues(QcState *st, uint32_t owner);
 
 /*
- * Free records that have left their queue's window, resuming where the last call stopped. Visits
- * at most `budget` queues and records. Returns true if any was freed.
+ * The filter is a Bloom filter over the keys of all runs, with its blocks in the order of the
+ * prefixes. It is valid while there is a run. Its writer does without the state lock: every value
+ * that it stores in a word has the bits of all keys that can still count.
  */
-extern bool qc_dedup_sweep(QcState *st, int64_t now, uint32_t budget);
+extern uint64_t *qc_dedup_filter(QcState *st, uint32_t block);
+extern void qc_dedup_filter_add(uint64_t *block, QcDedupKey key);
+extern bool qc_dedup_filter_has(QcState *st, QcDedupKey key);
 
-/* Free up to `budget` records of a dropped queue. Returns true if more remain. */
-extern bool qc_dedup_free_all(QcState *st, QcQueue *queue, uint32_t budget);
+/* The load of the filter. At 100 it has 8 bits for each id, and 1 new id in 40 is sought in the runs. */
+extern int	qc_dedup_filter_pct(const QcState *st);
 
-/*
- * Add a visible message that recovery found in the logs. `place` is 0 except on a follower, where it is twice the position, plus 1 in the delay side queue.
- * Calls must come in order of time. Returns
- * false if qlog.dedup_memory is full.
- */
-extern bool qc_dedup_load(QcState *st, QcQueue *queue, uint64_t partition, const uint8_t *hash,
-						  const uint8_t *id, int64_t created_at, uint64_t place);
+/* Count the cells of all runs. */
+extern uint64_t qc_dedup_on_disk(const QcState *st);
 
 #endif							/* QC_STATE_DEDUP_H */

@@ -50,6 +50,7 @@ typedef struct QcLog
 	QcRef		dirty_next;		/* write lock: list of such logs */
 	uint64_t	looked_at;		/* its end at the checkpointer's last visit */
 	int64_t		dedup_since;	/* of the last start: since when dedup ids in it counted */
+	bool		dedup_rebuilt;	/* ... and whether it read some of them */
 	int64_t		last_dedup;		/* newest push with a dedup id that is known of; 0 = none */
 	uint32_t	nqueues;		/* queues whose messages go here; q0: 0 */
 	uint32_t	grown;			/* consecutive visits that found it grown */

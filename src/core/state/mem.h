@@ -56,7 +56,7 @@ typedef uint32_t QcRef;
 	CLASS(NAME64, 64, STATE) \
 	CLASS(NAME128, 128, STATE) \
 	CLASS(NAME256, 256, STATE) \
-	CLASS(DEDUP, 64, DEDUP)
+	CLASS(DEDUP_CLAIM, 16, DEDUP)
 
 typedef enum QcClass
 {

@@ -14,6 +14,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/log/dedup_files.h"
 #include "pg/log/flush.h"
 #include "pg/log/room.h"
 #include "pg/files/open_files.h"
@@ -128,6 +129,8 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 		}
 		if (lack == QC_LACK_LOG)
 			status = qlog_extend(&extend, !plan->grows, err);
+		else if (lack == QC_LACK_DEDUP)
+			status = qlog_dedup_make_room(plan->ndedups, err);
 		else
 			status = qlog_write_noerror(qlog_newest_seq(), err) ? QC_OK : err->code;
 		if (status != QC_OK)

@@ -20,6 +20,7 @@
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/log/dedup_files.h"
 #include "pg/log/flush.h"
 #include "pg/message/copy_batch.h"
 #include "pg/message/fetch.h"
@@ -33,7 +34,7 @@
 #include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"
 #include "core/space/live.h"
-#include "core/state/dedup.h"
+#include "core/state/clock.h"
 #include "core/state/range.h"
 #include "core/state/succession.h"
 #include "core/state/walk.h"
@@ -178,17 +179,15 @@ static bool
 copy_has_dedup(const Copy *copy, uint64 partition, const QcMessage *message)
 {
 	uint8		hash[QC_HASH_SIZE];
-	const QcDedup *dedup;
-	bool		has;
+	QcDedupTwin twin;
 
 	if (message->dedup_len == 0)
 		return false;
 	qc_frame_hash(message, hash);
-	qlog_lock_state_shared();
-	dedup = qc_dedup_find(qlog_state, partition, hash, qlog_now(), copy->old->options.value[QC_OPT_DEDUP_WINDOW]);
-	has = dedup != NULL && memcmp(dedup->id, message->id, QC_ID_SIZE) == 0;
+	qlog_lock_state();
+	qlog_dedup_find(qc_dedup_key(qlog_state, partition, hash), 0, copy->old->options.value[QC_OPT_DEDUP_WINDOW], &twin);
 	qlog_unlock_state();
-	return has;
+	return twin.verdict != QC_DEDUP_VOID && memcmp(twin.cell.id, message->id, QC_ID_SIZE) == 0;
 }
 
 /* Let a message carry the time of its push, since its new record has the time of the copy. */
@@ -222,7 +221,8 @@ copy_position(Copy *copy, CopyPartition *part, const QcLocation *record, bool le
 	old = qlog_rouse_id(part->id);
 	visible = p >= old->start && qc_range_covered(qlog_state, old, p, p + 1) == 0;
 	needed = visible || qc_live_position(qlog_state, part->id, p);
-	dedup = copy->old->dedups.head != 0 && !qc_range_undone(qlog_state, old, p);
+	dedup = qc_clock_told(qlog_state, copy->old->last_dedup, qlog_now()) >= qc_dedup_since(copy->old, qlog_now()) &&
+		!qc_range_undone(qlog_state, old, p);
 	qlog_unlock_state();
 	if (!needed && !dedup)
 		return QC_OK;
@@ -241,8 +241,7 @@ copy_position(Copy *copy, CopyPartition *part, const QcLocation *record, bool le
 	}
 	if (visible || p > part->next)
 		copy_hole(copy, part, p);
-	qlog_copy_message(copy->batch, (QcOp) {.kind = QC_OP_PUSH, .partition = part->new_id}, &message,
-					  dedup ? part->new_id : 0);
+	qlog_copy_message(copy->batch, (QcOp) {.kind = QC_OP_PUSH, .partition = part->new_id, .dedup = dedup}, &message);
 	part->slice = copy->batch->number;
 	part->next = p + 1;
 	if (visible)
@@ -422,7 +421,6 @@ copy_item(Copy *copy, const QcSideItem *item, uint64 new_side, QcRef *hint)
 	QlogLocation loc;
 	QcMessage	message;
 	int64		created_at;
-	bool		dedup = false;
 
 	qlog_lock_state_shared();
 	qlog_locate(side, item->position, 0, hint, &loc);
@@ -441,10 +439,10 @@ copy_item(Copy *copy, const QcSideItem *item, uint64 new_side, QcRef *hint)
 	{
 		op.kind = QC_OP_DELAY;
 		op.delay = (QcDelay) {.partition = target, .due = (int64) item->origin};
-		dedup = copy_has_dedup(copy, item->target, &message);
+		op.dedup = copy_has_dedup(copy, item->target, &message);
 		copy_keep_time(&message, created_at);
 	}
-	qlog_copy_message(copy->batch, op, &message, dedup ? target : 0);
+	qlog_copy_message(copy->batch, op, &message);
 }
 
 /*

@@ -8,12 +8,9 @@
 #include "utils/memutils.h"
 
 #include "pg/base/report.h"
-#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/log/append.h"
 #include "pg/files/disk.h"
-
-#include "core/state/dedup.h"
 
 #define SLICE_BYTES (1024 * 1024)
 
@@ -28,40 +25,10 @@ qlog_copy_begin(const QlogQueue *queue)
 	return batch;
 }
 
-/*
- * Claim the slice's dedup ids for the plan, or claim none and return false. A redriven letter has
- * the id of its original, so an id may be known already. Needs the exclusive state lock.
- */
-static bool
-batch_claim_dedups(const QlogCopyBatch *batch, QcPlan *plan)
-{
-	int64		now = qlog_now();
-
-	Assert(qlog_holds_state_exclusive());
-	for (const QlogCopyDedup *dedup = batch->dedups; dedup < batch->dedups + batch->ndedups; dedup++)
-	{
-		QcRef		claim;
-
-		if (qc_dedup_find(qlog_state, dedup->partition, dedup->hash, now,
-						  batch->queue->options.value[QC_OPT_DEDUP_WINDOW]) != NULL)
-			continue;
-		claim = qc_dedup_claim(qlog_state, dedup->partition, dedup->hash, dedup->id);
-		if (claim == 0)
-		{
-			while (plan->ndedups > 0)
-				qc_dedup_unclaim(qlog_state, plan->dedups[--plan->ndedups]);
-			return false;
-		}
-		plan->dedups[plan->ndedups++] = claim;
-	}
-	return true;
-}
-
 /* Log one entry and settle it at once. It need not be durable, because nobody sees the successor. */
 static void
-batch_log(const QlogCopyBatch *batch, const QcOp *ops, uint32 nops)
+batch_log(const QcOp *ops, uint32 nops)
 {
-	QcRef		claims[QLOG_COPY_SLICE];
 	QcPlan		plan;
 	QcError		err;
 
@@ -72,17 +39,10 @@ batch_log(const QlogCopyBatch *batch, const QcOp *ops, uint32 nops)
 		qlog_report(ERROR, &err, "could not copy a queue");
 	plan.pid = (uint32) MyProcPid;
 	plan.grows = true;
-	plan.dedups = claims;
 	qlog_disk_check(&plan);
 	qlog_append_begin(&plan);
-	if (plan.nappends == 0 || batch_claim_dedups(batch, &plan))
-		qlog_append_sequence(&plan);
-	if (qlog_append_end(&plan) == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("could not copy a queue"),
-				 errdetail("qlog.dedup_memory has no room for a second copy of its dedup ids."),
-				 errhint("Raise qlog.dedup_memory, or shorten the queue's dedup_window first.")));
+	qlog_append_sequence(&plan);
+	(void) qlog_append_end(&plan);
 	qlog_settle(plan.unsettled, true, 0);
 }
 
@@ -91,12 +51,12 @@ qlog_copy_submit(QlogCopyBatch *batch)
 {
 	MemoryContext caller = MemoryContextSwitchTo(batch->memory);
 
-	batch_log(batch, batch->effects, batch->neffects);
-	batch_log(batch, batch->messages, batch->nmessages);
+	batch_log(batch->effects, batch->neffects);
+	batch_log(batch->messages, batch->nmessages);
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(batch->memory);
 	batch->number++;
-	batch->bytes = batch->weight = batch->neffects = batch->nmessages = batch->ndedups = 0;
+	batch->bytes = batch->weight = batch->neffects = batch->nmessages = 0;
 }
 
 /* Count an operation that is about to be added, after logging the slice if it would not fit. */
@@ -123,7 +83,7 @@ qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed, uin
 }
 
 void
-qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message, uint64 dedup_partition)
+qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message)
 {
 	uint8	   *hash;
 	QcWriter	w;
@@ -143,12 +103,4 @@ qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message, uint6
 	op.level = qlog_queue_level(batch->queue);
 	batch->messages[batch->nmessages++] = op;
 	batch->bytes += op.frames_len;
-	if (dedup_partition != 0)
-	{
-		QlogCopyDedup *dedup = &batch->dedups[batch->ndedups++];
-
-		dedup->partition = dedup_partition;
-		dedup->hash = hash;
-		memcpy(dedup->id, message->id, QC_ID_SIZE);
-	}
 }

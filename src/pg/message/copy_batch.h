@@ -13,14 +13,6 @@
 
 #define QLOG_COPY_SLICE 500		/* objects that one entry adds to the state */
 
-/* The dedup id of a message in the batch. */
-typedef struct QlogCopyDedup
-{
-	uint64		partition;
-	const uint8 *hash;
-	uint8		id[QC_ID_SIZE];
-} QlogCopyDedup;
-
 /* One slice of a copy. */
 typedef struct QlogCopyBatch
 {
@@ -31,10 +23,8 @@ typedef struct QlogCopyBatch
 	uint64		bytes;			/* of frames */
 	uint32		neffects;
 	uint32		nmessages;
-	uint32		ndedups;
 	QcOp		effects[QLOG_COPY_SLICE];
 	QcOp		messages[QLOG_COPY_SLICE];
-	QlogCopyDedup dedups[QLOG_COPY_SLICE];
 } QlogCopyBatch;
 
 /* Allocate an empty batch for this successor in the current memory context. */
@@ -47,13 +37,10 @@ extern QlogCopyBatch *qlog_copy_begin(const QlogQueue *queue);
 extern QcWriter qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed,
 								 uint32 nitems, uint32 weight);
 
-/*
- * Add a message. `op` gives the kind, the partition and the fields of that kind. Unless
- * dedup_partition is 0, the message's dedup id is entered for that partition.
- */
-extern void qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message, uint64 dedup_partition);
+/* Add a message. `op` gives the kind, the partition, the fields of that kind, and `dedup`. */
+extern void qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message);
 
-/* Log and settle the slice, and begin the next. Raises 53100, 53200 or 53400 if room is lacking. */
+/* Log and settle the slice, and begin the next. Raises 53100 or 53200 if room is lacking. */
 extern void qlog_copy_submit(QlogCopyBatch *batch);
 
 #endif							/* QLOG_MESSAGE_COPY_BATCH_H */

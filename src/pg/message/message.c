@@ -149,12 +149,13 @@ static void
 message_stage_once(const QlogTarget *target, const QcMessage *message, bool strict, uint8 *id)
 {
 	uint8		hash[QC_HASH_SIZE];
+	uint64		since;
 
 	Assert(message->dedup_len > 0 && target->dedup_us > 0);
 	qc_frame_hash(message, hash);
-	if (!qlog_dedup_known(target, hash, id))
+	if (!qlog_dedup_known(target, hash, id, &since))
 	{
-		qlog_stage_dedup(target, message, hash, strict);
+		qlog_stage_dedup(target, message, hash, since, strict);
 		memcpy(id, message->id, QLOG_UUID_SIZE);
 		message_trace_push(target, QC_TRACE_PUSHED, message, id);
 	}

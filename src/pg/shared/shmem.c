@@ -26,6 +26,7 @@
 #include "core/state/wait.h"
 
 #define WAKES_AT_ONCE 64
+#define DEDUP_KB_MIN 1024		/* at which the ring holds the dedup ids of two entries */
 #define LOCK_SPINS_MAX 256		/* the longest pause between two tries, some microseconds */
 
 QlogShared *qlog_shared = NULL;
@@ -43,7 +44,7 @@ shmem_state_config(void)
 	{
 		.state_bytes = (uint64) qlog_state_memory * 1024,
 			.index_bytes = (uint64) qlog_index_memory * 1024,
-			.dedup_bytes = (uint64) qlog_dedup_memory * 1024,
+			.dedup_bytes = (uint64) Max(qlog_dedup_memory, DEDUP_KB_MIN) * 1024,
 			.max_leased = (uint32) qlog_max_leases_per_cursor,
 			.max_waiters = (uint32) MaxBackends * QC_WAITERS_PER_PROCESS
 	};
@@ -132,6 +133,7 @@ shmem_initialize(void)
 	LWLockInitialize(&qlog_shared->state_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->write_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->extend_lock, LWLockNewTrancheId());
+	LWLockInitialize(&qlog_shared->dedup_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->disk_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->low_water_lock, LWLockNewTrancheId());
 	LWLockInitialize(&qlog_shared->store_lock, LWLockNewTrancheId());
@@ -204,6 +206,7 @@ qlog_shmem_attach(void)
 	LWLockRegisterTranche(qlog_shared->write_lock.tranche, "QlogWrite");
 	LWLockRegisterTranche(qlog_shared->sync_tranche, "QlogSync");
 	LWLockRegisterTranche(qlog_shared->extend_lock.tranche, "QlogExtend");
+	LWLockRegisterTranche(qlog_shared->dedup_lock.tranche, "QlogDedup");
 	LWLockRegisterTranche(qlog_shared->disk_lock.tranche, "QlogDisk");
 	LWLockRegisterTranche(qlog_shared->low_water_lock.tranche, "QlogFloor");
 	LWLockRegisterTranche(qlog_shared->store_lock.tranche, "QlogStore");

@@ -190,6 +190,7 @@ typedef struct QlogShared
 	LWLock		write_lock;
 	char		pad_write[PG_CACHE_LINE_SIZE];
 	LWLock		extend_lock;
+	LWLock		dedup_lock;		/* pg/log/dedup_files.h */
 	LWLock		disk_lock;
 	LWLock		low_water_lock;
 	LWLock		store_lock;		/* shared to open the store, exclusive to rename its files */

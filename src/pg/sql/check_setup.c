@@ -32,6 +32,8 @@
 #include "pg/shared/shmem.h"
 #include "pg/sql/move.h"
 
+#include "core/state/dedup.h"
+
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
 /* In the smallest budget, pushes are refused at just under 80 percent. The warning must come first. */
@@ -175,7 +177,7 @@ check_memory(void)
 	if (gate != QLOG_GATE_READY && gate != QLOG_GATE_FOLLOWING)
 		return VERDICT_SKIPPED("The queues are not loaded.");
 	state = setup_memory_pct(QC_BUDGET_STATE);
-	dedup = setup_memory_pct(QC_BUDGET_DEDUP);
+	dedup = qc_dedup_filter_pct(qlog_state);
 	detail = psprintf("The room for pushes is %d%% full in qlog.state_memory and %d%% full in qlog.dedup_memory.", state, dedup);
 	if (Max(state, dedup) >= MEMORY_WARNING_PCT)
 		return VERDICT_WARNING(detail, psprintf("Raise qlog.%s_memory, on the standbys first.", state >= dedup ? "state" : "dedup"));

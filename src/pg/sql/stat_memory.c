@@ -9,11 +9,27 @@
 #include "utils/formatting.h"
 
 #include "pg/base/args.h"
+#include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
+#include "core/state/dedup.h"
+
 PG_FUNCTION_INFO_V1(qlog_stat_memory);
+
+/* Describe the dedup ids in three rows. An id is made to take a byte of the filter. The caller holds the state lock. */
+static void
+memory_dedup_rows(QcClassUse *use)
+{
+	const QcDedups *dedups = &qlog_state->dedups;
+	uint64		filter = (uint64) dedups->filter_blocks * QC_FILTER_WORDS * sizeof(uint64);
+	uint64		cells = dedups->head - dedups->tail;
+
+	use[0] = (QcClassUse) {"dedup", QC_BUDGET_DEDUP, cells, cells * sizeof(QcDedupSlot), dedups->filter - dedups->buckets};
+	use[1] = (QcClassUse) {"dedup_filter", QC_BUDGET_DEDUP, dedups->filter_ids, Min(dedups->filter_ids, filter), filter};
+	use[2] = (QcClassUse) {"dedup_on_disk", QC_BUDGET_DEDUP, qc_dedup_on_disk(qlog_state), 0, 0};
+}
 
 /* Return a row for each kind of object, all copied in one shared hold of the state lock. */
 Datum
@@ -25,7 +41,7 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 		[QC_BUDGET_DEDUP] = "qlog.dedup_memory"
 	};
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	QcClassUse	use[QC_CLASS_COUNT + 1];
+	QcClassUse	use[QC_CLASS_COUNT + 4];
 	uint64		limit[QC_BUDGET_COUNT];
 
 	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
@@ -37,8 +53,10 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 		limit[i] = qlog_state->mem.total[i];
 	use[QC_CLASS_COUNT] = (QcClassUse) {.name = "sleeping_partition", .objects = qlog_state->sleep.count};
+	memory_dedup_rows(&use[QC_CLASS_COUNT + 1]);
+	limit[QC_BUDGET_DEDUP] = Max(limit[QC_BUDGET_DEDUP], (uint64) qlog_dedup_memory * 1024);
 	qlog_unlock_state();
-	for (int i = 0; i <= QC_CLASS_COUNT; i++)
+	for (int i = 0; i < (int) lengthof(use); i++)
 	{
 		Datum		values[6];
 		bool		nulls[6] = {false};

@@ -53,6 +53,7 @@
 #include "pg/worker/start_memory.h"
 #include "pg/worker/start_retry.h"
 
+#include "core/dedup/runs.h"
 #include "core/checkpoint/rows.h"
 #include "core/dir/dir.h"
 
@@ -475,6 +476,7 @@ checkpoint_write_derived(QlogWorker *worker)
 	if (more)
 		qlog_snapshot_take(worker, store);
 	more = qlog_upkeep_warm(worker) || more;
+	more = qlog_upkeep_dedups(worker) || more;
 
 	/* A promotion waits for the folding, but not for the indexes. */
 	more = qlog_follower_is_behind() || qlog_upkeep_index(worker) || more;
@@ -499,6 +501,8 @@ checkpoint_go_idle(QlogWorker *worker)
 	pg_atomic_write_u32(&qlog_shared->resting, 1);
 	pg_memory_barrier();
 	due = qlog_sooner(qlog_snapshot_due_in(), qlog_estimates_due_in());
+	if (qlog_state->dedups.nruns > 0)
+		due = qlog_sooner(due, QC_RUNS_SAMPLE_US / 1000);
 	if (qlog_disk_watch() || qlog_store_is_diverted())
 		due = due < 0 ? DISK_MS : Min(due, DISK_MS);
 	return checkpoint_has_work(&urgent) ? 0 : due;
@@ -511,7 +515,7 @@ checkpoint_upkeep(QlogWorker *worker)
 	bool		busy = qlog_upkeep_dropped();
 
 	qlog_disk_upkeep(false);
-	busy = qlog_upkeep_dedups() || busy;
+	busy = qlog_upkeep_dedups(worker) || busy;
 	busy = (!qlog_follower_is_behind() && qlog_upkeep_extend(worker)) || busy;
 	return qlog_upkeep_estimates(worker) || busy;
 }

@@ -80,8 +80,8 @@ extern void qlog_checkpoint_failed(QlogWorker *worker, const QcError *err, const
 /* upkeep.c: free a slice of the dropped queues and groups. Returns true if more remain. */
 extern bool qlog_upkeep_dropped(void);
 
-/* Free a slice of the expired dedup ids. Returns true if any were freed. */
-extern bool qlog_upkeep_dedups(void);
+/* Spill and merge dedup ids for a while. Returns true if work may remain. */
+extern bool qlog_upkeep_dedups(QlogWorker *worker);
 
 /* Extend one busy log ahead of need. Returns true if a log was extended. */
 extern bool qlog_upkeep_extend(QlogWorker *worker);

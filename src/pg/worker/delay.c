@@ -167,6 +167,7 @@ delay_put_copy(const DelayBatch *batch, uint32 i, QcOp *op, QcError *err)
 	qc_frame_hash(&message, hash);
 	op->kind = QC_OP_PUSH;
 	op->moved = true;
+	op->dedup = message.dedup_len > 0;
 	op->partition = delayed->target;
 	op->log = delayed->location.log;
 	op->level = batch->levels[i];

@@ -139,16 +139,6 @@ follower_begin_round(void)
 	return true;
 }
 
-/* Folding goes on without these ids, but a promotion needs room for all that are in their window. */
-static void
-follower_warn_dedups(QlogWorker *worker)
-{
-	QcError		err;
-
-	(void) qc_error_set(&err, QC_FULL, "qlog.dedup_memory is too small, so a promotion may fail");
-	qlog_worker_error(worker, &err, "could not keep all dedup ids");
-}
-
 /* A folded segment is not read again, so its pages in the kernel's cache can serve the logs. */
 static void
 follower_drop_segment(uint64 segment)
@@ -235,8 +225,6 @@ qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *
 	paused |= status == QC_NOSPACE;
 	if (pg_atomic_exchange_u32(&qlog_shared->follower.paused, paused) != 0 && !paused)
 		qlog_worker_error(worker, NULL, NULL);
-	if (!paused && qlog_state->dedups_lacking)
-		follower_warn_dedups(worker);
 	if (promoted && status == QC_END && !follower_begin_round())
 		return QC_END;
 

@@ -504,19 +504,26 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 }
 
 /*
- * Rebuild the dedup ids from the messages, since checkpoints do not hold them. A queue whose ids
+ * Open the runs of dedup ids, and read from the logs the ids that they lack. A queue whose ids
  * cannot be read goes out of service.
  */
 static QcStatus
-recover_rebuild_dedups(QlogWorker *worker, QcError *err)
+recover_rebuild_dedups(QlogWorker *worker, uint64 node_id, QcError *err)
 {
+	QcDedupFiles dedups = {.st = qlog_state, .io = qlog_io()};
 	QcReadCache cache;
-	uint32_t	damaged;
+	uint32_t	damaged = 0;
 	QcStatus	status;
 
 	qlog_worker_state(worker, "recovering: dedup ids");
 	qlog_fetch_cache(&cache);
-	status = qc_dedup_rebuild(qlog_state, &cache, qlog_now(), &damaged, err);
+
+	/* A run is synced before it is listed, so its cached pages can be trusted. */
+	qlog_io_rereading = true;
+	status = qc_runs_open(&dedups, node_id, start.mark, qlog_now(), err);
+	qlog_io_rereading = false;
+	if (status == QC_OK)
+		status = qc_dedup_rebuild(&dedups, &cache, qlog_now(), &damaged, err);
 	qc_read_end(&cache);
 	if (damaged > 0)
 		ereport(WARNING,
@@ -581,7 +588,7 @@ recover_report_size_limit(void)
 
 /* The last steps of a start or a promotion whose outcome so far is `status`. */
 static QcStatus
-recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
+recover_complete(QlogWorker *worker, QcStatus status, uint64 node_id, int64 began, QcError *err)
 {
 	if (status == QC_OK)
 	{
@@ -592,8 +599,9 @@ recover_complete(QlogWorker *worker, QcStatus status, int64 began, QcError *err)
 	if (status == QC_OK)
 	{
 		qlog_lock_state();
-		if (!qc_dedup_check(qlog_state))
-			status = recover_rebuild_dedups(worker, err);
+		if (!qlog_state->dedups.followed)
+			status = recover_rebuild_dedups(worker, node_id, err);
+		qlog_state->dedups.followed = false;
 		qlog_unlock_state();
 	}
 	if (status != QC_OK)
@@ -613,7 +621,7 @@ QcStatus
 qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 {
 	int64		began = qlog_monotonic();
-	QcIdentity	identity;
+	QcIdentity	identity = {0};
 	QlogLoad	load = {0};
 	QcStatus	status;
 
@@ -705,9 +713,9 @@ qlog_recover(QlogWorker *worker, QsStore **store, QcError *err)
 	 * follow the stash, and takes this step at its promotion.
 	 */
 	if (status != QC_OK || start.follower == NULL)
-		return recover_complete(worker, status, began, err);
+		return recover_complete(worker, status, identity.node_id, began, err);
 	qc_follow_begin(&start);
-	return recover_rebuild_dedups(worker, err);
+	return recover_rebuild_dedups(worker, identity.node_id, err);
 }
 
 QcRecover *
@@ -733,5 +741,5 @@ qlog_recover_promote(QlogWorker *worker, QcError *err)
 	status = qc_follow_promote(&start, err);
 	qlog_unlock_state();
 	qc_follow_end(&start);
-	return recover_complete(worker, status, began, err);
+	return recover_complete(worker, status, qlog_state->dedups.node_id, began, err);
 }

@@ -2,7 +2,7 @@
  * upkeep.c
  *		Small tasks between checkpoints; called by checkpoint.c.
  *
- * They free dropped queues and expired dedup ids, extend busy logs ahead of need, and delete
+ * They free dropped queues, write the runs of dedup ids, extend busy logs ahead of need, and delete
  * unneeded logs.
  */
 #include "pg/worker/checkpoint.h"
@@ -10,6 +10,7 @@
 #include "access/xact.h"
 
 #include "pg/base/settings.h"
+#include "pg/log/dedup_files.h"
 #include "pg/log/room.h"
 #include "pg/base/times.h"
 #include "pg/files/disk.h"
@@ -21,11 +22,11 @@
 #include "core/apply/sweep.h"
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/group.h"
-#include "core/state/dedup.h"
 
 #define LOOK_US		50000		/* between rounds over the growing logs */
 #define LOOK_LOGS	200			/* looked at under one hold of the state lock */
 #define BUSY_LOOKS	3			/* rounds of growth that make a log busy */
+#define DEDUP_US	50000		/* of work on dedup ids at a time */
 #define SWEEP_ROWS	32			/* objects of dropped queues freed per hold of the state lock */
 
 bool
@@ -49,14 +50,24 @@ qlog_upkeep_dropped(void)
 }
 
 bool
-qlog_upkeep_dedups(void)
+qlog_upkeep_dedups(QlogWorker *worker)
 {
-	bool		freed;
+	static int64 retry_at = 0;
+	int64		end = qlog_monotonic() + DEDUP_US;
+	QcStatus	status = qlog_monotonic() < retry_at ? QC_END : QC_OK;
+	bool		entitled = qlog_disk_entitle(false);
+	QcError		err;
 
-	qlog_lock_state();
-	freed = qc_dedup_sweep(qlog_state, qlog_now_looked(), SWEEP_ROWS);
-	qlog_unlock_state();
-	return freed;
+	qc_error_clear(&err);
+	while (status == QC_OK && qlog_monotonic() < end)
+		status = qlog_dedup_work(&err);
+	(void) qlog_disk_entitle(entitled);
+	if (status != QC_OK && status != QC_END)
+	{
+		qlog_worker_error(worker, &err, "could not maintain the files of dedup ids");
+		retry_at = qlog_monotonic() + QC_RUNS_SAMPLE_US;
+	}
+	return status == QC_OK;
 }
 
 /*

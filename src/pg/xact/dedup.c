@@ -12,30 +12,22 @@
 #include "storage/condition_variable.h"
 #include "utils/wait_event.h"
 
-#include "pg/base/settings.h"
+#include "pg/base/report.h"
 #include "pg/log/carry.h"
+#include "pg/log/dedup_files.h"
 #include "pg/log/dependency.h"
 #include "pg/log/flush.h"
-#include "pg/xact/parts.h"
 #include "pg/shared/shmem.h"
 
-#include "core/state/dedup.h"
 #include "core/state/walk.h"
 
-#define SWEEP_BUDGET 250		/* entries and queues looked at when the memory is full */
+#define CLAIMS_MAX	16384		/* a transaction with more dedup ids claims their queues */
 #define WAIT_MS		1000		/* for a twin, before looking again */
 
-/*
- * The claims that no entry has taken yet, in the order of the pushes. They are chained in shared
- * memory through QcDedup.link, because an abort must find them without reading a temporary file.
- */
-static QcRef claims;
-static bool has_claimed;		/* other transactions may be waiting for this one */
-
-/* The claims of the newest plan. Each push weighs at least 1, so they fit. */
-static QcRef attached[QLOG_PART_WEIGHT];
-static QcRef unattached;		/* the rest of the chain */
-static uint32 nattached;		/* elements of qlog_stage.dedups that the plans have covered */
+/* The claimed keys. They are not taken from the stage, because an abort must not read a temporary file. */
+static QcDedupKey claims[CLAIMS_MAX];
+static uint32 nclaims;
+static bool claims_queues;
 
 static QlogDedup *
 dedup_staged(uint32 number, bool change)
@@ -70,7 +62,7 @@ dedup_count_duplicate(uint64 queue_id)
 
 /* The seq to flush for a twin. An id from before the start has none, but a standby may still lack its push. */
 static uint64
-dedup_twin_seq(const QcDedup *twin)
+dedup_twin_seq(const QcDedupTwin *twin)
 {
 	return twin->seq != 0 ? twin->seq : 1;
 }
@@ -85,7 +77,7 @@ dedup_flush_twin(uint64 seq)
 }
 
 bool
-qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZE])
+qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZE], uint64 *since)
 {
 	const QlogDedup *mine = dedup_find_staged(target->partition, hash);
 	uint64		seq = 0;
@@ -96,14 +88,15 @@ qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZ
 		memcpy(id, mine->id, QC_ID_SIZE);
 	else
 	{
-		const QcDedup *dedup = qc_dedup_find(qlog_state, target->partition, hash, qlog_now_looked(),
-											 target->dedup_us);
+		QcDedupTwin twin;
 
-		known = dedup != NULL && dedup->state == QC_DEDUP_SETTLED;
+		qlog_dedup_find(qc_dedup_key(qlog_state, target->partition, hash), 0, target->dedup_us, &twin);
+		*since = twin.verdict == QC_DEDUP_VOID ? qlog_state->dedups.head : 0;
+		known = twin.verdict == QC_DEDUP_TAKEN;
 		if (known)
 		{
-			memcpy(id, dedup->id, QC_ID_SIZE);
-			seq = dedup_twin_seq(dedup);
+			memcpy(id, twin.cell.id, QC_ID_SIZE);
+			seq = dedup_twin_seq(&twin);
 		}
 	}
 	if (known)
@@ -117,6 +110,31 @@ qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZ
 }
 
 void
+qlog_dedup_forget(uint64 partition, const uint8 *hash, const uint8 *id, int64 window)
+{
+	for (;;)
+	{
+		QcDedupTwin twin;
+		QcError		err;
+		bool		holds;
+		bool		fits;
+
+		qlog_lock_state();
+		qlog_dedup_find(qc_dedup_key(qlog_state, partition, hash), 0, window, &twin);
+		holds = twin.verdict == QC_DEDUP_TAKEN && memcmp(twin.cell.id, id, QC_ID_SIZE) == 0;
+		fits = qc_dedup_room(qlog_state) > 0;
+		twin.cell.kind = QC_DEDUP_FORGOTTEN;
+		if (holds && fits)
+			qc_dedup_enter(qlog_state, &twin.cell, 0);
+		qlog_unlock_state();
+		if (!holds || fits)
+			return;
+		if (qlog_dedup_make_room(1, &err) != QC_OK)
+			qlog_report(ERROR, &err, "could not free a dedup id");
+	}
+}
+
+void
 qlog_dedup_refuse(const QcMessage *message)
 {
 	ereport(ERROR,
@@ -126,64 +144,57 @@ qlog_dedup_refuse(const QcMessage *message)
 			 errdetail("A message with this id has been pushed to the same partition within the dedup window; none of the operations was done.")));
 }
 
-typedef enum ClaimResult
-{
-	CLAIM_DONE,
-	CLAIM_BUSY,					/* a twin is committing */
-	CLAIM_FULL
-} ClaimResult;
-
 /*
- * Claim one dedup id. If its twin has committed, mark the push as a duplicate instead, and raise *seq
- * to the twin's entry. If the memory is full, sweep expired ids and try once more. The caller
- * holds the state lock exclusively.
+ * Look for the twin of a staged push, and return false if another transaction may be committing
+ * one. The caller holds the state lock exclusively, which may be released meanwhile.
  */
-static ClaimResult
-dedup_claim_one(QlogDedup *dedup, int64 now, uint64 *seq)
+static bool
+dedup_is_decided(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
 {
-	const QcDedup *twin = qc_dedup_find(qlog_state, dedup->partition, dedup->hash, now,
-										dedup->window_us);
-	QcRef		ref;
-
-	Assert(qlog_holds_state_exclusive());
-	if (twin != NULL && twin->state != QC_DEDUP_SETTLED)
-		return CLAIM_BUSY;
-
-	/* An earlier round may have counted it already. */
-	if (twin != NULL && !dedup->duplicate)
-		dedup_count_duplicate(dedup->queue);
-	dedup->duplicate = twin != NULL;
-	dedup->claim = 0;
-	if (twin != NULL)
-	{
-		*seq = Max(*seq, dedup_twin_seq(twin));
-		return CLAIM_DONE;
-	}
-	ref = qc_dedup_claim(qlog_state, dedup->partition, dedup->hash, dedup->id);
-	if (ref == 0)
-	{
-		(void) qc_dedup_sweep(qlog_state, now, SWEEP_BUDGET);
-		ref = qc_dedup_claim(qlog_state, dedup->partition, dedup->hash, dedup->id);
-	}
-	if (ref == 0)
-		return CLAIM_FULL;
-	dedup->next_claim = QC_AT(qlog_state, QcDedup, ref)->link = claims;
-	dedup->claim = claims = ref;
-	has_claimed = true;
-	return CLAIM_DONE;
+	qlog_dedup_find(key, dedup->since, dedup->window_us, twin);
+	return twin->verdict == QC_DEDUP_TAKEN ||
+		(twin->verdict == QC_DEDUP_VOID && !qc_dedup_is_claimed(qlog_state, dedup->queue, key, (uint32) MyProcPid));
 }
 
 /*
- * Claim n staged dedup ids from `first` on, backwards, in one hold of the state lock. They are copied,
- * since their list may be in a file. If one cannot be claimed, return the reason and put it in *last.
+ * Claim one dedup id. If its twin has committed, mark the push as a duplicate instead, and raise *seq
+ * to the twin's entry. Returns false if it must wait. The caller holds the state lock exclusively.
  */
-static ClaimResult
+static bool
+dedup_claim_one(QlogDedup *dedup, uint64 *seq)
+{
+	QcDedupKey	key = qc_dedup_key(qlog_state, dedup->partition, dedup->hash);
+	QcDedupTwin twin;
+
+	if (!dedup_is_decided(dedup, key, &twin))
+		return false;
+
+	/* An earlier round may have counted it already. */
+	if (twin.verdict == QC_DEDUP_TAKEN && !dedup->duplicate)
+		dedup_count_duplicate(dedup->queue);
+	dedup->duplicate = twin.verdict == QC_DEDUP_TAKEN;
+	if (dedup->duplicate)
+		*seq = Max(*seq, dedup_twin_seq(&twin));
+	else if (qlog_stage.dedups.count <= CLAIMS_MAX && qc_dedup_claim(qlog_state, key, (uint32) MyProcPid))
+		claims[nclaims++] = key;
+	else
+	{
+		qc_dedup_claim_queue(qlog_state, dedup->queue, (uint32) MyProcPid);
+		claims_queues = true;
+	}
+	return true;
+}
+
+/*
+ * Claim n staged dedup ids from `first` on, in one hold of the state lock. They are copied, since
+ * their list may be in a file. If one must wait, return false and put it in *last.
+ */
+static bool
 dedup_claim_slice(uint32 first, uint32 n, uint64 *seq, QlogDedup *last)
 {
 	QlogDedup	slice[QC_WALK_SLICE];
 	bool		superseded[QC_WALK_SLICE];
-	ClaimResult result = CLAIM_DONE;
-	int64		now;
+	bool		done = true;
 
 	for (uint32 i = 0; i < n; i++)
 	{
@@ -191,45 +202,37 @@ dedup_claim_slice(uint32 first, uint32 n, uint64 *seq, QlogDedup *last)
 		superseded[i] = qlog_stage_op(slice[i].op)->superseded;
 	}
 	qlog_lock_state();
-	now = qlog_now_looked();
-	for (uint32 i = n; result == CLAIM_DONE && i-- > 0;)
+	for (uint32 i = 0; done && i < n; i++)
 	{
-		if (!superseded[i] && (result = dedup_claim_one(&slice[i], now, seq)) != CLAIM_DONE)
+		if (!superseded[i] && !(done = dedup_claim_one(&slice[i], seq)))
 			*last = slice[i];
 	}
 	qlog_unlock_state();
 	for (uint32 i = 0; i < n; i++)
 	{
-		QlogDedup  *dedup = dedup_staged(first + i, true);
-
-		if (dedup->duplicate != slice[i].duplicate)
-			qlog_stage_edit(dedup->op)->dropped = slice[i].duplicate;
-		*dedup = slice[i];
+		if (dedup_staged(first + i, false)->duplicate == slice[i].duplicate)
+			continue;
+		*dedup_staged(first + i, true) = slice[i];
+		qlog_stage_edit(slice[i].op)->dropped = slice[i].duplicate;
 	}
-	return result;
+	return done;
 }
 
-/*
- * Claim all staged dedup ids, beginning with the newest so that the chain begins with the oldest.
- * If one cannot be claimed, give all claims back and return the reason, with that id in *last.
- */
-static ClaimResult
+/* Claim all staged dedup ids. If one must wait, give all claims back and return false, with that id in *last. */
+static bool
 dedup_claim_all(uint64 *seq, QlogDedup *last)
 {
-	ClaimResult result = CLAIM_DONE;
+	bool		done = true;
 
-	Assert(claims == 0);
-	for (uint32 end = qlog_stage.dedups.count; end > 0 && result == CLAIM_DONE;)
+	Assert(nclaims == 0 && !claims_queues);
+	for (uint32 first = 0; first < qlog_stage.dedups.count && done; first += QC_WALK_SLICE)
 	{
-		uint32		n = Min(end, QC_WALK_SLICE);
-
 		CHECK_FOR_INTERRUPTS();
-		end -= n;
-		result = dedup_claim_slice(end, n, seq, last);
+		done = dedup_claim_slice(first, Min(qlog_stage.dedups.count - first, QC_WALK_SLICE), seq, last);
 	}
-	if (result != CLAIM_DONE)
-		qlog_dedup_end(false);
-	return result;
+	if (!done)
+		qlog_dedup_end(0);
+	return done;
 }
 
 /*
@@ -241,14 +244,13 @@ dedup_await_twin(const QlogDedup *dedup)
 {
 	for (;;)
 	{
-		const QcDedup *twin;
-		bool		busy;
+		QcDedupTwin twin;
+		bool		decided;
 
 		qlog_lock_state();
-		twin = qc_dedup_find(qlog_state, dedup->partition, dedup->hash, qlog_now_looked(), dedup->window_us);
-		busy = twin != NULL && twin->state != QC_DEDUP_SETTLED;
+		decided = dedup_is_decided(dedup, qc_dedup_key(qlog_state, dedup->partition, dedup->hash), &twin);
 		qlog_unlock_state();
-		if (!busy)
+		if (decided)
 			break;
 		(void) ConditionVariableTimedSleep(&qlog_shared->dedup_cv, WAIT_MS, PG_WAIT_EXTENSION);
 	}
@@ -280,19 +282,11 @@ qlog_dedup_claim(void)
 {
 	uint64		seq = 0;
 	QlogDedup	last;
-	ClaimResult result;
 
 	if (qlog_stage.dedups.count == 0)
 		return;
-	while ((result = dedup_claim_all(&seq, &last)) == CLAIM_BUSY)
+	while (!dedup_claim_all(&seq, &last))
 		dedup_await_twin(&last);
-	if (result == CLAIM_FULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("dedup memory is full"),
-				 errdetail("Every dedup id is remembered for the option \"dedup_window\" of its queue."),
-				 errhint("Shorten \"dedup_window\", or raise \"qlog.dedup_memory\" from %d kB and restart the server. A million ids need 64 MB.",
-						 qlog_dedup_memory)));
 	dedup_refuse_strict();
 
 	/* A push that is dropped is acknowledged by this commit: its twin must not be lost. */
@@ -301,52 +295,24 @@ qlog_dedup_claim(void)
 }
 
 void
-qlog_dedup_attach(QcPlan *plan, uint32 upto)
+qlog_dedup_end(uint32 sequenced)
 {
-	plan->dedups = attached;
-	plan->ndedups = 0;
-	unattached = claims;
-	for (; nattached < qlog_stage.dedups.count; nattached++)
-	{
-		const QlogDedup *dedup = dedup_staged(nattached, false);
-
-		if (dedup->op >= upto)
-			break;
-		if (dedup->claim == 0)
-			continue;
-		if (plan->ndedups == lengthof(attached))
-			elog(ERROR, "an entry has too many dedup ids");
-		Assert(dedup->claim == unattached);
-		attached[plan->ndedups++] = dedup->claim;
-		unattached = dedup->next_claim;
-	}
-}
-
-void
-qlog_dedup_sequenced(void)
-{
-	claims = unattached;
-}
-
-void
-qlog_dedup_end(bool sequenced)
-{
-	if (!sequenced && claims != 0)
+	if (nclaims > sequenced || claims_queues)
 	{
 		qlog_lock_state();
-		for (uint32 n = 1; claims != 0; n++)
+		for (uint32 i = 0; i < nclaims; i++)
 		{
-			QcRef		claim = claims;
-
-			claims = QC_AT(qlog_state, QcDedup, claim)->link;
-			qc_dedup_unclaim(qlog_state, claim);
-			if (n % QC_WALK_SLICE == 0)
+			qc_dedup_unclaim(qlog_state, claims[i], (uint32) MyProcPid);
+			if ((i + 1) % QC_WALK_SLICE == 0)
 				qlog_next_slice();
 		}
+		if (claims_queues)
+			qc_dedup_unclaim_queues(qlog_state, (uint32) MyProcPid);
 		qlog_unlock_state();
 	}
-	claims = nattached = 0;
-	if (has_claimed)
+	if (nclaims > 0 || claims_queues)
 		ConditionVariableBroadcast(&qlog_shared->dedup_cv);
-	has_claimed = false;
+	nclaims = 0;
+	claims_queues = false;
+	qlog_dedup_close();
 }

@@ -15,7 +15,6 @@
 #include "pg/base/stop.h"
 #include "pg/log/commit.h"
 #include "pg/log/decisions.h"
-#include "pg/xact/dedup.h"
 #include "pg/xact/definitions.h"
 #include "pg/log/flush.h"
 #include "pg/log/guard.h"
@@ -341,9 +340,7 @@ parts_log_all(bool removals, const QcPlan *first, uint64 xid, QlogPartFlags flag
 		/* The whole size decides, or a standby could get the removals without their copies. */
 		plan = parts_plan(part.ops, part.nops, xid, flags(xid, qlog_stage.bytes, part.catalog));
 		plan->defined_by = definitions_apart ? parts_gather_alters(&part, xid) : first;
-		qlog_dedup_attach(plan, removals ? 0 : at);
 		parts_log_one(plan);
-		qlog_dedup_sequenced();
 		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(caller);

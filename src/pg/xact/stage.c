@@ -259,7 +259,7 @@ stage_extendable_push(const Level *level, const QlogTarget *target, bool moved, 
 		return NULL;
 	last = qlog_stage_edit(qlog_stage.nops - 1);
 	op = &last->op;
-	if (last->alone || !stage_same_target(op, target) || op->moved != moved ||
+	if (op->dedup || !stage_same_target(op, target) || op->moved != moved ||
 		op->level != target->level || (target->side != 0 && op->count >= DELAYED_MAX) ||
 		!qlog_arena_follows(&frames, op->frames + op->frames_len, size) ||
 		!qlog_arena_follows(&hashes, op->hashes + (size_t) op->count * QC_HASH_SIZE, QC_HASH_SIZE))
@@ -392,7 +392,7 @@ stage_find_recent_push(const Level *level, const QlogTarget *target, uint32 *num
 	{
 		const QlogStaged *staged = qlog_stage_op(i - 1);
 
-		if (staged->op.kind != QC_OP_PUSH || staged->op.moved || staged->alone)
+		if (staged->op.kind != QC_OP_PUSH || staged->op.moved || staged->op.dedup)
 			return false;
 		if (stage_same_target(&staged->op, target))
 		{
@@ -480,7 +480,7 @@ qlog_stage_moved(const QlogTarget *target, const QcMessage *message)
 }
 
 void
-qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, bool strict)
+qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, uint64 since, bool strict)
 {
 	uint64		size = stage_check_frame_size(message);
 	QlogDedup	dedup = {.partition = target->partition, .queue = target->queue, .window_us = target->dedup_us,
@@ -489,7 +489,8 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 	(void) stage_admit_bytes(size + QC_HASH_SIZE + sizeof(QlogDedup), 0);
 	stage_make_room(size);
 	stage_encode_message(&frames, stage_add_push(target), message, size);
-	qlog_stage_edit(qlog_stage.nops - 1)->alone = true;
+	qlog_stage_edit(qlog_stage.nops - 1)->op.dedup = true;
+	dedup.since = since;
 	memcpy(dedup.hash, hash, QC_HASH_SIZE);
 	memcpy(dedup.id, message->id, QC_ID_SIZE);
 	qlog_keyed_add(&qlog_stage.dedups, &dedup, sizeof(QlogDedup), offsetof(QlogDedup, id));

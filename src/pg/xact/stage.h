@@ -120,7 +120,6 @@ typedef struct QlogStaged
 	uint32		removes;		/* weight of the messages that it answers or takes out of a side
 								 * queue */
 	bool		superseded;		/* by a later change of the same thing, or by the drop of its queue */
-	bool		alone;			/* a single message with a dedup id; never extended */
 	bool		dropped;		/* a message with this dedup id has come first */
 	uint64		spilled;		/* once spilled: the position of its frames and hashes, or its
 								 * effect */
@@ -164,11 +163,8 @@ typedef struct QlogDedup
 	int64		window_us;
 	uint32		op;				/* its number */
 	bool		strict;			/* a duplicate refuses the transaction */
-
-	/* Set at PRE_COMMIT (dedup.c). */
-	bool		duplicate;
-	QcRef		claim;			/* 0 if the push is not logged */
-	QcRef		next_claim;		/* of a later push, or 0 */
+	bool		duplicate;		/* set at PRE_COMMIT (dedup.c) */
+	uint64		since;			/* the push found no twin among the cells below this number */
 } QlogDedup;
 
 /*
@@ -245,9 +241,9 @@ extern void *qlog_stage_alloc(void *unused, size_t size);
  */
 extern void qlog_stage_message(const QlogTarget *target, const QcMessage *message);
 
-/* Stage a message whose dedup id qlog_dedup_known() did not know. For `strict`, see QlogDedup. */
+/* Stage a message whose dedup id qlog_dedup_known() did not know. See QlogDedup for the rest. */
 extern void qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash,
-							 bool strict);
+							 uint64 since, bool strict);
 
 /* Stage the acknowledgement of positions. The caller has checked that the lease holds them. */
 extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges);

@@ -495,8 +495,6 @@ xact_pre_commit(void)
 			qlog_report(ERROR, &err, "could not commit queue work");
 		plan = built;
 		plan->pid = (uint32) MyProcPid;
-		if (!in_parts)
-			qlog_dedup_attach(plan, PG_UINT32_MAX);
 		order = qlog_commit_order(plan);
 		plan_begun = true;
 
@@ -549,7 +547,7 @@ xact_commit(void)
 		qlog_commit_event(plan, order);
 	if (in_parts)
 		qlog_parts_settle(true);
-	qlog_dedup_end(plan_begun && !in_parts);
+	qlog_dedup_end(plan_begun && !in_parts ? plan->ndedups : 0);
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
 	qlog_xact_leases_commit();
@@ -573,7 +571,7 @@ xact_abort(void)
 		qlog_parts_settle(false);
 	if (plan_begun)
 		qlog_commit_abort(plan);
-	qlog_dedup_end(plan_begun && !in_parts && plan->seq != 0);
+	qlog_dedup_end(0);
 	if (order != NULL)
 		qlog_append_cancel(&order->plan);
 	for (uint32 i = 0; i < qlog_stage.nchanges; i++)

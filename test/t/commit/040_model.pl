@@ -22,7 +22,7 @@ srand($seed);
 note "seed $seed; to replay: QLOG_SEED=$seed QLOG_SECONDS=$seconds";
 
 my $node = QlogNode->started('main',
-	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'" ]);
+	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'", "qlog.dedup_memory = '1MB'" ]);
 my @groups = ('', 'g');
 my %models = (
 	free => QlogModel->new(groups => \@groups, partitions => [ '', 'a', 'b' ], limit => -1),
@@ -489,6 +489,9 @@ sub do_repeat
 
 	return unless @remembered;
 	my ($queue, $partition, $id, $message) = @{ pick(@remembered) };
+
+	# Other ids drive this one out of memory and into the files.
+	$node->sql("select count(queue_push('flood', '0', dedup_id => '$steps.' || g)) from generate_series(1, 2500) g") if rand() < 0.1;
 	my $answer = value($client, "select queue_push('$name{$queue}', '0', '$partition', '$id')");
 	give_up("a repeated push of $id answered $answer instead of $message") if $answer ne $message;
 	return;

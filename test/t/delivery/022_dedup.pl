@@ -1,4 +1,4 @@
-# Dedup ids over crashes and restarts, under concurrency, and when their memory is full.
+# Dedup ids over crashes and restarts, and under concurrency. 240_dedup_on_disk.pl has more than the memory holds.
 
 use strict;
 use warnings;
@@ -120,32 +120,11 @@ $_->finish foreach @clients;
 is($node->sql("select count(*) || ' ' || count(distinct dedup_id) from queue_peek('q', 'race', batch => 20000)"), '200 200',
 	'six sessions push the same two hundred ids');
 
-# Too little memory for what the logs hold: refused at the start, not forgotten.
-$node->append_conf('postgresql.conf', "qlog.dedup_memory = '64kB'\nqlog.recovery_wait = '10s'");
-$node->restart;
-my (undef, undef, $refused) = $node->psql('postgres', "select queue_push('q', '1')");
-like($refused, qr/qlog\.dedup_memory is too small/, 'too little memory is refused');
-$node->append_conf('postgresql.conf', "qlog.dedup_memory = '1MB'");
-$node->restart;
-is(push_id('alone'), $first{alone}, 'and nothing was forgotten');
 $node->stop;
 
-# Full: a clean error at COMMIT; pushes without an id go on; room again when the window has passed.
 my $small = QlogNode->started('small', conf => ["qlog.dedup_memory = '64kB'"]);
-$small->sql(q{select queue_create('w', '{"dedup_window": "2 s"}')});
-is($small->sqlstate("select count(*) from queue_push_batch('w', (select array_agg(i::text) from generate_series(1, 2000) i), dedup_ids => (select array_agg(i::text) from generate_series(1, 2000) i))"),
-	'53400', 'more ids than fit');
-is($small->sql("select count(*) from queue_peek('w')"), 0, 'nothing of it');
-is($small->sql("select count(*) from queue_push_batch('w', (select array_agg(i::text) from generate_series(1, 1000) i), dedup_ids => (select array_agg(i::text) from generate_series(1, 1000) i))"),
-	1000, 'a thousand fit');
-is($small->sqlstate("select count(*) from queue_push_batch('w', (select array_agg(i::text) from generate_series(1, 1000) i), dedup_ids => (select array_agg('x' || i) from generate_series(1, 1000) i))"),
-	'53400', 'no more');
-is($small->sql("select queue_push('w', '1') is not null"), 't', 'without an id');
-$small->poll_sql("select pg_sleep(0.2) is not null and (select count(*) from queue_push_batch('w', (select array_agg(i::text) from generate_series(1, 1000) i), dedup_ids => (select array_agg('y' || i) from generate_series(1, 1000) i))) = 1000");
-pass('room again after the window');
 
-# A longer window does not bring back what had left the shorter one, or a start would have to find room for more than there was.
-$small->sql("select queue_drop('w')");
+# A longer window does not bring back what had left the shorter one.
 $small->sql(q{select queue_create('longer', '{"dedup_window": "10 ms"}')});
 $small->poll_sql("select pg_sleep(0.1) is not null and (select count(*) from queue_push_batch('longer', (select array_agg(i::text) from generate_series(1, 700) i), dedup_ids => (select array_agg('$_.' || i) from generate_series(1, 700) i))) = 700")
   foreach 1 .. 3;
@@ -171,13 +150,13 @@ $small->start;
 is($small->sql("select queue_push('off', '1', dedup_id => 'a') in (select message_id from queue_peek('off'))"), 'f', 'a new message');
 is($small->sql("select count(*) || ' ' || count(distinct dedup_id) from queue_peek('off')"), '4 1', 'beside those of before');
 
-# The copies that a redrive makes need no room at a start, in their own queue or in another.
+# The copies that a redrive makes change no answer after a start, in their own queue or in another.
 $small->sql(q{select queue_create('again'); select count(queue_push('again', '1', dedup_id => i::text)) from generate_series(1, 700) i});
 $small->sql("select queue_reject(min(lease_id)) from queue_pop('again', 700); select queue_redrive('again', batch => 700, to_queue => '$_')")
   foreach 'again', 'off';
 $small->kill9_everything;
 $small->start;
 is($small->sql("select from queue_push('again', '1', dedup_id => '7'); select ready from qlog_stat_queues where queue in ('again', 'off') order by queue"),
-	"0\n704", 'after two redrives and a crash the ids fit, and are known');
+	"0\n704", 'after two redrives and a crash the ids are known');
 $small->stop;
 done_testing();

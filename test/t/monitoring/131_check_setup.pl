@@ -120,16 +120,11 @@ $node->sql('select pg_drop_replication_slot(slot_name) from pg_replication_slots
 
 # Memory: the warning must be there by the time that pushes are refused.
 $node->poll_sql('select not pushes_refused from qlog_stat_log');
-foreach ([ 'state', '53200', "delay => n * interval '1 h'" ], [ 'dedup', '53400', 'dedup_id => gen_random_uuid()::text' ])
-{
-	my ($budget, $sqlstate, $argument) = @$_;
-
-	is($node->sqlstate("do \$\$ begin loop perform queue_push('$budget', '1', $argument) from generate_series(1, 500) n; commit; end loop; end \$\$"),
-		$sqlstate, "$budget memory is filled");
-	finds('memory', 'warning', "Raise qlog.${budget}_memory");
-	$node->sql("select queue_drop('$budget')");
-	$node->poll_sql('select state_memory_used < state_memory_limit / 2 from qlog_stat_log');
-}
+is($node->sqlstate(q{do $$ begin loop perform queue_push('state', '1', delay => n * interval '1 h') from generate_series(1, 500) n; commit; end loop; end $$}),
+	'53200', 'state memory is filled');
+finds('memory', 'warning', 'Raise qlog.state_memory');
+$node->sql("select queue_drop('state')");
+$node->poll_sql('select state_memory_used < state_memory_limit / 2 from qlog_stat_log');
 
 # A refused start, with more faults that need a restart.
 my $outside = $node->basedir . '/outside';

@@ -84,8 +84,10 @@ $session->finish;
 is(replicated('c'), 'f', 'the copy can be cancelled');
 is($node->sql(q{select payload from queue_pop('c', wait => '1 min', auto_ack => true);} x 2), "1\n2", '... and the queue goes on');
 
-$node->sql(q{select queue_push('d', '1', dedup_id => g::text) from generate_series(1, 700) g});
-is($node->sqlstate(switch('d')), '53400', 'the dedup ids need room for their copy');
+$node->sql(q{select queue_push('d', '1', dedup_id => g::text) from generate_series(1, 5000) g});
+$node->sql(switch('d'));
+is($node->sql(q{select from queue_push('d', '1', dedup_id => '7'); select ready from qlog_stat_queues where queue = 'd'}),
+	5000, 'the copy has more dedup ids than the memory holds');
 
 # A damaged message is not left out silently.
 $node->sql(q{select queue_push('bad', '"needle"'); select qlog_checkpoint()});

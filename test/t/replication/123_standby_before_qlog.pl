@@ -23,7 +23,7 @@ my $y = QlogLine::standby('y', $x, $preload);
 	$first->sql("create extension qlog; select count(queue_push('q', '1', dedup_id => g::text)) from generate_series(1, 3000) g");
 	QlogLine::replayed($second, $first);
 	QlogLine::same($second, $first, 'a standby that was connected before the promotion');
-	$second->poll_sql("select error ~ 'dedup_memory is too small' from qlog_stat_follower");
+	$second->poll_sql("select sum(objects) = 3000 from qlog_stat_memory where kind in ('dedup', 'dedup_on_disk')");
 	$_->stop foreach $second, $first;
 }
 

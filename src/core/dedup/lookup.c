@@ -1,0 +1,193 @@
+/*
+ * lookup.c
+ *		Finding the message that holds a dedup id (lookup.h).
+ */
+#include "core/dedup/lookup.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/checkpoint/rouse.h"
+#include "core/delivery/side_queue.h"
+#include "core/state/clock.h"
+#include "core/state/range.h"
+
+/* One lookup. */
+typedef struct Lookup
+{
+	QcDedupFiles *files;
+	QcDedupKey	key;
+	int64_t		now;
+	int64_t		window;
+	QcDedupTwin *twin;
+} Lookup;
+
+/* Judge a position that is not stable by its own entry, which may be settled before earlier ones. */
+static QcDedupVerdict
+lookup_judge_pending(QcState *st, const QcPartition *partition, const QcDedupCell *cell)
+{
+	const QcPending *pending = QC_AT(st, QcPending, partition->pending.tail);
+
+	while (pending != NULL && pending->first > cell->position)
+		pending = QC_AT(st, QcPending, pending->of_partition.prev);
+	if (pending == NULL || cell->position >= pending->first + pending->count || pending->settled == 2)
+		return QC_DEDUP_VOID;
+	return pending->settled == 0 && cell->kind != QC_DEDUP_MOVED ? QC_DEDUP_UNSETTLED : QC_DEDUP_TAKEN;
+}
+
+QcDedupVerdict
+qc_dedup_judge(QcState *st, const QcDedupCell *cell, int64_t now, int64_t window)
+{
+	const QcPartition *partition = qc_resident_by_id(st, cell->partition);
+	const QcQueue *queue = partition != NULL ? QC_AT(st, QcQueue, partition->queue) : qc_partition_queue(st, cell->partition);
+	int64_t		pushed_at = qc_clock_told(st, cell->pushed_at, now);
+	QcDedupVerdict verdict = QC_DEDUP_TAKEN;
+
+	qc_assert_locked(st);
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		return QC_DEDUP_VOID;
+	if (partition != NULL && cell->kind != QC_DEDUP_FORGOTTEN && cell->position >= partition->stable)
+		verdict = lookup_judge_pending(st, partition, cell);
+	if (verdict != QC_DEDUP_TAKEN)
+		return verdict;
+	if (pushed_at < queue->options.value[QC_OPT_DEDUP_SINCE] ||
+		(now - pushed_at >= queue->options.value[QC_OPT_DEDUP_WINDOW] && now - pushed_at >= window))
+		return QC_DEDUP_VOID;
+	if (cell->kind == QC_DEDUP_FORGOTTEN)
+		return QC_DEDUP_FREED;
+	if (partition == NULL)
+		return qc_sleeper_is_intact(st, cell->partition) ? QC_DEDUP_TAKEN : QC_DEDUP_ASLEEP;
+	if (partition->side == QC_SIDE_DELAY ? qc_side_find(st, partition, cell->position) == NULL :
+		qc_range_undone(st, partition, cell->position))
+		return QC_DEDUP_VOID;
+	return QC_DEDUP_TAKEN;
+}
+
+/* Judge a cell of the key, and make it the answer if it is one. */
+static QcDedupVerdict
+lookup_consider(const Lookup *lookup, const QcDedupCell *cell, uint64_t seq)
+{
+	QcState    *st = lookup->files->st;
+	QcDedupVerdict verdict = qc_dedup_judge(st, cell, lookup->now, lookup->window);
+
+	if (verdict == QC_DEDUP_VOID)
+		return verdict;
+	*lookup->twin = (QcDedupTwin) {verdict, *cell, seq};
+
+	/* The caller's transaction may have shortened the window. */
+	if (verdict == QC_DEDUP_FREED ||
+		(verdict == QC_DEDUP_TAKEN && lookup->now - qc_clock_told(st, cell->pushed_at, lookup->now) >= lookup->window))
+		lookup->twin->verdict = QC_DEDUP_VOID;
+	return verdict;
+}
+
+/* Search the ring. Void cells of the key are unlinked, or pushing and cancelling one id would grow its chain. */
+static QcDedupVerdict
+lookup_in_ring(const Lookup *lookup, uint64_t since)
+{
+	QcState    *st = lookup->files->st;
+	uint64_t   *at = qc_dedup_bucket(st, lookup->key);
+
+	qc_assert_exclusive(st);
+	while (*at >= since && *at >= st->dedups.tail)
+	{
+		QcDedupSlot *slot = qc_dedup_slot(st, *at);
+		QcDedupVerdict verdict;
+
+		if (!qc_dedup_same(slot->cell.key, lookup->key))
+			at = &slot->older;
+		else if ((verdict = lookup_consider(lookup, &slot->cell, slot->seq)) == QC_DEDUP_VOID)
+			*at = slot->older;
+		else
+			return verdict;
+	}
+	return QC_DEDUP_VOID;
+}
+
+bool
+qc_dedup_blame(QcDedupFiles *files, const QcDedupRun *run, QcStatus status)
+{
+	QcDedups   *dedups = &files->st->dedups;
+	bool		damaged = status == QC_DAMAGED || status == QC_MISSING;
+	bool		listed = false;
+
+	qc_dedup_lock(files, true);
+	for (uint32_t i = 0; i < dedups->nruns; i++)
+	{
+		listed |= dedups->runs[i].id == run->id;
+		dedups->runs[i].damaged |= dedups->runs[i].id == run->id && damaged;
+	}
+	qc_dedup_lock(files, false);
+	if (listed && damaged)
+		(void) files->io->unlink(files->io->context, QC_DEDUP_LIST);
+	return listed;
+}
+
+/*
+ * Search the runs from the newest on, without the state lock except to judge. Returns QC_RETRY if
+ * the search must be repeated.
+ */
+static QcStatus
+lookup_in_runs(const Lookup *lookup, uint64_t since, QcError *err)
+{
+	QcDedupFiles *files = lookup->files;
+	uint64_t	prefix = qc_dedup_prefix(lookup->key);
+	QcDedupRun	runs[QC_RUNS_MAX];
+	uint32_t	n = files->st->dedups.nruns;
+	QcDedupCells cells = {0};
+	QcDedupVerdict verdict = QC_DEDUP_VOID;
+	QcStatus	status = QC_OK;
+
+	memcpy(runs, files->st->dedups.runs, n * sizeof(QcDedupRun));
+	qc_dedup_lock(files, false);
+	while (status == QC_OK && verdict == QC_DEDUP_VOID && n > 0 && runs[--n].end > since)
+	{
+		cells.count = 0;
+		status = qc_run_read(files, &runs[n], prefix, prefix + 1, &cells, err);
+		if (status != QC_OK && !qc_dedup_blame(files, &runs[n], status))
+			status = QC_RETRY;
+		while (status == QC_OK && verdict == QC_DEDUP_VOID && cells.count > 0)
+		{
+			if (!qc_dedup_same(cells.at[--cells.count].key, lookup->key))
+				continue;
+			qc_dedup_lock(files, true);
+			while (status == QC_OK && (verdict = lookup_consider(lookup, &cells.at[cells.count], runs[n].seq)) == QC_DEDUP_ASLEEP)
+				status = qc_rouse_id(files->st, lookup->twin->cell.partition, err);
+			qc_dedup_lock(files, false);
+		}
+	}
+	free(cells.at);
+	qc_dedup_lock(files, true);
+	return status;
+}
+
+/* After each look at the runs, the cells that have come meanwhile are searched. They override its answer. */
+QcStatus
+qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, int64_t window, QcDedupTwin *twin,
+			  QcError *err)
+{
+	QcState    *st = files->st;
+	Lookup		lookup = {files, key, now, window, twin};
+	QcStatus	status = QC_OK;
+
+	twin->verdict = QC_DEDUP_VOID;
+	while (status == QC_OK || status == QC_RETRY)
+	{
+		uint64_t	head = st->dedups.head;
+		QcDedupVerdict verdict = lookup_in_ring(&lookup, since);
+
+		if (verdict == QC_DEDUP_ASLEEP)
+		{
+			twin->verdict = QC_DEDUP_VOID;
+			since = 0;
+			status = qc_rouse_id(st, twin->cell.partition, err);
+		}
+		else if (verdict != QC_DEDUP_VOID || st->dedups.tail <= since || !qc_dedup_filter_has(st, key))
+			return QC_OK;
+		else if ((status = lookup_in_runs(&lookup, since, err)) == QC_OK)
+			since = head;
+		else if (status == QC_RETRY)
+			qc_error_clear(err);
+	}
+	return status;
+}

@@ -1,0 +1,54 @@
+/*
+ * lookup.h
+ *		Finding the message that holds a dedup id.
+ *
+ * A cell counts if it is within its queue's window and the state still vouches for the push at
+ * its place. A rollback or a cancel thus frees an id without touching a cell, on a standby too.
+ * Retention and purges do not, because their ranges are gone and not undone (core/state/range.h).
+ * The cell of a delayed message counts while the message waits. Its copy gets a new cell.
+ */
+#ifndef QC_DEDUP_LOOKUP_H
+#define QC_DEDUP_LOOKUP_H
+
+#include "core/dedup/run_file.h"
+
+#define QC_DEDUP_LIST QC_DEDUP_NAME "/LIST"
+
+typedef enum QcDedupVerdict
+{
+	QC_DEDUP_VOID,				/* it does not count, and never will */
+	QC_DEDUP_TAKEN,
+	QC_DEDUP_UNSETTLED,			/* its entry may yet be rolled back */
+	QC_DEDUP_FREED,				/* neither it nor an older cell of the key counts */
+	QC_DEDUP_ASLEEP				/* only the rows of its partition could tell */
+} QcDedupVerdict;
+
+/* The answer of a lookup. */
+typedef struct QcDedupTwin
+{
+	QcDedupVerdict verdict;		/* VOID, TAKEN or UNSETTLED */
+	QcDedupCell cell;			/* unless VOID */
+	uint64_t	seq;			/* its entry is no later; 0 if that is from before the start */
+} QcDedupTwin;
+
+/* Judge a cell. A `window` longer than the queue's counts instead. The caller holds the state lock. */
+extern QcDedupVerdict qc_dedup_judge(QcState *st, const QcDedupCell *cell, int64_t now, int64_t window);
+
+/*
+ * Find the newest cell of a key that counts within `window`. Cells with numbers below `since` are
+ * known to be void; pass 0, or the ring's head at an earlier lookup that has found nothing.
+ *
+ * The caller holds the state lock exclusively. It may be released meanwhile, but the answer is that
+ * of the hold in which the function returns. The errors are those of qc_run_read and of rousing.
+ */
+extern QcStatus qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, int64_t window,
+							  QcDedupTwin *twin, QcError *err);
+
+/*
+ * Reading a run has failed with this status. If that shows damage, leave the run out of merges, and
+ * have the next start read all ids from the logs. Returns false if the run was merged into another
+ * one meanwhile. Takes the state lock.
+ */
+extern bool qc_dedup_blame(QcDedupFiles *files, const QcDedupRun *run, QcStatus status);
+
+#endif							/* QC_DEDUP_LOOKUP_H */

@@ -1,0 +1,355 @@
+/*
+ * test_dedup_runs.c
+ *		The runs of dedup ids (core/dedup/runs.h) against an exact model, on the simulated disk: with power failures at
+ *		any step, lost entries, failing calls and flipped bits.
+ *
+ * The array `pushes` stands for the log: push i is at position i, and a start reads from it what the runs do not cover.
+ */
+#include "machine.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/dedup/runs.h"
+#include "core/delivery/retain.h"
+#include "sim_disk.h"
+#include "unit.h"
+
+#define PARTITION	101
+#define PUSHES_MAX	30000
+#define NODE		5
+#define HOUR		INT64_C(3600000000)
+
+/* One push of the model. */
+typedef struct Push
+{
+	uint32_t	n;				/* its dedup id */
+	int64_t		at;
+	uint64_t	seq;
+	bool		gone;			/* cancelled, or lost in a crash */
+} Push;
+
+static Machine m;
+static SimDisk *disk;
+static QcDedupFiles files;
+static Push pushes[PUSHES_MAX];
+static uint32_t npushes;
+static int32_t holders[PUSHES_MAX]; /* by dedup id: the newest push, or -1 */
+static int64_t window;
+static uint64_t chance;
+
+static uint32_t
+draw(uint32_t below)
+{
+	chance = chance * UINT64_C(6364136223846793005) + UINT64_C(1442695040888963407);
+	return (uint32_t) (chance >> 33) % below;
+}
+
+static QcDedupKey
+key_of(uint32_t n)
+{
+	uint8_t		hash[QC_HASH_SIZE] = {0};
+
+	memcpy(hash, &n, sizeof(n));
+	return qc_dedup_key(m.st, PARTITION, hash);
+}
+
+static void
+begin(uint64_t seed, int64_t dedup_window)
+{
+	QcPartition *partition;
+
+	machine_begin(&m);
+	machine_queue(&m, 1, NULL);
+	partition = qc_partition_by_id(m.st, PARTITION);
+	partition->start = partition->stable = partition->next = PUSHES_MAX;
+	window = qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_WINDOW] = dedup_window;
+	disk = sim_disk_new(chance = seed);
+	files = (QcDedupFiles) {.st = m.st, .io = sim_disk_io(disk)};
+	npushes = 0;
+	memset(holders, 0xff, sizeof(holders));
+	CHECK_U64(qc_runs_open(&files, NODE, 0, m.now, &m.err), QC_OK);
+}
+
+static void
+end(void)
+{
+	qc_dedup_close(&files);
+	CHECK_U64(sim_disk_handles(disk), 0);
+	sim_disk_free(disk);
+	machine_end(&m);
+}
+
+static QcStatus
+make_room(void)
+{
+	QcStatus	status = QC_OK;
+
+	while (status == QC_OK && qc_dedup_room(m.st) == 0)
+		status = qc_runs_make_room(&files, m.now, &m.err);
+	return status;
+}
+
+static void
+enter(uint32_t i)
+{
+	QcDedupCell cell = {.key = key_of(pushes[i].n), .pushed_at = pushes[i].at, .partition = PARTITION, .position = i};
+
+	qc_dedup_enter(m.st, &cell, pushes[i].seq);
+}
+
+static bool
+is_taken(uint32_t n)
+{
+	return holders[n] >= 0 && !pushes[holders[n]].gone && m.now - pushes[holders[n]].at < window;
+}
+
+/* Look an id up. Any answer must be the model's. */
+static QcStatus
+look_up(uint32_t n)
+{
+	QcDedupTwin twin;
+	QcStatus	status = qc_dedup_find(&files, key_of(n), 0, m.now, window, &twin, &m.err);
+
+	if (status == QC_OK && (twin.verdict != (is_taken(n) ? QC_DEDUP_TAKEN : QC_DEDUP_VOID) ||
+							(is_taken(n) && twin.cell.position != (uint64_t) holders[n])))
+		CHECK_U64(n, UINT64_MAX);
+	return status;
+}
+
+/* Look up the ids below `ids`, and count the errors. */
+static uint32_t
+look_up_all(uint32_t ids)
+{
+	uint32_t	errors = 0;
+
+	for (uint32_t n = 0; n < ids; n++)
+		errors += look_up(n) != QC_OK;
+	return errors;
+}
+
+static void
+push(uint32_t n)
+{
+	if (look_up(n) != QC_OK || is_taken(n) || make_room() != QC_OK)
+		return;
+	machine_go_on(&m, draw(3));
+	qc_queue_by_id(m.st, 1)->last_dedup = m.st->last_created_at = m.now;
+	pushes[npushes] = (Push) {n, m.now, ++m.st->seq, false};
+	holders[n] = (int32_t) npushes;
+	enter(npushes++);
+}
+
+/* Do the background work to its end, with checkpoints. */
+static void
+work(void)
+{
+	do
+		m.st->checkpoint_seq = m.st->seq;
+	while (qc_runs_work(&files, m.now, &m.err) == QC_OK);
+}
+
+/* Start again, and return the number of pushes that were read from the log. */
+static uint32_t
+start(uint64_t node)
+{
+	QcDedups   *dedups = &m.st->dedups;
+	uint64_t	at = dedups->buckets;
+	uint32_t	read = 0;
+	int64_t		covered;
+
+	qc_dedup_close(&files);
+	*dedups = (QcDedups) {.claims = dedups->claims};
+	qc_dedup_init(m.st, at, m.config.dedup_bytes);
+	machine_go_on(&m, 1000);
+	CHECK_U64(qc_runs_open(&files, node, m.st->checkpoint_seq, m.now, &m.err), QC_OK);
+	covered = qc_runs_cover(m.st);
+	dedups->incomplete = true;
+	for (uint32_t i = 0; i < npushes; i++)
+	{
+		if (pushes[i].at < covered || pushes[i].gone || make_room() != QC_OK)
+			continue;
+		enter(i);
+		read++;
+	}
+	dedups->incomplete = false;
+	return read;
+}
+
+/* The power comes back. Entries after the checkpoint may be lost, and no trace of them is in the state. */
+static void
+reboot(void)
+{
+	uint64_t	kept = m.st->checkpoint_seq + draw((uint32_t) (m.st->seq - m.st->checkpoint_seq + 1));
+
+	sim_disk_heal(disk);
+	sim_disk_reboot(disk, SIM_RANDOM, SIM_RANDOM);
+	files.nopen = 0;
+	for (uint32_t i = 0; i < npushes; i++)
+		pushes[i].gone |= pushes[i].seq > kept;
+	(void) start(NODE);
+}
+
+static void
+test_random(void)
+{
+	uint32_t	reboots = 0;
+	uint64_t	most = 0;
+
+	for (uint64_t seed = 1; seed <= 12; seed++)
+	{
+		uint32_t	ids = seed % 2 == 0 ? 3000 : 12000;
+
+		begin(seed, seed % 3 == 0 ? 2500 : HOUR);
+		for (int step = 0; step < 16000; step++)
+		{
+			uint32_t	what = draw(1000);
+			uint32_t	n = draw(ids);
+
+			if (what < 900)
+				push(n);
+			else if (what < 940 && is_taken(n))
+			{
+				pushes[holders[n]].gone = true;
+				qc_retain_undo(m.st, qc_partition_by_id(m.st, PARTITION), (uint64_t) holders[n], false);
+			}
+			else if (what < 990 && seed % 4 != 1)
+				(void) qc_runs_work(&files, m.now, &m.err);
+			else if (what >= 990 && what < 996)
+				m.st->checkpoint_seq = m.st->seq;
+			else if (what == 996)
+				sim_disk_fail(disk, (SimOp) draw(SIM_OP_RMDIR), 1 + draw(3), ENOSPC);
+			else if (what == 997)
+				sim_disk_crash_at(disk, sim_disk_steps(disk) + 1 + draw(20), (SimPoint) draw(3));
+			if (sim_disk_crashed(disk))
+			{
+				reboot();
+				reboots++;
+			}
+			most = qc_dedup_on_disk(m.st) > most ? qc_dedup_on_disk(m.st) : most;
+		}
+		reboot();
+		CHECK_U64(look_up_all(ids), 0);
+		work();
+		CHECK_U64(look_up_all(ids), 0);
+		end();
+	}
+	CHECK(reboots > 50);
+	CHECK(most > 5000);
+}
+
+static void
+fill(uint32_t ids)
+{
+	for (uint32_t n = 0; n < ids; n++)
+	{
+		push(n);
+		if (n % 50 == 0)
+			work();
+	}
+	work();
+}
+
+/* Merges keep the runs few, the filter keeps new ids from the disk, and a start reads little but for another node. */
+static void
+test_cost(void)
+{
+	uint64_t	reads;
+
+	begin(1, HOUR);
+	fill(20000);
+	CHECK(m.st->dedups.nruns <= 12);
+	CHECK(start(NODE) <= m.st->dedups.capacity);
+	work();
+	reads = sim_disk_count(disk, SIM_OP_READ);
+	for (uint32_t n = 20000; n < 30000; n++)
+		(void) look_up(n);
+	CHECK(sim_disk_count(disk, SIM_OP_READ) - reads < 500);
+	CHECK_U64(start(NODE + 1), 20000);
+	CHECK_U64(look_up_all(21000), 0);
+	end();
+}
+
+/* Without background work, or after the clock was set, nothing is refused or forgotten. */
+static void
+test_unattended(void)
+{
+	begin(1, HOUR);
+	for (uint32_t n = 0; n < 25000; n++)
+		push(n);
+	CHECK_U64(npushes, 25000);
+	work();
+	m.st->clock.back_at = m.now;
+	CHECK_U64(start(NODE), 25000);
+	CHECK_U64(look_up_all(26000), 0);
+	end();
+}
+
+static void
+add_size(void *sum, const char *path, bool is_directory, uint64_t size)
+{
+	(void) path;
+	*(uint64_t *) sum += is_directory ? 0 : size;
+}
+
+/* Expired ids give back the disk and the filter. */
+static void
+test_expiry(void)
+{
+	uint64_t	bytes = 0;
+
+	begin(1, HOUR);
+	fill(20000);
+	machine_go_on(&m, HOUR - 100);
+	work();
+	CHECK(qc_dedup_on_disk(m.st) < 400 && m.st->dedups.filter_ids < 13000);
+	CHECK_U64(look_up_all(20000), 0);
+	machine_go_on(&m, QC_RUNS_SAMPLE_US);
+	work();
+	CHECK_U64(m.st->dedups.nruns, 0);
+	sim_disk_visit(disk, add_size, &bytes);
+	CHECK_U64(bytes, sizeof(QcRunList));
+	end();
+}
+
+/* A bad page fails the lookups that need it. Pushes go on, and the next start mends it. So it does a bad list. */
+static void
+test_damage(void)
+{
+	for (uint64_t seed = 1; seed <= 8; seed++)
+	{
+		char		path[QC_PATH_MAX];
+		const QcDedupRun *run;
+		uint32_t	errors;
+
+		begin(seed, HOUR);
+		fill(2000);
+		run = &m.st->dedups.runs[0];
+		qc_run_path(path, run->id);
+		CHECK_U64(sim_disk_flip(disk, path, draw(run->homes * (uint32_t) sizeof(QcRunPage)), (uint8_t) (1u << draw(8))), 0);
+		errors = look_up_all(2000);
+		CHECK(errors > 0 && errors < 100);
+		CHECK_U64(m.err.code, QC_DAMAGED);
+		fill(12000);
+		CHECK(npushes > 11900);
+		CHECK_U64(start(NODE), npushes);
+		CHECK_U64(look_up_all(12000), 0);
+		work();
+		CHECK_U64(sim_disk_flip(disk, QC_DEDUP_LIST, draw(sizeof(QcRunList)), 1), 0);
+		CHECK_U64(start(NODE), npushes);
+		CHECK_U64(look_up_all(12000), 0);
+		end();
+	}
+}
+
+int
+main(void)
+{
+	UNIT_RUN(test_random);
+	UNIT_RUN(test_cost);
+	UNIT_RUN(test_unattended);
+	UNIT_RUN(test_expiry);
+	UNIT_RUN(test_damage);
+	return unit_end();
+}
