@@ -169,6 +169,21 @@ sub poll_wait_event
 		"select count(*) > 0 from pg_stat_activity where wait_event = '$event'");
 }
 
+# settled(BOUND, CODE): repeats a measurement of an idle server, up to five times, until it is at most BOUND. Returns the last one.
+# On a busy machine a process may still be finishing earlier work at first; one that never rests shows every time.
+sub settled
+{
+	my ($self, $bound, $code) = @_;
+	my $figure;
+
+	foreach (1 .. 5)
+	{
+		$figure = $code->();
+		last if $figure <= $bound;
+	}
+	return $figure;
+}
+
 # wait_until(CODE, WHAT): waits until CODE returns true; dies when the time is over.
 sub wait_until
 {

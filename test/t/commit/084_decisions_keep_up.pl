@@ -37,15 +37,22 @@ sub joint
 	return;
 }
 
+# Finished leases and entries keep their memory until the next checkpoint, whenever that comes. So take one.
+sub memory_at_rest
+{
+	$node->poll_sql("select unlogged_decisions < $call from qlog_stat_log");
+	$node->sql('select qlog_checkpoint()');
+	return $node->sql($used);
+}
+
 # A guard in office whose term lasts a minute.
 my $began = time;
 $node->sql(q{begin; insert into t values (1); select queue_push('q', '1'); select count(queue_ack(lease_id)) from queue_pop('q'); commit});
 $node->poll_sql(q{select count(*) > 0 from qlog_stat_workers where state = 'on guard'});
 joint(500);
-my $before = $node->sql($used);
+my $before = memory_at_rest();
 joint(1500);
-$node->poll_sql("select unlogged_decisions < $call from qlog_stat_log");
-cmp_ok($node->sql($used) - $before, '<', 300_000, '6,000 transactions of a term of 60 s take no more memory than 2,000');
+cmp_ok(memory_at_rest() - $before, '<', 50_000, '6,000 transactions of a term of 60 s take no more memory than 2,000');
 cmp_ok($node->sql(q{select passes from qlog_stat_workers where role like 'guard%' order by 1 desc limit 1}), '<=', (time - $began + 1) / 60,
 	'no term has ended early');
 

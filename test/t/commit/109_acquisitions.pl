@@ -13,12 +13,18 @@ $node->sql(q{create table t (id uuid); select queue_create('q'); select count(qu
 $node->sql(q{select queue_create('limited', '{"max_bytes": 1000000}')});
 
 # Runs the SQL ten times in one session. Cold caches and the workers can only add holds, so the least figures count.
+# A joint commit has more holds until a guard has taken office, which can take longer than all ten; so more rounds may follow.
 sub check
 {
 	my ($name, $sql, $acquisitions, $steps) = @_;
-	my $output = $node->sql($node->meter_function . "$sql; select 'held', sum(holds), max(steps) from pg_temp.holds()
-		where caller !~ '/worker/';" x 10);
+	my $output = '';
 
+	foreach my $rounds (10, 10, 10, 1000)
+	{
+		$output .= "\n" . $node->sql($node->meter_function . "$sql; select 'held', sum(holds), max(steps) from pg_temp.holds()
+			where caller !~ '/worker/';" x $rounds);
+		last if min($output =~ /^held\|(\d+)/mg) <= $acquisitions;
+	}
 	is(min($output =~ /^held\|(\d+)/mg), $acquisitions, "$name: acquisitions");
 	cmp_ok(min($output =~ /^held\|\d+\|(\d+)/mg), '<', $steps, "$name: steps of the longest hold");
 	return;

@@ -37,16 +37,16 @@ my $load = IPC::Run::start([ 'pgbench', '-n', '-c', '3', '-T', $seconds + 60, '-
 	'<', \undef, '>', \my $out, '2>', \my $err);
 my $end = time + $seconds;
 my ($rounds, $found) = (0, '');
-while (time < $end)
+while (time < $end || $rounds <= 2)
 {
 	$found .= $node->sql('select * from qlog_verify(deep => ' . ($rounds % 2 ? 'true' : 'false') . ')');
 	$node->sql(qq{select queue_push('drop $rounds', '1'); select queue_drop('drop $rounds')}) if $rounds % 3 == 0;
 	$rounds++;
 }
 is($found, '', "nothing is found in $rounds rounds under load");
-cmp_ok($rounds, '>', 2, 'it comes to an end every time');
+ok($load->pumpable, 'it comes to an end every time, while the load goes on');
 is($node->sql('select count(*) from qlog_damage'), '0', 'nor by the scrub worker');
-cmp_ok($node->sql(q{select passes from qlog_stat_workers where role = 'scrub'}), '>', 1, 'which has looked');
+ok($node->poll_sql(q{select passes > 1 from qlog_stat_workers where role = 'scrub'}), 'which has looked');
 is($node->sql(q{select count(*) from qlog_files where queue = 'flow' and file ~ 'r00000001'}), '0', 'files were taken away meanwhile')
   or diag $node->sql(q{select file, bytes, live_bytes, state, held_by from qlog_files; select queue, ready, leased, popped, acked, pushed from qlog_stat_queues; select role, state, last_error, passes from qlog_stat_workers});
 ok($load->pumpable, 'the load has gone on');

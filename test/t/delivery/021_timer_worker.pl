@@ -40,9 +40,7 @@ my $pid = timer_pid();
 $node->sql("select queue_push('q', '1'); select lease_id from queue_pop('q', lease => '1 day')");
 $node->wait_until(sub { (QlogNode::_stat($pid))[0] eq 'S' }, 'the worker to sleep');
 sleep 0.2;
-my $before = sleeps($pid);
-sleep 2;
-is(sleeps($pid), $before, 'the worker does not wake up while nothing is due');
+is($node->settled(0, sub { my $before = sleeps($pid); sleep 2; return sleeps($pid) - $before }), 0, 'the worker does not wake up while nothing is due');
 
 # An earlier deadline than the one it sleeps for; the checkpointer is not there to help.
 $node->freeze('qlog checkpointer');

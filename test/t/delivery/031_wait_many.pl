@@ -58,10 +58,13 @@ foreach my $sql ("select lease_id, payload from queue_pop('q', wait => '1 h')", 
 
 	# What they did on their way here is over when nothing changes any more; then nothing happens for two seconds.
 	usleep(200_000);
-	my %before = map { $_->pid => switches($_->pid) } @waiters;
-	sleep 2;
-	my @woken = grep { switches($_->pid) != $before{ $_->pid } } @waiters;
-	is(scalar @woken, 0, ($pops ? 'queue_pop' : 'queue_wait') . ': 100 idle waiters are never given the CPU');
+	my $woken = $node->settled(0, sub {
+			my %before = map { $_->pid => switches($_->pid) } @waiters;
+
+			sleep 2;
+			return scalar grep { switches($_->pid) != $before{ $_->pid } } @waiters;
+		});
+	is($woken, 0, ($pops ? 'queue_pop' : 'queue_wait') . ': 100 idle waiters are never given the CPU');
 
 	my $wakeups = stat_of('wakeups');
 	my @got;

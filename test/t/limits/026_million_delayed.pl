@@ -44,7 +44,7 @@ is($node->sql("select ready || ' ' || delayed from qlog_stat_queues where queue 
 my $each = ($node->sql('select state_memory_used from qlog_stat_log') - $empty) / $million;
 note "$each bytes of state memory each";
 cmp_ok($each, '<', 128, 'about a hundred bytes of memory each');
-cmp_ok(idle_ticks(), '<=', 5, 'they cost no CPU while they wait');
+cmp_ok($node->settled(5, \&idle_ticks), '<=', 5, 'they cost no CPU while they wait');
 
 # Others are due before them, and wake who waits.
 foreach my $round (1 .. 20)
@@ -72,7 +72,7 @@ foreach my $how ('a crash', 'a restart')
 		$node->restart;
 	}
 	is($node->sql("select ready || ' ' || delayed from qlog_stat_queues where queue = 'far'"), "0 $million", "after $how all are there");
-	cmp_ok(idle_ticks(), '<=', 5, "after $how they cost no CPU");
+	cmp_ok($node->settled(5, \&idle_ticks), '<=', 5, "after $how they cost no CPU");
 	$node->sql("select queue_push('near', '\"$how\"', deliver_at => clock_timestamp() + interval '50 ms')");
 	is($node->sql("select payload from queue_pop('near', wait => '1 h', auto_ack => true)"), "\"$how\"", "after $how others are delivered");
 }

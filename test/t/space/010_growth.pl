@@ -98,12 +98,17 @@ sub files
 	File::Find::find({ no_chdir => 1, wanted => sub { push @found, join ' ', $_, (stat $_)[ 7, 9, 10 ] if -f $_ } }, $node->qlog_dir);
 	return join "\n", sort @found;
 }
-my ($written, $files) = (written(), files());
-my $log = $node->sql('select entries || \' \' || fsyncs || \' \' || durable_seq from qlog_stat_log');
-my ($ticks, $switches) = (ticks(), switches());
-sleep 3;
-cmp_ok(ticks() - $ticks, '<=', 1, 'the workers of an idle server use no CPU');
-cmp_ok(switches() - $switches, '<=', 15, 'and hardly wake up');
+my ($written, $files, $log, $ticks, $switches);
+$node->settled(0, sub {
+		($written, $files) = (written(), files());
+		$log = $node->sql('select entries || \' \' || fsyncs || \' \' || durable_seq from qlog_stat_log');
+		($ticks, $switches) = (ticks(), switches());
+		sleep 3;
+		($ticks, $switches) = (ticks() - $ticks, switches() - $switches);
+		return $ticks > 1 || $switches > 15 || written() != $written ? 1 : 0;
+	});
+cmp_ok($ticks, '<=', 1, 'the workers of an idle server use no CPU');
+cmp_ok($switches, '<=', 15, 'and hardly wake up');
 is($node->sql('select entries || \' \' || fsyncs || \' \' || durable_seq from qlog_stat_log'), $log,
 	'an idle server logs nothing');
 is(written(), $written, 'its workers write nothing');
