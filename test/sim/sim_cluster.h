@@ -174,6 +174,7 @@ extern void node_boot(Node *node);
 extern void node_end_redo(Node *node);
 extern void node_start(Node *node);
 extern bool node_flush(Node *node);
+extern void node_witness_logs(Node *node, uint64_t seq);
 extern void node_checkpoint(Node *node);
 extern void node_end_diversion(Node *node);
 extern QcStatus node_fold(Node *node, uint64_t budget);

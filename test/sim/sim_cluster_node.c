@@ -290,7 +290,7 @@ node_recover(Node *node, const QcIdentity *identity)
 }
 
 /* Tell the witness that the logs are durable through seq. */
-static void
+void
 node_witness_logs(Node *node, uint64_t seq)
 {
 	if (node_alive(node))
@@ -405,7 +405,7 @@ node_checkpoint(Node *node)
 	if (node_ok(node, qs_apply(node->m.store, bytes, batch.len, &node->err), "store a checkpoint"))
 		qc_rows_stored(node->m.st, &mark);
 	if (node->m.open && mark.seq <= node->m.barrier_seq)
-		node_witness_logs(node, mark.seq);
+		node_witness_logs(node, mark.seq > node->m.confirmed_seq ? mark.seq : node->m.confirmed_seq);
 }
 
 /* Raise the minimum recovery point (F2), and fold a slice. Returns as qc_follow_step does. */

@@ -454,6 +454,7 @@ work_guard(Node *node)
 	if (m->st->replicating && m->st->seq == m->confirm.seq + 1)
 		wal_barrier(node, m->st->seq, false);
 	m->confirmed_seq = m->confirm.seq;
+	node_witness_logs(node, m->confirmed_seq);
 	m->confirm.seq = 0;
 }
 

@@ -130,6 +130,8 @@ witness_put_logs(uint64 seq, bool sync)
 void
 qlog_witness_logged(uint64 seq)
 {
+	/* A checkpoint's mark may be older than the last confirm. */
+	seq = Max(seq, qlog_shared->confirmed_durable);
 	if (!qlog_state->replicating || seq <= qlog_shared->barrier_seq)
 		witness_put_logs(seq, false);
 }

@@ -4,7 +4,7 @@
  *
  * The file qlog.witness travels with the tables, so it shows if qlog's directory is missing or older
  * than they are. It has two lines: how far the logs have come, and how far the stash has. Each has
- * one writer at a time, and a checksum.
+ * a checksum, and is written by one call.
  *
  * Both are lower bounds, written after the work that they describe is durable. So they are
  * overwritten in place and mostly not synced. A line that cannot be read says nothing, and one that
@@ -25,7 +25,7 @@ extern void qlog_witness_read(QcRecover *recover);
 /* The id of the directory that the server in this PGDATA has last used, or 0. */
 extern uint64 qlog_witness_directory(const char *pgdata);
 
-/* For the checkpointer of a primary: the logs are durable through seq. */
+/* For the checkpointer and the guards of a primary: the logs are durable through seq. Never throws. */
 extern void qlog_witness_logged(uint64 seq);
 
 /* For the checkpointer of a standby: note whether the directory has queues, so that an empty one may be replaced. */

@@ -16,6 +16,7 @@
 #include "pg/base/orphan.h"
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
+#include "pg/files/witness.h"
 #include "pg/log/carry.h"
 #include "pg/log/entry.h"
 #include "pg/log/flush.h"
@@ -211,6 +212,12 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 	if (seq > qlog_shared->confirmed_durable)
 		qlog_shared->confirmed_durable = seq;
 	qlog_unlock_state();
+
+	/*
+	 * PostgreSQL may now recycle the WAL of these entries. No later entry may ever say that they
+	 * were durable, so without the witness a log that is cut short would pass for a torn write.
+	 */
+	qlog_witness_logged(seq);
 	QLOG_STOP("guard-after-confirm");
 	return n;
 }

@@ -19,7 +19,7 @@ my $servers = 0;
 # The messages lie behind qlog's checkpoint, but before PostgreSQL's, so that only the logs have them.
 $node->sql(join '', map { qq{select queue_push('q', '"m$_."');} } 1 .. 1000);
 
-# A loss within the last sync looks like a torn tail (R2). The entry after the first checkpoint records that all of q was durable.
+# The entry after the first checkpoint records that all of q was durable (R2).
 $node->sql(q{select queue_push('other', '1'); checkpoint; select queue_push('other', '2'); checkpoint});
 $node->backup('base');
 $node->kill9_everything;
@@ -89,5 +89,22 @@ foreach my $loss (sort keys %losses)
 		QlogCopy::discard($copy);
 	}
 }
+
+# No entry vouches for the last sync of all. Once the WAL before a checkpoint is not replayed, only the witness does (R11).
+$node->start;
+$node->sql(q{select queue_push('q', '"last"'); checkpoint});
+$node->kill9_everything;
+QlogCopy::directory($node->data_dir, "$images/last");
+my $cut = damaged("$images/last", sub {
+		my ($file) = grep { index(slurp_file($_), '"last"') >= 0 } glob "$_[1]/*.qlog";
+
+		truncate $file, index(slurp_file($file), '"last"') or die $!;
+	}, original => 1);
+like(QlogCopy::error($cut), qr/55000: .*older than the database, or incomplete/s, 'a log that lacks its last sync is refused');
+is(QlogCopy::fingerprint($cut->qlog_dir), $cut->{files}, 'and stays as it is');
+$cut->sql('alter system set qlog.allow_gap = on; select pg_reload_conf()');
+$cut->wait_until(sub { QlogCopy::error($cut) eq '' }, 'the start');
+is(QlogCopy::depths($cut), 'other=2 q=1000', 'the gap can be given up');
+QlogCopy::discard($cut);
 
 done_testing();
