@@ -2,7 +2,7 @@
  * sample.h
  *		One fixed example of everything that qlog writes, byte for byte the same everywhere.
  *
- * The examples stand as hex in doc/format.md (test_doc_format compares them), are decoded by the
+ * The examples stand as hex in test/stored/vectors.txt (test_doc_format compares them), are decoded by the
  * unit tests, and are the seeds of the fuzzers.  Effects are filled by rule from QC_EFFECT_LIST, so
  * a new effect has its example without a line here.
  */
@@ -23,7 +23,7 @@
 #define SAMPLE_GOLDEN_SIZE 146
 extern const uint8_t sample_golden[SAMPLE_GOLDEN_SIZE];
 
-/* An example: its name in doc/format.md and what writes it into out; returns the size. */
+/* An example: its name in test/stored/vectors.txt and what writes it into out; returns the size. */
 typedef struct Sample
 {
 	const char *name;

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# A changed format has a new version number. The examples of doc/format.md are what the encoders write (test/unit/test_doc_format.c),
+# A changed format has a new version number. The golden vectors are what the encoders write (test/unit/test_doc_format.c),
 # and test/stored/RELEASE.formats has their digests as a release left them. Needs no build.
 #
 #   test/lint/formats.pl --record RELEASE > test/stored/RELEASE.formats
@@ -12,6 +12,7 @@ use FindBin;
 use lib $FindBin::Bin;
 use Lint;
 
+my $VECTORS = 'test/stored/vectors.txt';
 my $FIRST_FREE_ROW_VERSION = 8;    # the first release has used those below
 my %KEY_BYTES = (A => 1, B => 9, C => 9, D => 17, E => 9, F => 9, G => 17, H => 9, I => 17);
 
@@ -27,12 +28,12 @@ sub version_of
 	return $bytes =~ /^Q[A-Z]+(\d)/ ? $1 : $directory;
 }
 
-# Returns { NAME => [ VERSION, DIGEST ] } for the examples of the page, and for the data directory as a whole.
+# Returns { NAME => [ VERSION, DIGEST ] } for the golden vectors, and for the data directory as a whole.
 sub formats_of
 {
-	my ($page, $header) = @_;
+	my ($vectors, $header) = @_;
 	my ($directory) = $header =~ /^#define QC_DIR_VERSION (\d+)/m or die "no QC_DIR_VERSION\n";
-	my %hex = $page =~ /^```hex ([^\n]+)\n(.*?)^```/msg;
+	my %hex = $vectors =~ /^```hex ([^\n]+)\n(.*?)^```/msg;
 	my %formats;
 
 	foreach my $name (keys %hex)
@@ -64,13 +65,13 @@ sub unversioned
 
 if (@ARGV == 2 && $ARGV[0] eq '--record')
 {
-	my $formats = formats_of(map { scalar `git show $ARGV[1]:$_` } 'doc/format.md', 'src/core/dir/dir.h');
+	my $formats = formats_of(map { scalar `git show $ARGV[1]:$_` } $VECTORS, 'src/core/dir/dir.h');
 	print "@{ $formats->{$_} } $_\n" foreach sort keys %$formats;
 	exit 0;
 }
 
-my ($page, $header) = map { text_of($_) } 'doc/format.md', 'src/core/dir/dir.h';
-my $today = formats_of($page, $header);
+my ($vectors, $header) = map { text_of($_) } $VECTORS, 'src/core/dir/dir.h';
+my $today = formats_of($vectors, $header);
 my @records = grep { m{^test/stored/.*\.formats$} } @tracked;
 my @releases = map { m{^test/stored/(.*)\.tar\.xz$} } @tracked;
 my $tests = join '', map { text_of($_) } grep { m{^test/t/} } @tracked;
@@ -80,7 +81,7 @@ rule('a format that differs from that of a release has a new version number, and
 	@records ? () : 'no release is recorded',
 	map { my $file = $_; map { "$_: differs from $file" } unversioned(recorded($file), $today) } @records);
 
-my $longer = formats_of($page =~ s/(```hex effect nack\n[^`]*)/${1}00\n/r, $header);
+my $longer = formats_of($vectors =~ s/(```hex effect nack\n[^`]*)/${1}00\n/r, $header);
 rule('one more byte in an effect would be noticed', join(',', unversioned($today, $longer)) eq 'data directory,effect nack' ? () : 'it is not');
 
 rule('a test opens the clusters of each release', grep { index($tests, "QlogArchived->new('$_')") < 0 } @releases);

@@ -1,9 +1,9 @@
 /*
  * test_doc_format.c
- *		doc/format.md against the encoder, so that the document cannot drift.
+ *		The golden vectors and doc/format.md against the encoder, so that neither can drift.
  *
- * Every fenced block "hex NAME" of the document must be the bytes of the example NAME, every example
- * must have its block, and the table of effects must be the list.  Rows of the checkpoint are examples too
+ * Every fenced block "hex NAME" of test/stored/vectors.txt must be the bytes of the example NAME, every example
+ * must have its block, and the page's table of effects must be the list.  Rows of the checkpoint are examples too
  * (doc_rows.h).  With --print the program writes blocks and table as they should be, for pasting.
  */
 #include "doc_rows.h"
@@ -16,30 +16,32 @@
 #define FENCE "```hex "
 
 static char *document;
+static char *vectors;
 
-static void
-read_document(void)
+static char *
+read_input(const char *path)
 {
-	FILE	   *file = fopen(unit_input_path("doc/format.md"), "r");
+	FILE	   *file = fopen(unit_input_path(path), "r");
 	size_t		cap = 1 << 20;
+	char	   *text = calloc(1, cap);
 	size_t		len;
 
-	document = calloc(1, cap);
-	if (file == NULL || document == NULL)
+	if (file == NULL || text == NULL)
 	{
-		printf("Bail out! cannot read %s\n", unit_input_path("doc/format.md"));
+		printf("Bail out! cannot read %s\n", unit_input_path(path));
 		exit(1);
 	}
-	len = fread(document, 1, cap - 1, file);
-	document[len] = '\0';
+	len = fread(text, 1, cap - 1, file);
+	text[len] = '\0';
 	fclose(file);
+	return text;
 }
 
 /* The text behind the fence of block NAME, or NULL. */
 static const char *
 find_block(const char *name)
 {
-	const char *at = document;
+	const char *at = vectors;
 	size_t		len = strlen(name);
 
 	while ((at = strstr(at, FENCE)) != NULL)
@@ -129,7 +131,7 @@ count_blocks(void)
 {
 	int			count = 0;
 
-	for (const char *at = document; (at = strstr(at, FENCE)) != NULL; at++)
+	for (const char *at = vectors; (at = strstr(at, FENCE)) != NULL; at++)
 		count++;
 	return count;
 }
@@ -244,7 +246,8 @@ main(int argc, char **argv)
 		print_all();
 		return 0;
 	}
-	read_document();
+	document = read_input("doc/format.md");
+	vectors = read_input("test/stored/vectors.txt");
 	for (const Sample *s = samples; s->name != NULL; s++)
 		unit_run_with(s->name, check_sample, s);
 	for (const QcEffectKind *kind = sample_kinds; *kind != QC_EFFECT_KIND_END; kind++)
@@ -257,5 +260,6 @@ main(int argc, char **argv)
 	UNIT_RUN(test_every_block_has_an_example);
 	UNIT_RUN(test_table_of_effects);
 	free(document);
+	free(vectors);
 	return unit_end();
 }

@@ -1,6 +1,6 @@
 /*
  * doc_rows.h
- *		One fixed example of every kind of checkpoint row, for doc/format.md.
+ *		One fixed example of every kind of checkpoint row, for test/stored/vectors.txt.
  *
  * They are the rows of one state, which test_doc_format.c compares with the document.
  */
