@@ -596,6 +596,37 @@ test_small_files(void)
 	end();
 }
 
+/* Before each write of the slower process, the faster one has put the shared temporary file in place. */
+static int
+write_after_rival(void *context, QcHandle handle, const QcIoSlice *slices, int nslices, uint64_t position)
+{
+	char		buf[16];
+	size_t		len;
+
+	CHECK_U64(qc_dir_rename(io, "x.tmp", "x", &err), QC_OK);
+	CHECK_U64(qc_dir_read_file(io, "x", buf, sizeof(buf), &len, &err), QC_OK);
+	CHECK_BYTES(buf, len, "hello", 5);
+	return io->write(context, handle, slices, nslices, position);
+}
+
+static void
+test_two_writers(void)
+{
+	char		buf[16];
+	size_t		len;
+	QcIo		slower;
+
+	begin();
+	slower = *io;
+	slower.write = write_after_rival;
+	CHECK_U64(qc_dir_write_new(io, "x.tmp", "left by a crash", 15, &err), QC_OK);
+	CHECK_U64(qc_dir_write_new(io, "x.tmp", "hello", 5, &err), QC_OK);
+	(void) qc_dir_write_file(&slower, "x", "hello", 5, &err);
+	CHECK_U64(qc_dir_read_file(io, "x", buf, sizeof(buf), &len, &err), QC_OK);
+	CHECK_BYTES(buf, len, "hello", 5);
+	end();
+}
+
 int
 main(void)
 {
@@ -614,5 +645,6 @@ main(void)
 	UNIT_RUN(test_sweep);
 	UNIT_RUN(test_floor);
 	UNIT_RUN(test_small_files);
+	UNIT_RUN(test_two_writers);
 	return unit_end();
 }

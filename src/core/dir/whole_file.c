@@ -37,9 +37,14 @@ qc_dir_write_new(const QcIo *io, const char *path, const void *bytes, size_t len
 		rc = io->open(io->context, path, QC_OPEN_WRITE, &handle);
 	if (rc != 0)
 		return qc_error_sys(err, rc, path, "could not create file");
-	rc = io->truncate(io->context, handle, 0);
+
+	/*
+	 * Two workers may build the same index at once, with the same bytes. The other one may rename
+	 * the file now, so it must never become shorter than that.
+	 */
+	rc = io->write(io->context, handle, &slice, 1, 0);
 	if (rc == 0)
-		rc = io->write(io->context, handle, &slice, 1, 0);
+		rc = io->truncate(io->context, handle, len);
 	if (rc == 0)
 		rc = io->sync(io->context, handle);
 	io->close(io->context, handle);
