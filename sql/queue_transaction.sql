@@ -50,4 +50,19 @@ SELECT outcome(format('SELECT queue_transaction(%L)', o)) FROM unnest(ARRAY[
 SELECT lease_id FROM queue_pop('tx 2', 1, partition => '') \gset
 SELECT outcome(format('SELECT queue_transaction(%L)', jsonb_build_array(jsonb_build_object('op', 'ack', 'lease_id', :'lease_id', 'message_ids', ids)))) FROM unnest(ARRAY['"x"', '[1]', '["x"]', '{}']::jsonb[]) AS ids;
 SELECT count(*) FROM queue_peek('tx 1');
+
+-- Payloads and headers arrive byte for byte, however deep. Keys and other strings may have escapes, and of two equal keys the last counts.
+SELECT count(*) FROM jsonb_array_elements(queue_transaction(' [ { "o\u0070" : "push", "queue": "none", "queue": "tx\u00204", "partition": "\"\u00e9", "ttl": "1 us", "ttl": null,
+	"payload" : {"b":1,  "a":1e2,"b":"\u0000"} , "headers":{"z":0,"a":[ ]} },
+	{"payload":' || repeat('[', 70) || '"]"' || repeat(']', 70) || ',"op":"push","queue":"tx 4"}] '));
+SELECT partition, payload, headers FROM queue_pop('tx 4', partition => '"é');
+SELECT payload::text = repeat('[', 70) || '"]"' || repeat(']', 70) AS whole FROM queue_pop('tx 4', partition => '');
+SELECT outcome(format('SELECT queue_transaction(%L)', o)) FROM unnest(ARRAY[
+	'[{"op": "push", "queue": "tx\u0000", "payload": 1}]', '[{"op": "push", "queue": "tx 4", "payload": 1}] 1', '[{"op": "ack", "lease_id": 4.2e1}]']) AS o;
+
+-- A long result is sound jsonb.
+SELECT jsonb_array_length(r), r = r::text::jsonb AS sound, r->>99 = (r::text::jsonb)->>99 AS last,
+	(SELECT count(DISTINCT e->>'message_id') FROM jsonb_array_elements(r) AS e) AS ids
+FROM queue_transaction((SELECT json_agg(json_build_object('op', 'push', 'queue', 'tx 4', 'payload', i)) FROM generate_series(1, 100) AS i)) AS r;
+SELECT queue_drop('tx 4');
 DROP FUNCTION ops;

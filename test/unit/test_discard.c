@@ -183,6 +183,58 @@ test_find_by_hash(void)
 	end();
 }
 
+/* Walk the rest of one partition's messages in slices of four, and return their positions as bits. */
+static uint64_t
+positions_for(uint64_t target, QcDelayPlace place, uint64_t position)
+{
+	QcSideItem *items[4];
+	uint64_t	found = 0;
+
+	while (position != QC_SIDE_END)
+	{
+		uint32_t	n = qc_delay_slice_of(m.st, target, &place, &position, items, 4);
+
+		for (uint32_t i = 0; i < n; i++)
+		{
+			CHECK(found >> items[i]->position == 0);
+			found |= UINT64_C(1) << items[i]->position;
+		}
+	}
+	return found;
+}
+
+/* The messages of a partition are found in order, although another's share their bucket and some leave. */
+static void
+test_find_by_target(void)
+{
+	QcSideItem *items[4];
+	QcDelayPlace place = {0};
+	uint64_t	position = 0;
+	uint64_t	other = 1000;
+
+	begin();
+	while (qc_table_bucket(m.st, &m.st->delayed_targets, qc_hash_id(other)) !=
+		   qc_table_bucket(m.st, &m.st->delayed_targets, qc_hash_id(PARTITION)))
+		other++;
+	machine_partition(&m, 1, other, "other", QC_SIDE_NONE);
+	(void) delay(6, 0);
+	machine_op_delay(&m, LANE, 1, 6, other, m.now + HOUR);
+	machine_settle(&m, machine_log(&m, 0, false, NULL), true);
+	machine_reload(&m);
+	(void) delay(4, 100);
+	CHECK_U64(positions_for(PARTITION, place, 0), 0xf03f);
+	CHECK_U64(positions_for(other, place, 0), 0x0fc0);
+
+	CHECK_U64(qc_delay_slice_of(m.st, PARTITION, &place, &position, items, 4), 4);
+	CHECK(cancel(LANE, 0) && cancel(LANE, 4) && cancel(LANE, 15));
+	CHECK_U64(positions_for(PARTITION, place, position), 0x7020);
+	for (position = 0; position < 16; position++)
+		(void) cancel(LANE, position);
+	CHECK_U64(positions_for(PARTITION, (QcDelayPlace) {0}, 0), 0);
+	CHECK_U64(m.st->delayed_targets.count, 0);
+	end();
+}
+
 /* A walk whose next items have left goes on in bounded slices. */
 static void
 test_slices(void)
@@ -230,6 +282,7 @@ main(void)
 	UNIT_RUN(test_expire_behind_undecided);
 	UNIT_RUN(test_retry_ends_with_ttl);
 	UNIT_RUN(test_find_by_hash);
+	UNIT_RUN(test_find_by_target);
 	UNIT_RUN(test_slices);
 	UNIT_RUN(test_locate);
 	return unit_end();

@@ -384,3 +384,27 @@ qc_json_split(const void *text, size_t len, bool known_valid, QcJsonVisit visit,
 	}
 	return false;
 }
+
+/* In valid JSON the keys and values simply take turns, with a colon or a comma after each. */
+bool
+qc_json_split_object(const void *text, size_t len, QcJsonVisit visit, void *arg)
+{
+	JsonScan	s = {text, (const uint8_t *) text + len, 0, 0};
+	int			token = json_next_token(&s);
+
+	if (token != '{')
+		return false;
+	while (token != '}' && (token = json_next_token(&s)) != '}' && token != END)
+	{
+		const uint8_t *part = s.at - 1;
+
+		s.at = json_value_end(part, s.end);
+		if (s.at == NULL)
+			s.at = json_deep_end(part, s.end);
+		if (s.at == NULL)
+			return false;
+		visit(arg, (size_t) (part - (const uint8_t *) text), (size_t) (s.at - part));
+		token = json_next_token(&s);
+	}
+	return token == '}';
+}

@@ -29,6 +29,12 @@ typedef void (*QcJsonVisit) (void *arg, size_t offset, size_t len);
 extern bool qc_json_split(const void *text, size_t len, bool known_valid, QcJsonVisit visit, void *arg);
 
 /*
+ * Likewise for an object that is known to be valid JSON. Each key, with its quotes, is visited
+ * before its value. Returns false if the text is not an object.
+ */
+extern bool qc_json_split_object(const void *text, size_t len, QcJsonVisit visit, void *arg);
+
+/*
  * Return the address of the first quote, backslash or byte below 0x20, or `end` if there is none.
  * The first form uses SSE2 or NEON if the target has them. It leaves the last bytes to the second.
  */

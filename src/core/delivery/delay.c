@@ -6,6 +6,7 @@
 
 #include <assert.h>
 
+#include "core/delivery/by_target.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"
@@ -35,6 +36,7 @@ qc_delay_add(QcState *st, const QcEffect *effect, bool credited, QcError *err)
 			return qc_error_set(err, QC_FULL, "qlog.state_memory is full");
 		qc_effect_item(effect, i, &fields);
 		qc_side_aim(st, item, delay->partition);
+		qc_by_target_add(st, item);
 		item->origin = (uint64_t) delay->due;
 		qc_side_set_hash(st, item, fields.hash);
 	}
@@ -95,6 +97,31 @@ qc_delay_waits(QcState *st, uint64_t side, uint64_t position)
 	return item != NULL && item->state == QC_SIDE_ITEM_LIVE;
 }
 
+/* If the message at which the walk stopped has left, it begins again and skips what it has found. */
+uint32_t
+qc_delay_slice_of(QcState *st, uint64_t target, QcDelayPlace *place, uint64_t *position, QcSideItem **items,
+				  uint32_t max)
+{
+	QcSideItem *item = place->side == 0 ? NULL : delay_find_item(st, place->side, place->position);
+	uint32_t	n = 0;
+
+	if (item == NULL)
+		item = qc_by_target_first(st, target);
+	for (uint32_t step = 0; step < max && item != NULL; step++, item = qc_by_target_next(st, item))
+	{
+		qc_step(st);
+		if (item->target != target || item->position < *position || item->state != QC_SIDE_ITEM_LIVE)
+			continue;
+		items[n++] = item;
+		*position = item->position + 1;
+	}
+	if (item == NULL)
+		*position = QC_SIDE_END;
+	else
+		*place = (QcDelayPlace) {QC_AT(st, QcPartition, item->side)->id, item->position};
+	return n;
+}
+
 bool
 qc_delay_loaded(QcState *st, QcPartition *side, int64_t monotonic)
 {
@@ -104,6 +131,7 @@ qc_delay_loaded(QcState *st, QcPartition *side, int64_t monotonic)
 	{
 		if (!qc_timer_take(st, item, false))
 			return false;
+		qc_by_target_add(st, item);
 		if (item->state == QC_SIDE_ITEM_LIVE)
 			delay_arm(st, item, monotonic);
 	}

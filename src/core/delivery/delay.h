@@ -33,6 +33,17 @@ extern void qc_delay_remove(QcState *st, uint64_t side, uint64_t position);
 /* Return the delay side queue, or NULL if nothing was ever delayed. The shared lock is enough. */
 extern QcPartition *qc_delay_side(QcState *st, const QcQueue *queue);
 
+/* The message, of any queue, at which a walk by target goes on. All zero before the first slice. */
+typedef struct QcDelayPlace
+{
+	uint64_t	side;
+	uint64_t	position;
+} QcDelayPlace;
+
+/* Like qc_side_slice, for the messages that will enter one partition. Costs no more than their number. */
+extern uint32_t qc_delay_slice_of(QcState *st, uint64_t target, QcDelayPlace *place, uint64_t *position,
+								  QcSideItem **items, uint32_t max);
+
 /*
  * Rows have been loaded: arm the timers of this side queue. Returns false if the state memory is
  * full.

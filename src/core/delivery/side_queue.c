@@ -10,6 +10,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "core/delivery/by_target.h"
 #include "core/format/effect.h"
 #include "core/state/log.h"
 #include "core/state/steps.h"
@@ -203,6 +204,7 @@ side_free_item(QcState *st, QcSideItem *item)
 	st->side_items.count--;
 	if (side->side == QC_SIDE_DELAY)
 		side_forget_hash(st, item);
+	qc_by_target_remove(st, item);
 	qc_timer_disarm(st, &item->timer);
 	qc_list_remove(st, &side->items, ref, OF_SIDE);
 	qc_log_note_removal(st, QC_AT(st, QcQueue, side->queue));

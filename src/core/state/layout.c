@@ -12,7 +12,7 @@
 #include "core/state/acked.h"
 #include "core/state/wait.h"
 
-#define QC_TABLES	10
+#define QC_TABLES	11
 
 /*
  * Choose the number of buckets of each hash table: a power of two, about one per object that fits.
@@ -21,7 +21,7 @@
 static void
 state_table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
 {
-	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 2048, 64};
+	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 2048, 1024, 64};
 
 	for (int i = 0; i < QC_TABLES; i++)
 	{
@@ -77,7 +77,8 @@ qc_state_init(void *block, const QcStateConfig *config)
 	tables[6] = &st->side_items;
 	tables[7] = &st->delayed_ids;
 	tables[8] = &st->sleep.chunks;
-	tables[9] = &st->dedups;
+	tables[9] = &st->delayed_targets;
+	tables[10] = &st->dedups;
 	state_table_sizes(config, sizes);
 	for (int i = 0; i < QC_TABLES; i++)
 	{

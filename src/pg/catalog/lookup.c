@@ -162,7 +162,7 @@ qlog_queue_is_stranded(const QlogStored *row)
 	return qlog_moved_strands(row) && !lookup_exists(row->name);
 }
 
-/* Undo qlog_lock_name after a creation that has committed at once. */
+/* Undo qlog_lock_name after a creation that has committed at once, or is not needed. */
 static void
 lookup_unlock_creation(QlogName name)
 {
@@ -285,6 +285,24 @@ qlog_queue_find(QlogName name, QlogQueue *queue)
 	qlog_moved_meet(name, queue);
 	qlog_names_enter(QLOG_NAMES_QUEUES, name)->queue = *queue;
 	return true;
+}
+
+bool
+qlog_queue_lock_free_name(QlogName name)
+{
+	LOCKTAG		tag = qlog_tag_queue(MyDatabaseId, name);
+	QlogQueue	queue;
+
+	/* A lookup would not wait if the name is cached. */
+	(void) LockAcquire(&tag, RowShareLock, false, false);
+	LockRelease(&tag, RowShareLock, false);
+	if (qlog_queue_find(name, &queue))
+		return false;
+	qlog_lock_name(name, ExclusiveLock);
+	if (!qlog_queue_find(name, &queue))
+		return true;
+	lookup_unlock_creation(name);
+	return false;
 }
 
 bool

@@ -22,6 +22,13 @@
  */
 extern bool qlog_queue_find(QlogName name, QlogQueue *queue);
 
+/*
+ * Lock a name for a new queue until the transaction ends. If the name is taken, return false and
+ * keep no lock, so that the queue's users are not held up. Waits for a transaction that is
+ * creating, dropping or renaming the queue.
+ */
+extern bool qlog_queue_lock_free_name(QlogName name);
+
 /* What to do about stranded queues. */
 typedef enum QlogStranded
 {

@@ -6,6 +6,7 @@
 
 #include "miscadmin.h"
 
+#include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
 
@@ -34,7 +35,30 @@ qlog_delayed_begin(uint64 queue)
 	walk->queue = queue;
 	walk->next = 0;
 	walk->end = QC_SIDE_END;
+	walk->only = (QlogName) {NULL, 0};
+	walk->target = 0;
+	walk->place = (QcDelayPlace) {0};
 	walk->hint = 0;
+	return walk;
+}
+
+/* Twins share a name, so only the name finds the messages of both. */
+QlogDelayedWalk *
+qlog_delayed_begin_in(uint64 queue, QlogName partition)
+{
+	QlogDelayedWalk *walk = qlog_delayed_begin(queue);
+	const QcPartition *found;
+
+	if (partition.text == NULL)
+		return walk;
+	walk->only = partition;
+	qlog_lock_state_shared();
+	found = qlog_rouse_name(queue, partition.text, partition.len);
+	if (found == NULL)
+		walk->end = 0;
+	else if ((found->flags & QC_PARTITION_TWIN) == 0)
+		walk->target = found->id;
+	qlog_unlock_state();
 	return walk;
 }
 
@@ -48,10 +72,14 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 	QcQueue    *queue = qc_queue_by_id(qlog_state, walk->queue);
 	QcPartition *side = queue == NULL ? NULL : qc_delay_side(qlog_state, queue);
 	QcSideItem *items[QLOG_DELAYED_SLICE];
-	uint32		n = side == NULL ? 0 : qc_side_slice(qlog_state, side, &walk->next, items, lengthof(items));
+	uint32		n = 0;
 
 	qc_assert_locked(qlog_state);
 	Assert(walk->n == 0);
+	if (side != NULL && walk->target != 0)
+		n = qc_delay_slice_of(qlog_state, walk->target, &walk->place, &walk->next, items, lengthof(items));
+	else if (side != NULL)
+		n = qc_side_slice(qlog_state, side, &walk->next, items, lengthof(items));
 	walk->end = side == NULL ? 0 : Min(walk->end, side->next);
 	for (uint32 i = 0; i < n && items[i]->position < walk->end; i++)
 	{
@@ -64,6 +92,9 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 		delayed->target_len = target == NULL ? 0 : target->name_len;
 		if (target != NULL)
 			memcpy(delayed->target_name, qc_name_at(qlog_state, target->name), target->name_len);
+		if (walk->target == 0 && walk->only.text !=NULL &&
+			(walk->only.len != delayed->target_len || memcmp(walk->only.text, delayed->target_name, walk->only.len) != 0))
+			walk->n--;
 	}
 }
 

@@ -9,6 +9,8 @@
 
 #include "pg/message/fetch.h"
 
+#include "core/delivery/delay.h"
+
 #define QLOG_DELAYED_SLICE 256	/* messages per hold of the state lock */
 
 /*
@@ -30,6 +32,9 @@ typedef struct QlogDelayedWalk
 	uint64		queue;
 	uint64		next;			/* position in the side queue */
 	uint64		end;			/* messages from here on were pushed after the walk began */
+	QlogName	only;			/* the partition, or a NULL text for all */
+	uint64		target;			/* its id, or 0 if all messages must be looked at */
+	QcDelayPlace place;			/* with `target` */
 	QcRef		hint;			/* into the memory index */
 	uint32		n;
 	QlogDelayed messages[QLOG_DELAYED_SLICE];
@@ -43,6 +48,9 @@ extern void qlog_delayed_locate(QlogLocation *loc, QcRef *hint);
 
 /* Begin a walk, palloc'ed. */
 extern QlogDelayedWalk *qlog_delayed_begin(uint64 queue);
+
+/* Likewise for the messages of one partition, unless its text is NULL. Takes the state lock, shared. */
+extern QlogDelayedWalk *qlog_delayed_begin_in(uint64 queue, QlogName partition);
 
 /*
  * Copy the next slice, whose messages can then be read. Returns false at the end of the walk.

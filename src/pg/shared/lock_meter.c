@@ -20,6 +20,8 @@ static const char *hold_function;	/* NULL = there is none */
 static uint64 hold_began_us;	/* 0 = it is not timed */
 static uint64 hold_began_faults;
 
+static uint64 own_steps;
+
 /* CPU time of this thread, which stands still while a busy machine runs others. */
 static uint64
 meter_cpu_us(void)
@@ -89,6 +91,7 @@ qlog_meter_end(void)
 	hold.mode = QC_UNLOCKED;
 	if (hold_function == NULL)
 		return;
+	own_steps += 1 + hold.steps;
 	cpu_us = hold_began_us == 0 ? 0 : meter_cpu_us() - hold_began_us;
 	faults = hold_began_us == 0 ? 0 : meter_faults() - hold_began_faults;
 	SpinLockAcquire(&meter->mutex);
@@ -107,6 +110,12 @@ qlog_meter_end(void)
 		fprintf(stderr, "slow hold in %s: " UINT64_FORMAT " us, " UINT64_FORMAT " steps, " UINT64_FORMAT " faults\n",
 				hold_function, cpu_us, (uint64) hold.steps, faults);
 	hold_function = NULL;
+}
+
+uint64
+qlog_meter_own_steps(void)
+{
+	return own_steps;
 }
 
 void

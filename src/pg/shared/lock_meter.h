@@ -58,6 +58,9 @@ extern void qlog_meter_begin(QcLockMode mode, const char *file, const char *func
 /* The state lock is about to be released.  Never raises. */
 extern void qlog_meter_end(void);
 
+/* The steps of this process in all its holds so far. Taking the lock counts as one. */
+extern uint64 qlog_meter_own_steps(void);
+
 /* Copy all rows, free ones included, and begin to measure anew. */
 extern void qlog_meter_take(QlogMeterRow rows[QLOG_METER_CALLERS]);
 

@@ -8,6 +8,7 @@
 #include "miscadmin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
+#include "utils/memutils.h"
 
 #include "pg/base/report.h"
 #include "pg/catalog/lookup.h"
@@ -72,6 +73,8 @@ queue_ack_all(PG_FUNCTION_ARGS)
 	int64	   *ids;
 	int			n;
 	int64		acked = 0;
+	MemoryContext each;
+	MemoryContext caller;
 
 	qlog_enter("queue_ack_all()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_ids");
@@ -84,12 +87,17 @@ queue_ack_all(PG_FUNCTION_ARGS)
 	for (int i = 0; i < n; i++)
 		ids[i] = DatumGetInt64(leases[i]);
 	qsort(ids, (size_t) n, sizeof(int64), ack_compare_lease_ids);
+	each = AllocSetContextCreate(CurrentMemoryContext, "qlog ack", ALLOCSET_DEFAULT_SIZES);
+	caller = MemoryContextSwitchTo(each);
 	for (int i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (i == 0 || ids[i] != ids[i - 1])
 			acked += ack_one(Int64GetDatum(ids[i]), false, (Datum) 0, strict, "queue_ack_all()");
+		MemoryContextReset(each);
 	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(each);
 	PG_RETURN_INT64(acked);
 }
 

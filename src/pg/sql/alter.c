@@ -80,7 +80,6 @@ queue_rename(PG_FUNCTION_ARGS)
 	QlogName	name;
 	QlogName	new_name;
 	QlogQueue	queue;
-	QlogQueue	other;
 
 	qlog_enter("queue_rename()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
@@ -88,8 +87,7 @@ queue_rename(PG_FUNCTION_ARGS)
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	new_name = qlog_queue_name(PG_GETARG_DATUM(ARG_NEW_NAME));
 	qlog_alter_begin(name, true, ExclusiveLock, &queue);
-	qlog_lock_name(new_name, ExclusiveLock);
-	if (qlog_queue_find(new_name, &other))
+	if (!qlog_queue_lock_free_name(new_name))
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("queue \"%.*s\" already exists", QLOG_NAME(new_name))));

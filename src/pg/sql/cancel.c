@@ -328,7 +328,7 @@ queue_cancel_delayed(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(ARG_PARTITION))
 		only = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
 	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_MANAGE, &cancel->queue);
-	walk = qlog_delayed_begin(cancel->queue.id);
+	walk = qlog_delayed_begin_in(cancel->queue.id, only);
 	while (qlog_delayed_next(walk))
 	{
 		for (uint32 i = 0; i < walk->n; i++)
@@ -336,9 +336,7 @@ queue_cancel_delayed(PG_FUNCTION_ARGS)
 			const QlogDelayed *delayed = &walk->messages[i];
 
 			CHECK_FOR_INTERRUPTS();
-			if (only.text == NULL ||
-				(only.len == delayed->target_len && memcmp(only.text, delayed->target_name, only.len) == 0))
-				cancel_add_delayed(cancel, &delayed->loc, delayed->target, NULL);
+			cancel_add_delayed(cancel, &delayed->loc, delayed->target, NULL);
 		}
 		cancelled += cancel_submit(cancel);
 	}

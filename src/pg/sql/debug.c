@@ -51,6 +51,16 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+PG_FUNCTION_INFO_V1(qlog_debug_steps);
+
+/* The steps that this session has taken under the state lock. */
+Datum
+qlog_debug_steps(PG_FUNCTION_ARGS)
+{
+	(void) fcinfo;
+	PG_RETURN_INT64((int64) qlog_meter_own_steps());
+}
+
 PG_FUNCTION_INFO_V1(qlog_debug_wal);
 
 /* Insert a WAL record of our resource manager, of any kind and with any body. */

@@ -149,7 +149,7 @@ static void
 export_delayed(Export *export)
 {
 	HASHCTL		ctl = {.keysize = QC_ID_SIZE, .entrysize = QC_ID_SIZE, .hcxt = CurrentMemoryContext};
-	QlogDelayedWalk *walk = qlog_delayed_begin(export->selection.queue.id);
+	QlogDelayedWalk *walk = qlog_delayed_begin_in(export->selection.queue.id, export->selection.partition);
 
 	export->delayed_ids = hash_create("queue_export ids", 256, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	while (qlog_delayed_next(walk))

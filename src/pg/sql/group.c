@@ -78,6 +78,15 @@ group_lock_and_find(FunctionCallInfo fcinfo, LockedGroup *group)
 	group->found = qlog_group_find(&group->queue, group->name, &group->id);
 }
 
+/* A call that changes nothing keeps no lock, so that it holds nobody up until COMMIT. */
+static void
+group_unlock_unchanged(const LockedGroup *group)
+{
+	qlog_group_unlock(group->queue.id, group->name);
+	if (!group->queue.own)
+		qlog_queue_unlock(&group->queue);
+}
+
 /* Start with the messages pushed at this time or later. The infinities mean the two ends. */
 static GroupStart
 group_start_from_time(TimestampTz instant)
@@ -138,7 +147,10 @@ queue_subscribe(PG_FUNCTION_ARGS)
 	place = group_parse_start(fcinfo);
 	group_lock_and_find(fcinfo, &group);
 	if (group.found != QLOG_GROUP_MISSING)
+	{
+		group_unlock_unchanged(&group);
 		PG_RETURN_BOOL(false);
+	}
 	qlog_group_check_room(&group.queue, group.queue_name);
 	(void) GetCurrentTransactionId();
 	create = (QcGroupCreate)
@@ -164,7 +176,10 @@ queue_unsubscribe(PG_FUNCTION_ARGS)
 	group_require_arguments(fcinfo);
 	group_lock_and_find(fcinfo, &group);
 	if (group.found == QLOG_GROUP_MISSING)
+	{
+		group_unlock_unchanged(&group);
 		PG_RETURN_BOOL(false);
+	}
 	(void) GetCurrentTransactionId();
 	drop = (QcGroupDrop)
 	{

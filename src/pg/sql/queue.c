@@ -39,7 +39,6 @@ queue_create(PG_FUNCTION_ARGS)
 	bool		if_not_exists = !PG_ARGISNULL(ARG_IF_NOT_EXISTS) &&
 		PG_GETARG_BOOL(ARG_IF_NOT_EXISTS);
 	QlogName	name;
-	QlogQueue	queue;
 	QcOptions	options;
 
 	qlog_enter("queue_create()");
@@ -49,8 +48,7 @@ queue_create(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(ARG_OPTIONS))
 		qlog_options_parse(PG_GETARG_JSONB_P(ARG_OPTIONS), &options);
 	qlog_acl_check_create(name);
-	qlog_lock_name(name, ExclusiveLock);
-	if (!qlog_queue_find(name, &queue))
+	if (qlog_queue_lock_free_name(name))
 	{
 		qlog_create_queue(name, &options);
 		PG_RETURN_BOOL(true);

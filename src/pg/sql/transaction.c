@@ -5,6 +5,9 @@
  * It runs the same code as queue_push and queue_ack, for clients that can send only one statement.
  * If an ack finds one of its messages gone, the whole call fails, because the message's new
  * consumer will make the same pushes.
+ *
+ * The argument is split as text and never becomes jsonb, which would rewrite the payloads and take
+ * many times their size. Only the staged work and the results outlive an operation.
  */
 #include "postgres.h"
 
@@ -13,15 +16,20 @@
 #include "utils/builtins.h"
 #include "utils/json.h"
 #include "utils/jsonb.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 #include "utils/uuid.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/jsonb_array.h"
+#include "pg/base/jsonb_text.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/lease.h"
 #include "pg/message/message.h"
 #include "pg/shared/gate.h"
+
+#include "core/base/json.h"
 
 PG_FUNCTION_INFO_V1(queue_transaction);
 
@@ -52,14 +60,39 @@ static const char *const member_names[MEMBER_COUNT] = {
 					  (1 << MEMBER_DELIVER_AT) | (1 << MEMBER_DELAY) | (1 << MEMBER_TTL))
 #define ACK_MEMBERS ((1 << MEMBER_OP) | (1 << MEMBER_LEASE_ID) | (1 << MEMBER_MESSAGE_IDS))
 
+/* A valid JSON value inside the argument, without white space around it. */
+typedef struct JsonPart
+{
+	const char *text;
+	uint32		len;
+} JsonPart;
+
 /* One operation taken apart. */
 typedef struct Operation
 {
 	int			number;			/* index from 0, for error messages */
+	const char *text;
+	Member		key;			/* whose value comes next, or MEMBER_COUNT if a key does */
 	uint32		given;			/* bit per member that is there and not null */
 	uint32		present;		/* bit per member that is there */
-	JsonbValue	members[MEMBER_COUNT];
+	JsonPart	members[MEMBER_COUNT];
 } Operation;
+
+/* The member message_ids while it is converted. */
+typedef struct IdList
+{
+	const Operation *operation;
+	ArrayBuildState *ids;
+} IdList;
+
+/* One call. */
+typedef struct Transaction
+{
+	const char *text;
+	int			number;			/* of the current operation */
+	MemoryContext each;			/* reset after each operation */
+	QlogJsonbArray results;
+} Transaction;
 
 static _Noreturn void transaction_refuse(const Operation *operation, const char *detail);
 
@@ -72,44 +105,50 @@ transaction_refuse(const Operation *operation, const char *detail)
 			 errdetail_internal("%s", detail)));
 }
 
-/* Store one member of an operation. An unknown key is an error. */
-static void
-transaction_take_member(Operation *operation, const JsonbValue *key, const JsonbValue *value)
+static bool
+transaction_is_number(JsonPart value)
 {
-	for (int i = 0; i < MEMBER_COUNT; i++)
-	{
-		if (key->val.string.len == (int) strlen(member_names[i]) &&
-			memcmp(key->val.string.val, member_names[i], key->val.string.len) == 0)
-		{
-			operation->members[i] = *value;
-			operation->present |= 1u << i;
-			if (value->type != jbvNull)
-				operation->given |= 1u << i;
-			return;
-		}
-	}
-	transaction_refuse(operation, psprintf("Unrecognized member \"%s\".",
-										   pnstrdup(key->val.string.val, key->val.string.len)));
+	return value.text[0] == '-' || (value.text[0] >= '0' && value.text[0] <= '9');
 }
 
-/* Split a JSON object into the members of an operation. */
-static void
-transaction_parse_operation(JsonbContainer *object, Operation *operation)
+/* Return the content of a JSON string. PostgreSQL undoes its escapes, if it has any. */
+static char *
+transaction_unquote(JsonPart string)
 {
-	JsonbIterator *iterator = JsonbIteratorInit(object);
-	JsonbIteratorToken token;
-	JsonbValue	key;
 	JsonbValue	value;
 
-	if (!JsonContainerIsObject(object))
-		transaction_refuse(operation, "It must be a JSON object.");
-	while ((token = JsonbIteratorNext(&iterator, &key, true)) != WJB_DONE)
+	if (memchr(string.text, '\\', string.len) == NULL)
+		return pnstrdup(string.text +1, string.len - 2);
+	(void) JsonbExtractScalar(&DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(pnstrdup(string.text, string.len))))->root,
+							  &value);
+	return pnstrdup(value.val.string.val, value.val.string.len);
+}
+
+/* QcJsonVisit: take a key or a value of an operation. An unknown key is an error; of two equal ones the last counts. */
+static void
+transaction_take_member(void *arg, size_t offset, size_t len)
+{
+	Operation  *operation = arg;
+	JsonPart	part = {operation->text +offset, (uint32) len};
+	char	   *key;
+
+	if (operation->key != MEMBER_COUNT)
 	{
-		if (token != WJB_KEY)
-			continue;
-		(void) JsonbIteratorNext(&iterator, &value, true);
-		transaction_take_member(operation, &key, &value);
+		uint32		bit = 1u << operation->key;
+
+		operation->members[operation->key] = part;
+		operation->present |= bit;
+		operation->given = part.text[0] == 'n' ? operation->given & ~bit : operation->given | bit;
+		operation->key = MEMBER_COUNT;
+		return;
 	}
+	key = transaction_unquote(part);
+	for (operation->key = 0; strcmp(key, member_names[operation->key]) != 0;)
+	{
+		if (++operation->key == MEMBER_COUNT)
+			transaction_refuse(operation, psprintf("Unrecognized member \"%s\".", key));
+	}
+	pfree(key);
 }
 
 static bool
@@ -122,14 +161,13 @@ transaction_has_member(const Operation *operation, Member member)
 static Datum
 transaction_string_member(const Operation *operation, Member member)
 {
-	const JsonbValue *value = &operation->members[member];
+	JsonPart	value = operation->members[member];
 
 	if (!transaction_has_member(operation, member))
 		transaction_refuse(operation, psprintf("It needs a member \"%s\".", member_names[member]));
-	if (value->type != jbvString)
+	if (value.text[0] != '"')
 		transaction_refuse(operation, psprintf("Member \"%s\" must be a string.", member_names[member]));
-	return PointerGetDatum(cstring_to_text_with_len(value->val.string.val,
-													value->val.string.len));
+	return CStringGetTextDatum(transaction_unquote(value));
 }
 
 /* Parse an optional member: deliver_at as a timestamptz, the others as intervals. */
@@ -141,7 +179,7 @@ transaction_time_member(const Operation *operation, Member member)
 
 	if (result.isnull)
 		return result;
-	if (member != MEMBER_DELIVER_AT && operation->members[member].type == jbvNumeric)
+	if (member != MEMBER_DELIVER_AT && transaction_is_number(operation->members[member]))
 		transaction_refuse(operation, psprintf("Member \"%s\" must be a string with a unit, such as \"30 s\".", member_names[member]));
 	value = TextDatumGetCString(transaction_string_member(operation, member));
 	if (member == MEMBER_DELIVER_AT)
@@ -152,69 +190,58 @@ transaction_time_member(const Operation *operation, Member member)
 	return result;
 }
 
-/* A member of any kind printed as JSON. */
-static char *
-transaction_json_member(Operation *operation, Member member, uint32 *len)
-{
-	Jsonb	   *json = JsonbValueToJsonb(&operation->members[member]);
-	StringInfoData out;
-
-	initStringInfo(&out);
-	(void) JsonbToCString(&out, &json->root, VARSIZE(json));
-	*len = (uint32) out.len;
-	return out.data;
-}
-
 /* Parse lease_id. It may be a string, for clients whose numbers have only 53 bits. */
 static uint64
 transaction_lease_member(const Operation *operation)
 {
-	const JsonbValue *value = &operation->members[MEMBER_LEASE_ID];
+	JsonPart	value = operation->members[MEMBER_LEASE_ID];
 	char	   *digits;
 
 	if (!transaction_has_member(operation, MEMBER_LEASE_ID))
 		transaction_refuse(operation, "It needs a member \"lease_id\".");
-	if (value->type != jbvNumeric && value->type != jbvString)
-		transaction_refuse(operation, "Member \"lease_id\" must be a number or a string.");
-	if (value->type == jbvString)
-		digits = pnstrdup(value->val.string.val, value->val.string.len);
+	if (value.text[0] == '"')
+		digits = transaction_unquote(value);
+	else if (transaction_is_number(value))
+	{
+		/* It may have an exponent. */
+		Datum		number = DirectFunctionCall3(numeric_in, CStringGetDatum(pnstrdup(value.text, value.len)),
+												 ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+
+		digits = DatumGetCString(DirectFunctionCall1(numeric_out, number));
+	}
 	else
-		digits = DatumGetCString(DirectFunctionCall1(numeric_out,
-													 NumericGetDatum(value->val.numeric)));
+		transaction_refuse(operation, "Member \"lease_id\" must be a number or a string.");
 	return qlog_lease_id(DirectFunctionCall1(int8in, CStringGetDatum(digits)));
+}
+
+/* QcJsonVisit: add an element of message_ids to an IdList. */
+static void
+transaction_take_id(void *arg, size_t offset, size_t len)
+{
+	IdList	   *list = arg;
+	JsonPart	element = {list->operation->members[MEMBER_MESSAGE_IDS].text +offset, (uint32) len};
+
+	if (element.text[0] != '"')
+		transaction_refuse(list->operation, "Member \"message_ids\" must be an array of strings.");
+	(void) accumArrayResult(list->ids, DirectFunctionCall1(uuid_in, CStringGetDatum(transaction_unquote(element))),
+							false, UUIDOID, CurrentMemoryContext);
 }
 
 /* Convert message_ids, an array of strings, to a uuid[] datum. */
 static Datum
 transaction_ids_member(const Operation *operation)
 {
-	const JsonbValue *value = &operation->members[MEMBER_MESSAGE_IDS];
-	JsonbIterator *iterator;
-	JsonbIteratorToken token;
-	JsonbValue	element;
-	ArrayBuildState *ids = initArrayResult(UUIDOID, CurrentMemoryContext, false);
+	JsonPart	value = operation->members[MEMBER_MESSAGE_IDS];
+	IdList		list = {operation, initArrayResult(UUIDOID, CurrentMemoryContext, false)};
 
-	if (value->type != jbvBinary || !JsonContainerIsArray(value->val.binary.data))
+	if (!qc_json_split(value.text, value.len, true, transaction_take_id, &list))
 		transaction_refuse(operation, "Member \"message_ids\" must be an array of strings.");
-	iterator = JsonbIteratorInit(value->val.binary.data);
-	while ((token = JsonbIteratorNext(&iterator, &element, true)) != WJB_DONE)
-	{
-		Datum		id;
-
-		if (token != WJB_ELEM)
-			continue;
-		if (element.type != jbvString)
-			transaction_refuse(operation, "Member \"message_ids\" must be an array of strings.");
-		id = DirectFunctionCall1(uuid_in, CStringGetDatum(pnstrdup(element.val.string.val,
-																   element.val.string.len)));
-		ids = accumArrayResult(ids, id, false, UUIDOID, CurrentMemoryContext);
-	}
-	return makeArrayResult(ids, CurrentMemoryContext);
+	return makeArrayResult(list.ids, CurrentMemoryContext);
 }
 
-/* Stage a push and append its result as JSON. A JSON null is a valid payload. */
-static void
-transaction_stage_push(Operation *operation, StringInfo result)
+/* Stage a push and return its result as JSON. A JSON null is a valid payload. */
+static char *
+transaction_stage_push(const Operation *operation)
 {
 	QlogPayload payload = {0};
 	QlogName	name = qlog_queue_name(transaction_string_member(operation, MEMBER_QUEUE));
@@ -234,31 +261,35 @@ transaction_stage_push(Operation *operation, StringInfo result)
 	times[QLOG_TIME_TTL] = transaction_time_member(operation, MEMBER_TTL);
 	if (transaction_has_member(operation, MEMBER_PARTITION))
 		partition = qlog_partition_name(transaction_string_member(operation, MEMBER_PARTITION));
-	payload.data = transaction_json_member(operation, MEMBER_PAYLOAD, &payload.len);
+	payload.data = operation->members[MEMBER_PAYLOAD].text;
+	payload.len = operation->members[MEMBER_PAYLOAD].len;
 	if (transaction_has_member(operation, MEMBER_HEADERS))
-		payload.headers = transaction_json_member(operation, MEMBER_HEADERS, &payload.headers_len);
+	{
+		payload.headers = operation->members[MEMBER_HEADERS].text;
+		payload.headers_len = operation->members[MEMBER_HEADERS].len;
+	}
 	qlog_queue_for_push(name, &queue);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, times, &target);
 	qlog_push(&target, &payload, id.data);
-	appendStringInfo(result, "{\"op\": \"push\", \"message_id\": \"%s\"}",
-					 DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(&id))));
+	return psprintf("{\"op\": \"push\", \"message_id\": \"%s\"}",
+					DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(&id))));
 }
 
-static void
-transaction_stage_ack(Operation *operation, StringInfo result)
+static char *
+transaction_stage_ack(const Operation *operation)
 {
 	uint64		lease = transaction_lease_member(operation);
 	bool		by_id = transaction_has_member(operation, MEMBER_MESSAGE_IDS);
 	int64		n = qlog_lease_ack_all(lease, by_id, by_id ? transaction_ids_member(operation) : (Datum) 0,
 									   psprintf("Operation %d", operation->number));
 
-	appendStringInfo(result, "{\"op\": \"ack\", \"acked\": " INT64_FORMAT "}", n);
+	return psprintf("{\"op\": \"ack\", \"acked\": " INT64_FORMAT "}", n);
 }
 
-/* Check that the members fit the kind of operation, then stage it and append its result. */
-static void
-transaction_stage_operation(Operation *operation, StringInfo result)
+/* Check that the members fit the kind of operation, then stage it and return its result. */
+static char *
+transaction_stage_operation(const Operation *operation)
 {
 	char	   *op = TextDatumGetCString(transaction_string_member(operation, MEMBER_OP));
 	bool		push = strcmp(op, "push") == 0;
@@ -271,10 +302,7 @@ transaction_stage_operation(Operation *operation, StringInfo result)
 			transaction_refuse(operation, psprintf("Member \"%s\" does not belong to \"%s\".",
 												   member_names[i], op));
 	}
-	if (push)
-		transaction_stage_push(operation, result);
-	else
-		transaction_stage_ack(operation, result);
+	return push ? transaction_stage_push(operation) : transaction_stage_ack(operation);
 }
 
 static void
@@ -283,72 +311,48 @@ transaction_name_operation(void *arg)
 	errcontext("operation %d of queue_transaction(), counted from 0", *(int *) arg);
 }
 
-/* Convert the argument to jsonb. A syntax error is raised again, so that the log quotes no payload. */
-static Jsonb *
-transaction_parse_json(const char *text)
+/* QcJsonVisit: stage one operation of a Transaction, and keep its result. */
+static void
+transaction_run_operation(void *arg, size_t offset, size_t len)
 {
-	MemoryContext caller = CurrentMemoryContext;
-	Datum		json;
+	Transaction *transaction = arg;
+	Operation	operation = {.number = transaction->number, .text = transaction->text +offset, .key = MEMBER_COUNT};
+	ErrorContextCallback context = {error_context_stack, transaction_name_operation, &operation.number};
+	MemoryContext caller = MemoryContextSwitchTo(transaction->each);
+	char	   *result;
 
-	PG_TRY();
-	{
-		json = DirectFunctionCall1(jsonb_in, CStringGetDatum(text));
-	}
-	PG_CATCH();
-	{
-		ErrorData  *error;
-
-		MemoryContextSwitchTo(caller);
-		error = CopyErrorData();
-		FlushErrorState();
-		error->context = NULL;
-		if (error->detail != NULL)
-			error->detail_log = "The argument of queue_transaction() is not logged.";
-		ReThrowError(error);
-	}
-	PG_END_TRY();
-	return DatumGetJsonbP(json);
+	CHECK_FOR_INTERRUPTS();
+	if (!qc_json_split_object(operation.text, len, transaction_take_member, &operation))
+		transaction_refuse(&operation, "It must be a JSON object.");
+	error_context_stack = &context;
+	result = transaction_stage_operation(&operation);
+	error_context_stack = context.previous;
+	qlog_jsonb_array_add(&transaction->results, DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(result))));
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(transaction->each);
+	transaction->number++;
 }
 
 /* Stage a JSON array of operations in order, and return the array of their results. */
 Datum
 queue_transaction(PG_FUNCTION_ARGS)
 {
-	Jsonb	   *operations;
-	JsonbIterator *iterator;
-	JsonbIteratorToken token;
-	JsonbValue	element;
-	StringInfoData result;
-	int			number = 0;
-	ErrorContextCallback context = {error_context_stack, transaction_name_operation, &number};
+	Transaction transaction = {0};
+	text	   *operations;
+	int			len;
 
 	qlog_enter("queue_transaction()");
 	qlog_require(fcinfo, 0, "operations");
 
 	/* The first release declared the argument as jsonb. */
-	operations = qlog_arg_type(fcinfo, 0) == JSONBOID ? PG_GETARG_JSONB_P(0) :
-		transaction_parse_json(TextDatumGetCString(PG_GETARG_DATUM(0)));
-	if (!JB_ROOT_IS_ARRAY(operations) || JB_ROOT_IS_SCALAR(operations))
+	operations = qlog_arg_type(fcinfo, 0) == JSONBOID ? qlog_jsonb_text(PG_GETARG_DATUM(0)) : PG_GETARG_TEXT_PP(0);
+	transaction.text = VARDATA_ANY(operations);
+	len = (int) VARSIZE_ANY_EXHDR(operations);
+	qlog_json_check(transaction.text, len);
+	transaction.each = AllocSetContextCreate(CurrentMemoryContext, "qlog operation", ALLOCSET_DEFAULT_SIZES);
+	qlog_jsonb_array_begin(&transaction.results);
+	if (!qc_json_split(transaction.text, (size_t) len, true, transaction_run_operation, &transaction))
 		qlog_arg_invalid("operations", "It must be a JSON array of objects.");
-	initStringInfo(&result);
-	appendStringInfoChar(&result, '[');
-	iterator = JsonbIteratorInit(&operations->root);
-	while ((token = JsonbIteratorNext(&iterator, &element, true)) != WJB_DONE)
-	{
-		Operation	operation = {.number = number};
-
-		if (token != WJB_ELEM)
-			continue;
-		if (element.type != jbvBinary)
-			transaction_refuse(&operation, "It must be a JSON object.");
-		transaction_parse_operation(element.val.binary.data, &operation);
-		if (number > 0)
-			appendStringInfoString(&result, ", ");
-		error_context_stack = &context;
-		transaction_stage_operation(&operation, &result);
-		error_context_stack = context.previous;
-		number++;
-	}
-	appendStringInfoChar(&result, ']');
-	return DirectFunctionCall1(jsonb_in, CStringGetDatum(result.data));
+	MemoryContextDelete(transaction.each);
+	PG_RETURN_JSONB_P(qlog_jsonb_array_end(&transaction.results));
 }
