@@ -3,7 +3,7 @@
 # It needs a new cluster with the extension, which it finds by the PG* variables. "make reference" and a test run it.
 #
 # The pages are written by hand, with a section "## name" for each function, view and type. This program fills in the
-# summaries and errors from the COMMENTs, the signatures, the types of columns, the facts of settings, and the index.
+# summaries from the COMMENTs, the signatures, the types of columns, the facts of settings, and the index.
 # It fails if an object, argument, column or setting is not described, or no longer exists, or if a function has no example.
 #
 # An argument is described by an item "- `name`: ..." in its section, or among the common ones in reference.md. A column is
@@ -111,29 +111,19 @@ sub signature
 	return "$call\n";
 }
 
-# Returns one sentence with the errors that the COMMENTs of all forms explain. Words such as "and at COMMIT" apply to all
-# later codes.
-sub errors_of
+# The errors of a function stand only in its COMMENTs, which must explain all but the usual ones.
+sub check_errors
 {
 	my ($name) = @_;
-	my (%causes, @others);
 
 	foreach my $errors (map { comment_of($_) =~ /^Errors: (.*)\./m } @{ $forms{$name} })
 	{
-		my $occasion = '';
-
-		while ($errors =~ /(?:, and ([\w ]+?) )?\b([0-9A-Z]{5})\b(?: \((.*?)\))?/g)
+		while ($errors =~ /\b([0-9A-Z]{5})\b( \(.*?\))?/g)
 		{
-			$occasion = "$1: " if defined $1;
-			die "the COMMENT of $name must explain $2\n" unless defined $3 || $usual{$2};
-			push @{ $causes{$2} }, "$occasion$3" if defined $3;
+			push @faults, "the COMMENT of $name must explain $1" unless defined $2 || $usual{$1};
 		}
-		push @others, $errors =~ /(those of (?!$name\b).*)/;
 	}
-
-	my @errors = ((map { "$_ (" . join('; ', uniq @{ $causes{$_} }) . ')' } sort keys %causes), uniq @others);
-
-	return @errors ? 'Errors: ' . mark_names(join ', ', @errors) . ".\n\n" : '';
+	return;
 }
 
 # Returns what the catalog says about an object. The summary is that of its first form.
@@ -144,7 +134,7 @@ sub synopsis
 	my $summary = mark_names(comment_of($forms[0]) =~ s/\nErrors: .*//sr =~ s/$usual_readers//r);
 
 	return "*\u$forms[0]{kind}.* $summary\n\n" unless defined $forms[0]{result};
-	return join '', "```text\n", (map { signature($_, $forms[0]) } @forms), "```\n\n$summary\n\n", errors_of($name);
+	return join '', "```text\n", (map { signature($_, $forms[0]) } @forms), "```\n\n$summary\n\n";
 }
 
 # Checks the section of one object, and returns it with its generated parts renewed.
@@ -168,6 +158,7 @@ sub renew_section
 	};
 	my $typed = $rows =~ s/^\|([^|]*)\|[^|]*/"|$1| " . $types->($1) . ' '/mger;
 
+	check_errors($name);
 	compare_names("$name: argument", [ listed_names($written) ], [ real_names($name, 'arguments') ],
 		@common_arguments, $inherited->('arguments'));
 	compare_names("$name: column", [ map { names_in($_) } $rows =~ /^\|([^|]*)/mg ], [ keys %$columns ], $inherited->('columns'));
