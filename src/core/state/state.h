@@ -544,13 +544,17 @@ typedef struct QcUnsettled
 typedef struct QcTimer
 {
 	QcLink		link;
-	uint64_t	tick;
+	union
+	{
+		uint64_t	tick;		/* while it is on the wheel */
+		QcTreeLink	tree;		/* QC_TIMER_DUE: of those that are due */
+	};
 	QcRef		target;			/* a lease, a flight or a delayed message */
 	uint8_t		kind;			/* QcTimerKind */
 	uint8_t		level;			/* of the wheel, or QC_TIMER_* */
 	uint8_t		bucket;
 	uint8_t		unused;
-	QcTreeLink	tree;			/* QC_TIMER_DUE: of those that are due */
+	QcLink		of_target;		/* of a delayed message (core/delivery/by_target.h) */
 } QcTimer;
 
 typedef enum QcTimerKind
@@ -627,6 +631,7 @@ typedef struct QcState
 	QcTable		log_ids;
 	QcTable		side_items;		/* by side queue and position */
 	QcTable		delayed_ids;	/* items of delay side queues, by the hash of their message id */
+	QcTable		delayed_targets;	/* their timers, by the partition that they will enter */
 	QcTable		dedups;			/* dedup.h */
 	uint64_t	dedup_queue;	/* id of the queue at which qc_dedup_sweep resumes; 0 = the first */
 
