@@ -8,7 +8,7 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('main', conf => [ "qlog.segment_size = '1MB'", "qlog.dedup_memory = '1MB'", 'wal_level = replica', 'max_wal_senders = 2', 'qlog.default_replication = none' ]);
+my $node = QlogNode->started('main', conf => [ "qlog.segment_size = '1MB'", 'wal_level = replica', 'max_wal_senders = 2', 'qlog.default_replication = none' ]);
 $node->sql("select queue_create('q'); create table t (i int)");
 
 sub push_id
