@@ -102,6 +102,24 @@ qc_sleeper_after(QcState *st, const QcQueue *queue, uint64_t after)
 	return 0;
 }
 
+uint64_t
+qc_sleep_pass_finished(QcState *st, const QcGroup *group, uint64_t after)
+{
+	const QcQueue *queue = QC_AT(st, QcQueue, group->queue);
+	const QcSleepChunk *chunk = qc_sleep_chunk_from(st, queue, after + 1);
+	uint32_t	bit = QC_CHUNK_IDS;
+
+	if (chunk == NULL)
+		return after;
+	for (const QcSleepBacklog *backlog = QC_AT(st, QcSleepBacklog, chunk->backlogs); backlog != NULL;
+		 backlog = QC_AT(st, QcSleepBacklog, backlog->next))
+	{
+		if (backlog->group == QC_REF(st, group))
+			bit = sleep_next_bit(backlog->bits, after >= chunk->first ? (uint32_t) (after + 1 - chunk->first) : 0);
+	}
+	return chunk->first + bit - 1;
+}
+
 void
 qc_sleepers_between(QcState *st, const QcQueue *queue, uint64_t from, uint64_t end, QcSleepers *sleepers)
 {

@@ -55,6 +55,12 @@ extern void qc_sleepers_add(QcState *st, QcSleepers *sleepers, uint64_t id);
 /* Return the lowest id above `after` among the queue's sleepers, or 0. */
 extern uint64_t qc_sleeper_after(QcState *st, const QcQueue *queue, uint64_t after);
 
+/*
+ * Pass over the sleepers above `after` whose cursors have nothing to deliver to the group, in at most
+ * one chunk. Returns the last id passed, or `after`.
+ */
+extern uint64_t qc_sleep_pass_finished(QcState *st, const QcGroup *group, uint64_t after);
+
 /* List the queue's first sleepers with ids in [from, end). */
 extern void qc_sleepers_between(QcState *st, const QcQueue *queue, uint64_t from, uint64_t end,
 								QcSleepers *sleepers);

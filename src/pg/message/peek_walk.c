@@ -21,6 +21,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 #include "core/state/range.h"
+#include "core/state/sleep.h"
 #include "core/state/walk.h"
 
 /* One walk: its selection, and how far it has got. */
@@ -143,6 +144,27 @@ peek_open_partition(Peek *peek, const QcPartition *partition)
 }
 
 /*
+ * Return the id up to which the partitions above `after` are known to have nothing to show, so that
+ * finished sleepers are not roused. PG_UINT64_MAX means all. The caller holds the state lock.
+ */
+static uint64
+peek_pass_finished(const Peek *peek, uint64 after)
+{
+	QcQueue    *queue = peek->all ? NULL : qc_queue_by_id(qlog_state, peek->queue.id);
+	QcGroup    *group = queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, peek->group.text, peek->group.len);
+	const QcPartition *resident;
+	uint64		passed;
+
+	if (group != NULL && qc_group_lag(group) == 0)
+		return PG_UINT64_MAX;
+
+	/* A group without a cursor in some partition may have messages in any sleeper. */
+	passed = group == NULL || group->unscanned > 0 ? after : qc_sleep_pass_finished(qlog_state, group, after);
+	resident = passed == after ? NULL : qc_resident_after(qlog_state, queue, after);
+	return resident == NULL ? passed : Min(passed, resident->id - 1);
+}
+
+/*
  * Search up to QC_WALK_SLICE partitions for one with something to show. Leaves peek->current 0
  * if none was found, and peek->next 0 at the end. The caller holds the state lock.
  */
@@ -151,6 +173,7 @@ peek_next_partition(Peek *peek)
 {
 	QcQueue    *queue = qc_queue_by_id(qlog_state, peek->queue.id);
 	QcPartition *partition = NULL;
+	uint64		after = peek->next == 0 ? 0 : peek->next - 1;
 
 	qc_assert_locked(qlog_state);
 	peek->current = 0;
@@ -168,13 +191,22 @@ peek_next_partition(Peek *peek)
 			peek_open_partition(peek, partition);
 		return;
 	}
-	partition = qlog_rouse_after(peek->queue.id, peek->next == 0 ? 0 : peek->next - 1);
-	for (int n = 0; partition != NULL && n < QC_WALK_SLICE && peek->current == 0; n++)
+	for (int n = 0; n < QC_WALK_SLICE && peek->current == 0; n++)
 	{
-		peek_open_partition(peek, partition);
-		partition = qlog_rouse_after(peek->queue.id, partition->id);
+		uint64		passed = peek_pass_finished(peek, after);
+
+		if (passed == after)
+		{
+			partition = qlog_rouse_after(peek->queue.id, after);
+			passed = partition == NULL ? PG_UINT64_MAX : partition->id;
+			if (partition != NULL)
+				peek_open_partition(peek, partition);
+		}
+		after = passed;
+		if (after == PG_UINT64_MAX)
+			break;
 	}
-	peek->next = partition == NULL ? 0 : partition->id;
+	peek->next = after == PG_UINT64_MAX ? 0 : after + 1;
 }
 
 /*

@@ -53,6 +53,8 @@ stat_copy_group(const QcGroup *group, QlogStatGroup *row)
 	row->redelivered = group->redelivered;
 	row->last_pop = group->last_pop;
 	row->full = group->nfull;
+	row->held_up = row->backlog.blocked > 0 || group->nwaiting > 0 || group->lacks != 0 ||
+		QC_AT(qlog_state, QcQueue, group->queue)->nappending > 0;
 	row->noldest = qc_view_oldest(qlog_state, group, oldest);
 	for (uint32 i = 0; i < row->noldest; i++)
 		qlog_locate(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint,

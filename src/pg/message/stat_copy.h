@@ -36,6 +36,7 @@ typedef struct QlogStatGroup
 	uint64		redelivered;
 	int64		last_pop;
 	uint64		full;
+	bool		held_up;		/* some partition may be blocked for it */
 	uint32		noldest;
 	QlogLocation oldest[3];		/* one of these is its oldest message */
 } QlogStatGroup;

@@ -199,8 +199,8 @@ stat_put_blocks(ReturnSetInfo *result, uint64 id, const QlogStatGroup *group, Ql
 }
 
 /*
- * The view walks over the partitions once for each group, so that a hold of the lock does not grow
- * with the groups.
+ * The view walks over the partitions once for each group that is held up, so that a hold of the
+ * lock does not grow with the groups.
  */
 Datum
 qlog_blocked_partitions(PG_FUNCTION_ARGS)
@@ -222,7 +222,10 @@ qlog_blocked_partitions(PG_FUNCTION_ARGS)
 		if (n == 0 || !qlog_queue_seen(ids[i], name.owner, name.flags))
 			continue;
 		for (uint32 k = 0; k < n; k++)
-			stat_put_blocks((ReturnSetInfo *) fcinfo->resultinfo, ids[i], &groups[k], rows);
+		{
+			if (groups[k].held_up)
+				stat_put_blocks((ReturnSetInfo *) fcinfo->resultinfo, ids[i], &groups[k], rows);
+		}
 	}
 	return (Datum) 0;
 }
