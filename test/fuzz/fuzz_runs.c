@@ -62,7 +62,9 @@ one_directory(unsigned mode, uint8_t *bytes, size_t len)
 	FUZZ_CHECK(qc_runs_open(&files, 1, 0, 1000, &err) == QC_OK);
 	for (uint64_t i = 0; i < 8; i++)
 	{
-		status = qc_dedup_find(&files, (QcDedupKey) {{i << 61, i}}, 0, 1000, 1000, &twin, &err);
+		QcDedupKey	key = {.word[0] = i << 61};
+
+		status = qc_dedup_find(&files, key, 0, 1000, 1000, &twin, &err);
 		FUZZ_CHECK(status == QC_DAMAGED || (status == QC_OK && twin.verdict == QC_DEDUP_VOID));
 	}
 	while ((status = qc_runs_work(&files, QC_RUNS_SAMPLE_US, &err)) != QC_END)
@@ -84,7 +86,7 @@ static size_t
 example(uint8_t *out)
 {
 	QcRunList	list = {.magic = "QQRUN1", .node_id = 1, .nruns = 1,
-		.runs = {{.id = 7, .cells = PAGES * QC_RUN_PAGE_CELLS, .homes = PAGES - 1, .pages = PAGES, .coverage.at = 1}}};
+		.runs = {{.id = 7, .cells = PAGES * QC_RUN_PAGE_CELLS, .homes = PAGES - 1, .pages = PAGES,.coverage.at = 1}}};
 	QcRunPage	pages[PAGES] = {0};
 
 	for (uint64_t i = 0; i < list.runs[0].cells; i++)

@@ -177,6 +177,16 @@ window(uint32_t *count)
 	return sum;
 }
 
+static QcDedupFiles *
+dedup_files(void)
+{
+	static QcDedupFiles files;
+
+	files.st = run.st;
+	files.io = hand.io;
+	return &files;
+}
+
 /* Start, and fill the window; how much it holds then. */
 static uint32_t
 rebuild(const Rows *rows, int64_t since, uint64_t *digest)
@@ -192,7 +202,7 @@ rebuild(const Rows *rows, int64_t since, uint64_t *digest)
 	queue = qc_queue_by_id(run.st, 1);
 	queue->options.value[QC_OPT_DEDUP_WINDOW] = NOW - since + 1;
 	rebuild_reads = sim_disk_count(hand.disk, SIM_OP_READ);
-	CHECK_U64(qc_dedup_rebuild(&(QcDedupFiles) {.st = run.st, .io = hand.io}, &run.cache, NOW, &damaged, &err), QC_OK);
+	CHECK_U64(qc_dedup_rebuild(dedup_files(), &run.cache, NOW, &damaged, &err), QC_OK);
 	rebuild_reads = sim_disk_count(hand.disk, SIM_OP_READ) - rebuild_reads;
 	CHECK_U64(damaged, 0);
 	*digest = window(&count);
@@ -377,7 +387,7 @@ test_since(void)
 		NOW - (hand.clock + 3 + 2 * RECORDS + 1) + 1;
 	qc_queue_by_id(run.st, 1)->last_dedup = NOW;
 	unsettled = sim_disk_opens(hand.disk);
-	CHECK_U64(qc_dedup_rebuild(&(QcDedupFiles) {.st = run.st, .io = hand.io}, cache, NOW, &damaged, &err), QC_OK);
+	CHECK_U64(qc_dedup_rebuild(dedup_files(), cache, NOW, &damaged, &err), QC_OK);
 	unsettled = sim_disk_opens(hand.disk) - unsettled;
 	CHECK(unsettled <= 4);
 	run_end(&run);

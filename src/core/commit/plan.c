@@ -170,8 +170,11 @@ plan_list_dedups(Builder *b, QcError *err)
 		if (plan->dedups == NULL && (plan->dedups = plan_alloc_array(b, b->nops - i, sizeof(QcPlanDedup))) == NULL)
 			return qc_error_no_memory(err);
 		dedup = &plan->dedups[plan->ndedups++];
-		*dedup = (QcPlanDedup) {.target = op->kind == QC_OP_DELAY ? op->delay.partition : op->partition,
-			.append = b->op_append[i], .index = b->op_index[i], .moved = op->moved};
+		*dedup = (QcPlanDedup)
+		{
+			.target = op->kind == QC_OP_DELAY ? op->delay.partition : op->partition,
+			.append = b->op_append[i], .index = b->op_index[i], .moved = op->moved
+		};
 		memcpy(dedup->hash, op->hashes, QC_HASH_SIZE);
 		memcpy(dedup->id, op->frames + 5, QC_ID_SIZE);	/* after the length and the flags */
 	}

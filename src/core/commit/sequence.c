@@ -167,7 +167,7 @@ sequence_enter_dedup(QcState *st, const QcPlan *plan, const QcPlanDedup *dedup)
 	const QcPlanAppend *append = &plan->appends[dedup->append];
 	QcDedupCell cell = {.key = qc_dedup_key(st, dedup->target, dedup->hash), .partition = append->partition,
 		.position = (append->first + dedup->index) & QC_DEDUP_POSITIONS,
-	 .kind = dedup->moved ? QC_DEDUP_MOVED : QC_DEDUP_PUSHED,
+		.kind = dedup->moved ? QC_DEDUP_MOVED : QC_DEDUP_PUSHED,
 		.pushed_at = qc_dedup_time(dedup->id, plan->created_at)};
 
 	memcpy(cell.id, dedup->id, QC_ID_SIZE);

@@ -72,9 +72,10 @@ qc_run_exists(QcDedupFiles *files, const QcDedupRun *run)
 		size == run->pages * sizeof(QcRunPage);
 }
 
-/* Read and check n pages from number `first` on. */
-static QcStatus
-run_read_pages(QcDedupFiles *files, const QcDedupRun *run, uint32_t first, uint32_t n, QcRunPage *pages, QcError *err)
+/* Read and check n pages from number `first` on. Returns false after an error, which is in *status. */
+static bool
+run_read_pages(QcDedupFiles *files, const QcDedupRun *run, uint32_t first, uint32_t n, QcRunPage *pages,
+			   QcStatus *status, QcError *err)
 {
 	char		path[QC_PATH_MAX];
 	QcHandle	handle;
@@ -87,14 +88,16 @@ run_read_pages(QcDedupFiles *files, const QcDedupRun *run, uint32_t first, uint3
 	while (rc == 0 && good < done / sizeof(*pages) && pages[good].count <= QC_RUN_PAGE_CELLS &&
 		   pages[good].checksum == run_checksum(run, first + good, &pages[good]))
 		good++;
-	if (good == n)
-		return QC_OK;
+	if (rc == 0 && good == n)
+		return true;
 	qc_run_path(path, run->id);
 	if (rc == ENOENT)
-		return qc_error_at(err, QC_MISSING, path, UINT64_MAX, "file of dedup ids does not exist");
-	if (rc != 0)
-		return qc_error_sys(err, rc, path, "could not read dedup ids");
-	return qc_error_at(err, QC_DAMAGED, path, (first + good) * sizeof(*pages), "page of dedup ids is damaged");
+		*status = qc_error_at(err, QC_MISSING, path, UINT64_MAX, "file of dedup ids does not exist");
+	else if (rc != 0)
+		*status = qc_error_sys(err, rc, path, "could not read dedup ids");
+	else
+		*status = qc_error_at(err, QC_DAMAGED, path, (first + good) * sizeof(*pages), "page of dedup ids is damaged");
+	return false;
 }
 
 QcStatus
@@ -108,9 +111,11 @@ qc_run_read(QcDedupFiles *files, const QcDedupRun *run, uint64_t from, uint64_t 
 	while (next < run->pages)
 	{
 		uint32_t	n = next >= last_home ? 1 : last_home - next < IO_PAGES ? last_home - next + 1 : IO_PAGES;
-		QcStatus	status = run_read_pages(files, run, next, n, pages, err);
+		QcStatus	status;
 
-		for (uint32_t p = 0; p < n && status == QC_OK; p++)
+		if (!run_read_pages(files, run, next, n, pages, &status, err))
+			return status;
+		for (uint32_t p = 0; p < n; p++)
 		{
 			for (const QcDedupCell *cell = pages[p].cells; cell < pages[p].cells + pages[p].count; cell++)
 			{
@@ -125,8 +130,8 @@ qc_run_read(QcDedupFiles *files, const QcDedupRun *run, uint64_t from, uint64_t 
 			}
 		}
 		next += n;
-		if (status != QC_OK || (next > last_home && pages[n - 1].count < QC_RUN_PAGE_CELLS))
-			return status;
+		if (next > last_home && pages[n - 1].count < QC_RUN_PAGE_CELLS)
+			break;
 	}
 	return QC_OK;
 }
@@ -184,7 +189,7 @@ run_finish_page(RunOutput *out, QcRunWriter *writer)
 QcStatus
 qc_run_write(QcDedupFiles *files, QcRunWriter *writer, const QcDedupCells *cells, bool last, QcError *err)
 {
-	QcDedupRun	   *run = &writer->run;
+	QcDedupRun *run = &writer->run;
 	char		path[QC_PATH_MAX];
 	RunOutput	out = {.io = files->io};
 

@@ -241,7 +241,7 @@ runs_spill(QcDedupFiles *files, int64_t now, QcError *err)
 	QcState    *st = files->st;
 	QcDedups   *dedups = &st->dedups;
 	QcRunWriter writer = {.run.id = dedups->next_run++};
-	QcDedupRun	   *run = &writer.run;
+	QcDedupRun *run = &writer.run;
 	QcDedupCells cells = {0};
 	QcStatus	status;
 
@@ -311,7 +311,7 @@ runs_begin_merge(QcDedupFiles *files, uint32_t first, uint32_t count, int64_t no
 		status = runs_estimate(files, &dedups->runs[i], now, &estimate, err);
 		cells += estimate;
 	}
-	*merge = (QcRunMerge) {.first = first, .writer.run = dedups->runs[first + count - 1]};
+	*merge = (QcRunMerge) {.first = first,.writer.run = dedups->runs[first + count - 1]};
 	merge->writer.run.id = dedups->next_run++;
 	if (status == QC_OK && (status = qc_run_begin(files, &merge->writer, cells, err)) == QC_OK)
 		merge->count = count;
@@ -324,7 +324,7 @@ runs_end_merge(QcDedupFiles *files, QcError *err)
 {
 	QcDedups   *dedups = &files->st->dedups;
 	const QcDedupRun *merged = &dedups->merge.writer.run;
-	QcDedupRun	   *place = &dedups->runs[dedups->merge.first];
+	QcDedupRun *place = &dedups->runs[dedups->merge.first];
 	uint32_t	count = dedups->merge.count;
 	uint32_t	later = dedups->nruns - dedups->merge.first - count;
 	uint32_t	kept = merged->cells > 0;

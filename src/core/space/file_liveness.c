@@ -98,8 +98,11 @@ liveness_dedup_from_record(QcLiveness *scan, uint32_t i, QcError *err)
 
 	qc_assert(scan->answers[i] == QC_LIVE_ASK);
 	qc_idx_entry_decode(liveness_entry(scan, i), &entry);
-	location = (QcLocation) {.log = scan->log, .file = scan->file, .position = entry.position, .size = entry.len + 4,
-		.first = entry.first, .count = entry.count};
+	location = (QcLocation)
+	{
+		.log = scan->log, .file = scan->file, .position = entry.position, .size = entry.len + 4,
+		.first = entry.first, .count = entry.count
+	};
 	for (uint64_t p = entry.first; p < entry.end && status == QC_OK && message.dedup_len == 0; p++)
 		status = qc_read_message(scan->cache, &location, entry.partition, p, &message, &created_at, err);
 	scan->answers[i] = status != QC_OK || message.dedup_len > 0 ? QC_LIVE_DEDUP : QC_LIVE_NOT;

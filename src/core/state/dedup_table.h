@@ -53,7 +53,7 @@ typedef struct QcDedupRun
 	uint32_t	homes;			/* pages over which the prefixes are spread */
 	uint32_t	pages;			/* the same with the overflow at the end */
 	uint64_t	seq;			/* it reflects no later entry */
-	QcRunCoverage	coverage;		/* of this run and the older ones together */
+	QcRunCoverage coverage;		/* of this run and the older ones together */
 	uint64_t	end;			/* its cells had lower numbers in the ring */
 	uint64_t	damaged;
 } QcDedupRun;
