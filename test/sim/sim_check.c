@@ -7,6 +7,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
+#include "core/state/share.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -196,6 +197,36 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 	expect(found, "messages that a group has not looked at", group->unscanned, unscanned);
 }
 
+/* The memory that a queue is charged for. Live, replayed and loaded states all come through here. */
+static void
+check_share(Found *found, const QcQueue *queue)
+{
+	QcState    *st = found->st;
+	int64_t		held[QC_HOLDS_COUNT] = {0};
+	QcShareUse	use;
+
+	for (QcPartition *partition = QC_AT(st, QcPartition, queue->partitions.head); partition != NULL;
+		 partition = QC_AT(st, QcPartition, partition->of_queue.next))
+	{
+		held[QC_HOLDS_PARTITIONS] += qc_share_partition_bytes(partition->name_len);
+		for (QcRef ref = partition->items.head; ref != 0; ref = QC_AT(st, QcSideItem, ref)->of_side.next)
+			held[QC_HOLDS_SIDE_ITEMS] += qc_share_item_bytes(partition->side);
+		for (QcRef ref = partition->aborted.head; ref != 0; ref = QC_AT(st, QcAbortedRange, ref)->next)
+			held[QC_HOLDS_GAPS] += QC_BYTES_PENDING;
+		for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL; cursor = QC_AT(st, QcCursor, cursor->next))
+		{
+			held[QC_HOLDS_PARTITIONS] += QC_BYTES_CURSOR;
+			if (QC_AT(st, QcGroup, cursor->group)->state != QC_GROUP_DEAD)
+				held[QC_HOLDS_FLIGHTS] += cursor->nflights * QC_SHARE_FLIGHT;
+		}
+	}
+	for (QcLease *lease = QC_AT(st, QcLease, st->leases.head); lease != NULL; lease = QC_AT(st, QcLease, lease->all.next))
+		held[QC_HOLDS_LEASES] += lease->queue == QC_REF(st, queue) && !qc_lease_gone(st, lease) ? QC_SHARE_LEASE : 0;
+	qc_share_use(st, queue, &use);
+	for (int i = 0; i < QC_HOLDS_COUNT; i++)
+		expect(found, "the memory of a queue", (uint64_t) use.held[i], (uint64_t) held[i]);
+}
+
 static void
 check_queue(Found *found, QcQueue *queue)
 {
@@ -209,6 +240,7 @@ check_queue(Found *found, QcQueue *queue)
 		check_partition(found, QC_AT(st, QcPartition, ref));
 		n += QC_AT(st, QcPartition, ref)->side == QC_SIDE_NONE;
 	}
+	check_share(found, queue);
 	expect(found, "partitions of a queue", queue->npartitions, n);
 	expect(found, "dead letters of a queue", queue->dead, found->dead);
 

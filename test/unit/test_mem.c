@@ -24,7 +24,7 @@ test_pages_return(void)
 {
 	enum
 	{
-		PAGES = 32
+		PAGES = 512
 	};
 	const uint64_t budgets[QC_BUDGET_COUNT] = {
 		[QC_BUDGET_STATE] = PAGES * QC_PAGE_SIZE,[QC_BUDGET_INDEX] = QC_PAGE_SIZE,
@@ -46,9 +46,9 @@ test_pages_return(void)
 		CHECK_U64(use.objects, 0);
 		n = fill(mem, classes[c], refs);
 		qc_mem_class_use(mem, classes[c], &use);
-		CHECK_U64(use.page_bytes, PAGES * QC_PAGE_SIZE);
+		CHECK_U64(use.page_bytes, (PAGES - c) * QC_PAGE_SIZE);	/* each class before it keeps one page */
 		CHECK_U64(use.objects, n);
-		CHECK(use.bytes > PAGES * (QC_PAGE_SIZE - 1024));
+		CHECK(use.bytes > PAGES * (QC_PAGE_SIZE - 640));
 		CHECK_U64(qc_mem_alloc(mem, QC_CLASS_LEASE), 0);
 
 		/* every other object: no page is empty, and the class has room for as many again */
@@ -68,10 +68,10 @@ test_pages_return(void)
 			qc_mem_free(mem, classes[c], refs[(uint64_t) i * 7919 % n]);
 	}
 
-	/* a promise keeps its pages, and nothing else does */
+	/* a promise keeps its pages, and the three other classes one each */
 	CHECK(qc_mem_credit(mem, QC_CLASS_FLIGHT, 3 * QC_PAGE_SIZE / 64, QC_URGENCY_EMPTIES));
 	n = fill(mem, QC_CLASS_PARTITION, refs);
-	CHECK_U64(n, (PAGES - 3) * (QC_PAGE_SIZE / 192));
+	CHECK_U64(n, (PAGES - 3 - 3) * (QC_PAGE_SIZE / 192));
 	for (uint32_t i = 0; i < 3 * QC_PAGE_SIZE / 64; i++)
 	{
 		if (qc_mem_alloc_credited(mem, QC_CLASS_FLIGHT) == 0)
@@ -108,9 +108,9 @@ test_fullest_page(void)
 		else if (i >= n * 10 / 32)
 			refs[i] = 0;
 	}
-	for (uint32_t i = 0; i < 10 * 256; i++)
+	for (uint32_t i = 0; i < 10 * QC_PAGE_SIZE / 64 / 4; i++)
 	{
-		if (qc_mem_alloc(mem, QC_CLASS_FLIGHT) / 4096 >= refs[1] / 4096 + 10)
+		if (qc_mem_alloc(mem, QC_CLASS_FLIGHT) / (QC_PAGE_SIZE / QC_REF_UNIT) >= refs[1] / (QC_PAGE_SIZE / QC_REF_UNIT) + 10)
 			CHECK(false);
 	}
 	free(mem);
@@ -120,8 +120,8 @@ test_fullest_page(void)
 static void
 test_reserve_of_used_pages(void)
 {
-	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 32 * QC_PAGE_SIZE};
-	static QcRef refs[32 * QC_PAGE_SIZE / 64 + 1];
+	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 128 * QC_PAGE_SIZE};
+	static QcRef refs[128 * QC_PAGE_SIZE / 64 + 1];
 	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
 	QcMem	   *mem = malloc(size);
 	uint32_t	n;
@@ -131,8 +131,26 @@ test_reserve_of_used_pages(void)
 		qc_mem_free(mem, QC_CLASS_SIDE_ITEM, refs[n - 1]);
 	for (; qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, 1, QC_URGENCY_ADDS); n++)
 		(void) qc_mem_alloc_credited(mem, QC_CLASS_SIDE_ITEM);
-	CHECK_U64(n * 64, 32 * QC_PAGE_SIZE - mem->spare);
+	CHECK_U64(n * 64, 128 * QC_PAGE_SIZE - mem->spare);
 	CHECK(qc_mem_credit(mem, QC_CLASS_LEASE, 1, QC_URGENCY_DELIVERS));
+	free(mem);
+}
+
+/* One partition in a hundred stays. Most of the memory is then free for delayed messages. */
+static void
+test_few_pin_little(void)
+{
+	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 4 << 20};
+	static QcRef refs[(4 << 20) / 64 + 1];
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	QcMem	   *mem = malloc(size);
+	uint32_t	n;
+
+	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	n = fill(mem, QC_CLASS_PARTITION, refs);
+	for (uint32_t i = 0; i < n; i++)
+		qc_mem_free(mem, QC_CLASS_PARTITION, i % 100 == 0 ? 0 : refs[i]);
+	CHECK(fill(mem, QC_CLASS_SIDE_ITEM, refs) * 64 > (4 << 20) / 4 * 3);
 	free(mem);
 }
 
@@ -142,5 +160,6 @@ main(void)
 	UNIT_RUN(test_pages_return);
 	UNIT_RUN(test_fullest_page);
 	UNIT_RUN(test_reserve_of_used_pages);
+	UNIT_RUN(test_few_pin_little);
 	return unit_end();
 }

@@ -666,7 +666,7 @@ static void
 test_urgency(void)
 {
 	const uint64_t budgets[QC_BUDGET_COUNT] = {
-		[QC_BUDGET_STATE] = 128 * QC_PAGE_SIZE,[QC_BUDGET_INDEX] = QC_PAGE_SIZE,
+		[QC_BUDGET_STATE] = 128 * QC_PAGE_SIZE,[QC_BUDGET_INDEX] = QC_BUDGET_UNIT,
 		[QC_BUDGET_DEDUP] = QC_PAGE_SIZE
 	};
 	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
@@ -708,7 +708,7 @@ test_urgency(void)
 	CHECK(qc_mem_alloc(mem, QC_CLASS_INDEX) != 0);
 	qc_mem_usage(mem, QC_BUDGET_INDEX, &used, &limit);
 	CHECK_U64(used, 48);
-	CHECK(limit > QC_PAGE_SIZE - 48 && limit <= QC_PAGE_SIZE);
+	CHECK(limit > QC_BUDGET_UNIT - 48 && limit <= QC_BUDGET_UNIT);
 	qc_mem_usage(mem, QC_BUDGET_DEDUP, &used, &limit);
 	CHECK_U64(used, 0);
 	free(mem);

@@ -119,7 +119,7 @@ test_half_of_the_memory(void)
 	uint64_t	used;
 	uint64_t	limit;
 
-	if (begin(RECORDS, QC_PAGE_SIZE) && load())
+	if (begin(RECORDS, QC_BUDGET_UNIT) && load())
 	{
 		while (qc_warm_step(run.st, &warm, 1))
 			;

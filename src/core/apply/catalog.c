@@ -15,6 +15,7 @@
 #include "core/format/logfile.h"
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
+#include "core/state/share.h"
 #include "core/state/wait.h"
 #include "core/state/walk.h"
 
@@ -86,6 +87,7 @@ catalog_alloc_partition(QcState *st, uint64_t id, QcQueue *queue, const QcStr *n
 		return NULL;
 	}
 	queue->npartitions += side == QC_SIDE_NONE;
+	qc_share_add(queue, QC_HOLDS_PARTITIONS, qc_share_partition_bytes(name->len));
 	partition->purges = queue->purges;
 	if (st->next_partition_id <= id)
 		st->next_partition_id = id + 1;

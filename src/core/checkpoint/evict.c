@@ -10,14 +10,16 @@
 #include "core/delivery/standing.h"
 #include "core/state/block.h"
 #include "core/state/index.h"
+#include "core/state/share.h"
 #include "core/state/sleep.h"
 
 /* Shares of the state memory, as divisors. */
-#define SHORT_SHARE		16		/* with less headroom, eviction begins */
+#define SHORT_SHARE		16		/* with less headroom, a replay or a worker evicts */
+#define BEGIN_SHARE		5		/* with less, eviction begins, as a queue may be at its share */
 #define AHEAD_SHARE		4		/* from then on, so much is kept free for the work between
 								 * checkpoints */
 #define ROUND_SHARE		32		/* freed by a process that lacks memory */
-#define WORTH_SHARE		8		/* if the partitions take less, eviction does not begin */
+#define WORTH_SHARE		64		/* if the partitions take less, eviction does not begin */
 
 #define SLICE_COST		256		/* of one hold, in looks at an object */
 #define EVICT_COST		6		/* of freeing a partition */
@@ -163,6 +165,7 @@ static bool
 evict_partition(QcState *st, QcPartition *partition, bool linked)
 {
 	QcSleepAges ages = evict_ages(st, partition);
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 	QcRef		next;
 
 	qc_assert(qc_evict_is_possible(st, partition) && partition->index.head == 0);
@@ -184,14 +187,17 @@ evict_partition(QcState *st, QcPartition *partition, bool linked)
 		}
 		next = cursor->next;
 		qc_mem_free(&st->mem, QC_CLASS_CURSOR, ref);
+		qc_share_add(queue, QC_HOLDS_PARTITIONS, -QC_BYTES_CURSOR);
 	}
 	for (QcRef ref = partition->aborted.head; ref != 0; ref = next)
 	{
 		next = QC_AT(st, QcAbortedRange, ref)->next;
 		qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
+		qc_share_add(queue, QC_HOLDS_GAPS, -QC_BYTES_PENDING);
 	}
 	if (linked)
 		qc_partition_unlink(st, partition);
+	qc_share_add(queue, QC_HOLDS_PARTITIONS, -qc_share_partition_bytes(partition->name_len));
 	qc_partition_free_name(st, partition);
 	qc_mem_free(&st->mem, QC_CLASS_PARTITION, QC_REF(st, partition));
 	st->sleep.idle_laps = 0;
@@ -295,7 +301,7 @@ qc_evict_ahead(QcState *st)
 {
 	bool		always = st->sleep.host != NULL && *st->sleep.host->mode == QC_SLEEP_ALWAYS;
 
-	if (!always && st->sleep.count == 0 && qc_mem_headroom(&st->mem) >= evict_share(st, SHORT_SHARE))
+	if (!always && st->sleep.count == 0 && qc_mem_headroom(&st->mem) >= evict_share(st, BEGIN_SHARE))
 		return;
 	if (evict_activate(st))
 		(void) evict_until(st, always ? INT64_MAX : evict_share(st, AHEAD_SHARE), always ? LAPS : 1);

@@ -12,6 +12,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/state/share.h"
 #include "core/state/sleep.h"
 
 /* Sizes and offsets in the values of rows (doc/format.md). */
@@ -149,12 +150,15 @@ qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, Q
 {
 	uint32_t	n[QC_CLASS_COUNT] = {0};
 	uint64_t	seq = qc_sleep_chunk_of(st, id)->seq;
+	QcDemand	demand = {.queue = qc_partition_queue(st, id), .kind = QC_HOLDS_PARTITIONS, .bytes = QC_SHARE_PARTITION};
 	QcPartition *partition = NULL;
 	QcStatus	status;
 
 	qc_assert_exclusive(st);
 	if (!sleeper_measure(st, id, rows, n))
 		return sleeper_misfit(id, err);
+	if (urgency > QC_URGENCY_LAST_RESORT && !qc_share_admits(st, &demand))
+		return qc_share_refuse(st, &demand, err);
 	if (!sleeper_has_room(&st->mem, n, urgency))
 		return qc_error_set(err, QC_FULL, "qlog.state_memory is full, %" PRIu64 " kB would be enough for this",
 							qc_mem_needed(&st->mem, n, urgency) / 1024);

@@ -133,14 +133,11 @@ attempt_offer_again(QcState *st, QcCursor *cursor, QcFlight *flight)
 	qc_cursor_add_ready(st, cursor, 1);
 }
 
-/*
- * Start the timer of a flight. Returns false if that would take the part of the reserve that
- * answers, drops and pops need.
- */
+/* Start the timer of a flight, in the room for its answer. That is lacking only if the setting was lowered. */
 static bool
 attempt_postpone(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monotonic)
 {
-	return qc_mem_credit(&st->mem, QC_CLASS_TIMER, 1, QC_URGENCY_POSTPONES) &&
+	return qc_mem_credit(&st->mem, QC_CLASS_TIMER, 1, QC_URGENCY_LAST_RESORT) &&
 		qc_timer_arm_flight(st, flight, monotonic + delay_us, monotonic, true);
 }
 

@@ -25,6 +25,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/state/range.h"
+#include "core/state/share.h"
 #include "core/state/steps.h"
 
 QcRef
@@ -40,6 +41,7 @@ qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool credi
 	cursor->group = QC_REF(st, group);
 	cursor->next = partition->cursors;
 	partition->cursors = ref;
+	qc_share_charge(st, partition, QC_HOLDS_PARTITIONS, QC_BYTES_CURSOR);
 	qc_dirty_cursor(st, cursor);
 	return ref;
 }
@@ -78,6 +80,7 @@ qc_cursor_free(QcState *st, QcCursor *cursor)
 	assert(cursor->flights.head == 0);
 	qc_assert(cursor->nflights == 0 && cursor->nleased == 0 && cursor->nblocks == 0);
 	qc_cursor_unlist(st, cursor);
+	qc_share_charge(st, partition, QC_HOLDS_PARTITIONS, -QC_BYTES_CURSOR);
 	cursor->fetch = partition->id;
 	cursor->nflights = (uint32_t) group->id;
 	qc_free_row(st, QC_CLASS_CURSOR, QC_REF(st, cursor), &cursor->dirty);

@@ -41,7 +41,7 @@ extern void qc_cursor_drop_waiting(QcState *st, QcCursor *cursor);
 static inline void
 qc_cursor_count(QcState *st, QcCursor *cursor, int by)
 {
-	(void) st;
+	QC_AT(st, QcGroup, cursor->group)->nflights += (uint32_t) by;
 	cursor->nflights += (uint32_t) by;
 }
 

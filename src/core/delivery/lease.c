@@ -40,6 +40,7 @@ qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool cre
 	lease->id_next = *bucket;
 	*bucket = ref;
 	st->lease_ids.count++;
+	group->nleases++;
 	qc_list_append(st, &st->leases, ref, ALL);
 	qc_list_append(st, &group->leases, ref, OF_GROUP);
 	qc_dirty_lease(st, lease);
@@ -69,6 +70,7 @@ qc_lease_destroy(QcState *st, QcLease *lease)
 {
 	QcRef		ref = QC_REF(st, lease);
 	QcRef	   *at = qc_table_bucket(st, &st->lease_ids, qc_hash_id(lease->id));
+	QcGroup    *group = QC_AT(st, QcGroup, lease->group);
 
 	assert(lease->nflights == 0);
 	while (*at != ref)
@@ -77,7 +79,8 @@ qc_lease_destroy(QcState *st, QcLease *lease)
 	st->lease_ids.count--;
 	qc_timer_disarm(st, &lease->timer);
 	qc_list_remove(st, &st->leases, ref, ALL);
-	qc_list_remove(st, &QC_AT(st, QcGroup, lease->group)->leases, ref, OF_GROUP);
+	qc_list_remove(st, &group->leases, ref, OF_GROUP);
+	group->nleases--;
 	qc_free_row(st, QC_CLASS_LEASE, ref, &lease->dirty);
 }
 

@@ -6,28 +6,43 @@
 
 #include "core/delivery/ready.h"
 #include "core/state/alarm.h"
+#include "core/state/share.h"
 #include "core/state/wait.h"
 
 #define LACKING offsetof(QcGroup, lacking)
 #define STEPS_MAX 64			/* cursors or groups per hold of the state lock */
 #define ADVICE_FLIGHTS 10000	/* the advised size has room for the largest lease */
-#define LETTERS_MANY 100		/* a group with so many dead letters may have caused the shortage */
 
-/*
- * A group that has nothing leased may go deeper into the reserve, so that no other group can stop
- * it. A failing consumer would fill that room too. So the group gets no new message while it has
- * waiting retries, or while it has many dead letters and the room for more is running out.
- */
-bool
-qc_shortage_last_resort(QcState *st, const QcGroup *group, bool fresh)
+static QcDemand
+shortage_demand(QcState *st, const QcGroup *group, QcHolding kind, int64_t bytes)
 {
-	const QcPartition *letters = qc_partition_by_id(st, group->dead_partition);
+	return (QcDemand) {QC_AT(st, QcQueue, group->queue), group, kind, bytes};
+}
 
-	qc_assert_locked(st);
-	if (group->nleased > 0 || !fresh)
-		return group->nleased == 0;
-	return group->nwaiting == 0 &&
-		(letters == NULL || letters->nitems < LETTERS_MANY || qc_mem_can_answer(&st->mem, 1));
+bool
+qc_shortage_may_lease(QcState *st, QcGroup *group)
+{
+	QcDemand	demand = shortage_demand(st, group, QC_HOLDS_LEASES, QC_SHARE_LEASE);
+
+	return qc_share_admits(st, &demand);
+}
+
+uint32_t
+qc_shortage_may_take(QcState *st, QcGroup *group, uint32_t n)
+{
+	QcDemand	demand = shortage_demand(st, group, QC_HOLDS_FLIGHTS, (int64_t) n * QC_SHARE_FLIGHT);
+
+	if (n == 0 || qc_share_admits(st, &demand))
+		return n;
+	return (uint32_t) (qc_share_room(st, &demand) / QC_SHARE_FLIGHT);
+}
+
+bool
+qc_shortage_credit_cursors(QcState *st, QcGroup *group, uint32_t n, QcUrgency urgency)
+{
+	QcDemand	demand = shortage_demand(st, group, QC_HOLDS_PARTITIONS, (int64_t) n * QC_BYTES_CURSOR);
+
+	return qc_share_admits(st, &demand) && qc_mem_credit(&st->mem, QC_CLASS_CURSOR, n, urgency);
 }
 
 void
@@ -51,14 +66,15 @@ qc_shortage_seek_retry(QcState *st, QcGroup *group)
 
 /* Would a pop get the credit for a lease of one message? */
 static bool
-shortage_can_lease(QcState *st, const QcGroup *group, bool fresh)
+shortage_can_lease(QcState *st, QcGroup *group, bool fresh)
 {
 	static const QcClass classes[] = {QC_CLASS_LEASE, QC_CLASS_TIMER, QC_CLASS_FLIGHT};
-	QcUrgency	urgency = qc_shortage_last_resort(st, group, fresh) ? QC_URGENCY_LAST_RESORT : QC_URGENCY_DELIVERS;
 	int			wanted = fresh ? 3 : 2;
 	int			n = 0;
 
-	while (n < wanted && qc_mem_credit(&st->mem, classes[n], 1, urgency))
+	if (!qc_shortage_may_lease(st, group) || (fresh && qc_shortage_may_take(st, group, 1) == 0))
+		return false;
+	while (n < wanted && qc_mem_credit(&st->mem, classes[n], 1, QC_URGENCY_LAST_RESORT))
 		n++;
 	for (int i = 0; i < n; i++)
 		qc_mem_uncredit(&st->mem, classes[i], 1);
@@ -67,7 +83,7 @@ shortage_can_lease(QcState *st, const QcGroup *group, bool fresh)
 
 /* Return the noted lacks of the group that still hold. */
 static uint32_t
-shortage_remaining(QcState *st, const QcGroup *group)
+shortage_remaining(QcState *st, QcGroup *group)
 {
 	uint32_t	lacks = group->lacks;
 
@@ -75,7 +91,7 @@ shortage_remaining(QcState *st, const QcGroup *group)
 		lacks &= ~QC_LACKS_LEASE;
 	if ((lacks & QC_LACKS_FLIGHT) && shortage_can_lease(st, group, true))
 		lacks &= ~QC_LACKS_FLIGHT;
-	if ((lacks & QC_LACKS_CURSOR) && qc_mem_credit(&st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS))
+	if ((lacks & QC_LACKS_CURSOR) && qc_shortage_credit_cursors(st, group, QC_POP_UNSCANNED_MAX, QC_URGENCY_DELIVERS))
 	{
 		qc_mem_uncredit(&st->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX);
 		lacks &= ~QC_LACKS_CURSOR;
@@ -107,13 +123,13 @@ qc_shortage_review(QcState *st)
 
 /* The size covers the largest batch that the group could take. */
 uint64_t
-qc_shortage_needed(const QcState *st, const QcGroup *group)
+qc_shortage_needed(QcState *st, const QcGroup *group)
 {
 	uint64_t	waiting = group->noffered + group->unscanned;
-	uint32_t	n[QC_CLASS_COUNT] = {[QC_CLASS_LEASE] = 1,[QC_CLASS_TIMER] = 1};
+	int64_t		n = waiting < ADVICE_FLIGHTS ? (int64_t) waiting : ADVICE_FLIGHTS;
+	QcDemand	demand = shortage_demand(st, group, QC_HOLDS_FLIGHTS, QC_SHARE_LEASE + n * QC_SHARE_FLIGHT);
 
-	n[QC_CLASS_FLIGHT] = waiting < ADVICE_FLIGHTS ? (uint32_t) waiting : ADVICE_FLIGHTS;
 	if (group->lacks & QC_LACKS_CURSOR)
-		n[QC_CLASS_CURSOR] = n[QC_CLASS_FLIGHT] + QC_POP_UNSCANNED_MAX;
-	return qc_mem_needed(&st->mem, n, QC_URGENCY_DELIVERS);
+		demand.bytes += (n + QC_POP_UNSCANNED_MAX) * QC_BYTES_CURSOR;
+	return qc_share_needed(st, &demand);
 }

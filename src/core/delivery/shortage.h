@@ -2,7 +2,7 @@
  * shortage.h
  *		Consumer groups whose pops find no state memory.
  *
- * Such a pop returns nothing, and notes in QcGroup.lacks which kind of object it could not get. The
+ * Such a pop returns less or nothing, and notes in QcGroup.lacks which kind of object it could not get. The
  * messages that need this kind then count as blocked and wake no waiter (core/state/wait.h). Memory
  * is freed in too many places to watch them all, so the timer worker looks at the noted groups every
  * QC_SHORTAGE_US.
@@ -17,11 +17,14 @@
 
 #define QC_SHORTAGE_US INT64_C(50000)
 
-/*
- * May the group use QC_URGENCY_LAST_RESORT for one message? `fresh` says that the message needs a
- * flight. The shared lock is enough.
- */
-extern bool qc_shortage_last_resort(QcState *st, const QcGroup *group, bool fresh);
+/* Does the share of its queue allow the group another lease? */
+extern bool qc_shortage_may_lease(QcState *st, QcGroup *group);
+
+/* Return how many of n messages that were never delivered it allows. */
+extern uint32_t qc_shortage_may_take(QcState *st, QcGroup *group, uint32_t n);
+
+/* Take credit for n cursors of the group, if the share and the reserve allow it. */
+extern bool qc_shortage_credit_cursors(QcState *st, QcGroup *group, uint32_t n, QcUrgency urgency);
 
 /* Note that a pop of the group has found no room. `lack` is one of QC_LACKS_*. */
 extern void qc_shortage_note(QcState *st, QcGroup *group, uint32_t lack);
@@ -33,6 +36,6 @@ extern void qc_shortage_seek_retry(QcState *st, QcGroup *group);
 extern void qc_shortage_review(QcState *st);
 
 /* Estimate the bytes of state memory with which pops could go on. The shared lock is enough. */
-extern uint64_t qc_shortage_needed(const QcState *st, const QcGroup *group);
+extern uint64_t qc_shortage_needed(QcState *st, const QcGroup *group);
 
 #endif							/* QC_DELIVERY_SHORTAGE_H */

@@ -28,17 +28,15 @@ static const QcClassInfo class_info[QC_CLASS_COUNT] = {
 QC_CLASS_LIST(QC_CLASS_CHECK)
 #undef QC_CLASS_CHECK
 
-/*
-  * The smallest reserve has a page for each class but the three that have budgets or pages of
-  * their own.
-  */
-#define SPARE_PAGES_MIN	20
-_Static_assert(SPARE_PAGES_MIN >= QC_CLASS_COUNT - 3, "a spare page for each class");
+/* The smallest reserve leaves a few pages between any two urgencies. */
+#define SPARE_MIN	(8 * QC_BUDGET_UNIT)
+
+#define NEXT_PAGES	16			/* of other classes, that one qc_mem_next passes */
 
 static uint64_t
-mem_round_to_page(uint64_t bytes)
+mem_round_up(uint64_t bytes)
 {
-	return (bytes + QC_PAGE_SIZE - 1) / QC_PAGE_SIZE * QC_PAGE_SIZE;
+	return (bytes + QC_BUDGET_UNIT - 1) / QC_BUDGET_UNIT * QC_BUDGET_UNIT;
 }
 
 /*
@@ -49,17 +47,17 @@ mem_round_to_page(uint64_t bytes)
 static uint32_t
 mem_own_pages(uint64_t state_bytes, QcClass class)
 {
-	return class == QC_CLASS_ROW_BLOCK ? (uint32_t) (mem_round_to_page(state_bytes) / QC_PAGE_SIZE / 128 + 1) : 0;
+	return class == QC_CLASS_ROW_BLOCK ? (uint32_t) (mem_round_up(state_bytes / 128 + 1) / QC_PAGE_SIZE) : 0;
 }
 
 /* Return the size of the page table for a block with `pages` bytes of pages. */
 static uint64_t
 mem_page_table_bytes(uint64_t fixed, uint64_t pages)
 {
-	uint64_t	n = (mem_round_to_page(fixed) + pages) / QC_PAGE_SIZE + 2;
+	uint64_t	n = (mem_round_up(fixed) + pages + 2 * QC_BUDGET_UNIT) / QC_PAGE_SIZE;
 
 	/* It is in the block itself, which makes the block larger. */
-	return (n + n * sizeof(QcPage) / QC_PAGE_SIZE) * sizeof(QcPage);
+	return (n + 2 * n * sizeof(QcPage) / QC_PAGE_SIZE) * sizeof(QcPage);
 }
 
 uint64_t
@@ -68,8 +66,8 @@ qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
 	uint64_t	pages = (uint64_t) mem_own_pages(budgets[QC_BUDGET_STATE], QC_CLASS_ROW_BLOCK) * QC_PAGE_SIZE;
 
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
-		pages += mem_round_to_page(budgets[i]);
-	return mem_round_to_page(fixed + mem_page_table_bytes(fixed, pages)) + pages;
+		pages += mem_round_up(budgets[i]);
+	return mem_round_up(fixed + mem_page_table_bytes(fixed, pages)) + pages;
 }
 
 void
@@ -84,22 +82,22 @@ qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed, const uint64_t budgets[QC
 	mem->size = size;
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 	{
-		mem->total[i] = mem->left[i] = mem_round_to_page(budgets[i]);
+		mem->total[i] = mem->left[i] = mem_round_up(budgets[i]);
 		pages += mem->left[i];
 	}
 	mem->pages = (fixed + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
-	mem->next_page = mem_round_to_page(fixed + mem_page_table_bytes(fixed, pages));
+	mem->next_page = mem_round_up(fixed + mem_page_table_bytes(fixed, pages));
 	memset((uint8_t *) mem + mem->pages, 0, mem_page_table_bytes(fixed, pages) - QC_REF_UNIT);
 
 	/*
 	 * Recovery may need a page more in each class, because objects lie in other pages than they
 	 * did.
 	 */
-	mem->spare = mem_round_to_page(state_bytes / 16);
-	if (mem->spare < SPARE_PAGES_MIN * QC_PAGE_SIZE)
-		mem->spare = SPARE_PAGES_MIN * QC_PAGE_SIZE;
+	mem->spare = mem_round_up(state_bytes / 16);
+	if (mem->spare < SPARE_MIN)
+		mem->spare = SPARE_MIN;
 	if (mem->spare > state_bytes / 4)
-		mem->spare = mem_round_to_page(state_bytes / 4);
+		mem->spare = mem_round_up(state_bytes / 4);
 }
 
 static QcPage *
@@ -135,7 +133,6 @@ mem_link_page(QcMem *mem, uint32_t number)
 
 	page->list = mem_list_for((QcClass) page->class, page->nfree);
 	head = &mem->lists[page->class][page->list];
-	mem->nempty[page->class] += page->list == QC_PAGE_EMPTY;
 	page->prev = 0;
 	page->next = *head;
 	if (*head != 0)
@@ -150,7 +147,6 @@ mem_unlink_page(QcMem *mem, uint32_t number)
 	QcPage	   *page = mem_page_at(mem, number);
 
 	qc_assert(page->prev != 0 || mem->lists[page->class][page->list] == number);
-	mem->nempty[page->class] -= page->list == QC_PAGE_EMPTY;
 	if (page->prev != 0)
 		mem_page_at(mem, page->prev)->next = page->next;
 	else
@@ -159,81 +155,24 @@ mem_unlink_page(QcMem *mem, uint32_t number)
 		mem_page_at(mem, page->next)->prev = page->prev;
 }
 
-/* Count the empty pages that the class could give away and still honor its credits. */
-static uint32_t
-mem_surplus_pages(const QcMem *mem, QcClass class)
-{
-	const QcPool *pool = &mem->pools[class];
-	uint32_t	pages = (pool->nfree - pool->ncredited) / class_info[class].per_page;
-	uint32_t	own = mem_own_pages(mem->total[QC_BUDGET_STATE], class);
-
-	qc_assert(mem->nempty[class] <= pool->npages);
-	if (pages + own > pool->npages)
-		pages = pool->npages > own ? pool->npages - own : 0;
-	return pages < mem->nempty[class] ? pages : mem->nempty[class];
-}
-
-/* Return the bytes that the class could still get, including surplus pages of other classes. */
-static uint64_t
-mem_bytes_available(const QcMem *mem, QcClass class)
-{
-	QcBudget	budget = class_info[class].budget;
-	uint64_t	bytes = mem->left[budget];
-
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
-	{
-		if (class_info[i].budget == budget && i != (int) class)
-			bytes += (uint64_t) mem_surplus_pages(mem, (QcClass) i) * QC_PAGE_SIZE;
-	}
-	return bytes;
-}
-
-/* Take an empty page from another class of the budget. The caller has checked that there is one. */
-static uint32_t
-mem_steal_page(QcMem *mem, QcClass class)
-{
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
-	{
-		QcPool	   *pool = &mem->pools[i];
-		uint32_t	number = mem->lists[i][QC_PAGE_EMPTY];
-
-		if (class_info[i].budget != class_info[class].budget || i == (int) class ||
-			mem_surplus_pages(mem, (QcClass) i) == 0)
-			continue;
-		mem_unlink_page(mem, number);
-		pool->npages--;
-		pool->nfree -= class_info[i].per_page;
-		return number;
-	}
-	assert(false);
-	return 0;
-}
-
-/*
- * Give the class one more page: an unused one if possible, otherwise one from another
- * class. Returns false if there is none, or if fewer than `spare` bytes of the state budget would
- * remain.
- */
-static bool
-mem_add_page(QcMem *mem, QcClass class, uint64_t spare)
+/* Give the class one more page, a returned one if possible. The caller has checked the budget. */
+static void
+mem_add_page(QcMem *mem, QcClass class)
 {
 	const QcClassInfo *info = &class_info[class];
 	QcPool	   *pool = &mem->pools[class];
-	uint64_t	needed = QC_PAGE_SIZE + (info->budget == QC_BUDGET_STATE ? spare : 0);
-	bool		own = pool->npages < mem_own_pages(mem->total[QC_BUDGET_STATE], class);
-	uint32_t	number;
+	uint32_t	number = mem->returned[info->budget];
 
-	if (!own && mem->left[info->budget] < needed && mem_bytes_available(mem, class) < needed)
-		return false;
-	if (own || mem->left[info->budget] >= QC_PAGE_SIZE)
+	if (pool->npages >= mem_own_pages(mem->total[QC_BUDGET_STATE], class))
+		mem->left[info->budget] -= QC_PAGE_SIZE;
+	if (number != 0)
+		mem->returned[info->budget] = mem_page_at(mem, number)->next;
+	else
 	{
 		assert(mem->next_page + QC_PAGE_SIZE <= mem->size);
 		number = (uint32_t) (mem->next_page / QC_PAGE_SIZE);
-		mem->left[info->budget] -= own ? 0 : QC_PAGE_SIZE;
 		mem->next_page += QC_PAGE_SIZE;
 	}
-	else
-		number = mem_steal_page(mem, class);
 	*mem_page_at(mem, number) = (QcPage)
 	{
 		.nfree = (uint16_t) info->per_page, .class = (uint8_t) class
@@ -241,91 +180,78 @@ mem_add_page(QcMem *mem, QcClass class, uint64_t spare)
 	pool->npages++;
 	pool->nfree += info->per_page;
 	mem_link_page(mem, number);
-	return true;
-}
-
-/* Return the number of free objects that the class must have to grant a credit for n. */
-static uint32_t
-mem_objects_wanted(QcClass class, uint32_t n, QcUrgency urgency)
-{
-	bool		of_pops = class == QC_CLASS_LEASE || class == QC_CLASS_FLIGHT || class == QC_CLASS_TIMER;
-
-	return n > 0 && of_pops && urgency > QC_URGENCY_LAST_RESORT ? n + QC_LAST_RESORT_OBJECTS : n;
 }
 
 /*
- * Would n more objects fill empty pages of the class that must stay in the reserve? Once every page
- * has been used, the reserve consists of such pages only. A class may always use one page, because
- * each commit needs a few short-lived objects.
+ * Return the empty pages that no credit needs. The class keeps a page's worth of free objects, or
+ * each commit would take and return pages. A returned page stays as it is, for stale refs.
  */
-static bool
-mem_invades_reserve(const QcMem *mem, QcClass class, uint32_t n, uint64_t spare)
+static inline void
+mem_return_pages(QcMem *mem, QcClass class)
 {
 	const QcClassInfo *info = &class_info[class];
-	const QcPool *pool = &mem->pools[class];
-	uint64_t	remaining;
+	QcPool	   *pool = &mem->pools[class];
+	uint32_t	number;
 
-	qc_assert(pool->nfree - pool->ncredited >= n);
-	if (mem->left[QC_BUDGET_STATE] >= spare || info->budget != QC_BUDGET_STATE ||
-		pool->nused + pool->ncredited + n <= info->per_page)
-		return false;
-	remaining = (pool->nfree - pool->ncredited - n) / info->per_page;
-	return remaining < mem_surplus_pages(mem, class) &&
-		mem_bytes_available(mem, class) + remaining * QC_PAGE_SIZE < spare;
+	while (pool->nfree - pool->ncredited >= 2 * info->per_page && (number = mem->lists[class][QC_PAGE_EMPTY]) != 0 &&
+		   pool->npages > mem_own_pages(mem->total[QC_BUDGET_STATE], class))
+	{
+		mem_unlink_page(mem, number);
+		mem_page_at(mem, number)->next = mem->returned[info->budget];
+		mem->returned[info->budget] = number;
+		mem->left[info->budget] += QC_PAGE_SIZE;
+		pool->npages--;
+		pool->nfree -= info->per_page;
+	}
 }
 
-/* Return the bytes that a credit must leave free, if it adds this many flights. */
+/* Return the bytes of the state budget that a credit must leave free. */
 static uint64_t
-mem_bytes_reserved(const QcMem *mem, QcUrgency urgency, uint32_t flights)
+mem_bytes_reserved(const QcMem *mem, QcUrgency urgency)
 {
-	const QcPool *pool = &mem->pools[QC_CLASS_FLIGHT];
-	uint64_t	answers = urgency > QC_URGENCY_BURIES ? (uint64_t) pool->nused + pool->ncredited + flights : 0;
+	const QcPool *items = &mem->pools[QC_CLASS_UNSETTLED_ITEM];
+	uint64_t	answers = (uint64_t) mem->pools[QC_CLASS_FLIGHT].nused * QC_ANSWER_BYTES;
+	uint64_t	taken = ((uint64_t) items->nused + items->ncredited) * QC_BYTES_UNSETTLED_ITEM +
+		(uint64_t) mem->nretry_timers * QC_BYTES_TIMER;
 
-	/* Whole pages only, since each urgency leaves some slack to the next. */
-	return mem->spare / QC_URGENCY_ADDS * urgency +
-		answers * (class_info[QC_CLASS_UNSETTLED_ITEM].bytes + class_info[QC_CLASS_SIDE_ITEM].bytes) / QC_PAGE_SIZE * QC_PAGE_SIZE;
+	return mem->spare / QC_URGENCY_ADDS * urgency + (urgency > QC_URGENCY_LAST_RESORT && answers > taken ? answers - taken : 0);
 }
 
-/*
- * A pop and its reject may together begin one page each for flights, leases, timers, entries, their items, pending
- * appends and dead letters. In a small reserve, the slack between two urgencies does not cover these.
- */
-#define ANSWER_PAGES	7
-
-bool
-qc_mem_can_answer(const QcMem *mem, uint32_t n)
+/* Return the bytes that the class must take from its budget to have n objects that are not credited. */
+static uint64_t
+mem_bytes_lacking(const QcMem *mem, QcClass class, uint32_t n)
 {
-	uint64_t	reserved = mem_bytes_reserved(mem, QC_URGENCY_POSTPONES, n) + QC_PAGE_SIZE;
-	uint64_t	slack = mem->spare / QC_URGENCY_ADDS * (QC_URGENCY_POSTPONES - QC_URGENCY_BURIES);
+	const QcPool *pool = &mem->pools[class];
+	uint32_t	have = pool->nfree - pool->ncredited;
+	uint64_t	pages = n <= have ? 0 : (n - have - 1) / class_info[class].per_page + 1;
+	uint32_t	own = mem_own_pages(mem->total[QC_BUDGET_STATE], class);
 
-	if (slack < (ANSWER_PAGES - 1) * QC_PAGE_SIZE)
-		reserved = mem_bytes_reserved(mem, QC_URGENCY_DELIVERS, n) + QC_PAGE_SIZE;
-	return mem->left[QC_BUDGET_STATE] >= reserved ||
-		mem_bytes_available(mem, QC_CLASS_FLIGHT) + (uint64_t) mem_surplus_pages(mem, QC_CLASS_FLIGHT) * QC_PAGE_SIZE >= reserved;
+	own = own > pool->npages ? own - pool->npages : 0;
+	return pages > own ? (pages - own) * QC_PAGE_SIZE : 0;
+}
+
+/* Add the pages for n objects that are not credited, or return false and add none. */
+static bool
+mem_provide(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
+{
+	const QcPool *pool = &mem->pools[class];
+	QcBudget	budget = class_info[class].budget;
+	uint64_t	bytes = mem_bytes_lacking(mem, class, n);
+
+	if (bytes > 0 && mem->left[budget] < bytes + (budget == QC_BUDGET_STATE ? mem_bytes_reserved(mem, urgency) : 0))
+		return false;
+	while (pool->nfree - pool->ncredited < n)
+		mem_add_page(mem, class);
+	return true;
 }
 
 bool
 qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
 {
 	QcPool	   *pool = &mem->pools[class];
-	uint64_t	spare;
-	uint32_t	wanted;
 
 	qc_assert(pool->ncredited <= pool->nfree);
-	if (n == 0)
-		return true;
-
-	/* Flights are reused, so their own pages do not show that dead letters have filled the memory. */
-	if (class == QC_CLASS_FLIGHT && urgency == QC_URGENCY_DELIVERS && !qc_mem_can_answer(mem, n))
-		return false;
-	spare = mem_bytes_reserved(mem, urgency, class == QC_CLASS_FLIGHT ? n : 0);
-	wanted = mem_objects_wanted(class, n, urgency);
-	while (pool->nfree - pool->ncredited < wanted)
-	{
-		if (!mem_add_page(mem, class, spare))
-			return false;
-	}
-	if (mem_invades_reserve(mem, class, wanted, spare))
+	if (pool->nfree - pool->ncredited < n && !mem_provide(mem, class, n, urgency))
 		return false;
 	pool->ncredited += n;
 	return true;
@@ -338,30 +264,23 @@ qc_mem_uncredit(QcMem *mem, QcClass class, uint32_t n)
 
 	assert(pool->ncredited >= n);
 	pool->ncredited -= n;
+	mem_return_pages(mem, class);
 }
 
 uint64_t
 qc_mem_needed(const QcMem *mem, const uint32_t n[QC_CLASS_COUNT], QcUrgency urgency)
 {
 	uint64_t	left = mem->left[QC_BUDGET_STATE];
-	uint64_t	wanted = mem_bytes_reserved(mem, urgency, n[QC_CLASS_FLIGHT]);
+	uint64_t	wanted = mem_bytes_reserved(mem, urgency);
 
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 	{
-		const QcPool *pool = &mem->pools[i];
-		uint32_t	have = pool->nfree - pool->ncredited;
-		uint32_t	objects = mem_objects_wanted((QcClass) i, n[i], urgency);
-
-		if (class_info[i].budget != QC_BUDGET_STATE)
-			continue;
-		if (objects > have)
-			wanted += ((objects - have - 1) / class_info[i].per_page + 1) * (uint64_t) QC_PAGE_SIZE;
-		else if (n[i] == 0)
-			left += (uint64_t) mem_surplus_pages(mem, (QcClass) i) * QC_PAGE_SIZE;
+		if (class_info[i].budget == QC_BUDGET_STATE)
+			wanted += mem_bytes_lacking(mem, (QcClass) i, n[i]);
 	}
 
 	/* The reserve grows with the budget. */
-	return mem->total[QC_BUDGET_STATE] + (wanted > left ? (wanted - left) / 3 * 4 : 0) + QC_PAGE_SIZE;
+	return mem->total[QC_BUDGET_STATE] + (wanted > left ? (wanted - left) / 3 * 4 : 0) + QC_BUDGET_UNIT;
 }
 
 /* Is a listed page still in the right list, after it has gained or lost one free object? */
@@ -437,7 +356,7 @@ qc_mem_alloc(QcMem *mem, QcClass class)
 {
 	QcPool	   *pool = &mem->pools[class];
 
-	if (pool->nfree == pool->ncredited && !mem_add_page(mem, class, 0))
+	if (pool->nfree == pool->ncredited && !mem_provide(mem, class, 1, QC_URGENCY_REPLAYS))
 		return 0;
 	return mem_take_object(mem, class);
 }
@@ -445,7 +364,8 @@ qc_mem_alloc(QcMem *mem, QcClass class)
 QcRef
 qc_mem_alloc_credited(QcMem *mem, QcClass class)
 {
-	qc_mem_uncredit(mem, class, 1);
+	assert(mem->pools[class].ncredited > 0);
+	mem->pools[class].ncredited--;
 	return mem_take_object(mem, class);
 }
 
@@ -465,6 +385,8 @@ qc_mem_free(QcMem *mem, QcClass class, QcRef ref)
 	pool->nfree++;
 	if (page->nfree == 1 || !mem_page_stays(page, &class_info[class]))
 		mem_relist_page(mem, mem_page_of(ref), page->nfree == 1);
+	if (page->list == QC_PAGE_EMPTY)
+		mem_return_pages(mem, class);
 }
 
 /* Behind the objects that a page has handed out, it may hold leftovers of another class. */
@@ -488,20 +410,27 @@ qc_mem_next(const QcMem *mem, QcClass class, QcRef after)
 
 	if (page->class == class && page->list != QC_PAGE_EMPTY && next < page->nused_ever)
 		return number * page_units + next * units;
-	return (uint64_t) (number + 1) * QC_PAGE_SIZE < mem->next_page ? (number + 1) * page_units : 0;
+	for (int i = 1; (uint64_t) ++number * QC_PAGE_SIZE < mem->next_page; i++)
+	{
+		if (i == NEXT_PAGES || mem_page_at(mem, number)->class == class)
+			return number * page_units;
+	}
+	return 0;
 }
 
 int64_t
 qc_mem_headroom(const QcMem *mem)
 {
-	uint64_t	bytes = mem->left[QC_BUDGET_STATE];
+	return (int64_t) mem->left[QC_BUDGET_STATE] - (int64_t) mem_bytes_reserved(mem, QC_URGENCY_ADDS);
+}
 
-	for (int i = 0; i < QC_CLASS_COUNT; i++)
-	{
-		if (mem->nempty[i] > 0 && class_info[i].budget == QC_BUDGET_STATE)
-			bytes += (uint64_t) mem_surplus_pages(mem, (QcClass) i) * QC_PAGE_SIZE;
-	}
-	return (int64_t) bytes - (int64_t) mem_bytes_reserved(mem, QC_URGENCY_ADDS, 0);
+int64_t
+qc_mem_at_hand(const QcMem *mem, QcClass class)
+{
+	const QcPool *pool = &mem->pools[class];
+	uint32_t	most = pool->ncredited + 2 * class_info[class].per_page;
+
+	return (int64_t) (pool->nfree < most ? pool->nfree : most) * class_info[class].bytes;
 }
 
 void
@@ -524,6 +453,12 @@ qc_mem_name_class(size_t len)
 	if (len <= 64)
 		return QC_CLASS_NAME64;
 	return len <= 128 ? QC_CLASS_NAME128 : QC_CLASS_NAME256;
+}
+
+uint32_t
+qc_mem_name_bytes(size_t len)
+{
+	return class_info[qc_mem_name_class(len)].bytes;
 }
 
 void

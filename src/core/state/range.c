@@ -11,6 +11,7 @@
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/log.h"
+#include "core/state/share.h"
 #include "core/state/steps.h"
 #include "core/state/tree.h"
 #include "core/state/walk.h"
@@ -248,6 +249,7 @@ range_free_next(QcState *st, QcPartition *partition, QcRef prev)
 	qc_tree_remove(st, &range_tree, &partition->aborted_tree, ref);
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
+	qc_share_charge(st, partition, QC_HOLDS_GAPS, -QC_BYTES_PENDING);
 }
 
 /*
@@ -293,6 +295,7 @@ range_insert_after(QcState *st, QcPartition *partition, QcRef prev, const QcAbor
 	if (partition->aborted.tail == prev)
 		partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
+	qc_share_charge(st, partition, QC_HOLDS_GAPS, QC_BYTES_PENDING);
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 	(void) range_merge_following(st, partition, ref);
 	if (prev == 0)
@@ -346,6 +349,7 @@ qc_range_append(QcState *st, QcPartition *partition, QcRef ref)
 		partition->aborted.head = ref;
 	partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
+	qc_share_charge(st, partition, QC_HOLDS_GAPS, QC_BYTES_PENDING);
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 }
 

@@ -18,7 +18,7 @@
 
 /* An object must fit the bytes that its class hands out. */
 _Static_assert(sizeof(QcQueue) <= 640, "queue");
-_Static_assert(sizeof(QcGroup) <= 256, "group");
+_Static_assert(sizeof(QcGroup) <= QC_BYTES_GROUP, "group");
 _Static_assert(sizeof(QcPartition) <= 192, "partition");
 _Static_assert(sizeof(QcCursor) <= 112, "cursor");
 _Static_assert(sizeof(QcLease) <= 128, "lease");

@@ -78,6 +78,8 @@ timer_create(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t 
 		return 0;
 	timer->target = target;
 	timer->kind = (uint8_t) kind;
+	if (kind == QC_TIMER_FLIGHT)
+		st->mem.nretry_timers++;
 	timer_start(st, timer, when, monotonic);
 	return ref;
 }
@@ -139,9 +141,14 @@ timer_stop(QcState *st, QcTimer *timer)
 void
 qc_timer_disarm(QcState *st, QcRef *timer)
 {
+	QcTimer    *armed;
+
 	if (*timer == 0)
 		return;
-	timer_stop(st, QC_AT(st, QcTimer, *timer));
+	armed = QC_AT(st, QcTimer, *timer);
+	if (armed->kind == QC_TIMER_FLIGHT)
+		st->mem.nretry_timers--;
+	timer_stop(st, armed);
 	qc_mem_free(&st->mem, QC_CLASS_TIMER, *timer);
 	*timer = 0;
 }

@@ -123,7 +123,7 @@ report_hint_memory_full(const QcError *err)
 	const QlogMemorySetting *setting = qlog_memory_setting_in(err->text);
 
 	if (strstr(err->text, "would be enough") != NULL)
-		return "Raise \"qlog.state_memory\" to that size and restart the server, or acknowledge messages, purge dead letters or drop a queue: these have room of their own.";
+		return "Raise \"qlog.state_memory\" to that size and restart the server, or acknowledge, cancel or purge messages of the queue that holds most: these calls have room of their own.";
 	if (setting == NULL)
 		return NULL;
 	if (strstr(err->text, "last ran with") != NULL)

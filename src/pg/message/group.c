@@ -200,7 +200,10 @@ group_make_cursors(QcGroup *group, QcPartition *partition, QcUrgency urgency, St
 	uint32		used;
 
 	qc_assert_exclusive(qlog_state);
-	if (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, credited, urgency))
+
+	/* A scan was judged by its share before it roused its sleepers. */
+	if (partition == NULL ? !qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, credited, urgency) :
+		!qc_shortage_credit_cursors(qlog_state, group, credited, urgency))
 		return false;
 	searches->group = group->id;
 	searches->time = group->start_at;
@@ -288,14 +291,15 @@ group_prepare_scan(QcGroup *group, QcUrgency urgency)
 		return true;
 	queue_id = QC_AT(qlog_state, QcQueue, group->queue)->id;
 	group_id = group->id;
-	while (!qc_mem_credit(&qlog_state->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX, urgency))
+	while (!qc_shortage_credit_cursors(qlog_state, group, QC_POP_UNSCANNED_MAX, urgency))
 	{
 		if (!qc_evict_for_room(qlog_state, &room))
 			return false;
+		queue = qc_queue_by_id(qlog_state, queue_id);
+		if ((group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, group_id)) == NULL)
+			return true;
 	}
-	queue = qc_queue_by_id(qlog_state, queue_id);
-	group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, group_id);
-	status = group == NULL ? QC_OK : qc_rouse_for_scan(qlog_state, group, &room, &err);
+	status = qc_rouse_for_scan(qlog_state, group, &room, &err);
 	qc_mem_uncredit(&qlog_state->mem, QC_CLASS_CURSOR, QC_POP_UNSCANNED_MAX);
 	if (status != QC_FULL)
 		qlog_rouse_check(status, &err);

@@ -329,33 +329,6 @@ pop_as_measured(const Pop *pop)
 	return true;
 }
 
-/*
- * The pop has no credit for a flight, and perhaps none for a lease. Returns POP_LEASE if its one
- * message is a retry that can go out all the same. Otherwise it turns to a retry in another partition,
- * or ends as if it had found nothing. The caller holds the state lock exclusively.
- */
-static PopState
-pop_without_flight(const Pop *pop)
-{
-	QcPartition *partition = qc_partition_by_id(qlog_state, pop->runs[0].partition);
-	QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
-	QcGroup    *group = qc_group_by_id(qlog_state, queue, pop->group_id);
-	QcPopRequest request = {.queue = queue, .group = group, .partition = pop->by_partition ? partition : NULL};
-	bool		has_lease = pop->small->plan.needs.nleases > 0;
-
-	qc_assert_exclusive(qlog_state);
-	if (has_lease && pop->runs[0].first < qc_cursor_of(qlog_state, partition, group)->fetch)
-		return POP_LEASE;
-	if (has_lease && !pop->by_partition && group->nretrying > 0)
-	{
-		qc_shortage_seek_retry(qlog_state, group);
-		return POP_RACED;
-	}
-	qc_shortage_note(qlog_state, group, has_lease ? QC_LACKS_FLIGHT : QC_LACKS_LEASE);
-	pop_found_nothing(pop, &request);
-	return POP_EMPTY;
-}
-
 static uint32
 pop_count_chosen(const Pop *pop)
 {
@@ -364,6 +337,69 @@ pop_count_chosen(const Pop *pop)
 	for (uint32 i = 0; i < pop->nruns; i++)
 		messages += pop->runs[i].count;
 	return messages;
+}
+
+/*
+ * Take the messages that were never delivered out of the chosen runs, but for the first `room`. Retries
+ * have their flights already, and come first in each partition. Returns true if any was taken out.
+ */
+static bool
+pop_keep_fresh(Pop *pop, const QcGroup *group, uint32 room)
+{
+	uint32		kept = 0;
+	bool		cut = false;
+
+	for (uint32 i = 0; i < pop->nruns; i++)
+	{
+		QcRun		run = pop->runs[i];
+		uint64		fetch = qc_cursor_of(qlog_state, qc_partition_by_id(qlog_state, run.partition), group)->fetch;
+		uint32		retries = run.first >= fetch ? 0 : (uint32) Min(run.count, fetch - run.first);
+		uint32		fresh = Min(run.count - retries, room);
+
+		cut |= retries + fresh < run.count;
+		room -= fresh;
+		run.count = retries + fresh;
+		if (run.count > 0)
+			pop->runs[kept++] = run;
+	}
+	pop->nruns = kept;
+	return cut;
+}
+
+/*
+ * Cut the chosen messages down to what the credit and the queue's share allow, and return POP_LEASE if
+ * any is left. Otherwise the pop turns to a retry in another partition, or ends as if it had found
+ * nothing. The caller holds the state lock exclusively.
+ */
+static PopState
+pop_fit_memory(Pop *pop)
+{
+	const QcPlanNeeds *credit = &pop->small->plan.needs;
+	QcQueue    *queue = qc_queue_by_id(qlog_state, pop->queue->id);
+	QcGroup    *group = qc_group_by_id(qlog_state, queue, pop->group_id);
+	QcPopRequest request = {.queue = queue, .group = group};
+	uint32		chosen = pop_count_chosen(pop);
+	uint32		room = qc_shortage_may_take(qlog_state, group, Min(chosen, credit->nflights));
+	bool		has_lease = pop->taken > 0 || (credit->nleases > 0 && qc_shortage_may_lease(qlog_state, group));
+
+	qc_assert_exclusive(qlog_state);
+	if (has_lease && room == chosen)
+		return POP_LEASE;
+	if (pop->by_partition)
+		request.partition = qc_partition_by_id(qlog_state, pop->runs[0].partition);
+	if (!has_lease || pop_keep_fresh(pop, group, room))
+		qc_shortage_note(qlog_state, group, has_lease ? QC_LACKS_FLIGHT : QC_LACKS_LEASE);
+	if (has_lease && pop->nruns > 0)
+		return POP_LEASE;
+	if (pop->taken > 0)
+		return POP_EMPTY;
+	if (has_lease && !pop->by_partition && group->nretrying > 0)
+	{
+		qc_shortage_seek_retry(qlog_state, group);
+		return POP_RACED;
+	}
+	pop_found_nothing(pop, &request);
+	return POP_EMPTY;
 }
 
 /*
@@ -395,7 +431,7 @@ pop_put_delivery(Pop *pop)
 		return next;
 	if (pop->measured && !pop_as_measured(pop))
 		return POP_RACED;
-	if (pop->small->plan.needs.nflights == 0 && (next = pop_without_flight(pop)) != POP_LEASE)
+	if ((next = pop_fit_memory(pop)) != POP_LEASE)
 		return next;
 	if (!qlog_xact_leases_credit_in_passing(pop_count_chosen(pop)))
 		return POP_MAKE_ROOM;
@@ -526,7 +562,6 @@ pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
 	plan->needs.nflights = nflights;
 	plan->needs.nleases = pop->taken == 0;
 	plan->spares_residents = pop->roused;
-	pop->limit = Max(nflights, 1);
 	qc_error_clear(&err);
 	if (qlog_append_try_begin(plan, &err) == QC_OK)
 		return true;
@@ -536,22 +571,15 @@ pop_try_credit(Pop *pop, QcPlan *plan, uint32 nflights)
 }
 
 /*
- * Get the credit for a delivery, and with it the state lock. If state memory is short, halve
- * pop->limit until the flights fit.
- *
- * If not even one fits, try the last resort (core/delivery/shortage.h). A credit for a lease alone
- * is enough for one message that has been delivered before. Failing that too, the pop takes the lock
- * with no credit for objects, to find out whether it misses any message.
+ * Get the credit for a delivery, and with it the state lock. If even the reserve is short, ask for fewer
+ * flights, and at last for a lease alone, which is enough for retries. Failing that too, the pop takes
+ * the lock with no credit for objects, to find out whether it misses any message.
  *
  * A further slice gives up instead, and only then is the result false.
  */
 static bool
 pop_begin_append(Pop *pop, QcPlan *plan)
 {
-	QcQueue    *queue;
-	QcGroup    *group;
-	bool		idle;
-
 	for (uint32 n = pop->limit; n > 0; n /= 2)
 	{
 		if (pop_try_credit(pop, plan, n))
@@ -559,13 +587,7 @@ pop_begin_append(Pop *pop, QcPlan *plan)
 	}
 	if (pop->taken > 0)
 		return false;
-	qlog_lock_state_shared();
-	queue = qc_queue_by_id(qlog_state, pop->queue->id);
-	group = queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, pop->group.text, pop->group.len);
-	plan->last_resort = group != NULL && qc_shortage_last_resort(qlog_state, group, false);
-	idle = plan->last_resort && qc_shortage_last_resort(qlog_state, group, true);
-	qlog_unlock_state();
-	if (!(idle && pop_try_credit(pop, plan, 1)) && !pop_try_credit(pop, plan, 0))
+	if (!pop_try_credit(pop, plan, 0))
 	{
 		plan->needs.nleases = 0;
 		qlog_append_begin(plan);

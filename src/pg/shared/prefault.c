@@ -9,7 +9,7 @@
 #include "pg/shared/shmem.h"
 
 #define OS_PAGE			4096	/* the smallest that any platform has */
-#define AHEAD_BYTES		(4 * QC_PAGE_SIZE)	/* one entry may need new pages for several classes */
+#define AHEAD_BYTES		(4 * QC_BUDGET_UNIT)	/* one entry may need new pages for several classes */
 #define OBJECT_BYTES	128		/* a generous average */
 #define MANY_OBJECTS	32		/* from here on, the pages in use are mapped too */
 #define CHEAP_BYTES		(16 * 1024 * 1024)	/* take about 2 ms to map */
@@ -54,7 +54,7 @@ qlog_prefault_state(uint64 objects)
 bool
 qlog_prefault_done(uint64 objects)
 {
-	return objects < MANY_OBJECTS || qlog_state->mem.next_page <= used_touched + MANY_OBJECTS * QC_PAGE_SIZE;
+	return objects < MANY_OBJECTS || qlog_state->mem.next_page <= used_touched + MANY_OBJECTS * QC_BUDGET_UNIT;
 }
 
 bool
@@ -90,7 +90,7 @@ qlog_prefault_range(uint64 offset, uint64 bytes)
 	uint64		end = Min(offset + bytes, qlog_state->mem.size);
 
 #ifdef MADV_POPULATE_READ
-	uintptr_t	first = TYPEALIGN_DOWN(QC_PAGE_SIZE, (uintptr_t) qlog_state + offset);
+	uintptr_t	first = TYPEALIGN_DOWN(QC_BUDGET_UNIT, (uintptr_t) qlog_state + offset);
 
 	if (offset >= end || madvise((void *) first, (uintptr_t) qlog_state + end - first, MADV_POPULATE_READ) == 0 || errno != EINVAL)
 		return;

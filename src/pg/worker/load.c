@@ -95,7 +95,7 @@ load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value
 	uint64		next = qlog_state->mem.next_page;
 
 	/* A fault for each new page would take a third of the time of a large load. */
-	if (next + QC_PAGE_SIZE >= *mapped)
+	if (next + QC_BUDGET_UNIT >= *mapped)
 	{
 		*mapped = Max(*mapped, next);
 		qlog_prefault_range(*mapped, MAP_BYTES);

@@ -26,6 +26,7 @@
 #include "core/delivery/due.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/shortage.h"
+#include "core/state/share.h"
 #include "core/state/timer.h"
 
 #define EXPIRED_MAX 64			/* leases released by one entry */
@@ -192,6 +193,7 @@ timer_review_shortage(void)
 {
 	static int64 log_at = 0;
 	char		name[QLOG_NAME_MAX + 1] = {0};
+	char		holders[256];
 	const QcGroup *group;
 	uint64		needed = 0;
 
@@ -206,6 +208,7 @@ timer_review_shortage(void)
 
 		memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
 		needed = qc_shortage_needed(qlog_state, group);
+		qc_share_explain(qlog_state, queue, holders, sizeof(holders));
 	}
 	qc_shortage_review(qlog_state);
 	qlog_unlock_state();
@@ -215,8 +218,8 @@ timer_review_shortage(void)
 	ereport(LOG,
 			(errcode(ERRCODE_OUT_OF_MEMORY),
 			 errmsg("qlog: pops of queue \"%s\" are held back because \"qlog.state_memory\" is full", name),
-			 errdetail("The view qlog_blocked_partitions lists all partitions that wait for memory."),
-			 errhint("Answer leased messages, purge dead letters or drop a queue. Or raise \"qlog.state_memory\" to at least %llu kB and restart the server.",
+			 errdetail("The %s. The view qlog_blocked_partitions lists all partitions that wait for memory.", holders),
+			 errhint("Acknowledge or purge messages of the queue that holds most. Or raise \"qlog.state_memory\" to at least %llu kB and restart the server.",
 					 (unsigned long long) needed / 1024)));
 }
 

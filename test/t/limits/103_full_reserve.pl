@@ -50,7 +50,8 @@ sub others_work
 }
 
 others_work('leases');
-is($node->sql(q{select ready, blocked + leased from qlog_stat_consumer_groups where queue = 'hog'}), '0|70000', 'its messages count as blocked');
+ok($node->wait_until(sub { hog(1000) && $node->sql(q{select ready, blocked + leased from qlog_stat_consumer_groups where queue = 'hog'}) eq '0|70000' },
+	'its messages to count as blocked'), 'its messages count as blocked');
 $node->wait_for_log(qr/pops of queue "hog" are held back.*HINT: .* at least \d+ kB/s);
 is(scalar(() = slurp_file($node->logfile) =~ /are held back/g), 1, 'the server log says so once');
 
@@ -71,9 +72,10 @@ foreach my $wait ("select count(*) from queue_pop('hog', lease => '1 h', wait =>
 }
 hog(1000);
 
-# Each waiting retry needs a timer, and there is no room for all of them.
-cmp_ok($node->sql(q{select sum(queue_nack(lease_id)) from qlog_leases}), '>', 10000, 'the hog can give everything back');
-cmp_ok($node->sql(q{select delayed from qlog_stat_queues where queue = 'hog'}), '>', 1000, 'and many of its messages wait');
+# Each waiting retry needs a timer, which lies in the room for its answer.
+my $nacked = $node->sql(q{select sum(queue_nack(lease_id)) from qlog_leases});
+cmp_ok($nacked, '>', 10000, 'the hog can give everything back');
+is($node->sql(q{select delayed from qlog_stat_queues where queue = 'hog'}), $nacked, 'and no retry comes early');
 others_work('retries');
 is($node->sql(q{select queue_drop('unused')}), 't', 'a drop has room');
 
@@ -95,13 +97,14 @@ is($node->sql(q{select queue_reject(lease_id) from queue_pop('calm')}), 1, 'anot
 cmp_ok($node->sql(q{select queue_purge_dead('bad')}), '>', 20000, 'the letters can be purged');
 $node->poll_sql(q{select count(*) = 100 from queue_pop('bad', 100, auto_ack => true)});
 
-# With no room for a flight, a pop finds the one due retry behind many partitions with new messages.
-$node->sql(q{select count(queue_push('wide', i::text, 'p' || i)) from generate_series(1, 200) i;
-	select count(queue_push('hog', '1')) from generate_series(1, 50000)});
-my ($first) = map { $node->sql(q{select lease_id from queue_pop('wide', lease => '1 h')}) } 1, 2;
-hog(1000);
-is($node->sql(q{select count(*) from queue_pop('wide')}), 0, 'a group with leases gets no new message');
-is($node->sql("select from queue_release($first); select payload from queue_pop('wide')"), 1, 'but it gets its retry');
+# With no room for a flight, a pop finds the due retries behind many partitions with new messages, and takes them in one batch.
+$node->sql(q{select count(queue_push('wide', '0', 'p' || i)) from generate_series(1, 200) i;
+	select count(queue_push('wide', '1')) from generate_series(1, 50000)});
+my $first = $node->sql(q{select min(lease_id) from queue_pop('wide', 30, lease => '1 h')});
+exhaust('wide', 1000, '');
+$node->sql(q{select count(queue_push('calm', '1', delay => '1 day')) from generate_series(1, 1000)});
+is($node->sql(q{select count(*) from queue_pop('wide')}), 0, 'a group beyond the share gets no new message');
+is($node->sql("select from queue_release($first); select count(*) from queue_pop('wide', 1000)"), 30, 'but it gets its retries');
 is($node->sqlstate($_), undef, $_)
   foreach "select queue_renew(lease_id, '1 h') from qlog_leases", "select queue_purge('bad')", "select queue_unsubscribe('calm', '')",
   'select queue_ack_all(array_agg(lease_id)) from qlog_leases', 'drop extension qlog';
