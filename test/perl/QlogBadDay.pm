@@ -188,7 +188,7 @@ sub run
 {
 	my ($megabytes, @days) = @_;
 	my $node = QlogNode->started('main',
-		conf => [ "qlog.state_memory = '${megabytes}MB'", map { "qlog.${_}_memory = '" . 256 * $megabytes . "kB'" } qw(dedup index) ]);
+		conf => [ "qlog.state_memory = '${megabytes}MB'", "qlog.retention_naptime = '1s'", map { "qlog.${_}_memory = '" . 256 * $megabytes . "kB'" } qw(dedup index) ]);
 
 	$node->sql('create role pusher; create database healthy');
 	$node->safe_psql('healthy', $HEALTHY);

@@ -46,7 +46,8 @@ test_pages_return(void)
 		CHECK_U64(use.objects, 0);
 		n = fill(mem, classes[c], refs);
 		qc_mem_class_use(mem, classes[c], &use);
-		CHECK_U64(use.page_bytes, (PAGES - c) * QC_PAGE_SIZE);	/* each class before it keeps one page */
+		CHECK_U64(use.page_bytes, (PAGES - c) * QC_PAGE_SIZE);	/* each class before it keeps one
+																 * page */
 		CHECK_U64(use.objects, n);
 		CHECK(use.bytes > PAGES * (QC_PAGE_SIZE - 640));
 		CHECK_U64(qc_mem_alloc(mem, QC_CLASS_LEASE), 0);

@@ -40,6 +40,15 @@ share_held(QcState *st, const QcQueue *queue, int64_t held[QC_HOLDS_COUNT])
 	return total;
 }
 
+/* Return the bytes of the partitions that can go to sleep. A flight keeps at most one resident. */
+static int64_t
+share_idle(const int64_t held[QC_HOLDS_COUNT])
+{
+	int64_t		idle = held[QC_HOLDS_PARTITIONS] - held[QC_HOLDS_FLIGHTS] / QC_SHARE_FLIGHT * QC_SHARE_PARTITION;
+
+	return idle > 0 ? idle : 0;
+}
+
 /* Dead letters count with the flights that they were, or a group could reject without end. */
 static int64_t
 share_held_of_kind(QcState *st, const QcDemand *demand)
@@ -73,7 +82,10 @@ share_balance(QcState *st, const QcDemand *demand)
 
 	balance.total = share_held(st, demand->queue, held);
 	balance.of_kind = share_held_of_kind(st, demand);
-	balance.factor = demand->kind == QC_HOLDS_PARTITIONS ? PARTITIONS_FACTOR : 1;
+	if (demand->kind == QC_HOLDS_PARTITIONS)
+		balance.factor = PARTITIONS_FACTOR;
+	else
+		balance.total -= share_idle(held);
 
 	/* A pop is judged after it has taken its credit, which must not count against it. */
 	if (demand->kind >= QC_HOLDS_FLIGHTS)
@@ -218,18 +230,15 @@ qc_share_check_gap(QcState *st, const QcPartition *partition, QcError *err)
 	return qc_share_admits(st, &demand) ? QC_OK : qc_share_refuse(st, &demand, err);
 }
 
-/* A flight keeps at most one partition resident. */
 void
 qc_share_use(QcState *st, const QcQueue *queue, QcShareUse *use)
 {
 	ShareBalance balance = share_worst_balance(st);
-	int64_t		idle;
 
 	qc_assert_locked(st);
-	use->total = balance.total = share_held(st, queue, use->held);
+	use->total = share_held(st, queue, use->held);
+	use->firm = balance.total = use->total - share_idle(use->held);
 	balance.of_kind = balance.usable;
-	idle = use->held[QC_HOLDS_PARTITIONS] - use->held[QC_HOLDS_FLIGHTS] / QC_SHARE_FLIGHT * QC_SHARE_PARTITION;
-	use->firm = use->total - (idle > 0 ? idle : 0);
 	use->room = share_most_allowed(&balance, balance.usable);
 	use->full = use->room == 0 ? 1 : (double) use->firm / (double) (use->firm + use->room);
 }

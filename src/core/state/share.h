@@ -8,8 +8,8 @@
  *
  * A queue beyond the share must still be able to empty itself. It may therefore hold a sixteenth of the
  * share in each kind, whatever else it holds. For flights and leases that goes for each of its groups.
- * Partitions have a larger share than the other kinds, so that those which can sleep have room to
- * come and go beside those which cannot.
+ * Partitions that can sleep count only against further partitions, and those have a larger share. So
+ * they have room to come and go beside the objects that stay.
  *
  * Only work that makes lasting objects is judged. Plain pushes, answers, purges, seeks and drops are
  * not, and neither is a replay. Objects are counted where they are made and freed, so every start and

@@ -1,4 +1,4 @@
-# A healthy queue beside each kind of bad day in another database, with the least state memory (QlogBadDay).
+# A healthy queue beside another database's retries, leases and delayed messages, with the least state memory (QlogBadDay).
 
 use strict;
 use warnings;
@@ -6,5 +6,5 @@ use warnings;
 use QlogBadDay;
 use Test::More;
 
-QlogBadDay::run(4, grep { !/deploy|dedup/ } QlogBadDay::days());
+QlogBadDay::run(4, qw(outage no_answers reminders));
 done_testing();

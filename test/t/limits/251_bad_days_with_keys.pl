@@ -1,0 +1,10 @@
+# A healthy queue beside another database's many keys, with the least state memory (QlogBadDay).
+
+use strict;
+use warnings;
+
+use QlogBadDay;
+use Test::More;
+
+QlogBadDay::run(4, qw(keys keyed_outage forgotten_group));
+done_testing();
