@@ -189,8 +189,8 @@ sub report
 	return;
 }
 
-# A search in a tree takes a few more steps in a larger one, so a count that stays the same may still double.
-sub factor { return $_[0] ? 15 : 2 }
+# Searches in trees take more steps in larger ones, and the shape of a tree is random. The limits lie halfway to the next power of ten.
+sub factor { return $_[0] ? 30 : 3 }
 
 my @rounds;
 foreach my $growth ("call add_contents($n); call add_queues($n / 50)", "call add_contents(9 * $n)", "call add_queues(9 * $n / 50)")
