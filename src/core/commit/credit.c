@@ -13,6 +13,7 @@
 
 #include "core/commit/admit.h"
 #include "core/base/search.h"
+#include "core/commit/charge.h"
 #include "core/commit/plan_int.h"
 #include "core/delivery/group.h"
 #include "core/delivery/standing.h"
@@ -104,20 +105,19 @@ credit_only_creates_dead_sides(const QcPlan *plan)
 static QcUrgency
 credit_urgency(const QcPlan *plan)
 {
-	if (plan->last_resort)
-		return QC_URGENCY_LAST_RESORT;
 	if (credit_only_dead_letters(plan) || credit_only_creates_dead_sides(plan))
-		return QC_URGENCY_BURIES;
-	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
+		return QC_URGENCY_LAST_RESORT;
+	if (plan->needs.ntimers > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
 		(plan->needs.ngroups > 0 && plan->needs.names[0] + plan->needs.names[1] +
 		 plan->needs.names[2] + plan->needs.names[3] > 0))
 		return QC_URGENCY_ADDS;
-	if (plan->needs.nleases > 0 || plan->needs.nflights > 0)
+	if (plan->nappends > 0 || (plan->needs.nflights > 0 && plan->effects != NULL))
 		return QC_URGENCY_DELIVERS;
 
-	/* These objects stay, so they must not use up the room of answers. */
-	if (plan->needs.npending > 0 || (plan->needs.nsought > 0 && plan->ordered))
-		return QC_URGENCY_CANCELS;
+	/* These objects stay, so they must not use up the room of acks and drops. */
+	if (plan->needs.nleases > 0 || plan->needs.nflights > 0 || plan->needs.npending > 0 ||
+		(plan->needs.nsought > 0 && plan->ordered))
+		return QC_URGENCY_LAST_RESORT;
 	return QC_URGENCY_EMPTIES;
 }
 
@@ -594,6 +594,12 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		return QC_BUSY;
 	}
 	wants = credit_wants(plan);
+	status = qc_charges_judge(st, plan, err);
+	if (status != QC_OK)
+	{
+		*lack = QC_LACK_STATE;
+		return status;
+	}
 	status = credit_objects(st, &wants, credit_urgency(plan), lack, err);
 	if (status != QC_OK)
 		return status;

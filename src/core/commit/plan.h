@@ -112,6 +112,15 @@ typedef struct QcPlanNeeds
 	uint32_t	names[4];		/* per name class */
 } QcPlanNeeds;
 
+/* What a plan adds to the memory that one queue holds (core/commit/charge.h). */
+typedef struct QcPlanCharge
+{
+	uint64_t	queue;
+	QcHolding	kind;
+	uint32_t	partitions;		/* new ones, whose cursors are not in `bytes` */
+	int64_t		bytes;
+} QcPlanCharge;
+
 /* An entry on its way into the logs. It lives in the private memory of the committing process. */
 typedef struct QcPlan
 {
@@ -122,7 +131,6 @@ typedef struct QcPlan
 	bool		ordered;		/* its decision is logged as it is settled (order.h) */
 	bool		grows;			/* adds new data, so a full disk refuses it */
 	bool		spares_residents;	/* no partition is evicted to make room for it */
-	bool		last_resort;	/* deliver: its credit has QC_URGENCY_LAST_RESORT */
 	uint32_t	pid;			/* of the backend, for views */
 	uint32_t	owner;			/* deliver: as QcApply.owner */
 
@@ -151,6 +159,8 @@ typedef struct QcPlan
 	QcPlanNeeds needs;
 	uint64_t   *made;			/* partitions that the entry makes, ascending */
 	uint32_t	nmade;
+	uint32_t	ncharges;
+	QcPlanCharge *charges;
 
 	/* Another plan of the transaction, whose altered queue limits apply to this one. */
 	const struct QcPlan *defined_by;

@@ -87,6 +87,17 @@ typedef struct QcVolume
 	uint64_t	bytes;
 } QcVolume;
 
+/* The kinds of state memory that a queue is charged for (share.h). */
+typedef enum QcHolding
+{
+	QC_HOLDS_PARTITIONS,		/* the resident ones, with their names and cursors */
+	QC_HOLDS_SIDE_ITEMS,		/* with their timers */
+	QC_HOLDS_GAPS,
+	QC_HOLDS_FLIGHTS,			/* from here on, its groups keep the count */
+	QC_HOLDS_LEASES,
+	QC_HOLDS_COUNT
+} QcHolding;
+
 /* A queue: its definition, its partitions and groups, and its counters. */
 typedef struct QcQueue
 {
@@ -174,6 +185,8 @@ typedef struct QcQueue
 	QcRef		chunks;			/* tree of QcSleepChunk; 0 if no partition sleeps */
 	uint32_t	ids_left;		/* in the run of partition ids that begins at next_id */
 	uint64_t	next_id;
+
+	uint32_t	held[QC_HOLDS_FLIGHTS]; /* in units of QC_REF_UNIT; never stored */
 } QcQueue;
 
 /* One element of a queue's ACL, as PostgreSQL's aclitem; in the order of the array. */
@@ -253,6 +266,8 @@ typedef struct QcGroup
 	QcLink		lacking;		/* in QcState.lacking */
 	uint32_t	lacks;			/* QC_LACKS_* of wait.h */
 	uint32_t	nretrying;		/* cursors with offers_retry */
+	uint32_t	nflights;		/* these two count against the queue's share (share.h) */
+	uint32_t	nleases;
 
 	/* Sleeping (sleep.h), never stored. */
 	QcList		backlogs;		/* of sleepers with something to deliver */
@@ -688,6 +703,7 @@ typedef struct QcState
 	QcList		wakes;			/* woken, latch not set yet; empty whenever the lock is free */
 	QcList		turns;			/* woken before, oldest first */
 	QcList		lacking;		/* groups that wait for state memory */
+	uint64_t	largest_queue;	/* id of the one that was last seen to hold most of it (share.h) */
 	QcList		wait_buckets[QC_WAIT_BUCKETS];	/* waiters for one partition */
 
 	/* A ring of the queues that were replaced last (succession.h); never stored. */

@@ -55,6 +55,7 @@
 
 #include "core/checkpoint/rows.h"
 #include "core/dir/dir.h"
+#include "core/state/share.h"
 
 #include "store/store.h"
 
@@ -451,7 +452,7 @@ checkpoint_has_work(bool *urgent)
 	found = ready || qlog_state->ndirty > 0 || qlog_state->seq != qlog_state->checkpoint_seq ||
 		batch.nremoved > 0 || qlog_shared->lacking_file != 0 || qlog_checkpoint_is_requested();
 	*urgent = qlog_checkpoint_is_requested() || (batch.removing && batch.nremoved > 0) || qlog_state->ndirty > DIRTY_MAX ||
-		qlog_state->counters.bytes - seen.bytes > CHECKPOINT_BYTES ||
+		qc_share_wants_checkpoint(qlog_state) || qlog_state->counters.bytes - seen.bytes > CHECKPOINT_BYTES ||
 		qlog_state->counters.entries - seen.entries > ENTRIES_MAX;
 	if (*urgent)
 		seen = qlog_state->counters;
