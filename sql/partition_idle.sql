@@ -17,17 +17,19 @@ $$ SELECT sum(acked)::bigint FROM (SELECT queue_ack(lease_id, array_agg(message_
 
 SELECT queue_create('idle', '{"partition_idle": "1 s", "retry_limit": 0}');
 SELECT count(*) FROM queue_push_batch('idle', ARRAY['1', '2', '3', '4', '5', '6'], ARRAY['a', 'b', 'c', 'd', 'e', 'f']);
--- a: consumed. b: not. c: leased. d: its message is dead. e: a delayed message is for it. f: consumed by one of two groups.
+-- a: consumed. b: not. c: leased. d: its dead letter knows the name. e: a delayed message is for it. f: consumed by one of two groups.
 SELECT queue_subscribe('idle', 'second', 'oldest');
 SELECT queue_ack(lease_id, array_agg(message_id)) FROM queue_pop('idle', 10, consumer_group => 'second', max_partitions => 10) WHERE partition <> 'f' GROUP BY lease_id;
 SELECT consume('idle', 'a'), consume('idle', 'e'), consume('idle', 'f');
 SELECT payload FROM queue_pop('idle', 1, partition => 'c');
 SELECT queue_reject(lease_id) FROM queue_pop('idle', 1, partition => 'd');
 SELECT queue_push('idle', '7', 'e', deliver_at => now() + interval '1 day') IS NOT NULL AS id;
-SELECT partitions('idle', 'b c d e f');
+SELECT partitions('idle', 'b c e f');
 -- What kept them ends.
 SELECT queue_ack(lease_id) FROM qlog_leases WHERE queue = 'idle' AND consumer_group = '';
-SELECT queue_purge_dead('idle');
+SELECT queue_redrive('idle');
+SELECT consume('idle', 'd');
+SELECT payload FROM queue_pop('idle', partition => 'd', consumer_group => 'second', auto_ack => true);
 SELECT partitions('idle', 'b e f');
 SELECT consume('idle', 'b');
 SELECT queue_unsubscribe('idle', 'second');

@@ -62,13 +62,13 @@ record_check_entry(const DumpLog *log, const QcRecord *record, const QcEntry *en
 
 /* ---- printing ---- */
 
-/* Print one message. Binary and encrypted data is always printed in hexadecimal. */
+/* Print one message. Binary data is always printed in hexadecimal. */
 static void
 record_print_message(Dump *dump, uint64_t position, const QcMessage *message)
 {
 	DumpRow    *row = &dump->row;
 	bool		as_hex = dump->options.payload == DUMP_PAYLOAD_HEX ||
-		(message->flags & (QC_FRAME_BINARY | QC_FRAME_ENCRYPTED)) != 0;
+		(message->flags & QC_FRAME_BINARY) != 0;
 
 	dump_row_item_begin(row, "message");
 	dump_row_u64(row, "position", position);
@@ -79,7 +79,7 @@ record_print_message(Dump *dump, uint64_t position, const QcMessage *message)
 		dump_row_string(row, "dedup_id", message->dedup_id, message->dedup_len);
 	if (message->flags & QC_FRAME_PRODUCER)
 		dump_row_string(row, "producer", message->producer, message->producer_len);
-	dump_row_flag(row, "encrypted", (message->flags & QC_FRAME_ENCRYPTED) != 0);
+	dump_row_flag(row, "encrypted", false); /* no message is, but scripts may read this member */
 	dump_row_flag(row, "binary", (message->flags & QC_FRAME_BINARY) != 0);
 	dump_row_u64(row, "bytes", message->data_len);
 	if (message->flags & QC_FRAME_HEADERS)
@@ -89,6 +89,14 @@ record_print_message(Dump *dump, uint64_t position, const QcMessage *message)
 		dump_row_string(row, "from_partition", message->partition, message->partition_len);
 		dump_row_string(row, "reason", message->reason, message->reason_len);
 	}
+	if (qc_message_has_origin(message))
+	{
+		dump_row_u64(row, "from_position", message->origin);
+		dump_row_u64(row, "deliveries", message->deliveries);
+		dump_row_u64(row, "cause", message->cause);
+	}
+	if (qc_message_has_group(message))
+		dump_row_string(row, "only_group", message->group, message->group_len);
 	if (message->flags & QC_FRAME_EXPIRES)
 		dump_row_time(row, "expires_at", message->expires_at);
 	if (message->flags & QC_FRAME_IMPORTED)

@@ -52,7 +52,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'qlog.state_memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
-          description: qlog_stat_memory shows what fills it. Purge dead letters, or raise the setting and restart.
+          description: qlog_stat_memory shows what fills it. Work that off, or raise the setting and restart.
 
       - alert: QlogDutyFailing
         expr: qlog_worker_failing == 1

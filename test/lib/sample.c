@@ -76,6 +76,11 @@ sample_full_message(void)
 	message.reason = text("no such order");
 
 	message.reason_len = 13;
+	message.origin = 77;
+	message.deliveries = 4;
+	message.cause = QC_DEAD_NACKED;
+	message.group = text("billing");
+	message.group_len = 7;
 	message.data = text("\x00\xff\x01");
 
 	message.data_len = 3;

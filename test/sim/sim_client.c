@@ -159,7 +159,9 @@ stage_dead(SimWork *work, const SimReply *reply, uint64_t side, uint64_t log)
 	uint8_t    *data = sim_arena_take(&work->p->arena, size);
 	uint8_t    *bytes = sim_arena_take(&work->p->arena, size + 64);
 	uint8_t    *hash = sim_arena_take(&work->p->arena, QC_HASH_SIZE);
-	QcMessage	message = {.flags = QC_FRAME_BINARY, .data = data, .data_len = size};
+	bool		noted = reply->damage.position % 4 == 3;	/* as version 1.0 wrote all letters */
+	QcMessage	message = {.flags = QC_FRAME_BINARY | (noted ? 0 : QC_FRAME_DEAD | QC_FRAME_ROUTE), .data = data, .data_len = size,
+		.origin = reply->damage.position, .deliveries = reply->damage.attempt, .cause = QC_DEAD_REJECTED};
 	QcWriter	frame;
 
 	/* The copy tells which message it is; its other bytes do not matter here. */
@@ -178,7 +180,7 @@ stage_dead(SimWork *work, const SimReply *reply, uint64_t side, uint64_t log)
 	{
 		.lease = reply->held->lease, .group = reply->held->group_id, .partition = reply->damage.partition,
 		.position = reply->damage.position, .attempt = reply->damage.attempt,
-		.cause = QC_DEAD_REJECTED
+		.cause = QC_DEAD_REJECTED | (noted ? 0 : QC_DEAD_IN_FRAME)
 	};
 }
 

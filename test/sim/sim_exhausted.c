@@ -123,7 +123,8 @@ put_letter(SimProc *p, const Dying *exhausted, const SimSeen *seen, QcOp *op)
 	uint8_t    *data = sim_arena_take(&p->arena, size);
 	uint8_t    *bytes = sim_arena_take(&p->arena, size + 128);
 	uint8_t    *hash = sim_arena_take(&p->arena, QC_HASH_SIZE);
-	QcMessage	message = {.flags = QC_FRAME_BINARY | QC_FRAME_DEAD, .data = data, .data_len = size};
+	QcMessage	message = {.flags = QC_FRAME_BINARY | QC_FRAME_DEAD | QC_FRAME_ROUTE, .data = data, .data_len = size,
+		.origin = exhausted->place.position, .deliveries = exhausted->place.attempt, .cause = exhausted->cause};
 	QcWriter	frame;
 
 	sim_payload_put(data, size, seen->txn, seen->index, false);
@@ -139,7 +140,7 @@ put_letter(SimProc *p, const Dying *exhausted, const SimSeen *seen, QcOp *op)
 		{
 		.group = exhausted->group, .partition = exhausted->place.partition,
 				.position = exhausted->place.position, .attempt = exhausted->place.attempt,
-				.cause = exhausted->cause
+				.cause = exhausted->cause | QC_DEAD_IN_FRAME
 		}
 	};
 }

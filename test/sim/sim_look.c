@@ -10,6 +10,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 #include "core/state/timer.h"
@@ -241,18 +242,23 @@ look_at_letters(Look *look, QcPartition *side)
 		return sim_world_fail(look->server->world, "a lane belongs to a group that has another one");
 	if (side->stable != side->next)
 		return sim_world_fail(look->server->world, "a lane is blocked");
-	for (QcRef ref = side->items.head; ref != 0; ref = QC_AT(st, QcSideItem, ref)->of_side.next)
+	for (uint64_t position = 0; position < side->next; position++)
 	{
-		const QcSideItem *letter = QC_AT(st, QcSideItem, ref);
-		SimSeen    *seen = add_seen(look);
+		const QcSideItem *note = qc_side_find(st, side, position);
+		SimSeen    *seen;
 
-		if (letter->state != QC_SIDE_ITEM_LIVE)
-			return sim_world_fail(look->server->world, "a message in a dead lane is no dead letter");
-		if (!look_at(look, side, letter->position, &hint, seen))
+		if (!qc_letters_has(st, side, position) && note != NULL)
+			return sim_world_fail(look->server->world, "a note has outlived its letter");
+		if (!qc_letters_has(st, side, position))
+			continue;
+		seen = add_seen(look);
+		if (!look_at(look, side, position, &hint, seen))
 			return false;
 		seen->group = group_number(st, group);
-		seen->attempt = letter->attempt;
-		seen->died = letter->reason != QC_DEAD_REJECTED;
+		if (note == NULL)
+			continue;
+		seen->attempt = note->attempt;
+		seen->died = note->reason != QC_DEAD_REJECTED;
 	}
 	return true;
 }

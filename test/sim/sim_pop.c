@@ -123,6 +123,11 @@ sim_read(SimProc *p, const SimPlace *place, SimSeen *seen)
 		.queue = place->queue, .partition = place->number, .position = place->position,
 		.attempt = place->attempt, .at = created_at
 	};
+	if (qc_message_has_origin(&message))
+	{
+		seen->attempt = message.deliveries;
+		seen->died = message.cause != QC_DEAD_REJECTED;
+	}
 	if (sim_payload_get(message.data, message.data_len, &seen->txn, &seen->index))
 		return true;
 	(void) qc_error_set(&p->err, QC_INTERNAL, "a message has other bytes than were pushed");

@@ -48,6 +48,10 @@ check_same(const QcMessage *a, const QcMessage *b)
 		CHECK(a->expires_at == b->expires_at);
 	if (a->flags & QC_FRAME_IMPORTED)
 		CHECK(a->pushed_at == b->pushed_at && a->attempts == b->attempts);
+	if (qc_message_has_origin(a))
+		CHECK(a->origin == b->origin && a->deliveries == b->deliveries && a->cause == b->cause);
+	if (qc_message_has_group(a))
+		CHECK_BYTES(a->group, a->group_len, b->group, b->group_len);
 	if (a->flags & QC_FRAME_DEAD)
 	{
 		CHECK_BYTES(a->partition, a->partition_len, b->partition, b->partition_len);

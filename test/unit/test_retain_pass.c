@@ -298,19 +298,19 @@ test_what_keeps_a_partition(void)
 	CHECK_U64(machine_pop(&m, 1, 300, 8, 1, true), 1);
 	CHECK_U64(look() + look(), 0);
 
-	/* its dead letter */
+	/* the note of its dead letter */
 	machine_partition(&m, 1, 400, "", QC_SIDE_DEAD);
 	dead.lease = 8;
 	machine_op_dead(&m, &dead, 1);
 	machine_settle(&m, machine_log(&m, 0, false, NULL), true);
 	remove_below(300, 3, 0);
-	CHECK_U64(partition_of(300)->aimed, 1);
+	CHECK(qc_side_may_aim_at(m.st, partition_of(300)));
 	CHECK_U64(look() + look(), 0);
 	machine_reload(&m);
-	CHECK_U64(partition_of(300)->aimed, 1);
+	CHECK(qc_side_may_aim_at(m.st, partition_of(300)));
 	machine_op_effect(&m, QC_EFFECT_PURGE_DEAD, &purged, &range, sizeof(range), 1);
 	machine_settle(&m, machine_log(&m, 0, false, NULL), true);
-	CHECK_U64(partition_of(300)->aimed, 0);
+	CHECK(!qc_side_may_aim_at(m.st, partition_of(300)));
 
 	/* a dedup id within its window */
 	queue_of(1)->last_dedup = m.now;

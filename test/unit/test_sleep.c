@@ -269,7 +269,7 @@ test_letters_of_a_dropped_group(void)
 	machine_op_dead(&sleepy, &dead, 1);
 	machine_settle(&sleepy, machine_log(&sleepy, 0, false, NULL), true);
 	checkpoint();
-	CHECK_U64(sleepy.st->sleep.count, KEYS - 1);
+	CHECK_U64(sleepy.st->sleep.count, KEYS);
 	CHECK_U64(QUEUE(&sleepy)->dead, 1);
 	machine_op_effect(&sleepy, QC_EFFECT_GROUP_DROP, &drop, NULL, 0, 0);
 	machine_settle(&sleepy, machine_log(&sleepy, 77, false, NULL), true);

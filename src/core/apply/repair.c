@@ -5,6 +5,7 @@
 #include "core/apply/repair.h"
 
 #include "core/delivery/cursor.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
@@ -14,7 +15,17 @@ static void
 repair_remove_lost(QcState *st, QcPartition *partition, const QcLostItem *item, bool credited)
 {
 	qc_assert(item->first + item->count <= partition->next);
-	if (partition->side != QC_SIDE_NONE)
+	if (partition->side == QC_SIDE_DEAD)
+	{
+		QcRef		spare = qc_mem_take(&st->mem, QC_CLASS_PENDING, credited);
+
+		if (spare != 0)
+			qc_letters_remove(st, partition, item->first, item->count, spare);
+		else
+			st->effect_lost = 1;
+		return;
+	}
+	if (partition->side == QC_SIDE_DELAY)
 	{
 		qc_side_remove_range(st, partition, item->first, item->count);
 		return;

@@ -2,8 +2,8 @@
  * evict.h
  *		Putting partitions to sleep when the state memory runs short (core/state/sleep.h).
  *
- * Only a plain partition sleeps: it has a name, and no pending positions, flights, blocks or pins,
- * and no side item is aimed at it. The stored checkpoint must hold its present rows and its name row.
+ * Only a plain partition sleeps: it has a name, and no pending positions, flights, blocks or pins.
+ * The stored checkpoint must hold its present rows and its name row.
  * Name rows are written only once the memory has been short, so until then nothing here costs anything.
  *
  * A hand goes round the partitions in the order of their addresses, so that whole pages become free.

@@ -14,7 +14,7 @@
  * commit_lsn, because a stored decision must not be ahead of its commit record.
  *
  * A key is one byte for the kind, followed by ids as big-endian u64. The kinds sort in the order
- * in which rows must be loaded. Every value begins with the byte QC_ROW_VERSION.
+ * in which rows must be loaded. Every value begins with a byte for its version.
  *
  * qc_rows_ahead splits the row of a cursor with many flights, or of a partition with many ranges,
  * into blocks (core/state/block.h). The key of a block is its owner's key plus a position.
@@ -41,8 +41,9 @@
 #define QC_ROW_NAME_MAX		256
 #define QC_NAME_KEY_MAX		(1 + 8 + 2 + QC_ROW_NAME_MAX + 8)
 
-/* The format of all rows; a row of any other version is refused. */
+/* The formats of rows; a row of any other version is refused. */
 #define QC_ROW_VERSION		1
+#define QC_ROW_VERSION_1_1	8	/* of the rows that have changed since version 1.0 */
 #define QC_ROW_LEGACY_MARK	2	/* the version of the mark's row in the first release */
 
 /* The message with which loading returns QC_FULL. */

@@ -11,9 +11,9 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
-#include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"
 #include "core/state/clock.h"
 #include "core/state/sleep.h"
@@ -179,6 +179,22 @@ derive_mark_all_clean(QcState *st)
 	st->ndirty = 0;
 }
 
+/* This may convert rows of version 1.0, which must stay dirty. Returns false if memory is full. */
+static bool
+derive_letters(QcState *st)
+{
+	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+	{
+		for (QcPartition *side = QC_AT(st, QcPartition, queue->partitions.head); side != NULL;
+			 side = QC_AT(st, QcPartition, side->of_queue.next))
+		{
+			if (side->side == QC_SIDE_DEAD && !qc_letters_loaded(st, side))
+				return false;
+		}
+	}
+	return true;
+}
+
 QcStatus
 qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 {
@@ -200,7 +216,6 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 	}
 	for (QcRef ref = st->unsettled.head; ref != 0; ref = QC_AT(st, QcUnsettled, ref)->all.next)
 	{
-		qc_side_bind(st, QC_AT(st, QcUnsettled, ref));
 		for (QcRef item = QC_AT(st, QcUnsettled, ref)->items; item != 0; item = QC_AT(st, QcUnsettledItem, item)->next)
 			qc_sleep_pin(st, qc_item_partition(QC_AT(st, QcUnsettledItem, item)), true);
 	}
@@ -210,5 +225,5 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 			return qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
 	}
 	derive_mark_all_clean(st);
-	return QC_OK;
+	return derive_letters(st) ? QC_OK : qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
 }

@@ -31,6 +31,7 @@ typedef struct Row
 	QcReader	value;
 	uint64_t	id1;
 	uint64_t	id2;
+	uint8_t		version;
 	bool		legacy;			/* the first release wrote it, so it lacks the newer fields */
 	QcPartition *partition;		/* that the row has made, or that its cursor belongs to if that is
 								 * known */
@@ -354,6 +355,7 @@ load_partition(Row *row, QcError *err)
 	if (partition == NULL)
 		return load_out_of_memory(err);
 	partition->group = group;
+	partition->flags = side == QC_SIDE_DEAD && row->version != QC_ROW_VERSION_1_1 ? QC_PARTITION_BY_NOTES : 0;
 	partition->next = next;
 	partition->stable = stable;
 	while (status == QC_OK && (kind = qc_get_u8(r)) != 0)
@@ -371,7 +373,7 @@ load_partition(Row *row, QcError *err)
 	partition->last_push = (int64_t) qc_get_u64(r);
 	if (qc_reader_left(r) == 0)
 		return QC_OK;
-	partition->flags = qc_get_u8(r) & QC_PARTITION_STORED_FLAGS;
+	partition->flags |= qc_get_u8(r) & QC_PARTITION_STORED_FLAGS;
 	partition->done_low_water = (int64_t) qc_get_u64(r);
 	partition->any_low_water = (int64_t) qc_get_u64(r);
 	return QC_OK;
@@ -569,9 +571,13 @@ load_unsettled_item(Row *row, QcUnsettled *unsettled, QcError *err)
 	item->count = qc_get_u32(r);
 	item->group = qc_get_u32(r);
 	item->delivered = qc_get_u64(r);
-
-	/* Side items are not loaded yet. Keep the side queue here until qc_side_bind finds the item. */
-	item->side_item = QC_REF(st, qc_partition_by_id(st, qc_get_u64(r)));
+	(void) qc_get_u64(r);
+	if (item->kind == QC_UNSETTLED_SIDE_LEAVE || item->kind == QC_UNSETTLED_REDRIVE)
+	{
+		item->spare = qc_mem_alloc(&st->mem, QC_CLASS_PENDING);
+		if (item->spare == 0)
+			return load_out_of_memory(err);
+	}
 	item->next = unsettled->items;
 	unsettled->items = ref;
 	return QC_OK;
@@ -655,7 +661,7 @@ load_unsettled(Row *row, QcError *err)
 	return status;
 }
 
-/* Load a delayed message or dead letter into its side queue, and count it if it is live. */
+/* Load a delayed message or a letter's note into its side queue, and count it if it is live. */
 static QcStatus
 load_side_item(Row *row, QcError *err)
 {
@@ -709,8 +715,9 @@ qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, 
 	block = qc_row_is_block(key, key_len);
 	if ((key_len != key_lens[kind] && !block) || value_len < 1)
 		return load_bad_row("key", err);
+	row.version = value[0];
 	row.legacy = value[0] == legacy_versions[kind];
-	if (value[0] != QC_ROW_VERSION && !row.legacy)
+	if (value[0] != QC_ROW_VERSION && !row.legacy && (value[0] != QC_ROW_VERSION_1_1 || key[0] != QC_ROW_PARTITION))
 		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u, this program knows %u", value[0], QC_ROW_VERSION);
 	row.id1 = key_len > 1 ? qc_row_id(key + 1) : 0;
 	row.id2 = key_len > 9 ? qc_row_id(key + 9) : 0;

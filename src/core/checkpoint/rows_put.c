@@ -529,8 +529,7 @@ rows_put_unsettled(Dump *d, QcRef ref)
 		qc_put_u32(w, item->count);
 		qc_put_u32(w, item->group);
 		qc_put_u64(w, item->delivered);
-		qc_put_u64(w, item->side_item == 0 ? 0 :
-				   QC_AT(st, QcPartition, QC_AT(st, QcSideItem, item->side_item)->side)->id);
+		qc_put_u64(w, 0);
 	}
 	qc_put_u8(w, 0);
 }
@@ -546,7 +545,7 @@ rows_side_item_key(QcState *st, QcRef ref)
 					deleted ? item->target : QC_AT(st, QcPartition, item->side)->id, item->position);
 }
 
-/* Encode a delayed message or dead letter; only the latter has attempts. Needs the state lock. */
+/* Encode a delayed message or a letter's note; only the latter has attempts. Needs the state lock. */
 static void
 rows_put_side_item(Dump *d, QcRef ref)
 {
@@ -626,6 +625,8 @@ qc_rows_put(QcState *st, QcWriter *batch, QcClass class, QcRef ref)
 	Key			key = row_types[class].key(st, ref);
 	size_t		at = rows_begin_row(&d, &key);
 
+	if (class == QC_CLASS_PARTITION && QC_AT(st, QcPartition, ref)->side == QC_SIDE_DEAD && !batch->full)
+		batch->buf[at] = QC_ROW_VERSION_1_1;
 	row_types[class].put(&d, ref);
 	rows_end_row(&d, &key, at);
 	if (class == QC_CLASS_PARTITION && qc_sleep_wants_name(st, QC_AT(st, QcPartition, ref)))

@@ -115,8 +115,8 @@ digest_partition(QcState *st, const QcQueue *queue, const QcPartition *partition
 	}
 	digest->value += FACT(FACT_PARTITION, partition->id, partition->side, partition->next, partition->stable,
 						  digest_name(st, partition->name, partition->name_len));
-	digest->stage = partition->side == QC_SIDE_NONE ? QC_DIGEST_RANGES : QC_DIGEST_ITEMS;
-	if (partition->side == QC_SIDE_NONE)
+	digest->stage = partition->side == QC_SIDE_DELAY ? QC_DIGEST_ITEMS : QC_DIGEST_RANGES;
+	if (partition->side != QC_SIDE_DELAY)
 		digest_add_hole(digest, 0, qc_partition_start(st, partition));
 }
 
@@ -127,7 +127,10 @@ digest_range(const QcState *st, const QcPartition *partition, QcDigest *digest)
 	const QcAbortedRange *range = qc_range_seek(st, partition, digest->position);
 
 	if (range == NULL)
-		digest->stage = QC_DIGEST_STANDING;
+	{
+		digest->stage = partition->side == QC_SIDE_DEAD ? QC_DIGEST_ITEMS : QC_DIGEST_STANDING;
+		digest->position = 0;
+	}
 	else
 		digest_add_hole(digest, range->first > digest->position ? range->first : digest->position,
 						range->first + range->count);
@@ -187,7 +190,7 @@ digest_flight(QcState *st, const QcQueue *queue, const QcPartition *partition, Q
 							  flight->spared, flight->alone);
 }
 
-/* Add the next delayed message or dead letter. */
+/* Add the next delayed message, or note of a dead letter. */
 static void
 digest_item(QcState *st, const QcPartition *side, QcDigest *digest)
 {

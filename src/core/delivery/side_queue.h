@@ -2,10 +2,10 @@
  * side_queue.h
  *		Side queues: hidden partitions for dead letters and delayed messages.
  *
- * A side queue has no cursors. Each of its messages is a QcSideItem, which is listed by position
+ * A side queue has no cursors. Each delayed message is a QcSideItem, which is listed by position
  * when its entry is applied, and becomes visible when that entry is settled. In recovery a later
  * entry may remove an item that is still unsettled; it then stays as QC_SIDE_ITEM_GONE until it is
- * settled.
+ * settled. Few dead letters have an item (letters.h), and theirs is live from the beginning.
  *
  * core/apply, the checkpoint's rows and the views call in, holding the state lock.
  */
@@ -20,14 +20,21 @@
  */
 extern QcSideItem *qc_side_add(QcState *st, QcPartition *side, uint64_t position, bool credited);
 
-/*
- * Set the partition that a new item is for or comes from. Retention keeps it while the item
- * exists.
- */
+/* Set the partition that a new item is for or comes from. It may sleep, but retention keeps it. */
 extern void qc_side_aim(QcState *st, QcSideItem *item, uint64_t target);
+
+/* Might an item name this partition? In doubt, one does. */
+extern bool qc_side_may_aim_at(QcState *st, const QcPartition *partition);
 
 /* The item at a position of a side queue, in whatever state, or NULL if there is none. */
 extern QcSideItem *qc_side_find(QcState *st, const QcPartition *side, uint64_t position);
+
+/* Is there an item at or above this position? */
+static inline bool
+qc_side_reaches(const QcState *st, const QcPartition *side, uint64_t position)
+{
+	return side->items.tail != 0 && QC_AT(st, QcSideItem, side->items.tail)->position >= position;
+}
 
 /* Give a new item the hash of its message id (qc_id_hash), once. */
 extern void qc_side_set_hash(QcState *st, QcSideItem *item, uint32_t hash);
@@ -67,11 +74,5 @@ extern QcSideItem *qc_side_seek(QcState *st, QcPartition *side, uint64_t positio
 
 /* Free up to *budget items of a side queue that goes away. Returns true if none is left. */
 extern bool qc_side_sweep(QcState *st, QcPartition *side, uint32_t *budget);
-
-/*
- * After loading rows, point each QC_UNSETTLED_DEAD item of the entry at its dead letter. Until
- * then its side_item refers to the side queue, or is 0.
- */
-extern void qc_side_bind(QcState *st, QcUnsettled *unsettled);
 
 #endif							/* QC_DELIVERY_SIDE_H */

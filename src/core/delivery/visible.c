@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/delivery/standing.h"
@@ -54,7 +55,7 @@ visible_add_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t 
 	qc_assert(end == partition->stable);
 	if (first < partition->start)
 		first = partition->start;
-	if (first >= end)
+	if (first >= end || partition->side == QC_SIDE_DEAD)
 		return;
 	n = visible_count_messages(st, partition, first, end);
 	partition->visible += n;
@@ -112,6 +113,8 @@ qc_partition_advance(QcState *st, QcPending *settled)
 
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
+	if (partition->side == QC_SIDE_DEAD)
+		qc_letters_settled(st, partition, settled);
 	visible_absorb_previous(st, partition, settled);
 	visible_absorb_previous(st, partition, QC_AT(st, QcPending, settled->of_partition.next));
 	while ((ref = partition->pending.head) != 0)

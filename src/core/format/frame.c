@@ -24,6 +24,8 @@ qc_frame_size(const QcMessage *message)
 		size += 4 + (uint64_t) message->headers_len;
 	if (message->flags & QC_FRAME_DEAD)
 		size += 4 + (uint64_t) message->partition_len + message->reason_len;
+	if (message->flags & QC_FRAME_ROUTE)
+		size += qc_message_has_origin(message) ? 8 + 4 + 1 : 2 + (uint64_t) message->group_len;
 	if (message->flags & QC_FRAME_EXPIRES)
 		size += 8;
 	if (message->flags & QC_FRAME_IMPORTED)
@@ -61,6 +63,14 @@ qc_frame_put(QcWriter *w, const QcMessage *message)
 		qc_put_str16(w, message->partition, message->partition_len);
 		qc_put_str16(w, message->reason, message->reason_len);
 	}
+	if (qc_message_has_origin(message))
+	{
+		qc_put_u64(w, message->origin);
+		qc_put_u32(w, message->deliveries);
+		qc_put_u8(w, message->cause);
+	}
+	if (qc_message_has_group(message))
+		qc_put_str16(w, message->group, message->group_len);
 	if (message->flags & QC_FRAME_EXPIRES)
 		qc_put_u64(w, (uint64_t) message->expires_at);
 	if (message->flags & QC_FRAME_IMPORTED)
@@ -102,6 +112,14 @@ frame_get_body(QcReader *r, QcMessage *message, QcError *err)
 		message->partition = qc_get_str16(r, &message->partition_len);
 		message->reason = qc_get_str16(r, &message->reason_len);
 	}
+	if (qc_message_has_origin(message))
+	{
+		message->origin = qc_get_u64(r);
+		message->deliveries = qc_get_u32(r);
+		message->cause = qc_get_u8(r);
+	}
+	if (qc_message_has_group(message))
+		message->group = qc_get_str16(r, &message->group_len);
 	if (message->flags & QC_FRAME_EXPIRES)
 		message->expires_at = (int64_t) qc_get_u64(r);
 	if (message->flags & QC_FRAME_IMPORTED)

@@ -11,6 +11,8 @@
  *	 u32 + n	headers (JSON text), only with QC_FRAME_HEADERS
  *	 u16 + n	name of the partition that it comes from, only with QC_FRAME_DEAD
  *	 u16 + n	the reason for the dead letter, only with QC_FRAME_DEAD
+ *	 u64, u32, u8	its position there, its deliveries and QC_DEAD_*, only with QC_FRAME_DEAD and QC_FRAME_ROUTE
+ *	 u16 + n	name of the one group that it is for, only with QC_FRAME_ROUTE and without QC_FRAME_DEAD
  *	 i64		end of its time to live, only with QC_FRAME_EXPIRES
  *	 i64, u32	time of its first push and its earlier deliveries, only with QC_FRAME_IMPORTED
  *	 rest		data: JSON text in UTF-8, or bytes with QC_FRAME_BINARY
@@ -23,7 +25,7 @@
 
 #define QC_FRAME_TRACE		1
 #define QC_FRAME_PRODUCER	2
-#define QC_FRAME_ENCRYPTED	4
+#define QC_FRAME_ROUTE		4	/* a dead letter names its origin, any other message its group */
 #define QC_FRAME_HEADERS	8
 #define QC_FRAME_BINARY		16
 #define QC_FRAME_DEAD		32	/* a dead letter */
@@ -50,12 +52,36 @@ typedef struct QcMessage
 	uint16_t	partition_len;
 	const uint8_t *reason;
 	uint16_t	reason_len;
+	uint64_t	origin;			/* a dead letter's position in its partition */
+	uint32_t	deliveries;		/* there, until it died */
+	uint8_t		cause;			/* QC_DEAD_* */
+	const uint8_t *group;
+	uint16_t	group_len;
 	int64_t		expires_at;		/* wall clock, microseconds since the Unix epoch */
 	int64_t		pushed_at;		/* into the queue that it was imported from; same clock */
 	uint32_t	attempts;		/* deliveries there */
 	const uint8_t *data;
 	uint32_t	data_len;
 } QcMessage;
+
+static inline bool
+qc_message_has_origin(const QcMessage *message)
+{
+	return (message->flags & (QC_FRAME_DEAD | QC_FRAME_ROUTE)) == (QC_FRAME_DEAD | QC_FRAME_ROUTE);
+}
+
+static inline bool
+qc_message_has_group(const QcMessage *message)
+{
+	return (message->flags & (QC_FRAME_DEAD | QC_FRAME_ROUTE)) == QC_FRAME_ROUTE;
+}
+
+/* Does the consumer group of this name get the message? */
+static inline bool
+qc_message_is_for(const QcMessage *message, const char *group, size_t len)
+{
+	return !qc_message_has_group(message) || (message->group_len == len && (len == 0 || memcmp(message->group, group, len) == 0));
+}
 
 /* Return the time of a message's first push, given the time of its record. */
 static inline int64_t

@@ -132,6 +132,7 @@ vet_is_possible(const QcRecovery *rc, const QcEffect *effect, bool joint)
 			return effect->u.deliver.lease != 0 && vet_items(rc, effect, effect->u.deliver.queue, true);
 		case QC_EFFECT_ACK:
 		case QC_EFFECT_EXPIRE:
+		case QC_EFFECT_PASS:
 			return vet_items(rc, effect, 0, true);
 		case QC_EFFECT_DEAD:
 			return vet_range(rc, 0, effect->u.dead.partition, QC_SIDE_NONE, effect->u.dead.position, 1) &&

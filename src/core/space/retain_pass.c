@@ -11,6 +11,7 @@
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/volume.h"
+#include "core/delivery/side_queue.h"
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/index.h"
@@ -76,7 +77,7 @@ retain_partition_is_unused(QcState *st, const QcPartition *partition)
 
 	qc_assert_exclusive(st);
 	if (QC_REF(st, partition) == queue->default_partition || partition->start != partition->next ||
-		partition->pending.head != 0 || partition->aimed > 0 || queue->pins > 0)
+		partition->pending.head != 0 || queue->pins > 0 || qc_side_may_aim_at(st, partition))
 		return false;
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))

@@ -51,17 +51,19 @@ create_submit(const QcOp *ops, size_t nops)
 	if (qlog_plan_build(plan, ops, nops, 0, QC_ENTRY_CARRIED, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not log the creation");
 	plan->immediate = true;
+	plan->grows = plan->grows && !ops[0].moved;
 	plan->pid = (uint32) MyProcPid;
 	qlog_commit_in_wal(plan);
 }
 
 void
-qlog_submit_catalog(QcEffectKind kind, const void *fixed)
+qlog_submit_catalog(QcEffectKind kind, const void *fixed, bool moves)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog creation", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
 	QcOp		op = create_op(kind, fixed, NULL);
 
+	op.moved = moves;
 	create_submit(&op, 1);
 
 	/* One call of an SQL function may create any number of partitions. */

@@ -11,8 +11,11 @@
 
 #include "nodes/pg_list.h"
 
-/* Commit one catalog effect at once, outside the transaction, in the log and in the WAL. */
-extern void qlog_submit_catalog(QcEffectKind kind, const void *fixed);
+/*
+ * Commit one catalog effect at once, outside the transaction, in the log and in the WAL. With `moves` it
+ * only makes a place for messages that their queue has already, and is not refused like a push.
+ */
+extern void qlog_submit_catalog(QcEffectKind kind, const void *fixed, bool moves);
 
 /* Describe a new queue of the current role, with these options and the inherited ones. */
 extern void qlog_create_describe(const QcOptions *options, QlogQueue *queue);

@@ -56,10 +56,10 @@ partition_draw_id(uint64 queue)
 /*
  * Find a partition of a committed queue under a shared lock on its name. If it is missing, lock
  * the queue against a drop and the name exclusively, look again, and commit the creation at once.
- * All locks are released on return.
+ * All locks are released on return. `moves` says that the partition is for messages that the queue has already.
  */
 static uint64
-partition_find_or_create(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side)
+partition_find_or_create(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side, bool moves)
 {
 	LOCKTAG		tag = qlog_tag_partition(MyDatabaseId, queue->id, name);
 	uint64		id;
@@ -80,7 +80,7 @@ partition_find_or_create(const QlogQueue *queue, QlogName queue_name, QlogName n
 		id = create.partition = partition_draw_id(create.queue);
 		create.name.bytes = (const uint8_t *) name.text;
 		create.name.len = side == QC_SIDE_NONE ? name.len : 0;
-		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create);
+		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create, moves);
 	}
 	LockRelease(&tag, ExclusiveLock, false);
 	qlog_queue_unlock(queue);
@@ -122,7 +122,7 @@ partition_revalidate_delay(uint64 scope, QlogName name, QlogNamed *named)
  * necessary. It is first marked as in use, so that it is not removed as idle before the commit.
  */
 static uint64
-partition_id(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side)
+partition_id(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side, bool moves)
 {
 	QlogNamed  *named;
 
@@ -133,7 +133,7 @@ partition_id(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 s
 							side == QC_SIDE_NONE ? partition_revalidate : partition_revalidate_delay);
 	if (named == NULL)
 	{
-		uint64		id = partition_find_or_create(queue, queue_name, name, side);
+		uint64		id = partition_find_or_create(queue, queue_name, name, side, moves);
 
 		named = qlog_names_enter(queue->id, name);
 		memset(&named->queue, 0, sizeof(named->queue));
@@ -152,7 +152,15 @@ qlog_partition_for_push(const QlogQueue *queue, QlogName queue_name, QlogName na
 	target->dedup_us = queue->options.value[QC_OPT_DEDUP_WINDOW];
 	target->trace_every = (uint32) queue->options.value[QC_OPT_TRACE_EVERY];
 	target->partition = name.len == 0 ? queue->default_partition :
-		partition_id(queue, queue_name, name, QC_SIDE_NONE);
+		partition_id(queue, queue_name, name, QC_SIDE_NONE, false);
+}
+
+void
+qlog_partition_for_move(const QlogQueue *queue, QlogName queue_name, QlogName name, QlogTarget *target)
+{
+	if (name.len > 0)
+		(void) partition_id(queue, queue_name, name, QC_SIDE_NONE, true);
+	qlog_partition_for_push(queue, queue_name, name, target);
 }
 
 uint64
@@ -160,7 +168,7 @@ qlog_delay_side(const QlogQueue *queue, QlogName queue_name)
 {
 	QlogName	name = {DELAY_NAME, sizeof(DELAY_NAME) - 1};
 
-	return partition_id(queue, queue_name, name, QC_SIDE_DELAY);
+	return partition_id(queue, queue_name, name, QC_SIDE_DELAY, false);
 }
 
 /* The facts about a group that are needed to create its side queue for dead letters. */
@@ -219,7 +227,7 @@ partition_find_or_create_dead(Oid database, uint64 queue, QlogName name, uint64 
 	if (group.live)
 	{
 		*side = create.partition = partition_draw_id(create.queue);
-		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create);
+		qlog_submit_catalog(QC_EFFECT_PARTITION_CREATE, &create, true);
 	}
 	LockRelease(&tag, ExclusiveLock, false);
 	return group.live;

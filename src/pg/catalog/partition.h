@@ -14,6 +14,9 @@
 extern void qlog_partition_for_push(const QlogQueue *queue, QlogName queue_name, QlogName name,
 									QlogTarget *target);
 
+/* The same for a message that the queue has already. The partition is created even if pushes are refused. */
+extern void qlog_partition_for_move(const QlogQueue *queue, QlogName queue_name, QlogName name, QlogTarget *target);
+
 /*
  * Set *side to the id of a group's side queue for dead letters, creating it at once if it is
  * missing. `name` is the queue's name. Returns false if the queue or group is gone, or if a

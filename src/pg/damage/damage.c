@@ -136,7 +136,7 @@ damage_needs_locked(const QlogLost *lost)
 	partition = qc_partition_by_id(qlog_state, lost->partition);
 	if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->state == QC_QUEUE_DEAD)
 		return false;
-	if (partition->side != QC_SIDE_NONE)
+	if (partition->side == QC_SIDE_DELAY)
 	{
 		while (p < end && qc_side_find(qlog_state, partition, p) == NULL)
 			p++;

@@ -386,7 +386,7 @@ verify_walk_partition(Walk *w, QcPartition *partition)
 	return p >= partition->stable || (w->n < GAPS_MAX && w->budget > 0);
 }
 
-/* Like verify_walk_partition(), for the live items of a side queue. */
+/* Like verify_walk_partition(), for the delayed messages of a side queue. */
 static bool
 verify_walk_side(Walk *w, QcPartition *side)
 {
@@ -428,7 +428,7 @@ verify_walk_step(Walk *w)
 		if (partition->id != w->partition)
 			w->position = 0;
 		w->partition = partition->id;
-		w->inside = !(partition->side == QC_SIDE_NONE ? verify_walk_partition(w, partition) : verify_walk_side(w, partition));
+		w->inside = !(partition->side != QC_SIDE_DELAY ? verify_walk_partition(w, partition) : verify_walk_side(w, partition));
 		if (w->inside)
 			break;
 	}
@@ -468,7 +468,7 @@ verify_probe(QlogVerify *v, uint64 id, uint64 p)
 		qlog_rouse_check(status, &err);
 	partition = qc_resident_by_id(qlog_state, id);
 	needed = partition != NULL &&
-		(partition->side != QC_SIDE_NONE ? qc_side_find(qlog_state, partition, p) != NULL :
+		(partition->side == QC_SIDE_DELAY ? qc_side_find(qlog_state, partition, p) != NULL :
 		 p >= qc_partition_start(qlog_state, partition) && qc_skip_aborted(qlog_state, partition, p) == p);
 	if (needed)
 		qlog_locate(partition, p, 0, &hint, &loc);

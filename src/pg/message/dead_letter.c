@@ -83,33 +83,49 @@ qlog_letters_still_due(const QlogLetters *letters)
 		(!letters->keep || group->dead_partition == letters->side);
 }
 
-void
-qlog_dead_frame(QcMessage *message, QlogName partition, QcStr reason)
+/* Add the origin to a letter, and note in its effect that the frame has it. */
+static void
+letter_set_origin(QcMessage *letter, QcDead *dead)
 {
+	letter->flags |= QC_FRAME_DEAD | QC_FRAME_ROUTE;
+	letter->origin = dead->position;
+	letter->deliveries = dead->attempt;
+	letter->cause = dead->cause;
+	dead->cause |= QC_DEAD_IN_FRAME;
+}
+
+void
+qlog_dead_frame(QcMessage *message, QcDead *dead, QlogName partition)
+{
+	QcStr		reason = dead->reason.bytes != NULL ? dead->reason : qlog_dead_reason(dead->cause);
+	QcDead		framed = *dead;
 	QcMessage	letter;
 	uint64		size;
 
 	/* A dead letter has no time to live: it would mostly be over before anybody redrives it. */
-	message->flags &= (uint8) ~QC_FRAME_EXPIRES;
+	message->flags &= (uint8) ~(QC_FRAME_EXPIRES | QC_FRAME_ROUTE);
 	letter = *message;
-	letter.flags |= QC_FRAME_DEAD;
+	letter_set_origin(&letter, &framed);
 	letter.partition = (const uint8_t *) partition.text;
 	letter.partition_len = partition.len;
 	letter.reason = reason.bytes;
 	letter.reason_len = reason.len;
 	size = qc_frame_size(&letter);
-	if (size != 0 && qc_record_size(QC_KIND_MESSAGES, 1, size) <= qlog_segment_bytes() / 2)
-		*message = letter;
+	if (size == 0 || qc_record_size(QC_KIND_MESSAGES, 1, size) > qlog_segment_bytes() / 2)
+		return;
+	*message = letter;
+	*dead = framed;
 }
 
 void
-qlog_dead_lost(QcMessage *message, QlogName partition, const QcError *reading)
+qlog_dead_lost(QcMessage *message, QcDead *dead, QlogName partition, const QcError *reading)
 {
 	char	   *text = palloc(sizeof(reading->file) + sizeof(reading->text) + 64);
 
 	qc_error_format(reading, text, sizeof(reading->file) + sizeof(reading->text) + 64);
 	memset(message, 0, sizeof(*message));
-	message->flags = QC_FRAME_DEAD;
+	dead->cause = QC_DEAD_UNREADABLE;
+	letter_set_origin(message, dead);
 	message->partition = (const uint8_t *) partition.text;
 	message->partition_len = partition.len;
 	message->reason = (const uint8_t *) text;
@@ -122,21 +138,19 @@ qlog_dead_lost(QcMessage *message, QlogName partition, const QcError *reading)
  * good gets a letter that describes the damage. Other errors are returned.
  */
 static QcStatus
-letter_read(const QlogLetters *letters, QlogExhausted *exhausted, QcMessage *message, QcError *err)
+letter_read(QlogExhausted *exhausted, QcMessage *message, QcDead *dead, QcError *err)
 {
 	QlogName	partition = {exhausted->partition, exhausted->partition_len};
 	int64		created_at;
 	QcStatus	status = qlog_fetch_try(&exhausted->loc, message, &created_at, err);
 
-	Assert(letters->keep);
 	if (status == QC_OK)
 		status = qlog_fetch_movable(message, err);
 	if (status == QC_OK)
-		qlog_dead_frame(message, partition, letters->reason.bytes != NULL ? letters->reason :
-						qlog_dead_reason(exhausted->cause));
+		qlog_dead_frame(message, dead, partition);
 	if (!qlog_fetch_lost(status))
 		return status;
-	qlog_dead_lost(message, partition, err);
+	qlog_dead_lost(message, dead, partition, err);
 	exhausted->cause = QC_DEAD_UNREADABLE;
 	return QC_OK;
 }
@@ -178,7 +192,7 @@ letter_put_drop(const QlogLetters *letters, const QlogExhausted *exhausted, QcOp
  * Build the operation that ends the message and writes its letter. Returns the size of the frame.
  */
 static uint64
-letter_put_copy(const QlogLetters *letters, const QlogExhausted *exhausted, const QcMessage *message, QcOp *op)
+letter_put_copy(const QlogLetters *letters, const QcDead *dead, const QcMessage *message, QcOp *op)
 {
 	uint64		size = qc_frame_size(message);
 	uint8	   *bytes = MemoryContextAllocHuge(CurrentMemoryContext, size + QC_HASH_SIZE);
@@ -191,7 +205,7 @@ letter_put_copy(const QlogLetters *letters, const QlogExhausted *exhausted, cons
 	{
 		.kind = QC_OP_DEAD, .partition = letters->side, .log = letters->log, .count = 1,
 		.frames = bytes, .frames_len = size, .hashes = bytes + size, .level = letters->level,
-		.dead = dead_effect(letters, exhausted)
+		.dead = *dead
 	};
 	return size;
 }
@@ -203,6 +217,7 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 
 	for (uint32 i = 0; i < letters->n; i++)
 	{
+		QcDead		dead = dead_effect(letters, &letters->exhausted[i]);
 		QcMessage	message;
 		QcStatus	status = QC_OK;
 
@@ -212,7 +227,7 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 			continue;
 		}
 		if (bytes < BYTES_MAX)
-			status = letter_read(letters, &letters->exhausted[i], &message, err);
+			status = letter_read(&letters->exhausted[i], &message, &dead, err);
 		if (status != QC_OK && i == 0)
 		{
 			/* A message that is too large must not hold up the others. */
@@ -225,7 +240,7 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 			letters->n = i;
 			break;
 		}
-		bytes += letter_put_copy(letters, &letters->exhausted[i], &message, &ops[i]);
+		bytes += letter_put_copy(letters, &dead, &message, &ops[i]);
 	}
 	return QC_OK;
 }

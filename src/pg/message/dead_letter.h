@@ -74,15 +74,15 @@ extern QcStatus qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err);
 extern void qlog_letters_trace(const QlogLetters *letters, const QcOp *ops);
 
 /*
- * Turn a message into its dead letter: drop its time to live, and add the partition's name and the
- * reason unless they would make it too large for a log file.
+ * Turn a message into its dead letter: drop its time to live, and add its origin and the reason, as
+ * its effect has them. If these would make it too large for a log file, the effect asks for a note.
  */
-extern void qlog_dead_frame(QcMessage *message, QlogName partition, QcStr reason);
+extern void qlog_dead_frame(QcMessage *message, QcDead *dead, QlogName partition);
 
 /*
  * Make the letter for an unreadable message. It has no payload; its palloc'ed reason is the error.
  */
-extern void qlog_dead_lost(QcMessage *message, QlogName partition, const QcError *reading);
+extern void qlog_dead_lost(QcMessage *message, QcDead *dead, QlogName partition, const QcError *reading);
 
 /* Return the default reason for a QC_DEAD_* cause, for use if the consumer gave none. */
 extern QcStr qlog_dead_reason(uint8 cause);

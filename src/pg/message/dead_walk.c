@@ -6,13 +6,21 @@
 
 #include "miscadmin.h"
 
+#include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/log/flush.h"
 #include "pg/message/group.h"
+#include "pg/message/search.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
 
+#include "core/base/search.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/side_queue.h"
+#include "core/state/range.h"
+
+#define SEARCH_LETTERS 500		/* reading so many costs about as much as one search by id */
+#define SPAN_RUNS 16			/* of one span, whose removal merges as many ranges in one hold */
 
 QlogDeadWalk *
 qlog_dead_begin_walk(uint64 side)
@@ -22,61 +30,190 @@ qlog_dead_begin_walk(uint64 side)
 	walk->side = side;
 	walk->next = 0;
 	walk->hint = 0;
-	walk->n = 0;
+	walk->selected = NULL;
+	walk->nselected = walk->n = 0;
 	return walk;
 }
 
-/*
- * Examine up to QC_WALK_SLICE items and note the letters that this transaction has not taken. Sets *seq to
- * the newest seq, and returns true if more items follow. Takes the state lock in shared mode.
- */
-static bool
-dead_copy_step(QlogDeadWalk *walk, uint64 *seq)
+uint64
+qlog_dead_count(const QlogDeadWalk *walk)
 {
-	QcPartition *side;
-	QcSideItem *item;
-	QcRef		hint = 0;
+	const QcPartition *side;
+	uint64		n;
 
-	walk->n = 0;
 	qlog_lock_state_shared();
 	side = qc_partition_by_id(qlog_state, walk->side);
-	item = side == NULL ? NULL : qc_side_seek(qlog_state, side, walk->next, walk->hint);
-	for (uint32 looked = 0; item != NULL && looked < QC_WALK_SLICE; looked++)
-	{
-		walk->hint = QC_REF(qlog_state, item);
-		walk->next = item->position + 1;
-		if (item->state == QC_SIDE_ITEM_LIVE && !qlog_stage_is_taken(walk->side, item->position))
-		{
-			QlogDeadLetter *letter = &walk->letters[walk->n++];
-
-			qlog_locate(side, item->position, item->attempt, &hint, &letter->loc);
-			letter->target = item->target;
-			letter->origin = item->origin;
-			letter->cause = item->reason;
-		}
-		item = QC_AT(qlog_state, QcSideItem, item->of_side.next);
-	}
-	*seq = qlog_state->seq;
+	n = side == NULL ? 0 : side->visible;
 	qlog_unlock_state();
-	return item != NULL;
+	return n;
+}
+
+/* A QlogSearchVisit that selects every copy in the walk's side queue. */
+static bool
+dead_select_copy(void *context, const QlogLocation *loc, const QcMessage *message)
+{
+	QlogDeadWalk *walk = context;
+
+	(void) message;
+	if (loc->partition != walk->side)
+		return false;
+	if (walk->nselected == walk->maxselected)
+	{
+		walk->maxselected *= 2;
+		walk->selected = repalloc_huge(walk->selected, (Size) walk->maxselected * sizeof(uint64));
+	}
+	walk->selected[walk->nselected++] = loc->position;
+	return false;
+}
+
+void
+qlog_dead_narrow(QlogDeadWalk *walk, uint64 log, const uint8 *ids, uint32 nids)
+{
+	if ((uint64) nids * SEARCH_LETTERS >= qlog_dead_count(walk))
+		return;
+	walk->maxselected = nids + 1;
+	walk->selected = palloc(walk->maxselected * sizeof(uint64));
+	for (uint32 i = 0; i < nids; i++)
+		(void) qlog_search(log, ids + (Size) i * QC_ID_SIZE, dead_select_copy, walk);
+	qsort(walk->selected, walk->nselected, sizeof(uint64), qc_compare_u64);
+}
+
+/* Advance to the next selected position that has a letter. */
+static bool
+dead_next_selected(QlogDeadWalk *walk)
+{
+	for (uint32 i = qc_lower_bound_u64(walk->selected, walk->nselected, walk->next); i < walk->nselected && walk->n == 0; i++)
+	{
+		walk->next = walk->selected[i] + 1;
+		walk->n = qlog_dead_find(walk->side, walk->selected[i], &walk->letters[0]);
+	}
+	return walk->n > 0;
+}
+
+/*
+ * Find the first run of letters at or above `from` that this transaction has not taken. The side
+ * queue may be NULL. The caller holds the state lock.
+ */
+static bool
+dead_next_run(const QcPartition *side, uint64 from, uint64 *first, uint64 *end)
+{
+	while (side != NULL && qc_letters_next(qlog_state, side, from, first, end))
+	{
+		uint64		limit;
+
+		from = qlog_stage_skip_taken(side->id, *first, &limit);
+		*end = Min(*end, limit);
+		if (from == *first)
+			return true;
+	}
+	return false;
+}
+
+/* The caller holds the state lock. */
+static void
+dead_locate(QcPartition *side, uint64 position, QcRef *hint, QlogDeadLetter *letter)
+{
+	const QcSideItem *note = qc_side_reaches(qlog_state, side, position) ? qc_side_find(qlog_state, side, position) : NULL;
+
+	*letter = note == NULL ? (QlogDeadLetter) {0} :
+		(QlogDeadLetter) {.described = true, .target = note->target, .origin = note->origin, .cause = note->reason};
+	qlog_locate(side, position, note == NULL ? 0 : note->attempt, hint, &letter->loc);
 }
 
 bool
 qlog_dead_next_letters(QlogDeadWalk *walk)
 {
-	bool		more;
-	uint64		seq;
+	QcPartition *side;
+	uint64		first;
+	uint64		end;
 
-	do
+	CHECK_FOR_INTERRUPTS();
+	walk->n = 0;
+	if (walk->selected != NULL)
+		return dead_next_selected(walk);
+	qlog_lock_state_shared();
+	side = qc_partition_by_id(qlog_state, walk->side);
+	for (uint32 runs = 0; runs < SPAN_RUNS && walk->n < QC_WALK_SLICE && dead_next_run(side, walk->next, &first, &end); runs++)
 	{
-		CHECK_FOR_INTERRUPTS();
-		more = dead_copy_step(walk, &seq);
-	} while (walk->n == 0 && more);
+		for (walk->next = first; walk->next < end && walk->n < QC_WALK_SLICE; walk->next++)
+			dead_locate(side, walk->next, &walk->hint, &walk->letters[walk->n++]);
+	}
+	qlog_unlock_state();
 
 	/* The newest letters may still be in the ring only. */
 	if (walk->n > 0)
-		qlog_write(seq);
+		qlog_write(qlog_newest_seq());
 	return walk->n > 0;
+}
+
+bool
+qlog_dead_find(uint64 side_id, uint64 position, QlogDeadLetter *letter)
+{
+	QcPartition *side;
+	QcRef		hint = 0;
+	bool		found;
+
+	if (qlog_stage_is_taken(side_id, position))
+		return false;
+	qlog_lock_state_shared();
+	side = qc_resident_by_id(qlog_state, side_id);
+	found = side != NULL && side->side == QC_SIDE_DEAD && qc_letters_has(qlog_state, side, position);
+	if (found)
+		dead_locate(side, position, &hint, letter);
+	qlog_unlock_state();
+	if (found)
+		qlog_write(qlog_newest_seq());
+	return found;
+}
+
+uint64
+qlog_dead_next_span(QlogDeadWalk *walk, uint64 *first)
+{
+	const QcPartition *side;
+	uint64		n = 0;
+	uint64		from;
+	uint64		end;
+
+	CHECK_FOR_INTERRUPTS();
+	qlog_lock_state_shared();
+	side = qc_partition_by_id(qlog_state, walk->side);
+	for (uint32 runs = 0; runs < SPAN_RUNS && dead_next_run(side, walk->next, &from, &end); runs++)
+	{
+		if (n == 0)
+			*first = from;
+		else if (qc_skip_aborted(qlog_state, side, walk->next) != from || from - *first >= PG_UINT32_MAX)
+			break;
+		walk->next = Min(end, *first + PG_UINT32_MAX);
+		n += walk->next - from;
+	}
+	qlog_unlock_state();
+	return n;
+}
+
+QcStatus
+qlog_dead_read(QlogDeadLetter *letter, QcMessage *message, int64 *created_at, QcError *err)
+{
+	QcStatus	status = qlog_fetch_try(&letter->loc, message, created_at, err);
+
+	if (status == QC_OK && qc_message_has_origin(message))
+	{
+		letter->described = true;
+		letter->origin = message->origin;
+		letter->loc.attempt = message->deliveries;
+		letter->cause = message->cause;
+	}
+	return status;
+}
+
+bool
+qlog_dead_read_payload(QlogDeadLetter *letter, QcMessage *message, int64 *created_at)
+{
+	QcError		err;
+	QcStatus	status = letter->cause == QC_DEAD_UNREADABLE ? QC_OK : qlog_dead_read(letter, message, created_at, &err);
+
+	if (status != QC_OK && status != QC_NOTFOUND)
+		qlog_report(ERROR, &err, "could not read a message");
+	return status == QC_OK && letter->cause != QC_DEAD_UNREADABLE;
 }
 
 QlogDeadGroup *
@@ -94,7 +231,7 @@ qlog_dead_list_groups(uint64 queue_id, uint32 *n)
 		const QcPartition *side = group->state != QC_GROUP_LIVE ? NULL :
 			qc_partition_by_id(qlog_state, group->dead_partition);
 
-		if (side == NULL || side->nitems == 0)
+		if (side == NULL || side->visible == 0)
 			continue;
 		groups[*n].side = side->id;
 		groups[*n].name_len = group->name_len;
@@ -165,12 +302,11 @@ qlog_visit_dead(const QlogSelection *selection, QlogVisitor visit, void *context
 	{
 		for (uint32 i = 0; i < walk->n; i++)
 		{
-			const QlogDeadLetter *letter = &walk->letters[i];
+			QlogDeadLetter *letter = &walk->letters[i];
 			QlogVisited visited = {.loc = &letter->loc};
 
 			CHECK_FOR_INTERRUPTS();
-			if (letter->cause == QC_DEAD_UNREADABLE ||
-				!qlog_fetch_if_there(&letter->loc, &visited.message, &visited.created_at))
+			if (!qlog_dead_read_payload(letter, &visited.message, &visited.created_at))
 				continue;
 			visited.partition = qlog_dead_partition_name(letter, &visited.message);
 			visit(context, &visited);

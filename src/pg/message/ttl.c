@@ -30,6 +30,7 @@ typedef struct TtlLiving
 typedef struct TtlSweep
 {
 	const QlogQueue *queue;
+	QlogName	group_name;
 	uint64		partition;		/* 0 = any */
 	QcRun		runs[SLICE_MAX];
 	QlogLocation locs[SLICE_MAX];
@@ -39,27 +40,33 @@ typedef struct TtlSweep
 bool
 qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 {
+	bool		foreign = !qc_message_is_for(message, ttl->group_name.text, ttl->group_name.len);
 	QcExpireItem *last;
 
-	Assert((message->flags & QC_FRAME_EXPIRES) != 0 && ttl->nexpired + ttl->nliving < ttl->max);
+	Assert((message->flags & QLOG_TTL_FLAGS) != 0 && ttl->nexpired + ttl->nliving < ttl->max);
 	if (ttl->expired == NULL)
 	{
 		ttl->expired = palloc(ttl->max * sizeof(QcExpireItem));
+		ttl->foreign = palloc(ttl->max * sizeof(bool));
 		ttl->living = palloc(ttl->max * sizeof(TtlLiving));
 	}
-	if (!qlog_ttl_is_over(message))
+	if (!foreign && !qlog_ttl_is_over(message))
 	{
-		ttl->living[ttl->nliving++] = (TtlLiving) {loc->partition, loc->position, message->expires_at};
+		if (message->flags & QC_FRAME_EXPIRES)
+			ttl->living[ttl->nliving++] = (TtlLiving) {loc->partition, loc->position, message->expires_at};
 		return false;
 	}
-	if (qlog_trace_samples(qlog_trace_every(ttl->queue), message->id))
+	if (!foreign && qlog_trace_samples(qlog_trace_every(ttl->queue), message->id))
 		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_TTL_EXPIRED, .queue = ttl->queue->id}, message);
 	last = ttl->nexpired == 0 ? NULL : &ttl->expired[ttl->nexpired - 1];
 	if (last != NULL && last->partition == loc->partition && last->first + last->count == loc->position &&
-		last->count < SLICE_MAX)
+		last->count < SLICE_MAX && ttl->foreign[ttl->nexpired - 1] == foreign)
 		last->count++;
 	else
+	{
+		ttl->foreign[ttl->nexpired] = foreign;
 		ttl->expired[ttl->nexpired++] = (QcExpireItem) {loc->partition, loc->position, 1, 0};
+	}
 	return true;
 }
 
@@ -88,14 +95,15 @@ ttl_put(void *context, QcWriter *w)
 {
 	const QlogTtl *ttl = context;
 	QcExpire	expire = {.lease = ttl->lease, .group = ttl->group};
+	QcEffectKind kind = ttl->foreign[0] ? QC_EFFECT_PASS : QC_EFFECT_EXPIRE;	/* with the same fields */
 
 	Assert(ttl->nexpired > 0);
-	qc_effect_put(w, QC_EFFECT_EXPIRE, &expire, ttl->nexpired);
+	qc_effect_put(w, kind, &expire, ttl->nexpired);
 	for (uint32 i = 0; i < ttl->nexpired; i++)
 	{
 		if (ttl->lease == 0 && ttl_was_sought(ttl, ttl->expired[i].partition))
 			return 0;
-		qc_effect_put_item(w, QC_EFFECT_EXPIRE, &ttl->expired[i]);
+		qc_effect_put_item(w, kind, &ttl->expired[i]);
 	}
 	return 1;
 }
@@ -126,7 +134,9 @@ ttl_submit_slices(const QlogTtl *ttl)
 		uint32		messages = 0;
 
 		slice.expired = ttl->expired + at;
-		for (slice.nexpired = 0; at + slice.nexpired < ttl->nexpired && messages < SLICE_MAX; slice.nexpired++)
+		slice.foreign = ttl->foreign + at;
+		for (slice.nexpired = 0; at + slice.nexpired < ttl->nexpired && messages < SLICE_MAX &&
+			 slice.foreign[slice.nexpired] == slice.foreign[0]; slice.nexpired++)
 			messages += slice.expired[slice.nexpired].count;
 		if (at > 0)
 			qlog_yield_state();
@@ -169,6 +179,7 @@ qlog_ttl_finish(QlogTtl *ttl)
 	if (ttl->lease != 0 && ttl->nliving > 0)
 		ttl_mark_flights(ttl->lease, ttl->living, ttl->nliving);
 	pfree(ttl->expired);
+	pfree(ttl->foreign);
 	pfree(ttl->living);
 }
 
@@ -211,7 +222,7 @@ ttl_locate_next(TtlSweep *sweep, QlogTtl *ttl)
 static bool
 ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
 {
-	QlogTtl		ttl = {.queue = sweep->queue, .group = group, .max = max};
+	QlogTtl		ttl = {.queue = sweep->queue, .group = group, .group_name = sweep->group_name, .max = max};
 	uint32		n;
 	bool		expired;
 
@@ -229,7 +240,7 @@ ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
 
 		CHECK_FOR_INTERRUPTS();
 		expired = qlog_fetch_try(&sweep->locs[i], &message, &created_at, &err) == QC_OK &&
-			(message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(&ttl, &sweep->locs[i], &message);
+			(message.flags & QLOG_TTL_FLAGS) != 0 && qlog_ttl_note(&ttl, &sweep->locs[i], &message);
 	}
 	qlog_ttl_finish(&ttl);
 	return expired;
@@ -240,12 +251,13 @@ ttl_sweep_slice(TtlSweep *sweep, uint64 group, uint32 max)
  * would need a flight for each message that the sweep had passed.
  */
 void
-qlog_ttl_sweep(const QlogQueue *queue, uint64 group, uint64 partition)
+qlog_ttl_sweep(const QlogQueue *queue, uint64 group, QlogName group_name, uint64 partition)
 {
 	TtlSweep   *sweep = palloc(sizeof(TtlSweep));
 	uint32		max = SLICE_FIRST;
 
 	sweep->queue = queue;
+	sweep->group_name = group_name;
 	sweep->partition = partition;
 	while (ttl_sweep_slice(sweep, group, max))
 		max = Min(2 * max, SLICE_MAX);

@@ -7,6 +7,8 @@
  * nothing is left, it sweeps the expired messages that follow, in slices and without a lease, and
  * tries again. Messages without a time to live cost one test of a flag.
  *
+ * A message that was redriven to another consumer group alone takes the same way.
+ *
  * These entries need not be durable: if a crash takes one back, the next pop finds the same
  * messages expired.
  */
@@ -18,7 +20,7 @@
 #include "pg/message/fetch.h"
 
 /*
- * The messages of one delivery that have a time to live. The caller sets the first three fields
+ * The messages of one delivery that have a time to live. The caller sets the first five fields
  * and zeroes the others.
  */
 typedef struct QlogTtl
@@ -26,11 +28,13 @@ typedef struct QlogTtl
 	const QlogQueue *queue;
 	uint64		lease;			/* 0 = the messages were only looked at */
 	uint64		group;
+	QlogName	group_name;
 	uint32		max;			/* messages in the delivery */
 	uint64		seq;			/* without a lease: the newest entry when they were chosen */
 	uint32		nexpired;
 	uint32		nliving;
 	struct QcExpireItem *expired;	/* ranges; NULL until a message is noted */
+	bool	   *foreign;		/* for each: is it for another group, rather than expired? */
 	struct TtlLiving *living;
 } QlogTtl;
 
@@ -41,7 +45,9 @@ qlog_ttl_is_over(const QcMessage *message)
 	return (message->flags & QC_FRAME_EXPIRES) != 0 && message->expires_at <= qlog_now();
 }
 
-/* Note a message with QC_FRAME_EXPIRES. Returns true if it has expired and must be left out. */
+#define QLOG_TTL_FLAGS (QC_FRAME_EXPIRES | QC_FRAME_ROUTE)
+
+/* Note a message with one of these flags. Returns true if it must be left out. */
 extern bool qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message);
 
 /*
@@ -54,6 +60,6 @@ extern void qlog_ttl_finish(QlogTtl *ttl);
  * End the expired messages that the group would pop next, up to the first unexpired one. Partition
  * 0 means any. No lock may be held.
  */
-extern void qlog_ttl_sweep(const QlogQueue *queue, uint64 group, uint64 partition);
+extern void qlog_ttl_sweep(const QlogQueue *queue, uint64 group, QlogName group_name, uint64 partition);
 
 #endif							/* QLOG_MESSAGE_TTL_H */

@@ -24,6 +24,7 @@
 #include "pg/message/dead_walk.h"
 #include "pg/message/group.h"
 #include "pg/message/message.h"
+#include "pg/message/redrive_room.h"
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
 #include "pg/trace/capture.h"
@@ -33,9 +34,10 @@ enum
 {
 	ARG_QUEUE,
 	ARG_CONSUMER_GROUP,
-	ARG_BATCH,					/* of queue_redrive, as the next two */
+	ARG_BATCH,					/* of queue_redrive, as the next three */
 	ARG_REDRIVE_IDS,
 	ARG_TO_QUEUE,
+	ARG_ONLY_GROUP,
 	ARG_PURGE_IDS = ARG_BATCH	/* of queue_purge_dead */
 };
 
@@ -106,17 +108,20 @@ dead_form_message(const QlogDeadLetter *letter, const QcMessage *message, int64 
  * not fail the whole view. No lock is held.
  */
 static void
-dead_form_letter(const QlogDeadLetter *letter, bool show_payload, Datum *values, bool *nulls)
+dead_form_letter(QlogDeadLetter *letter, bool show_payload, Datum *values, bool *nulls)
 {
 	QcMessage	message;
 	int64		created_at;
 	QcError		err;
+	QcStatus	status;
 	char text[	sizeof(err.file) + sizeof(err.text) + 64];
 
 	nulls[COLUMN_PAYLOAD] = nulls[COLUMN_PAYLOAD_BYTES] = nulls[COLUMN_HEADERS] = true;
+	status = qlog_dead_read(letter, &message, &created_at, &err);
 	values[COLUMN_POSITION] = Int64GetDatum((int64) letter->origin);
 	values[COLUMN_ATTEMPTS] = Int32GetDatum((int32) letter->loc.attempt);
-	if (qlog_fetch_try(&letter->loc, &message, &created_at, &err) == QC_OK)
+	nulls[COLUMN_POSITION] = nulls[COLUMN_ATTEMPTS] = !letter->described;
+	if (status == QC_OK)
 	{
 		dead_form_message(letter, &message, created_at, show_payload, values, nulls);
 		return;
@@ -198,9 +203,13 @@ typedef struct Removal
 {
 	QlogQueue	queue;
 	QlogName	name;
+	QlogName	group;
 	uint64		side;			/* the side queue, or 0 if there is none */
 	QlogQueue	to;				/* of a redrive: the queue that gets the copies */
 	QlogName	to_name;
+	bool		only_group;		/* other groups pass over the copies */
+	QlogRedriveRoom room;
+	const char *limit;			/* that has ended the redrive early, or NULL */
 	uint8	   *ids;			/* sorted message ids, or NULL for all */
 	uint32		nids;
 	uint32		nranges;
@@ -215,17 +224,16 @@ typedef struct Removal
 static void
 dead_begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, Removal *removal)
 {
-	QlogName	group;
 	uint64		before;
 
 	qlog_enter(function);
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	removal->name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
-	group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
+	removal->group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
 	removal->ids = qlog_ids_given(fcinfo, ids_arg) ?
 		qlog_ids_sorted(PG_GETARG_DATUM(ids_arg), &removal->nids) : NULL;
 	qlog_queue_get(removal->name, QLOG_MANAGE, &removal->queue);
-	removal->side = qlog_dead_side_of_group(&removal->queue, group);
+	removal->side = qlog_dead_side_of_group(&removal->queue, removal->group);
 	removal->nranges = 0;
 	removal->maxranges = RANGES_FIRST;
 	removal->ranges = palloc(RANGES_FIRST * sizeof(QcRedriveItem));
@@ -236,8 +244,19 @@ dead_begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, R
 			return;
 		qlog_lock_side(before);
 		qlog_queue_check_replaced(&removal->queue);
-		removal->side = qlog_dead_side_of_group(&removal->queue, group);
+		removal->side = qlog_dead_side_of_group(&removal->queue, removal->group);
 	} while (removal->side != before);
+}
+
+/* Begin the walk over the letters that the call may select. */
+static QlogDeadWalk *
+dead_walk_selected(const Removal *removal)
+{
+	QlogDeadWalk *walk = qlog_dead_begin_walk(removal->side);
+
+	if (removal->ids != NULL)
+		qlog_dead_narrow(walk, removal->queue.log, removal->ids, removal->nids);
+	return walk;
 }
 
 /*
@@ -245,7 +264,7 @@ dead_begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, R
  * cannot be selected by id.
  */
 static bool
-dead_is_named(const Removal *removal, const QlogDeadLetter *letter)
+dead_is_named(const Removal *removal, QlogDeadLetter *letter)
 {
 	QcMessage	message;
 	int64		created_at;
@@ -256,8 +275,8 @@ dead_is_named(const Removal *removal, const QlogDeadLetter *letter)
 		return true;
 	if (removal->nids == 0 || letter->cause == QC_DEAD_UNREADABLE)
 		return false;
-	if (qlog_fetch_try(&letter->loc, &message, &created_at, &err) == QC_OK)
-		return qlog_ids_find(message.id, removal->ids, removal->nids) >= 0;
+	if (qlog_dead_read(letter, &message, &created_at, &err) == QC_OK)
+		return letter->cause != QC_DEAD_UNREADABLE && qlog_ids_find(message.id, removal->ids, removal->nids) >= 0;
 	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
 		qlog_report(ERROR, &err, "could not read a message");
 	return false;
@@ -273,27 +292,28 @@ dead_find_destination(FunctionCallInfo fcinfo, Removal *removal)
 {
 	removal->to = removal->queue;
 	removal->to_name = removal->name;
+	removal->only_group = qlog_arg_given(fcinfo, ARG_ONLY_GROUP) && PG_GETARG_BOOL(ARG_ONLY_GROUP);
 	if (!qlog_arg_given(fcinfo, ARG_TO_QUEUE))
 		return;
 	removal->to_name = qlog_queue_name(PG_GETARG_DATUM(ARG_TO_QUEUE));
 	qlog_queue_require(removal->to_name, &removal->to);
 	if (removal->to.id == removal->queue.id)
 		return;
+	if (removal->only_group)
+		qlog_arg_invalid("only_group", "It cannot be combined with another queue in to_queue.");
 	qlog_acl_check(&removal->queue, QLOG_POP, removal->name);
 	qlog_queue_for_push(removal->to_name, &removal->to);
 }
 
-/* Add a letter to the ranges to be removed, extending the last range if possible. */
+/* Add positions to the ranges to be removed. A single letter extends the last range if possible. */
 static void
-dead_add_letter(Removal *removal, const QlogDeadLetter *letter)
+dead_add_range(Removal *removal, uint64 first, uint32 count)
 {
 	QcRedriveItem *last = removal->nranges == 0 ? NULL : &removal->ranges[removal->nranges - 1];
 
-	if (last != NULL && last->first + last->count == letter->loc.position &&
-		last->count < PG_UINT32_MAX)
+	if (last != NULL && last->first + last->count == first && count == 1 && last->count < PG_UINT32_MAX)
 	{
 		last->count++;
-
 		return;
 	}
 	if (removal->nranges == removal->maxranges)
@@ -304,25 +324,37 @@ dead_add_letter(Removal *removal, const QlogDeadLetter *letter)
 	}
 	removal->ranges[removal->nranges++] = (QcRedriveItem)
 	{
-		.first = letter->loc.position, .count = 1
+		.first = first, .count = count
 	};
 }
 
-/* Stage the copy of one letter. Returns false if it has no payload to deliver. */
+/* Stage the copy of one letter. Returns false if it has no payload to deliver, or if a limit is reached. */
 static bool
-dead_redrive_letter(const Removal *removal, const QlogDeadLetter *letter)
+dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 {
 	QcMessage	message;
 	QlogTarget	target = {0};
+	QlogName	partition;
 	int64		created_at;
 
-	if (letter->cause == QC_DEAD_UNREADABLE)
+	if (!qlog_dead_read_payload(letter, &message, &created_at))
 		return false;
-	if (!qlog_fetch_if_there(&letter->loc, &message, &created_at))
+	partition = qlog_dead_partition_name(letter, &message);
+	message.flags &= (uint8) ~(QC_FRAME_DEAD | QC_FRAME_ROUTE | QC_FRAME_IMPORTED);
+	if (removal->only_group)
+	{
+		message.flags |= QC_FRAME_ROUTE;
+		message.group = (const uint8 *) removal->group.text;
+		message.group_len = removal->group.len;
+	}
+	removal->limit = qlog_redrive_room_take(&removal->room, letter->loc.position, partition, &message);
+	if (removal->limit != NULL)
 		return false;
-	qlog_partition_for_push(&removal->to, removal->to_name, qlog_dead_partition_name(letter, &message), &target);
+	if (removal->to.id == removal->queue.id)
+		qlog_partition_for_move(&removal->to, removal->to_name, partition, &target);
+	else
+		qlog_partition_for_push(&removal->to, removal->to_name, partition, &target);
 	qlog_push_notify(&removal->to, removal->to_name);
-	message.flags &= (uint8) ~(QC_FRAME_DEAD | QC_FRAME_IMPORTED);
 	if (removal->to.id == removal->queue.id)
 		qlog_stage_moved(&target, &message);
 	else
@@ -338,7 +370,7 @@ dead_redrive_letter(const Removal *removal, const QlogDeadLetter *letter)
 
 /*
  * Stage copies of up to `batch` letters and their removal, and return their number. Letters
- * without a payload stay, with a warning. A move to another queue is a push there and a purge
+ * without a payload stay, with a warning, and so do those that no longer fit. A move to another queue is a push there and a purge
  * here.
  */
 Datum
@@ -347,26 +379,27 @@ queue_redrive(PG_FUNCTION_ARGS)
 	int64		batch = PG_ARGISNULL(ARG_BATCH) ? PG_INT64_MAX : PG_GETARG_INT32(ARG_BATCH);
 	int64		moved = 0;
 	int64		lost = 0;
-	Removal		removal;
+	Removal		removal = {0};
 	QlogDeadWalk *walk;
 
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
 	dead_begin_removal(fcinfo, "queue_redrive()", ARG_REDRIVE_IDS, &removal);
 	dead_find_destination(fcinfo, &removal);
-	walk = removal.side == 0 ? NULL : qlog_dead_begin_walk(removal.side);
-	while (walk != NULL && moved < batch && qlog_dead_next_letters(walk))
+	walk = dead_walk_selected(&removal);
+	qlog_redrive_room_begin(&removal.room, &removal.to, Min(removal.ids != NULL ? removal.nids : qlog_dead_count(walk), (uint64) batch));
+	while (moved < batch && removal.limit == NULL && qlog_dead_next_letters(walk))
 	{
-		for (uint32 i = 0; i < walk->n && moved < batch; i++)
+		for (uint32 i = 0; i < walk->n && moved < batch && removal.limit == NULL; i++)
 		{
 			if (!dead_is_named(&removal, &walk->letters[i]))
 				continue;
 			if (!dead_redrive_letter(&removal, &walk->letters[i]))
 			{
-				lost++;
+				lost += removal.limit == NULL;
 				continue;
 			}
-			dead_add_letter(&removal, &walk->letters[i]);
+			dead_add_range(&removal, walk->letters[i].loc.position, 1);
 			moved++;
 		}
 	}
@@ -380,6 +413,11 @@ queue_redrive(PG_FUNCTION_ARGS)
 							   "%lld dead letters of queue \"%.*s\" have no payload and stay",
 							   (unsigned long) lost, (long long) lost, QLOG_NAME(removal.name)),
 				 errhint("qlog_dead_letters tells where they could not be read; queue_purge_dead() removes them.")));
+	if (removal.limit != NULL)
+		ereport(WARNING,
+				(errmsg("not all dead letters of queue \"%.*s\" were redriven", QLOG_NAME(removal.name)),
+				 errdetail("One transaction cannot move more within %s.", removal.limit),
+				 errhint("Commit, and call queue_redrive() again until it returns 0.")));
 	PG_RETURN_INT64(moved);
 }
 
@@ -393,14 +431,16 @@ queue_purge_dead(PG_FUNCTION_ARGS)
 
 	StaticAssertStmt(sizeof(QcPurgeDeadItem) == sizeof(QcRedriveItem), "ranges of two kinds");
 	dead_begin_removal(fcinfo, "queue_purge_dead()", ARG_PURGE_IDS, &removal);
-	walk = removal.side == 0 ? NULL : qlog_dead_begin_walk(removal.side);
-	while (walk != NULL && qlog_dead_next_letters(walk))
+	walk = dead_walk_selected(&removal);
+	for (uint64 first, n; removal.ids == NULL && (n = qlog_dead_next_span(walk, &first)) > 0; purged += (int64) n)
+		dead_add_range(&removal, first, (uint32) (walk->next - first));
+	while (removal.ids != NULL && qlog_dead_next_letters(walk))
 	{
 		for (uint32 i = 0; i < walk->n; i++)
 		{
 			if (!dead_is_named(&removal, &walk->letters[i]))
 				continue;
-			dead_add_letter(&removal, &walk->letters[i]);
+			dead_add_range(&removal, walk->letters[i].loc.position, 1);
 			purged++;
 		}
 	}

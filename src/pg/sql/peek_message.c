@@ -73,14 +73,14 @@ peek_note_attempts(Search *search, const QcQueue *queue, const QcPartition *part
 
 /*
  * Is the message committed and still delayed? If so, note its target partition. The caller holds
- * the state lock.
+ * the state lock, which may be released meanwhile.
  */
 static bool
 peek_is_delayed(Search *search, const QcPartition *side, uint64 position)
 {
 	QcSideItem *item = qc_side_find(qlog_state, side, position);
 	QcPartition *target = item == NULL || item->state != QC_SIDE_ITEM_LIVE ? NULL :
-		qc_partition_by_id(qlog_state, item->target);
+		qlog_rouse_id(item->target);
 
 	qc_assert_locked(qlog_state);
 	if (target == NULL)

@@ -329,7 +329,7 @@ pop_put_rows(PopCall *call, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)
 		}
 		if (qlog_unreadable_passes(unread, &loc))
 			continue;
-		if ((message.flags & QC_FRAME_EXPIRES) != 0 && qlog_ttl_note(ttl, &loc, &message))
+		if ((message.flags & QLOG_TTL_FLAGS) != 0 && qlog_ttl_note(ttl, &loc, &message))
 			continue;
 		memcpy(ids + (size_t) n * QC_ID_SIZE, message.id, QC_ID_SIZE);
 		pop_emit(call, &loc, &message, created_at, (QlogName) {name->text, name->len}, queue);
@@ -353,7 +353,7 @@ pop_return_rows(PopCall *call)
 	Pop		   *pop = &call->pop;
 	uint8	   *ids = palloc(pop->nlocs * QC_ID_SIZE);
 	QlogUnreadable unread = {0};
-	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .max = pop->nlocs};
+	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .group_name = pop->group, .max = pop->nlocs};
 
 	pop_put_rows(call, ids, &unread, &ttl);
 	qlog_ttl_finish(&ttl);
@@ -390,7 +390,7 @@ pop_deliver(PopCall *call)
 		pop_return_rows(call);
 		if (pop->nlocs > 0)
 			return true;
-		qlog_ttl_sweep(pop->queue, pop->group_id, pop->by_partition ? pop->runs[0].partition : 0);
+		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, pop->by_partition ? pop->runs[0].partition : 0);
 		call->wait_us = deadline - qlog_monotonic();
 		call->wait_us = Max(call->wait_us, 0);
 		pop->may_wait = false;

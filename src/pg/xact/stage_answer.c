@@ -13,8 +13,12 @@
 
 #include "pg/shared/prefault.h"
 
-#define LETTERS_MAX 330			/* that one operation takes out of a side queue */
-#define LETTER_WEIGHT 3			/* each of them is found through a hash table */
+#include "core/delivery/side_queue.h"
+#include "core/state/range.h"
+
+#define NOTES_MAX 160			/* of the dead letters that one operation removes */
+#define NOTE_WEIGHT 3			/* each of them is found through a hash table */
+#define RUN_WEIGHT 30			/* of making a range in the place of a run of letters */
 #define ACK_WEIGHT_MAX 990		/* of one ack operation, so that it fits into a part (parts.h) */
 #define RANGE_WEIGHT 4			/* of finding a further range; each message weighs 1 */
 #define INDEX_FROM 32			/* fewer answers are searched without an index */
@@ -224,14 +228,29 @@ stage_add_taken(uint64 side, uint64 first, uint32 count)
 static void
 stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, uint32 count)
 {
-	for (uint64 at = 0; at < count; at += LETTERS_MAX)
+	for (uint64 at = first, end = first + count; at < end;)
 	{
-		uint32		n = (uint32) Min(count - at, LETTERS_MAX);
-		QcRedriveItem redrive = {.first = first + at, .count = n};
-		QcPurgeDeadItem purge = {.first = first + at, .count = n};
+		const QcPartition *letters;
+		QcRedriveItem redrive;
+		QcPurgeDeadItem purge;
+		uint32		n = (uint32) (end - at);
+		uint32		weight = 1;
 
+		qlog_lock_state_shared();
+		letters = qc_partition_by_id(qlog_state, side);
+		if (letters != NULL && qc_side_reaches(qlog_state, letters, at))
+		{
+			n = Min(n, NOTES_MAX);
+			weight += n * NOTE_WEIGHT;
+		}
+		if (letters != NULL)
+			weight += qc_range_holes(qlog_state, letters, at, at + n) * RUN_WEIGHT;
+		qlog_unlock_state();
+		redrive = (QcRedriveItem) {.first = at, .count = n};
+		purge = (QcPurgeDeadItem) {.first = at, .count = n};
 		qlog_stage_items(0, kind, fixed, kind == QC_EFFECT_REDRIVE ? (void *) &redrive : (void *) &purge, 0, 1);
-		qlog_stage_edit(qlog_stage.nops - 1)->removes = n * LETTER_WEIGHT;
+		qlog_stage_edit(qlog_stage.nops - 1)->removes = weight;
+		at += n;
 	}
 	stage_add_taken(side, first, count);
 }
@@ -254,18 +273,35 @@ qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges
 		stage_letters(QC_EFFECT_PURGE_DEAD, &purge, side, ranges[i].first, ranges[i].count);
 }
 
+/* Letters are mostly taken in their order, and then the first pass does all the skipping. */
+uint64
+qlog_stage_skip_taken(uint64 side, uint64 position, uint64 *end)
+{
+	uint64		before;
+
+	do
+	{
+		before = position;
+		*end = PG_UINT64_MAX;
+		for (uint32 i = 0; i < qlog_stage.ntaken; i++)
+		{
+			const QlogTaken *taken = &qlog_stage.taken[i];
+
+			if (taken->side == side && taken->first > position)
+				*end = Min(*end, taken->first);
+			else if (taken->side == side)
+				position = Max(position, taken->first + taken->count);
+		}
+	} while (position != before);
+	return position;
+}
+
 bool
 qlog_stage_is_taken(uint64 side, uint64 position)
 {
-	for (uint32 i = qlog_stage.ntaken; i-- > 0;)
-	{
-		const QlogTaken *taken = &qlog_stage.taken[i];
+	uint64		end;
 
-		if (taken->side == side && position >= taken->first &&
-			position - taken->first < taken->count)
-			return true;
-	}
-	return false;
+	return qlog_stage_skip_taken(side, position, &end) != position;
 }
 
 void

@@ -63,8 +63,9 @@ is($node->sql(qq{begin;
 	select sum(queue_ack(lease_id, array[message_id])) from held where position % 100 = 7;
 	select sum(queue_reject(lease_id)) from $leases; commit}), "6000\n60\n0\n5940", 'each message is answered once');
 is(counts(), '0|0|5940|0', 'and all answers take effect');
+$node->sql("select queue_purge_dead('q', message_ids => array(select message_id from held where position % 20 = 0))");
 crash_at('commit-event-between-parts', "select queue_redrive('q', batch => 6000)", 0);
-is(counts(), '5940|0|0|0', 'a redrive that was partly settled is completed');
+is(counts(), '5640|0|0|0', 'a redrive that was partly settled is completed');
 
 fresh();
 crash_at('commit-event-between-slices', "select queue_seek('q', '', '', 10)", 1);
