@@ -15,11 +15,12 @@ WHERE refclassid = 'pg_extension'::regclass AND deptype = 'e'
 SELECT p.oid::regprocedure AS function, p.prorettype::regtype AS returns, p.proretset AS set
 FROM pg_proc p JOIN pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
   AND d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'qlog')
+WHERE obj_description(p.oid, 'pg_proc') !~ '^(Overload:|This longer form)'
 ORDER BY p.proname COLLATE "C", p.oid;
 SELECT p.oid::regprocedure AS offends
 FROM pg_proc p JOIN pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
   AND d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'qlog')
-  AND obj_description(p.oid, 'pg_proc') <> 'I/O'
+  AND obj_description(p.oid, 'pg_proc') !~ '^(I/O|Overload:|This longer form)'
 WHERE p.prosecdef OR p.proisstrict OR p.prolang <> (SELECT oid FROM pg_language WHERE lanname = 'c')
    OR (p.proname NOT IN ('qlog_version', 'has_queue_privilege') AND (p.provolatile <> 'v' OR p.proparallel <> 'u'));
 

@@ -11,7 +11,7 @@ SELECT outcome($$SELECT queue_create('o', '{"lease": "soon"}')$$);
 SELECT outcome($$SELECT queue_create('o', '{"lease": "0 s"}')$$);
 SELECT outcome($$SELECT queue_create('o', '{"lease": "366 days"}')$$);
 SELECT outcome($$SELECT queue_create('o', '{"lease": "-1 s"}')$$);
-SELECT outcome($$SELECT queue_create('o', '{"ordered": "yes"}')$$);
+SELECT outcome($$SELECT queue_create('o', '{"ordered": "maybe"}')$$);
 SELECT outcome($$SELECT queue_create('o', '{"ordered": 1}')$$);
 SELECT outcome($$SELECT queue_create('o', '{"compression_level": 20}')$$);
 SELECT outcome($$SELECT queue_create('o', '{"compression_level": 1.5}')$$);

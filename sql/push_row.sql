@@ -101,22 +101,24 @@ SELECT count(*) FROM shop."Order" WHERE id = 7;
 -- Wrong use.
 SELECT outcome($$SELECT queue_push_row()$$);
 CREATE TABLE wrong (id int, p text);
-CREATE TRIGGER t BEFORE INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row('wrong');
-SELECT outcome($$INSERT INTO wrong VALUES (1)$$);
-DROP TRIGGER t ON wrong;
-CREATE TRIGGER t AFTER INSERT ON wrong EXECUTE FUNCTION queue_push_row('wrong');
-SELECT outcome($$INSERT INTO wrong VALUES (1)$$);
-DROP TRIGGER t ON wrong;
-CREATE TRIGGER t AFTER INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row();
-SELECT outcome($$INSERT INTO wrong VALUES (1)$$);
-DROP TRIGGER t ON wrong;
-CREATE TRIGGER t AFTER INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row('wrong', 'no such column');
-SELECT outcome($$INSERT INTO wrong VALUES (1)$$);
-DROP TRIGGER t ON wrong;
+SELECT outcome('CREATE TRIGGER t ' || definition) FROM unnest(ARRAY[
+	$$BEFORE INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row('wrong')$$,
+	$$AFTER INSERT ON wrong EXECUTE FUNCTION queue_push_row('wrong')$$,
+	$$AFTER INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row()$$,
+	$$AFTER INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row('')$$,
+	$$AFTER INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row('wrong', 'no such column')$$]) AS definition;
 CREATE TRIGGER t AFTER INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row('wrong', 'p');
-SELECT outcome($$INSERT INTO wrong VALUES (1, repeat('x', 256))$$);
-SELECT outcome($$INSERT INTO wrong VALUES (1, E'a\nb')$$);
-SELECT count(*) FROM wrong;
+-- The column cannot go, not even through a parent. Its type and the other columns may change.
+CREATE TABLE elder (p text);
+SELECT outcome(statement) FROM unnest(ARRAY['ALTER TABLE wrong RENAME p TO q', 'ALTER TABLE wrong ADD x int, DROP p CASCADE',
+	$$CREATE OR REPLACE TRIGGER t AFTER INSERT ON wrong FOR EACH ROW EXECUTE FUNCTION queue_push_row('wrong', 'P')$$,
+	'ALTER TABLE wrong INHERIT elder; ALTER TABLE elder RENAME p TO q',
+	'ALTER TABLE wrong RENAME id TO number', 'ALTER TABLE wrong ALTER p TYPE varchar', 'ALTER TABLE IF EXISTS missing DROP p']) AS statement;
+-- No value fails the INSERT. One that is no valid name has its SHA-256 as partition.
+INSERT INTO wrong VALUES (1, repeat('x', 255)), (2, repeat('x', 256)), (3, E'a\nb'), (4, E'a\nb'), (5, repeat('x', 65537)), (6, ''), (7, NULL);
+SELECT number, length(partition), partition = p AS plain, partition = encode(sha256(convert_to(p, 'UTF8')), 'hex') AS hashed
+FROM queue_peek('wrong') JOIN wrong ON number = (payload->'new'->>'number')::int ORDER BY number;
+DROP TABLE elder;
 DROP TABLE wrong, late, telling, parted, "a ""table";
 DROP SCHEMA shop CASCADE;
 DROP ROLE qlog_clerk;

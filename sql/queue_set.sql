@@ -18,7 +18,7 @@ SELECT options FROM qlog_queues WHERE queue = 'set 2';
 -- What is wrong changes nothing. (PostgreSQL 16 knows the unit B as well.)
 SELECT replace(outcome(statement), '"bytes", "B"', '"bytes"') AS outcome FROM unnest(ARRAY[
 	$$SELECT queue_set('set', 'colour', 'red')$$,
-	$$SELECT queue_set('set', 'LEASE', '1 s')$$,
+	$$SELECT queue_set('set', 'LEASES', '1 s')$$,
 	$$SELECT queue_reset('set', '')$$,
 	$$SELECT queue_set('set', 'lease', 'soon')$$,
 	$$SELECT queue_set('set', 'lease', '')$$,

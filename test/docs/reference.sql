@@ -13,7 +13,7 @@ WITH member AS (
 		(SELECT json_object_agg(name, format_type(type, NULL))
 		 FROM unnest(proargnames, proallargtypes, proargmodes) AS a (name, type, mode) WHERE mode IN ('o', 't')) AS columns
 	FROM member JOIN pg_proc ON (tableoid, oid) = (classid, objid)
-	WHERE comment !~ '^(I/O|Internal:|Rows of the view|The row of the view)'
+	WHERE comment !~ '^(I/O|Internal:|Overload:|Rows of the view|The row of the view)'
 	UNION ALL
 	SELECT objid, relname, comment, 'view', NULL, NULL, columns
 	FROM member JOIN pg_class ON (tableoid, oid) = (classid, objid) JOIN relation ON attrelid = oid

@@ -113,7 +113,7 @@ pg_copy() {
     case "${entry##*/}" in qlog.* | qlog--* | qlog_router* | extension | bitcode | man) continue ;; esac
     ln -s "$entry" "$1$entry" || return
   done
-  rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report"
+  rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report" "$1$pg_bindir/qlog_load"
   pg_bindir=$1$pg_bindir
   pg_pkglibdir=$1$pg_pkglibdir
 }

@@ -5,7 +5,7 @@
  * PostgreSQL finds a role's objects in pg_shdepend, which does not list queues. Our utility hook
  * therefore handles the queues after the server has run the command, and so has checked the user's
  * permission. The hook also announces an explicit ROLLBACK to pg/xact/xact_leases.c, and has
- * the objects of our extension script checked (extension.h).
+ * our extension scripts (extension.h) and triggers (row_trigger.h) checked.
  */
 #include "pg/catalog/drop_owned.h"
 
@@ -14,11 +14,13 @@
 #include "miscadmin.h"
 #include "tcop/utility.h"
 #include "utils/acl.h"
+#include "utils/guc.h"
 
 #include "pg/catalog/alter.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
+#include "pg/catalog/row_trigger.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
@@ -137,14 +139,20 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	bool		ours = IsA(planned->utilityStmt, DropOwnedStmt) ||
 		IsA(planned->utilityStmt, ReassignOwnedStmt);
 	bool		script = owned_may_run_script(planned->utilityStmt);
+	Node	   *ddl = qlog_row_trigger_concerns(planned->utilityStmt) ? copyObjectImpl(planned->utilityStmt) : NULL;
+	int			nest_level = script ? qlog_extension_allow_catalog(planned->utilityStmt) : 0;
 
 	if (IsA(planned->utilityStmt, TransactionStmt) &&
 		((const TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_ROLLBACK)
 		qlog_xact_leases_ending();
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	if (nest_level > 0)
+		AtEOXact_GUC(true, nest_level);
 	if (script)
 		qlog_extension_check_calls();
+	if (ddl != NULL)
+		qlog_row_trigger_review(ddl);
 
 	/* If qlog is out of service, the queues stay as they are and DROP ROLE is refused. */
 	if (ours && !IsBinaryUpgrade && pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED)

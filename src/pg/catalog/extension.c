@@ -17,6 +17,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
@@ -56,6 +57,20 @@ qlog_extension_relation(const char *name)
 	Oid			relation = OidIsValid(row.oid) ? get_relname_relid(name, row.extnamespace) : InvalidOid;
 
 	return OidIsValid(relation) && getExtensionOfObject(RelationRelationId, relation) == row.oid ? relation : InvalidOid;
+}
+
+int
+qlog_extension_allow_catalog(const Node *statement)
+{
+	const char *name = IsA(statement, CreateExtensionStmt) ? ((const CreateExtensionStmt *) statement)->extname :
+		((const AlterExtensionStmt *) statement)->extname;
+	int			nest_level;
+
+	if (strcmp(name, "qlog") != 0 || !superuser())
+		return 0;
+	nest_level = NewGUCNestLevel();
+	(void) set_config_option("allow_system_table_mods", "on", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	return nest_level;
 }
 
 /* Return copies of the pg_depend rows that point to an object, or else of those that start at it. */

@@ -7,11 +7,19 @@
 
 #include "postgres.h"
 
+#include "nodes/nodes.h"
+
 /* Return the OID of qlog in this database, even while it is being created, or InvalidOid. */
 extern Oid	qlog_extension_oid(void);
 
 /* Return the OID of our table or view with this name, or InvalidOid. */
 extern Oid	qlog_extension_relation(const char *name);
+
+/*
+ * Let a superuser's CREATE or ALTER EXTENSION qlog make views and tables in pg_catalog, where schema
+ * tools leave them alone. Returns the level to give AtEOXact_GUC after the statement, or else 0.
+ */
+extern int	qlog_extension_allow_catalog(const Node *statement);
 
 /*
  * Raise 42501 if one of our objects calls a function or operator that is neither ours nor built in.

@@ -5,6 +5,7 @@
 #include "pg/catalog/options.h"
 
 #include "utils/builtins.h"
+#include "utils/formatting.h"
 #include "utils/numeric.h"
 #include "utils/timestamp.h"
 
@@ -126,10 +127,27 @@ option_parse_named(const QcOptionInfo *info, const char *text)
 	pg_unreachable();
 }
 
+/* Is this a word for switching a limit or a feature off? */
+static bool
+option_says_off(const char *text)
+{
+	return pg_strcasecmp(text, "none") == 0 || pg_strcasecmp(text, "off") == 0 || pg_strcasecmp(text, "unset") == 0;
+}
+
+/* Does 0 switch the option's feature off? */
+static bool
+option_is_off_at_zero(const QcOptionInfo *info)
+{
+	return (info->def == 0 && info->type != QC_OPTION_NAMED) ||
+		info == qc_option_info(QC_OPT_DEDUP_WINDOW) || info == qc_option_info(QC_OPT_COMPRESSION_LEVEL);
+}
+
 /* Parse and check a value according to the option's type. Intervals become microseconds. */
 static int64
 option_from_text(const QcOptionInfo *info, const char *text)
 {
+	if (option_is_off_at_zero(info) && option_says_off(text))
+		return 0;
 	switch (info->type)
 	{
 		case QC_OPTION_INTERVAL:
@@ -146,12 +164,10 @@ option_from_text(const QcOptionInfo *info, const char *text)
 	pg_unreachable();
 }
 
-/* Convert a JSON value of the fitting type. Counts and switches are not accepted as strings. */
+/* Convert a JSON value that is no string. */
 static int64
 option_from_json(const QcOptionInfo *info, const JsonbValue *value)
 {
-	if (info->type != QC_OPTION_COUNT && info->type != QC_OPTION_BOOL && value->type == jbvString)
-		return option_from_text(info, pnstrdup(value->val.string.val, value->val.string.len));
 	if (info->type == QC_OPTION_BOOL && value->type == jbvBool)
 		return value->val.boolean;
 	if ((info->type == QC_OPTION_COUNT || info->type == QC_OPTION_BYTES) &&
@@ -162,11 +178,11 @@ option_from_json(const QcOptionInfo *info, const JsonbValue *value)
 	pg_unreachable();
 }
 
-/* Find an option by name, or raise 22023. */
+/* Find an option by its name in any letter case, or raise 22023. */
 static QcOption
 option_by_name(const char *name)
 {
-	QcOption	option = qc_option_by_name(name);
+	QcOption	option = qc_option_by_name(asc_tolower(name, strlen(name)));
 
 	if (option == QC_OPTION_COUNT_)
 		option_report_unknown(name);
@@ -185,7 +201,10 @@ qlog_options_set(QcOptions *options, const char *name, const char *value)
 {
 	QcOption	option = option_by_name(name);
 
-	option_assign(options, option, option_from_text(qc_option_info(option), value));
+	if (qc_option_info(option)->def == QC_FOREVER && option_says_off(value))
+		qlog_options_reset(options, name);
+	else
+		option_assign(options, option, option_from_text(qc_option_info(option), value));
 }
 
 void
@@ -215,6 +234,7 @@ qlog_options_parse(Jsonb *json, QcOptions *options)
 	JsonbIteratorToken token;
 	JsonbValue	key;
 	JsonbValue	value;
+	uint32		given = 0;
 
 	qc_options_default(options);
 	if (!JB_ROOT_IS_OBJECT(json))
@@ -222,14 +242,35 @@ qlog_options_parse(Jsonb *json, QcOptions *options)
 	iterator = JsonbIteratorInit(&json->root);
 	while ((token = JsonbIteratorNext(&iterator, &key, true)) != WJB_DONE)
 	{
+		const char *name;
 		QcOption	option;
 
 		if (token != WJB_KEY)
 			continue;
 		(void) JsonbIteratorNext(&iterator, &value, true);
-		option = option_by_name(pnstrdup(key.val.string.val, key.val.string.len));
-		if (value.type != jbvNull)
+		name = pnstrdup(key.val.string.val, key.val.string.len);
+		option = option_by_name(name);
+		if (given & (1u << option))
+			qlog_arg_invalid("options", psprintf("It has \"%s\" twice, in different letter case.", qc_option_info(option)->name));
+		given |= 1u << option;
+		if (value.type == jbvString)
+			qlog_options_set(options, name, pnstrdup(value.val.string.val, value.val.string.len));
+		else if (value.type != jbvNull)
 			option_assign(options, option, option_from_json(qc_option_info(option), &value));
+	}
+}
+
+void
+qlog_options_warn_of_zero(const QcOptions *before, const QcOptions *after)
+{
+	static const QcOption limits[] = {QC_OPT_RETENTION, QC_OPT_RETENTION_BYTES};
+
+	for (size_t i = 0; i < lengthof(limits); i++)
+	{
+		if (after->value[limits[i]] == 0 && (before == NULL || before->value[limits[i]] != 0))
+			ereport(WARNING,
+					(errmsg("with \"%s\" at 0, every message is deleted within seconds, read or not", qc_option_info(limits[i])->name),
+					 errhint("For no limit, set it to 'none'.")));
 	}
 }
 
@@ -267,4 +308,26 @@ qlog_options_show(const QcOptions *options)
 	}
 	appendStringInfoChar(&out, '}');
 	return DirectFunctionCall1(jsonb_in, CStringGetDatum(out.data));
+}
+
+void
+qlog_options_warn_of_ignored(QlogName name, const QcOptions *wanted, const QcOptions *kept)
+{
+	StringInfoData list;
+
+	initStringInfo(&list);
+	for (int i = 0; i < QC_OPTION_COUNT_; i++)
+	{
+		const QcOptionInfo *info = qc_option_info((QcOption) i);
+
+		if ((wanted->set & (1u << i)) == 0 || wanted->value[i] == kept->value[i])
+			continue;
+		appendStringInfo(&list, "%s%s = ", list.len == 0 ? "" : ", ", info->name);
+		option_show_value(&list, info, wanted->value[i]);
+	}
+	if (list.len > 0)
+		ereport(WARNING,
+				(errmsg("queue \"%.*s\" already exists with other options, and keeps them", QLOG_NAME(name)),
+				 errdetail("These were not applied: %s.", list.data),
+				 errhint("Change them with queue_set(). A push may have created the queue; qlog.auto_create = off prevents that.")));
 }

@@ -9,12 +9,14 @@
 
 #include "utils/jsonb.h"
 
+#include "pg/base/args.h"
+
 #include "core/format/options.h"
 
 /*
- * Parse a JSON object of options. Intervals are strings, counts are numbers, sizes are numbers or
- * strings with a unit, and switches are booleans; null selects the default. Raises 22023 for an
- * unknown name, a wrong type or a value out of range.
+ * Parse a JSON object of options. Any value may be a string. Counts and sizes may also be numbers,
+ * and switches booleans; null selects the default. Raises 22023 for an unknown name, a wrong type
+ * or a value out of range.
  */
 extern void qlog_options_parse(Jsonb *json, QcOptions *options);
 
@@ -24,6 +26,12 @@ extern void qlog_options_reset(QcOptions *options, const char *name);
 
 /* Complete the options of a new queue with qlog.default_replication, unless it has chosen itself. */
 extern void qlog_options_inherit(QcOptions *options);
+
+/* Warn if a retention has become 0, which is easily taken for "no limit". A new queue has no `before`. */
+extern void qlog_options_warn_of_zero(const QcOptions *before, const QcOptions *after);
+
+/* Warn if a queue that exists lacks values that were set in `wanted`. */
+extern void qlog_options_warn_of_ignored(QlogName name, const QcOptions *wanted, const QcOptions *kept);
 
 /* The options that were set, as a jsonb datum. */
 extern Datum qlog_options_show(const QcOptions *options);

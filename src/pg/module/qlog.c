@@ -10,6 +10,7 @@
 
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "utils/guc.h"
 
 #include "pg/base/settings.h"
 #include "pg/catalog/drop_owned.h"
@@ -36,6 +37,10 @@ void
 _PG_init(void)
 {
 	qlog_settings_init();
+
+	/* pg_upgrade creates the extension's views one by one, and they may belong in pg_catalog. */
+	if (IsBinaryUpgrade)
+		SetConfigOption("allow_system_table_mods", "on", PGC_SUSET, PGC_S_OVERRIDE);
 	if (!process_shared_preload_libraries_in_progress)
 		return;
 	qlog_shmem_init();

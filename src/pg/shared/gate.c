@@ -237,7 +237,11 @@ qlog_enter(const char *function)
 {
 	if (qlog_shared != NULL)
 	{
-		PreventCommandDuringRecovery(function);
+		if (RecoveryInProgress())
+			ereport(ERROR,
+					(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+					 errmsg("cannot execute %s during recovery", function),
+					 errhint("Send this call to the primary. It writes, but a read/write splitter may take any SELECT for a read.")));
 		PreventCommandIfReadOnly(function);
 
 		/* A parallel worker's staged work and leases would have no owner after its exit. */

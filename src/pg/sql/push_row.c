@@ -19,20 +19,13 @@
 #include "pg/base/output.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
+#include "pg/catalog/row_trigger.h"
 #include "pg/message/message.h"
 #include "pg/shared/gate.h"
 
-PG_FUNCTION_INFO_V1(queue_push_row);
+#include "core/format/logfile.h"
 
-static void
-row_trigger_misused(const char *detail)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
-			 errmsg("queue_push_row() cannot be called like this"),
-			 errdetail_internal("%s", detail),
-			 errhint("Use CREATE TRIGGER ... AFTER INSERT OR UPDATE OR DELETE ON ... FOR EACH ROW EXECUTE FUNCTION queue_push_row('queue').")));
-}
+PG_FUNCTION_INFO_V1(queue_push_row);
 
 /* Name the operation that fired the trigger. */
 static const char *
@@ -58,22 +51,24 @@ row_append_json(StringInfo out, HeapTuple tuple, TupleDesc desc)
 	appendStringInfoString(out, TextDatumGetCString(DirectFunctionCall1(row_to_json, row)));
 }
 
-/* Return the text of the column that names the partition, or NULL for the default partition. */
-static char *
-row_partition_value(const TriggerData *trigger, HeapTuple tuple)
+/*
+ * Return the partition for the text of a column. A value that is no valid name must not fail the
+ * change of its row, so its SHA-256 stands for it. Equal values still share a partition.
+ */
+static QlogName
+row_partition_name(const char *value)
 {
-	TupleDesc	desc = RelationGetDescr(trigger->tg_relation);
-	const char *column = trigger->tg_trigger->tgargs[1];
-	int			number = SPI_fnumber(desc, column);
+	size_t		len = value == NULL ? 0 : strlen(value);
+	bytea	   *digest;
+	char	   *name;
 
-	if (number == SPI_ERROR_NOATTRIBUTE)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_COLUMN),
-				 errmsg("column \"%s\" of relation \"%s\" does not exist", column,
-						RelationGetRelationName(trigger->tg_relation)),
-				 errdetail("It is the second argument of queue_push_row() in trigger \"%s\".",
-						   trigger->tg_trigger->tgname)));
-	return SPI_getvalue(tuple, desc, number);
+	if (len == 0)
+		return (QlogName) {"", 0};
+	if (qc_name_check(value, len) == QC_NAME_OK)
+		return (QlogName) {value, (uint16) len};
+	digest = DatumGetByteaPP(DirectFunctionCall1(sha256_bytea, CStringGetTextDatum(value)));
+	name = palloc(2 * VARSIZE_ANY_EXHDR(digest));
+	return (QlogName) {name, (uint16) hex_encode(VARDATA_ANY(digest), VARSIZE_ANY_EXHDR(digest), name)};
 }
 
 /* Return the root of a table partition, or InvalidOid if the table is not attached to one. */
@@ -143,26 +138,19 @@ queue_push_row(PG_FUNCTION_ARGS)
 	QlogTarget	target;
 	uint8		id[QLOG_UUID_SIZE];
 	int			nest_level;
+	int			column;
 
 	if (!CALLED_AS_TRIGGER(fcinfo))
-		row_trigger_misused("It is a trigger function.");
-	if (!TRIGGER_FIRED_AFTER(trigger->tg_event) || !TRIGGER_FIRED_FOR_ROW(trigger->tg_event))
-		row_trigger_misused("The trigger must fire AFTER the change, FOR EACH ROW.");
-	if (trigger->tg_trigger->tgnargs < 1 || trigger->tg_trigger->tgnargs > 2)
-		row_trigger_misused("It takes the name of a queue and, optionally, of the column with the partition.");
+		qlog_row_trigger_misused("It is a trigger function.");
+	column = qlog_row_trigger_check(trigger->tg_relation, trigger->tg_trigger);
 	qlog_enter("queue_push_row()");
 	new = TRIGGER_FIRED_BY_DELETE(trigger->tg_event) ? NULL :
 		TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple;
 	old = TRIGGER_FIRED_BY_INSERT(trigger->tg_event) ? NULL : trigger->tg_trigtuple;
 	name = qlog_queue_name(CStringGetTextDatum(trigger->tg_trigger->tgargs[0]));
 	nest_level = qlog_output_begin(RelationGetDescr(trigger->tg_relation));
-	if (trigger->tg_trigger->tgnargs == 2)
-	{
-		char	   *value = row_partition_value(trigger, new != NULL ? new : old);
-
-		if (value != NULL)
-			partition = qlog_partition_name(CStringGetTextDatum(value));
-	}
+	if (column != 0)
+		partition = row_partition_name(SPI_getvalue(new != NULL ? new : old, RelationGetDescr(trigger->tg_relation), column));
 	row_build_message(&message, trigger, new, old);
 	qlog_output_end(nest_level);
 	payload.data = message.data;

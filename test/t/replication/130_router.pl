@@ -40,7 +40,7 @@ $router->sql("select qlog_router.spread('{0,1}')");
 # The page lists the functions that the router leaves out.
 my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## Functions that are not routed\n(.*?)^## /ms;
 my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
-	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' order by 1};
+	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' and coalesce(proargnames[1], '') !~ '^queue_names?$' order by 1};
 
 # The router has built-in types in place of qlog_json and qlog_interval, and takes a role only as text.
 sub comparable
@@ -80,6 +80,15 @@ gives(q{
 	select lease_id, message_id from queue_pop('e') \gset
 	select queue_ack(:lease_id, array[:'message_id'::uuid], true), queue_ack(:lease_id), queue_ack(-1), queue_renew(:lease_id) is null},
 	'1|t|1 1 1 1|1|bad 1 1|1|0|t', 'every answer finds the node of its lease');
+gives(q{
+	select queue_create('e'::varchar, '{"Retry_Delay": "0"}'::varchar, true), queue_set('e', 'dead_letters', true);
+	select queue_push('e', '1', partition => 42, dedup_id => 7, headers => '{"h": 2}'::varchar) as id \gset
+	select queue_push('e', '2'::jsonb, 42) \gset
+	select partition, dedup_id, headers from queue_peek_message('e', :'id'::varchar);
+	select payload from queue_pop('e', 1::bigint, partition => 42, auto_ack => true);
+	call queue_next('e', batch => 9::bigint, partition => 42) \gset
+	select :'messages'::json->0->'payload', queue_ack(:lease_id)},
+	'f| 42|7|{"h": 2} 1 2|1', 'arguments may have the types that drivers send');
 $router->sql(q{set datestyle = 'SQL, DMY'; select queue_push('e', '1', deliver_at => '2099-02-01 00:00+00')});
 is($nodes[1]->sql('select deliver_at from qlog_delayed_messages'), '2099-02-01 00:00:00+00', "the session's DateStyle does not change a time");
 gives(q{select queue_cancel_delayed('e'); begin; select queue_push('e', '1') \gset

@@ -1,0 +1,78 @@
+# Real schema tools do the same in a database with qlog, installed as the README shows, as in one without.
+# Needs: ruby-activerecord ruby-pg ruby-database-cleaner python3-alembic python3-psycopg2
+# Needs from npm: pg@8 drizzle-kit@0.31 drizzle-orm@0.44 typeorm@0.3 reflect-metadata
+
+use strict;
+use warnings;
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my ($install) = slurp_file("$ENV{TEST_INPUTS}/README.md") =~ /^(CREATE EXTENSION qlog.*;)$/m or die 'the README installs nothing';
+my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
+my $dir = PostgreSQL::Test::Utils::tempdir;
+my $rails = q{require 'active_record'; ActiveRecord::Base.establish_connection(adapter: 'postgresql', database: ENV['PGDATABASE']);};
+my $dump = 'ActiveRecord::SchemaDumper.dump(ActiveRecord::Base.connection, out = StringIO.new);';
+
+append_to_file("$dir/schema.js", q{
+	const { pgTable, integer, text } = require('drizzle-orm/pg-core');
+	exports.users = pgTable('users', { id: integer('id').primaryKey(), name: text('name') });});
+
+# Each tool, with a sign in its output or in the tables afterwards that it has done its work.
+my @tools = (
+	[ 'Rails', qr/create_table "users".*users\z/s, 'ruby', '-e', qq{$rails $dump eval out.string; $dump puts out.string.lines.grep_v(/enable_extension "qlog"/)} ],
+	[ 'Database Cleaner', qr/^0 rows/, 'ruby', '-e', qq{$rails require 'database_cleaner'; DatabaseCleaner.clean_with(:truncation);
+		puts "#{ActiveRecord::Base.connection.select_value('select count(*) from users')} rows"} ],
+	[ 'Alembic', qr/^\['add_column'\]/, '/usr/bin/python3', '-c', q{
+import sqlalchemy as sa
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
+model = sa.MetaData()
+sa.Table("users", model, sa.Column("id", sa.Integer, primary_key=True), sa.Column("name", sa.Text))
+with sa.create_engine("postgresql://").connect() as connection:
+    print([change[0] for change in compare_metadata(MigrationContext.configure(connection), model)])} ],
+	[ 'drizzle-kit', qr/ADD COLUMN "name".*Changes applied/s, 'sh', '-c',
+		q{npx --no drizzle-kit push --verbose --force --dialect=postgresql --schema=schema.js --url="postgresql://$PGUSER@$PGHOST:$PGPORT/$PGDATABASE"} ],
+	[ 'TypeORM', qr/^dropped\n\z/, 'node', '-e', q{
+		new (require('typeorm').DataSource)({ type: 'postgres', dropSchema: true, synchronize: true }).initialize()
+			.then((source) => { console.log('dropped'); return source.destroy(); })} ]);
+
+# Runs a tool as the owner of a new database, and returns its output followed by the tables.
+sub outcome
+{
+	my ($database, $setup, @command) = @_;
+	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE HOME)} = ('127.0.0.1', $node->port, 'app', $database, $dir);
+
+	$node->sql("drop database if exists $database; create database $database owner app");
+	$node->safe_psql($database, "$setup set role app; create table users (id int primary key); insert into users values (1)");
+	IPC::Run::run(\@command, '<', \undef, '>&', \my $output, init => sub { chdir $dir or die $! });
+
+	# How often a spinner turns depends on the speed of the machine.
+	return $output =~ s/^.*Pulling schema from database.*\n//mgr
+	  . $node->safe_psql($database, q{select tablename from pg_tables where schemaname = 'public' order by 1});
+}
+
+$node->sql('create role app login');
+foreach my $tool (@tools)
+{
+	my ($name, $worked, @command) = @$tool;
+	my $queue = q{select queue_push('mail', '1');};
+	my $expected = outcome('bare', '', @command);
+
+	like($expected, $worked, "$name works without qlog");
+	is(outcome('app', "$install $queue", @command), $expected, "$name does the same with it");
+	is($node->safe_psql('app', q{select payload from queue_peek('mail')}), 1, "$name leaves the message alone");
+	isnt(outcome('plain', "create extension qlog; $queue", @command), $expected, "$name notices an installation in public");
+}
+
+# Rails before 8 does not write the schema of an extension. The manual's remedy is the template.
+$node->safe_psql('template1', $install);
+my $schema = outcome('app', '', 'ruby', '-e', "$rails $dump File.write('schema.rb', out.string); puts out.string");
+like($schema, qr/enable_extension "qlog"/, 'schema.rb names the extension');
+like(outcome('loaded', '', 'ruby', '-e', "$rails ActiveRecord::Migration.verbose = false; load 'schema.rb'; $dump puts File.read('schema.rb') == out.string"),
+	qr/^true$/m, 'a new database loads it, and gives the same dump');
+$node->stop;
+
+done_testing();

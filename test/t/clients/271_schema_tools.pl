@@ -1,0 +1,102 @@
+# Installed as the README shows, qlog is out of the way of schema tools, and moves with dumps, subscriptions and pg_upgrade.
+# The queries are those of the tools that test/long/272_real_schema_tools.pl runs, without the parts that choose no objects.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogStored;
+use Test::More;
+
+my ($install) = slurp_file("$ENV{TEST_INPUTS}/README.md") =~ /^(CREATE EXTENSION qlog.*;)$/m or die 'the README installs nothing';
+my $node = QlogNode->started('main', extension => 0, init => { allows_streaming => 'logical' }, conf => ['fsync = off']);
+my $app = 'create table users (id int primary key); create view names as table users; insert into users values (1);';
+my %listings = (
+	'Active Record' => q{SELECT c.relname FROM pg_class c LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE n.nspname = ANY (current_schemas(false)) AND c.relkind IN ('r','v','m','p','f')},
+	'drizzle-kit' => q{SELECT c.relname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+		WHERE c.relkind IN ('r', 'v', 'm') AND n.nspname = 'public'},
+	'TypeORM' => q{SELECT viewname FROM "pg_views" WHERE "schemaname" IN (current_schema())
+		UNION ALL SELECT tablename FROM "pg_tables" WHERE "schemaname" IN (current_schema()) AND "tablename" NOT IN ('spatial_ref_sys')},
+	'Alembic' => q{SELECT c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'public' AND c.relkind in ('r', 'p')},
+	'Database Cleaner' => q{SELECT schemaname || '.' || tablename FROM pg_tables
+		WHERE tablename !~ '_prt_' AND tablename <> 'schema_migrations' AND schemaname = ANY (current_schemas(false))},
+	'a sweep of all schemas' => q{SELECT table_name FROM information_schema.tables WHERE table_schema NOT IN ('pg_catalog', 'information_schema')});
+
+sub listed { my ($database, $tool) = @_; return $node->safe_psql($database, "$listings{$tool} ORDER BY 1") }
+
+$node->sql('create role owner; ' . join '', map { "create database $_ owner owner;\n" } qw(bare app plain restored subscriber elsewhere));
+$node->safe_psql($_, "set role owner; $app") foreach qw(bare app plain subscriber elsewhere);
+is($node->safe_psql('app', "begin; $install show allow_system_table_mods; commit"), 'off', 'the installation leaves the catalogs protected');
+like(complaints($node, 'bare', "set role owner; $install"), qr/permission denied to create extension/, 'and needs a superuser');
+$node->safe_psql('plain', 'create extension qlog');
+$node->safe_psql($_, q{select queue_create('mail', '{"retry_limit": 9}'), queue_subscribe('mail', 'audit'), queue_push('mail', '1', partition => 7)})
+  foreach qw(app plain);
+my $definitions = definitions_of($node, 'app');
+my $waiting = q{set search_path = ''; select partition, payload, depth from queue_peek('mail', 7), qlog_stat_queues};
+
+foreach my $tool (sort keys %listings)
+{
+	is(listed('app', $tool), listed('bare', $tool), "$tool finds what it would without qlog");
+	like(listed('plain', $tool), qr/qlog_/, 'but finds an installation in public');
+}
+is($node->safe_psql('app', $waiting), '7|1|1', 'calls need no search path');
+$node->safe_psql('plain', 'alter extension qlog set schema pg_catalog');
+is(listed('plain', 'Active Record'), listed('bare', 'Active Record'), 'nothing is left there after a move');
+is($node->safe_psql('plain', $waiting), '7|1|1', 'and the messages are there');
+$node->safe_psql('plain', 'set role owner; drop schema public cascade; create schema public');
+is($node->safe_psql('plain', $waiting), '7|1|1', 'also after the schema public was dropped');
+$node->safe_psql('plain', 'alter extension qlog set schema public; select public.queue_purge($$mail$$, 7); drop extension qlog');
+$node->safe_psql('plain', q{create extension qlog schema pg_catalog version '1.0'; alter extension qlog update; drop extension qlog});
+is($node->safe_psql('plain', q{select count(*) from pg_class where relname ~ '^qlog'}), 0, 'it can move back, be updated and be dropped');
+
+# A dump has the definitions, and the objects and privileges that depend on ours.
+$node->safe_psql('app', q{create view next as select payload from queue_peek('mail', 7); grant select on qlog_stat_log to owner});
+command_ok([ 'pg_dump', '-f', $node->basedir . '/dump', $node->connstr('app') ], 'pg_dump');
+$node->safe_psql('restored', '\i ' . $node->basedir . '/dump');
+is(definitions_of($node, 'restored'), $definitions, 'a restored dump has the queues');
+is($node->safe_psql('restored', q{select has_table_privilege('owner', 'qlog_stat_log', 'select'), to_regclass('next')}), 't|next', 'and the rest');
+
+# Within one cluster, the slots must be made beforehand.
+$node->safe_psql('app', q{create publication everything for all tables; create publication own for tables in schema public});
+$node->safe_psql('subscriber', $install);
+foreach my $case ([ 'subscriber', 'everything' ], [ 'elsewhere', 'own' ])
+{
+	my ($database, $publication) = @$case;
+
+	$node->safe_psql('app', "select pg_create_logical_replication_slot('$database', 'pgoutput')");
+	$node->safe_psql($database, qq{truncate users;
+		create subscription $database connection '${\ $node->connstr } dbname=app' publication $publication with (create_slot = false)});
+	$node->poll_query_until($database, q{select bool_and(srsubstate = 'r') from pg_subscription_rel}) or die 'no synchronization';
+}
+$node->safe_psql('app', q{select queue_set('mail', 'ordered', true); select queue_drop('gone') from queue_create('gone'); update users set id = 2});
+ok($node->poll_query_until($_, 'select id = 2 from users'), "$_ follows the tables") foreach qw(subscriber elsewhere);
+$definitions = definitions_of($node, 'app');
+is(definitions_of($node, 'subscriber'), $definitions, 'a subscriber with qlog gets the definitions too');
+$node->safe_psql($_, "drop subscription $_") foreach qw(subscriber elsewhere);
+
+# A standby says where a push belongs.
+$node->backup('base');
+my $standby = QlogNode->new('standby');
+$standby->init_from_backup($node, 'base', has_streaming => 1);
+$standby->start;
+like(complaints($standby, 'app', q{select queue_push('mail', '1')}),
+	qr/cannot execute queue_push\(\) during recovery\nHINT:  Send this call to the primary/, 'a push on a standby gets a hint');
+$standby->stop;
+
+$node->sql("drop database $_") foreach qw(bare plain restored subscriber elsewhere);
+$node->stop;
+my $new = QlogNode->new('new');
+$new->init;
+command_ok([ 'pg_upgrade', '--no-sync', '-b', $node->config_data('--bindir'), '-d', $node->data_dir, '-D', $new->data_dir,
+	'-s', $new->host, '-p', $node->port, '-P', $new->port ], 'pg_upgrade');
+system_or_bail('rm', '-rf', $new->qlog_dir);
+system_or_bail('cp', '-a', $node->qlog_dir, $new->qlog_dir);
+$new->start;
+$new->safe_psql('app', 'select qlog_adopt(dry_run => false)');
+is(definitions_of($new, 'app'), $definitions, 'the upgraded cluster has the queues');
+is($new->safe_psql('app', 'table next; show allow_system_table_mods'), "1\noff", 'and their messages');
+$new->stop;
+
+done_testing();

@@ -1,0 +1,71 @@
+# qlog_load pushes the lines of a file as they are, however it was saved. After a bad line nothing is pushed.
+
+use strict;
+use warnings;
+
+use Encode qw(decode encode);
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogPage;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => ['fsync = off']);
+my $dir = PostgreSQL::Test::Utils::tempdir;
+my $bom = "\xef\xbb\xbf";
+my @lines = ('{"name": "Jos\u00e9", "url": "https:\/\/example.com", "path": "C:\\\\temp\\\\new"}', qq{[1,\t"Gr\xc3\xbc\xc3\x9fe"]}, '"\\\\N"', ' null', '7');
+my $plain = join '', map { "$_\n" } @lines;
+
+@ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
+
+# Returns the exit status, all output, and the payloads that arrived.
+sub load
+{
+	my ($content, @arguments) = @_;
+
+	unlink "$dir/input";
+	append_to_file("$dir/input", $content);
+	IPC::Run::run([ 'qlog_load', @arguments ? @arguments : ('q', "$dir/input") ], '<', "$dir/input", '>&', \my $output);
+	return ($? >> 8, $output, $node->sql(q{select payload from qlog_queues, queue_pop(queue, 10000, auto_ack => true)}));
+}
+
+$node->sql(q{select queue_create('q'); create role guest login});
+foreach my $case (
+	[ 'plain', $plain ],
+	[ 'no last line end', $plain =~ s/\n\z//r ],
+	[ 'CRLF', $plain =~ s/\n/\r\n/gr ],
+	[ 'a byte order mark', "$bom$plain" ],
+	[ 'blank lines', "$bom\n" . $plain =~ s/\n/\n\n \t\r\n/gr ],
+	[ 'joined files', $plain =~ s/\n/\r\n$bom/r ],
+	map { [ $_, encode($_, decode('UTF-8', $bom . $plain =~ s/\n/\r\n/gr)) ] } qw(UTF-16LE UTF-16BE))
+{
+	is_deeply([ load($case->[1]) ], [ 0, qq{pushed 5 to queue "q"\n}, join "\n", @lines ], $case->[0]);
+}
+is_deeply([ load('') ], [ 0, qq{pushed 0 to queue "q"\n}, '' ], 'an empty file');
+is_deeply([ load('1', '--', q{-it's \\ :odd}, '-') ], [ 0, qq{pushed 1 to queue "-it's \\ :odd"\n}, '1' ], 'standard input, and any name');
+
+foreach my $bad ('{"cut": ', '1 2', '\.', '\N', "1\r2", "\"Gr\xfc\xdfe\"", "1\0")
+{
+	my ($status, $output, $pushed) = load("1\n\n2\r\n$bad\n" . "select queue_push('q', '3');\n" x 9000);
+
+	like("$status $output", qr/^3 .*COPY input, line 4\b.*nothing was pushed/s, 'a bad line is named: ' . $bad =~ s/[^ -~]/?/gr);
+	is($pushed, '', 'and nothing is pushed');
+}
+like(join('|', load("1\0002\n")), qr/^3\|.*line 1\b.*\|\z/s, 'a zero byte at the start is not lost');
+like(join('|', load(encode('UTF-16LE', "\x{feff}" . "1\n" x 9000) . "\x00\xd8")), qr/^3\|.*nothing was pushed.*\|\z/s, 'input that breaks off pushes nothing');
+like(join('|', load($plain, '-U', 'guest', 'q', '-')), qr/^3\|.*permission denied.*\|\z/s, 'the privilege push is needed');
+like(join('|', load($plain, '--dbname=missing', 'q', '-')), qr/^2\|.*"missing" does not exist/s, 'a failed connection has its own status');
+like(join('|', load('', 'q', $_)), qr/^1\|.*cannot read file/, 'so has a file that cannot be read') foreach $dir, "$dir/missing";
+program_help_ok('qlog_load');
+program_version_ok('qlog_load');
+program_options_handling_ok('qlog_load');
+
+my ($example) = page_blocks('doc/howto/load-and-export.md', 'sh');
+$node->sql('create database shop');
+$node->safe_psql('shop', 'create extension qlog');
+append_to_file("$dir/readings.jsonl", $plain);
+command_ok([ 'sh', '-c', "cd '$dir' && $example->{code}" ], 'the command of the manual runs');
+is($node->safe_psql('shop', q{select payload->>'name' from queue_pop('readings')}), "Jos\xc3\xa9", 'and keeps an escaped letter');
+$node->stop;
+
+done_testing();
