@@ -19,6 +19,7 @@
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
 #include "core/state/range.h"
+#include "core/state/share.h"
 #include "core/state/sleep.h"
 #include "core/state/walk.h"
 
@@ -109,6 +110,7 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	qc_log_note_removal(st, queue);
 	qc_partition_unlink(st, partition);
 	queue->npartitions -= partition->side == QC_SIDE_NONE;
+	qc_share_add(queue, QC_HOLDS_PARTITIONS, -qc_share_partition_bytes(partition->name_len));
 
 	/* The dump needs the queue and the name to delete a name row. */
 	partition->bytes = queue->id;

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "core/base/search.h"
+#include "core/commit/charge.h"
 #include "core/commit/place.h"
 #include "core/commit/plan_int.h"
 #include "core/format/record.h"
@@ -659,6 +660,8 @@ qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64_t xid, uint16_t
 		return status;
 	plan_needs(plan);
 	status = plan_list_new_partitions(&b, err);
+	if (status == QC_OK)
+		status = qc_charges_list(plan, ops, nops, alloc, alloc_context, err);
 	if (status == QC_OK)
 		plan_space(plan, segment_size);
 	return status;

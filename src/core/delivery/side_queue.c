@@ -13,6 +13,7 @@
 #include "core/delivery/by_target.h"
 #include "core/format/effect.h"
 #include "core/state/log.h"
+#include "core/state/share.h"
 #include "core/state/steps.h"
 #include "core/state/timer.h"
 
@@ -48,6 +49,7 @@ qc_side_add(QcState *st, QcPartition *side, uint64_t position, bool credited)
 	item->next = *bucket;
 	*bucket = ref;
 	st->side_items.count++;
+	qc_share_charge(st, side, QC_HOLDS_SIDE_ITEMS, qc_share_item_bytes(side->side));
 	assert(side->items.tail == 0 ||
 		   QC_AT(st, QcSideItem, side->items.tail)->position < position);
 	item->side = QC_REF(st, side);
@@ -202,6 +204,7 @@ side_free_item(QcState *st, QcSideItem *item)
 		at = &QC_AT(st, QcSideItem, *at)->next;
 	*at = item->next;
 	st->side_items.count--;
+	qc_share_charge(st, side, QC_HOLDS_SIDE_ITEMS, -qc_share_item_bytes(side->side));
 	if (side->side == QC_SIDE_DELAY)
 		side_forget_hash(st, item);
 	qc_by_target_remove(st, item);

@@ -5,10 +5,10 @@
  * A QcRef names an object by its distance from the block's start in units of 16 bytes, so the
  * block may be mapped anywhere. The ref 0 means none.
  *
- * A class gets a page of 64 KiB from its budget when it runs out of objects. Objects come from the
- * fullest pages, so that others become empty and can pass to another class of the same budget. A
- * ref that may be stale must therefore be checked with qc_mem_is. Index entries and dedup ids have
- * budgets of their own, so their pages never change class.
+ * A class gets a page from its budget when it runs out of objects, and gives it back when it is
+ * empty. Objects come from the fullest pages, so that others become empty. Pages are small, so that
+ * a few objects that stay pin little. A ref that may be stale must be checked with qc_mem_is. Index
+ * entries and dedup ids have budgets of their own, so their pages never change class.
  *
  * A full budget must be reported before anything is logged (doc/protocol.md, C2). A step that must
  * not fail takes a credit beforehand with qc_mem_credit. The caller holds the state lock.
@@ -26,7 +26,8 @@ typedef uint32_t QcRef;
 
 #define QC_CACHE_LINE	64
 #define QC_REF_UNIT		16
-#define QC_PAGE_SIZE	65536
+#define QC_PAGE_SIZE	4096
+#define QC_BUDGET_UNIT	65536	/* budgets are multiples of it, and views count in it */
 
 /*
  * CLASS(NAME, bytes, budget). Ordinary pushes, pops and acks use only the first QC_COMMON_CLASSES,
@@ -42,7 +43,7 @@ typedef uint32_t QcRef;
 	CLASS(FLIGHT, 64, STATE) \
 	CLASS(TIMER, 32, STATE) \
 	CLASS(QUEUE, 640, STATE) \
-	CLASS(GROUP, 256, STATE) \
+	CLASS(GROUP, 320, STATE) \
 	CLASS(PARTITION, 192, STATE) \
 	CLASS(CURSOR, 112, STATE) \
 	CLASS(SIDE_ITEM, 64, STATE) \
@@ -65,6 +66,20 @@ typedef enum QcClass
 #undef QC_CLASS_ENUM
 	QC_CLASS_COUNT
 } QcClass;
+
+/* QC_BYTES_FLIGHT and so on: the size of one object. */
+enum
+{
+#define QC_CLASS_BYTES(name, bytes, budget) QC_BYTES_##name = (bytes),
+	QC_CLASS_LIST(QC_CLASS_BYTES)
+#undef QC_CLASS_BYTES
+};
+
+/*
+ * Each message in flight has room set aside for a reject, which is the most costly answer. While it
+ * waits for a retry, its timer lies in that room.
+ */
+#define QC_ANSWER_BYTES (QC_BYTES_UNSETTLED_ITEM + QC_BYTES_SIDE_ITEM)
 
 typedef enum QcBudget
 {
@@ -105,9 +120,10 @@ typedef struct QcMem
 {
 	QcPool		pools[QC_CLASS_COUNT];
 	uint32_t	lists[QC_CLASS_COUNT][QC_PAGE_LISTS];	/* the first page of each list */
-	uint32_t	nempty[QC_CLASS_COUNT]; /* pages without objects */
+	uint32_t	returned[QC_BUDGET_COUNT];	/* the first page that no class has any more */
+	uint32_t	nretry_timers;	/* timers that lie in the room for answers */
 	uint64_t	size;			/* of the whole block */
-	uint64_t	pages;			/* byte offset of the QcPage of the block's first 64 KiB */
+	uint64_t	pages;			/* byte offset of the QcPage of the block's first bytes */
 	uint64_t	next_page;		/* byte offset of the first page not given out */
 	uint64_t	total[QC_BUDGET_COUNT]; /* bytes of each budget */
 	uint64_t	left[QC_BUDGET_COUNT];	/* bytes that may still be given to classes */
@@ -126,32 +142,19 @@ extern void qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed,
 /*
  * How much of the reserve (QcMem.spare) a credit must leave free, in sixteenths. Work that adds to
  * the state leaves most and work that shrinks it least, so that a full state can still be emptied
- * and recovered.
+ * and recovered. The last two also leave the room for answers. Shares (share.h) keep any one queue
+ * from getting this far.
  */
 typedef enum QcUrgency
 {
 	QC_URGENCY_REPLAYS = 0,		/* recovery and the blocks of checkpoints may use all of it */
 	QC_URGENCY_EMPTIES = 1,		/* acknowledgements, drops, decisions: also in a state that was
 								 * loaded anew and has spread over more pages */
-	QC_URGENCY_LAST_RESORT = 3, /* one message for a consumer group that has none leased */
-	QC_URGENCY_BURIES = 6,		/* dead letters: also after pops have used up their share */
-	QC_URGENCY_CANCELS = 8,		/* the gaps of cancelled messages, and the cursors of seeks */
-	QC_URGENCY_POSTPONES = 9,	/* timers of retries */
-	QC_URGENCY_DELIVERS = 12,
+	QC_URGENCY_LAST_RESORT = 4, /* the way out, if its objects stay: pops, retries, dead letters,
+								 * cancels and seeks */
+	QC_URGENCY_DELIVERS = 12,	/* messages on their way into a partition, and cursors for pops */
 	QC_URGENCY_ADDS = 16
 } QcUrgency;
-
-/*
- * Less urgent credits than QC_URGENCY_LAST_RESORT leave this many leases, flights and timers free.
- * Otherwise they would fill every page that a pop of the last resort has added.
- */
-#define QC_LAST_RESORT_OBJECTS 128
-
-/*
- * Less urgent credits than QC_URGENCY_BURIES also leave room to reject all messages in flight, which
- * is the most costly answer. Is that room there, with n more messages in flight?
- */
-extern bool qc_mem_can_answer(const QcMem *mem, uint32_t n);
 
 /* Set n objects aside. Returns false, and sets none aside, if the budget is full. */
 extern bool qc_mem_credit(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency);
@@ -184,6 +187,16 @@ extern QcRef qc_mem_next(const QcMem *mem, QcClass class, QcRef after);
 /* Bytes of whole pages that QC_URGENCY_ADDS could still get. It is negative if the reserve is in use. */
 extern int64_t qc_mem_headroom(const QcMem *mem);
 
+/* Bytes of the class that are credited, or kept for the next credit. With the headroom they are the same before and after a credit. */
+extern int64_t qc_mem_at_hand(const QcMem *mem, QcClass class);
+
+/* The headroom of an empty state. */
+static inline int64_t
+qc_mem_usable(const QcMem *mem)
+{
+	return (int64_t) (mem->total[QC_BUDGET_STATE] - mem->spare);
+}
+
 /* The memory use of one class: its live objects, their bytes, and the bytes of its pages. */
 typedef struct QcClassUse
 {
@@ -198,6 +211,9 @@ extern void qc_mem_class_use(const QcMem *mem, QcClass class, QcClassUse *use);
 
 /* Class for a name of len bytes. */
 extern QcClass qc_mem_name_class(size_t len);
+
+/* Bytes of the object for such a name. */
+extern uint32_t qc_mem_name_bytes(size_t len);
 
 /* Bytes of a budget in use by live objects and its whole size. */
 extern void qc_mem_usage(const QcMem *mem, QcBudget budget, uint64_t *used, uint64_t *limit);

@@ -32,6 +32,7 @@
 #include "core/delivery/discard.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/dedup.h"
+#include "core/state/share.h"
 #include "core/state/succession.h"
 
 /* Arguments. */
@@ -61,7 +62,7 @@ typedef struct Cancel
 {
 	QlogQueue	queue;
 	uint64		seq;			/* seq of the last entry, or 0 */
-	QcError		replaced;		/* set if the queue is being replaced */
+	QcError		refused;		/* the queue is being replaced, or its gaps fill its share */
 	uint32		n;
 	CancelItem	items[QLOG_DELAYED_SLICE];
 } Cancel;
@@ -144,7 +145,7 @@ cancel_put(void *context, QcWriter *w)
 	uint32		n = 0;
 
 	qc_assert_exclusive(qlog_state);
-	if (qc_succession_check(qlog_state, cancel->queue.id, &cancel->replaced) != QC_OK)
+	if (qc_succession_check(qlog_state, cancel->queue.id, &cancel->refused) != QC_OK)
 		return 0;
 	for (uint32 i = 0; i < cancel->n; i++)
 	{
@@ -154,6 +155,8 @@ cancel_put(void *context, QcWriter *w)
 		if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
 			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position, item.pushed_at))
 			continue;
+		if (partition->side == QC_SIDE_NONE && qc_share_check_gap(qlog_state, partition, &cancel->refused) != QC_OK)
+			return 0;
 		qc_effect_put(w, QC_EFFECT_CANCEL, &item.effect, 0);
 		cancel->items[n++] = item;
 	}
@@ -201,10 +204,10 @@ cancel_submit(Cancel *cancel)
 	if (cancel->n == 0)
 		return 0;
 	qlog_stamp_await(&cancel->queue.options, cancel->seq == 0);
-	qc_error_clear(&cancel->replaced);
+	qc_error_clear(&cancel->refused);
 	(void) qlog_log_small(&entry);
-	if (cancel->replaced.code != QC_OK)
-		qlog_report(ERROR, &cancel->replaced, "could not log queue work");
+	if (cancel->refused.code != QC_OK)
+		qlog_report(ERROR, &cancel->refused, "could not log queue work");
 	cancel->seq = Max(cancel->seq, entry.seq);
 	for (n = 0; n < cancel->n; n++)
 	{

@@ -47,7 +47,7 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 		values[1] = CStringGetTextDatum(settings[use[i].budget]);
 		values[2] = Int64GetDatum((int64) use[i].objects);
 		values[3] = Int64GetDatum((int64) use[i].bytes);
-		values[4] = Int64GetDatum((int64) (use[i].page_bytes / QC_PAGE_SIZE));
+		values[4] = Int64GetDatum((int64) ((use[i].page_bytes + QC_BUDGET_UNIT - 1) / QC_BUDGET_UNIT));
 		values[5] = Int64GetDatum((int64) limit[use[i].budget]);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
