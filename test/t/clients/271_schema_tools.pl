@@ -97,6 +97,7 @@ $new->start;
 $new->safe_psql('app', 'select qlog_adopt(dry_run => false)');
 is(definitions_of($new, 'app'), $definitions, 'the upgraded cluster has the queues');
 is($new->safe_psql('app', 'table next; show allow_system_table_mods'), "1\noff", 'and their messages');
+is($new->safe_psql('app', q{select pg_get_replica_identity_index('qlog_dumped_queues')}), 'qlog_dumped_queues_pkey', 'and can publish them');
 $new->stop;
 
 done_testing();
