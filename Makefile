@@ -26,14 +26,14 @@
 
 EXTENSION = qlog
 MODULE_big = qlog
-DATA_built = build/qlog--1.0--1.1.sql
+DATA_built = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
 DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog--*.sql sql/qlog_router--*.sql)) sql/qlog_router.control
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
 # fails when one is missing here.
 REGRESS = install names options queue_create queue_drop auto_create queue_push push_batch push_batch_json queue_copy push_limits dedup delay ttl queue_cancel \
 	queue_pop pop_json queue_next pop_several argument_types pop_limits consumer_groups queue_subscribe queue_seek queue_purge stat_groups blocked plans pop_wait queue_wait pop_rollback queue_ack repeated_ack queue_nack queue_release queue_reject retry failures dead_letters dead_by_id queue_renew lease_expiry queue_peek peek_message \
-	queue_set queue_rename queue_pause max_bytes grants every_function roles definitions export_import \
+	queue_set lenient_arguments surprises queue_rename queue_pause max_bytes grants every_function roles definitions export_import \
 	queue_transaction savepoints triggers statements parallel push_row joint prepare time_zones footprint null_arguments read_only privileges \
 	views traces settings encoding state_digest retention partition_idle drop_database
 
@@ -87,7 +87,7 @@ core_lib := $(B)/libqlogcore.a
 test_lib := $(B)/libqlogtest.a
 sim_lib := $(B)/libqlogsim.a
 OBJS = $(call objects,$(pg_src))
-SCRIPTS_built = src/bin/qlog_dump build/qlog_report
+SCRIPTS_built = src/bin/qlog_dump build/qlog_report build/qlog_load
 EXTRA_CLEAN = build
 
 # ---------------------------------------------------------------------------------------------
@@ -151,10 +151,11 @@ install: install-man
 uninstall: uninstall-rest
 install-man:
 	$(MKDIR_P) '$(DESTDIR)$(MANDIR)/man1'
-	$(INSTALL_DATA) doc/man/qlog_dump.1 doc/man/qlog_report.1 '$(DESTDIR)$(MANDIR)/man1/'
+	$(INSTALL_DATA) doc/man/qlog_dump.1 doc/man/qlog_report.1 doc/man/qlog_load.1 '$(DESTDIR)$(MANDIR)/man1/'
 uninstall-rest:
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_dump.1' '$(DESTDIR)$(bindir)/qlog_dump'
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_report.1' '$(DESTDIR)$(bindir)/qlog_report'
+	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_load.1' '$(DESTDIR)$(bindir)/qlog_load'
 .PHONY: install-man uninstall-rest
 
 else
@@ -246,16 +247,21 @@ $(B)/src/bin/qlog_dump: $(call objects,$(bin_src)) $(core_lib)
 src/bin/qlog_dump: $(B)/src/bin/qlog_dump FORCE
 	@cmp -s $< $@ || cp $< $@
 
-# The update from the first release runs the script of the second.
-build/qlog--1.0--1.1.sql: sql/qlog--1.0--1.1.sql sql/qlog--1.0.sql
+# The update from the first release runs the script of the second, and both extensions make their overloads in the same way.
+$(DATA_built): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	@mkdir -p $(@D)
-	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' $< >$@
+	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
 
 # One script from the parts in src/report.
 build/qlog_report: $(wildcard src/report/*) qlog.control
 	@mkdir -p $(@D)
 	awk '$$1 == "@include" { while ((getline line < ("src/report/" $$2)) > 0) print line; next } \
 		{ sub(/@version@/, "$(version)"); print }' src/report/command.sh >$@
+	chmod +x $@
+
+build/qlog_load: src/load/command.sh qlog.control
+	@mkdir -p $(@D)
+	sed 's/@version@/$(version)/' $< >$@
 	chmod +x $@
 
 -include $(patsubst %.o,%.d,$(call objects,$(core_src) $(pg_src) $(bin_src) $(test_src)) $(mutants))

@@ -17,6 +17,7 @@
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"
+#include "pg/catalog/spelling.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/volume.h"
@@ -418,6 +419,28 @@ qlog_drop_queue(const QlogQueue *queue, QlogName name)
 	qlog_stage_change(QLOG_CHANGE_DROPPED, queue, name);
 }
 
+/* Warn if the name of a queue that a push has created looks like a slip for one that exists. */
+static void
+lookup_warn_of_similar(QlogName name)
+{
+	List	   *spellings = qlog_spellings(name);
+	ListCell   *cell;
+
+	foreach(cell, spellings)
+	{
+		QlogName	other = {lfirst(cell), (uint16) strlen(lfirst(cell))};
+		const QlogChange *change = qlog_stage_find_queue(other);
+
+		if (change != NULL ? change->kind != QLOG_CHANGE_CREATED && change->kind != QLOG_CHANGE_ALTERED : !lookup_exists(other))
+			continue;
+		ereport(WARNING,
+				(errmsg("this push has created queue \"%.*s\" beside queue \"%s\"", QLOG_NAME(name), other.text),
+				 errdetail("Letter case and spaces count in the names of queues."),
+				 errhint("With qlog.auto_create = off, a push to an unknown queue fails.")));
+		return;
+	}
+}
+
 /* Create a queue with default options at once. The caller holds the lock on the name exclusively. */
 static void
 lookup_auto_create(QlogName name, QlogQueue *queue)
@@ -428,6 +451,7 @@ lookup_auto_create(QlogName name, QlogQueue *queue)
 	qlog_create_describe(&options, queue);
 	qlog_create_at_once(name, queue, list_make1(makeString("")));
 	qlog_moved_note_stale(queue->id);
+	lookup_warn_of_similar(name);
 }
 
 /*
