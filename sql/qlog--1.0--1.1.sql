@@ -263,3 +263,7 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 
 ---- Arguments and frameworks
 
+-- A table that is created in pg_catalog has no replica identity. Naming the index makes pg_upgrade keep it too.
+ALTER TABLE qlog_dumped_queues REPLICA IDENTITY USING INDEX qlog_dumped_queues_pkey;
+
+@include overloads.inc

@@ -39,6 +39,7 @@ queue_create(PG_FUNCTION_ARGS)
 	bool		if_not_exists = !PG_ARGISNULL(ARG_IF_NOT_EXISTS) &&
 		PG_GETARG_BOOL(ARG_IF_NOT_EXISTS);
 	QlogName	name;
+	QlogQueue	queue;
 	QcOptions	options;
 
 	qlog_enter("queue_create()");
@@ -50,6 +51,7 @@ queue_create(PG_FUNCTION_ARGS)
 	qlog_acl_check_create(name);
 	if (qlog_queue_lock_free_name(name))
 	{
+		qlog_options_warn_of_zero(NULL, &options);
 		qlog_create_queue(name, &options);
 		PG_RETURN_BOOL(true);
 	}
@@ -57,6 +59,8 @@ queue_create(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("queue \"%.*s\" already exists", QLOG_NAME(name))));
+	if (options.set != 0 && qlog_queue_find(name, &queue))
+		qlog_options_warn_of_ignored(name, &options, &queue.options);
 	PG_RETURN_BOOL(false);
 }
 
