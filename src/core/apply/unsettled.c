@@ -17,8 +17,8 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/group.h"
-#include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 #include "core/delivery/visible.h"
@@ -373,8 +373,6 @@ qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 	{
 		if (committed)
 			unsettled_finish_answer(st, item);
-		if (item->side_item != 0)
-			qc_side_settle(st, QC_AT(st, QcSideItem, item->side_item), committed);
 		return;
 	}
 	if (item->kind == QC_UNSETTLED_DELAY)
@@ -390,7 +388,9 @@ qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 		QcPartition *side = committed ? qc_partition_by_id(st, item->partition) : NULL;
 
 		if (side != NULL)
-			qc_side_remove_range(st, side, item->first, item->count);
+			qc_letters_remove(st, side, item->first, item->count, item->spare);
+		else
+			qc_mem_free(&st->mem, QC_CLASS_PENDING, item->spare);
 		return;
 	}
 	if (item->kind == QC_UNSETTLED_QUEUE_ALTER)

@@ -507,13 +507,16 @@ plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 	switch (effect->kind)
 	{
 		case QC_EFFECT_ACK:
+			needs->nitems += effect->nitems;
+			break;
 		case QC_EFFECT_REDRIVE:
 		case QC_EFFECT_PURGE_DEAD:
 			needs->nitems += effect->nitems;
+			needs->nleaving += effect->nitems;
 			break;
 		case QC_EFFECT_DEAD:
 			needs->nitems++;
-			needs->nside_items += effect->u.dead.side != 0;
+			needs->nside_items += qc_dead_needs_note(&effect->u.dead);
 			break;
 		case QC_EFFECT_DELAY:
 			needs->nitems++;

@@ -181,12 +181,12 @@ qc_dedup_settle(QcState *st, QcUnsettled *unsettled, bool committed)
 	for (QcRef ref = unsettled->dedups; ref != 0; ref = next)
 	{
 		QcDedup    *dedup = QC_AT(st, QcDedup, ref);
-		QcPartition *partition = qc_partition_by_id(st, dedup->partition);
+		QcQueue    *queue = qc_partition_queue(st, dedup->partition);	/* a delayed one's may sleep */
 
 		assert(dedup->state == QC_DEDUP_UNSETTLED);
 		next = dedup->link;
-		if (committed && partition != NULL)
-			dedup_append_settled(st, QC_AT(st, QcQueue, partition->queue), ref);
+		if (committed && queue != NULL)
+			dedup_append_settled(st, queue, ref);
 		else
 			dedup_free(st, ref);
 	}

@@ -22,6 +22,7 @@
 #include "pg/base/times.h"
 #include "pg/log/flush.h"
 #include "pg/message/copy_batch.h"
+#include "pg/message/dead_walk.h"
 #include "pg/message/fetch.h"
 #include "pg/files/invalidation.h"
 #include "pg/files/open_files.h"
@@ -411,48 +412,72 @@ copy_compare_due(const void *a, const void *b)
 	return (x->position > y->position) - (x->position < y->position);
 }
 
-/* Copy a dead letter or a delayed message to the end of the side queue `new_side`. */
+/* The id in the successor of an old partition, or 0 if that is gone. */
+static uint64
+copy_partition_id(Copy *copy, uint64 id)
+{
+	const CopyPartition *part = hash_search(copy->partitions, &id, HASH_FIND, NULL);
+
+	return part == NULL ? 0 : part->new_id;
+}
+
+/* Copy the dead letters of a group, if it has a side queue. */
+static void
+copy_letters(Copy *copy, const QcGroup *group)
+{
+	QcOp		op = {.kind = QC_OP_DEAD};
+	QlogDeadWalk *walk;
+
+	if (group->dead_partition == 0)
+		return;
+	op.partition = copy_create_partition(copy, QC_SIDE_DEAD, (QcStr) {(const uint8 *) "", 0}, copy_group_id(group));
+	walk = qlog_dead_begin_walk(group->dead_partition);
+	while (qlog_dead_next_letters(walk))
+	{
+		for (const QlogDeadLetter *letter = walk->letters; letter < walk->letters + walk->n; letter++)
+		{
+			QcMessage	message;
+			int64		created_at;
+
+			qlog_fetch(&letter->loc, &message, &created_at);
+			op.dead = (QcDead)
+			{
+				.group = QC_NO_GROUP, .partition = copy_partition_id(copy, letter->target), .position = letter->origin,
+				.attempt = letter->loc.attempt, .cause = letter->described ? letter->cause : QC_DEAD_IN_FRAME
+			};
+			qlog_copy_message(copy->batch, op, &message, 0);
+		}
+	}
+	qlog_copy_submit(copy->batch);
+	pfree(walk);
+}
+
+/* Copy a delayed message to the end of the side queue `new_side`. */
 static void
 copy_item(Copy *copy, const QcSideItem *item, uint64 new_side, QcRef *hint)
 {
-	QcPartition *side = QC_AT(qlog_state, QcPartition, item->side);
-	const CopyPartition *part = hash_search(copy->partitions, &item->target, HASH_FIND, NULL);
-	uint64		target = part == NULL ? 0 : part->new_id;
-	QcOp		op = {.partition = new_side};
+	uint64		target = copy_partition_id(copy, item->target);
+	QcOp		op = {.kind = QC_OP_DELAY, .partition = new_side, .delay = {.partition = target, .due = (int64) item->origin}};
 	QlogLocation loc;
 	QcMessage	message;
 	int64		created_at;
-	bool		dedup = false;
+	bool		dedup;
 
 	qlog_lock_state_shared();
-	qlog_locate(side, item->position, 0, hint, &loc);
+	qlog_locate(QC_AT(qlog_state, QcPartition, item->side), item->position, 0, hint, &loc);
 	qlog_unlock_state();
 	qlog_fetch(&loc, &message, &created_at);
-	if (side->side == QC_SIDE_DEAD)
-	{
-		op.kind = QC_OP_DEAD;
-		op.dead = (QcDead)
-		{
-			.group = QC_NO_GROUP, .partition = target, .position = item->origin,
-			.attempt = item->attempt, .cause = item->reason
-		};
-	}
-	else
-	{
-		op.kind = QC_OP_DELAY;
-		op.delay = (QcDelay) {.partition = target, .due = (int64) item->origin};
-		dedup = copy_has_dedup(copy, item->target, &message);
-		copy_keep_time(&message, created_at);
-	}
+	dedup = copy_has_dedup(copy, item->target, &message);
+	copy_keep_time(&message, created_at);
 	qlog_copy_message(copy->batch, op, &message, dedup ? target : 0);
 }
 
 /*
- * Copy a side queue, unless its id is 0. Its items are as constant as the queue's partitions.
+ * Copy the delay side queue, if there is one. Its items are as constant as the queue's partitions.
  * Delayed messages may fire in the successor at once, so they are copied in the order of delivery.
  */
 static void
-copy_side(Copy *copy, uint64 id, uint64 group)
+copy_delayed(Copy *copy)
 {
 	QcPartition *side;
 	QcSideItem **items;
@@ -461,7 +486,7 @@ copy_side(Copy *copy, uint64 id, uint64 group)
 	QcRef		hint = 0;
 
 	qlog_lock_state_shared();
-	side = qc_partition_by_id(qlog_state, id);
+	side = qc_partition_by_id(qlog_state, copy->old->delay_partition);
 	qlog_unlock_state();
 	if (side == NULL)
 		return;
@@ -474,9 +499,8 @@ copy_side(Copy *copy, uint64 id, uint64 group)
 		qlog_unlock_state();
 	}
 	Assert(n == side->nitems);
-	if (side->side == QC_SIDE_DELAY)
-		qsort(items, n, sizeof(QcSideItem *), copy_compare_due);
-	new_side = copy_create_partition(copy, side->side, copy_name(side->name, side->name_len), group);
+	qsort(items, n, sizeof(QcSideItem *), copy_compare_due);
+	new_side = copy_create_partition(copy, side->side, copy_name(side->name, side->name_len), 0);
 	for (uint32 i = 0; i < n; i++)
 		copy_item(copy, items[i], new_side, &hint);
 	qlog_copy_submit(copy->batch);
@@ -536,8 +560,8 @@ qlog_copy_queue(const QlogQueue *from, const QlogQueue *to, QlogName name)
 	copy_progress(copy);
 	QLOG_STOP("copy-before-side-queues");
 	for (uint32 i = 0; i < copy->ngroups; i++)
-		copy_side(copy, copy->groups[i]->dead_partition, copy_group_id(copy->groups[i]));
-	copy_side(copy, copy->old->delay_partition, 0);
+		copy_letters(copy, copy->groups[i]);
+	copy_delayed(copy);
 	copy_counters(copy);
 
 	/* With "auto" the entries may not be in the WAL, and the commit record must not outlive them. */

@@ -84,18 +84,33 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 	for (uint32 i = 0; i < n && items[i]->position < walk->end; i++)
 	{
 		QlogDelayed *delayed = &walk->messages[walk->n++];
-		const QcPartition *target = qc_partition_by_id(qlog_state, items[i]->target);
+		const QcPartition *target = qc_resident_by_id(qlog_state, items[i]->target);
 
 		qlog_locate(side, items[i]->position, 0, NULL, &delayed->loc);
 		delayed->due = (int64) items[i]->origin;
 		delayed->target = items[i]->target;
+		delayed->target_sleeps = target == NULL;
 		delayed->target_len = target == NULL ? 0 : target->name_len;
 		if (target != NULL)
 			memcpy(delayed->target_name, qc_name_at(qlog_state, target->name), target->name_len);
 		if (walk->target == 0 && walk->only.text !=NULL &&
-			(walk->only.len != delayed->target_len || memcmp(walk->only.text, delayed->target_name, walk->only.len) != 0))
+			(target == NULL || walk->only.len != delayed->target_len || memcmp(walk->only.text, delayed->target_name, walk->only.len) != 0))
 			walk->n--;
 	}
+}
+
+/* Find the name of a target that sleeps. Takes the state lock. */
+static void
+delayed_name_sleeper(QlogDelayed *delayed)
+{
+	const QcPartition *target;
+
+	qlog_lock_state_shared();
+	target = qlog_rouse_id(delayed->target);
+	delayed->target_len = target == NULL ? 0 : target->name_len;
+	if (target != NULL)
+		memcpy(delayed->target_name, qc_name_at(qlog_state, target->name), target->name_len);
+	qlog_unlock_state();
 }
 
 /* The newest messages may still be in the ring only, so it is written out. */
@@ -111,7 +126,11 @@ qlog_delayed_next(QlogDelayedWalk *walk)
 		qlog_unlock_state();
 	}
 	for (uint32 i = 0; i < walk->n; i++)
+	{
+		if (walk->messages[i].target_sleeps)
+			delayed_name_sleeper(&walk->messages[i]);
 		qlog_delayed_locate(&walk->messages[i].loc, &walk->hint);
+	}
 	if (walk->n > 0)
 		qlog_write(qlog_newest_seq());
 	return walk->n > 0;

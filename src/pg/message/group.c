@@ -146,7 +146,7 @@ qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 		create.group = qlog_group_take_id(queue);
 		create.name.bytes = (const uint8_t *) name.text;
 		create.name.len = name.len;
-		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create);
+		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create, false);
 		qlog_moved_note_stale(queue->id);
 		if (queue->options.value[QC_OPT_AUTO_SUBSCRIBE] == 0)
 			ereport(WARNING,

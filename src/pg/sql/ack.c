@@ -153,13 +153,9 @@ ack_stage_reject(Reject *reject, const QlogLocation *loc)
 		return;
 	}
 	if (qlog_fetch_try(loc, &message, &created_at, &err) == QC_OK)
-		qlog_dead_frame(&message, ack_partition_name(reject, loc), reject->has_reason ? reject->reason :
-						qlog_dead_reason(QC_DEAD_REJECTED));
+		qlog_dead_frame(&message, &dead, ack_partition_name(reject, loc));
 	else if (qlog_fetch_lost(err.code))
-	{
-		qlog_dead_lost(&message, ack_partition_name(reject, loc), &err);
-		dead.cause = QC_DEAD_UNREADABLE;
-	}
+		qlog_dead_lost(&message, &dead, ack_partition_name(reject, loc), &err);
 	else
 		qlog_report(ERROR, &err, "could not read a message");
 	qlog_stage_dead(&dead, &reject->side, &message);
