@@ -183,24 +183,18 @@ apply_receipt(QcState *st, const QcApply *apply, const QcReceipt *receipt, QcErr
 	return qc_apply_add_item(st, apply, &item, err);
 }
 
-/*
- * Add an unsettled dead letter to its side queue and return it in *ref. *ref is 0 if the message
- * is dropped without a copy, or if recovery no longer knows the side queue.
- */
+/* Add the note of a dead letter, unless it needs none or recovery no longer knows the side queue. */
 static QcStatus
-apply_add_dead_letter(QcState *st, const QcApply *apply, const QcDead *dead, QcRef *ref, QcError *err)
+apply_note_letter(QcState *st, const QcApply *apply, const QcDead *dead, QcError *err)
 {
 	QcPartition *side = qc_partition_by_id(st, dead->side);
 	QcSideItem *item;
 
-	*ref = 0;
-	if (dead->side == 0)
+	if (!qc_dead_needs_note(dead))
 		return QC_OK;
 	if (side == NULL)
 		return qc_apply_unknown_partition(st, apply, dead->side, err);
-	if (dead->side_position >= side->next ||
-		(side->items.tail != 0 &&
-		 QC_AT(st, QcSideItem, side->items.tail)->position >= dead->side_position))
+	if (dead->side_position >= side->next || qc_side_reaches(st, side, dead->side_position))
 		return qc_error_set(err, QC_DAMAGED, "dead letter at position %llu does not follow in side queue %llu",
 							(unsigned long long) dead->side_position,
 							(unsigned long long) dead->side);
@@ -211,7 +205,7 @@ apply_add_dead_letter(QcState *st, const QcApply *apply, const QcDead *dead, QcR
 	item->origin = dead->position;
 	item->attempt = dead->attempt;
 	item->reason = dead->cause;
-	*ref = QC_REF(st, item);
+	qc_side_settle(st, item, true);
 	return QC_OK;
 }
 
@@ -228,7 +222,7 @@ apply_dead(QcState *st, const QcApply *apply, const QcDead *dead, QcError *err)
 	QcStatus	status = apply_skip_to_answer(st, apply, dead->partition, dead->position, 1, err);
 
 	if (status == QC_OK)
-		status = apply_add_dead_letter(st, apply, dead, &item.side_item, err);
+		status = apply_note_letter(st, apply, dead, err);
 	if (status == QC_OK && apply->immediate)
 	{
 		qc_settle_item(st, &item, true, apply->monotonic);
@@ -265,7 +259,8 @@ apply_leave(QcState *st, const QcApply *apply, const QcEffect *effect, uint64_t 
 			item.first = purge.first;
 			item.count = purge.count;
 		}
-		status = qc_apply_add_item(st, apply, &item, err);
+		item.spare = qc_mem_take(&st->mem, QC_CLASS_PENDING, !apply->recovering);
+		status = item.spare == 0 ? qc_apply_full(err) : qc_apply_add_item(st, apply, &item, err);
 		if (status != QC_OK)
 			return status;
 	}
@@ -587,6 +582,7 @@ apply_removal(QcState *st, const QcApply *apply, const QcEffect *effect, QcError
 		case QC_EFFECT_CANCEL:
 			return qc_discard_cancel(st, &effect->u.cancel, !apply->recovering, err);
 		case QC_EFFECT_EXPIRE:
+		case QC_EFFECT_PASS:
 			qc_discard_expired(st, effect);
 			return QC_OK;
 		case QC_EFFECT_WATERMARK:
@@ -673,6 +669,7 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 		case QC_EFFECT_FIRE:
 		case QC_EFFECT_CANCEL:
 		case QC_EFFECT_EXPIRE:
+		case QC_EFFECT_PASS:
 		case QC_EFFECT_WATERMARK:
 		case QC_EFFECT_GONE:
 		case QC_EFFECT_LOST:

@@ -10,6 +10,7 @@
 #include "core/apply/alter.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
 #include "core/delivery/side_queue.h"
@@ -18,6 +19,7 @@
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
 #include "core/state/range.h"
+#include "core/state/share.h"
 #include "core/state/sleep.h"
 #include "core/state/walk.h"
 
@@ -64,6 +66,8 @@ sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
 			!qc_block_sweep(st, ref, budget))
 			return false;
 	}
+	if (partition->side == QC_SIDE_DEAD && !qc_letters_clear(st, partition, budget))
+		return false;
 	return qc_side_sweep(st, partition, budget) && qc_index_forget(st, partition, budget) &&
 		sweep_ranges(st, partition, budget);
 }
@@ -108,6 +112,7 @@ qc_partition_free(QcState *st, QcPartition *partition, uint32_t *budget)
 	qc_log_note_removal(st, queue);
 	qc_partition_unlink(st, partition);
 	queue->npartitions -= partition->side == QC_SIDE_NONE;
+	qc_share_add(queue, QC_HOLDS_PARTITIONS, -qc_share_partition_bytes(partition->name_len));
 
 	/* The dump needs the queue and the name to delete a name row. */
 	partition->bytes = queue->id;

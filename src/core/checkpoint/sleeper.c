@@ -12,6 +12,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/state/share.h"
 #include "core/state/sleep.h"
 
 /* Sizes and offsets in the values of rows (doc/format.md). */
@@ -20,7 +21,6 @@
 #define PARTITION_BYTES		78	/* of a named partition, without its name and ranges */
 #define RANGE_BYTES			22
 #define CURSOR_BYTES		21	/* without flights */
-#define ITEM_TARGET_AT		3
 
 /* One row of a sleeper. */
 typedef struct SleeperRow
@@ -149,12 +149,15 @@ qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, Q
 {
 	uint32_t	n[QC_CLASS_COUNT] = {0};
 	uint64_t	seq = qc_sleep_chunk_of(st, id)->seq;
+	QcDemand	demand = {.queue = qc_partition_queue(st, id), .kind = QC_HOLDS_PARTITIONS, .bytes = QC_SHARE_PARTITION};
 	QcPartition *partition = NULL;
 	QcStatus	status;
 
 	qc_assert_exclusive(st);
 	if (!sleeper_measure(st, id, rows, n))
 		return sleeper_misfit(id, err);
+	if (urgency > QC_URGENCY_LAST_RESORT && !qc_share_admits(st, &demand))
+		return qc_share_refuse(st, &demand, err);
 	if (!sleeper_has_room(&st->mem, n, urgency))
 		return qc_error_set(err, QC_FULL, "qlog.state_memory is full, %" PRIu64 " kB would be enough for this",
 							qc_mem_needed(&st->mem, n, urgency) / 1024);
@@ -252,10 +255,7 @@ qc_sleeper_load(void *state, const uint8_t *key, size_t key_len, const uint8_t *
 
 	if (status != QC_OK || (key_len == 17 && key[0] == QC_ROW_CURSOR && qc_partition_sleeps(st, qc_row_id(key + 1))))
 		return status;
-	if (key_len == 17 && key[0] == QC_ROW_SIDE_ITEM && value_len >= ITEM_TARGET_AT + 8)
-		status = sleeper_load_again(st, qc_load_u64(value + ITEM_TARGET_AT), err);
-	if (status == QC_OK)
-		status = qc_rows_load_unlinked(st, &partition, key, key_len, value, value_len, err);
+	status = qc_rows_load_unlinked(st, &partition, key, key_len, value, value_len, err);
 	st->sleep.loading = QC_REF(st, partition);
 	return status;
 }

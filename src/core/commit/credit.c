@@ -13,8 +13,10 @@
 
 #include "core/commit/admit.h"
 #include "core/base/search.h"
+#include "core/commit/charge.h"
 #include "core/commit/plan_int.h"
 #include "core/delivery/group.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 #include "core/state/dedup.h"
@@ -31,7 +33,7 @@ credit_wants(const QcPlan *plan)
 
 	memset(&wants, 0, sizeof(wants));
 	wants.n[QC_CLASS_INDEX] = needs->nindex;
-	wants.n[QC_CLASS_PENDING] = needs->npending;
+	wants.n[QC_CLASS_PENDING] = needs->npending + needs->nleaving;
 	wants.n[QC_CLASS_UNSETTLED] = plan->immediate ? 0 : 1;
 	wants.n[QC_CLASS_UNSETTLED_ITEM] = needs->nitems;
 	wants.n[QC_CLASS_SIDE_ITEM] = needs->nside_items;
@@ -64,38 +66,23 @@ credit_return_objects(QcState *st, const QcWants *wants, int classes)
 	}
 }
 
-/*
- * Are all messages of the plan dead letters, each of which replaces a message in flight? ndeads
- * also counts delay effects, which are told apart by their timers.
- */
+/* Does the plan take dead letters out of the midst of others? */
 static bool
-credit_only_dead_letters(const QcPlan *plan)
+credit_splits_letters(QcState *st, const QcPlan *plan)
 {
-	uint64_t	messages = 0;
-
-	for (uint32_t a = 0; a < plan->nappends; a++)
-		messages += plan->appends[a].count;
-	return plan->ndeads > 0 && plan->needs.ntimers == 0 && messages == plan->ndeads;
-}
-
-/*
- * Does the entry only create side queues for dead letters? That is as urgent as the dead letters
- * themselves, because an answer may need one, and a group has at most one.
- */
-static bool
-credit_only_creates_dead_sides(const QcPlan *plan)
-{
-	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions == 0)
-		return false;
-	for (uint32_t i = 0; i < plan->neffects; i++)
+	for (uint32_t e = 0; plan->needs.nleaving > 0 && e < plan->neffects; e++)
 	{
-		const QcEffect *effect = &plan->effects[i];
+		const QcEffect *effect = &plan->effects[e];
+		const QcPartition *side = effect->kind == QC_EFFECT_REDRIVE ? qc_partition_by_id(st, effect->u.redrive.side) :
+			effect->kind == QC_EFFECT_PURGE_DEAD ? qc_partition_by_id(st, effect->u.purge_dead.side) : NULL;
 
-		if (effect->kind != QC_EFFECT_PARTITION_CREATE ||
-			effect->u.partition_create.side != QC_SIDE_DEAD)
-			return false;
+		for (uint32_t i = 0; side != NULL && i < effect->nitems; i++)
+		{
+			if (qc_letters_would_split(st, side, qc_load_u64(effect->items + i * qc_effect_item_size(effect->kind))))
+				return true;
+		}
 	}
-	return true;
+	return false;
 }
 
 /*
@@ -103,22 +90,25 @@ credit_only_creates_dead_sides(const QcPlan *plan)
  * much of the memory reserve it may use.
  */
 static QcUrgency
-credit_urgency(const QcPlan *plan)
+credit_urgency(QcState *st, const QcPlan *plan)
 {
-	if (plan->last_resort)
+	if (!plan->grows && credit_splits_letters(st, plan))
+		return QC_URGENCY_DELIVERS;
+
+	/* Messages only move within their queue, or a partition is made for that. */
+	if (!plan->grows && plan->nappends + plan->needs.npartitions > 0 && plan->needs.ngroups == 0)
 		return QC_URGENCY_LAST_RESORT;
-	if (credit_only_dead_letters(plan) || credit_only_creates_dead_sides(plan))
-		return QC_URGENCY_BURIES;
-	if (plan->nappends > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
+	if (plan->needs.ntimers > 0 || plan->needs.nqueues > 0 || plan->needs.npartitions > 0 ||
 		(plan->needs.ngroups > 0 && plan->needs.names[0] + plan->needs.names[1] +
 		 plan->needs.names[2] + plan->needs.names[3] > 0))
 		return QC_URGENCY_ADDS;
-	if (plan->needs.nleases > 0 || plan->needs.nflights > 0)
+	if (plan->nappends > 0 || (plan->needs.nflights > 0 && plan->effects != NULL))
 		return QC_URGENCY_DELIVERS;
 
-	/* These objects stay, so they must not use up the room of answers. */
-	if (plan->needs.npending > 0 || (plan->needs.nsought > 0 && plan->ordered))
-		return QC_URGENCY_CANCELS;
+	/* These objects stay, so they must not use up the room of acks and drops. */
+	if (plan->needs.nleases > 0 || plan->needs.nflights > 0 || plan->needs.npending > 0 ||
+		(plan->needs.nsought > 0 && plan->ordered))
+		return QC_URGENCY_LAST_RESORT;
 	return QC_URGENCY_EMPTIES;
 }
 
@@ -600,7 +590,13 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		return QC_BUSY;
 	}
 	wants = credit_wants(plan);
-	status = credit_objects(st, &wants, credit_urgency(plan), lack, err);
+	status = qc_charges_judge(st, plan, err);
+	if (status != QC_OK)
+	{
+		*lack = QC_LACK_STATE;
+		return status;
+	}
+	status = credit_objects(st, &wants, credit_urgency(st, plan), lack, err);
 	if (status != QC_OK)
 		return status;
 	status = credit_logs(st, plan, segment_size, extend, err);

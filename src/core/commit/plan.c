@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "core/base/search.h"
+#include "core/commit/charge.h"
 #include "core/commit/place.h"
 #include "core/commit/plan_int.h"
 #include "core/format/record.h"
@@ -534,13 +535,16 @@ plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 	switch (effect->kind)
 	{
 		case QC_EFFECT_ACK:
+			needs->nitems += effect->nitems;
+			break;
 		case QC_EFFECT_REDRIVE:
 		case QC_EFFECT_PURGE_DEAD:
 			needs->nitems += effect->nitems;
+			needs->nleaving += effect->nitems;
 			break;
 		case QC_EFFECT_DEAD:
 			needs->nitems++;
-			needs->nside_items += effect->u.dead.side != 0;
+			needs->nside_items += qc_dead_needs_note(&effect->u.dead);
 			break;
 		case QC_EFFECT_DELAY:
 			needs->nitems++;
@@ -689,6 +693,8 @@ qc_plan_build(QcPlan *plan, const QcOp *ops, size_t nops, uint64_t xid, uint16_t
 		return status;
 	plan_needs(plan);
 	status = plan_list_new_partitions(&b, err);
+	if (status == QC_OK)
+		status = qc_charges_list(plan, ops, nops, alloc, alloc_context, err);
 	if (status == QC_OK)
 		plan_space(plan, segment_size);
 	return status;

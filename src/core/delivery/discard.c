@@ -119,9 +119,9 @@ discard_fresh(QcState *st, QcCursor *cursor, uint64_t position)
 	return qc_cursor_done(st, cursor, position, 1);
 }
 
-/* One item of an expire effect.  A replay may not know its partition or group any more. */
+/* One item of an expire or pass effect.  A replay may not know its partition or group any more. */
 static void
-discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range)
+discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range, bool dropped)
 {
 	QcPartition *partition = qc_partition_by_id(st, range->partition);
 	QcQueue    *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
@@ -138,13 +138,14 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range)
 	for (uint64_t p = range->first; p - range->first < range->count && p < partition->next; p++)
 	{
 		if (p < cursor->fetch)
-			queue->dropped += discard_flight(st, cursor, p, expire->lease);
+			queue->dropped += discard_flight(st, cursor, p, expire->lease) && dropped;
 		else if (expire->lease == 0)
-			queue->dropped += discard_fresh(st, cursor, p);
+			queue->dropped += discard_fresh(st, cursor, p) && dropped;
 	}
 	qc_dirty_queue(st, queue);
 }
 
+/* The two effects have the same fields. */
 void
 qc_discard_expired(QcState *st, const QcEffect *effect)
 {
@@ -154,6 +155,6 @@ qc_discard_expired(QcState *st, const QcEffect *effect)
 		QcExpireItem range;
 
 		qc_effect_item(effect, i, &range);
-		discard_range(st, &effect->u.expire, &range);
+		discard_range(st, &effect->u.expire, &range, effect->kind == QC_EFFECT_EXPIRE);
 	}
 }

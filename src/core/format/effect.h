@@ -53,7 +53,7 @@
  *
  * dead: A message became a dead letter. The same entry appends its copy to the side queue `side`
  * at side_position; if `side` is 0, the message is dropped. `lease` is the lease that held it, or
- * 0.
+ * 0. Without QC_DEAD_IN_FRAME in `cause`, the letter gets a note (core/delivery/letters.h).
  *
  * renew: The lease runs for lease_us from now on.
  *
@@ -95,6 +95,8 @@
  *
  * expire: The time to live of these messages is over, so they are done for the group. `lease` is
  * the lease under which a pop has just taken them, or 0. Messages under any other lease stay.
+ *
+ * pass: As expire, for messages that were redriven to another group alone. They do not count as dropped.
  *
  * watermark: Retention has removed the messages of these partitions below `start`. `unread` counts
  * the ones that a group had not finished. Leased messages stay with their consumer.
@@ -212,7 +214,9 @@
 		U64(group) U64(acked) U64(redelivered)) \
 	EFFECT(52, PUT_BACK, put_back, QcPutBack, QC_WITH_LEASE(lease), \
 		U64(lease) U8(reason) U8(batch), \
-		U64(partition) U64(first) U32(count) U8(charged))
+		U64(partition) U64(first) U32(count) U8(charged)) \
+	EFFECT(60, PASS, pass, QcPass, QC_WITH_ITEMS, \
+		U64(lease) U64(group), U64(partition) U64(first) U32(count))
 
 /* The delay_us of a release or nack that defers to retry_delay and retry_delay_max. */
 #define QC_DELAY_RULE		UINT64_MAX
@@ -236,6 +240,7 @@
 #define QC_DEAD_CONFLICT	7	/* its consumer's transaction failed once too often because of
 								 * others */
 #define QC_DEAD_BROKEN		8	/* its consumer's session or statement was ended once too often */
+#define QC_DEAD_IN_FRAME	128 /* added if the letter's frame has the position, attempt and cause */
 
 /* value of QcDead.group for a letter that is only copied, and so ends no message */
 #define QC_NO_GROUP			UINT32_MAX
@@ -306,6 +311,12 @@ QC_EFFECT_LIST(QC_STRUCT, QC_FIELD_U8, QC_FIELD_U16, QC_FIELD_U32, QC_FIELD_U64,
 #undef QC_FIELD_U64
 #undef QC_FIELD_I64
 #undef QC_FIELD_STR
+
+static inline bool
+qc_dead_needs_note(const QcDead *dead)
+{
+	return dead->side != 0 && (dead->cause & QC_DEAD_IN_FRAME) == 0;
+}
 
 #define QC_EFFECT_HEAD_SIZE 8	/* kind, version, length */
 #define QC_EFFECT_VERSION	1

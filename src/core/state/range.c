@@ -11,6 +11,7 @@
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/log.h"
+#include "core/state/share.h"
 #include "core/state/steps.h"
 #include "core/state/tree.h"
 #include "core/state/walk.h"
@@ -211,7 +212,7 @@ qc_range_undone(const QcState *st, const QcPartition *partition, uint64_t p)
 
 /*
  * May the range be treated as gone? An undone range may, once none of its dedup ids can be within
- * the queue's window.
+ * the queue's window. The ids of dead letters never count.
  */
 static bool
 range_counts_as_gone(const QcState *st, const QcPartition *partition, const QcAbortedRange *range)
@@ -220,8 +221,8 @@ range_counts_as_gone(const QcState *st, const QcPartition *partition, const QcAb
 	int64_t		now = st->last_created_at;
 	int64_t		since = qc_dedup_since(queue, now);
 
-	return range->gone || queue->last_dedup == 0 || qc_clock_told(st, queue->last_dedup, now) < since ||
-		qc_clock_told(st, range->at, now) < since;
+	return range->gone || partition->side == QC_SIDE_DEAD || queue->last_dedup == 0 ||
+		qc_clock_told(st, queue->last_dedup, now) < since || qc_clock_told(st, range->at, now) < since;
 }
 
 /* Can the second range, which follows the first without a hole, become a part of it? */
@@ -248,6 +249,7 @@ range_free_next(QcState *st, QcPartition *partition, QcRef prev)
 	qc_tree_remove(st, &range_tree, &partition->aborted_tree, ref);
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);
+	qc_share_charge(st, partition, QC_HOLDS_GAPS, -QC_BYTES_PENDING);
 }
 
 /*
@@ -293,6 +295,7 @@ range_insert_after(QcState *st, QcPartition *partition, QcRef prev, const QcAbor
 	if (partition->aborted.tail == prev)
 		partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
+	qc_share_charge(st, partition, QC_HOLDS_GAPS, QC_BYTES_PENDING);
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 	(void) range_merge_following(st, partition, ref);
 	if (prev == 0)
@@ -346,6 +349,7 @@ qc_range_append(QcState *st, QcPartition *partition, QcRef ref)
 		partition->aborted.head = ref;
 	partition->aborted.tail = ref;
 	(void) qc_tree_insert(st, &range_tree, &partition->aborted_tree, ref);
+	qc_share_charge(st, partition, QC_HOLDS_GAPS, QC_BYTES_PENDING);
 	range_changed(st, partition, QC_AT(st, QcAbortedRange, ref)->first);
 }
 

@@ -10,7 +10,7 @@
  * A queue owns groups and partitions. A group lists its ready cursors and its leases. A partition
  * owns its pending positions, its ranges without messages, its cursors and its index entries. A
  * cursor owns flights, which a lease may hold. An unsettled entry lists its pending positions and
- * its items. A side queue is a hidden partition that has items instead of cursors.
+ * its items. A side queue is a hidden partition without cursors.
  *
  * For a cursor, a position at or above `fetch` is undelivered. A position below `fetch` is in
  * flight if it has a flight, and done otherwise, so acknowledged ranges need no record. If a
@@ -87,6 +87,17 @@ typedef struct QcVolume
 	uint64_t	bytes;
 } QcVolume;
 
+/* The kinds of state memory that a queue is charged for (share.h). */
+typedef enum QcHolding
+{
+	QC_HOLDS_PARTITIONS,		/* the resident ones, with their names and cursors */
+	QC_HOLDS_SIDE_ITEMS,		/* with their timers */
+	QC_HOLDS_GAPS,
+	QC_HOLDS_FLIGHTS,			/* from here on, its groups keep the count */
+	QC_HOLDS_LEASES,
+	QC_HOLDS_COUNT
+} QcHolding;
+
 /* A queue: its definition, its partitions and groups, and its counters. */
 typedef struct QcQueue
 {
@@ -159,6 +170,8 @@ typedef struct QcQueue
 	uint64_t	expired;
 	uint64_t	dead;			/* messages in dead side queues */
 	uint64_t	delayed;		/* messages in the delay side queue */
+	uint64_t	nnotes;			/* of dead letters (core/delivery/letters.h); never stored */
+	uint64_t	newest_noted;	/* the highest partition id that one has named; never stored */
 	uint64_t	deduplicated;	/* pushes that a dedup id answered */
 	uint64_t	dropped;		/* messages that would be dead letters, with dead_letters off, and
 								 * messages whose time to live was over */
@@ -174,6 +187,8 @@ typedef struct QcQueue
 	QcRef		chunks;			/* tree of QcSleepChunk; 0 if no partition sleeps */
 	uint32_t	ids_left;		/* in the run of partition ids that begins at next_id */
 	uint64_t	next_id;
+
+	uint32_t	held[QC_HOLDS_FLIGHTS]; /* in units of QC_REF_UNIT; never stored */
 } QcQueue;
 
 /* One element of a queue's ACL, as PostgreSQL's aclitem; in the order of the array. */
@@ -253,6 +268,8 @@ typedef struct QcGroup
 	QcLink		lacking;		/* in QcState.lacking */
 	uint32_t	lacks;			/* QC_LACKS_* of wait.h */
 	uint32_t	nretrying;		/* cursors with offers_retry */
+	uint32_t	nflights;		/* these two count against the queue's share (share.h) */
+	uint32_t	nleases;
 
 	/* Sleeping (sleep.h), never stored. */
 	QcList		backlogs;		/* of sleepers with something to deliver */
@@ -265,6 +282,8 @@ typedef struct QcGroup
 #define QC_PARTITION_TWIN	2	/* another partition has had its name at the same time, so it never
 								 * sleeps */
 #define QC_PARTITION_SLEPT	4	/* the memory index may lack even its newest records */
+#define QC_PARTITION_BY_NOTES 128	/* dead letters as version 1.0 stored them, until all rows are
+									 * loaded */
 #define QC_PARTITION_STORED_FLAGS	(QC_PARTITION_NAMED | QC_PARTITION_TWIN)
 
 /*
@@ -290,7 +309,7 @@ typedef struct QcPartition
 
 	/* A push changes only the second cache line. */
 	uint64_t	next;			/* position that the next message gets */
-	uint64_t	visible;		/* messages in [start, stable) */
+	uint64_t	visible;		/* messages in [start, stable); of a dead side queue: its letters */
 	uint64_t	bytes;			/* of its message records; deleted: the id of its queue */
 	int64_t		last_push;		/* created_at of the last entry that pushed to it, 0 = none */
 	QcList		pending;		/* entries with positions at or above stable, by seq */
@@ -305,12 +324,7 @@ typedef struct QcPartition
 	QcList		aborted;		/* ranges without messages, by position */
 	QcRef		aborted_tree;	/* the same, to find one */
 	uint32_t	group;			/* QC_SIDE_DEAD: the group whose dead letters these are */
-	union
-	{
-		uint32_t	nitems;		/* of a side queue: messages in it */
-		uint32_t	aimed;		/* of others: messages in side queues that are for it, or come from
-								 * it */
-	};
+	uint32_t	nitems;			/* of a side queue: its live items */
 	QcList		items;			/* of a side queue: QcSideItem, by position */
 	uint32_t	used;			/* since the hand of eviction last came by */
 
@@ -332,8 +346,9 @@ typedef enum QcSideState
 } QcSideState;
 
 /*
- * A message in a side queue: dead, or delayed. Its record is at `position` of the side queue. The
- * first field tells a live object from a freed one, whose first bytes never name a partition.
+ * A delayed message, or the note of a dead letter (core/delivery/letters.h). Its record is at
+ * `position` of the side queue. The first field tells a live object from a freed one, whose first
+ * bytes never name a partition.
  */
 typedef struct QcSideItem
 {
@@ -512,7 +527,7 @@ typedef struct QcUnsettledItem
 	uint64_t	first;
 	uint32_t	count;
 	uint32_t	group;			/* id */
-	QcRef		side_item;		/* QC_UNSETTLED_DEAD: the copy; 0 = there is none */
+	QcRef		spare;			/* SIDE_LEAVE, REDRIVE: a PENDING object, for the range */
 	QcRef		alter;			/* QcAlter */
 	uint64_t	delivered;		/* ACK, DEAD: as in the lease, or else the answer's own seq */
 } QcUnsettledItem;
@@ -688,6 +703,7 @@ typedef struct QcState
 	QcList		wakes;			/* woken, latch not set yet; empty whenever the lock is free */
 	QcList		turns;			/* woken before, oldest first */
 	QcList		lacking;		/* groups that wait for state memory */
+	uint64_t	largest_queue;	/* id of the one that was last seen to hold most of it (share.h) */
 	QcList		wait_buckets[QC_WAIT_BUCKETS];	/* waiters for one partition */
 
 	/* A ring of the queues that were replaced last (succession.h); never stored. */

@@ -22,6 +22,7 @@ typedef struct QlogDelayed
 	QlogLocation loc;			/* in the side queue */
 	int64		due;			/* microseconds since the Unix epoch */
 	uint64		target;			/* the partition that it will enter, and its name */
+	bool		target_sleeps;	/* when the message was noted */
 	uint16		target_len;
 	char		target_name[QLOG_NAME_MAX];
 } QlogDelayed;

@@ -29,6 +29,8 @@
 #include "pg/catalog/admin.h"
 #include "pg/files/disk.h"
 #include "pg/files/root.h"
+#include "pg/shared/fullness.h"
+#include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/move.h"
 
@@ -147,36 +149,20 @@ check_worker_slots(void)
 	return VERDICT_OK(psprintf("max_worker_processes is %d.", max_worker_processes));
 }
 
-/*
- * Return how much of a memory budget is in use, in percent of the part that pushes may take. Takes
- * the state lock. Only counters are read, so it is harmless if a follower rebuilds the state.
- */
-static int
-setup_memory_pct(QcBudget budget)
-{
-	uint64		used;
-	uint64		limit;
-
-	qlog_lock_state_shared();
-	qc_mem_usage(&qlog_state->mem, budget, &used, &limit);
-	if (budget == QC_BUDGET_STATE)
-		limit -= Min(limit, qlog_state->mem.spare);
-	qlog_unlock_state();
-	return (int) (used * 100 / Max(limit, 1));
-}
-
 /* Check the two budgets that refuse pushes if they are full. The index is only a cache. */
 static Verdict
 check_memory(void)
 {
 	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
+	uint64		queue;
 	int			state;
 	int			dedup;
 	const char *detail;
 
 	if (gate != QLOG_GATE_READY && gate != QLOG_GATE_FOLLOWING)
 		return VERDICT_SKIPPED("The queues are not loaded.");
-	state = setup_memory_pct(QC_BUDGET_STATE);
+	qlog_enter_read();
+	state = (int) (100 * qlog_state_fullness(&queue));
 	dedup = qc_dedup_filter_pct(qlog_state);
 	detail = psprintf("The room for pushes is %d%% full in qlog.state_memory and %d%% full in qlog.dedup_memory.", state, dedup);
 	if (Max(state, dedup) >= MEMORY_WARNING_PCT)
