@@ -103,7 +103,7 @@ cut_sync_directory(QcRecovery *rc, const char *path, QcError *err)
 static QcStatus
 cut_remove_indexes(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err)
 {
-	static const char *const suffixes[] = {"qidx", "qhsh"};
+	static const char *const suffixes[] = {"qidx", "qhsh", "qids"};
 	const QcIo *io = rc->r->files->io;
 	char		path[QC_PATH_MAX];
 

@@ -313,8 +313,8 @@ qc_rewrite_copy(QcRewrite *rewrite, const QcLiveness *look, QcRewritePause pause
 }
 
 /*
- * Write the new .qidx, and replace or remove the .qhsh. Errors are ignored, because readers can do
- * without derived files.
+ * Write the new .qidx, replace or remove the .qhsh, and remove the .qids. Errors are ignored, because
+ * readers can do without derived files.
  */
 static void
 rewrite_write_derived(QcRewrite *rewrite)
@@ -325,6 +325,8 @@ rewrite_write_derived(QcRewrite *rewrite)
 	size_t		len;
 
 	qc_assert(rewrite->idx_len >= QC_IDX_HEADER_SIZE);
+	qc_path_file(path, files->layout, rewrite->log, rewrite->file, "qids");
+	(void) files->io->unlink(files->io->context, path);
 	qc_path_file(path, files->layout, rewrite->log, rewrite->file, "qidx");
 	(void) qc_dir_write_file(files->io, path, rewrite->idx, rewrite->idx_len, NULL);
 	if (rewrite->has_hashes && qc_hashes_seal(&rewrite->hashes, rewrite->file, rewrite->new_size, &bytes, &len, NULL) == QC_OK)

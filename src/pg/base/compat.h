@@ -32,6 +32,12 @@
 #include "varatt.h"
 #endif
 
+/* Version 18 has split the header of EXPLAIN. */
+#if PG_VERSION_NUM >= 180000
+#include "commands/explain_format.h"
+#include "commands/explain_state.h"
+#endif
+
 /* The next transaction id, as the startup process left it. */
 #if PG_VERSION_NUM >= 170000
 #define QLOG_NEXT_XID()		U64FromFullTransactionId(TransamVariables->nextXid)

@@ -8,7 +8,8 @@
 #include "pg/files/io.h"
 #include "pg/shared/shmem.h"
 
-static QlogForgetFile forget_cached;	/* NULL until this process reads messages */
+static QlogForgetFile forget_cached[2]; /* of the caches of records and of ids, once they are used */
+static int	ncaches;
 
 QcFiles *
 qlog_files(void)
@@ -35,7 +36,8 @@ has_files(void)
 void
 qlog_files_on_forget(QlogForgetFile callback)
 {
-	forget_cached = callback;
+	Assert(ncaches < (int) lengthof(forget_cached));
+	forget_cached[ncaches++] = callback;
 }
 
 void
@@ -45,8 +47,8 @@ qlog_files_forget(uint64 log, uint64 file)
 		qc_files_close(qlog_files());
 	else
 		qc_files_forget(qlog_files(), log, file);
-	if (forget_cached != NULL)
-		forget_cached(log, file);
+	for (int i = 0; i < ncaches; i++)
+		forget_cached[i] (log, file);
 }
 
 void

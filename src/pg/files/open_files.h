@@ -14,7 +14,7 @@
 /* Return this process's cache of open log files, which is set up at first use. */
 extern QcFiles *qlog_files(void);
 
-/* Register the function that drops cached contents of a file when the file is forgotten. */
+/* Register a function that drops cached contents of a file when the file is forgotten. */
 extern void qlog_files_on_forget(QlogForgetFile callback);
 
 /* Close a file and drop its cached contents.  The arguments are those of QlogForgetFile. */

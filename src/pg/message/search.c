@@ -5,18 +5,21 @@
 #include "pg/message/search.h"
 
 #include "miscadmin.h"
+#include "nodes/pg_list.h"
 
+#include "pg/base/report.h"
 #include "pg/log/flush.h"
+#include "pg/files/id_indexes.h"
 #include "pg/files/invalidation.h"
+#include "pg/files/open_files.h"
 #include "pg/shared/shmem.h"
-
-/* The clock may have been set back between the making of an id and its commit. */
-#define CLOCK_SLACK_US INT64CONST(60000000)
 
 /* The state of one call of qlog_search(). */
 typedef struct Search
 {
 	uint64		log;
+	uint64		active;			/* the log's newest file, and the end of its records */
+	uint64		tail;
 	const uint8 *id;
 	uint8		hash[QC_HASH_SIZE];
 	uint8	   *hashes;			/* of one record */
@@ -72,22 +75,14 @@ search_record(Search *search, bool by_hash, uint64 partition, const QcLocation *
 	return false;
 }
 
-/*
- * Search the records written since the id was made. Returns true once the visitor accepts a copy.
- */
+/* Search every record of a file. Returns true once the visitor accepts a copy. */
 static bool
-search_walk(Search *search, bool by_hash)
+search_walk(Search *search, uint64 file, bool by_hash)
 {
-	QcReadWalk	walk = {.log = search->log};
+	QcReadWalk	walk = {.log = search->log, .file = file, .last_file = file};
 	QcLocation	location;
 	uint64		partition;
 
-	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
-	walk.since = qc_id_time(search->id) - CLOCK_SLACK_US;
-
-	/* If the clock was set back since, the record may look older than the id. */
-	if (qlog_told(walk.since) != walk.since)
-		walk.since = 0;
 	while (qlog_fetch_walk(&walk, &partition, &location))
 	{
 		CHECK_FOR_INTERRUPTS();
@@ -98,25 +93,165 @@ search_walk(Search *search, bool by_hash)
 }
 
 /*
- * All copies of a message have the same hash, so the second walk is needed only if the first has
- * met none. Files that are rewritten during a walk may be missed: then the search begins again.
+ * Search a file that has no index because it is damaged. The hashes in front of the messages come
+ * first, so that damage elsewhere does not hide an intact message. A message with a dedup id is
+ * hashed by that id instead, so a second walk decodes them all.
+ */
+static bool
+search_damaged_file(Search *search, uint64 file)
+{
+	return search_walk(search, file, true) || (!search->met && search_walk(search, file, false));
+}
+
+/* Describe the record at an offset that an index names. Returns false unless it is an intact one. */
+static bool
+search_describe_record(const Search *search, uint64 file, uint64 offset, QlogLocation *loc)
+{
+	QcMessage	message;
+	int64		created_at;
+	QcError		ignored;
+
+	loc->location = (QcLocation) {.log = search->log, .file = file, .position = offset};
+	if (!qc_ids_describe(qlog_files(), &loc->location, &loc->partition))
+		return false;
+	loc->position = loc->location.first;
+	return qlog_fetch_try(loc, &message, &created_at, &ignored) == QC_OK;
+}
+
+/*
+ * Search the records that the file's index names. Returns true once the visitor accepts a copy.
+ * Damage in a file that is older than the id is no reason to fail.
+ */
+static bool
+search_file(Search *search, QcIdIndex *index, bool older)
+{
+	uint64		file = index->file;
+	QcIdOffsets found = {0};
+	QcError		err;
+	QcStatus	status;
+	bool		accepted = false;
+
+	qc_error_clear(&err);
+	status = qc_ids_find(index, qlog_files(), file == search->active ? search->tail : QC_IDS_CLOSED, search->id, &found, &err);
+	PG_TRY();
+	{
+		if (status != QC_OK && status != QC_DAMAGED && status != QC_SHORT && status != QC_MISSING)
+			qlog_report(ERROR, &err, "could not search a log");
+		for (uint32 i = 0; i < found.n && status == QC_OK && !accepted; i++)
+		{
+			QlogLocation loc = {0};
+
+			if (search_describe_record(search, file, found.offsets[i], &loc))
+				accepted = search_record(search, false, loc.partition, &loc.location);
+			else
+				status = QC_DAMAGED;
+		}
+		accepted = accepted || (status != QC_OK && status != QC_MISSING && !older && search_damaged_file(search, file));
+	}
+	PG_FINALLY();
+	{
+		free(found.offsets);
+	}
+	PG_END_TRY();
+	return accepted;
+}
+
+/* Would the file have to be indexed first, although it was closed before the id was made? */
+static bool
+search_may_wait(const Search *search, QcIdIndex *index)
+{
+	int64_t		closed_at;
+
+	return index->file < search->active && !qc_ids_open(index, qlog_files()) &&
+		qc_read_begun_at(qlog_files(), search->log, index->file + 1, &closed_at) && closed_at < qc_id_time(search->id);
+}
+
+/*
+ * Search all files. An id can be younger than its record only after an import or if the clock was
+ * set, so the files that cost most and promise least come last.
+ */
+static bool
+search_files(Search *search)
+{
+	List	   *waiting = NIL;
+	ListCell   *cell;
+	QcIdIndex  *index;
+
+	for (uint64 file = 0; (index = qlog_id_index_after(search->log, file, search->active)) != NULL;)
+	{
+		CHECK_FOR_INTERRUPTS();
+		file = index->file;
+		if (search_may_wait(search, index))
+			waiting = lappend_int(waiting, (int) (search->active - file));
+		else if (search_file(search, index, false))
+			return true;
+	}
+	foreach(cell, waiting)
+	{
+		uint64		file = search->active - (uint64) lfirst_int(cell);
+
+		CHECK_FOR_INTERRUPTS();
+		index = qlog_id_index_after(search->log, file - 1, search->active);
+		if (index != NULL && index->file == file && search_file(search, index, true))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Note the end of the log, and write it out. Returns false if the log is gone or has not grown since
+ * the last call. Takes the state lock, shared.
+ */
+static bool
+search_note_end(Search *search)
+{
+	const QcLog *log;
+	uint64		seq;
+	bool		grown;
+
+	qlog_lock_state_shared();
+	log = qc_log_by_id(qlog_state, search->log);
+	grown = log != NULL && (log->file != search->active || log->tail != search->tail);
+	if (grown)
+	{
+		search->active = log->file;
+		search->tail = log->tail;
+	}
+	seq = qlog_state->seq;
+	qlog_unlock_state();
+	qlog_write(seq);
+	return grown;
+}
+
+/*
+ * A copy that was refused may just have moved on, out of a side queue or into one. Its successor
+ * lies behind the end that was noted, so the search is repeated once with the new end. Files that
+ * are rewritten during a search may be missed, and then it begins again too.
  */
 bool
 qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context)
 {
 	Search		search = {.log = log, .id = id, .visit = visit, .context = context};
 	QcMessage	message = {0};
-	uint64		count;
+	bool		followed = false;
 
+	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	memcpy(message.id, id, QC_ID_SIZE);
 	qc_frame_hash(&message, search.hash);
-	qlog_write(qlog_newest_seq());
-	do
+	if (!search_note_end(&search))
+		return false;
+	for (;;)
 	{
-		count = qlog_inval_count();
+		uint64		count = qlog_inval_count();
+
 		search.met = false;
-		if (search_walk(&search, true) || (!search.met && search_walk(&search, false)))
+		if (search_files(&search))
 			return true;
-	} while (count != qlog_inval_count());
-	return false;
+		if (count != qlog_inval_count())
+			(void) search_note_end(&search);
+		else if (followed || !search.met || !search_note_end(&search))
+			return false;
+		else
+			followed = true;
+	}
 }

@@ -2,11 +2,10 @@
  * search.h
  *		Finding a message in the log files by its id.
  *
- * The files have no index of ids. But an id contains its time (UUIDv7), so only later records are
- * searched, first by the hashes in front of their messages. A message with a dedup id is hashed by
- * that id instead, so a second walk decodes the messages themselves.
+ * Each log file has an index of its ids (core/read/id_index.h), so a search reads about one record
+ * for each copy of the message. It first indexes the records that nobody has indexed yet.
  *
- * pg/sql/peek_message.c and pg/sql/cancel.c call in, without the state lock.
+ * The callers hold no lock.
  */
 #ifndef QLOG_MESSAGE_SEARCH_H
 #define QLOG_MESSAGE_SEARCH_H
@@ -21,7 +20,7 @@ typedef bool (*QlogSearchVisit) (void *context, const QlogLocation *loc, const Q
 
 /*
  * Visit the copies of a message in a log, oldest file first. Returns true once the visitor accepts
- * one. Raises XX001 if a file is damaged.
+ * one. A copy may be visited more than once. Raises XX001 if a file is damaged.
  */
 extern bool qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context);
 

@@ -31,6 +31,7 @@
 #include "pg/catalog/record.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/push.h"
 
 #define CALL_STRINGS 3
 
@@ -230,6 +231,21 @@ dump_listed_calls(FunctionCallInfo fcinfo)
 	return calls;
 }
 
+/*
+ * Give its definition to a queue that the dump's own messages have created, because their table comes
+ * first by its name. The options take the place of the first call, which would create the queue.
+ */
+static void
+dump_define_late(FunctionCallInfo fcinfo, QlogName name, const QcOptions *options, List *calls)
+{
+	QlogQueue	queue;
+
+	qlog_alter_begin(name, true, ShareUpdateExclusiveLock, &queue);
+	queue.options = *options;
+	qlog_alter_stage(&queue, name);
+	dump_restore_calls(fcinfo, list_delete_first(calls));
+}
+
 /* The trigger for INSERT: stage the queue of a row unless it exists, and note where its messages are. */
 Datum
 qlog_restore_definition(PG_FUNCTION_ARGS)
@@ -248,6 +264,11 @@ qlog_restore_definition(PG_FUNCTION_ARGS)
 		List	   *groups = qlog_stored_decode(&given, GetUserId(), &queue);
 
 		calls = qlog_definition(&queue, groups);
+		if (qlog_copy_made_queue(name))
+		{
+			dump_define_late(fcinfo, name, &queue.options, calls);
+			return PointerGetDatum(NULL);
+		}
 	}
 	else
 		calls = dump_listed_calls(fcinfo);

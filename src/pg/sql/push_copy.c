@@ -20,13 +20,16 @@
 #include "foreign/foreign.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/rel.h"
 
 #include "pg/base/jsonb_text.h"
 #include "pg/base/platform.h"
 #include "pg/base/settings.h"
+#include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/push.h"
+#include "pg/sql/table.h"
 
 PG_FUNCTION_INFO_V1(qlog_copy_handler);
 PG_FUNCTION_INFO_V1(qlog_copy_validator);
@@ -56,8 +59,13 @@ typedef struct CopyTable
 {
 	Oid			types[QLOG_PUSH_ARGS];	/* InvalidOid if the table lacks the column */
 	int			columns[QLOG_PUSH_ARGS];	/* counted from 0 */
+	bool		checked;		/* does the queue of the option exist by now? */
+	AttrNumber	bytes;			/* the column payload_bytes, counted from 1, or 0 */
 	NullableDatum args[QLOG_PUSH_ARGS]; /* of the current row; constant if there is no column */
 } CopyTable;
+
+/* The names of the queues that this session's rows have created, as Strings in TopMemoryContext. */
+static List *made_queues;
 
 static _Noreturn void
 copy_refuse_table(Relation relation, const char *detail)
@@ -76,6 +84,13 @@ copy_match_column(CopyTable *table, Relation relation, Form_pg_attribute column)
 	const char *name = NameStr(column->attname);
 	Oid			type = getBaseType(column->atttypid);
 
+	if (strcmp(name, "payload_bytes") == 0)
+	{
+		if (type != BYTEAOID)
+			copy_refuse_table(relation, "Column \"payload_bytes\" must have the type bytea.");
+		table->bytes = column->attnum;
+		return;
+	}
 	for (int arg = 0; arg < QLOG_PUSH_ARGS; arg++)
 	{
 		const CopyColumn *known = &copy_columns[arg];
@@ -130,6 +145,28 @@ copy_begin_modify(ModifyTableState *modify, ResultRelInfo *result, List *private
 	copy_begin_insert(modify, result);
 }
 
+/* Note the queue of a row if the row is about to create it. */
+static void
+copy_note_queue(CopyTable *table)
+{
+	QlogName	name = qlog_queue_name(table->args[QLOG_PUSH_QUEUE].value);
+	QlogQueue	queue;
+	MemoryContext caller;
+
+	table->checked = !OidIsValid(table->types[QLOG_PUSH_QUEUE]);
+	if (qlog_queue_find(name, &queue))
+		return;
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	made_queues = lappend(made_queues, makeString(pnstrdup(name.text, name.len)));
+	MemoryContextSwitchTo(caller);
+}
+
+bool
+qlog_copy_made_queue(QlogName name)
+{
+	return list_member(made_queues, makeString(pnstrdup(name.text, name.len)));
+}
+
 /* Stage one row as a message. The executor frees the garbage before the next row. */
 static TupleTableSlot *
 copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, TupleTableSlot *plan_slot)
@@ -138,37 +175,32 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 	NullableDatum *args = table->args;
 	MemoryContext caller = MemoryContextSwitchTo(GetPerTupleMemoryContext(estate));
 	uint8		id[QLOG_UUID_SIZE];
+	bool		binary;
 
 	(void) plan_slot;
 	qlog_enter("a push");
 	slot_getallattrs(slot);
+	binary = table->bytes != 0 && !slot->tts_isnull[table->bytes - 1];
 	for (int arg = 0; arg < QLOG_PUSH_ARGS; arg++)
 	{
 		if (!OidIsValid(table->types[arg]))
 			continue;
 		args[arg].value = slot->tts_values[table->columns[arg]];
 		args[arg].isnull = slot->tts_isnull[table->columns[arg]];
-		if (args[arg].isnull && (arg == QLOG_PUSH_QUEUE || arg == QLOG_PUSH_PAYLOAD))
+		if (args[arg].isnull && (arg == QLOG_PUSH_QUEUE || (arg == QLOG_PUSH_PAYLOAD && !binary)))
 			qlog_arg_missing(copy_columns[arg].name);
 	}
 	if (table->types[QLOG_PUSH_HEADERS] == JSONBOID && !args[QLOG_PUSH_HEADERS].isnull)
 		args[QLOG_PUSH_HEADERS].value = PointerGetDatum(qlog_jsonb_text(args[QLOG_PUSH_HEADERS].value));
-	qlog_push_args(args, table->types[QLOG_PUSH_PAYLOAD], id);
+	if (binary && !args[QLOG_PUSH_PAYLOAD].isnull)
+		qlog_arg_invalid("payload_bytes", "It must be NULL if \"payload\" is not.");
+	if (binary)
+		args[QLOG_PUSH_PAYLOAD] = (NullableDatum) {slot->tts_values[table->bytes - 1], false};
+	if (!table->checked)
+		copy_note_queue(table);
+	qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], id);
 	MemoryContextSwitchTo(caller);
 	return slot;
-}
-
-/* The planner calls this first for any scan, so the other callbacks of scans are never reached. */
-static void
-copy_refuse_scan(PlannerInfo *root, RelOptInfo *rel, Oid table)
-{
-	(void) root;
-	(void) rel;
-	ereport(ERROR,
-			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 errmsg("cannot read foreign table \"%s\"", get_rel_name(table)),
-			 errdetail("It only pushes the rows of COPY and INSERT to a queue."),
-			 errhint("Read the messages with queue_peek() or queue_pop().")));
 }
 
 Datum
@@ -177,7 +209,7 @@ qlog_copy_handler(PG_FUNCTION_ARGS)
 	FdwRoutine *routine = makeNode(FdwRoutine);
 
 	(void) fcinfo;
-	routine->GetForeignRelSize = copy_refuse_scan;
+	qlog_table_scan_routines(routine, true);
 	routine->BeginForeignInsert = copy_begin_insert;
 	routine->BeginForeignModify = copy_begin_modify;
 	routine->ExecForeignInsert = copy_push_row;

@@ -303,6 +303,7 @@ qlog_upkeep_index(QlogWorker *worker)
 			index_write_missing(worker, &closed, known->file,
 								!qc_read_idx_usable(qlog_files(), closed.log, known->file));
 			index_drop_page_cache(closed.log, known->file, closed.seq);
+			qlog_upkeep_ids_want(closed.log, known->file);
 		}
 		if (!index_write_merged(worker, &closed, known, end))
 		{

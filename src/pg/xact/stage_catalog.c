@@ -97,6 +97,28 @@ qlog_stage_find_partition(uint64 queue, QlogName name)
 	return found == NULL ? 0 : found->id;
 }
 
+/* The ids ascend along the list, because those of an uncommitted queue are drawn one by one. */
+bool
+qlog_stage_name_partition(uint64 id, char name[QLOG_NAME_MAX], uint16 *len)
+{
+	for (uint32 low = 0, high = qlog_stage.partitions.count; low < high;)
+	{
+		uint32		middle = low + (high - low) / 2;
+		const NewPartition *partition = qlog_paged_at(&qlog_stage.partitions.elements, sizeof(NewPartition), middle, false);
+
+		if (partition->id < id)
+			low = middle + 1;
+		else if (partition->id > id)
+			high = middle;
+		else
+		{
+			memcpy(name, partition->name, *len = partition->name_len);
+			return true;
+		}
+	}
+	return false;
+}
+
 void
 qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own, QlogName name)
 {

@@ -1,0 +1,69 @@
+/*
+ * backlog.h
+ *		The unfinished messages of a queue as rows: one for each message and consumer group.
+ *
+ * A scan hands out one row at a time and keeps one slice of notes, so its memory does not grow with
+ * the queue. It is no snapshot. It visits the delayed messages, the partitions, the dead letters and
+ * the transaction's own pushes in this order, which is the order in which messages move. So a message
+ * that moves meanwhile may be met twice, but only a redriven one can be missed.
+ *
+ * What the transaction has staged counts as done. The caller checks privileges and holds no lock.
+ */
+#ifndef QLOG_MESSAGE_BACKLOG_H
+#define QLOG_MESSAGE_BACKLOG_H
+
+#include "pg/catalog/list.h"
+#include "pg/message/backlog_notes.h"
+
+#define QLOG_NO_POSITION (-1)
+
+/* How much the transaction had staged when a statement began. The statement sees nothing later. */
+typedef struct QlogHorizon
+{
+	uint32		nops;
+	uint8		id[QC_ID_SIZE]; /* later pushes have greater ids */
+} QlogHorizon;
+
+/* The rows that a scan returns. */
+typedef struct QlogBacklogFilter
+{
+	QlogHorizon horizon;
+	uint32		states;			/* QLOG_STATE_BITs */
+	QlogChoice	groups;
+	QlogChoice	partitions;
+	QlogChoice	ids;
+	bool		by_position;	/* only rows that have a position, in [low, high] */
+	int64		low;
+	int64		high;
+	bool		once;			/* a message has one row, however many groups have not finished it */
+} QlogBacklogFilter;
+
+/* One row. Its pointers are valid until the next message is read by any means. */
+typedef struct QlogBacklogRow
+{
+	QlogName	group;			/* text is NULL if the queue has no group */
+	QlogName	partition;
+	int64		position;		/* or QLOG_NO_POSITION */
+	QlogState	state;
+	int32		attempt;
+	int64		pushed_at;		/* microseconds since the Unix epoch */
+	int64		visible_at;		/* the same, or 0 if no time makes it visible */
+	bool		lost;			/* a dead letter whose content could not be read */
+	QcMessage	message;
+	QlogLocation loc;			/* of its record; partition 0 for an uncommitted one */
+} QlogBacklogRow;
+
+typedef struct QlogBacklog QlogBacklog;
+
+extern QlogHorizon qlog_backlog_horizon(void);
+
+/*
+ * Begin a scan, which lives in the current memory context and needs no end. Both arguments must
+ * outlive it. Raises XX001 if the queue is out of service.
+ */
+extern QlogBacklog *qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter);
+
+/* Return the next row, or NULL at the end. Raises XX001 for a damaged message. */
+extern const QlogBacklogRow *qlog_backlog_next(QlogBacklog *scan);
+
+#endif							/* QLOG_MESSAGE_BACKLOG_H */

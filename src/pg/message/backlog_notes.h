@@ -1,0 +1,117 @@
+/*
+ * backlog_notes.h
+ *		The half of a backlog scan that asks the state which messages there are.
+ *
+ * Each function adds the notes of one slice, under the shared state lock, and writes the log out so
+ * that their messages can be read. Only backlog.c calls them, holding no lock.
+ */
+#ifndef QLOG_MESSAGE_BACKLOG_NOTES_H
+#define QLOG_MESSAGE_BACKLOG_NOTES_H
+
+#include "pg/message/dead_walk.h"
+#include "pg/message/delayed.h"
+
+typedef enum QlogState
+{
+	QLOG_STATE_READY,
+	QLOG_STATE_LEASED,
+	QLOG_STATE_RETRYING,
+	QLOG_STATE_DELAYED,
+	QLOG_STATE_DEAD,
+	QLOG_STATE_UNCOMMITTED,
+	QLOG_STATES
+} QlogState;
+
+#define QLOG_STATE_BIT(state)	(1U << (state))
+#define QLOG_ALL_STATES			(QLOG_STATE_BIT(QLOG_STATES) - 1)
+
+/* The values that a column may have, sorted by qlog_name_compare. Ids count as names of 16 bytes. */
+typedef struct QlogChoice
+{
+	bool		given;			/* otherwise any value will do */
+	uint32		n;
+	QlogName   *values;
+} QlogChoice;
+
+extern int	qlog_name_compare(const void *a, const void *b);
+extern bool qlog_choice_has(const QlogChoice *choice, QlogName value);
+
+/* A consumer group whose rows are wanted. */
+typedef struct QlogNotedGroup
+{
+	uint64		id;
+	uint64		dead_side;		/* or 0 */
+	bool		own;			/* made by this transaction, so it has no place in the partitions
+								 * yet */
+	QlogName	name;
+} QlogNotedGroup;
+
+/* What the state says about one message and group. */
+typedef struct QlogNote
+{
+	const QlogNotedGroup *group;
+	QlogState	state;
+	uint64		target;			/* the partition that it belongs to */
+	uint64		lease;			/* or 0 */
+	int64		visible_at;		/* QLOG_SINCE_PUSH, or as in a row */
+	int64		not_before;		/* the group began at this time, so older messages are not its own */
+	QlogDeadLetter letter;		/* of a dead one */
+} QlogNote;
+
+#define QLOG_SINCE_PUSH (-1)
+
+/* The current slice of one scan. */
+typedef struct QlogNotes
+{
+	const QlogQueue *queue;
+	uint32		states;			/* others need not be noted */
+	QlogNotedGroup *groups;
+	uint32		ngroups;
+	QlogNote   *notes;
+	QlogLocation *locs;			/* one for each note */
+	uint32		n;
+	uint32		cap;
+} QlogNotes;
+
+/* Positions [at, end) of a partition that are still to be noted. */
+typedef struct QlogStretch
+{
+	uint64		partition;
+	uint64		at;
+	uint64		end;
+} QlogStretch;
+
+/* Set the groups: those that this transaction sees and that are wanted. */
+extern void qlog_notes_groups(QlogNotes *notes, const QlogChoice *wanted);
+
+/* Note messages of a partition, and advance stretch->at. The end drops to the partition's stable one. */
+extern void qlog_notes_partition(QlogNotes *notes, QlogStretch *stretch);
+
+/* Note the current slice of a walk. A delayed message gets a note for each group. */
+extern void qlog_notes_delayed(QlogNotes *notes, const QlogDelayedWalk *walk);
+extern void qlog_notes_letter(QlogNotes *notes, const QlogNotedGroup *group, const QlogDeadLetter *letter);
+
+/* Note all copies of one message. */
+extern void qlog_notes_id(QlogNotes *notes, const uint8 *id);
+
+/*
+ * A delayed message that falls due is in neither place until its entry is settled. Wait for the
+ * entries that exist now: for a second at most, unless `fully` is set.
+ */
+extern void qlog_notes_await_moves(bool fully);
+
+/* SHIM */
+static inline bool
+qlog_dead_find(uint64 side, uint64 position, QlogDeadLetter *letter)
+{
+	QlogDeadWalk *walk = qlog_dead_begin_walk(side);
+
+	walk->next = position;
+	if (!qlog_dead_next_letters(walk) || walk->letters[0].loc.position != position)
+		return false;
+	*letter = walk->letters[0];
+	return true;
+}
+#define qlog_dead_read(l, m, c, e) qlog_fetch_try(&(l)->loc, m, c, e)
+/* END SHIM */
+#endif							/* QLOG_MESSAGE_BACKLOG_NOTES_H */

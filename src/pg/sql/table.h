@@ -1,0 +1,60 @@
+/*
+ * table.h
+ *		Foreign tables that show unfinished messages: qlog_messages, and the tables on the server queue_copy.
+ *
+ * table_plan.c chooses the conditions that a scan enforces, table_scan.c runs it, and table_change.c
+ * stages DELETE and UPDATE. Columns are known by their names.
+ */
+#ifndef QLOG_SQL_TABLE_H
+#define QLOG_SQL_TABLE_H
+
+#include "postgres.h"
+
+#include "foreign/fdwapi.h"
+
+/* What a column may show. Conditions on the first six can be pushed down. */
+typedef enum QlogTableField
+{
+	QLOG_TABLE_QUEUE,
+	QLOG_TABLE_GROUP,
+	QLOG_TABLE_PARTITION,
+	QLOG_TABLE_STATE,
+	QLOG_TABLE_ID,
+	QLOG_TABLE_POSITION,
+	QLOG_TABLE_ATTEMPT,
+	QLOG_TABLE_PUSHED_AT,
+	QLOG_TABLE_VISIBLE_AT,
+	QLOG_TABLE_EXPIRES_AT,
+	QLOG_TABLE_PAYLOAD,
+	QLOG_TABLE_PAYLOAD_BYTES,
+	QLOG_TABLE_HEADERS,
+	QLOG_TABLE_DEDUP_ID,
+	QLOG_TABLE_DELIVER_AT,		/* these three only on the server queue_copy */
+	QLOG_TABLE_DELAY,
+	QLOG_TABLE_TTL,
+	QLOG_TABLE_FIELDS			/* none: a dropped column */
+} QlogTableField;
+
+/*
+ * The members of a plan's fdw_private. The first two have one integer for each of its fdw_exprs, which
+ * are the values that a column is compared with.
+ */
+enum
+{
+	QLOG_PLAN_FIELDS,			/* QlogTableField */
+	QLOG_PLAN_STRATEGIES,		/* of a B-tree, or QLOG_STRATEGY_ANY */
+	QLOG_PLAN_NEEDED			/* the numbers of the columns that the statement uses */
+};
+
+#define QLOG_STRATEGY_ANY 0		/* equal to an element of an array */
+
+extern const char *qlog_table_field_name(QlogTableField field);
+
+/* Return the field of a column. Raises 42P16 if its name or its type fits none. */
+extern QlogTableField qlog_table_field(Oid table, Form_pg_attribute column);
+
+/* Set the callbacks for planning, and those for scanning one kind of table. */
+extern void qlog_table_plan_routines(FdwRoutine *routine);
+extern void qlog_table_scan_routines(FdwRoutine *routine, bool copy);
+
+#endif							/* QLOG_SQL_TABLE_H */

@@ -1,0 +1,295 @@
+/*
+ * table_plan.c
+ *		Planning the scan of a table of messages (table.h).
+ *
+ * A pushed condition is enforced by the scan alone. The costs assume a large queue and do not ask the
+ * state, because a prepared statement keeps its plan while the queue grows.
+ */
+#include "pg/sql/table.h"
+
+#include "access/stratnum.h"
+#include "access/sysattr.h"
+#include "access/table.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_opfamily.h"
+#include "catalog/pg_type.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/clauses.h"
+#include "optimizer/cost.h"
+#include "optimizer/optimizer.h"
+#include "optimizer/pathnode.h"
+#include "optimizer/paths.h"
+#include "optimizer/planmain.h"
+#include "optimizer/prep.h"
+#include "optimizer/restrictinfo.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/selfuncs.h"
+
+#define ASSUMED_ROWS		1000000.0
+#define ROWS_PER_SEARCH		100.0	/* a search for an id costs as much as reading these */
+#define ROWS_PER_PARTITION	1000.0
+#define ASSUMED_IDS			10.0	/* in an array */
+
+/* A column, its name and the types that it may have. */
+typedef struct TableColumn
+{
+	const char *name;
+	Oid			types[4];
+} TableColumn;
+
+static const TableColumn table_columns[QLOG_TABLE_FIELDS] = {
+	{"queue", {TEXTOID}}, {"consumer_group", {TEXTOID}}, {"partition", {TEXTOID}}, {"state", {TEXTOID}},
+	{"message_id", {UUIDOID}}, {"position", {INT8OID}}, {"attempt", {INT4OID}}, {"pushed_at", {TIMESTAMPTZOID}},
+	{"visible_at", {TIMESTAMPTZOID}}, {"expires_at", {TIMESTAMPTZOID}},
+	{"payload", {TEXTOID, JSONOID, JSONBOID, BYTEAOID}}, {"payload_bytes", {BYTEAOID}},
+	{"headers", {TEXTOID, JSONOID, JSONBOID}}, {"dedup_id", {TEXTOID}},
+	{"deliver_at", {TIMESTAMPTZOID}}, {"delay", {INTERVALOID}}, {"ttl", {INTERVALOID}}
+};
+
+/* What the planner knows of one table. */
+typedef struct TablePlan
+{
+	int			ncolumns;
+	QlogTableField *fields;		/* by column number minus 1 */
+} TablePlan;
+
+/* A condition that the scan can enforce. */
+typedef struct Pushed
+{
+	QlogTableField field;
+	int			strategy;
+	Expr	   *value;
+} Pushed;
+
+const char *
+qlog_table_field_name(QlogTableField field)
+{
+	return table_columns[field].name;
+}
+
+QlogTableField
+qlog_table_field(Oid table, Form_pg_attribute column)
+{
+	Oid			type;
+
+	if (column->attisdropped)
+		return QLOG_TABLE_FIELDS;
+	type = getBaseType(column->atttypid);
+	for (int field = 0; field < QLOG_TABLE_FIELDS; field++)
+	{
+		const TableColumn *known = &table_columns[field];
+
+		if (strcmp(known->name, NameStr(column->attname)) != 0)
+			continue;
+		for (size_t i = 0; i < lengthof(known->types); i++)
+			if (known->types[i] == (type == VARCHAROID ? TEXTOID : type))
+				return (QlogTableField) field;
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_TABLE_DEFINITION),
+			 errmsg("foreign table \"%s\" cannot show messages", get_rel_name(table)),
+			 errdetail("Column \"%s\" has an unknown name or an unsuitable type.", NameStr(column->attname)),
+			 errhint("Name the columns like the arguments of queue_push(). ALTER FOREIGN TABLE changes them.")));
+}
+
+/* Return the field that an expression is a plain reference to, or QLOG_TABLE_FIELDS. */
+static QlogTableField
+plan_field_of(const RelOptInfo *rel, Node *node)
+{
+	const TablePlan *plan = rel->fdw_private;
+	const Var  *var = (const Var *) (IsA(node, RelabelType) ? (Node *) ((RelabelType *) node)->arg : node);
+
+	if (!IsA(var, Var) || (Index) var->varno != rel->relid || var->varlevelsup != 0 || var->varattno < 1)
+		return QLOG_TABLE_FIELDS;
+	return plan->fields[var->varattno - 1];
+}
+
+/* Return the B-tree strategy of an operator on a field, or InvalidStrategy if the scan cannot apply it. */
+static int
+plan_strategy(QlogTableField field, Oid op, Oid collation)
+{
+	if (field == QLOG_TABLE_POSITION)
+		return get_op_opfamily_strategy(op, INTEGER_BTREE_FAM_OID);
+	if (field == QLOG_TABLE_ID)
+		return get_opcode(op) == F_UUID_EQ ? BTEqualStrategyNumber : InvalidStrategy;
+	return field < QLOG_TABLE_ID && op == TextEqualOperator && OidIsValid(collation) && get_collation_isdeterministic(collation) ?
+		BTEqualStrategyNumber : InvalidStrategy;
+}
+
+/* Is the clause a comparison of a field with a value that stays the same during a scan? */
+static bool
+plan_can_push(PlannerInfo *root, const RelOptInfo *rel, const RestrictInfo *info, Pushed *pushed)
+{
+	Expr	   *clause = info->clause;
+
+	if (info->pseudoconstant)
+		return false;
+	if (IsA(clause, OpExpr) && list_length(((OpExpr *) clause)->args) == 2)
+	{
+		const OpExpr *op = (const OpExpr *) clause;
+		bool		reversed = plan_field_of(rel, linitial(op->args)) == QLOG_TABLE_FIELDS;
+
+		pushed->field = plan_field_of(rel, list_nth(op->args, reversed));
+		pushed->value = list_nth(op->args, !reversed);
+		pushed->strategy = plan_strategy(pushed->field, op->opno, op->inputcollid);
+		if (pushed->strategy == InvalidStrategy)
+			return false;
+		if (reversed)
+			pushed->strategy = BTMaxStrategyNumber + 1 - pushed->strategy;
+	}
+	else if (IsA(clause, ScalarArrayOpExpr) && ((ScalarArrayOpExpr *) clause)->useOr)
+	{
+		const ScalarArrayOpExpr *op = (const ScalarArrayOpExpr *) clause;
+
+		*pushed = (Pushed) {plan_field_of(rel, linitial(op->args)), QLOG_STRATEGY_ANY, lsecond(op->args)};
+		if (pushed->field == QLOG_TABLE_POSITION || plan_strategy(pushed->field, op->opno, op->inputcollid) == InvalidStrategy)
+			return false;
+	}
+	else
+		return false;
+	return !bms_is_member((int) rel->relid, pull_varnos(root, (Node *) pushed->value)) &&
+		!contain_volatile_functions((Node *) pushed->value) && !contain_subplans((Node *) pushed->value);
+}
+
+/* Estimate the rows of all queues, and refuse row locks, which would lock nothing. */
+static void
+plan_size(PlannerInfo *root, RelOptInfo *rel, Oid table)
+{
+	const PlanRowMark *mark = get_plan_rowmark(root->rowMarks, rel->relid);
+	Relation	relation = table_open(table, NoLock);
+	TablePlan  *plan = palloc(sizeof(TablePlan));
+
+	if (mark != NULL && mark->strength != LCS_NONE)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot lock rows of foreign table \"%s\"", RelationGetRelationName(relation)),
+				 errhint("Take messages with queue_pop(), which leases them.")));
+	plan->ncolumns = RelationGetNumberOfAttributes(relation);
+	plan->fields = palloc((plan->ncolumns + 1) * sizeof(QlogTableField));
+	for (int i = 0; i < plan->ncolumns; i++)
+		plan->fields[i] = qlog_table_field(table, TupleDescAttr(RelationGetDescr(relation), i));
+	table_close(relation, NoLock);
+	rel->fdw_private = plan;
+	rel->tuples = ASSUMED_ROWS;
+	rel->rows = clamp_row_est(ASSUMED_ROWS * clauselist_selectivity(root, rel->baserestrictinfo, 0, JOIN_INNER, NULL));
+}
+
+/* Add the path that gets values from these other relations, which may be none. */
+static void
+plan_add_path(PlannerInfo *root, RelOptInfo *rel, Relids outer)
+{
+	ForeignPath *scan = makeNode(ForeignPath);
+	Path	   *path = &scan->path;
+	double		read = ASSUMED_ROWS;
+	ListCell   *cell;
+
+	/* The arguments of create_foreignscan_path differ from version to version. */
+	path->pathtype = T_ForeignScan;
+	path->parent = rel;
+	path->pathtarget = rel->reltarget;
+	path->param_info = get_baserel_parampathinfo(root, rel, bms_union(outer, rel->lateral_relids));
+	path->rows = path->param_info == NULL ? rel->rows : path->param_info->ppi_rows;
+	foreach(cell, list_concat_copy(rel->baserestrictinfo, path->param_info == NULL ? NIL : path->param_info->ppi_clauses))
+	{
+		Pushed		pushed;
+		double		values;
+
+		if (!plan_can_push(root, rel, lfirst(cell), &pushed))
+			continue;
+		values = pushed.strategy == QLOG_STRATEGY_ANY ? ASSUMED_IDS : 1;
+		if (pushed.field == QLOG_TABLE_PARTITION)
+			read = Min(read, values * ROWS_PER_PARTITION);
+		if (pushed.field != QLOG_TABLE_ID)
+			continue;
+		read = Min(read, values * ROWS_PER_SEARCH);
+		path->rows = Min(path->rows, values);
+	}
+	if (bms_is_empty(outer))
+		rel->rows = path->rows;
+	path->startup_cost = rel->baserestrictcost.startup;
+	path->total_cost = path->startup_cost + read * (2 * cpu_tuple_cost + rel->baserestrictcost.per_tuple);
+	add_path(rel, path);
+}
+
+/* Is this member of an equivalence class the field that *context names? */
+static bool
+plan_member_is_field(PlannerInfo *root, RelOptInfo *rel, EquivalenceClass *class, EquivalenceMember *member, void *context)
+{
+	(void) root;
+	(void) class;
+	return plan_field_of(rel, (Node *) member->em_expr) == *(QlogTableField *) context;
+}
+
+/* Besides the plain scan, offer a look-up for each join on the id or the partition. */
+static void
+plan_paths(PlannerInfo *root, RelOptInfo *rel, Oid table)
+{
+	QlogTableField keys[] = {QLOG_TABLE_ID, QLOG_TABLE_PARTITION};
+	List	   *joins = list_copy(rel->joininfo);
+	ListCell   *cell;
+
+	(void) table;
+	plan_add_path(root, rel, NULL);
+	for (size_t i = 0; i < lengthof(keys) && rel->has_eclass_joins; i++)
+		joins = list_concat(joins, generate_implied_equalities_for_column(root, rel, plan_member_is_field, &keys[i],
+																		  rel->lateral_referencers));
+	foreach(cell, joins)
+	{
+		RestrictInfo *info = lfirst(cell);
+		Pushed		pushed;
+
+		if (join_clause_is_movable_to(info, rel) && plan_can_push(root, rel, info, &pushed) &&
+			(pushed.field == QLOG_TABLE_ID || pushed.field == QLOG_TABLE_PARTITION))
+			plan_add_path(root, rel, bms_del_member(bms_copy(info->clause_relids), (int) rel->relid));
+	}
+}
+
+/* Push the bounds on the position, and the first condition on each other field. */
+static ForeignScan *
+plan_make(PlannerInfo *root, RelOptInfo *rel, Oid table, ForeignPath *path, List *tlist, List *clauses, Plan *outer)
+{
+	const TablePlan *plan = rel->fdw_private;
+	List	   *fields = NIL;
+	List	   *strategies = NIL;
+	List	   *values = NIL;
+	List	   *enforced = NIL;
+	List	   *local = NIL;
+	List	   *needed = NIL;
+	Bitmapset  *used = NULL;
+	ListCell   *cell;
+
+	(void) table;
+	(void) path;
+	foreach(cell, clauses)
+	{
+		RestrictInfo *info = lfirst(cell);
+		Pushed		pushed;
+
+		if (plan_can_push(root, rel, info, &pushed) && (pushed.field == QLOG_TABLE_POSITION || !list_member_int(fields, pushed.field)))
+		{
+			fields = lappend_int(fields, pushed.field);
+			strategies = lappend_int(strategies, pushed.strategy);
+			values = lappend(values, pushed.value);
+			enforced = lappend(enforced, info->clause);
+		}
+		else if (!info->pseudoconstant)
+			local = lappend(local, info->clause);
+	}
+	pull_varattnos((Node *) rel->reltarget->exprs, rel->relid, &used);
+	pull_varattnos((Node *) local, rel->relid, &used);
+	for (int column = 1; column <= plan->ncolumns; column++)
+		if (bms_is_member(column - FirstLowInvalidHeapAttributeNumber, used) ||
+			bms_is_member(InvalidAttrNumber - FirstLowInvalidHeapAttributeNumber, used))
+			needed = lappend_int(needed, column);
+	return make_foreignscan(tlist, local, rel->relid, values, list_make3(fields, strategies, needed), NIL, enforced, outer);
+}
+
+void
+qlog_table_plan_routines(FdwRoutine *routine)
+{
+	routine->GetForeignRelSize = plan_size;
+	routine->GetForeignPaths = plan_paths;
+	routine->GetForeignPlan = plan_make;
+}

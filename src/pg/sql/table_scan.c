@@ -1,0 +1,454 @@
+/*
+ * table_scan.c
+ *		Running the scan of a table of messages (table.h).
+ *
+ * qlog_messages shows what the other views show to the role. A table on the server queue_copy is meant
+ * to be dumped and loaded again, so it has each message once, and fails rather than leave anything out.
+ */
+#include "pg/sql/table.h"
+
+#include "access/htup_details.h"
+#include "access/stratnum.h"
+#include "catalog/pg_type.h"
+#include "commands/defrem.h"
+#include "commands/explain.h"
+#include "executor/executor.h"
+#include "foreign/foreign.h"
+#include "nodes/nodeFuncs.h"
+#include "utils/array.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+#include "utils/rls.h"
+#include "utils/ruleutils.h"
+#include "utils/uuid.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/row.h"
+#include "pg/catalog/lookup.h"
+#include "pg/message/backlog.h"
+#include "pg/shared/gate.h"
+
+static const char *const state_names[QLOG_STATES] = {"ready", "leased", "retrying", "delayed", "dead", "uncommitted"};
+
+/* A column that the statement uses. */
+typedef struct ScanColumn
+{
+	int			index;			/* in the row */
+	QlogTableField field;
+	Oid			type;			/* its base type */
+} ScanColumn;
+
+/* The state of one ForeignScan. */
+typedef struct TableScan
+{
+	bool		copy;			/* a table on the server queue_copy */
+	char	   *option;			/* the queue that it names, or NULL */
+	bool		has[QLOG_TABLE_FIELDS + 1];
+	ScanColumn *columns;
+	int			ncolumns;
+	List	   *values;			/* ExprStates of the pushed conditions */
+	QlogHorizon horizon;
+
+	/* One pass. The next one may have other values. */
+	MemoryContext pass_memory;
+	bool		begun;
+	QlogBacklogFilter filter;
+	QlogChoice	names;			/* of the queues */
+	uint64	   *ids;			/* of all queues, if no names are given */
+	uint32		nqueues;
+	uint32		next_queue;
+
+	/* The current queue. */
+	MemoryContext queue_memory;
+	QlogBacklog *backlog;		/* NULL between two queues */
+	QlogListed	queue;
+	bool		shows_ids;
+	bool		shows_content;
+} TableScan;
+
+/* ---- conditions ---- */
+
+/* Fill in a choice from a value or an array. NULLs and overlong names can match nothing. */
+static void
+scan_choose(QlogChoice *choice, bool ids, bool array, Datum value, bool null)
+{
+	Datum	   *values = &value;
+	bool	   *nulls = &null;
+	int			n = 1;
+	uint32		kept = 0;
+
+	if (array && !null)
+	{
+		ArrayType  *elements = DatumGetArrayTypeP(value);
+
+		deconstruct_array(elements, ARR_ELEMTYPE(elements), ids ? UUID_LEN : -1, false, ids ? TYPALIGN_CHAR : TYPALIGN_INT,
+						  &values, &nulls, &n);
+	}
+	*choice = (QlogChoice) {.given = true, .values = palloc((n + 1) * sizeof(QlogName))};
+	for (int i = 0; i < n; i++)
+	{
+		const text *name = nulls[i] || ids ? NULL : DatumGetTextPP(values[i]);
+		Size		len = name != NULL ? VARSIZE_ANY_EXHDR(name) : UUID_LEN;
+
+		if (nulls[i] || len > QLOG_NAME_MAX)
+			continue;
+		choice->values[choice->n++] = (QlogName) {memcpy(palloc(len), ids ? DatumGetPointer(values[i]) : VARDATA_ANY(name), len), (uint16) len};
+	}
+	qsort(choice->values, choice->n, sizeof(QlogName), qlog_name_compare);
+	for (uint32 i = 0; i < choice->n; i++)
+		if (kept == 0 || qlog_name_compare(&choice->values[kept - 1], &choice->values[i]) != 0)
+			choice->values[kept++] = choice->values[i];
+	choice->n = kept;
+}
+
+static void
+scan_bound_position(QlogBacklogFilter *filter, int strategy, Oid type, Datum value, bool null)
+{
+	int64		bound = null ? 0 : type == INT2OID ? DatumGetInt16(value) : type == INT4OID ? DatumGetInt32(value) : DatumGetInt64(value);
+
+	/* No position comes near the ends of the type, so the arithmetic below cannot overflow. */
+	bound = Max(-1, Min(bound, PG_INT64_MAX - 1));
+	filter->by_position = true;
+	if (strategy >= BTEqualStrategyNumber)
+		filter->low = Max(filter->low, bound + (strategy == BTGreaterStrategyNumber));
+	if (strategy <= BTEqualStrategyNumber)
+		filter->high = Min(filter->high, bound - (strategy == BTLessStrategyNumber));
+	if (null || filter->low > filter->high)
+		filter->states = 0;
+}
+
+/* Evaluate the pushed conditions, and list the queues. */
+static void
+scan_begin_pass(ForeignScanState *node, TableScan *scan)
+{
+	List	   *private = ((ForeignScan *) node->ss.ps.plan)->fdw_private;
+	QlogBacklogFilter *filter = &scan->filter;
+	QlogChoice	states = {0};
+	QlogChoice *choices[] = {&scan->names, &filter->groups, &filter->partitions, &states, &filter->ids};
+	MemoryContext caller = MemoryContextSwitchTo(scan->pass_memory);
+	ListCell   *cell;
+
+	qlog_enter_read();
+	*filter = (QlogBacklogFilter) {.horizon = scan->horizon, .states = QLOG_ALL_STATES, .high = PG_INT64_MAX - 1, .once = scan->copy};
+	scan->names.given = false;
+	foreach(cell, scan->values)
+	{
+		ExprState  *expression = lfirst(cell);
+		int			field = list_nth_int(list_nth(private, QLOG_PLAN_FIELDS), foreach_current_index(cell));
+		int			strategy = list_nth_int(list_nth(private, QLOG_PLAN_STRATEGIES), foreach_current_index(cell));
+		bool		null;
+		Datum		value = ExecEvalExpr(expression, node->ss.ps.ps_ExprContext, &null);
+
+		if (field == QLOG_TABLE_POSITION)
+			scan_bound_position(filter, strategy, getBaseType(exprType((Node *) expression->expr)), value, null);
+		else
+			scan_choose(choices[field], field == QLOG_TABLE_ID, strategy == QLOG_STRATEGY_ANY, value, null);
+	}
+	for (int state = 0; state < QLOG_STATES; state++)
+		if (!qlog_choice_has(&states, (QlogName) {state_names[state], (uint16) strlen(state_names[state])}) ||
+			(scan->copy && state == QLOG_STATE_DEAD))
+			filter->states &= ~QLOG_STATE_BIT(state);
+	if (scan->option != NULL && !qlog_choice_has(&scan->names, qlog_queue_name(CStringGetTextDatum(scan->option))))
+		scan->names.n = 0;
+	else if (scan->option != NULL)
+		scan_choose(&scan->names, false, false, CStringGetTextDatum(scan->option), false);
+	if (scan->names.given)
+		scan->nqueues = scan->names.n;
+	else
+		scan->ids = qlog_list_visible(&scan->nqueues);
+	scan->next_queue = 0;
+	scan->begun = true;
+	MemoryContextSwitchTo(caller);
+}
+
+/* ---- queues ---- */
+
+/*
+ * May the role see the rows of the current queue? Like a table with row security, one on the server
+ * queue_copy hides other queues only while row_security is on, which it is not for pg_dump.
+ */
+static bool
+scan_check_privileges(TableScan *scan)
+{
+	const QlogQueue *queue = &scan->queue.queue;
+
+	scan->shows_content = qlog_acl_reads(queue);
+	scan->shows_ids = scan->shows_content || qlog_queue_shows_ids(queue->id, queue->owner, queue->flags);
+	if (scan->copy && !scan->shows_content && (scan->option != NULL || !row_security))
+		qlog_acl_check(queue, QLOG_POP, scan->queue.name);
+	if (scan->copy)
+		return scan->shows_content;
+	return scan->shows_content || (qlog_acl_sees(queue) && (scan->shows_ids || !scan->filter.ids.given));
+}
+
+/* Begin the scan of the next queue, or return false if there is none. */
+static bool
+scan_next_queue(TableScan *scan)
+{
+	MemoryContext caller = MemoryContextSwitchTo(scan->queue_memory);
+
+	scan->backlog = NULL;
+	while (scan->backlog == NULL && scan->next_queue < scan->nqueues)
+	{
+		uint32		at = scan->next_queue++;
+		QlogQueue	queue;
+
+		CHECK_FOR_INTERRUPTS();
+		MemoryContextReset(scan->queue_memory);
+		if (!scan->names.given)
+			queue.id = scan->ids[at];
+		else if (scan->names.values[at].len == 0 || !qlog_queue_find(scan->names.values[at], &queue))
+			continue;
+		if (qlog_list_get(queue.id, &scan->queue) && scan_check_privileges(scan))
+			scan->backlog = qlog_backlog_begin(&scan->queue, &scan->filter);
+	}
+	MemoryContextSwitchTo(caller);
+	return scan->backlog != NULL;
+}
+
+/* ---- rows ---- */
+
+static NullableDatum
+scan_known(Datum value)
+{
+	return (NullableDatum) {value, false};
+}
+
+/* Copy bytes into a value of a type that is stored like text, or parse them as jsonb. */
+static NullableDatum
+scan_string(const void *bytes, size_t len, Oid type)
+{
+	return scan_known(type == JSONBOID ? DirectFunctionCall1(jsonb_in, CStringGetDatum(pnstrdup(bytes, len))) :
+					  qlog_text_datum(bytes, len));
+}
+
+static NullableDatum
+scan_time(int64 unix_us)
+{
+	return (NullableDatum) {TimestampTzGetDatum(qlog_timestamptz(unix_us)), unix_us == 0};
+}
+
+/* A payload goes into the column of its kind. Without one, a dump would lose it or change its kind. */
+static NullableDatum
+scan_payload(const TableScan *scan, const ScanColumn *column, const QcMessage *message)
+{
+	bool		binary = (message->flags & QC_FRAME_BINARY) != 0;
+
+	if (binary == (column->type == BYTEAOID))
+		return scan_string(message->data, message->data_len, column->type);
+	if (column->field == QLOG_TABLE_PAYLOAD && !(binary && scan->has[QLOG_TABLE_PAYLOAD_BYTES]))
+		ereport(ERROR,
+				(errcode(ERRCODE_DATATYPE_MISMATCH),
+				 binary ? errmsg("column \"payload\" cannot show a binary message of queue \"%.*s\"", QLOG_NAME(scan->queue.name)) :
+				 errmsg("column \"payload\" cannot show a JSON message of queue \"%.*s\"", QLOG_NAME(scan->queue.name)),
+				 errhint("Give the table the columns payload json and payload_bytes bytea.")));
+	return (NullableDatum) {0, true};
+}
+
+/* The arguments with which a push gives the message its times again. A retry is due at once, to keep the order. */
+static NullableDatum
+scan_push_time(const TableScan *scan, QlogTableField field, const QlogBacklogRow *row, int64 now)
+{
+	bool		waits = row->state == QLOG_STATE_DELAYED || row->state == QLOG_STATE_UNCOMMITTED;
+	int64		due = waits ? Max(row->visible_at, now) : now;
+
+	if (field == QLOG_TABLE_DELIVER_AT)
+		return scan_time(due);
+	if (field == QLOG_TABLE_DELAY && !scan->has[QLOG_TABLE_DELIVER_AT])
+		return scan_known(IntervalPGetDatum(qlog_interval_make(due - now)));
+	if (field == QLOG_TABLE_TTL && (row->message.flags & QC_FRAME_EXPIRES))
+		return scan_known(IntervalPGetDatum(qlog_interval_make(Max(row->message.expires_at - due, 1))));
+	return (NullableDatum) {0, true};
+}
+
+/*
+ * Is the dedup id shown? One whose window is over may belong to a second message as well, which a
+ * restore would take for a duplicate.
+ */
+static bool
+scan_shows_dedup_id(const TableScan *scan, const QcMessage *message, int64 now)
+{
+	return message->dedup_len > 0 &&
+		(!scan->copy || qc_id_time(message->id) >= now - scan->queue.queue.options.value[QC_OPT_DEDUP_WINDOW]);
+}
+
+/* Return the value of a column, as a copy: another scan of the statement may read a message before it is used. */
+static NullableDatum
+scan_value(const TableScan *scan, const ScanColumn *column, const QlogBacklogRow *row, int64 now)
+{
+	const QcMessage *message = &row->message;
+	bool		content = scan->shows_content && !row->lost;
+	NullableDatum null = {0, true};
+
+	switch (column->field)
+	{
+		case QLOG_TABLE_QUEUE:
+			return scan_string(scan->queue.name.text, scan->queue.name.len, TEXTOID);
+		case QLOG_TABLE_GROUP:
+			return row->group.text == NULL ? null : scan_string(row->group.text, row->group.len, TEXTOID);
+		case QLOG_TABLE_PARTITION:
+			return scan_string(row->partition.text, row->partition.len, TEXTOID);
+		case QLOG_TABLE_STATE:
+			return scan_known(CStringGetTextDatum(state_names[row->state]));
+		case QLOG_TABLE_ID:
+			return scan->shows_ids ? scan_known(PointerGetDatum(memcpy(palloc(UUID_LEN), message->id, UUID_LEN))) : null;
+		case QLOG_TABLE_POSITION:
+			return row->position == QLOG_NO_POSITION ? null : scan_known(Int64GetDatum(row->position));
+		case QLOG_TABLE_ATTEMPT:
+			return scan_known(Int32GetDatum(row->attempt));
+		case QLOG_TABLE_PUSHED_AT:
+			return scan_time(row->pushed_at);
+		case QLOG_TABLE_VISIBLE_AT:
+			return scan_time(row->visible_at);
+		case QLOG_TABLE_EXPIRES_AT:
+			return scan_time((message->flags & QC_FRAME_EXPIRES) ? message->expires_at : 0);
+		case QLOG_TABLE_PAYLOAD:
+		case QLOG_TABLE_PAYLOAD_BYTES:
+			return content ? scan_payload(scan, column, message) : null;
+		case QLOG_TABLE_HEADERS:
+			return content && (message->flags & QC_FRAME_HEADERS) ? scan_string(message->headers, message->headers_len, column->type) : null;
+		case QLOG_TABLE_DEDUP_ID:
+			return content && scan_shows_dedup_id(scan, message, now) ? scan_string(message->dedup_id, message->dedup_len, TEXTOID) : null;
+		case QLOG_TABLE_DELIVER_AT:
+		case QLOG_TABLE_DELAY:
+		case QLOG_TABLE_TTL:
+			return scan_push_time(scan, column->field, row, now);
+		case QLOG_TABLE_FIELDS:
+			break;
+	}
+	return null;
+}
+
+/*
+ * Put the place of the row's record into its system columns, which are all that can travel to a DELETE
+ * or UPDATE besides the visible ones: the position into ctid, and the partition's id into xmin and xmax.
+ */
+static void
+scan_store_place(TupleTableSlot *slot, const QlogLocation *loc)
+{
+	HeapTuple	tuple = heap_form_tuple(slot->tts_tupleDescriptor, slot->tts_values, slot->tts_isnull);
+
+	ItemPointerSet(&tuple->t_self, (BlockNumber) (loc->position >> 16), (OffsetNumber) loc->position);
+	HeapTupleHeaderSetXmin(tuple->t_data, (TransactionId) (loc->partition >> 32));
+	HeapTupleHeaderSetXmax(tuple->t_data, (TransactionId) loc->partition);
+	HeapTupleHeaderSetCmin(tuple->t_data, 0);
+	ExecStoreHeapTuple(tuple, slot, false);
+}
+
+static TupleTableSlot *
+scan_iterate(ForeignScanState *node)
+{
+	TableScan  *scan = node->fdw_state;
+	TupleTableSlot *slot = ExecClearTuple(node->ss.ss_ScanTupleSlot);
+	const QlogBacklogRow *row = NULL;
+	int64		now = scan->copy ? qlog_now() : 0;
+
+	if (!scan->begun)
+		scan_begin_pass(node, scan);
+	while (scan->backlog == NULL || (row = qlog_backlog_next(scan->backlog)) == NULL)
+		if (!scan_next_queue(scan))
+			return slot;
+	memset(slot->tts_isnull, true, slot->tts_tupleDescriptor->natts * sizeof(bool));
+	for (const ScanColumn *column = scan->columns; column < scan->columns + scan->ncolumns; column++)
+	{
+		NullableDatum value = scan_value(scan, column, row, now);
+
+		slot->tts_values[column->index] = value.value;
+		slot->tts_isnull[column->index] = value.isnull;
+	}
+	if (((ForeignScan *) node->ss.ps.plan)->fsSystemCol)
+		scan_store_place(slot, &row->loc);
+	else
+		ExecStoreVirtualTuple(slot);
+	return slot;
+}
+
+/* ---- the callbacks ---- */
+
+static void
+scan_begin(ForeignScanState *node, bool copy)
+{
+	ForeignScan *plan = (ForeignScan *) node->ss.ps.plan;
+	Relation	relation = node->ss.ss_currentRelation;
+	List	   *options = GetForeignTable(RelationGetRelid(relation))->options;
+	TableScan  *scan = palloc0(sizeof(TableScan));
+
+	scan->copy = copy;
+	scan->option = options == NIL ? NULL : defGetString(linitial(options));
+	scan->columns = palloc((RelationGetNumberOfAttributes(relation) + 1) * sizeof(ScanColumn));
+	for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++)
+	{
+		Form_pg_attribute column = TupleDescAttr(RelationGetDescr(relation), i);
+		QlogTableField field = qlog_table_field(RelationGetRelid(relation), column);
+
+		scan->has[field] = true;
+		if (!column->attisdropped && list_member_int(list_nth(plan->fdw_private, QLOG_PLAN_NEEDED), i + 1))
+			scan->columns[scan->ncolumns++] = (ScanColumn) {i, field, getBaseType(column->atttypid)};
+	}
+	scan->values = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
+	scan->horizon = qlog_backlog_horizon();
+	scan->pass_memory = AllocSetContextCreate(CurrentMemoryContext, "qlog table pass", ALLOCSET_DEFAULT_SIZES);
+	scan->queue_memory = AllocSetContextCreate(CurrentMemoryContext, "qlog table queue", ALLOCSET_DEFAULT_SIZES);
+	node->fdw_state = scan;
+}
+
+static void
+scan_begin_messages(ForeignScanState *node, int flags)
+{
+	(void) flags;
+	scan_begin(node, false);
+}
+
+static void
+scan_begin_copy(ForeignScanState *node, int flags)
+{
+	(void) flags;
+	scan_begin(node, true);
+}
+
+/* End a pass. This serves for a rescan and for the end, since a scan holds nothing but memory. */
+static void
+scan_end_pass(ForeignScanState *node)
+{
+	TableScan  *scan = node->fdw_state;
+
+	scan->begun = false;
+	scan->backlog = NULL;
+	MemoryContextReset(scan->pass_memory);
+	MemoryContextReset(scan->queue_memory);
+}
+
+/* Show the pushed conditions. A value that is known only when the scan runs appears as "?". */
+static void
+scan_explain(ForeignScanState *node, ExplainState *explain)
+{
+	static const char *const operators[] = {"= ANY", "<", "<=", "=", ">=", ">"};
+	ForeignScan *plan = (ForeignScan *) node->ss.ps.plan;
+	StringInfoData shown;
+	ListCell   *cell;
+
+	initStringInfo(&shown);
+	foreach(cell, plan->fdw_exprs)
+	{
+		int			i = foreach_current_index(cell);
+		int			strategy = list_nth_int(list_nth(plan->fdw_private, QLOG_PLAN_STRATEGIES), i);
+
+		appendStringInfo(&shown, strategy == QLOG_STRATEGY_ANY ? "%s(%s %s (%s))" : "%s(%s %s %s)", i == 0 ? "" : " AND ",
+						 qlog_table_field_name(list_nth_int(list_nth(plan->fdw_private, QLOG_PLAN_FIELDS), i)), operators[strategy],
+						 IsA(lfirst(cell), Const) ? deparse_expression(lfirst(cell), NIL, false, false) : "?");
+	}
+	if (shown.len > 0)
+		ExplainPropertyText("Queue Cond", shown.data, explain);
+}
+
+void
+qlog_table_scan_routines(FdwRoutine *routine, bool copy)
+{
+	qlog_table_plan_routines(routine);
+	routine->BeginForeignScan = copy ? scan_begin_copy : scan_begin_messages;
+	routine->IterateForeignScan = scan_iterate;
+	routine->ReScanForeignScan = scan_end_pass;
+	routine->EndForeignScan = scan_end_pass;
+	routine->ExplainForeignScan = scan_explain;
+}

@@ -1,0 +1,56 @@
+# pg_dump --include-foreign-data carries unfinished messages, whether their table comes before or after the definitions.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main');
+my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump';
+my $columns = 'payload json, payload_bytes bytea, partition text, dedup_id text, headers json, deliver_at timestamptz, ttl interval';
+
+$node->sql("create role worker; create role keeper; grant create on database postgres to keeper");
+foreach my $queue ('early', 'zlate')
+{
+	$node->sql(
+		qq{select queue_create('$queue', '{"retry_limit": 7, "delay": "1 h"}'); select queue_subscribe('$queue', 'audit');
+		select queue_grant('$queue', 'worker', 'pop');
+		create foreign table $queue ($columns) server queue_copy options (queue '$queue');
+		select count(queue_push('$queue', n::text, 'k' || n % 3, delay => '0 s')) from generate_series(1, 3000) n;
+		select count(*) from queue_pop('$queue', 10, partition => 'k0', auto_ack => true);
+		select count(*) from queue_pop('$queue', 4, partition => 'k0', consumer_group => 'audit', auto_ack => true);
+		select queue_nack(min(lease_id), retry_after => '1 h') from queue_pop('$queue', 1, partition => 'k1');
+		select count(*) from queue_pop('$queue', 5, partition => 'k2', lease => '1 h');
+		select queue_push('$queue', '{"a":  "Jos\\u00e9\\t\\\\"}', dedup_id => 'one', headers => '{"h": 1}', delay => '0 s', ttl => '5 h');
+		select queue_push('$queue', '\\x00ff'::bytea, delay => '0 s');
+		select queue_push('$queue', '"later"', deliver_at => '2100-01-01 00:00+00', ttl => '1 h')});
+}
+
+# What the group that is furthest behind will get, in its order.
+my $messages = q{select queue, partition, count(*), md5(string_agg(concat_ws('|', payload, payload_bytes, headers, dedup_id, state,
+		ceil(extract(epoch from expires_at - visible_at) / 3600), case state when 'delayed' then visible_at end), ',' order by position))
+	from qlog_messages where consumer_group = 'audit' group by 1, 2 order by 1, 2};
+my $definitions = 'select queue_definitions()';
+my %wanted = map { $_ => $node->sql($_) } $messages, $definitions;
+is($node->sql('select count(*) from early'), 2999, 'the table has each message that some group has not finished');
+
+foreach my $format ('plain', 'custom')
+{
+	command_ok([ 'pg_dump', "--format=$format", '--include-foreign-data=queue_copy', "--file=$dump", $node->connstr('postgres') ], "$format: dumped");
+	$node->sql("create database $format");
+	command_ok(
+		$format eq 'plain'
+		? [ 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-f', $dump, '-d', $node->connstr($format) ]
+		: [ 'pg_restore', '--single-transaction', '-d', $node->connstr($format), $dump ],
+		"$format: restored");
+	is($node->safe_psql($format, $messages), $wanted{$messages}, "$format: with the messages, their order and their times");
+	is($node->safe_psql($format, $definitions), $wanted{$definitions}, "$format: and with options, groups and grants");
+}
+
+command_fails_like([ 'pg_dump', '--role=keeper', '--table=early', '--include-foreign-data=queue_copy', "--file=$dump", $node->connstr('postgres') ],
+	qr/permission denied for queue/, 'a role that cannot read the queue gets no empty dump')
+  if $node->sql('grant select on early to keeper; select 1');
+
+done_testing();
