@@ -10,6 +10,7 @@
 #include "core/delivery/purge.h"
 #include "core/format/effect.h"
 #include "core/format/logfile.h"
+#include "core/delivery/letters.h"
 #include "core/space/live.h"
 #include "core/state/dedup.h"
 
@@ -181,7 +182,7 @@ test_lanes(void)
 	record(LANE, 0, 1);
 	record(LANE + 1, 0, 3);
 	expect("Dl");
-	qc_side_remove(m.st, qc_side_find(m.st, qc_partition_by_id(m.st, LANE), 0));
+	qc_letters_remove(m.st, qc_partition_by_id(m.st, LANE), 0, 1, qc_mem_alloc(&m.st->mem, QC_CLASS_PENDING));
 	qc_side_remove_range(m.st, qc_partition_by_id(m.st, LANE + 1), 0, 2);
 	expect("-l");
 	qc_side_remove_range(m.st, qc_partition_by_id(m.st, LANE + 1), 2, 1);

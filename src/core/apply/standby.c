@@ -9,6 +9,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/due.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/delivery/side_queue.h"
@@ -44,6 +45,8 @@ standby_empty_side(QcState *st, uint64_t id, uint32_t *budget)
 	QcRef		next;
 
 	qc_assert(side == NULL || side->side != QC_SIDE_NONE);
+	if (side != NULL && side->side == QC_SIDE_DEAD)
+		(void) qc_letters_clear(st, side, budget);
 	for (QcRef ref = side == NULL ? 0 : side->items.head; ref != 0 && *budget > 0; ref = next)
 	{
 		next = QC_AT(st, QcSideItem, ref)->of_side.next;

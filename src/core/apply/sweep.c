@@ -10,6 +10,7 @@
 #include "core/apply/alter.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
 #include "core/delivery/side_queue.h"
@@ -66,6 +67,8 @@ sweep_contents(QcState *st, QcPartition *partition, uint32_t *budget)
 			!qc_block_sweep(st, ref, budget))
 			return false;
 	}
+	if (partition->side == QC_SIDE_DEAD && !qc_letters_clear(st, partition, budget))
+		return false;
 	return qc_side_sweep(st, partition, budget) && qc_index_forget(st, partition, budget) &&
 		sweep_ranges(st, partition, budget);
 }

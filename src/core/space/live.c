@@ -129,16 +129,22 @@ live_judge_ordinary(Judge *j, const QcIdxEntry *entry)
 	return live_may_have_dedup(j, entry) ? QC_LIVE_ASK : QC_LIVE_NOT;
 }
 
-/* A record of a side queue is needed as long as one of its messages has an item. */
+/* A record of a side queue is needed until all its letters are removed, or all its delayed messages have left. */
 static QcLive
 live_judge_side(Judge *j, const QcIdxEntry *entry)
 {
 	qc_assert(j->partition->side != QC_SIDE_NONE);
+	if (j->partition->side == QC_SIDE_DEAD)
+	{
+		j->steps += 4;
+		return qc_skip_aborted(j->st, j->partition, entry->first > j->start ? entry->first : j->start) < entry->end ?
+			QC_LIVE_DEAD_LETTER : QC_LIVE_NOT;
+	}
 	for (uint64_t p = entry->first; p < entry->end; p++)
 	{
 		j->steps++;
 		if (qc_side_find(j->st, j->partition, p) != NULL)
-			return j->partition->side == QC_SIDE_DEAD ? QC_LIVE_DEAD_LETTER : QC_LIVE_DELAYED;
+			return QC_LIVE_DELAYED;
 	}
 	return QC_LIVE_NOT;
 }

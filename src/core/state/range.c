@@ -212,7 +212,7 @@ qc_range_undone(const QcState *st, const QcPartition *partition, uint64_t p)
 
 /*
  * May the range be treated as gone? An undone range may, once none of its dedup ids can be within
- * the queue's window.
+ * the queue's window. The ids of dead letters never count.
  */
 static bool
 range_counts_as_gone(const QcState *st, const QcPartition *partition, const QcAbortedRange *range)
@@ -221,8 +221,8 @@ range_counts_as_gone(const QcState *st, const QcPartition *partition, const QcAb
 	int64_t		now = st->last_created_at;
 	int64_t		since = qc_dedup_since(queue, now);
 
-	return range->gone || queue->last_dedup == 0 || qc_clock_told(st, queue->last_dedup, now) < since ||
-		qc_clock_told(st, range->at, now) < since;
+	return range->gone || partition->side == QC_SIDE_DEAD || queue->last_dedup == 0 ||
+		qc_clock_told(st, queue->last_dedup, now) < since || qc_clock_told(st, range->at, now) < since;
 }
 
 /* Can the second range, which follows the first without a hole, become a part of it? */

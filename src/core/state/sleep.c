@@ -358,6 +358,7 @@ qc_effect_partition(const QcEffect *effect, uint32_t i, uint64_t *id)
 		case QC_EFFECT_PUT_BACK:
 		case QC_EFFECT_SEEK:
 		case QC_EFFECT_EXPIRE:
+		case QC_EFFECT_PASS:
 		case QC_EFFECT_WATERMARK:
 		case QC_EFFECT_GONE:
 		case QC_EFFECT_PARTITION_DROP:

@@ -302,6 +302,9 @@ extern void qlog_stage_unindex(uint32 n);
 /* Has this transaction taken the dead letter out of the side queue already? */
 extern bool qlog_stage_is_taken(uint64 side, uint64 position);
 
+/* Return the first position from this one on that is not taken. *end is the next one that is, or PG_UINT64_MAX. */
+extern uint64 qlog_stage_skip_taken(uint64 side, uint64 position, uint64 *end);
+
 /* Stage an effect without items. For `queue`, see QlogStaged. */
 extern void qlog_stage_effect(uint64 queue, QcEffectKind kind, const void *fixed);
 
