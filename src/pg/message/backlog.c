@@ -280,13 +280,18 @@ backlog_name_partition(QlogBacklog *scan, uint64 id)
 	return true;
 }
 
-/* Does the row meet the filter? Its group and, unless it is uncommitted, its id are known to. */
+/*
+ * Does the row meet the filter, whose groups and ids have been applied already? A letter that was redriven
+ * to one group has no rows for the others.
+ */
 static bool
 backlog_row_passes(const QlogBacklog *scan)
 {
 	const QlogBacklogFilter *filter = scan->filter;
 	const QlogBacklogRow *row = &scan->row;
 
+	if (row->state != QLOG_STATE_DEAD && !qc_message_is_for(&row->message, row->group.text, row->group.len))
+		return false;
 	return (filter->states & QLOG_STATE_BIT(row->state)) != 0 && qlog_choice_has(&filter->partitions, row->partition) &&
 		(!filter->by_position || (row->position >= filter->low && row->position <= filter->high));
 }

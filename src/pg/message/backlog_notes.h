@@ -100,18 +100,4 @@ extern void qlog_notes_id(QlogNotes *notes, const uint8 *id);
  */
 extern void qlog_notes_await_moves(bool fully);
 
-/* SHIM */
-static inline bool
-qlog_dead_find(uint64 side, uint64 position, QlogDeadLetter *letter)
-{
-	QlogDeadWalk *walk = qlog_dead_begin_walk(side);
-
-	walk->next = position;
-	if (!qlog_dead_next_letters(walk) || walk->letters[0].loc.position != position)
-		return false;
-	*letter = walk->letters[0];
-	return true;
-}
-#define qlog_dead_read(l, m, c, e) qlog_fetch_try(&(l)->loc, m, c, e)
-/* END SHIM */
 #endif							/* QLOG_MESSAGE_BACKLOG_NOTES_H */
