@@ -104,5 +104,5 @@ pushed=$(script | PGCLIENTENCODING=UTF8 PGAPPNAME=qlog_load "$psql" -Xq -v ON_ER
 case $status in
   0) echo "pushed $pushed to queue \"$queue\"" ;;
   2) fail 2 'the connection failed' 'If it broke at the very end, look at the queue before you load the file again.' ;;
-  *) fail 3 'nothing was pushed' 'If a line is named above, it is that line of the file. Each must hold one JSON value, in UTF-8.' ;;
+  *) fail 3 'nothing was pushed' 'If a line is named above, it is that line of the file. Each must hold one JSON value in UTF-8, and end with LF or CRLF.' ;;
 esac

@@ -13,7 +13,8 @@ use Test::More;
 my ($install) = slurp_file("$ENV{TEST_INPUTS}/README.md") =~ /^(CREATE EXTENSION qlog.*;)$/m or die 'the README installs nothing';
 my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
-my $rails = q{require 'active_record'; ActiveRecord::Base.establish_connection(adapter: 'postgresql', database: ENV['PGDATABASE']);};
+my $rails = q{require 'active_record'; ActiveRecord::Migration.verbose = false;
+	ActiveRecord::Base.establish_connection(adapter: 'postgresql', database: ENV['PGDATABASE']);};
 my $dump = 'ActiveRecord::SchemaDumper.dump(ActiveRecord::Base.connection, out = StringIO.new);';
 
 append_to_file("$dir/schema.js", q{
@@ -34,7 +35,8 @@ sa.Table("users", model, sa.Column("id", sa.Integer, primary_key=True), sa.Colum
 with sa.create_engine("postgresql://").connect() as connection:
     print([change[0] for change in compare_metadata(MigrationContext.configure(connection), model)])} ],
 	[ 'drizzle-kit', qr/ADD COLUMN "name".*Changes applied/s, 'sh', '-c',
-		q{npx --no drizzle-kit push --verbose --force --dialect=postgresql --schema=schema.js --url="postgresql://$PGUSER@$PGHOST:$PGPORT/$PGDATABASE"} ],
+		q{node "$(dirname "$(node -p "require.resolve('drizzle-kit')")")/bin.cjs" push --verbose --force \
+			--dialect=postgresql --schema=schema.js --url="postgresql://$PGUSER@$PGHOST:$PGPORT/$PGDATABASE"} ],
 	[ 'TypeORM', qr/^dropped\n\z/, 'node', '-e', q{
 		new (require('typeorm').DataSource)({ type: 'postgres', dropSchema: true, synchronize: true }).initialize()
 			.then((source) => { console.log('dropped'); return source.destroy(); })} ]);
@@ -43,11 +45,13 @@ with sa.create_engine("postgresql://").connect() as connection:
 sub outcome
 {
 	my ($database, $setup, @command) = @_;
-	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE HOME)} = ('127.0.0.1', $node->port, 'app', $database, $dir);
 
 	$node->sql("drop database if exists $database; create database $database owner app");
 	$node->safe_psql($database, "$setup set role app; create table users (id int primary key); insert into users values (1)");
-	IPC::Run::run(\@command, '<', \undef, '>&', \my $output, init => sub { chdir $dir or die $! });
+	IPC::Run::run(\@command, '<', \undef, '>&', \my $output, init => sub {
+		@ENV{qw(PGHOST PGPORT PGUSER PGDATABASE HOME)} = ('127.0.0.1', $node->port, 'app', $database, $dir);
+		chdir $dir or die $!;
+	});
 
 	# How often a spinner turns depends on the speed of the machine.
 	return $output =~ s/^.*Pulling schema from database.*\n//mgr
@@ -71,8 +75,17 @@ foreach my $tool (@tools)
 $node->safe_psql('template1', $install);
 my $schema = outcome('app', '', 'ruby', '-e', "$rails $dump File.write('schema.rb', out.string); puts out.string");
 like($schema, qr/enable_extension "qlog"/, 'schema.rb names the extension');
-like(outcome('loaded', '', 'ruby', '-e', "$rails ActiveRecord::Migration.verbose = false; load 'schema.rb'; $dump puts File.read('schema.rb') == out.string"),
+like(outcome('loaded', '', 'ruby', '-e', "$rails load 'schema.rb'; $dump puts File.read('schema.rb') == out.string"),
 	qr/^true$/m, 'a new database loads it, and gives the same dump');
+
+# The trap of the query cache, and both remedies.
+like(outcome('app', '', 'ruby', '-e', $rails . q{db = ActiveRecord::Base.connection
+	db.cache do
+		2.times { db.select_value("select queue_push('cached', '1')") }
+		2.times { db.execute("select queue_push('executed', '1')") }
+		2.times { db.uncached { db.select_value("select queue_push('uncached', '1')") } }
+	end
+	puts db.select_values("select depth from qlog_stat_queues order by queue").join(' ')}), qr/^1 2 2$/m, 'the query cache swallows a push');
 $node->stop;
 
 done_testing();
