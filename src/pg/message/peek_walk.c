@@ -54,23 +54,8 @@ typedef struct Peek
 	uint32		nlocs;
 } Peek;
 
-/* The progress of the group in one partition. */
-typedef struct PeekProgress
-{
-	const QcCursor *cursor;		/* NULL if nothing is in flight */
-	bool		stale;			/* after a purge, only leased flights count */
-	uint64		first;			/* lowest position to be done */
-	uint64		fetch;			/* from here on nothing has been delivered */
-	bool		by_time;		/* only messages pushed at `time` or later are to be done */
-	int64		time;
-} PeekProgress;
-
-/*
- * Return the first flight from ref on that a purge has not removed. The caller holds the state
- * lock.
- */
-static const QcFlight *
-peek_next_flight(const PeekProgress *progress, QcRef ref)
+const QcFlight *
+qlog_progress_flight(const QlogGroupProgress *progress, QcRef ref)
 {
 	const QcFlight *flight = QC_AT(qlog_state, QcFlight, ref);
 
@@ -80,18 +65,12 @@ peek_next_flight(const PeekProgress *progress, QcRef ref)
 	return flight;
 }
 
-/*
- * Compute the group's progress from its cursor or, failing that, its starting point.
- * Nothing is brought up to date, so a shared hold is enough. The caller holds the state lock.
- */
-static PeekProgress
-peek_group_progress(const Peek *peek, const QcPartition *partition)
+QlogGroupProgress
+qlog_group_progress(const QcGroup *group, const QcPartition *partition)
 {
-	QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
-	QcGroup    *group = qc_group_by_name(qlog_state, queue, peek->group.text, peek->group.len);
 	QcCursor   *cursor = group == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
 	uint64		start = qc_partition_start(qlog_state, partition);
-	PeekProgress progress = {.stale = qc_partition_stale(qlog_state, partition),
+	QlogGroupProgress progress = {.stale = qc_partition_stale(qlog_state, partition),
 		.first = start, .fetch = start};
 	const QcFlight *flight;
 
@@ -100,7 +79,7 @@ peek_group_progress(const Peek *peek, const QcPartition *partition)
 	{
 		progress.cursor = cursor;
 		progress.first = progress.fetch = Max(cursor->fetch, start);
-		flight = peek_next_flight(&progress, cursor->flights.head);
+		flight = qlog_progress_flight(&progress, cursor->flights.head);
 		if (flight != NULL)
 			progress.first = flight->position;
 	}
@@ -115,6 +94,14 @@ peek_group_progress(const Peek *peek, const QcPartition *partition)
 	return progress;
 }
 
+static QlogGroupProgress
+peek_group_progress(const Peek *peek, const QcPartition *partition)
+{
+	QcQueue    *queue = QC_AT(qlog_state, QcQueue, partition->queue);
+
+	return qlog_group_progress(qc_group_by_name(qlog_state, queue, peek->group.text, peek->group.len), partition);
+}
+
 /*
  * Make a partition current, unless it is a side queue or has nothing to show. The caller holds the
  * state lock.
@@ -122,7 +109,7 @@ peek_group_progress(const Peek *peek, const QcPartition *partition)
 static void
 peek_open_partition(Peek *peek, const QcPartition *partition)
 {
-	PeekProgress progress;
+	QlogGroupProgress progress;
 
 	qc_assert_locked(qlog_state);
 	if (partition->side != QC_SIDE_NONE)
@@ -217,7 +204,7 @@ static void
 peek_note_messages(Peek *peek)
 {
 	QcPartition *partition = qlog_rouse_id(peek->current);
-	PeekProgress progress = {0};
+	QlogGroupProgress progress = {0};
 	const QcFlight *flight = NULL;
 	QcRef		hint = 0;
 
@@ -231,14 +218,14 @@ peek_note_messages(Peek *peek)
 	}
 	progress = peek_group_progress(peek, partition);
 	if (progress.cursor != NULL)
-		flight = peek_next_flight(&progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, progress.cursor, peek->at)));
+		flight = qlog_progress_flight(&progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, progress.cursor, peek->at)));
 	while (peek->at < peek->stable && peek->nlocs < Min(peek->left, QC_WALK_SLICE))
 	{
 		uint64		p = qc_skip_aborted(qlog_state, partition, peek->at);
 		uint32		attempt = 0;
 
 		while (flight != NULL && flight->position < p)
-			flight = peek_next_flight(&progress, flight->of_cursor.next);
+			flight = qlog_progress_flight(&progress, flight->of_cursor.next);
 		if (flight != NULL && flight->position == p)
 			attempt = flight->attempt;
 		else if (p < progress.fetch)

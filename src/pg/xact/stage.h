@@ -329,6 +329,9 @@ extern void qlog_stage_partition(const QcPartitionCreate *create, QlogName name)
 /* The id of a partition that this transaction made in its own queue; 0 if there is none. */
 extern uint64 qlog_stage_find_partition(uint64 queue, QlogName name);
 
+/* Copy the name of such a partition, or return false if the id is not one of them. */
+extern bool qlog_stage_name_partition(uint64 id, char name[QLOG_NAME_MAX], uint16 *len);
+
 /* Remember a change of a consumer group. */
 extern void qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own,
 							 QlogName name);
