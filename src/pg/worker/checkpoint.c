@@ -480,7 +480,7 @@ checkpoint_write_derived(QlogWorker *worker)
 	more = qlog_upkeep_dedups(worker) || more;
 
 	/* A promotion waits for the folding, but not for the indexes. */
-	more = qlog_follower_is_behind() || qlog_upkeep_index(worker) || more;
+	more = qlog_follower_is_behind() || qlog_upkeep_index(worker) || qlog_upkeep_ids() || more;
 	(void) qlog_disk_entitle(true);
 	return more;
 }

@@ -101,6 +101,10 @@ extern bool qlog_upkeep_index(QlogWorker *worker);
 /* Forget which files of a log have been indexed. */
 extern void qlog_upkeep_index_forget(uint64 log);
 
+/* ids.c: note a closed file, and spend a limited time on the noted ones. Returns true if work remains. */
+extern void qlog_upkeep_ids_want(uint64 log, uint64 file);
+extern bool qlog_upkeep_ids(void);
+
 /* warm.c: spend a limited time filling the memory index. Returns true if work remains. */
 extern bool qlog_upkeep_warm(QlogWorker *worker);
 
