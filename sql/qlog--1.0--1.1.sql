@@ -243,6 +243,24 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 
 ---- Dedup ids
 
+COMMENT ON FUNCTION queue_set(text, text, text) IS
+'Sets one option of a queue at COMMIT.
+If replication is changed from none, COMMIT waits for the leases to end and copies the
+  queue.
+Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown option or bad
+  value), 22007 (not an interval), 22004, 25006, and from the copy 25001 (other queue
+  work in the transaction), 55P03 (a lease did not end in time),
+  53100, 53200, XX001.';
+
+COMMENT ON FUNCTION queue_push(text, qlog_json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
+'Adds a message with a JSON payload, which can be popped from COMMIT on.
+A named partition is delivered in order; NULL means the default partition, where
+  consumers compete.
+Returns the id of the message, or that of an earlier message with the same dedup_id.
+Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay or ttl), 54000 (message
+  or transaction too large), 55000 (the queue is paused), 53400 (max_bytes
+  reached), 42704, 42501, 22004, 53100, 53200, 25006.';
+
 
 
 ---- The cost of calls

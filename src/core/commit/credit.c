@@ -19,6 +19,7 @@
 #include "core/delivery/letters.h"
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
+#include "core/state/dedup.h"
 #include "core/state/index.h"
 #include "core/state/succession.h"
 
@@ -583,6 +584,11 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		*lack = QC_LACK_RING;
 		return QC_BUSY;
 	}
+	if (plan->ndedups > 0 && plan->ndedups > qc_dedup_room(st))
+	{
+		*lack = QC_LACK_DEDUP;
+		return QC_BUSY;
+	}
 	wants = credit_wants(plan);
 	status = qc_charges_judge(st, plan, err);
 	if (status != QC_OK)
@@ -608,6 +614,8 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	}
 	credit_pin_queues(st, plan, true);
 	credit_announce_groups(st, plan, true);
+	if (plan->ndedups > 0)
+		st->dedups.credited += plan->ndedups;
 	plan->credited = true;
 	return QC_OK;
 }
@@ -644,6 +652,7 @@ qc_plan_uncredit(QcState *st, QcPlan *plan)
 	credit_announce_groups(st, plan, false);
 	credit_return_logs(st, plan);
 	credit_return_objects(st, &wants, wants.nclasses);
+	st->dedups.credited -= plan->ndedups;
 	plan->credited = false;
 }
 

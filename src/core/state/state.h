@@ -26,6 +26,7 @@
 
 #include "core/format/effect.h"
 #include "core/format/options.h"
+#include "core/state/dedup_table.h"
 #include "core/state/links.h"
 #include "core/state/root.h"
 
@@ -178,7 +179,6 @@ typedef struct QcQueue
 	uint64_t	unread;			/* messages that retention has removed before every group had
 								 * finished them */
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
-	QcList		dedups;			/* settled ones, oldest first, through QcDedup.link */
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
 								 * stored */
 	int64_t		bytes_counted;	/* last_push when that was found out; never stored */
@@ -551,7 +551,6 @@ typedef struct QcUnsettled
 	uint8_t		moved;			/* recovery: its messages were in the queue before, in the delay
 								 * side queue */
 	uint32_t	pid;			/* of its backend, for views; 0 after recovery */
-	QcRef		dedups;			/* through QcDedup.link */
 	QcDirty		dirty;
 } QcUnsettled;
 
@@ -626,8 +625,6 @@ typedef struct QcState
 
 	uint64_t	directory_id;
 	bool		replicating;	/* the server has or may get standbys, for good (travel.h) */
-	bool		dedups_unchecked;	/* a follower has entered them (dedup.h); never stored */
-	bool		dedups_lacking; /* ... and has lacked memory for some */
 	uint32_t	shards;			/* shared logs of the directory, 0 = each queue has its own (log.h) */
 	uint32_t	nepochs;
 	uint32_t	max_leased;		/* qlog.max_leases_per_cursor */
@@ -647,8 +644,6 @@ typedef struct QcState
 	QcTable		side_items;		/* by side queue and position */
 	QcTable		delayed_ids;	/* items of delay side queues, by the hash of their message id */
 	QcTable		delayed_targets;	/* their timers, by the partition that they will enter */
-	QcTable		dedups;			/* dedup.h */
-	uint64_t	dedup_queue;	/* id of the queue at which qc_dedup_sweep resumes; 0 = the first */
 
 	QcList		queues;
 	QcRef		queue_tree;		/* the same by id (walk.h) */
@@ -711,6 +706,7 @@ typedef struct QcState
 	QcSuccession successions[QC_SUCCESSIONS];
 
 	uint64_t	index_bytes_limit;
+	QcDedups	dedups;			/* dedup.h */
 } QcState;
 
 #define QC_AT(st, type, ref) ((type *) qc_mem_at(&(st)->mem, (ref)))

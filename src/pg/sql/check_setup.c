@@ -34,6 +34,8 @@
 #include "pg/shared/shmem.h"
 #include "pg/sql/move.h"
 
+#include "core/state/dedup.h"
+
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
 /* In the smallest budget, pushes are refused at just under 80 percent. The warning must come first. */
@@ -147,22 +149,6 @@ check_worker_slots(void)
 	return VERDICT_OK(psprintf("max_worker_processes is %d.", max_worker_processes));
 }
 
-/*
- * Return how much of a memory budget is in use, in percent of the part that pushes may take. Takes
- * the state lock. Only counters are read, so it is harmless if a follower rebuilds the state.
- */
-static int
-setup_memory_pct(QcBudget budget)
-{
-	uint64		used;
-	uint64		limit;
-
-	qlog_lock_state_shared();
-	qc_mem_usage(&qlog_state->mem, budget, &used, &limit);
-	qlog_unlock_state();
-	return (int) (used * 100 / Max(limit, 1));
-}
-
 /* Check the two budgets that refuse pushes if they are full. The index is only a cache. */
 static Verdict
 check_memory(void)
@@ -177,7 +163,7 @@ check_memory(void)
 		return VERDICT_SKIPPED("The queues are not loaded.");
 	qlog_enter_read();
 	state = (int) (100 * qlog_state_fullness(&queue));
-	dedup = setup_memory_pct(QC_BUDGET_DEDUP);
+	dedup = qc_dedup_filter_pct(qlog_state);
 	detail = psprintf("The room for pushes is %d%% full in qlog.state_memory and %d%% full in qlog.dedup_memory.", state, dedup);
 	if (Max(state, dedup) >= MEMORY_WARNING_PCT)
 		return VERDICT_WARNING(detail, psprintf("Raise qlog.%s_memory, on the standbys first.", state >= dedup ? "state" : "dedup"));
