@@ -160,7 +160,7 @@ sub value
 	$name =~ s/s$//;
 	return undef if $hostile && rand() < 0.15;
 	return $self->value($type->{base}, $name, $hostile) if $type->{base};
-	return $self->_array($type->{element}, $name, $hostile) if $type->{category} eq 'A';
+	return $self->_array($type->{element} || 25, $name, $hostile) if $type->{category} eq 'A';
 	return $self->_row($type->{fields}, $hostile) if $type->{fields};
 	return sprintf '019000000000700080000000%08x', rand 2**32 if $type->{name} eq 'uuid' && rand() < 0.3;
 	return $self->_id($type->{name}) if !$hostile && ($type->{name} eq 'uuid' || $name eq 'lease_id');
@@ -180,7 +180,7 @@ sub call
 	my $hostility = pick(0, 0, 0.3, 0.3, 0.8);
 	my (@arguments, @types, @values);
 
-	foreach my $i (grep { $_ < $required || rand() < 0.35 } 0 .. $#all)
+	foreach my $i (grep { $_ < $required || rand() < 0.35 && $self->{types}{ $all[$_] }{name} ne 'anyenum' } 0 .. $#all)
 	{
 		push @types, $all[$i];
 		push @values, $self->value($all[$i], $names[$i] // '', rand() < $hostility);

@@ -592,7 +592,7 @@ sim_oracle_popped(SimOracle *o, const SimSeen *seen, uint32_t n, uint64_t moment
 			return false;
 		m->uses[seen[i].group].spared |= m->purged != 0;
 		if ((i == 0 || seen[i].partition != seen[i - 1].partition) &&
-			(queue_of_message(o, m)->ordered || m->partition != 0) &&
+			(m->partition == 0 ? queue_of_message(o, m)->ordered : !queue_of_message(o, m)->concurrent) &&
 			!judge_order(o, m, seen[i].group))
 			return false;
 		note_delivery(o, m, &seen[i], *lease, told);

@@ -159,6 +159,7 @@ typedef struct SimQueue
 	uint64_t	id;				/* the server's */
 	uint32_t	creator;
 	bool		ordered;
+	bool		concurrent;		/* its named partitions may have been delivered without order */
 	int32_t		limit;			/* deliveries after the first; -1 = any number */
 	bool		gone;			/* lost with its creation, or dropped for sure */
 	bool		seen;			/* while a crash is judged: it is there */

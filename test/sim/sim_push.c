@@ -63,6 +63,12 @@ sim_queue_options(SimWork *work, uint32_t name, bool ordered, int32_t limit)
 	options.set = 1u << QC_OPT_ORDERED | 1u << QC_OPT_RETRY_LIMIT | 1u << QC_OPT_RETRY_DELAY;
 	options.value[QC_OPT_ORDERED] = ordered;
 	options.value[QC_OPT_RETRY_LIMIT] = limit;
+	work->concurrent = sim_chance(work->w, 25);
+	if (work->concurrent)
+	{
+		options.set |= 1u << QC_OPT_PARTITION_CONCURRENCY;
+		options.value[QC_OPT_PARTITION_CONCURRENCY] = 1 + (int64_t) sim_below(work->w, 4);
+	}
 	if (work->w->config.ages)
 	{
 		SimKeep		keep = sim_keep(name);
@@ -109,6 +115,7 @@ sim_auto_create(SimWork *work, uint32_t name)
 	if (!sim_make_log(work->p, create.log))
 		return false;
 	number = sim_oracle_queue(o, name, create.queue, false, work->limit, SIM_AUTO);
+	o->queues[number].concurrent = work->concurrent;
 	made = sim_submit_catalog(work->p, QC_EFFECT_QUEUE_CREATE, &create);
 	if (made)
 		server->queues[name] = number;

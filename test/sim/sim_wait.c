@@ -78,7 +78,9 @@ check_group(SimServer *server, const QcGroup *group)
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->ready.next))
 	{
-		if (qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
+		const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
+
+		if (partition->name_len > 0 || qc_partition_ordered(st, partition))
 			ordered++;
 		else
 			competing += count_messages(st, cursor);

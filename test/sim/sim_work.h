@@ -45,6 +45,7 @@ typedef struct SimWork
 	SimChanging changing;
 	QcQueueCreate create;		/* of the queue that it creates; queue 0 = none */
 	bool		ordered;
+	bool		concurrent;		/* the options that it made last have partition_concurrency */
 	int32_t		limit;			/* option retry_limit */
 	bool		catalog;
 	uint32_t	created;		/* the oracle's number, SIM_NONE */

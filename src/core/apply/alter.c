@@ -11,6 +11,7 @@
 #include "core/apply/common.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/delivery/recheck.h"
 #include "core/state/wait.h"
 
 bool
@@ -134,6 +135,7 @@ qc_alter_install(QcState *st, QcQueue *queue, QcRef alter)
 	QcAlter    *made = QC_AT(st, QcAlter, alter);
 	QcRef		grants = queue->grants;
 	bool		resumed = (queue->flags & ~made->flags & QC_QUEUE_NO_POP) != 0;
+	int64_t		concurrency = queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
 
 	qc_assert_exclusive(st);
 	if (made->seq < queue->altered_seq || queue->state == QC_QUEUE_DEAD)
@@ -152,6 +154,8 @@ qc_alter_install(QcState *st, QcQueue *queue, QcRef alter)
 	qc_queue_rename(st, queue, &made->name, &made->name_len);
 	qc_dirty_queue(st, queue);
 	qc_alter_discard(st, alter);
+	if (queue->options.value[QC_OPT_PARTITION_CONCURRENCY] != concurrency)
+		qc_recheck_begin(st, queue);
 	for (QcRef ref = resumed ? queue->groups : 0; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		qc_wake_resumed(st, QC_AT(st, QcGroup, ref));
 }

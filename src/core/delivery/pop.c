@@ -4,6 +4,8 @@
  */
 #include "core/delivery/pop.h"
 
+#include <string.h>
+
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/state/range.h"
@@ -17,6 +19,7 @@ typedef struct PopChoice
 	uint32_t	nruns;
 	uint32_t	count;
 	uint32_t	batch;
+	uint32_t	per_partition;
 	bool		closed;			/* the batch has ended at a message that must be delivered alone */
 	bool		continues;		/* earlier slices have taken messages */
 } PopChoice;
@@ -86,16 +89,26 @@ pop_add_fresh(QcState *st, const QcCursor *cursor, PopChoice *chosen, uint32_t r
 	}
 }
 
+/* How many messages the pop may take from a cursor, if it has `had` of them already. */
+static uint32_t
+pop_room(const QcState *st, const QcCursor *cursor, const PopChoice *chosen, uint32_t had)
+{
+	uint32_t	room = qc_cursor_room(st, cursor);
+
+	qc_assert(had <= chosen->per_partition);
+	return room < chosen->per_partition - had ? room : chosen->per_partition - had;
+}
+
 /*
  * Choose from an ordered cursor: its flights from `from` on, then fresh messages. Stop at a flight
  * that is waiting or exhausted, since nothing may overtake it.
  */
 static void
-pop_choose_ordered(QcState *st, const QcCursor *cursor, QcRef from, PopChoice *chosen)
+pop_choose_ordered(QcState *st, const QcCursor *cursor, QcRef from, PopChoice *chosen, uint32_t had)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	QcFlight   *flight = QC_AT(st, QcFlight, from);
-	uint32_t	room = qc_cursor_room(st, cursor);
+	uint32_t	room = pop_room(st, cursor, chosen, had);
 
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next), room--)
 	{
@@ -108,11 +121,11 @@ pop_choose_ordered(QcState *st, const QcCursor *cursor, QcRef from, PopChoice *c
 
 /* Choose from an unordered cursor: its retries in the order they came due, then fresh messages. */
 static void
-pop_choose_unordered(QcState *st, const QcCursor *cursor, PopChoice *chosen)
+pop_choose_unordered(QcState *st, const QcCursor *cursor, PopChoice *chosen, uint32_t had)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	QcFlight   *flight = QC_AT(st, QcFlight, cursor->retry.head);
-	uint32_t	room = qc_cursor_room(st, cursor);
+	uint32_t	room = pop_room(st, cursor, chosen, had);
 
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_lease.next), room--)
 	{
@@ -128,9 +141,9 @@ pop_choose_from_cursor(QcState *st, QcCursor *cursor, PopChoice *chosen)
 {
 	qc_assert(cursor->is_ready);
 	if (qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
-		pop_choose_ordered(st, cursor, cursor->flights.head, chosen);
+		pop_choose_ordered(st, cursor, cursor->flights.head, chosen, 0);
 	else
-		pop_choose_unordered(st, cursor, chosen);
+		pop_choose_unordered(st, cursor, chosen, 0);
 }
 
 /*
@@ -138,7 +151,7 @@ pop_choose_from_cursor(QcState *st, QcCursor *cursor, PopChoice *chosen)
  * holds its first message may take more.
  */
 static void
-pop_choose_behind(QcState *st, const QcLease *lease, PopChoice *chosen)
+pop_choose_behind(QcState *st, const QcLease *lease, PopChoice *chosen, uint32_t had)
 {
 	const QcFlight *last = QC_AT(st, QcFlight, lease->flights.tail);
 	QcCursor   *cursor = QC_AT(st, QcCursor, last->cursor);
@@ -147,9 +160,44 @@ pop_choose_behind(QcState *st, const QcLease *lease, PopChoice *chosen)
 	qc_assert(chosen->continues && chosen->count == 0);
 	qc_partition_touch(st, partition);
 	if (!qc_partition_ordered(st, partition))
-		pop_choose_unordered(st, cursor, chosen);
+		pop_choose_unordered(st, cursor, chosen, had);
 	else if (!cursor->seeking && !cursor->purging && QC_AT(st, QcFlight, cursor->flights.head)->lease == last->lease)
-		pop_choose_ordered(st, cursor, last->of_cursor.next, chosen);
+		pop_choose_ordered(st, cursor, last->of_cursor.next, chosen, had);
+}
+
+/* Return the place of the first id in taken->ids that is at least `id`. */
+static uint32_t
+pop_taken_place(const QcPopTaken *taken, uint64_t id)
+{
+	uint32_t	low = 0;
+
+	for (uint32_t high = taken->n; low < high;)
+	{
+		uint32_t	middle = (low + high) / 2;
+
+		if (taken->ids[middle] < id)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+void
+qc_pop_note_taken(QcPopTaken *taken, const QcRun *runs, uint32_t nruns)
+{
+	for (const QcRun *run = runs; run < runs + nruns; run++)
+	{
+		if (run->partition != taken->last)
+		{
+			uint32_t	place = pop_taken_place(taken, run->partition);
+
+			memmove(taken->ids + place + 1, taken->ids + place, (taken->n++ - place) * sizeof(uint64_t));
+			taken->ids[place] = taken->last = run->partition;
+			taken->of_last = 0;
+		}
+		taken->of_last += run->count;
+	}
 }
 
 /*
@@ -157,10 +205,16 @@ pop_choose_behind(QcState *st, const QcLease *lease, PopChoice *chosen)
  * lease. And a replay would ignore answers in a cursor that was sought after the lease began.
  */
 static bool
-pop_passes_over(const QcPopRequest *request, const QcCursor *cursor)
+pop_passes_over(const QcState *st, const QcPopRequest *request, const QcCursor *cursor)
 {
-	return request->lease != NULL && (cursor->sought > request->lease->delivered ||
-									  (request->had_default && cursor->partition == request->queue->default_partition));
+	uint64_t	id;
+	uint32_t	place;
+
+	if (request->lease == NULL)
+		return false;
+	id = QC_AT(st, QcPartition, cursor->partition)->id;
+	place = pop_taken_place(&request->taken, id);
+	return cursor->sought > request->lease->delivered || (place < request->taken.n && request->taken.ids[place] == id);
 }
 
 /*
@@ -180,9 +234,10 @@ pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chose
 	{
 		uint32_t	before = chosen->count;
 
-		if (pop_passes_over(request, cursor))
+		qc_step(st);
+		if (pop_passes_over(st, request, cursor))
 		{
-			if (++passed == chosen->max_runs + 1)
+			if (++passed > chosen->max_runs + request->taken.n)
 				break;
 			continue;
 		}
@@ -201,14 +256,15 @@ uint32_t
 qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t max_runs,
 			  uint32_t *nruns)
 {
-	PopChoice	chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch, .continues = request->lease != NULL};
+	PopChoice	chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch, .continues = request->lease != NULL,
+		.per_partition = request->per_partition != 0 ? request->per_partition : UINT32_MAX};
 
 	qc_assert_locked(st);
 	*nruns = 0;
 	if (!qc_queue_delivers(request->queue))
 		return 0;
 	if (request->lease != NULL)
-		pop_choose_behind(st, request->lease, &chosen);
+		pop_choose_behind(st, request->lease, &chosen, request->taken.of_last);
 	if (request->partition == NULL)
 		pop_choose_from_ready(st, request, &chosen);
 	else if (request->lease == NULL)

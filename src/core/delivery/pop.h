@@ -21,6 +21,15 @@ typedef struct QcRun
 	uint32_t	attempt;		/* of this delivery, 1 = first */
 } QcRun;
 
+/* The partitions from which the earlier slices of a large pop have taken. Begin with zeros, and room in `ids`. */
+typedef struct QcPopTaken
+{
+	uint64_t   *ids;			/* ascending; room for the pop's max_partitions */
+	uint32_t	n;
+	uint64_t	last;			/* the partition of the lease's last message, or 0 */
+	uint32_t	of_last;		/* messages from that one */
+} QcPopTaken;
+
 /* The source and the limits of one pop. */
 typedef struct QcPopRequest
 {
@@ -29,6 +38,7 @@ typedef struct QcPopRequest
 	QcPartition *partition;		/* NULL = any */
 	uint32_t	batch;			/* messages at most */
 	uint32_t	max_partitions;
+	uint32_t	per_partition;	/* messages of one partition at most; 0 = no limit */
 	bool		look;			/* nothing will be taken: the order of the ready list stays */
 
 	/*
@@ -36,7 +46,7 @@ typedef struct QcPopRequest
 	 * lease's last partition, which does not count against max_partitions.
 	 */
 	const QcLease *lease;
-	bool		had_default;	/* the lease has messages of the default partition */
+	QcPopTaken	taken;
 } QcPopRequest;
 
 /*
@@ -47,5 +57,8 @@ typedef struct QcPopRequest
  */
 extern uint32_t qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs,
 							  uint32_t max_runs, uint32_t *nruns);
+
+/* Note the runs of a slice, before the next one is chosen. */
+extern void qc_pop_note_taken(QcPopTaken *taken, const QcRun *runs, uint32_t nruns);
 
 #endif							/* QC_DELIVERY_POP_H */

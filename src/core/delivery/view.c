@@ -136,7 +136,7 @@ qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, i
 		block.memory_needed = qc_shortage_needed(st, group);
 	}
 	else if (qc_cursor_room(st, cursor) == 0)
-		block.reason = QC_BLOCK_LIMIT;
+		block.reason = cursor->nleased >= st->max_leased ? QC_BLOCK_LIMIT : QC_BLOCK_CONCURRENCY;
 	else if (!qc_partition_ordered(st, partition))
 		view_retry(st, cursor, QC_VIEW_SLOTS, &block);
 	else if (cursor->nleased > 0)
@@ -257,7 +257,7 @@ qc_view_next(QcState *st, const QcGroup *group, QcView *next)
 	const QcFlight *flight;
 
 	qc_assert_locked(st);
-	if (cursor == NULL)
+	if (cursor == NULL || QC_AT(st, QcQueue, group->queue)->recheck != 0)
 		return group->unscanned > 0 && view_scan_for_oldest(st, group, group->scan, next);
 	if (cursor->retry.head != 0 && !qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
 		flight = QC_AT(st, QcFlight, cursor->retry.head);

@@ -91,6 +91,7 @@ wait_competing_messages(const QcState *st, const QcCursor *cursor)
 static bool
 wait_group_covered(QcState *st, const QcGroup *group)
 {
+	const QcQueue *queue = QC_AT(st, QcQueue, group->queue);
 	uint64_t	ordered = wait_can_scan(group);
 	uint64_t	competing = 0;
 
@@ -102,7 +103,7 @@ wait_group_covered(QcState *st, const QcGroup *group)
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->ready.next))
 	{
-		if (qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
+		if (cursor->partition != queue->default_partition || qc_options_ordered(&queue->options, false))
 			ordered++;
 		else
 			competing += wait_competing_messages(st, cursor);

@@ -21,6 +21,8 @@
  * One turn covers one ordered partition. In the competing (unordered) partition, it covers as many
  * messages as its process asks for: its weight. If both kinds are deliverable, a turn counts as
  * one, since its pop may go to either; a pop that leaves messages wakes the next waiter at once.
+ * For (1), a named partition counts as ordered even with partition_concurrency. That keeps the check
+ * short however many are ready, and their waiters wake one another.
  * All partitions that the group has not scanned (core/delivery/group.h) together need one turn.
  * Nothing is deliverable while pops are paused, nor is a message for which the group lacks memory.
  *

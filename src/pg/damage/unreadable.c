@@ -22,8 +22,7 @@
 static bool
 unreadable_begins_ordered(const QlogUnreadable *unreadable, const QlogQueue *queue, uint64 partition)
 {
-	return partition != unreadable->ordered &&
-		(partition != queue->default_partition || queue->options.value[QC_OPT_ORDERED] != 0);
+	return partition != unreadable->ordered && qc_options_ordered(&queue->options, partition != queue->default_partition);
 }
 
 void

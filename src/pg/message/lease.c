@@ -401,8 +401,7 @@ qlog_lease_trace(const QlogLease *lease, QcTraceKind kind, int64 at, const QcStr
 			event.count++;
 
 		/* In an ordered partition, all later messages are given back too. */
-		if (gives_back &&
-			(lease->queue.options.value[QC_OPT_ORDERED] != 0 || event.partition != lease->queue.default_partition))
+		if (gives_back && qc_options_ordered(&lease->queue.options, event.partition != lease->queue.default_partition))
 			event.count = QC_NACK_REST;
 		if (reason != NULL)
 			event.detail = *reason;

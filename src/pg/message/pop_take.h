@@ -42,6 +42,7 @@ typedef struct Pop
 	QlogName	partition;
 	uint32		batch;
 	uint32		max_partitions;
+	uint32		per_partition;	/* messages; at most `batch` */
 	uint64		max_bytes;		/* of payloads and headers; 0 = no limit */
 
 	/* Progress. */
@@ -61,8 +62,7 @@ typedef struct Pop
 	uint32		taken;			/* messages */
 	uint32		taken_runs;
 	uint32		taken_partitions;
-	uint64		last_partition;
-	bool		had_default;	/* one of the partitions is the default one */
+	QcPopTaken	earlier;		/* all but the last one */
 	uint64		taken_bytes;	/* only if max_bytes is set */
 	uint64		measured_bytes; /* the same, including the slice that was measured last */
 

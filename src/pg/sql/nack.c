@@ -60,7 +60,7 @@ typedef struct Answer
 	const QcAckItem *ranges;
 	uint32		nranges;
 	uint32		held;			/* messages of the lease when it was looked at */
-	bool		ordered;		/* the queue's option at that time */
+	bool		ordered[2];		/* at that time: the default partition, and the named ones */
 	int64		given;			/* messages given back by all slices so far */
 	QlogLetters *letters;		/* the exhausted messages, or NULL */
 
@@ -190,11 +190,19 @@ nack_waited(Answer *answer)
 	return true;
 }
 
-/* Is the partition delivered in order, according to the option noted in the answer? */
+/* Note which partitions of the queue are delivered in order now. The caller holds the state lock. */
+static void
+nack_note_order(Answer *answer, const QcQueue *queue)
+{
+	for (int named = 0; named < 2; named++)
+		answer->ordered[named] = queue != NULL && qc_options_ordered(&queue->options, named);
+}
+
+/* Is the partition delivered in order, according to the options noted in the answer? */
 static bool
 nack_is_ordered(const Answer *answer, const QlogLease *lease, uint64 partition)
 {
-	return answer->ordered || partition != lease->queue.default_partition;
+	return answer->ordered[partition != lease->queue.default_partition];
 }
 
 /*
@@ -211,7 +219,7 @@ nack_note_exhausted(Answer *answer, const QlogLease *lease)
 	qc_assert_exclusive(qlog_state);
 	if (group == NULL)
 		return;
-	answer->ordered = queue->options.value[QC_OPT_ORDERED] != 0;
+	nack_note_order(answer, queue);
 	qlog_letters_begin(answer->letters, queue, group);
 	for (uint32 i = 0; i < lease->nlocs && answer->letters->n < QLOG_LETTERS_MAX; i++)
 	{
@@ -240,7 +248,8 @@ nack_letters_still_valid(Answer *answer)
 	qc_assert_exclusive(qlog_state);
 	if (nack_find_lease(answer) == NULL || answer->nflights != answer->held ||
 		!qlog_letters_still_due(answer->letters) ||
-		(queue->options.value[QC_OPT_ORDERED] != 0) != answer->ordered)
+		qc_options_ordered(&queue->options, false) != answer->ordered[false] ||
+		qc_options_ordered(&queue->options, true) != answer->ordered[true])
 		return false;
 	for (uint32 i = 0; i < answer->letters->n; i++)
 	{
@@ -341,15 +350,13 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 static void
 nack_check_staged_answers(const Answer *answer, const QlogLease *lease)
 {
-	bool		ordered = lease->queue.options.value[QC_OPT_ORDERED] != 0;
-
 	for (uint32 i = 0; i < answer->nranges; i++)
 	{
 		const QcAckItem *range = &answer->ranges[i];
 		uint64		behind;
 
 		if ((i > 0 && range[-1].partition == range->partition) ||
-			(!ordered && range->partition == lease->queue.default_partition))
+			!qc_options_ordered(&lease->queue.options, range->partition != lease->queue.default_partition))
 			continue;
 		CHECK_FOR_INTERRUPTS();
 		behind = qlog_stage_done_behind(answer->lease, range->partition, range->first);
@@ -407,7 +414,7 @@ nack_cut_slice(Answer *answer, QlogLease *rest)
 	slice.nlocs = 0;
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, rest->queue.id);
-	answer->ordered = queue != NULL && queue->options.value[QC_OPT_ORDERED] != 0;
+	nack_note_order(answer, queue);
 	for (; rest->nlocs > 0; rest->locs++, rest->nlocs--)
 	{
 		const QlogLocation *loc = rest->locs;
