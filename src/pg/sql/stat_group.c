@@ -156,6 +156,7 @@ stat_put_block(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatG
 		[QC_BLOCK_LEASE] = "lease",
 		[QC_BLOCK_RETRY] = "retry",
 		[QC_BLOCK_ORDER] = "order",
+		[QC_BLOCK_CONCURRENCY] = "concurrency",
 		[QC_BLOCK_LIMIT] = "limit",
 		[QC_BLOCK_MEMORY] = "memory",
 	};
