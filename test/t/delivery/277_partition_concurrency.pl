@@ -99,6 +99,15 @@ is($node->sqlstate(q{select queue_pop('forms', per_partition => 0)}), '22023', '
 is($c->value(q{select queue from queue_pop('{forms}', 1, null, null, null, null, 'f', null, null, 'f')}), 'forms',
 	'ten untyped arguments still mean a list of queues');
 
+# The update gives each longer form the privileges of the released one.
+$node->sql('create database old; create role app; create role stranger');
+is($node->safe_psql('old', q{create extension qlog version '1.0';
+	select format('revoke execute on routine %1$s from public; grant execute on routine %1$s to app', oid::regprocedure) from pg_proc
+	where proname ~ '^queue_(pop|next)' and proargnames[1] = 'queue' \gexec
+	alter extension qlog update;
+	select count(*) filter (where has_function_privilege('app', oid, 'execute')), count(*) filter (where has_function_privilege('stranger', oid, 'execute'))
+	from pg_proc where 'per_partition' = any (proargnames)}), '6|3', 'the argument is no way around a REVOKE');
+
 # A large lease is taken in slices. No key may contribute twice, whether a slice ends within it or behind it.
 fill('deep', '{"partition_concurrency": 5000}', 2, 1300);
 is($node->sql(q{select count(*) from queue_pop('deep', 10000, per_partition => 1100) group by partition}), "1100\n1100", 'deep keys in a large batch');
