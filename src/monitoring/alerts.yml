@@ -126,7 +126,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.database }}/{{ $labels.queue }} has new dead letters.'
-          description: qlog_dead_letters has the reasons. After a fix, queue_redrive() delivers the messages again.
+          description: qlog_dead_letters has the reasons. After a fix, queue_redrive(..., only_group => true) delivers the messages again.
 
       - alert: QlogUnreadMessagesRemoved
         expr: >-

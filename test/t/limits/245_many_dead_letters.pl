@@ -1,5 +1,5 @@
 # Dead letters are bounded by the disk: far more of them than the state memory could describe, each with a key of its own.
-# long/245_ten_million_letters.pl runs the same with the default settings.
+# long/249_ten_million_letters.pl runs the same with the default settings.
 
 use strict;
 use warnings;
