@@ -235,6 +235,19 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 
 ---- Dead letters
 
+CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
+                                  to_queue text DEFAULT NULL, only_group boolean DEFAULT false) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_redrive' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_redrive_1_1 IS 'Internal: queue_redrive with the argument only_group.';
+COMMENT ON FUNCTION queue_redrive(text, text, int, uuid[], text) IS
+'Moves dead letters, oldest first, back to the end of their partitions at COMMIT, and
+  returns their number.
+Their attempts begin anew, and with only_group no other consumer group gets them.
+It stops with a warning once one transaction can move no more.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (batch below
+  1, or only_group with to_queue), 54000 (transaction too large), 55000 (to_queue is
+  paused), 53400 (to_queue is full), 22004, 53100, 53200, XX001, 25006.';
+
 
 
 ---- Memory and monitoring
