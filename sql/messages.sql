@@ -77,6 +77,12 @@ SELECT * FROM m ORDER BY payload;
 SELECT count(queue_push('table', payload, 'key', delay => '1 h')) FROM qlog_messages WHERE queue = 'table' AND state = 'uncommitted';
 ROLLBACK;
 
+-- A letter that is redriven to its own group has no row for the others.
+BEGIN;
+SELECT queue_redrive('table', only_group => true);
+SELECT g, state FROM m WHERE payload = '2' ORDER BY g;
+ROLLBACK;
+
 -- Expired messages have no row, a group that starts late lacks the earlier ones, and a purge leaves what it leaves.
 SELECT queue_push('table', '12', ttl => '1 us') \gset
 SELECT queue_subscribe('table', 'late', 'new') \gset

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from measure import compare, doc, fill, pgbench, psql, script
+from measure import REPS, compare, doc, fill, pgbench, psql, script
 
 LARGEST = int(os.environ.get("LARGEST", "1000000"))
 SMALL, IDS = 1000, 1000
@@ -15,6 +15,13 @@ BY_ID = [("queue_peek_message", "SELECT payload FROM queue_peek_message('{queue}
          ("SELECT by id", "SELECT payload FROM qlog_messages WHERE queue = '{queue}' AND message_id = %s;\n" % ID),
          ("SELECT of an unknown id", "SELECT payload FROM qlog_messages WHERE queue = '{queue}' "
           "AND message_id = overlay(%s::text PLACING 'ffff' FROM 33)::uuid;\n" % ID)]
+
+# Each of these commits, and so uses up its id. A sample lasts for all repetitions of all of them.
+NEXT = "(SELECT id FROM sample_{queue} WHERE n = (SELECT nextval('next_{queue}')))"
+CHANGES = [("DELETE by id", "DELETE FROM qlog_messages WHERE queue = '{queue}' AND message_id = %s;\n" % NEXT),
+           ("UPDATE by id", "UPDATE qlog_messages SET visible_at = now() + '1 h' WHERE queue = '{queue}' AND message_id = %s;\n" % NEXT),
+           ("queue_delete", "SELECT queue_delete('{queue}', ARRAY[%s]);\n" % NEXT),
+           ("queue_reschedule", "SELECT queue_reschedule('{queue}', ARRAY[%s], now() + '1 h');\n" % NEXT)]
 
 
 @contextmanager
@@ -57,17 +64,17 @@ def fill_and_sample(queue: str, total: int) -> None:
     """Fill a queue, and keep the ids of IDS messages, evenly spread, in the table sample_QUEUE."""
     fill(queue, total - 1)
     newest = psql(f"SELECT queue_push('{queue}', '{doc(1)}')")
-    first = seconds(f"SELECT FROM queue_peek_message('{queue}', '{newest}')") - seconds("SELECT")
-    print("%d messages: the first look-up of the newest takes %.0f ms" % (total, first * 1000), flush=True)
-    psql(f"""CREATE TABLE sample_{queue} AS SELECT row_number() OVER () AS n, message_id AS id FROM qlog_messages
+    first = psql(f"SELECT extract(epoch FROM clock_timestamp() - now()) FROM queue_peek_message('{queue}', '{newest}')")
+    print("%d messages: the first look-up of the newest takes %.1f ms" % (total, float(first) * 1000), flush=True)
+    psql(f"""CREATE TABLE sample_{queue} AS SELECT row_number() OVER (ORDER BY md5(position::text)) AS n, message_id AS id FROM qlog_messages
              WHERE queue = '{queue}' AND position % {total // IDS} = 0;
-             ALTER TABLE sample_{queue} ADD PRIMARY KEY (n); ANALYZE sample_{queue};
+             ALTER TABLE sample_{queue} ADD PRIMARY KEY (n); ANALYZE sample_{queue}; CREATE SEQUENCE next_{queue};
              SELECT count(*) FROM sample_{queue}, queue_peek_message('{queue}', id);""")
 
 
-def calls(sql: str, queue: str) -> Callable[[], float]:
+def calls(sql: str, queue: str, each: int | None = None) -> Callable[[], float]:
     path = script(queue, PICK + sql.format(queue=queue))
-    return lambda: pgbench(path, 1)
+    return lambda: pgbench(path, 1, each=each)
 
 
 def case_by_id() -> None:
@@ -78,6 +85,9 @@ def case_by_id() -> None:
         compare(name, ">= 0.5", calls(sql, "large"), calls(sql, "small"), "the peer is the small queue")
     with old_snapshot():
         compare("SELECT by id, old snapshot", ">= 0.5", calls(BY_ID[1][1], "large"), calls(BY_ID[1][1], "small"))
+        each = IDS // len(CHANGES) // REPS
+        for name, sql in CHANGES:
+            compare(name + ", old snapshot", ">= 0.5", calls(sql, "large", each), calls(sql, "small", each))
 
 
 CASES = {"scan": case_scan, "by_id": case_by_id}

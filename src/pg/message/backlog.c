@@ -13,6 +13,7 @@
 #include "pg/files/sleepers.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/stage_finish.h"
 
 #include "core/state/sleep.h"
 
@@ -65,7 +66,7 @@ struct QlogBacklog
 QlogHorizon
 qlog_backlog_horizon(void)
 {
-	QlogHorizon horizon = {.nops = qlog_stage.nops};
+	QlogHorizon horizon = {.nops = qlog_stage.nops, .nfinishes = qlog_stage_finishes()};
 
 	if (horizon.nops > 0)
 		qlog_uuid_make(horizon.id);
@@ -296,6 +297,27 @@ backlog_row_passes(const QlogBacklog *scan)
 		(!filter->by_position || (row->position >= filter->low && row->position <= filter->high));
 }
 
+/* Show the row as the transaction's deletes and reschedules will leave it. Returns false if it is deleted. */
+static bool
+backlog_apply_requests(QlogBacklog *scan, const QlogNotedGroup *group)
+{
+	QlogBacklogRow *row = &scan->row;
+	uint32		before = Min(scan->filter->horizon.nfinishes, qlog_stage_finishes());
+	int64		due;
+
+	if (before == 0 || row->state == QLOG_STATE_DEAD ||
+		!qlog_stage_finished(scan->queue->queue.id, row->message.id, row->loc.partition, row->loc.position, group->id, before, &due))
+		return true;
+	row->visible_at = due;
+
+	/* The delivery that a reschedule ends does not count as an attempt. */
+	if (row->state == QLOG_STATE_LEASED)
+		row->attempt = qc_message_attempts(&row->message, --row->loc.attempt);
+	if (row->state != QLOG_STATE_UNCOMMITTED)
+		row->state = row->loc.attempt > 0 ? QLOG_STATE_RETRYING : due > qlog_now() ? QLOG_STATE_DELAYED : QLOG_STATE_READY;
+	return due != QLOG_DELETE;
+}
+
 /* Fill in the row of a dead letter. Its record has the time of its death, so the push is dated by its id. */
 static bool
 backlog_read_letter(QlogBacklog *scan, QlogDeadLetter *letter)
@@ -357,7 +379,7 @@ backlog_read_note(QlogBacklog *scan)
 	row->visible_at = note->visible_at;
 	row->lost = false;
 	if (!(note->state == QLOG_STATE_DEAD ? backlog_read_letter(scan, &note->letter) : backlog_read_message(scan, note)) ||
-		!backlog_row_passes(scan))
+		!backlog_apply_requests(scan, note->group) || !backlog_row_passes(scan))
 		return false;
 	scan->returned = row->loc;
 	return true;
@@ -440,7 +462,8 @@ backlog_read_own(QlogBacklog *scan)
 			.pushed_at = qc_message_pushed_at(&scan->own, qc_id_time(scan->own.id)),
 			.visible_at = delayed ? scan->op.delay.due : qlog_unix_us(GetCurrentTransactionStartTimestamp())
 		};
-		if (!backlog_name_partition(scan, delayed ? scan->op.delay.partition : scan->op.partition) || !backlog_row_passes(scan))
+		if (!backlog_name_partition(scan, delayed ? scan->op.delay.partition : scan->op.partition) ||
+			!backlog_apply_requests(scan, group) || !backlog_row_passes(scan))
 			continue;
 		if (scan->filter->once)
 			scan->own_group = scan->notes.ngroups;
@@ -463,6 +486,10 @@ qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter)
 	scan->notes.queue = &queue->queue;
 	qlog_notes_groups(&scan->notes, &filter->groups);
 	scan->notes.states = scan->notes.ngroups == 0 ? 0 : filter->states;
+
+	/* A reschedule changes the state that a row shows, so then the rows of any state may be wanted. */
+	if (filter->horizon.nfinishes > 0 && backlog_wants(scan, IN_PARTITIONS & ~QLOG_STATE_BIT(QLOG_STATE_LEASED)))
+		scan->notes.states |= IN_PARTITIONS;
 	scan->own_group = scan->notes.ngroups;
 	scan->phase = queue->queue.own || scan->notes.states == 0 ? PHASE_OWN : filter->ids.given ? PHASE_IDS : PHASE_DELAYED;
 	qlog_lock_state_shared();

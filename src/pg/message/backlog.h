@@ -21,6 +21,7 @@
 typedef struct QlogHorizon
 {
 	uint32		nops;
+	uint32		nfinishes;
 	uint8		id[QC_ID_SIZE]; /* later pushes have greater ids */
 } QlogHorizon;
 
