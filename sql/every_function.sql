@@ -20,6 +20,8 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('push', 'queue_push_batch_json', 'SELECT queue_push_batch_json(''every'', ''[1]'')'),
 	('push', 'queue_transaction', 'SELECT queue_transaction(''[{"op": "push", "queue": "every", "payload": 1}]'')'),
 	('push', 'queue_cancel', format('SELECT queue_cancel(''every'', %L)', :'later')),
+	('any', 'queue_delete', format('SELECT queue_delete(''every'', ARRAY[%L::uuid])', :'stays')),
+	('any', 'queue_reschedule', format('SELECT queue_reschedule(''every'', ARRAY[%L::uuid], now())', :'stays')),
 	('pop', 'queue_transaction', format('SELECT queue_transaction(''[{"op": "ack", "lease_id": "%s"}]'')', :'lease_id')),
 	('pop', 'queue_pop', 'SELECT queue_pop(''every'')'),
 	('pop', 'queue_pop_json', 'SELECT queue_pop_json(''every'', partition => ''empty'')'),

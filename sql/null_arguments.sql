@@ -10,6 +10,8 @@ SELECT outcome(statement) FROM unnest(ARRAY[
 	$$SELECT queue_push_batch_bytea(NULL, '{}')$$, $$SELECT queue_push_batch_json(NULL, '[]')$$, $$SELECT queue_push_batch_json('null', NULL)$$,
 	$$SELECT queue_peek_message(NULL, gen_random_uuid())$$, $$SELECT queue_peek_message('null', NULL)$$,
 	$$SELECT queue_cancel(NULL, gen_random_uuid())$$, $$SELECT queue_cancel('null', NULL)$$, $$SELECT queue_cancel_delayed(NULL)$$,
+	$$SELECT queue_delete(NULL, '{}')$$, $$SELECT queue_delete('null', NULL)$$, $$SELECT queue_reschedule(NULL, '{}', now())$$,
+	$$SELECT queue_reschedule('null', NULL, now())$$, $$SELECT queue_reschedule('null', '{}', NULL)$$,
 	$$SELECT queue_subscribe(NULL, 'g')$$, $$SELECT queue_subscribe('null', NULL)$$, $$SELECT queue_unsubscribe(NULL, 'g')$$,
 	$$SELECT queue_unsubscribe('null', NULL)$$, $$SELECT queue_seek(NULL, 'g', to_end => true)$$, $$SELECT queue_seek('null', NULL, to_end => true)$$,
 	$$SELECT queue_purge(NULL)$$, $$SELECT queue_redrive(NULL)$$, $$SELECT queue_purge_dead(NULL)$$,

@@ -33,6 +33,7 @@ sub new
 		leases => {},                                              # id => { group, ns => [ ... ] }
 		purged => {},                                              # n => 1: not to be had by a seek or a new group
 		expired => {},                                             # n => 1: its time to live is over
+		delayed => {},                                             # n => partition: rescheduled before any delivery
 		deaths => { map { $_ => [] } @{ $params{groups} } },       # group => [ n, ... ], one for each dead letter
 	}, $class;
 }
@@ -80,12 +81,73 @@ sub cancel
 	my @states = grep { exists $_->{$n} } values %{ $self->{state} };
 	my @wanting = grep { $_->{$n} eq 'ready' } @states;
 
+	return $cancelled ? '' : "delayed message $n was not cancelled" if defined delete $self->{delayed}{$n};
 	return $cancelled ? "message $n was cancelled while it was leased" : '' if grep { $_->{$n} eq 'leased' } @states;
 	return "message $n was cancelled though no group wanted it" if $cancelled && !@wanting;
 	return "message $n is ready and was not cancelled" if !$cancelled && @wanting && !$self->{expired}{$n};
 	$_->{$n} = 'done' foreach @wanting;
 	$self->{purged}{$n} = 1 if $cancelled;
 	return '';
+}
+
+# The groups that have not finished a message.
+sub holders
+{
+	my ($self, $n) = @_;
+
+	return grep { exists $self->{delayed}{$n} || ($self->{state}{$_}{$n} // '') =~ /ready|leased/ } @{ $self->{groups} };
+}
+
+# Its dead letters, as [group, index].
+sub letters
+{
+	my ($self, $n) = @_;
+
+	return map { my ($g, $deaths) = ($_, $self->{deaths}{$_}); map { [ $g, $_ ] } grep { $deaths->[$_] == $n } 0 .. $#$deaths } @{ $self->{groups} };
+}
+
+# Removes one dead letter of the message from each of these groups.
+sub purge_letters
+{
+	my ($self, $n, @groups) = @_;
+
+	foreach my $group (@groups)
+	{
+		my ($letter) = grep { $_->[0] eq $group } $self->letters($n);
+
+		splice @{ $self->{deaths}{$group} }, $letter->[1], 1 if $letter;
+	}
+	return;
+}
+
+# The message leaves its leases, and these deliveries do not count.
+sub reschedule
+{
+	my ($self, $n) = @_;
+
+	foreach my $lease (grep { $self->holds($_, $n) } keys %{ $self->{leases} })
+	{
+		my $group = $self->_take_out($lease, $n);
+
+		$self->{state}{$group}{$n} = 'ready';
+		$self->{attempts}{$group}{$n}--;
+	}
+	$self->commit_push($n, delete $self->{delayed}{$n}) if exists $self->{delayed}{$n};
+	return;
+}
+
+# It leaves its partition, for good or until it is rescheduled.
+sub remove
+{
+	my ($self, $n, $delays) = @_;
+
+	$self->reschedule($n);
+	my $partition = delete $self->{partition}{$n};
+
+	delete $_->{$n} foreach values %{ $self->{state} };
+	$self->{order}{$partition} = [ grep { $_ != $n } @{ $self->{order}{$partition} } ];
+	$self->{delayed}{$n} = $partition if $delays;
+	return;
 }
 
 # A pop has dropped the expired messages in front of one that it delivers for the first time, and all of them if it found nothing.

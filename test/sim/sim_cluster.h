@@ -67,6 +67,9 @@ typedef struct ClusterTxn
 	uint8_t		pushes[CLUSTER_QUEUES]; /* messages for each queue */
 	uint64_t	acks;			/* the queue of the message that it acknowledges, or 0 */
 	uint64_t	position;		/* of that message */
+	uint64_t	removes;		/* the queue in which it deletes that position for all groups, or 0 */
+	uint64_t	defers;			/* the same if it lets the message wait for ever */
+	QcRef		claim;			/* on that position, while it commits */
 	uint64_t	creates;		/* a queue, or 0 */
 	uint64_t	drops;
 	uint64_t	localizes;		/* a queue that gets the option "none", or 0 */

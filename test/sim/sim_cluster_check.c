@@ -139,18 +139,41 @@ check_read(Node *node, QcReadCache *cache, QcPartition *partition, uint64_t posi
 	return number;
 }
 
-/* A message of a queue that travels is finished exactly if its acknowledgement has committed. */
+/* Has a committed transaction deleted the message for all groups? */
+static bool
+check_is_removed(const Cluster *cluster, const Expected *expected, uint64_t queue, uint64_t position)
+{
+	for (uint32_t i = 1; i <= cluster->ntxns; i++)
+		if (expected->committed[i] && cluster->txns[i].removes == queue && cluster->txns[i].position == position)
+			return true;
+	return false;
+}
+
+/*
+ * A message of a queue that travels is finished exactly if its acknowledgement or delete has committed.
+ * Otherwise it waits exactly if its reschedule has.
+ */
 static void
 check_finished(Node *node, const Expected *expected, QcQueue *queue, QcPartition *partition, uint64_t position)
 {
 	const Cluster *cluster = node->cluster;
 	QcState    *st = node->m.st;
 	QcCursor   *cursor = qc_cursor_of(st, partition, qc_group_by_id(st, queue, QC_DEFAULT_GROUP));
-	bool		finished = cursor != NULL && position < cursor->fetch && qc_cursor_flight(st, cursor, position) == NULL;
+	const QcFlight *flight = cursor == NULL ? NULL : qc_cursor_flight(st, cursor, position);
+	bool		finished = cursor != NULL && position < cursor->fetch && flight == NULL;
+	bool		waits = flight != NULL && flight->state == QC_FLIGHT_WAITING && flight->due == INT64_MAX;
 	bool		acked = false;
+	bool		deferred = false;
 
 	for (uint32_t i = 1; i <= cluster->ntxns; i++)
-		acked |= expected->committed[i] && cluster->txns[i].acks == queue->id && cluster->txns[i].position == position;
+	{
+		bool		concerns = expected->committed[i] && cluster->txns[i].position == position;
+
+		acked |= concerns && cluster->txns[i].acks == queue->id;
+		deferred |= concerns && cluster->txns[i].defers == queue->id;
+	}
+	check_that(node, waits == (deferred && !acked), waits ? "a message waits unasked at" : "a rescheduled message does not wait at",
+			   queue->id, position);
 	check_that(node, finished == acked, acked ? "an acknowledged message is back at" : "an unanswered message is finished at",
 			   queue->id, position);
 }
@@ -167,14 +190,20 @@ check_queue(Node *node, const Expected *expected, QcQueue *queue)
 	QcReadCache cache;
 
 	qc_read_init(&cache, &node->files, check_alloc, check_free, NULL);
-	for (uint64_t at = qc_partition_start(st, partition); (at = qc_skip_aborted(st, partition, at)) < partition->stable; at++)
+	for (uint64_t at = qc_partition_start(st, partition); at < partition->stable; at++)
 	{
-		uint64_t	number = check_read(node, &cache, partition, at);
+		bool		removed = check_is_removed(node->cluster, expected, queue->id, at);
+		bool		gap = qc_skip_aborted(st, partition, at) != at;
+		uint64_t	number;
 
+		if (gap && !removed)
+			continue;
+		check_that(node, gap == removed, "a deleted message is back at", queue->id, at);
+		number = check_read(node, &cache, partition, at);
 		check_that(node, number > last, "a message is out of order or repeated:", queue->id, number);
 		seen[number / 10]++;
 		last = number;
-		if (since == 0)
+		if (since == 0 && !removed)
 			check_finished(node, expected, queue, partition, at);
 	}
 	qc_read_end(&cache);

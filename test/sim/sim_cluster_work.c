@@ -10,8 +10,10 @@
 #include <assert.h>
 
 #include "core/apply/apply.h"
+#include "core/delivery/finish.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
+#include "core/state/claim.h"
 #include "core/state/travel.h"
 #include "staging.h"
 
@@ -132,6 +134,25 @@ work_insert_commit(Node *node, ClusterTxn *txn)
 	node->m.visible_lsn = record->lsn;
 }
 
+static void work_pop(Node *node);
+
+/* Commit a delete or a reschedule (C17). Pops go on until its decision, which is not flushed. */
+static void
+work_commit_claimed(Node *node, ClusterTxn *txn)
+{
+	QcDecision	decision = {txn->timeline};
+	QcDecisionItem item = {.seq = txn->seq, .committed = 1};
+
+	work_insert_commit(node, txn);
+	item.lsn = node->m.visible_lsn;
+	work_await(node, txn);
+	while (node_alive(node) && sim_chance(node->cluster->w, 50))
+		work_pop(node);
+	stage_effect(QC_EFFECT_DECISION, &decision, &item, sizeof(item), 1);
+	if (work_log(node, NULL))
+		(void) qc_claim_release(node->m.st, &txn->claim, 1);
+}
+
 /* End a transaction whose entry is logged. Unless `surely` is set, it may roll back or commit asynchronously. */
 static void
 work_finish(Node *node, ClusterTxn *txn, bool surely)
@@ -140,6 +161,12 @@ work_finish(Node *node, ClusterTxn *txn, bool surely)
 	bool		committed = surely || txn->xid == 0 || !sim_chance(w, w->config.rollback);
 	bool		waits = surely || txn->creates + txn->drops != 0 || !sim_chance(w, w->config.weak);
 
+	if (committed && txn->claim != 0)
+	{
+		work_commit_claimed(node, txn);
+		return;
+	}
+	(void) qc_claim_release(node->m.st, &txn->claim, 1);
 	if (committed && txn->xid != 0)
 		work_insert_commit(node, txn);
 	if (committed && waits && (txn->travels || txn->xid != 0))
@@ -253,7 +280,8 @@ work_transaction(Node *node)
 	work_finish_slot(node, slot);
 	txn = work_begin(node, sim_chance(w, w->config.joint));
 	lease = work_any_lease(node);
-	if (lease != NULL)
+	if (lease != NULL && !qc_claimed(node->m.st, CLUSTER_PARTITION(QC_AT(node->m.st, QcQueue, lease->queue)->id),
+									 QC_AT(node->m.st, QcFlight, lease->flights.head)->position))
 		work_stage_ack(node, txn, lease);
 	while (nstaged == 0 || (nstaged < 3 && sim_chance(w, w->config.several)))
 		work_stage_push(node, txn, work_any_queue(node)->id);
@@ -261,6 +289,53 @@ work_transaction(Node *node)
 		node->m.committing[slot] = node->cluster->ntxns;
 	if (sim_chance(w, 60))
 		work_finish_slot(node, slot);
+}
+
+/* Log a transaction that deletes or reschedules a message near the cursor, in whatever state. It stays undecided. */
+static void
+work_delete(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	QcState    *st = node->m.st;
+	uint64_t	slot = sim_below(w, CLUSTER_OPEN);
+	const QcQueue *queue;
+	QcPartition *partition;
+	const QcFlight *flight;
+	uint64_t	fetch;
+	QcHolders	found;
+	QcFinish	finish = {.group = sim_chance(w, 50) ? QC_NO_GROUP : QC_DEFAULT_GROUP};
+	QcFinishItem item = {.count = 1};
+	ClusterTxn *txn;
+
+	work_finish_slot(node, slot);
+	queue = work_any_queue(node);
+	if (!node_alive(node) || !qc_queue_travels(st, queue))
+		return;
+	partition = qc_partition_by_id(st, item.partition = CLUSTER_PARTITION(queue->id));
+	fetch = QC_AT(st, QcCursor, partition->cursors)->fetch;
+	item.first = fetch - (fetch < 3 ? fetch : 3) + sim_below(w, 6);
+	qc_finish_holders(st, partition, item.first, &found);
+	flight = found.n == 0 ? NULL : found.holders[0].flight;
+	if (!found.unfinished || qc_claimed(st, item.partition, item.first) ||
+		(flight != NULL && flight->lease != 0 && QC_AT(st, QcLease, flight->lease)->pin_seq != 0))
+		return;
+	txn = work_begin(node, true);
+	txn->position = item.first;
+	if (finish.group == QC_NO_GROUP)
+		txn->removes = queue->id;
+	else if (sim_chance(w, 50))
+		txn->acks = queue->id;
+	else
+	{
+		txn->defers = queue->id;
+		finish.due = INT64_MAX;
+	}
+	(void) qc_claim_add(st, &txn->claim, (uint32_t) txn->xid, item.partition, item.first);
+	if (finish.group != QC_NO_GROUP && flight == NULL)
+		stage_effect(QC_EFFECT_OFFER, &(QcOffer) {item.partition, finish.group, fetch, (uint32_t) (item.first + 1 - fetch)}, NULL, 0, 0);
+	stage_effect(QC_EFFECT_FINISH, &finish, &item, sizeof(item), 1);
+	if (work_log(node, txn))
+		node->m.committing[slot] = node->cluster->ntxns;
 }
 
 /* Commit a push into queue 1, which always travels once the server replicates. */
@@ -529,6 +604,8 @@ work_step(Node *node)
 	w->monotonic += 1000;
 	if (sim_chance(w, w->config.catalog))
 		work_define(node);
+	else if (lot < 6)
+		work_delete(node);
 	else if (lot < 42)
 		work_transaction(node);
 	else if (lot < 54)

@@ -65,6 +65,7 @@ static const Mutant mutants[] = {
 	{"a start removes the stash during a base backup", QC_MUTANT_STASH_GONE_IN_BACKUP, {"cluster-async"}},
 	{"an old epoch in the stash lowers the vouched seq", QC_MUTANT_OLD_EPOCH_LOWERS, {"cluster-async"}},
 	{"folding does not raise the minimum recovery point", QC_MUTANT_FOLD_AHEAD, {"cluster-async"}},
+	{"a delete that was rolled back takes effect", QC_MUTANT_FINISH_ROLLED_BACK, {"cluster-async"}},
 	{"the stash is synced only at barriers", QC_MUTANT_STASH_SYNC_AT_BARRIER, {"cluster-async"}},
 };
 

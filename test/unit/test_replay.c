@@ -21,6 +21,7 @@
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
+#include "core/delivery/finish.h"
 #include "core/delivery/group.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
@@ -580,6 +581,37 @@ use_lease(void)
 		give_back(lease);
 }
 
+/* A message in any state is deleted for all groups, or deleted or rescheduled for one. */
+static void
+finish_something(void)
+{
+	QcQueue    *queue = some_queue();
+	QcPartition *partition = queue == NULL ? NULL : below(4) == 0 ? qc_delay_side(run.st, queue) : some_partition(queue);
+	QcFinish	finish = {.group = QC_NO_GROUP};
+	QcFinishItem item = {.count = 1};
+	QcHolders	found;
+	const QcHolder *holder;
+
+	if (partition == NULL || partition->next == 0)
+		return;
+	item.partition = partition->id;
+	item.first = partition->next - 1 - below(partition->next < 8 ? partition->next : 8);
+	qc_finish_holders(run.st, partition, item.first, &found);
+	if (found.n == 0)
+		return;
+	holder = &found.holders[below(found.n)];
+	if (partition->side == QC_SIDE_NONE && !qc_group_lacks(run.st, partition, holder->group) && below(3) > 0)
+	{
+		uint64_t	fetch = qc_cursor_of(run.st, partition, holder->group)->fetch;
+
+		finish = (QcFinish) {.group = holder->group->id, .due = (int64_t) below(3) * (CLOCK / 2 + 3600000000 * (int64_t) below(2))};
+		if (holder->flight == NULL)
+			stage_effect(QC_EFFECT_OFFER, &(QcOffer) {item.partition, finish.group, fetch, (uint32_t) (item.first + 1 - fetch)}, NULL, 0, 0);
+	}
+	stage_effect(QC_EFFECT_FINISH, &finish, &item, sizeof(item), 1);
+	(void) log_joint();
+}
+
 /* ---- the whole ---- */
 
 static void
@@ -611,6 +643,8 @@ step(void)
 		fire_something();
 	else if (what < 58)
 		use_dead();
+	else if (what < 63)
+		finish_something();
 	else if (what < 88)
 		use_lease();
 	else

@@ -11,7 +11,7 @@
  * deliver, pop_commit, release, nack, renew, decision, confirm, epoch, a start position that a pop
  * has found, the objects of an auto-create, and dead letters of messages that no consumer holds.
  *
- * Most entries may be settled in any order. Those that change groups, seek or purge may not, since
+ * Most entries may be settled in any order. Those that change groups, seek, purge or delete may not, since
  * a group's position depends on earlier pushes and deliveries. They are joint entries whose commit
  * logs its own decision (QcPlan.ordered). That decision settles them, so a replay settles them at
  * the same seq.
@@ -70,7 +70,7 @@ extern void qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint6
 extern void qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 						   int64_t monotonic);
 
-/* Does the entry alter a queue, change groups, seek or purge (core/commit/order.h)? */
+/* Does the entry alter a queue, change groups, seek, purge, delete or reschedule (core/commit/order.h)? */
 extern bool qc_unsettled_is_ordered(const QcState *st, const QcUnsettled *unsettled);
 
 /*

@@ -66,7 +66,8 @@ qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *mode
 	item->next = unsettled->items;
 	unsettled->items = ref;
 	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);
-	item->delivered = lease == NULL ? apply->seq : lease->delivered;
+	if (!qc_item_finishes(item))
+		item->delivered = lease == NULL ? apply->seq : lease->delivered;
 	if (lease != NULL && common_takes_pin(st, apply, lease))
 		qc_lease_pin(st, lease, apply->seq);
 	return QC_OK;

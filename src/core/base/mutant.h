@@ -48,6 +48,7 @@ typedef enum QcMutant
 	QC_MUTANT_CUT_SEQS_REUSED,	/* a promotion reuses the seq of a confirm that was cut */
 	QC_MUTANT_NO_WITNESS,		/* a start does not ask how far the stash had come */
 	QC_MUTANT_OLD_EPOCH_LOWERS, /* an old epoch in the stash lowers the vouched seq */
+	QC_MUTANT_FINISH_ROLLED_BACK,	/* a delete takes effect although it was rolled back */
 } QcMutant;
 
 #ifdef QC_MUTANTS

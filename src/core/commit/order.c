@@ -7,6 +7,7 @@
 #include <assert.h>
 
 #include "core/delivery/attempt.h"
+#include "core/delivery/finish.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
@@ -60,10 +61,25 @@ qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn, Q
 		qc_purge_put(st, queue, &purge, w);
 		n++;
 	}
+	qc_finish_make_room(st, QC_AT(st, QcUnsettled, plan->unsettled));
 	qc_effect_put(w, QC_EFFECT_DECISION, &decision, 1);
 	qc_effect_put_item(w, QC_EFFECT_DECISION, &item);
 	assert(!w->full);
 	return n + 1;
+}
+
+bool
+qc_order_needs_sync(const QcState *st, const QcPlan *plan)
+{
+	for (uint32_t i = 0; i < plan->neffects; i++)
+	{
+		QcEffectKind kind = plan->effects[i].kind;
+
+		if (kind == QC_EFFECT_QUEUE_ALTER || kind == QC_EFFECT_GROUP_CREATE || kind == QC_EFFECT_GROUP_DROP ||
+			kind == QC_EFFECT_SEEK || kind == QC_EFFECT_PURGE)
+			return true;
+	}
+	return !st->replicating;
 }
 
 /* Return the next partition above the id `after` that an item purges or seeks in, or NULL. Needs the state lock. */

@@ -2,7 +2,7 @@
  * order.h
  *		The decision of an ordered entry, which is logged as part of its commit.
  *
- * A joint entry is ordered if it alters a queue, changes groups, seeks or purges. Settling it does
+ * A joint entry is ordered if it alters a queue, changes groups, seeks, purges or finishes messages. Settling it does
  * not commute with pushes and deliveries (core/apply/apply.h). The committing backend
  * (pg/log/commit.c) therefore logs the decision itself, in a second entry whose credit it took
  * beforehand. Applying the second entry settles the first in the same hold of the state lock, and
@@ -33,6 +33,13 @@ extern size_t qc_order_size(const QcPlan *plan, uint32_t transactions);
  */
 extern uint32_t qc_order_put(QcState *st, const QcPlan *plan, uint32_t timeline, uint64_t lsn,
 							 QcWriter *w);
+
+/*
+ * Must the decision be durable before the commit is reported? Not if the entry only deletes and
+ * reschedules on a server that replicates. The decision is then in the WAL before all later work, so
+ * whatever survives a crash without it came before it. Needs no lock.
+ */
+extern bool qc_order_needs_sync(const QcState *st, const QcPlan *plan);
 
 /* How far qc_order_ahead has come; all zero at first. */
 typedef struct QcOrderAhead

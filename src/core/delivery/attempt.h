@@ -70,6 +70,12 @@ extern void qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, 
  */
 extern bool qc_flight_defer(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monotonic);
 
+/*
+ * Let a flight in any state wait until `due` on the wall clock. It must not be attached to a lease. A
+ * running delivery does not count, and an exhausted message gets one more. The caller refreshes the cursor.
+ */
+extern void qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monotonic);
+
 /* Make an exhausted flight deliverable again, because retry_limit has changed. */
 extern void qc_flight_revive(QcState *st, QcFlight *flight);
 

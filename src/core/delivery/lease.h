@@ -63,6 +63,9 @@ extern uint32_t qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partitio
 extern uint32_t qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t first,
 							  uint32_t count);
 
+/* Take a flight out of its lease. The caller finishes or reschedules it, and ends the lease if that is empty. */
+extern void qc_lease_detach(QcState *st, QcLease *lease, QcFlight *flight);
+
 /* Finish one flight of the lease, without refreshing its cursor or ending the lease. */
 extern void qc_lease_drop(QcState *st, QcLease *lease, QcFlight *flight);
 

@@ -163,3 +163,11 @@ qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool cred
 	qc_partition_touch(st, partition);
 	retain_remove(st, partition, position, position + 1, false, credited);
 }
+
+void
+qc_retain_undo_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end)
+{
+	qc_assert_exclusive(st);
+	qc_partition_touch(st, partition);
+	retain_remove(st, partition, first, end, false, false);
+}

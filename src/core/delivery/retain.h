@@ -71,4 +71,7 @@ extern void qc_retain_next_queue(QcState *st);
  */
 extern void qc_retain_undo(QcState *st, QcPartition *partition, uint64_t position, bool credited);
 
+/* The same for [first, end), without a credit. Sets QcState.effect_lost if the state memory is full. */
+extern void qc_retain_undo_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end);
+
 #endif							/* QC_DELIVERY_RETAIN_H */

@@ -194,7 +194,8 @@ qlog_commit_event(QcPlan *plan, QcSmallPlan *order)
 		if (order != NULL)
 		{
 			qlog_commit_in_order(plan, order);
-			qlog_flush(order->plan.seq);
+			if (qc_order_needs_sync(qlog_state, plan))
+				qlog_flush(order->plan.seq);
 		}
 		else
 			qlog_settle(plan->unsettled, true, XactLastCommitEnd);

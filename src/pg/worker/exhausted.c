@@ -23,6 +23,7 @@
 #include "core/delivery/attempt.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
+#include "core/state/claim.h"
 #include "core/state/succession.h"
 
 #define LOOK_MAX	256			/* flights examined per hold of the state lock */
@@ -84,7 +85,7 @@ exhausted_collect_batch(QlogLetters *letters, bool *stuck)
 			qc_flight_revive(qlog_state, flight);
 			continue;
 		}
-		if (!exhausted_can_move(queue, group))
+		if (!exhausted_can_move(queue, group) || qc_claimed(qlog_state, partition->id, flight->position))
 		{
 			exhausted_defer_flight(flight, SOON_US, stuck);
 			continue;

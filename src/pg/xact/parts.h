@@ -47,6 +47,9 @@ extern bool qlog_parts_needed(void);
  */
 extern void qlog_parts_exclude_purges(void);
 
+/* Take that lock before messages are claimed, so that no purge or seek changes them until they are settled. */
+extern void qlog_parts_exclude_purges_early(void);
+
 /* Does the operation belong in the first part? Valid after qlog_parts_needed. */
 extern bool qlog_parts_first(const QlogStaged *staged);
 

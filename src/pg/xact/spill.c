@@ -124,6 +124,14 @@ qlog_spill_put(const void *bytes, size_t size)
 }
 
 void
+qlog_spill_overwrite(uint64 position, const void *bytes, size_t size)
+{
+	Assert(position + size <= file_end);
+	buffered = 0;
+	qlog_spill_write(file, bytes, size, position);
+}
+
+void
 qlog_spill_get(uint64 position, void *bytes, size_t size)
 {
 	Assert(position + size <= file_end);

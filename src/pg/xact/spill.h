@@ -22,6 +22,9 @@ extern void qlog_spill_begin(uint64 position);
 extern uint64 qlog_spill_put(const void *bytes, size_t size);
 extern void qlog_spill_flush(void);
 
+/* Replace bytes that were put and flushed. */
+extern void qlog_spill_overwrite(uint64 position, const void *bytes, size_t size);
+
 /* Read bytes that were put at this position. */
 extern void qlog_spill_get(uint64 position, void *bytes, size_t size);
 

@@ -1,0 +1,150 @@
+-- queue_delete and queue_reschedule change messages in any state, at COMMIT.
+CREATE TEMP TABLE ids (name text, id uuid);
+CREATE FUNCTION pg_temp.ids(VARIADIC text[]) RETURNS uuid[] LANGUAGE sql AS $$ SELECT array_agg(id) FROM ids WHERE name = ANY ($1) $$;
+CREATE FUNCTION pg_temp.push(q text, name text, part text DEFAULT '', delay interval DEFAULT NULL) RETURNS void LANGUAGE sql
+	AS $$ INSERT INTO ids SELECT name, queue_push(q, to_json(name), part, delay => delay) $$;
+CREATE FUNCTION pg_temp.del(q text, VARIADIC text[]) RETURNS text LANGUAGE sql
+	AS $$ SELECT string_agg(name, ' ' ORDER BY name) FROM queue_delete(q, pg_temp.ids(VARIADIC $2)) d JOIN ids ON id = d $$;
+CREATE FUNCTION pg_temp.move(q text, at timestamptz, VARIADIC text[]) RETURNS text LANGUAGE sql
+	AS $$ SELECT string_agg(name, ' ' ORDER BY name) FROM queue_reschedule(q, pg_temp.ids(VARIADIC $3), at) d JOIN ids ON id = d $$;
+CREATE FUNCTION pg_temp.drain(q text, g text DEFAULT '') RETURNS text LANGUAGE sql
+	AS $$ SELECT string_agg(format('%s/%s', payload::json #>> '{}', attempt), ' ' ORDER BY payload::text) FROM queue_pop(q, 100, g, auto_ack => true) $$;
+CREATE FUNCTION pg_temp.all_states(q text) RETURNS void LANGUAGE sql AS $$ DELETE FROM ids;
+	SELECT pg_temp.push(q, n) FROM unnest('{done,dead,retrying,leased,ready,other}'::text[]) n; SELECT pg_temp.push(q, 'delayed', '', '1 h') $$;
+CREATE TEMP VIEW counts AS SELECT queue, ready, leased, delayed, dead, pushed FROM qlog_stat_queues;
+\set every '''done'', ''dead'', ''retrying'', ''leased'', ''ready'', ''delayed'''
+
+-- Every state. A rollback, also to a savepoint, changes nothing.
+SELECT queue_create('del'), queue_create('del other'), pg_temp.all_states('del');
+SELECT queue_ack(lease_id) FROM queue_pop('del');
+SELECT queue_reject(lease_id) FROM queue_pop('del');
+SELECT queue_nack(lease_id, retry_after => '1 h') FROM queue_pop('del');
+SELECT lease_id FROM queue_pop('del') \gset
+SELECT * FROM counts WHERE queue = 'del';
+SELECT pg_temp.del('del other', :every) AS other_queue;
+BEGIN;
+SELECT pg_temp.del('del', :every), pg_temp.del('del', :every) AS again, pg_temp.move('del', now(), :every) AS moved;
+ROLLBACK;
+BEGIN;
+SELECT pg_temp.move('del', now() + '2 h', :every);
+ROLLBACK;
+BEGIN;
+SAVEPOINT s;
+SELECT pg_temp.del('del', :every);
+ROLLBACK TO s;
+SELECT pg_temp.move('del', now() + '2 h', :every);
+ROLLBACK TO s;
+COMMIT;
+SELECT * FROM counts WHERE queue = 'del';
+SELECT pg_temp.del('del', :every);
+SELECT * FROM counts WHERE queue = 'del';
+SELECT pg_temp.del('del', :every) AS again, queue_ack(:lease_id) AS acked, pg_temp.drain('del');
+SELECT queue_seek('del', '', to_position => 0);
+SELECT pg_temp.drain('del') AS after_seek;
+
+-- Rescheduled messages keep their ids and attempts, and are not counted again.
+SELECT queue_create('resched'), pg_temp.all_states('resched');
+SELECT queue_ack(lease_id) FROM queue_pop('resched');
+SELECT queue_reject(lease_id) FROM queue_pop('resched');
+SELECT queue_nack(lease_id, retry_after => '1 h') FROM queue_pop('resched');
+SELECT lease_id FROM queue_pop('resched') \gset
+SELECT pg_temp.move('resched', '2100-01-01 00:00 UTC', :every);
+SELECT * FROM counts WHERE queue = 'resched';
+SELECT name, deliver_at = '2100-01-01 00:00 UTC' AS on_time FROM qlog_delayed_messages JOIN ids ON id = message_id WHERE queue = 'resched' ORDER BY 1;
+SELECT queue_ack(:lease_id) AS acked, pg_temp.drain('resched');
+SELECT pg_temp.move('resched', '-infinity', :every);
+SELECT pg_temp.drain('resched');
+SELECT pg_temp.push('resched', 'soon');
+SELECT pg_temp.move('resched', clock_timestamp() + '50 ms', 'soon') FROM queue_pop('resched');
+SELECT payload, attempt FROM queue_pop('resched', wait => '1 min', auto_ack => true);
+SELECT * FROM counts WHERE queue = 'resched';
+
+-- The last request counts, and nothing revives a message that the transaction has answered. The rest of a lease stays.
+SELECT pg_temp.push('del', n) FROM unnest('{a,b,c,d}'::text[]) n;
+BEGIN;
+SELECT min(lease_id) AS lease_id FROM queue_pop('del', 3) \gset
+SELECT queue_ack(:lease_id, pg_temp.ids('a')), pg_temp.move('del', now() + '1 h', 'a', 'b', 'd'), pg_temp.del('del', 'a', 'b');
+SELECT pg_temp.move('del', now(), 'd');
+COMMIT;
+SELECT queue_ack(:lease_id), pg_temp.drain('del');
+SELECT queue_ack(:lease_id) AS repeated;
+
+-- The transaction's own pushes, in memory and spilled, also in a queue of its own.
+BEGIN;
+SELECT queue_create('del own');
+INSERT INTO ids SELECT 'own ' || n, id FROM queue_push_batch('del own', ARRAY['1', '2', '3', '4', '5']) WITH ORDINALITY p(id, n);
+SELECT pg_temp.push('del own', 'own 6', 'p', '1 h');
+SELECT pg_temp.del('del own', 'own 2'), pg_temp.move('del own', now() + '1 h', 'own 4'), pg_temp.move('del own', now(), 'own 1', 'own 6');
+SAVEPOINT s;
+SELECT pg_temp.del('del own', 'own 2', 'own 3');
+ROLLBACK TO s;
+COMMIT;
+SELECT pg_temp.drain('del own'), (SELECT payload FROM qlog_delayed_messages WHERE queue = 'del own');
+BEGIN;
+SET LOCAL qlog.transaction_memory = '1MB';
+CREATE TEMP TABLE big AS SELECT n, queue_push('del own', json_build_array(n, repeat('x', 500))) AS id FROM generate_series(1, 1500) n;
+SELECT count(*) FROM queue_delete('del own', (SELECT array_agg(id) FROM big WHERE n % 3 = 0));
+SELECT count(*) FROM queue_reschedule('del own', (SELECT array_agg(id) FROM big WHERE n % 3 = 1), now() + '1 h');
+COMMIT;
+SELECT count(*), bool_and((payload::json ->> 0)::int % 3 = 2), bool_and(message_id = id) FROM queue_pop('del own', 5000, auto_ack => true)
+	JOIN big ON n = (payload::json ->> 0)::int;
+
+-- Many messages take several entries.
+SELECT count(*) FROM queue_reschedule('del own', (SELECT array_agg(id) FROM big), now());
+SELECT count(*) FROM queue_pop('del own', 500);
+SELECT count(*) FROM queue_delete('del own', (SELECT array_agg(id) FROM big WHERE n % 2 = 0));
+SELECT count(*) FROM queue_reschedule('del own', (SELECT array_agg(id) FROM big), now() + '1 h');
+SELECT count(*) FROM queue_delete('del own', (SELECT array_agg(id) FROM big));
+SELECT * FROM counts WHERE queue = 'del own';
+
+-- A group that has finished a message does not get it again. The others wait, however far behind they are.
+SELECT queue_create('del groups'), queue_subscribe('del groups', 'slow');
+SELECT pg_temp.push('del groups', 'g' || n) FROM generate_series(1, 5) n;
+SELECT count(*) FROM queue_pop('del groups', 4, auto_ack => true);
+SELECT pg_temp.move('del groups', now() + '1 h', 'g3', 'g5'), pg_temp.del('del groups', 'g2');
+SELECT pg_temp.drain('del groups'), pg_temp.drain('del groups', 'slow');
+SELECT pg_temp.move('del groups', now(), 'g3', 'g5');
+SELECT pg_temp.drain('del groups'), pg_temp.drain('del groups', 'slow');
+
+-- A rescheduled dead letter returns to its own group.
+SELECT pg_temp.push('del groups', 'g6');
+SELECT queue_reject(lease_id) FROM queue_pop('del groups', 1, 'slow');
+SELECT pg_temp.move('del groups', now() + '1 h', 'g6');
+SELECT pg_temp.move('del groups', now(), 'g6');
+SELECT pg_temp.drain('del groups', 'slow'), pg_temp.drain('del groups');
+
+-- A message that is gone by COMMIT fails a transaction with other work.
+SELECT pg_temp.push('del', n) FROM unnest('{lost 1,lost 2}'::text[]) n;
+BEGIN;
+SELECT pg_temp.del('del', 'lost 1'), queue_cancel('del', (pg_temp.ids('lost 1'))[1]);
+COMMIT;
+BEGIN;
+SELECT pg_temp.del('del', 'lost 2'), queue_cancel('del', (pg_temp.ids('lost 2'))[1]), queue_push('del', '"refund"') IS NOT NULL AS pushed;
+COMMIT;
+SELECT pg_temp.drain('del');
+
+-- Bad input, privileges, and a queue that the transaction drops.
+SELECT count(*) FROM queue_delete('del', '{}');
+SELECT queue_delete('del', '{NULL}');
+SELECT queue_delete('del none', '{}');
+SELECT queue_reschedule('del', '{}', 'infinity');
+CREATE ROLE regress_deleter;
+GRANT SELECT ON ids TO regress_deleter;
+SELECT pg_temp.push('del', n) FROM unnest('{letter,plain}'::text[]) n;
+SELECT queue_reject(lease_id) FROM queue_pop('del');
+INSERT INTO ids SELECT 'foreign', queue_push('del', '"foreign"', dedup_id => 'f');
+SET ROLE regress_deleter;
+SELECT pg_temp.del('del', 'plain');
+RESET ROLE;
+SELECT queue_grant('del', 'regress_deleter', 'push');
+SET ROLE regress_deleter;
+SELECT pg_temp.del('del', 'plain');
+SELECT pg_temp.del('del', 'foreign');
+SELECT pg_temp.del('del', 'letter');
+RESET ROLE;
+BEGIN;
+SELECT pg_temp.move('del', now() + '1 h', 'foreign'), queue_drop('del');
+COMMIT;
+SELECT queue_drop(q) FROM unnest('{del other,del own,del groups,resched}'::text[]) q;
+DROP TABLE ids;
+DROP ROLE regress_deleter;

@@ -1,0 +1,660 @@
+/*
+ * finish_commit.c
+ *		Claiming the messages that a transaction deletes or reschedules, and staging the effects.
+ *
+ * Each message is judged and claimed in one hold of the state lock (doc/protocol.md, C17). If it has
+ * moved since the call, it is found again by its id. If it is finished, the transaction has lost it.
+ *
+ * Waits cannot form a cycle that the deadlock detector does not see. A claim is awaited through its
+ * owner's xid. A pinned lease is polled, but its holder never waits for a claim.
+ */
+#include "pg/message/finish_commit.h"
+
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "storage/lmgr.h"
+#include "utils/memutils.h"
+
+#include "pg/base/report.h"
+#include "pg/base/stop.h"
+#include "pg/base/times.h"
+#include "pg/catalog/list.h"
+#include "pg/catalog/lookup.h"
+#include "pg/catalog/partition.h"
+#include "pg/files/sleepers.h"
+#include "pg/log/decisions.h"
+#include "pg/log/dependency.h"
+#include "pg/log/flush.h"
+#include "pg/message/finish.h"
+#include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
+#include "pg/xact/parts.h"
+#include "pg/xact/xact.h"
+#include "pg/xact/xact_leases.h"
+
+#include "core/delivery/finish.h"
+#include "core/delivery/side_queue.h"
+#include "core/delivery/standing.h"
+#include "core/state/claim.h"
+#include "core/state/range.h"
+#include "core/state/share.h"
+#include "core/state/walk.h"
+
+#define STEP_WEIGHT		8		/* of an item, in the units of parts.h; a flight or a delayed message weighs 2 */
+#define EFFECT_WEIGHT	500		/* of one effect at most, so that it fits into a part */
+#define OFFER_MAX		100000	/* messages that a transaction may turn into flights */
+
+/* What becomes of a run of messages: an item of a finish effect. */
+typedef struct Step
+{
+	uint64		queue;
+	QcFinish	effect;
+	QcFinishItem item;
+	uint32		weight;
+} Step;
+
+/* A message that is removed and pushed again. */
+typedef struct Copy
+{
+	QlogLocation loc;
+	QlogTarget	target;
+} Copy;
+
+/* A group's undelivered messages in the partition at hand. */
+typedef struct Ahead
+{
+	uint64		group;
+	uint64		fetch;
+	uint64		reach;			/* the messages from `fetch` to here are deleted, which needs no flights */
+	uint64		end;			/* those from `fetch` to here must be offered; 0 = none */
+	bool		placed;			/* the group has a cursor */
+	bool		used;			/* there is a step for this group */
+} Ahead;
+
+/* The work of one commit, in qlog_stage_context(). */
+typedef struct Finisher
+{
+	TransactionId xid;
+	bool		lost;			/* a message was finished by others */
+	bool		follows_answers;	/* a message is removed that some group has finished */
+	List	   *moved;			/* the numbers of requests whose messages must be searched for */
+	Step	   *steps;
+	uint32		nsteps;
+	uint32		maxsteps;
+	Copy	   *copies;
+	uint32		ncopies;
+	uint32		maxcopies;
+	int64		gaps;			/* new ranges so far */
+	uint64		offered;		/* positions so far */
+	uint64		partition;		/* at hand */
+	uint32		nahead;
+	Ahead		ahead[QC_GROUPS_MAX];
+} Finisher;
+
+/* The outcomes of judging one message. */
+typedef enum Verdict
+{
+	VERDICT_DONE,
+	VERDICT_MOVED,				/* fewer groups have it here than at the call; the others are dealt with */
+	VERDICT_CLAIMED,			/* by the transaction *other */
+	VERDICT_PINNED,				/* an answer to the lease *other is committing */
+	VERDICT_SPLIT,				/* delayed, and its groups are treated differently */
+	VERDICT_UNPLACED,			/* a group has yet to find its start */
+	VERDICT_FULL
+} Verdict;
+
+/* The claims of this transaction, chained in shared memory. */
+static QcRef claims;
+
+/* ---- one message, under the exclusive state lock ---- */
+
+/* Can the message join the last step? */
+static bool
+finish_joins_step(const Finisher *f, const QlogFinish *request, QcFinish effect, uint32 weight)
+{
+	const Step *last = f->nsteps == 0 ? NULL : &f->steps[f->nsteps - 1];
+
+	return last != NULL && last->effect.group == effect.group && last->effect.due == effect.due &&
+		last->effect.copied == effect.copied && last->item.partition == request->partition &&
+		last->item.first + last->item.count == request->position && last->weight + weight <= EFFECT_WEIGHT;
+}
+
+/* Add a message to the last step or to a new one, for which there is room. */
+static void
+finish_add_step(Finisher *f, const QlogFinish *request, QcFinish effect, uint32 weight)
+{
+	Assert(f->nsteps < f->maxsteps);
+	if (!finish_joins_step(f, request, effect, weight))
+		f->steps[f->nsteps++] = (Step) {request->queue, effect,
+			{.partition = request->partition, .first = request->position}, STEP_WEIGHT};
+	f->steps[f->nsteps - 1].item.count++;
+	f->steps[f->nsteps - 1].weight += weight;
+}
+
+/* Take credit for the range of a new step. One that joins no other stays, and so counts against the queue's share. */
+static bool
+finish_credit_range(Finisher *f, const QcPartition *partition, uint64 position, QcClaim *claim)
+{
+	QcDemand	demand = {QC_AT(qlog_state, QcQueue, partition->queue), NULL, QC_HOLDS_GAPS, (f->gaps + 1) * QC_BYTES_PENDING};
+
+	if (qc_range_covered(qlog_state, partition, position - (position > 0), position + 2) > 0)
+		return qc_claim_credit(qlog_state, claim, QC_CLASS_PENDING, 1, QC_URGENCY_EMPTIES);
+	if (!qc_share_admits(qlog_state, &demand) || !qc_claim_credit(qlog_state, claim, QC_CLASS_PENDING, 1, QC_URGENCY_LAST_RESORT))
+		return false;
+	f->gaps++;
+	return true;
+}
+
+/* Return the notes on a group in the partition at hand, or NULL if it must first search for its start. */
+static Ahead *
+finish_ahead_of(Finisher *f, const QcPartition *partition, const QcGroup *group)
+{
+	Ahead		ahead = {.group = group->id, .placed = !qc_group_lacks(qlog_state, partition, group)};
+
+	for (uint32 i = 0; i < f->nahead; i++)
+	{
+		if (f->ahead[i].group == group->id)
+			return &f->ahead[i];
+	}
+	if (ahead.placed)
+		ahead.fetch = qc_cursor_of(qlog_state, partition, group)->fetch;
+	else if (!qc_group_start(group, partition, &ahead.fetch))
+		return NULL;
+	if (f->nahead == lengthof(f->ahead))
+		return NULL;
+	ahead.reach = ahead.fetch = Max(ahead.fetch, partition->start);
+	f->ahead[f->nahead] = ahead;
+	return &f->ahead[f->nahead++];
+}
+
+/* Note that an undelivered message is deleted. Returns true if all messages before it are too. */
+static bool
+finish_extends_reach(Ahead *ahead, const QcPartition *partition, uint64 position)
+{
+	if (ahead == NULL || qc_skip_aborted(qlog_state, partition, ahead->reach) < position)
+		return false;
+	ahead->reach = position + 1;
+	return true;
+}
+
+/* Remove a message for all groups, and plan its copy unless it is deleted. Returns false if there is no room for its range. */
+static bool
+finish_remove_message(Finisher *f, const QlogFinish *request, QcPartition *partition, const QcHolders *found, QcClaim *claim)
+{
+	QcFinish	effect = {.group = QC_NO_GROUP, .copied = request->due != QLOG_DELETE};
+	bool		delayed = partition->side == QC_SIDE_DELAY;
+	uint64		position = request->position;
+	uint32		weight = delayed ? 2 : 0;
+
+	for (uint32 i = 0; i < found->n; i++)
+		weight += found->holders[i].flight != NULL ? 2 : 0;
+	if (!delayed && !finish_joins_step(f, request, effect, weight) && !finish_credit_range(f, partition, position, claim))
+		return false;
+	finish_add_step(f, request, effect, weight);
+	for (uint32 i = 0; i < found->n && !delayed; i++)
+	{
+		if (found->holders[i].flight == NULL)
+			(void) finish_extends_reach(finish_ahead_of(f, partition, found->holders[i].group), partition, position);
+	}
+	f->follows_answers |= !found->all;
+	if (effect.copied)
+	{
+		Copy	   *copy = &f->copies[f->ncopies++];
+		QcRef		hint = 0;
+
+		copy->target = (QlogTarget) {.queue = request->queue, .due = request->due,
+			.partition = delayed ? qc_side_find(qlog_state, partition, position)->target : partition->id};
+		qlog_locate(partition, position, 0, &hint, &copy->loc);
+	}
+	return true;
+}
+
+/* Delete or reschedule a message of an ordinary partition for one group. */
+static Verdict
+finish_for_group(Finisher *f, const QlogFinish *request, const QcPartition *partition, const QcHolder *holder, QcClaim *claim,
+				 int64 now)
+{
+	bool		waits = request->due > now;
+
+	if (holder->flight == NULL)
+	{
+		Ahead	   *ahead;
+
+		if (request->due != QLOG_DELETE && !waits)
+			return VERDICT_DONE;
+		ahead = finish_ahead_of(f, partition, holder->group);
+		if (ahead == NULL)
+			return VERDICT_UNPLACED;
+		ahead->used = true;
+		if (waits || !finish_extends_reach(ahead, partition, request->position))
+		{
+			QcDemand	demand = {QC_AT(qlog_state, QcQueue, partition->queue), holder->group, QC_HOLDS_FLIGHTS,
+				(int64) Min(f->offered + request->position + 1 - ahead->fetch, OFFER_MAX) * QC_SHARE_FLIGHT};
+
+			if (!qc_share_admits(qlog_state, &demand))
+				return VERDICT_FULL;
+			ahead->end = request->position + 1;
+		}
+	}
+	finish_add_step(f, request, (QcFinish) {.group = holder->group->id, .due = request->due}, 2);
+	if (!waits || (holder->flight != NULL && holder->flight->timer != 0))
+		return VERDICT_DONE;
+	return qc_claim_credit(qlog_state, claim, QC_CLASS_TIMER, 1, QC_URGENCY_LAST_RESORT) ? VERDICT_DONE : VERDICT_FULL;
+}
+
+/* Judge and claim the message of the n requests with these numbers, which ascend. */
+static Verdict
+finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now, uint64 *other)
+{
+	const QlogFinish *last = &qlog_stage.finishes[numbers[n - 1]];
+	QcPartition *partition = qlog_rouse_id(last->partition);
+	const QlogFinish *requests[QC_GROUPS_MAX] = {0};
+	Verdict		verdict = VERDICT_DONE;
+	bool		concerned = false;
+	QcHolders	found;
+	QcClaim    *claim;
+
+	Assert(qlog_holds_state_exclusive());
+	if (partition == NULL)
+		return VERDICT_MOVED;
+	claim = qc_claim_find(qlog_state, last->partition, last->position, 1);
+	if (claim != NULL)
+	{
+		*other = claim->xid;
+		return claim->xid == f->xid ? VERDICT_DONE : VERDICT_CLAIMED;
+	}
+	qc_finish_holders(qlog_state, partition, last->position, &found);
+	for (uint32 i = 0; i < found.n; i++)
+	{
+		const QcFlight *flight = found.holders[i].flight;
+		const QcLease *lease = flight == NULL ? NULL : QC_AT(qlog_state, QcLease, flight->lease);
+
+		if (lease != NULL && lease->pin_seq != 0)
+		{
+			*other = lease->id;
+			return VERDICT_PINNED;
+		}
+		for (uint32 k = n; requests[i] == NULL && k-- > 0;)
+		{
+			const QlogFinish *request = &qlog_stage.finishes[numbers[k]];
+
+			if (request->group == QLOG_ALL_GROUPS || request->group == found.holders[i].group->id)
+				requests[i] = request;
+		}
+		concerned |= requests[i] != NULL;
+	}
+	if (!found.unfinished || (found.n > 0 && !concerned))
+		return VERDICT_MOVED;
+	claim = qc_claim_add(qlog_state, &claims, f->xid, last->partition, last->position);
+	if (claim == NULL)
+		return VERDICT_FULL;
+	if (partition->side == QC_SIDE_DELAY)
+		return last->whole && finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_SPLIT;
+
+	/* A copy would forget the attempts, and go to groups that have finished the message. */
+	if (last->whole && last->due > now && found.all && !found.delivered)
+		return finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
+
+	/* Without room for a range, a message is deleted group by group, which for the oldest ones needs no memory. */
+	if (!last->whole || last->due != QLOG_DELETE || !finish_remove_message(f, last, partition, &found, claim))
+	{
+		verdict = found.n == 0 && last->due == QLOG_DELETE ? VERDICT_FULL : VERDICT_DONE;
+		for (uint32 i = 0; i < found.n && verdict == VERDICT_DONE; i++)
+		{
+			if (requests[i] != NULL)
+				verdict = finish_for_group(f, requests[i], partition, &found.holders[i], claim, now);
+		}
+	}
+	return verdict == VERDICT_DONE && found.n < last->holders ? VERDICT_MOVED : verdict;
+}
+
+/* ---- all messages ---- */
+
+/* Stage the offers that the partition at hand needs. An empty one only makes a cursor. */
+static void
+finish_stage_offers(Finisher *f)
+{
+	for (const Ahead *ahead = f->ahead; ahead < f->ahead + f->nahead; ahead++)
+	{
+		QcOffer		offer = {.partition = f->partition, .group = ahead->group, .first = ahead->fetch};
+		uint64		end = Max(ahead->end, ahead->fetch);
+
+		if (!ahead->used || (ahead->placed && ahead->end == 0))
+			continue;
+		f->offered += end - ahead->fetch;
+		if (f->offered > OFFER_MAX)
+			ereport(ERROR,
+					(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+					 errmsg("too many messages wait before one that is changed for only some consumer groups"),
+					 errdetail("The group would have to track more than %d messages one by one.", OFFER_MAX),
+					 errhint("Delete the message for all groups, or try again when the group has caught up.")));
+		do
+		{
+			offer.count = (uint32) Min(end - offer.first, EFFECT_WEIGHT / 2);
+			qlog_stage_effect(0, QC_EFFECT_OFFER, &offer);
+			qlog_stage_edit(qlog_stage.nops - 1)->removes = STEP_WEIGHT + 2 * offer.count;
+			offer.first += offer.count;
+		} while (offer.first < end);
+	}
+	f->nahead = 0;
+}
+
+/* Wait or raise, as a verdict demands. Returns true if the message must be judged again. */
+static bool
+finish_heed(Verdict verdict, uint64 other)
+{
+	switch (verdict)
+	{
+		case VERDICT_DONE:
+		case VERDICT_MOVED:
+			return false;
+		case VERDICT_CLAIMED:
+			XactLockTableWait((TransactionId) other, NULL, NULL, XLTW_None);
+			return true;
+		case VERDICT_PINNED:
+			qlog_lease_await(other);
+			return true;
+		case VERDICT_SPLIT:
+			qlog_stage_refuse_split();
+		case VERDICT_UNPLACED:
+			ereport(ERROR,
+					(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+					 errmsg("a consumer group has not yet found its start in the partition"),
+					 errhint("Retry the transaction.")));
+			break;
+		case VERDICT_FULL:
+			ereport(ERROR,
+					(errcode(ERRCODE_OUT_OF_MEMORY),
+					 errmsg("could not delete or reschedule messages"),
+					 errdetail("qlog.state_memory is full, or the queue has reached its share of it."),
+					 errhint("Change fewer messages in one transaction, begin with the oldest, or raise qlog.state_memory.")));
+	}
+	pg_unreachable();
+}
+
+/* Order the numbers of requests by the place of their message, then by age. */
+static int
+finish_compare_requests(const void *a, const void *b)
+{
+	const QlogFinish *x = &qlog_stage.finishes[*(const uint32 *) a];
+	const QlogFinish *y = &qlog_stage.finishes[*(const uint32 *) b];
+
+	if (x->partition != y->partition)
+		return x->partition < y->partition ? -1 : 1;
+	if (x->position != y->position)
+		return x->position < y->position ? -1 : 1;
+	return (x > y) - (x < y);
+}
+
+/* Is the queue dropped by this transaction? Its lock keeps others from doing so. */
+static bool
+finish_queue_is_dropped(uint64 queue)
+{
+	const QlogChange *change = qlog_stage_find_queue_id(queue);
+
+	return change != NULL && change->kind == QLOG_CHANGE_DROPPED;
+}
+
+/* Judge the requests [from, end) for committed messages, in the order of their places, so that claims form runs. */
+static void
+finish_claim_all(Finisher *f, uint32 from, uint32 end)
+{
+	uint32	   *numbers = MemoryContextAllocHuge(CurrentMemoryContext, (Size) (end - from) * sizeof(uint32));
+	uint32		count = 0;
+	int64		now = qlog_now();
+
+	for (uint32 i = from; i < end; i++)
+	{
+		if (qlog_stage.finishes[i].partition != 0 && !finish_queue_is_dropped(qlog_stage.finishes[i].queue))
+			numbers[count++] = i;
+	}
+	qsort(numbers, count, sizeof(uint32), finish_compare_requests);
+	for (uint32 at = 0, n; at < count; at += n)
+	{
+		const QlogFinish *first = &qlog_stage.finishes[numbers[at]];
+		Verdict		verdict;
+		uint64		other = 0;
+
+		for (n = 1; at + n < count && qlog_stage.finishes[numbers[at + n]].partition == first->partition &&
+			 qlog_stage.finishes[numbers[at + n]].position == first->position;)
+			n++;
+		if (first->partition != f->partition)
+			finish_stage_offers(f);
+		f->partition = first->partition;
+		f->steps = qlog_stage_grow(f->steps, f->nsteps + QC_GROUPS_MAX, &f->maxsteps, sizeof(Step), 2 * QC_GROUPS_MAX);
+		f->copies = qlog_stage_grow(f->copies, f->ncopies, &f->maxcopies, sizeof(Copy), 4);
+		do
+		{
+			CHECK_FOR_INTERRUPTS();
+			qlog_lock_state();
+			verdict = finish_judge(f, numbers + at, n, now, &other);
+			qlog_unlock_state();
+		} while (finish_heed(verdict, other));
+		for (uint32 i = 0; verdict == VERDICT_MOVED && i < n; i++)
+			f->moved = lappend_int(f->moved, (int) numbers[at + i]);
+	}
+	finish_stage_offers(f);
+	pfree(numbers);
+}
+
+/* Return the definition and the name of a queue that the transaction has locked or created. */
+static QlogName
+finish_get_queue(uint64 id, QlogQueue *queue)
+{
+	const QlogChange *change = qlog_stage_find_queue_id(id);
+	QlogListed *listed;
+
+	if (change != NULL)
+	{
+		*queue = change->queue;
+		return (QlogName) {change->name, change->name_len};
+	}
+	listed = palloc(sizeof(QlogListed));
+	if (!qlog_list_get(id, listed))
+		elog(ERROR, "queue " UINT64_FORMAT " is gone although it is locked", id);
+	*queue = listed->queue;
+	return listed->name;
+}
+
+static uint64
+finish_delay_side(uint64 id)
+{
+	QlogQueue	queue;
+	QlogName	name;
+
+	if (finish_queue_is_dropped(id))
+		return 0;
+	name = finish_get_queue(id, &queue);
+	return qlog_delay_side(&queue, name);
+}
+
+/* Does a later request for the same message override the one at this place in the list? */
+static bool
+finish_is_overridden(const List *moved, int at)
+{
+	const QlogFinish *request = &qlog_stage.finishes[list_nth_int(moved, at)];
+
+	while (++at < list_length(moved))
+	{
+		const QlogFinish *later = &qlog_stage.finishes[list_nth_int(moved, at)];
+
+		if (later->queue != request->queue || memcmp(later->id, request->id, QC_ID_SIZE) != 0)
+			break;
+		if (later->group == QLOG_ALL_GROUPS || later->group == request->group)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Stage the requests of the moved messages again, for their new places. The old ones are first
+ * made to match nothing, or they would hide the messages.
+ */
+static void
+finish_follow_moved(Finisher *f)
+{
+	List	   *moved = f->moved;
+
+	f->moved = NIL;
+	for (int i = 0; i < list_length(moved); i++)
+	{
+		QlogFinish *request = &qlog_stage.finishes[list_nth_int(moved, i)];
+
+		request->delayed = request->traced = false;
+		request->partition = PG_UINT64_MAX;
+	}
+	for (int i = 0; i < list_length(moved); i++)
+	{
+		QlogFinish	request = qlog_stage.finishes[list_nth_int(moved, i)];
+		QlogQueue	queue;
+		QlogName	name = finish_get_queue(request.queue, &queue);
+
+		if (!finish_is_overridden(moved, i))
+			f->lost |= !qlog_finish_by_id(&queue, name, request.id, request.group, request.due, true);
+	}
+}
+
+/* Order steps so that those of one effect are adjacent. Removals for all groups lead, and deletes follow (Ahead.reach). */
+static int
+finish_compare_steps(const void *a, const void *b)
+{
+	const Step *x = a;
+	const Step *y = b;
+	uint64		keys[2][6] = {
+		{x->queue, ~x->effect.group, (uint64) x->effect.due, x->effect.copied, x->item.partition, x->item.first},
+		{y->queue, ~y->effect.group, (uint64) y->effect.due, y->effect.copied, y->item.partition, y->item.first}
+	};
+
+	for (uint32 i = 0; i < lengthof(keys[0]); i++)
+	{
+		if (keys[0][i] != keys[1][i])
+			return keys[0][i] < keys[1][i] ? -1 : 1;
+	}
+	return 0;
+}
+
+static void
+finish_stage_steps(Finisher *f)
+{
+	if (f->nsteps > 1)
+		qsort(f->steps, f->nsteps, sizeof(Step), finish_compare_steps);
+	for (const Step *step = f->steps, *end = f->steps + f->nsteps; step < end;)
+	{
+		const Step *first = step;
+		QcFinishItem items[EFFECT_WEIGHT / STEP_WEIGHT + 1];
+		uint32		n = 0;
+		uint32		weight = 0;
+
+		do
+		{
+			items[n++] = step->item;
+			weight += step++->weight;
+		} while (step < end && weight + step->weight <= EFFECT_WEIGHT && step->queue == first->queue &&
+				 step->effect.group == first->effect.group && step->effect.due == first->effect.due &&
+				 step->effect.copied == first->effect.copied);
+		qlog_stage_items(0, QC_EFFECT_FINISH, &first->effect, items, sizeof(items[0]), n);
+		qlog_stage_edit(qlog_stage.nops - 1)->removes = weight;
+	}
+}
+
+/* Read the messages that are rescheduled as copies, and stage these. */
+static void
+finish_stage_copies(Finisher *f)
+{
+	QlogQueue	queue = {0};
+	QlogName	name = {0};
+
+	if (f->ncopies > 0)
+		qlog_write(qlog_newest_seq());
+	for (Copy *copy = f->copies; copy < f->copies + f->ncopies; copy++)
+	{
+		QcMessage	message;
+		int64		created_at;
+
+		CHECK_FOR_INTERRUPTS();
+		if (queue.id != copy->target.queue)
+			name = finish_get_queue(copy->target.queue, &queue);
+		copy->target.log = queue.log;
+		copy->target.level = qlog_queue_level(&queue);
+		if (copy->target.due > qlog_now())
+			copy->target.side = qlog_delay_side(&queue, name);
+		qlog_fetch(&copy->loc, &message, &created_at);
+		qlog_stage_moved(&copy->target, &message);
+	}
+}
+
+/*
+ * The step at PRE_COMMIT. A lost message fails the transaction if that has other work, which rests
+ * on the call's result and must not happen twice.
+ */
+static void
+finish_prepare(void)
+{
+	MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
+	Finisher   *f = palloc0(sizeof(Finisher));
+	bool		strict = qlog_stage.nops > 0 || TransactionIdIsValid(GetTopTransactionIdIfAny()) || IsolationUsesXactSnapshot();
+	QcError		err;
+
+	f->xid = GetTopTransactionId();
+	for (uint32 i = 0; i < qlog_stage.nfinishes; i++)
+	{
+		if (qlog_stage.finishes[i].partition != 0)
+			continue;
+		qlog_stage_revise_pushes(finish_delay_side);
+		break;
+	}
+	qlog_parts_exclude_purges_early();
+	for (uint32 from = 0, end; from < (end = qlog_stage.nfinishes); from = end)
+	{
+		finish_claim_all(f, from, end);
+		finish_follow_moved(f);
+	}
+	if (f->lost && strict)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("a message was finished before the transaction committed"),
+				 errdetail("The transaction deletes or reschedules a message that another one has acknowledged or removed since."),
+				 errhint("Retry the transaction.")));
+	QLOG_STOP("finish-after-claims");
+	finish_stage_steps(f);
+	finish_stage_copies(f);
+
+	/* A replay must settle the answers of other groups first too, or it would forget their leases. */
+	qc_error_clear(&err);
+	if (f->follows_answers && qlog_decisions_log(true, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not commit queue work");
+
+	/* The commit is always synchronous, so it must not outlive a push that it names. */
+	qlog_dependency_flush_log();
+	MemoryContextSwitchTo(caller);
+}
+
+/* The step after the entries are settled or undone. Takes the state lock in short holds, and never raises. */
+static void
+finish_release(bool committed)
+{
+	for (const QlogFinish *request = qlog_stage.finishes; committed && request < qlog_stage.finishes + qlog_stage.nfinishes; request++)
+	{
+		QcMessage	message = {0};
+
+		if (!request->traced || !request->whole || request->due != QLOG_DELETE)
+			continue;
+		memcpy(message.id, request->id, QC_ID_SIZE);
+		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_CANCELLED, .queue = request->queue}, &message);
+	}
+	if (claims == 0)
+		return;
+	qlog_lock_state();
+	while (qc_claim_release(qlog_state, &claims, QC_WALK_SLICE))
+		qlog_next_slice();
+	qlog_unlock_state();
+}
+
+void
+qlog_finish_init(void)
+{
+	qlog_xact_steps.claim = finish_prepare;
+	qlog_xact_steps.unclaim = finish_release;
+}

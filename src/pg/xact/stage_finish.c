@@ -1,0 +1,270 @@
+/*
+ * stage_finish.c
+ *		The list of requested deletes and reschedules, and their effect on the transaction's own pushes.
+ */
+#include "pg/xact/stage_finish.h"
+
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "utils/hsearch.h"
+#include "utils/memutils.h"
+
+#include "pg/base/times.h"
+#include "pg/xact/stage_int.h"
+
+#define KEY_SIZE		offsetof(QlogFinish, partition)
+#define LETTERS_JOINED	128		/* so many dead letters always fit into one operation */
+
+/* The requests for one message id in one queue, chained through QlogFinish.previous. */
+typedef struct FinishChain
+{
+	uint8		key[KEY_SIZE];
+	uint32		newest;			/* index + 1 in qlog_stage.finishes; 0 = none */
+} FinishChain;
+
+static HTAB *chains;
+static uint32 nchained;			/* requests in the chains, including those that a rollback has cut off */
+static uint32 room;				/* of qlog_stage.finishes */
+
+/* The subtransaction and the number of operations after the last qlog_stage_purge_letter. */
+static SubTransactionId letters_subxact;
+static uint32 letters_nops;
+
+void
+qlog_stage_finish(const QlogFinish *request)
+{
+	FinishChain *chain;
+	bool		found;
+
+	qlog_stage_charge(sizeof(QlogFinish) + sizeof(FinishChain));
+	if (chains == NULL)
+	{
+		HASHCTL		control = {.keysize = KEY_SIZE, .entrysize = sizeof(FinishChain), .hcxt = qlog_stage_context()};
+
+		chains = hash_create("qlog deleted messages", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	}
+	while (nchained > qlog_stage.nfinishes)
+	{
+		const QlogFinish *undone = &qlog_stage.finishes[--nchained];
+
+		((FinishChain *) hash_search(chains, undone, HASH_FIND, NULL))->newest = undone->previous;
+	}
+	qlog_stage.finishes = qlog_stage_grow(qlog_stage.finishes, nchained, &room, sizeof(QlogFinish), 4);
+	chain = hash_search(chains, request, HASH_ENTER, &found);
+	qlog_stage.finishes[nchained] = *request;
+	qlog_stage.finishes[nchained].previous = found ? chain->newest : 0;
+	chain->newest = qlog_stage.nfinishes = ++nchained;
+}
+
+/* Return the request with this index + 1, or the one before it if a rollback has cut it off. */
+static const QlogFinish *
+stage_finish_at(uint32 number)
+{
+	while (number > qlog_stage.nfinishes)
+		number = qlog_stage.finishes[number - 1].previous;
+	return number == 0 ? NULL : &qlog_stage.finishes[number - 1];
+}
+
+static const QlogFinish *
+stage_newest_finish(uint64 queue, const uint8 *id)
+{
+	QlogFinish	key = {.queue = queue};
+	const FinishChain *chain;
+
+	if (qlog_stage.nfinishes == 0)
+		return NULL;
+	memcpy(key.id, id, QC_ID_SIZE);
+	chain = hash_search(chains, &key, HASH_FIND, NULL);
+	return chain == NULL ? NULL : stage_finish_at(chain->newest);
+}
+
+static const QlogFinish *
+stage_search_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group, uint32 before)
+{
+	for (const QlogFinish *request = stage_newest_finish(queue, id); request != NULL;
+		 request = stage_finish_at(request->previous))
+	{
+		bool		here = request->partition == partition && (partition == 0 || request->position == position);
+
+		if (request - qlog_stage.finishes < before && (here || (request->delayed && partition != 0 && partition != request->partition)) &&
+			(group == QLOG_ALL_GROUPS || request->group == QLOG_ALL_GROUPS || request->group == group))
+			return request;
+	}
+	return NULL;
+}
+
+const QlogFinish *
+qlog_stage_find_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group)
+{
+	return stage_search_finish(queue, id, partition, position, group, qlog_stage.nfinishes);
+}
+
+bool
+qlog_stage_finished(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group, uint32 before, int64 *due)
+{
+	const QlogFinish *request = stage_search_finish(queue, id, partition, position, group, before);
+
+	if (request != NULL)
+		*due = request->due;
+	return request != NULL;
+}
+
+bool
+qlog_stage_deletes(uint64 queue, const uint8 *id)
+{
+	const QlogFinish *request = stage_newest_finish(queue, id);
+
+	return request != NULL && request->whole && request->due == QLOG_DELETE;
+}
+
+void
+qlog_stage_finish_reset(void)
+{
+	chains = NULL;
+	nchained = room = letters_nops = 0;
+}
+
+void
+qlog_stage_refuse_split(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("cannot delete or reschedule a delayed or uncommitted message for only some consumer groups"),
+			 errdetail("Until such a message enters its partition, all groups share it."),
+			 errhint("Treat all its groups alike.")));
+}
+
+/* The newest operation is taken back and staged again, so that a statement that deletes many letters makes few. */
+void
+qlog_stage_purge_letter(uint64 side, uint64 position)
+{
+	QcPurgeDeadItem range = {.first = position, .count = 1};
+	const QlogTaken *last = qlog_stage.ntaken == 0 ? NULL : &qlog_stage.taken[qlog_stage.ntaken - 1];
+
+	(void) qlog_stage_enter();
+	if (letters_subxact == GetCurrentSubTransactionId() && letters_nops == qlog_stage.nops && last != NULL &&
+		last->side == side && last->first + last->count == position && last->count < LETTERS_JOINED)
+	{
+		range = (QcPurgeDeadItem) {.first = last->first, .count = last->count + 1};
+		qlog_stage.nops--;
+		qlog_stage.ntaken--;
+		qlog_stage.nspilled = Min(qlog_stage.nspilled, qlog_stage.nops);
+	}
+	qlog_stage_purge_dead(side, &range, 1);
+	letters_subxact = GetCurrentSubTransactionId();
+	letters_nops = qlog_stage.nops;
+}
+
+/* ---- own pushes ---- */
+
+/* Return where the messages of an operation go if they are due at this time. */
+static QlogTarget
+stage_revised_target(const QcOp *op, int64 due, uint64 (*side) (uint64 queue))
+{
+	return (QlogTarget) {.queue = op->queue, .log = op->log, .level = op->level, .due = due,
+		.partition = op->kind == QC_OP_DELAY ? op->delay.partition : op->partition,
+		.side = due > qlog_now() ? side(op->queue) : 0};
+}
+
+/* Return the request that changes a staged message, or NULL. */
+static const QlogFinish *
+stage_revision(const QcOp *op, const QcMessage *message)
+{
+	const QlogFinish *request = qlog_stage_find_finish(op->queue, message->id, 0, 0, QLOG_ALL_GROUPS);
+
+	if (request != NULL && !request->whole)
+		qlog_stage_refuse_split();
+	return request;
+}
+
+/* Replace the messages of an operation by some of them. Without any, nothing of it is logged. */
+static void
+stage_shrink_push(uint32 number, const uint8 *frames, size_t len, const uint8 *hashes, uint32 count)
+{
+	QlogStaged *staged = qlog_stage_edit(number);
+	size_t		hashes_len = (size_t) count * QC_HASH_SIZE;
+
+	Assert(count < staged->op.count);
+	staged->op.frames_len = len;
+	staged->op.count = count;
+	staged->superseded = count == 0;
+	if (number < qlog_stage.nspilled)
+	{
+		qlog_spill_overwrite(staged->spilled, frames, len);
+		qlog_spill_overwrite(staged->spilled + len, hashes, hashes_len);
+		return;
+	}
+	memcpy(unconstify(uint8 *, staged->op.frames), frames, len);
+	memcpy(unconstify(uint8 *, staged->op.hashes), hashes, hashes_len);
+}
+
+/*
+ * Take the deleted and rescheduled messages out of an operation, and stage the rescheduled ones
+ * again. A push with a dedup id is redirected instead, because its claim names the operation.
+ */
+static void
+stage_revise_push(uint32 number, uint64 (*side) (uint64 queue))
+{
+	QcOp		op = qlog_stage_read(number);
+	uint8	   *frames = MemoryContextAllocHuge(CurrentMemoryContext, op.frames_len);
+	uint8	   *hashes = MemoryContextAllocHuge(CurrentMemoryContext, (Size) op.count * QC_HASH_SIZE);
+	uint8	   *moving = MemoryContextAllocHuge(CurrentMemoryContext, op.frames_len);
+	QcWriter	keep;
+	QcWriter	move;
+	QcReader	r;
+	QcMessage	message;
+	uint32		kept = 0;
+
+	qc_writer_init(&keep, frames, op.frames_len);
+	qc_writer_init(&move, moving, op.frames_len);
+	qc_reader_init(&r, op.frames, op.frames_len);
+	for (size_t i = 0; qc_frame_get(&r, &message, NULL) == QC_OK; i++)
+	{
+		const QlogFinish *request = stage_revision(&op, &message);
+
+		if (request == NULL || (request->due != QLOG_DELETE && op.kind == QC_OP_PUSH && request->due <= qlog_now()))
+		{
+			qc_frame_put(&keep, &message);
+			memcpy(hashes + (size_t) kept++ * QC_HASH_SIZE, op.hashes + i * QC_HASH_SIZE, QC_HASH_SIZE);
+		}
+		else if (request->due != QLOG_DELETE && op.count == 1 && message.dedup_len > 0)
+		{
+			QlogTarget	target = stage_revised_target(&op, request->due, side);
+			QcOp	   *staged = &qlog_stage_edit(number)->op;
+
+			staged->kind = target.side == 0 ? QC_OP_PUSH : QC_OP_DELAY;
+			staged->partition = target.side == 0 ? target.partition : target.side;
+			staged->delay = (QcDelay) {.partition = target.side == 0 ? 0 : target.partition, .due = target.due};
+			return;
+		}
+		else if (request->due != QLOG_DELETE)
+			qc_frame_put(&move, &message);
+	}
+	if (kept == op.count)
+		return;
+	stage_shrink_push(number, frames, keep.len, hashes, kept);
+	qc_reader_init(&r, moving, move.len);
+	while (qc_frame_get(&r, &message, NULL) == QC_OK)
+	{
+		QlogTarget	target = stage_revised_target(&op, stage_revision(&op, &message)->due, side);
+
+		(op.moved ? qlog_stage_moved : qlog_stage_message) (&target, &message);
+	}
+}
+
+void
+qlog_stage_revise_pushes(uint64 (*side) (uint64 queue))
+{
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog revised push", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(context);
+
+	for (uint32 i = 0, nops = qlog_stage.nops; i < nops; i++)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (qlog_staged_messages(qlog_stage_op(i)))
+			stage_revise_push(i, side);
+		MemoryContextReset(context);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(context);
+}

@@ -1,0 +1,73 @@
+/*
+ * stage_finish.h
+ *		The deletes and reschedules that the current transaction has asked for.
+ *
+ * A request names a message and what is to become of it. The effect depends on the message's state
+ * at PRE_COMMIT, so pg/message/finish_commit.c makes the operations only then. Requests are never
+ * changed: a later one overrides an earlier one, so a rollback just cuts the list.
+ */
+#ifndef QLOG_XACT_STAGE_FINISH_H
+#define QLOG_XACT_STAGE_FINISH_H
+
+#include "pg/xact/stage.h"
+
+#define QLOG_ALL_GROUPS QC_NO_GROUP
+#define QLOG_DELETE		0		/* in the place of a due time */
+
+/* One request. The first two fields are the key of its chain. */
+typedef struct QlogFinish
+{
+	uint64		queue;
+	uint8		id[QC_ID_SIZE];
+	uint64		partition;		/* or delay side queue; 0 for a push of this transaction */
+	uint64		position;
+	int64		due;			/* microseconds since the Unix epoch, or QLOG_DELETE */
+	uint32		group;			/* id, or QLOG_ALL_GROUPS */
+	uint32		previous;		/* index + 1 of the previous request with this key */
+	uint8		holders;		/* groups that had not finished the message */
+	bool		delayed;		/* the message was in the delay side queue */
+	bool		traced;
+	bool		whole;			/* with the earlier requests, all these groups are treated alike */
+} QlogFinish;
+
+/* Append a request. May raise 25000 and 54000. */
+extern void qlog_stage_finish(const QlogFinish *request);
+
+/*
+ * Return the request that is in force for a message and a group, or NULL. With QLOG_ALL_GROUPS
+ * that is the newest for any group. A request follows a delayed message into its partition. The
+ * pointer is valid until the next request is staged. Never allocates, so a lock may be held.
+ */
+extern const QlogFinish *qlog_stage_find_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position,
+												uint64 group);
+
+/* Is there such a request among the first `before`? If so, *due is set. A statement thus ignores its own. */
+extern bool qlog_stage_finished(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group,
+								uint32 before, int64 *due);
+
+/* The number of requests so far. */
+static inline uint32
+qlog_stage_finishes(void)
+{
+	return qlog_stage.nfinishes;
+}
+
+/* Does the transaction delete a message with this id for all groups? Never allocates. */
+extern bool qlog_stage_deletes(uint64 queue, const uint8 *id);
+
+/* Stage the removal of one dead letter. */
+extern void qlog_stage_purge_letter(uint64 side, uint64 position);
+
+/* Forget the index at the end of the transaction. */
+extern void qlog_stage_finish_reset(void);
+
+/*
+ * At PRE_COMMIT, apply the requests for the transaction's own pushes to the staged operations.
+ * `side` returns the id of a queue's delay side queue.
+ */
+extern void qlog_stage_revise_pushes(uint64 (*side) (uint64 queue));
+
+/* Raise 0A000: the requests treat the groups of a message differently, which has no place in any of them yet. */
+extern _Noreturn void qlog_stage_refuse_split(void);
+
+#endif							/* QLOG_XACT_STAGE_FINISH_H */
