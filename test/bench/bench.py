@@ -26,6 +26,7 @@ import replication
 import retention
 import scale
 import start
+import table
 from measure import REPS, RESULTS, SECS, WORK, array, compare, doc, fill, pgbench, psql, restart, script
 
 
@@ -261,6 +262,7 @@ CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_
 CASES.update(plots.CASES, bulk=bulk.case_bulk)
 CASES.update(consumers.CASES)
 CASES.update(start.CASES)
+CASES.update(table.CASES)
 
 GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk", *consumers.CASES],
           "all": [name for name in CASES if name != "holds"]}

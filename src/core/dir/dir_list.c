@@ -265,7 +265,7 @@ dir_expected_in_log(const DirName *name)
 	uint64_t	id;
 
 	return name->is_directory || qc_name_parse_file(name->text, "qlog", &id) ||
-		qc_name_parse_file(name->text, "qidx", &id) ||
+		qc_name_parse_file(name->text, "qidx", &id) || qc_name_parse_file(name->text, "qids", &id) ||
 		qc_name_parse_file(name->text, "qhsh", &id) || strstr(name->text, ".cut.") != NULL ||
 		strstr(name->text, ".bad.") != NULL ||
 		(strncmp(name->text, "dirx-", 5) == 0 && dir_name_ends_with(name->text, ".qdx"));

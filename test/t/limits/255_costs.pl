@@ -48,6 +48,10 @@ $node->sql(q{
 my $ten = q{array(select i::text from generate_series(1, 10) i)};
 my $push_own = "select queue_push_batch('leased', $ten, array_fill('own'::text, '{10}'))";
 my $lease = "select queue_purge('leased', 'own'); $push_own; select leased('leased')";
+
+# The first search after many pushes indexes their ids for all sessions, and the filler makes that worth saving.
+my $indexed = q{select queue_push('q', to_json(string_agg(md5(i::text), ''))) from generate_series(1, 30000) i;
+	select queue_peek_message('q', gen_random_uuid()); select queue_push('q', '1')};
 my $letter = q{select queue_push('dead', '1', 'own'); select queue_reject(leased('dead')); select message_id from qlog_dead_letters order by died_at desc limit 1};
 
 # [ STATEMENT, before => SQL, after => SQL, grows => 'contents queues' ]. The last value of `before` takes the place of each ? in the statement.
@@ -98,8 +102,12 @@ my @cases = (
 	[q{select queue_peek('q', 'p')}],
 	[q{select queue_peek('q', '', 500)}],
 	[ q{select queue_peek('q', '', from_time => '?')}, before => q{select queue_push('q', '1'); select now() - interval '1 ms'} ],
-	[ q{select queue_peek_message('q', '?')}, before => q{select queue_push('q', '1')}, grows => 'contents' ],
-	[ q{select queue_cancel('q', '?')}, before => q{select queue_push('q', '1')}, grows => 'contents' ],
+	[ q{select queue_peek_message('q', '?')}, before => $indexed ],
+	[ q{select payload from qlog_messages where queue = 'q' and message_id = '?'}, before => $indexed ],
+	[q{select payload from qlog_messages where queue = 'q' limit 10}],
+	[q{select count(*) from qlog_messages where queue = 'done'}],
+	[ q{select count(*) from qlog_messages}, grows => 'contents queues' ],
+	[ q{select queue_cancel('q', '?')}, before => $indexed ],
 	[ q{select queue_cancel('q', '?')}, before => q{select queue_push('q', '1', delay => '1 day')} ],
 	[ q{select queue_cancel_delayed('later', 'own')}, before => q{select queue_push('later', '1', 'own', delay => '1 day')} ],
 	[q{select queue_cancel_delayed('later', 'none')}],
