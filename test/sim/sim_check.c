@@ -81,6 +81,20 @@ count_fresh(const Found *found, const QcPartition *partition, const QcCursor *cu
 	return count;
 }
 
+/* With partition_concurrency, a named partition is ready exactly if it has a message and a free place. */
+static void
+check_concurrency(Found *found, const QcCursor *cursor, CursorCounts counts)
+{
+	const QcPartition *partition = QC_AT(found->st, QcPartition, cursor->partition);
+	const QcQueue *queue = QC_AT(found->st, QcQueue, partition->queue);
+	int64_t		places = queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
+	bool		has_place = counts.leased < places && counts.leased < found->st->max_leased;
+
+	if (places > 0 && partition->name_len > 0 && partition->purges == queue->purges && queue->recheck == 0)
+		expect(found, "the readiness of a concurrent partition", cursor->is_ready,
+			   has_place && (counts.retry > 0 || count_fresh(found, partition, cursor) > 0));
+}
+
 static void
 check_cursor(Found *found, QcCursor *cursor)
 {
@@ -97,7 +111,10 @@ check_cursor(Found *found, QcCursor *cursor)
 
 	/* Lists of what is gone were emptied at once. */
 	if (group->state != QC_GROUP_DEAD && QC_AT(st, QcQueue, group->queue)->state != QC_QUEUE_DEAD)
+	{
 		expect(found, "a cursor's place in the ready list", listed, cursor->is_ready);
+		check_concurrency(found, cursor, counts);
+	}
 	found->n[QC_CLASS_FLIGHT] += counts.flights;
 	found->n[QC_CLASS_CURSOR]++;
 }

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "core/state/acked.h"
+#include "core/state/dedup.h"
 #include "core/state/wait.h"
 
 #define QC_TABLES	11
@@ -21,7 +22,7 @@
 static void
 state_table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
 {
-	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 2048, 1024, 64};
+	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 2048, 1024, 1024};
 
 	for (int i = 0; i < QC_TABLES; i++)
 	{
@@ -34,7 +35,7 @@ state_table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
 	}
 }
 
-/* Return the bytes of the fixed part: QcState, the buckets, the waiters and the ring of acks. */
+/* Return the bytes of the fixed part: QcState, the buckets, the waiters, the ring of acks and the dedup ids. */
 static uint64_t
 state_fixed_size(const QcStateConfig *config)
 {
@@ -45,13 +46,13 @@ state_fixed_size(const QcStateConfig *config)
 	for (int i = 0; i < QC_TABLES; i++)
 		bytes += (uint64_t) sizes[i] * sizeof(QcRef);
 	bytes += (uint64_t) config->max_waiters * sizeof(QcWaiter);
-	return bytes + qc_acked_size(config->state_bytes);
+	return bytes + qc_acked_size(config->state_bytes) + qc_dedup_size(config->dedup_bytes);
 }
 
 uint64_t
 qc_state_size(const QcStateConfig *config)
 {
-	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, config->dedup_bytes};
+	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, qc_dedup_claim_bytes(config->dedup_bytes)};
 
 	return qc_mem_block_size(state_fixed_size(config), budgets);
 }
@@ -61,12 +62,13 @@ qc_state_init(void *block, const QcStateConfig *config)
 {
 	QcState    *st = block;
 	uint64_t	fixed = state_fixed_size(config);
+	uint64_t	dedups_at = fixed - qc_dedup_size(config->dedup_bytes);
 	uint64_t	at = (sizeof(QcState) + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
 	uint32_t	sizes[QC_TABLES];
-	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, config->dedup_bytes};
+	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, qc_dedup_claim_bytes(config->dedup_bytes)};
 	QcTable    *tables[QC_TABLES];
 
-	memset(block, 0, fixed);
+	memset(block, 0, dedups_at);
 	qc_mem_init(&st->mem, qc_state_size(config), fixed, budgets);
 	tables[0] = &st->queue_names;
 	tables[1] = &st->queue_ids;
@@ -78,7 +80,7 @@ qc_state_init(void *block, const QcStateConfig *config)
 	tables[7] = &st->delayed_ids;
 	tables[8] = &st->sleep.chunks;
 	tables[9] = &st->delayed_targets;
-	tables[10] = &st->dedups;
+	tables[10] = &st->dedups.claims;
 	state_table_sizes(config, sizes);
 	for (int i = 0; i < QC_TABLES; i++)
 	{
@@ -91,8 +93,9 @@ qc_state_init(void *block, const QcStateConfig *config)
 	st->waiters = at;
 	st->nwaiters = config->max_waiters;
 	at += (uint64_t) st->nwaiters * sizeof(QcWaiter);
-	assert(at % sizeof(uint64_t) == 0 && at + qc_acked_size(config->state_bytes) == fixed);
+	assert(at % sizeof(uint64_t) == 0 && at + qc_acked_size(config->state_bytes) == dedups_at);
 	qc_acked_init(st, at, config->state_bytes);
+	qc_dedup_init(st, dedups_at, config->dedup_bytes);
 	st->rest_until = INT64_MIN;
 	st->row_members = QC_ROW_MEMBERS;
 	st->next_queue_id = 1;

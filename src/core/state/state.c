@@ -17,7 +17,7 @@
 #include "core/state/wait.h"
 
 /* An object must fit the bytes that its class hands out. */
-_Static_assert(sizeof(QcQueue) <= 640, "queue");
+_Static_assert(sizeof(QcQueue) <= 704, "queue");
 _Static_assert(sizeof(QcGroup) <= QC_BYTES_GROUP, "group");
 _Static_assert(sizeof(QcPartition) <= 192, "partition");
 _Static_assert(sizeof(QcCursor) <= 112, "cursor");
@@ -30,7 +30,7 @@ _Static_assert(sizeof(QcUnsettledItem) <= 64, "open item");
 _Static_assert(sizeof(QcSideItem) <= 64, "lane item");
 _Static_assert(sizeof(QcLog) <= 256, "log");
 _Static_assert(sizeof(QcTimer) <= 32, "timer");
-_Static_assert(sizeof(QcAlter) <= 192, "alter");
+_Static_assert(sizeof(QcAlter) <= 208, "alter");
 _Static_assert(sizeof(QcGrant) <= 16, "grant");
 _Static_assert(sizeof(QcIndexEntry) <= 48, "index entry");
 _Static_assert(sizeof(QcWaiter) % QC_REF_UNIT == 0, "waiter");
@@ -285,8 +285,7 @@ qc_partition_ordered(const QcState *st, const QcPartition *partition)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 
-	return partition->id != queue->default_partition_id ||
-		queue->options.value[QC_OPT_ORDERED] != 0;
+	return qc_options_ordered(&queue->options, partition->id != queue->default_partition_id);
 }
 
 static QcLink *

@@ -26,6 +26,7 @@
 
 #include "core/format/effect.h"
 #include "core/format/options.h"
+#include "core/state/dedup_table.h"
 #include "core/state/links.h"
 #include "core/state/root.h"
 
@@ -164,6 +165,8 @@ typedef struct QcQueue
 	uint32_t	nalters;		/* unsettled entries that alter it */
 	uint32_t	next_group;		/* id that the next group gets */
 	uint32_t	creating;		/* credited groups that are not live yet */
+	uint64_t	recheck;		/* partition id at which core/delivery/recheck.h goes on, 0 = done;
+								 * never stored */
 	QcOptions	options;
 	uint64_t	acked;
 	uint64_t	nacked;
@@ -178,7 +181,6 @@ typedef struct QcQueue
 	uint64_t	unread;			/* messages that retention has removed before every group had
 								 * finished them */
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
-	QcList		dedups;			/* settled ones, oldest first, through QcDedup.link */
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
 								 * stored */
 	int64_t		bytes_counted;	/* last_push when that was found out; never stored */
@@ -551,7 +553,6 @@ typedef struct QcUnsettled
 	uint8_t		moved;			/* recovery: its messages were in the queue before, in the delay
 								 * side queue */
 	uint32_t	pid;			/* of its backend, for views; 0 after recovery */
-	QcRef		dedups;			/* through QcDedup.link */
 	QcDirty		dirty;
 } QcUnsettled;
 
@@ -626,8 +627,6 @@ typedef struct QcState
 
 	uint64_t	directory_id;
 	bool		replicating;	/* the server has or may get standbys, for good (travel.h) */
-	bool		dedups_unchecked;	/* a follower has entered them (dedup.h); never stored */
-	bool		dedups_lacking; /* ... and has lacked memory for some */
 	uint32_t	shards;			/* shared logs of the directory, 0 = each queue has its own (log.h) */
 	uint32_t	nepochs;
 	uint32_t	max_leased;		/* qlog.max_leases_per_cursor */
@@ -647,11 +646,10 @@ typedef struct QcState
 	QcTable		side_items;		/* by side queue and position */
 	QcTable		delayed_ids;	/* items of delay side queues, by the hash of their message id */
 	QcTable		delayed_targets;	/* their timers, by the partition that they will enter */
-	QcTable		dedups;			/* dedup.h */
-	uint64_t	dedup_queue;	/* id of the queue at which qc_dedup_sweep resumes; 0 = the first */
 
 	QcList		queues;
 	QcRef		queue_tree;		/* the same by id (walk.h) */
+	uint64_t	recheck_queue;	/* no queue with a lower id has `recheck` set; 0 = none has */
 	QcList		exhausted;		/* flights to be moved to the dead letters, through of_lease */
 	QcList		decided;		/* joint ones whose decision is not logged yet, by seq */
 	QcRef		logs;			/* all logs, through QcLog.next */
@@ -711,6 +709,7 @@ typedef struct QcState
 	QcSuccession successions[QC_SUCCESSIONS];
 
 	uint64_t	index_bytes_limit;
+	QcDedups	dedups;			/* dedup.h */
 } QcState;
 
 #define QC_AT(st, type, ref) ((type *) qc_mem_at(&(st)->mem, (ref)))
@@ -873,7 +872,13 @@ extern uint64_t qc_hash_name(uint64_t scope, const char *name, size_t len);
 static inline uint32_t
 qc_cursor_room(const QcState *st, const QcCursor *cursor)
 {
-	return st->max_leased > cursor->nleased ? st->max_leased - cursor->nleased : 0;
+	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
+	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
+	uint32_t	limit = (uint32_t) queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
+
+	if (limit == 0 || limit > st->max_leased || partition->id == queue->default_partition_id)
+		limit = st->max_leased;
+	return limit > cursor->nleased ? limit - cursor->nleased : 0;
 }
 
 /* Put an object into a table; next is its chain field. */
@@ -899,7 +904,7 @@ qc_hash_id(uint64_t id)
 static inline bool
 qc_queue_delivers(const QcQueue *queue)
 {
-	return (queue->flags & QC_QUEUE_NO_POP) == 0 && queue->handover == 0 && !queue->changing;
+	return (queue->flags & QC_QUEUE_NO_POP) == 0 && queue->handover == 0 && !queue->changing && queue->recheck == 0;
 }
 
 /* Does the group have partitions left to scan? */

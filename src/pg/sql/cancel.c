@@ -27,11 +27,11 @@
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/dedup.h"
 
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/side_queue.h"
-#include "core/state/dedup.h"
 #include "core/state/share.h"
 #include "core/state/succession.h"
 
@@ -172,10 +172,7 @@ static void
 cancel_forget_dedup(const Cancel *cancel, const CancelItem *item)
 {
 	qlog_flush(cancel->seq);
-	qlog_lock_state();
-	qc_dedup_forget(qlog_state, item->dedup_partition, item->hash, item->id, qlog_now(),
-					cancel->queue.options.value[QC_OPT_DEDUP_WINDOW]);
-	qlog_unlock_state();
+	qlog_dedup_forget(item->dedup_partition, item->hash, item->id, cancel->queue.options.value[QC_OPT_DEDUP_WINDOW]);
 }
 
 static void

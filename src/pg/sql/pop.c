@@ -12,6 +12,7 @@
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
@@ -35,7 +36,10 @@
 #include "pg/sql/procedure.h"
 #include "pg/trace/capture.h"
 
-/* Arguments. queue_next has lease_id second and no auto_ack, so those in between move up by one. */
+/*
+ * Arguments. queue_next has lease_id second and no auto_ack, so those in between move up by one. The
+ * longer declarations end with per_partition, and take every count as a bigint.
+ */
 enum
 {
 	ARG_QUEUE,
@@ -48,7 +52,9 @@ enum
 	ARG_AUTO_ACK,
 	ARG_MAX_PARTITIONS,
 	ARG_MAX_BYTES,
-	ARG_FAIR					/* only with several queues */
+	ARG_FAIR,					/* only with several queues */
+	ARG_PER_PARTITION,
+	ARG_NEXT_PER_PARTITION = ARG_PER_PARTITION + 2	/* behind acked and messages */
 };
 
 enum
@@ -85,6 +91,7 @@ typedef struct PopCall
 	Pop			pop;
 	PopForm		form;
 	bool		several;		/* the first argument is an array */
+	bool		longer;			/* the declaration has per_partition */
 	QlogSource *sources;		/* the queues, in the order given */
 	uint8		order[QLOG_WAIT_QUEUES];	/* indexes into sources, in the order of trial */
 	uint32		norder;
@@ -99,16 +106,29 @@ typedef struct PopCall
 	QlogJsonArray array;
 } PopCall;
 
-/* Check the arguments max_partitions and max_bytes. pop->batch must be set. */
-static void
-pop_limits(FunctionCallInfo fcinfo, Pop *pop)
+/* Return a count, cut down to `most`. NULL stands for `fallback`. */
+static uint32
+pop_count(FunctionCallInfo fcinfo, const PopCall *call, int n, const char *name, uint32 fallback, uint32 most)
 {
-	int32		partitions = PG_ARGISNULL(ARG_MAX_PARTITIONS) ? PG_INT32_MAX :
-		PG_GETARG_INT32(ARG_MAX_PARTITIONS);
+	int64		count = !qlog_arg_given(fcinfo, n) ? fallback : call->longer ? PG_GETARG_INT64(n) : PG_GETARG_INT32(n);
 
-	if (partitions < 1)
-		qlog_arg_invalid("max_partitions", "It must be at least 1.");
-	pop->max_partitions = Min((uint32) partitions, Min(pop->batch, POP_RUNS_MAX));
+	if (count < 1)
+		qlog_arg_invalid(name, "It must be at least 1.");
+	return (uint32) Min(count, most);
+}
+
+/* Check the arguments that limit the batch. */
+static void
+pop_limits(FunctionCallInfo fcinfo, PopCall *call)
+{
+	Pop		   *pop = &call->pop;
+	bool		next = call->form == FORM_NEXT;
+	int			per_partition = next ? ARG_NEXT_PER_PARTITION : ARG_PER_PARTITION;
+
+	call->longer = PG_NARGS() > per_partition;
+	pop->batch = pop_count(fcinfo, call, ARG_BATCH + next, "batch", 1, Min(BATCH_MAX, qlog_max_leases_per_cursor));
+	pop->max_partitions = pop_count(fcinfo, call, ARG_MAX_PARTITIONS, "max_partitions", pop->batch, Min(pop->batch, POP_RUNS_MAX));
+	pop->per_partition = pop_count(fcinfo, call, per_partition, "per_partition", pop->batch, pop->batch);
 	if (PG_ARGISNULL(ARG_MAX_BYTES))
 		return;
 	if (PG_GETARG_INT64(ARG_MAX_BYTES) < 1)
@@ -123,17 +143,13 @@ pop_arguments(FunctionCallInfo fcinfo, PopCall *call)
 	Pop		   *pop = &call->pop;
 	bool		next = call->form == FORM_NEXT;
 	int			shift = next ? 1 : 0;
-	int32		batch = PG_ARGISNULL(ARG_BATCH + shift) ? 1 : PG_GETARG_INT32(ARG_BATCH + shift);
 
 	pop->group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP + shift);
 	if (!PG_ARGISNULL(ARG_WAIT + shift))
 		call->wait_us = qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_WAIT + shift), "wait", 0, 365 * QC_DAY);
 	if (!next)
 		call->wait_us = Min(call->wait_us, (int64) qlog_max_pop_wait * 1000);
-	if (batch < 1)
-		qlog_arg_invalid("batch", "It must be at least 1.");
-	pop->batch = (uint32) Min(Min(batch, BATCH_MAX), qlog_max_leases_per_cursor);
-	pop_limits(fcinfo, pop);
+	pop_limits(fcinfo, call);
 	pop->by_partition = !PG_ARGISNULL(ARG_PARTITION + shift);
 	if (pop->by_partition)
 		pop->partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION + shift));
@@ -416,11 +432,16 @@ pop_begin(FunctionCallInfo fcinfo, PopCall *call)
 {
 	QlogSource *sources = call->sources;
 	uint32		nsources;
+	Datum		queues = PG_GETARG_DATUM(ARG_QUEUE);
 
 	qlog_enter(form_names[call->form]);
 	qlog_require(fcinfo, ARG_QUEUE, call->several ? "queues" : "queue");
 	pop_arguments(fcinfo, call);
-	nsources = qlog_sources_get(PG_GETARG_DATUM(ARG_QUEUE), call->several, sources);
+
+	/* A qlog_queue_list holds the text of an array. */
+	if (call->longer && call->several)
+		queues = OidInputFunctionCall(F_ARRAY_IN, TextDatumGetCString(queues), TEXTOID, -1);
+	nsources = qlog_sources_get(queues, call->several, sources);
 
 	/* A queue or group that only this transaction sees has no committed messages. */
 	for (uint32 i = 0; i < nsources; i++)
