@@ -113,6 +113,21 @@ SELECT pg_temp.move('del groups', now() + '1 h', 'g6');
 SELECT pg_temp.move('del groups', now(), 'g6');
 SELECT pg_temp.drain('del groups', 'slow'), pg_temp.drain('del groups');
 
+-- A delete frees the dedup id, also for its own transaction. A reschedule keeps it.
+SELECT queue_push('del', '"k1"', dedup_id => 'k') AS k \gset
+SELECT count(*) FROM queue_reschedule('del', ARRAY[:'k'::uuid], now() + '1 h');
+SELECT queue_push('del', '"twin"', dedup_id => 'k') = :'k' AS kept;
+SELECT count(*) FROM queue_delete('del', ARRAY[:'k'::uuid]);
+SELECT queue_push('del', '"k2"', dedup_id => 'k') AS k \gset
+BEGIN;
+SELECT count(*) FROM queue_delete('del', ARRAY[:'k'::uuid]);
+SELECT queue_push('del', '"k3"', dedup_id => 'k') AS k \gset
+SELECT count(*) FROM queue_delete('del', ARRAY[:'k'::uuid]);
+SELECT queue_push('del', '"k4"', dedup_id => 'k', delay => '1 h') AS k \gset
+SELECT count(*) FROM queue_reschedule('del', ARRAY[:'k'::uuid], now());
+COMMIT;
+SELECT queue_push('del', '"twin"', dedup_id => 'k') = :'k' AS kept, pg_temp.drain('del');
+
 -- A message that is gone by COMMIT fails a transaction with other work.
 SELECT pg_temp.push('del', n) FROM unnest('{lost 1,lost 2}'::text[]) n;
 BEGIN;

@@ -332,7 +332,10 @@ work_delete(Node *node)
 	}
 	(void) qc_claim_add(st, &txn->claim, (uint32_t) txn->xid, item.partition, item.first);
 	if (finish.group != QC_NO_GROUP && flight == NULL)
+	{
 		stage_effect(QC_EFFECT_OFFER, &(QcOffer) {item.partition, finish.group, fetch, (uint32_t) (item.first + 1 - fetch)}, NULL, 0, 0);
+		stage_needs((uint32_t) (item.first + 1 - fetch), 0);
+	}
 	stage_effect(QC_EFFECT_FINISH, &finish, &item, sizeof(item), 1);
 	if (work_log(node, txn))
 		node->m.committing[slot] = node->cluster->ntxns;

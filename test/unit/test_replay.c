@@ -592,7 +592,7 @@ finish_something(void)
 	QcHolders	found;
 	const QcHolder *holder;
 
-	if (partition == NULL || partition->next == 0)
+	if (partition == NULL || partition->next == 0 || play.nopen == OPENS_MAX)
 		return;
 	item.partition = partition->id;
 	item.first = partition->next - 1 - below(partition->next < 8 ? partition->next : 8);
@@ -606,7 +606,10 @@ finish_something(void)
 
 		finish = (QcFinish) {.group = holder->group->id, .due = (int64_t) below(3) * (CLOCK / 2 + 3600000000 * (int64_t) below(2))};
 		if (holder->flight == NULL)
+		{
 			stage_effect(QC_EFFECT_OFFER, &(QcOffer) {item.partition, finish.group, fetch, (uint32_t) (item.first + 1 - fetch)}, NULL, 0, 0);
+			stage_needs((uint32_t) (item.first + 1 - fetch), 0);
+		}
 	}
 	stage_effect(QC_EFFECT_FINISH, &finish, &item, sizeof(item), 1);
 	(void) log_joint();

@@ -581,7 +581,7 @@ finish_stage_copies(Finisher *f)
 		if (copy->target.due > qlog_now())
 			copy->target.side = qlog_delay_side(&queue, name);
 		qlog_fetch(&copy->loc, &message, &created_at);
-		qlog_stage_moved(&copy->target, &message);
+		qlog_stage_rescheduled(&copy->target, &message);
 	}
 }
 

@@ -227,7 +227,7 @@ stage_revise_push(uint32 number, uint64 (*side) (uint64 queue))
 			qc_frame_put(&keep, &message);
 			memcpy(hashes + (size_t) kept++ * QC_HASH_SIZE, op.hashes + i * QC_HASH_SIZE, QC_HASH_SIZE);
 		}
-		else if (request->due != QLOG_DELETE && op.count == 1 && message.dedup_len > 0)
+		else if (request->due != QLOG_DELETE && op.dedup)
 		{
 			QlogTarget	target = stage_revised_target(&op, request->due, side);
 			QcOp	   *staged = &qlog_stage_edit(number)->op;
