@@ -19,6 +19,7 @@ import consumers
 import costs
 import curves
 import holds
+import neighbours
 import picture
 import plots
 import reclaim
@@ -261,8 +262,9 @@ CASES = {"push": case_push, "batch": case_batch, "pop": case_pop, "joint": case_
 CASES.update(plots.CASES, bulk=bulk.case_bulk)
 CASES.update(consumers.CASES)
 CASES.update(start.CASES)
+CASES.update(neighbours=neighbours.case_neighbours)
 
-GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk", *consumers.CASES],
+GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk", "neighbours", *consumers.CASES],
           "all": [name for name in CASES if name != "holds"]}
 
 

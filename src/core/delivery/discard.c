@@ -11,6 +11,7 @@
 #include "core/delivery/retain.h"
 #include "core/delivery/standing.h"
 #include "core/state/range.h"
+#include "core/state/share.h"
 
 /*
  * Is the position still ahead of the group? If only the times of the messages could tell, the
@@ -62,6 +63,19 @@ qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position, int
 			wanted = true;
 	}
 	return wanted;
+}
+
+QcStatus
+qc_discard_check_share(QcState *st, const QcPartition *partition, uint64_t position, QcError *err)
+{
+	if (partition->side != QC_SIDE_NONE)
+		return QC_OK;
+	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL; cursor = QC_AT(st, QcCursor, cursor->next))
+	{
+		if (qc_cursor_flight(st, cursor, position) != NULL)
+			return QC_OK;
+	}
+	return qc_share_check_gap(st, partition, err);
 }
 
 /* A replay may not know the partition any more, because a later entry has dropped it. */

@@ -26,6 +26,12 @@
 extern bool qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position, int64_t pushed_at);
 
 /*
+ * Return QC_FULL if cancelling it would take the queue beyond its share of memory. Only a ready message
+ * can: the others free more than their gap takes.
+ */
+extern QcStatus qc_discard_check_share(QcState *st, const QcPartition *partition, uint64_t position, QcError *err);
+
+/*
  * Apply a cancel effect, which needs one range object. Returns QC_DAMAGED if the partition has no
  * such position.
  */
