@@ -43,6 +43,7 @@ queue_set(PG_FUNCTION_ARGS)
 {
 	QlogName	name;
 	QlogQueue	queue;
+	QcOptions	before;
 
 	qlog_enter("queue_set()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
@@ -50,8 +51,10 @@ queue_set(PG_FUNCTION_ARGS)
 	qlog_require(fcinfo, ARG_VALUE, "value");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_alter_begin(name, false, ShareUpdateExclusiveLock, &queue);
+	before = queue.options;
 	qlog_options_set(&queue.options, TextDatumGetCString(PG_GETARG_DATUM(ARG_OPTION)),
 					 TextDatumGetCString(PG_GETARG_DATUM(ARG_VALUE)));
+	qlog_options_warn_of_zero(&before, &queue.options);
 	qlog_alter_stage(&queue, name);
 	PG_RETURN_VOID();
 }
