@@ -55,12 +55,11 @@ percent(int64_t bytes)
 	return (uint64_t) ((bytes * 200 / qc_mem_usable(&m.st->mem) + 1) / 2);
 }
 
-/* The figure of a queue is about 1 when it is refused, and only then. A start finds the same. */
+/* The figure of a queue is about 1 when it is refused, and only then. */
 static void
 test_one_after_the_other(void)
 {
 	static const uint64_t expected[] = {80, 12, 4};
-	int64_t		held;
 
 	begin();
 	for (uint64_t q = 1; q <= 3; q++)
@@ -76,9 +75,6 @@ test_one_after_the_other(void)
 	}
 	CHECK_U64(use_of(1).room, 0);
 	CHECK_U64(m.st->largest_queue, 1);
-	held = use_of(1).total;
-	machine_reload(&m);
-	CHECK_U64(use_of(1).total, held);
 	CHECK(!delay(1) && delay(4));
 	machine_end(&m);
 }

@@ -4,7 +4,7 @@
  *
  * A queue may grow while it holds less than the share. The share is the same for all queues, and falls
  * with the square of the free room. So the queue that holds most stops first, and always leaves room
- * for smaller ones: one queue alone stops at 80%, a second at 12% more, and twenty leave 5% free.
+ * for smaller ones: one queue alone stops at 80%, a second at 12% more, and twenty at once leave 5%.
  *
  * A queue beyond the share must still be able to empty itself. It may therefore hold a sixteenth of the
  * share in each kind, whatever else it holds. For flights and leases that goes for each of its groups.
