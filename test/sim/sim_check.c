@@ -4,6 +4,7 @@
  */
 #include "sim_server.h"
 
+#include "core/delivery/letters.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
@@ -121,8 +122,13 @@ check_lane(Found *found, const QcPartition *partition)
 		ref = item->of_side.next;
 	}
 	expect(found, "messages of a lane", partition->side == QC_SIDE_NONE ? 0 : partition->nitems, live);
-	if (partition->side == QC_SIDE_DEAD)
-		found->dead += live;
+	if (partition->side != QC_SIDE_DEAD)
+		return;
+	live = 0;
+	for (uint64_t first, end = 0; qc_letters_next(st, partition, end, &first, &end);)
+		live += (uint32_t) (end - first);
+	expect(found, "letters of a side queue", partition->visible, live);
+	found->dead += live;
 }
 
 static void
@@ -285,7 +291,10 @@ check_opens(Found *found)
 		 unsettled = QC_AT(st, QcUnsettled, unsettled->all.next))
 	{
 		for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
+		{
 			found->n[QC_CLASS_UNSETTLED_ITEM]++;
+			found->n[QC_CLASS_PENDING] += QC_AT(st, QcUnsettledItem, ref)->spare != 0;
+		}
 		found->n[QC_CLASS_UNSETTLED]++;
 	}
 	for (QcUnsettled *unsettled = QC_AT(st, QcUnsettled, st->decided.head); unsettled != NULL;

@@ -7,6 +7,7 @@
 #include "core/apply/sweep.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"
 #include "core/state/block.h"
 #include "core/state/index.h"
@@ -60,7 +61,7 @@ evict_examine(QcState *st, const QcPartition *partition, uint32_t *cost)
 	uint32_t	nranges = 0;
 
 	if ((partition->flags & QC_PARTITION_STORED_FLAGS) != QC_PARTITION_NAMED || partition->pins > 0 ||
-		partition->aimed > 0 || partition->pending.head != 0 || !evict_row_is_stored(st, &partition->dirty))
+		partition->pending.head != 0 || !evict_row_is_stored(st, &partition->dirty))
 		return false;
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
@@ -116,7 +117,8 @@ evict_ages(QcState *st, const QcPartition *partition)
 
 	if (qc_partition_start(st, partition) >= partition->stable)
 	{
-		ages.at[QC_AGE_IDLE] = qc_partition_idle_since(partition);
+		if (!qc_side_may_aim_at(st, partition))
+			ages.at[QC_AGE_IDLE] = qc_partition_idle_since(partition);
 		return ages;
 	}
 	ages.at[QC_AGE_ANY_PUSH] = partition->last_push;

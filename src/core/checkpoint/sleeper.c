@@ -21,7 +21,6 @@
 #define PARTITION_BYTES		78	/* of a named partition, without its name and ranges */
 #define RANGE_BYTES			22
 #define CURSOR_BYTES		21	/* without flights */
-#define ITEM_TARGET_AT		3
 
 /* One row of a sleeper. */
 typedef struct SleeperRow
@@ -256,10 +255,7 @@ qc_sleeper_load(void *state, const uint8_t *key, size_t key_len, const uint8_t *
 
 	if (status != QC_OK || (key_len == 17 && key[0] == QC_ROW_CURSOR && qc_partition_sleeps(st, qc_row_id(key + 1))))
 		return status;
-	if (key_len == 17 && key[0] == QC_ROW_SIDE_ITEM && value_len >= ITEM_TARGET_AT + 8)
-		status = sleeper_load_again(st, qc_load_u64(value + ITEM_TARGET_AT), err);
-	if (status == QC_OK)
-		status = qc_rows_load_unlinked(st, &partition, key, key_len, value, value_len, err);
+	status = qc_rows_load_unlinked(st, &partition, key, key_len, value, value_len, err);
 	st->sleep.loading = QC_REF(st, partition);
 	return status;
 }

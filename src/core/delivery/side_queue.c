@@ -2,8 +2,7 @@
  * side_queue.c
  *		Side queues: their lists of items.
  *
- * Invariants: items are in ascending order of position; nitems is the number of live ones, and
- * QcQueue.dead the sum over the dead side queues of the queue.
+ * Invariants: items are in ascending order of position; nitems is the number of live ones.
  */
 #include "core/delivery/side_queue.h"
 
@@ -18,6 +17,7 @@
 #include "core/state/timer.h"
 
 #define OF_SIDE offsetof(QcSideItem, of_side)
+#define AIM_STEPS 32			/* through a bucket that is shared with a target of many messages */
 
 static QcRef *
 side_position_bucket(QcState *st, const QcPartition *side, uint64_t position)
@@ -63,12 +63,24 @@ qc_side_add(QcState *st, QcPartition *side, uint64_t position, bool credited)
 void
 qc_side_aim(QcState *st, QcSideItem *item, uint64_t target)
 {
-	QcPartition *partition = qc_partition_by_id(st, target);
+	const QcPartition *side = QC_AT(st, QcPartition, item->side);
+	QcQueue    *queue = QC_AT(st, QcQueue, side->queue);
 
 	assert(item->target == 0);
 	item->target = target;
-	if (partition != NULL)
-		partition->aimed++;
+	if (side->side == QC_SIDE_DEAD && (queue->nnotes++ == 0 || target > queue->newest_noted))
+		queue->newest_noted = target;
+}
+
+bool
+qc_side_may_aim_at(QcState *st, const QcPartition *partition)
+{
+	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
+	const QcSideItem *item = queue->delay_partition == 0 ? NULL : qc_by_target_first(st, partition->id);
+
+	for (int i = 0; i < AIM_STEPS && item != NULL && item->target != partition->id; i++)
+		item = qc_by_target_next(st, item);
+	return item != NULL || (queue->nnotes > 0 && partition->id <= queue->newest_noted);
 }
 
 static QcRef *
@@ -77,7 +89,7 @@ side_hash_bucket(QcState *st, uint32_t hash)
 	return qc_table_bucket(st, &st->delayed_ids, qc_hash_id(hash));
 }
 
-/* Dead letters are not entered: they keep their attempts in the place of the link. */
+/* Notes are not entered: they keep their attempts in the place of the link. */
 void
 qc_side_set_hash(QcState *st, QcSideItem *item, uint32_t hash)
 {
@@ -176,10 +188,6 @@ side_count_live(QcState *st, QcPartition *side, int change)
 		st->ndelayed += (uint64_t) (int64_t) change;
 		queue->delayed += (uint64_t) (int64_t) change;
 	}
-	if (side->side != QC_SIDE_DEAD)
-		return;
-	queue->dead += (uint64_t) (int64_t) change;
-	qc_dirty_queue(st, queue);
 }
 
 /*
@@ -193,13 +201,14 @@ side_free_item(QcState *st, QcSideItem *item)
 	QcPartition *side = QC_AT(st, QcPartition, item->side);
 	QcRef		ref = QC_REF(st, item);
 	QcRef	   *at = side_position_bucket(st, side, item->position);
-	QcPartition *target = qc_partition_by_id(st, item->target);
+	QcSleepChunk *chunk = st->sleep.count == 0 ? NULL : qc_sleep_chunk_of(st, item->target);
 
 	qc_assert_exclusive(st);
 
-	/* The item was never counted if recovery did not find its target. */
-	if (target != NULL && target->aimed > 0)
-		target->aimed--;
+	/* A target that sleeps may be idle from now on. */
+	if (chunk != NULL && chunk->ages.at[QC_AGE_IDLE] > st->last_created_at)
+		chunk->ages.at[QC_AGE_IDLE] = st->last_created_at;
+	QC_AT(st, QcQueue, side->queue)->nnotes -= side->side == QC_SIDE_DEAD;
 	while (*at != ref)
 		at = &QC_AT(st, QcSideItem, *at)->next;
 	*at = item->next;
@@ -251,6 +260,8 @@ qc_side_seek(QcState *st, QcPartition *side, uint64_t position, QcRef hint)
 		QC_AT(st, QcSideItem, hint) : NULL;
 
 	qc_assert_locked(st);
+	if (!qc_side_reaches(st, side, position))
+		return NULL;
 
 	/* Usually there is an item at the position itself. */
 	if (hint == 0 && (item = qc_side_find(st, side, position)) != NULL)
@@ -295,56 +306,4 @@ qc_side_sweep(QcState *st, QcPartition *side, uint32_t *budget)
 		side_free_item(st, item);
 	}
 	return true;
-}
-
-/*
- * Find the dead letter of an answer among the positions that its entry took. In a replay another
- * entry may have a letter for the same message, because the rollback of one is not known yet.
- */
-static QcSideItem *
-side_find_unsettled_letter(QcState *st, const QcUnsettled *unsettled, const QcPartition *side,
-						   const QcUnsettledItem *answer)
-{
-	const QcPending *pending = QC_AT(st, QcPending, unsettled->pendings);
-
-	while (pending != NULL && pending->partition != QC_REF(st, side))
-		pending = QC_AT(st, QcPending, pending->of_unsettled);
-	for (uint32_t i = 0; pending != NULL && i < pending->count; i++)
-	{
-		QcSideItem *item = qc_side_find(st, side, pending->first + i);
-
-		if (item != NULL && item->state != QC_SIDE_ITEM_LIVE && item->target == answer->partition &&
-			item->origin == answer->first)
-			return item;
-	}
-	return NULL;
-}
-
-/* The dead side queue of the item's group, for rows that do not name the side queue. */
-static QcPartition *
-side_of_group(QcState *st, const QcUnsettledItem *item)
-{
-	QcPartition *partition = qc_partition_by_id(st, item->partition);
-	QcGroup    *group = partition == NULL ? NULL :
-		qc_group_by_id(st, QC_AT(st, QcQueue, partition->queue), item->group);
-
-	return group == NULL ? NULL : qc_partition_by_id(st, group->dead_partition);
-}
-
-void
-qc_side_bind(QcState *st, QcUnsettled *unsettled)
-{
-	qc_assert_exclusive(st);
-	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
-	{
-		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
-		QcPartition *side;
-
-		if (item->kind != QC_UNSETTLED_DEAD)
-			continue;
-		side = item->side_item != 0 ? QC_AT(st, QcPartition, item->side_item) :
-			side_of_group(st, item);
-		item->side_item = side == NULL ? 0 :
-			QC_REF(st, side_find_unsettled_letter(st, unsettled, side, item));
-	}
 }

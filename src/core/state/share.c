@@ -49,19 +49,14 @@ share_idle(const int64_t held[QC_HOLDS_COUNT])
 	return idle > 0 ? idle : 0;
 }
 
-/* Dead letters count with the flights that they were, or a group could reject without end. */
 static int64_t
-share_held_of_kind(QcState *st, const QcDemand *demand)
+share_held_of_kind(const QcDemand *demand)
 {
-	const QcPartition *letters;
-
 	if (demand->kind < QC_HOLDS_FLIGHTS)
 		return (int64_t) demand->queue->held[demand->kind] * QC_REF_UNIT;
 	if (demand->kind == QC_HOLDS_LEASES)
 		return (int64_t) demand->group->nleases * QC_SHARE_LEASE;
-	letters = qc_resident_by_id(st, demand->group->dead_partition);
-	return (int64_t) demand->group->nflights * QC_SHARE_FLIGHT +
-		(letters == NULL ? 0 : letters->nitems * qc_share_item_bytes(QC_SIDE_DEAD));
+	return (int64_t) demand->group->nflights * QC_SHARE_FLIGHT;
 }
 
 /* The balance of a queue that would hold all that is not free. */
@@ -81,7 +76,7 @@ share_balance(QcState *st, const QcDemand *demand)
 	int64_t		held[QC_HOLDS_COUNT];
 
 	balance.total = share_held(st, demand->queue, held);
-	balance.of_kind = share_held_of_kind(st, demand);
+	balance.of_kind = share_held_of_kind(demand);
 	if (demand->kind == QC_HOLDS_PARTITIONS)
 		balance.factor = PARTITIONS_FACTOR;
 	else

@@ -272,7 +272,7 @@ peek_visit_messages(Peek *peek, MemoryContext row)
 		visited.loc = &peek->locs[i];
 		if (!qlog_fetch_if_there(visited.loc, &visited.message, &visited.created_at))
 			continue;			/* purged meanwhile, as if it had been before */
-		if (!peek->all && qlog_ttl_is_over(&visited.message))
+		if (!peek->all && (qlog_ttl_is_over(&visited.message) || !qc_message_is_for(&visited.message, peek->group.text, peek->group.len)))
 			continue;
 		peek->left--;
 		peek->visit(peek->context, &visited);

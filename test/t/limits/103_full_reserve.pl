@@ -89,13 +89,14 @@ $node->sql(q{select queue_drop('hog')});
 $node->poll_sql(q{select sum(objects) < 1000 from qlog_stat_memory where kind ilike 'flight%'});
 is($node->sql(q{select count(*) from queue_pop('calm', 50)}), 50, 'without the hog, batches are full again');
 
-# A consumer rejects the largest batches that it can get. Its pops stop before a reject could fail.
+# A consumer rejects the largest batches that it can get. Each reject has room.
 $node->sql(q{select count(queue_push('bad', '1')) from generate_series(1, 50000)});
-is(exhaust('bad', 10000, 'perform queue_reject(l);'), 'memory', 'every reject has room, until dead letters have filled the memory');
+$node->poll_sql(q{do $$ declare l int8; begin loop
+	select min(lease_id) into l from queue_pop('bad', 10000); exit when l is null; perform queue_reject(l); commit; end loop; end $$;
+	select dead = 50000 from qlog_stat_queues where queue = 'bad'});
 $node->sql(q{select queue_release(lease_id) from qlog_leases where queue = 'calm'});
 is($node->sql(q{select queue_reject(lease_id) from queue_pop('calm')}), 1, 'another group can still reject');
-cmp_ok($node->sql(q{select queue_purge_dead('bad')}), '>', 20000, 'the letters can be purged');
-$node->poll_sql(q{select count(*) = 100 from queue_pop('bad', 100, auto_ack => true)});
+is($node->sql(q{select queue_purge_dead('bad')}), 50000, 'the letters can be purged');
 
 # With no room for a flight, a pop finds the due retries behind many partitions with new messages, and takes them in one batch.
 $node->sql(q{select count(queue_push('wide', '0', 'p' || i)) from generate_series(1, 200) i;
@@ -123,12 +124,6 @@ foreach my $answer (qw(ack reject))
 	is(eval { $node->sql("select sum(queue_$answer(lease_id, array[message_id])) from $answer") }, $held, "one transaction can $answer them all");
 	$node->sql("select queue_drop('$answer'); select qlog_checkpoint()");
 }
-
-# Dead letters fill the smallest memory, and take the empty pages of all other kinds. The last batch can still be rejected.
-$node->append_conf('postgresql.conf', "qlog.state_memory = '4MB'");
-$node->restart;
-$node->sql("select count(queue_push('letters', '1')) from generate_series(1, 68000)");
-is(eval { exhaust('letters', 1000, 'commit; perform queue_reject(l);') }, 'memory', 'pops stop before a reject fails');
 $node->stop;
 
 done_testing();
