@@ -255,6 +255,41 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 
 ---- Messages as a table
 
+CREATE FUNCTION qlog_messages_handler() RETURNS fdw_handler
+AS 'MODULE_PATHNAME', 'qlog_messages_handler' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_messages_handler() IS
+'Internal: implements the foreign table qlog_messages.
+Only PostgreSQL calls it.
+Errors: 42501, 0A000 (a row lock, or an update of another column), 22004, XX001, 25006.';
+CREATE FOREIGN DATA WRAPPER qlog_messages HANDLER qlog_messages_handler;
+COMMENT ON FOREIGN DATA WRAPPER qlog_messages IS
+'Internal: implements the foreign table qlog_messages.
+It has no options.';
+CREATE SERVER qlog_messages FOREIGN DATA WRAPPER qlog_messages;
+COMMENT ON SERVER qlog_messages IS
+'Internal: serves the foreign table qlog_messages.
+It has no options.';
+CREATE FOREIGN TABLE qlog_messages (
+    queue text, consumer_group text, partition text, "position" bigint, message_id uuid, state text, attempt int,
+    pushed_at timestamptz, visible_at timestamptz, expires_at timestamptz, payload json, payload_bytes bytea, headers json, dedup_id text)
+SERVER qlog_messages;
+COMMENT ON FOREIGN TABLE qlog_messages IS
+'Has a row for each unfinished message and consumer group, and is no snapshot.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.
+Payloads, headers and dedup ids are NULL without the privilege pop or pg_read_all_data.';
+GRANT SELECT, UPDATE, DELETE ON qlog_messages TO PUBLIC;
+COMMENT ON FUNCTION qlog_copy_handler() IS
+'Internal: implements the foreign-data wrapper queue_copy.
+Only PostgreSQL calls it.
+Errors: 42P16 (unsuitable columns), 42804 (no column fits a payload), and those of
+  queue_push.';
+COMMENT ON SERVER queue_copy IS
+'Each row that COPY or INSERT adds to a table on this server is pushed at COMMIT.
+The columns are named like the arguments of queue_push, and the option queue may take
+  the place of that column.
+Reading the table gives the unfinished messages, without dead letters.
+The current role needs the privilege push to add rows, and pop to read them.';
+
 
 
 ---- Partitions

@@ -27,6 +27,7 @@ import replication
 import retention
 import scale
 import start
+import table
 from measure import REPS, RESULTS, SECS, WORK, array, compare, doc, fill, pgbench, psql, restart, script
 
 
@@ -263,6 +264,7 @@ CASES.update(plots.CASES, bulk=bulk.case_bulk)
 CASES.update(consumers.CASES)
 CASES.update(start.CASES)
 CASES.update(neighbours=neighbours.case_neighbours)
+CASES.update(table.CASES)
 
 GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk", "neighbours", *consumers.CASES],
           "all": [name for name in CASES if name != "holds"]}
