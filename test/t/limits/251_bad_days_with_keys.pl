@@ -1,4 +1,4 @@
-# A healthy queue beside another database's many keys, with the least state memory (QlogBadDay).
+# A healthy queue beside another database's many keys and dead letters, with the least state memory (QlogBadDay).
 
 use strict;
 use warnings;
@@ -6,5 +6,5 @@ use warnings;
 use QlogBadDay;
 use Test::More;
 
-QlogBadDay::run(4, qw(keys keyed_outage forgotten_group));
+QlogBadDay::run(4, qw(deploy keys keyed_outage forgotten_group));
 done_testing();
