@@ -12,7 +12,7 @@ DECLARE
 BEGIN
     FOR item IN SELECT * FROM (VALUES
         ('qlog_queue', 'qlog_name', 'S', 'text,varchar,name', 'the name of a queue'),
-        ('qlog_queue_list', 'qlog_names', 'U', 'text[]', 'the names of several queues'),
+        ('qlog_queue_list', 'qlog_names', 'A', 'text[]', 'the names of several queues'),
         ('qlog_key', 'qlog_key', 'U', 'text,varchar,name,int2,int4,int8,numeric,uuid', 'a partition, a dedup id or a message id'),
         ('qlog_value', 'qlog_value', 'U', 'text,varchar,json,jsonb,int2,int4,int8,numeric,float4,float8,bool,interval', 'options or their values'))
         AS types (name, io_prefix, category, sources, meaning)
@@ -37,6 +37,14 @@ BEGIN
     END LOOP;
 END $types$;
 
+-- The scripts declare the overloads of the pops themselves, with these types. A call with an untyped list of queues must keep to the
+-- released form. Where it gives "fair", boolean is preferred to qlog_flag, which counts because both lists are of the same category.
+-- Where it gives so many arguments that only that form used to fit, by_name keeps the form for one queue out: no untyped value fits anyenum.
+CREATE DOMAIN qlog_flag AS pg_catalog.bool;
+COMMENT ON DOMAIN qlog_flag IS 'Internal: an argument that holds a boolean.';
+CREATE TYPE qlog_by_name AS ENUM ();
+COMMENT ON TYPE qlog_by_name IS 'Internal: marks the place from which arguments must be given by name.';
+
 DO $overloads$
 DECLARE
     script_path text := pg_catalog.current_setting('search_path');
@@ -59,7 +67,7 @@ BEGIN
         FROM member m
         LEFT JOIN member longer ON longer.proname = m.proname || '_1_1'
                                AND starts_with(oidvectortypes(longer.proargtypes), oidvectortypes(m.proargtypes) || ',')
-        WHERE m.proargnames[1] IN ('queue', 'queues') AND m.proname !~ '_1_1$' AND m.proargtypes[0] IN ('text'::regtype, 'text[]'::regtype)
+        WHERE m.proargnames[1] IN ('queue', 'queues') AND m.proname !~ '_1_1$|^queue_(pop|next)' AND m.proargtypes[0] IN ('text'::regtype, 'text[]'::regtype)
         ORDER BY m.oid
     LOOP
         -- The first argument gets another name, because PostgREST tells overloads apart only by names.

@@ -243,6 +243,24 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 
 ---- Dedup ids
 
+COMMENT ON FUNCTION queue_set(text, text, text) IS
+'Sets one option of a queue at COMMIT.
+If replication is changed from none, COMMIT waits for the leases to end and copies the
+  queue.
+Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown option or bad
+  value), 22007 (not an interval), 22004, 25006, and from the copy 25001 (other queue
+  work in the transaction), 55P03 (a lease did not end in time),
+  53100, 53200, XX001.';
+
+COMMENT ON FUNCTION queue_push(text, qlog_json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
+'Adds a message with a JSON payload, which can be popped from COMMIT on.
+A named partition is delivered in order; NULL means the default partition, where
+  consumers compete.
+Returns the id of the message, or that of an earlier message with the same dedup_id.
+Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay or ttl), 54000 (message
+  or transaction too large), 55000 (the queue is paused), 53400 (max_bytes
+  reached), 42704, 42501, 22004, 53100, 53200, 25006.';
+
 
 
 ---- The cost of calls
@@ -292,13 +310,84 @@ The current role needs the privilege push to add rows, and pop to read them.';
 
 
 
----- Partitions
-
-
-
 ---- Arguments and frameworks
 
 -- A table that is created in pg_catalog has no replica identity. Naming the index makes pg_upgrade keep it too.
 ALTER TABLE qlog_dumped_queues REPLICA IDENTITY USING INDEX qlog_dumped_queues_pkey;
 
 @include overloads.inc
+
+-- The overloads of the pops, which add per_partition.
+
+CREATE FUNCTION queue_pop(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                          wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                          max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                          by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_message AS 'MODULE_PATHNAME', 'queue_pop' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_pop(qlog_queue, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, anyenum, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE FUNCTION queue_pop(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                          wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                          max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                          fair qlog_flag DEFAULT false, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_queue_message AS 'MODULE_PATHNAME', 'queue_pop_several' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_pop(qlog_queue_list, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, qlog_flag, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE FUNCTION queue_pop_json(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                               wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                               by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_batch AS 'MODULE_PATHNAME', 'queue_pop_json' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION queue_pop_json(qlog_queue, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, anyenum, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE FUNCTION queue_pop_json(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                               wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                               fair qlog_flag DEFAULT false, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_batch AS 'MODULE_PATHNAME', 'queue_pop_json_several' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION queue_pop_json(qlog_queue_list, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, qlog_flag, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE PROCEDURE queue_next(queue_name qlog_queue, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition qlog_key DEFAULT NULL, wait qlog_interval DEFAULT '30 s', lease qlog_interval DEFAULT NULL,
+                            max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL,
+                            by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
+AS 'MODULE_PATHNAME', 'queue_next' LANGUAGE C;
+COMMENT ON PROCEDURE queue_next(qlog_queue, bigint, bigint, text, qlog_key, qlog_interval, qlog_interval, bigint, bigint, bigint, json, anyenum, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE PROCEDURE queue_next(queue_names qlog_queue_list, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition qlog_key DEFAULT NULL, wait qlog_interval DEFAULT '30 s', lease qlog_interval DEFAULT NULL,
+                            max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair qlog_flag DEFAULT false,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL, per_partition bigint DEFAULT NULL)
+AS 'MODULE_PATHNAME', 'queue_next_several' LANGUAGE C;
+COMMENT ON PROCEDURE queue_next(qlog_queue_list, bigint, bigint, text, qlog_key, qlog_interval, qlog_interval, bigint, bigint, qlog_flag, bigint, json, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+-- These forms must be no way around a REVOKE, so each gets the owner and the privileges of the released one.
+DO $privileges$
+DECLARE
+    script_path text := pg_catalog.current_setting('search_path');
+    item record;
+BEGIN
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    FOR item IN
+        WITH member AS (
+            SELECT p.* FROM pg_extension e JOIN pg_depend d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
+            JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid) WHERE e.extname = 'qlog')
+        SELECT longer.oid, released.oid AS source, released.proowner, released.proacl, db.oid AS database
+        FROM member longer JOIN member released USING (proname), pg_database db
+        WHERE 'per_partition' = ANY (longer.proargnames) AND released.proacl IS NOT NULL AND datname = current_database()
+          AND (longer.proargnames[1], released.proargnames[1]) IN (('queue_name', 'queue'), ('queue_names', 'queues'))
+    LOOP
+        UPDATE pg_proc SET proowner = item.proowner, proacl = item.proacl WHERE oid = item.oid;
+        DELETE FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.oid);
+        INSERT INTO pg_shdepend SELECT dbid, classid, item.oid, 0, refclassid, refobjid, deptype
+        FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.source);
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $privileges$;

@@ -2,3 +2,180 @@
 \echo Use "ALTER EXTENSION qlog_router UPDATE" to load this file. \quit
 
 @include overloads.inc
+
+-- The overloads of the pops, which add per_partition. They work as the released forms do.
+
+CREATE FUNCTION qlog_router.queue_pop(int[], text, bigint, text, text, interval, interval, boolean, bigint, bigint, bigint)
+RETURNS SETOF qlog_router.delivery LANGUAGE plproxy ROWS 10 SET DateStyle = ISO SET IntervalStyle = postgres AS $$
+	CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_pop($2, $3, $4, $5, $6, $7, $8, $9, $10, per_partition => $11);
+$$;
+CREATE FUNCTION qlog_router.queue_pop(int[], text[], bigint, text, text, interval, interval, boolean, bigint, bigint, boolean, bigint)
+RETURNS SETOF qlog_router.queue_delivery LANGUAGE plproxy ROWS 10 SET DateStyle = ISO SET IntervalStyle = postgres AS $$
+	CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_pop($2, $3, $4, $5, $6, $7, $8, $9, $10, $11, per_partition => $12);
+$$;
+
+CREATE FUNCTION queue_pop(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                          wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                          max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                          by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_router.delivery LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	queue text := queue_name::text;
+	nodes int[] := ARRAY(SELECT n FROM unnest(qlog_router.nodes_of(queue, partition::text)) AS n ORDER BY random());
+	remaining interval := coalesce(wait, '0');
+	turn interval := CASE WHEN cardinality(nodes) = 1 THEN remaining ELSE least(remaining, '0') END;
+	node int;
+	delivery qlog_router.delivery;
+BEGIN
+	LOOP
+		FOREACH node IN ARRAY nodes LOOP
+			turn := least(turn, remaining);
+			FOR delivery IN SELECT * FROM qlog_router.queue_pop(ARRAY[node],
+				queue, batch, consumer_group, partition::text, turn, lease, auto_ack, max_partitions, max_bytes, per_partition)
+			LOOP
+				delivery.lease_id := qlog_router.routed_lease(node, delivery.lease_id);
+				RETURN NEXT delivery;
+			END LOOP;
+			IF FOUND THEN
+				RETURN;
+			END IF;
+			remaining := remaining - turn;
+		END LOOP;
+		EXIT WHEN remaining <= '0';
+		turn := '50 ms';
+	END LOOP;
+END $$;
+COMMENT ON FUNCTION queue_pop(qlog_queue, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, anyenum, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE FUNCTION queue_pop(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                          wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                          max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                          fair qlog_flag DEFAULT false, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_router.queue_delivery LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	queues text[] := queue_names::text::text[];
+	nodes int[] := ARRAY(SELECT DISTINCT unnest(qlog_router.nodes_of(q, partition::text)) FROM unnest(queues) AS q);
+	remaining interval := coalesce(wait, '0');
+	queue text;
+	delivery qlog_router.queue_delivery;
+BEGIN
+	IF cardinality(nodes) <= 1 THEN
+		FOR delivery IN SELECT * FROM qlog_router.queue_pop(qlog_router.sole_node(nodes),
+			queues, batch, consumer_group, partition::text, wait, lease, auto_ack, max_partitions, max_bytes, fair, per_partition)
+		LOOP
+			delivery.lease_id := qlog_router.routed_lease(nodes[1], delivery.lease_id);
+			RETURN NEXT delivery;
+		END LOOP;
+		RETURN;
+	END IF;
+	LOOP
+		FOR queue IN SELECT q FROM unnest(queues) WITH ORDINALITY AS u (q, n) ORDER BY CASE WHEN fair THEN random() ELSE n END LOOP
+			RETURN QUERY SELECT *, queue FROM @extschema@.queue_pop(queue,
+				batch, consumer_group, partition, least(wait, '0'), lease, auto_ack, max_partitions, max_bytes, per_partition => per_partition);
+			IF FOUND THEN
+				RETURN;
+			END IF;
+		END LOOP;
+		EXIT WHEN remaining <= '0';
+		PERFORM pg_sleep_for(least(remaining, '50 ms'));
+		remaining := remaining - '50 ms';
+	END LOOP;
+END $$;
+COMMENT ON FUNCTION queue_pop(qlog_queue_list, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, qlog_flag, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE FUNCTION queue_pop_json(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                               wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                               by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_router.batch LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	RETURN QUERY SELECT min(m.lease_id), min(m.leased_until), json_agg(qlog_router.element(m, NULL))
+	FROM @extschema@.queue_pop(queue_name, batch, consumer_group, partition, wait, lease, auto_ack, max_partitions, max_bytes,
+			per_partition => per_partition) AS m HAVING count(*) > 0;
+END $$;
+COMMENT ON FUNCTION queue_pop_json(qlog_queue, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, anyenum, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE FUNCTION queue_pop_json(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
+                               wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
+                               max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                               fair qlog_flag DEFAULT false, per_partition bigint DEFAULT NULL)
+RETURNS SETOF qlog_router.batch LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	RETURN QUERY SELECT min(m.lease_id), min(m.leased_until), json_agg(qlog_router.element(m, m.queue))
+	FROM @extschema@.queue_pop(queue_names, batch, consumer_group, partition, wait, lease, auto_ack, max_partitions, max_bytes, fair,
+			per_partition => per_partition) AS m HAVING count(*) > 0;
+END $$;
+COMMENT ON FUNCTION queue_pop_json(qlog_queue_list, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, qlog_flag, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE PROCEDURE queue_next(queue_name qlog_queue, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition qlog_key DEFAULT NULL, wait interval DEFAULT '30 s', lease interval DEFAULT NULL,
+                            max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL,
+                            by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+	remaining interval := coalesce(wait, '30 s');
+BEGIN
+	COMMIT;
+	acked := CASE WHEN lease_id IS NULL THEN 0 ELSE @extschema@.queue_ack(lease_id, NULL::uuid[], false) END;
+	LOOP
+		SELECT b.lease_id, b.messages INTO lease_id, messages FROM @extschema@.queue_pop_json(queue_name,
+			batch, consumer_group, partition, least(remaining, '1 s'), lease, false, max_partitions, max_bytes,
+			per_partition => per_partition) AS b;
+		remaining := remaining - '1 s';
+		EXIT WHEN FOUND OR remaining <= '0';
+		COMMIT;
+	END LOOP;
+	messages := coalesce(messages, '[]');
+END $$;
+COMMENT ON PROCEDURE queue_next(qlog_queue, bigint, bigint, text, qlog_key, interval, interval, bigint, bigint, bigint, json, anyenum, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+CREATE PROCEDURE queue_next(queue_names qlog_queue_list, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
+                            partition qlog_key DEFAULT NULL, wait interval DEFAULT '30 s', lease interval DEFAULT NULL,
+                            max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL, fair qlog_flag DEFAULT false,
+                            INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL, per_partition bigint DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+	remaining interval := coalesce(wait, '30 s');
+BEGIN
+	COMMIT;
+	acked := CASE WHEN lease_id IS NULL THEN 0 ELSE @extschema@.queue_ack(lease_id, NULL::uuid[], false) END;
+	LOOP
+		SELECT b.lease_id, b.messages INTO lease_id, messages FROM @extschema@.queue_pop_json(queue_names,
+			batch, consumer_group, partition, least(remaining, '1 s'), lease, false, max_partitions, max_bytes, fair,
+			per_partition => per_partition) AS b;
+		remaining := remaining - '1 s';
+		EXIT WHEN FOUND OR remaining <= '0';
+		COMMIT;
+	END LOOP;
+	messages := coalesce(messages, '[]');
+END $$;
+COMMENT ON PROCEDURE queue_next(qlog_queue_list, bigint, bigint, text, qlog_key, interval, interval, bigint, bigint, qlog_flag, bigint, json, bigint) IS
+'Overload: converts its arguments, and takes per_partition by name.';
+
+-- These forms must be no way around a REVOKE, so each gets the owner and the privileges of the released one.
+DO $privileges$
+DECLARE
+    script_path text := pg_catalog.current_setting('search_path');
+    item record;
+BEGIN
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    FOR item IN
+        WITH member AS (
+            SELECT p.* FROM pg_extension e JOIN pg_depend d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
+            JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid) WHERE e.extname = 'qlog_router')
+        SELECT longer.oid, released.oid AS source, released.proowner, released.proacl, db.oid AS database
+        FROM member longer JOIN member released USING (proname), pg_database db
+        WHERE 'per_partition' = ANY (longer.proargnames) AND released.proacl IS NOT NULL AND datname = current_database()
+          AND (longer.proargnames[1], released.proargnames[1]) IN (('queue_name', 'queue'), ('queue_names', 'queues'))
+    LOOP
+        UPDATE pg_proc SET proowner = item.proowner, proacl = item.proacl WHERE oid = item.oid;
+        DELETE FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.oid);
+        INSERT INTO pg_shdepend SELECT dbid, classid, item.oid, 0, refclassid, refobjid, deptype
+        FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.source);
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $privileges$;

@@ -51,7 +51,8 @@ typedef enum QcOptionType
 	OPTION(15, AUTO_SUBSCRIBE, "auto_subscribe", BOOL, 0, 0, 1) \
 	OPTION(16, NOTIFY, "notify", BOOL, 0, 0, 1) \
 	OPTION(17, REPLICATION, "replication", NAMED, QC_REPLICATION_AUTO, 0, QC_REPLICATION_NONE) \
-	OPTION(18, TRACE_EVERY, "trace_every", COUNT, 0, 0, 1000000000)
+	OPTION(18, TRACE_EVERY, "trace_every", COUNT, 0, 0, 1000000000) \
+	OPTION(19, PARTITION_CONCURRENCY, "partition_concurrency", COUNT, 0, 0, 1000000)
 
 typedef enum QcOption
 {
@@ -78,6 +79,13 @@ typedef struct QcOptions
 	uint32_t	set;			/* bit per option: given explicitly */
 	int64_t		value[QC_OPTION_COUNT_];
 } QcOptions;
+
+/* Are the named partitions, or else the default one, delivered in order and one lease at a time? */
+static inline bool
+qc_options_ordered(const QcOptions *options, bool named)
+{
+	return named ? options->value[QC_OPT_PARTITION_CONCURRENCY] == 0 : options->value[QC_OPT_ORDERED] != 0;
+}
 
 /* The definition of one option, with its default and its inclusive range. */
 typedef struct QcOptionInfo

@@ -26,6 +26,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/recheck.h"
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
 #include "core/state/succession.h"
@@ -38,7 +39,7 @@
  * step; the others are the outcomes.
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
- *	 LEASE -> MEASURE					for the next slice of a large lease
+ *	 LEASE -> MEASURE					for the next slice of a large lease, or of a recheck
  *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, STAMP, SCAN, ROUSE or RACED -> MEASURE
  *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
  *
@@ -88,7 +89,7 @@ static void
 pop_found_nothing(const Pop *pop, const QcPopRequest *request)
 {
 	QcWaitFor	what = {.group = request->group, .partition = request->partition,
-		.weight = pop->batch};
+		.weight = pop->per_partition};
 
 	qc_assert_exclusive(qlog_state);
 	if (!pop->may_wait)
@@ -115,7 +116,7 @@ pop_count_partitions(const Pop *pop)
 	uint32		partitions = pop->taken_partitions;
 
 	for (uint32 i = 0; i < pop->nruns; i++)
-		partitions += pop->runs[i].partition != (i == 0 ? pop->last_partition : pop->runs[i - 1].partition);
+		partitions += pop->runs[i].partition != (i == 0 ? pop->earlier.last : pop->runs[i - 1].partition);
 	return partitions;
 }
 
@@ -186,7 +187,7 @@ pop_choose(Pop *pop, bool dry_run)
 	QcQueue    *queue = qc_queue_by_id(qlog_state, pop->queue->id);
 	QcPopRequest request = {.queue = queue, .batch = pop->limit,
 		.max_partitions = pop->max_partitions - pop->taken_partitions, .look = dry_run,
-		.had_default = pop->had_default};
+		.per_partition = pop->per_partition, .taken = pop->earlier};
 
 	Assert(pop->limit >= 1 && pop->limit <= pop->batch);
 	qc_assert_exclusive(qlog_state);
@@ -197,6 +198,11 @@ pop_choose(Pop *pop, bool dry_run)
 		pop->damage_file = queue->damage_file;
 		pop->damage_position = queue->damage_position;
 		return POP_DAMAGED;
+	}
+	if (queue->recheck != 0)
+	{
+		qc_recheck_step(qlog_state, queue);
+		return POP_MEASURE;
 	}
 
 	/* A lease grows no further once a seek has taken messages from it. */
@@ -514,9 +520,7 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 		pop->nlocs = pop->unmapped ? 0 : qlog_lease_walk_small(lease, pop_note_flight, pop);
 		return POP_LEASED;
 	}
-	for (uint32 i = 0; i < pop->nruns; i++)
-		pop->had_default |= pop->runs[i].partition == pop->queue->default_partition;
-	pop->last_partition = pop->runs[pop->nruns - 1].partition;
+	qc_pop_note_taken(&pop->earlier, pop->runs, pop->nruns);
 	pop->taken_bytes = pop->measured_bytes;
 	return POP_MEASURE;
 }
@@ -542,6 +546,7 @@ qlog_pop_allocate(Pop *pop)
 	pop->runs = palloc(pop->max_runs * sizeof(QcRun));
 	pop->locs = palloc(pop->batch * sizeof(QlogLocation));
 	pop->names = palloc(pop->max_partitions * sizeof(PopName));
+	pop->earlier.ids = palloc(pop->max_partitions * sizeof(uint64));
 	pop->effect_max = qc_effect_size(QC_EFFECT_DELIVER, &nothing, pop->max_runs);
 	pop->small = palloc(sizeof(QcSmallPlan));
 	pop->buffer = palloc(QC_SMALL_BUFFER(pop->effect_max));
@@ -680,10 +685,11 @@ static void
 pop_begin_attempt(Pop *pop)
 {
 	pop->races = pop->taken = pop->taken_runs = pop->taken_partitions = 0;
-	pop->taken_bytes = pop->last_partition = 0;
+	pop->taken_bytes = 0;
+	pop->earlier = (QcPopTaken) {.ids = pop->earlier.ids};
 	pop->unmapped = qlog_prefault_can_wait(pop->batch);
 	pop->absent_in = pop->roused_at = 0;
-	pop->had_default = pop->roused = false;
+	pop->roused = false;
 	pop->scanned = pop->stamped = false;
 }
 

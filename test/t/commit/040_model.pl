@@ -1,6 +1,6 @@
 # Random work of several sessions against a model that knows what each statement must answer: pushes, pops, acks, nacks,
 # rejects, renewals, expiries, times to live, cancellations, seeks, purges, groups that come and go, queues that are renamed or nearly dropped while others
-# work, twins of a dedup id, savepoints, rollbacks, kills and restarts, in log files of 1 MB. One statement runs at a time, so
+# work, changes of partition_concurrency, twins of a dedup id, savepoints, rollbacks, kills and restarts, in log files of 1 MB. One statement runs at a time, so
 # the model is exact, and the same seed makes the same statements again, unless a slow pop misses a time to live (do_outlive).
 #
 # QLOG_SEED replays a run; QLOG_SECONDS makes it longer (15).
@@ -22,7 +22,7 @@ srand($seed);
 note "seed $seed; to replay: QLOG_SEED=$seed QLOG_SECONDS=$seconds";
 
 my $node = QlogNode->started('main',
-	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'" ]);
+	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'", "qlog.dedup_memory = '1MB'" ]);
 my @groups = ('', 'g');
 my %models = (
 	free => QlogModel->new(groups => \@groups, partitions => [ '', 'a', 'b' ], limit => -1),
@@ -214,10 +214,12 @@ sub take
 {
 	my ($client, $queue, $lease_time) = @_;
 	my ($group, $batch, $partition) = (pick(@{ $models{$queue}{groups} }), 1 + int rand 5, pick(undef, undef, '', 'a', 'b'));
+	my $per_partition = pick(undef, undef, 1, 2);
 	my $rows = run($client, "select payload, partition, attempt, lease_id, message_id from queue_pop('$name{$queue}', $batch, "
-		  . literal($group) . ', ' . literal($partition) . ", lease => '$lease_time')");
+		  . literal($group) . ', ' . literal($partition) . ", lease => '$lease_time'"
+		  . ($per_partition ? ", per_partition => $per_partition)" : ')'));
 	my $lease = @$rows ? $rows->[0][3] : undef;
-	my $why = $models{$queue}->deliver($lease, $group, $batch, $partition, $rows);
+	my $why = $models{$queue}->deliver($lease, $group, $batch, $partition, $rows, $per_partition);
 
 	$trace[-1] .= ' -> ' . ($lease // 'none') . ': ' . join ' ', map { $_->[0] } @$rows;
 	give_up($why) if $why;
@@ -353,7 +355,7 @@ sub do_nack
 	my $ids = @$some == @$left ? 'null' : ids_of($queue, @$some);
 	my $n = value($client, "select queue_nack($lease, $ids)");
 	give_up('nack of ' . @back . " messages answered $n") if $n != @back;
-	$models{$queue}->give_back($lease, 'counts', 0, @back);
+	$models{$queue}->nack($lease, @$some);
 	return;
 }
 
@@ -402,6 +404,18 @@ sub do_purge
 
 	run($client, "select queue_purge('$name{$queue}', " . literal($partition) . ')');
 	$models{$queue}->purge(defined $partition ? $partition : ('', 'a', 'b'));
+	return;
+}
+
+# The named partitions lose their order or get it back, whatever is leased.
+sub do_concurrency
+{
+	my ($client, $queue) = @_;
+	return if $client->{tx};
+	my $n = pick(0, 0, 0, 1, 3, 8);
+
+	run($client, "select queue_set('$name{$queue}', 'partition_concurrency', '$n')");
+	$models{$queue}{concurrency} = $n;
 	return;
 }
 
@@ -489,6 +503,9 @@ sub do_repeat
 
 	return unless @remembered;
 	my ($queue, $partition, $id, $message) = @{ pick(@remembered) };
+
+	# Other ids drive this one out of memory and into the files.
+	$node->sql("select count(queue_push('flood', '0', dedup_id => '$steps.' || g)) from generate_series(1, 2500) g") if rand() < 0.1;
 	my $answer = value($client, "select queue_push('$name{$queue}', '0', '$partition', '$id')");
 	give_up("a repeated push of $id answered $answer instead of $message") if $answer ne $message;
 	return;
@@ -614,7 +631,7 @@ sub check_waiting
 
 my %weights = (
 	do_push => 12, do_pop => 16, do_ack => 14, do_nack => 6, do_reject => 2, do_renew => 2, do_expire => 1, do_stale => 1,
-	do_cancel => 4, do_outlive => 1,
+	do_cancel => 4, do_outlive => 1, do_concurrency => 2,
 	do_seek => 1, do_purge => 1, do_subscribe => 1, do_definition => 2, do_twins => 1, do_repeat => 1, do_begin => 10, do_commit => 8, do_rollback => 3, do_savepoint => 4, do_rollback_to => 3);
 delete $weights{do_seek} unless $node->sql("select to_regproc('queue_seek') is not null") eq 't';
 my @operations = map { ($_) x $weights{$_} } sort keys %weights;

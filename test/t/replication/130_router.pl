@@ -170,6 +170,16 @@ gives(q{
 	select count(*) from queue_pop_json('e')},
 	'4 {"attempt": 1, "payload": null} {"attempt": 1, "payload": 2} 2|3 1|"e" |1|[] 0', 'batches as JSON, and the loop of one call');
 
+gives(q{
+	select count(queue_push('e', '1')) from generate_series(1, 12);
+	select count(*) from queue_pop('e', 9, auto_ack => true, per_partition => 2);
+	select count(*) from queue_pop(array['a', 'e'], 9, auto_ack => true, fair => true, per_partition => 2);
+	select json_array_length(messages) from queue_pop_json('e', 9, auto_ack => true, per_partition => 2);
+	select json_array_length(messages) from queue_pop_json(array['c', 'e'], 9, auto_ack => true, per_partition => 2);
+	call queue_next('e', null, 9, per_partition => 2) \gset
+	call queue_next(array['c', 'e'], :lease_id, 9, per_partition => 2) \gset
+	select :acked, queue_ack(:lease_id)}, '12 2 2 2 2 2|2', 'every form of pop passes per_partition on');
+
 # The hash would send "f" to node 0.
 my ($admin, $producer) = map { QlogWire->to($router) } 1, 2;
 $producer->value("select count(qlog_router.nodes_of('f')) from generate_series(1, 10)");
