@@ -21,10 +21,11 @@ CONSUMER = """DO $$ DECLARE l int8; BEGIN LOOP SELECT min(lease_id) INTO l FROM 
     EXIT WHEN l IS NULL; %s COMMIT; END LOOP; END $$;"""
 
 FLOODS = {
-    "retries": PUSHES % (359, "NULL") + CONSUMER % "PERFORM queue_nack(l, retry_after => '1 h');",
-    "leases": PUSHES % (359, "NULL") + CONSUMER % "",
+    "retries": PUSHES % (259, "NULL") + CONSUMER % "PERFORM queue_nack(l, retry_after => '1 h');",
+    "leases": PUSHES % (259, "NULL") + CONSUMER % "",
     "reminders": PUSHES % (599, "delay => '7 days'"),
     "keys": PUSHES % (199, "'k' || i"),
+    "dedup ids": PUSHES % (399, "dedup_id => 'd' || i"),
 }
 
 

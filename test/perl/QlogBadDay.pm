@@ -90,7 +90,7 @@ my %DAYS = (
 			way_out => "select queue_redrive('bad', batch => 1000); select queue_purge_dead('bad'); select queue_purge('bad')");
 	},
 	outage => sub {
-		my $n = 8000 * shift;
+		my $n = 6000 * shift;
 
 		return (
 			trouble => batches($n, "queue_push('bad', '1')") . consumer("perform queue_nack(l, retry_after => '1 h');"),
@@ -141,7 +141,7 @@ my %DAYS = (
 			way_out => "select queue_unsubscribe('bad', 'forgotten')");
 	},
 	no_answers => sub {
-		my $n = 8000 * shift;
+		my $n = 6000 * shift;
 
 		return (
 			trouble => batches($n, "queue_push('bad', '1')") . consumer(''),

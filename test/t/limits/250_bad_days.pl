@@ -1,4 +1,4 @@
-# A healthy queue beside another database's retries, leases and delayed messages, with the least state memory (QlogBadDay).
+# A healthy queue beside another database's retries, leases, delayed messages and dedup ids, with the least state memory (QlogBadDay).
 
 use strict;
 use warnings;
@@ -6,5 +6,5 @@ use warnings;
 use QlogBadDay;
 use Test::More;
 
-QlogBadDay::run(4, qw(outage no_answers reminders));
+QlogBadDay::run(4, qw(outage no_answers reminders dedup_ids));
 done_testing();
