@@ -113,6 +113,7 @@ my @cases = (
 	[q{select queue_cancel_delayed('later', 'none')}],
 	["select count(*) from queue_export('later', '$n-7')"],
 	[ q{select count(*) from queue_export('q')}, grows => 'contents' ],
+	[q{select queue_redrive_1_1('dead', batch => 10, only_group => true)}, after => q{select queue_reject(lease_id) from queue_pop('dead', 10) limit 1}],
 	[q{select queue_redrive('dead', batch => 10)}, after => q{select queue_reject(lease_id) from queue_pop('dead', 10) limit 1}],
 	[ q{select queue_redrive('dead', message_ids => '{?}')}, before => $letter, grows => 'contents' ],
 	[ q{select queue_purge_dead('dead', message_ids => '{?}')}, before => $letter, grows => 'contents' ],
