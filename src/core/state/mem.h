@@ -76,10 +76,10 @@ enum
 };
 
 /*
- * Each message in flight has room set aside for a reject, which is the most costly answer. While it
- * waits for a retry, its timer lies in that room.
+ * Each message in flight has room set aside for an ack of its own and its receipt, which is the most
+ * costly answer. While it waits for a retry, its timer lies in that room.
  */
-#define QC_ANSWER_BYTES (QC_BYTES_UNSETTLED_ITEM + QC_BYTES_SIDE_ITEM)
+#define QC_ANSWER_BYTES (2 * QC_BYTES_UNSETTLED_ITEM)
 
 typedef enum QcBudget
 {
