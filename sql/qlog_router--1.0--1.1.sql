@@ -1,6 +1,27 @@
 -- qlog_router 1.0 to 1.1. CREATE EXTENSION runs qlog_router--1.0.sql and then this script.
 \echo Use "ALTER EXTENSION qlog_router UPDATE" to load this file. \quit
 
+CREATE FUNCTION qlog_router.queue_redrive_1_1(int[], text, text, int, uuid[], text, boolean) RETURNS SETOF bigint LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_redrive_1_1($2, $3, $4, $5, $6, $7); $$;
+
+-- Nodes that are still at version 1.0 can serve a call without only_group.
+CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
+                                  to_queue text DEFAULT NULL, only_group boolean DEFAULT false)
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	node int;
+	moved bigint := 0;
+BEGIN
+	FOREACH node IN ARRAY qlog_router.common_nodes(queue, to_queue) LOOP
+		moved := moved + CASE WHEN only_group
+			THEN (SELECT qlog_router.queue_redrive_1_1(ARRAY[node], queue, consumer_group, (batch - moved)::int, message_ids, to_queue, true))
+			ELSE (SELECT qlog_router.queue_redrive(ARRAY[node], queue, consumer_group, (batch - moved)::int, message_ids, to_queue)) END;
+		EXIT WHEN moved >= batch;
+	END LOOP;
+	RETURN moved;
+END $$;
+COMMENT ON FUNCTION queue_redrive_1_1 IS 'Internal: queue_redrive with the argument only_group.';
+
 @include overloads.inc
 
 -- The overloads of the pops, which add per_partition. They work as the released forms do.

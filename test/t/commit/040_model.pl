@@ -419,6 +419,23 @@ sub do_concurrency
 	return;
 }
 
+# The dead letters of some messages go, or all of a group.
+sub do_purge_dead
+{
+	my ($client, $queue) = @_;
+	return if $client->{tx};
+	my $group = pick(@{ $models{$queue}{groups} });
+	my $deaths = $models{$queue}{deaths}{$group};
+	my %some = map { $_ => 1 } grep { rand() < 0.3 } @$deaths;
+	my @left = grep { %some && !$some{$_} } @$deaths;
+
+	await_dead();
+	my $n = value($client, "select queue_purge_dead('$name{$queue}', '$group', " . (%some ? ids_of($queue, sort keys %some) : 'null') . ')');
+	give_up("a purge of dead letters answered $n instead of " . (@$deaths - @left)) if $n != @$deaths - @left;
+	@$deaths = @left;
+	return;
+}
+
 # A third group comes and goes; what is rolled back changes nothing.
 sub do_subscribe
 {
@@ -632,7 +649,7 @@ sub check_waiting
 my %weights = (
 	do_push => 12, do_pop => 16, do_ack => 14, do_nack => 6, do_reject => 2, do_renew => 2, do_expire => 1, do_stale => 1,
 	do_cancel => 4, do_outlive => 1, do_concurrency => 2,
-	do_seek => 1, do_purge => 1, do_subscribe => 1, do_definition => 2, do_twins => 1, do_repeat => 1, do_begin => 10, do_commit => 8, do_rollback => 3, do_savepoint => 4, do_rollback_to => 3);
+	do_seek => 1, do_purge => 1, do_purge_dead => 1, do_subscribe => 1, do_definition => 2, do_twins => 1, do_repeat => 1, do_begin => 10, do_commit => 8, do_rollback => 3, do_savepoint => 4, do_rollback_to => 3);
 delete $weights{do_seek} unless $node->sql("select to_regproc('queue_seek') is not null") eq 't';
 my @operations = map { ($_) x $weights{$_} } sort keys %weights;
 
