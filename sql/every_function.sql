@@ -46,6 +46,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('manage', 'queue_seek', 'SELECT queue_seek(''every'', ''g'', to_end => true)'),
 	('manage', 'queue_purge', 'SELECT queue_purge(''every'')'),
 	('manage', 'queue_cancel_delayed', 'SELECT queue_cancel_delayed(''every'', ''p'')'),
+	('manage', 'queue_redrive_1_1', 'SELECT queue_redrive_1_1(''every'', only_group => true)'),
 	('manage', 'queue_redrive', 'SELECT queue_redrive(''every'')'),
 	('manage', 'queue_purge_dead', 'SELECT queue_purge_dead(''every'')'),
 	('owner', 'queue_drop', 'SELECT queue_drop(''every'')'),
