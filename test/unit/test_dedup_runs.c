@@ -271,6 +271,29 @@ test_cost(void)
 	end();
 }
 
+/* While one long merge gets few steps, the newer runs do not pile up. */
+static void
+test_long_merge(void)
+{
+	uint32_t	most = 0;
+	uint32_t	merges = 0;
+
+	begin(1, HOUR);
+	for (uint32_t n = 0; n < PUSHES_MAX; n++)
+	{
+		push(n);
+		m.st->checkpoint_seq = m.st->seq;
+		if (n % 6 == 0)
+			(void) qc_runs_work(&files, m.now, &m.err);
+		most = m.st->dedups.nruns > most ? m.st->dedups.nruns : most;
+		merges = m.st->dedups.nmerges > merges ? m.st->dedups.nmerges : merges;
+	}
+	CHECK(merges > 1);
+	CHECK(most < QC_RUNS_MAX / 2);
+	CHECK_U64(look_up_all(PUSHES_MAX), 0);
+	end();
+}
+
 /* Without background work, or after the clock was set, nothing is refused or forgotten. */
 static void
 test_unattended(void)
@@ -348,6 +371,7 @@ main(void)
 {
 	UNIT_RUN(test_random);
 	UNIT_RUN(test_cost);
+	UNIT_RUN(test_long_merge);
 	UNIT_RUN(test_unattended);
 	UNIT_RUN(test_expiry);
 	UNIT_RUN(test_damage);

@@ -295,12 +295,12 @@ runs_estimate(QcDedupFiles *files, const QcDedupRun *run, int64_t now, uint64_t 
 	return status;
 }
 
-/* Begin to merge `count` runs from `first` on. */
+/* Begin to merge `count` runs from `first` on, which follow those of all other merges. */
 static QcStatus
 runs_begin_merge(QcDedupFiles *files, uint32_t first, uint32_t count, int64_t now, QcError *err)
 {
 	QcDedups   *dedups = &files->st->dedups;
-	QcRunMerge *merge = &dedups->merge;
+	QcRunMerge *merge = &dedups->merges[dedups->nmerges];
 	uint64_t	cells = 0;
 	QcStatus	status = QC_OK;
 
@@ -311,22 +311,33 @@ runs_begin_merge(QcDedupFiles *files, uint32_t first, uint32_t count, int64_t no
 		status = runs_estimate(files, &dedups->runs[i], now, &estimate, err);
 		cells += estimate;
 	}
-	*merge = (QcRunMerge) {.first = first,.writer.run = dedups->runs[first + count - 1]};
+	*merge = (QcRunMerge) {.first = first, .count = count,.writer.run = dedups->runs[first + count - 1]};
 	merge->writer.run.id = dedups->next_run++;
 	if (status == QC_OK && (status = qc_run_begin(files, &merge->writer, cells, err)) == QC_OK)
-		merge->count = count;
+		dedups->nmerges++;
 	return status;
+}
+
+/* Take a merge off the list. `fewer` runs have gone with it. */
+static void
+runs_unlist_merge(QcDedups *dedups, QcRunMerge *merge, uint32_t fewer)
+{
+	for (dedups->nmerges--; merge < dedups->merges + dedups->nmerges; merge++)
+	{
+		*merge = merge[1];
+		merge->first -= fewer;
+	}
 }
 
 /* Put the merged run in the place of its sources. If it is empty, the next run answers for its seq. */
 static QcStatus
-runs_end_merge(QcDedupFiles *files, QcError *err)
+runs_end_merge(QcDedupFiles *files, QcRunMerge *merge, QcError *err)
 {
 	QcDedups   *dedups = &files->st->dedups;
-	const QcDedupRun *merged = &dedups->merge.writer.run;
-	QcDedupRun *place = &dedups->runs[dedups->merge.first];
-	uint32_t	count = dedups->merge.count;
-	uint32_t	later = dedups->nruns - dedups->merge.first - count;
+	const QcDedupRun *merged = &merge->writer.run;
+	QcDedupRun *place = &dedups->runs[merge->first];
+	uint32_t	count = merge->count;
+	uint32_t	later = dedups->nruns - merge->first - count;
 	uint32_t	kept = merged->cells > 0;
 	QcDedupRun	sources[QC_RUNS_MAX];
 	QcStatus	status;
@@ -341,22 +352,21 @@ runs_end_merge(QcDedupFiles *files, QcError *err)
 	dedups->nruns -= count - kept;
 	if (dedups->nruns == 0)
 		dedups->filter_ids = 0;
-	dedups->merge.count = 0;
 	qc_dedup_lock(files, false);
 	status = runs_write_list(files, err);
 	for (uint32_t i = 0; i < count; i++)
 		runs_remove(files, sources[i].id);
 	if (!kept)
 		runs_remove(files, merged->id);
+	runs_unlist_merge(dedups, merge, count - kept);
 	return status;
 }
 
 /* Merge the next range of prefixes. After an error the merge is given up. */
 static QcStatus
-runs_continue_merge(QcDedupFiles *files, int64_t now, QcError *err)
+runs_continue_merge(QcDedupFiles *files, QcRunMerge *merge, int64_t now, QcError *err)
 {
 	QcDedups   *dedups = &files->st->dedups;
-	QcRunMerge *merge = &dedups->merge;
 	uint64_t	total = 0;
 	uint64_t	end;
 	QcDedupCells cells = {0};
@@ -379,18 +389,20 @@ runs_continue_merge(QcDedupFiles *files, int64_t now, QcError *err)
 	if (status != QC_OK)
 	{
 		runs_remove(files, merge->writer.run.id);
-		merge->count = 0;
+		runs_unlist_merge(dedups, merge, 0);
 	}
 	return status;
 }
 
-/* The index after the newest damaged run. Merging an older one would hide or meet the damage. */
+/* The first run that a new merge may take: the one after those that are being merged, or are damaged. */
 static uint32_t
-runs_first_sound(const QcDedups *dedups)
+runs_first_free(const QcDedups *dedups)
 {
 	uint32_t	first = dedups->nruns;
+	uint32_t	busy = dedups->nmerges == 0 ? 0 :
+		dedups->merges[dedups->nmerges - 1].first + dedups->merges[dedups->nmerges - 1].count;
 
-	while (first > 0 && !dedups->runs[first - 1].damaged)
+	while (first > busy && !dedups->runs[first - 1].damaged)
 		first--;
 	return first;
 }
@@ -402,7 +414,7 @@ runs_choose_tier(const QcDedups *dedups)
 	uint32_t	chosen = dedups->nruns;
 	uint64_t	newer = 0;
 
-	for (uint32_t i = dedups->nruns, sound = runs_first_sound(dedups); i-- > sound; newer += dedups->runs[i].cells)
+	for (uint32_t i = dedups->nruns, first = runs_first_free(dedups); i-- > first; newer += dedups->runs[i].cells)
 		if (dedups->runs[i].cells * (TIER - 1) <= newer)
 			chosen = i;
 	return chosen;
@@ -416,7 +428,7 @@ runs_begin_rewrite(QcDedupFiles *files, int64_t now, QcError *err)
 
 	if (now >= dedups->sampled_at && now - dedups->sampled_at < QC_RUNS_SAMPLE_US)
 		return QC_END;
-	for (uint32_t i = runs_first_sound(dedups); i < dedups->nruns; i++)
+	for (uint32_t i = runs_first_free(dedups); i < dedups->nruns; i++)
 	{
 		uint64_t	estimate;
 		QcStatus	status = runs_estimate(files, &dedups->runs[i], now, &estimate, err);
@@ -487,11 +499,15 @@ qc_runs_make_room(QcDedupFiles *files, int64_t now, QcError *err)
 
 	if (dedups->nruns < QC_RUNS_MAX)
 		return runs_spill(files, now, err);
-	if (dedups->merge.count > 0)
-		return dedups->merge.prefix < QC_PREFIX_END ? runs_continue_merge(files, now, err) : runs_end_merge(files, err);
+	if (dedups->nmerges > 0)
+	{
+		QcRunMerge *merge = &dedups->merges[dedups->nmerges - 1];
+
+		return merge->prefix < QC_PREFIX_END ? runs_continue_merge(files, merge, now, err) : runs_end_merge(files, merge, err);
+	}
 	if (first == dedups->nruns)
 		first = dedups->nruns - TIER;
-	if (first < runs_first_sound(dedups))
+	if (first < runs_first_free(dedups))
 		return qc_error_at(err, QC_DAMAGED, QC_DEDUP_NAME, UINT64_MAX, "damaged files of dedup ids cannot be merged");
 	return runs_begin_merge(files, first, dedups->nruns - first, now, err);
 }
@@ -501,24 +517,25 @@ qc_runs_work(QcDedupFiles *files, int64_t now, QcError *err)
 {
 	QcState    *st = files->st;
 	QcDedups   *dedups = &st->dedups;
-	const QcRunMerge *merge = &dedups->merge;
 	uint32_t	first = runs_choose_tier(dedups);
 	bool		spill;
-	bool		stored;
+	uint64_t	mark;
 
 	qc_dedup_lock(files, true);
 	spill = dedups->head - dedups->tail >= dedups->capacity / 2;
-	stored = merge->writer.run.seq <= st->checkpoint_seq;
+	mark = st->checkpoint_seq;
 	qc_dedup_lock(files, false);
 	if (spill)
 		return qc_runs_make_room(files, now, err);
-	if (merge->count > 0 && merge->prefix == QC_PREFIX_END && stored)
-		return runs_end_merge(files, err);
+	for (QcRunMerge *merge = dedups->merges; merge < dedups->merges + dedups->nmerges; merge++)
+		if (merge->prefix == QC_PREFIX_END && merge->writer.run.seq <= mark)
+			return runs_end_merge(files, merge, err);
 	if (runs_filter_is_stale(st))
 		return runs_refresh_filter(files, err);
-	if (merge->count > 0)
-		return merge->prefix < QC_PREFIX_END ? runs_continue_merge(files, now, err) : QC_END;
-	if (first < dedups->nruns)
+	if (first < dedups->nruns && dedups->nmerges < QC_MERGES_MAX)
 		return runs_begin_merge(files, first, dedups->nruns - first, now, err);
-	return runs_begin_rewrite(files, now, err);
+	for (uint32_t i = dedups->nmerges; i-- > 0;)
+		if (dedups->merges[i].prefix < QC_PREFIX_END)
+			return runs_continue_merge(files, &dedups->merges[i], now, err);
+	return dedups->nmerges > 0 ? QC_END : runs_begin_rewrite(files, now, err);
 }

@@ -4,7 +4,8 @@
  *
  * The ring is spilled into a new run when it is half full. Runs are merged in tiers of about four,
  * and a run is rewritten when half of its cells are void. Only void cells are ever dropped. Merges
- * and refreshes of the filter go by ranges of prefixes, so each step is short.
+ * and refreshes of the filter go by ranges of prefixes, so each step is short. Newer runs are
+ * merged between the steps of a long merge, or they would pile up and slow the lookups.
  *
  * The file LIST names the runs. A start keeps those that are this node's and reflect no entry after
  * the checkpoint's mark, since later entries can be lost. A merged run therefore replaces its

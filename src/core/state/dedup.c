@@ -34,12 +34,12 @@ qc_dedup_size(uint64_t dedup_bytes)
 	return (dedup_bytes - qc_dedup_claim_bytes(dedup_bytes)) / BLOCK_BYTES * BLOCK_BYTES;
 }
 
-/* The ring gets 3/16 of the memory. The filter stays untouched until there is a run. */
+/* The ring gets an eighth of the memory. The filter stays untouched until there is a run. */
 void
 qc_dedup_init(QcState *st, uint64_t at, uint64_t dedup_bytes)
 {
 	QcDedups   *dedups = &st->dedups;
-	uint64_t	cells = dedup_bytes / 16 * 3 / (sizeof(QcDedupSlot) + sizeof(uint64_t));
+	uint64_t	cells = dedup_bytes / 8 / (sizeof(QcDedupSlot) + sizeof(uint64_t));
 
 	dedups->head = dedups->tail = dedups->next_run = 1;
 	dedups->capacity = cells < RING_MAX ? (uint32_t) cells : RING_MAX;

@@ -9,6 +9,7 @@
 #include "core/state/links.h"
 
 #define QC_RUNS_MAX			64
+#define QC_MERGES_MAX		4
 #define QC_RUN_PAGE_CELLS	18
 #define QC_DEDUP_STRIPES	1024
 #define QC_DEDUP_POSITIONS	UINT64_C(0x3fffffffffffffff)	/* the bits that a cell has for one */
@@ -77,7 +78,7 @@ typedef struct QcRunWriter
 typedef struct QcRunMerge
 {
 	uint32_t	first;
-	uint32_t	count;			/* 0 = none is under way */
+	uint32_t	count;
 	uint64_t	prefix;			/* lower ones are done */
 	QcRunWriter writer;
 } QcRunMerge;
@@ -107,7 +108,8 @@ typedef struct QcDedups
 	int64_t		sampled_at;		/* when the runs were last searched for expired cells */
 	uint32_t	nruns;
 	QcDedupRun	runs[QC_RUNS_MAX];	/* oldest first */
-	QcRunMerge	merge;
+	uint32_t	nmerges;
+	QcRunMerge	merges[QC_MERGES_MAX];	/* under way, in the order of their runs */
 } QcDedups;
 
 #endif							/* QC_STATE_DEDUP_TABLE_H */

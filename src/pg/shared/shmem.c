@@ -26,7 +26,7 @@
 #include "core/state/wait.h"
 
 #define WAKES_AT_ONCE 64
-#define DEDUP_KB_MIN 1024		/* at which the ring holds the dedup ids of two entries */
+#define DEDUP_KB_MIN 1024		/* at which the ring has ample room for the dedup ids of an entry */
 #define LOCK_SPINS_MAX 256		/* the longest pause between two tries, some microseconds */
 
 QlogShared *qlog_shared = NULL;

@@ -50,7 +50,7 @@ my $ids = q{select sum(objects) from qlog_stat_memory where kind ilike 'dedup%'}
 $node->sql(q{select queue_create('tight', '{"max_bytes": 1}'), queue_create('late')});
 is($node->sql($ids), 20004, 'all dedup ids are remembered');
 is($node->sqlstate(q{select push('late', 1, 1000), push('tight', 1, 2), push('late', 1001, 3000)}), '53400', 'a part is refused');
-is($node->sql($ids), 20004, 'and no claim stays');
+is($node->sql("$ids and kind = 'dedup_claim'"), 0, 'and no claim stays');
 
 # A list whose file cannot grow fails only its statement.
 my (undef, $out, $err) = $node->psql('postgres', q{\set VERBOSITY sqlstate

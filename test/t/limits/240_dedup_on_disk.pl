@@ -8,7 +8,7 @@ use QlogLine;
 use QlogNode;
 use Test::More;
 
-# The ring holds 2,457 ids.
+# The ring holds 1,638 ids.
 my $node = QlogNode->started('main', init => { allows_streaming => 1 },
 	conf => [ "qlog.dedup_memory = '1MB'", "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'" ]);
 my $standby = QlogLine::standby('standby', $node);
