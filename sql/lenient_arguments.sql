@@ -45,7 +45,7 @@ SELECT json_array_length(messages), queue_ack(lease_id) FROM queue_pop_json('len
 CALL queue_next('lenient', batch => 5::bigint, partition => 42) \gset
 SELECT :'messages'::json->0->'payload', :acked;
 CALL queue_next(ARRAY['lenient'], :lease_id, 5::bigint, partition => 42, wait => '10 ms');
-SELECT outcome($$SELECT queue_pop('lenient', 4294967297)$$);
+SELECT outcome($$SELECT queue_peek('lenient', batch => 4294967297)$$);
 
 -- An overload is no way around a REVOKE.
 CREATE ROLE regress_qlog_lenient;

@@ -3,7 +3,7 @@
 #
 #   my $model = QlogModel->new(groups => ['', 'g'], partitions => ['', 'a', 'b'], limit => 3);
 #   $model->commit_push($n, $partition)            a message is visible
-#   my $why = $model->deliver($lease, $group, $batch, $partition, \@rows)      '' or what is wrong with it
+#   my $why = $model->deliver($lease, $group, $batch, $partition, \@rows, $per_partition)      '' or what is wrong with it
 #   $model->finish($lease, $as, @ns), ->give_back($lease, $how, $together, @ns), ->release($lease, $how, $together) ...
 #
 # A row of a delivery is [n, partition, attempt]. limit: retries before a message dies, -1 = none. How messages come back:
@@ -15,6 +15,8 @@ package QlogModel;
 
 use strict;
 use warnings;
+
+use List::Util qw(min);
 
 use constant SPARED_MAX => 16;
 
@@ -30,6 +32,7 @@ sub new
 		attempts => { map { $_ => {} } @{ $params{groups} } },
 		spared => { map { $_ => {} } @{ $params{groups} } },       # group => n => how often it was not charged
 		alone => { map { $_ => {} } @{ $params{groups} } },        # group => n => 1: handed out by itself
+		concurrency => 0,                                          # the option partition_concurrency
 		leases => {},                                              # id => { group, ns => [ ... ] }
 		purged => {},                                              # n => 1: not to be had by a seek or a new group
 		expired => {},                                             # n => 1: its time to live is over
@@ -51,6 +54,31 @@ sub commit_push
 	return;
 }
 
+sub _ordered
+{
+	my ($self, $partition) = @_;
+
+	return $partition ne '' && !$self->{concurrency};
+}
+
+# How many messages of a partition a pop may take, if it asks for this many at most.
+sub _quota
+{
+	my ($self, $group, $partition, $most) = @_;
+
+	return $most if $partition eq '' || !$self->{concurrency};
+	return min($most, $self->{concurrency} - grep { $self->{state}{$group}{$_} eq 'leased' } @{ $self->{order}{$partition} });
+}
+
+# Sorts messages of a lease by partition and position.
+sub _by_position
+{
+	my ($self, @ns) = @_;
+	my %wanted = map { $_ => 1 } @ns;
+
+	return grep { $wanted{$_} } map { @{ $self->{order}{$_} } } @{ $self->{partitions} };
+}
+
 # Numbers of a partition that a pop of the group can reach now, in order, expired ones included.
 sub deliverable
 {
@@ -58,7 +86,8 @@ sub deliverable
 	my $state = $self->{state}{$group};
 	my @open = grep { $state->{$_} ne 'done' && $state->{$_} ne 'dead' } @{ $self->{order}{$partition} };
 
-	return grep { $state->{$_} eq 'ready' } @open if $partition eq '';
+	return () if $self->_quota($group, $partition, 1) < 1;
+	return grep { $state->{$_} eq 'ready' } @open unless $self->_ordered($partition);
 	return () if grep { $state->{$_} eq 'leased' } @open;
 	return @open;
 }
@@ -122,13 +151,13 @@ sub _parts
 }
 
 # Where a pop that goes on in this partition, of which these numbers are left, meets one that is handed out alone before it
-# takes anything: 1 = must, 0 = cannot. In the default partition those that were delivered before come first, in an order of their own: undef = may.
+# takes anything: 1 = must, 0 = cannot. In an unordered partition those that were delivered before come first, in an order of their own: undef = may.
 sub _meets_alone
 {
 	my ($self, $group, $partition, @left) = @_;
 	my $alone = $self->{alone}{$group};
 
-	return $alone->{ $left[0] } ? 1 : 0 if $partition ne '';
+	return $alone->{ $left[0] } ? 1 : 0 if $self->_ordered($partition);
 	return 0 unless grep { $alone->{$_} } @left;
 	return grep({ !$alone->{$_} && $self->{attempted}{$group}{$_} } @left) ? undef : 1;
 }
@@ -161,11 +190,12 @@ sub _ends_rightly
 # failed together with others comes alone: a pop ends before it, or returns nothing else.
 sub deliver
 {
-	my ($self, $lease, $group, $batch, $partition, $rows) = @_;
+	my ($self, $lease, $group, $batch, $partition, $rows, $per_partition) = @_;
 	my ($state, $attempts, $alone) = map { $self->{$_}{$group} } qw(state attempts alone);
 	my %reachable = map { $_ => [ $self->deliverable($group, $_) ] } defined $partition ? $partition : @{ $self->{partitions} };
 	my %may = map { $_ => [ grep { !$self->{expired}{$_} } @{ $reachable{$_} } ] } keys %reachable;
 	my @expired = grep { $self->{expired}{$_} } map { @$_ } values %reachable;
+	my %quota = map { $_ => $self->_quota($group, $_, $per_partition // $batch) } keys %reachable;
 	my @parts = _parts($rows);
 	my $there = 0;
 	my %seen;
@@ -181,9 +211,10 @@ sub deliver
 		return "message $n delivered from '$p'" unless $may{$p} && ($self->{partition}{$n} // 'a purge') eq $p;
 		return "message $n of '$p' is " . ($state->{$n} // 'unknown') . ' and was delivered'
 		  unless grep { $_ == $n } @{ $may{$p} };
-		return "message $n of '$p' delivered where $may{$p}[0] comes next" if $p ne '' && $n != $may{$p}[0];
+		return "message $n of '$p' delivered where $may{$p}[0] comes next" if $self->_ordered($p) && $n != $may{$p}[0];
 		return "attempt $attempt of message $n instead of " . ($attempts->{$n} + 1) if $attempt != $attempts->{$n} + 1;
 		return "message $n of '$p' is to be handed out alone and came with " . $#$rows . ' others' if $alone->{$n} && @$rows > 1;
+		return "message $n is one too many of '$p'" if --$quota{$p} < 0;
 		$may{$p} = [ grep { $_ != $n } @{ $may{$p} } ];
 	}
 	foreach my $part (@parts)
@@ -192,6 +223,8 @@ sub deliver
 	}
 
 	# Expired messages may have taken places in the batch, or ended it.
+	$quota{ $self->{partition}{$_} }-- foreach @expired;
+	$may{$_} = [] foreach grep { $quota{$_} <= 0 } keys %may;
 	if (@$rows && @$rows + @expired < $batch && !grep { $alone->{$_} } $rows->[0][0], @expired)
 	{
 		my $why = $self->_ends_rightly($group, \%may, @parts);
@@ -269,10 +302,10 @@ sub give_back
 	my $group = $self->_take_out($lease, @ns);
 	my %lowest;
 
-	foreach my $n (@ns)
+	foreach my $n ($self->_by_position(@ns))
 	{
 		my $p = $self->{partition}{$n};
-		my $charged = $p eq '' || !$lowest{$p}++;
+		my $charged = !$self->_ordered($p) || !$lowest{$p}++;
 
 		$self->{alone}{$group}{$n} = 1 if $together;
 		if ($charged) { $self->_charge($group, $n, $how, $together) }
@@ -292,8 +325,20 @@ sub nacked
 	my %asked = map { $_ => 1 } @ns;
 	my %begun;
 
-	return grep { my $p = $self->{partition}{$_}; $begun{$p} = 1 if $asked{$_}; $asked{$_} || $p ne '' && $begun{$p} }
-	  @{ $self->{leases}{$lease}{ns} };
+	return grep { my $p = $self->{partition}{$_}; $begun{$p} = 1 if $asked{$_}; $asked{$_} || $self->_ordered($p) && $begun{$p} }
+	  $self->_by_position(@{ $self->{leases}{$lease}{ns} });
+}
+
+# A nack goes through its messages in the order of their delivery, which is another if the partition was not ordered then.
+sub nack
+{
+	my ($self, $lease, @ns) = @_;
+
+	foreach my $n (@ns)
+	{
+		$self->give_back($lease, 'counts', 0, $self->nacked($lease, $n)) if $self->holds($lease, $n);
+	}
+	return;
 }
 
 # How many messages these leases hold.

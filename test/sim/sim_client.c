@@ -55,6 +55,7 @@ stage_alter(SimWork *work, uint32_t number)
 		qc_effect_put_item(&writer, QC_EFFECT_QUEUE_ALTER, &item);
 	}
 	sim_oracle_alter(w->oracle, work->txn, number);
+	w->oracle->queues[number].concurrent |= work->concurrent;
 }
 
 /* Create, alter or drop a queue; all need an xid. */
@@ -90,6 +91,7 @@ stage_catalog(SimWork *work)
 	work->create = sim_new_queue(work, name, work->ordered);
 	work->created = sim_oracle_queue(w->oracle, name, work->create.queue, work->ordered, work->limit,
 									 work->txn);
+	w->oracle->queues[work->created].concurrent = work->concurrent;
 	stage_effect(work, QC_EFFECT_QUEUE_CREATE, &work->create, 0,
 				 qc_effect_size(QC_EFFECT_QUEUE_CREATE, &work->create, 0), &writer);
 }

@@ -158,7 +158,7 @@ static void
 found_nothing(Pop *pop, QcState *st, const QcPopRequest *request)
 {
 	QcWaitFor	what = {.group = request->group, .partition = request->partition,
-		.weight = pop->batch};
+		.weight = request->per_partition != 0 && request->per_partition < pop->batch ? request->per_partition : pop->batch};
 
 	pop->listed = pop->may_wait;
 	if (!pop->may_wait)
@@ -177,11 +177,31 @@ found_nothing(Pop *pop, QcState *st, const QcPopRequest *request)
 		(void) sim_world_fail(pop->client->p->world, "who finds nothing is woken to look again");
 }
 
+/* No partition may give more than the pop allows, nor a named one more than its queue does. */
+static void
+check_limits(const Pop *pop, QcState *st, const QcPopRequest *request, const QcRun *runs, uint32_t nruns)
+{
+	int64_t		concurrency = request->queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
+	uint32_t	taken = 0;
+
+	for (uint32_t i = 0; i < nruns; i++)
+	{
+		const QcPartition *partition = qc_partition_by_id(st, runs[i].partition);
+		uint32_t	leased = qc_cursor_of(st, partition, request->group)->nleased;
+
+		taken = runs[i].count + (i > 0 && runs[i - 1].partition == partition->id ? taken : 0);
+		if (request->per_partition != 0 && taken > request->per_partition)
+			(void) sim_world_fail(pop->client->p->world, "a pop exceeds per_partition");
+		if (partition->name_len > 0 && (concurrency == 0 ? leased > 0 : leased + taken > concurrency))
+			(void) sim_world_fail(pop->client->p->world, "a partition has too many messages leased");
+	}
+}
+
 /* Choose runs of messages. */
 static uint32_t
 choose_runs(Pop *pop, QcState *st, QcRun *runs)
 {
-	QcPopRequest request = {.batch = pop->batch, .max_partitions = 3};
+	QcPopRequest request = {.batch = pop->batch, .max_partitions = 3, .per_partition = (uint32_t) (pop->lease % 4)};
 	uint32_t	nruns = 0;
 
 	request.queue = qc_queue_by_id(st, pop->queue);
@@ -199,7 +219,10 @@ choose_runs(Pop *pop, QcState *st, QcRun *runs)
 			return 0;
 	}
 	if (qc_pop_choose(st, &request, runs, SIM_POP_MAX, &nruns) > 0)
+	{
+		check_limits(pop, st, &request, runs, nruns);
 		return nruns;
+	}
 	found_nothing(pop, st, &request);
 	return 0;
 }

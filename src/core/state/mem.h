@@ -42,7 +42,7 @@ typedef uint32_t QcRef;
 	CLASS(LEASE, 128, STATE) \
 	CLASS(FLIGHT, 64, STATE) \
 	CLASS(TIMER, 32, STATE) \
-	CLASS(QUEUE, 640, STATE) \
+	CLASS(QUEUE, 704, STATE) \
 	CLASS(GROUP, 320, STATE) \
 	CLASS(PARTITION, 192, STATE) \
 	CLASS(CURSOR, 112, STATE) \
@@ -51,7 +51,7 @@ typedef uint32_t QcRef;
 	CLASS(SLEEP_CHUNK, 192, STATE) \
 	CLASS(SLEEP_BACKLOG, 64, STATE) \
 	CLASS(LOG, 256, STATE) \
-	CLASS(ALTER, 192, STATE) \
+	CLASS(ALTER, 208, STATE) \
 	CLASS(GRANT, 16, STATE) \
 	CLASS(NAME32, 32, STATE) \
 	CLASS(NAME64, 64, STATE) \
@@ -76,10 +76,10 @@ enum
 };
 
 /*
- * Each message in flight has room set aside for a reject, which is the most costly answer. While it
- * waits for a retry, its timer lies in that room.
+ * Each message in flight has room set aside for an ack of its own and its receipt, which is the most
+ * costly answer. While it waits for a retry, its timer lies in that room.
  */
-#define QC_ANSWER_BYTES (QC_BYTES_UNSETTLED_ITEM + QC_BYTES_SIDE_ITEM)
+#define QC_ANSWER_BYTES (2 * QC_BYTES_UNSETTLED_ITEM)
 
 typedef enum QcBudget
 {

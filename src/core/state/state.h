@@ -165,6 +165,8 @@ typedef struct QcQueue
 	uint32_t	nalters;		/* unsettled entries that alter it */
 	uint32_t	next_group;		/* id that the next group gets */
 	uint32_t	creating;		/* credited groups that are not live yet */
+	uint64_t	recheck;		/* partition id at which core/delivery/recheck.h goes on, 0 = done;
+								 * never stored */
 	QcOptions	options;
 	uint64_t	acked;
 	uint64_t	nacked;
@@ -647,6 +649,7 @@ typedef struct QcState
 
 	QcList		queues;
 	QcRef		queue_tree;		/* the same by id (walk.h) */
+	uint64_t	recheck_queue;	/* no queue with a lower id has `recheck` set; 0 = none has */
 	QcList		exhausted;		/* flights to be moved to the dead letters, through of_lease */
 	QcList		decided;		/* joint ones whose decision is not logged yet, by seq */
 	QcRef		logs;			/* all logs, through QcLog.next */
@@ -869,7 +872,13 @@ extern uint64_t qc_hash_name(uint64_t scope, const char *name, size_t len);
 static inline uint32_t
 qc_cursor_room(const QcState *st, const QcCursor *cursor)
 {
-	return st->max_leased > cursor->nleased ? st->max_leased - cursor->nleased : 0;
+	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
+	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
+	uint32_t	limit = (uint32_t) queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
+
+	if (limit == 0 || limit > st->max_leased || partition->id == queue->default_partition_id)
+		limit = st->max_leased;
+	return limit > cursor->nleased ? limit - cursor->nleased : 0;
 }
 
 /* Put an object into a table; next is its chain field. */
@@ -895,7 +904,7 @@ qc_hash_id(uint64_t id)
 static inline bool
 qc_queue_delivers(const QcQueue *queue)
 {
-	return (queue->flags & QC_QUEUE_NO_POP) == 0 && queue->handover == 0 && !queue->changing;
+	return (queue->flags & QC_QUEUE_NO_POP) == 0 && queue->handover == 0 && !queue->changing && queue->recheck == 0;
 }
 
 /* Does the group have partitions left to scan? */

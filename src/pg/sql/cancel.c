@@ -32,7 +32,6 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/side_queue.h"
-#include "core/state/share.h"
 #include "core/state/succession.h"
 
 /* Arguments. */
@@ -155,7 +154,7 @@ cancel_put(void *context, QcWriter *w)
 		if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
 			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position, item.pushed_at))
 			continue;
-		if (partition->side == QC_SIDE_NONE && qc_share_check_gap(qlog_state, partition, &cancel->refused) != QC_OK)
+		if (qc_discard_check_share(qlog_state, partition, item.effect.position, &cancel->refused) != QC_OK)
 			return 0;
 		qc_effect_put(w, QC_EFFECT_CANCEL, &item.effect, 0);
 		cancel->items[n++] = item;

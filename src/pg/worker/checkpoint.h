@@ -77,7 +77,7 @@ extern void qlog_snapshot_take(QlogWorker *worker, QsStore *store);
 /* Like qlog_worker_error(), but also wake the backends that wait for a checkpoint. */
 extern void qlog_checkpoint_failed(QlogWorker *worker, const QcError *err, const char *what);
 
-/* upkeep.c: free a slice of the dropped queues and groups. Returns true if more remain. */
+/* upkeep.c: free a slice of the dropped queues and groups, and do one of a recheck. Returns true if more remain. */
 extern bool qlog_upkeep_dropped(void);
 
 /* Spill and merge dedup ids for a while. Returns true if work may remain. */

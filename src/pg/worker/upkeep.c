@@ -22,6 +22,7 @@
 #include "core/apply/sweep.h"
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/group.h"
+#include "core/delivery/recheck.h"
 
 #define LOOK_US		50000		/* between rounds over the growing logs */
 #define LOOK_LOGS	200			/* looked at under one hold of the state lock */
@@ -43,6 +44,7 @@ qlog_upkeep_dropped(void)
 	/* After a failure, the next round of upkeep tries again. */
 	if (!more && (qlog_state->dead_queues != 0 || qlog_state->dead_groups.head != 0) && !qc_evict_is_behind(qlog_state))
 		more = qc_rouse_for_sweep(qlog_state, QC_URGENCY_ADDS, NULL) == QC_OK;
+	more = qc_recheck_any(qlog_state) || more;
 	qlog_unlock_state();
 	if (more)
 		qlog_yield_state();
