@@ -18,6 +18,7 @@
 #include "core/apply/standby.h"
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
+#include "core/delivery/finish.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
@@ -172,6 +173,38 @@ apply_ack(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *er
 			return status;
 	}
 	return QC_OK;
+}
+
+/* Attach one item per range. The messages stay as they are until the entry is settled. */
+static QcStatus
+apply_finish(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *err)
+{
+	const QcFinish *finish = &effect->u.finish;
+	QcStatus	status = QC_OK;
+
+	for (uint32_t i = 0; i < effect->nitems && status == QC_OK; i++)
+	{
+		QcFinishItem range;
+		QcUnsettledItem item = {.kind = finish->copied ? QC_UNSETTLED_FINISH_COPIED : QC_UNSETTLED_FINISH,
+			.group = (uint32_t) finish->group, .due = finish->due};
+
+		qc_effect_item(effect, i, &range);
+		item.partition = range.partition;
+		item.first = range.first;
+		item.count = range.count;
+		status = apply_skip_to_answer(st, apply, range.partition, range.first, range.count, err);
+		if (status == QC_OK)
+			status = qc_apply_add_item(st, apply, &item, err);
+	}
+	return status;
+}
+
+static QcStatus
+apply_offer(QcState *st, const QcApply *apply, const QcOffer *offer, QcError *err)
+{
+	QcStatus	status = apply_skip_to_answer(st, apply, offer->partition, offer->first, offer->count, err);
+
+	return status != QC_OK || qc_finish_offer(st, offer, !apply->recovering) ? status : qc_apply_full(err);
 }
 
 static QcStatus
@@ -646,6 +679,10 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 			return apply_lease(st, apply, effect);
 		case QC_EFFECT_ACK:
 			return apply_ack(st, apply, effect, err);
+		case QC_EFFECT_FINISH:
+			return apply_finish(st, apply, effect, err);
+		case QC_EFFECT_OFFER:
+			return apply_offer(st, apply, &effect->u.offer, err);
 		case QC_EFFECT_RECEIPT:
 			return apply_receipt(st, apply, &effect->u.receipt, err);
 		case QC_EFFECT_NACK:

@@ -538,6 +538,7 @@ plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 			needs->nitems += effect->nitems;
 			break;
 		case QC_EFFECT_REDRIVE:
+		case QC_EFFECT_FINISH:
 		case QC_EFFECT_PURGE_DEAD:
 			needs->nitems += effect->nitems;
 			needs->nleaving += effect->nitems;
@@ -556,6 +557,10 @@ plan_count_needs(QcPlanNeeds *needs, const QcEffect *effect)
 		case QC_EFFECT_GROUP_DROP:
 		case QC_EFFECT_PURGE:
 			needs->nitems++;
+			break;
+		case QC_EFFECT_OFFER:
+			needs->nsought++;
+			needs->nflights += effect->u.offer.count;
 			break;
 		case QC_EFFECT_INHERIT_CURSOR:
 			needs->nsought++;
@@ -593,7 +598,7 @@ plan_needs(QcPlan *plan)
 		plan->ordered = plan->ordered ||
 			(plan->xid != 0 && (effect->kind == QC_EFFECT_QUEUE_ALTER ||
 								effect->kind == QC_EFFECT_GROUP_CREATE ||
-								effect->kind == QC_EFFECT_GROUP_DROP ||
+								effect->kind == QC_EFFECT_GROUP_DROP || effect->kind == QC_EFFECT_FINISH ||
 								effect->kind == QC_EFFECT_SEEK || effect->kind == QC_EFFECT_PURGE));
 	}
 }

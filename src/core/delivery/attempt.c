@@ -197,6 +197,45 @@ qc_flight_defer(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monoton
 }
 
 void
+qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monotonic)
+{
+	QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+	const QcQueue *queue = QC_AT(st, QcQueue, group->queue);
+
+	/* A server has just read the clock for this entry. A replay comes later, but may not know the time yet. */
+	int64_t		now = st->clock.running || st->last_created_at > monotonic + st->wall_offset ? st->last_created_at :
+		monotonic + st->wall_offset;
+	int64_t		when = monotonic + ((due > INT64_MAX / 2 ? INT64_MAX / 2 : due) - now);
+
+	qc_assert_exclusive(st);
+	qc_assert(flight->lease == 0);
+	attempt_uncount_lease(st, cursor, flight);
+	if (flight->state == QC_FLIGHT_LEASED)
+		flight->attempt -= flight->attempt > 0;
+	else if (flight->state == QC_FLIGHT_RETRY)
+	{
+		qc_list_remove(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
+		qc_cursor_add_ready(st, cursor, -1);
+	}
+	else if (flight->state == QC_FLIGHT_EXHAUSTED)
+		qc_flight_unlist_exhausted(st, flight);
+	if (flight->state == QC_FLIGHT_LEASED || flight->state == QC_FLIGHT_RETRY)
+	{
+		cursor->nwaiting++;
+		group->nwaiting++;
+	}
+	if (qc_queue_exhausted(queue, flight->attempt))
+		flight->attempt = (uint32_t) queue->options.value[QC_OPT_RETRY_LIMIT];
+	flight->state = QC_FLIGHT_WAITING;
+	flight->due = due;
+	qc_dirty_flight(st, cursor, flight);
+	qc_timer_disarm(st, &flight->timer);
+	if (when <= monotonic || !qc_timer_arm_flight(st, flight, when, monotonic, false))
+		attempt_offer_again(st, cursor, flight);
+}
+
+void
 qc_flight_revive(QcState *st, QcFlight *flight)
 {
 	assert(flight->state == QC_FLIGHT_EXHAUSTED);

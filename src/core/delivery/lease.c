@@ -461,6 +461,12 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 }
 
 void
+qc_lease_detach(QcState *st, QcLease *lease, QcFlight *flight)
+{
+	lease_detach_flight(st, lease, flight);
+}
+
+void
 qc_lease_drop(QcState *st, QcLease *lease, QcFlight *flight)
 {
 	lease_detach_flight(st, lease, flight);

@@ -124,6 +124,13 @@
  *
  * inherit_queue: The successor takes over these fields, and each item's group its counters.
  *
+ * finish: These messages are deleted or rescheduled. With QC_NO_GROUP they are removed for all
+ * groups, also from a delay side queue; `copied` is 1 if the transaction pushes them again. Otherwise
+ * they are done for the group if `due` is 0, and wait until that time if not. They leave their leases.
+ *
+ * offer: The group's undelivered messages below first + count become flights without attempts, whatever
+ * the entry's outcome. Its cursor is at or above `first`.
+ *
  * void: The seqs [first, first + count) belong to entries that this server lacks and that were
  * never reported to anyone. The first is the entry's own seq. The entry holds nothing else.
  */
@@ -215,6 +222,10 @@
 	EFFECT(52, PUT_BACK, put_back, QcPutBack, QC_WITH_LEASE(lease), \
 		U64(lease) U8(reason) U8(batch), \
 		U64(partition) U64(first) U32(count) U8(charged)) \
+	EFFECT(56, FINISH, finish, QcFinish, QC_WITH_ITEMS, \
+		U64(group) I64(due) U8(copied), U64(partition) U64(first) U32(count)) \
+	EFFECT(57, OFFER, offer, QcOffer, QC_WITH_PARTITION(partition), \
+		U64(partition) U64(group) U64(first) U32(count), QC_NO_ITEMS) \
 	EFFECT(60, PASS, pass, QcPass, QC_WITH_ITEMS, \
 		U64(lease) U64(group), U64(partition) U64(first) U32(count))
 
@@ -242,7 +253,7 @@
 #define QC_DEAD_BROKEN		8	/* its consumer's session or statement was ended once too often */
 #define QC_DEAD_IN_FRAME	128 /* added if the letter's frame has the position, attempt and cause */
 
-/* value of QcDead.group for a letter that is only copied, and so ends no message */
+/* value of QcDead.group for a letter that is only copied, and of QcFinish.group for all groups */
 #define QC_NO_GROUP			UINT32_MAX
 
 /* value of QcNackItem.count */

@@ -17,6 +17,7 @@
 #include "pg/base/settings.h"
 #include "pg/xact/parts.h"
 #include "pg/xact/spill.h"
+#include "pg/xact/stage_finish.h"
 #include "pg/xact/stage_int.h"
 #include "pg/xact/xact_leases.h"
 
@@ -44,6 +45,7 @@ typedef struct Level
 	uint32		nops;
 	uint32		ndone;
 	uint32		ntaken;
+	uint32		nfinishes;
 	uint32		ndedups;
 	uint32		npartitions;
 	uint32		nchanges;
@@ -109,6 +111,7 @@ stage_enter_level(void)
 	level->nops = qlog_stage.nops;
 	level->ndone = qlog_stage.ndone;
 	level->ntaken = qlog_stage.ntaken;
+	level->nfinishes = qlog_stage.nfinishes;
 	level->ndedups = qlog_stage.dedups.count;
 	level->npartitions = qlog_stage.partitions.count;
 	level->nchanges = qlog_stage.nchanges;
@@ -480,6 +483,34 @@ qlog_stage_moved(const QlogTarget *target, const QcMessage *message)
 }
 
 void
+qlog_stage_rescheduled(const QlogTarget *target, const QcMessage *message)
+{
+	uint64		size = stage_check_frame_size(message);
+	QcOp	   *op;
+
+	if (message->dedup_len == 0)
+	{
+		stage_message(target, message, true);
+		return;
+	}
+	(void) stage_admit_bytes(size + QC_HASH_SIZE, 0);
+	stage_make_room(size);
+	op = stage_add_push(target);
+	op->moved = op->dedup = true;
+	stage_encode_message(&frames, op, message, size);
+}
+
+const QlogDedup *
+qlog_stage_find_dedup(QlogDedup *key)
+{
+	const QlogDedup *found;
+
+	while ((found = qlog_keyed_find(&qlog_stage.dedups, key)) != NULL && qlog_stage_deletes(found->queue, found->id))
+		key->generation++;
+	return found;
+}
+
+void
 qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, uint64 since, bool strict)
 {
 	uint64		size = stage_check_frame_size(message);
@@ -493,6 +524,8 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 	dedup.since = since;
 	memcpy(dedup.hash, hash, QC_HASH_SIZE);
 	memcpy(dedup.id, message->id, QC_ID_SIZE);
+	if (qlog_stage.nfinishes > 0)
+		(void) qlog_stage_find_dedup(&dedup);
 	qlog_keyed_add(&qlog_stage.dedups, &dedup, sizeof(QlogDedup), offsetof(QlogDedup, id));
 	qlog_stage.bytes += sizeof(QlogDedup);
 }
@@ -599,6 +632,7 @@ qlog_stage_subabort(int nest_level)
 	qlog_stage.nops = level->nops;
 	qlog_stage.ndone = level->ndone;
 	qlog_stage.ntaken = level->ntaken;
+	qlog_stage.nfinishes = level->nfinishes;
 	qlog_stage.dedups.count = level->ndedups;
 	qlog_stage.partitions.count = level->npartitions;
 	qlog_stage.nchanges = level->nchanges;

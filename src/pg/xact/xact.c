@@ -24,7 +24,7 @@
 #include "pg/xact/parts.h"
 #include "pg/log/room.h"
 #include "pg/xact/seen_wal.h"
-#include "pg/xact/stage.h"
+#include "pg/xact/stage_finish.h"
 #include "pg/log/stamp.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/files/backup.h"
@@ -34,6 +34,7 @@
 
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
+#include "core/state/claim.h"
 #include "core/state/walk.h"
 
 #define MASS_ANSWER 1000		/* messages from which an ack counts as a destructive call */
@@ -228,14 +229,14 @@ xact_raise_lease_lost(void)
 	ereport(ERROR,
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("a lease was lost before the transaction committed"),
-			 errdetail("Messages that the transaction acknowledged have expired, were given back, or were acknowledged by another one."),
+			 errdetail("Messages that the transaction acknowledged have expired, were given back, or were acknowledged, deleted or rescheduled by another one."),
 			 errhint("Retry the transaction with a new queue_pop().")));
 }
 
 /*
  * Check that the lease holds an answered range. At its first range the lease is pinned, so that it
  * can neither expire nor be answered by others until this transaction ends. Returns QC_BUSY if
- * another commit has pinned it, and QC_NOTFOUND if the range is lost. The caller holds the state
+ * another commit has pinned it, and QC_NOTFOUND if the range is lost or another commit claims it. The caller holds the state
  * lock exclusively.
  */
 static QcStatus
@@ -249,7 +250,8 @@ xact_pin_range(const QlogDone *done)
 		return QC_BUSY;
 	if (lease == NULL || QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
 		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) || qc_lease_expiring(lease) ||
-		qc_lease_count(qlog_state, lease, done->partition, done->first, done->count) != done->count)
+		qc_lease_count(qlog_state, lease, done->partition, done->first, done->count) != done->count ||
+		qc_claim_foreign(qlog_state, done->partition, done->first, done->count, GetTopTransactionIdIfAny()) != 0)
 		return QC_NOTFOUND;
 	if (!pinned)
 	{
@@ -394,7 +396,7 @@ xact_pre_commit(void)
 	 * 1. Refuse a repeated acknowledgement that comes with other work. That work committed with
 	 * the first acknowledgement, and would happen twice (doc/contract.md).
 	 */
-	if (qlog_stage.nops > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
+	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
 	{
 		for (uint32 i = 0; i < qlog_stage.ndone; i++)
 		{
@@ -407,7 +409,7 @@ xact_pre_commit(void)
 						 errhint("Do not repeat that work: it committed with the acknowledgement.")));
 		}
 	}
-	if (qlog_stage.nops == 0)
+	if (qlog_stage.nops == 0 && qlog_stage.nfinishes == 0)
 	{
 		xact_pre_commit_without_entry();
 		return;
@@ -418,6 +420,8 @@ xact_pre_commit(void)
 	 * makes pointless, and the pushes whose dedup ids another transaction has claimed first.
 	 */
 	qlog_gate_check();
+	if (qlog_stage.nfinishes > 0)
+		qlog_xact_steps.claim();
 	qlog_xact_steps.prepare();
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
@@ -428,7 +432,8 @@ xact_pre_commit(void)
 	 * xid, or a crash could keep the work and lose what it has seen. A joint transaction writes
 	 * the rows that describe its queues now, before it logs anything.
 	 */
-	qlog_seen_wal_follow();
+	if (qlog_stage.nops > 0)
+		qlog_seen_wal_follow();
 	xid = xact_choose_xid();
 	if (xid != 0)
 		qlog_xact_steps.record();
@@ -531,6 +536,7 @@ xact_reset(void)
 	leases = NULL;
 	npinned = 0;
 	qlog_in_use_end();
+	qlog_stage_finish_reset();
 	qlog_stage_reset();
 }
 
@@ -547,6 +553,7 @@ xact_commit(void)
 		qlog_commit_event(plan, order);
 	if (in_parts)
 		qlog_parts_settle(true);
+	qlog_xact_steps.unclaim(true);
 	qlog_dedup_end(plan_begun && !in_parts ? plan->ndedups : 0);
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
@@ -571,6 +578,7 @@ xact_abort(void)
 		qlog_parts_settle(false);
 	if (plan_begun)
 		qlog_commit_abort(plan);
+	qlog_xact_steps.unclaim(false);
 	qlog_dedup_end(0);
 	if (order != NULL)
 		qlog_append_cancel(&order->plan);
@@ -592,7 +600,7 @@ xact_abort(void)
 static void
 xact_refuse_prepare(void)
 {
-	if (qlog_stage.nops > 0 || qlog_xact_leases_count() > 0)
+	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || qlog_xact_leases_count() > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot PREPARE a transaction that has used queues"),
