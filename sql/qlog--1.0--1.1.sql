@@ -282,6 +282,27 @@ Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay or ttl), 54000 
 
 ---- Deleting and rescheduling messages
 
+CREATE FUNCTION queue_delete(queue text, message_ids uuid[]) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_delete' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
+COMMENT ON FUNCTION queue_delete(text, uuid[]) IS
+'Removes messages in any state for all consumer groups, and returns the ids of those that
+  are unfinished.
+It takes effect at COMMIT, which fails if another transaction has finished one of them
+  meanwhile and this one has other work.
+Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 40001 (finished meanwhile),
+  XX001, 53200, 25006.';
+
+CREATE FUNCTION queue_reschedule(queue text, message_ids uuid[], at timestamptz) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_reschedule' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
+COMMENT ON FUNCTION queue_reschedule(text, uuid[], timestamptz) IS
+'Makes messages in any state wait until a time, and returns the ids of those that are
+  unfinished.
+A leased message leaves its lease, and a dead letter is redriven.
+It takes effect at COMMIT, like queue_delete.
+Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 22023 (infinite time),
+  40001 (finished meanwhile), 54000 (a group is too far behind the others), XX001, 53100,
+  53200, 25006.';
+
 
 
 ---- Messages as a table

@@ -19,7 +19,7 @@ use JSON::PP;
 use List::Util qw(uniq);
 
 my ($from, $to) = @ARGV;
-my (%forms, @common_arguments, @described, @faults);
+my (%forms, %overload_arguments, @common_arguments, @described, @faults);
 
 # The SQLSTATEs that a COMMENT may list without an explanation. reference.md explains them once for all functions.
 my %usual = map { $_ => 1 } qw(22004 25006 42501 42602 42622 42704 42939 53100 53200 55006 57P03 58030 XX000 XX001);
@@ -74,7 +74,7 @@ sub real_names
 	my @forms = @{ $forms{$name} or die "$name does not exist\n" };
 
 	return keys %{ $forms[0]{columns} // {} } if $kind eq 'columns';
-	return map { /(?:INOUT )?(\w+)/ } map { arguments_of($_) } @forms;
+	return +(map { /(?:INOUT )?(\w+)/ } map { arguments_of($_) } @forms), @{ $overload_arguments{$name} // [] };
 }
 
 # The names in "implied" need no description here, and need not exist.
@@ -183,6 +183,9 @@ my $index = slurp("$from/reference.md");
 
 @common_arguments = listed_names($index =~ /^## Common arguments\n(.*?)^## /ms);
 push @{ $forms{ $_->{name} } }, $_ foreach @{ $catalog->{objects} };
+
+# An overload has no signature on the page, but the arguments that it adds need a description. "by_name" only holds a place.
+push @{ $overload_arguments{ $_->{name} } }, grep { !/^(by_name)?$/ } @{ $_->{arguments} } foreach @{ $catalog->{overloads} };
 make_path("$to/reference");
 foreach my $page (uniq $index =~ m{\((reference/[\w-]+\.md)\)}g)
 {

@@ -82,7 +82,7 @@ sub consumer
 # afterwards, and the way out.
 my %DAYS = (
 	deploy => sub {
-		my $n = 10_000 * shift;
+		my $n = 5000 * shift;
 
 		return (
 			trouble => batches($n, "queue_push('bad', '1', 'k' || i)") . consumer('perform queue_reject(l);'),

@@ -16,6 +16,7 @@
 #include "core/base/mutant.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/delay.h"
+#include "core/delivery/finish.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/letters.h"
@@ -98,7 +99,7 @@ unsettled_expect_copies(QcState *st, const QcUnsettledItem *item)
 {
 	const QcPartition *side = qc_partition_by_id(st, item->partition);
 
-	qc_assert(item->kind == QC_UNSETTLED_REDRIVE);
+	qc_assert(item->kind == QC_UNSETTLED_REDRIVE || item->kind == QC_UNSETTLED_FINISH_COPIED);
 	if (side == NULL)
 		return;
 	QC_AT(st, QcQueue, side->queue)->recounted += item->count;
@@ -278,7 +279,7 @@ qc_unsettled_is_ordered(const QcState *st, const QcUnsettled *unsettled)
 		 item = QC_AT(st, QcUnsettledItem, item->next))
 	{
 		if (unsettled_is_group_item(item) || item->kind == QC_UNSETTLED_PURGE ||
-			item->kind == QC_UNSETTLED_QUEUE_ALTER)
+			item->kind == QC_UNSETTLED_QUEUE_ALTER || qc_item_finishes(item))
 			return true;
 	}
 	return false;
@@ -372,6 +373,12 @@ qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 	{
 		if (committed)
 			unsettled_finish_answer(st, item);
+		return;
+	}
+	if (qc_item_finishes(item))
+	{
+		if (committed || QC_MUTATED(QC_MUTANT_FINISH_ROLLED_BACK))
+			qc_finish_settle(st, item, monotonic);
 		return;
 	}
 	if (item->kind == QC_UNSETTLED_DELAY)
@@ -473,7 +480,8 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 	{
 		if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_PURGE)
 			unsettled_finish_purge(st, QC_AT(st, QcUnsettledItem, ref), unsettled->seq);
-		else if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_REDRIVE)
+		else if (QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_REDRIVE ||
+				 QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_FINISH_COPIED)
 			unsettled_expect_copies(st, QC_AT(st, QcUnsettledItem, ref));
 	}
 	unsettled_finish_positions(st, unsettled, committed);

@@ -363,6 +363,7 @@ qc_effect_partition(const QcEffect *effect, uint32_t i, uint64_t *id)
 		case QC_EFFECT_GONE:
 		case QC_EFFECT_PARTITION_DROP:
 		case QC_EFFECT_LOST:
+		case QC_EFFECT_FINISH:
 			if (i >= effect->nitems)
 				return false;
 			*id = qc_load_u64(effect->items + i * qc_effect_item_size(effect->kind));
@@ -384,6 +385,9 @@ qc_effect_partition(const QcEffect *effect, uint32_t i, uint64_t *id)
 			break;
 		case QC_EFFECT_CANCEL:
 			*id = effect->u.cancel.side;
+			break;
+		case QC_EFFECT_OFFER:
+			*id = effect->u.offer.partition;
 			break;
 		case QC_EFFECT_INHERIT_HOLE:
 			*id = effect->u.inherit_hole.partition;
@@ -418,8 +422,8 @@ uint64_t
 qc_item_partition(const QcUnsettledItem *item)
 {
 	return item->kind == QC_UNSETTLED_ACK || item->kind == QC_UNSETTLED_DEAD || item->kind == QC_UNSETTLED_DROP ||
-		item->kind == QC_UNSETTLED_SEEK || item->kind == QC_UNSETTLED_PURGE || item->kind == QC_UNSETTLED_NOTHING ?
-		item->partition : 0;
+		item->kind == QC_UNSETTLED_SEEK || item->kind == QC_UNSETTLED_PURGE || item->kind == QC_UNSETTLED_NOTHING ||
+		qc_item_finishes(item) ? item->partition : 0;
 }
 
 bool

@@ -11,6 +11,7 @@
 #include "pg/trace/capture.h"
 
 #include "core/format/record.h"
+#include "core/state/claim.h"
 
 #define BYTES_MAX	(1024 * 1024)	/* of frames in one entry, unless one alone is larger */
 
@@ -79,6 +80,11 @@ qlog_letters_still_due(const QlogLetters *letters)
 		qc_group_by_id(qlog_state, queue, letters->group);
 
 	qc_assert_locked(qlog_state);
+	for (uint32 i = 0; i < letters->n; i++)
+	{
+		if (qc_claimed(qlog_state, letters->exhausted[i].loc.partition, letters->exhausted[i].loc.position))
+			return false;
+	}
 	return group != NULL && group->state == QC_GROUP_LIVE && (queue->options.value[QC_OPT_DEAD_LETTERS] != 0) == letters->keep &&
 		(!letters->keep || group->dead_partition == letters->side);
 }

@@ -8,8 +8,9 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
-#include "utils/syscache.h"
+#include "storage/lmgr.h"
 #include "utils/uuid.h"
 
 #include "pg/base/report.h"
@@ -21,7 +22,7 @@
 #include "pg/log/flush.h"
 #include "pg/log/stamp.h"
 #include "pg/message/delayed.h"
-#include "pg/message/fetch.h"
+#include "pg/message/finish.h"
 #include "pg/shared/gate.h"
 #include "pg/message/search.h"
 #include "pg/shared/shmem.h"
@@ -32,7 +33,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
 #include "core/delivery/side_queue.h"
-#include "core/state/share.h"
+#include "core/state/claim.h"
 #include "core/state/succession.h"
 
 /* Arguments. */
@@ -63,31 +64,10 @@ typedef struct Cancel
 	QlogQueue	queue;
 	uint64		seq;			/* seq of the last entry, or 0 */
 	QcError		refused;		/* the queue is being replaced, or its gaps fill its share */
+	TransactionId claimant;		/* set if a commit was deleting or rescheduling a message */
 	uint32		n;
 	CancelItem	items[QLOG_DELAYED_SLICE];
 } Cancel;
-
-/*
- * Knowing the id of a message is the right to cancel it. But any role that may push learns the id
- * by repeating the dedup id, so then it must be the pusher. Messages of version 1.0 and imported
- * ones name no pusher; they are protected for as long as their dedup id gives their id away.
- */
-static void
-cancel_check_pusher(const QlogQueue *queue, const QcMessage *message)
-{
-	Oid			pusher = qlog_uuid_pusher(message->id, message->dedup_id, message->dedup_len);
-
-	if (qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_POP | QLOG_MANAGE, ACLMASK_ANY))
-		return;
-	if (SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(pusher)) ? has_privs_of_role(GetUserId(), pusher) :
-		qc_id_time(message->id) < qlog_now() - queue->options.value[QC_OPT_DEDUP_WINDOW])
-		return;
-	ereport(ERROR,
-			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-			 errmsg("permission denied to cancel this message"),
-			 errdetail("The message has a dedup id, and is not known to come from this role."),
-			 errhint("Cancel it as the role that pushed it, or as one that also has the privilege pop or manage.")));
-}
 
 /*
  * Add a message to the next entry. `target` is the partition that it was pushed to, and `message`
@@ -108,7 +88,7 @@ cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessa
 	memcpy(item->id, message->id, QC_ID_SIZE);
 	if (message->dedup_len == 0)
 		return;
-	cancel_check_pusher(&cancel->queue, message);
+	qlog_finish_check_pusher(&cancel->queue, message, "cancel");
 	item->dedup_partition = target;
 	qc_frame_hash(message, item->hash);
 }
@@ -151,11 +131,14 @@ cancel_put(void *context, QcWriter *w)
 	{
 		CancelItem	item = cancel->items[i];
 		const QcPartition *partition = qc_partition_by_id(qlog_state, item.effect.side);
+		const QcClaim *claim = qc_claim_find(qlog_state, item.effect.side, item.effect.position, 1);
 
-		if (partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
+		if (claim != NULL)
+			cancel->claimant = claim->xid;
+		if (claim != NULL || partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
 			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position, item.pushed_at))
 			continue;
-		if (partition->side == QC_SIDE_NONE && qc_share_check_gap(qlog_state, partition, &cancel->refused) != QC_OK)
+		if (qc_discard_check_share(qlog_state, partition, item.effect.position, &cancel->refused) != QC_OK)
 			return 0;
 		qc_effect_put(w, QC_EFFECT_CANCEL, &item.effect, 0);
 		cancel->items[n++] = item;
@@ -301,11 +284,14 @@ queue_cancel(PG_FUNCTION_ARGS)
 	qlog_require(fcinfo, ARG_MESSAGE_ID, "message_id");
 	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_PUSH, &cancel->queue);
 	id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
-	if (cancel->queue.own ||
-		(!cancel_in_side(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
+	while (cancel->queue.own ||
+		   (!cancel_in_side(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
 	{
 		qlog_queue_check_replaced(&cancel->queue);
-		PG_RETURN_BOOL(false);
+		if (cancel->claimant == InvalidTransactionId || cancel->claimant == GetTopTransactionIdIfAny())
+			PG_RETURN_BOOL(false);
+		XactLockTableWait(cancel->claimant, NULL, NULL, XLTW_None);
+		cancel->claimant = InvalidTransactionId;
 	}
 	qlog_append_flush(cancel->seq);
 	PG_RETURN_BOOL(true);

@@ -26,6 +26,7 @@
 #include "pg/message/fetch.h"
 
 #include "core/delivery/delay.h"
+#include "core/state/claim.h"
 #include "core/state/succession.h"
 #include "core/state/walk.h"
 
@@ -59,7 +60,7 @@ delay_compression_level(uint64 id)
 }
 
 /*
- * Postpone those of the batch's first n messages whose queue is being replaced, and return the
+ * Postpone those of the batch's first n messages that are claimed or whose queue is being replaced, and return the
  * number of the others. They all come back at the next full second, so they stay in order. The
  * caller holds the state lock exclusively.
  */
@@ -73,7 +74,9 @@ delay_skip_closing(DelayBatch *batch, uint32 n)
 	{
 		QcDelayed	delayed = batch->delayed[i];
 
-		if (qc_queue_by_id(qlog_state, delayed.queue)->handover < QC_HANDOVER_CLOSING)
+		if (qc_claimed(qlog_state, delayed.side, delayed.position))
+			qc_delay_put_off(qlog_state, delayed.side, delayed.position, now + QC_TICK_US, now);
+		else if (qc_queue_by_id(qlog_state, delayed.queue)->handover < QC_HANDOVER_CLOSING)
 			batch->delayed[kept++] = delayed;
 		else
 			qc_delay_put_off(qlog_state, delayed.side, delayed.position, now - now % QC_SECOND + QC_SECOND, now);
@@ -134,6 +137,7 @@ delay_still_due(void *context)
 		const QcDelayed *delayed = &batch->delayed[i];
 
 		if (!qc_delay_waits(qlog_state, delayed->side, delayed->position) ||
+			qc_claimed(qlog_state, delayed->side, delayed->position) ||
 			qc_partition_by_id(qlog_state, delayed->target) == NULL)
 			return false;
 	}

@@ -18,6 +18,7 @@
 #include "pg/log/dependency.h"
 #include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/stage_finish.h"
 
 #include "core/state/walk.h"
 
@@ -43,7 +44,7 @@ dedup_find_staged(uint64 partition, const uint8 *hash)
 	QlogDedup	key = {.partition = partition};
 
 	memcpy(key.hash, hash, QC_HASH_SIZE);
-	return qlog_keyed_find(&qlog_stage.dedups, &key);
+	return qlog_stage_find_dedup(&key);
 }
 
 /* Count a duplicate for its queue, if that exists. The caller holds the state lock exclusively. */
@@ -92,7 +93,7 @@ qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZ
 
 		qlog_dedup_find(qc_dedup_key(qlog_state, target->partition, hash), 0, target->dedup_us, &twin);
 		*since = twin.verdict == QC_DEDUP_VOID ? qlog_state->dedups.head : 0;
-		known = twin.verdict == QC_DEDUP_TAKEN;
+		known = twin.verdict == QC_DEDUP_TAKEN && !qlog_stage_deletes(target->queue, twin.cell.id);
 		if (known)
 		{
 			memcpy(id, twin.cell.id, QC_ID_SIZE);
@@ -152,6 +153,8 @@ static bool
 dedup_is_decided(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
 {
 	qlog_dedup_find(key, dedup->since, dedup->window_us, twin);
+	if (twin->verdict == QC_DEDUP_TAKEN && qlog_stage_deletes(dedup->queue, twin->cell.id))
+		twin->verdict = QC_DEDUP_VOID;
 	return twin->verdict == QC_DEDUP_TAKEN ||
 		(twin->verdict == QC_DEDUP_VOID && !qc_dedup_is_claimed(qlog_state, dedup->queue, key, (uint32) MyProcPid));
 }

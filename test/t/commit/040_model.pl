@@ -1,6 +1,6 @@
 # Random work of several sessions against a model that knows what each statement must answer: pushes, pops, acks, nacks,
-# rejects, renewals, expiries, times to live, cancellations, seeks, purges, groups that come and go, queues that are renamed or nearly dropped while others
-# work, changes of partition_concurrency, twins of a dedup id, savepoints, rollbacks, kills and restarts, in log files of 1 MB. One statement runs at a time, so
+# rejects, renewals, expiries, times to live, cancellations, deletes, reschedules, seeks, purges, groups that come and go, queues that are renamed or nearly dropped while others
+# work, changes of partition_concurrency, twins of a dedup id, savepoints, rollbacks, kills, restarts and promotions, in log files of 1 MB. One statement runs at a time, so
 # the model is exact, and the same seed makes the same statements again, unless a slow pop misses a time to live (do_outlive).
 #
 # QLOG_SEED replays a run; QLOG_SECONDS makes it longer (15).
@@ -9,6 +9,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogLine;
 use QlogModel;
 use QlogNode;
 use QlogWire;
@@ -21,8 +22,8 @@ my $sessions = 6;
 srand($seed);
 note "seed $seed; to replay: QLOG_SEED=$seed QLOG_SECONDS=$seconds";
 
-my $node = QlogNode->started('main',
-	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'", "qlog.dedup_memory = '1MB'" ]);
+my $node = QlogNode->started('main', init => { allows_streaming => 1 },
+	conf => [ 'wal_keep_size = 512MB', "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'", "qlog.dedup_memory = '1MB'" ]);
 my @groups = ('', 'g');
 my %models = (
 	free => QlogModel->new(groups => \@groups, partitions => [ '', 'a', 'b' ], limit => -1),
@@ -30,6 +31,9 @@ my %models = (
 
 $node->sql(q{select queue_create('free', '{"retry_limit": -1}'); select queue_create('strict', '{"retry_limit": 2}')});
 $node->sql("select queue_subscribe('$_', 'g')") foreach sort keys %models;
+
+# A push that had to create a partition would wait for an uncommitted drop (do_definition).
+$node->sql("begin; select queue_push('$_', '0', 'a'), queue_push('$_', '0', 'b'); rollback") foreach sort keys %models;
 
 # What a queue is called now; its model keeps its first name.
 my %name = map { $_ => $_ } keys %models;
@@ -39,7 +43,8 @@ my %ids;
 
 # [queue, partition, dedup id, message id] of messages that were pushed with one.
 my @remembered;
-my ($number, $steps, $kills, $renames, $cancels, $outlived) = (0) x 6;
+my ($number, $steps, $kills, $renames, $cancels, $outlived, $finished, $promotions) = (0) x 8;
+my $standby = QlogLine::standby('next0', $node);
 my @trace;
 my @clients;
 
@@ -84,7 +89,7 @@ sub begin
 	my ($client) = @_;
 
 	run($client, 'begin');
-	@$client{qw(tx pushes answers popped marks)} = (1, [], [], [], []);
+	@$client{qw(tx pushes answers popped marks finishes)} = (1, [], [], [], [], []);
 	return;
 }
 
@@ -92,10 +97,11 @@ sub begin
 sub undo
 {
 	my ($client, $how, $mark) = @_;
-	my ($pushes, $answers, $popped) = $mark ? @$mark : (0, 0, 0);
+	my ($pushes, $answers, $popped, $finishes) = $mark ? @$mark : (0, 0, 0, 0);
 
 	$#{ $client->{pushes} } = $pushes - 1;
 	$#{ $client->{answers} } = $answers - 1;
+	$#{ $client->{finishes} } = $finishes - 1;
 	release_together($how, map { delete $client->{owns}{ $_->[1] }; $_ } splice @{ $client->{popped} }, $popped);
 	return;
 }
@@ -115,7 +121,7 @@ sub end_transaction
 {
 	my ($client) = @_;
 
-	$client->{tx} = 0;
+	$client->{tx} = $client->{locks} = 0;
 	$client->{owns} = {};
 	return;
 }
@@ -143,24 +149,56 @@ sub answers_hold
 	return 1;
 }
 
+# What has become of a message since a call deleted or rescheduled it? It is followed into the dead letters if a group has lost it.
+sub follow
+{
+	my ($finish) = @_;
+	my $model = $models{ $finish->{queue} };
+	my @letters = map { $_->[0] } $model->letters($finish->{n});
+	my $follows = $model->holders($finish->{n}) < $finish->{holders};
+
+	$finish->{waits} = $finish->{holders} && $model->holders($finish->{n});
+	$finish->{followed} = $follows ? \@letters : $finish->{letters};
+	$finish->{lost} = $follows && !$finish->{waits} && @letters <= @{ $finish->{letters} };
+	return $finish;
+}
+
+sub apply_finish
+{
+	my ($finish) = @_;
+	my ($model, $n) = ($models{ $finish->{queue} }, $finish->{n});
+
+	$finished++;
+	return $model->reschedule($n) unless $finish->{deletes};
+	$model->purge_letters($n, @{ $finish->{followed} });
+	$model->remove($n) if $finish->{waits};
+	@remembered = grep { $_->[3] ne $ids{ $finish->{queue} }{$n} } @remembered;
+	return;
+}
+
 sub apply
 {
 	my ($client) = @_;
+	my %deleted = map { $_->{n} => 1 } grep { $_->{deletes} } @{ $client->{finishes} };
 
-	$models{ $_->[0] }->commit_push($_->[1], $_->[2]) foreach @{ $client->{pushes} };
+	$models{ $_->[0] }->commit_push($_->[1], $_->[2]) foreach grep { !$deleted{ $_->[1] } } @{ $client->{pushes} };
 	foreach my $answer (@{ $client->{answers} })
 	{
 		my ($queue, $lease, $as, @ns) = @$answer;
 		$models{$queue}->finish($lease, $as, @ns);
 	}
+	apply_finish($_) foreach @{ $client->{finishes} };
 	return;
 }
 
 sub commit
 {
 	my ($client) = @_;
+	my @finishes = map { follow($_) } @{ $client->{finishes} };
 
-	if (answers_hold($client))
+	# The model knows no redrive, which a rescheduled dead letter would get.
+	return rollback($client) if grep { !$_->{deletes} && @{ $_->{followed} } } @finishes;
+	if (answers_hold($client) && !grep { $_->{lost} } @finishes)
 	{
 		run($client, 'commit');
 		apply($client);
@@ -301,6 +339,52 @@ sub do_cancel
 	return;
 }
 
+# Does another transaction hold the locks of a delete? A statement that needs them would wait for ever.
+sub locked_out { my ($client) = @_; return grep { $_ != $client && $_->{locks} } @clients }
+
+# Deletes a recent message in any state, or makes it due now. This acts at COMMIT.
+sub do_finish
+{
+	my ($client, $queue) = @_;
+	my $model = $models{$queue};
+	my $n = pick((grep { $ids{$queue}{$_} && !$model->{expired}{$_} } $number - 40 .. $number), sort keys %{ $model->{delayed} }) // return;
+	my $finish = { queue => $queue, n => $n, deletes => rand() < 0.5, holders => scalar $model->holders($n),
+		letters => [ map { $_->[0] } $model->letters($n) ] };
+	my ($finishes, $answers, $pushes) = map { $client->{tx} ? $client->{$_} : [] } qw(finishes answers pushes);
+
+	return if locked_out($client) || grep { $_->{n} == $n } @$finishes;
+	return if grep { $_ == $n } map { @$_[ 3 .. $#$_ ] } @$answers;
+	return if !$finish->{deletes} && (@{ $finish->{letters} } || $client->{tx} && exists $model->{delayed}{$n});
+
+	# With an xid, the transaction fails if it loses the message.
+	my $ids = ids_of($queue, $n);
+	my $call = $finish->{deletes} ? "queue_delete('$name{$queue}', $ids)" : "queue_reschedule('$name{$queue}', $ids, now())";
+	my $found = value($client, "select count(*), txid_current() from $call -- $n");
+	my $there = $finish->{holders} || @{ $finish->{letters} } || grep { $_->[1] == $n } @$pushes;
+
+	give_up("message $n was " . ($found ? 'found' : 'not found')) if $found != ($there ? 1 : 0);
+	$client->{locks} = $client->{tx};
+	return unless $found;
+	if ($client->{tx}) { push @$finishes, $finish }
+	else { apply_finish(follow($finish)) }
+	return;
+}
+
+# A message that no group has seen is rescheduled for later, and so leaves its partition.
+sub do_postpone
+{
+	my ($client, $queue) = @_;
+	my $model = $models{$queue};
+	my $n = pick(grep { $ids{$queue}{$_} && !$model->{expired}{$_} } $number - 10 .. $number) // return;
+
+	return if $client->{tx} || locked_out($client) || $model->letters($n);
+	return if grep { ($model->{state}{$_}{$n} // '') ne 'ready' || $model->{attempted}{$_}{$n} } @{ $model->{groups} };
+	give_up("message $n cannot be rescheduled")
+	  unless value($client, "select count(*) from queue_reschedule('$name{$queue}', " . ids_of($queue, $n) . ", now() + '1 h') -- $n");
+	$model->remove($n, 1);
+	return;
+}
+
 # A lease that this client may answer, and some or all of its messages that it has not answered yet.
 sub choose_lease
 {
@@ -423,7 +507,7 @@ sub do_concurrency
 sub do_purge_dead
 {
 	my ($client, $queue) = @_;
-	return if $client->{tx};
+	return if $client->{tx} || locked_out($client);
 	my $group = pick(@{ $models{$queue}{groups} });
 	my $deaths = $models{$queue}{deaths}{$group};
 	my %some = map { $_ => 1 } grep { rand() < 0.3 } @$deaths;
@@ -440,7 +524,7 @@ sub do_purge_dead
 sub do_subscribe
 {
 	my ($client, $queue) = @_;
-	return if $client->{tx} || rand() < 0.5;
+	return if $client->{tx} || locked_out($client) || rand() < 0.5;
 	my $model = $models{$queue};
 	my $there = grep { $_ eq 'h' } @{ $model->{groups} };
 	my $start = pick('new', 'oldest');
@@ -462,7 +546,7 @@ sub do_definition
 	my ($client, $queue) = @_;
 	my @others = grep { $_ != $client } @clients;
 	return if $client->{tx} || rand() < 0.7;
-	my $drop = rand() < 0.4;
+	my $drop = rand() < 0.4 && !locked_out($client);
 	my $new = "$queue " . ++$renames;
 
 	foreach my $other (@others)
@@ -539,7 +623,7 @@ sub do_savepoint
 	return unless $client->{tx} && @{ $client->{marks} } < 3;
 	run($client, 'savepoint s' . @{ $client->{marks} });
 	push @{ $client->{marks} },
-	  [ scalar @{ $client->{pushes} }, scalar @{ $client->{answers} }, scalar @{ $client->{popped} } ];
+	  [ scalar @{ $client->{pushes} }, scalar @{ $client->{answers} }, scalar @{ $client->{popped} }, scalar @{ $client->{finishes} } ];
 	return;
 }
 
@@ -593,6 +677,18 @@ sub match_leases
 	return;
 }
 
+# The primary dies when its standby has everything, and that takes over.
+sub fail_over
+{
+	push @trace, 'promotion';
+	QlogLine::same($standby, $node, 'before a promotion');
+	$node->kill9_everything;
+	$node = $standby;
+	$node->promote;
+	$standby = QlogLine::standby('next' . ++$promotions, $node);
+	return;
+}
+
 sub do_restart
 {
 	my $crash = rand() < 0.7;
@@ -615,7 +711,8 @@ sub do_restart
 		else { undo($client, 'spares') if $client->{tx} }
 		end_transaction($client);
 	}
-	if ($crash) { $node->kill9_everything; $node->start }
+	if ($crash && $kills % 2 == 0) { fail_over() }
+	elsif ($crash) { $node->kill9_everything; $node->start }
 	else { $node->restart }
 	@clients = map { fresh_client($_) } 1 .. $sessions;
 	match_leases($crash, @lost);
@@ -648,7 +745,7 @@ sub check_waiting
 
 my %weights = (
 	do_push => 12, do_pop => 16, do_ack => 14, do_nack => 6, do_reject => 2, do_renew => 2, do_expire => 1, do_stale => 1,
-	do_cancel => 4, do_outlive => 1, do_concurrency => 2,
+	do_cancel => 4, do_finish => 8, do_postpone => 3, do_outlive => 1, do_concurrency => 2,
 	do_seek => 1, do_purge => 1, do_purge_dead => 1, do_subscribe => 1, do_definition => 2, do_twins => 1, do_repeat => 1, do_begin => 10, do_commit => 8, do_rollback => 3, do_savepoint => 4, do_rollback_to => 3);
 delete $weights{do_seek} unless $node->sql("select to_regproc('queue_seek') is not null") eq 't';
 my @operations = map { ($_) x $weights{$_} } sort keys %weights;
@@ -681,7 +778,7 @@ while (time < $end)
 	do_restart();
 	$next_kill = $steps + 200 + int rand 800;
 }
-pass("$steps steps, $kills restarts, $number messages, $cancels cancelled, $outlived expired while leased, $slept sleepers seen");
+pass("$steps steps, $kills restarts, $promotions promotions, $finished deleted or rescheduled, $number messages, $cancels cancelled, $outlived expired while leased, $slept sleepers seen");
 
 # Drain: every message of every group that is neither done nor dead is delivered, each once, in order.
 foreach my $client (@clients)
@@ -693,6 +790,11 @@ foreach my $queue (sort keys %models)
 	my $model = $models{$queue};
 	my $client = $clients[0];
 
+	foreach my $n (sort keys %{ $model->{delayed} })
+	{
+		run($client, "select queue_reschedule('$name{$queue}', " . ids_of($queue, $n) . ', now())');
+		$model->reschedule($n);
+	}
 	foreach my $lease (sort keys %{ $model->{leases} })
 	{
 		my $n = value($client, "select queue_ack($lease)");
@@ -718,5 +820,5 @@ foreach my $queue (sort keys %models)
 	is($node->sql("select consumer_group || '|' || payload::text from qlog_dead_letters where queue = '$name{$queue}' order by consumer_group, payload::text::int"),
 		$expected, "$queue: dead letters are complete");
 }
-$node->stop;
+$_->stop foreach $standby, $node;
 done_testing();

@@ -109,6 +109,8 @@ my @cases = (
 	[ q{select count(*) from qlog_messages}, grows => 'contents queues' ],
 	[ q{select queue_cancel('q', '?')}, before => $indexed ],
 	[ q{select queue_cancel('q', '?')}, before => q{select queue_push('q', '1', delay => '1 day')} ],
+	[ q{select queue_delete('q', '{?}')}, before => $indexed ],
+	[ q{select queue_reschedule('q', '{?}', now() + '1 day')}, before => $indexed ],
 	[ q{select queue_cancel_delayed('later', 'own')}, before => q{select queue_push('later', '1', 'own', delay => '1 day')} ],
 	[q{select queue_cancel_delayed('later', 'none')}],
 	["select count(*) from queue_export('later', '$n-7')"],
