@@ -27,7 +27,7 @@ SELECT entries > 0 AS entries, bytes > 0 AS bytes, fsyncs > 0 AS fsyncs, group_s
        state_memory_used BETWEEN 1 AND state_memory_limit AS state_memory, index_memory_used BETWEEN 1 AND index_memory_limit AS index_memory, disk_free > 0 AS disk_free,
        disk_reserve > 0 AS disk_reserve, pushes_refused, unlogged_decisions BETWEEN 0 AND 2000 AS decisions FROM qlog_stat_log;
 -- Each kind of objects with what it has; the kinds of a setting fit in it.
-SELECT kind, setting, objects > 0 OR kind = 'dedup' AS objects, bytes BETWEEN objects * 16 AND pages * 65536 AS bytes FROM qlog_stat_memory
+SELECT kind, setting, objects > 0 OR kind IN ('dedup', 'side_item') AS objects, bytes BETWEEN objects * 16 AND pages * 65536 AS bytes FROM qlog_stat_memory
 WHERE kind IN ('queue', 'group', 'partition', 'cursor', 'side_item', 'index', 'dedup') ORDER BY kind;
 SELECT setting, sum(pages) * 65536 <= max(limit_bytes) AS fits FROM qlog_stat_memory GROUP BY setting ORDER BY setting;
 SELECT role, pid > 0 AS running, last_error FROM qlog_stat_workers ORDER BY role;
@@ -62,7 +62,7 @@ RESET IntervalStyle;
 
 -- The same figures for exporters: every one that the views have, under a name of its own, for monitoring roles.
 SELECT metric, string_agg(DISTINCT (SELECT string_agg(key, ', ' ORDER BY key) FROM jsonb_object_keys(labels) AS key), ' or ') AS labels FROM qlog_metrics GROUP BY metric ORDER BY metric COLLATE "C";
-SELECT metric, value FROM qlog_metrics WHERE labels->>'queue' = 'views' AND labels->>'database' = current_database() AND metric !~ 'bytes|seconds' ORDER BY metric COLLATE "C";
+SELECT metric, value FROM qlog_metrics WHERE labels->>'queue' = 'views' AND labels->>'database' = current_database() AND metric !~ 'bytes|seconds|ratio' ORDER BY metric COLLATE "C";
 SELECT metric, labels FROM qlog_metrics GROUP BY metric, labels HAVING count(*) > 1 OR bool_or(value IS NULL);
 SELECT m.value = extract(epoch FROM q.last_push) AS pushed, l.value > 0 AS bytes, d.value > 0 AS durable
 FROM qlog_metrics m, qlog_stat_queues q, qlog_metrics l, qlog_metrics d

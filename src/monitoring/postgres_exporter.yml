@@ -15,6 +15,14 @@ qlog_queue:
              max(value) FILTER (WHERE metric = 'qlog_queue_oldest_ready_age_seconds') AS oldest_ready_age_seconds,
              max(value) FILTER (WHERE metric = 'qlog_queue_bytes') AS bytes,
              max(value) FILTER (WHERE metric = 'qlog_queue_live_bytes') AS live_bytes,
+             max(value) FILTER (WHERE metric = 'qlog_queue_memory_bytes') AS memory_bytes,
+             max(value) FILTER (WHERE metric = 'qlog_queue_memory_ratio') AS memory_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_queue_max_bytes_ratio') AS max_bytes_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_queue_retention_ratio') AS retention_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_queue_retention_bytes_ratio') AS retention_bytes_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_queue_leases_ratio') AS leases_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_queue_consumer_groups_ratio') AS consumer_groups_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_queue_grants_ratio') AS grants_ratio,
              max(value) FILTER (WHERE metric = 'qlog_queue_last_push_timestamp_seconds') AS last_push_timestamp_seconds,
              max(value) FILTER (WHERE metric = 'qlog_queue_last_pop_timestamp_seconds') AS last_pop_timestamp_seconds,
              max(value) FILTER (WHERE metric = 'qlog_queue_pushed_total') AS pushed_total,
@@ -40,6 +48,14 @@ qlog_queue:
     - oldest_ready_age_seconds: {usage: GAUGE, description: "Age of the message that the default group receives next."}
     - bytes: {usage: GAUGE, description: "Size of the log of the queue, which other queues may share."}
     - live_bytes: {usage: GAUGE, description: "Size of the unfinished messages and dead letters."}
+    - memory_bytes: {usage: GAUGE, description: "State memory that the queue holds."}
+    - memory_ratio: {usage: GAUGE, description: "Used part of its share of that memory."}
+    - max_bytes_ratio: {usage: GAUGE, description: "Used part of max_bytes."}
+    - retention_ratio: {usage: GAUGE, description: "Age of the oldest unfinished message, over retention."}
+    - retention_bytes_ratio: {usage: GAUGE, description: "Size of the unfinished messages, over retention_bytes."}
+    - leases_ratio: {usage: GAUGE, description: "Used part of qlog.max_leases_per_cursor."}
+    - consumer_groups_ratio: {usage: GAUGE, description: "Used part of the 64 groups."}
+    - grants_ratio: {usage: GAUGE, description: "Used part of the 1,000 grants."}
     - last_push_timestamp_seconds: {usage: GAUGE, description: "Unix time of the last push."}
     - last_pop_timestamp_seconds: {usage: GAUGE, description: "Unix time of the last delivery."}
     - pushed_total: {usage: COUNTER, description: "Messages pushed."}
@@ -128,7 +144,7 @@ qlog_log:
     - durable_seq: {usage: GAUGE, description: "Number of the newest durable entry."}
     - checkpoint_seq: {usage: GAUGE, description: "Number of the newest entry in the checkpoint."}
     - unlogged_decisions: {usage: GAUGE, description: "Transactions whose outcome is not in the log yet."}
-    - state_memory_used_bytes: {usage: GAUGE, description: "The used part of qlog.state_memory."}
+    - state_memory_used_bytes: {usage: GAUGE, description: "Live objects in qlog.state_memory."}
     - state_memory_limit_bytes: {usage: GAUGE, description: "The size of qlog.state_memory."}
     - index_memory_used_bytes: {usage: GAUGE, description: "The used part of qlog.index_memory, a cache that may well be full."}
     - index_memory_limit_bytes: {usage: GAUGE, description: "The size of qlog.index_memory."}
@@ -136,6 +152,22 @@ qlog_log:
     - disk_reserve_bytes: {usage: GAUGE, description: "The remaining part of qlog.disk_reserve."}
     - pushes_refused: {usage: GAUGE, description: "1 if pushes are refused for lack of disk space."}
     - damaged_places: {usage: GAUGE, description: "Rows in the view qlog_damage."}
+
+qlog_limit:
+  master: true
+  query: |
+      SELECT max(value) FILTER (WHERE metric = 'qlog_limit_state_memory_ratio') AS state_memory_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_limit_dedup_memory_ratio') AS dedup_memory_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_limit_disk_ratio') AS disk_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_limit_checkpoint_store_ratio') AS checkpoint_store_ratio,
+             max(value) FILTER (WHERE metric = 'qlog_limit_waiters_ratio') AS waiters_ratio
+      FROM qlog_metrics WHERE subsystem = 'limit' HAVING count(*) > 0
+  metrics:
+    - state_memory_ratio: {usage: GAUGE, description: "Used part of qlog.state_memory, with reserved room."}
+    - dedup_memory_ratio: {usage: GAUGE, description: "Used part of qlog.dedup_memory."}
+    - disk_ratio: {usage: GAUGE, description: "Used part of the disk below qlog.disk_high_pct."}
+    - checkpoint_store_ratio: {usage: GAUGE, description: "Used part of qlog.checkpoint_max_size."}
+    - waiters_ratio: {usage: GAUGE, description: "Used part of qlog.max_waiters."}
 
 qlog_trace:
   master: true

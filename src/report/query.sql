@@ -14,6 +14,9 @@ SELECT replace(json_build_object(
   'log', (SELECT to_json(l) FROM :schema.qlog_stat_log AS l),
   'traces', (SELECT to_json(t) FROM :schema.qlog_stat_traces AS t),
   'damage', (SELECT count(*) FROM :schema.qlog_damage),
+  'limits', ARRAY(SELECT to_json(l) FROM (
+    SELECT resource, queue, ratio, last_removal >= :'since' AS removed FROM :schema.qlog_limits
+    WHERE ratio > 0.5 OR last_removal >= :'since' ORDER BY ratio DESC) AS l),
   'queues', ARRAY(SELECT to_json(q) FROM (
     SELECT queue, depth, leased, delayed, dead, live_bytes, paused
     FROM :schema.qlog_stat_queues JOIN :schema.qlog_queues USING (queue)) AS q),

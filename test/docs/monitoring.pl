@@ -167,6 +167,7 @@ plot('Latency', 'From the push to the first delivery.', 's', map { ("p$_" => qua
 plot('Messages by state', 'qlog_blocked_partitions tells why messages are blocked.', 'short', map { $_ => 'sum' . level("queue_$_") } qw(ready blocked leased delayed));
 plot('Failures and losses', 'Dropped and removed messages are gone.', 'mps', map { $_ => 'sum' . flow("queue_$_") } qw(nacked expired dropped removed_unread));
 plot('Dead letters', 'qlog_dead_letters has the reasons.', 'short', '{{queue}}' => busiest(level('queue_dead')));
+plot('Share of memory', 'At 100% the queue is slowed or refused.', 'percentunit', '{{queue}}' => busiest(level('queue_memory_ratio')));
 
 row('Consumer groups');
 plot('Lag', 'Messages that a group has not finished.', 'short', '{{queue}} {{consumer_group}}' => 'topk(10, ' . level('group_lag') . ')');
@@ -179,7 +180,7 @@ plot('Group commit', 'Under load, many entries share one sync.', 'ops', map { ("
 plot('Log writes', 'Bytes written to the logs.', 'binBps', '{{instance}}' => rate("qlog_log_bytes_total$server"));
 plot('Backlog on disk', 'Unfinished messages and dead letters.', 'bytes', '{{queue}}' => busiest(level('queue_live_bytes')));
 plot('Disk free', 'Pushes are refused above qlog.disk_high_pct.', 'bytes', '{{instance}}' => "qlog_log_disk_free_bytes$server");
-plot('State memory', 'qlog_stat_memory tells what fills it.', 'percentunit', '{{instance}}' => "qlog_log_state_memory_used_bytes$server / qlog_log_state_memory_limit_bytes");
+plot('Limits', 'At 100% calls are slowed or refused.', 'percentunit', map { ("$_ {{instance}}" => "qlog_limit_${_}_ratio$server") } qw(state_memory dedup_memory disk checkpoint_store));
 plot('Entries since the checkpoint', 'A start after a crash replays these.', 'short', '{{instance}}' => "clamp_min(qlog_log_durable_seq$server - qlog_log_checkpoint_seq, 0)");
 plot('Failing duties', 'qlog_stat_workers has the errors.', 'short', '{{instance}}' => "sum by (instance) (qlog_worker_failing$server)");
 plot('Trace events', 'A higher trace_every records fewer.', 'ops', map { ("$_ {{instance}}" => rate("qlog_trace_${_}_total$server")) } qw(events dropped));

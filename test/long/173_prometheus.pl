@@ -16,7 +16,7 @@ use Test::More;
 my $shipped = "$ENV{TEST_INPUTS}/doc/monitoring";
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $http = HTTP::Tiny->new;
-my $node = QlogNode->started('main', init => { allows_streaming => 1 });
+my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ['qlog.max_waiters = 10']);
 my (@running, %targets);
 
 END { local $?; $_->kill_kill foreach @running }
@@ -51,7 +51,8 @@ $node->sql("select pg_create_physical_replication_slot('second', true)");
 $standby->append_conf('postgresql.conf', 'primary_slot_name = second');
 $standby->start;
 $node->safe_psql('shop', q{
-	select queue_create('orders'), queue_subscribe('orders', 'audit'), queue_create('an "odd" \ name');
+	select queue_create('orders', '{"max_bytes": "1 GB", "retention": "1 day", "retention_bytes": "1 GB"}');
+	select queue_subscribe('orders', 'audit'), queue_create('an "odd" \ name');
 	select count(queue_push('orders', '1')) from generate_series(1, 10);
 	select count(*) from queue_pop('orders', 3, auto_ack => true);
 	select queue_reject(lease_id) from queue_pop('orders');
@@ -75,7 +76,7 @@ sub series
 	my @own = grep { !/^(?:__name__|instance|job|server|sql_job)$/ && $labels->{$_} ne '' } sort keys %$labels;
 
 	return if $value eq 'NaN' || $name =~ /last_pass/;
-	return join ' ', $name, (map { "$_=$labels->{$_}" } @own), $name =~ /^qlog_(?:queue|group)_/ && $name !~ /age_|bytes/ ? 0 + $value : ();
+	return join ' ', $name, (map { "$_=$labels->{$_}" } @own), $name =~ /^qlog_(?:queue|group)_/ && $name !~ /age_|bytes|memory|retention/ ? 0 + $value : ();
 }
 
 $node->wait_until(sub { 4 == (() = ask('count_over_time(qlog_server_up[5m]) > 3')) }, 'four scrapes of each exporter');
@@ -108,7 +109,9 @@ foreach my $panel (grep { $_->{targets} } @{ decode_json(slurp_file("$shipped/gr
 # For each alert: the series that raises it within 70 minutes. Everything else stays healthy, and no other alert may fire.
 my %healthy = (
 	server_up => '1x70', server_standby => '0x70', log_pushes_refused => '0x70', log_damaged_places => '0x70',
-	log_disk_free_bytes => '10000-1x70', log_state_memory_used_bytes => '80x70', log_state_memory_limit_bytes => '100x70',
+	log_disk_free_bytes => '10000-1x70', limit_disk_ratio => '0.85x70',
+	(map { ("${_}_ratio" => '0.6x70') } qw(limit_state_memory limit_dedup_memory limit_checkpoint_store limit_waiters queue_memory
+		queue_max_bytes queue_retention queue_retention_bytes queue_leases queue_consumer_groups queue_grants)),
 	worker_failing => '0x65 1x4', log_durable_seq => '5+9x70', log_checkpoint_seq => '0+9x70', trace_dropped_total => '7x70',
 	'log_sync_seconds_bucket{le="0.1"}' => '0+9x70', 'log_sync_seconds_bucket{le="1"}' => '0+9x70', 'log_sync_seconds_bucket{le="+Inf"}' => '0+9x70',
 	group_ready => '5x70', group_acked_total => '0+9x70', group_oldest_unacked_age_seconds => '60x70', queue_expired_total => '0+1x70',
@@ -122,7 +125,12 @@ my @cases = (
 	QlogPushesRefused => { log_pushes_refused => '1x70' },
 	QlogDamage => { log_damaged_places => '1x70' },
 	QlogDiskFilling => { log_disk_free_bytes => '10000-20x70' },
-	QlogStateMemoryHigh => { log_state_memory_used_bytes => '90x70' },
+	QlogDiskHigh => { limit_disk_ratio => '0.95x70' },
+	QlogQueueStarved => { queue_memory_ratio => '1x70' },
+	(map { $_->[0] => { "$_->[1]_ratio" => '0.6x69 0.75' } } pairs qw(QlogStateMemoryHigh limit_state_memory QlogDedupMemoryHigh limit_dedup_memory
+		QlogCheckpointStoreHigh limit_checkpoint_store QlogWaitersHigh limit_waiters QlogQueueMemoryHigh queue_memory QlogQueueNearlyFull queue_max_bytes
+		QlogRetentionNear queue_retention QlogRetentionNear queue_retention_bytes QlogManyLeases queue_leases
+		QlogManyGroupsOrGrants queue_consumer_groups QlogManyGroupsOrGrants queue_grants)),
 	QlogDutyFailing => { worker_failing => '1x70' },
 	QlogCheckpointStalled => { log_checkpoint_seq => '0x70' },
 	QlogSlowSyncs => { 'log_sync_seconds_bucket{le="0.1"}' => '0+8x70' },
@@ -149,7 +157,7 @@ sub rule_test
 append_to_file("$dir/cases.yml", encode_json({ rule_files => ["$shipped/alerts.yml"], tests => [ map { rule_test(@$_) } pairs @cases ] }));
 command_ok([ qw(promtool test rules), "$dir/cases.yml" ], 'each alert fires for its fault alone');
 my $rules = slurp_file("$shipped/alerts.yml");
-is_deeply([ sort $rules =~ /alert: (\w+)/g ], [ sort grep { /^Qlog/ } @cases ], 'each alert has a case');
+is_deeply([ sort $rules =~ /alert: (\w+)/g ], [ uniq sort grep { /^Qlog/ } @cases ], 'each alert has a case');
 is(join(' ', grep { !(() = ask($_)) } uniq $rules =~ s/description:.*//gr =~ /\bqlog_\w+/g), '', 'the alerts use metrics that exist');
 
 done_testing();

@@ -42,7 +42,7 @@ volume_side_messages(const QcQueue *queue)
 }
 
 uint64_t
-qc_volume_queue(const QcState *st, const QcQueue *queue)
+qc_volume_unread(const QcState *st, const QcQueue *queue)
 {
 	uint64_t	most = 0;
 
@@ -55,8 +55,14 @@ qc_volume_queue(const QcState *st, const QcQueue *queue)
 		if (group->state == QC_GROUP_LIVE && bytes > most)
 			most = bytes;
 	}
-	return most + volume_estimate(queue, queue->sides, volume_side_messages(queue)) + queue->unsettled_bytes +
-		queue->credited_bytes;
+	return most;
+}
+
+uint64_t
+qc_volume_queue(const QcState *st, const QcQueue *queue)
+{
+	return qc_volume_unread(st, queue) + volume_estimate(queue, queue->sides, volume_side_messages(queue)) +
+		queue->unsettled_bytes + queue->credited_bytes;
 }
 
 uint64_t

@@ -27,6 +27,9 @@ extern void qc_volume_settled(QcState *st, QcPartition *partition, const QcPendi
 /* Subtract a finished message from its group's volume, before its flight is freed. */
 extern void qc_volume_done(QcState *st, const QcCursor *cursor, const QcFlight *flight);
 
+/* Return the bytes that the slowest group has not finished. The shared lock is enough. */
+extern uint64_t qc_volume_unread(const QcState *st, const QcQueue *queue);
+
 /* Return the bytes that max_bytes limits. The shared lock is enough. */
 extern uint64_t qc_volume_queue(const QcState *st, const QcQueue *queue);
 

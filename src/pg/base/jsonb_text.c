@@ -14,8 +14,11 @@
 #include "utils/jsonb.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/settings.h"
 
 #include "core/base/json.h"
+
+#define WIDE_NUMBER 400			/* digits; no double has so many */
 
 /* A place among the children of a container. */
 typedef struct JsonbCursor
@@ -58,6 +61,28 @@ jsonb_put_string(StringInfo out, const char *string, int len)
 	}
 }
 
+/*
+ * Append a number. One like 1e131071 is stored in a few bytes and prints with all its zeros, so a small
+ * value could grow to 1 GB before its size is judged. out->cursor sums the lengths of such numbers.
+ */
+static void
+jsonb_put_number(StringInfo out, const void *numeric)
+{
+	char	   *number = DatumGetCString(DirectFunctionCall1(numeric_out, PointerGetDatum(numeric)));
+	int			len = (int) strlen(number);
+
+	if (unlikely(len > WIDE_NUMBER) && len > 4 * (int) VARSIZE_ANY(numeric))
+		out->cursor += len;
+	if (out->cursor > (int64) qlog_max_message_size * 1024)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("message is too large"),
+				 errdetail("The numbers of the jsonb value print as more than %d kB.", qlog_max_message_size),
+				 errhint("Pass it as json or text, which keeps the exponents of numbers.")));
+	jsonb_put(out, number, len);
+	pfree(number);
+}
+
 /* Append the child at the cursor, and advance. Numbers and containers begin after padding. */
 static void
 jsonb_put_child(StringInfo out, JsonbCursor *cursor)
@@ -72,12 +97,7 @@ jsonb_put_child(StringInfo out, JsonbCursor *cursor)
 	else if (JBE_ISCONTAINER(entry))
 		jsonb_put_container(out, aligned);
 	else if (JBE_ISNUMERIC(entry))
-	{
-		char	   *number = DatumGetCString(DirectFunctionCall1(numeric_out, PointerGetDatum(aligned)));
-
-		jsonb_put(out, number, (int) strlen(number));
-		pfree(number);
-	}
+		jsonb_put_number(out, aligned);
 	else if (JBE_ISBOOL_FALSE(entry))
 		jsonb_put(out, "false", 5);
 	else

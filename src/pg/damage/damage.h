@@ -35,6 +35,9 @@ extern void qlog_damage_met(uint64 log, const QcError *err);
 #define QLOG_DAMAGE_MISSING 0	/* messages in no file */
 extern void qlog_damage_forget(uint64 log, uint64 file);
 
+/* Return a palloc'd array of the ids of the *n queues that are out of service, in all databases. */
+extern uint64 *qlog_damage_out_of_service(uint32 *n);
+
 /* Does this partition belong to this log? An unknown partition is assumed to. */
 extern bool qlog_damage_belongs(uint64 log, uint64 partition);
 

@@ -524,3 +524,26 @@ qlog_disk_figures(int64 *free_bytes, int64 *reserve, bool *refused)
 	*reserve = disk_smallest_reserve();
 	*refused = disk_get_state() != QLOG_DISK_OPEN || pg_atomic_read_u32(&qlog_shared->store_full) != 0;
 }
+
+bool
+qlog_disk_fullest(int64 *used, int64 *capacity)
+{
+	double		fullest = -1;
+	Measure		m;
+
+	disk_update_state_if_due();
+	for (Part part = PART_DATA; part < PARTS; part++)
+	{
+		double		size;
+
+		if (disk_part_directory(part)[0] == '\0' || !disk_measure(disk_part_directory(part), &m))
+			continue;
+		size = (double) m.used + (double) m.avail;
+		if (size == 0 || (double) m.used / size <= fullest)
+			continue;
+		fullest = (double) m.used / size;
+		*used = (int64) m.used;
+		*capacity = (int64) (size * qlog_disk_high_pct / 100);
+	}
+	return fullest >= 0;
+}

@@ -53,6 +53,12 @@ extern dev_t qlog_disk_device(const char *path);
 /* Return the setting of a directory whose file system is more than pct percent full, or NULL. */
 extern const char *qlog_disk_setting_above(int pct);
 
+/*
+ * Report the used bytes of our fullest file system, and those at which qlog.disk_high_pct refuses
+ * pushes. Returns false if none can be measured.
+ */
+extern bool qlog_disk_fullest(int64 *used, int64 *capacity);
+
 /* Is this the errno value of a full disk? */
 extern bool qlog_disk_is_full(int error);
 

@@ -16,9 +16,8 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 
-/* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
-static const QcQueue *
-stat_copy_queue_name(uint64 id, QlogStatName *name)
+const QcQueue *
+qlog_stat_copy_name(uint64 id, QlogStatName *name)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
 
@@ -61,6 +60,21 @@ stat_copy_group(const QcGroup *group, QlogStatGroup *row)
 					&row->oldest[i]);
 }
 
+int64
+qlog_stat_oldest(const QlogStatGroup *row)
+{
+	int64		oldest = PG_INT64_MAX;
+
+	for (uint32 i = 0; i < row->noldest; i++)
+	{
+		int64		pushed_at;
+
+		if (qlog_fetch_time(&row->oldest[i], &pushed_at))
+			oldest = Min(oldest, qlog_told(pushed_at));
+	}
+	return oldest;
+}
+
 uint32
 qlog_stat_copy_groups(uint64 id, QlogStatName *name, QlogStatGroup *rows)
 {
@@ -68,7 +82,7 @@ qlog_stat_copy_groups(uint64 id, QlogStatName *name, QlogStatGroup *rows)
 	uint32		n = 0;
 
 	qlog_lock_state_shared();
-	queue = stat_copy_queue_name(id, name);
+	queue = qlog_stat_copy_name(id, name);
 	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
 		 group != NULL && n < QC_GROUPS_MAX; group = QC_AT(qlog_state, QcGroup, group->next))
 	{
@@ -136,7 +150,7 @@ qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, Ql
 	uint32		n = 0;
 
 	qlog_lock_state_shared();
-	queue = stat_copy_queue_name(id, name);
+	queue = qlog_stat_copy_name(id, name);
 	while (queue != NULL && n < QC_WALK_SLICE && (partition = stat_next_partition(queue, after, only)) != NULL)
 	{
 		after = partition->id;

@@ -100,6 +100,12 @@ typedef struct QlogStatLeaseWalk
 	uint32		nrows;
 } QlogStatLeaseWalk;
 
+/* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
+extern const QcQueue *qlog_stat_copy_name(uint64 id, QlogStatName *name);
+
+/* Read when the group's oldest unfinished message was pushed, or return PG_INT64_MAX. No lock is held. */
+extern int64 qlog_stat_oldest(const QlogStatGroup *row);
+
 /*
  * Copy the listed queues that still exist, and return their number. Takes the state lock in shared
  * mode.

@@ -101,13 +101,6 @@ damage_put_row(ReturnSetInfo *result, const QlogDamageNote *note)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-static bool
-damage_is_out_of_service(const QcQueue *queue, const void *context)
-{
-	(void) context;
-	return queue->damaged != 0;
-}
-
 /*
  * Make a note for a queue that a recovery has put out of service. Returns false if it was repaired
  * or dropped meanwhile. Takes the state lock, shared.
@@ -166,7 +159,7 @@ qlog_damage(PG_FUNCTION_ARGS)
 	LWLockRelease(&qlog_shared->damage_lock);
 	for (uint32 i = 0; i < n; i++)
 		damage_put_row(result, &notes[i]);
-	ids = qlog_list_where(damage_is_out_of_service, NULL, &nids);
+	ids = qlog_damage_out_of_service(&nids);
 	for (uint32 i = 0; i < nids; i++)
 	{
 		QlogDamageNote note;

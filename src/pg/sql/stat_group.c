@@ -27,15 +27,8 @@ PG_FUNCTION_INFO_V1(qlog_blocked_partitions);
 static Datum
 stat_oldest_age(const QlogStatGroup *row, int64 now, bool *null)
 {
-	int64		oldest = PG_INT64_MAX;
+	int64		oldest = qlog_stat_oldest(row);
 
-	for (uint32 i = 0; i < row->noldest; i++)
-	{
-		int64		pushed_at;
-
-		if (qlog_fetch_time(&row->oldest[i], &pushed_at))
-			oldest = Min(oldest, qlog_told(pushed_at));
-	}
 	*null = oldest == PG_INT64_MAX;
 	return *null ? (Datum) 0 : qlog_age_datum(oldest, now);
 }

@@ -52,7 +52,8 @@ my $lease = "select queue_purge('leased', 'own'); $push_own; select leased('leas
 # The first search after many pushes indexes their ids for all sessions, and the filler makes that worth saving.
 my $indexed = q{select queue_push('q', to_json(string_agg(md5(i::text), ''))) from generate_series(1, 30000) i;
 	select queue_peek_message('q', gen_random_uuid()); select queue_push('q', '1')};
-my $letter = q{select queue_push('dead', '1', 'own'); select queue_reject(leased('dead')); select message_id from qlog_dead_letters order by died_at desc limit 1};
+my $letter = $indexed =~ s/'q'/'dead'/gr . q{; select queue_purge('dead', '');
+	select queue_push('dead', '1', 'own'); select queue_reject(leased('dead')); select message_id from qlog_dead_letters order by died_at desc limit 1};
 
 # [ STATEMENT, before => SQL, after => SQL, grows => 'contents queues' ]. The last value of `before` takes the place of each ? in the statement.
 my @cases = (
@@ -114,8 +115,8 @@ my @cases = (
 	["select count(*) from queue_export('later', '$n-7')"],
 	[ q{select count(*) from queue_export('q')}, grows => 'contents' ],
 	[q{select queue_redrive('dead', batch => 10)}, after => q{select queue_reject(lease_id) from queue_pop('dead', 10) limit 1}],
-	[ q{select queue_redrive('dead', message_ids => '{?}')}, before => $letter, grows => 'contents' ],
-	[ q{select queue_purge_dead('dead', message_ids => '{?}')}, before => $letter, grows => 'contents' ],
+	[ q{select queue_redrive('dead', message_ids => '{?}')}, before => $letter ],
+	[ q{select queue_purge_dead('dead', message_ids => '{?}')}, before => $letter ],
 
 	[q{select queue_subscribe('groups', 'g', 'oldest')}],
 	[q{select queue_seek('groups', 'g', to_time => now() - interval '1 day')}],
@@ -123,7 +124,7 @@ my @cases = (
 	[q{select queue_unsubscribe('groups', 'g')}],
 	[q{select queue_seek('q', '', '', 100)}],
 	[q{select queue_purge('q', 'p')}],
-	[ q{select queue_purge('groups')}, grows => 'contents' ],
+	[q{select queue_purge('groups')}],
 
 	[q{select queue_trace('q', gen_random_uuid(), 'note')}],
 	[ q{select count(*) from queue_traces('q', batch => 10)}, grows => 'contents queues' ],
@@ -140,7 +141,7 @@ my @cases = (
 	(map { ["select count(*) from $_"] } qw(qlog_stat_server qlog_stat_follower qlog_stat_replication qlog_stat_log qlog_stat_memory
 		qlog_stat_workers qlog_stat_progress_reclaim qlog_stat_progress_verify qlog_stat_log_history qlog_stat_traces)),
 	(map { [ "select count(*) from $_", grows => 'queues' ] } qw(qlog_queues qlog_stat_queues qlog_stat_consumer_groups qlog_damage
-		qlog_stat_history qlog_stat_latency qlog_metrics qlog_blocked_partitions)),
+		qlog_stat_history qlog_stat_latency qlog_metrics qlog_limits qlog_blocked_partitions)),
 	(map { [ "select count(*) from $_", grows => 'contents queues' ] } qw(qlog_stat_partitions qlog_files qlog_leases
 		qlog_dead_letters qlog_delayed_messages)),
 );
@@ -240,6 +241,11 @@ my $numbers = q{'[' || repeat('1e131071,', 9000) || '1]'};
 my $cost = cost_of($node, qq{select queue_transaction('[{"op": "push", "queue": "wide", "payload": ' || $numbers || '}]')});
 cmp_ok($cost->{memory}, '<', 10e6, 'a small queue_transaction takes little memory');
 is($node->sql("select payload::text = $numbers from queue_pop('wide')"), 't', 'and its payload arrives as it was sent');
+foreach my $call ("queue_push('wide', ($numbers)::jsonb)", qq{queue_transaction(('[{"op": "push", "queue": "wide", "payload": ' || $numbers || '}]')::jsonb)})
+{
+	$cost = cost_of($node, "select $call", fails => 1);
+	ok($cost->{value} eq '54000' && $cost->{memory} < 100e6, "as jsonb it is refused early: $cost->{value} after $cost->{memory} bytes");
+}
 
 # Sleeping partitions are roused only if they have something to show.
 $node->sql(q{select count(queue_drop(queue)) from qlog_queues where queue <> 'done'});

@@ -12,12 +12,13 @@ use Test::More;
 
 my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
 my $dir = PostgreSQL::Test::Utils::tempdir;
-my $node = QlogNode->started('main', conf => ["qlog.history_interval = '100ms'"]);
+my $node = QlogNode->started('main', conf => [ "qlog.history_interval = '100ms'", 'qlog.max_waiters = 10' ]);
 my $hostile = '</script><img src=x> $(exit) \\';
 
 $node->poll_sql('select count(*) > 0 from qlog_stat_log_history');
 $node->sql(qq{
 	create role watcher login in role pg_monitor; create role guest login;
+	select queue_create('orders', '{"max_bytes": "1 GB", "retention": "1 day", "retention_bytes": "1 GB"}');
 	select queue_push('$hostile', '"secret"'), queue_push('orders', '1') from generate_series(1, 3);
 	select queue_reject(lease_id, reason => 'secret') from queue_pop('$hostile');
 	select qlog_checkpoint()});

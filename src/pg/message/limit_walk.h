@@ -1,0 +1,63 @@
+/*
+ * limit_walk.h
+ *		How close each resource is to the point at which calls are slowed or refused, or messages removed.
+ *
+ * This is the one list of such resources. The view qlog_limits and qlog_check_setup read it, and the
+ * metrics, alerts and report read that view. Limits on the size of a single call are not listed.
+ * The caller has passed the gate and holds no lock.
+ */
+#ifndef QLOG_MESSAGE_LIMIT_WALK_H
+#define QLOG_MESSAGE_LIMIT_WALK_H
+
+#include "pg/message/stat_copy.h"
+
+/* RESOURCE(NAME, "name", what to do if it runs short). The first ones belong to the server, the others to a queue. */
+#define QLOG_RESOURCE_LIST(RESOURCE) \
+	RESOURCE(STATE_MEMORY, "state_memory", "Raise qlog.state_memory, on the standbys first.") \
+	RESOURCE(DEDUP_MEMORY, "dedup_memory", "Raise qlog.dedup_memory, on the standbys first.") \
+	RESOURCE(DISK, "disk", "Make room on that file system.") \
+	RESOURCE(CHECKPOINT_STORE, "checkpoint_store", "Raise qlog.checkpoint_max_size.") \
+	RESOURCE(WAITERS, "waiters", "Raise qlog.max_waiters.") \
+	RESOURCE(MEMORY, "memory", "Raise qlog.state_memory, or end leases, retries or delayed messages of that queue.") \
+	RESOURCE(MAX_BYTES, "max_bytes", "Add consumers, or raise that option.") \
+	RESOURCE(RETENTION, "retention", "Add consumers, or raise that option.") \
+	RESOURCE(RETENTION_BYTES, "retention_bytes", "Add consumers, or raise that option.") \
+	RESOURCE(LEASES, "leases", "Answer the leases, or raise qlog.max_leases_per_cursor.") \
+	RESOURCE(CONSUMER_GROUPS, "consumer_groups", "Unsubscribe the groups that are not needed.") \
+	RESOURCE(GRANTS, "grants", "Grant the privileges to a role, and the role to its members.")
+
+typedef enum QlogResource
+{
+#define QLOG_RESOURCE_ENUM(NAME, name, hint) QLOG_RESOURCE_##NAME,
+	QLOG_RESOURCE_LIST(QLOG_RESOURCE_ENUM)
+#undef QLOG_RESOURCE_ENUM
+	QLOG_RESOURCE_COUNT
+} QlogResource;
+
+/* The use of one resource. */
+typedef struct QlogLimit
+{
+	QlogResource resource;
+	const char *name;
+	const char *hint;
+	uint64		queue;			/* id, or 0 for the server */
+	Oid			database;		/* of the queue */
+	const QlogStatName *queue_name; /* valid until the visitor returns */
+	int64		used;			/* bytes, seconds or objects */
+	int64		capacity;
+	double		ratio;			/* from 0 to 1, and 1 whenever the limit is in force */
+	int64		last_removal;	/* of unread messages by retention since the start, or 0 */
+} QlogLimit;
+
+typedef void (*QlogLimitVisitor) (void *context, const QlogLimit *limit);
+
+/*
+ * Visit the resources of the queues of a database, or of all with InvalidOid. Limits that are not
+ * set are left out. Takes the state lock in shared mode, and may read a few records of each queue.
+ */
+extern void qlog_visit_queue_limits(Oid database, QlogLimitVisitor visit, void *context);
+
+/* Likewise for the resources of the server. This looks at the queues of all databases. */
+extern void qlog_visit_server_limits(QlogLimitVisitor visit, void *context);
+
+#endif							/* QLOG_MESSAGE_LIMIT_WALK_H */
