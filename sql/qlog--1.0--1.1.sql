@@ -235,6 +235,19 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 
 ---- Dead letters
 
+CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
+                                  to_queue text DEFAULT NULL, only_group boolean DEFAULT false) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_redrive' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_redrive_1_1 IS 'Internal: queue_redrive with the argument only_group.';
+COMMENT ON FUNCTION queue_redrive(text, text, int, uuid[], text) IS
+'Moves dead letters, oldest first, back to the end of their partitions at COMMIT, and
+  returns their number.
+Their attempts begin anew, and with only_group no other consumer group gets them.
+It stops with a warning once one transaction can move no more.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (batch below
+  1, or only_group with to_queue), 54000 (transaction too large), 55000 (to_queue is
+  paused), 53400 (to_queue is full), 22004, 53100, 53200, XX001, 25006.';
+
 
 
 ---- Memory and monitoring
@@ -268,6 +281,27 @@ Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay or ttl), 54000 
 
 
 ---- Deleting and rescheduling messages
+
+CREATE FUNCTION queue_delete(queue text, message_ids uuid[]) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_delete' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
+COMMENT ON FUNCTION queue_delete(text, uuid[]) IS
+'Removes messages in any state for all consumer groups, and returns the ids of those that
+  are unfinished.
+It takes effect at COMMIT, which fails if another transaction has finished one of them
+  meanwhile and this one has other work.
+Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 40001 (finished meanwhile),
+  XX001, 53200, 25006.';
+
+CREATE FUNCTION queue_reschedule(queue text, message_ids uuid[], at timestamptz) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_reschedule' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
+COMMENT ON FUNCTION queue_reschedule(text, uuid[], timestamptz) IS
+'Makes messages in any state wait until a time, and returns the ids of those that are
+  unfinished.
+A leased message leaves its lease, and a dead letter is redriven.
+It takes effect at COMMIT, like queue_delete.
+Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 22023 (infinite time),
+  40001 (finished meanwhile), 54000 (a group is too far behind the others), XX001, 53100,
+  53200, 25006.';
 
 
 

@@ -72,6 +72,24 @@ vet_delay(const QcRecovery *rc, const QcDelay *delay, uint32_t count)
 	return vet_range(rc, 0, delay->side, QC_SIDE_DELAY, delay->first, count);
 }
 
+/* Only a removal for all groups may name a delay side queue. */
+static bool
+vet_finish(const QcRecovery *rc, const QcEffect *effect)
+{
+	bool		removes = effect->u.finish.group == QC_NO_GROUP;
+
+	for (uint32_t i = 0; i < effect->nitems; i++)
+	{
+		QcFinishItem item;
+
+		qc_effect_item(effect, i, &item);
+		if (item.count == 0 || (!vet_range(rc, 0, item.partition, QC_SIDE_NONE, item.first, item.count) &&
+								!(removes && vet_range(rc, 0, item.partition, QC_SIDE_DELAY, item.first, item.count))))
+			return false;
+	}
+	return effect->u.finish.group <= QC_NO_GROUP && (removes ? effect->u.finish.due == 0 : effect->u.finish.due >= 0);
+}
+
 /* Messages must lie in the log of their queue. */
 static bool
 vet_append(QcState *st, const QcAppend *append)
@@ -143,6 +161,10 @@ vet_is_possible(const QcRecovery *rc, const QcEffect *effect, bool joint)
 			return vet_letters(rc, effect, effect->u.purge_dead.side);
 		case QC_EFFECT_DELAY:
 			return vet_delay(rc, &effect->u.delay, effect->nitems);
+		case QC_EFFECT_FINISH:
+			return joint && vet_finish(rc, effect);
+		case QC_EFFECT_OFFER:
+			return vet_range(rc, 0, effect->u.offer.partition, QC_SIDE_NONE, effect->u.offer.first, effect->u.offer.count);
 		case QC_EFFECT_FIRE:
 			return !qc_partition_sleeps(rc->r->st, effect->u.fire.side);
 		case QC_EFFECT_PURGE:

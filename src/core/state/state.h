@@ -513,7 +513,9 @@ typedef enum QcUnsettledItemKind
 								 * begin to wait */
 	QC_UNSETTLED_SIDE_LEAVE,	/* messages of a side queue, which partition names, leave it */
 	QC_UNSETTLED_REDRIVE,		/* the same, and their copies return to the same queue */
-	QC_UNSETTLED_RECEIPT		/* partition: key (no partition has such an id), first: queue id */
+	QC_UNSETTLED_RECEIPT,		/* partition: key (no partition has such an id), first: queue id */
+	QC_UNSETTLED_FINISH,		/* positions are deleted or rescheduled (core/delivery/finish.h) */
+	QC_UNSETTLED_FINISH_COPIED	/* the same, and their copies return to the same queue */
 } QcUnsettledItemKind;
 
 /*
@@ -531,8 +533,18 @@ typedef struct QcUnsettledItem
 	uint32_t	group;			/* id */
 	QcRef		spare;			/* SIDE_LEAVE, REDRIVE: a PENDING object, for the range */
 	QcRef		alter;			/* QcAlter */
-	uint64_t	delivered;		/* ACK, DEAD: as in the lease, or else the answer's own seq */
+	union
+	{
+		uint64_t	delivered;	/* ACK, DEAD: as in the lease, or else the answer's own seq */
+		int64_t		due;		/* FINISH: as in the effect */
+	};
 } QcUnsettledItem;
+
+static inline bool
+qc_item_finishes(const QcUnsettledItem *item)
+{
+	return item->kind == QC_UNSETTLED_FINISH || item->kind == QC_UNSETTLED_FINISH_COPIED;
+}
 
 /* An entry that is applied but not settled. It fills one cache line. */
 typedef struct QcUnsettled
@@ -658,6 +670,7 @@ typedef struct QcState
 	QcRef		dead_queues;	/* dropped, rows left to free; through QcQueue.name_next */
 	QcList		dead_groups;	/* dropped or replaced, rows left to free; newest first */
 	uint32_t	estimates;		/* QcEstimates */
+	QcRef		claims;			/* tree of the messages that commits delete (claim.h); never stored */
 	uint32_t	effect_lost;	/* 1 = an effect was not applied for lack of memory */
 
 	QcRef		blocks;			/* tree of all live blocks (block.h) */

@@ -19,6 +19,7 @@
 #include "pg/log/replication.h"
 #include "pg/log/rmgr.h"
 #include "pg/xact/xact.h"
+#include "pg/message/finish_commit.h"
 #include "pg/message/replace.h"
 #include "pg/module/startup.h"
 #include "pg/trace/capture.h"
@@ -47,6 +48,7 @@ _PG_init(void)
 	qlog_rmgr_init();
 	qlog_trace_init_commit();
 	qlog_xact_init();
+	qlog_finish_init();
 	qlog_replace_init();
 	qlog_record_init();
 	qlog_replication_init();

@@ -185,11 +185,22 @@ qlog_parts_needed(void)
 }
 
 /* The lock is one for all databases, because a purge looks at the unsettled entries of all queues. */
+static const LOCKTAG purge_tag = {.locktag_field4 = PURGE_LOCK_CLASS, .locktag_type = LOCKTAG_USERLOCK,
+	.locktag_lockmethodid = DEFAULT_LOCKMETHOD};
+
+void
+qlog_parts_exclude_purges_early(void)
+{
+	bool		purges = false;
+
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
+		purges |= qlog_stage_op(i)->effect == QC_EFFECT_PURGE || qlog_stage_op(i)->effect == QC_EFFECT_SEEK;
+	(void) LockAcquire(&purge_tag, purges ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
+}
+
 void
 qlog_parts_exclude_purges(void)
 {
-	LOCKTAG		tag = {.locktag_field4 = PURGE_LOCK_CLASS, .locktag_type = LOCKTAG_USERLOCK,
-		.locktag_lockmethodid = DEFAULT_LOCKMETHOD};
 	uint32		appends = 0;
 	bool		purges = false;
 	QcError		ignored;
@@ -204,9 +215,9 @@ qlog_parts_exclude_purges(void)
 		purges |= staged->effect == QC_EFFECT_PURGE || staged->effect == QC_EFFECT_SEEK;
 	}
 	if (appends > PARTITIONS_MAX || removals_apart || definitions_apart)
-		(void) LockAcquire(&tag, purges || definitions_apart ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
+		(void) LockAcquire(&purge_tag, purges || definitions_apart ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
 	else if (purges)
-		(void) LockAcquire(&tag, ShareLock, false, false);
+		(void) LockAcquire(&purge_tag, ShareLock, false, false);
 
 	/* On a standby an entry stays unsettled until its decision arrives, so that must come first. */
 	if (purges && qlog_state->replicating && qlog_state->ndecided > 1)
@@ -341,6 +352,14 @@ parts_log_all(bool removals, const QcPlan *first, uint64 xid, QlogPartFlags flag
 		plan = parts_plan(part.ops, part.nops, xid, flags(xid, qlog_stage.bytes, part.catalog));
 		plan->defined_by = definitions_apart ? parts_gather_alters(&part, xid) : first;
 		parts_log_one(plan);
+
+		/* The decision of an ordered part needs its plan, so that memory stays. */
+		if (plan->ordered)
+		{
+			pfree(part.ops);
+			context = AllocSetContextCreate(qlog_stage_context(), "qlog part", ALLOCSET_SMALL_SIZES);
+			MemoryContextSwitchTo(context);
+		}
 		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(caller);

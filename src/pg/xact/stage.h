@@ -153,11 +153,12 @@ qlog_staged_bytes(const QlogStaged *staged)
 	return staged->op.frames_len + (uint64) staged->op.count * QC_HASH_SIZE + staged->op.effect_len;
 }
 
-/* A push with a dedup id. The first two fields are its key. */
+/* A push with a dedup id. The first three fields are its key. */
 typedef struct QlogDedup
 {
 	uint64		partition;		/* for which the id counts */
 	uint8		hash[QC_HASH_SIZE];
+	uint64		generation;		/* earlier pushes with this dedup id that the transaction has deleted */
 	uint8		id[QC_ID_SIZE]; /* of the message */
 	uint64		queue;
 	int64		window_us;
@@ -183,6 +184,8 @@ typedef struct QlogStage
 	QlogTaken  *taken;
 	uint32		ntaken;
 	uint32		maxtaken;
+	struct QlogFinish *finishes;	/* deletes and reschedules (stage_finish.h) */
+	uint32		nfinishes;
 	QlogKeyed	dedups;			/* of QlogDedup */
 	QlogKeyed	partitions;		/* of the queues that this transaction creates */
 	QlogChange *changes;
@@ -244,6 +247,12 @@ extern void qlog_stage_message(const QlogTarget *target, const QcMessage *messag
 /* Stage a message whose dedup id qlog_dedup_known() did not know. See QlogDedup for the rest. */
 extern void qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash,
 							 uint64 since, bool strict);
+
+/* Return the staged push with the partition and hash of *key, unless it is deleted. Otherwise *key becomes a free key. */
+extern const QlogDedup *qlog_stage_find_dedup(QlogDedup *key);
+
+/* Stage the copy of a message that the transaction removes. It takes over the dedup id. */
+extern void qlog_stage_rescheduled(const QlogTarget *target, const QcMessage *message);
 
 /* Stage the acknowledgement of positions. The caller has checked that the lease holds them. */
 extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges);
