@@ -1,6 +1,7 @@
 # Alert rules for Prometheus. Each description gives the first step to take.
 #
 # The limits suit queues that are emptied within minutes. Exempt others with a matcher such as {queue!="nightly"}.
+# A ratio reaches 1 when its limit takes effect. Its alert fires earlier, and at once, because a flood takes only minutes.
 # The rules for queues apply to primaries only, so a standby does not repeat them.
 groups:
   - name: qlog-server
@@ -29,7 +30,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} refuses pushes for lack of disk space.'
-          description: Consumers still work. Free some space; held_by in qlog_files says why each log file is kept.
+          description: Consumers still work. qlog_limits says whether the disk or the checkpoint store is full, and held_by in qlog_files why each log file is kept.
 
       - alert: QlogDamage
         expr: qlog_log_damaged_places > 0
@@ -46,13 +47,40 @@ groups:
           summary: 'The disk of {{ $labels.instance }} will be full within twelve hours.'
           description: Pushes are refused earlier, at qlog.disk_high_pct. Look for the largest live_bytes in qlog_stat_queues.
 
+      - alert: QlogDiskHigh
+        expr: qlog_limit_disk_ratio > 0.9
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} of the level at which pushes are refused.'
+          description: Free some space; held_by in qlog_files says why each log file is kept.
+
       - alert: QlogStateMemoryHigh
-        expr: qlog_log_state_memory_used_bytes / qlog_log_state_memory_limit_bytes > 0.85
-        for: 5m
+        expr: qlog_limit_state_memory_ratio > 0.7
         labels: {severity: warning}
         annotations:
           summary: 'qlog.state_memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
-          description: qlog_stat_memory shows what fills it. Work that off, or raise the setting and restart.
+          description: qlog_check_setup() names the queue that is slowed or refused first. Relieve it, or raise the setting and restart.
+
+      - alert: QlogDedupMemoryHigh
+        expr: qlog_limit_dedup_memory_ratio > 0.7
+        labels: {severity: warning}
+        annotations:
+          summary: 'qlog.dedup_memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
+          description: Beyond it, pushes with a dedup id get slower. Shorten dedup_window, or raise the setting and restart.
+
+      - alert: QlogCheckpointStoreHigh
+        expr: qlog_limit_checkpoint_store_ratio > 0.7
+        labels: {severity: warning}
+        annotations:
+          summary: 'The checkpoint store on {{ $labels.instance }} has {{ $value | humanizePercentage }} of its largest size.'
+          description: Pushes are refused when it is full. Raise qlog.checkpoint_max_size and reload.
+
+      - alert: QlogWaitersHigh
+        expr: qlog_limit_waiters_ratio > 0.7
+        labels: {severity: warning}
+        annotations:
+          summary: 'A database on {{ $labels.instance }} has {{ $value | humanizePercentage }} of qlog.max_waiters waiting.'
+          description: Further waits will be refused. Raise the setting together with the size of the pool.
 
       - alert: QlogDutyFailing
         expr: qlog_worker_failing == 1
@@ -89,6 +117,61 @@ groups:
 
   - name: qlog-queues
     rules:
+      - alert: QlogQueueStarved
+        expr: >-
+          qlog_queue_memory_ratio >= 1
+          and on (instance) qlog_server_up == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.database }}/{{ $labels.queue }} has used up its share of qlog.state_memory.'
+          description: Its pops are held back, or its delayed pushes refused. Answer its leases, purge its retries, or cancel its delayed messages.
+
+      - alert: QlogQueueMemoryHigh
+        expr: >-
+          qlog_queue_memory_ratio > 0.7 < 1
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of its share of qlog.state_memory.'
+          description: qlog_stat_queues shows whether leases, retries or delayed messages fill it.
+
+      - alert: QlogQueueNearlyFull
+        expr: >-
+          qlog_queue_max_bytes_ratio > 0.7
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of its max_bytes.'
+          description: Pushes will be refused. Add consumers, purge dead letters, or raise the option.
+
+      - alert: QlogRetentionNear
+        expr: >-
+          (qlog_queue_retention_ratio > 0.7 or qlog_queue_retention_bytes_ratio > 0.7)
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: 'The unread messages of {{ $labels.database }}/{{ $labels.queue }} have {{ $value | humanizePercentage }} of the age or size at which they are removed.'
+          description: Add consumers, or raise retention or retention_bytes.
+
+      - alert: QlogManyLeases
+        expr: >-
+          qlog_queue_leases_ratio > 0.7
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: 'A consumer group of {{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of qlog.max_leases_per_cursor.'
+          description: Its pops will find nothing. qlog_leases shows who holds the messages.
+
+      - alert: QlogManyGroupsOrGrants
+        expr: >-
+          (qlog_queue_consumer_groups_ratio > 0.7 or qlog_queue_grants_ratio > 0.7)
+          and on (instance) qlog_server_up == 1
+        labels: {severity: info}
+        annotations:
+          summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of the consumer groups or grants that a queue can have.'
+          description: Unsubscribe groups that are not needed, and grant privileges through a common role.
+
       - alert: QlogConsumersStopped
         expr: >-
           qlog_group_ready > 0 and increase(qlog_group_acked_total[5m]) == 0

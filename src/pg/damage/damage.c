@@ -6,6 +6,7 @@
 
 #include "utils/timestamp.h"
 
+#include "pg/catalog/list.h"
 #include "pg/files/open_files.h"
 
 #include "core/apply/repair.h"
@@ -217,4 +218,17 @@ qlog_damage_tell(const QcFinding *finding, const QlogLost *lost, uint32 nlost)
 	for (uint32 i = 0; i < n; i++)
 		damage_warn(finding, psprintf("messages of queue \"%.*s\" cannot be read", (int) names[i].len, names[i].text));
 	pfree(names);
+}
+
+static bool
+damage_is_out_of_service(const QcQueue *queue, const void *context)
+{
+	(void) context;
+	return queue->damaged != 0;
+}
+
+uint64 *
+qlog_damage_out_of_service(uint32 *n)
+{
+	return qlog_list_where(damage_is_out_of_service, NULL, n);
 }
