@@ -9,6 +9,8 @@
 
 #include "core/commit/order.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
+#include "core/delivery/side_queue.h"
 #include "core/format/frame.h"
 #include "sim_payload.h"
 
@@ -109,6 +111,41 @@ stage_change(SimWork *work)
 				 qc_effect_size(changing->kind, &changing->effect, changing->nitems), &writer);
 	for (uint32_t i = 0; i < changing->nitems; i++)
 		qc_effect_put_item(&writer, changing->kind, &changing->item);
+}
+
+/* Purge one rejected letter of the default group, from any place in its side queue. */
+static void
+stage_letter_purge(SimWork *work)
+{
+	QcState    *st = work->server->st;
+	const QcQueue *queue = sim_find_queue(work, work->txn % work->w->config.names);
+	const QcGroup *group = queue == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged ? NULL : qc_group_default(st, queue);
+	QcPartition *side = group == NULL ? NULL : qc_partition_by_id(st, group->dead_partition);
+	QcPurgeDead purge = {0};
+	QcPurgeDeadItem item = {.count = 1};
+	const QcSideItem *note;
+	uint64_t	end;
+	QcRef		hint = 0;
+	SimPlace	place;
+	SimSeen		seen;
+	uint32_t	message;
+	QcWriter	writer;
+
+	if (side == NULL || side->visible == 0 || !qc_letters_next(st, side, sim_below(work->w, side->next), &item.first, &end))
+		return;
+	note = qc_side_find(st, side, item.first);
+	if (note != NULL && note->reason != QC_DEAD_REJECTED)
+		return;
+	purge.side = side->id;
+	sim_place(st, side, item.first, 0, &hint, &place);
+	if (!sim_write(work->p, st->seq) || !sim_read(work->p, &place, &seen) || seen.died)
+		return;
+	message = sim_oracle_find(work->w->oracle, seen.txn, seen.index);
+	if (message == SIM_NONE || work->w->oracle->messages[message].letter_purge != 0)
+		return;
+	work->w->oracle->messages[message].letter_purge = work->txn + 1;
+	stage_effect(work, QC_EFFECT_PURGE_DEAD, &purge, 1, qc_effect_size(QC_EFFECT_PURGE_DEAD, &purge, 1), &writer);
+	qc_effect_put_item(&writer, QC_EFFECT_PURGE_DEAD, &item);
 }
 
 /* SimDone: what an ordered plan does has happened. */
@@ -534,6 +571,8 @@ transaction(SimClient *client)
 
 	if (work->joint && sim_chance(w, 30))
 		(void) sim_wal_insert(&w->wal, SIM_WAL_ROW, 0, work->xid, 0, NULL, 0);
+	if (work->joint && !catalog && !change)
+		stage_letter_purge(work);
 	if (catalog)
 		stage_catalog(work);
 	stage_leases(work);

@@ -286,6 +286,13 @@ is_in(const SimTxn *t)
 	return t->fate == SIM_COMMITTED || t->fate == SIM_IN;
 }
 
+/* Return 1 if a rejected copy of the message may have been purged, otherwise 0. */
+static int
+purged_letters(const SimOracle *o, const SimMessage *m)
+{
+	return m->letter_purge != 0 && o->txns[m->letter_purge - 1].fate != SIM_ABORTED && o->txns[m->letter_purge - 1].fate != SIM_OUT;
+}
+
 /* Is there a transaction that dropped the queue for sure? */
 static bool
 dropped(const SimOracle *o, uint32_t queue)
@@ -454,7 +461,7 @@ evidence_of_answers(SimOracle *o)
 			continue;
 		if (answer->dead && use->seen_dead == use->rejected + use->doubtful)
 			t->evidence |= THERE;
-		else if (answer->dead && use->seen_dead == use->rejected)
+		else if (answer->dead && use->seen_dead == use->rejected && !purged_letters(o, m))
 			t->evidence |= MISSING;
 		if (use->state != SIM_DONE || (use->seen_died > 0 && use->resets == 0))
 			t->evidence |= MISSING;
@@ -592,7 +599,7 @@ judge_use(SimOracle *o, uint32_t number, uint32_t group, bool lossy)
 	if (!answered && done && use->seen_died == 0 && use->excused == 0 && !may_be_passed(o, m, group))
 		return sim_oracle_complain(o, "message %u of transaction %u is done in group %u, and nobody acknowledged it",
 								   index, m->txn, group);
-	if (use->seen_dead < use->rejected || use->seen_dead > use->rejected + use->doubtful)
+	if (use->seen_dead + purged_letters(o, m) < use->rejected || use->seen_dead > use->rejected + use->doubtful)
 		return sim_oracle_complain(o, "message %u of transaction %u has %u copies in the dead lane instead of %u",
 								   index, m->txn, use->seen_dead, use->rejected);
 	if (!done && sim_oracle_passes(o, m, group) == SIM_PASSES)
