@@ -76,7 +76,7 @@ gives(q{
 	select queue_nack(lease_id) from queue_pop('e');
 	select queue_reject(lease_id, reason => 'bad') from queue_pop('e');
 	select node, payload, reason from qlog_dead_letters;
-	select queue_redrive('e');
+	select queue_redrive('e', only_group => true);
 	select lease_id, message_id from queue_pop('e') \gset
 	select queue_ack(:lease_id, array[:'message_id'::uuid], true), queue_ack(:lease_id), queue_ack(-1), queue_renew(:lease_id) is null},
 	'1|t|1 1 1 1|1|bad 1 1|1|0|t', 'every answer finds the node of its lease');
