@@ -127,6 +127,7 @@ typedef struct SimMessage
 	bool		unread;			/* ... though a group had not done it */
 	bool		gone;			/* ... for sure */
 	bool		letter;			/* somebody has asked for a copy of it in a dead side queue */
+	uint32_t	letter_purge;	/* 1 + the transaction that purges a rejected copy, 0 = none */
 	uint32_t	bytes;			/* of what was pushed, and which messages went in one push with it: */
 	uint32_t	batch;			/* they have the same number */
 	int64_t		pushed_at;		/* when that was asked for */

@@ -13,6 +13,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "commands/dbcommands.h"
 #include "common/file_perm.h"
 #include "funcapi.h"
 #include "miscadmin.h"
@@ -27,19 +28,18 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
+#include "pg/damage/damage.h"
 #include "pg/files/disk.h"
 #include "pg/files/root.h"
-#include "pg/shared/fullness.h"
+#include "pg/message/limit_walk.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/move.h"
 
-#include "core/state/dedup.h"
-
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
-/* In the smallest budget, pushes are refused at just under 80 percent. The warning must come first. */
-#define MEMORY_WARNING_PCT 75
+/* As in the alert rules. No queue is refused memory while a fifth of it is free. */
+#define WARNING_RATIO 0.7
 
 /* The result of one check: the last three columns of its row. */
 typedef struct Verdict
@@ -149,25 +149,101 @@ check_worker_slots(void)
 	return VERDICT_OK(psprintf("max_worker_processes is %d.", max_worker_processes));
 }
 
-/* Check the two budgets that refuse pushes if they are full. The index is only a cache. */
+/* Pass the gate if the queues are loaded. A standby's follower then leaves them in place. */
+static bool
+setup_queues_loaded(void)
+{
+	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
+
+	if (gate != QLOG_GATE_READY && gate != QLOG_GATE_FOLLOWING)
+		return false;
+	qlog_enter_read();
+	return true;
+}
+
+/* The search for the resource that is closest to its limit. */
+typedef struct Fullest
+{
+	bool		memory;			/* look at shared memory, or else at the other resources */
+	QlogLimit	limit;
+	QlogStatName queue_name;
+} Fullest;
+
+/* QlogLimitVisitor: keep the fullest resource of the wanted kind. The disk has a check of its own. */
+static void
+setup_keep_fullest(void *context, const QlogLimit *limit)
+{
+	Fullest    *fullest = context;
+	bool		memory = limit->resource == QLOG_RESOURCE_MEMORY || limit->resource == QLOG_RESOURCE_STATE_MEMORY ||
+		limit->resource == QLOG_RESOURCE_DEDUP_MEMORY;
+
+	if (memory != fullest->memory || limit->resource == QLOG_RESOURCE_DISK || limit->ratio <= fullest->limit.ratio)
+		return;
+	fullest->limit = *limit;
+	if (limit->queue != 0)
+		fullest->queue_name = *limit->queue_name;
+}
+
+/* Name the fullest resource in any database. Of equals a queue's is preferred, because it tells the cause. */
+static Verdict
+check_fullest(bool memory)
+{
+	Fullest		fullest = {.memory = memory,.limit.ratio = -1};
+	const QlogLimit *limit = &fullest.limit;
+	const char *whose = "the server";
+	const char *detail;
+
+	if (!setup_queues_loaded())
+		return VERDICT_SKIPPED("The queues are not loaded.");
+	qlog_visit_queue_limits(InvalidOid, setup_keep_fullest, &fullest);
+	qlog_visit_server_limits(setup_keep_fullest, &fullest);
+	if (limit->queue != 0)
+	{
+		const char *database = get_database_name(limit->database);
+
+		whose = psprintf("queue \"%.*s\" in database \"%s\"", fullest.queue_name.name_len, fullest.queue_name.name,
+						 database != NULL ? database : "(dropped)");
+	}
+	detail = psprintf("The resource %s of %s is the fullest, at %d%%.", limit->name, whose, (int) (100 * limit->ratio));
+	return limit->ratio > WARNING_RATIO ? VERDICT_WARNING(detail, limit->hint) : VERDICT_OK(detail);
+}
+
 static Verdict
 check_memory(void)
 {
-	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
-	uint64		queue;
-	int			state;
-	int			dedup;
-	const char *detail;
+	return check_fullest(true);
+}
 
-	if (gate != QLOG_GATE_READY && gate != QLOG_GATE_FOLLOWING)
+static Verdict
+check_limits(void)
+{
+	return check_fullest(false);
+}
+
+/* Report what the view qlog_damage lists. No file is read. */
+static Verdict
+check_damage(void)
+{
+	const char *hint = "The view qlog_damage lists the places, and qlog_repair() the messages. Check the disk.";
+	uint32		out;
+	uint32		places;
+	uint32		needed = 0;
+
+	if (!setup_queues_loaded())
 		return VERDICT_SKIPPED("The queues are not loaded.");
-	qlog_enter_read();
-	state = (int) (100 * qlog_state_fullness(&queue));
-	dedup = qc_dedup_filter_pct(qlog_state);
-	detail = psprintf("The room for pushes is %d%% full in qlog.state_memory and %d%% full in qlog.dedup_memory.", state, dedup);
-	if (Max(state, dedup) >= MEMORY_WARNING_PCT)
-		return VERDICT_WARNING(detail, psprintf("Raise qlog.%s_memory, on the standbys first.", state >= dedup ? "state" : "dedup"));
-	return VERDICT_OK(detail);
+	pfree(qlog_damage_out_of_service(&out));
+	LWLockAcquire(&qlog_shared->damage_lock, LW_SHARED);
+	places = qlog_shared->ndamage;
+	for (uint32 i = 0; i < places; i++)
+		needed += qlog_shared->damage[i].needed;
+	LWLockRelease(&qlog_shared->damage_lock);
+	if (out > 0)
+		return VERDICT_ERROR(psprintf("Queues that are out of service because of damage: %u.", out), hint);
+	if (needed > 0)
+		return VERDICT_ERROR(psprintf("Damaged places that hold unfinished messages: %u.", needed), hint);
+	if (places > 0)
+		return VERDICT_WARNING(psprintf("Damaged places whose messages are not needed any more: %u.", places), hint);
+	return VERDICT_OK("No damage has been found since the start.");
 }
 
 /* Look for settings that give up committed messages. */
@@ -431,6 +507,8 @@ static const Check checks[] = {
 	{"service", check_service},
 	{"worker_slots", check_worker_slots},
 	{"memory", check_memory},
+	{"limits", check_limits},
+	{"damage", check_damage},
 	{"durability", check_durability},
 	{"wal_level", check_wal_level},
 	{"replication_slots", check_replication_slots},
