@@ -426,6 +426,7 @@ CREATE FOREIGN TABLE qlog_messages (
 SERVER qlog_messages;
 COMMENT ON FOREIGN TABLE qlog_messages IS
 'Has a row for each unfinished message and consumer group, and is no snapshot.
+DELETE and an UPDATE of visible_at take effect at COMMIT.
 A role sees the queues on which it has a privilege, and pg_monitor sees all.
 Payloads, headers and dedup ids are NULL without the privilege pop or pg_read_all_data.';
 GRANT SELECT, UPDATE, DELETE ON qlog_messages TO PUBLIC;
