@@ -117,6 +117,16 @@ qlog_stage_deletes(uint64 queue, const uint8 *id)
 	return request != NULL && request->whole && request->due == QLOG_DELETE;
 }
 
+const QlogDedup *
+qlog_stage_find_dedup(QlogDedup *key)
+{
+	const QlogDedup *found;
+
+	while ((found = qlog_keyed_find(&qlog_stage.dedups, key)) != NULL && qlog_stage_deletes(found->queue, found->id))
+		key->generation++;
+	return found;
+}
+
 void
 qlog_stage_finish_reset(void)
 {
