@@ -541,6 +541,14 @@ apply_purge(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *
 	return QC_OK;
 }
 
+static void
+apply_count_unread(const QcState *st, QcQueue *queue, uint64_t n)
+{
+	queue->unread += n;
+	if (n > 0)
+		queue->unread_at = st->last_created_at;
+}
+
 /*
  * Raise the starts of partitions as retention has decided, and count the messages removed unread.
  */
@@ -565,7 +573,7 @@ apply_watermark(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 			return qc_error_set(err, QC_DAMAGED, "partition %llu begins behind its end",
 								(unsigned long long) item.partition);
 		qc_retain_below(st, partition, item.start);
-		queue->unread += item.unread;
+		apply_count_unread(st, queue, item.unread);
 	}
 	return QC_OK;
 }
@@ -592,7 +600,7 @@ apply_gone(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *e
 			return qc_error_set(err, QC_DAMAGED, "messages behind the end of partition %llu are removed",
 								(unsigned long long) item.partition);
 		qc_retain_range(st, partition, item.first, item.first + item.count, !apply->recovering);
-		queue->unread += item.unread;
+		apply_count_unread(st, queue, item.unread);
 	}
 	return QC_OK;
 }

@@ -16,7 +16,7 @@
 
 /*
  * A purge of a queue reaches its partitions lazily, and one hold may touch hundreds of them. So if
- * the server has many flights, the purge visits all partitions, and leaves only a few in each cursor.
+ * the queue has many flights, the purge visits all partitions, and leaves only a few in each cursor.
  */
 #define MANY_FLIGHTS	2000
 #define LAZY_FLIGHTS	8
@@ -82,6 +82,16 @@ qc_order_needs_sync(const QcState *st, const QcPlan *plan)
 	return !st->replicating;
 }
 
+static uint64_t
+order_count_flights(const QcState *st, const QcQueue *queue)
+{
+	uint64_t	n = 0;
+
+	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
+		n += group->nflights;
+	return n;
+}
+
 /* Return the next partition above the id `after` that an item purges or seeks in, or NULL. Needs the state lock. */
 static QcPartition *
 order_partition(QcState *st, const QcUnsettledItem *item, uint64_t after)
@@ -97,7 +107,7 @@ order_partition(QcState *st, const QcUnsettledItem *item, uint64_t after)
 
 		if (queue == NULL)
 			return NULL;
-		if (st->mem.pools[QC_CLASS_FLIGHT].nused > MANY_FLIGHTS)
+		if (order_count_flights(st, queue) > MANY_FLIGHTS)
 			return qc_resident_after(st, queue, after);
 		id = queue->default_partition_id;
 	}

@@ -180,6 +180,7 @@ typedef struct QcQueue
 								 * messages whose time to live was over */
 	uint64_t	unread;			/* messages that retention has removed before every group had
 								 * finished them */
+	int64_t		unread_at;		/* when it last did so since the start, or 0; never stored */
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
 								 * stored */
