@@ -17,7 +17,6 @@
 #include "pg/base/settings.h"
 #include "pg/xact/parts.h"
 #include "pg/xact/spill.h"
-#include "pg/xact/stage_finish.h"
 #include "pg/xact/stage_int.h"
 #include "pg/xact/xact_leases.h"
 
@@ -500,16 +499,6 @@ qlog_stage_rescheduled(const QlogTarget *target, const QcMessage *message)
 	stage_encode_message(&frames, op, message, size);
 }
 
-const QlogDedup *
-qlog_stage_find_dedup(QlogDedup *key)
-{
-	const QlogDedup *found;
-
-	while ((found = qlog_keyed_find(&qlog_stage.dedups, key)) != NULL && qlog_stage_deletes(found->queue, found->id))
-		key->generation++;
-	return found;
-}
-
 void
 qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, uint64 since, bool strict)
 {
@@ -524,8 +513,8 @@ qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8
 	dedup.since = since;
 	memcpy(dedup.hash, hash, QC_HASH_SIZE);
 	memcpy(dedup.id, message->id, QC_ID_SIZE);
-	if (qlog_stage.nfinishes > 0)
-		(void) qlog_stage_find_dedup(&dedup);
+	while (qlog_stage.nfinishes > 0 && qlog_keyed_find(&qlog_stage.dedups, &dedup) != NULL)
+		dedup.generation++;
 	qlog_keyed_add(&qlog_stage.dedups, &dedup, sizeof(QlogDedup), offsetof(QlogDedup, id));
 	qlog_stage.bytes += sizeof(QlogDedup);
 }
