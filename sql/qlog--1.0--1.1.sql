@@ -238,7 +238,9 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
                                   to_queue text DEFAULT NULL, only_group boolean DEFAULT false) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_redrive' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_redrive_1_1 IS 'Internal: queue_redrive with the argument only_group.';
+COMMENT ON FUNCTION queue_redrive_1_1 IS
+'Internal: queue_redrive with the argument only_group.
+Call queue_redrive instead.';
 COMMENT ON FUNCTION queue_redrive(text, text, int, uuid[], text) IS
 'Moves dead letters, oldest first, back to the end of their partitions at COMMIT, and
   returns their number.
@@ -247,7 +249,6 @@ It stops with a warning once one transaction can move no more.
 Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (batch below
   1, or only_group with to_queue), 54000 (transaction too large), 55000 (to_queue is
   paused), 53400 (to_queue is full), 22004, 53100, 53200, XX001, 25006.';
-
 
 
 ---- Memory and monitoring
@@ -374,11 +375,6 @@ Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay or ttl), 54000 
   reached), 42704, 42501, 22004, 53100, 53200, 25006.';
 
 
-
----- The cost of calls
-
-
-
 ---- Deleting and rescheduling messages
 
 CREATE FUNCTION queue_delete(queue text, message_ids uuid[]) RETURNS SETOF uuid
@@ -388,8 +384,8 @@ COMMENT ON FUNCTION queue_delete(text, uuid[]) IS
   are unfinished.
 It takes effect at COMMIT, which fails if another transaction has finished one of them
   meanwhile and this one has other work.
-Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 40001 (finished meanwhile),
-  XX001, 53200, 25006.';
+Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 40001 (finished
+  meanwhile), XX001, 53200, 25006.';
 
 CREATE FUNCTION queue_reschedule(queue text, message_ids uuid[], at timestamptz) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_reschedule' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
@@ -398,10 +394,9 @@ COMMENT ON FUNCTION queue_reschedule(text, uuid[], timestamptz) IS
   unfinished.
 A leased message leaves its lease, and a dead letter is redriven.
 It takes effect at COMMIT, like queue_delete.
-Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 22023 (infinite time),
-  40001 (finished meanwhile), 54000 (a group is too far behind the others), XX001, 53100,
-  53200, 25006.';
-
+Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 22023 (infinite
+  time), 40001 (finished meanwhile), 54000 (a group is too far behind the others),
+  XX001, 53100, 53200, 25006.';
 
 
 ---- Messages as a table
@@ -411,7 +406,8 @@ AS 'MODULE_PATHNAME', 'qlog_messages_handler' LANGUAGE C VOLATILE PARALLEL UNSAF
 COMMENT ON FUNCTION qlog_messages_handler() IS
 'Internal: implements the foreign table qlog_messages.
 Only PostgreSQL calls it.
-Errors: 42501, 0A000 (a row lock, or an update of another column), 22004, XX001, 25006.';
+Errors: 42501, 0A000 (a row lock, or an update of another column), 42P16, 42804, 22004,
+  XX001, 25006.';
 CREATE FOREIGN DATA WRAPPER qlog_messages HANDLER qlog_messages_handler;
 COMMENT ON FOREIGN DATA WRAPPER qlog_messages IS
 'Internal: implements the foreign table qlog_messages.
@@ -443,7 +439,6 @@ Reading the table gives the unfinished messages, without dead letters.
 The current role needs the privilege push to add rows, and pop to read them.';
 
 
-
 ---- Arguments and frameworks
 
 -- A table that is created in pg_catalog has no replica identity. Naming the index makes pg_upgrade keep it too.
@@ -459,7 +454,8 @@ CREATE FUNCTION queue_pop(queue_name qlog_queue, batch bigint DEFAULT 1, consume
                           by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
 RETURNS SETOF qlog_message AS 'MODULE_PATHNAME', 'queue_pop' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION queue_pop(qlog_queue, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, anyenum, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE FUNCTION queue_pop(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
                           wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -467,7 +463,8 @@ CREATE FUNCTION queue_pop(queue_names qlog_queue_list, batch bigint DEFAULT 1, c
                           fair qlog_flag DEFAULT false, per_partition bigint DEFAULT NULL)
 RETURNS SETOF qlog_queue_message AS 'MODULE_PATHNAME', 'queue_pop_several' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION queue_pop(qlog_queue_list, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, qlog_flag, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE FUNCTION queue_pop_json(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
                                wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -475,7 +472,8 @@ CREATE FUNCTION queue_pop_json(queue_name qlog_queue, batch bigint DEFAULT 1, co
                                by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
 RETURNS SETOF qlog_batch AS 'MODULE_PATHNAME', 'queue_pop_json' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
 COMMENT ON FUNCTION queue_pop_json(qlog_queue, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, anyenum, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE FUNCTION queue_pop_json(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
                                wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -483,7 +481,8 @@ CREATE FUNCTION queue_pop_json(queue_names qlog_queue_list, batch bigint DEFAULT
                                fair qlog_flag DEFAULT false, per_partition bigint DEFAULT NULL)
 RETURNS SETOF qlog_batch AS 'MODULE_PATHNAME', 'queue_pop_json_several' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
 COMMENT ON FUNCTION queue_pop_json(qlog_queue_list, bigint, text, qlog_key, qlog_interval, qlog_interval, boolean, bigint, bigint, qlog_flag, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE PROCEDURE queue_next(queue_name qlog_queue, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
                             partition qlog_key DEFAULT NULL, wait qlog_interval DEFAULT '30 s', lease qlog_interval DEFAULT NULL,
@@ -492,7 +491,8 @@ CREATE PROCEDURE queue_next(queue_name qlog_queue, INOUT lease_id bigint DEFAULT
                             by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'queue_next' LANGUAGE C;
 COMMENT ON PROCEDURE queue_next(qlog_queue, bigint, bigint, text, qlog_key, qlog_interval, qlog_interval, bigint, bigint, bigint, json, anyenum, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE PROCEDURE queue_next(queue_names qlog_queue_list, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
                             partition qlog_key DEFAULT NULL, wait qlog_interval DEFAULT '30 s', lease qlog_interval DEFAULT NULL,
@@ -500,7 +500,8 @@ CREATE PROCEDURE queue_next(queue_names qlog_queue_list, INOUT lease_id bigint D
                             INOUT acked bigint DEFAULT NULL, INOUT messages json DEFAULT NULL, per_partition bigint DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'queue_next_several' LANGUAGE C;
 COMMENT ON PROCEDURE queue_next(qlog_queue_list, bigint, bigint, text, qlog_key, qlog_interval, qlog_interval, bigint, bigint, qlog_flag, bigint, json, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 -- These forms must be no way around a REVOKE, so each gets the owner and the privileges of the released one.
 DO $privileges$

@@ -20,7 +20,9 @@ BEGIN
 	END LOOP;
 	RETURN moved;
 END $$;
-COMMENT ON FUNCTION queue_redrive_1_1 IS 'Internal: queue_redrive with the argument only_group.';
+COMMENT ON FUNCTION queue_redrive_1_1 IS
+'Internal: queue_redrive with the argument only_group.
+Call queue_redrive instead.';
 
 @include overloads.inc
 
@@ -67,7 +69,8 @@ BEGIN
 	END LOOP;
 END $$;
 COMMENT ON FUNCTION queue_pop(qlog_queue, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, anyenum, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE FUNCTION queue_pop(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
                           wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -104,7 +107,8 @@ BEGIN
 	END LOOP;
 END $$;
 COMMENT ON FUNCTION queue_pop(qlog_queue_list, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, qlog_flag, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE FUNCTION queue_pop_json(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
                                wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -116,7 +120,8 @@ RETURNS SETOF qlog_router.batch LANGUAGE plpgsql SET search_path = pg_catalog, p
 			per_partition => per_partition) AS m HAVING count(*) > 0;
 END $$;
 COMMENT ON FUNCTION queue_pop_json(qlog_queue, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, anyenum, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE FUNCTION queue_pop_json(queue_names qlog_queue_list, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
                                wait interval DEFAULT NULL, lease interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -128,7 +133,8 @@ RETURNS SETOF qlog_router.batch LANGUAGE plpgsql SET search_path = pg_catalog, p
 			per_partition => per_partition) AS m HAVING count(*) > 0;
 END $$;
 COMMENT ON FUNCTION queue_pop_json(qlog_queue_list, bigint, text, qlog_key, interval, interval, boolean, bigint, bigint, qlog_flag, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE PROCEDURE queue_next(queue_name qlog_queue, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
                             partition qlog_key DEFAULT NULL, wait interval DEFAULT '30 s', lease interval DEFAULT NULL,
@@ -152,7 +158,8 @@ BEGIN
 	messages := coalesce(messages, '[]');
 END $$;
 COMMENT ON PROCEDURE queue_next(qlog_queue, bigint, bigint, text, qlog_key, interval, interval, bigint, bigint, bigint, json, anyenum, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 CREATE PROCEDURE queue_next(queue_names qlog_queue_list, INOUT lease_id bigint DEFAULT NULL, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL,
                             partition qlog_key DEFAULT NULL, wait interval DEFAULT '30 s', lease interval DEFAULT NULL,
@@ -175,7 +182,8 @@ BEGIN
 	messages := coalesce(messages, '[]');
 END $$;
 COMMENT ON PROCEDURE queue_next(qlog_queue_list, bigint, bigint, text, qlog_key, interval, interval, bigint, bigint, qlog_flag, bigint, json, bigint) IS
-'Overload: converts its arguments, and takes per_partition by name.';
+'Overload: converts its arguments.
+It takes per_partition by name.';
 
 -- These forms must be no way around a REVOKE, so each gets the owner and the privileges of the released one.
 DO $privileges$

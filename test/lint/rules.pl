@@ -389,8 +389,9 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 	  while $sql =~ /CREATE (?:FUNCTION|PROCEDURE) (\w+)\([^;]*?AS 'MODULE_PATHNAME'(?:, '(\w+)')?/gs;
 	foreach my $file (@pg)
 	{
-		# A file without SQL functions raises its errors for the files that include its header.
-		my $header = $file =~ s{^src/(.*)\.c$}{"$1.h"}r;
+		# A file without SQL functions raises its errors for the files that include its header, which a family may share.
+		my $stem = $file =~ s{^src/|\.c$}{}gr;
+		my $header = '"' . (-e "src/$stem.h" ? $stem : $stem =~ s/_[a-z]+$//r) . '.h"';
 		my @callers = text_of($file) =~ /^PG_FUNCTION_INFO_V1/m ? $file : grep { index(text_of($_), $header) >= 0 } grep { m{/sql/} } @pg;
 		my @own = map { $comment{$_} // () } map { @{ $functions{$_} || [] } } join('', map { text_of($_) } @callers) =~ /^PG_FUNCTION_INFO_V1\((\w+)\)/mg;
 

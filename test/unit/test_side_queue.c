@@ -399,7 +399,7 @@ test_gaps(void)
 	CHECK_U64(ranges(), 1);
 	CHECK(qc_letters_next(m.st, side(), 0, &first, &end) && first == 0 && end == 1);
 	CHECK(qc_letters_next(m.st, side(), 1, &first, &end) && first == 2 && end == 5);
-	while (qc_mem_credit(&m.st->mem, QC_CLASS_PENDING, 1, QC_URGENCY_CANCELS))
+	while (qc_mem_credit(&m.st->mem, QC_CLASS_PENDING, 1, QC_URGENCY_LAST_RESORT))
 		continue;
 	machine_op_effect(&m, QC_EFFECT_PURGE_DEAD, &purge, &middle, sizeof(middle), 1);
 	CHECK(machine_log(&m, 31, false, &status) == NULL && status == QC_FULL);

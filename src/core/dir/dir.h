@@ -99,4 +99,7 @@ extern QcStatus qc_dir_logs(const QcIo *io, QcLayout layout, uint64_t **logs, ui
 extern QcStatus qc_dir_files(const QcIo *io, QcLayout layout, uint64_t log, uint64_t **files,
 							 uint32_t *nfiles, QcError *err);
 
+/* Free either array, for a caller outside the core. */
+extern void qc_dir_free_ids(uint64_t *ids);
+
 #endif							/* QC_DIR_DIR_H */

@@ -381,3 +381,9 @@ qc_dir_sweep(const QcIo *io, QcLayout layout, uint32_t *strays, QcError *err)
 	free(logs.ids);
 	return status;
 }
+
+void
+qc_dir_free_ids(uint64_t *ids)
+{
+	free(ids);
+}

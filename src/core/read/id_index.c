@@ -565,3 +565,9 @@ qc_ids_describe(QcFiles *files, QcLocation *location, uint64_t *partition)
 	location->size = (uint32_t) size;
 	return entry.count > 0;
 }
+
+void
+qc_ids_free_offsets(QcIdOffsets *found)
+{
+	free(found->offsets);
+}

@@ -64,6 +64,8 @@ typedef struct QcIdOffsets
 	uint32_t	cap;
 } QcIdOffsets;
 
+extern void qc_ids_free_offsets(QcIdOffsets *found);
+
 /* Does the file have an index, at least of its beginning? This reads no messages. */
 extern bool qc_ids_open(QcIdIndex *index, QcFiles *files);
 

@@ -57,7 +57,7 @@ id_indexes_list(IdsOfLog *known, uint64 log, uint64 active)
 	indexes = MemoryContextAllocExtended(TopMemoryContext, (n + 1) * sizeof(QcIdIndex), MCXT_ALLOC_NO_OOM);
 	for (uint32 i = 0; indexes != NULL && i < n; i++)
 		indexes[i] = (QcIdIndex) {.log = log, .file = files[i]};
-	free(files);
+	qc_dir_free_ids(files);
 	if (indexes == NULL)
 	{
 		(void) qc_error_no_memory(&err);

@@ -150,7 +150,7 @@ search_file(Search *search, QcIdIndex *index, bool older)
 	}
 	PG_FINALLY();
 	{
-		free(found.offsets);
+		qc_ids_free_offsets(&found);
 	}
 	PG_END_TRY();
 	return accepted;
