@@ -21,6 +21,7 @@
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
+#include "pg/catalog/inventory.h"
 #include "pg/catalog/namelock.h"
 #include "pg/files/adoption.h"
 #include "pg/shared/gate.h"
@@ -60,81 +61,13 @@ enum
 
 #define LOOK_MS		100			/* between two looks at the gate */
 #define UNUSED_BYTES (1024 * 1024)	/* for the parts of a state that no checkpoint fills */
-#define ROLES_MAX	1024		/* more than an ACL can name */
 
 PG_FUNCTION_INFO_V1(qlog_upgrade_check);
 PG_FUNCTION_INFO_V1(qlog_adopt);
 
-/* The facts about one queue, copied from a state. */
-typedef struct Inventory
-{
-	uint64		id;
-	char		name[QLOG_NAME_MAX + 1];
-	Oid			database;
-	uint32		nroles;
-	Oid			roles[ROLES_MAX];	/* the owner, then the grantees */
-	uint64		unfinished;
-	uint64		delayed;
-	uint64		dead;
-	bool		dropped;
-	bool		damaged;
-	bool		committing;
-} Inventory;
-
-/* Copy the facts about a queue. The caller holds the state lock, at least shared. */
-static void
-upgrade_copy_queue(QcState *st, const QcQueue *queue, Inventory *item)
-{
-	item->id = queue->id;
-	item->dropped = queue->state == QC_QUEUE_DEAD;
-	if (item->dropped)
-		return;
-	memcpy(item->name, qc_name_at(st, queue->name), queue->name_len);
-	item->name[queue->name_len] = '\0';
-	item->database = queue->database;
-	item->roles[0] = queue->owner;
-	item->nroles = 1;
-	for (const QcGrant *grant = QC_AT(st, QcGrant, queue->grants); grant != NULL && item->nroles < ROLES_MAX;
-		 grant = QC_AT(st, QcGrant, grant->next))
-		if (OidIsValid(grant->grantee))
-			item->roles[item->nroles++] = grant->grantee;
-	item->unfinished = qc_view_depth(st, queue);
-	item->delayed = queue->delayed;
-	item->dead = queue->dead;
-	item->damaged = queue->damaged;
-	item->committing = queue->state != QC_QUEUE_LIVE || queue->unsettled_bytes > 0 || queue->nalters > 0;
-}
-
-/*
- * Advance to the queue after item->id, or return false. Its OIDs are translated if there is an
- * adoption. Takes the state lock in shared mode, which does no harm to a private state.
- */
-static bool
-upgrade_next_queue(QcState *st, const QlogAdoption *adoption, Inventory *item)
-{
-	const QcQueue *queue;
-
-	do
-	{
-		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state_shared();
-		queue = qc_queue_after(st, item->id);
-		if (queue != NULL)
-			upgrade_copy_queue(st, queue, item);
-		qlog_unlock_state();
-	} while (queue != NULL && item->dropped);
-	if (queue != NULL && adoption != NULL)
-	{
-		item->database = qlog_oid_map(&adoption->databases, item->database);
-		for (uint32 i = 0; i < item->nroles; i++)
-			item->roles[i] = qlog_oid_map(&adoption->roles, item->roles[i]);
-	}
-	return queue != NULL;
-}
-
 /* Describe the database or a role of the queue that this cluster lacks, or return NULL. */
 static const char *
-upgrade_find_missing(const Inventory *item)
+upgrade_find_missing(const QlogInventory *item)
 {
 	if (get_database_name(item->database) == NULL)
 		return psprintf("database with OID %u does not exist", item->database);
@@ -156,10 +89,10 @@ static uint64
 upgrade_put_queues(FunctionCallInfo fcinfo, QcState *st, const QlogAdoption *adoption)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	Inventory	item = {0};
+	QlogInventory	item = {0};
 	uint64		messages = 0;
 
-	while (upgrade_next_queue(st, adoption, &item))
+	while (qlog_inventory_next(st, adoption, &item))
 	{
 		const char *problem = upgrade_find_missing(&item);
 		Datum		values[COLUMN_COUNT];
@@ -250,16 +183,16 @@ upgrade_check_unique(const QlogOidMap *map, const char *name, Oid old)
 static void
 upgrade_check_oids(QcState *st, const QlogAdoption *adoption)
 {
-	Inventory	item = {0};
+	QlogInventory	item = {0};
 
-	while (upgrade_next_queue(st, NULL, &item))
+	while (qlog_inventory_next(st, NULL, &item))
 	{
 		upgrade_check_unique(&adoption->databases, "databases", item.database);
 		for (uint32 i = 0; i < item.nroles; i++)
 			upgrade_check_unique(&adoption->roles, "roles", item.roles[i]);
 	}
 	item.id = 0;
-	while (upgrade_next_queue(st, adoption, &item))
+	while (qlog_inventory_next(st, adoption, &item))
 	{
 		const char *missing = upgrade_find_missing(&item);
 

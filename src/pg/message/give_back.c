@@ -1,0 +1,521 @@
+/*
+ * give_back.c
+ *		Nacks, releases and renewals: answers that take effect at once.
+ *
+ * Each is an entry of its own and survives a rollback. The lease is checked again in the hold of
+ * the state lock that sequences the entry. If another transaction is committing an answer to the
+ * lease, the call waits for the outcome and starts over.
+ *
+ * A large nack takes several entries, each with a slice of its messages.
+ */
+#include "pg/message/give_back.h"
+
+#include "miscadmin.h"
+
+#include "pg/base/settings.h"
+#include "pg/base/times.h"
+#include "pg/catalog/lookup.h"
+#include "pg/catalog/partition.h"
+#include "pg/log/append.h"
+#include "pg/log/carry.h"
+#include "pg/log/flush.h"
+#include "pg/xact/put_back.h"
+#include "pg/xact/stage.h"
+#include "pg/log/stamp.h"
+#include "pg/xact/xact_leases.h"
+#include "pg/message/dead_letter.h"
+#include "pg/message/lease.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/prefault.h"
+#include "pg/shared/shmem.h"
+#include "pg/trace/capture.h"
+
+/* One call of queue_nack, queue_release or queue_renew. */
+typedef struct Answer
+{
+	uint64		lease;
+	bool		pinned;			/* out: a commit is answering the lease */
+	uint32		nflights;		/* out: messages held, then messages given back */
+	int64		at;				/* out: the entry's time */
+
+	/* nack */
+	QcNack		nack;
+	const QcAckItem *ranges;
+	uint32		nranges;
+	uint32		held;			/* messages of the lease when it was looked at */
+	bool		ordered[2];		/* at that time: the default partition, and the named ones */
+	int64		given;			/* messages given back by all slices so far */
+	QlogLetters *letters;		/* the exhausted messages, or NULL */
+
+	/* renew */
+	QcRenew		renew;
+} Answer;
+
+/*
+ * Return the lease, or NULL if it is gone, empty, another backend's, or pinned by a commit. Sets
+ * answer->pinned in the last case. The caller holds the state lock exclusively.
+ */
+static QcLease *
+nack_find_lease(Answer *answer)
+{
+	QcLease    *lease = qc_lease_by_id(qlog_state, answer->lease);
+
+	qc_assert_exclusive(qlog_state);
+	if (lease == NULL || lease->nflights == 0 || qc_lease_expiring(lease) ||
+		!qlog_lease_mine(lease, (uint32) MyProcPid))
+		return NULL;
+	answer->pinned = lease->pin_seq != 0;
+	answer->nflights = lease->nflights;
+	return answer->pinned ? NULL : lease;
+}
+
+/*
+ * Encode the nack, or return false if the lease cannot be answered now. The caller holds the state
+ * lock exclusively.
+ */
+static bool
+nack_encode(Answer *answer, QcSmallPlan *small)
+{
+	QcWriter	w;
+
+	qc_assert_exclusive(qlog_state);
+	if (nack_find_lease(answer) == NULL)
+		return false;
+	w = qc_plan_small_writer(small);
+	qc_effect_put(&w, QC_EFFECT_NACK, &answer->nack, answer->nranges);
+	for (uint32 i = 0; i < answer->nranges; i++)
+	{
+		QcPartition *partition = qc_resident_by_id(qlog_state, answer->ranges[i].partition);
+		QcNackItem	item = {.partition = answer->ranges[i].partition,
+			.first = answer->ranges[i].first, .count = answer->ranges[i].count};
+
+		/* In an ordered partition, all later messages must be given back too. */
+		if (partition != NULL && qc_partition_ordered(qlog_state, partition))
+			item.count = QC_NACK_REST;
+		qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
+	}
+	qc_plan_small_done(small, &w, 1);
+	return true;
+}
+
+/*
+ * Encode the renewal, or return false if the lease cannot be answered now. The caller holds the
+ * state lock exclusively.
+ */
+static bool
+nack_encode_renewal(Answer *answer, QcSmallPlan *small)
+{
+	QcWriter	w;
+
+	qc_assert_exclusive(qlog_state);
+	if (nack_find_lease(answer) == NULL)
+		return false;
+	w = qc_plan_small_writer(small);
+	qc_effect_put(&w, QC_EFFECT_RENEW, &answer->renew, 0);
+	qc_plan_small_done(small, &w, 1);
+	return true;
+}
+
+/*
+ * Sequence the answer, and note its time and how many messages left the lease. The caller holds
+ * the state lock exclusively.
+ */
+static void
+nack_sequence(Answer *answer, QcPlan *plan)
+{
+	QcLease    *lease;
+
+	qc_assert_exclusive(qlog_state);
+	qlog_append_sequence(plan);
+	lease = qc_lease_by_id(qlog_state, answer->lease);
+	answer->at = plan->created_at;
+	answer->nflights -= lease == NULL ? 0 : lease->nflights;
+}
+
+/*
+ * Encode and log the answer in one hold of the state lock, then write it out without a sync.
+ * Returns false if the lease is gone or pinned.
+ */
+static bool
+nack_log_answer(Answer *answer, size_t effect_size, bool (*encode) (Answer *, QcSmallPlan *))
+{
+	QcSmallPlan *small = palloc(sizeof(QcSmallPlan));
+	uint8	   *buffer = MemoryContextAllocHuge(CurrentMemoryContext, QC_SMALL_BUFFER(effect_size));
+	uint64		seq;
+
+	qc_plan_small(small, buffer, effect_size);
+	qlog_prefault_private(buffer + QC_SMALL_BUFFER(0), effect_size);
+	small->plan.pid = (uint32) MyProcPid;
+	qlog_append_begin(&small->plan);
+	if (encode(answer, small))
+		nack_sequence(answer, &small->plan);
+	seq = qlog_append_end(&small->plan);
+	if (seq == 0)
+		return false;
+	qlog_write(seq);
+	return true;
+}
+
+/*
+ * If the answer has failed because the lease was pinned, wait for that commit and return true: try
+ * again.
+ */
+static bool
+nack_waited(Answer *answer)
+{
+	if (!answer->pinned)
+		return false;
+
+	/* This raises if our own transaction is committing, which would wait for itself. */
+	(void) qlog_stage_enter();
+	qlog_lease_await(answer->lease);
+	answer->pinned = false;
+	return true;
+}
+
+/* Note which partitions of the queue are delivered in order now. The caller holds the state lock. */
+static void
+nack_note_order(Answer *answer, const QcQueue *queue)
+{
+	for (int named = 0; named < 2; named++)
+		answer->ordered[named] = queue != NULL && qc_options_ordered(&queue->options, named);
+}
+
+/* Is the partition delivered in order, according to the options noted in the answer? */
+static bool
+nack_is_ordered(const Answer *answer, const QlogLease *lease, uint64 partition)
+{
+	return answer->ordered[partition != lease->queue.default_partition];
+}
+
+/*
+ * Note the messages for which this was the last attempt. In an ordered partition only the first
+ * message is charged with the failure. The caller holds the state lock exclusively.
+ */
+static void
+nack_note_exhausted(Answer *answer, const QlogLease *lease)
+{
+	QcQueue    *queue = qc_queue_by_id(qlog_state, lease->queue.id);
+	QcGroup    *group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, lease->group);
+	uint64		last = 0;
+
+	qc_assert_exclusive(qlog_state);
+	if (group == NULL)
+		return;
+	nack_note_order(answer, queue);
+	qlog_letters_begin(answer->letters, queue, group);
+	for (uint32 i = 0; i < lease->nlocs && answer->letters->n < QLOG_LETTERS_MAX; i++)
+	{
+		const QlogLocation *loc = &lease->locs[i];
+		QcPartition *partition = qc_resident_by_id(qlog_state, loc->partition);
+		bool		behind = loc->partition == last && nack_is_ordered(answer, lease, last);
+		QcRef		hint = 0;
+
+		last = loc->partition;
+
+		if (partition != NULL && !behind && qc_queue_exhausted(queue, loc->attempt))
+			qlog_letters_add(answer->letters, partition, loc->position, loc->attempt,
+							 QC_DEAD_NACKED, &hint);
+	}
+}
+
+/*
+ * Are the lease and the ordering unchanged, and the noted messages still exhausted? The caller
+ * holds the state lock exclusively.
+ */
+static bool
+nack_letters_still_valid(Answer *answer)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, answer->letters->queue);
+
+	qc_assert_exclusive(qlog_state);
+	if (nack_find_lease(answer) == NULL || answer->nflights != answer->held ||
+		!qlog_letters_still_due(answer->letters) ||
+		qc_options_ordered(&queue->options, false) != answer->ordered[false] ||
+		qc_options_ordered(&queue->options, true) != answer->ordered[true])
+		return false;
+	for (uint32 i = 0; i < answer->letters->n; i++)
+	{
+		if (!qc_queue_exhausted(queue, answer->letters->exhausted[i].loc.attempt))
+			return false;
+	}
+	return true;
+}
+
+/* Build the nack as the first operation of an entry with dead letters. No lock is held. */
+static void
+nack_build_op(const Answer *answer, const QlogLease *lease, QcOp *op)
+{
+	size_t		size = qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges);
+	uint8	   *bytes = MemoryContextAllocHuge(CurrentMemoryContext, size);
+	QcWriter	w;
+
+	qc_writer_init(&w, bytes, size);
+	qc_effect_put(&w, QC_EFFECT_NACK, &answer->nack, answer->nranges);
+	for (uint32 i = 0; i < answer->nranges; i++)
+	{
+		const QcAckItem *range = &answer->ranges[i];
+		QcNackItem	item = {.partition = range->partition, .first = range->first,
+			.count = nack_is_ordered(answer, lease, range->partition) ? QC_NACK_REST : range->count};
+
+		qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
+	}
+	*op = (QcOp)
+	{
+		.kind = QC_OP_EFFECT, .effect = bytes, .effect_len = size
+	};
+}
+
+/*
+ * Create the group's side queue if letters are kept and it has none. Returns false rather than
+ * risk an error for lack of resources, because giving messages back must not fail for that. Takes
+ * the state lock.
+ */
+static bool
+nack_ensure_side_queue(QlogLetters *letters, const QlogLease *lease)
+{
+	bool		room;
+
+	if (!letters->keep || letters->side != 0)
+		return true;
+	qlog_lock_state();
+	room = qc_mem_credit(&qlog_state->mem, QC_CLASS_PARTITION, 1, QC_URGENCY_DELIVERS);
+	if (room)
+		qc_mem_uncredit(&qlog_state->mem, QC_CLASS_PARTITION, 1);
+	qlog_unlock_state();
+	return room && pg_atomic_read_u32(&qlog_shared->store_full) == 0 &&
+		qlog_dead_side(MyDatabaseId, letters->queue, lease->queue_name, letters->group, false,
+					   &letters->side);
+}
+
+/*
+ * Log the nack and the dead letters of exhausted messages in one entry, so that the letters get
+ * the consumer's reason. Returns false if there are none or it cannot be done now. The caller then
+ * logs a plain nack, and the timer moves the letters later. Takes the state lock.
+ */
+static bool
+nack_with_letters(Answer *answer, const QlogLease *lease)
+{
+	QcOp	   *ops = palloc((QLOG_LETTERS_MAX + 1) * sizeof(QcOp));
+	QcPlan	   *plan = palloc(sizeof(QcPlan));
+	QcError		err;
+
+	answer->letters = palloc(sizeof(QlogLetters));
+	answer->letters->n = 0;
+	qlog_lock_state();
+	nack_note_exhausted(answer, lease);
+	qlog_unlock_state();
+	if (answer->letters->n == 0 || !nack_ensure_side_queue(answer->letters, lease))
+		return false;
+	answer->letters->reason = answer->nack.reason;
+	nack_build_op(answer, lease, &ops[0]);
+	if (qlog_letters_ops(answer->letters, ops + 1, &err) != QC_OK ||
+		qlog_plan_build(plan, ops, answer->letters->n + 1, 0, 0, &err) != QC_OK)
+		return false;
+	plan->immediate = true;
+	plan->pid = (uint32) MyProcPid;
+	if (qlog_append_try_begin(plan, &err) != QC_OK)
+		return false;
+	if (nack_letters_still_valid(answer))
+		nack_sequence(answer, plan);
+	if (qlog_append_end(plan) == 0)
+		return false;
+	qlog_write(plan->seq);
+	qlog_letters_trace(answer->letters, ops + 1);
+	return true;
+}
+
+/*
+ * In an ordered partition, a nack also gives back all later messages of the lease. Raise an error
+ * now if this transaction has answered one of them, because it could not commit. If ordering is
+ * switched on meanwhile, COMMIT detects the conflict.
+ */
+static void
+nack_check_staged_answers(const Answer *answer, const QlogLease *lease)
+{
+	for (uint32 i = 0; i < answer->nranges; i++)
+	{
+		const QcAckItem *range = &answer->ranges[i];
+		uint64		behind;
+
+		if ((i > 0 && range[-1].partition == range->partition) ||
+			!qc_options_ordered(&lease->queue.options, range->partition != lease->queue.default_partition))
+			continue;
+		CHECK_FOR_INTERRUPTS();
+		behind = qlog_stage_done_behind(answer->lease, range->partition, range->first);
+		if (behind != 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_IN_USE),
+					 errmsg("cannot give back position " UINT64_FORMAT " of lease " INT64_FORMAT,
+							range->first, (int64) answer->lease),
+					 errdetail("Everything of the lease behind it in the partition, which is delivered in order, would go with it, and the transaction has answered position " UINT64_FORMAT ".",
+							   behind),
+					 errhint("Answer messages of a partition in their order, or roll back to a savepoint from before that answer.")));
+	}
+}
+
+/* Return the flight at this location if the lease still holds it. The caller holds the state lock. */
+static const QcFlight *
+nack_flight_at(const QcLease *lease, const QlogLocation *loc)
+{
+	const QcPartition *partition = qc_resident_by_id(qlog_state, loc->partition);
+
+	return lease == NULL || partition == NULL ? NULL : qc_lease_flight(qlog_state, lease, partition, loc->position);
+}
+
+/*
+ * Count the messages that a nack at this location of an ordered partition gives back, but stop just
+ * above the size of a slice. The caller holds the state lock.
+ */
+static uint32
+nack_count_rest(uint64 id, const QlogLocation *loc)
+{
+	const QcFlight *first = nack_flight_at(qc_lease_by_id(qlog_state, id), loc);
+	uint32		n = 0;
+
+	for (const QcFlight *flight = first; flight != NULL && flight->cursor == first->cursor && n <= QC_SLICE_MESSAGES; n++)
+		flight = QC_AT(qlog_state, QcFlight, flight->of_lease.next);
+	return n;
+}
+
+/*
+ * Move the first selected messages of `rest` into a slice, and return it. In an ordered partition
+ * a message stands for all later ones, so these are left out. If they are many, they are put back
+ * here. Takes the state lock.
+ */
+static QlogLease
+nack_cut_slice(Answer *answer, QlogLease *rest)
+{
+	QcPutBack	behind = {.lease = answer->lease, .reason = answer->nack.spared ? QC_RELEASE_HANDED_BACK : QC_RELEASE_NACKED};
+	QlogLease	slice = *rest;
+	const QlogLocation *last = NULL;
+	const QcQueue *queue;
+	uint32		messages = 0;
+	uint32		weight = 0;
+	uint32		runs = 0;
+
+	slice.nlocs = 0;
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, rest->queue.id);
+	nack_note_order(answer, queue);
+	for (; rest->nlocs > 0; rest->locs++, rest->nlocs--)
+	{
+		const QlogLocation *loc = rest->locs;
+		bool		ordered = nack_is_ordered(answer, rest, loc->partition);
+		bool		same = last != NULL && last->partition == loc->partition;
+
+		if (ordered && same && loc->position > last->position)
+			continue;
+		if (messages >= QC_SLICE_MESSAGES / 2 || runs == QC_SLICE_RUNS)
+			break;
+		weight = ordered ? nack_count_rest(answer->lease, loc) : 1;
+		messages += weight;
+		runs += !same || last->position + 1 != loc->position;
+		slice.locs[slice.nlocs] = *loc;
+		last = &slice.locs[slice.nlocs++];
+	}
+	qlog_unlock_state();
+	if (weight > QC_SLICE_MESSAGES)
+	{
+		uint32		n = qlog_put_back_behind(&behind, last->partition, last->position);
+
+		answer->given += n;
+		answer->held -= n;
+	}
+	return slice;
+}
+
+/*
+ * Give back the selected messages in one entry, and trace that with the time `at`. Returns false if
+ * the lease is gone or pinned. Takes the state lock.
+ */
+static bool
+nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
+{
+	/* A spared failure cannot exhaust a message. */
+	if (!(answer->nack.spared == 0 && nack_with_letters(answer, slice)) &&
+		!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode))
+		return false;
+	qlog_lease_trace(slice, answer->nack.spared ? QC_TRACE_RELEASED : QC_TRACE_NACKED, at, &answer->nack.reason);
+	answer->given += answer->nflights;
+	answer->held -= answer->nflights;
+	return true;
+}
+
+/* Give back the selected messages of a large lease slice by slice, until it is gone or pinned. */
+static void
+nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
+{
+	/* The work is short, and a cancel must not leave it half done. */
+	HOLD_CANCEL_INTERRUPTS();
+	while (lease->nlocs > 0)
+	{
+		QlogLease	slice;
+
+		qlog_prefault_state(lease->nlocs);
+		slice = nack_cut_slice(answer, lease);
+		answer->ranges = qlog_lease_ranges(&slice, &answer->nranges);
+		if (!nack_log_slice(answer, &slice, at))
+			break;
+		if (lease->nlocs > 0)
+			qlog_yield_state();
+	}
+	RESUME_CANCEL_INTERRUPTS();
+}
+
+/*
+ * Try once to give back the named messages, or all if none are named, and count them in
+ * answer->given. Stops if the lease is gone or pinned.
+ */
+static void
+nack_try(Answer *answer, bool by_id, Datum ids)
+{
+	QlogLease	lease;
+	int64		at;
+
+	if (!qlog_lease_look(answer->lease, false, by_id, ids, &lease))
+		return;
+	answer->held = lease.held;
+	(void) qlog_lease_select(&lease, by_id, ids);
+	if (lease.nlocs == 0)
+		return;
+	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
+	nack_check_staged_answers(answer, &lease);
+	qlog_stamp_await(&lease.queue.options, false);
+
+	/* In a trace, the answer must come before the next delivery and before the dead letter. */
+	at = qlog_trace_every(&lease.queue) == 0 ? 0 : qlog_trace_now(QC_TRACE_NACKED);
+	if (lease.held > QC_SLICE_RUNS)
+		nack_log_slices(answer, &lease, at);
+	else
+		(void) nack_log_slice(answer, &lease, at);
+}
+
+/* Repeat nack_try() until no other transaction is committing an answer to the lease. */
+int64
+qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
+{
+	Answer		answer = {.lease = nack->lease, .nack = *nack};
+
+	qlog_carry_await_later();
+	do
+	{
+		nack_try(&answer, by_id, ids);
+	} while (nack_waited(&answer));
+	return answer.given;
+}
+
+bool
+qlog_renew(const QlogLease *lease, const QcRenew *renew, int64 *at)
+{
+	Answer		answer = {.lease = renew->lease, .renew = *renew};
+
+	qlog_stamp_await(&lease->queue.options, false);
+	while (!nack_log_answer(&answer, qc_effect_size(QC_EFFECT_RENEW, renew, 0), nack_encode_renewal))
+	{
+		if (!nack_waited(&answer))
+			return false;
+	}
+	*at = answer.at;
+	return true;
+}
