@@ -203,7 +203,10 @@ qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monoton
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 	const QcQueue *queue = QC_AT(st, QcQueue, group->queue);
 
-	/* A server has just read the clock for this entry. A replay comes later, but may not know the time yet. */
+	/*
+	 * A server has just read the clock for this entry. A replay comes later, but may not know the
+	 * time yet.
+	 */
 	int64_t		now = st->clock.running || st->last_created_at > monotonic + st->wall_offset ? st->last_created_at :
 		monotonic + st->wall_offset;
 	int64_t		when = monotonic + ((due > INT64_MAX / 2 ? INT64_MAX / 2 : due) - now);

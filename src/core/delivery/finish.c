@@ -197,7 +197,10 @@ qc_finish_settle(QcState *st, const QcUnsettledItem *item, int64_t monotonic)
 	if (cursor == NULL)
 		return;
 
-	/* The messages lie ahead only if they are the next ones to be deleted, or if a crash has lost their delivery. */
+	/*
+	 * The messages lie ahead only if they are the next ones to be deleted, or if a crash has lost
+	 * their delivery.
+	 */
 	if (item->due != 0)
 		(void) qc_cursor_done(st, cursor, item->first + item->count, 0);
 	finish_flights(st, cursor, item, monotonic);

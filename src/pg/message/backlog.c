@@ -487,7 +487,10 @@ qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter)
 	qlog_notes_groups(&scan->notes, &filter->groups);
 	scan->notes.states = scan->notes.ngroups == 0 ? 0 : filter->states;
 
-	/* A reschedule changes the state that a row shows, so then the rows of any state may be wanted. */
+	/*
+	 * A reschedule changes the state that a row shows, so then the rows of any state may be
+	 * wanted.
+	 */
 	if (filter->horizon.nfinishes > 0 && backlog_wants(scan, IN_PARTITIONS & ~QLOG_STATE_BIT(QLOG_STATE_LEASED)))
 		scan->notes.states |= IN_PARTITIONS;
 	scan->own_group = scan->notes.ngroups;

@@ -165,7 +165,13 @@ finish_look_own(const QlogQueue *queue, Standing *standing)
 {
 	const QcQueue *found;
 
-	*standing = (Standing) {.unfinished = true, .n = queue->own ? 1 : 0, .groups = {QC_DEFAULT_GROUP}};
+	*standing = (Standing)
+	{
+		.unfinished = true, .n = queue->own ? 1 : 0,.groups =
+		{
+		QC_DEFAULT_GROUP
+		}
+	};
 	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	for (const QcGroup *group = found == NULL ? NULL : QC_AT(qlog_state, QcGroup, found->groups); group != NULL;

@@ -42,7 +42,8 @@
 #include "core/state/share.h"
 #include "core/state/walk.h"
 
-#define STEP_WEIGHT		8		/* of an item, in the units of parts.h; a flight or a delayed message weighs 2 */
+#define STEP_WEIGHT		8		/* of an item, in the units of parts.h; a flight or a delayed
+								 * message weighs 2 */
 #define EFFECT_WEIGHT	500		/* of one effect at most, so that it fits into a part */
 #define OFFER_MAX		100000	/* messages that a transaction may turn into flights */
 
@@ -67,7 +68,8 @@ typedef struct Ahead
 {
 	uint64		group;
 	uint64		fetch;
-	uint64		reach;			/* the messages from `fetch` to here are deleted, which needs no flights */
+	uint64		reach;			/* the messages from `fetch` to here are deleted, which needs no
+								 * flights */
 	uint64		end;			/* those from `fetch` to here must be offered; 0 = none */
 	bool		placed;			/* the group has a cursor */
 	bool		used;			/* there is a step for this group */
@@ -97,7 +99,8 @@ typedef struct Finisher
 typedef enum Verdict
 {
 	VERDICT_DONE,
-	VERDICT_MOVED,				/* fewer groups have it here than at the call; the others are dealt with */
+	VERDICT_MOVED,				/* fewer groups have it here than at the call; the others are dealt
+								 * with */
 	VERDICT_CLAIMED,			/* by the transaction *other */
 	VERDICT_PINNED,				/* an answer to the lease *other is committing */
 	VERDICT_SPLIT,				/* delayed, and its groups are treated differently */
@@ -127,8 +130,13 @@ finish_add_step(Finisher *f, const QlogFinish *request, QcFinish effect, uint32 
 {
 	Assert(f->nsteps < f->maxsteps);
 	if (!finish_joins_step(f, request, effect, weight))
-		f->steps[f->nsteps++] = (Step) {request->queue, effect,
-			{.partition = request->partition, .first = request->position}, STEP_WEIGHT};
+		f->steps[f->nsteps++] = (Step)
+	{
+		request->queue, effect,
+		{
+		.partition = request->partition, .first = request->position
+		}, STEP_WEIGHT
+	};
 	f->steps[f->nsteps - 1].item.count++;
 	f->steps[f->nsteps - 1].weight += weight;
 }
@@ -204,8 +212,11 @@ finish_remove_message(Finisher *f, const QlogFinish *request, QcPartition *parti
 		Copy	   *copy = &f->copies[f->ncopies++];
 		QcRef		hint = 0;
 
-		copy->target = (QlogTarget) {.queue = request->queue, .due = request->due,
-			.partition = delayed ? qc_side_find(qlog_state, partition, position)->target : partition->id};
+		copy->target = (QlogTarget)
+		{
+			.queue = request->queue, .due = request->due,
+			.partition = delayed ? qc_side_find(qlog_state, partition, position)->target : partition->id
+		};
 		qlog_locate(partition, position, 0, &hint, &copy->loc);
 	}
 	return true;
@@ -297,7 +308,10 @@ finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now, uint64 *ot
 	if (last->whole && last->due > now && found.all && !found.delivered)
 		return finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
 
-	/* Without room for a range, a message is deleted group by group, which for the oldest ones needs no memory. */
+	/*
+	 * Without room for a range, a message is deleted group by group, which for the oldest ones
+	 * needs no memory.
+	 */
 	if (!last->whole || last->due != QLOG_DELETE || !finish_remove_message(f, last, partition, &found, claim))
 	{
 		verdict = found.n == 0 && last->due == QLOG_DELETE ? VERDICT_FULL : VERDICT_DONE;

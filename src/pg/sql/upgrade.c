@@ -89,7 +89,7 @@ static uint64
 upgrade_put_queues(FunctionCallInfo fcinfo, QcState *st, const QlogAdoption *adoption)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	QlogInventory	item = {0};
+	QlogInventory item = {0};
 	uint64		messages = 0;
 
 	while (qlog_inventory_next(st, adoption, &item))
@@ -183,7 +183,7 @@ upgrade_check_unique(const QlogOidMap *map, const char *name, Oid old)
 static void
 upgrade_check_oids(QcState *st, const QlogAdoption *adoption)
 {
-	QlogInventory	item = {0};
+	QlogInventory item = {0};
 
 	while (qlog_inventory_next(st, NULL, &item))
 	{

@@ -186,7 +186,7 @@ qlog_parts_needed(void)
 
 /* The lock is one for all databases, because a purge looks at the unsettled entries of all queues. */
 static const LOCKTAG purge_tag = {.locktag_field4 = PURGE_LOCK_CLASS, .locktag_type = LOCKTAG_USERLOCK,
-	.locktag_lockmethodid = DEFAULT_LOCKMETHOD};
+.locktag_lockmethodid = DEFAULT_LOCKMETHOD};
 
 void
 qlog_parts_exclude_purges_early(void)

@@ -158,7 +158,8 @@ typedef struct QlogDedup
 {
 	uint64		partition;		/* for which the id counts */
 	uint8		hash[QC_HASH_SIZE];
-	uint64		generation;		/* earlier pushes with this dedup id that the transaction has deleted */
+	uint64		generation;		/* earlier pushes with this dedup id that the transaction has
+								 * deleted */
 	uint8		id[QC_ID_SIZE]; /* of the message */
 	uint64		queue;
 	int64		window_us;

@@ -23,7 +23,8 @@ typedef struct FinishChain
 } FinishChain;
 
 static HTAB *chains;
-static uint32 nchained;			/* requests in the chains, including those that a rollback has cut off */
+static uint32 nchained;			/* requests in the chains, including those that a rollback has cut
+								 * off */
 static uint32 room;				/* of qlog_stage.finishes */
 
 /* The subtransaction and the number of operations after the last qlog_stage_purge_letter. */
@@ -171,9 +172,12 @@ qlog_stage_purge_letter(uint64 side, uint64 position)
 static QlogTarget
 stage_revised_target(const QcOp *op, int64 due, uint64 (*side) (uint64 queue))
 {
-	return (QlogTarget) {.queue = op->queue, .log = op->log, .level = op->level, .due = due,
-		.partition = op->kind == QC_OP_DELAY ? op->delay.partition : op->partition,
-		.side = due > qlog_now() ? side(op->queue) : 0};
+	return (QlogTarget)
+	{
+		.queue = op->queue, .log = op->log, .level = op->level, .due = due,
+			.partition = op->kind == QC_OP_DELAY ? op->delay.partition : op->partition,
+			.side = due > qlog_now() ? side(op->queue) : 0
+	};
 }
 
 /* Return the request that changes a staged message, or NULL. */

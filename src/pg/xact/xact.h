@@ -15,7 +15,8 @@
 /* The steps that higher rooms add to the end of a transaction, to delete messages, to replace queues and to store definitions. */
 typedef struct QlogXactSteps
 {
-	void		(*claim) (void);	/* at PRE_COMMIT, to stage the requested deletes and reschedules */
+	void		(*claim) (void);	/* at PRE_COMMIT, to stage the requested deletes and
+									 * reschedules */
 	void		(*unclaim) (bool committed);	/* after the entries are settled; must not raise */
 	void		(*prepare) (void);	/* at PRE_COMMIT, while work can still be staged */
 	void		(*logged) (void);	/* at the end of PRE_COMMIT */
