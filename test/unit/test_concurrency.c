@@ -75,6 +75,8 @@ give_back(uint64_t lease, int64_t delay_us)
 static void
 test_limit(void)
 {
+	uint64_t	expired;
+
 	begin(3, 1, 10);
 	CHECK_U64(machine_pop(&m, 1, KEY, 1, 2, true), 2);
 	CHECK_U64(machine_pop(&m, 1, KEY, 2, 9, true), 1);
@@ -96,7 +98,7 @@ test_limit(void)
 
 	/* A retry that is due needs a place too, and gets the first. */
 	machine_go_on(&m, 2 * QC_SECOND);
-	(void) qc_timers_run(m.st, m.monotonic, (uint64_t[1]) {0}, 1);
+	(void) qc_timers_run(m.st, m.monotonic, &expired, 1);
 	CHECK_U64(machine_pop(&m, 1, KEY, 6, 9, true), 0);
 	machine_ack(&m, 2, KEY, 2, 1);
 	CHECK_U64(machine_pop(&m, 1, KEY, 6, 9, true), 1);
