@@ -169,17 +169,25 @@ sleepers_may_wait(void)
 	return !QueryCancelPending && !ProcDiePending && !qlog_store_is_stuck() && pg_atomic_read_u32(&qlog_shared->leaving) == 0;
 }
 
+uint32
+qlog_checkpoint_ask(void)
+{
+	uint32		number = pg_atomic_add_fetch_u32(&qlog_shared->checkpoints_asked, 1);
+
+	pg_atomic_write_u32(&qlog_shared->resting, 0);
+	if (owned == NULL)
+		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
+	return number;
+}
+
 /* QcSleepHost.await. It must not raise, so a cancel only ends the wait. */
 static bool
 sleepers_await(void *context)
 {
-	uint32		number = pg_atomic_add_fetch_u32(&qlog_shared->checkpoints_asked, 1);
+	uint32		number = qlog_checkpoint_ask();
 	int64		end = qlog_monotonic() + AWAIT_US;
 
 	(void) context;
-	pg_atomic_write_u32(&qlog_shared->resting, 0);
-	if (owned == NULL)
-		qlog_worker_wake(QLOG_WORKER_CHECKPOINTER);
 	while ((int32) (pg_atomic_read_u32(&qlog_shared->checkpoints_done) - number) < 0)
 	{
 		if (!sleepers_may_wait() || qlog_monotonic() > end)

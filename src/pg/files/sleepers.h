@@ -25,6 +25,9 @@ extern bool qlog_store_is_diverted(void);
 /* Absolute path of the directory of the store in use. */
 extern void qlog_store_path(char path[MAXPGPATH]);
 
+/* Ask for a checkpoint without waiting, and return the number that checkpoints_done will then reach. */
+extern uint32 qlog_checkpoint_ask(void);
+
 /* Is there no hope for a checkpoint at present? */
 extern bool qlog_store_is_stuck(void);
 

@@ -11,6 +11,15 @@
 
 #include "pg/xact/stage.h"
 
+#include "lib/rbtree.h"
+
+/* An element of qlog_stage.taken_index. */
+typedef struct QlogTakenNode
+{
+	RBTNode		node;
+	QlogTaken	taken;
+} QlogTakenNode;
+
 /*
  * Enter the current subtransaction and count bytes against the transaction's limit. May raise
  * 25000, 54000.
