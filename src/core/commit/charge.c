@@ -68,7 +68,7 @@ qc_charges_list(QcPlan *plan, const QcOp *ops, size_t nops, QcAlloc alloc, void 
 QcStatus
 qc_charges_judge(QcState *st, const QcPlan *plan, QcError *err)
 {
-	for (uint32_t i = 0; i < plan->ncharges && plan->grows; i++)
+	for (uint32_t i = 0; i < plan->ncharges && (plan->grows || plan->spares_reserve); i++)
 	{
 		const QcPlanCharge *charge = &plan->charges[i];
 		QcDemand	demand = {.queue = qc_queue_by_id(st, charge->queue), .kind = charge->kind, .bytes = charge->bytes};

@@ -15,7 +15,7 @@
 extern QcStatus qc_charges_list(QcPlan *plan, const QcOp *ops, size_t nops, QcAlloc alloc, void *context,
 								QcError *err);
 
-/* Return QC_FULL if a queue would exceed its share and the plan adds new data. Needs the exclusive state lock. */
+/* Return QC_FULL if a queue would exceed its share and the plan adds new data or spares the reserve. Needs the exclusive state lock. */
 extern QcStatus qc_charges_judge(QcState *st, const QcPlan *plan, QcError *err);
 
 #endif							/* QC_COMMIT_CHARGE_H */

@@ -144,6 +144,8 @@ typedef struct QcPlan
 	bool		ordered;		/* its decision is logged as it is settled (order.h) */
 	bool		grows;			/* adds new data, so a full disk refuses it */
 	bool		spares_residents;	/* no partition is evicted to make room for it */
+	bool		spares_reserve; /* it moves messages in bulk, so it gets memory only as new data
+								 * does */
 	uint32_t	pid;			/* of the backend, for views */
 	uint32_t	owner;			/* deliver: as QcApply.owner */
 

@@ -40,7 +40,8 @@ extern bool qc_letters_would_split(const QcState *st, const QcPartition *side, u
 
 /*
  * Remove the letters of [first, first + count). `spare` is an object of the class PENDING, which is
- * freed to make room for the range, so this cannot fail.
+ * freed to make room for the range, so this cannot fail. The oldest letters leave by a move of the
+ * start, however many gaps lie among them. Retention frees those later.
  */
 extern void qc_letters_remove(QcState *st, QcPartition *side, uint64_t first, uint32_t count, QcRef spare);
 

@@ -17,10 +17,9 @@
 #include "core/base/search.h"
 #include "core/delivery/letters.h"
 #include "core/delivery/side_queue.h"
-#include "core/state/range.h"
 
 #define SEARCH_LETTERS 500		/* reading so many costs about as much as one search by id */
-#define SPAN_RUNS 16			/* of one span, whose removal merges as many ranges in one hold */
+#define HOLD_RUNS 16			/* that one hold looks at, taken or not */
 
 QlogDeadWalk *
 qlog_dead_begin_walk(uint64 side)
@@ -90,25 +89,6 @@ dead_next_selected(QlogDeadWalk *walk)
 	return walk->n > 0;
 }
 
-/*
- * Find the first run of letters at or above `from` that this transaction has not taken. The side
- * queue may be NULL. The caller holds the state lock.
- */
-static bool
-dead_next_run(const QcPartition *side, uint64 from, uint64 *first, uint64 *end)
-{
-	while (side != NULL && qc_letters_next(qlog_state, side, from, first, end))
-	{
-		uint64		limit;
-
-		from = qlog_stage_skip_taken(side->id, *first, &limit);
-		*end = Min(*end, limit);
-		if (from == *first)
-			return true;
-	}
-	return false;
-}
-
 /* The caller holds the state lock. */
 static void
 dead_locate(QcPartition *side, uint64 position, QcRef *hint, QlogDeadLetter *letter)
@@ -131,14 +111,21 @@ qlog_dead_next_letters(QlogDeadWalk *walk)
 	walk->n = 0;
 	if (walk->selected != NULL)
 		return dead_next_selected(walk);
-	qlog_lock_state_shared();
-	side = qc_partition_by_id(qlog_state, walk->side);
-	for (uint32 runs = 0; runs < SPAN_RUNS && walk->n < QC_WALK_SLICE && dead_next_run(side, walk->next, &first, &end); runs++)
+	for (bool more = true; more && walk->n == 0;)
 	{
-		for (walk->next = first; walk->next < end && walk->n < QC_WALK_SLICE; walk->next++)
-			dead_locate(side, walk->next, &walk->hint, &walk->letters[walk->n++]);
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		side = qc_partition_by_id(qlog_state, walk->side);
+		for (uint32 runs = 0; runs < HOLD_RUNS && walk->n < QC_WALK_SLICE; runs++)
+		{
+			more = side != NULL && qc_letters_next(qlog_state, side, walk->next, &first, &end);
+			if (!more)
+				break;
+			for (walk->next = qlog_stage_skip_taken(walk->side, first, &end); walk->next < end && walk->n < QC_WALK_SLICE; walk->next++)
+				dead_locate(side, walk->next, &walk->hint, &walk->letters[walk->n++]);
+		}
+		qlog_unlock_state();
 	}
-	qlog_unlock_state();
 
 	/* The newest letters may still be in the ring only. */
 	if (walk->n > 0)
@@ -166,27 +153,29 @@ qlog_dead_find(uint64 side_id, uint64 position, QlogDeadLetter *letter)
 	return found;
 }
 
+/* Behind an undecided entry an older letter may yet appear, so there a span is only one run. */
 uint64
 qlog_dead_next_span(QlogDeadWalk *walk, uint64 *first)
 {
-	const QcPartition *side;
 	uint64		n = 0;
-	uint64		from;
-	uint64		end;
 
-	CHECK_FOR_INTERRUPTS();
-	qlog_lock_state_shared();
-	side = qc_partition_by_id(qlog_state, walk->side);
-	for (uint32 runs = 0; runs < SPAN_RUNS && dead_next_run(side, walk->next, &from, &end); runs++)
+	for (bool more = true; more && n == 0;)
 	{
-		if (n == 0)
-			*first = from;
-		else if (qc_skip_aborted(qlog_state, side, walk->next) != from || from - *first >= PG_UINT32_MAX)
-			break;
-		walk->next = Min(end, *first + PG_UINT32_MAX);
-		n += walk->next - from;
+		const QcPartition *side;
+		uint64		end;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		side = qc_partition_by_id(qlog_state, walk->side);
+		more = side != NULL && qc_letters_next(qlog_state, side, walk->next, first, &end);
+		if (more)
+		{
+			walk->next = Min(Max(end, side->stable), *first + PG_UINT32_MAX);
+			*first = qlog_stage_skip_taken(walk->side, *first, &walk->next);
+			n = qc_letters_count(qlog_state, side, *first, walk->next);
+		}
+		qlog_unlock_state();
 	}
-	qlog_unlock_state();
 	return n;
 }
 

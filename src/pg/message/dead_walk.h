@@ -66,7 +66,7 @@ extern bool qlog_dead_find(uint64 side, uint64 position, QlogDeadLetter *letter)
 
 /*
  * Advance over letters without locating them, and return their number, which is 0 at the end. They
- * are all that [*first, walk->next) holds, or ever will.
+ * are all that [*first, walk->next) holds, or ever will. A span includes gaps, so the caller must remove all spans.
  */
 extern uint64 qlog_dead_next_span(QlogDeadWalk *walk, uint64 *first);
 

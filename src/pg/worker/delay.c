@@ -12,6 +12,10 @@
  *
  * A message that cannot be moved holds up only its own queue, and a damaged one only itself. After
  * a failure, each entry is limited to one queue until the culprit is found.
+ *
+ * The targets get memory as those of a push do. If that is refused, all messages keep their places until a
+ * checkpoint lets earlier targets sleep again. After it a few entries may use the reserve, so that a queue
+ * that stays beyond its share cannot stop the others.
  */
 #include "pg/worker/timer.h"
 
@@ -20,6 +24,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
+#include "pg/files/sleepers.h"
 #include "pg/log/commit.h"
 #include "pg/log/flush.h"
 #include "pg/log/stamp.h"
@@ -27,6 +32,7 @@
 
 #include "core/delivery/delay.h"
 #include "core/state/claim.h"
+#include "core/state/share.h"
 #include "core/state/succession.h"
 #include "core/state/walk.h"
 
@@ -36,11 +42,15 @@
 #define PUT_OFF_US	10000000	/* before a failed move is retried */
 #define LOST_US		600000000	/* the same for a damaged message */
 #define APART		DUE_MAX		/* single-queue entries after a failure */
+#define RESERVE_PART 8			/* divisor: what the targets may take of it after each checkpoint */
 
 /* Messages that are moved together. */
 typedef struct DelayBatch
 {
 	uint32		apart;			/* single-queue entries still to be written */
+	bool		waits;			/* for the checkpoint with this number: */
+	uint32		checkpoint;
+	uint64		urgent;			/* entries that may still use the reserve */
 	bool		one_queue;		/* do all messages belong to one queue? */
 	uint32		n;
 	QcDelayed	delayed[DUE_MAX];
@@ -285,6 +295,7 @@ delay_move_batch(DelayBatch *batch, uint64 seq, QcError *err)
 	status = qlog_plan_build(plan, ops, nops, 0, QC_ENTRY_CARRIED, err);
 	if (status != QC_OK)
 		return status;
+	plan->spares_reserve = batch->urgent == 0;
 	qlog_stamp_duty();
 	status = qlog_commit_try_in_wal(plan, delay_still_due, batch, err);
 	if (status == QC_OK && plan->seq != 0)
@@ -305,6 +316,20 @@ delay_postpone_batch(const DelayBatch *batch, int64 delay)
 	qlog_unlock_state();
 }
 
+/* Is the checkpoint that was asked for still to come? */
+static bool
+delay_must_wait(DelayBatch *batch)
+{
+	if (!batch->waits)
+		return false;
+	if ((int32) (pg_atomic_read_u32(&qlog_shared->checkpoints_done) - batch->checkpoint) < 0 && !qlog_store_is_stuck())
+		return true;
+	batch->waits = false;
+	if (!qlog_store_is_stuck())
+		batch->urgent = 1 + qlog_state->mem.spare / RESERVE_PART / (TARGETS_MAX * QC_SHARE_PARTITION);
+	return false;
+}
+
 bool
 qlog_move_delayed(QlogWorker *worker)
 {
@@ -312,6 +337,7 @@ qlog_move_delayed(QlogWorker *worker)
 	static DelayBatch *batch = NULL;
 	MemoryContext caller;
 	QcError		err;
+	QcStatus	status;
 	uint64		seq;
 	bool		more;
 
@@ -320,6 +346,8 @@ qlog_move_delayed(QlogWorker *worker)
 		batch = MemoryContextAllocZero(TopMemoryContext, sizeof(DelayBatch));
 		context = AllocSetContextCreate(TopMemoryContext, "qlog delayed", ALLOCSET_DEFAULT_SIZES);
 	}
+	if (delay_must_wait(batch))
+		return false;
 	qlog_lock_state();
 	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), QC_WALK_SLICE);
 	delay_collect_due(batch);
@@ -331,7 +359,16 @@ qlog_move_delayed(QlogWorker *worker)
 	qlog_worker_state(worker, "delayed messages");
 	qc_error_clear(&err);
 	caller = MemoryContextSwitchTo(context);
-	if (delay_move_batch(batch, seq, &err) != QC_OK)
+	status = delay_move_batch(batch, seq, &err);
+	if (status == QC_FULL && !qlog_store_is_stuck())
+	{
+		/* It is a failure only if the reserve has not helped either. */
+		if (batch->urgent > 0)
+			qlog_worker_error(worker, &err, "could not deliver a delayed message");
+		batch->waits = true;
+		batch->checkpoint = qlog_checkpoint_ask();
+	}
+	else if (status != QC_OK)
 	{
 		/* Find out which queue is at fault before making any of them wait. */
 		if (!batch->one_queue && batch->n > 1)
@@ -341,8 +378,11 @@ qlog_move_delayed(QlogWorker *worker)
 		qlog_worker_error(worker, &err, "could not deliver a delayed message");
 	}
 	else
+	{
+		batch->urgent -= batch->urgent > 0;
 		qlog_worker_error(worker, NULL, NULL);
+	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(context);
-	return true;
+	return !batch->waits;
 }

@@ -297,6 +297,7 @@ parts_plan(const QcOp *ops, uint32 nops, uint64 xid, uint16 flags)
 	if (qlog_plan_build(plan, ops, nops, xid, flags, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
 	plan->pid = (uint32) MyProcPid;
+	plan->spares_reserve = qlog_stage_spares_reserve();
 	return plan;
 }
 

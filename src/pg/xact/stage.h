@@ -108,8 +108,14 @@ typedef struct QlogTaken
 {
 	uint64		side;
 	uint64		first;
-	uint32		count;
+	uint64		end;
 } QlogTaken;
+
+/* The state memory that such a range takes during the commit, with its share of the entry. */
+#define QLOG_TAKEN_BYTES (QC_BYTES_UNSETTLED_ITEM + QC_BYTES_PENDING + 8)
+
+/* The redrives of one transaction may take so much state memory from the reserve. */
+#define QLOG_REDRIVE_LEAST 8192
 
 /* A staged operation and its queue. If `queue` is 0, dropping a queue never discards it. */
 typedef struct QlogStaged
@@ -185,6 +191,8 @@ typedef struct QlogStage
 	QlogTaken  *taken;
 	uint32		ntaken;
 	uint32		maxtaken;
+	struct RBTree *taken_index; /* by side queue and position; NULL = not made yet */
+	int64		redrive_memory; /* state memory that redriven letters need at COMMIT */
 	struct QlogFinish *finishes;	/* deletes and reschedules (stage_finish.h) */
 	uint32		nfinishes;
 	QlogKeyed	dedups;			/* of QlogDedup */
@@ -284,7 +292,7 @@ extern void qlog_stage_moved(const QlogTarget *target, const QcMessage *message)
 
 /*
  * Stage the removal of dead letters from a side queue. For a redrive the caller has staged their
- * copies.
+ * copies. Raises 53200 if a new gap among the letters exceeds the queue's share.
  */
 extern void qlog_stage_redrive(uint64 side, const QcRedriveItem *ranges, uint32 nranges);
 extern void qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges);
@@ -308,8 +316,17 @@ extern void qlog_stage_unindex(uint32 n);
 /* Has this transaction taken the dead letter out of the side queue already? */
 extern bool qlog_stage_is_taken(uint64 side, uint64 position);
 
-/* Return the first position from this one on that is not taken. *end is the next one that is, or PG_UINT64_MAX. */
+/*
+ * Narrow [position, *end) to the letters before the first taken one, and return its start. If that
+ * letter is the first, the result is empty and lies behind the range that was taken with it.
+ */
 extern uint64 qlog_stage_skip_taken(uint64 side, uint64 position, uint64 *end);
+
+/* Keep only the first n of qlog_stage.taken. Never raises. */
+extern void qlog_stage_cut_taken(uint32 n);
+
+/* Has the transaction redriven more than the reserve is meant for? See QcPlan.spares_reserve. */
+extern bool qlog_stage_spares_reserve(void);
 
 /* Stage an effect without items. For `queue`, see QlogStaged. */
 extern void qlog_stage_effect(uint64 queue, QcEffectKind kind, const void *fixed);

@@ -9,12 +9,15 @@
 
 #include "utils/hsearch.h"
 
+#include "pg/base/report.h"
 #include "pg/shared/shmem.h"
 
 #include "pg/shared/prefault.h"
 
+#include "core/delivery/letters.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/range.h"
+#include "core/state/share.h"
 
 #define NOTES_MAX 160			/* of the dead letters that one operation removes */
 #define NOTE_WEIGHT 3			/* each of them is found through a hash table */
@@ -209,42 +212,124 @@ qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position)
 	return done == NULL ? 0 : Max(done->first, position + 1);
 }
 
+/* Taken ranges are disjoint, so a search may treat any overlap as a match. */
+static int
+stage_compare_taken(const RBTNode *a, const RBTNode *b, void *arg)
+{
+	const QlogTaken *x = &((const QlogTakenNode *) a)->taken;
+	const QlogTaken *y = &((const QlogTakenNode *) b)->taken;
+
+	(void) arg;
+	if (x->side != y->side)
+		return x->side < y->side ? -1 : 1;
+	return (x->first >= y->end) - (x->end <= y->first);
+}
+
+static RBTNode *
+stage_alloc_taken(void *arg)
+{
+	(void) arg;
+	return MemoryContextAlloc(qlog_stage_context(), sizeof(QlogTakenNode));
+}
+
+static void
+stage_free_taken(RBTNode *node, void *arg)
+{
+	(void) arg;
+	pfree(node);
+}
+
+/* Return one of the taken ranges that overlap this one, or NULL. */
+static QlogTakenNode *
+stage_find_taken(QlogTaken range)
+{
+	QlogTakenNode probe = {.taken = range};
+
+	return qlog_stage.ntaken == 0 ? NULL : (QlogTakenNode *) rbt_find(qlog_stage.taken_index, &probe.node);
+}
+
 /* Remember that these letters are taken. */
 static void
-stage_add_taken(uint64 side, uint64 first, uint32 count)
+stage_add_taken(QlogTaken range)
 {
+	QlogTakenNode model = {.taken = range};
+	bool		added;
+
+	if (stage_find_taken(range) != NULL)
+		elog(ERROR, "a dead letter is removed twice");
+	if (qlog_stage.taken_index == NULL)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
+
+		qlog_stage.taken_index = rbt_create(sizeof(QlogTakenNode), stage_compare_taken, NULL, stage_alloc_taken, stage_free_taken, NULL);
+		MemoryContextSwitchTo(caller);
+	}
 	qlog_stage.taken = qlog_stage_grow(qlog_stage.taken, qlog_stage.ntaken, &qlog_stage.maxtaken,
 									   sizeof(QlogTaken), 8);
-	qlog_stage.taken[qlog_stage.ntaken++] = (QlogTaken)
+	(void) rbt_insert(qlog_stage.taken_index, &model.node, &added);
+	qlog_stage.taken[qlog_stage.ntaken++] = range;
+}
+
+/*
+ * A new gap among the letters stays in memory, so it must fit into the queue's share, together with what
+ * the transaction's other ranges take at COMMIT. Removing the oldest letters, or widening a gap, is never refused.
+ */
+static void
+stage_check_gap(QlogTaken range)
+{
+	QcDemand	demand = {.kind = QC_HOLDS_GAPS, .bytes = ((int64) qlog_stage.ntaken + 1) * QLOG_TAKEN_BYTES};
+	const QcPartition *side;
+	QcStatus	status = QC_OK;
+	QcError		err;
+
+	if (range.first == 0 || stage_find_taken((QlogTaken) {range.side, range.first - 1, range.end + 1}) != NULL)
+		return;
+	qlog_lock_state_shared();
+	side = qc_partition_by_id(qlog_state, range.side);
+	if (side != NULL && qc_letters_has(qlog_state, side, range.first - 1) &&
+		qc_range_covered(qlog_state, side, range.first, range.end + 1) == 0)
 	{
-		side, first, count
-	};
+		demand.queue = QC_AT(qlog_state, QcQueue, side->queue);
+		if (qc_share_room(qlog_state, &demand) < demand.bytes)
+			status = qc_share_refuse(qlog_state, &demand, &err);
+	}
+	qlog_unlock_state();
+	if (status != QC_OK)
+		qlog_report(ERROR, &err, "could not remove dead letters ahead of older ones");
 }
 
 /*
  * Stage the removal of a range of letters, as operations that each fit into a short hold of the
- * state lock.
+ * state lock. The range spans gaps only if no older letter stays, and then they cost nothing.
  */
 static void
 stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, uint32 count)
 {
-	for (uint64 at = first, end = first + count; at < end;)
+	QlogTaken	range = {side, first, first + count};
+	QcRef		hint = 0;
+
+	stage_check_gap(range);
+	for (uint64 at = first; at < range.end;)
 	{
-		const QcPartition *letters;
+		QcPartition *letters;
 		QcRedriveItem redrive;
 		QcPurgeDeadItem purge;
-		uint32		n = (uint32) (end - at);
-		uint32		weight = 1;
+		uint32		n = (uint32) (range.end - at);
+		uint32		weight = 1 + RUN_WEIGHT;
 
 		qlog_lock_state_shared();
 		letters = qc_partition_by_id(qlog_state, side);
 		if (letters != NULL && qc_side_reaches(qlog_state, letters, at))
 		{
-			n = Min(n, NOTES_MAX);
-			weight += n * NOTE_WEIGHT;
+			if (n > NOTES_MAX)
+			{
+				const QcSideItem *note = qc_side_seek(qlog_state, letters, at, hint);
+
+				hint = QC_REF(qlog_state, note);
+				n = (uint32) Min(n, note->position - at + NOTES_MAX);
+			}
+			weight += Min(n, NOTES_MAX) * NOTE_WEIGHT;
 		}
-		if (letters != NULL)
-			weight += qc_range_holes(qlog_state, letters, at, at + n) * RUN_WEIGHT;
 		qlog_unlock_state();
 		redrive = (QcRedriveItem) {.first = at, .count = n};
 		purge = (QcPurgeDeadItem) {.first = at, .count = n};
@@ -252,7 +337,7 @@ stage_letters(QcEffectKind kind, const void *fixed, uint64 side, uint64 first, u
 		qlog_stage_edit(qlog_stage.nops - 1)->removes = weight;
 		at += n;
 	}
-	stage_add_taken(side, first, count);
+	stage_add_taken(range);
 }
 
 void
@@ -273,35 +358,28 @@ qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, uint32 nranges
 		stage_letters(QC_EFFECT_PURGE_DEAD, &purge, side, ranges[i].first, ranges[i].count);
 }
 
-/* Letters are mostly taken in their order, and then the first pass does all the skipping. */
+/* Each search ends deeper in the tree than the one before. */
 uint64
 qlog_stage_skip_taken(uint64 side, uint64 position, uint64 *end)
 {
-	uint64		before;
-
-	do
+	for (const QlogTakenNode *found; (found = stage_find_taken((QlogTaken) {side, position, *end})) != NULL; *end = found->taken.first)
 	{
-		before = position;
-		*end = PG_UINT64_MAX;
-		for (uint32 i = 0; i < qlog_stage.ntaken; i++)
-		{
-			const QlogTaken *taken = &qlog_stage.taken[i];
-
-			if (taken->side == side && taken->first > position)
-				*end = Min(*end, taken->first);
-			else if (taken->side == side)
-				position = Max(position, taken->first + taken->count);
-		}
-	} while (position != before);
+		if (found->taken.first <= position)
+			return *end = found->taken.end;
+	}
 	return position;
 }
 
 bool
 qlog_stage_is_taken(uint64 side, uint64 position)
 {
-	uint64		end;
+	return stage_find_taken((QlogTaken) {side, position, position + 1}) != NULL;
+}
 
-	return qlog_stage_skip_taken(side, position, &end) != position;
+bool
+qlog_stage_spares_reserve(void)
+{
+	return qlog_stage.redrive_memory > QLOG_REDRIVE_LEAST;
 }
 
 void

@@ -154,11 +154,11 @@ qlog_stage_purge_letter(uint64 side, uint64 position)
 
 	(void) qlog_stage_enter();
 	if (letters_subxact == GetCurrentSubTransactionId() && letters_nops == qlog_stage.nops && last != NULL &&
-		last->side == side && last->first + last->count == position && last->count < LETTERS_JOINED)
+		last->side == side && last->end == position && last->end - last->first < LETTERS_JOINED)
 	{
-		range = (QcPurgeDeadItem) {.first = last->first, .count = last->count + 1};
+		range = (QcPurgeDeadItem) {.first = last->first, .count = (uint32) (position + 1 - last->first)};
 		qlog_stage.nops--;
-		qlog_stage.ntaken--;
+		qlog_stage_cut_taken(qlog_stage.ntaken - 1);
 		qlog_stage.nspilled = Min(qlog_stage.nspilled, qlog_stage.nops);
 	}
 	qlog_stage_purge_dead(side, &range, 1);
