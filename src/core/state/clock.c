@@ -37,18 +37,37 @@ qc_clock_replay(QcState *st, int64_t created_at)
 		st->last_created_at = created_at;
 }
 
+/* Note a large step back, even if no entry is recent enough to show it. A forward step that it undoes is forgotten. */
+static void
+clock_look_back(QcState *st, int64_t now, int64_t offset)
+{
+	QcClock    *clock = &st->clock;
+	QcDedupStep *step = &st->dedups.step;
+
+	/* The same step is seen again until the next entry. */
+	if (clock->offset - offset > FORWARD_US && (step->end != st->dedups.head || step->offset != clock->offset))
+		*step = (QcDedupStep) {st->dedups.head, clock->offset, 0, clock->behind_to, clock->ahead_at - clock->behind_to};
+	if (step->end != 0)
+		step->lag = step->offset - offset;
+	if (clock->ahead_at > now + FORWARD_US)
+		clock->behind_from = clock->behind_to = clock->ahead_at = 0;
+}
+
 void
 qc_clock_look(QcState *st, int64_t now, int64_t monotonic)
 {
 	QcClock    *clock = &st->clock;
 	int64_t		offset = now - monotonic;
 
-	if (!clock->running || offset - clock->offset <= FORWARD_US)
+	if (!clock->running)
+		return;
+	clock_look_back(st, now, offset);
+	if (offset - clock->offset <= FORWARD_US)
 		return;
 
 	/* Distrust all timestamps of the run that ends here. An earlier step back was the mistake. */
 	clock->behind_from = clock->run_from;
-	clock->behind_to = st->last_created_at;
+	clock->behind_to = monotonic + clock->offset > st->last_created_at ? monotonic + clock->offset : st->last_created_at;
 	clock->ahead_at = now;
 	clock->run_from = now;
 	clock->back_at = clock->back_us = clock->wrong_from = 0;
@@ -106,6 +125,19 @@ qc_clock_told(const QcState *st, int64_t at, int64_t now)
 	else if (clock->ahead_at != 0 && at >= clock->behind_from && at <= clock->behind_to)
 		at = clock->ahead_at;
 	return at < now ? at : now;
+}
+
+int64_t
+qc_clock_aged(const QcState *st, int64_t at, int64_t now)
+{
+	const QcClock *clock = &st->clock;
+	int64_t		told = qc_clock_told(st, at, now);
+
+	if (clock->back_at != 0 && at > now && at > st->last_created_at)
+		at -= clock->back_us;
+	else if (clock->ahead_at != 0 && at >= clock->behind_from && at <= clock->behind_to)
+		at += clock->ahead_at - clock->behind_to;
+	return at < told ? at : told;
 }
 
 int64_t

@@ -7,9 +7,9 @@
  * only says when things are due and how old they are. It can be wrong, and can be set at any
  * moment.
  *
- * An entry's created_at is therefore the clock's reading, not a running maximum. Retention, dedup
- * windows, idle partitions, searches by time and views pass such timestamps through qc_clock_told,
- * which corrects two errors.
+ * An entry's created_at is therefore the clock's reading, not a running maximum. Retention, idle
+ * partitions, searches by time and views pass such timestamps through qc_clock_told, which corrects
+ * two errors.
  *
  * If the clock was set back, a timestamp that now lies in the future was taken before that. It
  * counts as the moment at which the clock was set.
@@ -35,7 +35,7 @@
 extern int64_t qc_clock_take(QcState *st, int64_t now, int64_t monotonic);
 
 /*
- * Note whether the clock was set forward. Call this before judging ages; qc_clock_take does so
+ * Note whether the clock has jumped. Call this before judging ages; qc_clock_take does so
  * too.
  */
 extern void qc_clock_look(QcState *st, int64_t now, int64_t monotonic);
@@ -45,6 +45,12 @@ extern void qc_clock_replay(QcState *st, int64_t created_at);
 
 /* Return the best estimate of when the clock showed `at`. The result is never later than now. */
 extern int64_t qc_clock_told(const QcState *st, int64_t at, int64_t now);
+
+/*
+ * As qc_clock_told, and never later, but a time keeps the age that it had when the clock was set.
+ * This is for dedup ids, where too young an age drops a push.
+ */
+extern int64_t qc_clock_aged(const QcState *st, int64_t at, int64_t now);
 
 /* Return the lowest raw timestamp that qc_clock_told can correct to `since` or later. */
 extern int64_t qc_clock_earliest(const QcState *st, int64_t since);

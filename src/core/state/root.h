@@ -54,7 +54,7 @@ typedef struct QcClock
 	int64_t		wrong_from;		/* ... and had told wrong times from this one on */
 	int64_t		behind_from;	/* timestamps in this range predate a forward jump of the clock,
 								 * and may be too early */
-	int64_t		behind_to;
+	int64_t		behind_to;		/* what it would have shown without the jump */
 	int64_t		ahead_at;		/* the time to which it jumped forward */
 	int64_t		run_from;		/* since when it runs as it does */
 	int64_t		offset;			/* from the monotonic one; never stored, nor what follows */

@@ -11,6 +11,7 @@
 #include "pg/base/times.h"
 #include "pg/catalog/namelock.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/dedup.h"
 
 /* Raise 42501 unless the current role may alter the queue. */
 static void
@@ -56,12 +57,9 @@ alter_acl_items(const Acl *acl, uint32 *nitems)
 	return items;
 }
 
-/*
- * If the dedup window grows, record where the old one began. Older ids may already be forgotten,
- * and a restart must not bring them back from the logs. Takes the state lock.
- */
-static void
-alter_bound_dedup_window(uint64 id, QcOptions *options)
+/* If these options lengthen the dedup window, return where the old one begins, else 0. Takes the state lock. */
+static int64
+alter_old_window_start(uint64 id, const QcOptions *options)
 {
 	const QcQueue *queue;
 	int64		since = 0;
@@ -76,15 +74,15 @@ alter_bound_dedup_window(uint64 id, QcOptions *options)
 			since = qlog_now() - window;
 	}
 	qlog_unlock_state();
-	if (since > options->value[QC_OPT_DEDUP_SINCE])
-	{
-		options->value[QC_OPT_DEDUP_SINCE] = since;
-		options->set |= 1u << QC_OPT_DEDUP_SINCE;
-	}
+	return since;
 }
 
-void
-qlog_alter_stage(const QlogQueue *queue, QlogName name)
+/*
+ * Stage a definition under which dedup ids from before `since` do not count. They may already be
+ * forgotten, and neither a longer window nor a restart must bring them back.
+ */
+static void
+alter_stage_since(const QlogQueue *queue, QlogName name, int64 since)
 {
 	QlogQueue	changed = *queue;
 	QcQueueAlter alter = {.queue = queue->id, .owner = queue->owner};
@@ -100,7 +98,11 @@ qlog_alter_stage(const QlogQueue *queue, QlogName name)
 		changed.acl = MemoryContextAlloc(qlog_stage_context(), ACL_SIZE(queue->acl));
 		memcpy(changed.acl, queue->acl, ACL_SIZE(queue->acl));
 	}
-	alter_bound_dedup_window(queue->id, &changed.options);
+	if (since > changed.options.value[QC_OPT_DEDUP_SINCE])
+	{
+		changed.options.value[QC_OPT_DEDUP_SINCE] = since;
+		changed.options.set |= 1u << QC_OPT_DEDUP_SINCE;
+	}
 	qc_writer_init(&w, options, sizeof(options));
 	qc_options_put(&w, &changed.options);
 	alter.flags = changed.flags;
@@ -112,6 +114,28 @@ qlog_alter_stage(const QlogQueue *queue, QlogName name)
 	qlog_stage_alter(&alter, items, nitems);
 	qlog_stage_change(QLOG_CHANGE_ALTERED, &changed, name);
 	pfree(items);
+}
+
+void
+qlog_alter_stage(const QlogQueue *queue, QlogName name)
+{
+	alter_stage_since(queue, name, alter_old_window_start(queue->id, &queue->options));
+}
+
+void
+qlog_alter_pre_commit(void)
+{
+	for (uint32 i = 0, n = qlog_stage.nchanges; i < n; i++)
+	{
+		QlogChange	change = qlog_stage.changes[i]; /* staging moves the array */
+		int64		since = change.kind == QLOG_CHANGE_ALTERED ? alter_old_window_start(change.queue.id, &change.queue.options) : 0;
+		int64		own;
+
+		if (since == 0 || qlog_stage_find_queue_id(change.queue.id) != &qlog_stage.changes[i])
+			continue;
+		own = qlog_dedup_oldest(change.queue.id);
+		alter_stage_since(&change.queue, (QlogName) {change.name, change.name_len}, Min(since, own));
+	}
 }
 
 void

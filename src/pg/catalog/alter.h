@@ -25,6 +25,12 @@ extern void qlog_alter_begin(QlogName name, bool by_owner, LOCKMODE mode, QlogQu
  */
 extern void qlog_alter_stage(const QlogQueue *queue, QlogName name);
 
+/*
+ * At PRE_COMMIT, stage each queue again whose dedup window grows. The old window has gone on
+ * forgetting ids since the call, and they stay forgotten, up to the transaction's own first one.
+ */
+extern void qlog_alter_pre_commit(void);
+
 /* As qlog_alter_stage, under a new name, which the caller has locked and found free. */
 extern void qlog_alter_rename(const QlogQueue *queue, QlogName name, QlogName new_name);
 

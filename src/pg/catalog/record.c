@@ -15,6 +15,7 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
+#include "pg/catalog/alter.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
@@ -150,6 +151,8 @@ record_commit(void)
 
 	if (likely(!changes && qlog_moved_stale == NIL))
 		return;
+	if (!qlog_stage.closed)
+		qlog_alter_pre_commit();
 	joint = TransactionIdIsValid(GetTopTransactionIdIfAny());
 	Assert(joint || !changes);
 	table = qlog_stored_open(RowExclusiveLock, changes ? NULL : &busy);
