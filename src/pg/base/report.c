@@ -12,6 +12,8 @@
 
 #include "pg/base/settings.h"
 
+#include "core/dir/dir.h"
+
 const QlogMemorySetting qlog_memory_settings[QLOG_MEMORY_SETTINGS] = {
 	{"qlog.state_memory", &qlog_state_memory},
 	{"qlog.index_memory", &qlog_index_memory},
@@ -78,11 +80,11 @@ qlog_sqlstate(QcStatus code)
 	return ERRCODE_INTERNAL_ERROR;
 }
 
-/* Return advice for the DBA about this status, or NULL if there is no general advice. */
+/* Return advice for the DBA about this error, or NULL if there is no general advice. */
 static const char *
-report_hint(QcStatus code)
+report_hint(const QcError *err)
 {
-	switch (code)
+	switch (err->code)
 	{
 		case QC_NOSPACE:
 			return "Make room on the file system that holds qlog.data_directory.";
@@ -106,6 +108,8 @@ report_hint(QcStatus code)
 			return "The layout is chosen when the data directory is made: set qlog.directory_layout, qlog.shards, qlog.journal_directory and qlog.checkpoint_directory back to what they were.";
 		case QC_DAMAGED:
 		case QC_MISSING:
+			if (strstr(err->file, QC_DEDUP_NAME) != NULL)
+				return "Restart the server. It then rebuilds the files of dedup ids from the logs, and nothing is lost.";
 			return "Look at the directory with qlog_dump before changing anything in it.";
 		default:
 			return NULL;
@@ -164,7 +168,7 @@ report_with_hint(int level, const QcError *err, const char *what, const char *hi
 void
 qlog_report(int level, const QcError *err, const char *what)
 {
-	report_with_hint(level, err, what, err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err->code));
+	report_with_hint(level, err, what, err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err));
 }
 
 void
@@ -172,7 +176,7 @@ qlog_report_refused(int level, const QcError *err, bool repairable)
 {
 	report_with_hint(level, err, "qlog is out of service",
 					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what could be given up to start all the same; bring back what is missing instead, if you have it." :
-					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err->code));
+					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err));
 }
 
 /*

@@ -39,4 +39,7 @@ extern void qlog_dedup_claim(void);
  */
 extern void qlog_dedup_end(uint32 sequenced);
 
+/* Return the time of this transaction's oldest push with a dedup id to the queue, or PG_INT64_MAX. */
+extern int64 qlog_dedup_oldest(uint64 queue);
+
 #endif							/* QLOG_XACT_DEDUP_H */

@@ -141,6 +141,22 @@ foreach my $how ('before', 'after')
 	$small->start if $how eq 'before';
 }
 
+# Nor within the transaction that lengthens it, whose own ids get the new window.
+$small->sql(qq{select queue_create('$_', '{"dedup_window": "10 ms"}')}) foreach 'own', 'meanwhile';
+$small->sql("select queue_push('own', '1', dedup_id => 'x'); select pg_sleep(0.02)");
+$small->sql("begin; select queue_set('own', 'dedup_window', '1 h'); select queue_push('own', '2', dedup_id => 'x'); select pg_sleep(0.02); commit");
+$small->sql("select queue_push('own', '3', dedup_id => 'x')");
+is($small->sql("select string_agg(payload::text, ',') from queue_peek('own')"), '1,2', 'a push beside the longer window is stored, once');
+
+# Nor what left it between the call and the COMMIT.
+my $lengthens = $small->background_psql('postgres');
+$lengthens->query_safe("begin; select queue_set('meanwhile', 'dedup_window', '1 h')");
+$small->sql("select queue_push('meanwhile', '1', dedup_id => 'x'); select pg_sleep(0.02)");
+$lengthens->query_safe('commit');
+$lengthens->quit;
+$small->sql("select queue_push('meanwhile', '$_', dedup_id => 'x')") foreach 2, 3;
+is($small->sql("select string_agg(payload::text, ',') from queue_peek('meanwhile')"), '1,2', 'the old window holds until the COMMIT');
+
 # Neither had what was pushed while the window was off.
 $small->sql(q{select queue_create('off', '{"dedup_window": "0"}')});
 $small->sql("select queue_push('off', '1', dedup_id => 'a') from generate_series(1, 3)");

@@ -94,7 +94,7 @@ $node->stop;
 QlogNode::patch(largest_run(), $_ * 1024 + 500, 'damage') foreach 0 .. 20;
 $node->start;
 my (undef, undef, $error) = $node->psql('postgres', "select known('q')");
-like($error, qr/could not look up a dedup id.*page of dedup ids is damaged.*Restart the server/s, 'damage is reported');
+like($error, qr/could not look up a dedup id.*Page of dedup ids is damaged.*Restart the server/s, 'damage is reported');
 $node->restart;
 is(known($node), $all, '... and mended');
 $node->stop;
