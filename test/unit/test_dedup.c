@@ -8,9 +8,12 @@
 
 #include "core/dedup/lookup.h"
 #include "core/delivery/retain.h"
+#include "core/state/clock.h"
+#include "core/state/range.h"
 #include "unit.h"
 
 #define WINDOW	INT64_C(3600000000)
+#define DAY		(24 * WINDOW)
 #define Q1_PARTITION 101
 #define CLAIMS_MAX 4096			/* that fit the machine's dedup memory */
 
@@ -116,10 +119,14 @@ test_fate(void)
 	machine_settle(&m, open[2], true);
 	CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_TAKEN);
 	CHECK_U64(find(Q1_PARTITION, 2).cell.position, 2);
-	CHECK_U64(qc_dedup_judge(m.st, &qc_dedup_slot(m.st, 2)->cell, m.now, 0), QC_DEDUP_VOID);
+	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
+
+	/* A spill does not search for the entry of a cell that is not stable. */
+	CHECK(!qc_dedup_is_void(m.st, &qc_dedup_slot(m.st, 2)->cell, 2, m.now));
 	machine_settle(&m, open[0], true);
 	CHECK_U64(find(Q1_PARTITION, 0).verdict, QC_DEDUP_TAKEN);
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
+	CHECK(qc_dedup_is_void(m.st, &qc_dedup_slot(m.st, 2)->cell, 2, m.now));
 	CHECK_U64(qc_queue_by_id(m.st, 1)->last_dedup, m.now);
 
 	/* Retention keeps an id, and a cancel frees it. */
@@ -157,6 +164,109 @@ test_longer(void)
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
 	CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_TAKEN);
 	CHECK_U64(find(102, 1).verdict, QC_DEDUP_TAKEN);
+	machine_end(&m);
+}
+
+/* The caller's window can shorten the queue's, but not lengthen it. */
+static void
+test_window_of_caller(void)
+{
+	begin();
+	machine_settle(&m, push(1, 1), true);
+	machine_go_on(&m, WINDOW / 2);
+	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_WINDOW] = WINDOW / 2;
+	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
+	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_WINDOW] = DAY;
+	machine_settle(&m, push(1, 2), true);
+	machine_go_on(&m, WINDOW);
+	CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_VOID);
+	machine_end(&m);
+}
+
+/* While an entry that may lengthen the window is unsettled, a rolled-back push stays known as such. */
+static void
+test_longer_unsettled(void)
+{
+	QcPartition *partition;
+
+	begin();
+	partition = qc_partition_by_id(m.st, Q1_PARTITION);
+	machine_settle(&m, push(1, 1), false);
+	qc_retain_below(m.st, partition, 1);
+	machine_go_on(&m, 2 * WINDOW);
+	machine_push(&m, 2, 102, 1);
+	for (uint32_t nalters = 2; nalters-- > 0;)
+	{
+		qc_queue_by_id(m.st, 1)->nalters = nalters;
+		qc_range_trim(m.st, partition);
+		CHECK_U64(qc_range_undone(m.st, partition, 0), nalters);
+	}
+	machine_end(&m);
+}
+
+static void
+set_clock(int64_t by)
+{
+	m.now += by;
+	qc_clock_look(m.st, m.now, m.monotonic);
+}
+
+/*
+ * Ids keep their age over one or two steps of the clock, whether or not entries are logged around
+ * them. Id 1 is a day old, id 2 half a window, and id 3 is pushed after the steps.
+ */
+static void
+test_clock_steps(void)
+{
+	static const int64_t steps[][2] = {{WINDOW / 30, 0}, {3650 * DAY, 0}, {-2 * WINDOW, 0}, {-DAY, 0}, {-2 * DAY, 0},
+		{3650 * DAY, -3650 * DAY}, {-3650 * DAY, 3650 * DAY}, {WINDOW / 30, -DAY}, {3650 * DAY, -3650 * DAY - WINDOW}};
+
+	for (size_t i = 0; i < 2 * sizeof(steps) / sizeof(steps[0]); i++)
+	{
+		bool		busy = i % 2 == 1;
+
+		begin();
+		machine_settle(&m, push(1, 1), true);
+		machine_go_on(&m, DAY - WINDOW / 2);
+		if (busy)
+			machine_settle(&m, push(1, 2), true);
+		machine_go_on(&m, WINDOW / 2);
+		for (int s = 0; s < 2; s++)
+		{
+			set_clock(steps[i / 2][s]);
+			if (busy)
+				machine_push(&m, 2, 102, 1);
+		}
+		CHECK(qc_dedup_is_void(m.st, &qc_dedup_slot(m.st, 1)->cell, 1, m.now));
+		CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
+		machine_settle(&m, push(1, 3), true);
+		machine_go_on(&m, WINDOW / 2 - 1);
+		CHECK_U64(find(Q1_PARTITION, 2).verdict, busy ? QC_DEDUP_TAKEN : QC_DEDUP_VOID);
+		machine_go_on(&m, 1);
+		CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_VOID);
+		CHECK_U64(find(Q1_PARTITION, 3).verdict, QC_DEDUP_TAKEN);
+		machine_go_on(&m, WINDOW / 2);
+		CHECK_U64(find(Q1_PARTITION, 3).verdict, QC_DEDUP_VOID);
+		machine_end(&m);
+	}
+}
+
+/* An id that was pushed while the clock was far behind has its whole window. One that was forgotten stays so. */
+static void
+test_clock_behind(void)
+{
+	begin();
+	set_clock(-3650 * DAY);
+	machine_settle(&m, push(1, 1), true);
+	machine_go_on(&m, 10000);
+	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_SINCE] = m.now;
+	machine_settle(&m, push(1, 2), true);
+	set_clock(3650 * DAY);
+	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
+	machine_go_on(&m, WINDOW - 1);
+	CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_TAKEN);
+	machine_go_on(&m, 1);
+	CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_VOID);
 	machine_end(&m);
 }
 
@@ -204,6 +314,10 @@ main(void)
 	UNIT_RUN(test_fate);
 	UNIT_RUN(test_window);
 	UNIT_RUN(test_longer);
+	UNIT_RUN(test_window_of_caller);
+	UNIT_RUN(test_longer_unsettled);
+	UNIT_RUN(test_clock_steps);
+	UNIT_RUN(test_clock_behind);
 	UNIT_RUN(test_drop);
 	UNIT_RUN(test_late_copy);
 	return unit_end();

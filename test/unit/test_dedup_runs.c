@@ -11,8 +11,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/checkpoint/rouse.h"
+#include "core/checkpoint/rows.h"
 #include "core/dedup/runs.h"
 #include "core/delivery/retain.h"
+#include "core/state/clock.h"
 #include "sim_disk.h"
 #include "unit.h"
 
@@ -309,6 +312,71 @@ test_unattended(void)
 	end();
 }
 
+/* Expired ids stay so after a step back, in the ring and in runs, and when they are merged with later ones. */
+static void
+test_set_back(void)
+{
+	begin(1, HOUR);
+	fill(2000);
+	machine_go_on(&m, 2 * HOUR);
+	m.now -= 2 * HOUR;
+	qc_clock_look(m.st, m.now, m.monotonic);
+	(void) qc_clock_take(m.st, m.now, m.monotonic);
+	for (uint32_t i = 0; i < npushes; i++)
+		pushes[i].gone = true;
+	for (uint32_t n = 2000; n < 27000; n++)
+		push(n);
+	work();
+	CHECK_U64(look_up_all(27000), 0);
+	CHECK_U64(qc_dedup_on_disk(m.st) + m.st->dedups.head - m.st->dedups.tail, 25000);
+	end();
+}
+
+static QcStatus
+read_rows(void *context, const uint8_t *prefix, size_t len, QcRowVisitor visit, void *arg, QcError *err)
+{
+	const Rows *rows = context;
+	QcStatus	status = QC_OK;
+
+	for (const Row *row = rows->rows; row < rows->rows + rows->count && status == QC_OK; row++)
+		if (row->key_len >= len && memcmp(row->key, prefix, len) == 0)
+			status = visit(arg, row->key, row->key_len, row->key + row->key_len, row->value_len, err);
+	return status;
+}
+
+/* A cell in a run whose partition sleeps is judged after the rouse, whether it counts or was cancelled. */
+static void
+test_asleep(void)
+{
+	static const int mode = QC_SLEEP_ALWAYS;
+	static const QcSleepHost host = {.context = &m.rows, .mode = &mode, .read = read_rows};
+
+	begin(1, HOUR);
+	machine_partition(&m, 1, 200, "key", QC_SIDE_NONE);
+	machine_push(&m, 1, 200, 2);
+	qc_queue_by_id(m.st, 1)->last_dedup = m.now;
+	for (uint32_t n = 0; n < 2; n++)
+		qc_dedup_enter(m.st, &(QcDedupCell) {.key = key_of(n), .pushed_at = m.now, .partition = 200, .position = n}, 0);
+	CHECK_U64(qc_runs_make_room(&files, m.now, &m.err), QC_OK);
+	qc_retain_undo(m.st, qc_partition_by_id(m.st, 200), 1, false);
+	m.st->sleep.host = &host;
+	qc_evict_ahead(m.st);
+	for (uint32_t n = 0; n < 2; n++)
+	{
+		QcRowsMark	mark = {.seq = m.st->seq, .copy = m.st->copies + 1};
+		QcDedupTwin twin;
+
+		qc_dirty_queue(m.st, qc_queue_by_id(m.st, 1));
+		rows_take(&m.rows, m.st);
+		qc_rows_stored(m.st, &mark);
+		qc_evict_ahead(m.st);
+		CHECK(qc_partition_sleeps(m.st, 200));
+		CHECK_U64(qc_dedup_find(&files, key_of(n), 0, m.now, window, &twin, &m.err), QC_OK);
+		CHECK_U64(twin.verdict, n == 0 ? QC_DEDUP_TAKEN : QC_DEDUP_VOID);
+	}
+	end();
+}
+
 static void
 add_size(void *sum, const char *path, bool is_directory, uint64_t size)
 {
@@ -373,6 +441,8 @@ main(void)
 	UNIT_RUN(test_cost);
 	UNIT_RUN(test_long_merge);
 	UNIT_RUN(test_unattended);
+	UNIT_RUN(test_set_back);
+	UNIT_RUN(test_asleep);
 	UNIT_RUN(test_expiry);
 	UNIT_RUN(test_damage);
 	return unit_end();

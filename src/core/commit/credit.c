@@ -92,6 +92,8 @@ credit_splits_letters(QcState *st, const QcPlan *plan)
 static QcUrgency
 credit_urgency(QcState *st, const QcPlan *plan)
 {
+	if (plan->spares_reserve)
+		return QC_URGENCY_ADDS;
 	if (!plan->grows && credit_splits_letters(st, plan))
 		return QC_URGENCY_DELIVERS;
 

@@ -11,6 +11,7 @@
 #include "core/delivery/side_queue.h"
 #include "core/state/clock.h"
 #include "core/state/range.h"
+#include "core/state/steps.h"
 
 /* One lookup. */
 typedef struct Lookup
@@ -28,30 +29,56 @@ lookup_judge_pending(QcState *st, const QcPartition *partition, const QcDedupCel
 {
 	const QcPending *pending = QC_AT(st, QcPending, partition->pending.tail);
 
-	while (pending != NULL && pending->first > cell->position)
-		pending = QC_AT(st, QcPending, pending->of_partition.prev);
+	for (; pending != NULL && pending->first > cell->position; pending = QC_AT(st, QcPending, pending->of_partition.prev))
+		qc_step(st);
 	if (pending == NULL || cell->position >= pending->first + pending->count || pending->settled == 2)
 		return QC_DEDUP_VOID;
 	return pending->settled == 0 && cell->kind != QC_DEDUP_MOVED ? QC_DEDUP_UNSETTLED : QC_DEDUP_TAKEN;
 }
 
-QcDedupVerdict
-qc_dedup_judge(QcState *st, const QcDedupCell *cell, int64_t now, int64_t window)
+/* Return the time since a cell's push. No step of the clock makes it younger. */
+static int64_t
+lookup_age(const QcState *st, const QcDedupCell *cell, uint64_t number, int64_t now)
+{
+	const QcDedupStep *step = &st->dedups.step;
+	int64_t		at = cell->pushed_at;
+	int64_t		told;
+
+	if (number >= step->end)
+		return now - qc_clock_aged(st, at, now);
+
+	/* The ranges of undone pushes are freed by the told time, so no cell may be younger than that. */
+	told = qc_clock_told(st, at, now);
+	at += (at <= step->behind_to ? step->jump : 0) - step->lag;
+	return now - (at < told ? at : told);
+}
+
+/* Had the cell left the window when that was lengthened? A jump forward moves both times alike. */
+static bool
+lookup_is_forgotten(const QcState *st, const QcQueue *queue, const QcDedupCell *cell, int64_t now)
+{
+	int64_t		since = queue->options.value[QC_OPT_DEDUP_SINCE];
+
+	return since != 0 && (qc_clock_told(st, cell->pushed_at, now) < since ||
+						  (cell->pushed_at < since && since <= st->clock.behind_to));
+}
+
+/* Judge a cell. Without `exact`, one that is not stable is UNSETTLED, which saves a search for its entry. */
+static QcDedupVerdict
+lookup_judge(QcState *st, const QcDedupCell *cell, int64_t age, int64_t now, bool exact)
 {
 	const QcPartition *partition = qc_resident_by_id(st, cell->partition);
 	const QcQueue *queue = partition != NULL ? QC_AT(st, QcQueue, partition->queue) : qc_partition_queue(st, cell->partition);
-	int64_t		pushed_at = qc_clock_told(st, cell->pushed_at, now);
 	QcDedupVerdict verdict = QC_DEDUP_TAKEN;
 
 	qc_assert_locked(st);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return QC_DEDUP_VOID;
 	if (partition != NULL && cell->kind != QC_DEDUP_FORGOTTEN && cell->position >= partition->stable)
-		verdict = lookup_judge_pending(st, partition, cell);
+		verdict = exact ? lookup_judge_pending(st, partition, cell) : QC_DEDUP_UNSETTLED;
 	if (verdict != QC_DEDUP_TAKEN)
 		return verdict;
-	if (pushed_at < queue->options.value[QC_OPT_DEDUP_SINCE] ||
-		(now - pushed_at >= queue->options.value[QC_OPT_DEDUP_WINDOW] && now - pushed_at >= window))
+	if (age >= queue->options.value[QC_OPT_DEDUP_WINDOW] || lookup_is_forgotten(st, queue, cell, now))
 		return QC_DEDUP_VOID;
 	if (cell->kind == QC_DEDUP_FORGOTTEN)
 		return QC_DEDUP_FREED;
@@ -63,21 +90,25 @@ qc_dedup_judge(QcState *st, const QcDedupCell *cell, int64_t now, int64_t window
 	return QC_DEDUP_TAKEN;
 }
 
-/* Judge a cell of the key, and make it the answer if it is one. */
+bool
+qc_dedup_is_void(QcState *st, const QcDedupCell *cell, uint64_t number, int64_t now)
+{
+	return lookup_judge(st, cell, lookup_age(st, cell, number, now), now, false) == QC_DEDUP_VOID;
+}
+
+/* Judge a cell of the key. Unless it is void, it replaces the answer. */
 static QcDedupVerdict
-lookup_consider(const Lookup *lookup, const QcDedupCell *cell, uint64_t seq)
+lookup_consider(const Lookup *lookup, const QcDedupCell *cell, uint64_t number, uint64_t seq)
 {
 	QcState    *st = lookup->files->st;
-	QcDedupVerdict verdict = qc_dedup_judge(st, cell, lookup->now, lookup->window);
-
-	if (verdict == QC_DEDUP_VOID)
-		return verdict;
-	*lookup->twin = (QcDedupTwin) {verdict, *cell, seq};
+	int64_t		age = lookup_age(st, cell, number, lookup->now);
+	QcDedupVerdict verdict = lookup_judge(st, cell, age, lookup->now, true);
 
 	/* The caller's transaction may have shortened the window. */
-	if (verdict == QC_DEDUP_FREED ||
-		(verdict == QC_DEDUP_TAKEN && lookup->now - qc_clock_told(st, cell->pushed_at, lookup->now) >= lookup->window))
-		lookup->twin->verdict = QC_DEDUP_VOID;
+	bool		counts = verdict == QC_DEDUP_UNSETTLED || (verdict == QC_DEDUP_TAKEN && age < lookup->window);
+
+	if (verdict != QC_DEDUP_VOID)
+		*lookup->twin = (QcDedupTwin) {counts ? verdict : QC_DEDUP_VOID, *cell, seq};
 	return verdict;
 }
 
@@ -96,7 +127,7 @@ lookup_in_ring(const Lookup *lookup, uint64_t since)
 
 		if (!qc_dedup_same(slot->cell.key, lookup->key))
 			at = &slot->older;
-		else if ((verdict = lookup_consider(lookup, &slot->cell, slot->seq)) == QC_DEDUP_VOID)
+		else if ((verdict = lookup_consider(lookup, &slot->cell, *at, slot->seq)) == QC_DEDUP_VOID)
 			*at = slot->older;
 		else
 			return verdict;
@@ -151,7 +182,8 @@ lookup_in_runs(const Lookup *lookup, uint64_t since, QcError *err)
 			if (!qc_dedup_same(cells.at[--cells.count].key, lookup->key))
 				continue;
 			qc_dedup_lock(files, true);
-			while (status == QC_OK && (verdict = lookup_consider(lookup, &cells.at[cells.count], runs[n].seq)) == QC_DEDUP_ASLEEP)
+			while (status == QC_OK &&
+				   (verdict = lookup_consider(lookup, &cells.at[cells.count], runs[n].end - 1, runs[n].seq)) == QC_DEDUP_ASLEEP)
 				status = qc_rouse_id(files->st, lookup->twin->cell.partition, err);
 			qc_dedup_lock(files, false);
 		}
@@ -170,6 +202,9 @@ qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, 
 	Lookup		lookup = {files, key, now, window, twin};
 	QcStatus	status = QC_OK;
 
+	/* The filter is far larger than the caches. Its line can arrive while the ring is searched. */
+	if (st->dedups.nruns > 0 && st->dedups.tail > since)
+		__builtin_prefetch(qc_dedup_filter(st, qc_dedup_spread(qc_dedup_prefix(key), st->dedups.filter_blocks)));
 	twin->verdict = QC_DEDUP_VOID;
 	while (status == QC_OK || status == QC_RETRY)
 	{
@@ -178,7 +213,6 @@ qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, 
 
 		if (verdict == QC_DEDUP_ASLEEP)
 		{
-			twin->verdict = QC_DEDUP_VOID;
 			since = 0;
 			status = qc_rouse_id(st, twin->cell.partition, err);
 		}

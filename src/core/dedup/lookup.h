@@ -31,12 +31,16 @@ typedef struct QcDedupTwin
 	uint64_t	seq;			/* its entry is no later; 0 if that is from before the start */
 } QcDedupTwin;
 
-/* Judge a cell. A `window` longer than the queue's counts instead. The caller holds the state lock. */
-extern QcDedupVerdict qc_dedup_judge(QcState *st, const QcDedupCell *cell, int64_t now, int64_t window);
+/*
+ * May a cell be dropped? `number` is its number in the ring, or the last one of its run. The caller
+ * holds the state lock.
+ */
+extern bool qc_dedup_is_void(QcState *st, const QcDedupCell *cell, uint64_t number, int64_t now);
 
 /*
- * Find the newest cell of a key that counts within `window`. Cells with numbers below `since` are
- * known to be void; pass 0, or the ring's head at an earlier lookup that has found nothing.
+ * Find the newest cell of a key that counts. `window` can shorten the queue's, but not lengthen it.
+ * Cells with numbers below `since` are known to be void; pass 0, or the ring's head at an earlier
+ * lookup that has found nothing.
  *
  * The caller holds the state lock exclusively. It may be released meanwhile, but the answer is that
  * of the hold in which the function returns. The errors are those of qc_run_read and of rousing.

@@ -138,19 +138,22 @@ qc_runs_cover(const QcState *st)
 
 /* ---- cells ---- */
 
-/* Drop the void cells, in short holds of the state lock. Returns the seq of the last hold. */
+/*
+ * Drop the void cells from index `first` on, in short holds of the state lock. They come from `run`,
+ * or from the ring if that is NULL. Returns the seq of the last hold.
+ */
 static uint64_t
-runs_drop_void(QcDedupFiles *files, QcDedupCells *cells, int64_t now)
+runs_drop_void(QcDedupFiles *files, const QcDedupRun *run, QcDedupCells *cells, uint32_t first, int64_t now)
 {
-	uint32_t	kept = 0;
-	uint32_t	i = 0;
+	uint32_t	kept = first;
+	uint32_t	i = first;
 	uint64_t	seq;
 
 	do
 	{
 		qc_dedup_lock(files, true);
 		for (uint32_t end = i + QC_WALK_SLICE; i < end && i < cells->count; i++)
-			if (qc_dedup_judge(files->st, &cells->at[i], now, 0) != QC_DEDUP_VOID)
+			if (!qc_dedup_is_void(files->st, &cells->at[i], run != NULL ? run->end - 1 : files->st->dedups.tail + i, now))
 				cells->at[kept++] = cells->at[i];
 		seq = files->st->seq;
 		qc_dedup_lock(files, false);
@@ -258,7 +261,7 @@ runs_spill(QcDedupFiles *files, int64_t now, QcError *err)
 		return status;
 	for (uint64_t number = dedups->tail; number < run->end; number++)
 		cells.at[cells.count++] = qc_dedup_slot(st, number)->cell;
-	run->seq = runs_drop_void(files, &cells, now);
+	run->seq = runs_drop_void(files, NULL, &cells, 0, now);
 	if (cells.count > 0 && (status = runs_sort(&cells, 0, QC_PREFIX_END, err)) == QC_OK &&
 		(status = qc_run_begin(files, &writer, cells.count, err)) == QC_OK &&
 		(status = qc_run_write(files, &writer, &cells, true, err)) == QC_OK)
@@ -287,7 +290,7 @@ runs_estimate(QcDedupFiles *files, const QcDedupRun *run, int64_t now, uint64_t 
 	QcDedupCells cells = {0};
 	QcStatus	status = runs_read(files, run, 1, 0, end, &cells, err);
 
-	(void) runs_drop_void(files, &cells, now);
+	(void) runs_drop_void(files, run, &cells, 0, now);
 	*estimate = end == QC_PREFIX_END ? cells.count : (cells.count + cells.count / 8 + 16) * QC_PREFIX_END / end;
 	if (*estimate > run->cells)
 		*estimate = run->cells;
@@ -370,18 +373,21 @@ runs_continue_merge(QcDedupFiles *files, QcRunMerge *merge, int64_t now, QcError
 	uint64_t	total = 0;
 	uint64_t	end;
 	QcDedupCells cells = {0};
-	QcStatus	status;
+	QcStatus	status = QC_OK;
 
 	for (uint32_t i = merge->first; i < merge->first + merge->count; i++)
 		total += dedups->runs[i].cells;
 	end = merge->prefix + QC_PREFIX_END / runs_steps(dedups, total) + 1;
 	end = end < QC_PREFIX_END ? end : QC_PREFIX_END;
-	status = runs_read(files, &dedups->runs[merge->first], merge->count, merge->prefix, end, &cells, err);
-	if (status == QC_OK)
+	for (uint32_t i = merge->first; i < merge->first + merge->count && status == QC_OK; i++)
 	{
-		merge->writer.run.seq = runs_drop_void(files, &cells, now);
-		status = runs_sort(&cells, merge->prefix, end, err);
+		uint32_t	first = cells.count;
+
+		status = runs_read(files, &dedups->runs[i], 1, merge->prefix, end, &cells, err);
+		merge->writer.run.seq = runs_drop_void(files, &dedups->runs[i], &cells, first, now);
 	}
+	if (status == QC_OK)
+		status = runs_sort(&cells, merge->prefix, end, err);
 	if (status == QC_OK)
 		status = qc_run_write(files, &merge->writer, &cells, end == QC_PREFIX_END, err);
 	free(cells.at);

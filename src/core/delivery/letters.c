@@ -101,18 +101,20 @@ qc_letters_would_split(const QcState *st, const QcPartition *side, uint64_t firs
 void
 qc_letters_remove(QcState *st, QcPartition *side, uint64_t first, uint32_t count, QcRef spare)
 {
-	uint64_t	end = first + count;
-	uint32_t	budget = 2;
+	/* A replay may name positions whose entry was lost. They will be given to new letters. */
+	uint64_t	end = first + count < side->next ? first + count : side->next;
 
 	qc_assert_exclusive(st);
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, spare);
 	letters_add(st, side, -(int64_t) qc_letters_count(st, side, first, end));
 	qc_side_remove_range(st, side, first, count);
-
-	/* A replay may name positions whose entry was lost. They will be given to new letters. */
-	qc_range_add(st, side, first > side->start ? first : side->start, end < side->next ? end : side->next, true, false);
+	if (first > qc_skip_aborted(st, side, side->start))
+		qc_range_add(st, side, first, end, true, false);
+	else if (end > side->start)
+		side->start = end;
 	side->start = qc_skip_aborted(st, side, side->start);
-	(void) qc_range_tidy(st, side, &budget);
+	qc_log_note_removal(st, QC_AT(st, QcQueue, side->queue));
+	qc_range_trim(st, side);
 }
 
 bool

@@ -54,7 +54,7 @@ rebuild_enter_id(QcState *st, QcPartition *partition, uint64_t p, uint64_t targe
 		.partition = partition->id, .position = p & QC_DEDUP_POSITIONS};
 
 	qc_assert(st->dedups.followed || (queue->dedup_rebuilt && p < partition->stable));
-	if (qc_clock_told(st, cell.pushed_at, now) < qc_dedup_since(queue, now))
+	if (qc_clock_aged(st, cell.pushed_at, now) < qc_dedup_since(queue, now))
 		return;
 
 	/* An undone push counts here too: it must remain known as undone throughout the window. */

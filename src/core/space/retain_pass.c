@@ -236,9 +236,10 @@ retain_tidy_partition(QcState *st, QcRetainStep *step, QcQueue *queue, QcPartiti
 	bool		done;
 
 	qc_assert(step->looked <= QC_RETAIN_LOOK);
-	qc_partition_touch(st, partition);
+	if (partition->side == QC_SIDE_NONE)
+		qc_partition_touch(st, partition);
 	done = qc_range_tidy(st, partition, &budget);
-	if (done && partition->idle_seq != 0 && retain_partition_is_unused(st, partition) &&
+	if (done && partition->side == QC_SIDE_NONE && partition->idle_seq != 0 && retain_partition_is_unused(st, partition) &&
 		retain_partition_is_idle(st, queue, partition, step->now))
 		done = qc_index_forget(st, partition, &budget) && qc_range_sweep(st, partition, &budget);
 	step->looked = QC_RETAIN_LOOK - budget;
@@ -246,8 +247,8 @@ retain_tidy_partition(QcState *st, QcRetainStep *step, QcQueue *queue, QcPartiti
 }
 
 /*
- * Continue the walk over a queue's partitions until they end or the step is full. Side queues are
- * skipped.
+ * Continue the walk over a queue's partitions until they end or the step is full. Side queues only
+ * lose the gaps below their start.
  */
 static void
 retain_look_at_queue(QcState *st, QcRetainStep *step, QcQueue *queue)
@@ -263,12 +264,10 @@ retain_look_at_queue(QcState *st, QcRetainStep *step, QcQueue *queue)
 		QcPartition *partition = QC_AT(st, QcPartition, st->retain_partition);
 
 		step->looked++;
+		if (!retain_tidy_partition(st, step, queue, partition))
+			return;
 		if (partition->side == QC_SIDE_NONE)
-		{
-			if (!retain_tidy_partition(st, step, queue, partition))
-				return;
 			retain_look_at_partition(st, step, partition, &ages);
-		}
 		st->retain_partition = partition->of_queue.next;
 	}
 }

@@ -83,6 +83,19 @@ typedef struct QcRunMerge
 	QcRunWriter writer;
 } QcRunMerge;
 
+/*
+ * The last large step back of the clock since the start. The times before and after it overlap, so
+ * only their numbers tell the cells apart.
+ */
+typedef struct QcDedupStep
+{
+	uint64_t	end;			/* cells with lower numbers were made before it; 0 = no step */
+	int64_t		offset;			/* from the monotonic clock, before it */
+	int64_t		lag;			/* how far the clock is now behind that offset */
+	int64_t		behind_to;		/* times up to this one predate an earlier jump forward */
+	int64_t		jump;			/* ... of this size */
+} QcDedupStep;
+
 /* The ring, the claims, the runs and their filter. No checkpoint holds any of it. */
 typedef struct QcDedups
 {
@@ -95,6 +108,7 @@ typedef struct QcDedups
 	uint64_t	buckets;
 	QcTable		claims;
 	uint32_t	stripes[QC_DEDUP_STRIPES];	/* the process that claims all ids of these queues */
+	QcDedupStep step;
 
 	uint64_t	filter;			/* byte offset in the block */
 	uint32_t	filter_blocks;

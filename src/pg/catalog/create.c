@@ -19,6 +19,7 @@
 #include "pg/log/commit.h"
 #include "pg/log/room.h"
 #include "pg/log/stamp.h"
+#include "pg/xact/stage.h"
 
 /* Encode an effect in the current memory context. Only a queue_alter has an ACL. */
 static QcOp
@@ -52,6 +53,7 @@ create_submit(const QcOp *ops, size_t nops)
 		qlog_report(ERROR, &err, "could not log the creation");
 	plan->immediate = true;
 	plan->grows = plan->grows && !ops[0].moved;
+	plan->spares_reserve = ops[0].moved && qlog_stage_spares_reserve();
 	plan->pid = (uint32) MyProcPid;
 	qlog_commit_in_wal(plan);
 }

@@ -39,7 +39,6 @@ qlog_dedup_close(void)
 	qc_dedup_close(&files);
 }
 
-/* The usual advice for damage does not fit files that are derived. */
 void
 qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin)
 {
@@ -49,12 +48,6 @@ qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin)
 	if (status == QC_OK)
 		return;
 	qlog_unlock_state();
-	if ((status == QC_DAMAGED || status == QC_MISSING) && strstr(err.file, QC_DEDUP_NAME) != NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("could not look up a dedup id"),
-				 errdetail("File \"%s\": %s.", err.file, err.text),
-				 errhint("Restart the server. It then rebuilds these files from the logs.")));
 	qlog_report(ERROR, &err, "could not look up a dedup id");
 }
 

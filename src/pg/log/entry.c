@@ -77,7 +77,7 @@ entry_brake(void)
 static QcStatus
 entry_credit_with_room(QcPlan *plan, QcLack *lack, QcExtend *extend, QcError *err)
 {
-	QcRoom		room = {.urgency = plan->grows ? QC_URGENCY_ADDS : QC_URGENCY_LAST_RESORT,
+	QcRoom		room = {.urgency = plan->grows || plan->spares_reserve ? QC_URGENCY_ADDS : QC_URGENCY_LAST_RESORT,
 		.waits = plan->needs.nleases + plan->needs.nflights == 0 || plan->effects != NULL};
 
 	for (;;)

@@ -26,6 +26,7 @@
 #include "pg/trace/capture.h"
 
 #include "core/delivery/finish.h"
+#include "core/state/share.h"
 
 #define NO_SUCH_GROUP PG_UINT64_MAX
 #define AWAIT_MS_MAX 50			/* between two looks at a message that is not visible yet */
@@ -266,6 +267,8 @@ finish_letter(const QlogQueue *queue, QlogName name, const QlogLocation *loc, co
 	}
 	if (!qlog_dead_read_payload(&letter, &message, &created_at))
 		return false;
+	(void) qlog_stage_enter();
+	qlog_stage.redrive_memory += QLOG_TAKEN_BYTES + QC_SHARE_PARTITION;
 	qlog_partition_for_move(queue, name, qlog_dead_partition_name(&letter, &message), &target);
 	if (due > qlog_now())
 		target.side = qlog_delay_side(queue, name);

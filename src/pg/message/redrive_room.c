@@ -11,11 +11,10 @@
 #include "core/checkpoint/evict.h"
 #include "core/state/share.h"
 
-#define MEMORY_LEAST	8192	/* a redrive may take so much from the reserve */
+#define PAGES_BEGUN		(4 * QC_PAGE_SIZE)	/* each class of objects takes whole pages */
 #define DISK_LEAST		(256 * 1024)
 #define EVICT_SHARE		16		/* of the state memory, as a divisor: worth evicting for */
 #define APPEND_BYTES	(QC_BYTES_PENDING + 8)	/* with its share of the entry */
-#define RANGE_BYTES		(QC_BYTES_UNSETTLED_ITEM + APPEND_BYTES)
 #define RECORD_BYTES	256		/* of log for a copy besides its frame, at most */
 
 /* Stay within the queue's share, and leave half of the free memory to others. The caller holds the state lock. */
@@ -23,10 +22,10 @@ static int64
 redrive_memory(const QlogRedriveRoom *room)
 {
 	QcDemand	demand = {qc_queue_by_id(qlog_state, room->queue->id), NULL, QC_HOLDS_PARTITIONS,
-		Max(qc_mem_headroom(&qlog_state->mem) / 2, MEMORY_LEAST)};
+		Max(qc_mem_headroom(&qlog_state->mem) / 2, QLOG_REDRIVE_LEAST)};
 	int64		bytes = demand.queue == NULL ? demand.bytes : qc_share_room(qlog_state, &demand);
 
-	return Max(bytes, MEMORY_LEAST);
+	return Max(bytes - PAGES_BEGUN, QLOG_REDRIVE_LEAST);
 }
 
 static int64
@@ -54,7 +53,7 @@ qlog_redrive_room_begin(QlogRedriveRoom *room, const QlogQueue *queue, uint64 le
 
 	/* The WAL may hold the copies too, and the letters stay until their files are reclaimed. */
 	qlog_disk_figures(&free_bytes, &reserve, &refused);
-	room->disk = free_bytes < 0 ? PG_INT64_MAX : Max(free_bytes / 4, DISK_LEAST);
+	room->disk = free_bytes < 0 ? PG_INT64_MAX : Max(free_bytes / 4, DISK_LEAST) - (int64) qlog_stage.bytes;
 }
 
 /* Return the state memory that one more append to this partition takes. Takes the state lock in shared mode. */
@@ -77,20 +76,31 @@ qlog_redrive_room_take(QlogRedriveRoom *room, uint64 position, QlogName partitio
 {
 	int64		bytes = (int64) qc_frame_size(copy) + RECORD_BYTES;
 	uint64		staged = qlog_stage.bytes + (uint64) qlog_stage.nops * sizeof(QlogStaged);
+	int64		memory = qlog_stage.redrive_memory;
 
 	if (room->letters == 0 || position != room->next)
-		room->memory -= RANGE_BYTES;
+		memory += QLOG_TAKEN_BYTES;
 	if (room->letters == 0 || partition.len != room->partition_len || memcmp(partition.text, room->partition, partition.len) != 0)
-		room->memory -= redrive_append_bytes(room, partition);
+		memory += redrive_append_bytes(room, partition);
 	room->disk -= bytes;
 	room->next = position + 1;
 	room->partition_len = partition.len;
 	memcpy(room->partition, partition.text, partition.len);
-	if (room->letters++ == 0)
-		return NULL;
+	room->letters++;
+	if (qlog_stage.redrive_memory > 0)
+	{
+		/* The rest of the transaction's limit is for the removal of the letters. */
+		if (staged + (uint64) bytes > (uint64) qlog_max_transaction_bytes * 1024 / 8 * 7)
+			return "qlog.max_transaction_bytes";
+		if (memory > room->memory || room->disk < 0)
+			return memory > room->memory ? "qlog.state_memory" : "the free disk space";
+	}
 
-	/* The rest of the transaction's limit is for the removal of the letters. */
-	if (staged + (uint64) bytes > (uint64) qlog_max_transaction_bytes * 1024 / 8 * 7)
-		return "qlog.max_transaction_bytes";
-	return room->memory < 0 ? "qlog.state_memory" : room->disk < 0 ? "the free disk space" : NULL;
+	/*
+	 * A rollback of the current subtransaction must take the charge back. The first letter may
+	 * always use the reserve.
+	 */
+	(void) qlog_stage_enter();
+	qlog_stage.redrive_memory = qlog_stage.redrive_memory > 0 ? memory : Min(memory, QLOG_REDRIVE_LEAST);
+	return NULL;
 }

@@ -15,7 +15,7 @@
 typedef struct QlogRedriveRoom
 {
 	const QlogQueue *queue;		/* that gets the copies */
-	int64		memory;			/* bytes of state memory left */
+	int64		memory;			/* bytes of state memory for all redrives of the transaction */
 	int64		disk;
 	uint64		letters;		/* charged so far */
 	uint64		next;			/* the position behind the last of them */
@@ -27,8 +27,8 @@ typedef struct QlogRedriveRoom
 extern void qlog_redrive_room_begin(QlogRedriveRoom *room, const QlogQueue *queue, uint64 letters);
 
 /*
- * Charge the copy of the letter at this position. If it does not fit and is not the first, return the
- * name of the limit instead of NULL.
+ * Charge the copy of the letter at this position. If it does not fit and is not the transaction's first,
+ * return the name of the limit instead of NULL.
  */
 extern const char *qlog_redrive_room_take(QlogRedriveRoom *room, uint64 position, QlogName partition, const QcMessage *copy);
 

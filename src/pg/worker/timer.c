@@ -240,6 +240,10 @@ timer_go_idle(QlogWorker *worker, bool stuck)
 	until = qc_timers_rest(qlog_state);
 	if (qlog_state->lacking.head != 0)
 		until = Min(until, review_at);
+
+	/* Due messages are left only if they wait for a checkpoint. */
+	if (qlog_state->due.head != 0)
+		until = Min(until, qlog_monotonic() + QC_SHORTAGE_US);
 	if (qlog_state->exhausted.head != 0 && !stuck)
 		until = INT64_MIN;
 	clock = qc_delay_any(qlog_state);

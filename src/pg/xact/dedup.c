@@ -135,6 +135,21 @@ qlog_dedup_forget(uint64 partition, const uint8 *hash, const uint8 *id, int64 wi
 	}
 }
 
+int64
+qlog_dedup_oldest(uint64 queue)
+{
+	int64		oldest = PG_INT64_MAX;
+
+	for (uint32 i = 0; i < qlog_stage.dedups.count; i++)
+	{
+		const QlogDedup *dedup = dedup_staged(i, false);
+
+		if (dedup->queue == queue)
+			oldest = Min(oldest, qc_id_time(dedup->id));
+	}
+	return oldest;
+}
+
 void
 qlog_dedup_refuse(const QcMessage *message)
 {

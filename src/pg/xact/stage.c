@@ -50,6 +50,7 @@ typedef struct Level
 	uint32		nchanges;
 	uint32		ngroups;
 	uint32		nlease_credits;
+	int64		redrive_memory;
 	uint64		bytes;
 	uint64		memory;
 	uint64		effect_bytes;
@@ -110,6 +111,7 @@ stage_enter_level(void)
 	level->nops = qlog_stage.nops;
 	level->ndone = qlog_stage.ndone;
 	level->ntaken = qlog_stage.ntaken;
+	level->redrive_memory = qlog_stage.redrive_memory;
 	level->nfinishes = qlog_stage.nfinishes;
 	level->ndedups = qlog_stage.dedups.count;
 	level->npartitions = qlog_stage.partitions.count;
@@ -610,6 +612,17 @@ qlog_stage_subcommit(int nest_level)
 }
 
 void
+qlog_stage_cut_taken(uint32 n)
+{
+	while (qlog_stage.ntaken > n)
+	{
+		QlogTakenNode probe = {.taken = qlog_stage.taken[--qlog_stage.ntaken]};
+
+		rbt_delete(qlog_stage.taken_index, rbt_find(qlog_stage.taken_index, &probe.node));
+	}
+}
+
+void
 qlog_stage_subabort(int nest_level)
 {
 	Level	   *level;
@@ -620,7 +633,8 @@ qlog_stage_subabort(int nest_level)
 	Assert(level->nest_level == nest_level);
 	qlog_stage.nops = level->nops;
 	qlog_stage.ndone = level->ndone;
-	qlog_stage.ntaken = level->ntaken;
+	qlog_stage_cut_taken(level->ntaken);
+	qlog_stage.redrive_memory = level->redrive_memory;
 	qlog_stage.nfinishes = level->nfinishes;
 	qlog_stage.dedups.count = level->ndedups;
 	qlog_stage.partitions.count = level->npartitions;

@@ -500,6 +500,7 @@ xact_pre_commit(void)
 			qlog_report(ERROR, &err, "could not commit queue work");
 		plan = built;
 		plan->pid = (uint32) MyProcPid;
+		plan->spares_reserve = qlog_stage_spares_reserve();
 		order = qlog_commit_order(plan);
 		plan_begun = true;
 
