@@ -1,0 +1,18 @@
+/*
+ * longer_form.h
+ *		Declarations that add arguments to a released routine, and share its C function.
+ */
+#ifndef QLOG_SQL_LONGER_FORM_H
+#define QLOG_SQL_LONGER_FORM_H
+
+#include "postgres.h"
+
+#include "fmgr.h"
+
+/*
+ * Raise 42501 unless the current role may execute the released routine `name`, which takes one queue
+ * or `several`. A REVOKE in an older dump or migration names only that one.
+ */
+extern void qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several);
+
+#endif							/* QLOG_SQL_LONGER_FORM_H */
