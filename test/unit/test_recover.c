@@ -6,6 +6,7 @@
  */
 #include "fixture.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #define ZEROS 64				/* kept behind what is cut */
@@ -154,8 +155,25 @@ test_state_memory_too_small(void)
 
 	fixture_begin();
 	put_four();
+
+	/* The least budget is 64 kB, and these 300 partitions take 100. */
+	for (uint64_t seq = 7; seq < 37; seq++)
+	{
+		hand_entry(&entry, seq, 0, 0);
+		for (uint64_t id = seq * 100; id < seq * 100 + 10; id++)
+		{
+			QcPartitionCreate create = {.partition = id, .queue = 1};
+			char		name[16];
+
+			create.name.bytes = (const uint8_t *) name;
+			create.name.len = (uint16_t) snprintf(name, sizeof(name), "p%u", (unsigned) id);
+			hand_effect(&entry, QC_EFFECT_PARTITION_CREATE, &create, 0);
+		}
+		hand_write_entry(&hand, &entry);
+	}
 	run_refused(&hand, &server, &options, QC_FULL, NULL, 0);
-	hand_end(&hand);
+	(void) run_ok(&run, &hand, &server, NULL);
+	fixture_end();
 }
 
 /* The caller may stop it at any question; that changes nothing before anything is to be changed. */
