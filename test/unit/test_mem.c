@@ -30,7 +30,7 @@ test_pages_return(void)
 		[QC_BUDGET_STATE] = PAGES * QC_PAGE_SIZE,[QC_BUDGET_INDEX] = QC_PAGE_SIZE,
 		[QC_BUDGET_DEDUP] = QC_PAGE_SIZE
 	};
-	static const QcClass classes[] = {QC_CLASS_TIMER, QC_CLASS_PARTITION, QC_CLASS_SIDE_ITEM, QC_CLASS_QUEUE};
+	static const QcClass classes[] = {QC_CLASS_TIMER, QC_CLASS_PARTITION, QC_CLASS_SIDE_ITEM, QC_CLASS_LOG};
 	static QcRef refs[PAGES * QC_PAGE_SIZE / 32 + 1];
 	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
 	QcMem	   *mem = malloc(size);
@@ -155,6 +155,41 @@ test_few_pin_little(void)
 	free(mem);
 }
 
+/* Allocate n times the objects of these classes, and check that the reserve stays free and all comes back. */
+static void
+expect_fit(const QcClass *classes, uint32_t nclasses, uint32_t n)
+{
+	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 16 << 20};
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	QcMem	   *mem = malloc(size);
+	QcRef	   *refs = malloc(sizeof(QcRef) * n * nclasses);
+	uint32_t	made = 0;
+
+	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	while (made < n * nclasses && (refs[made] = qc_mem_alloc(mem, classes[made % nclasses])) != 0)
+		made++;
+	CHECK_U64(made, n * nclasses);
+	CHECK(qc_mem_headroom(mem) >= qc_mem_usable(mem) / 20);
+	while (made-- > 0)
+		qc_mem_free(mem, classes[made % nclasses], refs[made]);
+	CHECK(qc_mem_headroom(mem) <= qc_mem_usable(mem));
+	CHECK(qc_mem_headroom(mem) >= qc_mem_usable(mem) - nclasses * QC_PAGE_SIZE);
+	free(refs);
+	free(mem);
+}
+
+/* The first release had 15 of 16 MB for queues of 1120 bytes, 1376 with a log of their own, and groups of 288. */
+static void
+test_queues_of_a_release(void)
+{
+	static const QcClass classes[] = {QC_CLASS_GROUP, QC_CLASS_NAME32, QC_CLASS_QUEUE, QC_CLASS_NAME32,
+	QC_CLASS_PARTITION, QC_CLASS_CURSOR, QC_CLASS_LOG};
+
+	expect_fit(classes, 7, (15 << 20) / 1376);
+	expect_fit(classes, 6, (15 << 20) / 1120);
+	expect_fit(classes, 2, (15 << 20) / 288);
+}
+
 int
 main(void)
 {
@@ -162,5 +197,6 @@ main(void)
 	UNIT_RUN(test_fullest_page);
 	UNIT_RUN(test_reserve_of_used_pages);
 	UNIT_RUN(test_few_pin_little);
+	UNIT_RUN(test_queues_of_a_release);
 	return unit_end();
 }

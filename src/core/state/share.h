@@ -79,7 +79,16 @@ extern QcStatus qc_share_check_gap(QcState *st, const QcPartition *partition, Qc
 /* Return how many of the bytes it may take. */
 extern int64_t qc_share_room(QcState *st, const QcDemand *demand);
 
-/* Estimate the state budget at which it could take them all. */
+/* Is it worth evicting partitions and waiting for a checkpoint, after the demand was refused? */
+extern bool qc_share_eviction_helps(QcState *st, const QcDemand *demand);
+
+/*
+ * New queues and groups belong to no share. They must leave a twentieth free, or the shares of all
+ * queues would fall to nothing. Returns QC_FULL, and sets *eviction_helps, if less is free.
+ */
+extern QcStatus qc_share_check_create(const QcState *st, bool *eviction_helps, QcError *err);
+
+/* Estimate the state budget at which the queue could take all the bytes. */
 extern uint64_t qc_share_needed(QcState *st, const QcDemand *demand);
 
 /* Write a sentence without a period that says that the queue has reached its share, and which queue holds more. */
@@ -99,7 +108,7 @@ extern void qc_share_use(QcState *st, const QcQueue *queue, QcShareUse *use);
 
 /*
  * Return the part of the memory, from 0 to 1, that is not free for new objects. It includes the room
- * for answers, and all of each page that an object pins. At 1 no queue can grow or be created.
+ * for answers, and all of each page that an object pins. At 1 no queue can grow.
  */
 extern double qc_share_taken(const QcState *st);
 
