@@ -14,12 +14,26 @@
 /* A decision that has not come after so many further entries is not waited for. */
 #define PATIENCE_ENTRIES 100000
 
+/* Has the transaction an ordered entry that is undecided? The caller holds the state lock. */
+static bool
+provisional_is_ordered(const QcState *st, uint64_t xid)
+{
+	const QcUnsettled *part = QC_AT(st, QcUnsettled, st->unsettled.head);
+
+	while (part != NULL && (part->xid != xid || !qc_unsettled_is_ordered(st, part)))
+		part = QC_AT(st, QcUnsettled, part->all.next);
+	return part != NULL;
+}
+
+/* All parts wait with an ordered one, or rescheduled messages would show beside their copies. */
 void
 qc_provisional_settle(QcRecover *r, QcXidEnded ended, uint64_t lsn)
 {
 	QcRecovery *rc = r->follower;
 	QcState    *st = r->st;
 	QcRef		next;
+	uint64_t	xid = 0;
+	bool		ordered = false;
 
 	qc_assert(rc->folding);
 
@@ -33,7 +47,10 @@ qc_provisional_settle(QcRecover *r, QcXidEnded ended, uint64_t lsn)
 		if (unsettled->xid == 0 || !ended(r->hooks.context, unsettled->xid, &committed))
 			continue;
 		qc_recover_lock(rc, true);
-		if (!qc_unsettled_is_ordered(st, unsettled))
+		if (unsettled->xid != xid)
+			ordered = provisional_is_ordered(st, unsettled->xid);
+		xid = unsettled->xid;
+		if (!ordered)
 		{
 			rc->provisional_seq = st->seq;
 			qc_settle(st, unsettled, committed, lsn, r->monotonic);
