@@ -113,6 +113,56 @@ SELECT pg_temp.move('del groups', now() + '1 h', 'g6');
 SELECT pg_temp.move('del groups', now(), 'g6');
 SELECT pg_temp.drain('del groups', 'slow'), pg_temp.drain('del groups');
 
+-- No copy survives a delete: neither one that the transaction has moved, nor one beside another group's delayed copy.
+SELECT pg_temp.push('del groups', 'g7');
+SELECT queue_reject(lease_id) FROM queue_pop('del groups', 1, 'slow');
+BEGIN;
+SELECT queue_redrive('del groups', consumer_group => 'slow'), pg_temp.del('del groups', 'g7');
+COMMIT;
+SELECT count(*) AS copies FROM qlog_messages WHERE queue = 'del groups';
+SELECT pg_temp.push('del groups', 'g8');
+SELECT queue_reject(lease_id) FROM queue_pop('del groups', 1, 'slow');
+SELECT queue_reject(lease_id) FROM queue_pop('del groups');
+UPDATE qlog_messages SET visible_at = now() + '1 h' WHERE queue = 'del groups' AND consumer_group = 'slow';
+SELECT queue_redrive('del groups');
+SELECT pg_temp.del('del groups', 'g8');
+SELECT count(*) AS copies FROM qlog_messages WHERE queue = 'del groups';
+
+-- One group's delayed copy can be deleted through the table.
+SELECT pg_temp.push('del groups', 'g9');
+SELECT queue_reject(lease_id) FROM queue_pop('del groups', 1, 'slow');
+UPDATE qlog_messages SET visible_at = now() + '1 h' WHERE queue = 'del groups' AND consumer_group = 'slow';
+DELETE FROM qlog_messages WHERE queue = 'del groups' AND state = 'delayed' RETURNING consumer_group, payload;
+SELECT consumer_group, state, payload FROM qlog_messages WHERE queue = 'del groups';
+
+-- A strict ack that names its messages notices a deleted one.
+SELECT pg_temp.push('resched', n) FROM unnest('{s1,s2}'::text[]) n;
+SELECT min(lease_id) AS lease_id FROM queue_pop('resched', 2) \gset
+SELECT pg_temp.del('resched', 's1');
+\set VERBOSITY sqlstate
+SELECT queue_ack(:lease_id, pg_temp.ids('s1', 's2'), strict => true);
+\set VERBOSITY default
+SELECT queue_ack(:lease_id);
+
+-- Deleting a redriven message frees its dedup id, but not that of a new push in the same transaction.
+SELECT queue_push('resched', '1', dedup_id => 'r') AS k \gset
+SELECT queue_reject(lease_id) FROM queue_pop('resched');
+SELECT queue_redrive('resched');
+SELECT count(*) FROM queue_delete('resched', ARRAY[:'k'::uuid]);
+SELECT queue_push('resched', '2', dedup_id => 'r') <> :'k' AS freed;
+SELECT queue_reject(lease_id) FROM queue_pop('resched');
+SELECT queue_redrive('resched');
+DELETE FROM qlog_messages WHERE queue = 'resched' RETURNING payload;
+SELECT queue_push('resched', '3', dedup_id => 'r') AS k \gset
+SELECT queue_reject(lease_id) FROM queue_pop('resched');
+SELECT queue_redrive('resched');
+BEGIN;
+SELECT count(*) FROM queue_delete('resched', ARRAY[:'k'::uuid]);
+SELECT queue_push('resched', '4', dedup_id => 'r') AS k \gset
+COMMIT;
+SELECT queue_push('resched', '5', dedup_id => 'r') = :'k' AS kept;
+SELECT payload FROM qlog_messages WHERE queue = 'resched';
+
 -- A delete frees the dedup id, also for its own transaction. A reschedule keeps it.
 SELECT queue_push('del', '"k1"', dedup_id => 'k') AS k \gset
 SELECT count(*) FROM queue_reschedule('del', ARRAY[:'k'::uuid], now() + '1 h');

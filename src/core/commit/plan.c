@@ -144,7 +144,9 @@ plan_group_pushes(Builder *b, QcError *err)
 		else
 			b->next_op[b->last_op[a]] = i;
 		b->last_op[a] = i;
-		b->plan->grows = b->plan->grows || (!op->moved && op->kind != QC_OP_DEAD);
+
+		/* A delayed message takes memory and disk for long, even if it is only a copy. */
+		b->plan->grows = b->plan->grows || op->kind == QC_OP_DELAY || (!op->moved && op->kind != QC_OP_DEAD);
 		b->op_append[i] = a;
 		b->op_index[i] = b->plan->appends[a].count;
 		b->plan->appends[a].count += op->count;

@@ -209,7 +209,12 @@ finish_request(QlogFinish request, const Standing *standing)
 	uint32		nopen = 0;
 	bool		revives = false;
 
-	if (!standing->unfinished || (before != NULL && before->whole && before->due == QLOG_DELETE))
+	if (!standing->unfinished)
+		return false;
+
+	/* A request for one group's delayed copy says nothing about the copies of other groups. */
+	if (before != NULL && before->whole && before->due == QLOG_DELETE &&
+		(before->partition == request.partition || before->group == QLOG_ALL_GROUPS))
 		return false;
 	request.whole = true;
 	request.holders = (uint8) standing->n;
@@ -314,16 +319,39 @@ finish_keep_addressee(Standing *standing, uint64 only)
 	standing->unfinished = n > 0;
 }
 
-/* Like qlog_finish_stage. The caller has locked the queue. `only` is from finish_addressee. */
-static bool
-finish_at(const QlogQueue *queue, QlogName name, const QlogLocation *loc, const uint8 *id, uint64 only, uint64 group,
-		  int64 due, bool trusted)
+/* One copy of a message. */
+typedef struct Met
 {
+	QlogLocation loc;			/* partition 0 = a push of this transaction */
+	uint64		only;			/* see finish_addressee */
+	bool		dedup;			/* it has a dedup id, with this hash: */
+	uint8		hash[QC_HASH_SIZE];
+} Met;
+
+static void
+finish_describe(const QlogQueue *queue, const QcMessage *message, Met *met)
+{
+	met->only = finish_addressee(queue, message);
+	met->dedup = message->dedup_len > 0;
+	if (met->dedup)
+		qc_frame_hash(message, met->hash);
+}
+
+/* Stage a request for one copy, and return how many groups have it, or 0 if none is staged. The queue is locked. */
+static uint32
+finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id, uint64 group, int64 due, bool trusted)
+{
+	const QlogLocation *loc = met->loc.partition == 0 ? NULL : &met->loc;
+	uint64		only = met->only;
 	QlogFinish	request = {.queue = queue->id, .due = due, .group = (uint32) group,
 		.traced = qlog_trace_samples(qlog_trace_every(queue), id)};
 	Standing	standing;
 
 	memcpy(request.id, id, QC_ID_SIZE);
+	memcpy(request.hash, met->hash, QC_HASH_SIZE);
+
+	/* Deleting one group's copy leaves the dedup id to the others. */
+	request.dedup = met->dedup && (only == QLOG_ALL_GROUPS || group == QLOG_ALL_GROUPS);
 	if (loc == NULL)
 		finish_look_own(queue, &standing);
 	else
@@ -342,10 +370,10 @@ finish_at(const QlogQueue *queue, QlogName name, const QlogLocation *loc, const 
 		request.group = (uint32) (group == QLOG_ALL_GROUPS ? only : group);
 	}
 	if (!finish_request(request, &standing))
-		return false;
+		return 0;
 	if (due != QLOG_DELETE && due <= qlog_now())
 		qlog_push_notify(queue, name);
-	return true;
+	return Max(standing.n, 1);
 }
 
 /* Keep the queue from being dropped or replaced until the transaction ends, as a DELETE does with its table. */
@@ -356,20 +384,41 @@ finish_lock_queue(const QlogQueue *queue, QlogName name)
 		qlog_queue_lock(queue, name);
 }
 
-bool
-qlog_finish_stage(const QlogQueue *queue, QlogName queue_name, const QlogLocation *loc, const QcMessage *message,
-				  uint64 group, int64 due)
+/* Locate a committed message if its frame matters: it has a dedup id, or is delayed. Takes the state lock, shared. */
+static bool
+finish_locate(QlogLocation *loc, bool dedup)
 {
-	finish_lock_queue(queue, queue_name);
-	return finish_at(queue, queue_name, loc, message->id, finish_addressee(queue, message), group, due, false);
+	QcPartition *partition;
+	QcRef		hint = 0;
+	bool		matters;
+
+	qlog_lock_state_shared();
+	partition = qlog_rouse_id(loc->partition);
+	matters = partition != NULL && (partition->side == QC_SIDE_DELAY || (dedup && partition->side == QC_SIDE_NONE));
+	if (matters)
+		qlog_locate(partition, loc->position, 0, &hint, loc);
+	qlog_unlock_state();
+	return matters;
 }
 
-/* One copy of a message. */
-typedef struct Met
+bool
+qlog_finish_stage(const QlogQueue *queue, QlogName queue_name, const QlogLocation *loc, const uint8 *id, bool dedup,
+				  uint64 group, int64 due)
 {
-	QlogLocation loc;
-	uint64		only;			/* see finish_addressee */
-} Met;
+	Met			met = {.loc = *loc, .only = QLOG_ALL_GROUPS};
+
+	finish_lock_queue(queue, queue_name);
+	if (loc->partition != 0 && finish_locate(&met.loc, dedup))
+	{
+		QcMessage	message;
+		int64		created_at;
+
+		if (!qlog_fetch_if_there(&met.loc, &message, &created_at))
+			return false;
+		finish_describe(queue, &message, &met);
+	}
+	return finish_at(queue, queue_name, &met, id, group, due, false) > 0;
+}
 
 /* The copies of one message that a search has met. */
 typedef struct Copies
@@ -379,47 +428,54 @@ typedef struct Copies
 	List	   *met;
 } Copies;
 
-/* QlogSearchVisit: note a copy, and go on. */
+/* QlogSearchVisit: note a copy unless it is known, and go on. */
 static bool
 finish_note_copy(void *context, const QlogLocation *loc, const QcMessage *message)
 {
 	Copies	   *copies = context;
-	Met		   *met = palloc(sizeof(Met));
+	Met		   *met;
+	ListCell   *cell;
 
+	foreach(cell, copies->met)
+	{
+		met = lfirst(cell);
+		if (met->loc.partition == loc->partition && met->loc.position == loc->position)
+			return false;
+	}
 	if (copies->verb != NULL)
 		qlog_finish_check_pusher(copies->queue, message, copies->verb);
-	*met = (Met) {*loc, finish_addressee(copies->queue, message)};
+	met = palloc0(sizeof(Met));
+	met->loc = *loc;
+	finish_describe(copies->queue, message, met);
 	copies->met = lappend(copies->met, met);
 	return false;
 }
 
-/* A message may move between the search and the look at it. So if all its copies are gone, search for a new one. */
-bool
+/* A message may move between the search and the look at it. So if a copy is gone, search for a new one. */
+uint32
 qlog_finish_by_id(const QlogQueue *queue, QlogName queue_name, const uint8 *id, uint64 group, int64 due, bool trusted)
 {
 	Copies		copies = {queue, trusted ? NULL : due == QLOG_DELETE ? "delete" : "reschedule", NIL};
-	bool		found = false;
-	int			met = 0;
-	int			before;
+	uint32		holders = 0;
+	int			next = 0;
+	bool		missed;
 
 	if (queue->own)
-		return false;
+		return 0;
 	finish_lock_queue(queue, queue_name);
 	do
 	{
-		before = met;
 		(void) qlog_search(queue->log, id, finish_note_copy, &copies);
-		met = list_length(copies.met);
-		for (int i = 0; i < met; i++)
+		for (missed = false; next < list_length(copies.met); next++)
 		{
-			const Met  *copy = list_nth(copies.met, i);
+			uint32		n = finish_at(queue, queue_name, list_nth(copies.met, next), id, group, due, trusted);
 
-			found |= finish_at(queue, queue_name, &copy->loc, id, copy->only, group, due, trusted);
+			holders += n;
+			missed |= n == 0;
 		}
-		list_free_deep(copies.met);
-		copies.met = NIL;
-	} while (!found && met != before);
-	return found;
+	} while (missed);
+	list_free_deep(copies.met);
+	return holders;
 }
 
 void
@@ -429,6 +485,10 @@ qlog_finish_own(const QlogQueue *queue, QlogName queue_name, const uint8 *ids, u
 	MemoryContext caller = MemoryContextSwitchTo(context);
 	bool	   *pushed = MemoryContextAllocExtended(caller, (Size) n + 1, MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
 	uint32		left = n;
+	Met			own = {.only = QLOG_ALL_GROUPS};
+
+	/* Beside a committed copy, there can only be one that this transaction has moved. */
+	bool		only_moved = memchr(found, false, n) == NULL;
 
 	/* The newest pushes are the likeliest. */
 	for (uint32 i = qlog_stage.nops; left > 0 && i-- > 0;)
@@ -438,7 +498,8 @@ qlog_finish_own(const QlogQueue *queue, QlogName queue_name, const uint8 *ids, u
 		QcMessage	message;
 
 		CHECK_FOR_INTERRUPTS();
-		if (!qlog_staged_messages(qlog_stage_op(i)) || qlog_stage_op(i)->queue != queue->id)
+		if (!qlog_staged_messages(qlog_stage_op(i)) || qlog_stage_op(i)->queue != queue->id ||
+			(only_moved && !qlog_stage_op(i)->op.moved))
 			continue;
 		op = qlog_stage_read(i);
 		qc_reader_init(&r, op.frames, op.frames_len);
@@ -459,7 +520,7 @@ qlog_finish_own(const QlogQueue *queue, QlogName queue_name, const uint8 *ids, u
 	for (uint32 i = 0; i < n; i++)
 	{
 		if (pushed[i])
-			found[i] |= finish_at(queue, queue_name, NULL, ids + (size_t) i * QC_ID_SIZE, QLOG_ALL_GROUPS, QLOG_ALL_GROUPS, due, false);
+			found[i] |= finish_at(queue, queue_name, &own, ids + (size_t) i * QC_ID_SIZE, QLOG_ALL_GROUPS, due, false) > 0;
 	}
 	pfree(pushed);
 }

@@ -30,6 +30,7 @@
 #include "pg/message/finish.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/dedup_release.h"
 #include "pg/xact/parts.h"
 #include "pg/xact/xact.h"
 #include "pg/xact/xact_leases.h"
@@ -88,6 +89,7 @@ typedef struct Finisher
 	Copy	   *copies;
 	uint32		ncopies;
 	uint32		maxcopies;
+	uint64		dedup_scope;	/* of the message just judged, if its dedup id is freed; else 0 */
 	int64		gaps;			/* new ranges so far */
 	uint64		offered;		/* positions so far */
 	uint64		partition;		/* at hand */
@@ -207,6 +209,8 @@ finish_remove_message(Finisher *f, const QlogFinish *request, QcPartition *parti
 			(void) finish_extends_reach(finish_ahead_of(f, partition, found->holders[i].group), partition, position);
 	}
 	f->follows_answers |= !found->all;
+	if (!effect.copied && request->dedup)
+		f->dedup_scope = delayed ? qc_side_find(qlog_state, partition, position)->target : partition->id;
 	if (effect.copied)
 	{
 		Copy	   *copy = &f->copies[f->ncopies++];
@@ -308,13 +312,11 @@ finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now, uint64 *ot
 	if (last->whole && last->due > now && found.all && !found.delivered)
 		return finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
 
-	/*
-	 * Without room for a range, a message is deleted group by group, which for the oldest ones
-	 * needs no memory.
-	 */
-	if (!last->whole || last->due != QLOG_DELETE || !finish_remove_message(f, last, partition, &found, claim))
+	/* Only a range frees the dedup id, and keeps a seek from reviving the message. */
+	if (last->whole && last->due == QLOG_DELETE)
+		verdict = finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
+	else
 	{
-		verdict = found.n == 0 && last->due == QLOG_DELETE ? VERDICT_FULL : VERDICT_DONE;
 		for (uint32 i = 0; i < found.n && verdict == VERDICT_DONE; i++)
 		{
 			if (requests[i] != NULL)
@@ -383,7 +385,7 @@ finish_heed(Verdict verdict, uint64 other)
 					(errcode(ERRCODE_OUT_OF_MEMORY),
 					 errmsg("could not delete or reschedule messages"),
 					 errdetail("qlog.state_memory is full, or the queue has reached its share of it."),
-					 errhint("Change fewer messages in one transaction, begin with the oldest, or raise qlog.state_memory.")));
+					 errhint("Change fewer or only adjacent messages, purge the queue, or raise qlog.state_memory.")));
 	}
 	pg_unreachable();
 }
@@ -446,6 +448,9 @@ finish_claim_all(Finisher *f, uint32 from, uint32 end)
 			verdict = finish_judge(f, numbers + at, n, now, &other);
 			qlog_unlock_state();
 		} while (finish_heed(verdict, other));
+		if (f->dedup_scope != 0)
+			qlog_dedup_release_prepare(f->dedup_scope, &qlog_stage.finishes[numbers[at + n - 1]]);
+		f->dedup_scope = 0;
 		for (uint32 i = 0; verdict == VERDICT_MOVED && i < n; i++)
 			f->moved = lappend_int(f->moved, (int) numbers[at + i]);
 	}
@@ -504,7 +509,8 @@ finish_is_overridden(const List *moved, int at)
 
 /*
  * Stage the requests of the moved messages again, for their new places. The old ones are first
- * made to match nothing, or they would hide the messages.
+ * made to match nothing, or they would hide the messages. A message is lost if any group that had
+ * it at the call now has neither a copy nor a dead letter.
  */
 static void
 finish_follow_moved(Finisher *f)
@@ -524,9 +530,10 @@ finish_follow_moved(Finisher *f)
 		QlogFinish	request = qlog_stage.finishes[list_nth_int(moved, i)];
 		QlogQueue	queue;
 		QlogName	name = finish_get_queue(request.queue, &queue);
+		uint32		expected = request.group == QLOG_ALL_GROUPS ? Max(request.holders, 1) : 1;
 
 		if (!finish_is_overridden(moved, i))
-			f->lost |= !qlog_finish_by_id(&queue, name, request.id, request.group, request.due, true);
+			f->lost |= qlog_finish_by_id(&queue, name, request.id, request.group, request.due, true) < expected;
 	}
 }
 
@@ -658,6 +665,7 @@ finish_release(bool committed)
 		memcpy(message.id, request->id, QC_ID_SIZE);
 		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_CANCELLED, .queue = request->queue}, &message);
 	}
+	qlog_dedup_release_end(committed);
 	if (claims == 0)
 		return;
 	qlog_lock_state();

@@ -59,7 +59,6 @@ delete_by_ids(FunctionCallInfo fcinfo, int64 due)
 	uint32		n;
 	uint8	   *ids = delete_distinct_ids(fcinfo, &n);
 	bool	   *found = MemoryContextAllocExtended(CurrentMemoryContext, (Size) n + 1, MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
-	uint32		nfound = 0;
 
 	qlog_queue_require(name, &queue);
 	if (!qlog_acl_has(&queue, GetUserId(), QLOG_PUSH, ACLMASK_ANY))
@@ -70,14 +69,12 @@ delete_by_ids(FunctionCallInfo fcinfo, int64 due)
 		MemoryContext caller = MemoryContextSwitchTo(context);
 
 		CHECK_FOR_INTERRUPTS();
-		found[i] = qlog_finish_by_id(&queue, name, ids + (size_t) i * QC_ID_SIZE, QLOG_ALL_GROUPS, due, false);
-		nfound += found[i];
+		found[i] = qlog_finish_by_id(&queue, name, ids + (size_t) i * QC_ID_SIZE, QLOG_ALL_GROUPS, due, false) > 0;
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(context);
 	}
 	MemoryContextDelete(context);
-	if (nfound < n)
-		qlog_finish_own(&queue, name, ids, n, due, found);
+	qlog_finish_own(&queue, name, ids, n, due, found);
 	for (uint32 i = 0; i < n; i++)
 	{
 		Datum		id = PointerGetDatum(ids + (size_t) i * QC_ID_SIZE);

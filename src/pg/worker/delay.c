@@ -40,6 +40,7 @@
 #define TARGETS_MAX 24			/* partitions that they may go to */
 #define BYTES_MAX	(4 * 1024 * 1024)	/* ... and about as many bytes */
 #define PUT_OFF_US	10000000	/* before a failed move is retried */
+#define CLAIMED_US	2000		/* between two looks at claimed messages */
 #define LOST_US		600000000	/* the same for a damaged message */
 #define APART		DUE_MAX		/* single-queue entries after a failure */
 #define RESERVE_PART 8			/* divisor: what the targets may take of it after each checkpoint */
@@ -70,22 +71,28 @@ delay_compression_level(uint64 id)
 }
 
 /*
- * Postpone those of the batch's first n messages that are claimed or whose queue is being replaced, and return the
- * number of the others. They all come back at the next full second, so they stay in order. The
- * caller holds the state lock exclusively.
+ * Drop those of the batch's first n messages that must wait, and return the number of the others. A claimed
+ * message stays due until its commit ends, and so do the later ones for its partition. Those of a queue that is
+ * being replaced all come back at the next full second. Either way they stay in order. The caller holds the
+ * state lock exclusively.
  */
 static uint32
 delay_skip_closing(DelayBatch *batch, uint32 n)
 {
 	int64		now = qlog_monotonic();
 	uint32		kept = 0;
+	uint64		held[DUE_MAX];
+	uint32		nheld = 0;
 
 	for (uint32 i = 0; i < n; i++)
 	{
 		QcDelayed	delayed = batch->delayed[i];
+		bool		waits = qc_claimed(qlog_state, delayed.side, delayed.position);
 
-		if (qc_claimed(qlog_state, delayed.side, delayed.position))
-			qc_delay_put_off(qlog_state, delayed.side, delayed.position, now + QC_TICK_US, now);
+		for (uint32 k = 0; k < nheld && !waits; k++)
+			waits = held[k] == delayed.target;
+		if (waits)
+			held[nheld++] = delayed.target;
 		else if (qc_queue_by_id(qlog_state, delayed.queue)->handover < QC_HANDOVER_CLOSING)
 			batch->delayed[kept++] = delayed;
 		else
@@ -340,6 +347,7 @@ qlog_move_delayed(QlogWorker *worker)
 	QcStatus	status;
 	uint64		seq;
 	bool		more;
+	bool		due;
 
 	if (batch == NULL)
 	{
@@ -351,11 +359,16 @@ qlog_move_delayed(QlogWorker *worker)
 	qlog_lock_state();
 	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), QC_WALK_SLICE);
 	delay_collect_due(batch);
-	more |= qlog_state->due.head != 0;
+	due = qlog_state->due.head != 0;
 	seq = qlog_state->seq;
 	qlog_unlock_state();
 	if (batch->n == 0)
-		return more;
+	{
+		/* All that is due may wait for a claim, whose end wakes nobody. */
+		if (due && !more)
+			pg_usleep(CLAIMED_US);
+		return due || more;
+	}
 	qlog_worker_state(worker, "delayed messages");
 	qc_error_clear(&err);
 	caller = MemoryContextSwitchTo(context);

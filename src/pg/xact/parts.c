@@ -198,12 +198,12 @@ qlog_parts_exclude_purges_early(void)
 	(void) LockAcquire(&purge_tag, purges ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
 }
 
-void
-qlog_parts_exclude_purges(void)
+/* Take the lock in the mode that the work needs, if any. Returns true if it purges or seeks. */
+static bool
+parts_lock_purges(bool many_removals, bool many_definitions)
 {
 	uint32		appends = 0;
 	bool		purges = false;
-	QcError		ignored;
 
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
@@ -214,10 +214,28 @@ qlog_parts_exclude_purges(void)
 		appends += qlog_staged_messages(staged);
 		purges |= staged->effect == QC_EFFECT_PURGE || staged->effect == QC_EFFECT_SEEK;
 	}
-	if (appends > PARTITIONS_MAX || removals_apart || definitions_apart)
-		(void) LockAcquire(&purge_tag, purges || definitions_apart ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
+	if (appends > PARTITIONS_MAX || many_removals || many_definitions)
+		(void) LockAcquire(&purge_tag, purges || many_definitions ? ShareRowExclusiveLock : RowExclusiveLock, false, false);
 	else if (purges)
 		(void) LockAcquire(&purge_tag, ShareLock, false, false);
+	return purges;
+}
+
+/* Dropping duplicates only shrinks the work, so the later call needs no stronger mode. */
+void
+qlog_parts_exclude_purges_before_dedup(void)
+{
+	bool		lead;
+
+	if (qlog_stage.dedups.count > 0)
+		(void) parts_lock_purges(parts_spread_removals(&lead), qlog_definitions_need_parts(true));
+}
+
+void
+qlog_parts_exclude_purges(void)
+{
+	bool		purges = parts_lock_purges(removals_apart, definitions_apart);
+	QcError		ignored;
 
 	/* On a standby an entry stays unsettled until its decision arrives, so that must come first. */
 	if (purges && qlog_state->replicating && qlog_state->ndecided > 1)

@@ -50,6 +50,9 @@ extern void qlog_parts_exclude_purges(void);
 /* Take that lock before messages are claimed, so that no purge or seek changes them until they are settled. */
 extern void qlog_parts_exclude_purges_early(void);
 
+/* Take it before dedup ids are claimed, if it may be needed. The deadlock detector does not see waits for those. */
+extern void qlog_parts_exclude_purges_before_dedup(void);
+
 /* Does the operation belong in the first part? Valid after qlog_parts_needed. */
 extern bool qlog_parts_first(const QlogStaged *staged);
 

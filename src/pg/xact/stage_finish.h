@@ -27,6 +27,8 @@ typedef struct QlogFinish
 	uint8		holders;		/* groups that had not finished the message */
 	bool		delayed;		/* the message was in the delay side queue */
 	bool		traced;
+	bool		dedup;			/* a delete frees its dedup id, which has this hash: */
+	uint8		hash[QC_HASH_SIZE];
 	bool		whole;			/* with the earlier requests, all these groups are treated alike */
 } QlogFinish;
 
