@@ -4,6 +4,9 @@
  */
 #include "machine.h"
 
+#include <stdio.h>
+
+#include "core/commit/charge.h"
 #include "core/state/share.h"
 #include "unit.h"
 
@@ -14,9 +17,9 @@
 static Machine m;
 
 static void
-begin(void)
+begin(uint64_t state_bytes)
 {
-	machine_begin_small(&m, 16u << 20);
+	machine_begin_small(&m, state_bytes);
 	for (uint64_t q = 1; q <= QUEUES; q++)
 	{
 		machine_queue(&m, q, NULL);
@@ -61,7 +64,7 @@ test_one_after_the_other(void)
 {
 	static const uint64_t expected[] = {80, 12, 4};
 
-	begin();
+	begin(16u << 20);
 	for (uint64_t q = 1; q <= 3; q++)
 	{
 		int64_t		room = use_of(q).room;
@@ -84,7 +87,7 @@ test_twenty_at_once(void)
 {
 	bool		grown = true;
 
-	begin();
+	begin(16u << 20);
 	while (grown)
 	{
 		grown = false;
@@ -97,10 +100,48 @@ test_twenty_at_once(void)
 	machine_end(&m);
 }
 
+/* What a batch of delayed messages lacks, which the share must refuse. */
+static QcLack
+lack_of_delay(uint64_t q)
+{
+	QcPlanCharge charge = {q, QC_HOLDS_SIDE_ITEMS, 0, BATCH * qc_share_item_bytes(QC_SIDE_DELAY)};
+	QcPlan		plan = {.grows = true, .charges = &charge, .ncharges = 1};
+	QcLack		lack = QC_LACK_RING;
+
+	qc_error_clear(&m.err);
+	CHECK_U64(qc_charges_judge(m.st, &plan, &lack, &m.err), QC_FULL);
+	return lack;
+}
+
+/* A refusal asks for eviction if many partitions can sleep, but not for the few of a healthy queue. */
+static void
+test_refusal_evicts(void)
+{
+	for (uint32_t partitions = 10; partitions <= 1000; partitions *= 100)
+	{
+		begin(1u << 20);
+		for (uint32_t i = 0; i < partitions; i++)
+		{
+			char		name[16];
+
+			snprintf(name, sizeof(name), "p%u", i);
+			machine_partition(&m, 2, 2 * SIDE + i, name, QC_SIDE_NONE);
+		}
+		while (delay(1))
+			continue;
+		machine_reload(&m);
+		while (delay(1))
+			continue;
+		CHECK_U64(lack_of_delay(1), partitions == 10 ? QC_LACK_NOTHING : QC_LACK_STATE);
+		machine_end(&m);
+	}
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_one_after_the_other);
 	UNIT_RUN(test_twenty_at_once);
+	UNIT_RUN(test_refusal_evicts);
 	return unit_end();
 }

@@ -64,10 +64,29 @@ qc_charges_list(QcPlan *plan, const QcOp *ops, size_t nops, QcAlloc alloc, void 
 	return QC_OK;
 }
 
+/* Does the plan create a queue or a group? needs.ngroups also counts the groups that seeks replace. */
+static bool
+charge_creates(const QcPlan *plan)
+{
+	for (uint32_t i = 0; plan->needs.ngroups > 0 && i < plan->neffects; i++)
+	{
+		if (plan->effects[i].kind == QC_EFFECT_GROUP_CREATE)
+			return true;
+	}
+	return plan->needs.nqueues > 0;
+}
+
 /* Each group gets a cursor in each new partition. */
 QcStatus
-qc_charges_judge(QcState *st, const QcPlan *plan, QcError *err)
+qc_charges_judge(QcState *st, const QcPlan *plan, QcLack *lack, QcError *err)
 {
+	bool		eviction_helps;
+
+	if (charge_creates(plan) && qc_share_check_create(st, &eviction_helps, err) != QC_OK)
+	{
+		*lack = eviction_helps ? QC_LACK_STATE : QC_LACK_NOTHING;
+		return QC_FULL;
+	}
 	for (uint32_t i = 0; i < plan->ncharges && (plan->grows || plan->spares_reserve); i++)
 	{
 		const QcPlanCharge *charge = &plan->charges[i];
@@ -77,7 +96,10 @@ qc_charges_judge(QcState *st, const QcPlan *plan, QcError *err)
 			continue;
 		demand.bytes += (int64_t) charge->partitions * demand.queue->ngroups * QC_BYTES_CURSOR;
 		if (!qc_share_admits(st, &demand))
+		{
+			*lack = qc_share_eviction_helps(st, &demand) ? QC_LACK_STATE : QC_LACK_NOTHING;
 			return qc_share_refuse(st, &demand, err);
+		}
 	}
 	return QC_OK;
 }

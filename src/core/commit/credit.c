@@ -592,12 +592,9 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		return QC_BUSY;
 	}
 	wants = credit_wants(plan);
-	status = qc_charges_judge(st, plan, err);
+	status = qc_charges_judge(st, plan, lack, err);
 	if (status != QC_OK)
-	{
-		*lack = QC_LACK_STATE;
 		return status;
-	}
 	status = credit_objects(st, &wants, credit_urgency(st, plan), lack, err);
 	if (status != QC_OK)
 		return status;

@@ -31,6 +31,8 @@ QC_CLASS_LIST(QC_CLASS_CHECK)
 /* The smallest reserve leaves a few pages between any two urgencies. */
 #define SPARE_MIN	(8 * QC_BUDGET_UNIT)
 
+#define OWN_QUEUES_MAX	(UINT64_C(256) << 20)
+
 #define NEXT_PAGES	16			/* of other classes, that one qc_mem_next passes */
 
 static uint64_t
@@ -40,14 +42,40 @@ mem_round_up(uint64_t bytes)
 }
 
 /*
- * Return the number of pages that the class has beyond its budget, and never gives away. Only the
- * blocks of checkpoints have any. A block takes less than a 128th of the memory of its members, so
- * there is room to cut the rows of a state that a replay has filled to the last page.
+ * Return the number of pages that the class has beyond its budget.
+ *
+ * A block of a checkpoint takes less than a 128th of the memory of its members, so there is room to
+ * cut the rows of a state that a replay has filled to the last page.
+ *
+ * Queues and groups have theirs together. They take up to 37% more than in the first release, whose
+ * state must still open with the same setting. The limit is enough for 650,000 queues.
  */
 static uint32_t
 mem_own_pages(uint64_t state_bytes, QcClass class)
 {
-	return class == QC_CLASS_ROW_BLOCK ? (uint32_t) (mem_round_up(state_bytes / 128 + 1) / QC_PAGE_SIZE) : 0;
+	uint64_t	bytes = mem_round_up(state_bytes);
+
+	if (class == QC_CLASS_QUEUE || class == QC_CLASS_GROUP)
+		return (uint32_t) ((bytes / 5 * 2 < OWN_QUEUES_MAX ? bytes / 5 * 2 : OWN_QUEUES_MAX) / QC_PAGE_SIZE);
+	return class == QC_CLASS_ROW_BLOCK ? (uint32_t) (mem_round_up(bytes / 128 + 1) / QC_PAGE_SIZE) : 0;
+}
+
+/* Return the bytes of all pages beyond the budgets. */
+static uint64_t
+mem_own_bytes(uint64_t state_bytes)
+{
+	return ((uint64_t) mem_own_pages(state_bytes, QC_CLASS_ROW_BLOCK) + mem_own_pages(state_bytes, QC_CLASS_QUEUE)) * QC_PAGE_SIZE;
+}
+
+/* Return how many more pages the class can take before its budget pays for them. */
+static uint32_t
+mem_own_pages_left(const QcMem *mem, QcClass class)
+{
+	uint32_t	own = mem_own_pages(mem->total[QC_BUDGET_STATE], class);
+	uint32_t	taken = class == QC_CLASS_QUEUE || class == QC_CLASS_GROUP ?
+		mem->pools[QC_CLASS_QUEUE].npages + mem->pools[QC_CLASS_GROUP].npages : mem->pools[class].npages;
+
+	return own > taken ? own - taken : 0;
 }
 
 /* Return the size of the page table for a block with `pages` bytes of pages. */
@@ -63,7 +91,7 @@ mem_page_table_bytes(uint64_t fixed, uint64_t pages)
 uint64_t
 qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
 {
-	uint64_t	pages = (uint64_t) mem_own_pages(budgets[QC_BUDGET_STATE], QC_CLASS_ROW_BLOCK) * QC_PAGE_SIZE;
+	uint64_t	pages = mem_own_bytes(budgets[QC_BUDGET_STATE]);
 
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
 		pages += mem_round_up(budgets[i]);
@@ -74,7 +102,7 @@ void
 qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
 {
 	uint64_t	state_bytes = budgets[QC_BUDGET_STATE];
-	uint64_t	pages = (uint64_t) mem_own_pages(budgets[QC_BUDGET_STATE], QC_CLASS_ROW_BLOCK) * QC_PAGE_SIZE;
+	uint64_t	pages = mem_own_bytes(budgets[QC_BUDGET_STATE]);
 
 	assert(size >= qc_mem_block_size(fixed, budgets));
 	assert(size / QC_REF_UNIT <= UINT32_MAX);
@@ -163,7 +191,7 @@ mem_add_page(QcMem *mem, QcClass class)
 	QcPool	   *pool = &mem->pools[class];
 	uint32_t	number = mem->returned[info->budget];
 
-	if (pool->npages >= mem_own_pages(mem->total[QC_BUDGET_STATE], class))
+	if (mem_own_pages_left(mem, class) == 0)
 		mem->left[info->budget] -= QC_PAGE_SIZE;
 	if (number != 0)
 		mem->returned[info->budget] = mem_page_at(mem, number)->next;
@@ -193,14 +221,14 @@ mem_return_pages(QcMem *mem, QcClass class)
 	QcPool	   *pool = &mem->pools[class];
 	uint32_t	number;
 
-	while (pool->nfree - pool->ncredited >= 2 * info->per_page && (number = mem->lists[class][QC_PAGE_EMPTY]) != 0 &&
-		   pool->npages > mem_own_pages(mem->total[QC_BUDGET_STATE], class))
+	while (pool->nfree - pool->ncredited >= 2 * info->per_page && (number = mem->lists[class][QC_PAGE_EMPTY]) != 0)
 	{
 		mem_unlink_page(mem, number);
 		mem_page_at(mem, number)->next = mem->returned[info->budget];
 		mem->returned[info->budget] = number;
-		mem->left[info->budget] += QC_PAGE_SIZE;
 		pool->npages--;
+		if (mem_own_pages_left(mem, class) == 0)
+			mem->left[info->budget] += QC_PAGE_SIZE;
 		pool->nfree -= info->per_page;
 	}
 }
@@ -224,9 +252,8 @@ mem_bytes_lacking(const QcMem *mem, QcClass class, uint32_t n)
 	const QcPool *pool = &mem->pools[class];
 	uint32_t	have = pool->nfree - pool->ncredited;
 	uint64_t	pages = n <= have ? 0 : (n - have - 1) / class_info[class].per_page + 1;
-	uint32_t	own = mem_own_pages(mem->total[QC_BUDGET_STATE], class);
+	uint32_t	own = mem_own_pages_left(mem, class);
 
-	own = own > pool->npages ? own - pool->npages : 0;
 	return pages > own ? (pages - own) * QC_PAGE_SIZE : 0;
 }
 

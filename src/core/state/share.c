@@ -10,6 +10,8 @@
 #define PARTITIONS_FACTOR	4	/* their share is so much larger, and reached with a tenth free */
 #define KIND_DIVISOR		16
 #define KIND_MIN			512 /* a few objects of any kind, even if nothing is free */
+#define CREATE_DIVISOR		20	/* of the usable memory: left free by new queues and groups */
+#define WORTH_DIVISOR		64	/* ... not worth an eviction or a checkpoint */
 #define NAME_SHOWN			48	/* two names fit into a QcError */
 
 /* What a demand is judged by, in bytes. */
@@ -157,6 +159,47 @@ qc_share_room(QcState *st, const QcDemand *demand)
 	return share_most_allowed(&balance, demand->bytes);
 }
 
+/*
+ * Estimate the bytes that eviction and a checkpoint could free, if partitions of `pinned` bytes stay.
+ * A queue stops right at its share, where any gain would admit it, so a small one does not count.
+ */
+static int64_t
+share_freeable(const QcState *st, int64_t pinned)
+{
+	const QcPool *pools = st->mem.pools;
+	int64_t		idle = ((int64_t) pools[QC_CLASS_PARTITION].nused - pools[QC_CLASS_QUEUE].nused) * QC_SHARE_PARTITION +
+		((int64_t) pools[QC_CLASS_CURSOR].nused - pools[QC_CLASS_PARTITION].nused) * QC_BYTES_CURSOR - pinned;
+	int64_t		bytes = (idle > 0 ? idle : 0) + (int64_t) st->ndirty * QC_BYTES_LEASE - qc_mem_usable(&st->mem) / WORTH_DIVISOR;
+
+	return bytes > 0 ? bytes : 0;
+}
+
+/* New partitions always may evict, as that is how they take turns with the queue's old ones. */
+bool
+qc_share_eviction_helps(QcState *st, const QcDemand *demand)
+{
+	ShareBalance balance = share_balance(st, demand);
+	int64_t		held[QC_HOLDS_COUNT];
+
+	(void) share_held(st, demand->queue, held);
+	balance.free += share_freeable(st, held[QC_HOLDS_PARTITIONS] - share_idle(held));
+	return demand->kind == QC_HOLDS_PARTITIONS || share_allows(&balance, demand->bytes);
+}
+
+QcStatus
+qc_share_check_create(const QcState *st, bool *eviction_helps, QcError *err)
+{
+	int64_t		lacking = qc_mem_usable(&st->mem) / CREATE_DIVISOR - qc_mem_headroom(&st->mem);
+
+	if (lacking <= 0)
+		return QC_OK;
+	*eviction_helps = share_freeable(st, 0) >= lacking;
+
+	/* The reserve and the twentieth grow with the budget. */
+	return qc_error_set(err, QC_FULL, "qlog.state_memory is full, %llu kB would be enough for this; the rest is kept for existing queues",
+						(unsigned long long) (st->mem.total[QC_BUDGET_STATE] + (uint64_t) lacking * 3 / 2 + 2 * QC_BUDGET_UNIT) / 1024);
+}
+
 uint64_t
 qc_share_needed(QcState *st, const QcDemand *demand)
 {
@@ -252,5 +295,5 @@ qc_share_wants_checkpoint(const QcState *st)
 {
 	int64_t		usable = qc_mem_usable(&st->mem);
 
-	return qc_mem_headroom(&st->mem) < usable / 4 && (int64_t) st->ndirty * QC_BYTES_LEASE > usable / 64;
+	return qc_mem_headroom(&st->mem) < usable / 4 && (int64_t) st->ndirty * QC_BYTES_LEASE > usable / WORTH_DIVISOR;
 }

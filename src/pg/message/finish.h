@@ -28,16 +28,19 @@ extern void qlog_finish_check_pusher(const QlogQueue *queue, const QcMessage *me
 extern int64 qlog_finish_due(TimestampTz at, const char *argument);
 
 /*
- * Stage a delete or a reschedule of the message at `loc`, or of the transaction's own push if that is
- * NULL. Returns false if the message is not unfinished any more. The pointers of `message`
- * may be invalid afterwards. A dead letter needs the privilege manage.
+ * Stage a delete or a reschedule of the message at `loc`, or of the transaction's own push if its
+ * partition is 0. `dedup` says whether it has a dedup id. Returns false if the message is not unfinished
+ * any more. May read messages (fetch.h). A dead letter needs the privilege manage.
  */
 extern bool qlog_finish_stage(const QlogQueue *queue, QlogName queue_name, const QlogLocation *loc,
-							  const QcMessage *message, uint64 group, int64 due);
+							  const uint8 *id, bool dedup, uint64 group, int64 due);
 
-/* Likewise for all unfinished copies of a committed message. Unless `trusted`, the current role is checked for each. */
-extern bool qlog_finish_by_id(const QlogQueue *queue, QlogName queue_name, const uint8 *id, uint64 group, int64 due,
-							  bool trusted);
+/*
+ * Likewise for all unfinished copies of a committed message. Returns the number of groups that have them,
+ * which is 0 only if nothing is staged. Unless `trusted`, the current role is checked for each.
+ */
+extern uint32 qlog_finish_by_id(const QlogQueue *queue, QlogName queue_name, const uint8 *id, uint64 group, int64 due,
+								bool trusted);
 
 /* Likewise for the transaction's own pushes with one of the n sorted ids. Sets found[i] for each that it stages. */
 extern void qlog_finish_own(const QlogQueue *queue, QlogName queue_name, const uint8 *ids, uint32 n, int64 due,

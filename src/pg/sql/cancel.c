@@ -269,6 +269,17 @@ cancel_in_partition(void *context, const QlogLocation *loc, const QcMessage *mes
 	return cancel_submit(cancel) > 0;
 }
 
+/* Wait for a commit that was deleting or rescheduling a message. Returns false if none was met. */
+static bool
+cancel_await_claimant(Cancel *cancel)
+{
+	if (cancel->claimant == InvalidTransactionId || cancel->claimant == GetTopTransactionIdIfAny())
+		return false;
+	XactLockTableWait(cancel->claimant, NULL, NULL, XLTW_None);
+	cancel->claimant = InvalidTransactionId;
+	return true;
+}
+
 /*
  * Cancel one message durably, and return whether that was still possible. The side queue is
  * searched first, because messages move only from there to their partitions.
@@ -288,10 +299,8 @@ queue_cancel(PG_FUNCTION_ARGS)
 		   (!cancel_in_side(cancel, id) && !qlog_search(cancel->queue.log, id, cancel_in_partition, cancel)))
 	{
 		qlog_queue_check_replaced(&cancel->queue);
-		if (cancel->claimant == InvalidTransactionId || cancel->claimant == GetTopTransactionIdIfAny())
+		if (!cancel_await_claimant(cancel))
 			PG_RETURN_BOOL(false);
-		XactLockTableWait(cancel->claimant, NULL, NULL, XLTW_None);
-		cancel->claimant = InvalidTransactionId;
 	}
 	qlog_append_flush(cancel->seq);
 	PG_RETURN_BOOL(true);
@@ -314,18 +323,21 @@ queue_cancel_delayed(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(ARG_PARTITION))
 		only = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
 	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_MANAGE, &cancel->queue);
-	walk = qlog_delayed_begin_in(cancel->queue.id, only);
-	while (qlog_delayed_next(walk))
+	do
 	{
-		for (uint32 i = 0; i < walk->n; i++)
+		walk = qlog_delayed_begin_in(cancel->queue.id, only);
+		while (qlog_delayed_next(walk))
 		{
-			const QlogDelayed *delayed = &walk->messages[i];
+			for (uint32 i = 0; i < walk->n; i++)
+			{
+				const QlogDelayed *delayed = &walk->messages[i];
 
-			CHECK_FOR_INTERRUPTS();
-			cancel_add_delayed(cancel, &delayed->loc, delayed->target, NULL);
+				CHECK_FOR_INTERRUPTS();
+				cancel_add_delayed(cancel, &delayed->loc, delayed->target, NULL);
+			}
+			cancelled += cancel_submit(cancel);
 		}
-		cancelled += cancel_submit(cancel);
-	}
+	} while (cancel_await_claimant(cancel));
 	if (cancelled > 0)
 		qlog_append_flush(cancel->seq);
 	qlog_queue_check_replaced(&cancel->queue);

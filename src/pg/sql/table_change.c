@@ -127,8 +127,8 @@ change_stage(const TableChange *change, TupleTableSlot *slot, TupleTableSlot *pl
 	ItemPointer position = (ItemPointer) DatumGetPointer(change_junk(change, plan_slot, JUNK_POSITION));
 	bool		null;
 	QlogName	name = qlog_queue_name(slot_getattr(slot, change->columns[QLOG_TABLE_QUEUE], &null));
+	AttrNumber	dedup = change->columns[QLOG_TABLE_DEDUP_ID];
 	QlogLocation loc = {0};
-	QcMessage	message = {0};
 	QlogQueue	queue;
 	uint64		group = QLOG_ALL_GROUPS;
 	Datum		value;
@@ -142,12 +142,12 @@ change_stage(const TableChange *change, TupleTableSlot *slot, TupleTableSlot *pl
 	value = slot_getattr(slot, change->columns[QLOG_TABLE_ID], &null);
 	if (null)
 		return false;
-	memcpy(message.id, DatumGetUUIDP(value)->data, QC_ID_SIZE);
 	loc.partition = (uint64) DatumGetTransactionId(change_junk(change, plan_slot, JUNK_PARTITION_HIGH)) << 32 |
 		DatumGetTransactionId(change_junk(change, plan_slot, JUNK_PARTITION_LOW));
 	loc.position = (uint64) ItemPointerGetBlockNumberNoCheck(position) << 16 | ItemPointerGetOffsetNumberNoCheck(position);
 	loc.location.log = queue.log;
-	return qlog_finish_stage(&queue, name, loc.partition == 0 ? NULL : &loc, &message, group, due);
+	return qlog_finish_stage(&queue, name, &loc, DatumGetUUIDP(value)->data,
+							 dedup != InvalidAttrNumber && !slot_attisnull(slot, dedup), group, due);
 }
 
 /* The slot gets the old row, which RETURNING shows. */

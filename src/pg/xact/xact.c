@@ -425,6 +425,7 @@ xact_pre_commit(void)
 	qlog_xact_steps.prepare();
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
+	qlog_parts_exclude_purges_before_dedup();
 	qlog_dedup_claim();
 
 	/*

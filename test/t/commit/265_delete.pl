@@ -17,6 +17,7 @@ sub push_one { my ($queue, $more) = @_; return $node->sql("select queue_push('$q
 sub delete_sql { my ($queue, @ids) = @_; return "select count(*) from queue_delete('$queue', '{" . join(',', @ids) . "}')" }
 sub later_sql { my ($queue, @ids) = @_; return "select count(*) from queue_reschedule('$queue', '{" . join(',', @ids) . "}', now() + '1 h')" }
 sub counts { return $_[0]->sql("select ready, leased, delayed, dead from qlog_stat_queues where queue = '$_[1]'") }
+sub rows { return $_[0]->sql("select count(*) from qlog_messages where queue = '$_[1]'") }
 sub commit_error { return $_[0]->query('commit')->{error} // 'none' }
 
 # Runs the code while a session stands at a point of its commit.
@@ -57,7 +58,60 @@ $node->sql("select queue_reject(lease_id) from queue_pop('r')");
 is(commit_error($one) . ' ' . counts($node, 'r'), 'none 0|0|1|0', 'a reschedule follows one into the dead letters');
 $node->sql(delete_sql('r', $id));
 
+$node->sql("select queue_create('g'), queue_subscribe('g', 'slow')");
+$id = push_one('g');
+$one->value('begin; insert into t values (5); ' . delete_sql('g', $id));
+$node->sql("select count(*) from queue_pop('g', auto_ack => true)");
+is(commit_error($one), '40001', 'an ack of one group fails a delete, although another group still has the message');
+$node->sql(delete_sql('g', $id));
+
+$id = push_one('g');
+$one->value('begin; insert into t values (6); ' . delete_sql('g', $id));
+$node->sql("select queue_reject(lease_id) from queue_pop('g')");
+is(commit_error($one) . ' ' . rows($node, 'g'), 'none 0', 'a reject does not');
+
+$id = push_one('g');
+$node->sql("select queue_reject(lease_id) from queue_pop('g')");
+$two->value("begin; select queue_redrive('g')");
+$one->send_query(delete_sql('g', $id));
+$node->poll_sql('select count(*) = 1 from pg_locks where not granted');
+$two->query('commit');
+is($one->result->{rows}[0][0] . ' ' . rows($node, 'g'), '1 0', 'a delete follows a letter that is redriven while it waits');
+
 # ---- Others meet the claim
+
+$node->sql("select queue_create('k')");
+$id = push_one('r');
+during('finish-after-claims', delete_sql('r', $id) . "; select queue_push('k', '1', dedup_id => 'k')", sub {
+	$one->send_query("select queue_push('k', '2', dedup_id => 'k'), queue_purge('g')");
+	$node->poll_sql('select count(*) = 1 from pg_locks where not granted');
+});
+is(($one->result->{error} // 'none') . ' ' . rows($node, 'k'), 'none 1', 'a delete and a purge that push one dedup id both commit');
+
+$id = push_one('r', "delay => '1 h'");
+during('finish-after-claims', later_sql('r', $id), sub {
+	$one->send_query("select queue_cancel_delayed('r')");
+	$node->poll_wait_event('transactionid');
+});
+is($one->result->{rows}[0][0] . ' ' . counts($node, 'r'), '1 0|0|0|0', 'queue_cancel_delayed waits for a claim');
+
+# The second message is due after the claimed one, and the third, in another partition, shows that both are due.
+$id = push_one('order', "'p', delay => '1 s'");
+during('finish-after-claims', later_sql('order', $id), sub {
+	my $claimed = $node->sql("select count(*) from qlog_delayed_messages where queue = 'order'");
+
+	$node->sql("select queue_push('order', '2', 'p', delay => '1 s'), queue_push('order', '3', 'q', delay => '1100 ms')");
+	$node->poll_sql("select count(*) = 1 from qlog_messages where queue = 'order' and partition = 'q' and state = 'ready'");
+	is($node->sql("select state from qlog_messages where queue = 'order' and payload::text = '2'"),
+		$claimed ? 'delayed' : 'ready', 'a delayed message does not overtake a claimed one');
+});
+$node->poll_sql("select ready = 2 and delayed = 1 from qlog_stat_queues where queue = 'order'");
+
+$node->sql("select count(*) from queue_push_batch('twice', array_fill('1'::text, '{3000}'))");
+during('commit-event-before-settle', "update qlog_messages set visible_at = now() + '1 h' where queue = 'twice'", sub {
+	QlogLine::replayed($standby, $node);
+	is(rows($standby, 'twice'), 3000, 'a standby without the decisions shows no rescheduled message twice');
+});
 
 $id = push_one('r');
 during('commit-event-before-settle', later_sql('r', $id), sub {
@@ -137,8 +191,13 @@ $standby->stop;
 
 $node = QlogNode->started('small', conf => ["qlog.state_memory = '4MB'"]);
 $node->sql("select queue_create('full')");
+$node->sql("select count(*) from queue_push_batch('full', array_fill('1'::text, '{8000}'))");
 1 until $node->sqlstate("select count(queue_push('full', '1', delay => '1 h')) from generate_series(1, 2000)");
 is($node->sqlstate("select count(queue_push('full', '1', delay => '1 h')) from generate_series(1, 2000)"), '53200', 'delayed messages fill the memory');
+is($node->sqlstate("update qlog_messages set visible_at = now() + '1 h' where state = 'ready' and position < 4000"), '53200', 'rescheduling adds no more');
+is($node->sql("select ready from qlog_stat_queues where queue = 'full'"), 8000, 'and leaves the messages ready');
+1 until $node->sqlstate("select count(queue_push('full', '1', delay => '1 h')) from generate_series(1, 200)");
+is($node->sqlstate("delete from qlog_messages where state = 'ready' and position % 2 = 1"), '53200', 'nor does a delete that leaves many gaps');
 is($node->sql("select count(*) from queue_delete('full', array(select message_id from qlog_delayed_messages limit 100))"), 100, 'a delete still works');
 $node->stop;
 done_testing();

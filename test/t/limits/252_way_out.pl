@@ -1,5 +1,5 @@
 # Every call that empties a queue works while the state memory is as full as it gets: several queues have taken their
-# shares one after the other, and new queues have taken the rest. A refused call leaves nothing behind.
+# shares one after the other, and small queues have taken the rest. A refused call leaves nothing behind.
 
 use strict;
 use warnings;
@@ -8,22 +8,37 @@ use QlogBadDay;
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('full',
-	conf => [ "qlog.state_memory = '4MB'", "qlog.index_memory = '1MB'", 'qlog.shards = 4', "qlog.retention_naptime = '100ms'" ]);
-my $fillers = 0;
+my @conf = ("qlog.state_memory = '4MB'", "qlog.index_memory = '1MB'", 'qlog.shards = 4', "qlog.retention_naptime = '100ms'");
+my $node = QlogNode->started('flood', conf => \@conf);
 
-# Take whatever room there is, down to the last new queue.
+sub create_queues { return $node->sqlstate("do \$\$ begin for i in $_[0] .. $_[1] loop perform queue_create('f' || i); if i % 20 = 0 then commit; end if; end loop; end \$\$") }
+
+# A flood of queues or groups stops while the existing queues can still work.
+$node->sql(q{select count(queue_push('calm', '1')) from generate_series(1, 200)});
+is(create_queues(1, 10000), '53200', 'a flood of queues is stopped');
+is($node->sqlstate(q{select queue_subscribe('calm', 'late')}), '53200', 'and so are new groups');
+is($node->sql(q{select count(*) from queue_pop('calm', 200)}), 200, 'an existing queue still gets a full batch');
+is($node->sqlstate(q{select queue_seek('calm', '', to_end => true)}), undef, 'and can seek');
+$node->stop;
+
+$node = QlogNode->started('full', conf => \@conf);
+is(create_queues(1, 1500), undef, 'small queues are created');
+$node->sql('create sequence filler');
+
+# Any queue may delay a few messages, whatever its share.
+my $fill = q{do $$ declare q text; begin loop q := 'f' || nextval('filler'); exit when currval('filler') > 1500;
+	perform queue_push(q, '1', delay => '1 day') from generate_series(1, 5); commit; end loop; end $$};
+
+# Take whatever room there is.
 sub fill_up
 {
 	my $made;
 
 	do
 	{
-		$made = $node->sql('select count(*) from qlog_queues, qlog_checkpoint()');
-		$fillers++;
-		is($node->sqlstate("do \$\$ begin for i in 1 .. 10000 loop perform queue_create('f$fillers-' || i); commit; end loop; end \$\$"),
-			'53200', 'no further queue fits');
-	} until ($made == $node->sql('select count(*) from qlog_queues'));
+		$made = held('side_item');
+		is($node->sqlstate($fill), '53200', 'no further message fits');
+	} until ($made == held('side_item'));
 	return;
 }
 
@@ -76,7 +91,7 @@ foreach (@ways)
 	my ($name, $sql, $expected) = @$_;
 
 	is(eval { $node->sql($sql) } // $@, $expected, $name);
-	$node->sqlstate("do \$\$ begin for i in 1 .. 10000 loop perform queue_create('$name ' || i); commit; end loop; end \$\$");
+	$node->sqlstate($fill);
 }
 
 $node->sql(q{select queue_drop('hog1')});
