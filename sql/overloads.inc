@@ -59,11 +59,12 @@ BEGIN
     WHERE (classid, objid, deptype) = ('pg_type'::regclass, (schema || '.qlog_queue')::regtype, 'e');
 
     -- A released routine gains arguments through a longer one named NAME_1_1, which its overload then calls instead.
+    -- The longer one must check EXECUTE on the released one, or it would be a way around a REVOKE.
     FOR routine IN
         WITH member AS (
             SELECT p.* FROM pg_depend d JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid)
             WHERE d.refobjid = extension AND d.deptype = 'e' AND p.pronamespace = schema::regnamespace AND p.proname ~ '^queue_')
-        SELECT m.oid, m.proname, m.prokind, m.proowner, m.proacl, coalesce(longer.oid, m.oid) AS target
+        SELECT m.oid, m.proname, m.prokind, coalesce(longer.oid, m.oid) AS target
         FROM member m
         LEFT JOIN member longer ON longer.proname = m.proname || '_1_1'
                                AND starts_with(oidvectortypes(longer.proargtypes), oidvectortypes(m.proargtypes) || ',')
@@ -112,15 +113,6 @@ BEGIN
         EXECUTE format('COMMENT ON ROUTINE %s.%I(%s) IS %L', schema, routine.proname, form.types,
                        CASE WHEN routine.target = routine.oid THEN 'Overload: converts' ELSE 'This longer form converts' END
                        || format(' its arguments and calls %s, which needs the privilege EXECUTE too.', form.callee));
-
-        -- The longer routine must be no way around a REVOKE. GRANT would record a user's privileges as the extension's own.
-        IF routine.target <> routine.oid AND routine.proacl IS NOT NULL THEN
-            UPDATE pg_proc SET proowner = routine.proowner, proacl = routine.proacl WHERE oid = routine.target;
-            DELETE FROM pg_shdepend USING pg_database db
-            WHERE (dbid, datname, classid, objid) = (db.oid, current_database(), 'pg_proc'::regclass, routine.target);
-            INSERT INTO pg_shdepend SELECT dbid, classid, routine.target, 0, refclassid, refobjid, deptype FROM pg_shdepend, pg_database db
-            WHERE (dbid, datname, classid, objid) = (db.oid, current_database(), 'pg_proc'::regclass, routine.oid);
-        END IF;
     END LOOP;
     PERFORM set_config('search_path', script_path, true);
 END $overloads$;

@@ -258,6 +258,8 @@ CREATE FUNCTION qlog_limits(OUT resource text, OUT queue text, OUT used bigint, 
                             OUT last_removal timestamptz) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_limits' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 400;
 COMMENT ON FUNCTION qlog_limits() IS 'Rows of the view qlog_limits.';
+-- Default privileges must not take this function from the readers of qlog_metrics.
+GRANT EXECUTE ON FUNCTION qlog_limits() TO PUBLIC;
 CREATE VIEW qlog_limits AS SELECT * FROM qlog_limits();
 COMMENT ON VIEW qlog_limits IS
 'Shows how close each resource is to slowing or refusing calls, or to removing unread
@@ -441,12 +443,9 @@ The current role needs the privilege push to add rows, and pop to read them.';
 
 ---- Arguments and frameworks
 
--- A table that is created in pg_catalog has no replica identity. Naming the index makes pg_upgrade keep it too.
-ALTER TABLE qlog_dumped_queues REPLICA IDENTITY USING INDEX qlog_dumped_queues_pkey;
-
 @include overloads.inc
 
--- The overloads of the pops, which add per_partition.
+-- The overloads of the pops, which add per_partition. They check EXECUTE on the released forms when they are called.
 
 CREATE FUNCTION queue_pop(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,
                           wait qlog_interval DEFAULT NULL, lease qlog_interval DEFAULT NULL, auto_ack boolean DEFAULT false,
@@ -502,27 +501,3 @@ AS 'MODULE_PATHNAME', 'queue_next_several' LANGUAGE C;
 COMMENT ON PROCEDURE queue_next(qlog_queue_list, bigint, bigint, text, qlog_key, qlog_interval, qlog_interval, bigint, bigint, qlog_flag, bigint, json, bigint) IS
 'Overload: converts its arguments.
 It takes per_partition by name.';
-
--- These forms must be no way around a REVOKE, so each gets the owner and the privileges of the released one.
-DO $privileges$
-DECLARE
-    script_path text := pg_catalog.current_setting('search_path');
-    item record;
-BEGIN
-    SET LOCAL search_path = pg_catalog, pg_temp;
-    FOR item IN
-        WITH member AS (
-            SELECT p.* FROM pg_extension e JOIN pg_depend d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
-            JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid) WHERE e.extname = 'qlog')
-        SELECT longer.oid, released.oid AS source, released.proowner, released.proacl, db.oid AS database
-        FROM member longer JOIN member released USING (proname), pg_database db
-        WHERE 'per_partition' = ANY (longer.proargnames) AND released.proacl IS NOT NULL AND datname = current_database()
-          AND (longer.proargnames[1], released.proargnames[1]) IN (('queue_name', 'queue'), ('queue_names', 'queues'))
-    LOOP
-        UPDATE pg_proc SET proowner = item.proowner, proacl = item.proacl WHERE oid = item.oid;
-        DELETE FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.oid);
-        INSERT INTO pg_shdepend SELECT dbid, classid, item.oid, 0, refclassid, refobjid, deptype
-        FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.source);
-    END LOOP;
-    PERFORM set_config('search_path', script_path, true);
-END $privileges$;

@@ -1,6 +1,15 @@
 -- qlog_router 1.0 to 1.1. CREATE EXTENSION runs qlog_router--1.0.sql and then this script.
 \echo Use "ALTER EXTENSION qlog_router UPDATE" to load this file. \quit
 
+-- A longer form needs EXECUTE on the released one, since a REVOKE in an older dump or migration names only that.
+CREATE FUNCTION qlog_router.check_execute(released regprocedure) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	IF NOT has_function_privilege(released, 'EXECUTE') THEN
+		RAISE insufficient_privilege USING MESSAGE = (
+			SELECT format('permission denied for %s %s', CASE prokind WHEN 'p' THEN 'procedure' ELSE 'function' END, proname)
+			FROM pg_proc WHERE oid = released);
+	END IF;
+END $$;
+
 CREATE FUNCTION qlog_router.queue_redrive_1_1(int[], text, text, int, uuid[], text, boolean) RETURNS SETOF bigint LANGUAGE plproxy ROWS 10
 AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_redrive_1_1($2, $3, $4, $5, $6, $7); $$;
 
@@ -12,6 +21,7 @@ DECLARE
 	node int;
 	moved bigint := 0;
 BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_redrive(text, text, int, uuid[], text)');
 	FOREACH node IN ARRAY qlog_router.common_nodes(queue, to_queue) LOOP
 		moved := moved + CASE WHEN only_group
 			THEN (SELECT qlog_router.queue_redrive_1_1(ARRAY[node], queue, consumer_group, (batch - moved)::int, message_ids, to_queue, true))
@@ -44,12 +54,15 @@ CREATE FUNCTION queue_pop(queue_name qlog_queue, batch bigint DEFAULT 1, consume
 RETURNS SETOF qlog_router.delivery LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	queue text := queue_name::text;
-	nodes int[] := ARRAY(SELECT n FROM unnest(qlog_router.nodes_of(queue, partition::text)) AS n ORDER BY random());
+	nodes int[];
 	remaining interval := coalesce(wait, '0');
-	turn interval := CASE WHEN cardinality(nodes) = 1 THEN remaining ELSE least(remaining, '0') END;
+	turn interval;
 	node int;
 	delivery qlog_router.delivery;
 BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_pop(text, int, text, text, interval, interval, boolean, int, bigint)');
+	nodes := ARRAY(SELECT n FROM unnest(qlog_router.nodes_of(queue, partition::text)) AS n ORDER BY random());
+	turn := CASE WHEN cardinality(nodes) = 1 THEN remaining ELSE least(remaining, '0') END;
 	LOOP
 		FOREACH node IN ARRAY nodes LOOP
 			turn := least(turn, remaining);
@@ -79,11 +92,13 @@ CREATE FUNCTION queue_pop(queue_names qlog_queue_list, batch bigint DEFAULT 1, c
 RETURNS SETOF qlog_router.queue_delivery LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	queues text[] := queue_names::text::text[];
-	nodes int[] := ARRAY(SELECT DISTINCT unnest(qlog_router.nodes_of(q, partition::text)) FROM unnest(queues) AS q);
+	nodes int[];
 	remaining interval := coalesce(wait, '0');
 	queue text;
 	delivery qlog_router.queue_delivery;
 BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_pop(text[], int, text, text, interval, interval, boolean, int, bigint, boolean)');
+	nodes := ARRAY(SELECT DISTINCT unnest(qlog_router.nodes_of(q, partition::text)) FROM unnest(queues) AS q);
 	IF cardinality(nodes) <= 1 THEN
 		FOR delivery IN SELECT * FROM qlog_router.queue_pop(qlog_router.sole_node(nodes),
 			queues, batch, consumer_group, partition::text, wait, lease, auto_ack, max_partitions, max_bytes, fair, per_partition)
@@ -115,6 +130,7 @@ CREATE FUNCTION queue_pop_json(queue_name qlog_queue, batch bigint DEFAULT 1, co
                                max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
                                by_name anyenum DEFAULT NULL::qlog_by_name, per_partition bigint DEFAULT NULL)
 RETURNS SETOF qlog_router.batch LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_pop_json(text, int, text, text, interval, interval, boolean, int, bigint)');
 	RETURN QUERY SELECT min(m.lease_id), min(m.leased_until), json_agg(qlog_router.element(m, NULL))
 	FROM @extschema@.queue_pop(queue_name, batch, consumer_group, partition, wait, lease, auto_ack, max_partitions, max_bytes,
 			per_partition => per_partition) AS m HAVING count(*) > 0;
@@ -128,6 +144,7 @@ CREATE FUNCTION queue_pop_json(queue_names qlog_queue_list, batch bigint DEFAULT
                                max_partitions bigint DEFAULT NULL, max_bytes bigint DEFAULT NULL,
                                fair qlog_flag DEFAULT false, per_partition bigint DEFAULT NULL)
 RETURNS SETOF qlog_router.batch LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_pop_json(text[], int, text, text, interval, interval, boolean, int, bigint, boolean)');
 	RETURN QUERY SELECT min(m.lease_id), min(m.leased_until), json_agg(qlog_router.element(m, m.queue))
 	FROM @extschema@.queue_pop(queue_names, batch, consumer_group, partition, wait, lease, auto_ack, max_partitions, max_bytes, fair,
 			per_partition => per_partition) AS m HAVING count(*) > 0;
@@ -145,6 +162,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
 	remaining interval := coalesce(wait, '30 s');
 BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_next(text, bigint, int, text, text, interval, interval, int, bigint, bigint, json)');
 	COMMIT;
 	acked := CASE WHEN lease_id IS NULL THEN 0 ELSE @extschema@.queue_ack(lease_id, NULL::uuid[], false) END;
 	LOOP
@@ -169,6 +187,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
 	remaining interval := coalesce(wait, '30 s');
 BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_next(text[], bigint, int, text, text, interval, interval, int, bigint, boolean, bigint, json)');
 	COMMIT;
 	acked := CASE WHEN lease_id IS NULL THEN 0 ELSE @extschema@.queue_ack(lease_id, NULL::uuid[], false) END;
 	LOOP
@@ -184,27 +203,3 @@ END $$;
 COMMENT ON PROCEDURE queue_next(qlog_queue_list, bigint, bigint, text, qlog_key, interval, interval, bigint, bigint, qlog_flag, bigint, json, bigint) IS
 'Overload: converts its arguments.
 It takes per_partition by name.';
-
--- These forms must be no way around a REVOKE, so each gets the owner and the privileges of the released one.
-DO $privileges$
-DECLARE
-    script_path text := pg_catalog.current_setting('search_path');
-    item record;
-BEGIN
-    SET LOCAL search_path = pg_catalog, pg_temp;
-    FOR item IN
-        WITH member AS (
-            SELECT p.* FROM pg_extension e JOIN pg_depend d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
-            JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid) WHERE e.extname = 'qlog_router')
-        SELECT longer.oid, released.oid AS source, released.proowner, released.proacl, db.oid AS database
-        FROM member longer JOIN member released USING (proname), pg_database db
-        WHERE 'per_partition' = ANY (longer.proargnames) AND released.proacl IS NOT NULL AND datname = current_database()
-          AND (longer.proargnames[1], released.proargnames[1]) IN (('queue_name', 'queue'), ('queue_names', 'queues'))
-    LOOP
-        UPDATE pg_proc SET proowner = item.proowner, proacl = item.proacl WHERE oid = item.oid;
-        DELETE FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.oid);
-        INSERT INTO pg_shdepend SELECT dbid, classid, item.oid, 0, refclassid, refobjid, deptype
-        FROM pg_shdepend WHERE (dbid, classid, objid) = (item.database, 'pg_proc'::regclass, item.source);
-    END LOOP;
-    PERFORM set_config('search_path', script_path, true);
-END $privileges$;

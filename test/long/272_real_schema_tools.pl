@@ -1,4 +1,4 @@
-# Real schema tools do the same in a database with qlog, installed as the README shows, as in one without.
+# Real schema tools do the same in a database with qlog, installed as doc/howto/frameworks.md shows, as in one without.
 # Needs: ruby-activerecord ruby-pg ruby-database-cleaner python3-alembic python3-psycopg2
 # Needs from npm: pg@8 drizzle-kit@0.31 drizzle-orm@0.44 typeorm@0.3 reflect-metadata
 
@@ -8,9 +8,10 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPage;
 use Test::More;
 
-my ($install) = slurp_file("$ENV{TEST_INPUTS}/README.md") =~ /^(CREATE EXTENSION qlog.*;)$/m or die 'the README installs nothing';
+my $install = (page_blocks('doc/howto/frameworks.md', 'sql'))[0]{code};
 my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $rails = q{require 'active_record'; ActiveRecord::Migration.verbose = false;
@@ -62,12 +63,12 @@ $node->sql('create role app login');
 foreach my $tool (@tools)
 {
 	my ($name, $worked, @command) = @$tool;
-	my $queue = q{select queue_push('mail', '1');};
+	my $queue = q{set search_path = public, qlog; select queue_push('mail', '1');};
 	my $expected = outcome('bare', '', @command);
 
 	like($expected, $worked, "$name works without qlog");
 	is(outcome('app', "$install $queue", @command), $expected, "$name does the same with it");
-	is($node->safe_psql('app', q{select payload from queue_peek('mail')}), 1, "$name leaves the message alone");
+	is($node->safe_psql('app', q{select payload from qlog.queue_peek('mail')}), 1, "$name leaves the message alone");
 	isnt(outcome('plain', "create extension qlog; $queue", @command), $expected, "$name notices an installation in public");
 }
 
@@ -81,11 +82,11 @@ like(outcome('loaded', '', 'ruby', '-e', "$rails load 'schema.rb'; $dump puts Fi
 # The trap of the query cache, and both remedies.
 like(outcome('app', '', 'ruby', '-e', $rails . q{db = ActiveRecord::Base.connection
 	db.cache do
-		2.times { db.select_value("select queue_push('cached', '1')") }
-		2.times { db.execute("select queue_push('executed', '1')") }
-		2.times { db.uncached { db.select_value("select queue_push('uncached', '1')") } }
+		2.times { db.select_value("select qlog.queue_push('cached', '1')") }
+		2.times { db.execute("select qlog.queue_push('executed', '1')") }
+		2.times { db.uncached { db.select_value("select qlog.queue_push('uncached', '1')") } }
 	end
-	puts db.select_values("select depth from qlog_stat_queues order by queue").join(' ')}), qr/^1 2 2$/m, 'the query cache swallows a push');
+	puts db.select_values("select depth from qlog.qlog_stat_queues order by queue").join(' ')}), qr/^1 2 2$/m, 'the query cache swallows a push');
 $node->stop;
 
 done_testing();

@@ -14,7 +14,6 @@
 #include "miscadmin.h"
 #include "tcop/utility.h"
 #include "utils/acl.h"
-#include "utils/guc.h"
 
 #include "pg/catalog/alter.h"
 #include "pg/catalog/extension.h"
@@ -140,15 +139,12 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		IsA(planned->utilityStmt, ReassignOwnedStmt);
 	bool		script = owned_may_run_script(planned->utilityStmt);
 	Node	   *ddl = qlog_row_trigger_concerns(planned->utilityStmt) ? copyObjectImpl(planned->utilityStmt) : NULL;
-	int			nest_level = script ? qlog_extension_allow_catalog(planned->utilityStmt) : 0;
 
 	if (IsA(planned->utilityStmt, TransactionStmt) &&
 		((const TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_ROLLBACK)
 		qlog_xact_leases_ending();
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
-	if (nest_level > 0)
-		AtEOXact_GUC(true, nest_level);
 	if (script)
 		qlog_extension_check_calls();
 	if (ddl != NULL)

@@ -27,6 +27,7 @@
 #include "pg/message/redrive_room.h"
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
+#include "pg/sql/longer_form.h"
 #include "pg/trace/capture.h"
 
 /* Arguments. */
@@ -382,6 +383,8 @@ queue_redrive(PG_FUNCTION_ARGS)
 	Removal		removal = {0};
 	QlogDeadWalk *walk;
 
+	if (PG_NARGS() > ARG_ONLY_GROUP)
+		qlog_longer_form_check(fcinfo, "queue_redrive", false);
 	if (batch < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
 	dead_begin_removal(fcinfo, "queue_redrive()", ARG_REDRIVE_IDS, &removal);

@@ -33,6 +33,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/wait.h"
+#include "pg/sql/longer_form.h"
 #include "pg/sql/procedure.h"
 #include "pg/trace/capture.h"
 
@@ -84,6 +85,7 @@ typedef enum PopForm
 } PopForm;
 
 static const char *const form_names[] = {"queue_pop()", "queue_pop_json()", "queue_next()"};
+static const char *const routine_names[] = {"queue_pop", "queue_pop_json", "queue_next"};
 
 /* One call of any form. */
 typedef struct PopCall
@@ -437,6 +439,8 @@ pop_begin(FunctionCallInfo fcinfo, PopCall *call)
 	qlog_enter(form_names[call->form]);
 	qlog_require(fcinfo, ARG_QUEUE, call->several ? "queues" : "queue");
 	pop_arguments(fcinfo, call);
+	if (call->longer)
+		qlog_longer_form_check(fcinfo, routine_names[call->form], call->several);
 
 	/* A qlog_queue_list holds the text of an array. */
 	if (call->longer && call->several)

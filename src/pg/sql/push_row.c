@@ -16,6 +16,7 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
+#include "pg/base/compat.h"
 #include "pg/base/output.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"

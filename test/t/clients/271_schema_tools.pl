@@ -1,4 +1,4 @@
-# Installed as the README shows, qlog is out of the way of schema tools, and moves with dumps, subscriptions and pg_upgrade.
+# Installed as doc/howto/frameworks.md shows, qlog is out of the way of schema tools, and moves with dumps, subscriptions and pg_upgrade.
 # The queries are those of the tools that test/long/272_real_schema_tools.pl runs, without the parts that choose no objects.
 
 use strict;
@@ -6,11 +6,13 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPage;
 use QlogStored;
 use Test::More;
 
-my ($install) = slurp_file("$ENV{TEST_INPUTS}/README.md") =~ /^(CREATE EXTENSION qlog.*;)$/m or die 'the README installs nothing';
+my $install = (page_blocks('doc/howto/frameworks.md', 'sql'))[0]{code};
 my $node = QlogNode->started('main', extension => 0, init => { allows_streaming => 'logical' }, conf => ['fsync = off']);
+$ENV{PGOPTIONS} = '-c search_path=public,qlog';
 my $app = 'create table users (id int primary key); create view names as table users; insert into users values (1);';
 my %listings = (
 	'Active Record' => q{SELECT c.relname FROM pg_class c LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -21,35 +23,33 @@ my %listings = (
 		UNION ALL SELECT tablename FROM "pg_tables" WHERE "schemaname" IN (current_schema()) AND "tablename" NOT IN ('spatial_ref_sys')},
 	'Alembic' => q{SELECT c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'public' AND c.relkind in ('r', 'p')},
 	'Database Cleaner' => q{SELECT schemaname || '.' || tablename FROM pg_tables
-		WHERE tablename !~ '_prt_' AND tablename <> 'schema_migrations' AND schemaname = ANY (current_schemas(false))},
-	'a sweep of all schemas' => q{SELECT table_name FROM information_schema.tables WHERE table_schema NOT IN ('pg_catalog', 'information_schema')});
+		WHERE tablename !~ '_prt_' AND tablename <> 'schema_migrations' AND schemaname = ANY (current_schemas(false))});
 
-sub listed { my ($database, $tool) = @_; return $node->safe_psql($database, "$listings{$tool} ORDER BY 1") }
+# The tools have the default search path.
+sub listed { my ($database, $tool) = @_; return $node->safe_psql($database, "set search_path = \"\$user\", public; $listings{$tool} ORDER BY 1") }
 
 $node->sql('create role owner; ' . join '', map { "create database $_ owner owner;\n" } qw(bare app plain restored subscriber elsewhere));
 $node->safe_psql($_, "set role owner; $app") foreach qw(bare app plain subscriber elsewhere);
-is($node->safe_psql('app', "begin; $install show allow_system_table_mods; commit"), 'off', 'the installation leaves the catalogs protected');
-like(complaints($node, 'bare', "set role owner; $install"), qr/permission denied to create extension/, 'and needs a superuser');
+$node->safe_psql('app', $install);
+like(complaints($node, 'bare', 'create extension qlog schema pg_catalog'), qr/permission denied to create "pg_catalog\./,
+	'pg_catalog is refused, as pg_upgrade transfers none of its tables');
 $node->safe_psql('plain', 'create extension qlog');
 $node->safe_psql($_, q{select queue_create('mail', '{"retry_limit": 9}'), queue_subscribe('mail', 'audit'), queue_push('mail', '1', partition => 7)})
   foreach qw(app plain);
 my $definitions = definitions_of($node, 'app');
-my $waiting = q{set search_path = ''; select partition, payload, depth from queue_peek('mail', 7), qlog_stat_queues};
+my $waiting = q{set search_path = ''; select partition, payload, depth from qlog.queue_peek('mail', 7), qlog.qlog_stat_queues};
 
 foreach my $tool (sort keys %listings)
 {
 	is(listed('app', $tool), listed('bare', $tool), "$tool finds what it would without qlog");
 	like(listed('plain', $tool), qr/qlog_/, 'but finds an installation in public');
 }
-is($node->safe_psql('app', $waiting), '7|1|1', 'calls need no search path');
-$node->safe_psql('plain', 'alter extension qlog set schema pg_catalog');
+is($node->safe_psql('app', $waiting), '7|1|1', 'qualified calls need no search path');
+$node->safe_psql('plain', 'create schema qlog; alter extension qlog set schema qlog');
 is(listed('plain', 'Active Record'), listed('bare', 'Active Record'), 'nothing is left there after a move');
 is($node->safe_psql('plain', $waiting), '7|1|1', 'and the messages are there');
 $node->safe_psql('plain', 'set role owner; drop schema public cascade; create schema public');
 is($node->safe_psql('plain', $waiting), '7|1|1', 'also after the schema public was dropped');
-$node->safe_psql('plain', 'alter extension qlog set schema public; select public.queue_purge($$mail$$, 7); drop extension qlog');
-$node->safe_psql('plain', q{create extension qlog schema pg_catalog version '1.0'; alter extension qlog update; drop extension qlog});
-is($node->safe_psql('plain', q{select count(*) from pg_class where relname ~ '^qlog'}), 0, 'it can move back, be updated and be dropped');
 
 # A dump has the definitions, and the objects and privileges that depend on ours.
 $node->safe_psql('app', q{create view next as select payload from queue_peek('mail', 7); grant select on qlog_stat_log to owner});
@@ -87,17 +87,38 @@ $standby->stop;
 
 $node->sql("drop database $_") foreach qw(bare plain restored subscriber elsewhere);
 $node->stop;
-my $new = QlogNode->new('new');
-$new->init;
-command_ok([ 'pg_upgrade', '--no-sync', '-b', $node->config_data('--bindir'), '-d', $node->data_dir, '-D', $new->data_dir,
-	'-s', $new->host, '-p', $node->port, '-P', $new->port ], 'pg_upgrade');
+
+# Returns a new cluster, and whether pg_upgrade has filled it.
+sub upgraded
+{
+	my $new = QlogNode->new(shift);
+
+	$new->init;
+	return ($new, run_log([ 'pg_upgrade', '--no-sync', '-b', $node->config_data('--bindir'), '-d', $node->data_dir, '-D', $new->data_dir,
+		'-s', $new->host, '-p', $node->port, '-P', $new->port ]));
+}
+my ($new, $worked) = upgraded('new');
+ok($worked, 'pg_upgrade');
+$new->start;
+is($new->safe_psql('app', 'select queue from qlog_dumped_queues'), 'mail', 'it transfers the definitions');
+like(complaints($new, 'app', q{select queue_push('mail', '2')}), qr/ERROR:  the queues of this database were left behind/,
+	'so without the directory a push is refused');
+$new->stop;
 system_or_bail('rm', '-rf', $new->qlog_dir);
 system_or_bail('cp', '-a', $node->qlog_dir, $new->qlog_dir);
 $new->start;
 $new->safe_psql('app', 'select qlog_adopt(dry_run => false)');
 is(definitions_of($new, 'app'), $definitions, 'the upgraded cluster has the queues');
-is($new->safe_psql('app', 'table next; show allow_system_table_mods'), "1\noff", 'and their messages');
-is($new->safe_psql('app', q{select pg_get_replica_identity_index('qlog_dumped_queues')}), 'qlog_dumped_queues_pkey', 'and can publish them');
+is($new->safe_psql('app', 'table next'), 1, 'and their messages');
 $new->stop;
+
+# PostgreSQL lets an extension move to pg_catalog. An upgrade must then fail rather than lose the definitions.
+$node->start;
+$node->safe_psql('app', 'alter extension qlog set schema pg_catalog');
+$node->stop;
+($new, $worked) = upgraded('refused');
+ok(!$worked, 'pg_upgrade fails after a move to pg_catalog');
+like(join('', map { slurp_file($_) } glob $new->data_dir . '/pg_upgrade_output.d/*/log/pg_upgrade_dump_*.log'),
+	qr/permission denied to create "pg_catalog\.qlog_/, 'for that reason');
 
 done_testing();

@@ -10,15 +10,15 @@ use QlogStored;
 use Test::More;
 
 my $page = 'doc/howto/testing.md';
-my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
+my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', "search_path = 'public, qlog'" ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my ($dump) = page_blocks($page, 'sh');
 
 @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
-foreach my $schema (qw(pg_catalog public))
+foreach my $schema (qw(qlog public))
 {
 	$node->sql('create database app_test; create database built');
-	$node->safe_psql('app_test', "create extension qlog schema $schema");
+	$node->safe_psql('app_test', "create schema if not exists $schema; create extension qlog schema $schema");
 	page_sql_ok($node, 'app_test', $page);
 	$node->safe_psql('app_test', q{select queue_subscribe('mail', 'audit')});
 	command_ok([ 'sh', '-ec', "cd '$dir'\n$dump->{code}" ], "$schema: $dump->{place} runs");
