@@ -122,7 +122,7 @@ sub _json
 	my ($self, $type, $name, $hostile) = @_;
 
 	return pick($mark, qq<{"$mark": >, qq{["$mark" 1]}, '[' x 100000) if $hostile && $type !~ /^json/ && rand() < 0.3;
-	return pick(qq{["$mark\\u0000"]}, qq{[{"$mark": "\\ud800"}]}) if $hostile && $type ne 'jsonb' && rand() < 0.2;
+	return pick(qq{["$mark\\u0000"]}, qq{[{"payload": "$mark\\ud800"}]}) if $hostile && $type ne 'jsonb' && rand() < 0.2;
 	return _any_json() if $hostile && rand() < 0.4;
 	return '[' . join(',', map { $self->_operation($hostile) } 0 .. rand 2) . ']' if $name eq 'operation';
 	return $hostile ? '{"' . pick(@{ $self->{options} }) . '": ' . _any_json() . '}' : '{}' if $name !~ /^(payload|header)/;

@@ -7,7 +7,7 @@
  * entry is sequenced only if the notes are still true. So after a crash or the exit of a process,
  * a message is either still to be moved or a dead letter, never both or neither.
  *
- * pg/worker/exhausted.c and pg/message/give_back.c move messages this way. pg/sql/ack.c and pg/sql/dead.c
+ * pg/worker/exhausted.c and pg/message/nack.c move messages this way. pg/sql/ack.c and pg/sql/dead.c
  * use the helpers for single letters.
  */
 #ifndef QLOG_MESSAGE_DEAD_LETTER_H

@@ -1,6 +1,6 @@
 /*
  * nack.c
- *		queue_nack, queue_release and queue_renew (pg/message/give_back.h).
+ *		queue_nack, queue_release and queue_renew (pg/message/nack.h).
  */
 #include "postgres.h"
 
@@ -9,7 +9,7 @@
 
 #include "pg/base/args.h"
 #include "pg/base/times.h"
-#include "pg/message/give_back.h"
+#include "pg/message/nack.h"
 #include "pg/shared/gate.h"
 
 /* Arguments. */

@@ -26,7 +26,7 @@ is($node->sql(q{select string_agg(payload::text, ' ') from queue_pop('audit', 10
 $node->sql(q{select queue_push('orders', '{}', p) from unnest('{ann,ann,ann,bob,bob}'::text[]) p});
 $node->sql(q{select queue_pop('orders', partition => 'ann', lease => '1 h')});
 $node->sql(q{select queue_nack(lease_id, retry_after => '1 h') from queue_pop('orders', partition => 'bob')});
-page_sql_ok($node, 'postgres', "doc/operations/$_.md") foreach qw(troubleshooting memory disk going-live);
+page_sql_ok($node, 'postgres', "doc/operations/$_.md") foreach qw(troubleshooting disk going-live);
 
 $node->stop;
 

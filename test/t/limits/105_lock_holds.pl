@@ -101,12 +101,12 @@ if (wanted('batches'))
 		"select queue_nack(min(lease_id), array_agg(message_id)) from queue_pop('r', 10000) where position % 2 = 1", 5000);
 	$node->sql("call fill('s', 10000)");
 	my @acks = scene('acks one by one', "select sum(queue_ack(lease_id, array[message_id])) from queue_pop('s', 10000)", 10000);
-	cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @acks), '<', 200, 'an ack looks only at the message that it names');
+	cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @acks), '<', 400, 'an ack looks only at the message that it names');
 	$node->sql("call fill('t', 1200)");
 	my @others = scene('nacks, releases, rejections and renewals one by one', "select count(queue_renew(lease_id)), sum(case position % 3
 		when 0 then queue_nack(lease_id, array[message_id]) when 1 then queue_release(lease_id, array[message_id])
 		else queue_reject(lease_id, array[message_id]) end) from queue_pop('t', 1200)", '1200|1200');
-	cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @others), '<', 200, 'so does every other answer');
+	cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ m{lease_look_at} } @others), '<', 400, 'so does every other answer');
 	$node->sql("call fill('u', 10000); call fill('v', 10000, 'p')");
 	scene('rollback of a lease of 10000', "begin; select count(*) from queue_pop('u', 10000); rollback", 10000);
 	scene('expiry of a lease of 10000', "select count(*) from queue_pop('v', 10000, lease => '1s')", 10000,

@@ -1,5 +1,5 @@
 /*
- * give_back.c
+ * nack.c
  *		Nacks, releases and renewals: answers that take effect at once.
  *
  * Each is an entry of its own and survives a rollback. The lease is checked again in the hold of
@@ -8,7 +8,7 @@
  *
  * A large nack takes several entries, each with a slice of its messages.
  */
-#include "pg/message/give_back.h"
+#include "pg/message/nack.h"
 
 #include "miscadmin.h"
 

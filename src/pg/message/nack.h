@@ -1,11 +1,11 @@
 /*
- * give_back.h
+ * nack.h
  *		Nacks, releases and renewals. They are logged at once, and no rollback undoes them.
  *
  * Both functions take the state lock, and wait while another transaction commits an answer to the lease.
  */
-#ifndef QLOG_MESSAGE_GIVE_BACK_H
-#define QLOG_MESSAGE_GIVE_BACK_H
+#ifndef QLOG_MESSAGE_NACK_H
+#define QLOG_MESSAGE_NACK_H
 
 #include "pg/message/lease.h"
 
@@ -15,4 +15,4 @@ extern int64 qlog_give_back(const QcNack *nack, bool by_id, Datum ids);
 /* Restart the time of a lease, and set *at to that moment. Returns false if the lease is gone. */
 extern bool qlog_renew(const QlogLease *lease, const QcRenew *renew, int64 *at);
 
-#endif							/* QLOG_MESSAGE_GIVE_BACK_H */
+#endif							/* QLOG_MESSAGE_NACK_H */
