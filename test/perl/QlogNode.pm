@@ -169,6 +169,16 @@ sub poll_wait_event
 		"select count(*) > 0 from pg_stat_activity where wait_event = '$event'");
 }
 
+# Kills one process of the server, and waits until the restart that follows has begun. Until then a query may still reach the old processes.
+sub crash_process
+{
+	my ($self, $pid) = @_;
+	my $mark = -s $self->logfile;
+
+	kill 'KILL', $pid;
+	return $self->wait_until(sub { $self->log_contains('all server processes terminated; reinitializing', $mark) }, 'the restart after a crash');
+}
+
 # settled(BOUND, CODE): repeats a measurement of an idle server, up to five times, until it is at most BOUND. Returns the last one.
 # On a busy machine a process may still be finishing earlier work at first; one that never rests shows every time.
 sub settled

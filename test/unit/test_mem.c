@@ -183,7 +183,7 @@ static void
 test_queues_of_a_release(void)
 {
 	static const QcClass classes[] = {QC_CLASS_GROUP, QC_CLASS_NAME32, QC_CLASS_QUEUE, QC_CLASS_NAME32,
-	QC_CLASS_PARTITION, QC_CLASS_CURSOR, QC_CLASS_LOG};
+		QC_CLASS_PARTITION, QC_CLASS_CURSOR, QC_CLASS_LOG};
 
 	expect_fit(classes, 7, (15 << 20) / 1376);
 	expect_fit(classes, 6, (15 << 20) / 1120);

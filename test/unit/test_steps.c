@@ -72,7 +72,7 @@ test_ordered_redelivery(void)
 	took("nack", PER_MESSAGE * N);
 	CHECK(qc_lease_by_id(m.st, 1) == NULL);
 	CHECK_U64(machine_flight(&m, ORDERED, N - 1)->state, QC_FLIGHT_RETRY);
-	took("looking at a slot", 2 * PER_MESSAGE);	/* one path of a treap may be twice the average */
+	took("looking at a slot", 2 * PER_MESSAGE); /* one path of a treap may be twice the average */
 	machine_push(&m, 1, ORDERED, 10);
 	CHECK_U64(machine_pop(&m, 1, ORDERED, 2, N, true), N);
 	took("second delivery", PER_MESSAGE * N);

@@ -24,7 +24,10 @@ qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several)
 	{
 		Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(&namesakes->members[i]->tuple);
 
-		/* The language tells ours from a user's function of the same name, without a scan of pg_depend. */
+		/*
+		 * The language tells ours from a user's function of the same name, without a scan of
+		 * pg_depend.
+		 */
 		if (routine->pronamespace != schema || routine->prolang != ClanguageId || routine->pronargs == 0 ||
 			routine->proargtypes.values[0] != (several ? TEXTARRAYOID : TEXTOID))
 			continue;

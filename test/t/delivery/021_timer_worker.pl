@@ -61,7 +61,7 @@ is($node->sql("select restarts from qlog_stat_workers where role = 'timer'"), '1
 
 # Killed: the server restarts, leases run anew for their time.
 $node->sql("select queue_renew(lease_id, '2 s') from qlog_leases");
-kill 'KILL', timer_pid();
+$node->crash_process(timer_pid());
 $node->wait_until(
 	sub {
 		my ($rc, $out) = $node->psql('postgres', "select count(*) from qlog_stat_queues");

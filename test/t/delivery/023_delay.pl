@@ -51,7 +51,7 @@ foreach my $point (qw(delay-after-read delay-after-log))
 
 # The worker is killed: the server restarts everything, and nothing is lost.
 $node->sql("select queue_push('q', '8', 'w', deliver_at => clock_timestamp() + interval '1 s')");
-kill 'KILL', $node->sql("select pid from qlog_stat_workers where role = 'timer'");
+$node->crash_process($node->sql("select pid from qlog_stat_workers where role = 'timer'"));
 $node->poll_sql("select count(*) = 1 from queue_peek('q', 'w')");
 pass('delivered after the worker was killed');
 

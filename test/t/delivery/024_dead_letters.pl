@@ -173,7 +173,7 @@ foreach my $point (qw(dying-after-lane dying-after-read after-reserve after-fill
 {
 	$node->sql("select queue_create('worker', '{\"retry_limit\": 0}'); select count(*) from queue_push_batch('worker', (select array_agg(i::text) from generate_series(1, 200) i))");
 	fail_each('worker', 200);
-	kill 'KILL', $node->sql("select pid from qlog_stat_workers where role = 'timer'");
+	$node->crash_process($node->sql("select pid from qlog_stat_workers where role = 'timer'"));
 	await_server();
 	await_dead('worker', 200);
 	is(letters('worker'), '200 200', 'the worker is killed: each is one dead letter');

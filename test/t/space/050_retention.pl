@@ -102,7 +102,7 @@ is(wait_first('open', '', 2), '2', 'decided by the crash, both go');
 
 # The worker is killed and ended: it is started again and goes on.
 $node->sql("select queue_push('q', '1'); select queue_ack(lease_id) from queue_pop('q')");
-kill 'KILL', $node->sql("select pid from qlog_stat_workers where role = 'retention'");
+$node->crash_process($node->sql("select pid from qlog_stat_workers where role = 'retention'"));
 is(wait_first('q', '', 21), '21', 'it goes on after the worker was killed');
 $node->sql("select pg_terminate_backend(pid) from qlog_stat_workers where role = 'retention'");
 $node->sql("select queue_push('q', '1'); select queue_ack(lease_id) from queue_pop('q')");

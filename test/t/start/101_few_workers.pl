@@ -148,9 +148,7 @@ my $timer = $node->sql("select pid from qlog_stat_workers where role = 'timer'")
 $node->sql("select pg_terminate_backend($timer)");
 $node->poll_sql("select pid <> $timer from qlog_stat_workers where role = 'timer' and pid is not null");
 is(processes($node), 4, 'a process that ended comes again');
-$mark = -s $node->logfile;
-kill 'KILL', $node->sql("select pid from qlog_stat_workers where role = 'timer'");
-$node->wait_until(sub { $node->log_contains('all server processes terminated; reinitializing', $mark) }, 'the crash to be noticed');
+$node->crash_process($node->sql("select pid from qlog_stat_workers where role = 'timer'"));
 $node->wait_until(sub { my ($rc, $count) = $node->psql('postgres', 'select count(distinct pid) from qlog_stat_workers where pid is not null'); return $rc == 0 && $count eq '4' }, 'all processes after a crash');
 $node->sql("select queue_drop('q')");
 $node->stop;
