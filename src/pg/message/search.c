@@ -128,8 +128,8 @@ search_file(Search *search, QcIdIndex *index, bool older)
 	uint64		file = index->file;
 	QcIdOffsets found = {0};
 	QcError		err;
-	QcStatus	status;
-	bool		accepted = false;
+	volatile QcStatus status;
+	volatile bool accepted = false;
 
 	qc_error_clear(&err);
 	status = qc_ids_find(index, qlog_files(), file == search->active ? search->tail : QC_IDS_CLOSED, search->id, &found, &err);
