@@ -63,7 +63,7 @@ sim_queue_options(SimWork *work, uint32_t name, bool ordered, int32_t limit)
 	options.set = 1u << QC_OPT_ORDERED | 1u << QC_OPT_RETRY_LIMIT | 1u << QC_OPT_RETRY_DELAY;
 	options.value[QC_OPT_ORDERED] = ordered;
 	options.value[QC_OPT_RETRY_LIMIT] = limit;
-	work->concurrent = sim_chance(work->w, 25);
+	work->concurrent = !work->w->config.ages && sim_chance(work->w, 25);
 	if (work->concurrent)
 	{
 		options.set |= 1u << QC_OPT_PARTITION_CONCURRENCY;
