@@ -56,8 +56,10 @@ ids_record_stands(const QcIdIndex *index, QcFiles *files, uint64_t offset, uint6
 void
 qc_ids_reset(QcIdIndex *index)
 {
+	QcIdIndex	empty = {.log = index->log, .file = index->file};
+
 	free(index->runs);
-	*index = (QcIdIndex) {.log = index->log, .file = index->file};
+	*index = empty;
 }
 
 /* ---- reading a .qids ---- */

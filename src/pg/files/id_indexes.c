@@ -62,6 +62,7 @@ id_indexes_list(IdsOfLog *known, uint64 log, uint64 active)
 	{
 		(void) qc_error_no_memory(&err);
 		qlog_report(ERROR, &err, "could not search a log");
+		pg_unreachable();
 	}
 	for (uint32 i = 0; i < known->n; i++)
 	{

@@ -111,6 +111,7 @@ finish_look(const QlogQueue *queue, const QlogLocation *loc, Standing *standing)
 	QcPartition *partition;
 	QcHolders	found;
 
+	found.n = 0;
 	standing->side = QC_SIDE_NONE;
 	standing->unfinished = standing->unsettled = false;
 	standing->n = 0;
@@ -129,7 +130,7 @@ finish_look(const QlogQueue *queue, const QlogLocation *loc, Standing *standing)
 			standing->n = found.n;
 		}
 	}
-	for (uint32 i = 0; i < standing->n; i++)
+	for (uint32 i = 0; i < found.n; i++)
 	{
 		const QcFlight *flight = found.holders[i].flight;
 
