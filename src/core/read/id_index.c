@@ -56,10 +56,13 @@ ids_record_stands(const QcIdIndex *index, QcFiles *files, uint64_t offset, uint6
 void
 qc_ids_reset(QcIdIndex *index)
 {
-	QcIdIndex	empty = {.log = index->log, .file = index->file};
+	uint64_t	log = index->log;
+	uint64_t	file = index->file;
 
 	free(index->runs);
-	*index = empty;
+	memset(index, 0, sizeof(*index));
+	index->log = log;
+	index->file = file;
 }
 
 /* ---- reading a .qids ---- */
@@ -329,7 +332,7 @@ ids_next_bytes(IdsPass *pass, size_t len, const uint8_t **bytes, QcError *err)
 	QcStatus	status = QC_OK;
 
 	qc_assert(len <= left);
-	if (index->length + len > pass->window_offset + pass->window_len)
+	if (pass->window == NULL || index->length + len > pass->window_offset + pass->window_len)
 	{
 		pass->window_offset = index->length;
 		pass->window_len = len > WINDOW ? len : left < WINDOW ? (size_t) left : WINDOW;
