@@ -144,6 +144,63 @@ SELECT queue_ack(:lease_id, pg_temp.ids('s1', 's2'), strict => true);
 \set VERBOSITY default
 SELECT queue_ack(:lease_id);
 
+-- A lease that has ended does not vouch for a message that was taken from it. Its real ack can be repeated.
+SELECT pg_temp.push('del other', n) FROM unnest('{v1,v2,v3,v4}'::text[]) n;
+SELECT min(lease_id) AS first FROM queue_pop('del other', 2) \gset
+SELECT min(lease_id) AS second FROM queue_pop('del other', 2) \gset
+SELECT pg_temp.move('del other', now() + '1 h', 'v2'), queue_ack(:second, pg_temp.ids('v3'));
+SELECT queue_ack(:first), pg_temp.del('del other', 'v4');
+SELECT queue_ack(:first, pg_temp.ids('v2')) AS rescheduled, queue_ack(:second, pg_temp.ids('v4')) AS deleted;
+SELECT queue_ack(:first) AS repeated, queue_ack(:second, pg_temp.ids('v3'), strict => true) AS repeated;
+\set VERBOSITY sqlstate
+SELECT queue_ack(:first, pg_temp.ids('v2'), strict => true);
+SELECT queue_ack(:second, pg_temp.ids('v4'), strict => true);
+\set VERBOSITY default
+SELECT pg_temp.del('del other', 'v2');
+
+-- An ack in the transaction of the delete still takes the whole lease.
+SELECT pg_temp.push('del other', n) FROM unnest('{v5,v6}'::text[]) n;
+SELECT min(lease_id) AS lease_id FROM queue_pop('del other', 2) \gset
+SELECT pg_temp.del('del other', 'v6'), queue_ack(:lease_id);
+SELECT queue_ack(:lease_id) AS repeated;
+
+-- A reject skips what its transaction has deleted, and overrides a reschedule. Its own letters stay.
+SELECT pg_temp.push('del other', n) FROM unnest('{deleted,row deleted,moved,undone,rejected}'::text[]) n;
+SELECT min(lease_id) AS lease_id FROM queue_pop('del other', 5) \gset
+BEGIN;
+SELECT pg_temp.del('del other', 'deleted'), pg_temp.move('del other', now() + '1 h', 'moved');
+DELETE FROM qlog_messages WHERE queue = 'del other' AND payload::text = '"row deleted"';
+SAVEPOINT s;
+SELECT pg_temp.del('del other', 'undone');
+ROLLBACK TO s;
+SELECT queue_reject(:lease_id, pg_temp.ids('deleted')) AS named, queue_reject(:lease_id) AS rest;
+SELECT pg_temp.del('del other', 'rejected'), pg_temp.move('del other', now(), 'rejected');
+COMMIT;
+DELETE FROM qlog_messages WHERE queue = 'del other' RETURNING payload, state;
+
+-- Deleting the row of one group's copy frees the dedup id, unless another group still has the message.
+SELECT queue_push('del other', '1', dedup_id => 'o') AS k \gset
+SELECT queue_reject(lease_id) FROM queue_pop('del other');
+SELECT queue_redrive('del other', only_group => true);
+DELETE FROM qlog_messages WHERE queue = 'del other' RETURNING payload;
+SELECT queue_subscribe('del other', 'slow');
+SELECT queue_push('del other', '2', dedup_id => 'o') AS k \gset
+SELECT queue_reject(lease_id) FROM queue_pop('del other');
+SELECT queue_redrive('del other', only_group => true);
+CREATE FOREIGN TABLE del_copy (payload json) SERVER queue_copy OPTIONS (queue 'del other');
+SELECT payload AS original_and_copy FROM del_copy;
+DROP FOREIGN TABLE del_copy;
+DELETE FROM qlog_messages WHERE queue = 'del other' AND consumer_group = '' RETURNING payload;
+SELECT queue_push('del other', '3', dedup_id => 'o') = :'k' AS kept;
+SELECT queue_reject(lease_id) FROM queue_pop('del other', 1, 'slow');
+SELECT queue_redrive('del other', 'slow', only_group => true);
+DELETE FROM qlog_messages WHERE queue = 'del other' RETURNING consumer_group, payload;
+SELECT queue_push('del other', '4', dedup_id => 'o') AS k \gset
+SELECT g, queue_reject(lease_id) FROM unnest('{"",slow}'::text[]) g, queue_pop('del other', 1, g);
+SELECT g, queue_redrive('del other', g, only_group => true) FROM unnest('{"",slow}'::text[]) g;
+DELETE FROM qlog_messages WHERE queue = 'del other' RETURNING payload;
+SELECT queue_push('del other', '5', dedup_id => 'o') <> :'k' AS freed;
+
 -- Deleting a redriven message frees its dedup id, but not that of a new push in the same transaction.
 SELECT queue_push('resched', '1', dedup_id => 'r') AS k \gset
 SELECT queue_reject(lease_id) FROM queue_pop('resched');

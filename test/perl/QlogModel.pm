@@ -284,10 +284,12 @@ sub deliver
 		return "two parts of partition '$part->[0]'" if $seen{ $part->[0] }++;
 	}
 
-	# Expired messages may have taken places in the batch, or ended it.
+	# Expired messages may have taken places in the batch, or ended it. If they have not, one that comes alone may have.
+	my @open = grep { $quota{$_} > 0 && @{ $may{$_} } } keys %may;
 	$quota{ $self->{partition}{$_} }-- foreach @expired;
+	my $ended = grep { $quota{$_} <= 0 && ($self->_meets_alone($group, $_, @{ $may{$_} }) // 1) } @open;
 	$may{$_} = [] foreach grep { $quota{$_} <= 0 } keys %may;
-	if (@$rows && @$rows + @expired < $batch && !grep { $alone->{$_} } $rows->[0][0], @expired)
+	if (@$rows && !$ended && @$rows + @expired < $batch && !grep { $alone->{$_} } $rows->[0][0], @expired)
 	{
 		my $why = $self->_ends_rightly($group, \%may, @parts);
 

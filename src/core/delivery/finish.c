@@ -14,7 +14,6 @@
 #include "core/delivery/retain.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"
-#include "core/state/acked.h"
 #include "core/state/claim.h"
 #include "core/state/range.h"
 #include "core/state/steps.h"
@@ -109,19 +108,9 @@ qc_finish_offer(QcState *st, const QcOffer *offer, bool credited)
 }
 
 /*
- * A message has left a lease without an answer. If the others are all acknowledged, the lease is
- * remembered as such. A replay may settle those acks later, and then does the same.
+ * End the cursor's flights in the item's range, or let them wait until its time. As after a nack,
+ * a lease still counts them as taken, so it is never remembered as acknowledged whole.
  */
-static void
-finish_leave_lease(QcState *st, QcLease *lease)
-{
-	lease->taken -= lease->taken > 0;
-	if (lease->nflights == 0 && lease->acked > 0 && lease->acked == lease->taken)
-		qc_acked_remember(st, lease->id, QC_AT(st, QcQueue, lease->queue)->id, lease->acked);
-	(void) qc_lease_end_if_empty(st, lease);
-}
-
-/* End the cursor's flights in the item's range, or let them wait until its time. */
 static void
 finish_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, int64_t monotonic)
 {
@@ -141,7 +130,7 @@ finish_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, int64
 		else
 			qc_flight_reschedule(st, flight, item->due, monotonic);
 		if (lease != NULL)
-			finish_leave_lease(st, lease);
+			(void) qc_lease_end_if_empty(st, lease);
 	}
 }
 

@@ -49,8 +49,8 @@ typedef struct Standing
 void
 qlog_finish_check_privilege(const QlogQueue *queue, QlogName name)
 {
-	if (!qlog_acl_has(queue, GetUserId(), QLOG_POP, ACLMASK_ANY))
-		qlog_acl_check(queue, QLOG_MANAGE, name);
+	if (!qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY) && !qlog_acl_owns(queue))
+		qlog_acl_check(queue, QLOG_POP, name);
 }
 
 /*
@@ -338,6 +338,69 @@ finish_describe(const QlogQueue *queue, const QcMessage *message, Met *met)
 		qc_frame_hash(message, met->hash);
 }
 
+/* The copies of one message that a search has met. */
+typedef struct Copies
+{
+	const QlogQueue *queue;
+	const char *verb;			/* for qlog_finish_check_pusher; NULL if that is not needed */
+	List	   *met;
+} Copies;
+
+/* QlogSearchVisit: note a copy unless it is known, and go on. */
+static bool
+finish_note_copy(void *context, const QlogLocation *loc, const QcMessage *message)
+{
+	Copies	   *copies = context;
+	Met		   *met;
+	ListCell   *cell;
+
+	foreach(cell, copies->met)
+	{
+		met = lfirst(cell);
+		if (met->loc.partition == loc->partition && met->loc.position == loc->position)
+			return false;
+	}
+	if (copies->verb != NULL)
+		qlog_finish_check_pusher(copies->queue, message, copies->verb);
+	met = palloc0(sizeof(Met));
+	met->loc = *loc;
+	finish_describe(copies->queue, message, met);
+	copies->met = lappend(copies->met, met);
+	return false;
+}
+
+/* Will any group still wait for another copy of the message at `loc`, once this transaction has committed? */
+static bool
+finish_leaves_copy(const QlogQueue *queue, const QlogLocation *loc, const uint8 *id)
+{
+	Copies		copies = {queue, NULL, NIL};
+	bool		left = false;
+	ListCell   *cell;
+
+	(void) qlog_search(queue->log, id, finish_note_copy, &copies);
+	foreach(cell, copies.met)
+	{
+		const Met  *met = lfirst(cell);
+		Standing	standing;
+
+		if (met->loc.partition == loc->partition && met->loc.position == loc->position)
+			continue;
+		finish_look(queue, &met->loc, &standing);
+		if (met->only != QLOG_ALL_GROUPS)
+			finish_keep_addressee(&standing, met->only);
+		left |= standing.unsettled;
+		for (uint32 i = 0; i < standing.n; i++)
+		{
+			int64		due;
+
+			left |= !qlog_stage_finished(queue->id, id, met->loc.partition, met->loc.position, standing.groups[i],
+										 qlog_stage_finishes(), &due) || due != QLOG_DELETE;
+		}
+	}
+	list_free_deep(copies.met);
+	return left;
+}
+
 /* Stage a request for one copy, and return how many groups have it, or 0 if none is staged. The queue is locked. */
 static uint32
 finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id, uint64 group, int64 due, bool trusted)
@@ -351,8 +414,9 @@ finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id
 	memcpy(request.id, id, QC_ID_SIZE);
 	memcpy(request.hash, met->hash, QC_HASH_SIZE);
 
-	/* Deleting one group's copy leaves the dedup id to the others. */
-	request.dedup = met->dedup && (only == QLOG_ALL_GROUPS || group == QLOG_ALL_GROUPS);
+	/* Deleting one group's copy leaves the dedup id to the others, if they still have the message. */
+	request.dedup = met->dedup && (only == QLOG_ALL_GROUPS || group == QLOG_ALL_GROUPS ||
+								   (due == QLOG_DELETE && !finish_leaves_copy(queue, &met->loc, id)));
 	if (loc == NULL)
 		finish_look_own(queue, &standing);
 	else
@@ -419,37 +483,6 @@ qlog_finish_stage(const QlogQueue *queue, QlogName queue_name, const QlogLocatio
 		finish_describe(queue, &message, &met);
 	}
 	return finish_at(queue, queue_name, &met, id, group, due, false) > 0;
-}
-
-/* The copies of one message that a search has met. */
-typedef struct Copies
-{
-	const QlogQueue *queue;
-	const char *verb;			/* for qlog_finish_check_pusher; NULL if that is not needed */
-	List	   *met;
-} Copies;
-
-/* QlogSearchVisit: note a copy unless it is known, and go on. */
-static bool
-finish_note_copy(void *context, const QlogLocation *loc, const QcMessage *message)
-{
-	Copies	   *copies = context;
-	Met		   *met;
-	ListCell   *cell;
-
-	foreach(cell, copies->met)
-	{
-		met = lfirst(cell);
-		if (met->loc.partition == loc->partition && met->loc.position == loc->position)
-			return false;
-	}
-	if (copies->verb != NULL)
-		qlog_finish_check_pusher(copies->queue, message, copies->verb);
-	met = palloc0(sizeof(Met));
-	met->loc = *loc;
-	finish_describe(copies->queue, message, met);
-	copies->met = lappend(copies->met, met);
-	return false;
 }
 
 /* A message may move between the search and the look at it. So if a copy is gone, search for a new one. */

@@ -18,6 +18,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
+#include "pg/xact/stage_finish.h"
 
 /* Arguments. */
 enum
@@ -180,6 +181,36 @@ ack_find_dead_side(Reject *reject)
 					   &reject->side.partition);
 }
 
+/* Leave out the messages that this transaction has deleted, or their dead letters would outlive them. */
+static void
+ack_skip_deleted(QlogLease *lease)
+{
+	uint32		n = 0;
+
+	if (qlog_stage_finishes() == 0)
+		return;
+	for (uint32 i = 0; i < lease->nlocs; i++)
+	{
+		const QlogLocation *loc = &lease->locs[i];
+		QcMessage	message;
+		int64		created_at;
+		int64		due;
+		QcError		err;
+		QcStatus	status;
+
+		CHECK_FOR_INTERRUPTS();
+		status = qlog_fetch_try(loc, &message, &created_at, &err);
+		if (status != QC_OK && status != QC_NOTFOUND && !qlog_fetch_lost(status))
+			qlog_report(ERROR, &err, "could not read a message");
+		if (status == QC_OK &&
+			qlog_stage_finished(lease->queue.id, message.id, loc->partition, loc->position, lease->group,
+								qlog_stage_finishes(), &due) && due == QLOG_DELETE)
+			continue;
+		lease->locs[n++] = *loc;
+	}
+	lease->nlocs = n;
+}
+
 /* Stage the rejection of a lease's messages and return their number, or 0 if the lease is gone. */
 Datum
 queue_reject(PG_FUNCTION_ARGS)
@@ -200,6 +231,7 @@ queue_reject(PG_FUNCTION_ARGS)
 							 PG_GETARG_DATUM(ARG_MESSAGE_IDS), lease))
 			PG_RETURN_INT64(0);
 		(void) qlog_lease_select(lease, by_id, PG_GETARG_DATUM(ARG_MESSAGE_IDS));
+		ack_skip_deleted(lease);
 		if (lease->nlocs == 0)
 			PG_RETURN_INT64(0);
 	} while (!ack_find_dead_side(&reject));

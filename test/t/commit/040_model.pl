@@ -418,7 +418,12 @@ sub answer
 	return unless defined $lease && @$some;
 	my $ids = @$some == @$left ? 'null' : ids_of($queue, @$some);
 	my $n = value($client, "select $function($lease, $ids)");
+
+	# A reject skips what its transaction has deleted.
+	my %deleted = map { $_->{n} => $_->{deletes} } @{ $client->{tx} && $as eq 'dead' ? $client->{finishes} : [] };
+	$some = [ grep { !$deleted{$_} } @$some ];
 	give_up("$function of " . @$some . " messages answered $n") if $n != @$some;
+	return unless @$some;
 	if ($client->{tx}) { push @{ $client->{answers} }, [ $queue, $lease, $as, @$some ] }
 	else { $models{$queue}->finish($lease, $as, @$some) }
 	return;

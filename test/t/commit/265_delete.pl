@@ -144,6 +144,13 @@ during('commit-event-before-settle', "insert into done values (2); select queue_
 	ok($one->busy(0.1), 'a delete waits for an ack that is committing');
 });
 is($one->result->{error}, '40001', 'and then fails');
+
+my @pair = map { push_one('vouch') } 1, 2;
+my $ended = $node->sql("select min(lease_id) from queue_pop('vouch', 2)");
+$node->sql(later_sql('vouch', $pair[1]));
+$node->sql("select queue_ack($ended, '{$pair[0]}')");
+sub repeated_acks { return $_[0]->sql("select queue_ack($ended, '{$pair[0]}'), queue_ack($ended, '{$pair[1]}')") }
+is(repeated_acks($node), '1|0', 'a lease vouches only for the message that was acknowledged');
 QlogLine::same($standby, $node, 'after the races');
 
 # ---- Kills
@@ -174,6 +181,7 @@ foreach my $case ([ 'finish-after-claims', 0 ], [ 'after-wal-insert', 0 ], [ 'co
 	is(join(' ', $node->sql("select count(*) from t where n = $n"), counts($node, $gone), counts($node, $moved)),
 		$committed ? '1 0|0|0|0 0|0|200|0' : '0 40|40|80|40 40|40|80|40', "killed at $point: row and messages agree");
 }
+is(repeated_acks($node), '1|0', 'a replay remembers the same acks');
 QlogLine::same($standby, $node, 'after the kills');
 
 # A standby that has the commit record, but not the decision. The scattered messages take several entries.
@@ -185,6 +193,7 @@ $session->kill_kill;
 $standby->promote;
 is(counts($standby, 'many'), '599|0|1|0', 'a promotion completes a delete that was half settled');
 is(counts($standby, "moved$n"), '0|0|200|0', 'and rescheduled messages go on waiting');
+is(repeated_acks($standby), '1|0', 'and the same acks are remembered');
 $standby->stop;
 
 # ---- Full memory
