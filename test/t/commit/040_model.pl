@@ -3,7 +3,7 @@
 # work, changes of partition_concurrency, twins of a dedup id, savepoints, rollbacks, kills, restarts and promotions, in log files of 1 MB. One statement runs at a time, so
 # the model is exact, and the same seed makes the same statements again, unless a slow pop misses a time to live (do_outlive).
 #
-# QLOG_SEED replays a run; QLOG_SECONDS makes it longer (15).
+# QLOG_SEED replays a run; QLOG_SECONDS makes it last so long instead of 2,400 steps.
 
 use strict;
 use warnings;
@@ -17,7 +17,7 @@ use Test::More;
 use Time::HiRes qw(time usleep);
 
 my $seed = $ENV{QLOG_SEED} || (time ^ $$) & 0x7fffffff;
-my $seconds = $ENV{QLOG_SECONDS} || 15;
+my $seconds = $ENV{QLOG_SECONDS} || 0;
 my $sessions = 6;
 srand($seed);
 note "seed $seed; to replay: QLOG_SEED=$seed QLOG_SECONDS=$seconds";
@@ -769,7 +769,7 @@ sub put_to_sleep
 	return value($client, "select objects from qlog_stat_memory where kind = 'sleeping_partition'");
 }
 
-while (time < $end)
+while ($seconds ? time < $end : $steps < 2400)
 {
 	my ($client, $operation, $queue) = (pick(@clients), pick(@operations), pick(sort keys %models));
 
