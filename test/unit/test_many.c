@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #ifdef __SANITIZE_ADDRESS__
-#define PARTITIONS		10000
+#define PARTITIONS		20000
 #else
 #define PARTITIONS		100000
 #endif
