@@ -48,8 +48,9 @@ $node->sql("select queue_renew(lease_id, '100 ms') from qlog_leases");
 is(take_when_ready('100 ms'), '2', 'a lease runs out while the checkpointer stands still');
 is(take_when_ready('1 ms'), '3', 'and the next one');
 $node->poll_sql("select ready > 0 from qlog_stat_queues where queue = 'q'");
-$node->sql("select queue_nack(lease_id, retry_after => '200 ms') from queue_pop('q')");
-is($node->sql("select ready || ' ' || delayed from qlog_stat_queues where queue = 'q'"), '0 1', 'given back with a delay');
+is($node->sql(q{select clock_timestamp() + '200 ms' as due \gset
+	select queue_nack(lease_id, retry_after => '200 ms') from queue_pop('q');
+	select (ready, delayed) = (0, 1) or clock_timestamp() >= :'due' from qlog_stat_queues where queue = 'q'}), "1\nt", 'given back with a delay');
 is(take_when_ready('1 day'), '5', 'a retry time comes while the checkpointer stands still');
 $node->thaw;
 

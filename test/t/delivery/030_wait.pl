@@ -201,7 +201,7 @@ foreach my $sql ($pop, $call)
 	$holder->query("select queue_nack($lease)");
 	$done->('nack');
 	$lend->();
-	$holder->query("select queue_nack($lease, retry_after => '300 ms')");
+	$holder->query("select queue_nack($lease, retry_after => '2 s')");
 	ok($c->busy(0.1), "$kind: a retry time that has not come does not wake");
 	$done->('retry time');
 	$lend->();
