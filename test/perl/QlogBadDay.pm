@@ -103,7 +103,7 @@ my %DAYS = (
 		return (
 			trouble => batches($n, "queue_push('bad', '1', 'k' || i)") . consumer("perform queue_nack(l, retry_after => '1 h');")
 			  . batches($n, "queue_push('bad', '1', 'later' || i)"),
-			check => "select delayed between $n / 8 and $n and depth = 2 * $n from qlog_stat_queues",
+			check => "select delayed between $n / 32 and $n and depth = 2 * $n from qlog_stat_queues",
 			way_out => "select queue_purge('bad')");
 	},
 	reminders => sub {

@@ -79,6 +79,8 @@ sub refused
 {
 	my ($node, $cause, $what) = @_;
 
+	# Without hot standby, pg_ctl returns while recovery still turns connections away.
+	$node->poll_sql('select true');
 	$node->wait_until(sub { error($node) ne '' }, 'the refusal') if $node->sql('select pg_is_in_recovery()') eq 't';
 	return like(error($node), qr/55000: qlog is out of service\nDETAIL: .*$cause.*\nHINT: .*bring back.*qlog\.allow_gap/, "$what: refused");
 }

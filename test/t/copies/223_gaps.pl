@@ -71,6 +71,7 @@ foreach (
 		QlogLine::joint($copy, 10);
 		$copy->kill9_everything;
 		$copy->start;
+		$copy->poll_sql('select true');
 		is($copy->sql("select depth from qlog_stat_queues where queue = 'q'"), $directory eq 'old' ? $left + 1 : 1, 'and work goes on');
 		QlogCopy::discard($copy);
 	}
