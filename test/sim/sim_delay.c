@@ -111,7 +111,7 @@ sim_move_delayed(SimProc *p)
 	bool		moved = false;
 
 	(void) qc_delay_clock(st, w->now, w->monotonic, CLOCK_STEP);
-	if (w->crashed || sim_world_failed(w) || qc_delay_next(st, &delayed, 1) == 0)
+	if (w->crashed || sim_world_failed(w) || qc_delay_next(st, 0, &delayed, 1) == 0)
 		return false;
 	log = qc_queue_by_id(st, delayed.queue)->log_id;
 	if (read_delayed(p, delayed.side, delayed.position, &seen))

@@ -54,7 +54,7 @@ go_on(int64_t us)
 static uint32_t
 ndue(void)
 {
-	return qc_delay_next(m.st, due, DUE_MAX);
+	return qc_delay_next(m.st, 0, due, DUE_MAX);
 }
 
 /* Move the first n that are due, as the timer worker does. */

@@ -162,7 +162,7 @@ test_overdue(void)
 	took("delayed pushes", PER_MESSAGE * N);
 	go_on(SECOND);
 	CHECK(run_timers(128) >= N / 128);
-	n = qc_delay_next(m.st, due, N);
+	n = qc_delay_next(m.st, 0, due, N);
 	CHECK_U64(n, N);
 	for (uint32_t i = 1; i < n; i++)
 	{
@@ -186,7 +186,7 @@ test_one_moment(void)
 		machine_settle(&m, machine_log(&m, 0, false, NULL), true);
 	}
 	took("delayed pushes", PER_MESSAGE * N);
-	for (calls = 0; qc_delay_next(m.st, &(QcDelayed) {0}, 1) == 0; calls++)
+	for (calls = 0; qc_delay_next(m.st, 0, &(QcDelayed) {0}, 1) == 0; calls++)
 	{
 		uint32_t	fired;
 		int64_t		next = qc_timers_next(m.st);
@@ -199,7 +199,7 @@ test_one_moment(void)
 	}
 	CHECK(calls > N / 128);
 	(void) run_timers(128);
-	CHECK(qc_delay_next(m.st, &(QcDelayed) {0}, 1) == 1);
+	CHECK(qc_delay_next(m.st, 0, &(QcDelayed) {0}, 1) == 1);
 	CHECK_U64(m.st->ntimers, 0);
 	machine_end(&m);
 }

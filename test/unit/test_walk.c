@@ -67,7 +67,7 @@ test_rearming_survives_a_drop(void)
 	CHECK(!qc_delay_clock(m.st, m.now, m.monotonic, 100));
 	machine_go_on(&m, 2 * QC_TICK_US);
 	(void) qc_timers_run(m.st, m.monotonic, &expired, 1);
-	CHECK_U64(qc_delay_next(m.st, due, 16), 10);
+	CHECK_U64(qc_delay_next(m.st, 0, due, 16), 10);
 	machine_end(&m);
 }
 

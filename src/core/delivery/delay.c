@@ -149,14 +149,15 @@ qc_delay_due(QcState *st, QcSideItem *item, int64_t monotonic)
 }
 
 uint32_t
-qc_delay_next(QcState *st, QcDelayed *delayed, uint32_t max)
+qc_delay_next(QcState *st, uint64_t after, QcDelayed *delayed, uint32_t max)
 {
+	QcRef		first = qc_timer_due_after(st, after);
 	uint32_t	n = 0;
 
 	qc_assert_locked(st);
-	for (QcTimer *timer = QC_AT(st, QcTimer, st->due.head); timer != NULL && n < max;
-		 timer = QC_AT(st, QcTimer, timer->link.next))
+	for (QcRef ref = first; ref != 0 && n < max && (n == 0 || ref != first);)
 	{
+		const QcTimer *timer = QC_AT(st, QcTimer, ref);
 		const QcSideItem *item = QC_AT(st, QcSideItem, timer->target);
 		QcPartition *side = QC_AT(st, QcPartition, item->side);
 		const QcQueue *queue = QC_AT(st, QcQueue, side->queue);
@@ -170,6 +171,7 @@ qc_delay_next(QcState *st, QcDelayed *delayed, uint32_t max)
 		delayed[n].location.log = queue->log_id;
 		(void) qc_index_find(st, side, item->position, &hint, &delayed[n].location);
 		n++;
+		ref = timer->link.next != 0 ? timer->link.next : st->due.head;
 	}
 	return n;
 }

@@ -4,7 +4,7 @@
  *
  * Each is a side queue item (side_queue.h) with its own timer. The timer is idle until the
  * message's entry is settled, and then on the wheel until the message is due. After that it is in
- * QcState.due, sorted by due time, until an entry of the timer worker moves the message.
+ * QcState.due, sorted by side queue and due time, until an entry of the timer worker moves the message.
  *
  * Due times use the wall clock, but the wheel uses the monotonic clock. QcState.wall_offset is the
  * difference with which the timers were armed, and qc_delay_clock arms them again if the wall
@@ -64,8 +64,11 @@ typedef struct QcDelayed
 	QcLocation	location;		/* of its record in the side queue; file 0 = not in memory */
 } QcDelayed;
 
-/* Describe up to max due messages in order of delivery, and return their number. They stay due. */
-extern uint32_t qc_delay_next(QcState *st, QcDelayed *delayed, uint32_t max);
+/*
+ * Describe up to max due messages in order of delivery, and return their number. They stay due. Side queues
+ * take turns: the one with the id `after` comes last.
+ */
+extern uint32_t qc_delay_next(QcState *st, uint64_t after, QcDelayed *delayed, uint32_t max);
 
 /* Is the message still in its side queue, to be moved or cancelled? */
 extern bool qc_delay_waits(QcState *st, uint64_t side, uint64_t position);

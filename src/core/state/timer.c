@@ -101,21 +101,27 @@ qc_timer_arm_flight(QcState *st, QcFlight *flight, int64_t when, int64_t monoton
 	return flight->timer != 0;
 }
 
-/* Order due messages by due time, then by position, then by side queue. */
+/* Order due messages by side queue, then by due time, then by position. */
 static int
 timer_compare_due(const QcState *st, QcRef a, QcRef b)
 {
 	const QcSideItem *x = QC_AT(st, QcSideItem, QC_AT(st, QcTimer, a)->target);
 	const QcSideItem *y = QC_AT(st, QcSideItem, QC_AT(st, QcTimer, b)->target);
 
+	if (x->side != y->side)
+		return QC_AT(st, QcPartition, x->side)->id < QC_AT(st, QcPartition, y->side)->id ? -1 : 1;
 	if (x->origin != y->origin)
 		return (int64_t) x->origin < (int64_t) y->origin ? -1 : 1;
-	if (x->position != y->position)
-		return x->position < y->position ? -1 : 1;
-	return (x->side > y->side) - (x->side < y->side);
+	return (x->position > y->position) - (x->position < y->position);
 }
 
-static const QcTreeKind due_tree = {offsetof(QcTimer, tree), timer_compare_due, NULL};
+static bool
+timer_due_up_to(const QcState *st, QcRef a, uint64_t side)
+{
+	return QC_AT(st, QcPartition, QC_AT(st, QcSideItem, QC_AT(st, QcTimer, a)->target)->side)->id <= side;
+}
+
+static const QcTreeKind due_tree = {offsetof(QcTimer, tree), timer_compare_due, timer_due_up_to};
 
 /* Make a timer idle, removing it from the wheel or the due list if it is in either. */
 static void
@@ -198,6 +204,14 @@ qc_timer_item_due(QcState *st, QcSideItem *item)
 	after = qc_tree_insert(st, &due_tree, &st->due_tree, item->timer);
 	qc_list_insert(st, &st->due, after, item->timer, LINK);
 	timer->level = QC_TIMER_DUE;
+}
+
+QcRef
+qc_timer_due_after(const QcState *st, uint64_t side)
+{
+	QcRef		first = qc_tree_seek(st, &due_tree, st->due_tree, side, NULL);
+
+	return first != 0 ? first : st->due.head;
 }
 
 /*

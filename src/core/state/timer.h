@@ -29,6 +29,9 @@ extern void qc_timer_arm_item(QcState *st, QcSideItem *item, int64_t when, int64
 extern bool qc_timer_waits(QcState *st, const QcSideItem *item);
 extern void qc_timer_item_due(QcState *st, QcSideItem *item);
 
+/* Return the first due timer of the side queue that follows the given one, in a circle, or 0 if none is due. */
+extern QcRef qc_timer_due_after(const QcState *st, uint64_t side);
+
 /* Disarm if armed, and free it. */
 extern void qc_timer_disarm(QcState *st, QcRef *timer);
 

@@ -10,12 +10,13 @@
  * transaction that consumes a copy could survive in the WAL alone, and would answer for a message
  * that is still delayed.
  *
- * A message that cannot be moved holds up only its own queue, and a damaged one only itself. After
- * a failure, each entry is limited to one queue until the culprit is found.
+ * Queues take turns, so a flood of due messages delays the others by one entry. A message that cannot be
+ * moved holds up only its own queue, and a damaged one only itself. After a failure, each entry is limited
+ * to one queue until the culprit is found.
  *
- * The targets get memory as those of a push do. If that is refused, all messages keep their places until a
- * checkpoint lets earlier targets sleep again. After it a few entries may use the reserve, so that a queue
- * that stays beyond its share cannot stop the others.
+ * The targets get memory as those of a push do. If that is refused, the queue waits until a checkpoint lets
+ * earlier targets sleep again. If a second queue is refused, all wait. After the checkpoint a few entries may
+ * use the reserve, so that a queue that is beyond its share makes progress too.
  */
 #include "pg/worker/timer.h"
 
@@ -44,12 +45,15 @@
 #define LOST_US		600000000	/* the same for a damaged message */
 #define APART		DUE_MAX		/* single-queue entries after a failure */
 #define RESERVE_PART 8			/* divisor: what the targets may take of it after each checkpoint */
+#define ALL_SIDES	UINT64_MAX
 
 /* Messages that are moved together. */
 typedef struct DelayBatch
 {
 	uint32		apart;			/* single-queue entries still to be written */
-	bool		waits;			/* for the checkpoint with this number: */
+	uint64		turn;			/* the side queue that was looked at last */
+	uint64		waiting;		/* 0, a side queue or ALL_SIDES, for the checkpoint with this
+								 * number: */
 	uint32		checkpoint;
 	uint64		urgent;			/* entries that may still use the reserve */
 	bool		one_queue;		/* do all messages belong to one queue? */
@@ -113,14 +117,29 @@ delay_has_new_target(const DelayBatch *batch, uint32 i)
 	return true;
 }
 
+/* Note due messages of the queues whose turn it is, and return their number. The caller holds the state lock. */
+static uint32
+delay_take_turn(DelayBatch *batch)
+{
+	uint32		found = qc_delay_next(qlog_state, batch->turn, batch->delayed, DUE_MAX);
+	uint32		n = 0;
+
+	if (found > 0 && batch->delayed[0].side == batch->waiting)
+		found = qc_delay_next(qlog_state, batch->waiting, batch->delayed, DUE_MAX);
+	while (n < found && batch->delayed[n].side != batch->waiting)
+		batch->turn = batch->delayed[n++].side;
+	return n;
+}
+
 /*
- * Fill the batch with the messages that are due first. After a failure, stop at the first message
- * of another queue. The caller holds the state lock exclusively.
+ * Fill the batch with due messages. After a failure, stop at the first message of another queue. Returns
+ * false if nothing is due, or only in the queue that waits. The caller holds the state lock exclusively.
  */
-static void
+static bool
 delay_collect_due(DelayBatch *batch)
 {
-	uint32		n = delay_skip_closing(batch, qc_delay_next(qlog_state, batch->delayed, DUE_MAX));
+	uint32		due = delay_take_turn(batch);
+	uint32		n = delay_skip_closing(batch, due);
 	uint32		targets = 0;
 
 	qc_assert_exclusive(qlog_state);
@@ -134,9 +153,11 @@ delay_collect_due(DelayBatch *batch)
 			break;
 		batch->one_queue = batch->one_queue && same;
 		batch->levels[batch->n] = delay_compression_level(batch->delayed[batch->n].queue);
+		batch->turn = batch->delayed[batch->n].side;
 	}
 	if (batch->apart > 0 && n > 0)
 		batch->apart--;
+	return due > 0;
 }
 
 /*
@@ -323,15 +344,17 @@ delay_postpone_batch(const DelayBatch *batch, int64 delay)
 	qlog_unlock_state();
 }
 
-/* Is the checkpoint that was asked for still to come? */
+/* Must all queues wait for the checkpoint that was asked for? Once it has come, the one that waited goes first. */
 static bool
 delay_must_wait(DelayBatch *batch)
 {
-	if (!batch->waits)
+	if (batch->waiting == 0)
 		return false;
 	if ((int32) (pg_atomic_read_u32(&qlog_shared->checkpoints_done) - batch->checkpoint) < 0 && !qlog_store_is_stuck())
-		return true;
-	batch->waits = false;
+		return batch->waiting == ALL_SIDES;
+	if (batch->waiting != ALL_SIDES)
+		batch->turn = batch->waiting - 1;
+	batch->waiting = 0;
 	if (!qlog_store_is_stuck())
 		batch->urgent = 1 + qlog_state->mem.spare / RESERVE_PART / (TARGETS_MAX * QC_SHARE_PARTITION);
 	return false;
@@ -358,8 +381,7 @@ qlog_move_delayed(QlogWorker *worker)
 		return false;
 	qlog_lock_state();
 	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), QC_WALK_SLICE);
-	delay_collect_due(batch);
-	due = qlog_state->due.head != 0;
+	due = delay_collect_due(batch);
 	seq = qlog_state->seq;
 	qlog_unlock_state();
 	if (batch->n == 0)
@@ -373,21 +395,22 @@ qlog_move_delayed(QlogWorker *worker)
 	qc_error_clear(&err);
 	caller = MemoryContextSwitchTo(context);
 	status = delay_move_batch(batch, seq, &err);
-	if (status == QC_FULL && !qlog_store_is_stuck())
+	if (status != QC_OK && !batch->one_queue && batch->n > 1)
+	{
+		/* Find out which queue is at fault before making any of them wait. */
+		batch->apart = APART;
+	}
+	else if (status == QC_FULL && !qlog_store_is_stuck())
 	{
 		/* It is a failure only if the reserve has not helped either. */
 		if (batch->urgent > 0)
 			qlog_worker_error(worker, &err, "could not deliver a delayed message");
-		batch->waits = true;
+		batch->waiting = batch->waiting == 0 ? batch->delayed[0].side : ALL_SIDES;
 		batch->checkpoint = qlog_checkpoint_ask();
 	}
 	else if (status != QC_OK)
 	{
-		/* Find out which queue is at fault before making any of them wait. */
-		if (!batch->one_queue && batch->n > 1)
-			batch->apart = APART;
-		else
-			delay_postpone_batch(batch, batch->n == 1 && qlog_fetch_lost(err.code) ? LOST_US : PUT_OFF_US);
+		delay_postpone_batch(batch, batch->n == 1 && qlog_fetch_lost(err.code) ? LOST_US : PUT_OFF_US);
 		qlog_worker_error(worker, &err, "could not deliver a delayed message");
 	}
 	else
@@ -397,5 +420,5 @@ qlog_move_delayed(QlogWorker *worker)
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(context);
-	return !batch->waits;
+	return batch->waiting != ALL_SIDES;
 }

@@ -157,11 +157,11 @@ timer_release_expired(QlogWorker *worker, Expired *expired)
 }
 
 /*
- * Fire up to FIRE_MAX timers and release the expired leases. Returns true if more may be due.
- * Takes the state lock.
+ * Fire up to FIRE_MAX timers and release the expired leases. Returns true if more may be due, and
+ * sets *behind if the budget did not suffice. Takes the state lock.
  */
 static bool
-timer_fire_due(QlogWorker *worker)
+timer_fire_due(QlogWorker *worker, bool *behind)
 {
 	int64		began = qlog_monotonic();
 	Expired		expired;
@@ -181,7 +181,8 @@ timer_fire_due(QlogWorker *worker)
 		worker->last_pass_us = qlog_monotonic() - began;
 		worker->last_pass_at = GetCurrentTimestamp();
 	}
-	return expired.n > 0 || fired == FIRE_MAX;
+	*behind = fired == FIRE_MAX;
+	return expired.n > 0 || *behind;
 }
 
 /*
@@ -262,10 +263,17 @@ timer_go_idle(QlogWorker *worker, bool stuck)
 int64
 qlog_timer_step(QlogWorker *row)
 {
-	bool		more = timer_fire_due(row);
+	bool		behind;
+	bool		more = timer_fire_due(row, &behind);
 	QlogMoved	moved = qlog_move_exhausted(row);
 
 	timer_review_shortage();
-	more = qlog_move_delayed(row) || more;
+
+	/*
+	 * A move waits for a sync, and the timers of other queues would wait behind a flood of moves.
+	 * Also, only when all due messages have left the wheel is their order known.
+	 */
+	if (!behind)
+		more = qlog_move_delayed(row) || more;
 	return more || moved == QLOG_MOVED_SOME ? 0 : timer_go_idle(row, moved == QLOG_MOVED_STUCK);
 }
