@@ -164,9 +164,9 @@ SELECT min(lease_id) AS lease_id FROM queue_pop('del other', 2) \gset
 SELECT pg_temp.del('del other', 'v6'), queue_ack(:lease_id);
 SELECT queue_ack(:lease_id) AS repeated;
 
--- A reject skips what its transaction has deleted, and overrides a reschedule. Its own letters stay.
-SELECT pg_temp.push('del other', n) FROM unnest('{deleted,row deleted,moved,undone,rejected}'::text[]) n;
-SELECT min(lease_id) AS lease_id FROM queue_pop('del other', 5) \gset
+-- A reject skips what its transaction has deleted, and overrides a reschedule. A later delete or reschedule overrides it.
+SELECT pg_temp.push('del other', n) FROM unnest('{deleted,row deleted,moved,undone,rejected,letter deleted,letter moved}'::text[]) n;
+SELECT min(lease_id) AS lease_id FROM queue_pop('del other', 7) \gset
 BEGIN;
 SELECT pg_temp.del('del other', 'deleted'), pg_temp.move('del other', now() + '1 h', 'moved');
 DELETE FROM qlog_messages WHERE queue = 'del other' AND payload::text = '"row deleted"';
@@ -174,9 +174,30 @@ SAVEPOINT s;
 SELECT pg_temp.del('del other', 'undone');
 ROLLBACK TO s;
 SELECT queue_reject(:lease_id, pg_temp.ids('deleted')) AS named, queue_reject(:lease_id) AS rest;
-SELECT pg_temp.del('del other', 'rejected'), pg_temp.move('del other', now(), 'rejected');
+SELECT pg_temp.del('del other', 'rejected'), pg_temp.move('del other', now() + '1 h', 'rejected', 'letter moved');
+DELETE FROM qlog_messages WHERE queue = 'del other' AND state = 'dead' AND payload::text = '"letter deleted"' RETURNING payload;
+SAVEPOINT s;
+SELECT pg_temp.del('del other', 'undone');
+ROLLBACK TO s;
+SELECT payload, state FROM qlog_messages WHERE queue = 'del other' ORDER BY payload::text;
 COMMIT;
 DELETE FROM qlog_messages WHERE queue = 'del other' RETURNING payload, state;
+
+-- Nor does the letter of a last failed attempt outlive a delete, whichever comes first.
+SELECT queue_create('del last', '{"retry_limit": 0}');
+SELECT pg_temp.push('del last', n) FROM unnest('{before,after,after a rollback}'::text[]) n;
+BEGIN;
+SELECT pg_temp.del('del last', 'before');
+SELECT queue_nack(lease_id) FROM queue_pop('del last');
+SELECT queue_nack(lease_id) FROM queue_pop('del last');
+SELECT pg_temp.del('del last', 'after');
+SAVEPOINT s;
+SELECT payload FROM queue_pop('del last');
+ROLLBACK TO s;
+SELECT pg_temp.del('del last', 'after a rollback');
+COMMIT;
+SELECT * FROM counts WHERE queue = 'del last';
+SELECT queue_drop('del last');
 
 -- Deleting the row of one group's copy frees the dedup id, unless another group still has the message.
 SELECT queue_push('del other', '1', dedup_id => 'o') AS k \gset

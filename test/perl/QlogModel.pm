@@ -47,6 +47,7 @@ sub commit_push
 
 	push @{ $self->{order}{$partition} }, $n;
 	$self->{partition}{$n} = $partition;
+	$self->{placed}{$n} = ++$self->{nplaced};
 	foreach my $group (@{ $self->{groups} })
 	{
 		$self->{state}{$group}{$n} = 'ready';
@@ -176,7 +177,30 @@ sub remove
 	delete $_->{$n} foreach values %{ $self->{state} };
 	$self->{order}{$partition} = [ grep { $_ != $n } @{ $self->{order}{$partition} } ];
 	$self->{delayed}{$n} = $partition if $delays;
+	$self->{placed}{$n} = ++$self->{nplaced};
 	return;
+}
+
+# With dedup_until = done: the unfinished message with this dedup id that has got its place last, or undef.
+sub twin
+{
+	my ($self, $partition, $id) = @_;
+	my @unfinished = grep { $self->holders($_) } @{ $self->{with_id}{"$partition $id"} // [] };
+
+	return (sort { $self->{placed}{$b} <=> $self->{placed}{$a} } @unfinished)[0];
+}
+
+# A message with a dedup id is visible, and its twin is gone unless somebody holds it. Returns whether it has replaced one.
+sub commit_unique
+{
+	my ($self, $n, $partition, $id) = @_;
+	my $twin = $self->twin($partition, $id);
+	my $replaces = defined $twin && !grep { ($self->{state}{$_}{$twin} // '') eq 'leased' } @{ $self->{groups} };
+
+	$self->remove($twin) if $replaces;
+	$self->commit_push($n, $partition);
+	push @{ $self->{with_id}{"$partition $id"} }, $n;
+	return $replaces ? 1 : 0;
 }
 
 # A pop has dropped the expired messages in front of one that it delivers for the first time, and all of them if it found nothing.

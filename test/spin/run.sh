@@ -153,6 +153,7 @@ small stamps 3 "variant 3 is caught: a destructive call is content with a young 
 small provisional 0 "correct model"
 small provisional 1 "variant 1 is caught: a purge is decided over a provisional outcome"
 small provisional 2 "variant 2 is caught: a checkpoint stores a provisional outcome"
+small provisional 3 "variant 3 is caught: a pop is folded over a provisional delete"
 
 small finish 0 "correct model"
 small finish 1 "variant 1 is caught: an ack ignores a claim"
@@ -161,6 +162,11 @@ small finish 3 "variant 3 is caught: a claimed message fires"
 small finish 4 "variant 4 is caught: two transactions claim one message"
 small finish 5 "variant 5 is caught: the decision is logged after later deliveries"
 small finish 6 "variant 6 is caught: a delete acts before its commit"
+
+small replace 0 "correct model"
+small replace 1 "variant 1 is caught: a replacer does not claim the dedup id"
+small replace 2 "variant 2 is caught: a pop takes a withheld message"
+small replace 3 "variant 3 is caught: a replacer keeps the dedup id while it waits"
 
 small backup 0 "correct model"
 small backup 1 "variant 1 is caught: a checkpoint goes to the store that is being copied"

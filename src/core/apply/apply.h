@@ -73,6 +73,9 @@ extern void qc_settle_item(QcState *st, const QcUnsettledItem *item, bool commit
 /* Does the entry alter a queue, change groups, seek, purge, delete or reschedule (core/commit/order.h)? */
 extern bool qc_unsettled_is_ordered(const QcState *st, const QcUnsettled *unsettled);
 
+/* Is it ordered for another reason than a delete or a reschedule? */
+extern bool qc_unsettled_is_administrative(const QcState *st, const QcUnsettled *unsettled);
+
 /*
  * Reverse an entry's lists, which grow at their heads. Partitions then become ready, and groups
  * change, in the order of the transaction's calls.

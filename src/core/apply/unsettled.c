@@ -271,18 +271,30 @@ unsettled_is_group_item(const QcUnsettledItem *item)
 		item->kind == QC_UNSETTLED_GROUP_SEEK || item->kind == QC_UNSETTLED_SEEK;
 }
 
-bool
-qc_unsettled_is_ordered(const QcState *st, const QcUnsettled *unsettled)
+static bool
+unsettled_has_ordered_item(const QcState *st, const QcUnsettled *unsettled, bool or_finish)
 {
 	qc_assert_locked(st);
 	for (const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, unsettled->items); item != NULL;
 		 item = QC_AT(st, QcUnsettledItem, item->next))
 	{
 		if (unsettled_is_group_item(item) || item->kind == QC_UNSETTLED_PURGE ||
-			item->kind == QC_UNSETTLED_QUEUE_ALTER || qc_item_finishes(item))
+			item->kind == QC_UNSETTLED_QUEUE_ALTER || (or_finish && qc_item_finishes(item)))
 			return true;
 	}
 	return false;
+}
+
+bool
+qc_unsettled_is_ordered(const QcState *st, const QcUnsettled *unsettled)
+{
+	return unsettled_has_ordered_item(st, unsettled, true);
+}
+
+bool
+qc_unsettled_is_administrative(const QcState *st, const QcUnsettled *unsettled)
+{
+	return unsettled_has_ordered_item(st, unsettled, false);
 }
 
 /*

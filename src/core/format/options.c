@@ -22,9 +22,15 @@ static const char *const replication_names[] = {
 	[QC_REPLICATION_NONE] = "none"
 };
 
+static const char *const dedup_until_names[] = {
+	[QC_DEDUP_UNTIL_WINDOW] = "window",
+	[QC_DEDUP_UNTIL_DONE] = "done"
+};
+
 /* For each option of type QC_OPTION_NAMED, the names of its values from 0 to its maximum. */
 static const char *const *const option_value_names[QC_OPTION_COUNT_] = {
-	[QC_OPT_REPLICATION] = replication_names
+	[QC_OPT_REPLICATION] = replication_names,
+	[QC_OPT_DEDUP_UNTIL] = dedup_until_names
 };
 
 const QcOptionInfo *

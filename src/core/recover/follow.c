@@ -227,7 +227,7 @@ follow_record(QcRecovery *rc, const QcStashRecord *record, QcError *err)
 	if (status == QC_NOTFOUND || qc_recover_gives_up(rc, status))
 		return QC_OK;
 	if (status == QC_OK)
-		status = qc_provisional_check(rc, record->kind == QC_WAL_EPOCH, err);
+		status = qc_provisional_check(rc, &rc->parcel, record->kind == QC_WAL_EPOCH, err);
 	if (status == QC_OK)
 		status = follow_fold(rc, &wal, err);
 	if (status == QC_NOSPACE)
@@ -279,7 +279,7 @@ qc_follow_promote(QcRecover *r, QcError *err)
 	qc_assert(rc->folding && r->hooks.lock == NULL);
 	r->st->trims_later = false;
 	if (status == QC_OK)
-		status = qc_provisional_check(rc, false, err);
+		status = qc_provisional_check(rc, NULL, false, err);
 	if (status == QC_OK)
 		status = qc_restore_void(rc, rc->vouched, err);
 

@@ -41,8 +41,9 @@ extern QcStatus qc_follow_step(QcRecover *r, uint64_t limit, uint64_t budget, Qc
 typedef bool (*QcXidEnded) (void *context, uint64_t xid, bool *committed);
 
 /*
- * Settle the joint entries whose transactions have ended, except ordered ones, without their
- * decisions. `lsn` is the position of redo. Call this between two steps.
+ * Settle the joint entries whose transactions have ended, without their decisions. Of the
+ * ordered ones, only deletes and reschedules are settled. `lsn` is the position of redo. Call this
+ * between two steps.
  */
 extern void qc_provisional_settle(QcRecover *r, QcXidEnded ended, uint64_t lsn);
 

@@ -270,6 +270,8 @@ typedef struct QcRecovery
 	uint64_t	scanned_lsn;	/* the start has checked the epochs up to here */
 	uint32_t	empty_rounds;	/* left in which queues that do not travel are emptied */
 	uint64_t	provisional_seq;	/* decided entries up to this seq may be provisional */
+	uint64_t	provisional_finish; /* the newest of these that deletes or reschedules */
+	bool		provisional_finishes;	/* there is more than one such entry */
 	uint64_t	empty_until;	/* a round ends when the entries up to this seq are settled */
 	uint64_t   *pinned;			/* the partitions of the current entry (resident.c) */
 	uint32_t	npinned;
@@ -608,7 +610,7 @@ extern QcStatus qc_resident_hold(QcRecovery *rc, const QcWhole *whole, QcError *
 /* Between two entries: end these pins, and make room if the state memory is short. */
 extern QcStatus qc_resident_release(QcRecovery *rc, QcError *err);
 
-/* provisional.c: return QC_RETRY if the next entry, or a promotion, must not build on provisional outcomes. */
-extern QcStatus qc_provisional_check(QcRecovery *rc, bool new_epoch, QcError *err);
+/* provisional.c: return QC_RETRY if the next entry, or a promotion (NULL), must not build on provisional outcomes. */
+extern QcStatus qc_provisional_check(QcRecovery *rc, const QcParcel *next, bool new_epoch, QcError *err);
 
 #endif							/* QC_RECOVER_RECOVER_INT_H */

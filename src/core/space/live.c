@@ -93,7 +93,7 @@ live_may_have_dedup(const Judge *j, const QcIdxEntry *entry)
 {
 	int64_t		since = j->now - j->queue->options.value[QC_OPT_DEDUP_WINDOW];
 
-	return since < j->now && qc_clock_told(j->st, j->queue->last_dedup, j->now) > since &&
+	return since < j->now && !qc_options_until_done(&j->queue->options) && qc_clock_told(j->st, j->queue->last_dedup, j->now) > since &&
 		qc_clock_told(j->st, entry->created_at, j->now) > since;
 }
 

@@ -95,7 +95,8 @@ retain_is_idle_since(const QcState *st, const QcQueue *queue, int64_t since, int
 	int64_t		idle = queue->options.value[QC_OPT_PARTITION_IDLE];
 
 	since = qc_clock_told(st, since, now);
-	return idle < now && since < now - idle && (queue->last_dedup == 0 || since < qc_dedup_since(queue, now));
+	return idle < now && since < now - idle &&
+		(queue->last_dedup == 0 || qc_options_until_done(&queue->options) || since < qc_dedup_since(queue, now));
 }
 
 /* Has the partition had no push for partition_idle, and have its dedup ids left the window? */

@@ -60,6 +60,20 @@ qc_claim_foreign(const QcState *st, uint64_t partition, uint64_t first, uint64_t
 	return 0;
 }
 
+const QcClaim *
+qc_claim_withheld(const QcState *st, uint64_t partition, uint64_t first, uint64_t count)
+{
+	for (uint64_t end = first + count; first < end;)
+	{
+		const QcClaim *claim = qc_claim_find(st, partition, first, end - first);
+
+		if (claim == NULL || claim->withheld)
+			return claim;
+		first = claim->first + claim->count;
+	}
+	return NULL;
+}
+
 QcClaim *
 qc_claim_add(QcState *st, QcRef *chain, uint32_t xid, uint64_t partition, uint64_t position)
 {

@@ -3,7 +3,7 @@
  *		Messages that a committing transaction deletes or reschedules (doc/protocol.md, C17).
  *
  * A claim lasts from PRE_COMMIT until the transaction's entries are settled. Meanwhile the message
- * may be delivered and put back. But nobody else may answer, cancel or copy it, because the
+ * may be delivered, unless it is withheld, and put back. But nobody else may answer, cancel or copy it, because the
  * transaction has promised to be the one that ends it.
  *
  * Claims are neither logged nor stored: a crash ends their transactions, and a replay only repeats
@@ -24,6 +24,7 @@ typedef struct QcClaim
 	uint32_t	count;
 	uint32_t	ranges;			/* credits that settling may use: for ranges, and for timers */
 	uint32_t	timers;
+	bool		withheld;		/* a push replaces these messages, so no pop may take them */
 	QcTreeLink	tree;			/* in QcState.claims */
 } QcClaim;
 
@@ -32,6 +33,9 @@ extern QcClaim *qc_claim_find(const QcState *st, uint64_t partition, uint64_t fi
 
 /* Return the xid of a transaction other than `own` that claims any of these positions, or 0. */
 extern uint32_t qc_claim_foreign(const QcState *st, uint64_t partition, uint64_t first, uint64_t count, uint32_t own);
+
+/* Return the first withheld claim on any of these positions, or NULL. */
+extern const QcClaim *qc_claim_withheld(const QcState *st, uint64_t partition, uint64_t first, uint64_t count);
 
 /*
  * Claim a position that nobody claims. *chain is the owner's newest claim, which is extended if

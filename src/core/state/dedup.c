@@ -66,7 +66,7 @@ qc_dedup_key(const QcState *st, uint64_t partition, const uint8_t *hash)
 int64_t
 qc_dedup_since(const QcQueue *queue, int64_t now)
 {
-	int64_t		since = now - queue->options.value[QC_OPT_DEDUP_WINDOW] + 1;
+	int64_t		since = qc_options_until_done(&queue->options) ? 1 : now - queue->options.value[QC_OPT_DEDUP_WINDOW] + 1;
 	int64_t		low_water = queue->options.value[QC_OPT_DEDUP_SINCE];
 
 	return since > low_water ? since : low_water;

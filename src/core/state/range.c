@@ -222,7 +222,8 @@ range_counts_as_gone(const QcState *st, const QcPartition *partition, const QcAb
 	int64_t		since = qc_dedup_since(queue, now);
 
 	return range->gone || partition->side == QC_SIDE_DEAD || queue->last_dedup == 0 ||
-		(queue->nalters == 0 && (qc_clock_told(st, queue->last_dedup, now) < since || qc_clock_told(st, range->at, now) < since));
+		(queue->nalters == 0 && (qc_options_until_done(&queue->options) ||
+								 qc_clock_told(st, queue->last_dedup, now) < since || qc_clock_told(st, range->at, now) < since));
 }
 
 /* Can the second range, which follows the first without a hole, become a part of it? */

@@ -57,7 +57,10 @@ alter_acl_items(const Acl *acl, uint32 *nitems)
 	return items;
 }
 
-/* If these options lengthen the dedup window, return where the old one begins, else 0. Takes the state lock. */
+/*
+ * If these options lengthen the dedup window, return where the old one begins, else 0. A queue whose
+ * ids ended with their messages has no window to speak of. Takes the state lock.
+ */
 static int64
 alter_old_window_start(uint64 id, const QcOptions *options)
 {
@@ -68,9 +71,11 @@ alter_old_window_start(uint64 id, const QcOptions *options)
 	queue = qc_queue_by_id(qlog_state, id);
 	if (queue != NULL)
 	{
-		int64		window = queue->options.value[QC_OPT_DEDUP_WINDOW];
+		int64		window = qc_options_dedup_window(&queue->options);
 
-		if (options->value[QC_OPT_DEDUP_WINDOW] > window)
+		if (qc_options_until_done(&queue->options) && !qc_options_until_done(options))
+			since = qlog_now();
+		else if (qc_options_dedup_window(options) > window)
 			since = qlog_now() - window;
 	}
 	qlog_unlock_state();

@@ -14,6 +14,30 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
+static void
+longer_form_check_execute(Form_pg_proc routine)
+{
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(routine->oid), CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, routine->prokind == PROKIND_PROCEDURE ? OBJECT_PROCEDURE : OBJECT_FUNCTION,
+					   NameStr(routine->proname));
+}
+
+void
+qlog_longer_form_check_exact(FunctionCallInfo fcinfo, const char *name, int nargs)
+{
+	Oid		   *types;
+	int			ntypes;
+	HeapTuple	released;
+
+	(void) get_func_signature(fcinfo->flinfo->fn_oid, &types, &ntypes);
+	released = SearchSysCache3(PROCNAMEARGSNSP, CStringGetDatum(name), PointerGetDatum(buildoidvector(types, nargs)),
+							   ObjectIdGetDatum(get_func_namespace(fcinfo->flinfo->fn_oid)));
+	if (!HeapTupleIsValid(released))
+		return;
+	longer_form_check_execute((Form_pg_proc) GETSTRUCT(released));
+	ReleaseSysCache(released);
+}
+
 void
 qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several)
 {
@@ -31,8 +55,7 @@ qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several)
 		if (routine->pronamespace != schema || routine->prolang != ClanguageId || routine->pronargs == 0 ||
 			routine->proargtypes.values[0] != (several ? TEXTARRAYOID : TEXTOID))
 			continue;
-		if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(routine->oid), CStringGetTextDatum("EXECUTE"))))
-			aclcheck_error(ACLCHECK_NO_PRIV, routine->prokind == PROKIND_PROCEDURE ? OBJECT_PROCEDURE : OBJECT_FUNCTION, name);
+		longer_form_check_execute(routine);
 	}
 	ReleaseSysCacheList(namesakes);
 }

@@ -15,4 +15,7 @@
  */
 extern void qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several);
 
+/* The same, if there are several released forms: only the one with the first nargs arguments of this one counts. */
+extern void qlog_longer_form_check_exact(FunctionCallInfo fcinfo, const char *name, int nargs);
+
 #endif							/* QLOG_SQL_LONGER_FORM_H */

@@ -16,6 +16,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/shared/gate.h"
+#include "pg/sql/longer_form.h"
 
 PG_FUNCTION_INFO_V1(queue_push_text);
 PG_FUNCTION_INFO_V1(queue_push_json);
@@ -41,8 +42,9 @@ push_payload(Datum datum, Oid type)
 	return payload;
 }
 
-void
-qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_SIZE])
+/* As qlog_push_args. on_duplicate is a text datum, or 0. */
+static void
+push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, uint8 id[QLOG_UUID_SIZE])
 {
 	QlogPayload payload = push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
 	QlogName	name = qlog_queue_name(args[QLOG_PUSH_QUEUE].value);
@@ -57,20 +59,35 @@ qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_S
 	if (!args[QLOG_PUSH_DEDUP_ID].isnull)
 		qlog_payload_dedup(&payload, args[QLOG_PUSH_DEDUP_ID].value);
 	qlog_queue_for_push(name, &queue);
+	if (on_duplicate != (Datum) 0)
+		qlog_payload_on_duplicate(&payload, on_duplicate, &queue, name);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, &args[QLOG_PUSH_TIMES], &target);
 	qlog_push(&target, &payload, id);
 }
 
+void
+qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_SIZE])
+{
+	push_one(args, payload_type, (Datum) 0, id);
+}
+
+/* The longer declarations end with on_duplicate. */
 static Datum
 push_call(FunctionCallInfo fcinfo, Oid payload_type)
 {
 	pg_uuid_t  *id = palloc(sizeof(pg_uuid_t));
+	Datum		on_duplicate = (Datum) 0;
 
+	if (PG_NARGS() > QLOG_PUSH_ARGS)
+	{
+		qlog_longer_form_check_exact(fcinfo, "queue_push", QLOG_PUSH_ARGS);
+		on_duplicate = PG_ARGISNULL(QLOG_PUSH_ARGS) ? (Datum) 0 : PG_GETARG_DATUM(QLOG_PUSH_ARGS);
+	}
 	qlog_enter("queue_push()");
 	qlog_require(fcinfo, QLOG_PUSH_QUEUE, "queue");
 	qlog_require(fcinfo, QLOG_PUSH_PAYLOAD, "payload");
-	qlog_push_args(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, id->data);
+	push_one(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, on_duplicate, id->data);
 	PG_RETURN_UUID_P(id);
 }
 

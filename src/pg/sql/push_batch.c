@@ -20,6 +20,7 @@
 #include "pg/catalog/partition.h"
 #include "pg/message/message.h"
 #include "pg/shared/gate.h"
+#include "pg/sql/longer_form.h"
 
 #include "core/base/json.h"
 
@@ -31,7 +32,8 @@ enum
 	ARG_PARTITIONS,
 	ARG_DEDUP_IDS,
 	ARG_HEADERS,
-	ARG_TIMES					/* deliver_at, delay, ttl */
+	ARG_TIMES,					/* deliver_at, delay, ttl */
+	ARG_ON_DUPLICATE = ARG_TIMES + QLOG_TIME_COUNT	/* of the longer declarations */
 };
 
 /* Arguments of queue_push_batch_json. */
@@ -147,6 +149,7 @@ typedef struct Batch
 	Elements	headers;
 	const NullableDatum *times;
 	bool		binary;
+	QlogPayload common;			/* what on_duplicate sets */
 } Batch;
 
 /* Find the partition of message i. *target holds that of message i - 1 and is reused if it fits. */
@@ -175,7 +178,7 @@ push_element(const Batch *batch, int i, const QlogTarget *target, pg_uuid_t *id)
 {
 	struct varlena *value = PG_DETOAST_DATUM_PACKED(batch->payloads.values[i]);
 	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value),
-		.binary = batch->binary};
+		.binary = batch->binary, .on_duplicate = batch->common.on_duplicate, .replacer = batch->common.replacer};
 
 	if (!batch->binary)
 		qlog_json_check(payload.data, (int) payload.len);
@@ -218,6 +221,8 @@ push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 	Batch		batch = {.binary = binary, .times = qlog_args_padded(fcinfo, ARG_TIMES + QLOG_TIME_COUNT) + ARG_TIMES};
 	Ids		   *ids;
 
+	if (PG_NARGS() > ARG_ON_DUPLICATE)
+		qlog_longer_form_check_exact(fcinfo, binary ? "queue_push_batch_bytea" : "queue_push_batch", ARG_ON_DUPLICATE);
 	qlog_enter(binary ? "queue_push_batch_bytea()" : "queue_push_batch()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_PAYLOADS, "payloads");
@@ -233,6 +238,8 @@ push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 	if (ids->n > 0)
 	{
 		qlog_queue_for_push(batch.name, &batch.queue);
+		if (qlog_arg_given(fcinfo, ARG_ON_DUPLICATE))
+			qlog_payload_on_duplicate(&batch.common, PG_GETARG_DATUM(ARG_ON_DUPLICATE), &batch.queue, batch.name);
 		push_all(&batch, ids);
 	}
 	return ids;

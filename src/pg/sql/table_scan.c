@@ -28,6 +28,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/message/backlog.h"
 #include "pg/shared/gate.h"
+#include "pg/xact/dedup.h"
 
 static const char *const state_names[QLOG_STATES] = {"ready", "leased", "retrying", "delayed", "dead", "uncommitted"};
 
@@ -263,14 +264,17 @@ scan_push_time(const TableScan *scan, QlogTableField field, const QlogBacklogRow
 }
 
 /*
- * Is the dedup id shown? One whose window is over may belong to a second message as well, which a
- * restore would take for a duplicate.
+ * Is the dedup id shown? One whose window is over, or whose message has a follower, belongs to a second
+ * message as well, which a restore would take for a duplicate.
  */
 static bool
-scan_shows_dedup_id(const TableScan *scan, const QcMessage *message, int64 now)
+scan_shows_dedup_id(const TableScan *scan, const QlogBacklogRow *row, int64 now)
 {
+	const QcMessage *message = &row->message;
+
 	return message->dedup_len > 0 &&
-		(!scan->copy || qc_id_time(message->id) >= now - scan->queue.queue.options.value[QC_OPT_DEDUP_WINDOW]);
+		(!scan->copy || (qc_id_time(message->id) >= now - qc_options_dedup_window(&scan->queue.queue.options) &&
+						 !qlog_dedup_is_followed(row->loc.partition, message)));
 }
 
 /* Return the value of a column, as a copy: another scan of the statement may read a message before it is used. */
@@ -309,7 +313,7 @@ scan_value(const TableScan *scan, const ScanColumn *column, const QlogBacklogRow
 		case QLOG_TABLE_HEADERS:
 			return content && (message->flags & QC_FRAME_HEADERS) ? scan_string(message->headers, message->headers_len, column->type) : null;
 		case QLOG_TABLE_DEDUP_ID:
-			return content && scan_shows_dedup_id(scan, message, now) ? scan_string(message->dedup_id, message->dedup_len, TEXTOID) : null;
+			return content && scan_shows_dedup_id(scan, row, now) ? scan_string(message->dedup_id, message->dedup_len, TEXTOID) : null;
 		case QLOG_TABLE_DELIVER_AT:
 		case QLOG_TABLE_DELAY:
 		case QLOG_TABLE_TTL:

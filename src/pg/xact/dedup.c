@@ -24,6 +24,7 @@
 
 #define CLAIMS_MAX	16384		/* a transaction with more dedup ids claims their queues */
 #define WAIT_MS		1000		/* for a twin, before looking again */
+#define COPY_MS		2			/* the same for a copy, whose commit has no claim and wakes nobody */
 
 /* The claimed keys. They are not taken from the stage, because an abort must not read a temporary file. */
 static QcDedupKey claims[CLAIMS_MAX];
@@ -37,14 +38,10 @@ dedup_staged(uint32 number, bool change)
 	return qlog_paged_at(&qlog_stage.dedups.elements, sizeof(QlogDedup), number, change);
 }
 
-/* Return this transaction's staged push with this dedup id, or NULL if it has none. */
-static const QlogDedup *
-dedup_find_staged(uint64 partition, const uint8 *hash)
+const QlogDedup *
+qlog_dedup_staged(uint32 number)
 {
-	QlogDedup	key = {.partition = partition};
-
-	memcpy(key.hash, hash, QC_HASH_SIZE);
-	return qlog_stage_find_dedup(&key);
+	return dedup_staged(number, false);
 }
 
 /* Count a duplicate for its queue, if that exists. The caller holds the state lock exclusively. */
@@ -77,37 +74,67 @@ dedup_flush_twin(uint64 seq)
 	qlog_carry_await();
 }
 
-bool
-qlog_dedup_known(const QlogTarget *target, const uint8 *hash, uint8 id[QC_ID_SIZE], uint64 *since)
+/* Look up a twin as qlog_dedup_twin does, by its key. Returns true if no cell counts, even for other transactions. */
+static bool
+dedup_find_twin(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
 {
-	const QlogDedup *mine = dedup_find_staged(target->partition, hash);
-	uint64		seq = 0;
-	bool		known = mine != NULL;
+	qlog_dedup_find(key, dedup->since, dedup->window_us, twin);
+	if (twin->verdict != QC_DEDUP_TAKEN)
+		return twin->verdict == QC_DEDUP_VOID;
+	if (qlog_stage_deletes(dedup->queue, twin->cell.id) || memcmp(twin->cell.id, dedup->spent, QC_ID_SIZE) == 0)
+		twin->verdict = QC_DEDUP_VOID;
+	return false;
+}
+
+void
+qlog_dedup_twin(const QlogDedup *dedup, QcDedupTwin *twin)
+{
+	(void) dedup_find_twin(dedup, qc_dedup_key(qlog_state, dedup->partition, dedup->hash), twin);
+}
+
+bool
+qlog_dedup_known(QlogDedup *dedup, QlogIsSpent is_spent, uint8 id[QC_ID_SIZE])
+{
+	const QlogDedup *mine = qlog_stage_find_dedup(dedup);
+	QcDedupTwin twin = {.verdict = QC_DEDUP_TAKEN};
 
 	qlog_lock_state();
-	if (known)
-		memcpy(id, mine->id, QC_ID_SIZE);
-	else
+	if (mine == NULL && dedup_find_twin(dedup, qc_dedup_key(qlog_state, dedup->partition, dedup->hash), &twin))
+		dedup->since = qlog_state->dedups.head;
+	if (mine == NULL && twin.verdict == QC_DEDUP_TAKEN && dedup->window_us == QC_DEDUP_ENDLESS)
 	{
-		QcDedupTwin twin;
-
-		qlog_dedup_find(qc_dedup_key(qlog_state, target->partition, hash), 0, target->dedup_us, &twin);
-		*since = twin.verdict == QC_DEDUP_VOID ? qlog_state->dedups.head : 0;
-		known = twin.verdict == QC_DEDUP_TAKEN && !qlog_stage_deletes(target->queue, twin.cell.id);
-		if (known)
+		qlog_unlock_state();
+		if (is_spent(dedup->queue, &twin.cell))
 		{
-			memcpy(id, twin.cell.id, QC_ID_SIZE);
-			seq = dedup_twin_seq(&twin);
+			memcpy(dedup->spent, twin.cell.id, QC_ID_SIZE);
+			return false;
 		}
+		qlog_lock_state();
 	}
-	if (known)
-		dedup_count_duplicate(target->queue);
+	if (twin.verdict == QC_DEDUP_TAKEN)
+		dedup_count_duplicate(dedup->queue);
 	qlog_unlock_state();
+	if (twin.verdict != QC_DEDUP_TAKEN)
+		return false;
+	memcpy(id, mine != NULL ? mine->id : twin.cell.id, QC_ID_SIZE);
 
 	/* A twin that committed asynchronously could still be lost after we have reported it. */
-	if (seq != 0)
-		dedup_flush_twin(seq);
-	return known;
+	if (mine == NULL)
+		dedup_flush_twin(dedup_twin_seq(&twin));
+	return true;
+}
+
+bool
+qlog_dedup_is_followed(uint64 partition, const QcMessage *message)
+{
+	uint8		hash[QC_HASH_SIZE];
+	QcDedupTwin twin;
+
+	qc_frame_hash(message, hash);
+	qlog_lock_state();
+	qlog_dedup_find(qc_dedup_key(qlog_state, partition, hash), 0, PG_INT64_MAX, &twin);
+	qlog_unlock_state();
+	return twin.verdict == QC_DEDUP_TAKEN && memcmp(twin.cell.id, message->id, QC_ID_SIZE) != 0;
 }
 
 void
@@ -157,7 +184,7 @@ qlog_dedup_refuse(const QcMessage *message)
 			(errcode(ERRCODE_UNIQUE_VIOLATION),
 			 errmsg("duplicate dedup id \"%.*s\"", (int) message->dedup_len,
 					(const char *) message->dedup_id),
-			 errdetail("A message with this id has been pushed to the same partition within the dedup window; none of the operations was done.")));
+			 errdetail("A message with this id has been pushed to the same partition, and the id is still taken.")));
 }
 
 /*
@@ -167,8 +194,8 @@ qlog_dedup_refuse(const QcMessage *message)
 static bool
 dedup_is_decided(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
 {
-	qlog_dedup_find(key, dedup->since, dedup->window_us, twin);
-	if (twin->verdict == QC_DEDUP_TAKEN && qlog_stage_deletes(dedup->queue, twin->cell.id))
+	(void) dedup_find_twin(dedup, key, twin);
+	if (twin->verdict == QC_DEDUP_TAKEN && dedup->on_duplicate == QLOG_DUPLICATE_REPLACE)
 		twin->verdict = QC_DEDUP_VOID;
 	return twin->verdict == QC_DEDUP_TAKEN ||
 		(twin->verdict == QC_DEDUP_VOID && !qc_dedup_is_claimed(qlog_state, dedup->queue, key, (uint32) MyProcPid));
@@ -270,12 +297,44 @@ dedup_await_twin(const QlogDedup *dedup)
 		qlog_unlock_state();
 		if (decided)
 			break;
-		(void) ConditionVariableTimedSleep(&qlog_shared->dedup_cv, WAIT_MS, PG_WAIT_EXTENSION);
+		(void) ConditionVariableTimedSleep(&qlog_shared->dedup_cv,
+										   twin.verdict == QC_DEDUP_UNSETTLED && twin.cell.kind == QC_DEDUP_MOVED ? COPY_MS : WAIT_MS,
+										   PG_WAIT_EXTENSION);
 	}
 	ConditionVariableCancelSleep();
 }
 
-/* Raise 23505 if a strict push, as made by queue_transaction, has turned out to be a duplicate. */
+/*
+ * Find the duplicates whose twins have come since the call and are spent already. If there are any,
+ * give all claims back and return true.
+ */
+static bool
+dedup_finds_spent(QlogIsSpent is_spent)
+{
+	bool		found = false;
+
+	for (uint32 i = 0; qlog_stage.reuses_ids && i < qlog_stage.dedups.count; i++)
+	{
+		QlogDedup	dedup = *dedup_staged(i, false);
+		QcDedupTwin twin;
+
+		if (!dedup.duplicate || dedup.window_us != QC_DEDUP_ENDLESS)
+			continue;
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state();
+		qlog_dedup_twin(&dedup, &twin);
+		qlog_unlock_state();
+		if (twin.verdict != QC_DEDUP_TAKEN || !is_spent(dedup.queue, &twin.cell))
+			continue;
+		memcpy(dedup_staged(i, true)->spent, twin.cell.id, QC_ID_SIZE);
+		found = true;
+	}
+	if (found)
+		qlog_dedup_end(0);
+	return found;
+}
+
+/* Raise 23505 if a push that asks for it has turned out to be a duplicate. */
 static void
 dedup_refuse_strict(void)
 {
@@ -286,7 +345,7 @@ dedup_refuse_strict(void)
 		QcMessage	message;
 		QcReader	r;
 
-		if (!dedup->strict || !dedup->duplicate)
+		if (dedup->on_duplicate != QLOG_DUPLICATE_ERROR || !dedup->duplicate)
 			continue;
 		op = qlog_stage_read(dedup->op);
 		qc_reader_init(&r, op.frames, op.frames_len);
@@ -296,15 +355,16 @@ dedup_refuse_strict(void)
 }
 
 void
-qlog_dedup_claim(void)
+qlog_dedup_claim(QlogIsSpent is_spent)
 {
 	uint64		seq = 0;
 	QlogDedup	last;
 
-	if (qlog_stage.dedups.count == 0)
-		return;
-	while (!dedup_claim_all(&seq, &last))
-		dedup_await_twin(&last);
+	do
+	{
+		while (!dedup_claim_all(&seq, &last))
+			dedup_await_twin(&last);
+	} while (seq != 0 && dedup_finds_spent(is_spent));
 	dedup_refuse_strict();
 
 	/* A push that is dropped is acknowledged by this commit: its twin must not be lost. */

@@ -502,22 +502,25 @@ qlog_stage_rescheduled(const QlogTarget *target, const QcMessage *message)
 }
 
 void
-qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash, uint64 since, bool strict)
+qlog_stage_redriven(const QlogTarget *target, const QcMessage *message)
+{
+	(target->dedup_us == QC_DEDUP_ENDLESS ? qlog_stage_rescheduled : qlog_stage_moved) (target, message);
+}
+
+void
+qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, QlogDedup *dedup)
 {
 	uint64		size = stage_check_frame_size(message);
-	QlogDedup	dedup = {.partition = target->partition, .queue = target->queue, .window_us = target->dedup_us,
-		.op = qlog_stage.nops, .strict = strict};
 
 	(void) stage_admit_bytes(size + QC_HASH_SIZE + sizeof(QlogDedup), 0);
 	stage_make_room(size);
 	stage_encode_message(&frames, stage_add_push(target), message, size);
 	qlog_stage_edit(qlog_stage.nops - 1)->op.dedup = true;
-	dedup.since = since;
-	memcpy(dedup.hash, hash, QC_HASH_SIZE);
-	memcpy(dedup.id, message->id, QC_ID_SIZE);
-	while (qlog_stage.nfinishes > 0 && qlog_keyed_find(&qlog_stage.dedups, &dedup) != NULL)
-		dedup.generation++;
-	qlog_keyed_add(&qlog_stage.dedups, &dedup, sizeof(QlogDedup), offsetof(QlogDedup, id));
+	dedup->op = qlog_stage.nops - 1;
+	memcpy(dedup->id, message->id, QC_ID_SIZE);
+	qlog_keyed_add(&qlog_stage.dedups, dedup, sizeof(QlogDedup), offsetof(QlogDedup, id));
+	qlog_stage.replaces |= dedup->on_duplicate == QLOG_DUPLICATE_REPLACE;
+	qlog_stage.reuses_ids |= qlog_stage.replaces || dedup->window_us == QC_DEDUP_ENDLESS;
 	qlog_stage.bytes += sizeof(QlogDedup);
 }
 

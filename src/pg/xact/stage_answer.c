@@ -42,7 +42,7 @@ stage_add_done(uint64 lease, uint64 partition, uint64 first, uint32 count)
 									  sizeof(QlogDone), 16);
 	qlog_stage.done[qlog_stage.ndone++] = (QlogDone)
 	{
-		lease, partition, first, count, 0, 0
+		.lease = lease, .partition = partition, .first = first, .count = count
 	};
 	if (count > 0)
 		qlog_stage_edit(qlog_stage.nops - 1)->removes += count;
@@ -95,6 +95,8 @@ qlog_stage_dead(const QcDead *dead, const QlogTarget *side, const QcMessage *mes
 {
 	qlog_stage_letter(dead, side, message);
 	stage_add_done(dead->lease, dead->partition, dead->position, 1);
+	qlog_stage.done[qlog_stage.ndone - 1].letter = qlog_stage.nops;
+	qlog_stage.done[qlog_stage.ndone - 1].nfinishes = qlog_stage.nfinishes;
 }
 
 void
@@ -202,6 +204,14 @@ bool
 qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position)
 {
 	return stage_find_done(lease, partition, position, position + 1) != NULL;
+}
+
+const QlogDone *
+qlog_stage_find_reject(uint64 lease, uint64 partition, uint64 position)
+{
+	const QlogDone *done = stage_find_done(lease, partition, position, position + 1);
+
+	return done != NULL && done->letter != 0 ? done : NULL;
 }
 
 uint64

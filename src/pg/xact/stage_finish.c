@@ -66,8 +66,8 @@ stage_finish_at(uint32 number)
 	return number == 0 ? NULL : &qlog_stage.finishes[number - 1];
 }
 
-static const QlogFinish *
-stage_newest_finish(uint64 queue, const uint8 *id)
+const QlogFinish *
+qlog_stage_newest_finish(uint64 queue, const uint8 *id)
 {
 	QlogFinish	key = {.queue = queue};
 	const FinishChain *chain;
@@ -82,7 +82,7 @@ stage_newest_finish(uint64 queue, const uint8 *id)
 static const QlogFinish *
 stage_search_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group, uint32 before)
 {
-	for (const QlogFinish *request = stage_newest_finish(queue, id); request != NULL;
+	for (const QlogFinish *request = qlog_stage_newest_finish(queue, id); request != NULL;
 		 request = stage_finish_at(request->previous))
 	{
 		bool		here = request->partition == partition && (partition == 0 || request->position == position);
@@ -113,19 +113,39 @@ qlog_stage_finished(uint64 queue, const uint8 *id, uint64 partition, uint64 posi
 bool
 qlog_stage_deletes(uint64 queue, const uint8 *id)
 {
-	const QlogFinish *request = stage_newest_finish(queue, id);
+	const QlogFinish *request = qlog_stage_newest_finish(queue, id);
 
 	return request != NULL && request->whole && request->due == QLOG_DELETE;
 }
 
+static const QlogDedup *
+stage_find_generation(QlogDedup *key, uint64 generation)
+{
+	key->generation = generation;
+	return qlog_keyed_find(&qlog_stage.dedups, key);
+}
+
+/* The generations have no gaps. A trigger may replace one push for each row, so they are bisected. */
 const QlogDedup *
 qlog_stage_find_dedup(QlogDedup *key)
 {
-	const QlogDedup *found;
+	const QlogDedup *newest;
+	uint64		used = 0;
+	uint64		unused = 1;
 
-	while ((found = qlog_keyed_find(&qlog_stage.dedups, key)) != NULL && qlog_stage_deletes(found->queue, found->id))
-		key->generation++;
-	return found;
+	if (stage_find_generation(key, 0) == NULL)
+		return NULL;
+	for (; stage_find_generation(key, unused) != NULL; unused *= 2)
+		used = unused;
+	while (used + 1 < unused)
+	{
+		uint64		middle = (used + unused) / 2;
+
+		*(stage_find_generation(key, middle) != NULL ? &used : &unused) = middle;
+	}
+	newest = stage_find_generation(key, used);
+	key->generation = unused;
+	return qlog_stage_deletes(newest->queue, newest->id) ? NULL : newest;
 }
 
 void
@@ -164,6 +184,40 @@ qlog_stage_purge_letter(uint64 side, uint64 position)
 	qlog_stage_purge_dead(side, &range, 1);
 	letters_subxact = GetCurrentSubTransactionId();
 	letters_nops = qlog_stage.nops;
+}
+
+bool
+qlog_stage_overrides_reject(const QlogDone *done, uint32 before)
+{
+	const QlogStaged *staged = qlog_stage_op(done->letter - 1);
+	const QlogFinish *request;
+	QcMessage	message;
+	QcReader	r;
+
+	qc_reader_init(&r, staged->op.frames, staged->op.frames_len);
+	if (qc_frame_get(&r, &message, NULL) != QC_OK)
+		return false;
+	request = stage_search_finish(staged->queue, message.id, done->partition, done->first, staged->op.dead.group, before);
+	return request != NULL && request - qlog_stage.finishes >= done->nfinishes;
+}
+
+/* The message is then still leased, and is deleted or rescheduled like any such message. */
+void
+qlog_stage_revise_rejects(void)
+{
+	uint32		kept = 0;
+
+	qlog_stage_unindex(0);
+	for (uint32 i = 0; i < qlog_stage.ndone; i++)
+	{
+		const QlogDone *done = &qlog_stage.done[i];
+
+		if (done->letter != 0 && qlog_stage_overrides_reject(done, qlog_stage.nfinishes))
+			qlog_stage_edit(done->letter - 1)->superseded = true;
+		else
+			qlog_stage.done[kept++] = *done;
+	}
+	qlog_stage.ndone = kept;
 }
 
 /* ---- own pushes ---- */

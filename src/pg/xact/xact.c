@@ -328,11 +328,11 @@ xact_unpin_leases(void)
 	npinned = 0;
 }
 
-/* Does the transaction pop, answer or redrive messages, and so depend on the commits of others? */
+/* Does the transaction pop, answer or redrive messages, or reuse dedup ids, and so depend on the commits of others? */
 static bool
 xact_consumes(void)
 {
-	return qlog_stage.ndone > 0 || qlog_xact_leases_count() > 0 || xact_may_redrive();
+	return qlog_stage.ndone > 0 || qlog_xact_leases_count() > 0 || xact_may_redrive() || qlog_stage.reuses_ids;
 }
 
 /*
@@ -426,7 +426,8 @@ xact_pre_commit(void)
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
 	qlog_parts_exclude_purges_before_dedup();
-	qlog_dedup_claim();
+	if (qlog_stage.dedups.count > 0)
+		qlog_xact_steps.claim_ids();
 
 	/*
 	 * 3. Choose between a joint and a queue-only commit. Work that rests on unflushed WAL gets an

@@ -17,6 +17,8 @@ typedef struct QlogXactSteps
 {
 	void		(*claim) (void);	/* at PRE_COMMIT, to stage the requested deletes and
 									 * reschedules */
+	void		(*claim_ids) (void);	/* later, to claim the dedup ids and the messages that
+										 * pushes replace */
 	void		(*unclaim) (bool committed);	/* after the entries are settled; must not raise */
 	void		(*prepare) (void);	/* at PRE_COMMIT, while work can still be staged */
 	void		(*logged) (void);	/* at the end of PRE_COMMIT */

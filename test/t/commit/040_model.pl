@@ -1,6 +1,6 @@
 # Random work of several sessions against a model that knows what each statement must answer: pushes, pops, acks, nacks,
 # rejects, renewals, expiries, times to live, cancellations, deletes, reschedules, seeks, purges, groups that come and go, queues that are renamed or nearly dropped while others
-# work, changes of partition_concurrency, twins of a dedup id, savepoints, rollbacks, kills, restarts and promotions, in log files of 1 MB. One statement runs at a time, so
+# work, changes of partition_concurrency, twins of a dedup id, unique and replacing pushes, savepoints, rollbacks, kills, restarts and promotions, in log files of 1 MB. One statement runs at a time, so
 # the model is exact, and the same seed makes the same statements again, unless a slow pop misses a time to live (do_outlive).
 #
 # QLOG_SEED replays a run; QLOG_SECONDS makes it last so long instead of 2,400 steps.
@@ -29,7 +29,7 @@ my %models = (
 	free => QlogModel->new(groups => \@groups, partitions => [ '', 'a', 'b' ], limit => -1),
 	strict => QlogModel->new(groups => \@groups, partitions => [ '', 'a', 'b' ], limit => 2));
 
-$node->sql(q{select queue_create('free', '{"retry_limit": -1}'); select queue_create('strict', '{"retry_limit": 2}')});
+$node->sql(q{select queue_create('free', '{"retry_limit": -1}'); select queue_create('strict', '{"retry_limit": 2, "dedup_until": "done", "dedup_window": "1 us"}')});
 $node->sql("select queue_subscribe('$_', 'g')") foreach sort keys %models;
 
 # A push that had to create a partition would wait for an uncommitted drop (do_definition).
@@ -43,7 +43,7 @@ my %ids;
 
 # [queue, partition, dedup id, message id] of messages that were pushed with one.
 my @remembered;
-my ($number, $steps, $kills, $renames, $cancels, $outlived, $finished, $promotions) = (0) x 8;
+my ($number, $steps, $kills, $renames, $cancels, $outlived, $finished, $promotions, $replaced, $revivals) = (0) x 10;
 my $standby = QlogLine::standby('next0', $node);
 my @trace;
 my @clients;
@@ -181,7 +181,13 @@ sub apply
 	my ($client) = @_;
 	my %deleted = map { $_->{n} => 1 } grep { $_->{deletes} } @{ $client->{finishes} };
 
-	$models{ $_->[0] }->commit_push($_->[1], $_->[2]) foreach grep { !$deleted{ $_->[1] } } @{ $client->{pushes} };
+	foreach my $push (grep { !$deleted{ $_->[1] } } @{ $client->{pushes} })
+	{
+		my ($queue, $n, $partition, $id) = @$push;
+
+		if (defined $id) { $replaced += $models{$queue}->commit_unique($n, $partition, $id) }
+		else { $models{$queue}->commit_push($n, $partition) }
+	}
 	foreach my $answer (@{ $client->{answers} })
 	{
 		my ($queue, $lease, $as, @ns) = @$answer;
@@ -353,6 +359,7 @@ sub do_finish
 	my ($finishes, $answers, $pushes) = map { $client->{tx} ? $client->{$_} : [] } qw(finishes answers pushes);
 
 	return if locked_out($client) || grep { $_->{n} == $n } @$finishes;
+	return if grep { defined $_->[3] } @$pushes;
 	return if grep { $_ == $n } map { @$_[ 3 .. $#$_ ] } @$answers;
 	return if !$finish->{deletes} && (@{ $finish->{letters} } || $client->{tx} && exists $model->{delayed}{$n});
 
@@ -478,7 +485,7 @@ sub do_seek
 {
 	my ($client, $queue) = @_;
 
-	return if $client->{tx} || rand() < 0.7;
+	return if $client->{tx} || rand() < 0.7 || !may_revive($queue);
 	my $to_end = rand() < 0.3;
 	run($client, "select queue_seek('$name{$queue}', 'g', " . ($to_end ? 'to_end => true' : 'to_position => 0') . ')');
 	$models{$queue}->seek('g', $to_end);
@@ -529,7 +536,7 @@ sub do_purge_dead
 sub do_subscribe
 {
 	my ($client, $queue) = @_;
-	return if $client->{tx} || locked_out($client) || rand() < 0.5;
+	return if $client->{tx} || locked_out($client) || rand() < 0.5 || !may_revive($queue);
 	my $model = $models{$queue};
 	my $there = grep { $_ eq 'h' } @{ $model->{groups} };
 	my $start = pick('new', 'oldest');
@@ -580,7 +587,7 @@ sub do_twins
 {
 	my ($client, $queue) = @_;
 	my ($other) = grep { $_ != $client && !$_->{tx} } @clients;
-	return if $client->{tx} || !$other;
+	return if $client->{tx} || !$other || $queue eq 'strict';
 	my ($partition, $id) = (pick('', 'a', 'b'), 'id ' . ($number + 1));
 	my $winner;
 
@@ -601,6 +608,41 @@ sub do_twins
 	}
 	push @remembered, [ $queue, $partition, $id, $winner->[1] ] if $winner;
 	return;
+}
+
+# A push with one of few dedup ids, which last until their messages are done. A transaction may replace, which acts at its COMMIT.
+# A message that a seek or a new group revives need not have its id, so other ids are used from then on.
+sub do_unique
+{
+	my ($client) = @_;
+	my $model = $models{strict};
+	my ($n, $partition, $id) = (++$number, pick('', 'a'), pick('x', 'y') . $revivals);
+	my $replaces = $client->{tx} || rand() < 0.5;
+	my $twin = $model->twin($partition, $id);
+
+	return if $client->{tx} && @{ $client->{finishes} };
+	my $answer = value($client, "select queue_push('$name{strict}', '$n', '$partition', '$id'" . ($replaces ? ", on_duplicate => 'replace')" : ')'));
+	if (!$replaces && defined $twin)
+	{
+		give_up("a push of $id did not answer with the id of message $twin") if $answer ne $ids{strict}{$twin};
+		return;
+	}
+	give_up("a push of $id was taken for a duplicate") if grep { $_ eq $answer } values %{ $ids{strict} };
+	$ids{strict}{$n} = $answer;
+	$client->{locks} = $client->{tx};
+	if ($client->{tx}) { push @{ $client->{pushes} }, [ 'strict', $n, $partition, $id ] }
+	else { $replaced += $model->commit_unique($n, $partition, $id) }
+	return;
+}
+
+# Not while a transaction has pushed such an id: its twin would be in doubt.
+sub may_revive
+{
+	my ($queue) = @_;
+
+	return 1 if $queue ne 'strict';
+	return 0 if grep { defined $_->[3] } map { $_->{tx} ? @{ $_->{pushes} } : () } @clients;
+	return ++$revivals;
 }
 
 sub do_repeat
@@ -750,7 +792,7 @@ sub check_waiting
 
 my %weights = (
 	do_push => 12, do_pop => 16, do_ack => 14, do_nack => 6, do_reject => 2, do_renew => 2, do_expire => 1, do_stale => 1,
-	do_cancel => 4, do_finish => 8, do_postpone => 3, do_outlive => 1, do_concurrency => 2,
+	do_cancel => 4, do_finish => 8, do_postpone => 3, do_outlive => 1, do_unique => 8, do_concurrency => 2,
 	do_seek => 1, do_purge => 1, do_purge_dead => 1, do_subscribe => 1, do_definition => 2, do_twins => 1, do_repeat => 1, do_begin => 10, do_commit => 8, do_rollback => 3, do_savepoint => 4, do_rollback_to => 3);
 delete $weights{do_seek} unless $node->sql("select to_regproc('queue_seek') is not null") eq 't';
 my @operations = map { ($_) x $weights{$_} } sort keys %weights;
@@ -783,7 +825,7 @@ while ($seconds ? time < $end : $steps < 2400)
 	do_restart();
 	$next_kill = $steps + 200 + int rand 800;
 }
-pass("$steps steps, $kills restarts, $promotions promotions, $finished deleted or rescheduled, $number messages, $cancels cancelled, $outlived expired while leased, $slept sleepers seen");
+pass("$steps steps, $kills restarts, $promotions promotions, $finished deleted or rescheduled, $replaced replaced, $number messages, $cancels cancelled, $outlived expired while leased, $slept sleepers seen");
 
 # Drain: every message of every group that is neither done nor dead is delivered, each once, in order.
 foreach my $client (@clients)

@@ -46,6 +46,7 @@ $node->sql(q{
 	create function leased(q text, key text default 'own') returns bigint language sql as $$ select min(lease_id) from queue_pop(q, 10, partition => key) $$});
 
 my $ten = q{array(select i::text from generate_series(1, 10) i)};
+my $twin = q{select queue_push('q', '1', dedup_id => 'r', delay => '1 day')};
 my $push_own = "select queue_push_batch('leased', $ten, array_fill('own'::text, '{10}'))";
 my $lease = "select queue_purge('leased', 'own'); $push_own; select leased('leased')";
 
@@ -77,6 +78,9 @@ my @cases = (
 	["select queue_push_batch('q', $ten, $ten)"],
 	["select queue_push_batch_bytea('q', ${ten}::bytea[])"],
 	[q{select queue_push_batch_json('q', '[1, 2, 3]')}],
+	[ q{select queue_push_1_1('q', '1', dedup_id => 'r', delay => '1 day', on_duplicate => 'replace')}, before => $twin ],
+	[ q{select queue_push_batch_1_1('q', '{1}', dedup_ids => '{r}', delay => '1 day', on_duplicate => 'replace')}, before => $twin ],
+	[ q{select queue_push_batch_bytea_1_1('q', '{a}', dedup_ids => '{r}', delay => '1 day', on_duplicate => 'replace')}, before => $twin ],
 	[q{insert into changes values (1) -- queue_push_row()}],
 	[q{insert into feed values ('1', 'p')}],
 	[q{select queue_import('q', json_populate_record(null::qlog_export_row, json_build_object('payload', 1, 'message_id', overlay(gen_random_uuid()::text placing '7' from 15))), 'ledger')}],

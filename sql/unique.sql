@@ -1,0 +1,164 @@
+-- dedup_until = done keeps an id for as long as its message is unfinished, and on_duplicate => 'replace' debounces.
+CREATE FUNCTION pg_temp.push(q text, n int, id text DEFAULT 'k', how text DEFAULT NULL, delay interval DEFAULT NULL, part text DEFAULT '')
+RETURNS uuid LANGUAGE sql AS $$ SELECT queue_push(q, to_json(n), part, id, delay => delay, on_duplicate => how) $$;
+CREATE FUNCTION pg_temp.rows(q text) RETURNS text LANGUAGE sql
+	AS $$ SELECT string_agg(concat_ws(':', nullif(consumer_group, ''), payload, state), ' ' ORDER BY payload::text, consumer_group) FROM qlog_messages WHERE queue = q $$;
+CREATE FUNCTION pg_temp.drain(q text, g text DEFAULT '') RETURNS text LANGUAGE sql
+	AS $$ SELECT string_agg(payload::text, ' ') FROM queue_pop(q, 100, g, auto_ack => true) $$;
+\pset tuples_only on
+\pset format unaligned
+
+-- The window does not matter. A message holds its id while it is ready, leased or retrying.
+SELECT queue_create('u', '{"dedup_until": "never"}');
+SELECT queue_create('u', '{"dedup_until": "Done", "dedup_window": "1 us", "retry_limit": 1}');
+SELECT pg_temp.push('u', 1) AS id \gset
+SELECT pg_temp.push('u', 2) = :'id', pg_temp.push('u', 3, part => 'other') = :'id';
+SELECT lease_id FROM queue_pop('u', partition => '') \gset
+SELECT pg_temp.push('u', 4) = :'id', queue_nack(:lease_id), pg_temp.push('u', 5) = :'id';
+SELECT pg_temp.rows('u'), deduplicated FROM qlog_stat_queues WHERE queue = 'u';
+
+-- It is free after an ack, a death, a purge, a delete, a cancel and the end of the time to live.
+SELECT pg_temp.drain('u') IS NOT NULL;
+SELECT pg_temp.push('u', 6) \gset
+SELECT payload, queue_reject(lease_id) FROM queue_pop('u');
+SELECT pg_temp.push('u', 7) \gset
+SELECT pg_temp.rows('u'), queue_purge('u');
+SELECT pg_temp.push('u', 8) AS id \gset
+SELECT count(*) FROM queue_delete('u', ARRAY[:'id'::uuid]);
+SELECT pg_temp.push('u', 9) AS id \gset
+SELECT queue_cancel('u', :'id');
+SELECT queue_push('u', '10', dedup_id => 'k', ttl => '1 us') \gset
+SELECT pg_temp.push('u', 11) \gset
+SELECT pg_temp.drain('u');
+
+-- A redriven letter takes it again, and so does a message that is delayed, rescheduled, or has fallen due.
+SELECT queue_redrive('u');
+SELECT pg_temp.push('u', 12) \gset
+SELECT pg_temp.drain('u');
+SELECT pg_temp.push('u', 13, delay => '1 h') AS id \gset
+SELECT pg_temp.push('u', 14) = :'id';
+SELECT count(*) FROM queue_reschedule('u', ARRAY[:'id'::uuid], now() + '2 h');
+SELECT pg_temp.push('u', 15) = :'id';
+SELECT count(*) FROM queue_reschedule('u', ARRAY[:'id'::uuid], clock_timestamp() + '50 ms');
+SELECT payload FROM queue_pop('u', wait => '1 min');
+SELECT pg_temp.push('u', 16) = :'id';
+
+-- A job may push itself again in the transaction of its ack, but not before that.
+SELECT lease_id FROM qlog_leases WHERE queue = 'u' \gset
+BEGIN;
+SAVEPOINT s;
+SELECT queue_ack(:lease_id), pg_temp.push('u', 17) = :'id';
+ROLLBACK TO s;
+SELECT pg_temp.push('u', 18) = :'id', queue_ack(:lease_id), pg_temp.push('u', 19) = pg_temp.push('u', 20);
+COMMIT;
+SELECT pg_temp.drain('u');
+
+-- Every group must have finished it. Without any group, none has.
+SELECT queue_subscribe('u', 'g');
+SELECT pg_temp.push('u', 21) \gset
+SELECT pg_temp.drain('u');
+SELECT pg_temp.push('u', 22) \gset
+SELECT pg_temp.drain('u', 'g');
+SELECT pg_temp.push('u', 23) \gset
+SELECT pg_temp.drain('u');
+
+-- All groups get a replacement, also those that have finished the twin.
+SELECT pg_temp.push('u', 24, how => 'replace') \gset
+SELECT pg_temp.rows('u');
+SELECT queue_unsubscribe('u', 'g');
+
+-- A replacement takes the place of a ready, delayed or retrying message, and follows a leased one.
+SELECT pg_temp.push('u', 25, how => 'replace', delay => '1 h') AS id \gset
+SELECT pg_temp.rows('u'), pg_temp.push('u', 26) = :'id';
+SELECT pg_temp.push('u', 27, how => 'REPLACE') \gset
+SELECT payload, queue_nack(lease_id) FROM queue_pop('u');
+SELECT pg_temp.push('u', 28, how => 'replace') \gset
+SELECT lease_id FROM queue_pop('u') \gset
+SELECT pg_temp.push('u', 29, how => 'replace') \gset
+SELECT pg_temp.push('u', 30, how => 'replace') \gset
+SELECT pg_temp.rows('u');
+
+-- A dump or an export keeps both, and gives the id to the follower.
+CREATE FOREIGN TABLE u_copy (payload json, dedup_id text) SERVER queue_copy OPTIONS (queue 'u');
+SELECT * FROM u_copy;
+DROP FOREIGN TABLE u_copy;
+SELECT payload, dedup_id FROM queue_export('u');
+SELECT queue_ack(:lease_id);
+
+-- A rollback keeps the twin. Within a transaction or a batch, the last push stays.
+BEGIN;
+SELECT pg_temp.push('u', 31, how => 'replace') \gset
+ROLLBACK;
+BEGIN;
+SAVEPOINT s;
+SELECT pg_temp.push('u', 32, how => 'replace') \gset
+ROLLBACK TO s;
+COMMIT;
+SELECT pg_temp.rows('u');
+BEGIN ISOLATION LEVEL REPEATABLE READ;
+SELECT count(pg_temp.push('u', n, how => 'replace')) FROM generate_series(1001, 3000) n;
+SAVEPOINT s;
+SELECT pg_temp.push('u', 33, how => 'replace') \gset
+ROLLBACK TO s;
+SELECT pg_temp.push('u', 34) \gset
+COMMIT;
+SELECT pg_temp.rows('u');
+SELECT count(*) FROM queue_push_batch('u', '{35,36,37,38,39}', dedup_ids => '{k,j,k,NULL,j}', on_duplicate => 'replace');
+SELECT pg_temp.rows('u');
+SELECT count(*) FROM queue_push_batch_bytea('u', ARRAY['a', 'b']::bytea[], dedup_ids => '{k,j}', on_duplicate => 'replace');
+SELECT payload, payload_bytes FROM queue_pop('u', 9, auto_ack => true);
+
+-- A twin that the transaction also reschedules is replaced all the same.
+SELECT pg_temp.push('u', 40) AS id \gset
+SELECT queue_reschedule('u', ARRAY[:'id'::uuid], now() + '1 h') IS NULL, pg_temp.push('u', 41, how => 'replace') IS NULL;
+SELECT pg_temp.rows('u');
+
+-- The other words, and queue_transaction, whose default is error.
+SELECT pg_temp.push('u', 42, how => 'error');
+SELECT pg_temp.push('u', 42, how => 'update');
+SELECT queue_transaction('[{"op": "push", "queue": "u", "payload": 43, "dedup_id": "k"}]');
+SELECT jsonb_array_length(queue_transaction('[{"op": "push", "queue": "u", "payload": 44, "dedup_id": "k", "on_duplicate": "replace"},
+	{"op": "push", "queue": "u", "payload": 45, "dedup_id": "k", "on_duplicate": "ignore"}]'));
+SELECT pg_temp.rows('u');
+
+-- A role with only push replaces its own messages alone, and needs EXECUTE on the released function.
+CREATE ROLE regress_qlog_unique;
+SELECT queue_grant('u', 'regress_qlog_unique', 'push');
+SET ROLE regress_qlog_unique;
+SELECT queue_push('u', '46', dedup_id => 'k', on_duplicate => 'replace') \gset
+SELECT queue_push('u', '47', dedup_id => 'own') \gset
+SELECT queue_push('u', '48'::jsonb, dedup_id => 'own', on_duplicate => 'replace') \gset
+RESET ROLE;
+BEGIN;
+REVOKE ALL ON FUNCTION queue_push(text, json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) FROM PUBLIC;
+SET ROLE regress_qlog_unique;
+SELECT queue_push('u', '49'::jsonb, on_duplicate => 'replace') IS NULL;
+SELECT queue_push('u', '49'::json, on_duplicate => 'replace') IS NULL;
+ROLLBACK;
+SELECT pg_temp.drain('u');
+
+-- Changing to window forgets the ids. There, a replacement is stored even if its twin is finished, and renews the window.
+SELECT pg_temp.push('u', 50) \gset
+SELECT queue_set('u', 'dedup_until', 'window'), queue_set('u', 'dedup_window', '1 h');
+SELECT pg_temp.push('u', 51) \gset
+SELECT pg_temp.push('u', 52, how => 'replace') \gset
+SELECT pg_temp.drain('u');
+SELECT pg_temp.push('u', 53, how => 'replace') AS id \gset
+SELECT pg_temp.drain('u');
+SELECT pg_temp.push('u', 54) = :'id';
+
+-- Changing to done keeps the ids of the messages that wait.
+SELECT pg_temp.push('u', 55, 'waits') AS id \gset
+SELECT queue_set('u', 'dedup_until', 'done');
+SELECT pg_temp.push('u', 56, 'waits') = :'id', pg_temp.push('u', 57) IS NULL;
+SELECT pg_temp.drain('u');
+
+-- It all works in the transaction that creates the queue.
+BEGIN;
+SELECT queue_create('u new', '{"dedup_until": "done"}');
+SELECT count(pg_temp.push('u new', n, how => 'replace', delay => '1 h', part => 'p')) FROM generate_series(1, 3) n;
+COMMIT;
+SELECT pg_temp.rows('u new');
+
+SELECT queue_drop('u'), queue_drop('u new');
+DROP ROLE regress_qlog_unique;

@@ -1,0 +1,126 @@
+/*
+ * twin.c
+ *		The earlier message with a push's dedup id (twin.h).
+ */
+#include "pg/message/twin.h"
+
+#include "utils/acl.h"
+
+#include "pg/base/report.h"
+#include "pg/base/uuid.h"
+#include "pg/files/sleepers.h"
+#include "pg/log/flush.h"
+#include "pg/message/ttl.h"
+#include "pg/shared/shmem.h"
+#include "pg/xact/stage_finish.h"
+
+#include "core/delivery/finish.h"
+
+/* The groups that have not finished a message, as of one hold of the state lock. */
+typedef struct Waiting
+{
+	QlogLocation loc;
+	uint64		seq;			/* the newest entry */
+	uint32		n;
+	uint64		groups[QC_GROUPS_MAX];
+	uint64		leases[QC_GROUPS_MAX];	/* under which they hold it, or 0 */
+} Waiting;
+
+/* Look at a twin, and return false if it has been finished or moved since its lookup. Takes the state lock. */
+static bool
+twin_look(const QcDedupCell *twin, Waiting *waiting)
+{
+	QcPartition *partition;
+	QcHolders	found = {0};
+	QcRef		hint = 0;
+
+	qlog_lock_state();
+	partition = qlog_rouse_id(twin->partition);
+	if (partition != NULL)
+		qc_finish_holders(qlog_state, partition, twin->position, &found);
+	if (found.unfinished || found.unsettled)
+		qlog_locate(partition, twin->position, 0, &hint, &waiting->loc);
+	for (waiting->n = 0; waiting->n < found.n; waiting->n++)
+	{
+		const QcFlight *flight = found.holders[waiting->n].flight;
+
+		waiting->groups[waiting->n] = found.holders[waiting->n].group->id;
+		waiting->leases[waiting->n] = flight == NULL || flight->lease == 0 ? 0 : QC_AT(qlog_state, QcLease, flight->lease)->id;
+	}
+	waiting->seq = qlog_state->seq;
+	qlog_unlock_state();
+	return found.unfinished || found.unsettled;
+}
+
+/* Only the frame has the time to live. A message that is lost for good will not be delivered either. */
+static bool
+twin_has_expired(const Waiting *waiting)
+{
+	QcMessage	message;
+	int64		created_at;
+	QcError		err;
+	QcStatus	status;
+
+	qlog_write(waiting->seq);
+	status = qlog_fetch_try(&waiting->loc, &message, &created_at, &err);
+	if (status == QC_OK)
+		return qlog_ttl_is_over(&message);
+	if (status != QC_NOTFOUND && !qlog_fetch_lost(status))
+		qlog_report(ERROR, &err, "could not read a message");
+	return status != QC_NOTFOUND;
+}
+
+/* A twin that has just been finished was a duplicate a moment ago, so it may still count as one. */
+bool
+qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
+{
+	Waiting		waiting;
+	uint32		ended = 0;
+
+	if (!twin_look(twin, &waiting))
+		return false;
+	for (uint32 i = 0; i < waiting.n; i++)
+	{
+		uint64		lease = waiting.leases[i];
+		const QlogDone *reject = lease == 0 ? NULL : qlog_stage_find_reject(lease, twin->partition, twin->position);
+		int64		due;
+
+		if (lease != 0 && qlog_stage_is_done(lease, twin->partition, twin->position) &&
+			(reject == NULL || !qlog_stage_overrides_reject(reject, qlog_stage_finishes())))
+			ended++;
+		else if (qlog_stage_finished(queue, twin->id, twin->partition, twin->position, waiting.groups[i], qlog_stage_finishes(), &due) &&
+				 due == QLOG_DELETE)
+			ended++;
+		else if (lease != 0)
+			return false;
+	}
+	return (ended > 0 && ended == waiting.n) || twin_has_expired(&waiting);
+}
+
+void
+qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message)
+{
+	const QlogDedup *own = qlog_stage_find_dedup(dedup);
+	QlogFinish	request = {.queue = dedup->queue, .due = QLOG_DELETE, .group = QLOG_ALL_GROUPS, .whole = true};
+
+	if (own == NULL)
+		return;
+	memcpy(request.id, own->id, QC_ID_SIZE);
+	qlog_twin_check_replacer(dedup, message, request.id);
+	qlog_stage_finish(&request);
+}
+
+/* The id of a message with a dedup id names its pusher. Without that, a role with only push could empty the queue. */
+void
+qlog_twin_check_replacer(const QlogDedup *dedup, const QcMessage *message, const uint8 *id)
+{
+	if (!OidIsValid(dedup->replacer) ||
+		has_privs_of_role(dedup->replacer, qlog_uuid_pusher(id, message->dedup_id, message->dedup_len)))
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("permission denied to replace the message with dedup id \"%.*s\"", (int) message->dedup_len,
+					(const char *) message->dedup_id),
+			 errdetail("The message is not known to come from this role."),
+			 errhint("Replace it as the role that pushed it, or as one that also has the privilege pop or manage.")));
+}
