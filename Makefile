@@ -27,7 +27,7 @@
 EXTENSION = qlog
 MODULE_big = qlog
 DATA_built = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
-DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog--*.sql sql/qlog_router--*.sql)) sql/qlog_router.control
+DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog*--*.sql sql/qlog_*.control))
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
 # fails when one is missing here.

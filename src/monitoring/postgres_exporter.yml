@@ -3,6 +3,7 @@
 
 qlog_queue:
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT labels->>'database' AS database,
              labels->>'queue' AS queue,
              max(value) FILTER (WHERE metric = 'qlog_queue_depth') AS depth,
@@ -70,6 +71,7 @@ qlog_queue:
 
 qlog_group:
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT labels->>'database' AS database,
              labels->>'queue' AS queue,
              labels->>'consumer_group' AS consumer_group,
@@ -100,6 +102,7 @@ qlog_group:
 qlog_server:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT max(value) FILTER (WHERE metric = 'qlog_server_up') AS up,
              max(value) FILTER (WHERE metric = 'qlog_server_standby') AS standby,
              max(value) FILTER (WHERE metric = 'qlog_server_stash_bytes') AS stash_bytes
@@ -112,6 +115,7 @@ qlog_server:
 qlog_log:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT max(value) FILTER (WHERE metric = 'qlog_log_entries_total') AS entries_total,
              max(value) FILTER (WHERE metric = 'qlog_log_bytes_total') AS bytes_total,
              max(value) FILTER (WHERE metric = 'qlog_log_fsyncs_total') AS fsyncs_total,
@@ -156,6 +160,7 @@ qlog_log:
 qlog_limit:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT max(value) FILTER (WHERE metric = 'qlog_limit_state_memory_ratio') AS state_memory_ratio,
              max(value) FILTER (WHERE metric = 'qlog_limit_dedup_memory_ratio') AS dedup_memory_ratio,
              max(value) FILTER (WHERE metric = 'qlog_limit_disk_ratio') AS disk_ratio,
@@ -172,6 +177,7 @@ qlog_limit:
 qlog_trace:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT max(value) FILTER (WHERE metric = 'qlog_trace_events_total') AS events_total,
              max(value) FILTER (WHERE metric = 'qlog_trace_dropped_total') AS dropped_total,
              max(value) FILTER (WHERE metric = 'qlog_trace_bytes') AS bytes
@@ -184,6 +190,7 @@ qlog_trace:
 qlog_worker:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT labels->>'role' AS role,
              max(value) FILTER (WHERE metric = 'qlog_worker_up') AS up,
              max(value) FILTER (WHERE metric = 'qlog_worker_failing') AS failing,
@@ -204,6 +211,7 @@ qlog_worker:
 qlog_follower:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT max(value) FILTER (WHERE metric = 'qlog_follower_paused') AS paused,
              max(value) FILTER (WHERE metric = 'qlog_follower_received_seq') AS received_seq,
              max(value) FILTER (WHERE metric = 'qlog_follower_folded_seq') AS folded_seq,
@@ -224,6 +232,7 @@ qlog_follower:
 qlog_replication:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT labels->>'standby' AS standby,
              max(value) FILTER (WHERE metric = 'qlog_replication_away') AS away,
              max(value) FILTER (WHERE metric = 'qlog_replication_flush_lag_bytes') AS flush_lag_bytes,
@@ -241,6 +250,7 @@ qlog_replication:
 
 qlog_queue_wait:
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT labels->>'database' AS database,
              labels->>'queue' AS queue,
              array_agg((labels->>'le')::float8 ORDER BY (labels->>'le')::float8) FILTER (WHERE labels->>'le' <> '+Inf') AS seconds,
@@ -256,6 +266,7 @@ qlog_queue_wait:
 qlog_log_sync:
   master: true
   query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
       SELECT array_agg((labels->>'le')::float8 ORDER BY (labels->>'le')::float8) FILTER (WHERE labels->>'le' <> '+Inf') AS seconds,
              array_agg(value::bigint ORDER BY (labels->>'le')::float8) FILTER (WHERE labels->>'le' <> '+Inf') AS seconds_bucket,
              max(value) FILTER (WHERE metric = 'qlog_log_sync_seconds_sum') AS seconds_sum,

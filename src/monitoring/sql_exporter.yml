@@ -12,6 +12,7 @@ jobs:
         labels: [metric, role, standby, le]
         values: [value]
         query: |
+          DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
           SELECT metric, coalesce(labels->>'role', '') AS role, coalesce(labels->>'standby', '') AS standby,
                  coalesce(labels->>'le', '') AS le, value
           FROM qlog_metrics WHERE subsystem NOT IN ('queue', 'group') AND labels->>'queue' IS NULL
@@ -27,6 +28,7 @@ jobs:
         values: [value]
         allow_zero_rows: true
         query: |
+          DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
           SELECT metric, labels->>'database' AS datname, labels->>'queue' AS queue,
                  coalesce(labels->>'consumer_group', '') AS consumer_group, coalesce(labels->>'le', '') AS le, value
           FROM qlog_metrics WHERE labels->>'queue' IS NOT NULL

@@ -47,7 +47,9 @@ sub pivot
 	my $list = join ",\n             ", (map { "labels->>'$_' AS $_" } @$labels), @columns;
 	my $grouping = @$labels ? 'GROUP BY ' . join(', ', 1 .. @$labels) : 'HAVING count(*) > 0';
 
-	return "query: |\n      SELECT $list\n      FROM qlog_metrics WHERE $condition $grouping\n";
+	my $find_schema = q{DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;};
+
+	return "query: |\n      $find_schema\n      SELECT $list\n      FROM qlog_metrics WHERE $condition $grouping\n";
 }
 
 sub column { return "max(value) FILTER (WHERE metric = '$_[0]') AS $_[1]" }

@@ -43,7 +43,7 @@ sub export
 }
 
 $node->sql('create database shop; create role prometheus login in role pg_monitor');
-$node->safe_psql('shop', 'create extension qlog');
+$node->safe_psql('shop', 'create extension qlog_own_schema cascade; alter role current_user set search_path = qlog');
 $node->backup('base');
 my $standby = QlogNode->new('standby');
 $standby->init_from_backup($node, 'base', has_streaming => 1);

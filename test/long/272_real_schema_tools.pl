@@ -1,4 +1,4 @@
-# Real schema tools do the same in a database with qlog, installed as doc/howto/frameworks.md shows, as in one without.
+# Real schema tools do the same in a database with qlog, installed as the README shows, as in one without.
 # Needs: ruby-activerecord ruby-pg ruby-database-cleaner python3-alembic python3-psycopg2
 # Needs from npm: pg@8 drizzle-kit@0.31 drizzle-orm@0.44 typeorm@0.3 reflect-metadata
 
@@ -11,7 +11,7 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
-my $install = (page_blocks('doc/howto/frameworks.md', 'sql'))[0]{code};
+my $install = (page_blocks('README.md', 'sql'))[0]{code};
 my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $rails = q{require 'active_record'; ActiveRecord::Migration.verbose = false;
@@ -24,7 +24,7 @@ append_to_file("$dir/schema.js", q{
 
 # Each tool, with a sign in its output or in the tables afterwards that it has done its work.
 my @tools = (
-	[ 'Rails', qr/create_table "users".*users\z/s, 'ruby', '-e', qq{$rails $dump eval out.string; $dump puts out.string.lines.grep_v(/enable_extension "qlog"/)} ],
+	[ 'Rails', qr/create_table "users".*users\z/s, 'ruby', '-e', qq{$rails $dump eval out.string; $dump puts out.string.lines.grep_v(/(enable_extension|create_schema) "qlog/)} ],
 	[ 'Database Cleaner', qr/^0 rows/, 'ruby', '-e', qq{$rails require 'database_cleaner'; DatabaseCleaner.clean_with(:truncation);
 		puts "#{ActiveRecord::Base.connection.select_value('select count(*) from users')} rows"} ],
 	[ 'Alembic', qr/^\['add_column'\]/, '/usr/bin/python3', '-c', q{
@@ -72,15 +72,17 @@ foreach my $tool (@tools)
 	isnt(outcome('plain', "create extension qlog; $queue", @command), $expected, "$name notices an installation in public");
 }
 
-# Rails before 8 does not write the schema of an extension. The manual's remedy is the template.
-$node->safe_psql('template1', $install);
-my $schema = outcome('app', '', 'ruby', '-e', "$rails $dump File.write('schema.rb', out.string); puts out.string");
-like($schema, qr/enable_extension "qlog"/, 'schema.rb names the extension');
+# Rails before 8 does not write the schema of an extension, and yet a fresh database gets the same installation.
+my $schema = outcome('app', $install, 'ruby', '-e', "$rails $dump File.write('schema.rb', out.string); puts out.string");
+like($schema, qr/enable_extension "(qlog\.)?qlog"/, 'schema.rb names the extension');
+$node->sql('alter role app superuser');
 like(outcome('loaded', '', 'ruby', '-e', "$rails load 'schema.rb'; $dump puts File.read('schema.rb') == out.string"),
 	qr/^true$/m, 'a new database loads it, and gives the same dump');
+$node->sql('alter role app nosuperuser');
+is($node->safe_psql('loaded', q{set role app; select qlog.queue_create('mail')}), 't', 'the application finds qlog there');
 
 # The trap of the query cache, and both remedies.
-like(outcome('app', '', 'ruby', '-e', $rails . q{db = ActiveRecord::Base.connection
+like(outcome('app', $install, 'ruby', '-e', $rails . q{db = ActiveRecord::Base.connection
 	db.cache do
 		2.times { db.select_value("select qlog.queue_push('cached', '1')") }
 		2.times { db.execute("select qlog.queue_push('executed', '1')") }

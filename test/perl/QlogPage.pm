@@ -38,18 +38,20 @@ sub comparable_tables
 	return $tables =~ s/\s+$//mgr =~ s/[0-9a-f]{8}-[0-9a-f-]{27}/ID/gr;
 }
 
-# Runs the SQL blocks of a page in order, each in a session of its own, and compares their rows.
+# Runs the SQL blocks of a page in order, each in a session of its own, and compares their rows. A search path stays set.
 sub page_sql_ok
 {
 	my ($node, $database, $page) = @_;
+	my $path = '';
 
 	foreach my $block (page_blocks($page, 'sql'))
 	{
 		my $format = defined $block->{tables} ? '--pset=footer=off' : '-At';
 
 		IPC::Run::run([ 'psql', '-Xq', $format, '-v', 'ON_ERROR_STOP=1', '-d', $node->connstr($database), '-f', '-' ],
-			'<', \$block->{code}, '>', \my $printed, '2>', \my $errors);
-		is($errors, '', "$block->{place} runs");
+			'<', \"$path$block->{code}", '>', \my $printed, '2>', \my $errors);
+		$path = $1 if $block->{code} =~ /^(SET search_path = .*;)$/m;
+		is($errors =~ s/.*NOTICE:  installing required extension .*\n//r, '', "$block->{place} runs");
 		is($printed, $block->{output}, "$block->{place} gives what it says") if $block->{output} ne '';
 		is(comparable_tables($printed), comparable_tables($block->{tables}), "$block->{place} prints its tables")
 		  if defined $block->{tables};

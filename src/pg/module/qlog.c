@@ -14,6 +14,7 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/drop_owned.h"
 #include "pg/catalog/hooks.h"
+#include "pg/catalog/publication.h"
 #include "pg/catalog/record.h"
 #include "pg/log/replication.h"
 #include "pg/log/rmgr.h"
@@ -50,6 +51,7 @@ _PG_init(void)
 	qlog_trace_init_rollback();
 	qlog_hooks_init();
 	qlog_drop_owned_init();
+	qlog_publication_init();
 
 	/* pg_upgrade starts both clusters without clients, so no workers are needed. */
 	if (IsBinaryUpgrade)

@@ -1,4 +1,4 @@
-# Installed as doc/howto/frameworks.md shows, qlog is out of the way of schema tools, and moves with dumps, subscriptions and pg_upgrade.
+# Installed as the README shows, qlog is out of the way of schema tools, and moves with dumps, subscriptions and pg_upgrade.
 # The queries are those of the tools that test/long/272_real_schema_tools.pl runs, without the parts that choose no objects.
 
 use strict;
@@ -10,8 +10,8 @@ use QlogPage;
 use QlogStored;
 use Test::More;
 
-my $install = (page_blocks('doc/howto/frameworks.md', 'sql'))[0]{code};
-my $node = QlogNode->started('main', extension => 0, init => { allows_streaming => 'logical' }, conf => ['fsync = off']);
+my $install = (page_blocks('README.md', 'sql'))[0]{code};
+my $node = QlogNode->started('main', extension => 0, init => { allows_streaming => 'logical' }, conf => [ 'fsync = off', 'logical_decoding_work_mem = 64kB' ]);
 $ENV{PGOPTIONS} = '-c search_path=public,qlog';
 my $app = 'create table users (id int primary key); create view names as table users; insert into users values (1);';
 my %listings = (
@@ -45,7 +45,9 @@ foreach my $tool (sort keys %listings)
 	like(listed('plain', $tool), qr/qlog_/, 'but finds an installation in public');
 }
 is($node->safe_psql('app', $waiting), '7|1|1', 'qualified calls need no search path');
-$node->safe_psql('plain', 'create schema qlog; alter extension qlog set schema qlog');
+
+# Rails loads a schema in this way: by the names of the extensions, in their order.
+$node->safe_psql('plain', 'create extension if not exists qlog_own_schema');
 is(listed('plain', 'Active Record'), listed('bare', 'Active Record'), 'nothing is left there after a move');
 is($node->safe_psql('plain', $waiting), '7|1|1', 'and the messages are there');
 $node->safe_psql('plain', 'set role owner; drop schema public cascade; create schema public');
@@ -56,25 +58,41 @@ $node->safe_psql('app', q{create view next as select payload from queue_peek('ma
 command_ok([ 'pg_dump', '-f', $node->basedir . '/dump', $node->connstr('app') ], 'pg_dump');
 $node->safe_psql('restored', '\i ' . $node->basedir . '/dump');
 is(definitions_of($node, 'restored'), $definitions, 'a restored dump has the queues');
-is($node->safe_psql('restored', q{select has_table_privilege('owner', 'qlog_stat_log', 'select'), to_regclass('next')}), 't|next', 'and the rest');
+is($node->safe_psql('restored', q{set role owner; select has_table_privilege('qlog_stat_log', 'select'), to_regclass('next')}), 't|next', 'and the rest');
 
 # Within one cluster, the slots must be made beforehand.
-$node->safe_psql('app', q{create publication everything for all tables; create publication own for tables in schema public});
-$node->safe_psql('subscriber', $install);
-foreach my $case ([ 'subscriber', 'everything' ], [ 'elsewhere', 'own' ])
+sub subscribe
 {
-	my ($database, $publication) = @$case;
+	my ($database, $publisher, $publications) = @_;
 
-	$node->safe_psql('app', "select pg_create_logical_replication_slot('$database', 'pgoutput')");
-	$node->safe_psql($database, qq{truncate users;
-		create subscription $database connection '${\ $node->connstr } dbname=app' publication $publication with (create_slot = false)});
+	$node->safe_psql($publisher, "select pg_create_logical_replication_slot('$database', 'pgoutput')");
+	$node->safe_psql($database, qq{truncate users; create subscription $database connection '${\ $node->connstr } dbname=$publisher'
+		publication $publications with (create_slot = false, streaming = on)});
 	$node->poll_query_until($database, q{select bool_and(srsubstate = 'r') from pg_subscription_rel}) or die 'no synchronization';
+	return;
 }
-$node->safe_psql('app', q{select queue_set('mail', 'ordered', true); select queue_drop('gone') from queue_create('gone'); update users set id = 2});
-ok($node->poll_query_until($_, 'select id = 2 from users'), "$_ follows the tables") foreach qw(subscriber elsewhere);
-$definitions = definitions_of($node, 'app');
-is(definitions_of($node, 'subscriber'), $definitions, 'a subscriber with qlog gets the definitions too');
+$node->safe_psql($_, 'create publication everything for all tables') foreach qw(app bare);
+$node->safe_psql('app', 'create publication queues for table qlog.qlog_dumped_queues');
+is($node->safe_psql('app', 'set role owner; select pubname, tablename from pg_publication_tables order by 1'),
+	"everything|users\nqueues|qlog_dumped_queues", 'FOR ALL TABLES lists what it would without qlog');
+$node->safe_psql('subscriber', $install);
+subscribe('subscriber', 'app', 'everything, queues');
+subscribe('elsewhere', 'app', 'everything');
+$node->safe_psql('app', q{select queue_set('mail', 'ordered', true); select queue_create('gone'); update users set id = 2});
+$node->wait_for_catchup('subscriber');
+$node->safe_psql('app', q{select queue_drop('gone'); truncate users, qlog_dumped_queues;
+	begin; insert into users select generate_series(1, 2000); select queue_create('streamed'); commit});
+ok($node->poll_query_until($_, 'select count(*) = 2000 from users'), "$_ follows the tables") foreach qw(subscriber elsewhere);
+$node->safe_psql('subscriber', q{select queue_drop('gone')});
+is(definitions_of($node, 'subscriber'), definitions_of($node, 'app'), 'a subscriber that asks for the definitions gets them');
 $node->safe_psql($_, "drop subscription $_") foreach qw(subscriber elsewhere);
+$node->safe_psql('app', q{select queue_drop('streamed')});
+$definitions = definitions_of($node, 'app');
+
+subscribe('elsewhere', 'bare', 'everything');
+$node->safe_psql('bare', "$install select queue_push('mail', '1'); update users set id = 3");
+ok($node->poll_query_until('elsewhere', 'select id = 3 from users'), 'a subscription outlives the installation on its publisher');
+$node->safe_psql('elsewhere', 'alter subscription elsewhere refresh publication; drop subscription elsewhere');
 
 # A standby says where a push belongs.
 $node->backup('base');
@@ -83,6 +101,7 @@ $standby->init_from_backup($node, 'base', has_streaming => 1);
 $standby->start;
 like(complaints($standby, 'app', q{select queue_push('mail', '1')}),
 	qr/cannot execute queue_push\(\) during recovery\nHINT:  Send this call to the primary/, 'a push on a standby gets a hint');
+like((run_command([ 'pg_dump', $standby->connstr('app') ]))[0], qr/^COPY qlog\.qlog_dumped_queues .*\nmail\t/m, 'its dump has the definitions');
 $standby->stop;
 
 $node->sql("drop database $_") foreach qw(bare plain restored subscriber elsewhere);
@@ -100,7 +119,8 @@ sub upgraded
 my ($new, $worked) = upgraded('new');
 ok($worked, 'pg_upgrade');
 $new->start;
-is($new->safe_psql('app', 'select queue from qlog_dumped_queues'), 'mail', 'it transfers the definitions');
+is($new->safe_psql('app', 'set role owner; select queue from qlog_dumped_queues'), 'mail', 'it transfers the definitions');
+is($new->safe_psql('app', q{select tablename from pg_publication_tables where pubname = 'everything'}), 'users', 'and does not publish them');
 like(complaints($new, 'app', q{select queue_push('mail', '2')}), qr/ERROR:  the queues of this database were left behind/,
 	'so without the directory a push is refused');
 $new->stop;
