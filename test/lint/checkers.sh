@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The usual checkers of each language: clang-tidy, shellcheck, perlcritic, flake8, and outside test/ also mypy. Prints TAP.
+# The usual checkers of each language: clang-tidy, shellcheck, perlcritic, flake8, ESLint, and outside test/ also mypy and tsc.
+# Prints TAP.
 #
 #   test/lint/checkers.sh [FILE...]
 #
@@ -8,6 +9,7 @@ set -u
 set -o pipefail
 cd "$(dirname "$0")/../.." || exit 1
 exempt=test/lint/checkers.exempt
+tools=$PWD/build/node/node_modules
 number=0
 failed=0
 
@@ -28,6 +30,8 @@ language() {
     *.sh) echo shell ;;
     *.p[lm]) echo perl ;;
     *.py) echo python ;;
+    *.js | *.mjs) echo javascript ;;
+    *.ts) echo typescript ;;
     *)
       IFS= read -r first <"$1"
       case "$first" in
@@ -48,13 +52,33 @@ tidy() {
   clang-tidy --quiet "$1" -- -x c -w -DQLOG_DEBUG "${flags[@]}"
 }
 
+# annotations FILE: the Python package is checked whole, with its __init__.py.
+annotations() {
+  local target=$1
+  case "$1" in
+    test/*) return ;;
+    */__init__.py) target=$(dirname "$1") ;;
+    *) [ ! -e "$(dirname "$1")/__init__.py" ] || return 0 ;;
+  esac
+  mypy --strict --ignore-missing-imports --cache-dir=/dev/null "$target"
+}
+
+# Debian's ESLint is too old for private members of classes.
+node_tools() {
+  command -v npm >/dev/null || test/lib/deps.sh only npm || return
+  [ -x "$tools/.bin/tsc" ] || npm install --silent --no-audit --ignore-scripts --prefix "${tools%/*}" \
+    eslint@9.39.5 @eslint/js@9.39.5 globals@14.0.0 typescript@5.9.3 @types/pg@8.23.1 @types/node@18
+}
+
 # check FILE: prints what the checkers of its language have to say, and fails if one objects.
 check() {
   case "$(language "$1")" in
     c) tidy "$1" ;;
     shell) shellcheck --external-sources --source-path=SCRIPTDIR --format=gcc "$1" ;;
     perl) perlcritic --noprofile --severity 5 --quiet --verbose '%f:%l:%c: %m (%p)\n' "$1" ;;
-    python) flake8 "$1" && { [[ $1 == test/* ]] || mypy --strict --ignore-missing-imports --cache-dir=/dev/null "$1"; } ;;
+    python) flake8 "$1" && annotations "$1" ;;
+    javascript) NODE_PATH=$tools "$tools/.bin/eslint" --config test/lint/eslint.config.js "$1" ;;
+    typescript) [[ $1 == test/* ]] || "$tools/.bin/tsc" --project test/lint/tsconfig.json ;; # The declarations, against the code and a user.
   esac
 }
 
@@ -77,6 +101,7 @@ files=()
 for file in "${candidates[@]}"; do
   [ -z "$(language "$file")" ] || files+=("$file")
 done
+[[ "${files[*]} " != *[jt]s\ * ]] || node_tools || exit 1
 
 for i in "${!files[@]}"; do
   while [ "$(jobs -pr | wc -l)" -ge "${TEST_JOBS:-$(nproc)}" ]; do wait -n; done

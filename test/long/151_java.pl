@@ -15,6 +15,10 @@ my $url = "jdbc:postgresql://127.0.0.1:$ENV{PGPORT}/postgres?user=$ENV{PGUSER}";
 
 producer_ok($producer, [ @java, save_block($producer, 'Push.java'), $url ]);
 worker_ok([ @java, "$ENV{TEST_INPUTS}/doc/clients/java/Worker.java", $url ], stop_status => 143);
+
+my $variant = save_variant('java/Worker.java', qr/void handle\(.*\n/,
+	'if (message.payload().contains("99")) { try { execute(db, "SELECT 1/0"); } catch (SQLException error) {} return; }');
+template_ok([ @java, $variant, $url ]);
 $node->stop;
 
 done_testing();

@@ -17,6 +17,10 @@ my $worker = $node->basedir . '/worker';
 producer_ok($producer, [ 'go', 'run', save_block($producer, 'push.go') ]);
 system_or_bail('go', 'build', '-o', $worker, "$ENV{TEST_INPUTS}/doc/clients/go/worker.go");
 worker_ok([$worker]);
+
+my $variant = save_variant('go/worker.go', qr/^func handle\(.*\n/m, qq{if strings.Contains(string(m.payload), "99") { tx.Exec("SELECT 1/0"); return nil }\n});
+system_or_bail('go', 'build', '-o', $worker, $variant);
+template_ok([$worker]);
 $node->stop;
 
 done_testing();

@@ -15,7 +15,7 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
-our @EXPORT = qw(client_server save_block producer_ok answers_ok worker_ok);
+our @EXPORT = qw(client_server save_block save_variant producer_ok answers_ok worker_ok template_ok);
 
 my ($node, $db, $worker, $output);
 my $dir = PostgreSQL::Test::Utils::tempdir;
@@ -55,6 +55,16 @@ sub save_block
 
 	append_to_file("$dir/$name", $block->{code});
 	return "$dir/$name";
+}
+
+# Copies a file of doc/clients, with more code after the match of a pattern. Returns the path of the copy.
+sub save_variant
+{
+	my ($file, $pattern, $addition) = @_;
+	my $code = slurp_file("$ENV{TEST_INPUTS}/doc/clients/$file");
+
+	$code =~ s/$pattern\K/$addition/ or die "$file has no $pattern";
+	return save_block({ code => $code }, $file =~ s{.*/}{}r);
 }
 
 sub await { my ($sql) = @_; return $node->wait_until(sub { $db->value($sql) eq 't' }, $sql); }
@@ -189,6 +199,79 @@ sub worker_ok
 	ok(!IPC::Run::run($command, '<', \undef, '&>', \my $said), 'a missing queue ends the worker');
 	like($said, qr/"urgent" does not exist/, 'and it says why');
 	return $db->value("select queue_rename('away', 'urgent')");
+}
+
+# A lease that is shorter than its job is renewed. A busy machine can hold up one renewal for longer than a short lease.
+sub try_renewal
+{
+	my $expired;
+
+	foreach my $seconds (1, 4, 12, 40)
+	{
+		$db->value("select queue_set('payments', 'lease', '$seconds s'), queue_set('payments', 'retry_limit', '-1')");
+		my $before = $db->value("select expired from qlog_stat_queues where queue = 'payments'");
+		$db->value('select pg_advisory_lock(1)');
+		push_payments('payments', 1);
+		await("select count(*) > 0 from pg_locks where locktype = 'advisory' and not granted");
+		$db->value("select pg_sleep(1.5 * $seconds), pg_advisory_unlock(1)");
+		handled_is('1', undef, "a job that outlasts a lease of $seconds s");
+		$expired = $db->value("select expired - $before from qlog_stat_queues where queue = 'payments'") or last;
+	}
+	is($expired, 0, 'the lease was renewed');
+	return $db->value("select queue_set('payments', 'lease', '1 h'), queue_set('payments', 'retry_limit', '1')");
+}
+
+# Returns the reason of the one dead letter that is about to come, and removes it.
+sub take_dead_letter
+{
+	await('select count(*) = 1 from qlog_dead_letters');
+	my $reason = $db->value('select reason from qlog_dead_letters');
+	$db->value("select queue_purge_dead('payments')");
+	return $reason;
+}
+
+# What the packages have as options, in the workers for Java, Go and the shell. The handler must swallow an error in the payment 99.
+sub template_ok
+{
+	my ($command) = @_;
+
+	$db->query($_) foreach 'create schema "Else where"', 'alter extension qlog set schema "Else where"', 'set search_path = public, "Else where"';
+	$db->value('select count(queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
+	local $ENV{CONCURRENCY} = 3;
+	$output = $node->logfile =~ s/\.log$/_template.log/r;
+	$worker = IPC::Run::start($command, '<', '/dev/null', '&>', $output);
+
+	$db->value('select pg_advisory_lock(1)');
+	$db->value("select count(queue_push('payments', json_build_object('id', 1, 'amount', 1))) from generate_series(1, 4)");
+	await("select count(*) = 3 from pg_locks where locktype = 'advisory' and not granted");
+	$db->value('select pg_advisory_unlock(1)');
+	handled_is('1 1 1 1', 4, 'three handlers run at once, with the extension off the search path');
+	try_renewal();
+
+	push_payments('payments', 99);
+	like(take_dead_letter(), qr/caught/, 'a swallowed error is the reason of the dead letter');
+	is(scalar(() = slurp_file($output) =~ /failed: .*caught/g), 2, 'and was reported and retried');
+
+	# One of these lengths puts any cut inside a character.
+	foreach my $padding ('', 'x', 'xx')
+	{
+		$db->value("select queue_push('payments', json_build_object('id', '$padding' || repeat(chr(8364), 700)))");
+		like(take_dead_letter(), qr/invalid input syntax/, 'a long error text');
+	}
+
+	$db->value("select queue_reset('payments', 'retry_delay')");
+	my $start = $db->value('select now()');
+	push_payments('payments', -1);
+	await('select count(*) = 1 from qlog_dead_letters');
+	is($db->value("select died_at > timestamptz '$start' + '0.9 s' from qlog_dead_letters"), 't', 'a retry waits by default');
+	$db->value("select queue_set('payments', 'retry_delay', '50 min')");
+	push_payments('payments', -2);
+	ok(await("select count(*) = 1 from qlog_messages where state = 'retrying' and visible_at > now() + '40 min'"), "but the queue's own delay wins");
+
+	$worker->signal('TERM');
+	$worker->finish;
+	undef $worker;
+	return;
 }
 
 1;

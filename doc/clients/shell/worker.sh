@@ -1,57 +1,136 @@
 #!/usr/bin/env bash
 # A complete qlog worker on psql. Replace queues and handle. See doc/howto/other-clients.md.
 set -u
+export PGCLIENTENCODING=UTF8
 
 queues='{urgent,payments}'
+
+# Does the work for the message in $payload. The first command that fails ends it, and the message is retried.
+handle() {
+  with_ack <<'SQL'
+INSERT INTO payment SELECT * FROM json_populate_record(NULL::payment, :'payload');
+SQL
+}
+
+# Keeps the statements on standard input. They run after the handler's end, and commit together with the ack.
+with_ack() {
+  cat >>"$work"
+}
 
 # sql [-v NAME=VALUE]...: runs the statements on standard input. Each call connects anew, with the PG* environment variables.
 # It leaves the rows in $rows, and the SQLSTATE and text of a failure in $state and $error.
 sql() {
-  rows=$(psql -XAtq -v ON_ERROR_STOP=1 -v VERBOSITY=verbose -v queues="$queues" -v lease="$lease" -v ids="{$id}" "$@" 2>"$errors") && return
-  error=$(<"$errors") state=
+  local errors=$dir/errors.$BASHPID
+  rows=$(psql -XAtq -v ON_ERROR_STOP=1 -v VERBOSITY=verbose -v qlog="$schema" -v queues="$queues" -v lease="$lease" -v ids="{$id}" "$@" 2>"$errors") &&
+    error='' || error=$(<"$errors")$'\n'
+  rm -f "$errors"
+  [ "$error" ] || return 0
+  state=
   [[ $error =~ :\ +([0-9A-Z]{5}): ]] && state=${BASH_REMATCH[1]}
   return 1
 }
 
-# Does the work for one message, and commits it together with the ack.
-handle() {
-  sql -v payload="$payload" <<'SQL'
-BEGIN;
-SELECT queue_ack(:lease, :'ids', strict => true);
-INSERT INTO payment SELECT * FROM json_populate_record(NULL::payment, :'payload');
-COMMIT;
+# pause_until END: an SQL expression for a third of the time until then.
+pause_until() {
+  echo "round(greatest(extract(epoch FROM $1 - clock_timestamp()) / 3, 0.05), 3)"
+}
+
+# Renews the lease until standard input is closed. A status above 128 means that the pause is over.
+renew() {
+  trap '' TERM INT
+  while [ "$pause" ] && { read -rt "$pause"; [ $? -gt 128 ]; }; do
+    if sql <<<"SELECT $(pause_until until) FROM :qlog.queue_renew(:lease) AS until WHERE until IS NOT NULL"; then
+      pause=$rows
+    else
+      printf 'could not renew lease %s: %s' "$lease" "$error" >&2
+      pause=1
+    fi
+  done
+}
+
+# Runs the handler and the jobs that it has started, and then commits. Bash ignores "set -e" below an if, && or ||, so no caller may use these.
+process() {
+  local status
+  : >"$work"
+  (
+    set -e -o pipefail
+    shopt -s inherit_errexit
+    trap 'wait' EXIT
+    handle
+    for job in $(jobs -p); do wait "$job"; done
+  ) 2>"$work.errors" {renewal}>&-
+  status=$?
+  if [ "$status" -ne 0 ]; then
+    state='' error="the handler failed with status $status: $(tail -c 900 "$work.errors" | tr -d '\0')"$'\n'
+  fi
+  cat "$work.errors" >&2
+  [ "$status" -eq 0 ] && sql -v payload="$payload" <<<"BEGIN; $(<"$work")
+    ; SELECT :qlog.queue_ack(:lease, :'ids', strict => true); COMMIT"
+}
+
+# Answers a message whose handling has failed. A queue without a retry_delay gets 1, 2, 4 seconds and so on.
+give_back() {
+  printf 'message %s failed: %s' "$id" "$error" >&2
+  case $state in
+    QL001 | 40001 | 40P01) sql <<<'SELECT :qlog.queue_release(:lease)' ;; # a lost lease, or a conflict between transactions
+    *)
+      # The way through UTF-16 drops whatever is not a whole, valid character.
+      sql -v reason="$(head -c 1000 <<<"$error" | iconv -c -f UTF-8 -t UTF-16 2>/dev/null | iconv -f UTF-16 -t UTF-8)" -v queue="$queue" -v attempt="$attempt" <<'SQL'
+SELECT :qlog.queue_nack(:lease, reason => :'reason', retry_after => (
+  SELECT least(interval '1 s' * 2 ^ least(:attempt - 1, 20), coalesce(options->>'retry_delay_max', '1 h')::interval)
+  FROM :qlog.qlog_queues WHERE queue = :'queue' AND options->'retry_delay' IS NULL))
 SQL
+      ;;
+  esac
 }
 
 # Handles one message, or waits for one. Line breaks in JSON are only white space, so the payload fits on one line.
 step() {
-  sql <<<"SELECT lease_id, message_id, translate(payload::text, E'\r\n', '  ') FROM queue_pop(queues => :'queues')" || return
+  local status
+  if [ -z "$schema" ]; then
+    sql <<<"SELECT coalesce(min(extnamespace::regnamespace::text), current_schema) FROM pg_extension WHERE extname = 'qlog'" || return
+    schema=$rows
+  fi
+  sql <<<"SELECT concat_ws(E'\n', lease_id, message_id, queue, attempt, $(pause_until leased_until), translate(payload::text, E'\r\n', '  '))
+    FROM :qlog.queue_pop(queues => :'queues')" || return
   if [ -z "$rows" ]; then
-    sql <<<"CALL queue_wait(queues => :'queues', wait => '2 s')"
+    sql <<<"CALL :qlog.queue_wait(queues => :'queues', wait => '2 s')"
     return
   fi
-  IFS='|' read -r lease id payload <<<"$rows"
-  state='' error='the handler failed'
-  handle && return
-  echo "message $id failed: $error" >&2
-  case $state in
-    QL001 | 40001 | 40P01) sql <<<'SELECT queue_release(:lease)' ;; # a lost lease, or a conflict between transactions
-    *) sql -v reason="${error:0:1000}" <<<"SELECT queue_nack(:lease, reason => :'reason')" ;;
-  esac
+  IFS=$'\n' read -rd '' lease id queue attempt pause payload <<<"$rows"
+  exec {renewal}> >(renew)
+  process
+  status=$?
+  exec {renewal}>&-
+  [ "$status" -eq 0 ] || give_back
 }
 
-lease='' id='' stopping=''
-errors=$(mktemp) || exit
-trap 'rm -f "$errors"' EXIT
-trap 'stopping=yes' TERM INT # bash lets the running command finish first
+# Handles one message at a time, until the worker stops or is killed.
+serve() {
+  work=$dir/work.$BASHPID
+  trap stop TERM INT # bash lets the running command finish first
+  while [ ! -e "$dir/stop" ] && kill -0 $$ 2>/dev/null; do
+    step
+    case $?:$state in
+      0:*) continue ;;
+      *:22* | *:42* | *:54*) printf %s "$error" | tee "$dir/stop" >&2 ;; # a bad argument, a missing queue or privilege, a fixed limit
+      *:53400) sleep 1 ;;                                                # too many sessions are waiting
+      *) printf 'trying again: %s' "$error" >&2 && sleep 1 ;;
+    esac
+  done
+}
 
-until [ "$stopping" ]; do
-  step && continue
-  case $state in
-    22* | 42* | 54*) echo "$error" >&2 && exit 1 ;; # a bad argument, a missing queue or privilege, a fixed limit
-    53400) ;;                                       # too many sessions are waiting
-    *) echo "trying again: $error" >&2 ;;
-  esac
-  sleep 1
-done
-exit 0
+# The file ends all loops. It is empty unless an error is the cause.
+stop() {
+  : >>"$dir/stop"
+  echo stopping >&2
+}
+
+schema='' lease='' id='' state=''
+dir=$(mktemp -d) || exit
+trap 'rm -rf "$dir"' EXIT
+trap stop TERM INT
+
+for ((i = 0; i < ${CONCURRENCY:-1}; i++)); do serve & done
+until wait; do :; done # A signal interrupts the wait.
+[ ! -s "$dir/stop" ]

@@ -15,8 +15,8 @@ my ($producer, $worker, $async, $answers) = page_blocks('doc/howto/python.md', '
 $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
 producer_ok($producer, [ 'python3', save_block($producer, 'push.py') ]);
 answers_ok($answers, [ 'python3', save_block($answers, 'answers.py') ]);
-worker_ok([ 'python3', save_block($worker, 'worker.py') ]);
-worker_ok([ 'python3', save_block($async, 'async_worker.py') ]);
+worker_ok([ 'python3', save_block($worker, 'worker.py') ], stops_silently => 1);
+worker_ok([ 'python3', save_block($async, 'async_worker.py') ], stops_silently => 1);
 
 # The shortest loop runs for two batches, and fails on the message 7.
 my $loop = q{

@@ -11,7 +11,12 @@ my $node = client_server();
 my ($producer) = page_blocks('doc/howto/other-clients.md', 'bash');
 
 producer_ok($producer, [ 'bash', '-e', save_block($producer, 'push.sh') ]);
-worker_ok([ 'bash', "$ENV{TEST_INPUTS}/doc/clients/shell/worker.sh" ], stops_silently => 1);
+worker_ok([ 'bash', "$ENV{TEST_INPUTS}/doc/clients/shell/worker.sh" ]);
+
+# The payment 99 fails in a background job, with an error text that is not UTF-8, and the handler's last command succeeds.
+my $variant = save_variant('shell/worker.sh', qr/^handle\(\) \{\n/m, q{[[ $payload != *99* ]] || { printf 'caught \364\220\200\200\377' >&2; false; } &} . "\n");
+local $ENV{LC_ALL} = 'C';
+template_ok([ 'bash', $variant ]);
 $node->stop;
 
 done_testing();

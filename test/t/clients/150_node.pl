@@ -1,5 +1,5 @@
 # The programs of doc/howto/node.md, and the helper package.
-# Needs from npm: pg@8 ./doc/clients/node
+# Needs from npm: pg@8
 
 use strict;
 use warnings;
@@ -11,9 +11,11 @@ use Test::More;
 my $node = client_server();
 my ($producer, $worker, $answers) = page_blocks('doc/howto/node.md', 'js');
 
+mkdir "$ENV{TESTDIR}/node_modules";
+symlink "$ENV{TEST_INPUTS}/doc/clients/node", "$ENV{TESTDIR}/node_modules/qlog-pg" or die $!;
 producer_ok($producer, [ 'node', save_block($producer, 'push.mjs') ]);
 answers_ok($answers, [ 'node', save_block($answers, 'answers.mjs') ]);
-worker_ok([ 'node', save_block($worker, 'worker.mjs') ]);
+worker_ok([ 'node', save_block($worker, 'worker.mjs') ], stops_silently => 1);
 $node->stop;
 
 done_testing();

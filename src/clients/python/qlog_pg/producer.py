@@ -1,0 +1,76 @@
+"""Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any, Callable, Literal, Optional, Union
+from uuid import UUID
+
+from .drivers import Call, T, awaitable, blocking
+from .message import Duration
+
+Key = Union[str, int, UUID, None]
+OnDuplicate = Optional[Literal["ignore", "replace", "error"]]
+
+_BINARY = (bytes, bytearray, memoryview)
+_dumps = partial(json.dumps, allow_nan=False)
+
+
+def _text(value: object) -> str | None:
+    if isinstance(value, timedelta):
+        return f"{value.total_seconds():f} s"
+    return value if value is None or isinstance(value, str) else str(value)
+
+
+def _each(name: str, values: Iterable[Any] | None, convert: Callable[[Any], Any]) -> list[Any] | None:
+    if isinstance(values, (str, Mapping, *_BINARY)):
+        raise TypeError(f"{name} needs an element for each message, and cannot be a {type(values).__name__}")
+    return None if values is None else [None if value is None else convert(value) for value in values]
+
+
+def _call(function: str, queue: str, result: Callable[[list[Any]], T], **arguments: tuple[str, object]) -> Call[T]:
+    """Each argument is a type and a value. Those that are None are left out, as an older extension may not know them."""
+    given = {name: argument for name, argument in arguments.items() if argument[1] is not None}
+    named = ", ".join(f"{name} => CAST(%({name})s AS {kind})" for name, (kind, _) in given.items())
+    values = {name: value for name, (_, value) in given.items()}
+    return Call(f"SELECT CAST(id AS text) FROM qlog.{function}(CAST(%(queue)s AS text), {named}) AS id", {"queue": queue, **values}, result)
+
+
+def _push(queue: str, payload: Any, *, partition: Key = None, dedup_id: Key = None, headers: Any = None,
+          delay: Duration | None = None, deliver_at: datetime | None = None, ttl: Duration | None = None,
+          on_duplicate: OnDuplicate = None, dumps: Callable[[Any], str] = _dumps) -> Call[UUID]:
+    """push(db, queue, payload, ...): push bytes, or whatever dumps turns into JSON, and return the id.
+
+    The other arguments are those of queue_push.
+    """
+    content = {"payload_bytes": ("bytea", bytes(payload))} if isinstance(payload, _BINARY) else {"payload": ("text", dumps(payload))}
+    return _call("queue_push", queue, lambda rows: UUID(rows[0][0]), **content,
+                 partition=("text", _text(partition)), dedup_id=("text", _text(dedup_id)),
+                 headers=("text", None if headers is None else dumps(headers)),
+                 delay=("text", _text(delay)), deliver_at=("timestamptz", deliver_at), ttl=("text", _text(ttl)),
+                 on_duplicate=("text", on_duplicate))
+
+
+def _push_batch(queue: str, payloads: Iterable[Any], *, partitions: Iterable[Key] | None = None,
+                dedup_ids: Iterable[Key] | None = None, headers: Iterable[Any] | None = None,
+                delay: Duration | None = None, deliver_at: datetime | None = None, ttl: Duration | None = None,
+                on_duplicate: OnDuplicate = None, dumps: Callable[[Any], str] = _dumps) -> Call[list[UUID]]:
+    """push_batch(db, queue, payloads, ...): push all messages or none, and return their ids in order.
+
+    partitions, dedup_ids and headers have an element for each message, which may be None.
+    """
+    items = _each("payloads", payloads, lambda payload: payload) or []
+    binary = bool(items) and all(isinstance(item, _BINARY) for item in items)
+    return _call("queue_push_batch_bytea" if binary else "queue_push_batch", queue, lambda rows: [UUID(row[0]) for row in rows],
+                 payloads=("bytea[]", [bytes(item) for item in items]) if binary else ("text[]", [dumps(item) for item in items]),
+                 partitions=("text[]", _each("partitions", partitions, _text)), dedup_ids=("text[]", _each("dedup_ids", dedup_ids, _text)),
+                 headers=("text[]", _each("headers", headers, dumps)),
+                 delay=("text", _text(delay)), deliver_at=("timestamptz", deliver_at), ttl=("text", _text(ttl)),
+                 on_duplicate=("text", on_duplicate))
+
+
+push, push_async = blocking(_push), awaitable(_push)
+push_batch, push_batch_async = blocking(_push_batch), awaitable(_push_batch)

@@ -1,0 +1,71 @@
+# Runs the test programs of the Python and Node.js packages, which are in test/t/clients.
+
+package QlogPackages;
+
+use strict;
+use warnings;
+
+use Exporter 'import';
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+our @EXPORT = qw(suites_ok);
+
+my $bouncer;
+
+END { local $?; $bouncer->kill_kill(grace => 1) if $bouncer; }
+
+# Starts PgBouncer in transaction mode, such that nothing of a session survives its transaction. Returns its host and port.
+sub start_pooler
+{
+	my ($node, $user) = @_;
+	my ($dir, $port) = (PostgreSQL::Test::Utils::tempdir_short(), PostgreSQL::Test::Cluster::get_free_port());
+
+	append_to_file("$dir/users", qq{"$user" ""\n});
+	append_to_file("$dir/pgbouncer.ini", join "\n",
+		'[databases]', '* = host=' . $node->host . ' port=' . $node->port,
+		'[pgbouncer]', "listen_port = $port", "unix_socket_dir = $dir", 'auth_type = trust', "auth_file = $dir/users",
+		'pool_mode = transaction', 'server_round_robin = 1', 'server_reset_query_always = 1', '');
+	$bouncer = IPC::Run::start([ 'pgbouncer', "$dir/pgbouncer.ini" ], '<', \undef, '>&', "$dir/output");
+	$node->wait_until(sub { -S "$dir/.s.PGSQL.$port" }, 'PgBouncer to come up');
+	return ($dir, $port);
+}
+
+# Each line "ok NAME" or "not ok NAME" of the program is a test.
+sub suite_ok
+{
+	my ($setting, @command) = @_;
+	my $finished = IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default * 2, @command ], '<', \undef, '&>', \my $output);
+	my @results = $output =~ /^((?:not )?ok .*)/mg;
+
+	ok(!/^not/, "$setting: " . s/^(not )?ok //r) foreach @results;
+	return ok($finished && @results, "$setting: the program succeeds") || diag $output;
+}
+
+# Runs a program twice, as a role without special rights: behind a pooler with the extension in a schema that is off the search path
+# and needs quotes, and directly against version 1.0. The program's own statements take the schema from QLOG_SCHEMA.
+sub suites_ok
+{
+	my (@command) = @_;
+	my $node = QlogNode->started('main', conf => ['fsync = off'], extension => 0);
+	my $schema = q{"My %s :qlog. $&"};
+	my $table = 'create table done (n int check (n > 0)); grant all on done to app';
+
+	$node->sql('create role app login; create database pooled; create database released');
+	$node->safe_psql('pooled', "create schema $schema; grant usage, create on schema $schema to app; create extension qlog schema $schema; $table");
+	$node->safe_psql('released', "grant create on schema public to app; create extension qlog version '1.0'; $table");
+	$node->sql('grant create on database pooled, released to app');
+
+	local @ENV{qw(PGUSER PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('app', 'pooled', $schema, start_pooler($node, 'app'));
+	suite_ok('pooled', @command);
+	$bouncer->kill_kill(grace => 1);
+	undef $bouncer;
+
+	local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('released', 'public', $node->host, $node->port);
+	suite_ok('1.0', @command);
+	return $node->stop;
+}
+
+1;
