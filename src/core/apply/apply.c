@@ -207,6 +207,18 @@ apply_offer(QcState *st, const QcApply *apply, const QcOffer *offer, QcError *er
 	return status != QC_OK || qc_finish_offer(st, offer, !apply->recovering) ? status : qc_apply_full(err);
 }
 
+static void
+apply_number(QcState *st, const QcNumber *number)
+{
+	QcQueue    *queue = qc_apply_find_queue(st, number->queue);
+
+	if (queue == NULL)
+		return;
+	if (queue->last_number < number->last)
+		queue->last_number = number->last;
+	qc_dirty_queue(st, queue);
+}
+
 static QcStatus
 apply_receipt(QcState *st, const QcApply *apply, const QcReceipt *receipt, QcError *err)
 {
@@ -691,6 +703,9 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 			return apply_finish(st, apply, effect, err);
 		case QC_EFFECT_OFFER:
 			return apply_offer(st, apply, &effect->u.offer, err);
+		case QC_EFFECT_NUMBER:
+			apply_number(st, &effect->u.number);
+			return QC_OK;
 		case QC_EFFECT_RECEIPT:
 			return apply_receipt(st, apply, &effect->u.receipt, err);
 		case QC_EFFECT_NACK:

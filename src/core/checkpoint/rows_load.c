@@ -201,6 +201,7 @@ load_queue_rest(Row *row, QcQueue *queue, QcError *err)
 	queue->unread = qc_get_u64(&row->value);
 	queue->kept = load_volume(&row->value);
 	queue->first_position = row->legacy ? 0 : qc_get_u64(&row->value);
+	queue->last_number = row->version == QC_ROW_VERSION_1_1 ? qc_get_u64(&row->value) : 0;
 	return QC_OK;
 }
 
@@ -717,7 +718,8 @@ qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, 
 		return load_bad_row("key", err);
 	row.version = value[0];
 	row.legacy = value[0] == legacy_versions[kind];
-	if (value[0] != QC_ROW_VERSION && !row.legacy && (value[0] != QC_ROW_VERSION_1_1 || key[0] != QC_ROW_PARTITION))
+	if (value[0] != QC_ROW_VERSION && !row.legacy &&
+		(value[0] != QC_ROW_VERSION_1_1 || (key[0] != QC_ROW_PARTITION && key[0] != QC_ROW_QUEUE)))
 		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u, this program knows %u", value[0], QC_ROW_VERSION);
 	row.id1 = key_len > 1 ? qc_row_id(key + 1) : 0;
 	row.id2 = key_len > 9 ? qc_row_id(key + 9) : 0;

@@ -17,6 +17,7 @@
 #include "core/state/timer.h"
 
 #define OF_LEASE	offsetof(QcFlight, of_lease)
+#define SORT_STEPS	32			/* of the search for a retry's place in a numbered queue */
 
 QcFlight *
 qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt, bool credited)
@@ -105,9 +106,17 @@ attempt_charge(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
 {
 	int64_t		delay = how->delay_us;
 	bool		spares = how->charge == QC_CHARGE_SPARES ||
-		(how->batch && qc_queue_exhausted(queue, flight->attempt));
+		(how->batch && !qc_queue_numbered(queue) && qc_queue_exhausted(queue, flight->attempt));
 
 	qc_assert(how->charge <= QC_CHARGE_NOT);
+
+	/* Without a limit to enforce, a numbered queue forgets a delivery that did not commit. */
+	if (qc_queue_numbered(queue) && queue->options.value[QC_OPT_RETRY_LIMIT] < 0 &&
+		how->cause != QC_DEAD_NACKED && how->cause != QC_DEAD_EXPIRED)
+	{
+		flight->attempt -= flight->attempt > 0;
+		return 0;
+	}
 	if (how->charge == QC_CHARGE_NOT || (spares && flight->spared < QC_SPARED_MAX))
 	{
 		if (how->charge == QC_CHARGE_SPARES && delay == (int64_t) QC_DELAY_RULE)
@@ -119,17 +128,44 @@ attempt_charge(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
 	return delay == (int64_t) QC_DELAY_RULE ? attempt_backoff(queue, flight->attempt) : delay;
 }
 
+/*
+ * Return the retry that a flight follows by position, or 0 if it comes first. If that place is far from
+ * its neighbours and from both ends, the flight goes to the end.
+ */
+static QcRef
+attempt_sorted_place(QcState *st, const QcCursor *cursor, const QcFlight *flight)
+{
+	const QcFlight *before = QC_AT(st, QcFlight, flight->of_cursor.prev);
+	const QcFlight *after = QC_AT(st, QcFlight, flight->of_cursor.next);
+
+	if (cursor->retry.head == 0 || flight->position < QC_AT(st, QcFlight, cursor->retry.head)->position)
+		return 0;
+	if (flight->position > QC_AT(st, QcFlight, cursor->retry.tail)->position)
+		return cursor->retry.tail;
+	for (int i = 0; i < SORT_STEPS && before != NULL && after != NULL; i++)
+	{
+		if (before->state == QC_FLIGHT_RETRY)
+			return QC_REF(st, before);
+		if (after->state == QC_FLIGHT_RETRY)
+			return after->of_lease.prev;
+		before = QC_AT(st, QcFlight, before->of_cursor.prev);
+		after = QC_AT(st, QcFlight, after->of_cursor.next);
+	}
+	return cursor->retry.tail;
+}
+
 /* Offer a waiting flight again. The caller marks it as dirty and refreshes the cursor. */
 static void
 attempt_offer_again(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+	QcRef		after = qc_queue_numbered(QC_AT(st, QcQueue, group->queue)) ? attempt_sorted_place(st, cursor, flight) : cursor->retry.tail;
 
 	assert(flight->state == QC_FLIGHT_WAITING && cursor->nwaiting > 0 && group->nwaiting > 0);
 	cursor->nwaiting--;
 	group->nwaiting--;
 	flight->state = QC_FLIGHT_RETRY;
-	qc_list_append(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
+	qc_list_insert(st, &cursor->retry, after, QC_REF(st, flight), OF_LEASE);
 	qc_cursor_add_ready(st, cursor, 1);
 }
 
@@ -158,7 +194,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	}
 	attempt_uncount_lease(st, cursor, flight);
 	flight->cause = how->cause;
-	if (how->batch)
+	if (how->batch && !qc_queue_numbered(queue))
 		flight->alone = 1;
 	if (charged)
 		delay = attempt_charge(queue, flight, how);
@@ -215,7 +251,7 @@ qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monoton
 	qc_assert(flight->lease == 0);
 	attempt_uncount_lease(st, cursor, flight);
 	if (flight->state == QC_FLIGHT_LEASED)
-		flight->attempt -= flight->attempt > 0;
+		flight->attempt -= flight->attempt > 0 && !qc_queue_numbered(queue);
 	else if (flight->state == QC_FLIGHT_RETRY)
 	{
 		qc_list_remove(st, &cursor->retry, QC_REF(st, flight), OF_LEASE);
@@ -228,13 +264,22 @@ qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monoton
 		cursor->nwaiting++;
 		group->nwaiting++;
 	}
-	if (qc_queue_exhausted(queue, flight->attempt))
+	if (qc_queue_exhausted(queue, flight->attempt) && !qc_queue_numbered(queue))
 		flight->attempt = (uint32_t) queue->options.value[QC_OPT_RETRY_LIMIT];
 	flight->state = QC_FLIGHT_WAITING;
 	flight->due = due;
 	qc_dirty_flight(st, cursor, flight);
 	qc_timer_disarm(st, &flight->timer);
-	if (when <= monotonic || !qc_timer_arm_flight(st, flight, when, monotonic, false))
+	if (qc_queue_exhausted(queue, flight->attempt))
+	{
+		flight->state = QC_FLIGHT_EXHAUSTED;
+		flight->cause = QC_DEAD_EXPIRED;
+	}
+	if (when > monotonic && qc_timer_arm_flight(st, flight, when, monotonic, false))
+		return;
+	if (flight->state == QC_FLIGHT_EXHAUSTED)
+		qc_flight_list_exhausted(st, flight);
+	else
 		attempt_offer_again(st, cursor, flight);
 }
 

@@ -22,7 +22,8 @@
  * count, so a message that always crashes its consumer still becomes a dead letter.
  *
  * A failed batch is charged as usual, but a message that the charge would exhaust is spared,
- * within the same allowance. Each message of the batch is delivered alone from then on.
+ * within the same allowance. Each message of the batch is delivered alone from then on. A numbered
+ * queue treats a batch like single messages.
  */
 typedef enum QcCharge
 {
@@ -72,7 +73,8 @@ extern bool qc_flight_defer(QcState *st, QcFlight *flight, int64_t delay_us, int
 
 /*
  * Let a flight in any state wait until `due` on the wall clock. It must not be attached to a lease. A
- * running delivery does not count, and an exhausted message gets one more. The caller refreshes the cursor.
+ * running delivery does not count, and an exhausted message gets one more. In a numbered queue it
+ * counts, and an exhausted message becomes a dead letter at that time. The caller refreshes the cursor.
  */
 extern void qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monotonic);
 

@@ -107,6 +107,20 @@ qc_finish_offer(QcState *st, const QcOffer *offer, bool credited)
 	return cursor == NULL || qc_cursor_done(st, cursor, offer->first + offer->count, 0);
 }
 
+/* The consumers of a numbered queue acknowledge by deleting. */
+static void
+finish_count_ack(QcState *st, QcGroup *group)
+{
+	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
+
+	if (!qc_queue_numbered(queue))
+		return;
+	queue->acked++;
+	group->acked++;
+	qc_dirty_queue(st, queue);
+	qc_dirty_group(st, group);
+}
+
 /*
  * End the cursor's flights in the item's range, or let them wait until its time. As after a nack,
  * a lease still counts them as taken, so it is never remembered as acknowledged whole.
@@ -125,6 +139,8 @@ finish_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, int64
 		next = QC_AT(st, QcFlight, flight->of_cursor.next);
 		if (lease != NULL)
 			qc_lease_detach(st, lease, flight);
+		if (item->due == 0 && item->group != QC_NO_GROUP)
+			finish_count_ack(st, QC_AT(st, QcGroup, cursor->group));
 		if (item->due == 0)
 			qc_cursor_finish(st, cursor, flight);
 		else

@@ -20,6 +20,7 @@ typedef struct PopChoice
 	uint32_t	count;
 	uint32_t	batch;
 	uint32_t	per_partition;
+	bool		in_order;
 	bool		closed;			/* the batch has ended at a message that must be delivered alone */
 	bool		continues;		/* earlier slices have taken messages */
 } PopChoice;
@@ -140,7 +141,7 @@ static void
 pop_choose_from_cursor(QcState *st, QcCursor *cursor, PopChoice *chosen)
 {
 	qc_assert(cursor->is_ready);
-	if (qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
+	if (chosen->in_order || qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)))
 		pop_choose_ordered(st, cursor, cursor->flights.head, chosen, 0);
 	else
 		pop_choose_unordered(st, cursor, chosen, 0);
@@ -235,9 +236,9 @@ pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chose
 		uint32_t	before = chosen->count;
 
 		qc_step(st);
-		if (pop_passes_over(st, request, cursor))
+		if ((request->in_order && qc_cursor_held_up(st, cursor)) || pop_passes_over(st, request, cursor))
 		{
-			if (++passed > chosen->max_runs + request->taken.n)
+			if (++passed > (request->in_order ? QC_POP_HELD_UP_MAX : chosen->max_runs + request->taken.n))
 				break;
 			continue;
 		}
@@ -257,7 +258,7 @@ qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t ma
 			  uint32_t *nruns)
 {
 	PopChoice	chosen = {.runs = runs, .max_runs = max_runs, .batch = request->batch, .continues = request->lease != NULL,
-		.per_partition = request->per_partition != 0 ? request->per_partition : UINT32_MAX};
+		.in_order = request->in_order, .per_partition = request->per_partition != 0 ? request->per_partition : UINT32_MAX};
 
 	qc_assert_locked(st);
 	*nruns = 0;

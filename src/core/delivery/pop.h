@@ -30,6 +30,15 @@ typedef struct QcPopTaken
 	uint32_t	of_last;		/* messages from that one */
 } QcPopTaken;
 
+#define QC_POP_HELD_UP_MAX 1000 /* partitions that a pop in order passes over */
+
+/* Is the cursor's first unfinished message leased, or waiting for a time? */
+static inline bool
+qc_cursor_held_up(const QcState *st, const QcCursor *cursor)
+{
+	return cursor->flights.head != 0 && QC_AT(st, QcFlight, cursor->flights.head)->state != QC_FLIGHT_RETRY;
+}
+
 /* The source and the limits of one pop. */
 typedef struct QcPopRequest
 {
@@ -39,6 +48,7 @@ typedef struct QcPopRequest
 	uint32_t	batch;			/* messages at most */
 	uint32_t	max_partitions;
 	uint32_t	per_partition;	/* messages of one partition at most; 0 = no limit */
+	bool		in_order;		/* even in a partition without order, nothing overtakes */
 	bool		look;			/* nothing will be taken: the order of the ready list stays */
 
 	/*

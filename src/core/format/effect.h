@@ -131,6 +131,8 @@
  * offer: The group's undelivered messages below first + count become flights without attempts, whatever
  * the entry's outcome. Its cursor is at or above `first`.
  *
+ * number: The queue has given out the message numbers up to `last`, whatever the entry's outcome.
+ *
  * void: The seqs [first, first + count) belong to entries that this server lacks and that were
  * never reported to anyone. The first is the entry's own seq. The entry holds nothing else.
  */
@@ -226,6 +228,8 @@
 		U64(group) I64(due) U8(copied), U64(partition) U64(first) U32(count)) \
 	EFFECT(57, OFFER, offer, QcOffer, QC_WITH_PARTITION(partition), \
 		U64(partition) U64(group) U64(first) U32(count), QC_NO_ITEMS) \
+	EFFECT(58, NUMBER, number, QcNumber, QC_WITH_QUEUE(queue), \
+		U64(queue) U64(last), QC_NO_ITEMS) \
 	EFFECT(60, PASS, pass, QcPass, QC_WITH_ITEMS, \
 		U64(lease) U64(group), U64(partition) U64(first) U32(count))
 

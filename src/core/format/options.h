@@ -52,7 +52,8 @@ typedef enum QcOptionType
 	OPTION(16, NOTIFY, "notify", BOOL, 0, 0, 1) \
 	OPTION(17, REPLICATION, "replication", NAMED, QC_REPLICATION_AUTO, 0, QC_REPLICATION_NONE) \
 	OPTION(18, TRACE_EVERY, "trace_every", COUNT, 0, 0, 1000000000) \
-	OPTION(19, PARTITION_CONCURRENCY, "partition_concurrency", COUNT, 0, 0, 1000000)
+	OPTION(19, PARTITION_CONCURRENCY, "partition_concurrency", COUNT, 0, 0, 1000000) \
+	OPTION(20, NUMBERED, "numbered", BOOL, 0, 0, 1)
 
 typedef enum QcOption
 {

@@ -15,6 +15,7 @@
 #include "core/base/assertion.h"
 #include "core/base/search.h"
 #include "core/dir/salt.h"
+#include "core/format/number.h"
 #include "core/read/read_int.h"
 
 #define CELL		16
@@ -31,6 +32,8 @@ ids_key(const uint8_t *id)
 {
 	uint64_t	key = 0;
 
+	if (qc_id_is_numbered(id))
+		return (qc_id_number(id) >> 8 << 16) | (qc_id_number(id) & 0xff);
 	for (int i = 0; i < 8; i++)
 		key = key << 8 | id[i];
 	return key;

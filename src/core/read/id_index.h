@@ -4,7 +4,8 @@
  *
  * An id begins with its time, so the neighbours in a record mostly share a millisecond. One entry
  * describes such a run. The *key* of an id is its first 8 bytes, read as a big-endian number. The
- * time is only a way to keep the index small: any ids are found, in any order.
+ * time is only a way to keep the index small: any ids are found, in any order. The key of a
+ * numbered id is its number with a zero byte before the last one, so 256 numbers are a "millisecond".
  *
  * The head is that of core/format/derived.h, with the magic "QQIDS1\0\0". It covers these cells of
  * 16 bytes, the directory:

@@ -30,7 +30,7 @@ _Static_assert(sizeof(QcUnsettledItem) <= 64, "open item");
 _Static_assert(sizeof(QcSideItem) <= 64, "lane item");
 _Static_assert(sizeof(QcLog) <= 256, "log");
 _Static_assert(sizeof(QcTimer) <= 32, "timer");
-_Static_assert(sizeof(QcAlter) <= 208, "alter");
+_Static_assert(sizeof(QcAlter) <= QC_BYTES_ALTER, "alter");
 _Static_assert(sizeof(QcGrant) <= 16, "grant");
 _Static_assert(sizeof(QcIndexEntry) <= 48, "index entry");
 _Static_assert(sizeof(QcWaiter) % QC_REF_UNIT == 0, "waiter");

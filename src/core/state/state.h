@@ -176,6 +176,7 @@ typedef struct QcQueue
 	uint64_t	delayed;		/* messages in the delay side queue */
 	uint64_t	nnotes;			/* of dead letters (core/delivery/letters.h); never stored */
 	uint64_t	newest_noted;	/* the highest partition id that one has named; never stored */
+	_Atomic uint64_t last_number;	/* of a numbered message; it may grow under the shared lock */
 	uint64_t	deduplicated;	/* pushes that a dedup id answered */
 	uint64_t	dropped;		/* messages that would be dead letters, with dead_letters off, and
 								 * messages whose time to live was over */
@@ -194,6 +195,12 @@ typedef struct QcQueue
 
 	uint32_t	held[QC_HOLDS_FLIGHTS]; /* in units of QC_REF_UNIT; never stored */
 } QcQueue;
+
+static inline bool
+qc_queue_numbered(const QcQueue *queue)
+{
+	return queue->options.value[QC_OPT_NUMBERED] != 0;
+}
 
 /* One element of a queue's ACL, as PostgreSQL's aclitem; in the order of the array. */
 typedef struct QcGrant

@@ -151,6 +151,8 @@ qlog_partition_for_push(const QlogQueue *queue, QlogName queue_name, QlogName na
 	target->level = qlog_queue_level(queue);
 	target->dedup_us = queue->options.value[QC_OPT_DEDUP_WINDOW];
 	target->trace_every = (uint32) queue->options.value[QC_OPT_TRACE_EVERY];
+	target->numbered = queue->options.value[QC_OPT_NUMBERED] != 0;
+	target->own = queue->own;
 	target->partition = name.len == 0 ? queue->default_partition :
 		partition_id(queue, queue_name, name, QC_SIDE_NONE, false);
 }

@@ -15,6 +15,8 @@
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage_finish.h"
 
+#include "core/base/search.h"
+#include "core/format/number.h"
 #include "core/state/sleep.h"
 
 #define IN_PARTITIONS (QLOG_ALL_STATES & ~QLOG_STATE_BIT(QLOG_STATE_DEAD) & ~QLOG_STATE_BIT(QLOG_STATE_UNCOMMITTED))
@@ -88,7 +90,10 @@ backlog_step_ids(QlogBacklog *scan)
 
 	if (scan->item == ids->n || !backlog_wants(scan, IN_PARTITIONS | QLOG_STATE_BIT(QLOG_STATE_DEAD)))
 		return false;
-	qlog_notes_id(&scan->notes, (const uint8 *) ids->values[scan->item++].text);
+	if (scan->filter->numbers != NULL)
+		qlog_notes_number(&scan->notes, scan->filter->numbers[scan->item++]);
+	else
+		qlog_notes_id(&scan->notes, (const uint8 *) ids->values[scan->item++].text);
 	return true;
 }
 
@@ -310,8 +315,8 @@ backlog_apply_requests(QlogBacklog *scan, const QlogNotedGroup *group)
 		return true;
 	row->visible_at = due;
 
-	/* The delivery that a reschedule ends does not count as an attempt. */
-	if (row->state == QLOG_STATE_LEASED)
+	/* The delivery that a reschedule ends does not count as an attempt, unless the queue is numbered. */
+	if (row->state == QLOG_STATE_LEASED && scan->queue->queue.options.value[QC_OPT_NUMBERED] == 0)
 		row->attempt = qc_message_attempts(&row->message, --row->loc.attempt);
 	if (row->state != QLOG_STATE_UNCOMMITTED)
 		row->state = row->loc.attempt > 0 ? QLOG_STATE_RETRYING : due > qlog_now() ? QLOG_STATE_DELAYED : QLOG_STATE_READY;
@@ -377,6 +382,8 @@ backlog_read_note(QlogBacklog *scan)
 	row->group = note->group->name;
 	row->state = note->state;
 	row->visible_at = note->visible_at;
+	row->leased_at = note->leased_at;
+	row->lease_us = note->lease_us;
 	row->lost = false;
 	if (!(note->state == QLOG_STATE_DEAD ? backlog_read_letter(scan, &note->letter) : backlog_read_message(scan, note)) ||
 		!backlog_apply_requests(scan, note->group) || !backlog_row_passes(scan))
@@ -420,6 +427,8 @@ backlog_next_own(QlogBacklog *scan)
 
 	for (;;)
 	{
+		uint64		number;
+
 		while (scan->frames == NULL || qc_frame_get(&scan->reader, &scan->own, NULL) != QC_OK)
 			if (!backlog_next_op(scan))
 				return false;
@@ -428,10 +437,12 @@ backlog_next_own(QlogBacklog *scan)
 		 * A later push may have joined an earlier operation. Copies keep their ids, and so tell
 		 * nothing.
 		 */
-		if (memcmp(scan->own.id, filter->horizon.id, QC_ID_SIZE) > 0 && !scan->op.moved &&
+		if (qc_id_instant(scan->own.id) > qc_id_instant(filter->horizon.id) && !scan->op.moved &&
 			(scan->own.flags & QC_FRAME_IMPORTED) == 0)
 			continue;
-		if (qlog_choice_has(&filter->ids, (QlogName) {(const char *) scan->own.id, QC_ID_SIZE}))
+		number = qc_id_number(scan->own.id);
+		if (filter->numbers != NULL ? bsearch(&number, filter->numbers, filter->ids.n, sizeof(uint64), qc_compare_u64) != NULL :
+			qlog_choice_has(&filter->ids, (QlogName) {(const char *) scan->own.id, QC_ID_SIZE}))
 			return true;
 	}
 }

@@ -33,6 +33,7 @@ typedef struct QlogBacklogFilter
 	QlogChoice	groups;
 	QlogChoice	partitions;
 	QlogChoice	ids;
+	const uint64 *numbers;		/* if set, these ascend and stand in for the values of `ids` */
 	bool		by_position;	/* only rows that have a position, in [low, high] */
 	int64		low;
 	int64		high;
@@ -49,6 +50,8 @@ typedef struct QlogBacklogRow
 	int32		attempt;
 	int64		pushed_at;		/* microseconds since the Unix epoch */
 	int64		visible_at;		/* the same, or 0 if no time makes it visible */
+	int64		leased_at;		/* the same, and the length of the lease; 0 without one */
+	int64		lease_us;
 	bool		lost;			/* a dead letter whose content could not be read */
 	QcMessage	message;
 	QlogLocation loc;			/* of its record; partition 0 for an uncommitted one */

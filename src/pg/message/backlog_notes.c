@@ -12,6 +12,7 @@
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/message/group.h"
+#include "pg/message/places.h"
 #include "pg/message/search.h"
 #include "pg/shared/shmem.h"
 
@@ -64,6 +65,7 @@ notes_add(QlogNotes *notes, const QlogNotedGroup *group, QlogState state, uint64
 	note->state = state;
 	note->target = target;
 	note->lease = 0;
+	note->leased_at = note->lease_us = 0;
 	note->visible_at = 0;
 	note->not_before = PG_INT64_MIN;
 	return note;
@@ -172,6 +174,8 @@ notes_describe_flight(QlogNote *note, const QcFlight *flight, int64 wall_offset)
 	{
 		note->state = QLOG_STATE_LEASED;
 		note->lease = lease->id;
+		note->leased_at = lease->leased_at;
+		note->lease_us = lease->lease_us;
 		note->visible_at = lease->owner != 0 ? 0 : lease->deadline + wall_offset;
 	}
 	else if (flight->state != QC_FLIGHT_EXHAUSTED)
@@ -362,4 +366,22 @@ qlog_notes_id(QlogNotes *notes, const uint8 *id)
 		return;
 	qlog_notes_await_moves(false);
 	(void) qlog_search(notes->queue->log, id, notes_visit_copy, &search);
+}
+
+void
+qlog_notes_number(QlogNotes *notes, uint64 number)
+{
+	NotesSearch search = {.notes = notes};
+	QlogPlace	place;
+
+	Assert(notes->n == 0);
+	if (qlog_place_find(notes->queue->id, number, &place))
+		qlog_notes_partition(notes, &(QlogStretch) {place.partition, place.position, place.position + 1});
+	if (notes->n > 0)
+		return;
+	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
+	if (notes->n > 0 || !search.met_aside || !search.met_unsettled)
+		return;
+	qlog_notes_await_moves(true);
+	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
 }

@@ -53,6 +53,8 @@ typedef struct QlogNote
 	QlogState	state;
 	uint64		target;			/* the partition that it belongs to */
 	uint64		lease;			/* or 0 */
+	int64		leased_at;		/* with a lease: when it was taken, and for how long */
+	int64		lease_us;
 	int64		visible_at;		/* QLOG_SINCE_PUSH, or as in a row */
 	int64		not_before;		/* the group began at this time, so older messages are not its own */
 	QlogDeadLetter letter;		/* of a dead one */
@@ -93,6 +95,9 @@ extern void qlog_notes_letter(QlogNotes *notes, const QlogNotedGroup *group, con
 
 /* Note all copies of one message. */
 extern void qlog_notes_id(QlogNotes *notes, const uint8 *id);
+
+/* The same by its number. If it is still where it was last read (places.h), only that copy is noted. */
+extern void qlog_notes_number(QlogNotes *notes, uint64 number);
 
 /*
  * A delayed message that falls due is in neither place until its entry is settled. Wait for the

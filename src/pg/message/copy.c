@@ -511,6 +511,7 @@ copy_counters(Copy *copy)
 {
 	const QcQueue *old = copy->old;
 	QcInheritQueue effect;
+	QcNumber	number = {.queue = copy->to->id, .last = old->last_number};
 	QcWriter	w;
 
 	qlog_lock_state_shared();
@@ -528,6 +529,8 @@ copy_counters(Copy *copy)
 
 		qc_effect_put_item(&w, QC_EFFECT_INHERIT_QUEUE, &item);
 	}
+	if (number.last > 0)
+		(void) qlog_copy_effect(copy->batch, QC_EFFECT_NUMBER, &number, 0, 1);
 	qlog_copy_submit(copy->batch);
 }
 

@@ -26,6 +26,7 @@
 #include "pg/trace/capture.h"
 
 #include "core/delivery/finish.h"
+#include "core/format/number.h"
 #include "core/state/share.h"
 
 #define NO_SUCH_GROUP PG_UINT64_MAX
@@ -63,9 +64,15 @@ qlog_finish_check_pusher(const QlogQueue *queue, const QcMessage *message, const
 {
 	Oid			pusher;
 
-	if (message->dedup_len == 0 || qlog_acl_owns(queue) ||
+	if ((message->dedup_len == 0 && !qc_id_is_numbered(message->id)) || qlog_acl_owns(queue) ||
 		qlog_acl_has(queue, GetUserId(), QLOG_POP | QLOG_MANAGE, ACLMASK_ANY))
 		return;
+	if (qc_id_is_numbered(message->id))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied to %s this message", verb),
+				 errdetail("The id of a numbered message can be guessed."),
+				 errhint("Use a role that has the privilege pop or manage.")));
 	pusher = qlog_uuid_pusher(message->id, message->dedup_id, message->dedup_len);
 	if (SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(pusher)) ? has_privs_of_role(GetUserId(), pusher) :
 		qc_id_time(message->id) < qlog_now() - queue->options.value[QC_OPT_DEDUP_WINDOW])
@@ -428,6 +435,7 @@ finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id
 		request.partition = loc->partition;
 		request.position = loc->position;
 		request.delayed = standing.side == QC_SIDE_DELAY;
+		request.acks = queue->options.value[QC_OPT_NUMBERED] != 0 && due == QLOG_DELETE && group != QLOG_ALL_GROUPS && !met->dedup;
 	}
 	if (only != QLOG_ALL_GROUPS)
 	{

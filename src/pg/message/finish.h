@@ -20,7 +20,7 @@ extern void qlog_finish_check_privilege(const QlogQueue *queue, QlogName name);
 
 /*
  * Raise 42501 unless the current role may withdraw this message by its id. Knowing the id is the
- * right to do so, except that a dedup id gives it away.
+ * right to do so, except that a dedup id gives it away and a number can be guessed.
  */
 extern void qlog_finish_check_pusher(const QlogQueue *queue, const QcMessage *message, const char *verb);
 

@@ -313,7 +313,7 @@ finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now, uint64 *ot
 		return finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
 
 	/* Only a range frees the dedup id, and keeps a seek from reviving the message. */
-	if (last->whole && last->due == QLOG_DELETE)
+	if (last->whole && last->due == QLOG_DELETE && !(last->acks && found.delivered))
 		verdict = finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
 	else
 	{

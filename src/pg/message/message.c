@@ -16,6 +16,7 @@
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
+#include "pg/message/numbers.h"
 #include "pg/xact/dedup.h"
 #include "pg/files/disk.h"
 #include "pg/shared/shmem.h"
@@ -195,11 +196,13 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 		message.pushed_at = payload->history->pushed_at;
 		message.attempts = payload->history->attempts;
 	}
+	if (payload->history == NULL || !payload->history->keeps_number)
+		qlog_number_assign(target, message.id);
 	if (payload->dedup_id != NULL)
 	{
 		message.dedup_id = (const uint8_t *) payload->dedup_id;
 		message.dedup_len = payload->dedup_len;
-		if (payload->history == NULL)
+		if (payload->history == NULL && !target->numbered)
 			qlog_uuid_set_pusher(message.id, message.dedup_id, message.dedup_len, GetUserId());
 		if (target->dedup_us > 0)
 		{

@@ -187,7 +187,7 @@ pop_choose(Pop *pop, bool dry_run)
 	QcQueue    *queue = qc_queue_by_id(qlog_state, pop->queue->id);
 	QcPopRequest request = {.queue = queue, .batch = pop->limit,
 		.max_partitions = pop->max_partitions - pop->taken_partitions, .look = dry_run,
-		.per_partition = pop->per_partition, .taken = pop->earlier};
+		.per_partition = pop->per_partition, .in_order = pop->in_order, .taken = pop->earlier};
 
 	Assert(pop->limit >= 1 && pop->limit <= pop->batch);
 	qc_assert_exclusive(qlog_state);
@@ -399,7 +399,7 @@ pop_fit_memory(Pop *pop)
 		return POP_LEASE;
 	if (pop->taken > 0)
 		return POP_EMPTY;
-	if (has_lease && !pop->by_partition && group->nretrying > 0)
+	if (has_lease && !pop->by_partition && !pop->in_order && group->nretrying > 0)
 	{
 		qc_shortage_seek_retry(qlog_state, group);
 		return POP_RACED;

@@ -43,6 +43,7 @@ typedef struct Pop
 	uint32		batch;
 	uint32		max_partitions;
 	uint32		per_partition;	/* messages; at most `batch` */
+	bool		in_order;		/* see QcPopRequest */
 	uint64		max_bytes;		/* of payloads and headers; 0 = no limit */
 
 	/* Progress. */

@@ -14,6 +14,8 @@
 #include "pg/files/open_files.h"
 #include "pg/shared/shmem.h"
 
+#include "core/format/number.h"
+
 /* The state of one call of qlog_search(). */
 typedef struct Search
 {
@@ -21,6 +23,7 @@ typedef struct Search
 	uint64		active;			/* the log's newest file, and the end of its records */
 	uint64		tail;
 	const uint8 *id;
+	uint64		number;			/* if not 0, any id with this number is wanted */
 	uint8		hash[QC_HASH_SIZE];
 	uint8	   *hashes;			/* of one record */
 	Size		hashes_cap;
@@ -38,7 +41,7 @@ search_message(Search *search, uint64 partition, uint64 position, const QcLocati
 	int64_t		created_at;
 
 	if (!qlog_fetch_if_there(&loc, &message, &created_at) ||
-		memcmp(message.id, search->id, QC_ID_SIZE) != 0)
+		(search->number != 0 ? qc_id_number(message.id) != search->number : memcmp(message.id, search->id, QC_ID_SIZE) != 0))
 		return false;
 	search->met = true;
 	return search->visit(search->context, &loc, &message);
@@ -228,10 +231,10 @@ search_note_end(Search *search)
  * lies behind the end that was noted, so the search is repeated once with the new end. Files that
  * are rewritten during a search may be missed, and then it begins again too.
  */
-bool
-qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context)
+static bool
+search_log(uint64 log, const uint8 *id, uint64 number, QlogSearchVisit visit, void *context)
 {
-	Search		search = {.log = log, .id = id, .visit = visit, .context = context};
+	Search		search = {.log = log, .id = id, .number = number, .visit = visit, .context = context};
 	QcMessage	message = {0};
 	bool		followed = false;
 
@@ -254,4 +257,19 @@ qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context)
 		else
 			followed = true;
 	}
+}
+
+bool
+qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context)
+{
+	return search_log(log, id, 0, visit, context);
+}
+
+bool
+qlog_search_number(uint64 log, uint64 number, QlogSearchVisit visit, void *context)
+{
+	uint8		id[QC_ID_SIZE];
+
+	qc_id_for_number(id, number);
+	return number != 0 && search_log(log, id, number, visit, context);
 }

@@ -24,4 +24,7 @@ typedef bool (*QlogSearchVisit) (void *context, const QlogLocation *loc, const Q
  */
 extern bool qlog_search(uint64 log, const uint8 *id, QlogSearchVisit visit, void *context);
 
+/* The same for the messages with a number (core/format/number.h). */
+extern bool qlog_search_number(uint64 log, uint64 number, QlogSearchVisit visit, void *context);
+
 #endif							/* QLOG_MESSAGE_SEARCH_H */

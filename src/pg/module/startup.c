@@ -11,7 +11,9 @@
 #include "pg/log/carry.h"
 #include "pg/log/guard.h"
 #include "pg/log/stash.h"
+#include "pg/message/places.h"
 #include "pg/module/upgrade.h"
+#include "pg/pgmq/notify.h"
 #include "pg/files/backup.h"
 #include "pg/shared/history.h"
 #include "pg/shared/in_use.h"
@@ -40,6 +42,8 @@ static const SharedPiece pieces[] = {
 	{"qlog traces", qlog_trace_buffer_size, qlog_trace_buffer_init},
 	{"qlog removed files", qlog_inval_size, qlog_inval_init},
 	{"qlog partitions pushed to", qlog_in_use_size, qlog_in_use_init},
+	{"qlog places", qlog_places_size, qlog_places_init},
+	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},
 	{"qlog tickets", qlog_carry_size, qlog_carry_init},
 	{"qlog inserts", qlog_guard_size, qlog_guard_init}
 };

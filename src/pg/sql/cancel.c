@@ -86,9 +86,9 @@ cancel_add(Cancel *cancel, const QlogLocation *loc, uint64 target, const QcMessa
 	if (message == NULL)
 		return;
 	memcpy(item->id, message->id, QC_ID_SIZE);
+	qlog_finish_check_pusher(&cancel->queue, message, "cancel");
 	if (message->dedup_len == 0)
 		return;
-	qlog_finish_check_pusher(&cancel->queue, message, "cancel");
 	item->dedup_partition = target;
 	qc_frame_hash(message, item->hash);
 }

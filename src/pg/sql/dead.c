@@ -24,6 +24,7 @@
 #include "pg/message/dead_walk.h"
 #include "pg/message/group.h"
 #include "pg/message/message.h"
+#include "pg/message/numbers.h"
 #include "pg/message/redrive_room.h"
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
@@ -362,6 +363,7 @@ dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 	{
 		/* The other queue has not claimed the dedup id, so a start must not find it there. */
 		message.dedup_len = 0;
+		qlog_number_assign(&target, message.id);
 		qlog_stage_message(&target, &message);
 	}
 	if (qlog_trace_samples(target.trace_every, message.id))

@@ -21,6 +21,7 @@
 #include "pg/base/times.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/message.h"
+#include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/message_row.h"
 
@@ -144,7 +145,7 @@ import_history(const QlogMessageRow *row, QlogHistory *history)
 		qlog_uuid_make(history->id);
 	else
 		memcpy(history->id, DatumGetUUIDP(row->values[QLOG_FIELD_MESSAGE_ID])->data, UUID_LEN);
-	if (history->id[6] >> 4 != 7)
+	if (history->id[6] >> 4 != 7 && !qc_id_is_numbered(history->id))
 		qlog_arg_invalid("message_id", "It must be a UUID of version 7, or NULL for a new id.");
 }
 
@@ -209,7 +210,7 @@ queue_import(PG_FUNCTION_ARGS)
 {
 	HeapTupleHeader tuple;
 	QlogMessageRow row;
-	QlogHistory history;
+	QlogHistory history = {0};
 	QlogPayload payload = {.history = &history};
 	QlogName	name;
 	QlogQueue	queue;

@@ -18,12 +18,10 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/platform.h"
-#include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/catalog/sources.h"
-#include "pg/damage/unreadable.h"
 #include "pg/message/columns.h"
 #include "pg/message/group.h"
 #include "pg/message/json_array.h"
@@ -31,9 +29,9 @@
 #include "pg/message/pop_take.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/latency.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/longer_form.h"
+#include "pg/sql/pop_read.h"
 #include "pg/sql/procedure.h"
 #include "pg/trace/capture.h"
 
@@ -102,8 +100,9 @@ typedef struct PopCall
 	int64		lease_us;		/* 0 means the option of the queue */
 	int64		wait_us;		/* 0 means not to wait */
 
-	/* The result: FORM_ROWS uses the first two fields, and the other forms use the third. */
+	/* The result: FORM_ROWS uses the first three fields, and the other forms use the last. */
 	ReturnSetInfo *rows;
+	Datum		queue_column;	/* the name of the queue that delivers, if the rows show it */
 	QlogStrings strings;
 	QlogJsonArray array;
 } PopCall;
@@ -269,29 +268,17 @@ pop_wait_and_take(PopCall *call)
 	return taken;
 }
 
-/* Trace the delivery of a sampled message. */
-static void
-pop_trace(const Pop *pop, const QlogLocation *loc, const PopName *name, const QcMessage *message)
-{
-	QcTraceEvent event = {.kind = QC_TRACE_DELIVERED, .queue = pop->queue->id, .lease = pop->lease,
-		.partition = loc->partition, .position = loc->position, .attempt = loc->attempt};
-
-	event.group_name = (QcStr) {(const uint8 *) pop->group.text, pop->group.len};
-	event.partition_name = (QcStr) {(const uint8 *) name->text, name->len};
-	qlog_trace_message(event, message);
-}
-
 static Datum
 pop_leased_until(const Pop *pop)
 {
 	return TimestampTzGetDatum(qlog_timestamptz(pop->created_at + pop->lease_us));
 }
 
-/* Add a message to the result. `queue` is the queue's name as text, if the rows have that column. */
+/* QlogPopEmit: add a message to the result of the PopCall at context. */
 static void
-pop_emit(PopCall *call, const QlogLocation *loc, const QcMessage *message, int64 created_at,
-		 QlogName partition, Datum queue)
+pop_emit(void *context, const QlogLocation *loc, const QcMessage *message, int64 created_at, QlogName partition)
 {
+	PopCall    *call = context;
 	Datum		values[COLUMN_COUNT];
 	bool		nulls[COLUMN_COUNT] = {false};
 
@@ -304,88 +291,8 @@ pop_emit(PopCall *call, const QlogLocation *loc, const QcMessage *message, int64
 	qlog_message_row(loc, message, created_at, partition, &call->strings, values, nulls);
 	values[COLUMN_LEASE_ID] = Int64GetDatum((int64) call->pop.lease);
 	values[COLUMN_LEASED_UNTIL] = pop_leased_until(&call->pop);
-	values[COLUMN_QUEUE] = queue;
+	values[COLUMN_QUEUE] = call->queue_column;
 	tuplestore_putvalues(call->rows->setResult, call->rows->setDesc, values, nulls);
-}
-
-/*
- * Read and emit the leased messages. The emitted ones stay in pop->locs, with their ids in `ids`.
- * Unreadable ones are noted in `unread` and expired ones in `ttl`. A temporary read error is
- * raised. No lock is held.
- *
- * In an ordered partition, nothing after an unreadable message is emitted. Reading goes on there
- * until a message is readable, which is passed over; the rest are skipped without being read.
- */
-static void
-pop_put_rows(PopCall *call, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)
-{
-	Pop		   *pop = &call->pop;
-	const PopName *name = pop->names;
-	Datum		queue = call->several ? qlog_text_datum(pop->name.text, pop->name.len) : (Datum) 0;
-	QlogHistogram waits = {0};
-	uint32		ahead = 0;
-	uint32		n = 0;
-
-	for (uint32 i = 0; i < pop->nlocs; i++)
-	{
-		const QlogLocation loc = pop->locs[i];
-		QcMessage	message;
-		int64_t		created_at;
-		QcError		err;
-
-		CHECK_FOR_INTERRUPTS();
-		if (i == ahead)
-			ahead += qlog_fetch_ahead(pop->locs + i, pop->nlocs - i);
-		if (name->partition != loc.partition)
-			name++;
-		if (qlog_unreadable_skips(unread, &loc))
-			continue;
-		if (qlog_fetch_try(&loc, &message, &created_at, &err) != QC_OK)
-		{
-			qlog_unreadable_note(unread, pop->queue, &loc, &err);
-			continue;
-		}
-		if (qlog_unreadable_passes(unread, &loc))
-			continue;
-		if ((message.flags & QLOG_TTL_FLAGS) != 0 && qlog_ttl_note(ttl, &loc, &message))
-			continue;
-		memcpy(ids + (size_t) n * QC_ID_SIZE, message.id, QC_ID_SIZE);
-		pop_emit(call, &loc, &message, created_at, (QlogName) {name->text, name->len}, queue);
-		pop->locs[n++] = loc;
-		if (loc.attempt == 1)
-			qlog_histogram_add(&waits, pop->created_at - created_at);
-		if (qlog_trace_samples(qlog_trace_every(pop->queue), message.id))
-			pop_trace(pop, &loc, name, &message);
-	}
-	qlog_latency_delivered(pop->queue->id, &waits);
-	pop->nlocs = n;
-}
-
-/*
- * Return the leased messages and remember their ids for the answer. Unreadable messages are given
- * back with a warning, or with an error if there are no others.
- */
-static void
-pop_return_rows(PopCall *call)
-{
-	Pop		   *pop = &call->pop;
-	uint8	   *ids = palloc(pop->nlocs * QC_ID_SIZE);
-	QlogUnreadable unread = {0};
-	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .group_name = pop->group, .max = pop->nlocs};
-
-	pop_put_rows(call, ids, &unread, &ttl);
-	qlog_ttl_finish(&ttl);
-	if (qlog_trace_every(pop->queue) != 0)
-		qlog_trace_popped(pop->lease);
-	if (unread.n > 0)
-	{
-		qlog_unreadable_give_back(&unread, pop->queue, pop->lease);
-		qlog_report(pop->nlocs > 0 ? WARNING : ERROR, &unread.err,
-					pop->nlocs > 0 ? "left out what could not be read" :
-					"could not read a message");
-	}
-	qlog_lease_remember(pop->lease, pop->locs, ids, pop->nlocs);
-	pfree(ids);
 }
 
 /*
@@ -405,7 +312,8 @@ pop_deliver(PopCall *call)
 		qlog_wait_finish(QLOG_WAIT_NONE);
 		if (!taken)
 			return false;
-		pop_return_rows(call);
+		call->queue_column = call->several ? qlog_text_datum(pop->name.text, pop->name.len) : (Datum) 0;
+		qlog_pop_read(pop, pop_emit, call);
 		if (pop->nlocs > 0)
 			return true;
 		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, pop->by_partition ? pop->runs[0].partition : 0);

@@ -71,6 +71,7 @@ definitions_rank(uint32 number)
 		case QC_EFFECT_QUEUE_ALTER:
 			return RANK_ALTER;
 		case QC_EFFECT_PURGE:
+		case QC_EFFECT_NUMBER:
 			return RANK_PURGE;
 		case QC_EFFECT_SEEK:
 			return definitions_decode(number).u.seek.mode == QC_SEEK_GROUP ? RANK_GROUP : RANK_SEEK;

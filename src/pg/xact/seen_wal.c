@@ -68,11 +68,11 @@ seen_end_of_wal(void)
 	return next % XLOG_BLCKSZ == header ? next - header : next;
 }
 
-/* Does the queue of the first staged operation travel? */
+/* Does the queue of the first staged operation, apart from a number, travel? */
 static bool
 seen_first_queue_travels(void)
 {
-	uint64		id = qlog_stage_op(0)->queue;
+	uint64		id = qlog_stage_op(qlog_stage.nops > 1 && qlog_stage_op(0)->effect == QC_EFFECT_NUMBER)->queue;
 	const QcQueue *queue;
 	bool		travels;
 

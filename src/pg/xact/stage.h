@@ -46,6 +46,8 @@ typedef struct QlogTarget
 	int			level;			/* zstd, 0 = off */
 	int64		dedup_us;		/* window within which dedup ids count, 0 = they do not */
 	uint32		trace_every;	/* the queue's option */
+	bool		numbered;		/* likewise */
+	bool		own;			/* the transaction creates the queue */
 	uint64		side;			/* delay side queue to wait in; 0 = deliver now */
 	int64		due;			/* if delayed: microseconds since the Unix epoch */
 	int64		expires_at;		/* end of the time to live, on the same clock; 0 = none */

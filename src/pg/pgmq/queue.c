@@ -1,0 +1,154 @@
+/*
+ * queue.c
+ *		Finding a pgmq queue (queue.h).
+ */
+#include "pg/pgmq/queue.h"
+
+#include "access/htup_details.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_type.h"
+#include "miscadmin.h"
+#include "storage/lock.h"
+#include "utils/builtins.h"
+#include "utils/formatting.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/syscache.h"
+
+#include "pg/base/compat.h"
+#include "pg/message/group.h"
+
+#include "core/format/logfile.h"
+
+#define TABLE_PREFIX "q_"
+
+static _Noreturn void
+queue_missing(const char *name)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_UNDEFINED_TABLE),
+			 errmsg("relation \"" PGMQ_SCHEMA "." TABLE_PREFIX "%s\" does not exist", name),
+			 errhint("Create the queue with pgmq.create().")));
+}
+
+PgmqCaller
+qlog_pgmq_act_as_owner(const PgmqQueue *queue)
+{
+	PgmqCaller	caller;
+
+	GetUserIdAndSecContext(&caller.role, &caller.context);
+	SetUserIdAndSecContext(queue->owner, caller.context | SECURITY_LOCAL_USERID_CHANGE);
+	return caller;
+}
+
+void
+qlog_pgmq_act_as(PgmqCaller caller)
+{
+	SetUserIdAndSecContext(caller.role, caller.context);
+}
+
+/* Fill in the queue of a table, whose name begins with the prefix. */
+static void
+queue_of_table(Form_pg_class table, AclMode on_table, PgmqQueue *queue)
+{
+	const char *name = pstrdup(NameStr(table->relname) + strlen(TABLE_PREFIX));
+	PgmqCaller	caller;
+
+	queue->table = table->oid;
+	queue->owner = table->relowner;
+	queue->has_triggers = table->relhastriggers;
+	queue->name = (QlogName) {name, (uint16) strlen(name)};
+	if (table->relkind != RELKIND_FOREIGN_TABLE || qc_name_check(name, queue->name.len) != QC_NAME_OK ||
+		!qlog_queue_find(queue->name, &queue->queue) || queue->queue.options.value[QC_OPT_NUMBERED] == 0)
+		queue_missing(name);
+	caller = qlog_pgmq_act_as_owner(queue);
+	if ((on_table & ACL_INSERT) != 0)
+		qlog_queue_for_push(queue->name, &queue->queue);
+	else
+		qlog_acl_check(&queue->queue, QLOG_POP, queue->name);
+	qlog_pgmq_act_as(caller);
+}
+
+/* Copy the catalog's row of a table in pgmq's schema, and take its lock. Returns false if there is none. */
+static bool
+queue_find_table(const char *table, Form_pg_class found)
+{
+	Oid			locked = InvalidOid;
+
+	for (bool first = true;; first = false)
+	{
+		HeapTuple	tuple = SearchSysCache2(RELNAMENSP, CStringGetDatum(table), ObjectIdGetDatum(LookupExplicitNamespace(PGMQ_SCHEMA, false)));
+		LOCKTAG		tag;
+
+		if (tuple == NULL && !first)
+			return false;
+		if (tuple != NULL)
+		{
+			memcpy(found, GETSTRUCT(tuple), CLASS_TUPLE_SIZE);
+			ReleaseSysCache(tuple);
+			if (found->oid == locked)
+				return true;
+			locked = found->oid;
+			SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, RelationRelationId, locked, 2);
+			(void) LockAcquire(&tag, ShareLock, false, false);
+		}
+		AcceptInvalidationMessages();
+	}
+}
+
+void
+qlog_pgmq_open(FunctionCallInfo fcinfo, AclMode on_table, PgmqQueue *queue)
+{
+	char		table[NAMEDATALEN];
+	const text *given;
+	char	   *name;
+	FormData_pg_class found;
+
+	qlog_require(fcinfo, 0, "queue_name");
+	given = PG_GETARG_TEXT_PP(0);
+	name = str_tolower(VARDATA_ANY(given), VARSIZE_ANY_EXHDR(given), DEFAULT_COLLATION_OID);
+	if (strpbrk(name, "$;'") != NULL || strstr(name, "--") != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_RAISE_EXCEPTION),
+				 errmsg("queue name contains invalid characters: $, ;, --, or \\'")));
+	if (strlen(name) >= sizeof(table) - strlen(TABLE_PREFIX))
+		queue_missing(name);
+	strlcpy(table, TABLE_PREFIX, sizeof(table));
+	strlcat(table, name, sizeof(table));
+	if (!queue_find_table(table, &found))
+		queue_missing(name);
+	if (pg_class_aclmask(found.oid, GetUserId(), on_table, ACLMASK_ALL) != on_table)
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_TABLE, table);
+	queue_of_table(&found, on_table, queue);
+}
+
+void
+qlog_pgmq_open_table(Relation table, AclMode on_table, PgmqQueue *queue)
+{
+	static const Oid types[] = {INT8OID, INT4OID, TIMESTAMPTZOID, TIMESTAMPTZOID, TIMESTAMPTZOID, JSONBOID, JSONBOID};
+	bool		fits = RelationGetNumberOfAttributes(table) == lengthof(types) &&
+		strncmp(RelationGetRelationName(table), TABLE_PREFIX, strlen(TABLE_PREFIX)) == 0;
+
+	for (size_t i = 0; fits && i < lengthof(types); i++)
+		fits = TupleDescAttr(RelationGetDescr(table), i)->atttypid == types[i];
+	if (!fits)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_TABLE_DEFINITION),
+				 errmsg("foreign table \"%s\" is not the table of a pgmq queue", RelationGetRelationName(table)),
+				 errhint("It must keep the name and the columns that pgmq.create() gives it.")));
+	queue_of_table(table->rd_rel, on_table, queue);
+}
+
+uint64
+qlog_pgmq_group(const PgmqQueue *queue)
+{
+	QlogName	name = {"", 0};
+	uint64		id;
+
+	if (qlog_group_find(&queue->queue, name, &id) == QLOG_GROUP_MISSING)
+		qlog_group_missing(name);
+	return id;
+}

@@ -1,0 +1,73 @@
+/*
+ * record.h
+ *		A message as a row of pgmq.message_record, and scans that return such rows.
+ *
+ * A message that is NULL is stored as a binary one without bytes. Other binary messages, and JSON that
+ * jsonb cannot hold, appear as a JSON string, so that they never hold up a queue.
+ */
+#ifndef QLOG_PGMQ_RECORD_H
+#define QLOG_PGMQ_RECORD_H
+
+#include "pg/message/backlog.h"
+#include "pg/pgmq/queue.h"
+
+#include "core/format/number.h"
+
+/* The columns of the type, and of a queue's table. */
+typedef enum PgmqColumn
+{
+	PGMQ_MSG_ID,
+	PGMQ_READ_CT,
+	PGMQ_ENQUEUED_AT,
+	PGMQ_LAST_READ_AT,
+	PGMQ_VT,
+	PGMQ_MESSAGE,
+	PGMQ_HEADERS,
+	PGMQ_COLUMNS
+} PgmqColumn;
+
+/* A row, whose values are in the current memory context. */
+typedef struct PgmqRecord
+{
+	Datum		values[PGMQ_COLUMNS];
+	bool		nulls[PGMQ_COLUMNS];
+} PgmqRecord;
+
+/* What the state knows about a message. Times are microseconds since the Unix epoch. */
+typedef struct PgmqStanding
+{
+	int32		reads;
+	int64		read_at;		/* 0 = not known */
+	int64		visible_at;		/* PG_INT64_MAX = never */
+} PgmqStanding;
+
+/* Fill in a row. Its message and headers are NULL unless `content` is set. */
+extern void qlog_pgmq_record(const QcMessage *message, PgmqStanding standing, bool content, PgmqRecord *record);
+extern PgmqStanding qlog_pgmq_standing(const QlogBacklogRow *row);
+
+/* Return the column "message" alone. */
+extern NullableDatum qlog_pgmq_payload(const QcMessage *message);
+
+/* Convert a visibility time to the clock of PgmqStanding. The result is at least 1. */
+extern int64 qlog_pgmq_due(TimestampTz at);
+
+/* Return the time that argument n gives, in seconds from now or as a timestamptz. Raises 23502 for NULL. */
+extern TimestampTz qlog_pgmq_time(FunctionCallInfo fcinfo, int n, Oid type);
+extern _Noreturn void qlog_pgmq_refuse_null_vt(void);
+
+/* The ids that a call names: positive, ascending and distinct. */
+typedef struct PgmqIds
+{
+	uint64	   *numbers;
+	uint32		n;
+} PgmqIds;
+
+/* Read them from a bigint or an array of these. NULLs name nothing. */
+extern PgmqIds qlog_pgmq_ids(NullableDatum value, bool array);
+
+#define PGMQ_STATES (QLOG_ALL_STATES & ~QLOG_STATE_BIT(QLOG_STATE_DEAD))
+
+/* Begin a scan of the default group's messages in these states, or of those with `ids`. NULL if the queue is gone. */
+extern QlogBacklog *qlog_pgmq_scan(const PgmqQueue *queue, QlogHorizon horizon, uint32 states, const PgmqIds *ids);
+
+#endif							/* QLOG_PGMQ_RECORD_H */

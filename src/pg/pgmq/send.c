@@ -1,0 +1,302 @@
+/*
+ * send.c
+ *		pgmq.send and send_batch, and the functions that set the counter and restore messages.
+ */
+#include "pg/pgmq/send.h"
+
+#include "catalog/pg_type.h"
+#include "catalog/pg_collation.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "parser/parse_func.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/jsonb.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/jsonb_text.h"
+#include "pg/base/times.h"
+#include "pg/catalog/partition.h"
+#include "pg/message/message.h"
+#include "pg/message/numbers.h"
+#include "pg/pgmq/notify.h"
+#include "pg/shared/gate.h"
+
+#include "core/format/logfile.h"
+
+#define GROUP_HEADER	"x-pgmq-group"
+#define DEFAULT_GROUP	"_default_fifo_group"
+#define FLOOR_FUNCTION	"_id_floor"
+
+/* Arguments of both functions. Headers, a delay or both may follow. */
+enum
+{
+	ARG_QUEUE,
+	ARG_MESSAGE,
+	ARG_OPTIONAL
+};
+
+PG_FUNCTION_INFO_V1(pgmq_send);
+PG_FUNCTION_INFO_V1(pgmq_send_batch);
+PG_FUNCTION_INFO_V1(pgmq_last_number);
+PG_FUNCTION_INFO_V1(pgmq_set_number);
+PG_FUNCTION_INFO_V1(pgmq_restore);
+
+/* Return the partition for a message's group. A text that is no valid name is replaced by its digest. */
+static QlogName
+send_partition(NullableDatum headers)
+{
+	Jsonb	   *object = headers.isnull ? NULL : DatumGetJsonbP(headers.value);
+	JsonbValue	found;
+	const char *text;
+	size_t		len;
+
+	if (object == NULL || !JB_ROOT_IS_OBJECT(object) ||
+		getKeyJsonValueFromContainer(&object->root, GROUP_HEADER, strlen(GROUP_HEADER), &found) == NULL || found.type == jbvNull)
+		return (QlogName) {"", 0};
+	if (found.type == jbvString)
+		text = pnstrdup(found.val.string.val, found.val.string.len);
+	else
+		text = JsonbToCString(NULL, &JsonbValueToJsonb(&found)->root, 0);
+	len = strlen(text);
+	if (strcmp(text, DEFAULT_GROUP) == 0)
+		return (QlogName) {"", 0};
+	if (qc_name_check(text, len) != QC_NAME_OK)
+		text = psprintf("#%016llx", (unsigned long long) qc_digest(text, len));
+	return (QlogName) {text, (uint16) strlen(text)};
+}
+
+/* Stage a message that is visible from `due` on, or after the queue's own delay if that is 0. Returns its number. */
+static int64
+send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum headers, int64 due, const QlogHistory *history)
+{
+	const text *data = message.isnull ? NULL : qlog_jsonb_text(message.value);
+	QlogPayload payload = {.data = data == NULL ? "" : VARDATA_ANY(data), .len = data == NULL ? 0 : VARSIZE_ANY_EXHDR(data),
+		.binary = data == NULL, .history = history};
+	NullableDatum times[QLOG_TIME_COUNT] = {{TimestampTzGetDatum(qlog_timestamptz(due)), due == 0}, {0, true}, {0, true}};
+	QlogTarget	target;
+	uint8		id[QC_ID_SIZE];
+
+	if (!headers.isnull)
+	{
+		data = qlog_jsonb_text(headers.value);
+		payload.headers = VARDATA_ANY(data);
+		payload.headers_len = VARSIZE_ANY_EXHDR(data);
+	}
+	qlog_partition_for_push(&queue->queue, queue->name, send_partition(headers), &target);
+	qlog_delay_target(&queue->queue, queue->name, times, &target);
+	qlog_push(&target, &payload, id);
+	return (int64) qc_id_number(id);
+}
+
+/*
+ * A queue can begin anew while its archive stays, as in a copy of the database. So before the first number
+ * is drawn, the extension is asked which ones it has seen.
+ */
+static void
+send_continue_numbers(const PgmqQueue *queue)
+{
+	static uint64 counting;		/* the last queue that was seen to have drawn a number */
+	Oid			type = TEXTOID;
+	Oid			function;
+	int64		floor;
+
+	if (queue->queue.id == counting)
+		return;
+	if (qlog_number_last(&queue->queue) > 0)
+	{
+		counting = queue->queue.id;
+		return;
+	}
+	function = LookupFuncName(list_make2(makeString(pstrdup(PGMQ_SCHEMA)), makeString(pstrdup(FLOOR_FUNCTION))), 1, &type, true);
+	if (!OidIsValid(function) || get_func_rettype(function) != INT8OID)
+		return;
+	floor = DatumGetInt64(OidFunctionCall1Coll(function, DEFAULT_COLLATION_OID, CStringGetTextDatum(queue->name.text)));
+	if (floor > 0)
+		qlog_number_raise(&queue->queue, (uint64) floor);
+}
+
+/* Open the queue and read the optional arguments of any overload. Returns `due` for send_message. */
+static int64
+send_begin(FunctionCallInfo fcinfo, PgmqQueue *queue, NullableDatum *headers)
+{
+	int			last = PG_NARGS() - 1;
+	Oid			type = last < ARG_OPTIONAL ? InvalidOid : qlog_arg_type(fcinfo, last);
+	bool		delays = type == INT4OID || type == TIMESTAMPTZOID;
+
+	qlog_pgmq_open(fcinfo, ACL_INSERT, queue);
+	send_continue_numbers(queue);
+	*headers = last - delays >= ARG_OPTIONAL ? fcinfo->args[ARG_OPTIONAL] : (NullableDatum) {0, true};
+	if (!delays || (type == INT4OID && !PG_ARGISNULL(last) && PG_GETARG_INT32(last) == 0))
+		return 0;
+	return qlog_pgmq_due(qlog_pgmq_time(fcinfo, last, type));
+}
+
+/* A function that returns a set may return its only row like any other function. */
+Datum
+pgmq_send(PG_FUNCTION_ARGS)
+{
+	PgmqQueue	queue;
+	NullableDatum headers;
+	int64		due;
+	int64		number;
+
+	qlog_enter("pgmq.send()");
+	due = send_begin(fcinfo, &queue, &headers);
+	number = send_message(&queue, fcinfo->args[ARG_MESSAGE], headers, due, NULL);
+	qlog_pgmq_notify(&queue);
+	PG_RETURN_INT64(number);
+}
+
+/* Take an array of jsonb apart, and return the number of its elements. */
+static int
+send_elements(NullableDatum array, Datum **values, bool **nulls)
+{
+	int			n = 0;
+
+	if (!array.isnull)
+		deconstruct_array(DatumGetArrayTypeP(array.value), JSONBOID, -1, false, TYPALIGN_INT, values, nulls, &n);
+	return n;
+}
+
+Datum
+pgmq_send_batch(PG_FUNCTION_ARGS)
+{
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	PgmqQueue	queue;
+	NullableDatum headers;
+	Datum	   *values[2] = {NULL, NULL};
+	bool	   *nulls[2] = {NULL, NULL};
+	int			n = send_elements(fcinfo->args[ARG_MESSAGE], &values[0], &nulls[0]);
+	int			nheaders;
+	int64		due;
+	MemoryContext context;
+
+	qlog_enter("pgmq.send_batch()");
+	if (n == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_RAISE_EXCEPTION),
+				 errmsg("msgs cannot be NULL or empty")));
+	due = send_begin(fcinfo, &queue, &headers);
+	nheaders = send_elements(headers, &values[1], &nulls[1]);
+	if (!headers.isnull && nheaders != n)
+		ereport(ERROR,
+				(errcode(ERRCODE_RAISE_EXCEPTION),
+				 errmsg("headers array length (%d) must match msgs array length (%d)", nheaders, n)));
+	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
+	context = AllocSetContextCreate(CurrentMemoryContext, "qlog sent message", ALLOCSET_DEFAULT_SIZES);
+	for (int i = 0; i < n; i++)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(context);
+		NullableDatum its_headers = nheaders == 0 ? headers : (NullableDatum) {values[1][i], nulls[1][i]};
+		int64		number = send_message(&queue, (NullableDatum) {values[0][i], nulls[0][i]}, its_headers, due, NULL);
+		Datum		value = Int64GetDatum(number);
+		bool		null = false;
+
+		tuplestore_putvalues(result->setResult, result->setDesc, &value, &null);
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(context);
+		CHECK_FOR_INTERRUPTS();
+	}
+	MemoryContextDelete(context);
+	qlog_pgmq_notify(&queue);
+	return (Datum) 0;
+}
+
+/* ---- given numbers ---- */
+
+static void
+send_check_owner(const PgmqQueue *queue)
+{
+	if (!has_privs_of_role(GetUserId(), queue->owner))
+		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(queue->table));
+}
+
+/* Raise an error unless a restored message can have this number. */
+static void
+send_check_number(const PgmqQueue *queue, int64 given)
+{
+	uint64		number = (uint64) given;
+	PgmqIds		ids = {&number, 1};
+	QlogBacklog *scan;
+
+	if (given < 1)
+		qlog_arg_invalid("msg_id", "It must be at least 1.");
+	if (number > qlog_number_last(&queue->queue))
+		return;
+	scan = qlog_pgmq_scan(queue, qlog_backlog_horizon(), PGMQ_STATES & ~QLOG_STATE_BIT(QLOG_STATE_UNCOMMITTED), &ids);
+	if (scan != NULL && qlog_backlog_next(scan) != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNIQUE_VIOLATION),
+				 errmsg("queue \"%s\" already has a message with msg_id " INT64_FORMAT, queue->name.text, given),
+				 errhint("Leave msg_id out to get a new one.")));
+}
+
+void
+qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row)
+{
+	int64		due = row->nulls[PGMQ_VT] ? 0 : qlog_pgmq_due(DatumGetTimestampTz(row->values[PGMQ_VT]));
+	int32		reads = row->nulls[PGMQ_READ_CT] ? 0 : DatumGetInt32(row->values[PGMQ_READ_CT]);
+	QlogHistory history = {.attempts = (uint32) Max(reads, 0), .keeps_number = !row->nulls[PGMQ_MSG_ID]};
+
+	history.pushed_at = row->nulls[PGMQ_ENQUEUED_AT] ? qlog_now() : qlog_pgmq_due(DatumGetTimestampTz(row->values[PGMQ_ENQUEUED_AT]));
+	qc_id_set_micros(history.id, history.pushed_at);
+	if (history.keeps_number)
+	{
+		send_check_owner(queue);
+		send_check_number(queue, DatumGetInt64(row->values[PGMQ_MSG_ID]));
+		qlog_number_raise(&queue->queue, (uint64) DatumGetInt64(row->values[PGMQ_MSG_ID]));
+		qc_id_set_number(history.id, (uint64) DatumGetInt64(row->values[PGMQ_MSG_ID]));
+	}
+	else
+		send_continue_numbers(queue);
+	row->values[PGMQ_MSG_ID] =
+		Int64GetDatum(send_message(queue, (NullableDatum) {row->values[PGMQ_MESSAGE], row->nulls[PGMQ_MESSAGE]},
+								   (NullableDatum) {row->values[PGMQ_HEADERS], row->nulls[PGMQ_HEADERS]}, due, &history));
+	row->nulls[PGMQ_MSG_ID] = false;
+}
+
+/* pgmq._restore: the arguments after the queue's name are the columns of a row. */
+Datum
+pgmq_restore(PG_FUNCTION_ARGS)
+{
+	PgmqQueue	queue;
+	PgmqRecord	row;
+
+	qlog_enter("pgmq._restore()");
+	qlog_pgmq_open(fcinfo, ACL_INSERT, &queue);
+	qlog_require(fcinfo, 1 + PGMQ_MSG_ID, "msg_id");
+	for (int i = 0; i < PGMQ_COLUMNS; i++)
+	{
+		row.values[i] = PG_GETARG_DATUM(1 + i);
+		row.nulls[i] = PG_ARGISNULL(1 + i);
+	}
+	qlog_pgmq_insert(&queue, &row);
+	PG_RETURN_VOID();
+}
+
+Datum
+pgmq_last_number(PG_FUNCTION_ARGS)
+{
+	PgmqQueue	queue;
+
+	qlog_enter_read();
+	qlog_pgmq_open(fcinfo, ACL_SELECT, &queue);
+	PG_RETURN_INT64((int64) qlog_number_last(&queue.queue));
+}
+
+Datum
+pgmq_set_number(PG_FUNCTION_ARGS)
+{
+	PgmqQueue	queue;
+
+	qlog_enter("pgmq._set_last_id()");
+	qlog_pgmq_open(fcinfo, ACL_SELECT, &queue);
+	send_check_owner(&queue);
+	qlog_require(fcinfo, 1, "last_id");
+	if (PG_GETARG_INT64(1) > 0)
+		qlog_number_raise(&queue.queue, (uint64) PG_GETARG_INT64(1));
+	PG_RETURN_VOID();
+}

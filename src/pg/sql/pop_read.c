@@ -1,0 +1,99 @@
+/*
+ * pop_read.c
+ *		Reading the messages of a new lease (pop_read.h).
+ */
+#include "pg/sql/pop_read.h"
+
+#include "miscadmin.h"
+
+#include "pg/base/report.h"
+#include "pg/damage/unreadable.h"
+#include "pg/message/lease_ids.h"
+#include "pg/message/ttl.h"
+#include "pg/shared/latency.h"
+#include "pg/trace/capture.h"
+
+/* Trace the delivery of a sampled message. */
+static void
+pop_trace(const Pop *pop, const QlogLocation *loc, const PopName *name, const QcMessage *message)
+{
+	QcTraceEvent event = {.kind = QC_TRACE_DELIVERED, .queue = pop->queue->id, .lease = pop->lease,
+		.partition = loc->partition, .position = loc->position, .attempt = loc->attempt};
+
+	event.group_name = (QcStr) {(const uint8 *) pop->group.text, pop->group.len};
+	event.partition_name = (QcStr) {(const uint8 *) name->text, name->len};
+	qlog_trace_message(event, message);
+}
+
+/*
+ * Read and emit the leased messages. The emitted ones stay in pop->locs, with their ids in `ids`.
+ * Unreadable ones are noted in `unread` and expired ones in `ttl`. A temporary read error is
+ * raised. No lock is held.
+ *
+ * In an ordered partition, nothing after an unreadable message is emitted. Reading goes on there
+ * until a message is readable, which is passed over; the rest are skipped without being read.
+ */
+static void
+pop_put_rows(Pop *pop, QlogPopEmit emit, void *context, uint8 *ids, QlogUnreadable *unread, QlogTtl *ttl)
+{
+	const PopName *name = pop->names;
+	QlogHistogram waits = {0};
+	uint32		ahead = 0;
+	uint32		n = 0;
+
+	for (uint32 i = 0; i < pop->nlocs; i++)
+	{
+		const QlogLocation loc = pop->locs[i];
+		QcMessage	message;
+		int64_t		created_at;
+		QcError		err;
+
+		CHECK_FOR_INTERRUPTS();
+		if (i == ahead)
+			ahead += qlog_fetch_ahead(pop->locs + i, pop->nlocs - i);
+		if (name->partition != loc.partition)
+			name++;
+		if (qlog_unreadable_skips(unread, &loc))
+			continue;
+		if (qlog_fetch_try(&loc, &message, &created_at, &err) != QC_OK)
+		{
+			qlog_unreadable_note(unread, pop->queue, &loc, &err);
+			continue;
+		}
+		if (qlog_unreadable_passes(unread, &loc))
+			continue;
+		if ((message.flags & QLOG_TTL_FLAGS) != 0 && qlog_ttl_note(ttl, &loc, &message))
+			continue;
+		memcpy(ids + (size_t) n * QC_ID_SIZE, message.id, QC_ID_SIZE);
+		emit(context, &loc, &message, created_at, (QlogName) {name->text, name->len});
+		pop->locs[n++] = loc;
+		if (loc.attempt == 1)
+			qlog_histogram_add(&waits, pop->created_at - created_at);
+		if (qlog_trace_samples(qlog_trace_every(pop->queue), message.id))
+			pop_trace(pop, &loc, name, &message);
+	}
+	qlog_latency_delivered(pop->queue->id, &waits);
+	pop->nlocs = n;
+}
+
+void
+qlog_pop_read(Pop *pop, QlogPopEmit emit, void *context)
+{
+	uint8	   *ids = palloc(pop->nlocs * QC_ID_SIZE);
+	QlogUnreadable unread = {0};
+	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .group_name = pop->group, .max = pop->nlocs};
+
+	pop_put_rows(pop, emit, context, ids, &unread, &ttl);
+	qlog_ttl_finish(&ttl);
+	if (qlog_trace_every(pop->queue) != 0)
+		qlog_trace_popped(pop->lease);
+	if (unread.n > 0)
+	{
+		qlog_unreadable_give_back(&unread, pop->queue, pop->lease);
+		qlog_report(pop->nlocs > 0 ? WARNING : ERROR, &unread.err,
+					pop->nlocs > 0 ? "left out what could not be read" :
+					"could not read a message");
+	}
+	qlog_lease_remember(pop->lease, pop->locs, ids, pop->nlocs);
+	pfree(ids);
+}
