@@ -435,7 +435,7 @@ finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id
 		request.partition = loc->partition;
 		request.position = loc->position;
 		request.delayed = standing.side == QC_SIDE_DELAY;
-		request.acks = queue->options.value[QC_OPT_NUMBERED] != 0 && due == QLOG_DELETE && group != QLOG_ALL_GROUPS && !met->dedup;
+		request.in_place = queue->options.value[QC_OPT_NUMBERED] != 0 && group != QLOG_ALL_GROUPS && !met->dedup;
 	}
 	if (only != QLOG_ALL_GROUPS)
 	{

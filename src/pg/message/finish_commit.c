@@ -47,6 +47,7 @@
 								 * message weighs 2 */
 #define EFFECT_WEIGHT	500		/* of one effect at most, so that it fits into a part */
 #define OFFER_MAX		100000	/* messages that a transaction may turn into flights */
+#define NEAR_MAX		1000	/* the same, to keep a rescheduled message in its place */
 
 /* What becomes of a run of messages: an item of a finish effect. */
 typedef struct Step
@@ -259,6 +260,15 @@ finish_for_group(Finisher *f, const QlogFinish *request, const QcPartition *part
 	return qc_claim_credit(qlog_state, claim, QC_CLASS_TIMER, 1, QC_URGENCY_LAST_RESORT) ? VERDICT_DONE : VERDICT_FULL;
 }
 
+/* Is an undelivered message so near to the cursor of its only group that it may wait as a flight? */
+static bool
+finish_waits_in_place(Finisher *f, const QlogFinish *request, const QcPartition *partition, const QcHolders *found)
+{
+	const Ahead *ahead = request->in_place && found->n == 1 ? finish_ahead_of(f, partition, found->holders[0].group) : NULL;
+
+	return ahead != NULL && f->offered + (request->position - ahead->fetch) < NEAR_MAX;
+}
+
 /* Judge and claim the message of the n requests with these numbers, which ascend. */
 static Verdict
 finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now, uint64 *other)
@@ -309,11 +319,11 @@ finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now, uint64 *ot
 		return last->whole && finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_SPLIT;
 
 	/* A copy would forget the attempts, and go to groups that have finished the message. */
-	if (last->whole && last->due > now && found.all && !found.delivered)
+	if (last->whole && last->due > now && found.all && !found.delivered && !finish_waits_in_place(f, last, partition, &found))
 		return finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
 
 	/* Only a range frees the dedup id, and keeps a seek from reviving the message. */
-	if (last->whole && last->due == QLOG_DELETE && !(last->acks && found.delivered))
+	if (last->whole && last->due == QLOG_DELETE && !(last->in_place && found.delivered))
 		verdict = finish_remove_message(f, last, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
 	else
 	{

@@ -255,7 +255,9 @@ qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row)
 	row->values[PGMQ_MSG_ID] =
 		Int64GetDatum(send_message(queue, (NullableDatum) {row->values[PGMQ_MESSAGE], row->nulls[PGMQ_MESSAGE]},
 								   (NullableDatum) {row->values[PGMQ_HEADERS], row->nulls[PGMQ_HEADERS]}, due, &history));
-	row->nulls[PGMQ_MSG_ID] = false;
+	row->values[PGMQ_READ_CT] = Int32GetDatum((int32) history.attempts);
+	row->values[PGMQ_ENQUEUED_AT] = TimestampTzGetDatum(qlog_timestamptz(history.pushed_at));
+	row->nulls[PGMQ_MSG_ID] = row->nulls[PGMQ_READ_CT] = row->nulls[PGMQ_ENQUEUED_AT] = false;
 }
 
 /* pgmq._restore: the arguments after the queue's name are the columns of a row. */

@@ -8,7 +8,7 @@
 #include "pg/pgmq/record.h"
 
 /*
- * Stage a row and fill in its msg_id. A given msg_id is kept with the row's history, and raises the
+ * Stage a row and fill in its defaults. A given msg_id is kept with the row's history, and raises the
  * counter; that needs the table's owner, and raises 23505 if a committed message has it.
  */
 extern void qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row);

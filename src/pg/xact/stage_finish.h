@@ -26,7 +26,7 @@ typedef struct QlogFinish
 	uint32		previous;		/* index + 1 of the previous request with this key */
 	uint8		holders;		/* groups that had not finished the message */
 	bool		delayed;		/* the message was in the delay side queue */
-	bool		acks;			/* if it was delivered, it ends as by an ack and leaves no gap */
+	bool		in_place;		/* prefer the group's cursor to a gap or a copy, as an answer does */
 	bool		traced;
 	bool		dedup;			/* a delete frees its dedup id, which has this hash: */
 	uint8		hash[QC_HASH_SIZE];
