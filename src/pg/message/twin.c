@@ -4,6 +4,7 @@
  */
 #include "pg/message/twin.h"
 
+#include "miscadmin.h"
 #include "utils/acl.h"
 
 #include "pg/base/report.h"
@@ -97,22 +98,9 @@ qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 	return (ended > 0 && ended == waiting.n) || twin_has_expired(&waiting);
 }
 
-void
-qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message)
-{
-	const QlogDedup *own = qlog_stage_find_dedup(dedup);
-	QlogFinish	request = {.queue = dedup->queue, .due = QLOG_DELETE, .group = QLOG_ALL_GROUPS, .whole = true};
-
-	if (own == NULL)
-		return;
-	memcpy(request.id, own->id, QC_ID_SIZE);
-	qlog_twin_check_replacer(dedup, message, request.id);
-	qlog_stage_finish(&request);
-}
-
 /* The id of a message with a dedup id names its pusher. Without that, a role with only push could empty the queue. */
-void
-qlog_twin_check_replacer(const QlogDedup *dedup, const QcMessage *message, const uint8 *id)
+static void
+twin_check_pusher(const QlogDedup *dedup, const QcMessage *message, const uint8 *id)
 {
 	if (!OidIsValid(dedup->replacer) ||
 		has_privs_of_role(dedup->replacer, qlog_uuid_pusher(id, message->dedup_id, message->dedup_len)))
@@ -123,4 +111,68 @@ qlog_twin_check_replacer(const QlogDedup *dedup, const QcMessage *message, const
 					(const char *) message->dedup_id),
 			 errdetail("The message is not known to come from this role."),
 			 errhint("Replace it as the role that pushed it, or as one that also has the privilege pop or manage.")));
+}
+
+void
+qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message)
+{
+	const QlogDedup *own = qlog_stage_find_dedup(dedup);
+	QlogFinish	request = {.queue = dedup->queue, .due = QLOG_DELETE, .group = QLOG_ALL_GROUPS, .whole = true};
+
+	if (own == NULL)
+		return;
+	memcpy(request.id, own->id, QC_ID_SIZE);
+	twin_check_pusher(dedup, message, request.id);
+	qlog_stage_finish(&request);
+}
+
+bool
+qlog_twin_get_replacer(uint32 number, QlogDedup *dedup)
+{
+	*dedup = *qlog_dedup_staged(number);
+	return dedup->on_duplicate == QLOG_DUPLICATE_REPLACE && !qlog_stage_op(dedup->op)->superseded;
+}
+
+void
+qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 *id)
+{
+	QcOp		op;
+	QcReader	r;
+	QcMessage	message;
+
+	if (!OidIsValid(dedup->replacer))
+		return;
+	op = qlog_stage_read(dedup->op);
+	qc_reader_init(&r, op.frames, op.frames_len);
+	if (qc_frame_get(&r, &message, NULL) != QC_OK)
+		elog(ERROR, "a staged message is malformed");
+	twin_check_pusher(dedup, &message, id);
+	if (dedup->op < qlog_stage.nspilled)
+		pfree(unconstify(uint8 *, op.frames));
+}
+
+void
+qlog_twin_delete_changed(void)
+{
+	for (uint32 i = 0; i < qlog_stage.dedups.count; i++)
+	{
+		QlogDedup	dedup;
+		QcDedupTwin twin;
+		QlogFinish	request;
+
+		if (!qlog_twin_get_replacer(i, &dedup))
+			continue;
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state();
+		qlog_dedup_twin(&dedup, &twin);
+		qlog_unlock_state();
+		if (twin.verdict == QC_DEDUP_VOID || qlog_stage_newest_finish(dedup.queue, twin.cell.id) == NULL)
+			continue;
+		qlog_twin_check_replacer(&dedup, twin.cell.id);
+		request = *qlog_stage_newest_finish(dedup.queue, twin.cell.id);
+		request.group = QLOG_ALL_GROUPS;
+		request.due = QLOG_DELETE;
+		request.whole = true;
+		qlog_stage_finish(&request);
+	}
 }

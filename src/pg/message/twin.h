@@ -18,7 +18,13 @@ extern bool qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin);
 /* Delete the transaction's earlier push with this dedup id, if there is one. *dedup gets a free key. */
 extern void qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message);
 
-/* Raise 42501 unless the push of `message` may replace the message with this id. */
-extern void qlog_twin_check_replacer(const QlogDedup *dedup, const QcMessage *message, const uint8 *id);
+/* Copy the staged push with a dedup id that has this number. Returns true if it replaces, and is still to be logged. */
+extern bool qlog_twin_get_replacer(uint32 number, QlogDedup *dedup);
+
+/* Raise 42501 unless this staged push may replace the message with this id. */
+extern void qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 *id);
+
+/* At PRE_COMMIT, delete the twins that the transaction also reschedules, or their copies would stand beside the new messages. */
+extern void qlog_twin_delete_changed(void);
 
 #endif							/* QLOG_MESSAGE_TWIN_H */
