@@ -2,7 +2,7 @@
 # Makes the source archive or the Debian package. Called by "make dist" and "make deb".
 #
 #   package.sh dist   build/dist/qlog-VERSION.tar.gz, with META.json, CHANGELOG.md and SECURITY.md at its top
-#   package.sh deb    build/deb/postgresql-MAJOR-qlog_*.deb and its source package, for the PostgreSQL of PG_CONFIG
+#   package.sh deb    build/deb/postgresql-MAJOR-qlog{,-pgmq}_*.deb and their source package, for the PostgreSQL of PG_CONFIG
 #
 # The version is the first heading of doc/changelog.md. DEBFULLNAME and DEBEMAIL name the packager.
 set -eu -o pipefail

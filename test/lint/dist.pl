@@ -12,7 +12,8 @@ my $meta = decode_json(scalar `tar -xOf $archive $name/META.json`);
 
 is(join(' ', grep { !$meta->{$_} } qw(name version abstract maintainer license provides meta-spec)), '', 'META.json has the keys that PGXN requires');
 like($meta->{version}, qr/^\d+\.\d+\.\d+(-dev)?$/, 'its version is semantic');
-is_deeply([ sort keys %{ $meta->{provides} } ], [ sort map { /(\w+)\.control$/ } keys %files ], 'it names every extension');
+is_deeply([ sort keys %{ $meta->{provides} } ], [ sort grep { $_ ne 'pgmq' } map { /(\w+)\.control$/ } keys %files ],
+	'it names every extension but pgmq, whose name belongs to another project');
 ok($files{$_}, "the archive has $_")
   foreach qw(Makefile LICENSE CHANGELOG.md SECURITY.md), sort map { @$_{qw(file docfile)} } values %{ $meta->{provides} };
 is(join(' ', grep { !$files{$_} } `tar -xOf $archive $name/CHANGELOG.md $name/SECURITY.md` =~ /\]\((?!https?:)([^)#]+)/g),

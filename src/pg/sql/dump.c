@@ -246,6 +246,15 @@ dump_define_late(FunctionCallInfo fcinfo, QlogName name, const QcOptions *option
 	dump_restore_calls(fcinfo, list_delete_first(calls));
 }
 
+/* The extension pgmq creates a numbered queue with its table, and a restore makes all tables first. */
+static bool
+dump_pgmq_made_queue(QlogName name, const QcOptions *options)
+{
+	QlogQueue	queue;
+
+	return options->value[QC_OPT_NUMBERED] != 0 && qlog_queue_find(name, &queue) && queue.options.value[QC_OPT_NUMBERED] != 0;
+}
+
 /* The trigger for INSERT: stage the queue of a row unless it exists, and note where its messages are. */
 Datum
 qlog_restore_definition(PG_FUNCTION_ARGS)
@@ -264,7 +273,7 @@ qlog_restore_definition(PG_FUNCTION_ARGS)
 		List	   *groups = qlog_stored_decode(&given, GetUserId(), &queue);
 
 		calls = qlog_definition(&queue, groups);
-		if (qlog_copy_made_queue(name))
+		if (qlog_copy_made_queue(name) || dump_pgmq_made_queue(name, &queue.options))
 		{
 			dump_define_late(fcinfo, name, &queue.options, calls);
 			return PointerGetDatum(NULL);

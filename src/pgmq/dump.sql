@@ -1,0 +1,41 @@
+-- Dumps. pg_dump skips the rows of foreign tables, but reads a table of an extension through a filter. This table stays empty: its
+-- filter adds the messages of all queues, and its trigger turns restored rows into messages.
+
+-- After the messages of a queue comes a row with only its last id.
+CREATE TABLE pgmq._dumped_messages (queue_name text, last_id bigint, LIKE pgmq.message_record);
+GRANT SELECT, INSERT ON pgmq._dumped_messages TO PUBLIC;
+
+CREATE FUNCTION pgmq._messages(queue_name text) RETURNS SETOF pgmq.message_record AS 'MODULE_PATHNAME', 'pgmq_messages' LANGUAGE C;
+
+-- A scan is no snapshot, and may meet a message twice.
+CREATE FUNCTION pgmq._dump_messages() RETURNS SETOF pgmq._dumped_messages LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    name text;
+BEGIN
+    FOR name IN
+        SELECT substr(c.relname, 3) FROM pg_foreign_table t JOIN pg_foreign_server s ON s.oid = t.ftserver JOIN pg_class c ON c.oid = t.ftrelid
+        WHERE s.srvname = 'pgmq' AND c.relnamespace = 'pgmq'::regnamespace AND starts_with(c.relname, 'q_') ORDER BY c.relname
+    LOOP
+        RETURN QUERY SELECT DISTINCT ON (m.msg_id) name, NULL::bigint, m.* FROM pgmq._messages(name) AS m ORDER BY m.msg_id;
+        RETURN QUERY SELECT name, pgmq._last_id(name), (NULL::pgmq.message_record).*;
+    END LOOP;
+END $$;
+SELECT pg_extension_config_dump('pgmq._dumped_messages', 'UNION ALL SELECT * FROM pgmq._dump_messages()');
+
+CREATE FUNCTION pgmq._restore_message() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF NEW.msg_id IS NULL THEN
+        PERFORM pgmq._set_last_id(NEW.queue_name, NEW.last_id);
+    ELSIF NEW.msg_id > pgmq._last_id(NEW.queue_name) THEN
+        PERFORM pgmq._restore(NEW.queue_name, NEW.msg_id, NEW.read_ct, NEW.enqueued_at, NEW.last_read_at, NEW.vt, NEW.message, NEW.headers);
+    ELSE
+        RAISE unique_violation USING MESSAGE = format('queue "%s" has given out the id %s already', NEW.queue_name, NEW.msg_id),
+            HINT = 'Drop the queue and create it again, and then repeat the restore.';
+    END IF;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER restore BEFORE INSERT ON pgmq._dumped_messages FOR EACH ROW EXECUTE FUNCTION pgmq._restore_message();
+ALTER TABLE pgmq._dumped_messages ENABLE ALWAYS TRIGGER restore;
+
+-- pg_restore --disable-triggers would leave the messages here as rows, where no consumer finds them.
+ALTER TABLE pgmq._dumped_messages ADD CONSTRAINT restore_without_disable_triggers CHECK (false);

@@ -1,0 +1,67 @@
+# The queues of the extension pgmq pass through dumps, a template and pg_upgrade.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogPgmqData;
+use Test::More;
+
+my $node = QlogNode->started('old', extension => 0, conf => ['fsync = off']);
+my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump';
+
+$node->sql('create role alice; create role app; create database shop');
+$node->safe_psql('shop', 'create extension pgmq cascade');
+fill_pgmq($node, 'shop');
+$node->safe_psql('shop', q{select queue_set('orders', 'retry_limit', '7'), queue_subscribe('orders', 'audit', 'oldest')});
+my $contents = pgmq_contents($node, 'shop');
+my $definitions = 'select queue_definitions() order by 1';
+my $defined = $node->safe_psql('shop', $definitions);
+
+# restored(DATABASE, DUMP OPTIONS, RESTORE OPTIONS): returns what pg_restore has to say.
+sub restored
+{
+	my ($database, $dump_options, $restore_options) = @_;
+
+	system_or_bail('pg_dump', '-Fc', @$dump_options, '-f', $dump, $node->connstr('shop'));
+	$node->sql("create database $database") unless grep { $_ eq '--clean' } @$restore_options;
+	return (run_command([ 'pg_restore', @$restore_options, '-d', $node->connstr($database), $dump ]))[1];
+}
+
+foreach my $case ([ 'whole', [], ['--single-transaction'] ], [ 'parallel', ['--inserts'], ['--jobs=4'] ], [ 'whole', [], ['--clean'] ])
+{
+	my ($database, $how) = ($case->[0], $case->[2][0]);
+
+	is(restored(@$case), '', "$how: the restore has no complaint");
+	is(pgmq_contents($node, $database), $contents, "$how: messages, archives, bindings and privileges are the same");
+	is($node->safe_psql($database, $definitions), $defined, "$how: and so are options, owners and groups");
+	is($node->safe_psql($database, q{set role app; select pgmq.send('Orders', '9')}), 9, "$how: ids go on");
+}
+like(restored('bare', ['--schema-only'], []), qr/^$/, 'a dump of the schema is restored');
+is($node->safe_psql('bare', q{set role alice; select pgmq.send('empty', '1')}), 1, 'and its queues work');
+like(restored('untriggered', [], [qw(--section=pre-data)]) . (run_command([ qw(pg_restore -a --disable-triggers -d), $node->connstr('untriggered'), $dump ]))[1],
+	qr/restore_without_disable_triggers/, 'a restore without triggers does not lose messages silently');
+like((run_command([ qw(pg_restore -a -t _dumped_messages -d), $node->connstr('whole'), $dump ]))[1], qr/has given out the id 1 already/,
+	'a second restore does not double them');
+
+$node->sql('create database clone template shop');
+is($node->safe_psql('clone', q{select pgmq.send('Orders', '1'); select pgmq.archive('Orders', 8)}), "8\nt", "a clone's ids start above its archive");
+$node->sql("drop database $_") foreach qw(whole parallel bare untriggered clone);
+$node->stop;
+
+my $new = QlogNode->new('new');
+$new->init;
+command_ok([ 'pg_upgrade', '--no-sync', '-b', $node->config_data('--bindir'), '-d', $node->data_dir, '-D', $new->data_dir,
+	'-s', $new->host, '-p', $node->port, '-P', $new->port ], 'pg_upgrade');
+system_or_bail('cp', '-a', $node->qlog_dir, $new->qlog_dir);
+$new->start;
+$new->safe_psql('shop', 'select qlog_adopt(dry_run => false)');
+
+# A start gives a leased message its whole time again.
+my $without_lease = sub { $_[0] =~ s/^(2\|1\|[^|]+\|)[^|]+/$1/mr };
+is($without_lease->(pgmq_contents($new, 'shop')), $without_lease->($contents), 'the upgraded database has the same contents');
+is($new->safe_psql('shop', q{select pgmq.send('Orders', '9'); select pgmq.create('more'); select pgmq.send('more', '1')}), "9\n\n1", 'and goes on');
+like((run_command([ 'pg_dump', $new->connstr('shop') ]))[0], qr/^orders\t9\t/m, 'its dump has the last id');
+$new->stop;
+done_testing();
