@@ -1,5 +1,6 @@
 # 50,000,000 dedup ids (QLOG_DEDUP_IDS) within their window, in the default 64 MB of qlog.dedup_memory. Fewer ids get
-# proportionally less. The rates and times are told; they mean something only in an optimised build. Needs 20 GB of disk.
+# proportionally less. It takes 20 GB of disk. The rates and times are told, and mean something only without assertions:
+# TEST_DEBUG=0 test/run long 242
 
 use strict;
 use warnings;
@@ -83,10 +84,24 @@ foreach my $node ($empty, $full)
 }
 all_known($full, 'after a kill');
 
-# A restored backup has no such files.
-$full->stop;
-unlink glob $full->qlog_dir . '/pgsql_tmp.qlog_dedup/*';
-diag(sprintf('start without the files in %.1f s', seconds(sub { $full->start; $full->sql("select queue_push('q', '1')") })));
-all_known($full, 'rebuilt');
+sub start_without
+{
+	my ($what, $pattern) = @_;
+
+	$full->stop;
+	unlink glob $full->qlog_dir . "/$pattern";
+	diag(sprintf("start $what in %.1f s", seconds(sub { $full->start; $full->sql("select queue_push('q', '1')") })));
+	all_known($full, $what);
+	return;
+}
+
+# What a backup leaves out is all that tells a copy from its original.
+start_without('as a copy', 'pgsql_tmp.*');
+
+# These pages are in the sieve and among the cells.
+my ($largest) = sort { -s $b <=> -s $a } glob $full->qlog_dir . '/dedup/*.qrun';
+QlogNode::patch($largest, $_, 'damage' x 20_000) foreach 0, int((-s $largest) / 2);
+all_known($full, 'with a damaged file');
+start_without('without the files', 'dedup/*');
 $_->stop foreach $full, $empty;
 done_testing();

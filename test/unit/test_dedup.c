@@ -251,6 +251,36 @@ test_clock_steps(void)
 	}
 }
 
+/* Ids keep their age over many steps back, with pushes between them. Beyond the known steps they expire early, never late. */
+static void
+test_many_steps_back(void)
+{
+	for (uint32_t steps = 2; steps <= QC_DEDUP_STEPS + 3; steps++)
+	{
+		begin();
+		machine_settle(&m, push(1, 100), true);
+		machine_go_on(&m, WINDOW);
+		for (uint32_t n = 0; n < steps; n++)
+		{
+			machine_settle(&m, push(1, n), true);
+			machine_go_on(&m, 1000);
+			set_clock(-WINDOW / 20);
+		}
+		machine_push(&m, 2, 102, 1);
+		CHECK(qc_dedup_is_void(m.st, &qc_dedup_slot(m.st, 1)->cell, 1, m.now));
+		machine_go_on(&m, WINDOW - (steps + 1) * 1000);
+		for (uint32_t n = 0; n < steps; n++)
+		{
+			machine_go_on(&m, 999);
+			if (n == 0 || n + QC_DEDUP_STEPS > steps)
+				CHECK_U64(find(Q1_PARTITION, n).verdict, QC_DEDUP_TAKEN);
+			machine_go_on(&m, 1);
+			CHECK_U64(find(Q1_PARTITION, n).verdict, QC_DEDUP_VOID);
+		}
+		machine_end(&m);
+	}
+}
+
 /* An id that was pushed while the clock was far behind has its whole window. One that was forgotten stays so. */
 static void
 test_clock_behind(void)
@@ -317,6 +347,7 @@ main(void)
 	UNIT_RUN(test_window_of_caller);
 	UNIT_RUN(test_longer_unsettled);
 	UNIT_RUN(test_clock_steps);
+	UNIT_RUN(test_many_steps_back);
 	UNIT_RUN(test_clock_behind);
 	UNIT_RUN(test_drop);
 	UNIT_RUN(test_late_copy);

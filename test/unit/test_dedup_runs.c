@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/array.h"
 #include "core/checkpoint/rouse.h"
 #include "core/checkpoint/rows.h"
 #include "core/dedup/runs.h"
@@ -41,6 +42,7 @@ static uint32_t npushes;
 static int32_t holders[PUSHES_MAX]; /* by dedup id: the newest push, or -1 */
 static int64_t window;
 static uint64_t chance;
+static uint32_t rereads;
 
 static uint32_t
 draw(uint32_t below)
@@ -94,10 +96,39 @@ make_room(void)
 	return status;
 }
 
+static QcDedupCell
+cell_of(uint32_t i)
+{
+	return (QcDedupCell) {.key = key_of(pushes[i].n), .pushed_at = pushes[i].at, .partition = PARTITION, .position = i};
+}
+
+static QcStatus
+reread(QcDedupFiles *runs, uint64_t from, uint64_t to, int64_t now, QcDedupCells *cells, QcError *err)
+{
+	(void) runs;
+	(void) now;
+	rereads++;
+	CHECK_U64(qc_array_grow(&cells->at, &cells->cap, cells->count + npushes, sizeof(QcDedupCell), err), QC_OK);
+	for (uint32_t i = 0; i < npushes; i++)
+		if (!pushes[i].gone && qc_dedup_prefix(cell_of(i).key) >= from && qc_dedup_prefix(cell_of(i).key) < to)
+			cells->at[cells->count++] = cell_of(i);
+	return QC_OK;
+}
+
+/* Flip a bit in a page of a run. */
+static void
+damage(const QcDedupRun *run, uint32_t page)
+{
+	char		path[QC_PATH_MAX];
+
+	qc_run_path(path, run->id);
+	(void) sim_disk_flip(disk, path, page * sizeof(QcRunPage) + draw(sizeof(QcRunPage)), (uint8_t) (1u << draw(8)));
+}
+
 static void
 enter(uint32_t i)
 {
-	QcDedupCell cell = {.key = key_of(pushes[i].n), .pushed_at = pushes[i].at, .partition = PARTITION, .position = i};
+	QcDedupCell cell = cell_of(i);
 
 	qc_dedup_enter(m.st, &cell, pushes[i].seq);
 }
@@ -205,6 +236,7 @@ test_random(void)
 		uint32_t	ids = seed % 2 == 0 ? 3000 : 12000;
 
 		begin(seed, seed % 3 == 0 ? 2500 : HOUR);
+		files.reread = reread;
 		for (int step = 0; step < 16000; step++)
 		{
 			uint32_t	what = draw(1000);
@@ -225,6 +257,12 @@ test_random(void)
 				sim_disk_fail(disk, (SimOp) draw(SIM_OP_RMDIR), 1 + draw(3), ENOSPC);
 			else if (what == 997)
 				sim_disk_crash_at(disk, sim_disk_steps(disk) + 1 + draw(20), (SimPoint) draw(3));
+			else if (what == 998 && seed % 4 == 2 && m.st->dedups.nruns > 0)
+			{
+				const QcDedupRun *run = &m.st->dedups.runs[draw(m.st->dedups.nruns)];
+
+				damage(run, draw(run->pages));
+			}
 			if (sim_disk_crashed(disk))
 			{
 				reboot();
@@ -233,13 +271,16 @@ test_random(void)
 			most = qc_dedup_on_disk(m.st) > most ? qc_dedup_on_disk(m.st) : most;
 		}
 		reboot();
-		CHECK_U64(look_up_all(ids), 0);
+		if (look_up_all(ids) > 0)
+			CHECK_U64(seed % 4, 2);
+		work();
 		work();
 		CHECK_U64(look_up_all(ids), 0);
 		end();
 	}
 	CHECK(reboots > 50);
 	CHECK(most > 5000);
+	CHECK(rereads > 3);
 }
 
 static void
@@ -269,9 +310,49 @@ test_cost(void)
 	for (uint32_t n = 20000; n < 30000; n++)
 		(void) look_up(n);
 	CHECK(sim_disk_count(disk, SIM_OP_READ) - reads < 500);
+
+	/* A known id costs a page of each sieve down to its run, and hardly more than one page of cells. */
+	reads = sim_disk_count(disk, SIM_OP_READ);
+	for (uint32_t n = 0; n < 1000; n++)
+		(void) look_up(n);
+	reads = sim_disk_count(disk, SIM_OP_READ) - reads - 1000 * m.st->dedups.nruns;
+	CHECK(reads >= 1000 && reads < 1500);
 	CHECK_U64(start(NODE + 1), 20000);
 	CHECK_U64(look_up_all(21000), 0);
 	end();
+}
+
+/* Another node takes the runs up to its mark, unless its history had parted from their writer's before. */
+static void
+test_copies(void)
+{
+	/* Where the copy's epoch begins, its mark, and how many pushes it must read at least. */
+	static const uint64_t cases[][3] = {{9000, 8000, 0}, {9000, 4000, 4000}, {4000, 8000, 4000}, {1, 8000, 8000}};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
+	{
+		uint64_t	base;
+		uint32_t	read;
+
+		begin(1, HOUR);
+		base = m.st->seq;
+		m.st->epochs[0] = (QcEpochRow) {.epoch = 71, .first_seq = 1};
+		m.st->nepochs = 1;
+		fill(3900);
+
+		/* During a backup, merges leave it the runs that it can use. */
+		files.backup_mark = m.st->checkpoint_seq;
+		fill(8000);
+		m.st->epochs[m.st->nepochs++] = (QcEpochRow) {.epoch = 72, .first_seq = base + cases[i][0]};
+		m.st->checkpoint_seq = base + cases[i][1];
+		read = start(NODE + 1);
+		CHECK(read >= cases[i][2] && read <= cases[i][2] + 2 * m.st->dedups.capacity);
+		CHECK_U64(look_up_all(9000), 0);
+		work();
+		m.st->directory_id++;
+		CHECK_U64(start(NODE + 1), 8000);
+		end();
+	}
 }
 
 /* While one long merge gets few steps, the newer runs do not pile up. */
@@ -404,21 +485,53 @@ test_expiry(void)
 	end();
 }
 
-/* A bad page fails the lookups that need it. Pushes go on, and the next start mends it. So it does a bad list. */
+/* Only the range of a bad page is read from the logs, and nothing for a bad sieve. A lost file is mended too. */
+static void
+test_mend(void)
+{
+	for (uint32_t kind = 0; kind < 3; kind++)
+	{
+		const QcDedupRun *run;
+		char		path[QC_PATH_MAX];
+		uint64_t	total;
+
+		begin(kind + 1, HOUR);
+		files.reread = reread;
+		fill(20000);
+		run = &m.st->dedups.runs[0];
+		total = qc_dedup_on_disk(m.st);
+		qc_dedup_close(&files);
+		qc_run_path(path, run->id);
+		if (kind < 2)
+			damage(run, kind * qc_run_sieves(run));
+		else
+			CHECK_U64(files.io->unlink(files.io->context, path), 0);
+		CHECK(look_up_all(20000) > 0);
+		rereads = 0;
+		for (uint32_t n = 20000; qc_runs_mend(&files, m.now, &m.err) == QC_OK; n++)
+			push(n);
+		CHECK_U64(rereads, kind < 2 ? kind : total / (16 * m.st->dedups.capacity) + 1);
+		CHECK_U64(look_up_all(21000), 0);
+		work();
+		CHECK(start(NODE) <= m.st->dedups.capacity);
+		CHECK_U64(look_up_all(21000), 0);
+		end();
+	}
+}
+
+/* Unless it is mended, a bad page fails the lookups that need it. The next start does without it, or a bad list. */
 static void
 test_damage(void)
 {
 	for (uint64_t seed = 1; seed <= 8; seed++)
 	{
-		char		path[QC_PATH_MAX];
 		const QcDedupRun *run;
 		uint32_t	errors;
 
 		begin(seed, HOUR);
 		fill(2000);
 		run = &m.st->dedups.runs[0];
-		qc_run_path(path, run->id);
-		CHECK_U64(sim_disk_flip(disk, path, draw(run->homes * (uint32_t) sizeof(QcRunPage)), (uint8_t) (1u << draw(8))), 0);
+		damage(run, qc_run_sieves(run) + draw(run->homes));
 		errors = look_up_all(2000);
 		CHECK(errors > 0 && errors < 100);
 		CHECK_U64(m.err.code, QC_DAMAGED);
@@ -439,11 +552,13 @@ main(void)
 {
 	UNIT_RUN(test_random);
 	UNIT_RUN(test_cost);
+	UNIT_RUN(test_copies);
 	UNIT_RUN(test_long_merge);
 	UNIT_RUN(test_unattended);
 	UNIT_RUN(test_set_back);
 	UNIT_RUN(test_asleep);
 	UNIT_RUN(test_expiry);
+	UNIT_RUN(test_mend);
 	UNIT_RUN(test_damage);
 	return unit_end();
 }

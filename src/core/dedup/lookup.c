@@ -40,16 +40,19 @@ lookup_judge_pending(QcState *st, const QcPartition *partition, const QcDedupCel
 static int64_t
 lookup_age(const QcState *st, const QcDedupCell *cell, uint64_t number, int64_t now)
 {
-	const QcDedupStep *step = &st->dedups.step;
+	const QcDedupStep *step = st->dedups.steps;
+	const QcDedupStep *none = step + st->dedups.nsteps;
 	int64_t		at = cell->pushed_at;
 	int64_t		told;
 
-	if (number >= step->end)
+	while (step < none && number >= step->end)
+		step++;
+	if (step == none)
 		return now - qc_clock_aged(st, at, now);
 
 	/* The ranges of undone pushes are freed by the told time, so no cell may be younger than that. */
 	told = qc_clock_told(st, at, now);
-	at += (at <= step->behind_to ? step->jump : 0) - step->lag;
+	at += (at <= step->behind_to ? step->jump : 0) - (step->offset - st->dedups.offset);
 	return now - (at < told ? at : told);
 }
 
@@ -141,15 +144,19 @@ qc_dedup_blame(QcDedupFiles *files, const QcDedupRun *run, QcStatus status)
 	QcDedups   *dedups = &files->st->dedups;
 	bool		damaged = status == QC_DAMAGED || status == QC_MISSING;
 	bool		listed = false;
+	bool		news = false;
 
 	qc_dedup_lock(files, true);
 	for (uint32_t i = 0; i < dedups->nruns; i++)
 	{
-		listed |= dedups->runs[i].id == run->id;
-		dedups->runs[i].damaged |= dedups->runs[i].id == run->id && damaged;
+		if (dedups->runs[i].id != run->id)
+			continue;
+		listed = true;
+		news = damaged && !dedups->runs[i].damaged;
+		dedups->runs[i].damaged |= damaged;
 	}
 	qc_dedup_lock(files, false);
-	if (listed && damaged)
+	if (news)
 		(void) files->io->unlink(files->io->context, QC_DEDUP_LIST);
 	return listed;
 }
@@ -162,7 +169,6 @@ static QcStatus
 lookup_in_runs(const Lookup *lookup, uint64_t since, QcError *err)
 {
 	QcDedupFiles *files = lookup->files;
-	uint64_t	prefix = qc_dedup_prefix(lookup->key);
 	QcDedupRun	runs[QC_RUNS_MAX];
 	uint32_t	n = files->st->dedups.nruns;
 	QcDedupCells cells = {0};
@@ -174,7 +180,7 @@ lookup_in_runs(const Lookup *lookup, uint64_t since, QcError *err)
 	while (status == QC_OK && verdict == QC_DEDUP_VOID && n > 0 && runs[--n].end > since)
 	{
 		cells.count = 0;
-		status = qc_run_read(files, &runs[n], prefix, prefix + 1, &cells, err);
+		status = qc_run_search(files, &runs[n], lookup->key, &cells, err);
 		if (status != QC_OK && !qc_dedup_blame(files, &runs[n], status))
 			status = QC_RETRY;
 		while (status == QC_OK && verdict == QC_DEDUP_VOID && cells.count > 0)

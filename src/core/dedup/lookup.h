@@ -49,9 +49,9 @@ extern QcStatus qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t sinc
 							  QcDedupTwin *twin, QcError *err);
 
 /*
- * Reading a run has failed with this status. If that shows damage, leave the run out of merges, and
- * have the next start read all ids from the logs. Returns false if the run was merged into another
- * one meanwhile. Takes the state lock.
+ * Reading a run has failed with this status. If that shows damage, mark the run for qc_runs_mend,
+ * and keep a start from using it. Returns false if the run was merged into another one meanwhile.
+ * Takes the state lock.
  */
 extern bool qc_dedup_blame(QcDedupFiles *files, const QcDedupRun *run, QcStatus status);
 

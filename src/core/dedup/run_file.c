@@ -13,6 +13,7 @@
 #include "core/format/record.h"
 
 #define IO_PAGES 64				/* read or written at a time */
+#define SIEVE_PROBES 7
 
 _Static_assert(sizeof(QcRunPage) == 1024, "page of a run");
 
@@ -104,8 +105,8 @@ QcStatus
 qc_run_read(QcDedupFiles *files, const QcDedupRun *run, uint64_t from, uint64_t end, QcDedupCells *cells, QcError *err)
 {
 	QcRunPage	pages[IO_PAGES];
-	uint32_t	last_home = qc_dedup_spread(end - 1, run->homes);
-	uint32_t	next = qc_dedup_spread(from, run->homes);
+	uint32_t	last_home = qc_run_sieves(run) + qc_dedup_spread(end - 1, run->homes);
+	uint32_t	next = qc_run_sieves(run) + qc_dedup_spread(from, run->homes);
 
 	qc_assert(from < end && end <= QC_PREFIX_END);
 	while (next < run->pages)
@@ -136,6 +137,32 @@ qc_run_read(QcDedupFiles *files, const QcDedupRun *run, uint64_t from, uint64_t 
 	return QC_OK;
 }
 
+/* The i-th bit of a key in its page of the sieve. The low half of the first word serves no other filter. */
+static uint32_t
+run_sieve_bit(const QcRunPage *page, QcDedupKey key, uint32_t i)
+{
+	return qc_dedup_spread((uint32_t) (key.word[0] + i * (key.word[1] >> 32)), sizeof(page->bits) * 8);
+}
+
+QcStatus
+qc_run_search(QcDedupFiles *files, const QcDedupRun *run, QcDedupKey key, QcDedupCells *cells, QcError *err)
+{
+	uint64_t	prefix = qc_dedup_prefix(key);
+	QcRunPage	page;
+	QcStatus	status;
+
+	if (!run_read_pages(files, run, qc_dedup_spread(prefix, qc_run_sieves(run)), 1, &page, &status, err))
+		return status;
+	for (uint32_t i = 0; i < SIEVE_PROBES; i++)
+	{
+		uint32_t	bit = run_sieve_bit(&page, key, i);
+
+		if ((page.bits[bit / 8] >> bit % 8 & 1) == 0)
+			return QC_OK;
+	}
+	return qc_run_read(files, run, prefix, prefix + 1, cells, err);
+}
+
 QcStatus
 qc_run_begin(QcDedupFiles *files, QcRunWriter *writer, uint64_t cells, QcError *err)
 {
@@ -144,9 +171,10 @@ qc_run_begin(QcDedupFiles *files, QcRunWriter *writer, uint64_t cells, QcError *
 	QcHandle	handle;
 	int			rc = io->make_directory(io->context, QC_DEDUP_NAME);
 
-	writer->run.cells = writer->run.pages = 0;
+	*writer = (QcRunWriter) {.run = writer->run};
+	writer->run.cells = writer->run.damaged = 0;
 	writer->run.homes = (uint32_t) (cells / QC_RUN_FILL + 1);
-	memset(&writer->page, 0, sizeof(writer->page));
+	writer->run.pages = qc_run_sieves(&writer->run);
 	qc_run_path(path, writer->run.id);
 	if (rc == 0 || rc == EEXIST)
 		rc = io->open(io->context, path, QC_OPEN_WRITE | QC_OPEN_CREATE, &handle);
@@ -186,10 +214,26 @@ run_finish_page(RunOutput *out, QcRunWriter *writer)
 		run_flush(out, &writer->run);
 }
 
+/* Write the pages of the sieve below number `end`. */
+static void
+run_finish_sieves(RunOutput *out, QcRunWriter *writer, uint32_t end)
+{
+	QcIoSlice	slice = {&writer->sieve, sizeof(QcRunPage)};
+
+	for (; writer->sieves < end; writer->sieves++)
+	{
+		writer->sieve.checksum = run_checksum(&writer->run, writer->sieves, &writer->sieve);
+		if (out->rc == 0)
+			out->rc = out->io->write(out->io->context, out->handle, &slice, 1, writer->sieves * sizeof(QcRunPage));
+		memset(&writer->sieve, 0, sizeof(writer->sieve));
+	}
+}
+
 QcStatus
 qc_run_write(QcDedupFiles *files, QcRunWriter *writer, const QcDedupCells *cells, bool last, QcError *err)
 {
 	QcDedupRun *run = &writer->run;
+	uint32_t	sieves = qc_run_sieves(run);
 	char		path[QC_PATH_MAX];
 	RunOutput	out = {.io = files->io};
 
@@ -199,13 +243,23 @@ qc_run_write(QcDedupFiles *files, QcRunWriter *writer, const QcDedupCells *cells
 		return qc_error_sys(err, out.rc, path, "could not open a file of dedup ids");
 	for (uint32_t i = 0; i < cells->count; i++)
 	{
-		while (writer->page.count == QC_RUN_PAGE_CELLS ||
-			   run->pages < qc_dedup_spread(qc_dedup_prefix(cells->at[i].key), run->homes))
+		QcDedupKey	key = cells->at[i].key;
+
+		run_finish_sieves(&out, writer, qc_dedup_spread(qc_dedup_prefix(key), sieves));
+		for (uint32_t probe = 0; probe < SIEVE_PROBES; probe++)
+		{
+			uint32_t	bit = run_sieve_bit(&writer->sieve, key, probe);
+
+			writer->sieve.bits[bit / 8] |= (uint8_t) (1u << bit % 8);
+		}
+		while (writer->page.count == QC_RUN_PAGE_CELLS || run->pages < sieves + qc_dedup_spread(qc_dedup_prefix(key), run->homes))
 			run_finish_page(&out, writer);
 		writer->page.cells[writer->page.count++] = cells->at[i];
 	}
 	run->cells += cells->count;
-	while (last && (writer->page.count > 0 || run->pages < run->homes))
+	if (last)
+		run_finish_sieves(&out, writer, sieves);
+	while (last && (writer->page.count > 0 || run->pages < sieves + run->homes))
 		run_finish_page(&out, writer);
 	run_flush(&out, run);
 	if (out.rc == 0)

@@ -6,10 +6,16 @@
  * key gives its *home* page. A cell is in its home page, or in a later one if all between are full.
  * The checksum of a page covers the run's id and the page's number too.
  *
+ * The *sieve* comes before the homes. It is a Bloom filter of 12 bits a key, in pages that go by
+ * prefix too. A false hit of the filter in memory thus reads a fiftieth of each run, which the kernel
+ * keeps cached, and hardly ever waits for the disk.
+ *
  * These functions are called without the state lock.
  */
 #ifndef QC_DEDUP_RUN_FILE_H
 #define QC_DEDUP_RUN_FILE_H
+
+#include <string.h>
 
 #include "core/base/io.h"
 #include "core/dir/dir.h"
@@ -18,18 +24,6 @@
 #define QC_PREFIX_END	(UINT64_C(1) << 32)
 #define QC_RUN_FILL		14		/* cells that a home page gets on average */
 
-/* A process's access to the runs. The fields after `context` begin as zeros. */
-typedef struct QcDedupFiles
-{
-	QcState    *st;
-	const QcIo *io;
-	void		(*lock) (void *context, bool take); /* exclusively; NULL if the state is not shared */
-	void	   *context;
-	uint32_t	nopen;
-	uint64_t	ids[QC_RUNS_MAX];
-	QcHandle	handles[QC_RUNS_MAX];
-} QcDedupFiles;
-
 /* A growing array of cells, which begins as zeros. The caller frees `at`. */
 typedef struct QcDedupCells
 {
@@ -37,6 +31,37 @@ typedef struct QcDedupCells
 	uint32_t	count;
 	uint32_t	cap;
 } QcDedupCells;
+
+/* A process's access to the runs. The fields from `nopen` on begin as zeros. */
+typedef struct QcDedupFiles
+{
+	QcState    *st;
+	const QcIo *io;
+	void		(*lock) (void *context, bool take); /* exclusively; NULL if the state is not shared */
+	void	   *context;
+
+	/* Does what qc_dedup_reread does. Without it, damaged runs are not mended. */
+	QcStatus	(*reread) (struct QcDedupFiles *files, uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells,
+						   QcError *err);
+	uint64_t	backup_mark;	/* a running base backup can use the runs up to this seq; else 0 */
+	uint32_t	nopen;
+	uint64_t	ids[QC_RUNS_MAX];
+	QcHandle	handles[QC_RUNS_MAX];
+} QcDedupFiles;
+
+/* Is this the path of a run? */
+static inline bool
+qc_dedup_is_path(const char *path)
+{
+	return strncmp(path, QC_DEDUP_NAME "/", sizeof(QC_DEDUP_NAME)) == 0;
+}
+
+/* The number of pages of a run's sieve. */
+static inline uint32_t
+qc_run_sieves(const QcDedupRun *run)
+{
+	return run->homes / 48 + 1;
+}
 
 static inline void
 qc_dedup_lock(QcDedupFiles *files, bool take)
@@ -56,6 +81,10 @@ extern void qc_run_path(char path[QC_PATH_MAX], uint64_t id);
  */
 extern QcStatus qc_run_read(QcDedupFiles *files, const QcDedupRun *run, uint64_t from, uint64_t end,
 							QcDedupCells *cells, QcError *err);
+
+/* The same for the prefix of one key, unless the sieve rules the key out. */
+extern QcStatus qc_run_search(QcDedupFiles *files, const QcDedupRun *run, QcDedupKey key, QcDedupCells *cells,
+							  QcError *err);
 
 /* Does the file exist, with the right size? */
 extern bool qc_run_exists(QcDedupFiles *files, const QcDedupRun *run);

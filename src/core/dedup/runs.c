@@ -14,6 +14,7 @@
 #include "core/state/walk.h"
 
 #define STEP_CELLS		65536	/* read in one step, at most half a ring */
+#define REREAD_CELLS	(1u << 21)	/* taken from the logs in one step, at most 16 rings */
 #define STEP_BLOCKS		16384	/* of the filter, refreshed in one step */
 #define SAMPLE_PAGES	64
 #define TIER			4
@@ -28,17 +29,31 @@ runs_list_checksum(const QcRunList *list)
 	return qc_digest(list->magic, sizeof(*list) - sizeof(list->checksum));
 }
 
+/* Return the epoch that was in force at a seq, or 0 if the state no longer knows it. */
+static uint64_t
+runs_epoch_at(const QcState *st, uint64_t seq)
+{
+	uint32_t	n = st->nepochs;
+
+	while (n > 0 && st->epochs[n - 1].first_seq > seq)
+		n--;
+	return n > 0 ? st->epochs[n - 1].epoch : 0;
+}
+
 /* Write LIST. It ends before a damaged run, so that the next start reads those ids from the logs. */
 static QcStatus
 runs_write_list(QcDedupFiles *files, QcError *err)
 {
 	const QcDedups *dedups = &files->st->dedups;
-	QcRunList	list = {.node_id = dedups->node_id};
+	QcRunList	list = {.directory_id = files->st->directory_id, .node_id = dedups->node_id};
 
 	memcpy(list.magic, list_magic, sizeof(list.magic));
 	qc_dedup_lock(files, true);
 	for (; list.nruns < dedups->nruns && !dedups->runs[list.nruns].damaged; list.nruns++)
+	{
 		list.runs[list.nruns] = dedups->runs[list.nruns];
+		list.runs[list.nruns].epoch = runs_epoch_at(files->st, dedups->runs[list.nruns].seq);
+	}
 	qc_dedup_lock(files, false);
 	list.checksum = runs_list_checksum(&list);
 	return qc_dir_write_file(files->io, QC_DEDUP_LIST, &list, sizeof(list), err);
@@ -74,6 +89,13 @@ runs_remove_unused(void *context, const char *name, bool is_directory)
 	return true;
 }
 
+/* Has the writer of a run seen this server's history? An epoch has one writer, so it and a seq tell a history. */
+static bool
+runs_is_of_history(const QcState *st, const QcRunList *list, const QcDedupRun *run)
+{
+	return list->node_id == st->dedups.node_id || (run->epoch != 0 && run->epoch == runs_epoch_at(st, run->seq));
+}
+
 /* Count the runs of a list, from the oldest on, that a start can use. */
 static uint32_t
 runs_count_usable(QcDedupFiles *files, const QcRunList *list, uint64_t mark)
@@ -82,7 +104,8 @@ runs_count_usable(QcDedupFiles *files, const QcRunList *list, uint64_t mark)
 	const QcDedupRun *runs = list->runs;
 	uint32_t	n = 0;
 
-	while (n < list->nruns && runs[n].seq <= mark && runs[n].homes > 0 && runs[n].homes <= runs[n].pages &&
+	while (n < list->nruns && runs[n].seq <= mark && runs[n].homes > 0 &&
+		   (uint64_t) qc_run_sieves(&runs[n]) + runs[n].homes <= runs[n].pages && runs_is_of_history(files->st, list, &runs[n]) &&
 		   runs[n].cells <= (uint64_t) runs[n].pages * QC_RUN_PAGE_CELLS && qc_run_exists(files, &runs[n]))
 		n++;
 
@@ -104,7 +127,7 @@ qc_runs_open(QcDedupFiles *files, uint64_t node_id, uint64_t mark, int64_t now, 
 
 	if (qc_dir_read_file(files->io, QC_DEDUP_LIST, &list, sizeof(list), &len, NULL) != QC_OK || len != sizeof(list) ||
 		list.checksum != runs_list_checksum(&list) || memcmp(list.magic, list_magic, sizeof(list.magic)) != 0 ||
-		list.node_id != node_id || list.nruns > QC_RUNS_MAX)
+		list.directory_id != st->directory_id || list.nruns > QC_RUNS_MAX)
 		list.nruns = 0;
 	dedups->node_id = node_id;
 	dedups->next_run = (uint64_t) now;
@@ -292,19 +315,19 @@ runs_estimate(QcDedupFiles *files, const QcDedupRun *run, int64_t now, uint64_t 
 
 	(void) runs_drop_void(files, run, &cells, 0, now);
 	*estimate = end == QC_PREFIX_END ? cells.count : (cells.count + cells.count / 8 + 16) * QC_PREFIX_END / end;
-	if (*estimate > run->cells)
+	if (*estimate > run->cells || run->damaged)
 		*estimate = run->cells;
 	free(cells.at);
-	return status;
+	return run->damaged ? QC_OK : status;
 }
 
 /* Begin to merge `count` runs from `first` on, which follow those of all other merges. */
 static QcStatus
-runs_begin_merge(QcDedupFiles *files, uint32_t first, uint32_t count, int64_t now, QcError *err)
+runs_begin_merge(QcDedupFiles *files, uint32_t first, uint32_t count, bool mends, int64_t now, QcError *err)
 {
 	QcDedups   *dedups = &files->st->dedups;
 	QcRunMerge *merge = &dedups->merges[dedups->nmerges];
-	uint64_t	cells = 0;
+	uint64_t	cells = mends ? dedups->capacity : 0;	/* the logs have the ring's ids too */
 	QcStatus	status = QC_OK;
 
 	for (uint32_t i = first; i < first + count && status == QC_OK; i++)
@@ -314,7 +337,7 @@ runs_begin_merge(QcDedupFiles *files, uint32_t first, uint32_t count, int64_t no
 		status = runs_estimate(files, &dedups->runs[i], now, &estimate, err);
 		cells += estimate;
 	}
-	*merge = (QcRunMerge) {.first = first, .count = count,.writer.run = dedups->runs[first + count - 1]};
+	*merge = (QcRunMerge) {.first = first, .count = count, .mends = mends,.writer.run = dedups->runs[first + count - 1]};
 	merge->writer.run.id = dedups->next_run++;
 	if (status == QC_OK && (status = qc_run_begin(files, &merge->writer, cells, err)) == QC_OK)
 		dedups->nmerges++;
@@ -330,6 +353,13 @@ runs_unlist_merge(QcDedups *dedups, QcRunMerge *merge, uint32_t fewer)
 		*merge = merge[1];
 		merge->first -= fewer;
 	}
+}
+
+static void
+runs_abandon_merge(QcDedupFiles *files, QcRunMerge *merge)
+{
+	runs_remove(files, merge->writer.run.id);
+	runs_unlist_merge(&files->st->dedups, merge, 0);
 }
 
 /* Put the merged run in the place of its sources. If it is empty, the next run answers for its seq. */
@@ -356,6 +386,10 @@ runs_end_merge(QcDedupFiles *files, QcRunMerge *merge, QcError *err)
 	if (dedups->nruns == 0)
 		dedups->filter_ids = 0;
 	qc_dedup_lock(files, false);
+
+	/* The damage may have kept a refresh from some blocks. */
+	if (merge->mends)
+		dedups->filter_next = 0;
 	status = runs_write_list(files, err);
 	for (uint32_t i = 0; i < count; i++)
 		runs_remove(files, sources[i].id);
@@ -363,6 +397,15 @@ runs_end_merge(QcDedupFiles *files, QcRunMerge *merge, QcError *err)
 		runs_remove(files, merged->id);
 	runs_unlist_merge(dedups, merge, count - kept);
 	return status;
+}
+
+/* Return the end of the range of prefixes from `from` on, as one of so many steps. */
+static uint64_t
+runs_step_end(uint64_t from, uint64_t steps)
+{
+	uint64_t	end = from + QC_PREFIX_END / steps + 1;
+
+	return end < QC_PREFIX_END ? end : QC_PREFIX_END;
 }
 
 /* Merge the next range of prefixes. After an error the merge is given up. */
@@ -377,14 +420,22 @@ runs_continue_merge(QcDedupFiles *files, QcRunMerge *merge, int64_t now, QcError
 
 	for (uint32_t i = merge->first; i < merge->first + merge->count; i++)
 		total += dedups->runs[i].cells;
-	end = merge->prefix + QC_PREFIX_END / runs_steps(dedups, total) + 1;
-	end = end < QC_PREFIX_END ? end : QC_PREFIX_END;
+	end = runs_step_end(merge->prefix, runs_steps(dedups, total));
 	for (uint32_t i = merge->first; i < merge->first + merge->count && status == QC_OK; i++)
 	{
 		uint32_t	first = cells.count;
 
 		status = runs_read(files, &dedups->runs[i], 1, merge->prefix, end, &cells, err);
 		merge->writer.run.seq = runs_drop_void(files, &dedups->runs[i], &cells, first, now);
+	}
+
+	/* Each look at the logs reads all of their ids, so it takes a wide range. */
+	if (merge->mends && (status == QC_DAMAGED || status == QC_MISSING) && files->reread != NULL)
+	{
+		end = runs_step_end(merge->prefix, total / (dedups->capacity < REREAD_CELLS / 16 ? dedups->capacity * 16 : REREAD_CELLS) + 1);
+		cells.count = 0;
+		status = files->reread(files, merge->prefix, end, now, &cells, err);
+		merge->writer.run.seq = runs_drop_void(files, &merge->writer.run, &cells, 0, now);
 	}
 	if (status == QC_OK)
 		status = runs_sort(&cells, merge->prefix, end, err);
@@ -393,11 +444,14 @@ runs_continue_merge(QcDedupFiles *files, QcRunMerge *merge, int64_t now, QcError
 	free(cells.at);
 	merge->prefix = end;
 	if (status != QC_OK)
-	{
-		runs_remove(files, merge->writer.run.id);
-		runs_unlist_merge(dedups, merge, 0);
-	}
+		runs_abandon_merge(files, merge);
 	return status;
+}
+
+static QcStatus
+runs_advance_merge(QcDedupFiles *files, QcRunMerge *merge, int64_t now, QcError *err)
+{
+	return merge->prefix < QC_PREFIX_END ? runs_continue_merge(files, merge, now, err) : runs_end_merge(files, merge, err);
 }
 
 /* The first run that a new merge may take: the one after those that are being merged, or are damaged. */
@@ -440,7 +494,7 @@ runs_begin_rewrite(QcDedupFiles *files, int64_t now, QcError *err)
 		QcStatus	status = runs_estimate(files, &dedups->runs[i], now, &estimate, err);
 
 		if (status != QC_OK || estimate <= dedups->runs[i].cells / 2)
-			return status != QC_OK ? status : runs_begin_merge(files, i, 1, now, err);
+			return status != QC_OK ? status : runs_begin_merge(files, i, 1, false, now, err);
 	}
 	dedups->sampled_at = now;
 	return QC_END;
@@ -497,6 +551,29 @@ runs_filter_is_stale(QcState *st)
 
 /* ---- what comes next ---- */
 
+static bool
+runs_are_being_mended(const QcDedups *dedups)
+{
+	return dedups->nmerges > 0 && dedups->merges[0].mends;
+}
+
+QcStatus
+qc_runs_mend(QcDedupFiles *files, int64_t now, QcError *err)
+{
+	QcDedups   *dedups = &files->st->dedups;
+	bool		damaged = false;
+
+	for (uint32_t i = 0; i < dedups->nruns; i++)
+		damaged |= dedups->runs[i].damaged != 0;
+	if (!damaged || files->reread == NULL)
+		return QC_END;
+	if (runs_are_being_mended(dedups))
+		return runs_advance_merge(files, dedups->merges, now, err);
+	while (dedups->nmerges > 0)
+		runs_abandon_merge(files, dedups->merges);
+	return runs_begin_merge(files, 0, dedups->nruns, true, now, err);
+}
+
 QcStatus
 qc_runs_make_room(QcDedupFiles *files, int64_t now, QcError *err)
 {
@@ -505,17 +582,24 @@ qc_runs_make_room(QcDedupFiles *files, int64_t now, QcError *err)
 
 	if (dedups->nruns < QC_RUNS_MAX)
 		return runs_spill(files, now, err);
-	if (dedups->nmerges > 0)
-	{
-		QcRunMerge *merge = &dedups->merges[dedups->nmerges - 1];
 
-		return merge->prefix < QC_PREFIX_END ? runs_continue_merge(files, merge, now, err) : runs_end_merge(files, merge, err);
-	}
+	/* A follower makes room without the logs, and leaves the mending to its background work. */
+	if (dedups->nmerges == 1 && dedups->merges[0].mends && files->reread == NULL)
+		runs_abandon_merge(files, dedups->merges);
+	if (dedups->nmerges > 0)
+		return runs_advance_merge(files, &dedups->merges[dedups->nmerges - 1], now, err);
 	if (first == dedups->nruns)
 		first = dedups->nruns - TIER;
-	if (first < runs_first_free(dedups))
-		return qc_error_at(err, QC_DAMAGED, QC_DEDUP_NAME, UINT64_MAX, "damaged files of dedup ids cannot be merged");
-	return runs_begin_merge(files, first, dedups->nruns - first, now, err);
+	if (first >= runs_first_free(dedups))
+		return runs_begin_merge(files, first, dedups->nruns - first, false, now, err);
+	return files->reread != NULL ? qc_runs_mend(files, now, err) :
+		qc_error_at(err, QC_DAMAGED, QC_DEDUP_NAME, UINT64_MAX, "damaged files of dedup ids cannot be merged");
+}
+
+static bool
+runs_backup_needs(const QcDedupFiles *files, const QcRunMerge *merge)
+{
+	return files->backup_mark > 0 && files->st->dedups.runs[merge->first].seq <= files->backup_mark;
 }
 
 QcStatus
@@ -526,6 +610,7 @@ qc_runs_work(QcDedupFiles *files, int64_t now, QcError *err)
 	uint32_t	first = runs_choose_tier(dedups);
 	bool		spill;
 	uint64_t	mark;
+	QcStatus	status;
 
 	qc_dedup_lock(files, true);
 	spill = dedups->head - dedups->tail >= dedups->capacity / 2;
@@ -534,12 +619,15 @@ qc_runs_work(QcDedupFiles *files, int64_t now, QcError *err)
 	if (spill)
 		return qc_runs_make_room(files, now, err);
 	for (QcRunMerge *merge = dedups->merges; merge < dedups->merges + dedups->nmerges; merge++)
-		if (merge->prefix == QC_PREFIX_END && merge->writer.run.seq <= mark)
+		if (merge->prefix == QC_PREFIX_END &&
+			(merge->mends || (merge->writer.run.seq <= mark && !runs_backup_needs(files, merge))))
 			return runs_end_merge(files, merge, err);
-	if (runs_filter_is_stale(st))
+	if (!runs_are_being_mended(dedups) && (status = qc_runs_mend(files, now, err)) != QC_END)
+		return status;
+	if (!runs_are_being_mended(dedups) && runs_filter_is_stale(st))
 		return runs_refresh_filter(files, err);
 	if (first < dedups->nruns && dedups->nmerges < QC_MERGES_MAX)
-		return runs_begin_merge(files, first, dedups->nruns - first, now, err);
+		return runs_begin_merge(files, first, dedups->nruns - first, false, now, err);
 	for (uint32_t i = dedups->nmerges; i-- > 0;)
 		if (dedups->merges[i].prefix < QC_PREFIX_END)
 			return runs_continue_merge(files, &dedups->merges[i], now, err);

@@ -7,9 +7,12 @@
  * and refreshes of the filter go by ranges of prefixes, so each step is short. Newer runs are
  * merged between the steps of a long merge, or they would pile up and slow the lookups.
  *
- * The file LIST names the runs. A start keeps those that are this node's and reflect no entry after
- * the checkpoint's mark, since later entries can be lost. A merged run therefore replaces its
- * sources only after the next checkpoint. Backup tools skip the directory.
+ * The file LIST names the runs. A start keeps those that are of its own history and reflect no entry
+ * after the checkpoint's mark, since later entries can be lost. A merged run therefore replaces its
+ * sources only after the next checkpoint, and after a base backup that can use them.
+ *
+ * A damaged run is mended by a merge of all runs, which takes the ranges that it cannot read from
+ * the logs.
  *
  * These functions are called without the state lock, by one process at a time.
  */
@@ -25,6 +28,7 @@ typedef struct QcRunList
 {
 	uint64_t	checksum;		/* of the rest */
 	char		magic[8];
+	uint64_t	directory_id;	/* salts the keys */
 	uint64_t	node_id;
 	uint64_t	nruns;
 	QcDedupRun	runs[QC_RUNS_MAX];
@@ -41,6 +45,9 @@ extern int64_t qc_runs_cover(const QcState *st);
 
 /* Take one step towards an empty ring: spill it, or go on merging if there are too many runs. */
 extern QcStatus qc_runs_make_room(QcDedupFiles *files, int64_t now, QcError *err);
+
+/* Take one step towards mending the damaged runs. Returns QC_END if there is none. */
+extern QcStatus qc_runs_mend(QcDedupFiles *files, int64_t now, QcError *err);
 
 /* Take one step of the work that is due. Returns QC_END if there is none. */
 extern QcStatus qc_runs_work(QcDedupFiles *files, int64_t now, QcError *err);

@@ -25,7 +25,7 @@
 #define QC_ADOPT_NAME  "ADOPT"	/* a request to take over the directory of another cluster */
 #define QC_MARKER_NAME "pgsql_tmp.qlog_node"
 #define QC_RESERVE_NAME "pgsql_tmp.qlog_reserve"	/* backups and pg_rewind skip this prefix */
-#define QC_DEDUP_NAME "pgsql_tmp.qlog_dedup"	/* the directory of core/dedup */
+#define QC_DEDUP_NAME "dedup"	/* the directory of core/dedup */
 #define QC_SERVER_NAME "pgsql_tmp.qlog_server"	/* the PGDATA that uses a directory outside it */
 #define QC_PLACE_NAME "pgsql_tmp.qlog_place"	/* src/pg detects copied markers by it */
 

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "core/checkpoint/rouse.h"
+#include "core/dedup/reread.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/side_queue.h"
 #include "core/dir/dir.h"
@@ -270,29 +271,6 @@ rebuild_by_messages(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, 
 	return status == QC_END ? QC_OK : status;
 }
 
-/* The index of the last file begun before `since`, or 0. No earlier file matters. */
-static uint32_t
-rebuild_first_file(const QcState *st, QcFiles *files, const QcLog *log, const uint64_t *ids, uint32_t n,
-				   int64_t since, int64_t now)
-{
-	uint32_t	low = 0;
-	uint32_t	high = n;
-
-	while (low < high)
-	{
-		uint32_t	middle = low + (high - low) / 2;
-		int64_t		begun;
-
-		/* If a file's time cannot be read, assume that earlier files matter too. */
-		if (qc_read_begun_at(files, log->id, ids[middle], &begun) &&
-			qc_clock_told(st, begun, now) < since)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low > 0 ? low - 1 : 0;
-}
-
 /* Enter the dedup ids of one log from `since` on, file by file, using the .qhsh files where possible. */
 static QcStatus
 rebuild_log(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, int64_t since, int64_t now,
@@ -305,7 +283,7 @@ rebuild_log(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, int64_t 
 	QcStatus	status = qc_dir_files(files->io, files->layout, log->id, &ids, &n, err);
 
 	qc_assert(log->dedup_since < now);
-	for (uint32_t i = status == QC_OK ? rebuild_first_file(dedups->st, files, log, ids, n, since, now) : n;
+	for (uint32_t i = status == QC_OK ? qc_dedup_first_file(dedups->st, files, log->id, ids, n, since, now) : n;
 		 i < n && status == QC_OK && followed; i++)
 	{
 		status = ids[i] >= log->file ? QC_NOTFOUND :

@@ -4,6 +4,8 @@
  */
 #include "core/state/clock.h"
 
+#include <string.h>
+
 #define BACK_US		INT64_C(1000000)	/* a smaller step back is not followed */
 #define FORWARD_US	INT64_C(60000000)	/* a smaller step forward counts as drift */
 #define JITTER_US	100			/* between the readings of the two clocks */
@@ -42,13 +44,22 @@ static void
 clock_look_back(QcState *st, int64_t now, int64_t offset)
 {
 	QcClock    *clock = &st->clock;
-	QcDedupStep *step = &st->dedups.step;
+	QcDedups   *dedups = &st->dedups;
 
-	/* The same step is seen again until the next entry. */
-	if (clock->offset - offset > FORWARD_US && (step->end != st->dedups.head || step->offset != clock->offset))
-		*step = (QcDedupStep) {st->dedups.head, clock->offset, 0, clock->behind_to, clock->ahead_at - clock->behind_to};
-	if (step->end != 0)
-		step->lag = step->offset - offset;
+	/* The same step is seen again until the next entry. A cell goes by the first step after it. */
+	if (clock->offset - offset > FORWARD_US && (dedups->nsteps == 0 || dedups->steps[dedups->nsteps - 1].end != dedups->head))
+	{
+		/* The oldest step then stands for the next one too, whose cells may expire early. */
+		if (dedups->nsteps == QC_DEDUP_STEPS)
+		{
+			dedups->steps[0].end = dedups->steps[1].end;
+			memmove(&dedups->steps[1], &dedups->steps[2], (--dedups->nsteps - 1) * sizeof(QcDedupStep));
+		}
+		dedups->steps[dedups->nsteps++] =
+			(QcDedupStep) {dedups->head, clock->offset, clock->behind_to, clock->ahead_at - clock->behind_to};
+	}
+	if (dedups->nsteps > 0)
+		dedups->offset = offset;
 	if (clock->ahead_at > now + FORWARD_US)
 		clock->behind_from = clock->behind_to = clock->ahead_at = 0;
 }

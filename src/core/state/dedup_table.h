@@ -11,6 +11,7 @@
 #define QC_RUNS_MAX			64
 #define QC_MERGES_MAX		4
 #define QC_RUN_PAGE_CELLS	18
+#define QC_DEDUP_STEPS		8
 #define QC_DEDUP_STRIPES	1024
 #define QC_DEDUP_POSITIONS	UINT64_C(0x3fffffffffffffff)	/* the bits that a cell has for one */
 
@@ -52,8 +53,9 @@ typedef struct QcDedupRun
 	uint64_t	id;				/* names the file */
 	uint64_t	cells;
 	uint32_t	homes;			/* pages over which the prefixes are spread */
-	uint32_t	pages;			/* the same with the overflow at the end */
+	uint32_t	pages;			/* of the file: the sieve, the homes and their overflow */
 	uint64_t	seq;			/* it reflects no later entry */
+	uint64_t	epoch;			/* in force at that seq; only in LIST, and 0 if unknown */
 	QcRunCoverage coverage;		/* of this run and the older ones together */
 	uint64_t	end;			/* its cells had lower numbers in the ring */
 	uint64_t	damaged;
@@ -64,7 +66,11 @@ typedef struct QcRunPage
 {
 	uint64_t	checksum;
 	uint64_t	count;
-	QcDedupCell cells[QC_RUN_PAGE_CELLS];
+	union
+	{
+		QcDedupCell cells[QC_RUN_PAGE_CELLS];
+		uint8_t		bits[QC_RUN_PAGE_CELLS * sizeof(QcDedupCell)];	/* of the sieve */
+	};
 } QcRunPage;
 
 /* A run that is being written. */
@@ -72,6 +78,8 @@ typedef struct QcRunWriter
 {
 	QcDedupRun	run;
 	QcRunPage	page;			/* follows the run's pages, and may get more cells */
+	QcRunPage	sieve;			/* the same for the sieve */
+	uint32_t	sieves;			/* its finished pages */
 } QcRunWriter;
 
 /* A merge of adjacent runs. It is shared, so that any process can take its next step. */
@@ -80,18 +88,18 @@ typedef struct QcRunMerge
 	uint32_t	first;
 	uint32_t	count;
 	uint64_t	prefix;			/* lower ones are done */
+	bool		mends;			/* it has all runs up to its last, and reads the logs for damaged ones */
 	QcRunWriter writer;
 } QcRunMerge;
 
 /*
- * The last large step back of the clock since the start. The times before and after it overlap, so
- * only their numbers tell the cells apart.
+ * A large step back of the clock since the start. The times before and after it overlap, so only
+ * their numbers tell the cells apart.
  */
 typedef struct QcDedupStep
 {
-	uint64_t	end;			/* cells with lower numbers were made before it; 0 = no step */
+	uint64_t	end;			/* cells with lower numbers were made before it */
 	int64_t		offset;			/* from the monotonic clock, before it */
-	int64_t		lag;			/* how far the clock is now behind that offset */
 	int64_t		behind_to;		/* times up to this one predate an earlier jump forward */
 	int64_t		jump;			/* ... of this size */
 } QcDedupStep;
@@ -108,7 +116,9 @@ typedef struct QcDedups
 	uint64_t	buckets;
 	QcTable		claims;
 	uint32_t	stripes[QC_DEDUP_STRIPES];	/* the process that claims all ids of these queues */
-	QcDedupStep step;
+	uint32_t	nsteps;
+	QcDedupStep steps[QC_DEDUP_STEPS];	/* oldest first */
+	int64_t		offset;			/* from the monotonic clock now, if there are steps */
 
 	uint64_t	filter;			/* byte offset in the block */
 	uint32_t	filter_blocks;

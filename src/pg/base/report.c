@@ -12,7 +12,7 @@
 
 #include "pg/base/settings.h"
 
-#include "core/dir/dir.h"
+#include "core/dedup/run_file.h"
 
 const QlogMemorySetting qlog_memory_settings[QLOG_MEMORY_SETTINGS] = {
 	{"qlog.state_memory", &qlog_state_memory},
@@ -108,8 +108,8 @@ report_hint(const QcError *err)
 			return "The layout is chosen when the data directory is made: set qlog.directory_layout, qlog.shards, qlog.journal_directory and qlog.checkpoint_directory back to what they were.";
 		case QC_DAMAGED:
 		case QC_MISSING:
-			if (strstr(err->file, QC_DEDUP_NAME) != NULL)
-				return "Restart the server. It then rebuilds the files of dedup ids from the logs, and nothing is lost.";
+			if (qc_dedup_is_path(err->file))
+				return "The file is being rebuilt from the logs, and nothing is lost.";
 			return "Look at the directory with qlog_dump before changing anything in it.";
 		default:
 			return NULL;

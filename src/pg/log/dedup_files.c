@@ -4,13 +4,20 @@
  */
 #include "pg/log/dedup_files.h"
 
+#include "miscadmin.h"
 #include "storage/latch.h"
 #include "utils/wait_event.h"
 
 #include "pg/base/report.h"
 #include "pg/base/times.h"
+#include "pg/files/backup.h"
 #include "pg/files/io.h"
+#include "pg/files/open_files.h"
+#include "pg/files/sleepers.h"
+#include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
+
+#include "core/dedup/reread.h"
 
 static void
 dedup_files_lock(void *context, bool take)
@@ -22,7 +29,21 @@ dedup_files_lock(void *context, bool take)
 		qlog_unlock_state();
 }
 
-static QcDedupFiles files = {.lock = dedup_files_lock};
+/* The log files are opened anew, because reclaim may have replaced those that this process has open. */
+static QcStatus
+dedup_files_reread(QcDedupFiles *runs, uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells, QcError *err)
+{
+	QcFiles		logs;
+	QcStatus	status;
+
+	qc_files_init(&logs, runs->io, qlog_files()->layout);
+	logs.directory_id = qlog_state->directory_id;
+	status = qc_dedup_reread(runs, &logs, qlog_write_noerror, from, end, now, cells, err);
+	qc_files_close(&logs);
+	return status;
+}
+
+static QcDedupFiles files = {.lock = dedup_files_lock, .reread = dedup_files_reread};
 
 static QcDedupFiles *
 dedup_files_get(void)
@@ -39,19 +60,56 @@ qlog_dedup_close(void)
 	qc_dedup_close(&files);
 }
 
+/* Waits for dedup_lock are short sleeps, so that the caller can be cancelled between them. */
+static void
+dedup_files_pause(void)
+{
+	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+}
+
+/* Take one step towards mending the runs, or wait for the process that does. No lock is held. */
+static void
+dedup_files_mend(int64 now)
+{
+	QcError		err;
+	QcStatus	status;
+
+	CHECK_FOR_INTERRUPTS();
+	if (!LWLockConditionalAcquire(&qlog_shared->dedup_lock, LW_EXCLUSIVE))
+	{
+		dedup_files_pause();
+		return;
+	}
+	status = qc_runs_mend(dedup_files_get(), now, &err);
+	qlog_dedup_close();
+	LWLockRelease(&qlog_shared->dedup_lock);
+	if (status != QC_OK && status != QC_END)
+		qlog_report(ERROR, &err, "could not rebuild a damaged file of dedup ids");
+}
+
 void
 qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin)
 {
-	QcError		err;
-	QcStatus	status = qc_dedup_find(dedup_files_get(), key, since, qlog_now_looked(), window, twin, &err);
+	for (bool told = false;; told = true)
+	{
+		QcError		err;
+		int64		now = qlog_now_looked();
+		QcStatus	status = qc_dedup_find(dedup_files_get(), key, since, now, window, twin, &err);
+		bool		mendable;
 
-	if (status == QC_OK)
-		return;
-	qlog_unlock_state();
-	qlog_report(ERROR, &err, "could not look up a dedup id");
+		if (status == QC_OK)
+			return;
+		qlog_unlock_state();
+		mendable = (status == QC_DAMAGED || status == QC_MISSING) && qc_dedup_is_path(err.file);
+		if (!mendable)
+			qlog_report(ERROR, &err, "could not look up a dedup id");
+		if (!told)
+			qlog_report(LOG, &err, "a lookup of a dedup id waits for a damaged file");
+		dedup_files_mend(now);
+		qlog_lock_state();
+	}
 }
 
-/* Waits are short sleeps, so that the caller can be cancelled between them. */
 QcStatus
 qlog_dedup_make_room(uint32 n, QcError *err)
 {
@@ -76,9 +134,13 @@ qlog_dedup_make_room(uint32 n, QcError *err)
 		qlog_dedup_close();
 		LWLockRelease(&qlog_shared->dedup_lock);
 	}
+
+	/* A merge that has met a damaged run is given up, and a later step mends the run. */
+	if ((status == QC_DAMAGED || status == QC_MISSING) && qc_dedup_is_path(err->file))
+		return QC_OK;
 	if (status != QC_BUSY)
 		return status;
-	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+	dedup_files_pause();
 	return QC_OK;
 }
 
@@ -87,10 +149,18 @@ qlog_dedup_work(QcError *err)
 {
 	QcStatus	status;
 	int64		now;
+	uint64		mark;
 
 	qlog_lock_state();
 	now = qlog_now_looked();
+	mark = qlog_state->checkpoint_seq;
 	qlog_unlock_state();
+
+	/* A backup copies the store as it was before the first diverted checkpoint. */
+	if (files.backup_mark == 0 && qlog_backup_runs())
+		files.backup_mark = mark;
+	else if (files.backup_mark != 0 && !qlog_backup_runs() && !qlog_store_is_diverted())
+		files.backup_mark = 0;
 	LWLockAcquire(&qlog_shared->dedup_lock, LW_EXCLUSIVE);
 	status = qc_runs_work(dedup_files_get(), now, err);
 	qlog_dedup_close();

@@ -518,12 +518,14 @@ recover_rebuild_dedups(QlogWorker *worker, uint64 node_id, QcError *err)
 	qlog_worker_state(worker, "recovering: dedup ids");
 	qlog_fetch_cache(&cache);
 
-	/* A run is synced before it is listed, so its cached pages can be trusted. */
+	/* The logs are synced by now, and so is each run that is read. Their cached pages can be trusted. */
 	qlog_io_rereading = true;
 	status = qc_runs_open(&dedups, node_id, start.mark, qlog_now(), err);
-	qlog_io_rereading = false;
+	if (status == QC_OK && qlog_state->dedups.nruns > 0)
+		ereport(LOG, (errmsg("qlog: files hold " UINT64_FORMAT " dedup ids", qc_dedup_on_disk(qlog_state))));
 	if (status == QC_OK)
 		status = qc_dedup_rebuild(&dedups, &cache, qlog_now(), &damaged, err);
+	qlog_io_rereading = false;
 	qc_read_end(&cache);
 	if (damaged > 0)
 		ereport(WARNING,

@@ -12,7 +12,7 @@ use Test::More;
 my $node = QlogNode->started('main', init => { allows_streaming => 1 },
 	conf => [ "qlog.dedup_memory = '1MB'", "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'" ]);
 my $standby = QlogLine::standby('standby', $node);
-my $dir = $node->qlog_dir . '/pgsql_tmp.qlog_dedup';
+my $dir = $node->qlog_dir . '/dedup';
 
 $node->sql(q{select queue_create(q) from unnest(array['q', 'flood', 'later', 'purged', 'dead']) q;
 	create table first (queue text, dedup text, id uuid, primary key (queue, dedup));
@@ -88,15 +88,21 @@ $node->restart;
 is(known($node), $all, 'after a restart');
 cmp_ok(objects($node, 'dedup_on_disk'), '<', 34000, '... which keeps no id twice');
 
-# A damaged page is reported, and a start rebuilds it. A start finds a missing file by itself.
+# The running server mends damaged pages and lost files. A start finds a missing file by itself.
 sub largest_run { return (sort { -s $b <=> -s $a } glob "$dir/*.qrun")[0] }
 $node->stop;
-QlogNode::patch(largest_run(), $_ * 1024 + 500, 'damage') foreach 0 .. 20;
+foreach my $run (glob "$dir/*.qrun")
+{
+	QlogNode::patch($run, $_ * 1024 + 500, 'damage') foreach grep { $_ % 7 == 3 } 0 .. (-s $run) / 1024 - 1;
+}
 $node->start;
-my (undef, undef, $error) = $node->psql('postgres', "select known('q')");
-like($error, qr/could not look up a dedup id.*Page of dedup ids is damaged.*Restart the server/s, 'damage is reported');
-$node->restart;
-is(known($node), $all, '... and mended');
+is(known($node), $all, 'damage is mended');
+like(slurp_file($node->logfile), qr/Page of dedup ids is damaged/, '... and reported');
+$node->sleep_mode('always');
+$node->sql('select qlog_checkpoint()');
+unlink glob "$dir/*.qrun";
+is(known($node), $all, 'all files were lost under the running server');
+$node->sleep_mode('never');
 $node->stop;
 unlink largest_run();
 $node->start;

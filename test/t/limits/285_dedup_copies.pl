@@ -1,0 +1,68 @@
+# A copy takes over the files of dedup ids that are of its own history, and no others.
+
+use strict;
+use warnings;
+
+use File::Copy qw(copy);
+use PostgreSQL::Test::Utils;
+use QlogLine;
+use QlogNode;
+use QlogWire;
+use Test::More;
+
+# The ring holds 1,638 ids.
+my $node = QlogNode->started('main', init => { allows_streaming => 1 },
+	conf => [ "qlog.dedup_memory = '1MB'", "qlog.checkpoint_timeout = '100ms'" ]);
+
+sub push_ids
+{
+	my ($server, $prefix, $n) = @_;
+
+	$server->sql("insert into first select '$prefix' || g, queue_push('q', '1', dedup_id => '$prefix' || g) from generate_series(1, $n) g");
+	$server->sql('select qlog_checkpoint()');
+	return;
+}
+
+sub known
+{
+	my ($server) = @_;
+	return $server->sql("begin; select count(*) from first where id = queue_push('q', '2', dedup_id => dedup); rollback");
+}
+
+# The ids that the last start has found in files.
+sub taken_over
+{
+	my ($server) = @_;
+	return (slurp_file($server->logfile) =~ /qlog: files hold (\d+) dedup ids/g)[-1] // 0;
+}
+
+$node->sql("select queue_create('q'); create table first (dedup text, id uuid)");
+push_ids($node, 'a', 6000);
+$node->sql("select queue_push('q', '0'); select qlog_checkpoint()");
+
+# The files that the copied checkpoint vouches for outlast the merges during a backup.
+my $backup = QlogWire->to($node);
+$backup->query("select pg_backup_start('slow', true)");
+push_ids($node, "b$_.", 5000) foreach 1 .. 4;
+my $copy = QlogLine::standby('copy', $node);
+$backup->query('select 1 from pg_backup_stop(false)');
+QlogLine::replayed($copy, $node);
+cmp_ok(taken_over($copy), '>=', 6000 - 1638, 'a new standby takes the files over');
+cmp_ok(taken_over($copy), '<=', 6000, '... up to its checkpoint');
+$copy->promote;
+is(known($copy), 26000, 'it knows all ids');
+
+# The two part, and the copy gets further. The original's later files name positions that the copy has used otherwise.
+push_ids($node, 'original', 4000);
+push_ids($copy, "copy$_.", 1000) foreach 1 .. 4;
+$copy->sql("select queue_push('q', '0')") foreach 1 .. 30;
+$copy->sql('select qlog_checkpoint()');
+$_->stop foreach $node, $copy;
+unlink glob $copy->qlog_dir . '/dedup/*';
+copy($_, $copy->qlog_dir . '/dedup') or die "$_: $!" foreach glob $node->qlog_dir . '/dedup/*';
+$copy->start;
+is(known($copy), 30000, "with the original's files it knows its own ids");
+is($copy->sql("select count(*) from generate_series(1, 4000) g where queue_push('q', '1', dedup_id => 'original' || g) is not null"), 4000, '... and takes those of the other');
+is($copy->sql('select ready from qlog_stat_queues'), 34031, '... as new');
+$copy->stop;
+done_testing();
