@@ -311,7 +311,10 @@ test_cost(void)
 		(void) look_up(n);
 	CHECK(sim_disk_count(disk, SIM_OP_READ) - reads < 500);
 
-	/* A known id costs a page of each sieve down to its run, and hardly more than one page of cells. */
+	/*
+	 * A known id costs a page of each sieve down to its run, and hardly more than one page of
+	 * cells.
+	 */
 	reads = sim_disk_count(disk, SIM_OP_READ);
 	for (uint32_t n = 0; n < 1000; n++)
 		(void) look_up(n);

@@ -111,8 +111,11 @@ reread_hashes(Reread *reread, const uint8_t *bytes, size_t len, QcError *err)
 			if (status != QC_OK)
 				return status;
 			cell = &cells->at[cells->count];
-			*cell = (QcDedupCell) {.key = key, .pushed_at = qc_dedup_time(id, record.created_at), .partition = record.partition,
-				.position = (record.first + i) & QC_DEDUP_POSITIONS};
+			*cell = (QcDedupCell)
+			{
+				.key = key, .pushed_at = qc_dedup_time(id, record.created_at), .partition = record.partition,
+				.position = (record.first + i) & QC_DEDUP_POSITIONS
+			};
 			memcpy(cell->id, id, QC_ID_SIZE);
 			qc_dedup_lock(reread->files, true);
 			cells->count += !qc_dedup_is_void(st, cell, UINT64_MAX, reread->now);

@@ -58,9 +58,9 @@ qc_dedup_is_path(const char *path)
 
 /* The number of pages of a run's sieve. */
 static inline uint32_t
-qc_run_sieves(const QcDedupRun *run)
+qc_run_sieves(const QcDedupRun *dedup_run)
 {
-	return run->homes / 48 + 1;
+	return dedup_run->homes / 48 + 1;
 }
 
 static inline void

@@ -88,7 +88,8 @@ typedef struct QcRunMerge
 	uint32_t	first;
 	uint32_t	count;
 	uint64_t	prefix;			/* lower ones are done */
-	bool		mends;			/* it has all runs up to its last, and reads the logs for damaged ones */
+	bool		mends;			/* it has all runs up to its last, and reads the logs for damaged
+								 * ones */
 	QcRunWriter writer;
 } QcRunMerge;
 

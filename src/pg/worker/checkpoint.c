@@ -313,10 +313,15 @@ checkpoint_commit_batch(QcError *err)
 	qc_rows_stored(qlog_state, &batch.mark);
 	qlog_state->counters.checkpoints++;
 	qlog_unlock_state();
-	if (qlog_recover_following() == NULL)
-		qlog_witness_logged(batch.mark.seq);
-	else
+
+	/*
+	 * A base backup copies the witness but not the second store, and its logs need not vouch for
+	 * that mark.
+	 */
+	if (qlog_recover_following() != NULL)
 		qlog_witness_followed();
+	else if (!qlog_store_is_diverted())
+		qlog_witness_logged(batch.mark.seq);
 	return QC_OK;
 }
 

@@ -518,7 +518,10 @@ recover_rebuild_dedups(QlogWorker *worker, uint64 node_id, QcError *err)
 	qlog_worker_state(worker, "recovering: dedup ids");
 	qlog_fetch_cache(&cache);
 
-	/* The logs are synced by now, and so is each run that is read. Their cached pages can be trusted. */
+	/*
+	 * The logs are synced by now, and so is each run that is read. Their cached pages can be
+	 * trusted.
+	 */
 	qlog_io_rereading = true;
 	status = qc_runs_open(&dedups, node_id, start.mark, qlog_now(), err);
 	if (status == QC_OK && qlog_state->dedups.nruns > 0)

@@ -44,13 +44,16 @@ $node->sql("select queue_push('q', '0'); select qlog_checkpoint()");
 my $backup = QlogWire->to($node);
 $backup->query("select pg_backup_start('slow', true)");
 push_ids($node, "b$_.", 5000) foreach 1 .. 4;
+
+# A second backup begins when the server is quiet, and the last confirm is in a checkpoint that it will not get.
+$node->sql('select qlog_checkpoint()') foreach 1 .. 3;
 my $copy = QlogLine::standby('copy', $node);
 $backup->query('select 1 from pg_backup_stop(false)');
 QlogLine::replayed($copy, $node);
-cmp_ok(taken_over($copy), '>=', 6000 - 1638, 'a new standby takes the files over');
-cmp_ok(taken_over($copy), '<=', 6000, '... up to its checkpoint');
 $copy->promote;
-is(known($copy), 26000, 'it knows all ids');
+is(known($copy), 26000, 'a new standby knows all ids');
+cmp_ok(taken_over($copy), '>=', 6000 - 1638, 'it has taken the files over');
+cmp_ok(taken_over($copy), '<=', 6000, '... up to its checkpoint');
 
 # The two part, and the copy gets further. The original's later files name positions that the copy has used otherwise.
 push_ids($node, 'original', 4000);
