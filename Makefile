@@ -2,6 +2,7 @@
 #
 #   make            build qlog.so and src/bin/qlog_dump
 #   make install    put them into the PostgreSQL installation that pg_config names (asks sudo when it must)
+#   make install-pgmq   add the extension pgmq, unless the original is installed; make uninstall-pgmq removes it
 #   make demo       the tour on real input, in a private server
 #   make test       the tests of five minutes; make test TESTS="unit regress" or TESTS=push for any others
 #   make test-all   everything that is tested
@@ -158,9 +159,14 @@ uninstall-rest:
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_load.1' '$(DESTDIR)$(bindir)/qlog_load'
 .PHONY: install-man uninstall-rest
 
+# These files have the names of another project's, so make install leaves them out.
+install-pgmq uninstall-pgmq:
+	$(filter sudo,$(INSTALL)) src/pgmq/install.sh $(@:-pgmq=) '$(DESTDIR)$(datadir)/extension'
+.PHONY: install-pgmq uninstall-pgmq
+
 else
 
-all install:
+all install install-pgmq:
 	@echo "'$(PG_CONFIG) --pgxs' names no file: the PostgreSQL headers are missing (make deps installs them)" >&2
 	@exit 1
 
