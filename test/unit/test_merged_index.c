@@ -26,6 +26,7 @@
 static Hand hand;
 static QcReadCache cache;
 static QcError err;
+static uint64_t too_large;
 
 static const uint64_t sparse[] = {7, 900, 901, 2500, 4095, 4990};
 
@@ -86,6 +87,7 @@ begin(uint64_t files)
 {
 	uint64_t	next[4] = {0};
 
+	too_large = 0;
 	hand_begin(&hand, QC_LAYOUT_FLAT, 7);
 	(void) hand_log(&hand, 1);
 	qc_files_close(&hand.files);
@@ -107,7 +109,7 @@ static QcStatus
 make(uint64_t first, uint64_t active, bool check, size_t max_bytes, int *left)
 {
 	QcMergedMake how = {.files = &hand.files, .log = 1, .first_file = first, .active = active,
-		.max_bytes = max_bytes, .check = check, .go_on = go_on, .context = left};
+		.max_bytes = max_bytes, .too_large = &too_large, .check = check, .go_on = go_on, .context = left};
 
 	return qc_merged_make(&how, &err);
 }
@@ -336,6 +338,7 @@ test_not_made(void)
 	CHECK_U64(qc_read_build_idx(&hand.files, 1, 6, &err), QC_OK);
 	CHECK_U64(make(1, 18, false, 48 + 32 * 10, NULL), QC_OK);
 	CHECK_U64((uint64_t) directories(), 4);
+	too_large = 0;
 	qc_files_close(&hand.files);
 	CHECK_U64(hand.io->unlink(hand.io->context, "qlog/q1/r00000006.qlog"), 0);
 	CHECK_U64(qc_merged_forget(&hand.files, 1, 6, &err), QC_OK);
@@ -460,6 +463,42 @@ test_three_reads(void)
 	end();
 }
 
+/* One that is too large is tried once, and does not keep later ones from being made. */
+static void
+test_too_large(void)
+{
+	int			rounds = 1;
+	int			left = 1;
+
+	begin(0);
+	for (uint64_t file = 1; file <= 40; file++)
+		put_wide_file(file, file * 200);
+	for (; rounds < 100 && make(1, 41, false, 1024 * QC_MERGED_CELL, &left) == QC_END; left = 1)
+		rounds++;
+	CHECK_U64((uint64_t) rounds, 10 + 2);
+	CHECK_U64((uint64_t) directories(), 10);
+	end();
+}
+
+/* A reader of neighbouring partitions asks no other file, even without merged indexes. */
+static void
+test_neighbours(void)
+{
+	uint64_t	opens;
+
+	begin(0);
+	for (uint64_t file = 1; file <= 8; file++)
+		put_wide_file(file, file * 200);
+	for (uint64_t partition = 1400; partition < 1403; partition++)
+		(void) reads_for(partition);
+	opens = sim_disk_opens(hand.disk);
+	for (uint64_t partition = 1403; partition < 1600; partition++)
+		(void) reads_for(partition);
+	CHECK_U64(sim_disk_opens(hand.disk), opens);
+	(void) reads_for(200);
+	end();
+}
+
 /* A process that has seen a damaged end of an index does not distrust the rebuilt one for ever. */
 static void
 test_outline_heals(void)
@@ -494,6 +533,8 @@ main(void)
 	UNIT_RUN(test_few_are_asked);
 	UNIT_RUN(test_growing);
 	UNIT_RUN(test_interrupted);
+	UNIT_RUN(test_too_large);
+	UNIT_RUN(test_neighbours);
 	UNIT_RUN(test_trim);
 	UNIT_RUN(test_not_made);
 	UNIT_RUN(test_wrong_ones);

@@ -590,9 +590,18 @@ merged_make_subtree(const QcMergedMake *make, const QcMergedIndex *merged, bool 
 	if (status != QC_OK || !complete || !below ||
 		make->first_file > merged->first + (merged->last - merged->first) / 2 + 1)
 		return status;
+
+	/*
+	 * Finding that one is too large may take all the time of a call, and the later ones would
+	 * never get theirs.
+	 */
+	if (merged->last <= *make->too_large)
+		return QC_OK;
 	if (!make->go_on(make->context))
 		return QC_END;
 	status = merged_build(make, merged, err);
+	if (status == QC_LIMIT)
+		*make->too_large = merged->last;
 	*whole = status == QC_OK;
 	return status == QC_NOTFOUND || status == QC_LIMIT ? QC_OK : status;
 }

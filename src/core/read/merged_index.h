@@ -69,6 +69,7 @@ typedef struct QcMergedMake
 	uint64_t	first_file;		/* the log's oldest file */
 	uint64_t	active;			/* files below it are closed, and have their index */
 	size_t		max_bytes;		/* a larger one is not made: its parts stay */
+	uint64_t   *too_large;		/* kept between calls: the last file of the newest such one, or 0 */
 	bool		check;			/* once after a start: compare those that are there with their last
 								 * file */
 	bool		(*go_on) (void *context);	/* asked before each one; false = stop */

@@ -62,6 +62,9 @@ typedef struct QcReadCache
 	uint64_t	asked_log;		/* the last file whose .qidx was searched on disk */
 	uint64_t	asked_file;
 	uint32_t	asks_left;		/* further searches in a row, after which loading it pays */
+	uint64_t	hit_log;		/* the file in which the last search ended */
+	uint64_t	hit_file;
+	bool		hit_twice;		/* the search before it ended there too */
 	uint64_t	lacking_log;	/* a file that lacked a usable .qidx, for the caller to have
 								 * rebuilt (if it is closed) and to reset */
 	uint64_t	lacking_file;	/* 0 = none */

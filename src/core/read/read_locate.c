@@ -421,7 +421,10 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
 	bool		sure = false;
 	QcStatus	status = QC_OK;
 
-	if (!known && last_file != 0)
+	/* Partitions that were filled one after the other are mostly read in that order too. */
+	if (!known && cache->hit_twice && cache->hit_log == log && cache->hit_file > from_file)
+		status = locate_probe_file(&s, cache->hit_file, &side, err);
+	if (status == QC_OK && side != QC_IDX_HERE && last_file != 0)
 		status = locate_by_merged(&s, from_file, last_file, &side, &sure, err);
 	if (status == QC_OK && side != QC_IDX_HERE)
 	{
@@ -446,13 +449,17 @@ qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partition, uint64_t po
 			cache->lacking_merged = true;
 		}
 	}
-	if (status == QC_OK)
-		*location = (QcLocation)
+	if (status != QC_OK)
+		return status;
+	cache->hit_twice = cache->hit_log == log && cache->hit_file == s.file;
+	cache->hit_log = log;
+	cache->hit_file = s.file;
+	*location = (QcLocation)
 	{
 		.log = log, .file = s.file, .position = s.found.position, .size = s.found.len + 4,
 		.count = s.found.count, .first = s.found.first
 	};
-	return status;
+	return QC_OK;
 }
 
 /* ---- walking over records ---- */

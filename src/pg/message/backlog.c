@@ -315,7 +315,10 @@ backlog_apply_requests(QlogBacklog *scan, const QlogNotedGroup *group)
 		return true;
 	row->visible_at = due;
 
-	/* The delivery that a reschedule ends does not count as an attempt, unless the queue is numbered. */
+	/*
+	 * The delivery that a reschedule ends does not count as an attempt, unless the queue is
+	 * numbered.
+	 */
 	if (row->state == QLOG_STATE_LEASED && scan->queue->queue.options.value[QC_OPT_NUMBERED] == 0)
 		row->attempt = qc_message_attempts(&row->message, --row->loc.attempt);
 	if (row->state != QLOG_STATE_UNCOMMITTED)

@@ -166,9 +166,9 @@ read_pop(Read *read, const PgmqLane *lane, uint32 batch, uint32 per_partition)
 	batch = Min(batch, (uint32) Min(BATCH_MAX, qlog_max_leases_per_cursor));
 	*pop = (Pop)
 	{
-		.name = read->queue.name, .queue = &read->queue.queue, .waiter = qlog_waiter(0), .group.text = "",
-			.lease_us = Max(QC_SECOND, Min(read->vt_us, qc_option_info(QC_OPT_LEASE)->max)), .in_order = read->order != PGMQ_BY_ID,
-			.batch = batch, .max_partitions = lane != NULL ? 1 : batch, .per_partition = Min(per_partition, batch), .by_partition = lane != NULL
+		.name = read->queue.name, .queue = &read->queue.queue, .waiter = qlog_waiter(0),.group.text = "",
+		.lease_us = Max(QC_SECOND, Min(read->vt_us, qc_option_info(QC_OPT_LEASE)->max)), .in_order = read->order != PGMQ_BY_ID,
+		.batch = batch, .max_partitions = lane != NULL ? 1 : batch, .per_partition = Min(per_partition, batch), .by_partition = lane != NULL
 	};
 	if (lane != NULL)
 		pop->partition = (QlogName) {lane->name.text, lane->name.len};

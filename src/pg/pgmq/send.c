@@ -58,13 +58,16 @@ send_partition(NullableDatum headers)
 		return (QlogName) {"", 0};
 	if (found.type == jbvString)
 		text = pnstrdup(found.val.string.val, found.val.string.len);
+
 	else
 		text = JsonbToCString(NULL, &JsonbValueToJsonb(&found)->root, 0);
+
 	len = strlen(text);
 	if (strcmp(text, DEFAULT_GROUP) == 0)
 		return (QlogName) {"", 0};
 	if (qc_name_check(text, len) != QC_NAME_OK)
 		text = psprintf("#%016llx", (unsigned long long) qc_digest(text, len));
+
 	return (QlogName) {text, (uint16) strlen(text)};
 }
 

@@ -37,6 +37,7 @@ typedef struct Indexed
 	uint64		log;			/* key */
 	uint64		file;
 	uint64		covered;		/* files that merged indexes cover */
+	uint64		too_large;		/* see QcMergedMake */
 	bool		checked;		/* merged indexes were checked against files */
 } Indexed;
 
@@ -213,7 +214,7 @@ static bool
 index_write_merged(QlogWorker *worker, const Closed *closed, Indexed *known, int64 end)
 {
 	QcMergedMake make = {.files = qlog_files(), .log = closed->log, .active = closed->active,
-		.max_bytes = MERGED_MAX, .check = !known->checked, .go_on = index_has_time, .context = &end};
+		.max_bytes = MERGED_MAX, .too_large = &known->too_large, .check = !known->checked, .go_on = index_has_time, .context = &end};
 	QcError		err;
 	QcStatus	status;
 	uint64		first;
