@@ -86,6 +86,6 @@ SELECT outcome($$SELECT queue_push('dd', '1', dedup_id => '')$$);
 SELECT outcome($$SELECT queue_push('dd', '1', dedup_id => repeat('x', 1025))$$);
 SELECT outcome($$SELECT queue_push_batch('dd', ARRAY['1'], dedup_ids => ARRAY[''])$$);
 SELECT outcome($$SELECT queue_push_batch('dd', ARRAY['1'], dedup_ids => ARRAY['a', 'b'])$$);
-SELECT outcome($$SELECT queue_transaction('[{"op": "push", "queue": "dd", "payload": 1, "dedup_id": 1}]')$$);
+SELECT outcome($$SELECT queue_transaction('[{"op": "push", "queue": "dd", "payload": 1, "dedup_id": 1.5}]')$$);
 SELECT count(queue_drop(queue)) FROM qlog_queues WHERE queue LIKE 'dd%';
 DROP TABLE dd_rows;

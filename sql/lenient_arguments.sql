@@ -31,7 +31,7 @@ SELECT payload, dedup_id = :'first' FROM queue_peek('lenient', 'a0eebc99-9c0b-4e
 SELECT queue_purge('lenient', 44), queue_cancel_delayed('lenient', 44);
 
 -- Ids as strings.
-SELECT payload FROM queue_peek_message('lenient', :'first'::varchar);
+SELECT payload FROM queue_peek_message('lenient'::char(10), :'first'::char(40));
 SELECT queue_cancel('lenient'::varchar, :'first'::varchar);
 SELECT outcome($$SELECT queue_cancel('lenient', 'no id'::text)$$);
 SELECT array_agg(message_id)::text AS ids, min(lease_id) AS lease FROM queue_pop('lenient', 2::bigint, partition => 43) \gset
@@ -46,6 +46,14 @@ CALL queue_next('lenient', batch => 5::bigint, partition => 42) \gset
 SELECT :'messages'::json->0->'payload', :acked;
 CALL queue_next(ARRAY['lenient'], :lease_id, 5::bigint, partition => 42, wait => '10 ms');
 SELECT outcome($$SELECT queue_peek('lenient', batch => 4294967297)$$);
+
+-- Keys in JSON.
+SELECT json_agg(id) AS ids FROM queue_push_batch('lenient json', ARRAY['1', '2'], partitions => '[45, "45"]'::jsonb, dedup_ids => '[null, 8]'::json) AS id \gset
+SELECT queue_transaction('[{"op": "push", "queue": "lenient json", "payload": 3, "partition": 45, "dedup_id": -9}]') \gset
+SELECT partition, payload, dedup_id FROM queue_peek('lenient json', '{"customer": 45}'::jsonb->'customer');
+SELECT payload FROM queue_peek_message('lenient json', :'ids'::json->1);
+SELECT count(*) FROM queue_delete('lenient json', :'ids'::json);
+SELECT outcome($$SELECT queue_push('lenient json', '1', '{"h": 1}'::json)$$), outcome($$SELECT queue_delete('lenient json', '[[]]'::jsonb)$$);
 
 -- An overload is no way around a REVOKE.
 CREATE ROLE regress_qlog_lenient;

@@ -3,7 +3,8 @@
 -- Drivers send an integer as a partition, a bigint as a batch, and an id as varchar. The released declarations cannot change for
 -- that, because drivers also ask them for the types of untyped parameters. So each gets one overload, which converts and calls it.
 -- The overload takes the queue as a qlog_queue. PostgreSQL prefers text to that, and so picks the overload only if nothing else fits.
--- No such type can lose against bigint, so the functions that begin with a lease id have no overload.
+-- The functions that begin with a lease id can have none. Any second form fits queue_ack($1, $2) with untyped parameters, and PostgreSQL
+-- then chooses only by a string type or a preferred type, which neither bigint nor uuid[] is.
 
 DO $types$
 DECLARE
@@ -37,6 +38,39 @@ BEGIN
     END LOOP;
 END $types$;
 
+-- A char(n) loses its padding, as it does in a cast to text.
+CREATE FUNCTION qlog_name_from_char(bpchar) RETURNS qlog_queue AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+COMMENT ON FUNCTION qlog_name_from_char IS 'I/O';
+CREATE CAST (bpchar AS qlog_queue) WITH FUNCTION qlog_name_from_char(bpchar) AS IMPLICIT;
+CREATE FUNCTION qlog_key_from_char(bpchar) RETURNS qlog_key AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
+COMMENT ON FUNCTION qlog_key_from_char IS 'I/O';
+CREATE CAST (bpchar AS qlog_key) WITH FUNCTION qlog_key_from_char(bpchar) AS IMPLICIT;
+
+-- A key may be a JSON string or number, and a list of keys an array of them. The functions name no schema, so they can be moved.
+DO $json$
+DECLARE
+    source text;
+BEGIN
+    FOREACH source IN ARRAY ARRAY['json', 'jsonb'] LOOP
+        EXECUTE pg_catalog.format($$
+            CREATE FUNCTION qlog_key_from_%1$s(value pg_catalog.%1$s) RETURNS qlog_key
+            LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp AS $body$ BEGIN
+                IF %1$s_typeof(value) NOT IN ('string', 'number', 'null') THEN
+                    RAISE invalid_parameter_value USING MESSAGE = 'a JSON ' || %1$s_typeof(value) || ' cannot be a partition or an id',
+                        HINT = 'Pass a string or a number. Pass headers by name.';
+                END IF;
+                RETURN value #>> '{}';
+            END $body$;
+            CREATE FUNCTION qlog_keys_from_%1$s(value pg_catalog.%1$s) RETURNS qlog_key[] STABLE STRICT PARALLEL SAFE
+            RETURN ARRAY(SELECT qlog_key_from_%1$s(element) FROM pg_catalog.%1$s_array_elements($1) AS element);
+            COMMENT ON FUNCTION qlog_key_from_%1$s IS 'I/O';
+            COMMENT ON FUNCTION qlog_keys_from_%1$s IS 'I/O';
+            CREATE CAST (pg_catalog.%1$s AS qlog_key) WITH FUNCTION qlog_key_from_%1$s(pg_catalog.%1$s) AS IMPLICIT;
+            CREATE CAST (pg_catalog.%1$s AS qlog_key[]) WITH FUNCTION qlog_keys_from_%1$s(pg_catalog.%1$s) AS IMPLICIT
+            $$::text, source);
+    END LOOP;
+END $json$;
+
 -- The scripts declare the overloads of the pops themselves, with these types. A call with an untyped list of queues must keep to the
 -- released form. Where it gives "fair", boolean is preferred to qlog_flag, which counts because both lists are of the same category.
 -- Where it gives so many arguments that only that form used to fit, by_name keeps the form for one queue out: no untyped value fits anyenum.
@@ -63,8 +97,9 @@ BEGIN
     FOR routine IN
         WITH member AS (
             SELECT p.* FROM pg_depend d JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid)
-            WHERE d.refobjid = extension AND d.deptype = 'e' AND p.pronamespace = schema::regnamespace AND p.proname ~ '^queue_')
-        SELECT m.oid, m.proname, m.prokind, coalesce(longer.oid, m.oid) AS target
+            WHERE d.refobjid = extension AND d.deptype = 'e' AND p.pronamespace = schema::regnamespace AND p.proname ~ '^queue_'
+              AND p.prokind = 'f')
+        SELECT m.oid, m.proname, coalesce(longer.oid, m.oid) AS target
         FROM member m
         LEFT JOIN member longer ON longer.proname = m.proname || '_1_1'
                                AND starts_with(oidvectortypes(longer.proargtypes), oidvectortypes(m.proargtypes) || ',')
@@ -73,8 +108,7 @@ BEGIN
     LOOP
         -- The first argument gets another name, because PostgREST tells overloads apart only by names.
         -- "fair" is left out: with it, an untyped list of queues would fit two routines equally well.
-        SELECT string_agg(concat_ws(' ', CASE mode WHEN 'b' THEN 'INOUT' END,
-                                    CASE WHEN n > 1 THEN quote_ident(name) WHEN name = 'queue' THEN 'queue_name' ELSE 'queue_names' END,
+        SELECT string_agg(concat_ws(' ', CASE WHEN n > 1 THEN quote_ident(name) WHEN name = 'queue' THEN 'queue_name' ELSE 'queue_names' END,
                                     coalesce(wide, type::text), CASE WHEN n > 1 THEN 'DEFAULT ' || fallback END), ', ' ORDER BY n) AS declared,
                string_agg(coalesce(wide, type::text), ', ' ORDER BY n) AS types,
                string_agg(format('%I => $%s', name, place) || CASE WHEN wide IS NULL THEN '' WHEN wide = 'bigint' THEN '::integer'
@@ -91,25 +125,19 @@ BEGIN
                           WHEN type = 'integer'::regtype THEN 'bigint' END AS wide
               FROM pg_proc p, unnest(p.proargnames, coalesce(p.proallargtypes, p.proargtypes::oid[])::regtype[], p.proargmodes)
                               WITH ORDINALITY AS a (name, type, mode, n)
-              WHERE p.oid = routine.target AND coalesce(mode, 'i') IN ('i', 'b') AND name <> 'fair') AS arguments;
+              WHERE p.oid = routine.target AND coalesce(mode, 'i') = 'i' AND name <> 'fair') AS arguments;
         CONTINUE WHEN NOT form.needed;
 
-        -- Only PL/pgSQL lets a procedure commit. Its body cannot follow the extension to another schema, so it uses the search path.
-        IF routine.prokind = 'p' THEN
-            EXECUTE format('CREATE PROCEDURE %s.%I(%s) LANGUAGE plpgsql AS %L', schema, routine.proname, form.declared,
-                           format('BEGIN CALL %I(%s); END', form.callee, form.passed));
-        ELSE
-            EXECUTE (
-                SELECT format('CREATE FUNCTION %s.%I(%s) RETURNS %s ', schema, routine.proname, form.declared,
-                              coalesce('TABLE (' || columns || ')', pg_get_function_result(p.oid)))
-                    || format(CASE WHEN proretset THEN 'ROWS %s BEGIN ATOMIC SELECT * FROM %s.%I(%s); END' ELSE 'RETURN %2$s.%3$I(%4$s)' END,
-                              prorows, schema, form.callee, form.passed)
-                FROM pg_proc p,
-                LATERAL (SELECT string_agg(format('%I %s', name, type::regtype), ', ' ORDER BY n)
-                         FROM unnest(proargnames, proallargtypes, proargmodes) WITH ORDINALITY AS a (name, type, mode, n)
-                         WHERE mode IN ('o', 't')) AS result (columns)
-                WHERE p.oid = routine.target);
-        END IF;
+        EXECUTE (
+            SELECT format('CREATE FUNCTION %s.%I(%s) RETURNS %s ', schema, routine.proname, form.declared,
+                          coalesce('TABLE (' || columns || ')', pg_get_function_result(p.oid)))
+                || format(CASE WHEN proretset THEN 'ROWS %s BEGIN ATOMIC SELECT * FROM %s.%I(%s); END' ELSE 'RETURN %2$s.%3$I(%4$s)' END,
+                          prorows, schema, form.callee, form.passed)
+            FROM pg_proc p,
+            LATERAL (SELECT string_agg(format('%I %s', name, type::regtype), ', ' ORDER BY n)
+                     FROM unnest(proargnames, proallargtypes, proargmodes) WITH ORDINALITY AS a (name, type, mode, n)
+                     WHERE mode IN ('o', 't')) AS result (columns)
+            WHERE p.oid = routine.target);
         EXECUTE format('COMMENT ON ROUTINE %s.%I(%s) IS %L', schema, routine.proname, form.types,
                        CASE WHEN routine.target = routine.oid THEN 'Overload: converts' ELSE 'This longer form converts' END
                        || format(' its arguments and calls %s, which needs the privilege EXECUTE too.', form.callee));

@@ -445,6 +445,27 @@ The current role needs the privilege push to add rows, and pop to read them.';
 
 @include overloads.inc
 
+-- The first release took a regrole under the name "role". These forms lose every other call, as the overloads above do. Their result
+-- is declared first, because PostgREST then finds other names, and does not confuse them with the forms for text.
+
+CREATE FUNCTION queue_grant(OUT queue_grant void, queue qlog_queue, role regrole, privilege text)
+AS 'MODULE_PATHNAME', 'queue_grant' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_grant(qlog_queue, regrole, text) IS
+'Overload: takes a regrole under the name role.
+It needs the privilege EXECUTE on the forms for text too.';
+
+CREATE FUNCTION queue_revoke(OUT queue_revoke void, queue qlog_queue, role regrole, privilege text)
+AS 'MODULE_PATHNAME', 'queue_revoke' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_revoke(qlog_queue, regrole, text) IS
+'Overload: takes a regrole under the name role.
+It needs the privilege EXECUTE on the forms for text too.';
+
+CREATE FUNCTION has_queue_privilege(OUT has_queue_privilege boolean, role regrole, queue qlog_queue, privilege text)
+AS 'MODULE_PATHNAME', 'has_queue_privilege' LANGUAGE C STABLE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION has_queue_privilege(regrole, qlog_queue, text) IS
+'Overload: takes a regrole under the name role.
+It needs the privilege EXECUTE on the forms for text too.';
+
 -- The overloads of the pops, which add per_partition. They check EXECUTE on the released forms when they are called.
 
 CREATE FUNCTION queue_pop(queue_name qlog_queue, batch bigint DEFAULT 1, consumer_group text DEFAULT NULL, partition qlog_key DEFAULT NULL,

@@ -34,7 +34,30 @@ COMMENT ON FUNCTION queue_redrive_1_1 IS
 'Internal: queue_redrive with the argument only_group.
 Call queue_redrive instead.';
 
+CREATE FUNCTION qlog_router.queue_delete(int[], text, uuid[]) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_delete($2, $3); $$;
+CREATE FUNCTION queue_delete(queue text, message_ids uuid[])
+RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
+	RETURN QUERY SELECT * FROM qlog_router.queue_delete(qlog_router.nodes_of(queue), queue, message_ids);
+END $$;
+COMMENT ON FUNCTION queue_delete IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+
+CREATE FUNCTION qlog_router.queue_reschedule(int[], text, uuid[], timestamptz) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10 SET DateStyle = ISO
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_reschedule($2, $3, $4); $$;
+CREATE FUNCTION queue_reschedule(queue text, message_ids uuid[], at timestamptz)
+RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
+	RETURN QUERY SELECT * FROM qlog_router.queue_reschedule(qlog_router.nodes_of(queue), queue, message_ids, at);
+END $$;
+COMMENT ON FUNCTION queue_reschedule IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+
 @include overloads.inc
+
+CREATE FUNCTION qlog_router.name_routines() RETURNS event_trigger AS '$libdir/qlog', 'qlog_router_name_routines' LANGUAGE C;
+CREATE EVENT TRIGGER qlog_router_name_routines ON ddl_command_start
+WHEN TAG IN ('GRANT', 'REVOKE', 'COMMENT', 'SECURITY LABEL', 'ALTER FUNCTION', 'ALTER PROCEDURE', 'ALTER ROUTINE', 'ALTER EXTENSION')
+EXECUTE FUNCTION qlog_router.name_routines();
+ALTER EVENT TRIGGER qlog_router_name_routines ENABLE ALWAYS;
+COMMENT ON EVENT TRIGGER qlog_router_name_routines IS 'Lets a statement name an overloaded routine of the router without its argument types.';
 
 -- The overloads of the pops, which add per_partition. They work as the released forms do.
 

@@ -31,6 +31,6 @@ WITH member AS (
 	FROM pg_settings WHERE name LIKE 'qlog.%' AND name NOT LIKE 'qlog.debug%'
 )
 SELECT json_build_object('objects', (SELECT json_agg(object ORDER BY objid) FROM object),
-	'overloads', (SELECT json_agg(json_build_object('name', proname, 'arguments', proargnames[1:pronargs]))
+	'overloads', (SELECT json_agg(json_build_object('name', proname, 'arguments', array_remove(proargnames[1:pronargs], proname::text)))
 		FROM member JOIN pg_proc ON (tableoid, oid) = (classid, objid) WHERE comment ~ '^Overload:'),
 	'settings', (SELECT json_object_agg(name, cells) FROM setting));

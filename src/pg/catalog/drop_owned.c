@@ -19,6 +19,7 @@
 #include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
+#include "pg/catalog/namesakes.h"
 #include "pg/catalog/row_trigger.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
@@ -126,7 +127,7 @@ owned_may_run_script(const Node *statement)
 	return IsA(statement, CreateExtensionStmt) && !OidIsValid(qlog_extension_oid());
 }
 
-/* The ProcessUtility_hook: announce a ROLLBACK, run the statement, then handle owned queues. */
+/* The ProcessUtility_hook: announce a ROLLBACK, complete and run the statement, then handle owned queues. */
 static void
 owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 				   ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
@@ -143,6 +144,11 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	if (IsA(planned->utilityStmt, TransactionStmt) &&
 		((const TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_ROLLBACK)
 		qlog_xact_leases_ending();
+	if (qlog_namesakes_concern(planned->utilityStmt))
+	{
+		planned = copyObjectImpl(planned);
+		qlog_namesakes_resolve(planned->utilityStmt);
+	}
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
 	if (script)

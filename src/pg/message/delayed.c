@@ -5,7 +5,10 @@
 #include "pg/message/delayed.h"
 
 #include "miscadmin.h"
+#include "storage/latch.h"
+#include "utils/wait_event.h"
 
+#include "pg/base/times.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
@@ -13,6 +16,9 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/index.h"
+
+#define SETTLE_MS	1			/* between two looks at the unsettled entries */
+#define PATIENCE_US	1000000
 
 void
 qlog_delayed_locate(QlogLocation *loc, QcRef *hint)
@@ -134,4 +140,27 @@ qlog_delayed_next(QlogDelayedWalk *walk)
 	if (walk->n > 0)
 		qlog_write(qlog_newest_seq());
 	return walk->n > 0;
+}
+
+void
+qlog_delayed_await_moves(bool fully)
+{
+	uint64		seq = qlog_newest_seq();
+	int64		deadline = qlog_monotonic() + PATIENCE_US;
+
+	for (;;)
+	{
+		const QcUnsettled *oldest;
+		bool		settled;
+
+		qlog_lock_state_shared();
+		oldest = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
+		settled = oldest == NULL || oldest->seq > seq;
+		qlog_unlock_state();
+		if (settled || (!fully && qlog_monotonic() > deadline))
+			return;
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, SETTLE_MS, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+	}
 }

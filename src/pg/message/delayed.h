@@ -59,4 +59,10 @@ extern QlogDelayedWalk *qlog_delayed_begin_in(uint64 queue, QlogName partition);
  */
 extern bool qlog_delayed_next(QlogDelayedWalk *walk);
 
+/*
+ * A delayed message that falls due is in neither place until its entry is settled. Wait for the
+ * entries that exist now: for a second at most, unless `fully` is set.
+ */
+extern void qlog_delayed_await_moves(bool fully);
+
 #endif							/* QLOG_MESSAGE_DELAYED_H */

@@ -10,14 +10,11 @@
 
 #include "funcapi.h"
 #include "miscadmin.h"
-#include "storage/latch.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
-#include "utils/wait_event.h"
 
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
-#include "pg/log/flush.h"
 #include "pg/message/dead_walk.h"
 #include "pg/message/delayed.h"
 #include "pg/message/group.h"
@@ -34,8 +31,6 @@ enum
 	ARG_CONSUMER_GROUP,
 	ARG_DEAD_LETTERS
 };
-
-#define SETTLE_MS 2				/* between two looks at the unsettled entries */
 
 PG_FUNCTION_INFO_V1(queue_export);
 
@@ -118,32 +113,6 @@ export_visit_dead(void *context, const QlogVisited *visited)
 	export_put(context, &letter, "dead", 0);
 }
 
-/*
- * Wait until every entry that exists now is settled. A message that has left the delayed ones is
- * visible in its partition only then. Takes the state lock in shared mode. Interruptible.
- */
-static void
-export_await_settled(void)
-{
-	uint64		seq = qlog_newest_seq();
-
-	for (;;)
-	{
-		const QcUnsettled *oldest;
-		bool		settled;
-
-		qlog_lock_state_shared();
-		oldest = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
-		settled = oldest == NULL || oldest->seq > seq;
-		qlog_unlock_state();
-		if (settled)
-			return;
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, SETTLE_MS, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-	}
-}
-
 /* Emit the delayed messages and remember their ids. No lock is held. */
 static void
 export_delayed(Export *export)
@@ -168,7 +137,7 @@ export_delayed(Export *export)
 	}
 	QLOG_STOP("export-after-delayed");
 	if (walk->end > 0)
-		export_await_settled();
+		qlog_delayed_await_moves(true);
 }
 
 /* Tell the user about dead letters, which are easily forgotten. Takes the state lock, shared. */

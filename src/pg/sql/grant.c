@@ -13,6 +13,7 @@
 
 #include "pg/catalog/alter.h"
 #include "pg/shared/gate.h"
+#include "pg/sql/longer_form.h"
 
 /* Arguments. */
 enum
@@ -94,6 +95,14 @@ grant_parse_role(FunctionCallInfo fcinfo, int n)
 	return DatumGetObjectId(DirectFunctionCall1(regrolein, CStringGetDatum(name)));
 }
 
+/* The overloads, which take the queue as another type, are no way around a REVOKE. */
+static void
+grant_check_overload(FunctionCallInfo fcinfo, int queue, const char *name)
+{
+	if (get_fn_expr_argtype(fcinfo->flinfo, queue) != TEXTOID)
+		qlog_longer_form_check(fcinfo, name, false);
+}
+
 /* Stage a grant, or a revoke if `add` is false. The queue stays locked against other changes. */
 static void
 grant_or_revoke(FunctionCallInfo fcinfo, bool add)
@@ -103,6 +112,7 @@ grant_or_revoke(FunctionCallInfo fcinfo, bool add)
 	QlogQueue	queue;
 
 	qlog_enter(add ? "queue_grant()" : "queue_revoke()");
+	grant_check_overload(fcinfo, ARG_QUEUE, add ? "queue_grant" : "queue_revoke");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_ROLE, "role");
 	qlog_require(fcinfo, ARG_PRIVILEGE, "privilege");
@@ -142,6 +152,7 @@ Datum
 has_queue_privilege(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read();
+	grant_check_overload(fcinfo, ARG_HAS_QUEUE, "has_queue_privilege");
 	if (PG_ARGISNULL(ARG_HAS_ROLE) || PG_ARGISNULL(ARG_HAS_QUEUE) || PG_ARGISNULL(ARG_PRIVILEGE))
 		PG_RETURN_NULL();
 	PG_RETURN_BOOL(grant_role_has_any(grant_parse_role(fcinfo, ARG_HAS_ROLE), PG_GETARG_DATUM(ARG_HAS_QUEUE),

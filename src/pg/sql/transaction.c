@@ -170,6 +170,21 @@ transaction_string_member(const Operation *operation, Member member)
 	return CStringGetTextDatum(transaction_unquote(value));
 }
 
+/* A partition or a dedup id. An integer names the same one as its text. */
+static Datum
+transaction_key_member(const Operation *operation, Member member)
+{
+	JsonPart	value = operation->members[member];
+	char	   *digits;
+
+	if (value.text[0] == '"')
+		return transaction_string_member(operation, member);
+	digits = pnstrdup(value.text, value.len);
+	if (strspn(digits, "-0123456789") != value.len)
+		transaction_refuse(operation, psprintf("Member \"%s\" must be a string or an integer.", member_names[member]));
+	return CStringGetTextDatum(digits);
+}
+
 /* Parse an optional member: deliver_at as a timestamptz, the others as intervals. */
 static NullableDatum
 transaction_time_member(const Operation *operation, Member member)
@@ -254,13 +269,13 @@ transaction_stage_push(const Operation *operation)
 	if ((operation->present & (1u << MEMBER_PAYLOAD)) == 0)
 		transaction_refuse(operation, "It needs a member \"payload\".");
 	if (transaction_has_member(operation, MEMBER_DEDUP_ID))
-		qlog_payload_dedup(&payload, transaction_string_member(operation, MEMBER_DEDUP_ID));
+		qlog_payload_dedup(&payload, transaction_key_member(operation, MEMBER_DEDUP_ID));
 	payload.strict = true;
 	times[QLOG_TIME_DELIVER_AT] = transaction_time_member(operation, MEMBER_DELIVER_AT);
 	times[QLOG_TIME_DELAY] = transaction_time_member(operation, MEMBER_DELAY);
 	times[QLOG_TIME_TTL] = transaction_time_member(operation, MEMBER_TTL);
 	if (transaction_has_member(operation, MEMBER_PARTITION))
-		partition = qlog_partition_name(transaction_string_member(operation, MEMBER_PARTITION));
+		partition = qlog_partition_name(transaction_key_member(operation, MEMBER_PARTITION));
 	payload.data = operation->members[MEMBER_PAYLOAD].text;
 	payload.len = operation->members[MEMBER_PAYLOAD].len;
 	if (transaction_has_member(operation, MEMBER_HEADERS))

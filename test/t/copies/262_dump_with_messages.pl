@@ -49,6 +49,24 @@ foreach my $format ('plain', 'custom')
 	is($node->safe_psql($format, $definitions), $wanted{$definitions}, "$format: and with options, groups and grants");
 }
 
+# The original, and a copy for each of two groups. The groups finish one after the other.
+$node->sql(qq{select queue_create('twins'), queue_subscribe('twins', 'a'), queue_subscribe('twins', 'b');
+	create foreign table twins ($columns) server queue_copy options (queue 'twins');
+	select queue_push('twins', '1', 'k'), queue_push('twins', '2', 'k');
+	select queue_reject(lease_id) from queue_pop('twins', consumer_group => 'a');
+	select queue_reject(lease_id) from queue_pop('twins', consumer_group => 'b');
+	select queue_redrive('twins', 'a', only_group => true);
+	update qlog_messages set visible_at = now() where queue = 'twins' and state = 'dead'});
+foreach my $step ([ '', '1 2' ], [ 'a', '2 1' ], [ 'b', '2 1' ])
+{
+	my ($group, $expected) = @$step;
+	my $listed = q{select string_agg(payload::text, ' ') from twins};
+
+	$node->wait_until(sub { $node->sql(q{select count(*) from qlog_messages where queue = 'twins' and state = 'delayed'}) eq '0' }, 'the copies');
+	is($node->sql($listed), $expected, "a redriven message is listed once, before the group '$group' finishes it");
+	$node->sql("delete from qlog_messages where queue = 'twins' and consumer_group = '$group'");
+}
+
 command_fails_like([ 'pg_dump', '--role=keeper', '--table=early', '--include-foreign-data=queue_copy', "--file=$dump", $node->connstr('postgres') ],
 	qr/permission denied for queue/, 'a role that cannot read the queue gets no empty dump')
   if $node->sql('grant select on early to keeper; select 1');

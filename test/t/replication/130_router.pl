@@ -14,10 +14,15 @@ my $router = QlogNode->started('router', extension => 0, conf => ["shared_preloa
 plan skip_all => 'this PostgreSQL has no PL/Proxy' unless $router->sql("select count(*) from pg_available_extensions where name = 'plproxy'");
 my @nodes = map { QlogNode->started("node$_") } 0, 1;
 
+# Node 1 has the README's installation. The router's server is running already, so it does not get this search path.
+$nodes[1]->sql('create extension qlog_own_schema');
+$ENV{PGOPTIONS} = '-c search_path=public,qlog';
+
 # Runs SQL on both nodes directly, and returns "output of node 0/output of node 1".
 sub on_nodes { my ($sql) = @_; return join '/', map { $_->sql($sql) } @nodes }
 
-sub address { my ($node, $database) = @_; return $node->connstr . " dbname=$database" }
+my ($path) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /(options=\S+)/;
+sub address { my ($node, $database) = @_; return $node->connstr . " dbname=$database $path" }
 
 # Runs statements on the router, and compares their lines of output, joined by blanks.
 sub gives
@@ -40,7 +45,7 @@ $router->sql("select qlog_router.spread('{0,1}')");
 # The page lists the functions that the router leaves out.
 my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## Functions that are not routed\n(.*?)^## /ms;
 my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
-	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' and coalesce(proargnames[1], '') !~ '^queue_names?$' order by 1};
+	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' and coalesce(proargnames[1], '') !~ '^(has_)?queue_' order by 1};
 
 # The router has built-in types in place of qlog_json and qlog_interval, and takes a role only as text.
 sub comparable
@@ -93,6 +98,14 @@ $router->sql(q{set datestyle = 'SQL, DMY'; select queue_push('e', '1', deliver_a
 is($nodes[1]->sql('select deliver_at from qlog_delayed_messages'), '2099-02-01 00:00:00+00', "the session's DateStyle does not change a time");
 gives(q{select queue_cancel_delayed('e'); begin; select queue_push('e', '1') \gset
 	rollback; select queue_purge('e')}, '1 1', 'a rollback on the router does not undo a push');
+
+gives(q{
+	select queue_push('e', '1') as first, queue_push('e', '2') as second \gset
+	set datestyle = 'SQL, DMY';
+	select queue_reschedule('e'::varchar, array[:'first'::varchar], '2099-02-01 00:00+00') = :'first';
+	select queue_delete('e', json_build_array(:'second', gen_random_uuid())) = :'second'}, 't t', 'a delete and a reschedule return the ids that they found');
+is($nodes[1]->sql(q{select payload, visible_at from qlog_messages where queue = 'e'}), '1|2099-02-01 00:00:00+00', 'and take effect on the node');
+$nodes[1]->sql(q{delete from qlog_messages where queue = 'e'});
 
 # One queue by partition.
 $router->sql(q{select qlog_router.place('split', '{1,0}'); select queue_create('split'); select queue_subscribe('split', 'g');
