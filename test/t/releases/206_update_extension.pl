@@ -82,7 +82,8 @@ my $grants = q{
 	where proname = 'queue_push' and proargtypes[1] = 'bytea'::regtype \gexec};
 my $privileges = q{
 	select string_agg(distinct concat(proname, proacl), ' ') from pg_proc
-	where proname in ('queue_ack', 'queue_grant', 'queue_drop', 'qlog_stat_log', 'qlog_stat_reset', 'qlog_files');
+	where proname in ('queue_ack', 'queue_grant', 'queue_drop', 'qlog_stat_log', 'qlog_stat_reset', 'qlog_files')
+		and obj_description(oid, 'pg_proc') !~ '^Overload:';
 	select string_agg(proargtypes[1]::regtype::text, ' ') from pg_proc
 	where proname = 'queue_push' and not has_function_privilege('stranger', oid, 'execute');
 	select relacl from pg_class where relname in ('qlog_queues', 'qlog_stat_log') order by relname};
