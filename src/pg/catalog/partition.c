@@ -149,7 +149,7 @@ qlog_partition_for_push(const QlogQueue *queue, QlogName queue_name, QlogName na
 	target->queue = queue->id;
 	target->log = queue->log;
 	target->level = qlog_queue_level(queue);
-	target->dedup_us = queue->options.value[QC_OPT_DEDUP_WINDOW];
+	target->dedup_us = qc_options_dedup_window(&queue->options);
 	target->trace_every = (uint32) queue->options.value[QC_OPT_TRACE_EVERY];
 	target->numbered = queue->options.value[QC_OPT_NUMBERED] != 0;
 	target->own = queue->own;

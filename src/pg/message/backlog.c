@@ -356,7 +356,17 @@ backlog_read_message(QlogBacklog *scan, const QlogNote *note)
 	int64		created_at;
 
 	if (note->lease != 0 && qlog_stage_is_done(note->lease, row->loc.partition, row->loc.position))
-		return false;
+	{
+		const QlogDone *reject = qlog_stage_find_reject(note->lease, row->loc.partition, row->loc.position);
+
+		if (reject == NULL)
+			return false;
+		if (!qlog_stage_overrides_reject(reject, Min(scan->filter->horizon.nfinishes, qlog_stage_finishes())))
+		{
+			row->state = QLOG_STATE_DEAD;
+			row->visible_at = 0;
+		}
+	}
 	if (!backlog_name_partition(scan, note->target) || !qlog_fetch_if_there(&row->loc, &row->message, &created_at))
 		return false;
 	if ((note->lease == 0 && qlog_ttl_is_over(&row->message)) ||
@@ -508,6 +518,10 @@ qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter)
 	 */
 	if (filter->horizon.nfinishes > 0 && backlog_wants(scan, IN_PARTITIONS & ~QLOG_STATE_BIT(QLOG_STATE_LEASED)))
 		scan->notes.states |= IN_PARTITIONS;
+
+	/* A message that the transaction rejects shows as dead. */
+	if (qlog_stage.ndone > 0 && backlog_wants(scan, QLOG_STATE_BIT(QLOG_STATE_DEAD)))
+		scan->notes.states |= QLOG_STATE_BIT(QLOG_STATE_LEASED);
 	scan->own_group = scan->notes.ngroups;
 	scan->phase = queue->queue.own || scan->notes.states == 0 ? PHASE_OWN : filter->ids.given ? PHASE_IDS : PHASE_DELAYED;
 	qlog_lock_state_shared();

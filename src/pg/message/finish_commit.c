@@ -5,6 +5,8 @@
  * Each message is judged and claimed in one hold of the state lock (doc/protocol.md, C17). If it has
  * moved since the call, it is found again by its id. If it is finished, the transaction has lost it.
  *
+ * The twins that pushes replace are claimed later, while their dedup ids are (C19).
+ *
  * Waits cannot form a cycle that the deadlock detector does not see. A claim is awaited through its
  * owner's xid. A pinned lease is polled, but its holder never waits for a claim.
  */
@@ -14,8 +16,10 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
+#include "storage/latch.h"
 #include "storage/lmgr.h"
 #include "utils/memutils.h"
+#include "utils/wait_event.h"
 
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
@@ -28,6 +32,7 @@
 #include "pg/log/dependency.h"
 #include "pg/log/flush.h"
 #include "pg/message/finish.h"
+#include "pg/message/twin.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/dedup_release.h"
@@ -106,6 +111,8 @@ typedef enum Verdict
 								 * with */
 	VERDICT_CLAIMED,			/* by the transaction *other */
 	VERDICT_PINNED,				/* an answer to the lease *other is committing */
+	VERDICT_UNSETTLED,			/* a twin is not visible yet */
+	VERDICT_NO_XID,				/* a claim needs one; a push that replaces nothing does not */
 	VERDICT_SPLIT,				/* delayed, and its groups are treated differently */
 	VERDICT_UNPLACED,			/* a group has yet to find its start */
 	VERDICT_FULL
@@ -113,6 +120,7 @@ typedef enum Verdict
 
 /* The claims of this transaction, chained in shared memory. */
 static QcRef claims;
+static QcRef twin_claims;
 
 /* ---- one message, under the exclusive state lock ---- */
 
@@ -382,6 +390,12 @@ finish_heed(Verdict verdict, uint64 other)
 		case VERDICT_PINNED:
 			qlog_lease_await(other);
 			return true;
+		case VERDICT_NO_XID:
+			return true;
+		case VERDICT_UNSETTLED:
+			(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+			ResetLatch(MyLatch);
+			return true;
 		case VERDICT_SPLIT:
 			qlog_stage_refuse_split();
 		case VERDICT_UNPLACED:
@@ -616,6 +630,147 @@ finish_stage_copies(Finisher *f)
 	}
 }
 
+/* Stage the steps and the copies, and make safe what they rest on. */
+static void
+finish_stage_all(Finisher *f)
+{
+	QcError		err;
+
+	QLOG_STOP("finish-after-claims");
+	finish_stage_steps(f);
+	finish_stage_copies(f);
+
+	/* A replay must settle the answers of other groups first too, or it would forget their leases. */
+	qc_error_clear(&err);
+	if (f->follows_answers && qlog_decisions_log(true, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not commit queue work");
+
+	/* The commit is always synchronous, so it must not outlive a push that it names. */
+	qlog_dependency_flush_log();
+}
+
+/* ---- the twins that pushes replace ---- */
+
+/*
+ * Claim and withhold the twin of a push, if it is unfinished and nobody holds it. request->whole tells
+ * whether that was so. The caller holds the state lock exclusively, which the lookup may release.
+ */
+static Verdict
+finish_judge_twin(Finisher *f, const QlogDedup *dedup, QlogFinish *request, uint64 *other)
+{
+	QcDedupTwin twin;
+	QcPartition *partition = NULL;
+	QcHolders	found;
+	QcClaim    *claim;
+
+	/* Rousing may release the lock too, so the twin is then looked up again. */
+	while (partition == NULL)
+	{
+		qlog_dedup_twin(dedup, &twin);
+		if (twin.verdict != QC_DEDUP_TAKEN)
+			return twin.verdict == QC_DEDUP_VOID ? VERDICT_DONE : VERDICT_UNSETTLED;
+		partition = qc_resident_by_id(qlog_state, twin.cell.partition);
+		if (partition == NULL && qlog_rouse_id(twin.cell.partition) == NULL)
+			return VERDICT_DONE;
+	}
+	qc_finish_holders(qlog_state, partition, twin.cell.position, &found);
+	if (!found.unfinished)
+		return found.unsettled ? VERDICT_UNSETTLED : VERDICT_DONE;
+	claim = qc_claim_find(qlog_state, partition->id, twin.cell.position, 1);
+	if (claim != NULL)
+	{
+		*other = claim->xid;
+		return claim->xid == GetTopTransactionIdIfAny() ? VERDICT_DONE : VERDICT_CLAIMED;
+	}
+	for (uint32 i = 0; i < found.n; i++)
+	{
+		if (found.holders[i].flight != NULL && found.holders[i].flight->lease != 0)
+			return VERDICT_DONE;
+	}
+	if (f->xid == InvalidTransactionId)
+		return VERDICT_NO_XID;
+	claim = qc_claim_add(qlog_state, &twin_claims, f->xid, partition->id, twin.cell.position);
+	if (claim == NULL)
+		return VERDICT_FULL;
+	claim->withheld = true;
+	memcpy(request->id, twin.cell.id, QC_ID_SIZE);
+	request->partition = partition->id;
+	request->position = twin.cell.position;
+	request->whole = true;
+	f->nahead = 0;
+	return finish_remove_message(f, request, partition, &found, claim) ? VERDICT_DONE : VERDICT_FULL;
+}
+
+/*
+ * Claim the twins of all pushes that replace. If another transaction has claimed one, it may be
+ * waiting for our dedup ids. So give these back, wait for it, and return false.
+ */
+static bool
+finish_claim_twins(Finisher *f)
+{
+	for (uint32 i = 0; i < qlog_stage.dedups.count; i++)
+	{
+		QlogDedup	dedup;
+		QlogFinish	request = {.group = QLOG_ALL_GROUPS, .due = QLOG_DELETE};
+		QlogQueue	queue;
+		Verdict		verdict;
+		uint64		other = 0;
+
+		if (!qlog_twin_get_replacer(i, &dedup))
+			continue;
+		request.queue = dedup.queue;
+		f->steps = qlog_stage_grow(f->steps, f->nsteps, &f->maxsteps, sizeof(Step), 4);
+		do
+		{
+			CHECK_FOR_INTERRUPTS();
+			qlog_lock_state();
+			verdict = finish_judge_twin(f, &dedup, &request, &other);
+			qlog_unlock_state();
+			if (verdict == VERDICT_CLAIMED)
+				qlog_dedup_end(0);
+			if (verdict == VERDICT_NO_XID)
+				f->xid = GetTopTransactionId();
+		} while (finish_heed(verdict, other) && verdict != VERDICT_CLAIMED);
+		if (verdict == VERDICT_CLAIMED)
+			return false;
+		if (!request.whole)
+			continue;
+		qlog_twin_check_replacer(&dedup, request.id);
+
+		/* Only the trace needs the request. */
+		request.traced = qlog_queue_by_id(dedup.queue, &queue) && qlog_trace_samples(qlog_trace_every(&queue), request.id);
+		if (request.traced)
+			qlog_stage_finish(&request);
+	}
+	return true;
+}
+
+/* The step that claims the dedup ids. These claims make the replacers of one id take turns. */
+static void
+finish_claim_ids(void)
+{
+	MemoryContext caller;
+	Finisher   *f;
+
+	if (!qlog_stage.replaces)
+	{
+		qlog_dedup_claim(qlog_twin_is_spent);
+		return;
+	}
+	caller = MemoryContextSwitchTo(qlog_stage_context());
+	f = palloc0(sizeof(Finisher));
+	qlog_parts_exclude_purges_early();
+	do
+	{
+		qlog_dedup_claim(qlog_twin_is_spent);
+	} while (!finish_claim_twins(f));
+	if (f->nsteps > 0)
+		finish_stage_all(f);
+	MemoryContextSwitchTo(caller);
+}
+
+/* ---- the steps of the transaction ---- */
+
 /*
  * The step at PRE_COMMIT. A lost message fails the transaction if that has other work, which rests
  * on the call's result and must not happen twice.
@@ -626,7 +781,6 @@ finish_prepare(void)
 	MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
 	Finisher   *f = palloc0(sizeof(Finisher));
 	bool		strict = qlog_stage.nops > 0 || TransactionIdIsValid(GetTopTransactionIdIfAny()) || IsolationUsesXactSnapshot();
-	QcError		err;
 
 	f->xid = GetTopTransactionId();
 	for (uint32 i = 0; i < qlog_stage.nfinishes; i++)
@@ -636,6 +790,9 @@ finish_prepare(void)
 		qlog_stage_revise_pushes(finish_delay_side);
 		break;
 	}
+	if (qlog_stage.replaces)
+		qlog_twin_delete_changed();
+	qlog_stage_revise_rejects();
 	qlog_parts_exclude_purges_early();
 	for (uint32 from = 0, end; from < (end = qlog_stage.nfinishes); from = end)
 	{
@@ -648,17 +805,7 @@ finish_prepare(void)
 				 errmsg("a message was finished before the transaction committed"),
 				 errdetail("The transaction deletes or reschedules a message that another one has acknowledged or removed since."),
 				 errhint("Retry the transaction.")));
-	QLOG_STOP("finish-after-claims");
-	finish_stage_steps(f);
-	finish_stage_copies(f);
-
-	/* A replay must settle the answers of other groups first too, or it would forget their leases. */
-	qc_error_clear(&err);
-	if (f->follows_answers && qlog_decisions_log(true, &err) != QC_OK)
-		qlog_report(ERROR, &err, "could not commit queue work");
-
-	/* The commit is always synchronous, so it must not outlive a push that it names. */
-	qlog_dependency_flush_log();
+	finish_stage_all(f);
 	MemoryContextSwitchTo(caller);
 }
 
@@ -676,10 +823,10 @@ finish_release(bool committed)
 		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_CANCELLED, .queue = request->queue}, &message);
 	}
 	qlog_dedup_release_end(committed);
-	if (claims == 0)
+	if (claims == 0 && twin_claims == 0)
 		return;
 	qlog_lock_state();
-	while (qc_claim_release(qlog_state, &claims, QC_WALK_SLICE))
+	while (qc_claim_release(qlog_state, &claims, QC_WALK_SLICE) || qc_claim_release(qlog_state, &twin_claims, QC_WALK_SLICE))
 		qlog_next_slice();
 	qlog_unlock_state();
 }
@@ -688,5 +835,6 @@ void
 qlog_finish_init(void)
 {
 	qlog_xact_steps.claim = finish_prepare;
+	qlog_xact_steps.claim_ids = finish_claim_ids;
 	qlog_xact_steps.unclaim = finish_release;
 }

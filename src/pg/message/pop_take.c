@@ -6,6 +6,7 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
+#include "storage/lmgr.h"
 
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
@@ -29,18 +30,20 @@
 #include "core/delivery/recheck.h"
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
+#include "core/state/claim.h"
 #include "core/state/succession.h"
 
 #define LEASE_ID_BITS 57		/* qlog_router keeps a node number in the bits above */
 #define MEASURE_TRIES 10		/* lost races before settling for one message */
+#define WITHHELD_TRIES 3		/* replacements to wait for, before returning nothing */
 
 /*
- * The states of one attempt to take a lease (qlog_pop_take). Each of the first seven names the next
+ * The states of one attempt to take a lease (qlog_pop_take). Each of the first eight names the next
  * step; the others are the outcomes.
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
  *	 LEASE -> MEASURE					for the next slice of a large lease, or of a recheck
- *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, STAMP, SCAN, ROUSE or RACED -> MEASURE
+ *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, STAMP, SCAN, ROUSE, WITHHELD or RACED -> MEASURE
  *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
  *
  * After the first slice, every outcome means that the lease is complete.
@@ -54,13 +57,15 @@ typedef enum PopState
 	POP_STAMP,					/* the delivery needs a commit record before it */
 	POP_SCAN,					/* the group must scan more partitions first */
 	POP_ROUSE,					/* sleeping partitions may have messages for this pop */
+	POP_WITHHELD,				/* a commit is replacing the next message */
 	POP_RACED,					/* the next messages are not the expected ones, or the lease id is
 								 * taken */
 
 	POP_LEASED,					/* the lease is logged */
 	POP_EMPTY,					/* there is nothing to deliver, or no state memory for it */
 	POP_DROPPED,				/* the queue has been dropped */
-	POP_REPLACED,				/* the next call will find the queue's successor */
+	POP_REPLACED,				/* the next call will find the successor of the queue, or of the
+								 * message */
 	POP_DAMAGED					/* the queue is out of service */
 } PopState;
 
@@ -177,6 +182,27 @@ pop_must_rouse(Pop *pop, const QcPopRequest *request)
 }
 
 /*
+ * End the chosen runs before a message that a commit is replacing, which has found that nobody holds
+ * it (C19). Returns the next state. The caller holds the state lock.
+ */
+static PopState
+pop_leave_withheld(Pop *pop)
+{
+	for (uint32 i = 0; i < pop->nruns; i++)
+	{
+		QcRun	   *run = &pop->runs[i];
+		const QcClaim *claim = qc_claim_withheld(qlog_state, run->partition, run->first, run->count);
+
+		if (claim == NULL)
+			continue;
+		run->count = (uint32) (Max(claim->first, run->first) - run->first);
+		pop->nruns = i + (run->count > 0);
+		pop->replacer = claim->xid;
+	}
+	return pop->nruns > 0 ? POP_LEASE : pop->taken > 0 ? POP_EMPTY : POP_WITHHELD;
+}
+
+/*
  * Choose up to pop->limit messages into pop->runs. Returns POP_LEASE if there are any, otherwise
  * the state that says why not. A dry run leaves the order of the ready partitions alone, so that
  * the next run finds the same messages. The caller holds the state lock exclusively.
@@ -222,7 +248,7 @@ pop_choose(Pop *pop, bool dry_run)
 		return POP_SCAN;
 	if ((!pop->by_partition || request.partition != NULL) &&
 		qc_pop_choose(qlog_state, &request, pop->runs, pop->max_runs, &pop->nruns) > 0)
-		return POP_LEASE;
+		return qlog_state->claims == 0 ? POP_LEASE : pop_leave_withheld(pop);
 	if (pop->taken > 0)
 		return POP_EMPTY;
 	if (pop_has_unscanned(pop, &request))
@@ -697,6 +723,7 @@ bool
 qlog_pop_take(Pop *pop)
 {
 	PopState	state = POP_MEASURE;
+	uint32		withheld = 0;
 
 	qlog_xact_leases_prepare(qlog_stage_enter());
 	pop_begin_attempt(pop);
@@ -732,6 +759,10 @@ qlog_pop_take(Pop *pop)
 			case POP_ROUSE:
 				pop_rouse(pop);
 				state = POP_MEASURE;
+				break;
+			case POP_WITHHELD:
+				XactLockTableWait(pop->replacer, NULL, NULL, XLTW_None);
+				state = ++withheld > WITHHELD_TRIES ? POP_REPLACED : POP_MEASURE;
 				break;
 			case POP_RACED:
 				pop->races++;

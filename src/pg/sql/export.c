@@ -22,6 +22,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/message_row.h"
+#include "pg/xact/dedup.h"
 
 /* Arguments. */
 enum
@@ -57,6 +58,14 @@ export_set_time(QlogMessageRow *row, QlogField field, int64 unix_us)
 	export_set(row, field, TimestampTzGetDatum(qlog_timestamptz(unix_us)));
 }
 
+/* Does a follower have the dedup id too? An import would take that for a duplicate, so the earlier one goes without. */
+static bool
+export_leaves_dedup_id(const Export *export, const QlogVisited *visited)
+{
+	return qc_id_time(visited->message.id) >= qlog_now() - qc_options_dedup_window(&export->selection.queue.options) &&
+		qlog_dedup_is_followed(visited->loc->partition, &visited->message);
+}
+
 /* Emit a message, unless it belongs to another partition. `due` is 0 if it is not delayed. */
 static void
 export_put(Export *export, const QlogVisited *visited, const char *state, int64 due)
@@ -83,7 +92,7 @@ export_put(Export *export, const QlogVisited *visited, const char *state, int64 
 		export_set_time(&row, QLOG_FIELD_DELIVER_AT, due);
 	if (message->flags & QC_FRAME_EXPIRES)
 		export_set_time(&row, QLOG_FIELD_EXPIRES_AT, message->expires_at);
-	if (message->dedup_len > 0)
+	if (message->dedup_len > 0 && !export_leaves_dedup_id(export, visited))
 		export_set(&row, QLOG_FIELD_DEDUP_ID, qlog_text_datum(message->dedup_id, message->dedup_len));
 	if (message->flags & QC_FRAME_HEADERS)
 		export_set(&row, QLOG_FIELD_HEADERS, qlog_text_datum(message->headers, message->headers_len));

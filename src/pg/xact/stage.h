@@ -99,6 +99,8 @@ typedef struct QlogDone
 	uint64		partition;
 	uint64		first;
 	uint32		count;
+	uint32		letter;			/* number + 1 of the operation that makes it a dead letter, or 0 */
+	uint32		nfinishes;		/* ... and the number of deletes and reschedules before that */
 
 	/* Set once it is indexed (stage_answer.c). */
 	uint32		previous;		/* index + 1 of the previous range of this lease and partition */
@@ -161,6 +163,14 @@ qlog_staged_bytes(const QlogStaged *staged)
 	return staged->op.frames_len + (uint64) staged->op.count * QC_HASH_SIZE + staged->op.effect_len;
 }
 
+/* What a push does if its dedup id is taken. */
+typedef enum QlogOnDuplicate
+{
+	QLOG_DUPLICATE_IGNORE,
+	QLOG_DUPLICATE_ERROR,
+	QLOG_DUPLICATE_REPLACE
+} QlogOnDuplicate;
+
 /* A push with a dedup id. The first three fields are its key. */
 typedef struct QlogDedup
 {
@@ -172,7 +182,9 @@ typedef struct QlogDedup
 	uint64		queue;
 	int64		window_us;
 	uint32		op;				/* its number */
-	bool		strict;			/* a duplicate refuses the transaction */
+	Oid			replacer;		/* the role whose pushes alone it may replace; 0 = those of all */
+	uint8		spent[QC_ID_SIZE];	/* a twin that does not count (QlogIsSpent) */
+	uint8		on_duplicate;	/* QlogOnDuplicate */
 	bool		duplicate;		/* set at PRE_COMMIT (dedup.c) */
 	uint64		since;			/* the push found no twin among the cells below this number */
 } QlogDedup;
@@ -207,6 +219,8 @@ typedef struct QlogStage
 	uint32		maxgroups;
 	uint64		bytes;			/* of frames, hashes and effects */
 	uint64		effect_bytes;	/* of effects that must share one entry */
+	bool		replaces;		/* some push may replace its twin */
+	bool		reuses_ids;		/* some push may rest on the end of its twin */
 	bool		closed;			/* the plan is built: nothing more can be staged */
 } QlogStage;
 
@@ -255,15 +269,17 @@ extern void *qlog_stage_alloc(void *unused, size_t size);
  */
 extern void qlog_stage_message(const QlogTarget *target, const QcMessage *message);
 
-/* Stage a message whose dedup id qlog_dedup_known() did not know. See QlogDedup for the rest. */
-extern void qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, const uint8 *hash,
-							 uint64 since, bool strict);
+/* Stage a message with a dedup id. *dedup has a free key, and lacks only `id` and `op`. */
+extern void qlog_stage_dedup(const QlogTarget *target, const QcMessage *message, QlogDedup *dedup);
 
-/* Return the staged push with the partition and hash of *key, unless it is deleted. Otherwise *key becomes a free key. */
+/* Return the newest staged push with the partition and hash of *key, unless it is deleted. *key becomes a free key. */
 extern const QlogDedup *qlog_stage_find_dedup(QlogDedup *key);
 
 /* Stage the copy of a message that the transaction removes. It takes over the dedup id. */
 extern void qlog_stage_rescheduled(const QlogTarget *target, const QcMessage *message);
+
+/* Stage the copy of a dead letter. If the id has ended with the message, the copy takes it again. */
+extern void qlog_stage_redriven(const QlogTarget *target, const QcMessage *message);
 
 /* Stage the acknowledgement of positions. The caller has checked that the lease holds them. */
 extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, uint32 nranges);
@@ -301,10 +317,13 @@ extern void qlog_stage_purge_dead(uint64 side, const QcPurgeDeadItem *ranges, ui
 
 /*
  * Has this transaction acknowledged or rejected the position of the lease already? This function
- * and the next two may allocate. They must not be called under the state lock, nor after
+ * and the next three may allocate. They must not be called under the state lock, nor after
  * PRE_COMMIT has sorted the answers.
  */
 extern bool qlog_stage_is_done(uint64 lease, uint64 partition, uint64 position);
+
+/* Return its reject of the position, if that makes a dead letter, or else NULL. */
+extern const QlogDone *qlog_stage_find_reject(uint64 lease, uint64 partition, uint64 position);
 
 /* Return a later position of the lease and partition that this transaction answers, or 0. */
 extern uint64 qlog_stage_done_behind(uint64 lease, uint64 partition, uint64 position);

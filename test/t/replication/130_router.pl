@@ -75,6 +75,12 @@ gives(q{
 	select coalesce(payload::text, payload_bytes::text) from queue_pop('e', 10, auto_ack => true)},
 	't {"h": 1} 2 1 1 {"é":  1} 2 3 \x00ff 5 6 7 \x08', 'every kind of push arrives byte for byte and in order');
 gives(q{
+	select queue_push('e', '1', dedup_id => 'r'), queue_push('e', '2'::jsonb, dedup_id => 'r', on_duplicate => 'replace') \gset
+	select count(*) from queue_push_batch('e', array['3', '4'], dedup_ids => '{s,s}', on_duplicate => 'replace');
+	select count(*) from queue_push_batch_bytea('e', array['a', 'b']::bytea[], dedup_ids => '{t,t}', on_duplicate => 'replace');
+	select coalesce(payload::text, payload_bytes::text) from queue_pop('e', 10, auto_ack => true)},
+	'2 2 2 4 \x62', 'a push can replace');
+gives(q{
 	select queue_push('e', '1') \gset
 	select lease_id from queue_pop('e') \gset
 	select qlog_router.lease_node(:lease_id), queue_renew(:lease_id, '1 h') > now() + '50 min', queue_release(:lease_id);
