@@ -358,6 +358,22 @@ test_copies(void)
 	}
 }
 
+/* Runs that no checkpoint has reached are merged without waiting for one. */
+static void
+test_no_checkpoint(void)
+{
+	begin(1, HOUR);
+	for (uint32_t n = 0; n < 10000; n++)
+	{
+		push(n);
+		while (qc_runs_work(&files, m.now, &m.err) == QC_OK)
+			continue;
+	}
+	CHECK(m.st->dedups.nruns <= 12);
+	CHECK_U64(look_up_all(10000), 0);
+	end();
+}
+
 /* While one long merge gets few steps, the newer runs do not pile up. */
 static void
 test_long_merge(void)
@@ -556,6 +572,7 @@ main(void)
 	UNIT_RUN(test_random);
 	UNIT_RUN(test_cost);
 	UNIT_RUN(test_copies);
+	UNIT_RUN(test_no_checkpoint);
 	UNIT_RUN(test_long_merge);
 	UNIT_RUN(test_unattended);
 	UNIT_RUN(test_set_back);

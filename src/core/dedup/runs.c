@@ -596,10 +596,15 @@ qc_runs_make_room(QcDedupFiles *files, int64_t now, QcError *err)
 		qc_error_at(err, QC_DAMAGED, QC_DEDUP_NAME, UINT64_MAX, "damaged files of dedup ids cannot be merged");
 }
 
+/* May a finished merge replace its sources? Not if a start, here or of a backup, could use them but not the merged run. */
 static bool
-runs_backup_needs(const QcDedupFiles *files, const QcRunMerge *merge)
+runs_merge_may_end(const QcDedupFiles *files, const QcRunMerge *merge, uint64_t mark)
 {
-	return files->backup_mark > 0 && files->st->dedups.runs[merge->first].seq <= files->backup_mark;
+	uint64_t	oldest = files->st->dedups.runs[merge->first].seq;
+
+	if (merge->mends || oldest > mark)
+		return true;
+	return merge->writer.run.seq <= mark && (files->backup_mark == 0 || oldest > files->backup_mark);
 }
 
 QcStatus
@@ -619,8 +624,7 @@ qc_runs_work(QcDedupFiles *files, int64_t now, QcError *err)
 	if (spill)
 		return qc_runs_make_room(files, now, err);
 	for (QcRunMerge *merge = dedups->merges; merge < dedups->merges + dedups->nmerges; merge++)
-		if (merge->prefix == QC_PREFIX_END &&
-			(merge->mends || (merge->writer.run.seq <= mark && !runs_backup_needs(files, merge))))
+		if (merge->prefix == QC_PREFIX_END && runs_merge_may_end(files, merge, mark))
 			return runs_end_merge(files, merge, err);
 	if (!runs_are_being_mended(dedups) && (status = qc_runs_mend(files, now, err)) != QC_END)
 		return status;

@@ -8,8 +8,8 @@
  * merged between the steps of a long merge, or they would pile up and slow the lookups.
  *
  * The file LIST names the runs. A start keeps those that are of its own history and reflect no entry
- * after the checkpoint's mark, since later entries can be lost. A merged run therefore replaces its
- * sources only after the next checkpoint, and after a base backup that can use them.
+ * after the checkpoint's mark, since later entries can be lost. A merged run therefore replaces
+ * such runs only after the next checkpoint, and after a base backup that can use them.
  *
  * A damaged run is mended by a merge of all runs, which takes the ranges that it cannot read from
  * the logs.
