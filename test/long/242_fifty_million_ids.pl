@@ -1,5 +1,5 @@
-# 50,000,000 dedup ids (QLOG_DEDUP_IDS) within their window, in the default 64 MB of qlog.dedup_memory. Fewer ids get
-# proportionally less. It takes 20 GB of disk. The rates and times are told, and mean something only without assertions:
+# 50,000,000 dedup ids (QLOG_DEDUP_IDS) within their window, in the default 64 MB of qlog.dedup_memory. Fewer ids, down to a
+# million, get proportionally less. It takes 20 GB of disk. The rates and times are told, and mean something only without assertions:
 # TEST_DEBUG=0 test/run long 242
 
 use strict;
