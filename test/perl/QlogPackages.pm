@@ -1,4 +1,4 @@
-# Runs the test programs of the Python and Node.js packages, which are in test/t/clients.
+# Runs the test programs of the Python and Node.js packages, which are in test/clients.
 
 package QlogPackages;
 

@@ -39,9 +39,9 @@ async function pushWith(db, name, queue, own, { delay, deliverAt, ttl, onDuplica
   if (Object.keys(unknown).length > 0) throw new TypeError(`unknown options: ${Object.keys(unknown).join(', ')}`);
   const given = Object.entries({
     ...own,
-    delay: ['text', duration(delay)],
+    delay: ['interval', duration(delay)],
     deliver_at: ['timestamptz', deliverAt],
-    ttl: ['text', duration(ttl)],
+    ttl: ['interval', duration(ttl)],
     on_duplicate: ['text', onDuplicate],
   }).filter(([, [, value]]) => value != null);
   const named = given.map(([argument, [type]], index) => `${argument} => $${index + 2}::${type}`);
@@ -58,7 +58,7 @@ const push = async (db, queue, payload, { partition, dedupId, headers, ...common
     ...(ArrayBuffer.isView(payload) ? { payload_bytes: ['bytea', bytes(payload)] } : { payload: ['text', json(payload)] }),
     partition: ['text', partition],
     dedup_id: ['text', dedupId],
-    headers: ['text', headers == null ? null : json(headers)],
+    headers: ['json', headers == null ? null : json(headers)],
   }, common);
   return id;
 };

@@ -31,10 +31,15 @@ def _each(name: str, values: Iterable[Any] | None, convert: Callable[[Any], Any]
     return None if values is None else [None if value is None else convert(value) for value in values]
 
 
+def _parameter(name: str, kind: str) -> str:
+    # Some drivers take no string for these two types.
+    return f"CAST({_parameter(name, 'text')} AS {kind})" if kind in ("interval", "json") else f"CAST(%({name})s AS {kind})"
+
+
 def _call(function: str, queue: str, result: Callable[[list[Any]], T], **arguments: tuple[str, object]) -> Call[T]:
     """Each argument is a type and a value. Those that are None are left out, as an older extension may not know them."""
     given = {name: argument for name, argument in arguments.items() if argument[1] is not None}
-    named = ", ".join(f"{name} => CAST(%({name})s AS {kind})" for name, (kind, _) in given.items())
+    named = ", ".join(f"{name} => {_parameter(name, kind)}" for name, (kind, _) in given.items())
     values = {name: value for name, (_, value) in given.items()}
     return Call(f"SELECT CAST(id AS text) FROM qlog.{function}(CAST(%(queue)s AS text), {named}) AS id", {"queue": queue, **values}, result)
 
@@ -46,11 +51,12 @@ def _push(queue: str, payload: Any, *, partition: Key = None, dedup_id: Key = No
 
     The other arguments are those of queue_push.
     """
-    content = {"payload_bytes": ("bytea", bytes(payload))} if isinstance(payload, _BINARY) else {"payload": ("text", dumps(payload))}
-    return _call("queue_push", queue, lambda rows: UUID(rows[0][0]), **content,
+    binary = isinstance(payload, _BINARY)
+    return _call("queue_push", queue, lambda rows: UUID(rows[0][0]),
+                 payload=("text", None if binary else dumps(payload)), payload_bytes=("bytea", bytes(payload) if binary else None),
                  partition=("text", _text(partition)), dedup_id=("text", _text(dedup_id)),
-                 headers=("text", None if headers is None else dumps(headers)),
-                 delay=("text", _text(delay)), deliver_at=("timestamptz", deliver_at), ttl=("text", _text(ttl)),
+                 headers=("json", None if headers is None else dumps(headers)),
+                 delay=("interval", _text(delay)), deliver_at=("timestamptz", deliver_at), ttl=("interval", _text(ttl)),
                  on_duplicate=("text", on_duplicate))
 
 
@@ -65,10 +71,10 @@ def _push_batch(queue: str, payloads: Iterable[Any], *, partitions: Iterable[Key
     items = _each("payloads", payloads, lambda payload: payload) or []
     binary = bool(items) and all(isinstance(item, _BINARY) for item in items)
     return _call("queue_push_batch_bytea" if binary else "queue_push_batch", queue, lambda rows: [UUID(row[0]) for row in rows],
-                 payloads=("bytea[]", [bytes(item) for item in items]) if binary else ("text[]", [dumps(item) for item in items]),
+                 payloads=("bytea[]" if binary else "text[]", [bytes(item) if binary else dumps(item) for item in items]),
                  partitions=("text[]", _each("partitions", partitions, _text)), dedup_ids=("text[]", _each("dedup_ids", dedup_ids, _text)),
                  headers=("text[]", _each("headers", headers, dumps)),
-                 delay=("text", _text(delay)), deliver_at=("timestamptz", deliver_at), ttl=("text", _text(ttl)),
+                 delay=("interval", _text(delay)), deliver_at=("timestamptz", deliver_at), ttl=("interval", _text(ttl)),
                  on_duplicate=("text", on_duplicate))
 
 

@@ -1,6 +1,6 @@
 // What the package's types must accept and refuse. test/lint/checkers.sh compiles this, and nothing runs it.
 import { Client, Pool } from 'pg';
-import { Reject, Snooze, Worker, assertPushed, push, pushBatch } from '../../../../src/clients/node';
+import { Reject, Snooze, Worker, assertPushed, push, pushBatch } from '../../../src/clients/node';
 
 export async function use(client: Client, pool: Pool): Promise<string[]> {
   const worker = new Worker<{ id: number }>([{ host: 'a' }, 'postgresql://b'], 'mail', async (db, { payload, lease_id }) => {

@@ -128,7 +128,7 @@ class Producer(QueueTest):
             self.assertRaisesRegex(TypeError, "_async", push, db, self.queue, 0)
             await push_async(db, self.queue, 0)
             await db.rollback()
-            await push_async(db, self.queue, n, ttl=timedelta(hours=1), deliver_at=LATER.replace(year=2000))
+            await push_async(db, self.queue, n, headers={}, ttl=timedelta(hours=1), deliver_at=LATER.replace(year=2000))
             await push_batch_async(db, self.queue, [n + 1], dedup_ids=[n])
             if not RELEASED:
                 await assert_pushed_async(db, self.queue, n + 1, dedup_id=str(n))

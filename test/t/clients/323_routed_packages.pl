@@ -1,0 +1,44 @@
+# The Python and Node.js packages through qlog_router, whose acks commit at once.
+# Needs: python3-psycopg
+# Needs from npm: pg@8
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => ['fsync = off']);
+
+plan skip_all => 'this PostgreSQL has no PL/Proxy' unless $node->sql("select count(*) from pg_available_extensions where name = 'plproxy'");
+$node->sql('create database router');
+$node->safe_psql('router', qq{
+	create extension qlog_router cascade;
+	create server qlog foreign data wrapper plproxy options (modular_mapping '1', p0 '${\ $node->connstr} dbname=postgres');
+	create user mapping for public server qlog;
+	select qlog_router.spread('{0}')});
+local @ENV{qw(PGPORT PGDATABASE PGUSER PYTHONPATH)} = ($node->port, 'router', $node->sql('select current_user'), "$ENV{TEST_INPUTS}/doc/clients/python");
+
+# The first attempt fails, and the second stops the worker.
+system_or_bail('timeout', $PostgreSQL::Test::Utils::timeout_default, 'python3', '-c', q{
+import psycopg
+from qlog_pg import Worker, push, push_batch
+with psycopg.connect() as db:
+    push(db, "python", 1, headers={"h": 1}, ttl="1 h")
+    push_batch(db, "python", [2], headers=[{"h": 2}], delay="1 h")
+worker = Worker("", "python", lambda db, message: worker.stop() if message.attempt == 2 else 1 / 0)
+worker.run()});
+system_or_bail('timeout', $PostgreSQL::Test::Utils::timeout_default, 'node', '-e', q{
+const { Worker, push, pushBatch } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
+const pool = new (require('pg').Pool)({ allowExitOnIdle: true });
+const worker = new Worker({}, 'node', (db, { attempt }) => (attempt === 2 ? worker.stop() : db.query('SELECT 1/0')));
+push(pool, 'node', 1, { headers: { h: 1 }, ttl: '1 h' })
+  .then(() => pushBatch(pool, 'node', [2], { headers: [{ h: 2 }], delay: '1 h' }))
+  .then(() => worker.run());});
+
+is($node->sql("select nacked, acked, delayed from qlog_stat_queues where queue = '$_'"), '1|1|1', "$_ acknowledges only after the handler's success")
+  foreach qw(python node);
+$node->stop;
+
+done_testing();
