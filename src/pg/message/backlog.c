@@ -62,6 +62,7 @@ struct QlogBacklog
 	char		name[QLOG_NAME_MAX];
 
 	QlogLocation returned;		/* the message of the last row */
+	MemoryContext twins;		/* for the search for other copies, or NULL */
 	QlogBacklogRow row;
 };
 
@@ -121,7 +122,7 @@ backlog_step_delayed(QlogBacklog *scan)
 		return true;
 	}
 	if (backlog_wants(scan, QLOG_STATE_BIT(QLOG_STATE_READY)))
-		qlog_notes_await_moves(scan->filter->once);
+		qlog_delayed_await_moves(scan->filter->once);
 	return false;
 }
 
@@ -315,7 +316,10 @@ backlog_apply_requests(QlogBacklog *scan, const QlogNotedGroup *group)
 		return true;
 	row->visible_at = due;
 
-	/* The delivery that a reschedule ends does not count as an attempt, unless the queue is numbered. */
+	/*
+	 * The delivery that a reschedule ends does not count as an attempt, unless the queue is
+	 * numbered.
+	 */
 	if (row->state == QLOG_STATE_LEASED && scan->queue->queue.options.value[QC_OPT_NUMBERED] == 0)
 		row->attempt = qc_message_attempts(&row->message, --row->loc.attempt);
 	if (row->state != QLOG_STATE_UNCOMMITTED)
@@ -514,17 +518,70 @@ qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter)
 	return scan;
 }
 
-const QlogBacklogRow *
-qlog_backlog_next(QlogBacklog *scan)
+/* Make the next row, or return false at the end. */
+static bool
+backlog_advance(QlogBacklog *scan)
 {
 	for (;;)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (scan->phase == PHASE_OWN)
-			return backlog_read_own(scan) ? &scan->row : NULL;
+			return backlog_read_own(scan);
 		if (scan->at == scan->notes.n)
 			backlog_step(scan);
 		else if (backlog_read_note(scan))
-			return &scan->row;
+			return true;
 	}
+}
+
+/*
+ * A letter that was redriven to one group is a copy with the id of its original. Does another unfinished
+ * copy stand for the row's message: one for all groups, or else an earlier one?
+ */
+static bool
+backlog_has_twin(QlogBacklog *scan)
+{
+	const QlogLocation *own = &scan->row.loc;
+	uint8		id[QC_ID_SIZE];
+	QlogName	wanted = {memcpy(id, scan->row.message.id, QC_ID_SIZE), QC_ID_SIZE};
+	QlogBacklogFilter filter = *scan->filter;
+	QlogBacklog *search;
+	MemoryContext caller;
+	bool		found = false;
+
+	if (scan->twins == NULL)
+		scan->twins = AllocSetContextCreate(scan->memory, "qlog twins", ALLOCSET_DEFAULT_SIZES);
+	caller = MemoryContextSwitchTo(scan->twins);
+	filter.ids = (QlogChoice) {.given = true, .n = 1, .values = &wanted};
+	filter.numbers = NULL;
+	filter.states &= IN_PARTITIONS;
+	search = qlog_backlog_begin(scan->queue, &filter);
+	while (!found && backlog_advance(search))
+	{
+		const QlogLocation *other = &search->row.loc;
+
+		found = !qc_message_has_group(&search->row.message) ||
+			(other->partition != own->partition ? other->partition < own->partition : other->position < own->position);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(scan->twins);
+	return found;
+}
+
+const QlogBacklogRow *
+qlog_backlog_next(QlogBacklog *scan)
+{
+	QlogBacklogRow *row = &scan->row;
+	int64		created_at;
+
+	while (backlog_advance(scan))
+	{
+		if (!scan->filter->once || scan->phase == PHASE_OWN || !qc_message_has_group(&row->message))
+			return row;
+
+		/* The search reads other messages, so this one is read again. */
+		if (!backlog_has_twin(scan) && qlog_fetch_if_there(&row->loc, &row->message, &created_at))
+			return row;
+	}
+	return NULL;
 }

@@ -4,10 +4,6 @@
  */
 #include "pg/message/backlog_notes.h"
 
-#include "miscadmin.h"
-#include "storage/latch.h"
-#include "utils/wait_event.h"
-
 #include "pg/base/times.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
@@ -19,9 +15,6 @@
 #include "core/delivery/flight.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/range.h"
-
-#define SETTLE_MS	1			/* between two looks at the unsettled entries */
-#define PATIENCE_US	1000000
 
 int
 qlog_name_compare(const void *a, const void *b)
@@ -280,29 +273,6 @@ qlog_notes_letter(QlogNotes *notes, const QlogNotedGroup *group, const QlogDeadL
 	notes_add(notes, group, QLOG_STATE_DEAD, 0)->letter = *letter;
 }
 
-void
-qlog_notes_await_moves(bool fully)
-{
-	uint64		seq = qlog_newest_seq();
-	int64		deadline = qlog_monotonic() + PATIENCE_US;
-
-	for (;;)
-	{
-		const QcUnsettled *oldest;
-		bool		settled;
-
-		qlog_lock_state_shared();
-		oldest = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
-		settled = oldest == NULL || oldest->seq > seq;
-		qlog_unlock_state();
-		if (settled || (!fully && qlog_monotonic() > deadline))
-			return;
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, SETTLE_MS, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-	}
-}
-
 /* ---- one id ---- */
 
 /* The search for the copies of one message. */
@@ -364,7 +334,7 @@ qlog_notes_id(QlogNotes *notes, const uint8 *id)
 	(void) qlog_search(notes->queue->log, id, notes_visit_copy, &search);
 	if (notes->n > 0 || !search.met_aside || !search.met_unsettled)
 		return;
-	qlog_notes_await_moves(false);
+	qlog_delayed_await_moves(false);
 	(void) qlog_search(notes->queue->log, id, notes_visit_copy, &search);
 }
 
@@ -382,6 +352,6 @@ qlog_notes_number(QlogNotes *notes, uint64 number)
 	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
 	if (notes->n > 0 || !search.met_aside || !search.met_unsettled)
 		return;
-	qlog_notes_await_moves(true);
+	qlog_delayed_await_moves(true);
 	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
 }
