@@ -42,6 +42,18 @@ module.exports = {
     assert.deepEqual([Math.round((delayed[0][0] - delayed[0][1]) / 3600e3), delayed[1][0]], [48, LATER]);
   },
 
+  async 'unique jobs'(queue) {
+    if (released) return 'skipped';
+    await sql("SELECT qlog.queue_set($1, 'dedup_until', 'done')", queue);
+    await pushBatch(db, queue, [1, 2], { partitions: ['a', 'b'], dedupIds: ['job', 'job'] });
+    await push(db, queue, 3, { partition: 'a', dedupId: 'job', onDuplicate: 'replace', ttl: '1 h', headers: {} });
+    await pushBatch(db, queue, [4], { partitions: ['b'], dedupIds: ['job'], onDuplicate: 'replace' });
+    await assert.rejects(push(db, queue, 5, { partition: 'a', dedupId: 'job', onDuplicate: 'error' }), { code: '23505' });
+    assert.deepEqual(await sql('SELECT payload FROM qlog.queue_pop($1, 9, auto_ack => true) ORDER BY partition', queue), [[3], [4]]);
+    await push(db, queue, 6, { partition: 'a', dedupId: 'job' });
+    await assertPushed(db, queue, { payload: 6, count: 1 });
+  },
+
   async 'bad input'(queue) {
     for (const call of [
       () => push(db, queue, undefined), () => push(db, queue, 1, { delay: 5000 }), () => push(db, queue, 1, { key: 'a' }),

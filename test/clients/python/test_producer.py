@@ -104,6 +104,23 @@ class Producer(QueueTest):
         self.each_library(trial)
 
     @needs_1_1
+    def test_unique_jobs(self) -> None:
+        def trial(transaction: Any) -> None:
+            sql("SELECT qlog.queue_set(%s, 'dedup_until', 'done')", self.queue)
+            with transaction() as (db, _):
+                push_batch(db, self.queue, [1, 2], partitions=["a", "b"], dedup_ids=["job", "job"])
+            with transaction() as (db, _):
+                push(db, self.queue, 3, partition="a", dedup_id="job", on_duplicate="replace", ttl="1 h", headers={})
+                push_batch(db, self.queue, [4], partitions=["b"], dedup_ids=["job"], on_duplicate="replace")
+            with self.assertRaisesRegex(Exception, "duplicate|already"), transaction() as (db, _):
+                push(db, self.queue, 5, partition="a", dedup_id="job", on_duplicate="error")
+            self.assertEqual(sql("SELECT payload FROM qlog.queue_pop(%s, 9, auto_ack => true) ORDER BY partition", self.queue), [(3,), (4,)])
+            with transaction() as (db, _):
+                push(db, self.queue, 6, partition="a", dedup_id="job")
+                assert_pushed(db, self.queue, 6, count=1)
+        self.each_library(trial)
+
+    @needs_1_1
     def test_assertion(self) -> None:
         def trial(transaction: Any) -> None:
             sql("SELECT qlog.queue_subscribe(%s, 'second')", self.queue)
