@@ -205,33 +205,37 @@ keep_mutant(const uint8_t *buf, size_t len, int seeds)
 		memcpy(corpus[slot].bytes, buf, len);
 }
 
+static double
+seconds_now(void)
+{
+	struct timespec now;
+
+	(void) timespec_get(&now, TIME_UTC);
+	return (double) now.tv_sec + (double) now.tv_nsec * 1e-9;
+}
+
+/* Run the seeds, and then so many mutated inputs, or as many as fit into `seconds` if that is not 0. */
 static uint64_t
-fuzz_for_a_while(int (*one_input) (const uint8_t *, size_t), double seconds)
+run_mutants(int (*one_input) (const uint8_t *, size_t), uint64_t inputs, double seconds)
 {
 	static uint8_t buf[FUZZ_INPUT_MAX];
 	int			seeds = corpus_size;
 	uint64_t	runs = 0;
-	struct timespec start;
-	struct timespec now;
+	double		until = seconds_now() + seconds;
 
 	for (int i = 0; i < seeds; i++)
 		run_input(one_input, corpus[i].bytes, corpus[i].len);
-	(void) timespec_get(&start, TIME_UTC);
-	do
+	for (; seconds > 0 ? runs % 50 != 0 || seconds_now() < until : runs < inputs; runs++)
 	{
-		for (int i = 0; i < 200; i++, runs++)
-		{
-			const Input *input = &corpus[sim_random_below(&chance, (uint64_t) corpus_size)];
-			size_t		len = input->len;
+		const Input *input = &corpus[sim_random_below(&chance, (uint64_t) corpus_size)];
+		size_t		len = input->len;
 
-			memcpy(buf, input->bytes, len);
-			len = mutate(buf, len);
-			run_input(one_input, buf, len);
-			if (sim_random_below(&chance, 64) == 0)
-				keep_mutant(buf, len, seeds);
-		}
-		(void) timespec_get(&now, TIME_UTC);
-	} while ((double) (now.tv_sec - start.tv_sec) + (double) (now.tv_nsec - start.tv_nsec) * 1e-9 < seconds);
+		memcpy(buf, input->bytes, len);
+		len = mutate(buf, len);
+		run_input(one_input, buf, len);
+		if (sim_random_below(&chance, 64) == 0)
+			keep_mutant(buf, len, seeds);
+	}
 	return runs;
 }
 
@@ -288,7 +292,7 @@ fuzz_seed_modes(unsigned modes, size_t (*example) (uint8_t *out), size_t example
 
 
 int
-fuzz_main(int argc, char **argv, const char *name, int (*one_input) (const uint8_t *, size_t),
+fuzz_main(int argc, char **argv, const char *name, uint64_t inputs, int (*one_input) (const uint8_t *, size_t),
 		  void (*add_seeds) (void))
 {
 	const char *seconds = getenv("FUZZ_SECONDS");
@@ -307,7 +311,7 @@ fuzz_main(int argc, char **argv, const char *name, int (*one_input) (const uint8
 	add_seeds();
 	if (corpus_size == 0)
 		fuzz_seed("", 0);
-	runs = fuzz_for_a_while(one_input, seconds != NULL ? strtod(seconds, NULL) : 5.0);
+	runs = run_mutants(one_input, inputs, seconds != NULL ? strtod(seconds, NULL) : 0);
 	printf("ok 1 - %s, %" PRIu64 " inputs\n1..1\n", name, runs);
 	for (int i = 0; i < corpus_size; i++)
 		free(corpus[i].bytes);

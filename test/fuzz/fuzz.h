@@ -7,8 +7,8 @@
  *
  *	 clang -fsanitize=fuzzer,address,undefined -DFUZZ_LIBFUZZER ... fuzz_record.c fuzz.c ...
  *
- * The own driver mutates the seeds for FUZZ_SECONDS (default 5) from the seed FUZZ_SEED (default: the
- * clock), prints TAP, and before each input writes it to fuzz-NAME.input in the current directory when
+ * The own driver mutates the seeds into a fixed number of inputs, or for FUZZ_SECONDS if that is set, from
+ * the seed FUZZ_SEED (default: the clock).  It prints TAP, and before each input writes it to fuzz-NAME.input in the current directory when
  * FUZZ_SAVE is set, so that a crash leaves its cause behind.  Files named as arguments are run instead.
  */
 #ifndef FUZZ_H
@@ -24,8 +24,8 @@ extern int	LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 /* Add a seed to the corpus of the own driver; the bytes are copied. */
 extern void fuzz_seed(const void *bytes, size_t len);
 
-/* Run; the exit status of the program.  add_seeds calls fuzz_seed. */
-extern int	fuzz_main(int argc, char **argv, const char *name,
+/* Run; the exit status of the program.  add_seeds calls fuzz_seed.  `inputs` take about five seconds with the sanitizers. */
+extern int	fuzz_main(int argc, char **argv, const char *name, uint64_t inputs,
 					  int (*one_input) (const uint8_t *, size_t), void (*add_seeds) (void));
 
 /*

@@ -16,6 +16,7 @@
 #include "bin/qlog_dump.h"
 #include "core/base/utf8.h"
 #include "core/format/record.h"
+#include "id_log.h"
 #include "sample.h"
 
 #define AS_LOG		0
@@ -26,6 +27,7 @@
 #define VERIFY		8
 #define HEX			16
 #define REPAIR		32
+#define AS_IDS		64			/* whatever the lowest bits say */
 
 static const char *const names[] = {"r00000001.qlog", "r00000001.qidx", "stash.0000000000000001",
 "r00000001.qlog.cut.5"};
@@ -44,9 +46,11 @@ write_input(const char *name, const uint8_t *data, size_t size, bool repaired)
 	file = fopen(name, "wb");
 	FUZZ_CHECK(bytes != NULL && file != NULL);
 	memcpy(bytes, data, size);
-	if (repaired && size > QC_FILE_HEADER_SIZE &&
-		qc_record_peek(record, size - QC_FILE_HEADER_SIZE, &whole, NULL) == QC_OK &&
-		whole <= size - QC_FILE_HEADER_SIZE)
+	if (repaired && strstr(name, ".qids") != NULL)
+		id_log_repair(bytes, size);
+	else if (repaired && size > QC_FILE_HEADER_SIZE &&
+			 qc_record_peek(record, size - QC_FILE_HEADER_SIZE, &whole, NULL) == QC_OK &&
+			 whole <= size - QC_FILE_HEADER_SIZE)
 		qc_store_u64(record + 4, qc_digest(record + 12, (size_t) whole - 12));
 	FUZZ_CHECK(fwrite(bytes, 1, size, file) == size);
 	FUZZ_CHECK(fclose(file) == 0);
@@ -84,7 +88,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (size < 1)
 		return 0;
-	(void) snprintf(path, sizeof(path), "%s", names[data[0] & 3]);
+	(void) snprintf(path, sizeof(path), "%s", data[0] & AS_IDS ? "r00000001.qids" : names[data[0] & 3]);
 	if (data[0] & JSON)
 		memcpy(options[0], "--format=json", 14);
 	if (data[0] & HEX)
@@ -110,6 +114,8 @@ add_seeds(void)
 	static uint8_t buf[FUZZ_INPUT_MAX];
 	uint8_t    *bytes = buf + 1;
 	size_t		len = SAMPLE_GOLDEN_SIZE;
+	QcIdIndex	index = {.log = 1, .file = 1};
+	Hand		hand;
 
 	memcpy(bytes, sample_golden, SAMPLE_GOLDEN_SIZE);
 	for (const Sample *s = samples; s->name != NULL; s++)
@@ -137,11 +143,17 @@ add_seeds(void)
 	fuzz_seed(buf, 1 + sample_index(bytes));
 	buf[0] = AS_STASH;
 	fuzz_seed(buf, 1 + sample_stash(bytes));
+	hand_begin(&hand, QC_LAYOUT_FLAT, 1);
+	(void) id_log_append(&hand, 0);
+	FUZZ_CHECK(qc_ids_extend(&index, &hand.files, QC_IDS_CLOSED, NULL) == QC_OK);
+	buf[0] = AS_IDS | REPAIR;
+	fuzz_seed(buf, 1 + id_log_get_index(&hand, bytes, FUZZ_INPUT_MAX - 1));
+	hand_end(&hand);
 }
 
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "dump", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "dump", 30000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

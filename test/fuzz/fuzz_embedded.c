@@ -261,6 +261,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "embedded", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "embedded", 350, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

@@ -135,6 +135,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "entry", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "entry", 2000000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

@@ -54,7 +54,7 @@ set_up(void)
 	SimWorld   *w = sim_world_new(1);
 	Node	   *leader;
 
-	w->config = (SimConfig) {.joint = 40, .several = 40, .rollback = 10};
+	w->config = (SimConfig) {.joint = 40, .several = 40, .rollback = 10, .dedup = 50};
 	cluster = sim_cluster_new(w, false);
 	cluster->unjudged = true;
 	leader = cluster->leader;
@@ -267,6 +267,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "follower", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "follower", 1200, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

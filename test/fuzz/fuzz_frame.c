@@ -67,6 +67,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "frame", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "frame", 300000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

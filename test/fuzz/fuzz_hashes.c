@@ -83,6 +83,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "hashes", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "hashes", 1400000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

@@ -89,6 +89,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "idx", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "idx", 1200000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

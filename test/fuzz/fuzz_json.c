@@ -104,6 +104,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "json", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "json", 850000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

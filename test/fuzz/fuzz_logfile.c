@@ -42,6 +42,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "logfile", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "logfile", 2000000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

@@ -138,6 +138,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "names", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "names", 3000000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

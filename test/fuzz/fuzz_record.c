@@ -141,6 +141,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "record", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "record", 1500000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

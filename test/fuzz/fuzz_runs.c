@@ -105,6 +105,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "runs", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "runs", 11000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

@@ -116,6 +116,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "snapshot", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "snapshot", 150000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

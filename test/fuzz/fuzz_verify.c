@@ -139,6 +139,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "verify", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "verify", 100000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

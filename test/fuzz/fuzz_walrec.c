@@ -186,6 +186,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "walrec", LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "walrec", 1400000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

@@ -11,6 +11,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/dir/whole_file.h"
 #include "core/format/walrec.h"
+#include "sim_dedup.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -328,6 +329,7 @@ recover(SimServer *server)
 	SimWorld   *w = p->world;
 	QcDirChoice choice = {.layout = QC_LAYOUT_FLAT, .shards = w->config.shards};
 	uint32_t	strays;
+	uint32_t	damaged;
 	QcStatus	status = qc_dir_open(&p->io, SIM_SYSTEM, &choice, sim_below(w, UINT64_MAX) | 1,
 									 sim_below(w, UINT64_MAX) | 1, &server->identity, &p->err);
 
@@ -347,7 +349,11 @@ recover(SimServer *server)
 		status = sim_snapshot_start(p);
 	if (status == QC_OK && server->identity.copied)
 		status = qc_dir_adopt(&p->io, sim_below(w, UINT64_MAX) | 1, &server->identity, &p->err);
-	return status == QC_OK ? remove_stash(p) : status;
+	if (status == QC_OK)
+		status = remove_stash(p);
+	if (status == QC_OK && w->config.dedup > 0)
+		status = sim_dedup_start(server->st, &p->cache, server->identity.node_id, &server->recover, &damaged, &p->err);
+	return status;
 }
 
 /* Which queues of the model have which names now. */

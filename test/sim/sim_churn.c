@@ -6,7 +6,7 @@
  * of files, records and reclaim; and it counts the disk by the sizes of all files.	Then
  *
  *	 - at every moment the disk holds no more than what lived some time ago, what was pushed since, two segments for each log and the
- *	   reserve;
+ *	   reserve; and the copies that reclaim is making take no more than a segment;
  *	 - when nobody has pushed for that time the same holds without what was pushed, and every name on the disk is one that belongs
  *	   there: nothing temporary, nothing dead, no log of nobody, no index of a file that is gone.
  *
@@ -45,6 +45,7 @@ typedef struct Sample
 typedef struct Disk
 {
 	uint64_t	bytes;
+	uint64_t	copies;			/* of these */
 	uint32_t	nlogs;
 } Disk;
 
@@ -214,6 +215,7 @@ measure(void *context, const char *path, bool is_directory, uint64_t size)
 	if (strstr(path, ".cut.") != NULL)
 		return;
 	disk->bytes += size;
+	disk->copies += strstr(path, ".qlog.tmp") != NULL ? size : 0;
 	disk->nlogs += is_directory && strncmp(path, "qlog/q", 6) == 0;
 }
 
@@ -221,10 +223,12 @@ static bool
 check_bound(Churn *churn, const Sample *from, uint64_t pushed, const char *when)
 {
 	uint64_t	segment = churn->w->config.segment;
-	Disk		disk = {0, 0};
+	Disk		disk = {0};
 	uint64_t	bound;
 
 	sim_disk_visit(churn->w->disk, measure, &disk);
+	if (disk.copies > segment)
+		return sim_world_fail(churn->w, "%s the copies of reclaim take %llu bytes", when, (unsigned long long) disk.copies);
 	bound = from->live + pushed + (2 * disk.nlogs + 1) * segment;
 	if (disk.bytes * 100 / bound > churn->worst)
 		churn->worst = disk.bytes * 100 / bound;

@@ -17,9 +17,9 @@
 #include <assert.h>
 #include <string.h>
 
-static void
-stage_effect(SimWork *work, QcEffectKind kind, const void *fixed, uint32_t nitems, size_t size,
-			 QcWriter *w)
+void
+sim_stage_effect(SimWork *work, QcEffectKind kind, const void *fixed, uint32_t nitems, size_t size,
+				 QcWriter *w)
 {
 	uint8_t    *bytes = sim_arena_take(&work->p->arena, size);
 
@@ -48,8 +48,8 @@ stage_alter(SimWork *work, uint32_t number)
 
 	/* Who dies, and when, is judged by the limit that the queue was made with. */
 	alter.options = sim_queue_options(work, w->oracle->queues[number].name, sim_chance(w, 50), w->oracle->queues[number].limit);
-	stage_effect(work, QC_EFFECT_QUEUE_ALTER, &alter, ngrants,
-				 qc_effect_size(QC_EFFECT_QUEUE_ALTER, &alter, ngrants), &writer);
+	sim_stage_effect(work, QC_EFFECT_QUEUE_ALTER, &alter, ngrants,
+					 qc_effect_size(QC_EFFECT_QUEUE_ALTER, &alter, ngrants), &writer);
 	for (uint32_t i = 0; i < ngrants; i++)
 	{
 		QcQueueAlterItem item = {.grantee = i, .grantor = alter.owner, .privileges = ngrants};
@@ -85,8 +85,8 @@ stage_catalog(SimWork *work)
 
 		work->dropped = server->queues[name];
 		sim_oracle_drop(w->oracle, work->txn, work->dropped);
-		stage_effect(work, QC_EFFECT_QUEUE_DROP, &drop, 0, qc_effect_size(QC_EFFECT_QUEUE_DROP, &drop, 0),
-					 &writer);
+		sim_stage_effect(work, QC_EFFECT_QUEUE_DROP, &drop, 0, qc_effect_size(QC_EFFECT_QUEUE_DROP, &drop, 0),
+						 &writer);
 		return;
 	}
 	work->ordered = sim_chance(w, 30);
@@ -94,8 +94,8 @@ stage_catalog(SimWork *work)
 	work->created = sim_oracle_queue(w->oracle, name, work->create.queue, work->ordered, work->limit,
 									 work->txn);
 	w->oracle->queues[work->created].concurrent = work->concurrent;
-	stage_effect(work, QC_EFFECT_QUEUE_CREATE, &work->create, 0,
-				 qc_effect_size(QC_EFFECT_QUEUE_CREATE, &work->create, 0), &writer);
+	sim_stage_effect(work, QC_EFFECT_QUEUE_CREATE, &work->create, 0,
+					 qc_effect_size(QC_EFFECT_QUEUE_CREATE, &work->create, 0), &writer);
 }
 
 /* Change a group, or purge. */
@@ -107,8 +107,8 @@ stage_change(SimWork *work)
 
 	if (!sim_change_begin(work->p, work->txn, changing))
 		return;
-	stage_effect(work, changing->kind, &changing->effect, changing->nitems,
-				 qc_effect_size(changing->kind, &changing->effect, changing->nitems), &writer);
+	sim_stage_effect(work, changing->kind, &changing->effect, changing->nitems,
+					 qc_effect_size(changing->kind, &changing->effect, changing->nitems), &writer);
 	for (uint32_t i = 0; i < changing->nitems; i++)
 		qc_effect_put_item(&writer, changing->kind, &changing->item);
 }
@@ -141,10 +141,11 @@ stage_letter_purge(SimWork *work)
 	if (!sim_write(work->p, st->seq) || !sim_read(work->p, &place, &seen) || seen.died)
 		return;
 	message = sim_oracle_find(work->w->oracle, seen.txn, seen.index);
-	if (message == SIM_NONE || work->w->oracle->messages[message].letter_purge != 0)
+	if (message == SIM_NONE || work->w->oracle->messages[message].letter_purge != 0 ||
+		work->w->oracle->messages[message].redriven)
 		return;
 	work->w->oracle->messages[message].letter_purge = work->txn + 1;
-	stage_effect(work, QC_EFFECT_PURGE_DEAD, &purge, 1, qc_effect_size(QC_EFFECT_PURGE_DEAD, &purge, 1), &writer);
+	sim_stage_effect(work, QC_EFFECT_PURGE_DEAD, &purge, 1, qc_effect_size(QC_EFFECT_PURGE_DEAD, &purge, 1), &writer);
 	qc_effect_put_item(&writer, QC_EFFECT_PURGE_DEAD, &item);
 }
 
@@ -241,8 +242,8 @@ stage_acks(SimWork *work, SimHeld *held, bool all)
 	}
 	if (work->nreplies == first)
 		return;
-	stage_effect(work, QC_EFFECT_ACK, &ack, work->nreplies - first,
-				 qc_effect_size(QC_EFFECT_ACK, &ack, work->nreplies - first), &writer);
+	sim_stage_effect(work, QC_EFFECT_ACK, &ack, work->nreplies - first,
+					 qc_effect_size(QC_EFFECT_ACK, &ack, work->nreplies - first), &writer);
 	for (uint32_t i = first; i < work->nreplies; i++)
 	{
 		const SimSpot *damage = &work->replies[i].damage;
@@ -290,7 +291,7 @@ stage_replies(SimWork *work, SimHeld *held)
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE ||
 		work->server->queues[held->name] != held->queue)
 		return;
-	if (sim_chance(work->w, 15))
+	if (sim_chance(work->w, 15 + work->w->config.redrive / 2))
 		stage_rejects(work, held);
 	else
 		stage_acks(work, held, sim_chance(work->w, 60));
@@ -580,9 +581,14 @@ transaction(SimClient *client)
 		stage_change(work);
 	if (sim_chance(w, w->config.delay / 4))
 		sim_cancel(p, (uint32_t) sim_below(w, w->config.names));
+	if (!catalog && !change && sim_chance(w, w->config.redrive))
+		sim_redrive_begin(work);
 	sim_stage_pushes(work);
+	sim_redrive_stage(work);
 	sim_pause(p);
 	finish(work);
+	sim_dedup_end(work);
+	sim_redrive_end(work);
 	sim_change_end(p, &work->changing);
 	sim_unlock_name(work);
 }

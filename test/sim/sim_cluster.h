@@ -20,6 +20,7 @@
 #ifndef SIM_CLUSTER_H
 #define SIM_CLUSTER_H
 
+#include "sim_dedup.h"
 #include "sim_store.h"
 #include "sim_world.h"
 
@@ -33,6 +34,8 @@
 #define CLUSTER_OPEN	3		/* transactions that commit at the same time */
 #define CLUSTER_SEGMENT 65536
 #define CLUSTER_PARTITION(queue) (100 + (queue))
+#define CLUSTER_SIDE(queue) (200 + (queue)) /* for dead letters */
+#define CLUSTER_LETTER	9		/* the index of a transaction's letter among its messages */
 
 /* Kinds of PostgreSQL's own records, beside QcWalKind. */
 #define WAL_COMMIT		1
@@ -67,6 +70,10 @@ typedef struct ClusterTxn
 	uint8_t		pushes[CLUSTER_QUEUES]; /* messages for each queue */
 	uint64_t	acks;			/* the queue of the message that it acknowledges, or 0 */
 	uint64_t	position;		/* of that message */
+	bool		rejects;		/* it does so with a dead letter */
+	uint64_t	redrives;		/* the queue whose letter at that position it redrives, or 0 */
+	uint32_t	dedup;			/* the dedup id of its first message in dedup_queue, or 0 */
+	uint64_t	dedup_queue;
 	uint64_t	removes;		/* the queue in which it deletes that position for all groups, or 0 */
 	uint64_t	defers;			/* the same if it lets the message wait for ever */
 	QcRef		claim;			/* on that position, while it commits */
@@ -85,6 +92,7 @@ typedef struct NodeMemory
 	void	   *blocks[2];		/* that hold these two */
 	QsStore    *store;
 	QcRecover	start;
+	uint64_t	node_id;
 
 	/* redo and the follower */
 	QcStashWriter stash;
@@ -176,6 +184,8 @@ extern void node_copy(Node *to, const Node *from);
 extern void node_boot(Node *node);
 extern void node_end_redo(Node *node);
 extern void node_start(Node *node);
+extern void node_read_init(Node *node, QcReadCache *cache);
+extern bool node_find_twin(Node *node, uint64_t queue, uint32_t id, QcDedupTwin *twin);
 extern bool node_flush(Node *node);
 extern void node_witness_logs(Node *node, uint64_t seq);
 extern void node_checkpoint(Node *node);

@@ -5,15 +5,15 @@
  * A node's WAL says which transactions have committed: a joint one by its commit record, which stands
  * for its rows, and any other by its entry. A primary must show exactly their work in the queues that
  * travel, once and in order. So rows and messages agree, and a failover loses one suffix of both.
+ * The same goes for dead letters, and a dedup id is taken exactly if its message is shown.
  * Queues that do not travel hold only the work of the primary's own timeline.
  */
 #include "sim_cluster.h"
 
-#include <stdlib.h>
-
 #include "core/apply/apply.h"
 #include "core/delivery/digest.h"
 #include "core/delivery/flight.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/read/read.h"
 #include "core/state/index.h"
@@ -102,20 +102,6 @@ check_follower(Node *node)
 	check_digest(node, node->m.replayed);
 }
 
-static void *
-check_alloc(void *context, size_t size)
-{
-	(void) context;
-	return malloc(size);
-}
-
-static void
-check_free(void *context, void *memory)
-{
-	(void) context;
-	free(memory);
-}
-
 /* Read the number of the message at a position from the log. Returns 0 if that fails. */
 static uint64_t
 check_read(Node *node, QcReadCache *cache, QcPartition *partition, uint64_t position)
@@ -178,6 +164,59 @@ check_finished(Node *node, const Expected *expected, QcQueue *queue, QcPartition
 			   queue->id, position);
 }
 
+/* A queue that travels has the letter of each committed rejection once, unless its redrive has committed. */
+static void
+check_letters(Node *node, const Expected *expected, QcQueue *queue, QcReadCache *cache)
+{
+	const Cluster *cluster = node->cluster;
+	QcPartition *side = qc_partition_by_id(node->m.st, CLUSTER_SIDE(queue->id));
+	uint64_t	letters = 0;
+	uint64_t	last = 0;
+
+	for (uint32_t i = 1; i <= cluster->ntxns; i++)
+	{
+		const ClusterTxn *txn = &cluster->txns[i];
+
+		letters += expected->committed[i] && txn->rejects && txn->acks == queue->id;
+		if (!expected->committed[i] || txn->redrives != queue->id)
+			continue;
+		letters--;
+		check_that(node, side != NULL && !qc_letters_has(node->m.st, side, txn->position), "a redriven letter is back at",
+				   queue->id, txn->position);
+	}
+	check_that(node, queue->dead == letters, "its dead letters should be", queue->id, letters);
+	for (uint64_t at = 0; side != NULL && at < side->next && node_alive(node); at++)
+	{
+		uint64_t	number;
+
+		if (!qc_letters_has(node->m.st, side, at))
+			continue;
+		number = check_read(node, cache, side, at);
+		check_that(node, number > last && number % 10 == CLUSTER_LETTER && expected->committed[number / 10] &&
+				   cluster->txns[number / 10].acks == queue->id, "it must not show the letter", queue->id, number);
+		last = number;
+		letters--;
+	}
+	check_that(node, letters == 0, "letters are missing:", queue->id, letters);
+}
+
+/* Look up each dedup id that any timeline has given to the queue. holds[i] says that the first message of transaction i is there. */
+static void
+check_dedups(Node *node, uint64_t queue, const bool *holds)
+{
+	const Cluster *cluster = node->cluster;
+
+	for (uint32_t i = 1; i <= cluster->ntxns; i++)
+	{
+		QcDedupTwin twin;
+
+		if (cluster->txns[i].dedup_queue != queue || !node_find_twin(node, queue, cluster->txns[i].dedup, &twin))
+			continue;
+		check_that(node, holds[i] == (twin.verdict != QC_DEDUP_VOID && sim_dedup_number(&twin) == i) && twin.verdict != QC_DEDUP_UNSETTLED,
+				   holds[i] ? "it has forgotten the dedup id of transaction" : "it must not know the dedup id of transaction", queue, i);
+	}
+}
+
 /* Read a queue, and compare its messages with the transactions. */
 static void
 check_queue(Node *node, const Expected *expected, QcQueue *queue)
@@ -186,10 +225,11 @@ check_queue(Node *node, const Expected *expected, QcQueue *queue)
 	QcPartition *partition = qc_partition_by_id(st, CLUSTER_PARTITION(queue->id));
 	uint32_t	since = expected->local_since[queue->id];
 	uint8_t		seen[CLUSTER_TXNS] = {0};
+	bool		holds[CLUSTER_TXNS] = {0};
 	uint64_t	last = 0;
 	QcReadCache cache;
 
-	qc_read_init(&cache, &node->files, check_alloc, check_free, NULL);
+	node_read_init(node, &cache);
 	for (uint64_t at = qc_partition_start(st, partition); at < partition->stable; at++)
 	{
 		bool		removed = check_is_removed(node->cluster, expected, queue->id, at);
@@ -202,11 +242,15 @@ check_queue(Node *node, const Expected *expected, QcQueue *queue)
 		number = check_read(node, &cache, partition, at);
 		check_that(node, number > last, "a message is out of order or repeated:", queue->id, number);
 		seen[number / 10]++;
+		holds[number / 10] |= number % 10 == 0 && !removed;
 		last = number;
 		if (since == 0 && !removed)
 			check_finished(node, expected, queue, partition, at);
 	}
+	if (since == 0)
+		check_letters(node, expected, queue, &cache);
 	qc_read_end(&cache);
+	check_dedups(node, queue->id, holds);
 	for (uint32_t i = 1; i <= node->cluster->ntxns; i++)
 	{
 		const ClusterTxn *txn = &node->cluster->txns[i];

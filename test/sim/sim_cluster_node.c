@@ -237,6 +237,55 @@ node_end_diversion(Node *node)
 	(void) node_ok(node, status, "replace its store");
 }
 
+/* ---- dedup ids ---- */
+
+static void *
+node_alloc(void *context, size_t size)
+{
+	(void) context;
+	return malloc(size);
+}
+
+static void
+node_free(void *context, void *memory)
+{
+	(void) context;
+	free(memory);
+}
+
+/* Begin to read the node's logs. */
+void
+node_read_init(Node *node, QcReadCache *cache)
+{
+	qc_read_init(cache, &node->files, node_alloc, node_free, NULL);
+}
+
+/* Find the dedup ids again, at a start. */
+static QcStatus
+node_start_dedups(Node *node)
+{
+	QcReadCache cache;
+	uint32_t	damaged;
+	QcStatus	status;
+
+	node_read_init(node, &cache);
+	status = sim_dedup_start(node->m.st, &cache, node->m.node_id, &node->m.start, &damaged, &node->err);
+	qc_read_end(&cache);
+	return status == QC_OK && damaged > 0 ? QC_DAMAGED : status;
+}
+
+/* Look up a dedup id of a queue. Returns false if the node has died. */
+bool
+node_find_twin(Node *node, uint64_t queue, uint32_t id, QcDedupTwin *twin)
+{
+	QcDedupFiles files = {.st = node->m.st, .io = node->files.io};
+	QcStatus	status = qc_dedup_find(&files, sim_dedup_key(files.st, CLUSTER_PARTITION(queue), id), 0, node->cluster->w->now,
+									   QC_HOUR, twin, &node->err);
+
+	qc_dedup_close(&files);
+	return node_ok(node, status, "look up a dedup id");
+}
+
 /* ---- qlog's start ---- */
 
 static QcStatus
@@ -262,7 +311,7 @@ node_find_position(Node *node)
 static QcStatus
 node_recover(Node *node, const QcIdentity *identity)
 {
-	QcStateConfig config = {.state_bytes = 2u << 20, .index_bytes = 128u << 10, .dedup_bytes = 64u << 10, .max_leased = 100};
+	QcStateConfig config = {.state_bytes = 2u << 20, .index_bytes = 128u << 10, .dedup_bytes = 16u << 10, .max_leased = 100};
 	NodeMemory *m = &node->m;
 	QcStatus	status;
 
@@ -308,8 +357,10 @@ node_complete(Node *node)
 	status = qc_following_remove(node->files.io, &node->err);
 	if (status == QC_OK && (!node->in_backup || QC_MUTATED(QC_MUTANT_STASH_GONE_IN_BACKUP)))
 		status = qc_stash_remove(node->files.io, 0, UINT64_MAX, false, &node->err);
-	if (!node_ok(node, status, "remove the stash"))
+	if (!node_ok(node, status, "remove the stash") ||
+		(!node->m.st->dedups.followed && !node_ok(node, node_start_dedups(node), "find its dedup ids")))
 		return;
+	node->m.st->dedups.followed = false;
 	node->m.carried_seq = node->m.st->replicated_seq;
 	node->m.open = true;
 	node_trace(node, "is open");
@@ -346,10 +397,14 @@ node_start(Node *node)
 	node_trace(node, "has started");
 	node->diverged = node->from_backup = false;
 	w->totals.recoveries++;
-	if (node->m.start.follower != NULL)
-		qc_follow_begin(&node->m.start);
-	else
+	node->m.node_id = identity.node_id;
+	if (node->m.start.follower == NULL)
+	{
 		node_complete(node);
+		return;
+	}
+	qc_follow_begin(&node->m.start);
+	(void) node_ok(node, node_start_dedups(node), "find its dedup ids");
 }
 
 /* ---- running ---- */

@@ -8,10 +8,13 @@
 #include "sim_cluster.h"
 
 #include <assert.h>
+#include <stdio.h>
 
 #include "core/apply/apply.h"
+#include "core/dedup/runs.h"
 #include "core/delivery/finish.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/letters.h"
 #include "core/delivery/pop.h"
 #include "core/state/claim.h"
 #include "core/state/travel.h"
@@ -21,6 +24,18 @@
 #define EFFECTS_BYTES 1024
 
 /* ---- entries ---- */
+
+/* Take a step of the work on the runs of dedup ids. */
+static QcStatus
+work_runs(Node *node, QcStatus (*step) (QcDedupFiles *, int64_t, QcError *))
+{
+	QcDedupFiles files = {.st = node->m.st, .io = node->files.io};
+	QcStatus	status = step(&files, node->cluster->w->now, &node->err);
+
+	qc_dedup_close(&files);
+	node->cluster->w->totals.run_steps += status == QC_OK;
+	return status == QC_END ? QC_OK : status;
+}
 
 /* Take a plan's credit, and make room as often as needed. */
 static bool
@@ -33,6 +48,7 @@ work_credit(Node *node, QcPlan *p)
 	while ((status = qc_plan_credit(node->m.st, node->m.ring, p, CLUSTER_SEGMENT, &lack, &extend, &node->err)) == QC_BUSY)
 	{
 		status = lack == QC_LACK_LOG ? qc_log_extend_io(&node->files, &extend, &node->err) :
+			lack == QC_LACK_DEDUP ? work_runs(node, qc_runs_make_room) :
 			qc_ring_write(node->m.st, node->m.ring, &node->files, &node->err);
 		if (status != QC_OK)
 			break;
@@ -238,6 +254,51 @@ work_stage_push(Node *node, ClusterTxn *txn, uint64_t queue)
 	w->totals.messages += count;
 }
 
+/* Stage one message with this number, and with the fields that the caller has set. */
+static QcOp *
+work_stage_one(Node *node, uint64_t queue, uint32_t number, QcMessage message)
+{
+	char		text[16];
+	uint8_t    *hash = stage_alloc(NULL, QC_HASH_SIZE);
+	QcWriter	w;
+
+	message.data = (const uint8_t *) text;
+	message.data_len = (uint32_t) snprintf(text, sizeof(text), "%u.", number);
+	qc_writer_init(&w, stage_alloc(NULL, (size_t) qc_frame_size(&message)), (size_t) qc_frame_size(&message));
+	qc_frame_put(&w, &message);
+	qc_frame_hash(&message, hash);
+	staged[nstaged] = (QcOp)
+	{
+		.kind = QC_OP_PUSH, .partition = CLUSTER_PARTITION(queue), .log = qc_log_of_queue(node->m.st->shards, queue),
+		.count = 1, .frames = w.buf, .frames_len = w.len, .hashes = hash, .dedup = message.dedup_len > 0
+	};
+	return &staged[nstaged++];
+}
+
+/* Stage a transaction's first push with a dedup id, unless that has a twin. Some ids were used before, on any timeline. */
+static void
+work_stage_dedup(Node *node, ClusterTxn *txn)
+{
+	Cluster    *cluster = node->cluster;
+	const ClusterTxn *earlier = &cluster->txns[1 + sim_below(cluster->w, cluster->ntxns)];
+	bool		again = earlier->dedup != 0 && sim_chance(cluster->w, 50);
+	const QcQueue *queue = again ? qc_queue_by_id(node->m.st, earlier->dedup_queue) : work_any_queue(node);
+	uint32_t	id = again ? earlier->dedup : cluster->ntxns;
+	QcMessage	message = {0};
+	QcDedupTwin twin;
+
+	if (queue == NULL || queue->state != QC_QUEUE_LIVE || !node_find_twin(node, queue->id, id, &twin))
+		return;
+	cluster->w->totals.twins += twin.verdict != QC_DEDUP_VOID;
+	if (twin.verdict != QC_DEDUP_VOID)
+		return;
+	txn->dedup = id;
+	txn->dedup_queue = queue->id;
+	txn->pushes[queue->id] = 1;
+	sim_dedup_put(&message, &txn->dedup, cluster->w->now, cluster->ntxns);
+	(void) work_stage_one(node, queue->id, 10 * cluster->ntxns, message);
+}
+
 /* Choose a lease that can be answered, or NULL. */
 static QcLease *
 work_any_lease(Node *node)
@@ -251,21 +312,36 @@ work_any_lease(Node *node)
 	return NULL;
 }
 
-/* Stage the acknowledgement of a lease's first message, after making its push durable (C14). */
+/* Stage the acknowledgement or rejection of a lease's first message, after making its push durable (C14). */
 static void
 work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 {
 	const QcQueue *queue = QC_AT(node->m.st, QcQueue, lease->queue);
 	QcAck		ack = {.lease = lease->id, .group = QC_DEFAULT_GROUP};
 	QcAckItem	item = {.partition = CLUSTER_PARTITION(queue->id), .count = 1};
+	const QcFlight *flight = QC_AT(node->m.st, QcFlight, lease->flights.head);
+	QcMessage	letter = {.flags = QC_FRAME_DEAD | QC_FRAME_ROUTE, .origin = flight->position, .deliveries = flight->attempt,
+		.cause = QC_DEAD_REJECTED};
+	QcOp	   *op;
 
 	if (txn->xid == 0)
 		wal_flush(node, node->m.visible_lsn);
 	if (!qc_queue_travels(node->m.st, queue))
 		(void) node_flush(node);
 	txn->acks = queue->id;
-	txn->position = item.first = QC_AT(node->m.st, QcFlight, lease->flights.head)->position;
-	stage_effect(QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
+	txn->position = item.first = flight->position;
+	txn->rejects = queue->state == QC_QUEUE_LIVE && qc_partition_by_id(node->m.st, CLUSTER_SIDE(queue->id)) != NULL &&
+		sim_chance(node->cluster->w, 60);
+	if (!txn->rejects)
+	{
+		stage_effect(QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
+		return;
+	}
+	op = work_stage_one(node, queue->id, 10 * node->cluster->ntxns + CLUSTER_LETTER, letter);
+	op->kind = QC_OP_DEAD;
+	op->partition = CLUSTER_SIDE(queue->id);
+	op->dead = (QcDead) {.lease = lease->id, .group = QC_DEFAULT_GROUP, .partition = item.partition, .position = item.first,
+		.attempt = letter.deliveries, .cause = QC_DEAD_REJECTED | QC_DEAD_IN_FRAME};
 }
 
 /* Log a transaction that pushes, acknowledges or both. It may stay undecided for a while. */
@@ -283,6 +359,8 @@ work_transaction(Node *node)
 	if (lease != NULL && !qc_claimed(node->m.st, CLUSTER_PARTITION(QC_AT(node->m.st, QcQueue, lease->queue)->id),
 									 QC_AT(node->m.st, QcFlight, lease->flights.head)->position))
 		work_stage_ack(node, txn, lease);
+	if (sim_chance(w, w->config.dedup))
+		work_stage_dedup(node, txn);
 	while (nstaged == 0 || (nstaged < 3 && sim_chance(w, w->config.several)))
 		work_stage_push(node, txn, work_any_queue(node)->id);
 	if (work_log(node, txn))
@@ -337,6 +415,48 @@ work_delete(Node *node)
 		stage_needs((uint32_t) (item.first + 1 - fetch), 0);
 	}
 	stage_effect(QC_EFFECT_FINISH, &finish, &item, sizeof(item), 1);
+	if (work_log(node, txn))
+		node->m.committing[slot] = node->cluster->ntxns;
+}
+
+/* Log a transaction that redrives a letter, and may stay undecided. A queue gets its dead side queue first. */
+static void
+work_redrive(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	QcState    *st = node->m.st;
+	uint64_t	slot = sim_below(w, CLUSTER_OPEN);
+	const QcQueue *queue;
+	const QcPartition *side;
+	QcRedriveItem item = {.count = 1};
+	uint64_t	end;
+	ClusterTxn *txn;
+
+	work_finish_slot(node, slot);
+	queue = work_any_queue(node);
+	if (!node_alive(node) || !qc_queue_travels(st, queue))
+		return;
+	side = qc_partition_by_id(st, CLUSTER_SIDE(queue->id));
+	if (side == NULL)
+	{
+		QcPartitionCreate create = {CLUSTER_SIDE(queue->id), queue->id, QC_SIDE_DEAD, QC_DEFAULT_GROUP, {(const uint8_t *) "*", 1}};
+
+		(void) work_log_effect(node, QC_EFFECT_PARTITION_CREATE, &create);
+	}
+	if (side == NULL || !qc_letters_next(st, side, sim_below(w, side->next + 1), &item.first, &end))
+		return;
+	for (uint32_t i = 0; i < CLUSTER_OPEN; i++)
+		if (node->cluster->txns[node->m.committing[i]].redrives == queue->id)
+			return;
+	txn = work_begin(node, sim_chance(w, w->config.joint));
+	if (txn->xid == 0)
+		wal_flush(node, node->m.visible_lsn);
+	txn->redrives = queue->id;
+	txn->position = item.first;
+	txn->pushes[queue->id] = 1;
+	work_stage_one(node, queue->id, 10 * node->cluster->ntxns, (QcMessage) {0})->moved = true;
+	stage_effect(QC_EFFECT_REDRIVE, &(QcRedrive) {side->id}, &item, sizeof(item), 1);
+	w->totals.redrives++;
 	if (work_log(node, txn))
 		node->m.committing[slot] = node->cluster->ntxns;
 }
@@ -607,6 +727,8 @@ work_step(Node *node)
 	w->monotonic += 1000;
 	if (sim_chance(w, w->config.catalog))
 		work_define(node);
+	else if (sim_chance(w, w->config.redrive / 4))
+		work_redrive(node);
 	else if (lot < 6)
 		work_delete(node);
 	else if (lot < 42)
@@ -629,5 +751,7 @@ work_step(Node *node)
 		(void) node_flush(node);
 	else
 		wal_flush(node, node->end);
+	if (node_alive(node) && sim_chance(w, w->config.dedup / 3))
+		(void) node_ok(node, work_runs(node, qc_runs_work), "maintain its dedup ids");
 	check_digest(node, node->end);
 }

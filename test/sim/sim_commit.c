@@ -54,12 +54,14 @@ sim_extend(SimProc *p, const QcExtend *extend)
 }
 
 static QcStatus
-make_room(SimProc *p, QcLack lack, const QcExtend *extend)
+make_room(SimProc *p, const QcPlan *plan, QcLack lack, const QcExtend *extend)
 {
 	SimServer  *server = p->server;
 
 	if (lack == QC_LACK_LOG)
 		return sim_extend(p, extend);
+	if (lack == QC_LACK_DEDUP)
+		return sim_dedup_make_room(p, plan->ndedups);
 	return sim_write(p, server->st->seq) ? QC_OK : p->err.code;
 }
 
@@ -75,7 +77,7 @@ sim_credit(SimProc *p, QcPlan *plan)
 
 		if (status != QC_BUSY)
 			return status;
-		status = make_room(p, lack, &extend);
+		status = make_room(p, plan, lack, &extend);
 		if (status != QC_OK)
 			return status;
 	}
@@ -298,7 +300,7 @@ sim_submit(SimProc *p, QcSmallPlan *small, SimChoose choose_effects, SimDone don
 									  &reserved);
 
 		if (status == QC_BUSY)
-			status = make_room(p, lack, &extend);
+			status = make_room(p, &small->plan, lack, &extend);
 		else
 			return status == QC_OK && reserved;
 		if (status != QC_OK)

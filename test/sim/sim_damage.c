@@ -433,6 +433,7 @@ copy_running(SimWorld *w)
 	bool		good = server != NULL;
 
 	copy->config = w->config;
+	w->config.redrive = 0;		/* the oracle relies on its letter, which the copy may miss */
 	if (good)
 	{
 		sim_start(server);

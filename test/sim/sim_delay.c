@@ -9,6 +9,7 @@
 #include "core/delivery/delay.h"
 #include "core/delivery/side_queue.h"
 #include "core/format/frame.h"
+#include "sim_dedup.h"
 #include "sim_payload.h"
 
 #include <string.h>
@@ -39,17 +40,21 @@ put_copy(SimProc *p, const QcDelayed *delayed, uint64_t log, const SimSeen *seen
 	uint8_t    *bytes = sim_arena_take(&p->arena, size + 128);
 	uint8_t    *hash = sim_arena_take(&p->arena, QC_HASH_SIZE);
 	QcMessage	message = {.flags = QC_FRAME_BINARY, .data = data, .data_len = size};
+	uint32_t	number = sim_oracle_find(p->world->oracle, seen->txn, seen->index);
+	const SimMessage *m = &p->world->oracle->messages[number];
 	QcWriter	frame;
 
 	sim_payload_put(data, size, seen->txn, seen->index, false);
 	memcpy(message.id, data, QC_ID_SIZE);
+	if (m->dedup != 0)
+		sim_dedup_put(&message, &m->dedup, m->pushed_at, number);
 	qc_writer_init(&frame, bytes, size + 128);
 	qc_frame_put(&frame, &message);
 	qc_frame_hash(&message, hash);
 	*op = (QcOp)
 	{
 		.kind = QC_OP_PUSH, .moved = true, .partition = delayed->target, .log = log, .count = 1,
-		.frames = bytes, .frames_len = frame.len, .hashes = hash
+		.frames = bytes, .frames_len = frame.len, .hashes = hash, .dedup = m->dedup != 0
 	};
 }
 

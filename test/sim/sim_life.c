@@ -123,6 +123,8 @@ sim_start(SimServer *server)
 	(void) sim_server_spawn(server, sim_upkeep_main);
 	(void) sim_server_spawn(server, sim_pg_main);
 	(void) sim_server_spawn(server, sim_reclaim_main);
+	if (server->world->config.dedup > 0)
+		(void) sim_server_spawn(server, sim_dedup_main);
 	for (uint32_t i = 0; i < server->world->config.guards; i++)
 		(void) sim_server_spawn(server, sim_guard_main);
 }
@@ -163,11 +165,12 @@ sim_stop(SimServer *server)
 	return !sim_world_failed(w);
 }
 
-/* Start again at once, over and over: nothing is left to do, nothing is written. */
+/* Start again at once, over and over: nothing is left to do, nothing is written but the dedup ids that overflow their ring. */
 static bool
 boot_again(SimWorld *w)
 {
 	uint64_t	digest = 0;
+	bool		spilled = false;
 
 	for (int i = 0; i < 3; i++)
 	{
@@ -179,7 +182,8 @@ boot_again(SimWorld *w)
 			(void) sim_world_fail(w, "recovery right after recovery changes something");
 
 		/* the second one sweeps what the first has put away */
-		if (i > 1 && sim_disk_digest(w->disk) != digest)
+		spilled |= server->st->dedups.tail > 1;
+		if (i > 1 && !spilled && sim_disk_digest(w->disk) != digest)
 			(void) sim_world_fail(w, "recovery right after recovery writes something");
 		sim_end(server, i == 1 ? SIM_CRASH_KEEP : sim_any_crash(w));
 		digest = sim_disk_digest(w->disk);
@@ -197,6 +201,26 @@ drain(SimWorld *w)
 	if (server != NULL)
 		sim_end(server, sim_any_crash(w));
 	return good;
+}
+
+/* Damage a file of dedup ids.  No answer may be wrong, and once the damage is reported a restart mends it. */
+static bool
+spoil(SimWorld *w)
+{
+	bool		reported = true;
+
+	sim_dedup_spoil(w);
+	while (reported)
+	{
+		SimServer  *server = sim_boot(w, 0);
+
+		if (server == NULL)
+			return false;
+		reported = server->spoil_reported;
+		w->spoiled &= !reported;
+		sim_end(server, SIM_CRASH_KEEP);
+	}
+	return true;
 }
 
 /* One round of work, and its end. */
@@ -232,6 +256,8 @@ sim_life(SimWorld *w, uint32_t rounds)
 		if (sim_chance(w, w->config.lost))
 			sim_lose_store(w);
 		if (sim_chance(w, 10) && !boot_again(w))
+			break;
+		if (sim_chance(w, w->config.spoil) && !spoil(w))
 			break;
 		if (sim_chance(w, 5) && !drain(w))
 			break;

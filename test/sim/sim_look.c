@@ -292,6 +292,7 @@ look_at_queue(Look *look, QcQueue *queue)
 		if (group->state != QC_GROUP_LIVE)
 			return sim_world_fail(look->server->world, "a group is in state %u after recovery", group->state);
 		shown->groups[group_number(st, group)] = group->id;
+		shown->sides[group_number(st, group)] = group->dead_partition;
 	}
 	look->nqueues++;
 	if (shown->damaged && !look->server->world->allow_damage)
@@ -346,7 +347,7 @@ sim_look(SimServer *server)
 		if (queue->state != QC_QUEUE_DEAD)
 			good = look_at_queue(&look, queue);
 	}
-	good = good && judge(&look);
+	good = good && judge(&look) && sim_dedup_look(server);
 	w->totals.recoveries++;
 	free(look.seen);
 	free(look.areas);

@@ -1,19 +1,21 @@
 /*
  * sim_main.c
- *		The simulation: as many seeds of each scenario as the time allows, one test for each scenario.
+ *		The simulation: a fixed number of seeds of each scenario, one test for each scenario.
  *
- *	 sim_main [--seconds N] [--first SEED] [--scenario NAME]
+ *	 sim_main [--percent N | --seconds N] [--first SEED] [--scenario NAME]
  *	 sim_main --scenario NAME --seed SEED [--step STEP]		the same seed again, telling every step on stderr
  *	 sim_main --list
  *
- * Without --seconds the time is SIM_SECONDS of the environment, or 25.  Seeds are numbers from --first (1) on, so what is
- * run differs from machine to machine in its length only.	A failure tells the command that runs it again, even when it
+ * --percent scales the numbers of seeds, and --seconds gives each scenario an equal part of that time instead.	Either way it gets
+ * one seed at least.  Seeds are numbers from --first (1) on.  The defaults come from SIM_PERCENT, SIM_SECONDS and SIM_SEED, which
+ * may be "draw".  A failure tells the command that runs it again, even when it
  * ends the program.
  */
 #define _POSIX_C_SOURCE 200809L
 
 #include "sim_scenario.h"
 
+#include "sim_random.h"
 #include "unit.h"
 
 #include <signal.h>
@@ -27,11 +29,17 @@
 #include <sanitizer/common_interface_defs.h>
 #endif
 
-#define DEFAULT_SECONDS 25
+/* Sanitizers make everything slow. */
+#ifdef SIM_SANITIZED
+#define DEFAULT_PERCENT 25
+#else
+#define DEFAULT_PERCENT 100
+#endif
 
 typedef struct Arguments
 {
-	double		seconds;
+	uint64_t	percent;
+	uint64_t	seconds;		/* 0 = a fixed number of seeds */
 	uint64_t	first;
 	uint64_t	seed;
 	bool		once;			/* this seed only */
@@ -44,7 +52,8 @@ typedef struct Share
 {
 	const SimScenario *scenario;
 	uint64_t	first;
-	double		until;
+	uint64_t	seeds;			/* at least */
+	double		until;			/* more are run until then */
 } Share;
 
 /* ---- exhausted ---- */
@@ -113,7 +122,7 @@ now(void)
 	return (double) ts.tv_sec + (double) ts.tv_nsec * 1e-9;
 }
 
-/* A test: seeds until the time is over, one at least. */
+/* A test: the seeds of one scenario. */
 static void
 run_share(const void *argument)
 {
@@ -123,7 +132,7 @@ run_share(const void *argument)
 	SimFailure	failure = {0};
 	bool		good = true;
 
-	for (uint64_t seed = share->first; good && (seed == share->first || now() < share->until); seed++)
+	for (uint64_t seed = share->first; good && (seed - share->first < share->seeds || now() < share->until); seed++)
 	{
 		write_epitaph(share->scenario, seed, 0);
 		good = sim_scenario_run(share->scenario, seed, &options, &totals, &failure);
@@ -145,6 +154,8 @@ run_share(const void *argument)
 	printf("# reclaim: %llu files deleted, %llu rewritten; %llu starts with a snapshot\n",
 		   (unsigned long long) totals.deleted, (unsigned long long) totals.rewritten,
 		   (unsigned long long) totals.snapshots);
+	printf("# %llu twins of dedup ids found, %llu steps on their runs; %llu letters redriven\n",
+		   (unsigned long long) totals.twins, (unsigned long long) totals.run_steps, (unsigned long long) totals.redrives);
 	if (totals.refused + totals.panics + totals.bad_starts > 0)
 		printf("# the disk failed: %llu transactions refused, %llu servers died, %llu did not start\n",
 			   (unsigned long long) totals.refused, (unsigned long long) totals.panics,
@@ -154,20 +165,21 @@ run_share(const void *argument)
 static void
 run_all(const Arguments *args)
 {
-	double		end = now() + args->seconds;
-	uint32_t	shares = 0;		/* of those that are left */
+	uint32_t	scenarios = 0;
 
 	for (const SimScenario *s = sim_scenarios; s->name != NULL; s++)
-		shares += args->only == NULL || args->only == s ? s->share : 0;
+		scenarios += args->only == NULL || args->only == s;
 	for (const SimScenario *s = sim_scenarios; s->name != NULL; s++)
 	{
-		Share		share = {.scenario = s, .first = args->first};
+		Share		share = {.scenario = s, .first = args->first, .seeds = 1};
 		char		name[200];
 
 		if (args->only != NULL && args->only != s)
 			continue;
-		share.until = now() + (end - now()) * s->share / shares;
-		shares -= s->share;
+		if (args->seconds > 0)
+			share.until = now() + (double) args->seconds / scenarios;
+		else if (s->seeds * args->percent >= 100)
+			share.seeds = s->seeds * args->percent / 100;
 		(void) snprintf(name, sizeof(name), "%s: %s", s->name, s->title);
 		unit_run_with(name, run_share, &share);
 	}
@@ -197,7 +209,7 @@ run_again(const Arguments *args)
 static int
 usage(void)
 {
-	fputs("usage: sim_main [--seconds N] [--first SEED] [--scenario NAME]\n"
+	fputs("usage: sim_main [--percent N | --seconds N] [--first SEED] [--scenario NAME]\n"
 		  "       sim_main --scenario NAME --seed SEED [--step STEP]\n"
 		  "       sim_main --list\n", stderr);
 	return 2;
@@ -233,7 +245,9 @@ read_option(Arguments *args, const char *option, const char *value)
 	if (!read_number(value, &number))
 		return false;
 	if (strcmp(option, "--seconds") == 0)
-		args->seconds = (double) number;
+		args->seconds = number;
+	else if (strcmp(option, "--percent") == 0)
+		args->percent = number;
 	else if (strcmp(option, "--first") == 0)
 		args->first = number;
 	else if (strcmp(option, "--step") == 0)
@@ -248,15 +262,29 @@ read_option(Arguments *args, const char *option, const char *value)
 	return true;
 }
 
+/* Take the default of an option from the environment. */
+static bool
+read_variable(Arguments *args, const char *option, const char *name)
+{
+	const char *value = getenv(name);
+
+	if (value == NULL || strcmp(value, "draw") != 0 || strcmp(option, "--first") != 0)
+		return value == NULL || read_option(args, option, value);
+	args->first = sim_mix((uint64_t) time(NULL)) >> 24;
+	return true;
+}
+
 int
 main(int argc, char **argv)
 {
-	const char *seconds = getenv("SIM_SECONDS");
-	Arguments	args = {.seconds = seconds == NULL ? DEFAULT_SECONDS : atof(seconds), .first = 1};
+	Arguments	args = {.percent = DEFAULT_PERCENT, .first = 1};
 	int			result;
 
 	if (argc == 2 && strcmp(argv[1], "--list") == 0)
 		return list();
+	if (!read_variable(&args, "--percent", "SIM_PERCENT") || !read_variable(&args, "--seconds", "SIM_SECONDS") ||
+		!read_variable(&args, "--first", "SIM_SEED"))
+		return usage();
 	for (int i = 1; i < argc; i += 2)
 	{
 		if (!read_option(&args, argv[i], i + 1 < argc ? argv[i + 1] : NULL))

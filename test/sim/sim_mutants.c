@@ -67,6 +67,9 @@ static const Mutant mutants[] = {
 	{"folding does not raise the minimum recovery point", QC_MUTANT_FOLD_AHEAD, {"cluster-async"}},
 	{"a delete that was rolled back takes effect", QC_MUTANT_FINISH_ROLLED_BACK, {"cluster-async"}},
 	{"the stash is synced only at barriers", QC_MUTANT_STASH_SYNC_AT_BARRIER, {"cluster-async"}},
+	{"a redrive that was rolled back takes its letters", QC_MUTANT_REDRIVE_ROLLED_BACK, {"life-redrive"}},
+	{"... on some server of a cluster", QC_MUTANT_REDRIVE_ROLLED_BACK, {"cluster-async"}},
+	{"records go while their dedup ids count", QC_MUTANT_DEDUP_RECORD_GOES, {"damage-dedup"}},
 };
 
 /* Run a seed with this fault. */

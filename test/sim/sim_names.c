@@ -324,11 +324,14 @@ sim_list(void *context, const char *path, QcNameVisitor visit, void *visit_conte
 	start = names.count > 0 ? (size_t) (sim_mix(disk->steps + names.count) % names.count) : 0;
 	for (size_t i = 0; i < names.count; i++)
 	{
-		const SimEntry *entry = &names.entries[(start + i) % names.count];
+		size_t		at = (start + i) % names.count;
+		const SimEntry *entry = &names.entries[at];
+		const SimNames *now = &disk->inodes[number]->names;
+		bool		in_place = at < now->count && strcmp(now->entries[at].name, entry->name) == 0;
 		const SimInode *inode = disk->inodes[entry->inode];
 
 		/* one that the visitor removed just now may be freed already */
-		if (inode == NULL || sim_names_find(&disk->inodes[number]->names, entry->name) == NULL)
+		if (inode == NULL || (!in_place && sim_names_find(now, entry->name) == NULL))
 			continue;
 		disk->shown++;
 		if (!visit(visit_context, entry->name, inode->is_directory))

@@ -48,6 +48,8 @@ sim_oracle_copy(const SimOracle *from)
 	o->cap_alters = from->nalters;
 	o->changes = copy_array(from->changes, from->nchanges, sizeof(SimChange));
 	o->cap_changes = from->nchanges;
+	o->redrives = copy_array(from->redrives, from->nredrives, sizeof(SimRedrive));
+	o->named = copy_array(from->named, from->nnamed, sizeof(uint32_t));
 	return o;
 }
 
@@ -60,6 +62,8 @@ sim_oracle_free(SimOracle *o)
 	free(o->queues);
 	free(o->alters);
 	free(o->changes);
+	free(o->redrives);
+	free(o->named);
 	free(o);
 }
 
@@ -195,6 +199,22 @@ sim_oracle_answer(SimOracle *o, uint32_t txn, uint32_t message, uint32_t group, 
 	};
 }
 
+void
+sim_oracle_redrive(SimOracle *o, const SimRedrive *redrive)
+{
+	uint32_t	i = 0;
+
+	sim_trace(o, "txn %u redrives the letter of message %u.%u at %llu", redrive->txn, redrive->letter.txn,
+			  redrive->letter.index, (unsigned long long) redrive->letter.position);
+	while (i < o->nredrives && (o->redrives[i].side != redrive->side || o->redrives[i].letter.position != redrive->letter.position))
+		i++;
+	if (i == o->nredrives)
+		o->redrives = sim_realloc(o->redrives, ++o->nredrives * sizeof(SimRedrive));
+	else if (o->txns[o->redrives[i].txn].fate != SIM_ABORTED && o->txns[o->redrives[i].txn].fate != SIM_OUT)
+		(void) sim_oracle_complain(o, "a letter is redriven again after transaction %u", o->redrives[i].txn);
+	o->redrives[i] = *redrive;
+}
+
 uint32_t
 sim_oracle_change(SimOracle *o, const SimChange *change)
 {
@@ -262,6 +282,7 @@ sim_oracle_aborted(SimOracle *o, uint32_t txn)
 	assert(o->txns[txn].fate == SIM_OPEN);
 	sim_trace(o, "txn %u is rolled back", txn);
 	o->txns[txn].fate = SIM_ABORTED;
+	o->txns[txn].undone = o->clock;
 	hold_answers(o, txn, false);
 }
 
@@ -637,7 +658,8 @@ sim_oracle_cancels(SimOracle *o, uint32_t message, bool told)
 		(void) sim_oracle_complain(o, "message %u of transaction %u is cancelled, which was delivered",
 								   message - o->txns[m->txn].first_message, m->txn);
 	m->cancelling = true;
-	m->cancelled |= told;
+	if (told && m->cancelled == 0)
+		m->cancelled = o->clock;
 }
 
 uint32_t

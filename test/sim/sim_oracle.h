@@ -22,7 +22,9 @@
  *	   then stands where that says: what was certainly pushed before is passed over or not as the rule has it, what was
  *	   pushed afterwards is delivered, and what was acknowledged before a seek does not count behind it;
  *	 - what was committed before a purge began is gone, unless a consumer holds it, or it stands behind something that was
- *	   not decided then; what was pushed after it is not.
+ *	   not decided then; what was pushed after it is not;
+ *	 - a redriven letter is gone exactly if the transaction is there that pushes its copy;
+ *	 - a dedup id is answered with the message that holds it, and with no other (sim_oracle_ids.c).
  *
  * After a crash the fate of a transaction whose commit nobody was told is what is seen of it, once and for all.
  */
@@ -62,6 +64,7 @@ typedef struct SimTxn
 	uint64_t	began;			/* when its commit began; 0 = not yet */
 	uint64_t	told;			/* when its commit was told */
 	uint64_t	known;			/* ... or was seen after a crash; 0 = never */
+	uint64_t	undone;			/* when its rollback was told */
 	uint32_t	first_message;
 	uint32_t	nmessages;
 	uint32_t	creates;		/* queue, SIM_NONE = none */
@@ -120,7 +123,7 @@ typedef struct SimMessage
 	int64_t		at;				/* when it was pushed, as the server has it */
 	int64_t		due;			/* ... into its partition, at this time; 0 = at once */
 	bool		cancelling;
-	bool		cancelled;		/* ... and its client was told */
+	uint64_t	cancelled;		/* ... and when its client was told; 0 = never */
 	uint8_t		seen;			/* while a crash is judged: times in its partition */
 	uint8_t		waiting;		/* ... and in the delay side queue */
 	bool		removed;		/* by retention, in this life of the server */
@@ -128,6 +131,9 @@ typedef struct SimMessage
 	bool		gone;			/* ... for sure */
 	bool		letter;			/* somebody has asked for a copy of it in a dead side queue */
 	uint32_t	letter_purge;	/* 1 + the transaction that purges a rejected copy, 0 = none */
+	bool		redriven;		/* somebody has set out to redrive such a copy, so nobody purges
+								 * one */
+	uint32_t	dedup;			/* its dedup id, 0 = none */
 	uint32_t	bytes;			/* of what was pushed, and which messages went in one push with it: */
 	uint32_t	batch;			/* they have the same number */
 	int64_t		pushed_at;		/* when that was asked for */
@@ -233,6 +239,11 @@ typedef struct SimOracle
 	uint32_t	nchanges;
 	uint32_t	cap_changes;
 	SimChange  *changes;
+	uint32_t	nredrives;
+	struct SimRedrive *redrives;	/* the last one of each letter */
+	uint32_t	nnamed;
+	uint32_t   *named;			/* messages that have a dedup id */
+	uint32_t	dedup_ids;		/* the highest one */
 	uint32_t	leases;
 	FILE	   *trace;			/* tell everything as it comes, NULL = do not */
 	char		complaint[400];
@@ -261,6 +272,29 @@ typedef struct SimSeen
 	SimShown	shown[SIM_GROUPS];	/* in its own place, after a crash */
 } SimSeen;
 
+/* A transaction redrives a letter, which is durable. */
+typedef struct SimRedrive
+{
+	uint32_t	txn;
+	uint64_t	side;			/* the server's id */
+	SimSeen		letter;
+} SimRedrive;
+
+/* A lookup of a dedup id, and its answer, which was true at some moment of it. */
+typedef struct SimLookup
+{
+	uint32_t	queue;
+	uint32_t	partition;
+	uint32_t	id;
+	int64_t		window;
+	uint64_t	moment;			/* at which it began, by the oracle's clock */
+	int64_t		began;			/* ... and by the wall clock */
+	int64_t		ended;
+	bool		damage;			/* a log may be damaged */
+	uint32_t	twin;			/* the message, SIM_NONE = none */
+	bool		unsettled;		/* ... whose commit is under way */
+} SimLookup;
+
 typedef struct SimSeenQueue
 {
 	uint64_t	id;
@@ -268,6 +302,7 @@ typedef struct SimSeenQueue
 	bool		damaged;		/* out of service: nothing is expected of it */
 	uint32_t	owner;			/* SIM_FIRST_OWNER, or the owner of an alter */
 	uint64_t	groups[SIM_GROUPS]; /* the server's ids, UINT64_MAX = not there */
+	uint64_t	sides[SIM_GROUPS];	/* ... and those of their dead side queues, or 0 */
 } SimSeenQueue;
 
 /* Positions of a partition from which retention has removed what was there. */
@@ -315,6 +350,10 @@ extern uint32_t sim_oracle_push(SimOracle *o, uint32_t txn, uint32_t queue, uint
 								int64_t due);
 extern void sim_oracle_sized(SimOracle *o, uint32_t message, uint32_t bytes, uint32_t batch, int64_t now);
 extern void sim_oracle_answer(SimOracle *o, uint32_t txn, uint32_t message, uint32_t group, bool dead);
+extern void sim_oracle_redrive(SimOracle *o, const SimRedrive *redrive);
+
+/* The message, which has its size and time, has this dedup id. */
+extern void sim_oracle_name(SimOracle *o, uint32_t message, uint32_t id);
 
 /* ---- what becomes of it ---- */
 
@@ -339,6 +378,8 @@ extern bool sim_oracle_popped(SimOracle *o, const SimSeen *seen, uint32_t n, uin
 /* The lease runs until then, or has ended as far as these messages are concerned. */
 extern void sim_oracle_lease(SimOracle *o, uint32_t lease, int64_t until);
 extern void sim_oracle_given_back(SimOracle *o, uint32_t lease, uint32_t message, uint32_t group);
+
+extern bool sim_oracle_looked_up(SimOracle *o, const SimLookup *lookup);
 
 /* A delayed message is taken back; told: its client knows. */
 extern void sim_oracle_cancels(SimOracle *o, uint32_t message, bool told);

@@ -201,12 +201,9 @@ check_limits(const Pop *pop, QcState *st, const QcPopRequest *request, const QcR
 static uint32_t
 choose_runs(Pop *pop, QcState *st, QcRun *runs)
 {
-	QcPopRequest request = {.batch = pop->batch, .max_partitions = 3};
+	QcPopRequest request = {.batch = pop->batch, .max_partitions = 3, .per_partition = (uint32_t) (pop->lease % 4)};
 	uint32_t	nruns = 0;
 
-	/* The bound on the disk in sim_churn.c assumes consumers that keep up. */
-	if (!pop->client->p->world->config.ages)
-		request.per_partition = (uint32_t) (pop->lease % 4);
 	request.queue = qc_queue_by_id(st, pop->queue);
 	if (request.queue == NULL || request.queue->state == QC_QUEUE_DEAD || request.queue->damaged)
 		return 0;

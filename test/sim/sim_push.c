@@ -6,6 +6,7 @@
 
 #include "core/delivery/delay.h"
 #include "core/format/frame.h"
+#include "sim_dedup.h"
 #include "sim_payload.h"
 
 #include <assert.h>
@@ -63,11 +64,16 @@ sim_queue_options(SimWork *work, uint32_t name, bool ordered, int32_t limit)
 	options.set = 1u << QC_OPT_ORDERED | 1u << QC_OPT_RETRY_LIMIT | 1u << QC_OPT_RETRY_DELAY;
 	options.value[QC_OPT_ORDERED] = ordered;
 	options.value[QC_OPT_RETRY_LIMIT] = limit;
-	work->concurrent = !work->w->config.ages && sim_chance(work->w, 25);
+	work->concurrent = sim_chance(work->w, 25);
 	if (work->concurrent)
 	{
 		options.set |= 1u << QC_OPT_PARTITION_CONCURRENCY;
 		options.value[QC_OPT_PARTITION_CONCURRENCY] = 1 + (int64_t) sim_below(work->w, 4);
+	}
+	if (work->w->config.dedup > 0)
+	{
+		options.set |= 1u << QC_OPT_DEDUP_WINDOW;
+		options.value[QC_OPT_DEDUP_WINDOW] = work->w->config.window_us;
 	}
 	if (work->w->config.ages)
 	{
@@ -234,7 +240,7 @@ void
 sim_stage_push(SimWork *work, const SimTarget *target)
 {
 	SimWorld   *w = work->w;
-	uint32_t	count = 1 + (uint32_t) (sim_chance(w, 70) ? 0 : sim_below(w, BATCH_MAX));
+	uint32_t	count = 1 + (uint32_t) (target->dedup != 0 || target->moved || sim_chance(w, 70) ? 0 : sim_below(w, BATCH_MAX));
 	bool		compressible = !sim_chance(w, w->config.noise);
 	uint32_t	size = choose_size(w);
 	uint32_t	batch = w->oracle->nmessages;
@@ -254,13 +260,18 @@ sim_stage_push(SimWork *work, const SimTarget *target)
 	for (uint32_t i = 0; i < count; i++)
 	{
 		QcMessage	message = {.flags = QC_FRAME_BINARY, .data = data, .data_len = size};
+		uint32_t	number = sim_oracle_push(w->oracle, work->txn, target->queue, target->partition, target->due);
 
+		sim_oracle_sized(w->oracle, number, size, batch, w->now);
 		sim_payload_put(data, size, work->txn, work->nmessages++, compressible);
 		memcpy(message.id, data, QC_ID_SIZE);
+		if (target->dedup != 0)
+		{
+			sim_oracle_name(w->oracle, number, target->dedup);
+			sim_dedup_put(&message, &target->dedup, w->now, number);
+		}
 		qc_frame_put(&frames, &message);
 		qc_frame_hash(&message, hashes + (size_t) i * QC_HASH_SIZE);
-		sim_oracle_sized(w->oracle, sim_oracle_push(w->oracle, work->txn, target->queue, target->partition, target->due),
-						 size, batch, w->now);
 	}
 	assert(!frames.full);
 	work->bytes += frames.len;
@@ -268,7 +279,7 @@ sim_stage_push(SimWork *work, const SimTarget *target)
 	{
 		.kind = QC_OP_PUSH, .partition = target->id, .log = target->log, .count = count,
 		.frames = frames.buf, .frames_len = frames.len, .hashes = hashes,
-		.level = sim_chance(w, 50) ? 1 : 0
+		.level = sim_chance(w, 50) ? 1 : 0, .dedup = target->dedup != 0, .moved = target->moved
 	};
 	if (target->side == 0)
 		return;
@@ -312,7 +323,8 @@ sim_stage_pushes(SimWork *work)
 			continue;
 		if (sim_chance(w, w->config.delay))
 			delay_target(work, &targets[n]);
-		n++;
+		if (!sim_chance(w, w->config.dedup) || sim_dedup_claim(work, &targets[n]))
+			n++;
 	}
 	for (uint32_t i = 0; i < n; i++)
 		sim_stage_push(work, &targets[i]);

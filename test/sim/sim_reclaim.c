@@ -12,18 +12,19 @@
 
 #ifdef SIM_SANITIZED
 
-/* A pass that a crash cuts short does not give back what it has allocated: that is what a process would leave to the system. */
+/* Work that a crash cuts short does not give back what it has allocated: that is what a process would leave to the system. */
 extern const char *__lsan_default_suppressions(void);
 
 const char *
 __lsan_default_suppressions(void)
 {
-	return "leak:sim_reclaim_main\n";
+	return "leak:sim_reclaim_main\nleak:sim_dedup_main\nleak:sim_dedup_make_room\nleak:sim_dedup_claim\n";
 }
 
 #endif
 
 #define PATIENCE	300			/* steps of others that a checkpoint is waited for */
+#define NAP_US		(5 * QC_SECOND)
 
 static void
 take_lock(void *context)
@@ -51,13 +52,12 @@ stored(void *context, uint64_t stamp)
 {
 	SimProc    *p = context;
 	SimServer  *server = p->server;
+	SimProc    *favoured = server->favoured;
 
-	for (int i = 0; i < PATIENCE && !server->leaving && !sim_world_failed(p->world); i++)
-	{
-		if (qc_rows_is_stored(server->st, stamp))
-			return true;
+	server->favoured = NULL;
+	for (int i = 0; i < PATIENCE && !server->leaving && !sim_world_failed(p->world) && !qc_rows_is_stored(server->st, stamp); i++)
 		sim_pause(p);
-	}
+	server->favoured = favoured;
 	return qc_rows_is_stored(server->st, stamp);
 }
 
@@ -188,10 +188,15 @@ sim_reclaim_main(SimProc *p)
 	SimServer  *server = p->server;
 	SimWorld   *w = p->world;
 	QcReclaim  *r = &server->reclaim;
-
 	uint32_t	growth = 1;
+	int64_t		next = 0;
 
 	set_up(r, p);
+	if (w->config.ages)
+	{
+		r->again_us = 12 * NAP_US;
+		r->still_us = 6 * NAP_US;
+	}
 	while (w->config.reclaim > 0 && !server->leaving && !sim_world_failed(w))
 	{
 		QcReclaimBudget budget = {.files = 1 + (uint32_t) sim_below(w, 20), .us = INT64_MAX, .rewrites = 1};
@@ -199,13 +204,21 @@ sim_reclaim_main(SimProc *p)
 
 		/* As src/pg/worker/reclaim.c: passes grow while work is left. */
 		if (w->config.ages)
-			budget = (QcReclaimBudget) {.files = 256 * growth, .us = INT64_MAX, .rewrites = growth};
+			budget = (QcReclaimBudget) {.files = 256 * growth, .us = 200000 * growth, .rewrites = growth};
 		sim_arena_reset(&p->arena);
-		if (sim_below(w, w->config.reclaim) == 0)
+		if (w->monotonic >= next && sim_below(w, w->config.reclaim) == 0)
 		{
 			r->seal_us = sim_chance(w, 30);
+
+			/*
+			 * Three transactions fill a segment here, but its removal takes as many steps as in a
+			 * server. With equal turns, reclaim would be busy all the time and still fall behind.
+			 */
+			server->favoured = w->config.ages ? p : NULL;
 			if (qc_reclaim_pass(r, &budget, w->now, &result, &p->err) != QC_OK)
 				sim_broken(p, "reclaiming");
+			server->favoured = NULL;
+			next = w->config.ages ? w->monotonic + NAP_US : 0;
 			growth = !result.more ? 1 : growth < 64 ? growth * 4 : growth;
 			server->snapshot_wish |= result.held > 0;
 			w->totals.deleted += result.deleted;

@@ -158,6 +158,35 @@ snapshots(SimConfig *c)
 	c->catalog = 15;
 }
 
+/* Most messages have a dedup id, and these soon go to files; their records do not stay for any other reason. */
+static void
+deduplicated(SimConfig *c)
+{
+	reclaimed(c);
+	c->dedup = 90;
+	c->dedup_bytes = 16384;
+	c->several = 80;
+}
+
+/* ... and these files are damaged. */
+static void
+spoiled(SimConfig *c)
+{
+	deduplicated(c);
+	c->spoil = 50;
+}
+
+/* Many dead letters come back. */
+static void
+redriven(SimConfig *c)
+{
+	c->redrive = 80;
+	c->pop = 80;
+	c->lease_us = 60000000;
+	c->rollback = 20;
+	c->names = c->names > 2 ? 2 : c->names;
+}
+
 /* Hours of large messages, most of which are read soon. */
 static void
 churn(SimConfig *c)
@@ -172,6 +201,7 @@ churn(SimConfig *c)
 	c->max_leased = 1000;
 	c->joint = 20;
 	c->weak = c->catalog = c->groups = c->stranger = c->several = 0;
+	c->dedup = c->redrive = 0;
 	c->rollback = 5;
 	c->pop = 60;
 	c->delay = 3;
@@ -274,46 +304,51 @@ run_damage(SimWorld *world, const SimScenario *scenario)
 }
 
 const SimScenario sim_scenarios[] = {
-	{"life", "work and crashes", 10, NULL, run_life, 0},
-	{"life-queue-only", "... decided by the logs", 6, queue_only, run_life, 0},
-	{"life-carried", "... decided by the WAL, which carries the messages", 8, carried, run_life, 0},
-	{"life-referenced", "... decided by the WAL, which refers to the logs", 6, referenced, run_life, 0},
-	{"life-carry-all", "... all of it in the WAL", 5, carry_all, run_life, 0},
-	{"life-unguarded", "... joint commits that guard themselves", 5, unguarded, run_life, 0},
-	{"life-several", "... in several logs at once", 6, several, run_life, 0},
-	{"life-catalog", "... with queues that come and go", 6, catalog, run_life, 0},
-	{"life-shared", "... that come and go in shared logs", 6, shared, run_life, 0},
-	{"life-groups", "... with consumer groups that begin, end and are sought, and purges", 8, groups, run_life, 0},
-	{"life-ordered", "... among commits that only the WAL makes durable", 4, ordered, run_life, 0},
-	{"life-reclaim", "... whose files go and are rewritten", 8, reclaimed, run_life, 0},
-	{"life-retained", "... that removes what is done", 8, retained, run_life, 0},
-	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 8, snapshots, run_life, 0},
-	{"life-failing", "... on a disk whose calls fail", 10, failing, run_life, 0},
-	{"life-full", "... on a disk that gets full", 6, full, run_life, 0},
-	{"sweep", "a crash before every step, and recovery cut short", 8, NULL, run_sweep, 0},
-	{"sweep-queue-only", "... decided by the logs", 6, queue_only, run_sweep, 0},
-	{"sweep-carried", "... decided by the WAL, which carries the messages", 7, carried, run_sweep, 0},
-	{"sweep-referenced", "... decided by the WAL, which refers to the logs", 6, referenced, run_sweep, 0},
-	{"sweep-several", "... in several logs at once", 7, several, run_sweep, 0},
-	{"sweep-catalog", "... with queues that come and go", 6, catalog, run_sweep, 0},
-	{"sweep-shared", "... that come and go in shared logs", 6, shared, run_sweep, 0},
-	{"sweep-groups", "... with consumer groups that begin, end and are sought, and purges", 8, groups, run_sweep, 0},
-	{"sweep-reclaim", "... while files go and are rewritten", 6, reclaimed, run_sweep, 0},
-	{"sweep-retained", "... while what is done is removed", 6, retained, run_sweep, 0},
-	{"sweep-snapshot", "... while snapshots are taken, and a start with them", 6, snapshots, run_sweep, 0},
-	{"sweep-failing", "every step fails once", 8, any_fault, run_fail_sweep, 0},
+	{"life", "work and crashes", 20, NULL, run_life, 0},
+	{"life-queue-only", "... decided by the logs", 12, queue_only, run_life, 0},
+	{"life-carried", "... decided by the WAL, which carries the messages", 16, carried, run_life, 0},
+	{"life-referenced", "... decided by the WAL, which refers to the logs", 12, referenced, run_life, 0},
+	{"life-carry-all", "... all of it in the WAL", 10, carry_all, run_life, 0},
+	{"life-unguarded", "... joint commits that guard themselves", 10, unguarded, run_life, 0},
+	{"life-several", "... in several logs at once", 12, several, run_life, 0},
+	{"life-catalog", "... with queues that come and go", 12, catalog, run_life, 0},
+	{"life-shared", "... that come and go in shared logs", 12, shared, run_life, 0},
+	{"life-groups", "... with consumer groups that begin, end and are sought, and purges", 16, groups, run_life, 0},
+	{"life-ordered", "... among commits that only the WAL makes durable", 8, ordered, run_life, 0},
+	{"life-reclaim", "... whose files go and are rewritten", 16, reclaimed, run_life, 0},
+	{"life-retained", "... that removes what is done", 16, retained, run_life, 0},
+	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 16, snapshots, run_life, 0},
+	{"life-dedup", "... with dedup ids that go to files", 16, deduplicated, run_life, 0},
+	{"life-redrive", "... with dead letters that are redriven", 12, redriven, run_life, 0},
+	{"life-failing", "... on a disk whose calls fail", 20, failing, run_life, 0},
+	{"life-full", "... on a disk that gets full", 12, full, run_life, 0},
+	{"sweep", "a crash before every step, and recovery cut short", 1, NULL, run_sweep, 0},
+	{"sweep-queue-only", "... decided by the logs", 1, queue_only, run_sweep, 0},
+	{"sweep-carried", "... decided by the WAL, which carries the messages", 1, carried, run_sweep, 0},
+	{"sweep-referenced", "... decided by the WAL, which refers to the logs", 1, referenced, run_sweep, 0},
+	{"sweep-several", "... in several logs at once", 1, several, run_sweep, 0},
+	{"sweep-catalog", "... with queues that come and go", 1, catalog, run_sweep, 0},
+	{"sweep-shared", "... that come and go in shared logs", 1, shared, run_sweep, 0},
+	{"sweep-groups", "... with consumer groups that begin, end and are sought, and purges", 1, groups, run_sweep, 0},
+	{"sweep-reclaim", "... while files go and are rewritten", 1, reclaimed, run_sweep, 0},
+	{"sweep-retained", "... while what is done is removed", 1, retained, run_sweep, 0},
+	{"sweep-snapshot", "... while snapshots are taken, and a start with them", 1, snapshots, run_sweep, 0},
+	{"sweep-dedup", "... while dedup ids go to files", 1, deduplicated, run_sweep, 0},
+	{"sweep-redrive", "... while dead letters are redriven", 1, redriven, run_sweep, 0},
+	{"sweep-failing", "every step fails once", 1, any_fault, run_fail_sweep, 0},
 	{"churn", "hours in which most of 100 GB goes through small segments", 1, churn, run_churn, 1000},
 	{"churn-shared", "... and the rest, in shared logs", 1, churn_shared, run_churn, 600},
-	{"damage-queue", "a byte of a queue's log flipped", 2, no_groups, run_damage, SIM_DAMAGE_QUEUE},
-	{"damage-system", "a byte of the system log flipped", 2, no_groups, run_damage, SIM_DAMAGE_SYSTEM},
-	{"damage-only", "a byte of the only queue's log flipped", 2, no_groups, run_damage, SIM_DAMAGE_ONLY},
-	{"damage-directory", "a log directory missing", 2, no_groups, run_damage, SIM_DAMAGE_DIRECTORY},
-	{"damage-file", "a log file missing", 2, no_groups, run_damage, SIM_DAMAGE_FILE},
-	{"damage-checkpoint", "the checkpoint lost", 3, unreclaimed, run_damage, SIM_DAMAGE_CHECKPOINT},
-	{"damage-copy", "a copy taken while the server ran", 4, unreclaimed_no_groups, run_damage, SIM_DAMAGE_COPY},
-	{"lineage", "several servers and timelines: failovers, returns, restores", 10, NULL, run_lineage, 0},
-	{"cluster-sync", "replicating servers with a synchronous standby", 15, NULL, run_cluster, 1},
-	{"cluster-async", "replicating servers with asynchronous standbys", 15, NULL, run_cluster, 0},
+	{"damage-queue", "a byte of a queue's log flipped", 10, no_groups, run_damage, SIM_DAMAGE_QUEUE},
+	{"damage-system", "a byte of the system log flipped", 10, no_groups, run_damage, SIM_DAMAGE_SYSTEM},
+	{"damage-only", "a byte of the only queue's log flipped", 10, no_groups, run_damage, SIM_DAMAGE_ONLY},
+	{"damage-directory", "a log directory missing", 10, no_groups, run_damage, SIM_DAMAGE_DIRECTORY},
+	{"damage-file", "a log file missing", 10, no_groups, run_damage, SIM_DAMAGE_FILE},
+	{"damage-checkpoint", "the checkpoint lost", 15, unreclaimed, run_damage, SIM_DAMAGE_CHECKPOINT},
+	{"damage-copy", "a copy taken while the server ran", 15, unreclaimed_no_groups, run_damage, SIM_DAMAGE_COPY},
+	{"damage-dedup", "files of dedup ids damaged, cut or missing", 12, spoiled, run_life, 0},
+	{"lineage", "several servers and timelines: failovers, returns, restores", 20, NULL, run_lineage, 0},
+	{"cluster-sync", "replicating servers with a synchronous standby", 30, NULL, run_cluster, 1},
+	{"cluster-async", "replicating servers with asynchronous standbys", 30, NULL, run_cluster, 0},
 	{NULL, NULL, 0, NULL, NULL, 0}
 };
 
@@ -356,7 +391,7 @@ sim_program(const char *name)
 static void
 tell(const SimScenario *scenario, uint64_t seed, const SimWorld *world, SimFailure *failure)
 {
-	char		config[400];
+	char		config[500];
 
 	sim_world_describe(world, config, sizeof(config));
 	(void) snprintf(failure->text, sizeof(failure->text), "%s, seed %llu: %s\n#   (%s)", scenario->name,

@@ -13,7 +13,7 @@ struct SimScenario
 {
 	const char *name;
 	const char *title;
-	uint32_t	share;			/* of the time, relative to the others' */
+	uint32_t	seeds;			/* of an ordinary run */
 	void		(*configure) (SimConfig *config);	/* NULL = all configurations */
 	bool		(*run) (SimWorld *world, const SimScenario *scenario);
 	uint32_t	kind;			/* of damage; or segments that are pushed */

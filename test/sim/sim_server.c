@@ -308,7 +308,7 @@ proc_init(SimServer *server, uint32_t number)
 
 /* Blocks of servers that are gone, to be used again: fresh memory from the system costs more than a recovery. */
 #define SPARES	8
-#define STATE_BYTES	((size_t) 4 * 1024 * 1024)
+#define STATE_BYTES	((size_t) 5 * 1024 * 1024)
 
 static void *spare_blocks[SPARES];
 static int	nspares;
@@ -347,6 +347,7 @@ state_config(const SimWorld *world)
 	return (QcStateConfig)
 	{
 		.state_bytes = world->config.state, .index_bytes = world->config.index,
+			.dedup_bytes = world->config.dedup > 0 ? world->config.dedup_bytes : 0,
 			.max_leased = world->config.max_leased, .max_waiters = SIM_PROCS
 	};
 }
@@ -472,7 +473,7 @@ sim_server_run(SimServer *server, uint64_t n, SimBefore before, void *context)
 
 		if (n-- == 0 || sim_world_failed(w))
 			return false;
-		p = choose(server, nliving);
+		p = server->favoured != NULL && sim_chance(w, 50) ? server->favoured : choose(server, nliving);
 		if (before != NULL && p->pending.waiting)
 			before(context, server, &p->pending);
 		tick(w);

@@ -18,6 +18,8 @@
  *	 sim_pop.c		... with leases
  *	 sim_group.c	... with consumer groups, and purges
  *	 sim_delay.c	delayed messages
+ *	 sim_dedup.c	dedup ids
+ *	 sim_redrive.c	redrives of dead letters
  *	 sim_look.c		everything that a server shows, for the oracle
  *	 sim_check.c	invariants of the state
  *	 sim_wait.c		invariants of waiting, after every step
@@ -29,6 +31,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/checkpoint/snapshot.h"
 #include "core/commit/plan.h"
+#include "core/dedup/run_file.h"
 #include "core/read/read.h"
 #include "core/recover/recover.h"
 #include "core/space/reclaim.h"
@@ -91,6 +94,7 @@ struct SimProc
 	QcIo		io;
 	QcFiles		files;
 	QcReadCache cache;
+	QcDedupFiles dedups;
 	SimArena	arena;
 	SimPending	pending;
 	QcError		err;
@@ -128,12 +132,14 @@ struct SimServer
 	uint32_t	nprocs;
 	bool		stopping;		/* clients begin nothing new */
 	bool		leaving;		/* workers go too */
+	SimProc    *favoured;		/* gets every other turn, NULL = nobody */
 
 	/* locks: who holds them, NULL = nobody */
 	SimProc    *write_lock;
 	SimProc    *sync_lock;
 	SimProc    *extend_lock;
 	SimProc    *low_water_lock;
+	SimProc    *dedup_lock;
 	SimProc    *name_locks[SIM_NAMES_MAX];
 	bool		making[SIM_NAMES_MAX];	/* a partition, which others may use only when the WAL has
 										 * its record */
@@ -162,6 +168,7 @@ struct SimServer
 	bool		snapshot_wish;	/* reclaim waits for the floor */
 	QcReclaim	reclaim;
 	uint64_t	gone;			/* files removed or rewritten so far */
+	bool		spoil_reported; /* damage to a file of dedup ids */
 
 	/* number, by name, of the queue that the model knows; SIM_NONE = none */
 	uint32_t	queues[SIM_NAMES_MAX];
@@ -448,6 +455,19 @@ extern bool sim_move_delayed(SimProc *p);
 
 /* Take back the first delayed message of a queue, if there is any. */
 extern void sim_cancel(SimProc *p, uint32_t name);
+
+/* ---- sim_dedup.c ---- */
+
+extern void sim_dedup_main(SimProc *p);
+
+/* A plan lacks room for n dedup ids. */
+extern QcStatus sim_dedup_make_room(SimProc *p, uint32_t n);
+
+/* Look up every id that was ever pushed. */
+extern bool sim_dedup_look(SimServer *server);
+
+/* Damage, cut or remove a run, their list or a .qhsh, while no server runs. */
+extern void sim_dedup_spoil(SimWorld *w);
 
 /* ---- sim_look.c ---- */
 

@@ -89,6 +89,22 @@ match_letter(SimOracle *o, SimMessage *m, const SimSeen *seen)
 	return true;
 }
 
+/* Is the letter of a redrive THERE or MISSING?  0 = its side queue is gone, or out of service. */
+static int
+find_redriven(const SimView *view, const SimRedrive *redrive)
+{
+	const SimSeen *letter = &redrive->letter;
+	bool		observed = false;
+
+	for (uint32_t i = 0; i < view->nqueues; i++)
+		observed |= !view->queues[i].damaged && view->queues[i].sides[letter->group] == redrive->side;
+	for (const SimSeen *seen = view->messages; observed && seen < view->messages + view->nmessages; seen++)
+		if (seen->partition == SIM_DEAD_LANE && seen->queue == letter->queue && seen->group == letter->group &&
+			seen->position == letter->position)
+			return THERE;
+	return observed ? MISSING : 0;
+}
+
 /* Is the message in its own place, or in a dead side queue of its queue? */
 static bool
 match_message(SimOracle *o, const SimSeen *seen)
@@ -273,6 +289,13 @@ match(SimOracle *o, const SimView *view)
 	for (uint32_t i = 0; i < view->nmessages; i++)
 	{
 		if (!match_message(o, &view->messages[i]))
+			return false;
+	}
+
+	/* A letter that a redrive has taken still tells what became of its message. */
+	for (uint32_t i = 0; i < o->nredrives; i++)
+	{
+		if (find_redriven(view, &o->redrives[i]) == MISSING && !match_message(o, &o->redrives[i].letter))
 			return false;
 	}
 	return match_removed(o, view) && judge_positions(o, view);
@@ -492,10 +515,21 @@ collect_evidence(SimOracle *o)
 }
 
 static bool
-judge_evidence(SimOracle *o)
+judge_evidence(SimOracle *o, const SimView *view)
 {
 	count_answers(o);
 	collect_evidence(o);
+	for (uint32_t i = 0; i < o->nredrives; i++)
+	{
+		SimTxn	   *t = &o->txns[o->redrives[i].txn];
+		int			letter = find_redriven(view, &o->redrives[i]);
+
+		if (letter != 0 && t->fate == SIM_DOUBT)
+			t->evidence |= letter == THERE ? MISSING : THERE;
+		else if (letter != 0 && is_in(t) == (letter == THERE))
+			return sim_oracle_complain(o, "a letter is %s, and its redrive by transaction %u %s", letter == THERE ? "there" : "gone",
+									   o->redrives[i].txn, letter == THERE ? "too" : "is not there");
+	}
 	for (uint32_t i = 0; i < o->ntxns; i++)
 	{
 		SimTxn	   *t = &o->txns[i];
@@ -674,7 +708,7 @@ sim_oracle_recovered(SimOracle *o, const SimView *view)
 	if (!match(o, view) || !judge_rows(o, view))
 		return false;
 	finish_changes(o);
-	if (!judge_attempts(o, view) || !judge_evidence(o) || !judge_queues(o) || !judge_alters(o) ||
+	if (!judge_attempts(o, view) || !judge_evidence(o, view) || !judge_queues(o) || !judge_alters(o) ||
 		!judge_groups(o, view))
 		return false;
 	count_answers(o);

@@ -14,7 +14,7 @@ count_messages(const QcState *st, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	const QcAbortedRange *range = QC_AT(st, QcAbortedRange, partition->aborted.head);
-	uint64_t	room = st->max_leased > cursor->nflights ? st->max_leased - cursor->nflights : 0;
+	uint64_t	room = st->max_leased > cursor->nleased ? st->max_leased - cursor->nleased : 0;
 	uint64_t	fresh = 0;
 	uint64_t	retry = 0;
 
@@ -27,7 +27,7 @@ count_messages(const QcState *st, const QcCursor *cursor)
 			range = QC_AT(st, QcAbortedRange, range->next);
 		fresh += range == NULL || p < range->first;
 	}
-	return retry + fresh;
+	return retry + fresh < room ? retry + fresh : room;
 }
 
 /* What processes wait for in a group, and what they have been woken for. */

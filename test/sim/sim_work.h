@@ -10,9 +10,10 @@
 #include "sim_server.h"
 
 #define SIM_PUSHES_MAX		6
+#define SIM_REDRIVES_MAX	3
 #define SIM_PATIENCE_MAX	200 /* turns of others that a client waits for a message */
 #define SIM_ANSWERS_MAX		(SIM_HELD_MAX * SIM_POP_MAX)
-#define SIM_OPS_MAX			(SIM_PUSHES_MAX + SIM_ANSWERS_MAX + 4)
+#define SIM_OPS_MAX			(SIM_PUSHES_MAX + SIM_ANSWERS_MAX + SIM_REDRIVES_MAX + 5)
 
 /* A message that the transaction acknowledges or rejects. */
 typedef struct SimReply
@@ -20,6 +21,29 @@ typedef struct SimReply
 	SimHeld    *held;
 	SimSpot		damage;
 } SimReply;
+
+/* Where messages go. */
+typedef struct SimTarget
+{
+	uint32_t	queue;			/* the oracle's number */
+	uint32_t	partition;		/* number */
+	uint64_t	id;				/* of the partition */
+	uint64_t	side;			/* 0 = not delayed */
+	int64_t		due;
+	uint64_t	log;
+	uint32_t	dedup;			/* the id of its one message, 0 = none */
+	bool		moved;			/* its one message is the copy of a letter */
+} SimTarget;
+
+/* Adjacent dead letters that the transaction redrives. */
+typedef struct SimRedriving
+{
+	SimProc   **lock;			/* of their group, NULL = not taken */
+	uint64_t	side;
+	uint32_t	n;
+	SimSeen		letters[SIM_REDRIVES_MAX];
+	SimTarget	targets[SIM_REDRIVES_MAX];
+} SimRedriving;
 
 /* A transaction under way. */
 typedef struct SimWork
@@ -51,20 +75,16 @@ typedef struct SimWork
 	uint32_t	created;		/* the oracle's number, SIM_NONE */
 	uint32_t	dropped;
 	bool		log_made;
+	SimRedriving redrive;
+	uint32_t	nclaims;
+	QcDedupKey	claims[SIM_PUSHES_MAX];
 	uint32_t	npinned;
 	uint64_t	pinned[SIM_HELD_MAX];
 } SimWork;
 
-/* Where messages go. */
-typedef struct SimTarget
-{
-	uint32_t	queue;			/* the oracle's number */
-	uint32_t	partition;		/* number */
-	uint64_t	id;				/* of the partition */
-	uint64_t	side;			/* 0 = not delayed */
-	int64_t		due;
-	uint64_t	log;
-} SimTarget;
+/* Stage an effect of this size; its items go into *w. */
+extern void sim_stage_effect(SimWork *work, QcEffectKind kind, const void *fixed, uint32_t nitems, size_t size,
+							 QcWriter *w);
 
 /* Take the name's lock without waiting: who would wait might wait for ever. */
 extern bool sim_lock_name(SimWork *work, uint32_t name);
@@ -91,5 +111,14 @@ extern void sim_stage_push(SimWork *work, const SimTarget *target);
 
 /* All pushes of the transaction: first find the targets, during which others run, then stage. */
 extern void sim_stage_pushes(SimWork *work);
+
+/* Choose a dedup id for the target and claim it, while others run; false = it is not free. */
+extern bool sim_dedup_claim(SimWork *work, SimTarget *target);
+extern void sim_dedup_end(SimWork *work);
+
+/* Choose and read dead letters, while others run; stage their redrive right behind the pushes; unlock them. */
+extern void sim_redrive_begin(SimWork *work);
+extern void sim_redrive_stage(SimWork *work);
+extern void sim_redrive_end(SimWork *work);
 
 #endif							/* SIM_WORK_H */

@@ -61,6 +61,10 @@ choose_config(SimWorld *w)
 		0, 0, 30, 300
 	}[layout % 4];
 	c->lost = c->snapshot > 0 ? 15 : 0;
+	c->dedup = ONE_OF(w, 0, 0, 30, 90);
+	c->window_us = ONE_OF(w, 200000, 3000000, 3600000000);
+	c->dedup_bytes = ONE_OF(w, 16384, 16384, 65536, 524288);
+	c->redrive = ONE_OF(w, 0, 10, 40);
 	c->clients = ONE_OF(w, 1, 2, 3, 4, 6);
 	c->names = ONE_OF(w, 1, 2, 3, 5, SIM_NAMES_MAX);
 	c->partitions = ONE_OF(w, 1, 2, SIM_PARTITIONS_MAX);
@@ -134,6 +138,9 @@ sim_totals_add(SimTotals *totals, const SimWorld *world, uint64_t steps)
 	totals->deleted += world->totals.deleted;
 	totals->rewritten += world->totals.rewritten;
 	totals->snapshots += world->totals.snapshots;
+	totals->twins += world->totals.twins;
+	totals->run_steps += world->totals.run_steps;
+	totals->redrives += world->totals.redrives;
 	totals->refused += world->totals.refused;
 	totals->panics += world->totals.panics;
 	totals->bad_starts += world->totals.bad_starts;
@@ -211,8 +218,10 @@ sim_world_describe(const SimWorld *world, char *out, size_t size)
 
 	(void) snprintf(out, size, "%u clients, %u queues of %u partitions, %u shared logs, segments of %llu, ring of %llu, "
 					"%u%% joint, %u%% weak, %u%% rolled back, carry up to %u, %s guards, "
-					"%u%% change groups, %u%% delayed, checkpoint every %u, leases of %lld us",
+					"%u%% change groups, %u%% delayed, checkpoint every %u, leases of %lld us, "
+					"%u%% with dedup ids for %lld us, %u%% redrive",
 					c->clients, c->names, c->partitions, c->shards, (unsigned long long) c->segment,
 					(unsigned long long) c->ring, c->joint, c->weak, c->rollback, c->carry_limit,
-					c->guards > 0 ? "with" : "without", c->groups, c->delay, c->checkpoint, (long long) c->lease_us);
+					c->guards > 0 ? "with" : "without", c->groups, c->delay, c->checkpoint, (long long) c->lease_us,
+					c->dedup, (long long) c->window_us, c->redrive);
 }

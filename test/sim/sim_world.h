@@ -35,6 +35,8 @@ typedef struct SimConfig
 	uint32_t	pop;
 	uint32_t	catalog;		/* ... that create or drop a queue */
 	uint32_t	delay;			/* ... of messages that are delayed */
+	uint32_t	dedup;			/* ... of pushes that have a dedup id */
+	uint32_t	redrive;		/* ... of transactions that redrive dead letters */
 	uint32_t	groups;			/* ... that change consumer groups or purge */
 	uint32_t	stranger;		/* ... that have nothing to do with queues */
 	uint32_t	large;			/* ... whose messages are large */
@@ -43,6 +45,8 @@ typedef struct SimConfig
 	uint32_t	checkpoint;		/* steps between two checkpoints, about */
 	uint32_t	pg_checkpoint;
 	int64_t		lease_us;
+	int64_t		window_us;		/* of dedup ids */
+	uint64_t	dedup_bytes;	/* of memory for them */
 	uint32_t	retain;			/* steps between two looks of the retention worker, about */
 	uint32_t	ages;			/* how old messages are decides (sim_keep), not the lot */
 	uint32_t	pace;			/* how much faster the time goes; 0 = as it does */
@@ -51,6 +55,7 @@ typedef struct SimConfig
 	uint32_t	reclaim;		/* steps between two passes of reclaim, about; 0 = none */
 	uint32_t	snapshot;		/* steps between two snapshots, about; 0 = none are taken */
 	uint32_t	lost;			/* per cent of starts before which the checkpoint is lost */
+	uint32_t	spoil;			/* ... a file of dedup ids is damaged */
 	uint32_t	faults;			/* per cent of rounds in which calls of the disk fail */
 	uint32_t	full;			/* ... in which the disk gets full */
 } SimConfig;
@@ -75,6 +80,9 @@ typedef struct SimTotals
 	uint64_t	deleted;		/* files that reclaim has removed, and written anew */
 	uint64_t	rewritten;
 	uint64_t	snapshots;		/* that a start began with */
+	uint64_t	twins;			/* that lookups of dedup ids have found */
+	uint64_t	run_steps;		/* of the worker that writes their runs */
+	uint64_t	redrives;		/* letters */
 
 	/* what a failing disk has led to */
 	uint64_t	refused;		/* transactions that could not commit */
@@ -100,6 +108,7 @@ typedef struct SimWorld
 	bool		lossy;			/* a copy, see SimView */
 	bool		from_backup;	/* its directory was copied while a server ran */
 	bool		allow_damage;	/* recovery may refuse, queues may be out of service */
+	bool		spoiled;		/* files of dedup ids may be reported as damaged */
 	uint64_t	sweep_step;		/* a sweep looks at this step only, 0 = at every one */
 	uint64_t	failed_step;	/* ... and found the fault there */
 

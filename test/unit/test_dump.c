@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "bin/qlog_dump.h"
-#include "handmade.h"
+#include "id_log.h"
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/io_posix.h"
 #include "core/read/hashes.h"
@@ -128,6 +128,8 @@ copy_out(void)
 			qc_path_file(path, hand.files.layout, hand.logs[i].log, file, "qidx");
 			copy_file(path);
 			qc_path_file(path, hand.files.layout, hand.logs[i].log, file, "qhsh");
+			copy_file(path);
+			qc_path_file(path, hand.files.layout, hand.logs[i].log, file, "qids");
 			copy_file(path);
 		}
 	}
@@ -755,6 +757,41 @@ dedup_ids_are_compared(void)
 	end();
 }
 
+static void
+message_ids_are_compared(void)
+{
+	QcIdIndex	index = {.log = 1, .file = 1};
+	uint8_t		bytes[HAND_RECORD_MAX];
+	size_t		size;
+
+	hand_begin(&hand, QC_LAYOUT_FLAT, 1);
+	(void) id_log_append(&hand, 0);
+	CHECK(qc_ids_extend(&index, &hand.files, QC_IDS_CLOSED, NULL) == QC_OK);
+	(void) id_log_append(&hand, 1);
+	copy_out();
+	CHECK_U64(DUMP(LOG1, "--verify"), DUMP_EXIT_CLEAN);
+	CHECK_U64(occurrences("to-be-rebuilt"), 0);
+	CHECK_U64(DUMP(ROOT "/" ID_LOG_PATH), DUMP_EXIT_CLEAN);
+	CHECK_U64(occurrences("ids from=0000000f42400005 to=0000000f4240000a at=32\n"), 1);
+
+	/*
+	 * an entry names another record: first with a wrong checksum, then with the right one, then
+	 * for a record that was cut
+	 */
+	size = id_log_get_index(&hand, bytes, sizeof(bytes));
+	for (int i = 0; i < 3; i++)
+	{
+		bytes[i < 2 ? size - 8 : 56]++;
+		if (i > 0)
+			id_log_repair(bytes, size);
+		id_log_put_index(&hand, bytes, size);
+		copy_out();
+		CHECK_U64(DUMP(LOG1, "--verify"), i == 1 ? DUMP_EXIT_DAMAGE : DUMP_EXIT_CLEAN);
+		CHECK_U64(occurrences(i == 1 ? "message ids are not those of the log file" : "to-be-rebuilt"), 1);
+	}
+	end();
+}
+
 /* A file of the copy that is no log. */
 static void
 text_files_are_shown(void)
@@ -847,6 +884,7 @@ main(void)
 	UNIT_RUN(stubs_are_compared);
 	UNIT_RUN(indexes_are_compared);
 	UNIT_RUN(dedup_ids_are_compared);
+	UNIT_RUN(message_ids_are_compared);
 	UNIT_RUN(text_files_are_shown);
 	UNIT_RUN(stash_is_shown);
 	UNIT_RUN(summary_of_a_directory);

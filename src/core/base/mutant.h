@@ -49,6 +49,8 @@ typedef enum QcMutant
 	QC_MUTANT_NO_WITNESS,		/* a start does not ask how far the stash had come */
 	QC_MUTANT_OLD_EPOCH_LOWERS, /* an old epoch in the stash lowers the vouched seq */
 	QC_MUTANT_FINISH_ROLLED_BACK,	/* a delete takes effect although it was rolled back */
+	QC_MUTANT_REDRIVE_ROLLED_BACK,	/* a redrive takes its letters although it was rolled back */
+	QC_MUTANT_DEDUP_RECORD_GOES,	/* reclaim removes records whose dedup ids still count */
 } QcMutant;
 
 #ifdef QC_MUTANTS

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/mutant.h"
 #include "core/read/hashes.h"
 #include "core/read/read_int.h"
 #include "core/state/walk.h"
@@ -105,7 +106,8 @@ liveness_dedup_from_record(QcLiveness *scan, uint32_t i, QcError *err)
 	};
 	for (uint64_t p = entry.first; p < entry.end && status == QC_OK && message.dedup_len == 0; p++)
 		status = qc_read_message(scan->cache, &location, entry.partition, p, &message, &created_at, err);
-	scan->answers[i] = status != QC_OK || message.dedup_len > 0 ? QC_LIVE_DEDUP : QC_LIVE_NOT;
+	scan->answers[i] = status != QC_OK || (message.dedup_len > 0 && !QC_MUTATED(QC_MUTANT_DEDUP_RECORD_GOES)) ?
+		QC_LIVE_DEDUP : QC_LIVE_NOT;
 	return status == QC_DAMAGED ? QC_OK : status;
 }
 

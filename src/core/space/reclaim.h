@@ -16,7 +16,7 @@
  * disk is raised first, and processes that have the files open are notified.
  *
  * 4. Copy the files that are worth rewriting, wait for a checkpoint again to cover the latest
- * removals, and replace the old files.
+ * removals, and replace the old files. The copies never take more than a segment together.
  *
  * A file is deleted only if it is closed, all its entries are at or below the low-water mark of
  * checkpoint and snapshots, none of its records is needed, its index is valid, and no base backup
@@ -145,7 +145,7 @@ typedef struct QcReclaim
 typedef struct QcReclaimBudget
 {
 	uint32_t	files;			/* looked at */
-	int64_t		us;				/* of looking */
+	int64_t		us;				/* of looking, and again of rewriting */
 	uint32_t	rewrites;
 } QcReclaimBudget;
 

@@ -227,28 +227,29 @@ reclaim_defer_rewrite(QcReclaimPass *pass, const QcReclaimFile *file)
 }
 
 /*
- * Scan each candidate for a rewrite again, and copy its needed records. copies[i] belongs to the
- * i-th candidate; its file is 0 if no copy was made. A file above the low-water mark could not be
- * replaced, so it is not copied. Errors are only reported.
+ * Scan the candidates for a rewrite again, from *next on, and copy their needed records until the
+ * copies would exceed a segment. copies[i] belongs to the i-th candidate; its file is 0 if it has
+ * no copy. A file above the low-water mark could not be replaced, so it is not copied. Errors are
+ * only reported. Returns false if no copy was made.
  */
-static void
-reclaim_copy_files(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment, QcError *err)
+static bool
+reclaim_copy_files(QcReclaimPass *pass, QcRewrite *copies, uint32_t *next, const Moment *moment, QcError *err)
 {
 	QcReclaim  *r = pass->r;
+	uint64_t	copied = 0;
 
 	qc_assert(pass->partly.n <= pass->budget->rewrites);
-	for (uint32_t i = 0; i < pass->partly.n; i++)
+	for (; *next < pass->partly.n; (*next)++)
 	{
-		const QcReclaimFile *file = &pass->partly.files[i];
+		const QcReclaimFile *file = &pass->partly.files[*next];
 		QcStatus	status;
 
-		copies[i].file = 0;
 		if (!reclaim_is_below_low_water(pass, file, moment))
 		{
 			reclaim_postpone(pass, file->log);
 			continue;
 		}
-		if (!qc_reclaim_goes_on(pass, "copying", i, pass->partly.n) ||
+		if (!qc_reclaim_goes_on(pass, "copying", *next, pass->partly.n) ||
 			qc_reclaim_look(pass, file->log, file->file, err) != QC_OK)
 			continue;
 
@@ -258,8 +259,12 @@ reclaim_copy_files(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment,
 			reclaim_postpone(pass, file->log);
 			continue;
 		}
+		if (copied > 0 && copied + QC_FILE_HEADER_SIZE + pass->look.live_bytes > r->segment_size)
+			break;
 		qc_reclaim_step(r, "copying");
-		status = qc_rewrite_copy(&copies[i], &pass->look, reclaim_may_copy, pass, err);
+		status = qc_rewrite_copy(&copies[*next], &pass->look, reclaim_may_copy, pass, err);
+		if (status == QC_OK)
+			copied += copies[*next].new_size;
 		qc_reclaim_step(r, "copied");
 		if (status == QC_OK || status == QC_INTERRUPTED || !qc_reclaim_log_lives(r, file->log))
 			continue;
@@ -268,6 +273,7 @@ reclaim_copy_files(QcReclaimPass *pass, QcRewrite *copies, const Moment *moment,
 		if (err != NULL)
 			r->hooks.report(r->hooks.context, err);
 	}
+	return copied > 0;
 }
 
 /*
@@ -331,6 +337,7 @@ reclaim_publish_copies(QcReclaimPass *pass, QcRewrite *copies, const Moment *mom
 			qc_rewrite_drop(&copies[i]);
 			reclaim_postpone(pass, file->log);
 		}
+		copies[i].file = 0;
 	}
 	return status;
 }
@@ -377,23 +384,32 @@ reclaim_wait_checkpoint(QcReclaimPass *pass, Moment *moment)
 }
 
 /*
- * Copy the candidates and publish the copies. A copy may omit records that became unneeded after
- * the first checkpoint, so a second one is awaited in between.
+ * Copy the candidates and publish the copies, a segment's worth at a time, since they take disk
+ * space until then. A copy may omit records that became unneeded after the last checkpoint, so
+ * another one is awaited in between. Dead files wait for the next pass, so this too is timed.
  */
 static QcStatus
 reclaim_rewrite_files(QcReclaimPass *pass, QcRewrite *copies, Moment *moment, QcError *err)
 {
+	int64_t		began = qc_reclaim_clock(pass->r);
+	uint32_t	next = 0;
+	QcStatus	status = QC_OK;
+
 	qc_assert(pass->report->rewritten == 0);
-	reclaim_copy_files(pass, copies, moment, err);
-	for (uint32_t i = 0; i < pass->partly.n; i++)
+	while (reclaim_copy_files(pass, copies, &next, moment, err))
 	{
-		if (copies[i].file == 0)
-			continue;
-		if (reclaim_wait_checkpoint(pass, moment))
-			return reclaim_publish_copies(pass, copies, moment, err);
-		reclaim_postpone_all(pass, copies);
+		if (!reclaim_wait_checkpoint(pass, moment))
+		{
+			reclaim_postpone_all(pass, copies);
+			return QC_OK;
+		}
+		status = reclaim_publish_copies(pass, copies, moment, err);
+		if (status != QC_OK || qc_reclaim_clock(pass->r) - began >= pass->budget->us)
+			break;
 	}
-	return QC_OK;
+	for (; next < pass->partly.n; next++)
+		reclaim_postpone(pass, pass->partly.files[next].log);
+	return status;
 }
 
 QcStatus
