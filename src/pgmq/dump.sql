@@ -16,8 +16,13 @@ BEGIN
         SELECT substr(c.relname, 3) FROM pg_foreign_table t JOIN pg_foreign_server s ON s.oid = t.ftserver JOIN pg_class c ON c.oid = t.ftrelid
         WHERE s.srvname = 'pgmq' AND c.relnamespace = 'pgmq'::regnamespace AND starts_with(c.relname, 'q_') ORDER BY c.relname
     LOOP
-        RETURN QUERY SELECT DISTINCT ON (m.msg_id) name, NULL::bigint, m.* FROM pgmq._messages(name) AS m ORDER BY m.msg_id;
-        RETURN QUERY SELECT name, pgmq._last_id(name), (NULL::pgmq.message_record).*;
+        BEGIN
+            RETURN QUERY SELECT DISTINCT ON (m.msg_id) name, NULL::bigint, m.* FROM pgmq._messages(name) AS m ORDER BY m.msg_id;
+            RETURN QUERY SELECT name, pgmq._last_id(name), (NULL::pgmq.message_record).*;
+        EXCEPTION WHEN undefined_table THEN
+            RAISE WARNING 'table "q_%" has no queue, and so no messages to dump', name
+            USING HINT = 'Call pgmq.drop_queue() or pgmq.create() for it.';
+        END;
     END LOOP;
 END $$;
 SELECT pg_extension_config_dump('pgmq._dumped_messages', 'UNION ALL SELECT * FROM pgmq._dump_messages()');

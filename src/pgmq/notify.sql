@@ -46,6 +46,8 @@ END $$;
 CREATE FUNCTION pgmq.list_notify_insert_throttles()
 RETURNS TABLE (queue_name text, throttle_interval_ms integer, last_notified_at timestamptz) STABLE
 BEGIN ATOMIC
-    SELECT t.queue_name, t.throttle_interval_ms, pgmq._last_notified_at(t.queue_name::text) FROM pgmq.notify_insert_throttle AS t ORDER BY 1;
+    SELECT t.queue_name, t.throttle_interval_ms,
+           CASE WHEN has_table_privilege(pgmq._table(t.queue_name::text, 'q'), 'SELECT') THEN pgmq._last_notified_at(t.queue_name::text) END
+    FROM pgmq.notify_insert_throttle AS t ORDER BY 1;
 END;
 

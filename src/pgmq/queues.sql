@@ -101,7 +101,7 @@ BEGIN
             PERFORM pgmq._queue_owner(queue, item.owner) FROM pgmq._queues() WHERE queue = item.name AND owner <> item.owner;
         ELSE
             RAISE feature_not_supported USING MESSAGE = format('pgmq has no queue "%s" for this table', item.name),
-                HINT = 'To rename a queue, call queue_rename() first.';
+                HINT = 'A table must have the name of its queue. pgmq.create() makes a missing queue.';
         END IF;
     END LOOP;
 END $$;

@@ -5,6 +5,7 @@
 use strict;
 use warnings;
 
+use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
@@ -21,6 +22,16 @@ foreach my $case ([ 'by_id', '100', '1000', 'msg_id' ], [ 'by_time', '1 day', '7
 		select msg_id from pgmq.a_${queue}_old; select control, retention from partman.part_config}),
 		"t\n2|t\n1\n$key|$retention", "$queue: new rows go into a partition");
 	is($node->sql(qq{select pgmq.drop_queue('$queue'); select count(*) from partman.part_config}), "t\n0", "$queue: pg_partman forgets a dropped queue");
+}
+
+SKIP:
+{
+	skip 'QLOG_PGMQ_SQL is not set', 2 unless $ENV{QLOG_PGMQ_SQL};
+	$node->sql('drop extension pgmq; drop schema pgmq cascade;' . slurp_file($ENV{QLOG_PGMQ_SQL}));
+	$node->sql(q{select pgmq.create_partitioned('p'); select pgmq.send_batch('p', '{1,2,3}'); select pgmq.archive('p', 1)});
+	command_ok([ qw(psql -Xq -d), $node->connstr('postgres'), '-f', "$ENV{TEST_INPUTS}/doc/migrate/pgmq_swap.sql" ], "the original's partitioned queue is moved");
+	is($node->sql(q{select pgmq.archive('p', 2), pgmq.send('p', '4'); select count(*) from pgmq.a_p; select parent_table from partman.part_config}),
+		"t|4\n2\npgmq.a_p", 'and pg_partman keeps its archive');
 }
 $node->stop;
 done_testing();

@@ -132,6 +132,8 @@ gives(q{grant insert on pgmq.q_p to app; set role app; select pgmq.send('p', '2'
 gives(q{grant select, insert, update, delete on all tables in schema pgmq to app; set role app; select msg_id from pgmq.read('p', 60, 1);
 	select pgmq.archive('p', 1), pgmq.delete('p', 2); select total_messages from pgmq.metrics('p')}, '1 t|t 2', 'the usual grant is enough to consume');
 fails('42501', q{set role app; select pgmq.drop_queue('p')});
+gives(qq{select pgmq.enable_notify_insert('p', 5); grant select on pgmq.notify_insert_throttle to maker; revoke select on pgmq.q_p from maker;
+	set role maker; $throttles}, 'p|5|', 'the time of a notification needs SELECT on the queue');
 gives(q{set role monitor; select queue_length from pgmq.metrics('all')}, '9', 'pg_monitor gets metrics');
 gives(q{alter table pgmq.q_p owner to app; alter table pgmq.a_p owner to app; select owner from qlog.qlog_queues where queue = 'p';
 	set role app; select pgmq.drop_queue('p')}, 'app t', 'the queue follows its table to a new owner');
@@ -151,6 +153,8 @@ $node->sql(q{select pgmq.send('o', '3'); select qlog.queue_set('o', 'retention',
 	select pg_reload_conf()});
 ok($node->poll_sql('select count(*) = 0 from pgmq.q_o'), 'retention removes a message');
 
+gives(q{select qlog.queue_drop('o'); select count(*) from pgmq._dump_messages() where queue_name in ('o', 'all'); select pgmq.create('o');
+	select pgmq.send('o', '1')}, 't 10 1', 'a table whose queue was dropped fails no dump, and gets a new one');
 gives(q{select count(*) from pgmq.q_all; drop extension pgmq cascade; create extension pgmq; select pgmq.create('all'); select count(*) from pgmq.q_all},
 	'9 9', 'messages outlive the extension');
 $node->stop;

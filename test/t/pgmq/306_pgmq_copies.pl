@@ -1,4 +1,4 @@
-# The queues of the extension pgmq pass through dumps, a template and pg_upgrade.
+# The queues of the extension pgmq pass through dumps, a template and pg_upgrade. qlog moves to its own schema first.
 
 use strict;
 use warnings;
@@ -12,11 +12,11 @@ my $node = QlogNode->started('old', extension => 0, conf => ['fsync = off']);
 my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump';
 
 $node->sql('create role alice; create role app; create database shop');
-$node->safe_psql('shop', 'create extension pgmq cascade');
+$node->safe_psql('shop', 'create extension pgmq cascade; create extension qlog_own_schema');
 fill_pgmq($node, 'shop');
-$node->safe_psql('shop', q{select queue_set('orders', 'retry_limit', '7'), queue_subscribe('orders', 'audit', 'oldest')});
+$node->safe_psql('shop', q{select qlog.queue_set('orders', 'retry_limit', '7'), qlog.queue_subscribe('orders', 'audit', 'oldest')});
 my $contents = pgmq_contents($node, 'shop');
-my $definitions = 'select queue_definitions() order by 1';
+my $definitions = 'select qlog.queue_definitions() order by 1';
 my $defined = $node->safe_psql('shop', $definitions);
 
 # restored(DATABASE, DUMP OPTIONS, RESTORE OPTIONS): returns what pg_restore has to say.
@@ -38,7 +38,7 @@ foreach my $case ([ 'whole', [], ['--single-transaction'] ], [ 'parallel', ['--i
 	is($node->safe_psql($database, $definitions), $defined, "$how: and so are options, owners and groups");
 	is($node->safe_psql($database, q{set role app; select pgmq.send('Orders', '9')}), 9, "$how: ids go on");
 }
-like(restored('bare', ['--schema-only'], []), qr/^$/, 'a dump of the schema is restored');
+is(restored('bare', ['--schema-only'], []), '', 'a dump of the schema is restored');
 is($node->safe_psql('bare', q{set role alice; select pgmq.send('empty', '1')}), 1, 'and its queues work');
 like(restored('untriggered', [], [qw(--section=pre-data)]) . (run_command([ qw(pg_restore -a --disable-triggers -d), $node->connstr('untriggered'), $dump ]))[1],
 	qr/restore_without_disable_triggers/, 'a restore without triggers does not lose messages silently');
@@ -56,7 +56,7 @@ command_ok([ 'pg_upgrade', '--no-sync', '-b', $node->config_data('--bindir'), '-
 	'-s', $new->host, '-p', $node->port, '-P', $new->port ], 'pg_upgrade');
 system_or_bail('cp', '-a', $node->qlog_dir, $new->qlog_dir);
 $new->start;
-$new->safe_psql('shop', 'select qlog_adopt(dry_run => false)');
+$new->safe_psql('shop', 'select qlog.qlog_adopt(dry_run => false)');
 
 # A start gives a leased message its whole time again.
 my $without_lease = sub { $_[0] =~ s/^(2\|1\|[^|]+\|)[^|]+/$1/mr };
