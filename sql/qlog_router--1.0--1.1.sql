@@ -50,6 +50,41 @@ RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 1
 END $$;
 COMMENT ON FUNCTION queue_reschedule IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
 
+-- The longer forms of the pushes. Nodes that are still at version 1.0 can serve a call without on_duplicate.
+DO $pushes$
+DECLARE
+	form record;
+BEGIN
+	FOR form IN
+		SELECT p.oid, proname, pg_catalog.pg_get_function_arguments(p.oid) AS declared, pg_catalog.oidvectortypes(proargtypes) AS types,
+			CASE WHEN proretset THEN 'SETOF uuid' ELSE 'uuid' END AS result,
+			CASE WHEN proretset THEN 'RETURN QUERY' ELSE 'RETURN' END AS verb,
+			CASE WHEN proretset THEN 'batch_node(queue, partitions)' ELSE 'nodes_of(queue, coalesce(partition, ''''))' END AS nodes
+		FROM pg_catalog.pg_proc AS p
+		JOIN pg_catalog.pg_depend AS d ON (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
+		JOIN pg_catalog.pg_extension AS e ON (e.oid, e.extname, e.extnamespace) = (d.refobjid, 'qlog_router', p.pronamespace)
+		WHERE proname IN ('queue_push', 'queue_push_batch', 'queue_push_batch_bytea') AND pronargs = 8
+	LOOP
+		EXECUTE pg_catalog.format($create$
+			CREATE FUNCTION qlog_router.%1$s_1_1(int[], %2$s, text) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10
+			SET DateStyle = ISO SET IntervalStyle = postgres
+			AS $body$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM %1$s_1_1($2, $3, $4, $5, $6, $7, $8, $9, $10); $body$;
+			CREATE FUNCTION %1$s_1_1(%3$s, on_duplicate text DEFAULT NULL) RETURNS %4$s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+			AS $body$ BEGIN
+				PERFORM qlog_router.check_execute(%7$L);
+				IF on_duplicate IS NULL THEN
+					%5$s (SELECT * FROM qlog_router.%1$s(qlog_router.%6$s, $1, $2, $3, $4, $5, $6, $7, $8));
+				ELSE
+					%5$s (SELECT * FROM qlog_router.%1$s_1_1(qlog_router.%6$s, $1, $2, $3, $4, $5, $6, $7, $8, $9));
+				END IF;
+			END $body$;
+			COMMENT ON FUNCTION %1$s_1_1(%2$s, text) IS %8$L
+			$create$::text, form.proname, form.types, form.declared, form.result, form.verb, form.nodes,
+			pg_catalog.format('%I.%s(%s)'::text, pg_catalog.current_schema(), form.proname, form.types),
+			pg_catalog.format(E'Internal: %1$s with the argument on_duplicate.\nCall %1$s instead.'::text, form.proname));
+	END LOOP;
+END $pushes$;
+
 @include overloads.inc
 
 CREATE FUNCTION qlog_router.name_routines() RETURNS event_trigger AS '$libdir/qlog', 'qlog_router_name_routines' LANGUAGE C;

@@ -75,7 +75,7 @@ qlog_finish_check_pusher(const QlogQueue *queue, const QcMessage *message, const
 				 errhint("Use a role that has the privilege pop or manage.")));
 	pusher = qlog_uuid_pusher(message->id, message->dedup_id, message->dedup_len);
 	if (SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(pusher)) ? has_privs_of_role(GetUserId(), pusher) :
-		qc_id_time(message->id) < qlog_now() - queue->options.value[QC_OPT_DEDUP_WINDOW])
+		qc_id_time(message->id) < qlog_now() - qc_options_dedup_window(&queue->options))
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -205,8 +205,8 @@ finish_look_own(const QlogQueue *queue, Standing *standing)
 }
 
 /*
- * Stage a request unless the transaction has already answered or deleted the message in all groups
- * concerned. A reschedule must not revive it for the groups where it has.
+ * Stage a request unless the transaction has already acknowledged or deleted the message in all groups
+ * concerned. A reschedule must not revive it for the groups where it has. A request overrides a reject.
  */
 static bool
 finish_request(QlogFinish request, const Standing *standing)
@@ -234,7 +234,8 @@ finish_request(QlogFinish request, const Standing *standing)
 		(void) qlog_stage_finished(request.queue, request.id, request.partition, request.position, group,
 								   qlog_stage_finishes(), &due);
 		if (due == QLOG_DELETE ||
-			(standing->leases[i] != 0 && qlog_stage_is_done(standing->leases[i], request.partition, request.position)))
+			(standing->leases[i] != 0 && qlog_stage_is_done(standing->leases[i], request.partition, request.position) &&
+			 qlog_stage_find_reject(standing->leases[i], request.partition, request.position) == NULL))
 			revives |= request.due != QLOG_DELETE;
 		else if (request.group == QLOG_ALL_GROUPS || request.group == group)
 			open[nopen++] = group;
@@ -294,7 +295,7 @@ finish_letter(const QlogQueue *queue, QlogName name, const QlogLocation *loc, co
 		message.group = (const uint8 *) standing->dead_name;
 		message.group_len = standing->dead_name_len;
 	}
-	qlog_stage_moved(&target, &message);
+	qlog_stage_redriven(&target, &message);
 	qlog_stage_redrive(loc->partition, &(QcRedriveItem) {.first = loc->position, .count = 1}, 1);
 	return true;
 }

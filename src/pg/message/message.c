@@ -19,6 +19,7 @@
 #include "pg/message/numbers.h"
 #include "pg/xact/dedup.h"
 #include "pg/files/disk.h"
+#include "pg/message/twin.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 
@@ -63,6 +64,28 @@ qlog_payload_dedup(QlogPayload *payload, Datum dedup_id)
 		qlog_arg_invalid("dedup_id", "It may have up to 1024 bytes.");
 	payload->dedup_id = VARDATA_ANY(value);
 	payload->dedup_len = (uint16) len;
+}
+
+/* Whoever replaces deletes, and so locks the queue as queue_delete does. */
+void
+qlog_payload_on_duplicate(QlogPayload *payload, Datum word, const QlogQueue *queue, QlogName queue_name)
+{
+	const char *given = TextDatumGetCString(word);
+
+	if (pg_strcasecmp(given, "ignore") == 0)
+		payload->on_duplicate = QLOG_DUPLICATE_IGNORE;
+	else if (pg_strcasecmp(given, "error") == 0)
+		payload->on_duplicate = QLOG_DUPLICATE_ERROR;
+	else if (pg_strcasecmp(given, "replace") == 0)
+	{
+		payload->on_duplicate = QLOG_DUPLICATE_REPLACE;
+		payload->replacer = qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_POP | QLOG_MANAGE, ACLMASK_ANY) ?
+			InvalidOid : GetUserId();
+		if (!queue->own)
+			qlog_queue_lock(queue, queue_name);
+	}
+	else
+		qlog_arg_invalid("on_duplicate", "It must be \"ignore\", \"replace\" or \"error\".");
 }
 
 /*
@@ -143,24 +166,27 @@ message_trace_push(const QlogTarget *target, QcTraceKind kind, const QcMessage *
 }
 
 /*
- * Stage a message unless its dedup id is known. `id` receives the id of the first message with
- * that dedup id. With `strict`, a duplicate is an error.
+ * Stage a message with a dedup id, unless that is known and the message does not replace. `id`
+ * receives the id of the message that has the dedup id then.
  */
 static void
-message_stage_once(const QlogTarget *target, const QcMessage *message, bool strict, uint8 *id)
+message_stage_once(const QlogTarget *target, const QcMessage *message, const QlogPayload *payload, uint8 *id)
 {
-	uint8		hash[QC_HASH_SIZE];
-	uint64		since;
+	QlogDedup	dedup = {.partition = target->partition, .queue = target->queue, .window_us = target->dedup_us,
+		.on_duplicate = (uint8) payload->on_duplicate, .replacer = payload->replacer};
+	bool		replaces = payload->on_duplicate == QLOG_DUPLICATE_REPLACE;
 
 	Assert(message->dedup_len > 0 && target->dedup_us > 0);
-	qc_frame_hash(message, hash);
-	if (!qlog_dedup_known(target, hash, id, &since))
+	qc_frame_hash(message, dedup.hash);
+	if (replaces)
+		qlog_twin_replace_own(&dedup, message);
+	if (replaces || !qlog_dedup_known(&dedup, qlog_twin_is_spent, id))
 	{
-		qlog_stage_dedup(target, message, hash, since, strict);
+		qlog_stage_dedup(target, message, &dedup);
 		memcpy(id, message->id, QLOG_UUID_SIZE);
 		message_trace_push(target, QC_TRACE_PUSHED, message, id);
 	}
-	else if (strict)
+	else if (payload->on_duplicate == QLOG_DUPLICATE_ERROR)
 		qlog_dedup_refuse(message);
 	else
 		message_trace_push(target, QC_TRACE_DEDUPLICATED, message, id);
@@ -206,7 +232,7 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 			qlog_uuid_set_pusher(message.id, message.dedup_id, message.dedup_len, GetUserId());
 		if (target->dedup_us > 0)
 		{
-			message_stage_once(target, &message, payload->strict, id);
+			message_stage_once(target, &message, payload, id);
 			return;
 		}
 	}

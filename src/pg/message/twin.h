@@ -1,0 +1,30 @@
+/*
+ * twin.h
+ *		The earlier message with a push's dedup id: whether it still counts, and who may replace it.
+ *
+ * A committed twin is replaced at PRE_COMMIT, by finish_commit.c. No lock may be held.
+ */
+#ifndef QLOG_MESSAGE_TWIN_H
+#define QLOG_MESSAGE_TWIN_H
+
+#include "pg/xact/dedup.h"
+
+/*
+ * A QlogIsSpent: will no group get this message any more, once the transaction has committed? The
+ * transaction may have answered or deleted it, or its time to live may be over.
+ */
+extern bool qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin);
+
+/* Delete the transaction's earlier push with this dedup id, if there is one. *dedup gets a free key. */
+extern void qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message);
+
+/* Copy the staged push with a dedup id that has this number. Returns true if it replaces, and is still to be logged. */
+extern bool qlog_twin_get_replacer(uint32 number, QlogDedup *dedup);
+
+/* Raise 42501 unless this staged push may replace the message with this id. */
+extern void qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 *id);
+
+/* At PRE_COMMIT, delete the twins that the transaction also reschedules, or their copies would stand beside the new messages. */
+extern void qlog_twin_delete_changed(void);
+
+#endif							/* QLOG_MESSAGE_TWIN_H */
