@@ -372,10 +372,67 @@ COMMENT ON FUNCTION queue_push(text, qlog_json, text, text, qlog_json, timestamp
 A named partition is delivered in order; NULL means the default partition, where
   consumers compete.
 Returns the id of the message, or that of an earlier message with the same dedup_id.
-Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay or ttl), 54000 (message
-  or transaction too large), 55000 (the queue is paused), 53400 (max_bytes
-  reached), 42704, 42501, 22004, 53100, 53200, 25006.';
+Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay, ttl or on_duplicate),
+  54000 (message or transaction too large), 55000 (the queue is paused), 53400
+  (max_bytes reached), 23505 (a duplicate is refused), 42704, 42501, 22004, 53100,
+  53200, 25006.';
 
+
+CREATE FUNCTION queue_push_1_1(queue text, payload qlog_json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                               headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                               ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push_1_1(text, qlog_json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'Internal: queue_push with the argument on_duplicate.
+Call queue_push instead.';
+
+CREATE FUNCTION queue_push_1_1(queue text, payload_text text, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                               headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                               ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push_1_1(text, text, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'Internal: queue_push with the argument on_duplicate.
+Call queue_push instead.';
+
+CREATE FUNCTION queue_push_1_1(queue text, payload_json json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                               headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                               ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push_1_1(text, json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'Internal: queue_push with the argument on_duplicate.
+Call queue_push instead.';
+
+CREATE FUNCTION queue_push_1_1(queue text, payload_jsonb jsonb, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                               headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                               ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push_1_1(text, jsonb, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'Internal: queue_push with the argument on_duplicate.
+Call queue_push instead.';
+
+CREATE FUNCTION queue_push_1_1(queue text, payload_bytes bytea, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+                               headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                               ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push_1_1(text, bytea, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'Internal: queue_push with the argument on_duplicate.
+Call queue_push instead.';
+
+CREATE FUNCTION queue_push_batch_1_1(queue text, payloads qlog_json[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
+                                     headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                                     ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_push_batch_1_1 IS
+'Internal: queue_push_batch with the argument on_duplicate.
+Call queue_push_batch instead.';
+
+CREATE FUNCTION queue_push_batch_bytea_1_1(queue text, payloads bytea[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
+                                           headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                                           ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_push_batch_bytea_1_1 IS
+'Internal: queue_push_batch_bytea with the argument on_duplicate.
+Call queue_push_batch_bytea instead.';
 
 ---- Deleting and rescheduling messages
 
@@ -444,6 +501,27 @@ The current role needs the privilege push to add rows, and pop to read them.';
 ---- Arguments and frameworks
 
 @include overloads.inc
+
+-- The first release took a regrole under the name "role". These forms lose every other call, as the overloads above do. Their result
+-- is declared first, because PostgREST then finds other names, and does not confuse them with the forms for text.
+
+CREATE FUNCTION queue_grant(OUT queue_grant void, queue qlog_queue, role regrole, privilege text)
+AS 'MODULE_PATHNAME', 'queue_grant' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_grant(qlog_queue, regrole, text) IS
+'Overload: takes a regrole under the name role.
+It needs the privilege EXECUTE on the forms for text too.';
+
+CREATE FUNCTION queue_revoke(OUT queue_revoke void, queue qlog_queue, role regrole, privilege text)
+AS 'MODULE_PATHNAME', 'queue_revoke' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_revoke(qlog_queue, regrole, text) IS
+'Overload: takes a regrole under the name role.
+It needs the privilege EXECUTE on the forms for text too.';
+
+CREATE FUNCTION has_queue_privilege(OUT has_queue_privilege boolean, role regrole, queue qlog_queue, privilege text)
+AS 'MODULE_PATHNAME', 'has_queue_privilege' LANGUAGE C STABLE PARALLEL RESTRICTED;
+COMMENT ON FUNCTION has_queue_privilege(regrole, qlog_queue, text) IS
+'Overload: takes a regrole under the name role.
+It needs the privilege EXECUTE on the forms for text too.';
 
 -- The overloads of the pops, which add per_partition. They check EXECUTE on the released forms when they are called.
 

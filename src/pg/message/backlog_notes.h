@@ -99,10 +99,4 @@ extern void qlog_notes_id(QlogNotes *notes, const uint8 *id);
 /* The same by its number. If it is still where it was last read (places.h), only that copy is noted. */
 extern void qlog_notes_number(QlogNotes *notes, uint64 number);
 
-/*
- * A delayed message that falls due is in neither place until its entry is settled. Wait for the
- * entries that exist now: for a second at most, unless `fully` is set.
- */
-extern void qlog_notes_await_moves(bool fully);
-
 #endif							/* QLOG_MESSAGE_BACKLOG_NOTES_H */

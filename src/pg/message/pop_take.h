@@ -88,6 +88,7 @@ typedef struct Pop
 	uint8	   *buffer;
 	size_t		effect_max;
 	bool		redelivers;		/* it has taken a message that was delivered before */
+	TransactionId replacer;		/* whose commit withholds the next message */
 } Pop;
 
 /* Allocate room for the largest delivery, since nothing can be allocated under the state lock. */

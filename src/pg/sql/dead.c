@@ -358,7 +358,7 @@ dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 		qlog_partition_for_push(&removal->to, removal->to_name, partition, &target);
 	qlog_push_notify(&removal->to, removal->to_name);
 	if (removal->to.id == removal->queue.id)
-		qlog_stage_moved(&target, &message);
+		qlog_stage_redriven(&target, &message);
 	else
 	{
 		/* The other queue has not claimed the dedup id, so a start must not find it there. */

@@ -10,14 +10,11 @@
 
 #include "funcapi.h"
 #include "miscadmin.h"
-#include "storage/latch.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
-#include "utils/wait_event.h"
 
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
-#include "pg/log/flush.h"
 #include "pg/message/dead_walk.h"
 #include "pg/message/delayed.h"
 #include "pg/message/group.h"
@@ -25,6 +22,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/message_row.h"
+#include "pg/xact/dedup.h"
 
 /* Arguments. */
 enum
@@ -34,8 +32,6 @@ enum
 	ARG_CONSUMER_GROUP,
 	ARG_DEAD_LETTERS
 };
-
-#define SETTLE_MS 2				/* between two looks at the unsettled entries */
 
 PG_FUNCTION_INFO_V1(queue_export);
 
@@ -60,6 +56,14 @@ static void
 export_set_time(QlogMessageRow *row, QlogField field, int64 unix_us)
 {
 	export_set(row, field, TimestampTzGetDatum(qlog_timestamptz(unix_us)));
+}
+
+/* Does a follower have the dedup id too? An import would take that for a duplicate, so the earlier one goes without. */
+static bool
+export_leaves_dedup_id(const Export *export, const QlogVisited *visited)
+{
+	return qc_id_time(visited->message.id) >= qlog_now() - qc_options_dedup_window(&export->selection.queue.options) &&
+		qlog_dedup_is_followed(visited->loc->partition, &visited->message);
 }
 
 /* Emit a message, unless it belongs to another partition. `due` is 0 if it is not delayed. */
@@ -88,7 +92,7 @@ export_put(Export *export, const QlogVisited *visited, const char *state, int64 
 		export_set_time(&row, QLOG_FIELD_DELIVER_AT, due);
 	if (message->flags & QC_FRAME_EXPIRES)
 		export_set_time(&row, QLOG_FIELD_EXPIRES_AT, message->expires_at);
-	if (message->dedup_len > 0)
+	if (message->dedup_len > 0 && !export_leaves_dedup_id(export, visited))
 		export_set(&row, QLOG_FIELD_DEDUP_ID, qlog_text_datum(message->dedup_id, message->dedup_len));
 	if (message->flags & QC_FRAME_HEADERS)
 		export_set(&row, QLOG_FIELD_HEADERS, qlog_text_datum(message->headers, message->headers_len));
@@ -118,32 +122,6 @@ export_visit_dead(void *context, const QlogVisited *visited)
 	export_put(context, &letter, "dead", 0);
 }
 
-/*
- * Wait until every entry that exists now is settled. A message that has left the delayed ones is
- * visible in its partition only then. Takes the state lock in shared mode. Interruptible.
- */
-static void
-export_await_settled(void)
-{
-	uint64		seq = qlog_newest_seq();
-
-	for (;;)
-	{
-		const QcUnsettled *oldest;
-		bool		settled;
-
-		qlog_lock_state_shared();
-		oldest = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
-		settled = oldest == NULL || oldest->seq > seq;
-		qlog_unlock_state();
-		if (settled)
-			return;
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, SETTLE_MS, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-	}
-}
-
 /* Emit the delayed messages and remember their ids. No lock is held. */
 static void
 export_delayed(Export *export)
@@ -168,7 +146,7 @@ export_delayed(Export *export)
 	}
 	QLOG_STOP("export-after-delayed");
 	if (walk->end > 0)
-		export_await_settled();
+		qlog_delayed_await_moves(true);
 }
 
 /* Tell the user about dead letters, which are easily forgotten. Takes the state lock, shared. */

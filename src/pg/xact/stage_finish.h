@@ -55,6 +55,9 @@ qlog_stage_finishes(void)
 	return qlog_stage.nfinishes;
 }
 
+/* Return the newest request for a message with this id, wherever it is, or NULL. Never allocates. */
+extern const QlogFinish *qlog_stage_newest_finish(uint64 queue, const uint8 *id);
+
 /* Does the transaction delete a message with this id for all groups? Never allocates. */
 extern bool qlog_stage_deletes(uint64 queue, const uint8 *id);
 
@@ -69,6 +72,12 @@ extern void qlog_stage_finish_reset(void);
  * `side` returns the id of a queue's delay side queue.
  */
 extern void qlog_stage_revise_pushes(uint64 (*side) (uint64 queue));
+
+/* Is the message of this reject deleted or rescheduled by a later request, among the first `before`? */
+extern bool qlog_stage_overrides_reject(const QlogDone *done, uint32 before);
+
+/* At PRE_COMMIT, take back the rejects of messages that were deleted or rescheduled afterwards. */
+extern void qlog_stage_revise_rejects(void);
 
 /* Raise 0A000: the requests treat the groups of a message differently, which has no place in any of them yet. */
 extern _Noreturn void qlog_stage_refuse_split(void);
