@@ -403,7 +403,8 @@ qc_settle_item(QcState *st, const QcUnsettledItem *item, bool committed,
 	}
 	if (item->kind == QC_UNSETTLED_SIDE_LEAVE || item->kind == QC_UNSETTLED_REDRIVE)
 	{
-		QcPartition *side = committed ? qc_partition_by_id(st, item->partition) : NULL;
+		QcPartition *side = committed || (item->kind == QC_UNSETTLED_REDRIVE && QC_MUTATED(QC_MUTANT_REDRIVE_ROLLED_BACK)) ?
+			qc_partition_by_id(st, item->partition) : NULL;
 
 		if (side != NULL)
 			qc_letters_remove(st, side, item->first, item->count, item->spare);

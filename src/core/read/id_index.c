@@ -75,6 +75,7 @@ typedef struct IdsFile
 {
 	const QcIo *io;
 	QcHandle	handle;
+	QcIoSlice	content;		/* instead of these two, if io is NULL */
 	uint8_t    *directory;		/* with the head */
 	uint64_t	nruns;
 	uint32_t	nblocks;
@@ -85,7 +86,12 @@ ids_read_exactly(const IdsFile *qids, void *bytes, size_t len, uint64_t offset)
 {
 	size_t		done = 0;
 
-	return qids->io->read(qids->io->context, qids->handle, bytes, len, offset, &done) == 0 && done == len;
+	if (qids->io != NULL)
+		return qids->io->read(qids->io->context, qids->handle, bytes, len, offset, &done) == 0 && done == len;
+	if (offset + len > qids->content.len)
+		return false;
+	memcpy(bytes, (const uint8_t *) qids->content.bytes + offset, len);
+	return true;
 }
 
 static void
@@ -95,12 +101,14 @@ ids_close_file(IdsFile *qids)
 	free(qids->directory);
 }
 
-/* Read the directory of an open file. Returns false unless it is intact and fits the log file. */
+/* Read the directory of an open file. Returns false unless it is intact. */
 static bool
-ids_read_directory(IdsFile *qids, const QcIdIndex *index, QcFiles *files)
+ids_read_directory(IdsFile *qids, const QcIdIndex *index)
 {
 	uint8_t		head[QC_DERIVED_HEAD_SIZE];
+	uint8_t		last;
 	const uint8_t *fixed;
+	uint64_t	length;
 	uint32_t	cells;
 	size_t		len;
 
@@ -108,19 +116,22 @@ ids_read_directory(IdsFile *qids, const QcIdIndex *index, QcFiles *files)
 		qc_derived_count(head, &ids_kind, index->file, &cells, NULL) != QC_OK || cells < FIXED_CELLS)
 		return false;
 	len = QC_DERIVED_HEAD_SIZE + (size_t) cells * CELL;
+	length = qc_derived_length(head);
+	if (length < QC_FILE_HEADER_SIZE || length > UINT32_MAX || (len > WINDOW && !ids_read_exactly(qids, &last, 1, len - 1)))
+		return false;
 	qids->directory = malloc(len);
 	if (qids->directory == NULL || !ids_read_exactly(qids, qids->directory, len, 0) ||
-		qc_derived_check(qids->directory, len, &ids_kind, index->file, qc_derived_length(head), &cells, NULL) != QC_OK)
+		qc_derived_check(qids->directory, len, &ids_kind, index->file, length, &cells, NULL) != QC_OK)
 		return false;
 	fixed = qids->directory + QC_DERIVED_HEAD_SIZE;
 	qids->nruns = qc_load_u64(fixed + CELL);
 	qids->nblocks = cells - FIXED_CELLS;
 	return qids->nruns <= UINT32_MAX && ids_count_blocks(qids->nruns) == qids->nblocks &&
-		qc_derived_length(head) >= QC_FILE_HEADER_SIZE &&
-		ids_record_stands(index, files, qc_load_u64(fixed), qc_load_u64(fixed + 8));
+		(qc_load_u64(fixed) == 0 ? length == QC_FILE_HEADER_SIZE :
+		 qc_load_u64(fixed) < length && length - qc_load_u64(fixed) >= QC_RECORD_HEADER_SIZE);
 }
 
-/* Open the .qids, or return false if there is no usable one. */
+/* Open the .qids, or return false if there is no intact one that fits the log file. */
 static bool
 ids_open_file(IdsFile *qids, const QcIdIndex *index, QcFiles *files)
 {
@@ -130,7 +141,9 @@ ids_open_file(IdsFile *qids, const QcIdIndex *index, QcFiles *files)
 	qc_path_file(path, files->layout, index->log, index->file, "qids");
 	if (qids->io->open(qids->io->context, path, 0, &qids->handle) != 0)
 		return false;
-	if (ids_read_directory(qids, index, files))
+	if (ids_read_directory(qids, index) &&
+		ids_record_stands(index, files, qc_load_u64(qids->directory + QC_DERIVED_HEAD_SIZE),
+						  qc_load_u64(qids->directory + QC_DERIVED_HEAD_SIZE + 8)))
 		return true;
 	ids_close_file(qids);
 	return false;
@@ -159,6 +172,21 @@ ids_read_block(const IdsFile *qids, uint32_t block, QcIdRun *runs)
 	return (uint32_t) n;
 }
 
+/* Forget what the index knows, and take what the directory says. */
+static void
+ids_take_directory(QcIdIndex *index, const IdsFile *qids)
+{
+	const uint8_t *fixed = qids->directory + QC_DERIVED_HEAD_SIZE;
+
+	qc_ids_reset(index);
+	index->length = index->saved = qc_derived_length(qids->directory);
+	index->saved_runs = qids->nruns;
+	index->last_offset = qc_load_u64(fixed);
+	index->last_checksum = qc_load_u64(fixed + 8);
+	index->low = qids->nblocks == 0 ? UINT64_MAX : ids_first_key(qids, 0);
+	index->high = qc_load_u64(fixed + CELL + 8);
+}
+
 /* Go on from the .qids if it reaches further than this process has read. */
 static void
 ids_adopt_file(QcIdIndex *index, QcFiles *files)
@@ -168,17 +196,7 @@ ids_adopt_file(QcIdIndex *index, QcFiles *files)
 	if (!ids_open_file(&qids, index, files))
 		return;
 	if (qc_derived_length(qids.directory) > index->length)
-	{
-		const uint8_t *fixed = qids.directory + QC_DERIVED_HEAD_SIZE;
-
-		qc_ids_reset(index);
-		index->length = index->saved = qc_derived_length(qids.directory);
-		index->saved_runs = qids.nruns;
-		index->last_offset = qc_load_u64(fixed);
-		index->last_checksum = qc_load_u64(fixed + 8);
-		index->low = qids.nblocks == 0 ? UINT64_MAX : ids_first_key(&qids, 0);
-		index->high = qc_load_u64(fixed + CELL + 8);
-	}
+		ids_take_directory(index, &qids);
 	ids_close_file(&qids);
 }
 
@@ -188,6 +206,53 @@ qc_ids_open(QcIdIndex *index, QcFiles *files)
 	if (index->length == 0)
 		ids_adopt_file(index, files);
 	return index->length != 0;
+}
+
+QcStatus
+qc_ids_decode(QcIdIndex *index, const uint8_t *bytes, size_t len, QcError *err)
+{
+	IdsFile		qids = {.content = {bytes, len}};
+	bool		good = ids_read_directory(&qids, index) && AT_FENCES + (qids.nblocks + qids.nruns) * CELL <= len;
+	QcStatus	status = QC_OK;
+
+	if (good)
+	{
+		ids_take_directory(index, &qids);
+		status = qc_array_grow(&index->runs, &index->cap, (uint32_t) qids.nruns + 1, sizeof(QcIdRun), err);
+	}
+	for (uint32_t block = 0; good && status == QC_OK && block < qids.nblocks; block++)
+	{
+		uint32_t	n = ids_read_block(&qids, block, index->runs + index->nruns);
+
+		good = n > 0;
+		index->nruns += n;
+	}
+	free(qids.directory);
+	if (good)
+		return status;
+	qc_ids_reset(index);
+	return qc_error_set(err, QC_DAMAGED, "the index of message ids fails its checks");
+}
+
+bool
+qc_ids_names(const QcIdIndex *index, const uint8_t id[QC_ID_SIZE], uint64_t offset)
+{
+	uint64_t	key = ids_key(id);
+	uint32_t	low = 0;
+
+	for (uint32_t high = index->nruns; low < high;)
+	{
+		uint32_t	middle = low + (high - low) / 2;
+
+		if (index->runs[middle].key < (key & ~FRACTION))
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	for (; low < index->nruns && index->runs[low].key <= key; low++)
+		if (index->runs[low].offset == offset && key - index->runs[low].key <= index->runs[low].span)
+			return key >= index->low && key <= index->high;
+	return false;
 }
 
 /* ---- saving ---- */
