@@ -83,6 +83,13 @@ extern QcStatus qc_ids_find(QcIdIndex *index, QcFiles *files, uint64_t end, cons
 /* Fill in a location whose log, file and offset are set. Returns false if no message record seems to be there. */
 extern bool qc_ids_describe(QcFiles *files, QcLocation *location, uint64_t *partition);
 
+/*
+ * For tools: check a whole .qids of index->file, and load all its entries into a new index. Does such
+ * an index lead a search for this id to the record at `offset`?
+ */
+extern QcStatus qc_ids_decode(QcIdIndex *index, const uint8_t *bytes, size_t len, QcError *err);
+extern bool qc_ids_names(const QcIdIndex *index, const uint8_t id[QC_ID_SIZE], uint64_t offset);
+
 /* Free the memory and forget everything but log and file. */
 extern void qc_ids_reset(QcIdIndex *index);
 
