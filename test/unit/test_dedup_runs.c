@@ -43,6 +43,7 @@ static int32_t holders[PUSHES_MAX]; /* by dedup id: the newest push, or -1 */
 static int64_t window;
 static uint64_t chance;
 static uint32_t rereads;
+static uint32_t interrupts;		/* of the next calls of reread() */
 
 static uint32_t
 draw(uint32_t below)
@@ -107,6 +108,11 @@ reread(QcDedupFiles *runs, uint64_t from, uint64_t to, int64_t now, QcDedupCells
 {
 	(void) runs;
 	(void) now;
+	if (interrupts > 0)
+	{
+		interrupts--;
+		return qc_error_set(err, QC_INTERRUPTED, "interrupted");
+	}
 	rereads++;
 	CHECK_U64(qc_array_grow(&cells->at, &cells->cap, cells->count + npushes, sizeof(QcDedupCell), err), QC_OK);
 	for (uint32_t i = 0; i < npushes; i++)
@@ -513,6 +519,7 @@ test_mend(void)
 		const QcDedupRun *run;
 		char		path[QC_PATH_MAX];
 		uint64_t	total;
+		QcStatus	status;
 
 		begin(kind + 1, HOUR);
 		files.reread = reread;
@@ -527,8 +534,15 @@ test_mend(void)
 			CHECK_U64(files.io->unlink(files.io->context, path), 0);
 		CHECK(look_up_all(20000) > 0);
 		rereads = 0;
-		for (uint32_t n = 20000; qc_runs_mend(&files, m.now, &m.err) == QC_OK; n++)
+
+		/* An interrupted step loses neither its range nor the earlier ones. */
+		for (uint32_t n = 20000; (status = qc_runs_mend(&files, m.now, &m.err)) == QC_OK || status == QC_INTERRUPTED; n++)
+		{
+			CHECK(status == QC_OK || m.st->dedups.nmerges == 1);
+			interrupts = status == QC_OK;
 			push(n);
+		}
+		interrupts = 0;
 		CHECK_U64(rereads, kind < 2 ? kind : total / (16 * m.st->dedups.capacity) + 1);
 		CHECK_U64(look_up_all(21000), 0);
 		work();

@@ -22,6 +22,7 @@ typedef struct Reread
 {
 	QcDedupFiles *files;
 	QcFiles    *logs;
+	bool		(*go_on) (void);
 	uint64_t	from;
 	uint64_t	end;
 	int64_t		now;
@@ -176,7 +177,9 @@ reread_log(Reread *reread, const Stretch *stretch, QcError *err)
 		uint8_t    *bytes = NULL;
 		size_t		len;
 
-		if (closed && qc_hashes_read(logs, stretch->log, ids[i], &bytes, &len, err) == QC_OK)
+		if (!reread->go_on())
+			status = qc_error_set(err, QC_INTERRUPTED, "reading the logs was interrupted");
+		else if (closed && qc_hashes_read(logs, stretch->log, ids[i], &bytes, &len, err) == QC_OK)
 			status = reread_hashes(reread, bytes, len, err);
 		else
 			status = reread_records(reread, stretch->log, ids[i], closed ? UINT64_MAX : stretch->tail, err);
@@ -221,10 +224,10 @@ reread_compare(const void *a, const void *b)
 }
 
 QcStatus
-qc_dedup_reread(QcDedupFiles *files, QcFiles *logs, QcWriteLogs write_logs, uint64_t from, uint64_t end, int64_t now,
-				QcDedupCells *cells, QcError *err)
+qc_dedup_reread(QcDedupFiles *files, QcFiles *logs, QcWriteLogs write_logs, bool (*go_on) (void),
+				uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells, QcError *err)
 {
-	Reread		reread = {.files = files, .logs = logs, .from = from, .end = end, .now = now, .cells = cells};
+	Reread		reread = {.files = files, .logs = logs, .go_on = go_on, .from = from, .end = end, .now = now, .cells = cells};
 	Stretch    *stretches = NULL;
 	uint32_t	n = 0;
 	uint32_t	cap = 0;

@@ -16,10 +16,11 @@ typedef bool (*QcWriteLogs) (uint64_t seq, QcError *err);
 
 /*
  * Append the cells with prefixes in [from, end) that are not void, those of one key in the order of
- * their pushes. A log record that cannot be read is an error.
+ * their pushes. A log record that cannot be read is an error. `go_on` is asked before each file, and
+ * false gives QC_INTERRUPTED.
  */
-extern QcStatus qc_dedup_reread(QcDedupFiles *files, QcFiles *logs, QcWriteLogs write_logs, uint64_t from, uint64_t end,
-								int64_t now, QcDedupCells *cells, QcError *err);
+extern QcStatus qc_dedup_reread(QcDedupFiles *files, QcFiles *logs, QcWriteLogs write_logs, bool (*go_on) (void),
+								uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells, QcError *err);
 
 /* Of a log's n files, find the index of the last that was begun before `since`, or 0. No earlier one matters. */
 extern uint32_t qc_dedup_first_file(const QcState *st, QcFiles *logs, uint64_t log, const uint64_t *ids, uint32_t n,

@@ -9,6 +9,7 @@
 #include "utils/wait_event.h"
 
 #include "pg/base/report.h"
+#include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/files/backup.h"
 #include "pg/files/io.h"
@@ -29,6 +30,14 @@ dedup_files_lock(void *context, bool take)
 		qlog_unlock_state();
 }
 
+/* dedup_lock holds interrupts off, so a pass over the logs must look for a session's cancel itself. */
+static bool
+dedup_files_go_on(void)
+{
+	QLOG_STOP("dedup-reread");
+	return IsBackgroundWorker || !(QueryCancelPending || ProcDiePending);
+}
+
 /* The log files are opened anew, because reclaim may have replaced those that this process has open. */
 static QcStatus
 dedup_files_reread(QcDedupFiles *runs, uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells, QcError *err)
@@ -38,7 +47,7 @@ dedup_files_reread(QcDedupFiles *runs, uint64_t from, uint64_t end, int64_t now,
 
 	qc_files_init(&logs, runs->io, qlog_files()->layout);
 	logs.directory_id = qlog_state->directory_id;
-	status = qc_dedup_reread(runs, &logs, qlog_write_noerror, from, end, now, cells, err);
+	status = qc_dedup_reread(runs, &logs, qlog_write_noerror, dedup_files_go_on, from, end, now, cells, err);
 	qc_files_close(&logs);
 	return status;
 }
@@ -83,6 +92,7 @@ dedup_files_mend(int64 now)
 	status = qc_runs_mend(dedup_files_get(), now, &err);
 	qlog_dedup_close();
 	LWLockRelease(&qlog_shared->dedup_lock);
+	CHECK_FOR_INTERRUPTS();
 	if (status != QC_OK && status != QC_END)
 		qlog_report(ERROR, &err, "could not rebuild a damaged file of dedup ids");
 }
@@ -100,7 +110,10 @@ qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin)
 		if (status == QC_OK)
 			return;
 		qlog_unlock_state();
-		mendable = (status == QC_DAMAGED || status == QC_MISSING) && qc_dedup_is_path(err.file);
+
+		/* The follower writes runs without dedup_lock, so on a standby only its process may mend. */
+		mendable = (status == QC_DAMAGED || status == QC_MISSING) && qc_dedup_is_path(err.file) &&
+			pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
 		if (!mendable)
 			qlog_report(ERROR, &err, "could not look up a dedup id");
 		if (!told)
@@ -134,6 +147,9 @@ qlog_dedup_make_room(uint32 n, QcError *err)
 		qlog_dedup_close();
 		LWLockRelease(&qlog_shared->dedup_lock);
 	}
+
+	if (status == QC_INTERRUPTED)
+		CHECK_FOR_INTERRUPTS();
 
 	/* A merge that has met a damaged run is given up, and a later step mends the run. */
 	if ((status == QC_DAMAGED || status == QC_MISSING) && qc_dedup_is_path(err->file))

@@ -16,8 +16,8 @@
 extern void qlog_dedup_close(void);
 
 /*
- * Look up a key as qc_dedup_find does, and mend a damaged run that is in the way. The caller holds the
- * state lock exclusively. On failure it is released, and an error is raised.
+ * Look up a key as qc_dedup_find does, and mend a damaged run that is in the way, except on a standby.
+ * The caller holds the state lock exclusively. On failure it is released, and an error is raised.
  */
 extern void qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin);
 

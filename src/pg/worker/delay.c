@@ -153,7 +153,6 @@ delay_collect_due(DelayBatch *batch)
 			break;
 		batch->one_queue = batch->one_queue && same;
 		batch->levels[batch->n] = delay_compression_level(batch->delayed[batch->n].queue);
-		batch->turn = batch->delayed[batch->n].side;
 	}
 	if (batch->apart > 0 && n > 0)
 		batch->apart--;
@@ -395,6 +394,9 @@ qlog_move_delayed(QlogWorker *worker)
 	qc_error_clear(&err);
 	caller = MemoryContextSwitchTo(context);
 	status = delay_move_batch(batch, seq, &err);
+
+	/* The batch may have been cut short, and the queues behind the cut have not had their turn. */
+	batch->turn = batch->delayed[batch->n - 1].side;
 	if (status != QC_OK && !batch->one_queue && batch->n > 1)
 	{
 		/* Find out which queue is at fault before making any of them wait. */

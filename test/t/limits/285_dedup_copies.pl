@@ -55,6 +55,32 @@ is(known($copy), 26000, 'a new standby knows all ids');
 cmp_ok(taken_over($copy), '>=', 6000 - 1638, 'it has taken the files over');
 cmp_ok(taken_over($copy), '<=', 6000, '... up to its checkpoint');
 
+# A standby's sessions leave lost files to the follower's process, which would write beside them.
+my $export = "select count(dedup_id) from queue_export('q')";
+my $reader = QlogLine::standby('reader', $node);
+$reader->poll_sql($export, 26000);
+$reader->freeze('qlog checkpointer');
+unlink glob $reader->qlog_dir . '/dedup/*.qrun';
+is($reader->sqlstate($export), 'XX001', 'an export on a standby reports lost files');
+is(scalar(() = glob $reader->qlog_dir . '/dedup/*.qrun'), 0, '... and writes none');
+$reader->thaw;
+ok($reader->poll_sql($export, 26000), '... until they are mended in the background');
+
+# A session that mends can be cancelled in the middle of a pass over the logs. The others go on from there.
+$reader->promote;
+$reader->sql("select queue_create('second'); select queue_push('second', '1', dedup_id => 'x')");
+$reader->freeze('qlog checkpointer');
+unlink glob $reader->qlog_dir . '/dedup/*.qrun';
+my $mender = $reader->stop_at('dedup-reread', $export);
+$reader->sql("select pg_cancel_backend(pid) from pg_stat_activity where query like 'select count(dedup_id)%'");
+append_to_file($reader->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$mender->finish;
+like(slurp_file($reader->logfile), qr/canceling statement due to user request/, 'a session that mends is cancelled');
+is(scalar(() = slurp_file($reader->logfile) =~ /stopped at "dedup-reread"/g), 1, '... before the next file');
+$reader->thaw;
+is(known($reader), 26000, '... and no id is lost');
+$reader->stop;
+
 # The two part, and the copy gets further. The original's later files name positions that the copy has used otherwise.
 push_ids($node, 'original', 4000);
 push_ids($copy, "copy$_.", 1000) foreach 1 .. 4;

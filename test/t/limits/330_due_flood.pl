@@ -65,6 +65,16 @@ is($node->sql(q{select count(*), count(*) filter (where visible_at < before) fro
 cmp_ok($node->sql(q{select count(*) from qlog_messages where queue = 'flood' and pushed_at < (select pushed_at from qlog_messages where queue = 'calm')}),
 	'<=', 128, 'the message of another queue waits for one entry at most');
 
+# An entry takes nine of these large messages, although all that are due were noted for it.
+$node->sql("select queue_purge('flood'), queue_purge('calm')");
+stop_timer();
+$node->sql("select queue_push('flood', to_json(repeat('x', 500000))::text, delay => '10 ms')") foreach 1 .. 20;
+push_last();
+start_when_overdue('');
+$node->poll_sql('select sum(delayed) = 0 from qlog_stat_queues');
+cmp_ok($node->sql(q{select count(*) from qlog_messages where queue = 'flood' and pushed_at < (select pushed_at from qlog_messages where queue = 'calm')}),
+	'<=', 9, '... also if that entry is cut short');
+
 # The keys of this flood do not fit into memory together, and no checkpoint comes to evict them.
 $node->sql("select queue_purge('flood'), queue_purge('calm')");
 stop_timer();
