@@ -19,6 +19,7 @@ import consumers
 import costs
 import curves
 import holds
+import interface
 import neighbours
 import picture
 import plots
@@ -264,7 +265,7 @@ CASES.update(plots.CASES, bulk=bulk.case_bulk)
 CASES.update(consumers.CASES)
 CASES.update(start.CASES)
 CASES.update(neighbours=neighbours.case_neighbours)
-CASES.update(table.CASES)
+CASES.update(table.CASES, pgmq=interface.case_pgmq)
 
 GROUPS = {"plots": list(plots.CASES), "default": [*plots.CASES, "picture", "joint", "bulk", "neighbours", *consumers.CASES],
           "all": [name for name in CASES if name != "holds"]}

@@ -26,7 +26,7 @@ fi
 debug=
 [ "$*" != holds ] || debug=1    # only the debug build meters the state lock
 pg_copy "$private/pg" && unset MAKEFLAGS MAKELEVEL MFLAGS &&
-  make -s -j2 -C "$top" PG_CONFIG="$pg_config" DEBUG=$debug all install DESTDIR="$private/pg" >"$private/build.log" 2>&1 ||
+  make -s -j2 -C "$top" PG_CONFIG="$pg_config" DEBUG=$debug all install install-pgmq DESTDIR="$private/pg" >"$private/build.log" 2>&1 ||
   { tail -20 "$private/build.log" >&2; exit 1; }
 mapfile -t conf <<'CONF'
 max_connections = 200

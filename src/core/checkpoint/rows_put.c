@@ -210,7 +210,6 @@ rows_put_queue(Dump *d, QcRef ref)
 	QcQueue    *queue = QC_AT(d->st, QcQueue, ref);
 	QcWriter   *w = d->batch;
 	size_t		version_at = w->len - 1;
-	uint64_t	last_number = queue->last_number;
 
 	qc_assert_locked(d->st);
 	qc_put_u32(w, queue->database);
@@ -246,10 +245,10 @@ rows_put_queue(Dump *d, QcRef ref)
 	qc_put_u64(w, queue->unread);
 	rows_put_volume(w, &queue->kept);
 	qc_put_u64(w, queue->first_position);
-	if (last_number == 0 || w->full)
+	if (queue->last_number == 0 || w->full)
 		return;
 	w->buf[version_at] = QC_ROW_VERSION_1_1;
-	qc_put_u64(w, last_number);
+	qc_put_u64(w, queue->last_number);
 }
 
 /* The key of a group. A deleted group keeps its queue's id, as the queue may be freed first. */

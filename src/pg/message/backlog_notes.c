@@ -4,6 +4,7 @@
  */
 #include "pg/message/backlog_notes.h"
 
+#include "access/xlog.h"
 #include "miscadmin.h"
 #include "storage/latch.h"
 #include "utils/wait_event.h"
@@ -380,8 +381,10 @@ qlog_notes_number(QlogNotes *notes, uint64 number)
 	if (notes->n > 0)
 		return;
 	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
-	if (notes->n > 0 || !search.met_aside || !search.met_unsettled)
+	if (notes->n > 0 || !search.met_unsettled)
 		return;
-	qlog_notes_await_moves(true);
+
+	/* Its sender may know the number, while its entry or an earlier one is still to be settled. */
+	qlog_notes_await_moves(!RecoveryInProgress());
 	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
 }

@@ -3,7 +3,8 @@
  *		pgmq.read, the grouped reads, their polling forms, and pgmq.pop.
  *
  * A read is one pop or several, whose lease is the visibility time. Messages that it must not return stay
- * leased until it has found the others, and are then handed back. pgmq.pop acknowledges at COMMIT.
+ * leased until it has found the others, and are then handed back. A time that no lease can
+ * have, such as 0, is set at COMMIT as by set_vt. pgmq.pop acknowledges at COMMIT.
  */
 #include "postgres.h"
 
@@ -57,8 +58,7 @@ typedef enum Fate
 {
 	FATE_LEASED,
 	FATE_ACKED,
-	FATE_RESTAGED,				/* it gets a request, which overrides an earlier one */
-	FATE_VISIBLE,				/* it is returned, and can be read again at once */
+	FATE_RESTAGED,				/* a request ends its lease at COMMIT, and overrides an earlier one */
 	FATE_SKIPPED
 } Fate;
 
@@ -120,9 +120,7 @@ read_judge(const Read *read, const QlogLocation *loc, const QcMessage *message)
 		return FATE_SKIPPED;
 	if (read->pops)
 		return request != NULL ? FATE_RESTAGED : FATE_ACKED;
-	if (read->vt_us <= 0)
-		return FATE_VISIBLE;
-	return request != NULL || read->vt_us > read->pop.lease_us ? FATE_RESTAGED : FATE_LEASED;
+	return request != NULL || read->vt_us != read->pop.lease_us ? FATE_RESTAGED : FATE_LEASED;
 }
 
 /* QlogPopEmit: note a message for the Read at context. */
@@ -225,17 +223,17 @@ read_take(Read *read)
 	}
 }
 
-/* Give back those of the n messages of one lease that have this fate. Only a skipped one does not count as read. */
+/* Hand back the skipped ones among the n messages of one lease. They do not count as read. */
 static void
-read_give_back(const Read *read, const Taken *taken, uint32 n, Fate fate)
+read_give_back(const Read *read, const Taken *taken, uint32 n)
 {
-	QcNack		nack = {.lease = taken->lease, .spared = fate == FATE_SKIPPED};
+	QcNack		nack = {.lease = taken->lease, .spared = 1};
 	Datum	   *ids = palloc(n * sizeof(Datum));
 	int			count = 0;
 	PgmqCaller	caller;
 
 	for (uint32 i = 0; i < n; i++)
-		if (taken[i].fate == fate)
+		if (taken[i].fate == FATE_SKIPPED)
 			ids[count++] = PointerGetDatum(taken[i].id);
 	if (count == 0)
 		return;
@@ -280,8 +278,7 @@ read_settle(const Read *read)
 			plain &= first[n].fate == FATE_LEASED;
 		if (plain)
 			continue;
-		read_give_back(read, first, n, FATE_SKIPPED);
-		read_give_back(read, first, n, FATE_VISIBLE);
+		read_give_back(read, first, n);
 		read_stage(read, first, n, qlog_pgmq_group(&read->queue));
 	}
 }

@@ -11,6 +11,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/times.h"
+#include "pg/shared/shmem.h"
 
 #include "core/base/search.h"
 
@@ -141,6 +142,20 @@ qlog_pgmq_ids(NullableDatum value, bool array)
 		if (ids.n == 0 || ids.numbers[ids.n - 1] != ids.numbers[i])
 			ids.numbers[ids.n++] = ids.numbers[i];
 	return ids;
+}
+
+void
+qlog_pgmq_await_sends(const PgmqQueue *queue, bool fully)
+{
+	const QcQueue *found;
+	bool		appending;
+
+	qlog_lock_state_shared();
+	found = qc_queue_by_id(qlog_state, queue->queue.id);
+	appending = found != NULL && found->nappending > 0;
+	qlog_unlock_state();
+	if (appending)
+		qlog_notes_await_moves(fully);
 }
 
 QlogBacklog *

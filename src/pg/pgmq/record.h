@@ -65,6 +65,9 @@ typedef struct PgmqIds
 /* Read them from a bigint or an array of these. NULLs name nothing. */
 extern PgmqIds qlog_pgmq_ids(NullableDatum value, bool array);
 
+/* A committed send shows only once earlier ones are settled too. Wait for those, for a second at most unless `fully` is set. */
+extern void qlog_pgmq_await_sends(const PgmqQueue *queue, bool fully);
+
 #define PGMQ_STATES (QLOG_ALL_STATES & ~QLOG_STATE_BIT(QLOG_STATE_DEAD))
 
 /* Begin a scan of the default group's messages in these states, or of those with `ids`. NULL if the queue is gone. */

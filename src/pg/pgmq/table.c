@@ -194,6 +194,8 @@ table_begin_pass(ForeignScanState *node, TableScan *scan)
 		value.value = ExecEvalExpr(scan->ids, node->ss.ps.ps_ExprContext, &value.isnull);
 		ids = qlog_pgmq_ids(value, exprType((Node *) scan->ids->expr) != INT8OID);
 	}
+	else
+		qlog_pgmq_await_sends(&scan->queue, scan->changes);
 	scan->backlog = qlog_pgmq_scan(&scan->queue, scan->horizon, PGMQ_STATES, scan->ids != NULL ? &ids : NULL);
 	scan->begun = true;
 	MemoryContextSwitchTo(caller);
