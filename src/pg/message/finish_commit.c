@@ -28,6 +28,7 @@
 #include "pg/log/dependency.h"
 #include "pg/log/flush.h"
 #include "pg/message/finish.h"
+#include "pg/message/finish_ack.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/dedup_release.h"
@@ -628,6 +629,11 @@ finish_prepare(void)
 	bool		strict = qlog_stage.nops > 0 || TransactionIdIsValid(GetTopTransactionIdIfAny()) || IsolationUsesXactSnapshot();
 	QcError		err;
 
+	if (qlog_finish_as_ack())
+	{
+		MemoryContextSwitchTo(caller);
+		return;
+	}
 	f->xid = GetTopTransactionId();
 	for (uint32 i = 0; i < qlog_stage.nfinishes; i++)
 	{

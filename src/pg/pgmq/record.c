@@ -10,6 +10,7 @@
 #include "utils/jsonb.h"
 #include "utils/memutils.h"
 
+#include "pg/base/jsonb_parse.h"
 #include "pg/base/times.h"
 #include "pg/shared/shmem.h"
 
@@ -23,9 +24,9 @@ record_string(char *text)
 	return JsonbPGetDatum(JsonbValueToJsonb(&value));
 }
 
-/* Parse JSON. The parser holds nothing but memory, so its refusal needs no subtransaction. */
+/* Parse any JSON. The parser holds nothing but memory, so its refusal needs no subtransaction. */
 static Datum
-record_json(const uint8 *bytes, uint32 len)
+record_any_json(const uint8 *bytes, uint32 len)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	char	   *text = pnstrdup((const char *) bytes, len);
@@ -46,6 +47,14 @@ record_json(const uint8 *bytes, uint32 len)
 	PG_END_TRY();
 	pfree(text);
 	return value;
+}
+
+static Datum
+record_json(const uint8 *bytes, uint32 len)
+{
+	Jsonb	   *parsed = qlog_jsonb_parse((const char *) bytes, len);
+
+	return parsed != NULL ? JsonbPGetDatum(parsed) : record_any_json(bytes, len);
 }
 
 NullableDatum
