@@ -36,7 +36,7 @@ derive_wake_flights(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t
 		flight->due = qc_clock_due(st, flight->due);
 		if (qc_queue_exhausted(queue, flight->attempt))
 			flight->state = QC_FLIGHT_EXHAUSTED;
-		if (flight->state == QC_FLIGHT_EXHAUSTED || flight->due <= now)
+		if ((flight->state == QC_FLIGHT_EXHAUSTED && !qc_queue_numbered(queue)) || flight->due <= now)
 			qc_flight_due(st, flight);
 		else if (!qc_timer_arm_flight(st, flight, monotonic + (flight->due - now), monotonic, false))
 			return false;

@@ -374,13 +374,20 @@ rows_put_lease(Dump *d, QcRef ref)
 	qc_put_u64(w, lease->delivered);
 }
 
+/* Return the time for which a flight waits, or 0. An exhausted one may wait too (qc_flight_reschedule). */
+static int64_t
+rows_flight_due(const QcFlight *flight)
+{
+	return flight->state == QC_FLIGHT_WAITING || (flight->state == QC_FLIGHT_EXHAUSTED && flight->timer != 0) ? flight->due : 0;
+}
+
 /* Can flight b extend the run that ends with flight a? */
 static bool
 rows_same_run(const QcFlight *a, const QcFlight *b)
 {
 	return b->position == a->position + 1 && b->lease == a->lease && b->attempt == a->attempt &&
 		b->cause == a->cause && b->spared == a->spared && b->alone == a->alone &&
-		b->state == a->state && (b->state != QC_FLIGHT_WAITING || b->due == a->due);
+		b->state == a->state && rows_flight_due(b) == rows_flight_due(a);
 }
 
 /*
@@ -428,7 +435,7 @@ rows_put_flights(Dump *d, QcRowSpan span)
 		qc_put_u64(w, first->position);
 		qc_put_u64(w, first->lease == 0 ? 0 : QC_AT(st, QcLease, first->lease)->id);
 		qc_put_u32(w, first->attempt);
-		qc_put_u64(w, first->state == QC_FLIGHT_WAITING ? (uint64_t) first->due : 0);
+		qc_put_u64(w, (uint64_t) rows_flight_due(first));
 		qc_put_u8(w, first->cause);
 		qc_put_u8(w, first->spared);
 		qc_put_u8(w, first->alone);
