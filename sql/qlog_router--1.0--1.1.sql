@@ -34,7 +34,65 @@ COMMENT ON FUNCTION queue_redrive_1_1 IS
 'Internal: queue_redrive with the argument only_group.
 Call queue_redrive instead.';
 
+CREATE FUNCTION qlog_router.queue_delete(int[], text, uuid[]) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_delete($2, $3); $$;
+CREATE FUNCTION queue_delete(queue text, message_ids uuid[])
+RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
+	RETURN QUERY SELECT * FROM qlog_router.queue_delete(qlog_router.nodes_of(queue), queue, message_ids);
+END $$;
+COMMENT ON FUNCTION queue_delete IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+
+CREATE FUNCTION qlog_router.queue_reschedule(int[], text, uuid[], timestamptz) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10 SET DateStyle = ISO
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_reschedule($2, $3, $4); $$;
+CREATE FUNCTION queue_reschedule(queue text, message_ids uuid[], at timestamptz)
+RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
+	RETURN QUERY SELECT * FROM qlog_router.queue_reschedule(qlog_router.nodes_of(queue), queue, message_ids, at);
+END $$;
+COMMENT ON FUNCTION queue_reschedule IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+
+-- The longer forms of the pushes. Nodes that are still at version 1.0 can serve a call without on_duplicate.
+DO $pushes$
+DECLARE
+	form record;
+BEGIN
+	FOR form IN
+		SELECT p.oid, proname, pg_catalog.pg_get_function_arguments(p.oid) AS declared, pg_catalog.oidvectortypes(proargtypes) AS types,
+			CASE WHEN proretset THEN 'SETOF uuid' ELSE 'uuid' END AS result,
+			CASE WHEN proretset THEN 'RETURN QUERY' ELSE 'RETURN' END AS verb,
+			CASE WHEN proretset THEN 'batch_node(queue, partitions)' ELSE 'nodes_of(queue, coalesce(partition, ''''))' END AS nodes
+		FROM pg_catalog.pg_proc AS p
+		JOIN pg_catalog.pg_depend AS d ON (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
+		JOIN pg_catalog.pg_extension AS e ON (e.oid, e.extname, e.extnamespace) = (d.refobjid, 'qlog_router', p.pronamespace)
+		WHERE proname IN ('queue_push', 'queue_push_batch', 'queue_push_batch_bytea') AND pronargs = 8
+	LOOP
+		EXECUTE pg_catalog.format($create$
+			CREATE FUNCTION qlog_router.%1$s_1_1(int[], %2$s, text) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10
+			SET DateStyle = ISO SET IntervalStyle = postgres
+			AS $body$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM %1$s_1_1($2, $3, $4, $5, $6, $7, $8, $9, $10); $body$;
+			CREATE FUNCTION %1$s_1_1(%3$s, on_duplicate text DEFAULT NULL) RETURNS %4$s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+			AS $body$ BEGIN
+				PERFORM qlog_router.check_execute(%7$L);
+				IF on_duplicate IS NULL THEN
+					%5$s (SELECT * FROM qlog_router.%1$s(qlog_router.%6$s, $1, $2, $3, $4, $5, $6, $7, $8));
+				ELSE
+					%5$s (SELECT * FROM qlog_router.%1$s_1_1(qlog_router.%6$s, $1, $2, $3, $4, $5, $6, $7, $8, $9));
+				END IF;
+			END $body$;
+			COMMENT ON FUNCTION %1$s_1_1(%2$s, text) IS %8$L
+			$create$::text, form.proname, form.types, form.declared, form.result, form.verb, form.nodes,
+			pg_catalog.format('%I.%s(%s)'::text, pg_catalog.current_schema(), form.proname, form.types),
+			pg_catalog.format(E'Internal: %1$s with the argument on_duplicate.\nCall %1$s instead.'::text, form.proname));
+	END LOOP;
+END $pushes$;
+
 @include overloads.inc
+
+CREATE FUNCTION qlog_router.name_routines() RETURNS event_trigger AS '$libdir/qlog', 'qlog_router_name_routines' LANGUAGE C;
+CREATE EVENT TRIGGER qlog_router_name_routines ON ddl_command_start
+WHEN TAG IN ('GRANT', 'REVOKE', 'COMMENT', 'SECURITY LABEL', 'ALTER FUNCTION', 'ALTER PROCEDURE', 'ALTER ROUTINE', 'ALTER EXTENSION')
+EXECUTE FUNCTION qlog_router.name_routines();
+ALTER EVENT TRIGGER qlog_router_name_routines ENABLE ALWAYS;
+COMMENT ON EVENT TRIGGER qlog_router_name_routines IS 'Lets a statement name an overloaded routine of the router without its argument types.';
 
 -- The overloads of the pops, which add per_partition. They work as the released forms do.
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "core/checkpoint/rouse.h"
+#include "core/delivery/finish.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/clock.h"
 #include "core/state/range.h"
@@ -33,7 +34,15 @@ lookup_judge_pending(QcState *st, const QcPartition *partition, const QcDedupCel
 		qc_step(st);
 	if (pending == NULL || cell->position >= pending->first + pending->count || pending->settled == 2)
 		return QC_DEDUP_VOID;
-	return pending->settled == 0 && cell->kind != QC_DEDUP_MOVED ? QC_DEDUP_UNSETTLED : QC_DEDUP_TAKEN;
+	if (pending->settled != 0)
+		return QC_DEDUP_TAKEN;
+
+	/*
+	 * If a copy is undone, its original has the id again, unless that is a dead letter and ids end
+	 * with their messages.
+	 */
+	return cell->kind == QC_DEDUP_MOVED && !qc_options_until_done(&QC_AT(st, QcQueue, partition->queue)->options) ?
+		QC_DEDUP_TAKEN : QC_DEDUP_UNSETTLED;
 }
 
 /* Return the time since a cell's push. No step of the clock makes it younger. */
@@ -66,11 +75,28 @@ lookup_is_forgotten(const QcState *st, const QcQueue *queue, const QcDedupCell *
 						  (cell->pushed_at < since && since <= st->clock.behind_to));
 }
 
+/* Judge a settled cell of a queue whose ids last until their messages are done. `partition` is NULL if it sleeps. */
+static QcDedupVerdict
+lookup_judge_until_done(QcState *st, const QcQueue *queue, QcPartition *partition, const QcDedupCell *cell)
+{
+	QcHolders	found;
+
+	/*
+	 * A sleeper has no flights. So it is finished if every group has seen it and none has a
+	 * backlog in it.
+	 */
+	if (partition == NULL)
+		return queue->ngroups > 0 && queue->nscanning == 0 && qc_sleeper_backlogs(st, cell->partition) == 0 ?
+			QC_DEDUP_VOID : QC_DEDUP_ASLEEP;
+	qc_finish_holders(st, partition, cell->position, &found);
+	return found.unfinished || found.unsettled ? QC_DEDUP_TAKEN : QC_DEDUP_VOID;
+}
+
 /* Judge a cell. Without `exact`, one that is not stable is UNSETTLED, which saves a search for its entry. */
 static QcDedupVerdict
 lookup_judge(QcState *st, const QcDedupCell *cell, int64_t age, int64_t now, bool exact)
 {
-	const QcPartition *partition = qc_resident_by_id(st, cell->partition);
+	QcPartition *partition = qc_resident_by_id(st, cell->partition);
 	const QcQueue *queue = partition != NULL ? QC_AT(st, QcQueue, partition->queue) : qc_partition_queue(st, cell->partition);
 	QcDedupVerdict verdict = QC_DEDUP_TAKEN;
 
@@ -81,8 +107,10 @@ lookup_judge(QcState *st, const QcDedupCell *cell, int64_t age, int64_t now, boo
 		verdict = exact ? lookup_judge_pending(st, partition, cell) : QC_DEDUP_UNSETTLED;
 	if (verdict != QC_DEDUP_TAKEN)
 		return verdict;
-	if (age >= queue->options.value[QC_OPT_DEDUP_WINDOW] || lookup_is_forgotten(st, queue, cell, now))
+	if (age >= qc_options_dedup_window(&queue->options) || lookup_is_forgotten(st, queue, cell, now))
 		return QC_DEDUP_VOID;
+	if (qc_options_until_done(&queue->options))
+		return cell->kind == QC_DEDUP_FORGOTTEN ? QC_DEDUP_VOID : lookup_judge_until_done(st, queue, partition, cell);
 	if (cell->kind == QC_DEDUP_FORGOTTEN)
 		return QC_DEDUP_FREED;
 	if (partition == NULL)

@@ -6,6 +6,9 @@
  * its place. A rollback or a cancel thus frees an id without touching a cell, on a standby too.
  * Retention and purges do not, because their ranges are gone and not undone (core/state/range.h).
  * The cell of a delayed message counts while the message waits. Its copy gets a new cell.
+ *
+ * With dedup_until = done, a cell counts at any age, but only while its message is unfinished. Once
+ * it is found void it may be dropped, so a seek that revives the message need not revive the id.
  */
 #ifndef QC_DEDUP_LOOKUP_H
 #define QC_DEDUP_LOOKUP_H

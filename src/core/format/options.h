@@ -22,6 +22,13 @@
 #define QC_REPLICATION_WAL	1	/* always in the WAL */
 #define QC_REPLICATION_NONE	2	/* only in the queue's own log */
 
+/* The values of the option "dedup_until". */
+#define QC_DEDUP_UNTIL_WINDOW	0	/* an id counts for dedup_window */
+#define QC_DEDUP_UNTIL_DONE		1	/* an id counts while its message is unfinished */
+
+/* The window of QC_DEDUP_UNTIL_DONE. No message is as old, and a time can be subtracted from it. */
+#define QC_DEDUP_ENDLESS (INT64_MAX / 2)
+
 typedef enum QcOptionType
 {
 	QC_OPTION_INTERVAL,
@@ -53,7 +60,8 @@ typedef enum QcOptionType
 	OPTION(17, REPLICATION, "replication", NAMED, QC_REPLICATION_AUTO, 0, QC_REPLICATION_NONE) \
 	OPTION(18, TRACE_EVERY, "trace_every", COUNT, 0, 0, 1000000000) \
 	OPTION(19, PARTITION_CONCURRENCY, "partition_concurrency", COUNT, 0, 0, 1000000) \
-	OPTION(20, NUMBERED, "numbered", BOOL, 0, 0, 1)
+	OPTION(20, NUMBERED, "numbered", BOOL, 0, 0, 1) \
+	OPTION(21, DEDUP_UNTIL, "dedup_until", NAMED, QC_DEDUP_UNTIL_WINDOW, 0, QC_DEDUP_UNTIL_DONE)
 
 typedef enum QcOption
 {
@@ -86,6 +94,20 @@ static inline bool
 qc_options_ordered(const QcOptions *options, bool named)
 {
 	return named ? options->value[QC_OPT_PARTITION_CONCURRENCY] == 0 : options->value[QC_OPT_ORDERED] != 0;
+}
+
+/* Do dedup ids end with their messages? Then nothing need be kept for them afterwards. */
+static inline bool
+qc_options_until_done(const QcOptions *options)
+{
+	return options->value[QC_OPT_DEDUP_UNTIL] == QC_DEDUP_UNTIL_DONE;
+}
+
+/* The age from which no dedup id counts. */
+static inline int64_t
+qc_options_dedup_window(const QcOptions *options)
+{
+	return qc_options_until_done(options) ? QC_DEDUP_ENDLESS : options->value[QC_OPT_DEDUP_WINDOW];
 }
 
 /* The definition of one option, with its default and its inclusive range. */

@@ -186,7 +186,7 @@ copy_has_dedup(const Copy *copy, uint64 partition, const QcMessage *message)
 		return false;
 	qc_frame_hash(message, hash);
 	qlog_lock_state();
-	qlog_dedup_find(qc_dedup_key(qlog_state, partition, hash), 0, copy->old->options.value[QC_OPT_DEDUP_WINDOW], &twin);
+	qlog_dedup_find(qc_dedup_key(qlog_state, partition, hash), 0, qc_options_dedup_window(&copy->old->options), &twin);
 	qlog_unlock_state();
 	return twin.verdict != QC_DEDUP_VOID && memcmp(twin.cell.id, message->id, QC_ID_SIZE) == 0;
 }

@@ -27,7 +27,8 @@ typedef struct QlogPayload
 	bool		binary;			/* otherwise JSON text, checked by the caller */
 	const char *dedup_id;		/* NULL = none */
 	uint16		dedup_len;
-	bool		strict;			/* a duplicate is an error */
+	QlogOnDuplicate on_duplicate;
+	Oid			replacer;		/* see QlogDedup */
 	const char *headers;		/* JSON text, checked by the caller; NULL = none */
 	uint32		headers_len;
 	const QlogHistory *history; /* NULL for a new message */
@@ -35,7 +36,7 @@ typedef struct QlogPayload
 
 /*
  * Stage a message and return its new id. If its dedup id is known, stage nothing and return the id
- * of the first message, or raise 23505 if payload->strict is set. Raises 54000 if the message
+ * of the first message, unless payload->on_duplicate says otherwise. Raises 54000 if the message
  * exceeds qlog.max_message_size.
  */
 extern void qlog_push(const QlogTarget *target, const QlogPayload *payload,
@@ -70,6 +71,9 @@ extern void qlog_payload_headers(QlogPayload *payload, Datum headers);
  * 22023 if it is empty or too long.
  */
 extern void qlog_payload_dedup(QlogPayload *payload, Datum dedup_id);
+
+/* Set on_duplicate from a text datum, for pushes to this queue. Raises 22023 for an unknown word. */
+extern void qlog_payload_on_duplicate(QlogPayload *payload, Datum word, const QlogQueue *queue, QlogName queue_name);
 
 /*
  * If the queue has the option "notify", notify its listeners at COMMIT. The channel is "qlog." and

@@ -164,7 +164,7 @@ qlog_pgmq_await_sends(const PgmqQueue *queue, bool fully)
 	appending = found != NULL && found->nappending > 0;
 	qlog_unlock_state();
 	if (appending)
-		qlog_notes_await_moves(fully);
+		qlog_delayed_await_moves(fully);
 }
 
 QlogBacklog *

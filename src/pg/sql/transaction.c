@@ -45,6 +45,7 @@ typedef enum Member
 	MEMBER_DELIVER_AT,
 	MEMBER_DELAY,
 	MEMBER_TTL,
+	MEMBER_ON_DUPLICATE,
 	MEMBER_LEASE_ID,
 	MEMBER_MESSAGE_IDS,
 	MEMBER_COUNT
@@ -52,12 +53,13 @@ typedef enum Member
 
 static const char *const member_names[MEMBER_COUNT] = {
 	"op", "queue", "payload", "partition", "headers", "dedup_id", "deliver_at", "delay", "ttl",
-	"lease_id", "message_ids"
+	"on_duplicate", "lease_id", "message_ids"
 };
 
 #define PUSH_MEMBERS ((1 << MEMBER_OP) | (1 << MEMBER_QUEUE) | (1 << MEMBER_PAYLOAD) | \
 					  (1 << MEMBER_PARTITION) | (1 << MEMBER_HEADERS) | (1 << MEMBER_DEDUP_ID) | \
-					  (1 << MEMBER_DELIVER_AT) | (1 << MEMBER_DELAY) | (1 << MEMBER_TTL))
+					  (1 << MEMBER_DELIVER_AT) | (1 << MEMBER_DELAY) | (1 << MEMBER_TTL) | \
+					  (1 << MEMBER_ON_DUPLICATE))
 #define ACK_MEMBERS ((1 << MEMBER_OP) | (1 << MEMBER_LEASE_ID) | (1 << MEMBER_MESSAGE_IDS))
 
 /* A valid JSON value inside the argument, without white space around it. */
@@ -170,6 +172,21 @@ transaction_string_member(const Operation *operation, Member member)
 	return CStringGetTextDatum(transaction_unquote(value));
 }
 
+/* A partition or a dedup id. An integer names the same one as its text. */
+static Datum
+transaction_key_member(const Operation *operation, Member member)
+{
+	JsonPart	value = operation->members[member];
+	char	   *digits;
+
+	if (value.text[0] == '"')
+		return transaction_string_member(operation, member);
+	digits = pnstrdup(value.text, value.len);
+	if (strspn(digits, "-0123456789") != value.len)
+		transaction_refuse(operation, psprintf("Member \"%s\" must be a string or an integer.", member_names[member]));
+	return CStringGetTextDatum(digits);
+}
+
 /* Parse an optional member: deliver_at as a timestamptz, the others as intervals. */
 static NullableDatum
 transaction_time_member(const Operation *operation, Member member)
@@ -254,13 +271,13 @@ transaction_stage_push(const Operation *operation)
 	if ((operation->present & (1u << MEMBER_PAYLOAD)) == 0)
 		transaction_refuse(operation, "It needs a member \"payload\".");
 	if (transaction_has_member(operation, MEMBER_DEDUP_ID))
-		qlog_payload_dedup(&payload, transaction_string_member(operation, MEMBER_DEDUP_ID));
-	payload.strict = true;
+		qlog_payload_dedup(&payload, transaction_key_member(operation, MEMBER_DEDUP_ID));
+	payload.on_duplicate = QLOG_DUPLICATE_ERROR;
 	times[QLOG_TIME_DELIVER_AT] = transaction_time_member(operation, MEMBER_DELIVER_AT);
 	times[QLOG_TIME_DELAY] = transaction_time_member(operation, MEMBER_DELAY);
 	times[QLOG_TIME_TTL] = transaction_time_member(operation, MEMBER_TTL);
 	if (transaction_has_member(operation, MEMBER_PARTITION))
-		partition = qlog_partition_name(transaction_string_member(operation, MEMBER_PARTITION));
+		partition = qlog_partition_name(transaction_key_member(operation, MEMBER_PARTITION));
 	payload.data = operation->members[MEMBER_PAYLOAD].text;
 	payload.len = operation->members[MEMBER_PAYLOAD].len;
 	if (transaction_has_member(operation, MEMBER_HEADERS))
@@ -269,6 +286,8 @@ transaction_stage_push(const Operation *operation)
 		payload.headers_len = operation->members[MEMBER_HEADERS].len;
 	}
 	qlog_queue_for_push(name, &queue);
+	if (transaction_has_member(operation, MEMBER_ON_DUPLICATE))
+		qlog_payload_on_duplicate(&payload, transaction_string_member(operation, MEMBER_ON_DUPLICATE), &queue, name);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, times, &target);
 	qlog_push(&target, &payload, id.data);
