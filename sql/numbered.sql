@@ -33,7 +33,9 @@ RESET ROLE;
 SELECT pg_temp.n(id) FROM queue_delete('num', ARRAY[:'id'::uuid]) id;
 
 -- An import gets a new number, and an unnumbered queue keeps the id.
-SELECT count(*) FROM queue_export('num new') m WHERE queue_import('num', m) AND queue_import('num plain', m);
+CREATE TEMP TABLE exported OF qlog_export_row;
+INSERT INTO exported SELECT * FROM queue_export('num new');
+SELECT count(queue_import('num', m, NULL)), count(queue_import('num plain', m, NULL)) FROM exported AS m;
 SELECT queue, array_agg(pg_temp.n(message_id) ORDER BY pg_temp.n(message_id)) FROM qlog_messages WHERE queue IN ('num', 'num plain') GROUP BY 1 ORDER BY 1;
 
 -- An existing queue may have messages without numbers.

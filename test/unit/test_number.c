@@ -139,7 +139,7 @@ test_in_order(void)
 	begin(-1);
 	for (uint32_t i = 0; i < 3; i++)
 	{
-		machine_partition(&m, 1, KEY + i, (const char[]) {(char) ('a' + i), 0}, QC_SIDE_NONE);
+		machine_partition(&m, 1, KEY + i, &"abc"[i], QC_SIDE_NONE);
 		machine_push(&m, 1, KEY + i, 2);
 	}
 	CHECK_U64(machine_pop(&m, 1, KEY, 1, 1, true) + machine_pop(&m, 1, KEY + 2, 2, 1, true), 2);

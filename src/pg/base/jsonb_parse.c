@@ -123,7 +123,10 @@ parse_array(Parser *p, JsonbValue *value, int depth)
 		if ((n > 0 && !parse_word(p, ", ")) || !parse_value(p, &elements[n], depth))
 			return false;
 	}
-	*value = (JsonbValue) {.type = jbvArray, .val.array.nElems = n, .val.array.elems = elements};
+	value->type = jbvArray;
+	value->val.array.nElems = n;
+	value->val.array.elems = elements;
+	value->val.array.rawScalar = false;
 	return true;
 }
 
@@ -148,7 +151,9 @@ parse_object(Parser *p, JsonbValue *value, int depth)
 			!parse_word(p, ": ") || !parse_value(p, &pairs[n].value, depth))
 			return false;
 	}
-	*value = (JsonbValue) {.type = jbvObject, .val.object.nPairs = n, .val.object.pairs = pairs};
+	value->type = jbvObject;
+	value->val.object.nPairs = n;
+	value->val.object.pairs = pairs;
 	return true;
 }
 
@@ -162,15 +167,18 @@ parse_value(Parser *p, JsonbValue *value, int depth)
 		case '"':
 			return parse_string(p, value);
 		case '{':
-			return parse_word(p, "{") && parse_object(p, value, depth + 1);
+			p->at++;
+			return parse_object(p, value, depth + 1);
 		case '[':
-			return parse_word(p, "[") && parse_array(p, value, depth + 1);
+			p->at++;
+			return parse_array(p, value, depth + 1);
 		case 'n':
 			value->type = jbvNull;
 			return parse_word(p, "null");
 		case 't':
 		case 'f':
-			*value = (JsonbValue) {.type = jbvBool, .val.boolean = *p->at == 't'};
+			value->type = jbvBool;
+			value->val.boolean = *p->at == 't';
 			return parse_word(p, value->val.boolean ? "true" : "false");
 		default:
 			return parse_number(p, value);
@@ -178,9 +186,9 @@ parse_value(Parser *p, JsonbValue *value, int depth)
 }
 
 Jsonb *
-qlog_jsonb_parse(const char *text, size_t len)
+qlog_jsonb_parse(const char *json, size_t len)
 {
-	Parser		p = {text, text + len};
+	Parser		p = {json, json + len};
 	JsonbValue	value;
 
 	return len <= TEXT_MAX && parse_value(&p, &value, 0) && p.at == p.end ? JsonbValueToJsonb(&value) : NULL;

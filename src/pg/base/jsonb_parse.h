@@ -13,6 +13,6 @@
  * Return what jsonb_in would for a valid JSON text, palloc'ed. Returns NULL if the text needs that function,
  * as with unsorted keys, exponents, \u escapes or deep nesting.
  */
-extern Jsonb *qlog_jsonb_parse(const char *text, size_t len);
+extern Jsonb *qlog_jsonb_parse(const char *json, size_t len);
 
 #endif							/* QLOG_BASE_JSONB_PARSE_H */

@@ -223,7 +223,7 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 		message.attempts = payload->history->attempts;
 	}
 	if (payload->history == NULL || !payload->history->keeps_number)
-		qlog_number_assign(target, message.id);
+		qlog_number_draw(target, message.id);
 	if (payload->dedup_id != NULL)
 	{
 		message.dedup_id = (const uint8_t *) payload->dedup_id;

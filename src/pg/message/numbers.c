@@ -54,29 +54,29 @@ numbers_own_counter(uint64 queue)
 	return counter;
 }
 
-/* Raise a counter to at least `floor`, add `step`, and return the result. */
+/* Raise a counter to `least`, add `step`, and return the result. */
 static uint64
-numbers_advance_counter(_Atomic uint64_t *counter, uint64 floor, uint64 step)
+numbers_advance_counter(_Atomic uint64_t *counter, uint64 least, uint64 step)
 {
 	uint64_t	last = atomic_load(counter);
 
-	while (last < floor && !atomic_compare_exchange_weak(counter, &last, floor))
+	while (last < least && !atomic_compare_exchange_weak(counter, &last, least))
 		continue;
-	return step == 0 ? Max(last, floor) : atomic_fetch_add(counter, step) + step;
+	return step == 0 ? Max(last, least) : atomic_fetch_add(counter, step) + step;
 }
 
 /* Likewise for a queue. If that is gone, so is the push at COMMIT. Takes the state lock, shared. */
 static uint64
-numbers_advance(uint64 id, bool own, uint64 floor, uint64 step)
+numbers_advance(uint64 id, bool own, uint64 least, uint64 step)
 {
 	QcQueue    *queue;
 	uint64		last;
 
 	if (own)
-		return numbers_advance_counter(&numbers_own_counter(id)->last, floor, step);
+		return numbers_advance_counter(&numbers_own_counter(id)->last, least, step);
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, id);
-	last = queue == NULL ? floor + step : numbers_advance_counter(&queue->last_number, floor, step);
+	last = queue == NULL ? least + step : numbers_advance_counter(&queue->last_number, least, step);
 	qlog_unlock_state();
 	return last;
 }
@@ -104,7 +104,7 @@ numbers_stage(uint64 queue, bool own, uint64 last)
 }
 
 void
-qlog_number_assign(const QlogTarget *target, uint8 id[QC_ID_SIZE])
+qlog_number_draw(const QlogTarget *target, uint8 id[QC_ID_SIZE])
 {
 	uint64		number;
 

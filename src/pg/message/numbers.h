@@ -13,7 +13,7 @@
 #include "core/format/number.h"
 
 /* If the target's queue is numbered, put its next number into the id. Raises 2200H once they are used up. */
-extern void qlog_number_assign(const QlogTarget *target, uint8 id[QC_ID_SIZE]);
+extern void qlog_number_draw(const QlogTarget *target, uint8 id[QC_ID_SIZE]);
 
 /* Return the last number that was drawn, or 0. */
 extern uint64 qlog_number_last(const QlogQueue *queue);

@@ -39,7 +39,7 @@ typedef struct Change
 } Change;
 
 static Change
-change_begin(const PgmqQueue *queue, PgmqIds ids, int64 due)
+change_for(const PgmqQueue *queue, PgmqIds ids, int64 due)
 {
 	return (Change) {queue, qlog_pgmq_group(queue), due, ids, palloc0(ids.n * sizeof(bool)), NULL};
 }
@@ -93,11 +93,14 @@ change_all(Change *change)
 	for (uint32 i = 0; i < change->ids.n && change->records == NULL; i++)
 	{
 		QlogPlace	place;
+		QlogLocation loc = {0};
 
 		CHECK_FOR_INTERRUPTS();
-		change->found[i] = qlog_place_find(change->queue->queue.id, change->ids.numbers[i], &place) &&
-			qlog_finish_stage(&change->queue->queue, change->queue->name, &(QlogLocation) {place.partition, place.position, {0}, 0},
-							  place.id, false, change->group, change->due);
+		if (!qlog_place_find(change->queue->queue.id, change->ids.numbers[i], &place))
+			continue;
+		loc.partition = place.partition;
+		loc.position = place.position;
+		change->found[i] = qlog_finish_stage(&change->queue->queue, change->queue->name, &loc, place.id, false, change->group, change->due);
 	}
 	if (!change_search(change))
 		(void) change_search(change);
@@ -106,7 +109,7 @@ change_all(Change *change)
 bool
 qlog_pgmq_change(const PgmqQueue *queue, uint64 number, int64 due)
 {
-	Change		change = change_begin(queue, (PgmqIds) {&number, 1}, due);
+	Change		change = change_for(queue, (PgmqIds) {&number, 1}, due);
 
 	change_all(&change);
 	return change.found[0];
@@ -148,7 +151,7 @@ pgmq_delete(PG_FUNCTION_ARGS)
 
 	qlog_enter("pgmq.delete()");
 	qlog_pgmq_open(fcinfo, ACL_DELETE, &queue);
-	change = change_begin(&queue, qlog_pgmq_ids(fcinfo->args[ARG_IDS], fcinfo->flinfo->fn_retset), QLOG_DELETE);
+	change = change_for(&queue, qlog_pgmq_ids(fcinfo->args[ARG_IDS], fcinfo->flinfo->fn_retset), QLOG_DELETE);
 	change_all(&change);
 	if (!fcinfo->flinfo->fn_retset)
 		PG_RETURN_BOOL(change.ids.n > 0 && change.found[0]);
@@ -169,7 +172,7 @@ static Datum
 change_returning(FunctionCallInfo fcinfo, const PgmqQueue *queue, int64 due)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	Change		change = change_begin(queue, qlog_pgmq_ids(fcinfo->args[ARG_IDS], qlog_arg_type(fcinfo, ARG_IDS) != INT8OID), due);
+	Change		change = change_for(queue, qlog_pgmq_ids(fcinfo->args[ARG_IDS], qlog_arg_type(fcinfo, ARG_IDS) != INT8OID), due);
 
 	change.records = MemoryContextAllocHuge(CurrentMemoryContext, change.ids.n * sizeof(PgmqRecord));
 	InitMaterializedSRF(fcinfo, 0);

@@ -26,14 +26,15 @@
 #include "pg/message/nack.h"
 #include "pg/message/places.h"
 #include "pg/message/ttl.h"
-#include "pg/pgmq/lanes.h"
+#include "pg/pgmq/picks.h"
 #include "pg/pgmq/record.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/pop_read.h"
 
 #define BATCH_MAX		1000	/* messages of one pop */
-#define SKIPPING_BATCH	100		/* at least, once messages have been passed over */
+#define SKIPPED_EXACTLY 32		/* after so many, speed counts more than the order among groups */
+#define SKIPPING_BATCH	100		/* at least, from then on */
 #define KEPT_MEMORY		(4 * 1024 * 1024)
 
 /* Arguments of the reads. The condition, if there is one, comes last. */
@@ -155,9 +156,9 @@ read_note(void *context, const QlogLocation *loc, const QcMessage *message, int6
 	read->found++;
 }
 
-/* Pop up to `batch` messages, from one partition if a lane is given. Returns false if there are none. */
+/* Pop up to `batch` messages, from one partition if a pick is given. Returns false if there are none. */
 static bool
-read_pop(Read *read, const PgmqLane *lane, uint32 batch, uint32 per_partition)
+read_pop(Read *read, const PgmqPick *pick, uint32 batch, uint32 per_partition)
 {
 	Pop		   *pop = &read->pop;
 
@@ -166,10 +167,10 @@ read_pop(Read *read, const PgmqLane *lane, uint32 batch, uint32 per_partition)
 	{
 		.name = read->queue.name, .queue = &read->queue.queue, .waiter = qlog_waiter(0),.group.text = "",
 		.lease_us = Max(QC_SECOND, Min(read->vt_us, qc_option_info(QC_OPT_LEASE)->max)), .in_order = read->order != PGMQ_BY_ID,
-		.batch = batch, .max_partitions = lane != NULL ? 1 : batch, .per_partition = Min(per_partition, batch), .by_partition = lane != NULL
+		.batch = batch, .max_partitions = pick != NULL ? 1 : batch, .per_partition = Min(per_partition, batch), .by_partition = pick != NULL
 	};
-	if (lane != NULL)
-		pop->partition = (QlogName) {lane->name.text, lane->name.len};
+	if (pick != NULL)
+		pop->partition = (QlogName) {pick->name.text, pick->name.len};
 	qlog_pop_allocate(pop);
 	if (!qlog_pop_take(pop))
 		return false;
@@ -180,7 +181,7 @@ read_pop(Read *read, const PgmqLane *lane, uint32 batch, uint32 per_partition)
 	}
 	qlog_pop_read(pop, read_note, read);
 	if (pop->nlocs == 0)
-		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, lane != NULL ? pop->runs[0].partition : 0);
+		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, pick != NULL ? pop->runs[0].partition : 0);
 	return true;
 }
 
@@ -207,16 +208,16 @@ read_take(Read *read)
 	for (uint32 empty = 0; read->found < read->wanted;)
 	{
 		uint32		missing = read->wanted - read->found;
-		uint32		batch = read->ntaken > read->found && read->order == PGMQ_BY_ID ? Max(missing, SKIPPING_BATCH) : missing;
-		PgmqLanes	plan = qlog_pgmq_lanes(&read->queue, read->order, batch);
+		uint32		batch = read->ntaken - read->found >= SKIPPED_EXACTLY && read->order == PGMQ_BY_ID ? Max(missing, SKIPPING_BATCH) : missing;
+		PgmqPicks	plan = qlog_pgmq_picks(&read->queue, read->order, batch);
 		uint32		share = read->order == PGMQ_HEADS ? 1 : read->order == PGMQ_ROUND_ROBIN ? (batch - 1) / Max(plan.ready, 1) + 1 : batch;
 		bool		took = false;
 
-		for (const PgmqLane *lane = plan.lanes; lane < plan.lanes + plan.n && read->found < read->wanted; lane++)
+		for (const PgmqPick *pick = plan.picks; pick < plan.picks + plan.n && read->found < read->wanted; pick++)
 		{
-			uint32		quota = read->order == PGMQ_BY_ID ? lane->quota : Min(lane->quota, read->wanted - read->found);
+			uint32		quota = read->order == PGMQ_BY_ID ? pick->quota : Min(pick->quota, read->wanted - read->found);
 
-			took |= quota > 0 && read_pop(read, lane, quota, quota);
+			took |= quota > 0 && read_pop(read, pick, quota, quota);
 		}
 		if (!took && !read_pop(read, NULL, batch, share) && ++empty >= plan.tries)
 			return;

@@ -19,8 +19,11 @@
 static Datum
 record_string(char *text)
 {
-	JsonbValue	value = {.type = jbvString, .val.string = {.len = (int) strlen(text), .val = text}};
+	JsonbValue	value = {.type = jbvString};
 
+	value.val.string.val = text;
+
+	value.val.string.len = (int) strlen(text);
 	return JsonbPGetDatum(JsonbValueToJsonb(&value));
 }
 
@@ -177,7 +180,7 @@ qlog_pgmq_scan(const PgmqQueue *queue, QlogHorizon horizon, uint32 states, const
 	*filter = (QlogBacklogFilter)
 	{
 		.horizon = horizon, .states = states, .high = PG_INT64_MAX - 1,
-			.groups.given = true, .groups.n = 1, .groups.values = &default_group
+		.groups.given = true,.groups.n = 1,.groups.values = &default_group
 	};
 	if (ids != NULL)
 	{

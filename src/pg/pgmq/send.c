@@ -28,7 +28,7 @@
 
 #define GROUP_HEADER	"x-pgmq-group"
 #define DEFAULT_GROUP	"_default_fifo_group"
-#define FLOOR_FUNCTION	"_id_floor"
+#define SEEN_FUNCTION	"_id_floor"
 
 /* Arguments of both functions. Headers, a delay or both may follow. */
 enum
@@ -104,7 +104,7 @@ send_continue_numbers(const PgmqQueue *queue)
 	static uint64 counting;		/* the last queue that was seen to have drawn a number */
 	Oid			type = TEXTOID;
 	Oid			function;
-	int64		floor;
+	int64		least;
 
 	if (queue->queue.id == counting)
 		return;
@@ -113,12 +113,12 @@ send_continue_numbers(const PgmqQueue *queue)
 		counting = queue->queue.id;
 		return;
 	}
-	function = LookupFuncName(list_make2(makeString(pstrdup(PGMQ_SCHEMA)), makeString(pstrdup(FLOOR_FUNCTION))), 1, &type, true);
+	function = LookupFuncName(list_make2(makeString(pstrdup(PGMQ_SCHEMA)), makeString(pstrdup(SEEN_FUNCTION))), 1, &type, true);
 	if (!OidIsValid(function) || get_func_rettype(function) != INT8OID)
 		return;
-	floor = DatumGetInt64(OidFunctionCall1Coll(function, DEFAULT_COLLATION_OID, CStringGetTextDatum(queue->name.text)));
-	if (floor > 0)
-		qlog_number_raise(&queue->queue, (uint64) floor);
+	least = DatumGetInt64(OidFunctionCall1Coll(function, DEFAULT_COLLATION_OID, CStringGetTextDatum(queue->name.text)));
+	if (least > 0)
+		qlog_number_raise(&queue->queue, (uint64) least);
 }
 
 /* Open the queue and read the optional arguments of any overload. Returns `due` for send_message. */

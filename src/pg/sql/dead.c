@@ -363,7 +363,7 @@ dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 	{
 		/* The other queue has not claimed the dedup id, so a start must not find it there. */
 		message.dedup_len = 0;
-		qlog_number_assign(&target, message.id);
+		qlog_number_draw(&target, message.id);
 		qlog_stage_message(&target, &message);
 	}
 	if (qlog_trace_samples(target.trace_every, message.id))

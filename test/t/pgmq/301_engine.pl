@@ -35,7 +35,7 @@ is($node->sql(q{select count(*) from pgmq.q_g; select count(*) from queue_pop('g
 
 # ---- Retention
 
-$node->sql(q{alter system set qlog.retention_naptime = 1; select pg_reload_conf();
+$node->sql(q{alter system set qlog.retention_naptime = '100ms'; select pg_reload_conf();
 	select pgmq.create('t'); select pgmq.send('t', '1'); select queue_set('t', 'retention', '1 ms')});
 $node->poll_sql('select count(*) = 0 from pgmq.q_t');
 is($node->sql(q{select pgmq.delete('t', 1), pgmq.send('t', '2')}), 'f|2', 'retention removes messages, and the counter goes on');

@@ -1,8 +1,8 @@
 /*
- * lanes.c
- *		Sharing a read among the ready partitions (lanes.h).
+ * picks.c
+ *		Sharing a read among the ready partitions (picks.h).
  */
-#include "pg/pgmq/lanes.h"
+#include "pg/pgmq/picks.h"
 
 #include "pg/log/flush.h"
 #include "pg/message/group.h"
@@ -10,8 +10,8 @@
 
 #include "core/format/number.h"
 
-#define NOTED_MAX	1024		/* messages of all lanes */
-#define RUNS_MAX	32			/* of one lane */
+#define NOTED_MAX	1024		/* messages of all picks */
+#define RUNS_MAX	32			/* of one pick */
 
 static const QlogName default_group = {"", 0};
 
@@ -20,9 +20,9 @@ static const QlogName default_group = {"", 0};
  * state lock, shared.
  */
 static void
-lanes_list(const PgmqQueue *queue, PgmqOrder order, uint32 wanted, PgmqLanes *plan, uint64 ids[PGMQ_LANES_MAX])
+picks_list(const PgmqQueue *queue, PgmqOrder order, uint32 wanted, PgmqPicks *plan, uint64 ids[PGMQ_PICKS_MAX])
 {
-	uint32		enough = order == PGMQ_ROUND_ROBIN ? Max(wanted, PGMQ_LANES_MAX + 1) : PGMQ_LANES_MAX + 1;
+	uint32		enough = order == PGMQ_ROUND_ROBIN ? Max(wanted, PGMQ_PICKS_MAX + 1) : PGMQ_PICKS_MAX + 1;
 	const QcGroup *group;
 	const QcCursor *cursor;
 
@@ -33,7 +33,7 @@ lanes_list(const PgmqQueue *queue, PgmqOrder order, uint32 wanted, PgmqLanes *pl
 	{
 		if (order == PGMQ_BY_ID || !qc_cursor_held_up(qlog_state, cursor))
 		{
-			if (plan->ready < PGMQ_LANES_MAX)
+			if (plan->ready < PGMQ_PICKS_MAX)
 				ids[plan->ready] = QC_AT(qlog_state, QcPartition, cursor->partition)->id;
 			plan->ready++;
 		}
@@ -41,116 +41,116 @@ lanes_list(const PgmqQueue *queue, PgmqOrder order, uint32 wanted, PgmqLanes *pl
 	}
 	if (cursor != NULL && order != PGMQ_BY_ID)
 		plan->tries += (uint32) ((group->nleased + group->nwaiting) / QC_POP_HELD_UP_MAX);
-	if (group != NULL && cursor == NULL && group->backlogs.head == 0 && plan->ready > 1 && plan->ready <= PGMQ_LANES_MAX)
+	if (group != NULL && cursor == NULL && group->backlogs.head == 0 && plan->ready > 1 && plan->ready <= PGMQ_PICKS_MAX)
 		plan->n = plan->ready;
 	qlog_unlock_state();
 }
 
 /* Note the name of a partition and up to request.batch of its next messages. The caller holds the state lock. */
 static void
-lanes_note(PgmqLane *lane, QcPopRequest request)
+picks_note(PgmqPick *pick, QcPopRequest request)
 {
 	QcRun		runs[RUNS_MAX];
 	uint32		nruns;
 	QcRef		hint = 0;
 
-	lane->name.len = request.partition->name_len;
-	memcpy(lane->name.text, qc_name_at(qlog_state, request.partition->name), lane->name.len);
+	pick->name.len = request.partition->name_len;
+	memcpy(pick->name.text, qc_name_at(qlog_state, request.partition->name), pick->name.len);
 	(void) qc_pop_choose(qlog_state, &request, runs, RUNS_MAX, &nruns);
 	for (const QcRun *run = runs; run < runs + nruns; run++)
 		for (uint32 i = 0; i < run->count; i++)
-			qlog_locate(request.partition, run->first + i, 0, &hint, &lane->locs[lane->nlocs++]);
+			qlog_locate(request.partition, run->first + i, 0, &hint, &pick->locs[pick->nlocs++]);
 }
 
-/* Read the number of the lane's first message beyond its quota. The pop deals with an unreadable one. */
+/* Read the number of the pick's first message beyond its quota. The pop deals with an unreadable one. */
 static void
-lanes_read_number(PgmqLane *lane)
+picks_read_number(PgmqPick *pick)
 {
 	QcMessage	message;
 	int64		created_at;
 	QcError		ignored;
 
-	if (lane->quota == lane->nlocs)
-		lane->number = PG_UINT64_MAX;
+	if (pick->quota == pick->nlocs)
+		pick->number = PG_UINT64_MAX;
 	else
-		lane->number = qlog_fetch_try(&lane->locs[lane->quota], &message, &created_at, &ignored) == QC_OK ? qc_id_number(message.id) : 0;
+		pick->number = qlog_fetch_try(&pick->locs[pick->quota], &message, &created_at, &ignored) == QC_OK ? qc_id_number(message.id) : 0;
 }
 
 static int
-lanes_compare(const void *a, const void *b)
+picks_compare(const void *a, const void *b)
 {
-	uint64		x = ((const PgmqLane *) a)->number;
-	uint64		y = ((const PgmqLane *) b)->number;
+	uint64		x = ((const PgmqPick *) a)->number;
+	uint64		y = ((const PgmqPick *) b)->number;
 
 	return (x > y) - (x < y);
 }
 
-/* Give the lowest numbers to the read, whichever lanes they are in. */
+/* Give the lowest numbers to the read, whichever picks they are in. */
 static void
-lanes_merge(PgmqLanes *plan, uint32 wanted)
+picks_merge(PgmqPicks *plan, uint32 wanted)
 {
 	while (wanted > 0)
 	{
-		PgmqLane   *lowest = plan->lanes;
+		PgmqPick   *lowest = plan->picks;
 
-		for (PgmqLane *lane = plan->lanes; lane < plan->lanes + plan->n; lane++)
-			lowest = lane->number < lowest->number ? lane : lowest;
+		for (PgmqPick *pick = plan->picks; pick < plan->picks + plan->n; pick++)
+			lowest = pick->number < lowest->number ? pick : lowest;
 		if (lowest->quota == lowest->nlocs)
 			return;
 		lowest->quota++;
 		if (--wanted > 0)
-			lanes_read_number(lowest);
+			picks_read_number(lowest);
 	}
 }
 
-/* Give each lane one message in every round. */
+/* Give each pick one message in every round. */
 static void
-lanes_deal(PgmqLanes *plan, uint32 wanted)
+picks_deal(PgmqPicks *plan, uint32 wanted)
 {
 	for (uint32 before = 0; wanted > 0 && wanted != before;)
 	{
 		before = wanted;
-		for (PgmqLane *lane = plan->lanes; lane < plan->lanes + plan->n && wanted > 0; lane++)
+		for (PgmqPick *pick = plan->picks; pick < plan->picks + plan->n && wanted > 0; pick++)
 		{
-			wanted -= lane->quota < lane->nlocs;
-			lane->quota += lane->quota < lane->nlocs;
+			wanted -= pick->quota < pick->nlocs;
+			pick->quota += pick->quota < pick->nlocs;
 		}
 	}
 }
 
-PgmqLanes
-qlog_pgmq_lanes(const PgmqQueue *queue, PgmqOrder order, uint32 wanted)
+PgmqPicks
+qlog_pgmq_picks(const PgmqQueue *queue, PgmqOrder order, uint32 wanted)
 {
-	PgmqLanes	plan = {.tries = 1};
-	uint64		ids[PGMQ_LANES_MAX];
+	PgmqPicks	plan = {.tries = 1};
+	uint64		ids[PGMQ_PICKS_MAX];
 	QcPopRequest request = {.batch = 1, .look = true, .in_order = order != PGMQ_BY_ID};
 	uint64		seq;
 
-	lanes_list(queue, order, wanted, &plan, ids);
+	picks_list(queue, order, wanted, &plan, ids);
 	if (plan.n == 0)
 		return plan;
 	if (order == PGMQ_BY_ID || order == PGMQ_ROUND_ROBIN)
 		request.batch = Min(wanted, NOTED_MAX / plan.n);
-	plan.lanes = palloc0(plan.n * sizeof(PgmqLane));
+	plan.picks = palloc0(plan.n * sizeof(PgmqPick));
 	for (uint32 i = 0; i < plan.n; i++)
-		plan.lanes[i].locs = palloc(request.batch * sizeof(QlogLocation));
+		plan.picks[i].locs = palloc(request.batch * sizeof(QlogLocation));
 	qlog_lock_state();
 	request.queue = qc_queue_by_id(qlog_state, queue->queue.id);
 	request.group = qlog_group_in_state(queue->queue.id, default_group);
 	for (uint32 i = 0; i < plan.n && request.group != NULL; i++)
 		if ((request.partition = qc_resident_by_id(qlog_state, ids[i])) != NULL)
-			lanes_note(&plan.lanes[i], request);
+			picks_note(&plan.picks[i], request);
 	seq = qlog_state->seq;
 	qlog_unlock_state();
 	qlog_write(seq);
 	for (uint32 i = 0; i < plan.n; i++)
-		lanes_read_number(&plan.lanes[i]);
-	qsort(plan.lanes, plan.n, sizeof(PgmqLane), lanes_compare);
+		picks_read_number(&plan.picks[i]);
+	qsort(plan.picks, plan.n, sizeof(PgmqPick), picks_compare);
 	if (order == PGMQ_BY_ID)
-		lanes_merge(&plan, wanted);
+		picks_merge(&plan, wanted);
 	else if (order == PGMQ_ROUND_ROBIN)
-		lanes_deal(&plan, wanted);
+		picks_deal(&plan, wanted);
 	for (uint32 i = 0; i < plan.n && (order == PGMQ_BY_GROUP || order == PGMQ_HEADS); i++)
-		plan.lanes[i].quota = plan.lanes[i].nlocs == 0 ? 0 : order == PGMQ_HEADS ? 1 : wanted;
+		plan.picks[i].quota = plan.picks[i].nlocs == 0 ? 0 : order == PGMQ_HEADS ? 1 : wanted;
 	return plan;
 }
