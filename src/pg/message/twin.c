@@ -71,6 +71,20 @@ twin_has_expired(const Waiting *waiting)
 	return status != QC_NOTFOUND;
 }
 
+/* Has this transaction finished the twin for a group, which holds it under `lease` unless that is 0? */
+static bool
+twin_is_ended_here(uint64 queue, const QcDedupCell *twin, uint64 group, uint64 lease)
+{
+	const QlogDone *reject = lease == 0 ? NULL : qlog_stage_find_reject(lease, twin->partition, twin->position);
+	int64		due;
+
+	if (qlog_stage_finished(queue, twin->id, twin->partition, twin->position, group, qlog_stage_finishes(), &due) && due == QLOG_DELETE)
+		return true;
+	if (reject != NULL)
+		return !qlog_stage_overrides_reject(reject, qlog_stage_finishes());
+	return lease != 0 && qlog_stage_is_done(lease, twin->partition, twin->position);
+}
+
 /* A twin that has just been finished was a duplicate a moment ago, so it may still count as one. */
 bool
 qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
@@ -83,14 +97,8 @@ qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 	for (uint32 i = 0; i < waiting.n; i++)
 	{
 		uint64		lease = waiting.leases[i];
-		const QlogDone *reject = lease == 0 ? NULL : qlog_stage_find_reject(lease, twin->partition, twin->position);
-		int64		due;
 
-		if (lease != 0 && qlog_stage_is_done(lease, twin->partition, twin->position) &&
-			(reject == NULL || !qlog_stage_overrides_reject(reject, qlog_stage_finishes())))
-			ended++;
-		else if (qlog_stage_finished(queue, twin->id, twin->partition, twin->position, waiting.groups[i], qlog_stage_finishes(), &due) &&
-				 due == QLOG_DELETE)
+		if (twin_is_ended_here(queue, twin, waiting.groups[i], lease))
 			ended++;
 		else if (lease != 0)
 			return false;

@@ -9,7 +9,7 @@ use QlogLine;
 use QlogWire;
 use Test::More;
 
-my $node = QlogLine::primary('x', "qlog.dedup_memory = '1MB'");
+my $node = QlogLine::primary('x', "qlog.dedup_memory = '1MB'", "qlog.retention_naptime = '200ms'");
 my $standby = QlogLine::standby('y', $node);
 
 $node->sql(qq{select queue_create('$_', '{"dedup_until": "done", "dedup_window": "1 us"}')}) foreach qw(u many busy);
@@ -163,6 +163,20 @@ check_busy('after a failover among them');
 check_many('after a failover');
 $node->sql(replace(13));
 is(rows(), '13:ready', 'a delayed twin is replaced after it');
+
+# The copy that switches replication on keeps the ids of the unfinished messages. Retention frees them.
+my $push_both = "select queue_push('copied', '1', dedup_id => 'a'), queue_push('copied', '2', dedup_id => 'b')";
+my $payloads = "select string_agg(payload::text, ' ') from queue_peek('copied')";
+$node->sql(q{select queue_create('copied', '{"dedup_until": "done", "dedup_window": "off", "replication": "none"}')});
+$node->sql("$push_both; select queue_pop('copied', auto_ack => true)");
+$node->sql("select queue_set('copied', 'replication', 'wal')");
+$node->sql($push_both);
+is($node->sql($payloads), '2 1', 'a copied queue knows its ids');
+$node->sql("select queue_set('copied', 'retention', '1 ms')");
+$node->poll_sql("select ($payloads) is null");
+$node->sql("select queue_reset('copied', 'retention')");
+$node->sql($push_both);
+is($node->sql($payloads), '1 2', 'retention frees them');
 
 $node->stop;
 done_testing();
