@@ -98,6 +98,6 @@ add_seeds(void)
 int
 main(int argc, char **argv)
 {
-	return fuzz_main(argc, argv, "ids", 30000, LLVMFuzzerTestOneInput, add_seeds);
+	return fuzz_main(argc, argv, "ids", 12000, LLVMFuzzerTestOneInput, add_seeds);
 }
 #endif

@@ -35,6 +35,7 @@
 #define CLUSTER_SEGMENT 65536
 #define CLUSTER_PARTITION(queue) (100 + (queue))
 #define CLUSTER_SIDE(queue) (200 + (queue)) /* for dead letters */
+#define CLUSTER_UNTIL_DONE(queue) ((queue) % 2 == 0)	/* its dedup ids end with their messages */
 #define CLUSTER_LETTER	9		/* the index of a transaction's letter among its messages */
 
 /* Kinds of PostgreSQL's own records, beside QcWalKind. */
@@ -74,6 +75,7 @@ typedef struct ClusterTxn
 	uint64_t	redrives;		/* the queue whose letter at that position it redrives, or 0 */
 	uint32_t	dedup;			/* the dedup id of its first message in dedup_queue, or 0 */
 	uint64_t	dedup_queue;
+	uint64_t	numbers;		/* the queue whose counter it raises to its own number, or 0 */
 	uint64_t	removes;		/* the queue in which it deletes that position for all groups, or 0 */
 	uint64_t	defers;			/* the same if it lets the message wait for ever */
 	QcRef		claim;			/* on that position, while it commits */

@@ -5,7 +5,8 @@
  * A node's WAL says which transactions have committed: a joint one by its commit record, which stands
  * for its rows, and any other by its entry. A primary must show exactly their work in the queues that
  * travel, once and in order. So rows and messages agree, and a failover loses one suffix of both.
- * The same goes for dead letters, and a dedup id is taken exactly if its message is shown.
+ * The same goes for dead letters, and a dedup id is taken exactly if its message is shown
+ * and, with dedup_until = done, unfinished.
  * Queues that do not travel hold only the work of the primary's own timeline.
  */
 #include "sim_cluster.h"
@@ -135,6 +136,14 @@ check_is_removed(const Cluster *cluster, const Expected *expected, uint64_t queu
 	return false;
 }
 
+static bool
+check_is_finished(QcState *st, QcQueue *queue, QcPartition *partition, uint64_t position)
+{
+	QcCursor   *cursor = qc_cursor_of(st, partition, qc_group_by_id(st, queue, QC_DEFAULT_GROUP));
+
+	return cursor != NULL && position < cursor->fetch && qc_cursor_flight(st, cursor, position) == NULL;
+}
+
 /*
  * A message of a queue that travels is finished exactly if its acknowledgement or delete has committed.
  * Otherwise it waits exactly if its reschedule has.
@@ -146,7 +155,7 @@ check_finished(Node *node, const Expected *expected, QcQueue *queue, QcPartition
 	QcState    *st = node->m.st;
 	QcCursor   *cursor = qc_cursor_of(st, partition, qc_group_by_id(st, queue, QC_DEFAULT_GROUP));
 	const QcFlight *flight = cursor == NULL ? NULL : qc_cursor_flight(st, cursor, position);
-	bool		finished = cursor != NULL && position < cursor->fetch && flight == NULL;
+	bool		finished = check_is_finished(st, queue, partition, position);
 	bool		waits = flight != NULL && flight->state == QC_FLIGHT_WAITING && flight->due == INT64_MAX;
 	bool		acked = false;
 	bool		deferred = false;
@@ -242,7 +251,8 @@ check_queue(Node *node, const Expected *expected, QcQueue *queue)
 		number = check_read(node, &cache, partition, at);
 		check_that(node, number > last, "a message is out of order or repeated:", queue->id, number);
 		seen[number / 10]++;
-		holds[number / 10] |= number % 10 == 0 && !removed;
+		holds[number / 10] |= number % 10 == 0 && !removed &&
+			!(CLUSTER_UNTIL_DONE(queue->id) && check_is_finished(st, queue, partition, at));
 		last = number;
 		if (since == 0 && !removed)
 			check_finished(node, expected, queue, partition, at);
@@ -262,6 +272,7 @@ check_queue(Node *node, const Expected *expected, QcQueue *queue)
 			kept = ours && (txn->told || seen[i] > 0);
 		check_that(node, seen[i] == (kept ? txn->pushes[queue->id] : 0),
 				   kept ? "it lacks messages of transaction" : "it must not show transaction", queue->id, i);
+		check_that(node, !kept || txn->numbers != queue->id || queue->last_number >= i, "it would repeat the number", queue->id, i);
 	}
 }
 

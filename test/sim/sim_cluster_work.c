@@ -340,8 +340,22 @@ work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 	op = work_stage_one(node, queue->id, 10 * node->cluster->ntxns + CLUSTER_LETTER, letter);
 	op->kind = QC_OP_DEAD;
 	op->partition = CLUSTER_SIDE(queue->id);
-	op->dead = (QcDead) {.lease = lease->id, .group = QC_DEFAULT_GROUP, .partition = item.partition, .position = item.first,
-		.attempt = letter.deliveries, .cause = QC_DEAD_REJECTED | QC_DEAD_IN_FRAME};
+	op->dead = (QcDead)
+	{
+		.lease = lease->id, .group = QC_DEFAULT_GROUP, .partition = item.partition, .position = item.first,
+		.attempt = letter.deliveries, .cause = QC_DEAD_REJECTED | QC_DEAD_IN_FRAME
+	};
+}
+
+/* Stage the raise of a queue's counter of message numbers. */
+static void
+work_stage_number(Node *node, ClusterTxn *txn)
+{
+	QcNumber	number = {.queue = work_any_queue(node)->id, .last = node->cluster->ntxns};
+
+	txn->numbers = number.queue;
+	stage_effect(QC_EFFECT_NUMBER, &number, NULL, 0, 0);
+	work_stage_push(node, txn, number.queue);
 }
 
 /* Log a transaction that pushes, acknowledges or both. It may stay undecided for a while. */
@@ -361,6 +375,8 @@ work_transaction(Node *node)
 		work_stage_ack(node, txn, lease);
 	if (sim_chance(w, w->config.dedup))
 		work_stage_dedup(node, txn);
+	if (sim_chance(w, 20))
+		work_stage_number(node, txn);
 	while (nstaged == 0 || (nstaged < 3 && sim_chance(w, w->config.several)))
 		work_stage_push(node, txn, work_any_queue(node)->id);
 	if (work_log(node, txn))
@@ -522,14 +538,15 @@ work_release(Node *node)
 
 /* ---- definitions ---- */
 
-/* Encode the option "replication", in memory that lasts until the entry is logged. */
+/* Encode a queue's options, in memory that lasts until the entry is logged. */
 static QcStr
-work_options(int64_t replication)
+work_options(uint64_t queue, int64_t replication)
 {
-	QcOptions	options = {.set = 1u << QC_OPT_REPLICATION};
+	QcOptions	options = {.set = 1u << QC_OPT_REPLICATION | 1u << QC_OPT_DEDUP_UNTIL};
 	QcWriter	w;
 
 	options.value[QC_OPT_REPLICATION] = replication;
+	options.value[QC_OPT_DEDUP_UNTIL] = CLUSTER_UNTIL_DONE(queue) ? QC_DEDUP_UNTIL_DONE : QC_DEDUP_UNTIL_WINDOW;
 	qc_writer_init(&w, stage_alloc(NULL, QC_OPTIONS_ENCODED_MAX), QC_OPTIONS_ENCODED_MAX);
 	qc_options_put(&w, &options);
 	return (QcStr) {w.buf, (uint16_t) w.len};
@@ -560,7 +577,7 @@ work_create(Node *node, int64_t replication, bool surely)
 	txn = work_begin(node, true);
 	txn->creates = id;
 	txn->localizes = replication == QC_REPLICATION_NONE ? id : 0;
-	create.options = work_options(replication);
+	create.options = work_options(id, replication);
 	stage_effect(QC_EFFECT_QUEUE_CREATE, &create, NULL, 0, 0);
 	work_stage_push(node, txn, id);
 	if (work_log(node, txn))
@@ -572,7 +589,7 @@ static void
 work_localize(Node *node, uint64_t queue)
 {
 	ClusterTxn *txn = work_begin(node, true);
-	QcQueueAlter alter = {queue, 10, 0, work_name(queue), work_options(QC_REPLICATION_NONE)};
+	QcQueueAlter alter = {queue, 10, 0, work_name(queue), work_options(queue, QC_REPLICATION_NONE)};
 	QcDecision	decision = {txn->timeline};
 	QcDecisionItem item = {.committed = 1};
 

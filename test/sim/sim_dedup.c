@@ -12,11 +12,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/dedup/reread.h"
 #include "core/read/hashes.h"
 #include "core/recover/dedup_rebuild.h"
 #include "sim_work.h"
 
 #define REUSE_TRIES 8			/* to find an id that the same partition has had */
+#define MEND_STEPS	1000
 
 /* ---- messages ---- */
 
@@ -72,6 +74,27 @@ lock_state(void *context, bool take)
 		sim_pause(p);
 }
 
+/* The process that holds the lock of the runs and reads the logs in place of a damaged one. */
+static SimProc *rereader;
+
+/* QcWriteLogs */
+static bool
+write_logs(uint64_t seq, QcError *err)
+{
+	bool		written = sim_write(rereader, seq);
+
+	*err = rereader->err;
+	return written;
+}
+
+static QcStatus
+reread(QcDedupFiles *files, uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells, QcError *err)
+{
+	rereader = files->context;
+	sim_forget(rereader);
+	return qc_dedup_reread(files, &rereader->files, write_logs, from, end, now, cells, err);
+}
+
 static QcDedupFiles *
 files_of(SimProc *p)
 {
@@ -79,17 +102,32 @@ files_of(SimProc *p)
 	p->dedups.io = &p->io;
 	p->dedups.lock = lock_state;
 	p->dedups.context = p;
+	p->dedups.reread = reread;
 	return &p->dedups;
 }
 
-/* Something has failed with p->err.  Only files that the simulation has damaged may be reported as that. */
-static void
-judge_error(SimProc *p, const char *what)
+/* Something has failed with p->err.  Is that a run which the simulation has damaged, and which will be mended? */
+static bool
+is_mendable(SimProc *p, const char *what)
 {
-	if (p->world->spoiled && (p->err.code == QC_DAMAGED || p->err.code == QC_MISSING) && strstr(p->err.file, QC_DEDUP_NAME) != NULL)
-		p->server->spoil_reported = true;
-	else
-		sim_broken(p, what);
+	if (p->world->spoiled && (p->err.code == QC_DAMAGED || p->err.code == QC_MISSING) && qc_dedup_is_path(p->err.file))
+		return true;
+	sim_broken(p, what);
+	return false;
+}
+
+/* Take a step of the work on the runs; false = it has failed. */
+static bool
+take_step(SimProc *p, QcStatus (*step) (QcDedupFiles *, int64_t, QcError *))
+{
+	QcStatus	status;
+
+	sim_lock(p, &p->server->dedup_lock);
+	status = step(files_of(p), p->world->now, &p->err);
+	qc_dedup_close(&p->dedups);
+	sim_unlock(p, &p->server->dedup_lock);
+	p->world->totals.run_steps += status == QC_OK;
+	return status == QC_OK || status == QC_END || is_mendable(p, "writing the runs of dedup ids");
 }
 
 /* Look an id up, and have the answer judged; false = there is none, or a wrong one. */
@@ -99,14 +137,16 @@ look_up(SimProc *p, const SimTarget *target, QcDedupVerdict *verdict)
 	SimWorld   *w = p->world;
 	SimLookup	lookup = {.queue = target->queue, .partition = target->partition, .id = target->dedup,
 		.window = w->config.window_us, .moment = ++w->oracle->clock, .began = w->now, .damage = w->allow_damage};
+	QcDedupKey	key = sim_dedup_key(p->server->st, target->id, target->dedup);
 	QcDedupTwin twin;
 	const QcQueue *queue;
 
-	if (qc_dedup_find(files_of(p), sim_dedup_key(p->server->st, target->id, target->dedup), 0, w->now, lookup.window, &twin,
-					  &p->err) != QC_OK)
+	for (int steps = 0; qc_dedup_find(files_of(p), key, 0, w->now, lookup.window, &twin, &p->err) != QC_OK; steps++)
 	{
-		judge_error(p, "looking up a dedup id");
-		return false;
+		if (!is_mendable(p, "looking up a dedup id") || !take_step(p, qc_runs_mend))
+			return false;
+		if (steps == MEND_STEPS)
+			return sim_world_fail(w, "a damaged run is never mended");
 	}
 	queue = qc_queue_by_id(p->server->st, w->oracle->queues[target->queue].id);
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE)
@@ -173,6 +213,9 @@ sim_dedup_look(SimServer *server)
 	SimProc    *p = &server->procs[SIM_BOOT_PROC];
 	const SimOracle *o = server->world->oracle;
 
+	/* Now and then damage is left for the running server to find. */
+	if (server->world->spoiled && sim_chance(server->world, 40))
+		return true;
 	for (uint32_t i = 0; i < o->nnamed && !sim_world_failed(server->world); i++)
 	{
 		const SimMessage *m = &o->messages[o->named[i]];
@@ -206,9 +249,7 @@ sim_dedup_make_room(SimProc *p, uint32_t n)
 		status = qc_runs_make_room(files_of(p), p->world->now, &p->err);
 	qc_dedup_close(&p->dedups);
 	sim_unlock(p, &server->dedup_lock);
-	if (status != QC_OK)
-		judge_error(p, "making room for dedup ids");
-	return status;
+	return status == QC_OK || is_mendable(p, "making room for dedup ids") ? QC_OK : status;
 }
 
 /* Write the .qhsh of a recently closed file.  Reclaim may get in the way, and then the start reads the messages. */
@@ -243,17 +284,7 @@ sim_dedup_main(SimProc *p)
 	while (!server->leaving && !sim_world_failed(w))
 	{
 		if (sim_below(w, pace) == 0)
-		{
-			QcStatus	status;
-
-			sim_lock(p, &server->dedup_lock);
-			status = qc_runs_work(files_of(p), w->now, &p->err);
-			qc_dedup_close(&p->dedups);
-			sim_unlock(p, &server->dedup_lock);
-			w->totals.run_steps += status == QC_OK;
-			if (status != QC_OK && status != QC_END)
-				judge_error(p, "maintaining the dedup ids");
-		}
+			(void) take_step(p, qc_runs_work);
 		if (sim_below(w, 20) == 0)
 			write_hashes(p);
 		sim_pause(p);
@@ -276,7 +307,7 @@ draw_victim(void *context, const char *path, bool is_directory, uint64_t size)
 {
 	Victim	   *victim = context;
 
-	if (is_directory || size == 0 || (strstr(path, QC_DEDUP_NAME) == NULL && strstr(path, ".qhsh") == NULL) ||
+	if (is_directory || size == 0 || (!qc_dedup_is_path(path) && strstr(path, ".qhsh") == NULL) ||
 		sim_below(victim->world, ++victim->n) > 0)
 		return;
 	(void) snprintf(victim->path, sizeof(victim->path), "%s", path);

@@ -165,12 +165,12 @@ sim_stop(SimServer *server)
 	return !sim_world_failed(w);
 }
 
-/* Start again at once, over and over: nothing is left to do, nothing is written but the dedup ids that overflow their ring. */
+/* Start again at once, over and over: nothing is left to do, nothing is written but dedup ids that overflow their ring or are mended. */
 static bool
 boot_again(SimWorld *w)
 {
 	uint64_t	digest = 0;
-	bool		spilled = false;
+	bool		spilled = w->spoiled;
 
 	for (int i = 0; i < 3; i++)
 	{
@@ -201,26 +201,6 @@ drain(SimWorld *w)
 	if (server != NULL)
 		sim_end(server, sim_any_crash(w));
 	return good;
-}
-
-/* Damage a file of dedup ids.  No answer may be wrong, and once the damage is reported a restart mends it. */
-static bool
-spoil(SimWorld *w)
-{
-	bool		reported = true;
-
-	sim_dedup_spoil(w);
-	while (reported)
-	{
-		SimServer  *server = sim_boot(w, 0);
-
-		if (server == NULL)
-			return false;
-		reported = server->spoil_reported;
-		w->spoiled &= !reported;
-		sim_end(server, SIM_CRASH_KEEP);
-	}
-	return true;
 }
 
 /* One round of work, and its end. */
@@ -257,8 +237,8 @@ sim_life(SimWorld *w, uint32_t rounds)
 			sim_lose_store(w);
 		if (sim_chance(w, 10) && !boot_again(w))
 			break;
-		if (sim_chance(w, w->config.spoil) && !spoil(w))
-			break;
+		if (sim_chance(w, w->config.spoil))
+			sim_dedup_spoil(w);
 		if (sim_chance(w, 5) && !drain(w))
 			break;
 		server = boot(w, sim_chance(w, 40) ? (uint32_t) sim_below(w, 4) : 0,

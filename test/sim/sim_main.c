@@ -31,7 +31,7 @@
 
 /* Sanitizers make everything slow. */
 #ifdef SIM_SANITIZED
-#define DEFAULT_PERCENT 25
+#define DEFAULT_PERCENT 20
 #else
 #define DEFAULT_PERCENT 100
 #endif

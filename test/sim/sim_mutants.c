@@ -70,6 +70,7 @@ static const Mutant mutants[] = {
 	{"a redrive that was rolled back takes its letters", QC_MUTANT_REDRIVE_ROLLED_BACK, {"life-redrive"}},
 	{"... on some server of a cluster", QC_MUTANT_REDRIVE_ROLLED_BACK, {"cluster-async"}},
 	{"records go while their dedup ids count", QC_MUTANT_DEDUP_RECORD_GOES, {"damage-dedup"}},
+	{"a start keeps runs that are ahead of the checkpoint", QC_MUTANT_RUN_PAST_MARK, {"life-dedup", "cluster-async"}},
 };
 
 /* Run a seed with this fault. */

@@ -168,7 +168,6 @@ struct SimServer
 	bool		snapshot_wish;	/* reclaim waits for the floor */
 	QcReclaim	reclaim;
 	uint64_t	gone;			/* files removed or rewritten so far */
-	bool		spoil_reported; /* damage to a file of dedup ids */
 
 	/* number, by name, of the queue that the model knows; SIM_NONE = none */
 	uint32_t	queues[SIM_NAMES_MAX];

@@ -51,6 +51,7 @@ typedef enum QcMutant
 	QC_MUTANT_FINISH_ROLLED_BACK,	/* a delete takes effect although it was rolled back */
 	QC_MUTANT_REDRIVE_ROLLED_BACK,	/* a redrive takes its letters although it was rolled back */
 	QC_MUTANT_DEDUP_RECORD_GOES,	/* reclaim removes records whose dedup ids still count */
+	QC_MUTANT_RUN_PAST_MARK,	/* a start keeps runs of dedup ids that are ahead of the checkpoint */
 } QcMutant;
 
 #ifdef QC_MUTANTS

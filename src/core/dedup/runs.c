@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "core/base/array.h"
+#include "core/base/mutant.h"
 #include "core/dir/whole_file.h"
 #include "core/format/record.h"
 #include "core/state/walk.h"
@@ -104,7 +105,7 @@ runs_count_usable(QcDedupFiles *files, const QcRunList *list, uint64_t mark)
 	const QcDedupRun *runs = list->runs;
 	uint32_t	n = 0;
 
-	while (n < list->nruns && runs[n].seq <= mark && runs[n].homes > 0 &&
+	while (n < list->nruns && (runs[n].seq <= mark || QC_MUTATED(QC_MUTANT_RUN_PAST_MARK)) && runs[n].homes > 0 &&
 		   (uint64_t) qc_run_sieves(&runs[n]) + runs[n].homes <= runs[n].pages && runs_is_of_history(files->st, list, &runs[n]) &&
 		   runs[n].cells <= (uint64_t) runs[n].pages * QC_RUN_PAGE_CELLS && qc_run_exists(files, &runs[n]))
 		n++;
