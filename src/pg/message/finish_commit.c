@@ -32,6 +32,7 @@
 #include "pg/log/dependency.h"
 #include "pg/log/flush.h"
 #include "pg/message/finish.h"
+#include "pg/message/finish_ack.h"
 #include "pg/message/twin.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
@@ -782,6 +783,11 @@ finish_prepare(void)
 	Finisher   *f = palloc0(sizeof(Finisher));
 	bool		strict = qlog_stage.nops > 0 || TransactionIdIsValid(GetTopTransactionIdIfAny()) || IsolationUsesXactSnapshot();
 
+	if (qlog_finish_as_ack())
+	{
+		MemoryContextSwitchTo(caller);
+		return;
+	}
 	f->xid = GetTopTransactionId();
 	for (uint32 i = 0; i < qlog_stage.nfinishes; i++)
 	{
