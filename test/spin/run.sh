@@ -168,6 +168,10 @@ small replace 1 "variant 1 is caught: a replacer does not claim the dedup id"
 small replace 2 "variant 2 is caught: a pop takes a withheld message"
 small replace 3 "variant 3 is caught: a replacer keeps the dedup id while it waits"
 
+small numbers 0 "correct model"
+small numbers 1 "variant 1 is caught: a replay takes the last number instead of the highest"
+small numbers 2 "variant 2 is caught: a checkpoint forgets the counter"
+
 small backup 0 "correct model"
 small backup 1 "variant 1 is caught: a checkpoint goes to the store that is being copied"
 small backup 2 "variant 2 is caught: a diverted checkpoint raises the low-water mark"

@@ -4,6 +4,8 @@
  */
 #include "pg/message/backlog_notes.h"
 
+#include "access/xlog.h"
+
 #include "pg/base/times.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
@@ -350,8 +352,10 @@ qlog_notes_number(QlogNotes *notes, uint64 number)
 	if (notes->n > 0)
 		return;
 	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
-	if (notes->n > 0 || !search.met_aside || !search.met_unsettled)
+	if (notes->n > 0 || !search.met_unsettled)
 		return;
-	qlog_delayed_await_moves(true);
+
+	/* Its sender may know the number, while its entry or an earlier one is still to be settled. */
+	qlog_delayed_await_moves(!RecoveryInProgress());
 	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
 }
