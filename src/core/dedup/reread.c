@@ -177,7 +177,7 @@ reread_log(Reread *reread, const Stretch *stretch, QcError *err)
 		uint8_t    *bytes = NULL;
 		size_t		len;
 
-		if (!reread->go_on())
+		if (reread->go_on != NULL && !reread->go_on())
 			status = qc_error_set(err, QC_INTERRUPTED, "reading the logs was interrupted");
 		else if (closed && qc_hashes_read(logs, stretch->log, ids[i], &bytes, &len, err) == QC_OK)
 			status = reread_hashes(reread, bytes, len, err);

@@ -16,8 +16,8 @@ typedef bool (*QcWriteLogs) (uint64_t seq, QcError *err);
 
 /*
  * Append the cells with prefixes in [from, end) that are not void, those of one key in the order of
- * their pushes. A log record that cannot be read is an error. `go_on` is asked before each file, and
- * false gives QC_INTERRUPTED.
+ * their pushes. A log record that cannot be read is an error. Unless `go_on` is NULL, it is asked
+ * before each file, and false gives QC_INTERRUPTED.
  */
 extern QcStatus qc_dedup_reread(QcDedupFiles *files, QcFiles *logs, QcWriteLogs write_logs, bool (*go_on) (void),
 								uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells, QcError *err);
