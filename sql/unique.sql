@@ -153,6 +153,53 @@ SELECT queue_set('u', 'dedup_until', 'done');
 SELECT pg_temp.push('u', 56, 'waits') = :'id', pg_temp.push('u', 57) IS NULL;
 SELECT pg_temp.drain('u');
 
+-- An own purge frees the ids of the messages that it takes, but not of delayed ones, nor after its rollback.
+SELECT pg_temp.push('u', 58) AS id, pg_temp.push('u', 59, 'later', delay => '1 h') AS later, pg_temp.push('u', 60, part => 'other') AS other \gset
+BEGIN;
+SAVEPOINT s;
+SELECT queue_purge('u');
+ROLLBACK TO s;
+SELECT queue_purge('u', 'other'), pg_temp.push('u', 61) = :'id', pg_temp.push('u', 62, part => 'other') = :'other';
+SELECT queue_purge('u'), pg_temp.push('u', 63) = :'id', pg_temp.push('u', 64, 'later') = :'later';
+COMMIT;
+SELECT pg_temp.rows('u');
+
+-- A change of the option counts at once for its transaction.
+SELECT queue_create('u2');
+SELECT pg_temp.push('u2', 1) \gset
+SELECT pg_temp.drain('u2');
+SELECT queue_set('u2', 'dedup_until', 'done'), pg_temp.push('u2', 2) IS NULL;
+SELECT pg_temp.drain('u2');
+SELECT queue_set('u2', 'dedup_until', 'window'), pg_temp.push('u2', 3) AS id \gset
+SELECT pg_temp.push('u2', 4) = :'id', pg_temp.drain('u2');
+SELECT queue_set('u2', 'dedup_until', 'done');
+
+-- A letter that is redriven to one group holds its id until that group has finished it, however far others lag.
+SELECT queue_subscribe('u2', 'g');
+SELECT pg_temp.push('u2', 5) AS id \gset
+SELECT pg_temp.drain('u2', 'g');
+SELECT payload, queue_reject(lease_id) FROM queue_pop('u2');
+SELECT queue_redrive('u2', only_group => true);
+SELECT pg_temp.push('u2', 6) = :'id', pg_temp.drain('u2');
+SELECT pg_temp.push('u2', 7) \gset
+SELECT pg_temp.rows('u2'), queue_unsubscribe('u2', 'g');
+
+-- Only the holder of an id takes it into an export, or an import would drop the others: a letter, a delayed message
+-- beside a redriven one, and messages that a change of the option has forgotten.
+SELECT payload, queue_reject(lease_id) FROM queue_pop('u2');
+SELECT pg_temp.push('u2', 8, delay => '1 h') \gset
+SELECT payload, state, dedup_id FROM queue_export('u2', dead_letters => true) WHERE state = 'dead';
+SELECT queue_redrive('u2');
+SELECT payload, state, dedup_id FROM queue_export('u2') ORDER BY payload::text;
+SELECT queue_create('u3', '{"dedup_window": "off"}'), queue_create('u4', '{"dedup_until": "done"}');
+SELECT count(pg_temp.push('u3', n)) FROM generate_series(1, 3) n;
+SELECT queue_set('u3', 'dedup_until', 'done');
+CREATE FOREIGN TABLE u_copy (payload json, dedup_id text) SERVER queue_copy OPTIONS (queue 'u3');
+SELECT count(*), count(dedup_id) FROM u_copy;
+DROP FOREIGN TABLE u_copy;
+SELECT count(*) FILTER (WHERE queue_import('u4', m, NULL)) FROM queue_export('u3') m;
+SELECT queue_drop('u2'), queue_drop('u3'), queue_drop('u4');
+
 -- It all works in the transaction that creates the queue.
 BEGIN;
 SELECT queue_create('u new', '{"dedup_until": "done"}');

@@ -331,6 +331,33 @@ test_cost(void)
 	end();
 }
 
+/* An id that is replaced all the time keeps few cells, so that its neighbours stay near their homes. */
+static void
+test_hot_key(void)
+{
+	uint64_t	reads;
+
+	begin(1, HOUR);
+	for (uint32_t i = 0; i < 20000; i++)
+	{
+		if (i % 20 == 0)
+			push(1 + i / 20);
+		CHECK_U64(make_room(), QC_OK);
+		pushes[npushes] = (Push) {0, m.now, ++m.st->seq, false};
+		holders[0] = (int32_t) npushes;
+		enter(npushes++);
+		if (i % 100 == 0)
+			work();
+	}
+	CHECK_U64(qc_runs_make_room(&files, m.now, &m.err), QC_OK);
+	work();
+	CHECK(qc_dedup_on_disk(m.st) <= 1000 + 16 * m.st->dedups.nruns);
+	reads = sim_disk_count(disk, SIM_OP_READ);
+	CHECK_U64(look_up_all(1001), 0);
+	CHECK(sim_disk_count(disk, SIM_OP_READ) - reads <= 1001 * (m.st->dedups.nruns + 2));
+	end();
+}
+
 /* Another node takes the runs up to its mark, unless its history had parted from their writer's before. */
 static void
 test_copies(void)
@@ -585,6 +612,7 @@ main(void)
 {
 	UNIT_RUN(test_random);
 	UNIT_RUN(test_cost);
+	UNIT_RUN(test_hot_key);
 	UNIT_RUN(test_copies);
 	UNIT_RUN(test_no_checkpoint);
 	UNIT_RUN(test_long_merge);

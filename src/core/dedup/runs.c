@@ -19,6 +19,7 @@
 #define STEP_BLOCKS		16384	/* of the filter, refreshed in one step */
 #define SAMPLE_PAGES	64
 #define TIER			4
+#define KEY_CELLS		16		/* of one key in one run */
 
 static const char list_magic[8] = "QQRUN1\0";
 
@@ -187,8 +188,24 @@ runs_drop_void(QcDedupFiles *files, const QcDedupRun *run, QcDedupCells *cells, 
 }
 
 /*
- * Sort cells with prefixes in [from, end) by the first word of their keys, and keep the order of
- * equal ones. They are spread evenly, so a counting sort leaves an insertion sort next to no work.
+ * Drop all but the newest cells of each key from sorted cells. Pushes that replace may give a key
+ * any number, which would displace other keys by many pages. An older cell would count again only
+ * if the messages of all these were removed before its own.
+ */
+static void
+runs_thin(QcDedupCells *cells)
+{
+	uint32_t	kept = 0;
+
+	for (uint32_t i = 0; i < cells->count; i++)
+		if (cells->count - i <= KEY_CELLS || !qc_dedup_same(cells->at[i].key, cells->at[i + KEY_CELLS].key))
+			cells->at[kept++] = cells->at[i];
+	cells->count = kept;
+}
+
+/*
+ * Sort cells with prefixes in [from, end) by the first word of their keys, keep the order of equal
+ * ones, and thin them. They are spread evenly, so a counting sort leaves an insertion sort next to no work.
  */
 static QcStatus
 runs_sort(QcDedupCells *cells, uint64_t from, uint64_t end, QcError *err)
@@ -218,6 +235,7 @@ runs_sort(QcDedupCells *cells, uint64_t from, uint64_t end, QcError *err)
 			cells->at[at] = cells->at[at - 1];
 		cells->at[at] = sorted[i];
 	}
+	runs_thin(cells);
 	free(starts);
 	free(sorted);
 	return QC_OK;

@@ -3,9 +3,10 @@
  *		Writing the runs of dedup ids, and finding them again at a start.
  *
  * The ring is spilled into a new run when it is half full. Runs are merged in tiers of about four,
- * and a run is rewritten when half of its cells are void. Only void cells are ever dropped. Merges
- * and refreshes of the filter go by ranges of prefixes, so each step is short. Newer runs are
- * merged between the steps of a long merge, or they would pile up and slow the lookups.
+ * and a run is rewritten when half of its cells are void. Only void cells are dropped, and the
+ * oldest of a key that has many. Merges and refreshes of the filter go by ranges of prefixes, so
+ * each step is short. Newer runs are merged between the steps of a long merge, or they would pile up
+ * and slow the lookups.
  *
  * The file LIST names the runs. A start keeps those that are of its own history and reflect no entry
  * after the checkpoint's mark, since later entries can be lost. A merged run therefore replaces

@@ -79,6 +79,10 @@ alter_old_window_start(uint64 id, const QcOptions *options)
 			since = qlog_now() - window;
 	}
 	qlog_unlock_state();
+
+	/* Message ids tell the time in milliseconds, so a later push must not share one with `since`. */
+	if (since > 0 && since / 1000 == qlog_now() / 1000)
+		pg_usleep(1000);
 	return since;
 }
 

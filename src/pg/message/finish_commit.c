@@ -760,7 +760,6 @@ finish_claim_ids(void)
 	}
 	caller = MemoryContextSwitchTo(qlog_stage_context());
 	f = palloc0(sizeof(Finisher));
-	qlog_parts_exclude_purges_early();
 	do
 	{
 		qlog_dedup_claim(qlog_twin_is_spent);

@@ -16,12 +16,15 @@
 #include "pg/xact/stage_finish.h"
 
 #include "core/delivery/finish.h"
+#include "core/state/range.h"
 
 /* The groups that have not finished a message, as of one hold of the state lock. */
 typedef struct Waiting
 {
 	QlogLocation loc;
 	uint64		seq;			/* the newest entry */
+	bool		delayed;
+	bool		outlived;		/* it is finished, and only a window has kept its id */
 	uint32		n;
 	uint64		groups[QC_GROUPS_MAX];
 	uint64		leases[QC_GROUPS_MAX];	/* under which they hold it, or 0 */
@@ -37,8 +40,12 @@ twin_look(const QcDedupCell *twin, Waiting *waiting)
 
 	qlog_lock_state();
 	partition = qlog_rouse_id(twin->partition);
+	waiting->delayed = partition != NULL && partition->side == QC_SIDE_DELAY;
 	if (partition != NULL)
 		qc_finish_holders(qlog_state, partition, twin->position, &found);
+	waiting->outlived = partition != NULL && !waiting->delayed && !found.unfinished && !found.unsettled &&
+		!qc_options_until_done(&QC_AT(qlog_state, QcQueue, partition->queue)->options) &&
+		!qc_range_undone(qlog_state, partition, twin->position);
 	if (found.unfinished || found.unsettled)
 		qlog_locate(partition, twin->position, 0, &hint, &waiting->loc);
 	for (waiting->n = 0; waiting->n < found.n; waiting->n++)
@@ -53,9 +60,30 @@ twin_look(const QcDedupCell *twin, Waiting *waiting)
 	return found.unfinished || found.unsettled;
 }
 
-/* Only the frame has the time to live. A message that is lost for good will not be delivered either. */
+/* Return the id of the only group that gets a message, QC_NO_GROUP if all do, or PG_UINT64_MAX if it is gone. */
+static uint64
+twin_addressee(uint64 queue_id, const QcMessage *message)
+{
+	const QcQueue *queue;
+	const QcGroup *group;
+	uint64		id;
+
+	if (!qc_message_has_group(message))
+		return QC_NO_GROUP;
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, queue_id);
+	group = queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, (const char *) message->group, message->group_len);
+	id = group == NULL ? PG_UINT64_MAX : group->id;
+	qlog_unlock_state();
+	return id;
+}
+
+/*
+ * Read what only the frame knows: *only is the addressee, and the result tells whether no pop will
+ * return the message, because its time to live is over or it is lost for good.
+ */
 static bool
-twin_has_expired(const Waiting *waiting)
+twin_has_expired(uint64 queue, const Waiting *waiting, uint64 *only)
 {
 	QcMessage	message;
 	int64		created_at;
@@ -64,6 +92,7 @@ twin_has_expired(const Waiting *waiting)
 
 	qlog_write(waiting->seq);
 	status = qlog_fetch_try(&waiting->loc, &message, &created_at, &err);
+	*only = status == QC_OK ? twin_addressee(queue, &message) : QC_NO_GROUP;
 	if (status == QC_OK)
 		return qlog_ttl_is_over(&message);
 	if (status != QC_NOTFOUND && !qlog_fetch_lost(status))
@@ -85,25 +114,33 @@ twin_is_ended_here(uint64 queue, const QcDedupCell *twin, uint64 group, uint64 l
 	return lease != 0 && qlog_stage_is_done(lease, twin->partition, twin->position);
 }
 
-/* A twin that has just been finished was a duplicate a moment ago, so it may still count as one. */
+/*
+ * A twin that has just been finished was a duplicate a moment ago, so it may still count as one. But
+ * the state applies a window until this transaction's change of the option has committed.
+ */
 bool
 qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 {
 	Waiting		waiting;
-	uint32		ended = 0;
+	uint64		only;
+	bool		expired;
+	bool		wanted;
 
 	if (!twin_look(twin, &waiting))
-		return false;
+		return waiting.outlived;
+	expired = twin_has_expired(queue, &waiting, &only);
+
+	/* Without any group, it waits for the first. */
+	wanted = waiting.n == 0;
 	for (uint32 i = 0; i < waiting.n; i++)
 	{
-		uint64		lease = waiting.leases[i];
-
-		if (twin_is_ended_here(queue, twin, waiting.groups[i], lease))
-			ended++;
-		else if (lease != 0)
+		if ((only != QC_NO_GROUP && only != waiting.groups[i]) || twin_is_ended_here(queue, twin, waiting.groups[i], waiting.leases[i]))
+			continue;
+		if (waiting.leases[i] != 0)
 			return false;
+		wanted = true;
 	}
-	return (ended > 0 && ended == waiting.n) || twin_has_expired(&waiting);
+	return !wanted || expired || (!waiting.delayed && qlog_stage_purges(queue, twin->partition));
 }
 
 /* The id of a message with a dedup id names its pusher. Without that, a role with only push could empty the queue. */

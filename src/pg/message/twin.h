@@ -11,7 +11,8 @@
 
 /*
  * A QlogIsSpent: will no group get this message any more, once the transaction has committed? The
- * transaction may have answered or deleted it, or its time to live may be over.
+ * transaction may have answered, deleted or purged it, its time to live may be over, or it may be
+ * for one group that has finished it.
  */
 extern bool qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin);
 

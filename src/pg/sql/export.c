@@ -58,12 +58,12 @@ export_set_time(QlogMessageRow *row, QlogField field, int64 unix_us)
 	export_set(row, field, TimestampTzGetDatum(qlog_timestamptz(unix_us)));
 }
 
-/* Does a follower have the dedup id too? An import would take that for a duplicate, so the earlier one goes without. */
+/* An import drops the second message with a dedup id that counts, so only its holder takes it along. */
 static bool
 export_leaves_dedup_id(const Export *export, const QlogVisited *visited)
 {
 	return qc_id_time(visited->message.id) >= qlog_now() - qc_options_dedup_window(&export->selection.queue.options) &&
-		qlog_dedup_is_followed(visited->loc->partition, &visited->message);
+		!qlog_dedup_is_held(export->selection.queue.id, visited->partition, &visited->message);
 }
 
 /* Emit a message, unless it belongs to another partition. `due` is 0 if it is not delayed. */

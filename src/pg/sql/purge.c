@@ -11,6 +11,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
+#include "pg/xact/stage_finish.h"
 
 #include "core/delivery/purge.h"
 
@@ -92,6 +93,6 @@ queue_purge(PG_FUNCTION_ARGS)
 	}
 	(void) GetCurrentTransactionId();
 	purge.queue = queue.id;
-	qlog_stage_effect(queue.id, QC_EFFECT_PURGE, &purge);
+	qlog_stage_purge(&purge);
 	PG_RETURN_INT64((int64) n);
 }

@@ -264,8 +264,8 @@ scan_push_time(const TableScan *scan, QlogTableField field, const QlogBacklogRow
 }
 
 /*
- * Is the dedup id shown? One whose window is over, or whose message has a follower, belongs to a second
- * message as well, which a restore would take for a duplicate.
+ * Is the dedup id shown? Unless this message holds it, a second one may have it as well, which a
+ * restore would take for a duplicate.
  */
 static bool
 scan_shows_dedup_id(const TableScan *scan, const QlogBacklogRow *row, int64 now)
@@ -274,7 +274,7 @@ scan_shows_dedup_id(const TableScan *scan, const QlogBacklogRow *row, int64 now)
 
 	return message->dedup_len > 0 &&
 		(!scan->copy || (qc_id_time(message->id) >= now - qc_options_dedup_window(&scan->queue.queue.options) &&
-						 !qlog_dedup_is_followed(row->loc.partition, message)));
+						 (row->loc.partition == 0 || qlog_dedup_is_held(scan->queue.queue.id, row->partition, message))));
 }
 
 /* Return the value of a column, as a copy: another scan of the statement may read a message before it is used. */

@@ -13,6 +13,7 @@
 #include "utils/wait_event.h"
 
 #include "pg/base/report.h"
+#include "pg/files/sleepers.h"
 #include "pg/log/carry.h"
 #include "pg/log/dedup_files.h"
 #include "pg/log/dependency.h"
@@ -125,16 +126,19 @@ qlog_dedup_known(QlogDedup *dedup, QlogIsSpent is_spent, uint8 id[QC_ID_SIZE])
 }
 
 bool
-qlog_dedup_is_followed(uint64 partition, const QcMessage *message)
+qlog_dedup_is_held(uint64 queue, QlogName partition_name, const QcMessage *message)
 {
 	uint8		hash[QC_HASH_SIZE];
-	QcDedupTwin twin;
+	const QcPartition *partition;
+	QcDedupTwin twin = {.verdict = QC_DEDUP_VOID};
 
 	qc_frame_hash(message, hash);
 	qlog_lock_state();
-	qlog_dedup_find(qc_dedup_key(qlog_state, partition, hash), 0, PG_INT64_MAX, &twin);
+	partition = qlog_rouse_name(queue, partition_name.text, partition_name.len);
+	if (partition != NULL)
+		qlog_dedup_find(qc_dedup_key(qlog_state, partition->id, hash), 0, PG_INT64_MAX, &twin);
 	qlog_unlock_state();
-	return twin.verdict == QC_DEDUP_TAKEN && memcmp(twin.cell.id, message->id, QC_ID_SIZE) != 0;
+	return twin.verdict != QC_DEDUP_VOID && memcmp(twin.cell.id, message->id, QC_ID_SIZE) == 0;
 }
 
 void

@@ -30,8 +30,11 @@ extern const QlogDedup *qlog_dedup_staged(uint32 number);
 /* Look up the twin of a push. The caller holds the state lock exclusively, which may be released meanwhile. */
 extern void qlog_dedup_twin(const QlogDedup *dedup, QcDedupTwin *twin);
 
-/* Does a later message have the dedup id of this one too, as after a replacement of a leased one? Takes the state lock. */
-extern bool qlog_dedup_is_followed(uint64 partition, const QcMessage *message);
+/*
+ * Is this the one message that a repeated push would find? Others may carry its dedup id too: a
+ * leased one that it follows, a dead letter, or one that a seek has revived. Takes the state lock.
+ */
+extern bool qlog_dedup_is_held(uint64 queue, QlogName partition_name, const QcMessage *message);
 
 /*
  * Free a dedup id if the message `id` still holds it, as the original of a cancelled redrive does.

@@ -221,14 +221,17 @@ parts_lock_purges(bool many_removals, bool many_definitions)
 	return purges;
 }
 
-/* Dropping duplicates only shrinks the work, so the later call needs no stronger mode. */
+/*
+ * Dropping duplicates only shrinks the work, so the later call needs no stronger mode. Pushes that
+ * replace will claim their twins, and so need the mode of a delete.
+ */
 void
 qlog_parts_exclude_purges_before_dedup(void)
 {
 	bool		lead;
 
 	if (qlog_stage.dedups.count > 0)
-		(void) parts_lock_purges(parts_spread_removals(&lead), qlog_definitions_need_parts(true));
+		(void) parts_lock_purges(qlog_stage.replaces || parts_spread_removals(&lead), qlog_definitions_need_parts(true));
 }
 
 void

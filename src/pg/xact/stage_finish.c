@@ -27,6 +27,18 @@ static uint32 nchained;			/* requests in the chains, including those that a roll
 								 * off */
 static uint32 room;				/* of qlog_stage.finishes */
 
+/* A purge, which counts unless a rollback has cut off its operation. */
+typedef struct Purge
+{
+	uint32		op;
+	uint64		queue;
+	uint64		partition;		/* 0 = all */
+} Purge;
+
+static Purge *purges;
+static uint32 npurges;
+static uint32 maxpurges;
+
 /* The subtransaction and the number of operations after the last qlog_stage_purge_letter. */
 static SubTransactionId letters_subxact;
 static uint32 letters_nops;
@@ -149,10 +161,33 @@ qlog_stage_find_dedup(QlogDedup *key)
 }
 
 void
+qlog_stage_purge(const QcPurge *purge)
+{
+	qlog_stage_effect(purge->queue, QC_EFFECT_PURGE, purge);
+	while (npurges > 0 && purges[npurges - 1].op >= qlog_stage.nops - 1)
+		npurges--;
+	purges = qlog_stage_grow(purges, npurges, &maxpurges, sizeof(Purge), 4);
+	purges[npurges++] = (Purge) {qlog_stage.nops - 1, purge->queue, purge->partition};
+}
+
+bool
+qlog_stage_purges(uint64 queue, uint64 partition)
+{
+	for (uint32 i = 0; i < npurges && purges[i].op < qlog_stage.nops; i++)
+	{
+		if (purges[i].queue == queue && (purges[i].partition == 0 || purges[i].partition == partition) &&
+			qlog_stage_op(purges[i].op)->effect == QC_EFFECT_PURGE)
+			return true;
+	}
+	return false;
+}
+
+void
 qlog_stage_finish_reset(void)
 {
 	chains = NULL;
-	nchained = room = letters_nops = 0;
+	purges = NULL;
+	nchained = room = letters_nops = npurges = maxpurges = 0;
 }
 
 void

@@ -58,6 +58,10 @@ qlog_stage_finishes(void)
 /* Return the newest request for a message with this id, wherever it is, or NULL. Never allocates. */
 extern const QlogFinish *qlog_stage_newest_finish(uint64 queue, const uint8 *id);
 
+/* Stage a purge. The second function tells whether the transaction has one that covers a partition. */
+extern void qlog_stage_purge(const QcPurge *purge);
+extern bool qlog_stage_purges(uint64 queue, uint64 partition);
+
 /* Does the transaction delete a message with this id for all groups? Never allocates. */
 extern bool qlog_stage_deletes(uint64 queue, const uint8 *id);
 

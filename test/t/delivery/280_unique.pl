@@ -73,6 +73,13 @@ $wire = waiting(replace(10), 'Lock');
 let_go($session);
 is($wire->result->{error} // rows(), '10:ready', 'it holds no dedup id while it waits');
 
+# Two commits that purge and replace get the lock of purges in turn, also if they have waited for it together.
+$session = $node->stop_at('finish-after-claims', replace(10));
+my @purgers = map { waiting("select queue_purge('$_'), queue_push('$_', '1', dedup_id => '0', on_duplicate => 'replace')", 'Lock') } qw(many busy);
+let_go($session);
+is(join('', map { $_->result->{error} // () } @purgers), '', 'commits that purge and replace do not deadlock');
+$node->sql("select queue_purge('many'), queue_purge('busy')");
+
 # A crash before the commit record keeps the twin, and one after it keeps the replacement.
 foreach my $case ([ 'finish-after-claims', 11, '10:ready' ], [ 'commit-event-before-settle', 12, '12:delayed' ])
 {
