@@ -5,8 +5,10 @@ CREATE FUNCTION pgmq._last_notified_at(queue_name text) RETURNS timestamptz AS '
 -- The trigger is only a mark: the send has notified already.
 CREATE FUNCTION pgmq.notify_queue_listeners() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$;
 
+-- The lock is the shared form of acquire_queue_lock(), and keeps the queue from being dropped.
 CREATE FUNCTION pgmq._require_queue(queue_name text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+    PERFORM pg_advisory_xact_lock_shared(hashtext('pgmq.queue_' || lower(queue_name)));
     IF NOT EXISTS (SELECT FROM pgmq.meta WHERE meta.queue_name = _require_queue.queue_name) THEN
         RAISE 'queue "%" does not exist', queue_name USING HINT = 'Create it with pgmq.create().';
     END IF;

@@ -35,6 +35,10 @@ CREATE TABLE pgmq.topic_bindings (
         '^' || replace(replace(regexp_replace(pattern, '[^[:alnum:]_*#-]', E'\\\\\\&', 'g'), '*', '[^.]+'), '#', '.*') || '$') STORED,
     CONSTRAINT topic_bindings_unique_pattern_queue UNIQUE (pattern, queue_name));
 
+-- A parallel restore may fill these two before meta. Their keys still cascade, and _require_queue() checks new rows.
+ALTER TABLE pgmq.notify_insert_throttle DISABLE TRIGGER ALL;
+ALTER TABLE pgmq.topic_bindings DISABLE TRIGGER ALL;
+
 SELECT pg_extension_config_dump('pgmq.meta', '');
 SELECT pg_extension_config_dump('pgmq.notify_insert_throttle', '');
 SELECT pg_extension_config_dump('pgmq.topic_bindings', '');

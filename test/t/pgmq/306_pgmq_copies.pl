@@ -38,8 +38,11 @@ foreach my $case ([ 'whole', [], ['--single-transaction'] ], [ 'parallel', ['--i
 	is($node->safe_psql($database, $definitions), $defined, "$how: and so are options, owners and groups");
 	is($node->safe_psql($database, q{set role app; select pgmq.send('Orders', '9')}), 9, "$how: ids go on");
 }
+rename $dump, "$dump.whole" or die $!;
 is(restored('bare', ['--schema-only'], []), '', 'a dump of the schema is restored');
 is($node->safe_psql('bare', q{set role alice; select pgmq.send('empty', '1')}), 1, 'and its queues work');
+is((run_command([ qw(pg_restore -a -t topic_bindings -t notify_insert_throttle -d), $node->connstr('bare'), "$dump.whole" ]))[1], '',
+	'bindings may arrive before their queues, as in a parallel restore');
 like(restored('untriggered', [], [qw(--section=pre-data)]) . (run_command([ qw(pg_restore -a --disable-triggers -d), $node->connstr('untriggered'), $dump ]))[1],
 	qr/restore_without_disable_triggers/, 'a restore without triggers does not lose messages silently');
 like((run_command([ qw(pg_restore -a -t _dumped_messages -d), $node->connstr('whole'), $dump ]))[1], qr/has given out the id 1 already/,
