@@ -51,9 +51,9 @@ sub suites_ok
 	my (@command) = @_;
 	my $node = QlogNode->started('main', conf => ['fsync = off'], extension => 0);
 	my $schema = q{"My %s :qlog. $&"};
-	my $table = 'create table done (n int check (n > 0)); grant all on done to app';
+	my $table = 'create table done (n int check (n > 0)); create table once (n int unique initially deferred); grant all on done, once to app, tenant';
 
-	$node->sql('create role app login; create database pooled; create database released');
+	$node->sql('create role tenant; create role app login in role tenant; create database pooled; create database released');
 	$node->safe_psql('pooled', "create schema $schema; grant usage, create on schema $schema to app; create extension qlog schema $schema; $table");
 	$node->safe_psql('released', "grant create on schema public to app; create extension qlog version '1.0'; $table");
 	$node->sql('grant create on database pooled, released to app');

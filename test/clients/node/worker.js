@@ -54,6 +54,7 @@ module.exports = {
     await fails(script('BEGIN', 'COMMIT', new Error('after the commit')), /after the commit/);
     await fails(script(insert(1), 'SELECT 1/0', 'ROLLBACK'), /rolled its transaction back: division by zero/);
     await fails(script(insert(1), 'SELECT 1/0', 'COMMIT'), /rolled its transaction back/);
+    await fails(script(insert(1), 'INSERT INTO once VALUES (1), (1)', 'COMMIT'), /rolled its transaction back: duplicate key/);
     await fails(script('BEGIN', insert(1)), /left a transaction open/, { atomic: false });
   },
 
@@ -66,6 +67,15 @@ module.exports = {
       await workOff(queue, handler, { atomic });
     }
     assert.deepEqual([await stat(queue, 'acked, nacked'), await done()], ['4 0', [1, 2, 3]]);
+  },
+
+  async 'a handler that gives up rights'(queue) {
+    for (const handler of [script('SET LOCAL ROLE tenant', insert(1)), script('SET TRANSACTION READ ONLY')]) {
+      await push(db, queue, 1);
+      await workOff(queue, handler);
+    }
+    assert.deepEqual([await stat(queue, 'acked, nacked'), await done()], ['2 0', [1]]);
+    await fails(script(insert(1), 'SET TRANSACTION READ ONLY'), /read-only/);
   },
 
   async 'a handler that acknowledges'(queue) {

@@ -73,6 +73,8 @@ class Both:
     def test_handler_ends_its_transaction(self) -> None:
         self.fails(self.script("COMMIT", ValueError("after the commit")), "after the commit")
         self.fails(self.script(INSERT % 1, "SELECT 1/0", "ROLLBACK"), "rolled its transaction back")
+        self.fails(self.script(f"{INSERT % 1}; ROLLBACK"), "rolled its transaction back")
+        self.fails(self.script(INSERT % 1, "INSERT INTO once VALUES (1), (1)", "COMMIT"), "rolled its transaction back")
         self.fails(self.script(INSERT % 1, psycopg.Rollback()), "rolled its transaction back")
         self.fails(self.script("BEGIN", INSERT % 1, atomic=False), "left a transaction open")
 
@@ -82,6 +84,18 @@ class Both:
             self.push(1)
             self.work_off(worker())
         self.assertEqual((self.stat("acked, nacked"), self.done()), ((3, 0), [1, 2, 3]))
+
+    def test_handler_that_gives_up_rights(self) -> None:
+        for worker in self.script("SET LOCAL ROLE tenant", INSERT % 1), self.script("SET TRANSACTION READ ONLY"):
+            self.push(1)
+            self.work_off(worker())
+        self.assertEqual((self.stat("acked, nacked"), self.done()), ((2, 0), [1]))
+        self.fails(self.script(INSERT % 1, "SET TRANSACTION READ ONLY"), "read-only")
+
+    def test_answer_that_cannot_be_sent(self) -> None:
+        self.push(1)
+        self.work_off(self.script(Snooze({"hours": 1}), lease="200 ms")())
+        self.assertEqual(self.stat("acked, expired"), (0, 2))
 
     def test_handler_that_acknowledges(self) -> None:
         async def handle(db: Any, message: Message) -> None:

@@ -52,7 +52,8 @@ class Connection extends Client {
       if (error.code !== IN_FAILED_TRANSACTION) this.#sqlError = error;
     });
     this.connection.on('readyForQuery', ({ status }) => {
-      this.#rolledBack ||= status === 'I' && this.#lastTag === 'ROLLBACK'; // A rollback to a savepoint has the same tag.
+      const failedCommit = !this.#ready && this.#status !== 'I';
+      this.#rolledBack ||= status === 'I' && (this.#lastTag === 'ROLLBACK' || failedCommit); // A rollback to a savepoint has the same tag.
       this.#lastTag = '';
       this.#status = status;
       this.#ready = true;

@@ -18,7 +18,7 @@ const POP = `SELECT queue, message_id, partition, attempt, payload, payload_byte
              FROM qlog.queue_pop(queues => $1, batch => $2, consumer_group => $3, lease => $4, fair => $5)`;
 const WAIT = 'CALL qlog.queue_wait(queues => $1, wait => $2, consumer_group => $3)';
 const RENEW = 'SELECT extract(epoch FROM qlog.queue_renew($1, $2) - clock_timestamp())::float8 AS seconds';
-const ACK = 'SELECT qlog.queue_ack($1, $2, strict => $3) AS acked';
+const ACK = 'SELECT qlog.queue_ack($1, $2, strict => true)';
 const RELEASE = 'SELECT qlog.queue_release($1, $2, delay => $3)';
 const REJECT = 'SELECT qlog.queue_reject($1, $2, reason => $3)';
 const NACK = 'SELECT qlog.queue_nack($1, $2, reason => $3)';
@@ -29,10 +29,27 @@ const NACK_AND_BACK_OFF = `SELECT qlog.queue_nack($1, $2, reason => $3, retry_af
   FROM qlog.qlog_queues WHERE queue = $6 AND options->'retry_delay' IS NULL))`;
 
 /**
- * Fails if the message is no longer ours, and changes nothing. Both ids come from the server, and make it one round trip.
+ * Both ids come from the server. As literals, they let several statements share a round trip.
+ * @type {(message: Message, strict: boolean) => string}
+ */
+const ackCall = (message, strict) => `qlog.queue_ack(${message.lease_id}, '{${message.message_id}}', strict => ${strict})`;
+
+/**
+ * Fails if the message is no longer ours, and changes nothing.
  * @param {Message} message
  */
-const trialAck = (message) => `BEGIN; SELECT qlog.queue_ack(${message.lease_id}, '{${message.message_id}}', strict => true); ROLLBACK`;
+const trialAck = (message) => `BEGIN; SELECT ${ackCall(message, true)}; ROLLBACK`;
+
+/**
+ * Follows an atomic handler. Its SET ROLE is suspended for the ack, and holds again for deferred triggers.
+ * A read-only transaction cannot acknowledge. If it has written nothing, acked is null, and the ack must follow its commit.
+ * @type {(message: Message, strict: boolean) => string}
+ */
+const closingAck = (message, strict) => `
+  SELECT set_config('qlog_pg.role', current_setting('role'), true), set_config('role', NULL, true);
+  SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR pg_current_xact_id_if_assigned() IS NOT NULL
+              THEN ${ackCall(message, strict)} END AS acked;
+  SELECT set_config('role', current_setting('qlog_pg.role'), true)`;
 
 const LEASE_LOST = 'QL001';
 const CONFLICTS = ['40001', '40P01'];
@@ -209,12 +226,13 @@ class Worker {
     // The real ack follows the handler, so that not even a COMMIT in the handler acknowledges unfinished work.
     if (atomic) await client.query(isRouter ? 'BEGIN' : qualify(`${trialAck(message)}; BEGIN`));
     await client.runToEnd(() => this.#handler(client, { ...message }), atomic);
-    if (!atomic) return this.#send(client, ACK, [...key, true]);
-    const { rows: [{ acked }] } = await client.query(qualify(ACK), [...key, isRouter]);
+    if (!atomic) return this.#send(client, ACK, key);
+    const [, { rows: [{ acked }] }] = await client.query(qualify(closingAck(message, isRouter)));
 
     // The handler may have settled the message itself. Other connections then still find it in the lease.
-    if (Number(acked) === 0) await queryOnce(this.#configs[this.#server], qualify(trialAck(message)), []);
+    if (String(acked) === '0') await queryOnce(this.#configs[this.#server], qualify(trialAck(message)), []);
     await client.query('COMMIT');
+    if (acked === null) await this.#send(client, ACK, key);
   }
 
   /**

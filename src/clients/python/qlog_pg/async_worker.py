@@ -85,15 +85,18 @@ class AsyncWorker(WorkerBase[Callable[[AsyncConnection, Message], Awaitable[obje
     async def _handle(self, connection: AsyncConnection, row: Row) -> None:
         if not self._atomic:
             await self._run_handler(connection, row)
-            return await self._send_answer(connection, self._statement(ACK, row, strict=True))
+            return await self._send_answer(connection, self._statement(ACK, row))
         async with connection.transaction():
             await connection.execute(self._trial_ack(row))
             await self._run_handler(connection, row)
-            cursor = await connection.cursor(row_factory=dict_row).execute(*self._statement(ACK, row, strict=self._extension.is_router))
+            cursor = await connection.cursor(row_factory=dict_row).execute(self._closing_ack(row))
+            cursor.nextset()
             [ack] = await cursor.fetchall()
-            if not ack["acked"]:
+            if ack["acked"] == 0:
                 async with self._new_connection() as other, other.transaction():
                     await other.execute(self._trial_ack(row))
+        if ack["acked"] is None:
+            await self._send_answer(connection, self._statement(ACK, row))
 
     async def _run_handler(self, connection: AsyncConnection, row: Row) -> None:
         begin_trace(connection)

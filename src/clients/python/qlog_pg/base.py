@@ -27,7 +27,7 @@ POP = """SELECT queue, message_id, partition, attempt, payload::text, payload_by
                 extract(epoch FROM leased_until - clock_timestamp())::float8 AS seconds
          FROM qlog.queue_pop(queues => %(queues)s, batch => %(batch)s, consumer_group => %(group)s, lease => %(lease)s, fair => %(fair)s)"""
 WAIT = "CALL qlog.queue_wait(queues => %(queues)s, wait => %(wait)s, consumer_group => %(group)s)"
-ACK = "SELECT qlog.queue_ack(%(lease_id)s, ARRAY[%(message_id)s], strict => %(strict)s) AS acked"
+ACK = "SELECT qlog.queue_ack(%(lease_id)s, ARRAY[%(message_id)s], strict => true)"
 RELEASE_REST = "SELECT qlog.queue_release(%(lease_id)s)"
 CHECK_OPTIONS = "SELECT %(retry_delay)s::interval"
 _RENEW = "SELECT extract(epoch FROM qlog.queue_renew(%(lease_id)s, %(lease)s) - clock_timestamp())::float8"
@@ -113,8 +113,21 @@ class WorkerBase(Generic[Handler]):
         """
         if self._extension.is_router:  # Its acks cannot be rolled back.
             return "SELECT"
-        ack = f"{self._extension.prefix}queue_ack({row['lease_id']}, '{{{row['message_id']}}}', strict => true)"
-        return f"SAVEPOINT trial; SELECT {ack}; ROLLBACK TO trial; RELEASE trial"
+        return f"SAVEPOINT trial; SELECT {self._ack_call(row, strict=True)}; ROLLBACK TO trial; RELEASE trial"
+
+    def _closing_ack(self, row: Row) -> str:
+        """Return the statements that follow an atomic handler. The second result has the number of messages acknowledged.
+
+        The handler's SET ROLE is suspended for the ack, and holds again for deferred triggers. A read-only transaction
+        cannot acknowledge. If it has written nothing, the number is NULL, and the ack must follow its commit.
+        """
+        return f"""SELECT set_config('qlog_pg.role', current_setting('role'), true), set_config('role', NULL, true);
+                   SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR pg_current_xact_id_if_assigned() IS NOT NULL
+                               THEN {self._ack_call(row, strict=self._extension.is_router)} END AS acked;
+                   SELECT set_config('role', current_setting('qlog_pg.role'), true)"""
+
+    def _ack_call(self, row: Row, strict: bool) -> str:
+        return f"{self._extension.prefix}queue_ack({row['lease_id']}, '{{{row['message_id']}}}', strict => {strict})"
 
     def _keeping_lease(self, row: Row) -> ContextManager[None]:
         return renewing(self._conninfo, *self._statement(_RENEW, row), row["seconds"]) if self._renews_leases else contextlib.nullcontext()
@@ -148,6 +161,7 @@ class WorkerBase(Generic[Handler]):
 
     def _resend_pauses(self, error: psycopg.Error, tries: int) -> Iterator[float]:
         """Like _backoff, for an answer that has failed so often. A worker that is stopping makes one more try."""
-        if error.sqlstate == LEASE_LOST or (self._stopping and tries > 1):
+        unsendable = isinstance(error, psycopg.ProgrammingError)  # such as a delay of a type that psycopg does not know
+        if error.sqlstate == LEASE_LOST or unsendable or (self._stopping and tries > 1):
             raise error
         return self._backoff(error)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
-from typing import Any, Coroutine
+from typing import Any, Coroutine, Iterator
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -19,9 +20,19 @@ class Trace:
         self.rolled_back = False
         self.calls: set[Coroutine[Any, Any, Any]] = set()
 
-    def note_result(self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any]) -> None:
-        # A rollback to a savepoint has the same status message.
-        self.rolled_back |= cursor.statusmessage == "ROLLBACK" and cursor.connection.info.transaction_status == TransactionStatus.IDLE
+    @contextlib.contextmanager
+    def watching(self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any]) -> Iterator[None]:
+        """Note whether an execute() ends the transaction with a ROLLBACK, or with a COMMIT that fails."""
+        pgconn = cursor.connection.pgconn
+        was_open = pgconn.transaction_status != TransactionStatus.IDLE
+        undone = True
+        try:
+            yield
+            # Of several statements, psycopg shows the last only to one who gives up the rows of the first.
+            undone = any(result and result.command_status == b"ROLLBACK" for result in getattr(cursor, "_results", [cursor.pgresult])[-1:])
+        finally:
+            # A rollback to a savepoint has the same status, but leaves the transaction open.
+            self.rolled_back |= undone and was_open and pgconn.transaction_status == TransactionStatus.IDLE
 
     def note_call(self, call: Coroutine[Any, Any, Any]) -> Any:
         self.calls = {other for other in self.calls if inspect.getcoroutinestate(other) == inspect.CORO_CREATED} | {call}
@@ -40,9 +51,8 @@ def begin_trace(connection: Connection | AsyncConnection) -> Trace:
 
 class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, *args: Any, **kwargs: Any) -> Any:
-        super().execute(*args, **kwargs)
-        trace_of(self.connection).note_result(self)
-        return self
+        with trace_of(self.connection).watching(self):
+            return super().execute(*args, **kwargs)
 
 
 class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
@@ -50,9 +60,8 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
         return trace_of(self.connection).note_call(self._execute_traced(*args, **kwargs))
 
     async def _execute_traced(self, *args: Any, **kwargs: Any) -> Any:
-        await super().execute(*args, **kwargs)
-        trace_of(self.connection).note_result(self)
-        return self
+        with trace_of(self.connection).watching(self):
+            return await super().execute(*args, **kwargs)
 
 
 class TracedAsyncConnection(psycopg.AsyncConnection[Any]):

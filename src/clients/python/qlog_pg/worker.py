@@ -81,16 +81,20 @@ class Worker(WorkerBase[Callable[[Connection, Message], object]]):
     def _handle(self, connection: Connection, row: Row) -> None:
         if not self._atomic:
             self._run_handler(connection, row)
-            self._send_answer(connection, self._statement(ACK, row, strict=True))
+            self._send_answer(connection, self._statement(ACK, row))
             return
         with connection.transaction():
             connection.execute(self._trial_ack(row))
             self._run_handler(connection, row)
-            [ack] = connection.cursor(row_factory=dict_row).execute(*self._statement(ACK, row, strict=self._extension.is_router))
-            if not ack["acked"]:
+            cursor = connection.cursor(row_factory=dict_row).execute(self._closing_ack(row))
+            cursor.nextset()
+            [ack] = cursor.fetchall()
+            if ack["acked"] == 0:
                 # The handler may have settled the message itself. Other connections then still find it in the lease.
                 with self._new_connection() as other, other.transaction():
                     other.execute(self._trial_ack(row))
+        if ack["acked"] is None:
+            self._send_answer(connection, self._statement(ACK, row))
 
     def _run_handler(self, connection: Connection, row: Row) -> None:
         begin_trace(connection)
