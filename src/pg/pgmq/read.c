@@ -87,6 +87,7 @@ typedef struct Read
 	uint32		wanted;
 	uint32		found;
 	Pop			pop;
+	uint64		held_up;		/* a partition whose head this transaction has set for later, or 0 */
 	MemoryContext scratch;
 	Taken	   *taken;
 	uint32		ntaken;
@@ -112,11 +113,14 @@ read_matches(const Read *read, const QcMessage *message)
 
 /* The state does not know yet what this transaction has deleted or rescheduled. */
 static Fate
-read_judge(const Read *read, const QlogLocation *loc, const QcMessage *message)
+read_judge(Read *read, const QlogLocation *loc, const QcMessage *message)
 {
 	const QlogFinish *request = qlog_stage_find_finish(read->queue.queue.id, message->id, loc->partition, loc->position, read->pop.group_id);
 
-	if (read->found == read->wanted || (request != NULL && (request->due == QLOG_DELETE || request->due > qlog_now())) ||
+	if (read->order != PGMQ_BY_ID && request != NULL && request->due > qlog_now())
+		read->held_up = loc->partition;
+	if (read->found == read->wanted || loc->partition == read->held_up ||
+		(request != NULL && (request->due == QLOG_DELETE || request->due > qlog_now())) ||
 		!read_matches(read, message))
 		return FATE_SKIPPED;
 	if (read->pops)

@@ -55,10 +55,7 @@ queue_set(PG_FUNCTION_ARGS)
 	qlog_options_set(&queue.options, TextDatumGetCString(PG_GETARG_DATUM(ARG_OPTION)),
 					 TextDatumGetCString(PG_GETARG_DATUM(ARG_VALUE)));
 	if (queue.options.value[QC_OPT_NUMBERED] > before.value[QC_OPT_NUMBERED])
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("cannot number the messages of an existing queue"),
-				 errhint("Give the option \"numbered\" to queue_create().")));
+		qlog_arg_invalid("option", "Only queue_create() can switch \"numbered\" on.");
 	qlog_options_warn_of_zero(&before, &queue.options);
 	qlog_alter_stage(&queue, name);
 	PG_RETURN_VOID();

@@ -33,6 +33,13 @@ is($node->sql(q{select pgmq.delete('g', msg_id) from pgmq.read('g', 30, 1); sele
 	'the calls work beside a second group');
 is($node->sql(q{select count(*) from pgmq.q_g; select count(*) from queue_pop('g', 9, 'audit', auto_ack => true)}), "0\n6", 'which loses nothing');
 
+# ---- The order of a group within a transaction
+
+$node->sql(q{select pgmq.create('f'); select pgmq.send_batch('f', '{1, 2, 3}')});
+is($node->sql(q{begin; select count(*) from pgmq.set_vt('f', 1, 3600); select count(*) from pgmq.read_grouped('f', 30, 9); rollback}), "1\n0",
+	'a first message that is set for later holds its group up');
+is($node->sql(q{begin; select pgmq.delete('f', 1); select msg_id from pgmq.read_grouped('f', 30, 9); commit}), "t\n2\n3", 'a deleted one does not');
+
 # ---- Retention
 
 $node->sql(q{alter system set qlog.retention_naptime = '100ms'; select pg_reload_conf();
