@@ -409,7 +409,7 @@ runs_step_end(uint64_t from, uint64_t steps)
 	return end < QC_PREFIX_END ? end : QC_PREFIX_END;
 }
 
-/* Merge the next range of prefixes. After an error the merge is given up. */
+/* Merge the next range of prefixes. After an error the merge is given up, but an interrupted step is only repeated. */
 static QcStatus
 runs_continue_merge(QcDedupFiles *files, QcRunMerge *merge, int64_t now, QcError *err)
 {
@@ -443,6 +443,8 @@ runs_continue_merge(QcDedupFiles *files, QcRunMerge *merge, int64_t now, QcError
 	if (status == QC_OK)
 		status = qc_run_write(files, &merge->writer, &cells, end == QC_PREFIX_END, err);
 	free(cells.at);
+	if (status == QC_INTERRUPTED)
+		return status;
 	merge->prefix = end;
 	if (status != QC_OK)
 		runs_abandon_merge(files, merge);
