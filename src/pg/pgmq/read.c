@@ -3,7 +3,8 @@
  *		pgmq.read, the grouped reads, their polling forms, and pgmq.pop.
  *
  * A read is one pop or several, whose lease is the visibility time. Messages that it must not return stay
- * leased until it has found the others, and are then handed back. pgmq.pop acknowledges at COMMIT.
+ * leased until it has found the others, and are then handed back. A time that no lease can
+ * have, such as 0, is set at COMMIT as by set_vt. pgmq.pop acknowledges at COMMIT.
  */
 #include "postgres.h"
 
@@ -25,14 +26,15 @@
 #include "pg/message/nack.h"
 #include "pg/message/places.h"
 #include "pg/message/ttl.h"
-#include "pg/pgmq/lanes.h"
+#include "pg/pgmq/picks.h"
 #include "pg/pgmq/record.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/pop_read.h"
 
 #define BATCH_MAX		1000	/* messages of one pop */
-#define SKIPPING_BATCH	100		/* at least, once messages have been passed over */
+#define SKIPPED_EXACTLY 32		/* after so many, speed counts more than the order among groups */
+#define SKIPPING_BATCH	100		/* at least, from then on */
 #define KEPT_MEMORY		(4 * 1024 * 1024)
 
 /* Arguments of the reads. The condition, if there is one, comes last. */
@@ -57,8 +59,7 @@ typedef enum Fate
 {
 	FATE_LEASED,
 	FATE_ACKED,
-	FATE_RESTAGED,				/* it gets a request, which overrides an earlier one */
-	FATE_VISIBLE,				/* it is returned, and can be read again at once */
+	FATE_RESTAGED,				/* a request ends its lease at COMMIT, and overrides an earlier one */
 	FATE_SKIPPED
 } Fate;
 
@@ -86,6 +87,7 @@ typedef struct Read
 	uint32		wanted;
 	uint32		found;
 	Pop			pop;
+	uint64		held_up;		/* a partition whose head this transaction has set for later, or 0 */
 	MemoryContext scratch;
 	Taken	   *taken;
 	uint32		ntaken;
@@ -111,18 +113,19 @@ read_matches(const Read *read, const QcMessage *message)
 
 /* The state does not know yet what this transaction has deleted or rescheduled. */
 static Fate
-read_judge(const Read *read, const QlogLocation *loc, const QcMessage *message)
+read_judge(Read *read, const QlogLocation *loc, const QcMessage *message)
 {
 	const QlogFinish *request = qlog_stage_find_finish(read->queue.queue.id, message->id, loc->partition, loc->position, read->pop.group_id);
 
-	if (read->found == read->wanted || (request != NULL && (request->due == QLOG_DELETE || request->due > qlog_now())) ||
+	if (read->order != PGMQ_BY_ID && request != NULL && request->due > qlog_now())
+		read->held_up = loc->partition;
+	if (read->found == read->wanted || loc->partition == read->held_up ||
+		(request != NULL && (request->due == QLOG_DELETE || request->due > qlog_now())) ||
 		!read_matches(read, message))
 		return FATE_SKIPPED;
 	if (read->pops)
 		return request != NULL ? FATE_RESTAGED : FATE_ACKED;
-	if (read->vt_us <= 0)
-		return FATE_VISIBLE;
-	return request != NULL || read->vt_us > read->pop.lease_us ? FATE_RESTAGED : FATE_LEASED;
+	return request != NULL || read->vt_us != read->pop.lease_us ? FATE_RESTAGED : FATE_LEASED;
 }
 
 /* QlogPopEmit: note a message for the Read at context. */
@@ -136,6 +139,10 @@ read_note(void *context, const QlogLocation *loc, const QcMessage *message, int6
 	(void) partition;
 	Assert(read->ntaken <= read->room);
 	taken->fate = read_judge(read, loc, message);
+
+	/* In a grouped read, nothing overtakes a skipped message. */
+	if (read->order != PGMQ_BY_ID && taken > read->taken && taken[-1].loc.partition == loc->partition && taken[-1].fate == FATE_SKIPPED)
+		taken->fate = FATE_SKIPPED;
 	taken->dedup = message->dedup_len > 0;
 	memcpy(taken->id, message->id, QC_ID_SIZE);
 	taken->lease = read->pop.lease;
@@ -157,9 +164,9 @@ read_note(void *context, const QlogLocation *loc, const QcMessage *message, int6
 	read->found++;
 }
 
-/* Pop up to `batch` messages, from one partition if a lane is given. Returns false if there are none. */
+/* Pop up to `batch` messages, from one partition if a pick is given. Returns false if there are none. */
 static bool
-read_pop(Read *read, const PgmqLane *lane, uint32 batch, uint32 per_partition)
+read_pop(Read *read, const PgmqPick *pick, uint32 batch, uint32 per_partition)
 {
 	Pop		   *pop = &read->pop;
 
@@ -168,10 +175,10 @@ read_pop(Read *read, const PgmqLane *lane, uint32 batch, uint32 per_partition)
 	{
 		.name = read->queue.name, .queue = &read->queue.queue, .waiter = qlog_waiter(0),.group.text = "",
 		.lease_us = Max(QC_SECOND, Min(read->vt_us, qc_option_info(QC_OPT_LEASE)->max)), .in_order = read->order != PGMQ_BY_ID,
-		.batch = batch, .max_partitions = lane != NULL ? 1 : batch, .per_partition = Min(per_partition, batch), .by_partition = lane != NULL
+		.batch = batch, .max_partitions = pick != NULL ? 1 : batch, .per_partition = Min(per_partition, batch), .by_partition = pick != NULL
 	};
-	if (lane != NULL)
-		pop->partition = (QlogName) {lane->name.text, lane->name.len};
+	if (pick != NULL)
+		pop->partition = (QlogName) {pick->name.text, pick->name.len};
 	qlog_pop_allocate(pop);
 	if (!qlog_pop_take(pop))
 		return false;
@@ -182,7 +189,7 @@ read_pop(Read *read, const PgmqLane *lane, uint32 batch, uint32 per_partition)
 	}
 	qlog_pop_read(pop, read_note, read);
 	if (pop->nlocs == 0)
-		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, lane != NULL ? pop->runs[0].partition : 0);
+		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, pick != NULL ? pop->runs[0].partition : 0);
 	return true;
 }
 
@@ -209,33 +216,33 @@ read_take(Read *read)
 	for (uint32 empty = 0; read->found < read->wanted;)
 	{
 		uint32		missing = read->wanted - read->found;
-		uint32		batch = read->ntaken > read->found && read->order == PGMQ_BY_ID ? Max(missing, SKIPPING_BATCH) : missing;
-		PgmqLanes	plan = qlog_pgmq_lanes(&read->queue, read->order, batch);
+		uint32		batch = read->ntaken - read->found >= SKIPPED_EXACTLY && read->order == PGMQ_BY_ID ? Max(missing, SKIPPING_BATCH) : missing;
+		PgmqPicks	plan = qlog_pgmq_picks(&read->queue, read->order, batch);
 		uint32		share = read->order == PGMQ_HEADS ? 1 : read->order == PGMQ_ROUND_ROBIN ? (batch - 1) / Max(plan.ready, 1) + 1 : batch;
 		bool		took = false;
 
-		for (const PgmqLane *lane = plan.lanes; lane < plan.lanes + plan.n && read->found < read->wanted; lane++)
+		for (const PgmqPick *pick = plan.picks; pick < plan.picks + plan.n && read->found < read->wanted; pick++)
 		{
-			uint32		quota = read->order == PGMQ_BY_ID ? lane->quota : Min(lane->quota, read->wanted - read->found);
+			uint32		quota = read->order == PGMQ_BY_ID ? pick->quota : Min(pick->quota, read->wanted - read->found);
 
-			took |= quota > 0 && read_pop(read, lane, quota, quota);
+			took |= quota > 0 && read_pop(read, pick, quota, quota);
 		}
 		if (!took && !read_pop(read, NULL, batch, share) && ++empty >= plan.tries)
 			return;
 	}
 }
 
-/* Give back those of the n messages of one lease that have this fate. Only a skipped one does not count as read. */
+/* Hand back the skipped ones among the n messages of one lease. They do not count as read. */
 static void
-read_give_back(const Read *read, const Taken *taken, uint32 n, Fate fate)
+read_give_back(const Read *read, const Taken *taken, uint32 n)
 {
-	QcNack		nack = {.lease = taken->lease, .spared = fate == FATE_SKIPPED};
+	QcNack		nack = {.lease = taken->lease, .spared = 1};
 	Datum	   *ids = palloc(n * sizeof(Datum));
 	int			count = 0;
 	PgmqCaller	caller;
 
 	for (uint32 i = 0; i < n; i++)
-		if (taken[i].fate == fate)
+		if (taken[i].fate == FATE_SKIPPED)
 			ids[count++] = PointerGetDatum(taken[i].id);
 	if (count == 0)
 		return;
@@ -280,8 +287,7 @@ read_settle(const Read *read)
 			plain &= first[n].fate == FATE_LEASED;
 		if (plain)
 			continue;
-		read_give_back(read, first, n, FATE_SKIPPED);
-		read_give_back(read, first, n, FATE_VISIBLE);
+		read_give_back(read, first, n);
 		read_stage(read, first, n, qlog_pgmq_group(&read->queue));
 	}
 }

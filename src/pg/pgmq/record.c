@@ -10,21 +10,26 @@
 #include "utils/jsonb.h"
 #include "utils/memutils.h"
 
+#include "pg/base/jsonb_parse.h"
 #include "pg/base/times.h"
+#include "pg/shared/shmem.h"
 
 #include "core/base/search.h"
 
 static Datum
 record_string(char *text)
 {
-	JsonbValue	value = {.type = jbvString, .val.string = {.len = (int) strlen(text), .val = text}};
+	JsonbValue	value = {.type = jbvString};
 
+	value.val.string.val = text;
+
+	value.val.string.len = (int) strlen(text);
 	return JsonbPGetDatum(JsonbValueToJsonb(&value));
 }
 
-/* Parse JSON. The parser holds nothing but memory, so its refusal needs no subtransaction. */
+/* Parse any JSON. The parser holds nothing but memory, so its refusal needs no subtransaction. */
 static Datum
-record_json(const uint8 *bytes, uint32 len)
+record_any_json(const uint8 *bytes, uint32 len)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	char	   *text = pnstrdup((const char *) bytes, len);
@@ -36,7 +41,8 @@ record_json(const uint8 *bytes, uint32 len)
 	}
 	PG_CATCH();
 	{
-		if (ERRCODE_TO_CATEGORY(geterrcode()) != ERRCODE_DATA_EXCEPTION && geterrcode() != ERRCODE_STATEMENT_TOO_COMPLEX)
+		if (geterrcode() != ERRCODE_UNTRANSLATABLE_CHARACTER && geterrcode() != ERRCODE_INVALID_TEXT_REPRESENTATION &&
+			geterrcode() != ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE && geterrcode() != ERRCODE_STATEMENT_TOO_COMPLEX)
 			PG_RE_THROW();
 		MemoryContextSwitchTo(caller);
 		FlushErrorState();
@@ -45,6 +51,14 @@ record_json(const uint8 *bytes, uint32 len)
 	PG_END_TRY();
 	pfree(text);
 	return value;
+}
+
+static Datum
+record_json(const uint8 *bytes, uint32 len)
+{
+	Jsonb	   *parsed = qlog_jsonb_parse((const char *) bytes, len);
+
+	return parsed != NULL ? JsonbPGetDatum(parsed) : record_any_json(bytes, len);
 }
 
 NullableDatum
@@ -143,6 +157,20 @@ qlog_pgmq_ids(NullableDatum value, bool array)
 	return ids;
 }
 
+void
+qlog_pgmq_await_sends(const PgmqQueue *queue, bool fully)
+{
+	const QcQueue *found;
+	bool		appending;
+
+	qlog_lock_state_shared();
+	found = qc_queue_by_id(qlog_state, queue->queue.id);
+	appending = found != NULL && found->nappending > 0;
+	qlog_unlock_state();
+	if (appending)
+		qlog_delayed_await_moves(fully);
+}
+
 QlogBacklog *
 qlog_pgmq_scan(const PgmqQueue *queue, QlogHorizon horizon, uint32 states, const PgmqIds *ids)
 {
@@ -153,7 +181,7 @@ qlog_pgmq_scan(const PgmqQueue *queue, QlogHorizon horizon, uint32 states, const
 	*filter = (QlogBacklogFilter)
 	{
 		.horizon = horizon, .states = states, .high = PG_INT64_MAX - 1,
-			.groups.given = true, .groups.n = 1, .groups.values = &default_group
+		.groups.given = true,.groups.n = 1,.groups.values = &default_group
 	};
 	if (ids != NULL)
 	{

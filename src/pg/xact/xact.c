@@ -265,17 +265,17 @@ xact_pin_range(const QlogDone *done)
  * Check and pin every lease that the transaction answers, in short holds of the state lock. Raises
  * 40001 if one is lost. If another commit has pinned one, wait for its outcome: it may fail, or
  * answer other messages. All transactions pin in ascending order, so these waits cannot form a
- * cycle.
+ * cycle. With `tries`, return false instead of raising or waiting.
  */
-static void
-xact_pin_leases(void)
+static bool
+xact_pin_leases(bool tries)
 {
 	uint32		ndone = qlog_stage.ndone;
 	QlogDone   *done = qlog_stage.done;
 	uint32		at = 0;
 
-	if (ndone == 0)
-		return;
+	if (ndone == 0 || npinned > 0)
+		return true;
 	qlog_stage_prefault_removals(ndone);
 	qlog_stage_unindex(0);
 	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
@@ -295,6 +295,8 @@ xact_pin_leases(void)
 			pg_atomic_read_u32(&qlog_shared->brake_ms) == 0)
 			(void) qlog_append_prepare_in_passing(plan);
 		qlog_unlock_state();
+		if (status != QC_OK && tries)
+			return false;
 		if (status == QC_BUSY)
 			qlog_lease_await(done[at].lease);
 		else if (status != QC_OK)
@@ -302,6 +304,7 @@ xact_pin_leases(void)
 		if (at < ndone)
 			qlog_yield_state();
 	}
+	return true;
 }
 
 /*
@@ -326,6 +329,15 @@ xact_unpin_leases(void)
 	}
 	qlog_unlock_state();
 	npinned = 0;
+}
+
+bool
+qlog_xact_try_pin(void)
+{
+	if (xact_pin_leases(true))
+		return true;
+	xact_unpin_leases();
+	return false;
 }
 
 /* Does the transaction pop, answer or redrive messages, or reuse dedup ids, and so depend on the commits of others? */
@@ -483,7 +495,7 @@ xact_pre_commit(void)
 	 */
 	if (in_parts)
 	{
-		xact_pin_leases();
+		(void) xact_pin_leases(false);
 		qlog_parts_log_leading(xid, xact_entry_flags);
 	}
 
@@ -508,7 +520,7 @@ xact_pre_commit(void)
 
 		/* The plan exists by now, so the hold that pins the leases can also make its reservation. */
 		if (!in_parts)
-			xact_pin_leases();
+			(void) xact_pin_leases(false);
 		qlog_commit_pre(plan);
 		MemoryContextSwitchTo(caller);
 	}

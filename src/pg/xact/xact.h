@@ -35,4 +35,7 @@ extern QlogXactSteps qlog_xact_steps;
  */
 extern void qlog_xact_init(void);
 
+/* In the step `claim`, pin all answered leases or none, without waiting. The transaction must have no other queue work. */
+extern bool qlog_xact_try_pin(void);
+
 #endif							/* QLOG_XACT_XACT_H */
