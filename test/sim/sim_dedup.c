@@ -92,7 +92,7 @@ reread(QcDedupFiles *files, uint64_t from, uint64_t end, int64_t now, QcDedupCel
 {
 	rereader = files->context;
 	sim_forget(rereader);
-	return qc_dedup_reread(files, &rereader->files, write_logs, from, end, now, cells, err);
+	return qc_dedup_reread(files, &rereader->files, write_logs, NULL, from, end, now, cells, err);
 }
 
 static QcDedupFiles *
