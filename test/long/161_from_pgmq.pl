@@ -11,7 +11,7 @@ use Test::More;
 
 my $node = QlogNode->started('main');
 
-$node->sql(slurp_file($_)) foreach $ENV{QLOG_PGMQ_SQL} || "$ENV{TEST_INPUTS}/test/t/pgmq/tables.sql", "$ENV{TEST_INPUTS}/doc/migrate/pgmq.sql";
+$node->sql(slurp_file($_)) foreach $ENV{QLOG_PGMQ_SQL} || "$ENV{TEST_INPUTS}/test/lib/pgmq_tables.sql", "$ENV{TEST_INPUTS}/doc/migrate/pgmq.sql";
 $node->sql(q{select pgmq.create('Orders'), queue_create('some');
 	select pgmq.send('Orders', '1', '{"h": 1}'::jsonb, 0); select pgmq.read('Orders', 0, 1);
 	select pgmq.send('Orders', '2', null, 3600); select pgmq.send('Orders', null, null, 0)});

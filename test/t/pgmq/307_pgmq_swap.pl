@@ -11,7 +11,7 @@ use QlogPgmqData;
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
-my $original = $ENV{QLOG_PGMQ_SQL} || "$ENV{TEST_INPUTS}/test/t/pgmq/tables.sql";
+my $original = $ENV{QLOG_PGMQ_SQL} || "$ENV{TEST_INPUTS}/test/lib/pgmq_tables.sql";
 
 # The original cannot have its control file beside ours, so it poses as an older version of our extension.
 my $files = $node->config_data('--sharedir') . '/extension/pgmq--0.1';
