@@ -40,7 +40,7 @@ CREATE FUNCTION queue_delete(queue text, message_ids uuid[])
 RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
 	RETURN QUERY SELECT * FROM qlog_router.queue_delete(qlog_router.nodes_of(queue), queue, message_ids);
 END $$;
-COMMENT ON FUNCTION queue_delete IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+COMMENT ON FUNCTION queue_delete(text, uuid[]) IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
 
 CREATE FUNCTION qlog_router.queue_reschedule(int[], text, uuid[], timestamptz) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10 SET DateStyle = ISO
 AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_reschedule($2, $3, $4); $$;
@@ -48,7 +48,7 @@ CREATE FUNCTION queue_reschedule(queue text, message_ids uuid[], at timestamptz)
 RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
 	RETURN QUERY SELECT * FROM qlog_router.queue_reschedule(qlog_router.nodes_of(queue), queue, message_ids, at);
 END $$;
-COMMENT ON FUNCTION queue_reschedule IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+COMMENT ON FUNCTION queue_reschedule(text, uuid[], timestamptz) IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
 
 -- The longer forms of the pushes. Nodes that are still at version 1.0 can serve a call without on_duplicate.
 DO $pushes$

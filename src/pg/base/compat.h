@@ -189,4 +189,11 @@ qlog_check_may_set_role(Oid role)
 #endif
 }
 
+/* The argument of pg_get_publication_tables. From 16 on it names several publications, and each row names its own. */
+#if PG_VERSION_NUM >= 160000
+#define QLOG_PUBLICATIONS_TYPE TEXTARRAYOID
+#else
+#define QLOG_PUBLICATIONS_TYPE TEXTOID
+#endif
+
 #endif							/* QLOG_BASE_COMPAT_H */

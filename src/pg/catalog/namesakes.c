@@ -95,13 +95,13 @@ namesakes_signature(Oid routine)
 
 /*
  * Return the first form of a routine, or InvalidOid. Each later one has another type in the place of a
- * text, so it is the one with the most texts.
+ * text, and may have more arguments. So it is the one with the fewest arguments of other types.
  */
 static Oid
 namesakes_first_form(List *routines)
 {
 	Oid			first = InvalidOid;
-	int			most = 0;
+	int			fewest = FUNC_MAX_ARGS;
 	ListCell   *cell;
 
 	for (size_t i = 0; i < lengthof(never_unique); i++)
@@ -111,14 +111,14 @@ namesakes_first_form(List *routines)
 	{
 		Oid		   *types;
 		int			n;
-		int			texts = 0;
+		int			others = 0;
 
 		(void) get_func_signature(lfirst_oid(cell), &types, &n);
 		for (int i = 0; i < n; i++)
-			texts += types[i] == TEXTOID;
-		if (texts >= most)
-			first = texts > most ? lfirst_oid(cell) : InvalidOid;
-		most = Max(most, texts);
+			others += types[i] != TEXTOID;
+		if (others <= fewest)
+			first = others < fewest ? lfirst_oid(cell) : InvalidOid;
+		fewest = Min(fewest, others);
 	}
 	return first;
 }

@@ -23,17 +23,11 @@
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
+#include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/publication.h"
 
 #define STORED_TABLE "qlog_dumped_queues"
-
-/* The argument of pg_get_publication_tables. */
-#if PG_VERSION_NUM >= 160000
-#define LISTING_ARGUMENT TEXTARRAYOID
-#else
-#define LISTING_ARGUMENT TEXTOID
-#endif
 
 PG_FUNCTION_INFO_V1(qlog_publication_tables);
 
@@ -53,7 +47,7 @@ publication_is_member(Oid class, Oid object, const char *extension)
 static Oid
 publication_find_listing(Oid table)
 {
-	Oid			argument = LISTING_ARGUMENT;
+	Oid			argument = QLOG_PUBLICATIONS_TYPE;
 	Oid			function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("qlog_publication_tables"),
 										   PointerGetDatum(buildoidvector(&argument, 1)), ObjectIdGetDatum(get_rel_namespace(table)));
 
@@ -70,19 +64,16 @@ publication_hides_row(FunctionCallInfo fcinfo, HeapTupleHeader row)
 
 	if (name == NULL || strcmp(name, STORED_TABLE) != 0 || !publication_is_member(RelationRelationId, table, "qlog"))
 		return false;
-#if PG_VERSION_NUM >= 160000
-	(void) fcinfo;
+	if (QLOG_PUBLICATIONS_TYPE == TEXTOID)
+		return GetPublicationByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false)->alltables;
 	return GetPublication(DatumGetObjectId(GetAttributeByName(row, "pubid", &null)))->alltables;
-#else
-	return GetPublicationByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false)->alltables;
-#endif
 }
 
 /* pg_get_publication_tables without those rows. It returns one row for each call. */
 Datum
 qlog_publication_tables(PG_FUNCTION_ARGS)
 {
-	if (get_fn_expr_argtype(fcinfo->flinfo, 0) != LISTING_ARGUMENT)
+	if (get_fn_expr_argtype(fcinfo->flinfo, 0) != QLOG_PUBLICATIONS_TYPE)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("this form of qlog_publication_tables() is for another version of PostgreSQL"),
@@ -96,7 +87,10 @@ qlog_publication_tables(PG_FUNCTION_ARGS)
 	}
 }
 
-/* Make all calls of pg_get_publication_tables in a query call our function. */
+/*
+ * Make all calls of pg_get_publication_tables in a query call our function. A REVOKE on all functions of
+ * our schema must not break those calls, so a role without the privilege keeps the original.
+ */
 static bool
 publication_redirect(Node *node, void *context)
 {
@@ -108,7 +102,8 @@ publication_redirect(Node *node, void *context)
 	{
 		Oid			listing = publication_find_listing(qlog_extension_relation(STORED_TABLE));
 
-		if (OidIsValid(listing))
+		if (OidIsValid(listing) &&
+			DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(listing), CStringGetTextDatum("EXECUTE"))))
 			((FuncExpr *) node)->funcid = listing;
 	}
 	return expression_tree_walker(node, publication_redirect, context);

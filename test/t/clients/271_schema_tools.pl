@@ -75,6 +75,9 @@ $node->safe_psql($_, 'create publication everything for all tables') foreach qw(
 $node->safe_psql('app', 'create publication queues for table qlog.qlog_dumped_queues');
 is($node->safe_psql('app', 'set role owner; select pubname, tablename from pg_publication_tables order by 1'),
 	"everything|users\nqueues|qlog_dumped_queues", 'FOR ALL TABLES lists what it would without qlog');
+is($node->safe_psql('app', q{begin; revoke execute on all functions in schema qlog from public; set role owner;
+	select tablename from pg_publication_tables where pubname = 'everything' order by 1; rollback}),
+	"qlog_dumped_queues\nusers", 'a role that may call none of our functions can still list the published tables');
 $node->safe_psql('subscriber', $install);
 subscribe('subscriber', 'app', 'everything, queues');
 subscribe('elsewhere', 'app', 'everything');

@@ -16,7 +16,9 @@ foreach my $extension (qw(qlog qlog_router))
 		create role app; create extension $extension version '1.0' cascade;
 		create table released as select proname, min(oid) as routine from pg_proc
 			where pronamespace = 'public'::regnamespace and proname ~ '^(queue|qlog)_' group by 1 having count(*) = 1;
-		alter extension $extension update;
+		-- A user may have taken the names that the update brings.
+		create function queue_delete(int) returns int return 1; create function queue_reschedule(int) returns int return 1;
+		alter extension $extension update; drop function queue_delete(int), queue_reschedule(int);
 		select count(*), string_agg(proname, ', ') from released});
 	my $allowed = q{select count(*) filter (where has_function_privilege('app', oid, 'execute')), count(*)
 		from pg_proc where pronamespace = 'public'::regnamespace and regexp_replace(proname, '_1_1$', '') in (select proname from released)};
