@@ -137,20 +137,27 @@ send_begin(FunctionCallInfo fcinfo, PgmqQueue *queue, NullableDatum *headers)
 	return qlog_pgmq_due(qlog_pgmq_time(fcinfo, last, type));
 }
 
-/* A function that returns a set may return its only row like any other function. */
+/* The set must end after its one row. Otherwise the call is repeated for each row of another set in the select list. */
 Datum
 pgmq_send(PG_FUNCTION_ARGS)
 {
+	FuncCallContext *call;
 	PgmqQueue	queue;
 	NullableDatum headers;
 	int64		due;
 	int64		number;
 
+	if (!SRF_IS_FIRSTCALL())
+	{
+		call = SRF_PERCALL_SETUP();
+		SRF_RETURN_DONE(call);
+	}
 	qlog_enter("pgmq.send()");
 	due = send_begin(fcinfo, &queue, &headers);
 	number = send_message(&queue, fcinfo->args[ARG_MESSAGE], headers, due, NULL);
 	qlog_pgmq_notify(&queue);
-	PG_RETURN_INT64(number);
+	call = SRF_FIRSTCALL_INIT();
+	SRF_RETURN_NEXT(call, Int64GetDatum(number));
 }
 
 /* Take an array of jsonb apart, and return the number of its elements. */
