@@ -201,7 +201,7 @@ qlog_worker:
       FROM qlog_metrics WHERE subsystem = 'worker' GROUP BY 1
   metrics:
     - role: {usage: LABEL}
-    - up: {usage: GAUGE, description: "1 if a process performs the duty."}
+    - up: {usage: GAUGE, description: "1 if a process performs the task."}
     - failing: {usage: GAUGE, description: "1 if qlog_stat_workers shows an error for it."}
     - restarts_total: {usage: COUNTER, description: "Restarts of its process."}
     - passes_total: {usage: COUNTER, description: "Completed passes."}

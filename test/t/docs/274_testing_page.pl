@@ -1,4 +1,4 @@
-# The examples of doc/howto/testing.md work, wherever the extension is installed.
+# The examples of doc/howto/frameworks.md work, wherever the extension is installed.
 
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use QlogPage;
 use QlogStored;
 use Test::More;
 
-my $page = 'doc/howto/testing.md';
+my $page = 'doc/howto/frameworks.md';
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', "search_path = 'public, qlog'" ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my ($dump) = page_blocks($page, 'sh');
