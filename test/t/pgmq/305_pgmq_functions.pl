@@ -60,6 +60,9 @@ fails('2BP01', q{create view archived as table pgmq.a_big; select pgmq.drop_queu
 gives("drop view archived; select message from pgmq.q_big; $parts", '1 3|3|6', 'a failed drop keeps everything');
 gives(q{begin; select pgmq.drop_queue('big'); select pgmq.create('big'); select pgmq.send('big', '2'); commit; select msg_id, message from pgmq.q_big},
 	't 1 1|2', 'a queue that is made again starts anew');
+gives(q{select pgmq.send('big', '3'), generate_series(7, 8);
+	select (select pgmq.send('big', to_jsonb(n)) limit 1) from generate_series(4, 5) n; select count(*) from pgmq.q_big},
+	'2|7 |8 3 4 4', 'a send happens once beside a longer set, and again after a LIMIT');
 gives(qq{select pgmq.drop_queue('MIXED-case'), pgmq.drop_queue('fast', false), pgmq.drop_queue('big'), pgmq.drop_queue('big'); $parts},
 	't|t|t|f 0|0|0', 'dropping');
 fails('P0001', map { "select pgmq.create($_)" } q{'a;'}, q{'a$'}, q{'a--b'}, q{'a'''}, q{repeat('a', 48)});
