@@ -35,7 +35,7 @@ static bool
 dedup_files_go_on(void)
 {
 	QLOG_STOP("dedup-reread");
-	return IsBackgroundWorker || !(QueryCancelPending || ProcDiePending);
+	return MyBackendType == B_BG_WORKER || !(QueryCancelPending || ProcDiePending);
 }
 
 /* The log files are opened anew, because reclaim may have replaced those that this process has open. */
