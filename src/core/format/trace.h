@@ -1,13 +1,35 @@
 /*
  * trace.h
- *		The events of message traces, and the blocks in which they are stored (doc/format.md).
+ *		The events of message traces, and the blocks in which they are stored.
  *
  * An event about a message names it by its id. An answer names a lease and a range of positions
  * instead, because the process that records it has not read the messages. The reader matches each
  * answer with its deliveries.
  *
  * A block is a header, a Bloom filter and the compressed events. The header and the filter let a
- * search skip the block without reading the events.
+ * search skip the block without reading the events. A file in traces/ is a row of blocks. A header
+ * of zeros, or a block that reaches beyond the end of the file, ends it.
+ *
+ *	u16, u16		"QT", version 1
+ *	u32, u32, u32	bytes of the filter, of the body, and of the events in it (at most 65,536)
+ *	i64, i64		the oldest and the newest time of its events
+ *	u64, u64		checksum of the body; checksum of the header up to here
+ *	bytes			Bloom filter
+ *	bytes			body: the events, as one zstd frame if the body is shorter than they are
+ *
+ * The filter holds the lease id of each answer, and the queue id, message id and trace id of each
+ * other event. A key is the XXH3_64 of the id's bytes, with the halves low and high. For i from 0
+ * to 5 it sets the bit ((low + i * high) mod 2^32) * bits / 2^32. An event is:
+ *
+ *	u8			kind, a QcTraceKind
+ *	i64			time, in microseconds since the Unix epoch
+ *	4 x u64		queue, lease, partition, position
+ *	4 x u32		count, attempt, role, process id
+ *	16, 16, 8	message id, trace id, span id
+ *	5 x u16 + n	consumer group, partition, application, client address, detail
+ *
+ * An answer covers `count` positions of a partition under its lease, or the whole lease if the
+ * partition is 0. The outcome of a delivery is the earliest answer that covers it.
  */
 #ifndef QC_FORMAT_TRACE_H
 #define QC_FORMAT_TRACE_H
