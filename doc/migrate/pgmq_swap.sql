@@ -72,7 +72,7 @@ BEGIN
                            pg_get_serial_sequence(queue.relation, 'msg_id')) USING queue.name;
         END IF;
         EXECUTE format('INSERT INTO old_messages SELECT DISTINCT ON (msg_id) $1, msg_id, read_ct, enqueued_at, last_read_at, vt, message, headers
-                        FROM %s', queue.relation) USING queue.name;
+                        FROM %s', CASE WHEN queue.on_qlog THEN 'pgmq._messages($1)' ELSE queue.relation END) USING queue.name;
     END LOOP;
 END $$;
 CREATE INDEX ON old_messages (name, msg_id);

@@ -40,6 +40,7 @@ DECLARE
     archive text := pgmq._table(queue_name, 'a');
     name text := lower(queue_name);
     kind "char";
+    owner regrole;
 BEGIN
     PERFORM pgmq.validate_queue_name(queue_name);
 
@@ -48,12 +49,14 @@ BEGIN
         RAISE feature_not_supported USING MESSAGE = 'queue name is empty or too long', HINT = 'A name can have 1 to 61 bytes.';
     END IF;
     PERFORM pgmq.acquire_queue_lock(name);
-    SELECT relkind INTO kind FROM pg_class WHERE relnamespace = 'pgmq'::regnamespace AND relname = ('q_' || name)::pg_catalog.name;
+    SELECT relkind, relowner INTO kind, owner FROM pg_class WHERE relnamespace = 'pgmq'::regnamespace AND relname = ('q_' || name)::pg_catalog.name;
     IF kind <> 'f' THEN
         RAISE duplicate_table USING MESSAGE = format('%s exists, and is not a queue of qlog', messages),
             HINT = 'If it comes from the original pgmq, move its messages with doc/migrate/pgmq_swap.sql.';
     END IF;
-    IF NOT pgmq._provide_queue(name, unlogged) AND kind IS NULL THEN
+    IF pgmq._provide_queue(name, unlogged) THEN
+        PERFORM pgmq._queue_owner(name, owner) WHERE owner IS NOT NULL;
+    ELSIF kind IS NULL THEN
         RAISE NOTICE 'queue "%" has outlived its table, and keeps its messages', name;
     END IF;
 
@@ -97,6 +100,12 @@ BEGIN
     LOOP
         IF TG_TAG = 'CREATE FOREIGN TABLE' THEN
             PERFORM pgmq._provide_queue(item.name, false);
+
+            -- Otherwise a role could create the queue in advance, and read what is sent to the table.
+            IF EXISTS (SELECT FROM pgmq._queues() WHERE queue = item.name AND owner <> item.owner) THEN
+                RAISE duplicate_object USING MESSAGE = format('queue "%s" already exists, and belongs to another role', item.name),
+                    HINT = 'Choose another name, act as that role, or take the queue over with queue_owner().';
+            END IF;
         ELSIF pgmq._is_numbered(item.name) THEN
             PERFORM pgmq._queue_owner(queue, item.owner) FROM pgmq._queues() WHERE queue = item.name AND owner <> item.owner;
         ELSE
@@ -108,6 +117,20 @@ END $$;
 CREATE EVENT TRIGGER pgmq_follow_table ON ddl_command_end WHEN TAG IN ('CREATE FOREIGN TABLE', 'ALTER FOREIGN TABLE', 'ALTER TABLE')
 EXECUTE FUNCTION pgmq._follow_table();
 ALTER EVENT TRIGGER pgmq_follow_table ENABLE ALWAYS;
+
+-- The functions do not pass through the table, so a trigger on it would miss their work.
+CREATE FUNCTION pgmq._refuse_trigger() RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF EXISTS (SELECT FROM pg_event_trigger_ddl_commands() AS command
+               JOIN pg_trigger g ON (g.tableoid, g.oid) = (command.classid, command.objid)
+               JOIN pg_foreign_table t ON t.ftrelid = g.tgrelid
+               JOIN pg_foreign_server s ON s.oid = t.ftserver
+               WHERE s.srvname = 'pgmq' AND g.tgname <> 'trigger_notify_queue_insert_listeners') THEN
+        RAISE feature_not_supported USING MESSAGE = 'the table of a queue cannot have triggers',
+            HINT = 'Use pgmq.enable_notify_insert(), a second consumer group, or a trigger on the archive.';
+    END IF;
+END $$;
+CREATE EVENT TRIGGER pgmq_refuse_trigger ON ddl_command_end WHEN TAG IN ('CREATE TRIGGER') EXECUTE FUNCTION pgmq._refuse_trigger();
 
 CREATE FUNCTION pgmq.list_queues() RETURNS SETOF pgmq.queue_record
 BEGIN ATOMIC

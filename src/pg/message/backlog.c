@@ -122,7 +122,7 @@ backlog_step_delayed(QlogBacklog *scan)
 		return true;
 	}
 	if (backlog_wants(scan, QLOG_STATE_BIT(QLOG_STATE_READY)))
-		qlog_delayed_await_moves(scan->filter->once);
+		qlog_delayed_await_moves(scan->filter->patient);
 	return false;
 }
 

@@ -38,6 +38,7 @@ typedef struct QlogBacklogFilter
 	int64		low;
 	int64		high;
 	bool		once;			/* a message has one row, however many groups have not finished it */
+	bool		patient;		/* wait however long it takes for messages that fall due meanwhile */
 } QlogBacklogFilter;
 
 /* One row. Its pointers are valid until the next message is read by any means. */

@@ -120,12 +120,10 @@ int64
 qlog_pgmq_purge(const PgmqQueue *queue)
 {
 	Change		change = {.queue = queue, .group = qlog_pgmq_group(queue), .due = QLOG_DELETE};
-	QlogBacklog *scan;
+	QlogBacklog *scan = qlog_pgmq_scan_all(queue, qlog_backlog_horizon(), true);
 	const QlogBacklogRow *row;
 	int64		n = 0;
 
-	qlog_pgmq_await_sends(queue, true);
-	scan = qlog_pgmq_scan(queue, qlog_backlog_horizon(), PGMQ_STATES, NULL);
 	while (scan != NULL && (row = qlog_backlog_next(scan)) != NULL)
 		n += change_row(&change, row);
 	return n;

@@ -72,6 +72,21 @@ queue_of_table(Form_pg_class table, AclMode on_table, PgmqQueue *queue)
 	qlog_pgmq_act_as(caller);
 }
 
+static void
+queue_lock_table(Oid table, LOCKMODE mode)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, RelationRelationId, table, 2);
+	(void) LockAcquire(&tag, mode, false, false);
+}
+
+void
+qlog_pgmq_exclude_others(const PgmqQueue *queue)
+{
+	queue_lock_table(queue->table, ExclusiveLock);
+}
+
 /* Copy the catalog's row of a table in pgmq's schema, and take its lock. Returns false if there is none. */
 static bool
 queue_find_table(const char *table, Form_pg_class found)
@@ -81,7 +96,6 @@ queue_find_table(const char *table, Form_pg_class found)
 	for (bool first = true;; first = false)
 	{
 		HeapTuple	tuple = SearchSysCache2(RELNAMENSP, CStringGetDatum(table), ObjectIdGetDatum(LookupExplicitNamespace(PGMQ_SCHEMA, false)));
-		LOCKTAG		tag;
 
 		if (tuple == NULL && !first)
 			return false;
@@ -92,8 +106,7 @@ queue_find_table(const char *table, Form_pg_class found)
 			if (found->oid == locked)
 				return true;
 			locked = found->oid;
-			SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, RelationRelationId, locked, 2);
-			(void) LockAcquire(&tag, ShareLock, false, false);
+			queue_lock_table(locked, ShareLock);
 		}
 		AcceptInvalidationMessages();
 	}
@@ -113,7 +126,8 @@ qlog_pgmq_open(FunctionCallInfo fcinfo, AclMode on_table, PgmqQueue *queue)
 	if (strpbrk(name, "$;'") != NULL || strstr(name, "--") != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_RAISE_EXCEPTION),
-				 errmsg("queue name contains invalid characters: $, ;, --, or \\'")));
+				 errmsg("queue name \"%s\" has invalid characters", name),
+				 errhint("A name cannot contain $, ;, ' or --.")));
 	if (strlen(name) >= sizeof(table) - strlen(TABLE_PREFIX))
 		queue_missing(name);
 	strlcpy(table, TABLE_PREFIX, sizeof(table));

@@ -43,6 +43,9 @@ extern void qlog_pgmq_open(FunctionCallInfo fcinfo, AclMode on_table, PgmqQueue 
 /* The same for a table whose privileges the executor has checked. Raises 42P16 if it has other columns. */
 extern void qlog_pgmq_open_table(Relation table, AclMode on_table, PgmqQueue *queue);
 
+/* Wait for the transactions that have called functions on the queue, and keep others out until this one ends. */
+extern void qlog_pgmq_exclude_others(const PgmqQueue *queue);
+
 /* Run code that checks the current role as the table's owner. An error restores the role by itself. */
 extern PgmqCaller qlog_pgmq_act_as_owner(const PgmqQueue *queue);
 extern void qlog_pgmq_act_as(PgmqCaller caller);

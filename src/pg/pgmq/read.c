@@ -139,10 +139,6 @@ read_note(void *context, const QlogLocation *loc, const QcMessage *message, int6
 	(void) partition;
 	Assert(read->ntaken <= read->room);
 	taken->fate = read_judge(read, loc, message);
-
-	/* In a grouped read, nothing overtakes a skipped message. */
-	if (read->order != PGMQ_BY_ID && taken > read->taken && taken[-1].loc.partition == loc->partition && taken[-1].fate == FATE_SKIPPED)
-		taken->fate = FATE_SKIPPED;
 	taken->dedup = message->dedup_len > 0;
 	memcpy(taken->id, message->id, QC_ID_SIZE);
 	taken->lease = read->pop.lease;

@@ -4,6 +4,7 @@
  */
 #include "pg/pgmq/record.h"
 
+#include "access/xlog.h"
 #include "catalog/pg_type.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -157,9 +158,37 @@ qlog_pgmq_ids(NullableDatum value, bool array)
 	return ids;
 }
 
-void
-qlog_pgmq_await_sends(const PgmqQueue *queue, bool fully)
+static QlogBacklog *
+record_begin_scan(const PgmqQueue *queue, QlogBacklogFilter wanted)
 {
+	static QlogName default_group = {"", 0};
+	QlogListed *listed = palloc(sizeof(QlogListed));
+	QlogBacklogFilter *filter = palloc(sizeof(QlogBacklogFilter));
+
+	*filter = wanted;
+	filter->high = PG_INT64_MAX - 1;
+	filter->groups = (QlogChoice) {.given = true, .n = 1, .values = &default_group};
+	return qlog_list_get(queue->queue.id, listed) ? qlog_backlog_begin(listed, filter) : NULL;
+}
+
+QlogBacklog *
+qlog_pgmq_scan(const PgmqQueue *queue, QlogHorizon horizon, uint32 states, const PgmqIds *ids)
+{
+	QlogBacklogFilter filter = {.horizon = horizon, .states = states};
+
+	if (ids != NULL)
+	{
+		filter.ids = (QlogChoice) {.given = true, .n = ids->n};
+		filter.numbers = ids->numbers;
+	}
+	return record_begin_scan(queue, filter);
+}
+
+/* What a standby has not settled was not committed (F6), and stays so while its replay is paused. */
+QlogBacklog *
+qlog_pgmq_scan_all(const PgmqQueue *queue, QlogHorizon horizon, bool patient)
+{
+	QlogBacklogFilter filter = {.horizon = horizon, .states = PGMQ_STATES, .patient = patient && !RecoveryInProgress()};
 	const QcQueue *found;
 	bool		appending;
 
@@ -168,25 +197,6 @@ qlog_pgmq_await_sends(const PgmqQueue *queue, bool fully)
 	appending = found != NULL && found->nappending > 0;
 	qlog_unlock_state();
 	if (appending)
-		qlog_delayed_await_moves(fully);
-}
-
-QlogBacklog *
-qlog_pgmq_scan(const PgmqQueue *queue, QlogHorizon horizon, uint32 states, const PgmqIds *ids)
-{
-	static QlogName default_group = {"", 0};
-	QlogListed *listed = palloc(sizeof(QlogListed));
-	QlogBacklogFilter *filter = palloc(sizeof(QlogBacklogFilter));
-
-	*filter = (QlogBacklogFilter)
-	{
-		.horizon = horizon, .states = states, .high = PG_INT64_MAX - 1,
-		.groups.given = true,.groups.n = 1,.groups.values = &default_group
-	};
-	if (ids != NULL)
-	{
-		filter->ids = (QlogChoice) {.given = true, .n = ids->n};
-		filter->numbers = ids->numbers;
-	}
-	return qlog_list_get(queue->queue.id, listed) ? qlog_backlog_begin(listed, filter) : NULL;
+		qlog_delayed_await_moves(filter.patient);
+	return record_begin_scan(queue, filter);
 }

@@ -65,12 +65,15 @@ typedef struct PgmqIds
 /* Read them from a bigint or an array of these. NULLs name nothing. */
 extern PgmqIds qlog_pgmq_ids(NullableDatum value, bool array);
 
-/* A committed send shows only once earlier ones are settled too. Wait for those, for a second at most unless `fully` is set. */
-extern void qlog_pgmq_await_sends(const PgmqQueue *queue, bool fully);
-
 #define PGMQ_STATES (QLOG_ALL_STATES & ~QLOG_STATE_BIT(QLOG_STATE_DEAD))
 
 /* Begin a scan of the default group's messages in these states, or of those with `ids`. NULL if the queue is gone. */
 extern QlogBacklog *qlog_pgmq_scan(const PgmqQueue *queue, QlogHorizon horizon, uint32 states, const PgmqIds *ids);
+
+/*
+ * Begin a scan of all its messages. A committed send, or a message that falls due, shows only once earlier
+ * entries are settled too. The scan waits for those: for a second at most, unless it is `patient` and on a primary.
+ */
+extern QlogBacklog *qlog_pgmq_scan_all(const PgmqQueue *queue, QlogHorizon horizon, bool patient);
 
 #endif							/* QLOG_PGMQ_RECORD_H */

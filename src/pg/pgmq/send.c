@@ -23,6 +23,8 @@
 #include "pg/message/numbers.h"
 #include "pg/pgmq/notify.h"
 #include "pg/shared/gate.h"
+#include "pg/xact/arena.h"
+#include "pg/xact/keyed.h"
 
 #include "core/format/logfile.h"
 
@@ -43,6 +45,31 @@ PG_FUNCTION_INFO_V1(pgmq_send_batch);
 PG_FUNCTION_INFO_V1(pgmq_last_number);
 PG_FUNCTION_INFO_V1(pgmq_set_number);
 PG_FUNCTION_INFO_V1(pgmq_restore);
+
+/*
+ * The numbers that this transaction has sent, including those that it has rolled back. They are noted only
+ * once it has given an id that is not above the counter. Number 0 stands for "this queue's are all here".
+ */
+typedef struct SentNumber
+{
+	uint64		queue;
+	uint64		number;
+} SentNumber;
+
+static QlogKeyed sent;
+
+static bool
+send_is_noted(const PgmqQueue *queue, uint64 number)
+{
+	return qlog_keyed_find(&sent, &(SentNumber) {queue->queue.id, number}) != NULL;
+}
+
+static void
+send_note(const PgmqQueue *queue, uint64 number)
+{
+	if (!send_is_noted(queue, number))
+		qlog_keyed_add(&sent, &(SentNumber) {queue->queue.id, number}, sizeof(SentNumber), sizeof(SentNumber));
+}
 
 /* Return the partition for a message's group. A text that is no valid name is replaced by its digest. */
 static QlogName
@@ -91,6 +118,8 @@ send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum header
 	qlog_partition_for_push(&queue->queue, queue->name, send_partition(headers), &target);
 	qlog_delay_target(&queue->queue, queue->name, times, &target);
 	qlog_push(&target, &payload, id);
+	if (sent.count > 0)
+		send_note(queue, qc_id_number(id));
 	return (int64) qc_id_number(id);
 }
 
@@ -188,13 +217,14 @@ pgmq_send_batch(PG_FUNCTION_ARGS)
 	if (n == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_RAISE_EXCEPTION),
-				 errmsg("msgs cannot be NULL or empty")));
+				 errmsg("msgs must have at least one message")));
 	due = send_begin(fcinfo, &queue, &headers);
 	nheaders = send_elements(headers, &values[1], &nulls[1]);
 	if (!headers.isnull && nheaders != n)
 		ereport(ERROR,
 				(errcode(ERRCODE_RAISE_EXCEPTION),
-				 errmsg("headers array length (%d) must match msgs array length (%d)", nheaders, n)));
+				 errmsg("headers has %d elements, but msgs has %d", nheaders, n),
+				 errhint("Give one element for each message, or NULL for the whole array.")));
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	context = AllocSetContextCreate(CurrentMemoryContext, "qlog sent message", ALLOCSET_DEFAULT_SIZES);
 	for (int i = 0; i < n; i++)
@@ -217,11 +247,48 @@ pgmq_send_batch(PG_FUNCTION_ARGS)
 
 /* ---- given numbers ---- */
 
+/* Any role can make a table for a queue to which it may push, so owning the table is not enough. */
 static void
 send_check_owner(const PgmqQueue *queue)
 {
+	PgmqCaller	caller;
+
 	if (!has_privs_of_role(GetUserId(), queue->owner))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(queue->table));
+	caller = qlog_pgmq_act_as_owner(queue);
+	qlog_acl_check_owner(&queue->queue, queue->name);
+	qlog_pgmq_act_as(caller);
+}
+
+static void
+send_forget_noted(void *arg)
+{
+	(void) arg;
+	sent = (QlogKeyed) {0};
+}
+
+/* Might this transaction have sent the number? A search of its messages for each row would take quadratic time. */
+static bool
+send_may_have_sent(const PgmqQueue *queue, uint64 number)
+{
+	if (!send_is_noted(queue, 0))
+	{
+		MemoryContextCallback *at_end = MemoryContextAllocZero(qlog_stage_context(), sizeof(MemoryContextCallback));
+		QlogHorizon horizon = qlog_backlog_horizon();
+		QlogBacklog *scan;
+		const QlogBacklogRow *row;
+
+		at_end->func = send_forget_noted;
+		MemoryContextRegisterResetCallback(qlog_stage_context(), at_end);
+
+		/* A rollback to a savepoint can bring deleted messages back. */
+		horizon.nfinishes = 0;
+		scan = qlog_pgmq_scan(queue, horizon, QLOG_STATE_BIT(QLOG_STATE_UNCOMMITTED), NULL);
+		while (scan != NULL && (row = qlog_backlog_next(scan)) != NULL)
+			send_note(queue, qc_id_number(row->message.id));
+		send_note(queue, 0);
+	}
+	return send_is_noted(queue, number);
 }
 
 /* Raise an error unless a restored message can have this number. */
@@ -230,13 +297,17 @@ send_check_number(const PgmqQueue *queue, int64 given)
 {
 	uint64		number = (uint64) given;
 	PgmqIds		ids = {&number, 1};
+	uint32		states = PGMQ_STATES;
 	QlogBacklog *scan;
 
 	if (given < 1)
 		qlog_arg_invalid("msg_id", "It must be at least 1.");
+	qlog_pgmq_exclude_others(queue);
 	if (number > qlog_number_last(&queue->queue))
 		return;
-	scan = qlog_pgmq_scan(queue, qlog_backlog_horizon(), PGMQ_STATES & ~QLOG_STATE_BIT(QLOG_STATE_UNCOMMITTED), &ids);
+	if (!send_may_have_sent(queue, number))
+		states &= ~QLOG_STATE_BIT(QLOG_STATE_UNCOMMITTED);
+	scan = qlog_pgmq_scan(queue, qlog_backlog_horizon(), states, &ids);
 	if (scan != NULL && qlog_backlog_next(scan) != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNIQUE_VIOLATION),

@@ -9,7 +9,8 @@
 
 /*
  * Stage a row and fill in its defaults. A given msg_id is kept with the row's history, and raises the
- * counter; that needs the table's owner, and raises 23505 if a committed message has it.
+ * counter. That needs the owner of table and queue, keeps other transactions out of the queue, and raises
+ * 23505 if a message has the id.
  */
 extern void qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row);
 

@@ -30,6 +30,7 @@
 #include "utils/rel.h"
 
 #include "pg/base/times.h"
+#include "pg/message/numbers.h"
 #include "pg/message/places.h"
 #include "pg/pgmq/change.h"
 #include "pg/pgmq/notify.h"
@@ -155,6 +156,7 @@ table_plan(PlannerInfo *root, RelOptInfo *rel, Oid table, ForeignPath *path, Lis
 typedef struct TableScan
 {
 	QlogHorizon horizon;
+	uint64		last_own;		/* own messages with higher numbers come from this statement */
 	ExprState  *ids;			/* or NULL */
 	bool		content;
 	bool		changes;		/* the statement deletes or updates its rows */
@@ -170,8 +172,15 @@ table_begin_scan(ForeignScanState *node, int flags)
 	ForeignScan *plan = (ForeignScan *) node->ss.ps.plan;
 	TableScan  *scan = palloc0(sizeof(TableScan));
 
-	(void) flags;
 	scan->horizon = qlog_backlog_horizon();
+
+	/* The horizon goes by the time in an id, which an INSERT can choose. */
+	if (scan->horizon.nops > 0 && (flags & EXEC_FLAG_EXPLAIN_ONLY) == 0)
+	{
+		qlog_enter_read();
+		qlog_pgmq_open_table(node->ss.ss_currentRelation, ACL_SELECT, &scan->queue);
+		scan->last_own = qlog_number_last(&scan->queue.queue);
+	}
 	scan->ids = plan->fdw_exprs == NIL ? NULL : ExecInitExpr(linitial(plan->fdw_exprs), &node->ss.ps);
 	scan->content = linitial_int(plan->fdw_private) != 0;
 	scan->changes = ExecRelationIsTargetRelation(node->ss.ps.state, plan->scan.scanrelid);
@@ -183,20 +192,20 @@ static void
 table_begin_pass(ForeignScanState *node, TableScan *scan)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->pass_memory);
-	PgmqIds		ids;
 
 	qlog_enter_read();
 	qlog_pgmq_open_table(node->ss.ss_currentRelation, ACL_SELECT, &scan->queue);
 	if (scan->ids != NULL)
 	{
 		NullableDatum value;
+		PgmqIds		ids;
 
 		value.value = ExecEvalExpr(scan->ids, node->ss.ps.ps_ExprContext, &value.isnull);
 		ids = qlog_pgmq_ids(value, exprType((Node *) scan->ids->expr) != INT8OID);
+		scan->backlog = qlog_pgmq_scan(&scan->queue, scan->horizon, PGMQ_STATES, &ids);
 	}
 	else
-		qlog_pgmq_await_sends(&scan->queue, scan->changes);
-	scan->backlog = qlog_pgmq_scan(&scan->queue, scan->horizon, PGMQ_STATES, scan->ids != NULL ? &ids : NULL);
+		scan->backlog = qlog_pgmq_scan_all(&scan->queue, scan->horizon, scan->changes);
 	scan->begun = true;
 	MemoryContextSwitchTo(caller);
 }
@@ -219,8 +228,11 @@ table_iterate(ForeignScanState *node)
 
 	if (!scan->begun)
 		table_begin_pass(node, scan);
-	if (scan->backlog == NULL || (row = qlog_backlog_next(scan->backlog)) == NULL)
-		return ExecClearTuple(node->ss.ss_ScanTupleSlot);
+	do
+	{
+		if (scan->backlog == NULL || (row = qlog_backlog_next(scan->backlog)) == NULL)
+			return ExecClearTuple(node->ss.ss_ScanTupleSlot);
+	} while (row->state == QLOG_STATE_UNCOMMITTED && qc_id_is_numbered(row->message.id) && qc_id_number(row->message.id) > scan->last_own);
 	if (scan->changes && row->position != QLOG_NO_POSITION)
 		qlog_place_note(scan->queue.queue.id, &row->loc, &row->message);
 	qlog_pgmq_record(&row->message, qlog_pgmq_standing(row), scan->content, &record);
