@@ -131,7 +131,11 @@ scan_begin_pass(ForeignScanState *node, TableScan *scan)
 	ListCell   *cell;
 
 	qlog_enter_read();
-	*filter = (QlogBacklogFilter) {.horizon = scan->horizon, .states = QLOG_ALL_STATES, .high = PG_INT64_MAX - 1, .once = scan->copy};
+	*filter = (QlogBacklogFilter)
+	{
+		.horizon = scan->horizon, .states = QLOG_ALL_STATES, .high = PG_INT64_MAX - 1, .once = scan->copy,
+		.patient = scan->copy
+	};
 	scan->names.given = false;
 	foreach(cell, scan->values)
 	{
