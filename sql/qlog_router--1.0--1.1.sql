@@ -40,7 +40,9 @@ CREATE FUNCTION queue_delete(queue text, message_ids uuid[])
 RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
 	RETURN QUERY SELECT * FROM qlog_router.queue_delete(qlog_router.nodes_of(queue), queue, message_ids);
 END $$;
-COMMENT ON FUNCTION queue_delete(text, uuid[]) IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+COMMENT ON FUNCTION queue_delete(text, uuid[]) IS
+'Calls the function of qlog with this name on the right nodes.
+It commits there at once.';
 
 CREATE FUNCTION qlog_router.queue_reschedule(int[], text, uuid[], timestamptz) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10 SET DateStyle = ISO
 AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_reschedule($2, $3, $4); $$;
@@ -48,7 +50,9 @@ CREATE FUNCTION queue_reschedule(queue text, message_ids uuid[], at timestamptz)
 RETURNS SETOF uuid LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp ROWS 10 AS $$ BEGIN
 	RETURN QUERY SELECT * FROM qlog_router.queue_reschedule(qlog_router.nodes_of(queue), queue, message_ids, at);
 END $$;
-COMMENT ON FUNCTION queue_reschedule(text, uuid[], timestamptz) IS 'Calls the function of qlog with this name on the right nodes, where it commits at once.';
+COMMENT ON FUNCTION queue_reschedule(text, uuid[], timestamptz) IS
+'Calls the function of qlog with this name on the right nodes.
+It commits there at once.';
 
 -- The longer forms of the pushes. Nodes that are still at version 1.0 can serve a call without on_duplicate.
 DO $pushes$
@@ -92,7 +96,9 @@ CREATE EVENT TRIGGER qlog_router_name_routines ON ddl_command_start
 WHEN TAG IN ('GRANT', 'REVOKE', 'COMMENT', 'SECURITY LABEL', 'ALTER FUNCTION', 'ALTER PROCEDURE', 'ALTER ROUTINE', 'ALTER EXTENSION')
 EXECUTE FUNCTION qlog_router.name_routines();
 ALTER EVENT TRIGGER qlog_router_name_routines ENABLE ALWAYS;
-COMMENT ON EVENT TRIGGER qlog_router_name_routines IS 'Lets a statement name an overloaded routine of the router without its argument types.';
+COMMENT ON EVENT TRIGGER qlog_router_name_routines IS
+'Internal: fills in the argument types of a routine that is named without them.
+Statements such as GRANT thus work on overloaded routines of the router.';
 
 -- The overloads of the pops, which add per_partition. They work as the released forms do.
 
