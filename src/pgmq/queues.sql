@@ -91,14 +91,19 @@ DECLARE
     item record;
 BEGIN
     FOR item IN
-        SELECT substr(c.relname, 3) COLLATE "default" AS name, c.relowner::regrole AS owner
+        SELECT substr(c.relname, 3) COLLATE "default" AS name, c.relowner::regrole AS owner,
+               c.relnatts <> 7 OR EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attisdropped) AS reshaped
         FROM pg_event_trigger_ddl_commands() AS command
         JOIN pg_class c ON (c.tableoid, c.oid) = (command.classid, command.objid)
         JOIN pg_foreign_table t ON t.ftrelid = c.oid
         JOIN pg_foreign_server s ON s.oid = t.ftserver
         WHERE command.schema_name = 'pgmq' AND s.srvname = 'pgmq' AND starts_with(c.relname, 'q_')
     LOOP
-        IF TG_TAG = 'CREATE FOREIGN TABLE' THEN
+        -- The table could never be read again, because a dropped column keeps its number.
+        IF item.reshaped THEN
+            RAISE feature_not_supported USING MESSAGE = 'the table of a queue cannot gain or lose columns',
+                HINT = 'Put further values into the headers of the messages.';
+        ELSIF TG_TAG = 'CREATE FOREIGN TABLE' THEN
             PERFORM pgmq._provide_queue(item.name, false);
 
             -- Otherwise a role could create the queue in advance, and read what is sent to the table.

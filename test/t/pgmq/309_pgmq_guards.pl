@@ -66,8 +66,9 @@ is($node->sqlstate("set role $_; select pgmq.create('early')"), '42710', "$_ get
 is($node->sql(q{select queue_drop('a'); select pgmq.create('a'); set role alice; select pgmq.send('a', '1')}), "t\n\n1",
 	"a queue that is made again belongs to its table's owner");
 
-# ---- Triggers
+# ---- Columns and triggers
 
+is($node->sqlstate("alter table pgmq.q_a $_"), '0A000', "$_ is refused") for 'add tenant int', 'drop headers';
 $node->sql(q{create function nothing() returns trigger language plpgsql as 'begin return new; end'});
 is($node->sqlstate('create trigger mine after insert on pgmq.q_a for each row execute function nothing()'), '0A000',
 	'a trigger that no send would fire is refused');
