@@ -135,6 +135,50 @@ UPDATE qlog_messages SET visible_at = now() + '1 h' WHERE queue = 'del groups' A
 DELETE FROM qlog_messages WHERE queue = 'del groups' AND state = 'delayed' RETURNING consumer_group, payload;
 SELECT consumer_group, state, payload FROM qlog_messages WHERE queue = 'del groups';
 
+-- A letter that the transaction has rescheduled is a copy for one group, and can be changed again through the table.
+SELECT queue_create('del copy'), queue_subscribe('del copy', 'slow');
+SELECT pg_temp.push('del copy', 'c1');
+SELECT queue_reject(lease_id) FROM queue_pop('del copy');
+BEGIN;
+UPDATE qlog_messages SET visible_at = now() + '1 h' WHERE queue = 'del copy' AND state = 'dead';
+DELETE FROM qlog_messages WHERE queue = 'del copy' RETURNING consumer_group, state;
+COMMIT;
+SELECT pg_temp.push('del copy', 'c2');
+SELECT g, queue_reject(lease_id) FROM unnest('{"",slow}'::text[]) g, queue_pop('del copy', 1, g);
+BEGIN;
+UPDATE qlog_messages SET visible_at = now() + '1 h' WHERE queue = 'del copy';
+UPDATE qlog_messages SET visible_at = now() WHERE queue = 'del copy' AND consumer_group = 'slow';
+DELETE FROM qlog_messages WHERE queue = 'del copy' AND consumer_group = '';
+COMMIT;
+SELECT consumer_group, state, payload FROM qlog_messages WHERE queue = 'del copy';
+SELECT queue_drop('del copy');
+
+-- A pop skips what its transaction has deleted or set for later. That costs no attempt, even after a rollback.
+SELECT queue_create('del pop', '{"retry_limit": 0}');
+SELECT pg_temp.push('del pop', 'p' || n) FROM generate_series(1, 6) n;
+BEGIN;
+DELETE FROM qlog_messages WHERE queue = 'del pop';
+SELECT count(*) FROM queue_pop('del pop', wait => '1 h', auto_ack => true);
+ROLLBACK;
+BEGIN;
+SELECT pg_temp.del('del pop', 'p1', 'p5'), pg_temp.move('del pop', now() + '1 h', 'p2'), pg_temp.move('del pop', now(), 'p4');
+SELECT payload, attempt, queue_ack(lease_id) FROM queue_pop('del pop');
+SELECT pg_temp.drain('del pop');
+COMMIT;
+SELECT payload, attempt, visible_at > now() AS later FROM qlog_messages WHERE queue = 'del pop';
+SELECT pg_temp.move('del pop', now(), 'p2');
+SELECT pg_temp.drain('del pop');
+
+-- The ack of a whole lease leaves out a skipped message. In an ordered partition, nothing overtakes it.
+SELECT pg_temp.push('del pop', 'o' || n, 'o') FROM generate_series(1, 3) n;
+BEGIN;
+SELECT pg_temp.move('del pop', now() + '1 h', 'o2');
+SELECT json_array_length(messages::json) AS messages, queue_ack(lease_id) FROM queue_pop_json('del pop', 3);
+SELECT pg_temp.drain('del pop');
+COMMIT;
+SELECT payload, attempt, visible_at > now() AS later FROM qlog_messages WHERE queue = 'del pop' ORDER BY payload::text;
+SELECT queue_drop('del pop');
+
 -- A strict ack that names its messages notices a deleted one.
 SELECT pg_temp.push('resched', n) FROM unnest('{s1,s2}'::text[]) n;
 SELECT min(lease_id) AS lease_id FROM queue_pop('resched', 2) \gset
@@ -187,8 +231,7 @@ DELETE FROM qlog_messages WHERE queue = 'del other' RETURNING payload, state;
 SELECT queue_create('del last', '{"retry_limit": 0}');
 SELECT pg_temp.push('del last', n) FROM unnest('{before,after,after a rollback}'::text[]) n;
 BEGIN;
-SELECT pg_temp.del('del last', 'before');
-SELECT queue_nack(lease_id) FROM queue_pop('del last');
+SELECT pg_temp.del('del last', 'before'), queue_nack(lease_id) FROM queue_pop('del last');
 SELECT queue_nack(lease_id) FROM queue_pop('del last');
 SELECT pg_temp.del('del last', 'after');
 SAVEPOINT s;

@@ -200,6 +200,58 @@ DROP FOREIGN TABLE u_copy;
 SELECT count(*) FILTER (WHERE queue_import('u4', m, NULL)) FROM queue_export('u3') m;
 SELECT queue_drop('u2'), queue_drop('u3'), queue_drop('u4');
 
+-- A copy that its group has finished or deleted does not free the id while another group waits for the original.
+SELECT queue_create('u5', '{"dedup_until": "done"}'), queue_subscribe('u5', 'g');
+SELECT pg_temp.push('u5', 1) AS id \gset
+SELECT payload, queue_reject(lease_id) FROM queue_pop('u5');
+SELECT queue_redrive('u5', only_group => true);
+BEGIN;
+DELETE FROM qlog_messages WHERE queue = 'u5' AND consumer_group = '';
+SELECT pg_temp.push('u5', 2) = :'id';
+DELETE FROM qlog_messages WHERE queue = 'u5';
+SELECT pg_temp.push('u5', 3) = :'id';
+ROLLBACK;
+SELECT pg_temp.drain('u5');
+SELECT pg_temp.push('u5', 4) = :'id';
+SELECT pg_temp.rows('u5');
+BEGIN;
+DELETE FROM qlog_messages WHERE queue = 'u5';
+SELECT pg_temp.push('u5', 5) = :'id';
+COMMIT;
+SELECT pg_temp.rows('u5'), queue_unsubscribe('u5', 'g');
+
+-- Deleting a replacement does not bring its twin back, and a later push is stored. A leased twin stays.
+BEGIN;
+SELECT pg_temp.push('u5', 6, how => 'replace') AS id \gset
+SELECT count(*) FROM queue_delete('u5', ARRAY[:'id'::uuid]);
+COMMIT;
+SELECT pg_temp.rows('u5') IS NULL;
+SELECT pg_temp.push('u5', 7, delay => '1 h') \gset
+BEGIN;
+SELECT pg_temp.push('u5', 8, how => 'replace') \gset
+DELETE FROM qlog_messages WHERE queue = 'u5' AND state = 'uncommitted';
+SELECT pg_temp.push('u5', 9) = pg_temp.push('u5', 10);
+COMMIT;
+SELECT pg_temp.rows('u5');
+SELECT payload FROM queue_pop('u5');
+BEGIN;
+SELECT pg_temp.push('u5', 11, how => 'replace') \gset
+DELETE FROM qlog_messages WHERE queue = 'u5' AND state = 'uncommitted';
+COMMIT;
+SELECT pg_temp.rows('u5');
+
+-- The same with a window and a delayed twin. A role with only push cannot remove the message of another in this way.
+SELECT queue_set('u5', 'dedup_until', 'window'), queue_grant('u5', 'regress_qlog_unique', 'push');
+SELECT pg_temp.push('u5', 12, 'j', delay => '1 h') \gset
+BEGIN;
+SET LOCAL ROLE regress_qlog_unique;
+SELECT count(*) FROM queue_delete('u5', ARRAY[queue_push('u5', '13', dedup_id => 'j', on_duplicate => 'replace')]);
+COMMIT;
+SELECT count(*) FROM queue_delete('u5', ARRAY[pg_temp.push('u5', 14, 'j', 'replace')]);
+SELECT pg_temp.push('u5', 15, 'j') \gset
+SELECT pg_temp.rows('u5');
+SELECT queue_drop('u5');
+
 -- It all works in the transaction that creates the queue.
 BEGIN;
 SELECT queue_create('u new', '{"dedup_until": "done"}');

@@ -746,6 +746,30 @@ finish_claim_twins(Finisher *f)
 	return true;
 }
 
+/* A replacement that the transaction has deleted is never logged, so its twin gets an ordinary delete. */
+static void
+finish_delete_replaced(void)
+{
+	for (uint32 i = 0; i < qlog_stage.dedups.count; i++)
+	{
+		QlogDedup	dedup;
+		QlogQueue	queue;
+		QlogName	name;
+		QlogLocation loc = {0};
+		uint8		id[QC_ID_SIZE];
+
+		CHECK_FOR_INTERRUPTS();
+		if (!qlog_twin_get_deleted_replacer(i, &dedup) || finish_queue_is_dropped(dedup.queue))
+			continue;
+		name = finish_get_queue(dedup.queue, &queue);
+		while (qlog_twin_find_replaced(&dedup, &loc, id))
+		{
+			if (qlog_finish_stage(&queue, name, &loc, id, true, QLOG_ALL_GROUPS, QLOG_DELETE))
+				break;
+		}
+	}
+}
+
 /* The step that claims the dedup ids. These claims make the replacers of one id take turns. */
 static void
 finish_claim_ids(void)
@@ -788,6 +812,8 @@ finish_prepare(void)
 		return;
 	}
 	f->xid = GetTopTransactionId();
+	if (qlog_stage.replaces)
+		finish_delete_replaced();
 	for (uint32 i = 0; i < qlog_stage.nfinishes; i++)
 	{
 		if (qlog_stage.finishes[i].partition != 0)

@@ -5,12 +5,15 @@
 #include "pg/message/twin.h"
 
 #include "miscadmin.h"
+#include "storage/latch.h"
 #include "utils/acl.h"
+#include "utils/wait_event.h"
 
 #include "pg/base/report.h"
 #include "pg/base/uuid.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
+#include "pg/message/search.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage_finish.h"
@@ -30,9 +33,12 @@ typedef struct Waiting
 	uint64		leases[QC_GROUPS_MAX];	/* under which they hold it, or 0 */
 } Waiting;
 
-/* Look at a twin, and return false if it has been finished or moved since its lookup. Takes the state lock. */
+/*
+ * Look at a twin, and return false if it has been finished or moved since its lookup. Dead letters and
+ * the messages of other queues count as finished. Takes the state lock.
+ */
 static bool
-twin_look(const QcDedupCell *twin, Waiting *waiting)
+twin_look(uint64 queue, const QcDedupCell *twin, Waiting *waiting)
 {
 	QcPartition *partition;
 	QcHolders	found = {0};
@@ -40,6 +46,8 @@ twin_look(const QcDedupCell *twin, Waiting *waiting)
 
 	qlog_lock_state();
 	partition = qlog_rouse_id(twin->partition);
+	if (partition != NULL && (partition->side == QC_SIDE_DEAD || QC_AT(qlog_state, QcQueue, partition->queue)->id != queue))
+		partition = NULL;
 	waiting->delayed = partition != NULL && partition->side == QC_SIDE_DELAY;
 	if (partition != NULL)
 		qc_finish_holders(qlog_state, partition, twin->position, &found);
@@ -114,33 +122,77 @@ twin_is_ended_here(uint64 queue, const QcDedupCell *twin, uint64 group, uint64 l
 	return lease != 0 && qlog_stage_is_done(lease, twin->partition, twin->position);
 }
 
+/* Will no group get this copy of a message any more? *only is set to its addressee. */
+static bool
+twin_copy_is_spent(uint64 queue, const QcDedupCell *twin, const Waiting *waiting, uint64 *only)
+{
+	bool		expired = twin_has_expired(queue, waiting, only);
+
+	/* Without any group, it waits for the first. */
+	bool		wanted = waiting->n == 0;
+
+	for (uint32 i = 0; i < waiting->n; i++)
+	{
+		if ((*only != QC_NO_GROUP && *only != waiting->groups[i]) || twin_is_ended_here(queue, twin, waiting->groups[i], waiting->leases[i]))
+			continue;
+		if (waiting->leases[i] != 0)
+			return false;
+		wanted = true;
+	}
+	return !wanted || expired || (!waiting->delayed && qlog_stage_purges(queue, twin->partition));
+}
+
+/* QlogSearchVisit: add the location to the list at context, and go on. */
+static bool
+twin_note_copy(void *context, const QlogLocation *loc, const QcMessage *message)
+{
+	List	  **locs = context;
+
+	(void) message;
+	*locs = lappend(*locs, memcpy(palloc(sizeof(*loc)), loc, sizeof(*loc)));
+	return false;
+}
+
+/* Does a group still wait for any committed copy of the twin's message, such as the original? */
+static bool
+twin_has_open_copy(uint64 queue, uint64 log, const QcDedupCell *twin)
+{
+	List	   *locs = NIL;
+	bool		open = false;
+
+	(void) qlog_search(log, twin->id, twin_note_copy, &locs);
+	for (int i = 0; !open && i < list_length(locs); i++)
+	{
+		const QlogLocation *loc = list_nth(locs, i);
+		QcDedupCell copy = *twin;
+		Waiting		waiting;
+		uint64		only;
+
+		CHECK_FOR_INTERRUPTS();
+		copy.partition = loc->partition;
+		copy.position = loc->position;
+		open = twin_look(queue, &copy, &waiting) && waiting.n > 0 && !twin_copy_is_spent(queue, &copy, &waiting, &only);
+	}
+	list_free_deep(locs);
+	return open;
+}
+
 /*
  * A twin that has just been finished was a duplicate a moment ago, so it may still count as one. But
  * the state applies a window until this transaction's change of the option has committed.
+ *
+ * The cell of a letter that was redriven to one group hides those of the message's other copies.
  */
 bool
 qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 {
 	Waiting		waiting;
 	uint64		only;
-	bool		expired;
-	bool		wanted;
 
-	if (!twin_look(twin, &waiting))
-		return waiting.outlived;
-	expired = twin_has_expired(queue, &waiting, &only);
-
-	/* Without any group, it waits for the first. */
-	wanted = waiting.n == 0;
-	for (uint32 i = 0; i < waiting.n; i++)
-	{
-		if ((only != QC_NO_GROUP && only != waiting.groups[i]) || twin_is_ended_here(queue, twin, waiting.groups[i], waiting.leases[i]))
-			continue;
-		if (waiting.leases[i] != 0)
-			return false;
-		wanted = true;
-	}
-	return !wanted || expired || (!waiting.delayed && qlog_stage_purges(queue, twin->partition));
+	if (!twin_look(queue, twin, &waiting))
+		return waiting.outlived || qlog_stage_deletes(queue, twin->id);
+	return twin_copy_is_spent(queue, twin, &waiting, &only) &&
+		(only == QC_NO_GROUP || !twin_has_open_copy(queue, waiting.loc.location.log, twin));
 }
 
 /* The id of a message with a dedup id names its pusher. Without that, a role with only push could empty the queue. */
@@ -169,6 +221,72 @@ qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message)
 	memcpy(request.id, own->id, QC_ID_SIZE);
 	twin_check_pusher(dedup, message, request.id);
 	qlog_stage_finish(&request);
+}
+
+/* The generation before a free one has been deleted. */
+bool
+qlog_twin_inherit(QlogDedup *dedup)
+{
+	QlogDedup	key = *dedup;
+	const QlogDedup *deleted;
+
+	if (qlog_stage_find_dedup(&key) != NULL || key.generation == 0)
+		return false;
+	key.generation--;
+	deleted = qlog_keyed_find(&qlog_stage.dedups, &key);
+	if (deleted->on_duplicate != QLOG_DUPLICATE_REPLACE)
+		return false;
+	dedup->on_duplicate = QLOG_DUPLICATE_REPLACE;
+	dedup->replacer = deleted->replacer;
+	return true;
+}
+
+bool
+qlog_twin_get_deleted_replacer(uint32 number, QlogDedup *dedup)
+{
+	QlogDedup	key;
+
+	if (!qlog_twin_get_replacer(number, dedup))
+		return false;
+	key = *dedup;
+	return qlog_stage_deletes(key.queue, key.id) && qlog_stage_find_dedup(&key) == NULL && key.generation == dedup->generation + 1;
+}
+
+/* If the twin moves meanwhile, its copy has a new cell. An unsettled entry waits for no other transaction. */
+bool
+qlog_twin_find_replaced(const QlogDedup *dedup, QlogLocation *loc, uint8 *id)
+{
+	for (;;)
+	{
+		QcDedupTwin twin;
+		Waiting		waiting;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state();
+		qlog_dedup_twin(dedup, &twin);
+		qlog_unlock_state();
+		if (twin.verdict == QC_DEDUP_UNSETTLED)
+		{
+			(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 1, PG_WAIT_EXTENSION);
+			ResetLatch(MyLatch);
+			continue;
+		}
+		if (twin.verdict != QC_DEDUP_TAKEN || (twin.cell.partition == loc->partition && twin.cell.position == loc->position))
+			return false;
+		loc->partition = twin.cell.partition;
+		loc->position = twin.cell.position;
+		if (!twin_look(dedup->queue, &twin.cell, &waiting))
+			continue;
+		for (uint32 i = 0; i < waiting.n; i++)
+		{
+			if (waiting.leases[i] != 0 && qlog_stage_newest_finish(dedup->queue, twin.cell.id) == NULL)
+				return false;
+		}
+		qlog_twin_check_replacer(dedup, twin.cell.id);
+		*loc = waiting.loc;
+		memcpy(id, twin.cell.id, QC_ID_SIZE);
+		return true;
+	}
 }
 
 bool

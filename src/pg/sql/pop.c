@@ -26,6 +26,7 @@
 #include "pg/message/group.h"
 #include "pg/message/json_array.h"
 #include "pg/message/lease.h"
+#include "pg/message/pop_skip.h"
 #include "pg/message/pop_take.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
@@ -34,6 +35,7 @@
 #include "pg/sql/pop_read.h"
 #include "pg/sql/procedure.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/stage_finish.h"
 
 /*
  * Arguments. queue_next has lease_id second and no auto_ack, so those in between move up by one. The
@@ -99,6 +101,7 @@ typedef struct PopCall
 	bool		auto_ack;
 	int64		lease_us;		/* 0 means the option of the queue */
 	int64		wait_us;		/* 0 means not to wait */
+	QlogSkips	skips;
 
 	/* The result: FORM_ROWS uses the first three fields, and the other forms use the last. */
 	ReturnSetInfo *rows;
@@ -295,9 +298,20 @@ pop_emit(void *context, const QlogLocation *loc, const QcMessage *message, int64
 	tuplestore_putvalues(call->rows->setResult, call->rows->setDesc, values, nulls);
 }
 
+/* QlogPopEmit: the same in a transaction that has deleted or rescheduled messages. */
+static void
+pop_emit_unless_skipped(void *context, const QlogLocation *loc, const QcMessage *message, int64 created_at, QlogName partition)
+{
+	PopCall    *call = context;
+
+	if (!qlog_skips_note(&call->skips, &call->pop, loc, message))
+		pop_emit(context, loc, message, created_at, partition);
+}
+
 /*
- * Take a lease and return its messages, repeating if all of them had expired. Returns false if
- * nothing arrived in time.
+ * Take a lease and return its messages, repeating if all of them had expired or were skipped. Returns
+ * false if nothing arrived in time. A call that holds skipped messages does not wait, since it would
+ * keep them from other consumers.
  */
 static bool
 pop_deliver(PopCall *call)
@@ -310,15 +324,21 @@ pop_deliver(PopCall *call)
 		bool		taken = call->wait_us > 0 ? pop_wait_and_take(call) : pop_round(call);
 
 		qlog_wait_finish(QLOG_WAIT_NONE);
+		if (call->skips.leases != NIL && !taken)
+			qlog_skips_end(&call->skips);
 		if (!taken)
 			return false;
 		call->queue_column = call->several ? qlog_text_datum(pop->name.text, pop->name.len) : (Datum) 0;
-		qlog_pop_read(pop, pop_emit, call);
+		qlog_pop_read(pop, qlog_stage_finishes() == 0 ? pop_emit : pop_emit_unless_skipped, call);
+		if (call->skips.messages != NIL)
+			qlog_skips_settle(&call->skips, pop);
+		if (call->skips.leases != NIL && pop->nlocs > 0)
+			qlog_skips_end(&call->skips);
 		if (pop->nlocs > 0)
 			return true;
 		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, pop->by_partition ? pop->runs[0].partition : 0);
 		call->wait_us = deadline - qlog_monotonic();
-		call->wait_us = Max(call->wait_us, 0);
+		call->wait_us = call->skips.leases != NIL ? 0 : Max(call->wait_us, 0);
 		pop->may_wait = false;
 	}
 }

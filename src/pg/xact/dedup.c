@@ -75,6 +75,18 @@ dedup_flush_twin(uint64 seq)
 	qlog_carry_await();
 }
 
+/*
+ * Does the transaction delete the twin? One group's row may be only one of several copies, so where
+ * the caller asks a QlogIsSpent, that decides.
+ */
+static bool
+dedup_deletes_twin(const QlogDedup *dedup, const uint8 *id)
+{
+	return qlog_stage_deletes(dedup->queue, id) &&
+		(dedup->window_us != QC_DEDUP_ENDLESS || dedup->on_duplicate == QLOG_DUPLICATE_REPLACE ||
+		 qlog_stage_newest_finish(dedup->queue, id)->group == QLOG_ALL_GROUPS);
+}
+
 /* Look up a twin as qlog_dedup_twin does, by its key. Returns true if no cell counts, even for other transactions. */
 static bool
 dedup_find_twin(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
@@ -82,7 +94,7 @@ dedup_find_twin(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
 	qlog_dedup_find(key, dedup->since, dedup->window_us, twin);
 	if (twin->verdict != QC_DEDUP_TAKEN)
 		return twin->verdict == QC_DEDUP_VOID;
-	if (qlog_stage_deletes(dedup->queue, twin->cell.id) || memcmp(twin->cell.id, dedup->spent, QC_ID_SIZE) == 0)
+	if (dedup_deletes_twin(dedup, twin->cell.id) || memcmp(twin->cell.id, dedup->spent, QC_ID_SIZE) == 0)
 		twin->verdict = QC_DEDUP_VOID;
 	return false;
 }

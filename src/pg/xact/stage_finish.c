@@ -10,6 +10,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/times.h"
+#include "pg/shared/shmem.h"
 #include "pg/xact/stage_int.h"
 
 #define KEY_SIZE		offsetof(QlogFinish, partition)
@@ -269,15 +270,40 @@ stage_revised_target(const QcOp *op, int64 due, uint64 (*side) (uint64 queue))
 	};
 }
 
-/* Return the request that changes a staged message, or NULL. */
+/* Find the group that a redriven letter is for. Returns false if it is gone. Takes the state lock, shared. */
+static bool
+stage_find_addressee(uint64 queue_id, const QcMessage *message, uint64 *id)
+{
+	QlogName	name = {(const char *) message->group, message->group_len};
+	const QlogGroupChange *change = qlog_stage_find_group(queue_id, name);
+	const QcQueue *queue;
+	const QcGroup *group;
+
+	if (change != NULL)
+	{
+		*id = change->group;
+		return change->kind != QLOG_GROUP_DROPPED;
+	}
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, queue_id);
+	group = queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, name.text, name.len);
+	*id = group == NULL ? QC_NO_GROUP : group->id;
+	qlog_unlock_state();
+	return group != NULL;
+}
+
+/* Return the request that changes a staged message, or NULL. A copy for one group follows the requests for that group. */
 static const QlogFinish *
 stage_revision(const QcOp *op, const QcMessage *message)
 {
 	const QlogFinish *request = qlog_stage_find_finish(op->queue, message->id, 0, 0, QLOG_ALL_GROUPS);
+	uint64		group;
 
-	if (request != NULL && !request->whole)
+	if (request == NULL || request->whole)
+		return request;
+	if (!qc_message_has_group(message))
 		qlog_stage_refuse_split();
-	return request;
+	return stage_find_addressee(op->queue, message, &group) ? qlog_stage_find_finish(op->queue, message->id, 0, 0, group) : NULL;
 }
 
 /* Replace the messages of an operation by some of them. Without any, nothing of it is logged. */

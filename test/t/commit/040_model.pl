@@ -274,6 +274,9 @@ sub take
 sub do_pop
 {
 	my ($client, $queue) = @_;
+
+	# The model does not know that a pop skips its transaction's deletes.
+	return if $client->{tx} && grep { $_->{deletes} && $_->{queue} eq $queue } @{ $client->{finishes} };
 	my $lease = take($client, $queue, '1 hour');
 
 	return unless defined $lease && $client->{tx};
