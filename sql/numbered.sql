@@ -41,5 +41,9 @@ SELECT queue, array_agg(pg_temp.n(message_id) ORDER BY pg_temp.n(message_id)) FR
 -- An existing queue may have messages without numbers.
 SELECT outcome($$SELECT queue_set('num plain', 'numbered', 'true')$$);
 
+-- A numbered queue stays one.
+SELECT outcome($$SELECT queue_set('num', 'numbered', 'false')$$);
+SELECT outcome($$SELECT queue_reset('num', 'numbered')$$);
+
 SELECT queue_drop('num'), queue_drop('num new'), queue_drop('num plain');
 DROP ROLE regress_num_pusher;

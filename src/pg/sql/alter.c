@@ -18,6 +18,7 @@
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/options.h"
 #include "pg/shared/gate.h"
+#include "pg/sql/pgmq_table.h"
 
 /* Arguments. */
 enum
@@ -37,6 +38,14 @@ PG_FUNCTION_INFO_V1(queue_pause);
 PG_FUNCTION_INFO_V1(queue_resume);
 PG_FUNCTION_INFO_V1(queue_owner);
 
+/* A queue has numbers on all its messages, or draws none. */
+static void
+alter_check_numbered(const QcOptions *before, const QcOptions *after)
+{
+	if (after->value[QC_OPT_NUMBERED] != before->value[QC_OPT_NUMBERED])
+		qlog_arg_invalid("option", "Only queue_create() can choose \"numbered\".");
+}
+
 /* Stage a new value for one option of a queue. */
 Datum
 queue_set(PG_FUNCTION_ARGS)
@@ -54,8 +63,7 @@ queue_set(PG_FUNCTION_ARGS)
 	before = queue.options;
 	qlog_options_set(&queue.options, TextDatumGetCString(PG_GETARG_DATUM(ARG_OPTION)),
 					 TextDatumGetCString(PG_GETARG_DATUM(ARG_VALUE)));
-	if (queue.options.value[QC_OPT_NUMBERED] > before.value[QC_OPT_NUMBERED])
-		qlog_arg_invalid("option", "Only queue_create() can switch \"numbered\" on.");
+	alter_check_numbered(&before, &queue.options);
 	qlog_options_warn_of_zero(&before, &queue.options);
 	qlog_alter_stage(&queue, name);
 	PG_RETURN_VOID();
@@ -67,13 +75,16 @@ queue_reset(PG_FUNCTION_ARGS)
 {
 	QlogName	name;
 	QlogQueue	queue;
+	QcOptions	before;
 
 	qlog_enter("queue_reset()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_OPTION, "option");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_alter_begin(name, false, ShareUpdateExclusiveLock, &queue);
+	before = queue.options;
 	qlog_options_reset(&queue.options, TextDatumGetCString(PG_GETARG_DATUM(ARG_OPTION)));
+	alter_check_numbered(&before, &queue.options);
 	qlog_alter_stage(&queue, name);
 	PG_RETURN_VOID();
 }
@@ -92,6 +103,7 @@ queue_rename(PG_FUNCTION_ARGS)
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	new_name = qlog_queue_name(PG_GETARG_DATUM(ARG_NEW_NAME));
 	qlog_alter_begin(name, true, ExclusiveLock, &queue);
+	qlog_refuse_with_pgmq_table(&queue, name, "rename", "Create another queue with pgmq.create(), and move the messages there.");
 	if (!qlog_queue_lock_free_name(new_name))
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),

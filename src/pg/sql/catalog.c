@@ -23,6 +23,7 @@
 #include "pg/shared/gate.h"
 #include "pg/files/open_files.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/pgmq_table.h"
 
 #include "core/format/logfile.h"
 
@@ -96,6 +97,31 @@ qlog_queues(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+/*
+ * Return the calls that stand in for queue_create if the queue has a table in pgmq. Creating that table, as
+ * a dump of the schema does, has made the queue already, with two limits of its own (pgmq._provide_queue).
+ */
+static List *
+catalog_pgmq_calls(const QcOptions *options)
+{
+	Datum		shown = qlog_options_show(options);
+	List	   *calls = qlog_definition_add(NIL, "queue_create", "{\"numbered\": true}", "true");
+
+	for (int i = 0; i < QC_OPTION_COUNT_; i++)
+	{
+		const char *name = qc_option_info((QcOption) i)->name;
+
+		if (!qc_option_public(i) || i == QC_OPT_NUMBERED)
+			continue;
+		if ((options->set & (1u << i)) != 0)
+			calls = qlog_definition_add(calls, "queue_set", name,
+										TextDatumGetCString(DirectFunctionCall2(jsonb_object_field_text, shown, CStringGetTextDatum(name))));
+		else if (i == QC_OPT_RETRY_LIMIT || i == QC_OPT_PARTITION_CONCURRENCY)
+			calls = qlog_definition_add(calls, "queue_reset", name, NULL);
+	}
+	return calls;
+}
+
 /* Emit the statements that recreate a queue, without its messages. */
 static void
 catalog_put_definition(FunctionCallInfo fcinfo, const QlogListed *listed)
@@ -105,6 +131,8 @@ catalog_put_definition(FunctionCallInfo fcinfo, const QlogListed *listed)
 	List	   *calls = qlog_definition(&listed->queue, qlog_definition_groups(&listed->queue));
 	ListCell   *cell;
 
+	if (qlog_has_pgmq_table(&listed->queue, listed->name))
+		calls = list_concat(catalog_pgmq_calls(&listed->queue.options), list_delete_first(calls));
 	foreach(cell, calls)
 	{
 		const QlogCall *call = lfirst(cell);

@@ -295,12 +295,17 @@ dead_find_destination(FunctionCallInfo fcinfo, Removal *removal)
 	removal->to = removal->queue;
 	removal->to_name = removal->name;
 	removal->only_group = qlog_arg_given(fcinfo, ARG_ONLY_GROUP) && PG_GETARG_BOOL(ARG_ONLY_GROUP);
-	if (!qlog_arg_given(fcinfo, ARG_TO_QUEUE))
-		return;
-	removal->to_name = qlog_queue_name(PG_GETARG_DATUM(ARG_TO_QUEUE));
-	qlog_queue_require(removal->to_name, &removal->to);
+	if (qlog_arg_given(fcinfo, ARG_TO_QUEUE))
+	{
+		removal->to_name = qlog_queue_name(PG_GETARG_DATUM(ARG_TO_QUEUE));
+		qlog_queue_require(removal->to_name, &removal->to);
+	}
 	if (removal->to.id == removal->queue.id)
+	{
+		/* A copy keeps its number, which the other groups have had already. */
+		removal->only_group |= removal->queue.options.value[QC_OPT_NUMBERED] != 0;
 		return;
+	}
 	if (removal->only_group)
 		qlog_arg_invalid("only_group", "It cannot be combined with another queue in to_queue.");
 	qlog_acl_check(&removal->queue, QLOG_POP, removal->name);

@@ -15,6 +15,7 @@
 #include "pg/catalog/options.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/pgmq_table.h"
 
 /* Arguments. */
 enum
@@ -101,6 +102,7 @@ queue_drop(PG_FUNCTION_ARGS)
 	qlog_lock_name(name, ExclusiveLock);
 	if (!queue_find_owned(name, if_exists, &queue))
 		PG_RETURN_BOOL(false);
+	qlog_refuse_with_pgmq_table(&queue, name, "drop", "Use pgmq.drop_queue(), or pgmq.purge_queue() to empty it.");
 	qlog_lock_queue(&queue);
 	qlog_drop_queue(&queue, name);
 	PG_RETURN_BOOL(true);

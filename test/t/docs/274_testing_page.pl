@@ -21,7 +21,7 @@ foreach my $schema (qw(qlog public))
 	$node->safe_psql('app_test', "create schema if not exists $schema; create extension qlog schema $schema");
 	page_sql_ok($node, 'app_test', $page);
 	$node->safe_psql('app_test', q{select queue_subscribe('mail', 'audit')});
-	command_ok([ 'sh', '-ec', "cd '$dir'\n$dump->{code}" ], "$schema: $dump->{place} runs");
+	command_ok([ 'sh', '-ec', "cd '$dir'; export PGOPTIONS=-csearch_path=public\n$dump->{code}" ], "$schema: $dump->{place} runs");
 	$node->safe_psql('built', "\\i $dir/structure.sql");
 	like(definitions_of($node, 'built'), qr/^mail\|.*"retry_limit": 9.*audit/, "$schema: the built database has the queue");
 	$node->sql("drop database $_") foreach qw(app_test built worker_1);

@@ -33,6 +33,26 @@ is($node->sql(q{select pgmq.delete('g', msg_id) from pgmq.read('g', 30, 1); sele
 	'the calls work beside a second group');
 is($node->sql(q{select count(*) from pgmq.q_g; select count(*) from queue_pop('g', 9, 'audit', auto_ack => true)}), "0\n6", 'which loses nothing');
 
+# ---- A redrive shows no group a number twice
+
+$node->sql(q{select pgmq.create('two'); select queue_subscribe('two', 'g'); select pgmq.send_batch('two', '{1, 2}')});
+$node->sql(q{select queue_reject(lease_id, array[message_id]) from queue_pop('two', 2, 'g')});
+dead('two', 2);
+is($node->sql(q{select queue_redrive('two', 'g', 1); select queue_redrive('two', 'g', to_queue => 'two')}), "1\n1", 'another group redrives');
+is(ids('pgmq.q_two'), '1/0 2/0', 'the default group has each id once');
+is($node->sql(q{select pgmq.archive('two', 1)}) . ids("pgmq.read('two', 3600, 9)"), 't2/1', 'and does not read what it has archived');
+is($node->sql(q{select pgmq.archive('two', 1); select pgmq.archive('two', 2); select count(*) from pgmq.q_two}), "f\nt\n0", 'nor archive it twice');
+is($node->sql(q{select payload from queue_pop('two', 9, 'g', auto_ack => true)}), "1\n2", 'the group that failed gets the messages again');
+
+# ---- What would cut the table off from its queue
+
+$node->sql(q{select pgmq.create('Kept'); select pgmq.send('Kept', '1')});
+is($node->sqlstate("select $_"), '2BP01', "$_ is refused") for "queue_drop('kept')", "queue_rename('kept', 'other')";
+is($node->sqlstate("select $_"), '22023', "$_ is refused") for "queue_reset('kept', 'numbered')", "queue_set('kept', 'numbered', 'off')";
+is($node->sql(q{select queue_length from pgmq.metrics_all() where queue_name = 'Kept'}), 1, 'the queue keeps its message');
+is($node->sql(q{drop foreign table pgmq.q_kept; select queue_rename('kept', 'other'); select queue_drop('other')}), "\nt",
+	'without its table it can be renamed and dropped');
+
 # ---- The order of a group within a transaction
 
 $node->sql(q{select pgmq.create('f'); select pgmq.send_batch('f', '{1, 2, 3}')});

@@ -156,7 +156,8 @@ $node->sql(q{select pgmq.send('o', '3'); select qlog.queue_set('o', 'retention',
 	select pg_reload_conf()});
 ok($node->poll_sql('select count(*) = 0 from pgmq.q_o'), 'retention removes a message');
 
-gives(q{select qlog.queue_drop('o'); select count(*) from pgmq._dump_messages() where queue_name in ('o', 'all'); select pgmq.create('o');
+gives(q{alter schema pgmq rename to aside; select qlog.queue_drop('o'); alter schema aside rename to pgmq;
+	select count(*) from pgmq._dump_messages() where queue_name in ('o', 'all'); select pgmq.create('o');
 	select pgmq.send('o', '1')}, 't 10 1', 'a table whose queue was dropped fails no dump, and gets a new one');
 gives(q{select count(*) from pgmq.q_all; drop extension pgmq cascade; create extension pgmq; select pgmq.create('all'); select count(*) from pgmq.q_all},
 	'9 9', 'messages outlive the extension');

@@ -5,6 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPage;
 use QlogPgmqData;
 use Test::More;
 
@@ -48,9 +49,27 @@ like(restored('untriggered', [], [qw(--section=pre-data)]) . (run_command([ qw(p
 like((run_command([ qw(pg_restore -a -t _dumped_messages -d), $node->connstr('whole'), $dump ]))[1], qr/has given out the id 1 already/,
 	'a second restore does not double them');
 
+# The manual's recipe for a dump of the schema, with options that differ from those of a new table's queue.
+$node->sql('create database app_test template shop; create database built; create database pushed');
+$node->safe_psql('app_test', q{select qlog.queue_set('orders', 'delay', '90 s'), qlog.queue_reset('empty', 'retry_limit'),
+	qlog.queue_reset('fast', 'partition_concurrency'), qlog.queue_create('plain', '{"numbered": true}')});
+my ($recipe) = page_blocks('doc/howto/frameworks.md', 'sh');
+my $queues = 'select queue, owner, options from qlog.qlog_queues order by 1';
+{
+	local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
+	system_or_bail('sh', '-ec', "mkdir '$dump.d'; cd '$dump.d'\n$recipe->{code}");
+}
+is_deeply([ ($node->psql('built', "\\i $dump.d/structure.sql"))[ 0, 2 ] ], [ 0, '' ], 'the definitions follow the tables without a complaint');
+is($node->safe_psql('built', "$queues; $definitions"), $node->safe_psql('app_test', "$queues; $definitions"), 'and bring options, owners and groups');
+
+$node->safe_psql('built', q{select qlog.queue_push('empty', '\x00ff'::bytea, 'part', 'once', ttl => '1 h')});
+system_or_bail('pg_dump', '-f', "$dump.sql", $node->connstr('built'));
+$node->safe_psql('pushed', "\\i $dump.sql");
+is($node->safe_psql('pushed', 'select msg_id, message from pgmq.q_empty'), '1|"\\\\x00ff"', 'a dump has a pushed message as the table shows it');
+
 $node->sql('create database clone template shop');
 is($node->safe_psql('clone', q{select pgmq.send('Orders', '1'); select pgmq.archive('Orders', 8)}), "8\nt", "a clone's ids start above its archive");
-$node->sql("drop database $_") foreach qw(whole parallel bare untriggered clone);
+$node->sql("drop database $_") foreach qw(whole parallel bare untriggered app_test built pushed clone);
 $node->stop;
 
 my $new = QlogNode->new('new');

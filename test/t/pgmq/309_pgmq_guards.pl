@@ -63,7 +63,8 @@ is($node->sql(q{select pgmq.send('a', '2')}), 2, 'so it cannot move the counter'
 
 $node->sql(q{set role bob; select queue_create('early', '{"numbered": true}'), queue_grant('early', 'alice', 'all')});
 is($node->sqlstate("set role $_; select pgmq.create('early')"), '42710', "$_ gets no table for another role's queue") for qw(alice none);
-is($node->sql(q{select queue_drop('a'); select pgmq.create('a'); set role alice; select pgmq.send('a', '1')}), "t\n\n1",
+is($node->sql(q{alter schema pgmq rename to aside; select queue_drop('a'); alter schema aside rename to pgmq;
+	select pgmq.create('a'); set role alice; select pgmq.send('a', '1')}), "t\n\n1",
 	"a queue that is made again belongs to its table's owner");
 
 # ---- Columns and triggers
