@@ -60,7 +60,7 @@ find_packages() {
   packages=(${pg_version:+postgresql-$pg_version postgresql-server-dev-$pg_version}
     liblmdb-dev libzstd-dev libxxhash-dev libkrb5-dev gcc libc6-dev make perl procps util-linux "${more[@]/VERSION/$pg_version}")
   [ "$kind" != build ] || return 0
-  packages+=(binutils libipc-run-perl)
+  packages+=(binutils libipc-run-perl xz-utils)
 
   # From PostgreSQL 16 on it comes with PostgreSQL, in a version that formats otherwise; where there is none, lint skips it.
   ! { dpkg-query -W pg-bsd-indent || apt-cache show pg-bsd-indent; } >/dev/null 2>&1 || packages+=(pg-bsd-indent)
