@@ -434,6 +434,19 @@ COMMENT ON FUNCTION queue_push_batch_bytea_1_1 IS
 'Internal: queue_push_batch_bytea with the argument on_duplicate.
 Call queue_push_batch_bytea instead.';
 
+---- Queues of pgmq
+
+COMMENT ON FUNCTION queue_drop(text, boolean) IS
+'Drops a queue with all its messages at COMMIT, and deletes its files soon after.
+Returns true, or false if the queue is missing and if_exists is true.
+Errors: 42704, 42501 (not the owner), 2BP01 (pgmq has a table for it), 22004, 25006.';
+
+COMMENT ON FUNCTION queue_rename(text, text) IS
+'Renames a queue at COMMIT.
+Its messages, leases, consumer groups and privileges stay.
+Errors: 42704, 42710 (the new name exists), 42501 (not the owner), 42602, 42622, 42939,
+  2BP01 (pgmq has a table for it), 22004, 25006.';
+
 ---- Deleting and rescheduling messages
 
 CREATE FUNCTION queue_delete(queue text, message_ids uuid[]) RETURNS SETOF uuid
