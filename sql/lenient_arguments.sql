@@ -54,6 +54,7 @@ SELECT partition, payload, dedup_id FROM queue_peek('lenient json', '{"customer"
 SELECT payload FROM queue_peek_message('lenient json', :'ids'::json->1);
 SELECT count(*) FROM queue_delete('lenient json', :'ids'::json);
 SELECT outcome($$SELECT queue_push('lenient json', '1', '{"h": 1}'::json)$$), outcome($$SELECT queue_delete('lenient json', '[[]]'::jsonb)$$);
+SELECT k, outcome(format($$SELECT queue_peek('lenient json', %L::json)$$, k)) FROM unnest(ARRAY['"\u0000"', '"\ud83d"', '"\ud83d\ude00"', '"\\u0000"']) k;
 
 -- An overload is no way around a REVOKE.
 CREATE ROLE regress_qlog_lenient;

@@ -59,6 +59,12 @@ BEGIN
                     RAISE invalid_parameter_value USING MESSAGE = 'a JSON ' || %1$s_typeof(value) || ' cannot be a partition or an id',
                         HINT = 'Pass a string or a number. Pass headers by name.';
                 END IF;
+
+                -- PostgreSQL's own error for these escapes would put the value into the server log.
+                IF regexp_replace(value::text, $fine$\\\\|\\ud[89ab]..\\ud[c-f]..$fine$, '', 'gi') ~* $bad$\\u(0000|d[89a-f])$bad$ THEN
+                    RAISE invalid_parameter_value USING MESSAGE = 'a partition or an id has an escape that is no character',
+                        HINT = 'Leave out the character 0, and write surrogates in pairs.';
+                END IF;
                 RETURN value #>> '{}';
             END $body$;
             CREATE FUNCTION qlog_keys_from_%1$s(value pg_catalog.%1$s) RETURNS qlog_key[] STABLE STRICT PARALLEL SAFE
