@@ -68,6 +68,10 @@ AS 'MODULE_PATHNAME', 'pgmq_purge' LANGUAGE C;
 CREATE FUNCTION pgmq._take(queue_name text, msg_ids bigint[]) RETURNS SETOF pgmq.message_record
 AS 'MODULE_PATHNAME', 'pgmq_take' LANGUAGE C;
 
+-- How many of these messages are there, once the commits that are under way have taken effect.
+CREATE FUNCTION pgmq._count_left(queue_name text, msg_ids bigint[]) RETURNS bigint
+AS 'MODULE_PATHNAME', 'pgmq_count_left' LANGUAGE C;
+
 -- The last id that was given out. It can only be raised.
 CREATE FUNCTION pgmq._last_id(queue_name text) RETURNS bigint
 AS 'MODULE_PATHNAME', 'pgmq_last_number' LANGUAGE C;
@@ -98,16 +102,21 @@ DECLARE
         'WITH added AS (INSERT INTO %s (msg_id, read_ct, enqueued_at, last_read_at, vt, message, headers)
                         SELECT * FROM pgmq._take($1, $2) RETURNING msg_id) SELECT ARRAY(TABLE added)', pgmq._table(queue_name, 'a'));
     archived bigint[];
+    left_before bigint;
+    left_now bigint;
 BEGIN
     -- Taking a message locks nothing, so two who archive it meet only at the archive's key. The loser starts over and finds it gone.
-    FOR attempt IN 1..5 LOOP
+    -- If nothing has gone between two tries, it is no race: the archive had that key before.
+    LOOP
         BEGIN
             EXECUTE statement INTO archived USING queue_name, msg_ids;
             EXIT;
         EXCEPTION WHEN unique_violation THEN
-            IF attempt OPERATOR(pg_catalog.=) 5 THEN
+            left_now := pgmq._count_left(queue_name, msg_ids);
+            IF left_now OPERATOR(pg_catalog.=) left_before THEN
                 RAISE;
             END IF;
+            left_before := left_now;
         END;
     END LOOP;
     RETURN QUERY SELECT pg_catalog.unnest(archived);

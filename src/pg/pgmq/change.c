@@ -24,6 +24,7 @@ enum
 
 PG_FUNCTION_INFO_V1(pgmq_delete);
 PG_FUNCTION_INFO_V1(pgmq_take);
+PG_FUNCTION_INFO_V1(pgmq_count_left);
 PG_FUNCTION_INFO_V1(pgmq_set_vt);
 PG_FUNCTION_INFO_V1(pgmq_purge);
 
@@ -189,6 +190,31 @@ pgmq_take(PG_FUNCTION_ARGS)
 	qlog_enter("pgmq.archive()");
 	qlog_pgmq_open(fcinfo, ACL_SELECT | ACL_DELETE, &queue);
 	return change_returning(fcinfo, &queue, QLOG_DELETE);
+}
+
+/*
+ * Count the messages that pgmq_take would find. A transaction's rows are visible a moment before its
+ * entry is settled and its messages are gone, so wait for the entries that are logged by now.
+ */
+Datum
+pgmq_count_left(PG_FUNCTION_ARGS)
+{
+	PgmqQueue	queue;
+	PgmqIds		ids;
+	QlogBacklog *scan;
+	int64		n = 0;
+
+	qlog_enter("pgmq.archive()");
+	qlog_pgmq_open(fcinfo, ACL_SELECT, &queue);
+	ids = qlog_pgmq_ids(fcinfo->args[ARG_IDS], true);
+
+	/* This raises if our own transaction has logged entries, which would wait for itself. */
+	(void) qlog_stage_enter();
+	qlog_delayed_await_moves(true);
+	scan = qlog_pgmq_scan(&queue, qlog_backlog_horizon(), PGMQ_STATES, &ids);
+	while (scan != NULL && qlog_backlog_next(scan) != NULL)
+		n++;
+	PG_RETURN_INT64(n);
 }
 
 Datum

@@ -144,6 +144,8 @@ foreach (
 }
 is(on_nodes($counters), $before, 'the refused calls have changed nothing');
 
+# A pop is not synced, so without the checkpoint the crash might forget its lease.
+$nodes[0]->sql('select qlog_checkpoint()');
 $nodes[0]->kill9_everything;
 gives("select queue_renew($leases[1], '1 h') is not null, queue_push('e', '1') is not null", 't|t', 'one node serves while the other is down');
 is($router->sqlstate("select queue_push('c', '1')"), 'XX000', 'a call to the dead node fails');
