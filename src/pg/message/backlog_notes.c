@@ -282,8 +282,15 @@ typedef struct NotesSearch
 {
 	QlogNotes  *notes;
 	bool		met_aside;		/* a copy in a side queue, which need not wait there any more */
-	bool		met_unsettled;
+	bool		met_unsettled;	/* a copy that is not settled, and newer than any such one before: */
+	QcLocation	unsettled;
 } NotesSearch;
+
+static bool
+notes_lies_behind(const QcLocation *a, const QcLocation *b)
+{
+	return a->file != b->file ? a->file > b->file : a->position > b->position;
+}
 
 /* A QlogSearchVisit that notes a copy, unless it has notes already. */
 static bool
@@ -311,7 +318,11 @@ notes_visit_copy(void *context, const QlogLocation *loc, const QcMessage *messag
 	}
 	side = partition->side;
 	search->met_aside |= side != QC_SIDE_NONE;
-	search->met_unsettled |= loc->position >= partition->stable;
+	if (loc->position >= partition->stable && notes_lies_behind(&loc->location, &search->unsettled))
+	{
+		search->met_unsettled = true;
+		search->unsettled = loc->location;
+	}
 	item = side == QC_SIDE_DELAY ? qc_side_find(qlog_state, partition, loc->position) : NULL;
 	for (uint32 g = 0; item != NULL && item->state == QC_SIDE_ITEM_LIVE && g < notes->ngroups; g++)
 	{
@@ -351,11 +362,17 @@ qlog_notes_number(QlogNotes *notes, uint64 number)
 		qlog_notes_partition(notes, &(QlogStretch) {place.partition, place.position, place.position + 1});
 	if (notes->n > 0)
 		return;
-	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
-	if (notes->n > 0 || !search.met_unsettled)
-		return;
+	for (;;)
+	{
+		search.met_unsettled = false;
+		(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
+		if (notes->n > 0 || !search.met_unsettled)
+			return;
 
-	/* Its sender may know the number, while its entry or an earlier one is still to be settled. */
-	qlog_delayed_await_moves(!RecoveryInProgress());
-	(void) qlog_search_number(notes->queue->log, number, notes_visit_copy, &search);
+		/*
+		 * Its sender may know the number, while its entry or an earlier one is still to be
+		 * settled. After the wait the message may be on the move again.
+		 */
+		qlog_delayed_await_moves(!RecoveryInProgress());
+	}
 }

@@ -8,6 +8,7 @@
 #include "nodes/pg_list.h"
 
 #include "pg/base/report.h"
+#include "pg/base/stop.h"
 #include "pg/log/flush.h"
 #include "pg/files/id_indexes.h"
 #include "pg/files/invalidation.h"
@@ -27,7 +28,7 @@ typedef struct Search
 	uint8		hash[QC_HASH_SIZE];
 	uint8	   *hashes;			/* of one record */
 	Size		hashes_cap;
-	bool		met;			/* a copy of the message has been seen */
+	uint32		met;			/* copies of the message that this pass has seen */
 	QlogSearchVisit visit;
 	void	   *context;
 } Search;
@@ -43,7 +44,7 @@ search_message(Search *search, uint64 partition, uint64 position, const QcLocati
 	if (!qlog_fetch_if_there(&loc, &message, &created_at) ||
 		(search->number != 0 ? qc_id_number(message.id) != search->number : memcmp(message.id, search->id, QC_ID_SIZE) != 0))
 		return false;
-	search->met = true;
+	search->met++;
 	return search->visit(search->context, &loc, &message);
 }
 
@@ -103,7 +104,7 @@ search_walk(Search *search, uint64 file, bool by_hash)
 static bool
 search_damaged_file(Search *search, uint64 file)
 {
-	return search_walk(search, file, true) || (!search->met && search_walk(search, file, false));
+	return search_walk(search, file, true) || (search->met == 0 && search_walk(search, file, false));
 }
 
 /* Describe the record at an offset that an index names. Returns false unless it is an intact one. */
@@ -228,15 +229,15 @@ search_note_end(Search *search)
 
 /*
  * A copy that was refused may just have moved on, out of a side queue or into one. Its successor
- * lies behind the end that was noted, so the search is repeated once with the new end. Files that
- * are rewritten during a search may be missed, and then it begins again too.
+ * lies behind the end that was noted, so the search is repeated with the new end until it meets no
+ * further copy. Files that are rewritten during a search may be missed, and then it begins again too.
  */
 static bool
 search_log(uint64 log, const uint8 *id, uint64 number, QlogSearchVisit visit, void *context)
 {
 	Search		search = {.log = log, .id = id, .number = number, .visit = visit, .context = context};
 	QcMessage	message = {0};
-	bool		followed = false;
+	uint32		known = 0;
 
 	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
 	memcpy(message.id, id, QC_ID_SIZE);
@@ -247,15 +248,19 @@ search_log(uint64 log, const uint8 *id, uint64 number, QlogSearchVisit visit, vo
 	{
 		uint64		count = qlog_inval_count();
 
-		search.met = false;
+		search.met = 0;
+		QLOG_STOP("search-before-files");
 		if (search_files(&search))
 			return true;
 		if (count != qlog_inval_count())
+		{
 			(void) search_note_end(&search);
-		else if (followed || !search.met || !search_note_end(&search))
+			known = 0;
+		}
+		else if (search.met <= known || !search_note_end(&search))
 			return false;
 		else
-			followed = true;
+			known = search.met;
 	}
 }
 

@@ -9,6 +9,7 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
+#include "pg/base/stop.h"
 #include "pg/message/places.h"
 #include "pg/shared/gate.h"
 
@@ -37,12 +38,13 @@ typedef struct Change
 	PgmqIds		ids;
 	bool	   *found;			/* for each of them */
 	PgmqRecord *records;		/* likewise, or NULL if no rows are wanted */
+	List	   *left;			/* the QlogLocation of each message that was gone from there */
 } Change;
 
 static Change
 change_for(const PgmqQueue *queue, PgmqIds ids, int64 due)
 {
-	return (Change) {queue, qlog_pgmq_group(queue), due, ids, palloc0(ids.n * sizeof(bool)), NULL};
+	return (Change) {queue, qlog_pgmq_group(queue), due, ids, palloc0(ids.n * sizeof(bool)), NULL, NIL};
 }
 
 /* Stage the request for a row of a scan. Returns false if its message has gone or moved since. */
@@ -51,9 +53,27 @@ change_row(const Change *change, const QlogBacklogRow *row)
 {
 	uint8		id[QC_ID_SIZE];
 
+	QLOG_STOP("pgmq-before-request");
 	memcpy(id, row->message.id, QC_ID_SIZE);
 	return qlog_finish_stage(&change->queue->queue, change->queue->name, &row->loc, id, row->message.dedup_len > 0,
 							 row->position == QLOG_NO_POSITION ? QLOG_ALL_GROUPS : change->group, change->due);
+}
+
+/* Note that a message has left its place. Returns false if that is no news. */
+static bool
+change_note_left(Change *change, const QlogLocation *loc)
+{
+	ListCell   *cell;
+
+	foreach(cell, change->left)
+	{
+		const QlogLocation *known = lfirst(cell);
+
+		if (known->partition == loc->partition && known->position == loc->position)
+			return false;
+	}
+	change->left = lappend(change->left, memcpy(palloc(sizeof(QlogLocation)), loc, sizeof(QlogLocation)));
+	return true;
 }
 
 /* Search for the messages that have not been found, and stage their requests. Returns false if one has just moved. */
@@ -82,7 +102,8 @@ change_search(Change *change)
 			qlog_pgmq_record(&row->message, standing, true, &change->records[i]);
 		change->found[i] = change_row(change, row);
 		missing.n -= change->found[i];
-		complete &= change->found[i];
+		if (!change->found[i] && change_note_left(change, &row->loc))
+			complete = false;
 	}
 	return complete;
 }
@@ -103,8 +124,8 @@ change_all(Change *change)
 		loc.position = place.position;
 		change->found[i] = qlog_finish_stage(&change->queue->queue, change->queue->name, &loc, place.id, false, change->group, change->due);
 	}
-	if (!change_search(change))
-		(void) change_search(change);
+	while (!change_search(change))
+		continue;
 }
 
 bool

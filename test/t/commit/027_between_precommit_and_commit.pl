@@ -30,6 +30,7 @@ sub set_standby
 	$node->sql($name eq '' ? 'alter system reset synchronous_standby_names' : "alter system set synchronous_standby_names = '$name'");
 	$node->sql('select pg_reload_conf()');
 	$node->poll_sql('show synchronous_standby_names', $name);
+	$node->sql('checkpoint') if $name ne '';    # the checkpointer publishes the setting
 	return;
 }
 

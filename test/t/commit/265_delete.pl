@@ -201,11 +201,21 @@ $standby->stop;
 $node = QlogNode->started('small', conf => ["qlog.state_memory = '4MB'"]);
 $node->sql("select queue_create('full')");
 $node->sql("select count(*) from queue_push_batch('full', array_fill('1'::text, '{8000}'))");
-1 until $node->sqlstate("select count(queue_push('full', '1', delay => '1 h')) from generate_series(1, 2000)");
-is($node->sqlstate("select count(queue_push('full', '1', delay => '1 h')) from generate_series(1, 2000)"), '53200', 'delayed messages fill the memory');
+
+# Pushes batches of delayed messages until one is refused although a checkpoint has freed what it can. Returns the SQLSTATE.
+sub fill_memory
+{
+	my ($batch) = @_;
+	my $sql = "select qlog_checkpoint(); select count(queue_push('full', '1', delay => '1 h')) from generate_series(1, $batch)";
+	my $refusal;
+
+	$refusal = $node->sqlstate($sql) && $node->sqlstate($sql) until $refusal;
+	return $refusal;
+}
+is(fill_memory(2000), '53200', 'delayed messages fill the memory');
 is($node->sqlstate("update qlog_messages set visible_at = now() + '1 h' where state = 'ready' and position < 4000"), '53200', 'rescheduling adds no more');
 is($node->sql("select ready from qlog_stat_queues where queue = 'full'"), 8000, 'and leaves the messages ready');
-1 until $node->sqlstate("select count(queue_push('full', '1', delay => '1 h')) from generate_series(1, 200)");
+fill_memory(200);
 is($node->sqlstate("delete from qlog_messages where state = 'ready' and position % 2 = 1"), '53200', 'nor does a delete that leaves many gaps');
 is($node->sql("select count(*) from queue_delete('full', array(select message_id from qlog_delayed_messages limit 100))"), 100, 'a delete still works');
 $node->stop;

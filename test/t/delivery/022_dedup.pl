@@ -76,6 +76,8 @@ my ($out, $err) = ('', '');
 $node->sql("select queue_create('beside')");
 $node->sql("alter system set synchronous_standby_names = 'nobody'");
 $node->sql('select pg_reload_conf()');
+$node->poll_sql('show synchronous_standby_names', 'nobody');
+$node->sql('checkpoint');    # the checkpointer publishes the setting
 my $twin = IPC::Run::start(
 	[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', "begin; insert into t values (2); select queue_push('q', '6', dedup_id => 'twin'); commit" ],
 	'<', \undef, '>', \$out, '2>', \$err);

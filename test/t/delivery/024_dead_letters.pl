@@ -78,6 +78,18 @@ sub stop_frozen_at
 	};
 }
 
+# Runs SQL in a transaction whose backend then kills itself, and returns the output once the server has started again.
+sub fatal
+{
+	my ($sql) = @_;
+	my $mark = -s $node->logfile;
+	my (undef, $out) = $node->psql('postgres', "begin; $sql; copy (select 1) to program 'kill -9 \$PPID'");
+
+	$node->wait_until(sub { $node->log_contains('reinitializing', $mark) }, 'the restart');
+	await_server();
+	return $out;
+}
+
 # A crash of the server is not charged to a message the first 16 times; later ones are.
 my $spared = 16;
 
@@ -88,11 +100,8 @@ $node->sql("select queue_create('poison', '{\"retry_limit\": 2}'); select queue_
 foreach my $delivery (1 .. $spared + 3)
 {
 	my $attempt = charged($delivery);
-	my ($rc, $out) = $node->psql('postgres',
-		q{begin; select attempt from queue_pop('poison'); copy (select 1) to program 'kill -9 $PPID'});
 
-	is($out, $attempt, "delivery $delivery is attempt $attempt and kills its backend");
-	await_server();
+	is(fatal(q{select attempt from queue_pop('poison')}), $attempt, "delivery $delivery is attempt $attempt and kills its backend");
 }
 await_dead('poison', 1);
 is($node->sql("select attempts, reason from qlog_dead_letters where queue = 'poison'"),
@@ -107,11 +116,9 @@ foreach my $delivery (1 .. $spared + 4)
 {
 	my $attempt = charged($delivery);
 	my $between = $betweens[$delivery % @betweens];
-	my ($rc, $out) = $node->psql('postgres',
-		q{begin; select payload::text || ' ' || attempt, 'acked ' || queue_ack(lease_id) from queue_pop('poison 2', consumer_group => 'g'); copy (select 1) to program 'kill -9 $PPID'});
+	my $out = fatal(q{select payload::text || ' ' || attempt, 'acked ' || queue_ack(lease_id) from queue_pop('poison 2', consumer_group => 'g')});
 
 	is($out, "1 $attempt|acked 1", "delivery $delivery is attempt $attempt and kills its backend, and $between->[0] follows");
-	await_server();
 	$between->[1]->();
 }
 await_dead('poison 2', 1);

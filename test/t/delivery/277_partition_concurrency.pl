@@ -62,7 +62,7 @@ is($node->sql("$count('wide', 1000, per_partition => 1)"), '400|400|1|1', 'per_p
 my $waiter = QlogWire->to($node);
 $waiter->query(q{set qlog.max_pop_wait = '1 h'});
 $waiter->send_query(q{select payload from queue_pop('wide', wait => '1 h')});
-$node->poll_wait_event('Extension');
+$node->poll_sql("select wait_event = 'Extension' from pg_stat_activity where pid = " . $waiter->pid);
 set('wide', 2);
 is($waiter->result->{rows}[0][0], 2, 'a higher limit wakes a waiting consumer');
 is($node->sql("select queue_set('wide', 'partition_concurrency', '3') \\gset\n$count('wide', 10000)"), '799|400|2|3',

@@ -62,6 +62,7 @@ unlink $go_on;
 is(counts(), '2000|0|8000', 'a copy of a lease that shrinks begins again');
 
 fresh(1);
+$node->sql('select qlog_checkpoint()');    # the pop is not synced
 $session = $node->stop_at('between-parts', $ack);
 $node->kill9_everything;
 $session->finish;

@@ -45,7 +45,8 @@ sub flood
 
 $node->sql("select push('q', $_ * 500 + 1, $_ * 500 + 500)") foreach 0 .. 5;
 $node->sql("select push('q', 3001, 20000)");
-is(objects($node, 'dedup') + objects($node, 'dedup_on_disk'), 20000, 'one transaction has more ids than the ring and the claims hold');
+ok($node->poll_sql("select sum(objects) from qlog_stat_memory where kind in ('dedup', 'dedup_on_disk')", 20000),
+	'one transaction has more ids than the ring and the claims hold');
 is(objects($node, 'dedup_claim'), 0, 'no claim is left');
 $node->sql("select push('later', 1, 100, '1 day'); select push('later', 101, 200, '300 ms'); select push('purged', 1, 100); select push('dead', 1, 1)");
 
@@ -112,7 +113,7 @@ my $restored = QlogLine::standby('restored', $node);
 foreach my $copy ($standby, $restored)
 {
 	QlogLine::replayed($copy, $node);
-	cmp_ok(objects($copy, 'dedup_on_disk'), '>', 30000, $copy->name . ' has files of its own');
+	ok($copy->wait_until(sub { objects($copy, 'dedup_on_disk') > 30000 }), $copy->name . ' has files of its own');
 	$copy->promote;
 	is(known($copy), $all, $copy->name . ' knows all after its promotion');
 	$copy->stop;
@@ -122,6 +123,6 @@ foreach my $copy ($standby, $restored)
 $node->sql("select queue_drop('q'); select queue_set(q, 'dedup_window', '1 ms') from unnest(array['flood', 'later', 'purged', 'dead']) q");
 is($node->sql("begin; select known('purged'); rollback"), 0, 'a shorter window counts at once');
 $node->wait_until(sub { !largest_run() }, 'the files to go');
-is(objects($node, 'dedup_on_disk') + objects($node, 'dedup_filter'), 0, 'nothing is left');
+ok($node->poll_sql("select sum(objects) from qlog_stat_memory where kind in ('dedup_on_disk', 'dedup_filter')", 0), 'nothing is left');
 $node->stop;
 done_testing();

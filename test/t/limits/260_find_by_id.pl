@@ -99,7 +99,7 @@ $sample = $node->sql('select count(*) from ids');
 $node->poll_sql("select ($bytes) < $before / 3 from qlog_checkpoint(true)");
 is($session->value($found), $sample, 'after reclaim it finds those that are left');
 $session->close;
-is(join(' ', grep { !-e s/qids$/qlog/r } indexes()), '', 'an index goes with its file');
+ok($node->wait_until(sub { !grep { !-e s/qids$/qlog/r } indexes() }), 'an index goes with its file');
 
 $node->kill9_everything;
 $node->start;

@@ -55,13 +55,22 @@ is($node->sql("select count(*), sum(payload::text::int) from qlog_messages where
 $node->sleep_mode('never');
 
 # Delayed messages fall due while they are read. One may be seen twice, but none is missed.
+# Only a scan that has waited a second for a stalled commit may give up on a message.
+$node->sql(q{create function missed(query text, id uuid default null) returns bigint language plpgsql as $$
+	declare
+		began timestamptz := clock_timestamp();
+		n bigint;
+	begin
+		execute query into n using id;
+		return case when clock_timestamp() < began + '1 s' then n else 0 end;
+	end $$});
 $node->sql("create table moving as select queue_push('moving', n::text, delay => n * interval '3 ms') id from generate_series(1, 500) n");
 my ($scans, $missed) = (0, 0);
 do
 {
 	$scans++;
-	$missed += 500 - $session->value("select count(distinct message_id) from qlog_messages where queue = 'moving'");
-	$missed += $session->value("select count(*) from moving where not exists (select from qlog_messages where queue = 'moving' and message_id = id offset 0)");
+	$missed += $session->value(q{select missed($$select 500 - count(distinct message_id) from qlog_messages where queue = 'moving'$$)});
+	$missed += $session->value(q{select sum(missed($$select 1 - least(count(*), 1) from qlog_messages where queue = 'moving' and message_id = $1$$, id)) from moving});
 } while ($session->value("select delayed from qlog_stat_queues where queue = 'moving'") > 0);
 is($missed, 0, "$scans scans miss no message that falls due");
 

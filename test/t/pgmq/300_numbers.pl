@@ -48,7 +48,8 @@ is(join(' ', map { sent($node, $_) } @queues), join(' ', (5) x @queues), 'a chec
 $node->sql(q{select pgmq.create('large');
 	select count(*) from generate_series(0, 9) b, pgmq.send_batch('large',
 		array(select jsonb_build_array(n, md5(n::text), md5(n || 'a'), md5(n || 'b')) from generate_series(b * 3000 + 1, b * 3000 + 3000) n));
-	select count(*) from pgmq.read('large', 3600, 5)});
+	select count(*) from pgmq.read('large', 3600, 5);
+	select queue_push('o', '"syncs the read"')});
 crash();
 is($node->sql(q{select count(*) from generate_series(1, 30000, 127) n where (select message->0 from pgmq.q_large where msg_id = n) = to_jsonb(n)}),
 	237, 'each number leads to its message');

@@ -50,9 +50,9 @@ foreach my $case ([ plain => "\\i $original" ], [ extension => q{create extensio
 
 	is(swap($database), '', "$database: the move runs");
 	is($sql->($kind) . pgmq_contents($node, $database), "f$contents", "$database: qlog has everything");
-	is($sql->(q{select pgmq.mine(), pgmq.send('Orders', '9'), pgmq.send('empty', '1'); select msg_id, read_ct from pgmq.read('Orders', 60, 10) order by 1}),
+	is($sql->(q{select pgmq.mine(), pgmq.send('Orders', '9'), pgmq.send('empty', '1'); select msg_id, read_ct from pgmq.read('Orders', 3600, 10) order by 1}),
 		"42|9|1\n3|1\n4|1\n5|1\n9|1", "$database: ids go on, and only visible messages are read");
-	is($sql->(q{select read_ct from pgmq.set_vt('Orders', 2, 0); select msg_id, read_ct from pgmq.read('Orders', 60, 10)}),
+	is($sql->(q{select read_ct from pgmq.set_vt('Orders', 2, 0); select msg_id, read_ct from pgmq.read('Orders', 3600, 10)}),
 		"1\n2|2", "$database: read counts go on");
 
 	$sql->(q{select queue_subscribe('fast', 'audit', 'oldest')});

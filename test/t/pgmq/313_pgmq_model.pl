@@ -28,6 +28,8 @@ my $record = "concat_ws('|', msg_id, read_ct, greatest(0, round(extract(epoch fr
 
 my ($node, @databases) = pgmq_sides('create table ledger (n int unique deferrable initially deferred)');
 
+$node->safe_psql('ours', q{select queue_create('sync')});
+
 # @sides are the databases that play; the first one leads. $who is the connection of this step, and $failing says that its statement fails.
 my (@sides, %wire, $model, %last_id, %touched, $alone, $who, $failing, $serial, @history, %counts);
 
@@ -429,6 +431,9 @@ sub control
 sub kill_server
 {
 	push @history, 'the server is killed';
+
+	# A read is not synced. This push takes the last ones to the disk.
+	$node->safe_psql('ours', q{select queue_push('sync', '1')});
 	$node->kill9_everything;
 	$node->start;
 	%wire = ();

@@ -16,7 +16,8 @@ my ($node) = pgmq_sides(q{
 	select pgmq.create('q');
 	create table sent (id bigint primary key, body jsonb);
 	create table removed (id bigint, body jsonb);
-	create table missed (id bigint);
+	create table missed (id bigint, at timestamptz default clock_timestamp());
+	create table hit (id bigint, at timestamptz default now());
 
 	create function soon() returns timestamptz return clock_timestamp() + (random() < 0.5)::int * random() * interval '20 ms';
 
@@ -37,7 +38,8 @@ my ($node) = pgmq_sides(q{
 		when 8 then
 			insert into removed select msg_id, message from pgmq.pop('q');
 		when 9, 10 then
-			insert into missed select chosen where not exists (select from pgmq.set_vt('q', chosen, soon()));
+			insert into hit select msg_id from pgmq.set_vt('q', chosen, soon());
+			insert into missed select chosen where not found;
 		when 11 then
 			if pgmq.delete('q', chosen) then
 				insert into removed select * from sent where id = chosen;
@@ -87,7 +89,8 @@ foreach my $round (1 .. 3)
 	$node->safe_psql('ours', q{select count(*) from sent, pgmq.set_vt('q', id, 36000)});
 	is(ids('select id from (table sent except all table found) lost'), '', "round $round: nothing is lost");
 	is(ids('select id from (table found except all table sent) extra'), '', "round $round: nothing is removed twice, or comes back");
-	is(ids('select msg_id from pgmq.q_q intersect table missed'), '', "round $round: no call has missed a message that is there");
+	is(ids('select msg_id from pgmq.q_q intersect select id from missed'), '', "round $round: no call has missed a message that is there");
+	is(ids('select id from missed join hit using (id) where hit.at > missed.at'), '', "round $round: nor one that a later call has found");
 	$node->safe_psql('ours', q{select count(*) from sent, pgmq.set_vt('q', id, 0); insert into removed select msg_id, message from pgmq.pop('q', null)});
 	is(ids('select id from sent except select id from removed except select msg_id from pgmq.a_q'), '', "round $round: the rest can be popped");
 }

@@ -42,6 +42,7 @@ sub signal_waiter
 
 $node->sql("create table t(n int); select queue_create('q'); $duplicates");
 configure('synchronous_standby_names', 'absent');
+$node->sql('checkpoint');    # the checkpointer publishes the setting
 $node->wait_until(sub { ($node->sqlstate("set statement_timeout = '200ms'; $duplicates") // '') eq '57014' }, 'the standby to be required');
 
 is(interrupted($duplicates, signal_waiter('pg_cancel_backend')), '|ERROR:  57014', 'one cancel ends the statement, without a warning');

@@ -15,6 +15,7 @@ my $again = 'so the state is built again';
 
 $x->sql("alter system set synchronous_standby_names = 'y'; select pg_reload_conf()");
 $x->poll_sql("select sync_state = 'sync' from pg_stat_replication");
+$x->sql('checkpoint');    # the checkpointer publishes the setting
 my ($writer, $reader) = map { QlogWire->to($_) } $x, $y;
 my @seen;
 $writer->query('set synchronous_commit = remote_apply');
