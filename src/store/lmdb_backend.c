@@ -162,12 +162,11 @@ lmdb_close(QsStore *base)
 
 /* Write a row with its checksum, which is also returned in *checksum. */
 static int
-lmdb_put_row(const QsLmdb *store, MDB_txn *txn, MDB_val *key, const void *value, size_t value_len,
-			 uint64_t *checksum)
+lmdb_put_row(MDB_cursor *cursor, MDB_val *key, const void *value, size_t value_len, uint64_t *checksum)
 {
 	MDB_val		data = {.mv_size = CHECKSUM_SIZE + value_len};
 	uint8_t    *to;
-	int			rc = mdb_put(txn, store->dbi, key, &data, MDB_RESERVE);
+	int			rc = mdb_cursor_put(cursor, key, &data, MDB_RESERVE);
 
 	qc_assert(key->mv_size <= QS_KEY_MAX);
 	if (rc != 0)
@@ -202,7 +201,7 @@ lmdb_get_sums(const QsLmdb *store, MDB_txn *txn, RowSums *sums)
 }
 
 static int
-lmdb_put_sums(const QsLmdb *store, MDB_txn *txn, const RowSums *sums)
+lmdb_put_sums(MDB_cursor *cursor, const RowSums *sums)
 {
 	MDB_val		key = {.mv_size = sizeof(sums_key), .mv_data = (void *) (uintptr_t) sums_key};
 	uint8_t		value[SUMS_SIZE];
@@ -210,7 +209,7 @@ lmdb_put_sums(const QsLmdb *store, MDB_txn *txn, const RowSums *sums)
 
 	qc_store_u64(value, sums->rows);
 	qc_store_u64(value + 8, sums->checksums);
-	return lmdb_put_row(store, txn, &key, value, sizeof(value), &ignored);
+	return lmdb_put_row(cursor, &key, value, sizeof(value), &ignored);
 }
 
 /*
@@ -218,12 +217,12 @@ lmdb_put_sums(const QsLmdb *store, MDB_txn *txn, const RowSums *sums)
  * no error. After a failure the caller must abort the transaction.
  */
 static int
-lmdb_apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, RowSums *sums)
+lmdb_apply_op(MDB_cursor *cursor, const QsOp *op, RowSums *sums)
 {
 	MDB_val		key = {.mv_size = op->key_len, .mv_data = (void *) (uintptr_t) op->key};
 	MDB_val		old;
 	uint64_t	checksum = 0;
-	int			rc = mdb_get(txn, store->dbi, &key, &old);
+	int			rc = mdb_cursor_get(cursor, &key, &old, MDB_SET);
 
 	qc_assert(op->op == QC_BATCH_PUT || op->op == QC_BATCH_DELETE);
 	qc_assert(op->key_len > 0 && op->key[0] != sums_key[0]);
@@ -237,26 +236,36 @@ lmdb_apply_op(const QsLmdb *store, MDB_txn *txn, const QsOp *op, RowSums *sums)
 	else if (rc != MDB_NOTFOUND)
 		return rc;
 	if (op->op == QC_BATCH_DELETE)
-		return rc == MDB_NOTFOUND ? 0 : mdb_del(txn, store->dbi, &key, NULL);
-	rc = lmdb_put_row(store, txn, &key, op->value, op->value_len, &checksum);
+		return rc == MDB_NOTFOUND ? 0 : mdb_cursor_del(cursor, 0);
+	rc = lmdb_put_row(cursor, &key, op->value, op->value_len, &checksum);
 	sums->rows++;
 	sums->checksums += checksum;
 	return rc;
 }
 
-/* Write a batch and the new sums. After a failure the caller must abort the transaction. */
+/*
+ * Write a batch and the new sums. After a failure the caller must abort the transaction. Successive
+ * rows often lie in the same page, where a cursor finds them without a descent from the root.
+ */
 static int
 lmdb_write_batch(const QsLmdb *store, MDB_txn *txn, const void *batch, size_t len)
 {
 	QcReader	reader;
 	QsOp		op;
 	RowSums		sums;
-	int			rc = lmdb_get_sums(store, txn, &sums);
+	MDB_cursor *cursor;
+	int			rc = mdb_cursor_open(txn, store->dbi, &cursor);
 
+	if (rc != 0)
+		return rc;
+	rc = lmdb_get_sums(store, txn, &sums);
 	qc_reader_init(&reader, batch, len);
 	while (rc == 0 && qs_batch_get(&reader, &op, NULL) == QC_OK)
-		rc = lmdb_apply_op(store, txn, &op, &sums);
-	return rc == 0 ? lmdb_put_sums(store, txn, &sums) : rc;
+		rc = lmdb_apply_op(cursor, &op, &sums);
+	if (rc == 0)
+		rc = lmdb_put_sums(cursor, &sums);
+	mdb_cursor_close(cursor);
+	return rc;
 }
 
 /*

@@ -23,6 +23,7 @@
 #define OF_GROUP	offsetof(QcLease, of_group)
 
 #define NEAR_POSITIONS 32		/* a walk over so many flights costs about as much as a search */
+#define PREFETCH_MAX 16
 
 QcLease *
 qc_lease_make(QcState *st, uint64_t id, QcQueue *queue, QcGroup *group, bool credited)
@@ -430,6 +431,20 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	return n;
 }
 
+/*
+ * The end of a flight reads its index entry. With many keys each entry lies in another page, so
+ * ask the processor for those of a short range all at once.
+ */
+static void
+lease_prefetch_index(QcState *st, const QcFlight *flight, uint32_t count)
+{
+	for (uint32_t i = 0; i < count && i < PREFETCH_MAX && flight != NULL; i++)
+	{
+		__builtin_prefetch(qc_mem_at(&st->mem, flight->hint));
+		flight = QC_AT(st, QcFlight, flight->of_cursor.next);
+	}
+}
+
 uint32_t
 qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t first, uint32_t count)
 {
@@ -442,6 +457,8 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	qc_partition_touch(st, partition);
 	flight = lease_seek_in_cursor(st, lease, partition, first);
 	cursor = flight == NULL ? NULL : QC_AT(st, QcCursor, flight->cursor);
+	if (count > 1)
+		lease_prefetch_index(st, flight, count);
 	while (flight != NULL && flight->position - first < count)
 	{
 		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);

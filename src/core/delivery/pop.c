@@ -6,10 +6,14 @@
 
 #include <string.h>
 
+#include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/state/index.h"
 #include "core/state/range.h"
 #include "core/state/steps.h"
+
+#define PREFETCH_RECORDS 8		/* of each run */
 
 /* The runs that a pop has chosen so far. */
 typedef struct PopChoice
@@ -283,4 +287,31 @@ qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t ma
 	}
 	*nruns = chosen.nruns;
 	return chosen.count;
+}
+
+/* A freed entry keeps its link, and its page stays one of the index, so a stale hint does no harm. */
+void
+qc_pop_prefetch(QcState *st, const QcGroup *group, const QcRun *runs, uint32_t nruns)
+{
+	const QcIndexEntry *entries[QC_SLICE_RUNS];
+
+	qc_assert(nruns <= QC_SLICE_RUNS);
+	for (uint32_t i = 0; i < nruns; i++)
+	{
+		const QcPartition *partition = qc_partition_by_id(st, runs[i].partition);
+		QcRef		hint = qc_cursor_of(st, partition, group)->hint;
+
+		entries[i] = QC_AT(st, QcIndexEntry, hint != 0 ? hint : partition->index.head);
+		__builtin_prefetch(entries[i]);
+	}
+	for (uint32_t step = 0; step < PREFETCH_RECORDS; step++)
+	{
+		for (uint32_t i = 0; i < nruns; i++)
+		{
+			if (entries[i] == NULL || step >= runs[i].count)
+				continue;
+			entries[i] = QC_AT(st, QcIndexEntry, entries[i]->next);
+			__builtin_prefetch(entries[i]);
+		}
+	}
 }

@@ -71,4 +71,10 @@ extern uint32_t qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *r
 /* Note the runs of a slice, before the next one is chosen. */
 extern void qc_pop_note_taken(QcPopTaken *taken, const QcRun *runs, uint32_t nruns);
 
+/*
+ * Bring the index entries of chosen runs into the processor's cache. Each partition has a chain of
+ * them, scattered over many pages. Following all chains in step lets the misses overlap.
+ */
+extern void qc_pop_prefetch(QcState *st, const QcGroup *group, const QcRun *runs, uint32_t nruns);
+
 #endif							/* QC_DELIVERY_POP_H */

@@ -159,7 +159,9 @@ index_search(QcState *st, const QcPartition *partition, uint64_t position, QcRef
 	qc_assert_locked(st);
 	if (head == NULL || position < head->first)
 		return NULL;
-	if (entry != NULL && !index_entry_holds(entry, position))
+	if (entry == NULL)
+		entry = QC_AT(st, QcIndexEntry, partition->index.head);
+	if (!index_entry_holds(entry, position))
 		entry = QC_AT(st, QcIndexEntry, entry->next);
 	if (entry == NULL || !index_entry_holds(entry, position))
 		entry = index_seek(st, partition, position);

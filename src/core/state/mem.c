@@ -374,6 +374,12 @@ mem_take_object(QcMem *mem, QcClass class)
 		mem_relist_page(mem, number, false);
 	pool->nfree--;
 	pool->nused++;
+
+	/*
+	 * This process may not have mapped the page yet. A fault for reading maps its neighbours too,
+	 * and one for writing does not.
+	 */
+	(void) *(volatile uint8_t *) object;
 	memset(object, 0, class_info[class].bytes);
 	return ref;
 }

@@ -54,22 +54,17 @@ partition_draw_id(uint64 queue)
 }
 
 /*
- * Find a partition of a committed queue under a shared lock on its name. If it is missing, lock
- * the queue against a drop and the name exclusively, look again, and commit the creation at once.
- * All locks are released on return. `moves` says that the partition is for messages that the queue has already.
+ * Create a partition that a committed queue lacked a moment ago. Lock the queue against a drop and
+ * the name exclusively, look again, and commit the creation at once. All locks are released on
+ * return. `moves` says that the partition is for messages that the queue has already.
  */
 static uint64
-partition_find_or_create(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side, bool moves)
+partition_create(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side, bool moves)
 {
 	LOCKTAG		tag = qlog_tag_partition(MyDatabaseId, queue->id, name);
 	uint64		id;
 
 	Assert(!queue->own);
-	(void) LockAcquire(&tag, ShareLock, false, false);
-	id = partition_read_id(queue->id, name, side);
-	LockRelease(&tag, ShareLock, false);
-	if (id != 0)
-		return id;
 	qlog_queue_lock(queue, queue_name);
 	(void) LockAcquire(&tag, ExclusiveLock, false, false);
 	id = partition_read_id(queue->id, name, side);
@@ -120,6 +115,7 @@ partition_revalidate_delay(uint64 scope, QlogName name, QlogNamed *named)
 /*
  * Resolve a partition or the delay side queue for a push, through the cache, creating it if
  * necessary. It is first marked as in use, so that it is not removed as idle before the commit.
+ * Many keys are used only once, so a new partition is not cached before its next use.
  */
 static uint64
 partition_id(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 side, bool moves)
@@ -133,8 +129,15 @@ partition_id(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 s
 							side == QC_SIDE_NONE ? partition_revalidate : partition_revalidate_delay);
 	if (named == NULL)
 	{
-		uint64		id = partition_find_or_create(queue, queue_name, name, side, moves);
+		uint64		id = partition_read_id(queue->id, name, side);
+		LOCKTAG		tag = qlog_tag_partition(MyDatabaseId, queue->id, name);
 
+		if (id == 0)
+			return partition_create(queue, queue_name, name, side, moves);
+
+		/* Its creator holds this lock until the creation has its WAL record. */
+		(void) LockAcquire(&tag, ShareLock, false, false);
+		LockRelease(&tag, ShareLock, false);
 		named = qlog_names_enter(queue->id, name);
 		memset(&named->queue, 0, sizeof(named->queue));
 		named->partition = id;

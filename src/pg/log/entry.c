@@ -106,6 +106,8 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 	entry_register();
 	entry_brake();
 	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nside_items + plan->needs.nflights);
+	if (plan->ndedups > 0)
+		qlog_prefault_dedups(plan->ndedups);
 	for (;;)
 	{
 		QcLack		lack;

@@ -543,6 +543,8 @@ pop_note_lease(Pop *pop, const QcPlan *plan)
 	if (pop->taken == pop->batch || pop->taken_runs == POP_RUNS_MAX ||
 		(added < pop_slice_messages(pop) && pop->nruns < QC_SLICE_RUNS))
 	{
+		if (pop->nruns > 1 && !pop->unmapped && lease->nflights <= QLOG_LEASE_SMALL)
+			qc_pop_prefetch(qlog_state, QC_AT(qlog_state, QcGroup, lease->group), pop->runs, pop->nruns);
 		pop->nlocs = pop->unmapped ? 0 : qlog_lease_walk_small(lease, pop_note_flight, pop);
 		return POP_LEASED;
 	}

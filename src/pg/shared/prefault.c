@@ -8,7 +8,10 @@
 
 #include "pg/shared/shmem.h"
 
+#include "core/state/dedup.h"
+
 #define OS_PAGE			4096	/* the smallest that any platform has */
+#define AROUND_BYTES	(64 * 1024) /* of existing pages, that Linux maps at one fault */
 #define AHEAD_BYTES		(4 * QC_BUDGET_UNIT)	/* one entry may need new pages for several classes */
 #define OBJECT_BYTES	128		/* a generous average */
 #define MANY_OBJECTS	32		/* from here on, the pages in use are mapped too */
@@ -32,6 +35,18 @@ prefault_advance(uint64 *at, uint64 end)
 }
 
 /*
+ * Round an offset up to the end of the pages that one fault maps. If they are allocated together,
+ * every further process takes one fault for them all, instead of one for each.
+ */
+static uint64
+prefault_round_up(uint64 offset)
+{
+	uintptr_t	block = (uintptr_t) qlog_state;
+
+	return Min(TYPEALIGN(AROUND_BYTES, block + offset) - block, qlog_state->mem.size);
+}
+
+/*
  * New objects come from the allocator's next pages. Existing objects may lie anywhere, so a process
  * that does bulk work maps all pages in use. Other processes are spared the page tables.
  * The allocator's position is read without the lock, since any value within the block will do.
@@ -40,15 +55,28 @@ void
 qlog_prefault_state(uint64 objects)
 {
 	const volatile QcMem *mem = &qlog_state->mem;
-	uint64		size = mem->size;
 	uint64		next = mem->next_page;
 
 	Assert(!qlog_holds_state());
-	next = Min(next, size);
+	next = Min(next, qlog_state->mem.size);
 	unused_touched = Max(unused_touched, next);
-	prefault_advance(&unused_touched, Min(size, next + AHEAD_BYTES + objects * OBJECT_BYTES));
+	prefault_advance(&unused_touched, prefault_round_up(next + AHEAD_BYTES + objects * OBJECT_BYTES));
 	if (objects >= MANY_OBJECTS)
 		prefault_advance(&used_touched, next);
+}
+
+void
+qlog_prefault_dedups(uint32 ids)
+{
+	static uint64 touched;
+	uint64		head = *(volatile uint64 *) &qlog_state->dedups.head;
+	uint64		at = (uint64) ((uint8 *) qc_dedup_slot(qlog_state, head) - (uint8 *) qlog_state);
+	uint64		end = prefault_round_up(at + OS_PAGE + ids * sizeof(QcDedupSlot));
+
+	Assert(!qlog_holds_state());
+	if (end != touched)
+		prefault_advance(&at, end);
+	touched = end;
 }
 
 bool

@@ -20,6 +20,9 @@
  */
 extern void qlog_prefault_state(uint64 objects);
 
+/* Prepare for a hold that enters so many dedup ids into their ring. */
+extern void qlog_prefault_dedups(uint32 ids);
+
 /* Can a hold visit so many objects without a call of qlog_prefault_state? */
 extern bool qlog_prefault_done(uint64 objects);
 
