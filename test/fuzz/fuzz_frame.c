@@ -32,14 +32,20 @@ int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	QcReader	r;
+	QcReader	skipped;
 	QcMessage	message;
 	QcError		err;
 	const uint8_t *before;
 	QcStatus	status;
 
 	qc_reader_init(&r, data, size);
+	skipped = r;
 	for (before = r.at; (status = qc_frame_get(&r, &message, &err)) == QC_OK; before = r.at)
+	{
 		encode_again(before, (size_t) (r.at - before), &message);
+		FUZZ_CHECK(qc_frame_skip(&skipped, &err) == QC_OK && skipped.at == r.at);
+	}
+	FUZZ_CHECK(qc_frame_skip(&skipped, &err) == status);
 	FUZZ_CHECK(status == QC_END || status == QC_DAMAGED);
 	FUZZ_CHECK(status != QC_END || r.at == data + size);
 	return 0;

@@ -21,14 +21,21 @@ encode(const QcMessage *message, uint8_t *buf, size_t cap)
 	return w.len;
 }
 
+/* Decode one frame, and check that skipping it comes to the same end. */
 static QcStatus
 decode(const uint8_t *buf, size_t len, QcMessage *message)
 {
 	QcReader	r;
+	QcReader	skipped;
 	QcError		err;
+	QcStatus	status;
 
 	qc_reader_init(&r, buf, len);
-	return qc_frame_get(&r, message, &err);
+	skipped = r;
+	status = qc_frame_get(&r, message, &err);
+	CHECK_U64(qc_frame_skip(&skipped, &err), status);
+	CHECK(skipped.at == r.at);
+	return status;
 }
 
 static void

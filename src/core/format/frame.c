@@ -84,15 +84,15 @@ qc_frame_put(QcWriter *w, const QcMessage *message)
 
 /*
  * Decode one frame after its length field. The reader holds exactly that frame, and the data is
- * whatever follows the other fields. Return QC_DAMAGED for fields that overrun.
+ * whatever follows the other fields. Fields without their flag are left alone. Return QC_DAMAGED
+ * for fields that overrun.
  */
-static QcStatus
+static inline QcStatus
 frame_get_body(QcReader *r, QcMessage *message, QcError *err)
 {
 	const uint8_t *id;
 
 	qc_assert(qc_reader_left(r) >= QC_FRAME_LEN_MIN);
-	memset(message, 0, sizeof(*message));
 	message->flags = qc_get_u8(r);
 	id = qc_get_bytes(r, QC_ID_SIZE);
 	if (id != NULL)
@@ -134,10 +134,10 @@ frame_get_body(QcReader *r, QcMessage *message, QcError *err)
 	return QC_OK;
 }
 
-QcStatus
-qc_frame_get(QcReader *r, QcMessage *message, QcError *err)
+/* Advance over the next frame, and set *body to what follows its length field. */
+static inline QcStatus
+frame_next(QcReader *r, QcReader *body, QcError *err)
 {
-	QcReader	body;
 	uint32_t	len;
 	const uint8_t *bytes;
 
@@ -151,8 +151,30 @@ qc_frame_get(QcReader *r, QcMessage *message, QcError *err)
 		return qc_error_set(err, QC_DAMAGED, "message frame exceeds the payload");
 	if (len < QC_FRAME_LEN_MIN)
 		return qc_error_set(err, QC_DAMAGED, "message frame of %u bytes is too short", len);
-	qc_reader_init(&body, bytes, len);
+	qc_reader_init(body, bytes, len);
+	return QC_OK;
+}
+
+QcStatus
+qc_frame_get(QcReader *r, QcMessage *message, QcError *err)
+{
+	QcReader	body = {0};
+	QcStatus	status = frame_next(r, &body, err);
+
+	if (status != QC_OK)
+		return status;
+	memset(message, 0, sizeof(*message));
 	return frame_get_body(&body, message, err);
+}
+
+QcStatus
+qc_frame_skip(QcReader *r, QcError *err)
+{
+	QcReader	body = {0};
+	QcMessage	unused;
+	QcStatus	status = frame_next(r, &body, err);
+
+	return status == QC_OK ? frame_get_body(&body, &unused, err) : status;
 }
 
 void

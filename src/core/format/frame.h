@@ -111,6 +111,9 @@ extern void qc_frame_put(QcWriter *w, const QcMessage *message);
  */
 extern QcStatus qc_frame_get(QcReader *r, QcMessage *message, QcError *err);
 
+/* Check the next frame in the same way, and pass over it. That is cheaper than filling a message. */
+extern QcStatus qc_frame_skip(QcReader *r, QcError *err);
+
 /*
  * Return the time in a message id (UUIDv7), in microseconds since the Unix epoch. Its resolution
  * is one millisecond.

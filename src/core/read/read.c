@@ -149,11 +149,10 @@ static QcStatus
 read_check_frames(const QcReadCache *cache, uint32_t count, QcError *err)
 {
 	QcReader	r = cache->all_frames;
-	QcMessage	message;
 	QcStatus	status = QC_OK;
 	uint32_t	n = 0;
 
-	while ((status = qc_frame_get(&r, &message, err)) == QC_OK)
+	while ((status = qc_frame_skip(&r, err)) == QC_OK)
 		n++;
 	if (status != QC_END)
 		return status;
@@ -236,7 +235,7 @@ qc_read_message(QcReadCache *cache, const QcLocation *location, uint64_t partiti
 	}
 	while (status == QC_OK && cache->at <= wanted)
 	{
-		status = qc_frame_get(&cache->frames, message, err);
+		status = cache->at < wanted ? qc_frame_skip(&cache->frames, err) : qc_frame_get(&cache->frames, message, err);
 		cache->at++;
 	}
 	*created_at = cache->created_at;
