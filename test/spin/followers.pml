@@ -4,11 +4,16 @@
  *
  * Processes fill entries and make them durable: each leads, or lists itself and sleeps on its semaphore.	Every access to
  * shared memory is one step, what only one process can reach goes with it.  A wake-up that is lost is a state from which nothing goes on.  Compile-time choice: VARIANT
- * (a known-bad change, 0 = none).
+ * (a known-bad change, 0 = none), and WAL for the group that flushes the WAL.  There strangers flush too, and each process
+ * settles its own entry.
  */
 
 #define NPROC		3
+#ifdef WAL
+#define ROUNDS(p)	1
+#else
 #define ROUNDS(p)	((p) == 1 -> 2 : 1)
+#endif
 #define SEQS		4
 
 #define WAITING		0
@@ -46,6 +51,7 @@ proctype process(byte me)
 	byte seq;
 	byte saw;
 	bool saw_leader;
+	bool successor;
 	byte covered;
 	byte others;
 	byte at;
@@ -59,7 +65,11 @@ proctype process(byte me)
 load:	skip;
 		d_step { saw = head; saw_leader = leading };
 join:	if
+#if VARIANT == 6
 		:: durable >= seq -> settled[seq]++; goto out
+#else
+		:: durable >= seq && !(successor && !saw_leader) -> settled[seq]++; goto out
+#endif
 		:: else
 		fi;
 		if
@@ -93,18 +103,22 @@ sleep:	skip;
 		d_step { sem[me] > 0 -> sem[me]-- };
 		if
 		:: told[me] == WAITING -> goto sleep
-		:: told[me] == AGAIN -> goto load
+		:: told[me] == AGAIN -> successor = true; goto load
 		:: told[me] == WAKE_OTHERS ->
 #if VARIANT != 5
 			covered = next[me];
 #endif
 			goto wake
-		:: told[me] == FINISHED -> goto out
+		:: told[me] == FINISHED ->
+#ifdef WAL
+			settled[seq]++;
+#endif
+			goto out
 		fi;
 
 lead:	assert(leaders == 1);
 		if
-		:: durable < seq -> at = filled; durable = at
+		:: durable < seq -> at = filled; durable = (at > durable -> at : durable)
 		:: else
 		fi;
 		covered = 0;
@@ -158,7 +172,7 @@ back:			saw = head;
 			d_step { resign() }
 #else
 			d_step { resign() };
-#if VARIANT != 2
+#if VARIANT != 2 && !defined(WAL)
 			tell(others, AGAIN)
 #endif
 #endif
@@ -179,6 +193,9 @@ back:			saw = head;
 			:: else
 			fi
 		fi;
+#ifdef WAL
+		settled[seq]++;
+#else
 		d_step {
 			settled[seq]++;
 			at = covered;
@@ -192,6 +209,7 @@ back:			saw = head;
 		:: d_step { covered != 0 && next[covered] != 0 -> tell(covered, WAKE_OTHERS); covered = 0 }
 		:: true
 		fi;
+#endif
 wake:	do
 		:: covered == 0 -> break
 		:: covered != 0 ->
@@ -201,9 +219,15 @@ wake:	do
 				covered = after
 			}
 		od;
+#ifdef WAL
+		if
+		:: others != 0 -> tell(others, AGAIN)
+		:: else
+		fi;
+#endif
 out:	assert(durable >= seq);
 		assert(settled[seq] == 1);
-		d_step { seq = 0; saw = 0; saw_leader = false; covered = 0; others = 0; at = 0; after = 0 }
+		d_step { seq = 0; saw = 0; saw_leader = false; successor = false; covered = 0; others = 0; at = 0; after = 0 }
 	od
 }
 
@@ -214,4 +238,7 @@ init
 		run process(2);
 		run process(3)
 	}
+#ifdef WAL
+	durable = filled
+#endif
 }

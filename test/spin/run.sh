@@ -66,12 +66,12 @@ variant() {
 	report "variant $1 is caught: $3"
 }
 
-# small MODEL VARIANT TEXT: variant 0 must pass. Any other must fail an assertion or leave a process waiting for ever.
+# small MODEL VARIANT TEXT [MACRO]: variant 0 must pass. Any other must fail an assertion or leave a process waiting for ever.
 small() {
 	model=$1
 	shift
 	rm -f pan pan.* out ./*.trail
-	nice spin -a -DVARIANT="$1" "$here/$model.pml" >out 2>&1 &&
+	nice spin -a -DVARIANT="$1" ${3:+"-D$3"} "$here/$model.pml" >out 2>&1 &&
 		nice "${CC:-gcc}" -w "-O$(($1 == 0 ? 2 : 0))" -DSAFETY -DNOFAIR -DCOLLAPSE -DMEMLIM=4000 -o pan pan.c >>out 2>&1 &&
 		nice ./pan -m5000 >>out 2>&1
 	if [ "$1" -eq 0 ]; then
@@ -144,6 +144,8 @@ small followers 2 "variant 2 is caught: none of those left is told to lead"
 small followers 3 "variant 3 is caught: those left are not listed again"
 small followers 4 "variant 4 is caught: the last look at the list and the end of the office are two steps"
 small followers 5 "variant 5 is caught: a follower does not wake the rest of its batch"
+small followers 0 "correct model for the WAL" WAL
+small followers 6 "variant 6 is caught: a successor that a stranger has made durable does not lead" WAL
 
 small stamps 0 "correct model"
 small stamps 1 "variant 1 is caught: a stamp is noted before its record is in the WAL"

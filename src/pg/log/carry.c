@@ -19,6 +19,7 @@
 #include "pg/base/orphan.h"
 #include "pg/base/stop.h"
 #include "pg/log/rmgr.h"
+#include "pg/shared/leader.h"
 #include "pg/shared/shmem.h"
 
 #include "core/format/walrec.h"
@@ -235,7 +236,7 @@ qlog_carry_await(void)
 	if (unawaited == InvalidXLogRecPtr)
 		return;
 	HOLD_INTERRUPTS();
-	XLogFlush(unawaited);
+	qlog_leader_flush_wal(unawaited);
 	QLOG_STOP("after-wal-flush");
 	if (in_statement)
 		carry_await_in_statement(unawaited);

@@ -114,13 +114,23 @@ qlog_write(uint64 seq)
 		qlog_report(ERROR, &err, "could not write to the log");
 }
 
+/* Let the kernel begin to store a file. A failure is left to its sync. */
+static void
+flush_start_writeback(const QcDirtyFile *file)
+{
+	QcHandle	handle;
+	QcError		ignored;
+
+	if (qc_files_get(qlog_files(), file->log, file->file, true, &handle, &ignored) == QC_OK)
+		qlog_io_writeback(handle);
+}
+
 /* For a few bytes, an early start would only multiply the writes. Many files, and the system log, get few. */
 void
 qlog_write_behind(uint64 seq)
 {
 	QcDirtyFile files[SYNCFS_FROM];
 	QcError		ignored;
-	QcHandle	handle;
 	uint32		n;
 
 	(void) qlog_write_noerror(seq, &ignored);
@@ -129,8 +139,8 @@ qlog_write_behind(uint64 seq)
 	LWLockRelease(&qlog_shared->write_lock);
 	for (uint32 i = 0; i < n && n < SYNCFS_FROM; i++)
 	{
-		if (files[i].log != 0 && qc_files_get(qlog_files(), files[i].log, files[i].file, true, &handle, &ignored) == QC_OK)
-			qlog_io_writeback(handle);
+		if (files[i].log != 0)
+			flush_start_writeback(&files[i]);
 	}
 }
 
@@ -191,6 +201,10 @@ flush_sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 			qlog_report(PANIC, &err, "could not sync the log");
 		}
 	}
+
+	/* The device stores the other files while we wait for the first. */
+	for (uint32 i = 1; i < n; i++)
+		flush_start_writeback(&files[i]);
 	for (uint32 i = 0; i < n; i++)
 		flush_sync_file(&files[i]);
 	work->syncs += n;

@@ -1,6 +1,6 @@
 /*
  * leader.c
- *		The list of followers of group commit.
+ *		The lists of followers of group commit: one for our logs, and one for the WAL.
  *
  * One atomic word holds the newest listed process and the flag LEADING. Followers push themselves
  * by compare-and-swap. Only the leader removes them, all at once, so there is no ABA problem.
@@ -13,12 +13,16 @@
  */
 #include "pg/shared/leader.h"
 
+#include <sched.h>
+
+#include "access/xlog.h"
 #include "miscadmin.h"
 #include "storage/pg_sema.h"
 #include "storage/proc.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/orphan.h"
+#include "pg/base/stop.h"
 #include "pg/base/times.h"
 
 #include "core/apply/apply.h"
@@ -29,6 +33,18 @@
 #define GATHER_STEP_US	100
 #define GATHER_SHARE	4		/* gathering may take a quarter of the time of a sync */
 #define GATHER_SKIP_MAX 63
+#define YIELD_US		1000	/* no yield begins after so long */
+#define YIELD_LOST_US	1500	/* a wait that is this much longer than its new entries explain
+								 * went to other work */
+#define YIELD_ENTRY_US	100
+#define YIELD_SKIP_MAX	255
+
+typedef enum Destination
+{
+	TO_LOG,						/* a position is a seq */
+	TO_WAL,						/* a position is the end of a WAL record */
+	DESTINATIONS
+} Destination;
 
 enum
 {
@@ -41,15 +57,15 @@ enum
 /* The request of one process. While the process is listed, it belongs to the leader. */
 typedef struct Follower
 {
-	uint64		seq;
+	uint64		position;
 	QcRef		unsettled;
 	uint32		next;			/* process number + 1, 0 = last */
 	pg_atomic_uint32 state;
 	uint32		unused[3];
 } Follower;
 
-/* The shared state of group commit. */
-typedef struct Followers
+/* The group commit of one destination. It fills a cache line. */
+typedef struct Group
 {
 	pg_atomic_uint32 word;		/* newest listed process + 1, and LEADING */
 
@@ -59,10 +75,19 @@ typedef struct Followers
 	uint32		skipped;		/* the value that skip was last set to */
 	int64		sync_us;		/* time of a sync, averaged; 0 = not known */
 	uint32		unused[10];
-	Follower	followers[FLEXIBLE_ARRAY_MEMBER];
-} Followers;
+} Group;
 
-static Followers *list;
+/* A process is in at most one group, so the groups share the requests. */
+typedef struct Groups
+{
+	Group		groups[DESTINATIONS];
+	Follower	followers[FLEXIBLE_ARRAY_MEMBER];
+} Groups;
+
+static Groups *shared;
+
+/* The group that this process has joined last. */
+static Group *list;
 
 /* Sleeps of this process that are not counted yet. */
 static uint64 waits;
@@ -70,27 +95,34 @@ static uint64 waits;
 Size
 qlog_leader_size(void)
 {
-	return add_size(offsetof(Followers, followers), mul_size((Size) MaxBackends, sizeof(Follower)));
+	return add_size(offsetof(Groups, followers), mul_size((Size) MaxBackends, sizeof(Follower)));
 }
 
 void
 qlog_leader_init(void *block, bool fresh)
 {
-	list = block;
+	shared = block;
 	if (!fresh)
 		return;
-	pg_atomic_init_u32(&list->word, 0);
-	list->party = list->skip = list->skipped = 0;
-	list->sync_us = 0;
+	memset(shared->groups, 0, sizeof(shared->groups));
+	for (int i = 0; i < DESTINATIONS; i++)
+		pg_atomic_init_u32(&shared->groups[i].word, 0);
 	for (int i = 0; i < MaxBackends; i++)
-		pg_atomic_init_u32(&list->followers[i].state, DONE);
+		pg_atomic_init_u32(&shared->followers[i].state, DONE);
+}
+
+/* The position up to which the destination of our group is durable. */
+static uint64
+leader_durable(void)
+{
+	return list == &shared->groups[TO_WAL] ? GetFlushRecPtr(NULL) : qc_ring_durable(qlog_ring);
 }
 
 static Follower *
 leader_follower(uint32 number)
 {
 	Assert(number >= 1 && number <= (uint32) MaxBackends);
-	return &list->followers[number - 1];
+	return &shared->followers[number - 1];
 }
 
 /* Wake a follower that is no longer listed. Its Follower must not be touched afterwards. */
@@ -145,23 +177,33 @@ wait_for_leader(Follower *me)
 	return DONE;
 }
 
-QlogFlushRole
-qlog_leader_join(uint64 seq, QcRef unsettled)
+static QlogFlushRole
+leader_join(Destination destination, uint64 position, QcRef unsettled)
 {
 	uint32		number = (uint32) QLOG_PROC_NUMBER() + 1;
 	Follower   *me = leader_follower(number);
-	uint32		word = pg_atomic_read_u32(&list->word);
+	bool		successor = false;
 
 	Assert(!qlog_holds_state());
-	while (qc_ring_durable(qlog_ring) < seq)
+	list = &shared->groups[destination];
+	for (;;)
 	{
-		if ((word & LEADING) == 0)
+		uint32		word = pg_atomic_read_u32(&list->word);
+		bool		vacant = (word & LEADING) == 0;
+
+		/*
+		 * Others flush the WAL too. A successor must lead all the same, or the rest would sleep
+		 * on.
+		 */
+		if (!(successor && vacant) && leader_durable() >= position)
+			return QLOG_FLUSH_DURABLE;
+		if (vacant)
 		{
 			if (pg_atomic_compare_exchange_u32(&list->word, &word, word | LEADING))
 				return QLOG_FLUSH_LEADS;
 			continue;
 		}
-		me->seq = seq;
+		me->position = position;
 		me->unsettled = unsettled;
 		me->next = word & ~LEADING;
 		pg_atomic_write_u32(&me->state, WAITING);
@@ -169,9 +211,14 @@ qlog_leader_join(uint64 seq, QcRef unsettled)
 			continue;
 		if (wait_for_leader(me) == DONE)
 			return QLOG_FLUSH_SETTLED;
-		word = pg_atomic_read_u32(&list->word);
+		successor = true;
 	}
-	return QLOG_FLUSH_DURABLE;
+}
+
+QlogFlushRole
+qlog_leader_join(uint64 seq, QcRef unsettled)
+{
+	return leader_join(TO_LOG, seq, unsettled);
 }
 
 /*
@@ -190,17 +237,40 @@ qlog_leader_others(void)
 	return list->party > 0 ? list->party - 1 : 0;
 }
 
+/* Back off exponentially from a way of gathering that has not paid. */
+static void
+leader_adapt_gathering(bool paid, uint32 skip_max)
+{
+	list->skip = list->skipped = paid ? 0 : Min(2 * list->skipped + 1, skip_max);
+}
+
 /*
- * Decide whether gathering paid: the group must have grown by at least twice the fraction of a
- * sync that the wait took. If not, back off exponentially.
+ * Let the processes that are ready to run go first, for as long as that brings new entries. Busy
+ * processors then do the same work with fewer syncs, and an idle one returns at once.
  */
 static void
-leader_adapt_gathering(uint64 before, uint64 after, int64 us)
+leader_gather_by_yielding(void)
 {
-	if ((int64) (after - before) * list->sync_us >= 2 * (int64) before * us)
-		list->skipped = 0;
-	else
-		list->skip = list->skipped = Min(2 * list->skipped + 1, GATHER_SKIP_MAX);
+	const volatile uint64 *seq = &qlog_state->seq;
+	uint64		first = *seq;
+	uint64		last;
+	int64		start;
+	int64		us;
+
+	Assert(pg_atomic_read_u32(&list->word) & LEADING);
+	if (list->skip > 0)
+		list->skip--;
+	else if (list->party > 1 && enableFsync)
+	{
+		start = qlog_monotonic();
+		do
+		{
+			last = *seq;
+			(void) sched_yield();
+			us = qlog_monotonic() - start;
+		} while (*seq != last && us < YIELD_US);
+		leader_adapt_gathering(us < YIELD_LOST_US + (int64) (*seq - first) * YIELD_ENTRY_US, YIELD_SKIP_MAX);
+	}
 }
 
 void
@@ -227,7 +297,9 @@ qlog_leader_gather(void)
 			now = leader_entries_waiting();
 			us = qlog_monotonic() - start;
 		}
-		leader_adapt_gathering(before, now, us);
+
+		/* The group must have grown by at least twice the fraction of a sync that the wait took. */
+		leader_adapt_gathering((int64) (now - before) * list->sync_us >= 2 * (int64) before * us, GATHER_SKIP_MAX);
 	}
 }
 
@@ -245,7 +317,7 @@ leader_take_followers(uint64 durable, uint32 *covered, uint32 *others)
 	{
 		Follower   *follower = leader_follower(number);
 		uint32		next = follower->next;
-		uint32	   *half = follower->seq <= durable ? covered : others;
+		uint32	   *half = follower->position <= durable ? covered : others;
 
 		follower->next = *half;
 		*half = number;
@@ -275,31 +347,29 @@ leader_relist_followers(uint32 first)
 }
 
 /*
- * Give up the lead, and return the chain of followers whose entries are durable; the caller must
- * wake them. If other followers remain, wake one of them to lead next. Loops if a follower arrives
- * meanwhile.
+ * Give up the lead, and return the chain of followers whose entries are durable. If other followers
+ * remain, *successor is the one that shall lead next, and otherwise 0. The caller must wake them
+ * all. Loops if a follower arrives meanwhile.
  */
 static uint32
-leader_step_down(const QlogFlushWork *work)
+leader_step_down(uint32 *successor)
 {
 	uint32		covered = 0;
 
 	Assert(pg_atomic_read_u32(&list->word) & LEADING);
 	list->party = 1;
-	if (work->us > 0)
-		list->sync_us = list->sync_us == 0 ? work->us : (3 * list->sync_us + work->us) / 4;
 	for (;;)
 	{
 		uint32		others = 0;
 		uint32		expected = LEADING;
 
-		list->party += leader_take_followers(qc_ring_durable(qlog_ring), &covered, &others);
+		list->party += leader_take_followers(leader_durable(), &covered, &others);
+		*successor = others;
 		if (others != 0)
 		{
 			/* Clear LEADING first, or the successor would list itself and never be woken. */
 			leader_relist_followers(leader_follower(others)->next);
 			(void) pg_atomic_fetch_and_u32(&list->word, ~LEADING);
-			leader_wake_follower(others, TRY_TO_LEAD);
 			return covered;
 		}
 		if (pg_atomic_compare_exchange_u32(&list->word, &expected, 0))
@@ -335,10 +405,16 @@ leader_count_work(const QlogFlushWork *work)
 void
 qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 {
-	uint32		covered = leader_step_down(work);
+	uint32		covered;
+	uint32		successor;
 	bool		first = true;
 
 	Assert(CritSectionCount > 0);
+	if (work->us > 0)
+		list->sync_us = list->sync_us == 0 ? work->us : (3 * list->sync_us + work->us) / 4;
+	covered = leader_step_down(&successor);
+	if (successor != 0)
+		leader_wake_follower(successor, TRY_TO_LEAD);
 	while (first || covered != 0)
 	{
 		int64		monotonic = qlog_monotonic();
@@ -370,4 +446,22 @@ qlog_leader_end(QcRef unsettled, const QlogFlushWork *work)
 			leader_wake_follower(settled, WAKE_OTHERS);
 		}
 	}
+}
+
+/* The successor is woken last, so that its group may include the first of those woken before. */
+void
+qlog_leader_flush_wal(XLogRecPtr lsn)
+{
+	uint32		successor;
+
+	if (leader_join(TO_WAL, lsn, 0) != QLOG_FLUSH_LEADS)
+		return;
+	START_CRIT_SECTION();
+	leader_gather_by_yielding();
+	XLogFlush(lsn);
+	QLOG_STOP("leader-after-wal-flush");
+	leader_wake_chain(leader_step_down(&successor));
+	if (successor != 0)
+		leader_wake_follower(successor, TRY_TO_LEAD);
+	END_CRIT_SECTION();
 }

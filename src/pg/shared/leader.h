@@ -8,13 +8,17 @@
  * wakes these followers. Of the rest it wakes only one, which leads next unless a newcomer is
  * faster.
  *
- * At most one process leads. While any process is listed, another one leads or is awake and about
- * to lead.
+ * Work that commits through the WAL has a leader and followers of its own.
+ *
+ * In each group at most one process leads. While any process is listed, another one leads or is
+ * awake and about to lead.
  */
 #ifndef QLOG_SHARED_LEADER_H
 #define QLOG_SHARED_LEADER_H
 
 #include "pg/shared/shmem.h"
+
+#include "access/xlogdefs.h"
 
 typedef enum QlogFlushRole
 {
@@ -56,7 +60,14 @@ extern void qlog_leader_gather(void);
  */
 extern void qlog_leader_end(QcRef unsettled, const QlogFlushWork *work);
 
-/* Size and attach the list in shared memory. If `fresh` is set, initialize it. */
+/*
+ * XLogFlush, by one leader for all. PostgreSQL wakes all who wait after each flush, although about
+ * half of them must wait for the next one. Here a follower is woken once. The state lock must not
+ * be held. Not interruptible, and never raises.
+ */
+extern void qlog_leader_flush_wal(XLogRecPtr lsn);
+
+/* Size and attach the lists in shared memory. If `fresh` is set, initialize them. */
 extern Size qlog_leader_size(void);
 extern void qlog_leader_init(void *block, bool fresh);
 
