@@ -9,7 +9,7 @@
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites, and a smoke test on 16 (root, an hour)
-#   make bench      the measurements, in a private server; make bench CASES="push joint" for a part
+#   make bench      the measurements, in a private server; make bench CASES="push pop" for a part
 #   make deb        the Debian package for the PostgreSQL that pg_config names, in build/deb
 #   make dist       the source archive, with META.json for PGXN, in build/dist
 #   make packages   the packages for PostgreSQL 15 and 17 in build/packages, each checked and tried in a clean root (root, ten minutes)

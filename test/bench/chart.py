@@ -1,93 +1,118 @@
-"""Draws panels of measurements as SVG: a line through the medians, and a whisker from the smallest to the largest value."""
+"""Draws measurements as SVG. A mark is a median, and its whisker reaches from the smallest to the largest value."""
 import math
 import statistics
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from html import escape
 
-# A system has the same colour and mark in every plot: (colour on white, colour on black, path of the mark).
-CIRCLE = "m-3.5,0a3.5,3.5 0 1,0 7,0a3.5,3.5 0 1,0 -7,0"
-LOOKS = {"qlog": ("#0969da", "#58a6ff", CIRCLE),
-         "replicated": ("#0a9396", "#56d4dd", "m0,-4.5l4.5,4.5l-4.5,4.5l-4.5,-4.5z"),
-         "pgmq": ("#8250df", "#d2a8ff", "m-3,-3h6v6h-6z"),
-         "pgq": ("#57606a", "#adb5bd", "m-4,-4l8,4l-8,4z"),
-         "leasing": ("#bc4c00", "#ffa657", "m0,-4l4,8h-8z"),
-         "deleting": ("#bf3989", "#ff9bce", "m0,4l4,-8h-8z")}
+# Each system has one label, and one colour each for light and dark pages, in all plots.
+LOOKS = {"qlog": ("qlog", "#0969da", "#58a6ff"), "table": ("SKIP LOCKED table", "#bc4c00", "#ffa657"), "pgmq": ("pgmq", "#8250df", "#d2a8ff"),
+         "redis": ("Redis Streams", "#1a7f37", "#56d364"), "SELECT 1": ("SELECT 1", "#6e7781", "#adb5bd")}
 STYLE = """
-svg { font: 12px system-ui, sans-serif; color: #424a53 } text, .mark { fill: currentColor } .paper { fill: #fff }
-line { stroke: #888; opacity: .3 } polyline, .spread { fill: none; stroke: currentColor } polyline { stroke-width: 2 }
+svg { font: 13px system-ui, sans-serif; color: #424a53 } text, circle, .bar { fill: currentColor } .paper { fill: #fff }
+line { stroke: #888; opacity: .3 } .band { fill: #888; opacity: .14 } .bar { opacity: .55 }
+polyline, path { fill: none; stroke: currentColor } polyline { stroke-width: 2.2; stroke-linejoin: round }
 %s
 @media (prefers-color-scheme: dark) { svg { color: #c9d1d9 } .paper { fill: #161b22 } %s }
-""" % tuple(" ".join(f".{name} {{ color: {look[theme]} }}" for name, look in LOOKS.items()) for theme in (0, 1))
-WIDTH, HEIGHT, TOP, BOTTOM = 800, 410, 102, 320
+""" % tuple(" ".join(f".s{i} {{ color: {look[theme]} }}" for i, look in enumerate(LOOKS.values())) for theme in (1, 2))
+WIDTH, TOP, BOTTOM = 800, 84, 310
 
 
+@dataclass
 class Panel:
-    """One pair of axes. `values` maps a system and then a step of the horizontal axis to the repeated measurements."""
-
-    def __init__(self, title, axis, logarithmic=False):
-        self.title, self.axis, self.logarithmic, self.values = title, axis, logarithmic, {}
-
-    def add(self, system, step, value):
-        self.values.setdefault(system, {}).setdefault(step, []).append(value)
-
-    def ticks(self):
-        """Return evenly spaced marks for the vertical axis. A linear axis begins at zero."""
-        values = [value for steps in self.values.values() for repeats in steps.values() for value in repeats]
-        if self.logarithmic:
-            return [10 ** e for e in range(math.floor(math.log10(min(values))), math.floor(math.log10(max(values))) + 2)]
-        step = next(m * 10 ** e for e in range(-3, 9) for m in (1, 2, 5) if m * 10 ** e * 6 >= max(values))
-        return [step * i for i in range(math.ceil(max(values) / step) + 1)]
+    """One pair of axes. A series maps places on the horizontal axis, which begins at 0, to the values measured there."""
+    title: str
+    series: dict[str, dict[float, list[float]]]
+    end: float
+    labels: dict[float, str]
+    logarithmic: bool = False
+    band: tuple[float, float, str] | None = None
 
 
-def number(value):
-    return value if isinstance(value, str) else f"{value:,.10g}"
+def text(x: float, y: float, content: str, anchor: str = "start", more: str = "") -> str:
+    return f'<text x="{x:.0f}" y="{y:.0f}" text-anchor="{anchor}" {more}>{escape(content)}</text>'
 
 
-def text(x, y, content, more=""):
-    return f'<text x="{x:.0f}" y="{y:.0f}" {more}>{escape(content)}</text>'
+def group(system: str, *parts: str) -> str:
+    return f'<g class="s{list(LOOKS).index(system)}">{"".join(parts)}</g>'
 
 
-def draw_panel(panel, left, right):
-    """Yield the elements of a panel. The systems are shifted a little, so that their whiskers stay apart."""
-    steps = list(dict.fromkeys(step for steps in panel.values.values() for step in steps))
-    ticks = panel.ticks()
-    scale = math.log10 if panel.logarithmic else float
+def linear_ticks(highest: float, most: int = 6) -> list[float]:
+    step = next(m * 10.0 ** e for e in range(-3, 12) for m in (1, 2, 5) if m * 10.0 ** e * most >= highest)
+    return [step * i for i in range(math.ceil(highest / step) + 1)]
 
-    def x(step):
-        return left + (right - left) * (steps.index(step) + 0.5) / len(steps)
 
-    def y(value):
+def logarithmic_ticks(lowest: float, highest: float) -> list[float]:
+    ticks = [m * 10.0 ** e for e in range(-3, 12) for m in (1, 2, 5)]
+    return ticks[sum(tick <= lowest for tick in ticks) - 1:sum(tick < highest for tick in ticks) + 1]
+
+
+def draw_panel(panel: Panel, left: float, right: float) -> Iterator[str]:
+    values = [value for series in panel.series.values() for repeats in series.values() for value in repeats]
+    ticks = logarithmic_ticks(min(values), max(values)) if panel.logarithmic else linear_ticks(max(values))
+
+    def scale(value: float) -> float:
+        return math.log10(value) if panel.logarithmic else value
+
+    def x(place: float) -> float:
+        return round(left + (right - left) * place / panel.end, 1)
+
+    def y(value: float) -> float:
         return round(BOTTOM - (BOTTOM - TOP) * (scale(value) - scale(ticks[0])) / (scale(ticks[-1]) - scale(ticks[0])), 1)
 
-    title = panel.title + (" (log scale)" if panel.logarithmic else "")
-    yield text((left + right) / 2, TOP - 14, title, 'text-anchor="middle" font-weight="600"')
-    yield text((left + right) / 2, BOTTOM + 36, panel.axis, 'text-anchor="middle"')
-    for step in steps:
-        yield text(x(step), BOTTOM + 18, number(step), 'text-anchor="middle"')
+    yield text(left, TOP - 12, panel.title + (" (log scale)" if panel.logarithmic else ""))
+    if panel.band:
+        begin, end, label = panel.band
+        yield f'<rect class="band" x="{x(begin)}" y="{TOP - 28}" width="{x(end) - x(begin):.1f}" height="{BOTTOM - TOP + 28}"/>'
+        yield text(x((begin + end) / 2), TOP - 10, label, "middle")
+    for place, label in panel.labels.items():
+        yield text(x(place), BOTTOM + 20, label, "middle")
     for tick in ticks:
-        yield f'<line x1="{left}" x2="{right}" y1="{y(tick)}" y2="{y(tick)}"/>'
-        yield text(left - 6, y(tick) + 4, number(tick), 'text-anchor="end"')
-    for i, (system, measured) in enumerate(panel.values.items()):
-        points = [(round(x(step) + 5 * (i - (len(panel.values) - 1) / 2)), y(statistics.median(repeats)), repeats)
-                  for step, repeats in measured.items()]
-        yield f'<g class="{system.name}"><polyline points="{" ".join(f"{at},{median}" for at, median, _ in points)}"/>'
-        for at, median, repeats in points:
-            yield (f'<path class="spread" d="M{at - 3},{y(min(repeats))}h6h-3V{y(max(repeats))}h-3h6"/>'
-                   f'<path class="mark" d="M{at},{median}{LOOKS[system.name][2]}"/>')
-        yield "</g>"
+        yield f'<line x1="{left}" x2="{right}" y1="{y(tick)}" y2="{y(tick)}"/>' + text(left - 8, y(tick) + 4, f"{tick:,.10g}", "end")
+    for system, series in panel.series.items():
+        points = " ".join(f"{x(place)},{y(statistics.median(repeats))}" for place, repeats in series.items())
+        marks = (f'<circle cx="{x(place)}" cy="{y(statistics.median(repeats))}" r="3"/>'
+                 f'<path d="M{x(place)},{y(min(repeats))}h-5h10h-5V{y(max(repeats))}h-5h10"/>'
+                 for place, repeats in series.items() if len(repeats) > 1)
+        yield group(system, f'<polyline points="{points}"/>', *marks)
 
 
-def draw(title, panels, captions):
-    """Return the SVG text of the panels side by side, above two lines of captions."""
-    parts = [f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}">',
-             f"<style>{STYLE}</style>", f'<rect class="paper" width="{WIDTH}" height="{HEIGHT}" rx="8"/>',
-             text(16, 30, title, 'font-size="17" font-weight="600"')]
-    at = 22
-    for system in dict.fromkeys(system for panel in panels for system in panel.values):
-        parts.append(f'<g class="{system.name}"><path class="mark" d="M{at},52{LOOKS[system.name][2]}"/>'
-                     f'{text(at + 10, 56, system.label)}</g>')
-        at += 40 + 7 * len(system.label)
+def picture(title: str, systems: Sequence[str], parts: Sequence[str], height: int) -> str:
+    """Add the title and the legend. The picture has its own background, in case the page's theme is not the system's."""
+    legend, at = [], 22
+    for system in systems:
+        label = LOOKS[system][0]
+        legend.append(group(system, f'<circle cx="{at}" cy="{height - 22}" r="5"/>', text(at + 11, height - 17, label, more='font-weight="600"')))
+        at += 44 + 8 * len(label)
+    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}">',
+                      f"<style>{STYLE}</style>", f'<rect class="paper" width="{WIDTH}" height="{height}" rx="8"/>',
+                      text(16, 32, title, more='font-size="17" font-weight="600"'), *legend, *parts, "</svg>\n"])
+
+
+def lines(title: str, *panels: Panel) -> str:
     width = WIDTH // len(panels)
-    for i, panel in enumerate(panels):
-        parts += draw_panel(panel, i * width + 84, (i + 1) * width - 16)
-    parts += [text(16, HEIGHT - 28 + 16 * i, caption) for i, caption in enumerate(captions)]
-    return "\n".join(parts + ["</svg>\n"])
+    parts = [part for i, panel in enumerate(panels) for part in draw_panel(panel, i * width + 76, (i + 1) * width - 28)]
+    return picture(title, list(panels[0].series), parts, BOTTOM + 66)
+
+
+def bars(title: str, rows: dict[str, dict[str, list[float]]]) -> str:
+    """Draw a bar for each system in each row, with a rule at 1."""
+    left, right, top = 310, WIDTH - 48, 54
+    ticks = linear_ticks(max(max(values) for row in rows.values() for values in row.values()), 12)
+
+    def x(value: float) -> float:
+        return round(left + (right - left) * value / ticks[-1], 1)
+
+    parts, y = [], top + 4
+    for label, row in rows.items():
+        parts.append(text(left - 10, y + 6.5 * len(row) + 4, label, "end"))
+        for system, values in row.items():
+            median = statistics.median(values)
+            parts.append(group(system, f'<rect class="bar" x="{left}" y="{y}" width="{x(median) - left:.1f}" height="11"/>',
+                               f'<path d="M{x(min(values))},{y + 2}v7v-3.5H{x(max(values))}v-3.5v7"/>',
+                               text(x(max(*values, 1)) + 6, y + 10, f"{median:.1f}", more='font-size="11"')))
+            y += 13
+        y += 10
+    grid = [f'<line x1="{x(tick)}" x2="{x(tick)}" y1="{top}" y2="{y}"/>' + text(x(tick), y + 16, f"{tick:g}", "middle") for tick in ticks]
+    systems = list(dict.fromkeys(system for row in rows.values() for system in row))
+    return picture(title, systems, [*grid, *parts, f'<path d="M{x(1)},{top}V{y}"/>'], y + 56)

@@ -3,13 +3,16 @@ import os
 import subprocess
 import time
 
-from measure import WORK, doc, fill, pgbench, psql, script
-from replication import INSERT, OUTBOX, WITH_ROW, push, replicate, run
+from measure import WORK, array, doc, fill, pgbench, psql, run, script
 
+INSERT = "INSERT INTO skq(payload) VALUES ('%s') RETURNING id;\n" % doc(1)
+OUTBOX = INSERT.replace("skq", "outbox")
+WITH_ROW = "BEGIN;\nINSERT INTO biz(v) VALUES ('x');\n%sCOMMIT;\n"
+PUSH = "SELECT queue_push('%%s', '%s');\n" % doc(1)
 POP = "SELECT min(lease_id) AS lease FROM queue_pop('%s', %d) \\gset\nSELECT queue_ack(:lease);\n"
-OPERATIONS = [("SELECT 1", "SELECT 1;\n"), ("INSERT", INSERT), ("push", push("none")), ("push, replicated", push("wal")),
-              ("row + outbox row", WITH_ROW % OUTBOX), ("row + push", WITH_ROW % push("wal")),
-              ("push of 100", "SELECT count(*) FROM queue_push_batch('none', array_fill('%s'::text, '{100}'));\n" % doc(1)),
+OPERATIONS = [("SELECT 1", "SELECT 1;\n"), ("INSERT", INSERT), ("push", PUSH % "none"), ("push, replicated", PUSH % "wal"),
+              ("row + outbox row", WITH_ROW % OUTBOX), ("row + push", WITH_ROW % (PUSH % "wal")),
+              ("push of 100", "SELECT count(*) FROM queue_push_batch('none', %s);\n" % array(100)),
               ("pop + ack", POP % ("none", 1)), ("pop + ack, replicated", POP % ("wal", 1)), ("pop of 100 + ack", POP % ("none", 100))]
 WARM, TIMES = 50, 300
 
@@ -51,7 +54,7 @@ def session(path, times):
     before = psql(written).split("|")
     pgbench(path, 1, each=times)
     after = psql(written).split("|")
-    with open(os.path.join(WORK, "server.log")) as f:
+    with open(os.path.join(WORK, "valgrind.log")) as f:
         pid = [line.split()[0] for line in f if "application_name=pgbench" in line][-1]
     return (*read_profile(os.path.join(WORK, "profile." + pid)), *(int(a) - int(b) for a, b in zip(after, before)))
 
@@ -73,11 +76,13 @@ def prepare_messages():
 
 def case_costs():
     """instructions, system calls and bytes of each operation (needs valgrind)"""
-    replicate()
+    psql("""CREATE TABLE skq (id bigserial PRIMARY KEY, payload jsonb); CREATE TABLE outbox (LIKE skq INCLUDING ALL);
+        CREATE TABLE biz (id bigserial PRIMARY KEY, v text);
+        SELECT queue_create(q, jsonb_build_object('replication', q)) FROM unnest('{wal,none}'::text[]) q""")
     fill("none", 1000, step=100)
     prepare_messages()
     run("pg_ctl", "stop")
-    with open(os.path.join(WORK, "server.log"), "w") as log:
+    with open(os.path.join(WORK, "valgrind.log"), "w") as log:
         subprocess.Popen(["valgrind", "-q", "--tool=callgrind", "--collect-systime=yes", "--compress-strings=no", "--compress-pos=no",
                           "--callgrind-out-file=%s/profile.%%p" % WORK, "postgres", "--autovacuum=off", "--log_connections=on",
                           "--log_line_prefix=%p ", "--shared_buffers=64MB", "--qlog.recovery_wait=300s"], stdout=log, stderr=log)

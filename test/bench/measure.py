@@ -1,90 +1,156 @@
-"""What the measurements have in common: SQL, pgbench, messages, side by side comparison."""
-import math
+"""What the cases have in common: SQL, pgbench, payloads, and taking turns."""
+import json
 import os
+import random
+import re
+import signal
 import statistics
+import string
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
 
-SECS = float(os.environ.get("SECS", "3"))
-REPS = int(os.environ.get("REPS", "5"))
-PAD = "".join(chr(97 + (i * 7) % 26) for i in range(172))
-DOC = ('{"id": %d, "type": "order.created", "tenant": "acme-eu-1", "ts": "2026-01-01T00:00:00Z", '
-       '"amount": 12.50, "pad": "' + PAD + '"}')
-WORK = tempfile.mkdtemp(prefix="bench.")
+SECS = int(os.environ.get("SECS", "3"))
+REPS = int(os.environ.get("REPS", "3"))
+LARGEST = int(os.environ.get("LARGEST", "1000000"))
+WORK = tempfile.gettempdir()  # run.sh gives each case its own
+SERVER_LOG = Path(WORK, "server.log")
+PAYLOAD_BYTES, POOL = 300, 10000
+WORDS = ["".join(chance.choices(string.ascii_lowercase, k=chance.randint(3, 9))) for chance in map(random.Random, range(3000))]
 
-
-def doc(i):
-    return DOC % (1000000 + i)
-
-
-def psql(text):
-    run = subprocess.run(["psql", "-XqAt", "-v", "ON_ERROR_STOP=1"], input=text, text=True,
-                         stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    if run.returncode:
-        sys.exit("SQL failed: %s\n%s" % (text[:300], run.stderr))
-    return run.stdout.strip()
+# What a case has measured, for page.py.
+RESULTS: dict[str, Any] = {}
 
 
-def script(name, text):
-    path = os.path.join(WORK, name + ".sql")
-    with open(path, "w") as f:
-        f.write(text)
-    return path
+def doc(i: int) -> str:
+    """Return the i-th payload: an event with random values and words, which compresses about as real ones do."""
+    chance = random.Random(i)
+    event = {"id": "%032x" % chance.getrandbits(128), "type": "order.created", "tenant": chance.randrange(1000),
+             "amount": chance.randrange(100000) / 100, "note": ""}
+    event["note"] = " ".join(chance.choices(WORDS, k=50))[:PAYLOAD_BYTES - len(json.dumps(event))]
+    return json.dumps(event)
 
 
-def pgbench(path, clients, mode="prepared", secs=None, per=1, each=None, more=()):
-    """Transactions per second times `per`.  each: so many transactions per client instead of a time."""
-    extent = ["-T", str(math.ceil(secs or SECS))] if each is None else ["-t", str(each)]
-    cmd = ["pgbench", "-n", "-M", mode, "-c", str(clients), "-j", "2"] + extent + list(more) + ["-f", path]
-    run = subprocess.run(cmd, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    if run.returncode:
-        sys.exit("pgbench failed: %s\n%s" % (path, run.stderr[-2000:]))
-    for line in run.stdout.splitlines():
-        if line.startswith("tps = "):
-            return float(line.split()[2]) * per
-    sys.exit("pgbench printed no tps")
+def array(n: int, first: int = 0) -> str:
+    """Return the SQL literal of an array of n payloads."""
+    return "'{%s}'" % ",".join(json.dumps(doc(first + i)) for i in range(n))
 
 
-def array(n):
-    items = ",".join('"%s"' % doc(i).replace("\\", "\\\\").replace('"', '\\"') for i in range(n))
-    return "{" + items + "}"
+def run(*command: str) -> None:
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
 
-RESULTS = []
+def psql(text: str, db: str = "postgres") -> str:
+    done = subprocess.run(["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", db], input=text, text=True, capture_output=True)
+    if done.returncode:
+        sys.exit(f"SQL failed: {text[:300]}\n{done.stderr}")
+    return done.stdout.strip()
 
 
-def compare(name, target, a, b, note="", reps=REPS):
-    sides = [(a, []), (b, [])]
-    for rep in range(reps):
-        for side, rates in sides if rep % 2 == 0 else reversed(sides):
-            rates.append(side())
-    report(name, target, sides[0][1], sides[1][1], note)
+def configure(**settings: str) -> None:
+    psql("".join(f"ALTER SYSTEM SET {name} = '{value}';" for name, value in settings.items()) + "SELECT pg_reload_conf();")
 
 
-def report(name, target, ours, theirs, note):
-    """Print and keep the median and the spread of the ratios of paired rates."""
+def install(extension: str = "qlog", db: str = "postgres") -> None:
+    """Give a database the extension, and the table "pool" of payloads."""
+    rows = "".join(f"{n}\t{doc(n)}\n" for n in range(POOL))
+    psql(f"CREATE EXTENSION {extension} CASCADE; CREATE TABLE pool (n int PRIMARY KEY, doc text); COPY pool FROM stdin;\n{rows}\\.\nVACUUM ANALYZE;", db)
+
+
+def fill(queue: str, total: int, step: int = POOL) -> None:
+    psql("".join(f"SELECT count(*) FROM queue_push_batch('{queue}', ARRAY(SELECT doc FROM pool LIMIT {min(step, total - first)}));"
+                 for first in range(0, total, step)))
+
+
+@contextmanager
+def old_snapshot(db: str = "postgres") -> Iterator[None]:
+    """Another session holds a snapshot meanwhile."""
+    with subprocess.Popen(["psql", "-XqAt", db], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as session:
+        assert session.stdin and session.stdout
+        print("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;", file=session.stdin, flush=True)
+        if session.stdout.readline() != "1\n":
+            sys.exit("No snapshot was taken.")
+        yield
+
+
+def script(name: str, text: str) -> str:
+    path = Path(WORK, name + ".sql")
+    path.write_text(text)
+    return str(path)
+
+
+def pgbench_command(paths: Sequence[str], clients: int, db: str, *more: str) -> list[str]:
+    return ["pgbench", "-n", "-M", "prepared", "-c", str(clients), "-j", str(min(2, clients)), *more, *(f"--file={path}" for path in paths), db]
+
+
+@contextmanager
+def load(paths: Sequence[str], clients: int, db: str = "postgres", *more: str) -> Iterator[Iterator[float]]:
+    """Run pgbench meanwhile, and yield an iterator over the transactions of each second. At the end, the clients finish their scripts."""
+    command = pgbench_command(paths, clients, db, "-T", "86400", "-P", "1", *more)
+    with subprocess.Popen(command, text=True, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as process:
+        def seconds() -> Iterator[float]:
+            for line in process.stderr or ():
+                progress = re.match(r"progress: \S+ s, (\S+) tps", line)
+                if not progress:
+                    sys.exit(line)
+                yield float(progress[1])
+            sys.exit("pgbench has ended early.")
+        try:
+            yield seconds()
+        finally:
+            process.send_signal(signal.SIGALRM)
+            last_words = process.communicate()[1]
+    if process.returncode:
+        sys.exit(last_words)
+
+
+def warm_rate(paths: Sequence[str], clients: int, db: str = "postgres", *more: str) -> float:
+    """Return the transactions a second of SECS seconds, after one second of warming up."""
+    with load(paths, clients, db, *more) as seconds:
+        next(seconds)
+        return statistics.mean(next(seconds) for _ in range(SECS))
+
+
+def pgbench(path: str, clients: int, each: int | None = None, db: str = "postgres") -> float:
+    """Return the transactions a second of a timed run, or of one with `each` transactions a client."""
+    if each is None:
+        return warm_rate([path], clients, db)
+    done = subprocess.run(pgbench_command([path], clients, db, "-t", str(each)), text=True, capture_output=True)
+    if done.returncode:
+        sys.exit(done.stderr)
+    return float(re.findall(r"tps = (\S+)", done.stdout)[0])
+
+
+def ratio(ours: Sequence[float], theirs: Sequence[float]) -> str:
+    """Return the median and the range of the ratios of paired rates."""
     ratios = [a / b for a, b in zip(ours, theirs)]
-    row = {"case": name, "target": target, "ratio": round(statistics.median(ratios), 3),
-           "min": round(min(ratios), 3), "max": round(max(ratios), 3),
-           "qlog": round(statistics.median(ours)), "peer": round(statistics.median(theirs)), "note": note}
-    RESULTS.append(row)
-    print("%-34s %6.2fx [%5.2f..%5.2f]  target %-8s qlog %9d/s  peer %9d/s  %s" % (
-        name, row["ratio"], row["min"], row["max"], target, row["qlog"], row["peer"], note), flush=True)
+    return f"{statistics.median(ratios):.2f} [{min(ratios):.2f}..{max(ratios):.2f}]"
 
 
-def fill(queue, total, parts=0, step=20000):
-    """`total` messages in autocommitted batches; over partitions p1 .. p<parts>, or into the default one."""
-    for first in range(0, total, step):
-        n = min(step, total - first)
-        where = "" if not parts else ", (SELECT array_agg('p' || 1 + i %% %d) FROM generate_series(%d, %d) i)" % (
-            parts, first, first + n - 1)
-        psql("SELECT count(*) FROM queue_push_batch('%s', (SELECT array_agg('%s'::text) FROM generate_series(1, %d))%s);" % (
-            queue, doc(1), n, where))
+def report(name: str, rates: dict[str, list[float]]) -> None:
+    """Keep and print the rates of several sides, and the ratios of the first to the others."""
+    RESULTS[name] = rates
+    first = next(iter(rates.values()))
+    print(name)
+    for side, theirs in rates.items():
+        print(f"  {side:28} {statistics.median(theirs):11,.0f}/s  {'' if theirs is first else ratio(first, theirs)}", flush=True)
 
 
-def kill_all():
+def in_turns(name: str, sides: dict[str, Callable[[], float]]) -> None:
+    """Measure each side REPS times. The order alternates, so that a drift of the machine favours none."""
+    rates: dict[str, list[float]] = {side: [] for side in sides}
+    for rep in range(REPS):
+        for side in reversed(sides) if rep % 2 else sides:
+            rates[side].append(sides[side]())
+    report(name, rates)
+
+
+def kill_all() -> None:
     """kill -9 of the whole server."""
     data = os.environ["PGDATA"]
     with open(os.path.join(data, "postmaster.pid")) as f:
@@ -102,23 +168,12 @@ def kill_all():
             os.unlink(os.path.join(os.environ["PGHOST"], name))
 
 
-def restart(how="kill"):
-    """Stop or kill -9, start, first answer; seconds of both, and qlog's own part as the server log tells it."""
-    data = os.environ["PGDATA"]
-    begin = time.time()
+def restart(how: str = "kill") -> float:
+    """Stop the server or kill it, and start it. Return qlog's part of the start in milliseconds, as the server's log tells it."""
     if how == "kill":
         kill_all()
     else:
-        subprocess.run(["pg_ctl", "-D", data, "-w", "-t", "300", "-m", "fast", "stop"], check=True, stdout=subprocess.DEVNULL)
-    down = time.time() - begin
-    begin = time.time()
-    subprocess.run(["pg_ctl", "-D", data, "-l", os.path.join(data, "..", "server.log"), "-w", "-t", "120", "start"],
-                   check=True, stdout=subprocess.DEVNULL)
-    psql("SELECT count(*) FROM qlog_stat_queues")
+        run("pg_ctl", "-t", "300", "stop")
+    run("pg_ctl", "-l", str(SERVER_LOG), "-t", "120", "start")
     psql("SELECT queue_push('bench', '{}')")
-    up = time.time() - begin
-    own = None
-    for line in open(os.path.join(data, "..", "server.log"), errors="replace"):
-        if "qlog: ready" in line:
-            own = line.strip().split("qlog: ready", 1)[1]
-    return down, up, own
+    return float(re.findall(r"qlog: ready.*?after ([\d.]+)", SERVER_LOG.read_text(errors="replace"))[-1])

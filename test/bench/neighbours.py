@@ -2,7 +2,7 @@
 import subprocess
 import time
 
-from measure import REPS, SECS, pgbench, psql, report, restart, script
+from measure import REPS, pgbench, psql, report, script
 
 # Pushes with keys and dedup ids, a reminder that is cancelled, and a batch that is retried once.
 HEALTHY = """SELECT count(queue_push('bench', '1', :client_id || '-' || i, dedup_id => gen_random_uuid()::text))
@@ -39,14 +39,13 @@ def flood(sql: str) -> None:
 def rates(path: str, n: int) -> list[float]:
     """Measure the healthy queue n times, once the checkpointer has caught up."""
     psql("SELECT qlog_checkpoint(); CHECKPOINT")
-    return [pgbench(path, 4, secs=SECS) for _ in range(n)]
+    return [pgbench(path, 4) for _ in range(n)]
 
 
 def case_neighbours() -> None:
     """a healthy queue beside a flood in another database, against the same queue alone"""
     path = script("healthy", HEALTHY)
-    psql("CREATE DATABASE neighbour; ALTER SYSTEM SET qlog.state_memory = '256MB'; ALTER SYSTEM SET qlog.index_memory = '64MB'")
-    restart("stop")
+    psql("CREATE DATABASE neighbour; SELECT queue_create('bench')")
     flood("CREATE EXTENSION qlog")
     for name, sql in FLOODS.items():
         alone = rates(path, REPS // 2)
@@ -55,4 +54,4 @@ def case_neighbours() -> None:
         flood("SELECT queue_drop('bad')")
         while psql("SELECT objects FROM qlog_stat_memory WHERE kind = 'queue'") != "1":
             time.sleep(0.5)
-        report("beside a flood of " + name, ">= 0.8", beside, alone + rates(path, REPS - REPS // 2), "peer = alone")
+        report("a flood of " + name, {"beside it": beside, "alone": alone + rates(path, REPS - REPS // 2)})

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Measurements side by side: qlog and its peers on the same private cluster in the same run, so that
-# only ratios count.  Usage: test/bench/run.sh [CASE...]   (--list names the cases)
+# ratios count.  Usage: test/bench/run.sh [CASE...]   (--list names the cases)
 # Builds this tree and installs it into a private copy of PostgreSQL: what is installed neither matters nor is
 # disturbed.  On a shared machine run it as root under "nice -n -15".
 # Each case gets a new cluster.  If a run is cut short, the same command continues with the unfinished cases.
+# A whole default run rewrites the figures of the manual.
 # doc/contributing.md describes the environment variables.
 set -u
 [ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
@@ -16,7 +17,7 @@ install -m 755 ./*.py "$private/"
 [ "$*" != --list ] || { as_user python3 bench.py --list; exit; }
 cases=$(as_user python3 bench.py --names "$@") || exit 1
 
-../lib/deps.sh build postgresql-VERSION-pgq3 || echo "PgQ could not be installed, so it is left out."
+as_user sh -c 'command -v redis-server && command -v redis-benchmark' >/dev/null || echo "Redis is left out, because it is not installed."
 if [ -n "${QLOG_PGMQ_SQL:-}" ]; then
   install -m 644 "$QLOG_PGMQ_SQL" "$private/pgmq.sql" || exit 1
 else
@@ -35,13 +36,9 @@ max_wal_size = 8GB
 checkpoint_timeout = 30min
 autovacuum_naptime = 10s
 jit = off
-qlog.default_replication = none
-qlog.state_memory = 1GB
-qlog.index_memory = 256MB
-qlog.max_leases_per_cursor = 200000
 CONF
 settings=()
-for name in SECS REPS LARGEST HISTORY_GB; do
+for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST; do
   [ -z "${!name:-}" ] || settings+=("$name=${!name}")
 done
 
@@ -51,25 +48,23 @@ mkdir -p "$results" || exit 1
 finished=$results/finished.$({ echo $cases "${settings[@]}"
   cat "$pg_pkglibdir/qlog.so" "$top"/sql/qlog--*.sql run.sh ./*.py "${QLOG_PGMQ_SQL:-/dev/null}"; } | md5sum | cut -c 1-12)
 
-# run_case NAME SECONDS: returns 124 if the time runs out.
+# run_case NAME SECONDS
 run_case() {
-  local status picture shown
+  local status
+  rm -f "$results/$1.json"
   cluster_init "$private/c" "${conf[@]}" || exit 1
+  sed -i '/^qlog\./d' "$private/c/data/postgresql.conf"    # qlog runs with its defaults, unlike in the tests
   cluster_start "$private/c" || { tail -20 "$private/c/server.log"; exit 1; }
   sync -f "$private"
-  as_user PGHOST="$private/c" PGUSER=postgres PGDATABASE=postgres PGDATA="$private/c/data" "${settings[@]}" \
+  as_user -C "$private/c" TMPDIR="$private/c" PGHOST="$private/c" PGUSER=postgres PGDATABASE=postgres PGDATA="$private/c/data" "${settings[@]}" \
     timeout --foreground "$2" python3 -u "$private/bench.py" "$1" | tee "$results/$1.txt"
   status=${PIPESTATUS[0]}
+  [ "$status" -eq 0 ] && cp "$private/c/results.json" "$results/$1.json" && echo "$1" >>"$finished"
+  status=$?
   cluster_stop "$private/c" immediate
+  kill_below "$private" >/dev/null    # the clients and servers of a case that failed
   rm -rf "$private/c"
-  for picture in "$private"/*.svg; do
-    [ -e "$picture" ] || continue
-    shown=doc/benchmarks/${picture##*/}    # the manual shows only some of the plots
-    [ ! -e "$top/$shown" ] || { cp "$picture" "$top/$shown" && echo "Wrote $shown"; }
-    cp "$picture" "$results/" && rm "$picture"
-  done
-  [ "$status" -eq 0 ] || return "$status"
-  cp "$private/results.json" "$results/$1.json" && echo "$1" >>"$finished"
+  return "$status"
 }
 
 unfinished=
@@ -86,5 +81,6 @@ for name in $cases; do
   fi
 done
 [ -z "$unfinished" ] || { echo "Failed or out of time:$unfinished.  Run the same command to continue." >&2; exit 1; }
+[ $# -gt 0 ] || python3 -B page.py "$results" || exit 1
 rm -f "$finished"
 echo "Finished after $SECONDS s.  The results are in $results."

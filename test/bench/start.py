@@ -4,11 +4,10 @@ import statistics
 import subprocess
 import time
 
-from measure import REPS, RESULTS, psql, restart
-from scale import own_ms
+from measure import LARGEST, REPS, psql, restart
 
-PARTITIONS = 1000000
-QUEUES = 10000
+PARTITIONS = LARGEST
+QUEUES = LARGEST // 100
 
 
 def starts(case):
@@ -16,9 +15,8 @@ def starts(case):
     psql("SELECT qlog_checkpoint()")
     subprocess.run(["sync"], check=True)
     for how in ("stop", "kill"):
-        times = [own_ms(restart(how)[2]) for _ in range(REPS)]
-        RESULTS.append({"case": case, "after": how, "own_ms": statistics.median(times), "min": min(times), "max": max(times)})
-        print("%s, after %s: qlog is ready in %.0f ms [%.0f..%.0f]  target 1000" % (
+        times = [restart(how) for _ in range(REPS)]
+        print("%s, after %s: qlog is ready in %.0f ms [%.0f..%.0f]" % (
             case, how, statistics.median(times), min(times), max(times)), flush=True)
 
 
@@ -31,11 +29,12 @@ def repeat(times, call, per_commit):
 
 def case_start_partitions():
     """start with 1,000,000 partitions and 10,000,000 waiting messages, and the first pop in a partition"""
+    psql("ALTER SYSTEM SET qlog.state_memory = '1GB'")
+    restart("stop")
     repeat(PARTITIONS // 1000, "count(*) FROM queue_push_batch('keys', array_fill('1'::text, array[10000]), "
            "(SELECT array_agg('customer-' || (i - 1) * 1000 + k / 10) FROM generate_series(0, 9999) k))", 1)
     starts("%d partitions" % PARTITIONS)
     took = repeat(1000, "count(*) FROM queue_pop('keys', 10, partition => 'customer-' || i * 618033 %% %d)" % PARTITIONS, 1000)
-    RESULTS.append({"case": "first pop in a partition", "ms": round(took, 3)})
     print("first pop in a partition: %.3f ms" % took, flush=True)
     psql("SELECT queue_drop('keys')")
 
@@ -53,8 +52,4 @@ def case_start_logs():
     while any(name.split(".")[0] in ours for name in os.listdir(logs)):
         time.sleep(0.1)
     removed = time.time() - begin
-    RESULTS.append({"case": "%d logs removed" % QUEUES, "dropped_s": round(dropped, 1), "removed_s": round(removed, 1)})
     print("%d queues are dropped after %.1f s, and their logs are gone after %.1f s" % (QUEUES, dropped, removed), flush=True)
-
-
-CASES = {"start_partitions": case_start_partitions, "start_logs": case_start_logs}

@@ -1,13 +1,9 @@
 """qlog_messages beside a table, and calls by id at two sizes of the backlog."""
-import os
-import subprocess
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 
-from measure import REPS, compare, doc, fill, pgbench, psql, script
+from measure import LARGEST, REPS, doc, fill, in_turns, old_snapshot, pgbench, psql, script
 
-LARGEST = int(os.environ.get("LARGEST", "1000000"))
 SMALL, IDS = 1000, 1000
 PICK = "\\set n random(1, %d)\n" % IDS
 ID = "(SELECT id FROM sample_{queue} WHERE n = :n)"
@@ -24,29 +20,18 @@ CHANGES = [("DELETE by id", "DELETE FROM qlog_messages WHERE queue = '{queue}' A
            ("queue_reschedule", "SELECT queue_reschedule('{queue}', ARRAY[%s], now() + '1 h');\n" % NEXT)]
 
 
-@contextmanager
-def old_snapshot() -> Iterator[None]:
-    """Another session holds a snapshot meanwhile."""
-    with subprocess.Popen(["psql", "-XqAt"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as session:
-        assert session.stdin and session.stdout
-        session.stdin.write("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;\n")
-        session.stdin.flush()
-        session.stdout.readline()
-        yield
-
-
 def seconds(sql: str) -> float:
     began = time.monotonic()
     psql(sql)
     return time.monotonic() - began
 
 
-def rate(sql: str, rows: int) -> Callable[[], float]:
-    return lambda: rows / seconds(sql)
+def compare_scans(name: str, query: str) -> None:
+    in_turns(name, {"qlog": lambda: LARGEST / seconds(query % "qlog_messages"), "table": lambda: LARGEST / seconds(query % "twin")})
 
 
 def case_scan() -> None:
-    """Rows a second that one process reads from qlog_messages, and from a table with the same rows."""
+    """rows a second that one process reads from qlog_messages, and from a table with the same rows"""
     fill("scanned", LARGEST)
     psql("CREATE TABLE twin AS TABLE qlog_messages; VACUUM ANALYZE twin; ALTER SYSTEM SET max_parallel_workers_per_gather = 0;"
          "SELECT pg_reload_conf();")
@@ -54,10 +39,9 @@ def case_scan() -> None:
                ("group by state", "SELECT state, count(*), min(pushed_at) FROM %s WHERE queue = 'scanned' GROUP BY state"),
                ("filter on the payload", "SELECT count(*) FROM %s WHERE queue = 'scanned' AND payload->>'tenant' = 'none'")]
     for name, query in queries:
-        compare(name, ">= 0.5", rate(query % "qlog_messages", LARGEST), rate(query % "twin", LARGEST), "or 500,000 a second")
+        compare_scans(name, query)
     with old_snapshot():
-        count = queries[0][1]
-        compare("count, old snapshot", ">= 0.5", rate(count % "qlog_messages", LARGEST), rate(count % "twin", LARGEST))
+        compare_scans("count, old snapshot", queries[0][1])
 
 
 def fill_and_sample(queue: str, total: int) -> None:
@@ -77,17 +61,17 @@ def calls(sql: str, queue: str, each: int | None = None) -> Callable[[], float]:
     return lambda: pgbench(path, 1, each=each)
 
 
+def compare_calls(name: str, sql: str, each: int | None = None) -> None:
+    in_turns(name, {queue: calls(sql, queue, each) for queue in ("large", "small")})
+
+
 def case_by_id() -> None:
-    """Calls a second by id, with ten times LARGEST waiting messages and with a thousand."""
+    """calls a second by id, with ten times LARGEST waiting messages and with a thousand"""
     fill_and_sample("small", SMALL)
     fill_and_sample("large", 10 * LARGEST)
     for name, sql in BY_ID:
-        compare(name, ">= 0.5", calls(sql, "large"), calls(sql, "small"), "the peer is the small queue")
+        compare_calls(name, sql)
     with old_snapshot():
-        compare("SELECT by id, old snapshot", ">= 0.5", calls(BY_ID[1][1], "large"), calls(BY_ID[1][1], "small"))
-        each = IDS // len(CHANGES) // REPS
+        compare_calls("SELECT by id, old snapshot", BY_ID[1][1])
         for name, sql in CHANGES:
-            compare(name + ", old snapshot", ">= 0.5", calls(sql, "large", each), calls(sql, "small", each))
-
-
-CASES = {"scan": case_scan, "by_id": case_by_id}
+            compare_calls(name + ", old snapshot", sql, IDS // len(CHANGES) // REPS)

@@ -1,0 +1,123 @@
+"""Writes the results of a default run into the manual: its plots, and the text between <!--bench NAME--> and <!--end-->.
+
+Usage: python3 test/bench/page.py DIRECTORY_OF_RESULTS
+"""
+import json
+import re
+import statistics
+import sys
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from chart import Panel, bars, linear_ticks, lines
+from measure import RESULTS, ratio
+
+TOP = Path(__file__).resolve().parents[2]
+PAGES = ("README.md", "doc/benchmarks.md")
+CLIENTS = {1: "1 client", 16: "16 clients", 64: "64 clients"}
+
+# The label of a row, the comparison that has its figures, and our side in it.
+SHAPES = [*((f"push, {label}", f"push {n}", "qlog") for n, label in CLIENTS.items()),
+          ("push with a new key each time", "push 16", "new key"), ("push with a dedup id", "dedup", "qlog"), ("push with a delay", "delay", "qlog"),
+          ("push of 100, 4 clients", "batch", "qlog"), ("pop 1 and ack", "pop 1", "qlog"), ("pop 100 and ack, 4 clients", "pop 100", "qlog"),
+          ("the same over 200,000 keys", "pop 100", "keys"), ("push, pop and ack", "cycle", "qlog")]
+STANDBY = [(f"push with a synchronous standby, {CLIENTS[n]}", f"standby {n}", "qlog") for n in (1, 16)]
+HEADLINES = [("push, 16 clients", "push 16"), ("push of 100, 4 clients", "batch"), ("pop 1 and ack, 16 clients", "pop 1"),
+             ("pop 100 and ack, 4 clients", "pop 100")]
+LAYOUTS = [("64 replicated queues (the default)", "64 queues", "qlog"), ("64 queues, not replicated, separate logs", "64 queues", "separate"),
+           ("64 queues, not replicated, 4 shared logs", "64 queues", "shared"), ("one queue, not replicated", "push 16", "unreplicated")]
+
+# These rows also have the side to compare with, and its label.
+INTERFACE = [*((f"`send`, {label}", f"push {n}", "interface", "pgmq", "pgmq") for n, label in CLIENTS.items()),
+             ("the smallest durable commit, 1 client", "push 1", "smallest commit", "pgmq", "pgmq's `send`"),
+             ("`read` and `delete` 1", "pop 1", "interface", "pgmq", "pgmq"), ("`read` and `delete` 100, 4 clients", "pop 100", "interface", "pgmq", "pgmq"),
+             ("rounds with a mix of the three grouped reads, 1 client, backlog of 200,000", "grouped", "large", "small", "a backlog of 10,000"),
+             ("rounds in the first seconds of an old snapshot, 4 clients", "snapshot", "interface, old snapshot", "interface", "no snapshot"),
+             ("the same on pgmq itself", "snapshot", "pgmq, old snapshot", "pgmq", "no snapshot")]
+
+
+def rate(comparison: str, side: str) -> str:
+    """Three digits are more than the machine can repeat."""
+    rates = RESULTS[comparison].get(side)
+    return f"{float(f'{statistics.median(rates):.3g}'):,.0f}" if rates else ""
+
+
+def against(comparison: str, side: str, peer: str) -> str:
+    sides = RESULTS[comparison]
+    return ratio(sides[side], sides[peer]) if peer in sides and (peer != "redis" or side == "qlog") else ""
+
+
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return Markdown, without the columns that are empty because a peer was missing."""
+    columns = [column for column in zip(head, *rows) if any(column[1:])]
+    cells = list(zip(*columns))
+    return "\n".join("| " + " | ".join(row) + " |" for row in [cells[0], ["---"] * len(columns), *cells[1:]])
+
+
+def blocks() -> dict[str, str]:
+    setup, steady = RESULTS["setup"], RESULTS["steady"]
+    absent = [name for name, side in (("pgmq", "pgmq"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
+    redis = f", Redis {setup['redis']}" if "redis" in setup else ""
+    return {
+        "setup": (f"It had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}{redis}, {setup['file system']} and {setup['memory']} GB of memory. "
+                  f"Servers and clients shared {setup['cores']} cores of the processor \"{setup['cpu']}\".\n"
+                  f"The systems took {setup['reps']} turns each, of {setup['secs']} s after a second of warming up."
+                  + (" **This was a trial, too short to be trusted.**" if min(setup["reps"], setup["secs"]) < 3 else "")
+                  + "".join(f" {name} was not at hand and is left out." for name in absent)),
+        "headlines": table(["work", "messages a second", "times a SKIP LOCKED table", "times pgmq"],
+                           ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
+                            for label, at in HEADLINES)),
+        "shapes": table(["work", "messages a second", "to the table", "to pgmq", "to Redis"],
+                        ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "redis"))] for label, at, side in SHAPES + STANDBY)),
+        "layouts": table(["pushes to", "messages a second", "to the table"],
+                         ([label, rate(at, side), against(at, side, "table")] for label, at, side in LAYOUTS)),
+        "interface": table(["work", "messages a second", "ratio", "to"],
+                           ([label, rate(at, side), against(at, side, peer), to if peer in RESULTS[at] else ""]
+                            for label, at, side, peer, to in INTERFACE if side in RESULTS[at])),
+        "steady": table(["figure", "qlog", "table"],
+                        ([what, *(f"{steady[side][what]:,.{1 if what.endswith('ms') else 0}f}" for side in ("qlog", "table"))]
+                         for what, value in steady["qlog"].items() if not isinstance(value, list)))}
+
+
+def over_time(title: str, series: dict[str, list[float]], step: float, **more: Any) -> Panel:
+    end = step * max(map(len, series.values()))
+    points = {system: {(i + 0.5) * step: [value] for i, value in enumerate(values)} for system, values in series.items()}
+    return Panel(title, points, end, {at: f"{at:g} s" for at in linear_ticks(end) if at <= end}, **more)
+
+
+def plots() -> dict[str, str]:
+    picture, steady = RESULTS["picture"], RESULTS["steady"]
+    before, during, _ = picture["phases"]
+    pushes = {system: {i + 0.5: RESULTS[f"push {n}"][system] for i, n in enumerate(CLIENTS)}
+              for system in ("qlog", "table", "pgmq", "redis", "SELECT 1") if system in RESULTS["push 1"]}
+    ratios = {label: {peer: [a / b for a, b in zip(RESULTS[at][side], RESULTS[at][peer])] for peer in ("table", "pgmq") if peer in RESULTS[at]}
+              for label, at, side in SHAPES}
+    return {
+        "picture": lines("Messages a second: pushed, popped and acknowledged",
+                         over_time("", {side: picture[side] for side in ("qlog", "table")}, 1, band=(before, before + during, "an old snapshot is open"))),
+        "push": lines("Single durable pushes, and the ceiling of any statement",
+                      Panel("calls a second", pushes, len(CLIENTS), {i + 0.5: label for i, label in enumerate(CLIENTS.values())}, logarithmic=True)),
+        "ratios": bars("qlog's rate divided by that of a peer", ratios),
+        "steady": lines("Steady work at one rate", *(
+            over_time(title, {side: steady[side][figure] for side in ("qlog", "table")}, steady["window"], logarithmic=figure.startswith("p99"))
+            for title, figure in ((f"p99 of a round in each {steady['window']} s, ms", "p99 by window"),
+                                  ("disk in use without the WAL, MB", "disk by window"))))}
+
+
+def main(directory: str) -> None:
+    for path in sorted(Path(directory).glob("*.json"), key=lambda path: path.stat().st_mtime):
+        RESULTS.update(json.loads(path.read_text()))
+    try:
+        texts, pictures = blocks(), plots()
+    except KeyError as missing:
+        sys.exit(f"{directory} lacks the figure {missing}. Run all default cases.")
+    for name, svg in pictures.items():
+        (TOP / f"doc/benchmarks/{name}.svg").write_text(svg)
+    for page in (TOP / name for name in PAGES):
+        page.write_text(re.sub(r"(<!--bench (\w+)-->).*?(<!--end-->)", lambda m: f"{m[1]}\n\n{texts[m[2]]}\n\n{m[3]}", page.read_text(), flags=re.S))
+    print("Wrote the figures of", *PAGES, "and the plots in doc/benchmarks. Check the sentences around them.")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
