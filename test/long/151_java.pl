@@ -17,7 +17,9 @@ producer_ok($producer, [ @java, save_block($producer, 'Push.java'), $url ]);
 worker_ok([ @java, "$ENV{TEST_INPUTS}/doc/clients/java/Worker.java", $url ], stop_status => 143);
 
 my $variant = save_variant('java/Worker.java', qr/void handle\(.*\n/,
-	'if (message.payload().contains("99")) { try { execute(db, "SELECT 1/0"); } catch (SQLException error) {} return; }');
+	'if (message.payload().contains("99")) { try { execute(db, "SELECT 1/0"); } catch (SQLException error) {} return; }
+	if (message.payload().contains("97")) { execute(db, "INSERT INTO payment VALUES (97, 1); SET TRANSACTION READ ONLY"); return; }
+	if (message.payload().contains("98")) { execute(db, "INSERT INTO payment VALUES (98, 1); ROLLBACK AND CHAIN"); return; }');
 template_ok([ @java, $variant, $url ]);
 $node->stop;
 

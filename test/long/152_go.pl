@@ -18,7 +18,9 @@ producer_ok($producer, [ 'go', 'run', save_block($producer, 'push.go') ]);
 system_or_bail('go', 'build', '-o', $worker, "$ENV{TEST_INPUTS}/doc/clients/go/worker.go");
 worker_ok([$worker]);
 
-my $variant = save_variant('go/worker.go', qr/^func handle\(.*\n/m, qq{if strings.Contains(string(m.payload), "99") { tx.Exec("SELECT 1/0"); return nil }\n});
+my $variant = save_variant('go/worker.go', qr/^func handle\(.*\n/m, qq{if strings.Contains(string(m.payload), "99") { tx.Exec("SELECT 1/0"); return nil }
+	if strings.Contains(string(m.payload), "97") { tx.Exec("INSERT INTO payment VALUES (97, 1); SET TRANSACTION READ ONLY"); return nil }
+	if strings.Contains(string(m.payload), "98") { tx.Exec("INSERT INTO payment VALUES (98, 1); ROLLBACK AND CHAIN"); return nil }\n});
 system_or_bail('go', 'build', '-o', $worker, $variant);
 template_ok([$worker]);
 $node->stop;

@@ -252,6 +252,12 @@ sub template_ok
 	like(take_dead_letter(), qr/caught/, 'a swallowed error is the reason of the dead letter');
 	is(scalar(() = slurp_file($output) =~ /failed: .*caught/g), 2, 'and was reported and retried');
 
+	push_payments('payments', 97);
+	ok(await('select count(*) = 1 from payment where id = 97'), 'a handler may make its transaction read-only after its work');
+	push_payments('payments', 98);
+	like(take_dead_letter(), qr/rolled its transaction back|savepoint/, 'one that rolls back and begins anew has failed');
+	is($db->value('select count(*) from payment where id = 98'), 0, 'and its work is undone');
+
 	# One of these lengths puts any cut inside a character.
 	foreach my $padding ('', 'x', 'xx')
 	{

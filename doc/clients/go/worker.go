@@ -160,14 +160,15 @@ func (w *worker) process(m message) (err error) {
 	}()
 
 	// A trial ack fails if the message is no longer ours. The real one follows the work.
+	// The release of the savepoint undoes a SET TRANSACTION READ ONLY, and fails in any other transaction.
 	ack := fmt.Sprintf("SELECT %s.queue_ack(%d, '{%s}', strict => true)", w.schema, m.lease, m.id)
-	if _, err = tx.Exec("SAVEPOINT trial; " + ack + "; ROLLBACK TO trial; RELEASE trial"); err != nil {
+	if _, err = tx.Exec("SAVEPOINT trial; " + ack + "; ROLLBACK TO trial"); err != nil {
 		return err
 	}
 	if err = handle(tx, m); err != nil {
 		return err
 	}
-	if _, err = tx.Exec(ack); is(err, aborted) {
+	if _, err = tx.Exec("RELEASE trial; " + ack); is(err, aborted) {
 		return fmt.Errorf("the handler caught an SQL error: %w", err)
 	} else if err != nil {
 		return err

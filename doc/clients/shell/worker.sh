@@ -64,8 +64,13 @@ process() {
     state='' error="the handler failed with status $status: $(tail -c 900 "$work.errors" | tr -d '\0')"$'\n'
   fi
   cat "$work.errors" >&2
-  [ "$status" -eq 0 ] && sql -v payload="$payload" <<<"BEGIN; $(<"$work")
-    ; SELECT :qlog.queue_ack(:lease, :'ids', strict => true); COMMIT"
+  [ "$status" -eq 0 ] || return
+
+  # The ack comes first, because the statements may give up rights. If they roll it back, the lease is still there.
+  sql -v payload="$payload" <<<"BEGIN; SELECT :qlog.queue_ack(:lease, :'ids', strict => true); $(<"$work")
+    ; COMMIT; DISCARD ALL; SELECT :qlog.queue_renew(:lease) IS NULL" || return
+  state='' error=$'the handler rolled its transaction back\n'
+  [[ $rows == *t ]]
 }
 
 # Answers a message whose handling has failed. A queue without a retry_delay gets 1, 2, 4 seconds and so on.

@@ -58,6 +58,25 @@ module.exports = {
     await fails(script('BEGIN', insert(1)), /left a transaction open/, { atomic: false });
   },
 
+  async 'a handler that begins another transaction'() {
+    for (const steps of [['ROLLBACK AND CHAIN'], ['ROLLBACK; BEGIN'], ['SAVEPOINT s; ROLLBACK TO s; ABORT AND CHAIN', 'COMMIT'],
+      ['SELECT 1/0', 'COMMIT AND CHAIN']]) await fails(script(insert(1), ...steps), /rolled its transaction back/);
+    await fails(script(insert(1), 'ROLLBACK AND CHAIN -- no rollback to a savepoint'), /qlog_handler/);
+
+    const queue = await newQueue();
+    for (const steps of [['COMMIT AND CHAIN'], ['COMMIT; BEGIN READ ONLY'], ['COMMIT', 'ROLLBACK'], ['SAVEPOINT s; rollback /* */ work\nto s; COMMIT']]) {
+      await push(db, queue, 1);
+      await workOff(queue, script(insert(1), ...steps));
+    }
+    assert.deepEqual([await stat(queue, 'acked, nacked'), await done()], ['4 0', [1, 1, 1, 1]]);
+  },
+
+  async 'a handler that exports a snapshot'(queue) {
+    await push(db, queue, 1);
+    await workOff(queue, (client) => client.query(`${insert(1)}; SELECT pg_export_snapshot()`));
+    assert.deepEqual([await stat(queue, 'acked, nacked'), await done()], ['1 0', [1]]);
+  },
+
   async 'errors that the handler has dealt with'(queue) {
     for (const [handler, atomic] of [
       [script('SAVEPOINT s', 'SELECT 1/0', 'ROLLBACK TO s', insert(1)), true], [script(insert(2), 'SELECT 1/0'), false],
@@ -70,12 +89,13 @@ module.exports = {
   },
 
   async 'a handler that gives up rights'(queue) {
-    for (const handler of [script('SET LOCAL ROLE tenant', insert(1)), script('SET TRANSACTION READ ONLY')]) {
+    for (const handler of [script('SET LOCAL ROLE tenant', insert(1)), script('SET TRANSACTION READ ONLY'),
+      script(insert(2), 'SET TRANSACTION READ ONLY'), script(insert(3), 'SET transaction_read_only = on')]) {
       await push(db, queue, 1);
       await workOff(queue, handler);
     }
-    assert.deepEqual([await stat(queue, 'acked, nacked'), await done()], ['2 0', [1]]);
-    await fails(script(insert(1), 'SET TRANSACTION READ ONLY'), /read-only/);
+    assert.deepEqual([await stat(queue, 'acked, nacked'), await done()], ['4 0', [1, 2, 3]]);
+    await fails(script('SET TRANSACTION READ ONLY', insert(1)), /read-only/);
   },
 
   async 'a handler that acknowledges'(queue) {

@@ -11,6 +11,7 @@ from typing import Any, Callable, Iterator
 
 import psycopg
 import qlog_pg
+from psycopg.sql import SQL, Identifier
 from qlog_pg import AsyncWorker, Message, Reject, Snooze, Worker
 from support import PATIENCE, RELEASED, SCHEMA, QueueTest, needs_1_1, sql, until
 
@@ -78,6 +79,27 @@ class Both:
         self.fails(self.script(INSERT % 1, psycopg.Rollback()), "rolled its transaction back")
         self.fails(self.script("BEGIN", INSERT % 1, atomic=False), "left a transaction open")
 
+    def test_handler_begins_another_transaction(self) -> None:
+        for steps in (["ROLLBACK AND CHAIN"], ["ROLLBACK; BEGIN"], ["SAVEPOINT s; ROLLBACK TO s; ABORT AND CHAIN", "COMMIT"],
+                      ["SELECT 1/0", "COMMIT AND CHAIN"], ["SELECT 'rollback to'; ROLLBACK; SELECT 1"]):
+            self.fails(self.script(INSERT % 1, *steps), "rolled its transaction back")
+        self.fails(self.script(INSERT % 1, "ROLLBACK AND CHAIN -- no rollback to a savepoint"), "qlog_handler")
+
+        self.new_queue()
+        for steps in (["COMMIT AND CHAIN"], ["COMMIT; BEGIN READ ONLY"], ["COMMIT", "ROLLBACK"], ["SAVEPOINT s; rollback /* */ work\nto s; COMMIT"],
+                      ["SAVEPOINT s", SQL("ROLLBACK\nTO {}").format(Identifier("s"))]):
+            self.push(1)
+            self.work_off(self.script(INSERT % 1, *steps)())
+        self.assertEqual((self.stat("acked, nacked"), self.done()), ((5, 0), [1] * 5))
+
+    def test_handler_that_exports_a_snapshot(self) -> None:
+        async def handle(db: Any, message: Message) -> None:
+            await self.do(db.execute(f"{INSERT % 1}; SELECT pg_export_snapshot()"))
+
+        self.push(1)
+        self.work_off(self.worker(handle))
+        self.assertEqual((self.stat("acked, nacked"), self.done()), ((1, 0), [1]))
+
     def test_errors_that_the_handler_has_dealt_with(self) -> None:
         for worker in (self.script("SAVEPOINT s", "SELECT 1/0", "ROLLBACK TO s", INSERT % 1), self.script("SELECT 1/0", INSERT % 2, atomic=False),
                        self.script("BEGIN", INSERT % 3, "COMMIT")):
@@ -86,11 +108,12 @@ class Both:
         self.assertEqual((self.stat("acked, nacked"), self.done()), ((3, 0), [1, 2, 3]))
 
     def test_handler_that_gives_up_rights(self) -> None:
-        for worker in self.script("SET LOCAL ROLE tenant", INSERT % 1), self.script("SET TRANSACTION READ ONLY"):
+        for worker in (self.script("SET LOCAL ROLE tenant", INSERT % 1), self.script("SET TRANSACTION READ ONLY"),
+                       self.script(INSERT % 2, "SET TRANSACTION READ ONLY"), self.script(INSERT % 3, "SET transaction_read_only = on")):
             self.push(1)
             self.work_off(worker())
-        self.assertEqual((self.stat("acked, nacked"), self.done()), ((2, 0), [1]))
-        self.fails(self.script(INSERT % 1, "SET TRANSACTION READ ONLY"), "read-only")
+        self.assertEqual((self.stat("acked, nacked"), self.done()), ((4, 0), [1, 2, 3]))
+        self.fails(self.script("SET TRANSACTION READ ONLY", INSERT % 1), "read-only")
 
     def test_answer_that_cannot_be_sent(self) -> None:
         self.push(1)

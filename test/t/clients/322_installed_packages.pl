@@ -1,7 +1,7 @@
 # Both packages install as their pages say, from a built package and from a git URL. Each installation runs a worker through a kill
 # of the server and a failover, with the extension off the search path.
 # Needs: git python3-psycopg python3-pip python3-setuptools python3-wheel
-# Needs from npm: pg@8
+# Needs from npm: pg@8 npm@11
 
 use strict;
 use warnings;
@@ -9,6 +9,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPage;
 use QlogWire;
 use Test::More;
 
@@ -26,21 +27,26 @@ sub shell { return system_or_bail('sh', '-ec', "cd '$dir'; $_[0]"); }
 
 shell("mkdir -p qlog/src/clients; cp -r '$ENV{TEST_INPUTS}/doc/clients/python' '$ENV{TEST_INPUTS}/doc/clients/node' qlog/src/clients");
 shell('cd qlog; git init -q; git add .; git commit -qm source');
-shell('git -C qlog tag qlog-pg-1.1.0 $(git -C qlog commit-tree -m qlog-pg HEAD:src/clients/node)');
 shell('python3 -m pip wheel --no-build-isolation -w dist qlog/src/clients/python; npm pack ./qlog/src/clients/node');
+
+# The system's npm may be too old for a path in a git URL.
+my $npm = (run_command([ 'node', '-p', 'require.resolve("npm/package.json")' ]))[0] =~ s{package\.json$}{bin/npm-cli.js}r;
+my ($page) = page_blocks('doc/howto/node.md', 'sh');
+my ($git_source) = $page->{code} =~ /^npm install pg ("git.*)/m or die 'the page has no git URL';
+local $ENV{url} = "file://$dir/qlog";
 
 my %sources = (
 	python_wheel => 'dist/qlog_pg-*.whl',
 	python_git => "'git+file://$dir/qlog#subdirectory=src/clients/python'",
 	node_tarball => './qlog-pg-*.tgz',
-	node_git => "'git+file://$dir/qlog#qlog-pg-1.1.0'");
+	node_git => $git_source);
 my @names = sort keys %sources;
 
 foreach my $name (@names)
 {
 	my ($install, $types) = $name =~ /^python/
 	  ? ('python3 -m pip install --no-build-isolation --target', 'qlog_pg/py.typed')
-	  : ('npm install --prefix', 'node_modules/qlog-pg/index.d.ts');
+	  : ("node '$npm' install --prefix", 'node_modules/qlog-pg/index.d.ts');
 
 	shell("$install $name $sources{$name}");
 	ok(-e "$dir/$name/$types", "$name is installed with its types");

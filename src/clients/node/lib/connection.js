@@ -6,6 +6,15 @@ const { types } = require('node:util');
 const { Client } = require('pg');
 
 const IN_FAILED_TRANSACTION = '25P02';
+const COMMENT = /\/\*.*?\*\/|--[^\n]*/gs;
+const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
+
+/**
+ * These have the same tag as the rollback of a transaction. What looks like a comment may be part of a string.
+ * @type {(sql: string) => number}
+ */
+const countSavepointRollbacks = (sql) =>
+  (/rollback/i.test(sql) ? Math.max(...[sql, sql.replace(COMMENT, ' ')].map((form) => form.match(TO_SAVEPOINT)?.length ?? 0)) : 0);
 
 /**
  * The result of a query. It knows whether anybody has asked for it, because `await` calls then() of a subclass.
@@ -28,10 +37,13 @@ class Outcome extends Promise {
 class Connection extends Client {
   /** No further query can succeed. */
   lost = false;
+  /** The last handler has committed the transaction that it was given. */
+  committed = false;
   #status = 'I'; // I for idle, T in a transaction, E in a failed one
   #ready = true;
   #lastTag = '';
   #rolledBack = false;
+  #fullRollbacks = 0; // the tags ROLLBACK, less the rollbacks to savepoints that were asked for
   /** @type {Error | undefined} */
   #sqlError;
   /** @type {Set<Promise<unknown>>} */
@@ -46,14 +58,17 @@ class Connection extends Client {
     for (const event of /** @type {const} */ (['error', 'end'])) this.on(event, () => { this.lost = true; });
 
     // Most versions of pg keep the state of the transaction to themselves, so it is taken from the protocol.
-    this.connection.on('commandComplete', ({ text }) => { this.#lastTag = text; });
+    this.connection.on('commandComplete', ({ text }) => {
+      this.#lastTag = text;
+      this.committed ||= text === 'COMMIT';
+      if (text === 'ROLLBACK' && this.#status !== 'I') this.#fullRollbacks++;
+    });
     this.connection.on('errorMessage', (error) => {
       this.#ready = false;
       if (error.code !== IN_FAILED_TRANSACTION) this.#sqlError = error;
     });
     this.connection.on('readyForQuery', ({ status }) => {
-      const failedCommit = !this.#ready && this.#status !== 'I';
-      this.#rolledBack ||= status === 'I' && (this.#lastTag === 'ROLLBACK' || failedCommit); // A rollback to a savepoint has the same tag.
+      this.#rolledBack ||= this.#status !== 'I' && status === 'I' && (this.#lastTag === 'ROLLBACK' || !this.#ready); // or a failed COMMIT
       this.#lastTag = '';
       this.#status = status;
       this.#ready = true;
@@ -71,6 +86,7 @@ class Connection extends Client {
       this.query(...args.slice(0, -1)).then((/** @type {unknown} */ result) => callback(null, result), callback);
       return undefined;
     }
+    this.#fullRollbacks -= countSavepointRollbacks(String(args[0]?.text ?? args[0]));
     const result = Reflect.apply(super.query, this, args);
     if (!(result instanceof Promise)) return result;
     const outcome = new Outcome((resolve) => resolve(result));
@@ -87,7 +103,9 @@ class Connection extends Client {
    * @param {boolean} atomic
    */
   async runToEnd(handler, atomic) {
+    this.committed = false;
     this.#rolledBack = false;
+    this.#fullRollbacks = 0;
     this.#sqlError = undefined;
     this.#failures = [];
     /** @type {number} */
@@ -108,6 +126,7 @@ class Connection extends Client {
     if (!this.#ready) await this.query('').catch(() => {});
     const cause = /** @type {Error | undefined} */ (this.#sqlError);
     if (this.#status === 'E') throw new Error(`the handler caught an SQL error, which aborted its transaction: ${cause?.message}`, { cause });
+    this.#rolledBack ||= this.#fullRollbacks > 0;
     if (atomic && this.#rolledBack) throw new Error(`the handler rolled its transaction back${cause ? `: ${cause.message}` : ''}`, { cause });
     if (!atomic && this.#status === 'T') throw new Error('the handler left a transaction open');
   }

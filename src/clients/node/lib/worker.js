@@ -42,12 +42,12 @@ const trialAck = (message) => `BEGIN; SELECT ${ackCall(message, true)}; ROLLBACK
 
 /**
  * Follows an atomic handler. Its SET ROLE is suspended for the ack, and holds again for deferred triggers.
- * A read-only transaction cannot acknowledge. If it has written nothing, acked is null, and the ack must follow its commit.
- * @type {(message: Message, strict: boolean) => string}
+ * If the handler has committed and left a read-only transaction, acked is null, and the ack must follow its commit.
+ * @type {(message: Message, strict: boolean, committed: boolean) => string}
  */
-const closingAck = (message, strict) => `
+const closingAck = (message, strict, committed) => `
   SELECT set_config('qlog_pg.role', current_setting('role'), true), set_config('role', NULL, true);
-  SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR pg_current_xact_id_if_assigned() IS NOT NULL
+  SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR NOT ${committed}
               THEN ${ackCall(message, strict)} END AS acked;
   SELECT set_config('role', current_setting('qlog_pg.role'), true)`;
 
@@ -72,6 +72,7 @@ class Worker {
   #extension = { qualify: (sql) => sql, isRouter: false };
   #server = 0; // the index of the config in use
   #failures = 0;
+  #usesSavepoint = true;
   /** @type {Promise<unknown>} */
   #lastWait = Promise.resolve();
 
@@ -224,10 +225,14 @@ class Worker {
 
     // The trial skips a message that a nack has given back with an earlier one of its partition. The router cannot roll an ack back.
     // The real ack follows the handler, so that not even a COMMIT in the handler acknowledges unfinished work.
-    if (atomic) await client.query(isRouter ? 'BEGIN' : qualify(`${trialAck(message)}; BEGIN`));
+    // The release of the savepoint undoes a SET TRANSACTION READ ONLY, and fails in any other transaction.
+    const savepoint = this.#usesSavepoint;
+    const begin = savepoint ? 'BEGIN; SAVEPOINT qlog_handler' : 'BEGIN';
+    if (atomic) await client.query(isRouter ? begin : qualify(`${trialAck(message)}; ${begin}`));
     await client.runToEnd(() => this.#handler(client, { ...message }), atomic);
     if (!atomic) return this.#send(client, ACK, key);
-    const [, { rows: [{ acked }] }] = await client.query(qualify(closingAck(message, isRouter)));
+    const release = savepoint && !client.committed ? 'RELEASE qlog_handler;' : '';
+    const { rows: [{ acked }] } = (await client.query(release + qualify(closingAck(message, isRouter, client.committed)))).at(-2);
 
     // The handler may have settled the message itself. Other connections then still find it in the lease.
     if (String(acked) === '0') await queryOnce(this.#configs[this.#server], qualify(trialAck(message)), []);
@@ -244,12 +249,14 @@ class Worker {
   async #answer(client, message, error) {
     const { log, retryDelay } = this.#options;
     const key = [message.lease_id, [message.message_id]];
-    const conflict = CONFLICTS.includes(stateOf(error));
+    const exportsSnapshot = this.#usesSavepoint && Object(error).routine === 'ExportSnapshot'; // which is refused below a savepoint
+    const blameless = exportsSnapshot || CONFLICTS.includes(stateOf(error));
 
+    if (exportsSnapshot) this.#usesSavepoint = false;
     await client.rollBack();
     if (error instanceof Snooze) return this.#send(client, RELEASE, [...key, error.delay]);
-    log(`message ${message.message_id} ${conflict || stateOf(error) === LEASE_LOST ? 'will be delivered again' : 'failed'}:`, error);
-    if (conflict) return this.#send(client, RELEASE, [...key, null]);
+    log(`message ${message.message_id} ${blameless || stateOf(error) === LEASE_LOST ? 'will be delivered again' : 'failed'}:`, error);
+    if (blameless) return this.#send(client, RELEASE, [...key, null]);
     if (error instanceof Reject) return this.#send(client, REJECT, [...key, reasonOf(error)]);
     // A nack does nothing to a message that is no longer ours.
     if (this.#extension.isRouter) return this.#send(client, NACK, [...key, reasonOf(error)]);

@@ -13,7 +13,7 @@ import psycopg
 from psycopg.rows import dict_row
 
 from .base import ACK, CHECK_OPTIONS, CONNECT, POP, RELEASE_REST, TOO_MANY_WAITERS, WAIT, Row, Statement, WorkerBase, decode
-from .completion import AsyncConnection, TracedAsyncConnection, TracedAsyncCursor, begin_trace, check_connection, check_result
+from .completion import AsyncConnection, TracedAsyncConnection, TracedAsyncCursor, begin_trace, check_connection, check_result, has_committed
 from .extension import FIND, Extension
 from .message import Message
 
@@ -86,10 +86,12 @@ class AsyncWorker(WorkerBase[Callable[[AsyncConnection, Message], Awaitable[obje
         if not self._atomic:
             await self._run_handler(connection, row)
             return await self._send_answer(connection, self._statement(ACK, row))
+        savepoint = self._uses_savepoint
         async with connection.transaction():
-            await connection.execute(self._trial_ack(row))
+            await connection.execute(self._opening(row, savepoint))
             await self._run_handler(connection, row)
-            cursor = await connection.cursor(row_factory=dict_row).execute(self._closing_ack(row))
+            cursor = await connection.cursor(row_factory=dict_row).execute(self._closing_ack(row, savepoint, has_committed(connection)))
+            cursor.nextset()
             cursor.nextset()
             [ack] = await cursor.fetchall()
             if ack["acked"] == 0:

@@ -85,6 +85,7 @@ class WorkerBase(Generic[Handler]):
         self._arguments = {"queues": [queues] if isinstance(queues, str) else list(queues), "batch": batch if atomic else 1,
                            "group": group, "lease": lease, "fair": fair, "wait": wait, "retry_delay": retry_delay or "0"}
         self._extension = Extension()
+        self._uses_savepoint = True
         self._failures = 0
         self._stopping = False
 
@@ -115,14 +116,22 @@ class WorkerBase(Generic[Handler]):
             return "SELECT"
         return f"SAVEPOINT trial; SELECT {self._ack_call(row, strict=True)}; ROLLBACK TO trial; RELEASE trial"
 
-    def _closing_ack(self, row: Row) -> str:
-        """Return the statements that follow an atomic handler. The second result has the number of messages acknowledged.
+    def _opening(self, row: Row, savepoint: bool) -> str:
+        """Return the statements before an atomic handler.
 
-        The handler's SET ROLE is suspended for the ack, and holds again for deferred triggers. A read-only transaction
-        cannot acknowledge. If it has written nothing, the number is NULL, and the ack must follow its commit.
+        The release of the savepoint undoes a SET TRANSACTION READ ONLY, and fails in any other transaction.
         """
-        return f"""SELECT set_config('qlog_pg.role', current_setting('role'), true), set_config('role', NULL, true);
-                   SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR pg_current_xact_id_if_assigned() IS NOT NULL
+        return self._trial_ack(row) + ("; SAVEPOINT qlog_handler" if savepoint else "")
+
+    def _closing_ack(self, row: Row, savepoint: bool, committed: bool) -> str:
+        """Return the statements that follow an atomic handler. The third result has the number of messages acknowledged.
+
+        The handler's SET ROLE is suspended for the ack, and holds again for deferred triggers. If the handler has committed and
+        left a read-only transaction, the number is NULL, and the ack must follow its commit.
+        """
+        return f"""{"RELEASE qlog_handler" if savepoint and not committed else "SELECT"};
+                   SELECT set_config('qlog_pg.role', current_setting('role'), true), set_config('role', NULL, true);
+                   SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR NOT {committed}
                                THEN {self._ack_call(row, strict=self._extension.is_router)} END AS acked;
                    SELECT set_config('role', current_setting('qlog_pg.role'), true)"""
 
@@ -138,11 +147,14 @@ class WorkerBase(Generic[Handler]):
             return self._statement(_RELEASE, row, delay=error.delay)
         reason = (str(error) or repr(error)).replace("\0", "").encode(errors="replace").decode()
         state = getattr(error, "sqlstate", None)
-        if state == LEASE_LOST or state in _CONFLICTS:
+        blameless = state in _CONFLICTS
+        if isinstance(error, psycopg.Error) and error.diag.source_function == "ExportSnapshot" and self._uses_savepoint:
+            self._uses_savepoint, blameless = False, True  # pg_export_snapshot() is refused below a savepoint.
+        if state == LEASE_LOST or blameless:
             log.warning("message %s will be delivered again: %s", row["message_id"], reason)
         else:
             log.warning("message %s failed", row["message_id"], exc_info=error)
-        if state in _CONFLICTS:
+        if blameless:
             return self._statement(_RELEASE, row, delay=None)
         if isinstance(error, Reject):
             return self._statement(_REJECT, row, reason=reason)

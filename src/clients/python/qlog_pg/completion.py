@@ -4,35 +4,51 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import re
 from typing import Any, Coroutine, Iterator
 
 import psycopg
 from psycopg.pq import TransactionStatus
+from psycopg.sql import Composable
 
 Connection = psycopg.Connection[Any]
 AsyncConnection = psycopg.AsyncConnection[Any]
+
+_COMMENT = re.compile(r"/\*.*?\*/|--[^\n]*", re.DOTALL)
+_TO_SAVEPOINT = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.IGNORECASE)
+
+
+def _count_savepoint_rollbacks(query: object, connection: Connection | AsyncConnection) -> int:
+    """These have the same tag as the rollback of a transaction. What looks like a comment may be part of a string."""
+    query = query.as_string(connection) if isinstance(query, Composable) else query
+    text = query.decode(errors="replace") if isinstance(query, bytes) else str(query)
+    return max(len(_TO_SAVEPOINT.findall(form)) for form in (text, _COMMENT.sub(" ", text)))
 
 
 class Trace:
     """What a handler has done on its connection, as far as the connection itself does not tell."""
 
     def __init__(self) -> None:
+        self.committed = False
         self.rolled_back = False
         self.calls: set[Coroutine[Any, Any, Any]] = set()
 
     @contextlib.contextmanager
-    def watching(self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any]) -> Iterator[None]:
-        """Note whether an execute() ends the transaction with a ROLLBACK, or with a COMMIT that fails."""
+    def watching(self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any], query: object) -> Iterator[None]:
+        """Note whether an execute() ends the transaction, even if it begins another one. A COMMIT that fails is a rollback."""
         pgconn = cursor.connection.pgconn
         was_open = pgconn.transaction_status != TransactionStatus.IDLE
-        undone = True
         try:
             yield
-            # Of several statements, psycopg shows the last only to one who gives up the rows of the first.
-            undone = any(result and result.command_status == b"ROLLBACK" for result in getattr(cursor, "_results", [cursor.pgresult])[-1:])
-        finally:
-            # A rollback to a savepoint has the same status, but leaves the transaction open.
-            self.rolled_back |= undone and was_open and pgconn.transaction_status == TransactionStatus.IDLE
+        except BaseException:
+            self.rolled_back |= was_open and pgconn.transaction_status == TransactionStatus.IDLE
+            raise
+        # Of several statements, psycopg shows the last only to one who gives up the rows of the first.
+        tags = [result.command_status for result in getattr(cursor, "_results", [cursor.pgresult]) if result]
+        self.committed |= b"COMMIT" in tags
+        if was_open and b"ROLLBACK" in tags:
+            self.rolled_back |= (tags.count(b"ROLLBACK") > _count_savepoint_rollbacks(query, cursor.connection)
+                                 or (pgconn.transaction_status == TransactionStatus.IDLE and b"COMMIT" not in tags))
 
     def note_call(self, call: Coroutine[Any, Any, Any]) -> Any:
         self.calls = {other for other in self.calls if inspect.getcoroutinestate(other) == inspect.CORO_CREATED} | {call}
@@ -50,23 +66,28 @@ def begin_trace(connection: Connection | AsyncConnection) -> Trace:
 
 
 class TracedCursor(psycopg.Cursor[Any]):
-    def execute(self, *args: Any, **kwargs: Any) -> Any:
-        with trace_of(self.connection).watching(self):
-            return super().execute(*args, **kwargs)
+    def execute(self, query: Any, *args: Any, **kwargs: Any) -> Any:
+        with trace_of(self.connection).watching(self, query):
+            return super().execute(query, *args, **kwargs)
 
 
 class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
     def execute(self, *args: Any, **kwargs: Any) -> Any:
         return trace_of(self.connection).note_call(self._execute_traced(*args, **kwargs))
 
-    async def _execute_traced(self, *args: Any, **kwargs: Any) -> Any:
-        with trace_of(self.connection).watching(self):
-            return await super().execute(*args, **kwargs)
+    async def _execute_traced(self, query: Any, *args: Any, **kwargs: Any) -> Any:
+        with trace_of(self.connection).watching(self, query):
+            return await super().execute(query, *args, **kwargs)
 
 
 class TracedAsyncConnection(psycopg.AsyncConnection[Any]):
     def execute(self, *args: Any, **kwargs: Any) -> Any:
         return trace_of(self).note_call(super().execute(*args, **kwargs))
+
+
+def has_committed(connection: Connection | AsyncConnection) -> bool:
+    """Has a handler that passes check_connection committed the transaction that it was given?"""
+    return trace_of(connection).committed or connection.info.transaction_status == TransactionStatus.IDLE
 
 
 def check_handler(handler: object, can_await: bool) -> None:

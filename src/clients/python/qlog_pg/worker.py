@@ -13,7 +13,7 @@ import psycopg
 from psycopg.rows import dict_row
 
 from .base import ACK, CHECK_OPTIONS, CONNECT, POP, RELEASE_REST, TOO_MANY_WAITERS, WAIT, Row, Statement, WorkerBase, decode
-from .completion import Connection, TracedCursor, begin_trace, check_connection, check_result
+from .completion import Connection, TracedCursor, begin_trace, check_connection, check_result, has_committed
 from .extension import FIND, Extension
 from .message import Message
 
@@ -83,10 +83,12 @@ class Worker(WorkerBase[Callable[[Connection, Message], object]]):
             self._run_handler(connection, row)
             self._send_answer(connection, self._statement(ACK, row))
             return
+        savepoint = self._uses_savepoint
         with connection.transaction():
-            connection.execute(self._trial_ack(row))
+            connection.execute(self._opening(row, savepoint))
             self._run_handler(connection, row)
-            cursor = connection.cursor(row_factory=dict_row).execute(self._closing_ack(row))
+            cursor = connection.cursor(row_factory=dict_row).execute(self._closing_ack(row, savepoint, has_committed(connection)))
+            cursor.nextset()
             cursor.nextset()
             [ack] = cursor.fetchall()
             if ack["acked"] == 0:
