@@ -34,6 +34,12 @@ qlog_dependency_wal_pending(void)
 	return pg_atomic_read_u64(&qlog_shared->visible_lsn) > GetFlushRecPtr(NULL);
 }
 
+bool
+qlog_dependency_log_pending(void)
+{
+	return pg_atomic_read_u64(&qlog_shared->visible_loose) > qc_ring_durable(qlog_ring);
+}
+
 void
 qlog_dependency_flush_log(void)
 {

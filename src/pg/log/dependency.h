@@ -13,7 +13,7 @@
  * dependencies anyway.
  *
  * 2. A synchronous joint transaction first flushes our log, if a visible entry there is not
- * durable.
+ * durable. So does any transaction that takes a local queue's dedup id again, if the WAL gets its entry.
  *
  * 3. A transaction without an entry (a repeated acknowledgement, a duplicate, a pop) flushes both
  * before it returns.
@@ -39,6 +39,9 @@ extern void qlog_dependency_visible_loose(uint64 seq);
 
 /* Is the commit record of any visible entry not flushed yet? */
 extern bool qlog_dependency_wal_pending(void);
+
+/* Is any visible queue-only entry not durable in our log yet? */
+extern bool qlog_dependency_log_pending(void);
 
 /* Make all visible queue-only entries durable in our log. Never raises. */
 extern void qlog_dependency_flush_log(void);

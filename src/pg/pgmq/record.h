@@ -26,6 +26,19 @@ typedef enum PgmqColumn
 	PGMQ_COLUMNS
 } PgmqColumn;
 
+/* The further columns of a dump, for what a message of queue_push has beyond these (src/pgmq/dump.sql). */
+typedef enum PgmqExtra
+{
+	PGMQ_MESSAGE_ID,
+	PGMQ_PUSHED_AT,
+	PGMQ_PARTITION,
+	PGMQ_DEDUP_ID,
+	PGMQ_EXPIRES_AT,
+	PGMQ_MESSAGE_BYTES,
+	PGMQ_MESSAGE_TEXT,
+	PGMQ_HEADERS_TEXT
+} PgmqExtra;
+
 /* A row, whose values are in the current memory context. */
 typedef struct PgmqRecord
 {

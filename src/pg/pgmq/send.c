@@ -98,14 +98,41 @@ send_partition(NullableDatum headers)
 	return (QlogName) {text, (uint16) strlen(text)};
 }
 
-/* Stage a message that is visible from `due` on, or after the queue's own delay if that is 0. Returns its number. */
+/* Give a payload the bytes and the dedup id that a dump has for it. */
+static void
+send_restore_payload(const NullableDatum *extras, QlogPayload *payload)
+{
+	PgmqExtra	exact = extras[PGMQ_MESSAGE_BYTES].isnull ? PGMQ_MESSAGE_TEXT : PGMQ_MESSAGE_BYTES;
+
+	if (!extras[exact].isnull)
+	{
+		const struct varlena *data = PG_DETOAST_DATUM_PACKED(extras[exact].value);
+
+		payload->data = VARDATA_ANY(data);
+		payload->len = VARSIZE_ANY_EXHDR(data);
+		payload->binary = exact == PGMQ_MESSAGE_BYTES;
+		if (!payload->binary)
+			qlog_json_check(payload->data, (int) payload->len);
+	}
+	if (!extras[PGMQ_HEADERS_TEXT].isnull)
+		qlog_payload_headers(payload, extras[PGMQ_HEADERS_TEXT].value);
+	if (!extras[PGMQ_DEDUP_ID].isnull)
+		qlog_payload_dedup(payload, extras[PGMQ_DEDUP_ID].value);
+}
+
+/*
+ * Stage a message that is visible from `due` on, or after the queue's own delay if that is 0. Returns its number.
+ * `extras` has a value for each PgmqExtra, or is NULL.
+ */
 static int64
-send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum headers, int64 due, const QlogHistory *history)
+send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum headers, int64 due, const QlogHistory *history,
+			 const NullableDatum *extras)
 {
 	const text *data = message.isnull ? NULL : qlog_jsonb_text(message.value);
 	QlogPayload payload = {.data = data == NULL ? "" : VARDATA_ANY(data), .len = data == NULL ? 0 : VARSIZE_ANY_EXHDR(data),
 		.binary = data == NULL, .history = history};
 	NullableDatum times[QLOG_TIME_COUNT] = {{TimestampTzGetDatum(qlog_timestamptz(due)), due == 0}, {0, true}, {0, true}};
+	bool		has_partition = extras != NULL && !extras[PGMQ_PARTITION].isnull;
 	QlogTarget	target;
 	uint8		id[QC_ID_SIZE];
 
@@ -115,9 +142,28 @@ send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum header
 		payload.headers = VARDATA_ANY(data);
 		payload.headers_len = VARSIZE_ANY_EXHDR(data);
 	}
-	qlog_partition_for_push(&queue->queue, queue->name, send_partition(headers), &target);
+	if (extras != NULL)
+		send_restore_payload(extras, &payload);
+	qlog_partition_for_push(&queue->queue, queue->name,
+							has_partition ? qlog_partition_name(extras[PGMQ_PARTITION].value) : send_partition(headers), &target);
 	qlog_delay_target(&queue->queue, queue->name, times, &target);
+	if (extras != NULL && !extras[PGMQ_EXPIRES_AT].isnull)
+	{
+		TimestampTz at = DatumGetTimestampTz(extras[PGMQ_EXPIRES_AT].value);
+
+		target.expires_at = TIMESTAMP_IS_NOEND(at) ? 0 : qlog_pgmq_due(at);
+	}
 	qlog_push(&target, &payload, id);
+
+	/*
+	 * Several messages of a dump may rightly have one dedup id. The first keeps it taken, and none
+	 * is left out.
+	 */
+	if (payload.dedup_id != NULL && history != NULL && memcmp(id, history->id, QC_ID_SIZE) != 0)
+	{
+		target.dedup_us = 0;
+		qlog_push(&target, &payload, id);
+	}
 	if (sent.count > 0)
 		send_note(queue, qc_id_number(id));
 	return (int64) qc_id_number(id);
@@ -183,7 +229,7 @@ pgmq_send(PG_FUNCTION_ARGS)
 	}
 	qlog_enter("pgmq.send()");
 	due = send_begin(fcinfo, &queue, &headers);
-	number = send_message(&queue, fcinfo->args[ARG_MESSAGE], headers, due, NULL);
+	number = send_message(&queue, fcinfo->args[ARG_MESSAGE], headers, due, NULL, NULL);
 	qlog_pgmq_notify(&queue);
 	call = SRF_FIRSTCALL_INIT();
 	SRF_RETURN_NEXT(call, Int64GetDatum(number));
@@ -231,7 +277,7 @@ pgmq_send_batch(PG_FUNCTION_ARGS)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(context);
 		NullableDatum its_headers = nheaders == 0 ? headers : (NullableDatum) {values[1][i], nulls[1][i]};
-		int64		number = send_message(&queue, (NullableDatum) {values[0][i], nulls[0][i]}, its_headers, due, NULL);
+		int64		number = send_message(&queue, (NullableDatum) {values[0][i], nulls[0][i]}, its_headers, due, NULL, NULL);
 		Datum		value = Int64GetDatum(number);
 		bool		null = false;
 
@@ -315,8 +361,24 @@ send_check_number(const PgmqQueue *queue, int64 given)
 				 errhint("Leave msg_id out to get a new one.")));
 }
 
-void
-qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row)
+/* A dump has the whole id, whose time is finer than enqueued_at, and the time of the commit. */
+static void
+send_restore_history(const NullableDatum *extras, QlogHistory *history)
+{
+	if (!extras[PGMQ_MESSAGE_ID].isnull)
+	{
+		const uint8 *id = (const uint8 *) DatumGetPointer(extras[PGMQ_MESSAGE_ID].value);
+
+		if (!qc_id_is_numbered(id) || qc_id_number(id) != qc_id_number(history->id))
+			qlog_arg_invalid("message_id", "It must hold the number msg_id.");
+		memcpy(history->id, id, QC_ID_SIZE);
+	}
+	if (!extras[PGMQ_PUSHED_AT].isnull)
+		history->pushed_at = qlog_pgmq_due(DatumGetTimestampTz(extras[PGMQ_PUSHED_AT].value));
+}
+
+static void
+send_row(const PgmqQueue *queue, PgmqRecord *row, const NullableDatum *extras)
 {
 	int64		due = row->nulls[PGMQ_VT] ? 0 : qlog_pgmq_due(DatumGetTimestampTz(row->values[PGMQ_VT]));
 	int32		reads = row->nulls[PGMQ_READ_CT] ? 0 : DatumGetInt32(row->values[PGMQ_READ_CT]);
@@ -333,15 +395,23 @@ qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row)
 	}
 	else
 		send_continue_numbers(queue);
+	if (extras != NULL)
+		send_restore_history(extras, &history);
 	row->values[PGMQ_MSG_ID] =
 		Int64GetDatum(send_message(queue, (NullableDatum) {row->values[PGMQ_MESSAGE], row->nulls[PGMQ_MESSAGE]},
-								   (NullableDatum) {row->values[PGMQ_HEADERS], row->nulls[PGMQ_HEADERS]}, due, &history));
+								   (NullableDatum) {row->values[PGMQ_HEADERS], row->nulls[PGMQ_HEADERS]}, due, &history, extras));
 	row->values[PGMQ_READ_CT] = Int32GetDatum((int32) history.attempts);
 	row->values[PGMQ_ENQUEUED_AT] = TimestampTzGetDatum(qlog_timestamptz(history.pushed_at));
 	row->nulls[PGMQ_MSG_ID] = row->nulls[PGMQ_READ_CT] = row->nulls[PGMQ_ENQUEUED_AT] = false;
 }
 
-/* pgmq._restore: the arguments after the queue's name are the columns of a row. */
+void
+qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row)
+{
+	send_row(queue, row, NULL);
+}
+
+/* pgmq._restore: the arguments after the queue's name are the columns of a row, and then its extras. */
 Datum
 pgmq_restore(PG_FUNCTION_ARGS)
 {
@@ -356,7 +426,7 @@ pgmq_restore(PG_FUNCTION_ARGS)
 		row.values[i] = PG_GETARG_DATUM(1 + i);
 		row.nulls[i] = PG_ARGISNULL(1 + i);
 	}
-	qlog_pgmq_insert(&queue, &row);
+	send_row(&queue, &row, &fcinfo->args[1 + PGMQ_COLUMNS]);
 	PG_RETURN_VOID();
 }
 

@@ -35,6 +35,7 @@
 #include "core/base/search.h"
 #include "core/delivery/lease.h"
 #include "core/state/claim.h"
+#include "core/state/travel.h"
 #include "core/state/walk.h"
 
 #define MASS_ANSWER 1000		/* messages from which an ack counts as a destructive call */
@@ -347,25 +348,69 @@ xact_consumes(void)
 	return qlog_stage.ndone > 0 || qlog_xact_leases_count() > 0 || xact_may_redrive() || qlog_stage.reuses_ids;
 }
 
+/* Do the messages of this subject travel in the WAL? Takes the state lock, shared. */
+static bool
+xact_subject_travels(QcSubjectKind kind, uint64 id)
+{
+	const QcQueue *queue;
+	bool		travels;
+
+	qlog_lock_state_shared();
+	queue = qc_subject_queue(qlog_state, (QcSubject) {kind, id});
+	travels = queue != NULL && qc_queue_travels(qlog_state, queue);
+	qlog_unlock_state();
+	return travels;
+}
+
+/*
+ * Could the WAL keep a push, while a crash takes the end of its twin from our log? That needs a queue
+ * that does not travel, and an entry that is in the WAL all the same.
+ */
+static bool
+xact_may_outlive_twins_end(bool joint)
+{
+	bool		in_wal = joint;
+	bool		local = false;
+	bool		travels = false;
+	uint64		last = 0;
+
+	if (!qlog_stage.reuses_ids || !qlog_dependency_log_pending())
+		return false;
+	for (uint32 i = 0; i < qlog_stage.nops; i++)
+	{
+		const QlogStaged *staged = qlog_stage_op(i);
+
+		if (staged->queue == 0)
+			continue;
+		if (staged->queue != last)
+			travels = xact_subject_travels(QC_SUBJECT_QUEUE, last = staged->queue);
+		in_wal |= travels;
+		local |= staged->op.dedup && !travels;
+	}
+	for (uint32 i = 0; local && !in_wal && i < qlog_stage.ndone; i++)
+		in_wal = xact_subject_travels(QC_SUBJECT_LEASE, qlog_stage.done[i].lease);
+	return local && in_wal;
+}
+
 /*
  * Return the xid with which the queue work commits, or 0 if it is queue-only. An xid is assigned
  * if letters are redriven, or if the work may depend on an unflushed
  * commit record. A synchronous joint consumer also flushes its dependencies in our log here
- * (dependency.h).
+ * (dependency.h), and so does a push that could outlive the end of its twin.
  */
 static uint64
 xact_choose_xid(void)
 {
 	bool		rests = xact_consumes();
+	bool		joint;
 
 	if (xact_may_redrive() ||
 		(rests && qlog_dependency_wal_pending()))
 		(void) GetTopTransactionId();
-	if (!FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
-		return 0;
-	if (rests && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
+	joint = FullTransactionIdIsValid(GetTopFullTransactionIdIfAny());
+	if ((joint && rests && synchronous_commit > SYNCHRONOUS_COMMIT_OFF) || xact_may_outlive_twins_end(joint))
 		qlog_dependency_flush_log();
-	return U64FromFullTransactionId(GetTopFullTransactionIdIfAny());
+	return joint ? U64FromFullTransactionId(GetTopFullTransactionIdIfAny()) : 0;
 }
 
 /* Does the transaction finish so many messages that a restore must not pass it by a moment? */

@@ -62,10 +62,20 @@ my $queues = 'select queue, owner, options from qlog.qlog_queues order by 1';
 is_deeply([ ($node->psql('built', "\\i $dump.d/structure.sql"))[ 0, 2 ] ], [ 0, '' ], 'the definitions follow the tables without a complaint');
 is($node->safe_psql('built', "$queues; $definitions"), $node->safe_psql('app_test', "$queues; $definitions"), 'and bring options, owners and groups');
 
-$node->safe_psql('built', q{select qlog.queue_push('empty', '\x00ff'::bytea, 'part', 'once', ttl => '1 h')});
+$node->safe_psql('built', q{select qlog.queue_push('empty', '\x00ff'::bytea, 'part', 'once', ttl => '1 h');
+	select qlog.queue_push('empty', '{"b":1,  "a":1e2}', 'late', 'twice', '{"x-pgmq-group":"other"}', delay => '1 h', ttl => '2 h');
+	select qlog.queue_push('empty', '"\u0000"'), qlog.queue_push('empty', '4', dedup_id => 'twice');
+	select qlog.queue_set('empty', 'dedup_window', 'off');
+	select qlog.queue_push('empty', '5', dedup_id => 'twice');
+	select qlog.queue_reset('empty', 'dedup_window');
+	select qlog.queue_push('empty', '6', dedup_id => 'last'), pgmq.send('empty', null::jsonb)});
 system_or_bail('pg_dump', '-f', "$dump.sql", $node->connstr('built'));
 $node->safe_psql('pushed', "\\i $dump.sql");
-is($node->safe_psql('pushed', 'select msg_id, message from pgmq.q_empty'), '1|"\\\\x00ff"', 'a dump has a pushed message as the table shows it');
+my $pushed = q{select message_id, partition, dedup_id, payload, payload_bytes, headers, pushed_at, expires_at, state
+	from qlog.qlog_messages where queue = 'empty' order by 1};
+is($node->safe_psql('pushed', $pushed), $node->safe_psql('built', $pushed), 'a dump has pushed messages unchanged');
+is($node->safe_psql('pushed', q{select from qlog.queue_push('empty', '8', dedup_id => 'last'); select count(*) from pgmq.q_empty}) + 0, 7,
+	'and their dedup ids are taken');
 
 $node->sql('create database clone template shop');
 is($node->safe_psql('clone', q{select pgmq.send('Orders', '1'); select pgmq.archive('Orders', 8)}), "8\nt", "a clone's ids start above its archive");

@@ -1,0 +1,41 @@
+# With dedup_until = done, a push rests on the end of its twin. A crash must not keep the push and lose that end, whichever of the two
+# waits for the disk, and whichever of them the WAL carries.
+
+use strict;
+use warnings;
+
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => [ "qlog.log_flush_interval = '60s'", 'fsync = off', 'autovacuum = off', "qlog.checkpoint_timeout = '1h'" ]);
+
+$node->sql(q{create table t (n int); select queue_create('replicated', '{"replication": "wal"}'), queue_create('local', '{"replication": "none"}')});
+
+my %works = (alone => 'select', 'with a row' => 'insert into t values (1)', 'with a replicated push' => "select queue_push('replicated', '0')",
+	'with a replicated ack' => "select queue_pop('replicated', auto_ack => true)");
+my $number = 0;
+
+foreach my $case (
+	[ 'none', 'alone', 'off', 'with a row' ],
+	[ 'none', 'alone', 'on', 'with a replicated push' ], [ 'none', 'alone', 'off', 'with a replicated push' ],
+	[ 'none', 'alone', 'off', 'with a replicated ack' ], [ 'wal', 'alone', 'off', 'with a row' ])
+{
+	my ($replication, $ack_work, $synchronous, $push_work) = @$case;
+	my $queue = 'q' . ++$number;
+
+	$node->sql(qq{select queue_create('$queue', '{"dedup_until": "done", "replication": "$replication"}')});
+	my $lease = $node->sql(qq{select from queue_push('replicated', '0') a, queue_push('$queue', '1', dedup_id => 'k') b;
+		select lease_id from queue_pop('$queue')}) =~ s/\s//gr;
+
+	# A guard is on duty, but nobody writes the log unless a commit does. The last INSERT flushes the WAL alone.
+	$node->poll_sql(q{select count(*) > 0 from qlog_stat_workers where state = 'on guard'});
+	$node->sql("set synchronous_commit = off; begin; $works{$ack_work}; select queue_ack($lease); commit");
+	$node->sql("set synchronous_commit = $synchronous; begin; $works{$push_work}; select queue_push('$queue', '2', dedup_id => 'k'); commit");
+	$node->sql('insert into t values (1)');
+	$node->kill9_everything;
+	$node->start;
+	is($node->sql("select string_agg(payload::text, ' ') from qlog_messages where queue = '$queue'"), '2',
+		"replication $replication, ack $ack_work, push $push_work, synchronous_commit $synchronous");
+}
+$node->stop;
+done_testing();
