@@ -21,6 +21,7 @@
 #include "pg/message/group.h"
 #include "pg/message/lease_ids.h"
 #include "pg/message/message.h"
+#include "pg/message/places.h"
 #include "pg/message/search.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
@@ -231,8 +232,9 @@ finish_request(QlogFinish request, const Standing *standing)
 		uint64		group = standing->groups[i];
 		int64		due = -1;
 
-		(void) qlog_stage_finished(request.queue, request.id, request.partition, request.position, group,
-								   qlog_stage_finishes(), &due);
+		if (before != NULL)
+			(void) qlog_stage_finished(request.queue, request.id, request.partition, request.position, group,
+									   qlog_stage_finishes(), &due);
 		if (due == QLOG_DELETE ||
 			(standing->leases[i] != 0 && qlog_stage_is_done(standing->leases[i], request.partition, request.position) &&
 			 qlog_stage_find_reject(standing->leases[i], request.partition, request.position) == NULL))
@@ -409,15 +411,14 @@ finish_leaves_copy(const QlogQueue *queue, const QlogLocation *loc, const uint8 
 	return left;
 }
 
-/* Stage a request for one copy, and return how many groups have it, or 0 if none is staged. The queue is locked. */
+/* Stage a request for one copy that stands so, and return how many groups have it, or 0 if none is staged. The queue is locked. */
 static uint32
-finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id, uint64 group, int64 due, bool trusted)
+finish_as_seen(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id, uint64 group, int64 due, bool trusted,
+			   Standing *standing)
 {
-	const QlogLocation *loc = met->loc.partition == 0 ? NULL : &met->loc;
 	uint64		only = met->only;
 	QlogFinish	request = {.queue = queue->id, .due = due, .group = (uint32) group,
 		.traced = qlog_trace_samples(qlog_trace_every(queue), id)};
-	Standing	standing;
 
 	memcpy(request.id, id, QC_ID_SIZE);
 	memcpy(request.hash, met->hash, QC_HASH_SIZE);
@@ -425,29 +426,39 @@ finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id
 	/* Deleting one group's copy leaves the dedup id to the others, if they still have the message. */
 	request.dedup = met->dedup && (only == QLOG_ALL_GROUPS || group == QLOG_ALL_GROUPS ||
 								   (due == QLOG_DELETE && !finish_leaves_copy(queue, &met->loc, id)));
-	if (loc == NULL)
-		finish_look_own(queue, &standing);
-	else
+	if (met->loc.partition != 0)
 	{
-		finish_look_settled(queue, loc, &standing);
-		if (standing.side == QC_SIDE_DEAD)
-			return standing.unfinished && (group == QLOG_ALL_GROUPS || group == standing.dead_group) &&
-				finish_letter(queue, name, loc, &standing, due, trusted);
-		request.partition = loc->partition;
-		request.position = loc->position;
-		request.delayed = standing.side == QC_SIDE_DELAY;
+		if (standing->side == QC_SIDE_DEAD)
+			return standing->unfinished && (group == QLOG_ALL_GROUPS || group == standing->dead_group) &&
+				finish_letter(queue, name, &met->loc, standing, due, trusted);
+		request.partition = met->loc.partition;
+		request.position = met->loc.position;
+		request.delayed = standing->side == QC_SIDE_DELAY;
 		request.in_place = queue->options.value[QC_OPT_NUMBERED] != 0 && group != QLOG_ALL_GROUPS && !met->dedup;
 	}
 	if (only != QLOG_ALL_GROUPS)
 	{
-		finish_keep_addressee(&standing, only);
+		finish_keep_addressee(standing, only);
 		request.group = (uint32) (group == QLOG_ALL_GROUPS ? only : group);
 	}
-	if (!finish_request(request, &standing))
+	if (!finish_request(request, standing))
 		return 0;
 	if (due != QLOG_DELETE && due <= qlog_now())
 		qlog_push_notify(queue, name);
-	return Max(standing.n, 1);
+	return Max(standing->n, 1);
+}
+
+/* The same with a look of its own. */
+static uint32
+finish_at(const QlogQueue *queue, QlogName name, const Met *met, const uint8 *id, uint64 group, int64 due, bool trusted)
+{
+	Standing	standing;
+
+	if (met->loc.partition == 0)
+		finish_look_own(queue, &standing);
+	else
+		finish_look_settled(queue, &met->loc, &standing);
+	return finish_as_seen(queue, name, met, id, group, due, trusted, &standing);
 }
 
 /* Keep the queue from being dropped or replaced until the transaction ends, as a DELETE does with its table. */
@@ -492,6 +503,35 @@ qlog_finish_stage(const QlogQueue *queue, QlogName queue_name, const QlogLocatio
 		finish_describe(queue, &message, &met);
 	}
 	return finish_at(queue, queue_name, &met, id, group, due, false) > 0;
+}
+
+/* Most places are in ordinary partitions. There one look is enough, and the frame does not matter. */
+void
+qlog_finish_numbers(const QlogQueue *queue, QlogName queue_name, const uint64 *numbers, uint32 n, uint64 group, int64 due, bool *found)
+{
+	bool		locked = false;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		Met			met = {.only = QLOG_ALL_GROUPS};
+		QlogPlace	place;
+		Standing	standing;
+
+		CHECK_FOR_INTERRUPTS();
+		if (!qlog_place_find(queue->id, numbers[i], &place))
+			continue;
+		if (!locked)
+			finish_lock_queue(queue, queue_name);
+		locked = true;
+		met.loc.partition = place.partition;
+		met.loc.position = place.position;
+		if (place.partition != 0)
+			finish_look_settled(queue, &met.loc, &standing);
+		if (place.partition != 0 && standing.side == QC_SIDE_NONE)
+			found[i] = finish_as_seen(queue, queue_name, &met, place.id, group, due, false, &standing) > 0;
+		else
+			found[i] = qlog_finish_stage(queue, queue_name, &met.loc, place.id, false, group, due);
+	}
 }
 
 /* A message may move between the search and the look at it. So if a copy is gone, search for a new one. */

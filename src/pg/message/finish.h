@@ -35,6 +35,10 @@ extern int64 qlog_finish_due(TimestampTz at, const char *argument);
 extern bool qlog_finish_stage(const QlogQueue *queue, QlogName queue_name, const QlogLocation *loc,
 							  const uint8 *id, bool dedup, uint64 group, int64 due);
 
+/* Likewise for those of the n numbered messages whose places are known (places.h). Sets found[i] for each that it stages. */
+extern void qlog_finish_numbers(const QlogQueue *queue, QlogName queue_name, const uint64 *numbers, uint32 n, uint64 group, int64 due,
+								bool *found);
+
 /*
  * Likewise for all unfinished copies of a committed message. Returns the number of groups that have them,
  * which is 0 only if nothing is staged. Unless `trusted`, the current role is checked for each.

@@ -803,7 +803,7 @@ static void
 finish_prepare(void)
 {
 	MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
-	Finisher   *f = palloc0(sizeof(Finisher));
+	Finisher   *f;
 	bool		strict = qlog_stage.nops > 0 || TransactionIdIsValid(GetTopTransactionIdIfAny()) || IsolationUsesXactSnapshot();
 
 	if (qlog_finish_as_ack())
@@ -811,6 +811,7 @@ finish_prepare(void)
 		MemoryContextSwitchTo(caller);
 		return;
 	}
+	f = palloc0(sizeof(Finisher));
 	f->xid = GetTopTransactionId();
 	if (qlog_stage.replaces)
 		finish_delete_replaced();

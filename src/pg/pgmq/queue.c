@@ -11,6 +11,7 @@
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
+#include "storage/sinval.h"
 #include "utils/builtins.h"
 #include "utils/formatting.h"
 #include "utils/inval.h"
@@ -87,7 +88,10 @@ qlog_pgmq_exclude_others(const PgmqQueue *queue)
 	queue_lock_table(queue->table, ExclusiveLock);
 }
 
-/* Copy the catalog's row of a table in pgmq's schema, and take its lock. Returns false if there is none. */
+/*
+ * Copy the catalog's row of a table in pgmq's schema, and take its lock. Returns false if there is none.
+ * As in RangeVarGetRelidExtended, the row is read again only if a catalog has changed meanwhile.
+ */
 static bool
 queue_find_table(const char *table, Form_pg_class found)
 {
@@ -95,11 +99,11 @@ queue_find_table(const char *table, Form_pg_class found)
 
 	for (bool first = true;; first = false)
 	{
+		uint64		changes = SharedInvalidMessageCounter;
 		HeapTuple	tuple = SearchSysCache2(RELNAMENSP, CStringGetDatum(table), ObjectIdGetDatum(LookupExplicitNamespace(PGMQ_SCHEMA, false)));
+		bool		exists = tuple != NULL;
 
-		if (tuple == NULL && !first)
-			return false;
-		if (tuple != NULL)
+		if (exists)
 		{
 			memcpy(found, GETSTRUCT(tuple), CLASS_TUPLE_SIZE);
 			ReleaseSysCache(tuple);
@@ -108,21 +112,36 @@ queue_find_table(const char *table, Form_pg_class found)
 			locked = found->oid;
 			queue_lock_table(locked, ShareLock);
 		}
+		else if (!first)
+			return false;
 		AcceptInvalidationMessages();
+		if (changes == SharedInvalidMessageCounter)
+			return exists;
 	}
+}
+
+/* Return a name in lower case. Most are so already, which spares them the locale's tables. */
+static char *
+queue_lower(const text *given)
+{
+	const char *name = VARDATA_ANY(given);
+	Size		len = VARSIZE_ANY_EXHDR(given);
+
+	for (Size i = 0; i < len; i++)
+		if (IS_HIGHBIT_SET(name[i]) || (name[i] >= 'A' && name[i] <= 'Z'))
+			return str_tolower(name, len, DEFAULT_COLLATION_OID);
+	return text_to_cstring(given);
 }
 
 void
 qlog_pgmq_open(FunctionCallInfo fcinfo, AclMode on_table, PgmqQueue *queue)
 {
 	char		table[NAMEDATALEN];
-	const text *given;
 	char	   *name;
 	FormData_pg_class found;
 
 	qlog_require(fcinfo, 0, "queue_name");
-	given = PG_GETARG_TEXT_PP(0);
-	name = str_tolower(VARDATA_ANY(given), VARSIZE_ANY_EXHDR(given), DEFAULT_COLLATION_OID);
+	name = queue_lower(PG_GETARG_TEXT_PP(0));
 	if (strpbrk(name, "$;'") != NULL || strstr(name, "--") != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_RAISE_EXCEPTION),

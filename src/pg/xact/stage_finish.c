@@ -6,24 +6,42 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
-#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #include "pg/base/times.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage_int.h"
 
-#define KEY_SIZE		offsetof(QlogFinish, partition)
 #define LETTERS_JOINED	128		/* so many dead letters always fit into one operation */
+
+/* The first two fields of a QlogFinish. */
+typedef struct FinishKey
+{
+	uint64		queue;
+	uint8		id[QC_ID_SIZE];
+} FinishKey;
 
 /* The requests for one message id in one queue, chained through QlogFinish.previous. */
 typedef struct FinishChain
 {
-	uint8		key[KEY_SIZE];
+	FinishKey	key;
 	uint32		newest;			/* index + 1 in qlog_stage.finishes; 0 = none */
+	char		status;			/* for simplehash */
 } FinishChain;
 
-static HTAB *chains;
+/* Making a dynahash would cost more than all the rest of a single delete. */
+#define SH_PREFIX				chains
+#define SH_ELEMENT_TYPE			FinishChain
+#define SH_KEY_TYPE				FinishKey
+#define SH_KEY					key
+#define SH_HASH_KEY(table, k)	((uint32) qc_hash_id(qc_hash_id((k).queue ^ qc_load_u64((k).id)) ^ qc_load_u64((k).id + sizeof(uint64))))
+#define SH_EQUAL(table, a, b)	(memcmp(&(a), &(b), sizeof(FinishKey)) == 0)
+#define SH_SCOPE				static inline
+#define SH_DECLARE
+#define SH_DEFINE
+#include "lib/simplehash.h"
+
+static chains_hash *chains;
 static uint32 nchained;			/* requests in the chains, including those that a rollback has cut
 								 * off */
 static uint32 room;				/* of qlog_stage.finishes */
@@ -44,6 +62,15 @@ static uint32 maxpurges;
 static SubTransactionId letters_subxact;
 static uint32 letters_nops;
 
+static inline FinishKey
+stage_finish_key(uint64 queue, const uint8 *id)
+{
+	FinishKey	key = {.queue = queue};
+
+	memcpy(key.id, id, QC_ID_SIZE);
+	return key;
+}
+
 void
 qlog_stage_finish(const QlogFinish *request)
 {
@@ -52,19 +79,15 @@ qlog_stage_finish(const QlogFinish *request)
 
 	qlog_stage_charge(sizeof(QlogFinish) + sizeof(FinishChain));
 	if (chains == NULL)
-	{
-		HASHCTL		control = {.keysize = KEY_SIZE, .entrysize = sizeof(FinishChain), .hcxt = qlog_stage_context()};
-
-		chains = hash_create("qlog deleted messages", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	}
+		chains = chains_create(qlog_stage_context(), 4, NULL);
 	while (nchained > qlog_stage.nfinishes)
 	{
 		const QlogFinish *undone = &qlog_stage.finishes[--nchained];
 
-		((FinishChain *) hash_search(chains, undone, HASH_FIND, NULL))->newest = undone->previous;
+		chains_lookup(chains, stage_finish_key(undone->queue, undone->id))->newest = undone->previous;
 	}
 	qlog_stage.finishes = qlog_stage_grow(qlog_stage.finishes, nchained, &room, sizeof(QlogFinish), 4);
-	chain = hash_search(chains, request, HASH_ENTER, &found);
+	chain = chains_insert(chains, stage_finish_key(request->queue, request->id), &found);
 	qlog_stage.finishes[nchained] = *request;
 	qlog_stage.finishes[nchained].previous = found ? chain->newest : 0;
 	chain->newest = qlog_stage.nfinishes = ++nchained;
@@ -82,13 +105,11 @@ stage_finish_at(uint32 number)
 const QlogFinish *
 qlog_stage_newest_finish(uint64 queue, const uint8 *id)
 {
-	QlogFinish	key = {.queue = queue};
 	const FinishChain *chain;
 
 	if (qlog_stage.nfinishes == 0)
 		return NULL;
-	memcpy(key.id, id, QC_ID_SIZE);
-	chain = hash_search(chains, &key, HASH_FIND, NULL);
+	chain = chains_lookup(chains, stage_finish_key(queue, id));
 	return chain == NULL ? NULL : stage_finish_at(chain->newest);
 }
 
