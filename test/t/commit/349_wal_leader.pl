@@ -26,6 +26,7 @@ until ($node->log_contains('stopped at'))
 	$leader->result unless $node->log_contains('stopped at');
 }
 
+$node->freeze('walwriter');
 my @followers = map { QlogWire->to($node) } 1 .. 5;
 my $pids = join ', ', map { $_->pid } @followers;
 
