@@ -67,6 +67,7 @@ $standby->start;
 $primary->sql("alter system set synchronous_standby_names = '*'");
 $primary->reload;
 $primary->poll_sql("select count(*) = 1 from pg_stat_replication where sync_state = 'sync'");
+$primary->sql('checkpoint');    # the checkpointer publishes the setting
 
 my ($host, @ports) = ($primary->host, $standby->port, $primary->port);
 my $conninfo = "host=$host,$host port=$ports[0],$ports[1] dbname=postgres target_session_attrs=read-write";
