@@ -6,11 +6,9 @@
 
 #include "catalog/pg_type.h"
 #include "funcapi.h"
-#include "miscadmin.h"
 #include "utils/memutils.h"
 
 #include "pg/base/stop.h"
-#include "pg/message/places.h"
 #include "pg/shared/gate.h"
 
 #include "core/base/search.h"
@@ -112,18 +110,9 @@ change_search(Change *change)
 static void
 change_all(Change *change)
 {
-	for (uint32 i = 0; i < change->ids.n && change->records == NULL; i++)
-	{
-		QlogPlace	place;
-		QlogLocation loc = {0};
-
-		CHECK_FOR_INTERRUPTS();
-		if (!qlog_place_find(change->queue->queue.id, change->ids.numbers[i], &place))
-			continue;
-		loc.partition = place.partition;
-		loc.position = place.position;
-		change->found[i] = qlog_finish_stage(&change->queue->queue, change->queue->name, &loc, place.id, false, change->group, change->due);
-	}
+	if (change->records == NULL)
+		qlog_finish_numbers(&change->queue->queue, change->queue->name, change->ids.numbers, change->ids.n, change->group, change->due,
+							change->found);
 	while (!change_search(change))
 		continue;
 }
