@@ -80,7 +80,9 @@ AS 'MODULE_PATHNAME', 'pgmq_set_number' LANGUAGE C;
 
 -- Adds a message with its id and its history. Call it in the order of the ids.
 CREATE FUNCTION pgmq._restore(queue_name text, msg_id bigint, read_ct integer, enqueued_at timestamptz, last_read_at timestamptz,
-    vt timestamptz, message jsonb, headers jsonb) RETURNS void
+    vt timestamptz, message jsonb, headers jsonb, message_id uuid DEFAULT NULL, pushed_at timestamptz DEFAULT NULL,
+    partition text DEFAULT NULL, dedup_id text DEFAULT NULL, expires_at timestamptz DEFAULT NULL,
+    message_bytes bytea DEFAULT NULL, message_text text DEFAULT NULL, headers_text text DEFAULT NULL) RETURNS void
 AS 'MODULE_PATHNAME', 'pgmq_restore' LANGUAGE C;
 
 -- The first send to a queue starts above this id. A queue can begin anew beside its old archive, as in the clone of a template.
