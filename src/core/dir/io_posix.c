@@ -134,14 +134,7 @@ posix_open(void *context, const char *path, int flags, QcHandle *handle)
 
 	if (error != 0)
 		return error;
-
-	/*
-	 * A pop may read once for each message. Only a file's owner can spare those reads the access
-	 * time.
-	 */
-	error = posix_open_at(parent, name, mode | O_NOATIME, &fd);
-	if (error == EPERM)
-		error = posix_open_at(parent, name, mode, &fd);
+	error = posix_open_at(parent, name, mode, &fd);
 	close(parent);
 	if (error != 0)
 		return error;

@@ -65,7 +65,7 @@ typedef struct Follower
 } Follower;
 
 /* The group commit of one destination. It fills a cache line. */
-typedef struct Group
+typedef struct CommitGroup
 {
 	pg_atomic_uint32 word;		/* newest listed process + 1, and LEADING */
 
@@ -75,19 +75,19 @@ typedef struct Group
 	uint32		skipped;		/* the value that skip was last set to */
 	int64		sync_us;		/* time of a sync, averaged; 0 = not known */
 	uint32		unused[10];
-} Group;
+} CommitGroup;
 
 /* A process is in at most one group, so the groups share the requests. */
-typedef struct Groups
+typedef struct CommitGroups
 {
-	Group		groups[DESTINATIONS];
+	CommitGroup groups[DESTINATIONS];
 	Follower	followers[FLEXIBLE_ARRAY_MEMBER];
-} Groups;
+} CommitGroups;
 
-static Groups *shared;
+static CommitGroups *shared;
 
 /* The group that this process has joined last. */
-static Group *list;
+static CommitGroup *list;
 
 /* Sleeps of this process that are not counted yet. */
 static uint64 waits;
@@ -95,7 +95,7 @@ static uint64 waits;
 Size
 qlog_leader_size(void)
 {
-	return add_size(offsetof(Groups, followers), mul_size((Size) MaxBackends, sizeof(Follower)));
+	return add_size(offsetof(CommitGroups, followers), mul_size((Size) MaxBackends, sizeof(Follower)));
 }
 
 void
