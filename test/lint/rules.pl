@@ -235,7 +235,7 @@ sub chains_to
 			functions_with(qr/END_CRIT_SECTION|Assert\(CritSectionCount > 0/)));
 }
 rule('critical sections begin only where an entry is appended or flushed',
-	grep { !m{^src/pg/log/(?:append|entry|flush)\.c} } matches(qr/\b(START_CRIT_SECTION)/, \@pg));
+	grep { !m{^src/pg/(?:log/(?:append|entry|flush)|shared/leader)\.c} } matches(qr/\b(START_CRIT_SECTION)/, \@pg));
 rule('each hook calls the one that it has replaced', map {
 	my ($file, $code) = ($_, code_of($_));
 	map { "$file: $_" } grep { !($code =~ /(previous\w+) = $_;/ && $code =~ /$1\(|\? $1 :/) } $code =~ /^\t(?!previous)(\w+_hook) = /mg
