@@ -80,7 +80,7 @@ def steady(system: System) -> dict[str, float | list[float]]:
     check_backlog(system, ROUND_BACKLOG)
     checkpointed = checkpoints() - earlier_checkpoints
     psql("CHECKPOINT")  # what is still dirty belongs to the bill
-    wal, disk = (now - then for now, then in zip(bytes_written(), written))
+    wal, disk = (after - before for after, before in zip(bytes_written(), written))
 
     windows: dict[float, list[float]] = {}
     messages = 0
