@@ -35,7 +35,7 @@
 #define CLUSTER_SEGMENT 65536
 #define CLUSTER_PARTITION(queue) (100 + (queue))
 #define CLUSTER_SIDE(queue) (200 + (queue)) /* for dead letters */
-#define CLUSTER_UNTIL_DONE(queue) ((queue) % 2 == 0)	/* its dedup ids end with their messages */
+#define CLUSTER_UNTIL_DONE(queue) ((queue) % 4 >= 2)	/* its dedup ids end with their messages */
 #define CLUSTER_LETTER	9		/* the index of a transaction's letter among its messages */
 
 /* Kinds of PostgreSQL's own records, beside QcWalKind. */
@@ -75,6 +75,7 @@ typedef struct ClusterTxn
 	uint64_t	redrives;		/* the queue whose letter at that position it redrives, or 0 */
 	uint32_t	dedup;			/* the dedup id of its first message in dedup_queue, or 0 */
 	uint64_t	dedup_queue;
+	uint64_t	dedup_position;
 	uint64_t	numbers;		/* the queue whose counter it raises to its own number, or 0 */
 	uint64_t	removes;		/* the queue in which it deletes that position for all groups, or 0 */
 	uint64_t	defers;			/* the same if it lets the message wait for ever */
@@ -108,6 +109,7 @@ typedef struct NodeMemory
 	/* a primary */
 	uint64_t	next_xid;
 	uint64_t	visible_lsn;	/* of the newest commit record */
+	uint64_t	visible_loose;	/* the newest queue-only entry that was settled without a sync */
 	uint64_t	carried_seq;	/* the last replicated entry in the WAL */
 	uint64_t	guarded_seq;	/* the last entry that relies on a guard */
 	uint64_t	barrier_seq;
@@ -200,6 +202,7 @@ extern void node_follow(Node *node, uint64_t budget);
 extern void work_set_up(Node *node);
 extern void work_commit_staged(Node *node);
 extern void work_push_alone(Node *node);
+extern bool work_push_again(Node *node);
 extern void work_step(Node *node);
 extern void work_full_checkpoint(Node *node);
 extern bool work_vouch(Node *node, uint64_t mark);

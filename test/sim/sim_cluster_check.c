@@ -6,7 +6,7 @@
  * for its rows, and any other by its entry. A primary must show exactly their work in the queues that
  * travel, once and in order. So rows and messages agree, and a failover loses one suffix of both.
  * The same goes for dead letters, and a dedup id is taken exactly if its message is shown
- * and, with dedup_until = done, unfinished.
+ * and, with dedup_until = done, unfinished. So no two such messages may share an id (C19).
  * Queues that do not travel hold only the work of the primary's own timeline.
  */
 #include "sim_cluster.h"

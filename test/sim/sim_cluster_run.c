@@ -268,6 +268,21 @@ run_relapse(Node *node)
 	run_promote(node);
 }
 
+/* The leader may be killed right after a push that rests on the end of its twin, with only its WAL or its log synced (C19). */
+static void
+run_push_again(Node *leader)
+{
+	SimWorld   *w = leader->cluster->w;
+
+	if (!node_alive(leader) || !leader->m.open || !sim_chance(w, w->config.dedup / 3) || !work_push_again(leader))
+		return;
+	if (sim_chance(w, 50))
+		wal_flush(leader, leader->end);
+	else
+		(void) node_flush(leader);
+	node_crash(leader, false);
+}
+
 /* Restore the kept backup to any point in the history of any node. */
 static void
 run_restore(Node *node)
@@ -399,6 +414,7 @@ run_event(Node *node)
 	Cluster    *cluster = node->cluster;
 	uint64_t	lot = sim_below(cluster->w, 206);
 
+	run_push_again(cluster->leader);
 	if (lot >= 200)
 		run_rob(node);
 	else if (lot < 50)

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "core/apply/apply.h"
+#include "core/base/mutant.h"
 #include "core/dedup/runs.h"
 #include "core/delivery/finish.h"
 #include "core/delivery/lease.h"
@@ -169,13 +170,11 @@ work_commit_claimed(Node *node, ClusterTxn *txn)
 		(void) qc_claim_release(node->m.st, &txn->claim, 1);
 }
 
-/* End a transaction whose entry is logged. Unless `surely` is set, it may roll back or commit asynchronously. */
+/* End a transaction whose entry is logged. `waits` makes its commit synchronous. */
 static void
-work_finish(Node *node, ClusterTxn *txn, bool surely)
+work_end(Node *node, ClusterTxn *txn, bool committed, bool waits)
 {
 	SimWorld   *w = node->cluster->w;
-	bool		committed = surely || txn->xid == 0 || !sim_chance(w, w->config.rollback);
-	bool		waits = surely || txn->creates + txn->drops != 0 || !sim_chance(w, w->config.weak);
 
 	if (committed && txn->claim != 0)
 	{
@@ -189,9 +188,21 @@ work_finish(Node *node, ClusterTxn *txn, bool surely)
 		work_await(node, txn);
 	else if (committed && waits)
 		txn->told = node_flush(node);
+	else if (committed && txn->xid == 0 && txn->seq > node->m.visible_loose)
+		node->m.visible_loose = txn->seq;
 	if (node_alive(node))
 		qc_settle(node->m.st, qc_unsettled_by_seq(node->m.st, txn->seq), committed,
 				  committed && txn->xid != 0 ? node->m.visible_lsn : 0, w->monotonic);
+}
+
+/* The same with a drawn outcome. Unless `surely` is set, it may roll back or commit asynchronously. */
+static void
+work_finish(Node *node, ClusterTxn *txn, bool surely)
+{
+	SimWorld   *w = node->cluster->w;
+	bool		committed = surely || txn->xid == 0 || !sim_chance(w, w->config.rollback);
+
+	work_end(node, txn, committed, surely || txn->creates + txn->drops != 0 || !sim_chance(w, w->config.weak));
 }
 
 /* End the transaction that is committing in this slot, if there is one. */
@@ -275,13 +286,60 @@ work_stage_one(Node *node, uint64_t queue, uint32_t number, QcMessage message)
 	return &staged[nstaged++];
 }
 
-/* Stage a transaction's first push with a dedup id, unless that has a twin. Some ids were used before, on any timeline. */
+/*
+ * Claim and withhold a twin, and stage its removal (C19). Returns false unless it waits, unleased and unclaimed, in a queue
+ * that travels. A ClusterTxn names one position, so the transaction must not answer too.
+ */
+static bool
+work_stage_replace(Node *node, ClusterTxn *txn, const QcQueue *queue, const QcDedupTwin *twin)
+{
+	QcState    *st = node->m.st;
+	QcFinishItem item = {.partition = twin->cell.partition, .first = twin->cell.position, .count = 1};
+	QcHolders	found;
+
+	if (twin->verdict != QC_DEDUP_TAKEN || txn->acks != 0 || !qc_queue_travels(st, queue) || qc_claimed(st, item.partition, item.first))
+		return false;
+	qc_finish_holders(st, qc_partition_by_id(st, item.partition), item.first, &found);
+	if (!found.unfinished || (found.holders[0].flight != NULL && found.holders[0].flight->lease != 0))
+		return false;
+	node_trace(node, "replaces a twin");
+	if (txn->xid == 0)
+		txn->xid = node->m.next_xid++;
+	txn->removes = queue->id;
+	txn->position = item.first;
+	qc_claim_add(st, &txn->claim, (uint32_t) txn->xid, item.partition, item.first)->withheld = true;
+	stage_effect(QC_EFFECT_FINISH, &(QcFinish) {.group = QC_NO_GROUP}, &item, sizeof(item), 1);
+	return true;
+}
+
+/* Keep a crash from taking the end of a twin and leaving the staged push, as xact_choose_xid does (C19). */
 static void
-work_stage_dedup(Node *node, ClusterTxn *txn)
+work_rest_on_twins_end(Node *node, ClusterTxn *txn)
+{
+	QcState    *st = node->m.st;
+	bool		in_wal;
+
+	if (!CLUSTER_UNTIL_DONE(txn->dedup_queue))
+		return;
+	if (txn->xid == 0 && node->m.visible_lsn > node->flushed && !QC_MUTATED(QC_MUTANT_TWINS_END_UNDECIDED))
+		txn->xid = node->m.next_xid++;
+	in_wal = txn->xid != 0;
+	for (uint64_t id = 1; id < CLUSTER_QUEUES; id++)
+		in_wal |= (txn->pushes[id] > 0 || txn->acks == id) && qc_queue_travels(st, qc_queue_by_id(st, id));
+	if (in_wal && !qc_queue_travels(st, qc_queue_by_id(st, txn->dedup_queue)) &&
+		node->m.visible_loose > qc_ring_durable(node->m.ring) && !QC_MUTATED(QC_MUTANT_TWINS_END_LOOSE))
+		(void) node_flush(node);
+}
+
+/*
+ * Stage a transaction's first push, with the dedup id of `earlier` (of any timeline) or else a new one. Nothing is pushed if
+ * there is a twin that cannot be replaced.
+ */
+static void
+work_stage_dedup(Node *node, ClusterTxn *txn, const ClusterTxn *earlier)
 {
 	Cluster    *cluster = node->cluster;
-	const ClusterTxn *earlier = &cluster->txns[1 + sim_below(cluster->w, cluster->ntxns)];
-	bool		again = earlier->dedup != 0 && sim_chance(cluster->w, 50);
+	bool		again = earlier->dedup != 0;
 	const QcQueue *queue = again ? qc_queue_by_id(node->m.st, earlier->dedup_queue) : work_any_queue(node);
 	uint32_t	id = again ? earlier->dedup : cluster->ntxns;
 	QcMessage	message = {0};
@@ -290,10 +348,11 @@ work_stage_dedup(Node *node, ClusterTxn *txn)
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE || !node_find_twin(node, queue->id, id, &twin))
 		return;
 	cluster->w->totals.twins += twin.verdict != QC_DEDUP_VOID;
-	if (twin.verdict != QC_DEDUP_VOID)
+	if (twin.verdict != QC_DEDUP_VOID && !work_stage_replace(node, txn, queue, &twin))
 		return;
 	txn->dedup = id;
 	txn->dedup_queue = queue->id;
+	txn->dedup_position = qc_partition_by_id(node->m.st, CLUSTER_PARTITION(queue->id))->next;
 	txn->pushes[queue->id] = 1;
 	sim_dedup_put(&message, &txn->dedup, cluster->w->now, cluster->ntxns);
 	(void) work_stage_one(node, queue->id, 10 * cluster->ntxns, message);
@@ -374,15 +433,59 @@ work_transaction(Node *node)
 									 QC_AT(node->m.st, QcFlight, lease->flights.head)->position))
 		work_stage_ack(node, txn, lease);
 	if (sim_chance(w, w->config.dedup))
-		work_stage_dedup(node, txn);
+		work_stage_dedup(node, txn, sim_chance(w, 70) ? &node->cluster->txns[1 + sim_below(w, node->cluster->ntxns)] : txn);
 	if (sim_chance(w, 20))
 		work_stage_number(node, txn);
 	while (nstaged == 0 || (nstaged < 3 && sim_chance(w, w->config.several)))
 		work_stage_push(node, txn, work_any_queue(node)->id);
+	work_rest_on_twins_end(node, txn);
 	if (work_log(node, txn))
 		node->m.committing[slot] = node->cluster->ntxns;
 	if (sim_chance(w, 60))
 		work_finish_slot(node, slot);
+}
+
+/* Return the transaction that has pushed a lease's first message, if an answer can free its dedup id now. */
+static const ClusterTxn *
+work_find_pusher(Node *node, const QcLease *lease)
+{
+	const Cluster *cluster = node->cluster;
+	QcState    *st = node->m.st;
+	uint64_t	queue = QC_AT(st, QcQueue, lease->queue)->id;
+	uint64_t	position = QC_AT(st, QcFlight, lease->flights.head)->position;
+
+	if (!CLUSTER_UNTIL_DONE(queue) || qc_claimed(st, CLUSTER_PARTITION(queue), position))
+		return NULL;
+	for (uint32_t i = cluster->ntxns; i > 0; i--)
+		if (cluster->txns[i].dedup_queue == queue && cluster->txns[i].dedup_position == position)
+			return &cluster->txns[i];
+	return NULL;
+}
+
+/* Answer a message and push its dedup id again, in two asynchronous commits. Returns false if no message lends itself. */
+bool
+work_push_again(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	const QcLease *lease = work_any_lease(node);
+	const ClusterTxn *earlier = lease == NULL ? NULL : work_find_pusher(node, lease);
+	ClusterTxn *txn;
+
+	if (earlier == NULL)
+		return false;
+	txn = work_begin(node, sim_chance(w, 50));
+	work_stage_ack(node, txn, lease);
+	if (!work_log(node, txn))
+		return false;
+	work_end(node, txn, true, false);
+	txn = work_begin(node, sim_chance(w, 30));
+	work_stage_dedup(node, txn, earlier);
+	if (nstaged == 0 || sim_chance(w, 30))
+		work_stage_push(node, txn, 1);
+	work_rest_on_twins_end(node, txn);
+	if (work_log(node, txn))
+		work_end(node, txn, true, false);
+	return node_alive(node);
 }
 
 /* Log a transaction that deletes or reschedules a message near the cursor, in whatever state. It stays undecided. */
@@ -509,10 +612,16 @@ work_pop(Node *node)
 	QcDeliverItem item;
 	QcRun		run;
 	uint32_t	nruns;
+	const QcClaim *withheld;
 
 	request.group = qc_group_by_id(node->m.st, request.queue, QC_DEFAULT_GROUP);
 	if (qc_pop_choose(node->m.st, &request, &run, 1, &nruns) == 0)
 		return;
+	withheld = qc_claim_withheld(node->m.st, run.partition, run.first, run.count);
+	if (withheld != NULL && withheld->first <= run.first)
+		return;
+	if (withheld != NULL)
+		run.count = (uint32_t) (withheld->first - run.first);
 	node_trace(node, "pops");
 	item = (QcDeliverItem) {run.partition, run.first, run.count, run.attempt, 0};
 	stage_effect(QC_EFFECT_DELIVER, &deliver, &item, sizeof(item), 1);

@@ -71,6 +71,9 @@ static const Mutant mutants[] = {
 	{"... on some server of a cluster", QC_MUTANT_REDRIVE_ROLLED_BACK, {"cluster-async"}},
 	{"records go while their dedup ids count", QC_MUTANT_DEDUP_RECORD_GOES, {"damage-dedup"}},
 	{"a start keeps runs that are ahead of the checkpoint", QC_MUTANT_RUN_PAST_MARK, {"life-dedup", "cluster-async"}},
+	{"a replacement that was rolled back hides its twin", QC_MUTANT_VOID_HIDES_TWIN, {"cluster-async"}},
+	{"the WAL gets a push before our log has the end of its twin", QC_MUTANT_TWINS_END_LOOSE, {"cluster-async"}},
+	{"a queue-only push rests on an unflushed end of its twin", QC_MUTANT_TWINS_END_UNDECIDED, {"cluster-async"}},
 };
 
 /* Run a seed with this fault. */

@@ -52,6 +52,9 @@ typedef enum QcMutant
 	QC_MUTANT_REDRIVE_ROLLED_BACK,	/* a redrive takes its letters although it was rolled back */
 	QC_MUTANT_DEDUP_RECORD_GOES,	/* reclaim removes records whose dedup ids still count */
 	QC_MUTANT_RUN_PAST_MARK,	/* a start keeps runs of dedup ids that are ahead of the checkpoint */
+	QC_MUTANT_VOID_HIDES_TWIN,	/* a replacement that was rolled back hides its twin */
+	QC_MUTANT_TWINS_END_LOOSE,	/* the WAL gets a push before our log has the end of its twin */
+	QC_MUTANT_TWINS_END_UNDECIDED,	/* a queue-only push rests on an unflushed commit record */
 } QcMutant;
 
 #ifdef QC_MUTANTS

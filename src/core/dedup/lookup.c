@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/mutant.h"
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/finish.h"
 #include "core/delivery/side_queue.h"
@@ -158,7 +159,8 @@ lookup_in_ring(const Lookup *lookup, uint64_t since)
 
 		if (!qc_dedup_same(slot->cell.key, lookup->key))
 			at = &slot->older;
-		else if ((verdict = lookup_consider(lookup, &slot->cell, *at, slot->seq)) == QC_DEDUP_VOID)
+		else if ((verdict = lookup_consider(lookup, &slot->cell, *at, slot->seq)) == QC_DEDUP_VOID &&
+				 !QC_MUTATED(QC_MUTANT_VOID_HIDES_TWIN))
 			*at = slot->older;
 		else
 			return verdict;

@@ -216,6 +216,8 @@ qlog_try_log_small(QlogSmallEntry *entry, QcError *err)
 		{
 			qc_plan_small_done(&small, &w, neffects);
 			qlog_append_sequence(&small.plan);
+			if (entry->dependent)
+				qlog_dependency_visible_end(small.plan.seq);
 		}
 		entry->seq = append_end(&small.plan, entry->dependent);
 		entry->created_at = small.plan.created_at;

@@ -82,7 +82,7 @@ typedef struct QlogSmallEntry
 	const void *uses;			/* the partitions to load first, as in qc_plan_small_uses */
 	uint32		nuses;
 	uint32		use_stride;
-	bool		dependent;		/* see qlog_append_end_dependent */
+	bool		dependent;		/* it removes messages: see qlog_append_end_dependent */
 
 	/* The results. seq is 0 if nothing was logged. */
 	uint64		seq;

@@ -18,6 +18,7 @@
 #include "pg/catalog/partition.h"
 #include "pg/log/append.h"
 #include "pg/log/carry.h"
+#include "pg/log/dependency.h"
 #include "pg/log/flush.h"
 #include "pg/xact/put_back.h"
 #include "pg/xact/stage.h"
@@ -318,6 +319,7 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 		return false;
 	if (nack_letters_still_valid(answer))
 		nack_sequence(answer, plan);
+	qlog_dependency_visible_end(plan->seq);
 	if (qlog_append_end(plan) == 0)
 		return false;
 	qlog_write(plan->seq);

@@ -154,6 +154,7 @@ shmem_initialize(void)
 	pg_atomic_init_u32(&qlog_shared->decisions_called, 0);
 	pg_atomic_init_u64(&qlog_shared->visible_lsn, 0);
 	pg_atomic_init_u64(&qlog_shared->visible_loose, 0);
+	pg_atomic_init_u64(&qlog_shared->visible_end, 0);
 	pg_atomic_init_u32(&qlog_shared->resting, 0);
 	pg_atomic_init_u32(&qlog_shared->leaving, 1);
 	pg_atomic_init_u32(&qlog_shared->store_full, 0);

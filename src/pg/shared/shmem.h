@@ -185,6 +185,7 @@ typedef struct QlogShared
 	/* The newest visible commits (pg/log/dependency.h). They advance under the state lock. */
 	pg_atomic_uint64 visible_lsn;	/* end of the newest commit record of a joint entry */
 	pg_atomic_uint64 visible_loose; /* newest queue-only entry settled without a sync */
+	pg_atomic_uint64 visible_end;	/* newest immediate entry that may free dedup ids */
 
 	char		pad_state[PG_CACHE_LINE_SIZE];
 	LWLock		write_lock;

@@ -17,6 +17,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/log/append.h"
+#include "pg/log/dependency.h"
 #include "pg/log/stamp.h"
 #include "pg/message/dead_letter.h"
 
@@ -211,6 +212,7 @@ exhausted_log_batch(QlogLetters *letters, QcError *err)
 		return status;
 	if (still_exhausted(letters))
 		qlog_append_sequence(plan);
+	qlog_dependency_visible_end(plan->seq);
 	if (qlog_append_end(plan) != 0)
 	{
 		QLOG_STOP("dying-after-log");
