@@ -2,7 +2,7 @@
  * dependency.c
  *		Tracking commits that are visible but not yet durable.
  *
- * The two numbers advance under the state lock, no later than in the hold that makes the entry
+ * The numbers advance under the state lock, no later than in the hold that makes the entry
  * visible. A process that has seen a message has held that lock since, so it can read them without
  * the lock.
  */
@@ -28,16 +28,28 @@ qlog_dependency_visible_loose(uint64 seq)
 		pg_atomic_write_u64(&qlog_shared->visible_loose, seq);
 }
 
+void
+qlog_dependency_visible_end(uint64 seq)
+{
+	Assert(qlog_holds_state_exclusive());
+	if (seq > pg_atomic_read_u64(&qlog_shared->visible_end))
+		pg_atomic_write_u64(&qlog_shared->visible_end, seq);
+}
+
 bool
 qlog_dependency_wal_pending(void)
 {
 	return pg_atomic_read_u64(&qlog_shared->visible_lsn) > GetFlushRecPtr(NULL);
 }
 
-bool
-qlog_dependency_log_pending(void)
+uint64
+qlog_dependency_pending_end(bool answers)
 {
-	return pg_atomic_read_u64(&qlog_shared->visible_loose) > qc_ring_durable(qlog_ring);
+	uint64		seq = pg_atomic_read_u64(&qlog_shared->visible_end);
+	uint64		loose = answers ? pg_atomic_read_u64(&qlog_shared->visible_loose) : 0;
+
+	seq = Max(seq, loose);
+	return seq > qc_ring_durable(qlog_ring) ? seq : 0;
 }
 
 void

@@ -14,6 +14,7 @@
  *
  * 2. A synchronous joint transaction first flushes our log, if a visible entry there is not
  * durable. So does any transaction that takes a local queue's dedup id again, if the WAL gets its entry.
+ * It also waits for cancels, dead letters and retention, which free ids outside any transaction.
  *
  * 3. A transaction without an entry (a repeated acknowledgement, a duplicate, a pop) flushes both
  * before it returns.
@@ -37,11 +38,17 @@ extern void qlog_dependency_visible_joint(uint64 lsn);
 /* The same for a queue-only entry that is not durable yet. */
 extern void qlog_dependency_visible_loose(uint64 seq);
 
+/* The same for an immediate entry that ends messages. 0 stands for none. */
+extern void qlog_dependency_visible_end(uint64 seq);
+
 /* Is the commit record of any visible entry not flushed yet? */
 extern bool qlog_dependency_wal_pending(void);
 
-/* Is any visible queue-only entry not durable in our log yet? */
-extern bool qlog_dependency_log_pending(void);
+/*
+ * Return the newest entry that may have freed a dedup id and is not durable in our log, or 0.
+ * `answers` says whether the answers of transactions free ids too.
+ */
+extern uint64 qlog_dependency_pending_end(bool answers);
 
 /* Make all visible queue-only entries durable in our log. Never raises. */
 extern void qlog_dependency_flush_log(void);

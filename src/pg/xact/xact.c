@@ -18,6 +18,7 @@
 #include "pg/base/times.h"
 #include "pg/log/carry.h"
 #include "pg/log/commit.h"
+#include "pg/log/flush.h"
 #include "pg/xact/dedup.h"
 #include "pg/log/dependency.h"
 #include "pg/log/entry.h"
@@ -374,8 +375,6 @@ xact_may_outlive_twins_end(bool joint)
 	bool		travels = false;
 	uint64		last = 0;
 
-	if (!qlog_stage.reuses_ids || !qlog_dependency_log_pending())
-		return false;
 	for (uint32 i = 0; i < qlog_stage.nops; i++)
 	{
 		const QlogStaged *staged = qlog_stage_op(i);
@@ -402,13 +401,16 @@ static uint64
 xact_choose_xid(void)
 {
 	bool		rests = xact_consumes();
+	uint64		end = qlog_stage.dedups.count == 0 ? 0 : qlog_dependency_pending_end(qlog_stage.reuses_ids);
 	bool		joint;
 
 	if (xact_may_redrive() ||
 		(rests && qlog_dependency_wal_pending()))
 		(void) GetTopTransactionId();
 	joint = FullTransactionIdIsValid(GetTopFullTransactionIdIfAny());
-	if ((joint && rests && synchronous_commit > SYNCHRONOUS_COMMIT_OFF) || xact_may_outlive_twins_end(joint))
+	if (end != 0 && xact_may_outlive_twins_end(joint))
+		qlog_flush(end);
+	if (joint && rests && synchronous_commit > SYNCHRONOUS_COMMIT_OFF)
 		qlog_dependency_flush_log();
 	return joint ? U64FromFullTransactionId(GetTopFullTransactionIdIfAny()) : 0;
 }
