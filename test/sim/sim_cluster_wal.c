@@ -158,7 +158,8 @@ wal_redo(Node *node, uint64_t lsn)
 			return;
 		if (sync && node->standby)
 			(void) node_ok(node, qc_stash_sync(&node->m.stash, &node->err), "sync the stash");
-		if (record->len > 0 && (record->kind == QC_WAL_EPOCH || record->decoded.seq > node->m.stashed.seq))
+		if (record->len > 0 && (record->decoded.replicated || !node->standby) &&
+			(record->kind == QC_WAL_EPOCH || record->decoded.seq > node->m.stashed.seq))
 			node->m.stashed = (QcWitness) {record->decoded.epoch, record->decoded.seq, record->lsn, record->timeline};
 		if (record->kind == WAL_CHECKPOINT && node->standby && node->m.stashed.seq != 0 && node_alive(node))
 		{

@@ -67,6 +67,13 @@ qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal)
 		*needed = wal->seq - 1;
 	if (kind == QC_WAL_EPOCH || wal->seq > cover->highest)
 		cover->highest = wal->seq;
+
+	/*
+	 * A record of local queues names no predecessor, so it says nothing of the replicated entries
+	 * below it. It counts only if the witness names this very record.
+	 */
+	if (kind == QC_WAL_EPOCH || (wal->seq > cover->reached && (wal->replicated || wal->seq == rc->r->had_stashed.seq)))
+		cover->reached = wal->seq;
 }
 
 /* ---- the verdict ---- */
@@ -89,7 +96,8 @@ static QcStatus
 gap_ask_witnesses(const QcRecovery *rc, QcError *err)
 {
 	const QcRecover *r = rc->r;
-	uint64_t	reached = rc->cover.highest >= r->end ? rc->cover.highest : r->end - 1;
+	uint64_t	stashed = r->follows && rc->replicated ? rc->cover.reached : rc->cover.highest;
+	uint64_t	reached = stashed >= r->end ? stashed : r->end - 1;
 	uint64_t	logged = r->from_backup || rc->following ? reached : r->end - 1;
 
 	if (r->had_directory != 0 && r->had_directory != r->st->directory_id)

@@ -194,6 +194,7 @@ typedef struct QcStash
 typedef struct QcCoverage
 {
 	uint64_t	highest;		/* the highest seq that it mentions */
+	uint64_t	reached;		/* the same among the records that can satisfy a follower's witness */
 	uint64_t	chain;			/* its last replicated entry */
 	uint64_t	needed;			/* the last entry that such entries rest on and that it lacks */
 	uint64_t	hole;			/* its last replicated entry before that one */

@@ -146,7 +146,13 @@ qlog_stash_append(const QcStashRecord *record)
 		stash_before_segment();
 	stash_inject_fault(QC_STASH_HEAD_SIZE + record->body_len);
 	stash_check(qc_stash_append(&writer, record, &err), &err);
+
+	/*
+	 * On a standby, a record of local queues must not replace the witness of replicated ones: it
+	 * would pass for proof that they are there.
+	 */
 	if (qc_wal_decode(record->kind, record->body, record->body_len, &wal, NULL) == QC_OK &&
+		(wal.replicated || !ArchiveRecoveryRequested) &&
 		(record->kind == QC_WAL_EPOCH || wal.seq > stashed.seq))
 	{
 		stashed = (QcWitness) {wal.epoch, wal.seq, record->end_lsn, record->timeline};

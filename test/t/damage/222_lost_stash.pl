@@ -11,6 +11,7 @@ use Test::More;
 my $x = QlogLine::primary('x', 'archive_mode = off', 'qlog.disk_reserve = 0');
 
 $x->sql("select queue_create('q$_')") foreach 1 .. 3;
+$x->sql(q{create table flusher (n int); select queue_create('unsent', '{"replication": "none"}'), queue_push('unsent', '0')});
 my $y = QlogLine::standby('y', $x, 'hot_standby = off');
 
 # Without a follower, each start of the standby leaves one file. Its shutdown moves the redo pointer behind that file.
@@ -23,9 +24,8 @@ foreach my $round (1 .. 3)
 	$x->wait_for_catchup($y);
 	$y->stop;
 }
-$x->stop;
 my @files = map { s{.*/}{}r } glob $y->qlog_dir . '/replication/stash.*';
-my $all = 'o=20 q=0 q1=100 q2=100 q3=100';
+my $all = 'o=20 q=0 q1=100 q2=100 q3=100 unsent=0';
 my $servers = 0;
 
 is(scalar @files, 3, 'the stash has three files');
@@ -74,5 +74,21 @@ foreach my $size (56, 100)
 	is(QlogCopy::depths($copy), $all, 'with the file brought back, nothing is lost');
 	QlogCopy::discard($copy);
 }
+
+# The only later record is that of a queue without replication. It has a higher seq, but names no predecessor.
+$x->append_conf('postgresql.conf', "qlog.debug_stop = 'guard-before-barrier'");
+$x->reload;
+my $stopped = $x->stop_at('guard-before-barrier', q{begin; insert into flusher values (1); select queue_push('unsent', '1'); commit});
+
+$x->sql('insert into flusher values (2)');
+$copy = QlogCopy::of('streaming', $y->data_dir, 'hot_standby = off');
+unlink $copy->qlog_dir . "/replication/$files[-1]" or die $!;
+$copy->start;
+$x->wait_for_catchup($copy, 'replay', $x->lsn('flush'));
+$x->kill9_everything;
+$stopped->finish;
+$copy->promote;
+QlogCopy::refused($copy, qr/file of the stash is missing|neither in this server's logs/, 'a later record of a local queue hides no loss');
+QlogCopy::discard($copy);
 
 done_testing();
