@@ -116,6 +116,21 @@ sub sql
 	return $self->safe_psql('postgres', $sql, %params);
 }
 
+# A psql that is not let in may end before it has read its input, of which IPC::Run dies. A short input is written at once, so none of it has run.
+sub psql
+{
+	my ($self, $database, $sql, @params) = @_;
+
+	for (my $tries = 1;; $tries++)
+	{
+		my $list = wantarray;
+		my @result = eval { $list ? $self->SUPER::psql($database, $sql, @params) : scalar $self->SUPER::psql($database, $sql, @params) };
+
+		return $list ? @result : $result[0] unless $@;
+		die $@ if $@ !~ /^ack Broken pipe/ || length $sql > 4096 || $tries == 100;
+	}
+}
+
 # Runs SQL that must fail and returns the SQLSTATE of the error, or undef when it did not fail.
 sub sqlstate
 {
@@ -133,7 +148,6 @@ sub poll_sql
 	my $end = time() + $PostgreSQL::Test::Utils::timeout_default;
 	my ($out, $err);
 
-	# A psql that is not let in may end before it has read the statement, of which the run dies.
 	until (eval { $self->psql('postgres', $sql, stdout => \$out, stderr => \$err) == 0 } && $out eq ($expected // 't'))
 	{
 		croak "gave up waiting for: $sql\n", grep { defined } $out, $err if time() > $end;

@@ -118,6 +118,9 @@ extern QcStatus qc_read_locate(QcReadCache *cache, uint64_t log, uint64_t partit
 /*
  * A walk over the message records of a log that were written at `since` or later. The caller sets
  * log and since, may set file and last_file to limit the walk, and zeroes the rest.
+ *
+ * A record that was overwritten with zeros looks like the end of its file. If the headers of a file
+ * lead to less than `end`, the walk scans that file for records behind such a place.
  */
 typedef struct QcReadWalk
 {
@@ -125,6 +128,7 @@ typedef struct QcReadWalk
 	int64_t		since;			/* microseconds since the Unix epoch */
 	uint64_t	file;			/* the current file; 0 before the first */
 	uint64_t	last_file;		/* the last file to visit; 0 for the newest */
+	uint64_t	end;			/* 0 never scans, and UINT64_MAX scans each file without a .qidx */
 	uint32_t	entry;			/* the next entry of the current file's index */
 	int64_t		created_at;		/* of the record found */
 } QcReadWalk;

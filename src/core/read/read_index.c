@@ -308,13 +308,8 @@ index_collect_intact(QcReadCache *cache, QcReadIndex *index, QcError *err)
 	return status == QC_OK || status == QC_END ? index_encode(cache, index, index->file, err) : status;
 }
 
-/*
- * Scan the file of an index that was made by hopping. If intact records follow a damaged place,
- * replace the index with one that has them. Its bad_position then lies before its length, and stays
- * if the index is extended. A file that cannot be scanned keeps its index.
- */
-static QcStatus
-index_salvage(QcReadCache *cache, QcReadIndex *index, QcError *err)
+QcStatus
+qc_read_salvage(QcReadCache *cache, QcReadIndex *index, QcError *err)
 {
 	QcReadIndex intact = {.log = index->log, .file = index->file, .used = index->used,
 		.length = QC_FILE_HEADER_SIZE, .bad_position = QC_NO_BAD_PLACE};
@@ -624,7 +619,7 @@ qc_read_find_in_file(QcReadCache *cache, uint64_t log, uint64_t file, uint64_t p
 	{
 		status = qc_read_refresh(cache, index, log, file, err);
 		if (status == QC_OK && index->unverified && !index_find_entry(index, partition, position, found))
-			status = index_salvage(cache, index, err);
+			status = qc_read_salvage(cache, index, err);
 		*hit = status == QC_OK && index_find_entry(index, partition, position, found);
 	}
 	*bad_position = index->bad_position;

@@ -25,6 +25,13 @@ extern bool qc_read_entry_ahead(QcReadCache *cache, uint64_t log, uint64_t file,
 extern QcReadIndex *qc_read_slot(QcReadCache *cache, uint64_t log, uint64_t file);
 
 /*
+ * Scan the file of an index that was made by hopping. If intact records follow a damaged place,
+ * replace the index with one that has them. Its bad_position then lies before its length, and stays
+ * if the index is extended. A file that cannot be scanned keeps its index.
+ */
+extern QcStatus qc_read_salvage(QcReadCache *cache, QcReadIndex *index, QcError *err);
+
+/*
  * Make a cache slot hold the index of the whole file as it is now. An index of the same file is
  * extended; one of another file is replaced. If the .qidx could not be used although the headers
  * are sound, cache->lacking_file is set.

@@ -484,6 +484,8 @@ locate_walk_file(QcReadCache *cache, QcReadWalk *walk, uint64_t *partition, QcLo
 	{
 		walk->entry = 0;
 		status = qc_read_refresh(cache, index, walk->log, walk->file, err);
+		if (status == QC_OK && index->unverified && index->length < walk->end)
+			status = qc_read_salvage(cache, index, err);
 		if (status != QC_OK)
 			return status;
 	}

@@ -237,7 +237,8 @@ rebuild_by_messages(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, 
 					int64_t now, uint32_t *damaged, bool *followed, QcError *err)
 {
 	QcState    *st = dedups->st;
-	QcReadWalk	walk = {.log = log->id, .since = since, .file = file, .last_file = file};
+	QcReadWalk	walk = {.log = log->id, .since = since, .file = file, .last_file = file,
+		.end = file == log->file ? log->tail : UINT64_MAX};
 	QcLocation	location = {.log = log->id};
 	uint64_t	id;
 	QcStatus	status;
@@ -260,6 +261,13 @@ rebuild_by_messages(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, 
 		else if (status != QC_OK)
 			return status;
 	}
+
+	/*
+	 * The walk has found the records behind zeros. A copy can have these where a torn write was
+	 * never cut, so they close no queue. A reader reports any message that they have cost.
+	 */
+	if (status == QC_DAMAGED && qc_files_ends_at(cache->files, log->id, file, err->position))
+		status = QC_END;
 	*followed = status != QC_DAMAGED;
 	if (status == QC_DAMAGED)
 	{
