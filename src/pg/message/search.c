@@ -83,7 +83,7 @@ search_record(Search *search, bool by_hash, uint64 partition, const QcLocation *
 static bool
 search_walk(Search *search, uint64 file, bool by_hash)
 {
-	QcReadWalk	walk = {.log = search->log, .file = file, .last_file = file};
+	QcReadWalk	walk = {.log = search->log, .file = file, .last_file = file, .end = UINT64_MAX};
 	QcLocation	location;
 	uint64		partition;
 
