@@ -18,9 +18,10 @@ worker_ok([ @java, "$ENV{TEST_INPUTS}/doc/clients/java/Worker.java", $url ], sto
 
 my $variant = save_variant('java/Worker.java', qr/void handle\(.*\n/,
 	'if (message.payload().contains("99")) { try { execute(db, "SELECT 1/0"); } catch (SQLException error) {} return; }
+	if (message.payload().contains("96")) execute(db, "SELECT pg_export_snapshot()");
 	if (message.payload().contains("97")) { execute(db, "INSERT INTO payment VALUES (97, 1); SET TRANSACTION READ ONLY"); return; }
 	if (message.payload().contains("98")) { execute(db, "INSERT INTO payment VALUES (98, 1); ROLLBACK AND CHAIN"); return; }');
-template_ok([ @java, $variant, $url ]);
+template_ok([ @java, $variant, $url ], exports_snapshot => 1);
 $node->stop;
 
 done_testing();

@@ -19,10 +19,11 @@ system_or_bail('go', 'build', '-o', $worker, "$ENV{TEST_INPUTS}/doc/clients/go/w
 worker_ok([$worker]);
 
 my $variant = save_variant('go/worker.go', qr/^func handle\(.*\n/m, qq{if strings.Contains(string(m.payload), "99") { tx.Exec("SELECT 1/0"); return nil }
+	if strings.Contains(string(m.payload), "96") { if _, err := tx.Exec("SELECT pg_export_snapshot()"); err != nil { return err } }
 	if strings.Contains(string(m.payload), "97") { tx.Exec("INSERT INTO payment VALUES (97, 1); SET TRANSACTION READ ONLY"); return nil }
 	if strings.Contains(string(m.payload), "98") { tx.Exec("INSERT INTO payment VALUES (98, 1); ROLLBACK AND CHAIN"); return nil }\n});
 system_or_bail('go', 'build', '-o', $worker, $variant);
-template_ok([$worker]);
+template_ok([$worker], exports_snapshot => 1);
 $node->stop;
 
 done_testing();

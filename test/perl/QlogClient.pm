@@ -231,9 +231,10 @@ sub take_dead_letter
 }
 
 # What the packages have as options, in the workers for Java, Go and the shell. The handler must swallow an error in the payment 99.
+# With the option exports_snapshot, it must export a snapshot in the payment 96.
 sub template_ok
 {
-	my ($command) = @_;
+	my ($command, %options) = @_;
 
 	$db->query($_) foreach 'create schema "Else where"', 'alter extension qlog set schema "Else where"', 'set search_path = public, "Else where"';
 	$db->value('select count(queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
@@ -263,6 +264,17 @@ sub template_ok
 	{
 		$db->value("select queue_push('payments', json_build_object('id', '$padding' || repeat(chr(8364), 700)))");
 		like(take_dead_letter(), qr/invalid input syntax/, 'a long error text');
+	}
+
+	if ($options{exports_snapshot})
+	{
+		$db->value("select queue_set('payments', 'retry_limit', '0')");
+		push_payments('payments', 96);
+		await('select sum(ready + blocked + leased + delayed) = 0 from qlog_stat_queues');
+		is($db->value('select count(*) from payment where id = 96'), 1, 'a handler may export a snapshot, and that costs no attempt');
+		$db->value("select queue_purge_dead('payments'), queue_set('payments', 'retry_limit', '1')");
+		push_payments('payments', 99);
+		like(take_dead_letter(), qr/caught/, 'a swallowed error is still noticed afterwards');
 	}
 
 	$db->value("select queue_reset('payments', 'retry_delay')");

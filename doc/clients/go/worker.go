@@ -26,6 +26,7 @@ var queues = pq.StringArray{"urgent", "payments"}
 var (
 	notItsFault    = []string{"QL001", "40001", "40P01"} // a lost lease, or a conflict between transactions
 	aborted        = []string{"25P02"}
+	notInSavepoint = []string{"25001"}
 	tooManyWaiters = []string{"53400"}
 	permanent      = []string{"22", "42", "54"} // a bad argument, a missing queue or privilege, a fixed limit
 )
@@ -51,9 +52,10 @@ func handle(tx *sql.Tx, m message) error {
 
 // A worker handles one message at a time.
 type worker struct {
-	db     *sql.DB
-	batch  int
-	schema string
+	db          *sql.DB
+	batch       int
+	schema      string
+	noSavepoint bool // the handler needs what a savepoint forbids, such as pg_export_snapshot()
 }
 
 // qualify puts the extension's schema in the place of "qlog.".
@@ -162,13 +164,17 @@ func (w *worker) process(m message) (err error) {
 	// A trial ack fails if the message is no longer ours. The real one follows the work.
 	// The release of the savepoint undoes a SET TRANSACTION READ ONLY, and fails in any other transaction.
 	ack := fmt.Sprintf("SELECT %s.queue_ack(%d, '{%s}', strict => true)", w.schema, m.lease, m.id)
-	if _, err = tx.Exec("SAVEPOINT trial; " + ack + "; ROLLBACK TO trial"); err != nil {
+	before, after := "SAVEPOINT trial; "+ack+"; ROLLBACK TO trial", "RELEASE trial; "+ack
+	if w.noSavepoint {
+		before, after = ack, "SELECT" // The ack comes first then, so that a rollback undoes it.
+	}
+	if _, err = tx.Exec(before); err != nil {
 		return err
 	}
 	if err = handle(tx, m); err != nil {
 		return err
 	}
-	if _, err = tx.Exec("RELEASE trial; " + ack); is(err, aborted) {
+	if _, err = tx.Exec(after); is(err, aborted) {
 		return fmt.Errorf("the handler caught an SQL error: %w", err)
 	} else if err != nil {
 		return err
@@ -179,7 +185,11 @@ func (w *worker) process(m message) (err error) {
 // giveBack answers a message whose handling has failed.
 func (w *worker) giveBack(m message, failure error) (err error) {
 	log.Printf("message %s failed: %v", m.id, failure)
-	if is(failure, notItsFault) {
+	blameless := is(failure, notItsFault)
+	if is(failure, notInSavepoint) && !w.noSavepoint {
+		w.noSavepoint, blameless = true, true
+	}
+	if blameless {
 		_, err = w.db.Exec(w.qualify("SELECT qlog.queue_release($1, $2)"), m.lease, pq.StringArray{m.id})
 		return err
 	}

@@ -25,6 +25,7 @@ public class Worker {
     /** A lost lease, or a conflict between transactions. */
     static final String NOT_ITS_FAULT = "QL001|40001|40P01";
     static final String ABORTED = "25P02";
+    static final String NOT_IN_SAVEPOINT = "25001";
     static final String TOO_MANY_WAITERS = "53400";
     /** A bad argument, a missing queue or privilege, or a fixed limit. */
     static final String PERMANENT = "(22|42|54)...";
@@ -40,6 +41,8 @@ public class Worker {
 
     private final CountDownLatch stop = new CountDownLatch(1);
     private volatile String schema;
+    /** The handler needs what a savepoint forbids, such as pg_export_snapshot(). */
+    private volatile boolean noSavepoint;
 
     /** Does the work for one message. It commits together with the ack, so it must not end the transaction, or leave threads running. */
     void handle(Connection db, Message message) throws Exception {
@@ -156,21 +159,29 @@ public class Worker {
 
     /** Handles one message in a transaction, and gives it back if that fails. */
     void process(Connection db, Message message) throws SQLException {
+        boolean trial = !noSavepoint;
         db.setAutoCommit(false);
         try {
             // A trial ack fails if the message is no longer ours. The real one follows the work.
-            Savepoint start = db.setSavepoint();
+            // Without a savepoint the real one comes first, so that a rollback undoes it.
+            Savepoint start = trial ? db.setSavepoint() : null;
             execute(db, qualify(ACK), message.lease(), message.id());
-            db.rollback(start);
+            if (trial) db.rollback(start);
             handle(db, message);
-            db.releaseSavepoint(start); // fails if the handler has caught an SQL error, or has ended the transaction
-            execute(db, qualify(ACK), message.lease(), message.id());
+            if (trial) {
+                db.releaseSavepoint(start); // fails if the handler has caught an SQL error, or has ended the transaction
+                execute(db, qualify(ACK), message.lease(), message.id());
+            } else {
+                execute(db, "SELECT"); // fails if it has caught an SQL error
+            }
             db.commit();
         } catch (Exception | StackOverflowError | AssertionError error) {
             String reason = is(error, ABORTED) ? "the handler caught an SQL error: " + error.getCause() : error.toString();
             System.err.println("message " + message.id() + " failed: " + reason);
             db.rollback();
-            if (is(error, NOT_ITS_FAULT)) {
+            boolean refused = trial && is(error, NOT_IN_SAVEPOINT);
+            if (refused) noSavepoint = true;
+            if (refused || is(error, NOT_ITS_FAULT)) {
                 execute(db, qualify("SELECT qlog.queue_release(?, ARRAY[?])"), message.lease(), message.id());
             } else {
                 execute(db, qualify(NACK), message.lease(), message.id(), reason.replace("\0", ""), message.attempt(), message.queue());

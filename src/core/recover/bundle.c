@@ -92,6 +92,7 @@ qc_bundle_add(QcBundle *bundle, uint32_t log_index, uint64_t log, const QcRecord
 	part->end = (uint8_t) record->kind;
 	part->copies = record->copies;
 	part->epoch = record->epoch;
+	part->durable_seq = record->durable_seq;
 	part->created_at = record->created_at;
 	if (record->kind == QC_KIND_SOLO)
 		return QC_OK;

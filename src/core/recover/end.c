@@ -12,7 +12,8 @@
  *
  * A copy is judged like its original, unless it is a base backup, whose files date from different
  * moments. There only the entries from before its WAL are required, and the stash has the others.
- * If that may cut work which the stash lacks, the host is told.
+ * If that may cut work which the stash lacks, the host is told. One of its logs may also have been
+ * copied before a start cut it, and the others afterwards. Such leftovers are a fault too.
  */
 #include "core/recover/recover_int.h"
 
@@ -32,6 +33,8 @@ typedef struct EndSearch
 	uint64_t	hard;			/* seq of the hard fault, or QC_NO_SEQ */
 	QcError		hard_error;		/* the error to report if that seq is required */
 	bool		foreign;		/* another lineage begins there, so it is not required */
+	uint64_t	accepted;		/* seq of the last whole entry */
+	uint64_t	leftover;		/* the first entry with leftovers of a cut, or QC_NO_SEQ */
 	uint32_t	nsoft;
 	uint32_t	cap_soft;
 	uint64_t   *soft;			/* seqs of the soft faults, ascending */
@@ -224,6 +227,41 @@ end_note_entry(EndSearch *search, const QcWhole *whole, QcError *err)
 }
 
 /*
+ * Does the current bundle, which is not partial, show bytes that a start of the original has cut?
+ * These are parts of an epoch that had ended, and bad bytes that cost no entry. A solo record names
+ * no epoch, but it is made only when the first entry of its epoch is durable.
+ */
+static bool
+end_has_leftovers(const QcRecovery *rc)
+{
+	const QcBundle *bundle = &rc->bundle;
+	uint64_t	begun = rc->epochs.count > 1 ? rc->epochs.rows[rc->epochs.count - 1].first_seq : 0;
+
+	for (uint32_t i = 0; i < bundle->nparts; i++)
+	{
+		const QcBundlePart *part = &bundle->parts[i];
+
+		if (part->is_void || (part->end == QC_KIND_SOLO && begun > rc->r->mark && part->durable_seq < begun))
+			return true;
+	}
+	for (uint32_t i = 0; i < rc->ndamages; i++)
+	{
+		const QcDamagedPlace *damage = &rc->damages[i];
+
+		if (damage->before == bundle->seq && !damage->used && damage->position >= QC_FILE_HEADER_SIZE)
+			return true;
+	}
+	return false;
+}
+
+static void
+end_note_leftover(EndSearch *search, uint64_t seq)
+{
+	if (seq < search->leftover)
+		search->leftover = seq;
+}
+
+/*
  * Classify the current bundle. A void or already covered one is skipped. The search ends here if
  * salvage was granted from this seq, another lineage begins, an earlier seq is missing, or the
  * bundle is partial. Otherwise it is accepted, as a soft fault if message records are damaged.
@@ -243,7 +281,10 @@ end_judge_bundle(EndSearch *search, QcError *err)
 
 	qc_assert(search->hard == QC_NO_SEQ);
 	if (seq < search->expected)
+	{
+		end_note_leftover(search, search->accepted);
 		return QC_OK;
+	}
 	if (search->expected == rc->r->give_up_seq)
 	{
 		end_locate_bundle(rc, path, &position);
@@ -259,6 +300,8 @@ end_judge_bundle(EndSearch *search, QcError *err)
 		end_locate_bundle(rc, path, &position);
 		qc_error_locate(err, path, position);
 	}
+	if (status == QC_OK && state == QC_BUNDLE_VOID)
+		end_note_leftover(search, seq);
 	if (status != QC_OK || state == QC_BUNDLE_VOID)
 		return status;
 	status = end_skip_missing(search, seq, err);
@@ -272,6 +315,9 @@ end_judge_bundle(EndSearch *search, QcError *err)
 	}
 	if (end_is_foreign_epoch(rc, &whole) || qc_lineage_parts_at(rc, whole.last) != QC_NO_SEQ)
 		return end_set_foreign(search, seq, err);
+	if (end_has_leftovers(rc))
+		end_note_leftover(search, seq);
+	search->accepted = seq;
 	search->expected = whole.last + 1;
 	if (state == QC_BUNDLE_DAMAGED)
 		status = end_add_soft(search, seq, err);
@@ -441,6 +487,8 @@ end_search(EndSearch *search, QcError *err)
 	for (uint32_t i = 0; i < search->nsoft; i++)
 		if (search->soft[i] > r->required && search->soft[i] < r->end)
 			r->end = search->soft[i];
+	if (qc_recover_is_ragged(rc) && search->leftover > r->required && search->leftover < r->end)
+		r->end = search->leftover;
 	end_note_durable_cut(search);
 
 	/* Later entries either come again in the WAL, or the next primary will use their seqs. */
@@ -452,7 +500,7 @@ end_search(EndSearch *search, QcError *err)
 QcStatus
 qc_recover_find_end(QcRecovery *rc, QcError *err)
 {
-	EndSearch	search = {.rc = rc, .expected = rc->r->mark + 1, .hard = QC_NO_SEQ};
+	EndSearch	search = {.rc = rc, .expected = rc->r->mark + 1, .hard = QC_NO_SEQ, .leftover = QC_NO_SEQ};
 	QcStatus	status = end_search(&search, err);
 
 	qc_merge_end(rc);

@@ -79,6 +79,7 @@ typedef struct QcBundlePart
 	bool		is_void;		/* belongs to an epoch that had ended below its seq */
 	uint32_t	copies;
 	uint64_t	epoch;
+	uint64_t	durable_seq;	/* as a solo record states it */
 	int64_t		created_at;
 	size_t		payload;		/* offset of that record's payload in QcBundle.bytes */
 	uint32_t	payload_len;
