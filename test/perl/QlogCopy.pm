@@ -26,6 +26,37 @@ sub directory
 	return;
 }
 
+# Copies a directory of a running server into another, as a backup tool does: a file may vanish meanwhile. cp skips one that is
+# replaced under its hands, and is then run again.
+sub live
+{
+	my ($from, $into) = @_;
+	my $errors;
+
+	-d $from or die "$from: $!";
+	do
+	{
+		$errors = (run_command([ 'cp', '-a', $from, $into ]))[1];
+	} while ($errors =~ /was replaced while being copied/);
+	die $errors if grep { !/No such file or directory/ } split /\n/, $errors;
+	return;
+}
+
+# The output of a query on a standby. It is asked again only if it has warned that its follower is late.
+sub on_standby
+{
+	my ($node, $sql, $database) = @_;
+	my ($out, $err);
+
+	$node->wait_until(
+		sub {
+			$node->psql($database // 'postgres', $sql, stdout => \$out, stderr => \$err, on_error_die => 1);
+			return $err !~ /behind its tables/;
+		},
+		'the follower');
+	return $out;
+}
+
 # A stopped server with a copy of these files, and further settings.
 sub of
 {

@@ -146,28 +146,21 @@ my $load = IPC::Run::start([ 'pgbench', '-n', '-c', 3, '-T', 600, '--rate', 50, 
 	'<', \undef, '>', \my $load_out, '2>', \my $load_err);
 $node->poll_sql(q{select acked + ready > 20 from qlog_stat_queues where queue = 'alone'});
 
-# Slow, so that it is under way for a while.
+# Slow, so that it is under way for a while. It cannot end before its output is read.
 my $before = $node->sql(q{select (select pushed from qlog_stat_queues where queue = 'alone') || ' ' || (select count(*) from t)});
 my $path = $node->backup_dir . '/third';
-my $backup = IPC::Run::start(
-	[ 'pg_basebackup', '-D', $path, '-h', $node->host, '-p', $node->port, '--checkpoint', 'fast', '--no-sync', '--max-rate', '15M' ],
-	'<', \undef, '>', \my $out, '2>', \my $err);
+open(my $backup, '-|', 'pg_basebackup', '-d', $node->connstr, qw(-D - -F tar -X fetch -c fast --no-manifest --max-rate 15M)) or die $!;
 $node->poll_sql(q{select count(*) = 1 from pg_stat_replication where state = 'backup'});
 my $directory = drop_one();
 my $mark = $node->sql('select qlog_checkpoint()');
 my $frozen = slurp_file($node->qlog_dir . '/store/data.mdb');
 $node->sql(q{select queue_push('other', '1'), pg_sleep(0.3)});
 cmp_ok($node->sql('select qlog_checkpoint()'), '>', $mark, 'while a backup runs checkpoints go on');
-SKIP:
-{
-	my $moved = slurp_file($node->qlog_dir . '/store/data.mdb') ne $frozen || !-d $directory;
-
-	# It has ended meanwhile: nothing can be said.
-	skip 'the backup was too fast', 1
-	  if $node->sql(q{select count(*) from pg_stat_replication where state = 'backup'}) == 0;
-	ok(!$moved, 'the store and the logs of dropped queues stay as they are');
-}
-ok($backup->finish, 'the backup ends') or diag $err;
+ok(slurp_file($node->qlog_dir . '/store/data.mdb') eq $frozen && -d $directory, 'the store and the logs of dropped queues stay as they are');
+mkdir $path or die $!;
+open(my $tar, '|-', 'tar', '-C', $path, '-xf', '-') or die $!;
+copy($backup, $tar) or die $!;
+ok(close($backup) && close($tar), 'the backup ends');
 gone($directory);
 pass('and what was dropped goes');
 $load->signal('INT');
@@ -203,14 +196,13 @@ $node->sql(q{select queue_push('again', i::text) from generate_series(1, 3) i});
 $node->sql(q{select queue_reject(lease_id) from queue_pop('again', 3)});
 
 # Nothing becomes due before the copy is there.
-my $timer = $node->sql(q{select pid from qlog_stat_workers where role = 'timer'});
-kill('STOP', $timer) or die $!;
+$node->freeze('qlog timer');
 $node->sql(q{begin;
 	insert into t values (14);
 	select queue_push('late', i::text, deliver_at => clock_timestamp() + interval '1 ms') from generate_series(1, 3) i;
 	commit});
 $node->backup('fourth');
-kill('CONT', $timer) or die $!;
+$node->thaw;
 $node->poll_sql(q{select ready = 3 from qlog_stat_queues where queue = 'late'});
 is($node->sql(q{select queue_redrive('again')}), 3, 'letters are redriven');
 foreach my $queue (qw(late again))

@@ -100,6 +100,7 @@ $small->init_from_backup($node, 'base', has_restoring => 1, standby => 0);
 chmod 0700, $small->qlog_dir or die $!;
 $small->append_conf('postgresql.conf', "archive_mode = off\nqlog.state_memory = '4MB'\n");
 $small->start;
+$small->poll_sql('select not pg_is_in_recovery()');
 $small->poll_sql("select state in ('ready', 'out of service') from qlog_stat_server");
 is($small->sql('select state from qlog_stat_server'), 'out of service', 'a restore that has no memory for its messages is refused');
 $small->append_conf('postgresql.conf', "qlog.state_memory = '32MB'\n");

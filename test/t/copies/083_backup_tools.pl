@@ -6,6 +6,7 @@ use warnings;
 
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QlogCopy;
 use QlogNode;
 use QlogWire;
 use Test::More;
@@ -128,16 +129,13 @@ my ($rows, $pushed) = split / /, $node->sql(q{select (select count(*) from t) ||
 my $path = $node->backup_dir . '/files';
 mkdir $node->backup_dir;
 
-# cp fails if a file vanishes, as the second store does once when it gets its name.
+# The copy is to have a second store.
 $node->sql('select qlog_checkpoint()');
 
 # In two parts, so that what is copied first is older, as from a slow tool; one that copies what could be left out, too.
-system('cp', '-a', $node->data_dir, $path) == 0 or die;
+QlogCopy::live($node->data_dir . '/.', $path);
 $node->poll_sql(q{select pushed > } . ($pushed + 50) . q{ from qlog_stat_queues where queue = 'alone'});
-foreach my $log (glob $node->qlog_dir . '/q*')
-{
-	system('cp', '-a', $log, "$path/qlog/") == 0 or die;
-}
+QlogCopy::live($node->qlog_dir . '/qlog', "$path/qlog/");
 $load->signal('INT');
 eval { $load->finish };
 unlink "$path/postmaster.pid", "$path/postmaster.opts";

@@ -20,7 +20,10 @@ sub modes
 
 	foreach my $path (split /\n/, `find '$top' -type f -o -type d`)
 	{
-		push @found, [ $path, (stat $path)[2] & 07777, -d $path ];
+		# Snapshots come and go meanwhile.
+		my $mode = (stat $path)[2] // next;
+
+		push @found, [ $path, $mode & 07777, -d _ ];
 	}
 	return @found;
 }

@@ -5,6 +5,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogCopy;
 use QlogNode;
 use QlogWire;
 use Test::More;
@@ -12,7 +13,8 @@ use Test::More;
 # The names of log directories stand in here.
 QlogNode::plain_layout();
 
-my $node = QlogNode->started('main', init => { allows_streaming => 1 });
+# Autovacuum would add to the WAL that is measured at the end.
+my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ['autovacuum = off']);
 
 $node->sql(q{select queue_create('q'); create table t(n int)});
 $node->sql('checkpoint');
@@ -28,7 +30,8 @@ $session->query(q{select pg_backup_start('between', true)});
 my $path = $node->backup_dir . '/between';
 mkdir $node->backup_dir;
 mkdir $path, 0700 or die $!;
-system_or_bail('sh', '-c', "cp -a $data/qlog $path/ && rm -f $path/qlog/pgsql_tmp*");
+QlogCopy::live("$data/qlog", "$path/");
+unlink glob "$path/qlog/pgsql_tmp*";
 
 PostgreSQL::Test::Utils::append_to_file("$data/pgsql_tmp.qlog_go_on", '');
 $handle->finish;

@@ -5,6 +5,7 @@ use warnings;
 
 use File::Path qw(rmtree);
 use PostgreSQL::Test::Utils;
+use QlogCopy;
 use QlogNode;
 use QlogStored;
 use Test::More;
@@ -107,7 +108,7 @@ $new->start;
 $standby->start;
 $new->safe_psql('app', q{select queue_push('mail', '7')});
 $new->wait_for_catchup($standby);
-is($standby->safe_psql('app', $payloads), '1234567', 'after the procedure it follows');
+is(QlogCopy::on_standby($standby, $payloads, 'app'), '1234567', 'after the procedure it follows');
 $new->kill9_everything;
 $standby->promote;
 $standby->safe_psql('app', q{select queue_push('mail', '8')});

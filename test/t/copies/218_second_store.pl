@@ -35,6 +35,14 @@ sub await_in_place
 	return;
 }
 
+# A new session shows a setting once the checkpointer has the signal. It reloads only after the step that it is in.
+sub await_reload
+{
+	$node->freeze('qlog checkpointer');
+	$node->thaw;
+	return;
+}
+
 # Has the checkpointer stop at this point from now on, and returns a function that waits until it has.
 sub stop_at
 {
@@ -43,6 +51,7 @@ sub stop_at
 
 	$node->sql("alter system set qlog.debug_stop = '$point'; select pg_reload_conf()");
 	$node->poll_sql('show qlog.debug_stop', $point);
+	await_reload();
 	return sub {
 		$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $offset) }, $point);
 		$node->sql('alter system reset qlog.debug_stop');
@@ -120,12 +129,14 @@ foreach my $point (qw(divert-before-publish divert-between-renames))
 $node->sql('select qlog_checkpoint()');
 $backup = QlogLongBackup::begin($node);
 $node->fault('store=ENOSPC');
+await_reload();
 push_one();
 $node->poll_sql(q{select state = 'waiting for a base backup' and last_error ~ 'could not copy the checkpoint'
 	from qlog_stat_workers where role = 'checkpointer'});
 push_one();
 has_all('without room for a second store, pushes go on');
 $node->fault('');
+await_reload();
 $backup->close;
 $node->sql('select qlog_checkpoint()');
 is($node->sql(q{select last_error is null from qlog_stat_workers where role = 'checkpointer'}), 't', '... and checkpoints after the backup');

@@ -71,6 +71,7 @@ foreach my $signal ('', 'recovery.signal')
 $z->stop;
 forget($z);
 $z->start;
+QlogCopy::on_standby($z, 'select count(*) from qlog_queues');
 whole($z, 'a standby');
 $z->promote;
 QlogLine::joint($z, 10);

@@ -136,7 +136,10 @@ push @cases, 'low-level backup under work' => sub {
 	my $standby = $source->base_backup('standby')->follow($source);
 
 	$twin->work($source);
-	my $copy = $standby->catch_up($source)->base_backup('base');
+
+	# The backup surely has the WAL only up to the minimum recovery point, which the follower raises.
+	shows($standby->catch_up($source), $twin) or return;
+	my $copy = $standby->base_backup('base');
 	$standby->discard;
 
 	# Such a backup is consistent before the end of its WAL, but a start replays all of it.

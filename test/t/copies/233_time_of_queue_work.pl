@@ -5,6 +5,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogCopy;
 use QlogLine;
 use Test::More;
 
@@ -59,11 +60,11 @@ foreach my $call (@calls)
 	if ($sql =~ /1000/)
 	{
 		# The delivery may have been replayed, like a lock on rows. A promotion undoes it.
-		is($z->sql("select depth from qlog_stat_queues where queue = 'many'"), 1000, "a restore stops before $sql");
+		is(QlogCopy::on_standby($z, "select depth from qlog_stat_queues where queue = 'many'"), 1000, "a restore stops before $sql");
 	}
 	else
 	{
-		is($z->sql($show), $before, "a restore stops before $sql");
+		is(QlogCopy::on_standby($z, $show), $before, "a restore stops before $sql");
 	}
 	$z->stop if $call != $calls[-1];
 }
@@ -75,13 +76,17 @@ $z->stop;
 $x->sql(q{select queue_reject(min(lease_id)) from queue_pop('jobs', 2); select queue_push('later', '1', delay => '1 day')});
 my $y = QlogLine::standby('y', $x, "recovery_min_apply_delay = '1h'");
 my $before = $x->sql($show);
-is($y->sql($show), $before, 'a delayed standby begins with the state of its backup');
+is(QlogCopy::on_standby($y, $show), $before, 'a delayed standby begins with the state of its backup');
 $x->sql("select queue_cancel_delayed('later'); select queue_purge_dead('jobs'); select queue_pop('jobs', 100, auto_ack => true)");
 $y->poll_sql("select count(*) = 1 from pg_stat_activity where wait_event = 'RecoveryApplyDelay'");
-is($y->sql($show), $before, 'and mistakes do not reach it');
+is(QlogCopy::on_standby($y, $show), $before, 'and mistakes do not reach it');
 
 # Stamps are for work that travels. Polling must not make an idle server write.
 my $next_xid = 'select pg_snapshot_xmax(pg_current_snapshot())';
+
+# Two processes may serve one request for a stamp, and nobody waits for the second. It is done when it waits for work.
+$x->freeze('qlog ');
+$x->thaw;
 $x->sql(q{select queue_create('local', '{"replication": "none"}')});
 my $xid = $x->sql($next_xid);
 $x->sql(q{select pg_sleep(0.11); select queue_pop('jobs'); select queue_push('local', '1'); select queue_pop('local', auto_ack => true)});

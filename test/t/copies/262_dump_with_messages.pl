@@ -62,7 +62,7 @@ foreach my $step ([ '', '1 2' ], [ 'a', '2 1' ], [ 'b', '2 1' ])
 	my ($group, $expected) = @$step;
 	my $listed = q{select string_agg(payload::text, ' ') from twins};
 
-	$node->wait_until(sub { $node->sql(q{select count(*) from qlog_messages where queue = 'twins' and state = 'delayed'}) eq '0' }, 'the copies');
+	$node->poll_sql(q{select count(*) = 2 from qlog_messages where queue = 'twins' and consumer_group = 'b' and state = 'ready'});
 	is($node->sql($listed), $expected, "a redriven message is listed once, before the group '$group' finishes it");
 	$node->sql("delete from qlog_messages where queue = 'twins' and consumer_group = '$group'");
 }
