@@ -193,9 +193,14 @@ is($node->sql($counts), $before, 'full, after a crash: all answers are kept');
 is($node->sqlstate(q{select queue_push('q', '1')}), '53100', 'full, after a crash: pushes are refused');
 is($node->sql(q{with p as materialized (select * from queue_pop('work', 10)) select queue_ack(lease_id) from p limit 1}), '10', 'full, after a crash: acks go on');
 is($node->sql('select count(*) from t where n = -100'), '1', 'full, after a crash: the rows are there');
-$node->restart;
+$node->stop;
+$mark = -s $node->logfile;
+$node->start;
 is($node->sqlstate(q{select queue_push('q', '1')}), '53100', 'full, after a restart: pushes are refused');
 agree('full, after a restart');
+
+# The log says that there is room only if it has said that there is none.
+$node->wait_until(sub { logged('the disk is full, pushes are refused', $mark) }, 'the log to say that it is full again');
 
 # Room comes back: the reserve first, then pushes.
 $mark = -s $node->logfile;
