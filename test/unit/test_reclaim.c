@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "core/dir/dir.h"
+#include "core/read/id_index.h"
 
 #define GONE UINT64_MAX
 
@@ -321,6 +322,66 @@ test_leftovers(void)
 	reclaiming_end();
 }
 
+/* ---- a file is deleted while another process indexes it ---- */
+
+static const char *race_suffix;
+static void (*race_other) (QcFiles *files);
+
+static void
+race_delete(QcFiles *files)
+{
+	const uint64_t file = 1;
+
+	CHECK_U64(qc_remove_files(files, 1, &file, 1, NULL, NULL, NULL), QC_OK);
+}
+
+static void
+race_derive(QcFiles *files)
+{
+	QcIdIndex	index = {.log = 1, .file = 1};
+
+	if (strcmp(race_suffix, "qids") == 0)
+		CHECK_U64(qc_ids_extend(&index, files, QC_IDS_CLOSED, NULL), QC_OK);
+	else
+		CHECK_U64(qc_read_build(files, 1, 1, strcmp(race_suffix, "qidx") == 0 ? QC_BUILD_IDX : QC_BUILD_HASHES, NULL), QC_OK);
+	qc_ids_reset(&index);
+}
+
+/* The other process does all its work just before this one's rename. */
+static int
+race_rename(void *context, const char *from, const char *to)
+{
+	race_other(&hand.files);
+	CHECK((reclaiming_size(1, 1, race_suffix) != GONE) == (race_other == race_derive));
+	race_other = NULL;
+	return hand.files.io->rename(context, from, to);
+}
+
+static void
+test_indexed_meanwhile(void)
+{
+	static const char *const suffixes[] = {"qidx", "qhsh", "qids"};
+
+	for (int i = 0; i < 6; i++)
+	{
+		QcIo		io;
+		QcFiles		files;
+
+		reclaiming_begin();
+		io = *hand.files.io;
+		io.rename = race_rename;
+		qc_files_init(&files, &io, hand.files.layout);
+		race_suffix = suffixes[i / 2];
+		race_other = i % 2 == 0 ? race_delete : race_derive;
+		(i % 2 == 0 ? race_derive : race_delete) (&files);
+		CHECK(race_other == NULL);
+		CHECK_U64(reclaiming_size(1, 1, "qlog"), GONE);
+		CHECK_U64(reclaiming_size(1, 1, race_suffix), GONE);
+		qc_files_close(&files);
+		reclaiming_end();
+	}
+}
+
 /* The budget ends a pass; the next ones do the rest. */
 static void
 test_budget(void)
@@ -598,6 +659,7 @@ main(void)
 	UNIT_RUN(test_bad_record);
 	UNIT_RUN(test_wrong_index);
 	UNIT_RUN(test_leftovers);
+	UNIT_RUN(test_indexed_meanwhile);
 	UNIT_RUN(test_budget);
 	UNIT_RUN(test_stopped);
 	UNIT_RUN(test_seal);

@@ -168,3 +168,20 @@ qc_files_ends_at(QcFiles *files, uint64_t log, uint64_t file, uint64_t length)
 		(qc_files_read(files, log, file, length, next, sizeof(next), NULL) == QC_OK &&
 		 qc_load_u32(next) == 0);
 }
+
+void
+qc_files_drop_orphan(QcFiles *files, uint64_t log, uint64_t file, const char *path)
+{
+	const QcIo *io = files->io;
+	char		source[QC_PATH_MAX];
+	QcHandle	handle;
+	int			rc;
+
+	/* Not through the cache, whose handle outlives the name. */
+	qc_path_file(source, files->layout, log, file, "qlog");
+	rc = io->open(io->context, source, 0, &handle);
+	if (rc == 0)
+		io->close(io->context, handle);
+	else if (rc == ENOENT)
+		(void) io->unlink(io->context, path);
+}

@@ -70,4 +70,10 @@ extern QcOpenFile *qc_files_slot(QcFiles *files, uint64_t log, uint64_t file);
  */
 extern bool qc_files_ends_at(QcFiles *files, uint64_t log, uint64_t file, uint64_t length);
 
+/*
+ * Call this after putting a derived file in place at `path`. If reclaim has deleted the log file
+ * meanwhile, nobody else will remove what was derived from it, so it is removed here.
+ */
+extern void qc_files_drop_orphan(QcFiles *files, uint64_t log, uint64_t file, const char *path);
+
 #endif							/* QC_DIR_FILE_CACHE_H */

@@ -313,7 +313,10 @@ ids_write_file(const QcIdIndex *index, QcFiles *files, QcIoSlice content)
 	rc = io->write(io->context, handle, &content, 1, 0);
 	io->close(io->context, handle);
 	if (rc == 0 && io->rename(io->context, tmp, path) == 0)
+	{
+		qc_files_drop_orphan(files, index->log, index->file, path);
 		return true;
+	}
 	(void) io->unlink(io->context, tmp);
 	return false;
 }

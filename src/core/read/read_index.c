@@ -790,6 +790,7 @@ index_write_derived(QcFiles *files, uint64_t log, uint64_t file, const char *suf
 	qc_error_clear(&why);
 	qc_path_file(path, files->layout, log, file, suffix);
 	status = qc_dir_write_file(files->io, path, bytes, size, &why);
+	qc_files_drop_orphan(files, log, file, path);
 	if (status == QC_OK)
 		return QC_OK;
 	if (why.sys_errno == ENOENT)

@@ -50,7 +50,7 @@ remove_dead_path(char out[QC_PATH_MAX + 8], const QcFiles *files, uint64_t log, 
 	(void) snprintf(out, QC_PATH_MAX + 8, "%s.dead", path);
 }
 
-/* The first half of a deletion: unlink the derived files, and rename the log file to *.dead. */
+/* The first half of a deletion: rename the log file to *.dead, and unlink the derived files. */
 static QcStatus
 remove_rename_to_dead(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
 {
@@ -61,17 +61,19 @@ remove_rename_to_dead(QcFiles *files, uint64_t log, uint64_t file, QcError *err)
 	int			rc;
 
 	qc_files_forget(files, log, file);
+	qc_path_file(path, files->layout, log, file, "qlog");
+	remove_dead_path(dead, files, log, file);
+	rc = io->rename(io->context, path, dead);
+	if (rc != 0 && rc != ENOENT)
+		return qc_error_sys(err, rc, path, "could not rename");
+
+	/* In this order, a file that is derived later is removed by its writer (qc_files_drop_orphan). */
 	for (size_t i = 0; i < DERIVED && status == QC_OK; i++)
 	{
 		qc_path_file(path, files->layout, log, file, derived[i]);
 		status = remove_if_exists(io, path, err);
 	}
-	if (status != QC_OK)
-		return status;
-	qc_path_file(path, files->layout, log, file, "qlog");
-	remove_dead_path(dead, files, log, file);
-	rc = io->rename(io->context, path, dead);
-	return rc == 0 || rc == ENOENT ? QC_OK : qc_error_sys(err, rc, path, "could not rename");
+	return status;
 }
 
 /* The second half of a deletion. The file need not exist. */

@@ -2,8 +2,8 @@
  * remove.h
  *		Deleting closed log files, and the leftovers of interrupted work.
  *
- * First the derived files are unlinked and the log file is renamed to *.dead. After a sync of the
- * directory, it is truncated and unlinked. So a crash leaves the file whole, gone, or as a *.dead
+ * First the log file is renamed to *.dead and the derived files are unlinked. After a sync of the
+ * directory, it is truncated and unlinked. So a crash leaves the file whole, gone, or as leftovers
  * that the next start or pass sweeps away. Truncation frees the space at once, even if a reader
  * has the file open; that reader gets a short read and searches again.
  *
