@@ -13,7 +13,7 @@ QlogNode::plain_layout();
 
 # No checkpoint by time: what follows lies above the mark unless a test asks for one by a restart.
 my $node = QlogNode->started('main',
-	conf => [ "qlog.checkpoint_timeout = '1h'", "qlog.segment_size = '1MB'", "qlog.recovery_wait = '10s'" ]);
+	conf => [ "qlog.checkpoint_timeout = '1h'", "qlog.segment_size = '1MB'" ]);
 my $dir = $node->qlog_dir;
 
 sub log_file { return "$dir/qlog/q$_[0]/r" . sprintf('%08d', $_[1] || 1) . '.qlog' }
@@ -62,6 +62,9 @@ is(values_of('a'), '1,2,3', 'torn tail: work goes on');
 # The last entry of all, over ten queues and an acknowledgement: any one part damaged, above everything known durable,
 # and recovery cuts it everywhere.
 $node->sql("select queue_create('t' || i) from generate_series(1, 10) i");
+
+# A guard that has not woken up yet would log the decision on this later.
+$node->restart;
 %log = split /[|\n]/, $node->sql('select queue, log_id from qlog_queues');
 foreach my $part (1, 4, 10)
 {

@@ -117,6 +117,7 @@ is($node->sqlstate("set qlog.debug_fault = 'lunch=EIO'"), '22023', 'as is one fo
 		'log full: the log is as full as before');
 
 	$node->fault('');
+	$node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where last_error ~ 'room for a confirm'});
 	$node->sql(q{select queue_push('a', to_json(noise(9000))::text)});
 	$node->sql(joint_sql(9000));
 	is($node->sql(q{select count(*) from queue_peek('a', batch => 100000)}), $pushed + 1, 'with room pushes go on');
@@ -161,6 +162,7 @@ foreach my $fault ('store=ENOSPC', 'store=EIO')
 	$node->start;
 	is($node->sql(q{select count(*) from queue_peek('a', batch => 100000)}), $kept, "$fault: nothing is lost over a crash");
 	$node->fault('');
+	$node->poll_sql('select qlog_checkpoint() > 0');
 	$node->poll_sql(q{select last_error is null or last_error = '' from qlog_stat_workers where role = 'checkpointer'});
 	$node->sql(q{select queue_push('c', '1')});
 	is($node->sql(q{select count(*) from queue_peek('c', batch => 100000)}), $pushed + 1, "$fault: and pushes go on");
@@ -170,6 +172,11 @@ foreach my $fault ('store=ENOSPC', 'store=EIO')
 # ------------------------------------------------------------------------------------------------
 # Reading and writing
 # ------------------------------------------------------------------------------------------------
+
+# These faults are one session's, so the checkpointer must not write or sync in its place.
+$node->append_conf('postgresql.conf', "qlog.checkpoint_timeout = '1h'");
+$node->reload;
+$node->sql('select qlog_checkpoint()');
 foreach my $fault ('read=EIO', 'open=EMFILE', 'write=EIO')
 {
 	my $before = $node->sql(q{select ready || ' ' || leased from qlog_stat_queues where queue = 'j'});
@@ -231,12 +238,12 @@ foreach my $sql (q{select queue_push('a', '"synced?"')}, joint_sql(20000))
 	$node->append_conf('postgresql.conf', "qlog.debug_fault = '$full'");
 	$node->start;
 	is($node->sqlstate(q{select queue_push('a', '"x"')}), '53100', 'no room to keep what is cut: 53100');
-	like($node->sql(q{select state || ': ' || last_error from qlog_stat_workers where role = 'checkpointer'}),
-		qr/^refused, tries again: could not recover/, 'the view says so');
+	ok($node->poll_sql(q{select state || ': ' || last_error ~ '^refused, tries again: could not recover' from qlog_stat_workers where role = 'checkpointer'}),
+		'the view says so');
 	ok(!glob("$active.cut.*"), 'nothing is cut');
+	my $mark = -s $node->logfile;
 	$node->append_conf('postgresql.conf', "qlog.debug_fault = ''");
 	$node->reload;
-	my $mark = -s $node->logfile;
 	$node->wait_until(sub { $node->log_contains('qlog: ready', $mark) }, 'the start to be tried again');
 	is($node->sql(q{select count(*) from queue_peek('a', batch => 100000)}), $count, 'with room it starts, nothing is lost');
 	ok(glob("$active.cut.*"), 'and the cut bytes are kept');

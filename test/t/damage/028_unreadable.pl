@@ -83,13 +83,13 @@ fill('option', '"retry_limit": 1, "ordered": true', 3);
 fill('bytes', '"retry_limit": 1', 3);
 fill('first', '"retry_limit": 1', 3, q{, 'p'});
 fill('auto', '"retry_limit": 1', 3);
-fill('patient', '"retry_limit": -1', 3);
+fill('patient', '"retry_limit": -1, "lease": "1 h"', 3);
 fill('standing', '"retry_limit": -1', 2, q{, 'p'});
 $node->sql(q{select queue_create('record', '{"retry_limit": 1, "compression_level": 0}');
 	select count(*) from queue_push_batch('record', array['"record 1"', '"record 2"', '"record 3"'], array['p', 'p', 'p']);});
 $node->sql(q{select count(queue_push('record', n, 'p')) from unnest(array['"record 4"', '"record 5"']) n});
 fill('dropped', '"retry_limit": 0, "dead_letters": false', 2);
-fill('lanes', '"retry_limit": 1', 2, q{, 'p1'});
+fill('lanes', '"retry_limit": 1, "lease": "1 h"', 2, q{, 'p1'});
 $node->sql(q{select queue_push('lanes', '"other"', 'p2')});
 damage('compete 3', 'order 3', 'option 2', 'bytes 1', 'first 1', 'auto 2', 'patient 1', 'standing 1', 'dropped 1', 'lanes 1', 'record 2');
 
@@ -144,10 +144,12 @@ is(pop_of('dropped', '1'), 'ERROR XX001', 'dead_letters off: an error');
 $node->poll_sql("select dropped = 1 from qlog_stat_queues where queue = 'dropped'");
 is(pop_of('dropped'), 'dropped 2 1', 'dead_letters off: the others go on');
 
-# Without a limit: tried again, after waits that grow, and small pops find the others meanwhile.
+# Without a limit: tried again, after waits that grow, and small pops find the others meanwhile. The first wait is only a second.
+$node->freeze('qlog timer');
 is(pop_of('patient', '1'), 'ERROR XX001', 'no limit: an error');
 is(counts('patient'), '2 0 1 0', 'no limit: it waits');
 is(pop_of('patient', '1'), "patient $_ 1", "no limit: message $_ meanwhile") for 2, 3;
+$node->thaw;
 $node->poll_sql("select delayed = 0 from qlog_stat_queues where queue = 'patient'");
 is(pop_of('patient', '1'), 'ERROR XX001', 'no limit: tried again');
 $node->sql("select queue_set('patient', 'retry_limit', '1')");
@@ -157,9 +159,11 @@ $node->poll_sql("select dead = 1 from qlog_stat_queues where queue = 'patient'")
 like(letters('patient'), qr/^0 [23] lost true$/, 'no limit: it dies once there is one');
 
 # An ordered partition without a limit stands, until it is told to pass over the message.
+$node->freeze('qlog timer');
 is(pop_of('standing'), 'ERROR XX001', 'in order, no limit: an error');
 is(pop_of('standing'), '', 'in order, no limit: the partition waits');
 $node->sql("select queue_seek('standing', '', 'p', to_position => 1)");
+$node->thaw;
 is(pop_of('standing'), 'standing 2 1', 'in order, no limit: queue_seek passes over it');
 
 # What was counted is counted after a crash.
@@ -193,14 +197,18 @@ is($node->sql(q{select string_agg(concat_ws(' ', partition, "position", payload,
 is(counts('rejected'), '0 0 0 3', 'and nothing else');
 
 # A delayed message: it stays, is reported, and holds up none of those that are due with it; it can be cancelled.
+$node->freeze('qlog timer');
 fill('late', '"lease": "1 h"', 1, q{, deliver_at => now() + interval '3 s'});
 $node->sql(q{select queue_push('late', '"late 2"', deliver_at => now() + interval '3 s')});
 my $id = $node->sql(q{select queue_push('late', '"late 0"', deliver_at => now() + interval '2 s')});
-damage('late 0');
+$node->sql('select qlog_checkpoint()');
+$node->kill9_everything;
+overwrite('"late 0"', '#late 0#');
+$node->start;
 $node->poll_sql("select ready = 2 from qlog_stat_queues where queue = 'late'");
 is(pop_of('late'), 'late 1 1, late 2 1', 'delayed: the others are delivered');
 is(counts('late'), '0 2 1 0', 'delayed: it stays');
-ok($node->log_contains(qr/could not deliver a delayed message: .*r00000001\.qlog at byte/), 'delayed: the log says so');
+ok($node->wait_until(sub { $node->log_contains(qr/could not deliver a delayed message: .*r00000001\.qlog at byte/) }, 'the report'), 'delayed: the log says so');
 is($node->sql("select queue_cancel('late', '$id')"), 't', 'delayed: it can be cancelled');
 is(counts('late'), '0 2 0 0', 'delayed: then it is gone');
 

@@ -285,7 +285,7 @@ is($late->sql(q{select count(*) from queue_pop('f', 10)}), '4', 'above the mark:
 $late->stop;
 
 # Closed files that end too early: nothing tells what to put where the rest stood. A dry run says the same as what is done then.
-my $cut = QlogNode->started('cut', conf => [ "qlog.segment_size = '1MB'", 'qlog.compression_level = 0' ]);
+my $cut = QlogNode->started('cut', conf => [ "qlog.segment_size = '1MB'", 'qlog.compression_level = 0', "qlog.reclaim_naptime = '1h'" ]);
 $cut->sql(q{select queue_create('c')});
 $cut->sql(q{select queue_push('c', to_json(i || repeat('c', 3000))::text) from generate_series(1, 300) i}) foreach 1 .. 4;
 foreach my $where ([ 2, 50000 ], [ 3, 10 ])

@@ -33,7 +33,7 @@ select count(queue_ack(lease_id)) from (select distinct lease_id from queue_pop(
 select count(queue_nack(lease_id)) from (select distinct lease_id from queue_pop('dying', 2)) x;
 };
 close $fh;
-my $load = IPC::Run::start([ 'pgbench', '-n', '-c', '3', '-T', $seconds + 60, '-f', $script, $node->connstr('postgres') ],
+my $load = IPC::Run::start([ 'pgbench', '-n', '-c', '3', '-T', $seconds + 600, '-f', $script, $node->connstr('postgres') ],
 	'<', \undef, '>', \my $out, '2>', \my $err);
 my $end = time + $seconds;
 my ($rounds, $found) = (0, '');
@@ -47,7 +47,7 @@ is($found, '', "nothing is found in $rounds rounds under load");
 ok($load->pumpable, 'it comes to an end every time, while the load goes on');
 is($node->sql('select count(*) from qlog_damage'), '0', 'nor by the scrub worker');
 ok($node->poll_sql(q{select passes > 1 from qlog_stat_workers where role = 'scrub'}), 'which has looked');
-is($node->sql(q{select count(*) from qlog_files where queue = 'flow' and file ~ 'r00000001'}), '0', 'files were taken away meanwhile')
+ok(eval { $node->poll_sql(q{select count(*) from qlog_files where queue = 'flow' and file ~ 'r00000001'}, '0') }, 'files were taken away meanwhile')
   or diag $node->sql(q{select file, bytes, live_bytes, state, held_by from qlog_files; select queue, ready, leased, popped, acked, pushed from qlog_stat_queues; select role, state, last_error, passes from qlog_stat_workers});
 ok($load->pumpable, 'the load has gone on');
 
@@ -66,6 +66,7 @@ is($node->sql("select coalesce(string_agg(v::text, ' '), 'nothing') from qlog_ve
 
 # Files and entries were taken away, but none that a start from the older snapshot needs.
 my $state = q{select queue, pushed, acked, ready + leased + waiting, dead, delayed from qlog_stat_queues order by queue};
+$node->poll_sql(q{select ready + dead = pushed from qlog_stat_queues where queue = 'dying'});
 my $before = $node->sql($state);
 $node->stop;
 my $dir = $node->qlog_dir;

@@ -86,6 +86,10 @@ foreach my $fault ('create=ENOSPC, extend=ENOSPC', 'create=EIO', 'extend=EIO', '
 		$node->append_conf('postgresql.auto.conf', "qlog.debug_fault = ''\n");
 		$node->start;
 	}
+
+	# The workers refuse work until they have seen for themselves that the fault is gone.
+	$node->poll_sql('select qlog_checkpoint() > 0');
+	$node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where last_error ~ 'room for a confirm'});
 	$node->wait_until(sub { !defined $node->sqlstate(q{select queue_push('a', '1')}) }, "pushes after $fault");
 	$pushed++;
 	check("after $fault");

@@ -13,7 +13,7 @@ QlogNode::plain_layout();
 
 my $node = QlogNode->started('main',
 	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '50ms'", "qlog.snapshot_interval = 0", 'qlog.scrub_interval = 0', "qlog.scrub_rate = '1GB'",
-		'qlog.compression_level = 0', "qlog.recovery_wait = '10s'" ]);
+		'qlog.compression_level = 0' ]);
 my $dir = $node->qlog_dir;
 
 # A write over what was written before may end the server, as it cannot go on without its log: snapshots alone are not that.

@@ -32,7 +32,7 @@ $node->wait_for_catchup($standby);
 
 # Redo is to begin behind all of this.
 $node->poll_sql("select count(*) = 0 from qlog_stat_workers where state = 'on guard'");
-$node->sql('checkpoint; select pg_switch_wal(); checkpoint');
+$node->sql('select qlog_checkpoint(); checkpoint; select pg_switch_wal(); checkpoint');
 $node->wait_for_catchup($standby);
 $standby->stop;
 $standby->append_conf('postgresql.conf', 'hot_standby = on');

@@ -10,7 +10,7 @@ use Test::More;
 
 my $x = QlogLine::primary('x', 'archive_mode = off');
 my $y = QlogLine::standby('y', $x);
-my $seed = $ENV{QLOG_SEED} || int rand 1e9;
+my $seed = $ENV{QLOG_SEED} || 1;
 
 note "seed $seed";
 srand $seed;

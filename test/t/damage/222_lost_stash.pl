@@ -20,7 +20,7 @@ foreach my $round (1 .. 3)
 	$y->start if $round > 1;
 	$x->sql("select from queue_push_batch('q$round', array(select g::text from generate_series(1, 100) g)); select from qlog_checkpoint()");
 	$x->poll_sql("select count(*) = 0 from qlog_stat_workers where state = 'on guard'");
-	$x->sql('checkpoint');
+	$x->sql('select qlog_checkpoint(); checkpoint');
 	$x->wait_for_catchup($y);
 	$y->stop;
 }

@@ -28,17 +28,22 @@ sub partitions
 my $push = "select count(*) from queue_push_batch('q', array['1', '2', '3'], array['a', 'a', 'b'])";
 my $consume = "select count(*) from (select queue_ack(lease_id) from queue_pop('q', 10, max_partitions => 10) group by lease_id) a";
 
-$node->sql("select queue_create('q', '{\"partition_idle\": \"1 s\"}'); create table t (i int)");
+$node->sql("select queue_create('q'); create table t (i int)");
 my $first = 0;
 foreach my $point (qw(retention-after-look retention-after-log))
 {
 	my $mark = -s $node->logfile;
+
+	# They must not go before the worker knows where to stop.
+	$node->sql("select queue_set('q', 'partition_idle', '1 h')");
 
 	# Joint work, whose decisions are logged later than it is done.
 	$node->sql("begin; insert into t values (1); $push; commit; begin; insert into t values (2); $consume; commit");
 	$node->poll_sql("select count(*) = 2 from qlog_stat_partitions where queue = 'q' and partition <> '' and first_position = next_position");
 	$node->sql("alter system set qlog.debug_stop = '$point'");
 	$node->sql('select pg_reload_conf()');
+	walk_twice();
+	$node->sql("select queue_set('q', 'partition_idle', '1 s')");
 	$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $mark) }, $point);
 	crash();
 	$node->poll_sql("select count(*) = 0 from qlog_stat_partitions where queue = 'q' and partition <> ''");

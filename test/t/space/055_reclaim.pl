@@ -5,6 +5,7 @@ use strict;
 use warnings;
 
 use IPC::Run ();
+use List::Util qw(min);
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
@@ -59,7 +60,8 @@ sub log_id
 	return $node->sql("select log_id from qlog_queues where queue = '$queue'");
 }
 
-# Names in the directory of a queue's log, and the bytes that they take on the disk.
+# Names in the directory of a queue's log, and the bytes that they take on the disk. A block in which the file system lists the extents
+# of a file does not count.
 sub names
 {
 	my ($queue) = @_;
@@ -74,7 +76,12 @@ sub disk
 	my $dir = $node->log_dir(log_id($queue));
 	my $sum = 0;
 
-	$sum += ((stat($_))[12] // 0) * 512 foreach glob("$dir/*");
+	foreach my $path (glob("$dir/*"))
+	{
+		my @stat = stat $path or next;
+
+		$sum += min($stat[12] * 512, ($stat[7] + 4095) & ~4095);
+	}
 	return $sum;
 }
 
@@ -96,8 +103,8 @@ $node->sql("select queue_purge('a')");
 await_disk('a', 2 * 1024 * 1024);
 push_range('a', 4001, 4010);
 is(numbers('a'), range(4001, 4010), 'messages pushed after it are there');
-is(scalar(grep { /\.(dead|tmp)$/ } names('a')), 0, 'nothing lies about');
-is(scalar(grep { /^r00000001\./ } names('a')), 0, 'the first file and its index are gone');
+ok($node->wait_until(sub { !grep { /^r00000001\./ } names('a') }, 'the first file to go'), 'the first file and its index are gone');
+ok($node->wait_until(sub { !grep { /\.(dead|tmp)$/ } names('a') }, 'leftovers to go'), 'nothing lies about');
 $node->restart;
 is(numbers('a'), range(4001, 4010), 'a log without a beginning is recovered');
 $node->kill9_everything;

@@ -59,6 +59,20 @@ sub look
 	return;
 }
 
+# Waits until retention and reclaim have each made a whole pass since the previous call. A worker that the machine holds up would
+# otherwise decide the peak.
+my %passes;
+
+sub keep_pace
+{
+	my $of_workers = "select role, passes from qlog_stat_workers where role in ('retention', 'reclaim')";
+	my %now;
+
+	$node->wait_until(sub { %now = split /[|\n]/, $node->sql($of_workers); !grep { $now{$_} < $passes{$_} + 2 } keys %passes }, 'passes');
+	%passes = %now;
+	return;
+}
+
 # After each 500th turn, and at the end, work stops until the disk is as small as it has to be.
 while ($pushed < $total)
 {
@@ -75,6 +89,7 @@ while ($pushed < $total)
 	$sql .= "select count(*) from generate_series(0, 6) i, lateral queue_pop('churn', batch => 1000, partition => 'p' || i, auto_ack => true);";
 	$node->sql($sql);
 	look();
+	keep_pace() if $turns % 3 == 0 && !$ENV{QLOG_CHURN_MB};
 	next if ++$turns % 500 != 0 && $pushed < $total;
 	$node->wait_until(\&is_small,
 		"the logs to shrink to live data and two segments each, after $pushed bytes; they have " . join(', ', map { disk($_) } @logs));

@@ -12,7 +12,7 @@ QlogNode::plain_layout();
 my $node = QlogNode->started('main',
 	conf => [
 		'qlog.shards = 1', "qlog.segment_size = '1MB'", 'qlog.compression_level = 0', "qlog.checkpoint_timeout = '1h'",
-		"qlog.recovery_wait = '10s'" ]);
+		'qlog.preallocate = 0' ]);
 my $file = $node->qlog_dir . '/qlog/q1/r00000001.qlog';
 
 sub values_of

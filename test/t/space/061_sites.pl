@@ -24,7 +24,7 @@ note $other eq $base ? 'there is no other device here' : 'the sites are on anoth
 my $node = QlogNode->started('main',
 	conf => [
 		"qlog.journal_directory = '$journal'", "qlog.checkpoint_directory = '$checkpoint'",
-		"qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'", "qlog.recovery_wait = '10s'" ]);
+		"qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'" ]);
 my $dir = $node->qlog_dir;
 
 sub log_since
@@ -120,7 +120,7 @@ setting('checkpoint_directory', $checkpoint);
 	my $second = QlogNode->new('second');
 
 	$second->init;
-	$second->append_conf('postgresql.conf', "qlog.journal_directory = '$journal'\nqlog.recovery_wait = '5s'\n");
+	$second->append_conf('postgresql.conf', "qlog.journal_directory = '$journal'\n");
 	$second->start;
 	my ($rc, $out, $text) = $second->psql('postgres', 'create extension qlog; select queue_push(\'x\', \'1\')');
 	like($text, qr/holds a journal already/, 'a second cluster is refused the journal of the first');

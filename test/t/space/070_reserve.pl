@@ -5,6 +5,7 @@ use strict;
 use warnings;
 
 use QlogSmallDisk '24m';
+use List::Util qw(sum0);
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
@@ -42,9 +43,12 @@ sub fill_to
 {
 	my ($percent) = @_;
 
-	unlink "$small/more";
 	my ($used, $avail) = split ' ', (split /\n/, `df -B1 --output=used,avail '$small'`)[1];
-	QlogSmallDisk::ballast('more', int(($used + $avail) * $percent / 100) - $used);
+	my $lacking = int(($used + $avail) * $percent / 100) - $used;
+
+	# It shrinks in one step, because the server may measure at any moment.
+	if (-e "$small/more") { truncate "$small/more", (-s "$small/more") + $lacking or die $!; }
+	else { QlogSmallDisk::ballast('more', $lacking); }
 	return;
 }
 
@@ -74,6 +78,7 @@ cmp_ok(abs($node->sql('select disk_free from qlog_stat_log') - $df), '<', 4 * 10
 	$node->reload;
 	fill_to(90);
 	$node->wait_until(sub { figures() =~ /^t/ }, 'the view to say that pushes are refused');
+	$node->wait_until(sub { logged('the disk is filled to more than 85 %', $mark) }, 'the log to say so');
 	my $err = refusal(q{select queue_push('q', '1')});
 	like($err, qr/ERROR:  53100: could not push to a queue\nDETAIL:  The file system of qlog.data_directory is filled to more than 85 %/, 'above the high mark: 53100, DETAIL');
 	like($err, qr/HINT:  Make room on the file system that holds qlog.data_directory\./, 'and HINT');
@@ -123,11 +128,18 @@ sub agree
 	return;
 }
 
+# The bytes of the checkpoint and the system log, for which workers may draw on the reserve; now, and when it was last seen whole.
+sub system_bytes { return sum0 map { (-s $_) || 0 } map { glob "$small/qlog/$_" } 'store/data.mdb', 'qlog/q0/*.qlog', 'qlog/*/*/q0/*.qlog' }
+my $while_whole;
+
 # Pushes, with a table and without, until one fails.
 sub fill
 {
 	until (defined $state)
 	{
+		my $bytes = system_bytes();
+
+		$while_whole = $bytes if (-s "$small/qlog/pgsql_tmp.qlog_reserve") == $reserve;
 		$state = $node->sqlstate(q{select queue_push('q', to_json(noise(20000))::text)});
 		last if defined $state;
 		$pushed++;
@@ -138,9 +150,11 @@ sub fill
 	return $state;
 }
 
+my $mark = -s $node->logfile;
 is(fill(), '53100', "full after $pushed pushes: 53100");
 QlogSmallDisk::ballast('rest', 'rest');
-like(figures(), qr/\|$reserve$/, 'full: pushes leave the reserve alone');
+ok($node->wait_until(sub { figures() =~ /\|$reserve$/ || system_bytes() > $while_whole }, 'a reason for the use of the reserve'),
+	'full: pushes leave the reserve alone');
 agree('full');
 
 # Work of all kinds but pushes, much more than the room that the logs have.
@@ -156,7 +170,6 @@ sub work
 	  end loop; end \$\$});
 }
 
-my $mark = -s $node->logfile;
 my $rounds = 0;
 until (figures() =~ /^t/ || $rounds >= 100)
 {

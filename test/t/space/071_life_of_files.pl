@@ -71,16 +71,17 @@ sub push_many
 # ------------------------------------------------------------------------------------------------
 {
 	my $made_ahead = sub { return $node->sql("select count(*) from qlog_files where queue = 'busy' and state not in ('active', 'closed')") };
-	my $seen = 0;
 
 	$node->sql(q{select queue_create('busy')});
 	set(q{qlog.preallocate = '1MB'});
-	for (1 .. 400)
-	{
-		push_many('busy', 5, 20_000);
-		last if $seen = $made_ahead->();
-	}
-	is($seen, '1', 'a busy log gets its next file ahead of need');
+
+	# In one session: a log that pauses between two looks of the checkpointer is not busy.
+	$node->sql(q{do $$ begin for i in 1 .. 2000 loop
+		perform queue_push('busy', to_json(noise(20000))::text), pg_sleep(0.005);
+		commit;
+		exit when i % 5 = 0 and exists (select from qlog_files where queue = 'busy' and state = 'ahead');
+		end loop; end $$});
+	is($made_ahead->(), '1', 'a busy log gets its next file ahead of need');
 
 	# Nothing is made for logs that are not in use, however full.
 	$node->sql("select queue_create('idle ' || i) from generate_series(1, 20) i");

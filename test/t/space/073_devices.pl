@@ -51,6 +51,7 @@ QlogSmallDisk::drop_ballast('more');
 $node->wait_until(sub { figures() eq "f|$reserve" }, 'pushes to be accepted');
 $node->append_conf('postgresql.conf', "qlog.disk_high_pct = 100\n");
 $node->reload;
+$node->poll_sql('show qlog.disk_high_pct', '100');
 
 # Full: answers live on the reserve of that device.
 QlogSmallDisk::ballast('rest', 'rest');

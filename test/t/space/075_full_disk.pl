@@ -76,9 +76,9 @@ foreach my $n (-1, -2)
 {
 	$node->wait_until(sub { !defined $node->sqlstate("begin; insert into t values ($n); select queue_push('j', '{\"n\": $n}'); commit") }, 'a commit');
 }
-QlogSmallDisk::ballast('rest', 'rest');
 my $mark = -s $node->logfile;
 $node->kill9_everything;
+QlogSmallDisk::ballast('rest', 'rest');
 ok(!$node->start(fail_ok => 1), 'full, after a crash: no room to keep what the WAL has');
 ok($node->log_contains('could not (create|write) file ".*stash.*": No space left', $mark), 'full, after a crash: the log says so');
 QlogSmallDisk::drop_ballast('rest');

@@ -70,6 +70,9 @@ ok($node->poll_sql("select delayed = 1 and dead = 0 from qlog_stat_queues where 
 	'the message stays');
 is($node->sqlstate("select queue_redrive('dying')"), '54000', 'redrive says so too');
 is($node->sql("select count(*) from qlog_dead_letters where payload_bytes is null"), '0', 'all letters are whole');
+
+# Nobody has waited for the entry that counts the failed attempt.
+$node->sql('select qlog_checkpoint()');
 segment_size('8MB');
 ok($node->poll_sql("select dead = 1 from qlog_stat_queues where queue = 'answered'"), 'then it becomes a letter');
 is($node->sql("select queue_redrive('dying')"), '6', 'and letters are moved back');

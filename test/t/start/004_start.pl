@@ -57,7 +57,7 @@ $node->restart;
 is($node->sql('show max_worker_processes'), '12', 'what is configured counts');
 
 # An untouched directory: start and stop change no byte in logs or store.
-$node->sql('select pg_sleep(1.5)');
+$node->sql('select qlog_checkpoint(true)');
 $node->stop;
 my $before = digests($node->qlog_dir);
 $node->start;
@@ -84,7 +84,7 @@ is_deeply($after, { map { $_ => $before->{$_} } grep { m{/qlog/qlog/} } keys %$b
 	my $second = QlogNode->new('second');
 
 	$second->init;
-	$second->append_conf('postgresql.conf', "qlog.data_directory = '" . $node->qlog_dir . "'\nqlog.recovery_wait = '2s'\n");
+	$second->append_conf('postgresql.conf', "qlog.data_directory = '" . $node->qlog_dir . "'\n");
 	$second->start;
 	$second->sql('create extension qlog');
 	my ($rc, $out, $err) = $second->psql('postgres', "select queue_push('q', '1')");
@@ -100,7 +100,7 @@ is_deeply($after, { map { $_ => $before->{$_} } grep { m{/qlog/qlog/} } keys %$b
 	rmtree($twin->data_dir);
 	PostgreSQL::Test::RecursiveCopy::copypath($node->data_dir, $twin->data_dir);
 	chmod 0700, $twin->data_dir or die $!;
-	$twin->append_conf('postgresql.conf', 'port = ' . $twin->port . "\nqlog.data_directory = '" . $node->qlog_dir . "'\nqlog.recovery_wait = '2s'\n");
+	$twin->append_conf('postgresql.conf', 'port = ' . $twin->port . "\nqlog.data_directory = '" . $node->qlog_dir . "'\n");
 	$node->start;
 	$node->sql("select count(*) from queue_peek('q')");
 	$twin->start;
@@ -123,8 +123,10 @@ sub refused
 	isnt($rc, 0, "$name: refused");
 	like($err, $pattern, "$name: the reason is raised");
 	is($node->sql('select 1'), '1', "$name: the server itself runs");
-	like($node->sql(q{select state || ': ' || last_error from qlog_stat_workers where role = 'checkpointer'}),
-		qr/^refused, tries again: .*$pattern/, "$name: the view shows the reason");
+
+	# The state is another one during each new try.
+	my $shown = q{select state || ': ' || last_error from qlog_stat_workers where role = 'checkpointer'};
+	ok($node->wait_until(sub { $node->sql($shown) =~ /^refused, tries again: .*$pattern/ }, 'the reason'), "$name: the view shows the reason");
 	$node->stop;
 	$mend->();
 	$node->start;

@@ -13,7 +13,8 @@ my $partitions = 3000;
 $node->sql(qq{
 	select queue_create('q', '{"lease": "1 hour"}');
 	select count(queue_push('q', '1', 'p' || i)) from generate_series(1, $partitions) i;
-	select count(queue_push('q', '1')) from generate_series(1, 100)});
+	select count(queue_push('q', '1')) from generate_series(1, 100);
+	select qlog_checkpoint()});
 
 sub counts
 {

@@ -125,6 +125,9 @@ foreach my $name ('cut short', 'empty', 'of another file', 'gone')
 	$node->start;
 	is(shown(), $all, "directory $name: every message is found");
 	$node->sql(q{select queue_push('other', '1')});
+
+	# The reader may have asked for a new one, which is served after a checkpoint, and removes the present one first.
+	$node->sql('select qlog_checkpoint(); select qlog_checkpoint()');
 	$node->wait_until(sub { -e $dirx && slurp_file($dirx) eq $right_dirx }, 'the directory to be made again');
 }
 
@@ -199,6 +202,9 @@ sub killed_at
 		[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', "set qlog.debug_stop = '" . ($everybody ? '' : $point) . "'", '-c', $sql ],
 		'<', \undef, '>', \my $out, '2>', \my $err);
 	$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $mark) }, "$point");
+
+	# A worker may come to the point before the session has committed.
+	$handle->finish or die $err if $everybody;
 	$node->kill9_everything;
 	eval { $handle->finish };
 	$node->append_conf('postgresql.auto.conf', "qlog.debug_stop = ''");

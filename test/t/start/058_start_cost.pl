@@ -60,6 +60,9 @@ my @dumps = (stalled_dump('--summary'), stalled_dump());
 
 # No checkpoint comes by itself here, and each one removes a limited number of logs.
 each_queue("queue_drop('q' || i)");
+
+# A log can go once its queue has been swept, which frees the name.
+$node->poll_sql("select sum(objects) = 0 from qlog_stat_memory where kind like 'name%'");
 $node->wait_until(sub { $node->sql('select qlog_checkpoint()'); (() = glob "$logs/q*") < $queues - 200 }, 'the removal to begin');
 ok($node->wait_until(sub { (() = glob "$logs/q*") == 1 }, 'the other logs to go'), 'the removal of many logs does not wait for checkpoints');
 foreach my $dump (@dumps)

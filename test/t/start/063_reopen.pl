@@ -17,7 +17,7 @@ QlogNode::plain_layout();
 
 # Reclaim would remove a file that this test has emptied, before the test puts it back.
 my $node = QlogNode->started('main',
-	conf => [ "qlog.segment_size = '1MB'", 'qlog.compression_level = 0', "qlog.recovery_wait = '10s'", "qlog.checkpoint_timeout = '100ms'",
+	conf => [ "qlog.segment_size = '1MB'", 'qlog.compression_level = 0', "qlog.checkpoint_timeout = '100ms'",
 		"qlog.reclaim_naptime = '1h'" ]);
 my $dir = $node->qlog_dir;
 my ($pushed, $popped) = (0, 0);
@@ -253,7 +253,7 @@ sub cannot
 
 	$make->($path);
 	$bad->init;
-	$bad->append_conf('postgresql.conf', "qlog.data_directory = '$path'\nqlog.recovery_wait = '5s'\n");
+	$bad->append_conf('postgresql.conf', "qlog.data_directory = '$path'\n");
 	$bad->start;
 	my ($rc, $out, $err) = $bad->psql('postgres', "create extension qlog; select queue_push('x', '1')");
 	like($err, $pattern, "$name: refused with the reason");

@@ -33,8 +33,8 @@ sub everything
 	pass("$what: retention");
 	$node->sql("select queue_create('big')");
 	$node->sql("select count(queue_push('big', to_jsonb(repeat(md5(i::text), 4000)))) from generate_series(1, 60) as i") foreach 1 .. 3;
-	$node->sql("select count(*) from (select queue_ack(lease_id) from (select distinct lease_id from queue_pop('big', 1000)) as l) as a");
 	my $files = $node->sql("select count(*) from qlog_files where queue = 'big'");
+	$node->sql("select count(*) from (select queue_ack(lease_id) from (select distinct lease_id from queue_pop('big', 1000)) as l) as a");
 	$node->poll_sql("select count(*) < $files from qlog_files where queue = 'big'");
 	pass("$what: files are given back");
 	my $depth = $node->sql("select ready || ' ' || dead || ' ' || acked from qlog_stat_queues where queue = 'q'");
@@ -77,8 +77,8 @@ foreach my $case ([ 2, 1 ], [ 4, 2 ], [ 6, 3 ], [ 8, 4 ], [ 16, 8 ])
 	$node->restart;
 	$node->poll_sql("select count(distinct pid) = $processes from qlog_stat_workers where pid is not null");
 	is(processes($node), $processes, "max_worker_processes = $places: $processes processes");
-	is( $node->sql("select count(*) from qlog_stat_workers where pid is null and role not like 'guard%'"),
-		'0', 'every duty but guards has one');
+	ok($node->poll_sql("select count(*) = 0 from qlog_stat_workers where pid is null and role not like 'guard%'"),
+		'every duty but guards has one');
 	is( $node->sql(q{select count(*) from qlog_stat_workers where role like 'guard%' and last_error ~ 'max_worker_processes'}),
 		$processes < 4 ? 2 : $processes < 5 ? 1 : 0, 'guards that lack a place say so');
 	like(slurp_file($node->logfile, $from), qr/qlog: $processes of 8 background processes run/, 'the log says it') if $processes < 8;
@@ -138,7 +138,7 @@ $node->sql("select pg_terminate_backend(pid) from pg_stat_activity where backend
 $parallel->finish;
 $node->poll_sql('select count(distinct pid) = 4 from qlog_stat_workers where pid is not null');
 pass('places that are given back are used');
-ok($node->log_contains(qr/LOG:  qlog: 4 of 8 background processes run/, $mark), 'and the log says it');
+ok($node->wait_until(sub { $node->log_contains(qr/LOG:  qlog: 4 of 8 background processes run/, $mark) }, 'the count'), 'and the log says it');
 $node->sql("select count(*) from queue_pop('q', lease => '50 ms')");
 $node->poll_sql("select expired = 2 from qlog_stat_queues where queue = 'q'");
 pass('the duties have moved');
