@@ -34,6 +34,7 @@ sub take_when_ready
 	return $node->sql("select attempt from queue_pop('q', lease => '$lease')");
 }
 
+$node->wait_until(\&timer_pid, 'the timer to start');
 my $pid = timer_pid();
 
 # Nothing is due before tomorrow.
@@ -55,7 +56,9 @@ is(take_when_ready('1 day'), '5', 'a retry time comes while the checkpointer sta
 $node->thaw;
 
 # Ended while a lease is about to run out: it is started again and goes on.
+$node->freeze('qlog timer');
 $node->sql("select pg_terminate_backend($pid); select queue_renew(lease_id, '10 ms') from qlog_leases");
+$node->thaw;
 is(take_when_ready('1 day'), '6', 'the worker that was started again releases the lease');
 isnt(timer_pid(), $pid, 'it is another process');
 is($node->sql("select restarts from qlog_stat_workers where role = 'timer'"), '1', 'one restart');

@@ -98,7 +98,7 @@ sub push_twin
 
 my ($err1, $err2) = ('', '');
 my $cancelled = push_twin(7, \$err1);
-$node->sql("select pg_cancel_backend(pid) from pg_stat_activity where query like '%''7''%twin%' and wait_event_type = 'Extension'");
+$node->poll_sql("select pg_cancel_backend(pid) from pg_stat_activity where query like '%''7''%twin%' and wait_event_type = 'Extension'");
 eval { $cancelled->finish };
 like($err1, qr/canceling statement due to user request/, 'a push of the same id waits, and can be cancelled');
 my $second = push_twin(8, \$err2);

@@ -35,9 +35,14 @@ is($node->sql("select queue_push('q', '7', dedup_id => 'c') is not null and coun
 foreach my $point (qw(delay-after-read delay-after-log))
 {
 	my $mark = -s $node->logfile;
+
+	# The worker reads the setting when it goes on, before it looks at the messages.
+	$node->freeze('qlog timer');
 	$node->sql("alter system set qlog.debug_stop = '$point'");
 	$node->sql('select pg_reload_conf()');
-	$node->sql("select count(*) from queue_push_batch('q', (select array_agg(i::text) from generate_series(1, 300) i), (select array_agg('$point'::text) from generate_series(1, 300)), deliver_at => clock_timestamp() + interval '500 ms')");
+	$node->poll_sql('show qlog.debug_stop', $point);
+	$node->sql("select count(*) from queue_push_batch('q', (select array_agg(i::text) from generate_series(1, 300) i), (select array_agg('$point'::text) from generate_series(1, 300)), delay => '500 ms')");
+	$node->thaw;
 	$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $mark) }, $point);
 	$node->kill9_everything;
 	$node->append_conf('postgresql.auto.conf', "qlog.debug_stop = ''");

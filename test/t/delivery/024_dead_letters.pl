@@ -194,7 +194,7 @@ foreach my $point (qw(after-reserve after-fill))
 
 	$node->sql("select queue_create('nack $point', '{\"retry_limit\": 0}'); select count(*) from queue_push_batch('nack $point', ARRAY['1', '2', '3'])");
 	# Each in a lease of its own, or none would die of a failure that it shares.
-	my $leases = join ', ', map { $node->sql("select lease_id from queue_pop('nack $point', lease => '1 s')") } 1 .. 3;
+	my $leases = join ', ', map { $node->sql("select lease_id from queue_pop('nack $point', lease => '1 h')") } 1 .. 3;
 	make_durable();
 	my $handle = IPC::Run::start(
 		[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', "set qlog.debug_stop = '$point'", '-c', "select queue_nack(id, reason => 'why') from unnest(ARRAY[$leases]) id" ],
@@ -202,6 +202,7 @@ foreach my $point (qw(after-reserve after-fill))
 	$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $mark) }, $point);
 	crash();
 	eval { $handle->finish };
+	$node->sql("select queue_renew(lease_id, '1 ms') from qlog_leases where queue = 'nack $point'");
 	await_dead("nack $point", 3);
 	is(letters("nack $point"), '3 3', "nack killed $point: each is one dead letter");
 }

@@ -7,7 +7,7 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogWire;
 use Test::More;
-use Time::HiRes qw(usleep);
+use Time::HiRes qw(usleep time);
 
 my $node = QlogNode->started('main',
 	conf => [ 'max_connections = 60', "qlog.max_pop_wait = '1h'", 'autovacuum = off' ]);
@@ -33,6 +33,19 @@ sub waiter
 
 	$c->send_query($sql);
 	return $c;
+}
+
+# Starts a waiter for each statement, in a queue that has none. They are listed in this order.
+sub line_up
+{
+	my @waiters;
+
+	foreach my $sql (@_)
+	{
+		push @waiters, waiter($sql);
+		await_waiting(scalar @waiters);
+	}
+	return @waiters;
 }
 
 my $pop = "select attempt, payload, lease_id from queue_pop('q', wait => '1 h')";
@@ -107,10 +120,11 @@ foreach my $isolation ('read committed', 'repeatable read', 'serializable')
 {
 	$main->query("select queue_drop('q')");
 	$main->query(q{select queue_create('q', '{"lease": "1 h", "auto_subscribe": true}')});
-	my @waiters = map { waiter("call queue_wait('q', '1 h', consumer_group => '$_')") } 'g1', 'g2', 'g1';
-	my @pops = map { waiter("select payload, lease_id from queue_pop('q', wait => '1 h', consumer_group => '$_')") } 'g1', 'g2';
+	my @waiters = line_up(
+		(map { "call queue_wait('q', '1 h', consumer_group => '$_')" } 'g1', 'g2', 'g1'),
+		(map { "select payload, lease_id from queue_pop('q', wait => '1 h', consumer_group => '$_')" } 'g1', 'g2'));
+	my @pops = splice @waiters, 3;
 
-	await_waiting(5);
 	foreach my $c (@waiters)
 	{
 		is($main->value("select backend_xmin is null from pg_stat_activity where pid = " . $c->pid), 't',
@@ -122,7 +136,8 @@ foreach my $isolation ('read committed', 'repeatable read', 'serializable')
 	is($main->query("drop database other")->{error}, undef, 'DROP DATABASE beside waiters');
 	await_waiting(5);
 
-	# One of each group is woken, the first one that came.
+	# One of each group is woken, the first one that came. The timer, which would end its turn, is stopped.
+	$node->freeze('qlog timer');
 	my $wakeups = $main->value("select wakeups from qlog_stat_queues where queue = 'q'");
 	$main->query("select queue_push('q', '1')");
 	is($_->result->{error}, undef, 'for a group: told') foreach @waiters[ 0, 1 ];
@@ -134,6 +149,7 @@ foreach my $isolation ('read committed', 'repeatable read', 'serializable')
 	ok(take('default group'), 'the message is there for the default group');
 	$main->query("select queue_push('q', '2')");
 	is($waiters[2]->result->{error}, undef, 'for a group: the next one is told');
+	$node->thaw;
 	foreach my $c (@pops)
 	{
 		my $row = $c->result->{rows}[0];
@@ -201,8 +217,9 @@ foreach my $sql ($pop, $call)
 	$holder->query("select queue_nack($lease)");
 	$done->('nack');
 	$lend->();
+	my $due = time() + 2;
 	$holder->query("select queue_nack($lease, retry_after => '2 s')");
-	ok($c->busy(0.1), "$kind: a retry time that has not come does not wake");
+	ok($c->busy(0.1) || time() >= $due, "$kind: a retry time that has not come does not wake");
 	$done->('retry time');
 	$lend->();
 	$holder->query("select queue_renew($lease, '200 ms')");
@@ -237,12 +254,13 @@ foreach my $sql ($pop, $call)
 	# A timer.
 	SKIP:
 	{
+		$begin->();
+		$due = time() + 0.4;
 		my $delayed = $main->query("select queue_push('q', '1', deliver_at => now() + interval '400 ms')");
 
 		skip 'delayed messages are refused', 4 if $delayed->{error} && $delayed->{error} eq '0A000';
 		is($delayed->{error}, undef, "$kind: a delayed message");
-		$begin->();
-		ok($c->busy(0.1), "$kind: one that is not due does not wake");
+		ok($c->busy(0.1) || time() >= $due, "$kind: one that is not due does not wake");
 		$done->('delayed message');
 	}
 	$begin->();
@@ -277,7 +295,7 @@ foreach my $sql ($pop, $call)
 	$c->query("set statement_timeout = '100ms'");
 	is($c->query($sql)->{error}, '57014', "$kind: statement_timeout");
 	await_waiting(0);
-	$c->query('reset statement_timeout');
+	$c = QlogWire->to($node);
 
 	# The client has gone, without a word: the session ends, though nothing comes.
 	$c->send_query($sql);
@@ -385,9 +403,8 @@ foreach my $how ('pg_cancel_backend', 'pg_terminate_backend', 'nothing')
 # ------------------------------------------------------------------------------------------------
 
 {
-	my @waiters = map { waiter($_) } $pop, $call, $pop;
+	my @waiters = line_up($pop, $call, $pop);
 
-	await_waiting(3);
 	foreach my $worker ('checkpointer', 'timer', 'guard')
 	{
 		my @pids = $node->pids_named(qr/postgres:.*qlog $worker/);
@@ -402,10 +419,14 @@ foreach my $how ('pg_cancel_backend', 'pg_terminate_backend', 'nothing')
 			"qlog $worker to be started again");
 	}
 	await_waiting(3);
+
+	# The timer would end the turns of the first two, and the third one would take a message.
+	$node->freeze('qlog timer');
 	$main->query("select queue_push_batch('q', array['1', '2'])");
 	popped($waiters[0]->result, 'after the workers were started again');
 	is($waiters[1]->result->{error}, undef, 'after the workers were started again: told');
 	ok(take('workers'), 'after the workers were started again: the message is there');
+	$node->thaw;
 	ok($waiters[2]->busy(0.2), 'after the workers were started again: the third one waits on');
 	$_->close foreach @waiters;
 	await_waiting(0);
@@ -425,14 +446,15 @@ foreach my $how ('pg_cancel_backend', 'pg_terminate_backend', 'nothing')
 	$main = QlogWire->to($node);
 	@waiters = map { waiter($_) } $pop, $call;
 	await_waiting(2);
+	$node->poll_sql('select count(pid) = 8 from qlog_stat_workers');
 	my @pids = map { $_->pid } @waiters;
 	my $postmaster = $node->postmaster_pid;
+	my @all = QlogNode::process_tree($postmaster);
 	kill 'KILL', $postmaster;
 	$node->wait_until(sub { !grep { QlogNode::process_alive($_) } @pids }, 'waiters to end with the postmaster');
 	ok($_->result->{closed}, 'the death of the postmaster ends the wait') foreach @waiters;
-	$node->kill9_everything if QlogNode::process_alive($postmaster);
 	$node->{_pid} = undef;
-	$node->wait_until(sub { !QlogNode::process_alive($postmaster) }, 'the postmaster to be gone');
+	$node->wait_until(sub { !grep { QlogNode::process_alive($_) } @all }, 'all processes to let go of the shared memory');
 	$node->start;
 	is($node->sql("select waiting from qlog_stat_queues where queue = 'q'"), '0', 'nobody waits after the start');
 	$node->stop;

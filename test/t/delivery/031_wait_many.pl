@@ -47,6 +47,8 @@ sub switches
 # A hundred, one message at a time
 # ------------------------------------------------------------------------------------------------
 
+# The timer ends the turn of a waiter that is 50 ms late, and wakes one more. It is stopped while wake-ups are counted.
+$node->freeze('qlog timer');
 $main->value(q{select queue_create('q', '{"lease": "1 h"}')});
 foreach my $sql ("select lease_id, payload from queue_pop('q', wait => '1 h')", "call queue_wait('q', '1 h')")
 {
@@ -91,9 +93,8 @@ foreach my $sql ("select lease_id, payload from queue_pop('q', wait => '1 h')", 
 		await('ready', 0);
 		is(stat_of('waiting'), 30, '70 messages, 30 still wait');
 
-		# Whoever is told and does not come within 50 ms, as on a machine that is busy, is waited for no longer: then one more is told.
 		my $woken = stat_of('wakeups') - $wakeups;
-		ok($woken >= 70 && $woken < 85, "70 messages: 70 wake-ups, or a few more where one was late ($woken)");
+		is($woken, 70, '70 messages: 70 wake-ups');
 		foreach my $c (@got)
 		{
 			my $result = $c->result;
@@ -124,7 +125,7 @@ foreach my $sql ("select lease_id, payload from queue_pop('q', wait => '1 h')", 
 			is($result->{rows}[0][0], '1', "message $i is there for who was told");
 		}
 
-		# Each was told of one message, a slow one's neighbour maybe too.
+		# Each was told of one message.
 		is(scalar @got, 100 - @waiters, 'nobody was told twice');
 		cmp_ok(stat_of('wakeups') - $wakeups, '<', 80, '40 messages have not woken everybody');
 	}
@@ -164,6 +165,7 @@ foreach my $sql ("select lease_id, payload from queue_pop('q', wait => '1 h')", 
 	$_->abandon foreach @waiters;
 	await('waiting', 0);
 }
+$node->thaw;
 
 # ------------------------------------------------------------------------------------------------
 # In any order, with cancels and terminations

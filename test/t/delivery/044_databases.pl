@@ -117,6 +117,11 @@ is($node->sql("select count(*) from queue_peek('owned')"), '1', 'messages stay')
 $node->poll_sql("select count(*) = 3 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
 pass('queues of a database that is gone are dropped');
 is($node->sql("select queue, options, owner, acl from qlog_queues where queue = 'home'"), $before, 'others are not touched');
+
+# The sweeper reports at the end of its work, which it does not sync.
+my $passes = $node->sql("select passes from qlog_stat_workers where role = 'sweeper'");
+$node->poll_sql("select passes > $passes from qlog_stat_workers where role = 'sweeper'");
+$node->sql('select qlog_checkpoint()');
 my $text = PostgreSQL::Test::Utils::slurp_file($node->logfile);
 like($text, qr/dropped 2 queues of the database with OID/, 'the log says so');
 like($text, qr/took the role with OID \d+, which does not exist any more, out of \d+ queue/, 'of roles as well');
@@ -125,7 +130,7 @@ like($text, qr/took the role with OID \d+, which does not exist any more, out of
 $node->kill9_everything;
 $node->start;
 is($node->sql("select owner, acl from qlog_queues where queue = 'owned'"), 'postgres|{postgres=arw/postgres,stays=r/postgres}', 'after a crash as well');
-my $passes = $node->sql("select passes from qlog_stat_workers where role = 'sweeper'");
+$passes = $node->sql("select passes from qlog_stat_workers where role = 'sweeper'");
 $node->poll_sql("select passes > $passes + 2 from qlog_stat_workers where role = 'sweeper'");
 my @lines = PostgreSQL::Test::Utils::slurp_file($node->logfile) =~ /(does not exist any more)/g;
 is(scalar(@lines), 3, 'the sweeper has done each thing once');

@@ -113,7 +113,7 @@ sub check_many
 
 $node->sql($push_many);
 finish_even();
-cmp_ok($node->sql("select objects from qlog_stat_memory where kind = 'dedup_on_disk'"), '>', 0, 'ids are in files');
+ok($node->poll_sql("select objects > 0 from qlog_stat_memory where kind = 'dedup_on_disk'"), 'ids are in files');
 $node->sleep_mode('always');
 $node->poll_sql("select qlog_checkpoint() > 0 and (select objects >= 50 from qlog_stat_memory where kind = 'sleeping_partition')");
 check_many('in sleeping partitions');

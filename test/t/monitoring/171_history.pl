@@ -8,12 +8,12 @@ use Test::More;
 
 my $node = QlogNode->started('main', conf => [ "qlog.history_interval = '50ms'", 'qlog.shards = 2' ]);
 
-# Waits for a sample whose period began after this call.
+# Waits for a sample whose period began after this call. A sample gets its time after its reading, so the first one may have read earlier.
 sub sampled
 {
 	my $now = $node->sql('select clock_timestamp()');
 
-	return $node->poll_sql("select count(*) >= 2 from qlog_stat_log_history where at > '$now'");
+	return $node->poll_sql("select count(*) >= 3 from qlog_stat_log_history where at > '$now'");
 }
 
 sub last_sample { return $node->sql("select $_[0] from (select *, max(at) over () from qlog_stat_history) h where at = max") }

@@ -13,6 +13,8 @@ my $x = QlogLine::primary('x', "qlog.retention_naptime = '1s'", 'archive_mode = 
 my $y = QlogLine::standby('y', $x);
 my $load = QlogMixed->new($x);
 
+# A shutdown hands its WAL only to a standby that is connected.
+$x->wait_for_catchup($y);
 foreach my $round (1 .. $ENV{QLOG_ROUNDS} || 3)
 {
 	$load->start($x);

@@ -39,6 +39,9 @@ sub point
 
 			return 0 if $node->sql('select unlogged_decisions from qlog_stat_log') > 0;
 			$try++;
+
+			# An entry counts in the digests before it is in the WAL. A checkpoint waits for that.
+			$node->sql('select qlog_checkpoint()');
 			$node->sql("select pg_create_restore_point('$name $try')");
 			return "@before" eq "@{[ QlogLine::digests($node) ]}" && ($digest_at{"$name $try"} = $before[0]);
 		},
@@ -50,8 +53,8 @@ sub point
 work($x);
 my $mark = -s $x->logfile;
 my $victim = QlogWire->to($x);
-$x->sql("alter system set qlog.log_flush_interval = '1 min'; select pg_reload_conf(); select queue_push('o', '0')");
-$x->poll_sql("select count(*) > 0 from qlog_stat_workers where state = 'on guard'");
+$x->sql("alter system set qlog.log_flush_interval = '1 min'; select pg_reload_conf()");
+$x->poll_sql("select from queue_push('o', '0'); select count(*) > 0 from qlog_stat_workers where state = 'on guard'");
 $x->sql('alter system reset qlog.log_flush_interval');
 $x->freeze($_) foreach 'walwriter', 'qlog guard', 'qlog checkpointer', 'qlog timer', 'qlog retention';
 $victim->query("select queue_pop('o', lease => '1 h')") foreach 1 .. 3;

@@ -109,7 +109,7 @@ $x->start;
 is($x->sql($digest), $switched, 'a replay of the copy gives the same digest');
 $y->restart;
 $x->wait_for_catchup($y, 'replay');
-is($y->sql("$state; $digest"), "wal|t\n$switched", 'so does the standby');
+ok($y->poll_sql("$state; $digest", "wal|t\n$switched"), 'so does the standby');
 $x->sql(q{select queue_create('own', '{"replication": "none"}'), queue_push('own', '8'), queue_set('own', 'replication', 'wal')});
 $x->wait_for_catchup($y, 'replay');
 $y->promote;

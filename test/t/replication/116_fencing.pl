@@ -9,7 +9,7 @@ use QlogLine;
 use QlogWire;
 use Test::More;
 
-my $x = QlogLine::primary('x', 'archive_mode = off', "qlog.checkpoint_timeout = '1h'");
+my $x = QlogLine::primary('x', 'archive_mode = off', 'autovacuum = off', "qlog.checkpoint_timeout = '1h'");
 my $y = QlogLine::standby('y', $x);
 my $z = QlogLine::standby('z', $y);
 
@@ -52,7 +52,8 @@ $x->stop;
 # Here the WAL has not diverged, so no rewind is needed.
 $y->sql(q{select queue_create('local', '{"replication": "none"}')});
 QlogLine::same($z, $y, 'before the second takeover');
-$y->freeze($_) foreach 'background writer', 'autovacuum launcher', 'qlog checkpointer';
+$y->freeze($_) foreach 'background writer', 'walwriter', 'qlog guard', 'qlog checkpointer';
+$y->sql('create table flushed()');    # so that the flushed WAL ends with a whole record
 $y->sql(q{select queue_push('local', '"only here"');} x 30);
 QlogLine::replayed($z, $y);
 $y->kill9_everything;

@@ -32,9 +32,11 @@ $x->sql(q{select queue_create('bulk', '{"compression_level": 0}');
 	select queue_push('bulk', repeat('x', 900000)::bytea) from generate_series(1, 20)});
 $y->kill9_everything;
 $load->start($x);
-kill_at($_) foreach map("recovery-$_", qw(stash end replay judge retire cut settle sync)),
-  qw(follow-before-fold follow-after-fold after-write-before-sync after-sync checkpoint-before-apply checkpoint-after-apply
-  follow-before-trim follow-after-trim);
+kill_at($_) foreach map("recovery-$_", qw(stash end replay judge retire cut settle sync)), qw(follow-before-fold follow-after-fold);
+
+# The load has stopped, and an earlier start may have written all of it. These steps need something new.
+kill_at($_, sub { $x->sql("select queue_push('o', '0')") })
+  foreach qw(after-write-before-sync after-sync checkpoint-before-apply checkpoint-after-apply follow-before-trim follow-after-trim);
 $y->start;
 QlogLine::same($y, $x, 'after a kill at every step');
 $y->wait_until(sub { 1 == (() = glob $y->qlog_dir . '/replication/stash.*') }, 'the removal of all folded segments');

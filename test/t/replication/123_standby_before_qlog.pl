@@ -64,11 +64,16 @@ $_->stop foreach $copy, $y, $x;
 	my $primary = QlogLine::primary('primary');
 	my $standby = QlogLine::standby('standby', $primary);
 
+	$primary->safe_psql('template1', 'create extension qlog');
 	$primary->sql('drop extension qlog');
 	$standby->poll_sql("select to_regclass('qlog_queues') is null");
 	$primary->append_conf('postgresql.conf', "shared_preload_libraries = ''");
 	$primary->restart;
 	QlogLine::replayed($standby, $primary);
+
+	# A follower that is stopped before it has folded the drop still knows of queues.
+	$standby->poll_query_until('template1', "select state = 'following' and lag_bytes = 0 and decided_seq = received_seq from qlog_stat_follower")
+	  or die 'the follower does not catch up';
 	$standby->stop;
 	$primary->stop;
 	system_or_bail('rm', '-r', $_->qlog_dir) foreach $primary, $standby;

@@ -45,6 +45,7 @@ $x->sql("select queue_push('q', '2')");
 $y->append_conf('postgresql.conf', 'hot_standby = on');
 $y->start;
 QlogLine::replayed($y, $x);
+$y->poll_sql("select state = 'stopped' from qlog_stat_follower");
 is($y->sqlstate("select queue_peek('q')"), '55000', 'the first record after the restart reveals the hole');
 like($y->sql('select error from qlog_stat_follower'), qr/neither in this server's logs nor in its WAL/, 'and the follower says so');
 

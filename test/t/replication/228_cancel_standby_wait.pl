@@ -37,7 +37,7 @@ sub signal_waiter
 {
 	my ($function) = @_;
 
-	return sub { $node->sql("select $function(pid) from pg_stat_activity where wait_event = 'SyncRep' and backend_type = 'client backend'") };
+	return sub { $node->poll_sql("select $function(pid) from pg_stat_activity where wait_event = 'SyncRep' and backend_type = 'client backend'") };
 }
 
 $node->sql("create table t(n int); select queue_create('q'); $duplicates");

@@ -18,15 +18,26 @@ $x->poll_sql("select sync_state = 'sync' from pg_stat_replication");
 $x->sql('checkpoint');    # the checkpointer publishes the setting
 my ($writer, $reader) = map { QlogWire->to($_) } $x, $y;
 my @seen;
+
+# A reader waits two seconds for the follower, and then warns. The first answer without that warning must be right.
+sub read_unwarned
+{
+	my ($sql) = @_;
+	my $result;
+
+	$y->wait_until(sub { $result = $reader->query($sql); !grep { /behind its tables/ } @{ $result->{notices} } }, 'an answer without a warning');
+	return $result->{error} // $result->{rows}[0][0];
+}
+
 $writer->query('set synchronous_commit = remote_apply');
 foreach my $n (1 .. 20)
 {
 	$writer->query("begin; insert into t values ($n); select queue_push('q', '$n'); commit");
-	push @seen, $reader->value($both);
+	push @seen, read_unwarned($both);
 }
 is_deeply(\@seen, [ map { "$_ $_" } 1 .. 20 ], 'under remote_apply, each row is read with its message');
 $writer->query("select queue_push('o', '21')");
-is($reader->value("select count(*) from queue_peek('o', batch => 100)"), 21, 'and so is a push alone');
+is(read_unwarned("select count(*) from queue_peek('o', batch => 100)"), 21, 'and so is a push alone');
 $_->close foreach $writer, $reader;
 $x->sql('alter system reset synchronous_standby_names; select pg_reload_conf()');
 
