@@ -17,7 +17,7 @@ use POSIX ();
 use PostgreSQL::Test::Utils;
 use QlogWire;
 use Test::More;
-use Time::HiRes qw(sleep);
+use Time::HiRes qw(sleep time);
 
 my @clients = 1 .. 3;
 my $seed = $ENV{QLOG_SEED} || int rand 1e9;
@@ -41,7 +41,7 @@ sub new
 # A client
 # ------------------------------------------------------------------------------------------------
 
-my ($wire, $ledger, $client, $number);
+my ($wire, $ledger, $client, $number, $lease_end);
 
 sub _note { syswrite $ledger, "@_\n"; return; }
 sub _any { return $_[ rand @_ ]; }
@@ -53,7 +53,9 @@ sub _ask
 
 	POSIX::_exit(0) if $result->{closed} || ($result->{error} // '') =~ /^57P/;
 	return @{ $result->{rows}[-1] // [] } unless $result->{error};
-	_note('error', $result->{error}, $result->{message}) unless $result->{error} =~ /^(?:40|42704|55006)/;
+	my $expired = $result->{error} eq 'QL001' && time >= $lease_end;
+
+	_note('error', $result->{error}, $result->{message}) unless $expired || $result->{error} =~ /^(?:40|42704|55006)/;
 	$wire->query('rollback');
 	return;
 }
@@ -82,6 +84,8 @@ sub _produce
 
 sub _consume
 {
+	# A strict ack may fail from then on, if the client is held up.
+	$lease_end = time + 1;
 	my ($lease, $n, $attempt) = _ask("select lease_id, payload, attempt from queue_pop('own$client')") or return;
 	my $answer = _any(qw(ack ack joint joint nack nack nack reject renew));
 
@@ -127,12 +131,19 @@ sub start
 	open($ledger, '>>', $self->{ledger}) or die $!;
 	foreach my $each (@clients)
 	{
+		# A child that is held up could find the server gone.
+		$wire = QlogWire->to($node);
 		my $pid = fork() // die $!;
 
-		push @{ $self->{pids} }, $pid and next if $pid;
+		if ($pid)
+		{
+			push @{ $self->{pids} }, $pid;
+			$wire->abandon;
+			next;
+		}
 		$SIG{__DIE__} = sub { _note('error', @_); POSIX::_exit(1) };
 		$SIG{TERM} = sub { $self->{stopping} = 1 };
-		($wire, $client, $number) = (QlogWire->to($node), $each, ($self->{round} * 10 + $each) * 10_000_000);
+		($client, $number) = ($each, ($self->{round} * 10 + $each) * 10_000_000);
 		srand($seed + $number);
 		until ($self->{stopping})
 		{
@@ -211,6 +222,9 @@ sub drain
 	my %row = map { $_ => 1 } split /\n/, $node->sql('table finished');
 	my (%state, %attempt, %left, @faults);
 
+	# A message that falls due is in no count until its move is settled.
+	$node->poll_sql("select sum(delayed) = 0 from qlog_stat_queues where queue ~ '^own'");
+	$node->poll_sql("select undecided = 0 from qlog_state_digest('own1')");
 	$node->wait_until(
 		sub {
 			foreach (map { split /\n/, $node->sql("select payload || ' ' || attempt from (select payload::text, attempt from queue_pop('own$_', 1000, auto_ack => true)) m") } @clients)

@@ -301,15 +301,15 @@ sub pids_named
 sub freeze
 {
 	my ($self, $name) = @_;
-	my @pids = $self->pids_named(qr/postgres:.*\Q$name\E/);
+	my @pids;
 
-	croak "no process named $name" unless @pids;
+	$self->wait_until(sub { @pids = $self->pids_named(qr/postgres:.*\Q$name\E/) }, "a process named $name");
 	foreach my $pid (@pids)
 	{
 		$self->wait_until(
 			sub {
 				kill 'STOP', $pid;
-				$self->wait_until(sub { (_stat($pid))[0] =~ /^[TZX]/ }, "$name to stop");
+				$self->wait_until(sub { ((_stat($pid))[0] // 'X') =~ /^[TZX]/ }, "$name to stop");
 				return 1 if _waits_for_work($pid);
 				kill 'CONT', $pid;
 				return 0;
@@ -318,6 +318,33 @@ sub freeze
 	}
 	push @{ $self->{_frozen} }, @pids;
 	return @pids;
+}
+
+# The pids of both guards, which start some time after the server.
+sub guards
+{
+	my ($self) = @_;
+	my @pids;
+
+	$self->wait_until(sub { (@pids = $self->pids_named(qr/postgres:.*qlog guard/)) == 2 }, 'both guards');
+	return @pids;
+}
+
+# Freezes both guards between two terms, so that each joint commit is its own guard. A guard that runs may begin a term at any time.
+sub freeze_idle_guards
+{
+	my ($self) = @_;
+	my $idle = q{select count(*) = 0 from qlog_stat_workers where state = 'on guard'};
+	my @pids = $self->guards;
+
+	return $self->wait_until(
+		sub {
+			kill 'CONT', @pids;
+			$self->poll_sql($idle);
+			$self->freeze('qlog guard');
+			return $self->sql($idle) eq 't';
+		},
+		'idle guards');
 }
 
 # Is the stopped process in epoll_wait or epoll_pwait, in which latches are waited for?  Where that cannot be read it is taken for granted.

@@ -44,11 +44,17 @@ sub start_client
 foreach my $round (1 .. $rounds)
 {
 	my @runs = map { start_client($_, $round) } 0 .. $clients - 1;
+
+	foreach my $run (@runs)
+	{
+		$run->{handle}->pump until $run->{out} =~ /\n/;
+	}
 	my $end = Time::HiRes::time() + 0.5 + rand(0.7);
 
 	while (Time::HiRes::time() < $end)
 	{
-		$_->{handle}->pump_nb foreach @runs;
+		# This dies if the client has pushed all its messages.
+		eval { $_->{handle}->pump_nb } foreach @runs;
 		usleep(10_000);
 	}
 	$node->kill9_everything;

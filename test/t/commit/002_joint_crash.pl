@@ -8,7 +8,7 @@ use IPC::Run ();
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('main', conf => [ "qlog.log_flush_interval = '10s'", "qlog.checkpoint_timeout = '1h'", 'max_connections = 30' ]);
+my $node = QlogNode->started('main', conf => [ "qlog.log_flush_interval = '60s'", "qlog.checkpoint_timeout = '1h'", 'max_connections = 30' ]);
 my $number = 0;
 
 $node->sql("select queue_create('q'); create table t(n int primary key)");

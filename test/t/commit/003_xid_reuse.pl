@@ -25,7 +25,8 @@ foreach my $round (1 .. 3)
 		[
 			'psql', '-XAtq', '-d', $node->connstr('postgres'),
 			'-c', "set qlog.debug_stop = 'before-wal-insert'",
-			'-c', "begin; select pg_current_xact_id(); select queue_push('q', '\"dead $round\"'); commit"
+			'-c', 'begin; select pg_current_xact_id()',
+			'-c', "select queue_push('q', '\"dead $round\"'); commit"
 		],
 		'<', \undef, '>', \$out, '2>', \$err);
 	$node->wait_until(sub { $node->log_contains('stopped at "before-wal-insert"', $mark) },
@@ -34,7 +35,7 @@ foreach my $round (1 .. 3)
 	$handle->pump_nb;
 	$node->kill9_everything;
 	eval { $handle->finish };
-	my ($dead) = $out =~ /^(\d+)$/m;
+	my ($dead) = $out =~ /^(\d+)$/m or die "no xid: $err";
 	$node->start;
 
 	# Others take xids until the dead one's has been used again and committed.

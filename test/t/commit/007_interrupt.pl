@@ -119,9 +119,11 @@ foreach my $mode (qw(fast immediate))
 	my @runs = map { load_start($_, 4, 30) } $joint, $consume;
 
 	sleep 1;
-	my ($victim) = split /\n/,
-	  $node->sql("select pid from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid() limit 1");
-	kill 'KILL', $victim;
+	my $victim;
+	$node->wait_until(
+		sub { $victim = $node->sql("select pid from pg_stat_activity where application_name = 'pgbench' and query <> '' limit 1") },
+		'a client at work');
+	$node->crash_process($victim);
 	eval { $_->{handle}->finish } foreach @runs;
 	$node->poll_sql("select count(*) >= 0 from queue_peek('q')");
 	check('crashed backend');
@@ -130,7 +132,7 @@ foreach my $mode (qw(fast immediate))
 # Workers that are killed are back, and a guard that is stopped is safe.
 {
 	my @runs = map { load_start($_, 4, 6) } $joint, $consume;
-	my @guards = $node->pids_named(qr/qlog.*guard/i);
+	my @guards = $node->guards;
 
 	cmp_ok(scalar @guards, '>=', 2, 'two guards run');
 	kill 'STOP', $guards[0];

@@ -74,17 +74,13 @@ foreach my $round (1 .. 4)
 	my %running = map { $_ => undef } map { ("produce $_", "consume_a $_", "consume_b $_") } 1 .. 2;
 	my $end = time + 3;
 
-	while (time < $end)
+	while (time < $end || $node->sql('select count(*) from sent') < 30 * $round)
 	{
 		foreach my $key (keys %running)
 		{
 			my $run = $running{$key};
 
-			if ($run && $run->{handle}->pumpable)
-			{
-				$run->{handle}->pump_nb;
-				next;
-			}
+			next if $run && eval { $run->{handle}->pump_nb };
 			eval { $run->{handle}->finish } if $run;
 			$running{$key} = client((split / /, $key)[0]);
 		}

@@ -106,9 +106,9 @@ foreach my $limit (8192, 0)
 		my $what = ($limit ? 'carried' : 'referenced') . ", $point";
 		my $mark = -s $node->logfile;
 
+		# A guard that has not read the setting yet may confirm the first commit.
 		stop_at($point);
-		joint();
-		$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $mark) }, "a guard to reach $point");
+		$node->wait_until(sub { joint(); $node->log_contains("stopped at \"$point\"", $mark) }, "a guard to reach $point");
 		my $redo = $node->sql('select redo_lsn from pg_control_checkpoint()');
 		my $checkpoint = checkpoint_start();
 
@@ -158,6 +158,10 @@ $node->sql('select pg_reload_conf()');
 	# The query's first run may prune catalog pages, which writes WAL.
 	$node->sql($unflushed);
 	freeze_without_locks('walwriter', 'qlog checkpointer');
+
+	# No barrier for earlier work may be mistaken for ours.
+	$node->poll_sql('select unlogged_decisions = 0 from qlog_stat_log');
+	$node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where state = 'on guard'});
 	stop_at('guard-after-barrier');
 	$number++;
 	$node->sql("set qlog.debug_stop = ''; set synchronous_commit = off; begin; insert into t values ($number); select queue_push('q', '{\"n\": $number}'); commit");
@@ -169,7 +173,7 @@ $node->sql('select pg_reload_conf()');
 # Without a guard on duty a commit confirms itself, and with that all entries before its own: it waits until their WAL
 # records are inserted.
 {
-	$node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where state = 'on guard'});
+	$node->freeze_idle_guards;
 	$number++;
 	my $stopped = $node->stop_at('before-wal-insert', "begin; insert into t values ($number); select queue_push('q', '{\"n\": $number}'); commit");
 	$number++;
@@ -263,7 +267,7 @@ for my $round (1 .. 3)
 	my $load = load_start(30);
 
 	usleep(700_000 + 100_000 * $round);
-	my @guards = $node->pids_named(qr/postgres:.*qlog guard/);
+	my @guards = $node->guards;
 	kill 'KILL', $guards[ $round % 2 ];
 	$node->wait_until(sub { $node->log_contains('qlog: ready', $mark) }, 'the server to start anew');
 	eval { $load->finish };

@@ -8,7 +8,6 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
-use Time::HiRes qw(usleep);
 
 my $node = QlogNode->started('main',
 	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'", 'max_connections = 40' ]);
@@ -30,6 +29,19 @@ sub stop_session
 	return $handle;
 }
 
+# The same for a point of the leader of a sync. A worker that ran could sync for the session, which would then never get there.
+sub stop_leader
+{
+	my ($point, $sql) = @_;
+
+	$node->guards;
+	$node->freeze($_) foreach 'qlog guard', 'qlog checkpointer';
+	my $handle = stop_session($point, $sql);
+
+	$node->thaw;
+	return $handle;
+}
+
 # Everything is killed, and starts again.
 sub restart
 {
@@ -46,7 +58,7 @@ sub restart
 # The sync of a log
 # ------------------------------------------------------------------------------------------------
 {
-	my $stopped = stop_session('after-write-before-sync', q{select queue_push('a', '"stopped"')});
+	my $stopped = stop_leader('after-write-before-sync', q{select queue_push('a', '"stopped"')});
 
 	# No lock that appenders or readers need is held: work that waits for no sync goes on, in the same log and in others.
 	$node->sql(q{set synchronous_commit = off; select queue_push('a', '"beside"'); select queue_push('b', '"beside"')});
@@ -74,53 +86,28 @@ sub restart
 
 # Whoever waits for another one's sync has committed: neither cancel nor termination ends that wait, and the message is there,
 # once, when the sync is over.
+foreach my $how (qw(pg_cancel_backend pg_terminate_backend))
 {
-	my $leads = IPC::Run::start(
-		[
-			'psql', '-XAtq', '-d', $node->connstr('postgres'),
-			'-c', 'set qlog.commit_delay = 100000; set qlog.commit_siblings = 0',
-			'-c', q{do $$ begin loop perform queue_push('a', '"leads"'); commit; end loop; end $$}
-		],
-		'<', \undef, '>', \my $out, '2>', \my $err);
+	my $go_on = $node->data_dir . '/pgsql_tmp.qlog_go_on';
+	my $waits = qq{wait_event = 'QlogSync' and query like '%"$how"%' and query not like '%pg_stat_activity%'};
+	my $leads = stop_leader('before-flush', q{select queue_push('a', '"leads"')});
+	my $pushed = '';
+	my $follows = IPC::Run::start(
+		[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', qq{select queue_push('b', '"$how"')} ],
+		'<', \undef, '>', \$pushed, '2>', \my $said);
 
-	$node->poll_sql(q{select count(*) = 1 from pg_stat_activity where query like 'do %leads%'});
-	my $leader = $node->sql(q{select pid from pg_stat_activity where query like 'do %leads%'});
-	foreach my $how (qw(pg_cancel_backend pg_terminate_backend))
-	{
-		my $waits = qq{wait_event = 'QlogSync' and query like '%"$how"%' and query not like '%pg_stat_activity%'};
-		my ($follows, $n, $pushed) = (undef, 0, '');
-
-		# Nearly all the time it stands where it leads and gives others time to join.
-		while ($n == 0)
-		{
-			kill 'STOP', $leader;
-			$follows = IPC::Run::start(
-				[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', qq{select queue_push('b', '"$how"')} ],
-				'<', \undef, '>', \$pushed, '2>', \my $said);
-			for (1 .. 50)
-			{
-				$follows->pump_nb;
-				$n = $node->sql("select count(*) from pg_stat_activity where $waits");
-				last if $n > 0;
-				usleep(20_000);
-			}
-			last if $n > 0;
-			kill 'CONT', $leader;
-			$follows->finish;
-		}
-		my $before = $node->sql(qq{select $how(pid) from pg_stat_activity where $waits});
-		is($before, 't', "$how: a commit waits for another one's sync");
-		is($node->sql("select count(*) from pg_stat_activity where $waits"), '1', "$how: and goes on waiting");
-		kill 'CONT', $leader;
-		eval { $follows->finish };
-		like($pushed, qr/^[0-9a-f-]{36}$/m, "$how: a cancelled commit answers all the same") if $how eq 'pg_cancel_backend';
-		$node->poll_sql(qq{select count(*) = 0 from pg_stat_activity where $waits});
-		cmp_ok($node->sql(qq{select count(*) from queue_peek('b', batch => 1000) where payload #>> '{}' = '$how'}), '>=', 1,
-			"$how: the message is there");
-		is($node->sql(qq{select count(*) - count(distinct message_id) from queue_peek('b', batch => 1000)}), '0', "$how: nothing is there twice");
-	}
-	$node->sql("select pg_terminate_backend($leader)");
-	eval { $leads->finish };
+	$node->poll_sql("select count(*) > 0 from pg_stat_activity where $waits");
+	my $before = $node->sql(qq{select $how(pid) from pg_stat_activity where $waits});
+	is($before, 't', "$how: a commit waits for another one's sync");
+	is($node->sql("select count(*) from pg_stat_activity where $waits"), '1', "$how: and goes on waiting");
+	append_to_file($go_on, '');
+	$leads->finish;
+	unlink $go_on;
+	eval { $follows->finish };
+	like($pushed, qr/^[0-9a-f-]{36}$/m, "$how: a cancelled commit answers all the same") if $how eq 'pg_cancel_backend';
+	$node->poll_sql(qq{select count(*) = 0 from pg_stat_activity where $waits});
+	is($node->sql(qq{select count(*) from queue_peek('b', batch => 1000) where payload #>> '{}' = '$how'}), '1', "$how: the message is there");
+	is($node->sql(qq{select count(*) - count(distinct message_id) from queue_peek('b', batch => 1000)}), '0', "$how: nothing is there twice");
 }
 
 # ------------------------------------------------------------------------------------------------
@@ -142,11 +129,11 @@ sub restart
 	{
 		my $err = '';
 		my $waits = IPC::Run::start(
-			[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', "/* waits */ $large" ],
+			[ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', "/* $how */ $large" ],
 			'<', \undef, '>', \my $out, '2>', \$err);
 
-		$node->poll_sql(q{select count(*) = 1 from pg_stat_activity where wait_event is not null and query like '/* waits */%'});
-		$node->sql("select $how(pid) from pg_stat_activity where query like '/* waits */%'");
+		$node->poll_sql("select count(*) = 1 from pg_stat_activity where wait_event is not null and query like '/* $how */%'");
+		$node->sql("select $how(pid) from pg_stat_activity where query like '/* $how */%'");
 		eval { $waits->finish };
 		like($err, qr/canceling statement|terminating connection/, "making room stalls: $how ends one that waits for it");
 	}

@@ -133,8 +133,9 @@ sub log_of
 	return qr{^qlog/qlog/q$id/r\d+\.qlog$};
 }
 
-# No entry waits for the guards' sync.
-sub settle { $node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where state = 'on guard'}); return }
+# Nobody writes in the background. A write that waits for its sync would pass for one of the commit.
+$node->freeze_idle_guards;
+$node->freeze('walwriter');
 
 # A new log: file and directories, before anything is acknowledged.
 news();
@@ -147,7 +148,6 @@ cmp_ok(last_of('S', qr{^\Q$a_dir\E$}, @new), '>=', 0, 'file of a new queue: its 
 cmp_ok(last_of('S', qr{^qlog/qlog$}, @new), '>=', 0, 'file of a new queue: and the one above');
 
 # Queue-only work: its own log, several logs, the system log.
-settle();
 foreach my $n (1 .. 5)
 {
 	news();
@@ -170,7 +170,6 @@ $node->wait_until(sub { push @new, news(); last_of('S', $a, @new) > last_of('W',
 pass('row and message: the log is synced after it');
 
 # One that the WAL only refers to is in the log first.
-settle();
 news();
 $node->sql("set qlog.wal_payload_limit = 0; begin; insert into t values (2); select queue_push('a', '8'); commit");
 @new = news();
@@ -178,7 +177,6 @@ written_and_synced($a, 'row and message by reference', @new);
 cmp_ok(first_of('S', $a, @new), '<', first_of('S', qr{^pg_wal/}, @new), 'row and message by reference: before any of the WAL that refers to it');
 
 # The next file: it is on the disk, with its name, before records go there.
-settle();
 news();
 $node->sql("select count(queue_push('a', text)) from (select to_json(string_agg(md5(random()::text), ''))::text as text from generate_series(1, 1000) j, generate_series(1, 120) i group by i) x");
 @new = news();
@@ -201,7 +199,6 @@ foreach my $log ($a, $b)
 }
 
 # The whole file system at once.
-settle();
 $node->sql("alter system set qlog.sync_method = 'syncfs'");
 $node->sql('select pg_reload_conf()');
 $node->poll_sql('show qlog.sync_method', 'syncfs');
@@ -215,6 +212,7 @@ SKIP:
 	cmp_ok(last_of('S', qr{^(?:qlog)?$}, @new), '>', last_of('W', $b, @new), 'syncfs: and to the second');
 }
 
+$node->thaw;
 $node->append_conf('postgresql.conf', 'fsync = off');
 $node->sql('alter system reset qlog.sync_method');
 {

@@ -7,6 +7,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWire;
 use Test::More;
 
 # The names of log directories stand in here.
@@ -23,14 +24,19 @@ sub pushed_by
 	my ($clients, $commits, $delay) = @_;
 	my $before = syncs();
 	my $script = PostgreSQL::Test::Utils::tempdir() . '/script';
+	my $gate = QlogWire->to($node);
 	my @runs;
 
+	# All begin together, however long it takes to start them.
+	$gate->value('select pg_advisory_lock(1)');
 	open(my $fh, '>', $script) or die $!;
-	print $fh "set qlog.commit_delay = $delay; set qlog.commit_siblings = 0;\n", "select queue_push('q', '1');\n" x $commits;
+	print $fh "set qlog.commit_delay = $delay; set qlog.commit_siblings = 0; select pg_advisory_lock_shared(1);\n", "select queue_push('q', '1');\n" x $commits;
 	close $fh;
 	push @runs, IPC::Run::start([ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-v', 'ON_ERROR_STOP=1', '-f', $script ],
 		'<', \undef, '>', '/dev/null', '2>', \my $err)
 	  foreach 1 .. $clients;
+	$node->poll_sql("select count(*) from pg_locks where locktype = 'advisory' and not granted", $clients);
+	$gate->close;
 	$_->finish or die 'a client failed' foreach @runs;
 	return syncs() - $before;
 }

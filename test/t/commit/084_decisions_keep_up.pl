@@ -8,6 +8,8 @@ use IPC::Run ();
 use QlogNode;
 use Test::More;
 
+# No term of a guard is older than this.
+my $began = time;
 my $node = QlogNode->started('main',
 	conf => [ "qlog.log_flush_interval = '60s'", 'fsync = off', 'autovacuum = off', "qlog.state_memory = '4MB'", 'max_connections = 30' ]);
 my $waiting = 'select unlogged_decisions from qlog_stat_log';
@@ -46,7 +48,6 @@ sub memory_at_rest
 }
 
 # A guard in office whose term lasts a minute.
-my $began = time;
 $node->sql(q{begin; insert into t values (1); select queue_push('q', '1'); select count(queue_ack(lease_id)) from queue_pop('q'); commit});
 $node->poll_sql(q{select count(*) > 0 from qlog_stat_workers where state = 'on guard'});
 joint(500);

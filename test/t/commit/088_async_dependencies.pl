@@ -16,8 +16,8 @@ $node->sql('create table t(n int)');
 sub quiet
 {
 	$node->sql('select 1');
-	$node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where state = 'on guard'});
-	$node->freeze($_) foreach 'walwriter', 'qlog guard', 'qlog checkpointer';
+	$node->freeze_idle_guards;
+	$node->freeze($_) foreach 'walwriter', 'qlog checkpointer';
 	return;
 }
 

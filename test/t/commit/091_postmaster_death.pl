@@ -18,6 +18,10 @@ $node->sql(q{select queue_create('q'); create table t(n int)});
 sub orphan
 {
 	my $postmaster = $node->postmaster_pid;
+
+	# A child that it forked after the listing would not be waited for.
+	kill 'STOP', $postmaster;
+	$node->wait_until(sub { (QlogNode::_stat($postmaster))[0] eq 'T' }, 'the postmaster to stop');
 	my @children = grep { $_ != $postmaster } QlogNode::process_tree($postmaster);
 
 	kill 'KILL', $postmaster;
@@ -43,8 +47,13 @@ sub session
 
 foreach my $point ('after-write-before-sync', 'after-reserve')
 {
+	# A worker that ran could sync for the first session, which would then never lead.
+	$node->guards;
+	$node->freeze($_) foreach 'qlog guard', 'qlog checkpointer';
+
 	# Whoever leads stands still for ever: in a sync, or waiting for an entry that is never filled; others follow.
 	my @stopped = ($node->stop_at($point, q{select queue_push('q', '1')}));
+	$node->thaw;
 	my ($standing) = $node->sql(q{select pid from pg_stat_activity where state = 'active' and query like '%queue_push%' and pid <> pg_backend_pid()});
 	push @stopped, session(q{select queue_push('q', '2')}) for 1 .. 3;
 	push @stopped, session(q{begin; insert into t values (1); select queue_push('q', '3'); commit}) for 1 .. 2;

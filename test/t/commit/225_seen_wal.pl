@@ -28,8 +28,8 @@ sub fresh
 	$node->sql(
 		qq{truncate t; alter sequence s restart; select queue_drop(queue) from qlog_queues; set qlog.default_replication = $replication;
 		select queue_create('q'); select queue_push('q', '0')});
-	$node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where state = 'on guard'});
-	$node->freeze($_) foreach 'walwriter', 'qlog guard', 'qlog checkpointer';
+	$node->freeze_idle_guards;
+	$node->freeze($_) foreach 'walwriter', 'qlog checkpointer';
 	return;
 }
 

@@ -101,7 +101,7 @@ like(slurp_file($events), qr/^(\d+) syncfs\n(?:\1 system\n)+\1 queue$/m, 'a star
 is(syncs_of($push), 'syncfs queue', 'XFS: a commit syncs a file after syncfs');
 
 # The lease is written to the system log, which lies on the other device.
-like(syncs_of("select from queue_pop('q1'); $push"), qr/syncfs (?:queue system|system queue)$/, 'and one on each device');
+like(syncs_of("select from queue_pop('q1', lease => '1 h'); $push"), qr/syncfs (?:queue system|system queue)$/, 'and one on each device');
 
 crash_into('ext4', '6.1.0');
 is(syncs_of($push), 'syncfs queue', 'ext4: the same');

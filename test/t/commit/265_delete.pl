@@ -110,7 +110,16 @@ $node->poll_sql("select ready = 2 and delayed = 1 from qlog_stat_queues where qu
 $node->sql("select count(*) from queue_push_batch('twice', array_fill('1'::text, '{3000}'))");
 during('commit-event-before-settle', "update qlog_messages set visible_at = now() + '1 h' where queue = 'twice'", sub {
 	QlogLine::replayed($standby, $node);
-	is(rows($standby, 'twice'), 3000, 'a standby without the decisions shows no rescheduled message twice');
+	my ($rows, $warning);
+
+	# A reader waits only so long for the follower, and then warns.
+	$standby->wait_until(
+		sub {
+			(undef, $rows, $warning) = $standby->psql('postgres', "select count(*) from qlog_messages where queue = 'twice'");
+			return $warning !~ /behind its tables/;
+		},
+		'the follower');
+	is($rows, 3000, 'a standby without the decisions shows no rescheduled message twice');
 });
 
 $id = push_one('r');
