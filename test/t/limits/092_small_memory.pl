@@ -31,7 +31,9 @@ is($node->sql(q{select queue_reject(lease_id, reason => 'why') from qlog_leases}
 is($node->sql(q{select dead from qlog_stat_queues where queue = 'q'}), '50', 'the letters are there');
 is($node->sql(q{select queue_purge_dead('q')}), '50', 'and can be removed');
 
-# Batches that do not fit get shorter, until leased messages have used up the share of pops.
+# Batches that do not fit get shorter, until leased messages have used up the share of pops. The checkpoint frees the
+# ended leases now, and not between the last two pops.
+$node->sql('select qlog_checkpoint()');
 my $pop = q{count(*) from queue_pop('deep', 10000, lease => '1 h')};
 my $taken = $node->sql("select $pop");
 ok($taken > 0 && $taken < 10000, "a batch that does not fit is cut, to $taken");

@@ -49,7 +49,10 @@ is(memory($used, "max(objects) filter (where kind = 'side_item')"), 0, 'no longe
 my $again = fill($used);
 cmp_ok($again, '>=', $fits - 600, "$again partitions fit after $delayed delayed messages");
 is(memory($used, "sum(bytes) <= max(limit_bytes) and sum(pages) filter (where kind <> 'row_block') * 65536 <= max(limit_bytes)"), 't', 'all kinds together fit in the setting');
-is(memory($used, 'sum(bytes) = (select state_memory_used from qlog_stat_log)'), 't', 'and are what is used');
+
+# The two views are not of one moment, and the checkpointer may still be at work.
+ok($used->poll_sql("select sum(bytes) = (select state_memory_used from qlog_stat_log) from qlog_stat_memory where setting = 'qlog.state_memory'"),
+	'and are what is used');
 $used->stop;
 
 done_testing();

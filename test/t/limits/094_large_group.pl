@@ -9,12 +9,14 @@ use QlogNode;
 use Test::More;
 
 my $clients = 70;
-my $node = QlogNode->started('main', conf => ['max_connections = 80']);
+my $node = QlogNode->started('main', conf => [ 'max_connections = 80', "qlog.checkpoint_timeout = '1h'" ]);
 my $script = $node->basedir . '/push.sql';
 
 $node->sql(q{select queue_create('q'); select queue_push('q', '-1')});
 append_to_file($script, "select queue_push('q', (:client_id)::text)\n");
 
+# No worker may flush the leader's entry for it.
+$node->poll_sql(q{select from qlog_checkpoint(); select objects = 0 from qlog_stat_memory where kind = 'unsettled'});
 my $leader = $node->stop_at('before-flush', q{select queue_push('q', '-2')});
 my $load = IPC::Run::start([ 'pgbench', '-n', '-c', $clients, '-t', 1, '-f', $script, $node->connstr('postgres') ],
 	'<', \undef, '>', \my $out, '2>', \my $err, IPC::Run::timeout(2 * $PostgreSQL::Test::Utils::timeout_default));

@@ -135,9 +135,11 @@ is(asleep("select count(payload) from queue_peek('f')"), 4, '... and keeps the o
 $node->sql("select queue_push('f', '1', 'needle')");
 asleep('');
 my $file = $node->qlog_dir . '/store/data.mdb';
+$node->freeze('qlog checkpointer');    # a checkpoint would move the rows to other pages
 my $bytes = slurp_file($file);
 QlogNode::patch($file, pos($bytes) - 1, 'a') while $bytes =~ /needle/g;
 is($node->sqlstate("select queue_push('f', '2', 'needle')"), 'XX001', 'a damaged row is reported');
+$node->thaw;
 $node->stop;
 
 # Many small queues have more partitions than fit. The views must still show the age of each backlog.

@@ -27,10 +27,13 @@ my $backup = $node->background_psql('postgres');
 
 sub begin_backup
 {
-	$backup->query("select qlog_checkpoint(); select pg_backup_start('b', true)");
+	$node->sql('select qlog_checkpoint()');
 
-	# The disk has no room for a second store, so checkpoints wait for the backup.
+	# The disk has no room for a second store, so checkpoints wait for the backup. None may make that store before the fault is set.
+	$node->freeze('qlog checkpointer');
+	$backup->query("select pg_backup_start('b', true)");
 	$node->fault('store=ENOSPC');
+	$node->thaw;
 	return;
 }
 

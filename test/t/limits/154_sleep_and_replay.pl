@@ -40,7 +40,7 @@ is($node->sql($pop), '2', '... and gets the next message');
 
 my $before = digest($node);
 $node->wait_for_catchup($standby);
-is(digest($standby), $before, 'a standby follows');
+ok($standby->poll_sql("select digest from qlog_state_digest('q')", $before), 'a standby follows');
 ok(!$standby->log_contains('does not stand in partition'), '... without an error');
 $standby->stop;
 

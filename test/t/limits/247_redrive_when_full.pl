@@ -55,6 +55,9 @@ $node->poll_sql(q{select partitions = 12000 from qlog_queues where queue = 'late
 is($node->sql(q{select queue_cancel_delayed('later')}), 11_999, 'its partition goes, and the others can be cancelled too');
 $node->sql(q{select queue_drop('later')});
 
+# The sweep of a dropped queue rouses its sleepers, and would compete for the room of the next pushes.
+$node->poll_sql(q{select objects = 2 from qlog_stat_memory where kind = 'queue'});
+
 bury('keys', 3000, "'k' || i");
 bury('junk', 3000, 'null');
 foreach my $queue (qw(keys idle))

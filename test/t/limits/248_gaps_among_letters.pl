@@ -27,6 +27,10 @@ is($node->sql(q{begin; select sum(queue_purge_dead('q', '', array[id])) from (se
 
 # The queue takes its share, and then what each kind may have beyond it.
 1 until defined $node->sqlstate("select count(queue_push('q', '1', delay => '1 day')) from generate_series(1, 2000)");
+
+# The room of the refused parts must not come back between the two refusals below.
+$node->poll_sql(q{select objects = 0 from qlog_stat_memory where kind = 'unsettled'});
+$node->sql('select qlog_checkpoint()');
 my ($gaps, $err) = (0, '');
 while ($err eq '' && 2 * $gaps < $letters)
 {

@@ -95,8 +95,9 @@ foreach (@ways)
 }
 
 $node->sql(q{select queue_drop('hog1')});
-$node->poll_sql(q{select count(*) = 500 from queue_pop('hog2', 500, auto_ack => true)});
-pass('without the largest queue, batches are full again');
+$node->poll_sql(q{select objects = (select count(*) from qlog_queues) from qlog_stat_memory where kind = 'queue'});
+$node->sql('select qlog_checkpoint()');
+is($node->sql(q{select count(*) from queue_pop('hog2', 500, auto_ack => true)}), 500, 'without the largest queue, batches are full again');
 $node->stop;
 
 done_testing();

@@ -23,6 +23,16 @@ sub error_of
 sub reminders { return QlogBadDay::batches(50_000, "queue_push('$_[0]', '1', delay => '1 day')") }
 sub delayed { return $x->sql("select delayed from qlog_stat_queues where queue = '$_[0]'") }
 
+# Waits until the workers have freed the entries, the refused parts and the dropped queues, which lessen every share.
+sub at_rest
+{
+	my ($queues) = @_;
+
+	$x->poll_sql("select sum(objects) = $queues from qlog_stat_memory where kind in ('queue', 'unsettled')");
+	$x->sql('select qlog_checkpoint()');
+	return;
+}
+
 # A full batch with a delay, a retry and new keys.
 sub calm_works
 {
@@ -36,6 +46,7 @@ sub calm_works
 
 # Of 3.5 MB, the first queue gets 80% and the second 12%, at 96 bytes a message.
 like(error_of($x, 'postgres', 'set role app;' . reminders('first')), qr/queue "first" has reached its share with \d+ kB\.$/m, 'the first queue is named');
+at_rest(5);
 like(error_of($x, 'postgres', 'set role app;' . reminders('second')),
 	qr/queue "second" has reached its share with \d+ kB, as queue "first" holds \d+ kB/, 'the second is told who holds more');
 ok(delayed('first') >= 28_000 && delayed('first') <= 31_000, 'the first has ' . delayed('first'));
@@ -43,6 +54,7 @@ ok(delayed('second') >= 4000 && delayed('second') <= 5000, 'the second has ' . d
 like(error_of($x, 'other', reminders('third')), qr/queue "third" has .*, as a queue of database \d+ holds/, 'another database learns no name');
 calm_works('three floods');
 $x->safe_psql('other', "select queue_drop('third')");
+at_rest(5);
 
 # The size that an error names is enough.
 my $more = q{select count(queue_push('first', '1', delay => '1 day')) from generate_series(1, 1000)};

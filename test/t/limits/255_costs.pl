@@ -256,6 +256,7 @@ foreach my $call ("queue_push('wide', ($numbers)::jsonb)", qq{queue_transaction(
 
 # Sleeping partitions are roused only if they have something to show.
 $node->sql(q{select count(queue_drop(queue)) from qlog_queues where queue <> 'done'});
+$node->poll_sql(q{select objects = 1 from qlog_stat_memory where kind = 'queue'});    # or their sleepers would count too
 $node->sql("select queue_push('done', '1', (9 * $n) || '-' || (9 * $n - 1)), queue_push('done', '2', '$n-7')");
 $node->sleep_mode('always');
 my $sleepers = q{select objects from qlog_stat_memory where kind = 'sleeping_partition'};

@@ -79,7 +79,15 @@ cmp_ok($node->sql(q{select count(*) from qlog_messages where queue = 'flood' and
 $node->sql("select queue_purge('flood'), queue_purge('calm')");
 stop_timer();
 $node->sql(QlogBadDay::batches(15_000, "queue_push('flood', '1', 'k' || i, delay => '10 ms')"));
-start_when_overdue('checkpoint-before-apply');
+
+# The checkpointer hands the timer its duty, so it must run until the timer is about to move the first messages.
+my $mark = -s $node->logfile;
+start_when_overdue('delay-after-read');
+$node->wait_for_log(qr/stopped at "delay-after-read"/, $mark);
+$node->sql('select qlog_checkpoint()');
+$node->freeze('qlog checkpointer');
+stop_workers_at('');
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 my ($waiting, $before) = (-1, 0);
 while ($waiting != $before)
 {
@@ -89,8 +97,7 @@ while ($waiting != $before)
 	$waiting = $node->sql("select delayed from qlog_stat_queues where queue = 'flood'");
 }
 cmp_ok($waiting, '>', 0, 'other queues get their messages while the flood waits for memory');
-stop_workers_at('');
-append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$node->thaw;
 $node->poll_sql("select delayed = 0 from qlog_stat_queues where queue = 'flood'");
 is($node->sql("select ready from qlog_stat_queues where queue = 'flood'"), 15_000, 'with checkpoints it arrives whole');
 $node->stop;

@@ -171,6 +171,9 @@ until (@ratios == 200 || $session->query("select count(queue_push('q', '1', '${\
 {
 	push @ratios, metric('qlog_limit_checkpoint_store_ratio');
 }
+
+# The checkpointer reports its failure just before it begins to refuse.
+$node->wait_until(sub { metric('qlog_limit_checkpoint_store_ratio') == 1 }, 'the store to count as full');
 is($node->sqlstate(q{select queue_push('q', '1')}), '53100', 'a full checkpoint store refuses pushes');
 ok($ratios[0] < 0.3 && $ratios[-3] > $threshold{qlog_limit_checkpoint_store_ratio}, 'the alert came steps earlier') or diag("@ratios");
 is(metric('qlog_limit_checkpoint_store_ratio'), 1, 'and the metric is at 1');
