@@ -7,15 +7,41 @@ BEGIN
 	END LOOP;
 	RETURN false;
 END $$;
-SELECT queue_create('later'), queue_create('later many'), clock_timestamp() + '3 s' AS due \gset
-SELECT queue_push('later', '3', deliver_at => timestamptz :'due' + '400 ms') AS a \gset
-SELECT queue_push('later', '1', deliver_at => timestamptz :'due', headers => '{"h": 1}') AS b \gset
-SELECT queue_push('later', '2', 'p', deliver_at => timestamptz :'due' + '100 ms') AS c \gset
-SELECT queue_push('later', '0') AS d \gset
-SELECT queue_push('later', '4', deliver_at => now() - interval '1 day'), queue_push('later', '5', deliver_at => '-infinity') \gset
-SELECT payload FROM queue_peek('later');
-SELECT ready, delayed, pushed FROM qlog_stat_queues WHERE queue = 'later';
-SELECT count(*) FROM queue_pop('later', 10, auto_ack => true);
+-- Makes a queue and commits each step, with a due time as $1. A machine that is not through by then tries again with a later one.
+CREATE PROCEDURE before_due(queue text, steps text[], INOUT results text[] DEFAULT NULL) LANGUAGE plpgsql AS $$
+DECLARE
+	ahead interval := '1 s';
+	due timestamptz;
+	step text;
+	result text;
+BEGIN
+	LOOP
+		PERFORM queue_create(queue);
+		COMMIT;
+		due := clock_timestamp() + ahead;
+		results := '{}';
+		FOREACH step IN ARRAY steps LOOP
+			EXECUTE step INTO STRICT result USING due;
+			COMMIT;
+			results := results || result;
+		END LOOP;
+		EXIT WHEN clock_timestamp() < due;
+		PERFORM queue_drop(queue);
+		COMMIT;
+		ahead := 2 * ahead;
+	END LOOP;
+END $$;
+CALL before_due('later', ARRAY[
+	$$SELECT queue_push('later', '3', deliver_at => $1 + '400 ms')$$,
+	$$SELECT queue_push('later', '1', deliver_at => $1, headers => '{"h": 1}')$$,
+	$$SELECT queue_push('later', '2', 'p', deliver_at => $1 + '100 ms')$$,
+	$$SELECT queue_push('later', '0')$$,
+	$$SELECT num_nonnulls(queue_push('later', '4', deliver_at => now() - interval '1 day'), queue_push('later', '5', deliver_at => '-infinity'))$$,
+	$$SELECT string_agg(payload::text, ' ') FROM queue_peek('later')$$,
+	$$SELECT (ready, delayed, pushed)::text FROM qlog_stat_queues WHERE queue = 'later'$$,
+	$$SELECT count(*) FROM queue_pop('later', 10, auto_ack => true)$$]) \gset
+SELECT r[1] AS a, r[2] AS b, r[3] AS c, r[4] AS d FROM CAST(:'results' AS text[]) AS r \gset
+SELECT r[6] AS payloads, r[7] AS ready_delayed_pushed, r[8] AS popped FROM CAST(:'results' AS text[]) AS r;
 SELECT wait_for('later', 3);
 SELECT partition, "position", payload, headers, message_id IN (:'a', :'b', :'c') AS same FROM queue_peek('later') ORDER BY payload::text;
 SELECT pushed_at >= now() - interval '1 min' AS entered FROM queue_peek('later', 'p');
@@ -24,8 +50,9 @@ SELECT partition, payload, attempt FROM queue_pop('later', 10, partition => '');
 SELECT partition, payload FROM queue_pop('later', 10);
 
 -- Many of one time, in a batch and of several partitions: in the order of the pushes.
-SELECT count(*) FROM queue_push_batch('later many', (SELECT array_agg(i::text) FROM generate_series(1, 1000) AS i), (SELECT array_agg('p' || i % 2) FROM generate_series(1, 1000) AS i), deliver_at => clock_timestamp() + '300 ms');
-SELECT delayed + ready AS waiting, partitions FROM qlog_stat_queues JOIN qlog_queues USING (queue) WHERE queue = 'later many';
+CALL before_due('later many', ARRAY[
+	$$SELECT count(*) FROM queue_push_batch('later many', (SELECT array_agg(i::text) FROM generate_series(1, 1000) AS i), (SELECT array_agg('p' || i % 2) FROM generate_series(1, 1000) AS i), deliver_at => $1)$$,
+	$$SELECT (delayed, partitions)::text FROM qlog_stat_queues JOIN qlog_queues USING (queue) WHERE queue = 'later many'$$]);
 SELECT wait_for('later many', 1000);
 SELECT partition, count(*), bool_and(payload::text::int = 2 * "position" + CASE partition WHEN 'p1' THEN 1 ELSE 2 END) AS in_order FROM queue_peek('later many', batch => 2000) GROUP BY 1 ORDER BY 1;
 
@@ -88,10 +115,11 @@ SELECT queue_resume('later small');
 SELECT count(*) FROM queue_pop('later small', auto_ack => true);
 SELECT queue_push('later small', to_json(repeat(md5('c'), 16)), deliver_at => now() + interval '1 h') IS NOT NULL AS pushed;
 -- A purge, and a group that is sent to the end or begins with what is new, pass over nothing that is still to come.
-SELECT queue_push('later purge', '1', 'p') IS NOT NULL AS pushed, queue_push('later purge', '2', 'p', deliver_at => clock_timestamp() + '2 s') IS NOT NULL AS delayed;
-SELECT queue_purge('later purge'), queue_seek('later purge', '', to_end => true), queue_subscribe('later purge', 'new');
-SELECT ready, delayed FROM qlog_stat_queues WHERE queue = 'later purge';
-SELECT queue_purge('later purge', 'p');
+CALL before_due('later purge', ARRAY[
+	$$SELECT num_nonnulls(queue_push('later purge', '1', 'p'), queue_push('later purge', '2', 'p', deliver_at => $1))$$,
+	$$SELECT concat(queue_purge('later purge'), queue_seek('later purge', '', to_end => true), ' ', queue_subscribe('later purge', 'new'))$$,
+	$$SELECT (ready, delayed)::text FROM qlog_stat_queues WHERE queue = 'later purge'$$,
+	$$SELECT queue_purge('later purge', 'p')$$]);
 SELECT wait_for('later purge', 1);
 SELECT payload, attempt FROM queue_pop('later purge', 10), queue_ack(lease_id);
 SELECT payload, attempt FROM queue_pop('later purge', 10, consumer_group => 'new');
@@ -105,4 +133,4 @@ SELECT outcome($$SELECT queue_cancel('no such queue', gen_random_uuid())$$);
 -- Dropped with the queue.
 SELECT count(queue_drop(queue)) FROM qlog_queues WHERE queue LIKE 'later%';
 DROP TABLE later_rows;
-DROP FUNCTION wait_for;
+DROP ROUTINE wait_for, before_due;

@@ -9,18 +9,20 @@ SELECT "position", attempt FROM queue_pop('expiry', 2);
 -- Acknowledged, and lost before COMMIT: 40001, and the table change goes with it.
 CREATE TABLE worked (i int);
 SELECT queue_push('expiry 2', '1') IS NOT NULL AS pushed;
-SELECT lease_id FROM queue_pop('expiry 2', lease => '500 ms') \gset
+SELECT lease_id FROM queue_pop('expiry 2', lease => '1 h') \gset
 BEGIN;
 SELECT queue_ack(:lease_id);
+SELECT queue_renew(:lease_id, '1 ms') IS NOT NULL AS shortened;
 INSERT INTO worked VALUES (1);
 DO $$ BEGIN WHILE (SELECT ready FROM depth WHERE queue = 'expiry 2') = 0 LOOP PERFORM pg_sleep(0.01); END LOOP; END $$;
 COMMIT;
 \echo :LAST_ERROR_SQLSTATE
 SELECT count(*) FROM worked;
 -- Without table changes as well.
-SELECT lease_id FROM queue_pop('expiry 2', lease => '500 ms') \gset
+SELECT lease_id FROM queue_pop('expiry 2', lease => '1 h') \gset
 BEGIN;
 SELECT queue_ack(:lease_id);
+SELECT queue_renew(:lease_id, '1 ms') IS NOT NULL AS shortened;
 DO $$ BEGIN WHILE (SELECT ready FROM depth WHERE queue = 'expiry 2') = 0 LOOP PERFORM pg_sleep(0.01); END LOOP; END $$;
 COMMIT;
 \echo :LAST_ERROR_SQLSTATE

@@ -20,9 +20,9 @@ SELECT count(*) FROM queue_pop('wait', wait => '1 day');
 -- A retry time that comes, a lease that is over, of this session itself.
 SET qlog.max_pop_wait = '1 h';
 SELECT queue_push('wait', '2') IS NOT NULL AS pushed;
+SELECT clock_timestamp() AS before_nack \gset
 SELECT queue_nack(lease_id, retry_after => '100 ms') FROM queue_pop('wait');
-SELECT count(*) FROM queue_pop('wait');
-SELECT attempt, payload FROM queue_pop('wait', wait => '1 h', lease => '100 ms');
+SELECT attempt, payload, clock_timestamp() - :'before_nack' >= '100 ms' AS not_early FROM queue_pop('wait', wait => '1 h', lease => '100 ms');
 SELECT attempt, payload FROM queue_pop('wait', wait => '1 h') AS p, queue_ack(p.lease_id);
 
 -- For one partition, whether it exists or not, and within limits.
@@ -43,10 +43,13 @@ SELECT count(*) FROM queue_pop('wait own', wait => '1 h');
 ROLLBACK;
 
 -- The time of the statement ends the wait, nothing is left of it.
-SET statement_timeout = '500 ms';
+BEGIN;
+SET LOCAL statement_timeout = '500 ms';
 SELECT count(*) FROM queue_pop('wait', wait => '1 h');
+ROLLBACK;
 BEGIN;
 SAVEPOINT a;
+SET LOCAL statement_timeout = '500 ms';
 SELECT count(*) FROM queue_pop('wait', wait => '1 h');
 ROLLBACK TO a;
 RESET statement_timeout;

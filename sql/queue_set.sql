@@ -65,7 +65,7 @@ SELECT queue_set('set 3', 'lease', '20 s'), queue_set('set 3', 'ordered', 'on');
 SELECT queue_push('set 3', to_json(i)) IS NOT NULL AS pushed FROM generate_series(1, 3) AS i;
 COMMIT;
 SELECT options FROM qlog_queues WHERE queue = 'set 3';
-SELECT payload, extract(epoch FROM leased_until - now()) BETWEEN 18 AND 22 AS twenty_seconds FROM queue_pop('set 3', 2);
+SELECT payload, leased_until - interval '20 s' BETWEEN now() AND clock_timestamp() AS twenty_seconds FROM queue_pop('set 3', 2);
 SELECT count(*) FROM queue_pop('set 3');
 BEGIN;
 SELECT queue_create('set 4');

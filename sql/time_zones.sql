@@ -43,7 +43,7 @@ SELECT ready, delayed FROM qlog_stat_queues WHERE queue = 'zones due';
 
 -- Leases, retries, options: lengths of time, in every style; a day has 24 hours and a month 30 days wherever the session is.
 SELECT * FROM everywhere($$SELECT (leased_until - pushed_at) BETWEEN interval '1 h' AND interval '61 min' FROM queue_pop('zones due', lease => '1:00:00')$$);
-SELECT * FROM everywhere($$SELECT extract(epoch FROM queue_renew(lease_id, '1 mon 1 day') - clock_timestamp())::int / 60 FROM qlog_leases WHERE queue = 'zones due' LIMIT 1$$);
+SELECT * FROM everywhere($$SELECT round(extract(epoch FROM queue_renew(lease_id, '1 mon 1 day') - clock_timestamp()) / 60) FROM qlog_leases WHERE queue = 'zones due' LIMIT 1$$);
 SELECT * FROM everywhere($$SELECT queue_nack(lease_id, retry_after => '1 day') FROM qlog_leases WHERE queue = 'zones due' LIMIT 1$$);
 SELECT * FROM everywhere($$SELECT queue_set('zones', 'lease', interval '1 day 90.5 s'::text)$$);
 SELECT * FROM everywhere($$SELECT options FROM qlog_queues WHERE queue = 'zones'$$);

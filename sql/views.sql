@@ -34,6 +34,8 @@ SELECT role, pid > 0 AS running, last_error FROM qlog_stat_workers ORDER BY role
 -- The counters of the log begin anew when a superuser says so; nothing else does.
 SELECT stats_reset IS NULL AND entries > 5 AS entries, checkpoint_seq AS stored FROM qlog_stat_log \gset before_
 \echo :before_entries
+-- Earlier work must not count: no lease of another test may run out meanwhile, and no sync may be outstanding.
+DO $$ BEGIN PERFORM queue_renew(lease_id, '1 h') FROM qlog_leases; COMMIT; PERFORM qlog_checkpoint(); END $$;
 SELECT qlog_stat_reset();
 SELECT entries < 5 AS entries, bytes < 5000 AS bytes, fsyncs < 5 AS fsyncs, group_size_avg IS NULL OR group_size_avg < 5 AS average,
        group_size_max < 5 AS largest, checkpoints < 5 AS checkpoints, durable_seq > 5 AS durable, checkpoint_seq >= :before_stored AS stored, now() - stats_reset < '1 min' AS reset FROM qlog_stat_log;

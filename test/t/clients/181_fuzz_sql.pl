@@ -85,7 +85,7 @@ sub round
 		$session->value('savepoint s') if $block;
 		my $result = $fire ? $session->query($sql) : ($function->{kind} eq 'p' ? $hasty : $session)->execute($sql, $types, @values);
 		$outcomes{ $function->{signature} }{ judge($result, $sql, @values) }++;
-		$session->value('rollback to s') if $block && ($result->{error} || rand() < 0.2);
+		$session->value('rollback to s') if $block && (rand() < 0.2 || $result->{error});
 	}
 	judge($session->query(pick(qw(commit commit rollback))), 'the end of the transaction') if $block;
 	return;

@@ -86,6 +86,7 @@ $node->wait_for_catchup('subscriber');
 $node->safe_psql('app', q{select queue_drop('gone'); truncate users, qlog_dumped_queues;
 	begin; insert into users select generate_series(1, 2000); select queue_create('streamed'); commit});
 ok($node->poll_query_until($_, 'select count(*) = 2000 from users'), "$_ follows the tables") foreach qw(subscriber elsewhere);
+$node->poll_query_until('subscriber', q{select count(*) = 1 from qlog_queues where queue = 'streamed'}) or die 'the queue does not follow its rows';
 $node->safe_psql('subscriber', q{select queue_drop('gone')});
 is(definitions_of($node, 'subscriber'), definitions_of($node, 'app'), 'a subscriber that asks for the definitions gets them');
 $node->safe_psql($_, "drop subscription $_") foreach qw(subscriber elsewhere);

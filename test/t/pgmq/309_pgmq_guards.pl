@@ -79,6 +79,7 @@ $node->sql('create trigger mine after insert on pgmq.a_a for each row execute fu
 
 my $standby = QlogLine::standby('standby', $node);
 $node->sql(q{select pgmq.create('d'); select pgmq.send('d', '1', 3600)});
+$standby->poll_sql(q{select delayed = 1 from qlog_stat_queues where queue = 'd'});
 my $held = $node->stop_at('after-wal-insert', q{begin; insert into t values (1); select pgmq.send('h', '5'); commit});
 
 # A message that falls due in a scan would wait behind that entry. Other scans give up after a second.
