@@ -88,6 +88,23 @@ test_old_solo(void)
 	fixture_end();
 }
 
+/* The cut costs durable entries, and the WAL does not have all, so the host is told. */
+static void
+test_cut_is_reported(void)
+{
+	backup_begin();
+	(void) hand_solo(&hand, 1, 4, 101, 0, 1);
+	put_start(3);
+	stash_push(4, 820);
+	hand.durable = 4;
+	hand_entry(&entry, 5, 0, 0);
+	hand_write_entry(&hand, &entry);
+	expect_restored(4);
+	CHECK_U64(run.r.cut_durable, 4);
+	CHECK_STR(run.r.cut_reason.file, "qlog/q1/r00000001.qlog");
+	fixture_end();
+}
+
 /* One of the new epoch stays, although the WAL does not have it. */
 static void
 test_new_solo(void)
@@ -158,6 +175,7 @@ int
 main(void)
 {
 	UNIT_RUN(test_old_solo);
+	UNIT_RUN(test_cut_is_reported);
 	UNIT_RUN(test_new_solo);
 	UNIT_RUN(test_old_messages);
 	UNIT_RUN(test_old_entry_behind_zeros);

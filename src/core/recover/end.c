@@ -35,6 +35,7 @@ typedef struct EndSearch
 	bool		foreign;		/* another lineage begins there, so it is not required */
 	uint64_t	accepted;		/* seq of the last whole entry */
 	uint64_t	leftover;		/* the first entry with leftovers of a cut, or QC_NO_SEQ */
+	QcError		leftover_error; /* ... and their place */
 	uint32_t	nsoft;
 	uint32_t	cap_soft;
 	uint64_t   *soft;			/* seqs of the soft faults, ascending */
@@ -254,11 +255,19 @@ end_has_leftovers(const QcRecovery *rc)
 	return false;
 }
 
+/* Note that the current bundle shows leftovers, which concern the entry with this seq. */
 static void
 end_note_leftover(EndSearch *search, uint64_t seq)
 {
-	if (seq < search->leftover)
-		search->leftover = seq;
+	char		path[QC_PATH_MAX];
+	uint64_t	position;
+
+	if (seq >= search->leftover)
+		return;
+	search->leftover = seq;
+	end_locate_bundle(search->rc, path, &position);
+	(void) qc_error_at(&search->leftover_error, QC_DAMAGED, path, position,
+					   "a log was copied before a start of the original cut it at entry %" PRIu64, seq);
 }
 
 /*
@@ -423,12 +432,14 @@ end_note_durable_cut(const EndSearch *search)
 	const QcRecovery *rc = search->rc;
 	QcRecover  *r = rc->r;
 	const QcDamagedPlace *damage = qc_merge_suspect(rc, r->end);
+	const QcError *hole = r->end == search->hard ? &search->hard_error :
+		r->end == search->leftover ? &search->leftover_error : NULL;
 
 	if (!qc_recover_is_ragged(rc) || rc->following || search->foreign || r->end > rc->durable_seq || r->end == r->give_up_seq ||
-		(damage == NULL && (r->end != search->hard || (rc->replicated && !end_has_local_queue(r->st)))))
+		(damage == NULL && (hole == NULL || (rc->replicated && !end_has_local_queue(r->st)))))
 		return;
 	r->cut_durable = rc->durable_seq;
-	r->cut_reason = damage != NULL ? damage->fault : search->hard_error;
+	r->cut_reason = damage != NULL ? damage->fault : *hole;
 }
 
 /*
