@@ -121,7 +121,7 @@ foreach my $mode (qw(fast immediate))
 	sleep 1;
 	my $victim;
 	$node->wait_until(
-		sub { $victim = $node->sql("select pid from pg_stat_activity where application_name = 'pgbench' and query <> '' limit 1") },
+		sub { $victim = $node->sql("select pid from pg_stat_activity where query ~ 'queue_(push|pop)' and pid <> pg_backend_pid() limit 1") },
 		'a client at work');
 	$node->crash_process($victim);
 	eval { $_->{handle}->finish } foreach @runs;
