@@ -3,6 +3,7 @@
 #
 #   run.sh                  everything: the correct model in each configuration,
 #                           the situations it must reach, the known-bad variants
+#   run.sh part I N         every Nth of these searches, from the Ith on
 #   run.sh show CONFIG VARIANT [WITNESS]
 #                           the story of the counterexample, one step per line
 #
@@ -25,6 +26,16 @@ done
 
 count=0
 failed=0
+turn=0
+part=1
+parts=1
+[ "${1:-}" != part ] || { part=$2; parts=$3; }
+
+# Does the next search belong to this part?
+mine() {
+	turn=$((turn + 1))
+	[ $(((turn - part) % parts)) -eq 0 ]
+}
 
 # search CONFIG VARIANT WITNESS OPTIMISATION: leaves what the search said in ./out.
 search() {
@@ -51,6 +62,7 @@ report() {
 
 # The whole state space, nothing wrong in it.
 correct() {
+	mine || return 0
 	search "$1" 0 0 -O2
 	states=$(sed -n 's/^ *\([0-9.e+]*\) states, stored.*/\1/p' out)
 	grep -q 'errors: 0$' out && [ -n "$states" ] &&
@@ -60,6 +72,7 @@ correct() {
 
 # A known-bad variant: one of the properties, and no other assertion, must fail.
 variant() {
+	mine || return 0
 	search "$2" "$1" 0 "${4:--O0}"
 	grep -q 'errors: 1$' out &&
 		grep -Eq 'assertion violated .*(acked|rows|seen)' out
@@ -68,6 +81,7 @@ variant() {
 
 # small MODEL VARIANT TEXT [MACRO]: variant 0 must pass. Any other must fail an assertion or leave a process waiting for ever.
 small() {
+	mine || return 0
 	model=$1
 	shift
 	rm -f pan pan.* out ./*.trail
@@ -84,6 +98,7 @@ small() {
 
 # A situation that the correct model must reach, or the search would prove little.
 witness() {
+	mine || return 0
 	search "$2" 0 "$1" -O0
 	grep -q 'errors: 1$' out &&
 		grep -Eq "assertion violated \(*$1 *!= *\(*$1\)" out
