@@ -388,6 +388,29 @@ test_push_during_a_count(void)
 	retaining_end();
 }
 
+/* The cut of retention_bytes ends when the clock is set back, even if the next walk comes after the time of the cut. */
+static void
+test_cut_and_clock(void)
+{
+	for (int later = 0; later < 2; later++)
+	{
+		begin_with(QC_OPT_RETENTION_BYTES, 300);
+		machine_push(&m, 1, 101, 3);
+		machine_go_on(&m, QC_SECOND);
+		CHECK_U64(look(), 0);
+		qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 3, 3, m.now, 0});
+		CHECK_U64(look(), 1);
+		m.now -= 10 * QC_SECOND;
+		if (later)
+		{
+			machine_push(&m, 1, 101, 1);
+			machine_go_on(&m, 20 * QC_SECOND);
+		}
+		CHECK_U64(look(), 0);
+		machine_end(&m);
+	}
+}
+
 /* The sweep of a dropped group logs nothing, but can leave sleepers that have messages to remove. */
 static void
 test_walks_go_on_during_a_sweep(void)
@@ -415,6 +438,7 @@ main(void)
 	UNIT_RUN(test_judged_again);
 	UNIT_RUN(test_bytes);
 	UNIT_RUN(test_push_during_a_count);
+	UNIT_RUN(test_cut_and_clock);
 	UNIT_RUN(test_idle_partition_goes);
 	UNIT_RUN(test_idle_partition_with_ranges);
 	UNIT_RUN(test_what_keeps_a_partition);

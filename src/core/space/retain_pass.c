@@ -248,15 +248,30 @@ retain_tidy_partition(QcState *st, QcRetainStep *step, QcQueue *queue, QcPartiti
 }
 
 /*
+ * Forget the time that stands for retention_bytes if the clock has been set back since its count began.
+ * Messages that were pushed later would seem to be older than it.
+ */
+static void
+retain_check_cut(const QcState *st, QcQueue *queue, int64_t now)
+{
+	if (queue->bytes_before <= now && queue->bytes_back_at == st->clock.back_at)
+		return;
+	queue->bytes_before = queue->bytes_counted = 0;
+	queue->bytes_back_at = st->clock.back_at;
+}
+
+/*
  * Continue the walk over a queue's partitions until they end or the step is full. Side queues only
  * lose the gaps below their start.
  */
 static void
 retain_look_at_queue(QcState *st, QcRetainStep *step, QcQueue *queue)
 {
-	Ages		ages = retain_cutoffs(queue, step->now);
+	Ages		ages;
 
 	qc_assert(st->retain_queue == QC_REF(st, queue));
+	retain_check_cut(st, queue, step->now);
+	ages = retain_cutoffs(queue, step->now);
 	retain_note_oversized(st, step, queue);
 	if (ages.done_before != INT64_MAX || ages.any_before != INT64_MIN)
 		step->aged = true;

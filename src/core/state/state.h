@@ -187,6 +187,7 @@ typedef struct QcQueue
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
 								 * stored */
 	int64_t		bytes_counted;	/* last_push when that was found out; never stored */
+	int64_t		bytes_back_at;	/* QcClock.back_at before that count; never stored */
 
 	/* Sleeping (sleep.h), never stored. */
 	QcRef		chunks;			/* tree of QcSleepChunk; 0 if no partition sleeps */

@@ -31,6 +31,7 @@
 
 #define QUIET_US	(60 * USECS_PER_SEC)	/* between passes on an idle server */
 #define REPORT_US	(60 * USECS_PER_SEC)	/* between two lines about the same queue */
+#define SET_BACK_US (USECS_PER_SEC / 10)	/* a smaller step of the clock is not noticed */
 #define REPORTS_MAX 64
 #define FULL_MAX	64			/* oversized queues handled per pass */
 
@@ -48,6 +49,9 @@ static uint32 nreports = 0;
 /* Queues that this pass has found above their retention_bytes. */
 static uint64 full[FULL_MAX];
 static uint32 nfull = 0;
+
+/* The monotonic time just after the current step has read the wall clock. */
+static int64 looked_at = 0;
 
 /* ---- ages ---- */
 
@@ -206,13 +210,31 @@ retention_keep_in_use(QcRetainStep *step)
 }
 
 /*
+ * Has the clock been set back since the step read it? The clocks are read in the opposite order
+ * then and now, so no pause between two readings looks like that.
+ */
+static bool
+retention_clock_went_back(const QcRetainStep *step)
+{
+	int64		elapsed = qlog_monotonic() - looked_at;
+
+	return qlog_now() < step->now + elapsed - SET_BACK_US;
+}
+
+/*
  * Check the notes again and encode the removals that are still valid. Returns their number.
  * The caller holds the state lock exclusively.
  */
 static uint32
-retention_encode_step(void *step, QcWriter *w)
+retention_encode_step(void *context, QcWriter *w)
 {
+	QcRetainStep *step = context;
+
 	qc_assert_exclusive(qlog_state);
+
+	/* By the old clock even a new message may be too old. The next pass looks again. */
+	if (retention_clock_went_back(step))
+		step->n = 0;
 	retention_keep_in_use(step);
 	return qc_retain_put(qlog_state, step, w);
 }
@@ -251,6 +273,7 @@ retention_take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 
 	qlog_lock_state();
 	step->now = qlog_now_looked();
+	looked_at = qlog_monotonic();
 	more = qc_retain_look(qlog_state, step);
 	status = qc_retain_rouse(qlog_state, step, &err);
 	if (status != QC_OK)

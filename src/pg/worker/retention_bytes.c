@@ -221,6 +221,7 @@ retention_find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err
 	uint64		older = 0;
 	uint32		n = 0;
 	uint64		r = 0;
+	int64_t		next;
 	QcStatus	status;
 
 	Assert(count->total > count->limit && count->nfiles > 0);
@@ -243,6 +244,17 @@ retention_find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err
 	/* Keep records of the same time as the first survivor, to avoid removing too much. */
 	*before = r == count->nrecords ? count->records[r - 1].created_at + 1 :
 		count->records[r].created_at;
+
+	/*
+	 * That one may be in the next file: after a jump of the clock, all earlier records have one
+	 * time.
+	 */
+	if (r == count->nrecords && n + 1 < count->nfiles &&
+		qc_read_begun_at(cache->files, count->log, count->files[n + 1].file, &next))
+	{
+		next = qlog_told(next);
+		*before = Min(*before, next);
+	}
 	for (r = 0; r < count->nrecords && count->records[r].created_at < *before; r++)
 	{
 		count->removed += count->records[r].count;

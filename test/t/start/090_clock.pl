@@ -58,7 +58,7 @@ set_clock(0);
 
 my $node = QlogNode->new('main');
 $node->init;
-$node->append_conf('postgresql.conf', "$_\n") foreach "qlog.retention_naptime = '200ms'", 'autovacuum = off';
+$node->append_conf('postgresql.conf', "$_\n") foreach "qlog.retention_naptime = '200ms'", "qlog.segment_size = '1MB'", 'autovacuum = off';
 
 sub start
 {
@@ -121,6 +121,49 @@ $node->poll_sql(q{select count(*) = 1 from queue_pop('q')});
 pass('set while down: a retry comes back');
 $node->sql(q{select queue_push('q', '2')});
 is($node->sql(q{select abs(extract(epoch from now() - pushed_at)) < 60 from queue_peek('q') where payload::text = '2'}), 't', 'set while down: times are right');
+
+# Waits for a whole pass of retention that begins after the call.
+sub await_retention
+{
+	my $passes = $node->sql(q{select passes from qlog_stat_workers where role = 'retention'});
+
+	return $node->poll_sql("select passes > $passes + 1 from qlog_stat_workers where role = 'retention'");
+}
+
+# retention_bytes is enforced as a time, which must not outlast the clock that it came from.
+$node->sql(q{select queue_drop(queue) from qlog_queues});
+set_clock(7200);
+$node->sql(q{select queue_create('small', '{"retention_bytes": "10 kB"}')});
+$node->sql(q{set qlog.compression_level = 0; select queue_push('small', to_json(repeat('x', 20000)))});
+$node->poll_sql(q{select count(*) = 0 from queue_peek('small')});
+set_clock(0);
+$node->sql(q{select queue_push('small', '1')});
+await_retention();
+is($node->sql(q{select count(*) from queue_peek('small')}), 1, 'set back: a message within retention_bytes stays');
+
+# After a jump forward, all earlier messages count as equally old. Here the excess ends with the first file, and the second one fits.
+$node->sql(q{select queue_drop(queue) from qlog_queues});
+$node->sql(q{select queue_create('files', '{"compression_level": 0}')});
+$node->sql(q{select queue_push('files', to_json(repeat('x', 400000)))}) foreach 1 .. 3;
+set_clock(7200);
+$node->sql(q{select queue_set('files', 'retention_bytes', '500 kB')});
+await_retention() foreach 1 .. 2;
+is($node->sql(q{select max("position") from queue_peek('files')}), 2, 'set forward: a message within retention_bytes stays');
+set_clock(0);
+
+# The clock is set back between retention's look and its entry.
+$node->sql(q{select queue_drop(queue) from qlog_queues});
+$node->sql(q{select queue_create('hour', '{"retention": "1 h"}'); select queue_push('hour', '1')});
+$node->stop;
+$node->append_conf('postgresql.conf', "qlog.debug_stop = 'retention-after-look'\n");
+set_clock(7200);
+start();
+$node->wait_until(sub { $node->log_contains('stopped at "retention-after-look"') }, 'retention to stop');
+set_clock(0);
+$node->sql(q{select queue_push('hour', '2')});
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+await_retention();
+is($node->sql(q{select count(*) from queue_peek('hour')}), 2, 'set back within a step of retention: nothing goes');
 
 sub QlogNode::restart_shifted
 {
