@@ -12,6 +12,8 @@
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage_int.h"
 
+#include "core/delivery/delay.h"
+
 #define LETTERS_JOINED	128		/* so many dead letters always fit into one operation */
 
 /* The first two fields of a QlogFinish. */
@@ -113,6 +115,23 @@ qlog_stage_newest_finish(uint64 queue, const uint8 *id)
 	return chain == NULL ? NULL : stage_finish_at(chain->newest);
 }
 
+/*
+ * Can the request's delayed message have entered this partition? While it still waits, a message there
+ * with the same id is another copy, as after a redrive. Takes the state lock, shared.
+ */
+static bool
+stage_follows_into(const QlogFinish *request, uint64 partition)
+{
+	bool		waits;
+
+	if (!request->delayed || partition == 0 || partition == request->partition)
+		return false;
+	qlog_lock_state_shared();
+	waits = qc_delay_waits(qlog_state, request->partition, request->position);
+	qlog_unlock_state();
+	return !waits;
+}
+
 static const QlogFinish *
 stage_search_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group, uint32 before)
 {
@@ -121,7 +140,7 @@ stage_search_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 posi
 	{
 		bool		here = request->partition == partition && (partition == 0 || request->position == position);
 
-		if (request - qlog_stage.finishes < before && (here || (request->delayed && partition != 0 && partition != request->partition)) &&
+		if (request - qlog_stage.finishes < before && (here || stage_follows_into(request, partition)) &&
 			(group == QLOG_ALL_GROUPS || request->group == QLOG_ALL_GROUPS || request->group == group))
 			return request;
 	}

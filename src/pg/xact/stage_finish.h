@@ -39,7 +39,7 @@ extern void qlog_stage_finish(const QlogFinish *request);
 /*
  * Return the request that is in force for a message and a group, or NULL. With QLOG_ALL_GROUPS
  * that is the newest for any group. A request follows a delayed message into its partition. The
- * pointer is valid until the next request is staged. Never allocates, so a lock may be held.
+ * pointer is valid until the next request is staged. May take the state lock, shared.
  */
 extern const QlogFinish *qlog_stage_find_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position,
 												uint64 group);

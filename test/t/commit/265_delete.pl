@@ -78,6 +78,19 @@ $node->poll_sql('select count(*) = 1 from pg_locks where not granted');
 $two->query('commit');
 is($one->result->{rows}[0][0] . ' ' . rows($node, 'g'), '1 0', 'a delete follows a letter that is redriven while it waits');
 
+# The slow group still has the original, and both groups have the redriven copy, which is then delayed.
+$id = push_one('g');
+$node->sql("select queue_reject(lease_id) from queue_pop('g')");
+$node->sql("select queue_redrive('g')");
+$node->sql(later_sql('g', $id));
+is($node->sql("with gone as (delete from qlog_messages where queue = 'g' returning 1) select count(*) from gone") . ' ' . rows($node, 'g'),
+	'3 0', 'a delete does not take the original for the delayed copy');
+
+$id = push_one('snooze');
+my $held = $node->sql("select lease_id from queue_pop('snooze', lease => '1 h')");
+$node->sql('begin; ' . later_sql('snooze', $id) . "; select queue_ack($held); commit");
+is(rows($node, 'snooze'), 0, 'an ack overrides a reschedule of its own transaction');
+
 # ---- Others meet the claim
 
 $node->sql("select queue_create('k')");
