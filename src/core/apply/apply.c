@@ -330,7 +330,7 @@ apply_delay(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *
 static void
 apply_fire(QcState *st, const QcApply *apply, const QcEffect *effect)
 {
-	/* The copies must not count as pushes. A live entry is immediate and counts none anyway. */
+	/* The copies must not count as pushes, and count as delayed until they are settled. */
 	if (apply->unsettled != 0)
 		QC_AT(st, QcUnsettled, apply->unsettled)->moved = 1;
 	for (uint32_t i = 0; i < effect->nitems; i++)

@@ -78,6 +78,28 @@ qc_view_depth(QcState *st, const QcQueue *queue)
 	return depth;
 }
 
+uint64_t
+qc_view_moving(QcState *st, const QcQueue *queue)
+{
+	const QcUnsettled *entry = QC_AT(st, QcUnsettled, st->unsettled.tail);
+	uint64_t	moving = 0;
+
+	qc_assert_locked(st);
+	if (queue->nappending == 0 || queue->delay_partition == 0)
+		return 0;
+	for (int n = 0; entry != NULL && n < QC_VIEW_SLOTS; n++, entry = QC_AT(st, QcUnsettled, entry->all.prev))
+	{
+		for (QcRef ref = entry->moved ? entry->pendings : 0; ref != 0; ref = QC_AT(st, QcPending, ref)->of_unsettled)
+		{
+			const QcPending *pending = QC_AT(st, QcPending, ref);
+
+			if (QC_AT(st, QcPartition, pending->partition)->queue == QC_REF(st, queue))
+				moving += pending->count;
+		}
+	}
+	return moving;
+}
+
 /*
  * Describe the lease that blocks an ordered cursor: that of its first leased flight. An owned or
  * pinned lease has no deadline.

@@ -63,6 +63,12 @@ extern void qc_view_partition(QcState *st, const QcGroup *group, const QcPartiti
 extern uint64_t qc_view_depth(QcState *st, const QcQueue *queue);
 
 /*
+ * Count the due messages that have left the delay side queue, while the entry with their copies is not
+ * settled. That takes only a moment, so only the newest QC_VIEW_SLOTS entries are examined.
+ */
+extern uint64_t qc_view_moving(QcState *st, const QcQueue *queue);
+
+/*
  * Why a pop of the group finds nothing in the partition. wall_offset is the wall clock minus the
  * monotonic one. Only the first QC_VIEW_SLOTS messages in flight are examined, so a retry may come
  * earlier than `until` says.

@@ -74,8 +74,7 @@ typedef struct QcUnsettled
 	uint8_t		decided;		/* 0 unsettled, 1 committed, 2 aborted; kept until the decision is
 								 * logged */
 	uint8_t		carried;
-	uint8_t		moved;			/* recovery: its messages were in the queue before, in the delay
-								 * side queue */
+	uint8_t		moved;			/* its messages come from delay side queues */
 	uint32_t	pid;			/* of its backend, for views; 0 after recovery */
 	QcDirty		dirty;
 } QcUnsettled;

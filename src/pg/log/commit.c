@@ -105,7 +105,10 @@ qlog_commit_try_in_wal(QcPlan *plan, QlogCheck check, void *context, QcError *er
 	if (status == QC_OK)
 		status = commit_append(plan, check, context, err);
 	if (status == QC_OK && plan->seq != 0 && !plan->immediate)
+	{
+		QLOG_STOP("in-wal-before-settle");
 		qlog_settle(plan->unsettled, true, 0);
+	}
 	return status;
 }
 

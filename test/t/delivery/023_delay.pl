@@ -32,9 +32,11 @@ is(delayed(), 1, 'one waits');
 is($node->sql("select queue_push('q', '7', dedup_id => 'c') is not null and count(*) = 0 from queue_peek('q', '')"), 't', 'the cancelled one is forgotten');
 
 # kill -9 at each step of the move.
-foreach my $point (qw(delay-after-read delay-after-log))
+my $unfinished = "select depth + delayed from qlog_stat_queues where queue = 'q'";
+foreach my $point (qw(delay-after-read in-wal-before-settle delay-after-log))
 {
 	my $mark = -s $node->logfile;
+	my $before = $node->sql($unfinished);
 
 	# The worker reads the setting when it goes on, before it looks at the messages.
 	$node->freeze('qlog timer');
@@ -44,6 +46,7 @@ foreach my $point (qw(delay-after-read delay-after-log))
 	$node->sql("select count(*) from queue_push_batch('q', (select array_agg(i::text) from generate_series(1, 300) i), (select array_agg('$point'::text) from generate_series(1, 300)), delay => '500 ms')");
 	$node->thaw;
 	$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $mark) }, $point);
+	is($node->sql($unfinished), $before + 300, "$point: each is counted once");
 	$node->kill9_everything;
 	$node->append_conf('postgresql.auto.conf', "qlog.debug_stop = ''");
 	$node->start;
