@@ -15,7 +15,6 @@
 #include "core/commit/place.h"
 #include "core/commit/plan_int.h"
 #include "core/delivery/withdraw.h"
-#include "core/format/number.h"
 #include "core/format/record.h"
 
 /* Everything qc_plan_build carries from step to step. */
@@ -282,30 +281,6 @@ plan_gather_frames(const Builder *b, Cutter from, const Cut *cut, uint8_t *frame
 	}
 }
 
-/* Note what a count needs of a record's frames, before they are compressed. Other queues than numbered ones cost one test. */
-static void
-plan_tally_record(QcPlanRecord *record, const uint8_t *frame)
-{
-	record->tallied = true;
-	record->oldest = INT64_MAX;
-	record->newest = 0;
-	for (uint32_t i = 0; i < record->count; i++, frame += (size_t) qc_load_u32(frame) + 4)
-	{
-		const uint8_t *flags = frame + 4;
-		const uint8_t *id = flags + 1;
-		int64_t		sent_at;
-
-		if (!qc_id_is_numbered(id) || (*flags & (QC_FRAME_EXPIRES | QC_FRAME_ROUTE)) != 0)
-		{
-			record->tallied = false;
-			return;
-		}
-		sent_at = qc_id_micros(id);
-		record->oldest = sent_at < record->oldest ? sent_at : record->oldest;
-		record->newest = sent_at > record->newest ? sent_at : record->newest;
-	}
-}
-
 /*
  * Encode and compress one record. Frames from several operations are first gathered in the staging
  * buffer. Returns QC_LIMIT if the uncompressed record exceeds half a log file.
@@ -347,7 +322,6 @@ plan_build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut
 									 cut->count, hashes, frames, cut->len, op->level, &size, err);
 	record->size = (uint32_t) size;
 	record->count = cut->count;
-	plan_tally_record(record, frames);
 	return status;
 }
 

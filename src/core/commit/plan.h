@@ -67,10 +67,6 @@ typedef struct QcPlanRecord
 	uint8_t    *bytes;
 	uint32_t	size;
 	uint32_t	count;
-	bool		tallied;		/* all its messages are numbered, for all groups and without a time
-								 * to live */
-	int64_t		oldest;			/* then: the times in their ids, as qc_id_micros has them */
-	int64_t		newest;
 } QcPlanRecord;
 
 /* All messages that a plan adds to one partition. */

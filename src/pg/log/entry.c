@@ -19,7 +19,6 @@
 #include "pg/files/open_files.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/tallies.h"
 
 #include "core/checkpoint/rouse.h"
 
@@ -192,7 +191,6 @@ qlog_entry_sequence(QcPlan *plan)
 
 	Assert(CritSectionCount > 0 && qlog_holds_state_exclusive());
 	qc_plan_sequence(qlog_state, qlog_ring, plan, qlog_segment_bytes(), now, qlog_monotonic());
-	qlog_tallies_note_plan(plan);
 }
 
 void

@@ -51,7 +51,6 @@ struct QlogMvcc
 	uint64		read[QLOG_COMMITS_RINGS];	/* slots so far */
 	uint64		settled;		/* at that time, so were all entries up to this seq */
 	uint64		doubt;			/* entries above this seq may have been committing at the cut */
-	uint64		first_missed;	/* no entry below this seq is in `missed` */
 	HTAB	   *missed;			/* or NULL */
 };
 
@@ -99,7 +98,7 @@ mvcc_make(Snapshot snapshot, Cut cut)
 {
 	QlogMvcc   *made = palloc(sizeof(QlogMvcc));
 
-	*made = (QlogMvcc) {.snapshot = snapshot, .memory = CurrentMemoryContext, .cut = cut, .doubt = PG_UINT64_MAX, .first_missed = PG_UINT64_MAX};
+	*made = (QlogMvcc) {.snapshot = snapshot, .memory = CurrentMemoryContext, .cut = cut, .doubt = PG_UINT64_MAX};
 	return made;
 }
 
@@ -146,8 +145,6 @@ mvcc_add_missed(QlogMvcc *snapshot, uint64 partition, uint64 number)
 	missed = hash_search(snapshot->missed, &(Missed) {.partition = partition, .number = number}, HASH_ENTER, &found);
 	if (!found)
 		missed->value = 0;
-	if (partition == 0)
-		snapshot->first_missed = Min(snapshot->first_missed, number);
 	return missed;
 }
 
@@ -273,14 +270,6 @@ qlog_mvcc_sight(QlogMvcc *snapshot, uint64 seq)
 	if (seq > snapshot->cut.seq)
 		return snapshot->forgotten ? QLOG_UNSEEN_FORGOTTEN : QLOG_UNSEEN_PUSH;
 	return seq > snapshot->doubt ? QLOG_MAYBE_SEEN : QLOG_SEEN;
-}
-
-bool
-qlog_mvcc_sees_up_to(QlogMvcc *snapshot, uint64 seq)
-{
-	if (seq > snapshot->settled || !snapshot->begun)
-		mvcc_catch_up(snapshot);
-	return seq <= snapshot->cut.seq && seq < snapshot->first_missed;
 }
 
 bool

@@ -41,9 +41,6 @@ extern QlogMvcc *qlog_mvcc_of_transaction(void);
 /* Judge a settled entry. */
 extern QlogSight qlog_mvcc_sight(QlogMvcc *snapshot, uint64 seq);
 
-/* Is every entry up to this settled one QLOG_SEEN or QLOG_MAYBE_SEEN? */
-extern bool qlog_mvcc_sees_up_to(QlogMvcc *snapshot, uint64 seq);
-
 /* Might a message with this id be older than the snapshot, and have lost its first record to reclaim since? */
 extern bool qlog_mvcc_may_precede(const QlogMvcc *snapshot, const uint8 *id);
 

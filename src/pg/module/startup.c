@@ -27,7 +27,6 @@
 #include "pg/files/syncfs.h"
 #include "pg/files/witness.h"
 #include "pg/shared/commits.h"
-#include "pg/shared/tallies.h"
 #include "pg/trace/buffer.h"
 #include "pg/worker/duty.h"
 
@@ -49,7 +48,6 @@ static const SharedPiece pieces[] = {
 	{"qlog commits", qlog_commits_size, qlog_commits_init},
 	{"qlog consumers", qlog_consumers_size, qlog_consumers_init},
 	{"qlog places", qlog_places_size, qlog_places_init},
-	{"qlog tallies", qlog_tallies_size, qlog_tallies_init},
 	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},
 	{"qlog tickets", qlog_carry_size, qlog_carry_init},
 	{"qlog inserts", qlog_guard_size, qlog_guard_init}

@@ -9,7 +9,6 @@
 #include "funcapi.h"
 #include "utils/snapmgr.h"
 
-#include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/pgmq/sweep.h"
 #include "pg/shared/gate.h"
@@ -78,24 +77,6 @@ figures_visit(void *context, const QcMessage *message, int64 created_at)
 	return true;
 }
 
-/* PgmqCount: likewise for a tally, if all its messages count and are visible. */
-static bool
-figures_count(void *context, const QlogTally *tally)
-{
-	Figures    *figures = context;
-
-	if (tally->seq > figures->settled || tally->created_at > figures->now ||
-		(figures->snapshot != NULL && !qlog_mvcc_sees_up_to(figures->snapshot, tally->seq)))
-		return false;
-	figures->length += (int64) (tally->end - tally->first);
-	figures->visible += (int64) (tally->end - tally->first);
-	figures->oldest = Min(figures->oldest, tally->oldest);
-	figures->newest = Max(figures->newest, tally->newest);
-	qlog_backlog_count_returned_span(figures->scan, tally->partition, tally->first, tally->end);
-	QLOG_STOP("metrics-after-tally");
-	return true;
-}
-
 /* Takes the state lock, shared. */
 static uint64
 figures_settled_seq(void)
@@ -116,7 +97,7 @@ pgmq_figures(PG_FUNCTION_ARGS)
 {
 	Figures		figures = {.now = qlog_unix_us(GetCurrentTransactionStartTimestamp()), .oldest = PG_INT64_MAX};
 	PgmqQueue	queue;
-	PgmqSweep	sweep = {.queue = &queue, .visit = figures_visit, .count = figures_count, .context = &figures};
+	PgmqSweep	sweep = {.queue = &queue, .visit = figures_visit, .context = &figures};
 	Datum		values[FIGURES] = {0};
 	bool		nulls[FIGURES] = {0};
 	TupleDesc	columns;

@@ -8,8 +8,8 @@
 #ifndef QLOG_PGMQ_RECORD_H
 #define QLOG_PGMQ_RECORD_H
 
-#include "pg/message/backlog.h"
 #include "pg/pgmq/queue.h"
+#include "pg/scan/backlog.h"
 
 #include "core/format/number.h"
 

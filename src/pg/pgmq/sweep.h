@@ -9,25 +9,19 @@
 #define QLOG_PGMQ_SWEEP_H
 
 #include "pg/pgmq/record.h"
-#include "pg/shared/tallies.h"
 
 /* Deal with a message, without reading another. Returns false to leave it to the scan. */
 typedef bool (*PgmqVisit) (void *context, const QcMessage *message, int64 created_at);
 
-/* Deal with the messages of a tally at once. Returns false to have them visited. */
-typedef bool (*PgmqCount) (void *context, const QlogTally *tally);
-
-/* The caller sets the first four fields, and the others to 0. */
+/* The caller sets the first three fields, and the others to 0. */
 typedef struct PgmqSweep
 {
 	const PgmqQueue *queue;
 	PgmqVisit	visit;
-	PgmqCount	count;			/* if set, `visit` must refuse the messages that no tally may have */
 	void	   *context;
 	uint64		partition;		/* of the last row */
 	uint32		rows;			/* in it, since the last try */
 	uint32		patience;		/* further rows before the next try, after tries that did not pay */
-	QlogTally	visited;		/* with `count`: the last messages, for later sweeps */
 } PgmqSweep;
 
 /*

@@ -14,7 +14,7 @@
 
 #include "foreign/fdwapi.h"
 
-#include "pg/message/backlog.h"
+#include "pg/scan/backlog.h"
 
 /* What differs between the two tables. */
 typedef struct QlogTableKind

@@ -1,6 +1,6 @@
 /*
  * table_page.h
- *		ORDER BY with LIMIT on a table of messages: the scan returns only rows that can be on the page (pg/message/page.h).
+ *		ORDER BY with LIMIT on a table of messages: the scan returns only rows that can be on the page (pg/scan/page.h).
  *
  * The plan keeps its Sort, its Limit and the conditions on the sorted column. The scan need only deliver at least
  * the right rows, so it counts each row that meets all conditions. That rules out whatever could drop a row later,
@@ -13,7 +13,7 @@
 
 #include "foreign/fdwapi.h"
 
-#include "pg/message/backlog.h"
+#include "pg/scan/backlog.h"
 
 /*
  * Describe the page of a query for fdw_private, and append its expressions to *values. Returns NIL if it has none.

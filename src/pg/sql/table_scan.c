@@ -5,7 +5,7 @@
  * qlog_messages shows what the other views show to the role. A table on the server queue_copy is meant
  * to be dumped and loaded again, so it has each message once, and fails rather than leave anything out.
  *
- * qlog_dead_letters and qlog_delayed_messages are listings (pg/message/backlog.h). Like the functions of these names,
+ * qlog_dead_letters and qlog_delayed_messages are listings (pg/scan/backlog.h). Like the functions of these names,
  * they go by the privileges of the current role, and by no snapshot.
  */
 #include "pg/sql/table.h"

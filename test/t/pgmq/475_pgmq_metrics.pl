@@ -1,4 +1,4 @@
-# pgmq.metrics counts long stretches by their tallies, and must agree with a count over the table.
+# pgmq.metrics counts long stretches record by record, and must agree with a count over the table.
 
 use strict;
 use warnings;
@@ -21,22 +21,21 @@ sub send_many
 	return "select count(*) from generate_series(1, $count) n, pgmq.send('q', to_jsonb(n), @{[ $headers // 'null::jsonb' ]});";
 }
 
-# The second call finds the tallies that the first has left.
 sub agrees
 {
 	my ($length, $visible, $name) = @_;
 	my $wanted = $db->value($counted);
 
 	like($wanted, qr/^$length\|$visible\|/, "$name: the table");
-	is($db->value($figures), $wanted, "$name: call $_") foreach 1, 2;
+	is($db->value($figures), $wanted, "$name: the call");
 	return;
 }
 
-# Returns the length that a call finds if $meanwhile runs after its first tally. It must come to one.
+# Returns the length that a call finds if $meanwhile runs after its first sweep. It must come to one.
 sub length_despite
 {
 	my ($meanwhile) = @_;
-	my $call = $node->stop_at('metrics-after-tally', q{create table found as select queue_length from pgmq.metrics('q')});
+	my $call = $node->stop_at('after-sweep', q{create table found as select queue_length from pgmq.metrics('q')});
 
 	$db->value($meanwhile);
 	append_to_file($go_on, '');
@@ -49,7 +48,7 @@ sub length_despite
 
 $db->value(q{create extension pgmq; select pgmq.create('q')});
 $db->value(send_many($_)) foreach 3000, 1, 1, 700, 2298;
-is(length_despite(send_many(5)), 6000, 'commits leave tallies, and a send during the call does not count');
+is(length_despite(send_many(5)), 6000, 'a send during the call does not count');
 agrees(6005, 6005, 'batches of several sizes');
 
 $db->value(send_many(1500) . q{insert into pgmq.q_q (enqueued_at, message) values ('2001-01-01 00:00 UTC', '1'), ('2101-01-01 00:00 UTC', '2');} . send_many(1500));
@@ -92,7 +91,6 @@ agrees(27007, 26993, 'groups');
 $node->restart;
 $db = QlogWire->to($node);
 agrees(27007, 26993, 'after a restart');
-is(length_despite('select 1'), 27007, 'counts leave tallies too');
 $db->value(q{select pgmq.purge_queue('q')});
 $db->value(send_many(2000));
 agrees(2000, 2000, 'after a purge');

@@ -2,7 +2,7 @@
  * backlog_late.c
  *		Finding the messages that have moved during a scan (backlog_late.h).
  */
-#include "pg/message/backlog_late.h"
+#include "pg/scan/backlog_late.h"
 
 #include "miscadmin.h"
 #include "utils/hsearch.h"
@@ -57,8 +57,6 @@ struct QlogLate
 	MemoryContext memory;
 	QlogSpool  *spans;
 	QlogSpool  *returned;
-	QlogSpool  *returned_spans; /* or NULL */
-	Span		returned_span;	/* the last one, which may still grow */
 
 	/* The beginning of the scan. */
 	uint64		settled;		/* so were all entries of the queue up to this seq */
@@ -180,47 +178,6 @@ qlog_late_returned(QlogLate *late, const uint8 *id, uint8 group)
 
 	memcpy(returned.id, id, QC_ID_SIZE);
 	qlog_spool_add(late->returned, &returned);
-}
-
-void
-qlog_late_returned_span(QlogLate *late, uint64 partition, uint64 first, uint64 end)
-{
-	Span	   *last = &late->returned_span;
-
-	if (last->partition == partition && last->end == first)
-	{
-		last->end = end;
-		return;
-	}
-	if (late->returned_spans == NULL)
-	{
-		MemoryContext caller = MemoryContextSwitchTo(late->memory);
-
-		late->returned_spans = qlog_spool_make(sizeof(Span));
-		MemoryContextSwitchTo(caller);
-	}
-	else
-		qlog_spool_add(late->returned_spans, last);
-	*last = (Span) {.partition = partition, .first = first, .end = end};
-}
-
-/* Has a message been returned as part of a span, before it moved? */
-static bool
-late_was_in_span(const QlogLate *late, const List *copies)
-{
-	for (uint64 i = 0; late->returned_spans != NULL && i <= late->returned_spans->count; i++)
-	{
-		const Span *span = i < late->returned_spans->count ? qlog_spool_get(late->returned_spans, i) : &late->returned_span;
-
-		for (int c = 0; c < list_length(copies); c++)
-		{
-			const QlogLocation *loc = &((const QlogCopy *) list_nth(copies, c))->loc;
-
-			if (loc->partition == span->partition && loc->position >= span->first && loc->position < span->end)
-				return true;
-		}
-	}
-	return false;
 }
 
 /* Add the records that the log has gained since the scan began. None is read here, because that could disturb the walk over the files. */
@@ -374,10 +331,7 @@ qlog_late_next(QlogLate *late, uint64 *returned)
 		if (copy->arrival != QLOG_UNDECIDED && !candidate->several && !late_has_moves(late))
 			return list_make1(copy);
 		pfree(copy);
-		copies = qlog_copies(late->queue->id, late->queue->log, candidate->id);
-		if (late_was_in_span(late, copies))
-			*returned = PG_UINT64_MAX;
-		if (copies != NIL)
+		if ((copies = qlog_copies(late->queue->id, late->queue->log, candidate->id)) != NIL)
 			return copies;
 	}
 	return NIL;

@@ -2,7 +2,7 @@
  * backlog_notes.c
  *		Noting the unfinished messages of a queue, a slice at a time (backlog_notes.h).
  */
-#include "pg/message/backlog_notes.h"
+#include "pg/scan/backlog_notes.h"
 
 #include "miscadmin.h"
 

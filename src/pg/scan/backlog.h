@@ -9,14 +9,14 @@
  *
  * What the transaction has staged counts as done. The caller checks privileges and holds no lock.
  */
-#ifndef QLOG_MESSAGE_BACKLOG_H
-#define QLOG_MESSAGE_BACKLOG_H
+#ifndef QLOG_SCAN_BACKLOG_H
+#define QLOG_SCAN_BACKLOG_H
 
 #include "pg/catalog/list.h"
-#include "pg/message/backlog_notes.h"
 #include "pg/message/lock.h"
 #include "pg/message/mvcc.h"
-#include "pg/message/page.h"
+#include "pg/scan/backlog_notes.h"
+#include "pg/scan/page.h"
 
 #define QLOG_NO_POSITION (-1)
 #define QLOG_IN_PARTITIONS (QLOG_ALL_STATES & ~QLOG_STATE_BIT(QLOG_STATE_DEAD) & ~QLOG_STATE_BIT(QLOG_STATE_UNCOMMITTED))
@@ -87,7 +87,6 @@ extern void qlog_backlog_skip_to(QlogBacklog *scan, uint64 position);
 
 /* Let a message that is skipped count as returned, so that it gets no row if it moves. */
 extern void qlog_backlog_count_returned(QlogBacklog *scan, const uint8 *id);
-extern void qlog_backlog_count_returned_span(QlogBacklog *scan, uint64 partition, uint64 first, uint64 end);
 
 /* Count the last row for the page, because it has met all conditions. Does nothing if the scan has no page. */
 extern void qlog_backlog_keep(QlogBacklog *scan);
@@ -98,4 +97,4 @@ extern void qlog_backlog_keep(QlogBacklog *scan);
  */
 extern const QlogBacklogRow *qlog_backlog_row_of(const QlogListed *queue, QlogHorizon horizon, uint32 states, QlogCopy *copy, uint64 group);
 
-#endif							/* QLOG_MESSAGE_BACKLOG_H */
+#endif							/* QLOG_SCAN_BACKLOG_H */

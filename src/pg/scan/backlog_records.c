@@ -2,7 +2,7 @@
  * backlog_records.c
  *		Walking over the indexes of ids for a page (backlog_records.h).
  */
-#include "pg/message/backlog_records.h"
+#include "pg/scan/backlog_records.h"
 
 #include "miscadmin.h"
 #include "nodes/pg_list.h"

@@ -9,11 +9,11 @@
  * that the indexes name (backlog_records.h). If these cost more than all stretches would, it takes the stretches whole.
  * It may therefore note a place twice. Only backlog.c calls these functions, holding no lock.
  */
-#ifndef QLOG_MESSAGE_BACKLOG_WALK_H
-#define QLOG_MESSAGE_BACKLOG_WALK_H
+#ifndef QLOG_SCAN_BACKLOG_WALK_H
+#define QLOG_SCAN_BACKLOG_WALK_H
 
-#include "pg/message/backlog.h"
-#include "pg/message/backlog_late.h"
+#include "pg/scan/backlog.h"
+#include "pg/scan/backlog_late.h"
 
 typedef struct QlogWalk QlogWalk;
 
@@ -27,4 +27,4 @@ extern bool qlog_walk_step(QlogWalk *walk);
 extern bool qlog_walk_can_skip(const QlogWalk *walk);
 extern void qlog_walk_skip_to(QlogWalk *walk, uint64 position);
 
-#endif							/* QLOG_MESSAGE_BACKLOG_WALK_H */
+#endif							/* QLOG_SCAN_BACKLOG_WALK_H */

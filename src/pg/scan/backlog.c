@@ -2,7 +2,7 @@
  * backlog.c
  *		The course of a scan over a queue's unfinished messages, and its rows (backlog.h).
  */
-#include "pg/message/backlog.h"
+#include "pg/scan/backlog.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"
@@ -12,9 +12,9 @@
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
 #include "pg/files/sleepers.h"
-#include "pg/message/backlog_walk.h"
 #include "pg/message/places.h"
 #include "pg/message/ttl.h"
+#include "pg/scan/backlog_walk.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage_finish.h"
 
@@ -681,12 +681,6 @@ void
 qlog_backlog_count_returned(QlogBacklog *scan, const uint8 *id)
 {
 	qlog_late_returned(scan->late, id, QLOG_LATE_ALL_GROUPS);
-}
-
-void
-qlog_backlog_count_returned_span(QlogBacklog *scan, uint64 partition, uint64 first, uint64 end)
-{
-	qlog_late_returned_span(scan->late, partition, first, end);
 }
 
 const QlogBacklogRow *

@@ -8,8 +8,8 @@
  *
  * Only the files of the scan call these functions, holding no lock.
  */
-#ifndef QLOG_MESSAGE_BACKLOG_LATE_H
-#define QLOG_MESSAGE_BACKLOG_LATE_H
+#ifndef QLOG_SCAN_BACKLOG_LATE_H
+#define QLOG_SCAN_BACKLOG_LATE_H
 
 #include "pg/message/copies.h"
 
@@ -30,15 +30,9 @@ extern void qlog_late_add(QlogLate *late, uint64 partition, uint64 first, uint64
 extern void qlog_late_returned(QlogLate *late, const uint8 *id, uint8 group);
 
 /*
- * Remember that the messages at the positions [first, end) have been returned for all groups. This is only for counts: a
- * message that moves is recognized by its old record, so it comes again if reclaim removes that before the scan ends.
- */
-extern void qlog_late_returned_span(QlogLate *late, uint64 partition, uint64 first, uint64 end);
-
-/*
  * After the walk, return the QlogCopy list of the next message, in the current memory context, or NIL at the
  * end. *returned gets a bit for each group whose row has been returned.
  */
 extern List *qlog_late_next(QlogLate *late, uint64 *returned);
 
-#endif							/* QLOG_MESSAGE_BACKLOG_LATE_H */
+#endif							/* QLOG_SCAN_BACKLOG_LATE_H */

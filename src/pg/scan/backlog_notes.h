@@ -5,8 +5,8 @@
  * Each function adds the notes of one slice, under the shared state lock, and writes the log out so
  * that their messages can be read. Only the files of the scan call them, holding no lock.
  */
-#ifndef QLOG_MESSAGE_BACKLOG_NOTES_H
-#define QLOG_MESSAGE_BACKLOG_NOTES_H
+#ifndef QLOG_SCAN_BACKLOG_NOTES_H
+#define QLOG_SCAN_BACKLOG_NOTES_H
 
 #include "pg/message/copies.h"
 #include "pg/message/dead_walk.h"
@@ -103,4 +103,4 @@ extern void qlog_notes_delayed(QlogNotes *notes, const QlogDelayedWalk *walk);
  */
 extern bool qlog_notes_copy(QlogNotes *notes, const QlogCopy *copy, uint64 done);
 
-#endif							/* QLOG_MESSAGE_BACKLOG_NOTES_H */
+#endif							/* QLOG_SCAN_BACKLOG_NOTES_H */

@@ -2,7 +2,7 @@
  * page.c
  *		The shrinking range of a page (page.h).
  */
-#include "pg/message/page.h"
+#include "pg/scan/page.h"
 
 #include "port/pg_bswap.h"
 

@@ -5,11 +5,11 @@
  * The indexes of ids (core/read/id_index.h) name them, in about the order of the page. They know nothing of the
  * state, so many records may have no wanted message. The caller holds no lock.
  */
-#ifndef QLOG_MESSAGE_BACKLOG_RECORDS_H
-#define QLOG_MESSAGE_BACKLOG_RECORDS_H
+#ifndef QLOG_SCAN_BACKLOG_RECORDS_H
+#define QLOG_SCAN_BACKLOG_RECORDS_H
 
 #include "pg/message/fetch.h"
-#include "pg/message/page.h"
+#include "pg/scan/page.h"
 
 typedef struct QlogRecords QlogRecords;
 
@@ -32,4 +32,4 @@ extern void qlog_records_left_at(QlogRecords *records, const QcLocation *record)
 /* Find the next record, which may be unsettled or belong to another queue. */
 extern QlogRecordsResult qlog_records_next(QlogRecords *records, uint64 *partition, QcLocation *location);
 
-#endif							/* QLOG_MESSAGE_BACKLOG_RECORDS_H */
+#endif							/* QLOG_SCAN_BACKLOG_RECORDS_H */

@@ -9,8 +9,8 @@
  * A scan does not promise the order itself. A message that moves during the scan may get a key that has been
  * passed already, and it must be returned all the same.
  */
-#ifndef QLOG_MESSAGE_PAGE_H
-#define QLOG_MESSAGE_PAGE_H
+#ifndef QLOG_SCAN_PAGE_H
+#define QLOG_SCAN_PAGE_H
 
 #include "postgres.h"
 
@@ -71,4 +71,4 @@ qlog_key_of_value(int64 value)
 /* Return the key that consists of 16 bytes. Fewer are padded with zeros, and further ones are ignored. */
 extern QlogKey qlog_key_of_bytes(const uint8 *bytes, Size len);
 
-#endif							/* QLOG_MESSAGE_PAGE_H */
+#endif							/* QLOG_SCAN_PAGE_H */

@@ -2,10 +2,10 @@
  * backlog_walk.c
  *		Choosing the stretches of a scan (backlog_walk.h).
  */
-#include "pg/message/backlog_walk.h"
+#include "pg/scan/backlog_walk.h"
 
 #include "pg/files/sleepers.h"
-#include "pg/message/backlog_records.h"
+#include "pg/scan/backlog_records.h"
 #include "pg/shared/shmem.h"
 
 #define SAMPLED_PARTITIONS	32	/* with more, a page by id is left to the indexes */
