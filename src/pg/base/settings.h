@@ -50,6 +50,7 @@ extern int	qlog_max_waiters;	/* -1 = no limit */
 extern int	qlog_preallocate;	/* kB */
 extern int	qlog_reclaim_naptime;	/* ms */
 extern int	qlog_recovery_wait; /* ms */
+extern bool qlog_require_ack;
 extern int	qlog_seal_age;		/* ms */
 extern int	qlog_rmgr_id;
 extern int	qlog_scrub_interval;	/* s */

@@ -19,4 +19,7 @@
  */
 #define QLOG_ERRCODE_DONE_BEFORE	MAKE_SQLSTATE('Q', 'L', '0', '0', '2')
 
+/* qlog.require_ack is on, and the transaction has changes but no acknowledgement. */
+#define QLOG_ERRCODE_NO_ACK		MAKE_SQLSTATE('Q', 'L', '0', '0', '3')
+
 #endif							/* QLOG_BASE_SQLSTATES_H */

@@ -8,12 +8,14 @@
 
 #include "access/xact.h"
 
+#include "pg/base/settings.h"
 #include "pg/files/backup.h"
 #include "pg/files/open_files.h"
 #include "pg/log/stamp.h"
 #include "pg/module/events.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/require_ack.h"
 #include "pg/xact/seen_wal.h"
 #include "pg/xact/stage.h"
 #include "pg/xact/xact.h"
@@ -55,6 +57,8 @@ static void
 events_on_xact(XactEvent event, void *arg)
 {
 	(void) arg;
+	if (qlog_require_ack && (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE))
+		qlog_require_ack_check();
 	if (qlog_touched)
 		events_with_queues(event);
 	else if (event != XACT_EVENT_PRE_COMMIT)

@@ -117,7 +117,7 @@ qlog_blame(void)
 	 * Conflicts are clashes with other transactions, lack of resources, unavailable locks and late
 	 * answers (pg/base/sqlstates.h). Breaks end a statement or a session from outside.
 	 */
-	static const char *const conflicts[] = {"40", "53", "55P03", "QL", NULL};
+	static const char *const conflicts[] = {"40", "53", "55P03", "QL001", "QL002", NULL};
 	static const char *const breaks[] = {"57014", "57P01", "57P02", "57P03", "57P04", NULL};
 	int			code;
 

@@ -24,7 +24,7 @@ my $port = PostgreSQL::Test::Cluster::get_free_port();
 my ($host, $server_port) = ($node->host, $node->port);
 
 # Three server connections, given to whoever asks, the one that has rested longest first; reset after each transaction.
-append_to_file("$dir/users", qq{"$user" ""\n});
+append_to_file("$dir/users", qq{"$user" ""\n"handler" ""\n});
 append_to_file("$dir/pgbouncer.ini", qq{
 [databases]
 * = host=$host port=$server_port
@@ -137,6 +137,22 @@ foreach my $answer ('queue_ack(%s)', 'queue_ack(%s, %s)', 'queue_nack(%s)', 'que
 	$c->abandon;
 	$node->poll_sql("select ready = 1 and leased = 0 from qlog_stat_queues where queue = 'q'");
 	is($direct->value("select queue_ack(lease_id) from queue_pop('q')"), '1', 'a client lost in its transaction: the message is back');
+}
+
+# The role's qlog.require_ack holds on every server connection, and reaches no other role (doc/contract.md).
+{
+	$direct->query('create table guarded(i int); create role handler login superuser; alter role handler set qlog.require_ack = on');
+	my $c = QlogWire->new(host => $dir, port => $port, dbname => 'postgres', user => 'handler');
+
+	is($c->query('insert into guarded values (1)')->{error}, 'QL003', 'require_ack: a dropped BEGIN');
+	$c->query($_) foreach 'begin', 'insert into guarded values (2)';
+	is($c->query('commit')->{error}, 'QL003', 'require_ack: an early COMMIT');
+	is($c->query('insert into guarded values (3)')->{error}, 'QL003', 'require_ack: and the statement after it');
+	$c->query($_) foreach 'begin', 'set local qlog.require_ack = off', "select queue_push('q', '4')", 'commit';
+	$c->query($_) foreach 'begin', 'insert into guarded values (4)', "select queue_ack(lease_id) from queue_pop('q')", 'commit';
+	client()->query('insert into guarded values (5)');
+	is($direct->value('select array_agg(i order by i) from guarded'), '{4,5}', 'require_ack: a row with its ack commits, and so does that of another role');
+	$c->close;
 }
 
 # ------------------------------------------------------------------------------------------------
