@@ -113,8 +113,9 @@ def redrive_and_delete(keys: int) -> None:
     psql(CREATE)
     fill(keys, 0, keys)
     psql(BURY)
-    show(keys, "one redrive of a letter for each key",
-         timed("SELECT queue_redrive('q'); SELECT ready FROM qlog_stat_queues WHERE queue = 'q'", f"{keys}\n{keys}"),
+    show(keys, "redrives of a letter for each key",
+         timed("SET client_min_messages = error; DO $$ BEGIN WHILE queue_redrive('q') > 0 LOOP COMMIT; END LOOP; END $$;"
+               "SELECT ready FROM qlog_stat_queues WHERE queue = 'q'", str(keys)),
          timed("UPDATE twin SET dead = false; SELECT count(*) FROM twin WHERE NOT dead", str(keys)))
     show(keys, "one DELETE in half of the keys",
          *(timed(f"DELETE FROM {table} WHERE {ODD};\n\\echo :ROW_COUNT", str(keys // 2)) for table in ("qlog_messages", "twin")))

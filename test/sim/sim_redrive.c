@@ -97,8 +97,8 @@ sim_redrive_begin(SimWork *work)
 			return;
 		target->moved = true;
 
-		/* Once a copy has overflowed, the later ones do too (C22). */
-		if ((redrive->n > 0 && target[-1].side != 0) || sim_chance(w, w->config.delay))
+		/* An UPDATE may redrive a letter for later. Logs of version 1.2 also have such copies from queue_redrive. */
+		if (sim_chance(w, w->config.delay))
 			sim_delay_target(work, target);
 		redrive->n++;
 	}

@@ -211,12 +211,6 @@ small withdraw 2 "variant 2 is caught: a twin that has come back before the sett
 small withdraw 3 "variant 3 is caught: a withdrawn twin keeps its dedup id"
 small withdraw 4 "variant 4 is caught: the decision is logged after later deliveries"
 
-small overflow 0 "correct model"
-small overflow 1 "variant 1 is caught: a copy goes straight to its partition after one has overflowed"
-small overflow 2 "variant 2 is caught: COMMIT does not wait for the timer"
-small overflow 3 "variant 3 is caught: it waits only until the last copy has left the side queue"
-small overflow 4 "variant 4 is caught: the timer moves a copy that is not settled"
-
 small numbers 0 "correct model"
 small numbers 1 "variant 1 is caught: a replay takes the last number instead of the highest"
 small numbers 2 "variant 2 is caught: a checkpoint forgets the counter"

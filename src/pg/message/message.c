@@ -22,7 +22,6 @@
 #include "pg/message/twin.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
-#include "pg/xact/overflow.h"
 
 #define CHANNEL_PREFIX "qlog."
 #define DEDUP_ID_MAX 1024
@@ -199,21 +198,10 @@ message_stage_once(const QlogTarget *target, const QcMessage *message, const Qlo
 bool
 qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UUID_SIZE])
 {
-	uint64		overflow = target->side == 0 ? qlog_overflow_side(target->queue) : 0;
-	QlogTarget	behind;
 	QcMessage	message;
 
 	message_check_size(payload);
 	qlog_disk_check_call();
-
-	/* The message must not overtake the letters that this transaction has redriven. */
-	if (overflow != 0)
-	{
-		behind = *target;
-		behind.side = overflow;
-		behind.due = qlog_stage.overflow_due;
-		target = &behind;
-	}
 	memset(&message, 0, sizeof(message));
 	if (payload->binary)
 		message.flags |= QC_FRAME_BINARY;

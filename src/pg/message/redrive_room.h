@@ -2,10 +2,9 @@
  * redrive_room.h
  *		How many dead letters one redrive can move.
  *
- * The copies must fit into one transaction and onto the disk. At COMMIT their partitions must be in memory,
- * or else the copies as delayed messages (pg/xact/overflow.h). A redrive that ignored this would fail again and
- * again, and could take the last room from other queues on its way. So it keeps a budget and stops early.
- * No lock may be held.
+ * The copies must fit into one transaction and onto the disk, and all their partitions must be in
+ * memory at COMMIT. A redrive that ignored this would fail again and again, and could take the last room
+ * from other queues on its way. So it keeps a budget and stops early. No lock may be held.
  */
 #ifndef QLOG_MESSAGE_REDRIVE_ROOM_H
 #define QLOG_MESSAGE_REDRIVE_ROOM_H
@@ -17,12 +16,6 @@ typedef struct QlogRedriveRoom
 {
 	const QlogQueue *queue;		/* that gets the copies */
 	int64		memory;			/* bytes of state memory for all redrives of the transaction */
-	int64		overflow;		/* the same once they overflow, as far as the room has been made */
-	bool		may_overflow;
-	int64		pinned;			/* bytes of the resident partitions that this call's copies keep so */
-	int64		used;			/* bytes of all their partitions */
-	uint8	   *seen;			/* a bit for the hash of each name */
-	uint64		nbits;
 	int64		disk;
 	uint64		letters;		/* charged so far */
 	uint64		next;			/* the position behind the last of them */
@@ -35,7 +28,7 @@ extern void qlog_redrive_room_begin(QlogRedriveRoom *room, const QlogQueue *queu
 
 /*
  * Charge the copy of the letter at this position. If it does not fit and is not the transaction's first,
- * return the name of the limit instead of NULL. Otherwise the copy overflows if qlog_stage.overflow_due is set.
+ * return the name of the limit instead of NULL.
  */
 extern const char *qlog_redrive_room_take(QlogRedriveRoom *room, uint64 position, QlogName partition, const QcMessage *copy);
 

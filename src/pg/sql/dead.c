@@ -26,7 +26,6 @@
 #include "pg/message/lease.h"
 #include "pg/sql/longer_form.h"
 #include "pg/trace/capture.h"
-#include "pg/xact/overflow.h"
 
 /* Arguments. */
 enum
@@ -206,9 +205,6 @@ dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 		qlog_partition_for_move(&removal->to, removal->to_name, partition, &target);
 	else
 		qlog_partition_for_push(&removal->to, removal->to_name, partition, &target);
-	target.due = qlog_stage.overflow_due;
-	if (target.due != 0)
-		target.side = qlog_delay_side(&removal->to, removal->to_name);
 	qlog_push_notify(&removal->to, removal->to_name);
 	if (removal->to.id == removal->queue.id)
 		qlog_stage_redriven(&target, &message);
@@ -219,8 +215,6 @@ dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 		qlog_number_draw(&target, message.id);
 		qlog_stage_message(&target, &message);
 	}
-	if (target.due != 0)
-		qlog_overflow_staged();
 	if (qlog_trace_samples(target.trace_every, message.id))
 		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_REDRIVEN, .queue = target.queue}, &message);
 	return true;
@@ -276,8 +270,8 @@ queue_redrive(PG_FUNCTION_ARGS)
 	if (removal.limit != NULL)
 		ereport(WARNING,
 				(errmsg("not all dead letters of queue \"%.*s\" were redriven", QLOG_NAME(removal.name)),
-				 errdetail("One transaction cannot move more within %s.", removal.limit),
-				 errhint("Commit, and call queue_redrive() again until it returns 0.")));
+				 errdetail("One transaction cannot move more within %s. The others are still dead letters.", removal.limit),
+				 errhint("Commit, and call queue_redrive() with the same arguments again until it returns 0.")));
 	PG_RETURN_INT64(moved);
 }
 

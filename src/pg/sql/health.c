@@ -11,6 +11,7 @@
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "replication/slot.h"
+#include "utils/builtins.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
@@ -183,7 +184,9 @@ health_judge_group(Health *health, const QlogStatGroup *group)
 
 		health_add(health, growing ? SEVERITY_WARNING : SEVERITY_INFO, growing ? "dead_letters_growing" : "dead_letters",
 				   psprintf("%s; the last message died %s ago.", health_count(group->dead, "dead letter"), health_duration(age)),
-				   "qlog_dead_letters has the reasons. After a fix, queue_redrive() delivers the messages again.");
+				   psprintf("qlog_dead_letters has the reasons. After a fix, queue_redrive(%s, consumer_group => %s, only_group => true) delivers the messages to this group again.",
+							quote_literal_cstr(pnstrdup(health->queue->name, health->queue->name_len)),
+							quote_literal_cstr(pnstrdup(group->name, group->name_len))));
 	}
 }
 

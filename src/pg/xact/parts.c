@@ -19,7 +19,6 @@
 #include "pg/xact/definitions.h"
 #include "pg/log/flush.h"
 #include "pg/log/guard.h"
-#include "pg/xact/overflow.h"
 #include "pg/xact/stage.h"
 #include "pg/shared/shmem.h"
 
@@ -360,7 +359,6 @@ parts_log_one(QcPlan *plan)
 	qlog_commit_pre(plan);
 	parts[nparts++] = (LoggedPart) {plan->unsettled, plan->ordered ? plan : NULL, current.order};
 	current = (LoggedPart) {0};
-	qlog_overflow_note(plan);
 	QLOG_STOP("between-parts");
 }
 

@@ -58,7 +58,6 @@ typedef struct Level
 	uint32		ngroups;
 	uint32		nlease_credits;
 	int64		redrive_memory;
-	int64		overflow_due;
 	uint64		bytes;
 	uint64		memory;
 	uint64		effect_bytes;
@@ -123,7 +122,6 @@ stage_enter_level(void)
 	level->ndone = qlog_stage.ndone;
 	level->ntaken = qlog_stage.ntaken;
 	level->redrive_memory = qlog_stage.redrive_memory;
-	level->overflow_due = qlog_stage.overflow_due;
 	level->nfinishes = qlog_stage.nfinishes;
 	level->claims = qlog_stage.claims;
 	level->nclaims = qlog_stage.nclaims;
@@ -715,7 +713,6 @@ qlog_stage_subabort(int nest_level)
 	qlog_stage.ndone = level->ndone;
 	qlog_stage_cut_taken(level->ntaken);
 	qlog_stage.redrive_memory = level->redrive_memory;
-	qlog_stage.overflow_due = level->overflow_due;
 	qlog_stage.nfinishes = level->nfinishes;
 	qlog_stage.nhorizons = level->nhorizons;
 	qlog_stage.dedups.count = level->ndedups;

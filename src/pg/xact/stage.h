@@ -222,7 +222,6 @@ typedef struct QlogStage
 	uint32		maxtaken;
 	struct RBTree *taken_index; /* by side queue and position; NULL = not made yet */
 	int64		redrive_memory; /* state memory that redriven letters need at COMMIT */
-	int64		overflow_due;	/* of the redriven letters that overflow (overflow.h), or 0 */
 	uint32		finished_partitions;	/* in which it deletes or reschedules; counted at
 										 * PRE_COMMIT */
 	struct QlogFinish *finishes;	/* deletes and reschedules (stage_finish.h) */

@@ -23,7 +23,6 @@
 #include "pg/xact/dedup.h"
 #include "pg/log/dependency.h"
 #include "pg/log/entry.h"
-#include "pg/xact/overflow.h"
 #include "pg/xact/parts.h"
 #include "pg/log/room.h"
 #include "pg/xact/seen_wal.h"
@@ -595,7 +594,6 @@ xact_pre_commit(void)
 		if (!in_parts)
 			(void) xact_pin_leases(false);
 		qlog_commit_pre(plan);
-		qlog_overflow_note(plan);
 		MemoryContextSwitchTo(caller);
 	}
 
@@ -625,7 +623,6 @@ xact_reset(void)
 	leases = NULL;
 	npinned = 0;
 	qlog_in_use_end();
-	qlog_overflow_end(false);
 	qlog_stage_finish_reset();
 	qlog_stage_reset();
 }
@@ -651,9 +648,6 @@ xact_commit(void)
 	qlog_stage_release_claims(0);
 	qlog_xact_steps.ended(true);
 	qlog_carry_end_xact(true);
-	if (qlog_stage.overflow_due != 0)
-		qlog_parts_admit_purges();
-	qlog_overflow_end(true);
 	xact_reset();
 }
 
