@@ -17,7 +17,8 @@
 #   "deleted N"        the same, and the session's own pops pass over it too
 #   "letter N GROUP"   the group's dead letters of the message
 #   "letters GROUP"    shared by those who have asked for such a letter; it holds queue_purge_dead up
-#   "messages"         shared by those who have asked for any message; it holds a purge or a seek up
+#   "messages"         shared by those who have locked any message; it holds a seek up
+#   "partition P"      shared by those who have locked a message in P; it holds a purge up
 #   "queue"            shared by them and by pushes that replace; it holds a drop up
 
 package QlogModel;
@@ -96,6 +97,14 @@ sub locked
 	my ($self, $who, @keys) = @_;
 
 	return scalar grep { $_ ne $who } map { keys %{ $self->{locks}{$_} // {} } } @keys;
+}
+
+# The shared locks that come with these locks on messages and dead letters.
+sub scopes_of
+{
+	my ($self, @keys) = @_;
+
+	return map { ('messages', /^message (\d+)/ && !exists $self->{delayed}{$1} ? "partition $self->{partition}{$1}" : ()) } @keys;
 }
 
 # The keys of all that is left of a message.

@@ -149,6 +149,8 @@ typedef struct NodeMemory
 	uint64_t	checkpoint_waits;	/* for the confirm of this seq */
 	uint32_t	committing[CLUSTER_OPEN];	/* transactions, or 0 */
 	ClusterLocker lockers[CLUSTER_LOCKERS];
+	QcRef		cordon;			/* the claims of a purge or a seek that waits for them */
+	uint64_t	cordoned;		/* its queue, or 0 */
 } NodeMemory;
 
 /* A server. LSNs count records, so wal[lsn] is the record that ends at lsn. */
@@ -274,6 +276,9 @@ extern bool lock_choose(Node *node, QcPopRequest request, const ClusterLocker *o
 
 /* Compare the node's cursors and claims with its locks. */
 extern void lock_check(Node *node);
+
+/* Take the cordon down, and put one around the queue unless that is 0. */
+extern void lock_cordon(Node *node, uint64_t queue);
 
 /* sim_cluster_reason.c */
 

@@ -11,7 +11,7 @@
 #include "core/delivery/flight.h"
 #include "core/delivery/locked.h"
 #include "core/delivery/purge.h"
-#include "core/state/claim.h"
+#include "core/state/cordon.h"
 #include "core/state/range.h"
 
 static void
@@ -53,6 +53,34 @@ lock_choose_locker(Node *node, bool idle)
 	return NULL;
 }
 
+void
+lock_cordon(Node *node, uint64_t queue)
+{
+	const uint64_t scopes[] = {QC_SCOPE_PARTITION + CLUSTER_PARTITION(queue), QC_SCOPE_PARTITIONS + queue, QC_SCOPE_QUEUE + queue};
+
+	if (!node_alive(node))
+		return;
+	(void) qc_locked_release(node->m.st, &node->m.cordon, 0, UINT32_MAX);
+	node->m.cordoned = 0;
+	if (queue != 0 &&
+		qc_cordon_add(node->m.st, &node->m.cordon, (QcClaimant) {.backend = CLUSTER_LOCKERS + 1}, scopes[sim_below(node->cluster->w, 3)]))
+		node->m.cordoned = queue;
+}
+
+/* A cordon must stop exactly the lockers that have no lock in its queue. */
+static bool
+lock_meets_cordon(Node *node, const ClusterLocker *locker, uint64_t queue)
+{
+	QcState    *st = node->m.st;
+	bool		stops = node->m.cordoned == queue;
+
+	for (uint32_t i = 0; i < locker->nlocks; i++)
+		stops &= locker->locks[i].queue != queue;
+	lock_expect(node, stops == (qc_cordon_find(st, locker->claims, lock_backend(node, locker), qc_partition_by_id(st, CLUSTER_PARTITION(queue))) != NULL),
+				"the cordon is wrong about locker", queue, lock_backend(node, locker));
+	return stops;
+}
+
 bool
 lock_take(Node *node, ClusterLocker *locker, uint64_t queue, uint64_t position)
 {
@@ -65,7 +93,7 @@ lock_take(Node *node, ClusterLocker *locker, uint64_t queue, uint64_t position)
 	lock_expect(node, held == qc_claimed(st, CLUSTER_PARTITION(queue), position), "the claims are wrong about", queue, position);
 	qc_finish_holders(st, qc_partition_by_id(st, CLUSTER_PARTITION(queue)), position, &found);
 	flight = found.n == 0 ? NULL : found.holders[0].flight;
-	if (held || !node_alive(node) || !found.unfinished || locker->nlocks == CLUSTER_LOCKS ||
+	if (held || !node_alive(node) || !found.unfinished || locker->nlocks == CLUSTER_LOCKS || lock_meets_cordon(node, locker, queue) ||
 		(flight != NULL && flight->lease != 0 && QC_AT(st, QcLease, flight->lease)->pin_seq != 0) ||
 		qc_claim_add(st, &locker->claims, owner, CLUSTER_PARTITION(queue), position, QC_URGENCY_EMPTIES) == NULL)
 		return false;
@@ -209,5 +237,5 @@ lock_check(Node *node)
 			lock_expect(node, found.unfinished, "a locked message is gone at", lock->queue, lock->position);
 		}
 	}
-	lock_expect(node, (nlocks == 0) == (st->claims == 0), "the claims disagree with the number of locks,", 0, nlocks);
+	lock_expect(node, (nlocks == 0 && node->m.cordoned == 0) == (st->claims == 0), "the claims disagree with the number of locks,", 0, nlocks);
 }

@@ -130,6 +130,7 @@ work_end_all(Node *node)
 	work_finish_all(node);
 	for (uint32_t i = 0; i < CLUSTER_LOCKERS; i++)
 		lock_release(node, &node->m.lockers[i], false);
+	lock_cordon(node, 0);
 }
 
 /* Begin the cluster's next transaction. */
@@ -535,7 +536,7 @@ work_push_to_log(Node *node)
 	(void) node_flush(node);
 }
 
-/* Let retention empty the local queues up to their first lock. The same entry leaves the others as they are, and so it travels. */
+/* Let retention raise the start of the local queues to their first lock. The same entry leaves the others as they are, and so it travels. */
 void
 work_retain(Node *node)
 {
@@ -617,6 +618,7 @@ work_lock(Node *node)
 
 	if (locker == NULL)
 		return;
+	lock_cordon(node, lot % 8 == 0 ? work_any_queue(node)->id : 0);
 	if (locker->nlocks == 0 || lot < 25)
 		lock_take_some(node, locker, work_any_queue(node)->id);
 	else if (lot < 70)

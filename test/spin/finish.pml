@@ -163,6 +163,11 @@ end:
 	:: d_step { answer == LOGGED -> answer = COMMITTED; ends++ }
 	:: d_step { answer == COMMITTED -> put(leased, NONE); answer = HOLDING }
 
+	/* The lease does not run out during that wait. */
+	:: d_step { answer == HOLDING && live.at[leased] == LEASED && claims[leased] > 0 -> answer = WAITING }
+	:: d_step { answer == WAITING && live.at[leased] == LEASED && VARIANT == 13 -> put(leased, READY) }
+	:: d_step { answer == WAITING && claims[leased] == 0 -> assert(live.at[leased] == LEASED || live.at[leased] == NONE); answer = HOLDING }
+
 	/* A nack, a rollback or an expiry, none of which waits. */
 	:: d_step {
 			answer == HOLDING ->

@@ -185,6 +185,13 @@ small finish 9 "variant 9 is caught: a pop passes an undelivered message without
 small finish 10 "variant 10 is caught: a changer does not look again after its wait"
 small finish 11 "variant 11 is caught: a rollback to a savepoint ends the claim, but keeps the request"
 small finish 12 "variant 12 is caught: a checkpoint stores a flight as parked"
+small finish 13 "variant 13 is caught: a lease runs out while its ack waits for a lock"
+
+small cordon 0 "correct model"
+small cordon 1 "variant 1 is caught: a locker ignores the cordon"
+small cordon 2 "variant 2 is caught: the cordon stops a locker for whom the purge waits"
+small cordon 3 "variant 3 is caught: a lock outside the scope lets a locker in"
+small cordon 4 "variant 4 is caught: the purge does not look again behind its cordon"
 
 small replace 0 "correct model"
 small replace 1 "variant 1 is caught: a replacer does not claim the dedup id"

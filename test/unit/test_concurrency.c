@@ -81,7 +81,7 @@ test_limit(void)
 	CHECK_U64(machine_pop(&m, 1, KEY, 1, 2, true), 2);
 	CHECK_U64(machine_pop(&m, 1, KEY, 2, 9, true), 1);
 	CHECK_U64(machine_pop(&m, 1, KEY, 3, 9, true), 0);
-	CHECK_U64(qc_view_block(m.st, group(), qc_partition_by_id(m.st, KEY), 0).reason, QC_BLOCK_CONCURRENCY);
+	CHECK_U64(qc_view_block(m.st, group(), qc_partition_by_id(m.st, KEY), m.now, 0).reason, QC_BLOCK_CONCURRENCY);
 
 	/* The default partition has no limit, before and after a restart. */
 	machine_push(&m, 1, DEFAULT, 10);

@@ -15,6 +15,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/retain.h"
 #include "core/state/claim.h"
+#include "core/state/range.h"
 #include "core/state/share.h"
 #include "core/state/walk.h"
 
@@ -600,7 +601,7 @@ test_a_release_wakes_a_waiter(void)
 }
 
 static void
-test_retention_stops_at_a_lock(void)
+test_retention_passes_a_lock(void)
 {
 	QcRetainBounds bounds = {.done_to = UINT64_MAX, .any_to = UINT64_MAX};
 	QcRetainVerdict verdict;
@@ -609,7 +610,7 @@ test_retention_stops_at_a_lock(void)
 	machine_push(&m, 1, UNORDERED, 10);
 	lock(ANN, UNORDERED, 4, 1);
 	CHECK(qc_retain_judge(m.st, partition_of(UNORDERED), &bounds, &verdict));
-	CHECK(verdict.start == 4 && verdict.nranges == 0);
+	CHECK(verdict.start == 4 && verdict.nranges == 1 && verdict.ranges[0].first == 5 && verdict.ranges[0].count == 5);
 
 	/* It is the same once the message is parked, and the others are finished. */
 	CHECK_STR(pop(), "0-3 5-9");
@@ -620,6 +621,45 @@ test_retention_stops_at_a_lock(void)
 	unlock(ANN);
 	CHECK(qc_retain_judge(m.st, partition_of(UNORDERED), &bounds, &verdict));
 	CHECK_U64(verdict.start, 10);
+	retaining_end();
+}
+
+/* Judge and remove until nothing more may go, as the passes of retention do. */
+static void
+retain_all(void)
+{
+	QcRetainVerdict verdict;
+
+	while (qc_retain_judge(m.st, partition_of(UNORDERED), &(QcRetainBounds) {UINT64_MAX, UINT64_MAX}, &verdict))
+	{
+		qc_retain_below(m.st, partition_of(UNORDERED), verdict.start);
+		for (const QcRetainRange *range = verdict.ranges; range < verdict.ranges + verdict.nranges; range++)
+			qc_retain_range(m.st, partition_of(UNORDERED), range->first, range->first + range->count, false);
+	}
+}
+
+/* A long run of parked messages, and then more separate locks than one judgement tells apart. */
+static void
+test_retention_passes_many_locks(void)
+{
+	begin();
+	for (int i = 0; i < 8; i++)
+		machine_push(&m, 1, UNORDERED, 1000);
+	lock(ANN, UNORDERED, 0, 5000);
+	CHECK_STR(pop_as((Asked) {.batch = 1}), "5000");
+	machine_ack(&m, lease, UNORDERED, 5000, 1);
+	for (uint64_t position = 6000; position < 7000; position += 2)
+		lock(BOB, UNORDERED, position, 1);
+	retain_all();
+	CHECK_U64(qc_skip_aborted(m.st, partition_of(UNORDERED), 5000), 6000);
+	CHECK_U64(qc_skip_aborted(m.st, partition_of(UNORDERED), 6999), 8000);
+	for (uint64_t position = 6000; position < 7000; position += 2)
+		CHECK_U64(qc_skip_aborted(m.st, partition_of(UNORDERED), position), position);
+	CHECK_U64(partition_of(UNORDERED)->start, 0);
+	unlock(ANN);
+	unlock(BOB);
+	retain_all();
+	CHECK_U64(partition_of(UNORDERED)->start, 8000);
 	retaining_end();
 }
 
@@ -693,7 +733,8 @@ main(void)
 	UNIT_RUN(test_locks_are_refused_in_too_many_partitions);
 	UNIT_RUN(test_a_release_goes_in_slices);
 	UNIT_RUN(test_a_release_wakes_a_waiter);
-	UNIT_RUN(test_retention_stops_at_a_lock);
+	UNIT_RUN(test_retention_passes_a_lock);
+	UNIT_RUN(test_retention_passes_many_locks);
 	UNIT_RUN(test_pops_pay_once_for_a_large_lock);
 	UNIT_RUN(test_many_groups_do_not_lengthen_a_hold);
 	return unit_end();

@@ -196,9 +196,9 @@ a_delivery_takes_tokens(void)
 	CHECK_U64(allowance(), 3);
 	CHECK_U64(machine_pop(&m, 1, DEFAULT, 1, 2, true), 2);
 	CHECK_U64(allowance(), 1);
-	CHECK_U64(qc_view_block(m.st, group(), qc_partition_by_id(m.st, DEFAULT), 0).reason, QC_BLOCK_NONE);
+	CHECK_U64(qc_view_block(m.st, group(), qc_partition_by_id(m.st, DEFAULT), m.now, 0).reason, QC_BLOCK_NONE);
 	CHECK_U64(machine_pop(&m, 1, DEFAULT, 2, 1, true), 1);
-	block = qc_view_block(m.st, group(), qc_partition_by_id(m.st, DEFAULT), m.now - m.monotonic);
+	block = qc_view_block(m.st, group(), qc_partition_by_id(m.st, DEFAULT), m.now, m.now - m.monotonic);
 	CHECK_U64(block.reason, QC_BLOCK_RATE);
 	CHECK_U64(block.until, m.now + 26579);
 	CHECK_U64(block.messages, 97);

@@ -94,7 +94,7 @@ function Keys({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
             <Grid rows={blocked} columns={[
               { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying' }[row.reason]) },
               groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
-              { title: 'Because', is: ['filling'], cell: (row) => BLOCKED_BY[row.reason] ?? row.reason },
+              { title: 'Because', is: ['filling'], cell: (row) => BLOCKED_BY[row.reason] ?? row.reason.replace(/^lock by /, 'a message is locked by ') },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.messages} /> },
               { title: 'Ends', is: ['number', 'wide'], cell: (row) => <Time at={row.blocked_until} /> },
             ]} />

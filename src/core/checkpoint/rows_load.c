@@ -403,7 +403,7 @@ load_lease(Row *row, QcError *err)
 	lease->pin_seq = qc_get_u64(r);
 	if (lease->pin_seq == QC_PIN_CREDITED)
 		lease->pin_seq = 0;		/* that transaction had not sequenced its entry */
-	lease->committed = qc_get_u8(r);
+	lease->committed = qc_get_u8(r) != 0;
 	lease->taken = qc_get_u32(r);
 	lease->acked = qc_get_u32(r);
 	lease->delivered = qc_get_u64(r);

@@ -132,6 +132,16 @@ qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic)
 	(void) qc_lease_start(st, lease, monotonic, false);
 }
 
+void
+qc_lease_hold(QcState *st, QcLease *lease, bool waits, int64_t monotonic)
+{
+	qc_assert_exclusive(st);
+	if (waits && !qc_lease_expiring(lease))
+		lease->waiters++;
+	else if (!waits && lease->waiters > 0 && --lease->waiters == 0)
+		(void) qc_lease_start(st, lease, monotonic, false);
+}
+
 /* Take the flight out of its lease. */
 static void
 lease_detach_flight(QcState *st, QcLease *lease, QcFlight *flight)

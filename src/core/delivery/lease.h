@@ -84,6 +84,9 @@ extern bool qc_lease_end_if_empty(QcState *st, QcLease *lease);
 extern void qc_lease_pin(QcState *st, QcLease *lease, uint64_t seq);
 extern void qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic);
 
+/* Count an answer that begins or ends a wait for a lock. The lease cannot expire meanwhile, and the end restarts its clock. */
+extern void qc_lease_hold(QcState *st, QcLease *lease, bool waits, int64_t monotonic);
+
 /* The flight of a position in a lease; NULL if the lease does not hold it. */
 extern QcFlight *qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition,
 								 uint64_t position);

@@ -16,6 +16,7 @@
 #include "core/state/range.h"
 
 #define FLIGHTS_MAX 4096		/* looked at by one judgement, all groups together */
+#define LOCKS_MAX	128			/* runs of locked messages that one judgement tells apart */
 #define RANGE_COST	16			/* passing a range uses up the budget of this many flights */
 
 /* One group in a judgement. It has not finished its flights, nor any position from `reach` on. */
@@ -35,6 +36,7 @@ typedef struct Judge
 	uint64_t	any_to;
 	uint32_t	budget;			/* flights that may still be examined */
 	uint32_t	count_budget;	/* the same, for counting unread messages */
+	uint32_t	locks;			/* runs of locked messages that it has passed */
 	uint32_t	n;
 	JudgedGroup standing[QC_GROUPS_MAX];
 } Judge;
@@ -66,15 +68,10 @@ judge_begin(Judge *j, const QcRetainBounds *bounds)
 {
 	const QcQueue *queue = QC_AT(j->st, QcQueue, j->partition->queue);
 	uint64_t	stable = j->partition->stable;
-	const QcClaim *locked = qc_claim_find(j->st, j->partition->id, 0, stable);
 
 	qc_assert(j->n == 0 && !qc_partition_stale(j->st, j->partition));
 	j->done_to = bounds->done_to < stable ? bounds->done_to : stable;
 	j->any_to = bounds->any_to < stable ? bounds->any_to : stable;
-
-	/* A locked message is not finished, so only this bound could take it. */
-	if (locked != NULL && locked->first < j->any_to)
-		j->any_to = locked->first;
 	for (QcGroup *group = QC_AT(j->st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(j->st, QcGroup, group->next))
 	{
@@ -129,14 +126,42 @@ judge_next_kept_by_group(Judge *j, JudgedGroup *standing, uint64_t p, uint64_t e
 	return end;
 }
 
-/* Return the first position in [p, end) that any group protects, or `end`. */
+/* Return the first position in [p, end) that a lock or any group protects, or `end`. */
 static uint64_t
 judge_next_kept(Judge *j, uint64_t p, uint64_t end)
 {
+	const QcClaim *locked = p < end ? qc_claim_find(j->st, j->partition->id, p, end - p) : NULL;
+
 	qc_assert(end <= j->partition->stable);
+	if (locked != NULL)
+		end = locked->first > p ? locked->first : p;
 	for (uint32_t i = 0; i < j->n; i++)
 		end = judge_next_kept_by_group(j, &j->standing[i], p, end);
 	return end;
+}
+
+/*
+ * Return the position behind a protected one, or behind its run of locked messages, but at most `end`. After
+ * many such runs it passes all the others at once, so that the messages behind the last can still go.
+ */
+static uint64_t
+judge_pass_kept(Judge *j, uint64_t kept, uint64_t end)
+{
+	uint64_t	behind;
+
+	if (!qc_claimed(j->st, j->partition->id, kept))
+		return kept + 1;
+	behind = qc_claim_last_end(j->st, j->partition->id, ++j->locks < LOCKS_MAX ? kept + 1 : end);
+
+	/* Walking over the flights of a long run would use up the budget. */
+	for (JudgedGroup *standing = j->standing; standing < j->standing + j->n; standing++)
+	{
+		const QcFlight *flight = QC_AT(j->st, QcFlight, standing->flight);
+
+		if (flight != NULL && flight->position + RANGE_COST < behind)
+			standing->flight = QC_REF(j->st, qc_cursor_seek(j->st, QC_AT(j->st, QcCursor, flight->cursor), behind));
+	}
+	return behind < end ? behind : end;
 }
 
 /* Return the end of the ranges at p, or the first message in them that was withdrawn while it is leased. */
@@ -268,7 +293,7 @@ qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bound
 	verdict->unread = judge_count_unread(&j, partition->start, verdict->start);
 	while (kept < end && j.budget > 0 && !verdict->more)
 	{
-		uint64_t	from = kept + 1;
+		uint64_t	from = judge_pass_kept(&j, kept, end);
 
 		kept = judge_next_kept(&j, from, end);
 		judge_add_ranges(&j, verdict, from, kept);

@@ -4,6 +4,7 @@
  */
 #include "core/delivery/view.h"
 
+#include "core/delivery/by_target.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
@@ -138,16 +139,79 @@ view_retry(QcState *st, const QcCursor *cursor, int flights, QcBlock *block)
 	}
 }
 
+/*
+ * Return a lock that leaves a pop of the group nothing in the partition, or NULL. It need not have met a pop yet.
+ * In an ordered partition only the first message counts.
+ */
+static const QcClaim *
+view_lock(QcState *st, const QcGroup *group, const QcPartition *partition, const QcCursor *cursor)
+{
+	bool		ordered = qc_partition_ordered(st, partition);
+	const QcFlight *flight = cursor == NULL ? NULL : QC_AT(st, QcFlight, cursor->flights.head);
+	const QcClaim *found = NULL;
+	uint64_t	p = cursor == NULL ? 0 : cursor->fetch;
+	int			slots = QC_VIEW_SLOTS;
+
+	if (qc_claim_find(st, partition->id, 0, partition->stable) == NULL || (cursor == NULL && !qc_group_start(group, partition, &p)))
+		return NULL;
+	for (; flight != NULL && slots-- > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+	{
+		/* A flight that waits for its consumer or its time would not be delivered without the lock either. */
+		bool		due = flight->state != QC_FLIGHT_LEASED && (flight->state != QC_FLIGHT_WAITING || flight->timer == 0);
+		const QcClaim *claim = due ? qc_claim_find(st, partition->id, flight->position, 1) : NULL;
+
+		if (ordered || (claim == NULL && flight->state == QC_FLIGHT_RETRY))
+			return claim;
+		found = found != NULL ? found : claim;
+	}
+	for (p = p > partition->start ? p : partition->start; slots-- > 0 && (p = qc_skip_aborted(st, partition, p)) < partition->stable;)
+	{
+		const QcClaim *claim = qc_claim_find(st, partition->id, p, 1);
+
+		if (claim == NULL || ordered || (cursor != NULL && cursor->stopped))
+			return claim;
+		found = found != NULL ? found : claim;
+		p = claim->first + claim->count;
+	}
+
+	/* If the search gave up, a cursor that offers messages may have unlocked ones. */
+	return slots < 0 && (cursor == NULL || cursor->is_ready) ? NULL : found;
+}
+
+/* Return a lock that keeps a due message from entering the partition, or NULL. Counts the due messages in *due. */
+static const QcClaim *
+view_delayed_lock(QcState *st, const QcPartition *partition, int64_t now, uint64_t *due)
+{
+	uint64_t	side = QC_AT(st, QcQueue, partition->queue)->delay_partition;
+	const QcSideItem *item = qc_claim_find(st, side, 0, UINT64_MAX) == NULL ? NULL : qc_by_target_first(st, partition->id);
+	const QcClaim *found = NULL;
+
+	for (int n = 0; item != NULL && n < QC_VIEW_SLOTS; n++, item = qc_by_target_next(st, item))
+	{
+		if (item->target != partition->id || item->state != QC_SIDE_ITEM_LIVE || (int64_t) item->origin > now)
+			continue;
+		(*due)++;
+		found = found != NULL ? found : qc_claim_find(st, side, item->position, 1);
+	}
+	return found;
+}
+
 QcBlock
-qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, int64_t wall_offset)
+qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, int64_t now, int64_t wall_offset)
 {
 	const QcCursor *cursor = qc_group_lacks(st, partition, group) || qc_partition_stale(st, partition) ?
 		NULL : qc_cursor_of(st, partition, group);
 	QcBlock		block = {.reason = QC_BLOCK_NONE};
+	const QcClaim *lock = NULL;
+	uint64_t	due = 0;
 
 	qc_assert_locked(st);
 	block.messages = view_undelivered(st, group, partition) + (cursor == NULL ? 0 : cursor->nwaiting);
-	if (block.messages == 0)
+	if (!view_paused(st, group))
+		lock = block.messages > 0 ? view_lock(st, group, partition, cursor) : view_delayed_lock(st, partition, now, &due);
+	if (lock != NULL)
+		block = (QcBlock) {.reason = QC_BLOCK_LOCK, .messages = block.messages + due, .locker = lock->owner};
+	else if (block.messages == 0)
 		block.reason = qc_view_blocker(st, partition) == NULL ? QC_BLOCK_NONE : QC_BLOCK_ORDER;
 	else if (view_paused(st, group))
 		block.reason = QC_BLOCK_PAUSE;

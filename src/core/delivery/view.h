@@ -8,7 +8,7 @@
 #ifndef QC_DELIVERY_VIEW_H
 #define QC_DELIVERY_VIEW_H
 
-#include "core/state/state.h"
+#include "core/state/claim.h"
 
 #define QC_VIEW_PARTITIONS	64	/* looked at for a message that no list leads to */
 #define QC_VIEW_SLOTS			1024	/* looked at for the lease or retry that blocks */
@@ -35,6 +35,7 @@ typedef enum QcBlockReason
 	QC_BLOCK_PAUSE,				/* pops of the queue are paused */
 	QC_BLOCK_LEASE,				/* it is ordered, and a consumer holds an earlier message */
 	QC_BLOCK_RETRY,				/* the next message waits for its retry time */
+	QC_BLOCK_LOCK,				/* a transaction has locked the next message, or all of them */
 	QC_BLOCK_ORDER,				/* an earlier message is being committed, or is exhausted */
 	QC_BLOCK_MEMORY,			/* pops find no state memory (shortage.h) */
 	QC_BLOCK_RATE,				/* the group has no token left (rate.h) */
@@ -50,6 +51,7 @@ typedef struct QcBlock
 	uint64_t	lease;			/* id, with QC_BLOCK_LEASE; otherwise 0 */
 	int64_t		until;			/* wall clock, microseconds; 0 = no time ends it */
 	uint64_t	memory_needed;	/* bytes, with QC_BLOCK_MEMORY; otherwise 0 */
+	QcClaimant	locker;			/* with QC_BLOCK_LOCK */
 } QcBlock;
 
 /* Add the backlog of a live group, or its backlog in one partition, to *sum. */
@@ -75,7 +77,7 @@ extern uint64_t qc_view_moving(QcState *st, const QcQueue *queue);
  * earlier than `until` says.
  */
 extern QcBlock qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition,
-							 int64_t wall_offset);
+							 int64_t now, int64_t wall_offset);
 
 /*
  * Find the message that the group's next pop takes first. Returns false if the bounded search

@@ -23,11 +23,11 @@ claim_compare(const QcState *st, QcRef a, QcRef b)
 	return (x->first > y->first) - (x->first < y->first);
 }
 
-/* The key has two parts, so qc_claim_find descends the tree itself. */
+/* The key has two parts, so the searches descend the tree themselves. */
 static const QcTreeKind claim_tree = {offsetof(QcClaim, tree), claim_compare, NULL};
 
 QcClaim *
-qc_claim_find(const QcState *st, uint64_t partition, uint64_t first, uint64_t count)
+qc_claim_from(const QcState *st, uint64_t partition, uint64_t position)
 {
 	QcClaim    *found = NULL;
 
@@ -35,13 +35,38 @@ qc_claim_find(const QcState *st, uint64_t partition, uint64_t first, uint64_t co
 	for (QcClaim *claim = QC_AT(st, QcClaim, st->claims); claim != NULL;)
 	{
 		bool		below = claim->partition < partition ||
-			(claim->partition == partition && claim->first + claim->count <= first);
+			(claim->partition == partition && claim->first + claim->count <= position);
 
 		qc_step(st);
 		if (!below)
 			found = claim;
 		claim = QC_AT(st, QcClaim, below ? claim->tree.right : claim->tree.left);
 	}
+	return found;
+}
+
+uint64_t
+qc_claim_last_end(const QcState *st, uint64_t partition, uint64_t end)
+{
+	uint64_t	last = 0;
+
+	qc_assert_locked(st);
+	for (const QcClaim *claim = QC_AT(st, QcClaim, st->claims); claim != NULL;)
+	{
+		bool		below = claim->partition < partition || (claim->partition == partition && claim->first < end);
+
+		if (below && claim->partition == partition)
+			last = claim->first + claim->count;
+		claim = QC_AT(st, QcClaim, below ? claim->tree.right : claim->tree.left);
+	}
+	return last;
+}
+
+QcClaim *
+qc_claim_find(const QcState *st, uint64_t partition, uint64_t first, uint64_t count)
+{
+	QcClaim    *found = qc_claim_from(st, partition, first);
+
 	return found != NULL && found->partition == partition && found->first < first + count ? found : NULL;
 }
 

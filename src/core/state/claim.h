@@ -33,10 +33,17 @@ typedef struct QcClaim
 	uint64_t	partition;		/* id */
 	uint64_t	first;
 	QcClaimant	owner;
-	bool		committing;		/* the owner has planned its effects on these messages */
-	uint32_t	timers;			/* credits that settling may use */
+	uint32_t	committing:1;	/* the owner has planned its effects on these messages */
+	uint32_t	timers:31;		/* credits that settling may use */
+	uint32_t	since_ms;		/* for the views: the low bits of the monotonic clock */
 	QcTreeLink	tree;			/* in QcState.claims */
 } QcClaim;
+
+/* Return the first claim that ends above this position of the partition, or else the first of a later partition, or NULL. */
+extern QcClaim *qc_claim_from(const QcState *st, uint64_t partition, uint64_t position);
+
+/* Return the end of the partition's last claim that begins below `end`, or 0. */
+extern uint64_t qc_claim_last_end(const QcState *st, uint64_t partition, uint64_t end);
 
 /* Return the first claim on any of the positions [first, first + count), or NULL. */
 extern QcClaim *qc_claim_find(const QcState *st, uint64_t partition, uint64_t first, uint64_t count);

@@ -176,7 +176,10 @@ qc_reason_pin(QcState *st, uint64_t queue, QcStr text)
 		return reason;
 	}
 	if (!reason_make_room(st, reason_pieces(text.len)) || (reason = reason_enter(st, reason_allocate(st, QC_CLASS_REASON), key)) == NULL)
+	{
+		st->reasons.dropped++;
 		return NULL;
+	}
 	reason_put_text(st, reason, text);
 	qc_mark_dirty(st, QC_CLASS_REASON, QC_REF(st, reason), &reason->dirty);
 	return reason;
@@ -240,6 +243,7 @@ qc_flight_set_failure(QcState *st, QcFlight *flight, uint8_t cause, QcReason *re
 	if (reason == NULL)
 		return true;
 	use = QC_AT(st, QcReasonUse, loading ? qc_mem_alloc(&st->mem, QC_CLASS_REASON_USE) : reason_allocate(st, QC_CLASS_REASON_USE));
+	st->reasons.dropped += use == NULL;
 	if (use == NULL)
 		return false;
 	use->flight = ref;

@@ -9,7 +9,7 @@
  * Until its row is stored, a text waits in a buffer outside the state budget. Later it stays there as a
  * cache. Whoever adds reasons calls for a checkpoint once qc_reasons_crowded says so.
  *
- * A nack must not fail. So a reason is dropped if the buffer is full or the state is nearly so.
+ * A nack must not fail. So a reason is dropped if the buffer is full or the state is nearly so, and counted.
  * The caller holds the state lock, exclusively for changes.
  */
 #ifndef QC_STATE_REASON_H

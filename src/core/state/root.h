@@ -69,6 +69,7 @@ typedef struct QcReasons
 	QcTable		by_flight;		/* of QcReasonUse */
 	QcList		buffered;		/* the first pieces of the texts in the buffer, oldest first */
 	uint32_t	undumped;		/* pieces of the texts that no checkpoint has taken yet */
+	uint32_t	dropped;		/* counts up whenever a reason finds no room */
 } QcReasons;
 
 #define QC_CHUNK_IDS	256

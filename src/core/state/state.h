@@ -478,7 +478,8 @@ typedef struct QcLease
 	int64_t		deadline;		/* monotonic microseconds; meaningful when owner = 0 */
 	int64_t		leased_at;		/* wall clock */
 	QcRef		timer;
-	uint32_t	committed;		/* pop_commit applied, and no release has begun */
+	uint32_t	committed:1;	/* pop_commit applied, and no release has begun */
+	uint32_t	waiters:31;		/* answers that wait for a lock keep it from expiring; never stored */
 	uint32_t	taken;			/* messages delivered under it */
 	uint32_t	acked;			/* of these, acknowledged */
 	uint64_t	delivered;		/* seq of its delivery */

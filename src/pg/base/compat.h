@@ -74,9 +74,11 @@
 #if PG_VERSION_NUM >= 170000
 #define QLOG_MY_BACKEND		((uint32) MyProcNumber + 1)
 #define QLOG_VXID(backend, lxid) ((VirtualTransactionId) {(ProcNumber) (backend) - 1, (lxid)})
+#define QLOG_BACKEND_PROC(backend) ProcNumberGetProc((ProcNumber) (backend) - 1)
 #else
 #define QLOG_MY_BACKEND		((uint32) MyBackendId)
 #define QLOG_VXID(backend, lxid) ((VirtualTransactionId) {(BackendId) (backend), (lxid)})
+#define QLOG_BACKEND_PROC(backend) BackendIdGetProc((int) (backend))
 #endif
 
 /* From 17 on, LockHeldByMe has a further argument. */

@@ -121,11 +121,11 @@ qlog_lock_side_shared(uint64 side, bool wait)
 }
 
 void
-qlog_lock_messages(uint64 queue, LOCKMODE mode)
+qlog_keep_queue(uint64 queue)
 {
 	LOCKTAG		tag = qlog_tag_queue_id(queue);
 
-	(void) LockAcquire(&tag, mode, false, false);
+	(void) LockAcquire(&tag, RowShareLock, false, false);
 }
 
 bool

@@ -44,11 +44,8 @@ extern void qlog_lock_side(uint64 side);
 /* The same in a shared mode, for those who lock single letters. Returns false if it would have to wait, and may not. */
 extern bool qlog_lock_side_shared(uint64 side, bool wait);
 
-/*
- * Until the transaction ends, declare that it may lock messages of the queue (RowExclusiveLock), or wait for
- * all that do and keep others from it (ShareLock).
- */
-extern void qlog_lock_messages(uint64 queue, LOCKMODE mode);
+/* Keep others from dropping or replacing the queue until the transaction ends. Unlike qlog_queue_lock, it checks nothing. */
+extern void qlog_keep_queue(uint64 queue);
 
 /*
  * Until the transaction ends, declare that it adds messages to a numbered queue (RowExclusiveLock), or wait for

@@ -15,7 +15,8 @@
 #include "core/delivery/attempt.h"
 #include "core/state/reason.h"
 
-#define PATIENCE_US (5 * QC_SECOND) /* for a checkpoint that makes room for reasons */
+#define PATIENCE_US QC_SECOND	/* of one nack, for a checkpoint that makes room for reasons */
+#define WAITS_MAX	3			/* nacks of a process that wait for the same checkpoint */
 
 static const char *const phrases[] = {
 	[QC_DEAD_REJECTED] = "rejected",
@@ -120,11 +121,14 @@ void
 qlog_failure_make_room(void)
 {
 	static uint32 number;		/* of the checkpoint that this process waited for last */
-	static bool overdue;
+	static uint32 waits;		/* for it, in vain */
 
-	overdue = overdue && !qlog_checkpoint_await(number, 0);
-	if (overdue || !qc_reasons_crowded(qlog_state) || qlog_shared->workers[QLOG_WORKER_CHECKPOINTER].last_error[0] != '\0')
+	if (waits > 0 && qlog_checkpoint_await(number, 0))
+		waits = 0;
+	if (waits == WAITS_MAX || (waits == 0 && !qc_reasons_crowded(qlog_state)) ||
+		qlog_shared->workers[QLOG_WORKER_CHECKPOINTER].last_error[0] != '\0')
 		return;
-	number = qlog_checkpoint_ask();
-	overdue = !qlog_checkpoint_await(number, PATIENCE_US);
+	if (waits == 0)
+		number = qlog_checkpoint_ask();
+	waits = qlog_checkpoint_await(number, PATIENCE_US) ? 0 : waits + 1;
 }

@@ -28,6 +28,7 @@
 #include "pg/log/flush.h"
 #include "pg/message/finish.h"
 #include "pg/message/finish_ack.h"
+#include "pg/message/lockers.h"
 #include "pg/message/twin.h"
 #include "pg/message/withdraw.h"
 #include "pg/shared/shmem.h"
@@ -623,6 +624,7 @@ finish_judge_twin(Finisher *f, const QlogDedup *dedup, QlogFinish *request, QcCl
 	QcPartition *partition = NULL;
 	QcHolders	found;
 	QcClaim    *claim;
+	const QcClaim *obstacle;
 
 	/* Rousing may release the lock too, so the twin is then looked up again. */
 	while (partition == NULL)
@@ -638,9 +640,10 @@ finish_judge_twin(Finisher *f, const QlogDedup *dedup, QlogFinish *request, QcCl
 	if (!found.unfinished)
 		return found.unsettled ? VERDICT_UNSETTLED : VERDICT_DONE;
 	claim = qc_claim_find(qlog_state, partition->id, twin.cell.position, 1);
-	if (claim != NULL)
-		*other = claim->owner;
-	if (claim != NULL && !qlog_claim_is_mine(claim))
+	obstacle = claim != NULL ? claim : qc_cordon_find(qlog_state, qlog_stage.claims, QLOG_MY_BACKEND, partition);
+	if (obstacle != NULL)
+		*other = obstacle->owner;
+	if (obstacle != NULL && !qlog_claim_is_mine(obstacle))
 		return VERDICT_CLAIMED;
 
 	/*
@@ -791,23 +794,16 @@ finish_claim_ids(void)
 
 /* ---- the steps of the transaction ---- */
 
-/* A purge or a seek waits for all transactions that may have locked messages of its queue. A push that replaces becomes one of them. */
+/* A push that replaces may lock its twin, so its queue must stay. */
 static void
 finish_lock_queues(void)
 {
-	for (uint32 i = 0; i < qlog_stage.nops; i++)
-	{
-		const QlogStaged *staged = qlog_stage_op(i);
-
-		if (staged->effect == QC_EFFECT_PURGE || staged->effect == QC_EFFECT_SEEK)
-			qlog_lock_messages(staged->queue, ShareLock);
-	}
 	for (uint32 i = 0; qlog_stage.replaces && i < qlog_stage.dedups.count; i++)
 	{
 		QlogDedup	dedup;
 
 		if (qlog_twin_get_replacer(i, &dedup))
-			qlog_lock_messages(dedup.queue, RowExclusiveLock);
+			qlog_keep_queue(dedup.queue);
 	}
 }
 
@@ -818,6 +814,7 @@ finish_prepare(void)
 	MemoryContext caller;
 	Finisher   *f;
 
+	qlog_lockers_exclude();
 	finish_lock_queues();
 	if (qlog_stage.nfinishes == 0)
 		return;

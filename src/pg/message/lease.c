@@ -274,9 +274,9 @@ qlog_lease_find(uint64 id, QlogLease *lease)
 	return lease_look_at(id, false, none, 0, lease);
 }
 
-/* Wait for a transaction that has locked one of the messages. Returns false if there is none. */
+/* Find another transaction that has locked one of the messages. Returns false if there is none. */
 static bool
-lease_await_locker(const QlogLease *lease)
+lease_find_locker(const QlogLease *lease, QcClaimant *locker)
 {
 	for (uint32 i = 0, n; i < lease->nlocs && qlog_state->claims != 0; i += n)
 	{
@@ -284,10 +284,26 @@ lease_await_locker(const QlogLease *lease)
 
 		for (n = 1; i + n < lease->nlocs && first[n].partition == first->partition && first[n].position == first->position + n;)
 			n++;
-		if (qlog_claims_await(first->partition, first->position, n))
+		if (qlog_claims_find(first->partition, first->position, n, locker))
 			return true;
 	}
 	return false;
+}
+
+/* Wait for a locker, and meanwhile keep those of the leases that the current role may answer. */
+static void
+lease_await_locker(QcClaimant locker, const uint64 *ids, uint32 n)
+{
+	uint64	   *held = palloc(n * sizeof(uint64));
+	uint32		nheld = 0;
+	QlogLease	lease;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		if (qlog_lease_find(ids[i], &lease))
+			held[nheld++] = ids[i];
+	}
+	qlog_claimant_await_answering(locker, held, nheld);
 }
 
 /* Only the first answer by id to a lease that is not cached costs the whole lease. */
@@ -318,21 +334,39 @@ qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *
 	return lease_look_at(id, read, named, nnamed, lease);
 }
 
-bool
-qlog_lease_look_unlocked(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease)
+/* Like qlog_lease_look_unlocked(), for the first of n leases that a call answers. None of them expires during a wait. */
+static bool
+lease_look_unlocked(const uint64 *ids, uint32 n, bool read, bool by_id, Datum message_ids, QlogLease *lease)
 {
 	uint32		before = 0;
 
 	for (;;)
 	{
-		bool		found = qlog_lease_look(id, read, by_id, message_ids, lease);
+		bool		found = qlog_lease_look(ids[0], read, by_id, message_ids, lease);
+		QcClaimant	locker;
 
 		if (before > (found ? lease->nlocs : 0))
 			qlog_refuse_concurrent_change();
-		if (!found || !lease_await_locker(lease))
+		if (!found || !lease_find_locker(lease, &locker))
 			return found;
 		before = lease->nlocs;
+		lease_await_locker(locker, ids, n);
 	}
+}
+
+bool
+qlog_lease_look_unlocked(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease)
+{
+	return lease_look_unlocked(&id, 1, read, by_id, message_ids, lease);
+}
+
+void
+qlog_lease_await_unlocked(const uint64 *ids, uint32 n)
+{
+	QlogLease	lease;
+
+	if (n > 1 && qlog_state->claims != 0)
+		(void) lease_look_unlocked(ids, n, false, false, (Datum) 0, &lease);
 }
 
 bool

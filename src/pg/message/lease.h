@@ -60,6 +60,9 @@ extern bool qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids,
  */
 extern bool qlog_lease_look_unlocked(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *lease);
 
+/* Wait in the same way for the first of n leases that a call answers, and keep all of them from expiring meanwhile. */
+extern void qlog_lease_await_unlocked(const uint64 *ids, uint32 n);
+
 /* Like qlog_lease_look(), but copy none of the messages. */
 extern bool qlog_lease_find(uint64 id, QlogLease *lease);
 

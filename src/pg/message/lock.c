@@ -17,6 +17,7 @@
 
 #include "core/checkpoint/evict.h"
 #include "core/delivery/locked.h"
+#include "core/state/cordon.h"
 
 /* The outcomes of one attempt. */
 typedef enum Attempt
@@ -26,7 +27,7 @@ typedef enum Attempt
 	ATTEMPT_NO_MEMORY,
 	ATTEMPT_LETTER,				/* the side queue must be locked first */
 	ATTEMPT_BEHIND,				/* an earlier commit in the partition is not over */
-	ATTEMPT_CLAIMED,			/* by Blocker.owner */
+	ATTEMPT_CLAIMED,			/* by Blocker.owner, or within its cordon */
 	ATTEMPT_POPPED,				/* in a transaction of the process Blocker.pid that is still open */
 	ATTEMPT_PINNED				/* an answer to its lease is committing */
 } Attempt;
@@ -41,10 +42,8 @@ typedef struct Blocker
 void
 qlog_lock_for_change(const QlogQueue *queue, QlogName name)
 {
-	if (queue->own)
-		return;
-	qlog_queue_lock(queue, name);
-	qlog_lock_messages(queue->id, RowExclusiveLock);
+	if (!queue->own)
+		qlog_queue_lock(queue, name);
 }
 
 /* Look at the copy, and claim it if nothing is in the way. The caller holds the state lock exclusively. */
@@ -66,6 +65,8 @@ lock_try(const QlogQueue *queue, QlogCopy *copy, uint64 group, QcClaimant me, bo
 		qc_locked_reconsider(qlog_state, partition, copy->loc.position);
 		return ATTEMPT_LOCKED;
 	}
+	if (claim == NULL)
+		claim = qc_cordon_find(qlog_state, qlog_stage.claims, me.backend, partition);
 	if (claim != NULL)
 	{
 		blocker->owner = claim->owner;

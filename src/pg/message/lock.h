@@ -37,7 +37,7 @@ typedef enum QlogLockResult
 	QLOG_LOCK_SKIPPED
 } QlogLockResult;
 
-/* Keep the queue from being dropped, replaced, purged or sought until the transaction ends. This comes before the functions below. */
+/* Keep the queue from being dropped or replaced until the transaction ends. This comes before the functions below. */
 extern void qlog_lock_for_change(const QlogQueue *queue, QlogName name);
 
 /*

@@ -50,6 +50,7 @@ typedef struct Answer
 	bool		ordered[2];		/* at that time: the default partition, and the named ones */
 	int64		given;			/* messages given back by all slices so far */
 	QlogLetters *letters;		/* the exhausted messages, or NULL */
+	bool		reason_dropped; /* out: some message is without it */
 
 	/* renew */
 	QcRenew		renew;
@@ -121,12 +122,13 @@ nack_encode_renewal(Answer *answer, QcSmallPlan *small)
 }
 
 /*
- * Sequence the answer, and note its time and how many messages left the lease. The caller holds
- * the state lock exclusively.
+ * Sequence the answer, and note its time and how many messages left the lease. So many of them become
+ * dead letters, which have the reason in their records. The caller holds the state lock exclusively.
  */
 static void
-nack_sequence(Answer *answer, QcPlan *plan)
+nack_sequence(Answer *answer, QcPlan *plan, uint32 letters)
 {
+	uint32		dropped = qlog_state->reasons.dropped;
 	QcLease    *lease;
 
 	qc_assert_exclusive(qlog_state);
@@ -134,6 +136,7 @@ nack_sequence(Answer *answer, QcPlan *plan)
 	lease = qc_lease_by_id(qlog_state, answer->lease);
 	answer->at = plan->created_at;
 	answer->nflights -= lease == NULL ? 0 : lease->nflights;
+	answer->reason_dropped |= qlog_state->reasons.dropped != dropped && answer->nflights > letters;
 }
 
 /*
@@ -152,7 +155,7 @@ nack_log_answer(Answer *answer, size_t effect_size, bool (*encode) (Answer *, Qc
 	small->plan.pid = (uint32) MyProcPid;
 	qlog_append_begin(&small->plan);
 	if (encode(answer, small))
-		nack_sequence(answer, &small->plan);
+		nack_sequence(answer, &small->plan, 0);
 	seq = qlog_append_end(&small->plan);
 	if (seq == 0)
 		return false;
@@ -323,7 +326,7 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 	if (qlog_append_try_begin(plan, &err) != QC_OK)
 		return false;
 	if (nack_letters_still_valid(answer))
-		nack_sequence(answer, plan);
+		nack_sequence(answer, plan, answer->letters->n);
 	qlog_dependency_visible_end(plan->seq);
 	if (qlog_append_end(plan) == 0)
 		return false;
@@ -511,6 +514,12 @@ qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
 	{
 		nack_try(&answer, by_id, ids);
 	} while (nack_waited(&answer));
+	if (answer.reason_dropped)
+		ereport(WARNING,
+				(errcode(ERRCODE_OUT_OF_MEMORY),
+				 errmsg("could not keep the reason of a nack of lease " INT64_FORMAT, (int64) nack->lease),
+				 errdetail("The messages were given back. The reason was: %.*s", (int) nack->reason.len, (const char *) nack->reason.bytes),
+				 errhint("qlog.state_memory is nearly full, or qlog's checkpoints lag. See qlog_health.")));
 	return answer.given;
 }
 

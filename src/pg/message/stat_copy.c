@@ -148,7 +148,7 @@ stat_copy_partition(const QcQueue *queue, const QcPartition *partition, const Ql
 		if (only == NULL)
 			qc_view_partition(qlog_state, group, partition, &row->backlog);
 		else if (group->id == only->id)
-			row->block = qc_view_block(qlog_state, group, partition, qlog_now() - qlog_monotonic());
+			row->block = qc_view_block(qlog_state, group, partition, qlog_now(), qlog_now() - qlog_monotonic());
 	}
 	row->bytes = partition->bytes;
 	row->last_push = partition->last_push;

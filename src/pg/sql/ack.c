@@ -93,8 +93,10 @@ queue_ack_all(PG_FUNCTION_ARGS)
 	for (int i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (i == 0 || ids[i] != ids[i - 1])
-			acked += ack_one(Int64GetDatum(ids[i]), false, (Datum) 0, strict, "queue_ack_all()");
+		if (i > 0 && ids[i] == ids[i - 1])
+			continue;
+		qlog_lease_await_unlocked((const uint64 *) ids + i, (uint32) (n - i));
+		acked += ack_one(Int64GetDatum(ids[i]), false, (Datum) 0, strict, "queue_ack_all()");
 		MemoryContextReset(each);
 	}
 	MemoryContextSwitchTo(caller);

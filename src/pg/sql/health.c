@@ -3,7 +3,7 @@
  *		The view qlog_health: the one list of what needs an operator's attention.
  *
  * qlog_report shows its rows, and qlog_metrics passes those about consumers on to the alerts. The other alerts
- * have the same thresholds. Nothing here grows with messages, partitions or leases, so the view may be polled.
+ * have the same thresholds. Only the search for locks grows with messages, partitions or leases, so the view may be polled.
  */
 #include "postgres.h"
 
@@ -22,16 +22,19 @@
 #include "pg/files/disk.h"
 #include "pg/files/sleepers.h"
 #include "pg/message/limit_walk.h"
+#include "pg/message/lockers.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/longer_form.h"
 #include "pg/sql/stat_server.h"
 #include "pg/trace/buffer.h"
+#include "pg/xact/claims.h"
 
 PG_FUNCTION_INFO_V1(qlog_health);
 
 #define IDLE_US			(300 * QC_SECOND)	/* the defaults of the arguments */
 #define BEHIND_US		(900 * QC_SECOND)
 #define FOLLOWER_US		(60 * QC_SECOND)
+#define LOCK_US			QC_SECOND	/* younger locks are those of statements at work */
 #define LIMIT_RATIO		0.7
 #define DISK_RATIO		0.9
 #define FAILURES_MIN	10		/* in a row */
@@ -191,11 +194,28 @@ health_judge_group(Health *health, const QlogStatGroup *group)
 }
 
 static void
+health_judge_locks(Health *health, const List *lockers, uint64 queue)
+{
+	for (int i = 0; i < list_length(lockers); i++)
+	{
+		const QlogLocker *locker = list_nth(lockers, i);
+		int			pid;
+
+		if (locker->queue != queue || locker->age_us < Min(LOCK_US, health->idle_us) || (pid = qlog_claimant_pid(locker->owner)) == 0)
+			continue;
+		health_add(health, locker->age_us >= health->idle_us ? SEVERITY_WARNING : SEVERITY_INFO, "lock_held",
+				   psprintf("The transaction of pid %d has held a lock for %s, on %s.", pid, health_duration(locker->age_us), health_count(locker->messages, "message")),
+				   "qlog_blocked_partitions says what waits for it. Commit or roll back that transaction, or end it with pg_terminate_backend().");
+	}
+}
+
+static void
 health_judge_queues(Health *health)
 {
 	QlogStatGroup *groups = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
 	uint32		nids;
 	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
+	List	   *lockers = qlog_lockers(0);
 	QlogStatName name;
 
 	health->queue = &name;
@@ -215,6 +235,7 @@ health_judge_queues(Health *health)
 			health_add(health, SEVERITY_WARNING, "paused",
 					   paused == QC_QUEUE_NO_PUSH ? "Pushes are paused." : paused == QC_QUEUE_NO_POP ? "Pops are paused." : "Pushes and pops are paused.",
 					   "queue_resume() ends the pause.");
+		health_judge_locks(health, lockers, ids[i]);
 		for (health->group = groups; health->group < groups + n; health->group++)
 			health_judge_group(health, health->group);
 		health->group = NULL;

@@ -11,11 +11,13 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
+#include "pg/message/lockers.h"
 #include "pg/message/stat_copy.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
 #include "pg/sql/longer_form.h"
+#include "pg/xact/claims.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_consumer_groups);
 PG_FUNCTION_INFO_V1(qlog_stat_partitions);
@@ -160,13 +162,16 @@ stat_put_block(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatG
 		[QC_BLOCK_MEMORY] = "memory",
 		[QC_BLOCK_RATE] = "rate",
 	};
+	const char *reason = reasons[row->block.reason];
 	Datum		values[8];
 	bool		nulls[8] = {false};
 
+	if (row->block.reason == QC_BLOCK_LOCK)
+		reason = psprintf("lock by pid %d", qlog_claimant_pid(row->block.locker));
 	values[0] = qlog_text_datum(queue->name, queue->name_len);
 	values[1] = qlog_text_datum(group->name, group->name_len);
 	values[2] = qlog_text_datum(row->name, row->name_len);
-	values[3] = CStringGetTextDatum(reasons[row->block.reason]);
+	values[3] = CStringGetTextDatum(reason);
 	values[4] = qlog_instant_datum(row->block.until, &nulls[4]);
 	values[5] = Int64GetDatum((int64) row->block.messages);
 	values[6] = Int64GetDatum((int64) row->block.lease);
@@ -208,6 +213,7 @@ qlog_blocked_partitions(PG_FUNCTION_ARGS)
 {
 	QlogStatGroup *groups = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
 	QlogStatPartition *rows = palloc(QC_WALK_SLICE * sizeof(QlogStatPartition));
+	List	   *lockers;
 	QlogStatName name;
 	uint64	   *ids;
 	uint32		nids;
@@ -215,16 +221,20 @@ qlog_blocked_partitions(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
+	lockers = qlog_lockers(0);
 	for (uint32 i = 0; i < nids; i++)
 	{
 		uint32		n = qlog_stat_copy_groups(ids[i], &name, groups);
+		bool		locked = false;
 
 		CHECK_FOR_INTERRUPTS();
 		if (n == 0 || !qlog_queue_seen(ids[i], name.owner, name.flags))
 			continue;
+		for (int k = 0; k < list_length(lockers); k++)
+			locked |= ((const QlogLocker *) list_nth(lockers, k))->queue == ids[i];
 		for (uint32 k = 0; k < n; k++)
 		{
-			if (groups[k].held_up)
+			if (groups[k].held_up || locked)
 				stat_put_blocks((ReturnSetInfo *) fcinfo->resultinfo, ids[i], &groups[k], rows);
 		}
 	}

@@ -20,6 +20,7 @@
  */
 #include "pg/worker/timer.h"
 
+#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #include "pg/base/settings.h"
@@ -43,11 +44,25 @@
 #define PUT_OFF_US	10000000	/* before a failed move is retried */
 #define LOST_US		600000000	/* the same for a damaged message */
 #define LOCKED_US	20000		/* the same for a locked one, at least */
-#define LOCKED_EACH_US 5		/* ... and further for each message that waited the last time */
-#define STOPPED_MAX	64			/* ordered partitions that are told apart while they wait */
+#define LOCKED_REST 3			/* ... and further so many times what it took to put all of them off */
 #define APART		DUE_MAX		/* single-queue entries after a failure */
 #define RESERVE_PART 8			/* divisor: what the targets may take of it after each checkpoint */
 #define ALL_SIDES	UINT64_MAX
+
+/*
+ * One look at the due messages that wait for locks. They all come back at its end, and so stay in order.
+ * Each round finds out anew which partitions are stopped.
+ */
+typedef struct LockRound
+{
+	int64		began;			/* monotonic, as the next two */
+	int64		until;
+	int64		busy_until;		/* when it last put off a message that was due at its beginning */
+	bool		used;			/* it has put off a message */
+	HTAB	   *stopped;		/* ids of the ordered partitions with a locked message, or NULL */
+	uint32		nfresh;
+	uint64		fresh[DUE_MAX]; /* further ones, which were found under the state lock */
+} LockRound;
 
 /* Messages that are moved together. */
 typedef struct DelayBatch
@@ -58,12 +73,7 @@ typedef struct DelayBatch
 								 * number: */
 	uint32		checkpoint;
 	uint64		urgent;			/* entries that may still use the reserve */
-	int64		locked_until;	/* monotonic: when the locked messages come back, and those behind
-								 * them */
-	uint64		nlocked;		/* how many */
-	uint32		nstopped;		/* ordered partitions with such a message; above the maximum, all
-								 * count as such */
-	uint64		stopped[STOPPED_MAX];
+	LockRound	round;
 	bool		one_queue;		/* do all messages belong to one queue? */
 	uint32		n;
 	QcDelayed	delayed[DUE_MAX];
@@ -87,22 +97,61 @@ delay_compression_level(uint64 id)
  * caller holds the state lock.
  */
 static bool
-delay_waits_for_lock(DelayBatch *batch, const QcDelayed *delayed)
+delay_waits_for_lock(LockRound *round, const QcDelayed *delayed)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, delayed->queue);
 	bool		locked = qc_claimed(qlog_state, delayed->side, delayed->position);
 
 	if (!qc_options_ordered(&queue->options, delayed->target != queue->default_partition_id))
 		return locked;
-	for (uint32 i = 0; i < batch->nstopped; i++)
+	if (round->stopped != NULL && hash_search(round->stopped, &delayed->target, HASH_FIND, NULL) != NULL)
+		return true;
+	for (uint32 i = 0; i < round->nfresh; i++)
 	{
-		if (i == STOPPED_MAX || batch->stopped[i] == delayed->target)
+		if (round->fresh[i] == delayed->target)
 			return true;
 	}
-	if (locked && batch->nstopped < STOPPED_MAX)
-		batch->stopped[batch->nstopped] = delayed->target;
-	batch->nstopped += locked;
+	if (locked)
+		round->fresh[round->nfresh++] = delayed->target;
 	return locked;
+}
+
+/* Enter the partitions that the last hold has stopped into the round's table. That allocates, so no lock is held. */
+static void
+delay_note_stopped(LockRound *round)
+{
+	HASHCTL		table = {.keysize = sizeof(uint64), .entrysize = sizeof(uint64)};
+
+	if (round->nfresh > 0 && round->stopped == NULL)
+		round->stopped = hash_create("qlog stopped partitions", DUE_MAX, &table, HASH_ELEM | HASH_BLOBS);
+	for (; round->nfresh > 0; round->nfresh--)
+		(void) hash_search(round->stopped, &round->fresh[round->nfresh - 1], HASH_ENTER, NULL);
+}
+
+/*
+ * Begin a new round once the wheel has passed the end of the last, so that all its messages are due again. A
+ * round must outlast the work of putting them off, or the later messages of their queue would never get a turn.
+ */
+static void
+delay_renew_round(LockRound *round)
+{
+	int64		now = qlog_monotonic();
+	bool		over = !round->used;
+
+	if (!over)
+	{
+		qlog_lock_state_shared();
+		over = qlog_state->ntimers == 0 || ((int64) qlog_state->wheel_tick - 1) * QC_TICK_US >= round->until;
+		qlog_unlock_state();
+	}
+	if (!over)
+		return;
+	if (round->stopped != NULL)
+		hash_destroy(round->stopped);
+	round->stopped = NULL;
+	round->used = false;
+	round->until = now + Min(LOCKED_US + LOCKED_REST * (round->busy_until - round->began), PUT_OFF_US);
+	round->began = round->busy_until = now;
 }
 
 /*
@@ -113,26 +162,21 @@ delay_waits_for_lock(DelayBatch *batch, const QcDelayed *delayed)
 static uint32
 delay_skip_closing(DelayBatch *batch, uint32 n)
 {
+	LockRound  *round = &batch->round;
 	int64		now = qlog_monotonic();
 	uint32		kept = 0;
 
-	/*
-	 * Once the wheel has passed that time, all of them are due again. The more they were, the
-	 * later they are looked at next.
-	 */
-	if (batch->nlocked == 0 || qlog_state->ntimers == 0 || ((int64) qlog_state->wheel_tick - 1) * QC_TICK_US >= batch->locked_until)
-	{
-		batch->locked_until = now + LOCKED_US + (int64) batch->nlocked * LOCKED_EACH_US;
-		batch->nlocked = batch->nstopped = 0;
-	}
 	for (uint32 i = 0; i < n; i++)
 	{
 		QcDelayed	delayed = batch->delayed[i];
 
-		if (delay_waits_for_lock(batch, &delayed))
+		if (delay_waits_for_lock(round, &delayed))
 		{
-			qc_delay_put_off(qlog_state, delayed.side, delayed.position, batch->locked_until, now);
-			batch->nlocked++;
+			/* It comes back with the others, even if that time has just passed. */
+			qc_delay_put_off(qlog_state, delayed.side, delayed.position, round->until, Min(now, round->until));
+			round->used = true;
+			if (delayed.due - qlog_state->wall_offset <= round->began)
+				round->busy_until = now;
 		}
 		else if (qc_queue_by_id(qlog_state, delayed.queue)->handover < QC_HANDOVER_CLOSING)
 			batch->delayed[kept++] = delayed;
@@ -415,11 +459,13 @@ qlog_move_delayed(QlogWorker *worker)
 	}
 	if (delay_must_wait(batch))
 		return false;
+	delay_renew_round(&batch->round);
 	qlog_lock_state();
 	more = qc_delay_clock(qlog_state, qlog_now(), qlog_monotonic(), QC_WALK_SLICE);
 	due = delay_collect_due(batch);
 	seq = qlog_state->seq;
 	qlog_unlock_state();
+	delay_note_stopped(&batch->round);
 	if (batch->n == 0)
 		return due || more;
 	qlog_worker_state(worker, "delayed messages");

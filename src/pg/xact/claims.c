@@ -5,12 +5,24 @@
 #include "pg/xact/claims.h"
 
 #include "access/xact.h"
+#include "storage/ipc.h"
 #include "storage/lmgr.h"
+#include "storage/procarray.h"
+#include "storage/sinvaladt.h"
 
+#include "pg/base/times.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage.h"
 
+#include "core/delivery/lease.h"
 #include "core/state/walk.h"
+
+/* Leases whose answers wait for a lock, besides those that the transaction has staged. */
+typedef struct Answering
+{
+	const uint64 *leases;
+	uint32		n;
+} Answering;
 
 QcClaimant
 qlog_claimant(void)
@@ -34,8 +46,26 @@ qlog_claim(QcClaimant owner, uint64 partition, uint64 position)
 	QcClaim    *claim = qc_claim_add(qlog_state, &qlog_stage.claims, owner, partition, position,
 									 qlog_stage.nclaims < QLOG_URGENT_CLAIMS ? QC_URGENCY_EMPTIES : QC_URGENCY_DELIVERS);
 
-	qlog_stage.nclaims += qlog_stage.claims != newest;
+	if (qlog_stage.claims != newest)
+	{
+		qlog_stage.nclaims++;
+		claim->since_ms = (uint32) (qlog_monotonic() / 1000);
+	}
 	return claim;
+}
+
+int64
+qlog_claim_age(const QcClaim *claim)
+{
+	return (int64) ((uint32) (qlog_monotonic() / 1000) - claim->since_ms) * 1000;
+}
+
+int
+qlog_claimant_pid(QcClaimant owner)
+{
+	const PGPROC *proc = QLOG_BACKEND_PROC(owner.backend);
+
+	return proc == NULL ? 0 : proc->pid;
 }
 
 void
@@ -79,19 +109,52 @@ qlog_claimant_await(QcClaimant owner)
 }
 
 bool
-qlog_claims_await(uint64 partition, uint64 first, uint64 count)
+qlog_claims_find(uint64 partition, uint64 first, uint64 count, QcClaimant *owner)
 {
-	QcClaimant	owner = {0};
 	const QcClaim *claim;
 
 	qlog_lock_state_shared();
 	claim = qc_claim_foreign(qlog_state, partition, first, count, QLOG_MY_BACKEND);
 	if (claim != NULL)
-		owner = claim->owner;
+		*owner = claim->owner;
 	qlog_unlock_state();
-	if (claim != NULL)
-		qlog_claimant_await(owner);
 	return claim != NULL;
+}
+
+/* Stop or restart the clocks of the leases. Takes the state lock in short holds. */
+static void
+claims_hold_leases(const Answering *answering, bool waits)
+{
+	qlog_lock_state();
+	for (uint32 i = 0; i < answering->n + qlog_stage.ndone; i++)
+	{
+		QcLease    *lease = qc_lease_by_id(qlog_state, i < answering->n ? answering->leases[i] : qlog_stage.done[i - answering->n].lease);
+
+		if (lease != NULL)
+			qc_lease_hold(qlog_state, lease, waits, qlog_monotonic());
+		if ((i + 1) % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+	}
+	qlog_unlock_state();
+}
+
+static void
+claims_end_wait(int code, Datum answering)
+{
+	(void) code;
+	claims_hold_leases((const Answering *) DatumGetPointer(answering), false);
+}
+
+void
+qlog_claimant_await_answering(QcClaimant owner, const uint64 *leases, uint32 n)
+{
+	Answering	answering = {leases, n};
+
+	claims_hold_leases(&answering, true);
+	PG_ENSURE_ERROR_CLEANUP(claims_end_wait, PointerGetDatum(&answering));
+	qlog_claimant_await(owner);
+	PG_END_ENSURE_ERROR_CLEANUP(claims_end_wait, PointerGetDatum(&answering));
+	claims_hold_leases(&answering, false);
 }
 
 void

@@ -28,8 +28,20 @@ extern void qlog_claims_pre_commit(void);
 /* Wait until the owner's claims have ended. No lock may be held. */
 extern void qlog_claimant_await(QcClaimant owner);
 
-/* Wait for another transaction that claims any of these positions. Returns false if there is none. Takes the state lock, shared. */
-extern bool qlog_claims_await(uint64 partition, uint64 first, uint64 count);
+/* Find another transaction that claims any of these positions, or return false. Takes the state lock, shared. */
+extern bool qlog_claims_find(uint64 partition, uint64 first, uint64 count, QcClaimant *owner);
+
+/*
+ * Wait for an owner before an answer. Meanwhile the n leases do not expire, nor do those that the
+ * transaction has answered before. Afterwards their time begins anew. No lock may be held.
+ */
+extern void qlog_claimant_await_answering(QcClaimant owner, const uint64 *leases, uint32 n);
+
+/* Return the process id of an owner's backend, or 0 if it has left. No lock may be held. */
+extern int	qlog_claimant_pid(QcClaimant owner);
+
+/* Return the microseconds since a claim was taken. */
+extern int64 qlog_claim_age(const QcClaim *claim);
 
 /* Raise 40001 if the transaction has one snapshot: a message that it changes was changed by another one first. */
 extern void qlog_refuse_concurrent_change(void);

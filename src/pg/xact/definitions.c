@@ -45,8 +45,8 @@ static Definition *definitions;
 static uint32 ndefinitions;
 static uint32 ntaken;			/* by qlog_definitions_next */
 
-static QcEffect
-definitions_decode(uint32 number)
+QcEffect
+qlog_definitions_decode(uint32 number)
 {
 	const QcOp *op = &qlog_stage_op(number)->op;
 	QcEffect	effect;
@@ -74,7 +74,7 @@ definitions_rank(uint32 number)
 		case QC_EFFECT_NUMBER:
 			return RANK_PURGE;
 		case QC_EFFECT_SEEK:
-			return definitions_decode(number).u.seek.mode == QC_SEEK_GROUP ? RANK_GROUP : RANK_SEEK;
+			return qlog_definitions_decode(number).u.seek.mode == QC_SEEK_GROUP ? RANK_GROUP : RANK_SEEK;
 		default:
 			return RANK_GROUP;
 	}
@@ -147,7 +147,7 @@ definitions_supersede(const Definition *change)
 static void
 definitions_merge_group(QlogKeyed *origins, const Definition *change)
 {
-	QcEffect	effect = definitions_decode(change->number);
+	QcEffect	effect = qlog_definitions_decode(change->number);
 	uint64_t   *id = effect.kind == QC_EFFECT_SEEK ? &effect.u.seek.group :
 		effect.kind == QC_EFFECT_GROUP_DROP ? &effect.u.group_drop.group : &effect.u.group_create.group;
 	GroupOrigin origin = {.queue = change->queue, .group = *id, .first_id = *id};

@@ -50,4 +50,7 @@ extern bool qlog_definitions_find_alter(uint64 queue, QcOp *op);
  */
 extern void qlog_definitions_mark(bool changing);
 
+/* Decode the staged change of a queue or a group with this operation number. */
+extern QcEffect qlog_definitions_decode(uint32 number);
+
 #endif							/* QLOG_XACT_DEFINITIONS_H */

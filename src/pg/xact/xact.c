@@ -294,8 +294,10 @@ xact_await_lockers(void)
 {
 	for (const QlogDone *done = qlog_stage.done; done < qlog_stage.done + qlog_stage.ndone && qlog_state->claims != 0; done++)
 	{
-		while (qlog_claims_await(done->partition, done->first, done->count))
-			continue;
+		QcClaimant	owner;
+
+		while (qlog_claims_find(done->partition, done->first, done->count, &owner))
+			qlog_claimant_await_answering(owner, NULL, 0);
 	}
 }
 

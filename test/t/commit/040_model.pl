@@ -393,7 +393,7 @@ sub lock_for_a_while
 		rollback($locker);
 		return;
 	}
-	take_locks($locker, $queue, 'queue', 'messages', "message $n");
+	take_locks($locker, $queue, 'queue', 'messages', "message $n", $state eq 'delayed' ? () : $models{$queue}->scopes_of("message $n"));
 	run($locker, "select pg_sleep($seconds)");
 	do_pop($client, $queue) foreach 1 .. 3;
 	return $locker;
@@ -503,7 +503,7 @@ sub has_answered
 }
 
 # The shared locks that go with asking for these ones.
-sub shared_with { my @keys = @_; return 'queue', 'messages', map { /^letter \d+ (.*)/ ? "letters $1" : () } @keys }
+sub shared_with { my @keys = @_; return 'queue', map { /^letter \d+ (.*)/ ? "letters $1" : () } @keys }
 
 # Deletes a message, or makes it due now. This locks it at once, and acts at COMMIT.
 sub do_finish
@@ -527,7 +527,7 @@ sub do_finish
 	my $there = @keys || grep { $_->[1] == $n } @$pushes;
 
 	give_up("message $n was " . ($found ? 'found' : 'not found')) if $found != ($there ? 1 : 0);
-	take_locks($client, $queue, shared_with(@keys), @keys, $finish->{deletes} && $finish->{removes} ? "deleted $n" : ());
+	take_locks($client, $queue, shared_with(@keys), @keys, $model->scopes_of(@keys), $finish->{deletes} && $finish->{removes} ? "deleted $n" : ());
 	push @$finishes, $finish if $found;
 	return if $client->{tx};
 	apply_finish($client, $finish) if $found;
@@ -558,7 +558,7 @@ sub do_lock
 
 	give_up("locked '$got' instead of '$expected'") if $got ne $expected;
 	$met{'skip locked'}++ if @free < @rows;
-	take_locks($client, $queue, shared_with(map { $_->{key} } @rows), map { $_->{key} } @free) if $client->{tx} && @rows;
+	take_locks($client, $queue, shared_with(map { $_->{key} } @rows), map { ($_->{key}, $model->scopes_of($_->{key})) } @free) if $client->{tx} && @rows;
 	return;
 }
 
@@ -717,10 +717,11 @@ sub do_purge
 	return if $client->{tx};
 	my $partition = pick(undef, undef, '', 'a', 'b');
 	my $sql = "select queue_purge('$name{$queue}', " . literal($partition) . ')';
+	my @partitions = defined $partition ? $partition : ('', 'a', 'b');
 
-	return waits_at_commit($client, 'purge', $sql) if locked($client, $queue, 'messages');
+	return waits_at_commit($client, 'purge', $sql) if locked($client, $queue, map { "partition $_" } @partitions);
 	run($client, $sql);
-	$models{$queue}->purge(defined $partition ? $partition : ('', 'a', 'b'));
+	$models{$queue}->purge(@partitions);
 	return;
 }
 

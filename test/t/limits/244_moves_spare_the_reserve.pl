@@ -19,7 +19,9 @@ my (undef, $out, $err) = $node->psql('postgres', q{begin; savepoint s; select qu
 	select queue_redrive('q'); select sum(queue_redrive('q')) from generate_series(1, 8); commit; select dead from qlog_stat_queues where queue = 'q'});
 my (undef, $first, $others, $dead) = split /\n/, $out;
 unlike($err, qr/ERROR/, 'many redrives commit together');
-is("$first $others $dead", "$keys 0 0", 'a rollback to a savepoint returns the budget, which is enough for all letters');
+cmp_ok($first, '>', 100, 'a rollback to a savepoint returns the budget');
+cmp_ok(($first + $others) * 350, '<', 2 * 1024 * 1024, 'the calls share half of the memory');
+is($dead, $keys - $first - $others, 'and the other letters stay');
 is($node->sql($healthy), "500\n500", 'another queue works');
 $node->sql(q{select queue_purge('q'), queue_purge_dead('q')});
 

@@ -1,4 +1,4 @@
-# Nacks with many reasons wait only briefly for a checkpoint that does not come, and keep their reasons again once it has.
+# Nacks with many reasons wait only briefly for a checkpoint that does not come, warn of each lost reason, and keep them again afterwards.
 
 use strict;
 use warnings;
@@ -18,9 +18,12 @@ my $errors = q{select string_agg(distinct case when last_error = rpad(payload::t
 $node->sql(q{select count(queue_push(q, n::text)) from unnest('{slow,quick}'::text[]) q, generate_series(1, 300) n; select qlog_checkpoint()});
 $node->freeze('qlog checkpointer');
 $session->query("set statement_timeout = '100 s'");
-is($session->value(sprintf $nack, 'slow'), 300, 'all nacks return although no checkpoint does');
+my $slow = $session->query(sprintf $nack, 'slow');
+is($slow->{rows}[0][0], 300, 'all nacks return although no checkpoint does');
 $node->thaw;
 is($node->sql(sprintf $errors, 'slow'), 'given back, kept', 'those that the buffer could not hold have lost their reasons');
+is(scalar(grep { /^could not keep the reason/ } @{ $slow->{notices} }),
+	$node->sql(q{select count(*) from qlog_messages where queue = 'slow' and last_error = 'given back'}), 'each with a warning');
 
 $node->sql('select qlog_checkpoint()');
 is($session->value(sprintf $nack, 'quick'), 300, 'the same session nacks after the checkpoint');

@@ -157,7 +157,7 @@ shadow_check_partition(const QcPartition *partition)
 			continue;
 		qc_view_partition(shadow, group, partition, &backlog);
 		good &= CHECK(backlog.ready <= partition->next && backlog.blocked <= partition->next);
-		good &= CHECK(qc_view_block(shadow, group, partition, 0).messages <= partition->next);
+		good &= CHECK(qc_view_block(shadow, group, partition, 0, 0).messages <= partition->next);
 		for (uint32_t n = qc_view_oldest(shadow, group, oldest); n-- > 0;)
 			good &= CHECK(oldest[n].position < oldest[n].partition->next);
 	}
