@@ -71,6 +71,6 @@ active proctype purge()
 		:: else
 		fi
 	od;
-	d_step { purging = true; assert(!INSIDE(0) && !INSIDE(1)) };
+	atomic { purging = true; assert(!INSIDE(0) && !INSIDE(1)) };
 	d_step { purging = false; cordon = false }
 }
