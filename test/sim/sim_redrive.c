@@ -97,7 +97,10 @@ sim_redrive_begin(SimWork *work)
 			return;
 		target->moved = true;
 
-		/* An UPDATE may redrive a letter for later. Logs of version 1.2 also have such copies from queue_redrive. */
+		/*
+		 * An UPDATE may redrive a letter for later. Logs of version 1.2 also have such copies from
+		 * queue_redrive.
+		 */
 		if (sim_chance(w, w->config.delay))
 			sim_delay_target(work, target);
 		redrive->n++;

@@ -156,7 +156,10 @@ view_lock(QcState *st, const QcGroup *group, const QcPartition *partition, const
 		return NULL;
 	for (; flight != NULL && slots-- > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 	{
-		/* A flight that waits for its consumer or its time would not be delivered without the lock either. */
+		/*
+		 * A flight that waits for its consumer or its time would not be delivered without the lock
+		 * either.
+		 */
 		bool		due = flight->state != QC_FLIGHT_LEASED && (flight->state != QC_FLIGHT_WAITING || flight->timer == 0);
 		const QcClaim *claim = due ? qc_claim_find(st, partition->id, flight->position, 1) : NULL;
 

@@ -422,7 +422,10 @@ retain_judge_note(QcState *st, QcRetainStep *step, uint32_t i)
 	bounds.any_to = retain_final_bound(st, partition, &note->any, partition->any_low_water, step->now);
 	goes = qc_retain_judge(st, partition, &bounds, verdict);
 
-	/* Any message that remains below the edges is held by a consumer, or must go when its lock ends. */
+	/*
+	 * Any message that remains below the edges is held by a consumer, or must go when its lock
+	 * ends.
+	 */
 	if (note->done.found && !verdict->more)
 		partition->done_low_water = note->done.at;
 	if (note->any.found && !verdict->more && qc_claim_last_end(st, partition->id, note->any.position) == 0)

@@ -14,7 +14,8 @@
 
 #include "core/state/walk.h"
 
-#define OPEN_ROUNDS 3			/* of waiting without a cordon, so that a busy queue cannot starve a purge */
+#define OPEN_ROUNDS 3			/* of waiting without a cordon, so that a busy queue cannot starve
+								 * a purge */
 
 /* Add one claim to the entry of its transaction and queue. That is mostly the last entry. */
 static List *

@@ -44,7 +44,8 @@
 #define PUT_OFF_US	10000000	/* before a failed move is retried */
 #define LOST_US		600000000	/* the same for a damaged message */
 #define LOCKED_US	20000		/* the same for a locked one, at least */
-#define LOCKED_REST 3			/* ... and further so many times what it took to put all of them off */
+#define LOCKED_REST 3			/* ... and further so many times what it took to put all of them
+								 * off */
 #define APART		DUE_MAX		/* single-queue entries after a failure */
 #define RESERVE_PART 8			/* divisor: what the targets may take of it after each checkpoint */
 #define ALL_SIDES	UINT64_MAX
