@@ -16,7 +16,7 @@
 #   "message N"        the message, for all groups. It is 'dying' instead of 'dead' for as long as this lasts.
 #   "deleted N"        the same, and the session's own pops pass over it too
 #   "letter N GROUP"   the group's dead letters of the message
-#   "letters GROUP"    shared by those who have asked for such a letter; it holds queue_purge_dead up
+#   "letters GROUP"    shared by those who have asked for such a letter; it holds up a queue_purge_dead without ids
 #   "messages"         shared by those who have locked any message; it holds a seek up
 #   "partition P"      shared by those who have locked a message in P; it holds a purge up
 #   "queue"            shared by them and by pushes that replace; it holds a drop up

@@ -4,7 +4,7 @@
  *
  * Removals take effect at COMMIT and hold a heavyweight lock on the side queue until then. So two
  * transactions cannot take the same letter: the second waits and sees the remainder. New letters
- * can arrive meanwhile.
+ * can arrive meanwhile. A call with ids shares that lock, and locks its letters one by one.
  */
 #include "postgres.h"
 
@@ -24,8 +24,10 @@
 #include "pg/message/redrive_room.h"
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
+#include "pg/shared/shmem.h"
 #include "pg/sql/longer_form.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/claims.h"
 
 /* Arguments. */
 enum
@@ -88,7 +90,10 @@ dead_begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, R
 		before = removal->side;
 		if (before == 0)
 			return;
-		qlog_lock_side(before);
+		if (removal->ids == NULL)
+			qlog_lock_side(before);
+		else
+			(void) qlog_lock_side_shared(before, true);
 		qlog_queue_check_replaced(&removal->queue);
 		removal->side = qlog_dead_side_of_group(&removal->queue, removal->group);
 	} while (removal->side != before);
@@ -105,8 +110,34 @@ dead_walk_selected(const Removal *removal)
 	return walk;
 }
 
+/* Lock a letter, after a wait for whoever has locked it. Returns false if it is gone by then. */
+static bool
+dead_lock_letter(const QlogDeadLetter *letter)
+{
+	const QlogLocation *loc = &letter->loc;
+	QcClaimant	me = qlog_claimant();
+	QlogDeadLetter again;
+
+	for (;;)
+	{
+		const QcClaim *claim;
+		QcClaimant	owner = {0};
+
+		qlog_lock_state();
+		claim = qc_claim_find(qlog_state, loc->partition, loc->position, 1);
+		if (claim != NULL || (claim = qlog_claim(me, loc->partition, loc->position)) != NULL)
+			owner = claim->owner;
+		qlog_unlock_state();
+		if (claim == NULL)
+			qlog_claims_refuse_full();
+		if (owner.backend == me.backend)
+			return qlog_dead_find(loc->partition, loc->position, &again);
+		qlog_claimant_await(owner);
+	}
+}
+
 /*
- * Does the call select this letter? The id is stored only in the record, so a damaged letter
+ * Does the call select this letter? One that it names is locked. The id is stored only in the record, so a damaged letter
  * cannot be selected by id.
  */
 static bool
@@ -122,7 +153,8 @@ dead_is_named(const Removal *removal, QlogDeadLetter *letter)
 	if (removal->nids == 0 || letter->cause == QC_DEAD_UNREADABLE)
 		return false;
 	if (qlog_dead_read(letter, &message, &created_at, &err) == QC_OK)
-		return letter->cause != QC_DEAD_UNREADABLE && qlog_ids_find(message.id, removal->ids, removal->nids) >= 0;
+		return letter->cause != QC_DEAD_UNREADABLE && qlog_ids_find(message.id, removal->ids, removal->nids) >= 0 &&
+			dead_lock_letter(letter);
 	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
 		qlog_report(ERROR, &err, "could not read a message");
 	return false;

@@ -748,7 +748,7 @@ sub do_purge_dead
 	my @left = grep { %some && !$some{$_} } @$deaths;
 	my $sql = "select queue_purge_dead('$name{$queue}', '$group', " . (%some ? ids_of($queue, sort keys %some) : 'null') . ')';
 
-	return waits($client, 'purge of letters', $sql) if locked($client, $queue, "letters $group");
+	return waits($client, 'purge of letters', $sql) if locked($client, $queue, %some ? (map { "letter $_ $group" } keys %some) : "letters $group");
 	await_dead();
 	my $n = value($client, $sql);
 	give_up("a purge of dead letters answered $n instead of " . (@$deaths - @left)) if $n != @$deaths - @left;

@@ -124,6 +124,23 @@ run($holder, 'commit');
 $purge->finish;
 is(run($two, "select count(*) from ROWS and partition = 'a'"), 0, 'then the purge commits');
 
+# Dead letters that are named by their ids.
+foreach my $call (qw(queue_redrive queue_purge_dead))
+{
+	fresh("select count(queue_push(QUEUE, to_json(n))) from generate_series(1, 3) n");
+	run($two, 'select queue_reject(min(lease_id)) from queue_pop(QUEUE, 3)');
+	my @take = map { "select $call(QUEUE, message_ids => '{$_}')" } split / /, run($two, 'select message_id from ROWS order by payload::text');
+	run($holder, "begin; delete from ROWS and payload::text = '1'");
+	is(run($two, "begin; $take[1]"), 1, "$call passes the lock on another letter");
+	is(run($three, "select payload from ROWS for update skip locked"), 3, 'and locks only its own');
+	blocks($three, $take[1]);
+	run($two, 'commit');
+	is(shown($three->result), 0, 'which a second call does not take again');
+	blocks($two, $take[0]);
+	run($holder, 'rollback');
+	is(shown($two->result), 1, 'it waits for the lock on a letter that it names');
+}
+
 # A lease whose answer waits. Its time is made short only then, and a lease of another queue shows that it is over.
 sub outwait
 {
