@@ -17,6 +17,7 @@
 #include "core/state/steps.h"
 
 #define PASS_MAX 250			/* messages that one hold parks or offers */
+#define FREE_STEPS 3			/* of a budget, for freeing a claim */
 
 /* Park a flight, and those behind it in the retry list that the pop may not take either. */
 static void
@@ -143,6 +144,9 @@ qc_locked_release(QcState *st, QcRef *chain, QcRef kept, uint32_t budget)
 			/* Each group may cost a search, even if it has no flight in this slice. */
 			steps += st->steps - before;
 		}
+
+		/* Without a partition, as for a cordon, the searches of the tree are all the work. */
+		steps += partition == NULL ? FREE_STEPS : 0;
 		if (n == claim->count)
 			qc_claim_free(st, chain);
 		else
