@@ -1,4 +1,4 @@
-# Cuts the power of a server's disk while clients push, acknowledge, delete and reschedule. No acknowledged commit is lost, and rows
+# Cuts the power of a server's disk while clients push, acknowledge (also on shared leases), delete and reschedule. No acknowledged commit is lost, and rows
 # and messages agree. With fsync = off, the same check must find losses. QLOG_ROUNDS is the number of cuts.
 #
 # A cut loses the kernel's cache. It does not reorder or tear the writes that the device has got; the simulator does that.
@@ -50,6 +50,8 @@ $node->sql(q{
 	select queue_create(kind || ' ' || replication, jsonb_build_object('replication', replication, 'retry_limit', -1, 'lease', '2 s'))
 		from unnest(array['twin', 'plain']) kind, unnest(array['wal', 'none']) replication;
 	create table twin(n bigint primary key, queue text, due bigint);
+	create table offered(queue text, lease bigint, id uuid, n bigint);
+	create index on offered(lease);
 	create function padding(n bigint, size int) returns text language sql
 		return (select string_agg(md5(n || ' ' || i), '') from generate_series(1, size) i)});
 
@@ -96,6 +98,24 @@ sub consume
 	return map { "$_->[2]=end" } @rows;
 }
 
+# Acknowledges one message of the newest lease that is on offer to all clients, as the connections of a runner do.
+sub consume_shared
+{
+	my ($queue, $twin, $first) = @_;
+	my $newest = "select lease_id from qlog_leases join offered on lease = lease_id where offered.queue = '$queue' order by leased_at desc limit 1";
+	my ($job) = query("select lease, id, n from offered where lease = ($newest) offset " . int(rand 12) . ' limit 1');
+
+	if ($job && query("select from qlog_messages where queue = '$queue' and message_id = '$job->[1]' and state = 'leased'"))
+	{
+		query("select queue_ack($job->[0], '{$job->[1]}'::uuid[], strict => true)");
+		query("delete from twin where n = $job->[2]") if $twin;
+		return "$job->[2]=end=shared";
+	}
+	query("insert into offered select '$queue', lease_id, message_id, (payload->>0)::bigint from queue_pop('$queue', 12); commit; begin")
+	  if $first && rand() < 0.1;
+	return;
+}
+
 # One of the last messages that this client has pushed to the queue. Consumers may have it, too.
 sub recent
 {
@@ -126,21 +146,33 @@ sub reschedule_one
 	return "$n=$due";
 }
 
-my @WORK = ((\&push_one) x 6, (\&consume) x 2, \&delete_one, \&reschedule_one);
+my @WORK = ((\&push_one) x 6, \&consume, (\&consume_shared) x 4, \&delete_one, \&reschedule_one);
 
-# Runs one transaction on one queue or two. Returns its outcome ("sync", "async", "rollback" or a SQLSTATE) and the events that COMMIT was sent for.
+# Terminates the session at about the time of its COMMIT, and goes on in a new one.
+sub kill_in_commit
+{
+	my $victim = $session;
+
+	$session = QlogWire->to($node);
+	$victim->send_query('commit');
+	query('select pg_terminate_backend(' . $victim->pid . ', 60000)');
+	$victim->abandon;
+	return;
+}
+
+# Runs one transaction on one queue or two. Returns its outcome ("sync", "async", "rollback", "killed" or a SQLSTATE) and the events that COMMIT was sent for.
 sub transaction
 {
 	my $twin = rand() < 0.5;
 	my @queues = map { ($twin ? 'twin' : 'plain') . " $_" } rand() < 0.3 ? qw(wal none) : rand() < 0.5 ? 'wal' : 'none';
-	my $outcome = rand() < 0.05 ? 'rollback' : rand() < 0.15 ? 'async' : 'sync';
+	my $outcome = rand() < 0.05 ? 'rollback' : rand() < 0.02 ? 'killed' : rand() < 0.15 ? 'async' : 'sync';
 	my @sent;
 
 	return ($outcome, @sent) if eval {
 		query('begin');
 		my @events = map { $WORK[ rand @WORK ]->($queues[$_], $twin, $_ == 0) } 0 .. $#queues;
 		@sent = @events if $outcome ne 'rollback';
-		query({ sync => 'commit', async => 'set local synchronous_commit = off; commit', rollback => 'rollback' }->{$outcome});
+		$outcome eq 'killed' ? kill_in_commit() : query({ sync => 'commit', async => 'set local synchronous_commit = off; commit', rollback => 'rollback' }->{$outcome});
 		1;
 	};
 	chomp($outcome = $@);
@@ -148,7 +180,7 @@ sub transaction
 }
 
 # A lost race rolls a transaction back for sure. After any other error its fate is unknown.
-sub lost_race { return $_[0] =~ /^(?:40001|40P01|QL001)$/ }
+sub lost_race { return $_[0] =~ /^(?:40001|40P01|QL001|QL002)$/ }
 
 sub journal { return $node->basedir . "/client$_[0]" }
 
@@ -169,7 +201,7 @@ sub start_client
 		my ($outcome, @events) = transaction();
 
 		syswrite($journal, join(' ', clock_gettime(CLOCK_MONOTONIC), $outcome, @events) . "\n");
-		last if $outcome !~ /^(?:a?sync|rollback)$/ && !(lost_race($outcome) && eval { query('rollback'); 1 });
+		last if $outcome !~ /^(?:a?sync|rollback|killed)$/ && !(lost_race($outcome) && eval { query('rollback'); 1 });
 		eval { query('checkpoint') } if $checkpoints && rand() < 0.001;
 	}
 	POSIX::_exit(0);
@@ -214,13 +246,14 @@ sub allowed_states
 		my $sure = $outcome eq 'sync' && $time < $cut;
 
 		next if lost_race($outcome);
-		push @errors, $outcome if $outcome !~ /^(?:a?sync|rollback)$/ && $time < $cut;
+		push @errors, $outcome if $outcome !~ /^(?:a?sync|rollback|killed)$/ && $time < $cut;
 		$total{commits}++ if $sure && @events;
 		foreach my $event (@events)
 		{
-			my ($n, $state) = split /=/, $event;
+			my ($n, $state, $shared) = split /=/, $event;
 
 			$total{ $state eq 'end' ? 'ends' : $state ? 'reschedules' : 'pushes' }++ if $sure;
+			$total{'shared acks'}++ if $sure && $shared;
 			if ($state eq 'end') { $ends{$n} ||= $sure }
 			elsif ($sure) { $allowed{$n} = { $state => 1 } }
 			else { ($allowed{$n} //= { end => 1 })->{$state} = 1 }
@@ -265,7 +298,7 @@ foreach my $round (1 .. $rounds)
 		0, "cut $round: the payloads are whole");
 }
 is($node->sql('select * from qlog_verify()'), '', 'the logs have no damage');
-cmp_ok($total{$_}, '>', 0, "there were acknowledged $_") foreach qw(pushes ends reschedules);
+cmp_ok($total{$_}, '>', 0, "there were acknowledged $_") foreach qw(pushes ends reschedules), 'shared acks';
 diag "$rounds cuts after ", join ', ', map { "$total{$_} $_" } sort keys %total;
 
 # From here on, no background process syncs what a client has left behind.

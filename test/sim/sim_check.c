@@ -287,9 +287,14 @@ check_leases(Found *found)
 		 lease = QC_AT(st, QcLease, lease->all.next))
 	{
 		uint32_t	n = 0;
+		uint32_t	pinned = 0;
 
 		for (QcRef ref = lease->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_lease.next)
+		{
 			n++;
+			pinned += QC_AT(st, QcFlight, ref)->pinner != 0;
+		}
+		expect(found, "pins of a lease", lease->npinned, pinned);
 		expect(found, "slots of a lease", lease->nflights, n);
 		if (lease->timer == 0)
 			expect(found, "timers of a lease", 0, 1);
@@ -343,6 +348,8 @@ check_promises(Found *found)
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
 		expect(found, "pins of a queue", queue->pins, 0);
+	for (QcLease *lease = QC_AT(st, QcLease, st->leases.head); lease != NULL; lease = QC_AT(st, QcLease, lease->all.next))
+		expect(found, "pins that are left in a lease", qc_lease_gone(st, lease) ? 0 : lease->npinned, 0);
 }
 
 bool

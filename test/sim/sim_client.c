@@ -234,7 +234,7 @@ stage_acks(SimWork *work, SimHeld *held, bool all)
 
 	for (uint32_t i = 0; i < held->n; i++)
 	{
-		if (all || sim_chance(work->w, 50))
+		if (all || sim_chance(work->w, work->w->config.share > 0 ? 20 : 50))
 			work->replies[work->nreplies++] = (SimReply)
 		{
 			held, held->damages[i]
@@ -294,7 +294,7 @@ stage_replies(SimWork *work, SimHeld *held)
 	if (sim_chance(work->w, 15 + work->w->config.redrive / 2))
 		stage_rejects(work, held);
 	else
-		stage_acks(work, held, sim_chance(work->w, 60));
+		stage_acks(work, held, sim_chance(work->w, work->w->config.share > 0 ? 10 : 60));
 }
 
 /* Something with the leases that this client has: answer now, or with the transaction. */
@@ -307,6 +307,8 @@ stage_leases(SimWork *work)
 		(void) sim_pop(work->client, (uint32_t) sim_below(w, w->config.names),
 					   w->config.groups == 0 ? 0 : (uint32_t) sim_below(w, SIM_GROUPS), 1 + (uint32_t) sim_below(w, SIM_POP_MAX), 0,
 					   sim_chance(w, 30) ? (uint32_t) sim_below(w, SIM_PATIENCE_MAX) : 0);
+	for (uint32_t i = 0; i < w->config.share; i++)
+		sim_share_lease(work->client);
 	for (int i = 0; i < SIM_HELD_MAX; i++)
 	{
 		SimHeld    *held = &work->client->held[i];
@@ -327,28 +329,29 @@ stage_leases(SimWork *work)
 
 /* ---- commit ---- */
 
-/* Are all messages that it answers still this client's?	Then nobody else can answer them until it has ended. */
+static QcAckItem
+range_of(const SimReply *reply)
+{
+	return (QcAckItem) {.partition = reply->damage.partition, .first = reply->damage.position, .count = 1};
+}
+
+/* Pin the answered messages. Where the server would wait for another commit, the client gives up. */
 static bool
 pin_leases(SimWork *work)
 {
 	QcState    *st = work->server->st;
 
-	for (uint32_t i = 0; i < work->nreplies; i++)
+	for (; work->npinned < work->nreplies; work->npinned++)
 	{
-		const SimReply *reply = &work->replies[i];
+		const SimReply *reply = &work->replies[work->npinned];
 		QcLease    *lease = qc_lease_by_id(st, reply->held->lease);
-		const QcPartition *partition = qc_partition_by_id(st, reply->damage.partition);
-		bool		mine = work->npinned > 0 &&
-			work->pinned[work->npinned - 1] == reply->held->lease;
+		uint32_t	other;
 
-		if (lease == NULL || partition == NULL || (!mine && lease->pin_seq != 0) ||
-			(lease->owner != 0 && lease->owner != work->p->number) || (!reply->held->own && qc_lease_expiring(lease)) ||
-			qc_lease_flight(st, lease, partition, reply->damage.position) == NULL)
+		if (lease == NULL || (lease->owner != 0 && lease->owner != work->p->number) || (!reply->held->own && qc_lease_expiring(lease)))
 			return false;
-		if (mine)
-			continue;
-		qc_lease_pin(st, lease, QC_PIN_CREDITED);
-		work->pinned[work->npinned++] = lease->id;
+		work->w->totals.beside += lease->npinned > work->npinned;
+		if (qc_lease_pin(st, lease, range_of(reply), work->p->number + 1, &other) != QC_OK)
+			return false;
 	}
 	return true;
 }
@@ -356,12 +359,12 @@ pin_leases(SimWork *work)
 static void
 unpin_leases(SimWork *work)
 {
-	for (uint32_t i = 0; i < work->npinned; i++)
+	for (const SimReply *reply = work->replies; reply < work->replies + work->npinned; reply++)
 	{
-		QcLease    *lease = qc_lease_by_id(work->server->st, work->pinned[i]);
+		QcLease    *lease = qc_lease_by_id(work->server->st, reply->held->lease);
 
-		if (lease != NULL && lease->pin_seq == QC_PIN_CREDITED)
-			qc_lease_unpin(work->server->st, lease, work->w->monotonic);
+		if (lease != NULL)
+			qc_lease_unpin(work->server->st, lease, range_of(reply), work->p->number + 1, work->w->monotonic);
 	}
 	work->npinned = 0;
 }
@@ -670,6 +673,7 @@ sim_client_main(SimProc *p)
 
 	memset(&client, 0, sizeof(client));
 	client.p = p;
+	p->client = &client;
 	while (!p->server->stopping && !sim_world_failed(p->world))
 	{
 		sim_arena_reset(&p->arena);
@@ -681,5 +685,6 @@ sim_client_main(SimProc *p)
 			sim_pause(p);
 		while (sim_below(p->world, p->world->config.think + 1) > 0 && !p->server->stopping);
 	}
+	p->client = NULL;
 	sim_confirm_release(p);
 }

@@ -24,6 +24,7 @@
 #ifndef SIM_CLUSTER_H
 #define SIM_CLUSTER_H
 
+#include "answered.h"
 #include "sim_dedup.h"
 #include "sim_store.h"
 #include "sim_world.h"

@@ -94,7 +94,7 @@ lock_take(Node *node, ClusterLocker *locker, uint64_t queue, uint64_t position)
 	qc_finish_holders(st, qc_partition_by_id(st, CLUSTER_PARTITION(queue)), position, &found);
 	flight = found.n == 0 ? NULL : found.holders[0].flight;
 	if (held || !node_alive(node) || !found.unfinished || locker->nlocks == CLUSTER_LOCKS || lock_meets_cordon(node, locker, queue) ||
-		(flight != NULL && flight->lease != 0 && QC_AT(st, QcLease, flight->lease)->pin_seq != 0) ||
+		(flight != NULL && flight->lease != 0 && is_answered(st, QC_AT(st, QcLease, flight->lease), flight)) ||
 		qc_claim_add(st, &locker->claims, owner, CLUSTER_PARTITION(queue), position, QC_URGENCY_EMPTIES) == NULL)
 		return false;
 	sim_trace(node->cluster->w->oracle, "node %u: locker %u locks %u of queue %u", node->number, (unsigned) owner.backend,

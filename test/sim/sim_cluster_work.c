@@ -277,27 +277,27 @@ work_stage_dedup(Node *node, ClusterTxn *txn, const ClusterTxn *earlier)
 	(void) work_stage_one(node, queue->id, 10 * cluster->ntxns, message);
 }
 
-/* Choose a lease that can be answered, or NULL. */
+/* Choose a lease that has a message to answer, or NULL. With `whole`, no commit may be answering it. */
 static QcLease *
-work_any_lease(Node *node)
+work_any_lease(Node *node, bool whole)
 {
 	QcState    *st = node->m.st;
 
 	for (QcLease *lease = QC_AT(st, QcLease, st->leases.head); lease != NULL; lease = QC_AT(st, QcLease, lease->all.next))
-		if (lease->pin_seq == 0 && lease->nflights > 0 && lease->committed && !qc_lease_gone(st, lease) &&
+		if (lease->committed && !qc_lease_gone(st, lease) && first_unanswered(st, lease) != NULL && !(whole && is_answered(st, lease, NULL)) &&
 			sim_chance(node->cluster->w, 60))
 			return lease;
 	return NULL;
 }
 
-/* Stage the acknowledgement or rejection of a lease's first message, after making its push durable (C14). */
+/* Stage the acknowledgement or rejection of a lease's first unanswered message, after making its push durable (C14). */
 static void
 work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 {
 	const QcQueue *queue = QC_AT(node->m.st, QcQueue, lease->queue);
 	QcAck		ack = {.lease = lease->id, .group = QC_DEFAULT_GROUP};
 	QcAckItem	item = {.partition = CLUSTER_PARTITION(queue->id), .count = 1};
-	const QcFlight *flight = QC_AT(node->m.st, QcFlight, lease->flights.head);
+	const QcFlight *flight = first_unanswered(node->m.st, lease);
 	QcMessage	letter = {.flags = QC_FRAME_DEAD | QC_FRAME_ROUTE, .origin = flight->position, .deliveries = flight->attempt,
 		.cause = QC_DEAD_REJECTED};
 	QcOp	   *op;
@@ -306,6 +306,7 @@ work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 		wal_flush(node, node->m.visible_lsn);
 	if (!qc_queue_travels(node->m.st, queue))
 		(void) node_flush(node);
+	node->cluster->w->totals.beside += is_answered(node->m.st, lease, NULL);
 	txn->acks = queue->id;
 	txn->position = item.first = flight->position;
 	txn->rejects = queue->state == QC_QUEUE_LIVE && qc_partition_by_id(node->m.st, CLUSTER_SIDE(queue->id)) != NULL &&
@@ -347,9 +348,9 @@ work_transaction(Node *node)
 
 	work_finish_slot(node, slot);
 	txn = work_begin(node, sim_chance(w, w->config.joint));
-	lease = work_any_lease(node);
+	lease = work_any_lease(node, false);
 	if (lease != NULL && !qc_claimed(node->m.st, CLUSTER_PARTITION(QC_AT(node->m.st, QcQueue, lease->queue)->id),
-									 QC_AT(node->m.st, QcFlight, lease->flights.head)->position))
+									 first_unanswered(node->m.st, lease)->position))
 		work_stage_ack(node, txn, lease);
 	if (sim_chance(w, w->config.dedup))
 		work_stage_dedup(node, txn, sim_chance(w, 70) ? &node->cluster->txns[1 + sim_below(w, node->cluster->ntxns)] : txn);
@@ -386,7 +387,7 @@ bool
 work_push_again(Node *node)
 {
 	SimWorld   *w = node->cluster->w;
-	const QcLease *lease = work_any_lease(node);
+	const QcLease *lease = work_any_lease(node, true);
 	const ClusterTxn *earlier = lease == NULL ? NULL : work_find_pusher(node, lease);
 	ClusterTxn *txn;
 
@@ -631,7 +632,7 @@ work_lock(Node *node)
 static void
 work_release(Node *node)
 {
-	const QcLease *lease = work_any_lease(node);
+	const QcLease *lease = work_any_lease(node, true);
 	QcRelease	release = {.reason = QC_RELEASE_EXPIRED};
 
 	if (lease == NULL)

@@ -156,6 +156,8 @@ run_share(const void *argument)
 		   (unsigned long long) totals.snapshots);
 	printf("# %llu twins of dedup ids found, %llu steps on their runs; %llu letters redriven\n",
 		   (unsigned long long) totals.twins, (unsigned long long) totals.run_steps, (unsigned long long) totals.redrives);
+	if (totals.beside > 0)
+		printf("# %llu answers beside another commit on their lease\n", (unsigned long long) totals.beside);
 	if (totals.locks > 0)
 		printf("# %llu messages locked, %llu locks met by pops\n", (unsigned long long) totals.locks, (unsigned long long) totals.passes);
 	if (totals.refused + totals.panics + totals.bad_starts > 0)

@@ -238,14 +238,17 @@ hold_answers(SimOracle *o, uint32_t txn, bool hold)
 	{
 		const SimAnswer *answer = &o->answers[i - 1];
 		SimMessage *m = &o->messages[answer->message];
+		uint32_t   *answering = &m->uses[answer->group].answering;
 
 		if (answer->txn != txn ||
 			answer->delivered < o->queues[m->queue].groups[answer->group].placed_at[m->partition])
 			continue;
+		if (hold && *answering != 0 && o->txns[*answering - 1].fate == SIM_OPEN)
+			(void) sim_oracle_complain(o, "transactions %u and %u commit answers to one message", *answering - 1, txn);
 		if (hold)
-			m->uses[answer->group].answering = txn + 1;
-		else if (m->uses[answer->group].answering == txn + 1)
-			m->uses[answer->group].answering = 0;
+			*answering = txn + 1;
+		else if (*answering == txn + 1)
+			*answering = 0;
 	}
 }
 

@@ -416,6 +416,24 @@ sim_pop(SimClient *client, uint32_t name, uint32_t group, uint32_t batch, uint64
 	return true;
 }
 
+void
+sim_share_lease(SimClient *client)
+{
+	SimProc    *p = client->p;
+	const SimClient *other = p->server->procs[sim_below(p->world, SIM_PROCS)].client;
+	SimHeld    *place = free_place(client);
+
+	for (int i = 0; other != NULL && place != NULL && place->lease == 0 && i < SIM_HELD_MAX; i++)
+	{
+		bool		known = other->held[i].lease == 0 || other->held[i].own;
+
+		for (int k = 0; k < SIM_HELD_MAX; k++)
+			known |= client->held[k].lease == other->held[i].lease;
+		if (!known)
+			*place = other->held[i];
+	}
+}
+
 /* ---- the end of the transaction ---- */
 
 void
@@ -522,7 +540,7 @@ answerable(const SimProc *p, const SimHeld *held)
 {
 	const QcLease *lease = qc_lease_by_id(p->server->st, held->lease);
 
-	return lease != NULL && lease->pin_seq == 0 && (held->own || !qc_lease_expiring(lease)) &&
+	return lease != NULL && (held->own || !qc_lease_expiring(lease)) &&
 		(lease->owner == 0 || lease->owner == p->number) ? lease : NULL;
 }
 
@@ -549,11 +567,19 @@ choose_nack(void *context, SimProc *p, QcSmallPlan *small)
 {
 	const Answer *answer = context;
 	const SimHeld *held = answer->held;
+	const QcLease *lease = answerable(p, held);
 	QcNack		nack = {.lease = held->lease, .delay_us = (uint64_t) answer->delay_us};
 	QcWriter	w;
 
-	if (answerable(p, held) == NULL)
+	if (lease == NULL)
 		return false;
+	for (uint32_t i = answer->from; i < held->n; i++)
+	{
+		QcAckItem	range = {.partition = held->damages[i].partition, .first = held->damages[i].position, .count = 1};
+
+		if (qc_lease_pinner(p->server->st, lease, range) != 0)
+			return false;
+	}
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_NACK, &nack, held->n - answer->from);
 	for (uint32_t i = answer->from; i < held->n; i++)

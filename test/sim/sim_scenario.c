@@ -187,6 +187,18 @@ redriven(SimConfig *c)
 	c->names = c->names > 2 ? 2 : c->names;
 }
 
+static void
+one_lease(SimConfig *c)
+{
+	c->share = 8;
+	c->pop = 15;
+	c->rollback = 30;
+	c->clients = 6;
+	c->think = c->catalog = 0;
+	c->lease_us *= 10;
+	c->names = 1;
+}
+
 /* Hours of large messages, most of which are read soon. */
 static void
 churn(SimConfig *c)
@@ -320,6 +332,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 16, snapshots, run_life, 0},
 	{"life-dedup", "... with dedup ids that go to files", 16, deduplicated, run_life, 0},
 	{"life-redrive", "... with dead letters that are redriven", 12, redriven, run_life, 0},
+	{"life-pins", "... whose clients answer the same leases", 12, one_lease, run_life, 0},
 	{"life-failing", "... on a disk whose calls fail", 20, failing, run_life, 0},
 	{"life-full", "... on a disk that gets full", 12, full, run_life, 0},
 	{"sweep", "a crash before every step, and recovery cut short", 1, NULL, run_sweep, 0},

@@ -106,6 +106,7 @@ struct SimProc
 	uint64_t	inserting;		/* the seq that it has reserved and whose WAL record is to come, 0
 								 * = none */
 	SimConfirm	confirm;
+	const struct SimClient *client; /* whose leases others may share, or NULL */
 };
 
 /* A checkpoint that is not stored yet. */
@@ -365,6 +366,9 @@ typedef struct SimClient
 	bool		weak;			/* the transaction commits asynchronously */
 	bool		redelivered;	/* it has popped a message that had failed before */
 } SimClient;
+
+/* Take up a committed lease of another client too, as the connections of a runner do. */
+extern void sim_share_lease(SimClient *client);
 
 /*
  * Pop at most batch messages for a group, at most SIM_POP_MAX; partition 0 = of any.  When there is nothing, wait while others run, at

@@ -167,7 +167,7 @@ put_releases(void *context, SimProc *p, QcSmallPlan *small)
 		QcRelease	release = {.lease = expired->ids[i], .reason = QC_RELEASE_EXPIRED};
 		const QcLease *lease = qc_lease_by_id(p->server->st, expired->ids[i]);
 
-		if (lease == NULL || lease->owner != 0 || lease->pin_seq != 0 ||
+		if (lease == NULL || lease->owner != 0 || lease->npinned != 0 ||
 			lease->deadline > p->world->monotonic)
 			continue;
 		release.messages = lease->nflights;

@@ -78,8 +78,7 @@ typedef struct SimWork
 	SimRedriving redrive;
 	uint32_t	nclaims;
 	QcDedupKey	claims[SIM_PUSHES_MAX];
-	uint32_t	npinned;
-	uint64_t	pinned[SIM_HELD_MAX];
+	uint32_t	npinned;		/* of the replies */
 } SimWork;
 
 /* Stage an effect of this size; its items go into *w. */

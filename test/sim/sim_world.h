@@ -18,6 +18,7 @@
 /* What a seed chooses: no two kinds of trouble need to be likely in the same run. */
 typedef struct SimConfig
 {
+	uint32_t	share;			/* tries of each transaction to take up the lease of another client */
 	uint32_t	clients;
 	uint32_t	names;
 	uint32_t	partitions;
@@ -83,6 +84,7 @@ typedef struct SimTotals
 	uint64_t	twins;			/* that lookups of dedup ids have found */
 	uint64_t	run_steps;		/* of the worker that writes their runs */
 	uint64_t	redrives;		/* letters */
+	uint64_t	beside;			/* answers to a lease that another commit was answering */
 	uint64_t	locks;			/* on messages */
 	uint64_t	passes;			/* times that a pop has dealt with one */
 

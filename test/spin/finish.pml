@@ -23,7 +23,7 @@
 #define IDLE		0
 #define WAITING		1			/* for a lock, at its statement */
 #define HOLDING		2			/* the statement has returned */
-#define LOGGED		3			/* PRE_COMMIT has sequenced the entry, or pinned the lease */
+#define LOGGED		3			/* PRE_COMMIT has sequenced the entry, or pinned the message */
 #define COMMITTED	4			/* its commit record is flushed, but it is not settled */
 #define UNLOGGED	5			/* it is settled before its decision is logged, in variant 5 */
 #define SETTLED		6

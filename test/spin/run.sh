@@ -172,9 +172,17 @@ small provisional 1 "variant 1 is caught: a purge is decided over a provisional 
 small provisional 2 "variant 2 is caught: a checkpoint stores a provisional outcome"
 small provisional 3 "variant 3 is caught: a pop is folded over a provisional delete"
 
+small pins 0 "correct model"
+small pins 1 "variant 1 is caught: two transactions pin one message"
+small pins 2 "variant 2 is caught: a nack ignores the pin of a later message of its key"
+small pins 3 "variant 3 is caught: a lease expires although one of its messages is pinned"
+small pins 4 "variant 4 is caught: a rollback ends the pins of others"
+small pins 5 "variant 5 is caught: a transaction pins in descending order"
+small pins 6 "variant 6 is caught: the pins end before the rollback is logged"
+
 small finish 0 "correct model"
 small finish 1 "variant 1 is caught: an ack ignores a claim"
-small finish 2 "variant 2 is caught: a claim ignores a pinned lease"
+small finish 2 "variant 2 is caught: a claim ignores a pin"
 small finish 3 "variant 3 is caught: a claimed message fires"
 small finish 4 "variant 4 is caught: two transactions claim one message"
 small finish 5 "variant 5 is caught: the decision is logged after later deliveries"

@@ -319,7 +319,7 @@ test_joint_ack(void)
 			CHECK_U64(qc_queue_by_id(run.st, 1)->acked, committed ? 3 : 0);
 			if (lease != NULL)
 			{
-				CHECK_U64(lease->pin_seq, 0);
+				CHECK_U64(lease->npinned, 0);
 				CHECK_U64(lease->nflights, 3);
 			}
 			expect_logged();

@@ -8,6 +8,7 @@
  * Each entry goes through plan, credit, ring and files.  Joint entries stay open for a while and are decided by effects,
  * as their own commits log it.  Each seed runs again with outcomes that are logged late, and with a follower (shadow.h).
  */
+#include "answered.h"
 #include "fixture.h"
 #include "play.h"
 #include "portrait.h"
@@ -557,6 +558,22 @@ give_back(const QcLease *lease)
 	log_at_once();
 }
 
+/* While answers to the lease are undecided, another transaction answers a further message, or renews the lease. */
+static void
+answer_beside(const QcLease *lease)
+{
+	const QcFlight *flight = first_unanswered(run.st, lease);
+
+	if (flight == NULL)
+	{
+		stage_effect(QC_EFFECT_RENEW, &(QcRenew) {lease->id, 7000000}, NULL, 0, 0);
+		log_at_once();
+		return;
+	}
+	stage_answer(lease, flight);
+	log_any();
+}
+
 static void
 use_lease(void)
 {
@@ -567,8 +584,10 @@ use_lease(void)
 
 	if (lease == NULL)
 		pop_something(*held = ++play.lease);
-	else if (lease->pin_seq != 0 || QC_AT(run.st, QcQueue, lease->queue)->state != QC_QUEUE_LIVE)
+	else if (QC_AT(run.st, QcQueue, lease->queue)->state != QC_QUEUE_LIVE)
 		return;
+	else if (is_answered(run.st, lease, NULL))
+		answer_beside(lease);
 	else if (lease->flights.head == 0)
 	{
 		/* a seek has taken its messages: its time runs out */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "answered.h"
 #include "machine.h"
 #include "core/apply/catalog.h"
 #include "core/apply/sweep.h"
@@ -192,7 +193,7 @@ use_lease(void)
 	QcFlight   *flight;
 	uint64_t	partition;
 
-	if (queue == 0 || (lease != NULL && lease->pin_seq != 0))
+	if (queue == 0 || (lease != NULL && is_answered(m.st, lease, NULL)))
 		return;
 	if (lease == NULL)
 	{

@@ -85,6 +85,22 @@ open_ack(uint64_t xid, uint64_t id, uint64_t of, uint64_t first, uint32_t count)
 	return machine_log(&m, xid, false, NULL);
 }
 
+/* Pin positions of the lease 77 in the partition 101. Returns 0, the process that is in the way, or -1 if one is lost. */
+static int64_t
+pin(uint32_t pinner, uint64_t first, uint32_t count)
+{
+	uint32_t	other;
+	QcStatus	status = qc_lease_pin(m.st, qc_lease_by_id(m.st, 77), (QcAckItem) {.partition = 101, .first = first, .count = count}, pinner, &other);
+
+	return status == QC_OK ? 0 : status == QC_BUSY ? (int64_t) other : -1;
+}
+
+static void
+unpin(uint32_t pinner, uint64_t first, uint32_t count)
+{
+	qc_lease_unpin(m.st, qc_lease_by_id(m.st, 77), (QcAckItem) {.partition = 101, .first = first, .count = count}, pinner, m.monotonic);
+}
+
 static QcUnsettled *
 open_push(uint64_t to, uint64_t log, uint32_t count)
 {
@@ -548,12 +564,12 @@ test_lease_clock(void)
 	expect_held(77, 101, 0, 2, 1);
 
 	/* an open acknowledgement of one keeps both */
+	CHECK(pin(1, 0, 1) == 0);
 	unsettled = open_ack(9, 77, 101, 0, 1);
-	CHECK_U64(lease(77)->pin_seq, unsettled->seq);
 	CHECK_U64(pass(60 * MINUTE), 0);
 	expect_held(77, 101, 0, 2, 1);
 	settle(unsettled, false);
-	CHECK_U64(lease(77)->pin_seq, 0);
+	unpin(1, 0, 1);
 	CHECK_U64(pass(3 * MINUTE - QC_SECOND), 0);
 	CHECK_U64(pass(2 * QC_SECOND), 1);
 	CHECK(lease(77) == NULL);
@@ -566,7 +582,7 @@ test_lease_clock(void)
 	machine_end(&m);
 }
 
-/* Two parts of a transaction answer the same lease. It stays pinned until the last one is settled. */
+/* Transactions pin different messages of a lease side by side. It cannot expire until the last has ended. */
 static void
 test_two_answers(void)
 {
@@ -575,16 +591,30 @@ test_two_answers(void)
 
 	machine_begin(&m);
 	machine_queue(&m, 1, NULL);
-	machine_push(&m, 1, 101, 2);
-	CHECK_U64(machine_pop(&m, 1, 101, 77, 2, true), 2);
+	machine_push(&m, 1, 101, 4);
+	CHECK_U64(machine_pop(&m, 1, 101, 77, 4, true), 4);
+	CHECK(pin(1, 0, 1) == 0);
+	CHECK(pin(2, 2, 1) == 0);
 	first = open_ack(9, 77, 101, 0, 1);
-	second = open_ack(9, 77, 101, 0, 1);
-	settle(first, true);
-	CHECK_U64(lease(77)->pin_seq, second->seq);
+	second = open_ack(10, 77, 101, 2, 1);
+
+	/* A third stops at the pin of the second, and its rollback leaves that pin alone. */
+	CHECK(pin(3, 1, 3) == 2);
+	CHECK_U64(lease(77)->npinned, 3);
+	unpin(3, 1, 3);
+	CHECK_U64(lease(77)->npinned, 2);
+	CHECK_U64(qc_lease_pinner(m.st, lease(77), (QcAckItem) {.partition = 101, .first = 1, .count = 1}), 0);
+	CHECK_U64(qc_lease_pinner(m.st, lease(77), (QcAckItem) {.partition = 101, .first = 1, .count = QC_NACK_REST}), 2);
+
 	settle(second, true);
-	CHECK_U64(lease(77)->pin_seq, 0);
-	expect_held(77, 101, 1, 1, 1);
+	CHECK(pin(3, 2, 1) == -1);
+	CHECK_U64(pass(60 * MINUTE), 0);
+	settle(first, true);
+	CHECK_U64(lease(77)->npinned, 0);
+	CHECK_U64(lease(77)->nflights, 2);
 	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 1);
+	CHECK_U64(pass(MINUTE - QC_SECOND), 0);
+	CHECK_U64(pass(2 * QC_SECOND), 1);
 	machine_end(&m);
 }
 

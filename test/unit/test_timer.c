@@ -171,6 +171,8 @@ test_expired_once_per_run(void)
 static void
 test_held_leases_sleep(void)
 {
+	QcAckItem	range = {.partition = 101, .count = 1};
+	uint32_t	other;
 	QcLease    *lease;
 
 	begin(1);
@@ -183,9 +185,9 @@ test_held_leases_sleep(void)
 	qc_lease_commit(m.st, lease, m.monotonic);
 	CHECK_U64(expired_at(m.monotonic + 60 * QC_SECOND - 1), 0);
 	CHECK_U64(expired_at(m.monotonic + 60 * QC_SECOND), 1);
-	qc_lease_pin(m.st, lease, 9);
+	CHECK_U64(qc_lease_pin(m.st, lease, range, 9, &other), QC_OK);
 	CHECK_U64(expired_at(m.monotonic + HOUR_US), 0);
-	qc_lease_unpin(m.st, lease, m.monotonic + HOUR_US);
+	qc_lease_unpin(m.st, lease, range, 9, m.monotonic + HOUR_US);
 	CHECK_U64(expired_at(m.monotonic + HOUR_US + 60 * QC_SECOND), 1);
 	machine_end(&m);
 }

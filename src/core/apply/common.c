@@ -4,7 +4,6 @@
  */
 #include "core/apply/common.h"
 
-#include "core/delivery/lease.h"
 #include "core/state/sleep.h"
 
 QcStatus
@@ -29,26 +28,6 @@ qc_apply_find_queue(QcState *st, uint64_t id)
 	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : queue;
 }
 
-/*
- * Does the entry pin the lease that it answers? The parts of one transaction pass the pin on, so
- * that it lasts until the last part is settled. A live transaction has pinned the lease beforehand.
- * Only a replay can find the pin of another transaction, whose decision is logged later.
- */
-static bool
-common_takes_pin(QcState *st, const QcApply *apply, const QcLease *lease)
-{
-	const QcUnsettled *holder;
-
-	if (lease->pin_seq == 0 || lease->pin_seq == apply->seq || !apply->recovering)
-		return true;
-
-	/* An earlier part is usually close by, however many there are. */
-	holder = QC_AT(st, QcUnsettled, apply->unsettled);
-	while (holder != NULL && holder->seq != lease->pin_seq)
-		holder = QC_AT(st, QcUnsettled, holder->all.prev);
-	return holder != NULL && apply->xid != 0 && holder->xid == apply->xid;
-}
-
 QcStatus
 qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *model, QcError *err)
 {
@@ -68,7 +47,5 @@ qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *mode
 	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);
 	if (!qc_item_finishes(item))
 		item->delivered = lease == NULL ? apply->seq : lease->delivered;
-	if (lease != NULL && common_takes_pin(st, apply, lease))
-		qc_lease_pin(st, lease, apply->seq);
 	return QC_OK;
 }

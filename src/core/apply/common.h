@@ -21,10 +21,7 @@ extern QcStatus qc_apply_unknown_partition(const QcState *st, const QcApply *app
 /* Return the queue of an effect, or NULL if it has been dropped. */
 extern QcQueue *qc_apply_find_queue(QcState *st, uint64_t id);
 
-/*
- * Attach a copy of `model` to the unsettled entry. If it names a lease, pin that lease unless
- * another entry has. Returns QC_FULL if recovery runs out of memory.
- */
+/* Attach a copy of `model` to the unsettled entry. Returns QC_FULL if recovery runs out of memory. */
 extern QcStatus qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *model, QcError *err);
 
 #endif							/* QC_APPLY_COMMON_H */

@@ -3,7 +3,7 @@
  *		Unsettled entries: beginning them, settling them and logging their decisions (see apply.h).
  *
  * Settling two entries in either order gives the same state. Their positions were taken when they
- * were applied, a lease is pinned by one entry at a time, and visibility advances only over a
+ * were applied, a message is answered by one transaction at a time, and visibility advances only over a
  * settled prefix. Entries that change groups are the exception, and are settled by the decision
  * that their own commit logs. All functions run under the state lock.
  */
@@ -450,6 +450,7 @@ unsettled_finish_items(QcState *st, QcUnsettled *unsettled, bool committed, int6
 	for (QcRef *at = &unsettled->items; *at != 0;)
 	{
 		QcUnsettledItem item = *QC_AT(st, QcUnsettledItem, *at);
+		QcLease    *lease;
 
 		if (qc_item_class(item.kind) == QC_CLASS_PENDING)
 		{
@@ -460,22 +461,10 @@ unsettled_finish_items(QcState *st, QcUnsettled *unsettled, bool committed, int6
 		else
 			at = &QC_AT(st, QcUnsettledItem, *at)->next;
 		qc_settle_item(st, &item, committed, monotonic);
-	}
-}
 
-/* Unpin the surviving leases that the entry pinned, which restarts their clocks. */
-static void
-unsettled_unpin_leases(QcState *st, const QcUnsettled *unsettled, int64_t monotonic)
-{
-	for (QcRef ref = unsettled->items; ref != 0; ref = QC_AT(st, QcUnsettledItem, ref)->next)
-	{
-		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
-		QcLease    *lease = NULL;
-
-		if (unsettled_is_answer(item))
-			lease = qc_lease_by_id(st, item->lease);
-		if (lease != NULL && lease->pin_seq == unsettled->seq)
-			qc_lease_unpin(st, lease, monotonic);
+		/* An answer restarts the clock of what is left of its lease, even if it is rolled back. */
+		if (unsettled_is_answer(&item) && (lease = qc_lease_by_id(st, item.lease)) != NULL)
+			(void) qc_lease_start(st, lease, monotonic, false);
 	}
 }
 
@@ -538,7 +527,6 @@ qc_settle(QcState *st, QcUnsettled *unsettled, bool committed, uint64_t lsn, int
 		else if (committed && QC_AT(st, QcUnsettledItem, ref)->kind == QC_UNSETTLED_RECEIPT)
 			unsettled_keep_receipt(st, QC_AT(st, QcUnsettledItem, ref));
 	}
-	unsettled_unpin_leases(st, unsettled, monotonic);
 	for (QcRef ref = unsettled->items; ref != 0; ref = next)
 	{
 		next = QC_AT(st, QcUnsettledItem, ref)->next;

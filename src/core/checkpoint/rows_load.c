@@ -400,9 +400,7 @@ load_lease(Row *row, QcError *err)
 		return load_out_of_memory(err);
 	lease->lease_us = (int64_t) qc_get_u64(r);
 	lease->leased_at = (int64_t) qc_get_u64(r);
-	lease->pin_seq = qc_get_u64(r);
-	if (lease->pin_seq == QC_PIN_CREDITED)
-		lease->pin_seq = 0;		/* that transaction had not sequenced its entry */
+	(void) qc_get_u64(r);
 	lease->committed = qc_get_u8(r) != 0;
 	lease->taken = qc_get_u32(r);
 	lease->acked = qc_get_u32(r);

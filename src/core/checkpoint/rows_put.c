@@ -368,7 +368,7 @@ rows_put_lease(Dump *d, QcRef ref)
 	qc_put_u64(w, QC_AT(d->st, QcGroup, lease->group)->id);
 	qc_put_u64(w, (uint64_t) lease->lease_us);
 	qc_put_u64(w, (uint64_t) lease->leased_at);
-	qc_put_u64(w, lease->pin_seq);
+	qc_put_u64(w, 0);
 	qc_put_u8(w, lease->committed != 0);
 	qc_put_u32(w, lease->taken);
 	qc_put_u32(w, lease->acked);

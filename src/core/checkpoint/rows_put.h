@@ -45,7 +45,7 @@
  * E (partition, position): a block of further positions without messages: until u8 0, elements with
  *	 u8 1 as in the row above.
  *
- * F (lease): queue u64, group u64, lease_us u64, leased at i64, entry that acknowledges from it
+ * F (lease): queue u64, group u64, lease_us u64, leased at i64, unused (1.2 and earlier: a seq)
  *	 u64, committed u8, messages taken u32, acknowledged u32, seq of its delivery u64.
  *
  * G (partition, group): fetch u64 (all ones: no position yet); then until u32 0, runs of messages

@@ -147,7 +147,7 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcPartition *partiti
 
 /*
  * Visit up to `budget` flights of a cursor and advance *ahead. A purge keeps the leased ones. A
- * seek keeps only those of a pinned lease, whose ack must still be remembered. Needs the exclusive state lock.
+ * seek keeps only the pinned ones, whose ack must still be remembered. Needs the exclusive state lock.
  */
 static void
 order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
@@ -164,7 +164,7 @@ order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead
 
 		if (flight->lease == 0)
 			qc_cursor_finish(st, cursor, flight);
-		else if (seek && QC_AT(st, QcLease, flight->lease)->pin_seq == 0)
+		else if (seek && flight->pinner == 0)
 			qc_lease_drop(st, QC_AT(st, QcLease, flight->lease), flight);
 		flight = next;
 	}

@@ -46,7 +46,7 @@ due_fire_timer(QcState *st, QcTimer *timer, int64_t monotonic, uint64_t *expired
 		return false;
 	}
 	lease = QC_AT(st, QcLease, timer->target);
-	held = lease->owner != 0 || lease->pin_seq != 0 || lease->waiters > 0;
+	held = lease->owner != 0 || lease->npinned != 0 || lease->waiters > 0;
 	*expired = lease->id;
 	qc_timer_postpone(st, timer, held ? INT64_MAX : monotonic + REARM_US);
 	return !held;

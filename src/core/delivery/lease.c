@@ -3,8 +3,8 @@
  *		Leases: delivery, answers and expiry.
  *
  * nflights is the length of the list of flights. A lease has a timer from its delivery on, so
- * restarting its clock needs no memory. The timer has no effect while the lease is owned or
- * pinned. Until it is freed, a lease is in the id table, in the list of all leases and in its
+ * restarting its clock needs no memory. The timer has no effect while the lease is owned or has
+ * pins. Until it is freed, a lease is in the id table, in the list of all leases and in its
  * group's list.
  */
 #include "core/delivery/lease.h"
@@ -12,6 +12,7 @@
 #include <assert.h>
 #include <stddef.h>
 
+#include "core/base/mutant.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
@@ -60,7 +61,7 @@ qc_lease_start(QcState *st, QcLease *lease, int64_t monotonic, bool credited)
 void
 qc_lease_attach(QcState *st, QcLease *lease, QcFlight *flight)
 {
-	qc_assert(flight->state == QC_FLIGHT_LEASED);
+	qc_assert(flight->state == QC_FLIGHT_LEASED && flight->pinner == 0);
 	flight->lease = QC_REF(st, lease);
 	qc_list_append(st, &lease->flights, QC_REF(st, flight), OF_LEASE);
 	lease->nflights++;
@@ -116,23 +117,6 @@ qc_lease_renew(QcState *st, QcLease *lease, int64_t lease_us, int64_t monotonic)
 }
 
 void
-qc_lease_pin(QcState *st, QcLease *lease, uint64_t seq)
-{
-	assert(lease->pin_seq == QC_PIN_CREDITED || lease->pin_seq <= seq);
-	lease->pin_seq = seq;
-	qc_dirty_lease(st, lease);
-}
-
-void
-qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic)
-{
-	qc_assert_exclusive(st);
-	lease->pin_seq = 0;
-	qc_dirty_lease(st, lease);
-	(void) qc_lease_start(st, lease, monotonic, false);
-}
-
-void
 qc_lease_hold(QcState *st, QcLease *lease, bool waits, int64_t monotonic)
 {
 	qc_assert_exclusive(st);
@@ -149,7 +133,8 @@ lease_detach_flight(QcState *st, QcLease *lease, QcFlight *flight)
 	assert(flight->lease == QC_REF(st, lease) && lease->nflights > 0);
 	qc_list_remove(st, &lease->flights, QC_REF(st, flight), OF_LEASE);
 	lease->nflights--;
-	flight->lease = 0;
+	lease->npinned -= flight->pinner != 0;
+	flight->lease = flight->pinner = 0;
 	qc_dirty_lease(st, lease);
 }
 
@@ -200,20 +185,77 @@ lease_lowest_of_run(QcState *st, const QcFlight *flight, const QcFlight *end)
 	return lowest;
 }
 
+/* Like lease_seek_in_cursor, for the id of a partition. A sleeping one has no flights. */
+static QcFlight *
+lease_seek(QcState *st, const QcLease *lease, uint64_t partition_id, uint64_t position)
+{
+	const QcPartition *partition = qc_resident_by_id(st, partition_id);
+
+	return partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, position);
+}
+
 uint32_t
 qc_lease_count(QcState *st, const QcLease *lease, uint64_t partition_id, uint64_t first, uint32_t count)
 {
-	QcPartition *partition = qc_resident_by_id(st, partition_id);
-	QcFlight   *flight = partition == NULL ? NULL : lease_seek_in_cursor(st, lease, partition, first);
 	uint32_t	n = 0;
 
-	for (; flight != NULL && flight->position - first < count;
+	for (QcFlight *flight = lease_seek(st, lease, partition_id, first); flight != NULL && flight->position - first < count;
 		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 	{
 		qc_step(st);
 		n += flight->lease == QC_REF(st, lease);
 	}
 	return n;
+}
+
+QcStatus
+qc_lease_pin(QcState *st, QcLease *lease, QcAckItem range, uint32_t pinner, uint32_t *other)
+{
+	QcFlight   *flight = lease_seek(st, lease, range.partition, range.first);
+
+	qc_assert_exclusive(st);
+	for (uint32_t i = 0; i < range.count; i++, flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+	{
+		qc_step(st);
+		if (flight == NULL || flight->position != range.first + i || flight->lease != QC_REF(st, lease))
+			return QC_NOTFOUND;
+		*other = flight->pinner;
+		if (*other != 0 && *other != pinner && !QC_MUTATED(QC_MUTANT_PIN_SHARED))
+			return QC_BUSY;
+		lease->npinned += *other == 0;
+		flight->pinner = pinner;
+	}
+	return QC_OK;
+}
+
+void
+qc_lease_unpin(QcState *st, QcLease *lease, QcAckItem range, uint32_t pinner, int64_t monotonic)
+{
+	qc_assert_exclusive(st);
+	for (QcFlight *flight = lease_seek(st, lease, range.partition, range.first);
+		 flight != NULL && flight->position - range.first < range.count; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+	{
+		qc_step(st);
+		if (flight->lease != QC_REF(st, lease) || flight->pinner != pinner)
+			continue;
+		flight->pinner = 0;
+		lease->npinned--;
+	}
+	(void) qc_lease_start(st, lease, monotonic, false);
+}
+
+uint32_t
+qc_lease_pinner(QcState *st, const QcLease *lease, QcAckItem range)
+{
+	for (const QcFlight *flight = lease->npinned == 0 ? NULL : lease_seek(st, lease, range.partition, range.first);
+		 flight != NULL && (range.count == QC_NACK_REST || flight->position - range.first < range.count);
+		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+	{
+		qc_step(st);
+		if (flight->lease == QC_REF(st, lease) && flight->pinner != 0)
+			return flight->pinner;
+	}
+	return 0;
 }
 
 /* Put back the positions of the range that the lease still holds. */
@@ -400,7 +442,6 @@ qc_lease_release(QcState *st, QcLease *lease, uint32_t messages, const QcReturn 
 			qc_cursor_refresh(st, cursor);
 		last = cursor;
 	}
-	lease->pin_seq = 0;
 	qc_lease_destroy(st, lease);
 }
 

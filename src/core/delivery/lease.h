@@ -3,8 +3,8 @@
  *		Leases: messages given to a consumer until they are answered or the time is over.
  *
  * A lease belongs to the transaction that popped it (owner) until its pop commits; then it runs
- * for its time. While an unsettled entry acknowledges from it (pin_seq) it can neither expire nor
- * be answered by anybody else. The caller holds the state lock.
+ * for its time. A committing transaction pins the messages that it answers. Nobody else can answer
+ * those, and their lease cannot expire. The caller holds the state lock.
  */
 #ifndef QC_DELIVERY_LEASE_H
 #define QC_DELIVERY_LEASE_H
@@ -76,13 +76,20 @@ extern void qc_lease_destroy(QcState *st, QcLease *lease);
 extern bool qc_lease_end_if_empty(QcState *st, QcLease *lease);
 
 /*
- * Pin a lease while the entry `seq` answers it, and unpin it, which restarts its clock. A
- * committing transaction pins with QC_PIN_CREDITED until its entry has a seq. That value is never
- * stored.
+ * Pin a range of the lease for a process, which is not 0. Stops with QC_NOTFOUND at a position that
+ * the lease does not hold, and with QC_BUSY at one that *other has pinned. The positions before it
+ * stay pinned.
+ *
+ * A pin ends when its message leaves the lease. It is neither logged nor stored: a crash ends its
+ * transaction, and a replay only repeats what the pins have allowed.
  */
-#define QC_PIN_CREDITED UINT64_MAX
-extern void qc_lease_pin(QcState *st, QcLease *lease, uint64_t seq);
-extern void qc_lease_unpin(QcState *st, QcLease *lease, int64_t monotonic);
+extern QcStatus qc_lease_pin(QcState *st, QcLease *lease, QcAckItem range, uint32_t pinner, uint32_t *other);
+
+/* End the pins of this process in a range, and restart the lease's clock. */
+extern void qc_lease_unpin(QcState *st, QcLease *lease, QcAckItem range, uint32_t pinner, int64_t monotonic);
+
+/* Return a process that has pinned a message of the lease in the range, or 0. The count may be QC_NACK_REST. */
+extern uint32_t qc_lease_pinner(QcState *st, const QcLease *lease, QcAckItem range);
 
 /* Count an answer that begins or ends a wait for a lock. The lease cannot expire meanwhile, and the end restarts its clock. */
 extern void qc_lease_hold(QcState *st, QcLease *lease, bool waits, int64_t monotonic);

@@ -120,7 +120,7 @@ view_lease(QcState *st, const QcCursor *cursor, int64_t wall_offset, QcBlock *bl
 	if (lease == NULL)
 		return;
 	block->lease = lease->id;
-	if (lease->owner == 0 && lease->pin_seq == 0)
+	if (lease->owner == 0 && lease->npinned == 0)
 		block->until = lease->deadline + wall_offset;
 }
 

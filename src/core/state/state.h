@@ -18,7 +18,7 @@
  * (core/delivery/group.h).
  *
  * An entry changes the state in two steps. It is applied when it is sequenced, in seq order: it
- * takes positions and pins leases. It is settled when it is durable or decided: its effects become
+ * takes positions. It is settled when it is durable or decided: its effects become
  * final or are undone. Most entries may be settled in any order (core/apply/apply.h).
  */
 #ifndef QC_STATE_STATE_H
@@ -446,7 +446,11 @@ typedef struct QcFlight
 	QcRef		hint;			/* index entry */
 	QcLink		of_cursor;
 	QcLink		of_lease;		/* or of the cursor's retry list, or of QcState.exhausted */
-	QcRef		timer;
+	union
+	{
+		QcRef		timer;		/* without a lease */
+		uint32_t	pinner;		/* with one: the process that commits its answer, or 0; never stored */
+	};
 	uint8_t		state;			/* QcFlightState */
 	uint8_t		cause;			/* QC_DEAD_*: why it failed last; see qc_flight_set_failure */
 	uint8_t		alone;			/* it was in a batch that failed: handed out by itself until it is
@@ -473,7 +477,7 @@ typedef struct QcLease
 	uint32_t	nflights;
 	uint32_t	owner;			/* backend whose transaction took it; 0 = its pop has committed */
 	uint32_t	renewals;		/* never stored */
-	uint64_t	pin_seq;		/* unsettled entry that acknowledges from it; 0 = none */
+	uint32_t	npinned;		/* flights with a pinner; never stored */
 	int64_t		lease_us;
 	int64_t		deadline;		/* monotonic microseconds; meaningful when owner = 0 */
 	int64_t		leased_at;		/* wall clock */

@@ -46,6 +46,7 @@ qlog_holder_describe(QlogHolder *holder, uint64 group, const QcFlight *flight, i
 		holder->state = QLOG_STATE_LEASED;
 		holder->lease = lease->id;
 		holder->lease_owner = lease->owner;
+		holder->pinner = flight->pinner;
 		holder->leased_at = lease->leased_at;
 		holder->lease_us = lease->lease_us;
 		holder->visible_at = lease->owner != 0 ? 0 : lease->deadline + wall_offset;

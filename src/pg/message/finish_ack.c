@@ -2,8 +2,7 @@
  * finish_ack.c
  *		Turning the requests of a transaction into an ack (finish_ack.h).
  *
- * A part of a lease is never acknowledged. Its pin would hold up the deletes of the other messages, and
- * restart their time.
+ * A part of a lease is never acknowledged. That would restart the time of the other messages.
  */
 #include "pg/message/finish_ack.h"
 
@@ -63,10 +62,7 @@ qlog_finish_as_ack(void)
 	ranges = qlog_lease_ranges(&lease, &nranges);
 	qlog_stage_ack(lease.id, requests[0].group, ranges, nranges);
 
-	/*
-	 * The deadlock detector does not see pins, so the lock that a large ack needs comes before
-	 * them.
-	 */
+	/* The lock that a large ack needs comes before the pins, so that none is held while it waits. */
 	qlog_parts_exclude_purges_if_large();
 	if (qlog_xact_try_pin())
 		return true;

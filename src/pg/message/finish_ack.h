@@ -9,7 +9,7 @@
 
 /*
  * At PRE_COMMIT: if all that the transaction does to queues is to delete the messages of one lease in a
- * numbered queue, stage their ack, pin the lease, and return true. Otherwise nothing has changed. Never
+ * numbered queue, stage their ack, pin them, and return true. Otherwise nothing has changed. Never
  * waits for a pin, so a lease that ends first only means that the messages are deleted in the usual way.
  */
 extern bool qlog_finish_as_ack(void);

@@ -29,7 +29,7 @@ typedef enum Attempt
 	ATTEMPT_BEHIND,				/* an earlier commit in the partition is not over */
 	ATTEMPT_CLAIMED,			/* by Blocker.owner, or within its cordon */
 	ATTEMPT_POPPED,				/* in a transaction of the process Blocker.pid that is still open */
-	ATTEMPT_PINNED				/* an answer to its lease is committing */
+	ATTEMPT_PINNED				/* by Blocker.pinner, which is committing an answer to it */
 } Attempt;
 
 /* Who is in the way. */
@@ -37,6 +37,7 @@ typedef struct Blocker
 {
 	QcClaimant	owner;
 	uint32		pid;
+	VirtualTransactionId pinner;
 } Blocker;
 
 void
@@ -81,8 +82,11 @@ lock_try(const QlogQueue *queue, QlogCopy *copy, uint64 group, QcClaimant me, bo
 		blocker->pid = holder->lease_owner;
 		if (queue->options.value[QC_OPT_NUMBERED] != 0 && blocker->pid != 0 && blocker->pid != (uint32) MyProcPid)
 			return ATTEMPT_POPPED;
-		if (holder->lease != 0 && qlog_lease_pinned(holder->lease))
+		if (holder->pinner != 0)
+		{
+			blocker->pinner = qlog_pinner_transaction(holder->pinner);
 			return ATTEMPT_PINNED;
+		}
 	}
 	return qlog_claim(me, partition->id, copy->loc.position) != NULL ? ATTEMPT_LOCKED : ATTEMPT_NO_MEMORY;
 }
@@ -216,8 +220,10 @@ qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 gro
 				if (!lock_await_pop(copy, blocker.pid))
 					qlog_pause_for_commit(&pause);
 				break;
-			case ATTEMPT_BEHIND:
 			case ATTEMPT_PINNED:
+				(void) VirtualXactLock(blocker.pinner, true);
+				break;
+			case ATTEMPT_BEHIND:
 				qlog_pause_for_commit(&pause);
 				break;
 		}

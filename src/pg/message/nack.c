@@ -3,8 +3,8 @@
  *		Nacks, releases and renewals: answers that take effect at once.
  *
  * Each is an entry of its own and survives a rollback. The lease is checked again in the hold of
- * the state lock that sequences the entry. If another transaction is committing an answer to the
- * lease, the call waits for the outcome and starts over.
+ * the state lock that sequences the entry. If another transaction has pinned a message that a
+ * nack would give back, the call waits for the outcome and starts over.
  *
  * A large nack takes several entries, each with a slice of its messages.
  */
@@ -38,7 +38,7 @@
 typedef struct Answer
 {
 	uint64		lease;
-	bool		pinned;			/* out: a commit is answering the lease */
+	VirtualTransactionId pinner;	/* out: the commit that is in the way, if it is valid */
 	uint32		nflights;		/* out: messages held, then messages given back */
 	int64		at;				/* out: the entry's time */
 
@@ -46,8 +46,7 @@ typedef struct Answer
 	QcNack		nack;
 	const QcAckItem *ranges;
 	uint32		nranges;
-	uint32		held;			/* messages of the lease when it was looked at */
-	bool		ordered[2];		/* at that time: the default partition, and the named ones */
+	bool		ordered[2];		/* when the lease was looked at: the default partition, and the named ones */
 	int64		given;			/* messages given back by all slices so far */
 	QlogLetters *letters;		/* the exhausted messages, or NULL */
 	bool		reason_dropped; /* out: some message is without it */
@@ -56,10 +55,7 @@ typedef struct Answer
 	QcRenew		renew;
 } Answer;
 
-/*
- * Return the lease, or NULL if it is gone, empty, another backend's, or pinned by a commit. Sets
- * answer->pinned in the last case. The caller holds the state lock exclusively.
- */
+/* Return the lease, or NULL if it is gone, empty or another backend's. The caller holds the state lock exclusively. */
 static QcLease *
 nack_find_lease(Answer *answer)
 {
@@ -69,9 +65,38 @@ nack_find_lease(Answer *answer)
 	if (lease == NULL || lease->nflights == 0 || qc_lease_expiring(lease) ||
 		!qlog_lease_mine(lease, (uint32) MyProcPid))
 		return NULL;
-	answer->pinned = lease->pin_seq != 0;
 	answer->nflights = lease->nflights;
-	return answer->pinned ? NULL : lease;
+	return lease;
+}
+
+/* In an ordered partition, all later messages must be given back too. The caller holds the state lock. */
+static QcAckItem
+nack_reach(QcAckItem range)
+{
+	const QcPartition *partition = qc_resident_by_id(qlog_state, range.partition);
+
+	if (partition != NULL && qc_partition_ordered(qlog_state, partition))
+		range.count = QC_NACK_REST;
+	return range;
+}
+
+/* Like nack_find_lease, but if a message that the nack would give back is pinned, set answer->pinner and return NULL. */
+static QcLease *
+nack_find_unpinned(Answer *answer)
+{
+	QcLease    *lease = nack_find_lease(answer);
+
+	for (uint32 i = 0; lease != NULL && lease->npinned > 0 && i < answer->nranges; i++)
+	{
+		uint32		pinner = qc_lease_pinner(qlog_state, lease, nack_reach(answer->ranges[i]));
+
+		if (pinner != 0)
+		{
+			answer->pinner = qlog_pinner_transaction(pinner);
+			return NULL;
+		}
+	}
+	return lease;
 }
 
 /*
@@ -84,19 +109,15 @@ nack_encode(Answer *answer, QcSmallPlan *small)
 	QcWriter	w;
 
 	qc_assert_exclusive(qlog_state);
-	if (nack_find_lease(answer) == NULL)
+	if (nack_find_unpinned(answer) == NULL)
 		return false;
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_NACK, &answer->nack, answer->nranges);
 	for (uint32 i = 0; i < answer->nranges; i++)
 	{
-		QcPartition *partition = qc_resident_by_id(qlog_state, answer->ranges[i].partition);
-		QcNackItem	item = {.partition = answer->ranges[i].partition,
-			.first = answer->ranges[i].first, .count = answer->ranges[i].count};
+		QcAckItem	range = nack_reach(answer->ranges[i]);
+		QcNackItem	item = {.partition = range.partition, .first = range.first, .count = range.count};
 
-		/* In an ordered partition, all later messages must be given back too. */
-		if (partition != NULL && qc_partition_ordered(qlog_state, partition))
-			item.count = QC_NACK_REST;
 		qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
 	}
 	qc_plan_small_done(small, &w, 1);
@@ -104,7 +125,7 @@ nack_encode(Answer *answer, QcSmallPlan *small)
 }
 
 /*
- * Encode the renewal, or return false if the lease cannot be answered now. The caller holds the
+ * Encode the renewal, or return false if the lease is gone. The caller holds the
  * state lock exclusively.
  */
 static bool
@@ -141,7 +162,7 @@ nack_sequence(Answer *answer, QcPlan *plan, uint32 letters)
 
 /*
  * Encode and log the answer in one hold of the state lock, then write it out without a sync.
- * Returns false if the lease is gone or pinned.
+ * Returns false if the lease is gone or a message is pinned.
  */
 static bool
 nack_log_answer(Answer *answer, size_t effect_size, bool (*encode) (Answer *, QcSmallPlan *))
@@ -163,20 +184,17 @@ nack_log_answer(Answer *answer, size_t effect_size, bool (*encode) (Answer *, Qc
 	return true;
 }
 
-/*
- * If the answer has failed because the lease was pinned, wait for that commit and return true: try
- * again.
- */
+/* If the nack has failed because of a pin, wait for that commit and return true: try again. */
 static bool
 nack_waited(Answer *answer)
 {
-	if (!answer->pinned)
+	if (!VirtualTransactionIdIsValid(answer->pinner))
 		return false;
 
 	/* This raises if our own transaction is committing, which would wait for itself. */
 	(void) qlog_stage_enter();
-	qlog_lease_await(answer->lease);
-	answer->pinned = false;
+	(void) VirtualXactLock(answer->pinner, true);
+	SetInvalidVirtualTransactionId(answer->pinner);
 	return true;
 }
 
@@ -229,23 +247,25 @@ nack_note_exhausted(Answer *answer, const QlogLease *lease)
 }
 
 /*
- * Are the lease and the ordering unchanged, and the noted messages still exhausted? The caller
+ * Is the ordering unchanged, and are the noted messages still in the lease and exhausted? The caller
  * holds the state lock exclusively.
  */
 static bool
 nack_letters_still_valid(Answer *answer)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, answer->letters->queue);
+	const QcLease *lease = nack_find_unpinned(answer);
 
 	qc_assert_exclusive(qlog_state);
-	if (nack_find_lease(answer) == NULL || answer->nflights != answer->held ||
-		!qlog_letters_still_due(answer->letters) ||
+	if (lease == NULL || !qlog_letters_still_due(answer->letters) ||
 		qc_options_ordered(&queue->options, false) != answer->ordered[false] ||
 		qc_options_ordered(&queue->options, true) != answer->ordered[true])
 		return false;
 	for (uint32 i = 0; i < answer->letters->n; i++)
 	{
-		if (!qc_queue_exhausted(queue, answer->letters->exhausted[i].loc.attempt))
+		const QlogLocation *loc = &answer->letters->exhausted[i].loc;
+
+		if (qc_lease_count(qlog_state, lease, loc->partition, loc->position, 1) == 0 || !qc_queue_exhausted(queue, loc->attempt))
 			return false;
 	}
 	return true;
@@ -426,33 +446,30 @@ nack_cut_slice(Answer *answer, QlogLease *rest)
 	}
 	qlog_unlock_state();
 	if (weight > QC_SLICE_MESSAGES)
-	{
-		uint32		n = qlog_put_back_behind(&behind, last->partition, last->position);
-
-		answer->given += n;
-		answer->held -= n;
-	}
+		answer->given += qlog_put_back_behind(&behind, last->partition, last->position);
 	return slice;
 }
 
 /*
  * Give back the selected messages in one entry, and trace that with the time `at`. Returns false if
- * the lease is gone or pinned. Takes the state lock.
+ * the lease is gone or a message is pinned. Takes the state lock.
  */
 static bool
 nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 {
 	/* A spared failure cannot exhaust a message. */
-	if (!(answer->nack.spared == 0 && nack_with_letters(answer, slice)) &&
-		!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode))
+	bool		logged = answer->nack.spared == 0 && nack_with_letters(answer, slice);
+
+	/* A pin that kept the letters out may have ended since, but only another try logs them with the nack. */
+	if (!logged && (VirtualTransactionIdIsValid(answer->pinner) ||
+					!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode)))
 		return false;
 	qlog_lease_trace(slice, answer->nack.spared ? QC_TRACE_RELEASED : QC_TRACE_NACKED, at, &answer->nack.reason);
 	answer->given += answer->nflights;
-	answer->held -= answer->nflights;
 	return true;
 }
 
-/* Give back the selected messages of a large lease slice by slice, until it is gone or pinned. */
+/* Give back the selected messages of a large lease slice by slice, until it is gone or a message is pinned. */
 static void
 nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
 {
@@ -475,7 +492,7 @@ nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
 
 /*
  * Try once to give back the named messages, or all if none are named, and count them in
- * answer->given. Stops if the lease is gone or pinned.
+ * answer->given. Stops if the lease is gone or a message is pinned.
  */
 static void
 nack_try(Answer *answer, bool by_id, Datum ids)
@@ -485,7 +502,6 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 
 	if (!qlog_lease_look(answer->lease, false, by_id, ids, &lease))
 		return;
-	answer->held = lease.held;
 	(void) qlog_lease_select(&lease, by_id, ids);
 	if (lease.nlocs == 0)
 		return;
@@ -501,7 +517,7 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 		(void) nack_log_slice(answer, &lease, at);
 }
 
-/* Repeat nack_try() until no other transaction is committing an answer to the lease. */
+/* Repeat nack_try() until no other transaction is committing an answer to its messages. */
 int64
 qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
 {
@@ -529,11 +545,8 @@ qlog_renew(const QlogLease *lease, const QcRenew *renew, int64 *at)
 	Answer		answer = {.lease = renew->lease, .renew = *renew};
 
 	qlog_stamp_await(&lease->queue.options, false);
-	while (!nack_log_answer(&answer, qc_effect_size(QC_EFFECT_RENEW, renew, 0), nack_encode_renewal))
-	{
-		if (!nack_waited(&answer))
-			return false;
-	}
+	if (!nack_log_answer(&answer, qc_effect_size(QC_EFFECT_RENEW, renew, 0), nack_encode_renewal))
+		return false;
 	*at = answer.at;
 	return true;
 }

@@ -153,9 +153,9 @@ stat_put_lease(ReturnSetInfo *result, const QlogStatLease *row, TimestampTz now,
 	nulls[5] = !held;
 	values[5] = Int32GetDatum((int32) row->lease.owner);
 	values[6] = TimestampTzGetDatum(qlog_timestamptz(row->lease.leased_at));
-	nulls[7] = held || row->lease.pin_seq != 0;
+	nulls[7] = held || row->lease.npinned != 0;
 	values[7] = TimestampTzGetDatum(now + (row->lease.deadline - monotonic));
-	values[8] = BoolGetDatum(held || row->lease.pin_seq != 0);
+	values[8] = BoolGetDatum(held || row->lease.npinned != 0);
 	nulls[9] = nulls[10] = !OidIsValid(row->consumer.role);
 	values[9] = ObjectIdGetDatum(row->consumer.role);
 	values[10] = CStringGetTextDatum(row->consumer.application);

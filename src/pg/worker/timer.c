@@ -55,7 +55,7 @@ typedef struct Expired
 static bool
 timer_has_expired(const QcLease *lease, int64 now)
 {
-	return lease != NULL && lease->owner == 0 && lease->pin_seq == 0 && lease->waiters == 0 && lease->deadline <= now;
+	return lease != NULL && lease->owner == 0 && lease->npinned == 0 && lease->waiters == 0 && lease->deadline <= now;
 }
 
 static uint32

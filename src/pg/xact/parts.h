@@ -43,7 +43,7 @@ extern bool qlog_parts_needed(void);
  * that lasts until the transaction ends. In one hold of the state lock, a purge visits the unsettled
  * pushes of others, and a seek frees the flights that others have pinned. A transaction with many
  * changes of definitions excludes all of these, and others of its kind. Call this
- * before pinning leases, since the deadlock detector does not see pins. May wait and raise.
+ * before pinning messages, so that no pin is held while it waits. May wait and raise.
  */
 extern void qlog_parts_exclude_purges(void);
 
@@ -64,7 +64,7 @@ extern bool qlog_parts_first(const QlogStaged *staged);
  */
 typedef uint16 (*QlogPartFlags) (uint64 xid, uint64 bytes, bool catalog);
 
-/* At PRE_COMMIT, log the leading parts, if there are any. Their leases are pinned. May raise. */
+/* At PRE_COMMIT, log the leading parts, if there are any. Their answers are pinned. May raise. */
 extern void qlog_parts_log_leading(uint64 xid, QlogPartFlags flags);
 
 /* At COMMIT, settle the leading parts, before the first part. Never raises. */

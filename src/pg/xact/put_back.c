@@ -34,7 +34,7 @@ put_back_encode(QlogPutBack *work, QcSmallPlan *small)
 {
 	QcPutBackItem items[QC_SLICE_RUNS];
 	const QcLease *lease = qc_lease_by_id(qlog_state, work->effect.lease);
-	uint32		n = lease == NULL || lease->pin_seq != 0 ? 0 : work->choose(lease, work->context, items);
+	uint32		n = lease == NULL ? 0 : work->choose(lease, work->context, items);
 	QcWriter	w = qc_plan_small_writer(small);
 
 	if (n == 0)
@@ -81,7 +81,7 @@ qlog_put_back(QlogPutBack *work, QcError *err)
 
 /*
  * A QlogSliceChooser for the messages behind the QcPutBackItem at context, in an ordered partition.
- * It stops once a slice would reach any other message, and leaves the rest to the nack.
+ * It stops once a slice would reach any other message or a pinned one, and leaves the rest to the nack.
  */
 static uint32
 put_back_choose_behind(const QcLease *lease, const void *context, QcPutBackItem *items)
@@ -97,7 +97,9 @@ put_back_choose_behind(const QcLease *lease, const void *context, QcPutBackItem 
 	n = qc_lease_slice(qlog_state, first, items);
 	for (uint32 i = 0; i < n; i++)
 	{
-		if (items[i].partition != from->partition || items[i].first <= first->position)
+		QcAckItem	range = {.partition = items[i].partition, .first = items[i].first, .count = items[i].count};
+
+		if (range.partition != from->partition || range.first <= first->position || qc_lease_pinner(qlog_state, lease, range) != 0)
 			return 0;
 	}
 	return n;

@@ -30,7 +30,7 @@ typedef struct QlogPutBack
 extern void qlog_put_back_plan_room(QcSmallPlan *room, uint32 messages);
 
 /*
- * Log put_back effects until `choose` stops, or the lease is gone or pinned. Takes the state lock.
+ * Log put_back effects until `choose` stops, or the lease is gone. Takes the state lock.
  * With a lender the caller must hold interrupts. It then never fails or raises, and err may be NULL.
  * Otherwise it waits and fails like qlog_append_try_begin.
  */

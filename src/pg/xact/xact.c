@@ -51,8 +51,7 @@ static bool plan_begun;			/* it may hold a credit or a seq */
 static bool in_parts;			/* further entries may follow (parts.h) */
 static bool catalog_changed;	/* by that plan */
 
-/* The leases that this transaction has pinned for its answers, ascending. */
-static uint64 *leases;
+/* So many of qlog_stage.done, from the first on, may have pins of this transaction. */
 static uint32 npinned;
 
 /* Order QlogDone by lease, partition and position. */
@@ -235,54 +234,61 @@ xact_raise_lease_lost(void)
 			 errhint("Retry the transaction with a new queue_pop().")));
 }
 
-/*
- * Check that the lease holds an answered range. At its first range the lease is pinned, so that it
- * can neither expire nor be answered by others until this transaction ends. Returns QC_BUSY if
- * another commit has pinned it, QC_EXISTS if another transaction has locked a message, and QC_NOTFOUND if the
- * range is lost. The caller holds the state lock exclusively.
- */
-static QcStatus
-xact_pin_range(const QlogDone *done)
+static QcAckItem
+xact_range_of(const QlogDone *done)
 {
-	QcLease    *lease = qc_lease_by_id(qlog_state, done->lease);
-	bool		pinned = npinned > 0 && leases[npinned - 1] == done->lease;
-
-	Assert(qlog_holds_state_exclusive());
-	if (lease != NULL && !pinned && lease->pin_seq != 0)
-		return QC_BUSY;
-	if (lease == NULL || QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
-		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) || qc_lease_expiring(lease) ||
-		qc_lease_count(qlog_state, lease, done->partition, done->first, done->count) != done->count)
-		return QC_NOTFOUND;
-	if (qc_claim_foreign(qlog_state, done->partition, done->first, done->count, QLOG_MY_BACKEND) != NULL)
-		return QC_EXISTS;
-	if (!pinned)
-	{
-		qc_lease_pin(qlog_state, lease, QC_PIN_CREDITED);
-		leases[npinned++] = done->lease;
-	}
-	return QC_OK;
+	return (QcAckItem) {.partition = done->partition, .first = done->first, .count = done->count};
 }
 
 /*
- * Unpin the leases whose answers were never sequenced. Undoing an entry unpins the
- * others. Takes the state lock in short holds.
+ * Pin the answered range with this number, so that its lease cannot expire and nobody else can answer
+ * it until this transaction ends. Returns QC_BUSY if the transaction *other has pinned a message,
+ * QC_EXISTS if another has locked one, and QC_NOTFOUND if one is lost. The caller holds the state
+ * lock exclusively.
  */
+static QcStatus
+xact_pin_range(uint32 number, VirtualTransactionId *other)
+{
+	const QlogDone *done = &qlog_stage.done[number];
+	QcLease    *lease = qc_lease_by_id(qlog_state, done->lease);
+	uint32		pinner;
+	QcStatus	status;
+
+	Assert(qlog_holds_state_exclusive());
+	if (lease == NULL || QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
+		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) || qc_lease_expiring(lease))
+		return QC_NOTFOUND;
+	if (qc_claim_foreign(qlog_state, done->partition, done->first, done->count, QLOG_MY_BACKEND) != NULL)
+		return QC_EXISTS;
+	npinned = number + 1;
+	status = qc_lease_pin(qlog_state, lease, xact_range_of(done), QLOG_MY_PINNER, &pinner);
+	if (status == QC_BUSY)
+		*other = qlog_pinner_transaction(pinner);
+	return status;
+}
+
+/* Give up all pins, in short holds of the state lock. A commit need not, because its messages leave their leases. */
 static void
 xact_unpin_leases(void)
 {
+	uint32		work = 0;
+
 	if (npinned == 0)
 		return;
 	qlog_lock_state();
-	for (uint32 i = 0; i < npinned; i++)
+	for (const QlogDone *done = qlog_stage.done; done < qlog_stage.done + npinned; done++)
 	{
 		QcLease    *lease;
 
-		if (i > 0 && i % QC_WALK_SLICE == 0)
+		if (work >= QC_WALK_SLICE)
+		{
 			qlog_next_slice();
-		lease = qc_lease_by_id(qlog_state, leases[i]);
-		if (lease != NULL && lease->pin_seq == QC_PIN_CREDITED)
-			qc_lease_unpin(qlog_state, lease, qlog_monotonic());
+			work = 0;
+		}
+		work += 1 + done->count / PIN_MESSAGES;
+		lease = qc_lease_by_id(qlog_state, done->lease);
+		if (lease != NULL)
+			qc_lease_unpin(qlog_state, lease, xact_range_of(done), QLOG_MY_PINNER, qlog_monotonic());
 	}
 	qlog_unlock_state();
 	npinned = 0;
@@ -302,10 +308,10 @@ xact_await_lockers(void)
 }
 
 /*
- * Check and pin every lease that the transaction answers, in short holds of the state lock. Raises
- * 40001 if one is lost. If another commit has pinned one, wait for its outcome: it may fail, or
- * answer other messages. All transactions pin in ascending order, so these waits cannot form a
- * cycle. With `tries`, return false instead of raising or waiting.
+ * Check and pin every message that the transaction answers, in short holds of the state lock. Raises
+ * 40001 if one is lost. If another commit has pinned one, wait for its outcome, because it may fail.
+ * All transactions pin in ascending order, so these waits cannot form a cycle. With `tries`, return
+ * false instead of raising or waiting.
  */
 static bool
 xact_pin_leases(bool tries)
@@ -319,15 +325,14 @@ xact_pin_leases(bool tries)
 	qlog_stage_prefault_removals(ndone);
 	qlog_stage_unindex(0);
 	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
-	leases = MemoryContextAllocHuge(qlog_stage_context(), (Size) ndone * sizeof(uint64));
-	npinned = 0;
 	while (at < ndone)
 	{
 		QcStatus	status = QC_OK;
+		VirtualTransactionId other = {0};
 		uint32		work = 0;
 
 		qlog_lock_state();
-		while (at < ndone && work < QC_WALK_SLICE && (status = xact_pin_range(&done[at])) == QC_OK)
+		while (at < ndone && work < QC_WALK_SLICE && (status = xact_pin_range(at, &other)) == QC_OK)
 			work += 1 + done[at++].count / PIN_MESSAGES;
 
 		/* Reserve now to save a lock acquisition, unless the checkpointer is throttling writers. */
@@ -338,12 +343,12 @@ xact_pin_leases(bool tries)
 		if (status != QC_OK && tries)
 			return false;
 		if (status == QC_BUSY)
-			qlog_lease_await(done[at].lease);
+			(void) VirtualXactLock(other, true);
 		else if (status == QC_EXISTS && qlog_stage.dedups.count == 0)
 		{
 			/*
-			 * The deadlock detector sees no wait for a pin or a dedup id. Pins can be given back,
-			 * but a transaction that has claimed dedup ids must fail.
+			 * The locker may want our messages, so the pins are given back. Dedup ids cannot be, and
+			 * the deadlock detector sees no wait for them, so a transaction that has claimed some must fail.
 			 */
 			xact_unpin_leases();
 			xact_await_lockers();
@@ -562,7 +567,7 @@ xact_pre_commit(void)
 	}
 
 	/*
-	 * 6. Split work pins its leases before it logs anything, and then logs the entries that must
+	 * 6. Split work pins its answers before it logs anything, and then logs the entries that must
 	 * lead.
 	 */
 	if (in_parts)
@@ -592,7 +597,7 @@ xact_pre_commit(void)
 		order = qlog_commit_order(plan);
 		plan_begun = true;
 
-		/* The plan exists by now, so the hold that pins the leases can also make its reservation. */
+		/* The plan exists by now, so the hold that pins the answers can also make its reservation. */
 		if (!in_parts)
 			(void) xact_pin_leases(false);
 		qlog_commit_pre(plan);
@@ -622,7 +627,6 @@ xact_reset(void)
 	plan = NULL;
 	order = NULL;
 	plan_begun = catalog_changed = in_parts = false;
-	leases = NULL;
 	npinned = 0;
 	qlog_in_use_end();
 	qlog_stage_finish_reset();
@@ -660,14 +664,13 @@ xact_commit(void)
 static void
 xact_abort(void)
 {
-	/*
-	 * First, while all pins are ours: an entry that is undone frees its leases for others to pin.
-	 */
-	xact_unpin_leases();
 	if (in_parts)
 		qlog_parts_settle(false);
 	if (plan_begun)
 		qlog_commit_abort(plan);
+
+	/* Only now may the leases expire, because a follower must learn of the rollback first (W6). */
+	xact_unpin_leases();
 	qlog_xact_steps.finished(false);
 	qlog_dedup_end(0);
 	if (order != NULL)

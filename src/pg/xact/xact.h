@@ -3,7 +3,7 @@
  *		The transaction callbacks, which turn staged work (stage.h) into committed entries.
  *
  * PRE_COMMIT does everything that can fail: it builds the plan (core/commit/plan.h), pins the
- * answered leases and runs qlog_commit_pre. COMMIT or ABORT finishes the entry. A (sub)transaction
+ * answered messages and runs qlog_commit_pre. COMMIT or ABORT finishes the entry. A (sub)transaction
  * that rolls back discards its staged work and releases its leases. PREPARE TRANSACTION is refused
  * if there is any queue work.
  */
@@ -33,7 +33,7 @@ extern QlogXactSteps qlog_xact_steps;
 /* Handle an event of a transaction that has used qlog. */
 extern void qlog_xact_event(XactEvent event);
 
-/* In the step `finish`, pin all answered leases or none, without waiting. The transaction must have no other queue work. */
+/* In the step `finish`, pin all answered messages or none, without waiting. The transaction must have no other queue work. */
 extern bool qlog_xact_try_pin(void);
 
 #endif							/* QLOG_XACT_XACT_H */

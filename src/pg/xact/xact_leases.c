@@ -19,7 +19,7 @@
 #include "pg/xact/blame.h"
 #include "pg/xact/put_back.h"
 
-#define AWAIT_MS_MAX	50		/* between two looks at a pinned lease */
+#define AWAIT_MS_MAX	50		/* between two looks at another commit */
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
 #define LEASES_MAX	256			/* of one credit, which is used up under one hold of the state lock */
 #define MESSAGES_MAX 250		/* a credit takes no further lease once it covers so many messages */
@@ -376,13 +376,17 @@ qlog_xact_leases_forget(void)
 	redelivered = false;
 }
 
-bool
-qlog_lease_pinned(uint64 id)
+/* The usual field is cleared before our callback ends the pins. That of the lock manager lasts longer. */
+VirtualTransactionId
+qlog_pinner_transaction(uint32 pinner)
 {
-	const QcLease *lease = qc_lease_by_id(qlog_state, id);
+	const PGPROC *proc = GetPGProcByNumber(pinner - 1);
+	VirtualTransactionId vxid;
 
-	Assert(qlog_holds_state());
-	return lease != NULL && lease->pin_seq != 0;
+	Assert(qlog_holds_state() && pinner != 0);
+	GET_VXID_FROM_PGPROC(vxid, *proc);
+	vxid.localTransactionId = proc->fpLocalTransactionId;
+	return vxid;
 }
 
 void
@@ -398,22 +402,4 @@ qlog_pause_for_commit(QlogPause *pause)
 				 errdetail("Another transaction is still committing its work on the queue.")));
 	pause->ms = Min(pause->ms + 1, AWAIT_MS_MAX);
 	qlog_pause(pause->ms, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogOtherCommit"));
-}
-
-/*
- * This wait is rare and mostly lasts one sync, so it polls: commits need not look for anybody to
- * wake.
- */
-void
-qlog_lease_await(uint64 id)
-{
-	QlogPause	pause = {0};
-
-	for (bool pinned = true; pinned;)
-	{
-		qlog_pause_for_commit(&pause);
-		qlog_lock_state_shared();
-		pinned = qlog_lease_pinned(id);
-		qlog_unlock_state();
-	}
 }

@@ -12,7 +12,7 @@
 #ifndef QLOG_XACT_XACT_LEASES_H
 #define QLOG_XACT_XACT_LEASES_H
 
-#include "postgres.h"
+#include "pg/base/compat.h"
 
 /*
  * Provide the memory for one more lease of the current subtransaction. below is the number of
@@ -71,13 +71,13 @@ typedef struct QlogPause
 /* Sleep a little longer than the last time. Raises 55P03 once lock_timeout is over. No lock may be held. */
 extern void qlog_pause_for_commit(QlogPause *pause);
 
-/* Is a transaction committing an answer to the lease? The caller holds the state lock. */
-extern bool qlog_lease_pinned(uint64 id);
+/* This process, as QcFlight.pinner names it. */
+#define QLOG_MY_PINNER ((uint32) QLOG_PROC_NUMBER() + 1)
 
 /*
- * Wait until no transaction is committing an answer to the lease. No lock may be held; interrupts
- * end the wait.
+ * Return the transaction of a process that has a pin. The caller holds the state lock since it saw
+ * the pin. Without the lock, it can then wait in VirtualXactLock(), which returns once the pin has ended.
  */
-extern void qlog_lease_await(uint64 id);
+extern VirtualTransactionId qlog_pinner_transaction(uint32 pinner);
 
 #endif							/* QLOG_XACT_XACT_LEASES_H */

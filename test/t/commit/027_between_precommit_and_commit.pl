@@ -1,5 +1,5 @@
-# Between PRE_COMMIT, where a transaction with queue work alone takes its credit and holds the leases that it answers, and
-# the COMMIT, where that work is logged: here NOTIFY waits for another session's. What the leases hold is nobody else's
+# Between PRE_COMMIT, where a transaction with queue work alone takes its credit and pins the messages that it answers, and
+# the COMMIT, where that work is logged: here NOTIFY waits for another session's. These messages are nobody else's
 # meanwhile; and when the transaction does not get to its COMMIT, nothing has happened.
 
 use strict;
@@ -62,7 +62,7 @@ sub waiting
 	my $session = QlogWire->to($node);
 
 	$session->send_query($sql);
-	$node->poll_sql("select wait_event_type = 'Extension' from pg_stat_activity where pid = " . $session->pid);
+	$node->poll_sql("select wait_event = 'virtualxid' from pg_stat_activity where pid = " . $session->pid);
 	return $session;
 }
 
@@ -71,13 +71,13 @@ my $err = '';
 my ($lease, $first, $waits) = between('goes on', \$err);
 is(figures(), '7 ready, 1 leased, 0 acked, 8 pushed', 'between: nothing has happened yet');
 is(there('goes on'), '0', 'between: the push is not seen');
-my %others = map { $_ => waiting("select queue_$_($lease)") } qw(nack release renew ack reject);
+my %others = map { $_ => waiting("select queue_$_($lease)") } qw(nack release ack reject);
+is($node->sql("select queue_renew($lease) > now()"), 't', 'between: a renewal does not wait');
 is($node->sql("select count(*) from queue_pop('q', 10, auto_ack => true)"), '7', 'between: others are delivered, this one is not');
 set_standby('');
 $_->finish foreach $first, $waits;
 is($err, '', 'it commits');
 is_deeply($others{$_}->result->{rows}, [ [0] ], "$_ by another session has waited, and finds nothing left") foreach qw(nack release);
-is_deeply($others{renew}->result->{rows}, [ [undef] ], 'renew has waited, and finds the lease gone');
 is($others{$_}->result->{error}, '40001', "$_ by another session has waited, and fails at COMMIT") foreach qw(ack reject);
 is(figures(), '1 ready, 0 leased, 8 acked, 9 pushed', 'once');
 is(there('goes on'), '1', 'and its push is there');
@@ -86,15 +86,14 @@ foreach my $how (qw(pg_cancel_backend pg_terminate_backend))
 {
 	$err = '';
 	($lease, $first, $waits) = between($how, \$err);
-	my $before = figures();
-	my $renew = waiting("select queue_renew($lease) > now()");
+	my ($before) = figures() =~ /(\d+ acked.*)/;
+	my $nack = waiting("select queue_nack($lease)");
 	is($node->sql("select $how(pid) $is_waiting"), 't', "$how between");
 	eval { $waits->finish };
 	like($err, qr/canceling statement|terminating connection/, "$how: it fails");
-	is(figures(), $before, "$how: nothing has happened");
-	is_deeply($renew->result->{rows}, [ ['t'] ], "$how: a renew that has waited succeeds");
+	like(figures(), qr/, $before$/, "$how: nothing has happened");
+	is_deeply($nack->result->{rows}, [ [1] ], "$how: a nack that has waited finds the lease as it was");
 	is(there($how), '0', "$how: no push");
-	is($node->sql("select queue_nack($lease)"), '1', "$how: the lease is as it was");
 	set_standby('');
 	$first->finish;
 }
@@ -116,12 +115,11 @@ $first = start("begin; insert into t values (1); select queue_ack($lease, '{$ids
 $node->poll_wait_event('SyncRep');
 $node->sql("set synchronous_commit = local; select queue_push('parts', '5')");
 is($node->sql("select reason from qlog_blocked_partitions where queue = 'parts'"), 'order', 'a push behind that commit is shown to wait for it');
-my $ack = waiting("select queue_ack($lease, '{$ids[1]}')");
-my $nack = waiting("select queue_nack($lease, '{$ids[2]}')");
-is($node->sqlstate("set statement_timeout = 50; select queue_renew($lease)"), '57014', 'a timeout ends the wait');
+is($node->sql("set synchronous_commit = local; select queue_ack($lease, '{$ids[1]}')"), 1, 'an ack of another message does not wait');
+is($node->sql("set synchronous_commit = local; select queue_nack($lease, '{$ids[2]}')"), 1, 'nor does a nack');
+is($node->sqlstate("set statement_timeout = 50; select queue_nack($lease)"), '57014', 'a timeout ends the wait for its own message');
 set_standby('');
 $first->finish;
-is($_->result->{error}, undef, 'the answer to another part succeeds') foreach $ack, $nack;
 is($node->sql("select acked, nacked, leased from qlog_stat_queues where queue = 'parts'"), '2|1|0', 'each answer has taken effect');
 
 # A COMMIT after the drop of its queue fails alike before and after the rows of the queue are freed. A commit that is

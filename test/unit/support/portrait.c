@@ -205,9 +205,8 @@ draw_leases(QcState *st, Paper *paper)
 		const QcLease *lease = qc_lease_by_id(st, ids[i]);
 
 		say(paper, "  lease %" PRIu64 " group %" PRIu64 " holds %u of %u, acked %u, committed %u, for %"
-			PRId64 ", pinned by %" PRIu64 "\n", lease->id, QC_AT(st, QcGroup, lease->group)->id,
-			lease->nflights, lease->taken, lease->acked, lease->committed, lease->lease_us,
-			lease->pin_seq);
+			PRId64 "\n", lease->id, QC_AT(st, QcGroup, lease->group)->id,
+			lease->nflights, lease->taken, lease->acked, lease->committed, lease->lease_us);
 	}
 	free(ids);
 }
