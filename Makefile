@@ -363,6 +363,7 @@ qlog_dump: src/bin/qlog_dump
 
 # For test/run and lint: build without installing, and say where the programs are.
 objects: $(core_lib) $(call objects,$(bin_src) $(test_src)) $(if $(PGXS),$(OBJS))
+sources: $(call objects,$(core_src) $(bin_src) $(test_src)) $(if $(PGXS),$(OBJS))
 lint-build: objects $(if $(PGXS),all)
 list-%:
 	@printf '%s\n' $(call programs,$*)
@@ -371,4 +372,4 @@ show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test test-all versions demo bench reference indent qlog_dump objects lint-build core-lib show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all versions demo bench reference indent qlog_dump objects sources lint-build core-lib show-pg-flags $(stages)

@@ -85,7 +85,7 @@ missing_packages() {
 
 apt() {
   $sudo env DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-install-recommends -o DPkg::Lock::Timeout=300 "$@" \
-    >>"$log" 2>&1 </dev/null
+    >>"$log" 2>&1 </dev/null 9<&-
 }
 
 fail() {
@@ -129,6 +129,11 @@ if [ "$(id -u)" -ne 0 ]; then
     { say "needs root or sudo to install:" ${missing:-packages}; exit 1; }
   sudo=sudo
 fi
+
+# Two stages of the tests may come here at once, and apt-get update does not wait for its lock.
+exec 9</var/lib/dpkg
+flock 9
+if find_packages && [ -z "$(missing_packages)" ]; then exit 0; fi
 
 log=$(mktemp)
 saved=

@@ -47,23 +47,28 @@ language() {
 
 # tidy FILE: with assertions, which tell the analyzer what cannot happen. A header is checked as a file of its own.
 tidy() {
-  local flags=(-std=c11 -Isrc -Itest/lib -Itest/unit/support -Itest/fuzz -Itest/sim)
+  local checks=() flags=(-std=c11 -Isrc -Itest/lib -Itest/unit/support -Itest/fuzz -Itest/sim)
   case "$1" in
     src/pg/*) flags=(-std=c11 -Isrc -D_GNU_SOURCE '-DQLOG_VERSION="0"' -DUSE_ASSERT_CHECKING -isystem "$pg_include" -include postgres.h) ;;
   esac
+  # The analyzer meets a header's inline functions in the files that call them.
+  [[ $1 != *.h ]] || checks=('--checks=-clang-analyzer-*')
   # With its default of 225,000 steps for each function, the analyzer takes four times as long.
-  clang-tidy --quiet "$1" -- -x c -w -DQLOG_DEBUG -Xclang -analyzer-config -Xclang max-nodes=40000 "${flags[@]}"
+  clang-tidy --quiet "${checks[@]}" "$1" -- -x c -w -DQLOG_DEBUG -Xclang -analyzer-config -Xclang max-nodes=40000 "${flags[@]}"
 }
 
-# annotations FILE: the Python package is checked whole, with its __init__.py.
+# annotations FILE...: the Python package is checked whole, with its __init__.py. Other programs may share a name, so each has a call.
 annotations() {
-  local target=$1
-  case "$1" in
-    test/*) return ;;
-    */__init__.py) target=$(dirname "$1") ;;
-    *) [ ! -e "$(dirname "$1")/__init__.py" ] || return 0 ;;
-  esac
-  mypy --strict --ignore-missing-imports --cache-dir=/dev/null "$target"
+  local file status=0
+  for file in "$@"; do
+    case "$file" in
+      test/*) continue ;;
+      */__init__.py) file=$(dirname "$file") ;;
+      *) [ ! -e "$(dirname "$file")/__init__.py" ] || continue ;;
+    esac
+    mypy --strict --ignore-missing-imports --cache-dir="$out/mypy" "$file" || status=1
+  done
+  return "$status"
 }
 
 # Debian's ESLint is too old for private members of classes.
@@ -77,20 +82,23 @@ node_tools() {
 # The copy in build/console has the libraries and their types beside it.
 console() (
   local config=$PWD/test/lint/eslint.console.js
-  "${MAKE:-make}" -s console-package && cd build/console && "$tools/.bin/tsc" &&
+  mkdir -p build
+  flock build/console.lock "${MAKE:-make}" -s console-package && cd build/console && "$tools/.bin/tsc" &&
     NODE_PATH=$tools "$tools/.bin/eslint" --max-warnings 0 --config "$config" page server common
 )
 
-# check FILE: prints what the checkers of its language have to say, and fails if one objects.
+# check LANGUAGE FILE...: prints what the checkers of the language have to say, and fails if one objects.
 check() {
-  case "$(language "$1")" in
+  local kind=$1
+  shift
+  case "$kind" in
     c) tidy "$1" ;;
-    shell) shellcheck --external-sources --source-path=SCRIPTDIR --format=gcc "$1" ;;
-    perl) perlcritic --noprofile --severity 5 --quiet --verbose '%f:%l:%c: %m (%p)\n' "$1" ;;
-    python) flake8 "$1" && annotations "$1" ;;
+    shell) shellcheck --external-sources --source-path=SCRIPTDIR --format=gcc "$@" ;;
+    perl) perlcritic --noprofile --severity 5 --quiet --verbose '%f:%l:%c: %m (%p)\n' "$@" ;;
+    python) flake8 "$@" && annotations "$@" ;;
     console) console ;;
-    javascript) NODE_PATH=$tools "$tools/.bin/eslint" --config test/lint/eslint.config.js "$1" ;;
-    typescript) [[ $1 == test/* ]] || "$tools/.bin/tsc" --project test/lint/tsconfig.json ;; # The declarations, against the code and a user.
+    javascript) NODE_PATH=$tools "$tools/.bin/eslint" --config test/lint/eslint.config.js "$@" ;;
+    typescript) "$tools/.bin/tsc" --project test/lint/tsconfig.json ;; # The declarations, against the code and a user.
   esac
 }
 
@@ -109,19 +117,31 @@ result() {
 pg_include=$("${PG_CONFIG:-pg_config}" --includedir-server)
 candidates=("$@")
 [ $# -gt 0 ] || mapfile -t candidates < <(sources | grep -vxF -f "$exempt")
-files=()
-for file in "${candidates[@]}"; do
-  [ -z "$(language "$file")" ] || files+=("$file")
-done
-[[ "${files[*]} " != *@([jt]s|json)\ * ]] || node_tools || exit 1
 
-for i in "${!files[@]}"; do
+# A test is one C file, or all files of another language, whose checkers are slow to start.
+declare -A files_of
+tests=()
+for file in "${candidates[@]}"; do
+  kind=$(language "$file")
+  case "$kind" in
+    '') ;;
+    c) tests+=("c $file") ;;
+    *) files_of[$kind]+=" $file" ;;
+  esac
+done
+for kind in "${!files_of[@]}"; do tests=("$kind${files_of[$kind]}" "${tests[@]}"); done
+[[ ${!files_of[*]} != *@(script|console)* ]] || node_tools || exit 1
+
+for i in "${!tests[@]}"; do
   while [ "$(jobs -pr | wc -l)" -ge "${TEST_JOBS:-$(nproc)}" ]; do wait -n; done
-  { check "${files[i]}" >"$out/$i" 2>&1; echo $? >"$out/$i.status"; } &
+  read -ra words <<<"${tests[i]}"
+  { check "${words[@]}" >"$out/$i" 2>&1; echo $? >"$out/$i.status"; } &
 done
 wait
-for i in "${!files[@]}"; do
-  result "${files[i]}" "$(cat "$out/$i.status")" "$out/$i"
+for i in "${!tests[@]}"; do
+  read -ra words <<<"${tests[i]}"
+  [ ${#words[@]} -eq 2 ] || words[1]="$((${#words[@]} - 1)) files"
+  result "${words[0]}: ${words[1]}" "$(cat "$out/$i.status")" "$out/$i"
 done
 echo "1..$number"
 exit "$failed"

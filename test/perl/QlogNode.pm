@@ -23,6 +23,7 @@ use Carp;
 use IPC::Run ();
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
+use QlogScript;
 use Test::More;
 use Time::HiRes qw(usleep time);
 
@@ -139,6 +140,21 @@ sub sql
 	return $self->safe_psql('postgres', $sql, %params);
 }
 
+# As in the base class, but plain SQL needs no psql.
+sub safe_psql
+{
+	my ($self, $database, $sql, %params) = @_;
+	my ($status, $out, $failed) = %params ? () : QlogScript::run($self, $database, $sql);
+
+	return $self->SUPER::safe_psql($database, $sql, %params) unless defined $status;
+	return $out unless $failed;
+
+	my $fields = $failed->{fields} || { S => 'error', M => 'server closed the connection unexpectedly' };
+	my %label = (M => $fields->{S}, D => 'DETAIL', H => 'HINT', W => 'CONTEXT');
+	my $report = join "\n", map { "$label{$_}:  $fields->{$_}" } grep { defined $fields->{$_} } qw(M D H W);
+	croak $status == 2 ? 'connection error' : 'error running SQL', ": '$report'\nwith sql '$sql'";
+}
+
 # A psql that is not let in may end before it has read its input, of which IPC::Run dies. A short input is written at once, so none of it has run.
 sub psql
 {
@@ -158,6 +174,9 @@ sub psql
 sub sqlstate
 {
 	my ($self, $sql) = @_;
+	my ($status, undef, $failed) = QlogScript::run($self, 'postgres', $sql);
+
+	return $status == 3 ? $failed->{error} : undef if defined $status;
 	my ($rc, $out, $err) =
 	  $self->psql('postgres', "\\set VERBOSITY sqlstate\n$sql", on_error_stop => 1);
 
@@ -169,12 +188,14 @@ sub poll_sql
 {
 	my ($self, $sql, $expected) = @_;
 	my $end = time() + $PostgreSQL::Test::Utils::timeout_default;
-	my ($out, $err);
+	my $out;
+	my $pause = 0.02;
 
-	until (eval { $self->psql('postgres', $sql, stdout => \$out, stderr => \$err) == 0 } && $out eq ($expected // 't'))
+	until (defined($out = eval { $self->safe_psql('postgres', $sql) }) && $out eq ($expected // 't'))
 	{
-		croak "gave up waiting for: $sql\n", grep { defined } $out, $err if time() > $end;
-		select undef, undef, undef, 0.1;
+		croak "gave up waiting for: $sql\n", $out // $@ if time() > $end;
+		select undef, undef, undef, $pause;
+		$pause *= 2 if $pause < 0.1;
 	}
 	return 1;
 }
