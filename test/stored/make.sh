@@ -28,6 +28,7 @@ install_release() {
 # The first release lacks many calls, and has no follower.
 is_first() { [ "$release" = f6931f8 ]; }
 is_1_0() { is_first || [ "$release" = 173db48 ]; }
+is_before_1_2() { is_1_0 || [ "$release" = 34026f0 ]; }
 
 # Servers are named by their directory below $work, and listen on a socket in it.
 start() { as_user pg_ctl -D "$work/$1/data" -l "$work/$1/log" -s -w -t 300 -o "-c unix_socket_directories=$work/$1" start; }
@@ -76,6 +77,7 @@ fill() {
   local files=(-f fill.sql)
   is_first || files+=(-f fill_newer.sql)
   is_1_0 || files+=(-f fill_1_1.sql)
+  is_before_1_2 || files+=(-f fill_1_2.sql)
   run "$1" "${files[@]}"
   is_first || await primary "$1" "count(*) >= 4 FROM queue_traces('year of traces')"
   run "$1" -c "SELECT queue_create('last words', '{\"partition_idle\": \"36500 days\"}')" -c 'CREATE TABLE fixture.last (n int)'

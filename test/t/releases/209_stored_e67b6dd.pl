@@ -1,0 +1,14 @@
+# What the release e67b6dd has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
+use strict;
+use warnings;
+
+use QlogArchived;
+use Test::More;
+
+QlogArchived::require_platform();
+my $release = QlogArchived->new('e67b6dd');
+
+is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
+$release->opens_whole($_) foreach @clusters;
+
+done_testing();
