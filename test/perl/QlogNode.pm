@@ -50,6 +50,9 @@ sub started
 my @UTF8 = ('--encoding=UTF8', '--locale=C.UTF-8');
 my $clusters = 0;
 
+# Most of the CPU time of a start goes into clearing shared memory. The tests of sizes and of the manual need the default amount.
+my $default_memory = $0 =~ m{/(?:limits|long|docs)/};
+
 # Stands in for initdb, which takes a second of CPU. The tests of one run share the template, and the first to finish it wins.
 sub _copy_template
 {
@@ -90,6 +93,8 @@ qlog.retention_naptime = '1d'
 qlog.history_interval = '1d'
 });
 
+	$self->append_conf('postgresql.conf', "qlog.state_memory = 64MB\nqlog.dedup_memory = 8MB\n") unless $default_memory;
+
 	# QLOG_SLEEP=1 runs any test with partitions that sleep as soon as they can.
 	$self->append_conf('postgresql.conf', "qlog.debug_sleep = always\nqlog.checkpoint_timeout = 10ms\n")
 	  if $ENV{QLOG_SLEEP};
@@ -106,6 +111,13 @@ qlog.history_interval = '1d'
 sub plain_layout
 {
 	delete $ENV{QLOG_LAYOUT};
+	return;
+}
+
+# This test's servers have as much shared memory as qlog takes by default.
+sub default_memory
+{
+	$default_memory = 1;
 	return;
 }
 
