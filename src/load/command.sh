@@ -39,6 +39,8 @@ fail() {
 
 misuse() { fail 1 "$1" 'Try "qlog_load --help" for more information.'; }
 
+gzip_found='the input is compressed with gzip'
+
 # Prints standard input as UTF-8. Windows PowerShell writes UTF-16, and says so in the first two bytes.
 as_utf8() {
   local LC_ALL=C start='' nul=''
@@ -48,6 +50,7 @@ as_utf8() {
   case $start in
     $'\xff\xfe') iconv -f UTF-16LE -t UTF-8 ;;
     $'\xfe\xff') iconv -f UTF-16BE -t UTF-8 ;;
+    $'\x1f\x8b') echo "$gzip_found" >&2; return 1 ;;
     *) printf '%s%b' "$start" "$nul" && cat ;;
   esac
 }
@@ -134,11 +137,15 @@ END
 explain() {
   local LC_ALL=C sqlstate line
   local as_array='To push its elements, add --array.'
+  local for_csv='For CSV, COPY the file into a table, and push its rows with queue_push(QUEUE, to_jsonb(ROW)).'
 
   case $progress in
     *'no extension') fail 3 'the extension qlog is not installed in this database' 'Name the database of the queue with --dbname.' ;;
     *'lone array') fail 3 'nothing was pushed, because the file is one JSON array' "$as_array To push it as one message, add --lines." ;;
   esac
+  if grep -qxF "$gzip_found" "$input_errors"; then
+    fail 3 "nothing was pushed, because $gzip_found" 'Unpack it on the way: zcat FILE | qlog_load QUEUE -'
+  fi
   sqlstate=$(sed -nE 's/^[^ ][^:]*:  ([0-9A-Z]{5}): .*/\1/p' "$errors" | tail -n 1)
   line=$(sed -nE 's/^[^:]*:  COPY input[^0-9]*([0-9]+).*/\1/p' "$errors" | tail -n 1)
 
@@ -151,6 +158,10 @@ explain() {
       'Name the queue first, and then one file. If you do mean a queue of this name, create it with queue_create().'
   fi
   show_errors
+  if [[ $sqlstate = 22P02 && ${file,,} = *.[ct]sv ]]; then fail 3 'nothing was pushed, because the file is not JSON' "$for_csv"; fi
+  if [[ $sqlstate,$format,$line =~ ^22P02,(lines)?,1$ ]]; then
+    fail 3 'nothing was pushed' "Line 1 of the file is not JSON. Each line must hold one JSON value, and end with LF or CRLF. $for_csv"
+  fi
   case $sqlstate,$format in
     22P02,array | 22023,array) fail 3 'nothing was pushed' 'With --array, the file must hold one JSON array, in strict JSON. Leave the option out for JSON Lines.' ;;
     22P02,*) fail 3 'nothing was pushed' "Line $line of the file is not JSON. Each line must hold one JSON value, and end with LF or CRLF." ;;
@@ -199,9 +210,9 @@ fi
 queue_is_file=false
 if [ -f "$queue" ] && [ "$queue" != "$file" ]; then queue_is_file=true; fi
 
-# These endings promise JSON Lines, where an array is a message like any other.
-refuses_array=true
-case ${file,,} in *.jsonl | *.ndjson) refuses_array=false ;; esac
+# In JSON Lines an array is a message like any other. Only this ending says that the file is something else.
+refuses_array=false
+case ${file,,} in *.json) refuses_array=true ;; esac
 
 psql=$(dirname "$0")/psql
 [ -x "$psql" ] || psql=psql

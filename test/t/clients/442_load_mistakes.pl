@@ -74,7 +74,16 @@ like(load('[1]', '--array', '--lines'), qr/\A1 .*exclude each other/, 'the two o
 is(load("[1]\n[2]\n"), qq{0 pushed 2 to queue "q"\n[1]|[2]}, 'several arrays are messages');
 is(load("[1, 2]\n", '--lines'), qq{0 pushed 1 to queue "q"\n[1, 2]}, 'so is a single one with --lines');
 save('one.jsonl', "[1, 2]\n");
-like(outcome(qw(qlog_load q one.jsonl)) . arrived(), qr/\A0 .*warning: .*--array.*\npushed 1 .*\n\[1, 2\]\z/, 'or in a .jsonl file, with a warning');
+save($_, "[1, 2]\n") foreach qw(one.txt input.json);
+like(outcome(qw(qlog_load q), $_) . arrived(), qr/\A0 .*warning: .*--array.*\npushed 1 .*\n\[1, 2\]\z/, "or from \"$_\", with a warning")
+  foreach qw(one.jsonl one.txt -);
+
+# Files of other kinds.
+save('orders.csv', "id,name\n1,widget\n");
+like(outcome(qw(qlog_load q orders.csv)) . arrived(), qr/\A3 .*not JSON\n.*hint: For CSV, COPY[^\n]*\n\z/s, 'a CSV file is named as such');
+like(load("id,name\n1,widget\n"), qr/\A3 .*hint: Line 1 .*For CSV, COPY[^\n]*\n\z/s, 'and suspected if the first line is no JSON');
+IPC::Run::run(['gzip'], '<', \"1\n", '>', \my $packed);
+like(load($packed, @$_), qr/\A3 .*compressed with gzip\n.*zcat[^\n]*\n\z/, "a compressed file is named as such (@$_)") foreach [], ['--array'];
 like(load("[1]\n[2\n"), qr/\A3 .*Line 2 of the file is not JSON[^\n]*\n\z/s, 'a later bad line is not taken for an array');
 
 # A glob without a queue.
