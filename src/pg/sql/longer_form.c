@@ -8,6 +8,7 @@
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "foreign/foreign.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/catcache.h"
@@ -45,15 +46,27 @@ qlog_longer_form_check_exact(FunctionCallInfo fcinfo, const char *name, int narg
 }
 
 void
-qlog_longer_form_check_view(Oid schema, const char *name)
-{
-	longer_form_check_signature(schema, name, NULL, 0);
-}
-
-void
 qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *name)
 {
-	qlog_longer_form_check_view(get_func_namespace(fcinfo->flinfo->fn_oid), name);
+	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, NULL, 0);
+}
+
+bool
+qlog_longer_form_opens_view(Oid table, const char *name, Oid reader, Oid caller, bool raise)
+{
+	/* A user may have made the table in any schema, but its wrapper is in that of qlog. */
+	Oid			schema = get_func_namespace(GetForeignDataWrapper(GetForeignServer(GetForeignTable(table)->serverid)->fdwid)->fdwhandler);
+	Oid			view = get_relname_relid(name, schema);
+	Oid			function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
+										   PointerGetDatum(buildoidvector(NULL, 0)), ObjectIdGetDatum(schema));
+	bool		selects = OidIsValid(view) && pg_class_aclcheck(view, reader, ACL_SELECT) == ACLCHECK_OK;
+	bool		executes = OidIsValid(function) &&
+		DatumGetBool(DirectFunctionCall3(has_function_privilege_id_id, ObjectIdGetDatum(caller), ObjectIdGetDatum(function),
+										 CStringGetTextDatum("EXECUTE")));
+
+	if (raise && !(selects && executes))
+		aclcheck_error(ACLCHECK_NO_PRIV, selects ? OBJECT_FUNCTION : OBJECT_VIEW, name);
+	return selects && executes;
 }
 
 void

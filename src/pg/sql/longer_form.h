@@ -18,10 +18,13 @@ extern void qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bo
 /* The same, if there are several released forms: only the one with the first nargs arguments of this one counts. */
 extern void qlog_longer_form_check_exact(FunctionCallInfo fcinfo, const char *name, int nargs);
 
-/* The same for the function of a released view, which the view no longer calls. */
-extern void qlog_longer_form_check_view(Oid schema, const char *name);
-
-/* The same in a function that shows what this view does. The view is in that function's schema. */
+/* The same for the function of a released view, in a function of the same schema that shows what this view does. */
 extern void qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *name);
+
+/*
+ * May one of qlog's tables show what the released view `name` shows? `reader` needs SELECT on the view, and
+ * `caller` EXECUTE on the function of that name. With `raise`, the answer no is the error 42501.
+ */
+extern bool qlog_longer_form_opens_view(Oid table, const char *name, Oid reader, Oid caller, bool raise);
 
 #endif							/* QLOG_SQL_LONGER_FORM_H */

@@ -67,6 +67,7 @@ typedef struct TableScan
 	bool		listed;			/* a listing has begun, and has set its own horizon */
 	QlogMvcc   *snapshot;		/* or NULL */
 	Oid			role;			/* whose privileges count */
+	bool		shows_errors;	/* false if the reasons in qlog_dead_letters are closed to that role */
 	QlogTargets *targets;		/* NULL unless the rows are locked or changed */
 
 	/* One pass. The next one may have other values. */
@@ -415,7 +416,7 @@ scan_value(const TableScan *scan, const ScanColumn *column, const QlogBacklogRow
 			return scan_time(row->died_at);
 		case QLOG_TABLE_REASON:
 		case QLOG_TABLE_LAST_ERROR:
-			return scan->shows_content ? scan_last_error(row) : null;
+			return scan->shows_content && scan->shows_errors ? scan_last_error(row) : null;
 		case QLOG_TABLE_DELIVER_AT:
 		case QLOG_TABLE_DELAY:
 		case QLOG_TABLE_TTL:
@@ -573,6 +574,8 @@ scan_begin(ForeignScanState *node, bool copy)
 	scan->option = options == NIL || scan->view != QLOG_VIEW_NONE ? NULL : defGetString(linitial(options));
 	scan_note_columns(scan, RelationGetDescr(relation), list_nth(plan->fdw_private, QLOG_PLAN_NEEDED), false);
 	scan->role = scan->view != QLOG_VIEW_NONE ? GetUserId() : qlog_role_of_scan(node);
+	scan->shows_errors = scan->has[QLOG_TABLE_LAST_ERROR] &&
+		qlog_longer_form_opens_view(RelationGetRelid(relation), qlog_table_view_name(QLOG_VIEW_DEAD), scan->role, scan->role, false);
 	scan->values = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
 	scan->horizon = qlog_stage_horizon(node->ss.ps.state->es_snapshot->curcid);
 	scan->pass_memory = AllocSetContextCreate(CurrentMemoryContext, "qlog table pass", ALLOCSET_DEFAULT_SIZES);
@@ -587,7 +590,8 @@ scan_begin_messages(ForeignScanState *node, int flags)
 	TableScan  *scan = scan_begin(node, false);
 
 	if (scan->view != QLOG_VIEW_NONE)
-		qlog_longer_form_check_view(RelationGetNamespace(node->ss.ss_currentRelation), qlog_table_view_name(scan->view));
+		(void) qlog_longer_form_opens_view(RelationGetRelid(node->ss.ss_currentRelation), qlog_table_view_name(scan->view),
+										   qlog_role_of_scan(node), GetUserId(), true);
 	if ((flags & EXEC_FLAG_EXPLAIN_ONLY) != 0 || scan->view != QLOG_VIEW_NONE)
 		return;
 	scan->snapshot = qlog_mvcc_begin(node->ss.ps.state->es_snapshot);
