@@ -280,7 +280,7 @@ finish_for_group(Finisher *f, const QlogFinish *request, const QcPartition *part
 		}
 	}
 	finish_add_step(f, request, (QcFinish) {.group = holder->group->id, .due = request->due}, 2);
-	if (!waits || (holder->flight != NULL && holder->flight->timer != 0))
+	if (!waits || (holder->flight != NULL && holder->flight->lease == 0 && holder->flight->timer != 0))
 		return VERDICT_DONE;
 	return qc_claim_credit_timer(qlog_state, claim) ? VERDICT_DONE : VERDICT_FULL;
 }
