@@ -67,7 +67,7 @@ typedef struct TableScan
 	bool		listed;			/* a listing has begun, and has set its own horizon */
 	QlogMvcc   *snapshot;		/* or NULL */
 	Oid			role;			/* whose privileges count */
-	bool		shows_errors;	/* false if the reasons in qlog_dead_letters are closed to that role */
+	bool		hides_errors;	/* the reasons in qlog_dead_letters are closed to that role */
 	QlogTargets *targets;		/* NULL unless the rows are locked or changed */
 
 	/* One pass. The next one may have other values. */
@@ -416,7 +416,7 @@ scan_value(const TableScan *scan, const ScanColumn *column, const QlogBacklogRow
 			return scan_time(row->died_at);
 		case QLOG_TABLE_REASON:
 		case QLOG_TABLE_LAST_ERROR:
-			return scan->shows_content && scan->shows_errors ? scan_last_error(row) : null;
+			return scan->shows_content && !scan->hides_errors ? scan_last_error(row) : null;
 		case QLOG_TABLE_DELIVER_AT:
 		case QLOG_TABLE_DELAY:
 		case QLOG_TABLE_TTL:
@@ -459,6 +459,13 @@ scan_note_columns(TableScan *scan, TupleDesc columns, const List *needed, bool a
 	}
 }
 
+/* An administrator who has closed the reasons in qlog_dead_letters to a role has closed last_error too. */
+static bool
+scan_hides_errors(Relation relation, Oid role)
+{
+	return !qlog_longer_form_opens_view(RelationGetRelid(relation), qlog_table_view_name(QLOG_VIEW_DEAD), role, role, false);
+}
+
 /* The scan may have gone on to another queue by the time that a row is locked. */
 static void
 scan_store_locked(Relation relation, const QlogListed *queue, const QlogBacklogRow *row, TupleTableSlot *slot)
@@ -467,6 +474,9 @@ scan_store_locked(Relation relation, const QlogListed *queue, const QlogBacklogR
 
 	scan_note_columns(&scan, RelationGetDescr(relation), NIL, true);
 	(void) scan_check_privileges(&scan);
+
+	/* Most rows have no error, and need no look at the catalog. */
+	scan.hides_errors = (row->letter || row->failure.cause != 0) && scan_hides_errors(relation, GetUserId());
 	scan_store(&scan, row, slot);
 }
 
@@ -574,8 +584,7 @@ scan_begin(ForeignScanState *node, bool copy)
 	scan->option = options == NIL || scan->view != QLOG_VIEW_NONE ? NULL : defGetString(linitial(options));
 	scan_note_columns(scan, RelationGetDescr(relation), list_nth(plan->fdw_private, QLOG_PLAN_NEEDED), false);
 	scan->role = scan->view != QLOG_VIEW_NONE ? GetUserId() : qlog_role_of_scan(node);
-	scan->shows_errors = scan->has[QLOG_TABLE_LAST_ERROR] &&
-		qlog_longer_form_opens_view(RelationGetRelid(relation), qlog_table_view_name(QLOG_VIEW_DEAD), scan->role, scan->role, false);
+	scan->hides_errors = scan->view == QLOG_VIEW_NONE && scan->has[QLOG_TABLE_LAST_ERROR] && scan_hides_errors(relation, scan->role);
 	scan->values = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
 	scan->horizon = qlog_stage_horizon(node->ss.ps.state->es_snapshot->curcid);
 	scan->pass_memory = AllocSetContextCreate(CurrentMemoryContext, "qlog table pass", ALLOCSET_DEFAULT_SIZES);

@@ -37,6 +37,8 @@ foreach my $case (
 	my $prepare = "begin; $revoke; set client_min_messages = error; alter extension qlog update; set role consumer";
 
 	is($node->sql("$prepare; select last_error from qlog_messages where state = 'dead'"), $error, "$closed is closed: last_error");
+	is($node->sql("$prepare; reset role; select from queue_grant('mail', 'consumer', 'manage'); set role consumer;
+		delete from qlog_messages where state = 'dead' returning last_error"), $error, "$closed is closed: last_error in RETURNING");
 	is($node->sqlstate("$prepare; select reason from qlog_dead_letter_rows"), $table, "$closed is closed: the table behind the view");
 	is($node->sqlstate("$prepare; select reason from letters"), $wrapped, "$closed is closed: a user's view on the view");
 }
