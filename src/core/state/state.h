@@ -17,9 +17,8 @@
  * partition has no cursor for a group yet, the group's start rule gives its position
  * (core/delivery/group.h).
  *
- * An entry changes the state in two steps. It is applied when it is sequenced, in seq order: it
- * takes positions. It is settled when it is durable or decided: its effects become
- * final or are undone. Most entries may be settled in any order (core/apply/apply.h).
+ * An entry is applied when it is sequenced, in seq order, and takes its positions. It is settled when it is durable
+ * or decided: its effects become final or are undone. Most entries may be settled in any order (core/apply/apply.h).
  */
 #ifndef QC_STATE_STATE_H
 #define QC_STATE_STATE_H
@@ -449,7 +448,7 @@ typedef struct QcFlight
 	union
 	{
 		QcRef		timer;		/* without a lease */
-		uint32_t	pinner;		/* with one: the process that commits its answer, or 0; never stored */
+		uint32_t	pinner;		/* with one: who commits its answer, or 0; never stored */
 	};
 	uint8_t		state;			/* QcFlightState */
 	uint8_t		cause;			/* QC_DEAD_*: why it failed last; see qc_flight_set_failure */
@@ -483,7 +482,7 @@ typedef struct QcLease
 	int64_t		leased_at;		/* wall clock */
 	QcRef		timer;
 	uint32_t	committed:1;	/* pop_commit applied, and no release has begun */
-	uint32_t	waiters:31;		/* answers that wait for a lock keep it from expiring; never stored */
+	uint32_t	waiters:31;		/* answers that wait for a lock; never stored */
 	uint32_t	taken;			/* messages delivered under it */
 	uint32_t	acked;			/* of these, acknowledged */
 	uint64_t	delivered;		/* seq of its delivery */

@@ -46,7 +46,8 @@ typedef struct Answer
 	QcNack		nack;
 	const QcAckItem *ranges;
 	uint32		nranges;
-	bool		ordered[2];		/* when the lease was looked at: the default partition, and the named ones */
+	bool		ordered[2];		/* when the lease was looked at: the default partition, and the
+								 * named ones */
 	int64		given;			/* messages given back by all slices so far */
 	QlogLetters *letters;		/* the exhausted messages, or NULL */
 	bool		reason_dropped; /* out: some message is without it */
@@ -460,7 +461,10 @@ nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 	/* A spared failure cannot exhaust a message. */
 	bool		logged = answer->nack.spared == 0 && nack_with_letters(answer, slice);
 
-	/* A pin that kept the letters out may have ended since, but only another try logs them with the nack. */
+	/*
+	 * A pin that kept the letters out may have ended since, but only another try logs them with
+	 * the nack.
+	 */
 	if (!logged && (VirtualTransactionIdIsValid(answer->pinner) ||
 					!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode)))
 		return false;

@@ -16,7 +16,6 @@
 #include "commands/dbcommands.h"
 #include "common/file_perm.h"
 #include "common/file_utils.h"
-#include "executor/spi.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "replication/slot.h"
@@ -36,6 +35,7 @@
 #include "pg/message/limit_walk.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/lending_views.h"
 #include "pg/sql/move.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
@@ -544,28 +544,12 @@ check_moved_queues(void)
 	return verdict;
 }
 
-/* Name this database's views on tables of messages whose makers have not said whose privileges count. */
 static Verdict
 check_views(void)
 {
-	MemoryContext caller = CurrentMemoryContext;
-	int			level = NewGUCNestLevel();
-	char	   *names;
+	const char *names = qlog_lending_views();
 
-	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-	(void) SPI_connect();
-	(void) SPI_execute("SELECT string_agg(DISTINCT v.oid::regclass::text, ', ') FROM pg_foreign_server s "
-					   "JOIN pg_foreign_table t ON t.ftserver = s.oid "
-					   "JOIN pg_depend d ON (d.refclassid, d.refobjid) = ('pg_class'::regclass, t.ftrelid) "
-					   "JOIN pg_rewrite r ON (r.tableoid, r.oid) = (d.classid, d.objid) "
-					   "JOIN pg_class v ON v.oid = r.ev_class AND v.relkind = 'v' "
-					   "WHERE s.srvname IN ('qlog_messages', 'queue_copy') AND coalesce(t.ftoptions[1], '') !~ '^view=' "
-					   "AND coalesce(v.reloptions::text, '') !~ 'security_invoker'", true, 0);
-	names = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
-	names = names != NULL ? MemoryContextStrdup(caller, names) : NULL;
-	(void) SPI_finish();
-	AtEOXact_GUC(true, level);
-	if (names == NULL)
+	if (names[0] == '\0')
 		return VERDICT_OK("No view on messages lends its owner's privileges unasked.");
 	return VERDICT_WARNING(psprintf("These views read and change messages with the privileges of their owners: %s.", names),
 						   "Run ALTER VIEW ... SET (security_invoker = true) if readers must have their own. Otherwise set it to false.");

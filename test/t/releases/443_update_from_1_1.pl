@@ -64,7 +64,7 @@ is( $node->sql(q{
 	't|', 'each view has the columns of the function of its name');
 
 my $check = q{select status, detail from qlog_check_setup() where name = 'views'};
-like($node->sql($check), qr/^warning\|.*: other\."Lends too", public\.lends\.$/, 'qlog_check_setup names those views too');
+like($node->sql($check), qr/^warning\|.*: public\.lends, other\."Lends too"\.$/, 'qlog_check_setup names those views too');
 $node->sql(q{alter view lends set (security_invoker = true); alter view other."Lends too" set (security_invoker = false)});
 like($node->sql($check), qr/^ok\|/, 'until each has made its choice');
 is($node->sql(q{select queue_revoke('mail', 'consumer', 'pop'); set role consumer; select count(*) from lends; select count(*) from above}),
