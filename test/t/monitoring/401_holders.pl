@@ -26,7 +26,7 @@ is($node->sql("set role colleague; $holder"), 'worker|mailer||t||0', 'another co
 my $since = $node->sql('select leased_at from qlog_leases');
 $node->sql('select queue_renew(lease_id) from qlog_leases, generate_series(1, 2)');
 is($node->sql("select holder_application, renewals, leased_at = '$since' from qlog_leases"), 'mailer|2|t', 'renewals change neither holder nor start');
-is($node->sql('select count(*) from json_object_keys((select to_json(l) from qlog_leases() l))'), 9, 'the released function has its columns');
+is($node->sql('select count(*) from json_object_keys((select to_json(l) from qlog_leases() l))'), 14, 'the function has the columns of the view');
 
 # One session under many names, of which the table keeps the newest. It never names a wrong holder.
 $node->sql(q{select count(queue_push('many', g::text)) from generate_series(1, 5000) g});
