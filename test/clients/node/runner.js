@@ -129,6 +129,7 @@ runTests({
       let calls = 0;
       const worker = start(queue, () => ++calls === 40 && go);
       const end = worker.run();
+      await until(() => calls >= 40); // The counts below also hold while the fortieth message is on its way.
       await until(async () => await stat(queue, 'acked, leased, nacked') === '39 1 0');
       worker.stop();
       go.open();
