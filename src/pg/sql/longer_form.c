@@ -62,7 +62,7 @@ qlog_longer_form_opens_view(Oid table, const char *name, Oid reader, Oid caller,
 	bool		selects = OidIsValid(view) && pg_class_aclcheck(view, reader, ACL_SELECT) == ACLCHECK_OK;
 	bool		executes = OidIsValid(function) &&
 		DatumGetBool(DirectFunctionCall3(has_function_privilege_id_id, ObjectIdGetDatum(caller), ObjectIdGetDatum(function),
-										 CStringGetTextDatum("EXECUTE")));
+									 CStringGetTextDatum("EXECUTE")));
 
 	if (raise && !(selects && executes))
 		aclcheck_error(ACLCHECK_NO_PRIV, selects ? OBJECT_FUNCTION : OBJECT_VIEW, name);

@@ -28,7 +28,10 @@ require_ack_has_rows(void)
 void
 qlog_require_ack_check(void)
 {
-	/* Autovacuum and other workers inherit the setting, and a session that ends drops its temporary tables. */
+	/*
+	 * Autovacuum and other workers inherit the setting, and a session that ends drops its
+	 * temporary tables.
+	 */
 	if (MyBackendType != B_BACKEND || proc_exit_inprogress)
 		return;
 

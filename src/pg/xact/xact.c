@@ -347,8 +347,9 @@ xact_pin_leases(bool tries)
 		else if (status == QC_EXISTS && qlog_stage.dedups.count == 0)
 		{
 			/*
-			 * The locker may want our messages, so the pins are given back. Dedup ids cannot be, and
-			 * the deadlock detector sees no wait for them, so a transaction that has claimed some must fail.
+			 * The locker may want our messages, so the pins are given back. Dedup ids cannot be,
+			 * and the deadlock detector sees no wait for them, so a transaction that has claimed
+			 * some must fail.
 			 */
 			xact_unpin_leases();
 			xact_await_lockers();
