@@ -2,7 +2,7 @@
 'use strict';
 
 const { inspect, types } = require('node:util');
-const { checkUnit } = require('./options');
+const { checkUnit } = require('./durations');
 
 const REASON_BYTES = 1024;
 const CAUSES = 3;

@@ -2,8 +2,9 @@
 'use strict';
 
 const { types } = require('node:util');
+const { checkUnit, milliseconds } = require('./durations');
 const { logToConsole } = require('./errors');
-const { checkCount, checkNames, checkUnit, milliseconds } = require('./options');
+const { checkCount, checkNames } = require('./options');
 const { Run } = require('./run');
 const { toSchedules } = require('./schedule');
 const { Transaction } = require('./transaction');

@@ -3,8 +3,9 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
+const { milliseconds } = require('./durations');
 const { isPermanent } = require('./errors');
-const { checkNames, milliseconds } = require('./options');
+const { checkNames } = require('./options');
 const { json } = require('./producer');
 
 // With dedup_until = done, an id is free again once its job is done. So such a tick is pushed between these many seconds before its time.

@@ -2,7 +2,8 @@
 'use strict';
 
 const { types: { builtins } } = require('pg');
-const { checkNames, checkUnit, milliseconds } = require('./options');
+const { checkUnit, milliseconds } = require('./durations');
+const { checkNames } = require('./options');
 const { OVERRIDES, Runner, checkFunction, stopOnSignals } = require('./runner');
 const { Job } = require('./task');
 const { Transaction, ackCall, guardedAck } = require('./transaction');
