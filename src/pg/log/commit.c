@@ -20,6 +20,7 @@
 #include "pg/files/backup.h"
 #include "pg/files/disk.h"
 #include "pg/shared/commits.h"
+#include "pg/shared/moments.h"
 #include "pg/shared/prefault.h"
 
 #include "core/commit/order.h"
@@ -125,6 +126,8 @@ qlog_commit_pre(QcPlan *plan)
 	}
 	qc_error_clear(&err);
 	commit_refuse_if_full(plan);
+	if (plan->grows)
+		qlog_moments_note();
 	if (!plan->credited && qlog_append_try_prepare(plan, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
 }

@@ -16,6 +16,7 @@
 #include "pg/files/invalidation.h"
 #include "pg/shared/commits.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/moments.h"
 #include "pg/shared/shmem.h"
 
 #include "core/format/frame.h"
@@ -24,12 +25,13 @@
 #define WRAPPED_AGE (UINT64CONST(1) << 30)	/* of an xid; no snapshot gets so old */
 #define BLOCK	64				/* positions that one Missed describes */
 
-/* The moment at which a snapshot's first statement began to run. */
+/* The end of what a snapshot can see. At the latest, that is when its first statement began to run. */
 typedef struct Cut
 {
 	uint64		seq;			/* the newest entry */
 	int64		at;				/* microseconds since the Unix epoch */
 	uint64		removals;		/* log files that were removed or rewritten so far */
+	bool		doubtful;		/* the true cut may be any earlier one */
 } Cut;
 
 /* What a snapshot does not see: an entry, or reschedules in a block of positions. The first two fields are the key. */
@@ -61,11 +63,24 @@ static LocalTransactionId current_lxid;
 static Cut	current_cut;		/* seq is 0 if qlog was not in service */
 static QlogMvcc *current;
 
-/* This takes no lock, because transactions that use no queue run it too. */
-static Cut
-mvcc_cut_now(void)
+/* Nobody has counted the removals at an earlier seq, so a lowered cut assumes that some have followed. */
+static void
+mvcc_lower_cut(Cut *cut, uint64 seq)
 {
-	return (Cut) {*(volatile uint64 *) &qlog_state->seq, qlog_now(), qlog_inval_count()};
+	if (seq >= cut->seq)
+		return;
+	cut->seq = seq;
+	cut->removals = PG_UINT64_MAX;
+}
+
+/* This does not take the state lock, because transactions that use no queue run it too. */
+static Cut
+mvcc_cut_now(Snapshot snapshot)
+{
+	Cut			cut = {*(volatile uint64 *) &qlog_state->seq, qlog_now(), qlog_inval_count(), false};
+
+	mvcc_lower_cut(&cut, qlog_moments_last_seq(snapshot, &cut.doubtful));
+	return cut;
 }
 
 static void
@@ -75,7 +90,9 @@ mvcc_note_transaction(void)
 		return;
 	current_lxid = QLOG_MY_LXID;
 	current = NULL;
-	current_cut = qlog_shared != NULL && pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY ? mvcc_cut_now() : (Cut) {0};
+	current_cut = (Cut) {0};
+	if (FirstSnapshotSet && qlog_shared != NULL && pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
+		current_cut = mvcc_cut_now(GetTransactionSnapshot());
 }
 
 static void
@@ -98,7 +115,7 @@ mvcc_make(Snapshot snapshot, Cut cut)
 {
 	QlogMvcc   *made = palloc(sizeof(QlogMvcc));
 
-	*made = (QlogMvcc) {.snapshot = snapshot, .memory = CurrentMemoryContext, .cut = cut, .doubt = PG_UINT64_MAX};
+	*made = (QlogMvcc) {.snapshot = snapshot, .memory = CurrentMemoryContext, .cut = cut, .doubt = cut.doubtful ? 0 : PG_UINT64_MAX};
 	return made;
 }
 
@@ -117,7 +134,7 @@ qlog_mvcc_of_transaction(void)
 	/* PostgreSQL keeps the arrays of this snapshot until the transaction ends. */
 	caller = MemoryContextSwitchTo(TopTransactionContext);
 	copy = memcpy(palloc(sizeof(SnapshotData)), GetTransactionSnapshot(), sizeof(SnapshotData));
-	current = mvcc_make(copy, current_cut.seq != 0 ? current_cut : mvcc_cut_now());
+	current = mvcc_make(copy, current_cut.seq != 0 ? current_cut : mvcc_cut_now(copy));
 	MemoryContextSwitchTo(caller);
 	return current;
 }
@@ -129,7 +146,7 @@ qlog_mvcc_begin(Snapshot snapshot)
 	if (!IsMVCCSnapshot(snapshot) || snapshot->takenDuringRecovery)
 		return NULL;
 	qlog_enter_read();
-	return IsolationUsesXactSnapshot() ? qlog_mvcc_of_transaction() : mvcc_make(snapshot, mvcc_cut_now());
+	return IsolationUsesXactSnapshot() ? qlog_mvcc_of_transaction() : mvcc_make(snapshot, mvcc_cut_now(snapshot));
 }
 
 /* Return the entry with this key, which is 0 if it is new. */
@@ -175,7 +192,7 @@ mvcc_judge(QlogMvcc *snapshot, const QlogCommit *commit)
 
 	/* Whatever was logged after this commit has come after the snapshot too. */
 	if (joint)
-		snapshot->cut.seq = Min(snapshot->cut.seq, commit->settled_at);
+		mvcc_lower_cut(&snapshot->cut, commit->settled_at);
 	for (uint64 position = commit->first; position < commit->first + commit->count && snapshot == current; position++)
 		mvcc_add_missed(snapshot, commit->partition, position / BLOCK)->value |= UINT64CONST(1) << position % BLOCK;
 
@@ -281,7 +298,14 @@ qlog_mvcc_may_precede(const QlogMvcc *snapshot, const uint8 *id)
 bool
 qlog_mvcc_misses_change(QlogMvcc *snapshot, uint64 partition, uint64 position)
 {
+	uint64		rescheduled;	/* a bit for each position of the block */
+
 	Assert(snapshot == current);
 	mvcc_catch_up(snapshot);
-	return snapshot->forgotten || (mvcc_get_missed(snapshot, partition, position / BLOCK) >> position % BLOCK & 1) != 0;
+
+	/* A slot that a ring has lost may have named any position. */
+	if (snapshot->forgotten)
+		return true;
+	rescheduled = mvcc_get_missed(snapshot, partition, position / BLOCK);
+	return (rescheduled & (UINT64CONST(1) << (position % BLOCK))) != 0;
 }

@@ -3,7 +3,8 @@
  *		Which entries a snapshot of PostgreSQL sees.
  *
  * A joint entry is judged by its transaction id (pg/shared/commits.h). Any other is seen if it was
- * logged before the snapshot's first statement began to run. A snapshot may be older than all that the rings
+ * logged before the snapshot's first statement began to run, unless it follows a commit that the
+ * snapshot misses (pg/shared/moments.h). A snapshot may be older than all that the rings
  * remember. Then the answer can be in doubt, and a change of the message must be refused.
  *
  * No lock may be held.

@@ -22,6 +22,7 @@
 #include "pg/files/last_stop.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
+#include "pg/shared/moments.h"
 #include "pg/files/server_link.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/syncfs.h"
@@ -46,6 +47,7 @@ static const SharedPiece pieces[] = {
 	{"qlog removed files", qlog_inval_size, qlog_inval_init},
 	{"qlog partitions pushed to", qlog_in_use_size, qlog_in_use_init},
 	{"qlog commits", qlog_commits_size, qlog_commits_init},
+	{"qlog moments", qlog_moments_size, qlog_moments_init},
 	{"qlog consumers", qlog_consumers_size, qlog_consumers_init},
 	{"qlog places", qlog_places_size, qlog_places_init},
 	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},

@@ -9,7 +9,7 @@ use QlogWire;
 use Test::More;
 
 # With this work_mem, the ids of a scan go to a file.
-my $node = QlogNode->started('main', conf => [ 'autovacuum = off', "work_mem = '64kB'", 'log_statement = none' ]);
+my $node = QlogNode->started('main', conf => [ 'autovacuum = off', "work_mem = '64kB'", 'log_statement = none', 'max_prepared_transactions = 1' ]);
 my ($reader, $other) = map { QlogWire->to($node) } 1 .. 2;
 my $N = 5000;
 my $serial = 0;
@@ -130,6 +130,42 @@ run($other, $soon);
 run($reader, 'begin isolation level repeatable read; select');
 $node->poll_sql(expand("select count(*) = 1 from ROWS and state = 'ready'"));
 is(run($reader, 'delete from ROWS returning payload'), 1, 'an old message that falls due stays visible');
+run($reader, 'commit');
+
+# DDL takes the snapshot long before any executor starts. The order's transaction is the newest, or older than one that has ended.
+my $early_snapshot = 'begin isolation level repeatable read; create temporary table scratch () on commit drop';
+my $third_session = QlogWire->to($node);
+foreach my $case ([ 'begins later', 'select', 'insert into orders values (9)' ], [ 'is running', 'begin; insert into orders values (9)', 'commit' ],
+	[ 'is prepared', "begin; insert into orders values (9); prepare transaction 'p'", "commit prepared 'p'" ])
+{
+	my ($name, $before, $after) = @$case;
+
+	fresh(0);
+	$other->value($before);
+	$node->sql('select pg_current_xact_id()');
+	run($third_session, "select queue_push(QUEUE, '8')");
+	run($reader, $early_snapshot);
+	$other->value($after);
+	run($third_session, "select queue_push(QUEUE, '9')");
+	is(run($reader, 'delete from ROWS and ' . $orphans =~ s/VALUE/payload/r . ' returning payload'), 8,
+		"a snapshot that misses an order that $name sees the push before it, but not the one after it");
+	run($reader, 'commit; truncate orders');
+}
+
+fresh(0);
+run($reader, 'begin; select pg_current_xact_id()');
+$node->sql('select pg_current_xact_id()');
+run($third_session, "select queue_push(QUEUE, '1')");
+is(run($reader, 'select payload from ROWS'), 1, 'the transaction id of the reader hides no push');
+run($reader, 'commit');
+
+fresh(0);
+run($reader, $early_snapshot);
+$node->sql('insert into orders values (7)');
+run($third_session, "select queue_push(QUEUE, '7')");
+$third_session->value('set synchronous_commit = off');
+$third_session->value(q{do $$ begin for i in 1 .. 17000 loop perform pg_current_xact_id(); commit; perform queue_push('noise', '0'); commit; end loop; end $$});
+is(run($reader, 'delete from ROWS returning payload'), 40001, 'a snapshot that can no longer be dated refuses to delete');
 run($reader, 'commit');
 
 # More commits than the server remembers.
