@@ -23,6 +23,7 @@ use Carp;
 use IPC::Run ();
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
+use QlogScript;
 use Test::More;
 use Time::HiRes qw(usleep time);
 
@@ -48,6 +49,9 @@ sub started
 # Queues need UTF8, whatever the locale of the test run.
 my @UTF8 = ('--encoding=UTF8', '--locale=C.UTF-8');
 my $clusters = 0;
+
+# Most of the CPU time of a start goes into clearing shared memory. The tests of sizes and of the manual need the default amount.
+my $default_memory = $0 =~ m{/(?:limits|long|docs)/};
 
 # Stands in for initdb, which takes a second of CPU. The tests of one run share the template, and the first to finish it wins.
 sub _copy_template
@@ -89,6 +93,8 @@ qlog.retention_naptime = '1d'
 qlog.history_interval = '1d'
 });
 
+	$self->append_conf('postgresql.conf', "qlog.state_memory = 64MB\nqlog.dedup_memory = 8MB\n") unless $default_memory;
+
 	# QLOG_SLEEP=1 runs any test with partitions that sleep as soon as they can.
 	$self->append_conf('postgresql.conf', "qlog.debug_sleep = always\nqlog.checkpoint_timeout = 10ms\n")
 	  if $ENV{QLOG_SLEEP};
@@ -105,6 +111,13 @@ qlog.history_interval = '1d'
 sub plain_layout
 {
 	delete $ENV{QLOG_LAYOUT};
+	return;
+}
+
+# This test's servers have as much shared memory as qlog takes by default.
+sub default_memory
+{
+	$default_memory = 1;
 	return;
 }
 
@@ -139,6 +152,21 @@ sub sql
 	return $self->safe_psql('postgres', $sql, %params);
 }
 
+# As in the base class, but plain SQL needs no psql.
+sub safe_psql
+{
+	my ($self, $database, $sql, %params) = @_;
+	my ($status, $out, $failed) = %params ? () : QlogScript::run($self, $database, $sql);
+
+	return $self->SUPER::safe_psql($database, $sql, %params) unless defined $status;
+	return $out unless $failed;
+
+	my $fields = $failed->{fields} || { S => 'error', M => 'server closed the connection unexpectedly' };
+	my %label = (M => $fields->{S}, D => 'DETAIL', H => 'HINT', W => 'CONTEXT');
+	my $report = join "\n", map { "$label{$_}:  $fields->{$_}" } grep { defined $fields->{$_} } qw(M D H W);
+	croak $status == 2 ? 'connection error' : 'error running SQL', ": '$report'\nwith sql '$sql'";
+}
+
 # A psql that is not let in may end before it has read its input, of which IPC::Run dies. A short input is written at once, so none of it has run.
 sub psql
 {
@@ -158,6 +186,9 @@ sub psql
 sub sqlstate
 {
 	my ($self, $sql) = @_;
+	my ($status, undef, $failed) = QlogScript::run($self, 'postgres', $sql);
+
+	return $status == 3 ? $failed->{error} : undef if defined $status;
 	my ($rc, $out, $err) =
 	  $self->psql('postgres', "\\set VERBOSITY sqlstate\n$sql", on_error_stop => 1);
 
@@ -169,12 +200,14 @@ sub poll_sql
 {
 	my ($self, $sql, $expected) = @_;
 	my $end = time() + $PostgreSQL::Test::Utils::timeout_default;
-	my ($out, $err);
+	my $out;
+	my $pause = 0.02;
 
-	until (eval { $self->psql('postgres', $sql, stdout => \$out, stderr => \$err) == 0 } && $out eq ($expected // 't'))
+	until (defined($out = eval { $self->safe_psql('postgres', $sql) }) && $out eq ($expected // 't'))
 	{
-		croak "gave up waiting for: $sql\n", grep { defined } $out, $err if time() > $end;
-		select undef, undef, undef, 0.1;
+		croak "gave up waiting for: $sql\n", $out // $@ if time() > $end;
+		select undef, undef, undef, $pause;
+		$pause *= 2 if $pause < 0.1;
 	}
 	return 1;
 }

@@ -32,7 +32,7 @@ sub new
 	my $self = bless { socket => $socket, buffer => '', pending => 0 }, $class;
 	my $startup = pack('N', 196608);
 
-	my %settings = (user => scalar($ENV{PGUSER} || getpwuid($>)), database => $params{dbname} || 'postgres');
+	my %settings = (user => scalar($ENV{PGUSER} || getpwuid($>)), database => $params{dbname} || 'postgres', %{ $params{settings} || {} });
 	$settings{user} = $params{user} if defined $params{user};
 	$settings{options} = $params{options} if defined $params{options};
 	$startup .= "$_\0$settings{$_}\0" foreach sort keys %settings;
@@ -236,6 +236,7 @@ sub result
 		{
 			my $fields = _fields($body);
 			($result->{error}, $result->{message}) = @$fields{qw(C M)};
+			$result->{fields} = $fields;
 		}
 		elsif ($type eq 'D') { push @{ $result->{rows} }, _row($body); }
 		elsif ($type eq 'C') { $result->{tag} = substr($body, 0, -1); }
@@ -288,6 +289,16 @@ sub close
 	my ($self) = @_;
 
 	eval { $self->_put(_message('X', '')) };
+	return $self->abandon;
+}
+
+# Says good-bye, and waits at most so many seconds until the backend has ended.
+sub close_and_wait
+{
+	my ($self, $seconds) = @_;
+
+	$self->_put(_message('X', ''));
+	1 while !$self->{closed} && $self->_read($seconds);
 	return $self->abandon;
 }
 
