@@ -8,6 +8,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
+#include "storage/pmsignal.h"
 
 #include "pg/base/args.h"
 #include "pg/base/compat.h"
@@ -83,8 +84,10 @@ gate_wait(void)
 
 		if (left <= 0)
 			break;
-		(void) ConditionVariableTimedSleep(&qlog_shared->gate_cv, (long) left,
-										   QLOG_WAIT_EVENT("QlogRecovery"));
+
+		/* If a worker exits just before PostgreSQL 15's postmaster sleeps, it is restarted only at the next signal. */
+		if (ConditionVariableTimedSleep(&qlog_shared->gate_cv, (long) Min(left, 1000), QLOG_WAIT_EVENT("QlogRecovery")))
+			SendPostmasterSignal(PMSIGNAL_BACKGROUND_WORKER_CHANGE);
 	}
 	ConditionVariableCancelSleep();
 	return gate;
