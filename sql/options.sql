@@ -57,3 +57,12 @@ SELECT queue, options FROM qlog_queues WHERE queue IN ('named plain', 'named giv
 SELECT outcome(s) FROM unnest(ARRAY[$$SELECT queue_set('named plain', 'replication', 'stream')$$,
 	$$SELECT queue_create('named bad', '{"replication": 1}')$$]) AS s;
 SELECT count(queue_drop(queue)) FROM qlog_queues WHERE queue LIKE 'named %';
+
+-- Values as people type them.
+SELECT queue_create('typed', '{"rate_limit": " 10 ", "lease": "1 min, 5 s"}');
+SELECT queue_set('typed', 'lease', '1,5h');
+SELECT queue_push('typed', '1', delay => '1,5h');
+SELECT queue_set('typed', 'rate_limit', '100/min');
+SELECT queue_set('typed', 'rate_period', 'minute');
+SELECT options FROM qlog_queues WHERE queue = 'typed';
+SELECT queue_drop('typed');

@@ -187,6 +187,15 @@ qlog_interval_us(const Interval *interval, const char *argument, int64 min, int6
 Interval *
 qlog_interval_parse(const char *text, const char *argument)
 {
+	for (const char *comma = strchr(text, ','); comma != NULL; comma = strchr(comma + 1, ','))
+	{
+		/* PostgreSQL would read "1,5h" as a day and five hours. */
+		if (comma > text && isdigit((unsigned char) comma[-1]) && isdigit((unsigned char) comma[1]))
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_DATETIME_FORMAT),
+					 errmsg("interval \"%.40s\" has a comma within a number", text),
+					 errhint("Write a decimal point, as in \"1.5 h\", and no separator of thousands.")));
+	}
 	if (text[strspn(text, " +.0123456789")] == '\0' && strpbrk(text, "123456789") != NULL)
 		ereport(WARNING,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),

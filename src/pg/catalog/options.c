@@ -62,7 +62,8 @@ option_report_wrong_type(const QcOptionInfo *info)
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("invalid value for queue option \"%s\"", info->name),
 			 errdetail("It must be %s.", option_describe_type(info)),
-			 info->type == QC_OPTION_INTERVAL ? errhint("Write it with a unit, such as \"30 s\" or \"500 ms\".") : 0));
+			 info->type == QC_OPTION_INTERVAL ? errhint("Write it with a unit, such as \"30 s\" or \"500 ms\".") : 0,
+			 info == qc_option_info(QC_OPT_RATE_LIMIT) ? errhint("For 100 a minute, set \"rate_limit\" to 100 and \"rate_period\" to \"1 min\".") : 0));
 }
 
 static int64
@@ -85,15 +86,29 @@ option_parse_count(const QcOptionInfo *info, const char *text)
 
 	errno = 0;
 	value = strtoll(text, &end, 10);
-	if (*text == '\0' || *end != '\0' || errno != 0)
+	if (end == text || end[strspn(end, " ")] != '\0' || errno != 0)
 		option_report_wrong_type(info);
 	return option_check_range(info, value);
+}
+
+/* PostgreSQL's own error names neither the option nor the remedy. */
+static void
+option_explain_interval(void *name)
+{
+	if (geterrcode() == ERRCODE_INVALID_DATETIME_FORMAT)
+		errdetail("Queue option \"%s\" needs a number with a unit, such as \"1 min\".", (const char *) name);
 }
 
 static int64
 option_parse_interval(const QcOptionInfo *info, const char *text)
 {
-	return qlog_interval_us(qlog_interval_parse(text, info->name), info->name, info->min, info->max);
+	ErrorContextCallback explain = {.previous = error_context_stack, .callback = option_explain_interval, .arg = (void *) info->name};
+	Interval   *interval;
+
+	error_context_stack = &explain;
+	interval = qlog_interval_parse(text, info->name);
+	error_context_stack = explain.previous;
+	return qlog_interval_us(interval, info->name, info->min, info->max);
 }
 
 /* A size with or without a unit. */
